@@ -27,9 +27,10 @@ static enum archive_result find_trusted(const struct catalog *c, struct clock_sh
         enum archive_result result = index_read(catalog_archive(c), middle, &x, error);
         index_deinit(&x);
         if (result == ARCHIVE_FAILED) return result;
-        if (result == ARCHIVE_OK && x.now_ms <= s->wall_ms)
-            s->trusted_ms = x.now_ms, lo = middle + 1;
-        else
+        if (result == ARCHIVE_OK && x.now_ms <= s->wall_ms) {
+            s->trusted_ms = x.now_ms;
+            lo = middle + 1;
+        } else
             end = middle;
     }
     return ARCHIVE_OK;

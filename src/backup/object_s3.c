@@ -445,7 +445,10 @@ static bool split_url(const char *url, const char **scheme, char host[HOST_SIZE]
 static bool parse_endpoint(struct s3_store *s, const char *url, struct object_error *error)
 {
     if (!url) url = variable("AWS_ENDPOINT_URL_S3", "AWS_ENDPOINT_URL");
-    if (!url) return use_aws_endpoint(s), true;
+    if (!url) {
+        use_aws_endpoint(s);
+        return true;
+    }
     if (split_url(url, &s->scheme, s->host)) return true;
     object_fail(error, "the S3 endpoint must have the form https://HOST[:PORT] or "
                        "http://HOST[:PORT], without a user, a bucket or a path");

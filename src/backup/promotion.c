@@ -171,7 +171,9 @@ static void begin(struct promotion *p, const struct promotion_status *s,
     if (old->backup.point_ms - s->point_ms > BACKLOG_MS_MAX)
         return end_round(p, WAIT, "the standby is catching up; the primary still accepts writes");
     change(p, PROMOTION_PRIMARY, "YIELD");
-    add_text(p, s->id), add_text(p, s->target), add_text(p, s->endpoint);
+    add_text(p, s->id);
+    add_text(p, s->target);
+    add_text(p, s->endpoint);
 }
 
 /* The primary's own restore point proves that the log which the standby has applied is this
@@ -195,7 +197,10 @@ static void reverse(struct promotion *p, const struct promotion_status *s,
     bool follows = has_role(old, "standby") && names(old, s);
     bool awaits = has_role(old, "released") && names(old, s) && names(s, old) && !s->forced &&
                   (s->last_ms == old->last_ms || MUTANT(promotion_follows_old_attempt));
-    if (awaits) return change(p, PROMOTION_PRIMARY, "FOLLOW"), add_number(p, s->first_ms);
+    if (awaits) {
+        change(p, PROMOTION_PRIMARY, "FOLLOW");
+        return add_number(p, s->first_ms);
+    }
     if (follows && old->settled && s->settled) return finish(p);
     if (follows) return end_round(p, WAIT, "the former primary is becoming a standby");
     end_round(p, FAIL,
@@ -231,7 +236,8 @@ static void decide_planned(struct promotion *p, const struct promotion_status *s
     if (has_role(old, "yielding")) return release(p, s, old);
     if (has_role(old, "released")) {
         change(p, PROMOTION_STANDBY, "PROMOTE");
-        return add_number(p, old->last_ms), add_number(p, old->objid_max);
+        add_number(p, old->last_ms);
+        return add_number(p, old->objid_max);
     }
     if (has_role(old, "standby") && names(old, s))
         return end_round(p, WAIT, "another command has changed the roles");

@@ -245,7 +245,9 @@ static bool next_base_row(void *ctx, struct bytes *key, struct bytes *value, boo
         if (!cut_of(r, be16_get(row.key.data))) continue;
         r->result->base_rows++;
         if (!take_row(r, row.key, row.value)) continue;
-        *key = row.key, *value = row.value, *deleted = false;
+        *key = row.key;
+        *value = row.value;
+        *deleted = false;
         return true;
     }
     return false;
@@ -366,7 +368,8 @@ static bool scan_objids(struct replay *r, uint16_t slot, uint64_t *objid_max)
     struct engine_iter *it;
     struct bytes key, value;
     uint8_t lo[2], hi[2];
-    be16_put(lo, slot), be16_put(hi, slot + 1);
+    be16_put(lo, slot);
+    be16_put(hi, slot + 1);
     enum engine_result result =
         engine_scan_new(engine, NULL, bytes_of(lo, 2), bytes_of(hi, 2), &it);
     if (result != ENGINE_FOUND) return check_ingest(r, -EIO);
@@ -447,11 +450,13 @@ static bool put_standby_state(struct replay *r, const struct standby_batch *batc
     struct buf key = {0}, value = {0};
     if (strlen(o->standby_source) >= sizeof s.source || strlen(endpoint) >= sizeof s.endpoint)
         return fail(r, "the backup target is too long for a standby; use a shorter path");
-    strcpy(s.source, o->standby_source), strcpy(s.endpoint, endpoint);
+    strcpy(s.source, o->standby_source);
+    strcpy(s.endpoint, endpoint);
     standby_row_key(&key, STANDBY_ROW_STATE);
     standby_state_encode(&s, &value);
     replay_batch_put(r->batch, buf_bytes(&key), buf_bytes(&value));
-    buf_deinit(&key), buf_deinit(&value);
+    buf_deinit(&key);
+    buf_deinit(&value);
     return true;
 }
 
@@ -532,7 +537,8 @@ static bool attempt(const struct replay_options *options, struct replay_result *
     bool good = replay_plan(&r) && flush(&r) &&
                 (options->standby_source && r.batch ? begin_standby(&r) : resolve_txns(&r)) &&
                 check_not_loading(&r) && write_last_rows(&r) && check_stored_values(&r);
-    buf_deinit(&r.feed_streams), buf_deinit(&r.indexes);
+    buf_deinit(&r.feed_streams);
+    buf_deinit(&r.indexes);
     replay_batch_free(r.batch);
     replay_txns_deinit(&r.txns);
     *intact_ms = !r.is_damaged ? -1 : r.intact_ts ? archive_ms_ended_by(r.intact_ts) : 0;

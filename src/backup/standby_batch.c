@@ -168,7 +168,8 @@ static bool take_batch(struct standby_builder *b, struct standby_batch *out)
     }
     b->batch = (struct standby_batch){.reserved_next = out->reserved_next,
                                       .fresh_ms_max = out->fresh_ms_max};
-    b->segments = 0, b->bytes = 0;
+    b->segments = 0;
+    b->bytes = 0;
     add_segment(b);
     return !b->error[0];
 }
@@ -300,8 +301,10 @@ static void begin_view(struct view *v, uint64_t objid_next)
 static int covered_slot(struct standby_builder *b, const struct source *s, const struct effect *e)
 {
     if (e->op > EFFECT_TRASH && e->op != EFFECT_COUNT) return -1;
-    if (e->op != EFFECT_COUNT && (e->key.size < 3 || be16_get(e->key.data) >= SLOT_COUNT))
-        return fail_malformed(b, "a row"), -1;
+    if (e->op != EFFECT_COUNT && (e->key.size < 3 || be16_get(e->key.data) >= SLOT_COUNT)) {
+        fail_malformed(b, "a row");
+        return -1;
+    }
     uint16_t slot = e->op == EFFECT_COUNT ? e->slot : be16_get(e->key.data);
     return slot >= s->slot_lo && slot < s->slot_hi ? slot : -1;
 }
@@ -314,7 +317,10 @@ static void take_effects(struct standby_builder *b, const struct source *s)
     struct effect e;
     find_feed_streams(s->effects, &streams);
     find_repeated_clears(s, cleared_until);
-    if (s->repeated_bytes) view_init(&written), begin_view(&written, 0);
+    if (s->repeated_bytes) {
+        view_init(&written);
+        begin_view(&written, 0);
+    }
     for (struct reader r = reader_of(s->effects); !b->error[0] && effects_next(&r, &e) == 1;) {
         size_t at = (size_t)(r.at - s->effects.data);
         bool repeated = at <= s->repeated_bytes;
@@ -357,7 +363,8 @@ static void undo(struct standby_builder *b, const struct replay_txn *t)
     for (struct reader r = reader_of(s.effects); effects_next(&r, &e) == 1;) {
         if (e.op == EFFECT_COUNT && (size_t)(r.at - s.effects.data) > cleared_until[e.db] &&
             !MUTANT(standby_counts_twice)) {
-            e.delta = -e.delta, e.bytes = -e.bytes;
+            e.delta = -e.delta;
+            e.bytes = -e.bytes;
             put_effect(b, e.slot, &e);
         }
         if (e.op != EFFECT_PUT || e.key.size < KEYS_SUB_HEAD || e.key.data[2] != KEYS_SUB) continue;
@@ -390,11 +397,13 @@ static void store(struct standby_builder *b, const struct replay_txn *t, bool de
         size_t size = value.size - at < CHUNK_BYTES ? value.size - at : CHUNK_BYTES;
         standby_row_key(&key, STANDBY_ROW_TXN);
         buf_append_bytes(&key, t->key);
-        be16_put(buf_reserve(&key, 2), (uint16_t)(at / CHUNK_BYTES)), key.size += 2;
+        be16_put(buf_reserve(&key, 2), (uint16_t)(at / CHUNK_BYTES));
+        key.size += 2;
         deletes ? effects_del(&b->batch.effects, buf_bytes(&key))
                 : effects_put(&b->batch.effects, buf_bytes(&key), bytes_of(value.data + at, size));
     }
-    buf_deinit(&key), buf_deinit(&value);
+    buf_deinit(&key);
+    buf_deinit(&value);
 }
 
 /* Follows the transaction rows of an entry, and undoes the write sets that it commits again. The
@@ -422,7 +431,10 @@ static void take_txn_rows(struct standby_builder *b, struct source *s)
 bool standby_builder_add(struct standby_builder *b, const struct log_entry *entry)
 {
     struct entry_value v;
-    if (!entry_value_decode(entry->value, &v)) return fail_malformed(b, "a log entry"), false;
+    if (!entry_value_decode(entry->value, &v)) {
+        fail_malformed(b, "a log entry");
+        return false;
+    }
     struct source s = {v.effects, entry->slot_lo, entry->slot_hi};
     if (b->batch.now_ms < v.now_ms) b->batch.now_ms = v.now_ms;
     take_txn_rows(b, &s);
@@ -493,7 +505,8 @@ static void load_txn(struct standby_builder *b)
     struct replay_txn *t = replay_txns_find(&b->txns, key);
     t->stored = true;
     t->objid_first = objid_first;
-    buf_deinit(&b->load_key), buf_deinit(&b->load_value);
+    buf_deinit(&b->load_key);
+    buf_deinit(&b->load_value);
 }
 
 /* A transaction that commits at one restore point also commits at all later ones. The rule
@@ -548,7 +561,9 @@ void standby_builder_free(struct standby_builder *b)
 {
     if (!b) return;
     for (uint32_t i = 0; i < b->segments; i++) buf_deinit(&b->segment[i].effects);
-    buf_deinit(&b->batch.effects), buf_deinit(&b->load_key), buf_deinit(&b->load_value);
+    buf_deinit(&b->batch.effects);
+    buf_deinit(&b->load_key);
+    buf_deinit(&b->load_value);
     replay_txns_deinit(&b->txns);
     view_deinit(&b->view);
     mem_free(b->segment);

@@ -513,12 +513,12 @@ int client_next(struct client *c, const struct client_reply **out)
         client_failed(c, "the server's reply is not in the Redis protocol; check that the address "
                          "is a client port");
     if (used <= 0) return (int)used;
-    if (client_reply_failed(&c->reply, "NOAUTH"))
-        return client_failed(c, "the server requires a password; %s",
-                             c->password_advice
-                                 ? c->password_advice
-                                 : "set SYNOD_PASSWORD (and SYNOD_USER, for an ACL user)"),
-               -1;
+    if (client_reply_failed(&c->reply, "NOAUTH")) {
+        client_failed(c, "the server requires a password; %s",
+                      c->password_advice ? c->password_advice
+                                         : "set SYNOD_PASSWORD (and SYNOD_USER, for an ACL user)");
+        return -1;
+    }
     c->taken += (size_t)used;
     *out = &c->reply;
     return 1;

@@ -50,7 +50,8 @@ static const struct command commands[] = {
 
 static int cmd_help(int argc, char **argv)
 {
-    (void)argc, (void)argv;
+    (void)argc;
+    (void)argv;
     puts("usage: synod COMMAND [options]\n\nCommands:");
     for (size_t i = 0; i < COMMANDS; i++)
         printf("  %-10s %s\n", commands[i].name, commands[i].help);
@@ -60,7 +61,8 @@ static int cmd_help(int argc, char **argv)
 
 static int cmd_version(int argc, char **argv)
 {
-    (void)argc, (void)argv;
+    (void)argc;
+    (void)argv;
     puts("synod " SYNOD_VERSION);
     return EXIT_DONE;
 }

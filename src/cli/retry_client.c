@@ -114,7 +114,10 @@ const struct client_reply *retry_client_wait(struct retry_client *rc, uint32_t t
         if (got >= 0 && timeout_ms && clock_ms() - received_ms > timeout_ms) break;
     }
     /* The next call would mistake the outstanding reply for its own. */
-    if (rc->stopped) return retry_client_close(rc), NULL;
+    if (rc->stopped) {
+        retry_client_close(rc);
+        return NULL;
+    }
     connection_lost(rc, got < 0 ? client_error(rc->client) : "timed out waiting for a reply", error,
                     error_size);
     return NULL;

@@ -233,8 +233,11 @@ static bool move_request(struct bank *b, const struct cluster_status *o,
         b->stage = TRADE_DONE;
         return true;
     }
-    m->group = g->id, m->from = g->leader, m->to = o->node[i].id;
-    m->began_ns = clock_ns(), m->done_before = b->done;
+    m->group = g->id;
+    m->from = g->leader;
+    m->to = o->node[i].id;
+    m->began_ns = clock_ns();
+    m->done_before = b->done;
     const struct client_reply *r =
         admin_call(m->map, "SYNOD GROUP MOVE %lld %lld %lld", (long long)m->group,
                    (long long)m->from, (long long)m->to);

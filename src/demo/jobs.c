@@ -62,7 +62,8 @@ static const struct client_reply *query_send(struct retry_client *l, const char 
         argv[count++] = bytes_of(at, size);
         at += size + (at[size] == ' ');
     }
-    argv[count++] = BYTES("MATCH"), argv[count++] = BYTES("pkg:*");
+    argv[count++] = BYTES("MATCH");
+    argv[count++] = BYTES("pkg:*");
     return retry_client_call(l, 0, count, argv);
 }
 

@@ -67,9 +67,9 @@ static bool search(struct demo *d, struct retry_client *rc, const char *query,
                (long long)r->items[0].integer, first.size ? ", first " : "", (int)first.size,
                (const char *)first.data);
     if (r->items[0].integer == expected) return true;
-    return cli_fail("a scan finds %lld records; keep the data directories and report this bug",
-                    (long long)expected),
-           false;
+    cli_fail("a scan finds %lld records; keep the data directories and report this bug",
+             (long long)expected);
+    return false;
 }
 
 bool demo_search(struct demo *d)

@@ -6,15 +6,31 @@
 
 static bool fault_set(struct fault *f, struct bytes name, uint64_t value)
 {
-    if (bytes_equal(name, BYTES("write-eio-after"))) return f->write_eio_after = value, true;
-    if (bytes_equal(name, BYTES("enospc-room"))) return f->disk_free_bytes_max = value, true;
-    if (bytes_equal(name, BYTES("dsync-delay-ms")))
-        return f->dsync_delay_ns = value * 1000000, true;
-    if (bytes_equal(name, BYTES("move-one-in"))) return f->move_one_in = value, true;
-    if (bytes_equal(name, BYTES("delay-us"))) return f->delay_ns = value * 1000, true;
+    if (bytes_equal(name, BYTES("write-eio-after"))) {
+        f->write_eio_after = value;
+        return true;
+    }
+    if (bytes_equal(name, BYTES("enospc-room"))) {
+        f->disk_free_bytes_max = value;
+        return true;
+    }
+    if (bytes_equal(name, BYTES("dsync-delay-ms"))) {
+        f->dsync_delay_ns = value * 1000000;
+        return true;
+    }
+    if (bytes_equal(name, BYTES("move-one-in"))) {
+        f->move_one_in = value;
+        return true;
+    }
+    if (bytes_equal(name, BYTES("delay-us"))) {
+        f->delay_ns = value * 1000;
+        return true;
+    }
     if (bytes_equal(name, BYTES("delay-port")) && value <= UINT16_MAX &&
-        f->delay_ports < COUNT_OF(f->delay_port))
-        return f->delay_port[f->delay_ports++] = (uint16_t)value, true;
+        f->delay_ports < COUNT_OF(f->delay_port)) {
+        f->delay_port[f->delay_ports++] = (uint16_t)value;
+        return true;
+    }
     return false;
 }
 

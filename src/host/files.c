@@ -49,7 +49,10 @@ static int files_make_dir(const char *path)
             if (slash) slash[1] = 0; /* "/a/b" -> "/a/" */
             int fd = open(slash ? part : ".", O_RDONLY | O_DIRECTORY | O_CLOEXEC);
             if (slash) slash[1] = kept;
-            if (fd >= 0) (void)fsync(fd), close(fd);
+            if (fd >= 0) {
+                (void)fsync(fd);
+                close(fd);
+            }
         } else if (errno != EEXIST) {
             return -errno;
         }

@@ -250,7 +250,8 @@ void host_free(struct host *h)
 {
     if (!h) return;
     ASSERT(!h->entered || pthread_equal(h->thread, pthread_self()));
-    pool_free(h->dns_pool), pool_free(h->tls_pool); /* these pools still use connections */
+    pool_free(h->dns_pool);
+    pool_free(h->tls_pool); /* these pools still use connections */
     dns_free(h);
     threads_free(h);
     if (h->poller) {

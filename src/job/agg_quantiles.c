@@ -82,7 +82,8 @@ static void number(struct aggregate *a, const struct record *r, const struct rec
                    const struct number *v)
 {
     struct kll *s = a->state;
-    (void)r, (void)item;
+    (void)r;
+    (void)item;
     seed(s);
     if (!s->count || v->d < s->min) s->min = v->d;
     if (!s->count || v->d > s->max) s->max = v->d;
@@ -96,7 +97,8 @@ static void encode(const struct aggregate *a, uint32_t partition, uint32_t parti
                    struct buf *out)
 {
     const struct kll *s = a->state;
-    (void)partition, (void)partitions;
+    (void)partition;
+    (void)partitions;
     buf_varint(out, s->count);
     agg_put_double(out, s->min);
     agg_put_double(out, s->max);

@@ -141,7 +141,8 @@ static void top_encode(const struct aggregate *a, uint32_t partition, uint32_t p
                        struct buf *out)
 {
     const struct rows *t = a->state;
-    (void)partition, (void)partitions;
+    (void)partition;
+    (void)partitions;
     for (uint32_t i = 0; i < t->count; i++) {
         agg_put_double(out, t->row[i].v);
         buf_blob(out, key_of(&t->row[i]));
@@ -200,7 +201,8 @@ static void grep_encode(const struct aggregate *a, uint32_t partition, uint32_t 
                         struct buf *out)
 {
     const struct rows *t = a->state;
-    (void)partition, (void)partitions;
+    (void)partition;
+    (void)partitions;
     for (uint32_t i = 0; i < t->count; i++) {
         buf_blob(out, key_of(&t->row[i]));
         buf_blob(out, name_of(&t->row[i]));

@@ -23,8 +23,10 @@ static int presized(uint64_t count)
 static void push_empty_array(lua_State *l)
 {
     lua_newtable(l);
-    if (luaL_newmetatable(l, JSON_ARRAY_MARK))
-        lua_pushboolean(l, true), lua_setfield(l, -2, JSON_ARRAY_MARK);
+    if (luaL_newmetatable(l, JSON_ARRAY_MARK)) {
+        lua_pushboolean(l, true);
+        lua_setfield(l, -2, JSON_ARRAY_MARK);
+    }
     (void)lua_setmetatable(l, -2);
 }
 
@@ -64,7 +66,8 @@ static void push_document(lua_State *l, struct bytes value)
 static void push_entry(lua_State *l, const struct record_item *entry)
 {
     lua_createtable(l, 0, 2);
-    lua_push_bytes(l, entry->name), lua_setfield(l, -2, "id");
+    lua_push_bytes(l, entry->name);
+    lua_setfield(l, -2, "id");
     lua_value_push_record(l, &(struct record){.type = RECORD_HASH, .rest = entry->value}, NULL);
     lua_setfield(l, -2, "fields");
 }
@@ -271,7 +274,10 @@ static void put_nested(struct writer *w, int depth)
     switch (type) {
     case LUA_TNUMBER: task_value_put_number(w->out, lua_tonumber(l, -1)); break;
     case LUA_TBOOLEAN: buf_u8(w->out, lua_toboolean(l, -1) ? TASK_TRUE : TASK_FALSE); break;
-    case LUA_TSTRING: buf_u8(w->out, TASK_STRING), buf_blob(w->out, string_at(l, -1)); break;
+    case LUA_TSTRING:
+        buf_u8(w->out, TASK_STRING);
+        buf_blob(w->out, string_at(l, -1));
+        break;
     case LUA_TTABLE: put_table(w, depth + 1); break;
     default: is_null(l) ? buf_u8(w->out, NESTED_NULL) : reject_type(l);
     }
@@ -289,9 +295,10 @@ static void json_string(struct writer *w, struct bytes s)
     buf_u8(w->out, '"');
     for (size_t i = 0; i < s.size && has_room(w, 0, 0); i++) {
         uint8_t c = s.data[i];
-        if (c == '"' || c == '\\' || c == '\n')
-            buf_u8(w->out, '\\'), buf_u8(w->out, c == '\n' ? 'n' : c);
-        else if (c < ' ' || (i >= valid && c > '~'))
+        if (c == '"' || c == '\\' || c == '\n') {
+            buf_u8(w->out, '\\');
+            buf_u8(w->out, c == '\n' ? 'n' : c);
+        } else if (c < ' ' || (i >= valid && c > '~'))
             buf_printf(w->out, c < ' ' ? "\\u%04x" : "\\x%02x", c);
         else
             buf_u8(w->out, c);
@@ -330,8 +337,11 @@ static void json_table(struct writer *w, int depth)
         if (i) buf_u8(w->out, ',');
         if (key.name.data)
             json_string(w, key.name);
-        else if (!array)
-            buf_u8(w->out, '"'), json_number(w, key.number), buf_u8(w->out, '"');
+        else if (!array) {
+            buf_u8(w->out, '"');
+            json_number(w, key.number);
+            buf_u8(w->out, '"');
+        }
         if (!array) buf_u8(w->out, ':');
         push_key(l, &key);
         lua_rawget(l, -2);

@@ -156,8 +156,10 @@ static int key_scan_next(struct key_scan *s, char *error)
     if (at + PAIR_HEAD_MAX > window_end && window_end < size) {
         buf_clear(&s->window);
         s->window_offset = at;
-        if (!job_output_read(s->output, 0, at, 8 * PAIR_HEAD_MAX, &s->window, &end))
-            return fail_errno(error, "read"), -1;
+        if (!job_output_read(s->output, 0, at, 8 * PAIR_HEAD_MAX, &s->window, &end)) {
+            fail_errno(error, "read");
+            return -1;
+        }
     }
     const uint8_t *head = s->window.data + (at - s->window_offset);
     struct reader r = {head, s->window.data + s->window.size, false};
@@ -179,7 +181,8 @@ static int is_unsorted(const struct job_output *o, char *error)
         buf_clear(&last);
         buf_append_bytes(&last, s.key);
     }
-    buf_deinit(&last), buf_deinit(&s.window);
+    buf_deinit(&last);
+    buf_deinit(&s.window);
     return found;
 }
 
@@ -232,7 +235,10 @@ bool job_output_sort(struct job_output *o, size_t memory_max, char *error)
         .memory_max = fd < 0 ? SIZE_MAX : memory_max, .spill_fd = fd, .spill_max = o->o.bytes_max});
     struct job_output *sorted = job_output_new(&o->o), old = *o;
     bool good = add_places(o, sorter, error) && copy_in_order(o, sorter, sorted, error);
-    if (good) *o = *sorted, *sorted = old;
+    if (good) {
+        *o = *sorted;
+        *sorted = old;
+    }
     job_output_release(sorted);
     sorter_free(sorter);
     if (fd >= 0) (void)close(fd);

@@ -160,7 +160,8 @@ static void sort(struct sorter *s)
             merge_halves(s, from, to, lo, mid, hi);
         }
         struct slot *t = from;
-        from = to, to = t;
+        from = to;
+        to = t;
     }
     s->slot = from;
     s->scratch = to;

@@ -143,7 +143,10 @@ static void drop_repeats(struct jv_builder *b, size_t opened, struct children *c
         value_of[first] = 2 * c->order[rank] + 1;
     }
     for (size_t i = 0; i < c->members; i++)
-        if (value_of[i]) jv_put(&kept, child(c, 2 * i)), jv_put(&kept, child(c, value_of[i]));
+        if (value_of[i]) {
+            jv_put(&kept, child(c, 2 * i));
+            jv_put(&kept, child(c, value_of[i]));
+        }
 
     b->out.size = c->start[0];
     b->starts.size = opened * sizeof(uint32_t);

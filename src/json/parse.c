@@ -91,8 +91,10 @@ static bool parse_number(struct parser *p)
         if (!take_digits(p, &power, &overflow)) return fail(p, "invalid number");
     }
     /* -0 becomes a double, because only a double keeps its sign. */
-    if (p->at == first + whole && !overflow && (!negative || (digits && digits <= 1ull << 63)))
-        return jv_put_integer(&p->b, negative ? -(__int128)digits : (__int128)digits), true;
+    if (p->at == first + whole && !overflow && (!negative || (digits && digits <= 1ull << 63))) {
+        jv_put_integer(&p->b, negative ? -(__int128)digits : (__int128)digits);
+        return true;
+    }
 
     double number;
     bool converted =

@@ -176,7 +176,9 @@ static uint32_t parse_index_or_slice(struct parser *p)
     }
     uint32_t index = add_node(p, slice ? PATH_SLICE : PATH_INDEX, 0);
     struct path_node *n = node(p, index);
-    n->slice.start = start, n->slice.end = end, n->slice.step = step == PATH_OMITTED ? 1 : step;
+    n->slice.start = start;
+    n->slice.end = end;
+    n->slice.step = step == PATH_OMITTED ? 1 : step;
     return index;
 }
 

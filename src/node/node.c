@@ -229,7 +229,8 @@ static struct node *node_alloc(struct io *io, const struct node_config *config)
     list_init(&n->router.spares);
     list_init(&n->router.evaluated);
     list_init(&n->router.credit_waiters);
-    list_init(&n->memory.waiting[0]), list_init(&n->memory.waiting[1]);
+    list_init(&n->memory.waiting[0]);
+    list_init(&n->memory.waiting[1]);
     list_init(&n->memory.waiting_with_locks);
     list_init(&n->replicas.learns);
     list_init(&n->replicas.reads);
@@ -397,7 +398,8 @@ void node_free(struct node *n)
     FEATURE_FOR_EACH (n, f)
         if (f->free) f->free(n);
     free_groups(n);
-    mem_free(n->group), mem_free(n->group_table.by_position);
+    mem_free(n->group);
+    mem_free(n->group_table.by_position);
     placement_driver_free(n);
     load_report_free(n);
     txn_gc_free(n);
@@ -410,7 +412,8 @@ void node_free(struct node *n)
     script_deinit(n);
     scrub_free(n);
     expiry_free(n);
-    access_table_deinit(n->replicas.key_uses), mem_free(n->replicas.key_uses);
+    access_table_deinit(n->replicas.key_uses);
+    mem_free(n->replicas.key_uses);
     shadows_free(n);
     expiry_stats_free(n);
     auth_deinit(n);

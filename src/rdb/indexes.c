@@ -51,7 +51,8 @@ static double get_double(struct decoder *d)
 {
     double v;
     d->in.bad |= rdb_get_length(&d->in) != RDB_MODULE_DOUBLE;
-    return memcpy(&v, &(uint64_t){reader_u64(&d->in)}, sizeof v), v;
+    memcpy(&v, &(uint64_t){reader_u64(&d->in)}, sizeof v);
+    return v;
 }
 
 /* Returns a string without its final NUL. The result is valid until the next call. */
@@ -86,7 +87,8 @@ static void put_number(struct buf *out, const char *option, double v)
 {
     char text[BYTES_DOUBLE_MAX];
     int size = snprintf(text, sizeof text, "%.15g", v);
-    put_word(out, option), buf_blob(out, bytes_of(text, (size_t)size));
+    put_word(out, option);
+    buf_blob(out, bytes_of(text, (size_t)size));
 }
 
 static void put_list(struct decoder *d, const char *option)
@@ -105,24 +107,34 @@ static void put_vector(struct decoder *d, struct buf *out)
     static const char *const metrics[] = {"L2", "IP", "COSINE"};
     if (d->version >= VERSION_BLOB_SIZE) (void)get_number(d);
     uint64_t algorithm = get_number(d);
-    if (algorithm == ALGORITHM_TIERED) (void)get_number(d), (void)get_number(d);
+    if (algorithm == ALGORITHM_TIERED) {
+        (void)get_number(d);
+        (void)get_number(d);
+    }
     uint64_t type = get_number(d), dimensions = get_number(d), metric = get_number(d);
-    put_word(out, "VECTOR"), put_number(out, algorithm == ALGORITHM_FLAT ? "FLAT" : "HNSW", 6);
-    put_word(out, "TYPE"), put_word(out, type < 6 ? types[type] : "UNKNOWN");
+    put_word(out, "VECTOR");
+    put_number(out, algorithm == ALGORITHM_FLAT ? "FLAT" : "HNSW", 6);
+    put_word(out, "TYPE");
+    put_word(out, type < 6 ? types[type] : "UNKNOWN");
     put_number(out, "DIM", (double)dimensions);
-    put_word(out, "DISTANCE_METRIC"), put_word(out, metric < 3 ? metrics[metric] : "UNKNOWN");
+    put_word(out, "DISTANCE_METRIC");
+    put_word(out, metric < 3 ? metrics[metric] : "UNKNOWN");
 }
 
 static void put_type(struct decoder *d, uint64_t type, struct buf *out)
 {
     if (type == TEXT) {
         (void)get_number(d);
-        put_word(out, "TEXT"), put_number(out, "WEIGHT", get_double(d));
+        put_word(out, "TEXT");
+        put_number(out, "WEIGHT", get_double(d));
     } else if (type == TAG) {
         put_word(out, "TAG");
         if (get_number(d) & TAG_CASE_SENSITIVE) put_word(out, "CASESENSITIVE");
         struct bytes separator = get_text(d);
-        if (separator.size) put_word(out, "SEPARATOR"), buf_blob(out, separator);
+        if (separator.size) {
+            put_word(out, "SEPARATOR");
+            buf_blob(out, separator);
+        }
     } else if (type == VECTOR) {
         put_vector(d, out);
     } else {
@@ -139,8 +151,10 @@ static void put_field(struct decoder *d)
     } options[] = {{0x2, "NOSTEM"},   {0x100, "INDEXEMPTY"}, {0x200, "INDEXMISSING"},
                    {0x1, "SORTABLE"}, {0x21, "UNF"},         {0x4, "NOINDEX"}};
     struct buf name = buf_copy(get_text(d));
-    if (d->version >= VERSION_PATHS && get_number(d))
-        buf_blob(&d->fields, get_text(d)), put_word(&d->fields, "AS");
+    if (d->version >= VERSION_PATHS && get_number(d)) {
+        buf_blob(&d->fields, get_text(d));
+        put_word(&d->fields, "AS");
+    }
     buf_blob(&d->fields, buf_bytes(&name));
     buf_deinit(&name);
     uint64_t type = get_number(d), bits = get_number(d);
@@ -158,13 +172,16 @@ static void put_rule(struct decoder *d)
                                               {"LANGUAGE_FIELD", "__language"},
                                               {"SCORE_FIELD", "__score"},
                                               {"PAYLOAD_FIELD", "__payload"}};
-    put_word(&d->head, "ON"), buf_blob(&d->head, get_text(d));
+    put_word(&d->head, "ON");
+    buf_blob(&d->head, get_text(d));
     put_list(d, "PREFIX");
     for (size_t i = 0; i < COUNT_OF(optional); i++) {
         if (!get_number(d)) continue;
         struct bytes value = get_text(d);
-        if (!bytes_equal(value, bytes_str(optional[i][1])))
-            put_word(&d->head, optional[i][0]), buf_blob(&d->head, value);
+        if (!bytes_equal(value, bytes_str(optional[i][1]))) {
+            put_word(&d->head, optional[i][0]);
+            buf_blob(&d->head, value);
+        }
     }
     put_number(&d->head, "SCORE", get_double(d));
 }
@@ -180,14 +197,16 @@ static void put_language(struct decoder *d)
     if (!number) return; /* English */
     while (--number && (name = strchr(name, ' '))) name++;
     if (!name || d->version == VERSION_MIN) name = "unknown";
-    put_word(&d->head, "LANGUAGE"), buf_blob(&d->head, bytes_of(name, strcspn(name, " ")));
+    put_word(&d->head, "LANGUAGE");
+    buf_blob(&d->head, bytes_of(name, strcspn(name, " ")));
 }
 
 /* ---- indexes ---- */
 
 static bool emit(struct rdb_parse *p, struct bytes name, struct bytes arguments)
 {
-    p->kind = RDB_KIND_INDEX, p->key = name.size ? name : BYTES("");
+    p->kind = RDB_KIND_INDEX;
+    p->key = name.size ? name : BYTES("");
     rdb_begin(p, "FT.CREATE");
     for (struct reader r = reader_of(arguments); reader_remaining(&r);) {
         struct bytes arg = reader_blob(&r);
@@ -208,7 +227,9 @@ static void report(struct rdb_parse *p, struct bytes name, const char *problem)
 /* With a NULL `p`, only checks the layout. */
 static void read_index(struct decoder *d, struct rdb_parse *p)
 {
-    buf_clear(&d->name), buf_clear(&d->head), buf_clear(&d->fields);
+    buf_clear(&d->name);
+    buf_clear(&d->head);
+    buf_clear(&d->fields);
     buf_append_bytes(&d->name, get_text(d));
     struct bytes name = buf_bytes(&d->name);
     uint64_t flags = get_number(d);
@@ -217,11 +238,14 @@ static void read_index(struct decoder *d, struct rdb_parse *p)
     put_language(d);
     if (d->version >= VERSION_INDEX_ALL) (void)get_number(d);
     if (flags & HAS_STOP_WORDS) put_list(d, "STOPWORDS");
-    for (uint64_t n = flags & HAS_SYNONYMS ? get_number(d) : 0; n && !d->in.bad; n--)
-        (void)get_text(d), (void)skip_texts(d);
+    for (uint64_t n = flags & HAS_SYNONYMS ? get_number(d) : 0; n && !d->in.bad; n--) {
+        (void)get_text(d);
+        (void)skip_texts(d);
+    }
     uint64_t lifetime_s = get_number(d) / 1000, aliases = skip_texts(d);
     if (flags & IS_TEMPORARY) put_number(&d->head, "TEMPORARY", (double)lifetime_s);
-    put_word(&d->head, "SCHEMA"), buf_append_bytes(&d->head, buf_bytes(&d->fields));
+    put_word(&d->head, "SCHEMA");
+    buf_append_bytes(&d->head, buf_bytes(&d->fields));
     if (!p) return;
     (void)emit(p, name, buf_bytes(&d->head));
     if (aliases) report(p, name, "its aliases are left out, because synod has none");
@@ -246,7 +270,10 @@ bool rdb_read_redisearch(struct rdb_parse *p, unsigned version, struct bytes rec
         (void)read_all(&d, record, p);
     else
         report(p, BYTES(""), "not created, because RediSearch has used an unknown format");
-    buf_deinit(&d.plain), buf_deinit(&d.name), buf_deinit(&d.head), buf_deinit(&d.fields);
+    buf_deinit(&d.plain);
+    buf_deinit(&d.name);
+    buf_deinit(&d.head);
+    buf_deinit(&d.fields);
     return !p->stopped;
 }
 
@@ -257,7 +284,10 @@ static bool find_valkey_name(struct bytes message, struct bytes *name)
     struct reader r = reader_of(message);
     if (reader_u8(&r) != 0x08 || reader_u8(&r) != 1) return false;
     uint8_t field = reader_u8(&r);
-    if (field == 0x10) (void)reader_varint(&r), field = reader_u8(&r);
+    if (field == 0x10) {
+        (void)reader_varint(&r);
+        field = reader_u8(&r);
+    }
     if (field != 0x1a || reader_varint(&r) != reader_remaining(&r) || reader_u8(&r) != 0x0a)
         return false;
     *name = reader_blob(&r);
@@ -273,7 +303,10 @@ void rdb_report_valkey_search(struct rdb_parse *p, struct bytes record)
     while (skip_numbers(&d), !d.in.bad && reader_remaining(&d.in)) {
         (void)reader_u8(&d.in);
         struct bytes message = rdb_get_string(&d.in, &d.plain);
-        if (!d.in.bad && find_valkey_name(message, &name)) report(p, name, problem), found = true;
+        if (!d.in.bad && find_valkey_name(message, &name)) {
+            report(p, name, problem);
+            found = true;
+        }
     }
     if (!found) report(p, BYTES(""), problem);
     buf_deinit(&d.plain);

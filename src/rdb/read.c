@@ -506,7 +506,8 @@ static bool is_expired(const struct rdb_parse *p)
 
 static bool take_nothing(void *ctx, const struct rdb_command *c)
 {
-    (void)ctx, (void)c;
+    (void)ctx;
+    (void)c;
     return true;
 }
 

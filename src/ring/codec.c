@@ -65,8 +65,10 @@ void ring_custody_encode(const struct ring_custody *c, struct buf *out)
         buf_varint(out, c->writer[i].end_position);
     }
     buf_varint(out, c->key);
-    for (int i = 0; i < RING_CUSTODY_KEYS; i++)
-        buf_varint(out, c->used[i].id), buf_varint(out, (uint64_t)c->used[i].until_ms);
+    for (int i = 0; i < RING_CUSTODY_KEYS; i++) {
+        buf_varint(out, c->used[i].id);
+        buf_varint(out, (uint64_t)c->used[i].until_ms);
+    }
     buf_varint(out, c->damage.count);
     buf_varint(out, c->damage.streak);
     buf_varint(out, (uint64_t)c->damage.found_ms);
@@ -111,8 +113,10 @@ static void settings_put(const struct ring_settings *s, struct buf *out)
         buf_varint(out, s->library_changes);
         buf_varint(out, s->script_flushes);
     }
-    if (s->sentinel.epoch || s->backup_id || s->has_feeds)
-        buf_varint(out, s->sentinel.master), buf_varint(out, s->sentinel.epoch);
+    if (s->sentinel.epoch || s->backup_id || s->has_feeds) {
+        buf_varint(out, s->sentinel.master);
+        buf_varint(out, s->sentinel.epoch);
+    }
     if (s->backup_id || s->has_feeds) buf_u64(out, s->backup_id);
     if (s->has_feeds || s->custody.revision) buf_u8(out, s->has_feeds);
     if (s->custody.revision) ring_custody_encode(&s->custody, out);
@@ -165,7 +169,10 @@ void ring_row_encode(const struct ring_row *row, struct buf *out)
     switch (row->type) {
     case RING_ROW_SETTINGS: settings_put(&row->settings, out); break;
     case RING_ROW_NODE: node_put(&row->node, out); break;
-    case RING_ROW_USERS: buf_varint(out, row->users.epoch), buf_blob(out, row->users.list); break;
+    case RING_ROW_USERS:
+        buf_varint(out, row->users.epoch);
+        buf_blob(out, row->users.list);
+        break;
     case RING_ROW_PARAMETERS:
         buf_varint(out, row->parameters.epoch);
         buf_blob(out, row->parameters.list);

@@ -78,7 +78,10 @@ static const char *pattern_problem(struct bytes p)
 /* Applies one item of an edit. Returns NULL on success, and otherwise the reason. */
 static const char *patterns_edit(struct patterns *set, struct bytes item)
 {
-    if (bytes_equal(item, BYTES("none"))) return set->count = 0, NULL;
+    if (bytes_equal(item, BYTES("none"))) {
+        set->count = 0;
+        return NULL;
+    }
     bool removes = item.size && item.data[0] == '-';
     struct bytes pattern = bytes_of(item.data + removes, item.size - removes);
     const char *problem = pattern_problem(pattern);

@@ -136,8 +136,10 @@ static uint16_t least_busy_node(const struct decider *d, uint64_t among)
     unsigned least = d->limits.busy_percent + 1u;
     for (uint16_t i = 1; i <= NODE_POSITIONS; i++) {
         const struct layout_node *n = &d->in->node[i];
-        if (among >> i & 1 && is_serving(n) && n->reported && n->report.busy_percent < least)
-            best = n->id, least = n->report.busy_percent;
+        if (among >> i & 1 && is_serving(n) && n->reported && n->report.busy_percent < least) {
+            best = n->id;
+            least = n->report.busy_percent;
+        }
     }
     return best;
 }
@@ -227,7 +229,8 @@ static bool split_peak(struct decider *d, const struct layout_peak *p, uint8_t r
 {
     const struct layout_group *g = group_of_peak(d, p);
     struct layout_state *s = d->state;
-    d->out->group = g->id, d->out->peak = *p;
+    d->out->group = g->id;
+    d->out->peak = *p;
     if (!layout_peak_is_divisible(p)) {
         if (s->declined_at && !has_lasted(d, s->declined_at, REVERSAL_PERIODS)) return false;
         s->declined_at = d->in->now_ms;
@@ -314,7 +317,8 @@ static void split_step(struct decider *d, const struct layout_group *g, uint16_t
     if (!d->ids_left || width(g) < 2) {
         decide(d, LAYOUT_SET_GOAL, LAYOUT_FOR_LIMIT);
     } else if (!g->moving && g->leader) {
-        d->out->group = g->id, d->out->slot = slot;
+        d->out->group = g->id;
+        d->out->slot = slot;
         decide(d, LAYOUT_SPLIT, LAYOUT_FOR_GOAL);
     }
 }

@@ -32,7 +32,10 @@ void layout_report_encode(const struct layout_report *r, struct buf *out)
     peak_put(&r->largest, out);
     peak_put(&r->hottest, out);
     for (uint8_t i = 1; i <= NODE_POSITIONS; i++)
-        if (r->rtt_us[i]) buf_u8(out, i), buf_varint(out, r->rtt_us[i]);
+        if (r->rtt_us[i]) {
+            buf_u8(out, i);
+            buf_varint(out, r->rtt_us[i]);
+        }
 }
 
 bool layout_report_decode(struct bytes in, struct layout_report *out)

@@ -272,7 +272,10 @@ static int api_sha1hex(lua_State *L)
     size_t size;
     if (lua_gettop(L) != 1) return api_error(L, "ERR wrong number of arguments");
     const char *text = lua_tolstring(L, 1, &size);
-    if (!text) text = "", size = 0;
+    if (!text) {
+        text = "";
+        size = 0;
+    }
     engine_charge(engine_of(L), L, size / 16);
     script_sha1_hex(bytes_of(text, size), sha);
     lua_pushlstring(L, sha, sizeof sha);
@@ -398,18 +401,27 @@ static void push_common(lua_State *L)
     lua_pushliteral(L, REDIS_VERSION);
     lua_setfield(L, -2, "REDIS_VERSION");
     set_number(L, "VALKEY_VERSION_NUM", VALKEY_VERSION_NUM);
-    lua_pushliteral(L, VALKEY_VERSION), lua_setfield(L, -2, "VALKEY_VERSION");
-    lua_pushliteral(L, "synod"), lua_setfield(L, -2, "SERVER_NAME");
+    lua_pushliteral(L, VALKEY_VERSION);
+    lua_setfield(L, -2, "VALKEY_VERSION");
+    lua_pushliteral(L, "synod");
+    lua_setfield(L, -2, "SERVER_NAME");
 }
 
 void api_push(lua_State *L)
 {
     push_common(L);
-    lua_pushcfunction(L, api_call), lua_setfield(L, -2, "call");
-    lua_pushcfunction(L, api_pcall), lua_setfield(L, -2, "pcall");
-    lua_pushcfunction(L, api_acl_check), lua_setfield(L, -2, "acl_check_cmd");
-    lua_pushcfunction(L, api_breakpoint), lua_setfield(L, -2, "breakpoint");
-    lua_pushcfunction(L, api_debug), lua_setfield(L, -2, "debug");
-    lua_pushcfunction(L, api_true), lua_setfield(L, -2, "replicate_commands");
-    lua_pushcfunction(L, library_register), lua_setfield(L, -2, "register_function");
+    lua_pushcfunction(L, api_call);
+    lua_setfield(L, -2, "call");
+    lua_pushcfunction(L, api_pcall);
+    lua_setfield(L, -2, "pcall");
+    lua_pushcfunction(L, api_acl_check);
+    lua_setfield(L, -2, "acl_check_cmd");
+    lua_pushcfunction(L, api_breakpoint);
+    lua_setfield(L, -2, "breakpoint");
+    lua_pushcfunction(L, api_debug);
+    lua_setfield(L, -2, "debug");
+    lua_pushcfunction(L, api_true);
+    lua_setfield(L, -2, "replicate_commands");
+    lua_pushcfunction(L, library_register);
+    lua_setfield(L, -2, "register_function");
 }

@@ -118,7 +118,9 @@ static bool charge_view(struct script_engine *e, uint64_t now)
              by_commands = e->view->work - t->charged_work;
     if (elapsed > by_commands + ns) ns = elapsed - by_commands;
     bool may_go_on = view_work(e->view, ns);
-    t->charged_steps = e->steps, t->charged_at = now, t->charged_work = e->view->work;
+    t->charged_steps = e->steps;
+    t->charged_at = now;
+    t->charged_work = e->view->work;
     return may_go_on;
 }
 
@@ -302,15 +304,23 @@ static void error_text(lua_State *L, const char *name, struct buf *text)
     size_t size = 0;
     const char *err = NULL;
     bool table = lua_istable(L, -1);
-    if (table) lua_pushliteral(L, "err"), lua_rawget(L, -2);
+    if (table) {
+        lua_pushliteral(L, "err");
+        lua_rawget(L, -2);
+    }
     if (lua_type(L, -1) == LUA_TSTRING) err = lua_tolstring(L, -1, &size);
-    if (!err) err = "ERR unknown error", size = strlen(err);
+    if (!err) {
+        err = "ERR unknown error";
+        size = strlen(err);
+    }
     if (!table && strncmp(err, "ERR ", 4) != 0) buf_append_bytes(text, BYTES("ERR "));
     buf_append(text, err, size);
     if (table) lua_pop(L, 1);
     if (!table || !name) return;
-    lua_pushliteral(L, "source"), lua_rawget(L, -2);
-    lua_pushliteral(L, "line"), lua_rawget(L, -3);
+    lua_pushliteral(L, "source");
+    lua_rawget(L, -2);
+    lua_pushliteral(L, "line");
+    lua_rawget(L, -3);
     buf_printf(text, " script: %s", name);
     if (lua_isstring(L, -2) && lua_isnumber(L, -1))
         buf_printf(text, ", on %s:%d", lua_tostring(L, -2), (int)lua_tonumber(L, -1));
@@ -478,9 +488,13 @@ static void engine_run(struct script_runner *r, struct view *v, const struct scr
         reply_error(out, open_error(e));
         return;
     }
-    e->view = v, e->call = call, e->out = out;
+    e->view = v;
+    e->call = call;
+    e->out = out;
     if (shared_time_left(e, v)) run_call(e);
-    e->view = NULL, e->call = NULL, e->out = NULL;
+    e->view = NULL;
+    e->call = NULL;
+    e->out = NULL;
 }
 
 /* ---- validation without running ---- */
@@ -543,8 +557,10 @@ void script_engine_free(struct script_engine *e)
 {
     chunks_clear(e);
     if (e->lua) lua_close(e->lua);
-    map_deinit(&e->by_hash), map_deinit(&e->by_sha);
-    buf_deinit(&e->reply), buf_deinit(&e->text);
+    map_deinit(&e->by_hash);
+    map_deinit(&e->by_sha);
+    buf_deinit(&e->reply);
+    buf_deinit(&e->text);
     key_discovery_deinit(&e->key_discovery);
     mem_free(e->args);
     mem_free(e);

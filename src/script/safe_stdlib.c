@@ -43,7 +43,8 @@ static int guard_pcall(lua_State *L)
 {
     int count = catching(L);
     if (lua_toboolean(L, 1) || !lua_istable(L, 2)) return count;
-    lua_pushliteral(L, "err"), lua_rawget(L, 2);
+    lua_pushliteral(L, "err");
+    lua_rawget(L, 2);
     lua_remove(L, lua_type(L, 3) == LUA_TSTRING ? 2 : 3);
     return count;
 }
@@ -315,8 +316,10 @@ void safe_stdlib_install(lua_State *L)
      * no allocation there. */
     static const char *const kept[] = {"C stack overflow", "error in error handling",
                                        "cannot resume non-suspended coroutine"};
-    for (size_t i = 0; i < COUNT_OF(kept); i++)
-        lua_pushboolean(L, true), lua_setfield(L, LUA_REGISTRYINDEX, kept[i]);
+    for (size_t i = 0; i < COUNT_OF(kept); i++) {
+        lua_pushboolean(L, true);
+        lua_setfield(L, LUA_REGISTRYINDEX, kept[i]);
+    }
     for (const struct guard *g = guards; g < guards + COUNT_OF(guards); g++) {
         lua_getglobal(L, g->library);
         lua_getfield(L, -1, g->upvalue ? g->upvalue : g->name);

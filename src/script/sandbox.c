@@ -20,14 +20,17 @@ static int handle_error(lua_State *L)
     for (int level = 1; !placed && lua_getstack(L, level, &ar); level++)
         placed = lua_getinfo(L, "Sl", &ar) && ar.what[0] != 'C';
     lua_createtable(L, 0, 3);
-    if (lua_istable(L, 1))
-        lua_pushliteral(L, "err"), lua_rawget(L, 1);
-    else
+    if (lua_istable(L, 1)) {
+        lua_pushliteral(L, "err");
+        lua_rawget(L, 1);
+    } else
         lua_pushfstring(L, "ERR %s", lua_isstring(L, 1) ? lua_tostring(L, 1) : luaL_typename(L, 1));
     lua_setfield(L, -2, "err");
     if (!placed) return 1;
-    lua_pushstring(L, ar.source), lua_setfield(L, -2, "source");
-    lua_pushinteger(L, ar.currentline), lua_setfield(L, -2, "line");
+    lua_pushstring(L, ar.source);
+    lua_setfield(L, -2, "source");
+    lua_pushinteger(L, ar.currentline);
+    lua_setfield(L, -2, "line");
     return 1;
 }
 
@@ -85,9 +88,12 @@ static void protect(lua_State *L)
     int real = lua_gettop(L);
     lua_newtable(L); /* The proxy. */
     lua_createtable(L, 0, 3);
-    lua_pushvalue(L, real), lua_setfield(L, -2, "__index");
-    lua_pushcfunction(L, refuse_write), lua_setfield(L, -2, "__newindex");
-    lua_pushvalue(L, -2), lua_setfield(L, -2, "__metatable");
+    lua_pushvalue(L, real);
+    lua_setfield(L, -2, "__index");
+    lua_pushcfunction(L, refuse_write);
+    lua_setfield(L, -2, "__newindex");
+    lua_pushvalue(L, -2);
+    lua_setfield(L, -2, "__metatable");
     (void)lua_setmetatable(L, -2);
     lua_remove(L, real);
 }
@@ -142,7 +148,8 @@ static void base_push(lua_State *L)
                                         NULL};
     pick(L, "_G", names);
     lua_createtable(L, 0, 1);
-    lua_pushcfunction(L, refuse_unknown), lua_setfield(L, -2, "__index");
+    lua_pushcfunction(L, refuse_unknown);
+    lua_setfield(L, -2, "__index");
     (void)lua_setmetatable(L, -2);
 }
 
@@ -155,7 +162,8 @@ static void string_push(lua_State *L)
     /* Make these functions the methods of strings, and hide the string metatable from scripts. */
     lua_pushliteral(L, "");
     (void)lua_getmetatable(L, -1);
-    lua_pushvalue(L, -3), lua_setfield(L, -2, "__index");
+    lua_pushvalue(L, -3);
+    lua_setfield(L, -2, "__index");
     lua_newtable(L);
     protect(L);
     lua_setfield(L, -2, "__metatable");
@@ -176,8 +184,10 @@ static void math_push(lua_State *L)
         "floor", "fmod", "frexp", "huge", "ldexp", "log",  "log10", "max",  "min",  "mod",
         "modf",  "pi",   "pow",   "rad",  "sin",   "sinh", "sqrt",  "tan",  "tanh", NULL};
     pick(L, "math", names);
-    lua_pushcfunction(L, math_random), lua_setfield(L, -2, "random");
-    lua_pushcfunction(L, math_seed), lua_setfield(L, -2, "randomseed");
+    lua_pushcfunction(L, math_random);
+    lua_setfield(L, -2, "random");
+    lua_pushcfunction(L, math_seed);
+    lua_setfield(L, -2, "randomseed");
 }
 
 static void coroutine_push(lua_State *L)
@@ -200,7 +210,8 @@ static int os_clock(lua_State *L)
 static void os_push(lua_State *L)
 {
     lua_createtable(L, 0, 1);
-    lua_pushcfunction(L, os_clock), lua_setfield(L, -2, "clock");
+    lua_pushcfunction(L, os_clock);
+    lua_setfield(L, -2, "clock");
 }
 
 void sandbox_make(struct script_engine *e, lua_State *L)
@@ -214,7 +225,10 @@ void sandbox_make(struct script_engine *e, lua_State *L)
                    {"redis", api_push},        {"cjson", json_push},
                    {"cmsgpack", msgpack_push}, {"struct", struct_push},
                    {"bit", bit_push},          {"os", os_push}};
-    for (size_t i = 0; i < COUNT_OF(open); i++) lua_pushcfunction(L, open[i]), lua_call(L, 0, 0);
+    for (size_t i = 0; i < COUNT_OF(open); i++) {
+        lua_pushcfunction(L, open[i]);
+        lua_call(L, 0, 0);
+    }
     safe_stdlib_install(L);
     base_push(L);
     for (size_t i = 0; i < COUNT_OF(library); i++) {
@@ -222,10 +236,12 @@ void sandbox_make(struct script_engine *e, lua_State *L)
         protect(L);
         lua_setfield(L, -2, library[i].name);
     }
-    lua_getfield(L, -1, "redis"), lua_setfield(L, -2, "server");
+    lua_getfield(L, -1, "redis");
+    lua_setfield(L, -2, "server");
     lua_pushvalue(L, -1);
     protect(L);
-    lua_pushvalue(L, -1), lua_setfield(L, -3, "_G");
+    lua_pushvalue(L, -1);
+    lua_setfield(L, -3, "_G");
     /* The proxy becomes the environment of all code compiled from now on, including in
      * coroutines. */
     lua_replace(L, LUA_GLOBALSINDEX);

@@ -50,7 +50,10 @@ static void put_expiry(struct buf *out, uint16_t slot, uint64_t ms,
 {
     keys_kind(out, slot, target.db ? KEYS_DB_EXPIRY : target.kind);
     put_be(out, ms, 8);
-    if (target.db) buf_u8(out, target.kind), buf_u8(out, target.db);
+    if (target.db) {
+        buf_u8(out, target.kind);
+        buf_u8(out, target.db);
+    }
     buf_append_bytes(out, target.key);
 }
 

@@ -80,7 +80,10 @@ void shard_record_encode_count(struct buf *out, struct key_count c)
     buf_u16(out, c.slot | (c.db ? COUNT_HAS_DB : 0) | (has_bytes ? COUNT_HAS_BYTES : 0));
     if (c.db) buf_u8(out, c.db);
     buf_varint(out, (uint64_t)c.keys);
-    if (has_bytes) buf_varint(out, zigzag_encode(c.bytes)), buf_u8(out, 1);
+    if (has_bytes) {
+        buf_varint(out, zigzag_encode(c.bytes));
+        buf_u8(out, 1);
+    }
 }
 
 int shard_record_next_count(const struct shard_record *r, struct reader *counts,
@@ -173,7 +176,8 @@ static enum engine_result records_visit(struct engine *e,
         result = ENGINE_E_IO;
     }
     if (it) engine_iter_free(e, it);
-    buf_deinit(&lo), buf_deinit(&hi);
+    buf_deinit(&lo);
+    buf_deinit(&hi);
     return result == ENGINE_ABSENT ? ENGINE_FOUND : result;
 }
 
@@ -480,6 +484,8 @@ int shard_recover(struct engine *e, uint32_t group, struct paxos_id config_id, s
         buf_append(&one.value, counts.at, reader_remaining(&counts));
         error = engine_ingest(e, &source);
     }
-    buf_deinit(&old), buf_deinit(&one.key), buf_deinit(&one.value);
+    buf_deinit(&old);
+    buf_deinit(&one.key);
+    buf_deinit(&one.value);
     return error;
 }

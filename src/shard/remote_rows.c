@@ -291,7 +291,10 @@ bool remote_rows_add(struct remote_rows *r, struct reader *in, bool keys)
     if (keys && is_point(lo, hi)) {
         struct bytes value = {0};
         /* The key equals `lo`. */
-        if (count) (void)reader_blob(&again), value = reader_blob(&again);
+        if (count) {
+            (void)reader_blob(&again);
+            value = reader_blob(&again);
+        }
         point_add(r, lo, count ? &value : NULL);
         return true;
     }

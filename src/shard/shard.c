@@ -165,7 +165,8 @@ static void shard_open_layers(struct shard *s, const struct shard_options *optio
                                                     .record = record,
                                                     .flushed = shard_flush_ended,
                                                     .ctx = owner_of(s)});
-    buf_deinit(&lo), buf_deinit(&hi);
+    buf_deinit(&lo);
+    buf_deinit(&hi);
 }
 
 struct shard *shard_new(const struct shard_options *options, char *error, size_t error_size)
@@ -197,7 +198,8 @@ struct shard *shard_new(const struct shard_options *options, char *error, size_t
                  "group %u: the replica metadata in the storage engine is unreadable or damaged; "
                  "move this data directory away and join the node again as a new node",
                  s->group);
-    buf_deinit(&key), buf_deinit(&record);
+    buf_deinit(&key);
+    buf_deinit(&record);
     if (ok) return s;
     shard_free(s);
     return NULL;
@@ -359,7 +361,8 @@ static void child_add(struct shard *s, const struct shard_record *r)
     keys_slot(&at, r->slot_lo);
     keys_applied(&key, r->group);
     layers_narrow(s->layers, buf_bytes(&at), buf_bytes(&key), buf_bytes(&n->record));
-    buf_deinit(&at), buf_deinit(&key);
+    buf_deinit(&at);
+    buf_deinit(&key);
     if (MUTANT(split_child_opened_early)) report_children(o, r->applied);
 }
 
@@ -482,7 +485,10 @@ static bool shard_merge(struct shard *s, const struct effect *e)
         keys_slot(&hi, s->slot_hi);
         layers_widen(s->layers, buf_bytes(&hi), buf_bytes(&key), buf_bytes(&tombstone));
     }
-    buf_deinit(&value), buf_deinit(&key), buf_deinit(&hi), buf_deinit(&tombstone);
+    buf_deinit(&value);
+    buf_deinit(&key);
+    buf_deinit(&hi);
+    buf_deinit(&tombstone);
     return good;
 }
 
@@ -877,7 +883,8 @@ static bool rows_of_kind(struct shard *s, uint16_t slot, uint8_t kind, struct ro
     keys_kind(&hi, slot, kind + 1);
     enum engine_result result =
         layers_range_applied(s->layers, buf_bytes(&lo), buf_bytes(&hi), true, row_visit, walk);
-    buf_deinit(&lo), buf_deinit(&hi);
+    buf_deinit(&lo);
+    buf_deinit(&hi);
     return result == ENGINE_ABSENT;
 }
 

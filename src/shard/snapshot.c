@@ -539,7 +539,8 @@ static void finish_run(void *ctx)
         in->error = ingest_buffered(in, buf_bytes(&value));
         in->live = !in->error;
     }
-    buf_deinit(&value), buf_deinit(&own_value);
+    buf_deinit(&value);
+    buf_deinit(&own_value);
 }
 
 void snapshot_in_finish(struct snapshot_in *in, void (*done)(void *ctx, int error), void *ctx)

@@ -118,8 +118,10 @@ bool member_start(struct member *m)
     ASSERT(m->state == MEMBER_DOWN);
     m->start_count++;
     m->stopping = m->killed_in_write = false;
-    for (uint32_t g = 0; g < SIM_GROUPS_MAX; g++)
-        m->observed[g].replica = m->observed[g].seen_replica = 0, m->observed[g].row_epoch = 0;
+    for (uint32_t g = 0; g < SIM_GROUPS_MAX; g++) {
+        m->observed[g].replica = m->observed[g].seen_replica = 0;
+        m->observed[g].row_epoch = 0;
+    }
     m->exit_message[0] = 0;
     faulty_engine_open(m);
     m->config.trace = world_trace(s->w, m->host);

@@ -53,7 +53,11 @@ void regions_draw_knobs(struct sim *s)
     s->link_ns = 50 * MICROSECOND;
     s->latency_ns = r->rtt_max_ns / 2;
     if (timing->lease_ms <= 400) /* the server's defaults */
-        timing->lease_ms = 400, timing->election_ms = 300, timing->heartbeat_ms = 50;
+    {
+        timing->lease_ms = 400;
+        timing->election_ms = 300;
+        timing->heartbeat_ms = 50;
+    }
     s->knobs.dead_node_timeout_ms = (uint32_t)draw(r, 1000, 4000);
     s->knobs.layout_period_ms = (uint32_t)draw(r, 2, 5) * 100;
 }

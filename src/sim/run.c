@@ -127,7 +127,10 @@ static void draw_witness(struct sim *s, uint64_t spares)
     bool two = draw(s, 0, 3) && s->initial_nodes == 3 && !s->options.nodes;
     s->witness = spares && draw(s, 0, 2) == 0;
     if (!s->witness) return;
-    if (two) s->initial_nodes--, s->nodes--;
+    if (two) {
+        s->initial_nodes--;
+        s->nodes--;
+    }
     SIM_COUNT(s, witnesses);
 }
 

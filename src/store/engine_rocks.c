@@ -488,7 +488,10 @@ static void rocks_reclaim(struct engine *e)
         if (rocksdb_livefiles_level(files, i) > last) last = rocksdb_livefiles_level(files, i);
     for (int i = 0; i < count; i++) {
         uint64_t score = reclaim_score(files, i, last);
-        if (score > most) most = score, best = i;
+        if (score > most) {
+            most = score;
+            best = i;
+        }
     }
     if (best >= 0) {
         size_t lo_size, hi_size;
@@ -555,7 +558,8 @@ static void ingest_key(struct ingest *g, struct bytes key, struct bytes value, b
     if (g->error) return; /* No file is open: finishing or opening one failed. */
     g->open_system = system;
     g->open_bytes += key.size + value.size;
-    g->keys++, g->bytes += value.size;
+    g->keys++;
+    g->bytes += value.size;
     if (deleted)
         rocksdb_sstfilewriter_delete(g->writer, (const char *)key.data, key.size, &g->error);
     else
@@ -678,7 +682,10 @@ static int file_next(const rocksdb_livefiles_t *files, uint64_t from, uint64_t *
     for (int i = 0; i < rocksdb_livefiles_count(files); i++) {
         const char *slash = strrchr(rocksdb_livefiles_name(files, i), '/');
         uint64_t n = slash ? strtoull(slash + 1, NULL, 10) : 0;
-        if (n >= from && (best < 0 || n < *number)) best = i, *number = n;
+        if (n >= from && (best < 0 || n < *number)) {
+            best = i;
+            *number = n;
+        }
     }
     return best;
 }
@@ -929,9 +936,10 @@ static int dir_make(const char *path)
     const char *slash = strrchr(path, '/');
     if (slash == path)
         buf_append(&parent, "/", 2);
-    else if (slash)
-        buf_append(&parent, path, (size_t)(slash - path)), buf_u8(&parent, 0);
-    else
+    else if (slash) {
+        buf_append(&parent, path, (size_t)(slash - path));
+        buf_u8(&parent, 0);
+    } else
         buf_append(&parent, ".", 2);
     int fd = open((const char *)parent.data, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
     buf_deinit(&parent);

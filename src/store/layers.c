@@ -873,7 +873,8 @@ static struct memtable *fold(const struct layers *s, struct memtable *older, str
     memtable_set_applied(both, s->applied);
     memtable_freeze(both);
     clear_plan_deinit(&plan);
-    memtable_free(older), memtable_free(newer);
+    memtable_free(older);
+    memtable_free(newer);
     return both;
 }
 
@@ -1022,7 +1023,10 @@ enum engine_result layers_each_live(struct layers *s,
 {
     struct ranges trash = {0};
     struct clear_plan plan = {s->scheme};
-    if (!plan_garbage(s, &plan)) return clear_plan_deinit(&plan), ENGINE_E_IO;
+    if (!plan_garbage(s, &plan)) {
+        clear_plan_deinit(&plan);
+        return ENGINE_E_IO;
+    }
     ranges_add_trash(&trash, s->memtable, s->applied);
     if (s->immutable) ranges_add_trash(&trash, s->immutable, s->applied);
     ranges_sort(&trash);
@@ -1054,7 +1058,8 @@ enum engine_result layers_digest(struct layers *s, uint64_t *digest, uint64_t *k
 {
     uint64_t digest_and_keys[2] = {0};
     enum engine_result result = layers_each_live(s, add_to_digest, digest_and_keys);
-    *digest = digest_and_keys[0], *keys = digest_and_keys[1];
+    *digest = digest_and_keys[0];
+    *keys = digest_and_keys[1];
     return result;
 }
 

@@ -47,7 +47,10 @@ struct memtable {
 
 static void change_begin(struct memtable *t)
 {
-    if (t->pin_count) pthread_mutex_lock(&t->mutex), t->changes++;
+    if (t->pin_count) {
+        pthread_mutex_lock(&t->mutex);
+        t->changes++;
+    }
 }
 
 static void change_end(struct memtable *t)
@@ -438,7 +441,10 @@ static bool trash_remove_row(struct memtable *t, const struct mark *m)
     struct bytes prefix = bytes_of(m->prefix, m->prefix_size);
     unsigned at;
     const struct btree_leaf *leaf = btree_seek(&t->tree, prefix, &at);
-    while (leaf && at == leaf->node.count) leaf = leaf->next, at = 0;
+    while (leaf && at == leaf->node.count) {
+        leaf = leaf->next;
+        at = 0;
+    }
     struct btree_record *r = leaf ? leaf->node.record[at] : NULL;
     if (!r || r->key_size < prefix.size || r->position > m->position) return false;
     if (memcmp(btree_record_key_at(r), prefix.data, prefix.size) != 0) return false;
@@ -645,7 +651,10 @@ enum memtable_result memtable_next(struct memtable_cursor *c, struct bytes *key,
         if (c->after_key) (void)cursor_step(c, key, value);
     }
     enum memtable_result found = cursor_step(c, key, value);
-    if (found != MEMTABLE_NONE) c->key = *key, c->after_key = true;
+    if (found != MEMTABLE_NONE) {
+        c->key = *key;
+        c->after_key = true;
+    }
     c->needs_lock = !t->frozen;
     pthread_mutex_unlock((pthread_mutex_t *)&t->mutex);
     return found;

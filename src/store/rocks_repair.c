@@ -87,7 +87,8 @@ static int file_write(struct rocks_fs *fs, const char *path, struct bytes bytes)
     int error = rocks_fs_write_file(fs, (char *)new.data, bytes.data, bytes.size);
     if (!error && rename((char *)new.data, (char *)name.data) != 0) error = -errno;
     if (!error) error = dir_sync(path);
-    buf_deinit(&new), buf_deinit(&name);
+    buf_deinit(&new);
+    buf_deinit(&name);
     return error;
 }
 
@@ -111,7 +112,9 @@ int rocks_repair_write(struct rocks_fs *fs, const char *path, rocksdb_t *db,
     buf_u64(&whole, hash64(buf_bytes(&body), 0));
     buf_append_bytes(&whole, buf_bytes(&body));
     if (!error) error = file_write(fs, path, buf_bytes(&whole));
-    buf_deinit(&body), buf_deinit(&rows), buf_deinit(&whole);
+    buf_deinit(&body);
+    buf_deinit(&rows);
+    buf_deinit(&whole);
     return error;
 }
 

@@ -74,7 +74,9 @@ static void block_grow(struct wal_block *b, size_t size)
     uint8_t *raw = mem_alloc(capacity + IO_BLOCK), *data = wal_align_buffer(raw);
     if (b->size) memcpy(data, b->data, b->size);
     mem_free(b->raw);
-    b->raw = raw, b->data = data, b->capacity = capacity;
+    b->raw = raw;
+    b->data = data;
+    b->capacity = capacity;
 }
 
 static void block_free(struct wal_block *b)

@@ -361,7 +361,10 @@ static bool group_is_cold(const struct wal *l, const struct wal_group *g)
 {
     uint64_t live = 0, bytes = 0, limit = l->options.segment_bytes / 64;
     if (limit > WAL_COLD_BYTES) limit = WAL_COLD_BYTES;
-    for (uint32_t i = 0; i < g->run_count; i++) live += g->run[i].live, bytes += g->run[i].bytes;
+    for (uint32_t i = 0; i < g->run_count; i++) {
+        live += g->run[i].live;
+        bytes += g->run[i].bytes;
+    }
     return live <= WAL_COLD_ENTRIES && bytes <= limit;
 }
 

@@ -85,7 +85,10 @@ bool wal_block_decode(struct bytes in, uint64_t wal_id, uint64_t offset, struct 
 
 static uint8_t *put_varint(uint8_t *p, uint64_t v)
 {
-    while (v >= 0x80) *p++ = (uint8_t)(v | 0x80), v >>= 7;
+    while (v >= 0x80) {
+        *p++ = (uint8_t)(v | 0x80);
+        v >>= 7;
+    }
     *p++ = (uint8_t)v;
     return p;
 }

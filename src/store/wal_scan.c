@@ -81,7 +81,9 @@ static const uint8_t *read_at(struct scan *s, uint32_t i, uint64_t offset, uint6
         w->data = mem_alloc(size);
         w->capacity = size;
     }
-    w->file = i, w->offset = offset, w->size = size;
+    w->file = i;
+    w->offset = offset;
+    w->size = size;
     int64_t got = io_file_read_blocking(s->io, f->file, w->data, size, offset);
     if (got == (int64_t)size) return w->data;
     s->read_error =
@@ -393,5 +395,7 @@ void scan_deinit(struct scan *s)
     buf_deinit(&s->plain);
     mem_free(s->file);
     mem_free(s->window.data);
-    s->file = NULL, s->window.data = NULL, s->count = 0;
+    s->file = NULL;
+    s->window.data = NULL;
+    s->count = 0;
 }

@@ -48,9 +48,16 @@ static const char *format_time(int64_t ms, char out[TIME_SIZE])
 static const char *format_duration(int64_t ms, char out[TIME_SIZE])
 {
     int s = (int)((ms + 500) / 1000);
-    if (s < 120) return snprintf(out, TIME_SIZE, "%d s", s), out;
-    if (s < 7200) return snprintf(out, TIME_SIZE, "%d min", (s + 30) / 60), out;
-    return snprintf(out, TIME_SIZE, "%.1f h", s / 3600.0), out;
+    if (s < 120) {
+        snprintf(out, TIME_SIZE, "%d s", s);
+        return out;
+    }
+    if (s < 7200) {
+        snprintf(out, TIME_SIZE, "%d min", (s + 30) / 60);
+        return out;
+    }
+    snprintf(out, TIME_SIZE, "%.1f h", s / 3600.0);
+    return out;
 }
 
 /* ---- the lists of all nodes ---- */
@@ -217,9 +224,10 @@ static bool fetch_report(struct client *c, const struct history_args *a, int64_t
         admin_call(c, "SYNOD HISTORY FROM %lld TO %lld STEP %lld NODE %lld", (long long)a->from_ms,
                    (long long)a->to_ms, (long long)step_ms, (long long)node);
     if (!r) return false;
-    if (r->type == CLIENT_ERROR)
-        return admin_report_error(r),
-               bytes_starts_with(r->text, "ERR node ") || bytes_starts_with(r->text, "TRYAGAIN");
+    if (r->type == CLIENT_ERROR) {
+        admin_report_error(r);
+        return bytes_starts_with(r->text, "ERR node ") || bytes_starts_with(r->text, "TRYAGAIN");
+    }
     json_t *report = json_loadb((const char *)r->text.data, r->text.size, 0, NULL);
     if (!report) cli_fail("node %lld sent a malformed history", (long long)node);
     (void)json_array_append_new(reports, report);
@@ -230,8 +238,10 @@ static int run(const struct history_args *a)
 {
     struct cluster_status status = {0};
     struct client *c = admin_connect(a->at);
-    if (!c || (!a->node && !admin_fetch_status(&c, a->at, &status)))
-        return client_free(c), EXIT_FAILED;
+    if (!c || (!a->node && !admin_fetch_status(&c, a->at, &status))) {
+        client_free(c);
+        return EXIT_FAILED;
+    }
     json_t *reports = json_array();
     if (a->node) (void)fetch_report(c, a, (int64_t)a->node, reports);
     for (const struct status_node *n = status.node; n && n < status.node + status.node_count; n++) {
@@ -241,7 +251,10 @@ static int run(const struct history_args *a)
             break;
     }
     bool any = json_array_size(reports);
-    if (any && a->json) json_dumpf(reports, stdout, JSON_COMPACT), putchar('\n');
+    if (any && a->json) {
+        json_dumpf(reports, stdout, JSON_COMPACT);
+        putchar('\n');
+    }
     if (any && !a->json) print_reports(a, reports);
     json_decref(reports);
     status_free(&status);

@@ -175,7 +175,8 @@ static void load_indexes(struct partial *p)
             importer_report_index(reader_blob(&name),
                                   "not created, because this release cannot parse its definition");
     }
-    buf_deinit(&definitions), buf_deinit(&error);
+    buf_deinit(&definitions);
+    buf_deinit(&error);
 }
 
 /* Removes the indexes that cover a key of database 0, or with NULL all, from the list. */
@@ -208,8 +209,14 @@ static bool copy_key(struct partial *p, struct bytes meta_key, struct bytes meta
     if (!object_decode(meta_key, meta_value, &p->key)) return false;
     p->matched++;
     p->view.db = db_of(meta_key);
-    if (has_expired(p)) return p->expired++, true;
-    if (p->view.db >= p->databases) return p->other_db_keys++, true;
+    if (has_expired(p)) {
+        p->expired++;
+        return true;
+    }
+    if (p->view.db >= p->databases) {
+        p->other_db_keys++;
+        return true;
+    }
     if (!p->view.db) take_indexes(p, &p->key.key, true);
     p->part = (struct dump_part){.target = RDB_FOR_REDIS, .bytes_max = PART_BYTES};
     p->has_more_parts = true;
@@ -328,7 +335,9 @@ static int replay_and_copy(struct partial *p, struct replay_options replay)
     int status = good ? report_result(p, clock_ms() - began_ms) : report_failure(p);
     view_deinit(&p->view);
     row_copies_free(&p->lent);
-    buf_deinit(&p->row), buf_deinit(&p->part_bytes), buf_deinit(&p->schemas);
+    buf_deinit(&p->row);
+    buf_deinit(&p->part_bytes);
+    buf_deinit(&p->schemas);
     return status;
 }
 

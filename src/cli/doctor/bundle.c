@@ -148,7 +148,10 @@ static json_t *slow_command_json(const json_t *pairs)
     for (size_t i = 0; i < json_array_size(pairs); i += 2) {
         const char *name = json_string_value(json_array_get(pairs, i));
         json_t *value = json_array_get(pairs, i + 1);
-        if (json_is_array(value)) name = "slowest-us", value = json_array_get(value, 2);
+        if (json_is_array(value)) {
+            name = "slowest-us";
+            value = json_array_get(value, 2);
+        }
         if (name &&
             (json_is_integer(value) || (strcmp(name, "command") == 0 && json_is_string(value) &&
                                         command_named(json_string_value(value)))))

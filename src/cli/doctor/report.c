@@ -39,7 +39,9 @@ void report_add(struct report *r, enum severity severity, const struct survey_no
     va_end(args);
     snprintf(e.fix, sizeof e.fix, "%s", fix ? fix : "");
     snprintf(e.detail, sizeof e.detail, "%s", detail ? detail : "");
-    terminal_clean_line(e.text), terminal_clean_line(e.fix), terminal_clean_line(e.detail);
+    terminal_clean_line(e.text);
+    terminal_clean_line(e.fix);
+    terminal_clean_line(e.detail);
     for (size_t i = 0; i < r->survey->count; i++)
         e.nodes |= (uint64_t)(r->survey->node[i] == n) << i;
     for (struct report_entry *old = r->entry; old < r->entry + r->count; old++) {

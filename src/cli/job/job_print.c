@@ -68,7 +68,10 @@ bool job_print_list(const struct client_reply *list, FILE *out)
         fprintf(out, "%-10s  %-19s  %8.1f  %11s  %11s  ", v.state, time_text(v.submitted_ms, when),
                 (double)v.spent_ms / 1000, maps, reduces);
         put(out, v.name);
-        if (v.error[0]) fputs(": ", out), put(out, v.error);
+        if (v.error[0]) {
+            fputs(": ", out);
+            put(out, v.error);
+        }
         fputc('\n', out);
     }
     return true;

@@ -244,7 +244,10 @@ void job_result_print_page(struct job_result_printer *p, const struct job_result
 {
     struct buf text = {0};
     if (p->json) {
-        if (!p->json_notes) fputs("{\"rows\": [", p->out), p->json_notes = json_object();
+        if (!p->json_notes) {
+            fputs("{\"rows\": [", p->out);
+            p->json_notes = json_object();
+        }
         for (size_t i = 0; i < page->rows->count; i++) {
             if (p->rows + i) fputs(", ", p->out);
             print_json_row(&page->rows->items[i], p->out);

@@ -137,7 +137,8 @@ int job_run_watch(struct retry_client *client, struct job_watch *w)
     int status = EXIT_DONE;
     job_progress_begin(&bars, w->progress_out);
     client->stop_fd = interrupt_open(&old);
-    client->report = print_notice, client->ctx = &bars;
+    client->report = print_notice;
+    client->ctx = &bars;
     while (status == EXIT_DONE && !job_view_has_ended(&w->view) && !late) {
         if (w->view.state[0]) sleep_ms(POLL_INTERVAL_MS);
         status = watch_poll(client, w, &bars);

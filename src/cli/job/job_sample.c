@@ -65,7 +65,8 @@ static bool on_pair(void *ctx, uint32_t partition, struct bytes key, struct byte
     char number[40];
     (void)partition;
     if (!s->reduces) {
-        buf_blob(&s->pairs, key), buf_blob(&s->pairs, value);
+        buf_blob(&s->pairs, key);
+        buf_blob(&s->pairs, value);
     } else if (++s->row_count <= LINES_MAX && task_value_get(value, &v)) {
         struct bytes text = task_value_text(&v, number);
         buf_append_bytes(&s->rows, BYTES("  "));
@@ -183,6 +184,8 @@ int job_sample(const char *at, const struct job_args *args, const char *file, ui
     int status =
         spec.kind == JOB_KIND_TASKS ? EXIT_DONE : job_sample_read(at, &spec, count, &records);
     if (status == EXIT_DONE) status = run(&s, buf_bytes(&records), count);
-    buf_deinit(&records), buf_deinit(&s.pairs), buf_deinit(&s.rows);
+    buf_deinit(&records);
+    buf_deinit(&s.pairs);
+    buf_deinit(&s.rows);
     return status;
 }

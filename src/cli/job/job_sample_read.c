@@ -152,7 +152,10 @@ static bool find_keys(struct client *c, const struct job_spec *spec, uint32_t co
         const struct client_reply *r = call(c, spec->type ? 8 : 6, arg);
         if (!r || !(r = scan_items(r, cursor))) return false;
         for (size_t i = 0; i < r->count && found < count; i++)
-            if (!contains(keys, r->items[i].text)) buf_blob(keys, r->items[i].text), found++;
+            if (!contains(keys, r->items[i].text)) {
+                buf_blob(keys, r->items[i].text);
+                found++;
+            }
         if (found == count || strcmp(cursor, "0") == 0) return true;
         if (clock_ms() < enough_at) continue;
         if (found) {

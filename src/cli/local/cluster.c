@@ -94,7 +94,10 @@ static int conf_line(struct cluster *c, const char *path, int number, char *line
         return cli_fail("%s:%d: '%s' is not a number in the valid range; correct this line", path,
                         number, value + 1);
     switch (i) {
-    case 0: c->initial_nodes = (unsigned)n, c->nodes += (unsigned)n; break;
+    case 0:
+        c->initial_nodes = (unsigned)n;
+        c->nodes += (unsigned)n;
+        break;
     case 1: c->nodes += (unsigned)n; break;
     case 2: c->removed[n] = true; break;
     case 3: c->port = (unsigned)n; break;
@@ -216,9 +219,13 @@ static void args_initial_cluster(const struct cluster *c, struct args *a)
     for (unsigned i = 1; i <= c->initial_nodes; i++)
         buf_printf(&peers, "%s127.0.0.1:%u", i > 1 ? "," : "", c->port + i - 1 + 10000);
     buf_u8(&peers, 0);
-    args_add(a, "--initial-cluster"), args_add(a, (const char *)peers.data);
+    args_add(a, "--initial-cluster");
+    args_add(a, (const char *)peers.data);
     snprintf(text, sizeof text, "%u", c->groups);
-    if (c->groups) args_add(a, "--groups"), args_add(a, text);
+    if (c->groups) {
+        args_add(a, "--groups");
+        args_add(a, text);
+    }
 }
 
 /* A node delays the connections that it opens, also to nodes that are added after its start. */
@@ -227,14 +234,20 @@ static void args_zone(const struct cluster *c, unsigned n, struct args *a)
     struct bytes zone = cluster_zone(c, n);
     struct buf text = buf_copy(zone);
     buf_u8(&text, 0);
-    if (zone.size) args_add(a, "--zone"), args_add(a, (const char *)text.data);
+    if (zone.size) {
+        args_add(a, "--zone");
+        args_add(a, (const char *)text.data);
+    }
     buf_clear(&text);
     buf_printf(&text, "delay-us=%u", c->rtt_ms * 500);
     for (unsigned i = 1; i <= CLUSTER_NODES_MAX && c->port + i - 1 + 10000 <= UINT16_MAX; i++)
         if (!bytes_equal(cluster_zone(c, i), zone))
             buf_printf(&text, ",delay-port=%u", c->port + i - 1 + 10000);
     buf_u8(&text, 0);
-    if (c->rtt_ms) args_add(a, "--fault"), args_add(a, (const char *)text.data);
+    if (c->rtt_ms) {
+        args_add(a, "--fault");
+        args_add(a, (const char *)text.data);
+    }
     buf_deinit(&text);
 }
 
@@ -254,7 +267,8 @@ static void args_sentinel(const struct cluster *c, unsigned n, struct args *a)
     for (unsigned port = usual; port <= UINT16_MAX && port < usual + 1000; port += 101) {
         if (!local_port_probe(port)) continue;
         snprintf(text, sizeof text, "%u", port);
-        args_add(a, "--sentinel-port"), args_add(a, text);
+        args_add(a, "--sentinel-port");
+        args_add(a, text);
         return;
     }
 }
@@ -265,16 +279,21 @@ static void args_of_node(const struct cluster *c, unsigned n, unsigned via, stru
     char path[PATH_BYTES], text[OPTION_ADDRESS_MAX];
     *a = (struct args){0};
     args_add(a, "synod server");
-    args_add(a, "--data"), args_add(a, node_path(c, n, "", path));
+    args_add(a, "--data");
+    args_add(a, node_path(c, n, "", path));
     cluster_address(c, n, text);
-    args_add(a, "--listen"), args_add(a, text);
+    args_add(a, "--listen");
+    args_add(a, text);
     snprintf(text, sizeof text, "127.0.0.1:%u", c->port + n - 1 + 10000);
-    args_add(a, "--peer"), args_add(a, text);
+    args_add(a, "--peer");
+    args_add(a, text);
     snprintf(text, sizeof text, "127.0.0.1:%u", http_port(c, n));
-    args_add(a, "--http"), args_add(a, text);
+    args_add(a, "--http");
+    args_add(a, text);
     if (via) {
         snprintf(text, sizeof text, "127.0.0.1:%u", c->port + via - 1 + 10000);
-        args_add(a, "--join"), args_add(a, text);
+        args_add(a, "--join");
+        args_add(a, text);
     } else {
         args_initial_cluster(c, a);
     }

@@ -168,7 +168,8 @@ static int cluster_configure(const char *command, struct cluster *c,
         strcpy(c->dir, q->dir);
         strcpy(c->zones, q->zones ? q->zones : "");
         c->nodes = c->initial_nodes = (unsigned)q->nodes;
-        c->port = (unsigned)q->port, c->groups = (unsigned)q->groups;
+        c->port = (unsigned)q->port;
+        c->groups = (unsigned)q->groups;
     }
     extra_put(c, q);
     if (status == EXIT_DONE) status = links_put(command, c, q);

@@ -302,8 +302,10 @@ static int read_flags(struct reading *r, int argc, char **argv, int at, enum fla
     while (at < argc && status == EXIT_DONE) {
         char label[LABEL_SIZE];
         struct arguments a = {0};
-        if (strcmp(argv[at], "--help") == 0 || strcmp(argv[at], "-h") == 0)
-            return options_help(r->reader->options), OPTIONS_HELP_SHOWN;
+        if (strcmp(argv[at], "--help") == 0 || strcmp(argv[at], "-h") == 0) {
+            options_help(r->reader->options);
+            return OPTIONS_HELP_SHOWN;
+        }
         if (!is_flag(argv[at]))
             return cli_usage(r->command, "unexpected argument '%s'; a redis.conf must come first",
                              argv[at]);

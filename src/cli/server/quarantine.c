@@ -146,7 +146,8 @@ uint32_t quarantine_count_plaintext(const char *dir)
 static int delete_own_file(const char *path, const struct stat *st, int type, struct FTW *walk)
 {
     const char *name = path + walk->base, *top = name;
-    (void)st, (void)type;
+    (void)st;
+    (void)type;
     for (int level = walk->level; level > 1; level--)
         for (top--; top[-1] != '/';) top--;
     bool own = fnmatch("engine", top, FNM_LEADING_DIR) == 0 || fnmatch("ring", top, 0) == 0 ||

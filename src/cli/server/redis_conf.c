@@ -174,7 +174,8 @@ static int apply_setting(struct redis_conf *r, const struct directive *d,
     else
         status = cli_usage(r->command, "%s cannot be '%s': %.*s", d->label, d->value, (int)why.size,
                            (const char *)why.data);
-    buf_deinit(&one), buf_deinit(&why);
+    buf_deinit(&one);
+    buf_deinit(&why);
     return status;
 }
 
@@ -278,7 +279,11 @@ static int apply_option(struct redis_conf *r, const struct directive *d, const s
         *(const char **)o->target = NULL;
         return EXIT_DONE;
     }
-    if (is(d, "listen")) r->listen_given = true, r->bind = NULL, r->port_given = false;
+    if (is(d, "listen")) {
+        r->listen_given = true;
+        r->bind = NULL;
+        r->port_given = false;
+    }
     if (is(d, "protected-mode")) r->protected_mode_from_redis = redis;
     if (is(d, "log-level")) { /* the later of the two spellings counts */
         SCOPED_BUF name = {0};
@@ -345,7 +350,9 @@ static int finish_addresses(struct redis_conf *r)
             return cli_usage(r->command, "port 0 is supported only with tls-port, because a node "
                                          "needs a TCP port; set a port, and `bind 127.0.0.1` and "
                                          "a password to protect it");
-        r->port = o->tls_port, o->tls_port = 0, o->tls_only = true;
+        r->port = o->tls_port;
+        o->tls_port = 0;
+        o->tls_only = true;
     }
     if (r->port_given) (void)address_with_port(o->listen, (uint32_t)r->port, o->listen);
     if (!r->bind && r->has_file && !r->listen_given) r->bind = "* -::*";
@@ -436,6 +443,8 @@ int redis_conf_finish(struct redis_conf *r)
 
 void redis_conf_deinit(struct redis_conf *r)
 {
-    buf_deinit(&r->settings), buf_deinit(&r->users), buf_deinit(&r->ignored);
+    buf_deinit(&r->settings);
+    buf_deinit(&r->users);
+    buf_deinit(&r->ignored);
     buf_deinit(&r->warnings);
 }

@@ -453,7 +453,10 @@ static struct object_store *open_source_store(void *ctx, const char *source, con
         (void)object_fail(error, "this node has opened too many backup targets; restart it");
     else if (!known)
         opened.store = target_open(&(struct target_options){source, endpoint}, error);
-    if (!opened.store) return buf_deinit(&opened.name), known ? known->store : NULL;
+    if (!opened.store) {
+        buf_deinit(&opened.name);
+        return known ? known->store : NULL;
+    }
     s->sources = mem_dup(&opened, sizeof opened);
     return opened.store;
 }

@@ -325,7 +325,8 @@ bool security_configure(struct security *g, struct host *h, struct node_config *
     g->master_keys = keyring_master_keys(c->keyring);
     c->callbacks.ctx = g;
     c->settings = &tls_settings;
-    c->secret = buf_bytes(&g->secret), c->other_secret = buf_bytes(&g->other_secret);
+    c->secret = buf_bytes(&g->secret);
+    c->other_secret = buf_bytes(&g->other_secret);
     c->rescue_password = rescue_password_create(g);
     c->callbacks.users_file = o->users_file || o->redis.users ? users_file : NULL;
     c->callbacks.audit = o->audit_file ? audit_line : NULL;

@@ -128,7 +128,8 @@ static size_t joining_data(void *ctx, struct io_conn *c, struct bytes in)
         peer_auth_step(&j->auth, type, payload, io_conn_out(c));
         send_join_if_authenticated(j);
         if (j->auth.state != PEER_AUTH_FAILED) return size;
-        type = WIRE_REFUSE, payload = BYTES("ERR " TEXT_SECRET_MISMATCH);
+        type = WIRE_REFUSE;
+        payload = BYTES("ERR " TEXT_SECRET_MISMATCH);
     }
     if (good && type == WIRE_JOINED) failed = on_joined(n, payload);
     io_conn_close(c, false);

@@ -71,9 +71,11 @@ static uint64_t weigh_bytes(void *ctx, uint16_t lo, uint16_t hi)
 {
     struct engine *e = ctx;
     struct buf from = {0}, to = {0};
-    keys_slot(&from, lo), keys_slot(&to, hi);
+    keys_slot(&from, lo);
+    keys_slot(&to, hi);
     uint64_t bytes = e->ops->range_bytes(e, buf_bytes(&from), buf_bytes(&to));
-    buf_deinit(&from), buf_deinit(&to);
+    buf_deinit(&from);
+    buf_deinit(&to);
     return bytes;
 }
 
@@ -145,7 +147,10 @@ static struct layout_peak hottest_group(struct node *n)
         const struct group *g = n->group[i];
         if (!g->leading) continue;
         all += g->load.rate;
-        if (g->load.rate > most) most = g->load.rate, hottest = g;
+        if (g->load.rate > most) {
+            most = g->load.rate;
+            hottest = g;
+        }
     }
     if (!hottest) return (struct layout_peak){0};
     struct layout_peak p =
@@ -286,7 +291,10 @@ static struct layout_group describe_group(struct group *g)
         bool healthy = row->state == RING_NODE_SERVING && node_is_reachable(g->node, m->node);
         out.healthy &= healthy && !node_disk_is_full(g->node, m->node);
         if (m->role != PAXOS_VOTER) continue;
-        if (healthy && zone > best_zone) best_zone = zone, out.voters = 0;
+        if (healthy && zone > best_zone) {
+            best_zone = zone;
+            out.voters = 0;
+        }
         if (zone >= best_zone) out.voters |= node_bit(m->node);
     }
     return out;

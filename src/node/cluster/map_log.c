@@ -36,8 +36,10 @@ static void target_text(const struct ring_group *row, char list[LIST_BYTES])
 static void log_move(struct node *n, const struct ring_group *old, const struct ring_group *row)
 {
     char members[LIST_BYTES], old_members[LIST_BYTES], target[LIST_BYTES], old_target[LIST_BYTES];
-    members_text(row, members), members_text(old, old_members);
-    target_text(row, target), target_text(old, old_target);
+    members_text(row, members);
+    members_text(old, old_members);
+    target_text(row, target);
+    target_text(old, old_target);
     if (*target && strcmp(target, old_target) != 0)
         group_log(n, row->id, GROUP_EVENT_MOVE, "a move from nodes %s to nodes %s started",
                   old_members, target);

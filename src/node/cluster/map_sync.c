@@ -592,6 +592,8 @@ void ring_tick(struct node *n)
     if (n->ring.epoch == 0)
         n->cluster.map.request_pending =
             n->group[0]->leading && n->identity.node_count && propose_first_map(n);
-    else if (!own_row_is_current(n, node_row(n, n->identity.node)))
-        n->cluster.map.request_pending = true, register_self(n);
+    else if (!own_row_is_current(n, node_row(n, n->identity.node))) {
+        n->cluster.map.request_pending = true;
+        register_self(n);
+    }
 }

@@ -34,7 +34,7 @@ struct placement_driver {
     uint64_t plan_at, plan_soonest, plan_epoch; /* plan_epoch: the map's epoch at the last plan */
     uint64_t seen_at[NODE_POSITIONS + 1];       /* by position: when the node was last reachable */
     struct group_report *reports;               /* by group position */
-    uint64_t remove_at;     /* the earliest time for the next removal of a replaced node */
+    uint64_t remove_at; /* the earliest time for the next removal of a replaced node */
     uint32_t report_count;
     uint32_t next_group; /* see placement_limits.first_group */
     struct layout_state layout;
@@ -258,7 +258,10 @@ static void plan_running(struct plan *p, const struct ring_group *r, uint16_t le
     struct placement_move *m = &p->running[p->running_count++];
     *m = (struct placement_move){.group = r->id, .source = leader};
     for (int i = 0; i < r->target_count; i++)
-        if (!has_voter_on(r, r->target[i])) m->add_too = m->add, m->add = r->target[i];
+        if (!has_voter_on(r, r->target[i])) {
+            m->add_too = m->add;
+            m->add = r->target[i];
+        }
     for (int i = 0; i < r->config.count && r->target_count; i++)
         if (!ring_group_is_target(r, r->config.member[i].node)) m->drop = r->config.member[i].node;
 }
@@ -337,7 +340,8 @@ static struct voters voters_after(const struct plan *p, const struct placement_m
     struct voters v = {0};
     for (int i = 0; g && i < g->count; i++)
         if (g->node[i] != m->drop && g->node[i] != m->drop_too) voters_add(&v, g->node[i]);
-    voters_add(&v, m->add), voters_add(&v, m->add_too);
+    voters_add(&v, m->add);
+    voters_add(&v, m->add_too);
     return v;
 }
 

@@ -214,7 +214,10 @@ static void hand_over_to_target(struct group *g)
             !caught_up(g, m))
             continue;
         int zone = zone_preference(&g->node->ring.zones, node_row(g->node, m->node));
-        if (zone > best_zone) best = m->replica, best_zone = zone;
+        if (zone > best_zone) {
+            best = m->replica;
+            best_zone = zone;
+        }
     }
     if (best && (MUTANT(move_aborts_transactions) || !txn_delays_planned_change(g)))
         group_hand_over(g, best);
@@ -314,7 +317,11 @@ static void reconcile_split(struct group *g)
 static void drain_tick(struct group *g)
 {
     bool over = g->reconcile.reshape_position && g->shard->applied >= g->reconcile.reshape_position;
-    if (over) g->reconcile.reshape_position = 0, g->reconcile.draining = false, txn_drain_end(g);
+    if (over) {
+        g->reconcile.reshape_position = 0;
+        g->reconcile.draining = false;
+        txn_drain_end(g);
+    }
     if (!g->reconcile.draining || g->reconcile.reshape_position ||
         !group_due(g, g->reconcile.drain_since + DRAIN_MAX + node_txn_allowance(g->node)))
         return;

@@ -136,7 +136,8 @@ static bool survey_run(struct survey *s, struct engine *e, const struct restored
     struct bytes key, value;
     uint16_t slot = 0;
     bool valid = true;
-    keys_slot(&lo, 0), keys_slot(&hi, SLOT_COUNT);
+    keys_slot(&lo, 0);
+    keys_slot(&hi, SLOT_COUNT);
     enum engine_result result = engine_scan_new(e, NULL, buf_bytes(&lo), buf_bytes(&hi), &it);
     while (valid && result == ENGINE_FOUND &&
            (result = engine_iter_next(e, it, &key, &value)) == ENGINE_FOUND) {
@@ -146,7 +147,8 @@ static bool survey_run(struct survey *s, struct engine *e, const struct restored
         if (point->progress) point->progress(point->ctx, slot);
     }
     if (it) engine_iter_free(e, it);
-    buf_deinit(&lo), buf_deinit(&hi);
+    buf_deinit(&lo);
+    buf_deinit(&hi);
     if (!valid)
         snprintf(error, error_size,
                  "the backup has a malformed row in slot %u; restore it with the release of synod "
@@ -182,7 +184,8 @@ static int write_origin(struct engine *e, const struct restored_point *point,
     batch_wipe(&b, 0, KEYS_SYSTEM, 0, KEYS_SYSTEM + 1);
     batch_wipe(&b, 0, KEYS_JOB, 0, KEYS_JOB + 1);
     int error = batch_ingest(e, &b);
-    buf_deinit(&origin), buf_deinit(&inventory);
+    buf_deinit(&origin);
+    buf_deinit(&inventory);
     return error;
 }
 
@@ -389,7 +392,8 @@ static int copy_indexes(struct engine *e, const struct shard_record_update *upda
             error =
                 batch_ingest(e, &(struct record_batch){{buf_bytes(&key)}, {buf_bytes(&row)}, 1});
     }
-    buf_deinit(&row), buf_deinit(&key);
+    buf_deinit(&row);
+    buf_deinit(&key);
     return error;
 }
 

@@ -314,8 +314,10 @@ void transfer_on_ack(struct peer *p, struct bytes payload)
     if (w.status == WIRE_SNAP_DONE || w.status == WIRE_SNAP_REFUSED) {
         gp->snapshot_retry_at = n->now + RETRY_AFTER;
         transfer_stop(g, gp);
-        if (w.status == WIRE_SNAP_DONE)
-            gp->catch_up_lag = UINT64_MAX, gp->catch_up_check_at = n->now;
+        if (w.status == WIRE_SNAP_DONE) {
+            gp->catch_up_lag = UINT64_MAX;
+            gp->catch_up_check_at = n->now;
+        }
         group_update_wal_floor(g);
         return;
     }

@@ -879,7 +879,8 @@ static void send_states(struct node *n)
         wire_end(out, begun);
         p->state_sent_at = n->now;
     }
-    buf_deinit(&all), buf_deinit(&changed);
+    buf_deinit(&all);
+    buf_deinit(&changed);
 }
 
 /* A peer sends a frame every half second. One that is silent for much longer is paused or
@@ -1007,7 +1008,8 @@ static void peer_dealloc(struct peer *p)
     map_deinit(&p->watch.leads);
     struct buf *of[] = {&p->commands, &p->replies, &p->out_frames, &p->in_frames};
     for (size_t i = 0; i < COUNT_OF(of); i++) buf_deinit(of[i]);
-    chunker_reset(&p->out_chunker), chunker_reset(&p->in_chunker);
+    chunker_reset(&p->out_chunker);
+    chunker_reset(&p->in_chunker);
     mem_free(p);
 }
 
@@ -1034,7 +1036,8 @@ static struct peer *peer_alloc(struct node *n, uint16_t id)
     p->node = n;
     p->id = id;
     list_init(&p->forwarded);
-    chunker_init(&p->out_chunker), chunker_init(&p->in_chunker);
+    chunker_init(&p->out_chunker);
+    chunker_init(&p->in_chunker);
     return p;
 }
 

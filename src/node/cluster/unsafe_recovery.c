@@ -54,7 +54,8 @@ static void add_wal_record(void *ctx, const struct wal_location *place, uint64_t
 {
     struct survivors *s = ctx;
     uint32_t a = 0, b = s->count;
-    (void)place, (void)lsn;
+    (void)place;
+    (void)lsn;
     while (a < b) {
         uint32_t mid = a + (b - a) / 2;
         if (s->list[mid].group < r->group)

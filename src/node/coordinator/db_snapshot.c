@@ -130,7 +130,8 @@ static void start_attempt(struct snapshot_creation *c)
 {
     struct node *n = c->node;
     SCOPED_BUF text = {0};
-    buf_u64(&text, c->ttl_ms), buf_u64(&text, c->job);
+    buf_u64(&text, c->ttl_ms);
+    buf_u64(&text, c->job);
     struct bytes arg[] = {bytes_of(text.data, 8), bytes_of(text.data + 8, 8)};
     struct router_command attempt = {"synod|snapshot-attempt", arg, 2, on_attempt_done, c};
     attempt.timeout_ns = db_snapshot_attempt_timeout(n) + node_cluster_allowance(n);

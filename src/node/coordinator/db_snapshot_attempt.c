@@ -93,7 +93,10 @@ static void put_included_txns(const struct snapshot_attempt *c, struct buf *in)
     for (uint32_t i = 0; i < count; i++) {
         bool again =
             i && row[i].coordinator == row[i - 1].coordinator && row[i].seq == row[i - 1].seq;
-        if (row[i].included && !again) buf_u64(in, row[i].coordinator), buf_u64(in, row[i].seq);
+        if (row[i].included && !again) {
+            buf_u64(in, row[i].coordinator);
+            buf_u64(in, row[i].seq);
+        }
     }
     mem_free(row);
 }
@@ -117,7 +120,8 @@ static void put_row(const struct snapshot_attempt *c, struct buf *out)
     s.part = buf_bytes(&part);
     s.committed_txns = buf_bytes(&in);
     db_snapshot_meta_put(out, &s);
-    buf_deinit(&part), buf_deinit(&in);
+    buf_deinit(&part);
+    buf_deinit(&in);
 }
 
 void db_snapshot_attempt_free(struct node *n)
@@ -127,7 +131,9 @@ void db_snapshot_attempt_free(struct node *n)
     n->coordinator.db_snapshot_attempt = NULL;
     for (uint32_t i = 0; i < c->count; i++) buf_deinit(&c->group[i].rows);
     buf_deinit(&c->error);
-    mem_free(c->group), mem_free(c->state), mem_free(c);
+    mem_free(c->group);
+    mem_free(c->state);
+    mem_free(c);
 }
 
 static void keep_error(struct snapshot_attempt *c, struct bytes text)

@@ -6,7 +6,9 @@
 
 void read_ahead_free(struct read_ahead *a)
 {
-    buf_deinit(&a->lo), buf_deinit(&a->hi), buf_deinit(&a->rows);
+    buf_deinit(&a->lo);
+    buf_deinit(&a->hi);
+    buf_deinit(&a->rows);
     mem_free(a->row);
 }
 
@@ -74,9 +76,13 @@ static enum engine_result read_from(struct read_ahead *a, struct bytes from, str
     struct buf to = buf_copy(buf_bytes(&a->hi)); /* buffer_row changes a->hi */
     enum engine_result r =
         layers_pin_range(a->state, buf_bytes(&lo), buf_bytes(&to), buffer_row, a);
-    buf_deinit(&a->lo), buf_deinit(&to);
+    buf_deinit(&a->lo);
+    buf_deinit(&to);
     a->lo = lo;
-    if (r == ENGINE_E_IO) buf_clear(&a->hi), a->count = a->next = 0;
+    if (r == ENGINE_E_IO) {
+        buf_clear(&a->hi);
+        a->count = a->next = 0;
+    }
     return r;
 }
 

@@ -287,7 +287,10 @@ enum snapshot_result snapshot_read_batch(struct snapshot_stream *s, uint64_t *cu
     s->keys_only = options->no_values;
     s->options = options;
     struct db_snapshot_read_options counting = *options;
-    if (options->filter) counting.filter = filter_and_count, counting.ctx = s;
+    if (options->filter) {
+        counting.filter = filter_and_count;
+        counting.ctx = s;
+    }
     enum db_snapshot_read_result read =
         db_snapshot_read(&s->view, cursor, s->slot_hi, &counting, records);
     row_copies_free(&s->lent);

@@ -474,8 +474,10 @@ static void commit(struct transaction *t)
     struct txn_batch *b = t->batching.batch;
     buf_clear(&t->reply);
     buf_move(&t->reply, &b->head_reply);
-    if (MUTANT(batch_drops_reads) && b->has_failed_member)
-        t->machine.count = b->head_parts, t->machine.primary = 0;
+    if (MUTANT(batch_drops_reads) && b->has_failed_member) {
+        t->machine.count = b->head_parts;
+        t->machine.primary = 0;
+    }
     start_waiting(t);
     transaction_start_commit(t, &b->view);
 }
@@ -572,7 +574,10 @@ void txn_batch_finish(struct transaction *t, bool committed, txn_reply_fn *reply
     if (MUTANT(batch_late_join) && committed) run_late_members(t);
     if (MUTANT(batch_reruns) && !committed) release_from(b, 0);
     uint32_t size = txn_batch_size(t);
-    if (size > 1 && committed) stats_of(t)->committed++, stats_of(t)->members += size;
+    if (size > 1 && committed) {
+        stats_of(t)->committed++;
+        stats_of(t)->members += size;
+    }
     stats_of(t)->unknown += size > 1 && !committed;
     if (size > 1) report(t, committed ? BATCH_COMMITTED : BATCH_UNKNOWN, 0);
     t->batching.committed_batch = size > 1 && committed;

@@ -46,8 +46,12 @@ static void transaction_free(struct transaction *t)
 {
     for (uint32_t i = 0; i < t->parts; i++) {
         struct txn_participant *p = &t->part[i];
-        buf_deinit(&p->items), buf_deinit(&p->watches), buf_deinit(&p->effects);
-        buf_deinit(&p->lo), buf_deinit(&p->hi), buf_deinit(&p->more_rows);
+        buf_deinit(&p->items);
+        buf_deinit(&p->watches);
+        buf_deinit(&p->effects);
+        buf_deinit(&p->lo);
+        buf_deinit(&p->hi);
+        buf_deinit(&p->more_rows);
         buf_deinit(&p->search_items);
     }
     list_remove(&t->link);
@@ -62,9 +66,13 @@ static void transaction_free(struct transaction *t)
     transaction_free_messages(t);
     buf_deinit(&t->stall.items);
     buf_deinit(&t->stall.first_page);
-    buf_deinit(&t->copy.row), buf_deinit(&t->copy.lo), buf_deinit(&t->copy.hi),
-        buf_deinit(&t->copy.staged);
-    buf_deinit(&t->reply), buf_deinit(&t->error), buf_deinit(&t->token);
+    buf_deinit(&t->copy.row);
+    buf_deinit(&t->copy.lo);
+    buf_deinit(&t->copy.hi);
+    buf_deinit(&t->copy.staged);
+    buf_deinit(&t->reply);
+    buf_deinit(&t->error);
+    buf_deinit(&t->token);
     for (int i = 0; i < TXN_TOKEN_ROWS_MAX; i++) buf_deinit(&t->interactive.token_rows[i]);
     buf_deinit(&t->interactive.cause);
     transaction_free_items(t);
@@ -257,7 +265,8 @@ static void send_finish(struct transaction *t, uint32_t i, uint64_t seq, bool co
     buf_u64(&number, (uint64_t)t->commit_ms);
     send_as(t, i, seq, false, "synod|finish", (struct bytes[]){buf_bytes(&id), buf_bytes(&number)},
             2);
-    buf_deinit(&id), buf_deinit(&number);
+    buf_deinit(&id);
+    buf_deinit(&number);
 }
 
 /* Returns true for a LOCK that was granted after its transaction had been aborted. */
@@ -357,7 +366,10 @@ static void put_record(struct transaction *t, uint32_t i, struct buf *out)
                            .items = buf_bytes(&t->part[i].items),
                            .effects = buf_bytes(&t->part[i].effects)};
     for (uint32_t k = 0; k < t->parts; k++)
-        if (t->state[k].writes) buf_u32(&groups, t->part[k].group), r.count++;
+        if (t->state[k].writes) {
+            buf_u32(&groups, t->part[k].group);
+            r.count++;
+        }
     r.groups = buf_bytes(&groups);
     txn_record_put(out, &r);
 }

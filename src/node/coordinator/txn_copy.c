@@ -14,8 +14,10 @@ static bool may_continue(struct transaction *t, struct parsed_reply result)
     if (t->stage == TXN_STAGE_OVER || t->machine.phase != TXN_EVALUATING || !t->r) return false;
     if (result.status == REPLY_STATUS_OK) return true;
     if (reply_is_retryable(result) || result.status == REPLY_STATUS_TXNLOST ||
-        result.status == REPLY_STATUS_UNKNOWN)
-        return transaction_retry(t), false;
+        result.status == REPLY_STATUS_UNKNOWN) {
+        transaction_retry(t);
+        return false;
+    }
     buf_clear(&t->reply);
     reply_errorf(&(struct reply){&t->reply, t->r->version}, "%.*s", (int)result.bytes.size,
                  (const char *)result.bytes.data);
@@ -82,7 +84,8 @@ static void on_rows_read(void *ctx, struct parsed_reply result)
         struct reader r = reader_of(result.bytes);
         SCOPED_BUF b = {0};
         (void)reader_take(&r, 24); /* skip the header of the LOCK reply */
-        txn_put_id(&b, t->id), buf_u64(&b, to->token);
+        txn_put_id(&b, t->id);
+        buf_u64(&b, to->token);
         struct bytes arg[] = {{b.data, 16},
                               {b.data + 16, 8},
                               keys_suffix(buf_bytes(&t->copy.row), STAGED_COPY_HEAD),

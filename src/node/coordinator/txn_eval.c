@@ -225,13 +225,16 @@ static void fetch_more(struct transaction *t, const struct view *v)
         transaction_retry(t); /* the cluster map has changed */
     } else {
         struct txn_participant *p = &t->part[i];
-        buf_deinit(&p->lo), buf_deinit(&p->hi);
-        p->lo = lo, p->hi = hi;
+        buf_deinit(&p->lo);
+        buf_deinit(&p->hi);
+        p->lo = lo;
+        p->hi = hi;
         p->reverse = reverse;
         lo = hi = (struct buf){0};
         request_rows(t, v, i);
     }
-    buf_deinit(&lo), buf_deinit(&hi);
+    buf_deinit(&lo);
+    buf_deinit(&hi);
 }
 
 /* Transactions over all keys lock the first group alone, so they queue there and do not abort each
@@ -551,10 +554,16 @@ static void on_evaluated(struct transaction *t, struct view *v, bool upgraded)
     if (txn_pipeline_may_wake(t, t) ||
         (t->batching.promoted && v->missed && t->fetches >= PROMOTED_FETCHES_MAX))
         return transaction_reject(t);
-    if (v->missed) return undo_command(t), transaction_fetch_missing(t, v);
+    if (v->missed) {
+        undo_command(t);
+        return transaction_fetch_missing(t, v);
+    }
     if (!txn_growth_admit_run(t, v, t->eval.mark.effects)) return transaction_retry(t);
     uint32_t more = upgraded ? UINT32_MAX : transaction_upgrade_locks(t, v, t->eval.mark.effects);
-    if (more != UINT32_MAX) return undo_command(t), transaction_lock_more(t, more);
+    if (more != UINT32_MAX) {
+        undo_command(t);
+        return transaction_lock_more(t, more);
+    }
     hot_session_charge(t->node, t->r->command, &t->r->args, t->eval.loop_ns, t->reply.size);
     txn_report_run(t, t->r, v);
     if (t->kind == TXN_KIND_INTERACTIVE) return txn_session_reply(t);

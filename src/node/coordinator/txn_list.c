@@ -35,7 +35,8 @@ static void put_client(struct reply *out, const struct client *c)
     SCOPED_BUF text = {0};
     if (c) buf_printf(&text, "id=%llu addr=%s name=", (unsigned long long)c->id, c->conn->peer);
     if (c) buf_append_bytes(&text, buf_bytes(&c->labels.name));
-    reply_bulk_str(out, "client"), reply_bulk(out, buf_bytes(&text));
+    reply_bulk_str(out, "client");
+    reply_bulk(out, buf_bytes(&text));
 }
 
 static void put_head(struct reply *out, struct txn_id id, const char *role, const char *state,
@@ -45,13 +46,19 @@ static void put_head(struct reply *out, struct txn_id id, const char *role, cons
     bool named = txn_node(id) != 0; /* a command of one group has no transaction */
     txn_put_name(&name, id);
     reply_map(out, 9);
-    reply_bulk_str(out, "id"), named ? reply_bulk(out, buf_bytes(&name)) : reply_nil(out);
-    reply_bulk_str(out, "coordinator"), named ? reply_i64(out, txn_node(id)) : reply_nil(out);
-    reply_bulk_str(out, "role"), reply_bulk_str(out, role);
-    reply_bulk_str(out, "state"), reply_bulk_str(out, state);
-    reply_bulk_str(out, "age-ms"), reply_i64(out, (int64_t)age_ms);
+    reply_bulk_str(out, "id");
+    named ? reply_bulk(out, buf_bytes(&name)) : reply_nil(out);
+    reply_bulk_str(out, "coordinator");
+    named ? reply_i64(out, txn_node(id)) : reply_nil(out);
+    reply_bulk_str(out, "role");
+    reply_bulk_str(out, role);
+    reply_bulk_str(out, "state");
+    reply_bulk_str(out, state);
+    reply_bulk_str(out, "age-ms");
+    reply_i64(out, (int64_t)age_ms);
     put_client(out, client);
-    reply_bulk_str(out, "groups"), reply_array(out, groups);
+    reply_bulk_str(out, "groups");
+    reply_array(out, groups);
 }
 
 static void put_queued_behind(const struct transaction *t, struct buf *text)
@@ -86,7 +93,8 @@ static void put_coordinated(const struct transaction *t, struct reply *out)
     put_head(out, t->id, "coordinator", txn_phase_name(t), (n->now - t->began_at) / MS, c,
              t->parts);
     for (uint32_t i = 0; i < t->parts; i++) reply_i64(out, t->part[i].group);
-    reply_bulk_str(out, "members"), reply_i64(out, txn_batch_size(t));
+    reply_bulk_str(out, "members");
+    reply_i64(out, txn_batch_size(t));
     put_waits_for(t, out);
 }
 
@@ -94,8 +102,10 @@ static void put_participant(const struct group *g, const struct lock_owner *o, s
 {
     put_head(out, o->id, "participant", states[o->state], (g->node->now - o->at) / MS, NULL, 1);
     reply_i64(out, g->id);
-    reply_bulk_str(out, "members"), reply_nil(out); /* only the coordinator knows */
-    reply_bulk_str(out, "waits-for"), reply_nil(out);
+    reply_bulk_str(out, "members");
+    reply_nil(out); /* only the coordinator knows */
+    reply_bulk_str(out, "waits-for");
+    reply_nil(out);
 }
 
 static void put_blocker(const struct group *g, const struct lock_claim *claim, struct buf *text)
@@ -120,8 +130,10 @@ static void put_waiter(const struct group *g, const struct lock_claim *claim, st
              1);
     reply_i64(out, g->id);
     put_blocker(g, claim, &text);
-    reply_bulk_str(out, "members"), reply_nil(out);
-    reply_bulk_str(out, "waits-for"), reply_bulk(out, buf_bytes(&text));
+    reply_bulk_str(out, "members");
+    reply_nil(out);
+    reply_bulk_str(out, "waits-for");
+    reply_bulk(out, buf_bytes(&text));
 }
 
 /* Returns the number of entries written. */

@@ -168,7 +168,10 @@ void transaction_raise_item(struct transaction *t, struct txn_lock_item *item, e
     item->mode = (uint8_t)mode;
     if (item->round == t->round) return;
     item->round = t->round;
-    if (x->round != t->round) x->round = t->round, x->count = 0;
+    if (x->round != t->round) {
+        x->round = t->round;
+        x->count = 0;
+    }
     ARRAY_RESERVE(x->in_round, x->capacity, x->count + 1);
     x->in_round[x->count++] = (uint32_t)(item - t->item);
 }

@@ -57,7 +57,8 @@ bool transaction_publish_on_vote(struct transaction *t, uint32_t part)
     if (m->in_doubt || p->overtaken) return false;
     put_stamps(t, &p->stamps);
     (void)n->hooks.replica->publish(n, buf_bytes(&p->ordered), buf_bytes(&p->stamps), &p->receipt);
-    buf_deinit(&p->ordered), buf_deinit(&p->stamps);
+    buf_deinit(&p->ordered);
+    buf_deinit(&p->stamps);
     if (n->hooks.replica->is_confirmed(n, &p->receipt)) return false;
     p->last_voter = part;
     if (t->commit_until < p->receipt.until + TICK) t->commit_until = p->receipt.until + TICK;
@@ -92,5 +93,7 @@ void transaction_free_messages(struct transaction *t)
 {
     struct txn_publishing *p = &t->publishing;
     list_remove(&p->link);
-    buf_deinit(&p->messages), buf_deinit(&p->ordered), buf_deinit(&p->stamps);
+    buf_deinit(&p->messages);
+    buf_deinit(&p->ordered);
+    buf_deinit(&p->stamps);
 }

@@ -459,7 +459,10 @@ bool txn_queue_defer(struct transaction *t)
         const struct txn_lock_item *item = transaction_round_item(t, i);
         if (item->mode >= LOCK_RECORD) continue;
         const struct queue_key *k = key_add(e, key_of(t->node, item));
-        if (k && busier(e, k, contended ? &best : NULL) == k) best = *k, contended = true;
+        if (k && busier(e, k, contended ? &best : NULL) == k) {
+            best = *k;
+            contended = true;
+        }
     }
     /* The owner of a busier key keeps running, because that key already limits the load. */
     if (!contended || e->deferrals == DEFERRALS_MAX || t->batching.batch ||

@@ -373,7 +373,8 @@ static void take_turn(struct txn_script *s)
     for (s->state = RUN_READY; s->state == RUN_READY;) {
         if (fiber_resume(s->fiber)) {
             t->r->charge.compute_ns += io_now(n->io) - turn.began_at - turn.requesting_ns;
-            return slice_measure(n), finish(s);
+            slice_measure(n);
+            return finish(s);
         }
         if (s->state == RUN_YIELDED || s->state == RUN_ASLEEP) break;
         uint64_t before = io_now(n->io);

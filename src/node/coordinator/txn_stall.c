@@ -132,7 +132,8 @@ static void probe(struct transaction *t)
     struct bytes arg = buf_bytes(&id);
     for (uint32_t i = 0; i < t->parts && may_stall(t); i++) {
         if (!t->state[i].outstanding) continue;
-        t->in_flight++, t->stall.probes++;
+        t->in_flight++;
+        t->stall.probes++;
         router_send(
             t->node, t->part[i].group,
             &(struct router_command){"synod|state", &arg, 1, on_probe_reply, t,

@@ -100,12 +100,15 @@ static void put_groups(const struct status_query *q, struct reply *out)
         while (i < q->count && q->found[i].group != group) i++;
         if (i < q->count) continue;
         finished++;
-        reply_array(&more, 2), reply_i64(&more, group), reply_bulk_str(&more, "finished");
+        reply_array(&more, 2);
+        reply_i64(&more, group);
+        reply_bulk_str(&more, "finished");
     }
     reply_array(out, q->count + finished);
     for (uint32_t i = 0; i < q->count; i++) {
         uint8_t state = q->found[i].state;
-        reply_array(out, 2), reply_i64(out, q->found[i].group);
+        reply_array(out, 2);
+        reply_i64(out, q->found[i].group);
         reply_bulk_str(out, state == STATE_NO_REPLY ? "unreachable" : states[state]);
     }
     buf_append_bytes(out->out, buf_bytes(&rest));
@@ -119,18 +122,25 @@ static void put_status(const struct status_query *q, struct reply *out)
     SCOPED_BUF name = {0};
     txn_put_name(&name, q->id);
     reply_map(out, 8);
-    reply_bulk_str(out, "id"), reply_bulk(out, buf_bytes(&name));
-    reply_bulk_str(out, "state"), reply_bulk_str(out, state_of(q, t));
-    reply_bulk_str(out, "note"), reply_bulk_str(out, note_of(q, t));
-    reply_bulk_str(out, "coordinator"), reply_i64(out, txn_node(q->id));
+    reply_bulk_str(out, "id");
+    reply_bulk(out, buf_bytes(&name));
+    reply_bulk_str(out, "state");
+    reply_bulk_str(out, state_of(q, t));
+    reply_bulk_str(out, "note");
+    reply_bulk_str(out, note_of(q, t));
+    reply_bulk_str(out, "coordinator");
+    reply_i64(out, txn_node(q->id));
     reply_bulk_str(out, "phase");
     if (t)
         reply_bulk_str(out, txn_phase_name(t));
     else
         reply_nil(out);
-    reply_bulk_str(out, "age-ms"), reply_i64(out, start ? txn_age_ms(q->node, start) : -1);
-    reply_bulk_str(out, "primary"), reply_i64(out, primary);
-    reply_bulk_str(out, "groups"), put_groups(q, out);
+    reply_bulk_str(out, "age-ms");
+    reply_i64(out, start ? txn_age_ms(q->node, start) : -1);
+    reply_bulk_str(out, "primary");
+    reply_i64(out, primary);
+    reply_bulk_str(out, "groups");
+    put_groups(q, out);
 }
 
 /* ---- querying the groups ---- */

@@ -38,7 +38,9 @@ static void change_users(struct local_context *l, const char *operation, const s
                          uint32_t count)
 {
     struct bytes *v = mem_alloc((3 + count) * sizeof *v);
-    v[0] = BYTES("users"), v[1] = acl_first_row(l->n), v[2] = bytes_str(operation);
+    v[0] = BYTES("users");
+    v[1] = acl_first_row(l->n);
+    v[2] = bytes_str(operation);
     memcpy(v + 3, args, count * sizeof *v);
     cluster_config_change(l, v, 3 + count);
     mem_free(v);
@@ -109,7 +111,10 @@ static void put_line(const struct user *u, struct buf *out)
 static int write_file(struct node *n, struct buf *text)
 {
     const struct users *all = n->access.users;
-    for (uint32_t i = 0; i < all->count; i++) put_line(all->user[i], text), buf_u8(text, '\n');
+    for (uint32_t i = 0; i < all->count; i++) {
+        put_line(all->user[i], text);
+        buf_u8(text, '\n');
+    }
     return n->config.callbacks.users_file(n->config.callbacks.ctx, true, text);
 }
 
@@ -219,7 +224,10 @@ struct acl_log_entry {
 
 static void log_truncate(struct acl_log_entry **at)
 {
-    for (struct acl_log_entry *r; (r = *at); mem_free(r)) *at = r->older, buf_deinit(&r->client);
+    for (struct acl_log_entry *r; (r = *at); mem_free(r)) {
+        *at = r->older;
+        buf_deinit(&r->client);
+    }
 }
 
 void acl_log_clear(struct node *n)
@@ -234,8 +242,11 @@ static struct acl_log_entry *log_take_or_create(struct node *n, const struct acl
     struct acl_log_entry **at = &n->access.denials, *r;
     for (int64_t i = 1; i < setting_number(n, SETTING_ACL_LOG_ENTRIES) && (r = *at);
          i++, at = &r->older)
-        if (memcmp(&r->key, key, sizeof *key) == 0 && n->wall_ms - r->last_ms < LOG_MERGE_WINDOW_MS)
-            return *at = r->older, r;
+        if (memcmp(&r->key, key, sizeof *key) == 0 &&
+            n->wall_ms - r->last_ms < LOG_MERGE_WINDOW_MS) {
+            *at = r->older;
+            return r;
+        }
     log_truncate(at);
     r = mem_alloc(sizeof *r);
     *r = (struct acl_log_entry){
@@ -255,10 +266,15 @@ void acl_log_add(struct node *n, struct client *c, struct bytes user, const stru
                        bytes_of(d->name.data, (size_t)shown_size(d->name)));
     copy_to_string(key.user, sizeof key.user, user);
     struct acl_log_entry *r = log_take_or_create(n, &key);
-    r->older = n->access.denials, n->access.denials = r;
-    r->count++, r->last_ms = n->wall_ms;
+    r->older = n->access.denials;
+    n->access.denials = r;
+    r->count++;
+    r->last_ms = n->wall_ms;
     buf_clear(&r->client);
-    if (c) client_put_info(c, &r->client), r->client.size--;
+    if (c) {
+        client_put_info(c, &r->client);
+        r->client.size--;
+    }
     if (!setting_number(n, SETTING_ACL_LOG_ENTRIES)) acl_log_clear(n);
     n->stats.denied[d->kind]++;
     audit_event(n, c, "denied",
@@ -268,23 +284,36 @@ void acl_log_add(struct node *n, struct client *c, struct bytes user, const stru
 static void reply_log_entry(const struct acl_log_entry *r, int64_t now_ms, struct reply *out)
 {
     reply_map(out, 10);
-    reply_bulk_str(out, "count"), reply_i64(out, r->count);
-    reply_bulk_str(out, "reason"), reply_bulk_str(out, r->key.reason);
-    reply_bulk_str(out, "context"), reply_bulk_str(out, r->key.context);
-    reply_bulk_str(out, "object"), reply_bulk_str(out, r->key.object);
-    reply_bulk_str(out, "username"), reply_bulk_str(out, r->key.user);
-    reply_bulk_str(out, "age-seconds"), reply_double(out, (double)(now_ms - r->last_ms) / 1000);
-    reply_bulk_str(out, "client-info"), reply_bulk(out, buf_bytes(&r->client));
-    reply_bulk_str(out, "entry-id"), reply_i64(out, r->id);
-    reply_bulk_str(out, "timestamp-created"), reply_i64(out, r->first_ms);
-    reply_bulk_str(out, "timestamp-last-updated"), reply_i64(out, r->last_ms);
+    reply_bulk_str(out, "count");
+    reply_i64(out, r->count);
+    reply_bulk_str(out, "reason");
+    reply_bulk_str(out, r->key.reason);
+    reply_bulk_str(out, "context");
+    reply_bulk_str(out, r->key.context);
+    reply_bulk_str(out, "object");
+    reply_bulk_str(out, r->key.object);
+    reply_bulk_str(out, "username");
+    reply_bulk_str(out, r->key.user);
+    reply_bulk_str(out, "age-seconds");
+    reply_double(out, (double)(now_ms - r->last_ms) / 1000);
+    reply_bulk_str(out, "client-info");
+    reply_bulk(out, buf_bytes(&r->client));
+    reply_bulk_str(out, "entry-id");
+    reply_i64(out, r->id);
+    reply_bulk_str(out, "timestamp-created");
+    reply_i64(out, r->first_ms);
+    reply_bulk_str(out, "timestamp-last-updated");
+    reply_i64(out, r->last_ms);
 }
 
 static void acl_log_command(struct local_context *l)
 {
     int64_t limit = 10, count = 0;
     if (l->a->count > 3) return reply_error(l->out, ERR_SYNTAX);
-    if (arg_is(l, 2, "reset")) return acl_log_clear(l->n), reply_ok(l->out);
+    if (arg_is(l, 2, "reset")) {
+        acl_log_clear(l->n);
+        return reply_ok(l->out);
+    }
     if (l->a->count == 3 && !bytes_to_i64(l->a->v[2], &limit))
         return reply_error(l->out, ERR_NOT_INTEGER);
     for (struct acl_log_entry *r = l->n->access.denials; r && count < limit; r = r->older) count++;

@@ -143,12 +143,19 @@ bool auth_login(struct client *c, struct bytes user, struct bytes password, stru
     c->node->access.current_client = c;
     struct user *u = auth_identify(c->node, c->conn, user, password, &error);
     c->node->access.current_client = NULL;
-    if (!u) return reply_error(out, error), false;
-    if (has_no_room(c, u)) return reply_error(out, ERR_USER_CLIENTS), false;
-    if (u != c->user && (c->subscriber || c->tracker || !list_empty(&c->monitor)))
-        return reply_error(out, "ERR a connection that uses SUBSCRIBE, CLIENT TRACKING or MONITOR "
-                                "cannot change its user; send RESET first"),
-               false;
+    if (!u) {
+        reply_error(out, error);
+        return false;
+    }
+    if (has_no_room(c, u)) {
+        reply_error(out, ERR_USER_CLIENTS);
+        return false;
+    }
+    if (u != c->user && (c->subscriber || c->tracker || !list_empty(&c->monitor))) {
+        reply_error(out, "ERR a connection that uses SUBSCRIBE, CLIENT TRACKING or MONITOR "
+                         "cannot change its user; send RESET first");
+        return false;
+    }
     set_user(c, u, !u->nopass);
     audit_event(c->node, c, "auth", NULL, 0);
     if (u == &c->node->access.rescue_user)
@@ -296,9 +303,11 @@ static void list_name(struct buf *names, const struct user *u)
 static bool has_same_rules(const struct user *a, const struct user *b)
 {
     struct buf first = {0}, second = {0};
-    user_describe(a, &first), user_describe(b, &second);
+    user_describe(a, &first);
+    user_describe(b, &second);
     bool same = bytes_equal(buf_bytes(&first), buf_bytes(&second));
-    buf_deinit(&first), buf_deinit(&second);
+    buf_deinit(&first);
+    buf_deinit(&second);
     return same;
 }
 
@@ -315,7 +324,9 @@ static void list_differences(struct bytes file_row, struct bytes cluster_row, st
     for (uint32_t i = 1; i < cluster->count; i++)
         if (!users_find(file, bytes_str(cluster->user[i]->name)))
             list_name(names, cluster->user[i]);
-    users_release(file), users_release(cluster), users_release(none);
+    users_release(file);
+    users_release(cluster);
+    users_release(none);
 }
 
 /* Redis applies an edited file at a restart. A node does not, because one outdated file would then
@@ -345,7 +356,9 @@ void auth_apply_users(struct node *n, struct bytes row)
     struct users *old = a->users, *all = a->users = users_decode(row);
     buf_deinit(&a->row);
     a->row = buf_copy(row);
-    all->on_denied = on_denied, all->on_script_call = audit_script_command, all->ctx = n;
+    all->on_denied = on_denied;
+    all->on_script_call = audit_script_command;
+    all->ctx = n;
     if (all->user[0]->nopass) apply_rules(all->user[0], buf_bytes(&a->password));
     if (overrides_password_option(n, all) && !overrides_password_option(n, old))
         node_log(n, LOG_LEVEL_WARN,
@@ -385,7 +398,8 @@ static bool load_file(struct node *n, struct buf *row, char *error, size_t error
         buf_printf(&why, "%s", "the rules exceed the limit of 256 KiB");
     bool good = !why.size;
     if (!good) snprintf(error, error_size, "cannot load --aclfile: %.*s", (int)why.size, why.data);
-    buf_deinit(&text), buf_deinit(&why);
+    buf_deinit(&text);
+    buf_deinit(&why);
     users_release(all);
     return good;
 }
@@ -394,8 +408,10 @@ bool auth_init(struct node *n, char *error, size_t error_size)
 {
     struct access *a = &n->access;
     SCOPED_BUF row = {0};
-    if (n->config.password && *n->config.password)
-        buf_u8(&a->password, '#'), auth_hash(bytes_str(n->config.password), &a->password);
+    if (n->config.password && *n->config.password) {
+        buf_u8(&a->password, '#');
+        auth_hash(bytes_str(n->config.password), &a->password);
+    }
     user_init(&a->rescue_user, NULL, UINT32_MAX - 1, BYTES(USERS_RESCUE));
     apply_rules(&a->rescue_user, BYTES("on audit=all ~* &* +@all"));
     bool good = !n->config.callbacks.users_file || load_file(n, &row, error, error_size);
@@ -419,5 +435,6 @@ void auth_deinit(struct node *n)
     acl_log_clear(n);
     users_release(n->access.users);
     user_deinit(&n->access.rescue_user);
-    buf_deinit(&n->access.row), buf_deinit(&n->access.password);
+    buf_deinit(&n->access.row);
+    buf_deinit(&n->access.password);
 }

@@ -553,14 +553,21 @@ bool blocked_on_reply(struct request *r)
 
 static enum view_result no_key(void *ctx, struct bytes key, struct bytes *value)
 {
-    (void)ctx, (void)key, (void)value;
+    (void)ctx;
+    (void)key;
+    (void)value;
     return VIEW_ABSENT;
 }
 
 static enum view_result no_range(void *ctx, struct bytes lo, struct bytes hi, bool reverse,
                                  view_each *each, void *each_ctx)
 {
-    (void)ctx, (void)lo, (void)hi, (void)reverse, (void)each, (void)each_ctx;
+    (void)ctx;
+    (void)lo;
+    (void)hi;
+    (void)reverse;
+    (void)each;
+    (void)each_ctx;
     return VIEW_ABSENT;
 }
 

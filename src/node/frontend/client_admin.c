@@ -24,14 +24,16 @@ static void local_client_getname(struct local_context *l)
  * Returns false after writing an error that starts with `what`. */
 static bool set_label(struct buf *label, const char *what, struct bytes value, struct reply *out)
 {
-    if (value.size > LABEL_BYTES_MAX)
-        return reply_errorf(out, "ERR %s cannot be longer than %u bytes", what, LABEL_BYTES_MAX),
-               false;
+    if (value.size > LABEL_BYTES_MAX) {
+        reply_errorf(out, "ERR %s cannot be longer than %u bytes", what, LABEL_BYTES_MAX);
+        return false;
+    }
     for (size_t i = 0; i < value.size; i++)
-        if (value.data[i] < '!' || value.data[i] > '~')
-            return reply_errorf(
-                       out, "ERR %s cannot contain spaces, newlines or special characters.", what),
-                   false;
+        if (value.data[i] < '!' || value.data[i] > '~') {
+            reply_errorf(out, "ERR %s cannot contain spaces, newlines or special characters.",
+                         what);
+            return false;
+        }
     buf_deinit(label);
     *label = buf_copy(value);
     return true;
@@ -179,7 +181,10 @@ static bool kill_reply(struct local_context *l, const struct client_result *sum,
 {
     (void)r;
     bool by_address = l->a->count == 3;
-    if (by_address && sum->count) return reply_ok(l->out), true;
+    if (by_address && sum->count) {
+        reply_ok(l->out);
+        return true;
+    }
     if (reply_unconfirmed(l, sum->unanswered)) return true;
     if (!by_address)
         reply_i64(l->out, (int64_t)sum->count);
@@ -214,9 +219,14 @@ static bool unblock_run(struct local_context *l, uint16_t from, struct client_re
     (void)from;
     int64_t id;
     bool error = arg_is(l, 3, "error");
-    if (!bytes_to_i64(l->a->v[2], &id)) return reply_error(l->out, ERR_NOT_INTEGER), false;
-    if (l->a->count > 4 || (l->a->count == 4 && !error && !arg_is(l, 3, "timeout")))
-        return reply_error(l->out, "ERR CLIENT UNBLOCK reason should be TIMEOUT or ERROR"), false;
+    if (!bytes_to_i64(l->a->v[2], &id)) {
+        reply_error(l->out, ERR_NOT_INTEGER);
+        return false;
+    }
+    if (l->a->count > 4 || (l->a->count == 4 && !error && !arg_is(l, 3, "timeout"))) {
+        reply_error(l->out, "ERR CLIENT UNBLOCK reason should be TIMEOUT or ERROR");
+        return false;
+    }
     struct client *c = client_by_id(l->n, (uint64_t)id);
     const char *text = error ? "UNBLOCKED client unblocked via CLIENT UNBLOCK" : NULL;
     result->count = c && blocked_unblock(c, text);
@@ -226,16 +236,23 @@ static bool unblock_run(struct local_context *l, uint16_t from, struct client_re
 /* CLIENT PAUSE ms [WRITE|ALL] */
 static bool pause_run(struct local_context *l, uint16_t from, struct client_result *result)
 {
-    (void)from, (void)result;
+    (void)from;
+    (void)result;
     struct node *n = l->n;
     int64_t ms;
     bool writes = arg_is(l, 3, "write");
-    if (!bytes_to_i64(l->a->v[2], &ms))
-        return reply_error(l->out, "ERR timeout is not an integer or out of range"), false;
-    if (ms < 0 || ms > INT64_MAX / (int64_t)MS / 2)
-        return reply_error(l->out, "ERR timeout is negative or out of range"), false;
-    if (l->a->count > 4 || (l->a->count == 4 && !writes && !arg_is(l, 3, "all")))
-        return reply_error(l->out, ERR_SYNTAX), false;
+    if (!bytes_to_i64(l->a->v[2], &ms)) {
+        reply_error(l->out, "ERR timeout is not an integer or out of range");
+        return false;
+    }
+    if (ms < 0 || ms > INT64_MAX / (int64_t)MS / 2) {
+        reply_error(l->out, "ERR timeout is negative or out of range");
+        return false;
+    }
+    if (l->a->count > 4 || (l->a->count == 4 && !writes && !arg_is(l, 3, "all"))) {
+        reply_error(l->out, ERR_SYNTAX);
+        return false;
+    }
     uint64_t until = n->now + (uint64_t)ms * MS;
     bool on = n->now < n->clients.pause_until;
     n->clients.pause_all = !writes || (on && n->clients.pause_all);
@@ -245,7 +262,8 @@ static bool pause_run(struct local_context *l, uint16_t from, struct client_resu
 
 static bool unpause_run(struct local_context *l, uint16_t from, struct client_result *result)
 {
-    (void)from, (void)result;
+    (void)from;
+    (void)result;
     l->n->clients.pause_until = 0;
     return true;
 }

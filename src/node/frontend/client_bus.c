@@ -161,7 +161,8 @@ void client_bus_call(struct local_context *l, const struct client_call_type *typ
 bool client_call_reply_ok(struct local_context *l, const struct client_result *sum,
                           struct request *r)
 {
-    (void)sum, (void)r;
+    (void)sum;
+    (void)r;
     reply_ok(l->out);
     return true;
 }
@@ -235,7 +236,9 @@ void client_bus_on_call(struct peer *p, const struct client_call_type *type, str
         (void)type->run(&l, p->id, &result);
         answer(p, id, &result);
     }
-    buf_deinit(&args), buf_deinit(&error), buf_deinit(&result.text);
+    buf_deinit(&args);
+    buf_deinit(&error);
+    buf_deinit(&result.text);
 }
 
 /* ---- setup and periodic work ---- */

@@ -153,7 +153,8 @@ static void reply_node_info(const struct client *c, uint16_t id, struct reply *o
     reply_bulk_str(out, p.id);
     if (!p.zone[0]) return reply_array(out, 0);
     reply_map(out, 1);
-    reply_bulk_str(out, "availability-zone"), reply_bulk_str(out, p.zone);
+    reply_bulk_str(out, "availability-zone");
+    reply_bulk_str(out, p.zone);
 }
 
 /* Lists only reachable voters, because clients keep using a node for as long as the slot map names
@@ -278,14 +279,24 @@ static void shard_node(const struct client *c, uint16_t id, bool master, struct 
 {
     struct node_info p = node_info_of(c, id);
     reply_map(out, p.zone[0] ? 8 : 7);
-    reply_bulk_str(out, "id"), reply_bulk_str(out, p.id);
-    reply_bulk_str(out, "port"), reply_i64(out, p.port);
-    reply_bulk_str(out, "ip"), reply_bulk_str(out, p.host);
-    reply_bulk_str(out, "endpoint"), reply_bulk_str(out, p.host);
-    reply_bulk_str(out, "role"), reply_bulk_str(out, master ? "master" : "replica");
-    reply_bulk_str(out, "replication-offset"), reply_i64(out, 0);
-    reply_bulk_str(out, "health"), reply_bulk_str(out, p.up ? "online" : "fail");
-    if (p.zone[0]) reply_bulk_str(out, "availability-zone"), reply_bulk_str(out, p.zone);
+    reply_bulk_str(out, "id");
+    reply_bulk_str(out, p.id);
+    reply_bulk_str(out, "port");
+    reply_i64(out, p.port);
+    reply_bulk_str(out, "ip");
+    reply_bulk_str(out, p.host);
+    reply_bulk_str(out, "endpoint");
+    reply_bulk_str(out, p.host);
+    reply_bulk_str(out, "role");
+    reply_bulk_str(out, master ? "master" : "replica");
+    reply_bulk_str(out, "replication-offset");
+    reply_i64(out, 0);
+    reply_bulk_str(out, "health");
+    reply_bulk_str(out, p.up ? "online" : "fail");
+    if (p.zone[0]) {
+        reply_bulk_str(out, "availability-zone");
+        reply_bulk_str(out, p.zone);
+    }
 }
 
 static void cluster_shards(struct local_context *l)
@@ -318,13 +329,18 @@ static void cluster_links(struct local_context *l)
             if (!c) continue;
             struct node_info p = node_info_of(l->c, id);
             reply_map(l->out, 6);
-            reply_bulk_str(l->out, "direction"), reply_bulk_str(l->out, to ? "to" : "from");
-            reply_bulk_str(l->out, "node"), reply_bulk_str(l->out, p.id);
-            reply_bulk_str(l->out, "create-time"), reply_i64(l->out, 0);
-            reply_bulk_str(l->out, "events"), reply_bulk_str(l->out, "rw");
-            reply_bulk_str(l->out, "send-buffer-allocated"),
-                reply_i64(l->out, (int64_t)c->out.capacity);
-            reply_bulk_str(l->out, "send-buffer-used"), reply_i64(l->out, (int64_t)c->out.size);
+            reply_bulk_str(l->out, "direction");
+            reply_bulk_str(l->out, to ? "to" : "from");
+            reply_bulk_str(l->out, "node");
+            reply_bulk_str(l->out, p.id);
+            reply_bulk_str(l->out, "create-time");
+            reply_i64(l->out, 0);
+            reply_bulk_str(l->out, "events");
+            reply_bulk_str(l->out, "rw");
+            reply_bulk_str(l->out, "send-buffer-allocated");
+            reply_i64(l->out, (int64_t)c->out.capacity);
+            reply_bulk_str(l->out, "send-buffer-used");
+            reply_i64(l->out, (int64_t)c->out.size);
         }
     }
 }

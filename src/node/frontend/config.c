@@ -314,8 +314,10 @@ static void local_config_get(struct local_context *l)
                             GET_PATTERNS_MAX);
     list_all(l->n, &all);
     reply_map(l->out, all.count);
-    for (struct reader r = reader_of(buf_bytes(&all.pairs)); parameters_next(&r, &p);)
-        reply_bulk(l->out, p.name), reply_bulk(l->out, p.value);
+    for (struct reader r = reader_of(buf_bytes(&all.pairs)); parameters_next(&r, &p);) {
+        reply_bulk(l->out, p.name);
+        reply_bulk(l->out, p.value);
+    }
     buf_deinit(&all.pairs);
 }
 
@@ -394,7 +396,9 @@ static bool add_argument(struct node *n, struct change *c, const struct bytes *p
     const struct node_parameter *p = node_parameter_find(pair[0]);
     size_t host = host_setting_find(n, pair[0]);
     if (host != SIZE_MAX) {
-        c->of_node = pair, c->of_host[host] = &pair[1], c->changes_host = true;
+        c->of_node = pair;
+        c->of_host[host] = &pair[1];
+        c->changes_host = true;
         return note_name(c, host_setting_name(n, host));
     }
     if (p) return add_node_parameter(n, c, p, pair);
@@ -460,7 +464,9 @@ static void local_config_set(struct local_context *l)
                             "settings; send a separate command for it"));
     else
         change_cluster(l, &c);
-    buf_deinit(&c.names), buf_deinit(&c.settings), buf_deinit(&c.why);
+    buf_deinit(&c.names);
+    buf_deinit(&c.settings);
+    buf_deinit(&c.why);
 }
 
 /* ---- CONFIG RESET and REWRITE ---- */

@@ -85,8 +85,10 @@ bool dispatch_admits(struct client *c, uint8_t db, const struct command *cmd,
                                   .db = db,
                                   .scripting_disabled = n->config.scripting_disabled};
     if (c->multi && multi_count(c) >= 0) admission.source = ADMISSION_MULTI;
-    if (c->session)
-        admission.source = ADMISSION_BEGIN, admission.read_only = txn_session_is_read_only(c);
+    if (c->session) {
+        admission.source = ADMISSION_BEGIN;
+        admission.read_only = txn_session_is_read_only(c);
+    }
     n->access.current_client = c;
     bool admitted = admission_check(&admission, cmd, a, out);
     n->access.current_client = NULL;
@@ -417,7 +419,8 @@ static bool dispatch_again(struct client *c, const struct command *cmd)
     c->read_index.attempts++;
     if (MUTANT(read_index_keeps_permission) || is_admitted(c, cmd, &a, &out))
         dispatch_keyed(c, cmd, &a, false, &out);
-    stats->keyed = keyed, stats->multi_slot = multi_slot;
+    stats->keyed = keyed;
+    stats->multi_slot = multi_slot;
     if (!finish(c, answers, before)) return false;
     c->read_index.attempts = 0;
     return true;

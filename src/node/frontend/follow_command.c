@@ -55,7 +55,8 @@ static void lane_send(struct lane *l)
         bytes_of(epoch_text, reply_format_i64(epoch_text, r->task.follow.epoch))};
     struct router_command c = {"synod|follow-group", arg, 2, on_reply, l, .frees_ctx = true};
     if (r->task.follow.step == STEP_CHOOSE) {
-        c.name = "synod|follow-switch", c.count = 1 + FOLLOW_LOCKS;
+        c.name = "synod|follow-switch";
+        c.count = 1 + FOLLOW_LOCKS;
         arg[0] = r->args.v[2];
         put_locks(arg + 1);
     } else if (r->task.follow.step == STEP_SETTLE) {
@@ -124,7 +125,8 @@ static void on_reply(void *ctx, struct parsed_reply got)
     } else if (r->task.follow.step == STEP_CHOOSE) {
         r->task.follow.epoch = got.number;
     } else if (r->task.follow.step == STEP_GROUPS && got.number < l->slot_end) {
-        l->slot = (uint32_t)got.number, l->failures = 0;
+        l->slot = (uint32_t)got.number;
+        l->failures = 0;
         return lane_send(l);
     }
     mem_free(l);

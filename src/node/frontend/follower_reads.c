@@ -71,13 +71,15 @@ static struct follower_reads *state_of(struct node *n)
 {
     if (n->frontend.follower_reads) return n->frontend.follower_reads;
     struct follower_reads *all = n->frontend.follower_reads = mem_zalloc(sizeof *all);
-    list_init(&all->busy), list_init(&all->fetches);
+    list_init(&all->busy);
+    list_init(&all->fetches);
     return all;
 }
 
 static void usage_clear(struct read_usage *u)
 {
-    buf_deinit(&u->samples), buf_deinit(&u->touches);
+    buf_deinit(&u->samples);
+    buf_deinit(&u->touches);
     u->reads = 0;
 }
 
@@ -93,7 +95,8 @@ static struct follower *follower_of(const struct group *g)
     if (!f) {
         f = all->by_index[g->index] = mem_zalloc(sizeof *f);
         f->node = g->node;
-        list_init(&f->busy), list_init(&f->rounds);
+        list_init(&f->busy);
+        list_init(&f->rounds);
     }
     if (f->group != g->id) { /* the struct group has passed to another group */
         f->group = g->id;
@@ -347,7 +350,10 @@ static void cover_input(struct client *c, const struct group *g)
 static bool retry_later(struct client *c, struct group *g, enum eval_result result)
 {
     if (c->read_index.attempts >= ATTEMPTS_MAX) return false;
-    if (result == EVAL_CACHE_MISS) return fetch_start(c, g), true;
+    if (result == EVAL_CACHE_MISS) {
+        fetch_start(c, g);
+        return true;
+    }
     if (result != EVAL_LONG_RUNNING || !slice_is_over(c->node)) return false;
     c->read_index.repeats = true; /* client_data yields to other clients */
     return true;

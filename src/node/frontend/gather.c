@@ -83,8 +83,10 @@ static bool run_on_node(struct local_context *l, uint16_t from, struct client_re
     result->count = 1;
     if (text.size > CLIENT_CALL_TEXT_MAX)
         result->failure = CLIENT_CALL_TOO_LARGE;
-    else
-        buf_varint(&result->text, l->n->identity.node), buf_blob(&result->text, buf_bytes(&text));
+    else {
+        buf_varint(&result->text, l->n->identity.node);
+        buf_blob(&result->text, buf_bytes(&text));
+    }
     return true;
 }
 
@@ -93,10 +95,11 @@ static bool reply_to_client(struct local_context *l, const struct client_result 
 {
     size_t count = 0, before = l->out->out->size;
     (void)request;
-    if (sum->failure)
-        return reply_error(l->out, "TRYAGAIN a node is too busy to send its report, or the "
-                                   "report is too large; repeat the command"),
-               true;
+    if (sum->failure) {
+        reply_error(l->out, "TRYAGAIN a node is too busy to send its report, or the "
+                            "report is too large; repeat the command");
+        return true;
+    }
     for (struct reader r = reader_of(buf_bytes(&sum->text)); reader_remaining(&r); count++) {
         int64_t node = (int64_t)reader_varint(&r);
         struct bytes report = reader_blob(&r);

@@ -25,7 +25,8 @@ struct exchange {
 static void closed(void *ctx, struct io_conn *conn, int error)
 {
     struct exchange *s = conn->user;
-    (void)ctx, (void)error;
+    (void)ctx;
+    (void)error;
     if (s->pending) s->service->free(s->pending);
     list_remove(&s->link);
     mem_free(s);

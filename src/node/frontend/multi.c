@@ -160,7 +160,10 @@ void multi_queue(struct client *c, const struct command *cmd, const struct cmd_a
     if (in_tail && !may_join_tail(cmd, out)) return multi_mark_failed(c);
     if (cmd->kind == CMD_IS_SELECT && !client_may_select(c, database_of_select(a), out))
         return multi_mark_failed(c);
-    if (cmd->kind == CMD_IS_SELECT) m->selects = true, m->selected = (uint8_t)database_of_select(a);
+    if (cmd->kind == CMD_IS_SELECT) {
+        m->selects = true;
+        m->selected = (uint8_t)database_of_select(a);
+    }
     m->ran_early = false;
     multi_put_command(&item, a);
     size_t bytes_max = node_size_limit(c->node, ITEMS_MAX);
@@ -480,8 +483,14 @@ void multi_send_exec(struct client *c, bool traced, struct bytes token, struct r
     struct cmd_args a = {all.v + head, 3 + whole.count};
     struct buf *own = mem_zalloc((whole.count + 1) * sizeof *own);
     struct exec_databases dbs = {false, c->db, c->db, c->db};
-    if (head) all.v[0] = BYTES("SYNOD"), all.v[1] = BYTES("ONCE"), all.v[2] = token;
-    a.v[0] = BYTES("SYNOD"), a.v[1] = BYTES("EXEC"), a.v[2] = buf_bytes(&whole.watches);
+    if (head) {
+        all.v[0] = BYTES("SYNOD");
+        all.v[1] = BYTES("ONCE");
+        all.v[2] = token;
+    }
+    a.v[0] = BYTES("SYNOD");
+    a.v[1] = BYTES("EXEC");
+    a.v[2] = buf_bytes(&whole.watches);
     bool fits = run_local_items(c, &whole, &a, own, &dbs, out);
     /* Only the leader can check watched keys. The write flag keeps a READONLY client's transaction
      * away from followers. */
@@ -515,7 +524,8 @@ static void watch_part(struct request *parent, const struct cmd_args *a, uint32_
 {
     struct node *n = parent->node;
     struct cmd_args part = {mem_alloc(a->count * sizeof(struct bytes)), 2};
-    part.v[0] = a->v[0], part.v[1] = a->v[1];
+    part.v[0] = a->v[0];
+    part.v[1] = a->v[1];
     for (uint32_t i = 2; i < a->count; i++)
         if (n->slot_group[node_slot(n, a->v[i])] == group) part.v[part.count++] = a->v[i];
     struct request *r = router_send_child(parent, command_named("synod|watch"), &part, group);
@@ -555,7 +565,8 @@ void multi_watch_keys(struct client *c, const struct cmd_args *a, struct reply *
     }
     const struct command *cmd = command_named("synod|watch");
     struct cmd_args inner = {mem_alloc((a->count + 1) * sizeof(struct bytes)), a->count + 1};
-    inner.v[0] = BYTES("SYNOD"), inner.v[1] = BYTES("WATCH");
+    inner.v[0] = BYTES("SYNOD");
+    inner.v[1] = BYTES("WATCH");
     memcpy(inner.v + 2, a->v + 1, (a->count - 1) * sizeof(struct bytes));
     struct group *g = route_group(c, cmd, &inner, &slot, out);
     if (g) {

@@ -31,7 +31,8 @@ static void dispatch_next(struct client *c, struct multi_tail *t,
     SCOPED_BUF storage = {0};
     struct cmd_args a;
     (void)multi_get_command(reader_blob(&r), &a, &storage);
-    c->args.v = a.v, c->args.count = a.count;
+    c->args.v = a.v;
+    c->args.count = a.count;
     if (dispatch(c)) t->next_at = t->items.size - reader_remaining(&r);
     c->args = exec;
 }

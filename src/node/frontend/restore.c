@@ -26,7 +26,8 @@ struct restore_task {
 static void restore_task_free(struct restore_task *u)
 {
     list_remove(&u->link);
-    buf_deinit(&u->payload), buf_deinit(&u->commands);
+    buf_deinit(&u->payload);
+    buf_deinit(&u->commands);
     mem_free(u);
 }
 

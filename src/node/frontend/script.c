@@ -68,7 +68,10 @@ static void run_local_command(void *ctx, const struct view *v, const struct comm
                               const struct cmd_args *a, struct reply *out)
 {
     struct client c = {.node = ctx, .db = v->db, .version = out->version};
-    if (v->user) c.user = (struct user *)v->user, c.user_id = v->user->id;
+    if (v->user) {
+        c.user = (struct user *)v->user;
+        c.user_id = v->user->id;
+    }
     local_command(&c, cmd, a, out);
 }
 
@@ -89,7 +92,8 @@ void script_deinit(struct node *n)
 {
     struct scripts *s = &n->scripts;
     script_engine_free(s->engine);
-    buf_deinit(&s->rows), buf_deinit(&s->text);
+    buf_deinit(&s->rows);
+    buf_deinit(&s->text);
     mem_free(s->name);
 }
 

@@ -150,10 +150,14 @@ static void local_module_list(struct local_context *l)
     reply_array(l->out, count);
     for (size_t i = 0; i < count; i++) {
         reply_map(l->out, 4);
-        reply_bulk_str(l->out, "name"), reply_bulk_str(l->out, modules[i].name);
-        reply_bulk_str(l->out, "ver"), reply_i64(l->out, modules[i].version);
-        reply_bulk_str(l->out, "path"), reply_bulk_str(l->out, "");
-        reply_bulk_str(l->out, "args"), reply_array(l->out, 0);
+        reply_bulk_str(l->out, "name");
+        reply_bulk_str(l->out, modules[i].name);
+        reply_bulk_str(l->out, "ver");
+        reply_i64(l->out, modules[i].version);
+        reply_bulk_str(l->out, "path");
+        reply_bulk_str(l->out, "");
+        reply_bulk_str(l->out, "args");
+        reply_array(l->out, 0);
     }
 }
 
@@ -207,17 +211,27 @@ static void local_hello(struct local_context *l)
     const char *zone = node_availability_zone(l->n, l->n->identity.node);
     bool has_role = !c->labels.on_sentinel_port;
     reply_map(l->out, 6u + has_role + (zone[0] != 0));
-    reply_bulk_str(l->out, "server"), reply_bulk_str(l->out, "redis");
-    reply_bulk_str(l->out, "version"), reply_bulk_str(l->out, REDIS_VERSION);
-    reply_bulk_str(l->out, "proto"), reply_i64(l->out, version);
-    reply_bulk_str(l->out, "id"), reply_i64(l->out, (int64_t)c->id);
-    reply_bulk_str(l->out, "mode"), reply_bulk_str(l->out, client_server_mode(c));
+    reply_bulk_str(l->out, "server");
+    reply_bulk_str(l->out, "redis");
+    reply_bulk_str(l->out, "version");
+    reply_bulk_str(l->out, REDIS_VERSION);
+    reply_bulk_str(l->out, "proto");
+    reply_i64(l->out, version);
+    reply_bulk_str(l->out, "id");
+    reply_i64(l->out, (int64_t)c->id);
+    reply_bulk_str(l->out, "mode");
+    reply_bulk_str(l->out, client_server_mode(c));
     if (has_role) {
         bool replica = info_reports_replica(l->n, &(struct reported_master){0});
-        reply_bulk_str(l->out, "role"), reply_bulk_str(l->out, replica ? "replica" : "master");
+        reply_bulk_str(l->out, "role");
+        reply_bulk_str(l->out, replica ? "replica" : "master");
     }
-    reply_bulk_str(l->out, "modules"), reply_array(l->out, 0);
-    if (zone[0]) reply_bulk_str(l->out, "availability_zone"), reply_bulk_str(l->out, zone);
+    reply_bulk_str(l->out, "modules");
+    reply_array(l->out, 0);
+    if (zone[0]) {
+        reply_bulk_str(l->out, "availability_zone");
+        reply_bulk_str(l->out, zone);
+    }
 }
 
 #define LAG_MAX_MS 1000
@@ -434,7 +448,9 @@ static void local_waitaof(struct local_context *l)
     } else if (timeout < 0) {
         reply_error(l->out, "ERR timeout is negative");
     } else if (!local_may_wait(l)) {
-        reply_array(l->out, 2), reply_i64(l->out, 1), reply_i64(l->out, replicas_guaranteed(l->n));
+        reply_array(l->out, 2);
+        reply_i64(l->out, 1);
+        reply_i64(l->out, replicas_guaranteed(l->n));
     } else {
         request_wait_replicas(l->c, command_named("wait"), &(struct cmd_args){v, 3},
                               (uint64_t)timeout)
@@ -550,8 +566,10 @@ static void local_memory_stats(struct local_context *l)
     for (uint32_t i = 0; i < l->n->group_count; i++)
         if (l->n->group[i]->shard) memtable_bytes += layers_memory(l->n->group[i]->shard->layers);
     reply_map(l->out, 2);
-    reply_bulk_str(l->out, "recent.bytes"), reply_i64(l->out, (int64_t)memtable_bytes);
-    reply_bulk_str(l->out, "recent.limit"), reply_i64(l->out, (int64_t)l->n->config.memtable_bytes);
+    reply_bulk_str(l->out, "recent.bytes");
+    reply_i64(l->out, (int64_t)memtable_bytes);
+    reply_bulk_str(l->out, "recent.limit");
+    reply_i64(l->out, (int64_t)l->n->config.memtable_bytes);
 }
 
 static void local_txn_list(struct local_context *l)

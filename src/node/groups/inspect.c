@@ -75,10 +75,12 @@ bool node_counts_match_data(struct node *n, uint32_t group, char *why, size_t wh
     struct audit a = {0};
     struct buf lo = {0}, hi = {0};
     if (!g || !g->px || !g->shard || n->identity.witness) return true;
-    keys_slot(&lo, g->shard->slot_lo), keys_slot(&hi, g->shard->slot_hi);
+    keys_slot(&lo, g->shard->slot_lo);
+    keys_slot(&hi, g->shard->slot_hi);
     enum engine_result end =
         layers_range_applied(g->shard->layers, buf_bytes(&lo), buf_bytes(&hi), true, audit_row, &a);
-    buf_deinit(&lo), buf_deinit(&hi);
+    buf_deinit(&lo);
+    buf_deinit(&hi);
     for (uint8_t db = 0; db < KEYS_DATABASES && end == ENGINE_ABSENT; db++) {
         struct key_counts_db c = key_counts_get(&g->shard->key_counts, db);
         if (c.keys == a.keys[db] && c.bytes == a.bytes[db]) continue;

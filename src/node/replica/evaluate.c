@@ -48,7 +48,10 @@ uint64_t replica_inline_ns_max(const struct node *n, const struct command *cmd,
 static uint64_t assume_subscribers(const struct audience *a, struct view *v, uint8_t kind,
                                    struct bytes channel)
 {
-    (void)a, (void)v, (void)kind, (void)channel;
+    (void)a;
+    (void)v;
+    (void)kind;
+    (void)channel;
     return 1;
 }
 
@@ -83,7 +86,10 @@ static bool touch(void *ctx, struct view *v, struct bytes key, bool writes)
     struct group *g = r->group;
     const struct lock_table *locks = r->at_leader ? &g->locks : &g->follower.prepared;
     uint16_t slot = view_slot(v, key);
-    if (!r->slots || (r->slots == 1 && slot != r->last_slot)) r->slots++, r->last_slot = slot;
+    if (!r->slots || (r->slots == 1 && slot != r->last_slot)) {
+        r->slots++;
+        r->last_slot = slot;
+    }
     if (!group_has_slot(g, slot))
         v->refused = VIEW_CROSS_GROUP;
     else if (locks_conflict(locks, v->db, key, writes ? LOCK_EXCLUSIVE : LOCK_SHARED))
@@ -121,7 +127,8 @@ static void apply_write_set(struct view *v, const struct offload_result *m, stru
     if (m->view->refused) return view_refuse(v, m->view->refused);
     (void)write_set_apply(v, m->effects);
     buf_append_bytes(&v->messages, buf_bytes(&m->view->messages));
-    v->counts.hits = m->view->counts.hits, v->counts.keys_absent = m->view->counts.keys_absent,
+    v->counts.hits = m->view->counts.hits;
+    v->counts.keys_absent = m->view->counts.keys_absent;
     v->counts.expired = m->view->counts.expired;
 }
 
@@ -563,7 +570,8 @@ enum eval_result replica_index_read(struct group *g, const struct command *cmd,
     if (result == EVAL_DONE && (view_wrote(&n->view) || !fits_index(g, cmd, index)))
         result = EVAL_RETRY_LATER;
     if (result != EVAL_DONE) {
-        buf_truncate(out, before), buf_truncate(&usage->touches, touched);
+        buf_truncate(out, before);
+        buf_truncate(&usage->touches, touched);
         return result;
     }
     replica_count_command(n, cmd, &n->view);

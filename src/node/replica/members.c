@@ -82,7 +82,10 @@ uint16_t group_preferred_leader(const struct group *g)
         const struct paxos_member *m = &g->config.member[i];
         if (!is_lasting_voter(g, m)) continue;
         int merit = zone_merit(g, m->node);
-        if (merit > best) best = merit, count = 0;
+        if (merit > best) {
+            best = merit;
+            count = 0;
+        }
         if (merit == best) voter[count++] = m->node;
     }
     /* A leaving leader waits for its replacement rather than hand over to a worse zone. */
@@ -197,8 +200,10 @@ void group_hand_over_to_best(struct group *g)
         uint64_t match = paxos_match(g->px, replica);
         int merit = match + SUCCESSOR_LAG_MAX < paxos_chosen(g->px) ? -1 : zone_merit(g, p->id);
         if (!best || merit > best_merit ||
-            (merit == best_merit && match > paxos_match(g->px, best)))
-            best = replica, best_merit = merit;
+            (merit == best_merit && match > paxos_match(g->px, best))) {
+            best = replica;
+            best_merit = merit;
+        }
     }
     if (best) group_hand_over(g, best);
 }

@@ -79,6 +79,9 @@ void key_wait_wake(void *ctx, void *request)
 {
     struct handoff *h = ctx; /* NULL if all clients are woken */
     struct request *r = request;
-    if (h) r->key_wait.handoff = h->id, h->waiters++;
+    if (h) {
+        r->key_wait.handoff = h->id;
+        h->waiters++;
+    }
     key_wait_end(r);
 }

@@ -95,7 +95,10 @@ static void search_pin_swap(struct search_pin *p, struct offload *a)
 {
     struct search_pin was = *p;
     *p = (struct search_pin){was.attachment, a->state, a->holds, a->view.codes, a->locks};
-    a->state = was.state, a->holds = was.holds, a->view.codes = was.codes, a->locks = was.locks;
+    a->state = was.state;
+    a->holds = was.holds;
+    a->view.codes = was.codes;
+    a->locks = was.locks;
 }
 
 static struct lock_owner *searcher_of(const struct request *r, const struct group *g)
@@ -117,7 +120,10 @@ static void state_free(struct offload *a)
     layers_pin_free(a->state);
     users_release(a->users);
     leader_holds_release(a->holds);
-    a->state = NULL, a->scan = NULL, a->users = NULL, a->holds = NULL;
+    a->state = NULL;
+    a->scan = NULL;
+    a->users = NULL;
+    a->holds = NULL;
 }
 
 static struct lock_owner *owner_of(const struct offload *a)
@@ -136,11 +142,14 @@ void offload_free(struct request *r)
         group_signal(a->group, WAIT_LOCK);
     }
     if (a->result.view) staged_free(r);
-    buf_deinit(&a->reply), buf_deinit(&a->missing_locks);
+    buf_deinit(&a->reply);
+    buf_deinit(&a->missing_locks);
     locks_clear(&a->locks);
     row_copies_free(&a->copies);
     state_free(a);
-    buf_deinit(&a->lo), buf_deinit(&a->hi), buf_deinit(&a->row);
+    buf_deinit(&a->lo);
+    buf_deinit(&a->hi);
+    buf_deinit(&a->row);
     view_deinit(&a->view);
     mem_free(a);
     r->offload.state = NULL;
@@ -226,7 +235,8 @@ static bool is_lock_blocked(struct offload *a)
     bool lock_blocked = !searches && !txn_admits(&r->node->identity.colocation, &prepared,
                                                  r->command, &r->args, r->db, 0);
     locks_clear(&prepared);
-    buf_deinit(&lo), buf_deinit(&hi);
+    buf_deinit(&lo);
+    buf_deinit(&hi);
     return lock_blocked;
 }
 
@@ -483,7 +493,10 @@ static void pin_search(struct offload *a, struct group *g)
         struct search_pin *p = (struct search_pin *)o->attachment;
         struct layers_pin *latest = a->state;
         search_pin_swap(p, a);
-        if (MUTANT(search_pins_again)) p->state = a->state, a->state = latest;
+        if (MUTANT(search_pins_again)) {
+            p->state = a->state;
+            a->state = latest;
+        }
         search_pin_free(o->attachment);
         o->attachment = NULL;
     }
@@ -515,7 +528,8 @@ static void pin_state(struct offload *a, struct group *g)
     size_t credit = credit_available(a->r), limit = replica_reply_max(g->node, a->r->command);
     v->reply_max = credit < limit ? credit : limit;
     if (a->id.seq) {
-        v->touch = touch, v->touch_ctx = a;
+        v->touch = touch;
+        v->touch_ctx = a;
         v->watches_unchanged = a->watches_valid;
         v->lifetime.tracked = true;
         v->effects_max = s->effects_max;

@@ -211,7 +211,10 @@ void trace_reply(struct request *r, struct bytes wire)
                  reply = bytes_of(in.at, reader_remaining(&in));
     const struct group *g = group_of(n, r->group);
 
-    if (in.bad) reply = wire, report = (struct bytes){0}; /* a plain error reply */
+    if (in.bad) {
+        reply = wire;
+        report = (struct bytes){0};
+    } /* a plain error reply */
     if (r->trace.report) {
         buf_append_bytes(r->trace.report, report);
         buf_append_bytes(&r->reply, reply);

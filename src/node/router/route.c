@@ -45,9 +45,10 @@ static void keys_each(void *ctx, struct bytes key)
     int32_t group = (int32_t)k->n->slot_group[slot];
     k->count++;
     if (key.size > COMMAND_KEY_MAX) k->too_long = true;
-    if (k->group == -1)
-        k->group = group, k->slot = slot;
-    else if (k->group != group)
+    if (k->group == -1) {
+        k->group = group;
+        k->slot = slot;
+    } else if (k->group != group)
         k->group = -2;
     k->multi_slot |= slot != k->slot;
 }

@@ -191,7 +191,10 @@ void wire_put_hello(struct buf *out, const struct wire_hello *h)
     buf_varint(out, h->groups);
     bool has_sentinel = h->sentinel_port[0] || h->sentinel_port[1];
     if (h->colocation.size || has_sentinel) buf_blob(out, h->colocation);
-    if (has_sentinel) buf_u16(out, h->sentinel_port[0]), buf_u16(out, h->sentinel_port[1]);
+    if (has_sentinel) {
+        buf_u16(out, h->sentinel_port[0]);
+        buf_u16(out, h->sentinel_port[1]);
+    }
     wire_end(out, begun);
 }
 
@@ -533,8 +536,14 @@ void wire_put_command_head(struct buf *rows, const struct wire_command *c)
     if (db) buf_u8(rows, db);
     if (c->follow_epoch) buf_u32(rows, c->follow_epoch);
     if (c->user_id) buf_u32(rows, c->user_id);
-    if (c->publisher.epoch) buf_u64(rows, c->publisher.id), buf_varint(rows, c->publisher.epoch);
-    if (c->slot_hi) buf_u16(rows, c->slot_lo), buf_u16(rows, c->slot_hi);
+    if (c->publisher.epoch) {
+        buf_u64(rows, c->publisher.id);
+        buf_varint(rows, c->publisher.epoch);
+    }
+    if (c->slot_hi) {
+        buf_u16(rows, c->slot_lo);
+        buf_u16(rows, c->slot_hi);
+    }
     buf_varint(rows, c->reply_credit);
     buf_varint(rows, c->args.count);
     for (uint32_t i = 0; i + 1 < c->args.count; i++) buf_blob(rows, c->args.v[i]);
@@ -561,7 +570,10 @@ bool wire_get_command(struct reader *r, struct wire_command *c, struct buf *stor
     if (c->db >= KEYS_DATABASES) return false;
     c->user_id = c->version & 0x10 ? reader_u32(r) : 0;
     c->publisher = (struct publisher){0};
-    if (c->version & 0x08) c->publisher.id = reader_u64(r), c->publisher.epoch = reader_varint(r);
+    if (c->version & 0x08) {
+        c->publisher.id = reader_u64(r);
+        c->publisher.epoch = reader_varint(r);
+    }
     c->no_touch = (c->version & 0x04) != 0;
     c->version &= 0x03;
     c->slot_lo = ranged ? reader_u16(r) : 0;

@@ -83,7 +83,9 @@ void users_release(struct users *all)
     while (all->count) remove_user(all, all->user[all->count - 1]);
     user_deinit(&all->unknown_user);
     map_deinit(&all->by_id);
-    mem_free(all->user), mem_free(all->categories), mem_free(all);
+    mem_free(all->user);
+    mem_free(all->categories);
+    mem_free(all);
 }
 
 /* ---- modifying the table ---- */
@@ -135,7 +137,8 @@ bool users_load(struct users *all, struct bytes text, struct buf *error)
         if (at < text.size && text.data[at] != '\n') continue;
         good = load_line(all, bytes_of(text.data + from, at - from), &named, error) ||
                FAIL(" (line %zu; no user was changed)", line);
-        from = at + 1, line++;
+        from = at + 1;
+        line++;
     }
     for (uint32_t i = all->count; i-- > 1;)
         if (!map_get(&named, all->user[i]->id)) remove_user(all, all->user[i]);
@@ -191,7 +194,8 @@ bool map_change_users(struct map_change *c, const struct cmd_args *a, uint32_t *
         reply_errorf(c->out, "ERR %.*s", (int)error.size, error.data);
     *removed = before - all->count;
     users_release(all);
-    buf_deinit(&error), buf_deinit(&list);
+    buf_deinit(&error);
+    buf_deinit(&list);
     return good;
 }
 

@@ -52,8 +52,10 @@ static const char *auth_hint(const struct command *c)
 static bool check_common(const struct admission *g, const struct command *c,
                          const struct cmd_args *a, struct reply *out)
 {
-    if (!c || (c->flags & CMD_INTERNAL && g->source != ADMISSION_PEER))
-        return command_unknown(a, out), false;
+    if (!c || (c->flags & CMD_INTERNAL && g->source != ADMISSION_PEER)) {
+        command_unknown(a, out);
+        return false;
+    }
     if (!command_check_arity(c, a, out)) return false;
     if (g->unauthenticated && !(c->flags & CMD_NOAUTH))
         return REFUSE("NOAUTH Authentication required.%s", auth_hint(c));

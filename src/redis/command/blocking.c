@@ -74,7 +74,8 @@ bool blocking_narrow(const struct command *c, const struct cmd_args *a, struct b
     if (c->flags & CMD_NUMKEYS) {
         if (!bytes_to_i64(a->v[c->first], &keys)) return false;
         rest = (uint32_t)(c->first + 1 + keys);
-        v[n++] = a->v[1], v[n++] = BYTES("1");
+        v[n++] = a->v[1];
+        v[n++] = BYTES("1");
     }
     v[n++] = key;
     while (rest < a->count) v[n++] = a->v[rest++];
@@ -180,7 +181,8 @@ void blocking_cmd_await(struct view *v, const struct cmd_args *a, struct reply *
 
 void blocking_cmd_pass(struct view *v, const struct cmd_args *a, struct reply *out)
 {
-    (void)v, (void)a;
+    (void)v;
+    (void)a;
     reply_ok(out);
 }
 

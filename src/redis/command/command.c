@@ -410,7 +410,10 @@ static void page_row(void *ctx, const struct command *c)
     if (!(c->flags & CMD_CONTAINER) || c->arity == -1) {
         if (strcmp(c->group, p->group) == 0) {
             buf_printf(p->out, "| **");
-            if (c->parent) put_upper(p->out, c->parent), buf_printf(p->out, " ");
+            if (c->parent) {
+                put_upper(p->out, c->parent);
+                buf_printf(p->out, " ");
+            }
             put_upper(p->out, c->name);
             buf_printf(p->out, "**%s", c->syntax[0] ? " " : "");
             put_cell(p->out, c->syntax);

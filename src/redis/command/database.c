@@ -5,8 +5,14 @@
 bool database_parse(struct bytes text, uint8_t count, uint8_t *db, struct reply *out)
 {
     int64_t n;
-    if (!bytes_to_i64(text, &n)) return reply_error(out, ERR_NOT_INTEGER), false;
-    if (n < 0 || n >= count) return reply_error(out, "ERR DB index is out of range"), false;
+    if (!bytes_to_i64(text, &n)) {
+        reply_error(out, ERR_NOT_INTEGER);
+        return false;
+    }
+    if (n < 0 || n >= count) {
+        reply_error(out, "ERR DB index is out of range");
+        return false;
+    }
     *db = (uint8_t)n;
     return true;
 }

@@ -53,7 +53,10 @@ static bool reads_keys(const struct command *c)
 
 bool follow_admits_reader(struct view *v, const struct command *c, const struct cmd_args *a)
 {
-    if (follow_restricts(c) && !follow_exempts(v, c, a)) return follow_refuse(v), false;
+    if (follow_restricts(c) && !follow_exempts(v, c, a)) {
+        follow_refuse(v);
+        return false;
+    }
     if (!follow_is_loading(v) || !reads_keys(c) || MUTANT(standby_reads_while_loading)) return true;
     view_refuse(v, VIEW_LOADING);
     return false;
@@ -142,7 +145,10 @@ const struct command *follow_step_undo(const struct command *c, struct cmd_args 
 static bool parse_epoch(struct bytes text, uint32_t *epoch, struct reply *out)
 {
     int64_t n;
-    if (!bytes_to_i64(text, &n) || n < 0 || n > UINT32_MAX) return reply_error(out, ERR_BAD), false;
+    if (!bytes_to_i64(text, &n) || n < 0 || n > UINT32_MAX) {
+        reply_error(out, ERR_BAD);
+        return false;
+    }
     *epoch = (uint32_t)n;
     return true;
 }
@@ -177,14 +183,18 @@ static void row_set(struct view *v, uint8_t kind, struct bytes name, struct buf 
 {
     struct buf key = row_key(kind, name);
     value->size ? view_put(v, buf_bytes(&key), buf_bytes(value)) : view_del(v, buf_bytes(&key));
-    buf_deinit(&key), buf_deinit(value);
+    buf_deinit(&key);
+    buf_deinit(value);
 }
 
 static struct source source_decode(struct bytes value)
 {
     struct reader r = reader_of(value);
     struct source s = {0};
-    if (value.size) s.checkpoint = reader_blob(&r), s.note = reader_blob(&r);
+    if (value.size) {
+        s.checkpoint = reader_blob(&r);
+        s.note = reader_blob(&r);
+    }
     ASSERT(!r.bad);
     return s;
 }
@@ -211,7 +221,8 @@ static struct source_list list_sources(struct view *v)
     struct buf lo = row_key(ROW_SOURCE, (struct bytes){0});
     struct buf hi = row_key(ROW_SOURCE + 1, (struct bytes){0});
     (void)view_range(v, buf_bytes(&lo), buf_bytes(&hi), false, list_source, &l);
-    buf_deinit(&lo), buf_deinit(&hi);
+    buf_deinit(&lo);
+    buf_deinit(&hi);
     return l;
 }
 
@@ -219,8 +230,10 @@ static struct source_list list_sources(struct view *v)
 static bool source_open(struct view *v, struct bytes name, struct source *s)
 {
     struct bytes value;
-    if (!v->follow.attached || !follow_may_write(v))
-        return view_refuse(v, VIEW_NOT_FOLLOWING), false;
+    if (!v->follow.attached || !follow_may_write(v)) {
+        view_refuse(v, VIEW_NOT_FOLLOWING);
+        return false;
+    }
     if (row_get(v, ROW_SOURCE, name, &value) == VIEW_ABSENT) {
         struct source_list l = list_sources(v);
         if (!v->missed && l.count >= FOLLOW_SOURCES_MAX) view_refuse(v, VIEW_TOO_MANY_SOURCES);
@@ -233,7 +246,10 @@ static bool source_open(struct view *v, struct bytes name, struct source *s)
 static void source_put(struct view *v, struct bytes name, struct source s)
 {
     struct buf value = {0};
-    if (s.checkpoint.size || s.note.size) buf_blob(&value, s.checkpoint), buf_blob(&value, s.note);
+    if (s.checkpoint.size || s.note.size) {
+        buf_blob(&value, s.checkpoint);
+        buf_blob(&value, s.note);
+    }
     row_set(v, ROW_SOURCE, name, &value);
 }
 

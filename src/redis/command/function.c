@@ -166,7 +166,10 @@ static bool check_stored(void *ctx, struct bytes key, struct bytes row)
          count--) {
         const struct name_entry *same =
             names_find(&a->function_names, f.name, compare_function_names);
-        if (same) return put_function_exists(a, same->name), false;
+        if (same) {
+            put_function_exists(a, same->name);
+            return false;
+        }
     }
     return count_library(a, row);
 }
@@ -236,7 +239,8 @@ static bool add_library(void *ctx, struct bytes code)
         buf_blob(&a->rows, head.name);
         buf_blob(&a->rows, buf_bytes(&row));
     }
-    buf_deinit(&functions), buf_deinit(&row);
+    buf_deinit(&functions);
+    buf_deinit(&row);
     return ok;
 }
 
@@ -272,8 +276,10 @@ static bool library_load_end(struct library_load *a, struct reply *out)
         buf_u8(&a->error, 0);
         reply_error(out, (const char *)a->error.data);
     }
-    buf_deinit(&a->rows), buf_deinit(&a->error);
-    buf_deinit(&a->library_names), buf_deinit(&a->function_names);
+    buf_deinit(&a->rows);
+    buf_deinit(&a->error);
+    buf_deinit(&a->library_names);
+    buf_deinit(&a->function_names);
     return ok;
 }
 
@@ -367,7 +373,8 @@ struct listing {
 static void list_function(struct reply *out, const struct script_function *f)
 {
     reply_map(out, 3);
-    reply_bulk_str(out, "name"), reply_bulk(out, f->name);
+    reply_bulk_str(out, "name");
+    reply_bulk(out, f->name);
     reply_bulk_str(out, "description");
     if (f->description.size)
         reply_bulk(out, f->description);
@@ -394,12 +401,17 @@ static bool list_row(void *ctx, struct bytes key, struct bytes value)
     l->functions += count;
     if (l->counting) return true;
     reply_map(l->out, l->with_code ? 4 : 3);
-    reply_bulk_str(l->out, "library_name"), reply_bulk(l->out, row_name(key));
-    reply_bulk_str(l->out, "engine"), reply_bulk_str(l->out, "LUA");
+    reply_bulk_str(l->out, "library_name");
+    reply_bulk(l->out, row_name(key));
+    reply_bulk_str(l->out, "engine");
+    reply_bulk_str(l->out, "LUA");
     reply_bulk_str(l->out, "functions");
     reply_array(l->out, count);
     for (; count && script_function_get(&r, &f); count--) list_function(l->out, &f);
-    if (l->with_code) reply_bulk_str(l->out, "library_code"), reply_bulk(l->out, lib.code);
+    if (l->with_code) {
+        reply_bulk_str(l->out, "library_code");
+        reply_bulk(l->out, lib.code);
+    }
     return true;
 }
 
@@ -433,13 +445,16 @@ static void stats(struct view *v, const struct cmd_args *a, struct reply *out)
     (void)a;
     if (!script_rows(v, 'f', list_row, &l)) return;
     reply_map(out, 2);
-    reply_bulk_str(out, "running_script"), reply_nil(out);
+    reply_bulk_str(out, "running_script");
+    reply_nil(out);
     reply_bulk_str(out, "engines");
     reply_map(out, 1);
     reply_bulk_str(out, "LUA");
     reply_map(out, 2);
-    reply_bulk_str(out, "libraries_count"), reply_i64(out, (int64_t)l.libraries);
-    reply_bulk_str(out, "functions_count"), reply_i64(out, (int64_t)l.functions);
+    reply_bulk_str(out, "libraries_count");
+    reply_i64(out, (int64_t)l.libraries);
+    reply_bulk_str(out, "functions_count");
+    reply_i64(out, (int64_t)l.functions);
 }
 
 static bool dump_row(void *ctx, struct bytes key, struct bytes value)

@@ -176,7 +176,8 @@ static void completion_put(struct view *v, struct bytes row, const struct comple
     view_put(v, row, buf_bytes(&value));
     view_put(v, buf_bytes(&index), (struct bytes){0});
     view_mark_mixed(v, be16_get(row.data));
-    buf_deinit(&value), buf_deinit(&index);
+    buf_deinit(&value);
+    buf_deinit(&index);
 }
 
 /* Returns true if the row was stored for this request. The fingerprint only detects mistakes: its

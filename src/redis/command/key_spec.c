@@ -152,7 +152,10 @@ struct key_range key_spec_range(const struct command *c)
         const struct key_spec *s = &spec[i];
         r.movable = s->search != SEARCH_RANGE || s->keyword;
         if (r.movable) break;
-        if (!r.first) r.first = s->begin, r.step = s->step;
+        if (!r.first) {
+            r.first = s->begin;
+            r.step = s->step;
+        }
         r.last = s->last < 0 ? s->last : s->begin + s->last;
     }
     return r;
@@ -210,13 +213,16 @@ static void reply_step(struct reply *out, const char *step, const char *type, si
 {
     reply_bulk_str(out, step);
     reply_map(out, 2);
-    reply_bulk_str(out, "type"), reply_bulk_str(out, type);
-    reply_bulk_str(out, "spec"), reply_map(out, fields);
+    reply_bulk_str(out, "type");
+    reply_bulk_str(out, type);
+    reply_bulk_str(out, "spec");
+    reply_map(out, fields);
 }
 
 static void reply_number(struct reply *out, const char *name, int value)
 {
-    reply_bulk_str(out, name), reply_i64(out, value);
+    reply_bulk_str(out, name);
+    reply_i64(out, value);
 }
 
 static void reply_begin_search(const struct key_spec *s, struct reply *out)
@@ -225,7 +231,8 @@ static void reply_begin_search(const struct key_spec *s, struct reply *out)
         reply_step(out, "begin_search", "unknown", 0);
     } else if (s->keyword) {
         reply_step(out, "begin_search", "keyword", 2);
-        reply_bulk_str(out, "keyword"), reply_bulk_str(out, s->keyword);
+        reply_bulk_str(out, "keyword");
+        reply_bulk_str(out, s->keyword);
         reply_number(out, "startfrom", s->begin);
     } else {
         reply_step(out, "begin_search", "index", 1);
@@ -257,7 +264,8 @@ void key_spec_reply(const struct command *c, struct reply *out)
     reply_array(out, count);
     for (unsigned i = 0; i < count; i++) {
         reply_map(out, 3);
-        reply_bulk_str(out, "flags"), key_spec_reply_flags(spec[i].flags, out);
+        reply_bulk_str(out, "flags");
+        key_spec_reply_flags(spec[i].flags, out);
         reply_begin_search(&spec[i], out);
         reply_find_keys(&spec[i], out);
     }

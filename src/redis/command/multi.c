@@ -228,8 +228,10 @@ static const struct command *run_encoded(struct view *v, struct bytes item, stru
                                          struct reply *out)
 {
     struct cmd_args inner;
-    if (item.size && item.data[0] == MULTI_REPLY)
-        return buf_append(out->out, item.data + 1, item.size - 1), NULL;
+    if (item.size && item.data[0] == MULTI_REPLY) {
+        buf_append(out->out, item.data + 1, item.size - 1);
+        return NULL;
+    }
     const struct command *c =
         multi_get_command(item, &inner, storage) ? command_find(&inner, NULL) : NULL;
     if (!c || !(multi_accepts(c) || scan_txn_accepts(c) || c->kind == CMD_IS_SELECT))
@@ -262,7 +264,10 @@ static void look_ahead(struct view *v, const struct cmd_args *a, uint32_t missed
         (void)run_encoded(v, a->v[i], storage, &(struct reply){&reply, 2});
         v->work_max = work_max;
         buf_clear(&reply);
-        if (v->miss.ahead.count > found) found = v->miss.ahead.count, found_at = v->work;
+        if (v->miss.ahead.count > found) {
+            found = v->miss.ahead.count;
+            found_at = v->work;
+        }
     }
     if (l.active && v->refused != VIEW_INTERNAL_ERROR) view_rewind(v, start->mark);
     lookahead_end(v, &l);
@@ -312,8 +317,10 @@ static void run_items(struct view *v, const struct cmd_args *a, struct reply *ou
         size_t from = out->out->size;
         const struct command *c = run_item(v, a, i, &storage, out);
         failed |= out->out->size > from && out->out->data[from] == '-';
-        if (c && c->fn == follow_advance && !advance_to)
-            advance_from = from, advance_to = out->out->size;
+        if (c && c->fn == follow_advance && !advance_to) {
+            advance_from = from;
+            advance_to = out->out->size;
+        }
     }
     if (!failed || !advance_to || v->missed || MUTANT(follow_no_rollback)) return;
     view_rewind(v, start);

@@ -32,7 +32,10 @@ bool notify_parse_flags(struct bytes text, uint32_t *events)
 
 void notify_format_flags(uint32_t events, struct buf *out)
 {
-    if ((events & CLASSES_ALL) == CLASSES_ALL) buf_u8(out, 'A'), events ^= CLASSES_ALL;
+    if ((events & CLASSES_ALL) == CLASSES_ALL) {
+        buf_u8(out, 'A');
+        events ^= CLASSES_ALL;
+    }
     for (const char *l = letters; *l; l++)
         if (events & bit_of(*l)) buf_u8(out, (uint8_t)*l);
 }
@@ -147,7 +150,9 @@ static void publish_subkeys(struct view *v, struct bytes event, struct bytes key
         publish(v, "subkeyspaceitem", join(&text, key, '\n', reader_blob(&r)), event);
     if (v->events & bit_of('V'))
         publish(v, "subkeyspaceevent", join(&text, event, '|', key), buf_bytes(&list));
-    buf_deinit(&list), buf_deinit(&sized_key), buf_deinit(&text);
+    buf_deinit(&list);
+    buf_deinit(&sized_key);
+    buf_deinit(&text);
 }
 
 void notify_publish_fields(struct view *v, const char *name, struct bytes key, struct bytes fields)
@@ -282,8 +287,12 @@ static void emit_each(struct notification *t)
     for (struct reader r = reader_of(buf_bytes(&t->v->event_facts)); fact_next(&r, &f);) {
         if (f.changes & FIELD_CHANGES) continue;
         bool again = f.changes & changes & EVENT_WROTE && is_one_of(t, " mset msetnx msetex ");
-        if (again || !bytes_equal(f.name, key)) emit_key(t, changes, key), changes = 0;
-        key = f.name, changes |= f.changes;
+        if (again || !bytes_equal(f.name, key)) {
+            emit_key(t, changes, key);
+            changes = 0;
+        }
+        key = f.name;
+        changes |= f.changes;
     }
     emit_key(t, changes, key);
 }
@@ -303,8 +312,10 @@ static struct pair pair_of(const struct notification *t)
         unsigned changes = f.changes & (EVENT_WROTE | EVENT_NEW | EVENT_RETYPED | EVENT_DELETED);
         if (bytes_equal(f.name, t->a->v[1]) && f.db == t->v->db)
             p.from |= changes;
-        else
-            p.to |= changes, p.db = f.db;
+        else {
+            p.to |= changes;
+            p.db = f.db;
+        }
     }
     return p;
 }

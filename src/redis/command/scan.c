@@ -28,7 +28,10 @@ bool scan_cursor_parse(struct bytes text, uint64_t *cursor, struct reply *out)
         v = v * 10 + digit;
         fits = digit <= 9 && v >> SCAN_CURSOR_BITS == 0;
     }
-    if (!fits) return reply_error(out, "ERR invalid cursor"), false;
+    if (!fits) {
+        reply_error(out, "ERR invalid cursor");
+        return false;
+    }
     *cursor = v;
     return true;
 }
@@ -41,8 +44,14 @@ bool scan_options_parse(struct scan_options *s, const struct cmd_args *a, uint32
         bool more = i + 1 < a->count;
         int64_t count;
         if (more && bytes_equal_nocase(a->v[i], "count")) {
-            if (!bytes_to_i64(a->v[++i], &count)) return reply_error(out, ERR_NOT_INTEGER), false;
-            if (count < 1) return reply_error(out, ERR_SYNTAX), false;
+            if (!bytes_to_i64(a->v[++i], &count)) {
+                reply_error(out, ERR_NOT_INTEGER);
+                return false;
+            }
+            if (count < 1) {
+                reply_error(out, ERR_SYNTAX);
+                return false;
+            }
             s->count = count < SCAN_COUNT_MAX ? (uint64_t)count : SCAN_COUNT_MAX;
         } else if (more && bytes_equal_nocase(a->v[i], "match")) {
             s->pattern = a->v[++i];
@@ -51,13 +60,16 @@ bool scan_options_parse(struct scan_options *s, const struct cmd_args *a, uint32
             s->type = value_type_named(a->v[++i]); /* as in Redis, an unknown type matches no key */
             s->has_type = true;
         } else if (bytes_equal_nocase(a->v[i], "novalues")) {
-            if (of != OBJECT_HASH)
-                return reply_error(out, "ERR NOVALUES option can only be used in HSCAN"), false;
+            if (of != OBJECT_HASH) {
+                reply_error(out, "ERR NOVALUES option can only be used in HSCAN");
+                return false;
+            }
             s->no_values = true;
         } else if (of == OBJECT_ZSET && bytes_equal_nocase(a->v[i], "noscores")) {
             s->no_values = true;
         } else {
-            return reply_error(out, ERR_SYNTAX), false;
+            reply_error(out, ERR_SYNTAX);
+            return false;
         }
     }
     return true;
@@ -181,7 +193,8 @@ uint64_t scan_databases(struct view *v, uint16_t slot, uint16_t slot_end)
         if (row.kind == keys_meta_kind(db) && db != KEYS_HIDDEN_DB) dbs |= 1ull << db;
         keys_kind(&lo, row.slot, keys_meta_kind(row.kind < KEYS_META ? 0 : db + 1));
     }
-    buf_deinit(&lo), buf_deinit(&hi);
+    buf_deinit(&lo);
+    buf_deinit(&hi);
     return dbs;
 }
 
@@ -308,8 +321,10 @@ void scan_cmd_keys(struct view *v, const struct cmd_args *a, struct reply *out)
 static bool parse_slot(struct bytes text, uint16_t *slot, struct reply *out)
 {
     int64_t n;
-    if (!bytes_to_i64(text, &n) || n < 0 || n >= SLOT_COUNT)
-        return reply_error(out, "ERR Invalid or out of range slot"), false;
+    if (!bytes_to_i64(text, &n) || n < 0 || n >= SLOT_COUNT) {
+        reply_error(out, "ERR Invalid or out of range slot");
+        return false;
+    }
     *slot = (uint16_t)n;
     return true;
 }

@@ -51,7 +51,8 @@ static void found_add(struct found *f, const struct object *o)
     bool has_record = f->records && o->type != OBJECT_NONE;
     buf_blob(&f->keys, o->key);
     buf_u8(&f->keys, o->type | TYPE_HAS_BYTES | (has_record ? TYPE_HAS_RECORD : 0));
-    buf_u64(&f->keys, (uint64_t)o->expire_ms), buf_u64(&f->keys, o->objid);
+    buf_u64(&f->keys, (uint64_t)o->expire_ms);
+    buf_u64(&f->keys, o->objid);
     buf_varint(&f->keys, o->live_bytes);
     if (has_record) put_record(&f->keys, o);
     f->count++;
@@ -61,7 +62,9 @@ static bool found_next(const struct view *v, struct reader *r, struct object *o)
 {
     if (!reader_remaining(r)) return false;
     *o = (struct object){.key = reader_blob(r)};
-    o->type = reader_u8(r), o->expire_ms = (int64_t)reader_u64(r), o->objid = reader_u64(r);
+    o->type = reader_u8(r);
+    o->expire_ms = (int64_t)reader_u64(r);
+    o->objid = reader_u64(r);
     o->live_bytes = reader_varint(r);
     o->type &= (uint8_t)~TYPE_HAS_BYTES;
     if (o->type & TYPE_HAS_RECORD && !object_decode_value(reader_blob(r), o)) return false;
@@ -116,7 +119,10 @@ static bool fill_page(void *ctx, uint64_t cursor, const struct object *o)
     struct found *f = ctx;
     uint64_t keys_max = f->records ? PAGE_RECORDS : PAGE_KEYS;
     bool full = f->count >= keys_max || f->keys.size > PAGE_BYTES || f->view->work > PAGE_NS;
-    if (full && f->visited && cursor != f->last) return f->next = cursor, false;
+    if (full && f->visited && cursor != f->last) {
+        f->next = cursor;
+        return false;
+    }
     f->last = cursor;
     f->visited++;
     return add_if_matching(f, cursor, o);
@@ -136,17 +142,22 @@ static bool page_build(struct view *v, struct lock_owner *o, struct bytes key, s
     uint64_t page_ns = MUTANT(page_ends_only_at_key) ? UINT64_MAX : PAGE_NS_MAX;
     /* A count covers the whole group, so the group must start where the previous page ended. */
     uint64_t first = scan_slot_cursor(v->slot_lo);
-    if (counts ? cursor != first : cursor < first || cursor >= f.next)
-        return view_refuse(v, VIEW_CROSS_GROUP), false;
+    if (counts ? cursor != first : cursor < first || cursor >= f.next) {
+        view_refuse(v, VIEW_CROSS_GROUP);
+        return false;
+    }
     if (counts || scan_slots_within(v, cursor, v->slot_hi, fill_page, &f, page_ns, &f.next)) {
         buf_u64(&page, f.next);
         buf_u64(&page, counts ? (uint64_t)view_keys(v) : f.visited);
         buf_append_bytes(&page, buf_bytes(&f.keys));
-        if (key.data[3] & SCAN_TXN_PAGE_CLEARS)
-            buf_u32(&page, v->follow.epoch), buf_u64(&page, v->objids.next);
+        if (key.data[3] & SCAN_TXN_PAGE_CLEARS) {
+            buf_u32(&page, v->follow.epoch);
+            buf_u64(&page, v->objids.next);
+        }
         remote_rows_encode_one(key, buf_bytes(&page), out);
     }
-    buf_deinit(&page), buf_deinit(&f.keys);
+    buf_deinit(&page);
+    buf_deinit(&f.keys);
     return !v->missed;
 }
 
@@ -162,7 +173,12 @@ static bool is_cleared(const struct view *v)
 static enum view_result no_rows(void *ctx, struct bytes lo, struct bytes hi, bool reverse,
                                 view_each *each, void *each_ctx)
 {
-    (void)ctx, (void)lo, (void)hi, (void)reverse, (void)each, (void)each_ctx;
+    (void)ctx;
+    (void)lo;
+    (void)hi;
+    (void)reverse;
+    (void)each;
+    (void)each_ctx;
     return VIEW_ABSENT;
 }
 
@@ -173,10 +189,14 @@ static void add_own_writes(struct found *f, uint64_t from)
     struct view_source source = v->source;
     const struct user *user = v->user;
     uint64_t work_max = v->work_max;
-    v->source.range = no_rows, v->user = NULL, v->work_max = v->work + WORK_MAX;
+    v->source.range = no_rows;
+    v->user = NULL;
+    v->work_max = v->work + WORK_MAX;
     (void)scan_slots(v, from, (uint16_t)(((f->next - 1) >> SCAN_HASH_BITS) + 1), add_if_matching,
                      f);
-    v->source = source, v->user = user, v->work_max = work_max;
+    v->source = source;
+    v->user = user;
+    v->work_max = work_max;
 }
 
 /* Sets `keys` to the keys of the page at f->next, and advances f->next. Returns false at the end of
@@ -193,7 +213,8 @@ static bool open_page(struct found *f, struct reader *keys)
         return true;
     }
     keys_kind(&key, (uint16_t)(from >> SCAN_HASH_BITS), KEYS_PAGE);
-    buf_u8(&key, f->clears | f->view->db), buf_u64(&key, from);
+    buf_u8(&key, f->clears | f->view->db);
+    buf_u64(&key, from);
     if (f->options.has_pattern) buf_blob(&key, f->options.pattern);
     if (f->records) buf_u8(&key, 1);
     (void)view_get(f->view, buf_bytes(&key), &page);
@@ -238,7 +259,10 @@ static bool read_all(struct found *f, struct reply *out)
 {
     size_t size = f->keys.size;
     skim_all(f, &size, &(uint64_t){0}, UINT64_MAX);
-    if (size > FOUND_MAX) return reply_error(out, f->records ? ERR_SWAP_SIZE : ERR_MANY), false;
+    if (size > FOUND_MAX) {
+        reply_error(out, f->records ? ERR_SWAP_SIZE : ERR_MANY);
+        return false;
+    }
     for (f->next = 0; !f->view->missed && read_page(f);) continue;
     return !f->view->missed;
 }
@@ -281,7 +305,10 @@ static void scan(struct found *f, const struct cmd_args *a, struct reply *out)
     if (!scan_cursor_parse(a->v[1], &f->next, out) ||
         !scan_options_parse(o, a, 2, OBJECT_NONE, out))
         return;
-    if (!o->has_pattern) o->pattern = BYTES("*"), o->has_pattern = true;
+    if (!o->has_pattern) {
+        o->pattern = BYTES("*");
+        o->has_pattern = true;
+    }
     while (f->visited <= o->count && read_page(f)) continue;
     reply_array(out, 2);
     reply_bulk_i64(out, (int64_t)(f->next % CURSOR_END));
@@ -417,8 +444,14 @@ static bool parse_swap(const struct view *v, const struct cmd_args *a, uint8_t d
                        struct reply *out)
 {
     int64_t n;
-    if (!bytes_to_i64(a->v[1], &n)) return reply_error(out, "ERR invalid first DB index"), false;
-    if (!bytes_to_i64(a->v[2], &n)) return reply_error(out, "ERR invalid second DB index"), false;
+    if (!bytes_to_i64(a->v[1], &n)) {
+        reply_error(out, "ERR invalid first DB index");
+        return false;
+    }
+    if (!bytes_to_i64(a->v[2], &n)) {
+        reply_error(out, "ERR invalid second DB index");
+        return false;
+    }
     return database_parse(a->v[1], v->databases, &db[0], out) &&
            database_parse(a->v[2], v->databases, &db[1], out);
 }
@@ -437,7 +470,10 @@ static void swap(struct found *f, const struct cmd_args *a, struct reply *out)
     size_t bytes = 0;
     uint64_t keys = 0;
     f->records = true;
-    for (int i = 0; i < 2 && !v->missed; i++) v->db = db[i], skim_all(f, &bytes, &keys, SWAP_MAX);
+    for (int i = 0; i < 2 && !v->missed; i++) {
+        v->db = db[i];
+        skim_all(f, &bytes, &keys, SWAP_MAX);
+    }
     if (v->missed) return;
     if (keys > SWAP_MAX || bytes > FOUND_MAX) return reply_error(out, ERR_SWAP_SIZE);
     v->db = db[0];

@@ -101,7 +101,8 @@ static void eval_ro(struct view *v, const struct cmd_args *a, struct reply *out)
  * leader names an unknown script. */
 static void evalsha(struct view *v, const struct cmd_args *a, struct reply *out)
 {
-    (void)v, (void)a;
+    (void)v;
+    (void)a;
     reply_error(out, ERR_NOSCRIPT);
 }
 
@@ -173,7 +174,8 @@ void script_counts_put(struct view *v, const struct script_counts *c)
     buf_u64(&value, c->scripts);
     buf_u64(&value, c->libraries);
     view_put(v, buf_bytes(&key), buf_bytes(&value));
-    buf_deinit(&key), buf_deinit(&value);
+    buf_deinit(&key);
+    buf_deinit(&value);
 }
 
 bool script_rows(struct view *v, uint8_t kind, view_each *each, void *ctx)
@@ -182,7 +184,8 @@ bool script_rows(struct view *v, uint8_t kind, view_each *each, void *ctx)
     script_row_key(&lo, kind, (struct bytes){0});
     script_row_key(&hi, (uint8_t)(kind + 1), (struct bytes){0});
     enum view_result r = view_range(v, buf_bytes(&lo), buf_bytes(&hi), false, each, ctx);
-    buf_deinit(&lo), buf_deinit(&hi);
+    buf_deinit(&lo);
+    buf_deinit(&hi);
     return r != VIEW_MISS;
 }
 
@@ -236,7 +239,8 @@ static void load(struct view *v, const struct cmd_args *a, struct reply *out)
         }
         reply_bulk(out, bytes_of(sha, sizeof sha));
     }
-    buf_deinit(&key), buf_deinit(&error);
+    buf_deinit(&key);
+    buf_deinit(&error);
 }
 
 /* SCRIPT EXISTS sha ...: the client's node has replaced each SHA-1 in its own cache with "+". */

@@ -54,10 +54,16 @@ const size_t command_table_count = COUNT_OF(command_table);
 static inline int compare_full(const char *name, const struct command *c)
 {
     const char *full = c->parent ? c->parent : c->name;
-    while (*name && *name == *full) name++, full++;
+    while (*name && *name == *full) {
+        name++;
+        full++;
+    }
     if (!c->parent || *full) return (uint8_t)*name - (uint8_t)*full;
     if (*name != '|') return (uint8_t)*name - '|';
-    for (name++, full = c->name; *name && *name == *full;) name++, full++;
+    for (name++, full = c->name; *name && *name == *full;) {
+        name++;
+        full++;
+    }
     return (uint8_t)*name - (uint8_t)*full;
 }
 

@@ -138,7 +138,8 @@ static uint64_t bytes_of_rows(struct view *v, const struct object *o)
     keys_sub(&lo, o->slot, o->objid, (struct bytes){0});
     keys_sub(&hi, o->slot, o->objid + 1, (struct bytes){0});
     (void)view_range(v, buf_bytes(&lo), buf_bytes(&hi), false, add_row, &bytes);
-    buf_deinit(&lo), buf_deinit(&hi);
+    buf_deinit(&lo);
+    buf_deinit(&hi);
     return bytes;
 }
 
@@ -207,7 +208,8 @@ static bool read_rows(struct view *v, const struct object *o, struct buf *rows, 
         (void)buf_reserve(rows, size);
         end = view_range(v, buf_bytes(&lo), buf_bytes(&hi), false, copy_row, rows);
     }
-    buf_deinit(&lo), buf_deinit(&hi);
+    buf_deinit(&lo);
+    buf_deinit(&hi);
     return end == VIEW_ABSENT;
 }
 
@@ -233,6 +235,8 @@ bool collection_copy(struct view *v, const struct object *from, const struct obj
         keys_sub(&key, o.slot, o.objid, reader_blob(&r));
         view_put(v, buf_bytes(&key), reader_blob(&r));
     }
-    buf_deinit(&rows), buf_deinit(&key), buf_deinit(&heads);
+    buf_deinit(&rows);
+    buf_deinit(&key);
+    buf_deinit(&heads);
     return ok;
 }

@@ -145,7 +145,10 @@ static inline bool run_read(struct counted_map_rows *r, uint64_t id, struct byte
                             struct buf **copy)
 {
     *copy = map_get(&r->changed, id);
-    if (*copy) return *run = buf_bytes(*copy), true;
+    if (*copy) {
+        *run = buf_bytes(*copy);
+        return true;
+    }
 
     uint8_t scratch[ROW_KEY_MAX];
     struct buf key = {scratch, 0, sizeof scratch};
@@ -717,7 +720,8 @@ static void insert(struct counted_map *e, struct counted_map_cursor *p, struct b
     for (unsigned l = 0; l < e->depth; l++) recount(e, p, l, 1);
     enum insert_side end = p->rank == e->count ? BACK : p->rank == 0 ? FRONT : MIDDLE;
     e->count++;
-    e->rows->entries++, e->rows->entry_bytes += (int64_t)size;
+    e->rows->entries++;
+    e->rows->entry_bytes += (int64_t)size;
     split_overfull(e, p, end);
 }
 
@@ -999,7 +1003,10 @@ static bool run_is_valid(struct counted_map *e, struct bytes run, unsigned l,
         struct bounds inner = {x.key, in->to, in->has_upper};
         struct bytes under;
         struct buf *copy;
-        if (at < run.size) inner.to = entry_read(run, at).key, inner.has_upper = true;
+        if (at < run.size) {
+            inner.to = entry_read(run, at).key;
+            inner.has_upper = true;
+        }
         if (!run_load(e, b.id, &under, &copy) || !under.size) return false;
         if (!run_is_valid(e, under, l + 1, &inner, b.count, runs)) return false;
         ++*runs;

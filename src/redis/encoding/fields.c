@@ -50,7 +50,10 @@ static bool pack_change(struct fields_edit *e, const struct pack_range *p, const
     e->active_pack ^= 1;
     struct buf pack = {e->pack[e->active_pack], 0, sizeof e->pack[0]}; /* has slack for a varint */
     buf_append(&pack, old.data, p->at);
-    if (name) buf_blob(&pack, *name), buf_blob(&pack, value);
+    if (name) {
+        buf_blob(&pack, *name);
+        buf_blob(&pack, value);
+    }
     buf_append(&pack, old.data + p->end, old.size - p->end);
     ASSERT(pack.size == size && pack.data == e->pack[e->active_pack]);
     e->o.string = buf_bytes(&pack);

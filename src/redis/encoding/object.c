@@ -191,7 +191,10 @@ static void expire(struct view *v, const struct object *o)
 
 bool object_may_expire(struct view *v, struct bytes key, int64_t ms)
 {
-    if (v->at_follower) return view_refuse(v, VIEW_RETRY_LATER), false;
+    if (v->at_follower) {
+        view_refuse(v, VIEW_RETRY_LATER);
+        return false;
+    }
     struct assert_scope *scope = assert_suspend(); /* assertions in the lock table are fatal */
     bool locked = v->leader.locks && locks_conflict(v->leader.locks, v->db, key, LOCK_EXCLUSIVE);
     bool read_while_live = locked && !v->locking && locks_read_by(v->leader.locks, v->db, key, ms);
@@ -226,7 +229,10 @@ enum object_result object_get(struct view *v, struct bytes key, struct object *o
 
     if (r == VIEW_MISS) return OBJECT_MISSED;
     v->counts.keys_absent += r == VIEW_ABSENT;
-    if (r == VIEW_ABSENT) return notify_record(v, EVENT_ABSENT, key), OBJECT_OK;
+    if (r == VIEW_ABSENT) {
+        notify_record(v, EVENT_ABSENT, key);
+        return OBJECT_OK;
+    }
     bool valid = decode_value(value, o);
     ASSERT(valid); /* the storage engine verifies checksums, so the record is intact */
     if (tracked) object_note_lifetime(v, o);

@@ -81,7 +81,8 @@ bool string_value_read(struct view *v, const struct object *o, size_t from, size
         chunk_key(&lo, o, from / STRING_VALUE_CHUNK);
         chunk_key(&hi, o, (from + size - 1) / STRING_VALUE_CHUNK + 1);
         (void)view_range(v, buf_bytes(&lo), buf_bytes(&hi), false, read_chunk, &r);
-        buf_deinit(&lo), buf_deinit(&hi);
+        buf_deinit(&lo);
+        buf_deinit(&hi);
         if (v->missed) return false;
         fill(&r, from + size, (struct bytes){0});
     }

@@ -19,7 +19,10 @@ bool zset_score_parse(struct bytes text, double *score)
     char copy[512], *end;
     int64_t whole;
     /* Most scores are integers, for which strtod is slow. The conversion rounds as strtod does. */
-    if (bytes_to_i64(text, &whole)) return *score = (double)whole, true;
+    if (bytes_to_i64(text, &whole)) {
+        *score = (double)whole;
+        return true;
+    }
     if (text.size == 0 || text.size >= sizeof copy || isspace(text.data[0])) return false;
     memcpy(copy, text.data, text.size);
     copy[text.size] = 0;

@@ -100,7 +100,8 @@ void feed_catalog_put(struct view *v, uint16_t slot, const struct feed_catalog *
     keys_kind(&key, slot, KEYS_FEED_CATALOG);
     feed_catalog_encode(c, &value);
     view_put(v, buf_bytes(&key), buf_bytes(&value));
-    buf_deinit(&key), buf_deinit(&value);
+    buf_deinit(&key);
+    buf_deinit(&value);
 }
 
 void feed_catalog_copy(struct view *v, uint16_t slot)
@@ -149,20 +150,25 @@ static bool parse_limit(struct bytes option, struct bytes value, struct feed *f,
     for (size_t i = 0; i < COUNT_OF(limits); i++) {
         int64_t n;
         if (bytes_compare_nocase(option, bytes_str(limits[i].name)) != 0) continue;
-        if (bytes_to_i64(value, &n) && n >= limits[i].min && n <= limits[i].max)
-            return *limits[i].field = (uint64_t)n, true;
+        if (bytes_to_i64(value, &n) && n >= limits[i].min && n <= limits[i].max) {
+            *limits[i].field = (uint64_t)n;
+            return true;
+        }
         reply_errorf(out, "ERR %s must be an integer from %lld to %lld", limits[i].name,
                      (long long)limits[i].min, (long long)limits[i].max);
         return false;
     }
-    return reply_error(out, ERR_SYNTAX), false;
+    reply_error(out, ERR_SYNTAX);
+    return false;
 }
 
 bool feed_parse(const struct cmd_args *a, uint32_t at, uint8_t databases, struct feed *f,
                 struct reply *out)
 {
-    if (a->count < at + 3 || !bytes_equal_nocase(a->v[at + 1], "match"))
-        return reply_error(out, ERR_SYNTAX), false;
+    if (a->count < at + 3 || !bytes_equal_nocase(a->v[at + 1], "match")) {
+        reply_error(out, ERR_SYNTAX);
+        return false;
+    }
     *f = (struct feed){.name = a->v[at],
                        .pattern = a->v[at + 2],
                        .databases = UINT64_MAX,
@@ -170,24 +176,29 @@ bool feed_parse(const struct cmd_args *a, uint32_t at, uint8_t databases, struct
                        .max_bytes = DEFAULT_BYTES,
                        .value_bytes_max = DEFAULT_VALUE_BYTES,
                        .backlog_bytes_max = DEFAULT_BACKLOG_BYTES};
-    if (!name_is_valid(f->name))
-        return reply_error(out, "ERR invalid feed name; use 1 to 64 letters, digits, '_', '.' "
-                                "and '-'"),
-               false;
-    if (f->pattern.size > FEED_PATTERN_MAX)
-        return reply_error(out, "ERR the pattern is too long; use at most 256 bytes"), false;
+    if (!name_is_valid(f->name)) {
+        reply_error(out, "ERR invalid feed name; use 1 to 64 letters, digits, '_', '.' "
+                         "and '-'");
+        return false;
+    }
+    if (f->pattern.size > FEED_PATTERN_MAX) {
+        reply_error(out, "ERR the pattern is too long; use at most 256 bytes");
+        return false;
+    }
     for (uint32_t i = at + 3; i < a->count; i++) {
         struct bytes option = a->v[i];
         uint8_t db;
         if (bytes_equal_nocase(option, "snapshot")) {
             f->snapshot = true;
         } else if (++i == a->count) {
-            return reply_error(out, ERR_SYNTAX), false;
+            reply_error(out, ERR_SYNTAX);
+            return false;
         } else if (bytes_equal_nocase(option, "db")) {
-            if (f->databases != UINT64_MAX)
-                return reply_error(out, "ERR DB was given twice; omit it to cover all databases, "
-                                        "or create one feed for each"),
-                       false;
+            if (f->databases != UINT64_MAX) {
+                reply_error(out, "ERR DB was given twice; omit it to cover all databases, "
+                                 "or create one feed for each");
+                return false;
+            }
             if (!database_parse(a->v[i], databases, &db, out)) return false;
             f->databases = 1ull << db;
         } else if (!parse_limit(option, a->v[i], f, out)) {

@@ -227,7 +227,8 @@ static void feed_scan(struct view *v, const struct cmd_args *a, struct reply *ou
         reply_i64(out, feed_time_ms(v));
         reply_i64(out, (int64_t)v->feed.used_dbs);
     }
-    buf_deinit(&p.rows), buf_deinit(&p.row);
+    buf_deinit(&p.rows);
+    buf_deinit(&p.row);
 }
 
 #define INTERNAL(name, arity, flags, key, fn, summary, kind_of)                                    \

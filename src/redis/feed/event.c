@@ -463,6 +463,11 @@ void feed_builder_run(struct feed_builder *b, struct view *v, size_t bytes_max)
 
 void feed_builder_deinit(struct feed_builder *b)
 {
-    buf_deinit(&b->rows), buf_deinit(&b->notes), buf_deinit(&b->names), buf_deinit(&b->fields);
-    buf_deinit(&b->value), buf_deinit(&b->string), buf_deinit(&b->txn);
+    buf_deinit(&b->rows);
+    buf_deinit(&b->notes);
+    buf_deinit(&b->names);
+    buf_deinit(&b->fields);
+    buf_deinit(&b->value);
+    buf_deinit(&b->string);
+    buf_deinit(&b->txn);
 }

@@ -207,8 +207,10 @@ static void map_state(struct view *v, const struct cmd_args *a, struct reply *ou
         bool unreachable = state == RING_NODE_DOWN || state == RING_NODE_DEAD;
         if (unreachable)
             n.drained |= n.state == RING_NODE_DRAINING;
-        else if (n.drained && state == RING_NODE_SERVING)
-            state = RING_NODE_DRAINING, n.drained = false;
+        else if (n.drained && state == RING_NODE_SERVING) {
+            state = RING_NODE_DRAINING;
+            n.drained = false;
+        }
         n.state = (uint8_t)state;
         n.since_ms = v->now_ms;
         map_put_node(&c, &n);
@@ -756,7 +758,8 @@ static void cmd_set(struct view *v, const struct cmd_args *a, struct reply *out)
 /* The leader's node replaces this reply, because a view does not know the log's positions. */
 static void cmd_read_index(struct view *v, const struct cmd_args *a, struct reply *out)
 {
-    (void)v, (void)a;
+    (void)v;
+    (void)a;
     reply_ok(out);
 }
 

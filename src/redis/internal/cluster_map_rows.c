@@ -13,7 +13,8 @@ enum row_found map_get_row(struct view *v, uint8_t type, uint32_t id, struct rin
     ring_row_key(&suffix, type, id);
     keys_system(&key, buf_bytes(&suffix));
     enum view_result found = view_get(v, buf_bytes(&key), &value);
-    buf_deinit(&suffix), buf_deinit(&key);
+    buf_deinit(&suffix);
+    buf_deinit(&key);
     if (found == VIEW_MISS) return ROW_MISS;
     return found == VIEW_FOUND && ring_row_decode(value, row) && row->type == type ? ROW_FOUND
                                                                                    : ROW_ABSENT;
@@ -35,7 +36,9 @@ void map_put_row(struct map_change *c, struct ring_row *row)
     keys_system(&key, buf_bytes(&suffix));
     ring_row_encode(row, &value);
     view_put(c->v, buf_bytes(&key), buf_bytes(&value));
-    buf_deinit(&suffix), buf_deinit(&key), buf_deinit(&value);
+    buf_deinit(&suffix);
+    buf_deinit(&key);
+    buf_deinit(&value);
 }
 
 void map_put_node(struct map_change *c, const struct ring_node *n)
@@ -148,7 +151,8 @@ bool map_visit(struct view *v, struct map_visitor *w)
     keys_kind(&lo, 0, KEYS_SYSTEM);
     keys_kind(&hi, 0, KEYS_SYSTEM + 1);
     enum view_result r = view_range(v, buf_bytes(&lo), buf_bytes(&hi), false, walk_row, w);
-    buf_deinit(&lo), buf_deinit(&hi);
+    buf_deinit(&lo);
+    buf_deinit(&hi);
     return r != VIEW_MISS;
 }
 

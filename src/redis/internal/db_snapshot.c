@@ -284,7 +284,8 @@ static bool list_rows(struct view *v, struct listing *l)
     keys_system(&lo, BYTES("c"));
     keys_system(&hi, BYTES("d"));
     (void)view_range(v, buf_bytes(&lo), buf_bytes(&hi), false, list_row, l);
-    buf_deinit(&lo), buf_deinit(&hi);
+    buf_deinit(&lo);
+    buf_deinit(&hi);
     return !v->missed;
 }
 
@@ -317,10 +318,12 @@ static void snapshot_put(struct view *v, const struct cmd_args *a, struct reply 
         s.expires_ms += l.now_ms;
         db_snapshot_meta_put(&row, &s);
         view_put(v, buf_bytes(&key), buf_bytes(&row));
-        buf_deinit(&key), buf_deinit(&row);
+        buf_deinit(&key);
+        buf_deinit(&row);
         reply_ok(out);
     }
-    buf_deinit(&l.rows), buf_deinit(&l.expired);
+    buf_deinit(&l.rows);
+    buf_deinit(&l.expired);
 }
 
 static void snapshot_list(struct view *v, struct reply *out)
@@ -331,7 +334,8 @@ static void snapshot_list(struct view *v, struct reply *out)
         reply_array(out, l.count);
         while (reader_remaining(&r)) reply_bulk(out, reader_blob(&r));
     }
-    buf_deinit(&l.rows), buf_deinit(&l.expired);
+    buf_deinit(&l.rows);
+    buf_deinit(&l.expired);
 }
 
 static void snapshot_orphans(struct view *v, struct reply *out)
@@ -347,7 +351,9 @@ static void snapshot_orphans(struct view *v, struct reply *out)
                 buf_u64(&cuts, s.id);
         if (!v->missed) reply_bulk(out, buf_bytes(&cuts));
     }
-    buf_deinit(&l.rows), buf_deinit(&l.expired), buf_deinit(&cuts);
+    buf_deinit(&l.rows);
+    buf_deinit(&l.expired);
+    buf_deinit(&cuts);
 }
 
 static void snapshot_leases(struct view *v, struct reply *out)
@@ -363,7 +369,9 @@ static void snapshot_leases(struct view *v, struct reply *out)
         }
         reply_bulk(out, buf_bytes(&leases));
     }
-    buf_deinit(&l.rows), buf_deinit(&l.expired), buf_deinit(&leases);
+    buf_deinit(&l.rows);
+    buf_deinit(&l.expired);
+    buf_deinit(&leases);
 }
 
 /* A renewal never shortens the lease, so a late or repeated one is harmless. It never revives an
@@ -388,7 +396,8 @@ static void snapshot_renew(struct view *v, const struct cmd_args *a, struct repl
     } else if (found != VIEW_MISS) {
         reply_nil(out);
     }
-    buf_deinit(&key), buf_deinit(&row);
+    buf_deinit(&key);
+    buf_deinit(&row);
 }
 
 /* GET and DROP: replies with the metadata row, or nil. DROP also deletes it. */

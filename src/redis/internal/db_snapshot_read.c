@@ -52,7 +52,9 @@ bool db_snapshot_apply_prepared(struct view *v, struct bytes committed_txns)
     (void)view_range(v, buf_bytes(&lo), buf_bytes(&hi), false, prepared_row, &p);
     struct reader r = reader_of(buf_bytes(&p.effects));
     while (!v->missed && reader_remaining(&r)) (void)write_set_apply(v, reader_blob(&r));
-    buf_deinit(&lo), buf_deinit(&hi), buf_deinit(&p.effects);
+    buf_deinit(&lo);
+    buf_deinit(&hi);
+    buf_deinit(&p.effects);
     return !v->missed;
 }
 

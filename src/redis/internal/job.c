@@ -112,7 +112,8 @@ static void put_new(struct view *v, uint64_t job, const struct cmd_args *a)
     buf_u64(&row, (uint64_t)v->now_ms);
     buf_append_bytes(&row, a->v[3]);
     job_put(v, 'j', job, buf_bytes(&row));
-    buf_deinit(&key), buf_deinit(&row);
+    buf_deinit(&key);
+    buf_deinit(&row);
 }
 
 static void new_job(struct view *v, struct job_spec *spec, const struct cmd_args *a,
@@ -374,7 +375,8 @@ static void put_piece(struct view *v, const struct job_stage *s, uint32_t piece,
     }
     job_key_piece(&key, s, piece);
     view_put(v, buf_bytes(&key), pairs);
-    buf_deinit(&key), buf_deinit(&row);
+    buf_deinit(&key);
+    buf_deinit(&row);
 }
 
 static void cmd_stage(struct view *v, const struct cmd_args *a, struct reply *out)

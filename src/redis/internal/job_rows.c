@@ -298,7 +298,8 @@ static bool staged_keys(struct view *v, uint64_t job, struct buf *keys)
     else
         kind_key(&hi, 't' + 1);
     (void)view_range(v, buf_bytes(&lo), buf_bytes(&hi), false, note_key, keys);
-    buf_deinit(&lo), buf_deinit(&hi);
+    buf_deinit(&lo);
+    buf_deinit(&hi);
     return !v->missed;
 }
 
@@ -313,7 +314,8 @@ bool job_unstage_all(struct view *v, uint64_t job)
         job_key(&prefix, 's', job);
         view_trash(v, buf_bytes(&prefix));
     }
-    buf_deinit(&keys), buf_deinit(&prefix);
+    buf_deinit(&keys);
+    buf_deinit(&prefix);
     return !v->missed;
 }
 
@@ -397,7 +399,8 @@ static bool kind_each(struct view *v, uint8_t kind, view_each *each, void *ctx)
     kind_key(&lo, kind);
     kind_key(&hi, (uint8_t)(kind + 1));
     (void)view_range(v, buf_bytes(&lo), buf_bytes(&hi), false, each, ctx);
-    buf_deinit(&lo), buf_deinit(&hi);
+    buf_deinit(&lo);
+    buf_deinit(&hi);
     return !v->missed;
 }
 

@@ -147,7 +147,8 @@ static void row_put(struct view *v, struct txn_id id, const struct txn_record *r
     row_key(v, id, &key);
     txn_record_put(&record, r);
     view_put(v, buf_bytes(&key), buf_bytes(&record));
-    buf_deinit(&key), buf_deinit(&record);
+    buf_deinit(&key);
+    buf_deinit(&record);
 }
 
 static void row_del(struct view *v, struct txn_id id)
@@ -454,7 +455,8 @@ static void commit_effects(struct view *v, struct txn_id id, struct bytes effect
 {
     view_lift_effects_max(v);
     v->changes.may_refuse = false;
-    v->changes.txn[0] = id.coordinator, v->changes.txn[1] = id.seq;
+    v->changes.txn[0] = id.coordinator;
+    v->changes.txn[1] = id.seq;
     v->objids.exhausted = false;
     (void)write_set_apply(v, effects);
 }

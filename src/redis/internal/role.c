@@ -158,7 +158,8 @@ struct change {
 
 static bool reject(struct change *c, const char *error)
 {
-    return reply_error(c->out, error), false;
+    reply_error(c->out, error);
+    return false;
 }
 
 static bool request(struct change *c, struct standby_request r)
@@ -221,7 +222,10 @@ static bool follow(struct change *c)
 static bool force(struct change *c)
 {
     struct role_backup other = role_peer(&c->rows);
-    if (*other.target) c->row->owed = other, c->row->owed_serial = c->row->revision;
+    if (*other.target) {
+        c->row->owed = other;
+        c->row->owed_serial = c->row->revision;
+    }
     c->row->forced = true;
     return c->rows.state.phase == STANDBY_FOLLOWING || end(c);
 }
@@ -278,7 +282,8 @@ static void change_role(struct change *c, const struct verb *verb, uint64_t revi
     struct buf key = row_key(), value = {0};
     row_encode(c->row, &value);
     view_put(c->v, buf_bytes(&key), buf_bytes(&value));
-    buf_deinit(&key), buf_deinit(&value);
+    buf_deinit(&key);
+    buf_deinit(&value);
     reply_ok(c->out);
 }
 
@@ -305,5 +310,6 @@ void role_get(struct view *v, const struct cmd_args *a, struct reply *out)
     standby_state_encode(&r.state, &part);
     buf_blob(&both, buf_bytes(&part));
     reply_bulk(out, buf_bytes(&both));
-    buf_deinit(&part), buf_deinit(&both);
+    buf_deinit(&part);
+    buf_deinit(&both);
 }

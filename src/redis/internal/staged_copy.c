@@ -20,9 +20,13 @@ static void take_copy(struct view *v, struct object o, struct bytes prefix, cons
     SCOPED_BUF key = {0};
     struct bytes marker;
     keys_kind(&key, to->slot, KEYS_COPY);
-    buf_append_bytes(&key, prefix), buf_u64(&key, v->writes.count), buf_append_bytes(&key, to->key);
+    buf_append_bytes(&key, prefix);
+    buf_u64(&key, v->writes.count);
+    buf_append_bytes(&key, to->key);
     if (view_get(v, buf_bytes(&key), &marker) == VIEW_FOUND) {
-        o.slot = to->slot, o.key = to->key, o.objid = objid_of(marker);
+        o.slot = to->slot;
+        o.key = to->key;
+        o.objid = objid_of(marker);
         object_put_collection(v, to, &o);
         view_del(v, marker);
         keys_sub(&key, o.slot, o.objid, (struct bytes){0});
@@ -42,7 +46,8 @@ bool staged_copy_run(struct view *v, const struct object *from, const struct obj
     enum view_result end =
         view_range(v, buf_bytes(&lo), buf_bytes(&hi), false, subtract_row_size, &size);
     if (end == VIEW_FOUND && view_require_coordinator(v)) take_copy(v, *from, buf_bytes(&lo), to);
-    buf_deinit(&lo), buf_deinit(&hi);
+    buf_deinit(&lo);
+    buf_deinit(&hi);
     return end != VIEW_ABSENT;
 }
 
@@ -58,7 +63,9 @@ bool staged_copy_write_rows(struct view *v, struct bytes key, struct bytes marke
         buf_blob(&name, key);
         view_put(v, buf_bytes(&row), buf_bytes(&name));
     }
-    (void)reader_blob(&r), (void)reader_blob(&r), (void)reader_u32(&r);
+    (void)reader_blob(&r);
+    (void)reader_blob(&r);
+    (void)reader_u32(&r);
     while (reader_remaining(&r)) {
         struct bytes from = reader_blob(&r), value = reader_blob(&r);
         r.bad |= from.size < KEYS_SUB_HEAD;
@@ -67,7 +74,8 @@ bool staged_copy_write_rows(struct view *v, struct bytes key, struct bytes marke
         view_put(v, buf_bytes(&name), value);
     }
     if (!r.bad) reply_bulk(out, buf_bytes(&row));
-    buf_deinit(&row), buf_deinit(&name);
+    buf_deinit(&row);
+    buf_deinit(&name);
     return !r.bad;
 }
 

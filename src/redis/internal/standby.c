@@ -60,11 +60,14 @@ void standby_state_encode(const struct standby_state *s, struct buf *out)
                                 s->reserved_next,
                                 (uint64_t)s->fresh_ms_max};
     buf_u8(out, STATE_VERSION);
-    buf_u8(out, s->phase), buf_u8(out, s->loading);
+    buf_u8(out, s->phase);
+    buf_u8(out, s->loading);
     buf_u8(out, (uint8_t)(s->end_requested | s->has_followed << 1));
     for (size_t i = 0; i < COUNT_OF(numbers); i++) buf_u64(out, numbers[i]);
-    buf_u32(out, s->next_part), buf_u32(out, s->part_end);
-    buf_blob(out, bytes_str(s->source)), buf_blob(out, bytes_str(s->endpoint));
+    buf_u32(out, s->next_part);
+    buf_u32(out, s->part_end);
+    buf_blob(out, bytes_str(s->source));
+    buf_blob(out, bytes_str(s->endpoint));
 }
 
 static bool copy_text(char *to, size_t size, struct bytes text)
@@ -84,13 +87,20 @@ bool standby_state_decode(struct bytes in, struct standby_state *s)
     s->phase = (uint8_t)reader_bounded(&r, STANDBY_PAUSED);
     s->loading = reader_bounded(&r, 1);
     uint64_t flags = reader_bounded(&r, 3);
-    s->end_requested = flags & 1, s->has_followed = flags >> 1;
-    s->stamp = reader_u64(&r), s->archive = reader_u64(&r);
-    s->point_ms = (int64_t)reader_u64(&r), s->fresh_ms = (int64_t)reader_u64(&r);
-    s->end_ms = (int64_t)reader_u64(&r), s->own_ms = (int64_t)reader_u64(&r);
-    s->objid_max = reader_u64(&r), s->index = reader_u64(&r), s->reserved_next = reader_u64(&r);
+    s->end_requested = flags & 1;
+    s->has_followed = flags >> 1;
+    s->stamp = reader_u64(&r);
+    s->archive = reader_u64(&r);
+    s->point_ms = (int64_t)reader_u64(&r);
+    s->fresh_ms = (int64_t)reader_u64(&r);
+    s->end_ms = (int64_t)reader_u64(&r);
+    s->own_ms = (int64_t)reader_u64(&r);
+    s->objid_max = reader_u64(&r);
+    s->index = reader_u64(&r);
+    s->reserved_next = reader_u64(&r);
     s->fresh_ms_max = (int64_t)reader_u64(&r);
-    s->next_part = reader_u32(&r), s->part_end = reader_u32(&r);
+    s->next_part = reader_u32(&r);
+    s->part_end = reader_u32(&r);
     return copy_text(s->source, sizeof s->source, reader_blob(&r)) &&
            copy_text(s->endpoint, sizeof s->endpoint, reader_blob(&r)) && !r.bad &&
            !reader_remaining(&r);
@@ -115,7 +125,8 @@ static void state_write(struct view *v, const struct standby_state *s)
     standby_row_key(&key, STANDBY_ROW_STATE);
     standby_state_encode(s, &value);
     view_put(v, buf_bytes(&key), buf_bytes(&value));
-    buf_deinit(&key), buf_deinit(&value);
+    buf_deinit(&key);
+    buf_deinit(&value);
 }
 
 static void reply_state(struct reply *out, const struct standby_state *s)
@@ -174,9 +185,10 @@ static const char *request_end(const struct standby_request *r, struct standby_s
     if (s->phase == STANDBY_NONE || s->phase == STANDBY_ENDING) return NULL;
     if (s->objid_max < r->objid_max && !MUTANT(standby_ignores_primary_objids))
         s->objid_max = r->objid_max;
-    if (s->phase == STANDBY_FOLLOWING)
-        s->end_requested = true, s->end_ms = r->ms;
-    else
+    if (s->phase == STANDBY_FOLLOWING) {
+        s->end_requested = true;
+        s->end_ms = r->ms;
+    } else
         s->phase = STANDBY_ENDING;
     return NULL;
 }
@@ -184,7 +196,8 @@ static const char *request_end(const struct standby_request *r, struct standby_s
 static const char *request_cancel(struct standby_state *s)
 {
     if (s->phase != STANDBY_FOLLOWING) return "ERR this cluster no longer follows a backup";
-    s->end_requested = false, s->end_ms = 0;
+    s->end_requested = false;
+    s->end_ms = 0;
     return NULL;
 }
 
@@ -207,7 +220,8 @@ bool standby_request_apply(struct view *v, const struct standby_request *r, stru
         reply_error(out, error);
     else if (!bytes_equal(buf_bytes(&before), buf_bytes(&after)))
         state_write(v, &s);
-    buf_deinit(&before), buf_deinit(&after);
+    buf_deinit(&before);
+    buf_deinit(&after);
     return !error;
 }
 
@@ -366,7 +380,8 @@ static void standby_step(struct view *v, const struct cmd_args *a, struct reply 
     if (!locks_groups || scan_txn_lock_groups(v, &locked)) {
         struct groups groups = groups_of(&locked);
         if (finds_lost_steps(&old, groups) && !MUTANT(standby_ignores_lost_steps)) {
-            old.stamp = s.stamp, old.point_ms = old.fresh_ms = 0;
+            old.stamp = s.stamp;
+            old.point_ms = old.fresh_ms = 0;
             s = old;
         } else {
             if (s.next_part > old.next_part) apply_part(v, old.next_part, groups);

@@ -32,7 +32,8 @@ struct binding {
 static void binding_deinit(struct binding *b)
 {
     map_deinit(&b->ids);
-    buf_deinit(&b->key), buf_deinit(&b->value);
+    buf_deinit(&b->key);
+    buf_deinit(&b->value);
 }
 
 static uint64_t bind(struct binding *b, uint64_t temp_id)
@@ -107,7 +108,10 @@ static void apply_effect(struct binding *b, const struct effect *e)
         if (e->slot >= b->v->slot_lo && e->slot < b->v->slot_hi)
             view_count(b->v, effect_count_change(e));
         break;
-    case EFFECT_MODE: mode = effect_mode(e), view_set_mode(b->v, &mode); break;
+    case EFFECT_MODE:
+        mode = effect_mode(e);
+        view_set_mode(b->v, &mode);
+        break;
     default: break; /* excluded by write_set_valid */
     }
 }

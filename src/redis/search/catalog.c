@@ -114,7 +114,8 @@ void catalog_flush_written(struct view *v)
         if (view_get(v, key, &written) == VIEW_FOUND && written.size > row.size)
             view_put(v, key, buf_bytes(&row));
     }
-    buf_deinit(&keys), buf_deinit(&row);
+    buf_deinit(&keys);
+    buf_deinit(&row);
 }
 
 bool catalog_read_local(struct view *v, struct catalog *out)

@@ -46,12 +46,21 @@ static bool add_index(const struct view *v, const struct catalog *c, const struc
     catalog_put_head(row, c->next_id + 1);
     for (struct reader r = reader_of(c->entries); catalog_next(&r, &e);) {
         bool same_name = bytes_equal(e.name, s->name);
-        if (same_name && (bytes_equal(e.definition, s->definition) || MUTANT(revives_other_schema)))
-            e.dropped_ms = 0, revived = true;
-        if (!e.dropped_ms || (keeps_dropped && !same_name)) catalog_put_entry(row, &e), count++;
+        if (same_name &&
+            (bytes_equal(e.definition, s->definition) || MUTANT(revives_other_schema))) {
+            e.dropped_ms = 0;
+            revived = true;
+        }
+        if (!e.dropped_ms || (keeps_dropped && !same_name)) {
+            catalog_put_entry(row, &e);
+            count++;
+        }
     }
     e = (struct catalog_entry){c->next_id, .definition = s->definition, .created_ms = v->now_ms};
-    if (!revived) catalog_put_entry(row, &e), count++;
+    if (!revived) {
+        catalog_put_entry(row, &e);
+        count++;
+    }
     return count <= CATALOG_INDEXES_MAX && row->size <= CATALOG_BYTES_MAX;
 }
 
@@ -87,7 +96,8 @@ void ft_create(struct view *v, const struct cmd_args *a, struct reply *out)
     struct schema *s = schema_parse(buf_bytes(&definition), &error);
     s ? create(v, a, s, out) : reply_error_bytes(out, buf_bytes(&error));
     schema_free(s);
-    buf_deinit(&definition), buf_deinit(&error);
+    buf_deinit(&definition);
+    buf_deinit(&error);
 }
 
 /* Drops the index `id`, if it is not 0, and removes those dropped at or before `purge_ms`. */
@@ -168,14 +178,17 @@ static bool list_key(void *ctx, struct bytes key, struct bytes record)
 
 static bool list_failure(void *answer, struct bytes key, struct bytes cause)
 {
-    buf_blob(answer, key), buf_blob(answer, cause);
+    buf_blob(answer, key);
+    buf_blob(answer, cause);
     return false;
 }
 
 static void put_counts(struct buf *out, const struct index_counts *c)
 {
-    buf_varint(out, c->documents), buf_varint(out, c->words);
-    buf_varint(out, c->failures), buf_varint(out, c->slots_pending);
+    buf_varint(out, c->documents);
+    buf_varint(out, c->words);
+    buf_varint(out, c->failures);
+    buf_varint(out, c->slots_pending);
 }
 
 void ft_answer_info(struct view *v, struct bytes request, struct buf *answer)
@@ -226,7 +239,10 @@ static bool state_open(struct view *v, const struct cmd_args *a, const char *unk
 {
     struct catalog c;
     if (!catalog_read(v, &c)) return false;
-    if (!catalog_find(&c, a->v[1], &s->entry)) return reply_error(out, unknown), false;
+    if (!catalog_find(&c, a->v[1], &s->entry)) {
+        reply_error(out, unknown);
+        return false;
+    }
     s->schema = catalog_schema(v, &s->entry);
     return s->schema && catalog_permits(v, a, s->schema, writes, out) &&
            doc_set_add_changes(v, &s->changed, s->schema);
@@ -236,7 +252,8 @@ static bool state_read(struct view *v, struct index_state *s, bool lists_keys, b
 {
     SCOPED_BUF request = {0};
     struct scatter_parts parts = {0};
-    buf_u32(&request, s->entry.id), buf_u8(&request, lists_keys);
+    buf_u32(&request, s->entry.id);
+    buf_u8(&request, lists_keys);
     if (!lists_keys) doc_set_write(&s->changed, &request);
     struct scatter all = {SCATTER_INFO, buf_bytes(&request)};
     if (locks) all.prefixes = s->schema->prefixes;
@@ -244,7 +261,8 @@ static bool state_read(struct view *v, struct index_state *s, bool lists_keys, b
     buf_clear(&s->blobs);
     for (uint32_t i = 0, read = scatter_read(v, &all, &parts); read && i < parts.count; i++) {
         struct reader in = reader_of(parts.part[i].answer);
-        s->counts.documents += reader_varint(&in), s->counts.words += reader_varint(&in);
+        s->counts.documents += reader_varint(&in);
+        s->counts.words += reader_varint(&in);
         s->counts.failures += reader_varint(&in);
         s->counts.slots_pending += (uint32_t)reader_bounded(&in, SLOT_COUNT);
         if (s->blobs.size < DELETE_BYTES_MAX / 2)
@@ -292,8 +310,10 @@ static bool list_documents(struct view *v, struct index_state *s, bool locks, st
                                    "is still being built; see percent_indexed in FT.INFO";
     uint64_t count = 0;
     if (!view_require_coordinator(v) || !state_read(v, s, true, locks)) return false;
-    if (s->counts.slots_pending && !MUTANT(drop_ignores_backfill))
-        return may_wait(v) ? scatter_retry(v, out, building) : reply_error(out, building), false;
+    if (s->counts.slots_pending && !MUTANT(drop_ignores_backfill)) {
+        may_wait(v) ? scatter_retry(v, out, building) : reply_error(out, building);
+        return false;
+    }
     for (struct reader r = reader_of(buf_bytes(&s->blobs)); reader_blob(&r), !r.bad;) count++;
     if (count == s->counts.documents || MUTANT(drop_deletes_one_page)) return true;
     if (v->ends_transaction) delete_keys(v, s);
@@ -342,17 +362,20 @@ void ft_drop(struct view *v, const struct cmd_args *a, struct reply *out)
 
 static void put_text(struct reply *out, const char *name, const char *value)
 {
-    reply_simple(out, name), reply_simple(out, value);
+    reply_simple(out, name);
+    reply_simple(out, value);
 }
 
 static void put_bytes(struct reply *out, const char *name, struct bytes value)
 {
-    reply_simple(out, name), reply_bulk(out, value);
+    reply_simple(out, name);
+    reply_bulk(out, value);
 }
 
 static void put_number(struct reply *out, const char *name, uint64_t value)
 {
-    reply_simple(out, name), reply_i64(out, (int64_t)value);
+    reply_simple(out, name);
+    reply_i64(out, (int64_t)value);
 }
 
 static uint64_t vector_option(const struct schema_field *f, const char *name, int64_t number)
@@ -370,9 +393,15 @@ static size_t put_options(struct reply *out, const struct schema_field *f)
 {
     static const char *const elements[] = {"FLOAT32", "FLOAT64", "FLOAT16", "BFLOAT16"};
     static const char *const metrics[] = {"L2", "IP", "COSINE"};
-    if (f->type == FIELD_TEXT) return reply_simple(out, "WEIGHT"), reply_double(out, f->weight), 1;
-    if (f->type == FIELD_TAG)
-        return put_bytes(out, "SEPARATOR", bytes_of(&f->separator, !!f->separator)), 1;
+    if (f->type == FIELD_TEXT) {
+        reply_simple(out, "WEIGHT");
+        reply_double(out, f->weight);
+        return 1;
+    }
+    if (f->type == FIELD_TAG) {
+        put_bytes(out, "SEPARATOR", bytes_of(&f->separator, !!f->separator));
+        return 1;
+    }
     if (f->type != FIELD_VECTOR) return 0;
     put_text(out, "algorithm", f->vector.approximate ? "HNSW" : "FLAT");
     put_text(out, "data_type", elements[f->vector.element]);
@@ -399,7 +428,10 @@ static void put_field(struct reply *out, const struct schema_field *f)
     put_text(out, "type", types[f->type]);
     size_t pairs = 3 + put_options(out, f);
     for (size_t i = 0; i < COUNT_OF(has); i++) count += has[i];
-    if (out->version == 3) reply_simple(out, "flags"), reply_array(out, count);
+    if (out->version == 3) {
+        reply_simple(out, "flags");
+        reply_array(out, count);
+    }
     for (size_t i = 0; i < COUNT_OF(has); i++)
         if (has[i]) reply_simple(out, flags[i]);
     size_t end = out->out->size;
@@ -410,13 +442,16 @@ static void put_field(struct reply *out, const struct schema_field *f)
 static void put_definition(struct reply *out, const struct schema *s)
 {
     size_t count = 0;
-    reply_simple(out, "index_definition"), reply_map(out, 4);
+    reply_simple(out, "index_definition");
+    reply_map(out, 4);
     put_text(out, "key_type", s->on_json ? "JSON" : "HASH");
     for (struct reader r = reader_of(s->prefixes); reader_blob(&r), !r.bad;) count++;
-    reply_simple(out, "prefixes"), reply_array(out, count);
+    reply_simple(out, "prefixes");
+    reply_array(out, count);
     for (struct reader r = reader_of(s->prefixes); count--;) reply_bulk(out, reader_blob(&r));
     put_text(out, "default_language", s->language);
-    reply_simple(out, "default_score"), reply_double(out, s->score);
+    reply_simple(out, "default_score");
+    reply_double(out, s->score);
 }
 
 /* Writes nil for the statistics of RediSearch's memory structures, which synod does not have. */
@@ -436,7 +471,10 @@ static void put_absent_statistics(struct reply *out)
                                         "bytes_per_record_avg",
                                         "offsets_per_term_avg",
                                         "offset_bits_per_record_avg"};
-    for (size_t i = 0; i < COUNT_OF(names); i++) reply_simple(out, names[i]), reply_nil(out);
+    for (size_t i = 0; i < COUNT_OF(names); i++) {
+        reply_simple(out, names[i]);
+        reply_nil(out);
+    }
 }
 
 /* node-redis 4 reads the entries up to stopwords_list by their positions, and throws an exception
@@ -449,9 +487,11 @@ static void put_info(struct reply *out, const struct index_state *state)
     struct bytes key = reader_blob(&failure), cause = reader_blob(&failure);
     reply_map(out, 26u + s->own_stop_words);
     put_bytes(out, "index_name", s->name);
-    reply_simple(out, "index_options"), reply_array(out, 0);
+    reply_simple(out, "index_options");
+    reply_array(out, 0);
     put_definition(out, s);
-    reply_simple(out, "attributes"), reply_array(out, s->field_count);
+    reply_simple(out, "attributes");
+    reply_array(out, s->field_count);
     for (uint32_t i = 0; i < s->field_count; i++) put_field(out, &s->field[i]);
     put_number(out, "num_docs", c->documents);
     put_absent_statistics(out);
@@ -459,14 +499,18 @@ static void put_info(struct reply *out, const struct index_state *state)
     put_number(out, "indexing", c->slots_pending > 0);
     reply_simple(out, "percent_indexed");
     reply_double(out, 1 - (double)c->slots_pending / SLOT_COUNT);
-    reply_simple(out, "gc_stats"), reply_map(out, 0);
-    reply_simple(out, "cursor_stats"), reply_map(out, 0);
+    reply_simple(out, "gc_stats");
+    reply_map(out, 0);
+    reply_simple(out, "cursor_stats");
+    reply_map(out, 0);
     if (s->own_stop_words) {
-        reply_simple(out, "stopwords_list"), reply_array(out, s->stop_word_count);
+        reply_simple(out, "stopwords_list");
+        reply_array(out, s->stop_word_count);
         for (uint32_t i = 0; i < s->stop_word_count; i++) reply_bulk(out, s->stop_word[i]);
     }
     put_number(out, "num_words", c->words);
-    reply_simple(out, "Index Errors"), reply_map(out, 3);
+    reply_simple(out, "Index Errors");
+    reply_map(out, 3);
     put_number(out, "indexing failures", c->failures);
     put_bytes(out, "last indexing error", failure.bad ? BYTES("N/A") : cause);
     put_bytes(out, "last indexing error key", failure.bad ? BYTES("N/A") : key);
@@ -480,8 +524,10 @@ static bool count_own_writes(struct view *v, struct index_state *s)
         if (object_get_stored(v, 0, s->changed.item[i].key, &o) == OBJECT_MISSED) break;
         enum record_result result = record_build(v, s->schema, &o, 0, &parts);
         s->counts.failures += result == RECORD_INVALID;
-        if (result == RECORD_BUILT)
-            s->counts.documents++, s->counts.words += record_length(buf_bytes(&parts.record));
+        if (result == RECORD_BUILT) {
+            s->counts.documents++;
+            s->counts.words += record_length(buf_bytes(&parts.record));
+        }
     }
     record_parts_deinit(&parts);
     return !v->missed;

@@ -60,7 +60,10 @@ static void page_put_lock(struct buf *items, struct bytes page)
 bool scatter_is_expired(struct view *v, struct bytes key, int64_t expire_ms)
 {
     if (expire_ms < 0) return false;
-    if (expire_ms >= view_expiry_ms(v)) return view_note_lifetime(v, expire_ms), false;
+    if (expire_ms >= view_expiry_ms(v)) {
+        view_note_lifetime(v, expire_ms);
+        return false;
+    }
     if (v->at_follower) view_refuse(v, VIEW_RETRY_LATER);
     struct assert_scope *scope = assert_suspend(); /* assertions in the lock table are fatal */
     bool may_return = v->leader.locks && locks_read_by(v->leader.locks, 0, key, expire_ms);
@@ -96,7 +99,10 @@ static bool page_build(struct view *v, struct lock_owner *o, struct bytes page, 
 {
     struct buf value = {0}, answer = {0};
     /* An answer covers the whole group, so the group must start where the previous one ended. */
-    if (be16_get(page.data) != v->slot_lo) return view_refuse(v, VIEW_CROSS_GROUP), false;
+    if (be16_get(page.data) != v->slot_lo) {
+        view_refuse(v, VIEW_CROSS_GROUP);
+        return false;
+    }
     if (page.data[4] != SCATTER_SLOTS) answer_at(v, o, page, &answer);
     /* The reply repeats the page's key three times. */
     if (v->reply) (void)view_reply_reserve(v, v->reply, answer.size + 3 * page.size);
@@ -106,7 +112,8 @@ static bool page_build(struct view *v, struct lock_owner *o, struct bytes page, 
         remote_rows_encode_one(page, buf_bytes(&value), out);
         if (page.data[4] == SCATTER_SLOTS) put_catalog(v, out);
     }
-    buf_deinit(&value), buf_deinit(&answer);
+    buf_deinit(&value);
+    buf_deinit(&answer);
     return !v->missed;
 }
 
@@ -131,7 +138,8 @@ static void add_part(struct scatter_parts *p, struct scatter_part part)
 static void page_begin(struct buf *page, enum scatter_mode mode, enum scatter_kind kind)
 {
     keys_kind(page, 0, KEYS_SCATTER);
-    buf_u8(page, (uint8_t)mode), buf_u8(page, (uint8_t)kind);
+    buf_u8(page, (uint8_t)mode);
+    buf_u8(page, (uint8_t)kind);
 }
 
 /* Reads the page of each group. The coordinator fetches them all after the first miss. */
@@ -143,7 +151,10 @@ static bool read_pages(struct view *v, struct buf *page, struct scatter_parts *o
         if (view_get(v, buf_bytes(page), &value) == VIEW_MISS) return false;
         struct reader r = reader_of(value);
         uint16_t end = reader_u16(&r);
-        if (end <= slot || end > SLOT_COUNT) return view_refuse(v, VIEW_RETRY_LATER), false;
+        if (end <= slot || end > SLOT_COUNT) {
+            view_refuse(v, VIEW_RETRY_LATER);
+            return false;
+        }
         add_part(out, (struct scatter_part){slot, end, keys_suffix(value, 2)});
         slot = end;
     }

@@ -193,7 +193,8 @@ static bool read_neighbours(struct search *s, struct reader in, struct buf *list
 {
     while (reader_remaining(&in)) {
         struct neighbour n = {search_read_double(&in)};
-        n.key = reader_blob(&in), n.answer = reader_blob(&in);
+        n.key = reader_blob(&in);
+        n.answer = reader_blob(&in);
         if (in.bad || isnan(n.distance)) return search_fail_malformed(s);
         if (!view_allocates(s->view, 2 * sizeof n)) return false;
         buf_append(list, &n, sizeof n);
@@ -281,7 +282,11 @@ void search_run(struct view *v, const struct cmd_args *a, struct reply *out,
     if (r->error.size && !v->missed) reply_error_bytes(out, buf_bytes(&r->error));
 
     search_run_deinit(r);
-    round_deinit(&c.counts), round_deinit(&c.hits), round_deinit(&c.reloaded);
-    buf_deinit(&c.args), buf_deinit(&c.changed), buf_deinit(&c.statistics);
+    round_deinit(&c.counts);
+    round_deinit(&c.hits);
+    round_deinit(&c.reloaded);
+    buf_deinit(&c.args);
+    buf_deinit(&c.changed);
+    buf_deinit(&c.statistics);
     schema_free(schema);
 }

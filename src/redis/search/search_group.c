@@ -44,17 +44,27 @@ static bool has_stopped(struct group_search *g)
 
 void search_request_encode(const struct search_request *q, struct buf *out)
 {
-    buf_u8(out, q->command), buf_u8(out, q->flags), buf_u32(out, q->index_id);
-    buf_blob(out, q->definition), buf_blob(out, q->args), buf_blob(out, q->changed);
-    buf_blob(out, q->statistics), buf_blob(out, q->reloaded);
+    buf_u8(out, q->command);
+    buf_u8(out, q->flags);
+    buf_u32(out, q->index_id);
+    buf_blob(out, q->definition);
+    buf_blob(out, q->args);
+    buf_blob(out, q->changed);
+    buf_blob(out, q->statistics);
+    buf_blob(out, q->reloaded);
 }
 
 static bool decode_request(struct bytes request, struct search_request *q)
 {
     struct reader r = reader_of(request);
-    q->command = reader_u8(&r), q->flags = reader_u8(&r), q->index_id = reader_u32(&r);
-    q->definition = reader_blob(&r), q->args = reader_blob(&r), q->changed = reader_blob(&r);
-    q->statistics = reader_blob(&r), q->reloaded = reader_blob(&r);
+    q->command = reader_u8(&r);
+    q->flags = reader_u8(&r);
+    q->index_id = reader_u32(&r);
+    q->definition = reader_blob(&r);
+    q->args = reader_blob(&r);
+    q->changed = reader_blob(&r);
+    q->statistics = reader_blob(&r);
+    q->reloaded = reader_blob(&r);
     return !r.bad && !reader_remaining(&r);
 }
 
@@ -88,14 +98,21 @@ static bool decode_statistics(struct group_search *g)
 
 static enum view_result get_nothing(void *ctx, struct bytes key, struct bytes *value)
 {
-    (void)ctx, (void)key, (void)value;
+    (void)ctx;
+    (void)key;
+    (void)value;
     return VIEW_ABSENT;
 }
 
 static enum view_result range_of_nothing(void *ctx, struct bytes lo, struct bytes hi, bool reverse,
                                          view_each *each, void *each_ctx)
 {
-    (void)ctx, (void)lo, (void)hi, (void)reverse, (void)each, (void)each_ctx;
+    (void)ctx;
+    (void)lo;
+    (void)hi;
+    (void)reverse;
+    (void)each;
+    (void)each_ctx;
     return VIEW_ABSENT;
 }
 
@@ -134,7 +151,9 @@ static bool open_temporary_rows(struct group_search *g, bool overlay)
     rows_close(&g->rows);
     (void)rows_open(&g->rows, t, g->schema, g->run.request.index_id);
     g->rows.counts.slots_pending = 0;
-    t->work = v->work, t->work_max = v->work_max, t->memory_max = v->memory_max;
+    t->work = v->work;
+    t->work_max = v->work_max;
+    t->memory_max = v->memory_max;
     return true;
 }
 
@@ -161,10 +180,13 @@ static void close_group(struct group_search *g)
     search_run_deinit(&g->run);
     rows_close(&g->rows);
     if (g->matcher.view) matcher_deinit(&g->matcher);
-    doc_set_deinit(g->view, &g->changed), doc_set_deinit(g->view, &g->candidates);
+    doc_set_deinit(g->view, &g->changed);
+    doc_set_deinit(g->view, &g->candidates);
     record_parts_deinit(&g->parts);
     if (g->temporary) view_deinit(g->temporary);
-    mem_free(g->temporary), mem_free(g->statistics), mem_free(g->run.search.args.v);
+    mem_free(g->temporary);
+    mem_free(g->statistics);
+    mem_free(g->run.search.args.v);
     if (g->schema) schema_free(g->schema);
 }
 
@@ -226,8 +248,10 @@ static void answer_counts(struct group_search *g, bool may_skip, struct buf *ans
         if (!MUTANT(scores_count_changed_twice)) (void)subtract_changed(g, having);
     }
     buf_varint(answer, counts->slots_pending);
-    buf_varint(answer, counts->documents), buf_varint(answer, counts->words);
-    buf_varint(answer, hits), buf_varint(answer, skips);
+    buf_varint(answer, counts->documents);
+    buf_varint(answer, counts->words);
+    buf_varint(answer, hits);
+    buf_varint(answer, skips);
     for (uint32_t i = 0; i < q->word_count; i++) buf_varint(answer, having[i]);
     mem_free(having);
 }
@@ -402,7 +426,8 @@ static void answer_nearest(struct group_search *g, struct buf *answer)
         answer_hit(r, &hit, &part);
         if (!view_allocates(g->view, n->key.size + part.size)) break;
         search_put_double(answer, n->distance);
-        buf_blob(answer, n->key), buf_blob(answer, buf_bytes(&part));
+        buf_blob(answer, n->key);
+        buf_blob(answer, buf_bytes(&part));
     }
     doc_set_deinit(g->view, &nearest);
 }
@@ -412,8 +437,10 @@ static void answer_nearest(struct group_search *g, struct buf *answer)
 static bool narrow_to_given_keys(struct group_search *g)
 {
     const struct search_run *r = &g->run;
-    if (r->request.flags & SEARCH_RELOADS)
-        return g->narrowed = true, doc_set_read(g->view, &g->candidates, r->request.reloaded);
+    if (r->request.flags & SEARCH_RELOADS) {
+        g->narrowed = true;
+        return doc_set_read(g->view, &g->candidates, r->request.reloaded);
+    }
     g->narrowed = r->in_keys.count > 0;
     for (uint32_t i = 0; i < r->in_keys.count; i++)
         if (!doc_set_add(g->view, &g->candidates, r->in_keys.v[i], 0)) break;

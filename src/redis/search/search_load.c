@@ -60,8 +60,10 @@ bool search_field_open(struct search *s, struct bytes name, struct search_field 
     *out = (struct search_field){name, NULL, -1, -1};
     if (!view_work(s->view, 50 + 5 * s->schema->field_count)) return false;
     for (uint32_t i = 0; i < s->distance_count; i++)
-        if (name.size && bytes_equal(name, s->distance_name[i]))
-            return out->distance = (int)i, true;
+        if (name.size && bytes_equal(name, s->distance_name[i])) {
+            out->distance = (int)i;
+            return true;
+        }
     out->field = schema_field_named(s->schema, name);
     if (out->field < 0)
         return !s->schema->on_json || !bytes_starts_with(name, "$") || compile_path(s, name, out);

@@ -32,7 +32,10 @@ static size_t fold_character(struct bytes text, struct buf *out)
 {
     utf8proc_int32_t c, folded[4];
     utf8proc_ssize_t size = utf8proc_iterate(text.data, (utf8proc_ssize_t)text.size, &c);
-    if (size < 0) size = 1, c = 0;
+    if (size < 0) {
+        size = 1;
+        c = 0;
+    }
     if (!has_stable_folding(c)) {
         buf_append(out, text.data, (size_t)size);
         return (size_t)size;
@@ -72,7 +75,10 @@ static bool is_space(uint8_t c)
 
 struct bytes text_trim(struct bytes text)
 {
-    while (text.size && is_space(text.data[0])) text.data++, text.size--;
+    while (text.size && is_space(text.data[0])) {
+        text.data++;
+        text.size--;
+    }
     while (text.size && is_space(text.data[text.size - 1])) text.size--;
     return text;
 }
@@ -85,7 +91,10 @@ bool text_next_word(struct bytes *rest, struct buf *word)
         bool escaped = text.data[0] == '\\' && text.size > 1;
         bool separates = !escaped && text_is_separator(text.data[0]);
         if (separates && word->size) break;
-        if (separates || escaped) text.data++, text.size--;
+        if (separates || escaped) {
+            text.data++;
+            text.size--;
+        }
         if (!separates) move_folded(&text, word);
     }
     *rest = text;

@@ -111,16 +111,19 @@ static bool parse_span(const struct bytes *args, uint32_t count, size_t size, st
         return false;
     }
     if (count == 3 && bytes_equal_nocase(args[2], "bit")) {
-        units *= 8, bits = 1;
+        units *= 8;
+        bits = 1;
     } else if (count > 3 || (count == 3 && !bytes_equal_nocase(args[2], "byte"))) {
         reply_error(out, ERR_SYNTAX);
         return false;
     }
     s->crossed = start < 0 && end < 0 && start > end;
-    start = from_end(start, units), end = from_end(end, units);
+    start = from_end(start, units);
+    end = from_end(end, units);
     if (start > units) start = units;
     if (end >= units) end = units - 1;
-    s->from = start * bits, s->to = (end + 1) * bits;
+    s->from = start * bits;
+    s->to = (end + 1) * bits;
     return true;
 }
 
@@ -266,7 +269,9 @@ static void zero_pad(struct buf *b, size_t size)
 static void fold(struct bitop_state *f, enum bitop op)
 {
     size_t size = (f->size + 7) / 8 * 8, n = size / 8;
-    zero_pad(&f->all, size), zero_pad(&f->more, size), zero_pad(&f->source, size);
+    zero_pad(&f->all, size);
+    zero_pad(&f->more, size);
+    zero_pad(&f->source, size);
     uint64_t *all = (void *)f->all.data, *more = (void *)f->more.data;
     const uint64_t *source = (const void *)f->source.data;
     switch (op) {
@@ -280,7 +285,10 @@ static void fold(struct bitop_state *f, enum bitop op)
         for (size_t i = 0; i < n; i++) all[i] ^= source[i];
         break;
     case BITOP_ONE:
-        for (size_t i = 0; i < n; i++) more[i] |= all[i] & source[i], all[i] |= source[i];
+        for (size_t i = 0; i < n; i++) {
+            more[i] |= all[i] & source[i];
+            all[i] |= source[i];
+        }
         break;
     default:
         for (size_t i = 0; i < n; i++) more[i] |= source[i];
@@ -290,7 +298,8 @@ static void fold(struct bitop_state *f, enum bitop op)
 static void fold_end(struct bitop_state *f, enum bitop op)
 {
     size_t n = (f->size + 7) / 8;
-    zero_pad(&f->all, n * 8), zero_pad(&f->more, n * 8);
+    zero_pad(&f->all, n * 8);
+    zero_pad(&f->more, n * 8);
     uint64_t *all = (void *)f->all.data;
     const uint64_t *more = (const void *)f->more.data;
     if (op == BITOP_NOT)
@@ -335,7 +344,9 @@ static void combine(struct view *v, const struct cmd_args *a, enum bitop op, str
             object_delete(v, &target);
         reply_i64(out, (int64_t)f.size);
     }
-    buf_deinit(&f.all), buf_deinit(&f.more), buf_deinit(&f.source);
+    buf_deinit(&f.all);
+    buf_deinit(&f.more);
+    buf_deinit(&f.source);
 }
 
 static void bits_bitop(struct view *v, const struct cmd_args *a, struct reply *out)

@@ -30,7 +30,10 @@ static bool put_element(void *ctx, const struct counted_map_cursor *p)
 
 bool dump_put_elements(struct view *v, const struct object *o, struct dump_elements d)
 {
-    if (!d.part->from) buf_u8(d.out, d.type), rdb_put_length(d.out, o->count);
+    if (!d.part->from) {
+        buf_u8(d.out, d.type);
+        rdb_put_length(d.out, o->count);
+    }
     collection_each(v, o, d.part->from, put_element, &d);
     return !v->missed;
 }
@@ -76,7 +79,10 @@ static bool parse_hint(struct bytes word, struct bytes value, struct restore_arg
 {
     int64_t v;
     bool idle = bytes_equal_nocase(word, "idletime");
-    if (!bytes_to_i64(value, &v)) return reply_error(out, ERR_NOT_INTEGER), false;
+    if (!bytes_to_i64(value, &v)) {
+        reply_error(out, ERR_NOT_INTEGER);
+        return false;
+    }
     *(idle ? &r->idle_s : &r->frequency) = v < IDLE_S_MAX ? v : IDLE_S_MAX;
     if (v >= 0 && (idle || v <= 255)) return true;
     reply_error(out, idle ? "ERR Invalid IDLETIME value, must be >= 0"
@@ -101,7 +107,8 @@ static bool parse_restore(const struct cmd_args *a, struct restore_args *r, stru
             if (!parse_hint(word, a->v[++i], r, out)) return false;
             hinted = bytes_equal_nocase(word, "freq") ? "freq" : "idletime";
         } else {
-            return reply_error(out, ERR_SYNTAX), false;
+            reply_error(out, ERR_SYNTAX);
+            return false;
         }
     }
     return true;
@@ -126,7 +133,10 @@ static bool replay_command(struct view *v, struct bytes key, struct bytes comman
     SCOPED_BUF reply_bytes = {0};
     struct reader r = reader_of(command);
     struct cmd_args a = {0};
-    while (reader_remaining(&r)) (void)reader_blob(&r), a.count++;
+    while (reader_remaining(&r)) {
+        (void)reader_blob(&r);
+        a.count++;
+    }
     if (r.bad || a.count < 3) return false;
     buf_clear(arg_buffer);
     a.v = (struct bytes *)(void *)buf_reserve(arg_buffer, a.count * sizeof *a.v);

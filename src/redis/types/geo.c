@@ -21,13 +21,14 @@ static bool parse_point(const struct bytes longitude_latitude[2], struct geohash
                         struct reply *out)
 {
     if (!zset_score_parse(longitude_latitude[0], &p->longitude) ||
-        !zset_score_parse(longitude_latitude[1], &p->latitude))
-        return reply_error(out, ERR_NOT_FLOAT), false;
+        !zset_score_parse(longitude_latitude[1], &p->latitude)) {
+        reply_error(out, ERR_NOT_FLOAT);
+        return false;
+    }
     if (fabs(p->longitude) <= GEOHASH_LONGITUDE_MAX && fabs(p->latitude) <= GEOHASH_LATITUDE_MAX)
         return true;
-    return reply_errorf(out, "ERR invalid longitude,latitude pair %f,%f", p->longitude,
-                        p->latitude),
-           false;
+    reply_errorf(out, "ERR invalid longitude,latitude pair %f,%f", p->longitude, p->latitude);
+    return false;
 }
 
 /* Parses a distance unit and sets *unit to its length in metres. */
@@ -38,8 +39,12 @@ static bool parse_unit(struct bytes word, double *unit, struct reply *out)
         double metres;
     } units[] = {{"m", 1}, {"km", 1000}, {"ft", 0.3048}, {"mi", 1609.34}};
     for (int i = 0; i < 4; i++)
-        if (bytes_equal_nocase(word, units[i].name)) return *unit = units[i].metres, true;
-    return reply_error(out, "ERR unsupported unit provided. please use M, KM, FT, MI"), false;
+        if (bytes_equal_nocase(word, units[i].name)) {
+            *unit = units[i].metres;
+            return true;
+        }
+    reply_error(out, "ERR unsupported unit provided. please use M, KM, FT, MI");
+    return false;
 }
 
 static void reply_distance(struct reply *out, double distance)
@@ -173,16 +178,26 @@ static bool parse_member(struct collection *c, struct bytes member, struct searc
     double score;
     s->has_center = true;
     if (!c->map[0].count) return true; /* the set is empty, so nothing will match */
-    if (zset_find(c, member, &score)) return s->shape.center = point_of(score), true;
-    return reply_error(out, "ERR could not decode requested zset member"), false;
+    if (zset_find(c, member, &score)) {
+        s->shape.center = point_of(score);
+        return true;
+    }
+    reply_error(out, "ERR could not decode requested zset member");
+    return false;
 }
 
 /* Parses the arguments: radius unit. */
 static bool parse_radius(const struct bytes *v, struct search *s, struct reply *out)
 {
     double radius;
-    if (!zset_score_parse(v[0], &radius)) return reply_error(out, "ERR need numeric radius"), false;
-    if (radius < 0) return reply_error(out, "ERR radius cannot be negative"), false;
+    if (!zset_score_parse(v[0], &radius)) {
+        reply_error(out, "ERR need numeric radius");
+        return false;
+    }
+    if (radius < 0) {
+        reply_error(out, "ERR radius cannot be negative");
+        return false;
+    }
     if (!parse_unit(v[1], &s->unit, out)) return false;
     s->shape.radius = radius * s->unit;
     return s->has_shape = true;
@@ -192,10 +207,18 @@ static bool parse_radius(const struct bytes *v, struct search *s, struct reply *
 static bool parse_box(const struct bytes *v, struct search *s, struct reply *out)
 {
     double width, height;
-    if (!zset_score_parse(v[0], &width)) return reply_error(out, "ERR need numeric width"), false;
-    if (!zset_score_parse(v[1], &height)) return reply_error(out, "ERR need numeric height"), false;
-    if (width < 0 || height < 0)
-        return reply_error(out, "ERR height or width cannot be negative"), false;
+    if (!zset_score_parse(v[0], &width)) {
+        reply_error(out, "ERR need numeric width");
+        return false;
+    }
+    if (!zset_score_parse(v[1], &height)) {
+        reply_error(out, "ERR need numeric height");
+        return false;
+    }
+    if (width < 0 || height < 0) {
+        reply_error(out, "ERR height or width cannot be negative");
+        return false;
+    }
     if (!parse_unit(v[2], &s->unit, out)) return false;
     s->shape.width = width * s->unit;
     s->shape.height = height * s->unit;
@@ -208,10 +231,14 @@ static bool parse_polygon(struct view *view, const struct bytes *v, uint32_t lef
                           struct reply *out)
 {
     int64_t count;
-    if (!bytes_to_i64(v[0], &count))
-        return reply_error(out, "ERR invalid number of vertices"), false;
-    if (count < 3 || count > (left - 1) / 2)
-        return reply_error(out, "ERR GEOSEARCH BYPOLYGON must have at least 3 vertices"), false;
+    if (!bytes_to_i64(v[0], &count)) {
+        reply_error(out, "ERR invalid number of vertices");
+        return false;
+    }
+    if (count < 3 || count > (left - 1) / 2) {
+        reply_error(out, "ERR GEOSEARCH BYPOLYGON must have at least 3 vertices");
+        return false;
+    }
     if (!view_allocates(view, (size_t)count * sizeof *s->vertices)) return false;
     s->vertices = mem_realloc(s->vertices, (size_t)count * sizeof *s->vertices);
     for (int64_t i = 0; i < count; i++)
@@ -233,10 +260,14 @@ static int parse_shape(struct collection *c, const struct bytes *v, uint32_t lef
                    ? 2 + 2 * (int)s->shape.vertex_count
                    : -1;
     if (s->vertices) return 0;
-    if (left > 1 && (!known || *by_member) && bytes_equal_nocase(v[0], "frommember"))
-        return *by_member = true, parse_member(c, v[1], s, out) ? 2 : -1;
-    if (left > 2 && !*by_member && bytes_equal_nocase(v[0], "fromlonlat"))
-        return s->has_center = true, parse_point(v + 1, &s->shape.center, out) ? 3 : -1;
+    if (left > 1 && (!known || *by_member) && bytes_equal_nocase(v[0], "frommember")) {
+        *by_member = true;
+        return parse_member(c, v[1], s, out) ? 2 : -1;
+    }
+    if (left > 2 && !*by_member && bytes_equal_nocase(v[0], "fromlonlat")) {
+        s->has_center = true;
+        return parse_point(v + 1, &s->shape.center, out) ? 3 : -1;
+    }
     if (left > 2 && !s->shape.box && bytes_equal_nocase(v[0], "byradius"))
         return parse_radius(v + 1, s, out) ? 3 : -1;
     if (left > 3 && (!s->has_shape || s->shape.box) && bytes_equal_nocase(v[0], "bybox"))
@@ -250,8 +281,14 @@ static bool *flag_named(struct search *s, struct bytes word)
     if (bytes_equal_nocase(word, "withhash")) return &s->hashes;
     if (bytes_equal_nocase(word, "withcoord")) return &s->points;
     if (bytes_equal_nocase(word, "any")) return &s->any;
-    if (bytes_equal_nocase(word, "asc")) return s->descending = false, &s->ascending;
-    if (bytes_equal_nocase(word, "desc")) return s->ascending = false, &s->descending;
+    if (bytes_equal_nocase(word, "asc")) {
+        s->descending = false;
+        return &s->ascending;
+    }
+    if (bytes_equal_nocase(word, "desc")) {
+        s->ascending = false;
+        return &s->descending;
+    }
     if (s->form == GEOSEARCHSTORE && bytes_equal_nocase(word, "storedist"))
         return &s->stores_distance;
     return NULL;
@@ -274,9 +311,14 @@ static bool parse_options(struct collection *c, const struct cmd_args *a, uint32
         if (flag) {
             *flag = true;
         } else if (left > 1 && bytes_equal_nocase(a->v[i], "count")) {
-            if (!bytes_to_i64(a->v[++i], &s->count))
-                return reply_error(out, ERR_NOT_INTEGER), false;
-            if (s->count <= 0) return reply_error(out, "ERR COUNT must be > 0"), false;
+            if (!bytes_to_i64(a->v[++i], &s->count)) {
+                reply_error(out, ERR_NOT_INTEGER);
+                return false;
+            }
+            if (s->count <= 0) {
+                reply_error(out, "ERR COUNT must be > 0");
+                return false;
+            }
         } else if (left > 1 && s->form == GEORADIUS && names_store(a->v[i], &distance)) {
             s->to = &a->v[++i];
             s->stores_distance = distance;
@@ -285,7 +327,8 @@ static bool parse_options(struct collection *c, const struct cmd_args *a, uint32
             if (shape < 0) return false;
             i += (uint32_t)shape - 1;
         } else {
-            return reply_error(out, ERR_SYNTAX), false;
+            reply_error(out, ERR_SYNTAX);
+            return false;
         }
     }
     return true;

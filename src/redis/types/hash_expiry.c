@@ -25,8 +25,10 @@ struct field_args {
 static bool fields_fit(const struct field_args *f, uint32_t step, struct reply *out)
 {
     for (uint32_t i = 0; i < f->count * step; i += step)
-        if (f->v[i].size > COMMAND_KEY_MAX)
-            return reply_error(out, "ERR field is longer than the limit of 64 KiB"), false;
+        if (f->v[i].size > COMMAND_KEY_MAX) {
+            reply_error(out, "ERR field is longer than the limit of 64 KiB");
+            return false;
+        }
     return true;
 }
 
@@ -54,14 +56,22 @@ static bool take_fields(const struct cmd_args *a, uint32_t *at, uint32_t step,
                         const char *count_error, struct field_args *f, struct reply *out)
 {
     int64_t n;
-    if (f->v) return reply_error(out, "ERR FIELDS keyword specified multiple times"), false;
-    if (*at + 2 >= a->count)
-        return reply_error(out, "ERR FIELDS requires at least numfields and one field argument"),
-               false;
-    if (!bytes_to_i64(a->v[*at + 1], &n) || n < 1 || n > INT32_MAX)
-        return reply_error(out, count_error), false;
-    if (n > (a->count - *at - 2) / step)
-        return reply_error(out, "ERR wrong number of arguments"), false;
+    if (f->v) {
+        reply_error(out, "ERR FIELDS keyword specified multiple times");
+        return false;
+    }
+    if (*at + 2 >= a->count) {
+        reply_error(out, "ERR FIELDS requires at least numfields and one field argument");
+        return false;
+    }
+    if (!bytes_to_i64(a->v[*at + 1], &n) || n < 1 || n > INT32_MAX) {
+        reply_error(out, count_error);
+        return false;
+    }
+    if (n > (a->count - *at - 2) / step) {
+        reply_error(out, "ERR wrong number of arguments");
+        return false;
+    }
     *f = (struct field_args){a->v + *at + 2, (uint32_t)n};
     *at += 2 + f->count * step;
     return fields_fit(f, step, out);
@@ -78,11 +88,19 @@ static void reply_unknown(struct bytes word, struct reply *out)
 static bool parse_time(struct view *v, struct bytes text, const struct expiry *x, int64_t *ms,
                        struct reply *out)
 {
-    if (!bytes_to_i64(text, ms)) return reply_error(out, ERR_NOT_INTEGER), false;
+    if (!bytes_to_i64(text, ms)) {
+        reply_error(out, ERR_NOT_INTEGER);
+        return false;
+    }
     int64_t base = x->absolute ? 0 : *ms ? view_ttl_base_ms(v) : v->now_ms;
-    if (*ms < 0) return reply_error(out, "ERR invalid expire time, must be >= 0"), false;
-    if (*ms > INT64_MAX / x->unit_ms || *ms * x->unit_ms > RDB_FIELD_EXPIRY_MAX_MS - base)
-        return reply_errorf(out, ERR_EXPIRE, x->command), false;
+    if (*ms < 0) {
+        reply_error(out, "ERR invalid expire time, must be >= 0");
+        return false;
+    }
+    if (*ms > INT64_MAX / x->unit_ms || *ms * x->unit_ms > RDB_FIELD_EXPIRY_MAX_MS - base) {
+        reply_errorf(out, ERR_EXPIRE, x->command);
+        return false;
+    }
     *ms = *ms * x->unit_ms + base;
     if (x->absolute) *ms = view_time_from_unix(v, *ms);
     if (*ms > RDB_FIELD_EXPIRY_MAX_MS) *ms = RDB_FIELD_EXPIRY_MAX_MS;
@@ -112,9 +130,14 @@ static bool parse_expire(const struct cmd_args *a, enum condition *condition, st
             continue;
         }
         enum condition c = condition_named(a->v[at]);
-        if (!c) return reply_unknown(a->v[at], out), false;
-        if (*condition && *condition != c)
-            return reply_error(out, "ERR Multiple condition flags specified"), false;
+        if (!c) {
+            reply_unknown(a->v[at], out);
+            return false;
+        }
+        if (*condition && *condition != c) {
+            reply_error(out, "ERR Multiple condition flags specified");
+            return false;
+        }
         *condition = c;
         at++;
     }
@@ -286,7 +309,10 @@ static bool take_option(struct view *v, const struct cmd_args *a, uint32_t *at, 
     bool keep = bytes_equal_nocase(word, o->sets ? "keepttl" : "persist");
     size_t i = 0;
     while (i < 4 && !bytes_equal_nocase(word, times[i].word)) i++;
-    if (!keep && i == 4) return reply_unknown(word, out), false;
+    if (!keep && i == 4) {
+        reply_unknown(word, out);
+        return false;
+    }
     if (o->ttl_mode != DEFAULT) {
         reply_errorf(out, "ERR Only one of EX, PX, EXAT, PXAT or %s arguments can be specified",
                      o->sets ? "KEEPTTL" : "PERSIST");
@@ -297,7 +323,10 @@ static bool take_option(struct view *v, const struct cmd_args *a, uint32_t *at, 
     if (keep) return true;
     struct expiry x = times[i].x;
     x.command = o->sets ? "hsetex" : "hgetex";
-    if (*at == a->count) return reply_error(out, "ERR missing expire time"), false;
+    if (*at == a->count) {
+        reply_error(out, "ERR missing expire time");
+        return false;
+    }
     return parse_time(v, a->v[(*at)++], &x, &o->ms, out);
 }
 
@@ -323,13 +352,17 @@ static bool parse_options(struct view *v, const struct cmd_args *a, bool sets, s
         } else if (!flag) {
             if (!take_option(v, a, &at, o, out)) return false;
         } else if ((flag == &o->none || flag == &o->all) && (o->none || o->all)) {
-            return reply_error(out, "ERR Only one of FXX or FNX arguments can be specified"), false;
+            reply_error(out, "ERR Only one of FXX or FNX arguments can be specified");
+            return false;
         } else {
             *flag = true;
             at++;
         }
     }
-    if (o->no_key && o->key_exists) return reply_error(out, ERR_SYNTAX), false;
+    if (o->no_key && o->key_exists) {
+        reply_error(out, ERR_SYNTAX);
+        return false;
+    }
     if (!o->f.v) reply_error(out, ERR_NO_FIELDS);
     return o->f.v != NULL;
 }

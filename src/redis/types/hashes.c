@@ -18,8 +18,10 @@
 static bool fields_fit(const struct cmd_args *a, uint32_t first, uint32_t step, struct reply *out)
 {
     for (uint32_t i = first; i < a->count; i += step)
-        if (a->v[i].size > COMMAND_KEY_MAX)
-            return reply_error(out, "ERR field is longer than the limit of 64 KiB"), false;
+        if (a->v[i].size > COMMAND_KEY_MAX) {
+            reply_error(out, "ERR field is longer than the limit of 64 KiB");
+            return false;
+        }
     return true;
 }
 
@@ -32,8 +34,10 @@ static bool hash_get(struct view *v, const struct cmd_args *a, struct object *o,
 
 static bool pairs_fit(const struct cmd_args *a, const char *name, struct reply *out)
 {
-    if (a->count % 2)
-        return reply_errorf(out, "ERR wrong number of arguments for '%s' command", name), false;
+    if (a->count % 2) {
+        reply_errorf(out, "ERR wrong number of arguments for '%s' command", name);
+        return false;
+    }
     return fields_fit(a, 2, 2, out);
 }
 
@@ -351,7 +355,9 @@ static void reply_choice(struct reply *out, const struct sampler *c, const struc
 
 static bool ignore_field(void *ctx, struct bytes name, struct bytes value)
 {
-    (void)ctx, (void)name, (void)value;
+    (void)ctx;
+    (void)name;
+    (void)value;
     return true;
 }
 

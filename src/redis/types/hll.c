@@ -92,9 +92,10 @@ static bool add_sparse(struct hll *h, struct bytes runs)
     while (reader_remaining(&r)) {
         uint8_t code = reader_u8(&r), value = 0;
         uint32_t run = (code & 63) + 1u;
-        if (code & 0x80)
-            run = (code & 3) + 1u, value = (code >> 2 & 31) + 1;
-        else if (code & 0x40)
+        if (code & 0x80) {
+            run = (code & 3) + 1u;
+            value = (code >> 2 & 31) + 1;
+        } else if (code & 0x40)
             run = ((uint32_t)(code & 63) << 8 | reader_u8(&r)) + 1;
         if (r.bad || run > REGISTERS - at) return false;
         for (uint32_t end = at + run; value && at < end; at++) raise(&h->reg[at], value);
@@ -140,7 +141,9 @@ static void put_dense(struct buf *out, const uint8_t *reg)
     for (uint32_t i = 0; i < REGISTERS; i += 4, p += 3) {
         uint32_t four = reg[i] | (uint32_t)reg[i + 1] << 6 | (uint32_t)reg[i + 2] << 12 |
                         (uint32_t)reg[i + 3] << 18;
-        p[0] = (uint8_t)four, p[1] = (uint8_t)(four >> 8), p[2] = (uint8_t)(four >> 16);
+        p[0] = (uint8_t)four;
+        p[1] = (uint8_t)(four >> 8);
+        p[2] = (uint8_t)(four >> 16);
     }
     out->size += REGISTERS * 6 / 8;
 }

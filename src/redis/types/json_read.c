@@ -118,7 +118,8 @@ static void get_one(struct json_call *c, struct bytes key, struct jv_builder *b)
     if (c->o.type != OBJECT_JSON) return reply_nil(c->out);
     if (!json_call_load(c) || !json_call_select(c, c->legacy ? JSON_FIRST : JSON_ALL)) return;
     if (c->legacy && !json_call_count(c)) return reply_nil(c->out);
-    buf_clear(&b->out), buf_clear(&b->starts);
+    buf_clear(&b->out);
+    buf_clear(&b->starts);
     if (c->legacy || put_matches(c, b))
         json_call_reply(c, c->legacy ? json_call_match(c, 0) : buf_bytes(&b->out), JSON_STRING,
                         NULL);

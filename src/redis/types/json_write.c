@@ -362,7 +362,10 @@ static bool assign(struct edit *e, const struct bytes args[3], const struct oper
     if (!json_call_parse(c, args[2], &e->operand)) return false;
     bool root = jpath_is_root(c->path), exists = c->o.type != OBJECT_NONE;
     if (when == (exists ? IF_ABSENT : IF_PRESENT) && (root || !exists)) return true;
-    if (root && (!exists || op == &replacing)) return e->changed = 1, store(c, operand_of(e));
+    if (root && (!exists || op == &replacing)) {
+        e->changed = 1;
+        return store(c, operand_of(e));
+    }
     if (!exists) return json_call_fail(c, "ERR new objects must be created at the root");
 
     if (!json_call_load(c) || !json_call_select(c, JSON_ALL)) return false;
@@ -429,7 +432,8 @@ static void cmd_mset(struct view *v, const struct cmd_args *a, struct reply *out
 
 static bool erase(struct edit *e, struct bytes value)
 {
-    (void)e, (void)value;
+    (void)e;
+    (void)value;
     return true;
 }
 static const struct operation erasing = {erase, ANY_TYPE, .discards = true};
@@ -457,9 +461,14 @@ EDIT(del, del(e, a))
 
 static bool clear_value(struct edit *e, struct bytes value)
 {
-    if (jv_is_number(value) ? jv_number(value) == 0 : jv_count(value) == 0)
-        return e->unchanged++, put(e, value);
-    if (jv_is_number(value)) return jv_put_integer(&e->document, 0), true;
+    if (jv_is_number(value) ? jv_number(value) == 0 : jv_count(value) == 0) {
+        e->unchanged++;
+        return put(e, value);
+    }
+    if (jv_is_number(value)) {
+        jv_put_integer(&e->document, 0);
+        return true;
+    }
     return close_container(e, jv_open(&e->document, jv_type_of(value)));
 }
 static const struct operation clearing = {clear_value, NUMBERS | TYPE(JV_ARRAY) | TYPE(JV_OBJECT),
@@ -515,13 +524,15 @@ static bool compute(struct edit *e, struct bytes value)
         __int128 whole;
         if (!compute_integers(e->arithmetic, jv_integer(value), jv_integer(by), &whole))
             return json_call_fail(e->c, ERR_NUMERIC);
-        jv_put_integer(&e->document, whole), jv_put_integer(&e->results, whole);
+        jv_put_integer(&e->document, whole);
+        jv_put_integer(&e->results, whole);
         return true;
     }
     double result = e->arithmetic == '+' ? x + y : e->arithmetic == '*' ? x * y : pow(x, y);
     if (!isfinite(result))
         return json_call_fail(e->c, isnan(result) ? "ERR result is not a number" : ERR_NUMERIC);
-    jv_put_double(&e->document, result), jv_put_double(&e->results, result);
+    jv_put_double(&e->document, result);
+    jv_put_double(&e->results, result);
     return true;
 }
 static const struct operation computing = {compute, NUMBERS, " or does not contains a number"};
@@ -603,7 +614,10 @@ static bool pop(struct edit *e, struct bytes array)
 {
     uint32_t count = jv_count(array);
     if (e->bad_index) return json_call_fail(e->c, ERR_NOT_INTEGER);
-    if (!count) return e->unchanged++, put(e, array);
+    if (!count) {
+        e->unchanged++;
+        return put(e, array);
+    }
     uint32_t at = nearest(e->index, count);
     size_t opened = jv_open(&e->document, JV_ARRAY);
     return json_call_put(e->c, &e->results, jv_at(array, at)) && put_children(e, array, 0, at) &&
@@ -630,8 +644,10 @@ EDIT(arrpop, arrpop(e, a))
 static bool trim(struct edit *e, struct bytes array)
 {
     uint32_t count = jv_count(array), start = 0, end = 0;
-    if (count && e->index < count)
-        start = nearest(e->index, count), end = nearest(e->stop, count) + 1;
+    if (count && e->index < count) {
+        start = nearest(e->index, count);
+        end = nearest(e->stop, count) + 1;
+    }
     if (end < start) end = start;
     jv_put_integer(&e->results, end - start);
     e->unchanged += end - start == count;

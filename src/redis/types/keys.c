@@ -79,17 +79,19 @@ static bool parse_expire_options(const struct cmd_args *a, int *options, struct 
             *options |= EXPIRE_LT;
         } else {
             size_t shown = a->v[i].size < 512 ? a->v[i].size : 512;
-            return reply_errorf(out, "ERR Unsupported option %.*s", (int)shown,
-                                (const char *)a->v[i].data),
-                   false;
+            reply_errorf(out, "ERR Unsupported option %.*s", (int)shown,
+                         (const char *)a->v[i].data);
+            return false;
         }
     }
-    if ((*options & EXPIRE_NX) && *options != EXPIRE_NX)
-        return reply_error(out,
-                           "ERR NX and XX, GT or LT options at the same time are not compatible"),
-               false;
-    if ((*options & EXPIRE_GT) && (*options & EXPIRE_LT))
-        return reply_error(out, "ERR GT and LT options at the same time are not compatible"), false;
+    if ((*options & EXPIRE_NX) && *options != EXPIRE_NX) {
+        reply_error(out, "ERR NX and XX, GT or LT options at the same time are not compatible");
+        return false;
+    }
+    if ((*options & EXPIRE_GT) && (*options & EXPIRE_LT)) {
+        reply_error(out, "ERR GT and LT options at the same time are not compatible");
+        return false;
+    }
     return true;
 }
 
@@ -320,7 +322,10 @@ static int rename_key(struct view *v, const struct cmd_args *a, bool nx, struct 
     if (object_get(v, a->v[2], &to) == OBJECT_MISSED ||
         object_get(v, a->v[1], &from) == OBJECT_MISSED)
         return -1;
-    if (from.type == OBJECT_NONE) return reply_error(out, ERR_NO_KEY), -1;
+    if (from.type == OBJECT_NONE) {
+        reply_error(out, ERR_NO_KEY);
+        return -1;
+    }
     if (nx && to.type != OBJECT_NONE) return 0;
     if (bytes_equal(from.key, to.key)) return 1;
     return rename_object(v, &from, v->db, &to, out) ? 1 : -1;

@@ -70,7 +70,8 @@ static void fill(struct lcs *l)
 static bool step_back(const struct lcs *l, size_t *i, size_t *j)
 {
     if (l->a.data[*i - 1] == l->b.data[*j - 1]) {
-        --*i, --*j;
+        --*i;
+        --*j;
         return true;
     }
     if (*cell(l, *i - 1, *j) > *cell(l, *i, *j - 1))
@@ -110,7 +111,11 @@ static void reply_runs(const struct lcs *l, const struct lcs_options *opt, struc
 
     while (i > 0 && j > 0) {
         bool matched = step_back(l, &i, &j);
-        if (matched) a = i, b = j, size++;
+        if (matched) {
+            a = i;
+            b = j;
+            size++;
+        }
         if (size == 0 || (matched && i > 0 && j > 0)) continue;
         if ((int64_t)size >= opt->min_match_len) {
             reply_array(&each, opt->with_match_len ? 3 : 2);
@@ -171,5 +176,6 @@ void lcs_command(struct view *v, const struct cmd_args *a, struct reply *out)
     struct lcs_options opt;
     struct lcs l = {0};
     if (both_strings(v, a, &l, out) && parse(a, &opt, out)) run(v, &l, &opt, out);
-    buf_deinit(&l.scratch[0]), buf_deinit(&l.scratch[1]);
+    buf_deinit(&l.scratch[0]);
+    buf_deinit(&l.scratch[1]);
 }

@@ -242,14 +242,20 @@ static bool parse_lmovem(const struct cmd_args *a, struct lmovem_args *m, struct
     *m = (struct lmovem_args){.count = 1};
     bool valid = parse_side(a->v[3], &m->from_left) && parse_side(a->v[4], &m->to_left);
     if (valid && a->count == 5) return true;
-    if (!valid || a->count != 8) return reply_error(out, ERR_SYNTAX), false;
+    if (!valid || a->count != 8) {
+        reply_error(out, ERR_SYNTAX);
+        return false;
+    }
     m->exactly = bytes_equal_nocase(a->v[5], "exactly");
     m->one_by_one = bytes_equal_nocase(a->v[7], "obo");
     if (!(m->exactly || bytes_equal_nocase(a->v[5], "count")) ||
-        !(m->one_by_one || bytes_equal_nocase(a->v[7], "bulk")))
-        return reply_error(out, ERR_SYNTAX), false;
+        !(m->one_by_one || bytes_equal_nocase(a->v[7], "bulk"))) {
+        reply_error(out, ERR_SYNTAX);
+        return false;
+    }
     if (bytes_to_i64(a->v[6], &m->count) && m->count > 0) return true;
-    return reply_error(out, "ERR count should be greater than 0"), false;
+    reply_error(out, "ERR count should be greater than 0");
+    return false;
 }
 
 /* Removes all elements before it inserts any, even if both lists are the same. The reply lists them
@@ -363,29 +369,40 @@ static bool parse_lpos(const struct cmd_args *a, struct lpos *l, struct reply *o
     *l = (struct lpos){.rank = 1, .count = 1};
     for (uint32_t i = 3; i < a->count; i += 2) {
         struct bytes word = a->v[i];
-        if (i + 1 == a->count) return reply_error(out, ERR_SYNTAX), false;
+        if (i + 1 == a->count) {
+            reply_error(out, ERR_SYNTAX);
+            return false;
+        }
         if (bytes_equal_nocase(word, "rank")) {
-            if (!bytes_to_i64(a->v[i + 1], &l->rank))
-                return reply_error(out, ERR_NOT_INTEGER), false;
-            if (l->rank == 0)
-                return reply_error(out,
-                                   "ERR RANK can't be zero: use 1 to start from the first "
-                                   "match, 2 from the second ... or use negative to start from "
-                                   "the end of the list"),
-                       false;
-            if (l->rank == INT64_MIN)
-                return reply_error(out, "ERR value is out of range, value must between "
-                                        "-9223372036854775807 and 9223372036854775807"),
-                       false;
+            if (!bytes_to_i64(a->v[i + 1], &l->rank)) {
+                reply_error(out, ERR_NOT_INTEGER);
+                return false;
+            }
+            if (l->rank == 0) {
+                reply_error(out, "ERR RANK can't be zero: use 1 to start from the first "
+                                 "match, 2 from the second ... or use negative to start from "
+                                 "the end of the list");
+                return false;
+            }
+            if (l->rank == INT64_MIN) {
+                reply_error(out, "ERR value is out of range, value must between "
+                                 "-9223372036854775807 and 9223372036854775807");
+                return false;
+            }
         } else if (bytes_equal_nocase(word, "count")) {
             l->counted = true;
-            if (!bytes_to_i64(a->v[i + 1], &l->count) || l->count < 0)
-                return reply_error(out, "ERR COUNT can't be negative"), false;
+            if (!bytes_to_i64(a->v[i + 1], &l->count) || l->count < 0) {
+                reply_error(out, "ERR COUNT can't be negative");
+                return false;
+            }
         } else if (bytes_equal_nocase(word, "maxlen")) {
-            if (!bytes_to_i64(a->v[i + 1], &l->max) || l->max < 0)
-                return reply_error(out, "ERR MAXLEN can't be negative"), false;
+            if (!bytes_to_i64(a->v[i + 1], &l->max) || l->max < 0) {
+                reply_error(out, "ERR MAXLEN can't be negative");
+                return false;
+            }
         } else {
-            return reply_error(out, ERR_SYNTAX), false;
+            reply_error(out, ERR_SYNTAX);
+            return false;
         }
     }
     return true;
@@ -559,7 +576,9 @@ static void list_put_items(struct view *v, const struct object *o, struct value_
 
 static bool list_entry_is_valid(unsigned map, struct bytes key, struct bytes value)
 {
-    (void)map, (void)key, (void)value;
+    (void)map;
+    (void)key;
+    (void)value;
     return true;
 }
 

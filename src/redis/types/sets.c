@@ -409,7 +409,10 @@ static bool sources_open(struct view *v, const struct bytes *keys, uint32_t coun
         if (s->count == SOURCES_MAX)
             reply_error(
                 out, "ERR too many input sets: a command can combine at most 65536 non-empty sets");
-        if (!opened) return sources_end(s), false;
+        if (!opened) {
+            sources_end(s);
+            return false;
+        }
         bool empty = x->c.map[0].count == 0;
         s->has_empty |= empty;
         if (i && empty)
@@ -701,7 +704,8 @@ static void set_put_items(struct view *v, const struct object *o, struct value_i
 
 static bool set_entry_is_valid(unsigned map, struct bytes key, struct bytes value)
 {
-    (void)map, (void)value;
+    (void)map;
+    (void)value;
     return key.size >= COLLECTION_PREFIX_SIZE;
 }
 

@@ -108,15 +108,26 @@ static bool parse(struct sort *s, const struct cmd_args *a, bool may_store, stru
     for (uint32_t i = 2, next; i < a->count; i = next) {
         enum option o = option_at(a, i, &next);
         const struct bytes *v = &a->v[i + 1];
-        if (o == OPTIONS || (o == STORE && !may_store)) return reply_error(out, ERR_SYNTAX), false;
+        if (o == OPTIONS || (o == STORE && !may_store)) {
+            reply_error(out, ERR_SYNTAX);
+            return false;
+        }
         if (o == ASC || o == DESC) s->desc = o == DESC;
         if (o == ALPHA) s->alpha = true;
         /* As in Redis, a pattern without a star turns sorting off, whatever patterns follow. */
-        if (o == BY && (!s->has_by || s->by.has_star)) s->by = pattern_of(*v), s->has_by = true;
+        if (o == BY && (!s->has_by || s->by.has_star)) {
+            s->by = pattern_of(*v);
+            s->has_by = true;
+        }
         if (o == GET) s->get[s->gets++] = pattern_of(*v);
-        if (o == STORE) s->store = *v, s->stores = true;
-        if (o == LIMIT && (!bytes_to_i64(v[0], &s->start) || !bytes_to_i64(v[1], &s->count)))
-            return reply_error(out, ERR_NOT_INTEGER), false;
+        if (o == STORE) {
+            s->store = *v;
+            s->stores = true;
+        }
+        if (o == LIMIT && (!bytes_to_i64(v[0], &s->start) || !bytes_to_i64(v[1], &s->count))) {
+            reply_error(out, ERR_NOT_INTEGER);
+            return false;
+        }
     }
     return true;
 }
@@ -208,7 +219,8 @@ static bool load_weights(struct sort *s, struct reply *out)
             x->weight_size = value.size;
             buf_append_bytes(&s->text, value);
         } else {
-            x->weight_at = x->at, x->weight_size = x->size;
+            x->weight_at = x->at;
+            x->weight_size = x->size;
         }
     }
     if (!valid && !s->view->missed)
@@ -305,8 +317,10 @@ static void sort(struct sort *s, struct collection *c, struct reply *out)
     bool sorts = !s->has_by || s->by.has_star;
     /* As in Redis, a set is sorted anyway if the result is stored or goes to a script, so that the
      * order is defined. */
-    if (!sorts && (s->stores || s->view->scripted) && c->o.type == OBJECT_SET)
-        sorts = s->alpha = true, s->has_by = false;
+    if (!sorts && (s->stores || s->view->scripted) && c->o.type == OBJECT_SET) {
+        sorts = s->alpha = true;
+        s->has_by = false;
+    }
     s->keeps_ties = s->alpha && c->o.type != OBJECT_SET;
     apply_limit(s, size, &from, &count);
     if (!view_sorts(s->view, sorts ? size : count)) return;
@@ -351,7 +365,9 @@ static void run(struct view *v, const struct cmd_args *a, bool may_store, struct
             reply_error(out, ERR_WRONGTYPE);
         }
     }
-    buf_deinit(&s.text), buf_deinit(&s.key), buf_deinit(&s.value);
+    buf_deinit(&s.text);
+    buf_deinit(&s.key);
+    buf_deinit(&s.value);
     mem_free(s.get);
     mem_free(s.item);
 }

@@ -84,8 +84,10 @@ static void node_entry(struct node *n, const struct counted_map_cursor *p)
     struct stream_id id = stream_entry_id(p);
     bool same = has_names(n, p->value);
     uint32_t fields = 0, before = n->items;
-    for (struct reader r = reader_of(p->value); reader_remaining(&r); fields++)
-        (void)reader_blob(&r), (void)reader_blob(&r);
+    for (struct reader r = reader_of(p->value); reader_remaining(&r); fields++) {
+        (void)reader_blob(&r);
+        (void)reader_blob(&r);
+    }
     number(n, same ? SAME_FIELDS : 0);
     number(n, (int64_t)(id.ms - n->first.ms));
     number(n, (int64_t)(id.seq - n->first.seq));
@@ -266,7 +268,8 @@ static void producer_end(struct producers *p)
     rdb_put_string(&p->finished, buf_bytes(&p->name));
     rdb_put_length(&p->finished, p->token_count);
     buf_append_bytes(&p->finished, buf_bytes(&p->tokens));
-    buf_clear(&p->name), buf_clear(&p->tokens);
+    buf_clear(&p->name);
+    buf_clear(&p->tokens);
     p->token_count = 0;
     p->count++;
 }
@@ -291,7 +294,9 @@ static void put_idmp_state(struct stream *s, struct buf *out)
     buf_append_bytes(out, buf_bytes(&p.finished));
     rdb_put_length(out, s->idmp_added);
     rdb_put_length(out, s->idmp_duplicates);
-    buf_deinit(&p.finished), buf_deinit(&p.name), buf_deinit(&p.tokens);
+    buf_deinit(&p.finished);
+    buf_deinit(&p.name);
+    buf_deinit(&p.tokens);
 }
 
 static bool has_idmp_state(struct stream *s)
@@ -355,7 +360,8 @@ bool stream_dump(struct view *v, const struct object *o, struct dump_part *part,
         part->next = rank;
     else
         put_rest(&s, type_for(&s, part->target), out);
-    buf_deinit(&n.names), buf_deinit(&n.pack);
+    buf_deinit(&n.names);
+    buf_deinit(&n.pack);
     stream_end(&s);
     return !v->missed;
 }

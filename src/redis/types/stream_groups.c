@@ -50,7 +50,10 @@ static bool parse_group_options(const struct cmd_args *a, bool create, struct gr
         if (i < end && create && bytes_equal_nocase(a->v[i], "mkstream")) {
             o->make_stream = true;
         } else if (i + 1 < end && bytes_equal_nocase(a->v[i], "entriesread")) {
-            if (!bytes_to_i64(a->v[++i], &o->read)) return reply_error(out, ERR_NOT_INTEGER), false;
+            if (!bytes_to_i64(a->v[++i], &o->read)) {
+                reply_error(out, ERR_NOT_INTEGER);
+                return false;
+            }
             if (o->read >= -1) continue;
             reply_error(out, "ERR value for ENTRIESREAD must be positive or -1");
             return false;
@@ -243,10 +246,14 @@ static bool parse_erase(const struct cmd_args *a, uint32_t i, struct erase *e, s
             has_policy = true;
             continue;
         }
-        if (i + 1 == a->count || !bytes_equal_nocase(a->v[i], "ids"))
-            return reply_error(out, ERR_SYNTAX), false;
-        if (!bytes_to_i64(a->v[++i], &count) || count <= 0)
-            return reply_error(out, "ERR Number of IDs must be a positive integer"), false;
+        if (i + 1 == a->count || !bytes_equal_nocase(a->v[i], "ids")) {
+            reply_error(out, ERR_SYNTAX);
+            return false;
+        }
+        if (!bytes_to_i64(a->v[++i], &count) || count <= 0) {
+            reply_error(out, "ERR Number of IDs must be a positive integer");
+            return false;
+        }
         if (count > a->count - i - 1) {
             reply_error(out, "ERR The `numids` parameter must match the number of arguments");
             return false;
@@ -255,7 +262,10 @@ static bool parse_erase(const struct cmd_args *a, uint32_t i, struct erase *e, s
         e->count = (uint32_t)count;
         i += e->count;
     }
-    if (!e->ids) return reply_error(out, ERR_SYNTAX), false;
+    if (!e->ids) {
+        reply_error(out, ERR_SYNTAX);
+        return false;
+    }
     for (i = 0; i < e->count; i++)
         if (!stream_id_parse(e->ids[i], 0, &id, out)) return false;
     return true;
@@ -359,13 +369,25 @@ static bool parse_pending_query(const struct cmd_args *a, struct pending_query *
 {
     uint32_t i = 3;
     *q = (struct pending_query){0};
-    if (a->count < 6 || a->count > 9) return reply_error(out, ERR_SYNTAX), false;
+    if (a->count < 6 || a->count > 9) {
+        reply_error(out, ERR_SYNTAX);
+        return false;
+    }
     if (bytes_equal_nocase(a->v[i], "idle")) {
-        if (!bytes_to_i64(a->v[4], &q->idle_ms)) return reply_error(out, ERR_NOT_INTEGER), false;
-        if (a->count < 8) return reply_error(out, ERR_SYNTAX), false;
+        if (!bytes_to_i64(a->v[4], &q->idle_ms)) {
+            reply_error(out, ERR_NOT_INTEGER);
+            return false;
+        }
+        if (a->count < 8) {
+            reply_error(out, ERR_SYNTAX);
+            return false;
+        }
         i += 2;
     }
-    if (!bytes_to_i64(a->v[i + 2], &q->count)) return reply_error(out, ERR_NOT_INTEGER), false;
+    if (!bytes_to_i64(a->v[i + 2], &q->count)) {
+        reply_error(out, ERR_NOT_INTEGER);
+        return false;
+    }
     if (i + 3 < a->count) q->consumer = &a->v[i + 3];
     return stream_id_parse_start(a->v[i], &q->from, out) &&
            stream_id_parse_end(a->v[i + 1], &q->to, out);
@@ -566,7 +588,10 @@ static bool parse_autoclaim(const struct cmd_args *a, int64_t now_ms, struct cla
             reply_error(out, "ERR COUNT must be > 0");
             return false;
         }
-        if (!bytes_equal_nocase(a->v[i], "justid")) return reply_error(out, ERR_SYNTAX), false;
+        if (!bytes_equal_nocase(a->v[i], "justid")) {
+            reply_error(out, ERR_SYNTAX);
+            return false;
+        }
         c->only_ids = true;
     }
     return true;
@@ -613,7 +638,8 @@ static void claim_idle(struct stream *s, const struct stream_group *g, struct cl
     reply_append_part(out, &claimed);
     reply_array(out, deleted_count);
     reply_append_part(out, &deleted);
-    buf_deinit(&claimed), buf_deinit(&deleted);
+    buf_deinit(&claimed);
+    buf_deinit(&deleted);
 }
 
 /* XAUTOCLAIM key group consumer min-idle-time start [COUNT count] [JUSTID] */

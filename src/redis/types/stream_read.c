@@ -70,10 +70,14 @@ static bool check_block(struct bytes ms, struct reply *out)
 
 static bool parse_claim(struct bytes ms, struct read *r, struct reply *out)
 {
-    if (!bytes_to_i64(ms, &r->min_idle_ms))
-        return reply_error(out, "ERR min-idle-time is not an integer or out of range"), false;
-    if (r->min_idle_ms < 0)
-        return reply_error(out, "ERR min-idle-time must be a positive integer"), false;
+    if (!bytes_to_i64(ms, &r->min_idle_ms)) {
+        reply_error(out, "ERR min-idle-time is not an integer or out of range");
+        return false;
+    }
+    if (r->min_idle_ms < 0) {
+        reply_error(out, "ERR min-idle-time must be a positive integer");
+        return false;
+    }
     return r->claims = true;
 }
 
@@ -83,7 +87,10 @@ static bool parse_option(const struct cmd_args *a, uint32_t i, struct read *r, s
     bool group = bytes_equal_nocase(a->v[i], "group"), claim = bytes_equal_nocase(a->v[i], "claim");
     if (bytes_equal_nocase(a->v[i], "block")) return check_block(a->v[i + 1], out);
     if (bytes_equal_nocase(a->v[i], "count")) {
-        if (!bytes_to_i64(a->v[i + 1], &r->count)) return reply_error(out, ERR_NOT_INTEGER), false;
+        if (!bytes_to_i64(a->v[i + 1], &r->count)) {
+            reply_error(out, ERR_NOT_INTEGER);
+            return false;
+        }
         if (r->count < 0) r->count = 0;
         return true;
     }
@@ -111,11 +118,17 @@ static bool parse_read(const struct cmd_args *a, struct read *r, struct reply *o
     for (; i < a->count; i++) {
         int size = option_size(a->v[i]);
         if (i + 1 < a->count && bytes_equal_nocase(a->v[i], "streams")) break;
-        if (size < 0 || i + (uint32_t)size >= a->count) return reply_error(out, ERR_SYNTAX), false;
+        if (size < 0 || i + (uint32_t)size >= a->count) {
+            reply_error(out, ERR_SYNTAX);
+            return false;
+        }
         if (!parse_option(a, i, r, out)) return false;
         i += (uint32_t)size;
     }
-    if (i == a->count) return reply_error(out, ERR_SYNTAX), false;
+    if (i == a->count) {
+        reply_error(out, ERR_SYNTAX);
+        return false;
+    }
     uint32_t rest = a->count - i - 1;
     r->streams = rest / 2;
     r->keys = a->v + i + 1;
@@ -355,7 +368,10 @@ static bool read_stream(struct view *v, const struct read *r, uint32_t i, struct
     if (!r->by_group) {
         struct stream_span span = entries_after(r, &s, after);
         replied = span.count > 0;
-        if (replied) reply_key(r->keys[i], out), stream_reply_span(&s, span, false, out);
+        if (replied) {
+            reply_key(r->keys[i], out);
+            stream_reply_span(&s, span, false, out);
+        }
     } else if (stream_id_compare(after, STREAM_ID_MAX) != 0) {
         deliver_again(r, &s, &g, after, out);
     } else {

@@ -43,7 +43,10 @@ static bool parse_threshold(const struct cmd_args *a, uint32_t *i, struct trim *
     *i = value;
     t->by = by_length ? TRIM_LENGTH : TRIM_ID;
     if (!by_length) return stream_id_parse(a->v[value], 0, &t->min_id, out);
-    if (!bytes_to_i64(a->v[value], &t->length)) return reply_error(out, ERR_NOT_INTEGER), false;
+    if (!bytes_to_i64(a->v[value], &t->length)) {
+        reply_error(out, ERR_NOT_INTEGER);
+        return false;
+    }
     if (t->length >= 0) return true;
     reply_error(out, "ERR The MAXLEN argument must be >= 0.");
     return false;
@@ -64,7 +67,10 @@ static bool parse_trim(const struct cmd_args *a, uint32_t *i, struct trim *t, bo
         return parse_threshold(a, i, t, out);
     *known = more && bytes_equal_nocase(a->v[*i], "limit");
     if (!*known) return true;
-    if (!bytes_to_i64(a->v[++*i], &t->limit)) return reply_error(out, ERR_NOT_INTEGER), false;
+    if (!bytes_to_i64(a->v[++*i], &t->limit)) {
+        reply_error(out, ERR_NOT_INTEGER);
+        return false;
+    }
     t->limited = true;
     if (t->limit >= 0) return true;
     reply_error(out, "ERR The LIMIT argument must be >= 0.");
@@ -125,7 +131,10 @@ static struct stream_id last_removable(struct stream *s, const struct trim *t)
 {
     struct stream_group g;
     struct stream_id last = STREAM_ID_MAX;
-    if (t->by == TRIM_ID) last = t->min_id, (void)stream_id_decrement(&last);
+    if (t->by == TRIM_ID) {
+        last = t->min_id;
+        (void)stream_id_decrement(&last);
+    }
     if (t->policy != STREAM_ACKED) return last;
     struct stream_span all = stream_groups(s);
     for (uint64_t i = 0; i < all.count && stream_group_at(s, all.rank + i, &g); i++)
@@ -396,9 +405,14 @@ static bool parse_setid(const struct cmd_args *a, struct setid_args *k, struct r
     for (uint32_t i = 3; i < a->count; i += 2) {
         bool more = i + 1 < a->count;
         if (more && bytes_equal_nocase(a->v[i], "entriesadded")) {
-            if (!bytes_to_i64(a->v[i + 1], &k->added))
-                return reply_error(out, ERR_NOT_INTEGER), false;
-            if (k->added < 0) return reply_error(out, "ERR entries_added must be positive"), false;
+            if (!bytes_to_i64(a->v[i + 1], &k->added)) {
+                reply_error(out, ERR_NOT_INTEGER);
+                return false;
+            }
+            if (k->added < 0) {
+                reply_error(out, "ERR entries_added must be positive");
+                return false;
+            }
         } else if (more && bytes_equal_nocase(a->v[i], "maxdeletedid")) {
             if (!stream_id_parse(a->v[i + 1], 0, &k->max_deleted, out)) return false;
             if (stream_id_compare(k->last, k->max_deleted) >= 0) continue;
@@ -406,7 +420,8 @@ static bool parse_setid(const struct cmd_args *a, struct setid_args *k, struct r
                              "max_deleted_entry_id");
             return false;
         } else {
-            return reply_error(out, ERR_SYNTAX), false;
+            reply_error(out, ERR_SYNTAX);
+            return false;
         }
     }
     return true;
@@ -454,8 +469,14 @@ static bool parse_setting(struct bytes text, const char *name, uint64_t max, con
                           uint64_t *n, struct reply *out)
 {
     int64_t value;
-    if (*n) return reply_errorf(out, "ERR %s specified multiple times", name), false;
-    if (!bytes_to_i64(text, &value)) return reply_error(out, ERR_NOT_INTEGER), false;
+    if (*n) {
+        reply_errorf(out, "ERR %s specified multiple times", name);
+        return false;
+    }
+    if (!bytes_to_i64(text, &value)) {
+        reply_error(out, ERR_NOT_INTEGER);
+        return false;
+    }
     *n = (uint64_t)value;
     if (value >= 1 && *n <= max) return true;
     reply_errorf(out, "ERR %s must be between 1 and %u %s", name, (unsigned)max, unit);
@@ -475,7 +496,8 @@ static bool parse_settings(const struct cmd_args *a, uint64_t *seconds, uint64_t
             if (!parse_setting(a->v[i + 1], "IDMP-MAXSIZE", 10000, "entries", max, out))
                 return false;
         } else {
-            return reply_error(out, ERR_SYNTAX), false;
+            reply_error(out, ERR_SYNTAX);
+            return false;
         }
     }
     if (a->count == 2) reply_error(out, "ERR At least one parameter must be specified");
@@ -534,7 +556,8 @@ static void cmd_xidmprecord(struct view *v, const struct cmd_args *a, struct rep
 
 static const char *stream_encoding(struct view *v, const struct object *o)
 {
-    (void)v, (void)o;
+    (void)v;
+    (void)o;
     return "stream";
 }
 

@@ -30,6 +30,9 @@ uint64_t value_count_pairs(struct bytes blobs)
 {
     uint64_t count = 0;
     struct reader r = reader_of(blobs);
-    for (; !r.bad && reader_remaining(&r); count++) (void)reader_blob(&r), (void)reader_blob(&r);
+    for (; !r.bad && reader_remaining(&r); count++) {
+        (void)reader_blob(&r);
+        (void)reader_blob(&r);
+    }
     return r.bad ? UINT64_MAX : count;
 }

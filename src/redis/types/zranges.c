@@ -82,8 +82,10 @@ static bool parse_options(const struct cmd_args *a, uint32_t at, bool any, bool 
         if (!stores && bytes_equal_nocase(word, "withscores")) {
             r->scores = true;
         } else if (i + 2 < a->count && bytes_equal_nocase(word, "limit")) {
-            if (!bytes_to_i64(a->v[i + 1], &r->offset) || !bytes_to_i64(a->v[i + 2], &r->limit))
-                return reply_error(out, ERR_NOT_INTEGER), false;
+            if (!bytes_to_i64(a->v[i + 1], &r->offset) || !bytes_to_i64(a->v[i + 2], &r->limit)) {
+                reply_error(out, ERR_NOT_INTEGER);
+                return false;
+            }
             i += 2;
         } else if (any && !r->reverse && bytes_equal_nocase(word, "rev")) {
             r->reverse = true;
@@ -92,18 +94,21 @@ static bool parse_options(const struct cmd_args *a, uint32_t at, bool any, bool 
         } else if (r->by == BY_ANY && bytes_equal_nocase(word, "bylex")) {
             r->by = BY_LEX;
         } else {
-            return reply_error(out, ERR_SYNTAX), false;
+            reply_error(out, ERR_SYNTAX);
+            return false;
         }
     }
     if (r->by == BY_ANY) r->by = BY_RANK;
-    if (r->limit != -1 && r->by == BY_RANK)
-        return reply_error(out, "ERR syntax error, LIMIT is only supported in combination with "
-                                "either BYSCORE or BYLEX"),
-               false;
-    if (r->scores && r->by == BY_LEX)
-        return reply_error(out, "ERR syntax error, WITHSCORES not supported in combination with "
-                                "BYLEX"),
-               false;
+    if (r->limit != -1 && r->by == BY_RANK) {
+        reply_error(out, "ERR syntax error, LIMIT is only supported in combination with "
+                         "either BYSCORE or BYLEX");
+        return false;
+    }
+    if (r->scores && r->by == BY_LEX) {
+        reply_error(out, "ERR syntax error, WITHSCORES not supported in combination with "
+                         "BYLEX");
+        return false;
+    }
     return true;
 }
 

@@ -38,11 +38,18 @@ static bool parse_keys(const struct cmd_args *a, uint32_t at, const char *name, 
                        struct reply *out)
 {
     int64_t keys;
-    if (!bytes_to_i64(a->v[at], &keys)) return reply_error(out, ERR_NOT_INTEGER), false;
-    if (keys < 1)
-        return reply_errorf(out, "ERR at least 1 input key is needed for '%s' command", name),
-               false;
-    if (keys > (int64_t)a->count - at - 1) return reply_error(out, ERR_SYNTAX), false;
+    if (!bytes_to_i64(a->v[at], &keys)) {
+        reply_error(out, ERR_NOT_INTEGER);
+        return false;
+    }
+    if (keys < 1) {
+        reply_errorf(out, "ERR at least 1 input key is needed for '%s' command", name);
+        return false;
+    }
+    if (keys > (int64_t)a->count - at - 1) {
+        reply_error(out, ERR_SYNTAX);
+        return false;
+    }
     m->source_count = (uint32_t)keys;
     return true;
 }
@@ -50,8 +57,10 @@ static bool parse_keys(const struct cmd_args *a, uint32_t at, const char *name, 
 static bool parse_weights(const struct bytes *weights, struct merge *m, struct reply *out)
 {
     for (uint32_t i = 0; i < m->source_count; i++)
-        if (!zset_score_parse(weights[i], &m->sources[i].weight))
-            return reply_error(out, "ERR weight value is not a float"), false;
+        if (!zset_score_parse(weights[i], &m->sources[i].weight)) {
+            reply_error(out, "ERR weight value is not a float");
+            return false;
+        }
     return true;
 }
 
@@ -59,7 +68,10 @@ static bool parse_aggregate(struct bytes word, struct merge *m)
 {
     static const char *const name[] = {"sum", "min", "max", "count"};
     for (int i = 0; i <= COUNT; i++)
-        if (bytes_equal_nocase(word, name[i])) return m->aggregate = (enum aggregate)i, true;
+        if (bytes_equal_nocase(word, name[i])) {
+            m->aggregate = (enum aggregate)i;
+            return true;
+        }
     return false;
 }
 
@@ -74,15 +86,21 @@ static bool parse_options(const struct cmd_args *a, uint32_t at, bool stores, st
             if (!parse_weights(a->v + i + 1, m, out)) return false;
             i += m->source_count;
         } else if (combines && left && bytes_equal_nocase(a->v[i], "aggregate")) {
-            if (!parse_aggregate(a->v[++i], m)) return reply_error(out, ERR_SYNTAX), false;
+            if (!parse_aggregate(a->v[++i], m)) {
+                reply_error(out, ERR_SYNTAX);
+                return false;
+            }
         } else if (!stores && !m->counts && bytes_equal_nocase(a->v[i], "withscores")) {
             m->scores = true;
         } else if (m->counts && left && bytes_equal_nocase(a->v[i], "limit")) {
-            if (!bytes_to_i64(a->v[++i], &limit) || limit < 0)
-                return reply_error(out, "ERR LIMIT can't be negative"), false;
+            if (!bytes_to_i64(a->v[++i], &limit) || limit < 0) {
+                reply_error(out, "ERR LIMIT can't be negative");
+                return false;
+            }
             m->limit = (uint64_t)limit;
         } else {
-            return reply_error(out, ERR_SYNTAX), false;
+            reply_error(out, ERR_SYNTAX);
+            return false;
         }
     }
     return true;
@@ -98,8 +116,10 @@ static bool open_sources(struct view *v, const struct bytes *keys, struct merge 
     struct object o;
     for (uint32_t i = 0; i < m->source_count; i++) {
         if (object_get(v, keys[i], &o) == OBJECT_MISSED) return false;
-        if (o.type != OBJECT_NONE && o.type != OBJECT_SET && o.type != OBJECT_ZSET)
-            return reply_error(out, ERR_WRONGTYPE), false;
+        if (o.type != OBJECT_NONE && o.type != OBJECT_SET && o.type != OBJECT_ZSET) {
+            reply_error(out, ERR_WRONGTYPE);
+            return false;
+        }
     }
     if (!view_allocates(v, m->source_count * sizeof *m->sources)) return false;
     m->sources = mem_zalloc(m->source_count * sizeof *m->sources);

@@ -37,20 +37,33 @@ static bool parse_zadd(const struct cmd_args *a, int flags, struct zadd_state *a
     uint32_t at = 2;
     double score;
     for (int f = 0; at < a->count && f < 6; f++)
-        if (bytes_equal_nocase(a->v[at], name[f])) flags |= 1 << f, at++, f = -1;
+        if (bytes_equal_nocase(a->v[at], name[f])) {
+            flags |= 1 << f;
+            at++;
+            f = -1;
+        }
     *add = (struct zadd_state){flags, a->v + at, (a->count - at) / 2, .score = 0};
-    if ((a->count - at) % 2 || !add->count) return reply_error(out, ERR_SYNTAX), false;
-    if ((flags & NX) && (flags & XX))
-        return reply_error(out, "ERR XX and NX options at the same time are not compatible"), false;
-    if (((flags & NX) && (flags & (GT | LT))) || ((flags & GT) && (flags & LT)))
-        return reply_error(out,
-                           "ERR GT, LT, and/or NX options at the same time are not compatible"),
-               false;
-    if ((flags & INCR) && add->count > 1)
-        return reply_error(out, "ERR INCR option supports a single increment-element pair"), false;
+    if ((a->count - at) % 2 || !add->count) {
+        reply_error(out, ERR_SYNTAX);
+        return false;
+    }
+    if ((flags & NX) && (flags & XX)) {
+        reply_error(out, "ERR XX and NX options at the same time are not compatible");
+        return false;
+    }
+    if (((flags & NX) && (flags & (GT | LT))) || ((flags & GT) && (flags & LT))) {
+        reply_error(out, "ERR GT, LT, and/or NX options at the same time are not compatible");
+        return false;
+    }
+    if ((flags & INCR) && add->count > 1) {
+        reply_error(out, "ERR INCR option supports a single increment-element pair");
+        return false;
+    }
     for (uint32_t i = 0; i < add->count; i++)
-        if (!zset_score_parse(add->pairs[2 * i], &score))
-            return reply_error(out, ERR_NOT_FLOAT), false;
+        if (!zset_score_parse(add->pairs[2 * i], &score)) {
+            reply_error(out, ERR_NOT_FLOAT);
+            return false;
+        }
     return true;
 }
 
@@ -64,7 +77,10 @@ static bool add_one(struct collection *c, struct zadd_state *add, const struct b
     bool exists = zset_lookup(c, x.member, &f);
     if (add->flags & (exists ? NX : XX)) return true;
     if (exists && (add->flags & INCR)) x.score += f.score;
-    if (isnan(x.score)) return reply_error(out, "ERR resulting score is not a number (NaN)"), false;
+    if (isnan(x.score)) {
+        reply_error(out, "ERR resulting score is not a number (NaN)");
+        return false;
+    }
     if (exists &&
         (((add->flags & GT) && x.score <= f.score) || ((add->flags & LT) && x.score >= f.score)))
         return true;

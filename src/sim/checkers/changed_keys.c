@@ -201,7 +201,10 @@ void changed_keys_check(struct sim *s, struct changed_keys *k, const struct node
 
 void changed_keys_deinit(struct changed_keys *k)
 {
-    map_deinit(&k->owners), map_deinit(&k->staged);
-    map_deinit(&k->issued), map_deinit(&k->changed);
-    map_deinit(&k->range_end), map_deinit(&k->expiry_ms);
+    map_deinit(&k->owners);
+    map_deinit(&k->staged);
+    map_deinit(&k->issued);
+    map_deinit(&k->changed);
+    map_deinit(&k->range_end);
+    map_deinit(&k->expiry_ms);
 }

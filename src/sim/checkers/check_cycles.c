@@ -317,7 +317,10 @@ static void depends(struct check *c, uint32_t from, uint32_t to, enum dependency
 {
     struct graph_edge e = {.from = from, .to = to, .kind = (uint8_t)kind};
     if (from == to) return;
-    if (a) e.key = a->key, e.value = a->value;
+    if (a) {
+        e.key = a->key;
+        e.value = a->value;
+    }
     if (before) e.before = before->value;
     graph_add(&c->graph, e);
 }
@@ -401,7 +404,9 @@ static void depend_time(struct check *c)
         for (uint32_t f = 0; f < width; f++)
             depends(c, frontier[f], begin[b].txn, DEPENDS_RT, NULL, NULL);
     }
-    mem_free(begin), mem_free(end), mem_free(frontier);
+    mem_free(begin);
+    mem_free(end);
+    mem_free(frontier);
 }
 
 /* Returns a key that both transactions use, or UINT32_MAX if there is none. */
@@ -494,6 +499,8 @@ enum cycles_anomaly cycles_check(const struct cycles_history *h, struct buf *why
     if (!found) found = check_graph(&c);
     graph_deinit(&c.graph);
     map_deinit(&c.append_of);
-    mem_free(c.append), mem_free(c.key), mem_free(c.done);
+    mem_free(c.append);
+    mem_free(c.key);
+    mem_free(c.done);
     return found;
 }

@@ -38,7 +38,8 @@ static void free_values(struct map *m)
 
 void commit_log_free(struct commit_log *l)
 {
-    free_values(&l->groups), free_values(&l->txns);
+    free_values(&l->groups);
+    free_values(&l->txns);
     for (size_t i = 0; i < l->count; i++) buf_deinit(&l->entry[i].effects);
     mem_free(l->entry);
     mem_free(l);

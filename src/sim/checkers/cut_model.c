@@ -281,7 +281,9 @@ static bool next_put(void *ctx, struct bytes *key, struct bytes *value, bool *de
 {
     struct effect e;
     if (effects_next(ctx, &e) != 1) return false;
-    *key = e.key, *value = e.value, *deleted = false;
+    *key = e.key;
+    *value = e.value;
+    *deleted = false;
     return true;
 }
 

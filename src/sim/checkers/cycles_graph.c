@@ -104,7 +104,11 @@ bool graph_components(struct graph *g)
     for (uint32_t n = 0; n < g->nodes; n++)
         if (!v.number[n]) visit_from(&v, n);
     ASSERT(v.opens == 0 && v.visited == g->nodes);
-    mem_free(v.number), mem_free(v.low), mem_free(v.next), mem_free(v.open), mem_free(v.path);
+    mem_free(v.number);
+    mem_free(v.low);
+    mem_free(v.next);
+    mem_free(v.open);
+    mem_free(v.path);
     return v.cyclic;
 }
 
@@ -177,6 +181,9 @@ uint32_t graph_shortest_cycle(const struct graph *g, unsigned first, unsigned re
         best = path_length + 1;
         cycle_take(&s, e, path_length, cycle);
     }
-    mem_free(s.seen), mem_free(s.length), mem_free(s.queue), mem_free(s.by);
+    mem_free(s.seen);
+    mem_free(s.length);
+    mem_free(s.queue);
+    mem_free(s.by);
     return best <= g->nodes ? best : 0;
 }

@@ -71,13 +71,20 @@ uint32_t jobs_plan_args(struct jobs_plan *p, const char *word[JOBS_ARGS_MAX])
         word[count++] = "LUA";
     }
     if (jobs_is_lua(p)) word[count++] = p->source;
-    if (p->kind == JOBS_TABLES)
-        word[count++] = "ARG", word[count++] = "scale", word[count++] = "[3]";
+    if (p->kind == JOBS_TABLES) {
+        word[count++] = "ARG";
+        word[count++] = "scale";
+        word[count++] = "[3]";
+    }
     if (p->db) {
         snprintf(p->number, sizeof p->number, "%u", p->db);
-        word[count++] = "DB", word[count++] = p->number;
+        word[count++] = "DB";
+        word[count++] = p->number;
     }
-    if (p->kind == JOBS_TASKS) word[count++] = "REDUCE", word[count++] = "SUM";
+    if (p->kind == JOBS_TASKS) {
+        word[count++] = "REDUCE";
+        word[count++] = "SUM";
+    }
     return count;
 }
 
@@ -190,7 +197,10 @@ static void add_table(const struct jobs_records *records, struct bytes key, stru
     char text[JOBS_TEXT_MAX];
     uint32_t n = 0, size = 0;
     while (record_next(&all, &r))
-        if (bytes_equal(tables_key(&r), key)) n++, size += TABLES_SCALE * (uint32_t)r.key.size;
+        if (bytes_equal(tables_key(&r), key)) {
+            n++;
+            size += TABLES_SCALE * (uint32_t)r.key.size;
+        }
     snprintf(text, sizeof text, "{\"n\":%u,\"size\":[%u]}", n, size);
     (void)jobs_rows_add(rows, key, bytes_str(text));
 }

@@ -312,7 +312,10 @@ static bool next_request(void *ctx, struct sim_client *c)
     struct probe *probe = &p->probe[c->id];
     char key[2][40];
     if (!probe->active) return false;
-    if (c->node != probe->host) return c->switch_node = true, false;
+    if (c->node != probe->host) {
+        c->switch_node = true;
+        return false;
+    }
     for (int k = 0; k < 2; k++)
         snprintf(key[k], sizeof key[k], "{%s}" PROBE_KEY "%llu", probe->tag[k],
                  (unsigned long long)++p->keys_used);

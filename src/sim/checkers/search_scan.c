@@ -54,8 +54,14 @@ static void set_field(struct document *d, enum scan_field f, struct bytes value)
     for (size_t i = 0; i < value.size && i < TEXT_BYTES_MAX - 1; i++)
         text[i] = (char)bytes_lower(value.data[i]);
     d->uncertain |= strspn(text, WORD_BYTES " ,.+-") != value.size;
-    if (f == SCAN_NUMBER) d->number = strtod(text, &end), d->invalid |= end == text || *end;
-    if (f == SCAN_PLACE) d->longitude = strtod(text, &end), d->invalid |= strcmp(end, ",0") != 0;
+    if (f == SCAN_NUMBER) {
+        d->number = strtod(text, &end);
+        d->invalid |= end == text || *end;
+    }
+    if (f == SCAN_PLACE) {
+        d->longitude = strtod(text, &end);
+        d->invalid |= strcmp(end, ",0") != 0;
+    }
 }
 
 static void set_json_field(struct document *d, enum scan_field f, struct bytes value)
@@ -67,9 +73,10 @@ static void set_json_field(struct document *d, enum scan_field f, struct bytes v
         struct bytes item = jv_at(value, i);
         if (f == SCAN_VECTOR && jv_is_number(item))
             buf_append(&text, &(float){(float)jv_number(item)}, sizeof(float));
-        else if (f == SCAN_TAGS && jv_type_of(item) == JV_STRING)
-            buf_append_bytes(&text, jv_string(item)), buf_u8(&text, ',');
-        else
+        else if (f == SCAN_TAGS && jv_type_of(item) == JV_STRING) {
+            buf_append_bytes(&text, jv_string(item));
+            buf_u8(&text, ',');
+        } else
             d->uncertain = true;
     }
     if (jv_is_number(value) || (f == SCAN_TAGS && type <= JV_TRUE)) jv_print(value, &text);
@@ -167,8 +174,11 @@ static bool term_matches(struct document *d, const struct scan_term *t)
 static double distance(enum vector_metric metric, const float *a, const float *b)
 {
     double aa = 0, ab = 0, bb = 0;
-    for (int i = 0; i < SCAN_DIMENSIONS; i++)
-        aa += (double)a[i] * a[i], ab += (double)a[i] * b[i], bb += (double)b[i] * b[i];
+    for (int i = 0; i < SCAN_DIMENSIONS; i++) {
+        aa += (double)a[i] * a[i];
+        ab += (double)a[i] * b[i];
+        bb += (double)b[i] * b[i];
+    }
     return metric == VECTOR_L2 ? aa - 2 * ab + bb
                                : 1 - ab / (metric == VECTOR_IP ? 1 : sqrt(aa * bb));
 }
@@ -216,7 +226,8 @@ static const char *compare(struct scan *s, const struct document *all, struct by
     for (const struct document *d = all; d < all + GRAMMAR_KEYS_MAX; d++) {
         if (d->listed > 1) return "a search returns a document twice";
         if (d->listed && !d->matches && !d->uncertain) return "a search returns a wrong document";
-        listed += d->listed, possible += d->matches || d->uncertain;
+        listed += d->listed;
+        possible += d->matches || d->uncertain;
         if (!d->matches || d->uncertain) continue;
         s->matches++;
         if (d->listed) farthest = fmax(farthest, d->distance);
@@ -248,8 +259,10 @@ const char *search_scan_check(struct scan *s, struct bytes reply)
     uint32_t id;
     struct schema *index = catalog_open(s->view, bytes_str(s->query->index), &id);
     s->matches = 0;
-    if (s->view->follow.epoch & FOLLOW_STANDBY && reply_is_error(reply))
-        return schema_free(index), NULL; /* a standby maintains no index */
+    if (s->view->follow.epoch & FOLLOW_STANDBY && reply_is_error(reply)) {
+        schema_free(index);
+        return NULL;
+    } /* a standby maintains no index */
     if (!index) return reply_is_error(reply) ? NULL : "a search has used a missing index";
     for (uint32_t i = 0; i < GRAMMAR_KEYS_MAX; i++) {
         struct document *d = &all[i];

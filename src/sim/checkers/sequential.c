@@ -65,7 +65,8 @@ static bool has_key(const struct sequential *m, size_t at, struct bytes key)
 
 static void erase(struct sequential *m, size_t at)
 {
-    buf_deinit(&m->row[at].key), buf_deinit(&m->row[at].value);
+    buf_deinit(&m->row[at].key);
+    buf_deinit(&m->row[at].value);
     memmove(m->row + at, m->row + at + 1, (--m->count - at) * sizeof *m->row);
 }
 
@@ -108,7 +109,10 @@ static void clear(struct sequential *m, uint64_t dbs)
         }
         bool has_elements = object_decode(key, buf_bytes(&m->row[at].value), &o) && o.objid;
         erase(m, at);
-        if (has_elements) erase_elements(m, o.slot, o.objid), at = 0;
+        if (has_elements) {
+            erase_elements(m, o.slot, o.objid);
+            at = 0;
+        }
     }
 }
 
@@ -153,9 +157,13 @@ static bool build_scan_page(struct sequential *m, struct bytes key, struct buf *
 /* The model maintains no index. It indexes all documents again after each change. */
 static bool build_search_page(struct sequential *m, struct bytes key, struct buf *page)
 {
-    if (!m->indexed) view_open(m, &m->index, 0, 0), index_rows_derive(&m->index, 0);
+    if (!m->indexed) {
+        view_open(m, &m->index, 0, 0);
+        index_rows_derive(&m->index, 0);
+    }
     m->indexed = true;
-    m->index.reply = page, m->index.reply_max = SIZE_MAX;
+    m->index.reply = page;
+    m->index.reply_max = SIZE_MAX;
     return search_page_type.build(&m->index, &(struct lock_owner){0}, key, page);
 }
 
@@ -339,7 +347,8 @@ struct sequential *sequential_new(const struct colocation *rules)
     m->objid_next = 1;
     m->scripts = script_engine_new(&(struct script_host){.decode_payload = decode_payload});
     m->pages = remote_rows_new();
-    view_init(&m->view), view_init(&m->index);
+    view_init(&m->view);
+    view_init(&m->index);
     return m;
 }
 
@@ -347,7 +356,8 @@ void sequential_free(struct sequential *m)
 {
     while (m->count) erase(m, m->count - 1);
     mem_free(m->row);
-    view_deinit(&m->view), view_deinit(&m->index);
+    view_deinit(&m->view);
+    view_deinit(&m->index);
     remote_rows_free(m->pages);
     script_engine_free(m->scripts);
     mem_free(m);

@@ -424,12 +424,16 @@ void serial_copies_free(struct serial_copies *c)
         struct key *k = ITEMS(struct key *, c->keys)[i];
         for (size_t at = 0; at < COUNT(struct version, k->versions); at++)
             expiring_value_deinit(&ITEMS(struct version, k->versions)[at].value);
-        buf_deinit(&k->name), buf_deinit(&k->versions), buf_deinit(&k->feed);
+        buf_deinit(&k->name);
+        buf_deinit(&k->versions);
+        buf_deinit(&k->feed);
         mem_free(k);
     }
     for (size_t i = 0; i < COUNT(struct cut, c->cuts); i++)
         cut_deinit(ITEMS(struct cut, c->cuts) + i);
-    buf_deinit(&c->keys), buf_deinit(&c->changes), buf_deinit(&c->cuts);
+    buf_deinit(&c->keys);
+    buf_deinit(&c->changes);
+    buf_deinit(&c->cuts);
     cut_deinit(&c->snapshot);
     buf_deinit(&c->flushes);
     mem_free(c);

@@ -283,7 +283,8 @@ static void on_deletions(struct serial_history *h, const struct node_evaluation 
         event->proposal = proposal_of(e);
         event->wrote = true;
         if (!clears) event->key = buf_copy(keys_suffix(effect.key, KEYS_META_HEAD));
-        event->slot_lo = effect.slot, event->slot_hi = effect.slot_hi;
+        event->slot_lo = effect.slot;
+        event->slot_hi = effect.slot_hi;
         event->db = db;
         event->whole_key = clears || effect.op == EFFECT_DEL;
         if (e->site == EVALUATION_AT_COORDINATOR)
@@ -432,18 +433,22 @@ struct serial_history *serial_history_new(struct sim *s)
 static void event_free(struct serial_event *e)
 {
     if (e->type == EVENT_SENT) {
-        buf_deinit(&e->attempt->reply), buf_deinit(&e->attempt->expected);
+        buf_deinit(&e->attempt->reply);
+        buf_deinit(&e->attempt->expected);
         mem_free(e->attempt);
     }
-    buf_deinit(&e->runs), buf_deinit(&e->key);
+    buf_deinit(&e->runs);
+    buf_deinit(&e->key);
     locks_clear(&e->locks);
     mem_free(e);
 }
 
 static void request_free(struct serial_request *r)
 {
-    for (uint32_t i = 0; i < r->steps; i++)
-        buf_deinit(&r->step[i].item), buf_deinit(&r->step[i].slices);
+    for (uint32_t i = 0; i < r->steps; i++) {
+        buf_deinit(&r->step[i].item);
+        buf_deinit(&r->step[i].slices);
+    }
     buf_deinit(&r->completion);
     mem_free(r);
 }
@@ -458,9 +463,13 @@ void serial_history_free(struct serial_history *h)
     for (size_t i = 0; i < h->requests.size / sizeof *request; i++) request_free(request[i]);
     for (size_t at = 0; map_next(&h->txns, &at, &key, &txn); mem_free(txn))
         buf_deinit(&((struct serial_txn *)txn)->steps);
-    buf_deinit(&h->events), buf_deinit(&h->requests);
-    map_deinit(&h->by_fingerprint), map_deinit(&h->txns);
-    map_deinit(&h->committed), map_deinit(&h->applied), map_deinit(&h->first_write);
+    buf_deinit(&h->events);
+    buf_deinit(&h->requests);
+    map_deinit(&h->by_fingerprint);
+    map_deinit(&h->txns);
+    map_deinit(&h->committed);
+    map_deinit(&h->applied);
+    map_deinit(&h->first_write);
     serial_copies_free(h->copies);
     mem_free(h);
 }

@@ -178,9 +178,11 @@ static void check_search(struct replay *p, struct view *v, const struct serial_e
     if (problem) return fail(p, &(struct serial_attempt){e->request, .reply = p->reply}, problem);
     p->expired |= scan.expired;
     struct sim_cover *cover = &p->h->s->result->cover;
-    cover->search_checked++, cover->search_matches += scan.matches;
+    cover->search_checked++;
+    cover->search_matches += scan.matches;
     cover->search_neighbours += step->query.neighbours && scan.matches;
-    cover->search_own_writes += overlaid, cover->search_scattered += e->txn && e->txn->unlocked;
+    cover->search_own_writes += overlaid;
+    cover->search_scattered += e->txn && e->txn->unlocked;
     if (step->query.kind != SCAN_INFO && !scan.undeleted && !scan.sees_expired) return;
     if (a->outcome != OUTCOME_DONE ||
         (r->kind == SERIAL_MULTI && !reply_items(got[0], got, r->steps)) ||
@@ -290,8 +292,10 @@ static void check_effect(struct replay *p, const struct serial_event *e, struct 
         fail(p, a, "a reply differs from the model's");
     else if (open->took_effect)
         fail(p, a, "a request took effect twice");
-    else
-        open->took_effect = true, open->first = open->last = p->evaluations;
+    else {
+        open->took_effect = true;
+        open->first = open->last = p->evaluations;
+    }
 }
 
 /* Returns true if the model has changed at most keys that may have expired. */
@@ -356,8 +360,10 @@ static void on_evaluation(struct replay *p, const struct serial_event *e)
     if (!a || (!e->wrote && (a->outcome == OUTCOME_UNKNOWN || a->ended < e->moment))) return;
     struct view *v = run_request(p, e);
     if (v->missed) return e->wrote ? fail(p, a, "the model refuses a request") : (void)0;
-    if (a->outcome == OUTCOME_DONE && !r->completed && may_count_expired_key(p, r))
-        buf_clear(&p->reply), buf_append_bytes(&p->reply, buf_bytes(&a->reply));
+    if (a->outcome == OUTCOME_DONE && !r->completed && may_count_expired_key(p, r)) {
+        buf_clear(&p->reply);
+        buf_append_bytes(&p->reply, buf_bytes(&a->reply));
+    }
     bool changes_data = !wrote_only_expiry(p, v) && !(e->txn && wrote_only_notes(v));
     bool must_write = r->writes && ((r->has_token && !r->completed) || changes_data);
     bool answered = is_reply_to(p, a, e) && (e->wrote || !must_write),
@@ -372,8 +378,10 @@ static void on_evaluation(struct replay *p, const struct serial_event *e)
     if (!e->wrote && !(answered && e->reported == a->evaluated)) return;
     if (e->at_follower) return; /* a follower forwards a read that finds expired data */
     check_watch(p, a, e);
-    if (r->has_token && !r->completed)
-        r->completed = true, r->completion = buf_copy(buf_bytes(&p->reply));
+    if (r->has_token && !r->completed) {
+        r->completed = true;
+        r->completion = buf_copy(buf_bytes(&p->reply));
+    }
     if (e->wrote || (!r->writes && !deletes_emptied_hash(p, v))) commit(p, v, e);
     SIM_COUNT(p->h->s, general_replayed);
 }
@@ -416,7 +424,10 @@ static void delete_key(struct replay *p, const struct serial_event *e, struct by
     }
     commit(p, v, e);
     struct tracked_key *k = key_find(p, e->db, key);
-    if (k && k->lingers) k->lingers = false, k->settled = e->moment;
+    if (k && k->lingers) {
+        k->lingers = false;
+        k->settled = e->moment;
+    }
     SIM_COUNT(p->h->s, general_deletions);
 }
 
@@ -468,7 +479,9 @@ static void check_keyspace(struct replay *p, const struct serial_attempt *a)
         bool must = steady && exists && matches && !k->state.expires;
         bool may = matches && (exists || !steady);
         uint32_t count = count_in(list, buf_bytes(&k->name));
-        certain += must, possible += may || k->lingers, listed += count;
+        certain += must;
+        possible += may || k->lingers;
+        listed += count;
         if (count > may) fail(p, a, "a key is listed twice, or does not exist");
         if (must && how == CMD_FANOUT_CONCAT && !count) fail(p, a, "a key is not listed");
         if (must && a->request->writes) fail(p, a, "a key was not deleted");
@@ -690,7 +703,9 @@ void serial_history_check(struct serial_history *h)
         if (event[i]->type == EVENT_SENT) check_full_order(p, event[i]->attempt);
     if (!h->s->stop) serial_copies_check(h->copies);
     for (uint32_t i = 0; i < p->keys; i++) buf_deinit(&p->key[i].name);
-    buf_deinit(&p->flushes), buf_deinit(&p->reply), buf_deinit(&copies);
+    buf_deinit(&p->flushes);
+    buf_deinit(&p->reply);
+    buf_deinit(&copies);
     sequential_free(p->model);
     mem_free(p);
     mem_free(event);

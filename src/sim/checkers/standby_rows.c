@@ -54,7 +54,8 @@ static void survey_replica(struct survey *v, struct member *m, uint32_t id)
     struct shard *shard = group_find(m->node, id)->shard;
     struct buf lo = {0}, hi = {0};
     char why[160];
-    keys_slot(&lo, shard->slot_lo), keys_slot(&hi, shard->slot_hi);
+    keys_slot(&lo, shard->slot_lo);
+    keys_slot(&hi, shard->slot_hi);
     world_enter(m->s->w, m->host);
     (void)layers_range_applied(shard->layers, buf_bytes(&lo), buf_bytes(&hi), true, note_owner, v);
     if (!v->in_step) {
@@ -67,7 +68,8 @@ static void survey_replica(struct survey *v, struct member *m, uint32_t id)
             sim_fail(m->s, SIM_STANDBY_STATE, "node %u, group %u: %s", m->host + 1, id, why);
     }
     world_leave(m->s->w, m->host);
-    buf_deinit(&lo), buf_deinit(&hi);
+    buf_deinit(&lo);
+    buf_deinit(&hi);
 }
 
 /* Surveys a replica that begins at `slot` and has applied every entry of its group. Returns the end

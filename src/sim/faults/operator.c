@@ -364,7 +364,8 @@ static size_t on_data(void *ctx, struct io_conn *conn, struct bytes in)
 
 static void on_closed(void *ctx, struct io_conn *conn, int error)
 {
-    (void)conn, (void)error;
+    (void)conn;
+    (void)error;
     disconnected(ctx, 20 * MILLISECOND);
 }
 

@@ -251,9 +251,16 @@ static void put_script(struct append_workload *a, struct sim_client *c,
             words[0] = "EVAL";
     }
     snprintf(count, sizeof count, "%u", at - 3);
-    for (uint32_t i = 0; i < step->ops; i++)
-        words[at++] = w[i].verb, words[at++] = w[i].key, words[at++] = w[i].value;
-    if (step->fails) words[at++] = "fail", words[at++] = "", words[at++] = "";
+    for (uint32_t i = 0; i < step->ops; i++) {
+        words[at++] = w[i].verb;
+        words[at++] = w[i].key;
+        words[at++] = w[i].value;
+    }
+    if (step->fails) {
+        words[at++] = "fail";
+        words[at++] = "";
+        words[at++] = "";
+    }
     put_words(c, words, at);
 }
 
@@ -412,7 +419,10 @@ static void send_pipeline(struct append_workload *a, struct sim_client *c)
     SIM_COUNT(a->pool.s, pipelines);
     send_transactions(a, c, before, false, false);
     (void)send_control(a, c);
-    if (other_db) SIM_COUNT(a->pool.s, pipelined_selects), send_select(a, c, true);
+    if (other_db) {
+        SIM_COUNT(a->pool.s, pipelined_selects);
+        send_select(a, c, true);
+    }
     if (draw_feature(a, FEATURE_WATCH))
         send_watched(a, c, middle < 2 ? middle : 2, other_db);
     else

@@ -153,7 +153,8 @@ static void on_result(void *ctx, struct sim_client *c, enum request_outcome how,
 /* COPY may draw the same key twice, and CONFIG SET fails while a new cluster forms. */
 static bool accepts_error(void *ctx, const struct sim_client *c, struct bytes text)
 {
-    (void)ctx, (void)c;
+    (void)ctx;
+    (void)c;
     return bytes_starts_with(text, "ERR source and dest");
 }
 

@@ -119,9 +119,10 @@ static void sim_client_send(struct sim_client *c)
     uint64_t gap_ns = 0;
     for (uint32_t i = 0; i < c->requests && c->request[i].first_command < until; i++) {
         const struct sim_request *r = &c->request[i];
-        if (r->first_command > c->sent && r->gap_ns)
-            until = r->first_command, gap_ns = r->gap_ns;
-        else if (r->first_command >= c->sent && pool->ops->on_send)
+        if (r->first_command > c->sent && r->gap_ns) {
+            until = r->first_command;
+            gap_ns = r->gap_ns;
+        } else if (r->first_command >= c->sent && pool->ops->on_send)
             pool->ops->on_send(pool->ctx, c, i);
     }
     size_t start = c->sent ? c->end[c->sent - 1] : 0;
@@ -338,7 +339,8 @@ static size_t on_data(void *ctx, struct io_conn *conn, struct bytes in)
 static void on_closed(void *ctx, struct io_conn *conn, int error)
 {
     struct sim_client *c = ctx;
-    (void)conn, (void)error;
+    (void)conn;
+    (void)error;
     sim_client_disconnected(c, client_pool_draw(c->pool, 1, 60) * MILLISECOND);
 }
 
@@ -473,7 +475,10 @@ static uint64_t sim_client_poll(struct sim_client *c, uint64_t now)
     if (idle && now >= c->next_at) sim_client_next(c, now);
     if (c->open && !c->request_name) return c->next_at;
     if (now < c->resume_at) return c->resume_at;
-    if (c->resume_at) c->resume_at = 0, sim_client_send(c);
+    if (c->resume_at) {
+        c->resume_at = 0;
+        sim_client_send(c);
+    }
     if (c->gap_ends_at && now >= c->gap_ends_at) sim_client_send(c);
     if (c->gap_ends_at) return c->gap_ends_at;
     bool hangs_up = c->open && c->hang_up_ns;

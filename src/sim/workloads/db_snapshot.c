@@ -70,8 +70,10 @@ static void put_create(struct snapshot_workload *k, struct sim_client *c)
         k->found[i] = (struct chain_values){-1, -1, -1};
     }
     sim_client_put_head(c, 4);
-    sim_client_put_arg(c, "SNAPSHOT"), sim_client_put_arg(c, "CREATE");
-    sim_client_put_arg(c, "TTL"), sim_client_put_arg(c, "20");
+    sim_client_put_arg(c, "SNAPSHOT");
+    sim_client_put_arg(c, "CREATE");
+    sim_client_put_arg(c, "TTL");
+    sim_client_put_arg(c, "20");
     sim_client_put_end(c);
 }
 
@@ -79,13 +81,16 @@ static void put_subcommand(struct snapshot_workload *k, struct sim_client *c,
                            const char *subcommand)
 {
     sim_client_put_head(c, k->next == REQ_DROP ? 3 : k->next == REQ_SPLITS ? 4 : 8);
-    sim_client_put_arg(c, "SNAPSHOT"), sim_client_put_arg(c, subcommand),
-        sim_client_put_arg(c, k->id);
+    sim_client_put_arg(c, "SNAPSHOT");
+    sim_client_put_arg(c, subcommand);
+    sim_client_put_arg(c, k->id);
     if (k->next == REQ_SPLITS) sim_client_put_arg(c, "9");
     if (k->next == REQ_SCAN) {
-        sim_client_put_arg(c, k->split[k->at]), sim_client_put_arg(c, k->cursor);
-        sim_client_put_arg(c, "COUNT"), sim_client_put_arg(c, "50"),
-            sim_client_put_arg(c, "WITHVALUES");
+        sim_client_put_arg(c, k->split[k->at]);
+        sim_client_put_arg(c, k->cursor);
+        sim_client_put_arg(c, "COUNT");
+        sim_client_put_arg(c, "50");
+        sim_client_put_arg(c, "WITHVALUES");
     }
     sim_client_put_end(c);
 }
@@ -207,7 +212,10 @@ static bool take_scan(struct snapshot_workload *k, struct bytes raw)
     mem_free(item);
     snprintf(k->cursor, sizeof k->cursor, "%.*s", (int)cursor.bytes.size,
              (const char *)cursor.bytes.data);
-    if (text_is(cursor.bytes, "0")) k->at++, k->tries = 0;
+    if (text_is(cursor.bytes, "0")) {
+        k->at++;
+        k->tries = 0;
+    }
     if (k->at == k->splits) check_snapshot(k);
     return true;
 }

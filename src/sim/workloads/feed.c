@@ -221,7 +221,8 @@ static bool writer_accepts(void *ctx, const struct sim_client *c, struct bytes t
     static const char *const prefixes[] = {
         "WRONGTYPE",        "ERR no such key",       "ERR source and dest",
         "ERR value is not", "ERR hash value is not", "ERR the command would write"};
-    (void)ctx, (void)c;
+    (void)ctx;
+    (void)c;
     for (size_t i = 0; i < COUNT_OF(prefixes); i++)
         if (bytes_starts_with(text, prefixes[i])) return true;
     return false;
@@ -320,7 +321,8 @@ static void on_entry(struct consumer *r, struct sim_client *c, struct bytes entr
         if (!r->by_group) fail_entry(c, "XREAD returned an old entry", entry);
         return;
     }
-    r->last[0] = (uint64_t)ms, r->last[1] = (uint64_t)seq;
+    r->last[0] = (uint64_t)ms;
+    r->last[1] = (uint64_t)seq;
     if (!feed_copy_apply(&r->copy, part[1])) fail_entry(c, r->copy.why, entry);
 }
 
@@ -384,7 +386,10 @@ static enum consumer_step next_step(struct feeds *w, struct sim_client *c, struc
         end_copy(w->readers.s, r);
         r->stopped_by_disk = false;
         r->snapshot = true; /* the writers have started */
-        if (++r->restarts == RESTARTS_MAX || w->quiet) r->max_entries = 1000000, r->pauses = false;
+        if (++r->restarts == RESTARTS_MAX || w->quiet) {
+            r->max_entries = 1000000;
+            r->pauses = false;
+        }
         return STEP_CREATE;
     default: return STEP_READ;
     }
@@ -442,7 +447,10 @@ static void start_consumers(struct feeds *w, struct sim *s, struct prng *random)
         r->by_group = prng_below(random, 2);
         r->pauses = i == 2;
         r->max_entries = r->pauses ? 50 + (uint32_t)prng_below(random, 150) : 1000000;
-        if (r->pauses && prng_below(random, 2)) r->backlog_bytes = 4096, r->max_entries *= 20;
+        if (r->pauses && prng_below(random, 2)) {
+            r->backlog_bytes = 4096;
+            r->max_entries *= 20;
+        }
         r->max_value = prng_below(random, 2) ? 64 : 4096;
         r->wake_at = r->snapshot ? prng_below(random, i == 1 ? 20000 : 5000) * MILLISECOND : 0;
     }

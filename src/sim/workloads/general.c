@@ -182,7 +182,10 @@ static void add_interactive(struct general *w, struct serial_request *r)
 {
     bool saved = false;
     for (uint32_t left = draw(w, 1, 3); left; left--) {
-        if (!saved && chance(w, 15)) add_words(r, "SAVEPOINT", "s", NULL), saved = true;
+        if (!saved && chance(w, 15)) {
+            add_words(r, "SAVEPOINT", "s", NULL);
+            saved = true;
+        }
         add_command(w, r);
         if (saved && chance(w, 40)) add_words(r, "ROLLBACK", "TO", "s");
     }
@@ -243,7 +246,8 @@ static void put_command(struct sim_client *c, const struct cmd_args *a,
     sim_client_put_head(c, a->count + (tokened ? 2 : 0));
     if (tokened) {
         snprintf(token, sizeof token, "general%u", tokened->id);
-        sim_client_put_arg(c, "IDEMPOTENT"), sim_client_put_arg(c, token);
+        sim_client_put_arg(c, "IDEMPOTENT");
+        sim_client_put_arg(c, token);
     }
     for (uint32_t i = 0; i < a->count; i++) reply_bulk(&(struct reply){&c->text, 2}, a->v[i]);
     sim_client_put_end(c);
@@ -306,7 +310,8 @@ static bool put_final_read(struct general *w, struct sim_client *c)
     put_request(w, c, r);
     w->reading |= 1ull << index;
     w->pipeline[c->id].final_read = index + 1;
-    buf_deinit(&key), buf_deinit(&id);
+    buf_deinit(&key);
+    buf_deinit(&id);
     return true;
 }
 
@@ -415,7 +420,9 @@ static void on_result(void *ctx, struct sim_client *c, enum request_outcome how,
 /* The model decides whether an error is the right reply. */
 static bool accepts_error(void *ctx, const struct sim_client *c, struct bytes text)
 {
-    (void)ctx, (void)c, (void)text;
+    (void)ctx;
+    (void)c;
+    (void)text;
     return true;
 }
 
@@ -455,17 +462,25 @@ struct general *general_new(struct sim *s)
     prng_init(&w->pool.random, hash_mix(s->options.seed ^ 0x67656e6572616c));
     w->pool.count = draw(w, 3, POOL_CLIENTS_MAX);
     w->pool.shares_nodes = chance(w, 30);
-    w->pipelines = draw(w, 0, 40), w->multis = draw(w, 5, 40);
-    w->begins = draw(w, 0, 30), w->tokens = draw(w, 5, 40);
+    w->pipelines = draw(w, 0, 40);
+    w->multis = draw(w, 5, 40);
+    w->begins = draw(w, 0, 30);
+    w->tokens = draw(w, 5, 40);
     w->focus = draw(w, 0, FOCUSES - 1);
     world_log(s->w, s->clients_host, "general workload: focus %d", w->focus);
     if (w->focus == FOCUS_EXPIRY) w->begins += 30;
-    if (w->focus == FOCUS_PIPELINES) w->pipelines += 30, w->multis /= 4;
+    if (w->focus == FOCUS_PIPELINES) {
+        w->pipelines += 30;
+        w->multis /= 4;
+    }
     w->flushes_all = w->focus == FOCUS_KEYSPACE && may_flush_all(s);
     if (w->flushes_all) count_flush_all(s);
     if (s->caches) w->policy = policies[draw(w, 0, 2)];
     grammar_init(&w->grammar, (struct bytes){0}, is_data_command);
-    if (sim_has(s, SIM_WITH_SEARCH)) w->documents = draw(w, 70, 95), w->multis += 10;
+    if (sim_has(s, SIM_WITH_SEARCH)) {
+        w->documents = draw(w, 70, 95);
+        w->multis += 10;
+    }
     w->grammar.tame = true;
     w->grammar.documents = w->documents;
     w->grammar.narrow = w->focus == FOCUS_EXPIRY;
@@ -504,7 +519,10 @@ void general_stop_requests(struct general *w)
 
 void general_require_final_reads(struct general *w)
 {
-    if (w) w->final = true, w->unread = (1ull << key_count(w)) - 1;
+    if (w) {
+        w->final = true;
+        w->unread = (1ull << key_count(w)) - 1;
+    }
 }
 
 uint64_t general_backlog_ns(const struct general *w)

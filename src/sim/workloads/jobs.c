@@ -77,7 +77,8 @@ static void tracked_job_reset(struct tracked_job *e)
 {
     struct bank_snapshot_check *bank = e->bank;
     jobs_rows_deinit(&e->expected);
-    buf_deinit(&e->result), buf_deinit(&e->cursor);
+    buf_deinit(&e->result);
+    buf_deinit(&e->cursor);
     jobs_rows_deinit(&e->rows);
     *e = (struct tracked_job){.bank = bank};
 }
@@ -141,10 +142,18 @@ static void put_submit(struct job_workload *k, struct sim_client *c, const struc
     if (!e->sent) bank_snapshot_sent(k->pool.s->bank, e->bank);
     e->sent = true;
     sim_client_put_head(c, 3 + count + 2 * e->into + 2 * given);
-    sim_client_put_arg(c, "JOB"), sim_client_put_arg(c, "SUBMIT"), sim_client_put_arg(c, e->name);
+    sim_client_put_arg(c, "JOB");
+    sim_client_put_arg(c, "SUBMIT");
+    sim_client_put_arg(c, e->name);
     for (uint32_t i = 0; i < count; i++) sim_client_put_arg(c, word[i]);
-    if (e->into) sim_client_put_arg(c, "INTO"), sim_client_put_arg(c, e->prefix);
-    if (given) sim_client_put_arg(c, "SNAPSHOT"), sim_client_put_arg(c, of->id);
+    if (e->into) {
+        sim_client_put_arg(c, "INTO");
+        sim_client_put_arg(c, e->prefix);
+    }
+    if (given) {
+        sim_client_put_arg(c, "SNAPSHOT");
+        sim_client_put_arg(c, of->id);
+    }
     sim_client_put_end(c);
 }
 
@@ -156,14 +165,17 @@ static void put_snapshot(struct job_client *w, struct sim_client *c)
     snprintf(db, sizeof db, "%u", w->db);
     if (w->db && w->next == REQ_SCAN) sim_client_put(c, "SELECT", db, NULL);
     sim_client_put_head(c, w->next == REQ_SCAN ? 8 : w->next == REQ_DROP ? 3 : 4);
-    sim_client_put_arg(c, "SNAPSHOT"), sim_client_put_arg(c, word[w->next]);
+    sim_client_put_arg(c, "SNAPSHOT");
+    sim_client_put_arg(c, word[w->next]);
     sim_client_put_arg(c, w->next == REQ_CREATE ? "TTL" : w->id);
     if (w->next == REQ_CREATE) sim_client_put_arg(c, "90");
     if (w->next == REQ_SPLITS) sim_client_put_arg(c, "9");
     if (w->next == REQ_SCAN) {
-        sim_client_put_arg(c, w->split[w->split_at]), sim_client_put_arg(c, w->cursor);
-        sim_client_put_arg(c, "COUNT"), sim_client_put_arg(c, "50"),
-            sim_client_put_arg(c, "WITHVALUES");
+        sim_client_put_arg(c, w->split[w->split_at]);
+        sim_client_put_arg(c, w->cursor);
+        sim_client_put_arg(c, "COUNT");
+        sim_client_put_arg(c, "50");
+        sim_client_put_arg(c, "WITHVALUES");
     }
     sim_client_put_end(c);
 }
@@ -191,7 +203,9 @@ static void put_job(struct job_workload *k, struct sim_client *c, enum job_reque
     char ms[12];
     snprintf(ms, sizeof ms, "%u", (unsigned)job_workload_draw(k, 20, 150));
     sim_client_put_head(c, kind == REQ_WAIT ? 4 : 3);
-    sim_client_put_arg(c, "JOB"), sim_client_put_arg(c, word[kind]), sim_client_put_arg(c, name);
+    sim_client_put_arg(c, "JOB");
+    sim_client_put_arg(c, word[kind]);
+    sim_client_put_arg(c, name);
     if (kind == REQ_WAIT) sim_client_put_arg(c, ms);
     sim_client_put_end(c);
 }

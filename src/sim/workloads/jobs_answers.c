@@ -87,7 +87,10 @@ static bool take_scan(struct job_workload *k, struct job_client *w, struct bytes
     }
     mem_free(item);
     text_take(w->cursor, sizeof w->cursor, cursor.bytes);
-    if (text_is(cursor.bytes, "0")) w->split_at++, w->tries = 0;
+    if (text_is(cursor.bytes, "0")) {
+        w->split_at++;
+        w->tries = 0;
+    }
     /* The model cannot predict how many map calls a large collection gets (job/lua_task.h). */
     if (has_parts || w->split_at == w->splits) job_client_scan_ended(w, !has_parts);
     return true;

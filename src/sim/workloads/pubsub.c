@@ -47,8 +47,10 @@ static bool is_stale(const struct pubsub_workload *l, uint32_t i)
 static void put_script(struct sim_client *c, const char *other, const char *number)
 {
     sim_client_put_head(c, other ? 6 : 5);
-    sim_client_put_arg(c, "EVAL"), sim_client_put_arg(c, SCRIPT);
-    sim_client_put_arg(c, other ? "2" : "1"), sim_client_put_arg(c, "heard");
+    sim_client_put_arg(c, "EVAL");
+    sim_client_put_arg(c, SCRIPT);
+    sim_client_put_arg(c, other ? "2" : "1");
+    sim_client_put_arg(c, "heard");
     if (other) sim_client_put_arg(c, other);
     sim_client_put_arg(c, number);
     sim_client_put_end(c);
@@ -69,8 +71,12 @@ static bool put_publish(struct pubsub_workload *l, struct sim_client *c)
     buf_u8(&l->message, 0);
     const char *other = client_pool_draw(&l->pool, 0, 1) ? "{heard}too" : "elsewhere";
     sim_client_begin(c, "an increment with PUBLISH");
-    if (client_pool_draw(&l->pool, 0, 1)) return put_script(c, other, number), true;
-    sim_client_put(c, "MULTI", NULL, NULL), put_script(c, NULL, number);
+    if (client_pool_draw(&l->pool, 0, 1)) {
+        put_script(c, other, number);
+        return true;
+    }
+    sim_client_put(c, "MULTI", NULL, NULL);
+    put_script(c, NULL, number);
     /* A transaction that only reads the other group has a shorter commit. */
     sim_client_put(c, client_pool_draw(&l->pool, 0, 1) ? "INCR" : "GET", other, NULL);
     sim_client_put(c, "EXEC", NULL, NULL);
@@ -113,7 +119,9 @@ static bool next_request(void *ctx, struct sim_client *c)
     if (c->id < PUBLISHERS) return put_publish(l, c);
     /* After a reconnect, another node may deliver a delayed message again. */
     if (h->connection != c->connection_count) {
-        h->connection = c->connection_count, h->step = STEP_HELLO, h->newest = 0;
+        h->connection = c->connection_count;
+        h->step = STEP_HELLO;
+        h->newest = 0;
         for (size_t i = 0; i < l->message.size; i++) l->message.data[i] &= (uint8_t) ~(1 << c->id);
     }
     if (l->shares_cache && put_shared(l, c)) return true;
@@ -251,7 +259,9 @@ void pubsub_workload_stop_requests(struct pubsub_workload *l)
 bool pubsub_workload_made_progress(const struct pubsub_workload *l, char *missing, size_t size)
 {
     for (uint32_t i = PUBLISHERS; l && i < l->pool.count; i++)
-        if (l->subscriber[i].progress_required)
-            return snprintf(missing, size, "subscriber %u received no message", i), false;
+        if (l->subscriber[i].progress_required) {
+            snprintf(missing, size, "subscriber %u received no message", i);
+            return false;
+        }
     return true;
 }

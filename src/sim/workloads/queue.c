@@ -50,9 +50,11 @@ static bool put_push(struct queues *q, struct sim_client *c)
     snprintf(token, sizeof token, "give:%s", number);
     sim_client_begin(c, "a push");
     sim_client_put_head(c, 5);
-    sim_client_put_arg(c, "IDEMPOTENT"), sim_client_put_arg(c, token),
-        sim_client_put_arg(c, "LPUSH");
-    sim_client_put_arg(c, q->key[(q->items.size - 1) % q->keys]), sim_client_put_arg(c, number);
+    sim_client_put_arg(c, "IDEMPOTENT");
+    sim_client_put_arg(c, token);
+    sim_client_put_arg(c, "LPUSH");
+    sim_client_put_arg(c, q->key[(q->items.size - 1) % q->keys]);
+    sim_client_put_arg(c, number);
     sim_client_put_end(c);
     return true;
 }
@@ -75,10 +77,10 @@ static bool put_pop(struct queues *q, struct sim_client *c)
     }
     sim_client_put_head(c, keys + (many ? 4 : 2));
     sim_client_put_arg(c, many ? "BLMPOP" : draw(q, 0, 1) ? "BLPOP" : "BRPOP");
-    if (many)
-        sim_client_put_arg(c, timeout), sim_client_put_arg(c, keys == 1   ? "1"
-                                                              : keys == 2 ? "2"
-                                                                          : "3");
+    if (many) {
+        sim_client_put_arg(c, timeout);
+        sim_client_put_arg(c, keys == 1 ? "1" : keys == 2 ? "2" : "3");
+    }
     for (uint32_t i = 0; i < keys; i++) sim_client_put_arg(c, q->key[i]);
     sim_client_put_arg(c, many ? "LEFT" : timeout);
     sim_client_put_end(c);

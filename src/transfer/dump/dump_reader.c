@@ -123,7 +123,8 @@ static void child_send_end(struct child *t, bool good)
     const char *error = t->reading.error[0] ? t->reading.error : t->error;
     size_t from = frame_begin(t, good ? DUMP_DONE : DUMP_FAILED);
     if (good) {
-        buf_varint(&t->out, skipped->expired), buf_varint(&t->out, skipped->empty);
+        buf_varint(&t->out, skipped->expired);
+        buf_varint(&t->out, skipped->empty);
         buf_varint(&t->out, skipped->meta);
     } else {
         buf_append_bytes(&t->out, bytes_str(error));
@@ -172,7 +173,10 @@ static bool copy_all(int from, const char *path, int to, const char *directory)
     uint8_t data[64 << 10];
     for (ssize_t size; (size = read(from, data, sizeof data)) != 0;) {
         if (size < 0 && errno == EINTR) continue;
-        if (size < 0) return (void)cli_fail("cannot read %s: %s", path, strerror(errno)), false;
+        if (size < 0) {
+            (void)cli_fail("cannot read %s: %s", path, strerror(errno));
+            return false;
+        }
         for (ssize_t done = 0, n; done < size; done += n) {
             if ((n = write(to, data + done, (size_t)(size - done))) > 0) continue;
             (void)cli_fail("cannot copy the dump into %s: %s; set TMPDIR to a directory with "
@@ -211,7 +215,10 @@ static int open_input(const char *path)
     struct stat s;
     int fd = strcmp(path, "-") == 0 ? fcntl(STDIN_FILENO, F_DUPFD_CLOEXEC, 3)
                                     : open(path, O_RDONLY | O_CLOEXEC);
-    if (fd < 0) return (void)cli_fail("cannot read %s: %s", path, strerror(errno)), -1;
+    if (fd < 0) {
+        (void)cli_fail("cannot read %s: %s", path, strerror(errno));
+        return -1;
+    }
     if (fstat(fd, &s) == 0 && S_ISREG(s.st_mode) && lseek(fd, 0, SEEK_CUR) == 0) return fd;
     int copy = spool(fd, path);
     (void)close(fd);
@@ -272,8 +279,10 @@ void dump_reader_close(struct dump_reader *d)
         (void)kill(d->pid, SIGKILL);
         while (waitpid(d->pid, NULL, 0) < 0 && errno == EINTR) continue;
     }
-    buf_deinit(&d->in), buf_deinit(&d->args);
-    d->fd = -1, d->pid = 0;
+    buf_deinit(&d->in);
+    buf_deinit(&d->args);
+    d->fd = -1;
+    d->pid = 0;
 }
 
 /* Returns true for the commands that a dump can produce. A compromised child must not be able to
@@ -330,10 +339,15 @@ static enum dump_event take(struct dump_reader *d, struct reader *r)
     uint8_t type = reader_u8(r);
     if (type == DUMP_COMMAND) return take_command(d, r);
     if (type == DUMP_CHECKED) return DUMP_CHECKED;
-    if (type == DUMP_REFUSED) return take_key(&d->command, r), take_error(d, r), DUMP_REFUSED;
+    if (type == DUMP_REFUSED) {
+        take_key(&d->command, r);
+        take_error(d, r);
+        return DUMP_REFUSED;
+    }
     d->ended = true;
     if (type == DUMP_DONE) {
-        d->skipped.expired = reader_varint(r), d->skipped.empty = reader_varint(r);
+        d->skipped.expired = reader_varint(r);
+        d->skipped.empty = reader_varint(r);
         d->skipped.meta = reader_varint(r);
         return DUMP_DONE;
     }

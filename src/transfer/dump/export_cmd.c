@@ -175,8 +175,10 @@ static bool save_indexes(struct export *e)
     const struct client_reply *r = retry_client_call(
         &e->client, RETRY_CLIENT_TIMEOUT_MS, 2, (struct bytes[]){BYTES("FT._LIST"), BYTES("DUMP")});
     if (!r) return false;
-    if (r->type != CLIENT_ERROR)
-        return e->has_indexes = r->text.size, dump_file_more(&e->exporter.file, r->text);
+    if (r->type != CLIENT_ERROR) {
+        e->has_indexes = r->text.size;
+        return dump_file_more(&e->exporter.file, r->text);
+    }
     if (!client_reply_failed(r, "ERR unknown command"))
         fprintf(stderr, "warning: the dump lacks the definitions of any indexes: %.*s\n",
                 (int)r->text.size, (const char *)r->text.data);
@@ -193,10 +195,11 @@ static bool save(struct export *e)
     if (!r || !dump_file_functions(&x->file, r->text) || !save_indexes(e)) return false;
     r = CALL(e, "SNAPSHOT", "SPLITS", x->snapshot, EXPORTER_SPLITS);
     if (!r) return false;
-    if (!exporter_splits(x, r))
-        return (void)cli_fail("unexpected reply to SNAPSHOT SPLITS; check that the node runs a "
-                              "compatible version"),
-               false;
+    if (!exporter_splits(x, r)) {
+        (void)cli_fail("unexpected reply to SNAPSHOT SPLITS; check that the node runs a "
+                       "compatible version");
+        return false;
+    }
     while (!exporter_is_done(x)) {
         if (!exporter_run(x, e->client.stop_fd) || !may_continue(e)) return false;
         show(e);
@@ -208,7 +211,8 @@ static int run(struct export *e, const char *address)
 {
     sigset_t set;
     (void)sigemptyset(&set);
-    (void)sigaddset(&set, SIGINT), (void)sigaddset(&set, SIGTERM);
+    (void)sigaddset(&set, SIGINT);
+    (void)sigaddset(&set, SIGTERM);
     (void)sigprocmask(SIG_BLOCK, &set, NULL); /* On a signal, drop the snapshot before exiting. */
     if (!retry_client_open(&e->client, address)) return EXIT_FAILED;
     e->client.stop_fd = signalfd(-1, &set, SFD_CLOEXEC | SFD_NONBLOCK);

@@ -159,7 +159,9 @@ size_t link_batch_bytes(const struct link_batch *b)
 
 void link_batch_clear(struct link_batch *b)
 {
-    buf_deinit(&b->keys.resp), buf_deinit(&b->guards.resp), buf_deinit(&b->commands.resp);
+    buf_deinit(&b->keys.resp);
+    buf_deinit(&b->guards.resp);
+    buf_deinit(&b->commands.resp);
     *b = (struct link_batch){0};
 }
 
@@ -363,8 +365,10 @@ static uint8_t put_data(struct buf *out, const struct client_reply *f)
     const struct client_reply *value = link_field(f, "value");
     if (link_field(f, "first-slot")->type != CLIENT_NIL) return EVENT_FLUSH;
     if (field_is(f, "type", "none")) return EVENT_DELETE;
-    if (field_is(f, "type", "string") && value->type != CLIENT_NIL)
-        return buf_append_bytes(out, value->text), EVENT_STRING;
+    if (field_is(f, "type", "string") && value->type != CLIENT_NIL) {
+        buf_append_bytes(out, value->text);
+        return EVENT_STRING;
+    }
     if (!field_is(f, "type", "hash")) return EVENT_FETCH;
     for (size_t i = 0; i + 1 < f->count; i += 2) {
         struct bytes name = f->items[i].text;
@@ -436,8 +440,10 @@ static void put_fields(struct link_batch *b, const struct event *e)
         uint8_t sign = reader_blob(&first).data[0];
         size_t count = 0;
         while (count < FIELDS_PER_CALL && reader_remaining(&ahead) &&
-               reader_blob(&ahead).data[0] == sign)
-            (void)reader_blob(&ahead), count++;
+               reader_blob(&ahead).data[0] == sign) {
+            (void)reader_blob(&ahead);
+            count++;
+        }
         put_command(b, sign == '+' ? "HSET" : "HDEL", event_key(e),
                     sign == '+' ? 2 * count : count);
         while (count--) {
@@ -510,9 +516,10 @@ void link_window_plan(const struct link_window *w, const struct link_checkpoint 
         }
         if (cut->divided && cut->next.ahead_ms < e->time_ms) cut->next.ahead_ms = e->time_ms;
         cut->flushed |= e->kind == EVENT_FLUSH && !MUTANT(link_ignores_flush);
-        if (e->kind == EVENT_FLUSH)
-            drop_flushed(&due, e), flushed_slots += e->last_slot + 1u - e->slot;
-        else
+        if (e->kind == EVENT_FLUSH) {
+            drop_flushed(&due, e);
+            flushed_slots += e->last_slot + 1u - e->slot;
+        } else
             buf_append(&due, &e, sizeof e);
     }
     struct event **events = (void *)due.data;
@@ -542,8 +549,10 @@ bool link_window_refetch(struct link_window *w, const struct client_reply *keys)
         struct bytes key = event_key(e);
         /* The script returns the keys in the order of the plan, which is sorted. */
         if (e->kind == EVENT_MERGE &&
-            bsearch(&key, keys->items, keys->count, sizeof *keys->items, reply_compare))
-            e->kind = EVENT_FETCH, changed = true;
+            bsearch(&key, keys->items, keys->count, sizeof *keys->items, reply_compare)) {
+            e->kind = EVENT_FETCH;
+            changed = true;
+        }
     }
     return changed;
 }

@@ -45,7 +45,8 @@ void link_log(struct link *l, enum log_level level, const char *format, ...)
     buf_u8(&message, 0);
     logger_format(&line, LOG_FORMAT_TEXT, clock_wall_ms(), level, (const char *)message.data);
     (void)fwrite(line.data, 1, line.size, stderr);
-    buf_deinit(&message), buf_deinit(&line);
+    buf_deinit(&message);
+    buf_deinit(&line);
 }
 
 bool link_fail(struct link *l, enum link_failure failure, const char *format, ...)
@@ -132,7 +133,10 @@ static const struct client_reply *receive(struct link *l, struct link_side *s, s
             l->reply_bytes = unread - client_unread(s->client).size;
             break;
         }
-        if (unread > bytes_max) return link_fail(l, LINK_RESTART, "the reply is too large"), NULL;
+        if (unread > bytes_max) {
+            link_fail(l, LINK_RESTART, "the reply is too large");
+            return NULL;
+        }
         got = client_receive(s->client, POLL_MS);
         int before = in_flight;
         in_flight = got ? 0 : bytes_in_flight(s->client);
@@ -168,7 +172,8 @@ const struct client_reply *link_receive_entries(struct link *l, const char *acti
                               (r->count && client_reply_failed(&r->items[r->count - 1], "ERR"));
     if (!too_large || !several) return r;
     l->read_count = (l->read_count + 7) / 8;
-    return link_fail(l, LINK_RESTART, "the reply is too large"), NULL;
+    link_fail(l, LINK_RESTART, "the reply is too large");
+    return NULL;
 }
 
 bool link_receive_role(struct link *l)
@@ -284,7 +289,10 @@ bool link_commit(struct link *l, struct link_batch *b, struct link_checkpoint ne
     if (!r || r->type == CLIENT_ERROR) return commit_failed(l, r, size, items);
     if (client_reply_is(r, CLIENT_BULK, "changed"))
         return link_fail(l, LINK_RIVAL, "the checkpoint has changed");
-    if (!client_reply_is(r, CLIENT_BULK, "applied")) return *guard = r, true;
+    if (!client_reply_is(r, CLIENT_BULK, "applied")) {
+        *guard = r;
+        return true;
+    }
     l->advances += stream_id_compare(next.position, l->checkpoint.position) ||
                    next.cursor != l->checkpoint.cursor ||
                    next.complete_ms != l->checkpoint.complete_ms;

@@ -270,7 +270,10 @@ static void build(struct attempt *t, size_t first, size_t end)
         buf_append_bytes(&t->commands, request_of(q, item));
         add_origin(t, item);
     }
-    if (database) put_select(&t->commands, 0), add_origin(t, NULL);
+    if (database) {
+        put_select(&t->commands, 0);
+        add_origin(t, NULL);
+    }
     t->position.offset = item_at(q, end - 1)->offset;
     t->position.database = item_at(q, end - 1)->selected;
     if (*q->cause) strcpy(t->position.stale.cause, q->cause);

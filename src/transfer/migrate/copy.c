@@ -47,7 +47,10 @@ static bool delete_own_keys(struct migrate_shard *s, struct reader keys)
         size_t argc = 1, bytes = 0;
         while (reader_remaining(&keys) && argc <= DELETE_KEYS_MAX && bytes < DELETE_BYTES_MAX) {
             struct bytes key = reader_blob(&keys);
-            if (s->slots[slot_of(key)]) argv[argc++] = key, bytes += key.size;
+            if (s->slots[slot_of(key)]) {
+                argv[argc++] = key;
+                bytes += key.size;
+            }
         }
         if (argc > 1 && !shard_write(s, argc, argv)) return false;
     }
@@ -64,12 +67,14 @@ static bool clear_selected_database(struct migrate_shard *s)
         const struct client_reply *r = shard_write(s, 4, scan);
         good = r && (r->count == 2 || shard_fail(s, "synod's reply to SCAN is malformed"));
         if (!good) break;
-        buf_clear(&cursor), buf_clear(&keys);
+        buf_clear(&cursor);
+        buf_clear(&keys);
         buf_append_bytes(&cursor, r->items[0].text);
         for (size_t i = 0; i < r->items[1].count; i++) buf_blob(&keys, r->items[1].items[i].text);
         good = keys.size == 0 || delete_own_keys(s, reader_of(buf_bytes(&keys)));
     } while (good && !bytes_equal(buf_bytes(&cursor), BYTES("0")));
-    buf_deinit(&cursor), buf_deinit(&keys);
+    buf_deinit(&cursor);
+    buf_deinit(&keys);
     return good;
 }
 
@@ -114,8 +119,10 @@ static bool open_dump(struct copy *c)
     int fd = spool_open_dump(c->shard->spool, c->generation);
     if (fd < 0) return errno != ESTALE && shard_spool_failed(c->shard);
     struct rdb_options options = {.now_ms = 0, .exact_streams = true};
-    if (!dump_reader_start(&c->dump, fd, "the source's dump", options))
-        return round_end(c->shard->round, ROUND_FAILED), false;
+    if (!dump_reader_start(&c->dump, fd, "the source's dump", options)) {
+        round_end(c->shard->round, ROUND_FAILED);
+        return false;
+    }
     c->shard->dump_bytes = c->dump.size;
     enum dump_event event;
     while ((event = dump_reader_next(&c->dump)) == DUMP_NOTHING && is_current(c))
@@ -143,8 +150,10 @@ static bool check_place(struct copy *c, const struct rdb_command *command)
 static void refuse(struct copy *c, const struct rdb_command *command)
 {
     char name[KEY_COPY_NAME_MAX];
-    if (command->kind == RDB_KIND_INDEX)
-        return c->lacks_indexes = true, importer_report_index(command->key, c->dump.error);
+    if (command->kind == RDB_KIND_INDEX) {
+        c->lacks_indexes = true;
+        return importer_report_index(command->key, c->dump.error);
+    }
     importer_discard(c->importer);
     stale_keys_add(c->stale, (struct stale_key){command->database, true, command->key});
     (void)snprintf(c->stale->cause, sizeof c->stale->cause, "cannot copy the key %.100s: %.120s",
@@ -209,8 +218,10 @@ static bool load(struct copy *c)
                       "warning: the copy has made no progress for 60 s; check `synod status` "
                       "(last error: %s)",
                       counts->error);
-        if (counts->rejected && strstr(counts->error, ": NOTFOLLOWING"))
-            return round_end(s->round, ROUND_RESTART), false;
+        if (counts->rejected && strstr(counts->error, ": NOTFOLLOWING")) {
+            round_end(s->round, ROUND_RESTART);
+            return false;
+        }
         if (counts->rejected) {
             (void)shard_fail(s,
                              "synod rejected a write of the copy; remove the cause and run the "

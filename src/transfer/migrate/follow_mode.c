@@ -51,7 +51,8 @@ static struct client *send_count(const char *address, unsigned database)
     char ignored[256];
     struct client *k = client_connect(address, COUNT_TIMEOUT_MS, ignored, sizeof ignored);
     if (!k) return NULL;
-    client_appendf(k, "SELECT %u", database), client_appendf(k, "DBSIZE");
+    client_appendf(k, "SELECT %u", database);
+    client_appendf(k, "DBSIZE");
     if (client_flush(k)) return k;
     client_free(k);
     return NULL;
@@ -120,7 +121,8 @@ static bool replace_checkpoint(struct control *c, const struct client_reply *sou
 {
     struct buf name = buf_copy(source->items[0].text), old = buf_copy(source->items[1].text);
     const struct client_reply *r = control_advance(c, buf_bytes(&name), buf_bytes(&old), next);
-    buf_deinit(&name), buf_deinit(&old);
+    buf_deinit(&name);
+    buf_deinit(&old);
     return client_reply_failed(r, "CHECKPOINT") || expect(r, "replace a checkpoint");
 }
 

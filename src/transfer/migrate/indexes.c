@@ -134,12 +134,14 @@ bool indexes_read(struct client *source, struct buf *definitions, char error[SOU
         struct bytes name = reader_blob(&in);
         client_append(source, 2, (struct bytes[]){BYTES("FT.INFO"), name});
         r = client_wait(source);
-        buf_clear(&one), buf_blob(&one, name);
+        buf_clear(&one);
+        buf_blob(&one, name);
         size_t name_size = one.size;
         if (!r || !put_definition(&one, r)) one.size = name_size;
         buf_blob(definitions, buf_bytes(&one));
     }
-    buf_deinit(&names), buf_deinit(&one);
+    buf_deinit(&names);
+    buf_deinit(&one);
     return r || source_call_failed(source, r, "list indexes", error);
 }
 
@@ -205,7 +207,8 @@ static bool list_master(struct sides *s, struct client *c, struct buf *names, bo
     if (r->type != CLIENT_ERROR || client_reply_failed(r, "ERR unknown command")) return true;
     source_call_failed(c, r, "list the source's indexes, so synod may lack some", s->error);
     migrate_log("warning: %s", s->error);
-    return *is_known = false, true;
+    *is_known = false;
+    return true;
 }
 
 bool indexes_compare(struct sides *s, uint64_t *missing, uint64_t *extra)
@@ -221,6 +224,7 @@ bool indexes_compare(struct sides *s, uint64_t *missing, uint64_t *extra)
     if (r) add_names(&synod, r);
     *missing = r ? print_absent(&source, &synod, "is missing in synod") : 0;
     *extra = r && is_known ? print_absent(&synod, &source, "exists only in synod") : 0;
-    buf_deinit(&source), buf_deinit(&synod);
+    buf_deinit(&source);
+    buf_deinit(&synod);
     return r || (good && source_fail(s->error, "cannot list synod's indexes"));
 }

@@ -66,8 +66,10 @@ static enum key_copy_result take_reply(const struct client *c, const struct clie
     for (size_t i = 0; i < exec->count; i++)
         if (exec->items[i].type == CLIENT_ERROR) return refused(c, &exec->items[i], error);
     source_parse_info(exec->items[2].text, &info);
-    if (!info.is_master)
-        return source_fail(error, "the server is no longer a master"), KEY_COPY_MOVED;
+    if (!info.is_master) {
+        source_fail(error, "the server is no longer a master");
+        return KEY_COPY_MOVED;
+    }
     strcpy(copy->replication_id, info.replication_id);
     copy->offset = info.offset;
     buf_clear(&copy->payload);
@@ -155,8 +157,10 @@ static enum key_copy_result receive_payload(struct client *c, struct buf *out,
     if (!receive_bytes(c, (uint64_t)size, size > KEY_COPY_PAYLOAD_MAX ? NULL : out, error) ||
         !receive_bytes(c, 2, NULL, error))
         return KEY_COPY_BROKEN;
-    if (size > KEY_COPY_PAYLOAD_MAX)
-        return source_fail(error, "the value is larger than 1 GiB"), KEY_COPY_REFUSED;
+    if (size > KEY_COPY_PAYLOAD_MAX) {
+        source_fail(error, "the value is larger than 1 GiB");
+        return KEY_COPY_REFUSED;
+    }
     return is_supported(buf_bytes(out), error) ? KEY_COPY_OK : KEY_COPY_REFUSED;
 }
 

@@ -27,8 +27,10 @@ static struct totals add_up(struct round *r)
         t.copying += worker == WORKER_COPYING || worker == WORKER_NEEDS_ROUND;
         t.disconnected += link == LINK_DOWN || (link == LINK_RECEIVING_DUMP && spool.has_position);
         t.full += link == LINK_SPOOL_FULL;
-        t.dump_bytes += s->dump_bytes, t.dump_bytes_copied += s->dump_bytes_copied;
-        t.keys += s->keys_copied, t.stale_keys += s->stale_keys;
+        t.dump_bytes += s->dump_bytes;
+        t.dump_bytes_copied += s->dump_bytes_copied;
+        t.keys += s->keys_copied;
+        t.stale_keys += s->stale_keys;
         t.stream_bytes += s->stream_bytes;
         t.lag_bytes += (uint64_t)(spool.end - spool.applied);
     }
@@ -75,6 +77,7 @@ void migrate_report(struct migrate_report *report, struct round *r)
              (double)(t.stream_bytes - report->printed_bytes) * 1000 / (double)elapsed_ms, &line);
     printf(terminal ? "\r\033[K%.*s" : "%.*s\n", (int)line.size, line.data);
     (void)fflush(stdout);
-    report->printed_ms = now, report->printed_bytes = t.stream_bytes;
+    report->printed_ms = now;
+    report->printed_bytes = t.stream_bytes;
     report->situation = situation;
 }

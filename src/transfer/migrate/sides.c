@@ -64,8 +64,10 @@ static bool connect_master(struct sides *s, struct source_master *m)
     m->client = source_connect(s->source, m->address, SOURCE_TIMEOUT_MS, s->error);
     /* Reading every key must not make all keys look recently used. Redis 7.0 lacks the command. */
     if (m->client) (void)client_call(m->client, "CLIENT NO-TOUCH ON");
-    if (m->client && sides_read_info(s, m))
-        return client_set_timeout(m->client, SIDES_TIMEOUT_MS), true;
+    if (m->client && sides_read_info(s, m)) {
+        client_set_timeout(m->client, SIDES_TIMEOUT_MS);
+        return true;
+    }
     client_free(m->client);
     m->client = NULL;
     return false;

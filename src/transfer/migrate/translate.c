@@ -86,12 +86,15 @@ static bool translate_index(struct cmd_args *a)
     if (a->count < 2) return false;
     struct bytes name = a->v[0];
     if (bytes_starts_with(name, "_")) name = bytes_of(name.data + 1, name.size - 1);
-    if (bytes_equal_nocase(name, "ft.create") || bytes_equal_nocase(name, "ft._createifnx"))
-        return a->v[0] = BYTES("FT.CREATE"), true;
+    if (bytes_equal_nocase(name, "ft.create") || bytes_equal_nocase(name, "ft._createifnx")) {
+        a->v[0] = BYTES("FT.CREATE");
+        return true;
+    }
     if (!bytes_equal_nocase(name, "ft.dropindex") && !bytes_equal_nocase(name, "ft._dropifx") &&
         !bytes_equal_nocase(name, "ft._dropindexifx"))
         return false;
-    a->v[0] = BYTES("FT.DROPINDEX"), a->count = 2;
+    a->v[0] = BYTES("FT.DROPINDEX");
+    a->count = 2;
     return true;
 }
 

@@ -163,7 +163,10 @@ static void *serve(struct node *n, struct io_conn *conn, const struct http_reque
                    struct bytes body)
 {
     struct console_batch *b = NULL;
-    if (!bytes_starts_with(r->path, "/api/")) return serve_file(conn, r->path), NULL;
+    if (!bytes_starts_with(r->path, "/api/")) {
+        serve_file(conn, r->path);
+        return NULL;
+    }
     if (console_count_json_values(body) > BODY_VALUES_MAX) {
         console_respond_error(conn, "413 Content Too Large",
                               "a request may have at most 10000 JSON values; use a Redis client");

@@ -98,7 +98,9 @@ struct console_batch *console_batch_new(struct node *n, struct io_conn *http, st
 void console_batch_free(struct console_batch *b)
 {
     if (!b->closed) client_handler.closed(b->node, &b->conn, 0);
-    buf_deinit(&b->input), buf_deinit(&b->output), buf_deinit(&b->conn.out);
+    buf_deinit(&b->input);
+    buf_deinit(&b->output);
+    buf_deinit(&b->conn.out);
     mem_free(b);
 }
 
@@ -116,8 +118,10 @@ static void take_output(struct console_batch *b)
     buf_clear(&b->conn.out);
     while (b->replies < b->commands &&
            (size = reply_parse_size(rest_of(&b->output, b->output_at))) > 0 &&
-           b->output_at + (size_t)size <= CONSOLE_REPLY_BYTES_MAX)
-        b->output_at += (size_t)size, b->replies++;
+           b->output_at + (size_t)size <= CONSOLE_REPLY_BYTES_MAX) {
+        b->output_at += (size_t)size;
+        b->replies++;
+    }
     b->too_deep |= size < 0; /* the node's own replies are otherwise well-formed */
     if (!b->closed && b->output.size <= CONSOLE_REPLY_BYTES_MAX)
         client_handler.drained(b->node, &b->conn);
@@ -162,7 +166,10 @@ bool console_batch_poll(struct console_batch *b, size_t *bytes_left)
         b->outcome = outcome(b);
     }
     if (!b->outcome) return false;
-    if (b->output_at > *bytes_left) return poll_soon(&b->io, &b->conn), false;
+    if (b->output_at > *bytes_left) {
+        poll_soon(&b->io, &b->conn);
+        return false;
+    }
     *bytes_left -= b->output_at;
     respond(b, b->outcome);
     return true;

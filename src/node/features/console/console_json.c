@@ -32,7 +32,10 @@ static bool read_argument(const json_t *argument, struct buf *out)
 {
     const json_t *base64 = json_object_get(argument, "base64");
     buf_clear(out);
-    if (json_is_string(argument)) return buf_append_bytes(out, text_of(argument)), true;
+    if (json_is_string(argument)) {
+        buf_append_bytes(out, text_of(argument));
+        return true;
+    }
     return json_is_string(base64) && http_base64_decode(text_of(base64), out);
 }
 
@@ -119,7 +122,8 @@ static void write_quoted(struct bytes s, uint8_t *to)
             *to++ = c == '\n' ? 'n' : c == '\r' ? 'r' : c;
         } else {
             memcpy(to, "\\u00", 4);
-            to[4] = (uint8_t)('0' + (c >> 4)), to[5] = (uint8_t) "0123456789abcdef"[c & 15];
+            to[4] = (uint8_t)('0' + (c >> 4));
+            to[5] = (uint8_t) "0123456789abcdef"[c & 15];
             to += 6;
         }
     }

@@ -108,8 +108,10 @@ static void limits_init(struct node *n)
 static void limits_free(struct node *n)
 {
     struct data_limits *l = limits_of(n);
-    for (uint32_t i = 0; i < l->record_count; i++)
-        mem_free(l->record[i].usage.bytes), mem_free((void *)l->record[i].usage.rankings.data);
+    for (uint32_t i = 0; i < l->record_count; i++) {
+        mem_free(l->record[i].usage.bytes);
+        mem_free((void *)l->record[i].usage.rankings.data);
+    }
     mem_free(l->record);
     evict_free(l->eviction);
     mem_free(l);
@@ -262,7 +264,8 @@ static struct usage known_usage(struct data_limits *l, const struct group *g,
 static void put_row(struct buf *out, const struct usage *u)
 {
     buf_varint(out, u->group);
-    buf_u16(out, u->slot_lo), buf_u16(out, u->slot_hi);
+    buf_u16(out, u->slot_lo);
+    buf_u16(out, u->slot_hi);
     buf_varint(out, u->exhausted);
     buf_u8(out, u->dbs | (u->rankings.size ? ROW_HAS_RANKINGS : 0));
     for (uint8_t db = 0; db < u->dbs; db++) buf_varint(out, (uint64_t)u->bytes[db]);
@@ -293,7 +296,8 @@ static void send_report(struct node *n, struct data_limits *l)
         wire_end(out, begun);
     }
     buf_clear(&n->replicas.key_uses->hints);
-    buf_deinit(&rows), buf_deinit(&rankings);
+    buf_deinit(&rows);
+    buf_deinit(&rankings);
 }
 
 /* One element of usage.rankings. */
@@ -534,10 +538,12 @@ static void assign_debts(struct node *n, struct data_limits *l, uint8_t db)
     order.threshold =
         ranking_divide(contender, count, debt_bytes, evict_cold_fraction(n, order.policy));
     for (uint32_t i = 0; i < count; i++) {
-        order.bytes = contender[i].bytes, order.debt_bytes = contender[i].debt_bytes;
+        order.bytes = contender[i].bytes;
+        order.debt_bytes = contender[i].debt_bytes;
         if (group_serves(group[i]) && group[i]->shard) evict_assign(l->eviction, group[i], &order);
     }
-    mem_free(contender), mem_free(group);
+    mem_free(contender);
+    mem_free(group);
 }
 
 static void run_round(struct node *n, struct data_limits *l)

@@ -107,7 +107,8 @@ void evict_discard(struct eviction *x, struct group *g)
         g->feature[FEATURE_EVICTION] = e->next;
         if (x->reader == e) x->reader = NULL;
         list_remove(&e->link);
-        buf_deinit(&e->cursor), buf_deinit(&e->keys);
+        buf_deinit(&e->cursor);
+        buf_deinit(&e->keys);
         mem_free(e->candidate);
         mem_free(e);
     }
@@ -379,7 +380,8 @@ static void finish_collection(struct node *n, struct evictor *e)
     s->bytes = e->order.bytes;
     /* A group with an average debt needs its next sample after half of this. */
     s->turnover_left = 2 * cold * part_of_group(e, represented);
-    e->sampled = 0, e->spanned = 0;
+    e->sampled = 0;
+    e->spanned = 0;
     e->sampled_from_start = e->sampled_to_end = false;
     e->fruitless = true;
 }
@@ -460,7 +462,8 @@ static void prefetch_done(void *ctx, struct layers_fetch *f)
 static void prefetch_start(struct eviction *x, struct evictor *e)
 {
     struct layers_fetch *f = &x->fetch;
-    buf_clear(&f->lo), buf_clear(&f->extra_keys);
+    buf_clear(&f->lo);
+    buf_clear(&f->extra_keys);
     buf_append_bytes(&f->lo, meta_key_of(e, &e->candidate[e->candidates - 1]));
     uint32_t i = e->candidates - 1;
     while (i && e->candidate[i - 1].rank >= threshold_of(e) && f->extra_keys.size < PREFETCH_BYTES)
@@ -527,10 +530,16 @@ static enum shard_result evict_next(struct eviction *x, struct evictor *e)
     enum shard_result result = replica_write(g, &w, NULL);
     x->deleting = false;
     if (result != SHARD_DONE) return result;
-    if (view_wrote(&n->view)) count_deletion(g, &d), access_forget(n->replicas.key_uses, row);
+    if (view_wrote(&n->view)) {
+        count_deletion(g, &d);
+        access_forget(n->replicas.key_uses, row);
+    }
     e->order.debt_bytes = d.deferred ? 0 : e->order.debt_bytes - (double)d.freed_bytes;
     e->candidates -= !d.deferred;
-    if (d.freed_bytes || d.deferred) e->fruitless = false, e->unserved_rounds = 0;
+    if (d.freed_bytes || d.deferred) {
+        e->fruitless = false;
+        e->unserved_rounds = 0;
+    }
     return SHARD_DONE;
 }
 

@@ -194,7 +194,10 @@ static void on_deleted(void *ctx, struct parsed_reply got)
     if (failed_here(m, got)) return;
     if (got.type == REPLY_TYPE_ARRAY) {
         uint32_t group = m->node->slot_group[node_slot(m->node, current_key(m))];
-        if (c) client_note_write(c, group), client_raise_read_floor(c, group, m->position);
+        if (c) {
+            client_note_write(c, group);
+            client_raise_read_floor(c, group, m->position);
+        }
     } else if (m->args.replace && m->attempts < ATTEMPTS_MAX) {
         return begin_key(m);
     } else {
@@ -222,7 +225,8 @@ static void on_dumped(void *ctx, struct parsed_reply got)
     struct migration *m = ctx;
     struct parsed_reply ttl = {0}, dump = {0};
     char text[REPLY_I64_MAX + 1];
-    (void)reply_parse_next(&got, &ttl), (void)reply_parse_next(&got, &dump);
+    (void)reply_parse_next(&got, &ttl);
+    (void)reply_parse_next(&got, &dump);
     if (failed_here(m, got) || failed_here(m, ttl) || failed_here(m, dump)) return;
     if (dump.type != REPLY_TYPE_STRING && m->attempts > 1)
         note_error(m, "ERR key %u of %u was deleted during MIGRATE, but the target has a copy",
@@ -248,13 +252,17 @@ static void on_watched(void *ctx, struct parsed_reply got)
     struct buf ttl = item_of(m, "PTTL"), dump = item_of(m, "DUMP");
     send_to_leader(m, "synod|exec-read",
                    (struct bytes[]){BYTES(""), buf_bytes(&ttl), buf_bytes(&dump)}, 3, on_dumped);
-    buf_deinit(&ttl), buf_deinit(&dump);
+    buf_deinit(&ttl);
+    buf_deinit(&dump);
 }
 
 static void begin_key(struct migration *m)
 {
     if (m->key == m->args.key_count || !m->request->client) return finish(m);
-    if (!budget_available(m->node)) return note_error(m, ERR_MEMORY_BUDGET), finish(m);
+    if (!budget_available(m->node)) {
+        note_error(m, ERR_MEMORY_BUDGET);
+        return finish(m);
+    }
     m->attempts++;
     send_to_leader(m, "synod|watch", &m->args.keys[m->key], 1, on_watched);
 }
@@ -304,7 +312,8 @@ static size_t on_data(void *ctx, struct io_conn *conn, struct bytes in)
 
 static void on_opened(void *ctx, struct io_conn *conn)
 {
-    (void)ctx, (void)conn;
+    (void)ctx;
+    (void)conn;
 }
 
 static void on_closed(void *ctx, struct io_conn *conn, int error)

@@ -160,9 +160,12 @@ static void put_snapshot(const struct node *n, const struct db_snapshot_meta *s,
     size_t count = COUNT_OF(field) - (details ? 0 : 2);
     db_snapshot_name_put(id, s->id);
     reply_map(out, 1 + count);
-    reply_bulk_str(out, "id"), reply_bulk_str(out, id);
-    for (size_t i = 0; i < count; i++)
-        reply_bulk_str(out, field[i].name), reply_i64(out, field[i].value);
+    reply_bulk_str(out, "id");
+    reply_bulk_str(out, id);
+    for (size_t i = 0; i < count; i++) {
+        reply_bulk_str(out, field[i].name);
+        reply_i64(out, field[i].value);
+    }
 }
 
 static void handle_info(struct snapshot_lookup *q, const struct db_snapshot_meta *s,
@@ -475,7 +478,10 @@ static bool get_target(const struct cmd_args *a, uint32_t i, uint8_t *target)
 {
     if (i + 1 >= a->count || !bytes_equal_nocase(a->v[i], "for")) return false;
     for (uint8_t t = 0; t < RDB_TARGETS; t++)
-        if (bytes_equal_nocase(a->v[i + 1], rdb_target_names[t])) return *target = t, true;
+        if (bytes_equal_nocase(a->v[i + 1], rdb_target_names[t])) {
+            *target = t;
+            return true;
+        }
     return false;
 }
 

@@ -288,7 +288,8 @@ static void put_read(struct dump *d, struct buf *out)
 {
     struct bytes argv[SNAPSHOT_WALK_ARGS_MAX];
     size_t argc = snapshot_walk_request(&d->walk, argv);
-    buf_u64(out, d->call_id), buf_u8(out, (uint8_t)d->walk.step);
+    buf_u64(out, d->call_id);
+    buf_u8(out, (uint8_t)d->walk.step);
     buf_u8(out, snapshot_walk_database(&d->walk));
     for (size_t i = 2; i < argc; i++) buf_blob(out, argv[i]); /* the step names the command */
 }
@@ -315,7 +316,8 @@ static void send_read(struct dump *d)
 static void send_to_meta(struct dump *d, const char *verb, struct call *call)
 {
     SCOPED_BUF numbers = {0};
-    buf_u64(&numbers, d->snapshot_id), buf_u64(&numbers, LEASE_MS);
+    buf_u64(&numbers, d->snapshot_id);
+    buf_u64(&numbers, LEASE_MS);
     struct bytes arg[] = {bytes_str(verb), bytes_of(numbers.data, 8),
                           bytes_of(numbers.data + 8, 8)};
     router_send_args(d->node, 0, strcmp(verb, "GET") ? "synod|snapshot" : "synod|snapshot-read",
@@ -347,7 +349,9 @@ static void dump_free(struct dump *d)
     d->request->owner = (struct request_owner){0};
     timer_cancel(&d->node->timers, &d->timer);
     list_remove(&d->link);
-    buf_deinit(&d->meta), snapshot_walk_deinit(&d->walk), buf_deinit(&d->out);
+    buf_deinit(&d->meta);
+    snapshot_walk_deinit(&d->walk);
+    buf_deinit(&d->out);
     mem_free(d);
 }
 
@@ -368,7 +372,10 @@ static void finish(struct dump *d)
 {
     struct request *r = d->request;
     struct client *c = r->client;
-    if (d->snapshot_id) send_to_meta(d, "DROP", NULL), db_snapshot_release(d->node, d->snapshot_id);
+    if (d->snapshot_id) {
+        send_to_meta(d, "DROP", NULL);
+        db_snapshot_release(d->node, d->snapshot_id);
+    }
     if (c && d->failed)
         node_log(d->node, LOG_LEVEL_WARN, "the dump for client %llu at %s failed: %s",
                  (unsigned long long)c->id, c->conn->peer, d->error);
@@ -392,7 +399,10 @@ static void write_out(struct dump *d, struct io_conn *conn)
     if (d->step == STEP_END) buf_u8(&d->out, RDB_OP_END);
     d->checksum = rdb_crc64(d->checksum, buf_bytes(&d->out));
     buf_move(to, &d->out);
-    if (d->step == STEP_END) buf_u64(to, d->checksum), buf_append(to, d->mark, MARK_BYTES);
+    if (d->step == STEP_END) {
+        buf_u64(to, d->checksum);
+        buf_append(to, d->mark, MARK_BYTES);
+    }
 }
 
 static void check_progress(struct dump *d, size_t backlog)
@@ -427,7 +437,10 @@ static void on_timer(struct timer *timer)
     /* The transfer begins only once the snapshot is readable, so most errors can be replies. */
     if (d->out.size && d->step == STEP_READ && d->walk.step != WALK_DATABASES)
         write_out(d, c->conn);
-    if (d->step == STEP_END) write_out(d, c->conn), d->step = STEP_CLOSE;
+    if (d->step == STEP_END) {
+        write_out(d, c->conn);
+        d->step = STEP_CLOSE;
+    }
     if (d->step == STEP_CLOSE && !io_conn_backlog(c->conn)) return finish(d);
     if (d->step == STEP_CLOSE) return timer_set(&n->timers, timer, n->now + CLOSE_CHECK_NS);
     bool remote = d->step == STEP_READ && d->source != n->identity.node;

@@ -342,7 +342,8 @@ static bool load_run(void *ctx, const struct layers_pin *pin) /* on a pool threa
     if (l->items.size)
         qsort(l->items.data, l->items.size / sizeof(struct loaded_item), sizeof(struct loaded_item),
               loaded_compare);
-    buf_deinit(&lo), buf_deinit(&hi);
+    buf_deinit(&lo);
+    buf_deinit(&hi);
     return result != ENGINE_E_IO;
 }
 

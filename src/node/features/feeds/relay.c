@@ -156,7 +156,10 @@ static void on_appended(void *ctx, struct parsed_reply got)
     feed_totals_of(n)->relayed += r->sent;
     r->delivered = r->sent;
     q->overflowed |= !got.number;
-    if (r->sent_mark) r->reported_ms = r->mark.ms, r->mark.ms = 0;
+    if (r->sent_mark) {
+        r->reported_ms = r->mark.ms;
+        r->mark.ms = 0;
+    }
     if (q->bytes > BATCH_BYTES_MAX || q->partial || q->bytes > q->feed->backlog_bytes_max / 8)
         timer_set(&n->timers, &q->outbox->group->schedule.tick_timer, n->now);
 }
@@ -187,7 +190,8 @@ static void send_batch(struct feed_queue *q, struct bytes rows)
     (void)router_send_to_slot(
         o->node, node_slot(o->node, args[0]),
         &(struct router_command){"synod|feed-append", args, 3, on_appended, q});
-    buf_deinit(&key), buf_deinit(&header);
+    buf_deinit(&key);
+    buf_deinit(&header);
 }
 
 /* ---- reading a batch ---- */
@@ -240,7 +244,8 @@ static void read_done(void *ctx, enum read_result result)
         else if (same_feed)
             send_batch(q, buf_bytes(&r->rows));
     }
-    buf_deinit(&r->keys), buf_deinit(&r->rows);
+    buf_deinit(&r->keys);
+    buf_deinit(&r->rows);
     mem_free(r);
 }
 

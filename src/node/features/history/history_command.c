@@ -103,7 +103,10 @@ static void on_query(struct peer *p, struct reader *r)
 
 bool history_on_notice(struct peer *p, uint8_t message, struct reader *r)
 {
-    if (message == CLIENT_NOTICE_HISTORY_QUERY) return on_query(p, r), true;
+    if (message == CLIENT_NOTICE_HISTORY_QUERY) {
+        on_query(p, r);
+        return true;
+    }
     if (message != CLIENT_NOTICE_HISTORY_REPLY) return false;
     uint64_t id = reader_u64(r);
     if (!r->bad) deliver(p->node, p->id, id, reader_take(r, reader_remaining(r)));

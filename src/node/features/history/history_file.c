@@ -156,8 +156,10 @@ struct history_file *history_file_new(struct io *io, uint32_t bytes)
 
 void history_file_free(struct history_file *f)
 {
-    for (int i = 0; i < HISTORY_STREAMS; i++)
-        buf_deinit(&f->stream[i].backlog), buf_deinit(&f->stream[i].tail);
+    for (int i = 0; i < HISTORY_STREAMS; i++) {
+        buf_deinit(&f->stream[i].backlog);
+        buf_deinit(&f->stream[i].tail);
+    }
     mem_free(f->slot);
     mem_free(f);
 }
@@ -183,7 +185,10 @@ static void load(struct history_file *f, struct history_stamp *last)
         if (!read_slot(f, &in, i, &v)) continue;
         f->slot[i] = describe(v.block, v.serial, v.records);
         keep_newer_version(f, i);
-        if (v.serial > f->serial) f->serial = v.serial, *last = v.stamp;
+        if (v.serial > f->serial) {
+            f->serial = v.serial;
+            *last = v.stamp;
+        }
         if (v.serial <= newest[stream_of(i)]) continue;
         struct stream *s = &f->stream[stream_of(i)];
         newest[stream_of(i)] = v.serial;
@@ -208,7 +213,10 @@ int history_file_open(struct history_file *f, bool may_create, struct history_st
         failed = may_create ? io_file_open(f->io, NODE_HISTORY_FILE, f->new_bytes, &file) : -ENOSPC;
     if (failed) return failed;
     uint64_t size = io_file_size(f->io, file);
-    if (size < f->new_bytes) return io_file_close(f->io, file), -EIO;
+    if (size < f->new_bytes) {
+        io_file_close(f->io, file);
+        return -EIO;
+    }
     f->file = file;
     f->slots = (uint32_t)((size < NODE_HISTORY_BYTES ? size : NODE_HISTORY_BYTES) / IO_BLOCK);
     f->slot = mem_zalloc(f->slots * sizeof *f->slot);
@@ -270,7 +278,10 @@ static int write_block(struct history_file *f, enum history_stream stream,
     uint64_t serial = ++f->serial, block = extends ? f->slot[s->tail_slot].block : serial;
     f->slot[slot] = (struct slot){0};
     int failed = write_slot(f, slot, &(struct version){serial, block, stamp, buf_bytes(&records)});
-    if (failed) return buf_deinit(&records), failed;
+    if (failed) {
+        buf_deinit(&records);
+        return failed;
+    }
 
     if (extends) f->slot[s->tail_slot] = (struct slot){0};
     f->slot[slot] = describe(block, serial, buf_bytes(&records));

@@ -152,7 +152,10 @@ void history_sample_put(struct buf *records, int64_t from_ms, int64_t to_ms,
     for (int i = 0; i < ERROR_CODES; i++) codes += s->errors[i] > 0;
     buf_varint(&body, codes);
     for (uint32_t i = 0; i < ERROR_CODES; i++)
-        if (s->errors[i]) buf_varint(&body, i), buf_varint(&body, s->errors[i]);
+        if (s->errors[i]) {
+            buf_varint(&body, i);
+            buf_varint(&body, s->errors[i]);
+        }
     history_record_put(records, &(struct history_record){from_ms, to_ms, buf_bytes(&body)});
 }
 

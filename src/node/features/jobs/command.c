@@ -73,8 +73,11 @@ static void job_request_free(struct job_request *c)
     jobs_cancel_calls(c->node, c);
     if (c->gather) gather_cancel(c->gather);
     list_remove(&c->link);
-    buf_deinit(&c->name), buf_deinit(&c->pairs), buf_deinit(&c->result);
-    buf_deinit(&c->cursor), buf_deinit(&c->error);
+    buf_deinit(&c->name);
+    buf_deinit(&c->pairs);
+    buf_deinit(&c->result);
+    buf_deinit(&c->cursor);
+    buf_deinit(&c->error);
     mem_free(c);
 }
 
@@ -249,8 +252,14 @@ static void format_result(void *ctx) /* runs on a worker thread */
     c->query ? put_cells(pairs, false, 0, &out) : put_pairs(pairs, &out);
     reply_bulk_str(&out, "notes");
     put_cells(c->query ? pairs : (struct bytes){0}, true, c->error.size > 0, &out);
-    if (c->error.size) reply_bulk_str(&out, "error"), reply_bulk(&out, buf_bytes(&c->error));
-    if (c->page_rows) reply_bulk_str(&out, "cursor"), reply_bulk(&out, buf_bytes(&c->cursor));
+    if (c->error.size) {
+        reply_bulk_str(&out, "error");
+        reply_bulk(&out, buf_bytes(&c->error));
+    }
+    if (c->page_rows) {
+        reply_bulk_str(&out, "cursor");
+        reply_bulk(&out, buf_bytes(&c->cursor));
+    }
 }
 
 static void on_result_formatted(void *ctx)
@@ -370,12 +379,14 @@ static void put_id(struct reply *out, const char *name, uint64_t id)
 {
     char text[17];
     (void)snprintf(text, sizeof text, "%016" PRIx64, id);
-    reply_bulk_str(out, name), reply_bulk_str(out, id ? text : "");
+    reply_bulk_str(out, name);
+    reply_bulk_str(out, id ? text : "");
 }
 
 static void put_number(struct reply *out, const char *name, uint64_t v)
 {
-    reply_bulk_str(out, name), reply_i64(out, (int64_t)v);
+    reply_bulk_str(out, name);
+    reply_i64(out, (int64_t)v);
 }
 
 static uint64_t count_lua_lines(struct bytes log)
@@ -395,9 +406,11 @@ static void put_status(struct reply *out, const struct job_rows *rows, const str
     struct job_progress progress;
     if (!job_progress_get(rows->progress, &progress)) progress = (struct job_progress){0};
     reply_map(out, 19);
-    reply_bulk_str(out, "name"), reply_bulk(out, rows->name);
+    reply_bulk_str(out, "name");
+    reply_bulk(out, rows->name);
     put_id(out, "id", rows->job);
-    reply_bulk_str(out, "state"), reply_bulk_str(out, state_name(h->phase));
+    reply_bulk_str(out, "state");
+    reply_bulk_str(out, state_name(h->phase));
     put_number(out, "owner", progress.node);
     put_number(out, "maps", h->maps);
     put_number(out, "maps-done", h->maps_done);
@@ -410,8 +423,10 @@ static void put_status(struct reply *out, const struct job_rows *rows, const str
     put_number(out, "submitted-ms", rows->submitted_ms);
     put_number(out, "spent-ms", h->phase >= JOB_DONE ? (uint64_t)h->spent_ms : progress.spent_ms);
     put_id(out, "snapshot", h->snapshot);
-    reply_bulk_str(out, "error"), reply_bulk(out, h->error);
-    reply_bulk_str(out, "phase"), reply_bulk_str(out, phase_name[h->phase]);
+    reply_bulk_str(out, "error");
+    reply_bulk(out, h->error);
+    reply_bulk_str(out, "phase");
+    reply_bulk_str(out, phase_name[h->phase]);
     put_number(out, "db", spec->db);
     put_number(out, "logged", count_lua_lines(rows->log));
 }
@@ -569,15 +584,21 @@ static void on_list_reply(void *ctx, struct parsed_reply got)
         if (!sees_all) s.error.size = 0;
         count++;
         reply_map(&to, 11);
-        reply_bulk_str(&to, "name"), reply_bulk(&to, s.name);
+        reply_bulk_str(&to, "name");
+        reply_bulk(&to, s.name);
         put_id(&to, "id", s.job);
-        reply_bulk_str(&to, "state"), reply_bulk_str(&to, state_name(s.phase));
+        reply_bulk_str(&to, "state");
+        reply_bulk_str(&to, state_name(s.phase));
         put_number(&to, "submitted-ms", s.submitted_ms);
         put_number(&to, "spent-ms", s.spent_ms);
-        put_number(&to, "maps", s.maps), put_number(&to, "maps-done", s.maps_done);
-        put_number(&to, "reduces", s.reduces), put_number(&to, "reduces-done", s.reduces_done);
-        reply_bulk_str(&to, "error"), reply_bulk(&to, s.error);
-        reply_bulk_str(&to, "phase"), reply_bulk_str(&to, phase_name[s.phase]);
+        put_number(&to, "maps", s.maps);
+        put_number(&to, "maps-done", s.maps_done);
+        put_number(&to, "reduces", s.reduces);
+        put_number(&to, "reduces-done", s.reduces_done);
+        reply_bulk_str(&to, "error");
+        reply_bulk(&to, s.error);
+        reply_bulk_str(&to, "phase");
+        reply_bulk_str(&to, phase_name[s.phase]);
     }
     reply_array(&out, count);
     buf_append_bytes(out.out, buf_bytes(&items));

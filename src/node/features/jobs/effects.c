@@ -51,11 +51,15 @@ void owned_start(struct owned_job *o, uint32_t task, uint32_t number, uint32_t n
                         .spec = buf_bytes(&o->spec_bytes)};
     if (!job_is_map(j, task))
         put_inputs(o, &inputs);
-    else if (task < o->ranges)
-        m.slot_lo = o->range[task].slot_lo, m.slot_hi = o->range[task].slot_hi;
+    else if (task < o->ranges) {
+        m.slot_lo = o->range[task].slot_lo;
+        m.slot_hi = o->range[task].slot_hi;
+    }
     /* The snapshot no longer exists. The node that receives this START will report that. */
-    else if (o->spec.kind != JOB_KIND_TASKS)
-        m.snapshot = 0, m.slot_hi = SLOT_COUNT;
+    else if (o->spec.kind != JOB_KIND_TASKS) {
+        m.snapshot = 0;
+        m.slot_hi = SLOT_COUNT;
+    }
     m.inputs = buf_bytes(&inputs);
     (void)job_send(o->node, (uint16_t)node, &m);
 }

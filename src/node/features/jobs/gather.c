@@ -137,7 +137,9 @@ void gather_cancel(struct gather *g)
         buf_deinit(&l->data);
     }
     buf_deinit(&g->result.pairs);
-    mem_free(g->lane), mem_free(g->queue), mem_free(g);
+    mem_free(g->lane);
+    mem_free(g->queue);
+    mem_free(g);
 }
 
 static void end(struct gather *g, const char *error)
@@ -152,7 +154,8 @@ static void end(struct gather *g, const char *error)
     }
     gather_cancel(g);
     options.done(options.ctx, &result);
-    buf_deinit(&result.pairs), buf_deinit(&result.cursor);
+    buf_deinit(&result.pairs);
+    buf_deinit(&result.cursor);
 }
 
 /* ---- lanes ---- */

@@ -43,7 +43,9 @@ static void owned_free(struct owned_job *o)
     jobs_cancel_calls(o->node, o);
     if (o->gather) gather_cancel(o->gather);
     list_remove(&o->link);
-    buf_deinit(&o->spec_bytes), buf_deinit(&o->record), buf_deinit(&o->log);
+    buf_deinit(&o->spec_bytes);
+    buf_deinit(&o->record);
+    buf_deinit(&o->log);
     mem_free(o->task);
     mem_free(o->range);
     mem_free(o->fx);
@@ -60,7 +62,8 @@ void jobs_free(struct node *n)
 {
     disown_all(n);
     jobs_meta_calls_free(n);
-    buf_deinit(&jobs_of(n)->loopback), buf_deinit(&jobs_of(n)->scratch);
+    buf_deinit(&jobs_of(n)->loopback);
+    buf_deinit(&jobs_of(n)->scratch);
     mem_free(jobs_of(n));
 }
 
@@ -140,10 +143,19 @@ static void progress_of(const struct owned_job *o, struct job_progress *news)
         for (int r = 0; r < JOB_RUNS_MAX; r++) {
             if (!t->run[r].live) continue;
             news->running++;
-            if (t->run[r].records > records) records = t->run[r].records, bytes = t->run[r].bytes;
+            if (t->run[r].records > records) {
+                records = t->run[r].records;
+                bytes = t->run[r].bytes;
+            }
         }
-        if (t->state >= JOB_TASK_REPORTED) records = t->records, bytes = t->bytes;
-        if (job_is_map(j, i)) news->records += records, news->bytes += bytes;
+        if (t->state >= JOB_TASK_REPORTED) {
+            records = t->records;
+            bytes = t->bytes;
+        }
+        if (job_is_map(j, i)) {
+            news->records += records;
+            news->bytes += bytes;
+        }
     }
 }
 

@@ -25,7 +25,9 @@ struct index_rows *search_rows(struct node *n, const struct search_index *x, str
 {
     struct index_rows *r = &search_node_of(n)->rows;
     r->view = v;
-    r->schema = x->schema, r->id = x->id, r->fingerprint = x->fingerprint;
+    r->schema = x->schema;
+    r->id = x->id;
+    r->fingerprint = x->fingerprint;
     return r;
 }
 
@@ -83,7 +85,8 @@ static void list_changes(struct derivation *d)
 {
     struct search_node *t = search_node_of(d->group->group->node);
     struct key_change c;
-    buf_clear(&t->changed), buf_clear(&t->sorted);
+    buf_clear(&t->changed);
+    buf_clear(&t->sorted);
     for (struct changes list = changes_of(buf_bytes(&d->view->effects)); changes_next(&list, &c);)
         if (c.kind != CHANGE_WIPED && !c.db && concerns_an_index(d, &c))
             buf_blob(&t->changed, c.row);
@@ -173,7 +176,10 @@ static bool change_catalog(struct view *v, struct buf *row)
     bool written = view_has_written(v, key);
     if (!written && (!(v->cleared_dbs & 1) || MUTANT(flush_keeps_indexes))) return false;
     if (view_get(v, key, &value) == VIEW_MISS) return false;
-    if (written) return buf_append_bytes(row, value), true;
+    if (written) {
+        buf_append_bytes(row, value);
+        return true;
+    }
     catalog_drop_all(value, row);
     view_put(v, key, buf_bytes(row));
     return true;
@@ -181,7 +187,10 @@ static bool change_catalog(struct view *v, struct buf *row)
 
 static void trim_scratch(struct search_node *t)
 {
-    if (t->changed.capacity > SCRATCH_BYTES_MAX) buf_deinit(&t->changed), buf_deinit(&t->sorted);
+    if (t->changed.capacity > SCRATCH_BYTES_MAX) {
+        buf_deinit(&t->changed);
+        buf_deinit(&t->sorted);
+    }
     if (t->rows.old.capacity + t->rows.forward.capacity + t->parts.record.capacity +
             t->parts.occurrences.capacity + t->parts.terms.capacity <=
         SCRATCH_BYTES_MAX)

@@ -49,9 +49,10 @@ static struct search_index load_index(struct search_group *s, const struct catal
         *old = (struct search_index){0};
         return x;
     }
-    if ((x.schema = schema_parse(e->definition, &error)))
-        x.fingerprint = (uint32_t)schema_fingerprint(x.schema), x.unfinished = true;
-    else
+    if ((x.schema = schema_parse(e->definition, &error))) {
+        x.fingerprint = (uint32_t)schema_fingerprint(x.schema);
+        x.unfinished = true;
+    } else
         node_log(s->group->node, LOG_LEVEL_ERROR,
                  "group %u: this node cannot maintain the search index %.*s, so its searches will "
                  "fail: %.*s",
@@ -112,7 +113,8 @@ static void follow_catalog(struct group *g, struct bytes effects)
 static void internal_command_ran(struct group *g, const struct command *cmd,
                                  const struct cmd_args *a)
 {
-    (void)cmd, (void)a;
+    (void)cmd;
+    (void)a;
     if (!search_group_of(g)) follow_catalog(g, buf_bytes(&g->node->view.effects));
 }
 
@@ -136,12 +138,15 @@ static void copy_catalog(struct view *v, uint16_t at)
 {
     struct buf from = {0}, to = {0}, copy = {0};
     struct bytes row;
-    keys_kind(&from, v->slot_lo, KEYS_INDEX_CATALOG), keys_kind(&to, at, KEYS_INDEX_CATALOG);
+    keys_kind(&from, v->slot_lo, KEYS_INDEX_CATALOG);
+    keys_kind(&to, at, KEYS_INDEX_CATALOG);
     (void)view_get(v, buf_bytes(&from), &row);
     buf_append_bytes(&copy, row);
     if (view_get(v, buf_bytes(&to), &row) != VIEW_MISS && !bytes_equal(row, buf_bytes(&copy)))
         view_put(v, buf_bytes(&to), buf_bytes(&copy));
-    buf_deinit(&from), buf_deinit(&to), buf_deinit(&copy);
+    buf_deinit(&from);
+    buf_deinit(&to);
+    buf_deinit(&copy);
 }
 
 /* A merge needs the state rows, because they lead to the anchors of the other group. */
@@ -257,7 +262,8 @@ static void put_info(struct node *n, uint8_t db, struct buf *out)
 static void search_init(struct node *n)
 {
     struct search_node *t = n->feature[FEATURE_SEARCH] = mem_zalloc(sizeof *t);
-    list_init(&t->groups), list_init(&t->busy);
+    list_init(&t->groups);
+    list_init(&t->busy);
     t->codes = code_caches_new(n);
 }
 
@@ -269,7 +275,8 @@ static void search_free(struct node *n)
     code_caches_free(t->codes);
     record_parts_deinit(&t->parts);
     rows_close(&t->rows);
-    buf_deinit(&t->changed), buf_deinit(&t->sorted);
+    buf_deinit(&t->changed);
+    buf_deinit(&t->sorted);
     mem_free(t);
 }
 

@@ -66,7 +66,8 @@ static void deliver_to(void *ctx, struct topic *t)
     LIST_FOR_EACH (struct subscription, s, &t->subscriptions, topic_link) {
         struct client *c = s->client;
         struct reply out = {&text, c->version};
-        buf_clear(&payload), buf_clear(&text);
+        buf_clear(&payload);
+        buf_clear(&text);
         e->put_payload(e, c, &payload);
         reply_push(&out, pattern ? 4 : 3);
         reply_bulk_str(&out, pattern ? "pmessage" : "message");
@@ -75,7 +76,8 @@ static void deliver_to(void *ctx, struct topic *t)
         reply_bulk(&out, buf_bytes(&payload));
         subscription_push(s, buf_bytes(&text));
     }
-    buf_deinit(&payload), buf_deinit(&text);
+    buf_deinit(&payload);
+    buf_deinit(&text);
 }
 
 /* If the matching steps run out, some patterns miss the event. Their clients find the master when

@@ -88,7 +88,10 @@ bool applier_open_archive(struct node *n, const char *source, const char *endpoi
     *out = (struct archive){.cluster = id,
                             .keys = keyring_master_keys(n->config.keyring),
                             .parallel_reads = c->parallel_reads};
-    if (!c->open) return object_fail(error, "this node cannot open backup targets"), false;
+    if (!c->open) {
+        object_fail(error, "this node cannot open backup targets");
+        return false;
+    }
     out->store = c->open(c->ctx, source, endpoint[0] ? endpoint : NULL, error);
     return out->store;
 }
@@ -191,10 +194,12 @@ static void load(struct applier *a, struct group *g)
     struct buf lo = {0}, hi = {0};
     forget(a);
     a->status.state = (struct standby_state){0};
-    standby_row_key(&lo, STANDBY_ROW_MAP), standby_row_key(&hi, STANDBY_ROW_TXN + 1);
+    standby_row_key(&lo, STANDBY_ROW_MAP);
+    standby_row_key(&hi, STANDBY_ROW_TXN + 1);
     enum engine_result result =
         layers_range_applied(g->shard->layers, buf_bytes(&lo), buf_bytes(&hi), true, load_row, &l);
-    buf_deinit(&lo), buf_deinit(&hi);
+    buf_deinit(&lo);
+    buf_deinit(&hi);
     if (a->builder && !l.malformed)
         l.malformed = !standby_builder_load(a->builder, (struct bytes){0}, (struct bytes){0});
     a->must_load = l.malformed || result != ENGINE_ABSENT;
@@ -374,7 +379,8 @@ static void store_part(struct applier *a)
     standby_part_key(&key, next.part_end++);
     effects_put(&effects, buf_bytes(&key), bytes_of(from, p->storing_bytes));
     send_step(a, STEP_STORES_PART, next, buf_bytes(&effects), -1);
-    buf_deinit(&key), buf_deinit(&effects);
+    buf_deinit(&key);
+    buf_deinit(&effects);
 }
 
 /* The flag changes in steps without data, so that no reader or snapshot sees a part without it. */
@@ -383,8 +389,10 @@ static void apply_part(struct applier *a)
     struct standby_state next = a->status.state;
     if (next.next_part < next.part_end)
         next.next_part++;
-    else
-        next.loading = false, next.next_part = next.part_end = 0;
+    else {
+        next.loading = false;
+        next.next_part = next.part_end = 0;
+    }
     send_step(a, STEP_OTHER, next, (struct bytes){0}, 0);
 }
 
@@ -396,7 +404,8 @@ static void delete_part(struct applier *a)
     standby_part_key(&key, --next.part_end);
     effects_del(&effects, buf_bytes(&key));
     send_step(a, STEP_OTHER, next, buf_bytes(&effects), -1);
-    buf_deinit(&key), buf_deinit(&effects);
+    buf_deinit(&key);
+    buf_deinit(&effects);
 }
 
 static void send_batch(struct applier *a)
@@ -446,7 +455,10 @@ static void on_fetched(void *ctx)
     a->status.fetched_bytes += f->fetched_bytes;
     if (!a->fetch_is_current) return;
     a->rejected_ms = f->rejected_ms;
-    if (f->has_batch) a->grown_at = n->now, a->status.stalled = false;
+    if (f->has_batch) {
+        a->grown_at = n->now;
+        a->status.stalled = false;
+    }
     if (f->result != ARCHIVE_OK && f->result != ARCHIVE_END) {
         /* A new batch can still reach the millisecond before a rejected entry. */
         bool can_advance =
@@ -454,7 +466,10 @@ static void on_fetched(void *ctx)
         if (!can_advance) set_fetch_error(a, f->error.text, f->result != ARCHIVE_FAILED);
         return;
     }
-    if (f->is_drained) a->status.drains++, a->status.drained_ms = f->position.point_ms;
+    if (f->is_drained) {
+        a->status.drains++;
+        a->status.drained_ms = f->position.point_ms;
+    }
     if (f->result == ARCHIVE_END && n->now > a->grown_at + STALLED_INTERVALS * interval(n))
         a->status.stalled = true;
     if (f->result == ARCHIVE_END) a->fetch_at = n->now + interval(n) / POLLS_PER_INTERVAL;
@@ -506,7 +521,10 @@ static void fetch_tick(struct applier *a)
                             : buf_deinit(&f->batch.effects);
         f->has_batch = false;
     }
-    if (!follows(a) && !a->fetch_is_current && f->reader) return f->restarts = true, start_fetch(a);
+    if (!follows(a) && !a->fetch_is_current && f->reader) {
+        f->restarts = true;
+        return start_fetch(a);
+    }
     if (!follows(a) || a->must_load || f->has_batch) return;
     bool is_idle = !a->pending.exists && !a->status.state.loading;
     if (!node_due(a->node, a->fetch_at)) return;
@@ -520,8 +538,10 @@ static void fetch_tick(struct applier *a)
         restart_fetch(a);
     else if (a->fetch_is_current && f->result <= ARCHIVE_FAILED)
         start_fetch(a);
-    else if (a->fetch_is_current && is_idle)
-        a->must_load = true, node_schedule_tick(a->node, 0);
+    else if (a->fetch_is_current && is_idle) {
+        a->must_load = true;
+        node_schedule_tick(a->node, 0);
+    }
 }
 
 /* ---- changes of the role ---- */
@@ -606,11 +626,15 @@ static struct applier *follow_leadership(struct node *n, const struct group *g)
     struct applier *a = applier_of(n);
     bool leading = n->lifecycle.active && g && g->leading && g->shard && !g->broken;
     if (!a && !leading) return NULL;
-    if (!a) a = standby_of(n)->applier = mem_zalloc(sizeof *a), a->node = n;
+    if (!a) {
+        a = standby_of(n)->applier = mem_zalloc(sizeof *a);
+        a->node = n;
+    }
     if (leading != a->leading || (leading && g->leadership.ballot != a->ballot)) {
         forget(a);
         a->leading = leading;
-        a->loaded = false, a->may_be_behind = true;
+        a->loaded = false;
+        a->may_be_behind = true;
         a->ballot = leading ? g->leadership.ballot : 0;
         a->load_position = leading ? g->shard->written_high : 0;
         a->send_at = a->fetch_at = a->checked_epoch = a->checking_epoch = 0;

@@ -126,8 +126,10 @@ static bool force_may_end(struct node *n)
     struct role_leader *l = leader_of(n);
     const struct applier_status *s = applier_status(n);
     if (!s) return false;
-    if (s->steps + s->fetched_bytes != l->progress)
-        l->progress = s->steps + s->fetched_bytes, l->progress_at = n->now;
+    if (s->steps + s->fetched_bytes != l->progress) {
+        l->progress = s->steps + s->fetched_bytes;
+        l->progress_at = n->now;
+    }
     if (!l->force.drains) l->force.drains = s->drains + 2; /* the next may have polled earlier */
     if (s->drains >= l->force.drains && (!l->force.point_ms || MUTANT(promotion_chases_primary)))
         l->force.point_ms = s->drained_ms;
@@ -236,7 +238,8 @@ static bool take_report(struct node *n, struct bytes payload)
     bool valid = role_decode(reader_blob(&in), &next.rows);
     next.fresh_ms = (int64_t)reader_u64(&in);
     next.successor = reader_u64(&in);
-    next.stalled = reader_u8(&in), next.disputed = reader_u8(&in);
+    next.stalled = reader_u8(&in);
+    next.disputed = reader_u8(&in);
     struct bytes error = reader_blob(&in);
     if (!valid || in.bad || error.size >= sizeof next.error) return false;
     /* An error may quote a path or a server's reply, and appears in INFO and in JSON. */
@@ -275,7 +278,8 @@ static void publish(struct node *n, struct bytes encoded, const struct role_rows
     buf_blob(&payload, encoded);
     buf_u64(&payload, (uint64_t)promotion_fresh_ms(n, r));
     buf_u64(&payload, l->successor);
-    buf_u8(&payload, s && s->stalled), buf_u8(&payload, l->disputed);
+    buf_u8(&payload, s && s->stalled);
+    buf_u8(&payload, l->disputed);
     bool owes = r->row.owed.id && role_of(r) == ROLE_PRIMARY;
     buf_blob(&payload, bytes_str(owes ? l->owed_error : s && r->state.phase ? s->error : ""));
     (void)take_report(n, buf_bytes(&payload));
@@ -312,8 +316,10 @@ static void on_read(void *ctx, struct parsed_reply got)
     if (r.row.revision != l->revision) {
         l->revision = r.row.revision;
         l->revision_at = l->progress_at = n->now;
-        l->force.drains = 0, l->force.point_ms = 0;
-        l->successor = 0, l->disputed = false;
+        l->force.drains = 0;
+        l->force.point_ms = 0;
+        l->successor = 0;
+        l->disputed = false;
     }
     l->is_current = true;
     l->read_at = is_repeated ? 0 : r.state.stamp ? n->now + read_delay(&r) : UINT64_MAX;
@@ -339,7 +345,8 @@ void promotion_tick(struct node *n)
         l->is_current = false;
         l->read_at = 0;
         l->revision_at = l->progress_at = n->now;
-        l->force.drains = 0, l->force.point_ms = 0;
+        l->force.drains = 0;
+        l->force.point_ms = 0;
     }
     if (l->reading || l->changing) return;
     if (l->is_current) decide(n);

@@ -180,7 +180,10 @@ static void on_status(void *ctx, struct parsed_reply got)
     SCOPED_BUF text = {0};
     if (got.status != REPLY_STATUS_OK) return on_reply(r, got);
     if (!role_decode(got.bytes, &report.rows)) return on_reply(r, reply_parse(BYTES("")));
-    if (role_of(&report.rows) != reported) report.error[0] = 0, report.successor = 0;
+    if (role_of(&report.rows) != reported) {
+        report.error[0] = 0;
+        report.successor = 0;
+    }
     report.fresh_ms = promotion_fresh_ms(r->node, &report.rows);
     put_report(r->node, &report, &text);
     put_protocol(r->node, &report.rows, &text);

@@ -217,8 +217,10 @@ int64_t pubsub_publish(struct node *n, struct bytes messages, struct bytes stamp
         struct recipients to = {.nodes = leavers};
         if (message.kind == MESSAGE_KEY_READ) continue;
         if (!topics_search(bus, &(struct topic_search){0}, &message, &bus->route_steps,
-                           add_recipients, &to))
-            to.nodes = UINT64_MAX, count = -1;
+                           add_recipients, &to)) {
+            to.nodes = UINT64_MAX;
+            count = -1;
+        }
         if (count >= 0) count += to.count;
         if (to.nodes & 1) message_put(&bus->peer[0].messages, &message);
         sent |= send_to_nodes(n, &message, stamps, to.nodes);
@@ -526,8 +528,10 @@ static void flush_invalidations(struct node *n)
     struct pubsub_bus *bus = n->pubsub.bus;
     struct bytes keys = buf_bytes(&n->invalidation.keys);
     bool tracks = n->frontend.tracking->trackers.count > 0;
-    if (keys.size || (tracks != bus->tracking && !bus->round_due))
-        n->pubsub.round++, bus->round_due = true;
+    if (keys.size || (tracks != bus->tracking && !bus->round_due)) {
+        n->pubsub.round++;
+        bus->round_due = true;
+    }
     bus->tracking_resync |= tracks && !bus->tracking;
     bus->tracking = tracks;
     tracking_invalidate(n, keys);
@@ -540,8 +544,10 @@ static void flush_invalidations(struct node *n)
         if (acked_round < all_acked_round) all_acked_round = acked_round;
         n->invalidation.enabled = true;
     }
-    if (all_acked_round > n->invalidation.acked_round)
-        n->invalidation.acked_round = all_acked_round, node_mark_replies_ready(n);
+    if (all_acked_round > n->invalidation.acked_round) {
+        n->invalidation.acked_round = all_acked_round;
+        node_mark_replies_ready(n);
+    }
     buf_deinit(&n->invalidation.keys);
 }
 
@@ -563,7 +569,10 @@ bool pubsub_end_iteration(struct node *n)
     }
     if (n->invalidation.enabled) flush_invalidations(n);
     NODE_FOR_EACH (n, i)
-        if (connected_peer(n, i)) send_changes(bus, node_peer(n, i)), records_send(node_peer(n, i));
+        if (connected_peer(n, i)) {
+            send_changes(bus, node_peer(n, i));
+            records_send(node_peer(n, i));
+        }
     for (struct list *l; (l = list_pop(&bus->changed));)
         topic_free_if_unused(bus, LIST_OF(l, struct topic, changed));
     bus->round_due = false;
@@ -597,7 +606,9 @@ void pubsub_init(struct node *n)
      * from before a restart, and still allows more than 2^63 rounds. */
     n->pubsub.round = n->identity.history.id[0] >> 1;
     for (int kind = 0; kind < TOPIC_KINDS; kind++) list_init(&bus->topics[kind]);
-    list_init(&bus->changed), list_init(&bus->awaiting_round), list_init(&bus->awaiting_delivery);
+    list_init(&bus->changed);
+    list_init(&bus->awaiting_round);
+    list_init(&bus->awaiting_delivery);
 }
 
 void pubsub_free(struct node *n)
@@ -610,7 +621,9 @@ void pubsub_free(struct node *n)
     map_deinit(&bus->by_name);
     mem_free(bus->key_stamps);
     tracking_end_iteration(n, true);
-    mem_free(n->frontend.tracking), buf_deinit(&n->invalidation.keys);
-    buf_deinit(&bus->queue), buf_deinit(&n->pubsub.messages);
+    mem_free(n->frontend.tracking);
+    buf_deinit(&n->invalidation.keys);
+    buf_deinit(&bus->queue);
+    buf_deinit(&n->pubsub.messages);
     mem_free(bus);
 }

@@ -28,7 +28,8 @@ struct tracked {
 void tracking_init(struct node *n)
 {
     n->frontend.tracking = mem_zalloc(sizeof *n->frontend.tracking);
-    list_init(&n->frontend.tracking->broadcast), list_init(&n->frontend.tracking->oldest);
+    list_init(&n->frontend.tracking->broadcast);
+    list_init(&n->frontend.tracking->oldest);
 }
 
 /* ---- sending invalidations ---- */
@@ -56,7 +57,8 @@ void tracking_report_broken(struct tracker *t)
     t->redirect_broken = true;
     if (t->client->version == 2 || t->client->needs_auth) return;
     reply_push(&out, 2);
-    reply_bulk_str(&out, "tracking-redir-broken"), reply_i64(&out, (int64_t)t->redirect);
+    reply_bulk_str(&out, "tracking-redir-broken");
+    reply_i64(&out, (int64_t)t->redirect);
     client_push_or_close(t->client, buf_bytes(&text));
 }
 
@@ -236,7 +238,10 @@ void tracking_on_reply(struct request *r)
     for (struct message read; message_next(&all, &read);) {
         if (read.kind != MESSAGE_KEY_READ) continue;
         incomplete |= read.payload.size > 0;
-        if (!incomplete) track_script_read(r, read.channel), reads = true;
+        if (!incomplete) {
+            track_script_read(r, read.channel);
+            reads = true;
+        }
     }
     if (reads && !t->batched && r->command->flags & CMD_SCRIPT)
         (void)command_keys(r->command, &r->args, track_script_read, r);

@@ -117,11 +117,17 @@ void command_stats_reply_load(struct node *n, struct reply *out)
     reply_map(out, 4);
     reply_bulk_str(out, "uptime-ms");
     reply_i64(out, (int64_t)((n->now - n->lifecycle.started_at) / MS));
-    reply_bulk_str(out, "commands"), reply_i64(out, (int64_t)sum.commands);
-    reply_bulk_str(out, "errors"), reply_i64(out, (int64_t)sum.errors);
-    reply_bulk_str(out, "latency-us"), reply_array(out, LATENCY_BUCKETS);
-    for (int b = 0; b < LATENCY_BUCKETS; b++)
-        reply_array(out, 2), reply_i64(out, 1ll << b), reply_i64(out, (int64_t)sum.bucket[b]);
+    reply_bulk_str(out, "commands");
+    reply_i64(out, (int64_t)sum.commands);
+    reply_bulk_str(out, "errors");
+    reply_i64(out, (int64_t)sum.errors);
+    reply_bulk_str(out, "latency-us");
+    reply_array(out, LATENCY_BUCKETS);
+    for (int b = 0; b < LATENCY_BUCKETS; b++) {
+        reply_array(out, 2);
+        reply_i64(out, 1ll << b);
+        reply_i64(out, (int64_t)sum.bucket[b]);
+    }
 }
 
 static void put_stats(const struct command *c, const struct command_stat *u, void *ctx)

@@ -367,7 +367,10 @@ static void info_cluster(struct node *n, struct buf *out)
 {
     uint32_t nodes = 0, groups = 0, unreachable = 0;
     NODE_FOR_EACH (n, i)
-        if (node_is_member(n, i)) nodes++, unreachable += !node_is_reachable(n, i);
+        if (node_is_member(n, i)) {
+            nodes++;
+            unreachable += !node_is_reachable(n, i);
+        }
     for (uint32_t i = 0; i < n->group_count; i++)
         groups += n->group[i]->row.state == RING_GROUP_SERVING;
     buf_printf(out,
@@ -422,10 +425,14 @@ static void info_limits(struct node *n, struct buf *out)
     for (uint32_t i = 0; i < n->group_count; i++) {
         const struct group *g = n->group[i];
         if (g->row.state != RING_GROUP_SERVING) continue;
-        if (g->row.config.next_replica > replica_ids)
-            replica_ids = g->row.config.next_replica, replica_group = g->id;
-        if (g->shard && g->shard->objid_base + g->shard->applied > object_ids)
-            object_ids = g->shard->objid_base + g->shard->applied, object_group = g->id;
+        if (g->row.config.next_replica > replica_ids) {
+            replica_ids = g->row.config.next_replica;
+            replica_group = g->id;
+        }
+        if (g->shard && g->shard->objid_base + g->shard->applied > object_ids) {
+            object_ids = g->shard->objid_base + g->shard->applied;
+            object_group = g->id;
+        }
     }
     buf_printf(out, "replica_ids_used_ppm:%llu\r\nreplica_ids_group:%u\r\n",
                ppm(replica_ids, RING_REPLICA_ID_END), replica_group);

@@ -50,8 +50,10 @@ static void put_line(const struct node *n, uint8_t db, const char *source,
 {
     buf_printf(out, "+%lld.%03d000 [%u %s]", (long long)n->wall_ms / 1000, (int)(n->wall_ms % 1000),
                db, source);
-    for (uint32_t i = 0; i < a->count && i < MONITOR_ARGS_MAX; i++)
-        buf_u8(out, ' '), put_quoted(out, acl_redact_argument(cmd, a, i));
+    for (uint32_t i = 0; i < a->count && i < MONITOR_ARGS_MAX; i++) {
+        buf_u8(out, ' ');
+        put_quoted(out, acl_redact_argument(cmd, a, i));
+    }
     buf_append_bytes(out, BYTES("\r\n"));
 }
 
@@ -120,7 +122,10 @@ static bool monitor_run(struct local_context *l, uint16_t from, struct client_re
 {
     (void)result;
     struct client *c = l->c;
-    if (!c) return monitor_on_monitoring(l->n, from), true;
+    if (!c) {
+        monitor_on_monitoring(l->n, from);
+        return true;
+    }
     if (list_empty(&c->monitor)) list_push(&l->n->access.monitors, &c->monitor);
     c->pushes_after = c->replies.seq + c->replies.count + 1;
     return true;

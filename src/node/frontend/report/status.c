@@ -86,7 +86,10 @@ static json_t *node_json(struct node *n, uint16_t id)
     struct peer *p = node_peer(n, id);
     const struct wire_report *r = p ? &p->report : &own;
     uint32_t follows = 0;
-    if (!p) status_report(n, &own), count_groups(n, &own);
+    if (!p) {
+        status_report(n, &own);
+        count_groups(n, &own);
+    }
     for (uint32_t i = 0; i < n->group_count; i++)
         for (int m = 0; m < n->group[i]->config.count; m++)
             follows += n->group[i]->config.member[m].node == id;
@@ -298,8 +301,10 @@ static json_t *security_json(const struct node *n)
     bool anonymous = implicit && has_data_access(implicit);
     bool guarded = implicit && n->config.protected_mode;
     bool remote = is_remote(client), plaintext = is_remote_plaintext(client);
-    for (int i = 0; i < NODE_MORE_LISTENERS_MAX; i++)
-        remote |= is_remote(b->more[i]), plaintext |= is_remote_plaintext(b->more[i]);
+    for (int i = 0; i < NODE_MORE_LISTENERS_MAX; i++) {
+        remote |= is_remote(b->more[i]);
+        plaintext |= is_remote_plaintext(b->more[i]);
+    }
     return json_pack("{s:b, s:b, s:b, s:b}", "anonymous", anonymous, "remote_clients",
                      remote && !guarded, "remote_plaintext", plaintext && !guarded,
                      "open_peer_port", is_remote_plaintext(b->peer));
