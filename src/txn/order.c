@@ -6,12 +6,12 @@
 
 static bool is_unfinished(const struct order_command *c)
 {
-    return c->stage >= ORDER_QUEUED && c->stage <= ORDER_HELD;
+    return c->stage >= ORDER_QUEUED && c->stage <= ORDER_DEFERRED;
 }
 
 static bool is_at_leader(const struct order_command *c)
 {
-    return c->stage == ORDER_SENT || c->stage == ORDER_HELD;
+    return c->stage == ORDER_SENT || c->stage == ORDER_DEFERRED;
 }
 
 static bool has_started(const struct order_command *c)
@@ -88,7 +88,7 @@ void order_note_prompt(struct order *o, uint64_t seq)
     struct order_command *c = order_at(o, seq);
     if (c->stage != ORDER_SENT || c->traits & (ORDER_BLOCKS | ORDER_SEARCHES)) return;
     count(o, c, -1);
-    c->traits &= (uint16_t)~ORDER_HOLDS;
+    c->traits &= ~(uint32_t)ORDER_HOLDS;
     count(o, c, 1);
 }
 
@@ -111,7 +111,7 @@ void order_publish(struct order *o, uint32_t sender)
 /* ---- the next command ---- */
 
 /* A3 */
-static bool strict_order_delays(const struct order *o, uint16_t traits)
+static bool strict_order_delays(const struct order *o, uint32_t traits)
 {
     if (!o->strict || traits & ORDER_ONLY_QUEUES || o->holding || o->first >= o->leaders_end)
         return false;
@@ -120,7 +120,7 @@ static bool strict_order_delays(const struct order *o, uint16_t traits)
     return !MUTANT(ordered_command_passes);
 }
 
-bool order_admit(struct order *o, uint16_t traits)
+bool order_admit(struct order *o, uint32_t traits)
 {
     if (o->holding && !(traits & o->passers)) { /* A1 */
         o->passers = 0;
@@ -134,7 +134,7 @@ bool order_admit(struct order *o, uint16_t traits)
     return !o->awaits_replies;
 }
 
-bool order_prefers_batch(const struct order *o, uint16_t traits, uint32_t group, bool more_input)
+bool order_prefers_batch(const struct order *o, uint32_t traits, uint32_t group, bool more_input)
 {
     if (o->strict) return o->holding || more_input;
     return traits & ORDER_UNDECLARED && (o->holding || order_follows_undeclared(o, group));
@@ -165,8 +165,8 @@ static bool waits_for_earlier(const struct order *o, uint64_t seq)
     return o->halted;
 }
 
-/* Q3. A leader that holds a command also holds those behind it, until this one has replied. Waiting
- * for them would deadlock. */
+/* Q3. A leader that defers a command also defers those behind it, until this one has replied.
+ * Waiting for them would deadlock. */
 static bool waits_for_later(const struct order *o, uint64_t seq)
 {
     const struct order_command *c = order_at(o, seq);
@@ -184,7 +184,7 @@ static bool has_overtaken(const struct order_command *later, const struct order_
 {
     bool may_have_run = later->traits & ~c->traits & ORDER_MAY_HAVE_RUN &&
                         later->stage != ORDER_REFUSED && !MUTANT(resend_follows_token);
-    if (later->stage != ORDER_RAN && later->stage != ORDER_HELD && !may_have_run) return false;
+    if (later->stage != ORDER_RAN && later->stage != ORDER_DEFERRED && !may_have_run) return false;
     if (MUTANT(merge_orders_past_commands) && later->tried_group == c->group) return true;
     return later->tried_group == c->tried_group && later->attempt > c->attempt &&
            later->attempt <= c->last_behind;

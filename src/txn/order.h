@@ -10,14 +10,15 @@
  *   Only commands of its kind may pass it: transactions that can share its commit, or further
  *   subscriptions.
  * - A2. A command that sends requests of its own waits for all earlier replies.
- * - A3. With ordered-pipelines, every command does, unless it passes by A1 (order_prefers_batch).
+ * - A3. With ordered-pipelines, every command waits for all earlier replies, unless it passes by A1
+ *   (order_prefers_batch).
  *
  * order_may_send: may it go to its group at once? If not, it is queued.
  * - S1. Commands that take one route arrive in order, and the leader keeps that order
  *   (node/router/leader_order.c). After a change of any leader or of the cluster map, a command
  *   might take a shorter route, so it is queued if an earlier one is unfinished.
  * - S2. An unfinished command with undeclared keys may still need any group. Only commands for its
- *   own group may follow it, because that leader returns them with it.
+ *   own group may follow it, because a leader that returns it returns them too, unexecuted.
  * - S3. A command whose messages have another sender than those before it waits for earlier
  *   replies.
  *
@@ -27,7 +28,7 @@
  *   earlier reply may, and nothing starts after one that does.
  * - Q3. A command that has returned from a leader waits until those that were sent behind it have
  *   returned too. If one of them has run, or may have, the command is overtaken and must fail.
- *   Reads are repeated instead. */
+ *   If only reads have overtaken it, it runs and they run again. */
 #ifndef SYNOD_TXN_ORDER_H
 #define SYNOD_TXN_ORDER_H
 
@@ -38,14 +39,14 @@
 
 #define ORDER_NO_GROUP UINT32_MAX
 
-/* A command is *unfinished* in the stages from ORDER_QUEUED to ORDER_HELD. */
+/* A command is *unfinished* in the stages from ORDER_QUEUED to ORDER_DEFERRED. */
 enum order_stage {
     ORDER_LOCAL,       /* this node has answered it without a leader */
     ORDER_EVALUATED,   /* this node has run it at once as the leader; it may yet be lost */
     ORDER_QUEUED,      /* it waits for its first attempt, or has returned without a result */
     ORDER_COORDINATED, /* a transaction or another module of this node executes it */
     ORDER_SENT,        /* a leader has it, on this node or another one */
-    ORDER_HELD,        /* a leader keeps it until the earlier replies have been read */
+    ORDER_DEFERRED,    /* a leader keeps it until the earlier replies have been read */
     ORDER_RAN,         /* it has its reply, and has or may have taken effect */
     ORDER_REFUSED,     /* it has an error that guarantees that it had no effect */
 };
@@ -77,7 +78,7 @@ enum order_trait {
 /* One command whose reply has not been sent yet. */
 struct order_command {
     uint8_t stage;
-    uint16_t traits;
+    uint32_t traits;
     uint32_t group;
     uint32_t tried_group; /* of its latest attempt */
     uint64_t attempt;     /* the number of that attempt among all of the connection's; 0: none */
@@ -96,7 +97,7 @@ struct order {
     uint32_t unfinished, holding, undeclared;
     uint32_t undeclared_group; /* S2 */
     uint64_t epoch;            /* S1: the caller's count of changes when the oldest was sent */
-    uint16_t passers;          /* A1: a command with one of these traits may pass */
+    uint32_t passers;          /* A1: a command with one of these traits may pass */
     bool awaits_replies;       /* A2, A3 */
     bool strict;               /* ordered-pipelines; the caller sets it */
     bool halted;               /* Q2; the caller sets it */
@@ -121,19 +122,22 @@ struct order_command *order_grow(struct order *o, struct order_command *ring, ui
 /* Adds the next command as ORDER_LOCAL. The ring must have room for it. */
 static inline void order_add(struct order *o)
 {
-    *order_at(o, o->end++) = (struct order_command){ORDER_LOCAL};
+    *order_at(o, o->end++) = (struct order_command){.stage = ORDER_LOCAL};
 }
 /* Reports that the newest command is ORDER_EVALUATED instead. */
 static inline void order_note_evaluated(struct order *o, uint32_t group, bool keyed)
 {
-    *order_at(o, o->end - 1) = (struct order_command){ORDER_EVALUATED, keyed ? ORDER_KEYED : 0,
-                                                      group, group, ++o->attempts};
+    struct order_command *c = order_at(o, o->end - 1);
+    c->stage = ORDER_EVALUATED;
+    c->traits = keyed ? ORDER_KEYED : 0;
+    c->group = c->tried_group = group;
+    c->attempt = ++o->attempts;
     o->leaders_end = o->end;
 }
 
 struct order_event {
     uint8_t stage;  /* ORDER_QUEUED or a later one */
-    uint16_t facts; /* the traits from ORDER_PUBLISH to ORDER_KEYED that are true now */
+    uint32_t facts; /* the traits from ORDER_PUBLISH to ORDER_KEYED that are true now */
     uint32_t group; /* ORDER_NO_GROUP for ORDER_COORDINATED and for a PUBLISH */
     uint64_t epoch; /* the node's count of changes of leaders and of the cluster map */
 };
@@ -144,7 +148,7 @@ void order_note_prompt(struct order *o, uint64_t seq);
 /* Makes an unfinished command wait for all earlier replies. */
 void order_after_replies(struct order *o, uint64_t seq);
 /* A1. Lets commands with one of these traits pass those that hold the parser now. */
-static inline void order_let_pass(struct order *o, uint16_t traits)
+static inline void order_let_pass(struct order *o, uint32_t traits)
 {
     o->passers = traits;
 }
@@ -179,7 +183,7 @@ static inline bool order_is_clear(const struct order *o)
     return !order_has_requests(o) && !o->strict;
 }
 /* Returns false, and stops the parser, if the next command with these traits must wait. */
-bool order_admit(struct order *o, uint16_t traits);
+bool order_admit(struct order *o, uint32_t traits);
 
 /* S2. Returns true if a command for `group` must not even be served by a follower yet. */
 static inline bool order_follows_undeclared(const struct order *o, uint32_t group)
@@ -198,7 +202,7 @@ static inline bool order_may_send(const struct order *o, uint32_t group, uint64_
 }
 /* Returns true if the next command, which has one group, should become a transaction all the same.
  * It can then share a commit with its neighbours, instead of waiting for each of them (A3, S2). */
-bool order_prefers_batch(const struct order *o, uint16_t traits, uint32_t group, bool more_input);
+bool order_prefers_batch(const struct order *o, uint32_t traits, uint32_t group, bool more_input);
 
 /* ---- unfinished commands ---- */
 
@@ -209,11 +213,12 @@ enum order_answer order_ask(const struct order *o, uint64_t seq);
 /* Q3. After ORDER_GO, finds a finished later read that must be queued again. Start with *read equal
  * to `seq`, and repeat until it returns false. */
 bool order_next_stale_read(const struct order *o, uint64_t seq, uint64_t *read);
-/* Returns the only command for which order_ask may have stopped answering ORDER_WAIT, if any. */
+/* Finds the only command for which order_ask may have stopped answering ORDER_WAIT. Returns false
+ * if there is none. */
 bool order_next(const struct order *o, uint64_t *seq);
 /* Advances *seq to the next unfinished command. Returns false if there is none. */
 bool order_next_unfinished(const struct order *o, uint64_t *seq);
-/* Returns the newest command that holds the parser, if any. */
+/* Finds the newest command that holds the parser. Returns false if there is none. */
 bool order_newest_holder(const struct order *o, uint64_t *seq);
 
 /* After a command has been resent, returns ORDER_GO if the later command `seq` may be resent right

@@ -146,7 +146,7 @@ static void wake_next(void)
 static void set_stage(uint32_t i, enum order_stage stage)
 {
     struct command *c = &s.command[i];
-    uint16_t facts = (c->may_have_run ? ORDER_MAY_HAVE_RUN : 0) | (c->gave_up ? ORDER_GAVE_UP : 0);
+    uint32_t facts = (c->may_have_run ? ORDER_MAY_HAVE_RUN : 0) | (c->gave_up ? ORDER_GAVE_UP : 0);
     if (c->group != UINT8_MAX) facts |= ORDER_KEYED;
     if (stage == ORDER_SENT && kind_of(i)->undeclared) facts |= ORDER_UNDECLARED;
     if (stage >= ORDER_RAN && !kind_of(i)->writes) facts |= ORDER_REPEATABLE;
@@ -195,7 +195,7 @@ static bool parse(uint32_t more_input)
     if (i == COMMANDS || order_stops_parser(&s.order) || s.order.halted) return false;
     const struct kind *k = kind_of(i);
     uint32_t group = s.known.slot_group[k->slot];
-    uint16_t traits = k->undeclared ? ORDER_UNDECLARED : 0;
+    uint32_t traits = k->undeclared ? ORDER_UNDECLARED : 0;
     bool batches = spans_groups(i) || order_prefers_batch(&s.order, traits, group, more_input);
     batches &= !k->token;
     if (!order_admit(&s.order, batches ? ORDER_BATCHABLE : 0)) return true;

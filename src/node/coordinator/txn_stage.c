@@ -4,7 +4,7 @@
 
 #define TO(stage) (1u << TXN_STAGE_##stage)
 
-/* Any stage may end with OVER, because the request can be rejected and the node can stop. */
+/* A command may reach OVER from any stage, because it can be rejected and the node can stop. */
 static const uint8_t successors[][TXN_STAGE_OVER + 1] = {
     [TXN_KIND_COMMAND] =
         {

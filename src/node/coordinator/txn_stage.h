@@ -26,7 +26,7 @@ enum txn_kind {
 
 /* An attempt holds locks only from TXN_STAGE_RUNNING on. */
 enum txn_stage {
-    /* for its turn on the connection, a back-off, back-pressure, or a stack for its script */
+    /* It waits for its turn on the connection, a back-off, back-pressure, or a script's stack. */
     TXN_STAGE_WAITING,
     TXN_STAGE_QUEUED,  /* behind another transaction of this node with its key (txn_queue.h) */
     TXN_STAGE_POOLED,  /* a read that waits to share its requests with other reads (txn_batch.c) */

@@ -184,12 +184,12 @@ static bool may_join_subscriptions(const struct client *c, const struct command 
 }
 
 /* Returns the command's traits for order_admit. `inner` and `rest` are without its wrapper. */
-static uint16_t traits_of(struct client *c, const struct command *cmd, struct cmd_args *a,
+static uint32_t traits_of(struct client *c, const struct command *cmd, struct cmd_args *a,
                           const struct command *inner, const struct cmd_args *rest)
 {
     bool in_multi = multi_count(c) >= 0;
     uint64_t ms;
-    uint16_t traits = cmd->flags & CMD_PUBLISH ? ORDER_PUBLISH : 0;
+    uint32_t traits = cmd->flags & CMD_PUBLISH ? ORDER_PUBLISH : 0;
     if (inner->flags & CMD_FENCE && !(inner->kind == CMD_IS_FOLLOW && in_multi))
         traits |= ORDER_AFTER_REPLIES;
     if (in_multi ? admission_runs_when_queued(inner)

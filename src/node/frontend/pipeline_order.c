@@ -17,7 +17,7 @@ static bool needs_own_route(const struct client *c, const struct command *cmd,
 bool pipeline_order_promotes(const struct client *c, const struct command *cmd,
                              const struct cmd_args *a, uint32_t group)
 {
-    uint16_t traits = route_has_undeclared_keys(cmd, a) ? ORDER_UNDECLARED : 0;
+    uint32_t traits = route_has_undeclared_keys(cmd, a) ? ORDER_UNDECLARED : 0;
     if (!order_prefers_batch(&c->order, traits, group, c->more_input)) return false;
     bool on_keys = cmd->kind == CMD_IS_BATCH || (cmd->first && !cmd->parent);
     return on_keys && txn_may_batch(cmd, a) && !c->node->config.no_txn_batching &&

@@ -27,7 +27,7 @@ enum client_wait {
     CLIENT_WAIT_PAYLOAD,       /* the decoded payload of RESTORE (frontend/restore.c) */
     CLIENT_WAIT_READ_INDEX,    /* a read index or rows at a follower (frontend/follower_reads.c) */
 
-    /* These reasons follow from the client's queue of replies, so nobody sets or clears them. */
+    /* client_wait_reason derives these from the client's state. They are never stored in `wait`. */
     CLIENT_WAIT_CLOSING,  /* the connection closes once its replies are sent */
     CLIENT_WAIT_BLOCKED,  /* an earlier command, such as BLPOP, waits for a key */
     CLIENT_WAIT_ORDER,    /* the command must not overtake an earlier one (txn/order.h) */

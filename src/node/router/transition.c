@@ -47,14 +47,14 @@ static enum order_stage stage_of(const struct request *r)
     if (r->state == REQUEST_WAITING) return ORDER_QUEUED;
     if (r->state == REQUEST_DONE) return r->failure.refused ? ORDER_REFUSED : ORDER_RAN;
     if (r->group == ORDER_NO_GROUP) return ORDER_COORDINATED;
-    return r->credit.needed ? ORDER_HELD : ORDER_SENT;
+    return r->credit.needed ? ORDER_DEFERRED : ORDER_SENT;
 }
 
-static uint16_t facts_of(const struct request *r)
+static uint32_t facts_of(const struct request *r)
 {
     const struct command *cmd = r->command;
     uint64_t timeout_ms;
-    uint16_t facts = 0;
+    uint32_t facts = 0;
     if (r->keyed) facts |= ORDER_KEYED;
     if (cmd->flags & CMD_PUBLISH) facts |= ORDER_PUBLISH;
     if (cmd->fanout == CMD_FANOUT_SCATTER) facts |= ORDER_SEARCHES;

@@ -4,8 +4,10 @@
  *
  * A LOCK takes the locks in `items`, checks `watches`, and then reads one of three things:
  *
- * - If `lo` is empty: the meta row of each item's key. Without items, it only keeps the locks.
- * - If `lo` is a page (page.h): that part of a scan, a flush or a search.
+ * - If `lo` is empty: the meta row of each item's key. Without items, it only renews the
+ *   transaction's existing locks, so that they do not time out.
+ * - If `lo` is a page (page.h): that part of a scan, a flush or a search. The router and the
+ *   coordinator know a page only by its traits (lock_traits), such as PAGE_SCANS for all keys.
  * - Otherwise: the rows [lo, hi), or only the row `lo` if `hi` is empty, and then `more_rows`.
  *
  * participant.h describes the reply. The functions have no state, so any thread may call them. */
@@ -28,8 +30,8 @@ enum lock_purpose {
 struct lock_args {
     struct txn_id id; /* `txn`; zero if that is malformed */
     uint64_t start;   /* the transaction's age, 8 bytes; the older one wins a conflict */
-    uint8_t purpose;  /* enum lock_purpose; unless it is 0, it follows `start` */
-    uint64_t token;   /* of the locks that this leader has granted before; 0: none yet */
+    uint8_t purpose;  /* enum lock_purpose; encoded as an optional byte after `start` */
+    uint64_t token;   /* the lock token that this leader has granted before; 0: none yet */
     struct bytes lo, hi;
     bool reverse; /* 8 bytes; the range is read from its end */
     /* Further storage keys, which follow `reverse` as blobs. They are hints (shard/lookahead.h), so
