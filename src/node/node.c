@@ -141,8 +141,9 @@ static bool open_state(struct node *n, char *error, size_t error_size)
                                   .ctx = n};
     n->slot_group = mem_zalloc(SLOT_COUNT * sizeof *n->slot_group);
     if (n->identity.node_count) ring_bootstrap(n);
-    if (!ring_load(n, error, error_size) || !replicas_open(n, error, error_size) ||
-        !ring_check_version(n, error, error_size))
+    /* Replicas cannot read an older format. If the map's file is lost, group 0 has the version. */
+    if (!ring_load(n, error, error_size) || !ring_check_version(n, error, error_size) ||
+        !replicas_open(n, error, error_size) || !ring_check_version(n, error, error_size))
         return false;
     groups_update_routes(n);
     if (wal_open(n->io, &options, restore_record, n, &n->wal, error, error_size) != WAL_OPENED)

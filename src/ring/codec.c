@@ -220,7 +220,6 @@ static void settings_get(struct reader *r, struct ring_settings *s)
     s->moves_max = (uint32_t)reader_bounded(r, RING_GROUPS_MAX);
     if (!reader_remaining(r)) return;
     s->cluster_version = reader_u8(r);
-    r->bad |= !s->cluster_version;
     /* The rest has an unknown format. The caller rejects the version with an error of its own. */
     if (s->cluster_version < CLUSTER_VERSION_MIN) return (void)reader_take(r, reader_remaining(r));
     uint16_t flags = reader_u16(r);
