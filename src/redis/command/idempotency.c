@@ -6,6 +6,7 @@
 #include "base/mutant.h"
 #include "redis/command/database.h"
 #include "redis/command/multi.h"
+#include "redis/command/script.h"
 #include "ring/slot.h"
 #include "shard/effects.h"
 #include "shard/key_layout.h"
@@ -94,12 +95,41 @@ bool idempotency_row_key(const struct colocation *rules, const struct command *c
     return inner && row_of(rules, inner, &request, a->v[2], out);
 }
 
+/* Returns the length of the function's name, to which the client's node may have added its code. */
+static size_t function_name_size(struct bytes argument)
+{
+    const uint8_t *end = argument.size ? memchr(argument.data, '\n', argument.size) : NULL;
+    return end ? (size_t)(end - argument.data) : argument.size;
+}
+
+/* The client's node replaces a script's digest by its body, and adds the code to a function's name.
+ * It may have other code at a retry, so only the digest or the name counts. */
+static uint64_t hash_of_code(const struct command *c, struct bytes code, uint64_t seed)
+{
+    char sha[SHA1_HEX];
+    if (c->kind == CMD_IS_FCALL)
+        return hash64(bytes_of(code.data, function_name_size(code)), ~seed);
+    if (c->kind == CMD_IS_EVALSHA && code.size == SHA1_HEX)
+        for (size_t i = 0; i < SHA1_HEX; i++) sha[i] = (char)(code.data[i] | 0x20); /* lower case */
+    else
+        script_sha1_hex(code, sha);
+    return hash64(bytes_of(sha, SHA1_HEX), seed);
+}
+
 static void fold_command(void *ctx, const struct command *c, const struct cmd_args *a)
 {
     uint64_t *hash = ctx;
-    (void)c;
+    bool has_code = c->flags & CMD_SCRIPT && a->count > 1 && !MUTANT(token_depends_on_code);
     *hash = hash_mix(*hash + a->count);
-    for (uint32_t i = 0; i < a->count; i++) *hash = hash64(a->v[i], *hash);
+    if (has_code) *hash = hash_of_code(c, a->v[1], *hash);
+    for (uint32_t i = has_code ? 2 : 0; i < a->count; i++) *hash = hash64(a->v[i], *hash);
+}
+
+/* Returns true if the client's node has found no code for the script or function. */
+static bool lacks_code(const struct command *c, const struct cmd_args *a)
+{
+    return c->kind == CMD_IS_EVALSHA ||
+           (c->kind == CMD_IS_FCALL && function_name_size(a->v[1]) == a->v[1].size);
 }
 
 static uint64_t fingerprint(const struct command *c, const struct cmd_args *request)
@@ -211,6 +241,8 @@ static void run_and_store(struct view *v, struct bytes row, const struct command
     else
         command_run(c, v, request, out);
     if (v->missed || MUTANT(idempotency_not_stored)) return;
+    /* Clients answer NOSCRIPT by sending the same request with the code. */
+    if (lacks_code(c, request) && !MUTANT(token_stores_noscript)) return;
     struct bytes reply = bytes_of(out->out->data + before, out->out->size - before);
     if (reply.size > IDEMPOTENCY_REPLY_MAX)
         v->refused = VIEW_STORED_REPLY_TOO_LARGE;
