@@ -386,10 +386,8 @@ bool transaction_script_is_paused(const struct transaction *t);
  * is detached from the transaction. */
 void transaction_script_end(struct transaction *t);
 
-/* ---- txn_script.c: transactions that a leader coordinates for a script of its group ---- */
-/* Returns false if the transaction is bound to a leader term that has ended. The other functions of
- * this section accept only such a bound transaction. */
-bool transaction_leader_is_unchanged(const struct transaction *t);
+/* ---- txn_script.c: transactions that a leader coordinates for a script of its group ----
+ * These functions accept only such a transaction. */
 /* Call after transaction_plan. If the leader or the keys' group has changed, ends the transaction,
  * returns its request to the router, and returns false. */
 bool transaction_may_begin_at_leader(struct transaction *t);
@@ -470,11 +468,6 @@ static inline void transaction_tick_at(struct transaction *t, uint64_t at)
 }
 /* Attaches request `r` to the transaction, which executes it and replies to it. `r` may be NULL. */
 void transaction_attach_request(struct transaction *t, struct request *r);
-/* Returns true if the transaction's request must wait for earlier requests of the same client. */
-static inline bool transaction_must_wait(const struct transaction *t)
-{
-    return request_turn(t->r) == ORDER_WAIT;
-}
 
 /* Copies a large value to another hash slot in pieces, for COPY or RENAME, and then runs the
  * transaction's command again (txn_copy.c). `row` is an internal key, produced by the command's

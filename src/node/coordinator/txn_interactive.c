@@ -420,7 +420,7 @@ static void send_keepalives(struct transaction *t);
 void txn_session_tick(struct transaction *t)
 {
     struct node *n = t->node;
-    if (t->interactive.command_waiting && t->r && !transaction_must_wait(t)) {
+    if (t->interactive.command_waiting && t->r && request_turn(t->r) != ORDER_WAIT) {
         if (n->now < t->begin_at) return;
         if (!txn_growth_admit(t)) {
             t->begin_at = txn_growth_retry_at(t);

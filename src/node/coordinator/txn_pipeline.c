@@ -120,7 +120,7 @@ bool txn_pipeline_admit(struct transaction *t)
 {
     struct node *n = t->node;
     const struct client *c = t->r->client;
-    if (transaction_must_wait(t)) return false;
+    if (request_turn(t->r) == ORDER_WAIT) return false;
     if (c && !t->tries) {
         request_renew_deadline(t->r, c);
         if (t->deadline < t->r->deadline) t->deadline = t->r->deadline;

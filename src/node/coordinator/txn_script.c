@@ -391,6 +391,14 @@ static void take_turn(struct txn_script *s)
     wait_for_slice(s);
 }
 
+/* Returns false if the transaction is bound to a leader term that has ended. */
+static bool transaction_leader_is_unchanged(const struct transaction *t)
+{
+    const struct txn_at_leader *l = &t->eval.at_leader;
+    return t->kind != TXN_KIND_LEADER_SCRIPT ||
+           (l->group->term == l->term && group_serves(l->group));
+}
+
 void transaction_script_run(struct transaction *t)
 {
     struct txn_script *s = t->eval.script;
@@ -445,13 +453,6 @@ void txn_from_leader(struct request *r)
         r->deadline - (r->origin.node ? FORWARDED_MARGIN + node_allowance(n, r->origin.node) : 0);
     t->eval.long_running = true;
     t->eval.at_leader = (struct txn_at_leader){g, g->term};
-}
-
-bool transaction_leader_is_unchanged(const struct transaction *t)
-{
-    const struct txn_at_leader *l = &t->eval.at_leader;
-    return t->kind != TXN_KIND_LEADER_SCRIPT ||
-           (l->group->term == l->term && group_serves(l->group));
 }
 
 /* Detaches the request, and releases the locks if the transaction can still be aborted. */
