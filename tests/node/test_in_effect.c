@@ -157,6 +157,57 @@ TEST(a_frozen_node_delays_a_change_briefly_and_has_it_when_it_wakes)
     cluster_deinit(&c);
 }
 
+/* The node wakes as soon as the change has replied, which is earlier than an election timeout after
+ * it froze. */
+TEST(a_node_that_froze_only_briefly_has_the_change_when_it_wakes)
+{
+    for (uint64_t phase_ms = 0; phase_ms < 50; phase_ms += 5) {
+        struct cluster c;
+        struct client *k[4];
+        start(&c, k, 4, 1, 3);
+        uint32_t leader = cluster_leader(&c, 0), frozen = 0;
+        while (group_of(c.member[frozen].node, 0)->px) frozen++; /* it gets no log entries */
+        client_check(k[leader], LOAD(1), LOADED);
+        client_check(k[frozen], CALL, ":1\r\n");
+        world_pause(c.w, frozen, (50 + phase_ms) * MS_NS); /* this shifts its heartbeats */
+        cluster_run(&c, 590 + phase_ms);
+        world_pause(c.w, frozen, 3000 * MS_NS);
+        client_check(k[leader], LOAD(2), LOADED);
+        client_sendf(k[frozen], CALL);
+        cluster_run(&c, 1);
+        world_resume(c.w, frozen);
+        client_expect(k[frozen], ":2\r\n");
+        cluster_deinit(&c);
+    }
+}
+
+TEST(a_retry_with_a_token_gets_its_reply_after_the_code_has_changed)
+{
+    struct cluster c;
+    struct client *k[3];
+    start(&c, k, 3, 1, 3);
+    client_check(k[0], LOAD(1) "\r\nEVAL 'return 1' 0", LOADED ":1\r\n");
+    for (int i = 0; i < 2; i++) {
+        client_check(k[i], "IDEMPOTENT t1 " CALL, ":1\r\n");
+        client_check(k[i], "IDEMPOTENT t2 EVALSHA " SHA " 1 a", ":1\r\n");
+        client_check(k[i], "MULTI\r\n" CALL "\r\nIDEMPOTENT t3 EXEC", OK "+QUEUED\r\n*1\r\n:1\r\n");
+        client_check(k[i], LOAD(2) "\r\nSCRIPT FLUSH", LOADED OK);
+    }
+    cluster_deinit(&c);
+}
+
+TEST(a_token_can_be_used_again_after_missing_code)
+{
+    struct cluster c;
+    struct client *k[3];
+    start(&c, k, 3, 1, 3);
+    client_check(k[0], "IDEMPOTENT t1 EVALSHA " SHA " 1 a", NOSCRIPT);
+    client_check(k[0], "IDEMPOTENT t1 EVAL 'return 1' 1 a", ":1\r\n");
+    client_check(k[0], "IDEMPOTENT t2 " CALL, MISSING);
+    client_check(k[0], LOAD(1) "\r\nIDEMPOTENT t2 " CALL, LOADED ":1\r\n");
+    cluster_deinit(&c);
+}
+
 TEST(a_restarted_node_rejects_a_password_that_was_removed_meanwhile)
 {
     struct cluster c;

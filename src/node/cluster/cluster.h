@@ -375,7 +375,7 @@ void ring_put_request(const struct node *n, struct buf *out);
 void ring_on_peer_epoch(struct peer *p, uint64_t epoch);
 /* Requests the peer's map, unless this node has fetched it since the two last lost contact. */
 void ring_catch_up_with(struct peer *p);
-/* Call it when the connection to the peer is new, or the peer's silence ends. */
+/* Call it when the connection to the peer is new, or the silence of either node ends. */
 void ring_on_peer_return(struct peer *p);
 /* Returns true if this node has the maps of a majority of the nodes, and is still in contact with
  * those nodes. It then has every change of a setting that a client has seen confirmed. */

@@ -135,11 +135,19 @@ static bool all_nodes_have_epoch(struct node *n, uint64_t epoch)
     return all;
 }
 
-/* The other nodes regard a node as unreachable after a stall of this length. */
+/* The other nodes may have regarded this one as unreachable. They count an election timeout from
+ * its last heartbeat, which is up to one interval older than the stall. A second interval allows
+ * for the network. */
 static void note_stall(struct node *n)
 {
-    if (n->now > n->loop.last_iteration_at + n->config.timing.election_ms * MS)
-        n->cluster.map.returned_at = n->now;
+    struct map_sync_state *map = &n->cluster.map;
+    uint64_t since = n->loop.last_iteration_at;
+    uint64_t margin_ms = MUTANT(short_stall_unnoticed) ? 0 : 2 * n->config.timing.heartbeat_ms;
+    if (n->now + margin_ms * MS <= since + n->config.timing.election_ms * MS) return;
+    if (map->stall_noted_at > since) return;
+    map->stall_noted_at = map->returned_at = n->now;
+    NODE_FOR_EACH (n, i)
+        if (node_peer(n, i)) ring_on_peer_return(node_peer(n, i));
 }
 
 /* The wait is bounded, because a node without a majority must still answer its clients. */
