@@ -156,7 +156,8 @@ struct sim_options {
     /* groups and nodes that took the position of one that was merged away or removed */           \
     X(group_positions_reused) X(node_positions_reused)                                             \
     /* counters of membership changes and administrative commands */                               \
-    X(elastic) X(witnesses) X(witness_votes) X(witness_last_copies) X(witness_reseeds) X(deploy_checks) X(joins) X(joined)             \
+    X(elastic) X(witnesses) X(witness_votes) X(witness_last_copies) X(witness_reseeds)             \
+    X(deploy_checks) X(joins) X(joined)                                                            \
     X(joins_rejected) X(wipes) X(lost_nodes_replaced) X(long_outage) X(removed)                    \
     X(replicas_created) X(replicas_dropped) X(snapshots_sent) X(snapshots_installed)               \
     X(snapshots_resumed) X(configs) X(learners) X(replicas_removed) X(splits) X(split_replicas)    \
