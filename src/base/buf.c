@@ -106,8 +106,15 @@ void buf_varint(struct buf *b, uint64_t v)
 
 void buf_blob(struct buf *b, struct bytes s)
 {
-    s.size < 128 ? buf_u8(b, (uint8_t)s.size) : buf_varint(b, s.size);
-    buf_append_bytes(b, s);
+    if (s.size >= 128) {
+        buf_varint(b, s.size);
+        buf_append_bytes(b, s);
+        return;
+    }
+    uint8_t *at = buf_reserve(b, s.size + 1);
+    b->size += s.size + 1;
+    *at = (uint8_t)s.size;
+    if (s.size) memcpy(at + 1, s.data, s.size);
 }
 
 struct bytes reader_take(struct reader *r, size_t size)
