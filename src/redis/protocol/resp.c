@@ -31,11 +31,16 @@ enum line { LINE_WHOLE, LINE_PART, LINE_BAD, LINE_LONG };
 static inline enum line take_number(const uint8_t *p, const uint8_t *end, int64_t *v,
                                     const uint8_t **next)
 {
-    /* fast path: most numbers have one digit */
+    /* fast paths: most numbers have one digit, and most lengths of keys have two */
     if (end - p >= 3 && p[1] == '\r' && p[2] == '\n') {
         *v = p[0] - '0';
         *next = p + 3;
         return *v >= 0 && *v <= 9 ? LINE_WHOLE : LINE_BAD;
+    }
+    if (end - p >= 4 && p[2] == '\r' && p[3] == '\n' && p[0] >= '1' && p[0] <= '9') {
+        *v = (p[0] - '0') * 10 + p[1] - '0';
+        *next = p + 4;
+        if (p[1] >= '0' && p[1] <= '9') return LINE_WHOLE;
     }
     size_t left = (size_t)(end - p), max = left < NUMBER_LINE_MAX ? left : NUMBER_LINE_MAX;
     const uint8_t *cr = max ? memchr(p, '\r', max) : NULL;
