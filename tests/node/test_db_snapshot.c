@@ -613,7 +613,7 @@ TEST(no_read_bypasses_a_transaction_that_has_validated_its_read_only_groups)
 TEST_MAIN
 
 /* When a client catches up with its output, the node looks for a transaction to wake. */
-TEST(a_dump_for_a_slow_reader_is_not_taken_for_a_transaction)
+static void dump_for_slow_reader(bool stops)
 {
     struct cluster c;
     cluster_init(&c, 1, 1, 1);
@@ -631,11 +631,25 @@ TEST(a_dump_for_a_slow_reader_is_not_taken_for_a_transaction)
     client_pause_reads(k, true);
     client_sendf(k, "SYNC");
     cluster_run(&c, 2000);
+    for (bool done = !stops; !done; cluster_run(&c, 10)) {
+        world_enter(c.w, 0);
+        done = node_stop(c.member[0].node);
+        world_leave(c.w, 0);
+    }
+    if (stops) cluster_kill(&c, 0);
     client_pause_reads(k, false);
     for (int i = 0; i < 1000 && k->conn; i++) cluster_run(&c, 10);
     assert_null(k->conn);
-    assert_memory_equal(k->got.data + strlen("$EOF:"), k->got.data + k->got.size - 40, 40);
+    bool is_whole = !memcmp(k->got.data + strlen("$EOF:"), k->got.data + k->got.size - 40, 40);
+    assert_int_equal(is_whole, !stops);
     cluster_deinit(&c);
+}
+
+/* A node that stops looks for the transactions of its clients. */
+TEST(a_dump_for_a_slow_reader_is_not_taken_for_a_transaction)
+{
+    dump_for_slow_reader(false);
+    dump_for_slow_reader(true);
 }
 
 TEST(a_dump_ends_with_its_clients_input)
