@@ -1,5 +1,6 @@
 /* Implements internal_requests.h. */
 #include "internal_requests.h"
+#include "node/coordinator/txn_coordinator.h"
 #include "node/cluster/cluster.h"
 #include "node/features/jobs/internal.h"
 #include "node/frontend/frontend.h"
@@ -78,4 +79,11 @@ bool internal_has_replica(const struct node *n, uint32_t group)
 {
     const struct group *g = group_find(n, group);
     return g && g->replica;
+}
+
+bool internal_coordinates_in_phase(struct node *n, uint8_t phase)
+{
+    LIST_FOR_EACH (struct transaction, t, &n->coordinator.txns, link)
+        if (t->machine.phase == phase) return true;
+    return false;
 }

@@ -9,6 +9,7 @@
 #include "redis/internal/participant.h"
 #include "shard/effects.h"
 #include "ring/ring.h"
+#include "txn/twopc.h"
 
 /* Keys a, b, c and d are in slots 15495, 3300, 7365 and 11298, in four different groups. */
 TEST(commands_take_keys_of_any_groups)
@@ -219,6 +220,38 @@ static int64_t info(struct cluster *c, uint32_t node, const char *name)
 }
 
 /* There are so many keys that each group locks and reads them in pieces. */
+static void run_until_phase(struct cluster *c, uint32_t node, enum txn_phase phase)
+{
+    for (uint64_t until = world_now(c->w) + 5000 * MILLISECOND; world_now(c->w) < until;) {
+        assert_true(world_step(c->w));
+        if (internal_coordinates_in_phase(c->member[node].node, phase)) return;
+    }
+    fail_msg("no transaction has reached phase %d", phase);
+}
+
+/* The coordinator loses the votes, and is cut off again when it asks for the outcome. */
+TEST(a_coordinator_that_cannot_learn_the_outcome_replies_by_the_deadline)
+{
+    SCOPED_BUF reply = {0};
+    struct cluster c;
+    cluster_init(&c, 3, 4, 3);
+    cluster_run(&c, 5000); /* leaderships have stopped moving */
+    uint32_t node = 0;
+    while (node == cluster_leader(&c, 0) || node == cluster_leader(&c, 3)) node++;
+    struct client *k = client_open(&c, node);
+    uint64_t began = world_now(c.w);
+    client_sendf(k, "MSET {a} 1 {b} 1");
+    run_until_phase(&c, node, TXN_VOTING);
+    for (uint32_t i = 0; i < 3; i++) world_block(c.w, i, node, i != node);
+    cluster_run(&c, 2000);
+    cluster_isolate(&c, node, false);
+    run_until_phase(&c, node, TXN_RESOLVING);
+    cluster_isolate(&c, node, true);
+    assert_true(bytes_starts_with(client_reply(k, &reply), "-UNKNOWN"));
+    assert_in_range(world_now(c.w) - began, 0, 10100 * MILLISECOND);
+    cluster_deinit(&c);
+}
+
 TEST(thousands_of_keys_are_locked_in_pieces_and_written_as_one)
 {
     enum { KEYS = 5000 };

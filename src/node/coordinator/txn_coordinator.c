@@ -236,6 +236,19 @@ static void handle_reply(struct transaction *t, uint32_t i, struct parsed_reply 
 
 static void on_reply(void *ctx, struct parsed_reply result);
 
+/* Returns the timeout of a request for the outcome, or 0 for the router's default. The coordinator
+ * cannot give up while such a request is in flight, so it must end by the client's deadline. */
+static uint64_t outcome_timeout_ns(const struct transaction *t)
+{
+    uint8_t phase = t->machine.phase;
+    bool awaited = phase == TXN_RESOLVING || phase == TXN_CONFIRMING_ABORT || phase == TXN_APPLYING;
+    if (!awaited || !t->r || MUTANT(outcome_outlasts_deadline)) return 0;
+    uint64_t until = t->deadline > t->r->deadline ? t->deadline : t->r->deadline;
+    if (until < t->commit_until) until = t->commit_until;
+    uint64_t left = until > t->node->now ? until - t->node->now : 1;
+    return left < REQUEST_DEADLINE ? left : 0;
+}
+
 static void send_as(struct transaction *t, uint32_t i, uint64_t seq, bool locks, const char *name,
                     const struct bytes *arg, uint32_t count)
 {
@@ -248,6 +261,7 @@ static void send_as(struct transaction *t, uint32_t i, uint64_t seq, bool locks,
     router_send(t->node, t->part[i].group,
                 &(struct router_command){name, arg, count, on_reply, a, a->step ? &a->report : NULL,
                                          &a->read_position, &a->compute_ns, .db = db,
+                                         .timeout_ns = outcome_timeout_ns(t),
                                          .follow_epoch = t->r ? t->r->follow_epoch : 0});
 }
 
@@ -395,7 +409,7 @@ static void send_part(struct transaction *t, uint32_t i)
     struct bytes d = buf_bytes(&id);
     buf_u64(&number, p->token);
     transaction_stall_on_request(t, i);
-    if (p->last_effect == TXN_FX_PREPARE && !t->commit_until)
+    if ((p->last_effect == TXN_FX_PREPARE || p->last_effect == TXN_FX_APPLY) && !t->commit_until)
         t->commit_until = t->node->now + COMMIT_TIME_MIN + node_txn_allowance(t->node);
     switch (p->last_effect) {
     case TXN_FX_LOCK: send_lock(t, i); break;
