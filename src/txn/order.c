@@ -78,9 +78,13 @@ void order_note(struct order *o, uint64_t seq, struct order_event e)
     if (e.stage == ORDER_QUEUED && has_started(c)) c->last_behind = o->attempts;
     if (e.stage == ORDER_SENT && e.facts & ORDER_UNDECLARED) o->undeclared_group = e.group;
 
+    if (e.stage == ORDER_COORDINATED && c->stage == ORDER_LOCAL && o->undeclared)
+        o->batches_behind_undeclared = true;
+
     c->stage = e.stage;
     c->group = e.group;
     count(o, c, 1);
+    if (!o->holding) o->batches_behind_undeclared = false;
 }
 
 void order_note_prompt(struct order *o, uint64_t seq)
@@ -137,7 +141,9 @@ bool order_admit(struct order *o, uint32_t traits)
 bool order_prefers_batch(const struct order *o, uint32_t traits, uint32_t group, bool more_input)
 {
     if (o->strict) return o->holding || more_input;
-    return traits & ORDER_UNDECLARED && (o->holding || order_follows_undeclared(o, group));
+    if (MUTANT(script_stops_pipeline) && !(traits & ORDER_UNDECLARED)) return false;
+    if (o->holding) return traits & ORDER_UNDECLARED || o->batches_behind_undeclared;
+    return order_follows_undeclared(o, group);
 }
 
 /* ---- unfinished commands ---- */

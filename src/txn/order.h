@@ -19,6 +19,7 @@
  *   might take a shorter route, so it is queued if an earlier one is unfinished.
  * - S2. An unfinished command with undeclared keys may still need any group. Only commands for its
  *   own group may follow it, because a leader that returns it returns them too, unexecuted.
+ *   Any other one starts a series of transactions that share their commits (order_prefers_batch).
  * - S3. A command whose messages have another sender than those before it waits for earlier
  *   replies.
  *
@@ -95,12 +96,13 @@ struct order {
     uint64_t requests_end; /* follows the latest command that has been unfinished */
     /* The unfinished commands, and those of them with ORDER_HOLDS and with ORDER_UNDECLARED. */
     uint32_t unfinished, holding, undeclared;
-    uint32_t undeclared_group; /* S2 */
-    uint64_t epoch;            /* S1: the caller's count of changes when the oldest was sent */
-    uint32_t passers;          /* A1: a command with one of these traits may pass */
-    bool awaits_replies;       /* A2, A3 */
-    bool strict;               /* ordered-pipelines; the caller sets it */
-    bool halted;               /* Q2; the caller sets it */
+    uint32_t undeclared_group;      /* S2 */
+    uint64_t epoch;                 /* S1: the caller's count of changes when the oldest was sent */
+    uint32_t passers;               /* A1: a command with one of these traits may pass */
+    bool batches_behind_undeclared; /* S2: the holders are such a series of transactions */
+    bool awaits_replies;            /* A2, A3 */
+    bool strict;                    /* ordered-pipelines; the caller sets it */
+    bool halted;                    /* Q2; the caller sets it */
     struct {
         uint64_t end;        /* follows the latest command that may publish */
         uint64_t waiter_end; /* follows the latest one that S3 has delayed */

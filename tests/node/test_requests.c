@@ -660,6 +660,29 @@ TEST(mixed_pipelines_of_several_connections_are_answered_promptly)
     cluster_deinit(&c);
 }
 
+TEST(a_pipeline_with_scripts_of_many_groups_shares_its_commits)
+{
+    enum { COUNT = 400 };
+    struct cluster c;
+    SCOPED_BUF text = {0};
+    SCOPED_BUF expected = {0};
+    cluster_init(&c, 3, 8, 0);
+    cluster_run(&c, 5000); /* leaderships have stopped moving */
+    for (uint32_t i = 0; i < 3; i++) world_disk(c.w, i)->write_ns = 5 * MILLISECOND;
+    struct client *k = client_open(&c, 0);
+    for (int i = 0; i < COUNT; i++) {
+        buf_printf(&text, "EVAL \"return redis.call('INCR', KEYS[1])\" 1 s%d\r\nINCR k%d\r\n", i,
+                   i);
+        buf_printf(&expected, ":1\r\n:1\r\n");
+    }
+    buf_u8(&expected, 0);
+    uint64_t began = world_now(c.w);
+    client_send(k, buf_bytes(&text));
+    client_expect(k, (const char *)expected.data);
+    assert_in_range(world_now(c.w) - began, 0, COUNT / 2 * 5 * MILLISECOND);
+    cluster_deinit(&c);
+}
+
 /* The pipeline reaches its leader after a hand-over, and returns. The leadership then moves again
  * after `again_ms`, unless that is negative. */
 static void resend_run(bool local, int again_ms)
