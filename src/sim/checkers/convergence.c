@@ -331,6 +331,17 @@ static bool merge_waits_for_down_node(const struct convergence *t, const struct 
            !right.group.sealed && waits_for_down_node(t, &right.group);
 }
 
+/* Returns true if such moves use up moves-max, so that no other move can start. */
+static bool all_moves_wait(const struct convergence *t)
+{
+    struct ring_row row;
+    uint32_t waiting = 0;
+    for (uint32_t g = 0; g < t->s->groups; g++)
+        waiting += node_ring_row(t->map, RING_ROW_GROUP, t->s->group_id[g], &row) &&
+                   !ring_is_merged_away(&row.group) && waits_for_down_node(t, &row.group);
+    return waiting && waiting >= t->settings.moves_max;
+}
+
 static bool group_converged(struct convergence *t, uint32_t g)
 {
     struct ring_row row;
@@ -351,7 +362,7 @@ static bool group_converged(struct convergence *t, uint32_t g)
                              "group %u: its configuration is from position %" PRIu64
                              ", but the cluster map has position %" PRIu64,
                              g, position, r->config_position);
-    if (t->enough && !waits && c->count != t->settings.replicas)
+    if (t->enough && !waits && c->count != t->settings.replicas && !all_moves_wait(t))
         return NOT_CONVERGED(
             t, "group %u has %u members, but the replication factor is %u and %u nodes are serving",
             g, c->count, t->settings.replicas, t->serving);
