@@ -135,7 +135,7 @@ enum wal_space_state {
     WAL_SPACE_RESERVE,
     WAL_SPACE_SCARCE, /* Less than half a segment is left. */
     WAL_SPACE_LAST,   /* Less than a quarter of a segment is left. */
-    WAL_SPACE_NONE,   /* Less than an eighth of a segment is left. */
+    WAL_SPACE_NONE,   /* Less than an eighth of a segment is left, or no data fits. */
 };
 enum wal_space_state wal_space_state(const struct wal *l);
 

@@ -267,7 +267,7 @@ static enum wal_space_state current_space_state(const struct wal *l)
 {
     if (has_no_next_segment(l)) {
         uint64_t left = tail_free_bytes(l), segment = l->options.segment_bytes;
-        if (left < segment / 8) return WAL_SPACE_NONE;
+        if (left < segment / 8 || !wal_can_store(l, 1, WAL_USE_DATA)) return WAL_SPACE_NONE;
         if (left < segment / 4) return WAL_SPACE_LAST;
         return left < segment / 2 ? WAL_SPACE_SCARCE : WAL_SPACE_RESERVE;
     }

@@ -620,9 +620,12 @@ TEST(a_full_disk_delays_appends_until_space_is_available)
     rig_settle(&g);
     assert_int_equal(wal_space_state(g.l), WAL_SPACE_RESERVE);
     while (wal_space_state(g.l) != WAL_SPACE_NONE) {
+        assert_true(wal_can_store(g.l, 1, WAL_USE_DATA)); /* the leader relies on the state */
         rig_append_entry(&g, 1, next++, 1, filler(3000));
         rig_settle(&g);
     }
+    rig_append_entry(&g, 1, next++, 1, filler(3000)); /* this takes the room for an election */
+    rig_settle(&g);
     assert_int_equal(wal_space_state(g.l), WAL_SPACE_NONE);
     uint64_t synced = wal_synced(g.l);
     for (int i = 0; i < 30; i++) rig_append_entry(&g, 1, next++, 1, filler(3000));
