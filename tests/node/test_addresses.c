@@ -107,6 +107,21 @@ TEST(a_majority_recovers_after_one_of_its_connections_is_silently_dropped)
     }
 }
 
+/* The silent connection stands for one to a process whose machine has lost power. */
+TEST(an_unanswered_handshake_is_repeated_soon_after_the_peer_has_connected)
+{
+    struct cluster c;
+    cluster_init(&c, 3, 1, 3);
+    cluster_kill(&c, 0);
+    world_pause(c.w, 1, 300 * MILLISECOND);
+    cluster_start(&c, 0);
+    cluster_run(&c, 200);
+    world_drop_connections(c.w, 0, 1);
+    cluster_run(&c, 2500);
+    assert_true(node_is_reachable(c.member[0].node, 2));
+    cluster_deinit(&c);
+}
+
 TEST(a_node_that_receives_nothing_after_a_slow_handshake_becomes_unreachable)
 {
     for (uint64_t start_us = 0; start_us < 40000; start_us += 500) {

@@ -570,6 +570,7 @@ static struct peer *in_hello(struct node *n, struct io_conn *c, const struct wir
     if (p->state_valid_at >= p->echo_awaited_since && !MUTANT(dropped_connection_kept))
         p->echo_awaited_since = n->now;
     p->in = c;
+    p->in_since = n->now;
     handshake_remove(n, c);
     io_conn_set_user(c, p);
     io_conn_set_limit(c, WIRE_HEAD + WIRE_FRAME_MAX);
@@ -722,6 +723,11 @@ static void close_if_overdue(struct peer *p)
 {
     bool extends = peer_is_in_handshake(p) && !MUTANT(handshake_timeout_short);
     uint64_t deadline = p->dial_at + (extends ? PEER_HANDSHAKE_NS : node_allowance(p->node, p->id));
+    /* A peer that has connected since the dial began may have restarted, and then never answers. */
+    uint64_t sooner = p->in_since + PEER_CONNECT_NS + node_allowance(p->node, p->id);
+    bool is_outlived = p->in && p->in_since + PEER_CONNECT_NS > p->dial_at;
+    if (is_outlived && sooner < deadline && !MUTANT(handshake_with_dead_process_kept))
+        deadline = sooner;
     if (!p->out || p->out_ready || !node_due(p->node, deadline)) return;
     io_conn_close(p->out, false);
     out_down(p);

@@ -65,6 +65,7 @@ struct peer {
     uint64_t state_valid_at;
     uint64_t echo_awaited_since; /* a handshake after which the peer must echo a heartbeat */
     struct io_conn *in;          /* dialled by the peer; set after its HELLO */
+    uint64_t in_since;           /* the time of that HELLO */
     uint64_t dial_at, backoff;
     bool knows_my_disk; /* it has recorded this node's disk id */
     bool removed;       /* removed from the cluster; freed in the next loop iteration */
