@@ -368,6 +368,15 @@ static size_t skip_silent(const struct version *v, size_t count, bool *at)
     return last;
 }
 
+/* Before FEED CREATE has replied, a coordinator may not know of the feed. Its batch then reports
+ * only the last version of a key, which G29 allows. */
+static void skip_early_batches(const struct serial_copies *c, const struct version *v, size_t count,
+                               bool *at)
+{
+    for (size_t i = 1; i + 1 < count && v[i].write && v[i].write->moment < c->feed_created; i++)
+        at[i] |= at[i - 1] && v[i + 1].write && v[i + 1].write->moment == v[i].write->moment;
+}
+
 /* Follows the events with the set of the versions at which the feed can be. The last event may be
  * from the middle of a transaction, so it need not match. */
 static void check_feed(struct serial_copies *c, const struct key *k)
@@ -382,6 +391,7 @@ static void check_feed(struct serial_copies *c, const struct key *k)
     size_t last = skip_silent(v, count, at), done = 0;
     for (; matches && done < events; done++) {
         matches = false;
+        skip_early_batches(c, v, count, at);
         for (size_t i = count; i--;) {
             at[i] = (at[i] || (i && at[i - 1])) && is_reported(&v[i], event[done], shift_ms);
             matches |= at[i];
