@@ -462,6 +462,18 @@ TEST(a_row_that_nearly_fills_a_log_entry_is_applied_beside_many_small_ones)
     stop(&t);
 }
 
+TEST(a_search_index_does_not_lower_the_size_of_a_row_that_a_standby_accepts)
+{
+    struct pair t;
+    start_primary(&t, 1, 1);
+    site_command(&t.a, "FT.CREATE index PREFIX 1 doc: SCHEMA title TEXT");
+    start_standby(&t, 1, 2, 0);
+    site_command(&t.a, "EVAL \"redis.call('hset',KEYS[1],'f',('x'):rep(500000))\" 1 h");
+    await_current(&t.b, &t.a);
+    client_check(client_open(&t.b.c, 0), "HSTRLEN h f", ":500000\r\n");
+    stop(&t);
+}
+
 TEST(a_row_that_exceeds_the_standbys_log_entries_arrives_once_they_are_larger)
 {
     struct pair t;

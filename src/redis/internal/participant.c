@@ -429,15 +429,18 @@ void txn_prepare(struct view *v, const struct cmd_args *a, struct reply *out)
     if (!slots_fit(v, r.effects)) return reply_error(out, ERR_OTHER_SLOTS);
     if (!follow_permits_commit(v, r.effects)) return;
     /* The commit cannot be refused, and also writes derived rows. The leader measures them
-     * (txn_preview_commit), but a further change feed, for example, may begin meanwhile. */
+     * (txn_preview_commit), but a further change feed, for example, may begin meanwhile. A
+     * standby derives no rows, and has to accept whatever its primary has written. */
+    bool is_standby = v->follow.attached == FOLLOW_STANDBY && !MUTANT(standby_keeps_room_for_index);
+    bool derives = v->changes.notes && !is_standby;
     size_t room = v->effects_max > RECORD_SPARE ? v->effects_max - RECORD_SPARE : 0;
-    size_t record_max = v->changes.notes ? room / 3 : room;
+    size_t record_max = derives ? room / 3 : room;
     if (a->v[4].size > record_max) {
         reply_errorf(out,
                      "ERR the command would write more than %zu KiB in one group, the limit for a "
                      "cross-group or BEGIN transaction%s; nothing was changed, do it in parts",
                      record_max >> 10,
-                     v->changes.notes ? " while a change feed or a search index exists" : "");
+                     derives ? " while a change feed or a search index exists" : "");
         return;
     }
     if (v->objids.exhausted && write_set_needs_objids(r.effects)) {
