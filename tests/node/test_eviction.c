@@ -631,7 +631,29 @@ TEST(a_commit_that_eviction_cannot_make_room_for_succeeds_late)
     client_check(txn, "BEGIN\r\nAPPEND large x", OK ":10001\r\n");
     client_check(k, "CONFIG SET maxmemory 5000 maxmemory-policy allkeys-lru", OK);
     cluster_run(&c, 2900); /* until just before the next keepalive */
+    uint64_t began = world_now(c.w);
     client_check(txn, "COMMIT", OK);
+    client_check(k, "SET other 1", OK);
+    assert_true(world_now(c.w) - began < 2000 * MILLISECOND);
+    cluster_deinit(&c);
+}
+
+TEST(a_write_that_times_out_behind_eviction_names_that_cause)
+{
+    struct cluster c;
+    cluster_init(&c, 1, 1, 1);
+    struct client *k = client_in(&c, 0, 0), *reader = client_in(&c, 0, 0);
+    client_check(k, "SETRANGE large 9999 x", ":10000\r\n");
+    client_check(reader, "BEGIN TIMEOUT 60000\r\nSTRLEN large", OK ":10000\r\n");
+    client_check(k, "CONFIG SET maxmemory 5000 maxmemory-policy allkeys-lru", OK);
+    cluster_run(&c, 100);
+    client_sendf(k, "SET other 1");
+    for (int i = 0; i < 11; i++) {
+        cluster_run(&c, 1000);
+        client_check(reader, "STRLEN large", ":10000\r\n");
+    }
+    buf_u8(&k->got, 0);
+    assert_non_null(strstr((const char *)k->got.data, "eviction"));
     cluster_deinit(&c);
 }
 

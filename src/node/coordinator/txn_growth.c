@@ -6,7 +6,8 @@
  * 1. Before a request takes locks, for the size of its arguments in the client's database.
  * 2. After it has run, if it adds much more than that, or adds to another database. A request that
  *    is refused then starts again, and waits without locks. An interactive transaction cannot start
- *    again, so its COMMIT waits with the locks.
+ *    again, so its COMMIT waits with the locks. That wait is short, because those locks may keep
+ *    eviction from making room for any writer.
  *
  * A transaction waits for at most half of its time, so back-pressure alone never fails it. */
 #include "node/coordinator/txn_coordinator.h"
@@ -15,6 +16,7 @@
 
 /* Keys take more space than their arguments. This much more is not worth a second run. */
 #define ESTIMATE_FACTOR 2
+#define COMMIT_WAIT_MAX (1000 * MS)
 
 static bool features_admit(struct node *n, uint64_t dbs, size_t bytes)
 {
@@ -40,8 +42,11 @@ bool txn_growth_admit(struct transaction *t)
     if (!g->measured && is_new(t) && may_grow(r))
         *g = (struct txn_growth){.dbs = 1ull << r->db, .bytes = r->charge.args_bytes};
     if (!(g->dbs & t->node->replicas.db_limits.limited_dbs) || r->follow_epoch) return true;
+    bool has_locks = t->kind == TXN_KIND_INTERACTIVE && !MUTANT(commit_blocks_eviction_for_long);
+    uint64_t wait_max = has_locks ? COMMIT_WAIT_MAX : REQUEST_DEADLINE / 2;
     /* The time of a pipelined request starts only when its turn comes. */
-    bool overdue = !t->batching.pipelined && t->node->now + REQUEST_DEADLINE / 2 > t->deadline;
+    bool overdue =
+        !t->batching.pipelined && t->node->now + (REQUEST_DEADLINE - wait_max) > t->deadline;
     if (!overdue && !features_admit(t->node, g->dbs, g->bytes)) return false;
     g->dbs = 0;
     return true;

@@ -11,6 +11,9 @@ static const char *const texts[] = {
                      "link to its leader" NOT_EXECUTED,
     [TIMEOUT_STORAGE] = "TRYAGAIN overloaded: this command timed out because the disks of its "
                         "group do not keep up" NOT_EXECUTED,
+    [TIMEOUT_EVICTION] = "TRYAGAIN overloaded: this command timed out waiting for eviction to make "
+                         "room below maxmemory; open transactions may have locked the keys to "
+                         "evict" NOT_EXECUTED,
     [TIMEOUT_DISK_FULL] = ERR_LOG_FULL,
     [TIMEOUT_LONG] = "TRYAGAIN this command is long-running and timed out, including its wait "
                      "behind other long commands; nothing was changed, send it again or in parts",
@@ -45,6 +48,9 @@ enum timeout_cause request_timeout_cause(const struct request *r)
     if (r->offload.long_running || r->staged) return TIMEOUT_LONG;
     if (r->wait_reason == WAIT_APPLY && r->command->flags & CMD_WRITE && group_delays_deletes(g))
         return TIMEOUT_DISK_FULL;
+    if (r->wait_reason == WAIT_APPLY && command_may_grow_database(r->command) &&
+        r->node->replicas.db_limits.delayed_dbs & (r->more_dbs | 1ull << r->db))
+        return TIMEOUT_EVICTION;
     if (r->wait_reason == WAIT_APPLY)
         return g->reconcile.draining ? TIMEOUT_MOVING : TIMEOUT_STORAGE;
     return r->origin.node ? TIMEOUT_PIPELINE : TIMEOUT_BUSY; /* it has not been tried yet */
@@ -57,6 +63,7 @@ void timeout_count(struct node *n, enum timeout_cause cause)
     case TIMEOUT_LOCKED: n->stats.refused_locked++; break;
     case TIMEOUT_DISK_FULL: n->stats.refused_full++; break;
     case TIMEOUT_BUSY:
+    case TIMEOUT_EVICTION:
     case TIMEOUT_STORAGE: n->stats.refused_overload++; break;
     default: n->stats.refused_timeout++;
     }

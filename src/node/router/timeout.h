@@ -11,6 +11,7 @@ enum timeout_cause {
     TIMEOUT_LOCKED,
     TIMEOUT_BUSY,
     TIMEOUT_STORAGE,
+    TIMEOUT_EVICTION,
     TIMEOUT_DISK_FULL, /* the group has no space even for deletes (replica/disk_space.h) */
     TIMEOUT_LONG,
     TIMEOUT_PIPELINE,
