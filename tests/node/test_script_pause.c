@@ -450,6 +450,32 @@ TEST(a_long_script_delays_no_other_key_and_is_killed_from_any_node)
     rig_deinit(&r);
 }
 
+/* Neither command can run on another thread. The subscriber gets the message once. */
+TEST(a_long_exec_that_publishes_or_scans_runs_in_turns)
+{
+    static const char *const endings[][2] = {{"PUBLISH news x", ":1\r\n"}, {"DBSIZE", ":1\r\n"}};
+    enum { READS = 200 };
+    struct rig r;
+    rig_init(&r, 3);
+    struct client *subscriber = client_open(&r.c, r.leader);
+    client_check(subscriber, "SUBSCRIBE news", "*3\r\n$9\r\nsubscribe\r\n$4\r\nnews\r\n:1\r\n");
+    for (uint32_t i = 0; i < 4; i++) {
+        struct client *k = client_open(&r.c, i / 2 ? r.leader : r.other);
+        uint64_t yields = TOTAL(&r, script_yields);
+        client_check(k, "SETRANGE a 20000 x\r\nMULTI", ":20001\r\n" OK);
+        for (int j = 0; j < READS; j++) client_check(k, "BITCOUNT a", QUEUED);
+        client_check(k, endings[i % 2][0], QUEUED);
+        client_check(k, "EXEC", "*201\r\n");
+        for (int j = 0; j < READS; j++) client_expect(k, ":4\r\n");
+        client_expect(k, endings[i % 2][1]);
+        assert_true(TOTAL(&r, script_yields) > yields);
+        if (i % 2 == 0)
+            client_expect(subscriber, "*3\r\n$7\r\nmessage\r\n$4\r\nnews\r\n$1\r\nx\r\n");
+    }
+    assert_int_equal(subscriber->got.size, 0);
+    rig_deinit(&r);
+}
+
 TEST(a_long_script_between_begin_and_commit_is_killed_with_its_transaction)
 {
     struct rig r;

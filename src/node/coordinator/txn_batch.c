@@ -367,7 +367,7 @@ static void evaluate_member(struct transaction *t, const struct transaction *m)
     transaction_prepare_view(t, v);
     v->effects_max = effects_bytes_max(t->node);
     change_note_boundary(v, (uint8_t)(1 + t->batching.batch->next));
-    transaction_run_inline(t, v, true);
+    transaction_run_inline(t, v);
     t->r = own;
 }
 

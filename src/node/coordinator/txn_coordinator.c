@@ -551,7 +551,7 @@ static struct transaction *start_retry(struct transaction *t)
     next->following = t->following;
     next->eval.at_leader = t->eval.at_leader;
     next->eval.long_running =
-        t->eval.long_running && script_is_contained_in(next->r->command, &next->r->args);
+        t->eval.long_running && script_runs_in_turns(next->r->command, &next->r->args);
     transaction_stall_carry_over(t, next);
     next->begin_at =
         n->now + prng_below(&n->random, (wait < BACKOFF_MS_MAX ? wait : BACKOFF_MS_MAX) * MS) + 1;
@@ -948,9 +948,10 @@ static bool is_killable(const struct transaction *t)
         return false;
     /* The head of a running batch has finished, and a long member soon runs alone. */
     if (t->stage == TXN_STAGE_MEMBER || txn_batch_is_running(t)) return false;
+    if (!script_is_contained_in(t->r->command, &t->r->args)) return false;
     if (t->kind == TXN_KIND_INTERACTIVE || t->eval.script) return t->eval.script;
     bool old = t->stage >= TXN_STAGE_RUNNING && t->node->now - t->began_at >= KILL_AFTER;
-    return (old || t->eval.long_running) && script_is_contained_in(t->r->command, &t->r->args);
+    return old || t->eval.long_running;
 }
 
 uint32_t txn_kill_scripts(struct node *n)

@@ -359,9 +359,9 @@ void transaction_offload_done(struct transaction *t, struct view *v);
 /* The steps of an evaluation, for the members of a batch. */
 /* Resets the limits and counters that apply to each command of a transaction separately. */
 void transaction_reset_evaluation(struct transaction *t);
-/* Runs the command on the event loop, on a view that transaction_prepare_view has set up. If
- * `bounded` is set, the view refuses a long command with VIEW_LONG_RUNNING. */
-void transaction_run_inline(struct transaction *t, struct view *v, bool bounded);
+/* Runs the command on the event loop, on a view that transaction_prepare_view has set up. The
+ * view refuses a long command with VIEW_LONG_RUNNING. */
+void transaction_run_inline(struct transaction *t, struct view *v);
 /* Requests the locks or rows that the run on `v` lacked. May instead reject or retry `t`. */
 void transaction_fetch_missing(struct transaction *t, const struct view *v);
 /* Upgrades shared locks on keys that the evaluation wrote, which happens when a read finds an

@@ -603,7 +603,7 @@ static bool script_must_pause(struct transaction *t)
 {
     if (!t->eval.long_running && (t->fetches < SCRIPT_RESTARTS || MUTANT(script_restarts)))
         return false;
-    return script_is_contained_in(t->r->command, &t->r->args) &&
+    return script_runs_in_turns(t->r->command, &t->r->args) &&
            (t->eval.long_running || t->fetches >= SCRIPT_RESTARTS_MAX ||
             transaction_script_reserve(t));
 }
@@ -615,11 +615,11 @@ void transaction_reset_evaluation(struct transaction *t)
     t->eval.long_running = false;
 }
 
-void transaction_run_inline(struct transaction *t, struct view *v, bool bounded)
+void transaction_run_inline(struct transaction *t, struct view *v)
 {
     struct node *n = t->node;
     uint64_t before = io_now(n->io);
-    if (bounded) v->work_max = replica_inline_ns_max(n, t->r->command, &t->r->args);
+    v->work_max = replica_inline_ns_max(n, t->r->command, &t->r->args);
     struct crash_note note = {.on_crash = last_reply_to_request, .ctx = t->r};
     crash_note_push(&note);
     transaction_run(t, v, &t->reply);
@@ -637,30 +637,29 @@ void transaction_run_inline(struct transaction *t, struct view *v, bool bounded)
 static bool lookahead_needs_thread(const struct transaction *t, const struct view *v)
 {
     return v->missed && !v->refused && v->work > v->work_max && !t->batching.promoted &&
-           !script_is_contained_in(t->r->command, &t->r->args) && !MUTANT(lookahead_stays_inline);
+           !script_runs_in_turns(t->r->command, &t->r->args) && !MUTANT(lookahead_stays_inline);
 }
 
 /* Evaluates the command, or EXEC with all its commands. An interactive transaction sees the writes
- * of its earlier commands. If `bounded` is set, a long evaluation moves to a worker thread. */
-static void evaluate(struct transaction *t, bool bounded)
+ * of its earlier commands. A long evaluation moves to a worker thread. */
+static void evaluate(struct transaction *t)
 {
     struct view *v = t->view ? t->view : &t->node->view;
     transaction_prepare_view(t, v);
-    transaction_run_inline(t, v, bounded);
+    transaction_run_inline(t, v);
     if (lookahead_needs_thread(t, v)) t->eval.long_running = true;
-    if (v->refused != VIEW_LONG_RUNNING || !bounded) return on_evaluated(t, v, false);
+    if (v->refused != VIEW_LONG_RUNNING) return on_evaluated(t, v, false);
     if (t->batching.promoted) return transaction_reject(t);
     undo_command(t);
     t->eval.long_running = true;
-    script_is_contained_in(t->r->command, &t->r->args) ? evaluate_script(t)
-                                                       : transaction_offload(t);
+    script_runs_in_turns(t->r->command, &t->r->args) ? evaluate_script(t) : transaction_offload(t);
 }
 
 void transaction_offload_done(struct transaction *t, struct view *v)
 {
     if (v->refused != VIEW_LOCKED) return on_evaluated(t, v, false);
     undo_command(t);
-    evaluate(t, false); /* run on the event loop up to the keys that are not locked */
+    evaluate_script(t); /* only the event loop can lock the keys that the command has found */
 }
 
 /* Checks and stores the token of a COMMIT, if it has one, and writes the reply. Returns the same as
@@ -734,5 +733,5 @@ void transaction_evaluate(struct transaction *t)
     else if (slice_is_over(t->node))
         transaction_yield(t);
     else
-        evaluate(t, true);
+        evaluate(t);
 }

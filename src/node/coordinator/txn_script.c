@@ -1,6 +1,6 @@
-/* Runs a request that contains scripts on a stack of its own, so that it can pause instead of
- * restarting (docs/concepts/scripts.md). The run has its own Lua state and view. It pauses in three
- * cases:
+/* Runs a long request that cannot leave the event loop (script_runs_in_turns) on a stack of its
+ * own, so that it can pause instead of restarting (docs/concepts/scripts.md). The run has its own
+ * Lua state and view. It pauses in three cases:
  *
  * - A command lacks a lock or a row. The transaction fetches it as for any other evaluation, and
  *   only that command is repeated.
@@ -21,6 +21,7 @@
 #include "node/coordinator/txn_coordinator.h"
 #include "node/router/last_reply.h"
 #include "node/core/rtt.h"
+#include "redis/command/script.h"
 #include "shard/lookahead.h"
 
 #define SPARES_MAX       8u         /* idle stacks and Lua states that are kept for reuse */
@@ -410,7 +411,8 @@ void transaction_script_run(struct transaction *t)
     } else if (t->kind != TXN_KIND_INTERACTIVE &&
                n->now + COMMIT_MARGIN + node_cluster_allowance(n) > t->deadline) {
         timeout_count(n, TIMEOUT_LONG);
-        transaction_reject_with(t, ERR_DEADLINE);
+        bool has_script = script_is_contained_in(t->r->command, &t->r->args);
+        transaction_reject_with(t, has_script ? ERR_DEADLINE : timeout_text(TIMEOUT_LONG));
     } else if (!budget_available(n)) {
         transaction_reject_with(t, ERR_MEMORY);
     } else if (slice_is_over(n)) {

@@ -18,7 +18,11 @@
 
 #define ITEMS_MAX  (32u << 20) /* bytes of all queued commands */
 #define GROWTH_MAX (8u << 20)  /* bytes that the replies of local commands may add */
-#define COUNT_MAX  (RESP_ARGS_MAX - 3)
+/* The CPU time for the commands that this node runs itself. They cannot pause, and the first ones
+ * that are not CMD_FAST are not counted. */
+#define LOCAL_NS_MAX     (20 * MS)
+#define LOCAL_FREE_COUNT 16
+#define COUNT_MAX        (RESP_ARGS_MAX - 3)
 /* bytes of a connection's watches, which are sent with its EXEC */
 #define WATCH_MAX            (4u << 20)
 #define WATCH_OVERHEAD_BYTES 32 /* at most, per watched key (redis/command/multi.h) */
@@ -252,8 +256,9 @@ struct exec_databases {
 
 /* If the item is a local command, runs it and replaces the item with its reply, which is stored in
  * `own`. A SELECT that changes the database after the first command on keys stays in place, because
- * the leader must see it. `early` reads the replies that were saved when commands were queued. */
-static void run_local_item(struct client *c, struct bytes *item, struct buf *own,
+ * the leader must see it. `early` reads the replies that were saved when commands were queued.
+ * Returns true if it has run a command that may be slow. */
+static bool run_local_item(struct client *c, struct bytes *item, struct buf *own,
                            struct reader *early, struct exec_databases *dbs)
 {
     SCOPED_BUF storage = {0};
@@ -271,29 +276,47 @@ static void run_local_item(struct client *c, struct bytes *item, struct buf *own
         if (!dbs->begun || c->db == dbs->last) *item = buf_bytes(own);
         if (!dbs->begun) dbs->first = c->db;
         dbs->last = c->db;
+        return !(cmd->flags & CMD_FAST);
     } else {
         dbs->begun = true;
     }
+    return false;
+}
+
+/* Returns 0 in the simulator. */
+static uint64_t loop_cpu_ns(const struct node *n)
+{
+    const struct node_callbacks *c = &n->config.callbacks;
+    return c->thread_cpu_ns ? c->thread_cpu_ns(c->ctx) : 0;
 }
 
 /* Fills in the items of `a` from the queued ones. Returns false, after writing an error, if the
- * replies of this node grow too large: a short command such as COMMAND DOCS has a long reply. */
+ * commands of this node take too long, or if their replies grow too large: a short command such as
+ * COMMAND DOCS has a long reply. */
 static bool run_local_items(struct client *c, const struct multi *m, struct cmd_args *a,
                             struct buf *own, struct exec_databases *dbs, struct reply *out)
 {
     struct reader r = reader_of(buf_bytes(&m->items)), early = reader_of(buf_bytes(&m->early));
     size_t growth = 0;
-    for (uint32_t i = 3; i < a->count && growth <= GROWTH_MAX; i++, own++) {
+    uint64_t began_ns = 0;
+    uint32_t slow_count = 0;
+    bool is_long = false;
+    for (uint32_t i = 3; i < a->count && growth <= GROWTH_MAX && !is_long; i++, own++) {
         struct bytes item = a->v[i] = reader_blob(&r);
-        run_local_item(c, &a->v[i], own, &early, dbs);
+        bool may_be_slow = run_local_item(c, &a->v[i], own, &early, dbs);
         if (own->size > item.size) growth += own->size - item.size;
+        if (!may_be_slow || ++slow_count < LOCAL_FREE_COUNT) continue;
+        uint64_t now_ns = loop_cpu_ns(c->node);
+        if (slow_count == LOCAL_FREE_COUNT) began_ns = now_ns;
+        is_long = now_ns - began_ns > LOCAL_NS_MAX;
     }
-    if (growth <= GROWTH_MAX) return true;
+    if (growth <= GROWTH_MAX && !is_long) return true;
     c->db = dbs->before;
-    reply_errorf(out,
-                 "EXECABORT Transaction discarded because the replies to commands without keys "
-                 "are larger than %u MiB; send those commands outside MULTI",
-                 GROWTH_MAX >> 20);
+    reply_errorf(
+        out,
+        "EXECABORT Transaction discarded because the replies to commands without keys "
+        "are larger than %u MiB, or take more than %u ms; send those commands outside MULTI",
+        GROWTH_MAX >> 20, (unsigned)(LOCAL_NS_MAX / MS));
     return false;
 }
 

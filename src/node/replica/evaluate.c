@@ -30,9 +30,6 @@ bool replica_is_offloadable_read(const struct command *cmd)
                                                         CMD_UNDECLARED_KEYS | CMD_INTERNAL));
 }
 
-/* PUBLISH cannot be offloaded, because the subscriber counts belong to the event loop. A long
- * script stays on the event loop too, but takes turns with other work (coordinator/txn_script.c).
- */
 uint64_t replica_inline_ns_max(const struct node *n, const struct command *cmd,
                                const struct cmd_args *a)
 {
@@ -40,7 +37,7 @@ uint64_t replica_inline_ns_max(const struct node *n, const struct command *cmd,
         return n->config.inline_read_ns;
     if (cmd->fn == job_publish) return n->config.inline_write_ns; /* it is like an MSET */
     bool may = cmd->flags & CMD_WRAPPER
-                   ? !script_needs_no_keys(cmd, a) || script_is_contained_in(cmd, a)
+                   ? !script_needs_no_keys(cmd, a) || script_runs_in_turns(cmd, a)
                    : cmd->first && !(cmd->flags & (CMD_SYSTEM | CMD_INTERNAL));
     return may ? n->config.inline_write_ns : UINT64_MAX;
 }

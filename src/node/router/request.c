@@ -512,7 +512,7 @@ static bool is_offloaded_as_read(const struct request *r)
 static enum attempt start_offload(struct request *r, struct group *g)
 {
     r->offload.long_running = true;
-    r->lock.blocked = !is_offloaded_as_read(r) && !script_is_contained_in(r->command, &r->args) &&
+    r->lock.blocked = !is_offloaded_as_read(r) && !script_runs_in_turns(r->command, &r->args) &&
                       !offload_lock(r, g);
     if (r->lock.blocked) return waits_for(r, g, WAIT_LOCK);
     group_signal(g, WAIT_ANY_REASON);
@@ -603,7 +603,7 @@ static enum eval_result run(struct request *r, struct group *g, bool cheap_only)
 
 static bool script_must_pause(const struct request *r)
 {
-    return r->misses > SCRIPT_RESTARTS_MAX && script_is_contained_in(r->command, &r->args) &&
+    return r->misses > SCRIPT_RESTARTS_MAX && script_runs_in_turns(r->command, &r->args) &&
            !MUTANT(script_restarts);
 }
 
@@ -638,7 +638,7 @@ static enum attempt evaluate(struct request *r, struct group *g)
     case EVAL_LONG_RUNNING: return cheap_only ? wait_for_slice(r, g) : start_offload(r, g);
     case EVAL_LOCKED:
         lock_order_add_key(g, r->command, &r->args, r->db, &n->view, &r->lock.claim);
-        r->misses += script_is_contained_in(r->command, &r->args);
+        r->misses += script_runs_in_turns(r->command, &r->args);
         if (script_must_pause(r)) return start_offload(r, g);
         r->lock.blocked = true;
         return waits_for(r, g, WAIT_LOCK);
@@ -727,7 +727,7 @@ enum attempt request_evaluate(struct request *r, struct group *g)
     if (r->wait.replicas) return wait_evaluate(r, g, n->now >= r->deadline);
     if (!staged_write_step(r, g, offload_result(r))) return ATTEMPT_WAITING;
     if (r->trace.enabled && !r->trace.timeline) r->trace.timeline = trace_begin(g, r->command);
-    if (r->offload.long_running && script_is_contained_in(r->command, &r->args))
+    if (r->offload.long_running && script_runs_in_turns(r->command, &r->args))
         return start_long_script(r);
     if (r->command->kind == CMD_IS_LOCK) r->offload.long_running |= offload_is_required(r, g);
     bool offload = locked ? !offload_result(r) : r->offload.long_running && is_offloaded_as_read(r);

@@ -91,6 +91,10 @@ const char *script_name_error(struct bytes name);
 /* Returns true if the command runs a script: directly, wrapped in an idempotency token, or inside a
  * transaction. */
 bool script_is_contained_in(const struct command *c, const struct cmd_args *a);
+/* Returns true if the command needs state of the event loop, so that a long run pauses there like a
+ * script instead of moving to a thread. That holds for a script, and for a transaction that runs a
+ * script, publishes a message or scans the key space. */
+bool script_runs_in_turns(const struct command *c, const struct cmd_args *a);
 /* Returns true if the command must be executed even if it names no key, because it, or a command
  * that it contains (as EXEC does), runs a script, publishes a message or scans the key space. */
 bool script_needs_no_keys(const struct command *c, const struct cmd_args *a);
