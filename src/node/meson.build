@@ -155,6 +155,7 @@ node_sources = files(
   'frontend/report/command_log.c',
   'frontend/report/command_stats.c',
   'frontend/report/encryption_status.c',
+  'frontend/report/digest.c',
   'frontend/report/expiry_stats.c',
   'frontend/report/hotkeys_command.c',
   'frontend/report/info.c',

@@ -260,6 +260,7 @@ static struct node *node_alloc(struct io *io, const struct node_config *config)
     client_bus_init(n);
     if (config->fork_server_program) n->fork_server = fork_server_new(config->fork_server_program);
     restore_init(n);
+    list_init(&n->frontend.digests);
     scrub_init(n);
     expiry_init(n);
     shadows_init(n);
@@ -417,6 +418,7 @@ void node_free(struct node *n)
     mem_free(n->replicas.key_uses);
     shadows_free(n);
     expiry_stats_free(n);
+    digests_free(n);
     auth_deinit(n);
     settings_free(n);
     timer_heap_deinit(&n->timers);

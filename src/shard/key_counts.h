@@ -28,6 +28,9 @@ struct key_counts_db {
     int64_t pending, pending_bytes;
     struct key_counts_slot
         *slot; /* Applied counts, indexed by slot - slot_lo. NULL if all are 0. */
+    /* One byte per slot, likewise. It is not zero if the slot has a key, or a pending write creates
+     * one there. Scans use it to skip the other slots. */
+    uint8_t *occupied;
 };
 
 /* The hash slots whose keys are counted. To initialize the struct, set this range and zero the
@@ -59,6 +62,22 @@ void key_counts_encode(const struct key_counts *t, uint16_t lo, uint16_t hi, str
 /* Returns the number of keys in the slots [lo, hi), over all databases. */
 int64_t key_counts_sum(const struct key_counts *t, uint16_t lo, uint16_t hi);
 
+/* A copy of key_counts_db.occupied for some databases, which any thread may read beside a pinned
+ * state. Initialize it with {0}. */
+struct occupancy {
+    uint64_t dbs, nonempty_dbs;
+    size_t slots;
+    struct buf bytes; /* `slots` bytes for each of nonempty_dbs, in order */
+};
+/* Replaces the copy by one of these databases. */
+void occupancy_copy(struct occupancy *o, const struct key_counts *t, uint64_t dbs);
+/* Implements view_source.occupied. */
+bool occupancy_get(const struct occupancy *o, uint8_t db, const uint8_t **slots);
+static inline void occupancy_deinit(struct occupancy *o)
+{
+    buf_deinit(&o->bytes);
+}
+
 static inline struct key_counts_db key_counts_get(const struct key_counts *t, uint8_t db)
 {
     return db < t->dbs ? t->db[db] : (struct key_counts_db){0};
@@ -76,11 +95,4 @@ static inline int64_t key_counts_bytes(const struct key_counts *t, uint8_t db)
     int64_t bytes = db < t->dbs ? t->db[db].bytes + t->db[db].pending_bytes : 0;
     return bytes > 0 ? bytes : 0;
 }
-/* Returns true if the group ever had keys in a database other than 0, or an idempotency token
- * (view_mark_mixed). */
-static inline bool key_counts_is_mixed(const struct key_counts *t)
-{
-    return t->dbs > 1;
-}
-
 #endif

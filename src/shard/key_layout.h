@@ -96,6 +96,7 @@
 #define KEYS_EXPIRY_HEAD      11 /* Bytes up to and including the time in any expiry index key. */
 #define KEYS_DB_EXPIRY_HEAD   13
 #define KEYS_TXN_HEAD         3
+#define KEYS_TXN_BYTES        (KEYS_TXN_HEAD + 16)
 #define KEYS_IDEMPOTENCY_HEAD 3
 
 /* Each of these functions clears `out` and writes to it the storage engine key of one kind of

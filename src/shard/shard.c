@@ -29,6 +29,10 @@ struct shard_owner {
     uint32_t child_count;
     /* Bytes in the open batch from commands that read a row which the batch had written. */
     size_t rewritten_bytes;
+    /* The sorted keys of the applied transaction records, once they have been searched for. A
+     * search passes the tombstones of all recent transactions, and a block of every SST file. */
+    struct buf txn_keys;
+    bool txn_keys_known;
     void (*flushed)(void *ctx, struct shard *s, int error);
     void (*child_created)(void *ctx, struct shard *s, const struct shard_record *child);
     void (*system)(void *ctx, struct shard *s, struct bytes suffix, struct bytes value,
@@ -211,6 +215,7 @@ void shard_free(struct shard *s)
     struct shard_owner *o = owner_of(s);
     for (uint32_t i = 0; i < o->child_count; i++) buf_deinit(&o->children[i].record);
     mem_free(o->children);
+    buf_deinit(&o->txn_keys);
     layers_free(s->layers);
     buf_deinit(&s->batch);
     buf_deinit(&s->config);
@@ -297,6 +302,28 @@ static bool effects_valid(const struct shard *s, struct reader r, struct effect 
     return more == 0 && (!structural->op || count == 1);
 }
 
+static void txn_keys_update(struct buf *keys, struct bytes key, bool exists)
+{
+    size_t lo = 0, hi = keys->size / KEYS_TXN_BYTES;
+    while (lo < hi) {
+        size_t middle = lo + (hi - lo) / 2;
+        if (memcmp(keys->data + middle * KEYS_TXN_BYTES, key.data, KEYS_TXN_BYTES) < 0)
+            lo = middle + 1;
+        else
+            hi = middle;
+    }
+    size_t at = lo * KEYS_TXN_BYTES, after = keys->size - at;
+    bool is_listed = after && memcmp(keys->data + at, key.data, KEYS_TXN_BYTES) == 0;
+    if (exists && !is_listed) {
+        buf_append_bytes(keys, key);
+        memmove(keys->data + at + KEYS_TXN_BYTES, keys->data + at, after);
+        memcpy(keys->data + at, key.data, KEYS_TXN_BYTES);
+    } else if (!exists && is_listed) {
+        memmove(keys->data + at, keys->data + at + KEYS_TXN_BYTES, after - KEYS_TXN_BYTES);
+        keys->size -= KEYS_TXN_BYTES;
+    }
+}
+
 /* Reports a change to a cluster map row or a transaction record to the owner's callbacks. */
 static void report_internal_row(struct shard *s, const struct effect *e)
 {
@@ -305,7 +332,8 @@ static void report_internal_row(struct shard *s, const struct effect *e)
     if (o->system && keys_is_system(e->key))
         o->system(o->ctx, s, keys_suffix(e->key, KEYS_SYSTEM_HEAD), e->value, e->op == EFFECT_DEL);
     if (e->key.size < KEYS_TXN_HEAD || e->key.data[2] != KEYS_TXN) return;
-    if (e->op == EFFECT_PUT) s->no_txn_rows = false;
+    if (o->txn_keys_known && e->key.size == KEYS_TXN_BYTES && be16_get(e->key.data) == s->slot_lo)
+        txn_keys_update(&o->txn_keys, e->key, e->op == EFFECT_PUT);
     if (o->txn) o->txn(o->ctx, s, e->key, e->value, e->op == EFFECT_DEL);
 }
 
@@ -629,16 +657,31 @@ static enum view_result source_get(void *ctx, struct bytes key, struct bytes *va
     return view_result_of(c, result);
 }
 
+static void depend_on_all(struct source *c)
+{
+    const struct shard *s = c->shard;
+    if (s->written_high > s->applied) c->pending_position = s->written_high;
+    c->newest = s->written_high > s->applied ? s->written_high : s->applied;
+}
+
 /* A range read depends on all pending writes of the group. This is coarse, but range reads on a
  * busy group are rare. */
 static enum view_result source_range(void *ctx, struct bytes lo, struct bytes hi, bool reverse,
                                      view_each *each, void *each_ctx)
 {
     struct source *c = ctx;
-    struct shard *s = c->shard;
-    if (s->written_high > s->applied) c->pending_position = s->written_high;
-    c->newest = s->written_high > s->applied ? s->written_high : s->applied;
-    return view_result_of(c, layers_range(s->layers, lo, hi, reverse, c->block, each, each_ctx));
+    depend_on_all(c);
+    return view_result_of(
+        c, layers_range(c->shard->layers, lo, hi, reverse, c->block, each, each_ctx));
+}
+
+/* A scan that skips slots depends on the same writes as one that reads them. */
+static bool source_occupied(void *ctx, uint8_t db, const uint8_t **slots)
+{
+    struct source *c = ctx;
+    depend_on_all(c);
+    *slots = key_counts_get(&c->shard->key_counts, db).occupied;
+    return true;
 }
 
 static uint64_t objid_first(const struct shard *s)
@@ -695,15 +738,13 @@ static void batch_add(struct shard *s, struct view *v)
 static void evaluation_begin(struct shard *s, struct view *v, struct source *source,
                              int64_t wall_ms, uint64_t random)
 {
-    struct view_source src = {source_get, source_range, source};
+    struct view_source src = {source_get, source_range, source, source_occupied};
     ASSERT(s->next > 0);
     view_begin(v, &src, next_time_ms(s, wall_ms), random, objid_first(s) | s->objects, s->slot_lo,
                s->slot_hi);
     v->may_lag = v->now_ms < wall_ms && !MUTANT(ttl_counts_from_pinned_time);
     v->objids.exhausted = s->objid_base + s->next > SHARD_OBJID_POSITION_MAX;
     v->changes.notes = s->derive;
-    /* The engine must skip the tombstones of a flush until it has compacted them. */
-    v->mixed = key_counts_is_mixed(&s->key_counts) || s->derive || s->wiped;
     v->effects_max = s->effects_max;
     v->leader.config = buf_bytes(&s->config);
 }
@@ -782,7 +823,7 @@ enum shard_result shard_read(struct shard *s, struct view *v, const struct shard
                              uint64_t random)
 {
     struct source source = {s, task->block, .first_attempt = task->first_attempt};
-    struct view_source src = {source_get, source_range, &source};
+    struct view_source src = {source_get, source_range, &source, source_occupied};
 
     ASSERT(s->next == 0 && s->state == SHARD_LIVE && !s->witness);
     int64_t now_ms = task->now_ms > s->now_ms ? task->now_ms : s->now_ms;
@@ -865,13 +906,11 @@ struct row_walk {
     void (*each)(void *ctx, struct bytes key, struct bytes value);
     void *ctx;
     size_t head; /* Bytes to strip from the start of each key. */
-    uint64_t rows;
 };
 
 static bool row_visit(void *ctx, struct bytes key, struct bytes value)
 {
     struct row_walk *w = ctx;
-    w->rows++;
     w->each(w->ctx, keys_suffix(key, w->head), value);
     return true;
 }
@@ -891,18 +930,41 @@ static bool rows_of_kind(struct shard *s, uint16_t slot, uint8_t kind, struct ro
 bool shard_system_each(struct shard *s,
                        void (*each)(void *ctx, struct bytes suffix, struct bytes value), void *ctx)
 {
-    struct row_walk walk = {each, ctx, KEYS_SYSTEM_HEAD, 0};
+    struct row_walk walk = {each, ctx, KEYS_SYSTEM_HEAD};
     return s->slot_lo > 0 || rows_of_kind(s, 0, KEYS_SYSTEM, &walk);
+}
+
+static void add_txn_key(void *ctx, struct bytes key, struct bytes value)
+{
+    (void)value;
+    if (key.size == KEYS_TXN_BYTES) buf_append_bytes(ctx, key);
 }
 
 bool shard_txns_each(struct shard *s, void (*each)(void *ctx, struct bytes key, struct bytes value),
                      void *ctx)
 {
-    struct row_walk walk = {each, ctx, 0, 0};
-    if (s->no_txn_rows) return true;
-    bool read = rows_of_kind(s, s->slot_lo, KEYS_TXN, &walk);
-    s->no_txn_rows = read && !walk.rows;
-    return read;
+    struct shard_owner *o = owner_of(s);
+    struct row_walk walk = {each, ctx};
+    if (!o->txn_keys_known || MUTANT(txn_records_searched_again)) {
+        buf_clear(&o->txn_keys);
+        o->txn_keys_known =
+            rows_of_kind(s, s->slot_lo, KEYS_TXN, &(struct row_walk){add_txn_key, &o->txn_keys});
+    }
+    for (size_t at = 0; o->txn_keys_known && at < o->txn_keys.size; at += KEYS_TXN_BYTES) {
+        uint8_t end[KEYS_TXN_BYTES + 1] = {0};
+        memcpy(end, o->txn_keys.data + at, KEYS_TXN_BYTES);
+        if (layers_range_applied(s->layers, bytes_of(end, KEYS_TXN_BYTES),
+                                 bytes_of(end, sizeof end), true, row_visit,
+                                 &walk) != ENGINE_ABSENT)
+            return false;
+    }
+    return o->txn_keys_known;
+}
+
+struct bytes shard_txn_keys(struct shard *s)
+{
+    ASSERT(owner_of(s)->txn_keys_known);
+    return buf_bytes(&owner_of(s)->txn_keys);
 }
 
 int64_t shard_slot_keys(const struct shard *s, uint16_t slot)

@@ -103,9 +103,6 @@ struct shard {
     } follow_epoch;
     int64_t keys;                 /* Number of keys at the applied position. */
     struct key_counts key_counts; /* The key counts per database and slot. */
-    /* True if the group is known to store no two-phase commit records. This saves searching for
-     * them, which reads a block of every SST file, and blocks with large values are expensive. */
-    bool no_txn_rows;
     /* The applied log position at which the invariant check (shard_check) last verified the key
      * counts. */
     uint64_t counts_checked_at;
@@ -306,6 +303,11 @@ bool shard_system_each(struct shard *s,
  * (key_layout.h). Blocks. Returns false if the storage engine failed. */
 bool shard_txns_each(struct shard *s, void (*each)(void *ctx, struct bytes key, struct bytes value),
                      void *ctx);
+
+/* Returns the storage keys of those records, in order, with KEYS_TXN_BYTES each. The result is
+ * borrowed until the next entry is applied. shard_txns_each must have succeeded before, as it has
+ * at a leader. */
+struct bytes shard_txn_keys(struct shard *s);
 
 /* Returns the number of keys in a hash slot as of the last applied log entry. */
 int64_t shard_slot_keys(const struct shard *s, uint16_t slot);

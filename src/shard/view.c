@@ -78,7 +78,6 @@ void view_begin(struct view *v, const struct view_source *source, int64_t now_ms
     v->keys = 0;
     v->db = 0;
     v->databases = KEYS_DATABASES;
-    v->mixed = false;
     v->dbs_written = v->delayed_dbs = 0;
     prng_init(&v->random, random_seed);
     v->objids.next = objid_next;
@@ -492,14 +491,6 @@ void view_count(struct view *v, struct key_count change)
     ASSERT(!v->structural);
     v->dbs_written |= 1ull << change.db;
     effects_count_change(&v->effects, change);
-}
-
-/* A count of zero in any database but 0 has this effect, which survives restarts, splits and merges
- * (shard/key_counts.h). */
-void view_mark_mixed(struct view *v, uint16_t slot)
-{
-    ASSERT(!v->structural);
-    effects_count_change(&v->effects, (struct key_count){slot, KEYS_DATABASES - 1});
 }
 
 uint64_t view_new_objid(struct view *v)

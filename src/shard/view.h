@@ -109,6 +109,10 @@ struct view_source {
     enum view_result (*range)(void *ctx, struct bytes lo, struct bytes hi, bool reverse,
                               view_each *each, void *each_ctx);
     void *ctx;
+    /* Sets *slots to one byte for each of the view's slots, which is 0 only if the slot has no key
+     * of database `db`, or to NULL if none has. Returns false if that is not known. The function
+     * may be NULL. */
+    bool (*occupied)(void *ctx, uint8_t db, const uint8_t **slots);
 };
 
 /* A callback that checks each key that a script is about to use. Returns false if the script may
@@ -290,10 +294,7 @@ struct view {
     bool may_lag;
     struct view_lifetime lifetime;
     uint8_t db; /* The selected Redis database (redis/command/database.h); 0 after view_begin. */
-    uint8_t databases; /* The number of databases; the maximum after view_begin. */
-    /* At a leader: the group may have many rows besides the keys of database 0, such as other
-     * databases, idempotency tokens or flushed keys. A scan must then expect to seek. */
-    bool mixed;
+    uint8_t databases;    /* The number of databases; the maximum after view_begin. */
     uint64_t dbs_written; /* A bit for each database that the evaluation has written to. */
     /* Back-pressure: a bit for each database to which the evaluation may not add data yet. After
      * VIEW_DELAYED, only the bit of the database that caused the refusal is set. */
@@ -554,8 +555,6 @@ void view_set_mode(struct view *v, const struct group_mode *mode);
 /* Records a change in a slot's keys (+1 for a created key, -1 for a deleted one) and live bytes. A
  * change of nothing only marks the database as written. */
 void view_count(struct view *v, struct key_count change);
-/* Permanently marks the group that owns `slot` as `mixed`. */
-void view_mark_mixed(struct view *v, uint16_t slot);
 /* Returns an unused id for a new collection or long string. The id is part of the storage keys of
  * all its elements or pieces. */
 uint64_t view_new_objid(struct view *v);

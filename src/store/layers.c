@@ -499,23 +499,6 @@ void layers_shadow_free(struct layers_shadow *h)
     mem_free(h);
 }
 
-/* Counts the memtables' deletions in [lo, hi). A scan may have to skip that many engine keys. */
-static uint64_t count_tombstones(const struct layers *s, struct bytes lo, struct bytes hi)
-{
-    uint64_t hidden = 0;
-    const struct memtable *layer[] = {s->memtable, s->immutable};
-    for (int i = 0; i < 2 && layer[i]; i++) {
-        struct memtable_cursor c;
-        struct bytes key, value;
-        enum memtable_result found;
-        memtable_seek(layer[i], lo, ALL_VERSIONS, &c);
-        while ((found = memtable_next(&c, &key, &value)) != MEMTABLE_NONE &&
-               bytes_compare(key, hi) < 0)
-            hidden += found == MEMTABLE_DELETED;
-    }
-    return hidden;
-}
-
 static void fetch_run(void *ctx)
 {
     struct layers_fetch *f = ctx;
@@ -527,9 +510,7 @@ static void fetch_run(void *ctx)
     struct engine_iter *it;
     f->result = engine_iter_new(f->engine, lo, hi, f->reverse, true, &it);
     if (f->result != ENGINE_FOUND) return;
-    /* The loop loads one extra key, which the scan reads before it stops. */
-    for (uint64_t i = 0, bytes = 0; i <= f->keys_max && (!f->bytes_max || bytes < f->bytes_max);
-         i++) {
+    for (size_t bytes = 0; !f->bytes_max || bytes < f->bytes_max;) {
         f->result = engine_iter_next(f->engine, it, &key, &value);
         if (f->result != ENGINE_FOUND) break;
         bytes += key.size + value.size;
@@ -602,13 +583,8 @@ void layers_fetch(struct layers *s, struct layers_fetch *f)
     f->cache = s->owns_cache ? NULL : s->cache;
     f->reservation = 0;
     f->value = (struct buf){0};
-    f->keys_max = UINT64_MAX - 1;
-    if (hi.size == 0) {
-        if (f->cache && layers_lookup(s, lo, &value, &position) == MEMTABLE_NONE)
-            f->reservation = cache_reserve(f->cache, lo);
-    } else if (f->limit) {
-        f->keys_max = f->limit + count_tombstones(s, lo, hi);
-    }
+    if (hi.size == 0 && f->cache && layers_lookup(s, lo, &value, &position) == MEMTABLE_NONE)
+        f->reservation = cache_reserve(f->cache, lo);
     f->work = (struct io_work){.run = fetch_run, .done = fetch_done, .ctx = f, .read = true};
     f->reading = true;
     f->batch = NULL;
@@ -1061,6 +1037,69 @@ enum engine_result layers_digest(struct layers *s, uint64_t *digest, uint64_t *k
     *digest = digest_and_keys[0];
     *keys = digest_and_keys[1];
     return result;
+}
+
+struct layers_digest {
+    struct layers_pin *pin;
+    struct buf from, hi; /* The keys that remain. */
+    struct ranges trash; /* The prefixes are borrowed from the pinned memtables. */
+    size_t trash_at, bytes_left;
+    struct buf next;
+    uint64_t digest_and_keys[2];
+};
+
+struct layers_digest *layers_digest_new(struct layers *s)
+{
+    struct layers_digest *d = mem_zalloc(sizeof *d);
+    ASSERT(!layers_has_wipe(s));
+    d->pin = layers_pin_new(s);
+    d->from = buf_copy(buf_bytes(&s->lo));
+    d->hi = buf_copy(buf_bytes(&s->hi));
+    ranges_add_trash(&d->trash, s->memtable, s->applied);
+    if (s->immutable) ranges_add_trash(&d->trash, s->immutable, s->applied);
+    ranges_sort(&d->trash);
+    return d;
+}
+
+static bool digest_row(void *ctx, struct bytes key, struct bytes value)
+{
+    struct layers_digest *d = ctx;
+    if (!d->bytes_left) {
+        buf_append_bytes(&d->next, key);
+        return false;
+    }
+    size_t size = key.size + value.size;
+    d->bytes_left -= size < d->bytes_left ? size : d->bytes_left;
+    if (!ranges_cover(&d->trash, &d->trash_at, key)) add_to_digest(d->digest_and_keys, key, value);
+    return true;
+}
+
+enum engine_result layers_digest_step(struct layers_digest *d, size_t bytes)
+{
+    ASSERT(bytes > 0);
+    d->bytes_left = bytes;
+    enum engine_result result =
+        layers_pin_range(d->pin, buf_bytes(&d->from), buf_bytes(&d->hi), digest_row, d);
+    buf_deinit(&d->from);
+    d->from = d->next;
+    d->next = (struct buf){0};
+    return result;
+}
+
+void layers_digest_result(const struct layers_digest *d, uint64_t *digest, uint64_t *keys)
+{
+    *digest = d->digest_and_keys[0];
+    *keys = d->digest_and_keys[1];
+}
+
+void layers_digest_free(struct layers_digest *d)
+{
+    if (!d) return;
+    ranges_deinit(&d->trash);
+    layers_pin_free(d->pin);
+    buf_deinit(&d->from);
+    buf_deinit(&d->hi);
+    mem_free(d);
 }
 
 void layers_check(const struct layers *s)

@@ -114,7 +114,6 @@ layers_range_applied(struct layers *s, struct bytes lo, struct bytes hi, bool bl
 struct layers_fetch {
     struct buf lo, hi; /* The key range [lo, hi), or the single key `lo` if `hi` is empty. */
     bool reverse;      /* Read the range from its end. */
-    uint32_t limit;    /* Maximum number of existing keys to load; 0 loads all. */
     size_t bytes_max;  /* Stop once keys and values of this size are loaded; 0 means no limit. */
     /* Further keys to load, each prefixed with its length. They are read in parallel (fetch.h), and
      * their read errors are ignored. */
@@ -128,7 +127,7 @@ struct layers_fetch {
     struct io_work work;
     struct engine *engine;
     struct value_cache *cache;
-    uint64_t reservation, keys_max;
+    uint64_t reservation;
     struct buf value;
     bool reading;              /* The read of `lo` has not finished. */
     struct fetch_batch *batch; /* The further keys; NULL if there are none. */
@@ -263,6 +262,16 @@ bool layers_flushing(const struct layers *s);
  * Uncommitted writes and keys marked as garbage are excluded. Blocks the event loop, so use it only
  * for checks. Returns ENGINE_FOUND on success. */
 enum engine_result layers_digest(struct layers *s, uint64_t *digest, uint64_t *keys);
+/* The same checksum of the present applied state, computed in steps on any thread. The layers must
+ * have no wipe (layers_has_wipe). Create and free it on the event loop. It may outlive the layers,
+ * but not the storage engine. */
+struct layers_digest;
+struct layers_digest *layers_digest_new(struct layers *s);
+/* Reads about `bytes` more. Returns ENGINE_ABSENT at the end, ENGINE_FOUND if rows remain, or
+ * ENGINE_E_IO. Blocks. */
+enum engine_result layers_digest_step(struct layers_digest *d, size_t bytes);
+void layers_digest_result(const struct layers_digest *d, uint64_t *digest, uint64_t *keys);
+void layers_digest_free(struct layers_digest *d); /* NULL is allowed */
 /* Visits the keys that layers_digest counts, in ascending order. */
 enum engine_result layers_each_live(struct layers *s,
                                     void (*each)(void *ctx, struct bytes key, struct bytes value),

@@ -500,7 +500,7 @@ static void on_closed(void *ctx, struct io_conn *conn, int error)
 static const struct io_handler handler = {
     .opened = on_opened, .data = on_data, .closed = on_closed};
 
-static struct client *open_at(struct cluster *c, const char *address)
+struct client *client_open_at(struct cluster *c, const char *address)
 {
     assert_true(c->clients < CLIENTS_MAX);
     struct client *client = &c->client[c->clients++];
@@ -515,12 +515,12 @@ static struct client *open_at(struct cluster *c, const char *address)
 
 struct client *client_open(struct cluster *c, uint32_t node)
 {
-    return open_at(c, c->member[node].listen);
+    return client_open_at(c, c->member[node].listen);
 }
 
 struct client *client_open_peer(struct cluster *c, uint32_t node)
 {
-    return open_at(c, c->member[node].peer);
+    return client_open_at(c, c->member[node].peer);
 }
 
 void client_send(struct client *c, struct bytes bytes)

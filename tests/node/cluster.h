@@ -139,6 +139,8 @@ void cluster_isolate_zone(struct cluster *c, const char *zone, bool blocked);
 struct client *client_open(struct cluster *c, uint32_t node);
 /* Like client_open, but connects to the node's peer port. */
 struct client *client_open_peer(struct cluster *c, uint32_t node);
+/* Like client_open, for any address on which a node listens. */
+struct client *client_open_at(struct cluster *c, const char *address);
 void client_send(struct client *c, struct bytes bytes);
 /* Formats a line, appends CRLF and sends it as an inline command. Does not wait for the reply. */
 void client_sendf(struct client *c, const char *format, ...) __attribute__((format(printf, 2, 3)));

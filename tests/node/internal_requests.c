@@ -42,6 +42,11 @@ uint64_t internal_row_count(const struct node *n, uint32_t group)
     return r == ENGINE_FOUND ? keys : UINT64_MAX;
 }
 
+void internal_flush_memtables(struct node *n)
+{
+    for (uint32_t i = 0; i < n->group_count; i++) (void)group_flush(n->group[i]);
+}
+
 void internal_hand_over(struct node *n, uint32_t group, uint16_t to)
 {
     node_begin_event(n);

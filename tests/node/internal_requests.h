@@ -23,6 +23,8 @@ void internal_run_standby_step(struct node *n, const struct cmd_args *a, interna
 uint32_t internal_txn_count(const struct node *n, uint32_t group);
 /* Returns the number of rows, of any kind, in the node's replica of the group. */
 uint64_t internal_row_count(const struct node *n, uint32_t group);
+/* Starts a flush of each memtable of the node. */
+void internal_flush_memtables(struct node *n);
 /* Returns a transaction id that names this node as the coordinator. */
 struct txn_id internal_txn_id(const struct node *n, uint64_t seq);
 

@@ -124,6 +124,10 @@ test('node_job', executable('test_job_node', 'test_job.c', dependencies: cluster
 test('node_job_task', executable('test_job_task', 'test_job_task.c', dependencies: [cluster_dep, worker_dep],
   link_args: ['-Wl,--wrap=job_send', '-Wl,--wrap=router_send']),
   suite: 'unit', timeout: 180, env: {'JOB_WORKER': job_worker.full_path()}, depends: job_worker)
+# The test counts the calls of these functions.
+test('node_proportion', executable('test_proportion', 'test_proportion.c', link_with: grammar_lib,
+  dependencies: cluster_dep, link_args: '-Wl,--wrap=memtable_next,--wrap=memtable_prev,--wrap=memtable_get'
+    + ',--wrap=keys_database_bit,--wrap=layers_shadow_estimate'), suite: 'unit', timeout: 300)
 test('node_commands', executable('test_commands', 'test_commands.c', link_with: grammar_lib,
   dependencies: cluster_dep), suite: 'unit', timeout: 300)
 pop_explorer = executable('pop_explorer', 'pop_explorer.c', dependencies: cluster_dep)

@@ -212,10 +212,10 @@ static void fetched(void *ctx, struct layers_fetch *f)
     ++*(int *)ctx;
 }
 
-static int fetch(struct world *w, const char *lo, const char *hi, bool reverse, uint32_t limit)
+static int fetch(struct world *w, const char *lo, const char *hi, bool reverse)
 {
     int done = 0;
-    struct layers_fetch f = {.reverse = reverse, .limit = limit, .done = fetched, .ctx = &done};
+    struct layers_fetch f = {.reverse = reverse, .done = fetched, .ctx = &done};
     buf_append_bytes(&f.lo, bytes_str(lo));
     buf_append_bytes(&f.hi, bytes_str(hi));
     layers_fetch(w->layers, &f);
@@ -236,7 +236,7 @@ TEST(a_read_that_would_wait_for_the_disk_misses_is_fetched_and_then_hits)
         world_flush(&w, 1, "r");
         world_crash(&w); /* Empties the caches. */
         EXPECT_BYTES(world_get(&w, "a1", false), "(miss)");
-        assert_int_equal(fetch(&w, "a1", "", false, 1), 1);
+        assert_int_equal(fetch(&w, "a1", "", false), 1);
         EXPECT_BYTES(world_get(&w, "a1", false), "one");
 
         uint64_t keys = 0;
@@ -244,33 +244,12 @@ TEST(a_read_that_would_wait_for_the_disk_misses_is_fetched_and_then_hits)
         assert_int_equal(
             layers_range(w.layers, BYTES("a"), BYTES("b"), false, false, count_keys, &keys),
             ENGINE_MISS);
-        assert_int_equal(fetch(&w, "a", "b", false, 0), 1);
+        assert_int_equal(fetch(&w, "a", "b", false), 1);
         assert_int_equal(
             layers_range(w.layers, BYTES("a"), BYTES("b"), false, false, count_keys, &keys),
             ENGINE_ABSENT);
         assert_int_equal(keys, 2);
     }
-}
-
-/* The limit counts only live keys. The fetch must also load the keys that a memtable has deleted,
- * or the read would miss forever. */
-TEST(a_limited_fetch_reaches_past_keys_that_are_deleted_in_memory)
-{
-    struct world w;
-    world_init(&w, false, 1000000, 1);
-    char key[8];
-    for (int i = 0; i < 60; i++)
-        (void)snprintf(key, sizeof key, "a%02d", i), world_put(&w, 1, key, "x");
-    world_flush(&w, 1, "r");
-    for (int i = 0; i < 50; i++)
-        (void)snprintf(key, sizeof key, "a%02d", i), layers_del(w.layers, 2, bytes_str(key));
-    assert_int_equal(fetch(&w, "a", "b", false, 3), 1);
-    uint64_t keys = 0;
-    enum engine_result result =
-        layers_range(w.layers, BYTES("a"), BYTES("a53"), false, false, count_keys, &keys);
-    assert_int_equal(result, ENGINE_ABSENT);
-    assert_int_equal(keys, 3);
-    world_deinit(&w);
 }
 
 static bool count_one(void *ctx, struct bytes key, struct bytes value)
@@ -359,7 +338,7 @@ TEST(a_range_fetch_stops_at_its_limit_of_bytes)
         counting.iter_next = counting_iter_next;
         w.engine->ops = &counting;
         int done = rows_read = 0;
-        struct layers_fetch f = {.limit = 100, .bytes_max = 25, .done = fetched, .ctx = &done};
+        struct layers_fetch f = {.bytes_max = 25, .done = fetched, .ctx = &done};
         buf_append(&f.lo, "a0", 2), buf_append(&f.hi, "az", 2);
         layers_fetch(w.layers, &f);
         pool_finish(&w.pool);
@@ -466,7 +445,7 @@ TEST(a_value_larger_than_every_cache_is_still_read)
         layers_put(w.layers, 1, BYTES("a1"), bytes_of(large, size));
         world_flush(&w, 1, "r");
         world_crash(&w);
-        assert_int_equal(fetch(&w, "a1", "", false, 1), 1);
+        assert_int_equal(fetch(&w, "a1", "", false), 1);
         struct bytes value;
         assert_int_equal(layers_get(w.layers, BYTES("a1"), true, &value), ENGINE_FOUND);
         assert_true(bytes_equal(value, bytes_of(large, size)));

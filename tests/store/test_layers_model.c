@@ -219,10 +219,9 @@ static void on_fetched(void *ctx, struct layers_fetch *f)
 
 /* Fetches rows after a cache miss. This also completes all other queued jobs, as a real pool
  * would. */
-static void model_fetch(struct model *m, struct bytes lo, struct bytes hi, bool reverse,
-                        uint32_t limit)
+static void model_fetch(struct model *m, struct bytes lo, struct bytes hi, bool reverse)
 {
-    struct layers_fetch f = {.reverse = reverse, .limit = limit, .done = on_fetched};
+    struct layers_fetch f = {.reverse = reverse, .done = on_fetched};
     buf_append_bytes(&f.lo, lo);
     buf_append_bytes(&f.hi, hi);
     bool flushing = layers_flushing(m->w.layers), ran = m->w.pool.ran > 0;
@@ -248,7 +247,7 @@ static void step_get(struct model *m)
     enum engine_result result = layers_get(m->w.layers, key, block, &value);
     if (result == ENGINE_MISS) {
         assert_false(block);
-        model_fetch(m, key, (struct bytes){0}, false, 1);
+        model_fetch(m, key, (struct bytes){0}, false);
         result = layers_get(m->w.layers, key, false, &value);
     }
     assert_int_equal(result, m->now.value[k] ? ENGINE_FOUND : ENGINE_ABSENT);
@@ -299,7 +298,7 @@ static void step_range(struct model *m)
         result = layers_range(m->w.layers, lo, hi, walk.reverse, attempt == 8, walk_each, &walk);
         if (result != ENGINE_MISS) break;
         assert_true(attempt < 8);
-        model_fetch(m, lo, hi, walk.reverse, start.left + 20);
+        model_fetch(m, lo, hi, walk.reverse);
     }
     if (result == ENGINE_FOUND)
         assert_int_equal(walk.left, 0);

@@ -122,9 +122,6 @@ static bool survey_row(struct survey *s, struct bytes key, struct bytes value)
     if (kind == KEYS_SUB && key.size >= KEYS_SUB_HEAD) survey_objid(s, be64_get(key.data + 3));
     if (kind == KEYS_STAGED && key.size >= KEYS_EXPIRY_HEAD + 8)
         survey_objid(s, be64_get(key.data + KEYS_EXPIRY_HEAD));
-    if (kind == KEYS_IDEMPOTENCY) /* as in view_mark_mixed */
-        key_counts_add(&s->counts, (struct key_count){be16_get(key.data), KEYS_DATABASES - 1},
-                       false);
     return true;
 }
 

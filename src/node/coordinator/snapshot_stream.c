@@ -201,7 +201,8 @@ static enum view_result source_range(void *ctx, struct bytes lo, struct bytes hi
 {
     struct snapshot_stream *s = ctx;
     ASSERT(!reverse);
-    bool is_sparse = s->keys_selected * SPARSE_ONE_IN < s->keys_filtered;
+    bool is_sparse =
+        s->keys_selected * SPARSE_ONE_IN < s->keys_filtered || s->pin->small_dbs >> s->db & 1;
     enum engine_result r = s->keys_only || is_sparse
                                ? layers_pin_range(s->pin->state, lo, hi, each, each_ctx)
                                : read_ahead_range(&s->read_ahead, lo, hi, each, each_ctx);
@@ -210,6 +211,11 @@ static enum view_result source_range(void *ctx, struct bytes lo, struct bytes hi
     case ENGINE_ABSENT: return VIEW_ABSENT;
     default: return VIEW_MISS;
     }
+}
+
+static bool source_occupied(void *ctx, uint8_t db, const uint8_t **slots)
+{
+    return occupancy_get(&((struct snapshot_stream *)ctx)->pin->occupancy, db, slots);
 }
 
 struct one_row {
@@ -246,8 +252,8 @@ static void stream_overlay(struct snapshot_stream *s)
     s->read_ahead.state = p->state;
     view_init(&s->view);
     s->view.colocation = s->colocation;
-    view_begin(&s->view, &(struct view_source){source_get, source_range, s}, p->now_ms, 0,
-               OVERLAY_OBJID_FIRST, p->slot_lo, p->slot_hi);
+    view_begin(&s->view, &(struct view_source){source_get, source_range, s, source_occupied},
+               p->now_ms, 0, OVERLAY_OBJID_FIRST, p->slot_lo, p->slot_hi);
     s->view.wall_ms = p->wall_ms;
     s->failed = !db_snapshot_apply_prepared(&s->view, buf_bytes(&p->transactions));
 }

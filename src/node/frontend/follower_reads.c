@@ -21,7 +21,6 @@
 /* A read is forwarded after this many waits for rounds, the disk or time slices. The leader has a
  * fair queue for its time slices, while here the same client may get each one. */
 #define ATTEMPTS_MAX 8
-#define FETCH_KEYS   4096u
 #define FETCH_BYTES  (256u << 10)
 #define ROUND_UNSENT UINT64_MAX
 
@@ -280,7 +279,6 @@ static void fetch_start(struct client *c, struct group *g)
     *f = (struct follower_fetch){.fetch = {.lo = buf_copy(buf_bytes(&n->view.miss.lo)),
                                            .hi = buf_copy(buf_bytes(&n->view.miss.hi)),
                                            .reverse = n->view.miss.reverse,
-                                           .limit = FETCH_KEYS,
                                            .bytes_max = FETCH_BYTES,
                                            .done = on_fetched,
                                            .ctx = f},

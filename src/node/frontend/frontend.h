@@ -136,6 +136,7 @@ struct expiry_stats {
  * their mean TTL. If the estimate is old, starts a new sample, whose result a later call
  * returns. */
 struct expiry_stats expiry_stats_get(struct node *n, int db);
+void digests_free(struct node *n);      /* Call it after the pool has stopped. */
 void expiry_stats_free(struct node *n); /* Call it after the pool has stopped. */
 
 /* ---- client.c, connection.c ---- */
@@ -427,7 +428,6 @@ void config_describe(struct buf *out);
 void status_report(struct node *n, struct wire_report *r);
 /* Appends the JSON reply of SYNOD STATUS (see cli/admin/status.h). */
 void status_json(struct node *n, struct buf *out);
-void status_digest(struct node *n, uint32_t group, struct buf *out);
 
 /* ---- command_stats.c ---- */
 struct client_flags {

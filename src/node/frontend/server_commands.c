@@ -371,16 +371,6 @@ static void local_shutdown(struct local_context *l)
     }
 }
 
-static void local_debug_digest(struct local_context *l)
-{
-    uint64_t sum = 0, position, digest, keys;
-    for (uint32_t i = 0; i < l->n->group_count; i++)
-        if (node_digest(l->n, l->n->group[i]->id, &position, &digest, &keys)) sum += digest;
-    char text[41];
-    snprintf(text, sizeof text, "%016llx", (unsigned long long)sum);
-    reply_simple(l->out, text);
-}
-
 static void local_debug_error(struct local_context *l)
 {
     struct bytes text = l->a->v[2];
@@ -472,22 +462,6 @@ static void local_synod_status(struct local_context *l)
 {
     SCOPED_BUF text = {0};
     status_json(l->n, &text);
-    reply_bulk(l->out, buf_bytes(&text));
-}
-
-static void local_synod_digest(struct local_context *l)
-{
-    SCOPED_BUF text = {0};
-    int64_t group = UINT32_MAX;
-    if (l->a->count > 3 ||
-        (l->a->count == 3 && (!bytes_to_i64(l->a->v[2], &group) || group < 0 ||
-                              group > RING_GROUP_ID_MAX || !group_find(l->n, (uint32_t)group)))) {
-        reply_error(
-            l->out,
-            "ERR syntax: SYNOD DIGEST [group]; run `synod group list` to see the group ids");
-        return;
-    }
-    status_digest(l->n, (uint32_t)group, &text);
     reply_bulk(l->out, buf_bytes(&text));
 }
 
@@ -642,7 +616,6 @@ static const struct local_handler server_handlers[] = {
     {"command", local_command_family},
     {"cluster|saveconfig", local_ok},
     {"config|resetstat", local_config_resetstat},
-    {"debug|digest", local_debug_digest},
     {"debug|error", local_debug_error},
     {"debug|protocol", local_debug_protocol},
     {"debug|quicklist-packed-threshold", local_ok},
@@ -665,7 +638,6 @@ static const struct local_handler server_handlers[] = {
     {"script|show", local_script_show},
     {"function|kill", local_script_kill},
     {"script|kill", local_script_kill},
-    {"synod|digest", local_synod_digest},
     {"synod|rebuild", local_synod_rebuild},
     {"synod|plan", local_synod_plan},
     {"synod|status", local_synod_status},
@@ -704,7 +676,7 @@ void local_handlers_init(struct node *n)
                                          client_handlers,   cluster_handlers,     config_handlers,
                                          shutdown_handlers, pubsub_handlers,      tracking_handlers,
                                          hotkeys_handlers,  command_log_handlers, gather_handlers,
-                                         follow_handlers};
+                                         follow_handlers,   digest_handlers};
     n->frontend.server_commands = mem_zalloc(command_rows() * sizeof *n->frontend.server_commands);
     for (size_t i = 0; i < COUNT_OF(all); i++)
         for (const struct local_handler *row = all[i]; row->name; row++)

@@ -18,6 +18,7 @@
 #define PIN_GRACE_MS 20000
 /* A coordinator writes the snapshot's row within this time of the SNAP entry, or never. */
 #define PIN_LISTED_WITHIN_MS 30000
+#define SMALL_DB_DIVISOR     16
 
 struct pin *pin_find(const struct group *g, uint64_t snapshot_id)
 {
@@ -31,6 +32,7 @@ void pin_end(struct pin *p)
     list_remove(&p->link);
     p->group->node->replicas.pin_count--;
     layers_pin_free(p->state);
+    occupancy_deinit(&p->occupancy);
     buf_deinit(&p->transactions);
     mem_free(p);
 }
@@ -70,6 +72,17 @@ static uint32_t pin_count(const struct group *g)
     return count;
 }
 
+static uint64_t find_small_dbs(const struct key_counts *counts)
+{
+    int64_t all = 0;
+    uint64_t dbs = 0;
+    for (uint8_t db = 0; db < counts->dbs; db++) all += counts->db[db].bytes;
+    for (uint8_t db = 0; db < counts->dbs; db++)
+        if (counts->db[db].bytes < all / SMALL_DB_DIVISOR || !counts->db[db].keys)
+            dbs |= 1ull << db;
+    return dbs;
+}
+
 static void pin_add(struct group *g, const struct effect *e)
 {
     struct node *n = g->node;
@@ -82,7 +95,9 @@ static void pin_add(struct group *g, const struct effect *e)
                       .slot_hi = s->slot_hi,
                       .now_ms = s->entry_ms,
                       .wall_ms = n->wall_ms,
-                      .state = layers_pin_new(s->layers)};
+                      .state = layers_pin_new(s->layers),
+                      .small_dbs = find_small_dbs(&s->key_counts)};
+    occupancy_copy(&p->occupancy, &s->key_counts, UINT64_MAX);
     uint64_t ttl_ms = e->ttl_ms < DB_SNAPSHOT_TTL_MAX_MS ? e->ttl_ms : DB_SNAPSHOT_TTL_MAX_MS;
     /* The TTL starts when the row is written, up to six round trips later. */
     uint64_t start = io_now(n->io) + 3 * MS * e->extra_ms;

@@ -14,6 +14,8 @@ struct pin {
     int64_t now_ms;  /* the SNAP entry's time, so that all replicas agree on expired keys */
     int64_t wall_ms; /* this node's time of day when it applied that entry */
     struct layers_pin *state;
+    struct occupancy occupancy;
+    uint64_t small_dbs; /* the databases that have a small part of the state's bytes */
     uint32_t readers;
     bool dropped; /* freed when its last reader finishes */
     bool has_row; /* the snapshot's row was read; `transactions` is its transaction list */

@@ -342,6 +342,7 @@ static void restore(void *ctx, struct bytes key, struct bytes value)
     struct group *g = ctx;
     struct txn_record r;
     struct txn_id id;
+    if (MUTANT(txn_locks_not_restored)) return;
     bool valid = txn_row_id(key, &id) && txn_record_get(value, &r);
     ASSERT(valid);
     enum lock_state state = r.state == TXN_PREPARED ? LOCK_PREPARED : LOCK_DECIDED;
@@ -356,7 +357,7 @@ bool txn_term_begin(struct group *g)
     txn_prepared_reset(g);
     if (!MUTANT(txn_token_unchecked)) g->locks.tokens = hash_mix(g->leadership.ballot) >> 1;
     txn_drain_end(g);
-    return MUTANT(txn_locks_not_restored) || shard_txns_each(g->shard, restore, g);
+    return shard_txns_each(g->shard, restore, g);
 }
 
 void txn_term_end(struct group *g)

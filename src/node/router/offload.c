@@ -52,7 +52,6 @@ struct offload {
     struct layers_pin *state;  /* NULL until after_position is applied */
     struct leader_hold *holds; /* the features' state that belongs to `state` */
     struct reply_barrier barrier;
-    uint16_t slot_lo;
     int64_t now_ms;
     bool may_lag;          /* as in struct view */
     int64_t live_until_ms; /* the data that a read finds live must not expire before this time */
@@ -68,8 +67,10 @@ struct offload {
     struct lock_table locks;
     struct buf missing_locks; /* lock items for keys that it accessed but has not locked */
     struct engine_iter *scan;
-    struct buf row;    /* the value that read_row has returned */
-    struct buf lo, hi; /* key range of the group's rows */
+    struct buf row;             /* the value that read_row has returned */
+    struct buf txn_keys;        /* for a read: of the transaction records in the pinned state */
+    struct occupancy occupancy; /* for a scan */
+    struct buf lo, hi;          /* key range of the group's rows */
     bool failed, lock_blocked, watches_valid, needs_more_locks;
 };
 
@@ -150,6 +151,8 @@ void offload_free(struct request *r)
     buf_deinit(&a->lo);
     buf_deinit(&a->hi);
     buf_deinit(&a->row);
+    buf_deinit(&a->txn_keys);
+    occupancy_deinit(&a->occupancy);
     view_deinit(&a->view);
     mem_free(a);
     r->offload.state = NULL;
@@ -204,14 +207,17 @@ static enum view_result source_get(void *ctx, struct bytes key, struct bytes *va
     return VIEW_FOUND;
 }
 
-static bool prepared_row(void *ctx, struct bytes key, struct bytes value)
+static bool source_occupied(void *ctx, uint8_t db, const uint8_t **slots)
 {
-    struct lock_table *prepared = ctx;
+    return occupancy_get(&((const struct offload *)ctx)->occupancy, db, slots);
+}
+
+static void add_if_prepared(struct lock_table *prepared, struct bytes key, struct bytes value)
+{
     struct txn_record r;
     struct txn_id id;
     if (txn_row_id(key, &id) && txn_record_get(value, &r) && r.state == TXN_PREPARED)
         (void)locks_restore(prepared, id, r.start, LOCK_PREPARED, r.items, value, 0);
-    return true;
 }
 
 /* Returns true if a transaction that is prepared in the pinned state has locked the read's keys. A
@@ -221,22 +227,21 @@ static bool is_lock_blocked(struct offload *a)
 {
     const struct request *r = a->r;
     struct lock_table prepared = {0};
-    struct buf lo = {0}, hi = {0};
     bool searches =
         r->command->fanout == CMD_FANOUT_SCATTER && !MUTANT(local_search_ignores_prepared);
     if (a->id.seq || (r->command->flags & (CMD_SCANS_KEYSPACE | CMD_GROUP) && !searches) ||
         MUTANT(offload_ignores_prepared))
         return false;
-    keys_kind(&lo, a->slot_lo, KEYS_TXN);
-    keys_kind(&hi, a->slot_lo, KEYS_TXN + 1);
-    (void)source_range(a, buf_bytes(&lo), buf_bytes(&hi), false, prepared_row, &prepared);
+    for (size_t at = 0; at < a->txn_keys.size; at += KEYS_TXN_BYTES) {
+        struct bytes key = bytes_of(a->txn_keys.data + at, KEYS_TXN_BYTES);
+        if (result_of(a, layers_pin_fetch(a->state, key, &a->row)) == VIEW_FOUND)
+            add_if_prepared(&prepared, key, buf_bytes(&a->row));
+    }
     if (searches && locks_any_committing_by(&prepared, 1, UINT64_MAX))
         view_refuse(&a->view, VIEW_CROSS_GROUP);
     bool lock_blocked = !searches && !txn_admits(&r->node->identity.colocation, &prepared,
                                                  r->command, &r->args, r->db, 0);
     locks_clear(&prepared);
-    buf_deinit(&lo);
-    buf_deinit(&hi);
     return lock_blocked;
 }
 
@@ -511,18 +516,18 @@ static void pin_state(struct offload *a, struct group *g)
     a->state = layers_pin_new(s->layers);
     a->barrier = group_barrier(g, 0, false);
     a->barrier.visible_position = s->applied;
-    a->slot_lo = s->slot_lo;
     keys_slot(&a->lo, s->slot_lo);
     keys_slot(&a->hi, s->slot_hi);
     a->seed = prng_u64(&g->node->random);
-    view_begin(v, &(struct view_source){source_get, source_range, a}, a->now_ms, a->seed,
-               WRITE_SET_TEMP_ID_MIN, s->slot_lo, s->slot_hi);
+    view_begin(v, &(struct view_source){source_get, source_range, a, source_occupied}, a->now_ms,
+               a->seed, WRITE_SET_TEMP_ID_MIN, s->slot_lo, s->slot_hi);
     v->may_lag = a->may_lag;
     a->users = replica_prepare_offload_view(g->node, a->r->user_id, v);
     v->delayed_dbs = node_delayed_dbs(g->node, a->r->db, a->r->more_dbs);
     follow_prepare_view(v, shard_follow_epoch(s), a->r->follow_epoch);
     v->db = a->r->db;
     v->keys = key_counts_get(&s->key_counts, v->db).keys;
+    occupancy_copy(&a->occupancy, &s->key_counts, a->r->command->fanout ? 1ull << v->db : 0);
     buf_clear(&a->reply);
     v->reply = &a->reply;
     size_t credit = credit_available(a->r), limit = replica_reply_max(g->node, a->r->command);
@@ -537,6 +542,8 @@ static void pin_state(struct offload *a, struct group *g)
     } else {
         v->events = 0; /* `expire` publishes the keyspace events */
         v->leader.locks = &a->locks;
+        buf_clear(&a->txn_keys);
+        buf_append_bytes(&a->txn_keys, shard_txn_keys(s));
         a->holds = leader_hooks_pin_view(g, a->r->command, v);
         a->live_until_ms = s->kept_expired_ms < s->entry_ms ? s->kept_expired_ms : s->entry_ms;
         v->lifetime.tracked = a->live_until_ms > a->now_ms;

@@ -32,8 +32,8 @@
 #define SCRIPT_RESTARTS_MAX     2
 #define COMPUTE_US_MIN          50
 #define FENCED_RESENDS_MAX      64u
-#define FETCH_KEYS              1024u
-#define FETCH_BYTES_PER_KEY     128u
+#define FETCH_BYTES_MIN         (64u << 10)
+#define FETCH_BYTES_MAX         (64u << 20)
 #define FETCH_BUDGET_DIVISOR    16 /* the block cache has at least twice this part of the budget */
 #define EARLY_REJECT_MARGIN     (1000 * MS)
 #define DEADLINE_CHECK_INTERVAL (250 * MS) /* longest interval, because deadlines can be paused */
@@ -404,9 +404,33 @@ void request_drop(struct request *r)
 
 static void request_fetched(void *ctx, struct layers_fetch *f);
 
+/* Returns true if the request is offloaded without taking locks for that. */
+static bool is_offloaded_as_read(const struct request *r)
+{
+    return replica_is_offloadable_read(r->command) ||
+           lock_traits(r->command, &r->args) & PAGE_QUERIES;
+}
+
+/* Returns how much of the missed range to load. The step grows only while the command misses the
+ * same range, so the command loads at most a few times what it needs. A command that cannot move to
+ * a thread must finish within MISSES_MAX, and so grows its step after each miss. A step that is
+ * larger than the block cache would evict its own first rows. */
+static size_t next_fetch_bytes(const struct request *r, const struct view_miss *miss)
+{
+    size_t share = r->node->config.budget_bytes / FETCH_BUDGET_DIVISOR;
+    size_t bytes_max = share && share < FETCH_BYTES_MAX ? share : FETCH_BYTES_MAX;
+    size_t last = r->misses > 1 ? r->fetch.bytes_max : 0;
+    bool grows = !is_offloaded_as_read(r) || MUTANT(fetch_always_grows) ||
+                 bytes_equal(buf_bytes(&miss->lo), buf_bytes(&r->fetch.lo));
+    if (!miss->hi.size) return last;
+    if (!last || !grows) return FETCH_BYTES_MIN;
+    return 4 * last < bytes_max ? 4 * last : bytes_max;
+}
+
 void request_fetch(struct request *r, struct group *g)
 {
     struct view *v = &r->node->view;
+    r->fetch.bytes_max = next_fetch_bytes(r, &v->miss);
     prefetch_list_own_keys(r);
     buf_append_bytes(&r->fetch.extra_keys, buf_bytes(&v->miss.ahead.rows));
     request_set_state(r, REQUEST_FETCHING);
@@ -414,12 +438,6 @@ void request_fetch(struct request *r, struct group *g)
     buf_clear(&r->fetch.hi);
     buf_append_bytes(&r->fetch.lo, buf_bytes(&v->miss.lo));
     buf_append_bytes(&r->fetch.hi, buf_bytes(&v->miss.hi));
-    /* A long range is fetched in few, growing steps. A step that is larger than the block cache
-     * would evict its own first rows, and the command would miss again. */
-    r->fetch.limit = FETCH_KEYS << 2 * (r->misses < 8 ? r->misses : 8);
-    size_t bytes = (size_t)r->fetch.limit * FETCH_BYTES_PER_KEY,
-           bytes_max = r->node->config.budget_bytes / FETCH_BUDGET_DIVISOR;
-    r->fetch.bytes_max = bytes_max && bytes_max < bytes ? bytes_max : bytes;
     r->fetch.reverse = v->miss.reverse;
     r->fetch.done = request_fetched;
     r->fetch.ctx = r;
@@ -498,13 +516,6 @@ void request_evaluated(struct request *r)
     list_push(&n->router.evaluated, &r->link);
     request_set_state(r, REQUEST_RUNNING);
     node_mark_replies_ready(n);
-}
-
-/* Returns true if the request is offloaded without taking locks for that. */
-static bool is_offloaded_as_read(const struct request *r)
-{
-    return replica_is_offloadable_read(r->command) ||
-           lock_traits(r->command, &r->args) & PAGE_QUERIES;
 }
 
 /* The offload starts on a later attempt, because the arguments may still point into a received

@@ -205,7 +205,6 @@ static void completion_put(struct view *v, struct bytes row, const struct comple
     index_key(row, k->expire_ms, &index);
     view_put(v, row, buf_bytes(&value));
     view_put(v, buf_bytes(&index), (struct bytes){0});
-    view_mark_mixed(v, be16_get(row.data));
     buf_deinit(&value);
     buf_deinit(&index);
 }

@@ -11,8 +11,11 @@
 #define HASH48_MASK (((uint64_t)1 << 48) - 1)
 #define HASH_REST   (48 - SCAN_HASH_BITS) /* bits of the stored hash that a cursor omits */
 #define HASH_MASK   (((uint64_t)1 << SCAN_HASH_BITS) - 1)
-#define SEEK_NS     10000 /* opens an iterator over the memtables and the storage engine */
-#define CURSOR_END  ((uint64_t)SLOT_COUNT << SCAN_HASH_BITS)
+#define SEEK_NS     5000 /* opens an iterator over the memtables and the storage engine */
+/* A range of a scan includes gaps of up to this many empty slots, which saves seeks. */
+#define GAP_SLOTS_MAX 16
+#define RUN_SLOTS_MAX 1024 /* bounds the search for the end of a range */
+#define CURSOR_END    ((uint64_t)SLOT_COUNT << SCAN_HASH_BITS)
 
 _Static_assert(CURSOR_END == (uint64_t)1 << SCAN_CURSOR_BITS,
                "cursors cover exactly the key space");
@@ -135,28 +138,51 @@ static bool walk_record(void *ctx, struct bytes key, struct bytes value)
     return !w->stopped;
 }
 
+/* Advances *from to the next slot that may have keys, and returns the end of the run of such slots.
+ * The slots between the runs may hold any amount of other databases and of deleted keys. */
+static uint16_t next_run(const struct view *v, uint64_t *from, uint16_t slot_end)
+{
+    const struct view_source *source = &v->source;
+    const uint8_t *slots;
+    if (!source->occupied || v->dbs_written >> v->db & 1 || MUTANT(scan_reads_empty_slots) ||
+        !source->occupied(source->ctx, v->db, &slots))
+        return slot_end;
+    uint16_t first = slots ? (uint16_t)(*from >> SCAN_HASH_BITS) : slot_end;
+    while (first < slot_end && !slots[first - v->slot_lo]) first++;
+    if (*from < scan_slot_cursor(first)) *from = scan_slot_cursor(first);
+    uint16_t end = first;
+    for (uint16_t slot = first;
+         slot < slot_end && slot <= end + GAP_SLOTS_MAX && slot < first + RUN_SLOTS_MAX; slot++)
+        if (slots[slot - v->slot_lo]) end = slot + 1;
+    return end;
+}
+
+/* Reads from the cursor up to the end of a slot, or to the first row that is no meta record. */
+static enum view_result walk_range(struct walk *w, uint64_t from, uint16_t slot_end)
+{
+    struct view *v = w->view;
+    SCOPED_BUF lo = {0}, hi = {0};
+    keys_meta_from(&lo, (uint16_t)(from >> SCAN_HASH_BITS), v->db, (from & HASH_MASK) << HASH_REST);
+    keys_slot(&hi, slot_end);
+    w->jump = scan_slot_cursor(slot_end);
+    return v->cleared_dbs >> v->db & 1
+               ? view_range_written(v, buf_bytes(&lo), buf_bytes(&hi), walk_record, w)
+               : view_range(v, buf_bytes(&lo), buf_bytes(&hi), false, walk_record, w);
+}
+
 bool scan_slots_within(struct view *v, uint64_t from, uint16_t slot_end, scan_each *each, void *ctx,
                        uint64_t work_ns, uint64_t *rest)
 {
     struct walk w = {.view = v, .each = each, .ctx = ctx};
-    SCOPED_BUF lo = {0}, hi = {0};
+    uint16_t run_end = 0;
     ASSERT(slot_end <= SLOT_COUNT);
-    /* no keys in this database: avoid seeking past those of other databases */
-    if (v->mixed && !view_keys(v)) return !v->missed;
-
-    keys_slot(&hi, slot_end);
     while (from < scan_slot_cursor(slot_end)) {
-        keys_meta_from(&lo, (uint16_t)(from >> SCAN_HASH_BITS), v->db,
-                       (from & HASH_MASK) << HASH_REST);
-        enum view_result r =
-            v->cleared_dbs >> v->db & 1
-                ? view_range_written(v, buf_bytes(&lo), buf_bytes(&hi), walk_record, &w)
-                : view_range(v, buf_bytes(&lo), buf_bytes(&hi), false, walk_record, &w);
-        if (r != VIEW_FOUND || w.stopped) break;
+        if (from >= scan_slot_cursor(run_end)) run_end = next_run(v, &from, slot_end);
+        if (from >= scan_slot_cursor(slot_end)) break;
+        if (walk_range(&w, from, run_end) == VIEW_MISS || w.stopped) break;
         ASSERT(w.jump > from);
-        /* there may be thousands of seeks between two keys */
-        if (v->mixed) (void)view_work(v, SEEK_NS);
         from = w.jump;
+        if (from >= scan_slot_cursor(slot_end) || !view_work(v, SEEK_NS)) break;
         if (v->work <= work_ns) continue;
         *rest = from;
         break;

@@ -257,8 +257,8 @@ const struct command local_commands[] = {
         "parameter value [parameter value ...]"),
     LOCAL("debug", -2, CMD_CONTAINER | CMD_ADMIN | CMD_NOSCRIPT | CMD_LOADING, "server", "1.0.0",
           "Depends on subcommand", "Groups the subcommands for debugging and testing", ""),
-    SUB("digest", "debug", 2, CMD_ADMIN | CMD_NOSCRIPT, "server", "1.0.0",
-        "O(N) where N is the number of keys",
+    SUB("digest", "debug", 2, CMD_ADMIN | CMD_NOSCRIPT | CMD_FENCE, "server", "1.0.0",
+        "O(N); reads all keys of the node",
         "Returns a digest of the keys and values of all replicas on this node", ""),
     SUB("error", "debug", 3, CMD_LOADING, "server", "3.0.0", "O(1)",
         "Returns the given text as an error, for testing clients", "text"),
@@ -283,7 +283,7 @@ const struct command local_commands[] = {
     {"delmatch", NULL, 2,
      CMD_LOCAL | CMD_WRITE | CMD_NEEDS_CLUSTER | CMD_NOMULTI | CMD_NOBEGIN | CMD_NOSCRIPT,
      .fanout = CMD_FANOUT_DELETE, .group = "generic", .since = "synod 0.9",
-     .complexity = "O(N) where N is the number of keys in the database",
+     .complexity = "O(N); reads all keys of the database",
      .summary = "Deletes the keys that match a pattern in batches of a few hundred, not "
                 "atomically, and returns their number",
      .syntax = "pattern"},
@@ -299,7 +299,7 @@ const struct command local_commands[] = {
           "Groups the subcommands that manage change feeds", ""),
     SUB("create", "feed", -5,
         CMD_ADMIN | CMD_NOSCRIPT | CMD_NOMULTI | CMD_NOBEGIN | CMD_NEEDS_CLUSTER, "server",
-        "synod 0.10", "O(N) for N groups",
+        "synod 0.10", "O(N) for N groups; with SNAPSHOT, reads all keys in the background",
         "Creates a change feed, and replies once it reports every later write",
         "name MATCH pattern [DB db] [SNAPSHOT] [MAXLEN count] [MAXBYTES count] [MAXVALUE count] "
         "[BACKLOG count]"),
@@ -364,7 +364,7 @@ const struct command local_commands[] = {
         "Returns the rows and notes of a job's result, or one page of them and the next cursor",
         "name [CURSOR cursor] [COUNT count]"),
     SUB("run", "job", -3, CMD_FENCE | CMD_NOMULTI | CMD_NOBEGIN | CMD_NEEDS_CLUSTER | CMD_NOSCRIPT,
-        "jobs", "synod 0.1", "O(N) where N is the number of keys, divided among the nodes",
+        "jobs", "synod 0.1", "O(N), divided among the nodes; reads all keys of the database",
         "Runs a query over a snapshot of all keys, waits for it, and returns its result",
         "query [MATCH pattern] [TYPE type] [DB n] [SNAPSHOT id] [LIMITS limit value [limit value "
         "...]]"),
@@ -372,7 +372,7 @@ const struct command local_commands[] = {
         "O(1)", "Returns the state and progress of a job", "name"),
     SUB("submit", "job", -5,
         CMD_FENCE | CMD_NOMULTI | CMD_NOBEGIN | CMD_NEEDS_CLUSTER | CMD_NOSCRIPT, "jobs",
-        "synod 0.1", "O(N) where N is the number of keys, divided among the nodes",
+        "synod 0.1", "O(N), divided among the nodes; reads all keys of the database",
         "Starts a job and returns its id; repeating the same submission returns the same job",
         "name <MAP LUA source | MAP query | TASKS n LUA source> [COMBINE how] [REDUCE how] [MATCH "
         "pattern] [TYPE type] [DB n] [SNAPSHOT id] [INTO prefix | RETURN] [PARTITIONS n] [ARG name "
@@ -573,8 +573,8 @@ const struct command local_commands[] = {
         "Requests a full backup and returns the time that backup_last_full_ms will reach, "
         "moves a failing backup to a new folder, or returns the backup's status",
         "<CREATE | FORK | STATUS>"),
-    SUB("digest", "synod", -2, CMD_ADMIN | CMD_NOSCRIPT, "cluster", "synod 0.1",
-        "O(N) where N is the number of keys",
+    SUB("digest", "synod", -2, CMD_ADMIN | CMD_NOSCRIPT | CMD_FENCE, "cluster", "synod 0.1",
+        "O(N); reads all keys of the node",
         "Returns the log position, data digest and key count of each replica on this node",
         "[group]"),
     SUB("events", "synod", -2, CMD_LOADING | CMD_NOSCRIPT, "cluster", "synod 0.9", "O(1)",

@@ -23,7 +23,7 @@ const struct command search_commands[] = {
            "[SORTBY count property [ASC | DESC] [MAX count]] [LIMIT offset count] "
            "[PARAMS count name value [name value ...]] [DIALECT dialect]"),
     SEARCH("ft.create", -5, CMD_WRITE | CMD_DENYOOM, ft_create,
-           "O(G) where G is the number of groups; existing keys are indexed in the background",
+           "O(G) where G is the number of groups; reads all keys in the background",
            "Creates a search index on hashes or JSON documents",
            "index [ON <HASH | JSON>] [PREFIX count prefix [prefix ...]] [LANGUAGE language] "
            "[SCORE score] [STOPWORDS count [word ...]] SCHEMA field [AS alias] type [option ...]"),

@@ -118,8 +118,7 @@ bool index_page_read(struct index_rows *r, struct index_page *page)
 {
     struct view *v = r->view;
     struct pager p = {r, page, {.end = v->slot_lo}, .last_cursor = UINT64_MAX};
-    v->now_ms = 0;                /* An expired key is indexed until it is deleted. */
-    v->mixed = true, v->keys = 1; /* The scan then counts its seeks as work. */
+    v->now_ms = 0; /* An expired key is indexed until it is deleted. */
     while (!p.stopped && !is_full(&p) && anchor_next(r, &p.anchor)) {
         if (p.anchor.phase == ANCHOR_READY) continue;
         p.anchor.phase == ANCHOR_CLEANING ? clean(&p) : build(&p);

@@ -491,7 +491,7 @@ const struct command keys_commands[] = {
      .summary = "Deletes the keys of the selected database", .syntax = "[ASYNC | SYNC]"},
     {"keys", NULL, 2, CMD_READONLY | CMD_SCANS_KEYSPACE, .fanout = CMD_FANOUT_CONCAT,
      .fn = scan_cmd_keys, .group = "generic", .since = "1.0.0",
-     .complexity = "O(N) where N is the number of keys",
+     .complexity = "O(N); reads all keys of the database",
      .summary = "Returns the keys that match a pattern", .syntax = "pattern"},
     {"usage", "memory", -3, CMD_READONLY, KEY_OF, .fn = cmd_memory_usage, .group = "server",
      .since = "4.0.0", .complexity = "O(N) where N is the number of samples",
@@ -547,7 +547,7 @@ const struct command keys_commands[] = {
      .syntax = "cursor [MATCH pattern] [COUNT count] [TYPE type]"},
     {"swapdb", NULL, 3, CMD_WRITE | CMD_FAST | CMD_SCANS_KEYSPACE, .fanout = CMD_FANOUT_SWAP,
      .fn = scan_txn_swapdb, .group = "server", .since = "4.0.0",
-     .complexity = "O(N) where N is the number of keys in both",
+     .complexity = "O(N); reads all keys of both databases",
      .summary = "Atomically exchanges the keys of two databases, if they have at most 20,000 keys "
                 "together",
      .syntax = "index1 index2"},

@@ -144,7 +144,6 @@ static bool build_scan_page(struct sequential *m, struct bytes key, struct buf *
     struct view v;
     view_init(&v);
     view_open(m, &v, page_of(key).db, 0); /* the transaction decides what has expired */
-    v.mixed = true;
     for (size_t i = 0; i < m->count; i++) {
         struct bytes row = buf_bytes(&m->row[i].key);
         v.keys += keys_is_meta(row) && keys_meta_db(row) == v.db;

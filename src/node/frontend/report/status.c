@@ -1,4 +1,4 @@
-/* SYNOD STATUS, whose JSON is described in cli/admin/status.h, and SYNOD DIGEST. */
+/* SYNOD STATUS, whose JSON is described in cli/admin/status.h. */
 #include "node/frontend/server_commands.h"
 #include "base/mem.h"
 #include "node/core/feature.h"
@@ -347,17 +347,4 @@ void status_json(struct node *n, struct buf *out)
     if (text) buf_append_bytes(out, bytes_str(text));
     free(text);
     json_decref(whole);
-}
-
-/* Appends one line per group: "group position digest keys". UINT32_MAX selects all groups that have
- * a replica on this node. */
-void status_digest(struct node *n, uint32_t group, struct buf *out)
-{
-    uint64_t position, digest, keys;
-    for (uint32_t i = 0; i < n->group_count; i++) {
-        uint32_t id = n->group[i]->id;
-        if ((group == UINT32_MAX || group == id) && node_digest(n, id, &position, &digest, &keys))
-            buf_printf(out, "%u %llu %016llx %llu\n", id, (unsigned long long)position,
-                       (unsigned long long)digest, (unsigned long long)keys);
-    }
 }
