@@ -4,6 +4,7 @@ SEEDS        ?= 5000
 SOAK_HOURS   ?= 8
 SOAK_MINUTES ?= 60
 FUZZ_SECONDS ?= 60
+LARGE_GB     ?= 5
 
 test-default: all ## Run the tests that every change must pass (the default)
 	@tools/run-tests $(BUILD)
@@ -35,6 +36,9 @@ test-soak: simulator ## Run the simulator for SOAK_HOURS hours (default: 8)
 
 test-soak-real: program ## Look for leaks in a real cluster for SOAK_MINUTES minutes (default: 60)
 	/usr/bin/python3 tests/real/soak.py $(SYNOD) --minutes $(SOAK_MINUTES)
+
+test-large: program ## Measure routine operations on nodes with LARGE_GB of data (default: 5; needs ten times that of disk)
+	/usr/bin/python3 tests/real/large_data.py $(SYNOD) --long --gb $(LARGE_GB)
 
 test-canary: deps ## Check that the tests detect each deliberately planted bug
 	tools/canary

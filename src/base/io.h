@@ -138,7 +138,8 @@ struct io_loop_stats {
     uint64_t stall_count; /* iterations of IO_STALL_NS or more */
     /* The slowest event loop iteration overall, and the slowest of the last one to two minutes. */
     struct io_iteration longest, longest_recent;
-    uint64_t cpu_ns; /* CPU time that the event loop's thread has used; never reset */
+    struct io_iteration max_cpu; /* the one with the most CPU time; on a busy machine, another */
+    uint64_t cpu_ns;             /* CPU time that the event loop's thread has used; never reset */
 };
 
 /* ---- operations that each I/O backend (io_uring, epoll, simulator) implements ---- */

@@ -97,6 +97,7 @@ static void iteration_record(struct host *h, const struct io_iteration *iteratio
     struct host_loop_stats *t = &h->loop_stats;
     if (iteration->ns >= IO_STALL_NS) t->total.stall_count++;
     if (iteration->ns > t->total.longest.ns) t->total.longest = *iteration;
+    if (iteration->cpu_ns > t->total.max_cpu.cpu_ns) t->total.max_cpu = *iteration;
     if (iteration->ended_at - t->minute_at > RECENT_NS) {
         t->previous_minute = iteration->ended_at - t->minute_at > 2 * RECENT_NS
                                  ? (struct io_iteration){0}

@@ -797,6 +797,7 @@ def options_parse(description):
     parser.add_argument("--slow", action="store_true", help="run only the slow scenarios")
     parser.add_argument("--long", action="store_true", help="run the longer variants")
     parser.add_argument("--minutes", type=float, help="the duration of soak.py")
+    parser.add_argument("--gb", type=float, default=5, help="the data of each node in large_data.py")
     parser.add_argument("--only", help="run only the scenarios whose name contains this text")
     parser.add_argument("--keep", action="store_true", help="keep the directories of failed scenarios")
     parser.add_argument("--seed", type=int, default=os.environ.get("SYNOD_TEST_SEED"),

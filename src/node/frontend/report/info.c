@@ -460,6 +460,9 @@ static void info_event_loop(struct node *n, struct buf *out)
                (unsigned long long)t.stall_count, (unsigned long long)n->stats.offloaded);
     put_iteration(out, "longest", &t.longest);
     put_iteration(out, "recent_longest", &t.longest_recent);
+    buf_printf(out, "eventloop_max_cpu_us:%llu\r\neventloop_max_cpu_activity:%s\r\n",
+               (unsigned long long)t.max_cpu.cpu_ns / 1000,
+               t.max_cpu.activity ? t.max_cpu.activity : "");
 }
 
 /* The sections in which the core has fields. The headings in info_fields[] determine the order. */

@@ -513,6 +513,12 @@ const struct info_field info_fields[] = {
      "CPU time of the longest recent iteration."},
     {"eventloop_recent_longest_activity", INFO_TEXT, INFO_NO_UNIT,
      "The command or background task that took most of the longest recent iteration."},
+    {"eventloop_max_cpu_us", INFO_GAUGE, INFO_US,
+     "The most CPU time that one iteration has used since the start or CONFIG RESETSTAT. "
+     "Iterations "
+     "of under 5 ms are not measured."},
+    {"eventloop_max_cpu_activity", INFO_TEXT, INFO_NO_UNIT,
+     "The command or background task that took most of that iteration."},
 
     {"Cluster", INFO_SECTION, INFO_NO_UNIT, "The cluster as this node sees it."},
     {"cluster_enabled", INFO_GAUGE, INFO_NO_UNIT,
