@@ -4,6 +4,7 @@
 #include "backup/prefetch.h"
 #include "base/assert.h"
 #include "base/mem.h"
+#include "shard/key_layout.h"
 
 #include <inttypes.h>
 #include <openssl/evp.h>
@@ -109,6 +110,15 @@ enum archive_result archive_list(const struct archive *a, const char *folder, ui
 
 /* ---- pieces ---- */
 
+bool archive_row_is_shared(struct bytes key)
+{
+    if (key.size < KEYS_SYSTEM_HEAD) return false;
+    uint8_t kind = key.data[2];
+    return kind == KEYS_TXN ||
+           (be16_get(key.data) == 0 &&
+            (kind == KEYS_SYSTEM || kind == KEYS_FOLLOW || kind == KEYS_INDEX_CATALOG));
+}
+
 static bool piece_is_valid(const struct piece *p)
 {
     if (p->slot_lo >= p->slot_hi || p->slot_hi > ARCHIVE_SLOTS) return false;
@@ -135,6 +145,8 @@ static void piece_encode(const struct piece *p, struct buf *out)
         buf_varint(out, p->to_ts - p->from_ts);
         buf_varint(out, p->to_position - p->from_position);
         buf_varint(out, p->to_origin);
+        buf_varint(out, p->live_bytes);
+        buf_varint(out, p->disk_bytes);
     } else if (p->kind == PIECE_BASE) {
         buf_varint(out, p->full);
         buf_varint(out, p->base_id);
@@ -142,6 +154,9 @@ static void piece_encode(const struct piece *p, struct buf *out)
         buf_varint(out, p->objid_base);
         buf_varint(out, p->part);
         buf_varint(out, p->last);
+        buf_varint(out, p->rows_lo);
+        buf_varint(out, p->rows_hi);
+        buf_varint(out, p->has_shared_rows);
     }
 }
 
@@ -158,6 +173,8 @@ static void piece_decode(struct reader *r, struct piece *p)
         p->from_ts = p->to_ts - reader_bounded(r, p->to_ts);
         p->from_position = p->to_position - reader_bounded(r, p->to_position);
         p->to_origin = reader_varint(r);
+        p->live_bytes = reader_bounded(r, ARCHIVE_GROUP_BYTES_MAX);
+        p->disk_bytes = reader_bounded(r, ARCHIVE_GROUP_BYTES_MAX);
     } else if (p->kind == PIECE_BASE) {
         p->full = reader_varint(r);
         p->base_id = reader_varint(r);
@@ -165,6 +182,9 @@ static void piece_decode(struct reader *r, struct piece *p)
         p->objid_base = reader_varint(r);
         p->part = (uint32_t)reader_bounded(r, UINT32_MAX);
         p->last = reader_bounded(r, 1);
+        p->rows_lo = (uint16_t)reader_bounded(r, ARCHIVE_SLOTS);
+        p->rows_hi = (uint16_t)reader_bounded(r, ARCHIVE_SLOTS);
+        p->has_shared_rows = reader_bounded(r, 1);
     }
 }
 

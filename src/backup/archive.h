@@ -17,6 +17,8 @@
 #define ARCHIVE_SHA256_BYTES 32
 /* The most pieces in one data object. */
 #define ARCHIVE_PIECES_MAX 16384
+/* The limit for piece.live_bytes and disk_bytes, so that sums of them cannot overflow. */
+#define ARCHIVE_GROUP_BYTES_MAX (UINT64_C(1) << 48)
 
 struct master_keys;
 struct prefetch;
@@ -71,15 +73,26 @@ struct piece {
      * entries are valid. */
     uint64_t to_origin;
     uint64_t records; /* the number of entries or rows; the writer counts them */
+    /* LOG: the size of the slots at the time of the upload, and an estimate of the disk space that
+     * they need (sizes.h). live_bytes is 0 only if the uploader did not know the size. */
+    uint64_t live_bytes, disk_bytes;
 
-    /* BASE only. The parts of one base differ only in `part`, `last` and `records`. */
+    /* BASE only. The parts of one base differ only in `records`, and from `part` on. */
     uint64_t full;       /* the full backup (catalog_status.pending_full) */
     uint64_t base_id;    /* random and not 0; distinguishes attempts to upload the same slots */
     int64_t now_ms;      /* the group's time, as used for expiry */
     uint64_t objid_base; /* as in the applied record */
     uint32_t part;       /* 0, 1, 2, ... in key order */
     bool last;
+    /* The writer sets these, so that a restore of some slots can skip the other parts: the slots
+     * [rows_lo, rows_hi) that the part's rows span, and whether one is archive_row_is_shared. */
+    uint16_t rows_lo, rows_hi;
+    bool has_shared_rows;
 };
+
+/* Returns true if a restore needs the row whichever slots it stores: a transaction record, the
+ * cluster map, the state of a standby, or the catalog of search indexes. */
+bool archive_row_is_shared(struct bytes key);
 
 /* The description of a data object. If no piece has a record, nothing is stored, and `size` is 0.
  * An idle cluster therefore uploads only indexes. {0} is valid and empty. */

@@ -148,6 +148,8 @@ void data_writer_begin(struct data_writer *w, const struct piece *piece)
     ASSERT(w->piece.kind == 0 && (piece->kind == PIECE_LOG || piece->kind == PIECE_BASE));
     w->piece = *piece;
     w->piece.records = 0;
+    w->piece.rows_lo = w->piece.rows_hi = 0;
+    w->piece.has_shared_rows = false;
     if (piece->kind == PIECE_LOG) {
         w->piece.to_ts = piece->from_ts;
         w->piece.to_position = w->entry_position = piece->from_position;
@@ -192,6 +194,9 @@ void data_writer_row(struct data_writer *w, struct bytes key, struct bytes value
         return;
     buf_clear(&w->last_key);
     buf_append_bytes(&w->last_key, key);
+    if (!w->piece.records) w->piece.rows_lo = be16_get(key.data);
+    w->piece.rows_hi = be16_get(key.data) + 1;
+    w->piece.has_shared_rows |= archive_row_is_shared(key);
     buf_blob(&w->frame, key);
     buf_blob(&w->frame, value);
     end_record(w);
@@ -390,11 +395,19 @@ static bool decode_entry(struct data_reader *r, const struct piece *p, struct da
     return !r->records.bad && positions && ticks;
 }
 
+static bool row_is_described(const struct piece *p, struct bytes key)
+{
+    return be16_get(key.data) >= p->rows_lo && be16_get(key.data) < p->rows_hi &&
+           (p->has_shared_rows || !archive_row_is_shared(key));
+}
+
 static bool decode_row(struct data_reader *r, const struct piece *p, struct data_record *record)
 {
     record->key = reader_blob(&r->records);
     record->value = reader_blob(&r->records);
-    if (r->records.bad || !row_fits(p, buf_bytes(&r->last_key), record->key)) return false;
+    if (r->records.bad || !row_fits(p, buf_bytes(&r->last_key), record->key) ||
+        !row_is_described(p, record->key))
+        return false;
     buf_clear(&r->last_key);
     buf_append_bytes(&r->last_key, record->key);
     return true;

@@ -27,8 +27,9 @@ void data_writer_free(struct data_writer *w); /* accepts NULL */
  * piece. */
 bool data_writer_is_full(const struct data_writer *w);
 
-/* Begins a log piece or a part of a base. The end of a log piece (to_ts and to_position), `records`
- * and `last` are ignored, because later calls determine them. */
+/* Begins a log piece or a part of a base. The end of a log piece (to_ts and to_position),
+ * `records`, `last` and the description of the rows are ignored, because later calls determine
+ * them. */
 void data_writer_begin(struct data_writer *w, const struct piece *piece);
 
 /* Adds the valid DATA entry at `position`, which must follow the previous position. `ts` must be

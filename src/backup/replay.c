@@ -10,6 +10,7 @@
 #include "base/mutant.h"
 #include "redis/internal/write_set.h"
 #include "redis/search/catalog_row.h"
+#include "ring/initial_layout.h"
 #include "shard/effects.h"
 #include "shard/entry.h"
 #include "shard/key_layout.h"
@@ -24,6 +25,7 @@ struct replay {
     struct replay_result *result;
     struct replay_batch *batch; /* NULL in a dry run. */
     struct replay_txns txns;
+    bool stores[SLOT_COUNT];
     bool is_damaged;    /* The error is that an object is missing, altered or malformed. */
     uint64_t intact_ts; /* The plan_done_ts before that object. */
     struct standby_state standby; /* That of the cluster that was backed up. */
@@ -93,6 +95,7 @@ static bool is_kept(const struct replay *r, struct bytes key)
     const struct replay_options *o = r->options;
     if (key.data[2] == KEYS_FOLLOW || key.data[2] == KEYS_INDEX_CATALOG) return false;
     if (key.data[2] == KEYS_INDEX && !MUTANT(restore_keeps_index_rows)) return false;
+    if (!r->stores[be16_get(key.data)] && !archive_row_is_shared(key)) return false;
     return o->engine && (!o->keep || o->keep(o->ctx, key));
 }
 
@@ -110,7 +113,7 @@ static bool skip_feed_row(struct replay *r, struct bytes key, struct bytes value
     size_t at = r->feed_streams.size;
     while (at && memcmp(r->feed_streams.data + at - KEYS_SUB_HEAD, prefix.data, KEYS_SUB_HEAD) != 0)
         at -= KEYS_SUB_HEAD;
-    if (!at) buf_append_bytes(&r->feed_streams, buf_bytes(&prefix));
+    if (!at && r->stores[o.slot]) buf_append_bytes(&r->feed_streams, buf_bytes(&prefix));
     return true;
 }
 
@@ -162,7 +165,7 @@ static void write_row(struct replay *r, const struct effect *e)
         replay_txns_del(&r->txns, e->key);
     } else if (e->op == EFFECT_DEL && is_kept(r, e->key)) {
         replay_batch_del(r->batch, e->key);
-    } else if (e->op == EFFECT_TRASH && r->batch) {
+    } else if (e->op == EFFECT_TRASH && r->batch && r->stores[be16_get(e->key.data)]) {
         replay_batch_trash(r->batch, e->key);
     }
 }
@@ -334,6 +337,19 @@ static bool report_progress(struct replay *r, uint64_t done, uint64_t total)
            fail(r, "the restore was cancelled");
 }
 
+/* Empties a part of a base that has no row for this node. Returns the bytes that it saves. */
+static uint64_t skip_foreign_part(const struct replay *r, struct data_object *o)
+{
+    const struct piece *p = o->pieces;
+    uint64_t size = o->size;
+    if (p->kind != PIECE_BASE || MUTANT(restore_reads_all_bases)) return 0;
+    if (p->has_shared_rows && !MUTANT(restore_skips_foreign_txns)) return 0;
+    for (uint16_t slot = p->rows_lo; slot < p->rows_hi; slot++)
+        if (r->stores[slot]) return 0;
+    o->size = 0;
+    return size;
+}
+
 static bool replay_plan(struct replay *r)
 {
     struct plan *plan;
@@ -345,8 +361,10 @@ static bool replay_plan(struct replay *r)
         plan_open(r->options->catalog, r->options->to_ms, r->options->full, &plan, &error);
     while (!has_failed(r)) {
         while (result == ARCHIVE_OK && !step_queue_is_full(&queue) &&
-               (result = plan_next(plan, &r->step, &error)) == ARCHIVE_OK)
+               (result = plan_next(plan, &r->step, &error)) == ARCHIVE_OK) {
+            done += skip_foreign_part(r, &r->step.object);
             step_queue_push(&queue, r->step);
+        }
         if (!step_queue_pop(&queue, &r->step)) break;
         replay_step(r, &queue.archive);
         done += r->step.object.size;
@@ -379,11 +397,17 @@ static bool scan_objids(struct replay *r, uint16_t slot, uint64_t *objid_max)
     return result == ENGINE_ABSENT || check_ingest(r, -EIO);
 }
 
-/* Checks the keys of the write sets, and finds the highest object id in the slots in which they may
- * create objects. Ids need only be unique within a slot. The highest id that the replay has seen
- * would depend on the base, and the nodes of a new cluster must restore identical rows. */
-static bool survey(struct replay *r, const struct bytes *write_set, size_t count,
-                   uint64_t *objid_max)
+static bool in_group(const struct initial_group *g, struct bytes key)
+{
+    return be16_get(key.data) >= g->slot_lo && be16_get(key.data) < g->slot_hi;
+}
+
+/* Checks the keys of the write sets, and finds the highest object id in those slots of `g` in which
+ * they may create objects. Ids need only be unique within a slot. The highest id that the replay
+ * has seen would depend on the base and on the node, and all replicas of `g` need identical rows.
+ */
+static bool survey(struct replay *r, const struct initial_group *g, const struct bytes *write_set,
+                   size_t count, uint64_t *objid_max)
 {
     bool scanned[SLOT_COUNT] = {0};
     struct effect e;
@@ -394,15 +418,18 @@ static bool survey(struct replay *r, const struct bytes *write_set, size_t count
             if (!key_is_valid(e.key) || e.key.data[2] == KEYS_TXN)
                 return fail_malformed(r, "a transaction record");
             uint16_t slot = be16_get(e.key.data);
-            if (creates && !scanned[slot] && !scan_objids(r, slot, objid_max)) return false;
-            scanned[slot] |= creates;
+            if (!creates || scanned[slot] || !in_group(g, e.key)) continue;
+            if (!scan_objids(r, slot, objid_max)) return false;
+            scanned[slot] = true;
         }
     }
     return true;
 }
 
-/* Applies a write set as a leader would, with new object ids above *objid_max. It reads no rows. */
-static bool commit(struct replay *r, struct bytes write_set, uint64_t *objid_max)
+/* Applies a write set to the slots of `g` as a leader would, with new object ids above *objid_max.
+ * It reads no rows. */
+static bool commit(struct replay *r, const struct initial_group *g, struct bytes write_set,
+                   uint64_t *objid_max)
 {
     struct view view;
     struct effect e;
@@ -411,27 +438,42 @@ static bool commit(struct replay *r, struct bytes write_set, uint64_t *objid_max
     if (!write_set_apply(&view, write_set)) (void)fail_malformed(r, "a transaction record");
     *objid_max = view.objids.next - 1;
     for (struct reader in = reader_of(buf_bytes(&view.effects)); effects_next(&in, &e) == 1;) {
-        if (e.op <= EFFECT_TRASH) write_row(r, &e);
-        if (e.op == EFFECT_CLEAR && r->batch && !MUTANT(replay_drops_prepared_flush))
-            clear_slots(r, e.slot, e.slot_hi, e.dbs);
+        if (e.op <= EFFECT_TRASH && in_group(g, e.key)) write_row(r, &e);
+        if (e.op != EFFECT_CLEAR || !r->batch || MUTANT(replay_drops_prepared_flush)) continue;
+        uint16_t lo = g->slot_lo > e.slot ? g->slot_lo : e.slot;
+        uint16_t hi = g->slot_hi < e.slot_hi ? g->slot_hi : e.slot_hi;
+        if (lo < hi) clear_slots(r, lo, hi, e.dbs);
     }
     view_deinit(&view);
     return !has_failed(r) && flush_if_full(r);
 }
 
 /* The order of the write sets does not affect the keys, because each holds exclusive locks. */
+static bool commit_in_group(struct replay *r, const struct initial_group *g,
+                            const struct replay_decisions *decisions)
+{
+    const struct bytes *write_set = (const struct bytes *)(void *)decisions->write_sets.data;
+    size_t count = decisions->write_sets.size / sizeof *write_set;
+    uint64_t objid_max = 0;
+    bool good = survey(r, g, write_set, count, &objid_max);
+    for (size_t i = 0; good && i < count; i++) good = commit(r, g, write_set[i], &objid_max);
+    return good;
+}
+
+/* Every node has the transaction rows of all slots, so all nodes decide alike. Group 0 has the
+ * shared rows. */
 static bool resolve_txns(struct replay *r)
 {
+    const struct initial_layout *l = MUTANT(restore_objids_per_node) ? NULL : r->options->layout;
     struct replay_decisions decisions;
-    uint64_t objid_max = 0;
     replay_txns_resolve(&r->txns, &decisions);
     r->result->txns_committed = decisions.committed;
     r->result->txns_aborted = decisions.aborted;
-    const struct bytes *write_set = (const struct bytes *)(void *)decisions.write_sets.data;
-    size_t count = decisions.write_sets.size / sizeof *write_set;
     (void)snprintf(r->name, sizeof r->name, "the backup");
-    bool good = survey(r, write_set, count, &objid_max);
-    for (size_t i = 0; good && i < count; i++) good = commit(r, write_set[i], &objid_max);
+    bool good = l || commit_in_group(r, &(struct initial_group){0, SLOT_COUNT}, &decisions);
+    for (uint32_t i = 0; good && l && i < l->group_count; i++)
+        if (i == 0 || initial_layout_holds(l, i, r->options->node))
+            good = commit_in_group(r, &l->group[i], &decisions);
     buf_deinit(&decisions.write_sets);
     return good;
 }
@@ -526,6 +568,16 @@ static bool check_stored_values(struct replay *r)
 
 /* ---- attempts ---- */
 
+static void select_slots(struct replay *r)
+{
+    const struct initial_layout *l = r->options->layout;
+    memset(r->stores, true, sizeof r->stores);
+    for (uint32_t i = 0; l && i < l->group_count && !MUTANT(restore_stores_all_groups); i++)
+        if (!initial_layout_holds(l, i, r->options->node))
+            memset(r->stores + l->group[i].slot_lo, false,
+                   (size_t)(l->group[i].slot_hi - l->group[i].slot_lo));
+}
+
 /* Sets *intact_ms to the last point before a damaged part of the log, to 0 if a base is damaged,
  * and otherwise to -1. */
 static bool attempt(const struct replay_options *options, struct replay_result *result,
@@ -533,6 +585,7 @@ static bool attempt(const struct replay_options *options, struct replay_result *
 {
     struct replay r = {.options = options, .result = result};
     *result = (struct replay_result){.to_ms = options->to_ms};
+    select_slots(&r);
     if (options->engine) r.batch = replay_batch_new(options->engine);
     bool good = replay_plan(&r) && flush(&r) &&
                 (options->standby_source && r.batch ? begin_standby(&r) : resolve_txns(&r)) &&

@@ -9,7 +9,8 @@
  * rows and no applied records. Search indexes have only their catalog, in slot 0. Replay does
  * not compute key counts or live bytes; they follow from the meta rows.
  *
- * The rows depend only on the restore point, not on the full backup from which replay starts.
+ * The rows depend only on the restore point and the layout. They do not depend on the full backup
+ * from which replay starts, or on the node.
  *
  * Memory: one batch, data objects of up to half that size plus one, and the records of the
  * transactions that were running at one time. It does not depend on the size of the bases or of the
@@ -25,6 +26,7 @@
 #define REPLAY_ERROR_MAX   512
 
 struct catalog;
+struct initial_layout;
 
 struct replay_options {
     const struct catalog *catalog;
@@ -42,6 +44,10 @@ struct replay_options {
     /* If standby_source is not NULL, the rows are those of a standby that follows this backup
      * target (redis/internal/standby.h). The endpoint is that of struct target_options. */
     const char *standby_source, *standby_endpoint;
+    /* If not NULL, only the groups that this layout gives to `node` are stored, and the rows of
+     * slot 0 that are archive_row_is_shared. Other groups' parts of bases are not downloaded. */
+    const struct initial_layout *layout;
+    uint16_t node;
     size_t batch_bytes; /* The memory for sorting the log. 0 means REPLAY_BATCH_BYTES. */
     /* Optional. Rows for which it returns false are not stored. */
     bool (*keep)(void *ctx, struct bytes key);

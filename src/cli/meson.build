@@ -22,7 +22,7 @@ cli_main = files(
   'server/encryption.c', 'server/rescue_file.c', 'server/redis_files.c', 'server/server_cmd.c')
 cli_main += files('backup/backup_args.c', 'backup/backup_cmd.c', 'backup/create.c', 'backup/list.c',
   'backup/prune.c', 'backup/verify_cmd.c')
-cli_main += files('backup/restore_cmd.c', 'backup/restore_dir.c', 'backup/standby_cmd.c')
+cli_main += files('backup/restore_cmd.c', 'backup/restore_dir.c', 'backup/restore_layout.c', 'backup/standby_cmd.c')
 cli_main += files('job/job_sample.c', 'job/job_sample_read.c')
 cli_main += files('backup/partial.c', 'backup/scratch_dir.c')
 doctor_checks = files('doctor/checks.c', 'doctor/report.c', 'doctor/survey.c', 'doctor/tolerance.c')

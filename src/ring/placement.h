@@ -118,6 +118,16 @@ struct placement_options {
     bool survive_zone, voter_near_leaders; /* see R4 */
 };
 
+/* Add this to the bytes of each group, so that a few keys more or less move nothing. */
+#define PLACEMENT_GROUP_BYTES (1u << 20)
+
+/* Returns the options with which a cluster balances the sizes of its groups. */
+static inline struct placement_options placement_options_by_size(uint32_t replicas)
+{
+    return (struct placement_options){
+        .replicas = (uint8_t)replicas, .tolerance_permille = 50, .size_part = 1};
+}
+
 /* The current state of the cluster, as input for the replica placement planner. A group whose
  * replicas are being moved must be given as it will be after the move; otherwise two plans can undo
  * each other forever. The arrays are borrowed for the call. */

@@ -3,6 +3,7 @@
 
 #include "backup/catalog.h"
 #include "backup/replay.h"
+#include "backup/sizes.h"
 #include "crypto/master_keys.h"
 #include "node/cluster/restored.h"
 #include "node/features/backup/internal.h"
@@ -62,31 +63,56 @@ static struct catalog *load_catalog(struct run *r, const struct sim *s)
 
 /* ---- creating the standby ---- */
 
-/* Does what `synod restore --standby` does. Returns NULL if that fails. */
-static struct engine_mem_disk *restore(struct run *r, const struct catalog *catalog)
+/* Does what `synod restore --standby` does, with the catalog, point and layout of `options`.
+ * Returns NULL if that fails. */
+static struct engine_mem_disk *restore(struct run *r, struct replay_options options)
 {
     struct engine_mem_disk *disk = engine_mem_disk_new();
     struct restored_summary summary;
     struct replay_result result;
-    uint32_t count;
-    struct catalog_range *range = catalog_ranges(catalog, &count), last = range[count - 1];
-    struct replay_options options = {
-        .catalog = catalog,
-        .to_ms = (int64_t)draw(r, (uint64_t)last.from_ms, (uint64_t)last.to_ms),
-        .engine = engine_mem_open(disk),
-        .standby_source = "memory"};
+    options.engine = engine_mem_open(disk);
+    options.standby_source = "memory";
     bool good = replay_run(&options, &result);
-    struct restored_point point = {catalog_archive(catalog)->cluster, options.to_ms, result.now_ms};
+    struct restored_point point = {catalog_archive(options.catalog)->cluster, options.to_ms,
+                                   result.now_ms, options.layout, options.node};
     good = good &&
            restored_prepare(options.engine, &point, &summary, result.error, sizeof result.error);
     engine_close(options.engine);
-    mem_free(range);
     struct sim *s = r->shared.site[0];
-    world_log(s->w, s->clients_host, "restoring a standby at %" PRId64 ": %s", options.to_ms,
-              good ? "done" : result.error);
+    world_log(s->w, s->clients_host, "restoring a standby at %" PRId64 " for node %u: %s",
+              options.to_ms, options.node, good ? "done" : result.error);
     if (good) return disk;
     engine_mem_disk_free(disk);
     return NULL;
+}
+
+static int64_t draw_point(struct run *r, const struct catalog *catalog)
+{
+    uint32_t count;
+    struct catalog_range *range = catalog_ranges(catalog, &count), last = range[count - 1];
+    mem_free(range);
+    return (int64_t)draw(r, (uint64_t)last.from_ms, (uint64_t)last.to_ms);
+}
+
+/* Gives each initial node of `s` only its own groups. A restore of all groups has succeeded. */
+static void restore_own_groups(struct run *r, struct sim *s, struct replay_options options)
+{
+    struct object_error error;
+    struct initial_layout layout = {s->initial_nodes, s->knobs.replicas
+                                                          ? s->knobs.replicas
+                                                          : initial_replicas(s->initial_nodes)};
+    enum archive_result found = backup_find_sizes(options.catalog, options.to_ms, &layout, &error);
+    ASSERT(found == ARCHIVE_OK);
+    initial_layout_plan(&layout, s->groups);
+    options.layout = &layout;
+    for (options.node = 1; options.node <= s->initial_nodes; options.node++) {
+        struct member *m = &s->member[options.node - 1];
+        engine_mem_disk_free(m->disk);
+        m->disk = restore(r, options);
+        ASSERT(m->disk);
+    }
+    initial_layout_deinit(&layout);
+    SIM_COUNT(s, standby_own_groups);
 }
 
 static struct object_store *open_source(void *ctx, const char *source, const char *endpoint,
@@ -139,7 +165,7 @@ static void compare_rows(void *ctx)
     world_after(standby->w, delay, compare_rows, r);
 }
 
-static void start_standby(struct run *r, struct engine_mem_disk *disk)
+static void start_standby(struct run *r, struct engine_mem_disk *disk, struct replay_options point)
 {
     struct standby_run *t = &r->shared;
     struct sim_options options = t->site[0]->options;
@@ -151,6 +177,7 @@ static void start_standby(struct run *r, struct engine_mem_disk *disk)
         engine_mem_disk_free(s->member[i].disk);
         s->member[i].disk = engine_mem_disk_copy(disk);
     }
+    if (draw(r, 0, 2)) restore_own_groups(r, s, point);
     commit_log_keep_restored(s->commit_log, disk);
     r->store =
         faulty_store_new(s, backup_workload_store(t->site[0]->backup), draw(r, 0, UINT32_MAX));
@@ -172,9 +199,10 @@ static bool has_standby(struct sim *s, char *missing, size_t size)
     if (r->shared.site[1]) return true;
     struct catalog *catalog = load_catalog(r, s);
     bool has_point = catalog && catalog_status(catalog).restorable_ms;
-    struct engine_mem_disk *disk = has_point ? restore(r, catalog) : NULL;
+    struct replay_options point = {catalog, has_point ? draw_point(r, catalog) : 0};
+    struct engine_mem_disk *disk = has_point ? restore(r, point) : NULL;
+    if (disk) start_standby(r, disk, point);
     catalog_free(catalog);
-    if (disk) start_standby(r, disk);
     engine_mem_disk_free(disk);
     return disk != NULL;
 }

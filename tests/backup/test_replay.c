@@ -11,6 +11,7 @@
 #include "base/mem.h"
 #include "base/prng.h"
 #include "redis/internal/participant.h"
+#include "ring/initial_layout.h"
 #include "shard/effects.h"
 #include "shard/entry.h"
 #include "shard/key_layout.h"
@@ -714,6 +715,91 @@ static void every_restore_point_equals_the_model_from_any_base(void **state)
     assert_true(seen.committed && seen.aborted && seen.other_bases);
 }
 
+/* Appends the rows of the group's slots. */
+static void read_group(const struct restored *r, const struct initial_group *g, struct buf *rows)
+{
+    SCOPED_BUF all = {0};
+    (void)read_all(r, &all);
+    for (struct reader in = reader_of(buf_bytes(&all)); reader_remaining(&in);) {
+        struct bytes key = reader_blob(&in), value = reader_blob(&in);
+        if (be16_get(key.data) < g->slot_lo || be16_get(key.data) >= g->slot_hi) continue;
+        buf_blob(rows, key);
+        buf_blob(rows, value);
+    }
+}
+
+static bool next_listed_row(void *in, struct bytes *key, struct bytes *value, bool *deleted)
+{
+    if (!reader_remaining(in)) return false;
+    *key = reader_blob(in);
+    *value = reader_blob(in);
+    *deleted = false;
+    return true;
+}
+
+/* Checks that the group's replicas are identical, and that other nodes have at most the row of the
+ * cluster map. Adds the group's rows to `whole`. */
+static void check_group(const struct initial_layout *l, uint32_t group, const struct restored *node,
+                        struct restored *whole)
+{
+    SCOPED_BUF first = {0}, rows = {0};
+    read_group(&node[l->group[group].node[0]], &l->group[group], &first);
+    for (uint16_t id = 1; id <= l->node_count; id++) {
+        buf_clear(&rows);
+        read_group(&node[id], &l->group[group], &rows);
+        if (initial_layout_holds(l, group, id))
+            assert_true(bytes_equal(buf_bytes(&rows), buf_bytes(&first)));
+        else
+            assert_in_range(rows.size, 0, group ? 0 : 10);
+    }
+    struct reader in = reader_of(buf_bytes(&first));
+    assert_int_equal(engine_ingest(whole->engine, &(struct engine_source){next_listed_row, &in}),
+                     0);
+}
+
+/* Each node starts from another full backup, if there are several. Returns the number of base rows
+ * that the nodes have not read. */
+static uint64_t check_point_on_nodes(struct world *w, int64_t ms, const struct initial_layout *l)
+{
+    struct restored node[INITIAL_NODES_MAX + 1], whole = {.disk = engine_mem_disk_new()};
+    SCOPED_BUF all = {0};
+    uint64_t full = 0, skipped = 0;
+    for (uint16_t id = 1; id <= l->node_count; id++) {
+        uint64_t older = plan_choose_full(w->catalog, ms, full);
+        struct replay_options options = {w->catalog, ms, full = older ? older : full};
+        assert_true(replay_run(&options, &whole.result));
+        options.layout = l;
+        options.node = id;
+        node[id] = restore(w, options);
+        if (!node[id].good) fail_msg("%s", node[id].result.error);
+        assert_int_equal(node[id].result.now_ms, whole.result.now_ms);
+        skipped += whole.result.base_rows - node[id].result.base_rows;
+    }
+    whole.engine = engine_mem_open(whole.disk);
+    whole.good = true;
+    whole.result.objid_max = WRITE_SET_TEMP_ID_MIN - 1;
+    for (uint32_t group = 0; group < l->group_count; group++) check_group(l, group, node, &whole);
+    assert_state(&whole, &w->at[ms - FIRST_MS], &all);
+    restored_free(&whole);
+    for (uint16_t id = 1; id <= l->node_count; id++) restored_free(&node[id]);
+    return skipped;
+}
+
+static void the_groups_of_all_nodes_together_equal_the_model(void **state)
+{
+    uint64_t skipped = 0;
+    (void)state;
+    for (uint32_t seed = 1; seed <= 6; seed++) {
+        struct world *w = world_new(seed);
+        struct initial_layout l = initial_layout_even(4, 2, 3 + seed);
+        for (int64_t ms = FIRST_MS; ms < FIRST_MS + MS_MAX; ms += 1 + below(w, 3))
+            skipped += check_point_on_nodes(w, ms, &l);
+        initial_layout_deinit(&l);
+        world_free(w);
+    }
+    assert_true(skipped > 0);
+}
+
 static void a_dry_run_decides_the_same_transactions(void **state)
 {
     struct world *w = world_new(1);
@@ -896,6 +982,7 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(every_restore_point_equals_the_model_from_any_base),
+        cmocka_unit_test(the_groups_of_all_nodes_together_equal_the_model),
         cmocka_unit_test(a_dry_run_decides_the_same_transactions),
         cmocka_unit_test(only_the_rows_that_the_caller_keeps_are_stored),
         cmocka_unit_test(any_failure_of_the_store_or_the_engine_fails_the_replay),

@@ -243,7 +243,10 @@ int64_t cluster_restore(struct cluster *c, const struct archive *archive,
         struct replay_options options = {.catalog = catalog,
                                          .to_ms = point.time_ms,
                                          .engine = e,
-                                         .standby_source = c->standby_source};
+                                         .standby_source = c->standby_source,
+                                         .layout = point.layout,
+                                         .node = (uint16_t)(i + 1)};
+        point.node = options.node;
         if (!replay_run(&options, &result)) fail_msg("%s", result.error);
         point.now_ms = result.now_ms;
         if (!restored_prepare(e, &point, &summary, result.error, sizeof result.error))

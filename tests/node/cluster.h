@@ -68,7 +68,7 @@ void cluster_prepare(struct cluster *c, uint32_t nodes, uint32_t groups, uint32_
 void cluster_prepare_beside(struct cluster *c, struct cluster *first, uint32_t nodes,
                             uint32_t groups, uint32_t replicas);
 /* Restores a backup into the empty disks of a prepared cluster, as `synod restore` does. If
- * point.time_ms is 0, restores the newest point. Sets point.cluster and point.now_ms itself.
+ * point.time_ms is 0, restores the newest point. Sets point.cluster, now_ms and node itself.
  * Returns the time that it has restored. */
 int64_t cluster_restore(struct cluster *c, const struct archive *archive,
                         struct restored_point point);

@@ -76,6 +76,7 @@ foreach name : [
   'rebuild',
   'requests',
   'reshape',
+  'restore_layout',
   'restored',
   'script_pause',
   'search_carry',

@@ -72,6 +72,10 @@ def write(path, text):
         f.write(text)
 
 
+def expand(text, variables):
+    return re.sub(r"\$\((\w+)\)", lambda m: variables.get(m[1], m[0]), text)
+
+
 class Pod(threading.Thread):
     """Runs one pod as the kubelet does, until the pod is deleted."""
 
@@ -168,7 +172,7 @@ class Pod(threading.Thread):
         for entry in container.get("env", []):
             source = entry.get("valueFrom")
             if not source:
-                value = re.sub(r"\$\((\w+)\)", lambda m: variables.get(m[1], m[0]), entry["value"])
+                value = expand(entry["value"], variables)
             elif "fieldRef" in source:
                 value = fields.get(source["fieldRef"]["fieldPath"], "")
             else:
@@ -200,7 +204,7 @@ class Pod(threading.Thread):
     def command(self, container, args=None):
         """Returns the command line and the environment that run the container, or `args` in it."""
         expect(container["securityContext"]["readOnlyRootFilesystem"] and not self.spec["enableServiceLinks"])
-        root, user = self.cluster.root, self.spec["securityContext"]
+        root, user, variables = self.cluster.root, self.spec["securityContext"], self.environment(container)
         steps = [["mount", "--bind", "-o", "ro", root, root], ["mount", "-t", "proc", "proc", root + "/proc"],
                  ["mount", "--rbind", "/dev", root + "/dev"]]
         for mount in container.get("volumeMounts", []):
@@ -208,9 +212,9 @@ class Pod(threading.Thread):
             steps.append(["mount", "--bind", "-o", "ro" if mount.get("readOnly") else "rw", self.volume(mount["name"]),
                           root + mount["mountPath"]])
         steps.append(["exec", "chroot", f"--userspec={user['runAsUser']}:{user['runAsGroup']}", f"--groups={user['fsGroup']}",
-                      root, "/usr/bin/synod", *(args or container["args"])])
+                      root, "/usr/bin/synod", *(args or [expand(arg, variables) for arg in container["args"]])])
         return (["ip", "netns", "exec", self.netns, "sh", "-ec", "\n".join(map(shlex.join, steps))],
-                {**self.environment(container), "PATH": os.environ["PATH"], "SYNOD_FATAL_ASSERTIONS": "1"})
+                {**variables, "PATH": os.environ["PATH"], "SYNOD_FATAL_ASSERTIONS": "1"})
 
     def exec(self, *args):
         """Does what `kubectl exec POD -- synod ARGS` does."""

@@ -4,6 +4,7 @@ restore_long.py has the long tests.
 
 Usage: restore.py SYNOD
 """
+import concurrent.futures
 import contextlib
 import json
 import os
@@ -15,7 +16,7 @@ import sys
 
 sys.dont_write_bytecode = True  # keep __pycache__ out of the source tree
 sys.path += [os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "rdb")]
-from harness import Err, die_with_parent, expect, main, refused, run, scenario, until
+from harness import Err, Skip, die_with_parent, expect, main, refused, run, scenario, until
 from ledger import Ledger, now_ms, time_text
 from random_states import describe_all, random_commands
 
@@ -64,10 +65,19 @@ def restore_command(node, source, to_ms=None):
     return [node.cluster.synod, "restore", "--from", *source, "--dir", node.dir, *(["--to", time_text(to_ms)] if to_ms else [])]
 
 
-def restore(c, source, to_ms=None):
-    """Restores into every node of a cluster that has never run, and starts it."""
-    for n in c.nodes:
-        run(restore_command(n, source, to_ms), timeout=300, check=True)
+def own_groups(node):
+    """Returns the options with which a node restores only its own groups."""
+    return ["--nodes", ",".join(n.peer for n in node.cluster.nodes), "--node", node.peer]
+
+
+def restore(c, source, to_ms=None, layout=None):
+    """Restores into every node of a cluster that has never run, and starts it. With `layout`, a list of
+    options, each node restores only its own groups.
+    """
+    def restore_node(n):
+        run([*restore_command(n, source, to_ms), *([] if layout is None else own_groups(n) + layout)], timeout=300, check=True)
+    with concurrent.futures.ThreadPoolExecutor(len(c.nodes)) as pool:
+        list(pool.map(restore_node, c.nodes))
     return c.up(seconds=60)
 
 
@@ -75,7 +85,7 @@ def restore_with_groups(env, c, source, to_ms, groups):
     """Restores into a cluster whose nodes have no directories, with a new layout."""
     seeded = env.long and env.rng.random() < 0.5  # as in containers; it takes 2 s longer
     c.bootstrap_args = ["--seeds" if seeded else "--initial-cluster", ",".join(n.peer for n in c.nodes), "--groups", str(groups), *SMALL]
-    return restore(c, source, to_ms)
+    return restore(c, source, to_ms, ["--groups", str(groups), "--replicas", "2"] if len(c.nodes) > 1 else None)
 
 
 # ---- completeness ----
@@ -231,6 +241,63 @@ def a_failed_or_killed_restore_is_never_served_and_can_be_repeated(env):
     c.down()
     refused(restore_command(n, source), "not empty")
     run([*restore_command(n, [f"{env.dir}/nowhere"]), "--if-empty"], check=True)
+
+
+# ---- more data than one disk holds ----
+
+def small_disk(env, path, mib):
+    os.makedirs(path)
+    if run(["mount", "-t", "tmpfs", "-o", f"size={mib}m", "synod-test", path]).returncode != 0:
+        raise Skip("a small file system cannot be mounted here")
+    env.cleanup(lambda: run(["umount", "-l", path]))
+
+
+def voters(c):
+    return [{r["node"] for r in g["replicas"]} for g in groups_of(c)]
+
+
+@scenario(limit=300, backends=("epoll",), slow=True)
+def a_cluster_with_more_data_than_any_disk_is_restored_onto_the_same_disks(env):
+    """Six nodes with 200 MiB each hold two replicas of 240 MiB. Half of that is in the full backup."""
+    target, count, disk_mib = [f"{env.dir}/backup"], 3840, 200
+    c = backed_up_cluster(env, target, "--profile", "small", nodes=6, groups=24, replicas=2)
+    for n in c.nodes:
+        small_disk(env, f"{c.dir}/disk{n.number}", disk_mib)
+        n.dir = f"{c.dir}/disk{n.number}/data"
+
+    def value(i):
+        return random.Random(i).randbytes(64 << 10)
+    c.up(seconds=60)
+    for i in range(count):
+        until(60, "a write succeeds", lambda: c.execute("SET", f"key{i}", value(i)) == b"OK")
+        if i == count // 2:
+            full_backup(c)
+    to_ms = wait_point(c)
+    delete(c)
+
+    first = c.nodes[0]
+    refused(restore_command(first, target, to_ms), "MB free", "--nodes")
+    refused(restore_command(first, target, to_ms) + own_groups(first), "MB free", "fewer --replicas")
+    c.bootstrap_args = c.bootstrap_args[:2]
+    restore(c, target, to_ms, ["--replicas", "2"])
+    before = voters(c)
+    with c.any().conn(60) as conn:
+        expect(conn.do("DBSIZE") == count)
+        for i in range(count):
+            expect(conn.do("GET", f"key{i}") == value(i), f"key{i} differs")
+    expect(c.execute("SET", "new", 1) == b"OK")
+    moved = sum(len(now - then) for now, then in zip(voters(c), before))
+    expect(len(before) == 24 and moved <= 4, f"{moved} replicas of {len(before)} groups have moved")
+
+
+@scenario(needs_server=False)
+def mistakes_in_the_description_of_the_new_cluster_are_explained(env):
+    for options, text in [("--node a", "need --nodes"), ("--nodes a,b", "needs --node"), ("--nodes a,b --node c", "needs --node"),
+                          ("--nodes a,a --node a", "twice"), ("--nodes a,,b --node a", "1 to 16"),
+                          ("--nodes a,b --node a --replicas 3", "at most"), ("--nodes a,b --node a --zones x", "for each"),
+                          ("--nodes a,b --node a --capacities 100,0", "for each")]:
+        done = run([env.synod, "restore", "--from", env.dir, "--dir", f"{env.dir}/data", *options.split()])
+        expect(done.returncode == 2 and text in done.stderr, options, done.stderr)
 
 
 # ---- bank transfers through faults ----

@@ -69,6 +69,7 @@ restore:
   to: ""  # the restore point, such as "2026-03-01T14:30:00.250Z"; if this is empty, nothing is restored
   clusterId: ""  # the backup id, from `synod backup list`; required with `to`
   from: ""  # default: backup.target
+  zones: []  # the zone of each seed's volume, if known; otherwise replicas may move after the start
   trustUnsignedUntil: ""  # with encryption, accept unsigned backups up to this time
 
 persistence:

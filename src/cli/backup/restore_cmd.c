@@ -4,11 +4,13 @@
 #include "backup/clock_shift.h"
 #include "backup/dispute.h"
 #include "backup/replay.h"
+#include "backup/sizes.h"
 #include "backup/target.h"
 #include "base/mem.h"
 #include "cli/backup/backup_args.h"
 #include "cli/backup/partial.h"
 #include "cli/backup/restore_dir.h"
+#include "cli/backup/restore_layout.h"
 #include "cli/clock.h"
 #include "cli/commands.h"
 #include "cli/progress.h"
@@ -29,9 +31,11 @@ static const char usage[] =
     "       synod restore --from TARGET --to TIME --at HOST:PORT [options]\n\n"
     "With --dir, writes the database as it was at TIME into an empty data directory. Run it\n"
     "with the same TIME for each initial node of a new cluster, and then start the nodes as for\n"
-    "any new cluster. The cluster may have any number of nodes and groups. If master keys are\n"
-    "given, the first one encrypts the directory. With --standby, the new cluster is read-only\n"
-    "and keeps following the backup, until `synod standby promote`.\n\n"
+    "any new cluster. With --nodes and --node, each node restores only its own groups; all other\n"
+    "options must then be the same too. Without them, each node needs space for the whole\n"
+    "database until it starts. If master keys are given, the first one encrypts the directory.\n"
+    "With --standby, the new cluster is read-only and keeps following the backup, until\n"
+    "`synod standby promote`.\n\n"
     "With --at, copies keys as they were at TIME into a running cluster, and deletes no other\n"
     "keys. This needs scratch space in TMPDIR or /var/tmp, up to the size of the database.\n";
 
@@ -41,6 +45,7 @@ struct restore_args {
     const char *to, *dir;
     uint64_t memory_mib;
     struct partial_options partial;
+    struct layout_args layout;
 };
 
 static bool wants_newest(const struct restore_args *args)
@@ -66,6 +71,7 @@ struct restore {
     const struct restore_args *args;
     struct backup_source *source;
     int64_t to_ms;
+    struct initial_layout layout; /* Without --nodes, it has no nodes, and the old groups. */
     struct host *host;
     struct keyring *keyring;
     struct engine *engine;
@@ -88,6 +94,25 @@ static void show_survey(void *ctx, uint32_t slots)
     progress_update(&r->bar, slots, ARCHIVE_SLOTS, "%u of %u slots", slots, ARCHIVE_SLOTS);
 }
 
+static bool plan_layout(struct restore *r)
+{
+    struct object_error error;
+    r->layout = r->args->layout.cluster;
+    if (backup_find_sizes(r->source->catalog, r->to_ms, &r->layout, &error) != ARCHIVE_OK) {
+        snprintf(r->error, sizeof r->error, "%.*s", (int)sizeof r->error - 1, error.text);
+        return false;
+    }
+    if (r->layout.node_count) initial_layout_plan(&r->layout, (uint32_t)r->args->layout.groups);
+    return true;
+}
+
+static bool check_space(struct restore *r)
+{
+    return r->args->force ||
+           restore_layout_fits(&r->layout, r->args->layout.id, io_disk_free_bytes(host_io(r->host)),
+                               r->args->dir, r->error, sizeof r->error);
+}
+
 /* Locks the directory, marks it as incomplete, and creates an empty engine in it. */
 static bool open_directory(struct restore *r)
 {
@@ -95,7 +120,8 @@ static bool open_directory(struct restore *r)
     char path[PATH_MAX];
     r->host = host_new(&(struct host_options){.data_dir = dir, .backend = HOST_EPOLL}, r->error,
                        sizeof r->error);
-    if (!r->host || !restore_dir_begin(host_io(r->host), dir, r->error, sizeof r->error))
+    if (!r->host || !restore_dir_begin(host_io(r->host), dir, r->error, sizeof r->error) ||
+        !check_space(r))
         return false;
     /* The keyring owns the master keys from here on. The catalog keeps borrowing them. */
     struct master_keys *masters = r->source->archive.keys;
@@ -116,6 +142,8 @@ static bool write_rows(struct restore *r)
     struct replay_options replay = replay_options_of(r->args, r->source, r->to_ms);
     struct replay_result result;
     replay.engine = r->engine;
+    replay.layout = r->layout.node_count ? &r->layout : NULL;
+    replay.node = r->args->layout.id;
     replay.progress = show_replay;
     replay.ctx = r;
     char *source = r->args->standby ? target_absolute(r->args->backup.from) : NULL;
@@ -134,6 +162,8 @@ static bool write_rows(struct restore *r)
     struct restored_point point = {.cluster = r->source->archive.cluster,
                                    .time_ms = r->to_ms,
                                    .now_ms = result.now_ms,
+                                   .layout = replay.layout,
+                                   .node = replay.node,
                                    .progress = show_survey,
                                    .ctx = r};
     progress_begin(&r->bar, stderr, "counting");
@@ -149,12 +179,14 @@ static int restore_directory(const struct restore_args *args, struct backup_sour
     struct restore r = {.args = args, .source = source, .to_ms = to_ms};
     char time[BACKUP_TIME_SIZE];
     uint64_t began_ms = clock_ms();
-    bool good = restore_dir_check_free(args->dir, r.error, sizeof r.error) && open_directory(&r) &&
-                write_rows(&r);
+    bool good = restore_dir_check_free(args->dir, r.error, sizeof r.error) && plan_layout(&r) &&
+                open_directory(&r) && write_rows(&r);
     if (r.engine) engine_close(r.engine);
     good = good && restore_dir_finish(host_io(r.host), args->dir, r.error, sizeof r.error);
     keyring_free(r.keyring);
     if (r.host) host_free(r.host);
+    if (good && r.layout.node_count) restore_layout_print(&r.layout, args->layout.id);
+    initial_layout_deinit(&r.layout);
     if (!good) return cli_fail("%s", r.error);
     printf("restored %" PRIu64 " keys, %.1f MB, from backup %016" PRIx64 " to %s in %.1f s\n"
            "fingerprint %016" PRIx64 "; it must be the same on all initial nodes\n",
@@ -176,6 +208,7 @@ static int check_arguments(const char *command, const struct restore_args *a)
     const struct partial_options *p = &a->partial;
     if (a->dir && *p->address) return cli_usage(command, "give either --dir or --at, not both");
     if (a->standby && *p->address) return cli_usage(command, "--standby needs --dir, not --at");
+    if (a->layout.nodes && *p->address) return cli_usage(command, "--nodes needs --dir, not --at");
     if (*p->address)
         return a->to ? EXIT_DONE
                      : cli_usage(command, "--at needs --to, a time at which the keys were intact");
@@ -220,6 +253,7 @@ static int parse_arguments(struct restore_args *a, int argc, char **argv)
         {"dir", OPTION_TEXT, &a->dir, .value = "DIR",
          .help = "The data directory to create. It must be missing or empty, or be left by a "
                  "restore that did not finish. Default: none."},
+        LAYOUT_OPTIONS(a->layout),
         {"standby", OPTION_FLAG, &a->standby,
          .help = "With --dir, create a standby: a read-only cluster that continues the restore as "
                  "the backup grows."},
@@ -235,8 +269,8 @@ static int parse_arguments(struct restore_args *a, int argc, char **argv)
         {"replace", OPTION_FLAG, &a->partial.replace,
          .help = "With --at, overwrite keys that exist. By default they are left unchanged."},
         {"force", OPTION_FLAG, &a->force,
-         .help = "Restore even if the result may have less data than expected. Without it, such "
-                 "a restore explains the reason and fails."},
+         .help = "Restore even if the result may have less data than expected, or the disk seems "
+                 "too small. Without it, such a restore explains the reason and fails."},
         {"memory", OPTION_NUMBER, &a->memory_mib, BUDGET_MIN >> 20, 1u << 24, .value = "SIZE",
          .unit = QUANTITY_MIB,
          .help =
@@ -247,7 +281,8 @@ static int parse_arguments(struct restore_args *a, int argc, char **argv)
                  "finished restore. This is for steps that run before each start of a node."},
         {0}};
     int status = options_parse(&(struct options){usage, table}, argc, argv, NULL);
-    return status == EXIT_DONE ? check_arguments(argv[0], a) : status;
+    if (status == EXIT_DONE) status = check_arguments(argv[0], a);
+    return status == EXIT_DONE ? restore_layout_parse(argv[0], &a->layout) : status;
 }
 
 /* By default jemalloc keeps freed pages for ten seconds, which would count against the budget. */

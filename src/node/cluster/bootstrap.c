@@ -4,9 +4,12 @@
 #include "node/cluster/restored.h"
 #include "base/assert.h"
 #include "base/hash.h"
+#include "ring/zones.h"
 
 #include <stdio.h>
 #include <stdlib.h>
+
+_Static_assert(INITIAL_NODES_MAX == NODE_INITIAL_NODES_MAX, "a layout has room for all nodes");
 
 static int address_compare(const void *a, const void *b)
 {
@@ -14,7 +17,20 @@ static int address_compare(const void *a, const void *b)
     return x != y ? (x > y) - (x < y) : strcmp(a, b);
 }
 
-/* Parses the --initial-cluster list and sorts it, so that every node assigns the same node ids. */
+static bool check_distinct(const struct identity *id, char *error, size_t error_size)
+{
+    for (int i = 2; i <= id->node_count; i++)
+        for (int k = 1; k < i; k++) {
+            if (strcmp(id->address[k], id->address[i]) != 0) continue;
+            snprintf(error, error_size, "--initial-cluster lists %s twice; list each node once",
+                     id->address[i]);
+            return false;
+        }
+    return true;
+}
+
+/* Parses the --initial-cluster list and sorts it, so that every node assigns the same node ids.
+ * Restored nodes keep the order, because it corresponds to `synod restore --nodes`. */
 static bool parse_initial_cluster(const char *list, struct identity *id, char *error,
                                   size_t error_size)
 {
@@ -40,14 +56,9 @@ static bool parse_initial_cluster(const char *list, struct identity *id, char *e
         at += size;
         if (*at == ',') at++;
     }
-    qsort(id->address[1], id->node_count, sizeof id->address[0], address_compare);
-    for (int i = 2; i <= id->node_count; i++) {
-        if (strcmp(id->address[i - 1], id->address[i]) != 0) continue;
-        snprintf(error, error_size, "--initial-cluster lists %s twice; list each node once",
-                 id->address[i]);
-        return false;
-    }
-    return id->node_count > 0;
+    if (!id->restored)
+        qsort(id->address[1], id->node_count, sizeof id->address[0], address_compare);
+    return id->node_count > 0 && check_distinct(id, error, error_size);
 }
 
 bool bootstrap_conflicts(const struct node *n, const struct wire_hello *h, char *text, size_t size)
@@ -61,12 +72,59 @@ bool bootstrap_conflicts(const struct node *n, const struct wire_hello *h, char 
     return true;
 }
 
+/* Placement would move the restored data to suit the real zones and capacities. */
+static void warn_of_unplanned_options(struct node *n, const struct initial_layout *l)
+{
+    const struct initial_node *planned = &l->node[n->identity.node];
+    bool zone_differs =
+        planned->zone[0] ? strcmp(planned->zone, n->advertised.zone) != 0
+                         : n->advertised.zone[0] && strcmp(n->advertised.zone, ZONE_DEFAULT) != 0;
+    uint32_t capacity = planned->capacity ? planned->capacity : 100;
+    if (l->replicas < l->node_count && (zone_differs || capacity != n->config.capacity))
+        node_log(n, LOG_LEVEL_WARN,
+                 "this node's --zone or --capacity differs from the --zones and --capacities of "
+                 "`synod restore`, so the cluster may move much of its data after the start");
+}
+
+/* Takes the numbers of replicas and groups from the layout of a restore for the node `planned`. */
+static bool adopt_shape(struct node *n, const struct initial_layout *l, uint16_t planned,
+                        char *error, size_t error_size)
+{
+    struct identity *id = &n->identity;
+    const struct node_config *c = &n->config;
+    if ((planned != id->node || l->node_count != id->node_count) && !MUTANT(restore_any_position)) {
+        snprintf(error, error_size,
+                 "this data directory was restored for node %u of %u, but this is node %u of %u; "
+                 "list the nodes in --initial-cluster or --seeds as in `synod restore --nodes`",
+                 planned, l->node_count, id->node, id->node_count);
+        return false;
+    }
+    if ((c->groups && c->groups != l->group_count) || (c->replicas && c->replicas != l->replicas)) {
+        snprintf(error, error_size,
+                 "this data directory was restored for --groups %u --replicas %u; remove both "
+                 "options, or give them to `synod restore` too",
+                 l->group_count, l->replicas);
+        return false;
+    }
+    id->groups = l->group_count;
+    id->replicas = l->replicas;
+    warn_of_unplanned_options(n, l);
+    return true;
+}
+
 /* Sets the numbers of replicas and groups of a new cluster. */
 static bool choose_shape(struct node *n, char *error, size_t error_size)
 {
     struct identity *id = &n->identity;
     const struct node_config *c = &n->config;
-    id->replicas = c->replicas ? c->replicas : (id->node_count < 5 ? id->node_count : 5);
+    struct initial_layout layout;
+    uint16_t planned = restored_layout(n, &layout);
+    if (planned) {
+        bool suits = adopt_shape(n, &layout, planned, error, error_size);
+        initial_layout_deinit(&layout);
+        return suits;
+    }
+    id->replicas = c->replicas ? c->replicas : initial_replicas(id->node_count);
     id->groups = c->groups ? c->groups : layout_groups_for_nodes(id->node_count, id->replicas);
     if (id->groups > NODE_GROUPS_MAX || id->replicas > id->node_count ||
         id->replicas > PAXOS_MEMBERS_MAX) {
@@ -306,9 +364,29 @@ bool identity_open(struct node *n, bool *fresh, char *error, size_t error_size)
     return saved == 0;
 }
 
+/* The caller frees the result. */
+static struct initial_layout layout_at_bootstrap(const struct node *n)
+{
+    const struct identity *id = &n->identity;
+    struct initial_layout l;
+    return restored_layout(n, &l) ? l
+                                  : initial_layout_even(id->node_count, id->replicas, id->groups);
+}
+
+bool bootstrap_assigns_replicas(const struct node *n)
+{
+    struct initial_layout l = layout_at_bootstrap(n);
+    bool assigns = false;
+    for (uint32_t i = 0; i < l.group_count; i++)
+        assigns |= initial_layout_holds(&l, i, n->identity.node);
+    initial_layout_deinit(&l);
+    return assigns;
+}
+
 void ring_bootstrap(struct node *n)
 {
     const struct identity *id = &n->identity;
+    struct initial_layout l = layout_at_bootstrap(n);
     uint32_t replicas = id->replicas < id->node_count || id->node_count > 2 ? id->replicas : 3;
     n->ring = (struct ring_settings){.cluster = id->cluster,
                                      .replicas = replicas,
@@ -320,27 +398,28 @@ void ring_bootstrap(struct node *n)
     for (uint16_t i = 1; i <= id->node_count; i++) {
         struct ring_node *row = &n->nodes.row[i];
         *row = (struct ring_node){.id = i, .state = RING_NODE_SERVING, .capacity = 100};
+        if (l.node[i].capacity) row->capacity = l.node[i].capacity;
         memcpy(row->peer, id->address[i], sizeof row->peer);
     }
-    for (uint32_t i = 0; i < id->groups; i++) {
+    for (uint32_t i = 0; i < l.group_count; i++) {
         struct group *g = group_get_or_create(n, i);
         struct ring_group *row = &g->row;
-        *row =
-            (struct ring_group){.id = i,
-                                .state = RING_GROUP_SERVING,
-                                .slot_lo = (uint16_t)((uint64_t)SLOT_COUNT * i / id->groups),
-                                .slot_hi = (uint16_t)((uint64_t)SLOT_COUNT * (i + 1) / id->groups)};
+        *row = (struct ring_group){.id = i,
+                                   .state = RING_GROUP_SERVING,
+                                   .slot_lo = l.group[i].slot_lo,
+                                   .slot_hi = l.group[i].slot_hi};
         row->config.count = (uint8_t)id->replicas;
         row->config.next_replica = (uint16_t)(id->node_count + 1);
         if (n->config.age.replica_id) row->config.next_replica = n->config.age.replica_id;
         for (uint32_t r = 0; r < id->replicas; r++) {
-            uint16_t node = (uint16_t)((i + r) % id->node_count + 1);
+            uint16_t node = l.group[i].node[r];
             row->config.member[r] = (struct paxos_member){.replica = node, .node = node};
         }
         g->slot_lo = row->slot_lo;
         g->slot_hi = row->slot_hi;
         g->config = row->config;
     }
+    initial_layout_deinit(&l);
 }
 
 static void run_id_init(struct node *n)

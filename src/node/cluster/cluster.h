@@ -104,6 +104,11 @@ bool load_report_is_needed(const struct node *n);
 /* Returns the longest round trip in ns that two reachable nodes have recently reported for the link
  * between them, or 0 if there is none. */
 uint64_t load_report_rtt_max(struct node *n);
+/* Returns the size of the local replica of `g`, which must have data. disk_bytes is an estimate
+ * that errs on the high side: writes count without compression until they are measured on disk. */
+struct group_size {
+    uint64_t live_bytes, disk_bytes;
+} load_report_group_size(const struct group *g);
 /* Stores another node's measurements. Returns false if the frame is malformed. */
 bool load_report_on_frame(struct peer *p, struct bytes payload);
 /* Fills in `in` from the cluster map and the nodes' recent measurements. It has no groups if this
@@ -131,6 +136,9 @@ bool bootstrap_conflicts(const struct node *n, const struct wire_hello *h, char 
 /* Builds the first version of the cluster map (the record of all nodes and replication groups) from
  * the node's identity file. Every node listed in --initial-cluster computes the same map. */
 void ring_bootstrap(struct node *n);
+/* Returns true if that first map assigns any replica to this node. It may not if there are more
+ * nodes than replicas per group. */
+bool bootstrap_assigns_replicas(const struct node *n);
 
 /* Makes this empty node one of the initial nodes in `plan`, saves its identity and restarts it.
  * plan->cluster is 0 on the node that creates the cluster. Stops the node if its options would give

@@ -1,8 +1,9 @@
 /* Measures this node's load and data size, and exchanges the results with the other nodes in LOAD
  * frames, together with its round-trip times. The placement driver chooses the number of groups
  * (ring/layout.h) and the leaders' zone (ring/zones.h) from them, and every node extends its
- * timeouts by the longest round trip (core/rtt.h). Nothing is measured or sent while the operator
- * has fixed that number and all nodes are close together in one zone. */
+ * timeouts by the longest round trip (core/rtt.h). Nothing is sent while the operator has fixed
+ * that number and all nodes are close together in one zone. The sizes of the local replicas are
+ * always measured, because moves and the backup need them. */
 #include "node/cluster/cluster.h"
 #include "base/mem.h"
 #include "node/cluster/zones.h"
@@ -19,13 +20,14 @@
 
 struct surveyed_range {
     uint16_t lo, hi;
+    struct group_size size;
 };
 
 /* A measurement of sizes on a pool thread, which owns the struct while `running` is set. */
 struct size_survey {
     struct io_work work;
     struct engine *engine;
-    struct surveyed_range *range; /* of the local replicas */
+    struct surveyed_range *range; /* of the local replicas, in the order of their slots */
     uint32_t range_count;
     uint64_t split_bytes, bytes;
     struct layout_peak largest;
@@ -38,6 +40,8 @@ struct load_reports {
     double busy, keyed_per_minute, spread_per_minute; /* moving averages */
     bool running, has_sizes;
     struct size_survey sizes;
+    struct surveyed_range *measured; /* the ranges of the last survey that has ended */
+    uint32_t measured_count;
     struct layout_report report[NODE_POSITIONS + 1]; /* by position, including this node */
     uint64_t report_at[NODE_POSITIONS + 1];          /* 0: no report */
     uint16_t report_from[NODE_POSITIONS + 1];
@@ -54,8 +58,11 @@ static struct load_reports *reports_of(struct node *n)
 
 void load_report_free(struct node *n)
 {
-    if (n->cluster.load_reports) mem_free(n->cluster.load_reports->sizes.range);
-    mem_free(n->cluster.load_reports);
+    struct load_reports *l = n->cluster.load_reports;
+    if (!l) return;
+    mem_free(l->sizes.range);
+    mem_free(l->measured);
+    mem_free(l);
     n->cluster.load_reports = NULL;
 }
 
@@ -86,15 +93,23 @@ static bool is_more_urgent(const struct layout_peak *a, const struct layout_peak
     return x != y ? x : a->amount > b->amount;
 }
 
+static int by_first_slot(const void *a, const void *b)
+{
+    const struct surveyed_range *x = a, *y = b;
+    return (x->lo > y->lo) - (x->lo < y->lo);
+}
+
 static void sizes_run(void *ctx)
 {
     struct size_survey *s = &((struct load_reports *)ctx)->sizes;
+    qsort(s->range, s->range_count, sizeof *s->range, by_first_slot);
     s->bytes = weigh_bytes(s->engine, 0, SLOT_COUNT);
     s->largest = (struct layout_peak){0};
-    for (uint32_t i = 0; i < s->range_count && s->bytes > s->split_bytes; i++) {
-        struct surveyed_range r = s->range[i];
-        if (weigh_bytes(s->engine, r.lo, r.hi) <= s->split_bytes) continue;
-        struct layout_peak p = layout_peak_measure(r.lo, r.hi, weigh_bytes, s->engine);
+    for (struct surveyed_range *r = s->range; r < s->range + s->range_count; r++) {
+        uint64_t bytes = weigh_bytes(s->engine, r->lo, r->hi);
+        r->size.disk_bytes += bytes;
+        if (bytes <= s->split_bytes) continue;
+        struct layout_peak p = layout_peak_measure(r->lo, r->hi, weigh_bytes, s->engine);
         if (is_more_urgent(&p, &s->largest)) s->largest = p;
     }
 }
@@ -105,27 +120,55 @@ static void sizes_done(void *ctx)
     struct layout_report *own = &l->report[node_position(l->node->identity.node)];
     own->bytes = l->sizes.bytes;
     own->largest = l->sizes.largest;
+    mem_free(l->measured);
+    l->measured = l->sizes.range;
+    l->measured_count = l->sizes.range_count;
+    l->sizes.range = NULL;
     l->running = false;
     l->has_sizes = true;
+}
+
+static uint64_t live_bytes(const struct shard *shard)
+{
+    uint64_t bytes = 0;
+    for (uint8_t db = 0; db < shard->key_counts.dbs; db++)
+        bytes += (uint64_t)key_counts_bytes(&shard->key_counts, db);
+    return bytes;
 }
 
 static void sizes_start(struct load_reports *l)
 {
     struct node *n = l->node;
     struct size_survey *s = &l->sizes;
-    s->range = mem_realloc(s->range, n->group_count * sizeof *s->range);
+    s->range = mem_alloc(n->group_count * sizeof *s->range);
     s->range_count = 0;
     for (uint32_t i = 0; i < n->group_count; i++) {
         const struct group *g = n->group[i];
         if (g->shard && g->slot_lo < g->slot_hi)
-            s->range[s->range_count++] = (struct surveyed_range){g->slot_lo, g->slot_hi};
+            s->range[s->range_count++] = (struct surveyed_range){
+                g->slot_lo, g->slot_hi, {live_bytes(g->shard), layers_memory(g->shard->layers)}};
     }
     s->engine = n->config.engine;
-    s->split_bytes = layout_limits(&n->ring.layout).split_bytes;
+    s->split_bytes =
+        n->ring.layout.automatic ? layout_limits(&n->ring.layout).split_bytes : UINT64_MAX;
     s->work = (struct io_work){.run = sizes_run, .done = sizes_done, .ctx = l};
     l->running = true;
     l->size_at = n->now + INTERVALS_PER_SIZE * load_report_interval(n);
     io_work(n->io, &s->work);
+}
+
+struct group_size load_report_group_size(const struct group *g)
+{
+    const struct load_reports *l = g->node->cluster.load_reports;
+    struct surveyed_range wanted = {g->slot_lo, g->slot_hi};
+    const struct surveyed_range *r =
+        l && l->measured
+            ? bsearch(&wanted, l->measured, l->measured_count, sizeof wanted, by_first_slot)
+            : NULL;
+    struct group_size then = r && r->hi == wanted.hi ? r->size : (struct group_size){0};
+    uint64_t live = live_bytes(g->shard);
+    uint64_t growth = live > then.live_bytes ? live - then.live_bytes : 0;
+    return (struct group_size){live, then.disk_bytes + growth};
 }
 
 /* ---- load ---- */
@@ -223,14 +266,13 @@ static void broadcast(struct node *n, const struct layout_report *r)
 
 void load_report_tick(struct node *n)
 {
-    if (!n->lifecycle.active || !n->group_count || !load_report_is_needed(n)) return;
+    if (!n->lifecycle.active || !n->group_count) return;
     struct load_reports *l = reports_of(n);
-    if (!node_every(n, &l->next_at, load_report_interval(n))) return;
-    bool needs_sizes = n->ring.layout.automatic;
-    if (needs_sizes && !l->running && n->now >= l->size_at) sizes_start(l);
+    if (!l->running && n->now >= l->size_at) sizes_start(l);
+    if (!load_report_is_needed(n) || !node_every(n, &l->next_at, load_report_interval(n))) return;
     measure_load(l);
     measure_rtts(n, &l->report[node_position(n->identity.node)], reports_rtts(n));
-    if (needs_sizes && !l->has_sizes) return;
+    if (n->ring.layout.automatic && !l->has_sizes) return;
     l->report_at[node_position(n->identity.node)] = n->now;
     l->report_from[node_position(n->identity.node)] = n->identity.node;
     broadcast(n, &l->report[node_position(n->identity.node)]);

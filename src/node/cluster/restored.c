@@ -1,9 +1,12 @@
 /* The two records of a restored engine. Numbers are little-endian.
  *
- *   0xffff 'o'  the origin: version:1 (1), fingerprint:8, cluster:8, time_ms:8, then the old
- *               cluster's settings, users, parameters and colocation rows, each as a blob
- *   0xffff 'p'  the inventory: an applied record (shard/metadata.h) for all slots */
+ *   0xffff 'o'  the origin: version:1 (1), fingerprint:8, cluster:8, time_ms:8, node:2, the layout
+ *               as a blob (empty if node is 0), then the old cluster's settings, users, parameters
+ *               and colocation rows, each as a blob
+ *   0xffff 'p'  the inventory: an applied record (shard/metadata.h) for all slots as a blob, then
+ *               objid_base:8 and the hash of the rows:8 for each group of the layout */
 #include "node/cluster/restored.h"
+#include "backup/archive.h"
 #include "base/hash.h"
 #include "base/mem.h"
 #include "base/mutant.h"
@@ -69,9 +72,16 @@ static int batch_ingest(struct engine *e, struct record_batch *b)
 
 /* ---- preparing the engine ---- */
 
+struct group_rows {
+    uint64_t objid_max, hash;
+};
+
 struct survey {
+    const struct initial_layout *layout;
+    struct group_rows *group; /* By the layout's group id. Without a layout, there is one. */
+    uint32_t at;              /* The group of the current row. */
     struct key_counts counts;
-    uint64_t objid_max, fingerprint;
+    uint64_t fingerprint;
     struct buf map_rows;
     uint8_t cluster_version;
     bool is_standby;
@@ -94,7 +104,8 @@ static void survey_system_row(struct survey *s, struct bytes key, struct bytes v
 
 static void survey_objid(struct survey *s, uint64_t objid)
 {
-    if (objid > s->objid_max && objid < STANDBY_OBJID_MIN) s->objid_max = objid;
+    struct group_rows *g = &s->group[s->at];
+    if (objid > g->objid_max && objid < STANDBY_OBJID_MIN) g->objid_max = objid;
 }
 
 static bool survey_key(struct survey *s, struct bytes key, struct bytes value)
@@ -117,7 +128,10 @@ static bool survey_row(struct survey *s, struct bytes key, struct bytes value)
     if (keys_is_system(key)) survey_system_row(s, key, value);
     if (kind == KEYS_JOB) return true;
     s->is_standby |= standby_row_of(key) == STANDBY_ROW_STATE;
-    s->fingerprint = hash64(value, hash64(key, s->fingerprint));
+    while (s->layout && be16_get(key.data) >= s->layout->group[s->at].slot_hi) s->at++;
+    uint64_t *hash =
+        !s->layout || archive_row_is_shared(key) ? &s->fingerprint : &s->group[s->at].hash;
+    *hash = hash64(value, hash64(key, *hash));
     if (keys_is_meta(key)) return survey_key(s, key, value);
     if (kind == KEYS_SUB && key.size >= KEYS_SUB_HEAD) survey_objid(s, be64_get(key.data + 3));
     if (kind == KEYS_STAGED && key.size >= KEYS_EXPIRY_HEAD + 8)
@@ -156,56 +170,78 @@ static bool survey_run(struct survey *s, struct engine *e, const struct restored
     return valid && result == ENGINE_ABSENT;
 }
 
-/* Jobs are dropped, because a job that resumed would read and write the data of another time. */
-static int write_origin(struct engine *e, const struct restored_point *point,
-                        const struct survey *s)
+static void encode_inventory(const struct restored_point *point, const struct survey *s,
+                             struct buf *out)
 {
-    struct buf origin = {0}, inventory = {0};
-    buf_u8(&origin, ORIGIN_VERSION);
-    buf_u64(&origin, s->fingerprint);
-    buf_u64(&origin, point->cluster);
-    buf_u64(&origin, (uint64_t)point->time_ms);
-    buf_append_bytes(&origin, buf_bytes(&s->map_rows));
+    SCOPED_BUF record = {0};
     shard_record_encode(
         &(struct shard_record){.state = SHARD_LIVE,
                                .replica = 1,
                                .slot_hi = SLOT_COUNT,
                                .now_ms = point->now_ms,
                                .follow_epoch = s->is_standby ? FOLLOW_STANDBY | 1 : 0,
-                               .objid_base = s->objid_max >> 16},
-        &inventory);
-    key_counts_encode(&s->counts, 0, SLOT_COUNT, &inventory);
+                               .objid_base = s->group[0].objid_max >> 16},
+        &record);
+    key_counts_encode(&s->counts, 0, SLOT_COUNT, &record);
+    buf_blob(out, buf_bytes(&record));
+    for (uint32_t i = 0; s->layout && i < s->layout->group_count; i++) {
+        buf_u64(out, s->group[i].objid_max >> 16);
+        buf_u64(out, s->group[i].hash);
+    }
+}
+
+/* Jobs are dropped, because a job that resumed would read and write the data of another time. */
+static int write_origin(struct engine *e, const struct restored_point *point, struct bytes layout,
+                        const struct survey *s)
+{
+    SCOPED_BUF origin = {0}, inventory = {0};
+    buf_u8(&origin, ORIGIN_VERSION);
+    buf_u64(&origin, s->fingerprint);
+    buf_u64(&origin, point->cluster);
+    buf_u64(&origin, (uint64_t)point->time_ms);
+    buf_u16(&origin, point->layout ? point->node : 0);
+    buf_blob(&origin, layout);
+    buf_append_bytes(&origin, buf_bytes(&s->map_rows));
+    encode_inventory(point, s, &inventory);
     struct record_batch b = {.key = {ORIGIN_KEY, INVENTORY_KEY},
                              .value = {buf_bytes(&origin), buf_bytes(&inventory)},
                              .count = 2};
     batch_wipe(&b, 0, KEYS_SYSTEM, 0, KEYS_SYSTEM + 1);
     batch_wipe(&b, 0, KEYS_JOB, 0, KEYS_JOB + 1);
-    int error = batch_ingest(e, &b);
-    buf_deinit(&origin);
-    buf_deinit(&inventory);
-    return error;
+    return batch_ingest(e, &b);
+}
+
+static bool check_map(const struct survey *s, char *error, size_t error_size)
+{
+    if (!s->map_rows.size)
+        snprintf(error, error_size,
+                 "the cluster had not finished bootstrapping at that time; choose a later time");
+    else if (s->cluster_version < CLUSTER_VERSION_MIN)
+        snprintf(error, error_size,
+                 "the backup had cluster version %u at that time, but this release needs version "
+                 "%d or later; restore it with the release that wrote it, run `synod export` "
+                 "there, and load the dump with `synod import`",
+                 s->cluster_version, CLUSTER_VERSION_MIN);
+    else
+        return true;
+    return false;
 }
 
 bool restored_prepare(struct engine *e, const struct restored_point *point,
                       struct restored_summary *summary, char *error, size_t error_size)
 {
-    struct survey s = {.counts = {.slot_hi = SLOT_COUNT},
-                       .fingerprint = hash_mix(point->cluster) ^ (uint64_t)point->time_ms};
-    bool good = survey_run(&s, e, point, error, error_size);
-    if (good && !s.map_rows.size) {
-        snprintf(error, error_size,
-                 "the cluster had not finished bootstrapping at that time; choose a later time");
-        good = false;
-    } else if (good && s.cluster_version < CLUSTER_VERSION_MIN) {
-        snprintf(error, error_size,
-                 "the backup had cluster version %u at that time, but this release needs version "
-                 "%d or later; restore it with the release that wrote it, run `synod export` "
-                 "there, and load the dump with `synod import`",
-                 s.cluster_version, CLUSTER_VERSION_MIN);
-        good = false;
-    }
+    SCOPED_BUF layout = {0};
+    struct survey s = {
+        .layout = point->layout,
+        .group = mem_zalloc((point->layout ? point->layout->group_count : 1) * sizeof *s.group),
+        .counts = {.slot_hi = SLOT_COUNT},
+        .fingerprint = hash_mix(point->cluster) ^ (uint64_t)point->time_ms};
+    if (point->layout) initial_layout_encode(point->layout, &layout);
+    if (point->layout && !MUTANT(restore_mixes_layouts))
+        s.fingerprint = hash64(buf_bytes(&layout), s.fingerprint);
+    bool good = survey_run(&s, e, point, error, error_size) && check_map(&s, error, error_size);
     s.fingerprint |= 1;
-    int failed = good ? write_origin(e, point, &s) : 0;
+    int failed = good ? write_origin(e, point, buf_bytes(&layout), &s) : 0;
     if (failed)
         snprintf(error, error_size, "cannot write to the storage engine: %s; check the disk",
                  strerror(-failed));
@@ -217,6 +253,7 @@ bool restored_prepare(struct engine *e, const struct restored_point *point,
     }
     key_counts_deinit(&s.counts);
     buf_deinit(&s.map_rows);
+    mem_free(s.group);
     return good && !failed;
 }
 
@@ -226,11 +263,13 @@ struct origin {
     struct buf record;
     uint64_t fingerprint, cluster;
     int64_t time_ms;
+    uint16_t node;
+    struct bytes layout;
     struct reader map_rows;
 };
 
 /* The caller frees o->record, whatever the result. */
-static enum engine_result origin_read(struct node *n, struct origin *o)
+static enum engine_result origin_read(const struct node *n, struct origin *o)
 {
     *o = (struct origin){0};
     enum engine_result result = engine_get(n->config.engine, ORIGIN_KEY, true, &o->record);
@@ -240,6 +279,8 @@ static enum engine_result origin_read(struct node *n, struct origin *o)
     o->fingerprint = reader_u64(&r);
     o->cluster = reader_u64(&r);
     o->time_ms = (int64_t)reader_u64(&r);
+    o->node = reader_u16(&r);
+    o->layout = reader_blob(&r);
     o->map_rows = r;
     return r.bad || version != ORIGIN_VERSION ? ENGINE_E_IO : ENGINE_FOUND;
 }
@@ -247,6 +288,24 @@ static enum engine_result origin_read(struct node *n, struct origin *o)
 static bool origin_next_row(struct origin *o, struct ring_row *row)
 {
     return reader_remaining(&o->map_rows) && ring_row_decode(reader_blob(&o->map_rows), row);
+}
+
+struct inventory {
+    struct buf record;
+    struct shard_record all;
+    struct reader counts;
+    struct bytes groups;
+};
+
+/* The caller frees v->record, whatever the result. */
+static bool inventory_read(const struct node *n, struct inventory *v)
+{
+    *v = (struct inventory){0};
+    if (engine_get(n->config.engine, INVENTORY_KEY, true, &v->record) != ENGINE_FOUND) return false;
+    struct reader r = reader_of(buf_bytes(&v->record));
+    struct bytes all = reader_blob(&r);
+    v->groups = reader_take(&r, reader_remaining(&r));
+    return !r.bad && shard_record_decode(0, all, &v->all, &v->counts);
 }
 
 static const char *option_conflict(const struct node_config *c)
@@ -263,15 +322,12 @@ static const char *option_conflict(const struct node_config *c)
 /* Returns false with a message if --databases would make restored keys unreachable. */
 static bool check_databases(struct node *n, char *error, size_t error_size)
 {
-    struct buf inventory = {0};
-    struct shard_record all;
-    struct reader counts;
+    struct inventory v;
     unsigned needed = 0;
-    if (engine_get(n->config.engine, INVENTORY_KEY, true, &inventory) == ENGINE_FOUND &&
-        shard_record_decode(0, buf_bytes(&inventory), &all, &counts))
-        for (struct key_count c; shard_record_next_count(&all, &counts, &c) == 1;)
+    if (inventory_read(n, &v))
+        for (struct key_count c; shard_record_next_count(&v.all, &v.counts, &c) == 1;)
             if (c.keys > 0 && c.db >= needed) needed = c.db + 1u;
-    buf_deinit(&inventory);
+    buf_deinit(&v.record);
     if (needed <= node_databases(n) || MUTANT(restore_hides_databases)) return true;
     snprintf(error, error_size,
              "cannot start with %u databases: the restored backup has keys in database %u; start "
@@ -304,6 +360,16 @@ static bool origin_require(struct node *n, struct origin *o, char *error, size_t
     buf_deinit(&o->record);
     snprintf(error, error_size, TEXT_UNREADABLE);
     return false;
+}
+
+uint16_t restored_layout(const struct node *n, struct initial_layout *layout)
+{
+    struct origin o = {0};
+    *layout = (struct initial_layout){0};
+    bool found = n->identity.restored && origin_read(n, &o) == ENGINE_FOUND && o.node &&
+                 initial_layout_decode(o.layout, layout);
+    buf_deinit(&o.record);
+    return found ? o.node : 0;
 }
 
 bool restored_colocation(struct node *n, struct colocation *rules, char *error, size_t error_size)
@@ -354,19 +420,28 @@ bool restored_apply_map(struct node *n, char *error, size_t error_size)
 
 /* ---- the first start ---- */
 
-static int write_records(struct engine *e, const struct shard_record *all, struct reader counts,
-                         struct shard_record_update *updates, uint32_t count)
+static void complete_record(const struct inventory *v, struct shard_record *r)
+{
+    struct reader own = reader_of(v->groups);
+    r->now_ms = v->all.now_ms;
+    r->follow_epoch = v->all.follow_epoch;
+    r->objid_base = v->all.objid_base; /* The first entry has position 1, so its ids are higher. */
+    if (!v->groups.size) return;
+    (void)reader_take(&own, r->group * 2 * sizeof(uint64_t));
+    r->objid_base = reader_u64(&own);
+    r->checksum.sum = MUTANT(restore_hides_other_rows) ? 0 : reader_u64(&own);
+}
+
+static int write_records(struct engine *e, struct inventory *v, struct shard_record_update *updates,
+                         uint32_t count)
 {
     struct key_counts table = {.slot_hi = SLOT_COUNT};
     struct buf *encoded = mem_zalloc(count * sizeof *encoded);
-    for (struct key_count c; shard_record_next_count(all, &counts, &c) == 1;)
+    for (struct key_count c; shard_record_next_count(&v->all, &v->counts, &c) == 1;)
         key_counts_add(&table, c, false);
     for (uint32_t i = 0; i < count; i++) {
         struct shard_record *r = &updates[i].record;
-        r->now_ms = all->now_ms;
-        r->follow_epoch = all->follow_epoch;
-        r->objid_base =
-            all->objid_base; /* The first entry has position 1, so its ids are higher. */
+        complete_record(v, r);
         key_counts_encode(&table, r->slot_lo, r->slot_hi, &encoded[i]);
         updates[i].counts = buf_bytes(&encoded[i]);
     }
@@ -394,17 +469,31 @@ static int copy_indexes(struct engine *e, const struct shard_record_update *upda
     return error;
 }
 
+/* Returns true if the restore has planned exactly these replicas for this node. They would
+ * otherwise start without their rows, for example if ring_bootstrap could not read the origin. */
+static bool are_planned(const struct node *n, const struct shard_record_update *updates,
+                        uint32_t count)
+{
+    struct initial_layout l;
+    uint16_t node = restored_layout(n, &l);
+    bool planned = node != 0;
+    for (uint32_t i = 0; planned && i < count; i++) {
+        const struct shard_record *r = &updates[i].record;
+        planned = r->group < l.group_count && initial_layout_holds(&l, r->group, node) &&
+                  r->slot_lo == l.group[r->group].slot_lo &&
+                  r->slot_hi == l.group[r->group].slot_hi;
+    }
+    initial_layout_deinit(&l);
+    return planned;
+}
+
 int restored_write_records(struct node *n, struct shard_record_update *updates, uint32_t count)
 {
-    SCOPED_BUF inventory = {0};
-    struct shard_record all;
-    struct reader counts;
-    int error = copy_indexes(n->config.engine, updates, count);
-    if (error) return error;
-    error = -ENODATA;
-    if (engine_get(n->config.engine, INVENTORY_KEY, true, &inventory) == ENGINE_FOUND &&
-        shard_record_decode(0, buf_bytes(&inventory), &all, &counts))
-        error = write_records(n->config.engine, &all, counts, updates, count);
+    struct inventory v;
+    bool found = inventory_read(n, &v) && (!v.groups.size || are_planned(n, updates, count));
+    int error = found ? copy_indexes(n->config.engine, updates, count) : -ENODATA;
+    if (!error) error = write_records(n->config.engine, &v, updates, count);
+    buf_deinit(&v.record);
     return error;
 }
 

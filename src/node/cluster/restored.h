@@ -1,33 +1,42 @@
 /* Starts a new cluster from the rows of a backup (docs/internals/backup.md).
  *
- * `synod restore` fills the storage engine of each initial node with all rows of a restore point,
+ * `synod restore` fills the storage engine of each initial node with the rows of a restore point,
  * and calls restored_prepare. That removes the state which belonged to the old cluster, and stores
  * two records: the *origin*, which stays, and the *inventory* of key counts. At its first start,
  * the node creates its initial replicas over the rows, deletes the slots of all other groups, and
  * deletes the inventory. No rows cross the network.
  *
+ * If the restore has planned the new cluster's layout (ring/initial_layout.h), the engine has only
+ * the node's own groups, and the cluster starts with that layout. Otherwise the engine has all
+ * rows, and suits any node of any new cluster.
+ *
  * The replicas of a group must start with identical rows. The origin therefore has a fingerprint of
- * all rows, which is part of the new cluster's id. Nodes with different rows reject each other.
+ * the restore point, the layout and the rows that all nodes have. It is part of the new cluster's
+ * id, so nodes that differ reject each other. With a layout, a hash of each group's rows also
+ * starts the state checksum that its replicas compare.
  *
  * Threading: all functions block on the engine. A node calls them only before it participates. */
 #ifndef SYNOD_NODE_CLUSTER_RESTORED_H
 #define SYNOD_NODE_CLUSTER_RESTORED_H
 
+#include "ring/initial_layout.h"
 #include "shard/metadata.h"
 
 struct restored_point {
-    uint64_t cluster; /* The cluster that was backed up. */
-    int64_t time_ms;  /* The restore point, in Unix ms. */
-    int64_t now_ms;   /* The groups' time for expiry at that point. */
+    uint64_t cluster;                    /* The cluster that was backed up. */
+    int64_t time_ms;                     /* The restore point, in Unix ms. */
+    int64_t now_ms;                      /* The groups' time for expiry at that point. */
+    const struct initial_layout *layout; /* Optional, and as in struct replay_options. */
+    uint16_t node;
     /* Optional. Is called about once per slot with the number of slots that were scanned. */
     void (*progress)(void *ctx, uint32_t slots);
     void *ctx;
 };
 
 struct restored_summary {
-    uint64_t fingerprint; /* Never 0. */
-    uint64_t keys, live_bytes;
-    uint8_t databases; /* One more than the highest database that has keys. */
+    uint64_t fingerprint;      /* Never 0. */
+    uint64_t keys, live_bytes; /* In this engine. */
+    uint8_t databases;         /* One more than the highest database that has keys. */
 };
 
 /* Prepares an engine that has the rows of a restore point and no applied records. Returns false
@@ -43,6 +52,9 @@ struct colocation;
 /* Sets *fingerprint to that of the restored rows, or to 0 if the engine was not restored. Returns
  * false with a message if the engine fails, or if the node's options do not suit such rows. */
 bool restored_find(struct node *n, uint64_t *fingerprint, char *error, size_t error_size);
+/* Returns the node id for which the restore has planned this engine, and sets *layout, which the
+ * caller frees. Returns 0, and leaves *layout without groups, if there is no such plan. */
+uint16_t restored_layout(const struct node *n, struct initial_layout *layout);
 /* Reads the colocation rules by which the restored keys were placed. */
 bool restored_colocation(struct node *n, struct colocation *rules, char *error, size_t error_size);
 /* Adds the backup's users, parameters and settings to the cluster map that ring_bootstrap built,

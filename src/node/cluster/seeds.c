@@ -7,6 +7,7 @@
  * seeds finds its own id in a later answer, and takes its place in that cluster. */
 #include "node/cluster/cluster.h"
 #include "node/cluster/peer_tls.h"
+#include "node/cluster/restored.h"
 #include "base/mem.h"
 #include "base/mutant.h"
 
@@ -30,6 +31,7 @@ struct probe {
     struct peer_auth auth;
     uint64_t disk; /* the seed's data directory id; 0: no answer in this round */
     bool witness, member;
+    uint8_t restored_node;                   /* as in struct wire_seed */
     char obstacle[RING_ADDRESS_BYTES + 128]; /* why this seed prevents bootstrapping, or empty */
 };
 
@@ -37,6 +39,7 @@ struct seeds {
     struct node *node;
     struct probe probe[NODE_SEEDS_MAX];
     uint32_t count, initial_count;
+    uint8_t restored_node; /* as in struct wire_seed */
     bool in_round;
     /* This node has answered the first seed since the round began. The first seed may rely on that
      * answer, so older answers must not make this node a member of an earlier cluster. */
@@ -88,6 +91,7 @@ void seeds_on_probe(struct node *n, struct io_conn *c, struct bytes payload)
                                .knows_of_cluster = knows_of_cluster(n),
                                .peer = bytes_str(n->advertised.peer),
                                .restored = id->restored};
+    if (n->cluster.seeds) answer.restored_node = n->cluster.seeds->restored_node;
     if (n->cluster.seeds && wire_probe_is_from_first_seed(payload))
         n->cluster.seeds->round_outdated = true;
     for (int i = 1; i <= id->node_count && bootstrap_was_seeded(id); i++)
@@ -124,6 +128,7 @@ static void on_answer(struct probe *p, const struct wire_seed *answer)
     }
     p->disk = answer->disk;
     p->witness = answer->witness;
+    p->restored_node = answer->restored_node;
     p->member = answer->cluster && !MUTANT(seeds_ignore_member);
     if (p->member)
         seeds_on_contact(n, bytes_str(p->address));
@@ -135,8 +140,8 @@ static void on_answer(struct probe *p, const struct wire_seed *answer)
                  (int)answer->peer.size, (const char *)answer->peer.data);
     else if (is_initial && !answer->witness && answer->restored != n->identity.restored)
         snprintf(p->obstacle, sizeof p->obstacle,
-                 "has other data than this node; run `synod restore` with the same --to on all "
-                 "initial nodes, or on none");
+                 "has other data than this node; run `synod restore` with the same --to and "
+                 "options on all initial nodes, or on none");
 }
 
 static void send_probe_if_authenticated(struct probe *p)
@@ -201,6 +206,7 @@ static void round_begin(struct seeds *s)
     for (struct probe *p = s->probe; p < s->probe + s->count; p++) {
         p->disk = is_self(p) ? n->identity.disk : 0;
         p->witness = p->member = false;
+        p->restored_node = is_self(p) ? s->restored_node : 0;
         p->obstacle[0] = 0;
         if (is_self(p)) continue;
         p->conn = peer_tls_connect(n, p->address, &probe_handler, p, &p->auth);
@@ -236,12 +242,25 @@ static const struct probe *find_obstacle(const struct seeds *s)
     return NULL;
 }
 
+/* Returns the first seed that would get another node id than its restore has planned, or NULL. Such
+ * a seed could not take its place, and its groups would lack a replica. */
+static const struct probe *find_misplaced(const struct seeds *s)
+{
+    uint8_t id = 0;
+    for (const struct probe *p = s->probe; p < s->probe + s->initial_count; p++) {
+        if (!p->disk || p->witness) continue;
+        id++;
+        if (p->restored_node && p->restored_node != id && !MUTANT(restore_any_position)) return p;
+    }
+    return NULL;
+}
+
 /* Returns true, with the reason in `why`, if this node may not create a cluster after this round.
  */
 static bool must_wait(const struct seeds *s, char *why, size_t size)
 {
     const struct node *n = s->node;
-    const struct probe *p = find_obstacle(s);
+    const struct probe *p = find_obstacle(s), *misplaced = find_misplaced(s);
     if (n->identity.node || knows_of_cluster(n))
         snprintf(why, size, "this node knows of a cluster, but no seed answers as its member");
     else if (n->config.seeds.never_bootstrap && !MUTANT(seeds_always_bootstrap))
@@ -251,6 +270,11 @@ static bool must_wait(const struct seeds *s, char *why, size_t size)
     else if (p)
         snprintf(why, size, "seed %s %s; a new cluster needs all %u initial seeds", p->address,
                  p->obstacle, s->initial_count);
+    else if (misplaced)
+        snprintf(why, size,
+                 "seed %s was restored as node %u; list the nodes in --seeds as in `synod restore "
+                 "--nodes`, and restore each with its own --node",
+                 misplaced->address, misplaced->restored_node);
     else if (!is_self(&s->probe[0]))
         snprintf(why, size, "the first seed, %s, has not created the cluster yet",
                  s->probe[0].address);
@@ -360,7 +384,10 @@ bool seeds_start(struct node *n, char *error, size_t error_size)
 {
     struct seeds *s = n->cluster.seeds = mem_zalloc(sizeof *s);
     const char *at = n->config.seeds.list;
+    struct initial_layout layout;
     s->node = n;
+    s->restored_node = (uint8_t)restored_layout(n, &layout);
+    initial_layout_deinit(&layout);
     while (*at && s->count < NODE_SEEDS_MAX) {
         struct probe *p = &s->probe[s->count++];
         size_t size = strcspn(at, ",");

@@ -177,11 +177,11 @@ static void reject_new_disk(struct node *n, struct io_conn *c, uint16_t id)
 
 static void reject_other_cluster(struct node *n, struct io_conn *c, const struct wire_hello *h)
 {
-    char text[256];
+    char text[320];
     snprintf(text, sizeof text,
              "connection rejected: this is cluster %016llx, but the connecting node belongs to "
              "cluster %016llx; start all nodes with the same --initial-cluster list and, after "
-             "`synod restore`, from the same restore point",
+             "`synod restore`, from the same restore point and with the same options",
              (unsigned long long)n->identity.cluster, (unsigned long long)h->cluster);
     wire_put_text(io_conn_out(c), WIRE_REFUSE, text);
     if (handshake_may_warn(n))

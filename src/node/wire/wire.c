@@ -430,7 +430,10 @@ void wire_put_seed(struct buf *out, const struct wire_seed *s)
         buf_blob(out, s->initial[i].peer);
         buf_u64(out, s->initial[i].disk);
     }
-    if (s->restored) buf_u64(out, s->restored);
+    if (s->restored) {
+        buf_u64(out, s->restored);
+        buf_u8(out, s->restored_node);
+    }
     wire_end(out, begun);
 }
 
@@ -450,6 +453,7 @@ bool wire_get_seed(struct bytes payload, struct wire_seed *s)
         s->initial[i].disk = reader_u64(&r);
     }
     s->restored = reader_remaining(&r) ? reader_u64(&r) : 0;
+    s->restored_node = s->restored ? reader_u8(&r) : 0;
     return !r.bad && s->disk;
 }
 

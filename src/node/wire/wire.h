@@ -219,7 +219,8 @@ struct wire_seed { /* a seed's answer to a probe */
     /* The cluster's initial nodes, if the seed is one of them and they started with --seeds. */
     uint8_t initial_count;
     struct wire_initial_node initial[NODE_INITIAL_NODES_MAX];
-    uint64_t restored; /* the fingerprint of its restored rows; 0: it was not restored */
+    uint64_t restored;     /* the fingerprint of its restored rows; 0: it was not restored */
+    uint8_t restored_node; /* the node id for which its restore was planned; 0: any */
 };
 
 struct wire_joined {

@@ -57,6 +57,20 @@ spec:
             - {{ (.Values.restore).from | default (.Values.backup).target | required "restore.to needs restore.from or backup.target" | printf "--from=%s" | quote }}
             - {{ (.Values.restore).clusterId | required "restore.to needs restore.clusterId" | printf "--cluster-id=%s" | quote }}
             - {{ (.Values.restore).to | printf "--to=%s" | quote }}
+            {{- $pods := list }}
+            {{- range until (int .Values.seeds) }}
+            {{- $pods = append $pods (printf "%s-%d" $name .) }}
+            {{- end }}
+            - --nodes={{ join "," $pods }}
+            - --node=$(POD_NAME)
+            {{- with (.Values.restore).zones }}
+            - {{ join "," . | printf "--zones=%s" | quote }}
+            {{- end }}
+            {{- range $option := list "replicas" "groups" }}
+            {{- with get ($.Values.config | default dict) $option | int64 }}
+            - --{{ $option }}={{ . }}
+            {{- end }}
+            {{- end }}
             {{- with (.Values.restore).trustUnsignedUntil }}
             - {{ printf "--trust-unsigned-until=%s" . | quote }}
             {{- end }}
@@ -67,9 +81,13 @@ spec:
           envFrom:
             - secretRef: {name: {{ . | quote }}}
           {{- end }}
-          {{- if ($identity).roleArn }}
-          env: {{- include "synod.webIdentityEnv" . | nindent 12 }}
-          {{- end }}
+          env:
+            - name: POD_NAME
+              valueFrom:
+                fieldRef: {fieldPath: metadata.name}
+            {{- if ($identity).roleArn }}
+            {{- include "synod.webIdentityEnv" . | nindent 12 }}
+            {{- end }}
           resources: {{- toYaml .Values.resources | nindent 12 }}
           volumeMounts: {{- include "synod.dataMounts" . | nindent 12 }}
       {{- end }}

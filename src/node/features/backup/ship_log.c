@@ -9,6 +9,7 @@
 #include "node/features/backup/internal.h"
 
 #include "base/mem.h"
+#include "node/cluster/cluster.h"
 #include "shard/effects.h"
 
 #define READ_BYTES       (256u << 10) /* bounds the work of one loop iteration */
@@ -56,12 +57,25 @@ void ship_log_free(struct backup *b)
 
 /* ---- pieces ---- */
 
+/* Records the size of the piece's slots, if a local replica has exactly those. */
+static void note_size(struct node *n, struct piece *p)
+{
+    const struct group *g = group_find(n, p->group);
+    if (!g || !g->shard || g->slot_lo != p->slot_lo || g->slot_hi != p->slot_hi) return;
+    struct group_size size = load_report_group_size(g);
+    if (size.live_bytes >= ARCHIVE_GROUP_BYTES_MAX) return;
+    p->live_bytes = size.live_bytes + 1;
+    /* The disk may also hold deleted data, which a restore does not write. */
+    p->disk_bytes = size.disk_bytes < size.live_bytes ? size.disk_bytes : size.live_bytes;
+}
+
 static void end_piece(struct log_shipment *s)
 {
     const struct log_cursor *to = &s->task.from;
     s->piece.to_ts = to->ts;
     s->piece.to_position = to->entry.position;
     s->piece.to_origin = to->entry.origin;
+    note_size(s->upload.backup->node, &s->piece);
     if (to->ts > s->piece.from_ts) buf_append(&s->pieces, &s->piece, sizeof s->piece);
     s->piece = log_piece_at(to);
 }
