@@ -37,6 +37,11 @@ struct initial_layout initial_layout_even(uint32_t node_count, uint32_t replicas
 
 /* ---- cutting the slots anew ---- */
 
+static uint64_t group_bytes_min(void)
+{
+    return layout_limits(&(struct ring_layout){0}).group_bytes_min;
+}
+
 /* Returns one slot's part of `bytes`, assuming that the group's keys are spread evenly. */
 static uint64_t slot_bytes(const struct initial_group *g, uint64_t bytes)
 {
@@ -46,7 +51,7 @@ static uint64_t slot_bytes(const struct initial_group *g, uint64_t bytes)
 /* The constant gives the groups of an almost empty database equal widths. */
 static uint64_t slot_weight(const struct initial_group *g)
 {
-    return slot_bytes(g, g->live_bytes) + PLACEMENT_GROUP_BYTES / SLOT_COUNT;
+    return slot_bytes(g, g->live_bytes) + group_bytes_min() / SLOT_COUNT;
 }
 
 /* Replaces the groups by `count` groups of about equal size. */
@@ -101,7 +106,7 @@ static void place(struct initial_layout *l)
     for (uint32_t i = 0; i < l->group_count; i++) {
         groups[i].id = i;
         groups[i].size = MUTANT(restore_ignores_sizes) ? 0 : l->group[i].live_bytes;
-        groups[i].size += PLACEMENT_GROUP_BYTES;
+        groups[i].size += group_bytes_min();
     }
     for (int round = 0; round < PLAN_ROUNDS_MAX && summary.groups_changed; round++) {
         placement_plan(&in, scratch, targets, &summary);

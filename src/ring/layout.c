@@ -9,6 +9,10 @@
 #define PERIOD_MS_DEFAULT    60000
 #define SPLIT_BYTES_DEFAULT  (16ull << 30)
 #define BUSY_PERCENT_DEFAULT 70
+/* Fractions of split_bytes. They give 1 MiB for group_bytes_min, and 64 MiB for the smallest group
+ * that is split to improve the balance. */
+#define GROUP_BYTES_DIVISOR   16384
+#define BALANCE_SPLIT_DIVISOR 256
 
 #define MERGE_PERIODS    10 /* how long the commands must call for a merge */
 #define REVERSAL_PERIODS 60 /* between a split and a merge; also between two LAYOUT_DECLINE */
@@ -31,10 +35,12 @@ uint32_t layout_groups_for_nodes(uint32_t data_nodes, uint32_t replicas)
 
 struct layout_limits layout_limits(const struct ring_layout *s)
 {
-    return (struct layout_limits){
-        .period_ms = s->period_ms ? s->period_ms : PERIOD_MS_DEFAULT,
-        .split_bytes = s->split_bytes ? s->split_bytes : SPLIT_BYTES_DEFAULT,
-        .busy_percent = s->busy_percent ? s->busy_percent : BUSY_PERCENT_DEFAULT};
+    uint64_t split_bytes = s->split_bytes ? s->split_bytes : SPLIT_BYTES_DEFAULT;
+    return (struct layout_limits){.period_ms = s->period_ms ? s->period_ms : PERIOD_MS_DEFAULT,
+                                  .split_bytes = split_bytes,
+                                  .group_bytes_min = split_bytes / GROUP_BYTES_DIVISOR + 1,
+                                  .busy_percent =
+                                      s->busy_percent ? s->busy_percent : BUSY_PERCENT_DEFAULT};
 }
 
 /* ---- facts about the input ---- */
@@ -72,6 +78,21 @@ uint32_t layout_data_nodes(const struct layout_input *in, uint8_t state)
     for (int i = 1; i <= NODE_POSITIONS; i++)
         count += in->node[i].state == state && !in->node[i].witness;
     return count;
+}
+
+/* Half of an average node's data. If every node holds every group, there is nothing to balance. */
+uint64_t layout_split_bytes(const struct layout_input *in)
+{
+    uint64_t most = layout_limits(&in->settings->layout).split_bytes, sum = 0;
+    uint32_t nodes = layout_data_nodes(in, RING_NODE_SERVING);
+    if (nodes <= in->settings->replicas || MUTANT(layout_keeps_heavy_group)) return most;
+    for (int i = 1; i <= NODE_POSITIONS; i++) {
+        if (!is_serving(&in->node[i])) continue;
+        if (!in->node[i].reported) return most;
+        sum += in->node[i].report.bytes;
+    }
+    uint64_t half = sum / nodes / 2, least = most / BALANCE_SPLIT_DIVISOR;
+    return half > most ? most : half < least ? least : half;
 }
 
 bool layout_should_warn(const struct layout_input *in)
@@ -248,10 +269,12 @@ static bool split_peak(struct decider *d, const struct layout_peak *p, uint8_t r
 
 static bool split_for_size(struct decider *d)
 {
+    uint64_t limit = d->groups < GROUPS_PER_NODE * d->serving ? layout_split_bytes(d->in)
+                                                              : d->limits.split_bytes;
     for (int i = 1; i <= NODE_POSITIONS; i++) {
         const struct layout_node *n = &d->in->node[i];
         const struct layout_peak *p = &n->report.largest;
-        if (n->reported && p->amount > d->limits.split_bytes && group_of_peak(d, p) &&
+        if (n->reported && p->amount > limit && group_of_peak(d, p) &&
             split_peak(d, p, LAYOUT_FOR_SIZE))
             return true;
     }
@@ -299,8 +322,7 @@ static uint64_t data_bytes(const struct decider *d)
     return sum > most ? sum : most;
 }
 
-/* Merges ignore the sizes of the groups. All data must therefore fit well into one group, or a
- * merged group could be split again for its size. */
+/* All data must fit well into one group, or a merged group could be split again for its size. */
 static bool merge_to(struct decider *d, uint32_t goal, uint64_t since, uint8_t reason)
 {
     if (!has_lasted(d, since, MERGE_PERIODS) || !may_turn(d, true) || !d->all_healthy ||
@@ -331,15 +353,36 @@ static void split_widest(struct decider *d)
     split_step(d, g, (uint16_t)(g->slot_lo + width(g) / 2));
 }
 
+/* Returns the left one of the two groups to merge next, or NULL if no pair fits on its nodes. That
+ * is the narrowest pair that is not too large, or else the smallest pair. */
+static const struct layout_group *choose_pair(const struct decider *d)
+{
+    const struct layout_group *best = NULL, *end = d->in->group + d->in->group_count;
+    uint64_t limit = layout_split_bytes(d->in) / 2, best_bytes = 0;
+    for (const struct layout_group *g = d->in->group + 1; g + 1 < end; g++) {
+        uint64_t bytes = g[0].disk_bytes + g[1].disk_bytes;
+        if (bytes <= limit || MUTANT(merge_ignores_bytes)) bytes = 0;
+        bool is_better =
+            !best || bytes < best_bytes ||
+            (bytes == best_bytes && width(g) + width(g + 1) < width(best) + width(best + 1));
+        if (!is_better || g[1].lacks_room) continue;
+        best = g;
+        best_bytes = bytes;
+    }
+    return best;
+}
+
 /* A merge that was cancelled has stopped its group for up to two seconds, so it is retried only
  * after a period. */
-static void merge_narrowest(struct decider *d)
+static void merge_step(struct decider *d)
 {
-    const struct layout_group *all = d->in->group, *g = &all[1];
+    const struct layout_group *all = d->in->group, *g = choose_pair(d);
     if (width(&all[0]) > 1 && width(&all[0]) < SLOT_COUNT / d->layout->goal)
         return split_step(d, &all[0], 1);
-    for (const struct layout_group *h = g; h + 1 < all + d->in->group_count; h++)
-        if (width(h) + width(h + 1) < width(g) + width(g + 1)) g = h;
+    if (!g) {
+        d->out->hold_moves = false;
+        return;
+    }
     if (g[0].moving || g[1].moving || !g[0].healthy || !g[1].healthy || !d->all_led) return;
     bool is_retry = d->state->merge_absorbs == g[1].id;
     if (is_retry && !has_lasted(d, d->state->merge_at, 1) && !MUTANT(merge_retried_at_once)) return;
@@ -359,7 +402,7 @@ static void step_to_goal(struct decider *d)
     if (d->groups < goal)
         split_widest(d);
     else if (d->groups > goal)
-        merge_narrowest(d);
+        merge_step(d);
     else
         decide(d, LAYOUT_SET_GOAL, LAYOUT_FOR_GOAL);
 }

@@ -26,6 +26,8 @@ uint32_t layout_groups_for_nodes(uint32_t data_nodes, uint32_t replicas);
 struct layout_limits {
     uint64_t period_ms;   /* all waiting times are multiples of this */
     uint64_t split_bytes; /* a larger group is split; groups merge below half of it in total */
+    /* Placement adds this to each group's size, so that a few keys more or less move nothing. */
+    uint64_t group_bytes_min;
     uint8_t busy_percent; /* a node that uses more of one core for its event loop is overloaded */
 };
 struct layout_limits layout_limits(const struct ring_layout *settings);
@@ -54,7 +56,7 @@ struct layout_report {
     uint64_t keyed_per_minute;  /* its clients' commands that have keys */
     uint64_t spread_per_minute; /* those of them that involve more than one hash slot */
     uint64_t bytes;             /* the size of its data on disk */
-    /* A local group above layout_limits.split_bytes, if there is one. The amount is in bytes. */
+    /* A local group above layout_split_bytes, if there is one. The amount is in bytes. */
     struct layout_peak largest;
     /* The busiest group that it leads. The amount is its percentage of the node's commands. */
     struct layout_peak hottest;
@@ -83,6 +85,8 @@ struct layout_group {
     bool moving;     /* its members are changing */
     bool resizing;   /* it takes part in a split or a merge */
     bool healthy; /* all its members are on nodes that are reachable, not draining and not full */
+    bool lacks_room;     /* its replicas do not fit on the nodes of the previous group */
+    uint64_t disk_bytes; /* of one replica; 0 if unknown */
 };
 
 struct layout_input {
@@ -139,6 +143,10 @@ struct layout_decision {
  * the cluster map, but not while the previous action is still on its way to the map. */
 struct layout_decision layout_decide(const struct layout_input *in, struct layout_state *state);
 
+/* Returns the size on disk above which a group should be split. That is less than
+ * layout_limits.split_bytes if such a group would be too large a part of a node's data to balance
+ * the nodes. It does not read in->group. */
+uint64_t layout_split_bytes(const struct layout_input *in);
 /* Returns the number of groups, without a group 0 that has only slot 0. */
 uint32_t layout_data_groups(const struct layout_input *in);
 /* Returns the number of nodes in `state` (enum ring_node_state) that are not witnesses. */

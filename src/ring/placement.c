@@ -178,6 +178,13 @@ bool plan_may_place(const struct plan *pl, uint32_t g, uint16_t place, uint32_t 
     return in_zone < pl->group[g].spread;
 }
 
+bool plan_has_room(const struct plan *pl, uint32_t g, uint16_t place)
+{
+    const struct placement_node *node = node_at(pl, place);
+    return !node->room_bytes || pl->in->groups[g].disk_bytes <= node->room_bytes ||
+           is_voter(&pl->in->groups[g], node->id) || MUTANT(plan_ignores_room);
+}
+
 void plan_link(struct plan *pl, uint32_t replica, uint16_t place)
 {
     uint32_t first = pl->head[place];
@@ -379,7 +386,9 @@ static void weigh(struct plan *pl)
         const struct placement_group *now = &pl->in->groups[g];
         size_t n = pl->group_count;
         pl->group[g].weight = mix(&t, now, n, o->size_part, o->load_part, o->count_part);
-        pl->group[g].leader_weight = mix(&t, now, n, 0, o->load_part, o->count_part);
+        pl->group[g].leader_weight = o->leaders_by_load
+                                         ? mix(&t, now, n, 0, 1, 0)
+                                         : mix(&t, now, n, 0, o->load_part, o->count_part);
     }
 }
 
@@ -451,12 +460,13 @@ static bool clip(struct plan_group *group, uint64_t largest)
     return clipped;
 }
 
-static void keep(struct plan *pl)
+static void keep(struct plan *pl, bool caps_heavy)
 {
     struct spread s = spread_of_active(pl);
     for (uint32_t g = 0; g < pl->group_count; g++) keep_group(pl, &s, g);
     weigh(pl);
-    if (pl->active) plan_compute_shares_and_clip(pl, compute_shares, clip);
+    if (pl->active && caps_heavy) plan_compute_shares_and_clip(pl, compute_shares, clip);
+    if (pl->active && !caps_heavy) compute_shares(pl);
     for (uint32_t g = 0; g < pl->group_count; g++)
         for (uint32_t i = 0; i < pl->group[g].count; i++)
             pl->shares.load[pl->replica_place[plan_replica_of(g, i)]] += pl->group[g].weight;
@@ -574,11 +584,23 @@ static uint16_t emptiest_for(const struct plan *pl, uint32_t g)
     return shares_lower(&pl->shares, best, shares_lowest(&pl->shares, from, pl->place_count));
 }
 
+/* Passes over the nodes that lack room (R10). If all do, returns the emptiest of them. */
+static uint16_t emptiest_with_room(struct plan *pl, uint32_t g)
+{
+    uint16_t emptiest = emptiest_for(pl, g), place = emptiest;
+    while (place != SHARES_NONE && !plan_has_room(pl, g, place)) {
+        shares_hide(&pl->shares, place);
+        place = emptiest_for(pl, g);
+    }
+    for (uint16_t p = 0; place != emptiest && p < pl->place_count; p++) shares_show(&pl->shares, p);
+    return place != SHARES_NONE ? place : emptiest;
+}
+
 static void fill_group(struct plan *pl, uint32_t g)
 {
     struct plan_group *group = &pl->group[g];
     while (group->count < group->desired) {
-        uint16_t place = emptiest_for(pl, g);
+        uint16_t place = emptiest_with_room(pl, g);
         ASSERT(place != SHARES_NONE); /* guaranteed by the choice of `desired` and `spread` */
         ASSERT(plan_may_place(pl, g, place, group->count));
         pl->replica_place[plan_replica_of(g, group->count++)] = place;
@@ -813,8 +835,8 @@ static void write_target(struct plan *pl, uint32_t g, struct placement_target *t
     pl->sum->leaders_changed += now->leader && t->leader != now->leader;
 }
 
-void placement_plan(const struct placement_input *in, void *scratch,
-                    struct placement_target *targets, struct placement_summary *summary)
+static struct plan plan_begin(const struct placement_input *in, void *scratch,
+                              struct placement_summary *summary)
 {
     ASSERT(in->node_count <= PLACEMENT_NODES_MAX && in->group_count <= PLACEMENT_GROUPS_MAX);
     ASSERT(in->options.replicas && in->options.replicas <= PLACEMENT_REPLICAS_MAX);
@@ -832,7 +854,25 @@ void placement_plan(const struct placement_input *in, void *scratch,
     lay_out(&pl, scratch);
     index_nodes(&pl);
     pl.home = home_zone(&pl);
-    keep(&pl);
+    return pl;
+}
+
+uint32_t placement_size_imbalance(const struct placement_input *in, void *scratch)
+{
+    struct placement_input by_size = *in;
+    struct placement_summary summary;
+    by_size.options.size_part = 1;
+    by_size.options.load_part = by_size.options.count_part = 0;
+    struct plan pl = plan_begin(&by_size, scratch, &summary);
+    keep(&pl, MUTANT(imbalance_hides_heavy_group));
+    return summary.imbalance_before;
+}
+
+void placement_plan(const struct placement_input *in, void *scratch,
+                    struct placement_target *targets, struct placement_summary *summary)
+{
+    struct plan pl = plan_begin(in, scratch, summary);
+    keep(&pl, true);
     trim(&pl);
     summarize_minimum(&pl);
     fill(&pl);

@@ -46,6 +46,9 @@
  *     add the fewest neighbours are preferred (Cidon et al., "Copysets", USENIX ATC 2013). Fewer
  *     neighbours mean fewer heartbeats, and fewer sets of failures that stop a group. The rule sets
  *     no hard limit, and never causes a move.
+ * R10. A node receives no replica for which it lacks room, unless R2 to R4 require a replica and no
+ *     permitted node has room. The caller must not start such a move. Each replica is compared with
+ *     the present room alone, because the caller plans again before every move.
  *
  * Weight. A group's weight combines its fraction of the total size, its fraction of the total load,
  * and an equal amount per group, in the ratio that the options give. All weights sum to
@@ -94,6 +97,7 @@ struct placement_node {
     uint32_t capacity; /* relative weight; 100 is a standard node, and 0 is treated as 1 */
     bool witness;      /* the node holds only witness replicas, which vote but store no data (R8) */
     uint8_t leader_preference; /* of the node's zone (R7); 0 is the lowest */
+    uint64_t room_bytes;       /* disk space for further replicas (R10); 0 means no limit */
 };
 
 struct placement_group {
@@ -103,6 +107,7 @@ struct placement_group {
     uint8_t count; /* number of entries in `node`; 0 for a group that has no replicas yet */
     uint16_t node[PLACEMENT_REPLICAS_MAX]; /* distinct ids of the nodes that hold a voter now */
     uint16_t leader;                       /* node id of the current leader; 0 if unknown */
+    uint64_t disk_bytes;                   /* the space that a new replica needs (R10) */
 };
 
 struct placement_options {
@@ -116,16 +121,16 @@ struct placement_options {
      * zeros mean 0:0:1. Size or command rate is ignored if it is zero for every group. */
     uint16_t size_part, load_part, count_part;
     bool survive_zone, voter_near_leaders; /* see R4 */
+    bool leaders_by_load; /* only the load counts for a leader, whatever that ratio is */
 };
 
-/* Add this to the bytes of each group, so that a few keys more or less move nothing. */
-#define PLACEMENT_GROUP_BYTES (1u << 20)
-
-/* Returns the options with which a cluster balances the sizes of its groups. */
+/* Returns the options with which a cluster balances replicas by size and leaders by load. */
 static inline struct placement_options placement_options_by_size(uint32_t replicas)
 {
-    return (struct placement_options){
-        .replicas = (uint8_t)replicas, .tolerance_permille = 50, .size_part = 1};
+    return (struct placement_options){.replicas = (uint8_t)replicas,
+                                      .tolerance_permille = 50,
+                                      .size_part = 1,
+                                      .leaders_by_load = true};
 }
 
 /* The current state of the cluster, as input for the replica placement planner. A group whose
@@ -211,6 +216,11 @@ size_t placement_scratch_size(size_t nodes, size_t groups);
  * balance. */
 void placement_plan(const struct placement_input *in, void *scratch,
                     struct placement_target *targets, struct placement_summary *summary);
+
+/* Returns the largest deviation of an active node's size from its fair share, in thousandths.
+ * Unlike placement_summary, it ignores the load and does not cap heavy groups. `scratch` is as for
+ * placement_plan. */
+uint32_t placement_size_imbalance(const struct placement_input *in, void *scratch);
 
 /* One step in changing a group's membership: it adds a replica, removes a replica, or replaces one
  * replica by another. Further differences between the group and its planned target need later

@@ -116,7 +116,7 @@ static bool may_move(const struct plan *pl, uint32_t replica)
 static bool may_go(const struct plan *pl, uint32_t replica, uint16_t to)
 {
     uint32_t g = plan_replica_group(replica);
-    return plan_may_place(pl, g, to, replica % PLACEMENT_REPLICAS_MAX);
+    return plan_may_place(pl, g, to, replica % PLACEMENT_REPLICAS_MAX) && plan_has_room(pl, g, to);
 }
 
 static uint64_t weight_of(const struct plan *pl, uint32_t replica)

@@ -1,5 +1,5 @@
 /* The internal state of the replica placement planner, for use by placement*.c only. placement.c
- * describes the algorithm, and placement.h states the rules R1 to R9. A "place" is a node's index
+ * describes the algorithm, and placement.h states the rules R1 to R10. A "place" is a node's index
  * when the nodes are sorted by zone and then by id. */
 #ifndef SYNOD_RING_PLACEMENT_IMPL_H
 #define SYNOD_RING_PLACEMENT_IMPL_H
@@ -134,6 +134,8 @@ bool plan_replica_is_new(const struct plan *pl, uint32_t replica);
  * node (R1), or too many or too few in one zone (R4). `leaving` is the index of the replica that
  * would be removed in exchange; pass an unused index if there is none. */
 bool plan_may_place(const struct plan *pl, uint32_t g, uint16_t place, uint32_t leaving);
+/* Returns true if node `place` has a voter of group `g`, or the disk space for one (R10). */
+bool plan_has_room(const struct plan *pl, uint32_t g, uint16_t place);
 /* Returns true if the group's leader is on a node that is being drained (emptied for removal) but
  * must stay there, because the group would otherwise have too few replicas (rule R2 of
  * placement.h). */

@@ -351,6 +351,9 @@ bool members_may_lose_all(struct sim *s, uint32_t hosts);
 /* Returns true if every replica is on the node to which the cluster map assigns it and has applied
  * its group's whole log. Otherwise writes the first discrepancy to `why`. */
 bool members_converged(struct sim *s, char *why, size_t size);
+/* Returns false, with the reason in `why`, if a converged cluster has an obvious way to balance the
+ * bytes of its nodes. */
+bool members_are_balanced(struct sim *s, char *why, size_t size);
 /* Fails the run if two replicas of a group are at the same log position but hold different data. */
 void members_check_digests(struct sim *s);
 

@@ -451,7 +451,8 @@ static void await_convergence(struct sim *s)
     uint64_t began = world_now(s->w), bound = regions_stretch(s, CONVERGENCE_BOUND);
     uint32_t fewest = count_groups(s);
     while (!s->stop && !(members_converged(s, missing, sizeof missing) &&
-                         zones_converged(s, missing, sizeof missing))) {
+                         zones_converged(s, missing, sizeof missing) &&
+                         members_are_balanced(s, missing, sizeof missing))) {
         uint32_t groups = count_groups(s);
         if (groups && groups < fewest) {
             fewest = groups;

@@ -19,6 +19,7 @@ foreach name : [
   'addresses',
   'auth',
   'backup',
+  'balance',
   'batch',
   'begin_rule',
   'blocked',

@@ -46,6 +46,7 @@ static void add_large_keys(struct fixture *t)
         }
         group += 4;
     }
+    cluster_run(&t->old.c, 2 * INTERVAL_MS); /* The next round of the backup records the sizes. */
 }
 
 static void plan(struct fixture *t, struct initial_layout cluster, uint32_t groups)

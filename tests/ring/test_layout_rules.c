@@ -437,4 +437,23 @@ TEST(a_report_survives_a_round_trip_and_a_truncated_one_is_rejected)
     buf_deinit(&a), buf_deinit(&b);
 }
 
+TEST(a_merge_passes_over_large_groups_and_those_that_do_not_fit)
+{
+    struct model m;
+    model_init(&m, 5, 8);
+    for (int i = 1; i <= 5; i++) m.in.node[i].report.bytes = GIB;
+    m.group[0].slot_hi = m.group[1].slot_lo = 1;
+    m.settings.layout = (struct ring_layout){.goal = 6};
+    m.group[2].disk_bytes = GIB;
+    m.group[4].lacks_room = true;
+    struct layout_decision l = layout_decide(&m.in, &m.state);
+    assert_int_equal(l.action, LAYOUT_MERGE);
+    assert_int_equal(l.group, 4);
+
+    for (uint32_t i = 0; i < 8; i++) m.group[i].lacks_room = true;
+    l = layout_decide(&m.in, &m.state);
+    assert_int_equal(l.action, LAYOUT_NOTHING);
+    assert_false(l.hold_moves);
+}
+
 TEST_MAIN

@@ -82,7 +82,8 @@ static int parse_change(struct change *change, int argc, char **argv)
         {"split-bytes", OPTION_NUMBER, value, 1024, INT64_MAX, .value = "SIZE",
          .unit = QUANTITY_BYTES,
          .help = "With automatic groups, split a group that is larger than this on disk, and merge "
-                 "groups only below half of it. Default: 16gb."},
+                 "groups only below half of it. A group with over 1/256 of it may be split to "
+                 "balance the nodes. Default: 16gb."},
         {"split-busy-percent", OPTION_NUMBER, value, 1, 100, .value = "N",
          .help = "With automatic groups, split a group whose leader uses more than this share of a "
                  "core for its event loop; 100 disables it. Default: 70."},

@@ -83,19 +83,12 @@ void handshake_free(struct node *n);
  * the cluster's metadata. It requests replica moves, leader changes, and splits and merges of
  * replication groups, one at a time. */
 void placement_driver_tick(struct node *n);
-/* Records a replication group's key count and commands per second, as reported by its leader on
- * node `node`, for use in placement decisions. */
-void placement_driver_on_state(struct node *n, uint16_t node, const struct wire_state *s);
 void placement_driver_free(struct node *n);
 /* Appends to `out` a human-readable list of the replicas that rebalancing would move between nodes.
  * This is a dry run that moves nothing. */
 void placement_driver_describe_plan(struct node *n, struct buf *out);
-/* Return a group's key count and its commands per second, as last reported by its leader on another
- * node, or 0 if there is no report. */
-uint64_t placement_driver_group_keys(const struct node *n, uint32_t group);
-uint64_t placement_driver_group_load(const struct node *n, uint32_t group);
 
-/* ---- measuring load and data size, to choose the number of groups (load_report.c) ---- */
+/* ---- measuring load and data size, for placement and the layout (load_report.c) ---- */
 /* Measures this node and sends the result to the other nodes, once per load_report_interval. */
 void load_report_tick(struct node *n);
 uint64_t load_report_interval(const struct node *n); /* in ns */
@@ -109,6 +102,31 @@ uint64_t load_report_rtt_max(struct node *n);
 struct group_size {
     uint64_t live_bytes, disk_bytes;
 } load_report_group_size(const struct group *g);
+/* Commands per second that count as nothing much. Placement adds them to each group's load. */
+#define GROUP_LOAD_MIN 500
+
+/* The last report of a group's leader. All zeros means that there is none. */
+struct group_report {
+    uint32_t group;
+    uint16_t leader;           /* node id */
+    uint16_t slot_lo, slot_hi; /* of the group's row in the map when the report arrived */
+    uint64_t keys;
+    struct group_size size;
+    /* Commands per second: now, and averaged over several of the layout's periods. */
+    uint64_t load, lasting_load;
+    /* If this node leads the group: its term and its number of commands at the last sample. */
+    uint32_t sampled_term;
+    uint64_t sampled_commands;
+};
+struct group_report load_report_of_group(const struct node *n, uint32_t group);
+/* Records the report of a group's leader on `node`. */
+void load_report_on_state(struct node *n, uint16_t node, const struct wire_state *s);
+/* Adds the size and the lasting load of a group that this node leads to its report. */
+void load_report_fill_state(const struct group *g, struct wire_state *s);
+/* Returns the disk space that a node has for further replicas, or UINT64_MAX if that is unknown or
+ * the node is a witness. */
+uint64_t load_report_room(const struct node *n, uint16_t node);
+bool load_report_has_room(const struct node *n, uint16_t node, uint64_t disk_bytes);
 /* Stores another node's measurements. Returns false if the frame is malformed. */
 bool load_report_on_frame(struct peer *p, struct bytes payload);
 /* Fills in `in` from the cluster map and the nodes' recent measurements. It has no groups if this

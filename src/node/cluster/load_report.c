@@ -2,8 +2,10 @@
  * frames, together with its round-trip times. The placement driver chooses the number of groups
  * (ring/layout.h) and the leaders' zone (ring/zones.h) from them, and every node extends its
  * timeouts by the longest round trip (core/rtt.h). Nothing is sent while the operator has fixed
- * that number and all nodes are close together in one zone. The sizes of the local replicas are
- * always measured, because moves and the backup need them. */
+ * that number and all nodes are close together in one zone.
+ *
+ * The leader of each group also reports the group's size and load, in STATE frames. The driver
+ * places replicas and leaders by them. */
 #include "node/cluster/cluster.h"
 #include "base/mem.h"
 #include "node/cluster/zones.h"
@@ -35,13 +37,16 @@ struct size_survey {
 
 struct load_reports {
     struct node *node;
-    uint64_t next_at, size_at;
+    uint64_t next_at, surveyed_at;
     uint64_t measured_at, cpu_ns, keyed, spread; /* the time and the counters of the last report */
     double busy, keyed_per_minute, spread_per_minute; /* moving averages */
     bool running, has_sizes;
     struct size_survey sizes;
     struct surveyed_range *measured; /* the ranges of the last survey that has ended */
     uint32_t measured_count;
+    struct group_report *group; /* by group position */
+    uint32_t group_count;
+    uint64_t sampled_at;                             /* see sample_loads */
     struct layout_report report[NODE_POSITIONS + 1]; /* by position, including this node */
     uint64_t report_at[NODE_POSITIONS + 1];          /* 0: no report */
     uint16_t report_from[NODE_POSITIONS + 1];
@@ -62,6 +67,7 @@ void load_report_free(struct node *n)
     if (!l) return;
     mem_free(l->sizes.range);
     mem_free(l->measured);
+    mem_free(l->group);
     mem_free(l);
     n->cluster.load_reports = NULL;
 }
@@ -136,6 +142,16 @@ static uint64_t live_bytes(const struct shard *shard)
     return bytes;
 }
 
+/* Splits and the backup need the sizes on disk, and so do moves, if a group has anywhere to go. */
+static bool needs_sizes(const struct node *n)
+{
+    int members = 0;
+    NODE_FOR_EACH (n, id) members += node_is_member(n, id);
+    for (uint32_t i = 0; i < n->group_count; i++)
+        if (n->group[i]->shard && n->group[i]->config.count < members) return true;
+    return n->ring.layout.automatic || n->ring.backup_id;
+}
+
 static void sizes_start(struct load_reports *l)
 {
     struct node *n = l->node;
@@ -149,11 +165,11 @@ static void sizes_start(struct load_reports *l)
                 g->slot_lo, g->slot_hi, {live_bytes(g->shard), layers_memory(g->shard->layers)}};
     }
     s->engine = n->config.engine;
-    s->split_bytes =
-        n->ring.layout.automatic ? layout_limits(&n->ring.layout).split_bytes : UINT64_MAX;
+    struct layout_input in;
+    load_report_describe_nodes(n, &in);
+    s->split_bytes = n->ring.layout.automatic ? layout_split_bytes(&in) : UINT64_MAX;
     s->work = (struct io_work){.run = sizes_run, .done = sizes_done, .ctx = l};
     l->running = true;
-    l->size_at = n->now + INTERVALS_PER_SIZE * load_report_interval(n);
     io_work(n->io, &s->work);
 }
 
@@ -236,6 +252,115 @@ static void measure_rtts(struct node *n, struct layout_report *own, bool wanted)
             own->rtt_us[node_position(i)] = (uint32_t)((node_rtt(n, i) + 999) / 1000);
 }
 
+/* ---- the leaders' reports about their groups ---- */
+
+static struct group_report *report_of(struct load_reports *l, uint32_t group)
+{
+    uint32_t position = ring_group_position(group);
+    if (position >= l->group_count) {
+        uint32_t count = position + 64;
+        l->group = mem_realloc(l->group, count * sizeof *l->group);
+        memset(l->group + l->group_count, 0, (count - l->group_count) * sizeof *l->group);
+        l->group_count = count;
+    }
+    return &l->group[position];
+}
+
+static struct group_report last_report(const struct node *n, uint32_t group)
+{
+    const struct load_reports *l = n->cluster.load_reports;
+    uint32_t position = ring_group_position(group);
+    bool found = l && position < l->group_count && l->group[position].group == group;
+    return found ? l->group[position] : (struct group_report){0};
+}
+
+static struct group_report report_from(const struct group *g, uint16_t node,
+                                       const struct wire_state *s)
+{
+    return (struct group_report){.keys = s->keys,
+                                 .load = s->load,
+                                 .lasting_load = s->lasting_load,
+                                 .size = {s->live_bytes, s->disk_bytes},
+                                 .leader = node,
+                                 .slot_lo = g->row.slot_lo,
+                                 .slot_hi = g->row.slot_hi,
+                                 .group = g->id};
+}
+
+void load_report_on_state(struct node *n, uint16_t node, const struct wire_state *s)
+{
+    *report_of(reports_of(n), s->group) = report_from(group_of(n, s->group), node, s);
+}
+
+/* A new leader continues from the lasting load that its predecessor has reported. */
+void load_report_fill_state(const struct group *g, struct wire_state *s)
+{
+    struct group_size size = load_report_group_size(g);
+    s->live_bytes = size.live_bytes;
+    s->disk_bytes = size.disk_bytes;
+    s->lasting_load = last_report(g->node, g->id).lasting_load;
+}
+
+/* A group that this node leads has no report from a peer, so its values are read directly. */
+struct group_report load_report_of_group(const struct node *n, uint32_t group)
+{
+    const struct group *g = group_of(n, group);
+    if (!g->leading || !g->shard) return last_report(n, group);
+    struct wire_state s = {.keys = (uint64_t)g->shard->keys, .load = g->load.rate};
+    load_report_fill_state(g, &s);
+    return report_from(g, n->identity.node, &s);
+}
+
+/* The lasting load follows the rate slowly, and ignores small differences. A steady load therefore
+ * gives the planner a constant input, and a burst changes little. */
+static uint64_t next_lasting_load(uint64_t lasting, uint64_t rate)
+{
+    uint64_t difference = rate > lasting ? rate - lasting : lasting - rate;
+    if (MUTANT(placement_follows_bursts)) return rate;
+    if (difference <= (lasting + GROUP_LOAD_MIN) / 8) return lasting;
+    return rate > lasting ? lasting + difference / 4 : lasting - difference / 4;
+}
+
+/* Updates the lasting loads of the groups that this node leads, once per period. */
+static void sample_loads(struct load_reports *l)
+{
+    struct node *n = l->node;
+    uint64_t passed_ms = (n->now - l->sampled_at) / MS;
+    if (passed_ms < layout_limits(&n->ring.layout).period_ms) return;
+    l->sampled_at = n->now;
+    for (uint32_t i = 0; i < n->group_count; i++) {
+        const struct group *g = n->group[i];
+        if (!g->leading || !g->shard) continue;
+        struct group_report before = last_report(n, g->id), now = load_report_of_group(n, g->id);
+        uint64_t rate = (g->load.total - before.sampled_commands) * 1000 / passed_ms;
+        if (before.sampled_term == g->term)
+            now.lasting_load = next_lasting_load(now.lasting_load, rate);
+        now.sampled_term = g->term;
+        now.sampled_commands = g->load.total;
+        *report_of(l, g->id) = now;
+    }
+}
+
+/* A part of the disk stays free for the WAL and for compactions. */
+uint64_t load_report_room(const struct node *n, uint16_t node)
+{
+    const struct peer *p = node_peer(n, node);
+    struct wire_report r = {.disk_free_bytes = UINT64_MAX};
+    if (p && p->report_at) r = p->report;
+    if (node == n->identity.node) {
+        r.disk_free_bytes = (uint64_t)io_disk_free_bytes(n->io);
+        r.disk_bytes = n->config.engine->ops->disk_bytes(n->config.engine);
+    }
+    if (r.disk_free_bytes > INT64_MAX || node_row(n, node)->witness) return UINT64_MAX;
+    uint64_t reserve = (r.disk_free_bytes + r.disk_bytes) / 16 + 2 * n->config.wal_segment_bytes;
+    return r.disk_free_bytes > reserve ? r.disk_free_bytes - reserve : 0;
+}
+
+bool load_report_has_room(const struct node *n, uint16_t node, uint64_t disk_bytes)
+{
+    return disk_bytes <= load_report_room(n, node) || MUTANT(move_ignores_room);
+}
+
 /* ---- frames ---- */
 
 static bool reports_rtts(const struct node *n)
@@ -268,11 +393,17 @@ void load_report_tick(struct node *n)
 {
     if (!n->lifecycle.active || !n->group_count) return;
     struct load_reports *l = reports_of(n);
-    if (!l->running && n->now >= l->size_at) sizes_start(l);
+    bool awaits_sizes = n->ring.layout.automatic && !l->has_sizes;
+    if (!l->running &&
+        (awaits_sizes || n->now - l->surveyed_at >= INTERVALS_PER_SIZE * load_report_interval(n))) {
+        l->surveyed_at = n->now;
+        if (needs_sizes(n)) sizes_start(l);
+    }
+    sample_loads(l);
     if (!load_report_is_needed(n) || !node_every(n, &l->next_at, load_report_interval(n))) return;
     measure_load(l);
     measure_rtts(n, &l->report[node_position(n->identity.node)], reports_rtts(n));
-    if (n->ring.layout.automatic && !l->has_sizes) return;
+    if (awaits_sizes) return;
     l->report_at[node_position(n->identity.node)] = n->now;
     l->report_from[node_position(n->identity.node)] = n->identity.node;
     broadcast(n, &l->report[node_position(n->identity.node)]);

@@ -132,9 +132,9 @@ static void put_reason(const struct layout_input *in, const struct layout_decisi
         return buf_printf(out, "there are %u data nodes for %u replicas",
                           layout_data_nodes(in, RING_NODE_SERVING), s->replicas);
     case LAYOUT_FOR_SIZE:
-        return buf_printf(out, "group %u has %llu bytes and split-bytes is %llu", l->group,
+        return buf_printf(out, "group %u has %llu bytes and the limit is %llu", l->group,
                           (unsigned long long)l->peak.amount,
-                          (unsigned long long)layout_limits(&s->layout).split_bytes);
+                          (unsigned long long)layout_split_bytes(in));
     case LAYOUT_FOR_LOAD:
         return buf_printf(out, "node %u is %u %% busy and group %u has %u %% of its commands",
                           l->node, in->node[node_position(l->node)].report.busy_percent, l->group,

@@ -19,23 +19,16 @@
 #define PLAN_TIME_DIVISOR  50          /* planning uses at most 1/50 of the event loop's time */
 #define DOWN_AFTER         (3000 * MS) /* a node that is unreachable for this long becomes DOWN */
 #define MOVES_PER_NODE_MAX 2           /* concurrent moves that one node sends or receives */
-#define TOLERANCE          50          /* thousandths of a node's fair share */
-#define COMMAND_ARGS_MAX   (3 + PAXOS_MEMBERS_MAX)
-
-struct group_report { /* the last report of a group's leader */
-    uint64_t keys, load;
-    uint16_t leader;
-    uint32_t group;
-};
+/* The most that the load adds to the weights of groups that have one replica, in thousandths. */
+#define LOAD_PART_MAX    250
+#define COMMAND_ARGS_MAX (3 + PAXOS_MEMBERS_MAX)
 
 struct placement_driver {
     struct node *node;
     bool leading, command_pending;
     uint64_t plan_at, plan_soonest, plan_epoch; /* plan_epoch: the map's epoch at the last plan */
     uint64_t seen_at[NODE_POSITIONS + 1];       /* by position: when the node was last reachable */
-    struct group_report *reports;               /* by group position */
-    uint64_t remove_at; /* the earliest time for the next removal of a replaced node */
-    uint32_t report_count;
+    uint64_t remove_at;  /* the earliest time for the next removal of a replaced node */
     uint32_t next_group; /* see placement_limits.first_group */
     struct layout_state layout;
     struct zone_choice_state zone_choice;
@@ -52,54 +45,8 @@ static struct placement_driver *driver_of(struct node *n)
 
 void placement_driver_free(struct node *n)
 {
-    if (n->cluster.placement_driver) mem_free(n->cluster.placement_driver->reports);
     mem_free(n->cluster.placement_driver);
     n->cluster.placement_driver = NULL;
-}
-
-static struct group_report *report_of(struct placement_driver *d, uint32_t group)
-{
-    uint32_t position = ring_group_position(group);
-    if (position >= d->report_count) {
-        uint32_t count = position + 64;
-        d->reports = mem_realloc(d->reports, count * sizeof *d->reports);
-        memset(d->reports + d->report_count, 0, (count - d->report_count) * sizeof *d->reports);
-        d->report_count = count;
-    }
-    return &d->reports[position];
-}
-
-static struct group_report last_report(const struct node *n, uint32_t group)
-{
-    const struct placement_driver *d = n->cluster.placement_driver;
-    uint32_t position = ring_group_position(group);
-    bool found = d && position < d->report_count && d->reports[position].group == group;
-    return found ? d->reports[position] : (struct group_report){0};
-}
-
-void placement_driver_on_state(struct node *n, uint16_t node, const struct wire_state *s)
-{
-    *report_of(driver_of(n), s->group) = (struct group_report){s->keys, s->load, node, s->group};
-}
-
-/* A group that this node leads has no report from a peer, so its values are read directly. */
-static struct group_report current_report(struct node *n, uint32_t group)
-{
-    const struct group *g = group_of(n, group);
-    if (g->leading && g->shard)
-        return (struct group_report){(uint64_t)g->shard->keys, g->load.rate, n->identity.node,
-                                     group};
-    return last_report(n, group);
-}
-
-uint64_t placement_driver_group_keys(const struct node *n, uint32_t group)
-{
-    return last_report(n, group).keys;
-}
-
-uint64_t placement_driver_group_load(const struct node *n, uint32_t group)
-{
-    return last_report(n, group).load;
 }
 
 /* ---- commands to group 0, one at a time ---- */
@@ -209,6 +156,7 @@ struct plan {
     struct placement_input in;
     struct placement_summary summary;
     uint32_t running_count;
+    bool lacks_sizes; /* a group's size is about to be reported, or to change by a split or merge */
     struct zone_table zones;
 };
 
@@ -227,13 +175,15 @@ static void plan_node(struct plan *p, const struct node *n, const struct ring_no
 {
     int role = r->id ? role_of(r->state) : -1;
     if (role < 0) return;
+    uint64_t room = load_report_room(n, r->id);
     p->node[p->in.node_count++] =
         (struct placement_node){.id = r->id,
                                 .role = (uint8_t)role,
                                 .zone = (uint16_t)(zone_of_node(&p->zones, r->id) - p->zones.zone),
                                 .capacity = r->capacity,
                                 .witness = r->witness,
-                                .leader_preference = zone_preference(&n->ring.zones, r)};
+                                .leader_preference = zone_preference(&n->ring.zones, r),
+                                .room_bytes = room ? room : 1};
 }
 
 static bool has_voter_on(const struct ring_group *r, uint16_t node)
@@ -253,29 +203,78 @@ static void plan_voters(struct placement_group *g, const struct ring_group *r)
             g->node[g->count++] = r->config.member[i].node;
 }
 
-static void plan_running(struct plan *p, const struct ring_group *r, uint16_t leader)
+static struct placement_node *planned_node(struct plan *p, uint16_t id)
+{
+    for (size_t i = 0; i < p->in.node_count; i++)
+        if (p->node[i].id == id) return &p->node[i];
+    return NULL;
+}
+
+/* The new replica may have used a part of its space already, so this errs on the safe side. */
+static void reserve_room(struct plan *p, uint16_t id, uint64_t bytes)
+{
+    struct placement_node *node = planned_node(p, id);
+    if (node) node->room_bytes = node->room_bytes > bytes ? node->room_bytes - bytes : 1;
+}
+
+static void plan_running(struct plan *p, const struct ring_group *r,
+                         const struct placement_group *g)
 {
     struct placement_move *m = &p->running[p->running_count++];
-    *m = (struct placement_move){.group = r->id, .source = leader};
+    *m = (struct placement_move){.group = r->id, .source = g->leader};
     for (int i = 0; i < r->target_count; i++)
         if (!has_voter_on(r, r->target[i])) {
             m->add_too = m->add;
             m->add = r->target[i];
+            reserve_room(p, m->add, g->disk_bytes);
         }
     for (int i = 0; i < r->config.count && r->target_count; i++)
         if (!ring_group_is_target(r, r->config.member[i].node)) m->drop = r->config.member[i].node;
 }
 
+/* Returns true if the report may not describe the group's slots, and a better one can be expected.
+ */
+static bool awaits_size(const struct node *n, const struct ring_group *r,
+                        const struct group_report *report)
+{
+    for (int i = 0; i < r->config.count; i++)
+        if (!ring_node_is_live(node_row(n, r->config.member[i].node))) return false;
+    return report->slot_lo != r->slot_lo || report->slot_hi != r->slot_hi || r->split_id ||
+           r->merge_id;
+}
+
 static void plan_group(struct plan *p, struct node *n, const struct ring_group *r)
 {
-    struct group_report report = current_report(n, r->id);
+    struct group_report report = load_report_of_group(n, r->id);
     struct placement_group *g = &p->group[p->in.group_count++];
     *g = (struct placement_group){
-        .id = r->id, .size = report.keys, .load = report.load, .leader = report.leader};
+        .id = r->id,
+        .size = (MUTANT(placement_counts_keys) ? report.keys : report.size.live_bytes) +
+                layout_limits(&n->ring.layout).group_bytes_min,
+        .load = (MUTANT(placement_ignores_load) ? 0 : report.lasting_load) + GROUP_LOAD_MIN,
+        .leader = report.leader,
+        .disk_bytes = report.size.disk_bytes};
+    p->lacks_sizes |= awaits_size(n, r, &report) && !MUTANT(placement_moves_unmeasured);
     if (!has_voter_on(r, g->leader)) g->leader = 0;
-    if (ring_group_is_changing(r)) plan_running(p, r, g->leader);
+    if (ring_group_is_changing(r)) plan_running(p, r, g);
     plan_voters(g, r);
     if (r->target_count && !ring_group_is_target(r, g->leader)) g->leader = 0;
+}
+
+/* Leaders balance the load, because they move without data. The leader of a group with one replica
+ * cannot, so the load then counts for the replicas too, to the extent that it is significant. */
+static struct placement_options plan_options(const struct plan *p, const struct node *n)
+{
+    struct placement_options o = placement_options_by_size(n->ring.replicas);
+    double load = 0, least = (double)(GROUP_LOAD_MIN * p->in.group_count);
+    o.survive_zone = n->ring.zones.survive_zone;
+    o.voter_near_leaders = n->ring.zones.listed;
+    for (size_t i = 0; i < p->in.group_count; i++) load += (double)p->group[i].load;
+    if (n->ring.replicas == 1 && load > least) {
+        o.load_part = (uint16_t)(LOAD_PART_MAX * (load - least) / load);
+        o.size_part = 1000 - o.load_part;
+    }
+    return o;
 }
 
 static bool plan_make(struct plan *p, struct node *n)
@@ -292,13 +291,7 @@ static bool plan_make(struct plan *p, struct node *n)
     mem_free(sorted);
     p->in.nodes = p->node;
     p->in.groups = p->group;
-    p->in.options = (struct placement_options){.replicas = (uint8_t)n->ring.replicas,
-                                               .tolerance_permille = TOLERANCE,
-                                               .size_part = 1,
-                                               .load_part = 0,
-                                               .count_part = 3,
-                                               .survive_zone = n->ring.zones.survive_zone,
-                                               .voter_near_leaders = n->ring.zones.listed};
+    p->in.options = plan_options(p, n);
     p->scratch = mem_alloc(placement_scratch_size(p->in.node_count, p->in.group_count) + 1);
     if (!p->in.node_count || !p->in.group_count) return false;
     placement_plan(&p->in, p->scratch, p->target, &p->summary);
@@ -367,13 +360,21 @@ static bool is_reachable_target(const struct node *n, uint64_t now, uint64_t tar
             __builtin_popcountll(target & alive) >= __builtin_popcountll(now & alive));
 }
 
-/* A new member needs a serving node and a free replica id. An existing voter may be down, but not
- * dead. */
+/* Returns true if the node would become a member, but has no space for the group (reconcile.c). */
+static bool lacks_room(const struct node *n, const struct ring_group *r, uint16_t node)
+{
+    return paxos_config_member(&r->config, node) < 0 && !r->merge_id &&
+           !load_report_has_room(n, node, load_report_of_group(n, r->id).size.disk_bytes);
+}
+
+/* A new member needs a serving node, disk space and a free replica id. An existing voter may be
+ * down, but not dead. */
 static bool may_be_target(const struct node *n, const struct ring_group *r, uint16_t node)
 {
     uint8_t state = node_row(n, node)->state;
     if (paxos_config_member(&r->config, node) < 0 && !ring_can_add_replica(&r->config))
         return false;
+    if (lacks_room(n, r, node)) return false;
     return has_voter_on(r, node) ? state < RING_NODE_DEAD : state == RING_NODE_SERVING;
 }
 
@@ -420,6 +421,12 @@ static bool cancel_invalid_move(struct placement_driver *d, const struct plan *p
             !MUTANT(cancel_ignores_zones))
             keep_zones(n, &p->zones, r, &v);
         if (!v.count || v.set == zone_targets(r)) continue;
+        for (int k = 0; k < r->target_count; k++)
+            if (lacks_room(n, r, r->target[k]))
+                node_log(n, LOG_LEVEL_WARN,
+                         "group %u: the move to node %u is cancelled, because that node's disk "
+                         "has too little free space",
+                         r->id, r->target[k]);
         request_voters(d, r->id, v);
         return true;
     }
@@ -441,19 +448,25 @@ static void request_leader_change(struct placement_driver *d, const struct plan 
     }
 }
 
+static bool fits(struct plan *p, const struct placement_group *g, uint16_t node)
+{
+    const struct placement_node *planned = planned_node(p, node);
+    return !planned || g->disk_bytes <= planned->room_bytes || MUTANT(move_ignores_room);
+}
+
 /* A voter is not dropped without a replacement, even if its node is dead, unless the group has too
  * many. The smaller group would need all of its remaining voters, and the dead node may return with
  * its disk. */
 static bool may_move(void *plan, const struct placement_move *m)
 {
-    const struct plan *p = plan;
+    struct plan *p = plan;
     const struct node *n = p->owner;
     const struct placement_group *g = planned_group(p, m->group);
     const struct paxos_config *now = &group_of(n, m->group)->row.config;
     if (p->in.options.survive_zone &&
         !is_reachable_target(n, zone_voters(now), voters_after(p, m).set))
         return false;
-    if (m->add) return ring_can_add_replica(now);
+    if (m->add) return ring_can_add_replica(now) && fits(p, g, m->add) && fits(p, g, m->add_too);
     return !g || g->count > n->ring.replicas;
 }
 
@@ -488,6 +501,18 @@ static bool next_move(struct placement_driver *d, struct plan *p, bool hold_opti
     return false;
 }
 
+/* A merge moves a group to the nodes of the previous one. */
+static void describe_sizes(const struct node *n, struct layout_input *in)
+{
+    for (struct layout_group *g = in->group; g < in->group + in->group_count; g++) {
+        const struct ring_group *own = &group_of(n, g->id)->row;
+        const struct paxos_config *left = g > in->group ? &group_of(n, g[-1].id)->row.config : NULL;
+        g->disk_bytes = load_report_of_group(n, g->id).size.disk_bytes;
+        for (int i = 0; left && in->settings->layout.goal && i < left->count; i++)
+            g->lacks_room |= lacks_room(n, own, left->member[i].node);
+    }
+}
+
 /* Takes the next step towards the right number of groups (ring/layout.h), and logs its reason.
  * Returns true if optional moves should wait. */
 static bool change_layout(struct placement_driver *d)
@@ -495,6 +520,7 @@ static bool change_layout(struct placement_driver *d)
     struct node *n = d->node;
     struct layout_input in;
     load_report_describe(n, &in);
+    describe_sizes(n, &in);
     struct layout_decision l =
         in.group_count ? layout_decide(&in, &d->layout) : (struct layout_decision){0};
     if (l.action != LAYOUT_NOTHING) map_log_layout(n, &in, &l);
@@ -544,7 +570,7 @@ static void rebalance_groups(struct placement_driver *d)
     bool hold = change_layout(d);
     if (d->command_pending) return;
     if (plan_make(&p, d->node) && !cancel_invalid_move(d, &p)) {
-        if (next_move(d, &p, hold, &move))
+        if (next_move(d, &p, hold || p.lacks_sizes, &move))
             request_voters(d, move.group, voters_after(&p, &move));
         else if (!hold)
             request_leader_change(d, &p);
@@ -590,34 +616,60 @@ void placement_driver_tick(struct node *n)
 
 /* ---- plan description for operators ---- */
 
-void placement_driver_describe_plan(struct node *n, struct buf *out)
+/* Lists the groups that change. Returns the number of those that wait for disk space. */
+static size_t describe_changes(struct plan *p, struct buf *out)
 {
-    struct plan p;
-    if (!plan_make(&p, n)) {
-        buf_printf(out, "there is nothing to plan, because the cluster map has no serving nodes or "
-                        "groups yet\n");
-        plan_free(&p);
-        return;
-    }
-    for (size_t i = 0; i < p.in.group_count; i++) {
-        const struct placement_target *t = &p.target[i];
+    size_t waiting = 0;
+    for (size_t i = 0; i < p->in.group_count; i++) {
+        const struct placement_group *g = &p->group[i];
+        const struct placement_target *t = &p->target[i];
+        const struct ring_group *row = &group_of(p->owner, g->id)->row;
+        bool waits = false;
         if (!t->changed) continue;
-        buf_printf(out, "group %u:", p.group[i].id);
-        for (int k = 0; k < p.group[i].count; k++) buf_printf(out, " %u", p.group[i].node[k]);
+        buf_printf(out, "group %u:", g->id);
+        for (int k = 0; k < g->count; k++) buf_printf(out, " %u", g->node[k]);
         buf_printf(out, " ->");
-        for (int k = 0; k < t->count; k++) buf_printf(out, " %u", t->node[k]);
+        for (int k = 0; k < t->count; k++) {
+            buf_printf(out, " %u", t->node[k]);
+            waits |= lacks_room(p->owner, row, t->node[k]);
+        }
         buf_printf(out, "\n");
+        waiting += waits;
     }
-    if (p.running_count)
-        buf_printf(
-            out, "%u groups are changing now; the plan assumes that those changes have finished\n",
-            p.running_count);
-    const struct placement_summary *s = &p.summary;
+    return waiting;
+}
+
+/* Changes the plan's groups to their targets. */
+static void describe_balance(struct plan *p, struct buf *out)
+{
+    const struct placement_summary *s = &p->summary;
+    uint64_t padding = s->replicas_moved * layout_limits(&p->owner->ring.layout).group_bytes_min;
+    uint32_t before = placement_size_imbalance(&p->in, p->scratch);
+    for (size_t i = 0; i < p->in.group_count; i++) {
+        p->group[i].count = p->target[i].count;
+        memcpy(p->group[i].node, p->target[i].node, sizeof p->group[i].node);
+    }
     buf_printf(
         out,
-        "%zu groups change, %zu replicas move (%llu keys); imbalance %.1f %% now, %.1f %% after\n",
-        s->groups_changed, s->replicas_moved, (unsigned long long)s->size_moved,
-        s->imbalance_before / 10.0, s->imbalance_after / 10.0);
+        "%zu groups change, %zu replicas move (%.1f MB); imbalance %.1f %% now, %.1f %% after\n",
+        s->groups_changed, s->replicas_moved, (double)(s->size_moved - padding) / 1e6,
+        before / 10.0, placement_size_imbalance(&p->in, p->scratch) / 10.0);
+}
+
+static void describe_obstacles(const struct plan *p, size_t waiting, struct buf *out)
+{
+    const struct node *n = p->owner;
+    const struct placement_summary *s = &p->summary;
+    if (waiting)
+        buf_printf(out,
+                   "%zu groups cannot move because no permitted node has enough free disk space; "
+                   "add a node or enlarge a disk\n",
+                   waiting);
+    if (s->groups_heavy)
+        buf_printf(out,
+                   "%zu groups are larger than a node's share; split them, or divide their largest "
+                   "keys\n",
+                   s->groups_heavy);
     if (s->groups_under_replicated)
         buf_printf(out, "%zu groups have fewer than %u replicas because there are too few %s\n",
                    s->groups_under_replicated, n->ring.replicas,
@@ -633,5 +685,23 @@ void placement_driver_describe_plan(struct node *n, struct buf *out)
         buf_printf(out,
                    "%zu groups have no replica on a live node; bring one of their nodes back\n",
                    s->groups_lost);
+}
+
+void placement_driver_describe_plan(struct node *n, struct buf *out)
+{
+    struct plan p;
+    if (plan_make(&p, n)) {
+        size_t waiting = describe_changes(&p, out);
+        if (p.running_count)
+            buf_printf(
+                out,
+                "%u groups are changing now; the plan assumes that those changes have finished\n",
+                p.running_count);
+        describe_balance(&p, out);
+        describe_obstacles(&p, waiting, out);
+    } else {
+        buf_printf(out, "there is nothing to plan, because the cluster map has no serving nodes or "
+                        "groups yet\n");
+    }
     plan_free(&p);
 }

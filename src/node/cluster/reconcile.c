@@ -108,6 +108,14 @@ static void request_config(struct group *g, const struct paxos_config *c)
     group_wake(g);
 }
 
+/* The placement driver cancels a move that does not fit, whoever has requested it. A group that
+ * absorbs a sealed one must reach its target in any case. */
+static bool fits_on(const struct group *g, uint16_t node)
+{
+    return g->row.merge_id ||
+           load_report_has_room(g->node, node, load_report_group_size(g).disk_bytes);
+}
+
 /* Adds the reachable target nodes that are not members yet as learners. Returns false if there are
  * none. */
 static bool add_learners(struct group *g)
@@ -116,7 +124,7 @@ static bool add_learners(struct group *g)
     for (int i = 0; i < g->row.target_count; i++) {
         uint16_t node = g->row.target[i];
         if (paxos_config_member(&c, node) >= 0 || !group_member_is_reachable(g, node) ||
-            c.count == PAXOS_MEMBERS_MAX || !ring_can_add_replica(&c))
+            c.count == PAXOS_MEMBERS_MAX || !ring_can_add_replica(&c) || !fits_on(g, node))
             continue;
         c.member[c.count++] =
             (struct paxos_member){.replica = c.next_replica++, .node = node, .role = PAXOS_LEARNER};

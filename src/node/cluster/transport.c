@@ -281,7 +281,7 @@ static void on_state(struct node *n, struct peer *p, struct bytes payload)
         if (s.claim.slot_hi) groups_note_slot_claim(n, s.group, s.claim);
         struct group *g = group_find(n, s.group);
         if (!g) continue;
-        if (s.leads) placement_driver_on_state(n, p->id, &s);
+        if (s.leads) load_report_on_state(n, p->id, &s);
         if (s.leads) group_note_leader_claim(g, p->id);
         if (g->px) group_peer_state(g, p->id, &s);
     }
@@ -822,6 +822,7 @@ static void state_of(struct group *g, struct wire_state *s)
         s->checkpoint_checksum = 0;
     s->keys = (uint64_t)g->shard->keys;
     s->load = g->load.rate;
+    if (s->leads) load_report_fill_state(g, s);
     if (!s->leads || !group_is_ahead_of_map(g)) return;
     s->claim.row_epoch = g->row.epoch;
     s->claim.slot_lo = g->slot_lo;

@@ -342,8 +342,14 @@ void wire_put_state(struct buf *out, const struct wire_state *s)
     buf_varint(out, s->log_first);
     buf_varint(out, s->keys);
     buf_varint(out, s->load);
-    bool claims = s->claim.slot_hi;
-    buf_u8(out, (uint8_t)(s->leads | s->has_lease << 1 | s->suspect << 2 | claims << 3));
+    bool claims = s->claim.slot_hi, weighs = s->live_bytes || s->disk_bytes || s->lasting_load;
+    buf_u8(out,
+           (uint8_t)(s->leads | s->has_lease << 1 | s->suspect << 2 | claims << 3 | weighs << 4));
+    if (weighs) {
+        buf_varint(out, s->live_bytes);
+        buf_varint(out, s->disk_bytes);
+        buf_varint(out, s->lasting_load);
+    }
     if (!claims) return;
     buf_varint(out, s->claim.row_epoch);
     buf_u16(out, s->claim.slot_lo);
@@ -367,6 +373,9 @@ bool wire_get_state(struct reader *r, struct wire_state *s)
     s->leads = (flags & 1) != 0;
     s->has_lease = (flags & 2) != 0;
     s->suspect = (flags & 4) != 0;
+    s->live_bytes = flags & 16 ? reader_varint(r) : 0;
+    s->disk_bytes = flags & 16 ? reader_varint(r) : 0;
+    s->lasting_load = flags & 16 ? reader_varint(r) : 0;
     s->claim = (struct slot_claim){0};
     if (!(flags & 8)) return !r->bad;
     s->claim.row_epoch = reader_varint(r);

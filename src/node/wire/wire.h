@@ -129,7 +129,9 @@ struct wire_state {
      * SHARD_CHECKPOINT_INTERVAL (0: unknown). */
     uint64_t checksum_origin, checksum, checkpoint_checksum;
     uint64_t chosen, applied, flushed, log_first;
-    uint64_t keys, load;     /* the replica's key count; commands per second, if it leads */
+    uint64_t keys, load; /* the replica's key count; commands per second, if it leads */
+    /* Only if it leads: the group's size and its lasting load (load_report.c). */
+    uint64_t live_bytes, disk_bytes, lasting_load;
     struct slot_claim claim; /* only if it leads */
     bool leads;              /* the sender serves the group as leader */
     bool has_lease;          /* its lease is valid, so no other leader exists */

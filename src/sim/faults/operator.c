@@ -40,7 +40,8 @@ struct operator
     struct io_conn *conn;
     uint32_t host;
     bool open, awaits_reply, moves_enabled;
-    bool switch_node; /* this node cannot serve the request, so connect to another one */
+    bool weighs_bytes; /* the next command lowers split-bytes */
+    bool switch_node;  /* this node cannot serve the request, so connect to another one */
     bool enabling_moves;
     uint64_t next_at, sent_at;
     char command[120];
@@ -237,6 +238,14 @@ static void send_layout(struct operator* o)
         send_command(o, "SYNOD SET groups %u", (unsigned)draw(o, 1, 6));
 }
 
+/* Placement ignores differences below a fraction of split-bytes. This value makes the few bytes of
+ * a run count. */
+static void weigh_bytes(struct operator* o)
+{
+    o->weighs_bytes = false;
+    send_command(o, "SYNOD SET split-bytes %u", 1u << draw(o, 22, 25));
+}
+
 /* After the fault phase, re-enables replica moves and then removes drained and dead nodes. */
 static void send_cleanup_command(struct operator* o)
 {
@@ -258,6 +267,7 @@ static void send_next_command(struct operator* o)
         send_cleanup_command(o);
         return;
     }
+    if (o->weighs_bytes) return weigh_bytes(o);
     if (draw(o, 0, 15) == 0)
         return send_command(o, "SYNOD HISTORY FROM -60000 NODE %u",
                             pick_node(o, RING_NODE_SERVING));
@@ -425,6 +435,7 @@ struct operator* operator_new(struct sim *s)
     o->mean_ns = draw(o, 100, 2000) * MILLISECOND;
     if (sim_has(s, SIM_WITH_RESHAPE)) o->mean_ns = draw(o, 20, 100) * MILLISECOND;
     if (s->options.mode == SIM_REPLACE) o->mean_ns = draw(o, 50, 300) * MILLISECOND;
+    o->weighs_bytes = sim_has(s, SIM_WITH_ELASTIC) && hash_mix(s->options.seed ^ 0x62797465) % 2;
     o->next_at = 0;
     return o;
 }

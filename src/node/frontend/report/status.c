@@ -204,9 +204,9 @@ static json_t *group_json(struct group *g)
         g->slot_hi - 1, "leader", (int)availability_leader(g), "ballot", ballot, "chosen",
         (json_int_t)chosen, "keys",
         (json_int_t)(g->shard ? (uint64_t)g->shard->keys
-                              : placement_driver_group_keys(g->node, g->id)),
+                              : load_report_of_group(g->node, g->id).keys),
         "ops_per_s",
-        (json_int_t)(g->leading ? g->load.rate : placement_driver_group_load(g->node, g->id)),
+        (json_int_t)(g->leading ? g->load.rate : load_report_of_group(g->node, g->id).load),
         "replicas", replicas);
     if (json_array_size(target))
         json_object_set_new(j, "target", target);

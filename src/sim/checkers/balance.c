@@ -1,0 +1,76 @@
+/* Checks at the end of a run that placement has balanced bytes. The rule is much weaker than the
+ * planner's, so that it needs no model of fair shares. It applies only to nodes that are alike. */
+#include "node/cluster/cluster.h"
+#include "sim/members.h"
+
+#include <inttypes.h>
+
+struct balance {
+    uint32_t members; /* bit set of the hosts of the data nodes */
+    uint64_t node_bytes[SIM_NODES_MAX], sum;
+    uint64_t group_bytes[SIM_GROUPS_MAX];
+    uint32_t holders[SIM_GROUPS_MAX]; /* bit sets of hosts */
+};
+
+/* Returns the hosts of the data nodes if all are healthy and have the same capacity, or else 0. */
+static uint32_t equal_members(const struct sim *s, const struct node *map)
+{
+    uint32_t members = 0, capacity = 0;
+    NODE_FOR_EACH (map, id) {
+        const struct ring_node *row = node_row(map, id);
+        const struct member *m = s->member;
+        if (!row->id || row->state == RING_NODE_REMOVED || row->witness) continue;
+        while (m < s->member + s->nodes && (m->state != MEMBER_UP || m->id != id)) m++;
+        if (m == s->member + s->nodes || m->damaged || row->state != RING_NODE_SERVING ||
+            (capacity && capacity != row->capacity))
+            return 0;
+        capacity = row->capacity;
+        members |= 1u << m->host;
+    }
+    return members;
+}
+
+static void weigh(const struct sim *s, uint64_t group_bytes_min, struct balance *b)
+{
+    for (uint32_t host = 0; host < s->nodes; host++)
+        for (uint32_t g = 0; b->members >> host & 1 && g < s->groups; g++) {
+            const struct group *group = group_find(s->member[host].node, s->group_id[g]);
+            if (!group || !group->shard) continue;
+            b->group_bytes[g] = load_report_group_size(group).live_bytes + group_bytes_min;
+            b->holders[g] |= 1u << host;
+            b->node_bytes[host] += b->group_bytes[g];
+            b->sum += b->group_bytes[g];
+        }
+}
+
+/* Returns true if `from` would still have a quarter more than `to` after the group has moved. */
+static bool should_move(const struct balance *b, uint32_t g, uint32_t from, uint32_t to)
+{
+    uint64_t bytes = b->group_bytes[g];
+    bool matters = 10 * bytes * (uint64_t)__builtin_popcount(b->members) >= b->sum;
+    return matters && b->holders[g] >> from & 1 && (b->members & ~b->holders[g]) >> to & 1 &&
+           4 * (b->node_bytes[from] - bytes) >= 5 * (b->node_bytes[to] + bytes);
+}
+
+bool members_are_balanced(struct sim *s, char *why, size_t size)
+{
+    const struct node *map = members_newest_map(s);
+    if (!sim_has(s, SIM_WITH_ELASTIC) || s->regions || !map->ring.moves_max) return true;
+    struct balance b = {.members = equal_members(s, map)};
+    weigh(s, layout_limits(&map->ring.layout).group_bytes_min, &b);
+    for (uint32_t g = 0; g < s->groups; g++)
+        for (uint32_t from = 0; from < s->nodes; from++)
+            for (uint32_t to = 0; to < s->nodes; to++) {
+                if (!should_move(&b, g, from, to)) continue;
+                snprintf(why, size,
+                         "node %u has %" PRIu64 " bytes and node %u has %" PRIu64
+                         ", but group %u with %" PRIu64 " does not move",
+                         from + 1, b.node_bytes[from], to + 1, b.node_bytes[to], s->group_id[g],
+                         b.group_bytes[g]);
+                return false;
+            }
+    if (map->ring.layout.split_bytes &&
+        (uint32_t)__builtin_popcount(b.members) > map->ring.replicas)
+        SIM_COUNT(s, byte_balances);
+    return true;
+}
