@@ -72,6 +72,13 @@ void ring_custody_encode(const struct ring_custody *c, struct buf *out)
     buf_varint(out, c->damage.count);
     buf_varint(out, c->damage.streak);
     buf_varint(out, (uint64_t)c->damage.found_ms);
+    buf_varint(out, c->patrol.full);
+    buf_varint(out, c->patrol.index);
+    buf_varint(out, c->patrol.object);
+    buf_varint(out, c->patrol.last_index);
+    buf_varint(out, (uint64_t)c->patrol.began_ms);
+    buf_varint(out, (uint64_t)c->patrol.checked_ms);
+    buf_varint(out, (uint64_t)c->patrol.since_ms);
 }
 
 void ring_custody_decode(struct reader *r, struct ring_custody *c)
@@ -90,6 +97,13 @@ void ring_custody_decode(struct reader *r, struct ring_custody *c)
     c->damage.count = reader_bounded(r, INT64_MAX);
     c->damage.streak = reader_bounded(r, INT64_MAX);
     c->damage.found_ms = (int64_t)reader_bounded(r, INT64_MAX / 2);
+    c->patrol.full = reader_bounded(r, INT64_MAX);
+    c->patrol.index = reader_bounded(r, INT64_MAX);
+    c->patrol.object = reader_bounded(r, UINT32_MAX);
+    c->patrol.last_index = reader_bounded(r, INT64_MAX);
+    c->patrol.began_ms = (int64_t)reader_bounded(r, INT64_MAX / 2);
+    c->patrol.checked_ms = (int64_t)reader_bounded(r, INT64_MAX / 2);
+    c->patrol.since_ms = (int64_t)reader_bounded(r, INT64_MAX / 2);
     r->bad |= !c->revision;
 }
 

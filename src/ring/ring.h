@@ -167,6 +167,15 @@ struct ring_custody {
         uint64_t count, streak; /* the failed checks: all, and those in close succession */
         int64_t found_ms;       /* no full backup that began before this time is trusted */
     } damage;
+    /* The recent progress of the reading of the newest restore point (features/backup/check.c). */
+    struct ring_patrol {
+        uint64_t full;          /* the full backup that the pass reads; 0 between passes */
+        uint64_t index, object; /* the next one to read */
+        uint64_t last_index;
+        int64_t began_ms;   /* of this pass */
+        int64_t checked_ms; /* the start of the last complete pass, or 0 */
+        int64_t since_ms;   /* likewise, or else the time since which passes have been tried */
+    } patrol;
 };
 void ring_custody_encode(const struct ring_custody *c, struct buf *out);
 void ring_custody_decode(struct reader *r, struct ring_custody *c); /* may set r->bad */

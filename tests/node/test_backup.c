@@ -295,7 +295,7 @@ TEST(an_idle_cluster_stores_one_small_index_per_interval)
 TEST(a_long_idle_period_needs_fewer_indexes_and_a_write_ends_it)
 {
     struct fixture t;
-    start(&t, 3, 2, 3);
+    start_with_option(&t, 3, 2, "backup-check-rate", "0"); /* Saving its progress is a write. */
     cluster_run(&t.c, 14000);
     uint64_t puts = object_bucket_stats(t.bucket).puts;
     for (int i = 0; i < 40; i++) {
@@ -1201,7 +1201,10 @@ TEST(the_check_reads_no_more_than_its_rate_allows)
         command(&t,
                 patrols ? "CONFIG SET backup-check-rate 128kb" : "CONFIG SET backup-check-rate 0");
         uint64_t before = object_bucket_stats(t.bucket).gets;
-        cluster_run(&t.c, 30000);
+        for (int i = 0; i < 6; i++) { /* An idle cluster would write fewer indexes. */
+            command(&t, "SET k v");
+            cluster_run(&t.c, 5000);
+        }
         gets[patrols] = object_bucket_stats(t.bucket).gets - before;
     }
     assert_true(gets[0] <= 2 * 30 * 5);
@@ -1218,6 +1221,83 @@ TEST(a_higher_check_rate_takes_effect_at_once)
     write_keys(&t, 1);
     command(&t, "CONFIG SET backup-check-rate 1mb");
     AWAIT(&t, status(&t)->checked_ms > t.moment[0].ms);
+    stop(&t);
+}
+
+/* Writes `mib` MiB that cannot be compressed, and waits for a full backup that has them. */
+static void back_up_noise(struct fixture *t, int mib)
+{
+    enum { BYTES = 32 << 10 };
+    struct prng random;
+    SCOPED_BUF request = {0};
+    prng_init(&random, 1);
+    for (int i = 0; i < mib * ((1 << 20) / BYTES); i++) {
+        buf_clear(&request);
+        buf_printf(&request, "*3\r\n$3\r\nSET\r\n$6\r\nn%05d\r\n$%d\r\n", i, BYTES);
+        for (int at = 0; at < BYTES; at += 8) buf_u64(&request, prng_u64(&random));
+        buf_printf(&request, "\r\n");
+        client_send(t->client, buf_bytes(&request));
+        client_expect(t->client, "+OK\r\n");
+    }
+    int64_t requested_ms = request_full(t);
+    AWAIT(t, status(t)->last_full_ms >= requested_ms);
+}
+
+TEST(the_check_of_a_large_backup_ends_between_full_backups_or_is_reported_as_behind)
+{
+    struct fixture t;
+    start(&t, 1, 8, 1);
+    back_up_noise(&t, 8);
+    command(&t, "CONFIG SET backup-full-interval-seconds 3");
+    for (int pass = 0; pass < 3; pass++) {
+        int64_t full_ms = status(&t)->last_full_ms;
+        AWAIT(&t, status(&t)->checked_ms > full_ms);
+        assert_false(status(&t)->check_is_behind);
+    }
+    command(&t, "CONFIG SET backup-check-rate 1mb");
+    cluster_run(&t.c, 1000);
+    assert_true(status(&t)->check_is_behind);
+    command(&t, "CONFIG SET backup-check-rate auto");
+    AWAIT(&t, !status(&t)->check_is_behind);
+    client_check(t.client, "CONFIG GET backup-check-rate",
+                 "*2\r\n$17\r\nbackup-check-rate\r\n$4\r\nauto\r\n");
+    stop(&t);
+}
+
+/* The bytes alone would fit the rate, but the many small requests do not. */
+TEST(a_check_that_ends_no_pass_is_reported_as_behind_also_after_a_restart)
+{
+    struct fixture t;
+    start_with_option(&t, 1, 1, "backup-check-rate", "16kb");
+    command(&t, "CONFIG SET backup-full-interval-seconds 5");
+    cluster_run(&t.c, 2000);
+    assert_false(status(&t)->check_is_behind);
+    AWAIT(&t, status(&t)->check_is_behind);
+    cluster_kill(&t.c, 0);
+    boot(&t);
+    AWAIT(&t, status(&t)->state == BACKUP_RUNNING);
+    cluster_run(&t.c, 1000);
+    assert_true(status(&t)->check_is_behind);
+    stop(&t);
+}
+
+TEST(a_pass_of_the_check_ends_although_the_coordinator_keeps_changing)
+{
+    struct fixture t;
+    start_with_option(&t, 3, 1, "backup-check-rate", "0");
+    cluster_run(&t.c, 10000);
+    write_keys(&t, 1);
+    command(&t, "CONFIG SET backup-check-rate 256kb"); /* A pass takes over 12 s. */
+    int changes = 0;
+    for (; changes < 20 && !status(&t)->checked_ms; changes++) {
+        uint32_t leader = cluster_leader(&t.c, 0);
+        cluster_kill(&t.c, leader);
+        cluster_settle(&t.c);
+        cluster_start(&t.c, leader);
+        cluster_run(&t.c, 6000);
+    }
+    assert_in_range(changes, 2, 19);
+    assert_int_equal(status(&t)->damages, 0);
     stop(&t);
 }
 

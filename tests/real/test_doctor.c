@@ -150,6 +150,16 @@ TEST(the_age_of_a_backup_is_compared_with_its_interval)
     expect_backup(7200, 1000, SEVERITY_CRITICAL, "120m old");
 }
 
+TEST(a_check_of_the_backup_that_cannot_keep_up_is_a_warning)
+{
+    struct patient p;
+    patient_init(&p, GB);
+    json_object_update_new(p.node.part[PART_INFO],
+                           json_pack("{s:i, s:i, s:i}", "backup_enabled", 1, "backup_last_point_ms",
+                                     1, "backup_check_behind", 1));
+    expect_entry(&p, CHECK_BACKUP, SEVERITY_WARNING, "cannot keep up");
+}
+
 static void expect_hot(int keys, int commands_each, int ops_per_s, enum severity severity)
 {
     struct patient p;

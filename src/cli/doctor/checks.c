@@ -173,6 +173,11 @@ static void check_restore_point(struct report *r, const struct survey_node *n)
                    NULL, fix, error, "the newest restore point is %s old", age);
     else if (failing)
         report_add(r, SEVERITY_WARNING, NULL, fix, error, "the backup is failing");
+    if (survey_number(info, "backup_check_behind"))
+        report_add(r, SEVERITY_WARNING, NULL,
+                   "Run `CONFIG SET backup-check-rate auto`. If the target is too slow for that, "
+                   "raise `backup-full-interval-seconds`, or run `synod backup verify` regularly.",
+                   NULL, "the check of the backup cannot keep up, so damage may go unnoticed");
     report_add(r, SEVERITY_OK, NULL, NULL, NULL, "the newest restore point is %s old", age);
 }
 

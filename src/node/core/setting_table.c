@@ -18,9 +18,11 @@ const struct setting setting_table[SETTING_COUNT] = {
     [SETTING_ACL_LOG_ENTRIES] = {"acllog-max-len", SETTING_INTEGER, "128", 0, 10000,
                                  .help = "The most entries in each node's ACL LOG."},
     [SETTING_BACKUP_CHECK_RATE] =
-        {"backup-check-rate", SETTING_SIZE, "1048576",
+        {"backup-check-rate", SETTING_SIZE, "auto", .has_auto = true,
          .help = "The bytes per second at which the cluster reads its newest restore point again "
-                 "and again. A request counts as at least 64 KiB. With 0, each object is checked "
+                 "and again. A request counts as at least 64 KiB. With `auto`, that is 1 MiB, or "
+                 "enough to read it in half the time between two full backups. With 0, each object "
+                 "is checked "
                  "only once, after its upload."},
     [SETTING_BACKUP_FULL_INTERVAL_S] =
         {"backup-full-interval-seconds", SETTING_INTEGER, "86400", 0, INT32_MAX,
@@ -230,7 +232,9 @@ static bool parse_events(struct bytes text, int64_t *number, struct buf *why)
 
 bool setting_parse(const struct setting *s, struct bytes text, int64_t *number, struct buf *why)
 {
-    *number = 0;
+    bool is_auto = s->has_auto && bytes_equal_nocase(text, "auto");
+    *number = is_auto ? SETTING_AUTO : 0;
+    if (is_auto) return true;
     switch (s->kind) {
     case SETTING_INTEGER:
         if (!bytes_to_i64(text, number)) return FAIL("argument couldn't be parsed into an integer");
@@ -267,7 +271,12 @@ bool setting_append(const struct setting_key *key, struct bytes text, struct buf
     if (!setting_parse(key->row, text, &number, why)) return false;
     switch (key->row->kind) {
     case SETTING_INTEGER:
-    case SETTING_SIZE: buf_printf(&value, "%lld", (long long)number); break;
+    case SETTING_SIZE:
+        if (key->row->has_auto && number == SETTING_AUTO)
+            buf_printf(&value, "auto");
+        else
+            buf_printf(&value, "%lld", (long long)number);
+        break;
     case SETTING_YES_NO: buf_printf(&value, "%s", no_yes[number]); break;
     case SETTING_CHOICE: buf_printf(&value, "%s", key->row->choices[number]); break;
     case SETTING_TEXT: buf_append_bytes(&value, text); break;

@@ -87,6 +87,8 @@ enum setting_bound {
 #define SETTING_TEXT_MAX  256 /* the most bytes of any value */
 #define SETTING_NAME_SIZE 64  /* fits any name with a database suffix and a NUL */
 
+#define SETTING_AUTO (-1)
+
 struct setting {
     const char *name;
     enum setting_kind kind;
@@ -95,6 +97,7 @@ struct setting {
     const char *const *choices; /* ends with NULL */
     const char *alias;          /* another name, or NULL */
     bool capped;                /* a number above `max` is lowered to it instead of refused */
+    bool has_auto;              /* a number may also be `auto`, which is SETTING_AUTO */
     bool per_database;          /* NAME-dbN is a separate value for database N */
     bool cluster_only;          /* a node's flags and config file may not give a value */
     enum setting_bound bound;

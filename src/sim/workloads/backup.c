@@ -367,7 +367,7 @@ static void configure_members(struct backup_workload *b, struct sim *s)
     add_setting(b, "backup-full-interval-seconds",
                 full_interval_s[b->only_needed_fulls ? 3 : draw(b, 0, 3)]);
     add_setting(b, "backup-retention-seconds", (uint64_t)b->points.retention_ms / 1000);
-    add_setting(b, "backup-check-rate", b->damages_left ? 64u << 20 : 1u << 20);
+    if (b->damages_left) add_setting(b, "backup-check-rate", 64u << 20);
     if (b->small_log_limit) add_setting(b, "backup-log-limit", 4 * s->knobs.wal_segment_bytes);
 }
 

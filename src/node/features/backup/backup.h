@@ -43,9 +43,10 @@ struct backup_status {
     /* Another cluster writes the archive, or the newest restore point has failed its check. In both
      * cases, point_ms and last_full_ms are 0. */
     bool fenced, damaged;
-    uint64_t damages;   /* the failed checks so far */
-    int64_t checked_ms; /* the start of the last complete reading of the newest restore point */
-    int64_t oldest_ms;  /* no restore point needs an object that was uploaded before this time */
+    bool check_is_behind; /* the passes of the check do not keep up with the full backups */
+    uint64_t damages;     /* the failed checks so far */
+    int64_t checked_ms;   /* the start of the last complete reading of the newest restore point */
+    int64_t oldest_ms;    /* no restore point needs an object that was uploaded before this time */
 };
 
 /* Never returns NULL. The result is valid until the node's next event. */

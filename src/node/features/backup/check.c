@@ -2,9 +2,14 @@
  *
  * Two scrubs take turns in one job. The first follows the appends with one request per object, so a
  * lost upload is found within seconds. The second, the patrol, downloads the newest full backup and
- * its log again and again at backup-check-rate. */
+ * its log again and again at backup-check-rate.
+ *
+ * A new full backup replaces the objects, so the patrol then starts again. A new coordinator
+ * continues from the progress in the custody record. */
 #include "node/features/backup/coordinator.h"
 #include "node/core/event_log.h"
+
+#include <stdlib.h>
 
 #define FRESH_STEP_BYTES  (64 * SCRUB_REQUEST_BYTES)
 #define PATROL_STEP_BYTES (16 * SCRUB_REQUEST_BYTES)
@@ -15,6 +20,13 @@
 /* The first repair begins at once. The next waits twice this many intervals, and so on. */
 #define BACKOFF_INTERVALS     5
 #define BACKOFF_DOUBLINGS_MAX 10
+/* With `backup-check-rate auto`, a pass takes at most half of the period (period_ms). */
+#define AUTO_RATE_MIN (1u << 20)
+#define PERIOD_MS_MAX (7 * 86400 * INT64_C(1000))
+/* The intervals until a coordinator saves the progress. They double each time, because each save
+ * changes the cluster map. A failover therefore loses at most half of a coordinator's work. */
+#define SAVE_INTERVALS_MIN 10
+#define SAVE_INTERVALS_MAX 640
 
 /* ---- damage ---- */
 
@@ -59,7 +71,7 @@ static void note_damage(struct backup_coordinator *c)
     k->damage.streak++;
     k->damage.found_ms = finding_ms(c);
     k->is_outdated = true;
-    k->checked_ms = 0;
+    k->progress = k->saved = (struct ring_patrol){.since_ms = now_ms};
     backup_set_error(k->finding, "%s", k->job.error.text);
     node_log_event(
         n, LOG_LEVEL_ERROR, "backup",
@@ -67,6 +79,83 @@ static void note_damage(struct backup_coordinator *c)
         "%s",
         (long long)(backoff_ms(n, k->damage.streak) / 1000), k->finding);
     c->round.poll_at = 0;
+}
+
+/* ---- the pace ---- */
+
+/* Returns the time in which the newest restore point should be read at least once. */
+static int64_t period_ms(const struct node *n)
+{
+    int64_t ms = 1000 * setting_number(n, SETTING_BACKUP_FULL_INTERVAL_S);
+    return ms && ms < PERIOD_MS_MAX ? ms : PERIOD_MS_MAX;
+}
+
+/* Returns the bytes per second for the patrol. An index names about one object with the log of each
+ * node, and one part of a base. */
+static uint64_t patrol_rate(const struct backup_coordinator *c)
+{
+    const struct node *n = c->backup->node;
+    const struct check_job *j = &c->check.job;
+    const struct catalog_full *f = &c->view.restorable;
+    if (c->check.rate != SETTING_AUTO) return (uint64_t)c->check.rate;
+    uint64_t requests_per_index = 2;
+    NODE_FOR_EACH (n, id) requests_per_index += node_is_member(n, id);
+    uint64_t indexes = j->patrol.last_index > j->start ? j->patrol.last_index - j->start : 0;
+    uint64_t cost =
+        f->base_bytes + f->log_bytes + indexes * requests_per_index * SCRUB_REQUEST_BYTES;
+    uint64_t rate = 2 * cost / (uint64_t)(period_ms(n) / 1000);
+    return rate > AUTO_RATE_MIN && !MUTANT(backup_check_never_ends) ? rate : AUTO_RATE_MIN;
+}
+
+/* A fixed rate may be too low from the start. A slow target shows only in time. At the intended
+ * pace, the last complete pass is at most one and a half periods old: a new full backup may have
+ * cut the next one short. */
+bool check_is_behind(const struct backup_coordinator *c)
+{
+    const struct node *n = c->backup->node;
+    const struct check *k = &c->check;
+    const struct catalog_full *f = &c->view.restorable;
+    if (!k->has_progress || !k->rate || MUTANT(backup_hides_slow_check)) return false;
+    if (k->rate != SETTING_AUTO &&
+        (f->base_bytes + f->log_bytes) / (uint64_t)k->rate > (uint64_t)period_ms(n) / 1000)
+        return true;
+    int64_t rests_ms = (int64_t)(backup_patience(n, 2 * REST_INTERVALS) / MS);
+    return backup_now_ms(n) - k->progress.since_ms > 2 * period_ms(n) + rests_ms;
+}
+
+/* ---- the progress ---- */
+
+/* Continues the recorded pass, unless the archive has changed under it. */
+static void resume(struct backup_coordinator *c)
+{
+    struct check *k = &c->check;
+    const struct ring_patrol *p = &k->progress;
+    if (!k->has_progress) {
+        k->progress = k->saved = c->backup->node->ring.custody.patrol;
+        k->has_progress = true;
+    }
+    if (!p->full || p->full != c->view.restorable.id || p->last_index > c->view.status.last_index ||
+        MUTANT(backup_check_restarts))
+        return;
+    k->job.full = c->view.restorable;
+    k->job.patrol = (struct scrub){
+        .index = p->index, .object = (uint32_t)p->object, .last_index = p->last_index};
+}
+
+/* A short pass is not worth saving, unless a successor would take the check for being behind. */
+static void save_progress(struct check *k, const struct node *n)
+{
+    const struct ring_patrol *p = &k->progress;
+    if (n->now < k->save_at) return;
+    int64_t short_ms = (int64_t)(backup_patience(n, SAVE_INTERVALS_MIN) / MS);
+    bool is_long = p->full && backup_now_ms(n) - p->began_ms >= short_ms;
+    if (k->save_intervals) {
+        if (!is_long && llabs(p->since_ms - k->saved.since_ms) < period_ms(n) / 4) return;
+        k->saved = *p;
+    }
+    k->save_intervals = k->save_intervals ? 2 * k->save_intervals : SAVE_INTERVALS_MIN;
+    if (k->save_intervals > SAVE_INTERVALS_MAX) k->save_intervals = SAVE_INTERVALS_MAX;
+    k->save_at = n->now + backup_patience(n, k->save_intervals);
 }
 
 /* ---- the job ---- */
@@ -114,13 +203,18 @@ static void run_check(void *ctx) /* on a pool thread */
     if (j->result == ARCHIVE_DAMAGED && !MUTANT(backup_mistakes_prune)) look_for_prune(j);
 }
 
-static void schedule_patrol(struct check *k, const struct node *n)
+/* The time that the step took counts towards its pause. */
+static void schedule_patrol(struct backup_coordinator *c)
 {
+    struct check *k = &c->check;
     struct check_job *j = &k->job;
-    k->patrol_at = n->now + j->patrol.cost_bytes * 1000 / k->rate * MS;
+    struct ring_patrol *p = &k->progress;
+    k->patrol_at = k->began_at + j->patrol.cost_bytes * 1000 * MS / patrol_rate(c);
+    p->index = j->patrol.index;
+    p->object = j->patrol.object;
     if (j->result != ARCHIVE_END) return;
-    k->checked_ms = k->pass_began_ms;
-    k->patrol_at += backup_patience(n, REST_INTERVALS);
+    *p = (struct ring_patrol){.checked_ms = p->began_ms, .since_ms = p->began_ms};
+    k->patrol_at += backup_patience(c->backup->node, REST_INTERVALS);
     j->patrol = (struct scrub){0};
 }
 
@@ -146,7 +240,7 @@ static void on_checked(void *ctx)
     bool passed = j->result == ARCHIVE_OK || j->result == ARCHIVE_END;
     bool is_behind = passed && j->fresh.index <= j->fresh.last_index;
     k->due_at = n->now + (is_behind ? 0 : backup_interval(n));
-    if (j->patrols) schedule_patrol(k, n);
+    if (j->patrols) schedule_patrol(c);
     if (!passed && k->patrol_at < k->due_at) k->patrol_at = k->due_at;
     /* A step without the patrol would pass, and so restart the wait in key_stays_missing. */
     if (j->result == ARCHIVE_NO_KEY && !MUTANT(backup_slow_check_misses_key))
@@ -179,9 +273,12 @@ static void aim(struct backup_coordinator *c)
     j->fresh.download_bytes_max = SCRUB_REQUEST_BYTES;
     if (j->patrols && !j->patrol.last_index) {
         j->patrol.last_index = c->view.status.last_index;
-        j->patrol.download_bytes_max = UINT64_MAX;
-        k->pass_began_ms = backup_now_ms(c->backup->node);
+        k->progress.full = j->full.id;
+        k->progress.index = k->progress.object = 0;
+        k->progress.last_index = j->patrol.last_index;
+        k->progress.began_ms = backup_now_ms(c->backup->node);
     }
+    j->patrol.download_bytes_max = UINT64_MAX;
     j->fresh.signed_since = j->patrol.signed_since = c->view.status.signed_since;
     j->fresh.allows_unknown_keys = j->patrol.allows_unknown_keys =
         !custody_keys_agree(c->backup->node);
@@ -199,18 +296,26 @@ void check_tick(struct backup_coordinator *c)
         *j = (struct check_job){.fresh.index = c->view.status.last_index};
         k->is_outdated = false;
         k->key_missing_since = 0;
+        resume(c);
     }
+    /* No time counts against the check while it has nothing to read, or is turned off. */
+    if (!k->progress.since_ms || !c->view.restorable.id ||
+        coordinator_is_future(c, k->progress.since_ms) ||
+        !setting_number(n, SETTING_BACKUP_CHECK_RATE))
+        k->progress.since_ms = backup_now_ms(n);
+    save_progress(k, n);
     if (!c->view.restorable.id || check_has_failed(c)) {
         k->error[0] = 0;
         return;
     }
-    uint64_t rate = (uint64_t)setting_number(n, SETTING_BACKUP_CHECK_RATE);
-    if (rate > k->rate) k->patrol_at = 0;
+    int64_t rate = setting_number(n, SETTING_BACKUP_CHECK_RATE);
+    if (rate != k->rate) k->patrol_at = 0;
     k->rate = rate;
     j->patrols = rate && node_due(n, k->patrol_at);
     if (!j->patrols && !node_due(n, k->due_at)) return;
     aim(c);
     j->running = true;
+    k->began_at = n->now;
     j->work = (struct io_work){.run = run_check, .done = on_checked, .ctx = c, .remote = true};
     io_work(n->io, &j->work);
 }

@@ -28,8 +28,9 @@ static void put_info(struct node *n, uint8_t db, struct buf *out)
     buf_printf(out,
                "backup_failing:%d\r\nbackup_fenced:%d\r\nbackup_damaged:%d\r\n"
                "backup_check_failures:%" PRIu64 "\r\nbackup_last_check_ms:%" PRId64 "\r\n"
-               "backup_key_ids:",
-               s->state == BACKUP_FAILING, s->fenced, s->damaged, s->damages, s->checked_ms);
+               "backup_check_behind:%d\r\nbackup_key_ids:",
+               s->state == BACKUP_FAILING, s->fenced, s->damaged, s->damages, s->checked_ms,
+               s->check_is_behind);
     backup_put_keys(n, out);
     buf_printf(out, "\r\n");
 }

@@ -198,7 +198,8 @@ static void describe(struct backup_coordinator *c, struct backup_status *s)
         .fenced = c->fenced,
         .damaged = check_has_failed(c),
         .damages = c->check.damage.count,
-        .checked_ms = c->check.checked_ms,
+        .checked_ms = c->check.progress.checked_ms,
+        .check_is_behind = check_is_behind(c),
         .oldest_ms = v->oldest_ms};
     if (s->fenced || s->damaged) s->point_ms = s->last_full_ms = 0;
     describe_error(c, s->error);

@@ -90,9 +90,14 @@ struct check {
     struct check_job job;
     bool is_outdated; /* the job's progress is void, as after a new claim or a prune */
     uint64_t due_at, patrol_at;
-    uint64_t rate; /* backup-check-rate, as of patrol_at */
+    int64_t rate;      /* backup-check-rate, as of patrol_at */
+    uint64_t began_at; /* of the last step */
     uint64_t key_missing_since;
-    int64_t pass_began_ms, checked_ms;
+    /* The progress as of the last step, and its copy for the cluster map, which is renewed at
+     * save_at. Both are valid once has_progress is set. */
+    struct ring_patrol progress, saved;
+    bool has_progress;
+    uint64_t save_at, save_intervals;
     struct ring_damage damage; /* at least as new as the cluster map's */
     char finding[BACKUP_ERROR_BYTES], error[BACKUP_ERROR_BYTES];
 };
@@ -188,7 +193,10 @@ bool custody_keys_agree(struct node *n);
 void check_tick(struct backup_coordinator *c);
 /* Returns true from a failed check until a newer full backup provides a restore point. */
 bool check_has_failed(const struct backup_coordinator *c);
-/* Returns true if that full backup should begin now. */
+/* Returns true if the passes take so long that damage may go unnoticed until the next full backup.
+ */
+bool check_is_behind(const struct backup_coordinator *c);
+/* Returns true if a full backup should begin now, because a check has failed. */
 bool check_wants_full(const struct backup_coordinator *c);
 
 /* ---- assign.c ---- */

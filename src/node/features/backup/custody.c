@@ -268,6 +268,7 @@ bool custody_tick(struct backup_coordinator *c)
     struct ring_custody next = *now;
     if (now->damage.count > c->check.damage.count) c->check.damage = now->damage;
     next.damage = c->check.damage;
+    if (c->check.has_progress) next.patrol = c->check.saved;
     end_terms(&next, n->group[0], c->election);
     update_keys(c, &next);
     if (memcmp(&next, now, sizeof next) != 0) propose(c->backup, n->ring.backup_id, next);

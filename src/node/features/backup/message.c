@@ -44,6 +44,7 @@ static void put_poll(struct buf *out, const struct backup_poll *p)
     buf_u64(out, p->key);
     buf_varint(out, p->status.fenced);
     buf_varint(out, p->status.damaged);
+    buf_varint(out, p->status.check_is_behind);
     buf_varint(out, p->status.damages);
     buf_varint(out, (uint64_t)p->status.checked_ms);
     buf_varint(out, (uint64_t)p->status.oldest_ms);
@@ -163,6 +164,7 @@ static void get_poll(struct reader *r, struct backup_poll *p)
     p->key = reader_u64(r);
     p->status.fenced = reader_bounded(r, 1);
     p->status.damaged = reader_bounded(r, 1);
+    p->status.check_is_behind = reader_bounded(r, 1);
     p->status.damages = reader_varint(r);
     p->status.checked_ms = (int64_t)reader_bounded(r, INT64_MAX);
     p->status.oldest_ms = (int64_t)reader_bounded(r, INT64_MAX);

@@ -673,9 +673,13 @@ const struct info_field info_fields[] = {
      "Times that the newest restore point had a missing, altered or unreadable object.",
      .metric = "synod_backup_check_failures_total"},
     {"backup_last_check_ms", INFO_GAUGE, INFO_MS,
-     "Unix time at which the last complete reading of the newest restore point began; 0 if this "
-     "coordinator has completed none.",
+     "Unix time at which the last complete reading of the newest restore point began; 0 if there "
+     "is none.",
      .metric = "synod_backup_last_check_timestamp_seconds"},
+    {"backup_check_behind", INFO_GAUGE, INFO_NO_UNIT,
+     "1 if the newest restore point is not read back completely between two full backups, "
+     "otherwise 0.",
+     .metric = "synod_backup_check_behind"},
     {"backup_key_ids", INFO_TEXT, INFO_NO_UNIT,
      "Ids of the master keys that the kept restore points need, separated by commas."},
 
