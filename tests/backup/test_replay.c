@@ -773,6 +773,8 @@ static uint64_t check_point_on_nodes(struct world *w, int64_t ms, const struct i
         node[id] = restore(w, options);
         if (!node[id].good) fail_msg("%s", node[id].result.error);
         assert_int_equal(node[id].result.now_ms, whole.result.now_ms);
+        assert_int_equal(node[id].result.txns_committed, whole.result.txns_committed);
+        assert_int_equal(node[id].result.txns_aborted, whole.result.txns_aborted);
         skipped += whole.result.base_rows - node[id].result.base_rows;
     }
     whole.engine = engine_mem_open(whole.disk);
@@ -789,10 +791,16 @@ static void the_groups_of_all_nodes_together_equal_the_model(void **state)
 {
     uint64_t skipped = 0;
     (void)state;
-    for (uint32_t seed = 1; seed <= 6; seed++) {
+    for (uint32_t seed = 1; seed <= 30; seed++) {
         struct world *w = world_new(seed);
-        struct initial_layout l = initial_layout_even(4, 2, 3 + seed);
-        for (int64_t ms = FIRST_MS; ms < FIRST_MS + MS_MAX; ms += 1 + below(w, 3))
+        struct initial_layout l = initial_layout_even(4, 2, 4 + seed % 6);
+        uint32_t count;
+        const struct catalog_full *full = catalog_fulls(w->catalog, &count);
+        /* At the first point of a full backup, its bases may have transactions in doubt. */
+        for (uint32_t i = 0; i < count; i++)
+            if (full_is_restorable(&full[i]))
+                skipped += check_point_on_nodes(w, full[i].from_ms, &l);
+        for (int64_t ms = FIRST_MS; ms < FIRST_MS + MS_MAX; ms += 1 + below(w, 20))
             skipped += check_point_on_nodes(w, ms, &l);
         initial_layout_deinit(&l);
         world_free(w);

@@ -12,7 +12,8 @@ struct balance {
     uint32_t holders[SIM_GROUPS_MAX]; /* bit sets of hosts */
 };
 
-/* Returns the hosts of the data nodes if all are healthy and have the same capacity, or else 0. */
+/* Returns the hosts of the data nodes that stay if all are healthy and have the same capacity, or
+ * else 0. */
 static uint32_t equal_members(const struct sim *s, const struct node *map)
 {
     uint32_t members = 0, capacity = 0;
@@ -20,6 +21,7 @@ static uint32_t equal_members(const struct sim *s, const struct node *map)
         const struct ring_node *row = node_row(map, id);
         const struct member *m = s->member;
         if (!row->id || row->state == RING_NODE_REMOVED || row->witness) continue;
+        if (row->state == RING_NODE_DEAD || row->state == RING_NODE_DRAINING) continue;
         while (m < s->member + s->nodes && (m->state != MEMBER_UP || m->id != id)) m++;
         if (m == s->member + s->nodes || m->damaged || row->state != RING_NODE_SERVING ||
             (capacity && capacity != row->capacity))

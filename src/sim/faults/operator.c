@@ -4,6 +4,7 @@
  * nodes. A command may be rejected, but only with one of the expected errors. */
 #include "ring/ring.h"
 #include "base/array.h"
+#include "node/cluster/cluster.h"
 #include "sim/members.h"
 #include "sim/regions.h"
 #include "sim/workloads/reply.h"
@@ -40,7 +41,7 @@ struct operator
     struct io_conn *conn;
     uint32_t host;
     bool open, awaits_reply, moves_enabled;
-    bool weighs_bytes; /* the next command lowers split-bytes */
+    bool weighs_bytes; /* it lowers split-bytes, and keeps the capacities equal */
     bool switch_node;  /* this node cannot serve the request, so connect to another one */
     bool enabling_moves;
     uint64_t next_at, sent_at;
@@ -242,7 +243,6 @@ static void send_layout(struct operator* o)
  * a run count. */
 static void weigh_bytes(struct operator* o)
 {
-    o->weighs_bytes = false;
     send_command(o, "SYNOD SET split-bytes %u", 1u << draw(o, 22, 25));
 }
 
@@ -267,7 +267,8 @@ static void send_next_command(struct operator* o)
         send_cleanup_command(o);
         return;
     }
-    if (o->weighs_bytes) return weigh_bytes(o);
+    const struct node *map = members_newest_map(o->s);
+    if (o->weighs_bytes && map && !map->ring.layout.split_bytes) return weigh_bytes(o);
     if (draw(o, 0, 15) == 0)
         return send_command(o, "SYNOD HISTORY FROM -60000 NODE %u",
                             pick_node(o, RING_NODE_SERVING));
@@ -431,11 +432,15 @@ struct operator* operator_new(struct sim *s)
     bool nodes_leave = sim_has(s, SIM_WITH_ELASTIC) && !s->fault_free;
     for (int v = nodes_leave ? 0 : VERB_WEIGH; v < VERBS; v++)
         all += o->chance[v] = draw(o, 0, 2) ? weight[v] : 0;
+    o->weighs_bytes = sim_has(s, SIM_WITH_ELASTIC) && hash_mix(s->options.seed ^ 0x62797465) % 2;
+    if (o->weighs_bytes) {
+        all -= o->chance[VERB_WEIGH];
+        o->chance[VERB_WEIGH] = 0;
+    }
     if (!all) o->chance[VERB_MOVE] = 1;
     o->mean_ns = draw(o, 100, 2000) * MILLISECOND;
     if (sim_has(s, SIM_WITH_RESHAPE)) o->mean_ns = draw(o, 20, 100) * MILLISECOND;
     if (s->options.mode == SIM_REPLACE) o->mean_ns = draw(o, 50, 300) * MILLISECOND;
-    o->weighs_bytes = sim_has(s, SIM_WITH_ELASTIC) && hash_mix(s->options.seed ^ 0x62797465) % 2;
     o->next_at = 0;
     return o;
 }
