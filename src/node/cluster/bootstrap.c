@@ -364,29 +364,10 @@ bool identity_open(struct node *n, bool *fresh, char *error, size_t error_size)
     return saved == 0;
 }
 
-/* The caller frees the result. */
-static struct initial_layout layout_at_bootstrap(const struct node *n)
-{
-    const struct identity *id = &n->identity;
-    struct initial_layout l;
-    return restored_layout(n, &l) ? l
-                                  : initial_layout_even(id->node_count, id->replicas, id->groups);
-}
-
-bool bootstrap_assigns_replicas(const struct node *n)
-{
-    struct initial_layout l = layout_at_bootstrap(n);
-    bool assigns = false;
-    for (uint32_t i = 0; i < l.group_count; i++)
-        assigns |= initial_layout_holds(&l, i, n->identity.node);
-    initial_layout_deinit(&l);
-    return assigns;
-}
-
 void ring_bootstrap(struct node *n)
 {
     const struct identity *id = &n->identity;
-    struct initial_layout l = layout_at_bootstrap(n);
+    struct initial_layout l = restored_or_even_layout(n);
     uint32_t replicas = id->replicas < id->node_count || id->node_count > 2 ? id->replicas : 3;
     n->ring = (struct ring_settings){.cluster = id->cluster,
                                      .replicas = replicas,

@@ -154,9 +154,6 @@ bool bootstrap_conflicts(const struct node *n, const struct wire_hello *h, char 
 /* Builds the first version of the cluster map (the record of all nodes and replication groups) from
  * the node's identity file. Every node listed in --initial-cluster computes the same map. */
 void ring_bootstrap(struct node *n);
-/* Returns true if that first map assigns any replica to this node. It may not if there are more
- * nodes than replicas per group. */
-bool bootstrap_assigns_replicas(const struct node *n);
 
 /* Makes this empty node one of the initial nodes in `plan`, saves its identity and restarts it.
  * plan->cluster is 0 on the node that creates the cluster. Stops the node if its options would give

@@ -99,6 +99,18 @@ static bool create_initial_replicas(struct node *n, char *error, size_t error_si
     return failed == 0;
 }
 
+/* Returns true if bootstrap assigns any replica to this node. It may not if there are more nodes
+ * than replicas per group. */
+static bool has_initial_replicas(const struct node *n)
+{
+    struct initial_layout l = restored_or_even_layout(n);
+    bool has = false;
+    for (uint32_t i = 0; i < l.group_count; i++)
+        has |= initial_layout_holds(&l, i, n->identity.node);
+    initial_layout_deinit(&l);
+    return has;
+}
+
 static void count_file(void *ctx, const char *name)
 {
     (void)name;
@@ -110,7 +122,7 @@ static bool open_or_create(struct node *n, char *error, size_t error_size)
     uint32_t records;
     int wal_files = 0;
     if (!open_all(n, &records, error, error_size)) return false;
-    if (records || !n->identity.node_count || !bootstrap_assigns_replicas(n)) return true;
+    if (records || !n->identity.node_count || !has_initial_replicas(n)) return true;
     (void)io_file_list(n->io, "log-", count_file, &wal_files);
     /* a node opens its WAL while it probes its seeds, but writes nothing until it participates */
     if (wal_files && (n->identity.bootstrapped || !bootstrap_was_seeded(&n->identity))) {

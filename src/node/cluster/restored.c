@@ -372,6 +372,14 @@ uint16_t restored_layout(const struct node *n, struct initial_layout *layout)
     return found ? o.node : 0;
 }
 
+struct initial_layout restored_or_even_layout(const struct node *n)
+{
+    const struct identity *id = &n->identity;
+    struct initial_layout l;
+    if (restored_layout(n, &l)) return l;
+    return initial_layout_even(id->node_count, id->replicas, id->groups);
+}
+
 bool restored_colocation(struct node *n, struct colocation *rules, char *error, size_t error_size)
 {
     struct origin o;

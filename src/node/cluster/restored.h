@@ -55,6 +55,9 @@ bool restored_find(struct node *n, uint64_t *fingerprint, char *error, size_t er
 /* Returns the node id for which the restore has planned this engine, and sets *layout, which the
  * caller frees. Returns 0, and leaves *layout without groups, if there is no such plan. */
 uint16_t restored_layout(const struct node *n, struct initial_layout *layout);
+/* Returns the layout with which this initial node bootstraps: that of its restore, or else that of
+ * an empty cluster. The caller frees it. */
+struct initial_layout restored_or_even_layout(const struct node *n);
 /* Reads the colocation rules by which the restored keys were placed. */
 bool restored_colocation(struct node *n, struct colocation *rules, char *error, size_t error_size);
 /* Adds the backup's users, parameters and settings to the cluster map that ring_bootstrap built,
