@@ -359,20 +359,24 @@ static double catch_up_ms(void)
 
 TEST(pipelined_writes_and_catch_up_keep_most_of_their_speed_at_100_ms)
 {
-    enum { SETS = 60000, VALUE_BYTES = 1000 };
-    double sets_per_s[2], mb_per_s[2];
-    for (int far = 0; far < 2; far++) {
+    /* The ratio for the catch-up varies from 0.5 to 0.8 with the timing, so runs are averaged. */
+    enum { SETS = 60000, VALUE_BYTES = 1000, RUNS = 3 };
+    double sets_per_s[2] = {0}, mb_per_s[2] = {0};
+    for (int run = 0; run < 2 * RUNS; run++) {
+        int far = run % 2;
         start(THREE_REPLICAS, far ? 100 : 1);
+        cluster_run(&c, 130 * (uint64_t)(run / 2));
         cluster_set_bandwidth(&c, NULL, NULL, ROUTE_BYTES_PER_S);
         /* The load could start a move, whose change of leader would distort so short a run. */
         client_check(client_open(&c, EAST), "SYNOD SET moves-max 0", "+OK\r\n");
         cluster_kill(&c, WEST);
-        sets_per_s[far] = pipeline_sets(SETS, VALUE_BYTES);
-        mb_per_s[far] = (double)SETS * VALUE_BYTES / 1000 / catch_up_ms();
-        printf("at %3d ms: %.0f pipelined SETs per second; catch-up at %.1f MB/s\n", far ? 100 : 1,
-               sets_per_s[far], mb_per_s[far]);
+        sets_per_s[far] += pipeline_sets(SETS, VALUE_BYTES) / RUNS;
+        mb_per_s[far] += (double)SETS * VALUE_BYTES / 1000 / catch_up_ms() / RUNS;
         stop();
     }
+    for (int far = 0; far < 2; far++)
+        printf("at %3d ms: %.0f pipelined SETs per second; catch-up at %.1f MB/s\n", far ? 100 : 1,
+               sets_per_s[far], mb_per_s[far]);
     printf("relative speed at 100 ms: SETs %.2f, catch-up %.2f\n", sets_per_s[1] / sets_per_s[0],
            mb_per_s[1] / mb_per_s[0]);
     assert_true(sets_per_s[1] >= 0.7 * sets_per_s[0]);
