@@ -10,7 +10,7 @@
 #include "base/mutant.h"
 #include "redis/internal/write_set.h"
 #include "redis/search/catalog_row.h"
-#include "ring/initial_layout.h"
+#include "backup/initial_layout.h"
 #include "shard/effects.h"
 #include "shard/entry.h"
 #include "shard/key_layout.h"

@@ -9,7 +9,7 @@
 #define SYNOD_BACKUP_SIZES_H
 
 #include "backup/catalog.h"
-#include "ring/initial_layout.h"
+#include "backup/initial_layout.h"
 
 /* Sets the groups of `layout`, which must have none, without placing them. `to_ms` must be a
  * restore point. Slots about which no readable index has a size count as empty. Fails only if the

@@ -11,7 +11,7 @@
 #include "base/mem.h"
 #include "base/prng.h"
 #include "redis/internal/participant.h"
-#include "ring/initial_layout.h"
+#include "backup/initial_layout.h"
 #include "shard/effects.h"
 #include "shard/entry.h"
 #include "shard/key_layout.h"

@@ -1,4 +1,4 @@
-/* Restores in which each node stores only its own groups (ring/initial_layout.h), on simulated
+/* Restores in which each node stores only its own groups (backup/initial_layout.h), on simulated
  * clusters with one bucket. */
 #include "standby_fixture.h"
 

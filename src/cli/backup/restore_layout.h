@@ -1,10 +1,10 @@
 /* The options with which `synod restore` describes the new cluster, so that each node restores only
- * its own groups (ring/initial_layout.h). The functions keep no state. */
+ * its own groups (backup/initial_layout.h). The functions keep no state. */
 #ifndef SYNOD_CLI_BACKUP_RESTORE_LAYOUT_H
 #define SYNOD_CLI_BACKUP_RESTORE_LAYOUT_H
 
 #include "cli/options.h"
-#include "ring/initial_layout.h"
+#include "backup/initial_layout.h"
 
 struct layout_args {
     const char *nodes, *node, *zones, *capacities; /* NULL if not given */

@@ -6,8 +6,8 @@
  * the node creates its initial replicas over the rows, deletes the slots of all other groups, and
  * deletes the inventory. No rows cross the network.
  *
- * If the restore has planned the new cluster's layout (ring/initial_layout.h), the engine has only
- * the node's own groups, and the cluster starts with that layout. Otherwise the engine has all
+ * If the restore has planned the new cluster's layout (backup/initial_layout.h), the engine has
+ * only the node's own groups, and the cluster starts with that layout. Otherwise the engine has all
  * rows, and suits any node of any new cluster.
  *
  * The replicas of a group must start with identical rows. The origin therefore has a fingerprint of
@@ -19,7 +19,7 @@
 #ifndef SYNOD_NODE_CLUSTER_RESTORED_H
 #define SYNOD_NODE_CLUSTER_RESTORED_H
 
-#include "ring/initial_layout.h"
+#include "backup/initial_layout.h"
 #include "shard/metadata.h"
 
 struct restored_point {

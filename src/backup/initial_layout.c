@@ -1,4 +1,4 @@
-#include "ring/initial_layout.h"
+#include "backup/initial_layout.h"
 
 #include "base/mem.h"
 #include "base/mutant.h"

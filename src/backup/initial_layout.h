@@ -1,13 +1,13 @@
 /* The groups with which a new cluster starts: their hash slots and the nodes of their replicas.
  *
  * An empty cluster deals out groups of equal width in turn. A cluster that is restored from a
- * backup has data from the start, so `synod restore` plans its layout by the rules of placement.h,
- * and each node restores only its own groups. All initial nodes compute the layout independently,
- * so equal input gives an identical result.
+ * backup has data from the start, so `synod restore` plans its layout by the rules of
+ * ring/placement.h, and each node restores only its own groups. All initial nodes compute the
+ * layout independently, so equal input gives an identical result.
  *
  * The functions keep no state and may be called from any thread. */
-#ifndef SYNOD_RING_INITIAL_LAYOUT_H
-#define SYNOD_RING_INITIAL_LAYOUT_H
+#ifndef SYNOD_BACKUP_INITIAL_LAYOUT_H
+#define SYNOD_BACKUP_INITIAL_LAYOUT_H
 
 #include "ring/placement.h"
 #include "ring/ring.h"
