@@ -8,6 +8,7 @@
 #include "node/frontend/report/encryption_status.h"
 #include "node/loop.h"
 #include "base/array.h"
+#include "node/replica/backpressure.h"
 #include "node/replica/leader_hooks.h"
 #include "node/replica/disk_space.h"
 
@@ -195,6 +196,7 @@ uint64_t loop_iterate(void *ctx, uint64_t now)
     if (n->lifecycle.dead) return UINT64_MAX;
     wal_end_iteration(n->wal);
     disk_space_update(n);
+    backpressure_end_iteration(n);
     outboxes_turn(n);
     if (n->loop.replies_ready) release_replies(n);
     credit_grant_waiting(n);

@@ -20,6 +20,7 @@ node_sources = files(
   'core/settings.c',
   'core/time_slice.c',
   'replica/background.c',
+  'replica/backpressure.c',
   'replica/catch_up.c',
   'replica/consistency_check.c',
   'replica/disk_space.c',

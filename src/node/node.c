@@ -75,6 +75,7 @@ static void restore_record(void *ctx, const struct wal_record *r)
     struct group *g = group_find(n, r->group);
     if (g && r->type != WAL_MARKER) group_restore(g, r);
     log_hooks_recovered(n, r);
+    budget_refresh(n); /* returns the memory of the replayed entries to the kernel */
 }
 
 static void on_wal_synced(void *ctx, uint64_t wal_lsn)

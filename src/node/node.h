@@ -131,7 +131,7 @@ struct node_callbacks {
     /* Hook for the simulator's correctness checks: this node has run a command. May be NULL. */
     void (*on_evaluation)(void *ctx, const struct node_evaluation *evaluation);
     /* Returns the process's resident memory in bytes. If that exceeds `target_bytes`, first returns
-     * free memory to the kernel. May be NULL. */
+     * free memory to the kernel. Any thread may call it. May be NULL. */
     uint64_t (*resident_bytes)(void *ctx, uint64_t target_bytes);
     /* Returns the CPU time that the calling thread has used, in ns. If NULL, the time limit of
      * scripts applies to an estimate. */

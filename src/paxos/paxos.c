@@ -547,6 +547,16 @@ paxos_ballot paxos_promised(const struct paxos *px)
     return px->promised;
 }
 
+uint64_t paxos_known_chosen(const struct paxos *px)
+{
+    return px->known_chosen;
+}
+
+uint64_t paxos_unchosen_bytes(const struct paxos *px)
+{
+    return px->inflight_bytes;
+}
+
 uint64_t paxos_chosen(const struct paxos *px)
 {
     return px->chosen;

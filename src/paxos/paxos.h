@@ -225,6 +225,12 @@ struct paxos_message {
     struct paxos_entry *entries;
 };
 
+/* Returns true if the receiver of this message replies with entries from `position` on. */
+static inline bool paxos_message_requests_entries(const struct paxos_message *m)
+{
+    return m->type == PAXOS_FETCH || (m->type == PAXOS_NACK && m->flags & PAXOS_F_GAP);
+}
+
 enum paxos_event_type {
     /* Timer event, which drives timeouts and retransmissions. Deliver it every 10 to 50 ms while
      * the replication group is active, and rarely otherwise. */
@@ -479,6 +485,10 @@ uint64_t paxos_next_position(const struct paxos *px);
 uint16_t paxos_leader(const struct paxos *px); /* replica id of the known leader, or 0 */
 paxos_ballot paxos_promised(const struct paxos *px);
 uint64_t paxos_chosen(const struct paxos *px);
+/* Returns the highest position that any replica is known to have chosen. */
+uint64_t paxos_known_chosen(const struct paxos *px);
+/* Returns the total size of the accepted entries above paxos_chosen, which are all in memory. */
+uint64_t paxos_unchosen_bytes(const struct paxos *px);
 /* Returns the end of this leader's lease, until which it may serve reads without contacting a
  * quorum. Returns 0 if it has no lease, for example during a membership change. Compare the result
  * with a clock value taken AFTER the read. */

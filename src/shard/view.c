@@ -15,7 +15,8 @@
 
 /* Including superseded writes, the effects may be this many times effects_max. */
 #define EFFECTS_SPARE 4
-#define INDEX_FROM    8 /* Up to this many writes are searched linearly. */
+#define INDEX_FROM    8          /* Up to this many writes are searched linearly. */
+#define RESERVE_EVERY (1u << 20) /* bytes; see struct view_reservation */
 #define ROW_NS        300
 #define ROW_BYTES     4096 /* ROW_NS covers a row of up to this many bytes. */
 #define BYTES_PER_NS  8    /* Bytes read per nanosecond. */
@@ -108,6 +109,7 @@ void view_begin(struct view *v, const struct view_source *source, int64_t now_ms
     v->reply_shortfall = 0;
     v->memory = 0;
     v->memory_max = SIZE_MAX;
+    v->reservation = (struct view_reservation){0};
     v->leader.watch = NULL;
     v->leader.locks = NULL;
     v->leader.waits = NULL;
@@ -217,6 +219,18 @@ bool view_reply_reserve(struct view *v, const struct buf *out, size_t size)
     return !v->missed;
 }
 
+/* Renews the reservation after each RESERVE_EVERY bytes. `pending` bytes are about to be added to
+ * the reply. */
+static void note_growth(struct view *v, size_t size, size_t pending)
+{
+    struct view_reservation *r = &v->reservation;
+    r->growth += size;
+    if (r->growth < RESERVE_EVERY || !r->reserve || v->missed) return;
+    r->growth = 0;
+    size_t bytes = v->memory + v->effects.size + (v->reply ? v->reply->size : 0) + pending;
+    if (!r->reserve(r->ctx, bytes)) view_refuse(v, VIEW_MEMORY);
+}
+
 bool view_allocates(struct view *v, size_t size)
 {
     v->memory += size;
@@ -227,6 +241,7 @@ bool view_allocates(struct view *v, size_t size)
         view_refuse(v, VIEW_MEMORY);
         v->miss.touch_denied = false;
     }
+    note_growth(v, size, 0);
     return !v->missed;
 }
 
@@ -234,7 +249,11 @@ bool view_reply_grows(struct view *v, const struct buf *out, size_t size)
 {
     if (out != v->reply) return view_allocates(v, size);
     size_t end = MUTANT(reply_unchecked) ? 0 : out->size + size;
-    if (end <= VIEW_REPLY_SLACK || end <= v->reply_max) return true;
+    if (end <= VIEW_REPLY_SLACK) return true;
+    if (end <= v->reply_max) {
+        note_growth(v, size, size);
+        return v->refused != VIEW_MEMORY;
+    }
     if (!v->missed) view_refuse(v, VIEW_REPLY_TOO_LARGE);
     v->reply_shortfall += size;
     return false;
@@ -245,6 +264,7 @@ bool view_reply_grows(struct view *v, const struct buf *out, size_t size)
 static bool charge_read(struct view *v, size_t size)
 {
     (void)view_work(v, ROW_NS + size / BYTES_PER_NS);
+    note_growth(v, size, 0);
     if (v->reply && v->reply->size > v->reply_max) view_refuse(v, VIEW_REPLY_TOO_LARGE);
     return v->refused;
 }

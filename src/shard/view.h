@@ -285,6 +285,15 @@ struct view_lifetime {
     int64_t log_ms;
 };
 
+/* Lets the runner account for the memory of a long command while it grows. */
+struct view_reservation {
+    /* Is called with the bytes that the command's buffers are about to hold. Returns false if the
+     * command must stop, which then ends with VIEW_MEMORY. May be NULL. */
+    bool (*reserve)(void *ctx, size_t bytes);
+    void *ctx;
+    size_t growth; /* Bytes that the command has declared or read since the last call. */
+};
+
 struct view {
     struct view_source source;
     int64_t now_ms;
@@ -318,6 +327,7 @@ struct view {
     /* The working memory that the command has declared, and the limit at which it is aborted, in
      * bytes. There is no limit by default. */
     size_t memory, memory_max;
+    struct view_reservation reservation; /* Zero after view_begin. */
     /* The Lua engine that runs EVAL and FCALL for this command; NULL by default. */
     struct script_runner *scripts;
     struct view_staged staged;

@@ -98,6 +98,7 @@ static struct wal_block *block_begin(struct wal *l, struct wal_segment *s, uint6
     b->header_offset = s->end == IO_BLOCK ? IO_BLOCK : 0;
     b->lsn = lsn;
     b->count = 0;
+    b->record_bytes = 0;
     b->complete = false;
     b->size = 0;
     block_grow(b, b->header_offset + block_prefix_size(s->cipher));
@@ -177,6 +178,8 @@ uint64_t wal_put(struct wal *l, const struct wal_record *r)
                                       : wal_record_encode(r, l->wal_id, out, &location.check));
     b->size += location.size;
     b->count++;
+    b->record_bytes += location.size;
+    l->queued_bytes += location.size;
     l->appended++;
     if (r->type != WAL_MARKER) l->last_data_lsn = l->appended;
     l->stats.records++;
@@ -235,6 +238,7 @@ static void report_synced(struct wal *l, uint64_t lsn)
 static void block_complete(struct wal *l, struct wal_block *b)
 {
     if (b->count) l->synced = b->lsn + b->count - 1;
+    l->queued_bytes -= b->record_bytes;
     l->oldest_durable = b->oldest;
     if (b->synced > l->proven_lsn) l->proven_lsn = b->synced;
     b->segment->written = true;
@@ -658,6 +662,11 @@ uint64_t wal_synced(const struct wal *l)
 uint64_t wal_appended(const struct wal *l)
 {
     return l->appended;
+}
+
+uint64_t wal_queued_bytes(const struct wal *l)
+{
+    return l->queued_bytes;
 }
 
 uint64_t wal_first(const struct wal *l, uint32_t group)

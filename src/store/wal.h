@@ -125,6 +125,9 @@ uint64_t wal_synced(const struct wal *l);
 /* Returns the log sequence number of the last appended record, which may not be on disk yet. */
 uint64_t wal_appended(const struct wal *l);
 
+/* Returns the bytes of records that are in memory because they are not on disk yet. */
+uint64_t wal_queued_bytes(const struct wal *l);
+
 /* How much disk space is left for the WAL, as of the end of the last event loop iteration. Each
  * state is worse than the one before. Nodes send these numbers to each other. */
 enum wal_space_state {

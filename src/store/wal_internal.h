@@ -52,6 +52,7 @@
 #define WAL_COLD_BYTES   (16u << 10)
 #define WAL_EXTENT_BYTES (1u << 20) /* Maximum extent of one disk read for wal_read. */
 #define WAL_READ_RECORDS 512u
+#define WAL_READS_MAX    4u  /* Concurrent disk reads, each of which has a buffer. */
 #define INDEX_PAGE       16u /* Log positions per index page. An idle group needs one page. */
 
 struct wal_segment {
@@ -91,6 +92,7 @@ struct wal_block {
     uint64_t lsn;    /* LSN of the first record. */
     uint64_t salt;   /* The random part of the nonces, if the segment is encrypted. */
     uint32_t count;
+    size_t record_bytes;
     bool complete;
     uint64_t oldest, synced; /* The values written in the block header. */
     uint64_t started;
@@ -180,6 +182,7 @@ struct wal {
     struct wal_block *open_block; /* The block that receives appends, or NULL. */
     struct list sealed, in_flight, idle_blocks;
     uint32_t in_flight_count, idle_count;
+    uint64_t queued_bytes; /* The sum of record_bytes of the blocks that are not on disk. */
     uint64_t last_completion;
     uint64_t no_batching_until;
 
@@ -187,6 +190,7 @@ struct wal {
     struct wal_group *group_cache;
 
     struct list reads, reading; /* Queued reads, and reads in flight. */
+    uint32_t reading_count;
     struct wal_read rewrite;
     bool rewriting, rewrite_failed;
     uint64_t rewrite_sequence;

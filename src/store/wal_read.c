@@ -85,6 +85,7 @@ static void read_done(void *ctx, int64_t result)
     struct read_op *op = ctx;
     struct wal *l = op->wal;
     op->segment->pins--;
+    l->reading_count--;
     list_remove(&op->link);
     if (l->freed) {
         op_free(op);
@@ -153,17 +154,18 @@ static void start_from_disk(struct read_op *op)
     op->op = (struct io_read){
         .data = op->data, .size = size, .offset = op->from, .done = read_done, .ctx = op};
     l->pending++;
+    l->reading_count++;
     list_push(&l->reading, &op->link);
     io_file_read(l->io, op->segment->file, &op->op);
 }
 
 void wal_start_reads(struct wal *l)
 {
-    struct list batch, *link;
-    list_init(&batch);
     /* A `done` callback may queue more reads. Those wait for the next iteration. */
-    while ((link = list_pop(&l->reads))) list_push(&batch, link);
-    while ((link = list_pop(&batch))) {
+    const struct list *last = l->reads.prev;
+    for (bool more = !list_empty(&l->reads); more && l->reading_count < WAL_READS_MAX;) {
+        struct list *link = list_pop(&l->reads);
+        more = link != last;
         struct read_op *op = LIST_OF(link, struct read_op, link);
         const struct wal_group *g = index_group(l, op->user->group);
         const uint8_t *at;
@@ -175,7 +177,7 @@ void wal_start_reads(struct wal *l)
         else
             start_from_disk(op);
     }
-    if (!list_empty(&l->reads)) io_wake(l->io);
+    if (!list_empty(&l->reads) && l->reading_count < WAL_READS_MAX) io_wake(l->io);
 }
 
 void wal_free_reads(struct wal *l)

@@ -150,6 +150,7 @@ static void chunk_read(void *ctx, struct bytes chunk, int error)
     pace_settle(n, s->node, s->chunk_bytes, chunk.size);
     s->sent++;
     s->bytes += chunk.size;
+    n->stats.catch_up_snapshot_bytes += chunk.size;
     s->percent = snapshot_out_percent(s->out);
     if (n->config.snapshot_rate)
         s->next_at = (s->next_at > n->now ? s->next_at : n->now) +
@@ -596,6 +597,7 @@ void transfer_on_chunk(struct peer *p, struct bytes payload)
     if (w.sequence != i->sequence + i->queued + i->busy + 1) return;
     /* the sender exceeded its window */
     if (i->queued_bytes > QUEUE_BYTES + WINDOW * (size_t)SNAPSHOT_CHUNK_MAX) return;
+    budget_refresh(n);
     struct chunk *c = mem_zalloc(sizeof *c);
     c->bytes = buf_copy(w.bytes);
     list_push(&i->queue, &c->link);

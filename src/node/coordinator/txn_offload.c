@@ -46,6 +46,7 @@ static void done(void *ctx)
     node_begin_event(t->node);
     io_set_activity(t->node->io, t->r->command->name, UINT32_MAX);
     t->eval.offload = NULL;
+    view_of(a)->reservation = (struct view_reservation){0}; /* the view may outlive the task */
     t->r->charge.compute_ns += a->job.cpu_ns;
     if (t->eval.abort_pending)
         transaction_event(t, TXN_EV_GIVE_UP, 0);
@@ -68,6 +69,7 @@ void transaction_offload(struct transaction *t)
     v->touch = touch;
     a->job.work = (struct io_work){.run = run, .done = done, .ctx = a, .client_waiting = true};
     t->node->stats.offloaded++;
+    budget_work_watch(&a->job, v);
     budget_work_submit(t->node, &a->job);
 }
 

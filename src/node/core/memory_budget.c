@@ -3,10 +3,13 @@
 #include "script/engine.h"
 #include "store/layers.h"
 
+#include <stdatomic.h>
+
 #define CHECK_INTERVAL        (10 * MS)
 #define REFRESH_DIVISOR       64 /* measure again after 1/64 of the budget was allocated */
 #define INPUT_BACKLOG_DIVISOR 8  /* 1/8 may hold input from clients that do not read replies */
 #define RESERVE_DIVISOR       4  /* 1/4 is reserved for running work */
+#define OVERDRAFT_DIVISOR     10 /* running commands may reserve up to 1/10 beyond the budget */
 #define RUNNING_MAX           2  /* budget_work items per thread pool */
 
 #define CACHE_DIVISOR        4           /* the value cache may use 1/4 of the budget, */
@@ -137,9 +140,38 @@ static void start_waiting(struct node *n, bool for_client)
     while (n->memory.running[for_client] < RUNNING_MAX && (l = next_waiting(n, for_client))) {
         struct budget_work *w = LIST_OF(l, struct budget_work, link);
         w->over_budget = !budget_available(n);
+        w->limit_bytes = is_enforced(n)
+                             ? n->config.budget_bytes + n->config.budget_bytes / OVERDRAFT_DIVISOR
+                             : 0;
         n->memory.running[for_client]++;
         io_work(n->io, &w->outer);
     }
+}
+
+/* Returns the bytes that all tasks have reserved afterwards. Any thread may call it. */
+static uint64_t set_reservation(struct budget_work *w, size_t bytes)
+{
+    uint64_t change = (uint64_t)bytes - w->reserved_bytes; /* wraps around if it shrinks */
+    w->reserved_bytes = bytes;
+    return atomic_fetch_add(&w->node->memory.reserved_bytes, change) + change;
+}
+
+static bool work_reserve(void *ctx, size_t bytes) /* on a pool thread */
+{
+    struct budget_work *w = ctx;
+    const struct node_callbacks *c = &w->node->config.callbacks;
+    if (!w->limit_bytes || MUTANT(working_memory_not_reserved)) return true;
+    uint64_t reserved = set_reservation(w, bytes);
+    uint64_t resident_max = w->limit_bytes - smaller(reserved, w->limit_bytes);
+    if (c->resident_bytes(c->ctx, resident_max) <= resident_max) return true;
+    (void)set_reservation(w, 0); /* so that another large command can continue */
+    w->over_budget = true;
+    return false;
+}
+
+void budget_work_watch(struct budget_work *w, struct view *v)
+{
+    v->reservation = (struct view_reservation){work_reserve, w};
 }
 
 static void work_run(void *ctx)
@@ -148,6 +180,7 @@ static void work_run(void *ctx)
     const struct node_callbacks *c = &w->node->config.callbacks;
     uint64_t began = c->thread_cpu_ns ? c->thread_cpu_ns(c->ctx) : 0;
     if (!w->over_budget) w->work.run(w->work.ctx);
+    (void)set_reservation(w, 0);
     if (c->thread_cpu_ns) w->cpu_ns = c->thread_cpu_ns(c->ctx) - began;
 }
 

@@ -50,7 +50,9 @@ struct budget_work {
      * their own queue, which takes turns with the queue of other clients' tasks. */
     bool holds_locks;
     bool over_budget;
-    uint64_t cpu_ns; /* the CPU time that `work.run` has used; 0 in the simulator */
+    size_t reserved_bytes; /* its part of node->memory.reserved_bytes */
+    uint64_t limit_bytes;  /* for the resident and the reserved memory together; 0: none */
+    uint64_t cpu_ns;       /* the CPU time that `work.run` has used; 0 in the simulator */
     struct node *node;
     struct list link;
     struct io_work outer;
@@ -58,5 +60,9 @@ struct budget_work {
 /* Queues a task for a background thread, which runs it if the node's memory budget allows. `w` must
  * stay valid until its completion callback (`work.done`) is called. */
 void budget_work_submit(struct node *n, struct budget_work *w);
+/* Makes the command that the task runs in `v` reserve its memory as it grows. A buffer that is
+ * enlarged needs its size once more, so the reservations of all tasks count in addition to the
+ * resident memory. A command for which the budget has no room stops, and `over_budget` is set. */
+void budget_work_watch(struct budget_work *w, struct view *v);
 
 #endif

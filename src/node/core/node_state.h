@@ -120,6 +120,7 @@ struct memory_budget { /* memory use, and offloaded work that waits for memory (
     struct list waiting[2], waiting_with_locks;
     bool prefer_lock_holders;
     uint32_t running[2];
+    _Atomic uint64_t reserved_bytes; /* by the running tasks (budget_work_watch) */
 };
 
 /* Invalidation messages for Redis client-side caching (CLIENT TRACKING). replica/key_watchers.c
@@ -148,6 +149,8 @@ struct node_stats {
     uint64_t keyed, multi_slot;
     uint64_t net_in, net_out;   /* bytes from and to clients */
     uint64_t peer_in, peer_out; /* bytes of frames from and to other nodes */
+    /* Bytes sent to lagging replicas: entries from the WAL, and chunks of snapshots. */
+    uint64_t catch_up_log_bytes, catch_up_snapshot_bytes;
     uint64_t expiry_prefetches;
     uint64_t denied[DENIED_AUTH + 1];
     uint64_t slow_clients_closed; /* clients disconnected because they read no replies */

@@ -3,8 +3,9 @@
 #include "base/assert.h"
 #include "base/mutant.h"
 
-#define PEER_BACKLOG_MAX (64u << 20)
-#define BATCH_BYTES      (32u << 10) /* a batch of this size becomes a frame at once */
+#define PEER_BACKLOG_MAX      (64u << 20)
+#define ENTRY_BACKLOG_DIVISOR 16          /* the share of the budget for entries to one peer */
+#define BATCH_BYTES           (32u << 10) /* a batch of this size becomes a frame at once */
 
 bool peer_is_in_handshake(const struct peer *p)
 {
@@ -123,6 +124,17 @@ void peer_put_paxos_lazy(struct node *n, uint16_t to, uint32_t group, const stru
     if (alone) p->lazy_bytes = out->size;
 }
 
+/* A follower that has stopped reading must not use up its leader's memory. It catches up from the
+ * WAL later. A small message overtakes the large frames of other groups, so those do not count. */
+static bool has_room_for_entries(const struct peer *p, uint32_t group, uint64_t size)
+{
+    const struct node *n = p->node;
+    uint64_t share = n->config.budget_bytes / ENTRY_BACKLOG_DIVISOR;
+    bool is_queued = size > WIRE_CHUNK_BYTES || peer_sending(n, p->id, group);
+    uint64_t ahead = io_conn_backlog(p->out) + (is_queued ? p->out_chunker.queued_bytes : 0);
+    return !share || ahead <= share;
+}
+
 void peer_put_paxos(struct node *n, uint16_t to, uint32_t group, const struct paxos_message *m)
 {
     struct shared_buf *values[PAXOS_ENTRIES_MAX];
@@ -133,8 +145,11 @@ void peer_put_paxos(struct node *n, uint16_t to, uint32_t group, const struct pa
         values[i] = m->entries[i].value;
         size += m->entries[i].size;
     }
+    if (!out ||
+        (size && m->type != PAXOS_PROMISE && !has_room_for_entries(node_peer(n, to), group, size)))
+        return;
     if (size <= WIRE_CHUNK_BYTES) {
-        if (out) wire_put_paxos(out, group, m, shared_buf_bytes, true);
+        wire_put_paxos(out, group, m, shared_buf_bytes, true);
     } else if (peer_out_large(n, to)) {
         struct peer *p = node_peer(n, to);
         out_send(p);

@@ -67,6 +67,16 @@ static bool must_stall(struct node *n, size_t total)
            !budget_has(n, n->config.budget_bytes / STALL_MARGIN_DIVISOR);
 }
 
+/* A catch-up waits before the node's own writes do. The entries of other leaders are ignored only
+ * well after that point, so that a follower that is as fast as its leader ignores none. */
+static void update_follower_stalls(struct node *n, size_t total, bool failing)
+{
+    struct flush_state *f = &n->storage.flush;
+    size_t most = MEMTABLE_STALL_FACTOR * n->config.memtable_bytes;
+    f->catch_up_stall = f->write_stall || (!failing && total > most / 2);
+    f->entry_stall = f->write_stall && (total > most + most / 4 || !budget_available(n));
+}
+
 static bool has_failing_flush(const struct group *g)
 {
     uint64_t retry_at = g->retention.flush_retry_at;
@@ -95,6 +105,7 @@ static void update_stalls(struct node *n, size_t total)
     bool wakes = (f->write_stall && !writes) || f->delete_stall != deletes;
     f->write_stall = writes;
     f->delete_stall = deletes;
+    update_follower_stalls(n, total, failing);
     for (uint32_t i = 0; wakes && i < n->group_count; i++) group_mark_active(n->group[i]);
 }
 
@@ -105,7 +116,7 @@ static bool is_check_urgent(const struct node *n)
 {
     uint64_t applied = n->replicas.applied_bytes - n->storage.flush.applied_bytes_at_check;
     uint64_t margin = n->config.budget_bytes / STALL_MARGIN_DIVISOR;
-    return n->storage.flush.write_stall || (margin && applied > margin / 8);
+    return n->storage.flush.catch_up_stall || (margin && applied > margin / 8);
 }
 
 /* Flushes the largest memtable if all memtables together are too large. If the WAL is too long,

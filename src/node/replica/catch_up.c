@@ -4,7 +4,11 @@
 #include "node/core/rtt.h"
 
 #define LEARN_BYTES (1u << 20)
-#define LOST_AFTER  (1000 * MS) /* without an acknowledgement, a stream starts again */
+/* If many groups catch up at once, their messages share this size. */
+#define LEARN_BYTES_SHARED (4u << 20)
+#define LEARN_BYTES_MIN    (16u << 10)
+#define QUEUED_BYTES_MAX   (4u << 20)  /* nothing is read for a node to which more is queued */
+#define LOST_AFTER         (1000 * MS) /* without an acknowledgement, a stream starts again */
 
 struct learn {
     struct list link; /* node->replicas.learns */
@@ -68,14 +72,18 @@ static void learn_done(void *ctx, struct wal_read *r, const struct wal_record *r
     struct group_peer *gp = group_peer(g, l->node);
     if (gp) gp->reading = false;
     g->wal.learns--;
+    g->node->replicas.learn_count--;
     if (gp && !count && g->px) {
         gp->catch_up = (struct catch_up){0};
         group_peer_needs_snapshot(g, gp); /* the WAL has a gap: only older entries remain */
     } else if (count && g->px && g->replica == l->from) {
         size_t bytes = learn_send(l, records, count) + count * sizeof(struct paxos_entry);
         pace_settle(g->node, l->node, r->bytes_max, bytes);
-        if (gp && gp->catch_up.next == records[0].entry.position)
+        g->node->stats.catch_up_log_bytes += bytes;
+        if (gp && gp->catch_up.next == r->position)
             stream_advance(g, gp, count, bytes);
+        else if (gp)
+            gp->last_learn = (struct last_learn){r->position, r->position + count, g->node->now};
     }
     list_remove(&l->link);
     mem_free(l);
@@ -105,6 +113,7 @@ static bool learn_start(struct group *g, struct group_peer *gp, uint16_t to, uin
                         .from = g->replica};
     if (gp) gp->reading = true;
     g->wal.learns++;
+    n->replicas.learn_count++;
     n->stats.learned++;
     list_push(&n->replicas.learns, &l->link);
     wal_read(n->wal, &l->read);
@@ -153,6 +162,29 @@ void catch_up_continue(struct group *g)
     }
 }
 
+/* A replica repeats its request after a short timeout, which a large message may exceed. */
+static bool is_on_its_way(const struct group *g, const struct group_peer *gp, uint64_t position)
+{
+    const struct last_learn *last = &gp->last_learn;
+    if (gp->reading) return true;
+    return position >= last->first && position < last->end && !MUTANT(catch_up_sent_twice) &&
+           g->node->now < last->sent_at + g->node->config.timing.election_ms * MS / 2;
+}
+
+static size_t message_bytes(const struct node *n)
+{
+    size_t share = LEARN_BYTES_SHARED / (n->replicas.learn_count + 1);
+    if (share > LEARN_BYTES) return LEARN_BYTES;
+    return share > LEARN_BYTES_MIN ? share : LEARN_BYTES_MIN;
+}
+
+static bool is_congested(const struct group *g, uint16_t node)
+{
+    const struct peer *p = node_peer(g->node, node);
+    return peer_sending(g->node, node, g->id) ||
+           (p && p->out_chunker.queued_bytes > QUEUED_BYTES_MAX);
+}
+
 void catch_up_serve(struct group *g, uint16_t to, uint64_t position)
 {
     struct node *n = g->node;
@@ -165,8 +197,8 @@ void catch_up_serve(struct group *g, uint16_t to, uint64_t position)
             *s = (struct catch_up){.acked = position, .next = position, .progress_at = n->now};
         s->resumed &= position < s->next;
         stream_pump(g, gp);
-    } else if (!(gp && gp->reading) && !peer_sending(n, node, g->id)) {
-        (void)learn_start(g, gp, to, position, LEARN_BYTES);
+    } else if (!(gp && is_on_its_way(g, gp, position)) && !is_congested(g, node)) {
+        (void)learn_start(g, gp, to, position, message_bytes(n));
     }
 }
 
@@ -197,7 +229,7 @@ static bool stream_acknowledge(struct group *g, struct group_peer *gp,
 
 bool catch_up_absorbs(struct group *g, const struct paxos_message *m, uint16_t from)
 {
-    if (m->type != PAXOS_FETCH && !(m->type == PAXOS_NACK && m->flags & PAXOS_F_GAP)) return false;
+    if (!paxos_message_requests_entries(m)) return false;
     struct group_peer *gp = group_peer(g, from);
     if (gp && gp->catch_up.next && stream_acknowledge(g, gp, m)) return true;
     return peer_sending(g->node, from, g->id);

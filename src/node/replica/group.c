@@ -8,6 +8,7 @@
 #include "base/mutant.h"
 #include "node/replica/leader_hooks.h"
 #include "node/replica/background.h"
+#include "node/replica/backpressure.h"
 #include "node/replica/catch_up.h"
 #include "node/replica/disk_space.h"
 
@@ -101,6 +102,7 @@ static void fx_send(struct group *g, const struct paxos_effect *fx)
 {
     uint16_t node = group_node_of(g, fx->message->to);
     if (!node || node == g->node->identity.node || !group_fits_frame(g, fx->message)) return;
+    if (backpressure_withholds(g, fx->message)) return;
     if (tracing(g) && fx->message->type == PAXOS_ACCEPT && fx->message->entry_count)
         trace_sent(g, fx->message->entries[fx->message->entry_count - 1].position, node);
     if (fx->after_lsn <= g->wal.lsn_synced || MUTANT(skip_sync_wait)) {
@@ -112,6 +114,18 @@ static void fx_send(struct group *g, const struct paxos_effect *fx)
     buf_clear(frame);
     wire_put_paxos(frame, g->id, fx->message, shared_buf_bytes, true);
     deferred_push(g, fx->after_lsn, node, buf_bytes(frame));
+}
+
+void group_fetch(struct group *g, uint16_t replica)
+{
+    if (!g->px || paxos_role(g->px) == PAXOS_LEADER || paxos_installing(g->px)) return;
+    struct paxos_message m = {.type = PAXOS_FETCH,
+                              .from = g->replica,
+                              .to = replica,
+                              .position = paxos_chosen(g->px) + 1,
+                              .chosen = paxos_chosen(g->px),
+                              .config = g->config_id.position};
+    fx_send(g, &(struct paxos_effect){.type = PAXOS_FX_SEND, .message = &m});
 }
 
 /* ---- the WAL ---- */
@@ -347,7 +361,7 @@ void group_message(struct group *g, struct bytes payload, struct shared_buf *par
         return;
     }
     if (!group_has_space_for(g, &m, from)) return group_mark_active(g); /* for disk_space_tick */
-    if (catch_up_absorbs(g, &m, from)) return;
+    if (backpressure_rejects(g, &m) || catch_up_absorbs(g, &m, from)) return;
     for (uint32_t i = 0; i < m.entry_count; i++) {
         if (entries[i].size == values[i].size &&
             (!values[i].size || hash64(values[i], 0) == entries[i].hash))

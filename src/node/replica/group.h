@@ -87,6 +87,7 @@ struct group_peer {
      * snapshot sent to it must cover. */
     uint64_t snapshot_position_min;
     struct catch_up catch_up;
+    struct last_learn last_learn;
     bool reading;            /* log entries are being read from the WAL for it */
     bool needs_snapshot;     /* it needs entries that the WAL no longer has */
     uint64_t create_sent_at; /* when a CREATE frame was last sent to it */

@@ -61,7 +61,8 @@ struct group_wal {
     uint64_t lsn_synced; /* last durable append, in Paxos's sequence numbers */
     uint64_t synced_to;  /* temporary, while a WAL completion is distributed (node.c) */
     struct group *synced_next;
-    uint32_t learns; /* WAL reads in progress for lagging followers */
+    uint32_t learns;     /* WAL reads in progress for lagging followers */
+    uint16_t fetch_from; /* the replica to which a request is delayed (backpressure.c); 0: none */
 };
 
 /* The entries from the WAL that are on their way to a distant replica (catch_up.c). */
@@ -72,6 +73,12 @@ struct catch_up {
     uint64_t progress_at;
     uint32_t bytes; /* estimated size of the entries in between */
     bool resumed;   /* Paxos sends the entries from `next` on */
+};
+
+/* The entries in the last message from the WAL to a nearby replica (catch_up.c). */
+struct last_learn {
+    uint64_t first, end;
+    uint64_t sent_at;
 };
 
 /* A ring buffer of Paxos messages that wait until a WAL write is durable (group.c). */

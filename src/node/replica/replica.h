@@ -108,6 +108,8 @@ void group_set_campaigning(struct group *g,
                            bool campaigning); /* maintains node->replicas.campaigning */
 /* Returns false, and logs an error, if the message is too large to be sent. */
 bool group_fits_frame(struct group *g, const struct paxos_message *m);
+/* Requests the chosen entries that the local replica lacks from another replica. */
+void group_fetch(struct group *g, uint16_t replica);
 /* Handles a Paxos message from node `from`. If `parent_buf` is not NULL, it contains `payload`, and
  * entry values reference it instead of being copied. */
 void group_message(struct group *g, struct bytes payload, struct shared_buf *parent_buf,

@@ -597,6 +597,7 @@ bool offload_step(struct request *r, struct group *g)
     a->job.work = (struct io_work){.run = run, .done = done, .ctx = a, .client_waiting = true};
     request_set_state(r, REQUEST_FETCHING);
     g->node->stats.offloaded++;
+    budget_work_watch(&a->job, &a->view);
     budget_work_submit(g->node, &a->job);
     return true;
 }

@@ -237,6 +237,9 @@ static void info_stats(struct node *n, struct buf *out)
                (unsigned long long)s->learned, (unsigned long long)s->snapshots_sent,
                (unsigned long long)s->snapshots_received, (unsigned long long)s->follower_reads,
                (unsigned long long)s->refused_memory);
+    buf_printf(out, "catchup_log_bytes:%llu\r\ncatchup_snapshot_bytes:%llu\r\n",
+               (unsigned long long)s->catch_up_log_bytes,
+               (unsigned long long)s->catch_up_snapshot_bytes);
     buf_printf(out,
                "read_index_reads:%llu\r\nread_index_rounds:%llu\r\nread_index_forwarded:%llu\r\n",
                (unsigned long long)s->read_index_reads, (unsigned long long)s->read_index_rounds,
