@@ -328,6 +328,7 @@ static void start_write(struct wal *l, struct wal_block *b)
                               .done = write_done,
                               .ctx = b};
     l->stats.writes++;
+    l->stats.disk_bytes += b->op.size;
     io_file_write(l->io, b->segment->file, &b->op);
     if (MUTANT(skip_wal_sync) && b->count) report_synced(l, b->lsn + b->count - 1);
 }
@@ -407,6 +408,7 @@ uint64_t wal_deadline(const struct wal *l)
 {
     uint64_t at = idle_marker_at(l);
     if (l->erase_retry_at && l->erase_retry_at < at) at = l->erase_retry_at;
+    if (l->retained.retry_at && l->retained.retry_at < at) at = l->retained.retry_at;
     return l->create_failed && l->retry_at < at ? l->retry_at : at;
 }
 
@@ -420,6 +422,7 @@ void wal_check(const struct wal *l)
     ASSERT(l->oldest_durable <= l->segment[0]->sequence);
     ASSERT(l->synced <= l->reported && l->reported <= l->appended && l->proven_lsn <= l->synced);
     index_check(l);
+    retained_check(l);
 }
 
 /* ---- opening ---- */
@@ -503,29 +506,42 @@ static int adopt_spare(struct wal *l, struct scan *s, struct scan_file *f)
     return 0;
 }
 
+static void adopt_as_retired(struct wal *l, struct scan_file *f)
+{
+    struct wal_segment *retired = mem_alloc(sizeof *retired);
+    *retired =
+        (struct wal_segment){.sequence = f->h.sequence,
+                             .file = f->file,
+                             .bytes = f->bytes,
+                             .needs_erasing = l->options.keyring && !scan_file_is_encrypted(f)};
+    memcpy(retired->name, f->name, sizeof retired->name);
+    list_push(&l->retired, &retired->link);
+    f->file = NULL;
+}
+
 /* The torn tail is about to be overwritten, so a retirement that only it records is not durable
- * (L4). After another crash, the chain starts at these segments again. */
+ * (L4). After another crash, the chain starts at these segments again. An older segment is retired
+ * too if a crash has prevented its renaming (R2). */
 static void adopt_retired(struct wal *l, struct scan *s)
 {
     l->oldest_durable = MUTANT(wal_trusts_torn_retirement) ? s->oldest : s->oldest_recorded;
+    for (struct scan_file *f = s->file; f < s->file + s->count; f++)
+        if (f->header_state == WAL_DECODE_OK && f->h.sequence < l->oldest_durable &&
+            retained_has(l, f->h.sequence) && f == scan_find_segment(s, f->h.sequence) &&
+            !MUTANT(retained_segment_recycled_at_open))
+            adopt_as_retired(l, f);
     for (uint64_t sequence = l->oldest_durable; sequence < s->oldest; sequence++) {
         struct scan_file *f = scan_find_segment(s, sequence);
-        if (!f) continue;
-        struct wal_segment *retired = mem_alloc(sizeof *retired);
-        *retired =
-            (struct wal_segment){.sequence = sequence,
-                                 .file = f->file,
-                                 .bytes = f->bytes,
-                                 .needs_erasing = l->options.keyring && !scan_file_is_encrypted(f)};
-        memcpy(retired->name, f->name, sizeof retired->name);
-        list_push(&l->retired, &retired->link);
-        f->file = NULL;
+        if (f) adopt_as_retired(l, f);
     }
 }
 
 static int adopt_scan(struct wal *l, struct scan *s)
 {
+    l->wal_id = s->wal_id;
+    retained_open(l);
     adopt_retired(l, s);
+    retained_finish_open(l);
     for (uint32_t i = 0; i < s->count; i++) {
         struct scan_file *f = &s->file[i];
         uint64_t number = strtoull(f->name + strlen(WAL_FILE_PREFIX), NULL, 10);
@@ -540,7 +556,6 @@ static int adopt_scan(struct wal *l, struct scan *s)
             if (error) return error;
         }
     }
-    l->wal_id = s->wal_id;
     l->epoch = (s->epoch_max > s->end.epoch ? s->epoch_max : s->end.epoch) + 1;
     l->appended = l->synced = l->reported = l->proven_lsn = l->last_data_lsn = s->end.lsn;
     for (uint32_t i = 0; i < l->segment_count; i++) l->segment[i]->end = l->segment[i]->bytes;
@@ -556,6 +571,7 @@ static struct wal *wal_alloc(struct io *io, const struct wal_options *options)
     l->next_name = 1;
     l->last_completion = io_now(io);
     list_init(&l->retired);
+    list_init(&l->retained.segments);
     list_init(&l->sealed);
     list_init(&l->in_flight);
     list_init(&l->idle_blocks);
@@ -624,6 +640,7 @@ static void destroy(struct wal *l, bool close)
     if (l->open_block) block_free(l->open_block);
     wal_free_reads(l);
     wal_index_deinit(l);
+    retained_deinit(l);
     for (uint32_t i = 0; i < l->segment_count; i++) list_push(&l->retired, &l->segment[i]->link);
     while ((link = list_pop(&l->retired))) {
         struct wal_segment *s = LIST_OF(link, struct wal_segment, link);
@@ -675,6 +692,25 @@ uint64_t wal_first(const struct wal *l, uint32_t group)
     return g ? index_first(g) : 0;
 }
 
+uint64_t wal_first_readable(const struct wal *l, uint32_t group)
+{
+    const struct wal_group *g = map_get(&l->groups, group);
+    uint64_t first = g ? index_first(g) : 0;
+    if (!g || !g->retained_count) return first;
+    uint64_t retained = g->retained[0].first > g->floor ? g->retained[0].first : g->floor;
+    return first && first < retained ? first : retained;
+}
+
+struct wal_backlog wal_backlog(const struct wal *l, uint32_t group, uint64_t position)
+{
+    const struct wal_group *g = map_get(&l->groups, group);
+    if (!g) return (struct wal_backlog){0};
+    uint64_t retained = retained_bytes_from(g, position), bytes = retained;
+    for (uint32_t i = 0; i < g->run_count; i++)
+        if (g->run[i].last >= position) bytes += g->run[i].bytes;
+    return (struct wal_backlog){bytes, retained};
+}
+
 bool wal_has_group(const struct wal *l, uint32_t group)
 {
     return map_get(&l->groups, group) != NULL;
@@ -694,6 +730,15 @@ void wal_set_floor(struct wal *l, uint32_t group, uint64_t floor)
 {
     struct wal_group *g = index_group(l, group);
     if (g) index_set_floor(l, g, floor);
+}
+
+void wal_set_needs(struct wal *l, uint32_t group, uint64_t required, uint64_t replayed)
+{
+    struct wal_group *g = index_group(l, group);
+    ASSERT(required <= replayed);
+    if (!g) return;
+    g->replayed = replayed;
+    retained_set_required(l, g, required);
 }
 
 uint64_t wal_bytes_since(const struct wal *l, uint32_t group, uint64_t position)
@@ -742,6 +787,8 @@ void wal_stats(const struct wal *l, struct wal_stats *out)
     out->segments = l->segment_count;
     out->segment_bytes = l->options.segment_bytes;
     out->reserve_bytes = l->reserve;
+    out->retained_bytes = l->retained.bytes;
+    out->plaintext_bytes = retained_plaintext_bytes(l);
     for (uint32_t i = 0; i < l->segment_count && !l->segment[i]->cipher; i++)
         out->plaintext_bytes += l->segment[i]->bytes;
     LIST_FOR_EACH (const struct wal_segment, s, &l->retired, link)

@@ -12,6 +12,9 @@
  * LSN up to which all records are on disk. An in-memory index maps each group's log positions to
  * their latest entry records, so that entries can be read back for replicas that lag behind.
  *
+ * Beyond the WAL's quota, segments whose entries only lagging replicas need are retained on disk
+ * with their index, at almost no cost in memory, descriptors or startup time (wal_retained.h).
+ *
  * A failed write is never retried. It ends the process through the `fatal` callback.
  *
  * Threading: event loop only. */
@@ -56,6 +59,9 @@ struct wal_options {
     /* The target limit on the WAL's total size. Above it, wal_pressure names a group whose memtable
      * should be flushed, so that the oldest segment file can be recycled. */
     uint64_t quota_bytes;
+    /* The target limit on the memory of the index, which acts like the quota. It applies separately
+     * to the list of retained segments, whose oldest are released above it. 0: no limit. */
+    uint64_t index_bytes_max;
     /* The number of WAL segment files to preallocate (normally 1), so that writing can continue
      * when the disk fills up. They are never deleted, because another program may take their
      * space. */
@@ -171,9 +177,26 @@ uint64_t wal_room_bytes(const struct wal *l);
  * needed entries is recycled. If it holds the only record of a Paxos promise (like Raft's persisted
  * term and vote), that record is appended again first. */
 void wal_set_floor(struct wal *l, uint32_t group, uint64_t floor);
-/* Returns the lowest log position of the group that can still be read from the WAL, or 0 if there
- * is none. */
+/* Declares why a group's entries at or above its floor are needed. Until the first call after
+ * wal_open, recovery needs all of them.
+ *
+ * Entries below `replayed` are chosen and flushed, so they may move to retained segments. Entries
+ * below `required`, which must not exceed `replayed`, are optional: the WAL raises the floor past
+ * them when the disk runs short of room. Both positions may decrease. */
+void wal_set_needs(struct wal *l, uint32_t group, uint64_t required, uint64_t replayed);
+/* Makes the WAL copy the group's entries in the oldest segment to its tail. Call it if wal_pressure
+ * names a group whose entries no flush can release. */
+void wal_copy_oldest(struct wal *l, uint32_t group);
+/* These two functions return the group's lowest log position outside the retained segments, and the
+ * lowest that wal_read can return. The result is 0 if there is none. */
 uint64_t wal_first(const struct wal *l, uint32_t group);
+uint64_t wal_first_readable(const struct wal *l, uint32_t group);
+/* The size of a group's entries from some position on, rounded up to whole segments. */
+struct wal_backlog {
+    uint64_t bytes;
+    uint64_t retained_bytes; /* The part in retained segments. */
+};
+struct wal_backlog wal_backlog(const struct wal *l, uint32_t group, uint64_t position);
 /* Returns how many bytes of the WAL follow the start of this entry, or 0 if it is not stored. */
 uint64_t wal_bytes_since(const struct wal *l, uint32_t group, uint64_t position);
 /* Returns true if the WAL is over its size limit or the disk is full, and sets *group to a group
@@ -197,11 +220,13 @@ void wal_drop_group(struct wal *l, uint32_t group);
  * wal_read. It receives `count` entries at consecutive positions starting at `position`, borrowed
  * for the call. If these are fewer than requested, read again after the last one. A count of 0
  * means that the first entry is unavailable: it was already truncated, was never stored here, was
- * dropped in the meantime, or is damaged on disk. */
+ * dropped in the meantime, or is damaged on disk. `may_retry` is set if the process only lacked
+ * the descriptors or the memory to open a retained segment. */
 struct wal_read {
     uint32_t group;
     uint64_t position, last;
     uint32_t bytes_max;
+    bool may_retry;
     void (*done)(void *ctx, struct wal_read *r, const struct wal_record *records, uint32_t count);
     void *ctx;
 };
@@ -233,7 +258,10 @@ struct wal_stats {
     /* The number of WAL reads that failed or found a damaged record. Damaged records are never
      * returned. */
     uint64_t read_errors;
-    uint64_t reserve_bytes; /* Disk space left free for flushes; see wal_set_reserve. */
+    uint64_t disk_bytes;     /* Written to the segments, including headers and padding. */
+    uint64_t retained_bytes; /* The size of the retained segments, which `segments` omits. */
+    uint64_t released;       /* Segments whose optional entries were given up for lack of room. */
+    uint64_t reserve_bytes;  /* Disk space left free for flushes; see wal_set_reserve. */
     /* The size of the segment files that hold unencrypted records, obsolete ones included. */
     uint64_t plaintext_bytes;
     struct latency_histogram write_latency; /* Histogram of write durations in microseconds. */

@@ -5,7 +5,8 @@
  * 2. Live: first as the tail that receives appends, then full.
  * 3. Obsolete: no record in it is needed, and the records that replaced them are synced.
  * 4. Retired: waiting until a durable block records the retirement and no read is in flight (L4).
- *    It then becomes a spare again, after its plaintext was erased if encryption is on (L7). */
+ *    It then becomes a spare again, after its plaintext was erased if encryption is on (L7).
+ *    A segment that lagging replicas still need is retained instead (wal_retained.h). */
 #include <errno.h>
 #include <stdio.h>
 
@@ -97,9 +98,10 @@ static void job_done(void *ctx)
     } else if (created) {
         wal_add_spare(l, j->file, j->name);
         l->next_name++;
-        l->create_failed = false;
+        l->create_failed = l->lacks_space = false;
     } else if (j->create_bytes) {
         l->create_failed = true;
+        l->lacks_space = j->error == -ENOSPC || j->error == -EDQUOT;
         l->retry_at = io_now(l->io) + WAL_RETRY_NS;
     }
     wal_callback_end(l);
@@ -172,7 +174,7 @@ static void spare_create(struct wal *l, uint64_t bytes, uint64_t now)
 {
     if (l->create_failed && now < l->retry_at) return;
     if (io_disk_free_bytes(l->io) < (int64_t)space_needed_for_segment(l, bytes)) {
-        l->create_failed = true;
+        l->create_failed = l->lacks_space = true;
         l->retry_at = now + WAL_RETRY_NS;
         return;
     }
@@ -209,7 +211,7 @@ static void adjust_spares(struct wal *l, uint64_t now)
         if (!will_be_taken && l->spare_count < l->options.spare_segments + tail_needs_file(l))
             spare_create(l, bytes, now);
         else if (!will_be_taken)
-            l->create_failed = false; /* a recycled segment has ended the need */
+            l->create_failed = l->lacks_space = false; /* a recycled segment has ended the need */
     }
 }
 
@@ -225,7 +227,9 @@ static uint64_t segments_bytes(const struct wal *l)
 static uint64_t room_for_segments(const struct wal *l, uint64_t unreserved_bytes)
 {
     uint64_t segment = l->options.segment_bytes, extra = (l->options.spare_segments + 2) * segment;
-    uint64_t usable = (unreserved_bytes + segments_bytes(l) + l->spare_count * segment) / 4 * 3;
+    uint64_t required = l->retained.bytes - l->retained.optional_bytes;
+    uint64_t own = segments_bytes(l) + l->spare_count * segment + required;
+    uint64_t usable = (unreserved_bytes + own) / 4 * 3;
     return usable > extra + 2 * segment ? usable - extra : 2 * segment;
 }
 
@@ -239,6 +243,8 @@ void wal_set_reserve(struct wal *l, uint64_t flush_bytes, uint64_t compaction_by
     int64_t free_bytes = io_disk_free_bytes(l->io);
     /* The free space is unknown; a full disk will show up as a failed write. */
     if (free_bytes < 0) return;
+    /* Optional segments are deleted as soon as their space is needed, so they reject no write. */
+    if (!MUTANT(retained_log_rejects_writes)) free_bytes += (int64_t)l->retained.optional_bytes;
     uint64_t enough = flush_bytes + compaction_bytes + margin(l);
     if (l->space_low) enough += margin(l) / 2;
     l->reserve = flush_bytes;
@@ -265,7 +271,8 @@ static uint64_t preallocated_bytes(const struct wal *l)
 
 static enum wal_space_state current_space_state(const struct wal *l)
 {
-    if (has_no_next_segment(l)) {
+    bool can_make_room = l->lacks_space && l->retained.optional_bytes && !l->retained.retry_at;
+    if (has_no_next_segment(l) && !can_make_room) {
         uint64_t left = tail_free_bytes(l), segment = l->options.segment_bytes;
         if (left < segment / 8 || !wal_can_store(l, 1, WAL_USE_DATA)) return WAL_SPACE_NONE;
         if (left < segment / 4) return WAL_SPACE_LAST;
@@ -325,7 +332,7 @@ static void retire_obsolete_segments(struct wal *l)
 {
     while (l->segment_count > 1 && l->segment[1]->written) {
         struct wal_segment *s = l->segment[0];
-        if (s->live) return;
+        if (s->live || retained_is_indexing(l)) return;
         if (s->promises) rewrite_promises(l, s);
         if (l->synced < s->superseded_lsn) return;
         retire_oldest(l);
@@ -345,6 +352,11 @@ static void recycle_retired_segments(struct wal *l, uint64_t now)
     if (now >= l->erase_retry_at) l->erase_retry_at = 0;
     LIST_FOR_EACH_SAFE (struct wal_segment, s, &l->retired, link) {
         if (s->sequence >= l->oldest_durable || s->pins) continue;
+        if (retained_take(l, s)) {
+            list_remove(&s->link);
+            wal_segment_free(s);
+            continue;
+        }
         if (s->needs_erasing && !MUTANT(wal_plaintext_kept)) {
             start_erasing(l, s);
             continue;
@@ -425,11 +437,72 @@ static void start_rewrite(struct wal *l, const struct wal_group *g)
     wal_read(l, &l->rewrite);
 }
 
+static bool is_short_of_room(const struct wal *l)
+{
+    return segments_bytes(l) > wal_room_bytes(l) || l->space_state != WAL_SPACE_OK ||
+           l->segment[0]->needs_erasing;
+}
+
 static bool over_limit(const struct wal *l)
 {
-    uint64_t bytes = segments_bytes(l);
-    return bytes > l->options.quota_bytes || bytes > wal_room_bytes(l) ||
-           l->space_state != WAL_SPACE_OK || l->segment[0]->needs_erasing;
+    uint64_t index_max = l->options.index_bytes_max;
+    return segments_bytes(l) > l->options.quota_bytes || is_short_of_room(l) ||
+           (index_max && l->page_count * sizeof(struct index_page) > index_max);
+}
+
+static bool recovery_needs_oldest(const struct wal *l, const struct wal_group *g)
+{
+    return has_entries_in_oldest(l, g) && g->run[0].last >= g->replayed;
+}
+
+/* Raises the floor past the group's optional entries in the oldest segment. */
+static bool release_optional(struct wal *l, struct wal_group *g)
+{
+    if (!has_entries_in_oldest(l, g) || g->run[0].last >= g->required) return false;
+    index_set_floor(l, g, g->run[0].last + 1);
+    return true;
+}
+
+static void release_oldest(struct wal *l)
+{
+    bool released = false;
+    uint64_t id;
+    void *g;
+    for (size_t at = 0; map_next(&l->groups, &at, &id, &g);) released |= release_optional(l, g);
+    l->stats.released += released;
+}
+
+static bool should_copy(const struct wal *l, const struct wal_group *g)
+{
+    bool requested = g->copy_sequence == l->segment[0]->sequence && recovery_needs_oldest(l, g);
+    if (requested && l->space_state == WAL_SPACE_OK) return true;
+    return l->space_state != WAL_SPACE_NONE && group_is_cold(l, g);
+}
+
+/* Sets the group that must be flushed to free the oldest segment. Returns a group whose entries
+ * should be copied instead, or NULL. */
+static const struct wal_group *classify_groups(struct wal *l)
+{
+    const struct wal_group *cold = NULL;
+    bool compacts = should_compact_oldest(l);
+    uint64_t id;
+    void *value;
+    l->under_pressure = l->cold_left = false;
+    for (size_t at = 0; map_next(&l->groups, &at, &id, &value);) {
+        const struct wal_group *g = value;
+        if (!has_entries_in_oldest(l, g)) continue;
+        bool is_cold = should_copy(l, g);
+        if (!l->rewrite_failed && (is_cold || compacts)) {
+            if (cold) l->cold_left = true;
+            cold = g;
+        }
+        /* A flush may still succeed, and frees more than a compaction. */
+        if ((l->rewrite_failed || !is_cold) && !l->under_pressure && recovery_needs_oldest(l, g)) {
+            l->under_pressure = true;
+            l->pressure_group = g->id;
+        }
+    }
+    return cold;
 }
 
 static void relieve_pressure(struct wal *l)
@@ -439,30 +512,35 @@ static void relieve_pressure(struct wal *l)
         return;
     }
     if (l->rewrite_sequence != l->segment[0]->sequence) l->rewrite_failed = false;
-    if (l->rewriting || (l->under_pressure && !l->cold_left && !has_no_next_segment(l) &&
-                         has_entries_in_oldest(l, index_group(l, l->pressure_group))))
+    if (l->rewriting || retained_is_indexing(l) ||
+        (l->under_pressure && !l->cold_left && !has_no_next_segment(l) &&
+         recovery_needs_oldest(l, index_group(l, l->pressure_group))))
         return;
-    size_t at = 0;
-    uint64_t id;
-    void *value;
-    const struct wal_group *cold = NULL;
-    bool compacts = should_compact_oldest(l);
-    l->under_pressure = l->cold_left = false;
-    while (map_next(&l->groups, &at, &id, &value)) {
-        const struct wal_group *g = value;
-        if (!has_entries_in_oldest(l, g)) continue;
-        bool is_cold = l->space_state != WAL_SPACE_NONE && group_is_cold(l, g);
-        if (!l->rewrite_failed && (is_cold || compacts)) {
-            if (cold) l->cold_left = true;
-            cold = g;
-        }
-        /* A flush may still succeed, and frees more than a compaction. */
-        if ((l->rewrite_failed || !is_cold) && !l->under_pressure) {
-            l->under_pressure = true;
-            l->pressure_group = g->id;
-        }
-    }
-    if (cold) start_rewrite(l, cold);
+    bool is_short = is_short_of_room(l);
+    if (is_short) release_oldest(l);
+    const struct wal_group *cold = classify_groups(l);
+    /* Required entries are retained even beyond the room, because they must be kept anyway. */
+    bool may_retain = l->space_state == WAL_SPACE_OK && !l->segment[0]->needs_erasing;
+    if (cold)
+        start_rewrite(l, cold);
+    else if (!l->under_pressure && may_retain && l->segment[0]->live)
+        retained_begin(l);
+}
+
+void wal_copy_oldest(struct wal *l, uint32_t group)
+{
+    struct wal_group *g = index_group(l, group);
+    if (!g) return;
+    g->copy_sequence = l->segment[0]->sequence;
+    l->cold_left = true;
+}
+
+/* Returns the size to which the retained segments must shrink. */
+static uint64_t retained_bytes_max(const struct wal *l)
+{
+    if (!l->retained.bytes || l->space_state != WAL_SPACE_OK || l->lacks_space) return 0;
+    uint64_t room = wal_room_bytes(l), live = segments_bytes(l);
+    return room > live ? room - live : 0;
 }
 
 bool wal_pressure(const struct wal *l, uint32_t *group)
@@ -477,5 +555,6 @@ void wal_gc(struct wal *l, uint64_t now)
     recycle_retired_segments(l, now);
     adjust_spares(l, now);
     l->space_state = current_space_state(l);
+    retained_gc(l, retained_bytes_max(l), now);
     relieve_pressure(l);
 }

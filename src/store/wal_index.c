@@ -25,7 +25,8 @@ static uint32_t run_find(const struct wal_group *g, uint64_t sequence)
     return g->run_count;
 }
 
-static void run_add(struct wal *l, struct wal_group *g, const struct wal_location *p)
+static void run_add(struct wal *l, struct wal_group *g, const struct wal_location *p,
+                    uint64_t position)
 {
     uint64_t sequence = wal_location_sequence(l, p);
     struct index_run *last = g->run_count ? &g->run[g->run_count - 1] : NULL;
@@ -35,6 +36,7 @@ static void run_add(struct wal *l, struct wal_group *g, const struct wal_locatio
         last = &g->run[g->run_count++];
         *last = (struct index_run){.sequence = sequence};
     }
+    if (position > last->last) last->last = position;
     last->live++;
     last->bytes += p->size;
     wal_segment_of(l, sequence)->live++;
@@ -77,13 +79,14 @@ static uint32_t page_lower(const struct wal_group *g, uint64_t number)
     return low;
 }
 
-static struct index_page *page_get(struct wal_group *g, uint64_t number)
+static struct index_page *page_get(struct wal *l, struct wal_group *g, uint64_t number)
 {
     uint32_t i = page_lower(g, number);
     if (i < g->page_count && g->page[i]->number == number) return g->page[i];
     ARRAY_RESERVE(g->page, g->page_capacity, g->page_count + 1);
     memmove(&g->page[i + 1], &g->page[i], (g->page_count - i) * sizeof(struct index_page *));
     g->page_count++;
+    l->page_count++;
     g->page[i] = mem_zalloc(sizeof *g->page[i]);
     g->page[i]->number = number;
     return g->page[i];
@@ -132,6 +135,7 @@ void index_set_floor(struct wal *l, struct wal_group *g, uint64_t floor)
 {
     if (floor <= g->floor) return;
     g->floor = floor;
+    retained_trim(l, g);
     uint32_t freed = 0;
     while (freed < g->page_count && g->page[freed]->number * INDEX_PAGE < floor) {
         forget_below(l, g, g->page[freed], floor);
@@ -141,6 +145,29 @@ void index_set_floor(struct wal *l, struct wal_group *g, uint64_t floor)
     if (!freed) return;
     memmove(g->page, g->page + freed, (g->page_count - freed) * sizeof(struct index_page *));
     g->page_count -= freed;
+    l->page_count -= freed;
+}
+
+void index_forget_oldest(struct wal *l, struct wal_group *g)
+{
+    uint64_t sequence = l->segment[0]->sequence;
+    uint32_t kept = 0;
+    for (uint32_t i = 0; i < g->page_count; i++) {
+        struct index_page *p = g->page[i];
+        for (uint32_t k = 0; k < INDEX_PAGE && g->run_count && g->run[0].sequence == sequence;
+             k++) {
+            if (!p->location[k].size || p->location[k].segment_tag != (uint32_t)sequence) continue;
+            run_remove(l, g, &p->location[k], false);
+            p->location[k] = (struct wal_location){0};
+            p->live--;
+        }
+        if (p->live)
+            g->page[kept++] = p;
+        else
+            mem_free(p);
+    }
+    l->page_count -= g->page_count - kept;
+    g->page_count = kept;
 }
 
 /* ---- records ---- */
@@ -178,14 +205,14 @@ static void note_entry(struct wal *l, struct wal_group *g, uint64_t position,
                        const struct wal_location *location)
 {
     if (position < g->floor) return;
-    struct index_page *p = page_get(g, position / INDEX_PAGE);
+    struct index_page *p = page_get(l, g, position / INDEX_PAGE);
     struct wal_location *at = &p->location[position % INDEX_PAGE];
     if (at->size)
         run_remove(l, g, at, true);
     else
         p->live++;
     *at = *location;
-    run_add(l, g, at);
+    run_add(l, g, at, position);
 }
 
 void index_record(struct wal *l, const struct wal_record *r, const struct wal_location *location)
@@ -214,6 +241,7 @@ static void group_free(struct wal_group *g)
     for (uint32_t i = 0; i < g->page_count; i++) mem_free(g->page[i]);
     mem_free(g->page);
     mem_free(g->run);
+    mem_free(g->retained);
     mem_free(g);
 }
 

@@ -25,7 +25,7 @@
 #include "base/list.h"
 #include "base/map.h"
 #include "base/mutant.h"
-#include "store/wal_scan.h"
+#include "store/wal_retained.h"
 
 #define WAL_IN_FLIGHT_MAX 2u /* Maximum number of concurrent writes. */
 /* For group commit, new WAL records wait for the disk write in progress, but only until that write
@@ -111,6 +111,7 @@ struct index_run {
     uint64_t sequence;
     uint32_t live;
     uint64_t bytes;
+    uint64_t last; /* The highest position that was ever in the run. */
 };
 
 /* The in-memory index of one replication group's records in the WAL. */
@@ -125,10 +126,14 @@ struct wal_group {
      * (Paxos's term number). The ballot must be written again before that file is recycled. */
     uint64_t promise_sequence;
     uint64_t floor;
-    struct index_page **page; /* Sorted by page number. */
+    uint64_t required, replayed; /* See wal_set_needs. */
+    uint64_t copy_sequence;      /* The segment for which wal_copy_oldest was called. */
+    struct index_page **page;    /* Sorted by page number. */
     uint32_t page_count, page_capacity;
     struct index_run *run;
     uint32_t run_count, run_capacity;
+    struct retained_run *retained;
+    uint32_t retained_count, retained_capacity;
 };
 
 /* A background task that creates, erases or deletes a WAL segment file on a pool thread. One such
@@ -171,6 +176,7 @@ struct wal {
     uint64_t next_name;
     struct wal_job job;
     bool create_failed; /* The last attempt to create a segment failed. */
+    bool lacks_space;   /* The cause of that failure was a full disk. */
     uint64_t retry_at;
     uint64_t erase_retry_at; /* 0 unless erasing a segment has failed recently. */
     uint64_t reserve;        /* Bytes that the engine has yet to flush (wal_set_reserve). */
@@ -188,6 +194,8 @@ struct wal {
 
     struct map groups; /* Maps a group id to its struct wal_group. */
     struct wal_group *group_cache;
+    uint64_t page_count; /* Of all groups. */
+    struct wal_retained retained;
 
     struct list reads, reading; /* Queued reads, and reads in flight. */
     uint32_t reading_count;
@@ -230,6 +238,8 @@ uint64_t index_first(const struct wal_group *g);
  * if there is none. */
 uint64_t index_first_in(const struct wal_group *g, uint64_t sequence);
 void index_set_floor(struct wal *l, struct wal_group *g, uint64_t floor);
+/* Removes the group's entries in the oldest segment from the in-memory index. */
+void index_forget_oldest(struct wal *l, struct wal_group *g);
 void index_drop(struct wal *l, uint32_t id);
 void wal_index_deinit(struct wal *l);
 void index_check(const struct wal *l);

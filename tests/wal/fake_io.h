@@ -12,7 +12,7 @@
 #define FAKE_FILES_MAX 64
 
 struct fake_file {
-    char name[32];
+    char name[48];
     uint8_t *data;
     uint64_t size;
 };

@@ -151,7 +151,7 @@ static int delete_own_file(const char *path, const struct stat *st, int type, st
     for (int level = walk->level; level > 1; level--)
         for (top--; top[-1] != '/';) top--;
     bool own = fnmatch("engine", top, FNM_LEADING_DIR) == 0 || fnmatch("ring", top, 0) == 0 ||
-               fnmatch(KEYRING_FILE, top, 0) == 0 ||
+               fnmatch(KEYRING_FILE, top, 0) == 0 || fnmatch("retained-[0-9]*", top, 0) == 0 ||
                fnmatch("log-[0-9][0-9][0-9][0-9][0-9][0-9]", top, 0) == 0;
     return own ? remove(path) : 0;
 }

@@ -1,0 +1,248 @@
+/* The segments that the WAL retains beyond its quota for lagging replicas. */
+#include "crypto/keys.h"
+
+#include "base/array.h"
+#include "rig.h"
+
+#define SEGMENT        (16 * IO_BLOCK)
+#define QUOTA_SEGMENTS 3
+#define SECRET         "secret"
+
+static void start(struct rig *g, uint64_t seed, bool encrypted)
+{
+    rig_init(g, seed, SEGMENT);
+    g->options.quota_bytes = QUOTA_SEGMENTS * SEGMENT;
+    if (encrypted) g->options.keyring = keys_open(&g->f.io, KEY_A, &g->f.random);
+    rig_start(g);
+    rig_settle(g);
+}
+
+static const char *value_of(uint32_t group, uint64_t position, uint64_t round)
+{
+    static char text[200];
+    snprintf(text, sizeof text, SECRET " %u %llu %llu %0150d", group, (unsigned long long)position,
+             (unsigned long long)round, 0);
+    return text;
+}
+
+/* Appends the entries first to last of group 1, four in each block. All are flushed at once, and
+ * those from `required` on must be kept. */
+static void fill(struct rig *g, uint64_t first, uint64_t last, uint64_t required)
+{
+    for (uint64_t p = first; p <= last; p++) {
+        rig_append_entry(g, 1, p, 1, value_of(1, p, 1));
+        if (p % 4 && p != last) continue;
+        rig_settle(g);
+        wal_set_needs(g->l, 1, required < p + 1 ? required : p + 1, p + 1);
+    }
+    rig_settle(g);
+}
+
+static void expect_entries(struct rig *g, uint64_t first, uint64_t last)
+{
+    assert_int_equal(wal_first_readable(g->l, 1), first);
+    for (uint64_t p = first; p <= last; p++)
+        assert_string_equal(rig_read(g, 1, p), value_of(1, p, 1));
+}
+
+static struct wal_stats stats_of(const struct rig *g)
+{
+    struct wal_stats s;
+    wal_stats(g->l, &s);
+    return s;
+}
+
+static uint32_t count_files(const struct rig *g, const char *prefix)
+{
+    uint32_t count = 0;
+    for (uint32_t i = 0; i < g->f.file_count; i++)
+        count += g->f.file[i].data && strncmp(g->f.file[i].name, prefix, strlen(prefix)) == 0;
+    return count;
+}
+
+static void restart(struct rig *g)
+{
+    rig_crash(g, 0);
+    rig_start(g);
+}
+
+TEST(a_long_log_costs_no_index_no_descriptors_and_no_replay)
+{
+    for (int encrypted = 0; encrypted < 2; encrypted++) {
+        struct rig g;
+        start(&g, 1, encrypted);
+        fill(&g, 1, 1000, UINT64_MAX);
+        assert_true(stats_of(&g).retained_bytes > 12 * SEGMENT);
+        assert_in_range(g.l->page_count, 1, 16);
+        assert_in_range(g.f.opened, 1, QUOTA_SEGMENTS + 4);
+        expect_entries(&g, 1, 1000);
+        restart(&g);
+        assert_in_range(g.replayed_count, 1, 250);
+        expect_entries(&g, 1, 1000);
+        rig_deinit(&g);
+    }
+}
+
+TEST(released_segments_return_their_space)
+{
+    struct rig g;
+    start(&g, 1, false);
+    fill(&g, 1, 1000, UINT64_MAX);
+    wal_set_floor(g.l, 1, 500);
+    rig_settle(&g);
+    assert_string_equal(rig_read(&g, 1, 499), "-");
+    expect_entries(&g, 500, 1000);
+    wal_set_floor(g.l, 1, 1001);
+    fill(&g, 1001, 1004, UINT64_MAX);
+    assert_int_equal(count_files(&g, "retained-"), 0);
+    assert_in_range(count_files(&g, "log-"), 1, 4);
+    rig_deinit(&g);
+}
+
+TEST(optional_segments_make_room_before_the_disk_counts_as_full)
+{
+    struct rig g;
+    start(&g, 1, false);
+    fill(&g, 1, 1000, 400);
+    g.f.free_bytes = SEGMENT / 2; /* Another program has taken the rest. */
+    wal_set_reserve(g.l, SEGMENT, SEGMENT);
+    wal_end_iteration(g.l);
+    assert_int_equal(wal_space_state(g.l), WAL_SPACE_OK);
+    rig_settle(&g);
+    assert_in_range(wal_first_readable(g.l, 1), 300, 400);
+    expect_entries(&g, wal_first_readable(g.l, 1), 1000);
+    rig_deinit(&g);
+}
+
+TEST(the_list_of_retained_segments_stays_within_its_memory)
+{
+    struct rig g;
+    start(&g, 1, false);
+    g.l->options.index_bytes_max = 8 * sizeof(struct retained_run);
+    fill(&g, 1, 1200, UINT64_MAX);
+    assert_in_range(g.l->retained.run_count, 7, 9);
+    expect_entries(&g, wal_first_readable(g.l, 1), 1200);
+    rig_deinit(&g);
+}
+
+TEST(a_new_replica_does_not_inherit_the_retained_entries_of_its_predecessor)
+{
+    struct rig g;
+    start(&g, 1, false);
+    fill(&g, 1, 500, UINT64_MAX);
+    wal_drop_group(g.l, 1);
+    wal_append(g.l, &(struct wal_record){.type = WAL_PROMISE, .group = 1, .replica = 8});
+    wal_end_iteration(g.l);
+    rig_crash(&g, UINT64_MAX); /* The files are not deleted yet. */
+    rig_start(&g);
+    assert_int_equal(wal_first_readable(g.l, 1), 0);
+    rig_settle(&g);
+    assert_int_equal(count_files(&g, "retained-"), 0);
+    rig_deinit(&g);
+}
+
+TEST(damage_to_a_retained_file_is_a_gap_and_never_a_wrong_entry)
+{
+    static const char *const names[] = {"retained-00000000000000000002",
+                                        "retained-00000000000000000002.index"};
+    for (uint64_t round = 0; round < 60; round++) {
+        struct rig g;
+        start(&g, round, false);
+        fill(&g, 1, 400, UINT64_MAX);
+        const char *name = names[round % 2];
+        fake_flip(&g.f, name, prng_below(&g.f.random, fake_find(&g.f, name)->size));
+        restart(&g);
+        for (uint64_t p = 1; p <= 400; p++) {
+            const char *got = rig_read(&g, 1, p);
+            if (strcmp(got, "-") != 0 || p > 130) assert_string_equal(got, value_of(1, p, 1));
+        }
+        rig_deinit(&g);
+    }
+}
+
+TEST(retained_plaintext_is_erased_once_it_is_optional)
+{
+    struct rig g;
+    start(&g, 1, false);
+    fill(&g, 1, 500, 1);
+    g.options.keyring = keys_open(&g.f.io, KEY_A, &g.f.random);
+    restart(&g);
+    rig_settle(&g);
+    expect_entries(&g, 1, 500);
+    assert_true(stats_of(&g).plaintext_bytes > 7 * SEGMENT);
+    fill(&g, 501, 600, UINT64_MAX);
+    assert_int_equal(stats_of(&g).plaintext_bytes, 0);
+    for (const struct fake_file *f = g.f.file; f < g.f.file + g.f.file_count; f++)
+        assert_true(!f->data || !memmem(f->data, f->size, SECRET, strlen(SECRET)));
+    rig_deinit(&g);
+}
+
+/* ---- a model ---- */
+
+enum { GROUPS = 3, POSITIONS = 2000 };
+
+struct model_group {
+    uint64_t floor, flushed, last;
+    uint8_t round[POSITIONS]; /* of the latest record of each position */
+};
+
+/* Returns once all appended records are durable. Other I/O may still be in flight. */
+static void await_synced(struct rig *g)
+{
+    while (wal_synced(g->l) < wal_appended(g->l)) {
+        wal_end_iteration(g->l);
+        fake_run(&g->f, 1, true);
+    }
+}
+
+/* The last group writes so little that its entries are copied to the tail. */
+static void append_some(struct rig *g, struct model_group *group)
+{
+    struct prng *random = &g->f.random;
+    for (uint64_t count = 1 + prng_below(random, 4); count; count--) {
+        uint32_t id = (uint32_t)(prng_below(random, 100) ? prng_below(random, 2) : 2);
+        struct model_group *m = &group[id];
+        bool replaces = m->flushed < m->last && prng_below(random, 5) == 0;
+        uint64_t p = replaces ? m->last - prng_below(random, m->last - m->flushed) : ++m->last;
+        m->round[p]++;
+        rig_append_entry(g, id, p, m->round[p], value_of(id, p, m->round[p]));
+    }
+    await_synced(g);
+}
+
+static void expect_model(struct rig *g, const struct model_group *group)
+{
+    for (uint32_t id = 0; id < GROUPS; id++)
+        for (uint64_t p = group[id].floor + 1; p <= group[id].last; p++)
+            assert_string_equal(rig_read(g, id, p), value_of(id, p, group[id].round[p]));
+}
+
+TEST(every_needed_entry_is_readable_after_a_crash_at_any_point)
+{
+    for (uint64_t seed = 0; seed < 12; seed++) {
+        struct rig g;
+        struct model_group group[GROUPS] = {0};
+        start(&g, seed, seed % 2);
+        for (int step = 0; step < 600; step++) {
+            append_some(&g, group);
+            uint32_t id = (uint32_t)prng_below(&g.f.random, GROUPS);
+            struct model_group *m = &group[id];
+            m->flushed += prng_below(&g.f.random, m->last - m->flushed + 1);
+            if (m->flushed > m->floor + 300) m->floor += prng_below(&g.f.random, 200);
+            wal_set_floor(g.l, id, m->floor + 1);
+            wal_set_needs(g.l, id, m->floor + 1, m->flushed + 1);
+            if (step % 64 == 0) wal_copy_oldest(g.l, id);
+            wal_check(g.l);
+            if (prng_below(&g.f.random, 12)) continue;
+            restart(&g);
+            for (id = 0; id < GROUPS; id++)
+                for (uint64_t p = group[id].flushed + 1; p <= group[id].last; p++)
+                    assert_non_null(rig_replayed_entry(&g, id, p));
+            expect_model(&g, group);
+        }
+        assert_true(stats_of(&g).retained_bytes > 0);
+        rig_deinit(&g);
+    }
+}
+
+TEST_MAIN
