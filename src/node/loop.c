@@ -8,7 +8,6 @@
 #include "node/frontend/report/encryption_status.h"
 #include "node/loop.h"
 #include "base/array.h"
-#include "node/replica/backpressure.h"
 #include "node/replica/leader_hooks.h"
 #include "node/replica/disk_space.h"
 
@@ -100,6 +99,7 @@ void node_on_timer(struct timer *a)
     snapshot_opens_tick(n);
     scrub_tick(n);
     groups_flush_tick(n);
+    groups_retention_tick(n);
     shadows_tick(n);
     health_rebalance_leaders(n);
     update_rates(n);
@@ -196,7 +196,7 @@ uint64_t loop_iterate(void *ctx, uint64_t now)
     if (n->lifecycle.dead) return UINT64_MAX;
     wal_end_iteration(n->wal);
     disk_space_update(n);
-    backpressure_end_iteration(n);
+    groups_resume_fetches(n);
     outboxes_turn(n);
     if (n->loop.replies_ready) release_replies(n);
     credit_grant_waiting(n);

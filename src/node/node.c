@@ -23,7 +23,8 @@
 #include <stdio.h>
 #include <stdlib.h>
 
-#define WITNESS_SEGMENTS 4 /* WAL quota of a witness, in segments */
+#define WAL_INDEX_DIVISOR 32 /* the share of the memory budget for the index of the WAL */
+#define WITNESS_SEGMENTS  4  /* WAL quota of a witness, in segments */
 
 /* ---- configuration ---- */
 
@@ -134,6 +135,7 @@ static bool open_state(struct node *n, char *error, size_t error_size)
 {
     struct wal_options options = {.segment_bytes = n->config.wal_segment_bytes,
                                   .quota_bytes = wal_quota(n),
+                                  .index_bytes_max = n->config.budget_bytes / WAL_INDEX_DIVISOR,
                                   .spare_segments = 1,
                                   .counter_start = n->config.age.counters,
                                   .keyring = n->config.keyring,
@@ -151,8 +153,11 @@ static bool open_state(struct node *n, char *error, size_t error_size)
         return false;
     n->wal_status.end_at_open = wal_synced(n->wal);
     if (error_size && error[0]) node_log(n, LOG_LEVEL_WARN, "%s", error);
-    for (uint32_t i = 0; i < n->group_count; i++)
-        if (n->group[i]->px) group_skip_wal_before_snapshot(n->group[i]);
+    for (uint32_t i = 0; i < n->group_count; i++) {
+        struct group *g = n->group[i];
+        if (g->px) group_skip_wal_before_snapshot(g);
+        if (g->px && !g->shard) group_release_before_snapshot(g);
+    }
     drop_orphaned_logs(n);
     return true;
 }
@@ -166,18 +171,12 @@ static bool before_apply(struct group *g, const struct paxos_entry *e)
     return true;
 }
 
-static uint64_t log_needed(const struct group *g)
-{
-    uint64_t for_transfers = transfer_floor(g), for_features = log_hooks_needed(g);
-    return for_transfers < for_features ? for_transfers : for_features;
-}
-
 /* All calls from a lower module to a higher one go through these tables. */
 static const struct replica_hooks replica_hooks = {.map_row = ring_row_stored,
                                                    .split_applied = replica_on_split_child,
                                                    .can_apply = before_apply,
                                                    .member_left = transfer_stop,
-                                                   .log_needed = log_needed,
+                                                   .transfer_floor = transfer_floor,
                                                    .wake = key_wait_wake,
                                                    .publish = pubsub_publish,
                                                    .is_confirmed = pubsub_is_confirmed,

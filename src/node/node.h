@@ -47,7 +47,11 @@ enum node_replica_event {
     NODE_REPLICA_SNAPSHOT_RESUMED, /* a snapshot transfer resumed after a reconnect */
     /* This replica started a witness beyond the entries that another data replica has reported. */
     NODE_REPLICA_WITNESS_RESEEDED,
-    NODE_REPLICA_DIVERGED, /* its state checksum differs from the other replicas' */
+    NODE_REPLICA_DIVERGED,        /* its state checksum differs from the other replicas' */
+    NODE_REPLICA_SERVED_RETAINED, /* it sent entries from a retained segment of the WAL */
+    NODE_REPLICA_DETOURED,        /* it requested entries that its leader lacks from another one */
+    NODE_REPLICA_DELAYED,         /* it withheld a request or ignored entries, for lack of memory */
+    NODE_REPLICA_SENT_AS_FOLLOWER, /* it completed a transfer that it had begun as the leader */
 };
 
 #define NODE_SETTINGS_MAX 16
@@ -268,7 +272,10 @@ struct node_config {
      * the defaults. */
     uint32_t search_revival_ms, search_page_keys;
     uint64_t snapshot_rate; /* bytes per second for each outgoing snapshot; 0: no limit */
-    size_t snapshot_chunk;  /* bytes per snapshot chunk; 0: SNAPSHOT_CHUNK */
+    /* For tests: the size of log that costs as much as a snapshot of a group. No more is retained
+     * beyond the WAL's quota. 0: derive it from the size of the group's data. */
+    uint64_t assumed_copy_bytes;
+    size_t snapshot_chunk; /* bytes per snapshot chunk; 0: SNAPSHOT_CHUNK */
     /* Initial counter values with which tests make a new cluster look as if it had run for a long
      * time. They must be the same on all nodes. */
     struct node_age {

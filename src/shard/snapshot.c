@@ -157,12 +157,17 @@ bool snapshot_out_ended(const struct snapshot_out *o)
     return o->ended;
 }
 
+static int percent_of(const struct buf *lo, const struct buf *hi, const struct buf *at)
+{
+    if (at->size < 2) return 0;
+    int first = be16_get(lo->data);
+    return 100 * (be16_get(at->data) - first) / (be16_get(hi->data) - first);
+}
+
 int snapshot_out_percent(const struct snapshot_out *o)
 {
     ASSERT(!o->busy);
-    if (o->after.size < 2) return 0;
-    int lo = be16_get(o->lo.data), hi = be16_get(o->hi.data), at = be16_get(o->after.data);
-    return 100 * (at - lo) / (hi - lo);
+    return percent_of(&o->lo, &o->hi, &o->after);
 }
 
 bool snapshot_out_seek(struct snapshot_out *o, struct bytes after)
@@ -305,6 +310,12 @@ struct bytes snapshot_in_last_key(const struct snapshot_in *in)
 {
     ASSERT(!in->busy);
     return buf_bytes(&in->after);
+}
+
+int snapshot_in_percent(const struct snapshot_in *in)
+{
+    ASSERT(!in->busy);
+    return percent_of(&in->lo, &in->hi, &in->after);
 }
 
 bool snapshot_in_complete(const struct snapshot_in *in)

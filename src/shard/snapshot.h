@@ -128,6 +128,8 @@ void snapshot_in_chunk(struct snapshot_in *in, struct buf take_chunk,
  * the connection was lost. The key is borrowed until the next call. Must not be called while an
  * asynchronous call is in progress. */
 struct bytes snapshot_in_last_key(const struct snapshot_in *in);
+/* Like snapshot_out_percent. Must not be called while an asynchronous call is in progress. */
+int snapshot_in_percent(const struct snapshot_in *in);
 /* Returns true once the last chunk of the snapshot has been received. */
 bool snapshot_in_complete(const struct snapshot_in *in);
 /* Completes a snapshot installation by writing the remaining data and the replica's new metadata to

@@ -217,6 +217,8 @@ static void draw_knobs(struct sim *s)
     c->snapshot_chunk = (size_t)PICK(s, 0, 300, 2000, 30000);
     /* The nonzero rates are slow enough for faults to interrupt a transfer. */
     c->snapshot_rate = PICK(s, 0, 0, 50000, 200000);
+    /* The workloads have little data, so a snapshot would nearly always be cheaper than the log. */
+    c->assumed_copy_bytes = PICK(s, 0, 0, 1 << 20, 1 << 30);
     c->read_mode = draw(s, 0, 9) < 6 ? NODE_READ_LEASE : NODE_READ_QUORUM;
     features_draw_sizes(&s->random, c);
     c->history_bytes = 16 * IO_BLOCK;

@@ -161,6 +161,7 @@ struct sim_options {
     X(joins_rejected) X(wipes) X(lost_nodes_replaced) X(long_outage) X(removed)                    \
     X(replicas_created) X(replicas_dropped) X(snapshots_sent) X(snapshots_installed)               \
     X(snapshots_resumed) X(configs) X(learners) X(replicas_removed) X(splits) X(split_replicas)    \
+    X(snapshots_from_followers) X(retained_reads) X(detours) X(followers_delayed)                  \
     X(nodes_declared_dead) X(dead_nodes_returned) X(admin_sent) X(admin_ok) X(admin_rejected)      \
     X(admin_unknown) X(drains) X(undrains) X(removes) X(moves) X(split_requests) X(merge_requests) \
     X(leadership_yields) X(transactions) X(watched) X(watch_aborts) X(leader_requests) X(settings) \

@@ -176,6 +176,7 @@ void cluster_prepare_join(struct cluster *c, uint32_t node, uint32_t through, bo
     c->member[node].config.age = c->member[through].config.age;
     c->member[node].config.wal_segment_bytes = c->member[through].config.wal_segment_bytes;
     c->member[node].config.wal_quota_bytes = c->member[through].config.wal_quota_bytes;
+    c->member[node].config.assumed_copy_bytes = c->member[through].config.assumed_copy_bytes;
 }
 
 void cluster_join(struct cluster *c, uint32_t node, uint32_t through)
@@ -264,6 +265,7 @@ static void bootstrap(struct cluster *c, uint32_t nodes, uint32_t groups, uint32
     for (uint32_t i = 0; i < nodes; i++) {
         c->member[i].config.wal_segment_bytes = knobs->wal_segment_bytes;
         c->member[i].config.wal_quota_bytes = knobs->wal_quota_bytes;
+        c->member[i].config.assumed_copy_bytes = knobs->assumed_copy_bytes;
         c->member[i].config.memtable_bytes = knobs->memtable_bytes;
         c->member[i].config.hold_cluster_version = knobs->hold_cluster_version;
         c->member[i].config.age = knobs->age;
@@ -306,6 +308,7 @@ void cluster_init_small(struct cluster *c, uint32_t nodes, uint32_t groups, uint
     bootstrap(c, nodes, groups, replicas,
               &(struct node_config){.wal_segment_bytes = 64u << 10,
                                     .wal_quota_bytes = 256u << 10,
+                                    .assumed_copy_bytes = 1,
                                     .memtable_bytes = 32u << 10});
 }
 

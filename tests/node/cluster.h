@@ -75,8 +75,8 @@ int64_t cluster_restore(struct cluster *c, const struct archive *archive,
 /* Like cluster_init, with the production WAL segment size of 64 MiB, so that the largest values
  * fit. */
 void cluster_init_large(struct cluster *c, uint32_t nodes, uint32_t groups, uint32_t replicas);
-/* Like cluster_init, with a WAL quota of 256 KiB, so that a node that is down soon needs a snapshot
- * to catch up. */
+/* Like cluster_init, with a WAL quota of 256 KiB and no log beyond it, so that a node that is down
+ * soon needs a snapshot to catch up. */
 void cluster_init_small(struct cluster *c, uint32_t nodes, uint32_t groups, uint32_t replicas);
 /* Like cluster_init, with nodes that commit each cross-group request separately, so that a few
  * clients can overload a key. */

@@ -23,6 +23,7 @@ foreach name : [
   'batch',
   'begin_rule',
   'blocked',
+  'catch_up',
   'chunking',
   'client_bus',
   'clients',

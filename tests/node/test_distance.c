@@ -291,6 +291,7 @@ static void recover_over_thin_link(bool by_snapshot)
     for (uint32_t i = 0; i < 3; i++) {
         c.member[i].config.wal_segment_bytes = by_snapshot ? 256u << 10 : 1u << 20;
         if (by_snapshot) c.member[i].config.wal_quota_bytes = 1u << 20;
+        if (by_snapshot) c.member[i].config.assumed_copy_bytes = 1;
         cluster_start(&c, i);
     }
     cluster_settle(&c);

@@ -337,6 +337,16 @@ static void print_backup(FILE *out, const struct status_backup *b)
     fputc('\n', out);
 }
 
+static void print_absence_limit(FILE *out, const struct cluster_status *o)
+{
+    char limit[24];
+    if (o->absence_limit_ms < 0 || o->node_count < 2) return;
+    fprintf(out, "a node may stay away for %s without a full copy (%s)\n",
+            status_time_text(o->absence_limit_ms / 1000, limit),
+            o->absence_limit_ms < o->dead_node_timeout_ms ? "free disk space at this write rate"
+                                                          : "the dead-node timeout");
+}
+
 static void print_summary(FILE *out, const struct cluster_status *o)
 {
     size_t up = 0, dead = 0, led = 0, moves = status_move_count(o);
@@ -409,6 +419,7 @@ void status_print(FILE *out, const struct cluster_status *o)
     if (o->zones.count)
         fprintf(out, "survives the loss of a zone: %s%s\n",
                 o->zones.survives_zone_loss ? "yes" : "no, ", o->zones.reason);
+    print_absence_limit(out, o);
     if (o->safe_to_stop)
         fprintf(out, "safe to stop a node: yes\n");
     else if (o->safe_to_stop_reason[0])

@@ -19,6 +19,8 @@
  *   replicas       the desired number of replicas per group
  *   dead_node_timeout_ms
  *                  a node that is down for longer is replaced
+ *   absence_limit_ms
+ *                  a node that returns sooner catches up from the log, at the recent write rate
  *   moves_max      the most groups that may change members at once
  *   colocate       the colocation rules, separated by commas, or "none" (optional)
  *   layout         an object about the number of groups (docs/how-to/scale.md), with:
@@ -88,7 +90,7 @@
  *   leads, follows the numbers of its leader replicas and other replicas
  *   keys           keys in its replicas (optional)
  *   disk_bytes     the size of the storage engine's files
- *   wal_bytes      the size of the allocated WAL segments
+ *   wal_bytes      the size of the allocated and the retained WAL segments
  *   disk_free_bytes
  *                  free disk space
  *   memory_bytes   resident memory
@@ -124,9 +126,9 @@
  *     lag          the leader's `chosen` minus this replica's `applied`; -1 if unknown
  *     rebuild      why the replica's state is not trusted (optional); the state is replaced
  *                  by a snapshot once another replica could lead in its place
- *     snapshot_percent, snapshot_bytes, snapshot_ms
- *                  the progress, bytes sent and duration of a snapshot transfer to the
- *                  replica (optional; reported only by the leader) */
+ *     snapshot_from, snapshot_percent, snapshot_bytes, snapshot_ms
+ *                  the sending node, progress, bytes sent and duration of a snapshot transfer
+ *                  to the replica (optional; reported by the group's members) */
 #ifndef SYNOD_CLI_ADMIN_STATUS_H
 #define SYNOD_CLI_ADMIN_STATUS_H
 

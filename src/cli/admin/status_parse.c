@@ -79,6 +79,8 @@ static bool read_cluster(struct cluster_status *o, json_t *j, json_error_t *erro
     o->epoch = epoch, o->self = self, o->replicas = replicas;
     o->certificate_expiry_s = json_integer_value(json_object_get(j, "certificate_expiry_s"));
     o->dead_node_timeout_ms = dead_node_timeout, o->moves_max = moves;
+    json_t *absence = json_object_get(j, "absence_limit_ms");
+    o->absence_limit_ms = json_is_integer(absence) ? json_integer_value(absence) : -1;
     json_t *stop = json_object_get(j, "safe_to_stop");
     const char *reason = json_string_value(json_object_get(stop, "reason"));
     o->safe_to_stop = json_is_true(json_object_get(stop, "safe"));

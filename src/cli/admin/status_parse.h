@@ -83,6 +83,7 @@ struct status_zones {
 struct cluster_status {
     char cluster[20], version[20], state[16];
     int64_t epoch, self, replicas, dead_node_timeout_ms, moves_max; /* -1 if not reported. */
+    int64_t absence_limit_ms;                                       /* Likewise. */
     /* The Unix time at which the replying node's TLS certificate expires; 0 without a
      * certificate. */
     int64_t certificate_expiry_s;

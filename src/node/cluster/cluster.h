@@ -436,12 +436,11 @@ uint64_t transfer_floor(const struct group *g);
 void transfer_on_begin(struct peer *p, struct bytes payload);
 void transfer_on_chunk(struct peer *p, struct bytes payload);
 void transfer_on_ack(struct peer *p, struct bytes payload);
-struct transfer_progress {
-    int percent;
-    uint64_t bytes, ms; /* bytes sent so far, and milliseconds since the transfer began */
-};
-/* Stores the progress of the snapshot that this group is sending to `node` in `out`. Returns false
- * if no such transfer is running. */
-bool transfer_progress(struct group *g, uint16_t node, struct transfer_progress *out);
+/* Fills in the snapshot that the local replica is receiving. Leaves `out` alone without one. */
+void transfer_describe_incoming(const struct group *g, struct wire_transfer *out);
+/* Returns the snapshot that the member on `node` is receiving, as far as this replica knows. */
+struct wire_transfer transfer_progress(struct group *g, uint16_t node);
+/* Returns true if the member on `node` is known to be sending a snapshot to another member. */
+bool transfer_is_sender(struct group *g, uint16_t node);
 
 #endif

@@ -251,13 +251,25 @@ static bool drop_learners(struct group *g)
     return true;
 }
 
+/* Removing a member would restart the snapshot that it is sending to a member that stays. */
+static bool removes_sender(struct group *g, const struct paxos_config *next)
+{
+    for (int i = 0; i < g->config.count && !MUTANT(drain_restarts_transfer); i++) {
+        uint16_t node = g->config.member[i].node;
+        if (paxos_config_member(next, node) < 0 && group_member_is_reachable(g, node) &&
+            transfer_is_sender(g, node))
+            return true;
+    }
+    return false;
+}
+
 static void reconcile_members(struct group *g)
 {
     bool ready;
     if (!may_change(g)) return;
     if (add_learners(g)) return;
     struct paxos_config next = next_config(g, &ready);
-    if (!ready || !is_safe(g, &next) || !keep_zones(g, &next)) return;
+    if (!ready || !is_safe(g, &next) || !keep_zones(g, &next) || removes_sender(g, &next)) return;
     if (!same_members(&next, &g->config))
         request_config(g, &next);
     else if (!is_target(g, g->node->identity.node))

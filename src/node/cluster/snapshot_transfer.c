@@ -10,7 +10,11 @@
  * A broken connection loses only the chunks that were not ingested yet. The leader announces the
  * same snapshot again, and the reply names the last key that the receiver has.
  *
- * The leader retains the log entries after the snapshot, regardless of the WAL's quota, until the
+ * A snapshot contains only chosen entries, so its sender need not remain the leader. A transfer
+ * that has begun continues through any change of leader, and the receiver rejects other snapshots
+ * meanwhile. Each side shows the other that it is alive, however long one of its steps takes.
+ *
+ * The sender retains the log entries after the snapshot, regardless of the WAL's quota, until the
  * receiver has caught up. A large group may write more than the quota during a transfer, and would
  * otherwise send one snapshot after another.
  *
@@ -26,6 +30,7 @@
 #include "shard/snapshot.h"
 
 #include <errno.h>
+#include <inttypes.h>
 
 #define WINDOW        4           /* unacknowledged chunks per receiver, within a data centre */
 #define QUEUE_BYTES   (16u << 20) /* above this many queued bytes, the receiver delays its acks */
@@ -34,8 +39,15 @@
 /* A stalled transfer is cancelled, because it prevents log truncation. */
 #define PROGRESS_TIMEOUT (30000 * MS)
 #define RETRY_AFTER      (1000 * MS)
-/* Without traffic the receiver repeats its request, as the leader may be new. */
-#define REQUEST_AGAIN_AFTER (2000 * MS)
+#define STALLED_AFTER    (2000 * MS) /* without traffic, the receiver asks for a sign of life */
+#define LOG_EVERY        (30000 * MS)
+/* The receiver waits for an unreachable sender for this share of the time that they have spent. */
+#define PATIENCE_DIVISOR 4
+
+static uint64_t seconds_since(const struct node *n, uint64_t at)
+{
+    return (n->now - at) / (1000 * MS);
+}
 
 /* ---- sender ---- */
 
@@ -46,10 +58,12 @@ struct sending {
     uint64_t id, position;
     uint64_t sent, acked; /* counts of chunks */
     uint64_t begin_at, begin_acked_at, progress_at, next_at;
-    uint64_t began_at, bytes;
+    uint64_t advanced_at; /* unlike progress_at, it ignores signs of life */
+    uint64_t began_at, logged_at, bytes;
     size_t chunk_bytes; /* the target size of the latest chunk */
     int percent;
     bool begin_acked, reading;
+    bool accepted; /* the receiver has agreed to install this snapshot */
 };
 
 /* A leader sends snapshots even before it serves. A member that lacks truncated entries cannot
@@ -74,6 +88,25 @@ void transfer_stop(struct group *g, struct group_peer *gp)
     mem_free(s);
 }
 
+/* A former leader finishes its transfer, unless its own data has become unreliable. */
+static bool may_continue(const struct sending *s)
+{
+    const struct group *g = s->group;
+    return may_send(g) || (s->accepted && g->shard && !g->rebuild.suspect &&
+                           !MUTANT(transfer_ends_with_leadership));
+}
+
+static void send_cancel(struct group *g, struct group_peer *gp, const char *cause)
+{
+    const struct sending *s = gp->sending;
+    if (s->accepted)
+        group_log(g->node, g->id, GROUP_EVENT_TRANSFER_FAILED,
+                  "cancelled the snapshot for node %u at %d %%, because %s; the leader starts "
+                  "another one if it is still needed",
+                  s->node, s->percent, cause);
+    transfer_stop(g, gp);
+}
+
 uint64_t transfer_floor(const struct group *g)
 {
     uint64_t floor = UINT64_MAX;
@@ -91,21 +124,12 @@ static void catch_up_tick(struct group *g, struct group_peer *gp)
 {
     uint64_t chosen = paxos_chosen(g->px), lag = chosen > gp->chosen ? chosen - gp->chosen : 0;
     bool due = g->node->now >= gp->catch_up_check_at;
-    if (gp->chosen >= g->shard->flushed || (due && lag >= gp->catch_up_lag)) {
+    if (gp->chosen >= group_flushed(g) || (due && lag >= gp->catch_up_lag)) {
         gp->catch_up_check_at = 0;
     } else if (due) {
         gp->catch_up_lag = lag;
         gp->catch_up_check_at = g->node->now + PROGRESS_TIMEOUT;
     }
-}
-
-bool transfer_progress(struct group *g, uint16_t node, struct transfer_progress *out)
-{
-    const struct group_peer *gp = g->transfer.active ? group_peer(g, node) : NULL;
-    const struct sending *s = gp ? gp->sending : NULL;
-    if (!s) return false;
-    *out = (struct transfer_progress){s->percent, s->bytes, (g->node->now - s->began_at) / MS};
-    return true;
 }
 
 static void send_begin(struct sending *s)
@@ -143,7 +167,7 @@ static void chunk_read(void *ctx, struct bytes chunk, int error)
                  "disk and INFO persistence",
                  g->id, s->node);
         struct group_peer *gp = group_peer(g, s->node);
-        if (gp) transfer_stop(g, gp);
+        if (gp) send_cancel(g, gp, "the local store cannot be read");
         (void)rebuild_on_read_error(g);
         return;
     }
@@ -259,7 +283,7 @@ static void send_start(struct group *g, struct group_peer *gp)
     s->out = out;
     s->id = io_random(n->io) | 1;
     s->position = snapshot_out_position(out);
-    s->progress_at = s->began_at = n->now;
+    s->progress_at = s->advanced_at = s->began_at = s->logged_at = n->now;
     gp->sending = s;
     gp->needs_snapshot = false;
     n->cluster.sending_count++;
@@ -278,6 +302,19 @@ static void send_start(struct group *g, struct group_peer *gp)
     send_begin(s);
 }
 
+/* Returns why the transfer must be cancelled, or NULL. A receiver that is only busy is given up
+ * only if the log that is retained for it has filled the disk. */
+static const char *obstacle_of(const struct sending *s, const struct group_peer *gp)
+{
+    const struct node *n = s->group->node;
+    if (!may_continue(s)) return "this replica no longer leads and is being rebuilt";
+    if (gp->replica != s->replica) return "that node's replica was replaced";
+    if (n->now > s->progress_at + PROGRESS_TIMEOUT) return "that node has not replied for 30 s";
+    if (n->wal_status.full && n->now > s->advanced_at + PROGRESS_TIMEOUT)
+        return "this node's disk is full and the transfer has not advanced for 30 s";
+    return NULL;
+}
+
 static void sender_tick(struct group *g, struct group_peer *gp)
 {
     struct node *n = g->node;
@@ -287,54 +324,105 @@ static void sender_tick(struct group *g, struct group_peer *gp)
         if (gp->needs_snapshot) send_start(g, gp);
         return;
     }
-    if (n->now > s->progress_at + PROGRESS_TIMEOUT || gp->replica != s->replica) {
-        transfer_stop(g, gp);
-        return;
+    const char *obstacle = obstacle_of(s, gp);
+    if (obstacle) return send_cancel(g, gp, obstacle);
+    if (s->accepted && n->now >= s->logged_at + LOG_EVERY) {
+        s->logged_at = n->now;
+        group_log(n, g->id, GROUP_EVENT_TRANSFER,
+                  "the snapshot for node %u is at %d %%: %" PRIu64 " bytes in %" PRIu64 " s",
+                  s->node, s->percent, s->bytes, seconds_since(n, s->began_at));
     }
     bool broken = s->begin_acked && p && p->up_since > s->begin_acked_at;
     if ((!s->begin_acked && n->now >= s->begin_at) || (broken && !s->reading)) send_begin(s);
     pump(s);
 }
 
-void transfer_on_ack(struct peer *p, struct bytes payload)
+/* Replies to WIRE_SNAP_STALLED. `s` is NULL if this node is not sending that snapshot. */
+static void on_receiver_stalled(struct peer *p, struct sending *s, const struct wire_snap *w)
 {
-    struct node *n = p->node;
-    struct wire_snap w;
-    struct group *g = wire_get_snap(payload, &w) ? group_find(n, w.group) : NULL;
-    struct group_peer *gp = g && g->px ? group_peer(g, p->id) : NULL;
-    if (!gp || !may_send(g)) return;
-    struct sending *s = gp->sending;
-    if (!w.id) { /* the member requests a snapshot, because the log cannot help it */
-        if (!s) group_peer_needs_snapshot(g, gp);
-        if (s && s->begin_acked && !s->reading)
-            send_begin(s); /* its acknowledgement was lost (seed 90133) */
-        return;
-    }
-    if (!s || s->id != w.id || w.sequence > s->sent) return;
-    if (w.status == WIRE_SNAP_DONE && s->position > gp->chosen) gp->chosen = s->position;
-    if (w.status == WIRE_SNAP_DONE || w.status == WIRE_SNAP_REFUSED) {
-        gp->snapshot_retry_at = n->now + RETRY_AFTER;
+    struct buf *out = peer_out(p->node, p->id);
+    if (s) s->progress_at = p->node->now;
+    if (s && !s->reading)
+        send_begin(s); /* a chunk or an acknowledgement was lost (seed 90133) */
+    else if (out)
+        wire_put_snap(out, WIRE_SNAP_CHUNK,
+                      &(struct wire_snap){.group = w->group,
+                                          .replica = w->replica,
+                                          .id = w->id,
+                                          .status = s ? WIRE_SNAP_CONTINUE : WIRE_SNAP_REFUSED});
+}
+
+static void on_transfer_ended(struct group *g, struct group_peer *gp, bool installed)
+{
+    struct node *n = g->node;
+    const struct sending *s = gp->sending;
+    gp->snapshot_retry_at = n->now + RETRY_AFTER;
+    gp->needs_snapshot &= !installed;
+    if (installed) {
+        if (s->position > gp->chosen) gp->chosen = s->position;
+        if (s->accepted)
+            group_log(n, g->id, GROUP_EVENT_TRANSFER,
+                      "node %u has installed the snapshot: %" PRIu64 " bytes in %" PRIu64 " s",
+                      s->node, s->bytes, seconds_since(n, s->began_at));
+        if (!may_send(g)) group_notify_checker(g, NODE_REPLICA_SENT_AS_FOLLOWER);
         transfer_stop(g, gp);
-        if (w.status == WIRE_SNAP_DONE) {
-            gp->catch_up_lag = UINT64_MAX;
-            gp->catch_up_check_at = n->now;
-        }
-        group_update_wal_floor(g);
-        return;
+        gp->catch_up_lag = UINT64_MAX;
+        gp->catch_up_check_at = n->now;
+    } else {
+        send_cancel(g, gp, "that node has rejected it; see its log");
     }
+    group_update_wal_floor(g);
+}
+
+static void on_receiver_progress(struct sending *s, const struct wire_snap *w)
+{
+    struct group *g = s->group;
+    struct node *n = g->node;
     s->progress_at = n->now;
-    bool begun = w.status == WIRE_SNAP_BEGUN;
-    if (begun == s->begin_acked) return; /* a duplicate, or a message from the broken connection */
+    if (!s->accepted)
+        group_log(n, g->id, GROUP_EVENT_TRANSFER,
+                  "sending a snapshot of position %" PRIu64 " to node %u, whose replica is new, "
+                  "is being rebuilt, or lacks entries that the log no longer has",
+                  s->position, s->node);
+    s->accepted = true;
+    bool begun = w->status == WIRE_SNAP_BEGUN;
+    /* a sign of life, a duplicate, or a message from the broken connection */
+    if (w->status == WIRE_SNAP_BUSY || begun == s->begin_acked) return;
     if (begun) {
         /* SNAP_BEGIN is repeated shortly */
-        if (s->reading || !snapshot_out_seek(s->out, w.bytes)) return;
+        if (s->reading || !snapshot_out_seek(s->out, w->bytes)) return;
         s->begin_acked = true;
         s->begin_acked_at = n->now;
-        if (w.bytes.size) group_notify_checker(g, NODE_REPLICA_SNAPSHOT_RESUMED);
-        s->sent = s->acked = w.sequence;
+        if (w->bytes.size) group_notify_checker(g, NODE_REPLICA_SNAPSHOT_RESUMED);
+        s->sent = s->acked = w->sequence;
     }
-    if (w.sequence > s->acked) s->acked = w.sequence;
+    if (w->sequence > s->acked) {
+        s->acked = w->sequence;
+        s->advanced_at = n->now;
+    }
     pump(s);
+}
+
+void transfer_on_ack(struct peer *p, struct bytes payload)
+{
+    struct wire_snap w;
+    if (!wire_get_snap(payload, &w)) return;
+    struct group *g = group_find(p->node, w.group);
+    struct group_peer *gp = g && g->px ? group_peer(g, p->id) : NULL;
+    struct sending *s = gp && gp->sending && gp->sending->id == w.id ? gp->sending : NULL;
+    if (w.status == WIRE_SNAP_STALLED) return on_receiver_stalled(p, s, &w);
+    /* the member requests a snapshot, because the log cannot help it */
+    if (!w.id && gp && may_send(g)) {
+        if (!gp->sending)
+            group_peer_needs_snapshot(g, gp);
+        else if (gp->sending->begin_acked && !gp->sending->reading)
+            send_begin(gp->sending); /* it has restarted or given up */
+    }
+    if (!s || w.sequence > s->sent) return;
+    if (w.status == WIRE_SNAP_DONE || w.status == WIRE_SNAP_REFUSED)
+        on_transfer_ended(g, gp, w.status == WIRE_SNAP_DONE);
+    else
+        on_receiver_progress(s, &w);
 }
 
 /* ---- receiver ---- */
@@ -351,7 +439,11 @@ struct installing {
     uint16_t from;
     uint64_t id;
     uint64_t sequence; /* number of chunks ingested */
-    uint64_t received_at;
+    uint64_t position, bytes;
+    uint64_t began_at, signal_at; /* signal_at: when to send BUSY or STALLED next */
+    uint64_t received_at; /* of the last frame, or when the last step ended if that was later */
+    int percent;
+    bool cancelled;    /* by the sender */
     struct list queue; /* chunks that wait for the current ingest */
     uint32_t queued;
     size_t queued_bytes;
@@ -399,6 +491,15 @@ static void install_end(struct group *g)
     mem_free(i);
 }
 
+static void install_abandon(struct installing *i, const char *cause)
+{
+    struct group *g = i->group;
+    group_log(g->node, g->id, GROUP_EVENT_TRANSFER_FAILED,
+              "abandoned the snapshot from node %u at %d %%, because %s; the transfer starts again",
+              i->from, i->percent, cause);
+    install_end(g);
+}
+
 static void install_failed(struct installing *i, int error)
 {
     struct group *g = i->group;
@@ -429,8 +530,10 @@ static void install_complete(struct installing *i)
     }
     group_installed(g, &config);
     n->stats.snapshots_received++;
-    trace_line("group %u: snapshot of position %llu is installed", g->id,
-               (unsigned long long)s->applied);
+    group_log(n, g->id, GROUP_EVENT_TRANSFER,
+              "installed the snapshot of position %" PRIu64 " from node %u: %" PRIu64
+              " bytes in %" PRIu64 " s",
+              s->applied, i->from, i->bytes, seconds_since(n, i->began_at));
     send_ack(g, i->from, i->id, i->sequence, WIRE_SNAP_DONE, (struct bytes){0});
     install_end(g);
 }
@@ -466,6 +569,8 @@ static void on_chunk_ingested(void *ctx, int error)
         return;
     }
     i->sequence++;
+    i->received_at = i->group->node->now;
+    i->percent = snapshot_in_percent(i->in);
     send_progress(i);
     install_next(i);
 }
@@ -481,6 +586,7 @@ static void install_next(struct installing *i)
         struct chunk *c = LIST_OF(l, struct chunk, link);
         i->queued--;
         i->queued_bytes -= c->bytes.size;
+        i->bytes += c->bytes.size;
         i->busy = true;
         snapshot_in_chunk(i->in, c->bytes, on_chunk_ingested, i);
         mem_free(c);
@@ -497,6 +603,8 @@ static void install_begun(void *ctx, int error)
         return;
     }
     i->begun = true;
+    i->received_at = i->group->node->now;
+    group_release_before_snapshot(i->group);
     if (snapshot_in_complete(i->in)) /* a witness needs no chunks */
         install_next(i);
     else
@@ -532,8 +640,8 @@ static void install_start(struct installing *i)
 }
 
 /* Handles a SNAP_BEGIN during an installation. For the same snapshot it replies with the progress.
- * Another snapshot replaces the current one once no I/O is in progress. Returns false if the caller
- * should start a new installation. */
+ * Another snapshot from the same node replaces the current one once no I/O is in progress. Returns
+ * false if the caller should start a new installation. */
 static bool handle_repeated_begin(struct group *g, uint16_t from, uint64_t id)
 {
     struct installing *i = g->transfer.installing;
@@ -545,8 +653,12 @@ static bool handle_repeated_begin(struct group *g, uint16_t from, uint64_t id)
             send_ack(g, from, id, i->sequence, WIRE_SNAP_BEGUN, snapshot_in_last_key(i->in));
         return true;
     }
+    if (i->from != from && !MUTANT(new_leader_restarts_transfer)) {
+        send_ack(g, from, id, 0, WIRE_SNAP_REFUSED, (struct bytes){0});
+        return true;
+    }
     if (i->busy) return true;
-    install_end(g);
+    install_abandon(i, "a newer snapshot has replaced it");
     return false;
 }
 
@@ -576,12 +688,15 @@ void transfer_on_begin(struct peer *p, struct bytes payload)
     i->group = g;
     i->from = p->id;
     i->id = w.id;
-    i->received_at = n->now;
+    i->position = r.applied;
+    i->received_at = i->began_at = n->now;
     buf_append_bytes(&i->header, w.bytes);
     list_init(&i->queue);
     g->transfer.installing = i;
     n->cluster.installing_count++;
     group_mark_active(g);
+    group_log(n, g->id, GROUP_EVENT_TRANSFER,
+              "receiving a snapshot of position %" PRIu64 " from node %u", r.applied, p->id);
     install_start(i);
 }
 
@@ -591,9 +706,11 @@ void transfer_on_chunk(struct peer *p, struct bytes payload)
     struct wire_snap w;
     struct group *g = wire_get_snap(payload, &w) ? group_find(n, w.group) : NULL;
     struct installing *i = g ? g->transfer.installing : NULL;
-    if (!i || i->id != w.id || i->from != p->id || !i->begun) return;
+    if (!i || i->id != w.id || i->from != p->id) return;
+    i->cancelled |= w.status == WIRE_SNAP_REFUSED;
+    if (!i->begun) return;
     i->received_at = n->now;
-    /* a gap; the receiver later requests a resend */
+    /* a sign of life, or a gap for which the receiver later requests a resend */
     if (w.sequence != i->sequence + i->queued + i->busy + 1) return;
     /* the sender exceeded its window */
     if (i->queued_bytes > QUEUE_BYTES + WINDOW * (size_t)SNAPSHOT_CHUNK_MAX) return;
@@ -609,6 +726,43 @@ void transfer_on_chunk(struct peer *p, struct bytes payload)
 
 /* ---- both sides ---- */
 
+void transfer_describe_incoming(const struct group *g, struct wire_transfer *out)
+{
+    const struct installing *i = g->transfer.installing;
+    if (!i) return;
+    out->from = i->from;
+    out->percent = (uint8_t)i->percent;
+    out->position = i->position;
+    out->bytes = i->bytes;
+    out->ms = (g->node->now - i->began_at) / MS;
+}
+
+struct wire_transfer transfer_progress(struct group *g, uint16_t node)
+{
+    struct node *n = g->node;
+    struct wire_transfer t = {0};
+    const struct group_peer *gp = group_peer(g, node);
+    const struct sending *s = gp ? gp->sending : NULL;
+    if (node == n->identity.node)
+        transfer_describe_incoming(g, &t);
+    else if (s)
+        t = (struct wire_transfer){n->identity.node, (uint8_t)s->percent, s->position, s->bytes,
+                                   (n->now - s->began_at) / MS};
+    else if (gp && gp->transfer.from != n->identity.node && node_is_reachable(n, node))
+        t = gp->transfer;
+    return t;
+}
+
+bool transfer_is_sender(struct group *g, uint16_t node)
+{
+    for (int i = 0; i < g->config.count; i++) {
+        uint16_t receiver = g->config.member[i].node;
+        if (ring_group_is_target(&g->row, receiver) && transfer_progress(g, receiver).from == node)
+            return true;
+    }
+    return false;
+}
+
 void transfer_end(struct group *g)
 {
     for (int i = 0; i < GROUP_PEERS; i++) transfer_stop(g, &g->peer[i]);
@@ -616,12 +770,27 @@ void transfer_end(struct group *g)
     install_end(g);
 }
 
-/* The timeout is short if the sender no longer leads, and long otherwise, because the sender may
- * only be slow. */
+/* The timeout is shorter if another leader could replace an unreachable sender. */
 static bool install_timed_out(const struct installing *i, uint16_t leader)
 {
-    uint64_t timeout = leader && leader != i->from ? RETRY_AFTER : PROGRESS_TIMEOUT;
-    return !i->busy && i->group->node->now > i->received_at + timeout;
+    struct node *n = i->group->node;
+    uint64_t patience = RETRY_AFTER + (i->received_at - i->began_at) / PATIENCE_DIVISOR;
+    bool is_replaceable = leader && leader != i->from && !node_is_reachable(n, i->from);
+    uint64_t timeout = is_replaceable && patience < PROGRESS_TIMEOUT ? patience : PROGRESS_TIMEOUT;
+    return n->now > i->received_at + timeout;
+}
+
+/* Shows the sender that this node is alive. Once the sender is silent, also makes it resume. */
+static void send_signal(struct installing *i)
+{
+    struct node *n = i->group->node;
+    bool stalled =
+        !i->busy && n->now >= i->received_at + STALLED_AFTER + node_allowance(n, i->from);
+    bool working = (i->busy || !i->begun) && !MUTANT(busy_receiver_is_silent);
+    if (n->now < i->signal_at || !(stalled || working)) return;
+    i->signal_at = n->now + RETRY_AFTER;
+    send_ack(i->group, i->from, i->id, 0, stalled ? WIRE_SNAP_STALLED : WIRE_SNAP_BUSY,
+             (struct bytes){0});
 }
 
 static void install_tick(struct group *g)
@@ -634,15 +803,14 @@ static void install_tick(struct group *g)
         if (i && !i->busy) install_end(g);
         return;
     }
-    if (i) {
-        install_start(i);
-        i = g->transfer.installing;
-        if (i && install_timed_out(i, leader)) install_end(g);
-        i = g->transfer.installing;
-        if (i && n->now < i->received_at + REQUEST_AGAIN_AFTER + node_allowance(n, i->from)) return;
-    }
-    /* Request a snapshot again, because the sender may have lost its leadership or its state. A
-     * sender that is still sending ignores the request. */
+    if (i) install_start(i);
+    i = g->transfer.installing;
+    if (i && !i->busy && i->cancelled)
+        install_abandon(i, "that node has cancelled it or has restarted");
+    else if (i && !i->busy && install_timed_out(i, leader))
+        install_abandon(i, "that node has stopped sending");
+    else if (i)
+        return send_signal(i);
     if (n->now < g->transfer.request_at || !leader || leader == n->identity.node) return;
     g->transfer.request_at = n->now + RETRY_AFTER;
     send_ack(g, leader, 0, 0, WIRE_SNAP_CONTINUE, (struct bytes){0});
@@ -669,10 +837,7 @@ void transfer_tick(struct group *g)
     g->transfer.active = false;
     for (int i = 0; i < GROUP_PEERS; i++) {
         struct group_peer *gp = &g->peer[i];
-        if (!may_send(g)) {
-            transfer_stop(g, gp);
-            gp->needs_snapshot = false;
-        }
+        if (!may_send(g)) gp->needs_snapshot = false;
         if (gp->node && (gp->needs_snapshot || gp->sending)) sender_tick(g, gp);
         if (gp->catch_up_check_at) catch_up_tick(g, gp);
         g->transfer.active |= gp->needs_snapshot || gp->sending || gp->catch_up_check_at;

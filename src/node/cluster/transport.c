@@ -808,7 +808,8 @@ static void state_of(struct group *g, struct wire_state *s)
     s->replica = g->replica;
     s->chosen = group_durable_chosen(g);
     s->flushed = group_flushed(g);
-    s->log_first = wal_first(g->node->wal, g->id);
+    s->log_first = wal_first_readable(g->node->wal, g->id);
+    transfer_describe_incoming(g, &s->transfer);
     s->leads = group_serves(g);
     s->has_lease = s->leads && paxos_lease_end(g->px) > io_now(g->node->io);
     s->suspect = g->rebuild.suspect != REPLICA_HEALTHY || (!g->shard && paxos_is_voter(g->px));

@@ -20,6 +20,8 @@ static const struct {
     [GROUP_EVENT_MOVE] = {LOG_LEVEL_INFO, "steps of replica moves happened"},
     [GROUP_EVENT_RESIZE] = {LOG_LEVEL_INFO, "steps of splits and merges happened"},
     [GROUP_EVENT_DROPPED] = {LOG_LEVEL_INFO, "replicas left this node"},
+    [GROUP_EVENT_TRANSFER] = {LOG_LEVEL_INFO, "steps of snapshot transfers happened"},
+    [GROUP_EVENT_TRANSFER_FAILED] = {LOG_LEVEL_WARN, "snapshot transfers were cancelled"},
 };
 
 /* The kinds under which SYNOD EVENTS shows the events that every node sees. */

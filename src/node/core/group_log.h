@@ -21,6 +21,8 @@ enum group_event {
     GROUP_EVENT_MOVE,
     GROUP_EVENT_RESIZE, /* a split or a merge */
     GROUP_EVENT_DROPPED,
+    GROUP_EVENT_TRANSFER, /* the start, progress or end of a snapshot transfer */
+    GROUP_EVENT_TRANSFER_FAILED,
     GROUP_EVENTS
 };
 

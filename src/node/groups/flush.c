@@ -2,6 +2,8 @@
  * time. */
 #include "node/core/memory_budget.h"
 #include "node/groups/groups.h"
+#include "node/replica/backpressure.h"
+#include "node/replica/log_hooks.h"
 
 #define CHECK_INTERVAL             (50 * MS)
 #define IDLE_CHECK_INTERVAL        (500 * MS) /* another program may fill the disk */
@@ -77,6 +79,17 @@ static void update_follower_stalls(struct node *n, size_t total, bool failing)
     f->entry_stall = f->write_stall && (total > most + most / 4 || !budget_available(n));
 }
 
+void groups_resume_fetches(struct node *n)
+{
+    if (!n->replicas.has_delayed_fetches || !backpressure_has_eased(n)) return;
+    n->replicas.has_delayed_fetches = false;
+    for (uint32_t i = 0; i < n->group_count; i++) {
+        struct group *g = n->group[i];
+        if (g->wal.fetch_from) group_fetch(g, g->wal.fetch_from);
+        g->wal.fetch_from = 0;
+    }
+}
+
 static bool has_failing_flush(const struct group *g)
 {
     uint64_t retry_at = g->retention.flush_retry_at;
@@ -123,7 +136,7 @@ static bool is_check_urgent(const struct node *n)
  * flushes a group that retains its oldest segment. */
 static bool may_flush_for_wal(const struct group *g)
 {
-    return g && g->shard && !g->lifecycle.dropping && g->node->now >= g->retention.flush_retry_at;
+    return g && g->px && !g->lifecycle.dropping && g->node->now >= g->retention.flush_retry_at;
 }
 
 void groups_flush_tick(struct node *n)
@@ -158,10 +171,18 @@ void groups_flush_tick(struct node *n)
         begun = group_flush(largest);
     } else if (wal_pressure(n->wal, &oldest) && may_flush_for_wal(group_find(n, oldest))) {
         struct group *g = group_of(n, oldest);
-        /* A flush frees no segment whose entries a snapshot's receiver or a feature needs. */
-        begun = n->hooks.replica->log_needed(g) > g->shard->flushed && group_flush(g);
-        if (!begun) group_update_wal_floor(g);
+        /* A flush frees no segment whose entries a feature needs. */
+        begun = log_hooks_needed(g) > group_flushed(g) && group_flush(g);
+        if (!begun) group_relieve_wal(g);
     }
     if (!begun && n->wal_status.full && n->now >= n->storage.flush.reclaim_at)
         reclaim_disk_space(n, largest);
+}
+
+/* Nodes die and data shrinks without any event in the groups that retain log for them. */
+void groups_retention_tick(struct node *n)
+{
+    if (!retention_review(n)) return;
+    for (uint32_t i = 0; i < n->group_count; i++)
+        if (n->group[i]->px) group_update_wal_floor(n->group[i]);
 }

@@ -113,6 +113,11 @@ struct pin *groups_find_pin(const struct node *n, uint64_t snapshot_id, uint16_t
 /* ---- inspect.c, flush.c, scrub.c, shadow.c ---- */
 void groups_check(struct node *n);
 void groups_flush_tick(struct node *n);
+/* Sends the requests for entries that replicas have withheld, once there is memory for them
+ * (replica/backpressure.h). Call it at the end of each event loop iteration. */
+void groups_resume_fetches(struct node *n);
+/* Releases the log that is no longer worth retaining for other nodes. */
+void groups_retention_tick(struct node *n);
 void scrub_init(struct node *n);
 void scrub_free(struct node *n);
 void scrub_tick(struct node *n);

@@ -16,7 +16,7 @@ bool node_group(struct node *n, uint32_t group, struct node_group_view *out)
                                     .promised = paxos_promised(g->px),
                                     .chosen = paxos_chosen(g->px),
                                     .accepted = paxos_next_position(g->px) - 1,
-                                    .log_first = wal_first(n->wal, group),
+                                    .log_first = wal_first_readable(n->wal, group),
                                     .installing = g->shard == NULL,
                                     .suspect = g->rebuild.suspect != REPLICA_HEALTHY,
                                     .replica = g->replica,

@@ -32,6 +32,7 @@ static bool must_wait(const struct group *g)
 
 static void fetch_later(struct group *g, uint16_t replica)
 {
+    if (!g->wal.fetch_from) group_notify_checker(g, NODE_REPLICA_DELAYED);
     g->wal.fetch_from = replica;
     g->node->replicas.has_delayed_fetches = true;
 }
@@ -68,13 +69,7 @@ bool backpressure_rejects(struct group *g, const struct paxos_message *m)
     return true;
 }
 
-void backpressure_end_iteration(struct node *n)
+bool backpressure_has_eased(const struct node *n)
 {
-    if (!n->replicas.has_delayed_fetches || is_exhausted(n) || is_strained(n)) return;
-    n->replicas.has_delayed_fetches = false;
-    for (uint32_t i = 0; i < n->group_count; i++) {
-        struct group *g = n->group[i];
-        if (g->wal.fetch_from) group_fetch(g, g->wal.fetch_from);
-        g->wal.fetch_from = 0;
-    }
+    return !is_exhausted(n) && !is_strained(n);
 }

@@ -17,11 +17,11 @@
 #include "node/replica/group.h"
 
 /* Returns true if the local replica must not send this request for entries now. The request is
- * then repeated by backpressure_end_iteration. */
+ * then repeated by groups_resume_fetches. */
 bool backpressure_withholds(struct group *g, const struct paxos_message *m);
 /* Returns true if the local replica must ignore this incoming message. */
 bool backpressure_rejects(struct group *g, const struct paxos_message *m);
-/* Requests the missing entries once there is memory for them. */
-void backpressure_end_iteration(struct node *n);
+/* Returns true if the node has the memory to request entries again. */
+bool backpressure_has_eased(const struct node *n);
 
 #endif

@@ -7,7 +7,8 @@
 /* If many groups catch up at once, their messages share this size. */
 #define LEARN_BYTES_SHARED (4u << 20)
 #define LEARN_BYTES_MIN    (16u << 10)
-#define QUEUED_BYTES_MAX   (4u << 20)  /* nothing is read for a node to which more is queued */
+#define QUEUED_BYTES_MAX   (4u << 20) /* nothing is read for a node to which more is queued */
+#define DETOUR_TIMEOUT     (3000 * MS) /* without progress from another replica, a snapshot is sent */
 #define LOST_AFTER         (1000 * MS) /* without an acknowledgement, a stream starts again */
 
 struct learn {
@@ -18,6 +19,57 @@ struct learn {
     uint16_t node;
     uint16_t from; /* the local replica's id; it may be replaced during the read */
 };
+
+/* ---- entries that the leader lacks ---- */
+
+static bool has_entry(const struct group_peer *gp, uint64_t position)
+{
+    return gp->log_first && gp->log_first <= position && position <= gp->chosen;
+}
+
+/* Returns another reachable replica that has reported the chosen entry at `position`, or NULL. */
+static const struct group_peer *find_source(const struct group *g, uint64_t position)
+{
+    for (const struct group_peer *gp = g->peer; gp < g->peer + GROUP_PEERS; gp++)
+        if (gp->node && gp->replica == group_replica_on(g, gp->node) && has_entry(gp, position) &&
+            node_is_reachable(g->node, gp->node))
+            return gp;
+    return NULL;
+}
+
+/* Returns true if the member should get the entries from another replica, instead of a snapshot.
+ * That replica's WAL may be damaged, so the member must make progress. */
+static bool may_use_detour(struct group *g, struct group_peer *gp, uint64_t position)
+{
+    struct unserved_fetch *u = &gp->unserved;
+    uint64_t now = g->node->now, allowance = node_allowance(g->node, gp->node);
+    if (position != u->position || now > u->requested_at + LOST_AFTER + allowance) u->since = now;
+    u->position = position;
+    u->requested_at = now;
+    return find_source(g, position) && now < u->since + DETOUR_TIMEOUT + 2 * allowance &&
+           !MUTANT(new_leader_loses_log);
+}
+
+/* Makes a follower fetch from another replica if its leader has not got the entries. Paxos then
+ * continues with that replica for as long as it makes progress. */
+static void start_detour(struct group *g)
+{
+    struct node *n = g->node;
+    uint64_t position = paxos_chosen(g->px) + 1;
+    if (paxos_known_chosen(g->px) < position || paxos_installing(g->px)) return;
+    const struct group_peer *leader = group_peer(g, group_leader_node(g));
+    if (!leader || leader->chosen < position || has_entry(leader, position)) return;
+    const struct group_peer *source = find_source(g, position);
+    if (!source || !group_due(g, g->wal.detour_at)) return;
+    if (position == g->wal.detour_position) {
+        group_fetch(g, source->replica);
+        group_notify_checker(g, NODE_REPLICA_DETOURED);
+    }
+    g->wal.detour_position = position;
+    g->wal.detour_at =
+        n->now + n->config.timing.election_ms * MS / 4 + node_allowance(n, source->node);
+    group_schedule_tick(g, g->wal.detour_at);
+}
 
 /* ---- one message ---- */
 
@@ -75,11 +127,14 @@ static void learn_done(void *ctx, struct wal_read *r, const struct wal_record *r
     g->node->replicas.learn_count--;
     if (gp && !count && g->px) {
         gp->catch_up = (struct catch_up){0};
-        group_peer_needs_snapshot(g, gp); /* the WAL has a gap: only older entries remain */
+        /* the WAL has a gap: only older entries remain */
+        if (!r->may_retry) group_peer_needs_snapshot(g, gp);
     } else if (count && g->px && g->replica == l->from) {
         size_t bytes = learn_send(l, records, count) + count * sizeof(struct paxos_entry);
         pace_settle(g->node, l->node, r->bytes_max, bytes);
         g->node->stats.catch_up_log_bytes += bytes;
+        if (r->position < wal_first(g->node->wal, g->id))
+            group_notify_checker(g, NODE_REPLICA_SERVED_RETAINED);
         if (gp && gp->catch_up.next == r->position)
             stream_advance(g, gp, count, bytes);
         else if (gp)
@@ -94,9 +149,9 @@ static bool learn_start(struct group *g, struct group_peer *gp, uint16_t to, uin
                         size_t bytes_max)
 {
     struct node *n = g->node;
-    uint64_t first = wal_first(n->wal, g->id), chosen = paxos_chosen(g->px);
+    uint64_t first = wal_first_readable(n->wal, g->id), chosen = paxos_chosen(g->px);
     if (!first || position < first) {
-        if (gp) group_peer_needs_snapshot(g, gp);
+        if (gp && !may_use_detour(g, gp, position)) group_peer_needs_snapshot(g, gp);
         return false;
     }
     uint64_t last = position + PAXOS_ENTRIES_MAX - 1; /* the receiver rejects longer messages */
@@ -156,6 +211,7 @@ static void stream_pump(struct group *g, struct group_peer *gp)
 
 void catch_up_continue(struct group *g)
 {
+    start_detour(g);
     for (struct group_peer *gp = g->peer; gp < g->peer + GROUP_PEERS; gp++) {
         if (gp->catch_up.next && stream_is_lost(g, gp)) gp->catch_up = (struct catch_up){0};
         if (gp->catch_up.next) stream_pump(g, gp);

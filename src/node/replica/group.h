@@ -79,15 +79,17 @@ struct group_peer {
     uint16_t node;    /* 0: unused element */
     uint64_t since;   /* when this record was created */
     uint16_t replica; /* last reported replica id; 0: the node has no replica */
-    uint64_t chosen, applied, flushed, reported_at;
-    bool leads;     /* it reported that it serves the group as leader */
-    bool has_lease; /* it reported a valid lease, so no other leader exists */
-    bool suspect;   /* it reported that its data is unreliable */
+    uint64_t chosen, applied, flushed, log_first, reported_at;
+    struct wire_transfer transfer; /* the snapshot that it reported to be receiving */
+    bool leads;                    /* it reported that it serves the group as leader */
+    bool has_lease;                /* it reported a valid lease, so no other leader exists */
+    bool suspect;                  /* it reported that its data is unreliable */
     /* If the other replica's data is unreliable and must be replaced: the lowest log index that a
      * snapshot sent to it must cover. */
     uint64_t snapshot_position_min;
     struct catch_up catch_up;
     struct last_learn last_learn;
+    struct unserved_fetch unserved;
     bool reading;            /* log entries are being read from the WAL for it */
     bool needs_snapshot;     /* it needs entries that the WAL no longer has */
     uint64_t create_sent_at; /* when a CREATE frame was last sent to it */

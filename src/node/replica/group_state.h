@@ -63,6 +63,9 @@ struct group_wal {
     struct group *synced_next;
     uint32_t learns;     /* WAL reads in progress for lagging followers */
     uint16_t fetch_from; /* the replica to which a request is delayed (backpressure.c); 0: none */
+    /* The position that this replica lacked when it last looked for a source other than its leader,
+     * and the time of the next such request (catch_up.c). */
+    uint64_t detour_position, detour_at;
 };
 
 /* The entries from the WAL that are on their way to a distant replica (catch_up.c). */
@@ -79,6 +82,12 @@ struct catch_up {
 struct last_learn {
     uint64_t first, end;
     uint64_t sent_at;
+};
+
+/* A replica's repeated request for entries that only another replica's WAL has (catch_up.c). */
+struct unserved_fetch {
+    uint64_t position;
+    uint64_t since, requested_at;
 };
 
 /* A ring buffer of Paxos messages that wait until a WAL write is durable (group.c). */

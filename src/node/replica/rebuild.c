@@ -31,7 +31,7 @@ void rebuild_reset(struct group *g)
 /* A replica that was dead may need a snapshot without anybody having noticed yet. */
 static bool can_catch_up(const struct group *g, const struct group_peer *gp)
 {
-    uint64_t first = wal_first(g->node->wal, g->id);
+    uint64_t first = wal_first_readable(g->node->wal, g->id);
     if (!first && g->shard) first = g->shard->applied + 1;
     return gp->applied && (gp->applied + 1 >= first || MUTANT(stale_replica_counts_as_copy));
 }

@@ -35,9 +35,8 @@ struct replica_hooks {
      * the entry merges two groups and this replica cannot perform that merge. */
     bool (*can_apply)(struct group *g, const struct paxos_entry *e);
     void (*member_left)(struct group *g, struct group_peer *gp);
-    /* Returns the oldest log index that must be kept for followers that are now receiving a
-     * snapshot, and for features (log_hooks.h). */
-    uint64_t (*log_needed)(const struct group *g);
+    /* Returns the oldest log index that must be kept for the receivers of snapshots. */
+    uint64_t (*transfer_floor)(const struct group *g);
     waits_wake *wake; /* a key that a blocked client waits for was written */
     /* pubsub_publish and pubsub_is_confirmed (frontend/pubsub/pubsub_bus.h) */
     int64_t (*publish)(struct node *n, struct bytes messages, struct bytes stamps,
@@ -155,6 +154,19 @@ bool group_wal_covers_applied(
     const struct group *g); /* true if all applied entries are durable in the local WAL */
 /* Recomputes the oldest log index of this group that the node's write-ahead log must still keep. */
 void group_update_wal_floor(struct group *g);
+/* Call if the group's entries keep the WAL over its quota, and no flush could be started. */
+void group_relieve_wal(struct group *g);
+/* Call once the engine durably marks the replica as installing a snapshot. Recovery then no longer
+ * needs its chosen entries. */
+void group_release_before_snapshot(struct group *g);
+/* Measures the WAL's write rate once per second. Returns true if the floors of all groups should
+ * then be updated. */
+bool retention_review(struct node *n);
+/* Returns the time in which the recent writes would fill the room for this node's WAL. */
+uint64_t retention_window_ms(const struct node *n);
+/* Returns for how long a node may stay away and still catch up from the log: the shortest window of
+ * a reachable node, and at most the dead-node timeout. */
+uint64_t retention_absence_limit_ms(struct node *n);
 /* Frees the flushes that are remembered for a witness. Call it when the shard is replaced. */
 void group_forget_witness_starts(struct group *g);
 /* Starts a flush of the group's memtable. Returns false if a flush is not allowed now or there is

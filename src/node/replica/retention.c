@@ -2,11 +2,21 @@
  * replica, the progress of its peers, and the flushes to the storage engine. */
 #include "node/replica/replica.h"
 #include "node/core/event_log.h"
+#include "node/replica/log_hooks.h"
 #include "base/assert.h"
 #include "base/mem.h"
 #include "base/mutant.h"
 
 #include <errno.h>
+
+#define REVIEW_EVERY   (1000 * MS)
+#define RATE_SMOOTHING 8 /* the write rate is an average over about this many reviews */
+#define WARNING_EVERY  (60000 * MS)
+
+static uint64_t smaller(uint64_t a, uint64_t b)
+{
+    return a < b ? a : b;
+}
 
 /* Only chosen hints in durable WAL records count. Peers truncate their logs based on this value, so
  * it must exclude entries that the others chose while the local write was still in flight. */
@@ -95,6 +105,8 @@ void group_peer_state(struct group *g, uint16_t node, const struct wire_state *s
     if (s->chosen > gp->chosen) gp->chosen = s->chosen;
     if (s->flushed > gp->flushed) gp->flushed = s->flushed;
     gp->applied = s->applied;
+    gp->log_first = s->log_first;
+    gp->transfer = s->transfer;
     gp->leads = s->leads;
     gp->has_lease = s->has_lease;
     gp->suspect = s->suspect;
@@ -154,39 +166,140 @@ static uint64_t update_witness_start(struct group *g)
     return r->next_witness_start.position ? r->next_witness_start.position : s->flushed;
 }
 
-/* An entry may be deleted once it is flushed locally and every member has it or is receiving a
- * snapshot.
+/* Returns the size of a log that costs as much as a snapshot. Beyond the transfer of the data, a
+ * snapshot deletes the receiver's old data and leaves the group with one copy fewer meanwhile. */
+static uint64_t copy_bytes(const struct group *g)
+{
+    const struct key_counts *counts = &g->shard->key_counts;
+    uint64_t bytes = 0;
+    for (uint8_t db = 0; db < counts->dbs; db++) bytes += (uint64_t)key_counts_bytes(counts, db);
+    if (g->node->config.assumed_copy_bytes) return g->node->config.assumed_copy_bytes;
+    return bytes + bytes / 2;
+}
+
+/* Returns the first position that is worth keeping for another member, or UINT64_MAX.
  *
- * For lagging members, entries are kept as long as the WAL quota allows. After that such members
- * get a snapshot from a leader. Entries that no majority has yet are kept regardless of the quota:
- * one may be a membership change, and a future leader under that membership can learn it only from
- * this log (seed 15000521).
+ * Entries within the WAL's quota always are. Beyond it, they are kept until the member's node is
+ * dead or a snapshot would be cheaper. A reachable member whose entries are already gone will get
+ * a snapshot, and then needs the entries after it. */
+static uint64_t wanted_by(struct group *g, const struct group_peer *gp)
+{
+    struct node *n = g->node;
+    uint64_t has = gp->transfer.position > gp->chosen ? gp->transfer.position : gp->chosen;
+    if (gp->reported_at && has + 1 < wal_first_readable(n->wal, g->id) &&
+        !node_is_reachable(n, gp->node))
+        return UINT64_MAX;
+    struct wal_backlog backlog = wal_backlog(n->wal, g->id, has + 1);
+    if (!backlog.retained_bytes) return has + 1;
+    if (MUTANT(log_not_retained)) return UINT64_MAX;
+    if (is_dead_or_removed(n, gp->node) && !MUTANT(log_retained_for_dead_node)) return UINT64_MAX;
+    bool is_cheaper = backlog.bytes <= copy_bytes(g) || MUTANT(log_outgrows_copy);
+    return is_cheaper ? has + 1 : UINT64_MAX;
+}
+
+/* Returns the first position that must stay even if the disk fills up, given the first one that
+ * recovery needs.
  *
- * A group with a witness always keeps the entries for all members. A majority may consist of one
- * data replica and the witness, so if that replica loses its disk, the witness's log is the only
- * source for the other one. */
+ * Entries that no majority has yet must stay: one may be a membership change, and a future leader
+ * under that membership can learn it only from this log (seed 15000521). So must those after a
+ * snapshot that this replica sends, or the receiver could need one snapshot after another.
+ *
+ * A group with a witness keeps the entries for all members. A majority may consist of one data
+ * replica and the witness, so if that replica loses its disk, the witness's log is the only source
+ * for the other one. */
+static uint64_t first_required(struct group *g, uint64_t first)
+{
+    struct node *n = g->node;
+    uint64_t has = group_majority_durable(g);
+    if (has_witness(g) && !n->identity.witness && !MUTANT(witness_has_no_start))
+        has = smaller(has, update_witness_start(g));
+    else
+        group_forget_witness_starts(g);
+    if (has_witness(g) && !MUTANT(witness_forgets)) has = smaller(has, group_all_durable(g, true));
+    return smaller(smaller(first, has + 1), n->hooks.replica->transfer_floor(g));
+}
+
 void group_update_wal_floor(struct group *g)
 {
     struct node *n = g->node;
-    uint32_t oldest_group;
     if (!g->shard) return;
-    bool within_quota = !wal_pressure(n->wal, &oldest_group) || oldest_group != g->id;
-    uint64_t floor = g->shard->flushed + 1, needed = n->hooks.replica->log_needed(g);
-    uint64_t known = group_majority_durable(g);
-    uint64_t all_durable = has_witness(g) ? group_all_durable(g, true) : UINT64_MAX;
-    if (has_witness(g) && !n->identity.witness && !MUTANT(witness_has_no_start))
-        floor = update_witness_start(g) + 1;
-    else
-        group_forget_witness_starts(g);
-    if (needed < floor) floor = needed;
-    if (known < floor) floor = known + 1;
-    if (all_durable < floor && !MUTANT(witness_forgets)) floor = all_durable + 1;
-    for (int i = 0; i < g->config.count && within_quota; i++) {
+    uint64_t replayed = smaller(g->shard->flushed + 1, log_hooks_needed(g));
+    uint64_t required = first_required(g, replayed), floor = required;
+    for (int i = 0; i < g->config.count; i++) {
         const struct group_peer *gp = group_peer(g, g->config.member[i].node);
-        if (gp && !gp->sending && gp->chosen + 1 < floor) floor = gp->chosen + 1;
+        if (gp && !gp->sending) floor = smaller(floor, wanted_by(g, gp));
     }
     wal_set_floor(n->wal, g->id, floor);
+    wal_set_needs(n->wal, g->id, required, replayed);
     group_mark_report_due(g);
+}
+
+void group_relieve_wal(struct group *g)
+{
+    struct node *n = g->node;
+    /* A replica that waits for a snapshot cannot flush the entries that are not chosen yet. */
+    bool is_stuck = !g->shard || (g->shard->flushed == paxos_chosen(g->px) &&
+                                  log_hooks_needed(g) > g->shard->flushed);
+    group_update_wal_floor(g);
+    if (is_stuck && !MUTANT(waiting_replica_pins_wal)) wal_copy_oldest(n->wal, g->id);
+}
+
+void group_release_before_snapshot(struct group *g)
+{
+    uint64_t replayed = paxos_chosen(g->px) + 1;
+    uint64_t has = has_witness(g) ? 0 : group_majority_durable(g);
+    wal_set_needs(g->node->wal, g->id, smaller(replayed, has + 1), replayed);
+}
+
+/* ---- the node's WAL ---- */
+
+static void log_changes(struct node *n, const struct wal_stats *s)
+{
+    struct retention_state *r = &n->replicas.retention;
+    if (r->is_retaining != (s->retained_bytes > 0))
+        node_log(n, LOG_LEVEL_INFO,
+                 r->is_retaining ? "this node no longer retains log beyond the WAL's quota"
+                                 : "this node retains log beyond the WAL's quota for replicas "
+                                   "that are absent or behind");
+    r->is_retaining = s->retained_bytes > 0;
+    if (s->released == r->released || n->now < r->warn_at) return;
+    r->released = s->released;
+    r->warn_at = n->now + WARNING_EVERY;
+    node_log(n, LOG_LEVEL_WARN,
+             "this node has released log that a lagging replica lacks, to keep room for writes; "
+             "that replica may need a snapshot; a larger disk allows longer absences");
+}
+
+bool retention_review(struct node *n)
+{
+    struct retention_state *r = &n->replicas.retention;
+    struct wal_stats s;
+    if (!n->lifecycle.active || n->now < r->reviewed_at + REVIEW_EVERY) return false;
+    wal_stats(n->wal, &s);
+    uint64_t rate = (s.disk_bytes - r->disk_bytes) * 1000 / ((n->now - r->reviewed_at) / MS);
+    r->bytes_per_s = (r->bytes_per_s * (RATE_SMOOTHING - 1) + rate) / RATE_SMOOTHING;
+    r->disk_bytes = s.disk_bytes;
+    r->reviewed_at = n->now;
+    log_changes(n, &s);
+    return s.retained_bytes || n->wal_status.full;
+}
+
+uint64_t retention_window_ms(const struct node *n)
+{
+    uint64_t rate = n->replicas.retention.bytes_per_s, room = wal_room_bytes(n->wal);
+    uint64_t seconds = rate ? room / rate : UINT64_MAX;
+    return smaller(seconds, UINT32_MAX) * 1000;
+}
+
+uint64_t retention_absence_limit_ms(struct node *n)
+{
+    uint64_t limit = smaller(n->ring.dead_node_timeout_ms, retention_window_ms(n));
+    NODE_FOR_EACH (n, i) {
+        const struct peer *p = node_peer(n, i);
+        if (p && p->report_at && node_is_reachable(n, i))
+            limit = smaller(limit, p->report.log_window_ms);
+    }
+    return limit;
 }
 
 /* The engine must never be ahead of the local WAL. An entry can be applied because a majority of

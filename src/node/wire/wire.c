@@ -296,6 +296,7 @@ void wire_put_report(struct buf *out, const struct wire_report *r)
                           r->workers,
                           r->tasks,
                           r->pins,
+                          r->log_window_ms,
                           r->wal_space,
                           unfit};
     for (size_t i = 0; i < COUNT_OF(v); i++) buf_varint(out, v[i]);
@@ -320,6 +321,7 @@ void wire_get_report(struct reader *in, struct wire_report *r)
     r->workers = reader_varint(in);
     r->tasks = reader_varint(in);
     r->pins = reader_varint(in);
+    r->log_window_ms = reader_varint(in);
     r->wal_space = (uint8_t)reader_bounded(in, WAL_SPACE_NONE);
     uint64_t unfit = reader_varint(in);
     r->disk_full = unfit & 1;
@@ -327,6 +329,21 @@ void wire_get_report(struct reader *in, struct wire_report *r)
     r->catching_up = unfit & 4;
     r->master_key_id = unfit & REPORT_HAS_ENCRYPTION ? reader_u64(in) : 0;
     r->encrypted_ppm = r->master_key_id ? reader_bounded(in, 1000000) : 0;
+}
+
+static void put_transfer(struct buf *out, const struct wire_transfer *t)
+{
+    const uint64_t v[] = {t->from, t->percent, t->position, t->bytes, t->ms};
+    for (size_t i = 0; i < COUNT_OF(v); i++) buf_varint(out, v[i]);
+}
+
+static void get_transfer(struct reader *r, struct wire_transfer *t)
+{
+    t->from = (uint16_t)reader_bounded(r, UINT16_MAX);
+    t->percent = (uint8_t)reader_bounded(r, 100);
+    t->position = reader_bounded(r, INT64_MAX);
+    t->bytes = reader_bounded(r, INT64_MAX);
+    t->ms = reader_bounded(r, INT64_MAX);
 }
 
 void wire_put_state(struct buf *out, const struct wire_state *s)
@@ -343,13 +360,15 @@ void wire_put_state(struct buf *out, const struct wire_state *s)
     buf_varint(out, s->keys);
     buf_varint(out, s->load);
     bool claims = s->claim.slot_hi, weighs = s->live_bytes || s->disk_bytes || s->lasting_load;
-    buf_u8(out,
-           (uint8_t)(s->leads | s->has_lease << 1 | s->suspect << 2 | claims << 3 | weighs << 4));
+    bool receives = s->transfer.from;
+    buf_u8(out, (uint8_t)(s->leads | s->has_lease << 1 | s->suspect << 2 | claims << 3 |
+                          weighs << 4 | receives << 5));
     if (weighs) {
         buf_varint(out, s->live_bytes);
         buf_varint(out, s->disk_bytes);
         buf_varint(out, s->lasting_load);
     }
+    if (receives) put_transfer(out, &s->transfer);
     if (!claims) return;
     buf_varint(out, s->claim.row_epoch);
     buf_u16(out, s->claim.slot_lo);
@@ -377,6 +396,8 @@ bool wire_get_state(struct reader *r, struct wire_state *s)
     s->disk_bytes = flags & 16 ? reader_varint(r) : 0;
     s->lasting_load = flags & 16 ? reader_varint(r) : 0;
     s->claim = (struct slot_claim){0};
+    s->transfer = (struct wire_transfer){0};
+    if (flags & 32) get_transfer(r, &s->transfer);
     if (!(flags & 8)) return !r->bad;
     s->claim.row_epoch = reader_varint(r);
     s->claim.slot_lo = reader_u16(r);
@@ -531,7 +552,7 @@ bool wire_get_snap(struct bytes payload, struct wire_snap *s)
     s->sequence = reader_u64(&r);
     s->status = reader_u8(&r);
     s->bytes = reader_take(&r, reader_remaining(&r));
-    return !r.bad && s->status <= WIRE_SNAP_BEGUN;
+    return !r.bad && s->status <= WIRE_SNAP_STALLED;
 }
 
 /* A flag in the database byte of a command, because its flags byte has no free bit. */

@@ -105,10 +105,11 @@ struct wire_report {
     bool complete;            /* the frame has a row for every replica of the sender */
     uint64_t write_us;        /* recent duration of its WAL writes */
     uint64_t epoch;           /* version of the sender's cluster map */
-    uint64_t echo;    /* t_send of the last heartbeat that the sender got from the receiver */
-    uint64_t workers; /* task attempts of jobs that it can run concurrently */
-    uint64_t tasks;   /* task attempts that are running or queued */
-    uint64_t pins;    /* states that it has pinned for database snapshots */
+    uint64_t echo;          /* t_send of the last heartbeat that the sender got from the receiver */
+    uint64_t workers;       /* task attempts of jobs that it can run concurrently */
+    uint64_t tasks;         /* task attempts that are running or queued */
+    uint64_t pins;          /* states that it has pinned for database snapshots */
+    uint64_t log_window_ms; /* the time in which its WAL would use up its room on the disk */
     /* Encryption at rest: the id of its master key, or 0 if it does not
      * encrypt, and the encrypted share of its files. */
     uint64_t master_key_id, encrypted_ppm;
@@ -118,6 +119,14 @@ struct wire_report {
 struct slot_claim {
     uint64_t row_epoch;        /* of the leader's map row of the group; 0: it has no such row */
     uint16_t slot_lo, slot_hi; /* slot_hi is 0 if there is no claim */
+};
+
+/* The snapshot that a replica is receiving. */
+struct wire_transfer {
+    uint16_t from; /* the sending node; 0: there is no transfer, and the other fields are 0 */
+    uint8_t percent;
+    uint64_t position, bytes;
+    uint64_t ms; /* since the transfer began */
 };
 
 struct wire_state {
@@ -133,9 +142,10 @@ struct wire_state {
     /* Only if it leads: the group's size and its lasting load (load_report.c). */
     uint64_t live_bytes, disk_bytes, lasting_load;
     struct slot_claim claim; /* only if it leads */
-    bool leads;              /* the sender serves the group as leader */
-    bool has_lease;          /* its lease is valid, so no other leader exists */
-    bool suspect;            /* its data will be rebuilt from a peer */
+    struct wire_transfer transfer;
+    bool leads;     /* the sender serves the group as leader */
+    bool has_lease; /* its lease is valid, so no other leader exists */
+    bool suspect;   /* its data will be rebuilt from a peer */
 };
 
 struct wire_command {
@@ -245,8 +255,8 @@ struct wire_snap {
     uint32_t group;
     uint16_t replica;   /* id of the replica that receives the snapshot */
     uint64_t id;        /* of this transfer; chosen at random by the sender */
-    uint64_t sequence;  /* chunk number, from 1; in an ack, see wire_snap_status */
-    uint8_t status;     /* in an ack: enum wire_snap_status */
+    uint64_t sequence;  /* chunk number from 1, or 0 in a sign of life; in an ack, see the status */
+    uint8_t status;     /* enum wire_snap_status; REFUSED in a CHUNK cancels the transfer */
     struct bytes bytes; /* BEGIN: the header; CHUNK: the chunk */
 };
 enum wire_snap_status {
@@ -257,6 +267,8 @@ enum wire_snap_status {
      * number `sequence`, and `bytes` is the last key in them, so the sender can resume from
      * there. */
     WIRE_SNAP_BEGUN,
+    WIRE_SNAP_BUSY,    /* the receiver is still deleting its old data, or ingesting */
+    WIRE_SNAP_STALLED, /* the receiver is idle, and has received nothing for a while */
 };
 
 /* Returns the size of the frame at the start of `in`, including its header; 0 if it is incomplete;

@@ -185,6 +185,10 @@ static void count_event(struct sim *s, enum node_replica_event event)
     case NODE_REPLICA_MERGED: SIM_COUNT(s, leadership_yields); break;
     case NODE_REPLICA_SNAPSHOT_STARTED: SIM_COUNT(s, snapshots_sent); break;
     case NODE_REPLICA_SNAPSHOT_RESUMED: SIM_COUNT(s, snapshots_resumed); break;
+    case NODE_REPLICA_SENT_AS_FOLLOWER: SIM_COUNT(s, snapshots_from_followers); break;
+    case NODE_REPLICA_SERVED_RETAINED: SIM_COUNT(s, retained_reads); break;
+    case NODE_REPLICA_DETOURED: SIM_COUNT(s, detours); break;
+    case NODE_REPLICA_DELAYED: SIM_COUNT(s, followers_delayed); break;
     default: break;
     }
 }

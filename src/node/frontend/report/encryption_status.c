@@ -15,9 +15,9 @@ static struct file_bytes file_bytes(struct node *n)
     struct engine *e = n->config.engine;
     struct wal_stats wal;
     wal_stats(n->wal, &wal);
-    return (struct file_bytes){wal.segments * wal.segment_bytes + e->ops->disk_bytes(e),
-                               wal.plaintext_bytes +
-                                   (e->ops->plain_bytes ? e->ops->plain_bytes(e) : 0)};
+    return (struct file_bytes){
+        wal.segments * wal.segment_bytes + wal.retained_bytes + e->ops->disk_bytes(e),
+        wal.plaintext_bytes + (e->ops->plain_bytes ? e->ops->plain_bytes(e) : 0)};
 }
 
 static uint64_t encrypted_ppm(struct node *n)

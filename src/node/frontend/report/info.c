@@ -157,6 +157,9 @@ static void info_persistence(struct node *n, struct buf *out)
                (unsigned long long)s.reserve_bytes);
     buf_printf(out, "wal_write_us:%llu\r\ndisk_free_bytes:%lld\r\n",
                (unsigned long long)s.write_ns_total / 1000, (long long)io_disk_free_bytes(n->io));
+    buf_printf(out, "wal_retained_bytes:%llu\r\nabsence_limit_ms:%llu\r\n",
+               (unsigned long long)s.retained_bytes,
+               (unsigned long long)retention_absence_limit_ms(n));
     encryption_put_info(n, out);
     if (n->config.engine) n->config.engine->ops->stats(n->config.engine, out);
 }
@@ -206,6 +209,13 @@ static void info_scripts(const struct node *n, struct buf *out)
                (unsigned long long)s->scripts_killed);
 }
 
+static void put_catch_up_bytes(const struct node_stats *s, struct buf *out)
+{
+    buf_printf(out, "catchup_log_bytes:%llu\r\ncatchup_snapshot_bytes:%llu\r\n",
+               (unsigned long long)s->catch_up_log_bytes,
+               (unsigned long long)s->catch_up_snapshot_bytes);
+}
+
 static void info_stats(struct node *n, struct buf *out)
 {
     const struct node_stats *s = &n->stats;
@@ -237,9 +247,7 @@ static void info_stats(struct node *n, struct buf *out)
                (unsigned long long)s->learned, (unsigned long long)s->snapshots_sent,
                (unsigned long long)s->snapshots_received, (unsigned long long)s->follower_reads,
                (unsigned long long)s->refused_memory);
-    buf_printf(out, "catchup_log_bytes:%llu\r\ncatchup_snapshot_bytes:%llu\r\n",
-               (unsigned long long)s->catch_up_log_bytes,
-               (unsigned long long)s->catch_up_snapshot_bytes);
+    put_catch_up_bytes(s, out);
     buf_printf(out,
                "read_index_reads:%llu\r\nread_index_rounds:%llu\r\nread_index_forwarded:%llu\r\n",
                (unsigned long long)s->read_index_reads, (unsigned long long)s->read_index_rounds,

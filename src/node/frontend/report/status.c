@@ -17,13 +17,13 @@ void status_report(struct node *n, struct wire_report *r)
 {
     struct wal_stats s;
     wal_stats(n->wal, &s);
-    *r = (struct wire_report){.wal_bytes = s.segments * n->config.wal_segment_bytes,
-                              .disk_free_bytes = (uint64_t)io_disk_free_bytes(n->io),
-                              .memory_bytes = info_memory_bytes(n),
-                              .ops_per_s = n->loop.ops_per_s,
-                              .uptime_s = (n->now - n->lifecycle.started_at) / (1000 * MS),
-                              .uring = n->config.backend_name &&
-                                       strcmp(n->config.backend_name, "io_uring") == 0};
+    *r = (struct wire_report){
+        .wal_bytes = s.segments * n->config.wal_segment_bytes + s.retained_bytes,
+        .disk_free_bytes = (uint64_t)io_disk_free_bytes(n->io),
+        .memory_bytes = info_memory_bytes(n),
+        .ops_per_s = n->loop.ops_per_s,
+        .uptime_s = (n->now - n->lifecycle.started_at) / (1000 * MS),
+        .uring = n->config.backend_name && strcmp(n->config.backend_name, "io_uring") == 0};
     r->epoch = n->cluster.map.known ? n->ring.epoch : 0;
     r->write_us = n->cluster.health.write_us;
     r->slow_wal = n->cluster.health.slow_wal.unhealthy;
@@ -36,6 +36,7 @@ void status_report(struct node *n, struct wire_report *r)
     FEATURE_FOR_EACH (n, f)
         if (f->fill_report) f->fill_report(n, r);
     r->pins = n->replicas.pin_count;
+    r->log_window_ms = retention_window_ms(n);
     r->disk_bytes = n->config.engine ? n->config.engine->ops->disk_bytes(n->config.engine) : 0;
     struct encryption_status encryption = encryption_status(n);
     r->master_key_id = encryption.master_key_id;
@@ -150,8 +151,9 @@ static json_t *replica_json(struct group *g, const struct paxos_member *m, uint6
                             json_string("its data is being copied from another replica"));
     else if (gp && gp->suspect)
         json_object_set_new(j, "rebuild", json_string("see that node's log for the reason"));
-    struct transfer_progress t;
-    if (transfer_progress(g, m->node, &t)) {
+    struct wire_transfer t = transfer_progress(g, m->node);
+    if (t.from) {
+        json_object_set_new(j, "snapshot_from", json_integer(t.from));
         json_object_set_new(j, "snapshot_percent", json_integer(t.percent));
         json_object_set_new(j, "snapshot_bytes", json_integer((json_int_t)t.bytes));
         json_object_set_new(j, "snapshot_ms", json_integer((json_int_t)t.ms));
@@ -331,6 +333,8 @@ void status_json(struct node *n, struct buf *out)
     if (n->identity.node)
         json_object_set_new(json_object_get(whole, "cluster"), "colocate",
                             json_string(colocation_name(&n->identity.colocation)));
+    json_object_set_new(json_object_get(whole, "cluster"), "absence_limit_ms",
+                        json_integer((json_int_t)retention_absence_limit_ms(n)));
     json_object_set_new(json_object_get(whole, "cluster"), "layout", layout_json(n));
     json_object_set_new(json_object_get(whole, "cluster"), "zones", zones);
     if (follow_local_epoch(n) % 2)
