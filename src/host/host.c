@@ -160,7 +160,8 @@ static uint64_t host_raise_descriptors(void)
     if (getrlimit(RLIMIT_NOFILE, &limit) != 0) return UINT64_MAX;
     if (setrlimit(RLIMIT_NOFILE, &(struct rlimit){limit.rlim_max, limit.rlim_max}) == 0)
         limit.rlim_cur = limit.rlim_max;
-    return limit.rlim_cur > 1024 ? limit.rlim_cur - 384 : limit.rlim_cur * 5 / 8;
+    if (limit.rlim_cur <= 1024) return limit.rlim_cur * 5 / 8;
+    return limit.rlim_cur / 8 * 7 - 256; /* The storage engine may use an eighth. */
 }
 
 static int host_start_poller(struct host *h, enum host_backend backend, char *error,

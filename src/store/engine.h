@@ -110,7 +110,7 @@ struct engine_ops {
     void (*reclaim)(struct engine *e);
     /* Verifies the checksums of one sorted file, reading from the disk and bypassing caches.
      * *cursor selects the file (0 for the first) and is advanced to the next, or set to 0 after the
-     * last. Returns the file's size in bytes. If the file is unreadable, fills `damage`, whose `hi`
+     * last. Returns the file's size in bytes. If the file is damaged, fills `damage`, whose `hi`
      * is then not empty.
      *
      * Blocks, and reads at most `rate` bytes per second (0 for no limit). Any thread may call it,
@@ -130,6 +130,9 @@ struct engine {
     const struct engine_ops *ops;
 };
 
+/* RocksDB keeps at most this part of the process's limit on descriptors open. */
+#define ENGINE_FILES_DIVISOR 8
+
 struct engine_rocks_options {
     const char *path; /* The engine's directory, created if it is missing. The string is copied. */
     size_t cache_bytes;
@@ -142,9 +145,9 @@ struct engine_rocks_options {
      * of unencrypted files, and leaves compaction entirely to RocksDB. */
     uint32_t reclaim_pause_ms;
     /* Called once, on any thread, with a one-line reason, when the storage engine fails to write an
-     * essential file, such as its manifest. The engine then stops changing its files and must be
-     * reopened; all data stored so far will still be there. The callback should end the process. If
-     * it is NULL, later writes fail. */
+     * essential file, such as its manifest, or to read a file that is not damaged. The engine then
+     * stops changing its files and must be reopened; all data stored so far will still be there.
+     * The callback should end the process. If it is NULL, later writes fail. */
     void (*fatal)(void *ctx, const char *why);
     void *ctx;
     struct rocks_fs_plan *plan; /* Fault injection for tests (rocks_fs.h); normally NULL. */

@@ -37,6 +37,7 @@
 #include <sched.h>
 #include <stdio.h>
 #include <stdlib.h>
+#include <sys/resource.h>
 #include <sys/stat.h>
 #include <sys/statvfs.h>
 #include <unistd.h>
@@ -51,9 +52,11 @@
 #define RESERVE_KEPT_DIVISOR 4 /* This part of the reserve is only for essential files. */
 /* Disk space kept free for RocksDB's manifest, which reaches slightly over 4 MiB. */
 #define MANIFEST_RESERVE_BYTES (8u << 20)
-/* A larger store has the full reserve for compaction anyway (node/groups/flush.c). */
-#define MEASURED_BYTES_MAX (4ull << 30)
-#define WIPE_LARGE         10000u /* A wipe of this many keys triggers a compaction. */
+#define MEASURED_FILES_MAX     512u
+#define OPEN_FILE_CACHE_BYTES  (32u << 10) /* The block cache that allows one more open file. */
+#define OPEN_FILES_MIN         32u
+#define SHORTAGE_REMEDY        "raise the limit on open files or memory"
+#define WIPE_LARGE             10000u /* A wipe of this many keys triggers a compaction. */
 /* A file is marked for compaction if a window of this many keys has DELETED_MANY deletions. */
 #define DELETED_WINDOW 4096u
 #define DELETED_MANY   3072u /* Deletions within DELETED_WINDOW consecutive keys. */
@@ -72,6 +75,7 @@ struct engine_rocks {
     rocksdb_block_based_table_options_t *table_options;
     rocksdb_cache_t *cache;
     size_t cache_max;
+    uint32_t files_max; /* The number of SSTs that may stay open. */
     uint32_t reserve_bytes;
     rocksdb_readoptions_t *read_cached, *read_blocking; /* Options for point reads. */
     rocksdb_ingestexternalfileoptions_t *ingest_options;
@@ -88,7 +92,7 @@ struct engine_rocks {
     bool needs_reopen;
     pthread_mutex_t lock; /* Protects the fields below. */
     uint64_t file_number, ingests, misses, errors, scrubbed;
-    uint64_t key_bytes;            /* The uncompressed size of all stored keys (keys_measure). */
+    uint64_t key_bytes;            /* The uncompressed size of all stored keys (store_measure). */
     uint64_t damaged[DAMAGED_MAX]; /* Numbers of the damaged SST files. */
     uint32_t damaged_count;
     char last_error[400];
@@ -186,13 +190,6 @@ static enum engine_result get_with(struct engine_rocks *r, const rocksdb_readopt
     buf_append(value, data, size);
     rocksdb_pinnableslice_destroy(slice);
     return ENGINE_FOUND;
-}
-
-static enum engine_result rocks_get(struct engine *e, struct bytes key, bool block,
-                                    struct buf *value)
-{
-    struct engine_rocks *r = rocks_of(e);
-    return get_with(r, block ? r->read_blocking : r->read_cached, key, value);
 }
 
 static enum engine_result rocks_get_at(struct engine *e, const struct engine_snapshot *at,
@@ -314,6 +311,32 @@ static void rocks_iter_free(struct engine_iter *it)
     buf_deinit(&it->lo);
     buf_deinit(&it->hi);
     mem_free(it);
+}
+
+/* If a cache-only read needs a file that is closed, RocksDB 7.8 returns an empty value instead of
+ * an error (findings/rocksdb-cache-only-get-invents-key.sh). An iterator reports the miss. */
+static enum engine_result confirm_empty_value(struct engine_rocks *r, struct bytes key,
+                                              struct buf *value)
+{
+    SCOPED_BUF end = {0};
+    struct bytes found, stored;
+    buf_append_bytes(&end, key);
+    buf_u8(&end, 0);
+    struct engine_iter *it = iter_make(r, key, buf_bytes(&end), false, read_options_new(false));
+    enum engine_result result = rocks_iter_next(it, &found, &stored);
+    if (result == ENGINE_FOUND) buf_append_bytes(value, stored);
+    rocks_iter_free(it);
+    return result;
+}
+
+static enum engine_result rocks_get(struct engine *e, struct bytes key, bool block,
+                                    struct buf *value)
+{
+    struct engine_rocks *r = rocks_of(e);
+    enum engine_result result = get_with(r, block ? r->read_blocking : r->read_cached, key, value);
+    bool doubtful = result == ENGINE_FOUND && !block && !value->size;
+    return doubtful && !MUTANT(closed_file_yields_empty_value) ? confirm_empty_value(r, key, value)
+                                                               : result;
 }
 
 /* ---- iterating over the keys of wiped ranges ---- */
@@ -458,19 +481,21 @@ static uint64_t reclaim_score(const rocksdb_livefiles_t *files, int i, int last_
     return rocksdb_livefiles_deletions(files, i);
 }
 
-/* Takes time in proportion to the number of files, so a large store keeps its last result. */
-static void keys_measure(struct engine_rocks *r)
+/* Limits the block cache to roughly the size of the stored data. Otherwise the blocks of files that
+ * compaction has deleted would stay cached until the cache is full. Also updates `key_bytes`. Both
+ * need the properties of all files, so a store with many files keeps its last `key_bytes`. */
+static void store_measure(struct engine_rocks *r)
 {
-    static const char label[] = "raw key size=";
-    uint64_t size = 0;
-    (void)rocksdb_property_int(r->db, "rocksdb.live-sst-files-size", &size);
-    if (size > MEASURED_BYTES_MAX) return;
-    char *text = rocksdb_property_value(r->db, "rocksdb.aggregated-table-properties");
-    const char *at = text ? strstr(text, label) : NULL;
-    pthread_mutex_lock(&r->lock);
-    if (at) r->key_bytes = strtoull(at + strlen(label), NULL, 10);
-    pthread_mutex_unlock(&r->lock);
-    rocksdb_free(text);
+    uint64_t keys, values, cache_bytes = r->cache_max;
+    if (rocks_fs_raw_bytes(r->db,
+                           r->files_max < MEASURED_FILES_MAX ? r->files_max : MEASURED_FILES_MAX,
+                           &keys, &values)) {
+        cache_bytes = CACHE_SPARE + (keys + values) / 4 * 5;
+        pthread_mutex_lock(&r->lock);
+        r->key_bytes = keys;
+        pthread_mutex_unlock(&r->lock);
+    }
+    rocksdb_cache_set_capacity(r->cache, cache_bytes < r->cache_max ? cache_bytes : r->cache_max);
 }
 
 /* Compacts only the best file and the files that overlap it, because a compaction needs space for
@@ -479,7 +504,7 @@ static void rocks_reclaim(struct engine *e)
 {
     struct engine_rocks *r = rocks_of(e);
     rocks_fs_delete_orphans(r->db);
-    keys_measure(r);
+    store_measure(r);
     rocks_merge_split_wide_files(r->db, ROCKS_FILE_BYTES, compaction_budget(r));
     const rocksdb_livefiles_t *files = rocksdb_livefiles(r->db);
     int count = rocksdb_livefiles_count(files), last = 0, best = -1;
@@ -600,27 +625,11 @@ static void ingest_keys(struct ingest *g, struct engine_source *source, struct w
 static void ingest_verify(struct ingest *g)
 {
     char why[300];
-    for (size_t i = 0; i < g->count && !g->error; i++)
-        if (!rocks_fs_verify(g->engine->fs, NULL, g->file[i], g->bytes / g->keys >= ROW_LARGE, 0,
-                             why, sizeof why))
+    for (size_t i = 0; i < g->count && !g->error; i++) {
+        struct rocks_check check = {.file = g->file[i], .direct = g->bytes / g->keys >= ROW_LARGE};
+        if (rocks_fs_verify(g->engine->fs, &check, why, sizeof why) != ROCKS_FILE_INTACT)
             g->error = strdup(why);
-}
-
-/* Limits the block cache to roughly the size of the stored data. Otherwise the blocks of files that
- * compaction has deleted would stay cached until the cache is full. */
-static void cache_fit(struct engine_rocks *r)
-{
-    uint64_t size = 0, bytes = CACHE_SPARE;
-    (void)rocksdb_property_int(r->db, "rocksdb.live-sst-files-size", &size);
-    char *text = size < r->cache_max
-                     ? rocksdb_property_value(r->db, "rocksdb.aggregated-table-properties")
-                     : NULL;
-    for (int i = 0; i < 2; i++) {
-        const char *at = text ? strstr(text, i ? "raw key size=" : "raw value size=") : NULL;
-        bytes += at ? strtoull(strchr(at, '=') + 1, NULL, 10) / 4 * 5 : r->cache_max;
     }
-    rocksdb_free(text);
-    rocksdb_cache_set_capacity(r->cache, bytes < r->cache_max ? bytes : r->cache_max);
 }
 
 static int ingest_batch(struct engine_rocks *r, struct engine_source *source)
@@ -637,8 +646,7 @@ static int ingest_batch(struct engine_rocks *r, struct engine_source *source)
     if (!full && !g.error) {
         wipe_suggest_compaction(&wipe);
         rocks_reclaim_note_ingest(r->reclaim);
-        cache_fit(r);
-        keys_measure(r);
+        store_measure(r);
         reserve_create(r);
     }
     wipe_deinit(&wipe);
@@ -731,8 +739,12 @@ static uint64_t rocks_scrub(struct engine *e, uint64_t *cursor, uint64_t rate,
         size = rocksdb_livefiles_size(files, i);
         buf_printf(&name, "%s/%06llu.sst", r->path, (unsigned long long)number);
         buf_u8(&name, 0);
-        if (!rocks_fs_verify(r->fs, r->db, (char *)name.data, true, rate, why, sizeof why) &&
-            file_is_live(r, number)) /* Otherwise a compaction deleted it meanwhile. */
+        struct rocks_check check = {(char *)name.data, .direct = true, .rate = rate, .db = r->db};
+        check.first_key = rocksdb_livefiles_smallestkey(files, i, &check.first_key_size);
+        enum rocks_verdict verdict = rocks_fs_verify(r->fs, &check, why, sizeof why);
+        if (verdict == ROCKS_FILE_UNKNOWN) rocks_note_error(r, "verifying a file", why);
+        /* A compaction may have deleted the file meanwhile. */
+        if (verdict == ROCKS_FILE_DAMAGED && file_is_live(r, number))
             damage_note(r, files, i, number, why, damage);
         pthread_mutex_lock(&r->lock);
         r->scrubbed++;
@@ -895,6 +907,16 @@ static void rocks_table_options(struct engine_rocks *r, size_t cache_bytes)
     rocksdb_options_set_block_based_table_factory(r->options, t);
 }
 
+/* An open file also needs memory, mostly for the top levels of its index and filter. */
+static uint32_t open_files_max(size_t cache_bytes)
+{
+    struct rlimit limit;
+    uint64_t files = cache_bytes / OPEN_FILE_CACHE_BYTES;
+    if (getrlimit(RLIMIT_NOFILE, &limit) == 0 && limit.rlim_cur / ENGINE_FILES_DIVISOR < files)
+        files = limit.rlim_cur / ENGINE_FILES_DIVISOR;
+    return files < OPEN_FILES_MIN ? OPEN_FILES_MIN : (uint32_t)files;
+}
+
 static void rocks_options(struct engine_rocks *r, size_t cache_bytes)
 {
     rocksdb_options_t *o = r->options = rocksdb_options_create();
@@ -902,6 +924,11 @@ static void rocks_options(struct engine_rocks *r, size_t cache_bytes)
     rocks_table_options(r, cache_bytes);
     rocksdb_options_set_create_if_missing(o, 1);
     rocksdb_options_set_paranoid_checks(o, 1);
+    r->files_max = open_files_max(cache_bytes);
+    if (!MUTANT(engine_keeps_all_files_open))
+        rocksdb_options_set_max_open_files(o, (int)r->files_max);
+    /* Each shard of the table cache has a limit of its own, which is rounded up. */
+    rocksdb_options_set_table_cache_numshardbits(o, 2);
     rocksdb_options_set_compression(o, rocksdb_lz4_compression);
     rocksdb_options_set_max_background_jobs(o, 2);
     rocksdb_options_set_target_file_size_base(o, ROCKS_FILE_BYTES);
@@ -1078,9 +1105,9 @@ static void rocks_fatal(void *ctx, const char *why)
     char line[500];
     rocks_note_error(r, "ended", why);
     (void)snprintf(line, sizeof line,
-                   "the storage engine cannot write to its disk (%s); the node is exiting and has "
-                   "lost no data; fix the disk and restart the node",
-                   why);
+                   "the storage engine cannot use its files (%s); the node is exiting and has "
+                   "lost no data; %s and restart the node",
+                   why, rocks_fs_shortage(r->fs) ? SHORTAGE_REMEDY : "fix the disk");
     if (r->fatal) r->fatal(r->ctx, line);
 }
 
@@ -1145,6 +1172,11 @@ struct engine *engine_rocks_open(const struct engine_rocks_options *options, cha
         r->ctx = options->ctx;
         return &r->engine;
     }
+    int shortage = rocks_fs_shortage(r->fs); /* Any other failure is then only a consequence. */
+    if (shortage)
+        (void)snprintf(error, error_size,
+                       "cannot open the storage engine in %s: %s; " SHORTAGE_REMEDY, r->path,
+                       strerror(shortage));
     rocks_close(&r->engine);
     return NULL;
 }

@@ -589,15 +589,6 @@ IOStatus EncryptedFileSystem::ReuseWritableFile(const std::string &f, const std:
     return cannot_rewrite(f);
 }
 
-/* RocksDB would write an ingested file's sequence number into the file. It accepts this refusal,
- * because it reads the number from its manifest. */
-IOStatus EncryptedFileSystem::NewRandomRWFile(const std::string &f, const FileOptions &,
-                                              std::unique_ptr<rocksdb::FSRandomRWFile> *,
-                                              IODebugContext *)
-{
-    return cannot_rewrite(f);
-}
-
 IOStatus EncryptedFileSystem::NewRandomAccessFile(const std::string &f, const FileOptions &o,
                                                   std::unique_ptr<FSRandomAccessFile> *r,
                                                   IODebugContext *)

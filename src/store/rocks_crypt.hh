@@ -71,9 +71,6 @@ class EncryptedFileSystem : public rocksdb::FileSystemWrapper
     IOStatus ReuseWritableFile(const std::string &f, const std::string &old, const FileOptions &o,
                                std::unique_ptr<rocksdb::FSWritableFile> *r,
                                IODebugContext *d) override;
-    IOStatus NewRandomRWFile(const std::string &f, const FileOptions &o,
-                             std::unique_ptr<rocksdb::FSRandomRWFile> *r,
-                             IODebugContext *d) override;
     IOStatus NewRandomAccessFile(const std::string &f, const FileOptions &o,
                                  std::unique_ptr<rocksdb::FSRandomAccessFile> *r,
                                  IODebugContext *d) override;

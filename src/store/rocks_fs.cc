@@ -1,6 +1,10 @@
 #include "store/rocks_fs.h"
 #include "store/rocks_crypt.hh"
 
+extern "C" {
+#include "base/mutant.h"
+}
+
 #include <fcntl.h>
 #include <rocksdb/env.h>
 #include <rocksdb/file_system.h>
@@ -43,6 +47,32 @@ IOStatus status_of(const std::string &file, int error)
                            : IOStatus::IOError(file, strerror(error));
 }
 
+/* RocksDB keeps an errno only as a part of the status's text. */
+bool has_errno(const rocksdb::Status &s, int error)
+{
+    return s.getState() && strstr(s.getState(), strerror(error));
+}
+
+/* Returns the errno if the process or the machine lacks descriptors or memory, and otherwise 0. */
+int shortage_of(const IOStatus &s)
+{
+    for (int error : {ENFILE, EMFILE, ENOMEM})
+        if (has_errno(s, error)) return error;
+    return 0;
+}
+
+/* Returns true if a failed read shows that the file's data is lost (INV-FS-3). File systems report
+ * their own failed checksums as EBADMSG or EUCLEAN, and the block layer reports bad media as
+ * ENODATA or EILSEQ. */
+bool is_damage(const rocksdb::Status &s)
+{
+    for (int error : {EIO, EBADMSG, EUCLEAN, ENODATA, EILSEQ, ENOENT})
+        if (has_errno(s, error)) return true;
+    return s.IsCorruption() || MUTANT(any_read_error_is_damage);
+}
+
+const unsigned SHORTAGE_RETRIES = 100;
+const useconds_t SHORTAGE_PAUSE_US = 50000;
 const char RESERVE_FILE[] = "/reserve";
 const uint64_t RESERVE_STEP_BYTES = 16u << 10;
 
@@ -92,6 +122,9 @@ class Guard : public rocksdb::FileSystemWrapper
 {
   public:
     uint64_t rate = 0; /* Read limit in bytes per second; 0 for none. */
+    /* A read has failed for another reason than damage. */
+    std::atomic<bool> unreadable{false};
+    std::atomic<int> shortage{0}; /* The errno of a shortage that outlasted all retries. */
 
     Guard(const char *path, void (*on_fatal)(void *ctx, const char *why), void *on_fatal_ctx,
           struct rocks_fs_plan *tests)
@@ -106,14 +139,31 @@ class Guard : public rocksdb::FileSystemWrapper
         return "synod";
     }
 
+    /* Repeats a call that has no effect if it fails, until a shortage ends (INV-FS-3). */
+    template <class Call> IOStatus patiently(unsigned kind, const std::string &file, Call call)
+    {
+        for (unsigned retries = 0;; retries++) {
+            IOStatus s = injected_fault(kind, file);
+            if (s.ok()) s = call();
+            int error = s.ok() ? 0 : shortage_of(s);
+            if (!error) return s;
+            if (retries == SHORTAGE_RETRIES || stopped || MUTANT(shortage_is_not_awaited)) {
+                shortage = error;
+                return s;
+            }
+            usleep(SHORTAGE_PAUSE_US);
+        }
+    }
+
     /* Every operation that modifies a file goes through this function, which enforces INV-FS-1. */
     template <class Call> IOStatus change(unsigned kind, const std::string &file, Call call)
     {
         if (stopped)
             return IOStatus::IOError(file,
                                      "the storage engine has stopped after an earlier I/O error");
-        IOStatus s = injected_fault(kind, file);
-        if (s.ok()) s = call();
+        IOStatus s =
+            kind == ROCKS_FS_CREATE ? patiently(kind, file, call) : injected_fault(kind, file);
+        if (s.ok() && kind != ROCKS_FS_CREATE) s = call();
         return s.ok() || s.IsNotSupported() || is_harmless(file, s) ? s : stop(file, s);
     }
 
@@ -137,10 +187,12 @@ class Guard : public rocksdb::FileSystemWrapper
 
     template <class Call> IOStatus read(const std::string &file, size_t size, Call call)
     {
-        IOStatus s = injected_fault(ROCKS_FS_READ, file);
-        if (s.ok()) s = call();
+        IOStatus s = patiently(ROCKS_FS_READ, file, call);
         if (rate) usleep((useconds_t)(size * 1000000 / rate));
-        return s.ok() || !fatal || !is_ingested(file) ? s : stop(file, s); /* INV-FS-2 */
+        if (s.ok()) return s;
+        bool damage = is_damage(s);
+        if (!damage) unreadable = true;
+        return fatal && (is_ingested(file) || !damage) ? stop(file, s) : s; /* INV-FS-2 and -3 */
     }
 
     IOStatus NewWritableFile(const std::string &f, const FileOptions &o,
@@ -149,14 +201,27 @@ class Guard : public rocksdb::FileSystemWrapper
     IOStatus ReopenWritableFile(const std::string &f, const FileOptions &o,
                                 std::unique_ptr<rocksdb::FSWritableFile> *r,
                                 IODebugContext *d) override;
-    IOStatus NewRandomRWFile(const std::string &f, const FileOptions &o,
-                             std::unique_ptr<rocksdb::FSRandomRWFile> *r,
-                             IODebugContext *d) override;
     IOStatus NewRandomAccessFile(const std::string &f, const FileOptions &o,
                                  std::unique_ptr<rocksdb::FSRandomAccessFile> *r,
                                  IODebugContext *d) override;
     IOStatus NewDirectory(const std::string &f, const IOOptions &o,
                           std::unique_ptr<rocksdb::FSDirectory> *r, IODebugContext *d) override;
+
+    IOStatus NewSequentialFile(const std::string &f, const FileOptions &o,
+                               std::unique_ptr<rocksdb::FSSequentialFile> *r,
+                               IODebugContext *d) override
+    {
+        return patiently(ROCKS_FS_READ, f, [&] { return target()->NewSequentialFile(f, o, r, d); });
+    }
+
+    /* RocksDB would write an ingested file's sequence number into the file, and sync it while it
+     * holds a mutex that the event loop needs. It accepts this refusal, because it reads the number
+     * from its manifest. */
+    IOStatus NewRandomRWFile(const std::string &f, const FileOptions &,
+                             std::unique_ptr<rocksdb::FSRandomRWFile> *, IODebugContext *) override
+    {
+        return IOStatus::NotSupported(f, "files are never changed in place");
+    }
 
     IOStatus NewLogger(const std::string &f, const IOOptions &, std::shared_ptr<rocksdb::Logger> *r,
                        IODebugContext *) override
@@ -326,33 +391,6 @@ class GuardedWritableFile : public rocksdb::FSWritableFileOwnerWrapper
     }
 };
 
-/* An SST that RocksDB updates in place during ingestion, to assign its sequence number. */
-class GuardedRandomRWFile : public rocksdb::FSRandomRWFileOwnerWrapper
-{
-  public:
-    GuardedRandomRWFile(Guard *g, const std::string &f,
-                        std::unique_ptr<rocksdb::FSRandomRWFile> &&file)
-        : FSRandomRWFileOwnerWrapper(std::move(file)), guard(g), name(f)
-    {
-    }
-    IOStatus Write(uint64_t at, const Slice &data, const IOOptions &o, IODebugContext *d) override
-    {
-        return guard->change(ROCKS_FS_WRITE, name, [&] { return target()->Write(at, data, o, d); });
-    }
-    IOStatus Sync(const IOOptions &o, IODebugContext *d) override
-    {
-        return guard->change(ROCKS_FS_SYNC, name, [&] { return target()->Sync(o, d); });
-    }
-    IOStatus Fsync(const IOOptions &o, IODebugContext *d) override
-    {
-        return guard->change(ROCKS_FS_SYNC, name, [&] { return target()->Fsync(o, d); });
-    }
-
-  private:
-    Guard *guard;
-    std::string name;
-};
-
 class GuardedDirectory : public rocksdb::FSDirectoryWrapper
 {
   public:
@@ -418,16 +456,6 @@ IOStatus Guard::ReopenWritableFile(const std::string &f, const FileOptions &o,
     return s;
 }
 
-IOStatus Guard::NewRandomRWFile(const std::string &f, const FileOptions &o,
-                                std::unique_ptr<rocksdb::FSRandomRWFile> *r, IODebugContext *d)
-{
-    std::unique_ptr<rocksdb::FSRandomRWFile> file;
-    IOStatus s =
-        change(ROCKS_FS_CREATE, f, [&] { return target()->NewRandomRWFile(f, o, &file, d); });
-    if (s.ok()) r->reset(new GuardedRandomRWFile(this, f, std::move(file)));
-    return s;
-}
-
 IOStatus Guard::NewRandomAccessFile(const std::string &f, const FileOptions &o,
                                     std::unique_ptr<rocksdb::FSRandomAccessFile> *r,
                                     IODebugContext *d)
@@ -442,7 +470,7 @@ IOStatus Guard::NewDirectory(const std::string &f, const IOOptions &o,
                              std::unique_ptr<rocksdb::FSDirectory> *r, IODebugContext *d)
 {
     std::unique_ptr<rocksdb::FSDirectory> directory;
-    IOStatus s = target()->NewDirectory(f, o, &directory, d);
+    IOStatus s = patiently(0, f, [&] { return target()->NewDirectory(f, o, &directory, d); });
     if (s.ok()) r->reset(new GuardedDirectory(this, f, std::move(directory)));
     return s;
 }
@@ -454,6 +482,8 @@ struct rocks_fs {
     std::string path;
     struct keyring *keyring;
     struct rocks_fs_plan *plan;
+    /* `guard` serves the open store, and `outside` the work on its files while it is closed. */
+    std::shared_ptr<Guard> guard, outside;
     std::shared_ptr<EncryptedFileSystem> encrypted; /* Null without a keyring. */
     std::unique_ptr<rocksdb::Env> env;
     rocksdb_env_t c;
@@ -475,7 +505,9 @@ struct rocks_fs *rocks_fs_new(const char *path, struct keyring *keyring,
     fs->path = path;
     fs->keyring = keyring;
     fs->plan = plan;
-    std::shared_ptr<rocksdb::FileSystem> top = std::make_shared<Guard>(path, fatal, ctx, plan);
+    fs->guard = std::make_shared<Guard>(path, fatal, ctx, plan);
+    fs->outside = std::make_shared<Guard>(path, nullptr, nullptr, nullptr);
+    std::shared_ptr<rocksdb::FileSystem> top = fs->guard;
     if (keyring) top = fs->encrypted = std::make_shared<EncryptedFileSystem>(top, keyring);
     fs->env = rocksdb::NewCompositeEnv(top);
     fs->c = {fs->env.get(), false};
@@ -492,48 +524,72 @@ rocksdb_env_t *rocks_fs_env(struct rocks_fs *fs)
     return &fs->c;
 }
 
-/* Detects an SST that was replaced by another valid one, which RocksDB notices only when it opens
- * the store. The store keeps the properties of the original in memory. */
-static rocksdb::Status check_identity(rocksdb_t *db, const std::string &file,
-                                      const rocksdb::TableProperties &found)
+int rocks_fs_shortage(struct rocks_fs *fs)
 {
-    rocksdb::TablePropertiesCollection all;
-    if (!db->rep->GetPropertiesOfAllTables(&all).ok()) return rocksdb::Status::OK();
-    auto known = all.find(file);
-    if (known == all.end() || (known->second->db_session_id == found.db_session_id &&
-                               known->second->orig_file_number == found.orig_file_number))
+    return fs->guard->shortage ? fs->guard->shortage : fs->outside->shortage;
+}
+
+/* Detects an SST that was replaced by another valid one. If the store has the original open, it has
+ * its properties in memory. Otherwise a read of `first_key` opens the file, and RocksDB then
+ * compares it with the manifest. */
+static rocksdb::Status check_identity(rocksdb_t *db, const std::string &file,
+                                      const Slice &first_key, const rocksdb::TableProperties &found)
+{
+    std::string end = first_key.ToString() + '\0';
+    rocksdb::Range range(first_key, end);
+    rocksdb::ReadOptions read;
+    read.ignore_range_deletions = true;
+    read.fill_cache = false;
+    read.iterate_upper_bound = &range.limit;
+    std::unique_ptr<rocksdb::Iterator> it(db->rep->NewIterator(read));
+    it->Seek(first_key);
+    rocksdb::Status s = it->status();
+    if (s.IsCorruption() && s.ToString().find(file) != std::string::npos) return s;
+
+    rocksdb::TablePropertiesCollection near;
+    s = db->rep->GetPropertiesOfTablesInRange(db->rep->DefaultColumnFamily(), &range, 1, &near);
+    auto known = near.find(file);
+    if (!s.ok() || known == near.end() ||
+        (known->second->db_session_id == found.db_session_id &&
+         known->second->orig_file_number == found.orig_file_number))
         return rocksdb::Status::OK();
     return rocksdb::Status::Corruption(file, "the file was replaced by another SST");
 }
 
-bool rocks_fs_verify(struct rocks_fs *fs, rocksdb_t *db, const char *file, bool direct,
-                     uint64_t rate, char *why, size_t why_size)
+enum rocks_verdict rocks_fs_verify(struct rocks_fs *fs, const struct rocks_check *check, char *why,
+                                   size_t why_size)
 {
     auto guard = std::make_shared<Guard>(fs->path.c_str(), nullptr, nullptr, fs->plan);
     std::unique_ptr<rocksdb::Env> env = fs->env_over(guard);
+    Slice first_key(check->first_key, check->first_key_size);
     rocksdb::Options options;
     rocksdb::Status s;
-    guard->rate = rate;
+    guard->rate = check->rate;
     options.env = env.get();
-    for (options.use_direct_reads = direct;; options.use_direct_reads = false) {
+    for (options.use_direct_reads = check->direct;; options.use_direct_reads = false) {
         rocksdb::SstFileReader reader(options);
-        s = reader.Open(file);
+        guard->unreadable = false;
+        s = reader.Open(check->file);
         if (s.ok()) s = reader.VerifyChecksum();
-        if (s.ok() && db) s = check_identity(db, file, *reader.GetTableProperties());
+        if (s.ok() && check->db)
+            s = check_identity(check->db, check->file, first_key, *reader.GetTableProperties());
         /* Otherwise retry without direct I/O, which some file systems lack. */
         if (s.ok() || !options.use_direct_reads) break;
     }
-    if (!s.ok()) snprintf(why, why_size, "%s", s.ToString().c_str());
-    return s.ok();
+    if (s.ok()) return ROCKS_FILE_INTACT;
+    snprintf(why, why_size, "%s", s.ToString().c_str());
+    bool unknown = guard->unreadable || (has_errno(s, ENOMEM) && !is_damage(s));
+    return unknown ? ROCKS_FILE_UNKNOWN : ROCKS_FILE_DAMAGED;
 }
 
 void rocks_fs_remove_sst(struct rocks_fs *fs, uint64_t file)
 {
     std::string db = "--db=" + fs->path, number = std::to_string(file);
     const char *arguments[] = {"ldb", db.c_str(), "unsafe_remove_sst_file", number.c_str()};
-    std::unique_ptr<rocksdb::Env> env = fs->env_over(rocksdb::FileSystem::Default());
+    std::unique_ptr<rocksdb::Env> env = fs->env_over(fs->outside);
     rocksdb::Options options;
     options.env = env.get();
+    options.max_open_files = 32;
     (void)rocksdb::LDBCommandRunner::RunCommand(4, arguments, options, rocksdb::LDBOptions(),
                                                 nullptr);
 }
@@ -553,7 +609,7 @@ int rocks_fs_write_file(struct rocks_fs *fs, const char *file, const void *data,
 
 int rocks_fs_read_file(struct rocks_fs *fs, const char *file, void *out, size_t *size)
 {
-    std::unique_ptr<rocksdb::Env> env = fs->env_over(rocksdb::FileSystem::Default());
+    std::unique_ptr<rocksdb::Env> env = fs->env_over(fs->outside);
     std::string contents;
     int error = errno_of(rocksdb::ReadFileToString(env.get(), file, &contents));
     *size = contents.copy(static_cast<char *>(out), *size);
@@ -562,7 +618,7 @@ int rocks_fs_read_file(struct rocks_fs *fs, const char *file, void *out, size_t 
 
 bool rocks_fs_can_decrypt(struct rocks_fs *fs)
 {
-    return EncryptedFileSystem(rocksdb::FileSystem::Default(), fs->keyring).can_decrypt(fs->path);
+    return EncryptedFileSystem(fs->outside, fs->keyring).can_decrypt(fs->path);
 }
 
 bool rocks_fs_find_plain_files(struct rocks_fs *fs, char *why, size_t why_size)
@@ -632,6 +688,25 @@ bool rocks_fs_versions(rocksdb_t *db, const uint8_t *lo, const uint8_t *hi, size
             out->pinned_bytes += bytes;
     }
     return s.ok();
+}
+
+/* The property rocksdb.aggregated-table-properties has the same numbers, but reads closed files
+ * while it holds the store's mutex. */
+bool rocks_fs_raw_bytes(rocksdb_t *db, uint32_t files_max, uint64_t *keys, uint64_t *values)
+{
+    uint64_t files = 0;
+    std::string count;
+    for (int level = 0; level < db->rep->NumberLevels(); level++)
+        if (db->rep->GetProperty("rocksdb.num-files-at-level" + std::to_string(level), &count))
+            files += std::stoull(count);
+    rocksdb::TablePropertiesCollection all;
+    if (files > files_max || !db->rep->GetPropertiesOfAllTables(&all).ok()) return false;
+    *keys = *values = 0;
+    for (const auto &file : all) {
+        *keys += file.second->raw_key_size;
+        *values += file.second->raw_value_size;
+    }
+    return true;
 }
 
 bool rocks_fs_compact_files(rocksdb_t *db, const char *const *names, size_t count, int level,

@@ -16,6 +16,11 @@
  * with a wrong key range and never find the other keys. Files are therefore verified before
  * ingestion.
  *
+ * INV-FS-3: the store reports a failed read only if data is lost: a checksum fails, the device
+ * returns an error, or a file is missing. A call that lacks descriptors or memory is repeated for
+ * 5 s. If it still fails, or a read fails for any other reason, the store stops, because its
+ * callers would discard healthy replicas.
+ *
  * The file PATH/reserve holds disk space for the essential files other than SSTs. On a full disk,
  * the wrapper frees only as much of it as one write needs, and allocates that space at once. The
  * store can therefore be opened even while another program takes all space that becomes free.
@@ -76,12 +81,28 @@ uint64_t rocks_fs_lent_bytes(struct rocks_fs *fs);
 /* Returns the RocksDB environment that routes file access through this wrapper, for
  * rocksdb_options_set_env. It is valid as long as the wrapper. */
 rocksdb_env_t *rocks_fs_env(struct rocks_fs *fs);
-/* Verifies all checksums of an SST file. With `direct`, reads with direct I/O to bypass the page
- * cache. Reads at most `rate` bytes per second (0 for no limit). Returns false, with a one-line
- * reason in `why`, if the file is damaged or unreadable. `db` is the open store that the file
- * belongs to, or NULL. A file that differs from the one that `db` opened counts as damaged. */
-bool rocks_fs_verify(struct rocks_fs *fs, rocksdb_t *db, const char *file, bool direct,
-                     uint64_t rate, char *why, size_t why_size);
+/* Returns EMFILE, ENFILE or ENOMEM if a call has finally failed with that error, and otherwise 0.
+ */
+int rocks_fs_shortage(struct rocks_fs *fs);
+
+struct rocks_check {
+    const char *file;
+    bool direct;   /* Reads with direct I/O, to bypass the page cache. */
+    uint64_t rate; /* Read limit in bytes per second; 0 for none. */
+    /* The open store that the file belongs to, or NULL, and the file's first key there. A file that
+     * differs from the one that the store wrote counts as damaged. */
+    rocksdb_t *db;
+    const char *first_key;
+    size_t first_key_size;
+};
+enum rocks_verdict {
+    ROCKS_FILE_INTACT,
+    ROCKS_FILE_DAMAGED,
+    ROCKS_FILE_UNKNOWN, /* A read failed for another reason than damage (INV-FS-3). */
+};
+/* Verifies all checksums of an SST. Unless it is intact, writes a one-line reason to `why`. */
+enum rocks_verdict rocks_fs_verify(struct rocks_fs *fs, const struct rocks_check *check, char *why,
+                                   size_t why_size);
 /* Removes the SST with the number `file` from a closed store, regardless of its contents. Does
  * nothing if the store has no such file. */
 void rocks_fs_remove_sst(struct rocks_fs *fs, uint64_t file);
@@ -119,6 +140,10 @@ struct rocks_versions {
  * versions. Returns false if a read failed. */
 bool rocks_fs_versions(rocksdb_t *db, const uint8_t *lo, const uint8_t *hi, size_t key_size,
                        size_t versions_max, struct rocks_versions *out);
+
+/* Adds up the uncompressed sizes of all stored keys and of all values. Returns false if the store
+ * has more than `files_max` files, or if a read failed. */
+bool rocks_fs_raw_bytes(rocksdb_t *db, uint32_t files_max, uint64_t *keys, uint64_t *values);
 
 /* Merges the `count` SSTs in `names` (as rocksdb_livefiles_name returns them) into files of about
  * `file_bytes` in `level`, on the calling thread. RocksDB adds any other files that must take part

@@ -197,7 +197,7 @@ def an_unread_reply_does_not_block_writes_to_its_key(env):
 def ten_thousand_connections_are_served_and_the_next_is_rejected(env):
     _, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
     resource.setrlimit(resource.RLIMIT_NOFILE, (hard, hard))
-    count = min(10000, hard - 600)  # the server reserves 512 descriptors
+    count = min(10000, hard * 7 // 8 - 500)  # the server reserves an eighth and 384 descriptors
     if count < 1000:
         raise Skip(f"the open file limit is only {hard}")
     node = env.cluster(nodes=1).up().nodes[0]

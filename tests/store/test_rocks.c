@@ -1,9 +1,12 @@
 /* Tests for behavior that only the RocksDB engine has: atomicity under SIGKILL, damaged files, a
  * second process opening the store, and scans across several SST files. */
 #include "world.h"
+#include "base/array.h"
 #include "base/prng.h"
+#include "store/rocks_fs.h"
 
 #include <dirent.h>
+#include <errno.h>
 #include <fcntl.h>
 #include <signal.h>
 #include <sys/wait.h>
@@ -360,6 +363,123 @@ TEST(repair_removes_an_unreadable_file)
         engine_close(e);
     }
     buf_deinit(&d.lo), buf_deinit(&d.hi);
+    world_remove_dir(dir);
+}
+
+/* ---- descriptors ---- */
+
+#define MANY_FILES 100
+
+static unsigned open_descriptors(void)
+{
+    unsigned count = 0;
+    DIR *d = opendir("/proc/self/fd");
+    while (readdir(d)) count++;
+    closedir(d);
+    return count;
+}
+
+static void count_fatal(void *ctx, const char *why)
+{
+    assert_non_null(strstr(why, "lost no data"));
+    ++*(unsigned *)ctx;
+}
+
+/* The cache is so small that the engine keeps only 32 files open. */
+static struct engine *open_small(const char *dir, struct rocks_fs_plan *plan, unsigned *stops)
+{
+    char error[256];
+    struct engine_rocks_options options = {
+        .path = dir, .cache_bytes = 1u << 20, .plan = plan, .fatal = count_fatal, .ctx = stops};
+    struct engine *e = engine_rocks_open(&options, error, sizeof error);
+    if (!e) fail_msg("%s", error);
+    return e;
+}
+
+static void make_many_files(char *dir)
+{
+    make_dir(dir);
+    struct engine *e = must_open(dir);
+    for (unsigned i = 0; i < MANY_FILES; i++) assert_int_equal(ingest(e, 2 * i, 2, 10), 0);
+    engine_close(e);
+}
+
+TEST(the_number_of_open_files_is_bounded)
+{
+    char dir[64];
+    unsigned keys, before = open_descriptors();
+    make_many_files(dir);
+    struct engine *e = open_small(dir, NULL, NULL);
+    assert_int_equal(walk(e, false, true, &keys), ENGINE_ABSENT);
+    assert_int_equal(keys, 2 * MANY_FILES);
+    assert_in_range(open_descriptors(), before, before + MANY_FILES / 2);
+    engine_close(e);
+    world_remove_dir(dir);
+}
+
+TEST(a_cache_only_read_of_a_closed_file_is_a_miss)
+{
+    char dir[64], key[16];
+    SCOPED_BUF value = {0};
+    unsigned keys;
+    make_many_files(dir);
+    struct engine *e = open_small(dir, NULL, NULL);
+    for (unsigned i = 0; i < 2 * MANY_FILES; i++) {
+        (void)snprintf(key, sizeof key, "k%06u", i);
+        enum engine_result result = engine_get(e, bytes_str(key), false, &value);
+        assert_true(result == ENGINE_MISS || (result == ENGINE_FOUND && value.size == 10));
+    }
+    assert_int_equal(walk(e, false, false, &keys), ENGINE_MISS);
+    assert_int_equal(put_rows(e, "m", NULL, ""), 0);
+    must_have(e, "m", "");
+    assert_int_equal(engine_get(e, BYTES("m"), false, &value), ENGINE_FOUND);
+    engine_close(e);
+    world_remove_dir(dir);
+}
+
+TEST(a_short_lack_of_descriptors_or_memory_fails_no_read)
+{
+    static const int errors[] = {EMFILE, ENFILE, ENOMEM};
+    char dir[64];
+    unsigned keys, stops = 0;
+    struct rocks_fs_plan plan = {.calls = ROCKS_FS_READ, .part = ".sst", .more = 2};
+    make_many_files(dir);
+    struct engine *e = open_small(dir, &plan, &stops);
+    for (size_t i = 0; i < COUNT_OF(errors); i++) {
+        plan.error = errors[i];
+        plan.nth = plan.count + 1;
+        assert_int_equal(walk(e, false, true, &keys), ENGINE_ABSENT);
+        assert_int_equal(keys, 2 * MANY_FILES);
+        assert_true(plan.count > plan.nth + plan.more);
+    }
+    assert_int_equal(stops, 0);
+    engine_close(e);
+    world_remove_dir(dir);
+}
+
+/* A read that fails without damage stops the node, which would otherwise discard its replicas. */
+TEST(only_an_error_of_the_device_counts_as_damage)
+{
+    char dir[64];
+    unsigned keys, stops = 0;
+    struct engine_damage d = {0};
+    struct rocks_fs_plan plan = {.calls = ROCKS_FS_READ, .part = ".sst", .more = UINT32_MAX};
+    make_dir(dir);
+    struct engine *e = open_small(dir, &plan, &stops);
+    assert_int_equal(ingest(e, 0, 2000, 100), 0);
+    plan.nth = 1;
+    plan.error = EACCES;
+    assert_int_equal(scrub_all(e, &d), 0);
+    plan.error = EIO;
+    assert_int_equal(scrub_all(e, &d), 1);
+    assert_int_equal(walk(e, false, true, &keys), ENGINE_E_IO);
+    assert_int_equal(stops, 0);
+    plan.error = EACCES;
+    assert_int_equal(walk(e, false, true, &keys), ENGINE_E_IO);
+    assert_int_equal(stops, 1);
+    buf_deinit(&d.lo);
+    buf_deinit(&d.hi);
+    engine_close(e);
     world_remove_dir(dir);
 }
 

@@ -184,6 +184,29 @@ TEST(on_a_full_disk_the_process_is_not_aborted)
     assert_true(fail_each(ROCKS_FS_WRITE | ROCKS_FS_SYNC, "MANIFEST", 0, ENOSPC) > 0);
 }
 
+TEST(a_lasting_lack_of_descriptors_is_never_reported_as_damage)
+{
+    char dir[64], error[512];
+    struct engine_damage damage = {0};
+    uint64_t cursor = 0;
+    struct rocks_fs_plan plan = {
+        .calls = ROCKS_FS_READ, .part = "", .more = UINT32_MAX, .error = EMFILE};
+    make_dir(dir);
+    struct engine *e = open_with(dir, &plan, NULL);
+    assert_int_equal(ingest_step(e, 1), 0);
+    plan.nth = 1;
+    assert_true(e->ops->scrub(e, &cursor, 0, &damage) > 0);
+    assert_int_equal(damage.hi.size, 0);
+    engine_close(e);
+    assert_null(engine_rocks_open(&(struct engine_rocks_options){.path = dir, .plan = &plan}, error,
+                                  sizeof error));
+    assert_non_null(strstr(error, "raise the limit on open files"));
+    e = open_with(dir, NULL, NULL);
+    assert_int_equal(stored_step(e), 1);
+    engine_close(e);
+    world_remove_dir(dir);
+}
+
 static void end_process(void *ctx, const char *why)
 {
     (void)ctx, (void)why;

@@ -40,7 +40,7 @@
 #endif
 
 #define JOB_SLOTS_MAX 8
-#define FILES_OWN     512u /* Descriptors reserved for RocksDB, the WAL and peers. */
+#define FILES_OWN     384u /* Descriptors reserved for the WAL, peers and running compactions. */
 /* The engine's block cache serves indexes, filters and range reads, and has 1/8 of the memory
  * budget. Point reads use the value cache (node/core/memory_budget.c). */
 #define BLOCK_CACHE_DIVISOR 8
@@ -302,7 +302,7 @@ static uint32_t clients_limit(const struct server_options *o)
     char line[160];
     if (getrlimit(RLIMIT_NOFILE, &files) != 0 || files.rlim_cur > UINT32_MAX) return UINT32_MAX;
     uint32_t all = (uint32_t)files.rlim_cur;
-    uint32_t limit = all > 2 * FILES_OWN ? all - FILES_OWN : all / 2;
+    uint32_t limit = all > 1024 ? all - all / ENGINE_FILES_DIVISOR - FILES_OWN : all / 2;
     if (limit < wanted) {
         snprintf(line, sizeof line,
                  "maxclients is reduced to %u from %u because this process may open only %u files; "
