@@ -3,11 +3,35 @@
 #include "base/assert.h"
 #include "base/mem.h"
 #include "base/mutant.h"
+#include "store/ranges.h"
 
+#include <errno.h>
 #include <stdlib.h>
+
+/* Slots are replaced while their survivors take at most this part of their size on disk. The copies
+ * then fit into the space that the node reserves for a compaction. */
+#define SURVIVORS_DIVISOR   8
+#define SURVIVORS_BYTES_MAX (256u << 20)
+/* The first slots of a range may exceed that by this part of the range, and at most by this much.
+ */
+#define SLACK_DIVISOR   256
+#define SLACK_BYTES_MAX (64u << 10)
+/* After this many slots with too many survivors, the remaining slots are assumed to be alike. */
+#define CROWDED_SLOTS_MAX 16
 
 struct run {
     uint8_t lo[CLEAR_RUN_BYTES], hi[CLEAR_RUN_BYTES];
+    uint64_t classes;
+};
+
+struct slots {
+    uint8_t lo[CLEAR_SLOT_BYTES], hi[CLEAR_SLOT_BYTES];
+};
+
+/* The rows with this prefix survive, unless they are in one of the classes. */
+struct survivors {
+    uint8_t prefix[CLEAR_PREFIX_BYTES]; /* Padded with zeros. */
+    uint8_t size;
     uint64_t classes;
 };
 
@@ -27,6 +51,62 @@ bool clear_skip_run(struct engine *e, struct engine_iter *it, struct bytes key, 
     if (bytes_compare(bytes_of(end, sizeof end), hi) >= 0) return false;
     engine_iter_seek(e, it, bytes_of(end, sizeof end));
     return true;
+}
+
+/* ---- reading with seeks ---- */
+
+/* A scan of the engine's current state reads far ahead after each seek, unlike one of a snapshot.
+ */
+struct cursor {
+    struct engine *engine;
+    struct engine_snapshot *snapshot;
+    struct engine_iter *iter;
+    struct bytes hi, key, value;
+    enum engine_result result;
+};
+
+static void cursor_next(struct cursor *c)
+{
+    c->result = engine_iter_next(c->engine, c->iter, &c->key, &c->value);
+}
+
+static void cursor_open(struct cursor *c, struct engine *e, struct engine_range range)
+{
+    *c = (struct cursor){e, engine_snapshot_new(e), .hi = range.hi};
+    c->result = engine_scan_new(e, c->snapshot, range.lo, range.hi, &c->iter);
+    if (c->result == ENGINE_FOUND) cursor_next(c);
+}
+
+static void cursor_seek(struct cursor *c, struct bytes key)
+{
+    if (c->result == ENGINE_E_IO) return;
+    c->result = ENGINE_ABSENT;
+    if (bytes_compare(key, c->hi) >= 0) return;
+    engine_iter_seek(c->engine, c->iter, key);
+    cursor_next(c);
+}
+
+/* Moves past all keys that begin with the first `size` bytes of `key`. */
+static void cursor_skip(struct cursor *c, const uint8_t *key, size_t size)
+{
+    uint8_t end[CLEAR_PREFIX_BYTES];
+    prefix_end(key, size, end);
+    cursor_seek(c, bytes_of(end, size));
+}
+
+static bool cursor_is_in(const struct cursor *c, const uint8_t *prefix, size_t size)
+{
+    return c->result == ENGINE_FOUND && c->key.size >= size && !memcmp(c->key.data, prefix, size);
+}
+
+/* Returns false if a read has failed. Accepts a cursor that is zeroed or closed. */
+static bool cursor_close(struct cursor *c)
+{
+    if (c->iter) engine_iter_free(c->engine, c->iter);
+    if (c->snapshot) engine_snapshot_free(c->engine, c->snapshot);
+    c->iter = NULL;
+    c->snapshot = NULL;
+    return c->result != ENGINE_E_IO;
 }
 
 /* ---- planning ---- */
@@ -61,22 +141,19 @@ static void add_run(struct clear_plan *p, struct bytes key, uint64_t classes)
 bool clear_plan_scan(struct clear_plan *p, struct engine *e, struct engine_range range,
                      uint64_t classes)
 {
-    struct engine_iter *it;
-    struct bytes key, value;
+    struct cursor c;
     if (!classes) return true;
-    enum engine_result result = engine_scan_new(e, NULL, range.lo, range.hi, &it);
-    if (result != ENGINE_FOUND) return false;
-    while ((result = engine_iter_next(e, it, &key, &value)) == ENGINE_FOUND) {
-        if (clear_covers(p->scheme, classes, key)) {
-            add_run(p, key, classes);
-            clear_plan_drop(p, key, value);
-        } else if (!clear_covers(p->scheme, classes, bytes_of(key.data, CLEAR_RUN_BYTES)) &&
-                   !clear_skip_run(e, it, key, range.hi)) {
-            break;
+    for (cursor_open(&c, e, range); c.result == ENGINE_FOUND;) {
+        if (clear_covers(p->scheme, classes, c.key)) {
+            add_run(p, c.key, classes);
+            clear_plan_drop(p, c.key, c.value);
         }
+        if (clear_covers(p->scheme, classes, bytes_of(c.key.data, CLEAR_RUN_BYTES)))
+            cursor_next(&c);
+        else
+            cursor_skip(&c, c.key.data, CLEAR_RUN_BYTES);
     }
-    engine_iter_free(e, it);
-    return result != ENGINE_E_IO;
+    return cursor_close(&c);
 }
 
 static int prefix_compare(const void *a, const void *b)
@@ -87,6 +164,11 @@ static int prefix_compare(const void *a, const void *b)
 static int run_compare(const void *a, const void *b)
 {
     return memcmp(a, b, CLEAR_RUN_BYTES);
+}
+
+static int slot_compare(const void *a, const void *b)
+{
+    return memcmp(a, b, CLEAR_SLOT_BYTES);
 }
 
 static void sort(struct buf *array, size_t size, int (*compare)(const void *, const void *))
@@ -101,6 +183,151 @@ static bool has_prefix_of(const struct buf *prefixes, struct bytes key)
                    CLEAR_PREFIX_BYTES, prefix_compare);
 }
 
+/* ---- replacing slots ---- */
+
+struct search {
+    struct clear_plan *plan;
+    uint64_t classes;
+    struct cursor cursor;
+    uint8_t first[CLEAR_SLOT_BYTES]; /* The slots from this one to the current are replaced. */
+    uint8_t slot[CLEAR_SLOT_BYTES], next[CLEAR_SLOT_BYTES];
+    uint64_t bytes, bytes_max, slack_bytes; /* The survivors of those slots, and their limit. */
+    uint64_t earlier_bytes;                 /* The survivors of the slots before `first`. */
+    struct buf owned; /* The prefixes that have a surviving owner in the current slot. */
+    size_t kept_at;   /* The offset in plan->kept of the first prefix after the earlier slots. */
+};
+
+static uint64_t bytes_between(const struct search *s, const uint8_t *lo, const uint8_t *hi,
+                              size_t size)
+{
+    struct engine *e = s->cursor.engine;
+    return e->ops->range_bytes(e, bytes_of(lo, size), bytes_of(hi, size));
+}
+
+/* Counts more survivors. Returns false if there are too many. */
+static bool admit(struct search *s, uint64_t bytes)
+{
+    s->bytes += bytes;
+    if (s->bytes > s->bytes_max)
+        s->bytes_max = s->slack_bytes +
+                       bytes_between(s, s->first, s->next, CLEAR_SLOT_BYTES) / SURVIVORS_DIVISOR;
+    return (s->bytes <= s->bytes_max && s->earlier_bytes + s->bytes <= SURVIVORS_BYTES_MAX) ||
+           MUTANT(clear_copies_other_databases);
+}
+
+static void add_survivors(struct search *s, const uint8_t *prefix, uint8_t size)
+{
+    struct survivors survivors = {.size = size, .classes = s->classes};
+    memcpy(survivors.prefix, prefix, size);
+    buf_append(&s->plan->survivors, &survivors, sizeof survivors);
+}
+
+/* Moves the cursor past its run. Returns false if the run has too many survivors. */
+static bool search_run(struct search *s)
+{
+    const struct clear_scheme *scheme = s->plan->scheme;
+    struct cursor *c = &s->cursor;
+    uint8_t run[CLEAR_RUN_BYTES];
+    memcpy(run, c->key.data, sizeof run);
+    uint64_t classes = scheme->class_of(bytes_of(run, sizeof run));
+    if (run[CLEAR_SLOT_BYTES] == scheme->owned_kind || (classes && !(classes & ~s->classes))) {
+        cursor_skip(c, run, sizeof run);
+        return true;
+    }
+    add_survivors(s, run, sizeof run);
+    for (; cursor_is_in(c, run, sizeof run); cursor_next(c)) {
+        if (clear_covers(scheme, s->classes, c->key)) continue;
+        if (!admit(s, c->key.size + c->value.size)) return false;
+        if (!MUTANT(clear_deletes_surviving_elements))
+            add_owned(s->plan, &s->owned, c->key, c->value);
+    }
+    return true;
+}
+
+/* Adds the prefixes that newer rows own in the current slot. */
+static void add_kept(struct search *s)
+{
+    const struct buf *kept = &s->plan->kept;
+    for (; s->kept_at < kept->size; s->kept_at += CLEAR_PREFIX_BYTES) {
+        int order = slot_compare(kept->data + s->kept_at, s->slot);
+        if (order > 0) break;
+        if (order == 0) buf_append(&s->owned, kept->data + s->kept_at, CLEAR_PREFIX_BYTES);
+    }
+}
+
+/* Moves the cursor past its slot. Returns false if the slot has too many survivors. */
+static bool search_slot(struct search *s)
+{
+    struct cursor *c = &s->cursor;
+    memcpy(s->slot, c->key.data, sizeof s->slot);
+    prefix_end(s->slot, sizeof s->slot, s->next);
+    buf_clear(&s->owned);
+    while (cursor_is_in(c, s->slot, sizeof s->slot))
+        if (!search_run(s)) return false;
+    add_kept(s);
+    sort(&s->owned, CLEAR_PREFIX_BYTES, prefix_compare);
+    for (size_t at = 0; at < s->owned.size; at += CLEAR_PREFIX_BYTES) {
+        uint8_t *prefix = s->owned.data + at, end[CLEAR_PREFIX_BYTES];
+        if (at && prefix_compare(prefix - CLEAR_PREFIX_BYTES, prefix) == 0) continue;
+        cursor_seek(c, bytes_of(prefix, CLEAR_PREFIX_BYTES));
+        add_survivors(s, prefix, CLEAR_PREFIX_BYTES);
+        if (!cursor_is_in(c, prefix, CLEAR_PREFIX_BYTES)) continue;
+        prefix_end(prefix, sizeof end, end);
+        if (!admit(s, c->value.size + bytes_between(s, prefix, end, sizeof end))) return false;
+    }
+    if (s->owned.size) cursor_seek(c, bytes_of(s->next, sizeof s->next));
+    return true;
+}
+
+static void add_replaced(struct clear_plan *p, const uint8_t *lo, const uint8_t *hi)
+{
+    struct slots slots;
+    memcpy(slots.lo, lo, sizeof slots.lo);
+    memcpy(slots.hi, hi, sizeof slots.hi);
+    if (slot_compare(lo, hi) < 0) buf_append(&p->replaced, &slots, sizeof slots);
+}
+
+/* Ends the replaced slots before the current one, and deletes the rows from there to the slot `end`
+ * one by one. */
+static bool scan_crowded(struct search *s, const uint8_t *end)
+{
+    struct engine_range range = {bytes_of(s->slot, sizeof s->slot), bytes_of(end, sizeof s->slot)};
+    add_replaced(s->plan, s->first, s->slot);
+    memcpy(s->first, end, sizeof s->first);
+    s->bytes = s->bytes_max = 0;
+    cursor_seek(&s->cursor, range.hi);
+    return clear_plan_scan(s->plan, s->cursor.engine, range, s->classes);
+}
+
+bool clear_plan_replace(struct clear_plan *p, struct engine *e, struct engine_range range,
+                        uint64_t classes)
+{
+    if (!classes || MUTANT(clear_reads_all_rows)) return clear_plan_scan(p, e, range, classes);
+    struct search s = {p, classes};
+    uint8_t hi[CLEAR_SLOT_BYTES] = {0};
+    ASSERT(range.lo.size <= sizeof s.first && range.hi.size <= sizeof hi);
+    memcpy(s.first, range.lo.data, range.lo.size);
+    memcpy(hi, range.hi.data, range.hi.size);
+    s.slack_bytes = e->ops->range_bytes(e, range.lo, range.hi) / SLACK_DIVISOR;
+    if (s.slack_bytes > SLACK_BYTES_MAX) s.slack_bytes = SLACK_BYTES_MAX;
+    sort(&p->kept, CLEAR_PREFIX_BYTES, prefix_compare);
+    cursor_open(&s.cursor, e, range);
+    bool read = true;
+    for (unsigned crowded = 0; read && s.cursor.result == ENGINE_FOUND;) {
+        size_t listed = p->survivors.size;
+        uint64_t bytes = s.bytes;
+        if (search_slot(&s)) continue;
+        p->survivors.size = listed;
+        s.earlier_bytes += bytes;
+        read = scan_crowded(&s, ++crowded < CROWDED_SLOTS_MAX ? s.next : hi);
+    }
+    add_replaced(p, s.first, hi);
+    buf_deinit(&s.owned);
+    return cursor_close(&s.cursor) && read;
+}
+
+/* ---- the finished plan ---- */
+
 void clear_plan_finish(struct clear_plan *p)
 {
     size_t size = 0;
@@ -113,6 +340,8 @@ void clear_plan_finish(struct clear_plan *p)
     p->garbage.size = size;
     sort(&p->garbage, CLEAR_PREFIX_BYTES, prefix_compare);
     sort(&p->runs, sizeof(struct run), run_compare);
+    sort(&p->replaced, sizeof(struct slots), slot_compare);
+    sort(&p->survivors, sizeof(struct survivors), prefix_compare);
 }
 
 bool clear_plan_is_garbage(const struct clear_plan *p, struct bytes key)
@@ -122,34 +351,110 @@ bool clear_plan_is_garbage(const struct clear_plan *p, struct bytes key)
 
 void clear_plan_deinit(struct clear_plan *p)
 {
-    buf_deinit(&p->garbage), buf_deinit(&p->kept), buf_deinit(&p->runs);
+    buf_deinit(&p->garbage);
+    buf_deinit(&p->kept);
+    buf_deinit(&p->runs);
+    buf_deinit(&p->replaced);
+    buf_deinit(&p->survivors);
 }
 
 /* ---- ingesting ---- */
 
+/* The next row of one of the two inputs of an ingestion. */
+struct row {
+    struct bytes key, value;
+    bool exists, deleted;
+    bool pending; /* The row has been read, and not yet yielded. */
+};
+
 struct ingestion {
     const struct clear_plan *plan;
     const struct engine_source *source;
-    struct buf ranges; /* An array of struct engine_range. The source's come first, sorted. */
-    size_t range_at;   /* The source's ranges before this one end below the last key. */
+    struct engine_source merged;
+    /* An array of struct engine_range: `wiped`, `replaced`, and then those with spared rows. */
+    struct buf ranges;
+    struct ranges wiped, replaced; /* The source's ranges and the plan's slots, each sorted. */
+    struct row written, copied;    /* From the source, and from the survivors. */
+    struct cursor cursor;          /* Reads the survivors. */
+    size_t survivors_at;           /* The offset in plan->survivors of the rows being read. */
+    /* Positions in `wiped` and `replaced`, for each of the ascending sequences of keys. */
+    size_t written_at, copied_at, spared_at[2];
 };
 
+static bool has_lost_owner(struct ingestion *g, struct bytes key)
+{
+    const struct clear_plan *p = g->plan;
+    if (!ranges_cover(&g->replaced, &g->written_at, key)) return clear_plan_is_garbage(p, key);
+    if (key.size < CLEAR_PREFIX_BYTES || key.data[CLEAR_SLOT_BYTES] != p->scheme->owned_kind ||
+        has_prefix_of(&p->kept, key))
+        return false;
+    return !p->survivors.size ||
+           !bsearch(key.data, p->survivors.data, p->survivors.size / sizeof(struct survivors),
+                    sizeof(struct survivors), prefix_compare);
+}
+
+static void read_written(struct ingestion *g)
+{
+    struct row *r = &g->written;
+    do r->exists = g->source->next(g->source->ctx, &r->key, &r->value, &r->deleted);
+    while (r->exists && has_lost_owner(g, r->key));
+}
+
+/* Moves the cursor to the first survivor from its position on, if there is one. */
+static bool find_survivor(struct ingestion *g)
+{
+    const struct clear_plan *p = g->plan;
+    struct cursor *c = &g->cursor;
+    for (; g->survivors_at < p->survivors.size; g->survivors_at += sizeof(struct survivors)) {
+        const struct survivors *s = (const void *)(p->survivors.data + g->survivors_at);
+        struct bytes prefix = bytes_of(s->prefix, s->size);
+        if (c->result == ENGINE_FOUND && bytes_compare(c->key, prefix) < 0) cursor_seek(c, prefix);
+        for (; cursor_is_in(c, s->prefix, s->size); cursor_next(c))
+            if (!clear_covers(p->scheme, s->classes, c->key) &&
+                !ranges_cover(&g->wiped, &g->copied_at, c->key))
+                return true;
+    }
+    return false;
+}
+
+static void read_copied(struct ingestion *g)
+{
+    struct row *r = &g->copied;
+    if (r->exists) cursor_next(&g->cursor);
+    r->exists = find_survivor(g);
+    r->key = g->cursor.key;
+    r->value = g->cursor.value;
+    /* The snapshot ends before the ingestion, so that it does not delay the removal of files. */
+    if (!r->exists && !cursor_close(&g->cursor) && !MUTANT(clear_ignores_read_error))
+        g->merged.error = -EIO;
+}
+
+/* Merges the source's rows with the survivors, which are older. */
 static bool ingestion_next(void *ctx, struct bytes *key, struct bytes *value, bool *deleted)
 {
-    const struct ingestion *g = ctx;
-    while (g->source->next(g->source->ctx, key, value, deleted))
-        if (!clear_plan_is_garbage(g->plan, *key)) return true;
-    return false;
+    struct ingestion *g = ctx;
+    if (!g->written.pending) read_written(g);
+    if (!g->copied.pending) read_copied(g);
+    if (g->merged.error || (!g->written.exists && !g->copied.exists)) return false;
+    int order = !g->copied.exists    ? -1
+                : !g->written.exists ? 1
+                                     : bytes_compare(g->written.key, g->copied.key);
+    g->written.pending = order > 0;
+    g->copied.pending = order < 0;
+    const struct row *r = order <= 0 ? &g->written : &g->copied;
+    *key = r->key;
+    *value = r->value;
+    *deleted = r->deleted;
+    return true;
 }
 
 static bool ingestion_spares(void *ctx, struct bytes key)
 {
     struct ingestion *g = ctx;
     const struct clear_plan *p = g->plan;
-    const struct engine_range *own = (const void *)g->ranges.data;
-    size_t count = g->source->wipe_count;
-    while (g->range_at < count && bytes_compare(key, own[g->range_at].hi) >= 0) g->range_at++;
-    if (g->range_at < count && bytes_compare(key, own[g->range_at].lo) >= 0) return false;
+    if (ranges_cover(&g->wiped, &g->spared_at[0], key) ||
+        ranges_cover(&g->replaced, &g->spared_at[1], key))
+        return false;
     const struct run *run =
         p->runs.size
             ? bsearch(key.data, p->runs.data, p->runs.size / sizeof *run, sizeof *run, run_compare)
@@ -187,16 +492,29 @@ static uint8_t *add_garbage_ranges(struct ingestion *g)
 
 int clear_plan_ingest(struct clear_plan *p, struct engine *e, const struct engine_source *source)
 {
-    struct ingestion g = {p, source};
+    struct ingestion g = {
+        p, source, {.next = ingestion_next, .ctx = &g, .spares = ingestion_spares}};
     const struct run *run = (const void *)p->runs.data;
+    const struct slots *slots = (const void *)p->replaced.data;
+    size_t replaced = p->replaced.size / sizeof *slots;
+    buf_reserve(&g.ranges, sizeof *source->wipe);
     buf_append(&g.ranges, source->wipe, source->wipe_count * sizeof *source->wipe);
     sort(&g.ranges, sizeof *source->wipe, range_compare);
+    for (size_t i = 0; i < replaced; i++) add_range(&g, slots[i].lo, slots[i].hi, CLEAR_SLOT_BYTES);
     for (size_t i = 0; i < p->runs.size / sizeof *run; i++)
         add_range(&g, run[i].lo, run[i].hi, CLEAR_RUN_BYTES);
     uint8_t *ends = add_garbage_ranges(&g);
-    int error = engine_ingest(
-        e, &(struct engine_source){ingestion_next, &g, (const void *)g.ranges.data,
-                                   g.ranges.size / sizeof *source->wipe, ingestion_spares});
+    struct engine_range *all = (void *)g.ranges.data;
+    g.wiped = (struct ranges){all, source->wipe_count};
+    g.replaced = (struct ranges){all + source->wipe_count, replaced};
+    g.merged.wipe = all;
+    g.merged.wipe_count = g.ranges.size / sizeof *all;
+    g.merged.spared_count = g.merged.wipe_count - source->wipe_count - replaced;
+    if (p->survivors.size)
+        cursor_open(&g.cursor, e,
+                    (struct engine_range){g.replaced.list[0].lo, g.replaced.list[replaced - 1].hi});
+    int error = engine_ingest(e, &g.merged);
+    (void)cursor_close(&g.cursor);
     mem_free(ends);
     buf_deinit(&g.ranges);
     return error;

@@ -9,12 +9,18 @@
  * and a prefix that has lost its owner never gets another. A plan therefore deletes the prefixes
  * that the hidden rows own, except those that a newer row has taken over.
  *
+ * Usually few rows survive a clear. The plan then *replaces* whole slots: it wipes them, which the
+ * engine does without reading them, and writes the survivors again. It finds the survivors with a
+ * few seeks per slot. That relies on INV-CLEAR-2: each owned row has an owner in its own slot. The
+ * plan reads the hidden rows only in slots with many survivors, such as those of another class.
+ *
  * One thread uses a plan at a time. */
 #ifndef SYNOD_STORE_CLEAR_H
 #define SYNOD_STORE_CLEAR_H
 
 #include "store/engine.h"
 
+#define CLEAR_SLOT_BYTES   2
 #define CLEAR_RUN_BYTES    3  /* The rows whose keys agree in this many bytes are a *run*. */
 #define CLEAR_PREFIX_BYTES 11 /* The size of an owned prefix. */
 
@@ -25,6 +31,7 @@ struct clear_scheme {
     uint64_t (*class_of)(struct bytes key);
     /* Returns true, and sets `prefix`, if the row owns other rows. */
     bool (*owns)(struct bytes key, struct bytes value, uint8_t prefix[CLEAR_PREFIX_BYTES]);
+    uint8_t owned_kind; /* The last byte of the runs that consist of owned rows. */
 };
 
 /* Returns true if the row is in one of the classes. `scheme` may be NULL if `classes` is 0. */
@@ -43,6 +50,8 @@ struct clear_plan {
     const struct clear_scheme *scheme;
     struct buf garbage, kept; /* Arrays of prefixes. */
     struct buf runs;          /* The runs that have hidden rows, each with its classes. */
+    struct buf replaced;      /* The ranges of slots that are replaced. */
+    struct buf survivors;     /* The runs and prefixes in those slots that have rows to keep. */
 };
 
 /* Notes a row that a clear deletes. */
@@ -53,6 +62,11 @@ void clear_plan_keep(struct clear_plan *p, struct bytes key, struct bytes value)
  * Returns false if a read fails. */
 bool clear_plan_scan(struct clear_plan *p, struct engine *e, struct engine_range range,
                      uint64_t classes);
+/* Has the effect of clear_plan_scan, but replaces slots where that is cheaper, and then does not
+ * list their garbage. The range must consist of whole slots. Call clear_plan_keep first. A partial
+ * restore omits owners, which breaks INV-CLEAR-2, and therefore must not use this function. */
+bool clear_plan_replace(struct clear_plan *p, struct engine *e, struct engine_range range,
+                        uint64_t classes);
 /* Call it once, after the last row. Leaves the prefixes without an owner in p->garbage, sorted. */
 void clear_plan_finish(struct clear_plan *p);
 bool clear_plan_is_garbage(const struct clear_plan *p, struct bytes key);

@@ -35,14 +35,19 @@ struct engine_source {
     bool (*next)(void *ctx, struct bytes *key, struct bytes *value, bool *deleted);
     void *ctx;
     /* Key ranges [lo, hi) whose existing data is deleted before the batch is applied. Used for
-     * FLUSHALL, deleted collections and removed replicas. */
+     * FLUSHALL, deleted collections and removed replicas. A large range is not read. */
     const struct engine_range {
         struct bytes lo, hi;
     } * wipe;
     size_t wipe_count;
-    /* If not NULL, is called for the existing keys in those ranges, in ascending order, and
-     * returns true to keep the key. It must not use the engine. */
+    /* If not NULL, may be called for the existing keys in those ranges, in ascending order, and
+     * returns true to keep the key. It must not use the engine. It may keep only keys that lie in
+     * none but the last `spared_count` ranges, which are therefore always read. */
     bool (*spares)(void *ctx, struct bytes key);
+    size_t spared_count;
+    /* next() may read from the engine. If that fails, it sets this field to a negative errno and
+     * returns false. The ingestion then changes nothing and returns the errno. */
+    int error;
 };
 
 /* A key range that has become unreadable on disk. Both `lo` and `hi` are inclusive. */
@@ -104,7 +109,7 @@ struct engine_ops {
     /* Estimates the bytes that the keys in [lo, hi) occupy on disk. Blocks; any thread may call
      * it. */
     uint64_t (*range_bytes)(struct engine *e, struct bytes lo, struct bytes hi);
-    /* Starts a background compaction of the data that deletions are most likely to shrink. Call it
+    /* Starts a background search for garbage, which compacts even small amounts of it. Call it
      * repeatedly while the disk is nearly full. Any thread may call it. NULL in an engine that
      * frees deleted data immediately. */
     void (*reclaim)(struct engine *e);
@@ -144,6 +149,9 @@ struct engine_rocks_options {
      * (rocks_reclaim.h). 0 disables these searches, the merges of rocks_merge.h and the rewriting
      * of unencrypted files, and leaves compaction entirely to RocksDB. */
     uint32_t reclaim_pause_ms;
+    /* The least size on disk of a wiped range that is dropped without reading it (rocks_planes.h).
+     * 0 selects the default, and 1 drops even an empty range. */
+    uint32_t drop_bytes_min;
     /* Called once, on any thread, with a one-line reason, when the storage engine fails to write an
      * essential file, such as its manifest, or to read a file that is not damaged. The engine then
      * stops changing its files and must be reopened; all data stored so far will still be there.

@@ -318,7 +318,7 @@ static bool range_hides(const struct engine_source *s, struct bytes key)
 {
     for (size_t i = 0; i < s->wipe_count; i++)
         if (bytes_compare(s->wipe[i].lo, key) <= 0 && bytes_compare(key, s->wipe[i].hi) < 0)
-            return !s->spares || !s->spares(s->ctx, key);
+            return i < s->wipe_count - s->spared_count || !s->spares(s->ctx, key);
     return false;
 }
 
@@ -351,6 +351,11 @@ static int mem_ingest(struct engine *e, struct engine_source *source)
     if (m->disk->full) return -ENOSPC;
     size_t count, at = 0;
     struct item **batch = batch_read(source, &count);
+    if (source->error) {
+        while (count) mem_free(batch[--count]);
+        mem_free(batch);
+        return source->error;
+    }
 
     pthread_mutex_lock(&m->disk->lock);
     struct array *old = m->disk->array, *new = array_new(old->count + count);

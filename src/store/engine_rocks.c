@@ -1,18 +1,19 @@
 /* The storage engine on RocksDB. RocksDB manages the sorted files (SSTs): compaction, checksums,
  * Bloom filters and the block cache. Its own memtable and write-ahead log stay empty.
  *
- * A batch is written as SST files under PATH/ingest, with a new file every ROCKS_FILE_BYTES. The
- * system keys (prefix 0xffff, the applied records) get a separate file, so that no file spans from
- * a group's keys to the end of the key space. One call ingests all the files. It adds one record to
- * RocksDB's manifest, so it is atomic even across a crash.
+ * A batch is written as SST files under PATH/ingest, with a new file every ROCKS_FILE_BYTES and for
+ * each plane (rocks_planes.h). The system keys (the applied records) thus get a separate file. One
+ * call ingests all the files. It adds one record to RocksDB's manifest, so it is atomic even across
+ * a crash.
  *
- * INV-ROCKS-1: the store holds no range deletions. A wiped range becomes one deletion per existing
- * key, found by iterating over the range while the file is written; no other thread changes that
- * range meanwhile. The reason is a defect in RocksDB up to 8.5 (issues #11782 and #11786). An
- * iterator that may encounter range deletions can ignore a failed read and skip the rest of a
- * level, so a cache miss or a bad checksum looks like the end of the data. Every read therefore
- * sets ignore_range_deletions, which selects the older, correct code path. After a large wipe, a
- * compaction of the range is requested, because iterators must skip its tombstones until then.
+ * A large wiped range moves to another plane, and the changed map is a part of the batch. A small
+ * one becomes one deletion per existing key, found by iterating over the range while the file is
+ * written; no other thread changes that range meanwhile.
+ *
+ * INV-ROCKS-1: the store holds no range deletions, because of a defect in RocksDB up to 8.5 (issues
+ * #11782 and #11786). An iterator that may encounter range deletions can ignore a failed read and
+ * skip the rest of a level, so a cache miss or a bad checksum looks like the end of the data. Every
+ * read therefore sets ignore_range_deletions, which selects the older, correct code path.
  *
  * On a full disk, RocksDB tolerates a failed write of any file except its manifest. A failed
  * manifest write stops the store, and aborts the process in builds with assertions. A batch is
@@ -23,6 +24,7 @@
 #include "store/rocks_merge.h"
 #include "store/rocks_repair.h"
 #include "store/rocks_reclaim.h"
+#include "store/rocks_views.h"
 
 #include "base/array.h"
 #include "base/assert.h"
@@ -56,13 +58,13 @@
 #define OPEN_FILE_CACHE_BYTES  (32u << 10) /* The block cache that allows one more open file. */
 #define OPEN_FILES_MIN         32u
 #define SHORTAGE_REMEDY        "raise the limit on open files or memory"
-#define WIPE_LARGE             10000u /* A wipe of this many keys triggers a compaction. */
-/* A file is marked for compaction if a window of this many keys has DELETED_MANY deletions. */
-#define DELETED_WINDOW 4096u
-#define DELETED_MANY   3072u /* Deletions within DELETED_WINDOW consecutive keys. */
-#define CACHE_SPARE    (32u << 20)
-#define ROW_LARGE      (16u << 10)
-#define DAMAGED_MAX    64u
+#define DROP_BYTES_MIN         (128u << 10)
+/* The least size of a dropped range doubles with each this many entries of the map, which bounds
+ * the map. */
+#define DROP_DOUBLING_ENTRIES 64
+#define CACHE_SPARE           (32u << 20)
+#define ROW_LARGE             (16u << 10)
+#define DAMAGED_MAX           64u
 /* RocksDB compacts level 0 itself at this many files, when the merges have fallen behind. */
 #define LEVEL0_FILES_MAX 64
 /* RocksDB cuts its output so that compacting one of the files later rewrites about this much. */
@@ -83,10 +85,15 @@ struct engine_rocks {
     struct rocks_fs *fs;
     bool encrypts;
     struct rocks_reclaim *reclaim; /* NULL if disabled. */
+    struct rocks_dead *dead;
+    struct rocks_views *views;
+    uint32_t drop_bytes_min;
+    pthread_mutex_t purge_lock; /* Held while garbage is removed; taken before ingest_lock. */
     char *path;
     void (*fatal)(void *ctx, const char *why);
     void *ctx;
-    /* Protects needs_reopen. Ingestions hold it shared, and a repair holds it exclusively. */
+    /* Protects needs_reopen. Ingestions hold it shared. Those that change the map of planes hold it
+     * exclusively, and so does a repair. */
     pthread_rwlock_t ingest_lock;
     /* A repair is scheduled, so ingestion fails until the store is reopened (rocks_repair). */
     bool needs_reopen;
@@ -100,17 +107,20 @@ struct engine_rocks {
 
 struct engine_iter {
     struct engine_rocks *engine;
-    rocksdb_readoptions_t *options; /* Holds pointers to `lo` and `hi`. */
+    struct rocks_view *view;
+    rocksdb_readoptions_t *options; /* Holds pointers to `stored_lo` and `stored_hi`. */
     rocksdb_iterator_t *iter;
-    struct buf lo, hi;
-    struct buf from; /* The key to start at; empty to start at `lo`. */
+    struct buf lo, hi;               /* A seek replaces `lo`. */
+    size_t span, last_span;          /* The span that is being read, and the one to end with. */
+    struct buf stored_lo, stored_hi; /* The part of the range that lies in `span`. */
     bool reverse, started;
     bool from_snapshot; /* Reads an engine snapshot, typically for a background computation. */
     unsigned steps;     /* May wrap around. */
 };
 
 struct engine_snapshot {
-    const rocksdb_snapshot_t *snapshot;
+    struct rocks_view *view;
+    const rocksdb_snapshot_t *snapshot; /* Borrowed if it is the view's. */
 };
 
 static struct engine_rocks *rocks_of(struct engine *e)
@@ -176,13 +186,18 @@ static rocksdb_readoptions_t *read_options_new(bool block)
     return o;
 }
 
+static void view_release(struct engine_rocks *r, struct rocks_view *view)
+{
+    if (rocks_views_release(r->views, view)) rocks_reclaim_note_garbage(r->reclaim);
+}
+
 static enum engine_result get_with(struct engine_rocks *r, const rocksdb_readoptions_t *options,
-                                   struct bytes key, struct buf *value)
+                                   struct bytes stored, struct buf *value)
 {
     char *error = NULL;
-    buf_clear(value);
     rocksdb_pinnableslice_t *slice =
-        rocksdb_get_pinned(r->db, options, (const char *)key.data, key.size, &error);
+        rocksdb_get_pinned(r->db, options, (const char *)stored.data, stored.size, &error);
+    buf_clear(value);
     if (error) return rocks_read_error(r, "get", error);
     if (!slice) return ENGINE_ABSENT;
     size_t size;
@@ -192,38 +207,79 @@ static enum engine_result get_with(struct engine_rocks *r, const rocksdb_readopt
     return ENGINE_FOUND;
 }
 
-static enum engine_result rocks_get_at(struct engine *e, const struct engine_snapshot *at,
-                                       struct bytes key, struct buf *value)
+static enum engine_result get_in(struct engine_rocks *r, const struct engine_snapshot *at,
+                                 struct bytes key, bool block, struct buf *value)
 {
-    rocksdb_readoptions_t *options = read_options_new(true);
+    SCOPED_BUF stored = {0};
+    planes_store_key(&at->view->planes, key, &stored);
+    if (!at->snapshot)
+        return get_with(r, block ? r->read_blocking : r->read_cached, buf_bytes(&stored), value);
+    rocksdb_readoptions_t *options = read_options_new(block);
     rocksdb_readoptions_set_snapshot(options, at->snapshot);
-    enum engine_result result = get_with(rocks_of(e), options, key, value);
+    enum engine_result result = get_with(r, options, buf_bytes(&stored), value);
     rocksdb_readoptions_destroy(options);
     return result;
 }
 
-/* Takes ownership of the read options. */
-static struct engine_iter *iter_make(struct engine_rocks *r, struct bytes lo, struct bytes hi,
-                                     bool reverse, rocksdb_readoptions_t *take_options)
+static enum engine_result rocks_get_at(struct engine *e, const struct engine_snapshot *at,
+                                       struct bytes key, struct buf *value)
+{
+    return get_in(rocks_of(e), at, key, true, value);
+}
+
+static struct engine_range iter_range(const struct engine_iter *it)
+{
+    return (struct engine_range){buf_bytes(&it->lo), buf_bytes(&it->hi)};
+}
+
+/* RocksDB allows an iterator's bounds to change before a seek. */
+static void iter_set_bounds(struct engine_iter *it)
+{
+    planes_store_range(&it->view->planes, it->span, iter_range(it), &it->stored_lo, &it->stored_hi);
+    rocksdb_readoptions_set_iterate_lower_bound(it->options, (const char *)it->stored_lo.data,
+                                                it->stored_lo.size);
+    rocksdb_readoptions_set_iterate_upper_bound(it->options, (const char *)it->stored_hi.data,
+                                                it->stored_hi.size);
+}
+
+/* Starts to read RocksDB through `view`, at `snapshot` unless that is NULL. */
+static void iter_open(struct engine_iter *it, struct rocks_view *take_view,
+                      const rocksdb_snapshot_t *snapshot)
+{
+    it->view = take_view;
+    iter_set_bounds(it);
+    rocksdb_readoptions_set_snapshot(it->options, snapshot);
+    it->iter = rocksdb_create_iterator(it->engine->db, it->options);
+}
+
+static void iter_close(struct engine_iter *it)
+{
+    rocksdb_iter_destroy(it->iter);
+    view_release(it->engine, it->view);
+}
+
+/* Takes ownership of the read options. Reads the current state if `at` is NULL. */
+static struct engine_iter *iter_make(struct engine_rocks *r, const struct engine_snapshot *at,
+                                     struct engine_range range, rocksdb_readoptions_t *take_options)
 {
     struct engine_iter *it = mem_zalloc(sizeof *it);
     it->engine = r;
-    it->reverse = reverse;
-    buf_append_bytes(&it->lo, lo);
-    buf_append_bytes(&it->hi, hi);
     it->options = take_options;
-    rocksdb_readoptions_set_iterate_lower_bound(it->options, (const char *)it->lo.data,
-                                                it->lo.size);
-    rocksdb_readoptions_set_iterate_upper_bound(it->options, (const char *)it->hi.data,
-                                                it->hi.size);
-    it->iter = rocksdb_create_iterator(r->db, it->options);
-    return it;
+    buf_append_bytes(&it->lo, range.lo);
+    buf_append_bytes(&it->hi, range.hi);
+    for (;; iter_close(it)) {
+        struct rocks_view *view = rocks_views_hold(r->views, at ? at->view : NULL);
+        iter_open(it, view, at ? at->snapshot : view->snapshot);
+        /* Otherwise the iterator may see a newer state than its map describes. */
+        if (at || view->snapshot || rocks_views_is_current(r->views, view)) return it;
+    }
 }
 
 static enum engine_result rocks_iter_new(struct engine *e, struct bytes lo, struct bytes hi,
                                          bool reverse, bool block, struct engine_iter **out)
 {
-    *out = iter_make(rocks_of(e), lo, hi, reverse, read_options_new(block));
+    *out = iter_make(rocks_of(e), NULL, (struct engine_range){lo, hi}, read_options_new(block));
+    (*out)->reverse = reverse;
     return ENGINE_FOUND;
 }
 
@@ -233,27 +289,32 @@ static enum engine_result rocks_scan_new(struct engine *e, const struct engine_s
 {
     rocksdb_readoptions_t *options = read_options_new(true);
     rocksdb_readoptions_set_fill_cache(options, 0);
-    if (at)
-        rocksdb_readoptions_set_snapshot(options, at->snapshot);
-    else
-        rocksdb_readoptions_set_readahead_size(options, SCAN_READAHEAD_BYTES);
-    *out = iter_make(rocks_of(e), lo, hi, false, options);
+    if (!at) rocksdb_readoptions_set_readahead_size(options, SCAN_READAHEAD_BYTES);
+    *out = iter_make(rocks_of(e), at, (struct engine_range){lo, hi}, options);
     (*out)->from_snapshot = at != NULL;
     return ENGINE_FOUND;
 }
 
-static struct engine_snapshot *rocks_snapshot_new(struct engine *e)
-{
-    struct engine_snapshot *s = mem_alloc(sizeof *s);
-    s->snapshot = rocksdb_create_snapshot(rocks_of(e)->db);
-    return s;
-}
-
 static void rocks_snapshot_free(struct engine *e, struct engine_snapshot *s)
 {
-    rocksdb_release_snapshot(rocks_of(e)->db, s->snapshot);
-    rocks_reclaim_note_snapshot_released(rocks_of(e)->reclaim);
+    struct engine_rocks *r = rocks_of(e);
+    if (s->snapshot != s->view->snapshot) rocksdb_release_snapshot(r->db, s->snapshot);
+    view_release(r, s->view);
+    rocks_reclaim_note_snapshot_released(r->reclaim);
     mem_free(s);
+}
+
+static struct engine_snapshot *rocks_snapshot_new(struct engine *e)
+{
+    struct engine_rocks *r = rocks_of(e);
+    for (;;) {
+        struct engine_snapshot *s = mem_alloc(sizeof *s);
+        s->view = rocks_views_hold(r->views, NULL);
+        s->snapshot = s->view->snapshot ? s->view->snapshot : rocksdb_create_snapshot(r->db);
+        /* Otherwise the snapshot may have a newer state than its map describes. */
+        if (s->view->snapshot || rocks_views_is_current(r->views, s->view)) return s;
+        rocks_snapshot_free(e, s);
+    }
 }
 
 /* Yields the CPU regularly while scanning a snapshot. Some kernels preempt a busy thread for one of
@@ -264,33 +325,46 @@ static void iter_yield(struct engine_iter *it)
     if (it->from_snapshot && ++it->steps % SCAN_YIELD_ROWS == 0) (void)sched_yield();
 }
 
-static void iter_step(struct engine_iter *it)
+static void iter_enter_span(struct engine_iter *it, size_t span)
 {
-    iter_yield(it);
-    const struct buf *from = it->from.size ? &it->from : &it->lo;
-    if (!it->started) {
-        it->started = true;
-        if (it->reverse)
-            rocksdb_iter_seek_to_last(it->iter); /* The last key below the upper bound. */
-        else
-            rocksdb_iter_seek(it->iter, (const char *)from->data, from->size);
-    } else if (it->reverse) {
-        rocksdb_iter_prev(it->iter);
-    } else {
-        rocksdb_iter_next(it->iter);
-    }
+    it->span = span;
+    iter_set_bounds(it);
+    if (it->reverse)
+        rocksdb_iter_seek_to_last(it->iter); /* The last key below the upper bound. */
+    else
+        rocksdb_iter_seek(it->iter, (const char *)it->stored_lo.data, it->stored_lo.size);
+}
+
+static void iter_start(struct engine_iter *it)
+{
+    size_t first = planes_find(&it->view->planes, buf_bytes(&it->lo));
+    size_t last = planes_find_last(&it->view->planes, iter_range(it));
+    it->started = true;
+    it->last_span = it->reverse ? first : last;
+    iter_enter_span(it, it->reverse ? last : first);
 }
 
 static enum engine_result rocks_iter_next(struct engine_iter *it, struct bytes *key,
                                           struct bytes *value)
 {
-    iter_step(it);
-    if (!rocksdb_iter_valid(it->iter)) {
+    iter_yield(it);
+    if (!it->started && bytes_compare(buf_bytes(&it->lo), buf_bytes(&it->hi)) >= 0)
+        return ENGINE_ABSENT;
+    if (!it->started)
+        iter_start(it);
+    else if (it->reverse)
+        rocksdb_iter_prev(it->iter);
+    else
+        rocksdb_iter_next(it->iter);
+    while (!rocksdb_iter_valid(it->iter)) {
         char *error = NULL;
         rocksdb_iter_get_error(it->iter, &error);
-        return error ? rocks_read_error(it->engine, "iterate", error) : ENGINE_ABSENT;
+        if (error) return rocks_read_error(it->engine, "iterate", error);
+        if (it->span == it->last_span) return ENGINE_ABSENT;
+        iter_enter_span(it, it->reverse ? it->span - 1 : it->span + 1);
     }
     key->data = (const uint8_t *)rocksdb_iter_key(it->iter, &key->size);
+    *key = planes_strip(*key);
     value->data = (const uint8_t *)rocksdb_iter_value(it->iter, &value->size);
     return ENGINE_FOUND;
 }
@@ -298,18 +372,19 @@ static enum engine_result rocks_iter_next(struct engine_iter *it, struct bytes *
 static void rocks_iter_seek(struct engine_iter *it, struct bytes key)
 {
     ASSERT(!it->reverse);
-    buf_clear(&it->from);
-    buf_append_bytes(&it->from, key);
+    buf_clear(&it->lo);
+    buf_append_bytes(&it->lo, key);
     it->started = false;
 }
 
 static void rocks_iter_free(struct engine_iter *it)
 {
-    rocksdb_iter_destroy(it->iter);
+    iter_close(it);
     rocksdb_readoptions_destroy(it->options);
-    buf_deinit(&it->from);
     buf_deinit(&it->lo);
     buf_deinit(&it->hi);
+    buf_deinit(&it->stored_lo);
+    buf_deinit(&it->stored_hi);
     mem_free(it);
 }
 
@@ -322,7 +397,8 @@ static enum engine_result confirm_empty_value(struct engine_rocks *r, struct byt
     struct bytes found, stored;
     buf_append_bytes(&end, key);
     buf_u8(&end, 0);
-    struct engine_iter *it = iter_make(r, key, buf_bytes(&end), false, read_options_new(false));
+    struct engine_iter *it =
+        iter_make(r, NULL, (struct engine_range){key, buf_bytes(&end)}, read_options_new(false));
     enum engine_result result = rocks_iter_next(it, &found, &stored);
     if (result == ENGINE_FOUND) buf_append_bytes(value, stored);
     rocks_iter_free(it);
@@ -333,10 +409,35 @@ static enum engine_result rocks_get(struct engine *e, struct bytes key, bool blo
                                     struct buf *value)
 {
     struct engine_rocks *r = rocks_of(e);
-    enum engine_result result = get_with(r, block ? r->read_blocking : r->read_cached, key, value);
+    struct rocks_view *view = rocks_views_hold(r->views, NULL);
+    enum engine_result result =
+        get_in(r, &(struct engine_snapshot){view, view->snapshot}, key, block, value);
+    view_release(r, view);
     bool doubtful = result == ENGINE_FOUND && !block && !value->size;
     return doubtful && !MUTANT(closed_file_yields_empty_value) ? confirm_empty_value(r, key, value)
                                                                : result;
+}
+
+static uint64_t bytes_in(struct engine_rocks *r, const struct planes *p, struct engine_range range)
+{
+    SCOPED_BUF lo = {0};
+    SCOPED_BUF hi = {0};
+    uint64_t bytes = 0;
+    if (bytes_compare(range.lo, range.hi) >= 0) return 0;
+    for (size_t i = planes_find(p, range.lo), last = planes_find_last(p, range); i <= last; i++) {
+        planes_store_range(p, i, range, &lo, &hi);
+        bytes += rocks_range_bytes(r->db, buf_bytes(&lo), buf_bytes(&hi));
+    }
+    return bytes;
+}
+
+static uint64_t rocks_bytes_between(struct engine *e, struct bytes lo, struct bytes hi)
+{
+    struct engine_rocks *r = rocks_of(e);
+    struct rocks_view *view = rocks_views_hold(r->views, NULL);
+    uint64_t bytes = bytes_in(r, &view->planes, (struct engine_range){lo, hi});
+    view_release(r, view);
+    return bytes;
 }
 
 /* ---- iterating over the keys of wiped ranges ---- */
@@ -346,12 +447,10 @@ struct wipe {
     const struct engine_source *source;
     struct engine_range *range; /* Sorted and disjoint. */
     size_t count, at;
-    rocksdb_readoptions_t *options;
-    rocksdb_iterator_t *iter; /* Iterates over range[at]; NULL before that range is started. */
-    bool found;
+    struct rocks_view *view;  /* The ranges that have been dropped are empty in this view. */
+    struct engine_iter *iter; /* Iterates over range[at]; NULL before that range is started. */
+    bool found, failed;
     struct bytes key; /* The next key to delete, if `found` is set. */
-    uint64_t deleted;
-    char *error;
 };
 
 static int range_compare(const void *a, const void *b)
@@ -360,9 +459,10 @@ static int range_compare(const void *a, const void *b)
                          ((const struct engine_range *)b)->lo);
 }
 
-static void wipe_init(struct wipe *w, struct engine_rocks *r, const struct engine_source *source)
+static void wipe_init(struct wipe *w, struct engine_rocks *r, const struct engine_source *source,
+                      struct rocks_view *view)
 {
-    *w = (struct wipe){.engine = r, .source = source};
+    *w = (struct wipe){.engine = r, .source = source, .view = view};
     if (source->wipe_count == 0) return;
     w->range = mem_dup(source->wipe, source->wipe_count * sizeof *w->range);
     qsort(w->range, source->wipe_count, sizeof *w->range, range_compare);
@@ -373,46 +473,38 @@ static void wipe_init(struct wipe *w, struct engine_rocks *r, const struct engin
         else if (bytes_compare(w->range[i].hi, last->hi) > 0)
             last->hi = w->range[i].hi;
     }
-    w->options = read_options_new(true);
-    rocksdb_readoptions_set_fill_cache(w->options, 0);
 }
 
 static void wipe_end_range(struct wipe *w)
 {
-    if (w->iter) rocksdb_iter_destroy(w->iter);
+    if (w->iter) rocks_iter_free(w->iter);
     w->iter = NULL;
 }
 
 static void wipe_deinit(struct wipe *w)
 {
     wipe_end_range(w);
-    if (w->options) rocksdb_readoptions_destroy(w->options);
     mem_free(w->range);
 }
 
 static void wipe_begin_range(struct wipe *w)
 {
-    struct bytes lo = w->range[w->at].lo, hi = w->range[w->at].hi;
-    rocksdb_readoptions_set_iterate_upper_bound(w->options, (const char *)hi.data, hi.size);
-    w->iter = rocksdb_create_iterator(w->engine->db, w->options);
-    rocksdb_iter_seek(w->iter, (const char *)lo.data, lo.size);
+    rocksdb_readoptions_t *options = read_options_new(true);
+    rocksdb_readoptions_set_fill_cache(options, 0);
+    w->iter = iter_make(w->engine, &(struct engine_snapshot){w->view}, w->range[w->at], options);
 }
 
 /* Finds the next existing key, over all ranges in order. */
 static void wipe_find_next(struct wipe *w)
 {
+    struct bytes value;
     w->found = false;
-    for (; w->at < w->count && !w->error; w->at++) {
-        if (w->iter)
-            rocksdb_iter_next(w->iter);
-        else
-            wipe_begin_range(w);
-        if (rocksdb_iter_valid(w->iter)) {
-            w->key.data = (const uint8_t *)rocksdb_iter_key(w->iter, &w->key.size);
-            w->found = true;
-            return;
-        }
-        rocksdb_iter_get_error(w->iter, &w->error);
+    for (; w->at < w->count && !w->failed; w->at++) {
+        if (!w->iter) wipe_begin_range(w);
+        enum engine_result result = rocks_iter_next(w->iter, &w->key, &value);
+        w->found = result == ENGINE_FOUND;
+        if (w->found) return;
+        w->failed = result != ENGINE_ABSENT;
         wipe_end_range(w);
     }
 }
@@ -422,19 +514,6 @@ static void wipe_step(struct wipe *w)
 {
     do wipe_find_next(w);
     while (w->found && w->source->spares && w->source->spares(w->source->ctx, w->key));
-}
-
-/* Requests a compaction after a large wipe, because iterators must skip all its tombstones until
- * they are compacted away. */
-static void wipe_suggest_compaction(struct wipe *w)
-{
-    if (w->deleted < WIPE_LARGE) return;
-    struct bytes lo = w->range[0].lo, hi = w->range[w->count - 1].hi;
-    char *error = NULL;
-    rocksdb_suggest_compact_range(w->engine->db, (const char *)lo.data, lo.size,
-                                  (const char *)hi.data, hi.size, &error);
-    if (error) rocks_note_error(w->engine, "requesting a compaction", error);
-    rocksdb_free(error);
 }
 
 /* ---- disk space ---- */
@@ -471,25 +550,15 @@ static uint64_t compaction_budget(void *ctx)
                : (free_bytes - MANIFEST_RESERVE_BYTES) / 2;
 }
 
-/* Scores a file by the number of deletions that compacting it would apply. A file in the last level
- * scores 0, because there is no data below it to delete. A file whose statistics are not loaded
- * yet, just after opening, scores 1. */
-static uint64_t reclaim_score(const rocksdb_livefiles_t *files, int i, int last_level)
-{
-    if (rocksdb_livefiles_level(files, i) >= last_level) return 0;
-    if (rocksdb_livefiles_entries(files, i) == 0) return 1;
-    return rocksdb_livefiles_deletions(files, i);
-}
-
 /* Limits the block cache to roughly the size of the stored data. Otherwise the blocks of files that
  * compaction has deleted would stay cached until the cache is full. Also updates `key_bytes`. Both
  * need the properties of all files, so a store with many files keeps its last `key_bytes`. */
 static void store_measure(struct engine_rocks *r)
 {
     uint64_t keys, values, cache_bytes = r->cache_max;
-    if (rocks_fs_raw_bytes(r->db,
-                           r->files_max < MEASURED_FILES_MAX ? r->files_max : MEASURED_FILES_MAX,
-                           &keys, &values)) {
+    if (rocks_raw_bytes(r->db,
+                        r->files_max < MEASURED_FILES_MAX ? r->files_max : MEASURED_FILES_MAX,
+                        &keys, &values)) {
         cache_bytes = CACHE_SPARE + (keys + values) / 4 * 5;
         pthread_mutex_lock(&r->lock);
         r->key_bytes = keys;
@@ -498,47 +567,25 @@ static void store_measure(struct engine_rocks *r)
     rocksdb_cache_set_capacity(r->cache, cache_bytes < r->cache_max ? cache_bytes : r->cache_max);
 }
 
-/* Compacts only the best file and the files that overlap it, because a compaction needs space for
- * its output before it deletes its input. */
 static void rocks_reclaim(struct engine *e)
 {
     struct engine_rocks *r = rocks_of(e);
-    rocks_fs_delete_orphans(r->db);
+    rocks_delete_orphans(r->db);
     store_measure(r);
-    rocks_merge_split_wide_files(r->db, ROCKS_FILE_BYTES, compaction_budget(r));
-    const rocksdb_livefiles_t *files = rocksdb_livefiles(r->db);
-    int count = rocksdb_livefiles_count(files), last = 0, best = -1;
-    uint64_t most = 0;
-    for (int i = 0; i < count; i++)
-        if (rocksdb_livefiles_level(files, i) > last) last = rocksdb_livefiles_level(files, i);
-    for (int i = 0; i < count; i++) {
-        uint64_t score = reclaim_score(files, i, last);
-        if (score > most) {
-            most = score;
-            best = i;
-        }
-    }
-    if (best >= 0) {
-        size_t lo_size, hi_size;
-        const char *lo = rocksdb_livefiles_smallestkey(files, best, &lo_size),
-                   *hi = rocksdb_livefiles_largestkey(files, best, &hi_size);
-        char *error = NULL;
-        rocksdb_suggest_compact_range(r->db, lo, lo_size, hi, hi_size, &error);
-        if (error) rocks_note_error(r, "requesting a compaction", error);
-        rocksdb_free(error);
-    }
-    rocksdb_livefiles_destroy(files);
+    rocks_reclaim_note_full_disk(r->reclaim);
 }
 
 /* ---- ingesting ---- */
 
 struct ingest {
     struct engine_rocks *engine;
+    const struct planes *planes;
     char **file; /* Paths of the finished files, followed by the open one. */
     size_t count;
     rocksdb_sstfilewriter_t *writer;
     size_t open_bytes; /* 0 if no file is open. */
-    bool open_system;
+    uint8_t open_plane;
+    struct buf stored;    /* Scratch space for a stored key. */
     uint64_t keys, bytes; /* Totals over all files. */
     char *error;
 };
@@ -569,19 +616,13 @@ static void ingest_finish(struct ingest *g)
     g->open_bytes = 0;
 }
 
-static bool key_is_system(struct bytes key)
+static void ingest_stored(struct ingest *g, struct bytes key, struct bytes value, bool deleted)
 {
-    return key.size >= 2 && key.data[0] == 0xff && key.data[1] == 0xff;
-}
-
-static void ingest_key(struct ingest *g, struct bytes key, struct bytes value, bool deleted)
-{
-    bool system = key_is_system(key);
-    if (g->open_bytes >= ROCKS_FILE_BYTES || (g->open_bytes && g->open_system != system))
+    if (g->open_bytes >= ROCKS_FILE_BYTES || (g->open_bytes && g->open_plane != key.data[0]))
         ingest_finish(g);
     if (g->open_bytes == 0 && !g->error) ingest_open(g);
     if (g->error) return; /* No file is open: finishing or opening one failed. */
-    g->open_system = system;
+    g->open_plane = key.data[0];
     g->open_bytes += key.size + value.size;
     g->keys++;
     g->bytes += value.size;
@@ -592,6 +633,20 @@ static void ingest_key(struct ingest *g, struct bytes key, struct bytes value, b
                                   (const char *)value.data, value.size, &g->error);
 }
 
+static void ingest_key(struct ingest *g, struct bytes key, struct bytes value, bool deleted)
+{
+    planes_store_key(g->planes, key, &g->stored);
+    ingest_stored(g, buf_bytes(&g->stored), value, deleted);
+}
+
+static void ingest_planes(struct ingest *g)
+{
+    SCOPED_BUF value = {0};
+    planes_encode(g->planes, &value);
+    ingest_stored(g, BYTES(PLANES_KEY), buf_bytes(&value), false);
+    ingest_finish(g);
+}
+
 /* Writes the batch and the deletions of the wiped ranges, merged in key order. A key of the batch
  * replaces the wipe's deletion of that key. */
 static void ingest_keys(struct ingest *g, struct engine_source *source, struct wipe *w)
@@ -599,24 +654,19 @@ static void ingest_keys(struct ingest *g, struct engine_source *source, struct w
     struct bytes key, value;
     bool deleted;
     wipe_step(w);
-    while (!g->error && !w->error && source->next(source->ctx, &key, &value, &deleted)) {
+    while (!g->error && !w->failed && source->next(source->ctx, &key, &value, &deleted)) {
         int order = -1;
         while (w->found && !g->error && (order = bytes_compare(w->key, key)) < 0) {
             ingest_key(g, w->key, (struct bytes){0}, true);
-            w->deleted++;
             wipe_step(w);
         }
         if (w->found && order == 0) wipe_step(w);
-        if (!g->error && !w->error)
+        if (!g->error && !w->failed)
             ingest_key(g, key, deleted ? (struct bytes){0} : value, deleted);
     }
-    for (; w->found && !g->error && !w->error; wipe_step(w), w->deleted++)
+    for (; w->found && !g->error && !w->failed; wipe_step(w))
         ingest_key(g, w->key, (struct bytes){0}, true);
     ingest_finish(g);
-    if (g->error)
-        rocksdb_free(w->error);
-    else
-        g->error = w->error;
 }
 
 /* Reads the new files back and verifies them, because the WAL will soon discard the only other copy
@@ -632,53 +682,135 @@ static void ingest_verify(struct ingest *g)
     }
 }
 
-static int ingest_batch(struct engine_rocks *r, struct engine_source *source)
+/* Adds the files to the store, and publishes `next` unless it is NULL. */
+static int ingest_commit(struct ingest *g, struct rocks_view *next)
 {
-    struct ingest g = {.engine = r};
-    struct wipe wipe;
-    wipe_init(&wipe, r, source);
-    ingest_keys(&g, source, &wipe);
-    ingest_verify(&g);
-    bool full = !g.error && disk_free_bytes(r->path) < MANIFEST_RESERVE_BYTES;
-    if (!full && !g.error && g.count)
-        rocksdb_ingest_external_file(r->db, (const char *const *)g.file, g.count, r->ingest_options,
-                                     &g.error);
-    if (!full && !g.error) {
-        wipe_suggest_compaction(&wipe);
-        rocks_reclaim_note_ingest(r->reclaim);
-        store_measure(r);
-        reserve_create(r);
-    }
-    wipe_deinit(&wipe);
-    for (size_t i = 0; i < g.count; i++) {
-        /* After a successful ingestion, RocksDB has moved the files. */
-        if (full || g.error) (void)unlink(g.file[i]);
-        mem_free(g.file[i]);
-    }
-    mem_free(g.file);
-    if (g.error) return rocks_write_error(r, g.error);
-    if (full) {
+    struct engine_rocks *r = g->engine;
+    if (disk_free_bytes(r->path) < MANIFEST_RESERVE_BYTES) {
         rocks_note_error(
             r, "ingest",
             "the disk is too full to leave space for RocksDB's manifest; free some disk space");
         return -ENOSPC;
     }
-    pthread_mutex_lock(&r->lock);
-    r->ingests++;
-    pthread_mutex_unlock(&r->lock);
+    if (next) rocks_views_freeze(r->views);
+    if (g->count)
+        rocksdb_ingest_external_file(r->db, (const char *const *)g->file, g->count,
+                                     r->ingest_options, &g->error);
+    if (next) rocks_views_publish(r->views, g->error ? NULL : next);
     return 0;
+}
+
+/* `next` is NULL, or the changed map to store with the batch. The caller holds ingest_lock. */
+static int ingest_batch(struct engine_rocks *r, struct engine_source *source,
+                        struct rocks_view *next)
+{
+    if (r->needs_reopen) return -EAGAIN;
+    struct rocks_view *view = rocks_views_hold(r->views, next);
+    struct ingest g = {.engine = r, .planes = &view->planes};
+    struct wipe wipe;
+    wipe_init(&wipe, r, source, view);
+    if (next) ingest_planes(&g);
+    ingest_keys(&g, source, &wipe);
+    int error = wipe.failed ? -EIO : source->error;
+    wipe_deinit(&wipe);
+    if (!error) ingest_verify(&g);
+    if (!error && !g.error) error = ingest_commit(&g, next);
+    if (g.error) error = rocks_write_error(r, g.error);
+    for (size_t i = 0; i < g.count; i++) {
+        /* After a successful ingestion, RocksDB has moved the files. */
+        if (error) (void)unlink(g.file[i]);
+        mem_free(g.file[i]);
+    }
+    mem_free(g.file);
+    buf_deinit(&g.stored);
+    (void)rocks_views_release(r->views, view);
+    return error;
+}
+
+/* ---- dropping ranges ---- */
+
+static bool is_worth_dropping(struct engine_rocks *r, const struct planes *p,
+                              struct engine_range range)
+{
+    size_t doublings = (p->garbage_count + p->span_count / 8) / DROP_DOUBLING_ENTRIES;
+    return doublings < 32 && !MUTANT(wipe_reads_large_range) &&
+           bytes_in(r, p, range) + 1 >= (uint64_t)r->drop_bytes_min << doublings;
+}
+
+static bool has_large_wipe(struct engine_rocks *r, const struct engine_source *source)
+{
+    struct rocks_view *view = rocks_views_hold(r->views, NULL);
+    bool large = false;
+    for (size_t i = 0; i < source->wipe_count - source->spared_count && !large; i++)
+        large = is_worth_dropping(r, &view->planes, source->wipe[i]);
+    view_release(r, view);
+    return large;
+}
+
+/* Stores the map with the batch, even if no range has been dropped. */
+static int ingest_dropping(struct engine_rocks *r, struct engine_source *source)
+{
+    pthread_rwlock_wrlock(&r->ingest_lock);
+    struct rocks_view *next = rocks_views_fork(r->views);
+    for (size_t i = 0; i < source->wipe_count - source->spared_count; i++)
+        if (is_worth_dropping(r, &next->planes, source->wipe[i]))
+            (void)planes_drop(&next->planes, source->wipe[i]);
+    int error = ingest_batch(r, source, next);
+    (void)rocks_views_release(r->views, next);
+    pthread_rwlock_unlock(&r->ingest_lock);
+    rocks_reclaim_note_garbage(r->reclaim);
+    return error;
+}
+
+static bool no_rows(void *ctx, struct bytes *key, struct bytes *value, bool *deleted)
+{
+    (void)ctx;
+    (void)key;
+    (void)value;
+    (void)deleted;
+    return false;
+}
+
+/* Removes as much of the dropped ranges as is possible without a compaction. If the smaller map
+ * cannot be stored, the old one remains valid, and the next call tries again. */
+static void purge(void *ctx)
+{
+    struct engine_rocks *r = ctx;
+    pthread_mutex_lock(&r->purge_lock);
+    if (rocks_views_purge(r->views) && disk_free_bytes(r->path) > MANIFEST_RESERVE_BYTES) {
+        pthread_rwlock_wrlock(&r->ingest_lock);
+        struct rocks_view *next = rocks_views_fork(r->views);
+        rocks_views_shrink(r->views, next);
+        (void)ingest_batch(r, &(struct engine_source){.next = no_rows}, next);
+        (void)rocks_views_release(r->views, next);
+        pthread_rwlock_unlock(&r->ingest_lock);
+    }
+    pthread_mutex_unlock(&r->purge_lock);
 }
 
 static int rocks_ingest(struct engine *e, struct engine_source *source)
 {
     struct engine_rocks *r = rocks_of(e);
-    pthread_rwlock_rdlock(&r->ingest_lock);
-    int error = r->needs_reopen ? -EAGAIN : ingest_batch(r, source);
-    pthread_rwlock_unlock(&r->ingest_lock);
+    int error;
+    if (has_large_wipe(r, source)) {
+        error = ingest_dropping(r, source);
+    } else {
+        pthread_rwlock_rdlock(&r->ingest_lock);
+        error = ingest_batch(r, source, NULL);
+        pthread_rwlock_unlock(&r->ingest_lock);
+    }
     /* The next attempt may succeed with this space, unless another program takes it. */
     uint64_t kept = MUTANT(flush_frees_whole_reserve) ? 0 : r->reserve_bytes / RESERVE_KEPT_DIVISOR;
     if (error == -ENOSPC) rocks_fs_shrink_reserve(r->fs, kept);
-    return error;
+    if (error) return error;
+    if (!r->reclaim) purge(r);
+    rocks_reclaim_note_ingest(r->reclaim);
+    store_measure(r);
+    reserve_create(r);
+    pthread_mutex_lock(&r->lock);
+    r->ingests++;
+    pthread_mutex_unlock(&r->lock);
+    return 0;
 }
 
 /* ---- scrubbing and repair ---- */
@@ -713,8 +845,10 @@ static void damage_note(struct engine_rocks *r, const rocksdb_livefiles_t *files
     size_t lo_size, hi_size;
     const char *lo = rocksdb_livefiles_smallestkey(files, i, &lo_size),
                *hi = rocksdb_livefiles_largestkey(files, i, &hi_size);
-    buf_append(&damage->lo, lo, lo_size);
-    buf_append(&damage->hi, hi, hi_size);
+    /* A file has keys of only one plane. */
+    bool system = (uint8_t)lo[0] == PLANE_SYSTEM;
+    buf_append_bytes(&damage->lo, system ? BYTES("\xff\xff") : planes_strip(bytes_of(lo, lo_size)));
+    buf_append_bytes(&damage->hi, system ? BYTES("\xff\xff") : planes_strip(bytes_of(hi, hi_size)));
     (void)snprintf(damage->description, sizeof damage->description,
                    "SST file %06llu of the storage engine is damaged", (unsigned long long)number);
     rocks_note_error(r, damage->description, why);
@@ -742,6 +876,8 @@ static uint64_t rocks_scrub(struct engine *e, uint64_t *cursor, uint64_t rate,
         struct rocks_check check = {(char *)name.data, .direct = true, .rate = rate, .db = r->db};
         check.first_key = rocksdb_livefiles_smallestkey(files, i, &check.first_key_size);
         enum rocks_verdict verdict = rocks_fs_verify(r->fs, &check, why, sizeof why);
+        if (verdict == ROCKS_FILE_UNKNOWN && MUTANT(any_read_error_is_damage))
+            verdict = ROCKS_FILE_DAMAGED;
         if (verdict == ROCKS_FILE_UNKNOWN) rocks_note_error(r, "verifying a file", why);
         /* A compaction may have deleted the file meanwhile. */
         if (verdict == ROCKS_FILE_DAMAGED && file_is_live(r, number))
@@ -760,7 +896,11 @@ static int rocks_repair(struct engine *e, struct engine_source *source)
 {
     struct engine_rocks *r = rocks_of(e);
     pthread_rwlock_wrlock(&r->ingest_lock);
-    int error = rocks_repair_write(r->fs, r->path, r->db, r->read_blocking, r->damaged,
+    SCOPED_BUF planes = {0};
+    struct rocks_view *view = rocks_views_hold(r->views, NULL);
+    planes_encode(&view->planes, &planes);
+    view_release(r, view);
+    int error = rocks_repair_write(r->fs, r->path, e, buf_bytes(&planes), r->damaged,
                                    r->damaged_count, source);
     r->needs_reopen |= !error;
     pthread_rwlock_unlock(&r->ingest_lock);
@@ -780,7 +920,8 @@ static uint64_t rocks_disk_bytes(struct engine *e)
     return rocks_property(rocks_of(e), "rocksdb.total-sst-files-size");
 }
 
-/* A wipe writes every key once more (INV-ROCKS-1), and must leave space for the manifest.
+/* If many rows survive between the deleted ones, a wipe writes every key once more (clear.h). It
+ * must also leave space for the manifest.
  * Space that the reserve has lent is for deletes too, and not for new data. */
 static uint64_t rocks_wipe_bytes(struct engine *e)
 {
@@ -799,11 +940,6 @@ static uint64_t rocks_plain_bytes(struct engine *e)
     return r->encrypts ? rocks_fs_plain_bytes(r->fs) : rocks_disk_bytes(e);
 }
 
-static uint64_t rocks_bytes_between(struct engine *e, struct bytes lo, struct bytes hi)
-{
-    return rocks_range_bytes(rocks_of(e)->db, lo, hi);
-}
-
 /* Reports the live data size from the garbage survey. RocksDB's own estimate-live-data-size counts
  * only one of several files whose key ranges overlap. */
 static void reclaim_stats(struct engine_rocks *r, struct buf *text)
@@ -815,6 +951,9 @@ static void reclaim_stats(struct engine_rocks *r, struct buf *text)
     buf_printf(text, "engine_garbage_surveys:%llu\r\nengine_garbage_compactions:%llu\r\n",
                (unsigned long long)s.surveys, (unsigned long long)s.compactions);
     buf_printf(text, "engine_merges:%llu\r\n", (unsigned long long)s.merges);
+    struct rocks_view *view = rocks_views_hold(r->views, NULL);
+    buf_printf(text, "engine_dropped_ranges:%zu\r\n", view->planes.garbage_count);
+    view_release(r, view);
 }
 
 static void rocks_stats(struct engine *e, struct buf *text)
@@ -862,6 +1001,7 @@ static void rocks_close(struct engine *e)
     struct engine_rocks *r = rocks_of(e);
     if (r->db) rocksdb_cancel_all_background_work(r->db, 0); /* Interrupts a running merge. */
     rocks_reclaim_stop(r->reclaim);
+    rocks_views_free(r->views);
     if (r->db) {
         rocksdb_cancel_all_background_work(r->db, 1);
         rocksdb_close(r->db);
@@ -873,7 +1013,9 @@ static void rocks_close(struct engine *e)
     rocksdb_options_destroy(r->options);
     rocksdb_block_based_options_destroy(r->table_options);
     rocksdb_cache_destroy(r->cache);
+    rocks_dead_free(r->dead);
     rocks_fs_free(r->fs);
+    pthread_mutex_destroy(&r->purge_lock);
     pthread_rwlock_destroy(&r->ingest_lock);
     pthread_mutex_destroy(&r->lock);
     mem_free(r->path);
@@ -922,6 +1064,7 @@ static void rocks_options(struct engine_rocks *r, size_t cache_bytes)
     rocksdb_options_t *o = r->options = rocksdb_options_create();
     rocksdb_options_set_env(o, rocks_fs_env(r->fs));
     rocks_table_options(r, cache_bytes);
+    r->dead = rocks_dead_new(o);
     rocksdb_options_set_create_if_missing(o, 1);
     rocksdb_options_set_paranoid_checks(o, 1);
     r->files_max = open_files_max(cache_bytes);
@@ -936,7 +1079,6 @@ static void rocks_options(struct engine_rocks *r, size_t cache_bytes)
     rocksdb_options_set_max_compaction_bytes(o, COMPACTION_BYTES);
     rocksdb_options_compaction_readahead_size(o, 1u << 20);
     rocksdb_options_set_bytes_per_sync(o, 1u << 20);
-    rocksdb_options_add_compact_on_deletion_collector_factory(o, DELETED_WINDOW, DELETED_MANY);
     /* RocksDB's memtable is never used. RocksDB must never stall writes, because the node applies
      * its own backpressure. */
     rocksdb_options_set_write_buffer_size(o, 64u << 10);
@@ -1043,7 +1185,7 @@ static bool repair_finish(struct engine_rocks *r, struct rocks_repair *m, char *
     const uint64_t *file = rocks_repair_files(m, &count);
     while (i < count && !file_is_live(r, file[i])) i++;
     struct engine_source source = *rocks_repair_source(m);
-    int failed = i < count ? -EIO : rocks_ingest(&r->engine, &source);
+    int failed = i < count ? -EIO : ingest_dropping(r, &source);
     if (!failed) failed = rocks_repair_end(r->path);
     if (failed)
         (void)snprintf(error, error_size,
@@ -1069,6 +1211,21 @@ static bool check_key(struct engine_rocks *r, char *error, size_t error_size)
     return false;
 }
 
+/* A repair has its own copy of the map, because a damaged file may have held the stored one. */
+static bool views_start(struct engine_rocks *r, const struct rocks_repair *repair)
+{
+    SCOPED_BUF stored = {0};
+    struct planes planes;
+    if (repair && !MUTANT(repair_loses_planes))
+        buf_append_bytes(&stored, rocks_repair_planes(repair));
+    else if (get_with(r, r->read_blocking, BYTES(PLANES_KEY), &stored) == ENGINE_E_IO)
+        return false;
+    if (planes_decode(&planes, buf_bytes(&stored)))
+        r->views = rocks_views_new(r->db, r->dead, &planes);
+    planes_deinit(&planes);
+    return r->views;
+}
+
 static bool rocks_open_db(struct engine_rocks *r, char *error, size_t error_size)
 {
     char *text = NULL, why[300];
@@ -1087,6 +1244,9 @@ static bool rocks_open_db(struct engine_rocks *r, char *error, size_t error_size
         /* Safe only now that this process holds the store's lock. */
     } else if ((failed = dir_clear((const char *)ingest.data))) {
         open_error(r->path, strerror(-failed), error, error_size);
+    } else if (!views_start(r, repair)) {
+        open_error(r->path, "Corruption: its map of key ranges is unreadable", error, error_size);
+        failed = -EBADMSG;
     } else if (repair && !repair_finish(r, repair, error, error_size)) {
         failed = -EIO;
     } else if (!rocks_fs_find_plain_files(r->fs, why, sizeof why)) {
@@ -1114,10 +1274,27 @@ static void rocks_fatal(void *ctx, const char *why)
 static bool reclaim_start(struct engine_rocks *r, uint32_t pause_ms, char *error, size_t error_size)
 {
     if (!pause_ms) return true;
-    r->reclaim = rocks_reclaim_start(&(struct rocks_reclaim_options){
-        .db = r->db, .fs = r->fs, .pause_ms = pause_ms, .budget = compaction_budget, .ctx = r});
+    r->reclaim = rocks_reclaim_start(&(struct rocks_reclaim_options){.db = r->db,
+                                                                     .fs = r->fs,
+                                                                     .dead = r->dead,
+                                                                     .files_max = r->files_max / 2,
+                                                                     .pause_ms = pause_ms,
+                                                                     .budget = compaction_budget,
+                                                                     .purge = purge,
+                                                                     .ctx = r});
     if (!r->reclaim) open_error(r->path, strerror(errno), error, error_size);
     return r->reclaim;
+}
+
+static void locks_init(struct engine_rocks *r)
+{
+    pthread_rwlockattr_t fair; /* By default, overlapping ingestions could delay a drop for ever. */
+    pthread_rwlockattr_init(&fair);
+    pthread_rwlockattr_setkind_np(&fair, PTHREAD_RWLOCK_PREFER_WRITER_NONRECURSIVE_NP);
+    pthread_rwlock_init(&r->ingest_lock, &fair);
+    pthread_rwlockattr_destroy(&fair);
+    pthread_mutex_init(&r->purge_lock, NULL);
+    pthread_mutex_init(&r->lock, NULL);
 }
 
 struct engine *engine_rocks_open(const struct engine_rocks_options *options, char *error,
@@ -1149,8 +1326,8 @@ struct engine *engine_rocks_open(const struct engine_rocks_options *options, cha
     struct engine_rocks *r = mem_zalloc(sizeof *r);
     r->engine.ops = &ops;
     r->path = mem_strdup(options->path);
-    pthread_mutex_init(&r->lock, NULL);
-    pthread_rwlock_init(&r->ingest_lock, NULL);
+    locks_init(r);
+    r->drop_bytes_min = options->drop_bytes_min ? options->drop_bytes_min : DROP_BYTES_MIN;
     r->encrypts = options->keyring != NULL;
     r->fs = rocks_fs_new(r->path, options->keyring, rocks_fatal, r, options->plan);
     r->reserve_bytes = options->small_reserve ? RESERVE_SMALL_BYTES : RESERVE_BYTES;

@@ -714,11 +714,11 @@ static int flush_ingest_clearing(struct layers *s)
     const struct parts *parts = &s->flush.parts;
     struct clear_plan plan = {s->scheme};
     bool read = true;
+    memtable_keep_in_plan(s->immutable, &plan);
     for (const struct part *p = parts->list; read && p < parts->list + parts->count; p++) {
         struct engine_range range = {buf_bytes(&p->lo), buf_bytes(&p->hi)};
-        read = clear_plan_scan(&plan, s->engine, range, p->cleared);
+        read = clear_plan_replace(&plan, s->engine, range, p->cleared);
     }
-    memtable_keep_in_plan(s->immutable, &plan);
     clear_plan_finish(&plan);
     int error = read ? clear_plan_ingest(&plan, s->engine, &s->flush.source) : -EIO;
     clear_plan_deinit(&plan);

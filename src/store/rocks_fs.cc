@@ -1,16 +1,12 @@
 #include "store/rocks_fs.h"
+#include "store/rocks_calls.h"
 #include "store/rocks_crypt.hh"
-
-extern "C" {
-#include "base/mutant.h"
-}
 
 #include <fcntl.h>
 #include <rocksdb/env.h>
 #include <rocksdb/file_system.h>
 #include <rocksdb/options.h>
 #include <rocksdb/sst_file_reader.h>
-#include <rocksdb/utilities/debug.h>
 #include <rocksdb/utilities/ldb_cmd.h>
 #include <sys/stat.h>
 #include <unistd.h>
@@ -32,10 +28,6 @@ using rocksdb::Slice;
 struct rocksdb_env_t {
     rocksdb::Env *rep;
     bool is_default;
-};
-
-struct rocksdb_t { /* Also copied from db/c.cc. */
-    rocksdb::DB *rep;
 };
 
 namespace
@@ -68,7 +60,7 @@ bool is_damage(const rocksdb::Status &s)
 {
     for (int error : {EIO, EBADMSG, EUCLEAN, ENODATA, EILSEQ, ENOENT})
         if (has_errno(s, error)) return true;
-    return s.IsCorruption() || MUTANT(any_read_error_is_damage);
+    return s.IsCorruption();
 }
 
 const unsigned SHORTAGE_RETRIES = 100;
@@ -147,7 +139,7 @@ class Guard : public rocksdb::FileSystemWrapper
             if (s.ok()) s = call();
             int error = s.ok() ? 0 : shortage_of(s);
             if (!error) return s;
-            if (retries == SHORTAGE_RETRIES || stopped || MUTANT(shortage_is_not_awaited)) {
+            if (retries == SHORTAGE_RETRIES || stopped) {
                 shortage = error;
                 return s;
             }
@@ -664,71 +656,7 @@ bool rocks_fs_is_plain(struct rocks_fs *fs, const char *file)
     return fs->encrypted && fs->encrypted->is_plain(file);
 }
 
-bool rocks_fs_versions(rocksdb_t *db, const uint8_t *lo, const uint8_t *hi, size_t key_size,
-                       size_t versions_max, struct rocks_versions *out)
+void rocks_fs_hide_free_space(bool hidden)
 {
-    const int type_value = 1; /* kTypeValue of RocksDB's file format */
-    uint64_t snapshots = 0, oldest = UINT64_MAX;
-    if (db->rep->GetIntProperty("rocksdb.num-snapshots", &snapshots) && snapshots)
-        (void)db->rep->GetIntProperty("rocksdb.oldest-snapshot-sequence", &oldest);
-    std::vector<rocksdb::KeyVersion> versions; /* Sorted by key, then newest first. */
-    rocksdb::Status s = rocksdb::GetAllKeyVersions(
-        db->rep, Slice(reinterpret_cast<const char *>(lo), key_size),
-        Slice(reinterpret_cast<const char *>(hi), key_size), versions_max, &versions);
-    *out = {};
-    for (size_t i = 0; i < versions.size(); i++) {
-        const rocksdb::KeyVersion &v = versions[i];
-        bool newest = i == 0 || versions[i - 1].user_key != v.user_key;
-        uint64_t bytes = v.user_key.size() + v.value.size();
-        uint64_t garbage_since = newest ? v.sequence : versions[i - 1].sequence;
-        out->bytes += bytes;
-        if (newest && v.type == type_value)
-            out->live_bytes += bytes;
-        else if (garbage_since > oldest)
-            out->pinned_bytes += bytes;
-    }
-    return s.ok();
-}
-
-/* The property rocksdb.aggregated-table-properties has the same numbers, but reads closed files
- * while it holds the store's mutex. */
-bool rocks_fs_raw_bytes(rocksdb_t *db, uint32_t files_max, uint64_t *keys, uint64_t *values)
-{
-    uint64_t files = 0;
-    std::string count;
-    for (int level = 0; level < db->rep->NumberLevels(); level++)
-        if (db->rep->GetProperty("rocksdb.num-files-at-level" + std::to_string(level), &count))
-            files += std::stoull(count);
-    rocksdb::TablePropertiesCollection all;
-    if (files > files_max || !db->rep->GetPropertiesOfAllTables(&all).ok()) return false;
-    *keys = *values = 0;
-    for (const auto &file : all) {
-        *keys += file.second->raw_key_size;
-        *values += file.second->raw_value_size;
-    }
-    return true;
-}
-
-bool rocks_fs_compact_files(rocksdb_t *db, const char *const *names, size_t count, int level,
-                            uint64_t file_bytes)
-{
-    rocksdb::CompactionOptions options;
-    options.compression = rocksdb::kDisableCompressionOption; /* Use the store's compression. */
-    options.output_file_size_limit = file_bytes;
-    std::vector<std::string> files(names, names + count);
-    Guard::thread_merges = true;
-    bool merged = db->rep->CompactFiles(options, files, level).ok();
-    Guard::thread_merges = false;
-    return merged;
-}
-
-void rocks_fs_pause_compactions(rocksdb_t *db, bool paused)
-{
-    (void)(paused ? db->rep->PauseBackgroundWork() : db->rep->ContinueBackgroundWork());
-}
-
-/* RocksDB searches its directory when deletions are enabled again. */
-void rocks_fs_delete_orphans(rocksdb_t *db)
-{
-    if (db->rep->DisableFileDeletions().ok()) (void)db->rep->EnableFileDeletions();
+    Guard::thread_merges = hidden;
 }

@@ -126,35 +126,8 @@ bool rocks_fs_find_plain_files(struct rocks_fs *fs, char *why, size_t why_size);
 uint64_t rocks_fs_plain_bytes(struct rocks_fs *fs);
 bool rocks_fs_is_plain(struct rocks_fs *fs, const char *file);
 
-/* The sizes of all versions that RocksDB stores of a sample of keys, used to estimate how much a
- * compaction would free. Sizes are uncompressed bytes of keys and values. */
-struct rocks_versions {
-    uint64_t bytes;      /* All versions, including deletions. */
-    uint64_t live_bytes; /* The newest version of each key, unless it is a deletion. */
-    /* Bytes of overwritten or deleted values that compaction may be unable to drop, because an open
-     * RocksDB snapshot may need them. */
-    uint64_t pinned_bytes;
-};
-/* Adds up the sizes of the first `versions_max` stored versions of the keys from `lo` to `hi`. Both
- * bounds are `key_size` bytes long. This function is in C++ because RocksDB's C API cannot read old
- * versions. Returns false if a read failed. */
-bool rocks_fs_versions(rocksdb_t *db, const uint8_t *lo, const uint8_t *hi, size_t key_size,
-                       size_t versions_max, struct rocks_versions *out);
-
-/* Adds up the uncompressed sizes of all stored keys and of all values. Returns false if the store
- * has more than `files_max` files, or if a read failed. */
-bool rocks_fs_raw_bytes(rocksdb_t *db, uint32_t files_max, uint64_t *keys, uint64_t *values);
-
-/* Merges the `count` SSTs in `names` (as rocksdb_livefiles_name returns them) into files of about
- * `file_bytes` in `level`, on the calling thread. RocksDB adds any other files that must take part
- * to keep the versions of each key in order. Returns false, and leaves the store unchanged, if a
- * file is gone or is being compacted, or if the merge failed. RocksDB's C API lacks this call. */
-bool rocks_fs_compact_files(rocksdb_t *db, const char *const *names, size_t count, int level,
-                            uint64_t file_bytes);
-/* Pauses RocksDB's own compactions and waits for the running ones, or lets them continue. */
-void rocks_fs_pause_compactions(rocksdb_t *db, bool paused);
-/* Deletes the SSTs that are not part of the store, such as the output of a failed compaction. */
-void rocks_fs_delete_orphans(rocksdb_t *db);
+/* While `hidden` is set, RocksDB does not reject this thread's compactions for lack of space. */
+void rocks_fs_hide_free_space(bool hidden);
 
 #ifdef __cplusplus
 }

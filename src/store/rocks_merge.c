@@ -1,13 +1,47 @@
 #include "store/rocks_merge.h"
-#include "base/bytes.h"
 #include "base/mem.h"
+#include "base/mutant.h"
+#include "store/rocks_planes.h"
 
 /* A level joins a merge if it is at most this many times as large as the levels above it. */
 #define SIZE_RATIO        1
 #define IDLE_SIZE_RATIO   2
 #define IDLE_RUNS_MIN     4
-#define PARTIAL_FILES_MIN 4           /* Fewer files of level 0 are not worth rewriting level 1. */
-#define SPLIT_BYTES_MIN   (12u << 10) /* RocksDB cuts files only between blocks of 4 KiB. */
+#define PARTIAL_FILES_MIN 4 /* Fewer files of level 0 are not worth rewriting level 1. */
+/* A small store has small files, because its disk reserves only a quarter of its size for a
+ * compaction, which rewrites whole files. */
+#define STORE_FILES_MIN 16
+#define FILE_BYTES_MIN  (4u << 20)
+#define SMALL_FILES_MIN 3 /* A file is small if this many of its size fit into a regular one. */
+
+static int file_count(const rocksdb_livefiles_t *files)
+{
+    return rocksdb_livefiles_count(files);
+}
+
+static struct bytes first_key(const rocksdb_livefiles_t *files, int file)
+{
+    struct bytes key;
+    key.data = (const uint8_t *)rocksdb_livefiles_smallestkey(files, file, &key.size);
+    return key;
+}
+
+static struct bytes last_key(const rocksdb_livefiles_t *files, int file)
+{
+    struct bytes key;
+    key.data = (const uint8_t *)rocksdb_livefiles_largestkey(files, file, &key.size);
+    return key;
+}
+
+static uint64_t output_file_bytes(const rocksdb_livefiles_t *files)
+{
+    uint64_t bytes = 0;
+    for (int i = 0; i < file_count(files); i++) bytes += rocksdb_livefiles_size(files, i);
+    bytes /= STORE_FILES_MIN;
+    return bytes < FILE_BYTES_MIN     ? FILE_BYTES_MIN
+           : bytes < ROCKS_FILE_BYTES ? bytes
+                                      : ROCKS_FILE_BYTES;
+}
 
 /* ---- merging the upper levels ---- */
 
@@ -36,7 +70,7 @@ int rocks_merge_choose(const struct rocks_levels *levels, uint64_t budget_bytes)
 static struct rocks_levels levels_of(const rocksdb_livefiles_t *files)
 {
     struct rocks_levels levels = {0};
-    for (int i = 0; i < rocksdb_livefiles_count(files); i++) {
+    for (int i = 0; i < file_count(files); i++) {
         int level = rocksdb_livefiles_level(files, i);
         levels.level0_files += level == 0;
         if (level < ROCKS_LEVELS) levels.bytes[level] += rocksdb_livefiles_size(files, i);
@@ -57,14 +91,15 @@ static int skip_newest(const rocksdb_livefiles_t *files, struct rocks_levels *le
     return skipped;
 }
 
-static bool merge_into(rocksdb_t *db, const rocksdb_livefiles_t *files, int first, int output)
+static bool merge_into(rocksdb_t *db, const rocksdb_livefiles_t *files, int first, int output,
+                       const struct rocks_range *cut)
 {
     size_t count = 0;
-    const char **names = mem_alloc((size_t)rocksdb_livefiles_count(files) * sizeof *names);
-    for (int i = first; i < rocksdb_livefiles_count(files); i++)
+    const char **names = mem_alloc((size_t)file_count(files) * sizeof *names);
+    for (int i = first; i < file_count(files); i++)
         if (rocksdb_livefiles_level(files, i) <= output)
             names[count++] = rocksdb_livefiles_name(files, i);
-    bool merged = rocks_fs_compact_files(db, names, count, output, ROCKS_FILE_BYTES);
+    bool merged = rocks_compact_files(db, names, count, output, output_file_bytes(files), cut);
     mem_free(names);
     return merged;
 }
@@ -76,20 +111,10 @@ enum rocks_merge_result rocks_merge_run(rocksdb_t *db, uint64_t budget_bytes)
     int first = skip_newest(files, &levels, budget_bytes);
     int output = rocks_merge_choose(&levels, budget_bytes);
     if (!output) output = rocks_merge_choose(&levels, 2 * budget_bytes);
-    bool merged = output && merge_into(db, files, first, output);
+    bool merged = output && merge_into(db, files, first, output, NULL);
     rocksdb_livefiles_destroy(files);
     if (merged) return ROCKS_MERGE_DONE;
     return levels.level0_files < ROCKS_MERGE_FILES ? ROCKS_MERGE_NOT_NEEDED : ROCKS_MERGE_POSTPONED;
-}
-
-bool rocks_merge_all(rocksdb_t *db)
-{
-    rocks_fs_pause_compactions(db, true);
-    const rocksdb_livefiles_t *files = rocksdb_livefiles(db);
-    bool merged = merge_into(db, files, 0, ROCKS_LEVELS - 1);
-    rocksdb_livefiles_destroy(files);
-    rocks_fs_pause_compactions(db, false);
-    return merged;
 }
 
 bool rocks_merge_idle(rocksdb_t *db, uint64_t budget_bytes)
@@ -106,7 +131,7 @@ bool rocks_merge_idle(rocksdb_t *db, uint64_t budget_bytes)
         bytes += next;
         runs += next > 0;
     }
-    bool merged = output && runs >= IDLE_RUNS_MIN && merge_into(db, files, 0, output);
+    bool merged = output && runs >= IDLE_RUNS_MIN && merge_into(db, files, 0, output, NULL);
     rocksdb_livefiles_destroy(files);
     return merged;
 }
@@ -119,9 +144,9 @@ static bool rewrite(rocksdb_t *db, const rocksdb_livefiles_t *files, int file, u
     int level = rocksdb_livefiles_level(files, file);
     if (level > 0)
         return rocksdb_livefiles_size(files, file) <= bytes_max &&
-               rocks_fs_compact_files(db, &name, 1, level, ROCKS_FILE_BYTES);
+               rocks_compact_files(db, &name, 1, level, ROCKS_FILE_BYTES, NULL);
     struct rocks_levels levels = levels_of(files);
-    return levels.bytes[0] + levels.bytes[1] <= bytes_max && merge_into(db, files, 0, 1);
+    return levels.bytes[0] + levels.bytes[1] <= bytes_max && merge_into(db, files, 0, 1, NULL);
 }
 
 /* Starts with the deepest level, because compactions are least likely to rewrite it anyway. */
@@ -129,7 +154,7 @@ enum rocks_merge_result rocks_merge_encrypt_file(rocksdb_t *db, struct rocks_fs 
                                                  uint64_t budget_bytes)
 {
     const rocksdb_livefiles_t *files = rocksdb_livefiles(db);
-    int i = rocksdb_livefiles_count(files) - 1;
+    int i = file_count(files) - 1;
     while (i >= 0 && !rocks_fs_is_plain(fs, rocksdb_livefiles_name(files, i))) i--;
     bool rewritten = i >= 0 && rewrite(db, files, i, 2 * budget_bytes);
     rocksdb_livefiles_destroy(files);
@@ -137,45 +162,144 @@ enum rocks_merge_result rocks_merge_encrypt_file(rocksdb_t *db, struct rocks_fs 
     return i < 0 ? ROCKS_MERGE_NOT_NEEDED : ROCKS_MERGE_POSTPONED;
 }
 
-/* ---- splitting wide files ---- */
+/* ---- joining small files ---- */
 
-static bool ends_before(const rocksdb_livefiles_t *files, int a, int b)
+static bool is_small(const rocksdb_livefiles_t *files, int file)
 {
-    struct bytes end, start;
-    end.data = (const uint8_t *)rocksdb_livefiles_largestkey(files, a, &end.size);
-    start.data = (const uint8_t *)rocksdb_livefiles_smallestkey(files, b, &start.size);
-    return bytes_compare(end, start) < 0;
+    return rocksdb_livefiles_level(files, file) > 0 &&
+           rocksdb_livefiles_size(files, file) <= ROCKS_FILE_BYTES / SMALL_FILES_MIN;
 }
 
-/* Returns the bytes that a file overlaps in the first deeper level in which it overlaps any.
- * Returns 0 for one or two files, because even the smallest piece may overlap two. */
-static uint64_t overlap_below(const rocksdb_livefiles_t *files, int file)
+/* Returns how many small files from `first` on can become one. RocksDB lists the files of each
+ * level in key order. */
+static int small_run(const rocksdb_livefiles_t *files, int first, uint64_t bytes_max)
 {
-    uint64_t bytes[ROCKS_LEVELS] = {0};
-    uint32_t count[ROCKS_LEVELS] = {0};
-    for (int i = 0; i < rocksdb_livefiles_count(files); i++) {
-        int level = rocksdb_livefiles_level(files, i);
-        if (level >= ROCKS_LEVELS || ends_before(files, i, file) || ends_before(files, file, i))
-            continue;
-        bytes[level] += rocksdb_livefiles_size(files, i);
-        count[level]++;
+    uint64_t bytes = 0;
+    int end = first;
+    for (; end < file_count(files) && is_small(files, end); end++) {
+        bytes += rocksdb_livefiles_size(files, end);
+        if (bytes > bytes_max || first_key(files, end).data[0] != first_key(files, first).data[0] ||
+            rocksdb_livefiles_level(files, end) != rocksdb_livefiles_level(files, first))
+            break;
     }
-    for (int level = rocksdb_livefiles_level(files, file) + 1; level < ROCKS_LEVELS; level++)
-        if (count[level]) return count[level] > 2 ? bytes[level] : 0;
-    return 0;
+    return end - first;
 }
 
-void rocks_merge_split_wide_files(rocksdb_t *db, uint64_t overlap_bytes, uint64_t budget_bytes)
+bool rocks_merge_small_files(rocksdb_t *db, uint32_t files_max, uint64_t budget_bytes)
 {
     const rocksdb_livefiles_t *files = rocksdb_livefiles(db);
-    for (int i = 0; i < rocksdb_livefiles_count(files); i++) {
-        const char *name = rocksdb_livefiles_name(files, i);
-        int level = rocksdb_livefiles_level(files, i);
-        uint64_t size = rocksdb_livefiles_size(files, i);
-        if (level == 0 || size < SPLIT_BYTES_MIN || size > budget_bytes) continue;
-        uint64_t overlap = overlap_below(files, i), pieces = overlap / overlap_bytes;
-        if (overlap > budget_bytes && pieces >= 2)
-            (void)rocks_fs_compact_files(db, &name, 1, level, size / pieces + 1);
+    uint64_t bytes_max = budget_bytes < ROCKS_FILE_BYTES ? budget_bytes : ROCKS_FILE_BYTES;
+    int best = 0, most = 0;
+    for (int i = 0, count; i < file_count(files); i += count ? count : 1) {
+        count = small_run(files, i, bytes_max);
+        if (count <= most) continue;
+        best = i;
+        most = count;
+    }
+    bool merged = false;
+    if (file_count(files) > (int)files_max && most >= SMALL_FILES_MIN) {
+        /* RocksDB adds the files in between. */
+        const char *ends[] = {rocksdb_livefiles_name(files, best),
+                              rocksdb_livefiles_name(files, best + most - 1)};
+        merged = rocks_compact_files(db, ends, 2, rocksdb_livefiles_level(files, best),
+                                     2 * ROCKS_FILE_BYTES, NULL);
     }
     rocksdb_livefiles_destroy(files);
+    return merged;
+}
+
+/* ---- merging a range ---- */
+
+static bool overlaps(const rocksdb_livefiles_t *files, int file, const struct rocks_range *range)
+{
+    return bytes_compare(last_key(files, file), rocks_bound_bytes(&range->lo)) >= 0 &&
+           bytes_compare(first_key(files, file), rocks_bound_bytes(&range->hi)) < 0;
+}
+
+static bool is_inside(const rocksdb_livefiles_t *files, int file, const struct rocks_range *range)
+{
+    return bytes_compare(first_key(files, file), rocks_bound_bytes(&range->lo)) >= 0 &&
+           bytes_compare(last_key(files, file), rocks_bound_bytes(&range->hi)) < 0;
+}
+
+/* RocksDB merges a file of level 0 only together with all older ones. Returns true if that would
+ * add a file outside the range to a merge of the range. */
+static bool is_level0_wide(const rocksdb_livefiles_t *files, const struct rocks_range *range)
+{
+    bool needed = false;
+    for (int i = 0; i < file_count(files) && rocksdb_livefiles_level(files, i) == 0; i++) {
+        needed |= overlaps(files, i, range);
+        if (needed && !is_inside(files, i, range)) return true;
+    }
+    return false;
+}
+
+/* Moves level 0 into level 1, if it cannot take part in the merge of the range. */
+static bool cut_level0(rocksdb_t *db, const struct rocks_range *range, uint64_t bytes_max)
+{
+    const rocksdb_livefiles_t *files = rocksdb_livefiles(db);
+    struct rocks_levels levels = levels_of(files);
+    bool cut = !is_level0_wide(files, range) || (levels.bytes[0] + levels.bytes[1] <= bytes_max &&
+                                                 merge_into(db, files, 0, 1, range));
+    rocksdb_livefiles_destroy(files);
+    return cut;
+}
+
+/* Rewrites each file between level 0 and the last level that crosses a bound of the range. */
+static bool cut_middle_levels(rocksdb_t *db, const struct rocks_range *range, uint64_t bytes_max)
+{
+    const rocksdb_livefiles_t *files = rocksdb_livefiles(db);
+    bool cut = true;
+    for (int i = 0; cut && i < file_count(files); i++) {
+        const char *name = rocksdb_livefiles_name(files, i);
+        int level = rocksdb_livefiles_level(files, i);
+        if (level == 0 || level == ROCKS_LEVELS - 1) continue;
+        if (overlaps(files, i, range) && !is_inside(files, i, range))
+            cut = rocksdb_livefiles_size(files, i) <= bytes_max &&
+                  rocks_compact_files(db, &name, 1, level, ROCKS_FILE_BYTES, range);
+    }
+    rocksdb_livefiles_destroy(files);
+    return cut;
+}
+
+/* Leaves out the wide files that flushes have added meanwhile, which are newer than all others. */
+static bool merge_inside(rocksdb_t *db, const struct rocks_range *range)
+{
+    const rocksdb_livefiles_t *files = rocksdb_livefiles(db);
+    const char **names = mem_alloc(((size_t)file_count(files) + 1) * sizeof *names);
+    int top = is_level0_wide(files, range) ? 1 : 0;
+    size_t count = 0;
+    for (int i = 0; i < file_count(files); i++) {
+        int level = rocksdb_livefiles_level(files, i);
+        bool may_cross = level == ROCKS_LEVELS - 1 || MUTANT(merge_takes_wide_files);
+        if (level >= top && (may_cross ? overlaps : is_inside)(files, i, range))
+            names[count++] = rocksdb_livefiles_name(files, i);
+    }
+    bool merged = !count || rocks_compact_files(db, names, count, ROCKS_LEVELS - 1,
+                                                output_file_bytes(files), NULL);
+    mem_free(names);
+    rocksdb_livefiles_destroy(files);
+    return merged;
+}
+
+uint64_t rocks_merge_range_excess(rocksdb_t *db, const struct rocks_range *range)
+{
+    const rocksdb_livefiles_t *files = rocksdb_livefiles(db);
+    uint64_t bytes = 0;
+    for (int i = 0; i < file_count(files); i++)
+        if (rocksdb_livefiles_level(files, i) == ROCKS_LEVELS - 1 && overlaps(files, i, range) &&
+            !is_inside(files, i, range))
+            bytes += rocksdb_livefiles_size(files, i);
+    rocksdb_livefiles_destroy(files);
+    return bytes;
+}
+
+bool rocks_merge_range(rocksdb_t *db, const struct rocks_range *range, uint64_t budget_bytes)
+{
+    rocks_pause_compactions(db, true);
+    bool cut = MUTANT(merge_takes_wide_files) || (cut_level0(db, range, 2 * budget_bytes) &&
+                                                  cut_middle_levels(db, range, 2 * budget_bytes));
+    bool merged = cut && merge_inside(db, range);
+    rocks_pause_compactions(db, false);
+    return merged;
 }

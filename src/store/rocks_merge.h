@@ -14,6 +14,7 @@
 #ifndef SYNOD_STORE_ROCKS_MERGE_H
 #define SYNOD_STORE_ROCKS_MERGE_H
 
+#include "store/rocks_calls.h"
 #include "store/rocks_fs.h"
 
 #include <rocksdb/c.h>
@@ -49,9 +50,13 @@ enum rocks_merge_result {
  * grows while it waits. */
 enum rocks_merge_result rocks_merge_run(rocksdb_t *db, uint64_t budget_bytes);
 
-/* Merges all files in one pass, which needs disk space only for the live rows. Returns false if
- * the merge failed. */
-bool rocks_merge_all(rocksdb_t *db);
+/* Merges all levels of a range into the last, in one pass that needs disk space only for the live
+ * rows. A file in an upper level may span the whole store, and RocksDB would then rewrite all of
+ * it. Such files are therefore first cut at the range's bounds, each with at most twice
+ * `budget_bytes` of space. Returns false if a step did not fit or failed. */
+bool rocks_merge_range(rocksdb_t *db, const struct rocks_range *range, uint64_t budget_bytes);
+/* Returns the size of the files that this merge rewrites although they extend beyond the range. */
+uint64_t rocks_merge_range_excess(rocksdb_t *db, const struct rocks_range *range);
 
 /* Speeds up the reads of a store that no longer receives flushes. Merges the upper levels before
  * level 0 is full, if that combines at least four sorted runs. Returns true if it did. */
@@ -62,10 +67,9 @@ bool rocks_merge_idle(rocksdb_t *db, uint64_t budget_bytes);
 enum rocks_merge_result rocks_merge_encrypt_file(rocksdb_t *db, struct rocks_fs *fs,
                                                  uint64_t budget_bytes);
 
-/* Prepares the compactions on a nearly full disk. A compaction rewrites one file and all files that
- * it overlaps in the next level, so a small file above a large level can need as much space as that
- * level. This function cuts each file that overlaps more than `budget_bytes` into pieces that
- * overlap about `overlap_bytes` each. It skips files that are themselves larger than the budget. */
-void rocks_merge_split_wide_files(rocksdb_t *db, uint64_t overlap_bytes, uint64_t budget_bytes);
+/* If the store has more than `files_max` files, joins the longest run of small files in one level.
+ * A restore, a received snapshot and the flushes of small groups write such files, and no other
+ * compaction touches them. Returns true if it has joined any. */
+bool rocks_merge_small_files(rocksdb_t *db, uint32_t files_max, uint64_t budget_bytes);
 
 #endif

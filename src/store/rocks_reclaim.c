@@ -3,6 +3,7 @@
 #include "base/mutant.h"
 #include "base/prng.h"
 #include "store/rocks_merge.h"
+#include "store/rocks_planes.h"
 
 #include <errno.h>
 #include <pthread.h>
@@ -10,16 +11,21 @@
 
 #define REGION_BYTES (1ull << 30)
 /* Maximum size of a sampled window on disk, unless it cannot be divided further. */
-#define WINDOW_BYTES    (96u << 10)
-#define WINDOWS         48 /* Windows sampled per region. */
-#define WINDOW_VERSIONS 8192
-#define GARBAGE_MIN     (1u << 20) /* Fewer bytes of garbage are not worth a compaction. */
-#define GARBAGE_BUSY    0.5
-#define GARBAGE_QUIET   0.1
-#define QUIET_PAUSES    5
-#define PAUSE_FACTOR    30 /* A pause is extended by this multiple of the survey's CPU time. */
-#define SPAN_KEY_BYTES  32
-#define FORCE_OPTIMIZED 3 /* rocksdb::BottommostLevelCompaction::kForceOptimized */
+#define WINDOW_BYTES     (96u << 10)
+#define WINDOWS          48 /* Windows sampled per region. */
+#define WINDOW_VERSIONS  8192
+#define GARBAGE_MIN      (1u << 20) /* Fewer bytes of garbage are not worth a compaction. */
+#define GARBAGE_BUSY     0.5
+#define GARBAGE_QUIET    0.1
+#define GARBAGE_FULL     0.01 /* On a full disk. */
+#define GARBAGE_FULL_MIN (64u << 10)
+/* Range reads step over each tombstone, so an idle store counts it as this much more garbage. */
+#define TOMBSTONE_BYTES   128
+#define PIECE_BYTES_MAX   (256u << 20) /* The live bytes of a region that one merge rewrites. */
+#define PIECE_BYTES_MIN   (1u << 20)
+#define QUIET_PAUSES      5
+#define FULL_DISK_SPEEDUP 10 /* Divides the pause on a full disk. */
+#define PAUSE_FACTOR      30 /* A pause is extended by this multiple of the survey's CPU time. */
 
 struct rocks_reclaim {
     struct rocks_reclaim_options options;
@@ -31,8 +37,10 @@ struct rocks_reclaim {
     bool stopping;
     bool merge_requested;   /* Level 0 may have enough files for a merge. */
     bool merge_postponed;   /* The last merge could not run, and must be tried again. */
-    bool encrypt_requested; /* The store may have unencrypted files to rewrite. */
-    bool encrypt_postponed; /* The last rewrite could not run, and must be tried again. */
+    bool purge_requested;   /* More of the dropped ranges may be removable. */
+    bool rewrite_requested; /* The store may have unencrypted or small files to rewrite. */
+    bool rewrite_postponed; /* The last rewrite could not run, and must be tried again. */
+    bool disk_full;         /* The node has reported a full disk since the last survey began. */
     bool survey_requested;  /* Another survey may find garbage to compact. */
     bool await_snapshot;    /* Releasing a snapshot should request a survey. */
     bool released;          /* A snapshot was released since the survey began. */
@@ -60,25 +68,34 @@ uint64_t rocks_range_bytes(rocksdb_t *db, struct bytes lo, struct bytes hi)
 /* ---- spans: the keys whose first `bits` bits are those of `lo` ---- */
 
 struct span {
-    uint8_t lo[SPAN_KEY_BYTES], hi[SPAN_KEY_BYTES];
+    struct rocks_range keys; /* Both bounds have the maximum size. */
     unsigned bits;
     uint64_t bytes; /* Size on disk. */
 };
 
-static struct bytes span_key(const uint8_t *key)
+static uint64_t span_measure(rocksdb_t *db, const struct span *span)
 {
-    return bytes_of(key, SPAN_KEY_BYTES);
+    return rocks_range_bytes(db, rocks_bound_bytes(&span->keys.lo),
+                             rocks_bound_bytes(&span->keys.hi));
+}
+
+static struct span span_of_store(rocksdb_t *db)
+{
+    struct span all = {.keys = {.lo.size = ROCKS_BOUND_BYTES, .hi.size = ROCKS_BOUND_BYTES}};
+    memset(all.keys.hi.data, 0xff, ROCKS_BOUND_BYTES);
+    all.bytes = span_measure(db, &all);
+    return all;
 }
 
 /* Returns false if the span cannot be halved any more. */
 static bool span_halve(rocksdb_t *db, const struct span *whole, struct span half[2])
 {
-    if (whole->bits == 8 * SPAN_KEY_BYTES) return false;
+    if (whole->bits == 8 * ROCKS_BOUND_BYTES) return false;
     half[0] = half[1] = *whole;
-    half[1].lo[whole->bits / 8] |= (uint8_t)(0x80 >> whole->bits % 8);
-    memcpy(half[0].hi, half[1].lo, SPAN_KEY_BYTES);
+    half[1].keys.lo.data[whole->bits / 8] |= (uint8_t)(0x80 >> whole->bits % 8);
+    half[0].keys.hi = half[1].keys.lo;
     half[0].bits = half[1].bits = whole->bits + 1;
-    uint64_t left = rocks_range_bytes(db, span_key(half[0].lo), span_key(half[0].hi));
+    uint64_t left = span_measure(db, &half[0]);
     half[0].bytes = left < whole->bytes ? left : whole->bytes;
     half[1].bytes = whole->bytes - half[0].bytes;
     return true;
@@ -89,6 +106,7 @@ static bool span_halve(rocksdb_t *db, const struct span *whole, struct span half
 struct sample {
     double windows;      /* Weighted count of the windows that had keys. */
     double live, pinned; /* Weighted sums of the windows' live and pinned fractions. */
+    double tombstones;   /* Weighted sum of their tombstones per byte. */
     bool failed;
 };
 
@@ -98,11 +116,12 @@ static void sample_window(struct rocks_reclaim *r, const struct span *window, un
     struct rocks_versions found;
     /* A window that is larger than intended may consist of very large rows. */
     size_t most = window->bytes > 16 * WINDOW_BYTES ? 4 : WINDOW_VERSIONS;
-    if (!rocks_fs_versions(r->options.db, window->lo, window->hi, SPAN_KEY_BYTES, most, &found))
+    if (!rocks_sample_versions(r->options.db, r->options.dead, &window->keys, most, &found))
         sample->failed = true;
     if (sample->failed || !found.bytes) return;
     sample->windows += weight;
     sample->live += weight * (double)found.live_bytes / (double)found.bytes;
+    sample->tombstones += weight * (double)found.tombstones / (double)found.bytes;
     sample->pinned += weight * (double)found.pinned_bytes / (double)found.bytes;
 }
 
@@ -132,41 +151,46 @@ static void sample_span(struct rocks_reclaim *r, const struct span *span, unsign
 struct survey {
     double share;             /* The fraction of garbage at which a region is compacted. */
     uint64_t least_rewritten; /* Bytes that compacting even a small region may rewrite. */
-    uint64_t live_bytes, cpu_ms;
+    uint64_t least_garbage, tombstone_bytes;
+    uint64_t live_bytes;
+    uint64_t other_cpu_ms; /* The thread's time for compactions, which does not extend the pause. */
     bool again, pinned, failed;
 };
 
-static bool is_stopping(struct rocks_reclaim *r)
+static bool run_urgent_work(struct rocks_reclaim *r);
+
+/* Compacts a span in pieces whose live rows fit on the disk. `kept` is the estimated fraction of
+ * its bytes that must be rewritten. Returns false if it must be repeated. */
+static bool compact(struct rocks_reclaim *r, const struct span *span, double kept)
 {
-    pthread_mutex_lock(&r->lock);
-    bool stopping = r->stopping;
-    pthread_mutex_unlock(&r->lock);
-    return stopping;
+    rocksdb_t *db = r->options.db;
+    struct span half[2];
+    if (!span->bytes) return true;
+    if (!run_urgent_work(r)) return false;
+    uint64_t budget = r->options.budget(r->options.ctx);
+    double bytes = kept * (double)span->bytes;
+    if (bytes > PIECE_BYTES_MAX || (bytes > (double)budget && bytes > PIECE_BYTES_MIN)) {
+        if (span_halve(db, span, half)) {
+            bool first = compact(r, &half[0], kept);
+            return compact(r, &half[1], kept) && first;
+        }
+    }
+    /* The budget is half of the free space. The other half may take the pieces' neighbours. */
+    double excess = kept * (double)rocks_merge_range_excess(db, &span->keys);
+    return budget && bytes <= (double)budget && bytes + excess <= 2.0 * (double)budget &&
+           rocks_merge_range(db, &span->keys, budget);
 }
 
-static void compact_by_level(struct rocks_reclaim *r, const struct span *region)
+static void compact_region(struct rocks_reclaim *r, const struct span *region, double kept,
+                           struct survey *s)
 {
-    rocksdb_compactoptions_t *o = rocksdb_compactoptions_create();
-    rocksdb_compactoptions_set_exclusive_manual_compaction(o, 0);
-    /* Otherwise a file that moves to the last level unchanged keeps its deletions. */
-    rocksdb_compactoptions_set_bottommost_level_compaction(o, FORCE_OPTIMIZED);
-    rocksdb_compact_range_opt(r->options.db, o, (const char *)region->lo, SPAN_KEY_BYTES,
-                              (const char *)region->hi, SPAN_KEY_BYTES);
-    rocksdb_compactoptions_destroy(o);
-}
-
-/* A compaction by level copies the deletions once for each level, for which a full disk may have no
- * space. Returns false if it must be repeated. */
-static bool compact(struct rocks_reclaim *r, const struct span *region)
-{
-    if (region->bits || r->options.budget(r->options.ctx) >= region->bytes)
-        compact_by_level(r, region);
-    else if (!rocks_merge_all(r->options.db))
-        return false;
+    uint64_t began_ms = clock_ms(CLOCK_THREAD_CPUTIME_ID);
+    bool done = compact(r, region, kept);
+    s->other_cpu_ms += clock_ms(CLOCK_THREAD_CPUTIME_ID) - began_ms;
+    s->again |= !done;
     pthread_mutex_lock(&r->lock);
-    r->stats.compactions++;
+    r->stats.compactions += done;
     pthread_mutex_unlock(&r->lock);
-    return true;
 }
 
 static void survey_region(struct rocks_reclaim *r, const struct span *region, struct survey *s)
@@ -176,44 +200,47 @@ static void survey_region(struct rocks_reclaim *r, const struct span *region, st
     s->failed |= sample.failed; /* The scrubber finds and reports the damage. */
     if (sample.failed) return;
 
-    double bytes = (double)region->bytes;
-    double live = sample.windows ? bytes * sample.live / sample.windows : bytes;
-    double pinned = sample.windows ? bytes * sample.pinned / sample.windows : 0;
+    double bytes = (double)region->bytes, scale = sample.windows ? bytes / sample.windows : 0;
+    double live = sample.windows ? scale * sample.live : bytes;
+    double pinned = MUTANT(reclaim_ignores_snapshots) ? 0 : scale * sample.pinned;
+    double garbage = bytes - live + scale * sample.tombstones * (double)s->tombstone_bytes;
     double rewritten = bytes > (double)s->least_rewritten ? bytes : (double)s->least_rewritten;
-    double enough = s->share * rewritten > GARBAGE_MIN ? s->share * rewritten : GARBAGE_MIN;
     s->live_bytes += (uint64_t)live;
-    if (MUTANT(reclaim_ignores_snapshots)) pinned = 0;
-    if (bytes - live < enough) return;
-    if (bytes - live - pinned < enough)
+    double enough = s->share * rewritten;
+    if (enough < (double)s->least_garbage) enough = (double)s->least_garbage;
+    if (garbage < enough) return;
+    if (garbage - pinned < enough)
         s->pinned = true;
-    else if ((double)r->options.budget(r->options.ctx) < live + pinned + (rewritten - bytes))
-        s->again = true;
     else
-        s->again |= !compact(r, region);
+        compact_region(r, region, (live + pinned) / bytes, s);
 }
 
 static void survey_span(struct rocks_reclaim *r, const struct span *span, struct survey *s)
 {
     struct span half[2];
-    if (!span->bytes || s->failed || is_stopping(r)) return;
+    uint64_t began_ms = clock_ms(CLOCK_THREAD_CPUTIME_ID);
+    if (!span->bytes || s->failed || !run_urgent_work(r)) return;
+    s->other_cpu_ms += clock_ms(CLOCK_THREAD_CPUTIME_ID) - began_ms;
     if (span->bytes <= REGION_BYTES || !span_halve(r->options.db, span, half))
         return survey_region(r, span, s);
     survey_span(r, &half[0], s);
     survey_span(r, &half[1], s);
 }
 
-static struct survey survey_run(struct rocks_reclaim *r, bool quiet)
+static struct survey survey_run(struct rocks_reclaim *r, bool quiet, bool disk_full)
 {
-    uint64_t began_ms = clock_ms(CLOCK_THREAD_CPUTIME_ID);
-    struct span all = {0};
-    memset(all.hi, 0xff, sizeof all.hi);
-    all.bytes = rocks_range_bytes(r->options.db, span_key(all.lo), span_key(all.hi));
+    struct span all = span_of_store(r->options.db);
     struct survey s = {.share = quiet ? GARBAGE_QUIET : GARBAGE_BUSY,
                        .least_rewritten =
                            all.bytes < REGION_BYTES / 2 ? all.bytes : REGION_BYTES / 2,
+                       .least_garbage = GARBAGE_MIN,
+                       .tombstone_bytes = quiet ? TOMBSTONE_BYTES : 0,
                        .again = !quiet};
+    if (disk_full) {
+        s.share = GARBAGE_FULL;
+        s.least_garbage = GARBAGE_FULL_MIN;
+    }
     survey_span(r, &all, &s);
-    s.cpu_ms = clock_ms(CLOCK_THREAD_CPUTIME_ID) - began_ms;
     return s;
 }
 
@@ -233,42 +260,73 @@ static void merge_step(struct rocks_reclaim *r)
     r->merge_postponed = result == ROCKS_MERGE_POSTPONED;
 }
 
-/* Rewrites one unencrypted file. Called with the lock held, and releases it meanwhile. */
-static void encrypt_step(struct rocks_reclaim *r)
+/* Called with the lock held, and releases it meanwhile. */
+static void purge_step(struct rocks_reclaim *r)
 {
+    r->purge_requested = false;
     pthread_mutex_unlock(&r->lock);
-    enum rocks_merge_result result =
-        rocks_merge_encrypt_file(r->options.db, r->options.fs, r->options.budget(r->options.ctx));
+    if (r->options.purge) r->options.purge(r->options.ctx);
     pthread_mutex_lock(&r->lock);
-    r->encrypt_requested = result == ROCKS_MERGE_DONE;
-    r->encrypt_postponed = result == ROCKS_MERGE_POSTPONED;
+}
+
+/* Does the work that must not wait for the end of a long survey. Returns false if the thread must
+ * stop. Called without the lock. */
+static bool run_urgent_work(struct rocks_reclaim *r)
+{
+    pthread_mutex_lock(&r->lock);
+    if (r->purge_requested && !r->stopping) purge_step(r);
+    if (r->merge_requested && !r->stopping) merge_step(r);
+    bool stopping = r->stopping;
+    pthread_mutex_unlock(&r->lock);
+    return !stopping;
+}
+
+/* Rewrites one unencrypted file, or else one run of small files. Called with the lock held, and
+ * releases it meanwhile. */
+static void rewrite_step(struct rocks_reclaim *r)
+{
+    const struct rocks_reclaim_options *o = &r->options;
+    enum rocks_merge_result result = ROCKS_MERGE_NOT_NEEDED;
+    r->rewrite_requested = false;
+    pthread_mutex_unlock(&r->lock);
+    if (o->fs && rocks_fs_plain_bytes(o->fs))
+        result = rocks_merge_encrypt_file(o->db, o->fs, o->budget(o->ctx));
+    if (result == ROCKS_MERGE_NOT_NEEDED && o->files_max && !MUTANT(small_files_stay) &&
+        rocks_merge_small_files(o->db, o->files_max, o->budget(o->ctx)))
+        result = ROCKS_MERGE_DONE;
+    pthread_mutex_lock(&r->lock);
+    r->rewrite_requested |= result == ROCKS_MERGE_DONE;
+    r->rewrite_postponed = result == ROCKS_MERGE_POSTPONED;
 }
 
 /* Runs one survey, and returns the pause before the next. Called with the lock held, and releases
  * it meanwhile. */
 static uint64_t survey_step(struct rocks_reclaim *r)
 {
-    uint64_t pause_ms = r->options.pause_ms;
+    uint64_t pause_ms = r->options.pause_ms, began_ms = clock_ms(CLOCK_THREAD_CPUTIME_ID);
     bool quiet = clock_ms(CLOCK_MONOTONIC) - r->ingested_ms >= QUIET_PAUSES * pause_ms;
-    r->survey_requested = false;
+    bool disk_full = r->disk_full;
+    r->survey_requested = r->disk_full = false;
     r->await_snapshot = r->released = false;
     pthread_mutex_unlock(&r->lock);
-    struct survey s = survey_run(r, quiet);
+    struct survey s = survey_run(r, quiet, disk_full);
+    uint64_t cpu_ms = clock_ms(CLOCK_THREAD_CPUTIME_ID) - began_ms - s.other_cpu_ms;
     /* A merge would only fail on the same damage as the survey. */
     bool merged =
         quiet && !s.failed && rocks_merge_idle(r->options.db, r->options.budget(r->options.ctx));
     pthread_mutex_lock(&r->lock);
     r->stats.merges += merged;
     r->survey_requested |= s.again || (s.pinned && r->released);
+    r->purge_requested = true; /* Compactions may have removed the last rows of a dropped range. */
     r->await_snapshot = s.pinned;
     r->stats.surveys++;
     if (!s.failed) r->stats.live_bytes = s.live_bytes;
-    return pause_ms + PAUSE_FACTOR * s.cpu_ms;
+    return (disk_full ? pause_ms / FULL_DISK_SPEEDUP : pause_ms) + PAUSE_FACTOR * cpu_ms;
 }
 
 /* Merges and surveys share this thread, so that they never count on the same free disk space. A
- * merge starts right after a flush. Surveys and postponed merges wait for the end of a pause.
- * Encryption uses the remaining time. */
+ * purge or merge starts right after a flush. Surveys and postponed merges wait for the end of a
+ * pause. Rewrites use the remaining time. */
 static void *thread_run(void *ctx)
 {
     struct rocks_reclaim *r = ctx;
@@ -276,16 +334,19 @@ static void *thread_run(void *ctx)
     pthread_mutex_lock(&r->lock);
     while (!r->stopping) {
         bool pausing = clock_ms(CLOCK_MONOTONIC) < at_ms;
-        if (!pausing && (r->survey_requested || r->merge_postponed || r->encrypt_postponed)) {
-            r->encrypt_requested |= r->encrypt_postponed;
+        if (r->purge_requested) {
+            purge_step(r);
+        } else if (!pausing &&
+                   (r->survey_requested || r->merge_postponed || r->rewrite_postponed)) {
+            r->rewrite_requested |= r->rewrite_postponed;
             r->merge_requested |= r->merge_postponed;
             uint64_t pause_ms = r->survey_requested ? survey_step(r) : r->options.pause_ms;
             at_ms = clock_ms(CLOCK_MONOTONIC) + pause_ms;
             if (r->merge_requested) merge_step(r);
         } else if (r->merge_requested) {
             merge_step(r);
-        } else if (r->encrypt_requested) {
-            encrypt_step(r);
+        } else if (r->rewrite_requested) {
+            rewrite_step(r);
         } else if (pausing) {
             struct timespec at = {(time_t)(at_ms / 1000), (long)(at_ms % 1000) * 1000000};
             (void)pthread_cond_timedwait(&r->wake, &r->lock, &at);
@@ -309,8 +370,8 @@ struct rocks_reclaim *rocks_reclaim_start(const struct rocks_reclaim_options *op
     struct rocks_reclaim *r = mem_alloc(sizeof *r);
     *r = (struct rocks_reclaim){.options = *options,
                                 .merge_requested = true,
-                                .encrypt_requested =
-                                    options->fs && rocks_fs_plain_bytes(options->fs),
+                                .purge_requested = true,
+                                .rewrite_requested = true,
                                 .survey_requested = true,
                                 .ingested_ms = clock_ms(CLOCK_MONOTONIC),
                                 .stats.live_bytes = UINT64_MAX};
@@ -335,7 +396,6 @@ void rocks_reclaim_stop(struct rocks_reclaim *r)
     r->stopping = true;
     pthread_cond_signal(&r->wake);
     pthread_mutex_unlock(&r->lock);
-    rocksdb_disable_manual_compaction(r->options.db);
     pthread_join(r->thread, NULL);
     reclaim_free(r);
 }
@@ -345,7 +405,25 @@ void rocks_reclaim_note_ingest(struct rocks_reclaim *r)
     if (!r) return;
     pthread_mutex_lock(&r->lock);
     r->ingested_ms = clock_ms(CLOCK_MONOTONIC);
-    r->merge_requested = r->survey_requested = true;
+    r->merge_requested = r->survey_requested = r->rewrite_requested = true;
+    pthread_cond_signal(&r->wake);
+    pthread_mutex_unlock(&r->lock);
+}
+
+void rocks_reclaim_note_garbage(struct rocks_reclaim *r)
+{
+    if (!r) return;
+    pthread_mutex_lock(&r->lock);
+    r->purge_requested = r->survey_requested = true;
+    pthread_cond_signal(&r->wake);
+    pthread_mutex_unlock(&r->lock);
+}
+
+void rocks_reclaim_note_full_disk(struct rocks_reclaim *r)
+{
+    if (!r) return;
+    pthread_mutex_lock(&r->lock);
+    r->disk_full = r->survey_requested = true;
     pthread_cond_signal(&r->wake);
     pthread_mutex_unlock(&r->lock);
 }

@@ -8,20 +8,22 @@
  *
  * - half of them while flushes keep arriving, so that at most one live byte is rewritten per freed
  *   byte at each level;
- * - a tenth once no flush has arrived for a while.
+ * - a tenth once no flush has arrived for a while;
+ * - a hundredth on a full disk.
  *
  * The survey keeps no state, so it also finds garbage from before a restart. Garbage that the
- * oldest snapshot may need does not count until that snapshot is released. A compaction starts only
- * if the disk has space for the live data of its region.
+ * oldest snapshot may need does not count until that snapshot is released. A region is compacted in
+ * pieces, each of which has at most 256 MiB of live data, and no more than fits on the disk.
  *
- * The same thread merges the upper levels after flushes (rocks_merge.h), and rewrites the
- * unencrypted files of an encrypted store.
+ * The same thread deletes the files of dropped ranges (rocks_views.h), merges the upper levels
+ * after flushes (rocks_merge.h), and rewrites unencrypted and small files.
  *
  * Threading: any thread. */
 #ifndef SYNOD_STORE_ROCKS_RECLAIM_H
 #define SYNOD_STORE_ROCKS_RECLAIM_H
 
 #include "base/bytes.h"
+#include "store/rocks_calls.h"
 #include "store/rocks_fs.h"
 
 #include <rocksdb/c.h>
@@ -29,8 +31,10 @@
 struct rocks_reclaim;
 
 struct rocks_reclaim_options {
-    rocksdb_t *db;       /* Borrowed. */
-    struct rocks_fs *fs; /* Borrowed. If NULL, no files are rewritten to encrypt them. */
+    rocksdb_t *db;           /* Borrowed. */
+    struct rocks_fs *fs;     /* Borrowed. If NULL, no files are rewritten to encrypt them. */
+    struct rocks_dead *dead; /* Borrowed; may be NULL. Its rows count as garbage. */
+    uint32_t files_max; /* Small files are joined while the store has more files; 0 for never. */
     /* Minimum time between surveys, which sample RocksDB for deleted or overwritten data to
      * compact. The store counts as idle, and is compacted more eagerly, after five such pauses
      * without a memtable flush. */
@@ -38,6 +42,8 @@ struct rocks_reclaim_options {
     /* Returns how many bytes of disk space a compaction may use now. Called on the background
      * compaction thread. */
     uint64_t (*budget)(void *ctx);
+    /* Deletes the files of dropped ranges. Called on the same thread; may be NULL. */
+    void (*purge)(void *ctx);
     void *ctx;
 };
 
@@ -51,11 +57,14 @@ struct rocks_reclaim_stats {
 
 /* Starts the background compaction thread. Returns NULL, with errno set, if that fails. */
 struct rocks_reclaim *rocks_reclaim_start(const struct rocks_reclaim_options *options);
-/* Stops the background compaction thread: cancels a running compaction of garbage, joins the thread
- * and frees `r`. It waits for a running merge, unless rocksdb_cancel_all_background_work was called
- * first. This function and those below accept a NULL `r`. */
+/* Stops the background compaction thread and frees `r`. It waits for a running merge, unless
+ * rocksdb_cancel_all_background_work was called first. This function and those below accept a NULL
+ * `r`. */
 void rocks_reclaim_stop(struct rocks_reclaim *r);
 void rocks_reclaim_note_ingest(struct rocks_reclaim *r);
+/* Call when a range has been dropped, or when its rows may have lost their last reader. */
+void rocks_reclaim_note_garbage(struct rocks_reclaim *r);
+void rocks_reclaim_note_full_disk(struct rocks_reclaim *r);
 void rocks_reclaim_note_snapshot_released(struct rocks_reclaim *r);
 struct rocks_reclaim_stats rocks_reclaim_stats(struct rocks_reclaim *r);
 

@@ -18,6 +18,7 @@ struct rocks_repair {
     uint64_t *file;
     uint32_t file_count, row_count, row_at;
     struct engine_range *wipe;
+    struct bytes planes;
     struct reader rows;
     struct engine_source source;
 };
@@ -47,18 +48,16 @@ static void put_row(struct buf *out, struct bytes key, struct bytes value, uint3
 }
 
 /* Appends all system rows of the store, merged with those of `source`, which take precedence. */
-static int put_rows(struct buf *out, rocksdb_t *db, const rocksdb_readoptions_t *read,
-                    struct engine_source *source, uint32_t *rows)
+static int put_rows(struct buf *out, struct engine *e, struct engine_source *source, uint32_t *rows)
 {
-    struct bytes key, value;
+    struct bytes key, value, old_key, old_value;
     bool deleted, more = source->next(source->ctx, &key, &value, &deleted);
-    char *error = NULL;
-    rocksdb_iterator_t *it = rocksdb_create_iterator(db, read);
-    for (rocksdb_iter_seek(it, "\xff\xff", 2); rocksdb_iter_valid(it); rocksdb_iter_next(it)) {
-        struct bytes old_key, old_value;
+    struct engine_iter *it;
+    enum engine_result result =
+        engine_iter_new(e, BYTES("\xff\xff"), BYTES("\xff\xff\xff"), false, true, &it);
+    if (result != ENGINE_FOUND) return -EIO;
+    while ((result = engine_iter_next(e, it, &old_key, &old_value)) == ENGINE_FOUND) {
         int order = -1;
-        old_key.data = (const uint8_t *)rocksdb_iter_key(it, &old_key.size);
-        old_value.data = (const uint8_t *)rocksdb_iter_value(it, &old_value.size);
         while (more && (order = bytes_compare(key, old_key)) < 0) {
             put_row(out, key, value, rows);
             more = source->next(source->ctx, &key, &value, &deleted);
@@ -72,11 +71,8 @@ static int put_rows(struct buf *out, rocksdb_t *db, const rocksdb_readoptions_t 
     }
     for (; more; more = source->next(source->ctx, &key, &value, &deleted))
         put_row(out, key, value, rows);
-    rocksdb_iter_get_error(it, &error);
-    rocksdb_iter_destroy(it);
-    bool failed = error != NULL;
-    rocksdb_free(error);
-    return failed ? -EIO : 0;
+    engine_iter_free(e, it);
+    return result == ENGINE_ABSENT ? 0 : -EIO;
 }
 
 static int file_write(struct rocks_fs *fs, const char *path, struct bytes bytes)
@@ -92,9 +88,8 @@ static int file_write(struct rocks_fs *fs, const char *path, struct bytes bytes)
     return error;
 }
 
-int rocks_repair_write(struct rocks_fs *fs, const char *path, rocksdb_t *db,
-                       const rocksdb_readoptions_t *read, const uint64_t *file, uint32_t count,
-                       struct engine_source *source)
+int rocks_repair_write(struct rocks_fs *fs, const char *path, struct engine *e, struct bytes planes,
+                       const uint64_t *file, uint32_t count, struct engine_source *source)
 {
     struct buf body = {0}, rows = {0}, whole = {0};
     uint32_t row_count = 0;
@@ -105,7 +100,8 @@ int rocks_repair_write(struct rocks_fs *fs, const char *path, rocksdb_t *db,
         buf_blob(&body, source->wipe[i].lo);
         buf_blob(&body, source->wipe[i].hi);
     }
-    int error = put_rows(&rows, db, read, source, &row_count);
+    buf_blob(&body, planes);
+    int error = put_rows(&rows, e, source, &row_count);
     buf_u32(&body, row_count);
     buf_append_bytes(&body, buf_bytes(&rows));
     buf_u64(&whole, MAGIC);
@@ -161,6 +157,7 @@ static bool repair_parse(struct rocks_repair *m)
         m->wipe[i].lo = reader_blob(&r);
         m->wipe[i].hi = reader_blob(&r);
     }
+    m->planes = reader_blob(&r);
     m->row_count = reader_u32(&r);
     m->rows = r;
     m->source =
@@ -183,6 +180,11 @@ const uint64_t *rocks_repair_files(const struct rocks_repair *m, uint32_t *count
 {
     *count = m->file_count;
     return m->file;
+}
+
+struct bytes rocks_repair_planes(const struct rocks_repair *m)
+{
+    return m->planes;
 }
 
 const struct engine_source *rocks_repair_source(struct rocks_repair *m)

@@ -5,6 +5,9 @@
 
 #include "base/array.h"
 #include "node/core/core.h"
+#include "node/groups/groups.h"
+#include "redis/encoding/object.h"
+#include "shard/key_layout.h"
 
 #define OK   "+OK\r\n"
 #define NIL  "$-1\r\n"
@@ -201,6 +204,38 @@ TEST(a_collection_that_leaves_the_database_before_a_flush_keeps_its_elements)
     client_check(k, "SELECT 1\r\nSISMEMBER a member7\r\nPEXPIRE a 99999\r\nFLUSHDB",
                  OK ":1\r\n:1\r\n" OK);
     assert_int_equal(row_count(&c), none + 1);
+    cluster_deinit(&c);
+}
+
+static void flush_engines(struct cluster *c)
+{
+    struct node *n = c->member[0].node;
+    for (uint32_t i = 0; i < n->group_count; i++) (void)group_flush(n->group[i]);
+    cluster_run(c, 500);
+}
+
+/* The rows are written directly, because no client can hold a value in that state for long. */
+TEST(a_flush_keeps_the_rows_of_a_value_that_is_being_staged)
+{
+    struct cluster c;
+    SCOPED_BUF marker = {0};
+    SCOPED_BUF chunk = {0};
+    SCOPED_BUF value = {0};
+    cluster_init(&c, 1, 1, 1);
+    struct client *k = client_open(&c, 0);
+    client_check(k, LARGE_SET, NIL);
+    struct shard *s = c.member[0].node->group[0]->shard;
+    keys_staged(&marker, SLOT_COUNT - 1, INT64_MAX / 2, 7);
+    keys_sub(&chunk, SLOT_COUNT - 1, 7, BYTES("0000"));
+    layers_put(s->layers, s->applied + 1, buf_bytes(&marker), BYTES(""));
+    layers_put(s->layers, s->applied + 1, buf_bytes(&chunk), BYTES("chunk"));
+    client_check(k, "SET b 1", OK);
+    flush_engines(&c);
+    client_check(k, "FLUSHALL", OK);
+    flush_engines(&c);
+    struct engine *e = c.member[0].node->config.engine;
+    assert_in_range(e->ops->disk_bytes(e), 1, 5000);
+    assert_int_equal(engine_get(e, buf_bytes(&chunk), true, &value), ENGINE_FOUND);
     cluster_deinit(&c);
 }
 

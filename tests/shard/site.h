@@ -108,9 +108,10 @@ static inline void site_open_each(void *ctx, const struct shard_record *r)
 static inline void site_start(struct site *s)
 {
     if (s->rocks) {
-        s->engine = engine_rocks_open(
-            &(struct engine_rocks_options){.path = s->dir, .cache_bytes = 8u << 20}, s->text,
-            sizeof s->text);
+        s->engine = engine_rocks_open(&(struct engine_rocks_options){.path = s->dir,
+                                                                     .cache_bytes = 8u << 20,
+                                                                     .drop_bytes_min = 1},
+                                      s->text, sizeof s->text);
         if (!s->engine) fail_msg("%s", s->text);
     } else {
         s->engine = engine_mem_open(s->disk);

@@ -1,4 +1,4 @@
-foreach name : ['memtable', 'cache', 'clear', 'fetch', 'layers', 'layers_model', 'rocks', 'rocks_fs']
+foreach name : ['memtable', 'cache', 'clear', 'drop', 'fetch', 'layers', 'layers_model', 'rocks', 'rocks_fs']
   test('store_' + name, executable('test_store_' + name, 'test_' + name + '.c', include_directories: test_inc,
     dependencies: [layers_dep, cmocka]), suite: 'unit', timeout: 120)
 endforeach

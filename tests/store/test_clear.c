@@ -6,11 +6,14 @@
 #include "world.h"
 #include "base/prng.h"
 
-#define SLOTS     3
-#define CLASSES   3
-#define NAMES     4
-#define KEY_BYTES 16
-#define ROWS_MAX  256
+#include <errno.h>
+
+#define SLOTS         3
+#define CLASSES       3
+#define NAMES         4
+#define KEY_BYTES     16
+#define ROWS_MAX      256
+#define BALLAST_BYTES 2000
 
 static uint64_t classified; /* Counts the calls of class_of. */
 
@@ -28,11 +31,11 @@ static bool owns(struct bytes key, struct bytes value, uint8_t prefix[CLEAR_PREF
     return true;
 }
 
-static const struct clear_scheme scheme = {class_of, owns};
+static const struct clear_scheme scheme = {class_of, owns, 'e'};
 
 struct state {
     struct row {
-        char key[KEY_BYTES], value[KEY_BYTES];
+        char key[KEY_BYTES], value[BALLAST_BYTES + 1];
     } row[ROWS_MAX];
     size_t count;
 };
@@ -127,6 +130,14 @@ static void clear(struct model *m, uint64_t classes)
     layers_clear(m->w.layers, m->position, classes);
 }
 
+/* Slots are replaced only if most of their bytes are cleared. */
+static void put_ballast(struct model *m)
+{
+    static char value[BALLAST_BYTES + 1];
+    memset(value, 'b', BALLAST_BYTES);
+    put(m, (char[]){'a', (char)('0' + draw(m, SLOTS)), '0', 'b', 0}, value);
+}
+
 static void write_entry(struct model *m)
 {
     m->position++;
@@ -137,6 +148,8 @@ static void write_entry(struct model *m)
         unsigned dice = draw(m, 100);
         if (dice < 3 || (repeats_clears && dice > 75))
             clear(m, 1 + draw(m, (1u << CLASSES) - 1));
+        else if (dice < 10)
+            put_ballast(m);
         else
             dice < 20 ? put(m, other, "other") : write_key(m);
     }
@@ -256,6 +269,81 @@ TEST(random_writes_and_clears_match_a_model)
 {
     for (uint64_t seed = 1; seed <= 20; seed++) run(false, seed, 500);
     run(true, 1, 500);
+}
+
+/* Fills three slots with `rows` rows of class 0 each, and one owner of class 1 with an element. */
+static void fill_slots(struct world *w, unsigned rows)
+{
+    char key[2 * KEY_BYTES];
+    w->scheme = &scheme;
+    world_crash(w);
+    for (unsigned i = 0; i < SLOTS * rows; i++) {
+        snprintf(key, sizeof key, "a%u0%u", i % SLOTS, i);
+        world_put(w, 1, key, key);
+    }
+    world_put(w, 1, "a11k", "a1e00000001");
+    world_put(w, 1, "a1e00000001x", "element");
+    world_flush(w, 1, "at 1");
+}
+
+TEST(a_clear_with_few_survivors_reads_only_those)
+{
+    for (int rocks = 0; rocks < 2; rocks++) {
+        struct world w;
+        world_init(&w, rocks, 0, 2);
+        fill_slots(&w, 10000);
+        layers_clear(w.layers, 2, 1);
+        classified = 0;
+        world_flush(&w, 2, "at 2");
+        assert_in_range(classified, 1, 100);
+        assert_in_range(w.engine->ops->disk_bytes(w.engine), 1, 10000);
+        world_crash(&w);
+        EXPECT_BYTES(world_get(&w, "a000", true), "(absent)");
+        EXPECT_BYTES(world_get(&w, "a11k", true), "a1e00000001");
+        EXPECT_BYTES(world_get(&w, "a1e00000001x", true), "element");
+        world_deinit(&w);
+    }
+}
+
+TEST(a_clear_of_few_rows_does_not_copy_the_others)
+{
+    struct world w;
+    world_init(&w, false, 0, 1);
+    fill_slots(&w, 10000);
+    layers_clear(w.layers, 2, 2);
+    classified = 0;
+    world_flush(&w, 2, "at 2");
+    assert_in_range(classified, 1, SLOTS * 10000 / 4);
+    EXPECT_BYTES(world_get(&w, "a000", true), "a000");
+    EXPECT_BYTES(world_get(&w, "a1e00000001x", true), "(absent)");
+    world_deinit(&w);
+}
+
+static bool no_rows(void *ctx, struct bytes *key, struct bytes *value, bool *deleted)
+{
+    (void)ctx;
+    (void)key;
+    (void)value;
+    (void)deleted;
+    return false;
+}
+
+TEST(a_clear_that_cannot_read_a_survivor_changes_nothing)
+{
+    struct world w;
+    struct clear_plan plan = {&scheme};
+    world_init(&w, false, 0, 1);
+    fill_slots(&w, 1000);
+    assert_true(
+        clear_plan_replace(&plan, w.engine, (struct engine_range){BYTES("a"), BYTES("z")}, 1));
+    clear_plan_finish(&plan);
+    assert_true(engine_mem_corrupt(w.disk, BYTES("a1e"), BYTES("a1f")));
+    assert_int_equal(clear_plan_ingest(&plan, w.engine, &(struct engine_source){no_rows}), -EIO);
+    engine_mem_heal(w.disk);
+    EXPECT_BYTES(world_get(&w, "a000", true), "a000");
+    EXPECT_BYTES(world_get(&w, "a1e00000001x", true), "element");
+    clear_plan_deinit(&plan);
+    world_deinit(&w);
 }
 
 TEST(a_clear_removes_its_rows_from_the_memtable_of_a_failed_flush)

@@ -6,6 +6,7 @@
 #include "store/rocks_merge.h"
 #include "store/rocks_reclaim.h"
 
+#include <dirent.h>
 #include <errno.h>
 
 #define MB        1000000u
@@ -203,7 +204,7 @@ TEST(a_compaction_waits_until_the_disk_has_space_for_the_live_rows)
     assert_int_equal(rocks_reclaim_stats(r).compactions, 0);
     __atomic_store_n(&free_bytes, 4 * MB, __ATOMIC_RELAXED);
     for (int i = 0; i < POLLS_MAX && !rocks_reclaim_stats(r).compactions; i++) usleep(10000);
-    assert_in_range(rocks_range_bytes(db, BYTES("a"), BYTES("z")), MB, 3 * MB);
+    assert_in_range(rocks_range_bytes(db, BYTES("\0a"), BYTES("\0z")), MB, 3 * MB);
     rocks_reclaim_stop(r);
     rocksdb_close(db);
     rocksdb_options_destroy(options);
@@ -346,8 +347,12 @@ TEST(a_level_0_that_is_larger_than_the_free_space_is_merged_in_parts)
             .next = i, .end = FLUSHES * FLUSH_ROWS, .step = FLUSHES, .value_bytes = ROW_BYTES};
         struct bytes key, value;
         prng_init(&r.random, i + 1);
-        for (bool deleted; rows_next(&r, &key, &value, &deleted);)
-            rocksdb_put(db, write, r.key, key.size, (const char *)value.data, value.size, &error);
+        for (bool deleted; rows_next(&r, &key, &value, &deleted);) {
+            char stored[sizeof r.key + 1] = {0}; /* In plane 0. */
+            memcpy(stored + 1, key.data, key.size);
+            rocksdb_put(db, write, stored, key.size + 1, (const char *)value.data, value.size,
+                        &error);
+        }
         rocksdb_flush(db, flush, &error);
     }
     assert_null(error);
@@ -366,47 +371,105 @@ TEST(a_level_0_that_is_larger_than_the_free_space_is_merged_in_parts)
     store_deinit(&s);
 }
 
-/* Returns the most bytes that one file of level 5 overlaps in level 6. */
-static uint64_t widest_overlap(rocksdb_t *db)
+/* ---- compactions of a range ---- */
+
+TEST(a_full_disk_reclaims_even_a_few_deletions)
 {
-    uint64_t widest = 0;
-    const rocksdb_livefiles_t *files = rocksdb_livefiles(db);
-    for (int i = 0; i < rocksdb_livefiles_count(files); i++) {
-        struct bytes lo, hi;
-        lo.data = (const uint8_t *)rocksdb_livefiles_smallestkey(files, i, &lo.size);
-        hi.data = (const uint8_t *)rocksdb_livefiles_largestkey(files, i, &hi.size);
-        uint64_t bytes = rocks_range_bytes(db, lo, hi);
-        if (rocksdb_livefiles_level(files, i) == 5 && bytes > widest) widest = bytes;
-    }
-    rocksdb_livefiles_destroy(files);
-    return widest;
+    struct store s;
+    store_init(&s);
+    ingest(&s, 0, ROWS, 1, ROW_BYTES);
+    ingest(&s, 0, ROWS, 20, 0);
+    store_reopen(&s, 1);
+    await_survey(&s);
+    uint64_t before = stat_of(&s, "engine_disk_bytes");
+    for (int i = 0; i < POLLS_MAX && !stat_of(&s, "engine_garbage_compactions"); i++, usleep(10000))
+        s.engine->ops->reclaim(s.engine);
+    await_disk_below(&s, before / 100 * 96);
+    store_deinit(&s);
 }
 
-TEST(a_small_file_of_deletions_above_a_large_level_is_split_for_a_nearly_full_disk)
+TEST(the_merge_of_a_range_does_not_rewrite_all_that_a_wide_file_overlaps)
 {
-    enum { FILES = 8, FILE_ROWS = 5000 };
+    enum { FILES = 8, FILE_ROWS = 125, WIDE_FILES = ROCKS_LEVELS + 1 };
+    const struct rocks_range second = {{9, "\0k0000125"}, {9, "\0k0000250"}};
     struct store s;
     char *error = NULL;
+    SCOPED_BUF value = {0};
     store_init(&s);
-    for (unsigned i = 0; i < FILES; i++) ingest(&s, i * FILE_ROWS, (i + 1) * FILE_ROWS, 1, 200);
-    ingest(&s, 0, FILES * FILE_ROWS, 4, 0);
+    for (unsigned i = 0; i < FILES; i++)
+        ingest(&s, i * FILE_ROWS, (i + 1) * FILE_ROWS, 1, ROW_BYTES);
+    for (unsigned i = 0; i < WIDE_FILES; i++) ingest(&s, i, FILES * FILE_ROWS, 2 * WIDE_FILES, 0);
     engine_close(s.engine);
+    s.engine = NULL;
     rocksdb_options_t *options = rocksdb_options_create();
+    struct rocks_dead *dead = rocks_dead_new(options);
     rocksdb_t *db = rocksdb_open(options, s.dir, &error);
     assert_non_null(db);
-    rocks_merge_split_wide_files(db, MB, 1000);     /* The file does not fit. */
-    rocks_merge_split_wide_files(db, MB, 100 * MB); /* The whole compaction fits. */
-    assert_true(widest_overlap(db) > 8 * MB);
-    rocks_merge_split_wide_files(db, MB, MB);
-    assert_in_range(widest_overlap(db), 1, 3 * MB);
+    uint64_t before = process_written_bytes();
+    assert_true(rocks_merge_range(db, &second, MB));
+    assert_in_range(process_written_bytes() - before, MB / 3, MB);
+    assert_in_range(rocks_range_bytes(db, BYTES("\0k0000125"), BYTES("\0k0000250")), 1, MB * 2 / 3);
     rocksdb_close(db);
+    rocks_dead_free(dead);
     rocksdb_options_destroy(options);
-    s.engine = NULL;
     store_reopen(&s, 0);
-    struct buf value = {0};
-    assert_int_equal(engine_get(s.engine, BYTES("k0020000"), true, &value), ENGINE_ABSENT);
-    assert_int_equal(engine_get(s.engine, BYTES("k0020001"), true, &value), ENGINE_FOUND);
-    buf_deinit(&value);
+    for (unsigned i = 0; i < FILES * FILE_ROWS; i++) {
+        char key[16];
+        (void)snprintf(key, sizeof key, "k%07u", i);
+        assert_int_equal(engine_get(s.engine, bytes_str(key), true, &value),
+                         i % (2 * WIDE_FILES) < WIDE_FILES ? ENGINE_ABSENT : ENGINE_FOUND);
+    }
+    store_deinit(&s);
+}
+
+TEST(garbage_is_reclaimed_in_pieces_if_the_live_rows_exceed_the_free_space)
+{
+    enum { FILES = 16, FILE_ROWS = 125 };
+    struct store s;
+    char *error = NULL;
+    uint64_t free_bytes = 3 * MB;
+    store_init(&s);
+    for (unsigned i = 0; i < FILES; i++)
+        ingest(&s, i * FILE_ROWS, (i + 1) * FILE_ROWS, 1, ROW_BYTES);
+    ingest(&s, 0, FILES * FILE_ROWS, 3, 0);
+    engine_close(s.engine);
+    s.engine = NULL;
+    rocksdb_options_t *options = rocksdb_options_create();
+    struct rocks_dead *dead = rocks_dead_new(options);
+    rocksdb_t *db = rocksdb_open(options, s.dir, &error);
+    assert_non_null(db);
+    struct rocks_reclaim *r = rocks_reclaim_start(&(struct rocks_reclaim_options){
+        .db = db, .pause_ms = 1, .budget = free_bytes_of, .ctx = &free_bytes});
+    for (int i = 0; i < POLLS_MAX && !rocks_reclaim_stats(r).compactions; i++) usleep(10000);
+    assert_in_range(rocks_range_bytes(db, BYTES("\0a"), BYTES("\0z")), 10 * MB, 12 * MB);
+    rocks_reclaim_stop(r);
+    rocksdb_close(db);
+    rocks_dead_free(dead);
+    rocksdb_options_destroy(options);
+    store_deinit(&s);
+}
+
+static unsigned count_files(const struct store *s)
+{
+    unsigned count = 0;
+    DIR *d = opendir(s->dir);
+    for (struct dirent *entry; (entry = readdir(d));)
+        count += strstr(entry->d_name, ".sst") != NULL;
+    closedir(d);
+    return count;
+}
+
+TEST(many_small_files_are_joined)
+{
+    enum { FILES = 150 };
+    struct store s;
+    store_init(&s);
+    for (unsigned i = 0; i < FILES; i++) ingest(&s, i, i + 1, 1, 8);
+    assert_int_equal(count_files(&s), FILES);
+    store_reopen(&s, NO_SURVEYS_MS);
+    for (int i = 0; i < POLLS_MAX / 4 && count_files(&s) > 1; i++) usleep(10000);
+    assert_int_equal(count_files(&s), 1);
+    assert_rows_exist(&s, FILES);
     store_deinit(&s);
 }
 

@@ -202,64 +202,6 @@ TEST(a_batch_of_several_files_is_ingested_completely)
     world_remove_dir(dir);
 }
 
-/* Until a compaction removes the deletions, every scan must skip them all. The engine starts that
- * compaction by itself. */
-TEST(a_large_wipe_is_compacted_soon)
-{
-    char dir[64];
-    make_dir(dir);
-    struct engine *e = must_open(dir);
-    unsigned keys;
-    assert_int_equal(ingest(e, 0, 50000, 100), 0);
-    struct engine_range all = {BYTES("a"), BYTES("z")};
-    struct batch b = {.first = 70000, .count = 10, .value_size = 10};
-    assert_int_equal(
-        engine_ingest(
-            e,
-            &(struct engine_source){.next = batch_next, .ctx = &b, .wipe = &all, .wipe_count = 1}),
-        0);
-    assert_int_equal(walk(e, false, true, &keys), ENGINE_ABSENT);
-    assert_int_equal(keys, 10);
-    for (int i = 0; i < 1000 && e->ops->disk_bytes(e) > 100000; i++) usleep(10000);
-    assert_true(e->ops->disk_bytes(e) < 100000);
-    assert_int_equal(walk(e, true, true, &keys), ENGINE_ABSENT);
-    assert_int_equal(keys, 10);
-    engine_close(e);
-    world_remove_dir(dir);
-}
-
-static bool delete_next(void *ctx, struct bytes *key, struct bytes *value, bool *deleted)
-{
-    struct batch *b = ctx;
-    if (!batch_next(ctx, key, value, deleted)) return false;
-    *value = (struct bytes){0};
-    *deleted = true;
-    return b->at <= b->count;
-}
-
-/* These deletions are too few to trigger a compaction. A node with a full disk requests one
- * explicitly. */
-TEST(the_space_of_a_few_deletions_can_be_reclaimed_on_request)
-{
-    char dir[64];
-    make_dir(dir);
-    struct engine *e = must_open(dir);
-    assert_int_equal(ingest(e, 0, 1000, 2000), 0);
-    struct batch b = {.first = 0, .count = 1000};
-    assert_int_equal(engine_ingest(e, &(struct engine_source){.next = delete_next, .ctx = &b}), 0);
-    assert_true(e->ops->disk_bytes(e) > 2000000);
-    for (int i = 0; i < 1000 && e->ops->disk_bytes(e) > 100000; i++) {
-        e->ops->reclaim(e);
-        usleep(10000);
-    }
-    assert_true(e->ops->disk_bytes(e) < 100000);
-    unsigned keys;
-    assert_int_equal(walk(e, false, true, &keys), ENGINE_ABSENT);
-    assert_int_equal(keys, 0);
-    engine_close(e);
-    world_remove_dir(dir);
-}
-
 /* ---- damaged files ---- */
 
 struct rows {
@@ -363,6 +305,60 @@ TEST(repair_removes_an_unreadable_file)
         engine_close(e);
     }
     buf_deinit(&d.lo), buf_deinit(&d.hi);
+    world_remove_dir(dir);
+}
+
+/* Flips a bit in each file that holds the map of planes, whose stored key is a single 0xff. */
+static unsigned damage_maps(const char *dir)
+{
+    char *error = NULL, path[400];
+    unsigned count = 0;
+    rocksdb_options_t *options = rocksdb_options_create();
+    rocksdb_t *db = rocksdb_open_for_read_only(options, dir, 0, &error);
+    assert_null(error);
+    const rocksdb_livefiles_t *files = rocksdb_livefiles(db);
+    for (int i = 0; i < rocksdb_livefiles_count(files); i++) {
+        size_t size;
+        (void)rocksdb_livefiles_smallestkey(files, i, &size);
+        if (size != 1) continue;
+        (void)snprintf(path, sizeof path, "%s%s", dir, rocksdb_livefiles_name(files, i));
+        int fd = open(path, O_WRONLY);
+        assert_int_equal(pwrite(fd, "?", 1, 5), 1);
+        close(fd);
+        count++;
+    }
+    rocksdb_livefiles_destroy(files);
+    rocksdb_close(db);
+    rocksdb_options_destroy(options);
+    return count;
+}
+
+TEST(a_repair_restores_the_map_of_dropped_ranges)
+{
+    char dir[64];
+    unsigned keys;
+    struct engine_damage d = {0};
+    struct engine_range all = {BYTES("a"), BYTES("z")};
+    struct rows row = {.key = {"m"}, .value = "new"}, none = {0};
+    make_dir(dir);
+    struct engine *e = must_open(dir);
+    assert_int_equal(ingest(e, 0, 2000, 100), 0);
+    struct engine_snapshot *keeps_files = engine_snapshot_new(e);
+    assert_int_equal(engine_ingest(e, &(struct engine_source){rows_next, &row, &all, 1}), 0);
+    assert_int_equal(damage_maps(dir), 1);
+    assert_int_equal(scrub_all(e, &d), 1);
+    assert_int_equal(e->ops->repair(e, &(struct engine_source){rows_next, &none}), 1);
+    engine_snapshot_free(e, keeps_files);
+    engine_close(e);
+    for (int again = 0; again < 2; again++) {
+        e = must_open(dir);
+        assert_int_equal(walk(e, false, true, &keys), ENGINE_ABSENT);
+        assert_int_equal(keys, 1);
+        must_have(e, "m", "new");
+        engine_close(e);
+    }
+    buf_deinit(&d.lo);
+    buf_deinit(&d.hi);
     world_remove_dir(dir);
 }
 
@@ -489,9 +485,9 @@ enum { RANGE_KEYS = 400 };
 
 /* Round n writes every key, but deletes those congruent to n mod 7. It also wipes the store or
  * trashes the prefix of round n - 1. A partial flush is therefore detectable. */
-static void child_flush_forever(const char *dir)
+static void child_flush_forever(const char *dir, uint32_t drop_bytes_min)
 {
-    struct world w = {.rocks = true};
+    struct world w = {.rocks = true, .drop_bytes_min = drop_bytes_min};
     pool_init(&w.pool);
     strcpy(w.dir, dir);
     world_open(&w);
@@ -559,7 +555,7 @@ TEST(a_flush_is_atomic_under_sigkill_including_its_wipes_trash_and_record)
      * needed. */
     for (int round = 0; round < 25 || (before <= 5 && round < 500); round++) {
         pid_t child = fork();
-        if (child == 0) child_flush_forever(dir);
+        if (child == 0) child_flush_forever(dir, (uint32_t)round % 2);
         usleep(30000 + (useconds_t)prng_below(&r, 120000));
         kill(child, SIGKILL);
         int status;

@@ -77,6 +77,8 @@ static unsigned stored_step(struct engine *e)
     return n;
 }
 
+static uint32_t drop_bytes_min; /* As in engine_rocks_options. */
+
 static void count_fatal(void *ctx, const char *why)
 {
     assert_true(why[0]);
@@ -86,10 +88,14 @@ static void count_fatal(void *ctx, const char *why)
 static struct engine *open_with(const char *dir, struct rocks_fs_plan *plan, unsigned *ends)
 {
     char error[512] = "";
-    struct engine *e = engine_rocks_open(
-        &(struct engine_rocks_options){
-            .path = dir, .cache_bytes = 1u << 20, .fatal = count_fatal, .ctx = ends, .plan = plan},
-        error, sizeof error);
+    struct engine *e =
+        engine_rocks_open(&(struct engine_rocks_options){.path = dir,
+                                                         .cache_bytes = 1u << 20,
+                                                         .drop_bytes_min = drop_bytes_min,
+                                                         .fatal = count_fatal,
+                                                         .ctx = ends,
+                                                         .plan = plan},
+                          error, sizeof error);
     if (!e && !plan) fail_msg("%s", error);
     assert_true(e || error[0]);
     return e;
@@ -174,6 +180,14 @@ TEST(ingested_data_survives_any_failed_create_rename_close_or_delete)
 {
     assert_true(fail_each(ROCKS_FS_CREATE | ROCKS_FS_MOVE | ROCKS_FS_CLOSE, "", 0, EIO) > 0);
     assert_int_equal(fail_each(ROCKS_FS_DELETE, "", 0, EIO), 0);
+}
+
+TEST(a_dropped_range_and_its_batch_survive_any_failed_fsync_together)
+{
+    drop_bytes_min = 1;
+    unsigned ends = fail_each(ROCKS_FS_SYNC, "MANIFEST", 0, EIO);
+    drop_bytes_min = 0;
+    assert_true(ends > 0);
 }
 
 /* RocksDB waits for free space when it writes SST files. A failed write to its manifest is

@@ -24,6 +24,7 @@ struct world {
     struct layers *layers;
     const struct clear_scheme *scheme; /* Takes effect when the layers are next opened. */
     uint32_t miss_ppm;
+    uint32_t drop_bytes_min; /* As in engine_rocks_options. */
     uint64_t seed;
     /* Results reported by the flush callback. */
     uint64_t flushed, reports;
@@ -55,8 +56,9 @@ static inline void world_open(struct world *w)
     char error[256];
     if (w->rocks) {
         w->engine = engine_rocks_open(
-            &(struct engine_rocks_options){.path = w->dir, .cache_bytes = 8u << 20}, error,
-            sizeof error);
+            &(struct engine_rocks_options){
+                .path = w->dir, .cache_bytes = 8u << 20, .drop_bytes_min = w->drop_bytes_min},
+            error, sizeof error);
         if (!w->engine) fail_msg("%s", error);
     } else {
         w->engine = engine_mem_open(w->disk);
@@ -92,6 +94,7 @@ static inline void world_crash(struct world *w)
 static inline void world_init(struct world *w, bool rocks, uint32_t miss_ppm, uint64_t seed)
 {
     *w = (struct world){.rocks = rocks, .miss_ppm = miss_ppm, .seed = seed * 1000};
+    w->drop_bytes_min = seed % 2; /* With an odd seed, every wipe drops its range. */
     pool_init(&w->pool);
     if (rocks) {
         strcpy(w->dir, "/tmp/synod-test-XXXXXX");

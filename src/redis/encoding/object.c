@@ -166,14 +166,18 @@ static bool owns_elements(struct bytes key, struct bytes value, uint8_t prefix[C
 {
     _Static_assert(CLEAR_PREFIX_BYTES == KEYS_SUB_HEAD, "an owned prefix is that of an object");
     struct object o;
-    if (!object_decode(key, value, &o) || !o.objid) return false;
-    be16_put(prefix, o.slot);
+    bool staged = key.size == KEYS_EXPIRY_HEAD + 8 && key.data[2] == KEYS_STAGED;
+    if (staged && !MUTANT(clear_deletes_staged_rows))
+        o.objid = be64_get(key.data + KEYS_EXPIRY_HEAD);
+    else if (!object_decode(key, value, &o) || !o.objid)
+        return false;
+    memcpy(prefix, key.data, CLEAR_SLOT_BYTES);
     prefix[2] = KEYS_SUB;
     be64_put(prefix + 3, o.objid);
     return true;
 }
 
-const struct clear_scheme object_clear_scheme = {keys_database_bit, owns_elements};
+const struct clear_scheme object_clear_scheme = {keys_database_bit, owns_elements, KEYS_SUB};
 
 /* ---- reading ---- */
 

@@ -233,6 +233,8 @@ const struct info_field info_fields[] = {
      "Compactions that were started to reclaim disk space."},
     {"engine_merges", INFO_COUNTER, INFO_NO_UNIT,
      "Merges of recently flushed files into a deeper level."},
+    {"engine_dropped_ranges", INFO_GAUGE, INFO_NO_UNIT,
+     "Deleted key ranges whose files are not yet all removed."},
     {"engine_gets", INFO_COUNTER, INFO_NO_UNIT,
      "Point reads. Only the in-memory engine reports this field."},
     {"engine_ingests", INFO_COUNTER, INFO_NO_UNIT,

@@ -1,0 +1,288 @@
+#include "store/rocks_calls.h"
+#include "store/rocks_fs.h"
+
+#include <rocksdb/compaction_filter.h>
+#include <rocksdb/convenience.h>
+#include <rocksdb/sst_partitioner.h>
+#include <rocksdb/utilities/debug.h>
+
+#include <algorithm>
+#include <mutex>
+
+using rocksdb::KeyVersion;
+using rocksdb::Slice;
+
+struct rocksdb_options_t { /* Copied from RocksDB's C API (db/c.cc). */
+    rocksdb::Options rep;
+};
+
+namespace
+{
+
+const int TYPE_VALUE = 1; /* kTypeValue of RocksDB's file format */
+const size_t VACANCY_PAGE_VERSIONS = 64;
+
+using Ranges = std::vector<rocks_range>;
+
+Slice slice_of(const rocks_bound &bound)
+{
+    return Slice(reinterpret_cast<const char *>(bound.data), bound.size);
+}
+
+/* Returns the range that contains the key, or null. */
+const rocks_range *range_of(const Ranges &ranges, const Slice &key)
+{
+    auto at = std::partition_point(ranges.begin(), ranges.end(), [&](const rocks_range &range) {
+        return slice_of(range.hi).compare(key) <= 0;
+    });
+    return at != ranges.end() && slice_of(at->lo).compare(key) <= 0 ? &*at : nullptr;
+}
+
+class DeadFilter : public rocksdb::CompactionFilter
+{
+  public:
+    explicit DeadFilter(std::shared_ptr<const Ranges> ranges) : dead(std::move(ranges))
+    {
+    }
+    const char *Name() const override
+    {
+        return "synod.dead";
+    }
+    Decision FilterV2(int, const Slice &key, ValueType, const Slice &, std::string *,
+                      std::string *skip_until) const override
+    {
+        const rocks_range *range = range_of(*dead, key);
+        if (!range) return Decision::kKeep;
+        *skip_until = slice_of(range->hi).ToString();
+        return Decision::kRemoveAndSkipUntil;
+    }
+
+  private:
+    const std::shared_ptr<const Ranges> dead;
+};
+
+class DeadFilterFactory : public rocksdb::CompactionFilterFactory
+{
+  public:
+    const char *Name() const override
+    {
+        return "synod.dead";
+    }
+    std::unique_ptr<rocksdb::CompactionFilter>
+    CreateCompactionFilter(const rocksdb::CompactionFilter::Context &) override
+    {
+        std::shared_ptr<const Ranges> ranges = get();
+        return ranges->empty() ? nullptr : std::make_unique<DeadFilter>(ranges);
+    }
+    std::shared_ptr<const Ranges> get()
+    {
+        std::lock_guard<std::mutex> guard(lock);
+        return dead;
+    }
+    void set(Ranges ranges)
+    {
+        std::lock_guard<std::mutex> guard(lock);
+        dead = std::make_shared<const Ranges>(std::move(ranges));
+    }
+
+  private:
+    std::mutex lock;
+    std::shared_ptr<const Ranges> dead = std::make_shared<const Ranges>();
+};
+
+/* The argument of the rocks_compact_files call that is running on this thread. */
+thread_local const rocks_range *thread_cut = nullptr;
+
+class Partitioner : public rocksdb::SstPartitioner
+{
+  public:
+    const char *Name() const override
+    {
+        return "synod.planes";
+    }
+    rocksdb::PartitionerResult ShouldPartition(const rocksdb::PartitionerRequest &r) override
+    {
+        return is_one_file(*r.prev_user_key, *r.current_user_key) ? rocksdb::kNotRequired
+                                                                  : rocksdb::kRequired;
+    }
+    bool CanDoTrivialMove(const Slice &first, const Slice &last) override
+    {
+        return is_one_file(first, last);
+    }
+
+  private:
+    const rocks_range *const cut = thread_cut;
+
+    bool is_one_file(const Slice &first, const Slice &last) const
+    {
+        auto crosses = [&](const rocks_bound &bound) {
+            return first.compare(slice_of(bound)) < 0 && last.compare(slice_of(bound)) >= 0;
+        };
+        if (first.empty()) return true; /* No key has been written yet. */
+        return first[0] == last[0] && !(cut && (crosses(cut->lo) || crosses(cut->hi)));
+    }
+};
+
+class PartitionerFactory : public rocksdb::SstPartitionerFactory
+{
+  public:
+    const char *Name() const override
+    {
+        return "synod.planes";
+    }
+    std::unique_ptr<rocksdb::SstPartitioner>
+    CreatePartitioner(const rocksdb::SstPartitioner::Context &) const override
+    {
+        return std::make_unique<Partitioner>();
+    }
+};
+
+/* Returns the first versions from the key `from` to the end of the range, sorted by key and then
+ * newest first. RocksDB's call includes the upper bound. */
+bool read_versions(rocksdb_t *db, const Slice &from, const rocks_range *range, size_t count_max,
+                   std::vector<KeyVersion> *out)
+{
+    Slice hi = slice_of(range->hi);
+    bool read = rocksdb::GetAllKeyVersions(db->rep, from, hi, count_max, out).ok();
+    while (!out->empty() && Slice(out->back().user_key) == hi) out->pop_back();
+    return read;
+}
+
+/* Unlike GetAllKeyVersions, an iterator reports a failed read
+ * (findings/rocksdb-key-versions-hide-read-error.sh). */
+bool has_no_visible_key(rocksdb_t *db, const rocks_range *range)
+{
+    Slice hi = slice_of(range->hi);
+    rocksdb::ReadOptions read;
+    read.ignore_range_deletions = true; /* INV-ROCKS-1 */
+    read.fill_cache = false;
+    read.iterate_upper_bound = &hi;
+    std::unique_ptr<rocksdb::Iterator> it(db->rep->NewIterator(read));
+    it->Seek(slice_of(range->lo));
+    return !it->Valid() && it->status().ok();
+}
+
+} /* namespace */
+
+struct rocks_dead {
+    std::shared_ptr<DeadFilterFactory> filters = std::make_shared<DeadFilterFactory>();
+};
+
+struct rocks_dead *rocks_dead_new(rocksdb_options_t *options)
+{
+    auto *dead = new rocks_dead;
+    options->rep.compaction_filter_factory = dead->filters;
+    options->rep.sst_partitioner_factory = std::make_shared<PartitionerFactory>();
+    return dead;
+}
+
+void rocks_dead_free(struct rocks_dead *dead)
+{
+    delete dead;
+}
+
+/* Joins adjacent ranges, because a file may lie within both together. */
+void rocks_dead_set(struct rocks_dead *dead, const struct rocks_range *ranges, size_t count)
+{
+    Ranges joined;
+    for (size_t i = 0; i < count; i++) {
+        if (i && slice_of(joined.back().hi) == slice_of(ranges[i].lo))
+            joined.back().hi = ranges[i].hi;
+        else
+            joined.push_back(ranges[i]);
+    }
+    dead->filters->set(std::move(joined));
+}
+
+void rocks_dead_delete_files(struct rocks_dead *dead, rocksdb_t *db)
+{
+    std::shared_ptr<const Ranges> ranges = dead->filters->get();
+    for (const rocks_range &range : *ranges) {
+        Slice lo = slice_of(range.lo), hi = slice_of(range.hi);
+        (void)rocksdb::DeleteFilesInRange(db->rep, db->rep->DefaultColumnFamily(), &lo, &hi, false);
+    }
+}
+
+bool rocks_sample_versions(rocksdb_t *db, struct rocks_dead *dead, const struct rocks_range *range,
+                           size_t versions_max, struct rocks_versions *out)
+{
+    uint64_t snapshots = 0, oldest = UINT64_MAX;
+    if (db->rep->GetIntProperty("rocksdb.num-snapshots", &snapshots) && snapshots)
+        (void)db->rep->GetIntProperty("rocksdb.oldest-snapshot-sequence", &oldest);
+    std::shared_ptr<const Ranges> ranges = dead ? dead->filters->get() : nullptr;
+    std::vector<KeyVersion> versions;
+    bool read = read_versions(db, slice_of(range->lo), range, versions_max, &versions);
+    *out = {};
+    for (size_t i = 0; i < versions.size(); i++) {
+        const KeyVersion &v = versions[i];
+        bool newest = i == 0 || versions[i - 1].user_key != v.user_key;
+        uint64_t bytes = v.user_key.size() + v.value.size();
+        uint64_t garbage_since = newest ? v.sequence : versions[i - 1].sequence;
+        out->bytes += bytes;
+        if (ranges && range_of(*ranges, v.user_key)) continue;
+        if (newest && v.type == TYPE_VALUE)
+            out->live_bytes += bytes;
+        else if (garbage_since > oldest)
+            out->pinned_bytes += bytes;
+        else
+            out->tombstones += v.type != TYPE_VALUE;
+    }
+    return read;
+}
+
+bool rocks_is_vacant(rocksdb_t *db, const struct rocks_range *range)
+{
+    std::vector<KeyVersion> versions;
+    for (std::string from = slice_of(range->lo).ToString();; from = versions.back().user_key) {
+        if (!read_versions(db, from, range, VACANCY_PAGE_VERSIONS, &versions)) return false;
+        for (const KeyVersion &v : versions)
+            if (v.type == TYPE_VALUE) return false;
+        if (versions.size() < VACANCY_PAGE_VERSIONS) return has_no_visible_key(db, range);
+        if (versions.back().user_key == from) return false; /* One key fills the page. */
+    }
+}
+
+/* The property rocksdb.aggregated-table-properties has the same numbers, but reads closed files
+ * while it holds the store's mutex. */
+bool rocks_raw_bytes(rocksdb_t *db, uint32_t files_max, uint64_t *keys, uint64_t *values)
+{
+    uint64_t files = 0;
+    std::string count;
+    for (int level = 0; level < db->rep->NumberLevels(); level++)
+        if (db->rep->GetProperty("rocksdb.num-files-at-level" + std::to_string(level), &count))
+            files += std::stoull(count);
+    rocksdb::TablePropertiesCollection all;
+    if (files > files_max || !db->rep->GetPropertiesOfAllTables(&all).ok()) return false;
+    *keys = *values = 0;
+    for (const auto &file : all) {
+        *keys += file.second->raw_key_size;
+        *values += file.second->raw_value_size;
+    }
+    return true;
+}
+
+bool rocks_compact_files(rocksdb_t *db, const char *const *names, size_t count, int level,
+                         uint64_t file_bytes, const struct rocks_range *cut)
+{
+    rocksdb::CompactionOptions options;
+    options.compression = rocksdb::kDisableCompressionOption; /* Use the store's compression. */
+    options.output_file_size_limit = file_bytes;
+    std::vector<std::string> files(names, names + count);
+    rocks_fs_hide_free_space(true);
+    thread_cut = cut;
+    bool merged = db->rep->CompactFiles(options, files, level).ok();
+    thread_cut = nullptr;
+    rocks_fs_hide_free_space(false);
+    return merged;
+}
+
+void rocks_pause_compactions(rocksdb_t *db, bool paused)
+{
+    (void)(paused ? db->rep->PauseBackgroundWork() : db->rep->ContinueBackgroundWork());
+}
+
+/* RocksDB searches its directory when deletions are enabled again. */
+void rocks_delete_orphans(rocksdb_t *db)
+{
+    if (db->rep->DisableFileDeletions().ok()) (void)db->rep->EnableFileDeletions();
+}
