@@ -20,9 +20,12 @@
 #define GARBAGE_FULL     0.01 /* On a full disk. */
 #define GARBAGE_FULL_MIN (64u << 10)
 /* Range reads step over each tombstone, so an idle store counts it as this much more garbage. */
-#define TOMBSTONE_BYTES   128
-#define PIECE_BYTES_MAX   (256u << 20) /* The live bytes of a region that one merge rewrites. */
-#define PIECE_BYTES_MIN   (1u << 20)
+#define TOMBSTONE_BYTES 128
+/* One merge rewrites at most a 16th of the store, within these limits. */
+#define STORE_PIECES      16
+#define PIECE_BYTES_SMALL (32u << 20)
+#define PIECE_BYTES_MAX   (256u << 20)
+#define PIECE_BYTES_MIN   (1u << 20) /* A lack of disk space divides no smaller piece. */
 #define QUIET_PAUSES      5
 #define FULL_DISK_SPEEDUP 10 /* Divides the pause on a full disk. */
 #define PAUSE_FACTOR      30 /* A pause is extended by this multiple of the survey's CPU time. */
@@ -152,6 +155,7 @@ struct survey {
     double share;             /* The fraction of garbage at which a region is compacted. */
     uint64_t least_rewritten; /* Bytes that compacting even a small region may rewrite. */
     uint64_t least_garbage, tombstone_bytes;
+    uint64_t piece_bytes; /* The most live bytes that one merge rewrites. */
     uint64_t live_bytes;
     uint64_t other_cpu_ms; /* The thread's time for compactions, which does not extend the pause. */
     bool again, pinned, failed;
@@ -161,7 +165,8 @@ static bool run_urgent_work(struct rocks_reclaim *r);
 
 /* Compacts a span in pieces whose live rows fit on the disk. `kept` is the estimated fraction of
  * its bytes that must be rewritten. Returns false if it must be repeated. */
-static bool compact(struct rocks_reclaim *r, const struct span *span, double kept)
+static bool compact(struct rocks_reclaim *r, const struct span *span, double kept,
+                    uint64_t piece_bytes)
 {
     rocksdb_t *db = r->options.db;
     struct span half[2];
@@ -169,10 +174,10 @@ static bool compact(struct rocks_reclaim *r, const struct span *span, double kep
     if (!run_urgent_work(r)) return false;
     uint64_t budget = r->options.budget(r->options.ctx);
     double bytes = kept * (double)span->bytes;
-    if (bytes > PIECE_BYTES_MAX || (bytes > (double)budget && bytes > PIECE_BYTES_MIN)) {
+    if (bytes > (double)piece_bytes || (bytes > (double)budget && bytes > PIECE_BYTES_MIN)) {
         if (span_halve(db, span, half)) {
-            bool first = compact(r, &half[0], kept);
-            return compact(r, &half[1], kept) && first;
+            bool first = compact(r, &half[0], kept, piece_bytes);
+            return compact(r, &half[1], kept, piece_bytes) && first;
         }
     }
     /* The budget is half of the free space. The other half may take the pieces' neighbours. */
@@ -185,7 +190,7 @@ static void compact_region(struct rocks_reclaim *r, const struct span *region, d
                            struct survey *s)
 {
     uint64_t began_ms = clock_ms(CLOCK_THREAD_CPUTIME_ID);
-    bool done = compact(r, region, kept);
+    bool done = compact(r, region, kept, s->piece_bytes);
     s->other_cpu_ms += clock_ms(CLOCK_THREAD_CPUTIME_ID) - began_ms;
     s->again |= !done;
     pthread_mutex_lock(&r->lock);
@@ -236,6 +241,9 @@ static struct survey survey_run(struct rocks_reclaim *r, bool quiet, bool disk_f
                        .least_garbage = GARBAGE_MIN,
                        .tombstone_bytes = quiet ? TOMBSTONE_BYTES : 0,
                        .again = !quiet};
+    s.piece_bytes = all.bytes / STORE_PIECES;
+    if (s.piece_bytes < PIECE_BYTES_SMALL) s.piece_bytes = PIECE_BYTES_SMALL;
+    if (s.piece_bytes > PIECE_BYTES_MAX) s.piece_bytes = PIECE_BYTES_MAX;
     if (disk_full) {
         s.share = GARBAGE_FULL;
         s.least_garbage = GARBAGE_FULL_MIN;
