@@ -74,8 +74,8 @@ static inline bool site_owns(struct bytes key, struct bytes value,
     return false;
 }
 
-/* A CLEAR deletes every row. */
-static const struct clear_scheme site_scheme = {site_class_of, site_owns};
+/* A CLEAR deletes every row, and no kind of row is owned. */
+static const struct clear_scheme site_scheme = {site_class_of, site_owns, 0};
 
 static inline struct shard *site_open_shard(struct site *s, uint32_t group)
 {
