@@ -191,10 +191,9 @@ TEST(a_restarted_node_does_not_lead_by_its_own_clock)
     struct client *k = client_open(&c, (node + 1) % 3);
     client_check(k, "IDEMPOTENT once INCR {c}n", ":1\r\n");
     set_locks(k, 30000);
-    cluster_isolate(&c, node, true);
+    for (uint32_t i = 1; i < 3; i++) world_pause(c.w, (node + i) % 3, 600 * MILLISECOND);
     restart_with_error(&c, node, UNDOUBTED_MS);
     cluster_run(&c, 600);
-    cluster_isolate(&c, node, false);
     cluster_settle(&c);
     expect_locks(k, true);
     client_check(k, "IDEMPOTENT once INCR {c}n", ":1\r\n");
