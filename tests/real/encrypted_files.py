@@ -180,7 +180,7 @@ def snapshots_pass_between_encrypted_and_plain_nodes_and_repair_an_altered_file(
     encrypted.start()
 
     def is_reported():
-        encrypted.digests()  # reads all rows, and a failed read starts the scrub
+        encrypted.do("SYNOD", "DIGEST")  # reads all rows, and a failed read starts the scrub
         return any(f"SST file {path.stem} of the storage engine is damaged" in encrypted.log_text() for path in altered)
     until(60, "the node reports the altered file", is_reported, pause=0.2)
     until(120, "the altered files are removed", lambda: not any(path.exists() for path in altered))

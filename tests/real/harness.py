@@ -271,7 +271,8 @@ class Node:
 
     def digests(self):
         """Returns {group: (position, digest, keys)} for this node's replicas."""
-        rows = [line.split() for line in self.do("SYNOD", "DIGEST").decode().splitlines()]
+        expect(not isinstance(reply := self.do("SYNOD", "DIGEST"), Err), reply)
+        rows = [line.split() for line in reply.decode().splitlines()]
         return {int(r[0]): (int(r[1]), r[2], int(r[3])) for r in rows}
 
 
