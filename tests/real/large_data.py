@@ -243,8 +243,8 @@ class Suite:
 
         def is_quiet():
             before = written()
-            time.sleep(5)
-            return written() - before < 50 * MB  # the checking client writes about half of that
+            time.sleep(15)  # a node compacts small amounts of garbage only after ten quiet seconds
+            return written() - before < 100 * MB  # the checking client writes less than half of that
         until(PATIENCE_S, "the nodes stop writing", is_quiet)
 
     def groups(self):
@@ -330,6 +330,7 @@ def split_and_merge(s):
         s.reshape("SPLIT", GROUPS + 1)
     with s.step("merge"):
         s.reshape("MERGE", GROUPS)
+        s.await_quiet()
 
 
 def read_widely(s):
@@ -342,7 +343,6 @@ def read_widely(s):
         expect(not isinstance(reply := s.c.nodes[0].do("SYNOD", "DIGEST", timeout=PATIENCE_S), Err), reply)
     with s.step("delete"):
         expect(s.c.execute("DEL", "huge") == 1)
-        time.sleep(15)  # the nodes look for obsolete data every few seconds
         s.await_quiet()
 
 
@@ -376,11 +376,13 @@ def restore(s, point_ms, keys):
     s.c.destroy()
     shutil.rmtree(s.c.dir)
     s.c = s.new_cluster()
-    with s.step("restore", with_client=False):
+    with s.step("restore", with_client=False), open(f"{s.env.dir}/restore.log", "w+", encoding="utf-8") as log:
         for n in s.c.nodes:
             command = [*restore_command(n, [s.target], point_ms), *own_groups(n), "--groups", str(GROUPS), "--memory", f"{MEMORY_MIB}mb", *s.key]
-            s.c.processes.append(subprocess.Popen(command, stdout=subprocess.DEVNULL, preexec_fn=die_with_parent))
-        expect(not any(process.wait() for process in s.c.processes), "a restore has failed")
+            s.c.processes.append(subprocess.Popen(command, stdout=log, stderr=log, preexec_fn=die_with_parent))
+        statuses = [process.wait() for process in s.c.processes]
+        log.seek(0)
+        expect(not any(statuses), log.read()[-500:])
         s.target += "-restored"
         for n in s.c.nodes:
             n.extra = s.options()
