@@ -7,6 +7,7 @@ name (backend): reason". All processes that it started are stopped when it ends.
 0 if no scenario failed, and 77 (Meson's code for skipped) if none ran.
 """
 import argparse
+import contextlib
 import ctypes
 import hashlib
 import inspect
@@ -370,7 +371,20 @@ class Cluster:
     def up(self, seconds=20):
         for n in self.nodes:
             n.start()
-        return self.wait_ready(seconds=seconds)
+        self.wait_ready(seconds=seconds)
+        self.await_even_leaders()
+        return self
+
+    def await_even_leaders(self, seconds=5):
+        """A node that starts late loses the first elections, and gets its leaders a second later.
+        Waits for that, so that it does not happen in the middle of a scenario. Returns after
+        `seconds` anyway, because zones and witnesses can make the leaders uneven.
+        """
+        def are_even():
+            groups = self.nodes[0].status()["groups"]
+            return all(g["leader"] == g["replicas"][g["id"] % len(g["replicas"])]["node"] for g in groups)
+        with contextlib.suppress(AssertionError):
+            until(seconds, "the leaders are even", are_even)
 
     def wait_ready(self, nodes=None, seconds=20):
         """Waits until each of `nodes` (default: all) knows a leader for every group."""
