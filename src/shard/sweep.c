@@ -8,9 +8,10 @@
 #define CHUNK_ROWS 32   /* Index rows per evaluation. */
 #define SEEK_NS    4000 /* Estimated cost of reading a range of the index. */
 /* Estimated cost of one deletion, beyond the work that the view counts. */
-#define ROW_NS         3000
-#define PREFETCH_SLOTS 512
-#define PREFETCH_NS    4000000u /* Estimated work per prefetch: about 600 keys or hash fields. */
+#define ROW_NS          3000
+#define PREFETCH_SLOTS  512
+#define PREFETCH_NS     4000000u /* Estimated work per prefetch: about 600 keys or hash fields. */
+#define PREFETCH_NS_MIN 16000u
 /* Bytes of values per prefetch. They must fit in the engine's cache. */
 #define PREFETCH_BYTES (4u << 20)
 
@@ -53,11 +54,16 @@ void sweep_deinit(struct sweep *w)
 
 void sweep_reset(struct shard *s)
 {
-    /* An idle group that leads again need not read its index, unless deletions were lost. */
-    uint64_t first_ms = s->written_high > s->applied ? 0 : sweep_due_ms(s);
+    /* A group that leads again need not read its index, unless deletions were lost. */
+    struct sweep kept = {0};
+    if (s->sweep.hint_ms && (s->written_high <= s->applied || MUTANT(sweep_keeps_lost_hints))) {
+        kept = (struct sweep){.hint_ms = s->sweep.hint_ms, .first_ms = sweep_due_ms(s)};
+        s->sweep.hint_ms = NULL;
+    } else {
+        kept.hint_ms = mem_zalloc(slot_count(s) * sizeof *kept.hint_ms);
+    }
     sweep_deinit(&s->sweep);
-    s->sweep.hint_ms = mem_zalloc(slot_count(s) * sizeof *s->sweep.hint_ms);
-    s->sweep.first_ms = first_ms;
+    s->sweep = kept;
 }
 
 void sweep_note_put(struct shard *s, struct bytes key)
@@ -191,6 +197,7 @@ static void chunk_commit(struct shard *s, const struct chunk *c, const struct vi
         w->pending.bytes += v->effects.size + v->messages.size;
         w->pending.keys += v->counts.expired;
     }
+    w->swept_ns += c->cost_ns;
     lower(&w->next_ms, c->next_ms);
     w->within_row = c->within_row;
     if (c->to.size) return key_set(&w->from, buf_bytes(&c->to));
@@ -243,7 +250,7 @@ static void pass_end(struct shard *s)
 {
     struct sweep *w = &s->sweep;
     w->slot = 0;
-    w->within_row = false;
+    w->within_row = w->has_prefetched = false;
     buf_deinit(&w->from);
     w->first_ms = UINT64_MAX;
     for (size_t i = 0; i < slot_count(s); i++) lower(&w->first_ms, w->hint_ms[i]);
@@ -296,9 +303,22 @@ struct sweep_prefetch {
     struct view view;
     struct buf *values; /* Borrowed by the view until its chunk ends. */
     size_t value_count, value_capacity;
-    uint64_t spent_ns, bytes;
+    uint64_t budget_ns, spent_ns, bytes;
     bool failed;
 };
+
+/* A prefetch that loads more than the cache holds evicts its own first rows, so the sweep would
+ * miss again at once. Each one is therefore at most twice as large as the useful part of the last.
+ */
+static uint64_t next_prefetch_ns(struct sweep *w)
+{
+    uint64_t budget_ns = PREFETCH_NS;
+    if (w->has_prefetched && !MUTANT(sweep_prefetch_thrashes))
+        lower(&budget_ns, PREFETCH_NS_MIN + 2 * w->swept_ns);
+    w->has_prefetched = true;
+    w->swept_ns = 0;
+    return budget_ns;
+}
 
 struct sweep_prefetch *sweep_prefetch_new(struct shard *s, sweep_fn *fn, int64_t now_ms,
                                           const struct colocation *rules)
@@ -307,6 +327,7 @@ struct sweep_prefetch *sweep_prefetch_new(struct shard *s, sweep_fn *fn, int64_t
     p->fn = fn;
     p->now_ms = now_ms;
     p->effects_max = s->effects_max;
+    p->budget_ns = next_prefetch_ns(&s->sweep);
     view_init(&p->view);
     p->view.colocation = rules;
     if (!visit_begin(s, now_ms)) return p;
@@ -355,7 +376,7 @@ static bool prefetch_chunk(struct sweep_prefetch *p, uint64_t hint_ms)
 {
     struct view_source source = {prefetch_get, prefetch_range, p};
     struct chunk c = {.fn = p->fn,
-                      .budget_ns = PREFETCH_NS - p->spent_ns,
+                      .budget_ns = p->budget_ns - p->spent_ns,
                       .repeat = true,
                       .from = buf_bytes(&p->from),
                       .hint_ms = hint_ms};
@@ -366,7 +387,7 @@ static bool prefetch_chunk(struct sweep_prefetch *p, uint64_t hint_ms)
     buf_deinit(&p->from);
     p->from = c.to;
     p->spent_ns += c.cost_ns;
-    return !p->view.missed && !c.within_row && p->spent_ns < PREFETCH_NS;
+    return !p->view.missed && !c.within_row && p->spent_ns < p->budget_ns;
 }
 
 bool sweep_prefetch_run(struct sweep_prefetch *p, const struct layers_pin *pin)

@@ -30,6 +30,9 @@ struct sweep {
     uint64_t next_ms; /* The new hint for `slot`, stored when the visit ends. */
     bool within_row;  /* The row at `from` is partly processed. */
 
+    bool has_prefetched; /* In this pass. */
+    uint64_t swept_ns;   /* The estimated work of the steps since the last prefetch. */
+
     struct {
         /* Log position of the last entry that contains deletions of expired keys that are not
          * reported yet; 0 if there are none. */
@@ -87,9 +90,8 @@ void sweep_prefetch_free(struct sweep_prefetch *p); /* NULL is allowed */
 
 /* ---- for shard.c ---- */
 
-/* Resets active expiry for a replica: discards the scan's progress, its unreported deletions and
- * its estimates of each hash slot's earliest expiry time. Resizes those estimates to the group's
- * current slots. */
+/* Resets active expiry for a replica: discards the scan's progress and its unreported deletions.
+ * Also discards the hints if any writes are not applied, because those may never be. */
 void sweep_reset(struct shard *s);
 /* Extends the table of earliest expiry times per hash slot after the group has absorbed another
  * group. The group had `slots_before` slots before the merge. */

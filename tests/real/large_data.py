@@ -33,6 +33,7 @@ MEMORY_RATIO_MAX = 1.2  # peak memory, relative to the budget
 LOOP_STEP_MS_MAX = 50  # CPU time
 CATCH_UP_RATIO_MAX = 1.5  # bytes sent to a node that was away, relative to the log that it missed
 GIVING_DISK_RATIO_MAX = 1.3  # peak disk of a node that gives replicas away, relative to before
+IDLE_READ_MB_MAX = 100  # in 3 s; scrubbing and the backup's check read less
 FLUSH_CPU_RATIO_MAX = 0.2  # FLUSHALL, relative to loading the data
 
 
@@ -279,6 +280,19 @@ def restart(s):
             s.await_caught_up(n)
 
 
+def be_idle(s):
+    """The work that a restart leaves behind must end, such as the search for expired keys."""
+    def read_bytes():
+        return sum(counters_of(n.process.pid)[0][1] for n in s.running())
+
+    def is_idle():
+        before = read_bytes()
+        time.sleep(3)
+        return read_bytes() - before < IDLE_READ_MB_MAX * MB
+    with s.step("settle", with_client=False):
+        until(120, "the idle nodes stop reading", is_idle)
+
+
 def pause(s):
     with s.step("pause"):
         s.c.nodes[1].pause()
@@ -401,7 +415,7 @@ def routine_operations_cost_what_they_change(env):
     print("# The sums are over all processes, and the peaks are those of one. `wait` is the client's longest.\n"
           "# step      time s  CPU s  read MB write MB memory disk MB loop ms wait s  errors; activity of the longest loop step", flush=True)
     load_cpu_seconds = load(s)
-    for step in (restart, pause, be_absent, add_and_drain, split_and_merge, read_widely, export):
+    for step in (restart, be_idle, pause, be_absent, add_and_drain, split_and_merge, read_widely, export):
         step(s)
         s.expect_data(env.rng.choice(s.running()))
     point_ms, keys = back_up(s), s.c.execute("DBSIZE")

@@ -800,6 +800,62 @@ TEST(active_expiry_after_a_restart_prefetches_rows_from_disk)
     rig_free(r);
 }
 
+static int prefetched_rows;
+
+static bool count_and_touch(void *ctx, struct view *v, struct bytes row)
+{
+    prefetched_rows++;
+    return touch(ctx, v, row);
+}
+
+static int prefetch_rows(struct rig *r)
+{
+    struct sweep_prefetch *p =
+        sweep_prefetch_new(r->leader.shard, count_and_touch, r->now_ms, NULL);
+    struct layers_pin *pin = layers_pin_new(r->leader.shard->layers);
+    prefetched_rows = 0;
+    assert_true(sweep_prefetch_run(p, pin));
+    layers_pin_free(pin);
+    sweep_prefetch_free(p);
+    return prefetched_rows;
+}
+
+static void set_expiring_keys(struct rig *r, int count)
+{
+    uint64_t saw;
+    char tag[40], line[80];
+    (void)random_key(r, tag);
+    for (int i = 0; i < count; i++) {
+        snprintf(line, sizeof line, "SET {%s}%d v PX 10", tag, i);
+        (void)evaluate(r, line, &saw);
+    }
+    settle(r);
+    r->now_ms += 20;
+}
+
+TEST(a_prefetch_that_did_not_help_the_sweep_is_followed_by_a_small_one)
+{
+    struct rig *r = rig_new(1, 0);
+    set_expiring_keys(r, 2000);
+    assert_in_range(prefetch_rows(r), 300, 2000);
+    assert_in_range(prefetch_rows(r), 0, 5);
+    assert_int_equal(sweep(r, 400000, false), SWEEP_MORE);
+    assert_in_range(prefetch_rows(r), 100, 299);
+    rig_free(r);
+}
+
+TEST(a_new_term_repeats_the_deletions_that_the_last_one_has_lost)
+{
+    struct rig *r = rig_new(1, 0);
+    set_expiring_keys(r, 3);
+    while (sweep(r, 100000, false) != SWEEP_DONE) continue;
+    shard_end_leading(r->leader.shard);
+    shard_begin_leading(r->leader.shard, r->leader.shard->applied + 1);
+    expire_all(r);
+    assert_int_equal(r->leader.shard->keys, 0);
+    rig_free(r);
+}
+
 /* ---- flushes and restarts ---- */
 
 TEST(a_restart_recovers_position_key_counts_time_and_last_valid_entry)
