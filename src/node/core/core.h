@@ -239,6 +239,13 @@ static inline size_t node_size_limit(const struct node *n, size_t usual_bytes)
 {
     return node_is_small(n) ? usual_bytes / 8 : usual_bytes;
 }
+/* Returns the size for a buffer of background work: `usual_bytes`, but at most 1/64 of the budget.
+ * Such buffers must leave room for clients, whose commands are rejected when memory runs short. */
+static inline size_t node_buffer_limit(const struct node *n, size_t usual_bytes)
+{
+    size_t most = node_size_limit(n, usual_bytes), share = (size_t)(n->config.budget_bytes / 64);
+    return share && share < most ? share : most;
+}
 /* The working memory that one command may use, in bytes: a quarter of the node's memory limit, but
  * at least this minimum, which is enough to compute the largest reply. */
 #define NODE_WORKING_MEMORY_MIN (128u << 20)

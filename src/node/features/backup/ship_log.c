@@ -282,7 +282,7 @@ static void on_stored(void *ctx)
 
 static bool is_full(const struct log_shipment *s)
 {
-    return s->records.size >= node_size_limit(s->upload.backup->node, BATCH_BYTES) ||
+    return s->records.size >= node_buffer_limit(s->upload.backup->node, BATCH_BYTES) ||
            ARRAY_COUNT(s->pieces, struct piece) >= BATCH_PIECES_MAX;
 }
 

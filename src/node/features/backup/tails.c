@@ -56,7 +56,7 @@ void backup_note_entry(struct group *g, const struct paxos_entry *e)
     if (!t) return;
     size_t bytes = sizeof *e + e->size;
     if (!same_entry(e->base, t->last) ||
-        b->tails.bytes + bytes > node_size_limit(g->node, TAILS_BYTES_MAX))
+        b->tails.bytes + bytes > node_buffer_limit(g->node, TAILS_BYTES_MAX))
         return drop(&b->tails, g->id);
     buf_append(&t->records, e, sizeof *e);
     buf_append_bytes(&t->records, shared_buf_bytes(e->value));
