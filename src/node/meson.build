@@ -11,6 +11,7 @@ node_sources = files(
   'core/core.c',
   'core/event_log.c',
   'core/group_log.c',
+  'core/long_step.c',
   'core/memory_budget.c',
   'core/node_table.c',
   'core/pace.c',

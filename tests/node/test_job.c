@@ -405,34 +405,6 @@ TEST(the_trace_has_no_keys_or_values_of_a_failed_job)
     cluster_deinit(&c);
 }
 
-/* Pauses the leader right after a large publication, and returns whether it still leads later. */
-static bool leader_survives_pause(uint64_t wait_ms, uint64_t pause_ms)
-{
-    struct cluster c;
-    cluster_init(&c, 3, 1, 3);
-    lower_limits(&c, 100);
-    struct client *k = client_open(&c, 0);
-    submit_hundred_rows(k, "j", "out:");
-    client_check(k, "JOB WAIT j", "$4\r\ndone\r\n");
-    cluster_run(&c, wait_ms);
-    client_check(k, "SET busy 1", "+OK\r\n");
-    uint32_t leader = cluster_leader(&c, 0), term = c.member[leader].node->group[0]->term;
-    world_pause(c.w, leader, pause_ms * MS);
-    client_sendf(client_open(&c, (leader + 1) % 3), "SET busy 2");
-    cluster_run(&c, pause_ms + 500);
-    bool survives =
-        cluster_leader(&c, 0) == leader && c.member[leader].node->group[0]->term == term;
-    cluster_deinit(&c);
-    return survives;
-}
-
-TEST(a_leader_may_be_busy_for_longer_only_around_a_large_publication)
-{
-    assert_true(leader_survives_pause(0, 2500));
-    assert_false(leader_survives_pause(0, 4000));
-    assert_false(leader_survives_pause(6000, 1300));
-}
-
 TEST(a_pattern_that_fixes_the_slot_finds_the_same_keys)
 {
     struct cluster c;

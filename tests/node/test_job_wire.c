@@ -107,7 +107,7 @@ TEST(out_of_range_fields_are_rejected)
     expect_rejected((struct job_msg){.type = JOB_MSG_REPORT, .status = JOB_REPORT_LOST + 1});
     expect_rejected((struct job_msg){.type = JOB_MSG_PIECE, .status = JOB_PIECE_LOST + 1});
     expect_rejected((struct job_msg){.type = JOB_MSG_FETCH, .partition = JOB_PARTITIONS_MAX});
-    expect_rejected((struct job_msg){.type = JOB_MSG_PUBLISHING + 1});
+    expect_rejected((struct job_msg){.type = JOB_MSG_PIECE + 1});
     expect_rejected((struct job_msg){.type = 0});
     buf_deinit(&inputs);
 }

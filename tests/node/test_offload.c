@@ -544,3 +544,50 @@ TEST(an_offloaded_exec_does_not_revive_a_key_that_a_snapshot_has_omitted)
     client_expect(k, "*2\r\n:0\r\n");
     cluster_deinit(&c);
 }
+
+/* ---- announcing a long step ---- */
+
+static struct client *send_large_mset(struct cluster *c, const char *tags)
+{
+    enum { KEYS = 20000 };
+    struct client *k = client_open(c, 0);
+    struct buf text = {0};
+    buf_printf(&text, "*%d\r\n$4\r\nMSET\r\n", 2 * KEYS + 1);
+    for (size_t i = 0; i < KEYS; i++)
+        buf_printf(&text, "$8\r\n{%c}%05zu\r\n$1\r\nv\r\n", tags[i % strlen(tags)], i);
+    client_send(k, buf_bytes(&text));
+    buf_deinit(&text);
+    return k;
+}
+
+/* Pauses the leader of key a for `pause_ms`, `delay_ms` after it has announced a step. Returns true
+ * if it is still in the same term afterwards. */
+static bool leader_survives_pause(const char *tags, uint64_t delay_ms, uint64_t pause_ms)
+{
+    struct cluster c;
+    cluster_init_large(&c, 3, 4, 3);
+    cluster_run(&c, 3000);
+    uint32_t leader = cluster_leader(&c, 3);
+    struct node *n = c.member[leader].node;
+    uint32_t term = group_find(n, 3)->term;
+    struct client *k = send_large_mset(&c, tags);
+    for (int i = 0; !n->transport.long_step.sent_at; i++) {
+        assert_true(i < 100000);
+        world_run(c.w, world_now(c.w) + MS / 20, NULL);
+    }
+    cluster_run(&c, delay_ms);
+    world_pause(c.w, leader, pause_ms * MS);
+    cluster_run(&c, pause_ms + 200);
+    bool survives = group_find(n, 3)->term == term && group_find(n, 3)->leading;
+    if (survives) client_expect(k, OK);
+    cluster_deinit(&c);
+    return survives;
+}
+
+TEST(a_leader_may_be_silent_for_longer_only_during_a_large_write)
+{
+    assert_true(leader_survives_pause("a", 0, 800));
+    assert_true(leader_survives_pause("aaab", 0, 650));
+    assert_false(leader_survives_pause("a", 0, 2000));
+    assert_false(leader_survives_pause("a", 50, 800));
+}

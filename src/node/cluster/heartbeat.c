@@ -9,7 +9,9 @@
  * therefore never have to agree on who is a neighbour. The rate cannot affect safety, because a
  * lease lasts from the heartbeat that granted it. */
 #include "node/cluster/cluster.h"
+#include "node/core/long_step.h"
 #include "node/core/rtt.h"
+#include "paxos/lease_patience.h"
 #include "base/mutant.h"
 
 #define SMALL_PEERS_MAX     6 /* a node with at most this many peers never relaxes */
@@ -118,6 +120,7 @@ bool heartbeats_may_send(const struct node *n)
 
 void heartbeats_tick(struct node *n, bool with_state)
 {
+    uint16_t busy_ms = long_step_announcement_ms(n);
     if (n->now >= n->transport.heartbeat_at) {
         uint64_t late_ns = n->transport.heartbeat_at ? n->now - n->transport.heartbeat_at : 0;
         NODE_FOR_EACH (n, i) {
@@ -132,6 +135,9 @@ void heartbeats_tick(struct node *n, bool with_state)
         struct peer *p = node_peer(n, i);
         if (!p) continue;
         struct peer_heartbeats *h = &p->heartbeats;
+        /* A peer whose process has ended has no connection, and is not excused. */
+        if (h->busy_ms && p->out_ready)
+            lease_excuse_silence(&n->leases, i, h->busy_ms * MS, n->now);
         h->due |= with_state && h->relaxed;
         if (!h->due) continue;
         struct buf *out = heartbeats_may_send(n) ? peer_out(n, p->id) : NULL;
@@ -139,7 +145,8 @@ void heartbeats_tick(struct node *n, bool with_state)
         if (!out) continue;
         struct wire_heartbeat hb = {.lease = lease_send(&n->leases, p->id, io_now(n->io)),
                                     .wal_synced = wal_synced(n->wal),
-                                    .relaxed = h->relaxed};
+                                    .relaxed = h->relaxed,
+                                    .busy_ms = busy_ms};
         wire_put_heartbeat(out, &hb);
     }
 }
@@ -153,6 +160,7 @@ void heartbeat_on_frame(struct peer *p, struct bytes payload)
     if (hb.wal_synced > p->wal_synced) p->wal_synced = hb.wal_synced;
     note_peer_lateness(p, &hb);
     p->heartbeat_sent_at = hb.lease.t_send;
+    h->busy_ms = hb.busy_ms < LONG_STEP_MS_MAX ? hb.busy_ms : LONG_STEP_MS_MAX;
     if (p->report.stopping) node_send_state_now(n); /* the peer exits after the echo */
     struct lease_reply reply = lease_on_heartbeat(&n->leases, p->id, &hb.lease, io_now(n->io));
     bool peer_needs = !hb.relaxed && !MUTANT(heartbeat_need_ignored);

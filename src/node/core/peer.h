@@ -27,6 +27,7 @@ struct peer_heartbeats { /* cluster/heartbeat.c; all zeros means frequent heartb
     bool relaxed;        /* this node needs no frequent heartbeats from the peer */
     bool peer_relaxed;   /* the peer needs none from this node */
     bool due;            /* a heartbeat is to be sent now */
+    uint16_t busy_ms;    /* as in the peer's latest heartbeat */
     uint32_t seq;        /* of the peer's latest heartbeat */
     /* The average lateness of the heartbeat timers of this node and of the peer, in ns. */
     uint64_t own_lateness, peer_lateness;

@@ -13,6 +13,7 @@
 #include "node/router/last_reply.h"
 #include "node/router/obstacle.h"
 #include "node/router/prefetch.h"
+#include "node/core/long_step.h"
 #include "node/core/rtt.h"
 #include "redis/command/blocking.h"
 #include "redis/encoding/string_value.h"
@@ -702,6 +703,19 @@ static enum attempt wait_or_reject(struct request *r, struct group *g, enum obst
     }
 }
 
+/* Only a commit or an offloaded command can write much, because all others would be offloaded. */
+static bool must_announce_step(const struct request *r, struct group *g)
+{
+    const struct offload_result *offloaded = offload_result(r);
+    if (!offloaded && !txn_is_group_command(r->command)) return false;
+    if (long_step_admits(g->node, offloaded
+                                      ? offloaded->effects
+                                      : txn_processed_effects(&g->locks, r->command, &r->args)))
+        return false;
+    group_schedule_tick(g, g->node->now + MS);
+    return true;
+}
+
 enum attempt request_evaluate(struct request *r, struct group *g)
 {
     struct node *n = r->node;
@@ -737,6 +751,7 @@ enum attempt request_evaluate(struct request *r, struct group *g)
     (void)waits_for(r, g, r->wait.replicas ? WAIT_REPLICAS : WAIT_APPLY);
     if (r->wait.replicas) return wait_evaluate(r, g, n->now >= r->deadline);
     if (!staged_write_step(r, g, offload_result(r))) return ATTEMPT_WAITING;
+    if (must_announce_step(r, g)) return ATTEMPT_WAITING;
     if (r->trace.enabled && !r->trace.timeline) r->trace.timeline = trace_begin(g, r->command);
     if (r->offload.long_running && script_runs_in_turns(r->command, &r->args))
         return start_long_script(r);

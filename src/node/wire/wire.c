@@ -235,7 +235,8 @@ void wire_put_heartbeat(struct buf *out, const struct wire_heartbeat *h)
     buf_u64(out, h->lease.seq);
     buf_u64(out, h->lease.t_send);
     buf_u64(out, h->wal_synced);
-    if (h->relaxed) buf_u8(out, 1);
+    if (h->relaxed || h->busy_ms) buf_u8(out, h->relaxed);
+    if (h->busy_ms) buf_u16(out, h->busy_ms);
     wire_end(out, begun);
 }
 
@@ -247,6 +248,7 @@ bool wire_get_heartbeat(struct bytes payload, struct wire_heartbeat *h)
     h->lease.t_send = reader_u64(&r);
     h->wal_synced = reader_u64(&r);
     h->relaxed = reader_remaining(&r) && reader_u8(&r) & 1;
+    h->busy_ms = reader_remaining(&r) ? reader_u16(&r) : 0;
     return !r.bad;
 }
 

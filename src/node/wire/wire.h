@@ -88,6 +88,7 @@ struct wire_heartbeat {
     uint64_t wal_synced; /* the position up to which the sender's WAL is durable */
     /* The sender needs no lease and no frequent heartbeats. */
     bool relaxed;
+    uint16_t busy_ms; /* the sender may now be silent for this long (core/long_step.h); 0: no */
 };
 
 /* A node's overall status, which it sends to the other nodes at the start of each periodic status

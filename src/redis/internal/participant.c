@@ -848,6 +848,16 @@ struct bytes txn_apply_effects(const struct lock_table *l, const struct command 
     return applies ? a->v[4] : (struct bytes){0};
 }
 
+struct bytes txn_processed_effects(const struct lock_table *l, const struct command *c,
+                                   const struct cmd_args *a)
+{
+    struct txn_record r;
+    if (c->fn == txn_prepare) return txn_record_get(a->v[4], &r) ? r.effects : (struct bytes){0};
+    if (c->fn != txn_decide && c->fn != txn_finish) return txn_apply_effects(l, c, a);
+    const struct lock_owner *o = locks_find(l, id_of(a));
+    return o && o->state == LOCK_PREPARED ? record_of(o).effects : (struct bytes){0};
+}
+
 struct bytes txn_announced_effects(const struct command *c, const struct cmd_args *a,
                                    struct bytes effects)
 {

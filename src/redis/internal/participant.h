@@ -186,6 +186,9 @@ void txn_items(const struct colocation *rules, const struct command *c, const st
  * returns the transaction's encoded writes. Otherwise returns empty bytes. */
 struct bytes txn_apply_effects(const struct lock_table *l, const struct command *c,
                                const struct cmd_args *a);
+/* Like txn_apply_effects, but also for the PREPARE, DECIDE and FINISH of a transaction. */
+struct bytes txn_processed_effects(const struct lock_table *l, const struct command *c,
+                                   const struct cmd_args *a);
 /* Updates the leader's lock table after it has run a command that is addressed to its group
  * (txn_is_group_command). Call this when the command's result is final unless this node stops being
  * the leader. `read_position` is the log position of the latest write that the command read.

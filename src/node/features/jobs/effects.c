@@ -90,11 +90,6 @@ void owned_fence(struct owned_job *o)
     broadcast(o, JOB_MSG_FENCE);
 }
 
-void owned_announce_publication(struct owned_job *o)
-{
-    if (o->state.publishing && o->result_is_large) broadcast(o, JOB_MSG_PUBLISHING);
-}
-
 /* ---- database snapshot ---- */
 
 void jobs_drop_snapshot(struct node *n, uint64_t snapshot)
@@ -304,11 +299,10 @@ static void gathered(void *ctx, struct gathered *result)
     if (exceeds_maxmemory(o, result->rows, bytes))
         return publish_failed(o, BYTES("the result is larger than the database's maxmemory"),
                               false);
-    o->result_is_large =
+    bool is_large =
         result->rows > jobs_state_of(o->node)->into_keys_max / 10 || bytes > bytes_max / 8;
-    if (o->result_is_large && owners_since_reduce(&o->state) > PUBLISH_OWNERS_MAX)
+    if (is_large && owners_since_reduce(&o->state) > PUBLISH_OWNERS_MAX)
         return publish_failed(o, BYTES(TEXT_PUBLISH_TOO_SLOW), false);
-    owned_announce_publication(o);
     (void)buf_reserve(&texts, bytes + 1);
     put_keys(o, buf_bytes(&result->pairs), &texts);
     buf_deinit(&result->pairs);

@@ -93,7 +93,6 @@ struct owned_job {
     uint32_t fx_count, fx_at, fx_capacity;
     struct buf record; /* The encoded job record that is being written or published. */
     struct gather *gather;
-    bool result_is_large; /* Storing it with INTO may keep a leader busy beyond its lease. */
     struct buf log; /* Lines of the job's log that have not been sent to the meta group yet. */
     /* The bytes of the job's log that lines from Lua code have used, in the map phase and after it.
      */
@@ -119,8 +118,6 @@ void jobs_poll(struct node *n);
 void owned_execute_effect(struct owned_job *o, const struct job_effect *fx);
 void owned_start(struct owned_job *o, uint32_t task, uint32_t number, uint32_t node);
 void owned_fence(struct owned_job *o);
-/* Sends JOB_MSG_PUBLISHING to all nodes if a large result is being published. */
-void owned_announce_publication(struct owned_job *o);
 void jobs_drop_snapshot(struct node *n, uint64_t snapshot);
 /* Checks whether a request about a job's stored state got a nil reply, which means that a client
  * deleted the job (JOB FORGET). If so, notifies all nodes to discard the job, stops its state

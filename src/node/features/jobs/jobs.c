@@ -1,12 +1,6 @@
 /* The table of the jobs feature (jobs.h). */
 #include "node/features/jobs/internal.h"
 #include "base/mem.h"
-#include "base/mutant.h"
-#include "node/core/peer.h"
-#include "paxos/lease_patience.h"
-
-/* The silence of one peer that is excused meanwhile. */
-#define PATIENCE (3000 * MS)
 
 static void init(struct node *n)
 {
@@ -24,21 +18,8 @@ static void free_state(struct node *n)
     mem_free(jobs_state_of(n));
 }
 
-/* An election would discard the step that a busy leader is computing, and the next leader would
- * need just as long. A peer whose process has ended has no connection, and is not excused. */
-static void excuse_busy_peers(struct node *n)
-{
-    if (n->now >= jobs_state_of(n)->patient_until || MUTANT(job_publication_deposes)) return;
-    node_schedule_tick(n, 0);
-    NODE_FOR_EACH (n, id) {
-        const struct peer *p = id == n->identity.node ? NULL : node_peer(n, id);
-        if (p && p->out_ready) lease_excuse_silence(&n->leases, id, PATIENCE, n->now);
-    }
-}
-
 static void tick(struct node *n)
 {
-    excuse_busy_peers(n);
     job_commands_tick(n);
     jobs_tick(n);
     tasks_tick(n);

@@ -32,7 +32,6 @@ struct jobs_state {
     /* The most keys that INTO stores, and the largest piece of staged output, in bytes. They never
      * change, except that tests and the simulator lower them before the node runs a job. */
     uint32_t into_keys_max, stage_bytes_max;
-    uint64_t patient_until; /* see JOB_MSG_PUBLISHING */
 };
 
 static inline struct jobs_state *jobs_state_of(const struct node *n)
@@ -70,9 +69,6 @@ enum job_msg_type {
      * next piece of the map task's output. */
     JOB_MSG_FETCH,
     JOB_MSG_PIECE, /* The reply to FETCH, which carries one piece of the map's output. */
-    /* Owner to all nodes, on every tick of a large publication: excuse a connected peer's silence,
-     * because a leader applies its share of the keys in one step. */
-    JOB_MSG_PUBLISHING,
 };
 
 enum job_report_status {

@@ -534,7 +534,6 @@ static void owned_tick(struct owned_job *o, bool fence)
     }
     if (!o->begun) return;
     if (fence) owned_fence(o);
-    owned_announce_publication(o);
     resend(o);
     send_progress(o);
     owned_sync_nodes(o);

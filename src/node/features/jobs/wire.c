@@ -10,8 +10,6 @@
 #include "node/features/jobs/internal.h"
 #include "job/task_run.h"
 
-#define PUBLISHING_LASTS (5000 * MS) /* groups apply a transaction after its reply */
-
 #define REPORT_HAS_LOG 0x80
 
 void job_input_put(struct buf *out, const struct job_input *in)
@@ -141,7 +139,6 @@ bool job_msg_get(struct bytes payload, struct job_msg *m)
     case JOB_MSG_FENCE:
     case JOB_MSG_DROP:
     case JOB_MSG_ACK:
-    case JOB_MSG_PUBLISHING: break;
     default: return false;
     }
     return !r.bad && reader_remaining(&r) == 0;
@@ -172,8 +169,6 @@ static void receive(struct node *n, uint16_t from, struct bytes payload)
         n->stats.bad_frames++;
     else if (m.type == JOB_MSG_REPORT)
         jobs_on_report(n, from, &m);
-    else if (m.type == JOB_MSG_PUBLISHING)
-        jobs_state_of(n)->patient_until = n->now + PUBLISHING_LASTS;
     else
         tasks_on_message(n, from, &m);
 }
