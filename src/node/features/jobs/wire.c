@@ -138,7 +138,7 @@ bool job_msg_get(struct bytes payload, struct job_msg *m)
     case JOB_MSG_KILL:
     case JOB_MSG_FENCE:
     case JOB_MSG_DROP:
-    case JOB_MSG_ACK:
+    case JOB_MSG_ACK: break;
     default: return false;
     }
     return !r.bad && reader_remaining(&r) == 0;
