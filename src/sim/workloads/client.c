@@ -486,6 +486,9 @@ static uint64_t sim_client_poll(struct sim_client *c, uint64_t now)
     bool patient = c->patient && c->open && !hangs_up && !c->request[c->current].may_block;
     if (patient && !connection_is_dead(c)) return now + KEEPALIVE_INTERVAL;
     uint64_t until = c->sent_at + (hangs_up ? c->hang_up_ns : pool->timeout_ns);
+    /* A wait for the node that stays cut off must not use up the time for showing progress. */
+    if (pool->s->member[c->node].isolated && until > c->sent_at + 2 * SECOND)
+        until = c->sent_at + 2 * SECOND;
     if (now < until) return until;
     if (hangs_up) SIM_COUNT(pool->s, hang_ups);
     world_log(pool->s->w, pool->s->clients_host, "%s %u %s waiting for node %u: %s",
