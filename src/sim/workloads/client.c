@@ -373,7 +373,7 @@ static void sim_client_connect(struct sim_client *c)
     c->connection_count++;
     snprintf(address, sizeof address, "10.0.0.%u:7000", c->node + 1);
     c->conn = io_connect(pool->io, address, &sim_client_handler, c);
-    io_conn_set_limit(c->conn, 16u << 20); /* large enough for a job's result */
+    io_conn_set_limit(c->conn, 65u << 20); /* a reply may have 64 MiB */
     sim_client_start_waiting(c);
 }
 
