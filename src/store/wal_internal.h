@@ -194,7 +194,7 @@ struct wal {
 
     struct map groups; /* Maps a group id to its struct wal_group. */
     struct wal_group *group_cache;
-    uint64_t page_count; /* Of all groups. */
+    uint64_t page_count; /* The total over all groups. */
     struct wal_retained retained;
 
     struct list reads, reading; /* Queued reads, and reads in flight. */

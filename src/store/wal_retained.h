@@ -61,7 +61,7 @@ struct retained_job {
 struct wal_retained {
     struct map by_sequence;
     struct list segments;    /* Oldest first. */
-    uint64_t bytes;          /* Of the files that the rest of the WAL no longer counts. */
+    uint64_t bytes;          /* The size of the files that the WAL no longer counts. */
     uint64_t optional_bytes; /* The part of `bytes` without required entries. */
     uint64_t run_count;
     bool has_work;     /* Some segment may have to be renamed or deleted. */

@@ -15,8 +15,9 @@
 #define SNAPSHOT_TTL_MARGIN_MS                                                                     \
     (60 * 1000ull) /* A job's snapshot expires this long after the job's time limit. */
 #define TEXT_NO_SNAPSHOT "there is no snapshot with that id; it may have expired, see SNAPSHOT LIST"
-/* On an overloaded node, a large publication can cause an election despite its notice. The job
- * then fails after this many new owners, instead of deposing leaders until its time limit. */
+/* On an overloaded node, a large publication can cause an election even though the leader has
+ * announced its step (core/long_step.h). The job then fails after this many new owners, instead of
+ * deposing leaders until its time limit. */
 #define PUBLISH_OWNERS_MAX 5
 #define TEXT_PUBLISH_TOO_SLOW                                                                      \
     "group 0 kept losing its leader while INTO stored the keys, as happens on overloaded nodes"
