@@ -227,4 +227,5 @@ void node_check(struct node *n)
 {
     groups_check(n);
     requests_check(n);
+    peers_check(n);
 }

@@ -241,6 +241,7 @@ static struct node *node_alloc(struct io *io, const struct node_config *config)
     list_init(&n->access.monitors);
     list_init(&n->frontend.http_clients);
     list_init(&n->replicas.traces);
+    list_init(&n->transport.with_output);
     list_init(&n->coordinator.txns);
     list_init(&n->coordinator.publishing);
     list_init(&n->coordinator.read_pool.waiting);

@@ -52,6 +52,7 @@ bool clock_sync_on_request(struct peer *p, struct bytes payload)
     struct clock_reading reading = clock_report(&p->node->clock, boot_ms(p->node));
     if (payload.size != 8) return false;
     if (io_conn_backlog(p->in) > IO_OUT_HIGH) return true; /* the reply would be too late */
+    peer_note_output(p);
     size_t begun = wire_begin(&p->in_frames, WIRE_TIME_REPLY);
     buf_append_bytes(&p->in_frames, payload);
     buf_u64(&p->in_frames, (uint64_t)reading.local_ms);

@@ -165,6 +165,7 @@ void heartbeat_on_frame(struct peer *p, struct bytes payload)
     struct lease_reply reply = lease_on_heartbeat(&n->leases, p->id, &hb.lease, io_now(n->io));
     bool peer_needs = !hb.relaxed && !MUTANT(heartbeat_need_ignored);
     h->due |= h->relaxed && h->peer_relaxed && peer_needs; /* its timeout is running already */
+    if (h->due || h->busy_ms) n->transport.visit_at = 0;
     h->peer_relaxed = !peer_needs;
     if (h->relaxed) allow_slow_heartbeats(p);
     /* A relaxed peer shares no group with this node, so it has no use for a lease. */

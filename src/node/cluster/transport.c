@@ -517,6 +517,7 @@ static void finish_handshake(struct peer *p)
     }
     if (p->out_hello_pending && p->out) {
         p->out_ready = true;
+        p->node->transport.visit_at = 0;
         p->up_since = p->last_received_at = p->echo_awaited_since = n->now;
         p->state_sent_at = 0;
         clock_sync_request(p);
@@ -641,6 +642,7 @@ static void out_down(struct peer *p)
     p->out = NULL;
     p->watch.error = 0;
     p->out_ready = p->out_hello_pending = false;
+    p->node->transport.visit_at = 0;
     p->map_is_fetched = false;
     buf_clear(&p->commands);
     buf_clear(&p->out_frames);
@@ -959,12 +961,17 @@ static void peers_reap(struct node *n)
 
 void peers_tick(struct node *n)
 {
+    struct transport_state *t = &n->transport;
+    bool state = n->now >= t->state_at;
+    if (!state && n->now < t->visit_at && n->now < t->heartbeat_at) return;
+    t->visited_at = n->now;
+    t->visit_at = n->now + TICK;
     peers_reap(n);
-    bool state = n->now >= n->transport.state_at;
     NODE_FOR_EACH (n, i) {
         struct peer *p = node_peer(n, i);
         if (!p) continue;
         close_if_overdue(p);
+        if (!list_empty(&p->forwarded)) peer_need_heartbeats(p);
         if (n->lifecycle.active && node_is_silent(n, i)) p->map_is_fetched = false;
         /* the peer connected just as the cluster version rose */
         bool outdated = p->cluster_version < node_cluster_version(n);
@@ -1013,6 +1020,7 @@ bool peers_changed(struct node *n)
 
 static void peer_dealloc(struct peer *p)
 {
+    list_remove(&p->with_output);
     map_deinit(&p->watch.leads);
     struct buf *of[] = {&p->commands, &p->replies, &p->out_frames, &p->in_frames};
     for (size_t i = 0; i < COUNT_OF(of); i++) buf_deinit(of[i]);
@@ -1044,6 +1052,8 @@ static struct peer *peer_alloc(struct node *n, uint16_t id)
     p->node = n;
     p->id = id;
     list_init(&p->forwarded);
+    list_init(&p->with_output);
+    n->transport.visit_at = 0;
     chunker_init(&p->out_chunker);
     chunker_init(&p->in_chunker);
     return p;
@@ -1088,6 +1098,7 @@ void peer_update(struct node *n, uint16_t id)
     if (node_successor(n, id)) return;
     if (row->state == RING_NODE_REMOVED || (p && p->id != id)) {
         if (p) p->removed = true;
+        n->transport.visit_at = 0;
         return;
     }
     if (!p) p = peer_new(n, id);

@@ -30,6 +30,7 @@ static uint16_t silence_ms(const struct node *n, struct bytes effects)
 static void announce(struct node *n, uint16_t ms)
 {
     n->transport.long_step = (struct long_step){.ms = ms};
+    n->transport.visit_at = 0;
     NODE_FOR_EACH (n, id)
         if (node_peer(n, id)) node_peer(n, id)->heartbeats.due = true;
 }

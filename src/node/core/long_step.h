@@ -16,8 +16,7 @@
 /* Returns true if the node may apply this encoded list of writes now. Otherwise it has begun to
  * announce the step, and the caller must call again in a later loop iteration. */
 bool long_step_admits(struct node *n, struct bytes effects);
-/* Returns the value for wire_heartbeat.busy_ms. Call it in every loop iteration, before heartbeats
- * are sent. */
+/* Returns the value for wire_heartbeat.busy_ms. Call it just before heartbeats are sent. */
 uint16_t long_step_announcement_ms(struct node *n);
 
 #endif

@@ -42,10 +42,16 @@ bool peer_may_connect_soon(const struct peer *p)
     return p->out_ready || !reaches_all_live_nodes(n) || MUTANT(start_waits_for_frozen_node);
 }
 
+void peer_note_output(struct peer *p)
+{
+    if (list_empty(&p->with_output)) list_push(&p->node->transport.with_output, &p->with_output);
+}
+
 struct buf *peer_out(struct node *n, uint16_t to)
 {
     struct peer *p = node_peer(n, to);
     if (!p || !p->out || !p->out_ready || io_conn_backlog(p->out) > PEER_BACKLOG_MAX) return NULL;
+    peer_note_output(p);
     return &p->out_frames;
 }
 
@@ -217,6 +223,7 @@ static bool add_to_batch(struct peer *p, const struct wire_command *c)
 void peer_put_command(struct peer *p, const struct wire_command *c)
 {
     size_t size = 0;
+    peer_note_output(p);
     for (uint32_t i = 0; i < c->args.count; i++) size += c->args.v[i].size;
     if (size <= WIRE_CHUNK_BYTES &&
         !chunker_has_queued(&p->out_chunker, wire_command_order(c->client))) {
@@ -229,6 +236,7 @@ void peer_put_command(struct peer *p, const struct wire_command *c)
 
 void peer_put_reply(struct peer *p, const struct wire_reply *r)
 {
+    if (!MUTANT(reply_waits_for_heartbeat)) peer_note_output(p);
     wire_put_reply(&p->replies, r);
     if (p->replies.size >= BATCH_BYTES) batch_end(WIRE_REPLY, &p->replies, &p->in_frames);
 }
@@ -243,14 +251,19 @@ void peer_need_heartbeats(struct peer *p)
     if (until < h->reachable_until && !MUTANT(needed_timeout_long)) h->reachable_until = until;
     h->relaxed = false;
     h->due = true;
+    n->transport.visit_at = 0;
     node_schedule_tick(n, 0);
+}
+
+static bool has_output(const struct peer *p)
+{
+    return p->commands.size || p->replies.size || p->out_frames.size || p->in_frames.size ||
+           p->out_chunker.queued_bytes || p->in_chunker.queued_bytes;
 }
 
 void peers_flush(struct node *n)
 {
-    NODE_FOR_EACH (n, i) {
-        struct peer *p = node_peer(n, i);
-        if (!p) continue;
+    LIST_FOR_EACH_SAFE (struct peer, p, &n->transport.with_output, with_output) {
         if (!list_empty(&p->forwarded)) peer_need_heartbeats(p);
         batch_end(WIRE_COMMAND, &p->commands, &p->out_frames);
         batch_end(WIRE_REPLY, &p->replies, &p->in_frames);
@@ -265,6 +278,15 @@ void peers_flush(struct node *n)
             frames_send(p->node, p->in, &p->in_chunker, &p->in_frames);
             chunker_flush(&p->in_chunker, p->in);
         }
+        if (!has_output(p)) list_remove(&p->with_output);
+    }
+}
+
+void peers_check(const struct node *n)
+{
+    NODE_FOR_EACH (n, i) {
+        const struct peer *p = node_peer(n, i);
+        ASSERT(!p || !has_output(p) || !list_empty(&p->with_output));
     }
 }
 

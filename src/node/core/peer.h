@@ -87,10 +87,11 @@ struct peer {
     struct peer_watch watch;
     struct peer_heartbeats heartbeats;
     struct peer_pace pace;
-    struct list forwarded; /* requests sent on `out`, in order */
-    size_t credit_bytes;   /* reply credit granted to it for large replies (flow_control.c) */
-    struct buf commands;   /* encoded commands for the next COMMAND frame on `out` */
-    struct buf replies;    /* encoded replies for the next REPLY frame on `in` */
+    struct list with_output; /* in the node's list, if it has buffered frames or chunks */
+    struct list forwarded;   /* requests sent on `out`, in order */
+    size_t credit_bytes;     /* reply credit granted to it for large replies (flow_control.c) */
+    struct buf commands;     /* encoded commands for the next COMMAND frame on `out` */
+    struct buf replies;      /* encoded replies for the next REPLY frame on `in` */
     struct buf out_frames, in_frames; /* frames to send at the end of this loop iteration */
     /* The size of the send buffer for this peer while it contains only low-priority messages, which
      * need not be sent at once. */
@@ -139,7 +140,10 @@ void peer_put_reply(struct peer *p, const struct wire_reply *r);
 /* Requests frequent heartbeats from the peer for the next second or so. Call it when this node
  * begins to wait for the peer. A failure is then detected within one election timeout. */
 void peer_need_heartbeats(struct peer *p);
-void peers_flush(struct node *n); /* sends the buffered frames; ends each loop iteration */
+/* Call before appending directly to out_frames or in_frames. */
+void peer_note_output(struct peer *p);
+void peers_flush(struct node *n);       /* sends the buffered frames; ends each loop iteration */
+void peers_check(const struct node *n); /* asserts that peers_flush will find all output */
 /* Logs a warning about the peer, at most once in 10 s. */
 void peer_warn(struct peer *p, const char *text, const char *address);
 

@@ -59,6 +59,7 @@ bool client_bus_notify(struct node *n, uint16_t to, enum client_message type, st
     struct peer *p = node_peer(n, to);
     if (!client_bus_reaches(n, to) || is_backlogged(p->out, &p->out_chunker, &p->out_frames))
         return false;
+    peer_note_output(p);
     put_frame(&p->out_frames, (uint8_t)type, head, body);
     return true;
 }
@@ -215,6 +216,7 @@ static void answer(struct peer *p, uint64_t id, struct client_result *result)
     buf_u64(&head, id);
     buf_u64(&head, result->count);
     buf_u8(&head, (uint8_t)result->failure);
+    peer_note_output(p);
     put_frame(&p->in_frames, CLIENT_MESSAGE_ANSWER, buf_bytes(&head), buf_bytes(&result->text));
 }
 

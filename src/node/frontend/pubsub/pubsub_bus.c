@@ -51,6 +51,7 @@ static void records_send(struct peer *p)
     struct buf *rows = &p->node->pubsub.bus->peer[node_position(p->id)].records;
     if (!rows->size) return;
     peer_need_heartbeats(p); /* clients wait for its acknowledgement while it is reachable */
+    peer_note_output(p);
     size_t begun = wire_begin(&p->out_frames, WIRE_PUBSUB);
     buf_append_bytes(&p->out_frames, buf_bytes(rows));
     wire_end(&p->out_frames, begun);
@@ -61,6 +62,7 @@ static struct buf *record_begin(struct peer *p, uint8_t type)
 {
     struct buf *rows = &p->node->pubsub.bus->peer[node_position(p->id)].records;
     if (rows->size >= FRAME_BYTES) records_send(p);
+    p->node->pubsub.bus->peers_due = true;
     buf_u8(rows, type);
     return rows;
 }
@@ -323,6 +325,7 @@ bool pubsub_on_frame(struct peer *p, struct bytes payload)
 {
     struct reader r = reader_of(payload);
     struct message message;
+    p->node->pubsub.bus->peers_due = true;
     while (reader_remaining(&r) && !r.bad) {
         uint8_t type = reader_u8(&r);
         if (type == 'c')
@@ -551,6 +554,19 @@ static void flush_invalidations(struct node *n)
     buf_deinit(&n->invalidation.keys);
 }
 
+static void send_to_peers(struct node *n)
+{
+    struct pubsub_bus *bus = n->pubsub.bus;
+    bool delays_echo = false;
+    NODE_FOR_EACH (n, i) {
+        if (!connected_peer(n, i)) continue;
+        send_changes(bus, node_peer(n, i));
+        records_send(node_peer(n, i));
+        delays_echo |= bus->peer[node_position(i)].delay.since != 0;
+    }
+    bus->peers_due = delays_echo;
+}
+
 bool pubsub_end_iteration(struct node *n)
 {
     struct pubsub_bus *bus = n->pubsub.bus;
@@ -568,11 +584,10 @@ bool pubsub_end_iteration(struct node *n)
         bus->lagging = lags;
     }
     if (n->invalidation.enabled) flush_invalidations(n);
-    NODE_FOR_EACH (n, i)
-        if (connected_peer(n, i)) {
-            send_changes(bus, node_peer(n, i));
-            records_send(node_peer(n, i));
-        }
+    /* A peer that has just connected causes a visit of the transport. */
+    if (bus->peers_due || bus->round_due || !list_empty(&bus->changed) ||
+        n->transport.visited_at == n->now)
+        send_to_peers(n);
     for (struct list *l; (l = list_pop(&bus->changed));)
         topic_free_if_unused(bus, LIST_OF(l, struct topic, changed));
     bus->round_due = false;

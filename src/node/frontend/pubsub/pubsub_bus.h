@@ -120,6 +120,7 @@ struct pubsub_bus {
      * every key that it writes. */
     uint64_t tracking_since_round;
     bool round_due;
+    bool peers_due; /* some peer has records to be sent, or is owed an acknowledgement */
     /* Client requests, such as SUBSCRIBE, whose replies wait until all peers have acknowledged this
      * node's subscription changes. Each request's `cursor` field holds the sequence number of the
      * report that must be acknowledged. */
