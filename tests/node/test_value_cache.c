@@ -71,7 +71,7 @@ TEST(the_cache_shrinks_before_commands_are_rejected_and_grows_again)
     struct client *k = client_open(&c, 0);
     set_keys(k, 6000, VALUE_BYTES);
     cluster_run(&c, 500);
-    assert_int_equal(stats_of(measured).bytes_max, BUDGET_BYTES / 4);
+    assert_int_equal(stats_of(measured).bytes_max, BUDGET_BYTES / 16 * 9);
     assert_in_range(stats_of(measured).bytes, 20 * MIB, 30 * MIB);
 
     other_bytes = BUDGET_BYTES / 4 * 3 - 10 * MIB;
@@ -84,9 +84,9 @@ TEST(the_cache_shrinks_before_commands_are_rejected_and_grows_again)
     other_bytes = 0;
     cluster_run(&c, 100);
     client_check(k, "STRLEN key2", ":4000\r\n");
-    assert_int_equal(stats_of(measured).bytes_max, BUDGET_BYTES / 4);
+    assert_in_range(stats_of(measured).bytes_max, BUDGET_BYTES / 2, BUDGET_BYTES / 16 * 9);
     client_check(k, "CONFIG SET node-memory 1gb", "+OK\r\n");
-    assert_int_equal(stats_of(measured).bytes_max, 256 * MIB);
+    assert_in_range(stats_of(measured).bytes_max, 512 * MIB, 576 * MIB);
     cluster_deinit(&c);
 }
 

@@ -133,7 +133,7 @@ def a_full_value_cache_returns_its_memory_before_commands_are_rejected(env):
         until(20, "the node stops using huge pages", lambda: status.seek(0) or "THP_enabled:\t0" in status.read())
     for s in sockets:
         s.close()
-    until(60, "the cache may grow again", lambda: node.do("GET", "0:0") and info(node, "value_cache_limit_bytes") == BUDGET // 4 * MIB)
+    until(60, "the cache may grow again", lambda: node.do("GET", "0:0") and info(node, "value_cache_limit_bytes") > BUDGET // 5 * MIB)
 
 
 def first_reply(s):

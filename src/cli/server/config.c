@@ -297,7 +297,7 @@ static void add_tuning_options(struct buf *all, struct server_options *o, struct
                  "4 threads instead of 32. Default: default."},
         {"memory", OPTION_NUMBER, &t->memory, BUDGET_MIN >> 20, 1u << 24, .value = "SIZE",
          .unit = QUANTITY_MIB,
-         .help = "The node's memory budget. Up to three eighths cache stored data. Above three "
+         .help = "The node's memory budget. Up to about half of it caches stored data. Above three "
                  "quarters, the node rejects client commands. Default: half of the memory of the "
                  "machine or control group."},
         {"wal-segment-size", OPTION_NUMBER, &t->wal_segment, 8, 1024, .value = "SIZE",

@@ -12,8 +12,10 @@
 #define OVERDRAFT_DIVISOR     10 /* running commands may reserve up to 1/10 beyond the budget */
 #define RUNNING_MAX           2  /* budget_work items per thread pool */
 
-#define CACHE_DIVISOR        4           /* the value cache may use 1/4 of the budget, */
-#define CACHE_SMALL_DIVISOR  16          /* or 1/16 on a small node */
+/* The value cache may grow until the process uses 9/16 of the budget. That is below the 5/8 from
+ * which writes wait for flushes. */
+#define CACHE_TARGET_16THS   9
+#define CACHE_SMALL_DIVISOR  16          /* it has at most 1/16 on a small node */
 #define CACHE_BYTES_DEFAULT  (32u << 20) /* without a budget */
 #define CACHE_FLOOR_DIVISOR  64          /* it does not shrink below 1/64 of the budget, */
 #define CACHE_FLOOR_BYTES    (8u << 20)  /* or below this size, because fetched rows need it */
@@ -30,7 +32,8 @@ static uint64_t cache_ceiling(const struct node *n)
 {
     if (n->config.cache_bytes) return n->config.cache_bytes;
     if (!n->config.budget_bytes) return CACHE_BYTES_DEFAULT;
-    return n->config.budget_bytes / (node_is_small(n) ? CACHE_SMALL_DIVISOR : CACHE_DIVISOR);
+    if (node_is_small(n)) return n->config.budget_bytes / CACHE_SMALL_DIVISOR;
+    return n->config.budget_bytes / 16 * CACHE_TARGET_16THS;
 }
 
 static uint64_t cache_floor(const struct node *n)
@@ -73,14 +76,15 @@ static bool is_enforced(const struct node *n)
     return n->config.budget_bytes && n->config.callbacks.resident_bytes && !MUTANT(budget_ignored);
 }
 
-/* Measures the resident memory, and gives the value cache what the rest leaves of 9/16 of the
- * budget. That is below the 5/8 from which writes wait for flushes. Returns the resident bytes
+/* Measures the resident memory, and gives the value cache what the rest leaves of its target.
+ * Returns the resident bytes
  * without those that the cache is about to free. */
 static uint64_t measure_and_fit_cache(struct node *n)
 {
     struct value_cache_stats cache;
     value_cache_stats(n->cache, &cache);
-    uint64_t budget = n->config.budget_bytes, target = budget / 16 * 9, least = cache_floor(n);
+    uint64_t budget = n->config.budget_bytes, target = budget / 16 * CACHE_TARGET_16THS,
+             least = cache_floor(n);
     /* Freed pages must return to the kernel before the cache shrinks because of them. */
     bool may_shrink = smaller(cache.bytes, cache.bytes_max) > least;
     uint64_t resident = n->config.callbacks.resident_bytes(
