@@ -140,6 +140,7 @@ struct io_loop_stats {
     struct io_iteration longest, longest_recent;
     struct io_iteration max_cpu; /* the one with the most CPU time; on a busy machine, another */
     uint64_t cpu_ns;             /* CPU time that the event loop's thread has used; never reset */
+    uint64_t busy_ns;            /* total duration of the iterations; never reset */
 };
 
 /* ---- operations that each I/O backend (io_uring, epoll, simulator) implements ---- */

@@ -200,7 +200,7 @@ struct host_loop_stats { /* state of loop_stats.c; times in ns */
     uint64_t began_at;   /* start of the current iteration */
     /* For measuring the event loop's CPU use: when the thread's CPU time was last sampled, that
      * sample, and the elapsed time of all loop iterations since. */
-    uint64_t cpu_at, cpu_ns, busy_since_cpu_ns;
+    uint64_t cpu_at, cpu_ns, busy_since_cpu_ns, busy_ns;
     /* Names of the task that the event loop is running now, and of the longest task of this
      * iteration. They are used to report the cause of a stall. */
     const char *activity, *longest_activity;

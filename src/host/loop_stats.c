@@ -114,6 +114,7 @@ void loop_stats_end(struct host *h, uint64_t now)
     struct host_loop_stats *t = &h->loop_stats;
     uint64_t took = now - t->began_at, others = t->busy_since_cpu_ns, before = t->cpu_ns;
     t->busy_since_cpu_ns += took;
+    t->busy_ns += took;
     if (took < RECORD_MIN_NS) {
         if (now - t->cpu_at > CPU_SAMPLE_INTERVAL_NS) cpu_sample(t, now);
         return;
@@ -142,6 +143,7 @@ void loop_stats_get(struct io *io, struct io_loop_stats *out)
     }
     *out = t->total;
     out->cpu_ns = loop_stats_cpu_ns();
+    out->busy_ns = t->busy_ns;
     if (now - t->minute_at <= 2 * RECENT_NS) out->longest_recent = t->minute;
     if (now - t->minute_at <= RECENT_NS && t->previous_minute.ns > out->longest_recent.ns)
         out->longest_recent = t->previous_minute;

@@ -184,7 +184,7 @@ uint64_t loop_iterate(void *ctx, uint64_t now)
 
     peers_tick(n);
     timer_heap_fire(&n->timers, now, TIMERS_PER_ITERATION_MAX);
-    uint64_t reads_at = txn_read_pool_run(n);
+    uint64_t pools_at = txn_pools_run(n);
     cluster_config_end_iteration(n);
     slice_run_waiters(n);
     txn_publish_turn(n);
@@ -213,7 +213,7 @@ uint64_t loop_iterate(void *ctx, uint64_t now)
     if (!n->transport.state_at) node_schedule_tick(n, 0);
     uint64_t deadline = timer_heap_next(&n->timers), wal_at = wal_deadline(n->wal);
     if (wal_at < deadline) deadline = wal_at;
-    if (reads_at < deadline) deadline = reads_at;
+    if (pools_at < deadline) deadline = pools_at;
     if (cache_at < deadline) deadline = cache_at;
     if (!node_is_alone(n) && n->transport.heartbeat_at < deadline)
         deadline = n->transport.heartbeat_at;

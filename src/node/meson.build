@@ -74,6 +74,7 @@ node_sources = files(
   'coordinator/snapshot_lease.c',
   'coordinator/snapshot_stream.c',
   'coordinator/txn_batch.c',
+  'coordinator/txn_pool.c',
   'coordinator/txn_coordinator.c',
   'coordinator/txn_copy.c',
   'coordinator/txn_eval.c',

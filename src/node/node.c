@@ -244,7 +244,7 @@ static struct node *node_alloc(struct io *io, const struct node_config *config)
     list_init(&n->transport.with_output);
     list_init(&n->coordinator.txns);
     list_init(&n->coordinator.publishing);
-    list_init(&n->coordinator.read_pool.waiting);
+    txn_pools_init(n);
     list_init(&n->coordinator.scripts.spares);
     list_init(&n->slice.waiting);
     list_init(&n->coordinator.db_snapshots);

@@ -247,6 +247,7 @@ static void draw_knobs(struct sim *s)
     s->write_ns = PICK(s, 80 * MICROSECOND, 80 * MICROSECOND, MILLISECOND, 8 * MILLISECOND);
     /* Without batches, the overload workload fills the queue of transactions much sooner. */
     c->no_txn_batching = c->txn_queue_ms && s->options.mode != SIM_BATCHES && draw(s, 0, 1);
+    c->loop_seems_busy = hash_mix(s->options.seed ^ 0x62757379) % 2;
     regions_draw_knobs(s);
     s->result->cover.quorum_reads += c->read_mode == NODE_READ_QUORUM;
     s->result->cover.one_node += s->initial_nodes == 1;

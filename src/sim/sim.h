@@ -179,6 +179,7 @@ struct sim_options {
     X(batch_death_lock) X(batch_death_execute) X(batch_death_validate) X(batch_death_commit)       \
     X(batch_death_reply) X(batch_failover_lock) X(batch_failover_execute)                          \
     X(batch_failover_validate) X(batch_failover_commit) X(batch_failover_reply) X(aimed_faults)    \
+    X(batches_of_unrelated_writes) X(batch_skipped_member) \
     X(batches) X(batches_of_reads) X(batch_lost_reply) X(batch_lost_reply_commits)                 \
     X(batch_unknown) X(batch_lost_locks) X(batch_lost_to_rival) X(batch_undeclared_keys)           \
     X(batch_fails_first) X(batch_fails_middle) X(batch_fails_last) X(batch_large_first)            \

@@ -1,8 +1,9 @@
 /* Forms, runs and ends a batch of client requests that commit as one transaction (txn_batch.h).
  *
- * Members join once the head has been evaluated. By then the head holds the contended locks, so the
- * batch takes every request that arrived while the head waited for them, and no member shares that
- * wait. Only unrelated reads join earlier, because their purpose is to share the LOCK requests. */
+ * All members join before the head requests any lock, so that one round locks all their keys. In a
+ * batch of related requests, that round waits for every key. In one of unrelated requests, it waits
+ * only for the keys of the head, and the members whose keys are busy leave. */
+#include "base/array.h"
 #include "base/mem.h"
 #include "node/replica/hot_session.h"
 #include "node/coordinator/txn_coordinator.h"
@@ -10,33 +11,39 @@
 #include "node/core/rtt.h"
 #include "redis/internal/staged_copy.h"
 #include "redis/encoding/change.h"
+#include "shard/lookahead.h"
 
 #define MEMBER_KEYS_MAX   256u
-#define KEYS_MAX          1000u
+#define KEYS_MAX          4000u
 #define ARGS_BYTES_MAX    (1u << 20)
 #define EFFECTS_BYTES_MAX (4u << 20)
-#define ROWS_BYTES_MAX    (32u << 20) /* no member joins a batch that has read more */
+#define REPLY_BYTES_MAX   (32u << 20)
+#define NUMBERED_MAX      255u /* P6: change feeds number the members with one byte */
+#define LOOKAHEADS_MAX    8u
 #define MISSES_MAX        16u         /* round trips of one member for locks and rows */
-#define JOIN_TIME_MAX     (100 * MS)  /* no member joins an older batch */
 #define RUN_TIME_MAX      (1000 * MS) /* no member starts in an older batch */
 #define HEAD_TIME_MIN     (2000 * MS) /* a head with less time until its deadline commits alone */
-/* The batch is dissolved if one round of requests takes longer. Unrelated reads have a short limit,
- * because one locked key delays all of them. */
-#define WAIT_MAX       (1000 * MS)
-#define READS_WAIT_MAX (50 * MS)
+/* The batch is dissolved if one round of requests takes longer. Unrelated requests have a short
+ * limit (P3), with some time for reading each key from a disk. */
+#define WAIT_MAX           (1000 * MS)
+#define UNRELATED_WAIT_MAX (50 * MS)
+#define KEY_WAIT_NS        50000u
 
 struct txn_batch {
     /* The members other than the head, in the order of execution. An entry is NULL if its member
      * has left. The members before `next` have run, and hold their own replies and messages. */
-    struct transaction *member[TXN_BATCH_MEMBERS_MAX - 1];
+    struct transaction **member;
+    uint32_t capacity;
     uint32_t count, next;
     uint32_t misses;     /* round trips of member[next] */
-    uint32_t head_parts; /* groups of the transaction when the head had been evaluated */
+    uint32_t lookaheads; /* see look_ahead */
+    uint32_t head_parts; /* groups of the head's declared keys */
+    uint32_t keys;       /* declared by all members; a shared one counts for each */
+    uint32_t unrelated;  /* members that the pool has added */
     size_t args_bytes, reply_bytes;
     uint64_t formed_at, waiting_since;
-    bool unrelated_reads; /* it was formed from the pool of reads */
-    bool running;         /* the head has been evaluated, and `view` has its writes */
-    bool closed;          /* no more members may join */
+    bool locked;  /* the first round of locks has ended */
+    bool running; /* the head has been evaluated, and `view` has its writes */
     bool has_failed_member;
     struct view view;
     struct buf head_reply;
@@ -91,7 +98,8 @@ struct batch_view txn_batch_view(const struct transaction *t)
         v.step =
             b->running && (b->misses || phase == TXN_EVALUATING) ? BATCH_EXECUTING : BATCH_LOCKING;
     v.positions = 1 + b->count;
-    v.unrelated_reads = b->unrelated_reads;
+    v.unrelated_reads = b->unrelated && t->batching.pool == &t->node->coordinator.pools.reads;
+    v.unrelated_writes = b->unrelated && !v.unrelated_reads;
     return v;
 }
 
@@ -166,6 +174,7 @@ static void batch_free(struct txn_batch *b)
 {
     view_deinit(&b->view);
     buf_deinit(&b->head_reply);
+    mem_free(b->member);
     mem_free(b);
 }
 
@@ -179,7 +188,7 @@ static void disband(struct transaction *t)
 void txn_batch_detach(struct transaction *t)
 {
     struct transaction *head = t->batching.head;
-    txn_read_pool_leave(t);
+    txn_pool_leave(t);
     /* Only a node that stops frees a member before its head. */
     if (head) release(head->batching.batch, index_of(head->batching.batch, t));
     if (!t->batching.batch) return;
@@ -187,7 +196,7 @@ void txn_batch_detach(struct transaction *t)
     disband(t);
 }
 
-bool txn_batch_dissolve(struct transaction *t)
+bool txn_batch_dissolve(struct transaction *t, enum txn_batch_blame blame)
 {
     struct txn_batch *b = t->batching.batch;
     if (t->batching.promoted) limit_role(t, TXN_BATCH_ALONE);
@@ -195,8 +204,12 @@ bool txn_batch_dissolve(struct transaction *t)
     stats_of(t)->dissolved++;
     report(t, BATCH_DISSOLVED, 0);
     limit_role(t, TXN_BATCH_ALONE);
-    for (uint32_t i = 0; i < b->count; i++)
-        if (b->member[i]) limit_role(b->member[i], TXN_BATCH_ALONE);
+    for (uint32_t i = 0; i < b->count && blame != TXN_BLAME_HEAD; i++) {
+        struct transaction *m = b->member[i];
+        if (!m) continue;
+        bool first_wait = blame == TXN_BLAME_WAIT && m->batching.role == TXN_BATCH_ANY;
+        limit_role(m, first_wait ? TXN_BATCH_RELATED : TXN_BATCH_ALONE);
+    }
     disband(t);
     return true;
 }
@@ -222,18 +235,47 @@ static bool is_eligible(const struct transaction *t, enum txn_batch_role role)
     return t->batching.role >= role && !t->r->abandoned && t->r->frontend.purpose == PURPOSE_NONE;
 }
 
-static bool may_join(const struct transaction *t, struct transaction *m)
+bool txn_batch_may_lead(struct transaction *t)
+{
+    if (!is_eligible(t, TXN_BATCH_HEAD_ONLY) || t->eval.long_running || t->stall.locks_first)
+        return false;
+    transaction_plan_keys(t);
+    return t->items <= MEMBER_KEYS_MAX && t->node->now + HEAD_TIME_MIN < t->deadline &&
+           (!txn_queue_is_blocked(t) || MUTANT(batch_takes_blocked_request)); /* P2 */
+}
+
+static bool is_full(const struct transaction *t)
 {
     const struct txn_batch *b = t->batching.batch;
-    if (!is_eligible(m, TXN_BATCH_ANY) || m->stage == TXN_STAGE_MEMBER || m->stall.locks_first ||
-        m->eval.long_running || m->r->db != t->r->db || m->r->follow_epoch != t->r->follow_epoch)
-        return false;
-    if (b && (b->count == TXN_BATCH_MEMBERS_MAX - 1 || (b->unrelated_reads && m->r->writes)))
+    size_t most = node_size_limit(t->node, TXN_BATCH_MEMBERS_MAX);
+    if (most > NUMBERED_MAX && ring_derives_data(&t->node->ring)) most = NUMBERED_MAX;
+    return b && (b->count + 1 >= most || b->keys >= node_size_limit(t->node, KEYS_MAX));
+}
+
+static bool may_join(const struct transaction *t, struct transaction *m, enum txn_batch_role role)
+{
+    const struct txn_batch *b = t->batching.batch;
+    if (!is_eligible(m, role) || m->stage == TXN_STAGE_MEMBER || m->stall.locks_first ||
+        m->eval.long_running || m->r->db != t->r->db || m->r->follow_epoch != t->r->follow_epoch ||
+        is_full(t))
         return false;
     if ((b ? b->args_bytes : t->r->charge.args_bytes) + m->r->charge.args_bytes > ARGS_BYTES_MAX)
         return false;
     transaction_plan_keys(m);
     return m->items <= MEMBER_KEYS_MAX;
+}
+
+static bool has_unrelated(const struct transaction *t)
+{
+    return t->batching.batch && t->batching.batch->unrelated;
+}
+
+/* Unrelated reads must not get the unknown outcome of a write. */
+static bool may_join_as_related(const struct transaction *t, struct transaction *m)
+{
+    if (!has_unrelated(t)) return may_join(t, m, TXN_BATCH_RELATED);
+    return (!m->r->writes || t->batching.pool == &t->node->coordinator.pools.writes) &&
+           may_join(t, m, TXN_BATCH_ANY);
 }
 
 static void join(struct transaction *t, struct transaction *m)
@@ -244,34 +286,31 @@ static void join(struct transaction *t, struct transaction *m)
         b = t->batching.batch = mem_zalloc(sizeof *b);
         b->formed_at = t->node->now;
         b->args_bytes = t->r->charge.args_bytes;
+        b->keys = t->items;
     }
+    ARRAY_RESERVE(b->member, b->capacity, b->count + 1);
     b->member[b->count++] = m;
     b->args_bytes += m->r->charge.args_bytes;
+    b->keys += m->items;
     txn_queue_suspend(m);
-    txn_read_pool_leave(m);
+    txn_pool_leave(m);
     m->batching.head = t;
     transaction_set_stage(m, TXN_STAGE_MEMBER);
 }
 
-/* Adds the member's declared keys to the next round of lock requests. */
-static void plan_member(struct transaction *t, const struct transaction *m)
+bool txn_batch_add_unrelated(struct transaction *t, struct transaction *member)
 {
-    for (uint32_t i = 0; i < m->items; i++) {
-        const struct txn_lock_item *held = transaction_item_of(t, m->item[i].db, m->item[i].key);
-        if (!held || held->mode < m->item[i].mode)
-            transaction_plan_key(t, m->item[i].db, m->item[i].key, (enum lock_mode)m->item[i].mode);
-    }
-    if (m->r->command->flags & CMD_DENYOOM) t->allowed_on_full_disk = false;
+    if (!may_join(t, member, TXN_BATCH_ANY)) return false;
+    join(t, member);
+    t->batching.batch->unrelated++;
+    return true;
 }
 
 /* Returns false if the batch is full, so that no further request needs to be offered. */
-static bool offer(struct transaction *t, struct transaction *m)
+static bool offer_waiter(struct transaction *t, struct transaction *m)
 {
-    if (may_join(t, m) && t->items + m->items <= KEYS_MAX) {
-        join(t, m);
-        plan_member(t, m);
-    }
-    return !t->batching.batch || t->batching.batch->count < TXN_BATCH_MEMBERS_MAX - 1;
+    if (may_join_as_related(t, m)) join(t, m);
+    return !is_full(t);
 }
 
 /* A request whose keys another transaction of this node is using would have had to wait. In a
@@ -279,39 +318,38 @@ static bool offer(struct transaction *t, struct transaction *m)
 static void offer_successor(struct transaction *t, const struct transaction *of)
 {
     struct transaction *next = txn_pipeline_next(of);
-    if (next && may_join(t, next) && txn_queue_keys_are_free(next, t) && txn_growth_admit(next))
-        (void)offer(t, next);
+    if (next && may_join_as_related(t, next) && txn_queue_keys_are_free(next, t) &&
+        txn_growth_admit(next))
+        join(t, next);
 }
 
 /* Takes one more request from each connection in turn, so that a long pipeline does not displace
  * the others. */
-static void gather_pipelines(struct transaction *t)
+static void gather_related(struct transaction *t)
 {
-    offer_successor(t, t);
-    const struct txn_batch *b = t->batching.batch;
-    for (uint32_t i = 0; b && i < b->count; i++)
-        if (b->member[i]) offer_successor(t, b->member[i]);
+    const struct transaction *m = t;
+    for (uint32_t i = 0; m && !is_full(t); i++) {
+        txn_queue_offer_waiters(t, m, offer_waiter);
+        offer_successor(t, m);
+        const struct txn_batch *b = t->batching.batch;
+        m = b && i < b->count ? b->member[i] : NULL;
+    }
 }
 
-/* Adds the requests that wait for the batch's keys or behind its members. Returns true if any
- * joined; the caller must then request their locks. */
-static bool gather(struct transaction *t)
+/* Adds the member's declared keys to the first round of lock requests. */
+static void plan_member(struct transaction *t, const struct transaction *m)
 {
-    uint32_t before = t->batching.batch ? t->batching.batch->count : 0;
-    if (remote_rows_bytes(t->rows) > ROWS_BYTES_MAX) return false;
-    t->round++;
-    txn_queue_offer_waiters(t, offer);
-    gather_pipelines(t);
-    if (!t->batching.batch || t->batching.batch->count == before) return false;
-    (void)txn_queue_defer(t); /* a running batch is never deferred, but owns its new keys */
-    return true;
+    for (uint32_t i = 0; i < m->items; i++)
+        transaction_plan_key(t, m->item[i].db, m->item[i].key, (enum lock_mode)m->item[i].mode);
+    if (m->r->command->flags & CMD_DENYOOM) t->allowed_on_full_disk = false;
 }
 
 static uint64_t round_deadline(const struct transaction *t)
 {
     const struct txn_batch *b = t->batching.batch;
-    return b->waiting_since + (b->unrelated_reads ? READS_WAIT_MAX + node_cluster_allowance(t->node)
-                                                  : WAIT_MAX + node_txn_allowance(t->node));
+    if (!b->unrelated) return b->waiting_since + WAIT_MAX + node_txn_allowance(t->node);
+    return b->waiting_since + UNRELATED_WAIT_MAX + (uint64_t)b->keys * KEY_WAIT_NS +
+           node_cluster_allowance(t->node);
 }
 
 static void start_waiting(struct transaction *t)
@@ -321,29 +359,60 @@ static void start_waiting(struct transaction *t)
     transaction_tick_at(t, round_deadline(t));
 }
 
-bool txn_batch_add_read(struct transaction *t, struct transaction *member)
+bool txn_batch_lock(struct transaction *t)
 {
-    const struct txn_batch *b = t->batching.batch;
-    uint32_t keys = t->items + member->items;
-    for (uint32_t i = 0; b && i < b->count; i++) keys += b->member[i]->items;
-    if (!is_eligible(t, TXN_BATCH_ANY) || t->items > MEMBER_KEYS_MAX || keys > KEYS_MAX ||
-        !may_join(t, member))
-        return false;
-    join(t, member);
-    t->batching.batch->unrelated_reads = t->batching.batch->closed = true;
+    if (t->batching.batch || txn_batch_may_lead(t)) gather_related(t);
+    struct txn_batch *b = t->batching.batch;
+    if (!b) return false;
+    uint32_t head_items = t->items;
+    b->head_parts = t->parts;
+    txn_init_interactive(&t->machine);
+    txn_grow(&t->machine, t->state, t->parts);
+    txn_queue_note_batch(t, 1 + b->count);
+    for (uint32_t i = 0; i < b->count; i++) {
+        plan_member(t, b->member[i]);
+        txn_queue_note_batch(b->member[i], 1 + b->count);
+    }
+    for (uint32_t i = head_items; i < t->items; i++) t->item[i].optional = b->unrelated;
+    start_waiting(t);
+    if (transaction_lock_round(t, 0)) return true;
+    txn_batch_locked(t); /* all members are scripts that declare no key */
+    transaction_evaluate(t);
     return true;
 }
 
-bool txn_batch_lock_reads(struct transaction *t)
+static bool lacks_a_lock(const struct transaction *t, const struct transaction *m)
 {
-    const struct txn_batch *b = t->batching.batch;
-    if (!b) return false;
-    txn_init_interactive(&t->machine);
-    txn_grow(&t->machine, t->state, t->parts);
-    for (uint32_t i = 0; i < b->count; i++) plan_member(t, b->member[i]);
-    gather_pipelines(t);
-    start_waiting(t);
-    return transaction_lock_round(t, 0);
+    for (uint32_t i = 0; i < m->items; i++)
+        if (!transaction_item_of(t, m->item[i].db, m->item[i].key)) return true;
+    return false;
+}
+
+/* P1. The other keys of a member that leaves stay locked until the batch ends. */
+void txn_batch_locked(struct transaction *t)
+{
+    struct txn_batch *b = t->batching.batch;
+    uint32_t skipped = 0;
+    bool any = false;
+    if (!b || b->locked) return;
+    b->locked = true;
+    t->round++;
+    for (uint32_t i = 0; i < t->items; i++) {
+        any |= t->item[i].skipped;
+        t->item[i].optional = false;
+    }
+    for (uint32_t i = 0; any && i < b->count && !MUTANT(batch_runs_skipped_member); i++) {
+        if (!b->member[i] || !lacks_a_lock(t, b->member[i])) continue;
+        report(t, BATCH_MEMBER_SKIPPED, 1 + i);
+        leave(b, i, TXN_BATCH_RELATED);
+        skipped++;
+    }
+    if (b->unrelated) txn_pool_note_conflicts(t, b->unrelated, skipped);
+}
+
+bool txn_batch_may_lock_more(const struct transaction *t)
+{
+    return !txn_batch_is_running(t) || !has_unrelated(t);
 }
 
 /* ---- running ---- */
@@ -413,6 +482,26 @@ static bool must_run_alone(const struct transaction *t, const struct view *v)
                           (page_of(missing).type || staged_copy_is_request(missing)));
 }
 
+/* P4. After a member has missed a row, adds the rows that the later members will miss to its fetch.
+ * Each of them runs on the state before that member, and is undone. */
+static void look_ahead(struct transaction *t)
+{
+    struct txn_batch *b = t->batching.batch;
+    struct view *v = &b->view;
+    struct lookahead l = {0};
+    if (t->eval.needs_locks || b->lookaheads == LOOKAHEADS_MAX || MUTANT(batch_fetches_singly))
+        return;
+    b->lookaheads++;
+    for (uint32_t i = b->next + 1; i < b->count && lookahead_continue(v, &l); i++) {
+        const struct request *r = b->member[i] ? b->member[i]->r : NULL;
+        if (!r || r->command->flags & (CMD_WRAPPER | CMD_SCRIPT | CMD_UNDECLARED_KEYS)) continue;
+        view_rewind(v, t->eval.mark);
+        buf_clear(&t->reply);
+        command_run(r->command, v, &r->args, &(struct reply){&t->reply, r->version});
+    }
+    lookahead_end(v, &l);
+}
+
 /* Runs the next member once. Returns false if the batch now waits for a group, or has ended. */
 static bool run_member(struct transaction *t)
 {
@@ -420,15 +509,17 @@ static bool run_member(struct transaction *t)
     struct transaction *m = b->member[b->next];
     struct view *v = &b->view;
     evaluate_member(t, m);
+    if (v->missed && !must_run_alone(t, v)) look_ahead(t);
     if (v->refused == VIEW_INTERNAL_ERROR) { /* the view cannot be trusted any more */
         transaction_reject(t);
         return false;
     }
     if (must_run_alone(t, v) || (!v->missed && !txn_growth_admit_run(m, v, t->eval.mark.effects))) {
         bool large = v->refused == VIEW_EFFECTS_TOO_LARGE;
+        bool needs_key = v->refused == VIEW_CROSS_GROUP; /* txn_batch_may_lock_more */
         report(t, large ? BATCH_MEMBER_TOO_LARGE : BATCH_MEMBER_TOO_LONG, 1 + b->next);
         view_rewind(v, MUTANT(batch_no_undo) ? view_mark(v) : t->eval.mark); /* B3 */
-        leave(b, b->next, TXN_BATCH_HEAD_ONLY);
+        leave(b, b->next, needs_key && b->unrelated ? TXN_BATCH_RELATED : TXN_BATCH_HEAD_ONLY);
         return true;
     }
     bool missed = v->missed;
@@ -453,8 +544,9 @@ static bool enforce_limits(struct transaction *t)
     struct txn_batch *b = t->batching.batch;
     const struct transaction *m = b->member[b->next];
     if (t->node->now > b->formed_at + RUN_TIME_MAX + node_txn_allowance(t->node) ||
-        !has_room_to_write(t, &b->view)) {
-        b->closed = true;
+        !has_room_to_write(t, &b->view) ||
+        b->reply_bytes > node_size_limit(t->node, REPLY_BYTES_MAX) ||
+        (b->view.changes.notes && 1 + b->next >= NUMBERED_MAX)) { /* a feed has just begun */
         release_from(b, b->next);
     } else if (b->misses > MISSES_MAX || m->r->abandoned) {
         report(t, m->r->abandoned ? BATCH_MEMBER_HUNG_UP : BATCH_MEMBER_TOO_LONG, 1 + b->next);
@@ -462,7 +554,6 @@ static bool enforce_limits(struct transaction *t)
     } else if (txn_pipeline_may_wake(t, m)) {
         leave(b, b->next, TXN_BATCH_ALONE);
     } else if (exceeds_reply_limit(t, m)) {
-        b->closed = true;
         leave(b, b->next, TXN_BATCH_ANY);
     }
     return !b->member[b->next];
@@ -482,22 +573,13 @@ static void commit(struct transaction *t)
     transaction_start_commit(t, &b->view);
 }
 
-/* Returns true if new members need locks, which are then requested. */
-static bool lock_new_members(struct transaction *t)
-{
-    start_waiting(t);
-    return transaction_lock_round(t, 0);
-}
-
 void txn_batch_continue(struct transaction *t)
 {
     struct txn_batch *b = t->batching.batch;
     ASSERT(b->running && t->machine.phase == TXN_EVALUATING); /* B2 */
     for (;;) {
         if (b->next == b->count) {
-            uint64_t join_until = b->formed_at + JOIN_TIME_MAX + node_cluster_allowance(t->node);
-            if (b->closed || t->node->now > join_until || !gather(t)) return commit(t);
-            if (lock_new_members(t)) return;
+            return commit(t);
         } else if (!b->member[b->next] || enforce_limits(t)) {
             advance(t);
         } else if (!budget_available(t->node)) {
@@ -517,26 +599,17 @@ static bool scans_keyspace(const struct transaction *t)
     return false;
 }
 
-/* The members of a large transaction would repeat all its work if one of them aborted the batch. */
-static bool may_be_head(const struct transaction *t, const struct view *v)
-{
-    return is_eligible(t, TXN_BATCH_HEAD_ONLY) && !t->eval.long_running && !t->copy.row.size &&
-           (t->batching.batch || t->items <= MEMBER_KEYS_MAX) && has_room_to_write(t, v) &&
-           t->node->now + HEAD_TIME_MIN < t->deadline && !scans_keyspace(t);
-}
-
 bool txn_batch_extend(struct transaction *t, struct view *v)
 {
-    bool has_members = t->batching.batch;
-    if (!may_be_head(t, v)) {
-        if (has_members) disband(t);
+    struct txn_batch *b = t->batching.batch;
+    if (!b) return false;
+    /* The members of a large transaction would repeat all its work if one of them aborted it. */
+    if (t->r->abandoned || t->eval.long_running || t->copy.row.size || !has_room_to_write(t, v) ||
+        scans_keyspace(t)) {
+        disband(t);
         return false;
     }
-    uint32_t head_parts = t->parts;
-    if (!has_members && !gather(t)) return false;
-    struct txn_batch *b = t->batching.batch;
     b->running = true;
-    b->head_parts = head_parts;
     b->view = *v;
     view_init(v);
     v->colocation = b->view.colocation; /* the node's view must always have the rules */
@@ -545,7 +618,7 @@ bool txn_batch_extend(struct transaction *t, struct view *v)
     buf_move(&b->head_reply, &t->reply);
     buf_move(&t->publishing.messages, &b->view.messages);
     transaction_reset_evaluation(t);
-    if (has_members || !lock_new_members(t)) txn_batch_continue(t);
+    txn_batch_continue(t);
     return true;
 }
 
@@ -557,7 +630,8 @@ static void run_late_members(struct transaction *t)
     struct txn_batch *b = t->batching.batch;
     struct transaction *last = b->member[b->count - 1];
     struct transaction *late = last ? txn_pipeline_next(last) : NULL;
-    if (!MUTANT(batch_late_join) || !late || late->r->writes || !may_join(t, late)) return;
+    if (!MUTANT(batch_late_join) || !late || late->r->writes || !may_join_as_related(t, late))
+        return;
     buf_move(&b->head_reply, &t->reply);
     join(t, late);
     evaluate_member(t, late);
@@ -620,7 +694,7 @@ static void head_tick(struct transaction *t)
     bool evaluating = t->machine.phase == TXN_EVALUATING;
     if (!is_undecided(t) || (evaluating && b->running) || MUTANT(batch_never_dissolves)) return;
     if (t->node->now < due) return transaction_tick_at(t, due);
-    (void)txn_batch_dissolve(t);
+    (void)txn_batch_dissolve(t, evaluating ? TXN_BLAME_HEAD : TXN_BLAME_WAIT);
     /* A head that is still being evaluated has all its locks, and no other member has run. */
     if (!evaluating) abort_and_retry(t);
 }
@@ -634,75 +708,4 @@ void txn_batch_tick(struct transaction *t)
     else if (t->stage == TXN_STAGE_RUNNING && t->machine.phase == TXN_LOCKING &&
              txn_pipeline_is_overdue(t))
         abort_and_retry(t);
-}
-
-/* ---- the pool of reads ----
- *
- * Collects unrelated read-only transactions, so that they share their requests to the groups.
- *
- * A read waits in the pool until the end of the loop iteration, and longer only while
- * TXN_READ_BATCHES recent batches are in flight. An idle node therefore adds no latency, and the
- * batches grow with the load. Unrelated writers are never merged, because one failed group would
- * leave all their outcomes unknown. */
-
-#define RECENT_NS (2 * MS) /* an older batch no longer delays the next one */
-
-static struct txn_read_pool *pool_of(const struct transaction *t)
-{
-    return &t->node->coordinator.read_pool;
-}
-
-static struct transaction *waiter_at(struct list *link)
-{
-    return LIST_OF(link, struct transaction, batching.pool_link);
-}
-
-bool txn_read_pool_enter(struct transaction *t)
-{
-    if (t->stage == TXN_STAGE_POOLED) return true;
-    if (t->batching.role != TXN_BATCH_ANY || t->r->writes || t->tries || !t->items ||
-        txn_queue_is_blocked(t))
-        return false;
-    list_push(&pool_of(t)->waiting, &t->batching.pool_link);
-    transaction_set_stage(t, TXN_STAGE_POOLED);
-    return true;
-}
-
-void txn_read_pool_leave(struct transaction *t)
-{
-    struct txn_read_pool *pool = pool_of(t);
-    list_remove(&t->batching.pool_link);
-    if (t->stage == TXN_STAGE_POOLED) transaction_set_stage(t, TXN_STAGE_WAITING);
-    for (uint32_t i = 0; i < TXN_READ_BATCHES; i++) {
-        if (pool->started[i].head != t) continue;
-        pool->started[i] = (struct txn_read_batch){0};
-        if (!list_empty(&pool->waiting)) /* makes the event loop run another iteration */
-            transaction_tick_at(waiter_at(pool->waiting.next), t->node->now);
-    }
-}
-
-/* Begins the oldest read, with as many of the others as fit. */
-static void start_batch(struct txn_read_pool *pool, struct txn_read_batch *slot)
-{
-    struct transaction *head = waiter_at(pool->waiting.next);
-    txn_read_pool_leave(head);
-    struct list *l = pool->waiting.next;
-    for (uint32_t i = 1; i < TXN_BATCH_MEMBERS_MAX && l != &pool->waiting; i++) {
-        struct transaction *member = waiter_at(l);
-        l = l->next;
-        (void)txn_batch_add_read(head, member);
-    }
-    *slot = (struct txn_read_batch){head, head->node->now + RECENT_NS};
-    transaction_begin(head);
-}
-
-uint64_t txn_read_pool_run(struct node *n)
-{
-    struct txn_read_pool *pool = &n->coordinator.read_pool;
-    uint64_t next = UINT64_MAX;
-    for (uint32_t i = 0; i < TXN_READ_BATCHES && !list_empty(&pool->waiting); i++) {
-        if (n->now >= pool->started[i].recent_until) start_batch(pool, &pool->started[i]);
-        if (pool->started[i].recent_until < next) next = pool->started[i].recent_until;
-    }
-    return list_empty(&pool->waiting) ? UINT64_MAX : next;
 }

@@ -1,14 +1,15 @@
 /* Transaction batching: one cross-group transaction executes several client requests, its members,
  * one after another on one view, and commits once (docs/internals/two-phase-commit.md, which also
- * states the rules B1 to B7). Participants cannot tell a batch from any other transaction.
+ * states the rules B1 to B7 and P1 to P6). Participants cannot tell a batch from any other
+ * transaction.
  *
- * Every request has a struct transaction of its own. The first member, the head, takes the locks
+ * Every request has a struct transaction of its own. The first member, the head, takes all locks
  * and is evaluated as if it were alone. The other members lend it their requests and never begin
  * their own transactions. A batch gives them either their replies, if it commits, or an unknown
  * outcome. In every other case they return to the queue unchanged.
  *
- * - txn_batch.c chooses the members, runs them and ends the batch. It also collects unrelated
- *   read-only requests for a batch.
+ * - txn_pool.c decides when a batch begins, and which unrelated requests share it.
+ * - txn_batch.c adds the related requests, runs the members and ends the batch.
  * - txn_pipeline.c lets one connection have several cross-group requests.
  *
  * All functions run on the event loop thread. */
@@ -19,21 +20,32 @@
 
 struct transaction;
 
-#define TXN_BATCH_MEMBERS_MAX 64u /* including the head */
+#define TXN_BATCH_MEMBERS_MAX 1024u /* including the head */
 
 /* The part that a request may take in batches. It only ever decreases. */
 enum txn_batch_role {
     TXN_BATCH_INELIGIBLE, /* see txn_may_batch */
     TXN_BATCH_ALONE,      /* its batch was dissolved, possibly because of this request */
     TXN_BATCH_HEAD_ONLY,  /* it left a batch because it is too large or too slow */
+    /* It has met a locked key, and shares a batch only with requests that have one of its keys or
+     * its connection. */
+    TXN_BATCH_RELATED,
     TXN_BATCH_ANY
+};
+
+/* The member because of which a batch cannot go on. */
+enum txn_batch_blame {
+    TXN_BLAME_HEAD,
+    TXN_BLAME_WAIT, /* any member, whose key is locked or whose group is slow */
+    TXN_BLAME_ANY,  /* any member, for any other reason */
 };
 
 /* A transaction's relation to batches. All zeroes mean that it always runs alone. */
 struct txn_batching {
     struct txn_batch *batch;  /* the batch of which it is the head, or NULL */
     struct transaction *head; /* the head of the batch that it has joined, or NULL */
-    struct list pool_link;    /* in the node's pool of reads, in TXN_STAGE_POOLED */
+    struct txn_pool *pool;    /* in which it waits, or which has started it; otherwise NULL */
+    struct list pool_link;    /* in that pool, in TXN_STAGE_POOLED */
     uint8_t role;             /* enum txn_batch_role */
     bool committed_batch;     /* it was the head of a batch that has committed */
     /* The request was parsed behind another cross-group request of its connection, and its turn has
@@ -43,8 +55,8 @@ struct txn_batching {
 };
 
 /* ---- txn_batch.c ---- */
-/* Call when the evaluation of `t` on the view `v` has succeeded. Returns false if no request can
- * join `t`; the caller then commits it. Otherwise takes the contents of `v`, which is left empty,
+/* Call when the evaluation of `t` on the view `v` has succeeded. Returns false if `t` has no
+ * members; the caller then commits it. Otherwise takes the contents of `v`, which is left empty,
  * runs the other members and starts the commit, possibly in later steps of the event loop. */
 bool txn_batch_extend(struct transaction *t, struct view *v);
 /* Returns true if `t` is a head that has been evaluated, so that its other members are running or
@@ -52,12 +64,21 @@ bool txn_batch_extend(struct transaction *t, struct view *v);
 bool txn_batch_is_running(const struct transaction *t);
 /* Runs the remaining members of a running batch, after locks, rows or a time slice have arrived. */
 void txn_batch_continue(struct transaction *t);
-/* Makes the read-only request of `member` part of the batch of `t`. Neither may have begun. The
- * member leaves the pool. Returns false, changing nothing, if it does not fit. */
-bool txn_batch_add_read(struct transaction *t, struct transaction *member);
-/* Call after transaction_plan. If txn_batch_add_read has given `t` members, requests the locks of
- * all of them and returns true. */
-bool txn_batch_lock_reads(struct transaction *t);
+/* Returns true if `t` may have members, as far as is known before it has run. */
+bool txn_batch_may_lead(struct transaction *t);
+/* Makes the unrelated request of `member` part of the batch of `t`. Neither may have begun. The
+ * member leaves its pool. Returns false, changing nothing, if it does not fit. */
+bool txn_batch_add_unrelated(struct transaction *t, struct transaction *member);
+/* Call after transaction_plan. Adds the requests that wait for the keys of a member or are
+ * pipelined behind one. Returns false if `t` has no members then. Otherwise requests the locks of
+ * all of them, and returns true. */
+bool txn_batch_lock(struct transaction *t);
+/* Call whenever `t` has received the locks that it has requested. Releases the members whose keys
+ * were skipped. */
+void txn_batch_locked(struct transaction *t);
+/* Returns false if the running member must not wait for a further key, because that would delay
+ * unrelated requests. */
+bool txn_batch_may_lock_more(const struct transaction *t);
 /* Returns the number of requests that the transaction executes, which is 1 without a batch. */
 uint32_t txn_batch_size(const struct transaction *t);
 /* Calls `each` for `t` and for the other members of its batch, if any, in the order of execution.
@@ -70,24 +91,26 @@ typedef void txn_reply_fn(const struct transaction *head, struct transaction *me
 /* Call when `t` has committed or its outcome is unknown. Calls `reply` for `t` itself, and then for
  * the other members, if any, in the order of their execution. Frees their transactions. */
 void txn_batch_finish(struct transaction *t, bool committed, txn_reply_fn *reply);
-/* Call if `t` is about to be aborted for a reason that may concern only one member. All members
- * will then run alone, so that each gets its own error or waits for its own keys. A promoted `t`
- * will return to the router. Returns false if `t` has no batch and is not promoted. Otherwise the
- * caller must retry `t`. */
-bool txn_batch_dissolve(struct transaction *t);
-/* Ends every relation of `t` to a batch or to the pool of reads. If `t` is a head, its members
+/* Call if `t` is about to be aborted for a reason that may concern only one member. `t` and the
+ * blamed members will then run alone or in smaller batches, so that each gets its own error or
+ * waits for its own keys. A promoted `t` will return to the router. Returns false if `t` has no
+ * batch and is not promoted. Otherwise the caller must retry `t`. */
+bool txn_batch_dissolve(struct transaction *t, enum txn_batch_blame blame);
+/* Ends every relation of `t` to a batch or to a pool. If `t` is a head, its members
  * return to the queue, so `t` must not commit anything that they have written. */
 void txn_batch_detach(struct transaction *t);
 /* Call when the timer of a head or a member fires. Enforces the batch's limit on waiting, and the
  * member's deadline and disconnection. Also limits the wait of a promoted `t` without a batch. */
 void txn_batch_tick(struct transaction *t);
 
-/* ---- txn_batch.c: the pool of reads ---- */
-/* Call when `t` may begin. Returns true if it is a read that now waits in the pool instead, at
- * least until the end of this loop iteration. */
-bool txn_read_pool_enter(struct transaction *t);
-/* Removes `t` from the pool, or lets the next batch start if `t` was started from the pool. */
-void txn_read_pool_leave(struct transaction *t);
+/* ---- txn_pool.c ---- */
+/* Call when `t` may begin. Returns true if it now waits in a pool instead, at least until the end
+ * of this loop iteration. */
+bool txn_pool_enter(struct transaction *t);
+/* Removes `t` from its pool, or lets the next batch start if the pool has started `t`. */
+void txn_pool_leave(struct transaction *t);
+/* Reports how many members of the batch of `t` were unrelated, and how many have met a busy key. */
+void txn_pool_note_conflicts(const struct transaction *t, uint32_t unrelated, uint32_t skipped);
 
 /* ---- txn_pipeline.c ---- */
 /* Call for the new transaction of an eligible request. Lets the parser go on to the client's next

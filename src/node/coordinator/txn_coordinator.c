@@ -47,6 +47,7 @@ static void transaction_free(struct transaction *t)
     for (uint32_t i = 0; i < t->parts; i++) {
         struct txn_participant *p = &t->part[i];
         buf_deinit(&p->items);
+        buf_deinit(&p->optional);
         buf_deinit(&p->watches);
         buf_deinit(&p->effects);
         buf_deinit(&p->lo);
@@ -151,6 +152,21 @@ static uint8_t event_for_error(struct transaction *t, struct parsed_reply result
                : TXN_EV_NO;
 }
 
+/* Marks the items of a list in a LOCK reply as skipped or as awaited. Returns false if the list is
+ * malformed. */
+static bool mark_items(struct transaction *t, struct reader *reply, uint64_t flag)
+{
+    struct bytes list = reader_blob(reply);
+    struct reader r = reader_of(list);
+    if (reply->bad || !locks_items_valid(list)) return false;
+    for (struct lock_item named; locks_next_item(&r, &named);) {
+        struct txn_lock_item *item = transaction_item_of(t, named.db, named.key);
+        if (flag == TXN_LOCK_SKIPPED && !(item && item->optional)) return false;
+        if (item) *(flag == TXN_LOCK_SKIPPED ? &item->skipped : &item->awaited) = true;
+    }
+    return true;
+}
+
 /* Parses a LOCK reply: the lock token, the group's time, the newest age, and the rows. Returns
  * false if the reply is malformed. */
 static bool parse_lock_reply(struct transaction *t, struct txn_participant *p,
@@ -161,14 +177,16 @@ static bool parse_lock_reply(struct transaction *t, struct txn_participant *p,
     p->token = reader_u64(&r);
     transaction_stall_on_grant(t);
     uint64_t time = reader_u64(&r);
-    p->locked_ms = (int64_t)(time & ~(TXN_LOCK_FOLLOWING | TXN_LOCK_AWAITED | TXN_LOCK_STANDBY));
-    p->awaited |= (time & TXN_LOCK_AWAITED) != 0;
+    p->locked_ms = (int64_t)(time & ~(TXN_LOCK_FOLLOWING | TXN_LOCK_AWAITED | TXN_LOCK_STANDBY |
+                                      TXN_LOCK_SKIPPED));
     if (time & TXN_LOCK_FOLLOWING && !MUTANT(follow_txn_unchecked))
         t->following |= time & TXN_LOCK_STANDBY ? FOLLOW_STANDBY | 1 : 1;
     uint64_t newest = reader_u64(&r);
     if (p->locked_ms > t->now_ms && !t->eval.keeps_time) t->now_ms = p->locked_ms;
     if (newest > t->node->replicas.txn_clock) t->node->replicas.txn_clock = newest;
     buf_clear(&p->more_rows);
+    if (time & TXN_LOCK_SKIPPED && !mark_items(t, &r, TXN_LOCK_SKIPPED)) return false;
+    if (time & TXN_LOCK_AWAITED && !mark_items(t, &r, TXN_LOCK_AWAITED)) return false;
     /* Only the first result can be a range. */
     for (bool keys = !p->lo.size || !p->hi.size; reader_remaining(&r); keys = true)
         if (!remote_rows_add(t->rows, &r, keys)) return false;
@@ -367,7 +385,9 @@ static void send_lock(struct transaction *t, uint32_t i)
     /* Watched keys are checked with the last batch, when they are locked and can no longer
      * change. */
     if (p->items_requested >= p->items.size) lock.watches = buf_bytes(&p->watches);
+    lock.optional = buf_bytes(&p->optional);
     lock_args_encode(&lock, &storage, arg);
+    buf_deinit(&p->optional);
     send_as(t, i, ++p->request_seq, true, "synod|lock", arg, LOCK_ARGS_COUNT);
 }
 
@@ -577,7 +597,8 @@ static void on_aborted(struct transaction *t)
     struct node *n = t->node;
     SCOPED_BUF text = {0};
     /* the error or the slow group may concern only one member of a batch */
-    if ((t->error.size || t->stall.stalled) && txn_batch_dissolve(t)) {
+    if ((t->error.size || t->stall.stalled) &&
+        txn_batch_dissolve(t, t->error.size ? TXN_BLAME_ANY : TXN_BLAME_WAIT)) {
         buf_clear(&t->error);
         t->stall.stalled = false;
         t->retryable = true;
@@ -636,7 +657,8 @@ void txn_publish_turn(struct node *n)
 
 void transaction_reject(struct transaction *t)
 {
-    if (txn_batch_dissolve(t)) return transaction_retry(t);
+    if (txn_batch_dissolve(t, txn_batch_is_running(t) ? TXN_BLAME_ANY : TXN_BLAME_HEAD))
+        return transaction_retry(t);
     if (t->interactive.session)
         txn_session_aborted(t->interactive.session, reply_parse(buf_bytes(&t->reply)).bytes);
     t->r->failure.refused = true;
@@ -717,6 +739,7 @@ static void on_effect(void *ctx, const struct txn_effect *fx)
     switch (fx->type) {
     case TXN_FX_EVALUATE:
         if (transaction_lock_others(t)) break;
+        txn_batch_locked(t);
         if (t->trace) txn_trace_eval_begin(t);
         transaction_evaluate(t);
         break;
@@ -761,7 +784,7 @@ void transaction_begin(struct transaction *t)
     }
     transaction_plan(t);
     if (t->kind == TXN_KIND_LEADER_SCRIPT && !transaction_may_begin_at_leader(t)) return;
-    if (txn_batch_lock_reads(t) || transaction_lock_stalled_first(t)) return;
+    if (txn_batch_lock(t) || transaction_lock_stalled_first(t)) return;
     if (t->parts) {
         txn_init(&t->machine, t->state, t->parts);
         transaction_event(t, TXN_EV_BEGIN, 0);
@@ -826,7 +849,7 @@ static void begin_if_admitted(struct transaction *t)
     if (admission == TXN_ADMIT_WAIT) return;
     if (admission != TXN_ADMIT_START)
         reject_queued(t, admission);
-    else if (t->r->abandoned || !txn_read_pool_enter(t))
+    else if (t->r->abandoned || !txn_pool_enter(t))
         transaction_begin(t);
 }
 

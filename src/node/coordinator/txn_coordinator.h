@@ -38,6 +38,9 @@ struct txn_lock_item {
     uint32_t used_in;   /* number of the last evaluation that accessed this key */
     uint32_t hash_next; /* in txn_item_index.by_hash: the next item's index plus 1, or 0 */
     bool owned;         /* `key` is a private copy, which is freed with the transaction */
+    bool optional;      /* its leader may skip it (lock_args.h) */
+    bool skipped;       /* it is not held, and transaction_item_of no longer finds it */
+    bool awaited;       /* a client was blocked on the key when it was locked */
 };
 
 /* Finds a transaction's lock items without searching them all (txn_plan.c). */
@@ -71,8 +74,8 @@ struct txn_participant {
      * group (enum txn_effect_type). It is kept so that the request can be resent. */
     uint8_t last_effect;
     bool commit, resend;
-    bool awaited; /* a client was blocked on one of the keys when they were locked */
     struct buf items, watches, effects;
+    struct buf optional; /* the optional lock items of the next LOCK */
     /* The number of bytes of this group's encoded list of keys to lock that have been sent so far.
      * A long list is sent in several LOCK requests. */
     size_t items_requested;

@@ -327,8 +327,9 @@ static bool touch(void *ctx, struct view *v, struct bytes key, bool writes)
         return true;
     }
     const struct group *only = t->eval.at_leader.group;
-    if (only && (t->node->slot_group[node_slot(t->node, key)] != only->id ||
-                 leader_order_is_outgrown(t->r, only))) {
+    if (!txn_batch_may_lock_more(t) ||
+        (only && (t->node->slot_group[node_slot(t->node, key)] != only->id ||
+                  leader_order_is_outgrown(t->r, only)))) {
         view_refuse(v, VIEW_CROSS_GROUP);
         return false;
     }
@@ -419,8 +420,9 @@ void transaction_start_commit(struct transaction *t, const struct view *v)
         return transaction_reject_with(t, ERR_OVERTAKEN);
     if (t->node->hooks.router->abandoned(t->r) && !MUTANT(block_in_txn))
         return transaction_reject_with(t, ERR_CLIENT_DISCONNECTED);
-    /* The successor's LOCK travels while this transaction commits. */
-    txn_queue_leave_evaluated(t, txn_batch_size(t));
+    /* The successor's LOCK travels while this transaction commits. The successor of a batch waits
+     * for its reply instead, and so takes more requests with it. */
+    if (!t->batching.batch) txn_queue_leave(t);
     if (t->kind == TXN_KIND_INTERACTIVE || t->undeclared_keys) transaction_put_all_items(t);
     if (!split_effects(t, v)) {
         t->retryable = true;

@@ -27,12 +27,13 @@ struct batch_view {
     uint64_t groups; /* one bit for each participating group with an id below 64 */
     enum batch_step step;
     uint32_t positions; /* number of requests that have joined, including those that left again */
-    bool unrelated_reads;
+    bool unrelated_reads, unrelated_writes;
 };
 
 enum batch_event_type {
     /* These events concern the member at `position`. */
     BATCH_MEMBER_RAN,
+    BATCH_MEMBER_SKIPPED,   /* one of its keys was busy */
     BATCH_MEMBER_NEEDS_KEY, /* it accessed an undeclared key */
     BATCH_MEMBER_TOO_LARGE, /* it leaves because it writes too much */
     BATCH_MEMBER_TOO_LONG,  /* it leaves because it runs too long or misses too often */

@@ -46,7 +46,7 @@ bool txn_pipeline_is_overdue(struct transaction *t)
 /* A promoted request that runs alone is cheaper at its leader, where it also has larger limits. */
 static bool gains_from_batch(struct transaction *t)
 {
-    return t->batching.role == TXN_BATCH_ANY && t->r->charge.args_bytes <= PROMOTED_BYTES_MAX &&
+    return t->batching.role >= TXN_BATCH_RELATED && t->r->charge.args_bytes <= PROMOTED_BYTES_MAX &&
            txn_pipeline_next(t) && !txn_pipeline_is_overdue(t);
 }
 
@@ -75,8 +75,7 @@ bool txn_pipeline_may_wake(const struct transaction *t, const struct transaction
     for (uint32_t i = 0; i < member->items; i++) {
         const struct txn_lock_item *held =
             transaction_item_of(t, member->item[i].db, member->item[i].key);
-        if (member->item[i].mode == LOCK_EXCLUSIVE && held && t->part[held->part].awaited)
-            return true;
+        if (member->item[i].mode == LOCK_EXCLUSIVE && held && held->awaited) return true;
     }
     return false;
 }

@@ -115,7 +115,8 @@ struct txn_lock_item *transaction_item_of(const struct transaction *t, uint8_t d
         return &t->item[i];
     if (!t->item_index.by_hash.count) return NULL;
     i = (uint32_t)(uintptr_t)map_get(&t->item_index.by_hash, hash64_numbered(key, db));
-    while (i && key_order(&t->item[i - 1], db, key)) i = t->item[i - 1].hash_next;
+    while (i && (t->item[i - 1].skipped || key_order(&t->item[i - 1], db, key)))
+        i = t->item[i - 1].hash_next;
     return i ? &t->item[i - 1] : NULL;
 }
 
@@ -297,7 +298,10 @@ void transaction_plan_tokens(struct transaction *t)
 
 static void put_item(struct transaction *t, const struct txn_lock_item *item)
 {
-    locks_put_item(&t->part[item->part].items, (enum lock_mode)item->mode, item->db, item->key);
+    struct txn_participant *p = &t->part[item->part];
+    if (item->skipped && !MUTANT(prepare_lists_skipped_key)) return; /* P1 */
+    locks_put_item(item->optional ? &p->optional : &p->items, (enum lock_mode)item->mode, item->db,
+                   item->key);
 }
 
 void transaction_put_items(struct transaction *t, uint32_t i)

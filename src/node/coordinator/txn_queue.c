@@ -8,8 +8,8 @@
 
 #define KEYS_MAX               1024u /* per transaction; further keys bypass the queue */
 #define DEFERRALS_MAX          3u    /* restarts of one request for undeclared keys */
-#define OFFERS_MAX             256u  /* waiters that a batch examines at a time */
-#define SMOOTHING              32    /* samples in the moving average of service_ns */
+#define OFFERS_MAX             TXN_BATCH_MEMBERS_MAX /* waiters that a batch examines for one member */
+#define SMOOTHING              32 /* samples in the moving average of service_ns */
 #define OUTLIER_FACTOR         4u
 #define RUN_TIME_MIN           (50 * MS) /* a transaction starts only with this much time left */
 #define RUN_TIME_MAX           (3000 * MS)
@@ -300,10 +300,9 @@ static void release_all(struct queue_entry *e, bool progress)
     for (uint32_t i = 0; i < e->keys; i++) release(e, &e->key[i], progress);
 }
 
-void txn_queue_leave_evaluated(struct transaction *t, uint32_t requests)
+void txn_queue_note_batch(struct transaction *t, uint32_t requests)
 {
     if (t->queued) t->queued->requests = requests;
-    txn_queue_leave(t);
 }
 
 void txn_queue_leave(struct transaction *t)
@@ -419,7 +418,10 @@ enum txn_admission txn_queue_admit(struct transaction *t)
     if (!t->queued && (!t->r->client || t->r->command->blocks_on)) return TXN_ADMIT_START;
     if (!t->queued) enter(t);
     struct queue_entry *e = t->queued;
-    if (e->state == ENTRY_SUSPENDED) place(e, false);
+    if (e->state == ENTRY_SUSPENDED) {
+        release_all(e, false);
+        place(e, false);
+    }
     uint64_t refuse_at = t->began_at + n->config.txn_queue_ms * MS / REFUSAL_DELAY_DIVISOR;
     switch (e->state) {
     case ENTRY_WAITING: return n->now > t->deadline ? refusal_of(e) : TXN_ADMIT_WAIT;
@@ -487,28 +489,18 @@ void txn_queue_move(struct transaction *from, struct transaction *to)
 
 /* ---- batches ---- */
 
-/* A key that the batch owns may still be marked from the wait that has just ended. */
-static bool has_other_blocked_key(const struct queue_entry *e, const struct transaction *batch)
+void txn_queue_offer_waiters(struct transaction *head, const struct transaction *owner,
+                             bool (*offer)(struct transaction *head, struct transaction *waiter))
 {
-    for (uint32_t i = 0; i < e->keys; i++) {
-        const struct key_queue *q = queue_of(e, &e->key[i]);
-        if (is_blocked(e, &e->key[i]) && !(q && q->owner == batch->queued)) return true;
-    }
-    return false;
-}
-
-void txn_queue_offer_waiters(struct transaction *t,
-                             bool (*offer)(struct transaction *t, struct transaction *waiter))
-{
-    const struct queue_entry *e = t->queued;
+    const struct queue_entry *e = owner->queued;
     uint32_t visits = OFFERS_MAX;
     for (uint32_t i = 0; e && i < e->keys && queues_of(e)->waiting; i++) {
         struct key_queue *q = e->key[i].writes ? queue_of(e, &e->key[i]) : NULL;
         if (!q || q->owner != e) continue;
         LIST_FOR_EACH_SAFE (struct queue_entry, waiter, &q->waiting, link) {
             if (!visits--) return;
-            if (waiter->t->r->abandoned || has_other_blocked_key(waiter, t)) continue;
-            if (!offer(t, waiter->t)) return;
+            if (waiter->t->r->abandoned || has_blocked_key(waiter)) continue;
+            if (!offer(head, waiter->t)) return;
         }
     }
 }
@@ -516,18 +508,25 @@ void txn_queue_offer_waiters(struct transaction *t,
 void txn_queue_suspend(struct transaction *t)
 {
     struct queue_entry *e = t->queued;
-    if (!e) return;
-    if (e->queue) unlink_waiter(e);
+    if (!e || !e->queue) return;
+    unlink_waiter(e);
     e->state = ENTRY_SUSPENDED;
+    own_free_keys(e);
 }
 
-bool txn_queue_keys_are_free(const struct transaction *t, const struct transaction *except)
+bool txn_queue_has_waited(const struct transaction *t)
 {
-    const struct queue_entry *e = except->queued;
+    return t->queued && t->queued->arrival;
+}
+
+bool txn_queue_keys_are_free(const struct transaction *t, const struct transaction *head)
+{
+    const struct queue_entry *e = head->queued;
     for (uint32_t i = 0; e && i < t->items; i++) {
         struct queue_key k = key_of(t->node, &t->item[i]);
         const struct key_queue *q = queue_of(e, &k);
-        if (q ? q->owner != e : lacks_leader(e, &k)) return false;
+        if (q ? q->owner != e && q->owner->t->batching.head != head : lacks_leader(e, &k))
+            return false;
     }
     return true;
 }

@@ -62,22 +62,25 @@ void txn_queue_move(struct transaction *from, struct transaction *to);
  * that wait for its keys start in a later step of the event loop. Does nothing if the transaction
  * is not in the queue. */
 void txn_queue_leave(struct transaction *t);
-/* Like txn_queue_leave, for a transaction that has evaluated `requests` requests as a batch. */
-void txn_queue_leave_evaluated(struct transaction *t, uint32_t requests);
+/* Records that the transaction serves `requests` requests at once, as a member of a batch. */
+void txn_queue_note_batch(struct transaction *t, uint32_t requests);
 
-/* Calls `offer` for the transactions that wait for the keys of `t`, oldest first in each FIFO,
+/* Calls `offer` for the transactions that wait for the keys of `owner`, oldest first in each FIFO,
  * until it returns false. Omits those that have a blocked key or whose client has given up. The
  * callback may call txn_queue_suspend for the waiter. */
-void txn_queue_offer_waiters(struct transaction *t,
-                             bool (*offer)(struct transaction *t, struct transaction *waiter));
+void txn_queue_offer_waiters(struct transaction *head, const struct transaction *owner,
+                             bool (*offer)(struct transaction *head, struct transaction *waiter));
 
-/* Takes a transaction that joins a batch out of its FIFO, if it is in one. If the batch does not
- * commit, txn_queue_admit queues the transaction again with its old rank. */
+/* Takes a transaction that joins a batch out of its FIFO, if it is in one, and lets it own its free
+ * keys. If the batch does not commit, txn_queue_admit queues it again with its old rank. */
 void txn_queue_suspend(struct transaction *t);
 
-/* Returns true if none of the keys that transaction_plan_keys has listed for `t` is blocked or has
- * an owner other than `except`. */
-bool txn_queue_keys_are_free(const struct transaction *t, const struct transaction *except);
+/* Returns true if the transaction has had to wait for a key, which is therefore contended. */
+bool txn_queue_has_waited(const struct transaction *t);
+
+/* Returns true if none of the keys that transaction_plan_keys has listed for `t` lacks a leader or
+ * has an owner outside the batch of `head`. */
+bool txn_queue_keys_are_free(const struct transaction *t, const struct transaction *head);
 
 /* Returns the owner of the key for which `t` waits. Requires TXN_STAGE_QUEUED. */
 const struct transaction *txn_queue_ahead(const struct transaction *t);

@@ -33,7 +33,7 @@ static void check_invariants(const struct transaction *t)
     ASSERT((t->stage == TXN_STAGE_MEMBER) == (t->batching.head != NULL));
     switch (t->stage) {
     case TXN_STAGE_QUEUED: ASSERT(t->queued); break;
-    case TXN_STAGE_POOLED: ASSERT(!t->r->writes && !list_empty(&t->batching.pool_link)); break;
+    case TXN_STAGE_POOLED: ASSERT(t->batching.pool && !list_empty(&t->batching.pool_link)); break;
     case TXN_STAGE_MEMBER: ASSERT(!t->batching.batch && list_empty(&t->batching.pool_link)); break;
     }
 }

@@ -29,7 +29,7 @@ enum txn_stage {
     /* It waits for its turn on the connection, a back-off, back-pressure, or a script's stack. */
     TXN_STAGE_WAITING,
     TXN_STAGE_QUEUED,  /* behind another transaction of this node with its key (txn_queue.h) */
-    TXN_STAGE_POOLED,  /* a read that waits to share its requests with other reads (txn_batch.c) */
+    TXN_STAGE_POOLED,  /* it waits to share a batch with other requests (txn_pool.c) */
     TXN_STAGE_MEMBER,  /* another transaction executes its request in a batch (txn_batch.h) */
     TXN_STAGE_RUNNING, /* it locks, evaluates, commits or aborts */
     TXN_STAGE_OVER,    /* it is freed once its last request to a group has been answered */

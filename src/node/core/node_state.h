@@ -95,14 +95,22 @@ struct txn_batch_stats {         /* counters of transaction batching (coordinato
     uint64_t failed;             /* runs of a member other than the head that produced an error */
 };
 
-#define TXN_READ_BATCHES 2
+#define TXN_POOL_BATCHES 2
 
-struct txn_read_pool { /* read-only transactions that wait for a batch (txn_batch.c) */
+struct txn_pool { /* transactions that wait for a batch (txn_pool.c) */
     struct list waiting;
-    struct txn_read_batch {
+    uint32_t count;
+    uint32_t unrelated_max; /* that join the head of the next batch; at least 1 */
+    struct txn_pool_batch {
         const struct transaction *head; /* NULL: none */
         uint64_t recent_until;
-    } started[TXN_READ_BATCHES];
+    } started[TXN_POOL_BATCHES];
+};
+
+struct txn_pools {
+    struct txn_pool reads, writes;
+    uint64_t measured_at, busy_ns; /* io_loop_stats.busy_ns at that time */
+    bool is_busy;
 };
 
 struct time_slice {  /* the time allowance of the current phase of an iteration (time_slice.c) */

@@ -99,6 +99,27 @@ bool lock_order_admits_locks(struct group *g, const struct lock_request *request
     return lock_order_retry(g, *claim);
 }
 
+/* P1: an optional lock passes no older claim. */
+static bool take_if_free(struct group *g, struct lock_request request, struct bytes items)
+{
+    request.items = items;
+    if (locks_any_conflict(&g->locks, &request)) return false;
+    if (lock_queue_find_blocker(&g->lock_queue, &g->locks, &request, g->node->now) &&
+        !MUTANT(optional_lock_passes_claim))
+        return false;
+    return locks_take(&g->locks, request.id, request.start, items, g->node->now) == LOCKS_TAKEN;
+}
+
+void lock_order_take_free(struct group *g, const struct lock_owner *o, struct bytes items)
+{
+    struct lock_request request = {o->id, o->start, .acquires = true};
+    struct reader r = reader_of(items);
+    struct lock_item item;
+    if (take_if_free(g, request, items)) return;
+    for (const uint8_t *at = r.at; locks_next_item(&r, &item); at = r.at)
+        (void)take_if_free(g, request, bytes_of(at, (size_t)(r.at - at)));
+}
+
 /* A command of one group is younger than every transaction that the group has seen. It therefore
  * waits for the present owners, and transactions that begin later wait for it. */
 static struct lock_claim *command_claim(struct group *g, const struct command *cmd,

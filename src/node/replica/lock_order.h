@@ -15,6 +15,9 @@
  * *claim is set to its place. If *claim is already set, the request stored there is used. */
 bool lock_order_admits_locks(struct group *g, const struct lock_request *request,
                              struct lock_claim **claim);
+/* Gives an open transaction those of the locks in `items` that it can have without waiting and
+ * without aborting another. */
+void lock_order_take_free(struct group *g, const struct lock_owner *o, struct bytes items);
 /* Retries a request that waits in the queue for key locks. Returns true if it may now proceed, and
  * then aborts the transactions that hold conflicting locks. */
 bool lock_order_retry(struct group *g, struct lock_claim *claim);

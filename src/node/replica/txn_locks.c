@@ -179,6 +179,8 @@ static bool lock_in_order(struct group *g, const struct command *cmd, const stru
         !txn_admits(&g->node->identity.colocation, &g->locks, cmd, a, 0, g->node->now))
         return false;
     if (claim) lock_order_granted(claim);
+    if (lock->optional.size && txn_lock_request(&g->locks, lock, &request))
+        lock_order_take_free(g, locks_find(&g->locks, lock->id), lock->optional);
     group_mark_active(g);
     return true;
 }
@@ -201,7 +203,8 @@ static bool lock_may_run(struct group *g, const struct command *cmd, const struc
                          uint64_t arrived_at, struct lock_claim **claim)
 {
     struct lock_args lock = lock_args_decode(a);
-    if (!lock.id.coordinator || !items_are_here(g, lock.items)) return true; /* it is rejected */
+    if (!lock.id.coordinator || !items_are_here(g, lock.items) || !items_are_here(g, lock.optional))
+        return true; /* it is rejected */
     if (lock.page.traits & PAGE_QUERIES) before_search(g, lock.start);
     if (is_paused(g, lock.start, lock.page.traits & PAGE_QUERIES) &&
         !locks_find(&g->locks, lock.id))

@@ -556,7 +556,7 @@ static bool is_for_client(const struct request *r)
     if (cmd->flags & CMD_WRAPPER) return true;
     if (cmd->kind == CMD_IS_LOCK) {
         struct lock_args lock = lock_args_decode(&r->args);
-        return lock.lo.size || lock.items.size;
+        return lock.lo.size || lock.items.size || lock.optional.size;
     }
     return !(cmd->flags & (CMD_INTERNAL | CMD_GROUP)) && budget_applies_to(cmd);
 }

@@ -17,6 +17,7 @@ struct lock_args lock_args_decode(const struct cmd_args *a)
     lock.start = reader_u64(&start);
     lock.purpose = reader_u8(&start);
     lock.token = reader_u64(&token);
+    lock.optional = reader_take(&token, reader_remaining(&token));
     lock.reverse = reader_u64(&reverse) != 0;
     lock.more_rows = reader_take(&reverse, reader_remaining(&reverse));
     return lock;
@@ -31,6 +32,7 @@ void lock_args_encode(const struct lock_args *lock, struct buf *storage,
     if (lock->purpose) buf_u8(storage, lock->purpose);
     size_t token_at = storage->size;
     buf_u64(storage, lock->token);
+    buf_append_bytes(storage, lock->optional);
     size_t reverse_at = storage->size;
     buf_u64(storage, lock->reverse);
     buf_append_bytes(storage, lock->more_rows);
@@ -47,7 +49,8 @@ void lock_args_encode(const struct lock_args *lock, struct buf *storage,
 
 bool lock_args_each_item(const struct lock_args *lock, lock_item_fn *each, void *ctx)
 {
-    if (!locks_items_valid(lock->items)) return false;
+    if (!locks_items_valid(lock->items) || !locks_items_valid(lock->optional)) return false;
     locks_items(lock->items, each, ctx);
+    locks_items(lock->optional, each, ctx);
     return true;
 }

@@ -2,10 +2,11 @@
  *
  *   SYNOD LOCK txn start token lo hi reverse watches items
  *
- * A LOCK takes the locks in `items`, checks `watches`, and then reads one of three things:
+ * A LOCK takes the locks in `items`, and those in `optional` that are free. It checks `watches`,
+ * and then reads one of three things:
  *
- * - If `lo` is empty: the meta row of each item's key. Without items, it only renews the
- *   transaction's existing locks, so that they do not time out.
+ * - If `lo` is empty: the meta row of each key that it has locked. Without items, it only renews
+ * the transaction's existing locks, so that they do not time out.
  * - If `lo` is a page (page.h): that part of a scan, a flush or a search. The router and the
  *   coordinator know a page only by its traits (lock_traits), such as PAGE_SCANS for all keys.
  * - Otherwise: the rows [lo, hi), or only the row `lo` if `hi` is empty, and then `more_rows`.
@@ -37,8 +38,11 @@ struct lock_args {
     /* Further storage keys, which follow `reverse` as blobs. They are hints (shard/lookahead.h), so
      * their rows are read only while the reply is small. */
     struct bytes more_rows;
-    struct bytes watches;     /* as in redis/command/multi.h */
-    struct bytes items;       /* lock items (shard/lock_table.h); see lock_args_each_item */
+    struct bytes watches; /* as in redis/command/multi.h */
+    struct bytes items;   /* lock items (shard/lock_table.h); see lock_args_each_item */
+    /* Further lock items, which follow `token`. The LOCK never waits for one of them and never
+     * aborts its owner, but skips it. */
+    struct bytes optional;
     struct page_request page; /* page_of(lo); lock_args_encode ignores it */
 };
 
@@ -47,7 +51,8 @@ struct lock_args lock_args_decode(const struct cmd_args *a);
 /* Fills in `arg`, whose bytes are borrowed from `lock` and from the empty buffer `storage`. */
 void lock_args_encode(const struct lock_args *lock, struct buf *storage,
                       struct bytes arg[LOCK_ARGS_COUNT]);
-/* Calls `each` for every lock item. Returns false, without any call, if they are malformed. */
+/* Calls `each` for every lock item, optional or not. Returns false, without any call, if they are
+ * malformed. */
 bool lock_args_each_item(const struct lock_args *lock, lock_item_fn *each, void *ctx);
 
 /* Returns the enum page_trait bits of the page that the command requests. They are 0 for a LOCK of

@@ -246,23 +246,49 @@ static bool read_rows(struct view *v, const struct lock_args *lock, struct buf *
     return !v->missed;
 }
 
-struct waiter_search {
-    const struct wait_table *waits;
-    bool found;
+/* The items of a LOCK, by what its reply says about them. */
+struct lock_outcome {
+    const struct view *v;
+    struct txn_id id;
+    struct buf taken; /* the optional ones only */
+    struct buf skipped, awaited;
 };
 
-static void search_waiter(void *ctx, struct lock_item item)
+static void note_awaited(void *ctx, struct lock_item item)
 {
-    struct waiter_search *s = ctx;
-    s->found |= item.mode == LOCK_EXCLUSIVE && waits_has_key(s->waits, item.db, item.key);
+    struct lock_outcome *s = ctx;
+    if (item.mode == LOCK_EXCLUSIVE && waits_has_key(s->v->leader.waits, item.db, item.key))
+        locks_put_item(&s->awaited, item.mode, item.db, item.key);
 }
 
-static uint64_t lock_flags(const struct view *v, struct bytes items)
+static void note_optional(void *ctx, struct lock_item item)
 {
-    struct waiter_search s = {v->leader.waits, false};
-    if (s.waits && s.waits->count) locks_items(items, search_waiter, &s);
-    return (view_is_following(v) ? TXN_LOCK_FOLLOWING : 0) | (s.found ? TXN_LOCK_AWAITED : 0) |
-           (v->follow.epoch & FOLLOW_STANDBY ? TXN_LOCK_STANDBY : 0);
+    struct lock_outcome *s = ctx;
+    bool held = locks_has(s->v->leader.locks, s->id, item);
+    locks_put_item(held ? &s->taken : &s->skipped, item.mode, item.db, item.key);
+}
+
+/* Appends everything that precedes the rows. Returns the optional items that were taken. */
+static struct buf put_lock_head(const struct view *v, const struct lock_owner *o,
+                                const struct lock_args *lock, struct buf *out)
+{
+    struct lock_outcome s = {v, o->id};
+    locks_items(lock->optional, note_optional, &s);
+    if (v->leader.waits && v->leader.waits->count) {
+        locks_items(lock->items, note_awaited, &s);
+        locks_items(buf_bytes(&s.taken), note_awaited, &s);
+    }
+    buf_u64(out, o->token);
+    buf_u64(out, (uint64_t)v->now_ms | (view_is_following(v) ? TXN_LOCK_FOLLOWING : 0) |
+                     (v->follow.epoch & FOLLOW_STANDBY ? TXN_LOCK_STANDBY : 0) |
+                     (s.skipped.size ? TXN_LOCK_SKIPPED : 0) |
+                     (s.awaited.size ? TXN_LOCK_AWAITED : 0));
+    buf_u64(out, v->leader.locks->newest);
+    if (s.skipped.size) buf_blob(out, buf_bytes(&s.skipped));
+    if (s.awaited.size) buf_blob(out, buf_bytes(&s.awaited));
+    buf_deinit(&s.skipped);
+    buf_deinit(&s.awaited);
+    return s.taken;
 }
 
 static void refuse_key_lock(void *view, struct lock_item item)
@@ -306,8 +332,9 @@ void txn_lock(struct view *v, const struct cmd_args *a, struct reply *out)
     SCOPED_BUF payload = {0};
     struct reading r = {v, &payload, false};
     if (!has_lock_for(o, &lock)) return reply_lost(v, lock.token, out);
-    if (!locks_items_valid(lock.items)) return reply_error(out, ERR_BAD);
-    if (follow_is_loading(v)) locks_items(lock.items, refuse_key_lock, v);
+    if (!locks_items_valid(lock.items) || !locks_items_valid(lock.optional))
+        return reply_error(out, ERR_BAD);
+    if (follow_is_loading(v)) (void)lock_args_each_item(&lock, refuse_key_lock, v);
     if (v->refused) return;
     if (!o->since_ms) o->since_ms = v->now_ms;
     v->locking = true;
@@ -315,15 +342,15 @@ void txn_lock(struct view *v, const struct cmd_args *a, struct reply *out)
         if (!v->missed) reply_nil(out);
         return;
     }
-    buf_u64(&payload, o->token);
-    buf_u64(&payload, (uint64_t)v->now_ms | lock_flags(v, lock.items));
-    buf_u64(&payload, v->leader.locks->newest);
-    if (lock.page.type)
+    SCOPED_BUF taken = put_lock_head(v, o, &lock, &payload);
+    if (lock.page.type) {
         r.failed = !lock.page.type->build(v, o, lock.lo, &payload);
-    else if (lock.lo.size)
+    } else if (lock.lo.size) {
         r.failed = !read_rows(v, &lock, &payload);
-    else
+    } else {
         locks_items(lock.items, read_item, &r);
+        locks_items(buf_bytes(&taken), read_item, &r);
+    }
     if (v->lifetime.until_ms < o->live_until_ms) o->live_until_ms = v->lifetime.until_ms;
     if (!r.failed) reply_bulk(out, buf_bytes(&payload));
     buf_deinit(&r.meta);
@@ -758,7 +785,7 @@ struct lock_wait txn_blocking_key(const struct lock_table *l, const struct comma
         if (locks_find(l, lock.id)) return b.found;
         b.waiter = LOCK_WAITER_TXN;
         b.start = lock.start;
-        (void)lock_args_each_item(&lock, note_item, &b);
+        if (locks_items_valid(lock.items)) locks_items(lock.items, note_item, &b);
     } else if (!(c->flags & CMD_SYSTEM) && c->fanout == CMD_FANOUT_NONE) {
         txn_keys(c, a, db, note_item, &b);
     }

@@ -100,14 +100,21 @@ static bool has_rival(const struct member *m, const struct batch_view *own)
     return false;
 }
 
+/* The positions from 63 on share one bit. */
+static uint64_t position_bit(uint32_t position)
+{
+    return 1ull << (position < 63 ? position : 63);
+}
+
 /* These cases count only if the other members commit. A head that is too large never has members,
  * so the first position that can be too large is 1. */
 static void count_commit(struct sim_cover *c, const struct batch_notes *notes,
                          const struct batch_view *batch)
 {
-    uint64_t last = 1ull << (batch->positions - 1);
+    uint64_t last = position_bit(batch->positions - 1);
     c->batches++;
     c->batches_of_reads += batch->unrelated_reads;
+    c->batches_of_unrelated_writes += batch->unrelated_writes;
     c->batch_fails_first += notes->failed & 1;
     c->batch_fails_middle += (notes->failed & ~(last | 1)) != 0;
     c->batch_fails_last += (notes->failed & last) != 0;
@@ -125,7 +132,7 @@ static void note_member(struct batch_notes *notes, const struct batch_event *eve
 {
     if (!event->position) notes->head_user_id = event->user_id;
     notes->mixed_users |= event->user_id != notes->head_user_id;
-    notes->failed |= (uint64_t)event->failed << event->position;
+    if (event->failed) notes->failed |= position_bit(event->position);
     notes->found_expired |= event->found_expired && event->position;
 }
 
@@ -139,7 +146,8 @@ void batch_cases_on_event(void *ctx, const struct batch_event *event)
     switch (event->type) {
     case BATCH_MEMBER_RAN: note_member(notes, event); break;
     case BATCH_MEMBER_NEEDS_KEY: notes->needs_key = true; break;
-    case BATCH_MEMBER_TOO_LARGE: notes->too_large |= 1ull << event->position; break;
+    case BATCH_MEMBER_TOO_LARGE: notes->too_large |= position_bit(event->position); break;
+    case BATCH_MEMBER_SKIPPED: c->batch_skipped_member++; break;
     case BATCH_MEMBER_TOO_LONG: notes->too_long = true; break;
     case BATCH_MEMBER_HUNG_UP: count_once(true, &notes->hung_up, &c->batch_hang_up); break;
     case BATCH_MEETS_KILL: c->batch_meets_kill++; break;

@@ -194,7 +194,7 @@ static void io_wake_sim(struct io *io)
 
 static void io_loop_stats_sim(struct io *io, struct io_loop_stats *out)
 {
-    if (out) out->cpu_ns = host_of(io)->cpu_ns;
+    if (out) out->cpu_ns = out->busy_ns = host_of(io)->cpu_ns;
 }
 
 const struct io_ops world_ops = {
