@@ -18,7 +18,7 @@
 /* The modes general and search add these features to a further quarter of its runs. */
 #define OFTEN_IN_GENERAL                                                                           \
     (1u << SIM_WITH_RESHAPE | 1u << SIM_WITH_NO_FAULTS | 1u << SIM_WITH_PROFILES |                 \
-     1u << SIM_WITH_FEEDS | 1u << SIM_WITH_ORDER)
+     1u << SIM_WITH_FEEDS)
 
 static const struct {
     const char *name;
@@ -40,7 +40,7 @@ static const struct {
     [SIM_WITH_NO_FAULTS] = {"no-faults", 5, MODE(CALM),
                             ~(MODE(SWARM) | MODE(GENERAL) | MODE(SEARCH) | MODE(LARGE) |
                               MODE(REGIONS))},
-    [SIM_WITH_ORDER] = {"ordered-pipelines", 5, 0, FOCUSED},
+    [SIM_WITH_NO_ORDER] = {"unordered-pipelines", 5, 0, 0},
     [SIM_WITH_SEARCH] = {"search", 3, MODE(SEARCH), FOCUSED},
     [SIM_WITH_EVENTS] = {"events", 4, 0, FOCUSED | MODE(STANDBY)},
     [SIM_WITH_WRONG_CLOCKS] = {"wrong-clocks", 4, MODE(CLOCKS), RESTRICTED | MODE(STANDBY)},
@@ -56,7 +56,7 @@ const char *sim_feature_name(enum sim_feature feature)
 static uint32_t features_of_site(const struct sim *s)
 {
     uint32_t all = 1u << SIM_WITH_LAYOUT | 1u << SIM_WITH_RESHAPE | 1u << SIM_WITH_ELASTIC |
-                   1u << SIM_WITH_PROFILES | 1u << SIM_WITH_ORDER;
+                   1u << SIM_WITH_PROFILES | 1u << SIM_WITH_NO_ORDER;
     if (s->site) return all;
     all |= 1u << SIM_WITH_BACKUP | 1u << SIM_WITH_SNAPSHOTS | 1u << SIM_WITH_SEARCH;
     if (s->standby->plan == PLAN_PLANNED) return all;
@@ -180,7 +180,7 @@ void features_start(struct sim *s, uint64_t fault_phase_ns)
     if (names.size)
         world_log(s->w, s->clients_host, "features:%.*s", (int)names.size, (char *)names.data);
     buf_deinit(&names);
-    if (sim_has(s, SIM_WITH_ORDER)) sim_add_setting(s, "ordered-pipelines", "yes");
+    if (sim_has(s, SIM_WITH_NO_ORDER)) sim_add_setting(s, "ordered-pipelines", "no");
     if (sim_has(s, SIM_WITH_PROFILES)) draw_profiles(s);
     if (!sim_has(s, SIM_WITH_UPGRADE)) return;
     for (uint32_t i = 0; i < s->nodes; i++)

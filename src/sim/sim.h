@@ -90,7 +90,7 @@ enum sim_feature {
     SIM_WITH_UPGRADE,      /* the nodes restart one by one, to upgrade from CLUSTER_VERSION_MIN */
     SIM_WITH_PROFILES,     /* the nodes have different sizes and limits */
     SIM_WITH_NO_FAULTS,    /* see sim.fault_free */
-    SIM_WITH_ORDER,        /* the setting ordered-pipelines */
+    SIM_WITH_NO_ORDER,     /* the setting ordered-pipelines no */
     SIM_WITH_SEARCH,       /* the general workload has search indexes (workloads/documents.h) */
     SIM_WITH_EVENTS,       /* keyspace notifications (workloads/awaiting.h) */
     SIM_WITH_WRONG_CLOCKS, /* a minority has them from the start (faults/wrong_clocks.h) */

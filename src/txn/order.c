@@ -117,11 +117,11 @@ void order_publish(struct order *o, uint32_t sender)
 /* A3 */
 static bool strict_order_delays(const struct order *o, uint32_t traits)
 {
-    if (!o->strict || traits & ORDER_ONLY_QUEUES || o->holding || o->first >= o->leaders_end)
+    if (!o->sharded || traits & (ORDER_ONLY_QUEUES | ORDER_ROUTED) || o->holding ||
+        o->first >= o->leaders_end)
         return false;
     bool follows_publish = order_at(o, o->leaders_end - 1)->traits & ORDER_PUBLISH;
-    if (traits & ORDER_PUBLISH && (follows_publish || MUTANT(ordered_publish_passes))) return false;
-    return !MUTANT(ordered_command_passes);
+    return !(traits & ORDER_PUBLISH && follows_publish);
 }
 
 bool order_admit(struct order *o, uint32_t traits)
@@ -138,9 +138,9 @@ bool order_admit(struct order *o, uint32_t traits)
     return !o->awaits_replies;
 }
 
-bool order_prefers_batch(const struct order *o, uint32_t traits, uint32_t group, bool more_input)
+bool order_prefers_batch(const struct order *o, uint32_t traits, uint32_t group, bool next_differs)
 {
-    if (o->strict) return o->holding || more_input;
+    if (o->sharded) return o->holding || next_differs || order_changes_group(o, group);
     if (MUTANT(script_stops_pipeline) && !(traits & ORDER_UNDECLARED)) return false;
     if (o->holding) return traits & ORDER_UNDECLARED || o->batches_behind_undeclared;
     return order_follows_undeclared(o, group);
@@ -163,12 +163,15 @@ static bool waits_for_messages(const struct order *o, uint64_t seq)
 /* Q1 and Q2. After a close, the client would resend the command without knowing that it ran. */
 static bool waits_for_earlier(const struct order *o, uint64_t seq)
 {
+    uint32_t group = order_at(o, seq)->group;
     for (uint64_t i = o->first; i < seq; i++) {
         const struct order_command *e = order_at(o, i);
-        if (is_unfinished(e) || e->traits & ORDER_GAVE_UP || (o->strict && e->stage != ORDER_LOCAL))
+        bool is_elsewhere =
+            e->stage != ORDER_LOCAL && (e->group != group || group == ORDER_NO_GROUP);
+        if (is_unfinished(e) || e->traits & ORDER_GAVE_UP || (o->sharded && is_elsewhere))
             return true;
     }
-    return o->halted;
+    return false;
 }
 
 /* Q3. A leader that defers a command also defers those behind it, until this one has replied.
@@ -205,6 +208,8 @@ enum order_answer order_ask(const struct order *o, uint64_t seq)
 {
     const struct order_command *c = order_at(o, seq);
     if (waits_for_earlier(o, seq) || waits_for_messages(o, seq)) return ORDER_WAIT;
+    /* Only a retry can tell whether a command with a token has run. */
+    if (seq < o->halted_end && !(c->traits & ORDER_MAY_HAVE_RUN)) return ORDER_HALTED;
     if (c->stage == ORDER_COORDINATED || !c->attempt) return ORDER_GO;
     if (waits_for_later(o, seq)) return ORDER_WAIT;
     for (uint64_t i = seq + 1; i < o->end; i++)
@@ -254,7 +259,9 @@ enum order_answer order_may_follow(const struct order *o, const struct order_com
 {
     const struct order_command *c = order_at(o, seq);
     bool needs_any_group = c->traits & ORDER_UNDECLARED && !MUTANT(resend_passes_script); /* S2 */
-    if (group != first->group) return needs_any_group ? ORDER_WAIT : ORDER_UNRELATED;
+    bool keeps_place = needs_any_group || (o->strict && !MUTANT(ordered_resend_passes));
+    if (group != first->group) return keeps_place ? ORDER_WAIT : ORDER_UNRELATED;
+    if (seq < o->halted_end) return ORDER_WAIT;
     bool was_behind = c->tried_group == first->tried_group && c->attempt > first->attempt;
     bool may = c->stage == ORDER_QUEUED && c->group == group &&
                (was_behind || MUTANT(resend_joins_other_pipeline)) &&

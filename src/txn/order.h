@@ -10,8 +10,8 @@
  *   Only commands of its kind may pass it: transactions that can share its commit, or further
  *   subscriptions.
  * - A2. A command that sends requests of its own waits for all earlier replies.
- * - A3. With ordered-pipelines, every command waits for all earlier replies, unless it passes by A1
- *   (order_prefers_batch).
+ * - A3. With ordered-pipelines and several groups, a command that is not routed by its keys waits
+ *   for all earlier replies.
  *
  * order_may_send: may it go to its group at once? If not, it is queued.
  * - S1. Commands that take one route arrive in order, and the leader keeps that order
@@ -22,11 +22,13 @@
  *   Any other one starts a series of transactions that share their commits (order_prefers_batch).
  * - S3. A command whose messages have another sender than those before it waits for earlier
  *   replies.
+ * - S4. With ordered-pipelines, a command may follow an unanswered one only to the same group. Any
+ *   other one starts a series of transactions too, or is queued if it cannot share a commit.
  *
  * order_ask: may a queued command, or a transaction, start now?
  * - Q1. It waits until all earlier commands have finished.
- * - Q2. It waits for an earlier reply that may close the connection. With ordered-pipelines, any
- *   earlier reply may, and nothing starts after one that does.
+ * - Q2. It waits for an earlier reply that may close the connection. With ordered-pipelines, it
+ * also waits for those of other groups, and must fail if an earlier write has failed (order_halt).
  * - Q3. A command that has returned from a leader waits until those that were sent behind it have
  *   returned too. If one of them has run, or may have, the command is overtaken and must fail.
  *   If only reads have overtaken it, it runs and they run again. */
@@ -74,6 +76,8 @@ enum order_trait {
     /* Only this module sets these. */
     ORDER_HOLDS = 1 << 14,     /* A1 */
     ORDER_PUBLISHER = 1 << 15, /* order_publish was called for it */
+
+    ORDER_ROUTED = 1 << 16, /* for order_admit: S4 applies to it instead of A3 */
 };
 
 /* One command whose reply has not been sent yet. */
@@ -102,7 +106,8 @@ struct order {
     bool batches_behind_undeclared; /* S2: the holders are such a series of transactions */
     bool awaits_replies;            /* A2, A3 */
     bool strict;                    /* ordered-pipelines; the caller sets it */
-    bool halted;                    /* Q2; the caller sets it */
+    bool sharded;                   /* `strict`, and the cluster has several groups; likewise */
+    uint64_t halted_end;            /* Q2: follows the latest command behind a failed write */
     struct {
         uint64_t end;        /* follows the latest command that may publish */
         uint64_t waiter_end; /* follows the latest one that S3 has delayed */
@@ -161,6 +166,12 @@ static inline void order_let_pass(struct order *o, uint32_t traits)
 /* S3. Reports that the next command may publish messages through `sender`. */
 void order_publish(struct order *o, uint32_t sender);
 
+/* Q2. Reports that the oldest command is a write that the cluster has failed to complete. */
+static inline void order_halt(struct order *o)
+{
+    o->halted_end = o->end;
+}
+
 /* Removes the oldest command, whose reply has been sent. Afterwards, call order_next. */
 static inline void order_note_replied(struct order *o)
 {
@@ -182,7 +193,7 @@ static inline bool order_has_requests(const struct order *o)
 /* Returns true if order_admit would accept any command without ORDER_AFTER_REPLIES. */
 static inline bool order_is_clear(const struct order *o)
 {
-    return !order_has_requests(o) && !o->strict;
+    return !order_has_requests(o) && !o->sharded;
 }
 /* Returns false, and stops the parser, if the next command with these traits must wait. */
 bool order_admit(struct order *o, uint32_t traits);
@@ -192,6 +203,12 @@ static inline bool order_follows_undeclared(const struct order *o, uint32_t grou
 {
     return o->undeclared && o->undeclared_group != group && !MUTANT(script_is_passed);
 }
+/* S4. By induction, all unanswered commands have the group of the latest one, or have finished. */
+static inline bool order_changes_group(const struct order *o, uint32_t group)
+{
+    return o->sharded && o->first < o->leaders_end &&
+           order_at(o, o->leaders_end - 1)->group != group && !MUTANT(ordered_command_passes);
+}
 static inline bool order_has_route(const struct order *o)
 {
     return MUTANT(pipeline_keeps_old_epoch) ? order_has_requests(o) : o->unfinished > 0;
@@ -199,18 +216,20 @@ static inline bool order_has_route(const struct order *o)
 /* Returns true if the admitted command may be evaluated or forwarded at once. */
 static inline bool order_may_send(const struct order *o, uint32_t group, uint64_t epoch)
 {
-    if (o->publishing.waiter_end == o->end + 1) return false;
+    if (o->publishing.waiter_end == o->end + 1 || order_changes_group(o, group)) return false;
     return !order_has_route(o) || (o->epoch == epoch && !order_follows_undeclared(o, group));
 }
 /* Returns true if the next command, which has one group, should become a transaction all the same.
- * It can then share a commit with its neighbours, instead of waiting for each of them (A3, S2). */
-bool order_prefers_batch(const struct order *o, uint32_t traits, uint32_t group, bool more_input);
+ * It can then share a commit with its neighbours, instead of waiting for each of them (S2, S4).
+ * `next_differs` is true if the command behind it has arrived, and is for another group. */
+bool order_prefers_batch(const struct order *o, uint32_t traits, uint32_t group, bool next_differs);
 
 /* ---- unfinished commands ---- */
 
-enum order_answer { ORDER_GO, ORDER_WAIT, ORDER_OVERTAKEN, ORDER_UNRELATED };
+enum order_answer { ORDER_GO, ORDER_WAIT, ORDER_OVERTAKEN, ORDER_HALTED, ORDER_UNRELATED };
 
-/* Returns whether a queued or coordinated command may start. Never returns ORDER_UNRELATED. */
+/* Returns whether a queued or coordinated command may start. Never returns ORDER_UNRELATED. A
+ * command that has already begun to take effect treats ORDER_HALTED as ORDER_GO. */
 enum order_answer order_ask(const struct order *o, uint64_t seq);
 /* Q3. After ORDER_GO, finds a finished later read that must be queued again. Start with *read equal
  * to `seq`, and repeat until it returns false. */
@@ -224,9 +243,9 @@ bool order_next_unfinished(const struct order *o, uint64_t *seq);
 bool order_newest_holder(const struct order *o, uint64_t *seq);
 
 /* After a command has been resent, returns ORDER_GO if the later command `seq` may be resent right
- * behind it, or ORDER_UNRELATED if it is for another group. `first` is a copy of the resent command
- * from just before. `group` is that of `seq` by the current cluster map. The caller examines the
- * unfinished commands in order, and stops at ORDER_WAIT. */
+ * behind it, or ORDER_UNRELATED if it is for another group and may be passed. `first` is a copy of
+ * the resent command from just before. `group` is that of `seq` by the current cluster map. The
+ * caller examines the unfinished commands in order, and stops at ORDER_WAIT. */
 enum order_answer order_may_follow(const struct order *o, const struct order_command *first,
                                    uint64_t seq, uint32_t group);
 /* Returns true if a command that needs other groups may become a transaction at once. Otherwise it

@@ -122,7 +122,7 @@ static void load(struct fixture *t, uint32_t a, uint32_t b, uint64_t ms)
 {
     int key[] = {key_in(t, a, 0), key_in(t, b, 0)};
     for (uint64_t end = world_now(t->c.w) + ms * MILLISECOND; world_now(t->c.w) < end;) {
-        for (int i = 0; i < 160; i++) client_sendf(t->k, "EXISTS %d", key[i % 2]);
+        for (int i = 0; i < 160; i++) client_sendf(t->k, "EXISTS {%d}%d", key[i % 2], i);
         cluster_run(&t->c, 20);
         for (int i = 0; i < 160; i++) (void)client_reply(t->k, &t->reply);
     }

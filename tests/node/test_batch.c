@@ -67,14 +67,24 @@ static struct client *hold_key(struct cluster *c, const char *key)
     return k;
 }
 
-/* Sends `lines` on a new connection to node 0, and lets them arrive. While a key is held, the first
- * request for it becomes the head of a batch, and the others its members in this order. */
+/* Sends `lines` on a new connection to node 0, and lets them arrive. */
 static struct client *send_new(struct cluster *c, const char *lines)
 {
     struct client *k = client_open(c, 0);
     client_sendf(k, "%s", lines);
     cluster_run(c, 2);
     return k;
+}
+
+/* Like hold_key, and makes a request wait for the key. Later requests for it queue behind that one.
+ * The first of them becomes the head of a batch, and the others its members in this order. */
+static struct client *queue_up(struct cluster *c, const char *key)
+{
+    char line[80];
+    struct client *holder = hold_key(c, key);
+    snprintf(line, sizeof line, "EVAL \"return 1\" 2 %s {d}other", key);
+    (void)send_new(c, line);
+    return holder;
 }
 
 /* ---- forming batches ---- */
@@ -85,17 +95,17 @@ TEST(requests_that_wait_for_the_same_keys_commit_together)
     struct cluster c;
     struct client *k[CLIENTS];
     cluster_init(&c, 3, 4, 3);
-    struct client *holder = hold_key(&c, "a");
+    struct client *holder = queue_up(&c, "a");
     for (uint32_t i = 0; i < CLIENTS; i++) k[i] = send_new(&c, INCR_BOTH);
     client_check(holder, "ROLLBACK", OK);
     for (uint32_t i = 0; i < CLIENTS; i++) expect_number(k[i], i + 1);
-    expect_batches(&c, 2, CLIENTS);
-    assert_int_equal(info(&c, 0, "transactions_committed"), CLIENTS);
+    expect_batches(&c, 1, CLIENTS);
+    assert_int_equal(info(&c, 0, "transactions_committed"), 1 + CLIENTS);
     client_check(holder, "MGET a b", "*2\r\n$2\r\n70\r\n$2\r\n70\r\n");
     cluster_deinit(&c);
 }
 
-TEST(unrelated_reads_share_a_batch_and_unrelated_writes_do_not)
+TEST(an_idle_node_merges_unrelated_reads_but_no_unrelated_writes)
 {
     enum { CLIENTS = 10 };
     struct cluster c;
@@ -133,7 +143,6 @@ TEST(a_locked_key_delays_the_unrelated_reads_of_its_batch_only_briefly)
     cluster_run(&c, 100);
     for (uint32_t i = 0; i < CLIENTS; i++)
         EXPECT_BYTES(buf_bytes(&k[i]->got), i == 5 ? "" : ":0\r\n");
-    assert_int_equal(info(&c, 0, "transaction_batches_dissolved"), 1);
     client_check(holder, "COMMIT", OK);
     client_expect(k[5], ":1\r\n");
     cluster_deinit(&c);
@@ -143,12 +152,12 @@ TEST(a_batch_of_writers_is_dissolved_if_one_member_needs_a_locked_key)
 {
     struct cluster c;
     cluster_init(&c, 3, 4, 3);
-    struct client *holder = hold_key(&c, "a"), *idle = hold_key(&c, "c");
+    struct client *holder = queue_up(&c, "a"), *idle = hold_key(&c, "c");
     struct client *head = send_new(&c, INCR_BOTH), *free = send_new(&c, INCR_BOTH);
-    struct client *stuck = send_new(&c, "MSET b 7 c 7");
+    struct client *stuck = send_new(&c, "MSET a 7 c 7");
     client_check(holder, "ROLLBACK", OK);
     expect_like(head, ":[12]\r\n"), expect_like(free, ":[12]\r\n");
-    assert_int_equal(info(&c, 0, "transaction_batches_dissolved"), 1);
+    assert_in_range(info(&c, 0, "transaction_batches_dissolved"), 1, 2);
     client_check(idle, "COMMIT", OK);
     client_expect(stuck, OK);
     cluster_deinit(&c);
@@ -173,7 +182,7 @@ TEST(members_keep_their_own_user_protocol_and_database)
     cluster_init(&c, 3, 4, 3);
     struct client *admin = client_open(&c, 0);
     client_check(admin, "ACL SETUSER limited on nopass +@all ~a ~b", OK);
-    struct client *holder = hold_key(&c, "a"), *head = send_new(&c, "MSET a 1 b 1");
+    struct client *holder = queue_up(&c, "a"), *head = send_new(&c, "MSET a 1 b 1");
     const char *read_c = "EVAL \"return redis.call('GET','c')\" 2 a b";
     struct client *limited = send_new(&c, "AUTH limited x"), *resp3 = send_new(&c, "HELLO 3");
     client_expect(limited, OK), expect_like(resp3, "%*");
@@ -233,7 +242,7 @@ TEST(the_other_members_commit_if_a_client_is_disconnected)
         struct cluster c;
         struct client *k[3];
         cluster_init(&c, 3, 4, 3);
-        struct client *holder = hold_key(&c, "a"), *slow = hold_key(&c, "c");
+        struct client *holder = queue_up(&c, "a"), *slow = hold_key(&c, "c");
         struct client *admin = client_open(&c, 0);
         client_check(admin, "ACL SETUSER victim on nopass +@all ~*", OK);
         for (uint32_t i = 0; i < 3; i++) {
@@ -259,7 +268,7 @@ TEST(a_long_script_leaves_its_batch_and_does_not_delay_the_others)
 {
     struct cluster c;
     cluster_init(&c, 3, 4, 3);
-    struct client *holder = hold_key(&c, "a"), *head = send_new(&c, INCR_BOTH);
+    struct client *holder = queue_up(&c, "a"), *head = send_new(&c, INCR_BOTH);
     struct client *slow = send_new(&c, "EVAL \"local n = redis.call('INCR','b') "
                                        "for i = 1, 5e6 do end return n\" 2 a b");
     struct client *last = send_new(&c, INCR_BOTH);
@@ -295,7 +304,7 @@ TEST(each_member_has_its_own_keyspace_events_invalidations_and_slow_log_entry)
     client_sendf(listener, "SUBSCRIBE __keyspace@0__:b"), expect_like(listener, "*subscribe*");
     client_sendf(cache, "HELLO 3\r\nCLIENT TRACKING ON");
     expect_like(cache, "%*"), client_expect(cache, OK);
-    struct client *holder = hold_key(&c, "a"), *head = send_new(&c, "MSET a 1 b 1");
+    struct client *holder = queue_up(&c, "a"), *head = send_new(&c, "MSET a 1 b 1");
     client_sendf(cache, "EVAL \"return redis.call('GET','c')\" 2 a b");
     cluster_run(&c, 2);
     struct client *last = send_new(&c, INCR_BOTH);
@@ -345,7 +354,7 @@ TEST(b1_a_read_gets_no_reply_before_its_batch_commits)
 {
     struct cluster c;
     cluster_init(&c, 3, 4, 3);
-    struct client *holder = hold_key(&c, "a");
+    struct client *holder = queue_up(&c, "a");
     struct client *head = send_new(&c, "MSET a 1 b 1"), *reader = send_new(&c, "MGET a b");
     set_disk_ms(&c, 100);
     client_check(holder, "ROLLBACK", OK);
@@ -382,7 +391,7 @@ TEST(b3_a_member_that_is_too_large_leaves_no_writes_and_runs_afterwards)
 {
     struct cluster c;
     cluster_init(&c, 3, 4, 3);
-    struct client *holder = hold_key(&c, "a"), *head = send_new(&c, INCR_BOTH);
+    struct client *holder = queue_up(&c, "a"), *head = send_new(&c, INCR_BOTH);
     struct client *large = send_new(&c, INCR_AND_WRITE_MUCH), *last = send_new(&c, INCR_BOTH);
     client_check(holder, "ROLLBACK", OK);
     client_expect(head, ":1\r\n"), client_expect(last, ":2\r\n"), client_expect(large, ":3\r\n");
@@ -423,7 +432,7 @@ TEST(b6_an_exec_with_watched_keys_sees_the_writes_of_the_batch_before_it)
     cluster_init(&c, 3, 4, 3);
     struct client *watcher = client_open(&c, 0);
     client_check(watcher, "WATCH a", OK);
-    struct client *holder = hold_key(&c, "b"), *head = send_new(&c, "MSET a 1 b 1");
+    struct client *holder = queue_up(&c, "b"), *head = send_new(&c, "MSET a 1 b 1");
     client_check(watcher, "MULTI\r\nINCR a\r\nINCR b\r\nEXEC", OK QUEUED QUEUED);
     client_check(holder, "ROLLBACK", OK);
     client_expect(head, OK);
@@ -450,6 +459,195 @@ TEST(b7_no_member_runs_again_after_an_unknown_outcome)
     cluster_settle(&c);
     client_check(k, "GET a", "$1\r\n3\r\n");
     cluster_deinit(&c);
+}
+
+/* ---- the pool of writes ---- */
+
+enum { WRITERS = 8 };
+
+struct pool_rig {
+    struct cluster c;
+    struct client *k[WRITERS];
+};
+
+static void pool_begin(struct pool_rig *r)
+{
+    cluster_init(&r->c, 3, 4, 3);
+    cluster_run(&r->c, 4000); /* leaderships have stopped moving */
+    r->c.member[0].node->config.loop_seems_busy = true;
+    for (uint32_t i = 0; i < WRITERS; i++)
+        client_check(r->k[i] = client_open(&r->c, 0), "PING", "+PONG\r\n");
+    set_disk_ms(&r->c, 15);
+}
+
+/* Sends a request from each writer while a batch is in flight, so that all of them share the next
+ * one. Writer `odd` sends `line`, and the others write keys of their own. */
+static void pool_send(struct pool_rig *r, uint32_t odd, const char *line)
+{
+    (void)send_new(&r->c, "MSET {a}first 1 {b}first 1");
+    for (uint32_t i = 0; i < WRITERS; i++) {
+        i == odd ? client_sendf(r->k[i], "%s", line)
+                 : client_sendf(r->k[i], "MSET {a}%u 1 {b}%u 1", i, i);
+        cluster_run(&r->c, 1);
+    }
+}
+
+static void expect_others_done(struct pool_rig *r, uint32_t odd)
+{
+    for (uint32_t i = 0; i < WRITERS; i++) {
+        EXPECT_BYTES(buf_bytes(&r->k[i]->got), i == odd ? "" : OK);
+        buf_clear(&r->k[i]->got);
+    }
+}
+
+TEST(a_busy_node_merges_unrelated_writes)
+{
+    struct pool_rig r;
+    pool_begin(&r);
+    pool_send(&r, WRITERS, NULL);
+    cluster_run(&r.c, 100);
+    expect_others_done(&r, WRITERS);
+    expect_batches(&r.c, 1, WRITERS);
+    cluster_deinit(&r.c);
+}
+
+TEST(p1_a_member_whose_key_is_busy_leaves_with_its_pipeline_and_delays_no_other)
+{
+    struct pool_rig r;
+    pool_begin(&r);
+    struct client *holder = hold_key(&r.c, "a");
+    pool_send(&r, 3, "MSETNX a 1 c 1\r\nMSET c 2 d 2");
+    cluster_run(&r.c, 100);
+    expect_others_done(&r, 3);
+    expect_batches(&r.c, 1, WRITERS - 1);
+    client_check(holder, "COMMIT", OK);
+    client_expect(r.k[3], ":0\r\n" OK);
+    client_check(holder, "MGET a c", "*2\r\n$4\r\nheld\r\n$1\r\n2\r\n");
+    cluster_deinit(&r.c);
+}
+
+/* The next leader restores the locks of both prepared transactions. */
+TEST(p1_a_prepared_batch_does_not_list_a_key_that_was_skipped)
+{
+    struct pool_rig r;
+    pool_begin(&r);
+    struct client *holder = hold_key(&r.c, "a");
+    client_check(holder, "SET c held", OK);
+    pool_send(&r, 3, "MSET a 1 d 1");
+    set_disk_ms(&r.c, 100);
+    cluster_run(&r.c, 20);
+    client_sendf(holder, "COMMIT");
+    cluster_run(&r.c, 60);
+    cluster_kill(&r.c, 0);
+    cluster_run(&r.c, 220);
+    cluster_kill(&r.c, 1);
+    cluster_kill(&r.c, 2);
+    for (uint32_t n = 0; n < 3; n++) cluster_start(&r.c, n);
+    cluster_settle(&r.c);
+    client_check(client_open(&r.c, 1), "MGET {a}0 a", "*2\r\n$1\r\n1\r\n$4\r\nheld\r\n");
+    cluster_deinit(&r.c);
+}
+
+/* The older request has a claim on the free key {a}free while it waits for a. */
+TEST(p1_a_batch_skips_a_free_key_for_which_an_older_request_waits)
+{
+    struct pool_rig r;
+    pool_begin(&r);
+    struct client *holder = hold_key(&r.c, "a"), *older = client_open(&r.c, 1);
+    client_sendf(older, "MSET a old {a}free old");
+    cluster_run(&r.c, 10);
+    pool_send(&r, 3, "MSET {a}free new c new");
+    cluster_run(&r.c, 100);
+    expect_others_done(&r, 3);
+    client_check(holder, "ROLLBACK", OK);
+    client_expect(older, OK);
+    client_expect(r.k[3], OK);
+    client_check(holder, "GET {a}free", "$3\r\nnew\r\n");
+    cluster_deinit(&r.c);
+}
+
+TEST(p2_a_request_for_a_group_without_a_leader_joins_no_batch)
+{
+    struct pool_rig r;
+    pool_begin(&r);
+    const char *key = leader_of(&r.c, "c") ? "c" : "d";
+    uint32_t leader = leader_of(&r.c, key);
+    char line[40];
+    cluster_kill(&r.c, leader);
+    cluster_kill(&r.c, 3 - leader);
+    cluster_run(&r.c, 2000);
+    for (uint32_t i = 0; i < WRITERS; i++) {
+        snprintf(line, sizeof line, "MSET {%s}%u 1 {b}%u 1", key, i, i);
+        client_sendf(r.k[i], "%s", line);
+    }
+    cluster_run(&r.c, 20);
+    assert_int_equal(r.c.member[0].node->coordinator.pools.writes.count, 0);
+    cluster_run(&r.c, 300);
+    assert_int_equal(info(&r.c, 0, "transaction_batches_dissolved"), 0);
+    cluster_deinit(&r.c);
+}
+
+TEST(p3_a_head_whose_key_is_held_delays_unrelated_writes_only_briefly)
+{
+    struct pool_rig r;
+    pool_begin(&r);
+    struct client *holder = hold_key(&r.c, "a");
+    pool_send(&r, 0, "MSET a 1 c 1");
+    cluster_run(&r.c, 200);
+    expect_others_done(&r, 0);
+    assert_int_equal(info(&r.c, 0, "transaction_batches_dissolved"), 1);
+    client_check(holder, "ROLLBACK", OK);
+    client_expect(r.k[0], OK);
+    cluster_deinit(&r.c);
+}
+
+TEST(p3_a_member_waits_for_no_undeclared_key)
+{
+    struct pool_rig r;
+    pool_begin(&r);
+    struct client *holder = hold_key(&r.c, "d");
+    pool_send(&r, 3, "EVAL \"return redis.call('SET','d','x')\" 2 a c");
+    cluster_run(&r.c, 100);
+    expect_others_done(&r, 3);
+    expect_batches(&r.c, 1, WRITERS - 1);
+    client_check(holder, "ROLLBACK", OK);
+    client_expect(r.k[3], OK);
+    cluster_deinit(&r.c);
+}
+
+TEST(p4_the_rows_of_all_members_are_fetched_together)
+{
+    enum { HASHES = 100 };
+    struct cluster c;
+    struct buf lines = {0};
+    char key[16];
+    cluster_init(&c, 3, 4, 3);
+    cluster_run(&c, 4000);
+    struct client *k = client_open(&c, 0);
+    for (uint32_t i = 0; i < HASHES; i++) {
+        snprintf(key, sizeof key, "hash%u", i);
+        client_sendf(k, "HSET %s f 1", key);
+        client_expect(k, ":1\r\n");
+        client_unpack(k, key);
+        buf_printf(&lines, "HINCRBY %s f 1\r\n", key);
+    }
+    uint64_t forwarded = c.member[0].node->stats.forwarded;
+    client_send(k, buf_bytes(&lines));
+    for (uint32_t i = 0; i < HASHES; i++) expect_number(k, 2);
+    assert_in_range(c.member[0].node->stats.forwarded - forwarded, 1, HASHES / 4);
+    buf_deinit(&lines);
+    cluster_deinit(&c);
+}
+
+TEST(conflicts_make_the_next_batch_smaller)
+{
+    struct pool_rig r;
+    pool_begin(&r);
+    (void)hold_key(&r.c, "a");
+    pool_send(&r, 3, "MSET a 1 c 1");
+    cluster_run(&r.c, 100);
+    assert_int_equal(r.c.member[0].node->coordinator.pools.writes.unrelated_max, WRITERS / 2);
+    cluster_deinit(&r.c);
 }
 
 /* ---- pipelines ---- */
@@ -497,6 +695,7 @@ TEST(the_deadline_of_a_pipelined_request_starts_with_its_turn)
 {
     struct cluster c;
     cluster_init(&c, 3, 4, 3);
+    client_check(client_open(&c, 0), "CONFIG SET ordered-pipelines no", OK);
     (void)hold_key(&c, "a");
     struct client *holder = hold_key(&c, "c"), *k = send_new(&c, "MSET a 1 b 1\r\nMSET c 1 d 1");
     expect_like(k, "-TXNABORT*");
@@ -538,11 +737,12 @@ TEST(a_pipelined_request_does_not_run_if_an_earlier_failure_closes_its_connectio
     assert_null(script->conn);
     client_check(client_open(&c, 0), "EXISTS c d", ":0\r\n");
 
-    /* The failure of any other command is an error reply, and the pipeline goes on. */
+    /* The failure of any other command is an error reply, and so is that of the later ones. */
     struct client *plain = send_new(&c, "MSET a 1 b 1\r\nMULTI\r\nMSET c 1 d 1\r\nEXEC");
     cluster_run(&c, 12000);
     expect_like(plain, "-TXNABORT*");
-    client_expect(plain, OK QUEUED "*1\r\n" OK);
+    client_expect(plain, OK QUEUED);
+    expect_like(plain, "-TRYAGAIN*pipelined behind*");
     client_check(holder, "ROLLBACK", OK);
     cluster_deinit(&c);
 }

@@ -344,7 +344,7 @@ TEST(client_list_shows_why_a_client_waits)
     expect_wait(&c, "PING", "none");
     expect_wait(&c, "BLPOP empty 0", "blocked");
     client_check(client_open(&c, 1), "BEGIN\r\nSET a 1", "+OK\r\n+OK\r\n");
-    expect_wait(&c, "MSET a 2 b 2\r\nGET b", "order");
+    expect_wait(&c, "MSET a 2 b 2\r\nDBSIZE", "order");
     expect_wait(&c, "CLIENT PAUSE 1000 WRITE\r\nSET c 1", "pause");
     cluster_run(&c, 1000);
     cluster_isolate(&c, 0, true);

@@ -39,6 +39,8 @@ static void set_up(struct fixture *f, uint32_t groups, bool offloads)
     cluster_settle(&f->c);
     cluster_run(&f->c, 5000);
     f->k = client_open(&f->c, cluster_leader(&f->c, 0));
+    /* The tests need pipelined writes that each leader evaluates by itself. */
+    client_check(f->k, "CONFIG SET ordered-pipelines no", "+OK\r\n");
     create_index(f);
 }
 
@@ -165,6 +167,7 @@ static void hold_work(struct io *io, struct io_work *w)
 /* Delays the next search or fill of the leader of group 0 until release_pool. */
 static void hold_pool(struct fixture *f)
 {
+    cluster_run(&f->c, 1000); /* otherwise the saving of the cluster map could be held instead */
     f->io = f->c.member[cluster_leader(&f->c, 0)].node->io;
     f->real_ops = f->io->ops;
     f->ops = *f->real_ops;

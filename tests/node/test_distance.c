@@ -195,7 +195,8 @@ TEST(commands_that_were_forwarded_to_a_lost_leader_end_with_the_failover)
     uint64_t began = world_now(c.w);
     client_sendf(k, "SET k 2\r\nGET k");
     assert_true(bytes_starts_with(client_reply(k, &reply), "-UNKNOWN"));
-    client_expect(k, "$1\r\n1\r\n");
+    assert_true(bytes_starts_with(client_reply(k, &reply), "-TRYAGAIN"));
+    client_check(k, "GET k", "$1\r\n1\r\n");
     assert_in_range(ms_since(began), 350, 500 + 6 * 30);
     stop();
 }
@@ -409,6 +410,8 @@ TEST(swapdb_of_nearly_the_most_keys_takes_few_round_trips)
 {
     start("a,b,c", 8, 3, 100);
     struct client *k = client_open(&c, 2);
+    /* A longer load would move the leaders to the client. */
+    client_check(k, "CONFIG SET ordered-pipelines no", "+OK\r\n");
     for (int i = 0; i < 19; i++) {
         for (int j = 0; j < 1000; j++) client_sendf(k, "SET k%d:%d 1", i, j);
         for (int j = 0; j < 1000; j++) client_expect(k, "+OK\r\n");

@@ -216,7 +216,7 @@ TEST(the_expected_wait_takes_batches_into_account)
     set_disk_ms(&c, 80);
     uint32_t done = load_run(&c, &l, 1, 12000);
     assert_int_equal(l.refused, 0);
-    assert_in_range(done / info_sum(&c, "transaction_batches"), 32, 64);
+    assert_in_range(done / info_sum(&c, "transaction_batches"), 32, 130);
     cluster_deinit(&c);
 }
 

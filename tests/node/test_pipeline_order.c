@@ -4,11 +4,13 @@
 
 #include "base/array.h"
 #include "base/prng.h"
+#include "node/core/core.h"
 #include "redis/protocol/reply_parse.h"
 #include "ring/ring.h"
 #include "ring/slot.h"
 
 #define OK              "+OK\r\n"
+#define HALTED          "-TRYAGAIN*pipelined behind*"
 #define SET_IN_LUA(key) "EVAL \"redis.call('SET','" key "','new')\""
 
 /* Returns a connection to node 0. */
@@ -17,7 +19,7 @@ static struct client *begin(struct cluster *c, uint32_t groups, bool ordered)
     cluster_init(c, 3, groups, 3);
     cluster_run(c, 4000); /* leaderships have stopped moving */
     struct client *k = client_open(c, 0);
-    if (ordered) client_check(k, "CONFIG SET ordered-pipelines yes", OK);
+    if (!ordered) client_check(k, "CONFIG SET ordered-pipelines no", OK);
     return k;
 }
 
@@ -151,6 +153,21 @@ TEST(messages_and_keyspace_events_follow_the_order_of_the_commands)
     cluster_deinit(&c);
 }
 
+TEST(a_pipeline_within_one_group_needs_no_transaction)
+{
+    for (uint32_t groups = 1; groups <= 4; groups += 3) {
+        struct cluster c;
+        struct client *k = begin(&c, groups, true);
+        set_disk_ms(&c, 50);
+        uint64_t began = world_now(c.w);
+        client_check(k, "SET {a}1 x\r\nINCR {a}2\r\nEXISTS {a}1\r\nMULTI\r\nINCR {a}2\r\nEXEC",
+                     OK ":1\r\n:1\r\n" OK QUEUED "*1\r\n:2\r\n");
+        assert_in_range((world_now(c.w) - began) / MILLISECOND, 50, 140);
+        assert_int_equal(c.member[0].node->stats.txn_committed, 0);
+        cluster_deinit(&c);
+    }
+}
+
 /* ---- promoted commands keep the guarantees of ordinary ones ---- */
 
 TEST(a_pipelined_read_does_not_wait_until_an_open_transaction_ends)
@@ -196,18 +213,40 @@ TEST(nothing_runs_after_a_write_that_timed_out)
     cluster_run(&c, 15000);
     client_expect(k, OK);
     assert_true(next_is_like(k, "-TRYAGAIN*"));
-    assert_null(k->conn);
-    assert_int_equal(k->got.size, 0);
+    assert_true(next_is_like(k, HALTED));
+    assert_true(next_is_like(k, HALTED));
     client_check(holder, "ROLLBACK", OK);
-    client_check(holder, "EXISTS a b d", ":0\r\n");
+    client_check(k, "EXISTS a b d", ":0\r\n");
     cluster_deinit(&c);
 }
 
-TEST(no_message_is_published_after_a_write_that_timed_out)
+/* The parser has not reached these commands when the write fails. */
+TEST(a_halted_pipeline_still_changes_the_state_of_its_connection)
 {
     struct cluster c;
-    struct client *holder = begin(&c, 4, true), *subscriber = client_open(&c, 1);
-    struct client *k = client_open(&c, (leader_of(&c, "a") + 1) % 3);
+    struct client *holder = begin(&c, 4, true), *k = client_open(&c, 1);
+    hold_a(holder);
+    client_sendf(k,
+                 "SET a 1\r\nSELECT 1\r\nMULTI\r\nSET b 1\r\nEXEC\r\nBEGIN\r\nSET c 1\r\nCOMMIT");
+    cluster_run(&c, 15000);
+    assert_true(next_is_like(k, "-TRYAGAIN*"));
+    client_expect(k, OK OK);
+    assert_true(next_is_like(k, HALTED));
+    assert_true(next_is_like(k, HALTED));
+    client_expect(k, OK);
+    assert_true(next_is_like(k, HALTED));
+    assert_true(next_is_like(k, HALTED));
+    client_check(k, "SET d 1", OK);
+    client_check(holder, "ROLLBACK", OK);
+    client_check(holder, "SELECT 1\r\nEXISTS b c d", OK ":1\r\n");
+    cluster_deinit(&c);
+}
+
+static void publish_behind_timeout(uint32_t groups)
+{
+    struct cluster c;
+    struct client *holder = begin(&c, groups, true), *subscriber = client_open(&c, 1);
+    struct client *k = client_open(&c, (cluster_leader(&c, groups - 1) + 1) % 3);
     client_sendf(subscriber, "SUBSCRIBE news");
     assert_true(next_is_like(subscriber, "*subscribe*"));
     hold_a(holder);
@@ -216,8 +255,15 @@ TEST(no_message_is_published_after_a_write_that_timed_out)
     client_sendf(k, "PUBLISH news x");
     cluster_run(&c, 15000);
     assert_true(next_is_like(k, "-TRYAGAIN*"));
+    assert_true(next_is_like(k, HALTED));
     assert_int_equal(subscriber->got.size, 0);
     cluster_deinit(&c);
+}
+
+TEST(no_message_is_published_after_a_write_that_timed_out)
+{
+    publish_behind_timeout(1);
+    publish_behind_timeout(4);
 }
 
 /* Sends `count` writes of a and then one of b. The leader of a dies before it confirms any. */
@@ -238,17 +284,17 @@ static void lose_leader_of_a(uint32_t count)
     cluster_kill(&c, leader);
     cluster_run(&c, 15000);
     for (uint32_t i = 0; i < count; i++) assert_true(next_is_like(k, "-UNKNOWN*"));
-    assert_null(k->conn);
-    assert_int_equal(k->got.size, 0);
-    client_check(client_open(&c, own), "EXISTS b c", ":0\r\n");
+    assert_true(next_is_like(k, HALTED));
+    assert_true(next_is_like(k, HALTED));
+    client_check(k, "EXISTS b c", ":0\r\n");
     buf_deinit(&text);
     cluster_deinit(&c);
 }
 
 TEST(nothing_runs_after_a_write_with_an_unknown_outcome)
 {
-    lose_leader_of_a(1); /* at the leader */
-    lose_leader_of_a(3); /* in a batch */
+    lose_leader_of_a(1);
+    lose_leader_of_a(3);
 }
 
 TEST(other_errors_leave_the_connection_open)
@@ -284,6 +330,7 @@ TEST(other_errors_leave_the_connection_open)
 struct producer {
     struct client *client;
     uint32_t generation, sent, unanswered;
+    bool failed; /* a write has failed, so the producer must start over */
 };
 
 static void produce(struct producer *p, struct prng *random)
@@ -291,9 +338,11 @@ static void produce(struct producer *p, struct prng *random)
     static const char *const before[] = {"SET", "SET", "SET", "MULTI\r\nSET",
                                          "EVAL \"redis.call('SET',ARGV[1],ARGV[2])\" 1 other"};
     struct buf text = {0}, *got = &p->client->got;
-    for (int64_t size; (size = reply_parse_size(buf_bytes(got))) > 0; p->unanswered--)
+    for (int64_t size; (size = reply_parse_size(buf_bytes(got))) > 0; p->unanswered--) {
+        p->failed |= got->data[0] == '-';
         buf_drop_front(got, (size_t)size);
-    if (p->unanswered > 20) return;
+    }
+    if (p->unanswered > 20 || p->failed) return;
     for (uint64_t left = 1 + prng_below(random, 12); left; left--) {
         const char *words = before[prng_below(random, COUNT_OF(before))];
         bool multi = words[0] == 'M';
@@ -355,7 +404,7 @@ TEST(readers_see_a_prefix_of_the_writes_during_failovers_splits_and_merges)
     prng_init(&random, 1);
     set_disk_ms(&c, 3);
     for (uint32_t step = 1; step <= 600; step++) {
-        if (!p.client->conn) {
+        if (!p.client->conn || (p.failed && !p.unanswered)) {
             applied += check_prefix(observer, p.generation);
             p = (struct producer){client_open(&c, 0), p.generation + 1};
         }

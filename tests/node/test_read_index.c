@@ -86,10 +86,24 @@ static void send_repeated(struct client *k, const char *line, uint32_t count, co
 
 /* ---- the ordinary path ---- */
 
+TEST(an_ordered_pipeline_of_reads_in_one_group_takes_one_round)
+{
+    struct rig r;
+    rig_init(&r, 3, 2);
+    client_check(r.writer, "SET {a} 1", OK);
+    cluster_run(&r.c, 100);
+    send_repeated(r.reader, "GET {a}\r\nPING", 20, "");
+    for (int i = 0; i < 20; i++) client_expect(r.reader, BULK(1) "+PONG\r\n");
+    assert_int_equal(served(&r), 20);
+    assert_int_equal(follower(&r)->stats.read_index_rounds, 1);
+    rig_deinit(&r);
+}
+
 TEST(a_follower_serves_a_pipeline_of_reads_after_one_round_trip)
 {
     struct rig r;
     rig_init(&r, 3, 2);
+    client_check(r.writer, "CONFIG SET ordered-pipelines no", OK);
     client_check(r.writer, "MSET {a} 1 {b} 2", OK);
     cluster_run(&r.c, 100);
     set_latency(&r, r.follower, r.leader, 10), set_latency(&r, r.follower, r.other, 10);
@@ -560,7 +574,6 @@ TEST(each_read_of_an_ordered_pipeline_has_its_own_round)
 {
     struct rig r;
     rig_init(&r, 3, 2);
-    client_check(r.writer, "CONFIG SET ordered-pipelines yes", OK);
     client_check(r.reader, "CLIENT NO-TOUCH on", OK);
     set_latency(&r, r.follower, r.other, 50);
     client_sendf(r.reader, "GET {b}\r\nGET {a}");

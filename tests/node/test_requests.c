@@ -1491,6 +1491,7 @@ TEST(a_command_is_not_resent_after_a_later_transaction_of_its_connection)
     struct cluster c;
     struct buf reply = {0};
     cluster_init(&c, 3, 2, 3);
+    client_check(client_open(&c, 0), "CONFIG SET ordered-pipelines no", "+OK\r\n");
     struct client *k = send_to_isolated_leader(&c, 1, "SET a first\r\nMSET a later b later");
     assert_true(starts(client_reply(k, &reply), "-TRYAGAIN"));
     client_check(k, "GET a", "+OK\r\n$5\r\nlater\r\n");

@@ -15,6 +15,7 @@
  *   layout stays, and all commands with --strict 1 (ordered-pipelines).
  * - A command that succeeds has taken effect, and one that is refused has not.
  * - Every command gets its reply, although a waiting one is woken only by order_next.
+ * - With --strict 1, no command starts after the client was told that an earlier write has failed.
  * - No command fails without a loss.
  * - A command is sent at once if all earlier ones have finished.
  *
@@ -57,7 +58,7 @@ struct command {
     uint8_t kind, stage, group;
     uint8_t message, term, epoch; /* of its latest attempt */
     uint8_t saw;                  /* the writes that a read has observed */
-    bool awake, started, spans, may_have_run, unknown, gave_up;
+    bool awake, started, spans, may_have_run, unknown, gave_up, must_fail;
     bool keeps_layout; /* leader_order_slot_end */
 };
 
@@ -74,6 +75,7 @@ struct state {
     uint8_t fence[GROUPS]; /* as in node/router/leader_order.c */
     uint8_t applied;       /* the set of writes that have taken effect */
     uint8_t epoch, changes, losses, splits;
+    bool known_splits; /* the node knows of a second group, which a merge does not remove */
     bool reshaped, broke, forgot;
 };
 
@@ -111,6 +113,7 @@ static bool must_keep_order(uint32_t i, uint32_t j)
 
 static void execute(uint32_t i)
 {
+    check(!s.command[i].must_fail, "a command has started after an earlier write had failed");
     s.command[i].saw = s.applied;
     if (!kind_of(i)->writes || (kind_of(i)->token && s.applied & 1 << i)) return;
     check(!(s.applied & 1 << i), "a write took effect twice");
@@ -189,18 +192,25 @@ static bool spans_groups(uint32_t i)
 }
 
 /* dispatch_keyed */
-static bool parse(uint32_t more_input)
+static bool parse(uint32_t next_differs)
 {
     uint32_t i = (uint32_t)s.order.end;
-    if (i == COMMANDS || order_stops_parser(&s.order) || s.order.halted) return false;
+    if (i == COMMANDS || order_stops_parser(&s.order)) return false;
     const struct kind *k = kind_of(i);
+    s.order.sharded = strict && s.known_splits;
+    if (s.order.halted_end) { /* pipeline_order_rejects */
+        order_add(&s.order);
+        set_stage(i, ORDER_REFUSED);
+        return true;
+    }
     uint32_t group = s.known.slot_group[k->slot];
     uint32_t traits = k->undeclared ? ORDER_UNDECLARED : 0;
-    bool batches = spans_groups(i) || order_prefers_batch(&s.order, traits, group, more_input);
+    bool batches = spans_groups(i) || order_prefers_batch(&s.order, traits, group, next_differs);
     batches &= !k->token;
-    if (!order_admit(&s.order, batches ? ORDER_BATCHABLE : 0)) return true;
+    if (!order_admit(&s.order, ORDER_ROUTED | (batches ? ORDER_BATCHABLE : 0))) return true;
     bool may_send = order_may_send(&s.order, group, s.epoch);
-    check(may_send || s.order.unfinished, "a command waits although all earlier ones are finished");
+    check(may_send || s.order.unfinished || order_changes_group(&s.order, group),
+          "a command waits although all earlier ones are finished");
     order_add(&s.order);
     s.command[i].group = (uint8_t)group;
     if (batches) {
@@ -243,7 +253,7 @@ static bool try_queued(uint32_t i)
     enum order_answer answer = order_ask(&s.order, i);
     if (answer == ORDER_WAIT) {
         c->awake = false;
-    } else if (answer == ORDER_OVERTAKEN) {
+    } else if (answer == ORDER_OVERTAKEN || answer == ORDER_HALTED) {
         fail(i, false);
     } else {
         for (uint64_t read = i; order_next_stale_read(&s.order, i, &read);)
@@ -265,8 +275,10 @@ static bool run_transaction(uint32_t i)
     struct command *c = &s.command[i];
     if (c->stage != ORDER_COORDINATED || !(c->awake || c->started)) return false;
     if (!c->started) {
-        c->started = order_ask(&s.order, i) == ORDER_GO;
+        enum order_answer answer = order_ask(&s.order, i);
+        c->started = answer == ORDER_GO;
         c->awake = false;
+        if (answer == ORDER_HALTED) fail(i, false);
     } else if (kind_of(i)->undeclared && order_was_passed(&s.order, i)) {
         fail(i, false);
     } else {
@@ -315,8 +327,12 @@ static bool reply(uint32_t unused)
     uint32_t i = (uint32_t)s.order.first;
     if (i == s.order.end || s.command[i].stage < ORDER_RAN) return false;
     check_reply(i);
-    if (strict && s.command[i].gave_up && kind_of(i)->writes) s.order.halted = true;
-    check(!s.order.halted || !(s.applied >> (i + 1)), "a write has run after one that failed");
+    if (strict && s.command[i].gave_up && kind_of(i)->writes) {
+        order_halt(&s.order);
+        for (uint32_t j = i + 1; j < COMMANDS; j++)
+            s.command[j].must_fail |=
+                j >= s.order.end || !(order_was_sent(&s.order, j) || s.command[j].started);
+    }
     order_note_replied(&s.order);
     wake_next();
     return true;
@@ -327,6 +343,7 @@ static bool learn_layout(uint32_t unused)
     (void)unused;
     if (!memcmp(s.known.slot_group, s.real.slot_group, sizeof s.real.slot_group)) return false;
     memcpy(s.known.slot_group, s.real.slot_group, sizeof s.real.slot_group);
+    s.known_splits |= is_split(&s.known);
     s.epoch++;
     return true;
 }
@@ -431,7 +448,7 @@ static const struct step {
     uint32_t arguments;
     bool is_fault;
 } steps[] = {
-    {"parse the next command; more input:", parse, 2},
+    {"parse the next command; the one behind it has another group:", parse, 2},
     {"try queued command", try_queued, COMMANDS},
     {"advance the transaction of command", run_transaction, COMMANDS},
     {"a leader receives command", deliver, COMMANDS},
@@ -461,7 +478,7 @@ static bool is_new_state(void)
 /* Searches depth first. After a violation, `path` leads to it. */
 static void search(void)
 {
-    if (s.order.first == COMMANDS || s.order.halted || !is_new_state()) return;
+    if (s.order.first == COMMANDS || !is_new_state()) return;
     struct state before;
     memcpy(&before, &s, sizeof s);
     bool progresses = false;
@@ -486,7 +503,7 @@ static void start(uint32_t program, bool split)
     memset(&s, 0, sizeof s);
     (void)order_grow(&s.order, s.ring, COUNT_OF(s.ring));
     s.order.strict = strict;
-    s.splits = split;
+    s.splits = s.known_splits = split;
     s.real.slot_group[1] = s.known.slot_group[1] = split;
     for (uint32_t i = 0; i < COMMANDS; i++) {
         s.command[i].kind = (uint8_t)(program % COUNT_OF(kinds));

@@ -14,5 +14,6 @@ done
 expect_detected resend_follows_token "$explorer" --changes 0 --losses 1
 expect_detected resend_joins_other_pipeline "$explorer" --changes 1 --losses 1
 expect_detected ordered_command_passes "$explorer" --changes 0 --losses 0 --strict 1
+expect_detected ordered_resend_passes "$explorer" --changes 1 --losses 0 --strict 1
 
 test $survivors -eq 0

@@ -42,7 +42,7 @@ static const struct {
     {"zone", "NAME", "The failure zone of all nodes. Default: a zone named \"default\"."},
     {"databases", "N", "The number of databases for SELECT. Default: 16."},
     {"ordered-pipelines", "yes|no",
-     "Whether pipelined commands keep their order over all groups. Default: no."},
+     "Whether pipelined commands keep their order over all groups. Default: yes."},
 };
 enum { PASSED = COUNT_OF(passed_options) };
 

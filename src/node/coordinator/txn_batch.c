@@ -448,6 +448,8 @@ static void keep_result(struct transaction *t, struct transaction *m)
     bool failed = t->reply.size && t->reply.data[0] == '-';
     stats_of(t)->failed += failed;
     hot_session_charge(t->node, m->r->command, &m->r->args, t->eval.loop_ns, t->reply.size);
+    /* The leaders see each key of a batch only once, however many members use it. */
+    if (m->seed % SAMPLE_EVERY == 0) sample_keys(t->node, m->r->command, &m->r->args, m->r->db);
     report_run(t, m->r, 1 + b->next);
     txn_report_run(t, m->r, &b->view);
     b->has_failed_member |= failed;

@@ -843,6 +843,10 @@ static void return_to_router(struct transaction *t, const struct group *g)
 
 static void begin_if_admitted(struct transaction *t)
 {
+    if (t->kind == TXN_KIND_COMMAND && !t->tries && request_turn(t->r) == ORDER_HALTED) {
+        transaction_set_stage(t, TXN_STAGE_OVER);
+        return fail_with_error(t, ERR_HALTED);
+    }
     const struct group *g = txn_pipeline_demote(t);
     if (g) return return_to_router(t, g);
     enum txn_admission admission = admit(t);

@@ -97,10 +97,10 @@ const struct setting setting_table[SETTING_COUNT] = {
                                      "The servers that MIGRATE may connect to: HOST:PORT entries "
                                      "separated by spaces, * for any, or empty for none."},
     [SETTING_ORDERED_PIPELINES] =
-        {"ordered-pipelines", SETTING_YES_NO, "no",
+        {"ordered-pipelines", SETTING_YES_NO, "yes",
          .help = "With yes, a connection's pipelined commands take effect in order even if they go "
-                 "to different groups. Pipelines are then slower, and a connection is closed after "
-                 "a write that fails because of a timeout or a failover."},
+                 "to different groups. Such pipelines cost about twice as much. With no, the order "
+                 "holds only within each group."},
     [SETTING_READ_INDEX] =
         {"read-index", SETTING_YES_NO, "yes",
          .help =

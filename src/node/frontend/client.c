@@ -169,7 +169,7 @@ void client_flush_replies(struct client *c)
     buf_drop_consumed(&c->replies.buf, &c->replies.buf_at);
     buf_drop_consumed(&c->replies.args_buf, &c->replies.args_buf_at);
     if (is_dormant(c)) list_remove(&c->waiting);
-    if (c->in_doubt || (c->closing && (c->replies.count == 0 || pipeline_order_must_close(c)))) {
+    if (c->in_doubt || (c->closing && c->replies.count == 0)) {
         client_disconnect(c, true);
         return;
     }
@@ -339,6 +339,7 @@ static size_t client_data(void *ctx, struct io_conn *conn, struct bytes in)
     c->read_index.input = in;
     /* A migration orders its writes itself (guarantee G28). */
     c->order.strict = setting_number(n, SETTING_ORDERED_PIPELINES) && !c->follow_epoch;
+    c->order.sharded = c->order.strict && n->group_count > 1;
     /* part of the time slice that is left for other clients */
     int64_t reserved_ns = n->slice.left_ns / (slice_is_over(n) ? 1 : 2);
     while (done < in.size && !client_wait_reason(c) && !n->lifecycle.dead) {
@@ -370,6 +371,8 @@ static size_t client_data(void *ctx, struct io_conn *conn, struct bytes in)
         commands++;
         n->clients.iteration_commands++;
     }
+    c->more_input = false;
+    c->halted &= done < in.size;
     if (commands && c->order.holding)
         prefetch_pipeline(c, &client_holding_request(c)->fetch,
                           bytes_of(in.data + done, in.size - done));

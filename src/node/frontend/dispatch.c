@@ -2,6 +2,7 @@
  * It is then queued for EXEC, handled by the node itself (server_commands.c), or sent to its groups
  * (execute.c). */
 #include "node/frontend/multi_tail.h"
+#include "node/frontend/pipeline_order.h"
 #include "node/frontend/server_commands.h"
 #include "base/array.h"
 #include "base/assert.h"
@@ -121,6 +122,7 @@ static bool is_admitted(struct client *c, const struct command *cmd, const struc
     /* The client may have sent SELECT before the node had joined and knew the cluster version. */
     if (c->db && !client_may_select(c, c->db, out)) return false;
     if (c->readonly && !is_fresh(c, cmd, out)) return false;
+    if (c->halted && pipeline_order_rejects(c, cmd, a, out)) return false;
     /* The reads of a client that has timed out still run, and must use the right database. */
     if (c->requests.abandoned && !(cmd->flags & CMD_READONLY) &&
         (cmd->kind != CMD_IS_SELECT || MUTANT(timed_out_client_loses_select))) {
@@ -183,6 +185,14 @@ static bool may_join_subscriptions(const struct client *c, const struct command 
            (cmd->kind == CMD_IS_ECHO && subscriber_is_active(c));
 }
 
+/* Returns true if the command has no effect before dispatch_keyed has found its group. */
+static bool is_routed(const struct client *c, const struct command *cmd)
+{
+    if (cmd->kind == CMD_IS_EXEC) return !(multi_flags(c) & CMD_LOCAL);
+    return (cmd->first || cmd->flags & CMD_SCRIPT) && !cmd->blocks_on &&
+           cmd->fanout == CMD_FANOUT_NONE && !(cmd->flags & (CMD_LOCAL | CMD_PUBLISH));
+}
+
 /* Returns the command's traits for order_admit. `inner` and `rest` are without its wrapper. */
 static uint32_t traits_of(struct client *c, const struct command *cmd, struct cmd_args *a,
                           const struct command *inner, const struct cmd_args *rest)
@@ -195,7 +205,8 @@ static uint32_t traits_of(struct client *c, const struct command *cmd, struct cm
     if (in_multi ? admission_runs_when_queued(inner)
                  : inner->blocks_on && blocking_timeout(inner, rest, &ms))
         traits |= ORDER_AFTER_REQUESTS;
-    if (!c->order.holding && !c->order.strict) return traits;
+    if (!c->order.holding && !c->order.sharded) return traits;
+    if (is_routed(c, inner)) traits |= ORDER_ROUTED;
     if (only_prepares_exec(c, cmd, inner->kind == CMD_IS_EXEC))
         traits |= ORDER_ONLY_QUEUES;
     else if (c->order.holding && c->order.passers & ORDER_BATCHABLE && is_batchable(c, cmd, a))

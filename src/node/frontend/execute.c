@@ -127,8 +127,8 @@ static bool try_follower_read(struct client *c, const struct command *cmd, const
     if (may && c->follower_reads.has_maxlag && node_is_copy(c->node, &age_ms))
         lag_max_ms = age_ms < lag_max_ms ? lag_max_ms - age_ms : 0;
     if (!may || group_staleness(g) > lag_max_ms * MS) return false;
-    if (order_follows_undeclared(&c->order, g->id) || !client_may_follower_read(c, g) ||
-        !txn_allows_follower_read(g, cmd, a, c->db))
+    if (order_follows_undeclared(&c->order, g->id) || order_changes_group(&c->order, g->id) ||
+        !client_may_follower_read(c, g) || !txn_allows_follower_read(g, cmd, a, c->db))
         return false;
     /* During a snapshot freeze, the leader may be withholding writes that this replica already
      * has. */

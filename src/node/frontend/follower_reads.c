@@ -303,9 +303,16 @@ static bool may_follow(const struct group *g)
 
 /* Returns true if the pipeline behind the current command has only reads that this node can
  * evaluate, and then starts the rounds for their groups, so that they take one round trip together.
- * Any other command would have to be forwarded after the wait, which takes a second one. */
-static bool prepare_pipeline(struct client *c, const struct group *own, struct bytes input)
+ * Any other command would have to be forwarded after the wait, which takes a second one.
+ *
+ * The rounds of different groups have no order. With ordered pipelines, *covered is therefore cut
+ * to the bytes of `input` whose commands are known to be for the group `own`. */
+static bool prepare_pipeline(struct client *c, const struct group *own, struct bytes input,
+                             size_t *covered)
 {
+    bool one_group = c->order.sharded && !MUTANT(read_index_unordered);
+    size_t all = input.size;
+    *covered = one_group ? 0 : all;
     struct node *n = c->node;
     struct resp_args *args = &state_of(n)->ahead;
     const struct command *cmd = c->last_command;
@@ -323,6 +330,8 @@ static bool prepare_pipeline(struct client *c, const struct group *own, struct b
         if (cmd->flags & CMD_LOCAL && cmd->flags & CMD_FAST) continue;
         if (!read_index_covers(cmd)) return false;
         const struct group *g = n->group_count == 1 ? own : route_keys(n, cmd, &a, &slot);
+        if (one_group && g != own) return true;
+        if (one_group) *covered = all - input.size;
         if (g == own || (g && group_serves(g))) continue;
         if (!g || !may_follow(g)) return false;
         other[others++] = g;
@@ -331,16 +340,15 @@ static bool prepare_pipeline(struct client *c, const struct group *own, struct b
     return true;
 }
 
-/* R1. Makes the next round the first that may serve the input which has arrived so far. With
- * ordered pipelines, each command needs a round that was sent after the previous one had run. */
+/* R1. Makes the next round the first that may serve the input which has arrived so far. */
 static void cover_input(struct client *c, const struct group *g)
 {
     struct client_read_index *x = &c->read_index;
-    bool alone = c->order.strict && !MUTANT(read_index_unordered);
-    size_t end = alone ? x->command_end : x->input.size;
-    struct bytes rest = bytes_of(x->input.data + x->command_end, end - x->command_end);
-    x->covered_end = c->in_bytes + end;
-    x->round_min = prepare_pipeline(c, g, rest) ? state_of(c->node)->sent + 1 : 0;
+    struct bytes rest = bytes_of(x->input.data + x->command_end, x->input.size - x->command_end);
+    size_t covered;
+    x->round_min = prepare_pipeline(c, g, rest, &covered) ? state_of(c->node)->sent + 1 : 0;
+    x->covered_end = c->in_bytes + x->command_end + covered;
+    x->covered_epoch = c->node->leader_epoch;
     if (x->round_min && MUTANT(read_index_old_round)) x->round_min = 1;
 }
 
@@ -385,6 +393,9 @@ static bool try_read(struct client *c, const struct command *cmd, const struct c
     struct client_read_index *x = &c->read_index;
     if (!read_index_has_follower(g)) return false;
     struct follower *f = follower_of(g);
+    if (order_changes_group(&c->order, g->id)) return false;
+    /* A split may have spread the covered commands over several groups. */
+    if (c->order.strict && x->covered_epoch != c->node->leader_epoch) x->covered_end = 0;
     if (c->in_bytes + x->command_end > x->covered_end) {
         /* R6. A request that is created later resets round_min. */
         bool follows = order_has_requests(&c->order) && !MUTANT(read_index_passes_write);

@@ -12,16 +12,51 @@ static bool needs_own_route(const struct client *c, const struct command *cmd,
     return g && !group_serves(g);
 }
 
+/* Without this, the first command of a pipeline over several groups would have a commit of its own,
+ * and each read would have a round of the read index. */
+static bool next_command_differs(const struct client *c, uint32_t group)
+{
+    const struct client_read_index *x = &c->read_index;
+    struct resp_args args = {0};
+    const struct group *g = NULL;
+    uint16_t slot;
+    if (!c->order.sharded || !c->more_input || c->order.holding) return false;
+    struct bytes rest = bytes_of(x->input.data + x->command_end, x->input.size - x->command_end);
+    if (resp_parse(&args, rest) > 0 && args.count) {
+        struct cmd_args a = {args.v, args.count};
+        const struct command *cmd = command_find(&a, NULL);
+        if (cmd && cmd->first && command_arity_fits(cmd, &a))
+            g = route_keys(c->node, cmd, &a, &slot);
+    }
+    resp_args_deinit(&args);
+    return g && g->id != group;
+}
+
 /* Subcommands are left out, because some report the state of a leader, as OBJECT FREQ does. A
  * command that may publish is left out, because a return to the router would change its sender. */
 bool pipeline_order_promotes(const struct client *c, const struct command *cmd,
                              const struct cmd_args *a, uint32_t group)
 {
     uint32_t traits = route_has_undeclared_keys(cmd, a) ? ORDER_UNDECLARED : 0;
-    if (!order_prefers_batch(&c->order, traits, group, c->more_input)) return false;
+    if (!order_prefers_batch(&c->order, traits, group, next_command_differs(c, group)))
+        return false;
     bool on_keys = cmd->kind == CMD_IS_BATCH || (cmd->first && !cmd->parent);
     return on_keys && txn_may_batch(cmd, a) && !c->node->config.no_txn_batching &&
            !needs_own_route(c, cmd, a) && !publish_order_applies(c->node, cmd, a);
+}
+
+/* A PUBLISH has its reply at once, but sends its message only with that reply. */
+static void halt(struct client *c)
+{
+    order_halt(&c->order);
+    c->halted = c->conn->input_bytes > 0;
+    for (uint32_t i = 1; i < c->replies.count && !MUTANT(ordered_publish_passes); i++) {
+        struct request *r = client_reply_at(c, i)->request;
+        if (!r || !(r->command->flags & CMD_PUBLISH) || !r->messages.size) continue;
+        buf_deinit(&r->messages);
+        buf_clear(&r->reply);
+        reply_error(&(struct reply){&r->reply, r->version}, ERR_HALTED);
+    }
 }
 
 /* Between BEGIN and COMMIT, no write has taken effect yet, and the client decides how to go on.
@@ -29,6 +64,8 @@ bool pipeline_order_promotes(const struct client *c, const struct command *cmd,
 void pipeline_order_note_reply(struct client *c, struct bytes reply)
 {
     if (!reply.size || reply.data[0] != '-' || MUTANT(ordered_continues_after_failure)) return;
+    /* A client that has given up has all its writes rejected anyway (G5). */
+    if (bytes_starts_with(reply, "-" ERR_HALTED) || c->requests.abandoned) return;
     const struct queued_reply *entry = client_reply_at(c, 0);
     if (entry->command && entry->command->flags & CMD_ADMIN) return;
     const struct command *cmd = entry->request ? entry->request->command : entry->evaluated_command;
@@ -36,12 +73,22 @@ void pipeline_order_note_reply(struct client *c, struct bytes reply)
     bool dropped = status == REPLY_STATUS_TRYAGAIN || status == REPLY_STATUS_CLUSTERDOWN ||
                    status == REPLY_STATUS_TXNABORT;
     if (status == REPLY_STATUS_UNKNOWN || (dropped && cmd && cmd->flags & CMD_WRITE && !c->session))
-        c->order.halted = c->closing = true;
+        halt(c);
 }
 
-/* The members of a batch finish together, so an unfinished request has not started. */
-bool pipeline_order_must_close(const struct client *c)
+bool pipeline_order_rejects(struct client *c, const struct command *cmd, const struct cmd_args *a,
+                            struct reply *out)
 {
-    const struct request *next = client_first_request(c);
-    return c->order.halted && next && next->state != REQUEST_DONE;
+    struct cmd_args rest;
+    const struct command *inner = command_unwrap(cmd, a, &rest);
+    bool ends_multi = inner->kind == CMD_IS_EXEC && multi_count(c) >= 0;
+    bool commits = c->session && !strcmp(inner->name, "commit");
+    bool is_data = !(inner->flags & CMD_LOCAL) || inner->kind == CMD_IS_TRACE;
+    if (c->exec_tail || !(is_data || ends_multi || commits)) return false;
+    if (ends_multi) {
+        SCOPED_BUF ok = {0};
+        multi_discard(c, &(struct reply){&ok, c->version});
+    }
+    reply_error(out, ERR_HALTED);
+    return true;
 }

@@ -5,8 +5,10 @@
  * to a transaction, and run behind them in their batch, which commits atomically
  * (coordinator/txn_batch.h). It returns to the router if it would not gain from a batch.
  *
- * With ordered-pipelines, the connection is closed after a write that the cluster failed to
- * complete. An UNKNOWN write may still take effect, so nothing may follow it (Q2).
+ * With ordered-pipelines, a write that the cluster has failed to complete *halts* its pipeline
+ * (Q2). The commands behind it that have not started are rejected, until the parser has caught up
+ * with the input. Commands that only change the connection still run, because the client relies on
+ * its database and its MULTI afterwards.
  *
  * Threading: event loop only. */
 #ifndef SYNOD_NODE_FRONTEND_PIPELINE_ORDER_H
@@ -21,8 +23,9 @@ bool pipeline_order_promotes(const struct client *c, const struct command *cmd,
 /* With ordered-pipelines, call before the first entry leaves the reply queue. `reply` is its
  * encoded reply. */
 void pipeline_order_note_reply(struct client *c, struct bytes reply);
-/* Returns true if a failure has halted the connection, and all commands that started have replied.
+/* Call for each admitted command while c->halted is set. Returns true if it has written an error.
  */
-bool pipeline_order_must_close(const struct client *c);
+bool pipeline_order_rejects(struct client *c, const struct command *cmd, const struct cmd_args *a,
+                            struct reply *out);
 
 #endif

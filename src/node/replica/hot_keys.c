@@ -5,6 +5,7 @@
  * which keeps every key that has more than 1/33 of the samples. Weights are halved every ten
  * seconds. */
 #include "node/replica/replica.h"
+#include "redis/internal/participant.h"
 #include "base/hash.h"
 #include "redis/command/multi.h"
 #include "redis/internal/lock_args.h"
@@ -84,6 +85,12 @@ void sample_command(struct node *n, const struct command *cmd, const struct cmd_
     if (n->now - n->command_stats.decayed_at >= HALF_LIFE) hot_keys_decay(n);
     n->command_stats.slots.wanted = true;
     cmd->kind == CMD_IS_BATCH ? (void)multi_commands(a, note_command, n) : note_command(n, cmd, a);
+}
+
+void sample_keys(struct node *n, const struct command *cmd, const struct cmd_args *a, uint8_t db)
+{
+    if (n->now - n->command_stats.decayed_at >= HALF_LIFE) hot_keys_decay(n);
+    txn_keys(cmd, a, db, note_lock, n);
 }
 
 struct key_writer {

@@ -437,6 +437,8 @@ struct users *replica_prepare_offload_view(struct node *n, uint32_t user_id, str
 
 /* ---- hot_keys.c ---- */
 #define SAMPLE_EVERY 128 /* one in this many evaluations is sampled */
+/* Counts the keys of a command that this node has run as a member of a batch. */
+void sample_keys(struct node *n, const struct command *cmd, const struct cmd_args *a, uint8_t db);
 void sample_command(struct node *n, const struct command *cmd, const struct cmd_args *a,
                     uint64_t began);
 /* A follower appends the keys of a sampled read to `samples`, which stays small. Its leader passes

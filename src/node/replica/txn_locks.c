@@ -255,10 +255,24 @@ static void expose_writes(struct group *g, const struct command *cmd, const stru
         read_index_expose(g, g->shard->written_high);
 }
 
+static void count_key(void *group, struct lock_item item)
+{
+    struct group *g = group;
+    g->load.total += item.mode < LOCK_RECORD;
+}
+
+/* One LOCK may stand for a whole batch of commands, which placement must see as load. */
+static void count_load(struct group *g, const struct cmd_args *a)
+{
+    struct lock_args lock = lock_args_decode(a);
+    (void)lock_args_each_item(&lock, count_key, g);
+}
+
 uint64_t txn_after_evaluate(struct group *g, const struct command *cmd, const struct cmd_args *a,
                             uint64_t read_position)
 {
     struct txn_id id;
+    if (cmd->kind == CMD_IS_LOCK) count_load(g, a);
     expose_writes(g, cmd, a, read_position);
     uint64_t position = txn_evaluated(&g->locks, cmd, a, read_position, g->node->now);
     bool keeps_locks = cmd->kind == CMD_IS_LOCK || cmd->kind == CMD_IS_HOLDS ||

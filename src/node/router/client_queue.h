@@ -123,10 +123,11 @@ struct client_read_index {
     /* The first `covered_end` bytes of the connection had arrived before the round with the number
      * `round_min` was sent. If that number is 0, their commands are forwarded. */
     uint64_t covered_end, round_min;
-    struct list link; /* in the list of the round or the fetch for which it waits */
-    bool repeats;     /* its next command has been dispatched before, and had to wait */
-    bool had_unknown; /* it has received an UNKNOWN error */
-    uint8_t attempts; /* how often that command has been dispatched again */
+    uint64_t covered_epoch; /* node.leader_epoch when they were set */
+    struct list link;       /* in the list of the round or the fetch for which it waits */
+    bool repeats;           /* its next command has been dispatched before, and had to wait */
+    bool had_unknown;       /* it has received an UNKNOWN error */
+    uint8_t attempts;       /* how often that command has been dispatched again */
 };
 
 enum script_fetch { SCRIPT_FETCH_UNFINISHED, SCRIPT_FETCH_DONE, SCRIPT_FETCH_FAILED };
@@ -166,6 +167,7 @@ struct client {
     struct client_requests requests;
     struct order order;   /* has one command for each entry of `replies` */
     bool more_input;      /* further input follows the command that is being dispatched */
+    bool halted;          /* the unparsed input is behind a failed write (pipeline_order.h) */
     bool paused, closing; /* closing: close once all replies are sent */
     bool in_doubt;        /* close the connection instead of sending the next reply */
     struct client_output output;

@@ -861,7 +861,10 @@ static bool take_turn(struct request *r, struct group *g)
     if (!c) return true;
     client_requeue_lost(c); /* the order must know of commands whose term has just ended */
     enum order_answer answer = request_turn(r);
-    if (answer == ORDER_WAIT) {
+    if (answer == ORDER_HALTED && r->parent) return true; /* its siblings may have run */
+    if (answer == ORDER_HALTED) {
+        request_error(r, ERR_HALTED);
+    } else if (answer == ORDER_WAIT) {
         offload_free(r); /* the earlier request may need its locks */
         (void)waits_for(r, g, WAIT_PIPELINE);
     } else if (answer == ORDER_OVERTAKEN) {

@@ -147,6 +147,9 @@ void request_free_all(struct node *n);
 #define ERR_LEADER_CHANGED                                                                         \
     "TRYAGAIN the group's leader changed before this command took effect; nothing was changed, "   \
     "send it again"
+#define ERR_HALTED                                                                                 \
+    "TRYAGAIN this command was pipelined behind a write that failed; nothing was changed, send "   \
+    "both again"
 #define ERR_OVERTAKEN                                                                              \
     "TRYAGAIN this command turned out to need a transaction (a script scanned the keyspace or "    \
     "used an undeclared key of another group, or a group was split) after later commands of the "  \

@@ -549,24 +549,12 @@ static bool has_known_position(const struct serial_attempt *a)
     return a->first && !a->earlier && a == a->request->latest;
 }
 
-static bool is_dropped_write(const struct serial_attempt *a)
-{
-    struct bytes reply = buf_bytes(&a->reply);
-    bool writes = false;
-    for (uint32_t i = 0; i < a->request->steps; i++)
-        writes |= (a->request->step[i].command->flags & CMD_WRITE) != 0;
-    return writes &&
-           (bytes_starts_with(reply, "-TRYAGAIN") || bytes_starts_with(reply, "-CLUSTERDOWN") ||
-            bytes_starts_with(reply, "-TXNABORT"));
-}
-
 /* M5 with ordered pipelines. It needs the whole replay, because a write with an unknown outcome may
  * take effect after its attempt has ended. */
 static void check_full_order(struct replay *p, const struct serial_attempt *a)
 {
     for (const struct serial_attempt *b = a->pipelined; b && has_known_position(a);
          b = b->pipelined) {
-        if (is_dropped_write(b)) fail(p, a, "a request ran after a failed write of its pipeline");
         if (!has_known_position(b)) continue;
         SIM_COUNT(p->h->s, general_ordered_pairs);
         if (a->pinned ? a->evaluated < b->evaluated && b->took_effect : a->last < b->first)
@@ -699,7 +687,7 @@ void serial_history_check(struct serial_history *h)
     for (size_t i = 0; i < copies.size / sizeof *copy; i++) event[count++] = &copy[i];
     qsort(event, count, sizeof *event, compare_events);
     for (size_t i = 0; i < count && !h->s->stop; i++) replay_event(p, event[i]);
-    for (size_t i = 0; i < count && !h->s->stop && sim_has(h->s, SIM_WITH_ORDER); i++)
+    for (size_t i = 0; i < count && !h->s->stop && !sim_has(h->s, SIM_WITH_NO_ORDER); i++)
         if (event[i]->type == EVENT_SENT) check_full_order(p, event[i]->attempt);
     if (!h->s->stop) serial_copies_check(h->copies);
     for (uint32_t i = 0; i < p->keys; i++) buf_deinit(&p->key[i].name);

@@ -43,7 +43,7 @@ struct pipeline {
     struct serial_attempt *attempt[SIM_PIPELINE_MAX];
     uint64_t began_at;
     uint32_t final_read; /* the index of the key plus 1, if the request is a final read */
-    bool cut_off;        /* the connection is closed after an allowed failure */
+    bool halted;         /* an allowed failure makes the node reject the later requests */
 };
 
 struct general {
@@ -333,7 +333,7 @@ static bool next_request(void *ctx, struct sim_client *c)
 {
     struct general *w = ctx;
     w->pipeline[c->id].final_read = 0;
-    w->pipeline[c->id].cut_off = false;
+    w->pipeline[c->id].halted = false;
     w->pipeline[c->id].began_at = world_now(w->pool.s->w);
     if (w->quiet) return put_final_read(w, c);
     if (sim_omits_request(w->pool.s)) return false;
@@ -367,12 +367,12 @@ static void check_healthy(struct general *w, const struct sim_client *c,
     if (r->kind == SERIAL_WATCH && how == OUTCOME_REJECTED && raw.size) return;
     bool retries = bytes_starts_with(raw, "TRYAGAIN") || bytes_starts_with(raw, "CLUSTERDOWN") ||
                    (bytes_starts_with(raw, "TXNABORT") && r->kind != SERIAL_BEGIN);
-    bool ordered = sim_has(s, SIM_WITH_ORDER);
     struct pipeline *p = &w->pipeline[c->id];
-    if (p->cut_off && how != OUTCOME_DONE && !raw.size) return;
+    if (p->halted && bytes_starts_with(raw, "TRYAGAIN this command was pipelined behind")) return;
+    if (p->halted && r->kind == SERIAL_BEGIN) return;
     /* A queue limit of a few ms is an overload even without the overload workload. */
     if (overload_queue_ms(s) && bytes_starts_with(raw, "TRYAGAIN overloaded")) {
-        p->cut_off |= ordered;
+        p->halted = true;
         return;
     }
     SIM_COUNT(s, general_healthy);
@@ -393,8 +393,7 @@ static void on_result(void *ctx, struct sim_client *c, enum request_outcome how,
     bool succeeded = how == OUTCOME_DONE && !reply_is_error(raw);
     if (!r) return succeeded ? (void)(w->policy = NULL) : (void)0;
     check_healthy(w, c, r, how, raw);
-    c->switch_node |= p->cut_off; /* the node's close may not have arrived yet */
-    on_send(w, c, c->current);    /* the connection may have closed before the request was sent */
+    on_send(w, c, c->current); /* the connection may have closed before the request was sent */
     if (how == OUTCOME_REJECTED && raw.size) reply_error_bytes(&(struct reply){&error, 2}, raw);
     /* The run may end between such a reply and the decision of its transaction. A read shares that
      * decision if it is in a batch with writes. */
