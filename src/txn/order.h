@@ -27,8 +27,8 @@
  *
  * order_ask: may a queued command, or a transaction, start now?
  * - Q1. It waits until all earlier commands have finished.
- * - Q2. It waits for an earlier reply that may close the connection. With ordered-pipelines, it
- * also waits for those of other groups, and must fail if an earlier write has failed (order_halt).
+ * - Q2. It waits for an earlier reply that may close the connection. With ordered-pipelines,
+ *   it also waits for those of other groups, and fails behind a failed write (order_halt).
  * - Q3. A command that has returned from a leader waits until those that were sent behind it have
  *   returned too. If one of them has run, or may have, the command is overtaken and must fail.
  *   If only reads have overtaken it, it runs and they run again. */

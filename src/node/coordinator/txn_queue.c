@@ -8,8 +8,8 @@
 
 #define KEYS_MAX               1024u /* per transaction; further keys bypass the queue */
 #define DEFERRALS_MAX          3u    /* restarts of one request for undeclared keys */
-#define OFFERS_MAX             TXN_BATCH_MEMBERS_MAX /* waiters that a batch examines for one member */
-#define SMOOTHING              32 /* samples in the moving average of service_ns */
+#define OFFERS_MAX             1024u /* waiters that a batch examines for one member */
+#define SMOOTHING              32    /* samples in the moving average of service_ns */
 #define OUTLIER_FACTOR         4u
 #define RUN_TIME_MIN           (50 * MS) /* a transaction starts only with this much time left */
 #define RUN_TIME_MAX           (3000 * MS)

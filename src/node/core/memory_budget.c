@@ -77,14 +77,13 @@ static bool is_enforced(const struct node *n)
 }
 
 /* Measures the resident memory, and gives the value cache what the rest leaves of its target.
- * Returns the resident bytes
- * without those that the cache is about to free. */
+ * Returns the resident bytes without those that the cache is about to free. */
 static uint64_t measure_and_fit_cache(struct node *n)
 {
     struct value_cache_stats cache;
     value_cache_stats(n->cache, &cache);
-    uint64_t budget = n->config.budget_bytes, target = budget / 16 * CACHE_TARGET_16THS,
-             least = cache_floor(n);
+    uint64_t budget = n->config.budget_bytes, target = budget / 16 * CACHE_TARGET_16THS;
+    uint64_t least = cache_floor(n);
     /* Freed pages must return to the kernel before the cache shrinks because of them. */
     bool may_shrink = smaller(cache.bytes, cache.bytes_max) > least;
     uint64_t resident = n->config.callbacks.resident_bytes(

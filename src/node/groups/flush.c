@@ -124,21 +124,24 @@ static void update_stalls(struct node *n, size_t total)
 
 /* Returns true if the memtables must be checked in this tick, regardless of CHECK_INTERVAL. Stalled
  * writers wait for the next flush to start, and fast writers must not cross the stall's margin
- * between two checks. */
+ * between two checks. A check relieves the WAL of one group only, so it grows meanwhile. */
 static bool is_check_urgent(const struct node *n)
 {
     uint64_t applied = n->replicas.applied_bytes - n->storage.flush.applied_bytes_at_check;
     uint64_t margin = n->config.budget_bytes / STALL_MARGIN_DIVISOR;
-    return n->storage.flush.catch_up_stall || (margin && applied > margin / 8);
+    uint32_t oldest;
+    if (applied && !n->wal_status.full && wal_pressure(n->wal, &oldest)) return true;
+    return n->storage.flush.catch_up_stall || (margin && applied > margin / 8) ||
+           applied > n->config.memtable_bytes / 2;
 }
 
-/* Flushes the largest memtable if all memtables together are too large. If the WAL is too long,
- * flushes a group that retains its oldest segment. */
 static bool may_flush_for_wal(const struct group *g)
 {
     return g && g->px && !g->lifecycle.dropping && g->node->now >= g->retention.flush_retry_at;
 }
 
+/* Flushes the largest memtable if all memtables together are too large. If the WAL is too long,
+ * flushes a group that retains its oldest segment. */
 void groups_flush_tick(struct node *n)
 {
     size_t total = 0;

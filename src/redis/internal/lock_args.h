@@ -5,8 +5,8 @@
  * A LOCK takes the locks in `items`, and those in `optional` that are free. It checks `watches`,
  * and then reads one of three things:
  *
- * - If `lo` is empty: the meta row of each key that it has locked. Without items, it only renews
- * the transaction's existing locks, so that they do not time out.
+ * - If `lo` is empty: the meta row of each key that it has locked. Without items, it only
+ *   renews the transaction's existing locks, so that they do not time out.
  * - If `lo` is a page (page.h): that part of a scan, a flush or a search. The router and the
  *   coordinator know a page only by its traits (lock_traits), such as PAGE_SCANS for all keys.
  * - Otherwise: the rows [lo, hi), or only the row `lo` if `hi` is empty, and then `more_rows`.

@@ -13,20 +13,31 @@
  *       Locks the items, waiting if necessary (txn_admits), and reads rows (lock_args.h). Replies
  *       with token:8, now_ms:8, the newest `start` that this leader has seen:8, and the rows
  *       (shard/remote_rows.h). Replies nil if a watched key has changed. now_ms may have the flags
- *       TXN_LOCK_FOLLOWING, TXN_LOCK_STANDBY, TXN_LOCK_SKIPPED and TXN_LOCK_AWAITED. Each of the
- * last two puts a blob of lock items before the rows, in that order. HOLDS txn token Validates the
- * locks. Replies OK if they are all still held; they then block readers too. RELEASE txn token
- * [time:8] Validates the locks like HOLDS and releases them, in a group that was only read. A
- * second copy of the request gets TXNLOST. STAGE txn token ... Writes part of a large copy
- * (redis/internal/staged_copy.h). APPLY txn token effects [time:8] Commits in one phase, if this is
- * the only group that writes. PREPARE txn token record [time:8] Stores the record. From now on,
- * only the primary's decision can end the transaction. DECIDE txn [time:8] Commits at the primary,
- * which must be prepared. Replies 1, or 0 if it is not. FINISH txn commit Applies (commit:8 = 1) or
- * discards (0) the prepared writes, and releases the locks. The commit time (8 bytes) may follow in
- * the same argument. PREPARED txn Replies 2 if the transaction is prepared here, 1 if this is the
- * primary and it has committed, or 0 if it is not prepared here and never will be. RESOLVE txn Sent
- * to the primary once some participant is known not to be prepared. Replies 1 if the transaction
- * had already committed, 0 if it is now aborted, or -1 if it is unknown here and will stay so.
+ *       TXN_LOCK_FOLLOWING, TXN_LOCK_STANDBY, TXN_LOCK_SKIPPED and TXN_LOCK_AWAITED. Each of
+ *       the last two puts a blob of lock items before the rows, in that order.
+ *   HOLDS txn token
+ *       Validates the locks. Replies OK if they are all still held; they then block readers too.
+ *   RELEASE txn token [time:8]
+ *       Validates the locks like HOLDS and releases them, in a group that was only read. A second
+ *       copy of the request gets TXNLOST.
+ *   STAGE txn token ...
+ *       Writes part of a large copy (redis/internal/staged_copy.h).
+ *   APPLY txn token effects [time:8]
+ *       Commits in one phase, if this is the only group that writes.
+ *   PREPARE txn token record [time:8]
+ *       Stores the record. From now on, only the primary's decision can end the transaction.
+ *   DECIDE txn [time:8]
+ *       Commits at the primary, which must be prepared. Replies 1, or 0 if it is not.
+ *   FINISH txn commit
+ *       Applies (commit:8 = 1) or discards (0) the prepared writes, and releases the locks. The
+ *       commit time (8 bytes) may follow in the same argument.
+ *   PREPARED txn
+ *       Replies 2 if the transaction is prepared here, 1 if this is the primary and it has
+ *       committed, or 0 if it is not prepared here and never will be.
+ *   RESOLVE txn
+ *       Sent to the primary once some participant is known not to be prepared. Replies 1 if the
+ *       transaction had already committed, 0 if it is now aborted, or -1 if it is unknown here and
+ *       will stay so.
  *   FORGET txn txn ...
  *       Deletes decisions at the primary once all participants have them. The ids are one argument.
  *   STATE txn
