@@ -528,11 +528,13 @@ static void phase_liveness(struct sim *s)
     progress_await_replies(s);
     registers_require_reads(s->registers);
     sim_await(s, world_now(s->w), LIVENESS_BOUND, registers_done);
-    for (uint32_t i = 0; i < s->nodes; i++) /* Reconnects the isolated host. */
+    for (uint32_t i = 0; i < s->nodes; i++) { /* Reconnects the isolated host. */
+        s->member[i].isolated = false;
         for (uint32_t j = 0; j <= s->clients_host; j++) {
             world_block(s->w, i, j, false);
             world_block(s->w, j, i, false);
         }
+    }
     await_convergence(s);
     append_require_final_reads(s->append);
     general_require_final_reads(s->general);
