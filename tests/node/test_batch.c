@@ -626,9 +626,12 @@ TEST(p4_the_rows_of_all_members_are_fetched_together)
     struct client *k = client_open(&c, 0);
     for (uint32_t i = 0; i < HASHES; i++) {
         snprintf(key, sizeof key, "hash%u", i);
-        client_sendf(k, "HSET %s f 1", key);
+        client_sendf(k,
+                     "EVAL \"for i = 1, 300 do redis.call('HSET', KEYS[1], i, "
+                     "string.rep('x', 100)) end return redis.call('HSET', KEYS[1], 'f', 1)\" "
+                     "1 %s",
+                     key);
         client_expect(k, ":1\r\n");
-        client_unpack(k, key);
         buf_printf(&lines, "HINCRBY %s f 1\r\n", key);
     }
     uint64_t forwarded = c.member[0].node->stats.forwarded;
@@ -637,6 +640,41 @@ TEST(p4_the_rows_of_all_members_are_fetched_together)
     assert_in_range(c.member[0].node->stats.forwarded - forwarded, 1, HASHES / 4);
     buf_deinit(&lines);
     cluster_deinit(&c);
+}
+
+/* As the member of a younger batch, it could be skipped or aborted again and again. */
+TEST(p5_a_request_that_an_older_one_has_aborted_does_not_return_to_the_pool)
+{
+    struct pool_rig r;
+    pool_begin(&r);
+    struct client *older = hold_key(&r.c, "c");
+    client_sendf(r.k[0], "MSET a 1 c 1");
+    cluster_run(&r.c, 10);
+    r.c.member[0].node->coordinator.pools.writes.started[0] =
+        (struct txn_pool_batch){.recent_until = UINT64_MAX};
+    client_check(older, "SET a held\r\nCOMMIT", OK OK);
+    cluster_run(&r.c, 500);
+    EXPECT_BYTES(buf_bytes(&r.k[0]->got), OK);
+    cluster_deinit(&r.c);
+}
+
+TEST(p6_a_batch_has_at_most_255_members_while_a_feed_exists)
+{
+    enum { COMMANDS = 1000 };
+    for (int with_feed = 0; with_feed < 2; with_feed++) {
+        struct cluster c;
+        SCOPED_BUF lines = {0};
+        cluster_init(&c, 3, 4, 3);
+        struct client *k = client_open(&c, 0);
+        if (with_feed) client_check(k, "FEED CREATE f MATCH *", OK);
+        cluster_run(&c, 4000);
+        for (uint32_t i = 0; i < COMMANDS; i++) buf_printf(&lines, "SET %u x\r\n", i);
+        client_send(k, buf_bytes(&lines));
+        for (uint32_t i = 0; i < COMMANDS; i++) client_expect(k, OK);
+        uint64_t batches = info(&c, 0, "transaction_batches");
+        assert_int_equal(info(&c, 0, "transaction_batch_members") <= 255 * batches, with_feed);
+        cluster_deinit(&c);
+    }
 }
 
 TEST(conflicts_make_the_next_batch_smaller)

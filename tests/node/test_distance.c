@@ -91,7 +91,7 @@ TEST(a_cluster_starts_serves_and_fails_over_on_slow_links)
         client_check(k, "GET k", "$1\r\n1\r\n");
         assert_true(STAT(reads_quorum) && STAT(reads_lease) == by_lease);
         destroy(cluster_leader(&c, 0));
-        assert_in_range(await_leaders(2), 3 * rtt_ms, 500 + 5 * rtt_ms);
+        assert_in_range(await_leaders(1), 3 * rtt_ms, 500 + 5 * rtt_ms);
         client_check(k, "INCR k", ":2\r\n");
         stop();
     }

@@ -143,7 +143,7 @@ void group_chosen(uint32_t g, const struct xentry *e)
 uint32_t writers(uint32_t t)
 {
     uint32_t n = 0;
-    for (uint32_t g = 0; g < bound.groups; g++) n += strchr("wuab", access_of(t, g)) != NULL;
+    for (uint32_t g = 0; g < bound.groups; g++) n += access_of(t, g) == 'u' || exclusive(t, g);
     return n;
 }
 
@@ -299,8 +299,8 @@ static uint16_t effects_of(const struct driver *d, uint32_t g)
 
 bool exclusive(uint32_t t, uint32_t g)
 {
-    return access_of(t, g) == 'u' ? w->txn[t].upgraded >> g & 1
-                                  : strchr("wab", access_of(t, g)) != NULL;
+    if (strchr("uo", access_of(t, g))) return w->txn[t].upgraded >> g & 1;
+    return strchr("wab", access_of(t, g)) != NULL;
 }
 
 static const uint8_t kind_of[] = {
@@ -497,6 +497,8 @@ static void coordinator_on_reply(const struct xrequest *a)
     if (a->reply == R_TXNLOST || a->reply == R_ERROR || a->reply == R_FALSE) event = TXN_EV_NO;
     if (a->reply == R_NONE_KNOWN) event = TXN_EV_NO_RECORD;
     if (a->kind == LOCK && a->reply == R_OK) {
+        bool runs = a->exclusive || MUTANT(batch_runs_skipped_member);
+        if (access_of(a->txn, a->group) == 'o' && runs) c->upgraded |= (uint8_t)(1 << a->group);
         c->part[a->group].session = a->got;
         c->part[a->group].read = a->data;
     }

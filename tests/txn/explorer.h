@@ -58,10 +58,12 @@ struct xrequest {
     uint8_t stage, kind, txn, group;
     uint8_t from; /* 0 for the coordinator, g + 1 for a recovery by group g */
     uint8_t reply_to, commit;
-    uint8_t exclusive; /* for the LOCK of a search: it is the second one, which reads */
-    uint8_t session;   /* the session that the request carries */
-    uint8_t got;       /* evaluated LOCK: the session that was granted */
-    uint8_t place;     /* HELD: the number of pending entries that the reply depends on */
+    /* For the LOCK of a search: it is the second one, which reads. For an evaluated optional LOCK:
+     * it was not skipped. */
+    uint8_t exclusive;
+    uint8_t session; /* the session that the request carries */
+    uint8_t got;     /* evaluated LOCK: the session that was granted */
+    uint8_t place;   /* HELD: the number of pending entries that the reply depends on */
     uint8_t reply;
     uint16_t data; /* PREPARE: the record. APPLY: the effects. Evaluated LOCK: the key's value. */
 };
@@ -75,7 +77,7 @@ enum { E_OTHER, E_APPLIES, E_ABORTS };
 
 struct xowner {
     uint8_t state;            /* enum lock_state + 1, or 0 if there is no owner */
-    uint8_t exclusive;        /* for a search: it still has its prefix lock */
+    uint8_t exclusive;        /* for s or o: it has its prefix lock or optional lock */
     uint8_t sees, committing; /* sees: the number of pending entries that it has read */
     uint16_t record;
 };
@@ -89,7 +91,8 @@ struct xgroup {
 
 struct xcoordinator {
     uint8_t begun, dead, phase, replied, in_doubt, commits, primary, open;
-    uint8_t upgraded; /* bit set of the groups that were sent a second LOCK, for u or s */
+    /* Bit set of the groups that were sent a second LOCK, for u or s, or that granted it, for o. */
+    uint8_t upgraded;
     uint8_t reported; /* the reported outcome + 1, or 0 */
     uint8_t before;   /* bit set of the transactions reported as committed before this one began */
     /* The number of participants so far. There is no padding, because worlds are compared as
@@ -136,7 +139,8 @@ struct bounds {
     bool retries;        /* the last transaction is a retry of the first */
     /* Each transaction's access to each group's key: w (write), r (read), u (read, then write) or .
      * (none). With a or g, it is a single-group APPEND or GET instead of a transaction. With s, it
-     * searches an index that covers the key. With b, it writes the key, and searches bypass it. */
+     * searches an index that covers the key. With b, it writes the key, and searches bypass it.
+     * With o, a member of its batch writes the key, unless the optional lock is skipped (P1). */
     char access[TXNS][GROUPS + 1];
 };
 
@@ -196,7 +200,7 @@ void group_chosen(uint32_t g, const struct xentry *e);
 
 uint32_t groups_with(uint32_t t, uint8_t result); /* number of groups in which t has this result */
 uint32_t writers(uint32_t t);                     /* number of groups that t writes to */
-bool exclusive(uint32_t t, uint32_t g); /* true if t writes to g; for u, only after the upgrade */
+bool exclusive(uint32_t t, uint32_t g);           /* true if t writes to g; see `upgraded` */
 
 void world_reset(void);
 /* Lists all possible next actions and returns their number. `out` needs 4 * REQUESTS + 64

@@ -25,13 +25,17 @@ struct serial {
 
 static bool serial_from(struct serial *s, uint8_t all);
 
+static bool reads(uint32_t t, uint32_t g)
+{
+    return access_of(t, g) == 'o' ? exclusive(t, g) : !strchr(".a", access_of(t, g));
+}
+
 static bool serial_with(struct serial *s, uint32_t t, uint8_t all)
 {
     const struct xcoordinator *c = &w->txn[t];
     if (c->before & all & ~s->done) return false;
     for (uint32_t g = 0; g < bound.groups; g++)
-        if (access_of(t, g) != '.' && access_of(t, g) != 'a' &&
-            !bytes_equal(letters(c->part[g].read), buf_bytes(&s->value[g])))
+        if (reads(t, g) && !bytes_equal(letters(c->part[g].read), buf_bytes(&s->value[g])))
             return false;
     for (uint32_t g = 0; g < bound.groups; g++)
         if (exclusive(t, g)) buf_u8(&s->value[g], letter_of(t));

@@ -182,10 +182,10 @@ static void table_load_owner(uint32_t g, uint32_t t)
     struct buf items = {0}, page = {0};
     table.tokens = t; /* an owner's token is its transaction's number, counted from 1 */
     if (o->state == LOCK_OPEN + 1) {
-        if (access_of(t, g) != 's')
-            group_items(g, o->exclusive, &items);
-        else if (o->exclusive)
+        if (access_of(t, g) == 's' && o->exclusive)
             search_page(g, t, false, &page, &items);
+        else if (o->exclusive || !strchr("so", access_of(t, g)))
+            group_items(g, o->exclusive, &items);
         bool taken =
             locks_take(&table, id_of_txn(t), start_of_txn(t), buf_bytes(&items), 0) == LOCKS_TAKEN;
         ASSERT(taken);
@@ -226,19 +226,6 @@ static void check_rows(uint32_t g, uint32_t t)
         violate("a lock owner's state disagrees with its record");
 }
 
-/* Returns true if the group's key is locked exclusively, by testing whether a younger transaction
- * can take a shared lock. */
-static bool taken(uint32_t g)
-{
-    struct txn_id probe = {UINT64_MAX, UINT64_MAX};
-    struct buf items = {0};
-    group_items(g, false, &items);
-    bool free = locks_take(&table, probe, UINT64_MAX, buf_bytes(&items), 0) == LOCKS_TAKEN;
-    if (free) locks_drop(&table, locks_find(&table, probe));
-    buf_deinit(&items);
-    return !free;
-}
-
 static void table_store(uint32_t g)
 {
     locks_check(&table);
@@ -253,8 +240,9 @@ static void table_store(uint32_t g)
         x->record = pool_id(o->record);
         x->committing = o->committing && o->state == LOCK_OPEN;
         x->sees = o->state == LOCK_OPEN ? (uint8_t)o->read_position : 0;
-        if (o->state == LOCK_OPEN) /* find out whether the lock is exclusive */
-            x->exclusive = access_of(t, g) == 's' ? o->searches : taken(g);
+        struct lock_item key = {.mode = LOCK_EXCLUSIVE, .key = group_key(g)};
+        if (o->state == LOCK_OPEN)
+            x->exclusive = access_of(t, g) == 's' ? o->searches : locks_has(&table, o->id, key);
     }
     locks_clear(&table);
     for (uint32_t t = 0; t < bound.txns; t++) check_rows(g, t);
@@ -286,6 +274,15 @@ static void args_make_plain(struct command_args *c, const struct xrequest *a)
     c->v[2] = bytes_of(&c->letter, 1);
 }
 
+/* The second encoding is kept in `page`, which only a search needs otherwise. */
+static void make_lock_optional(struct command_args *c)
+{
+    struct lock_args lock = lock_args_decode(&c->args);
+    lock.optional = lock.items;
+    lock.items = (struct bytes){0};
+    lock_args_encode(&lock, &c->page, c->v + c->args.count - LOCK_ARGS_COUNT);
+}
+
 static void args_make(struct command_args *c, const struct xrequest *a)
 {
     struct bytes n, data = pool_bytes(a->data);
@@ -298,7 +295,7 @@ static void args_make(struct command_args *c, const struct xrequest *a)
     if (access_of(a->txn, a->group) == 's')
         search_page(a->group, a->txn, a->exclusive, &c->page, &c->items);
     else
-        group_items(a->group, a->exclusive, &c->items);
+        group_items(a->group, a->exclusive || access_of(a->txn, a->group) == 'o', &c->items);
     n = buf_bytes(&c->number);
     c->v[0] = BYTES("SYNOD"), c->v[1] = bytes_str(command_text[a->kind]),
     c->v[2] = buf_bytes(&c->id);
@@ -307,6 +304,7 @@ static void args_make(struct command_args *c, const struct xrequest *a)
         c->v[3] = bytes_of(n.data, 8), c->v[4] = bytes_of(n.data + 8, 8);
         c->v[5] = buf_bytes(&c->page);
         c->v[7] = bytes_of(n.data + 16, 8), c->v[9] = buf_bytes(&c->items);
+        if (access_of(a->txn, a->group) == 'o') make_lock_optional(c);
     } else if (a->kind == FINISH) {
         c->args.count = 4;
         c->v[3] = bytes_of(n.data + 24, 8);
@@ -331,10 +329,13 @@ static void take_locked(struct xrequest *a, struct bytes reply)
     while (reader_remaining(&r) && reader_u8(&r) != '\n') {
     }
     uint64_t token = reader_u64(&r);
-    (void)reader_u64(&r), (void)reader_u64(&r);
-    (void)reader_blob(&r), (void)reader_blob(&r);
+    bool skipped = reader_u64(&r) & TXN_LOCK_SKIPPED;
+    (void)reader_u64(&r);
+    (void)reader_blob(&r); /* the skipped item, or the start of the range */
+    if (!skipped) (void)reader_blob(&r);
+    if (access_of(a->txn, a->group) == 'o') a->exclusive = !skipped;
     a->data = 0;
-    if (reader_u32(&r)) {
+    if (!skipped && reader_u32(&r)) {
         bool is_page = page_of(reader_blob(&r)).type;
         a->data = pool_id(keys_suffix(reader_blob(&r), is_page ? 2 : 0));
     }
@@ -441,6 +442,17 @@ static void evaluate(struct xrequest *a, const struct cmd_args *args)
     a->stage = from.saw && !MUTANT(reply_before_chosen) ? HELD : REPLIED;
 }
 
+/* As node/replica/txn_locks.c does, but without the claims of waiting requests. */
+static void take_optional_lock(const struct cmd_args *args)
+{
+    struct lock_args lock = lock_args_decode(args);
+    struct lock_request request;
+    if (!lock.optional.size || !txn_lock_request(&table, &lock, &request)) return;
+    request.items = lock.optional;
+    if (!locks_any_conflict(&table, &request))
+        (void)locks_take(&table, request.id, request.start, request.items, 0);
+}
+
 void group_deliver(struct xrequest *a)
 {
     struct command_args c;
@@ -450,6 +462,7 @@ void group_deliver(struct xrequest *a)
     if (kind >= APPEND) args_make_plain(&c, a);
     bool ignores_locks = kind != LOCK && MUTANT(txn_command_ignores_locks);
     if (ignores_locks || txn_admits(NULL, &table, command[kind], &c.args, 0, 0)) {
+        if (kind == LOCK) take_optional_lock(&c.args);
         evaluate(a, &c.args);
         if (narrate)
             printf("      -> %.*s\n", (int)(reply_text.size > 30 ? 3 : reply_text.size - 2),

@@ -7,7 +7,8 @@
  *
  * --access has one word per transaction, with one letter for each group's key: w (write), r (read),
  * u (read, then write) or . (none). With a or g, the word is a single-group APPEND or GET instead
- * of a transaction. --changes bounds the leader changes, and --impatience the timeouts.
+ * of a transaction. explorer.h has further letters. --changes bounds the leader changes, and
+ * --impatience the timeouts.
  *
  * Exit status: 0 for no violation, 1 for a violation (its path is printed), 2 for wrong usage or
  * too many states. */
@@ -235,7 +236,7 @@ static bool take_access(const char *text)
     bound.txns = 0;
     while (*text) {
         size_t n = strcspn(text, ",");
-        if (bound.txns == TXNS || n > GROUPS || strspn(text, "wruagsb.") < n) return false;
+        if (bound.txns == TXNS || n > GROUPS || strspn(text, "wruagsbo.") < n) return false;
         char *access = bound.access[bound.txns++];
         memset(access, '.', GROUPS);
         memcpy(access, text, n);

@@ -5,7 +5,7 @@ txn_explorer = executable('txn_explorer', 'explorer.c', 'explorer_group.c', 'exp
 
 # Only `make test SUITE=full` runs the largest searches.
 txn_largest = ['one', 'read and written', 'two interactive', 'search and transaction', 'search passes BEGIN',
-  'search and commands with faults']
+  'search and commands with faults', 'two batches']
 
 # Exhaustive within these bounds. The random walks cover larger bounds.
 foreach name, args : {
@@ -27,6 +27,12 @@ foreach name, args : {
     'search walks': ['--groups', '3', '--access', 'ww.,.bb,sss', '--crashes', '1', '--changes', '2', '--losses', '2',
       '--failures', '1', '--impatience', '1', '--walks', '20000'],
     'search and commands with faults': ['--access', 'ss,a.,.a', '--crashes', '1', '--changes', '1', '--losses', '1'],
+    'optional lock, sent twice': ['--access', 'wo,.a', '--crashes', '0', '--changes', '0', '--losses', '1'],
+    'optional lock, lost': ['--access', 'wo,.a', '--crashes', '0', '--changes', '1', '--losses', '0'],
+    'batch and transaction': ['--access', 'rw,wo', '--crashes', '0', '--changes', '0', '--losses', '0'],
+    'two batches': ['--access', 'wo,ow', '--crashes', '0', '--changes', '0', '--losses', '0'],
+    'batch walks': ['--groups', '3', '--access', 'woo,owo,rww', '--crashes', '2', '--changes', '2', '--losses', '2',
+      '--failures', '1', '--impatience', '1', '--walks', '20000'],
     'three groups': ['--groups', '3', '--access', 'rww', '--crashes', '1', '--changes', '1', '--losses', '1'],
     'interactive': ['--open', '1', '--access', 'ww', '--crashes', '1', '--changes', '1', '--losses', '1'],
     'two interactive': ['--open', '1', '--access', 'ww,rw', '--crashes', '1', '--changes', '1', '--losses', '0'],

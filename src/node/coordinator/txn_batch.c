@@ -18,11 +18,12 @@
 #define ARGS_BYTES_MAX    (1u << 20)
 #define EFFECTS_BYTES_MAX (4u << 20)
 #define REPLY_BYTES_MAX   (32u << 20)
-#define NUMBERED_MAX      255u /* P6: change feeds number the members with one byte */
-#define LOOKAHEADS_MAX    8u
-#define MISSES_MAX        16u         /* round trips of one member for locks and rows */
-#define RUN_TIME_MAX      (1000 * MS) /* no member starts in an older batch */
-#define HEAD_TIME_MIN     (2000 * MS) /* a head with less time until its deadline commits alone */
+/* P6: change feeds number the members with one byte. */
+#define NUMBERED_MAX   (MUTANT(batch_outgrows_feed_numbers) ? TXN_BATCH_MEMBERS_MAX : 255u)
+#define LOOKAHEADS_MAX 8u
+#define MISSES_MAX     16u         /* round trips of one member for locks and rows */
+#define RUN_TIME_MAX   (1000 * MS) /* no member starts in an older batch */
+#define HEAD_TIME_MIN  (2000 * MS) /* a head with less time until its deadline commits alone */
 /* The batch is dissolved if one round of requests takes longer. Unrelated requests have a short
  * limit (P3), with some time for reading each key from a disk. */
 #define WAIT_MAX           (1000 * MS)

@@ -47,7 +47,8 @@ bool txn_pool_enter(struct transaction *t)
 {
     struct txn_pools *pools = &t->node->coordinator.pools;
     if (t->stage == TXN_STAGE_POOLED) return true;
-    if (t->batching.role != TXN_BATCH_ANY || t->tries || txn_queue_has_waited(t)) return false;
+    bool goes_first = t->tries ? !MUTANT(retry_returns_to_pool) : txn_queue_has_waited(t);
+    if (t->batching.role != TXN_BATCH_ANY || goes_first) return false;
     bool writes = pipeline_writes(t);
     if ((writes && !loop_is_busy(t->node)) || !txn_batch_may_lead(t) || !t->items) return false;
     t->batching.pool = writes ? &pools->writes : &pools->reads;
