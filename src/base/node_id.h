@@ -1,4 +1,4 @@
-/* Node ids and their positions in tables and bit sets (docs/internals/membership.md).
+/* Node ids and their positions in tables and sets (docs/internals/membership.md).
  *
  * A node id is never reused, but a removed node's position is. If two ids have the same position,
  * the lower id therefore belongs to a removed node. A table indexed by position must store each
@@ -8,19 +8,13 @@
 
 #include <stdint.h>
 
-#define NODE_POSITIONS 63 /* positions are 1 to this, so that a set of nodes fits in 64 bits */
+#define NODE_POSITIONS 255 /* positions are 1 to this, so a position fits in one byte */
 #define NODE_ID_MAX    (UINT16_MAX - 1)
 
 /* Returns the node's position. The id 0, which means "no node", has position 0. */
 static inline uint16_t node_position(uint16_t id)
 {
     return (uint16_t)(id <= NODE_POSITIONS ? id : (id - 1) % NODE_POSITIONS + 1);
-}
-
-/* Returns the node's bit in a set of nodes. */
-static inline uint64_t node_bit(uint16_t id)
-{
-    return 1ull << node_position(id);
 }
 
 #endif

@@ -427,6 +427,7 @@ void node_free(struct node *n)
     buf_deinit(&n->scratch2);
     trace_use(NULL);
     event_log_free(n);
+    node_table_free(n);
     mem_free(n);
 }
 

@@ -151,13 +151,13 @@ static const struct layout_group *group_of_peak(const struct decider *d,
 }
 
 /* Returns the least busy node in the set `among` that is not overloaded, or 0. */
-static uint16_t least_busy_node(const struct decider *d, uint64_t among)
+static uint16_t least_busy_node(const struct decider *d, struct node_set among)
 {
     uint16_t best = 0;
     unsigned least = d->limits.busy_percent + 1u;
-    for (uint16_t i = 1; i <= NODE_POSITIONS; i++) {
-        const struct layout_node *n = &d->in->node[i];
-        if (among >> i & 1 && is_serving(n) && n->reported && n->report.busy_percent < least) {
+    NODE_SET_FOR_EACH (position, &among) {
+        const struct layout_node *n = &d->in->node[position];
+        if (is_serving(n) && n->reported && n->report.busy_percent < least) {
             best = n->id;
             least = n->report.busy_percent;
         }
@@ -304,7 +304,7 @@ static bool separate_halves(struct decider *d)
     d->state->relieve_slot = 0;
     if (!g || g == d->in->group || g->leader != g[-1].leader) return false;
     d->out->group = g->id;
-    d->out->node = least_busy_node(d, g->voters & ~node_bit(g->leader));
+    d->out->node = least_busy_node(d, node_set_minus(g->voters, node_set_of(g->leader)));
     return d->out->node && decide(d, LAYOUT_TRANSFER, LAYOUT_FOR_LOAD);
 }
 

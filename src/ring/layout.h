@@ -50,6 +50,15 @@ struct layout_peak layout_peak_measure(uint16_t lo, uint16_t hi, layout_weigh_fn
 /* Returns true if a split would help, because no single slot has most of the amount. */
 bool layout_peak_is_divisible(const struct layout_peak *p);
 
+/* The round-trip time from one node to the node at `position`. All zeros mean none. */
+struct layout_link {
+    uint16_t position;
+    uint32_t rtt_us;
+};
+void layout_link_put(struct buf *out, struct layout_link link);
+/* Reads the next link of a sequence. Returns false at its end, or if it is malformed. */
+bool layout_link_next(struct reader *r, struct layout_link *link);
+
 /* The measurements that each node sends to the others. Rates are averages over a few seconds. */
 struct layout_report {
     uint8_t busy_percent;       /* CPU time of its event loop, as a share of one core */
@@ -60,11 +69,11 @@ struct layout_report {
     struct layout_peak largest;
     /* The busiest group that it leads. The amount is its percentage of the node's commands. */
     struct layout_peak hottest;
-    /* By position: its round-trip time to each node, or 0 if it does not reach that node. */
-    uint32_t rtt_us[NODE_POSITIONS + 1];
+    struct layout_link farthest; /* its longest link to a node that it reaches */
+    struct bytes nearest;        /* its shortest link into each zone, from layout_link_put */
 };
 void layout_report_encode(const struct layout_report *r, struct buf *out);
-/* Returns false if the input is malformed. */
+/* Returns false if the input is malformed. r->nearest points into `in`. */
 bool layout_report_decode(struct bytes in, struct layout_report *r);
 
 /* ---- decisions ---- */
@@ -80,10 +89,10 @@ struct layout_node {
 struct layout_group {
     uint32_t id;
     uint16_t slot_lo, slot_hi;
-    uint16_t leader; /* node id; 0: the group is unavailable */
-    uint64_t voters; /* bit set of the nodes that could lead it */
-    bool moving;     /* its members are changing */
-    bool resizing;   /* it takes part in a split or a merge */
+    uint16_t leader;        /* node id; 0: the group is unavailable */
+    struct node_set voters; /* the nodes that could lead it */
+    bool moving;            /* its members are changing */
+    bool resizing;          /* it takes part in a split or a merge */
     bool healthy; /* all its members are on nodes that are reachable, not draining and not full */
     bool lacks_room;     /* its replicas do not fit on the nodes of the previous group */
     uint64_t disk_bytes; /* of one replica; 0 if unknown */

@@ -23,6 +23,26 @@ static void peak_get(struct reader *r, struct layout_peak *p)
     p->median_percent = (uint8_t)reader_bounded(r, 100);
 }
 
+void layout_link_put(struct buf *out, struct layout_link link)
+{
+    buf_varint(out, link.position);
+    buf_varint(out, link.rtt_us);
+}
+
+static struct layout_link link_get(struct reader *r)
+{
+    struct layout_link link = {.position = (uint16_t)reader_bounded(r, NODE_POSITIONS)};
+    link.rtt_us = (uint32_t)reader_bounded(r, RTT_US_MAX);
+    return link;
+}
+
+bool layout_link_next(struct reader *r, struct layout_link *link)
+{
+    if (!reader_remaining(r)) return false;
+    *link = link_get(r);
+    return !r->bad;
+}
+
 void layout_report_encode(const struct layout_report *r, struct buf *out)
 {
     buf_varint(out, r->busy_percent);
@@ -31,11 +51,8 @@ void layout_report_encode(const struct layout_report *r, struct buf *out)
     buf_varint(out, r->bytes);
     peak_put(&r->largest, out);
     peak_put(&r->hottest, out);
-    for (uint8_t i = 1; i <= NODE_POSITIONS; i++)
-        if (r->rtt_us[i]) {
-            buf_u8(out, i);
-            buf_varint(out, r->rtt_us[i]);
-        }
+    layout_link_put(out, r->farthest);
+    buf_append_bytes(out, r->nearest);
 }
 
 bool layout_report_decode(struct bytes in, struct layout_report *out)
@@ -47,11 +64,9 @@ bool layout_report_decode(struct bytes in, struct layout_report *out)
     out->bytes = reader_bounded(&r, BYTES_MAX);
     peak_get(&r, &out->largest);
     peak_get(&r, &out->hottest);
-    memset(out->rtt_us, 0, sizeof out->rtt_us);
-    while (!r.bad && reader_remaining(&r)) {
-        uint64_t position = reader_bounded(&r, NODE_POSITIONS);
-        uint64_t rtt_us = reader_bounded(&r, RTT_US_MAX);
-        if (!r.bad) out->rtt_us[position] = (uint32_t)rtt_us;
-    }
-    return !r.bad;
+    out->farthest = link_get(&r);
+    out->nearest = bytes_of(r.at, reader_remaining(&r));
+    for (int links = 0; links < NODE_POSITIONS && reader_remaining(&r) && !r.bad; links++)
+        (void)link_get(&r);
+    return !r.bad && !reader_remaining(&r);
 }

@@ -20,7 +20,7 @@
 #define SYNOD_RING_RING_H
 
 #include "base/buf.h"
-#include "base/node_id.h"
+#include "base/node_set.h"
 #include "paxos/paxos.h"
 #include "ring/colocation.h"
 

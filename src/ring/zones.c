@@ -19,7 +19,7 @@ const struct zone *zone_find(const struct zone_table *t, struct bytes name)
 const struct zone *zone_of_node(const struct zone_table *t, uint16_t node)
 {
     for (uint32_t z = 0; z < t->count; z++)
-        if (t->zone[z].nodes & node_bit(node)) return &t->zone[z];
+        if (node_set_has(t->zone[z].nodes, node)) return &t->zone[z];
     return NULL;
 }
 
@@ -30,52 +30,52 @@ void zone_table_add(struct zone_table *t, const struct ring_node *n, const char 
     const struct zone *known = zone_find(t, bytes_str(name));
     struct zone *z = &t->zone[known ? (uint32_t)(known - t->zone) : t->count++];
     memcpy(z->name, name, strnlen(name, sizeof z->name - 1));
-    z->nodes |= node_bit(n->id);
-    if (!n->witness) t->data |= node_bit(n->id);
-    if (n->state == RING_NODE_SERVING) t->serving |= node_bit(n->id);
+    node_set_add(&z->nodes, n->id);
+    if (!n->witness) node_set_add(&t->data, n->id);
+    if (n->state == RING_NODE_SERVING) node_set_add(&t->serving, n->id);
 }
 
 /* ---- surviving a zone ---- */
 
-uint64_t zone_voters(const struct paxos_config *c)
+struct node_set zone_voters(const struct paxos_config *c)
 {
-    uint64_t voters = 0;
+    struct node_set voters = {0};
     for (int i = 0; i < c->count; i++)
-        if (c->member[i].role != PAXOS_LEARNER) voters |= node_bit(c->member[i].node);
+        if (c->member[i].role != PAXOS_LEARNER) node_set_add(&voters, c->member[i].node);
     return voters;
 }
 
-uint64_t zone_targets(const struct ring_group *g)
+struct node_set zone_targets(const struct ring_group *g)
 {
-    uint64_t nodes = 0;
-    for (int i = 0; i < g->target_count; i++) nodes |= node_bit(g->target[i]);
+    struct node_set nodes = {0};
+    for (int i = 0; i < g->target_count; i++) node_set_add(&nodes, g->target[i]);
     return nodes;
 }
 
-int zone_margin(const struct zone_table *t, uint64_t voters)
+int zone_margin(const struct zone_table *t, struct node_set voters)
 {
     int most = 0;
     for (uint32_t z = 0; z < t->count; z++) {
-        int inside = __builtin_popcountll(voters & t->zone[z].nodes);
+        int inside = node_set_count(node_set_common(voters, t->zone[z].nodes));
         if (inside > most) most = inside;
     }
-    return __builtin_popcountll(voters) - 2 * most;
+    return node_set_count(voters) - 2 * most;
 }
 
-bool zone_permits(const struct zone_table *t, uint64_t before, uint64_t after)
+bool zone_permits(const struct zone_table *t, struct node_set before, struct node_set after)
 {
     return zone_margin_permits(zone_margin(t, before), zone_margin(t, after));
 }
 
-uint32_t zone_room(const struct zone_table *t, uint64_t usable, uint32_t replicas)
+uint32_t zone_room(const struct zone_table *t, struct node_set usable, uint32_t replicas)
 {
     uint32_t most = zone_voters_max(replicas), room = 0;
     bool witness = false;
     for (uint32_t z = 0; z < t->count; z++) {
-        uint64_t nodes = t->zone[z].nodes & usable;
-        uint32_t data = (uint32_t)__builtin_popcountll(nodes & t->data);
+        struct node_set nodes = node_set_common(t->zone[z].nodes, usable);
+        uint32_t data = (uint32_t)node_set_count(node_set_common(nodes, t->data));
         room += data < most ? data : most;
-        witness |= data < most && (nodes & ~t->data);
+        witness |= data < most && !node_set_is_within(nodes, t->data);
     }
     return room + witness < replicas ? room + witness : replicas;
 }
@@ -90,18 +90,20 @@ uint8_t zone_preference(const struct ring_zones *z, const struct ring_node *n)
     return 0;
 }
 
-static uint32_t lowest_rtt_us(const struct layout_input *in, uint64_t from, uint64_t to,
-                              uint32_t lowest)
+static uint32_t lowest_rtt_us(const struct layout_input *in, const struct zone *from,
+                              const struct zone *to, uint32_t lowest)
 {
-    for (; from; from &= from - 1)
-        for (uint64_t rest = to; rest; rest &= rest - 1) {
-            uint32_t us = in->node[__builtin_ctzll(from)].report.rtt_us[__builtin_ctzll(rest)];
-            if (us && (!lowest || us < lowest)) lowest = us;
-        }
+    NODE_SET_FOR_EACH (position, &from->nodes) {
+        struct reader r = reader_of(in->node[position].report.nearest);
+        for (struct layout_link link; layout_link_next(&r, &link);)
+            if (link.rtt_us && (!lowest || link.rtt_us < lowest) &&
+                node_set_has(to->nodes, link.position))
+                lowest = link.rtt_us;
+    }
     return lowest;
 }
 
 uint32_t zone_rtt_us(const struct layout_input *in, const struct zone *a, const struct zone *b)
 {
-    return lowest_rtt_us(in, b->nodes, a->nodes, lowest_rtt_us(in, a->nodes, b->nodes, 0));
+    return lowest_rtt_us(in, b, a, lowest_rtt_us(in, a, b, 0));
 }

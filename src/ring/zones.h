@@ -4,8 +4,7 @@
  * A set of voters *survives a zone* if the voters outside of every single zone are a majority. Each
  * acknowledged write is then on disk in two zones, and the group serves without any one zone.
  *
- * A set of nodes is a bit set (node_bit). The functions are pure and may be called from any
- * thread. */
+ * The functions are pure and may be called from any thread. */
 #ifndef SYNOD_RING_ZONES_H
 #define SYNOD_RING_ZONES_H
 
@@ -18,9 +17,10 @@ struct zone_table {
     uint32_t count;
     struct zone {
         char name[RING_ZONE_BYTES];
-        uint64_t nodes;
+        struct node_set nodes;
     } zone[NODE_POSITIONS];
-    uint64_t data, serving; /* the nodes that are not witnesses, and those in the state SERVING */
+    /* The nodes that are not witnesses, and those in the state SERVING. */
+    struct node_set data, serving;
 };
 
 /* Adds a node to the zone `name`, unless the node was removed. An empty name means ZONE_DEFAULT. */
@@ -33,19 +33,19 @@ const struct zone *zone_of_node(const struct zone_table *t, uint16_t node);
 /* ---- surviving a zone ---- */
 
 /* Returns the nodes of a configuration that vote, including a witness. */
-uint64_t zone_voters(const struct paxos_config *c);
-/* Returns the nodes of a group's requested membership change; 0 if there is none. */
-uint64_t zone_targets(const struct ring_group *g);
+struct node_set zone_voters(const struct paxos_config *c);
+/* Returns the nodes of a group's requested membership change; none if there is no change. */
+struct node_set zone_targets(const struct ring_group *g);
 /* Returns the number of voters outside the zone with the most voters, minus the number inside it.
  * The voters survive a zone if this is positive. */
-int zone_margin(const struct zone_table *t, uint64_t voters);
+int zone_margin(const struct zone_table *t, struct node_set voters);
 /* Returns true if `survive zone` permits a change of voters with these margins. A group that does
  * not survive a zone yet may change in any way that is no worse. */
 static inline bool zone_margin_permits(int before, int after)
 {
     return after > 0 || after >= before;
 }
-bool zone_permits(const struct zone_table *t, uint64_t before, uint64_t after);
+bool zone_permits(const struct zone_table *t, struct node_set before, struct node_set after);
 /* Returns the most voters that one zone may hold in a group of `replicas` voters. */
 static inline uint32_t zone_voters_max(uint32_t replicas)
 {
@@ -53,7 +53,7 @@ static inline uint32_t zone_voters_max(uint32_t replicas)
 }
 /* Returns how many voters of one group fit on the nodes `usable`, up to `replicas`, with at most
  * zone_voters_max in each zone. One of them may be a witness. */
-uint32_t zone_room(const struct zone_table *t, uint64_t usable, uint32_t replicas);
+uint32_t zone_room(const struct zone_table *t, struct node_set usable, uint32_t replicas);
 
 /* ---- the zones of the leaders ---- */
 

@@ -42,9 +42,9 @@ struct chooser {
 static void survey_load(struct chooser *c, uint32_t z)
 {
     struct zone_facts *f = &c->zone[z];
-    f->has_data = c->t->zone[z].nodes & c->t->data;
-    for (uint64_t rest = c->t->zone[z].nodes; rest; rest &= rest - 1) {
-        const struct layout_node *n = &c->in->node[__builtin_ctzll(rest)];
+    f->has_data = node_set_overlaps(c->t->zone[z].nodes, c->t->data);
+    NODE_SET_FOR_EACH (position, &c->t->zone[z].nodes) {
+        const struct layout_node *n = &c->in->node[position];
         if (!n->reported) continue;
         f->commands += n->report.keyed_per_minute;
         f->leaders += n->state == RING_NODE_SERVING && !n->witness;
@@ -123,7 +123,7 @@ static int better_zone(const struct chooser *c, struct zone_choice_state *state)
     int best = -1;
     for (uint32_t z = 0; z < c->t->count; z++) {
         uint64_t us = c->zone[z].cost_us;
-        uint64_t *since = &state->better_since[__builtin_ctzll(c->t->zone[z].nodes)];
+        uint64_t *since = &state->better_since[node_set_next(&c->t->zone[z].nodes, 0)];
         bool better = may_move && 4 * us <= 3 * now_us && us + APART_US < now_us;
         if (lasts(c, since, better, move_after_ms(c)) && (best < 0 || us < c->zone[best].cost_us))
             best = (int)z;
@@ -134,16 +134,16 @@ static int better_zone(const struct chooser *c, struct zone_choice_state *state)
 /* Appends the data zones that `out` does not have yet, the cheapest first. */
 static void order_zones(const struct chooser *c, struct zone_choice *out)
 {
-    uint64_t taken = out->count ? out->zone[0]->nodes : 0;
+    struct node_set taken = out->count ? out->zone[0]->nodes : (struct node_set){0};
     while (out->count < RING_LEADER_ZONES_MAX) {
         int best = -1;
         for (uint32_t z = 0; z < c->t->count; z++)
-            if (c->zone[z].has_data && !(taken & c->t->zone[z].nodes) &&
+            if (c->zone[z].has_data && !node_set_overlaps(taken, c->t->zone[z].nodes) &&
                 (best < 0 || c->zone[z].cost_us + (uint64_t)JITTER_US < c->zone[best].cost_us))
                 best = (int)z;
         if (best < 0) return;
         out->zone[out->count++] = &c->t->zone[best];
-        taken |= c->t->zone[best].nodes;
+        taken = node_set_union(taken, c->t->zone[best].nodes);
     }
 }
 

@@ -8,6 +8,7 @@
 #include "base/glob.h"
 #include "base/hash.h"
 #include "base/map.h"
+#include "base/node_set.h"
 #include "base/prng.h"
 
 TEST(integers_are_parsed_as_strictly_as_redis_does)
@@ -272,6 +273,40 @@ TEST(fibers_take_turns_and_keep_their_own_assertion_scopes)
         for (int i = 0; i < 2; i++) assert_true(fiber_resume(s[i].fiber) && s[i].caught);
     }
     for (int i = 0; i < 2; i++) fiber_free(s[i].fiber);
+}
+
+TEST(sets_of_nodes_agree_with_arrays_of_flags)
+{
+    struct prng r;
+    prng_init(&r, 1);
+    for (int round = 0; round < 2000; round++) {
+        struct node_set set[2] = {0};
+        bool has[2][NODE_POSITIONS + 1] = {0};
+        for (uint64_t steps = prng_below(&r, 1u << round % 10); steps; steps--) {
+            uint16_t id = (uint16_t)prng_below(&r, 1000);
+            uint64_t which = prng_below(&r, 2);
+            bool adds = has[which][node_position(id)] = prng_below(&r, 4);
+            (adds ? node_set_add : node_set_remove)(&set[which], id);
+        }
+        int count = 0, only_a = 0, only_b = 0;
+        for (uint16_t i = 0; i <= NODE_POSITIONS; i++) {
+            bool a = has[0][i], b = has[1][i];
+            assert_int_equal(node_set_has(node_set_union(set[0], set[1]), i), a || b);
+            assert_int_equal(node_set_has(node_set_common(set[0], set[1]), i), a && b);
+            assert_int_equal(node_set_has(node_set_minus(set[0], set[1]), i), a && !b);
+            count += a;
+            only_a += a && !b;
+            only_b += b && !a;
+        }
+        assert_int_equal(node_set_count(set[0]), count);
+        assert_int_equal(node_set_overlaps(set[0], set[1]), only_a < count);
+        assert_int_equal(node_set_equal(set[0], set[1]), !only_a && !only_b);
+        NODE_SET_FOR_EACH (position, &set[0]) {
+            assert_true(has[0][position]);
+            count--;
+        }
+        assert_int_equal(count, has[0][0]);
+    }
 }
 
 TEST_MAIN

@@ -4,6 +4,8 @@
 #include "node/wire/identity.h"
 #include "sim/world/world.h"
 
+#define COPY_BYTES (2 * IO_BLOCK)
+
 struct rig {
     struct world *w;
     struct io *io;
@@ -71,12 +73,13 @@ static void same(const struct identity *a, const struct identity *b)
 static void corrupt(struct rig *r, uint64_t copy, size_t at, size_t size)
 {
     struct io_file *f;
-    uint8_t block[IO_BLOCK];
-    assert_int_equal(io_file_open(r->io, "identity", 4 * IO_BLOCK, &f), 0);
-    assert_int_equal(io_file_read_blocking(r->io, f, block, IO_BLOCK, copy * IO_BLOCK), IO_BLOCK);
+    uint8_t block[COPY_BYTES];
+    assert_int_equal(io_file_open(r->io, "identity", 4 * COPY_BYTES, &f), 0);
+    assert_int_equal(io_file_read_blocking(r->io, f, block, COPY_BYTES, copy * COPY_BYTES),
+                     COPY_BYTES);
     for (size_t i = 0; i < size; i++) block[at + i] ^= 0x5a;
     if (!size) memset(block, 0, sizeof block);
-    assert_int_equal(io_file_write_blocking(r->io, f, block, IO_BLOCK, copy * IO_BLOCK), 0);
+    assert_int_equal(io_file_write_blocking(r->io, f, block, COPY_BYTES, copy * COPY_BYTES), 0);
     io_file_close(r->io, f);
 }
 
@@ -137,6 +140,8 @@ TEST(the_largest_identity_fits)
     assert_int_equal(identity_save(r.io, &id), 0);
     assert_int_equal(identity_load(r.io, &back), IDENTITY_FOUND);
     same(&id, &back);
+    for (uint64_t copy = 0; copy < 3; copy++) corrupt(&r, copy, IO_BLOCK + 100, 1);
+    assert_int_equal(identity_load(r.io, &back), IDENTITY_E_DAMAGED);
     rig_deinit(&r);
 }
 
@@ -170,15 +175,15 @@ TEST(the_newest_valid_copy_is_used)
     assert_int_equal(identity_save(r.io, &id), 0);
     old = id;
     struct io_file *f;
-    uint8_t block[IO_BLOCK];
-    assert_int_equal(io_file_open(r.io, "identity", 4 * IO_BLOCK, &f), 0);
-    assert_int_equal(io_file_read_blocking(r.io, f, block, IO_BLOCK, 0), IO_BLOCK);
+    uint8_t block[COPY_BYTES];
+    assert_int_equal(io_file_open(r.io, "identity", 4 * COPY_BYTES, &f), 0);
+    assert_int_equal(io_file_read_blocking(r.io, f, block, COPY_BYTES, 0), COPY_BYTES);
     id.incarnation++;
     assert_int_equal(identity_save(r.io, &id), 0);
     /* Simulates a crash after the first two copies were written. The other two are from the
      * previous save. */
     for (uint64_t copy = 2; copy < 4; copy++)
-        assert_int_equal(io_file_write_blocking(r.io, f, block, IO_BLOCK, copy * IO_BLOCK), 0);
+        assert_int_equal(io_file_write_blocking(r.io, f, block, COPY_BYTES, copy * COPY_BYTES), 0);
     assert_int_equal(identity_load(r.io, &back), IDENTITY_FOUND);
     same(&id, &back);
     corrupt(&r, 0, 40, 1);

@@ -67,11 +67,12 @@ static void lose_disk(struct cluster *c, uint32_t host)
 TEST(seventy_replacements_keep_the_data_and_never_repeat_an_id)
 {
     struct cluster c;
-    uint16_t last = 3;
+    uint16_t last = NODE_POSITIONS - 35;
     start_seeded(&c);
+    for (uint32_t i = 0; i < 3; i++) node_skip_ids(c.member[i].node, last + 1);
     client_check(client_open(&c, 0), "SET k v", "+OK\r\n");
     for (uint32_t round = 0; round < 70; round++) {
-        uint32_t host = 1 + round % 2; /* node 1 stays, so the id 64 must be skipped */
+        uint32_t host = 1 + round % 2; /* node 1 stays, so the id 256 must be skipped */
         lose_disk(&c, host);
         if (round % 5 == 4) cluster_kill(&c, 0);
         await_whole(&c, 3);

@@ -446,13 +446,13 @@ def a_directory_of_another_format_is_refused(env):
 
     again(lambda: damage(f"{n.dir}/log-000001", 0, b"SOMEBODY"), "log-000001")
     again(lambda: damage(f"{n.dir}/log-000001", 0, b"\0" * BLOCK), "log")
-    again(lambda: damage(f"{n.dir}/identity", 0, b"\xa5" * (3 * BLOCK)), "identity", "damaged")
+    again(lambda: damage(f"{n.dir}/identity", 0, b"\xa5" * (6 * BLOCK)), "identity", "damaged")
     again(lambda: os.unlink(f"{n.dir}/identity"), "identity")
     again(lambda: os.truncate(f"{n.dir}/identity", 100), "identity")
     again(lambda: damage(f"{n.dir}/engine/CURRENT", 0, b"MANIFEST-999999\n"), "engine")
     shutil.rmtree(n.dir)
     shutil.copytree(kept, n.dir)
-    damage(f"{n.dir}/identity", 0, b"\xa5" * (2 * BLOCK))  # two of the four copies are enough
+    damage(f"{n.dir}/identity", 0, b"\xa5" * (4 * BLOCK))  # two of the four copies are enough
     n.start()
     c.wait_ready()
     expect(n.do("GET", "a") == b"1")

@@ -146,18 +146,18 @@ static const char *join_disk(struct world *w, int disk, const char *options)
     return world_run(w, line);
 }
 
-TEST(the_limit_of_63_applies_to_live_nodes)
+TEST(the_limit_of_255_applies_to_live_nodes)
 {
     struct world w;
     boot(&w);
     for (int id = 4; id <= NODE_POSITIONS; id++)
         assert_int_equal(atoi(join_disk(&w, 100 + id, "")), id);
     EXPECT_RUN(&w, "synod node remove 9", "OK");
-    assert_string_equal(join_disk(&w, 500, ""), "72");
-    assert_non_null(strstr(join_disk(&w, 501, ""), "has 63 nodes"));
+    assert_string_equal(join_disk(&w, 500, ""), "264");
+    assert_non_null(strstr(join_disk(&w, 501, ""), "has 255 nodes"));
     EXPECT_BEGINS(&w, "synod node drain 9", "ERR there is no node 9");
-    EXPECT_RUN(&w, "synod node remove 72", "OK");
-    assert_string_equal(join_disk(&w, 501, ""), "135");
+    EXPECT_RUN(&w, "synod node remove 264", "OK");
+    assert_string_equal(join_disk(&w, 501, ""), "519");
     assert_non_null(strstr(join_disk(&w, 109, "ids 9 0"), "REMOVED node 9 "));
     world_deinit(&w);
 }
@@ -166,9 +166,9 @@ TEST(a_new_id_is_above_the_ids_that_the_sender_knows_and_ids_end_cleanly)
 {
     struct world w;
     boot(&w);
-    assert_string_equal(join_disk(&w, 500, "ids 0 64 witness"), "67");
-    assert_true(node_of(&w, 67).witness);
-    assert_string_equal(join_disk(&w, 501, "ids 0 5"), "68");
+    assert_string_equal(join_disk(&w, 500, "ids 0 256 witness"), "259");
+    assert_true(node_of(&w, 259).witness);
+    assert_string_equal(join_disk(&w, 501, "ids 0 5"), "260");
     assert_string_equal(join_disk(&w, 502, "ids 0 65534"), "65534");
     assert_non_null(strstr(join_disk(&w, 503, ""), "all of its 65534 node ids"));
     assert_string_equal(join_disk(&w, 502, "ids 65534 65535"), "65534");
@@ -184,7 +184,7 @@ TEST(a_position_is_not_reused_while_a_group_lists_its_removed_node)
     EXPECT_RUN(&w, "synod node remove 4", "OK");
     g.config.member[2].node = 4, g.config_position = 9;
     report(&w, &g);
-    assert_string_equal(join_disk(&w, 500, "ids 0 67"), "68");
+    assert_string_equal(join_disk(&w, 500, "ids 0 259"), "260");
     world_deinit(&w);
 }
 

@@ -145,10 +145,11 @@ TEST(placement_converges_in_random_clusters)
 
 /* ---- growth ---- */
 
+#define LARGE_NODES  63
 #define LARGE_GROUPS 256
 
 struct large {
-    struct placement_node node[NODE_POSITIONS];
+    struct placement_node node[LARGE_NODES];
     struct placement_group group[LARGE_GROUPS];
     struct placement_summary sum;
     struct placement_input in;
@@ -179,16 +180,18 @@ static void grow(struct large *l, uint16_t zones, struct prng *r)
 /* Checks that the node has about its share of replicas and leaders. Returns its neighbours. */
 static size_t check_node(const struct large *l, uint16_t id)
 {
-    uint64_t neighbours = 0;
+    struct node_set neighbours = {0};
     size_t replicas = 0, leads = 0, groups = l->in.group_count, nodes = l->in.node_count;
     for (const struct placement_group *g = l->group; g < l->group + groups; g++) {
-        uint64_t set = node_bit(g->node[0]) | node_bit(g->node[1]) | node_bit(g->node[2]);
-        if (set & node_bit(id)) neighbours |= set, replicas++;
+        struct node_set set = {0};
+        for (int i = 0; i < 3; i++) node_set_add(&set, g->node[i]);
+        if (node_set_has(set, id)) neighbours = node_set_union(neighbours, set);
+        replicas += node_set_has(set, id);
         leads += g->leader == id;
     }
     assert_in_range(replicas, 3 * groups / nodes - 1, 3 * groups / nodes + 2);
     assert_in_range(leads, groups / nodes - 1, groups / nodes + 2);
-    return (size_t)__builtin_popcountll(neighbours) - 1;
+    return (size_t)node_set_count(neighbours) - 1;
 }
 
 TEST(a_growing_cluster_has_few_neighbours_per_node_and_every_node_leads)
@@ -197,7 +200,7 @@ TEST(a_growing_cluster_has_few_neighbours_per_node_and_every_node_leads)
     prng_init(&r, 1);
     for (uint16_t zones = 1; zones <= 3; zones += 2) {
         struct large l = {.in = {l.node, 0, l.group, 1, {3, 50, 1, 0, 3}}};
-        while (l.in.node_count < NODE_POSITIONS) {
+        while (l.in.node_count < LARGE_NODES) {
             size_t neighbours = 0;
             grow(&l, zones, &r);
             if (l.in.node_count < 24) continue;

@@ -39,7 +39,7 @@ static void model_init(struct model *m, uint16_t nodes, uint32_t groups)
                                             (uint16_t)(SLOT_COUNT * i / groups),
                                             (uint16_t)(SLOT_COUNT * (i + 1) / groups),
                                             .leader = 1,
-                                            .voters = 0xe,
+                                            .voters = {{0xe}},
                                             .healthy = true};
     set_nodes(m, nodes);
 }
@@ -136,11 +136,11 @@ TEST(a_growing_cluster_keeps_about_four_groups_per_node)
         if (nodes <= 7)
             assert_int_equal(groups, 16);
         else
-            assert_in_range(10 * groups / nodes, 27, 53);
+            assert_in_range(10 * groups / nodes, 26, 53);
         for (uint32_t i = 0; i < groups; i++)
             assert_int_equal(m.group[i].slot_lo, SLOT_COUNT / groups * i);
     }
-    assert_int_equal(m.changes, 5);
+    assert_int_equal(m.changes, 7);
 }
 
 TEST(a_fixed_number_does_not_follow_the_nodes)

@@ -318,13 +318,22 @@ struct regions {
     struct zone_table zones;
     struct zone_choice_state state;
     unsigned changes;
+    uint8_t link[4][8]; /* by node: the memory of its report */
 };
+
+static void set_link(struct regions *r, uint16_t from, uint16_t to, uint32_t rtt_us)
+{
+    SCOPED_BUF link = {0};
+    layout_link_put(&link, (struct layout_link){to, rtt_us});
+    r->in.node[from].report.nearest =
+        bytes_of(memcpy(r->link[from], link.data, link.size), link.size);
+}
 
 static void set_rtts(struct regions *r, uint32_t ab_ms, uint32_t ac_ms, uint32_t bc_ms)
 {
-    r->in.node[1].report.rtt_us[2] = ab_ms * 1000;
-    r->in.node[3].report.rtt_us[1] = ac_ms * 1000;
-    r->in.node[2].report.rtt_us[3] = bc_ms * 1000;
+    set_link(r, 1, 2, ab_ms * 1000);
+    set_link(r, 3, 1, ac_ms * 1000);
+    set_link(r, 2, 3, bc_ms * 1000);
 }
 
 static void regions_init(struct regions *r, uint32_t ab_ms, uint32_t ac_ms, uint32_t bc_ms)
@@ -375,7 +384,7 @@ TEST(jitter_does_not_choose_among_equal_zones)
 {
     struct regions r;
     regions_init(&r, 70, 70, 70);
-    r.in.node[2].report.rtt_us[3] -= 300;
+    set_link(&r, 2, 3, 69700);
     assert_int_equal(run(&r, PERIOD_S, 0, 0, 0), 'a');
 }
 
@@ -385,7 +394,7 @@ TEST(neither_a_busy_node_nor_a_distant_witness_gives_the_leaders_a_zone)
     regions_init(&r, 20, 100, 100);
     r.in.node[1].report.busy_percent = 95;
     r.in.node[3].witness = true;
-    r.zones.data &= ~node_bit(3);
+    node_set_remove(&r.zones.data, 3);
     assert_int_equal(run(&r, 10 * PERIOD_S, 9000, 9000, 0), 0);
 }
 
@@ -459,7 +468,10 @@ TEST(the_settings_and_the_round_trip_times_survive_encoding)
 {
     struct ring_row row = {RING_ROW_SETTINGS, .settings = {.cluster_version = CLUSTER_VERSION}},
                     back;
-    struct layout_report sent = {.rtt_us = {[1] = 80, [NODE_POSITIONS] = 1000000}}, got;
+    SCOPED_BUF links = {0};
+    layout_link_put(&links, (struct layout_link){1, 80});
+    layout_link_put(&links, (struct layout_link){NODE_POSITIONS, 1000000});
+    struct layout_report sent = {.farthest = {200, 2000000}, .nearest = buf_bytes(&links)}, got;
     struct buf bytes = {0};
     row.settings.zones = (struct ring_zones){true, true, 12345, {"east", "central"}};
     row.settings.sentinel = (struct ring_sentinel){2, 9};
@@ -471,8 +483,9 @@ TEST(the_settings_and_the_round_trip_times_survive_encoding)
     buf_clear(&bytes);
     layout_report_encode(&sent, &bytes);
     assert_true(layout_report_decode(buf_bytes(&bytes), &got));
-    assert_memory_equal(got.rtt_us, sent.rtt_us, sizeof got.rtt_us);
-    buf_u8(&bytes, NODE_POSITIONS + 1), buf_u8(&bytes, 1);
+    assert_true(bytes_equal(got.nearest, sent.nearest));
+    assert_true(got.farthest.position == 200 && got.farthest.rtt_us == 2000000);
+    layout_link_put(&bytes, (struct layout_link){NODE_POSITIONS + 1, 1});
     assert_false(layout_report_decode(buf_bytes(&bytes), &got));
     buf_deinit(&bytes);
 }

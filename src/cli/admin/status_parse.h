@@ -6,11 +6,12 @@
 #ifndef SYNOD_CLI_ADMIN_STATUS_PARSE_H
 #define SYNOD_CLI_ADMIN_STATUS_PARSE_H
 
+#include "base/node_id.h"
 #include "base/bytes.h"
 #include "cli/client.h"
 #include "cli/options.h"
 
-#define STATUS_NODES_MAX    63
+#define STATUS_NODES_MAX    NODE_POSITIONS
 #define STATUS_REPLICAS_MAX 8
 #define STATUS_RANGES_MAX   8
 #define STATUS_TXNS_MAX     1024

@@ -22,10 +22,10 @@ static bool merge(struct report_entry *into, const struct report_entry *e)
 {
     if (into->severity != e->severity || strcmp(into->text, e->text) != 0 ||
         strcmp(into->detail, e->detail) != 0 || strcmp(into->fix, e->fix) != 0 ||
-        (into->checks != e->checks && into->nodes != e->nodes))
+        (into->checks != e->checks && !node_set_equal(into->nodes, e->nodes)))
         return false;
     into->checks |= e->checks;
-    into->nodes |= e->nodes;
+    into->nodes = node_set_union(into->nodes, e->nodes);
     return true;
 }
 
@@ -43,7 +43,7 @@ void report_add(struct report *r, enum severity severity, const struct survey_no
     terminal_clean_line(e.fix);
     terminal_clean_line(e.detail);
     for (size_t i = 0; i < r->survey->count; i++)
-        e.nodes |= (uint64_t)(r->survey->node[i] == n) << i;
+        if (r->survey->node[i] == n) node_set_add(&e.nodes, (uint16_t)i);
     for (struct report_entry *old = r->entry; old < r->entry + r->count; old++) {
         if (severity == SEVERITY_OK && old->checks & e.checks) return;
         if (old->checks == e.checks && merge(old, &e)) return;
@@ -86,7 +86,7 @@ static struct report ordered(const struct report *r)
         for (const struct report_entry *e = r->entry; e < r->entry + r->count; e++) {
             bool done = e->severity != severity;
             for (size_t i = 0; i < out.count && !done && severity == SEVERITY_UNCHECKED; i++)
-                done = out.entry[i].nodes == e->nodes && merge(&out.entry[i], e);
+                done = node_set_equal(out.entry[i].nodes, e->nodes) && merge(&out.entry[i], e);
             if (!done) out.entry[out.count++] = *e;
         }
     return out;
@@ -115,15 +115,15 @@ static void put_subject(const struct report *r, const struct report_entry *e, st
 {
     for (int c = 0; c < DOCTOR_CHECKS; c++)
         if (e->checks >> c & 1) buf_printf(out, out->size ? ", %s" : "%s", doctor_check_names[c]);
-    const char *separator = e->nodes & (e->nodes - 1) ? " (nodes " : " (node ";
+    const char *separator = node_set_count(e->nodes) > 1 ? " (nodes " : " (node ";
     for (size_t i = 0; i < r->survey->count; i++) {
         const struct survey_node *n = r->survey->node[i];
-        if (!(e->nodes >> i & 1)) continue;
+        if (!node_set_has(e->nodes, (uint16_t)i)) continue;
         n->id ? buf_printf(out, "%s%lld", separator, (long long)n->id)
               : buf_printf(out, "%s%s", separator, n->address);
         separator = ", ";
     }
-    buf_printf(out, e->nodes ? "): " : ": ");
+    buf_printf(out, node_set_is_empty(e->nodes) ? ": " : "): ");
 }
 
 static void print_entry(const struct report *r, const struct report_entry *e, FILE *out)
@@ -168,7 +168,8 @@ static json_t *entry_json(const struct report *r, const struct report_entry *e, 
     for (int c = 0; c < DOCTOR_CHECKS; c++)
         if (e->checks >> c & 1) json_array_append_new(checks, json_string(doctor_check_names[c]));
     for (size_t i = 0; i < r->survey->count; i++)
-        if (e->nodes >> i & 1) json_array_append_new(nodes, json_integer(r->survey->node[i]->id));
+        if (node_set_has(e->nodes, (uint16_t)i))
+            json_array_append_new(nodes, json_integer(r->survey->node[i]->id));
     json_t *j = json_pack("{s:s, s:o, s:o}", "severity", severity_names[e->severity], "checks",
                           checks, "nodes", nodes);
     json_object_set_new(j, "text", json_string(e->text));

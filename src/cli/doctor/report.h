@@ -5,6 +5,7 @@
 #ifndef SYNOD_CLI_DOCTOR_REPORT_H
 #define SYNOD_CLI_DOCTOR_REPORT_H
 
+#include "base/node_set.h"
 #include "cli/doctor/survey.h"
 
 #include <stdio.h>
@@ -37,8 +38,8 @@ enum { DOCTOR_EXIT_CRITICAL = 1, DOCTOR_EXIT_WARNING = 3, DOCTOR_EXIT_UNCHECKED 
 
 struct report_entry {
     enum severity severity;
-    uint32_t checks; /* a bit for each enum doctor_check */
-    uint64_t nodes;  /* a bit for each index in survey.node; 0: the whole cluster */
+    uint32_t checks;       /* a bit for each enum doctor_check */
+    struct node_set nodes; /* the indexes in survey.node; empty for the whole cluster */
     /* `text` consists of literals, numbers and node addresses, so that a bundle may contain it.
      * Anything else, such as a key or a server's error, belongs in `detail`. */
     char text[320], detail[512], fix[400];

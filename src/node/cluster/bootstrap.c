@@ -377,7 +377,7 @@ void ring_bootstrap(struct node *n)
                                      .moves_max = 4};
     n->cluster.map.known = true;
     for (uint16_t i = 1; i <= id->node_count; i++) {
-        struct ring_node *row = &n->nodes.row[i];
+        struct ring_node *row = node_row_edit(n, i);
         *row = (struct ring_node){.id = i, .state = RING_NODE_SERVING, .capacity = 100};
         if (l.node[i].capacity) row->capacity = l.node[i].capacity;
         memcpy(row->peer, id->address[i], sizeof row->peer);
@@ -420,7 +420,7 @@ void node_start_participating(struct node *n)
     bool fresh = n->identity.incarnation == start + 1 || MUTANT(no_restart_wait);
     lease_init(&n->leases, n->identity.node, n->identity.incarnation,
                n->config.timing.lease_ms * MS, n->config.timing.drift_ppm, io_now(n->io), fresh);
-    for (int i = 0; i <= NODE_POSITIONS; i++)
+    for (int i = 0; start && i <= NODE_POSITIONS; i++)
         n->leases.peer[i].seq = n->leases.peer[i].groups_taken = (uint32_t)start;
     n->lifecycle.active = true;
     for (uint32_t i = 0; i < n->group_count && !n->lifecycle.dead; i++) group_start(n->group[i]);

@@ -21,26 +21,27 @@
 #define LATENESS_FACTOR     12       /* a loaded round trip waits for several loop iterations */
 
 /* The targets of a move count, so that the rate rises before the new replica exists. */
-static uint64_t nodes_of(const struct group *g)
+static struct node_set nodes_of(const struct group *g)
 {
     const struct paxos_config *c = g->px ? paxos_config(g->px) : &g->row.config;
-    uint64_t nodes = g->px ? node_bit(g->node->identity.node) : 0;
-    if (!g->px && g->row.state != RING_GROUP_SERVING) return 0;
-    for (int i = 0; i < c->count; i++) nodes |= node_bit(c->member[i].node);
-    for (int i = 0; i < g->row.target_count; i++) nodes |= node_bit(g->row.target[i]);
+    struct node_set nodes = {0};
+    if (!g->px && g->row.state != RING_GROUP_SERVING) return nodes;
+    if (g->px) node_set_add(&nodes, g->node->identity.node);
+    for (int i = 0; i < c->count; i++) node_set_add(&nodes, c->member[i].node);
+    for (int i = 0; i < g->row.target_count; i++) node_set_add(&nodes, g->row.target[i]);
     return nodes;
 }
 
 /* Returns the set of this node's neighbours. In a small cluster, every node is one. */
-static uint64_t neighbours(const struct node *n)
+static struct node_set neighbours(const struct node *n)
 {
-    uint64_t set = 0;
+    struct node_set set = {0};
     uint32_t peers = 0;
     NODE_FOR_EACH (n, i) peers += node_peer(n, i) != NULL;
-    if (peers <= SMALL_PEERS_MAX || !n->ring.epoch) return UINT64_MAX;
+    if (peers <= SMALL_PEERS_MAX || !n->ring.epoch) return node_set_all();
     for (uint32_t i = 0; i < n->group_count && !MUTANT(neighbours_relax); i++) {
-        uint64_t nodes = nodes_of(n->group[i]);
-        if (nodes & node_bit(n->identity.node)) set |= nodes;
+        struct node_set nodes = nodes_of(n->group[i]);
+        if (node_set_has(nodes, n->identity.node)) set = node_set_union(set, nodes);
     }
     return set;
 }
@@ -66,13 +67,13 @@ static bool is_needed(const struct peer *p)
 
 static void choose_rates(struct node *n)
 {
-    uint64_t close = neighbours(n);
+    struct node_set close = neighbours(n);
     uint64_t need_ns = NEED_LASTS_TIMEOUTS * MS * n->config.timing.election_ms;
     NODE_FOR_EACH (n, i) {
         struct peer *p = node_peer(n, i);
         if (!p) continue;
         struct peer_heartbeats *h = &p->heartbeats;
-        h->distant = !(close & node_bit(i));
+        h->distant = !node_set_has(close, i);
         if (is_needed(p)) peer_need_heartbeats(p);
         if (!h->relaxed && n->now > h->needed_at + need_ns) {
             h->relaxed = true;

@@ -35,6 +35,14 @@ struct size_survey {
     struct layout_peak largest;
 };
 
+/* The last report of one node. */
+struct node_report {
+    struct layout_report report;
+    struct buf nearest; /* the memory of report.nearest */
+    uint64_t at;        /* 0: no report */
+    uint16_t from;
+};
+
 struct load_reports {
     struct node *node;
     uint64_t next_at, surveyed_at;
@@ -46,10 +54,9 @@ struct load_reports {
     uint32_t measured_count;
     struct group_report *group; /* by group position */
     uint32_t group_count;
-    uint64_t sampled_at;                             /* see sample_loads */
-    struct layout_report report[NODE_POSITIONS + 1]; /* by position, including this node */
-    uint64_t report_at[NODE_POSITIONS + 1];          /* 0: no report */
-    uint16_t report_from[NODE_POSITIONS + 1];
+    uint64_t sampled_at; /* see sample_loads */
+    struct node_report
+        *by_position[NODE_POSITIONS + 1]; /* including this node; NULL until needed */
 };
 
 static struct load_reports *reports_of(struct node *n)
@@ -61,10 +68,26 @@ static struct load_reports *reports_of(struct node *n)
     return n->cluster.load_reports;
 }
 
+static struct node_report *report_of_node(struct load_reports *l, uint16_t id)
+{
+    struct node_report **r = &l->by_position[node_position(id)];
+    if (!*r) *r = mem_zalloc(sizeof **r);
+    return *r;
+}
+
+static struct node_report *own_report(struct load_reports *l)
+{
+    return report_of_node(l, l->node->identity.node);
+}
+
 void load_report_free(struct node *n)
 {
     struct load_reports *l = n->cluster.load_reports;
     if (!l) return;
+    for (int position = 0; position <= NODE_POSITIONS; position++) {
+        if (l->by_position[position]) buf_deinit(&l->by_position[position]->nearest);
+        mem_free(l->by_position[position]);
+    }
     mem_free(l->sizes.range);
     mem_free(l->measured);
     mem_free(l->group);
@@ -123,7 +146,7 @@ static void sizes_run(void *ctx)
 static void sizes_done(void *ctx)
 {
     struct load_reports *l = ctx;
-    struct layout_report *own = &l->report[node_position(l->node->identity.node)];
+    struct layout_report *own = &own_report(l)->report;
     own->bytes = l->sizes.bytes;
     own->largest = l->sizes.largest;
     mem_free(l->measured);
@@ -230,7 +253,7 @@ static void average_add(double *average, uint64_t *before, uint64_t counter, dou
 static void measure_load(struct load_reports *l)
 {
     struct node *n = l->node;
-    struct layout_report *own = &l->report[node_position(n->identity.node)];
+    struct layout_report *own = &own_report(l)->report;
     struct io_loop_stats loop;
     io_get_loop_stats(n->io, &loop);
     double per_ns = l->measured_at ? 1 / (double)(n->now - l->measured_at) : 0;
@@ -244,12 +267,33 @@ static void measure_load(struct load_reports *l)
     own->hottest = hottest_group(n);
 }
 
-static void measure_rtts(struct node *n, struct layout_report *own, bool wanted)
+/* Returns the shortest link to a node of the zone. Updates the longest link of all. */
+static struct layout_link measure_zone(struct node *n, const struct zone *z,
+                                       struct layout_link *farthest)
 {
-    memset(own->rtt_us, 0, sizeof own->rtt_us);
-    NODE_FOR_EACH (n, i)
-        if (wanted && node_is_reachable(n, i))
-            own->rtt_us[node_position(i)] = (uint32_t)((node_rtt(n, i) + 999) / 1000);
+    struct layout_link nearest = {0};
+    NODE_SET_FOR_EACH (position, &z->nodes) {
+        uint16_t id = node_at_position(n, position);
+        struct layout_link link = {position, (uint32_t)((node_rtt(n, id) + 999) / 1000)};
+        if (!link.rtt_us || !node_is_reachable(n, id)) continue;
+        if (!nearest.rtt_us || link.rtt_us < nearest.rtt_us) nearest = link;
+        if (link.rtt_us > farthest->rtt_us) *farthest = link;
+    }
+    return nearest;
+}
+
+static void measure_rtts(struct load_reports *l, bool wanted)
+{
+    struct node_report *own = own_report(l);
+    struct zone_table zones;
+    buf_clear(&own->nearest);
+    own->report.farthest = (struct layout_link){0};
+    node_zones(l->node, &zones);
+    for (uint32_t z = 0; z < zones.count && wanted; z++) {
+        struct layout_link link = measure_zone(l->node, &zones.zone[z], &own->report.farthest);
+        if (link.rtt_us) layout_link_put(&own->nearest, link);
+    }
+    own->report.nearest = buf_bytes(&own->nearest);
 }
 
 /* ---- the leaders' reports about their groups ---- */
@@ -402,46 +446,57 @@ void load_report_tick(struct node *n)
     sample_loads(l);
     if (!load_report_is_needed(n) || !node_every(n, &l->next_at, load_report_interval(n))) return;
     measure_load(l);
-    measure_rtts(n, &l->report[node_position(n->identity.node)], reports_rtts(n));
+    measure_rtts(l, reports_rtts(n));
     if (awaits_sizes) return;
-    l->report_at[node_position(n->identity.node)] = n->now;
-    l->report_from[node_position(n->identity.node)] = n->identity.node;
-    broadcast(n, &l->report[node_position(n->identity.node)]);
+    own_report(l)->at = n->now;
+    own_report(l)->from = n->identity.node;
+    broadcast(n, &own_report(l)->report);
 }
 
 bool load_report_on_frame(struct peer *p, struct bytes payload)
 {
     struct layout_report r;
     if (!layout_report_decode(payload, &r)) return false;
-    struct load_reports *l = reports_of(p->node);
-    l->report[node_position(p->id)] = r;
-    l->report_from[node_position(p->id)] = p->id;
-    l->report_at[node_position(p->id)] = p->node->now;
+    struct node_report *kept = report_of_node(reports_of(p->node), p->id);
+    buf_clear(&kept->nearest);
+    buf_append_bytes(&kept->nearest, r.nearest);
+    r.nearest = buf_bytes(&kept->nearest);
+    kept->report = r;
+    kept->from = p->id;
+    kept->at = p->node->now;
     return true;
 }
 
 /* ---- the input for decisions ---- */
 
-static bool has_report(const struct load_reports *l, int position)
+static bool has_report(const struct load_reports *l, uint16_t position)
 {
     const struct node *n = l->node;
-    return l->report_from[position] == n->nodes.row[position].id && l->report_at[position] &&
-           n->now - l->report_at[position] <= 3 * load_report_interval(n) + 1000 * MS;
+    const struct node_report *r = l->by_position[position];
+    return r && r->at && r->from == node_row_at(n, position)->id &&
+           n->now - r->at <= 3 * load_report_interval(n) + 1000 * MS;
 }
 
-/* The lower value of a link's two ends counts, so one node's wrong measurement has no effect. */
+/* Returns no link for a node that is unreachable or has no recent report. */
+static struct layout_link farthest_link(const struct load_reports *l, uint16_t position)
+{
+    const struct node_report *r = l->by_position[position];
+    bool known = has_report(l, position) && node_is_reachable(l->node, r->from);
+    return known ? r->report.farthest : (struct layout_link){0};
+}
+
+/* A link counts only as far as its other end reports a link that long, so one node's wrong
+ * measurement has no effect. */
 uint64_t load_report_rtt_max(struct node *n)
 {
     const struct load_reports *l = n->cluster.load_reports;
-    uint64_t earlier = 0, most_us = 0;
-    for (int a = 1; l && a <= NODE_POSITIONS; a++) {
-        if (!has_report(l, a) || !node_is_reachable(n, l->report_from[a])) continue;
-        for (uint64_t rest = earlier; rest; rest &= rest - 1) {
-            int b = __builtin_ctzll(rest);
-            uint32_t there = l->report[a].rtt_us[b], back = l->report[b].rtt_us[a];
-            if (there > most_us && back > most_us) most_us = there < back ? there : back;
-        }
-        earlier |= 1ull << a;
+    uint64_t most_us = 0;
+    if (!l) return 0;
+    NODE_SET_FOR_EACH (position, &n->nodes.used) {
+        struct layout_link there = farthest_link(l, position);
+        if (there.rtt_us <= most_us) continue;
+        uint32_t back_us = farthest_link(l, there.position).rtt_us;
+        if (back_us > most_us) most_us = there.rtt_us < back_us ? there.rtt_us : back_us;
     }
     return most_us * 1000;
 }
@@ -466,9 +521,9 @@ static struct layout_group describe_group(struct group *g)
         if (m->role != PAXOS_VOTER) continue;
         if (healthy && zone > best_zone) {
             best_zone = zone;
-            out.voters = 0;
+            out.voters = (struct node_set){0};
         }
-        if (zone >= best_zone) out.voters |= node_bit(m->node);
+        if (zone >= best_zone) node_set_add(&out.voters, m->node);
     }
     return out;
 }
@@ -481,19 +536,18 @@ static int by_slot(const void *a, const void *b)
 
 void load_report_describe_nodes(struct node *n, struct layout_input *in)
 {
-    const struct load_reports *l = reports_of(n);
+    struct load_reports *l = reports_of(n);
     *in = (struct layout_input){
         .settings = &n->ring, .now_ms = n->now / MS + 1, .wall_ms = n->wall_ms};
-    for (int i = 1; i <= NODE_POSITIONS; i++) {
-        struct layout_node *node = &in->node[i];
-        *node = (struct layout_node){.id = n->nodes.row[i].id,
-                                     .state = n->nodes.row[i].state,
-                                     .witness = n->nodes.row[i].witness,
-                                     .reported = has_report(l, i),
-                                     .report = l->report[i]};
-        if (!node->reported) memset(node->report.rtt_us, 0, sizeof node->report.rtt_us);
+    measure_rtts(l, true);
+    NODE_SET_FOR_EACH (position, &n->nodes.used) {
+        const struct ring_node *row = node_row_at(n, position);
+        struct layout_node *node = &in->node[position];
+        *node = (struct layout_node){row->id, row->state, row->witness, has_report(l, position)};
+        if (l->by_position[position]) node->report = l->by_position[position]->report;
+        if (!node->reported && l->by_position[position] != own_report(l))
+            node->report.nearest = (struct bytes){0};
     }
-    measure_rtts(n, &in->node[node_position(n->identity.node)].report, true);
 }
 
 void load_report_describe(struct node *n, struct layout_input *in)

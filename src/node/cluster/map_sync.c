@@ -118,7 +118,7 @@ void ring_apply_row(struct node *n, const struct ring_row *row)
         apply_settings_row(n, &row->settings);
         break;
     case RING_ROW_NODE: {
-        struct ring_node *at = &n->nodes.row[node_position(row->node.id)];
+        struct ring_node *at = node_row_edit(n, node_position(row->node.id));
         if (at->id && row->node.epoch <= at->epoch) return;
         map_log_node(n, at, &row->node);
         *at = row->node;
@@ -163,8 +163,8 @@ void ring_put_rows(struct node *n, uint64_t above, struct buf *out)
     SCOPED_BUF one = {0};
     struct ring_row row = {.type = RING_ROW_NODE};
     for (uint16_t i = 1; i <= NODE_POSITIONS; i++) {
-        if (!n->nodes.row[i].id || (above && n->nodes.row[i].epoch <= above)) continue;
-        row.node = n->nodes.row[i];
+        if (!node_row_at(n, i)->id || (above && node_row_at(n, i)->epoch <= above)) continue;
+        row.node = *node_row_at(n, i);
         put_row(&row, &one, out);
     }
     row.type = RING_ROW_GROUP;
@@ -538,7 +538,7 @@ static bool propose_first_map(struct node *n)
     bool recovered = n->group[0]->shard->recovered_ms;
     for (int i = 1; i <= id->node_count; i++)
         if (!is_participating(n, i) && !recovered && !bootstrap_was_seeded(id)) return false;
-    for (int i = 1; i <= id->node_count; i++) n->nodes.row[i].disk = id->disks[i];
+    for (uint16_t i = 1; i <= id->node_count; i++) node_row_edit(n, i)->disk = id->disks[i];
     n->ring.cluster_version = node_cluster_version_common(n, false);
     n->ring.layout.automatic = !n->config.groups;
     if (!layout.period_ms) n->ring.layout.period_ms = n->config.layout_period_ms;

@@ -129,7 +129,7 @@ static bool remove_replaced_node(struct placement_driver *d)
 {
     struct node *n = d->node;
     for (uint16_t i = 1; i <= NODE_POSITIONS && n->now >= d->remove_at; i++) {
-        uint16_t id = n->nodes.row[i].id, replacement = id ? node_replacement(n, id) : 0;
+        uint16_t id = node_row_at(n, i)->id, replacement = id ? node_replacement(n, id) : 0;
         if (!replacement || !is_empty(n, id)) continue;
         char text[8];
         struct bytes arg[] = {BYTES("REMOVE"),
@@ -315,7 +315,7 @@ static const struct placement_group *planned_group(const struct plan *p, uint32_
 
 /* The nodes that should hold a group's voters. */
 struct voters {
-    uint64_t set;
+    struct node_set set;
     uint32_t count;
     uint16_t node[PAXOS_MEMBERS_MAX];
 };
@@ -324,7 +324,7 @@ static void voters_add(struct voters *v, uint16_t node)
 {
     if (!node || v->count == PAXOS_MEMBERS_MAX) return;
     v->node[v->count++] = node;
-    v->set |= node_bit(node);
+    node_set_add(&v->set, node);
 }
 
 static struct voters voters_after(const struct plan *p, const struct placement_move *m)
@@ -348,16 +348,17 @@ static void request_voters(struct placement_driver *d, uint32_t group, struct vo
 /* With `survive zone`, a target may keep dead voters. Returns true if the reconciler can reach it
  * nevertheless: it gives up no live voter for a dead one, and a leader that is to be removed needs
  * another data voter to hand over to. */
-static bool is_reachable_target(const struct node *n, uint64_t now, uint64_t target)
+static bool is_reachable_target(const struct node *n, struct node_set now, struct node_set target)
 {
-    uint64_t alive = 0, data = 0;
+    struct node_set alive = {0}, data = {0};
     NODE_FOR_EACH (n, i) {
-        if (node_row(n, i)->state < RING_NODE_DEAD) alive |= node_bit(i);
-        if (!node_row(n, i)->witness) data |= node_bit(i);
+        if (node_row(n, i)->state < RING_NODE_DEAD) node_set_add(&alive, i);
+        if (!node_row(n, i)->witness) node_set_add(&data, i);
     }
-    return __builtin_popcountll(target & alive & data) >= 2 &&
-           (!(target & ~alive) ||
-            __builtin_popcountll(target & alive) >= __builtin_popcountll(now & alive));
+    struct node_set live_target = node_set_common(target, alive);
+    return node_set_count(node_set_common(live_target, data)) >= 2 &&
+           (node_set_is_within(target, alive) ||
+            node_set_count(live_target) >= node_set_count(node_set_common(now, alive)));
 }
 
 /* Returns true if the node would become a member, but has no space for the group (reconcile.c). */
@@ -401,9 +402,10 @@ static struct voters valid_target(const struct node *n, const struct ring_group 
 static void keep_zones(const struct node *n, const struct zone_table *t, const struct ring_group *r,
                        struct voters *v)
 {
-    uint64_t now = zone_voters(&r->config), target = zone_targets(r);
+    struct node_set now = zone_voters(&r->config), target = zone_targets(r);
     if (v->count == r->target_count && zone_permits(t, now, v->set)) return;
-    bool continues = zone_permits(t, now, target) && !(target & ~now & ~v->set) &&
+    bool continues = zone_permits(t, now, target) &&
+                     node_set_is_within(target, node_set_union(now, v->set)) &&
                      is_reachable_target(n, now, target);
     *v = (struct voters){0};
     for (int k = 0; k < r->config.count && !continues; k++)
@@ -420,7 +422,7 @@ static bool cancel_invalid_move(struct placement_driver *d, const struct plan *p
         if (n->ring.zones.survive_zone && r->target_count && !r->merge_id &&
             !MUTANT(cancel_ignores_zones))
             keep_zones(n, &p->zones, r, &v);
-        if (!v.count || v.set == zone_targets(r)) continue;
+        if (!v.count || node_set_equal(v.set, zone_targets(r))) continue;
         for (int k = 0; k < r->target_count; k++)
             if (lacks_room(n, r, r->target[k]))
                 node_log(n, LOG_LEVEL_WARN,
@@ -474,7 +476,7 @@ static bool may_move(void *plan, const struct placement_move *m)
  * node. */
 static bool is_optional(struct node *n, const struct plan *p, const struct placement_move *m)
 {
-    uint64_t voters = zone_voters(&group_of(n, m->group)->row.config);
+    struct node_set voters = zone_voters(&group_of(n, m->group)->row.config);
     if (p->in.options.survive_zone && zone_margin(&p->zones, voters) <= 0) return false;
     return m->add && m->drop && node_row(n, m->drop)->state == RING_NODE_SERVING;
 }
@@ -556,7 +558,7 @@ static bool choose_leader_zones(struct placement_driver *d)
     if (!zone_choose_leaders(&in, &zones, &d->zone_choice, &c)) return false;
     uint64_t number[1 + RING_LEADER_ZONES_MAX] = {c.moves};
     for (uint32_t i = 0; i < c.count; i++)
-        number[1 + i] = n->nodes.row[__builtin_ctzll(c.zone[i]->nodes)].id;
+        number[1 + i] = node_row_at(n, node_set_next(&c.zone[i]->nodes, 0))->id;
     log_leader_zones(n, &c);
     send_command(d, "ZONES", number, 1 + c.count);
     return true;

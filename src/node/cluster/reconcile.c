@@ -192,7 +192,7 @@ static bool is_safe(const struct group *g, const struct paxos_config *c)
 static bool keep_zones(const struct group *g, struct paxos_config *next)
 {
     struct zone_table t;
-    uint64_t now = zone_voters(&g->config);
+    struct node_set now = zone_voters(&g->config);
     if (!g->node->ring.zones.survive_zone || g->row.merge_id) return true;
     node_zones(g->node, &t);
     if (!zone_permits(&t, now, zone_targets(&g->row))) return false;
@@ -200,7 +200,7 @@ static bool keep_zones(const struct group *g, struct paxos_config *next)
         return true;
     for (int i = 0; i < next->count; i++) {
         struct paxos_config c = *next;
-        if (now & node_bit(c.member[i].node)) continue;
+        if (node_set_has(now, c.member[i].node)) continue;
         c.member[i].role = PAXOS_LEARNER;
         if (!zone_permits(&t, now, zone_voters(&c)) || !is_safe(g, &c)) continue;
         *next = c;

@@ -333,7 +333,7 @@ void seeds_on_removal(struct node *n)
  * after this start. A later id at this node's position means that the position was reused. */
 static void check_membership(struct node *n)
 {
-    const struct ring_node *row = &n->nodes.row[node_position(n->identity.node)];
+    const struct ring_node *row = node_row_at(n, node_position(n->identity.node));
     if (row->id > n->identity.node ||
         (row->state == RING_NODE_REMOVED && row->disk == n->identity.disk))
         seeds_on_removal(n);

@@ -951,11 +951,11 @@ static bool is_address_reused(const struct node *n, const struct peer *p)
 /* Frees the removed peers, and creates the peers that were waiting for their positions. */
 static void peers_reap(struct node *n)
 {
-    for (uint16_t position = 1; position <= NODE_POSITIONS; position++) {
+    NODE_SET_FOR_EACH (position, &n->nodes.used) {
         struct peer *p = n->nodes.peer[position];
         if (!p || !p->removed) continue;
         peer_free(p);
-        peer_update(n, n->nodes.row[position].id);
+        peer_update(n, node_row_at(n, position)->id);
     }
 }
 
@@ -992,9 +992,9 @@ void peers_tick(struct node *n)
 bool peers_changed(struct node *n)
 {
     bool changed = false;
-    for (uint16_t position = 1; position <= NODE_POSITIONS; position++) {
+    NODE_SET_FOR_EACH (position, &n->nodes.used) {
         uint16_t i = node_at_position(n, position);
-        if (!i || i == n->identity.node) continue;
+        if (i == n->identity.node) continue;
         const struct lease_peer *l = lease_peer_of(&n->leases, i);
         const struct peer *p = node_peer(n, i);
         bool distant = p && p->heartbeats.distant; /* no group depends on its lease */
@@ -1123,7 +1123,7 @@ void peers_start(struct node *n)
         snprintf(p->address, sizeof p->address, "%s", n->identity.address[i]);
     }
     for (uint16_t i = 1; i <= NODE_POSITIONS; i++)
-        if (n->nodes.row[i].id) peer_update(n, n->nodes.row[i].id);
+        if (node_row_at(n, i)->id) peer_update(n, node_row_at(n, i)->id);
 }
 
 void peers_free(struct node *n)

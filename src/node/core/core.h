@@ -42,9 +42,10 @@ struct group_table {
  * NODE_FOR_EACH. A row and a peer at one position have different ids while the local cluster map is
  * out of date, and until a removed peer has been freed. */
 struct node_table {
-    struct ring_node row[NODE_POSITIONS + 1];
+    struct ring_node *row[NODE_POSITIONS + 1]; /* NULL until needed; use node_row_at */
     struct peer *peer[NODE_POSITIONS + 1];
     uint16_t next[NODE_POSITIONS + 1]; /* the next higher id in use, or 0; [0] is the lowest */
+    struct node_set used;              /* the positions for which node_at_position has an id */
     uint16_t id_floor;                 /* see node_skip_ids */
 };
 
@@ -128,6 +129,11 @@ static inline struct peer *node_peer(const struct node *n, uint16_t id)
 /* Returns the node's row in the local cluster map. If there is none, returns a row with id 0 whose
  * state is RING_NODE_REMOVED if a later node has the position, and otherwise RING_NODE_FREE. */
 const struct ring_node *node_row(const struct node *n, uint16_t id);
+/* Returns the row at this position, which is all zeros if there is none. */
+const struct ring_node *node_row_at(const struct node *n, uint16_t position);
+/* Returns that row for a change. Creates it if necessary. */
+struct ring_node *node_row_edit(struct node *n, uint16_t position);
+void node_table_free(struct node *n);
 /* Returns the id of the node that uses or last used this position, or 0. */
 uint16_t node_at_position(const struct node *n, uint16_t position);
 /* Returns the id of a later node at the position of node `id`, or 0 if none is known. Such a node

@@ -98,7 +98,7 @@ static bool send_next_reply(struct client *c)
 
     if (a->request) {
         if (a->request->state != REQUEST_DONE) return false;
-        bool publishes = a->request->messages.size || c->replies.publishing.receipt.nodes;
+        bool publishes = a->request->messages.size || c->replies.publishing.receipt.round;
         if (publishes && !publish_order_may_reply(c)) return false;
         if (has_unknown_outcome(a->request)) note_unknown(c);
         if (a->request->failure.gave_up && closes_on_failure(c, a)) return false;

@@ -134,7 +134,7 @@ bool node_ring_row(const struct node *n, uint8_t type, uint32_t id, struct ring_
 
 uint16_t node_ring_id_at(const struct node *n, uint16_t position)
 {
-    return n->nodes.row[position].id;
+    return node_row_at(n, position)->id;
 }
 
 void groups_check(struct node *n)

@@ -11,6 +11,7 @@
 #define SYNOD_NODE_REPLICA_OUTBOX_H
 
 #include "base/buf.h"
+#include "base/node_set.h"
 
 /* The group accepts no writes while its outbox holds more bytes. */
 #define OUTBOX_BYTES_MAX (16u << 20)
@@ -22,8 +23,8 @@ struct reply_barrier;
 
 /* The confirmations that published messages still need. All zeroes mean none. */
 struct message_receipt {
-    uint64_t nodes; /* a bit for each node that was sent messages */
-    uint64_t round; /* the pub/sub round that these nodes must acknowledge */
+    struct node_set nodes; /* the nodes that were sent messages */
+    uint64_t round; /* the pub/sub round that these nodes must acknowledge; 0 once they have */
     uint64_t until; /* monotonic ns at which the wait ends regardless */
 };
 

@@ -11,8 +11,9 @@
  * is written only if there are rules, so that a release that would ignore them does not start. */
 #define IDENTITY_VERSION 3
 
-/* Each copy fills one block of IO_BLOCK bytes: magic:8, version:4, body size:4, body checksum:8,
- * body. */
+/* A copy is magic:8, version:4, body size:4, body checksum:8, body. Only the blocks that it needs
+ * are written. */
+#define COPY_BYTES    (2 * IO_BLOCK)
 #define IDENTITY_HEAD 24
 
 /* Flags of the body. */
@@ -115,12 +116,12 @@ static bool body_decode(struct bytes body, uint32_t version, struct identity *id
 
 static bool copy_decode(const uint8_t *block, struct identity *id)
 {
-    struct reader r = reader_of(bytes_of(block, IO_BLOCK));
+    struct reader r = reader_of(bytes_of(block, COPY_BYTES));
     uint64_t magic = reader_u64(&r);
     uint32_t version = reader_u32(&r), size = reader_u32(&r);
     uint64_t checksum = reader_u64(&r);
     if (magic != IDENTITY_MAGIC || version == 0 || version > IDENTITY_VERSION ||
-        size > IO_BLOCK - IDENTITY_HEAD)
+        size > COPY_BYTES - IDENTITY_HEAD)
         return false;
     struct bytes body = reader_take(&r, size);
     return hash64(body, IDENTITY_MAGIC) == checksum && body_decode(body, version, id);
@@ -130,14 +131,14 @@ enum identity_result identity_load(struct io *io, struct identity *id)
 {
     struct io_file *file;
     struct identity copy;
-    uint8_t block[IO_BLOCK];
+    uint8_t block[COPY_BYTES];
     int good = 0, last_written = -1, error = io_file_open(io, IDENTITY_FILE, 0, &file);
 
     if (error == -2 /* ENOENT */) return IDENTITY_NONE;
     if (error) return IDENTITY_E_IO;
     *id = (struct identity){0};
     for (uint64_t i = 0; i < IDENTITY_COPIES; i++) {
-        if (io_file_read_blocking(io, file, block, sizeof block, i * IO_BLOCK) !=
+        if (io_file_read_blocking(io, file, block, sizeof block, i * COPY_BYTES) !=
             (int64_t)sizeof block)
             continue;
         for (size_t b = 0; b < sizeof block; b++)
@@ -157,20 +158,21 @@ int identity_save(struct io *io, struct identity *id)
 {
     struct io_file *file;
     SCOPED_BUF body = {0}, block = {0};
-    int error = io_file_open(io, IDENTITY_FILE, IDENTITY_COPIES * IO_BLOCK, &file);
+    int error = io_file_open(io, IDENTITY_FILE, IDENTITY_COPIES * COPY_BYTES, &file);
     if (error) return error;
 
     id->sequence++;
     body_encode(id, &body);
-    ASSERT(body.size <= IO_BLOCK - IDENTITY_HEAD);
+    ASSERT(body.size <= COPY_BYTES - IDENTITY_HEAD);
     buf_u64(&block, IDENTITY_MAGIC);
     buf_u32(&block, id->colocation.text[0] ? IDENTITY_VERSION : 2);
     buf_u32(&block, (uint32_t)body.size);
     buf_u64(&block, hash64(buf_bytes(&body), IDENTITY_MAGIC));
     buf_append_bytes(&block, buf_bytes(&body));
-    memset(buf_reserve(&block, IO_BLOCK - block.size), 0, IO_BLOCK - block.size);
+    size_t size = block.size <= IO_BLOCK ? IO_BLOCK : COPY_BYTES;
+    memset(buf_reserve(&block, size - block.size), 0, size - block.size);
     for (uint64_t i = 0; i < IDENTITY_COPIES && !error; i++)
-        error = io_file_write_blocking(io, file, block.data, IO_BLOCK, i * IO_BLOCK);
+        error = io_file_write_blocking(io, file, block.data, size, i * COPY_BYTES);
     io_file_close(io, file);
     return error;
 }

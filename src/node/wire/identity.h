@@ -1,6 +1,6 @@
 /* A node's persistent identity (its cluster, node and disk ids, and the history of its restarts),
  * the only state that cannot be rebuilt from other nodes. The file "identity" holds four
- * checksummed copies of one block each, and startup needs two valid copies
+ * checksummed copies of two blocks each, and startup needs two valid copies
  * (docs/internals/formats.md). */
 #ifndef SYNOD_NODE_WIRE_IDENTITY_H
 #define SYNOD_NODE_WIRE_IDENTITY_H

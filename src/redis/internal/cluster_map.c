@@ -55,22 +55,22 @@ struct join_search {
     struct ring_node same_disk, same_address;
     int64_t own_id, id_floor;            /* see map_join */
     uint16_t holder[NODE_POSITIONS + 1]; /* by position: the id in the map, or 0 */
-    uint64_t occupied; /* the positions of the nodes that are not removed, or that a group lists */
+    struct node_set occupied;            /* the nodes that are not removed, or that a group lists */
 };
 
 static void join_visit_group(void *ctx, const struct ring_group *g)
 {
     struct join_search *j = ctx;
     if (g->state == RING_GROUP_FREE) return;
-    for (int i = 0; i < g->config.count; i++) j->occupied |= node_bit(g->config.member[i].node);
-    for (int i = 0; i < g->target_count; i++) j->occupied |= node_bit(g->target[i]);
+    for (int i = 0; i < g->config.count; i++) node_set_add(&j->occupied, g->config.member[i].node);
+    for (int i = 0; i < g->target_count; i++) node_set_add(&j->occupied, g->target[i]);
 }
 
 static void join_visit(void *ctx, const struct ring_node *n)
 {
     struct join_search *j = ctx;
     j->holder[node_position(n->id)] = n->id;
-    if (n->state != RING_NODE_REMOVED) j->occupied |= node_bit(n->id);
+    if (n->state != RING_NODE_REMOVED) node_set_add(&j->occupied, n->id);
     bool claimed = n->disk || strcmp(n->peer, j->joining->peer) != 0;
     if ((n->disk == j->joining->disk && !MUTANT(disk_two_ids)) || !claimed)
         j->same_disk = *n;
@@ -85,7 +85,7 @@ static bool join_choose_id(struct map_change *c, const struct join_search *j, st
     for (int64_t id = first; id <= NODE_ID_MAX && id < first + NODE_POSITIONS; id++) {
         n->id = (uint16_t)id;
         uint16_t former = j->holder[node_position(n->id)];
-        if (j->occupied & node_bit(n->id) && !MUTANT(node_position_stolen)) continue;
+        if (node_set_has(j->occupied, n->id) && !MUTANT(node_position_stolen)) continue;
         if (MUTANT(node_id_reused) && former) n->id = former;
         return true;
     }
@@ -456,7 +456,7 @@ struct leaving {
     /* if `danger` is set, a group that would have no live majority without the node */
     uint32_t endangered;
     bool danger;
-    uint64_t alive; /* bit set of the other live nodes */
+    struct node_set alive; /* the other live nodes */
 };
 
 static void leaving_node(void *ctx, const struct ring_node *n)
@@ -465,7 +465,7 @@ static void leaving_node(void *ctx, const struct ring_node *n)
     if (n->id == l->node) return;
     l->serving += n->state == RING_NODE_SERVING && !n->witness;
     l->witness |= n->state == RING_NODE_SERVING && n->witness;
-    if (ring_node_is_live(n)) l->alive |= node_bit(n->id);
+    if (ring_node_is_live(n)) node_set_add(&l->alive, n->id);
 }
 
 static void leaving_group(void *ctx, const struct ring_group *g)
@@ -478,7 +478,7 @@ static void leaving_group(void *ctx, const struct ring_group *g)
     for (int i = 0; i < g->config.count; i++) {
         if (g->config.member[i].role == PAXOS_LEARNER) continue;
         voters++;
-        alive += (l->alive & node_bit(g->config.member[i].node)) != 0;
+        alive += node_set_has(l->alive, g->config.member[i].node);
     }
     /* A group of one or two voters needs the node, but that does not endanger a drain. */
     if (alive > voters / 2 || (l->drains && alive + 1 >= voters) || l->danger) return;

@@ -64,8 +64,8 @@ bool zones_check_leaving(struct map_change *c, uint16_t node, const char *operat
     uint32_t replicas = c->settings.replicas;
     if (!c->settings.zones.survive_zone || MUTANT(drain_ignores_zones)) return true;
     if (!read_zones(c, &rows)) return false;
-    if (zone_room(t, t->serving & ~node_bit(node), replicas) ==
-        zone_room(t, t->serving | node_bit(node), replicas))
+    if (zone_room(t, node_set_minus(t->serving, node_set_of(node)), replicas) ==
+        zone_room(t, node_set_union(t->serving, node_set_of(node)), replicas))
         return true;
     reply_errorf(c->out,
                  "REFUSED %s node %u would leave too few zones to survive the loss of one; first "
@@ -124,7 +124,7 @@ static bool set_survive(struct map_change *c, const struct zone_table *t, const 
 static bool add_leader_zone(struct map_change *c, const struct zone_table *t, struct bytes name)
 {
     const struct zone *z = zone_find(t, name);
-    if (!z || !(z->nodes & t->data)) {
+    if (!z || !node_set_overlaps(z->nodes, t->data)) {
         reply_errorf(c->out,
                      "ERR no data node is in zone '%.*s'; run `synod node list` to see the zones",
                      (int)(name.size < RING_ZONE_BYTES ? name.size : RING_ZONE_BYTES),

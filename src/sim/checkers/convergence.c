@@ -268,7 +268,8 @@ static void count_room_in_zones(struct convergence *t)
         if (node_ring_row(t->map, RING_ROW_NODE, node_ring_id_at(t->map, position), &row))
             zone_table_add(&zones, &row.node, row.node.zone);
     t->enough = zone_room(&zones, zones.serving, replicas) == replicas;
-    t->needs_no_witness = zone_room(&zones, zones.serving & zones.data, replicas) == replicas;
+    t->needs_no_witness =
+        zone_room(&zones, node_set_common(zones.serving, zones.data), replicas) == replicas;
 }
 
 /* Returns true if the node may still have replicas in a converged cluster. A dead or draining node

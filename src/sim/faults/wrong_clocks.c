@@ -17,7 +17,8 @@ struct wrong_clocks {
     uint32_t wrong;    /* the hosts whose clocks have ever been wrong */
     uint32_t members;  /* the hosts that the newest cluster map lists */
     uint32_t majority; /* of all its nodes, including those whose hosts have been wiped */
-    uint64_t joined; /* the nodes that have learned their ids; no peer knows the clocks of others */
+    /* The nodes that have learned their ids. No peer knows the clocks of others. */
+    struct node_set joined;
     uint64_t bootstrapped_at; /* when the first node became active; 0 before that */
     bool in_doubt;
     struct {
@@ -52,9 +53,9 @@ static void observe_members(struct wrong_clocks *c)
         for (uint32_t i = 0; i < s->nodes; i++) {
             if (s->member[i].id != id) continue;
             members |= 1u << i;
-            c->joined |= node_bit(id);
+            node_set_add(&c->joined, id);
         }
-        nodes += (c->joined & node_bit(id)) != 0;
+        nodes += node_set_has(c->joined, id);
     }
     for (uint32_t i = 0; i < s->nodes && c->members & ~members; i++) c->host[i].contact_ns = 0;
     c->members = members;

@@ -28,7 +28,7 @@ struct sentinel_state { /* the cluster as last reported to subscribers (sentinel
     bool used;          /* a client has queried this node as a sentinel */
     bool serving;       /* this node is the master, and is not cut off */
     uint64_t epoch;
-    uint64_t listed, down; /* bit sets of node ids; `listed` is 0 before the first report */
+    struct node_set listed, down; /* `listed` is empty before the first report */
     char master_address[RING_ADDRESS_BYTES];
     uint64_t close_at; /* when this former master closes its remaining clients, or 0 */
 };

@@ -91,14 +91,15 @@ static void publish(struct event *e, const char *channel, event_payload_fn *put_
                         e);
 }
 
-/* Publishes an event for each node in the bit set `nodes` that is shown in `role`. */
-static void publish_nodes(struct event *e, const char *channel, uint64_t nodes,
+/* Publishes an event for each node in `nodes` that is shown in `role`. */
+static void publish_nodes(struct event *e, const char *channel, struct node_set nodes,
                           enum sentinel_role role)
 {
     e->role = role;
     NODE_FOR_EACH (e->n, id) {
         e->id = id;
-        if (nodes & node_bit(id) && sentinel_lists(e->n, id, role)) publish(e, channel, put_node);
+        if (node_set_has(nodes, id) && sentinel_lists(e->n, id, role))
+            publish(e, channel, put_node);
     }
 }
 
@@ -108,14 +109,14 @@ static void publish_changes(struct event *e, const struct sentinel_state *now)
 {
     const struct sentinel_state *old = &sentinel_of(e->n)->reported;
     bool switched = strcmp(old->master_address, now->master_address) != 0;
-    uint64_t added = now->listed & ~old->listed;
+    struct node_set added = node_set_minus(now->listed, old->listed);
     if (now->epoch != old->epoch) publish(e, "+new-epoch", put_epoch);
     if (switched) publish(e, "+switch-master", put_switch);
     publish_nodes(e, "+slave", switched ? now->listed : added, SENTINEL_REPLICA);
     publish_nodes(e, "+sentinel", added, SENTINEL_PEER);
     for (enum sentinel_role role = SENTINEL_MASTER; role <= SENTINEL_PEER; role++) {
-        publish_nodes(e, "+sdown", now->down & ~old->down, role);
-        publish_nodes(e, "-sdown", old->down & ~now->down, role);
+        publish_nodes(e, "+sdown", node_set_minus(now->down, old->down), role);
+        publish_nodes(e, "-sdown", node_set_minus(old->down, now->down), role);
     }
 }
 
@@ -149,16 +150,19 @@ void sentinel_events_tick(struct node *n)
     snprintf(now.master_address, sizeof now.master_address, "%s", node_client_address(n, master));
     NODE_FOR_EACH (n, id) {
         if (id != n->identity.node && !sentinel_lists(n, id, SENTINEL_PEER)) continue;
-        now.listed |= node_bit(id);
-        now.down |= (uint64_t)sentinel_is_down(n, id) << node_position(id);
+        node_set_add(&now.listed, id);
+        if (sentinel_is_down(n, id)) node_set_add(&now.down, id);
     }
-    now.serving = master == n->identity.node && !(now.down && sentinel_is_cut_off(n));
-    if (now.serving == old->serving && now.epoch == old->epoch && now.listed == old->listed &&
-        now.down == old->down && strcmp(now.master_address, old->master_address) == 0)
+    now.serving =
+        master == n->identity.node && (node_set_is_empty(now.down) || !sentinel_is_cut_off(n));
+    if (now.serving == old->serving && now.epoch == old->epoch &&
+        node_set_equal(now.listed, old->listed) && node_set_equal(now.down, old->down) &&
+        strcmp(now.master_address, old->master_address) == 0)
         return;
     struct event e = {n, MATCH_STEPS_MAX};
     struct bytes names = setting_text(n, SETTING_SENTINEL_MASTER_NAMES);
-    while (old->listed && (e.name = setting_next_word(&names)).size) publish_changes(&e, &now);
+    while (!node_set_is_empty(old->listed) && (e.name = setting_next_word(&names)).size)
+        publish_changes(&e, &now);
     if (old->serving && !now.serving && setting_number(n, SETTING_SENTINEL_CLOSE_CLIENTS))
         now.close_at = shutdown_close_consumers(n);
     *old = now;

@@ -138,7 +138,7 @@ static void enqueue_in_order(struct pubsub_bus *bus, struct bytes stamps, struct
 
 /* The subscribers of one message. */
 struct recipients {
-    uint64_t nodes; /* a bit for each node that has some; bit 0 stands for this node */
+    struct node_set nodes; /* the nodes that have some; 0 stands for this node */
     int64_t count;
 };
 
@@ -146,8 +146,9 @@ static void add_recipients(void *ctx, struct topic *t)
 {
     struct recipients *r = ctx;
     r->count += t->local_count + t->remote_count;
-    r->nodes |= t->local_count > 0;
-    for (uint16_t i = 1; i < t->nodes; i++) r->nodes |= (uint64_t)(t->count_by_node[i] > 0) << i;
+    if (t->local_count) node_set_add(&r->nodes, 0);
+    for (uint16_t i = 1; i < t->nodes; i++)
+        if (t->count_by_node[i]) node_set_add(&r->nodes, i);
 }
 
 /* Turns the messages that were collected for the peer into a record. */
@@ -171,39 +172,41 @@ static void send_message(struct peer *p, const struct message *message, struct b
 
 /* Sends a message to the other nodes among `nodes`, and to those whose subscriptions are unknown.
  * Returns the nodes that were sent it. */
-static uint64_t send_to_nodes(struct node *n, const struct message *message, struct bytes stamps,
-                              uint64_t nodes)
+static struct node_set send_to_nodes(struct node *n, const struct message *message,
+                                     struct bytes stamps, struct node_set nodes)
 {
-    uint64_t sent = 0;
+    struct node_set sent = {0};
     NODE_FOR_EACH (n, i) {
         struct peer *p = connected_peer(n, i);
-        if (!p || (n->pubsub.bus->peer[node_position(i)].received_round && !(nodes & node_bit(i))))
+        if (!p || (n->pubsub.bus->peer[node_position(i)].received_round && !node_set_has(nodes, i)))
             continue;
         if (backlog_bytes(p) > QUEUE_MAX / 2) {
             n->pubsub.bus->dropped++; /* leave the rest of the buffer for replication */
             continue;
         }
         send_message(p, message, stamps);
-        sent |= node_bit(i);
+        node_set_add(&sent, i);
     }
     return sent;
 }
 
 /* Returns the nodes where subscribers are leaving that a write may have counted when it ran. They
  * get all its messages. PUBLISH has no such stamp, and counts its subscribers only now. */
-static uint64_t nodes_with_leavers(const struct node *n, struct bytes stamps)
+static struct node_set nodes_with_leavers(const struct node *n, struct bytes stamps)
 {
     const struct pubsub_bus *bus = n->pubsub.bus;
     struct message_stamp s;
     bool is_write = false;
     for (struct reader r = reader_of(stamps); message_stamp_next(&r, &s);)
         is_write |= s.group != MESSAGE_STAMP_PUBLISHER;
-    uint64_t nodes = !list_empty(&bus->awaiting_round);
-    NODE_FOR_EACH (n, i)
-        nodes |= (uint64_t)(bus->peer[node_position(i)].delay.needed ||
-                            bus->peer[node_position(i)].delay.since)
-                 << node_position(i);
-    return is_write ? nodes : 0;
+    struct node_set nodes = {0};
+    if (!is_write) return nodes;
+    if (!list_empty(&bus->awaiting_round)) node_set_add(&nodes, 0);
+    NODE_FOR_EACH (n, i) {
+        const struct ack_delay *delay = &bus->peer[node_position(i)].delay;
+        if (delay->needed || delay->since) node_set_add(&nodes, i);
+    }
+    return nodes;
 }
 
 /* Once the iteration's steps are used up, every node gets the messages and matches them at its own
@@ -213,40 +216,42 @@ int64_t pubsub_publish(struct node *n, struct bytes messages, struct bytes stamp
 {
     struct pubsub_bus *bus = n->pubsub.bus;
     struct message message;
-    uint64_t sent = 0, leavers = nodes_with_leavers(n, stamps);
+    struct node_set sent = {0}, leavers = nodes_with_leavers(n, stamps);
     int64_t count = 0;
     for (struct reader r = reader_of(messages); message_next(&r, &message);) {
         struct recipients to = {.nodes = leavers};
         if (message.kind == MESSAGE_KEY_READ) continue;
         if (!topics_search(bus, &(struct topic_search){0}, &message, &bus->route_steps,
                            add_recipients, &to)) {
-            to.nodes = UINT64_MAX;
+            to.nodes = node_set_all();
             count = -1;
         }
         if (count >= 0) count += to.count;
-        if (to.nodes & 1) message_put(&bus->peer[0].messages, &message);
-        sent |= send_to_nodes(n, &message, stamps, to.nodes);
+        if (node_set_has(to.nodes, 0)) message_put(&bus->peer[0].messages, &message);
+        sent = node_set_union(sent, send_to_nodes(n, &message, stamps, to.nodes));
     }
     enqueue_in_order(bus, stamps, buf_bytes(&bus->peer[0].messages));
     buf_deinit(&bus->peer[0].messages);
-    for (uint64_t left = sent; left; left &= left - 1)
-        send_stamped(n->nodes.peer[__builtin_ctzll(left)], stamps);
-    if (sent && !MUTANT(messages_unconfirmed))
+    NODE_SET_FOR_EACH (position, &sent) send_stamped(n->nodes.peer[position], stamps);
+    if (!node_set_is_empty(sent) && !MUTANT(messages_unconfirmed))
         *receipt =
-            (struct message_receipt){receipt->nodes | sent, ++n->pubsub.round,
+            (struct message_receipt){node_set_union(receipt->nodes, sent), ++n->pubsub.round,
                                      n->now + CONFIRM_TIMEOUT_NS + node_cluster_allowance(n)};
     return count;
 }
 
 bool pubsub_is_confirmed(struct node *n, struct message_receipt *receipt)
 {
-    for (; receipt->nodes; receipt->nodes &= receipt->nodes - 1) {
-        uint16_t id = node_at_position(n, (uint16_t)__builtin_ctzll(receipt->nodes));
-        if (n->pubsub.bus->peer[node_position(id)].acked_round >= receipt->round) continue;
-        if (n->now >= receipt->until || !node_is_reachable(n, id)) continue;
-        node_schedule_tick(n, 0);
-        return false;
+    if (!receipt->round) return true;
+    NODE_SET_FOR_EACH (position, &receipt->nodes) {
+        if (n->pubsub.bus->peer[position].acked_round < receipt->round && n->now < receipt->until &&
+            node_is_reachable(n, node_at_position(n, position))) {
+            node_schedule_tick(n, 0);
+            return false;
+        }
+        node_set_remove(&receipt->nodes, position);
     }
+    receipt->round = 0;
     return true;
 }
 

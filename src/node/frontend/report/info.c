@@ -311,7 +311,8 @@ static void info_role(struct node *n, struct buf *out)
 static void info_replication(struct node *n, struct buf *out)
 {
     uint32_t leads = 0, here = 0, followers = 0, suspect = 0, without_source = 0;
-    uint64_t follower_bits = 0, offset = 0;
+    struct node_set follower_nodes = {0};
+    uint64_t offset = 0;
     for (uint32_t i = 0; i < n->group_count; i++) {
         const struct group *g = n->group[i];
         here += g->px != NULL;
@@ -321,10 +322,10 @@ static void info_replication(struct node *n, struct buf *out)
         offset += g->leading ? paxos_chosen(g->px) : 0;
         for (int m = 0; m < g->config.count && g->leading; m++)
             if (node_is_reachable(n, g->config.member[m].node))
-                follower_bits |= node_bit(g->config.member[m].node);
+                node_set_add(&follower_nodes, g->config.member[m].node);
     }
-    follower_bits &= ~node_bit(n->identity.node);
-    followers = (uint32_t)__builtin_popcountll(follower_bits);
+    node_set_remove(&follower_nodes, n->identity.node);
+    followers = (uint32_t)node_set_count(follower_nodes);
     info_role(n, out);
     buf_printf(out,
                "connected_slaves:%u\r\nmaster_replid:%s\r\n"

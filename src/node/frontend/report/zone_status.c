@@ -10,7 +10,7 @@
 struct zone_survey {
     struct zone_table table;
     struct layout_input reports; /* without groups */
-    uint64_t reachable;
+    struct node_set reachable;
     /* By zone: the groups that it leads, and the groups that would stop without it. */
     uint32_t leads[NODE_POSITIONS], at_risk[NODE_POSITIONS];
     uint32_t groups, groups_at_risk, groups_stopped;
@@ -18,36 +18,39 @@ struct zone_survey {
     uint32_t groups_misplaced;
 };
 
-static int count_of(uint64_t nodes)
+static int count_reachable(const struct zone_survey *s, struct node_set nodes)
 {
-    return __builtin_popcountll(nodes);
+    return node_set_count(node_set_common(nodes, s->reachable));
 }
 
 /* Returns the nodes whose replicas of the group are being rebuilt, as far as this node knows. */
-static uint64_t suspects(const struct group *g)
+static struct node_set suspects(const struct group *g)
 {
-    uint64_t nodes = g->rebuild.suspect ? node_bit(g->node->identity.node) : 0;
+    struct node_set nodes = {0};
+    if (g->rebuild.suspect) node_set_add(&nodes, g->node->identity.node);
     for (int i = 0; g->px && i < GROUP_PEERS; i++)
-        if (g->peer[i].suspect) nodes |= node_bit(g->peer[i].node);
+        if (g->peer[i].suspect) node_set_add(&nodes, g->peer[i].node);
     return nodes;
 }
 
 /* A group serves if a majority is left, and one of its members has the data to lead. */
 static void survey_group(struct zone_survey *s, const struct group *g)
 {
-    uint64_t voters = zone_voters(&g->config), may_lead = s->table.data & ~suspects(g);
+    struct node_set voters = zone_voters(&g->config), up = node_set_common(voters, s->reachable);
+    struct node_set may_lead = node_set_minus(s->table.data, suspects(g));
     const struct zone *leading = zone_of_node(&s->table, availability_leader(g));
     bool at_risk = false;
     for (uint32_t z = 0; z < s->table.count; z++) {
-        uint64_t left = voters & s->reachable & ~s->table.zone[z].nodes;
-        bool stops = 2 * count_of(left) <= count_of(voters) || !(left & may_lead);
-        s->at_risk[z] += stops && (voters & s->reachable) != left;
+        struct node_set left = node_set_minus(up, s->table.zone[z].nodes);
+        bool stops = 2 * node_set_count(left) <= node_set_count(voters) ||
+                     !node_set_overlaps(left, may_lead);
+        s->at_risk[z] += stops && !node_set_equal(up, left);
         at_risk |= stops;
     }
     if (leading) s->leads[leading - s->table.zone]++;
     s->groups++;
     s->groups_at_risk += at_risk;
-    s->groups_stopped += 2 * count_of(voters & s->reachable) <= count_of(voters);
+    s->groups_stopped += 2 * node_set_count(up) <= node_set_count(voters);
     s->groups_misplaced += zone_margin(&s->table, voters) <= 0;
 }
 
@@ -59,7 +62,7 @@ static struct zone_survey *survey(struct node *n)
     load_report_describe_nodes(n, &s->reports);
     NODE_FOR_EACH (n, i)
         if (node_is_reachable(n, i) || MUTANT(zone_status_counts_lost_nodes))
-            s->reachable |= node_bit(i);
+            node_set_add(&s->reachable, i);
     for (uint32_t i = 0; i < n->group_count; i++)
         if (n->group[i]->row.state == RING_GROUP_SERVING) survey_group(s, n->group[i]);
     return s;
@@ -73,7 +76,7 @@ static bool survives(const struct zone_survey *s)
 /* Returns -1 if the time is unknown. The reports about a lost zone remain for a few seconds. */
 static int rtt_us(const struct zone_survey *s, const struct zone *a, const struct zone *b)
 {
-    if (!a || !(a->nodes & s->reachable) || !(b->nodes & s->reachable)) return -1;
+    if (!a || !count_reachable(s, a->nodes) || !count_reachable(s, b->nodes)) return -1;
     uint32_t us = zone_rtt_us(&s->reports, a, b);
     return us ? (int)us : -1;
 }
@@ -98,12 +101,12 @@ static void put_setting(const struct ring_zones *z, struct buf *out)
 static const char *remedy(const struct node *n, const struct zone_survey *s)
 {
     const struct zone_table *t = &s->table;
+    struct node_set usable = node_set_common(t->serving, s->reachable);
     uint32_t replicas = n->ring.replicas;
     if (!s->groups_misplaced) return "bring back or replace the nodes that are down";
-    if (zone_room(t, t->serving & s->reachable, 3) < 3)
-        return "a node or a witness must run in each of three zones";
+    if (zone_room(t, usable, 3) < 3) return "a node or a witness must run in each of three zones";
     if (!n->ring.zones.survive_zone) return "run `synod set survive zone`";
-    if (zone_room(t, t->serving & s->reachable, replicas) < replicas)
+    if (zone_room(t, usable, replicas) < replicas)
         return "add a node to a zone with fewer than two";
     return "wait until their replicas have moved";
 }
@@ -130,7 +133,7 @@ static json_t *zone_json(const struct zone_survey *s, uint32_t z)
     for (uint32_t other = 0; other < s->table.count; other++)
         json_array_append_new(rtts, json_integer(rtt_us(s, zone, &s->table.zone[other])));
     return json_pack("{s:s, s:i, s:i, s:i, s:i, s:o}", "name", zone->name, "nodes",
-                     count_of(zone->nodes), "nodes_up", count_of(zone->nodes & s->reachable),
+                     node_set_count(zone->nodes), "nodes_up", count_reachable(s, zone->nodes),
                      "leads", (int)s->leads[z], "groups_at_risk", (int)s->at_risk[z], "rtt_us",
                      rtts);
 }
@@ -174,7 +177,7 @@ void zone_status_put_info(struct node *n, struct buf *out)
         buf_printf(out, "zone%u:name=", z);
         put_name(zone->name, out);
         buf_printf(out, ",nodes=%d,up=%d,leads=%u,groups_at_risk=%u,rtt_us=%d\r\n",
-                   count_of(zone->nodes), count_of(zone->nodes & s->reachable), s->leads[z],
+                   node_set_count(zone->nodes), count_reachable(s, zone->nodes), s->leads[z],
                    s->at_risk[z], rtt_us(s, own, zone));
     }
     mem_free(s);
