@@ -147,3 +147,6 @@ config_reference = executable('config_reference', 'config_reference.c', dependen
 # The test makes a group's part of a search take long.
 test('node_search_lock', executable('test_search_lock', 'test_search_lock.c', dependencies: cluster_dep,
   link_args: '-Wl,--wrap=page_of,--wrap=txn_may_run,--wrap=group_can_write'), suite: 'unit', timeout: 120)
+
+executable('bench_simulated_load', '../../bench/simulated_load.c', 'cluster.c', c_args: '-DCLUSTER_MAX=16',
+  include_directories: [test_inc, include_directories('.')], dependencies: cluster_dependencies, build_by_default: false)
