@@ -20,7 +20,8 @@
 #define REPLY_BYTES_MAX   (32u << 20)
 /* P6: change feeds number the members with one byte. */
 #define NUMBERED_MAX   (MUTANT(batch_outgrows_feed_numbers) ? TXN_BATCH_MEMBERS_MAX : 255u)
-#define LOOKAHEADS_MAX 8u
+#define LOOKAHEADS_MAX    8u
+#define SKIPPED_DIVISOR 10 /* the next batch is halved if over 1/10 of the members are skipped */
 #define MISSES_MAX     16u         /* round trips of one member for locks and rows */
 #define RUN_TIME_MAX   (1000 * MS) /* no member starts in an older batch */
 #define HEAD_TIME_MIN  (2000 * MS) /* a head with less time until its deadline commits alone */
@@ -408,7 +409,7 @@ void txn_batch_locked(struct transaction *t)
         leave(b, i, TXN_BATCH_RELATED);
         skipped++;
     }
-    if (b->unrelated) txn_pool_note_conflicts(t, b->unrelated, skipped);
+    if (b->unrelated) txn_pool_note_batch(t, b->unrelated, skipped * SKIPPED_DIVISOR > b->count);
 }
 
 bool txn_batch_may_lock_more(const struct transaction *t)

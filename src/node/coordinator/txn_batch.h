@@ -109,8 +109,8 @@ void txn_batch_tick(struct transaction *t);
 bool txn_pool_enter(struct transaction *t);
 /* Removes `t` from its pool, or lets the next batch start if the pool has started `t`. */
 void txn_pool_leave(struct transaction *t);
-/* Reports how many members of the batch of `t` were unrelated, and how many have met a busy key. */
-void txn_pool_note_conflicts(const struct transaction *t, uint32_t unrelated, uint32_t skipped);
+/* Reports how many members of the batch of `t` were unrelated, and whether many were skipped. */
+void txn_pool_note_batch(const struct transaction *t, uint32_t unrelated, bool had_conflicts);
 
 /* ---- txn_pipeline.c ---- */
 /* Call for the new transaction of an eligible request. Lets the parser go on to the client's next

@@ -12,8 +12,6 @@
 #define READS_RECENT  (2 * MS)
 #define WRITES_RECENT (20 * MS)
 #define MEASURE_EVERY (20 * MS)
-/* A batch is halved if more than one in this many of its unrelated members were skipped. */
-#define SKIPPED_DIVISOR 10
 
 static struct transaction *waiter_at(struct list *link)
 {
@@ -80,10 +78,10 @@ void txn_pool_leave(struct transaction *t)
     }
 }
 
-void txn_pool_note_conflicts(const struct transaction *t, uint32_t unrelated, uint32_t skipped)
+void txn_pool_note_batch(const struct transaction *t, uint32_t unrelated, bool had_conflicts)
 {
     struct txn_pool *pool = t->batching.pool;
-    if (skipped * SKIPPED_DIVISOR > unrelated && !MUTANT(pool_ignores_conflicts))
+    if (had_conflicts && !MUTANT(pool_ignores_conflicts))
         pool->unrelated_max = (unrelated + 1) / 2;
     else if (pool->unrelated_max < TXN_BATCH_MEMBERS_MAX)
         pool->unrelated_max += 1 + pool->unrelated_max / 8;
