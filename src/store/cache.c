@@ -7,6 +7,7 @@
 #include "store/fetch.h"
 
 #define SEGMENT_BYTES_MAX (256u << 10)
+#define SERIAL_BITS       59 /* enough for a thousand years */
 #define PAGE_BUCKETS      1024u
 #define STAMP_SLOTS       16384u     /* Slots that are equal modulo this number share a stamp. */
 #define EPOCH_NS          500000000u /* The longest epoch; see is_settled. */
@@ -30,12 +31,12 @@ enum entry_state {
 };
 
 struct entry {
-    struct entry *next; /* Next entry in the hash bucket. */
-    uint64_t serial;    /* Grows with each new entry. It is also the id of a reservation. */
+    struct entry *next;            /* Next entry in the hash bucket. */
+    uint64_t serial : SERIAL_BITS; /* Grows with each new entry. It is also a reservation's id. */
+    uint64_t state : 3;
+    bool in_main : 1;
+    bool hit : 1; /* The key was used since the entry last moved to the back of a queue. */
     uint32_t hash, key_size, value_size;
-    uint8_t state;
-    bool in_main;
-    bool hit;        /* The key was used since the entry last moved to the back of a queue. */
     uint8_t bytes[]; /* The key, then the value. */
 };
 
@@ -305,7 +306,7 @@ static bool make_room(struct value_cache *c, size_t size)
 {
     if (size > c->bytes_max / 4) return false;
     c->evict_credit += EVICT_FACTOR * (int64_t)size;
-    while (used_bytes(c) + size > c->bytes_max / 16 * 15 && c->evict_credit > 0) {
+    while (used_bytes(c) + size > c->bytes_max / 32 * 31 && c->evict_credit > 0) {
         struct queue *q =
             c->probation.bytes > c->bytes_max / 4 || !c->main.bytes ? &c->probation : &c->main;
         if (!q->bytes) break;
@@ -358,11 +359,11 @@ static struct entry *entry_add(struct value_cache *c, struct bytes key, struct b
 {
     ASSERT(key.size <= UINT32_MAX && value.size <= UINT32_MAX);
     size_t size = size_for(key.size, value.size);
-    struct entry head = {.serial = ++c->serial,
+    struct entry head = {.serial = ++c->serial & ((1ull << SERIAL_BITS) - 1),
                          .hash = hash_of(key),
                          .key_size = (uint32_t)key.size,
                          .value_size = (uint32_t)value.size,
-                         .state = (uint8_t)state};
+                         .state = state & 7};
     struct entry **older = entry_find(c, key, head.hash), *e;
     if (*older && is_valid(c, *older)) head.in_main = (*older)->in_main, head.hit = (*older)->hit;
     if (*older) entry_remove(c, older);
