@@ -569,12 +569,8 @@ static bool crash_while_snapshot_expires(uint64_t ms)
     (void)client_reply(k, &reply);
     cluster_run(&c, ms);
     cluster_kill(&c, leader);
-    for (int i = 0; i < 5; i++) { /* the job waits up to 30 s for the crashed node */
-        buf_clear(&reply);
-        client_sendf(k, "JOB WAIT j 9000");
-        r = client_reply(k, &reply);
-        if (!bytes_equal(r, BYTES("$-1\r\n"))) break;
-    }
+    client_sendf(k, "JOB WAIT j 9000");
+    r = client_reply(k, &reply);
     bool done = bytes_equal(r, BYTES("$4\r\ndone\r\n"));
     if (done)
         expect_sections(k, "JOB RESULT j");

@@ -337,7 +337,10 @@ uint32_t snapshot_replica_nodes(struct node *n, uint32_t group, uint16_t *node)
     bool leads = false;
     for (int i = 0; g && i < g->config.count; i++) {
         const struct paxos_member *m = &g->config.member[i];
-        if (m->role == PAXOS_WITNESS || !node_client_address(n, m->node)[0]) continue;
+        /* A new witness is a learner at first. */
+        if (m->role == PAXOS_WITNESS || node_row(n, m->node)->witness ||
+            !node_client_address(n, m->node)[0])
+            continue;
         if (m->node == leader)
             leads = true;
         else

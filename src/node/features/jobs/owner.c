@@ -308,8 +308,8 @@ static void owned_begin(struct owned_job *o)
     owned_step(o, (struct job_event){.type = JOB_EV_BEGIN});
 }
 
-/* If the snapshot no longer exists, the job starts anyway. The nodes then report that they lack it,
- * which fails the job. */
+/* If the snapshot no longer exists, the job starts anyway. It fails as soon as a map task has to
+ * run, and does not wait for a holder that is down, because each new owner restarts that wait. */
 static void on_ranges_loaded(struct owned_job *o, int32_t count)
 {
     if (count == RANGES_UNKNOWN) {
@@ -319,6 +319,8 @@ static void on_ranges_loaded(struct owned_job *o, int32_t count)
     o->ranges_at = 0;
     if (count == RANGES_NO_SNAPSHOT || (uint32_t)count != o->state.maps) {
         o->ranges = 0;
+        for (uint32_t i = 0; i < o->state.maps && !MUTANT(job_awaits_expired_snapshot); i++)
+            o->task[i].unfit = (uint8_t)((1u << o->task[i].holder_count) - 1);
         owned_log(
             o, "the job's snapshot no longer exists; the job fails if a map task still has to run");
     }

@@ -55,7 +55,8 @@ static uint32_t all_nodes(const struct node *n, uint16_t *node)
 {
     uint32_t count = 0;
     NODE_FOR_EACH (n, id)
-        if (count < JOB_HOLDERS_MAX && node_is_member(n, id)) node[count++] = id;
+        if (count < JOB_HOLDERS_MAX && node_is_member(n, id) && !node_row(n, id)->witness)
+            node[count++] = id;
     return count;
 }
 
