@@ -90,10 +90,14 @@ void commit_log_observe_clock(struct sim *s, uint32_t host)
     int64_t ahead_ms = n->wall_ms - commit_log_true_ms(s);
     int64_t shift_ms = groups_ahead_ms(s) - ahead_ms;
     if (shift_ms > VIEW_TIME_AHEAD_MS_MAX && shift_ms > l->shift_ms) l->shift_ms = shift_ms;
+    /* The clock may have been corrected after the timestamp was issued (seed 25060322). */
+    int64_t before_ms = l->was_ahead_ms[host];
+    int64_t most_ms = before_ms > 0 ? later(ahead_ms, before_ms + 1) : ahead_ms;
+    l->was_ahead_ms[host] = node_doubts_clock(n) ? 0 : ahead_ms;
     if (n->commit_clock.latest == l->clock_seen[host]) return; /* it issued no timestamp */
     l->clock_seen[host] = n->commit_clock.latest;
     int64_t skipped_ms = sim_may_be_standby(s); /* a change of the role begins a new millisecond */
-    if (ahead_ms + skipped_ms > l->ahead_ms) l->ahead_ms = ahead_ms + skipped_ms;
+    l->ahead_ms = later(l->ahead_ms, most_ms + skipped_ms);
     /* A node that doubts its clock takes its timestamps from the time in its logs. */
     if (node_doubts_clock(n))
         ahead_ms = commit_ts_ms(n->commit_clock.latest) - commit_log_true_ms(s);

@@ -51,7 +51,8 @@ struct commit_log {
      * never more than G15 allows. Nodes subtract up to this from the expiry times that they show.
      */
     int64_t shift_ms;
-    uint64_t clock_seen[WORLD_HOSTS_MAX]; /* each node's commit clock when it was last measured */
+    uint64_t clock_seen[WORLD_HOSTS_MAX];  /* each node's commit clock when it was last measured */
+    int64_t was_ahead_ms[WORLD_HOSTS_MAX]; /* after its previous iteration; 0 if it was doubted */
 };
 
 /* Call it once the number of initial groups is known. */
