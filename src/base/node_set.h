@@ -17,22 +17,25 @@ struct node_set {
     uint64_t word[NODE_SET_WORDS];
 };
 
-static inline void node_set_add(struct node_set *s, uint16_t id)
+static inline void node_set_add(struct node_set *s, uint32_t id)
 {
-    s->word[node_position(id) / 64] |= 1ull << node_position(id) % 64;
+    uint16_t position = node_position((uint16_t)id);
+    s->word[position / 64] |= 1ull << position % 64;
 }
 
-static inline void node_set_remove(struct node_set *s, uint16_t id)
+static inline void node_set_remove(struct node_set *s, uint32_t id)
 {
-    s->word[node_position(id) / 64] &= ~(1ull << node_position(id) % 64);
+    uint16_t position = node_position((uint16_t)id);
+    s->word[position / 64] &= ~(1ull << position % 64);
 }
 
-static inline bool node_set_has(struct node_set s, uint16_t id)
+static inline bool node_set_has(struct node_set s, uint32_t id)
 {
-    return s.word[node_position(id) / 64] >> node_position(id) % 64 & 1;
+    uint16_t position = node_position((uint16_t)id);
+    return s.word[position / 64] >> position % 64 & 1;
 }
 
-static inline struct node_set node_set_of(uint16_t id)
+static inline struct node_set node_set_of(uint32_t id)
 {
     struct node_set s = {0};
     node_set_add(&s, id);

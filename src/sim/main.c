@@ -3,6 +3,7 @@
  * run in child processes, so that a failed assertion fails one seed and the remaining seeds still
  * run. */
 #include "cli/clock.h"
+#include "base/node_id.h"
 #include "base/array.h"
 #include "cli/options.h"
 #include "sim/sim.h"
@@ -355,8 +356,9 @@ static int simulate(int argc, char **argv)
         {"ticks", OPTION_NUMBER, &s.ticks, 100, 10000000, NULL, "MS",
          "length of the fault phase in virtual milliseconds (default: up to 20000).",
          .unit = QUANTITY_MILLISECONDS},
-        {"nodes", OPTION_NUMBER, &s.nodes, 1, 5, NULL, "N",
-         "initial number of nodes (default: chosen by the seed)", NULL},
+        {"nodes", OPTION_NUMBER, &s.nodes, 1, NODE_POSITIONS, NULL, "N",
+         "initial number of nodes (default: chosen by the seed); more than 5 only in the mode wide",
+         NULL},
         {"mode", OPTION_CHOICE, &s.mode, 0, 0, sim_mode_names, "MODE",
          "kinds of faults to inject: swarm (default), calm, crashes, network, disks, clocks, "
          "elastic, batches (all kinds, with a load of cross-group transactions), reshape (all "
@@ -365,7 +367,8 @@ static int simulate(int argc, char **argv)
          "with a live migration), feed (all kinds, with change feeds), general (all kinds, with "
          "only the general and register workloads), large (all kinds, with 8 to 11 nodes), "
          "regions (all kinds, with nodes in distant zones), standby (a primary and a standby "
-         "cluster), or search (like general, with short runs that all have search indexes)",
+         "cluster), search (like general, with short runs that all have search indexes), or wide "
+         "(like elastic, with 70 nodes or --nodes)",
          NULL},
         {"drift", OPTION_NUMBER, &s.drift, 1, 500000, NULL, "PPM",
          "maximum clock drift in parts per million (default: the bound that the nodes are "
@@ -391,6 +394,10 @@ static int simulate(int argc, char **argv)
     const struct options options = {"usage: synod-sim --seed S | --seeds N [options]\n", table};
     int status = options_parse(&options, argc, argv, NULL);
     if (status != EXIT_DONE) return status;
+    if (s.nodes > 5 && s.mode != SIM_WIDE) {
+        fprintf(stderr, "synod-sim: more than 5 nodes need --mode wide\n");
+        return EXIT_USAGE;
+    }
     s.run = (struct sim_options){.ticks = (uint32_t)s.ticks,
                                  .nodes = (uint32_t)s.nodes,
                                  .mode = (enum sim_mode)s.mode,

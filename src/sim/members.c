@@ -1,5 +1,6 @@
 /* Starts, kills and wipes the nodes on simulated hosts, and periodically checks invariants by
  * inspecting their state. */
+#include "base/array.h"
 #include "node/core/core.h"
 #include "node/core/evaluation.h"
 #include "ring/ring.h"
@@ -329,6 +330,8 @@ static void observe_serving(struct sim *s, const struct member *m, uint32_t g, p
     s->serving[g] = ballot;
     s->serving_host[g] = m->host;
     SIM_COUNT(s, elections);
+    s->result->cover.leaders_above_63 += node_position(m->id) > 63;
+    s->result->cover.leaders_above_191 += node_position(m->id) > 191;
     world_log(s->w, m->host, "serving as leader of group %u at ballot %" PRIx64, g, ballot);
 }
 
@@ -542,14 +545,16 @@ static void observe_node_states(struct sim *s)
     }
 }
 
-/* Steers the next join to the position of a removed node, which would otherwise take 60 joins. If
- * there is none, steers it to the position of node 1, which it must skip. */
+/* Steers the next join to the position of a removed node, which would otherwise take 250 joins. If
+ * there is none, steers it to a border between two words of a struct node_set, or to the position
+ * of node 1, which it must skip. */
 static void skip_ids(struct sim *s)
 {
     struct node *map = members_newest_map(s);
     struct ring_row row;
     if (!s->skips_ids || !map || !node_ring_row(map, RING_ROW_SETTINGS, 0, &row)) return;
-    uint16_t next = row.settings.next_node, floor = NODE_POSITIONS + 1;
+    static const uint16_t floors[] = {63, 127, 191, NODE_POSITIONS - 1, NODE_POSITIONS + 1};
+    uint16_t next = row.settings.next_node, floor = floors[s->options.seed % COUNT_OF(floors)];
     for (uint16_t id = next + NODE_POSITIONS - 1; id >= next; id--)
         if (s->id[node_ring_id_at(map, node_position(id))].state == RING_NODE_REMOVED) floor = id;
     for (uint32_t i = 0; i < s->nodes; i++)

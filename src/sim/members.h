@@ -14,10 +14,11 @@
 #include "sim/encryption.h"
 #include "sim/checkers/batch_cases.h"
 #include "sim/checkers/history.h"
+#include "sim/host_set.h"
 #include "sim/sim.h"
 #include "sim/world/world.h"
 
-#define SIM_NODES_MAX   11 /* maximum number of hosts that can run a node */
+#define SIM_NODES_MAX   NODE_POSITIONS /* maximum number of hosts that can run a node */
 #define SIM_GROUPS_MAX  128
 #define RESET_STORM_PPM 100000 /* the share of writes that reset a connection in such a fault */
 
@@ -192,7 +193,8 @@ struct sim {
     struct standby_run *standby; /* NULL except in SIM_STANDBY */
     uint32_t site;               /* 1 for the cluster that begins as the standby; otherwise 0 */
     bool stop;                   /* a check has failed, so the run ends */
-    bool faults_ended;           /* the fault phase is over */
+    bool growing;      /* in SIM_WIDE, the faults and the operator wait for all nodes to join */
+    bool faults_ended; /* the fault phase is over */
     /* The run injects no fault, and no node is drained or removed. Nodes may still join, groups may
      * split, merge and move, and SIM_WITH_UPGRADE restarts each node gracefully, one at a time. */
     bool fault_free;
@@ -210,7 +212,7 @@ struct sim {
     struct id_observation id[NODE_ID_MAX + 1]; /* by node id */
     bool skips_ids; /* joining nodes get the positions of removed nodes as soon as possible */
     uint32_t disks_made;
-    char initial_cluster[SIM_NODES_MAX * 32];
+    char initial_cluster[NODE_INITIAL_NODES_MAX * 32];
     /* With SIM_WITH_PROFILES, some nodes have other sizes, but none has smaller WAL segments. */
     struct node_config knobs;
     struct buf settings; /* every node's startup settings (sim_add_setting) */
@@ -265,6 +267,13 @@ struct sim {
  * printf-style description. Only the first failure of a run is recorded. */
 void sim_fail(struct sim *s, enum sim_class class, const char *format, ...)
     __attribute__((format(printf, 3, 4)));
+
+/* Returns the time between two inspections of all nodes. It grows with a large cluster, because an
+ * inspection covers all pairs of nodes. */
+static inline uint64_t sim_sample_ns(const struct sim *s)
+{
+    return 5 * MILLISECOND * (1 + s->nodes / 16);
+}
 
 /* ---- The optional features of a run (features.c) ---- */
 static inline bool sim_has(const struct sim *s, enum sim_feature feature)
@@ -346,8 +355,8 @@ void member_limit_corruption(struct member *m);
 /* Returns true if the simulator may destroy this node's data permanently, because each of the
  * node's replication groups would still be able to recover. */
 bool members_may_lose(struct sim *s, const struct member *m);
-/* Like members_may_lose, for all hosts in a bit mask at once. */
-bool members_may_lose_all(struct sim *s, uint32_t hosts);
+/* Like members_may_lose, for a set of hosts at once. */
+bool members_may_lose_all(struct sim *s, struct node_set hosts);
 /* Returns true if every replica is on the node to which the cluster map assigns it and has applied
  * its group's whole log. Otherwise writes the first discrepancy to `why`. */
 bool members_converged(struct sim *s, char *why, size_t size);

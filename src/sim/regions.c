@@ -70,10 +70,11 @@ uint64_t regions_stretch(const struct sim *s, uint64_t ns)
 
 /* ---- zones and routes ---- */
 
-uint32_t regions_hosts(const struct sim *s, uint32_t zone)
+struct node_set regions_hosts(const struct sim *s, uint32_t zone)
 {
-    uint32_t hosts = 0;
-    for (uint32_t i = 0; i < s->nodes; i++) hosts |= (uint32_t)(s->regions->zone[i] == zone) << i;
+    struct node_set hosts = {0};
+    for (uint32_t i = 0; i < s->nodes; i++)
+        if (s->regions->zone[i] == zone) node_set_add(&hosts, i);
     return hosts;
 }
 
@@ -126,9 +127,10 @@ bool regions_route_is_degraded(const struct sim *s, uint32_t from, uint32_t to)
 
 bool regions_shuns_host(const struct sim *s, uint32_t host)
 {
-    uint32_t busy = s->regions ? s->regions->busy_hosts : 0;
-    for (const struct member *m = s->member; m < s->member + s->nodes && !(busy >> host & 1); m++)
-        if (busy >> m->host & 1 && m->state == MEMBER_UP && !m->damaged && !m->isolated &&
+    struct node_set busy = s->regions ? s->regions->busy_hosts : (struct node_set){0};
+    for (const struct member *m = s->member; m < s->member + s->nodes && !node_set_has(busy, host);
+         m++)
+        if (node_set_has(busy, m->host) && m->state == MEMBER_UP && !m->damaged && !m->isolated &&
             node_is_active(m->node))
             return true;
     return false;
@@ -141,7 +143,8 @@ static void move_load(void *ctx)
     uint32_t zone = (uint32_t)draw(r, 0, r->zones);
     if (s->faults_ended) return;
     r->busy_hosts = regions_hosts(s, zone);
-    world_log(s->w, s->clients_host, "the clients prefer the hosts with mask %x", r->busy_hosts);
+    world_log(s->w, s->clients_host, "the clients prefer the hosts with mask %s",
+              host_set_text(r->busy_hosts).mask);
     SIM_COUNT(s, zone_load_moves);
     world_after(s->w, draw(r, SECOND, 8 * SECOND), move_load, s);
 }

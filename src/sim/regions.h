@@ -19,7 +19,7 @@ struct regions {
     uint64_t bytes_per_s;        /* of every route in the absence of faults; 0: no limit */
     bool survives_zone;          /* the setting `survive zone` */
     char leader_zones[4];        /* the setting; empty for `auto` */
-    uint32_t busy_hosts; /* the clients prefer these hosts, which are one zone; 0: no preference */
+    struct node_set busy_hosts;  /* the clients prefer these hosts, which are one zone, if any */
     struct zone_checks *checks;
 };
 
@@ -48,7 +48,7 @@ void regions_heal(struct sim *s);
 /* Shortens each route to a round trip of at most 30 ms. */
 void regions_approach(struct sim *s);
 /* These three functions need sim.regions. `a` and `b` are different zones. */
-uint32_t regions_hosts(const struct sim *s, uint32_t zone);
+struct node_set regions_hosts(const struct sim *s, uint32_t zone);
 uint64_t regions_rtt(const struct sim *s, uint32_t a, uint32_t b);
 void regions_set_rtt(struct sim *s, uint32_t a, uint32_t b, uint64_t rtt_ns);
 

@@ -57,19 +57,22 @@
 #define LEADERS_BOUND (3 * LIVENESS_BOUND)
 /* The scans for the feeds' initial data take round trips to each group, one after the other. */
 #define FEEDS_BOUND       (9 * LIVENESS_BOUND)
-#define CHECK_INTERVAL    (5 * MILLISECOND)
 #define CONVERGENCE_BOUND (60 * SECOND)
+#define GROWTH_BOUND      (60 * SECOND)
 #define MERGE_BOUND       (10 * SECOND)
-#define SMALL_NODES_MAX   7 /* the limit of all modes except SIM_LARGE */
+#define SMALL_NODES_MAX   7 /* the limit of all modes except SIM_LARGE and SIM_WIDE */
+#define WIDE_NODES        70
+#define LARGE_NODES_MAX   11
 #define TICKS_DEFAULT     20000
 #define TICKS_STANDBY     7500
+#define TICKS_WIDE        6000
 #define TICKS_SEARCH      6000
 #define TICKS_PER_FEATURE 1500
 
 const char *const sim_mode_names[] = {"swarm",   "calm",    "crashes", "network", "disks",
                                       "clocks",  "elastic", "batches", "reshape", "replace",
                                       "backup",  "follow",  "feed",    "general", "large",
-                                      "regions", "standby", "search",  NULL};
+                                      "regions", "standby", "search",  "wide",    NULL};
 
 const char *sim_class_name(enum sim_class class)
 {
@@ -141,13 +144,24 @@ static void draw_elastic(struct sim *s)
     bool replaces = s->options.mode == SIM_REPLACE;
     uint64_t spares = draw(s, replaces ? 2 : 0, 3);
     s->skips_ids = replaces || hash_mix(s->options.seed ^ 0x696473) % 2;
-    uint32_t nodes_max = s->options.mode == SIM_LARGE ? SIM_NODES_MAX : SMALL_NODES_MAX;
+    uint32_t nodes_max = s->options.mode == SIM_LARGE ? LARGE_NODES_MAX : SMALL_NODES_MAX;
     s->nodes += (uint32_t)spares;
     if (s->nodes > nodes_max) s->nodes = nodes_max;
     draw_witness(s, spares);
     c->dead_node_timeout_ms = (uint32_t)PICK(s, 1000, 4000, 7000, SIM_GRACE_SHORT);
     if (s->initial_nodes == 5) c->replicas = (uint32_t)PICK(s, 3, 3, 5);
     SIM_COUNT(s, elastic);
+}
+
+/* A few nodes form the cluster, and all others join (grow). Most of them get a replica. */
+static void draw_wide(struct sim *s)
+{
+    s->nodes = s->options.nodes ? s->options.nodes : WIDE_NODES;
+    s->initial_nodes = s->nodes < NODE_INITIAL_NODES_MAX ? s->nodes : NODE_INITIAL_NODES_MAX;
+    s->initial_groups = s->groups = (s->nodes + 2) / 3;
+    s->knobs.replicas = s->nodes < 3 ? 0 : 3;
+    s->knobs.dead_node_timeout_ms = (uint32_t)PICK(s, 1000, 4000);
+    s->skips_ids = s->growing = true;
 }
 
 /* In three runs of eight, starts the counters just below 2^16, 2^31 or 2^32
@@ -207,6 +221,8 @@ static void draw_knobs(struct sim *s)
     s->nodes = s->initial_nodes;
     if (s->options.mode == SIM_REGIONS)
         regions_draw_nodes(s);
+    else if (s->options.mode == SIM_WIDE)
+        draw_wide(s);
     else if (sim_has(s, SIM_WITH_ELASTIC))
         draw_elastic(s);
     if (sim_has(s, SIM_WITH_LAYOUT)) draw_layout(s);
@@ -225,6 +241,8 @@ static void draw_knobs(struct sim *s)
     /* Leases that last much longer than an election test that lease grants are respected. Large
      * clock drift, with the nodes configured to expect it, tests the drift margin. */
     c->timing.lease_ms = (uint32_t)PICK(s, 100, 200, 400, 400, 1000, 2000);
+    /* Faster heartbeats between hundreds of nodes would take most of the CPU time. */
+    if (s->options.mode == SIM_WIDE && c->timing.lease_ms < 1000) c->timing.lease_ms = 1000;
     c->timing.election_ms = (uint32_t)(c->timing.lease_ms * PICK(s, 1, 2, 3, 4, 6) / 4);
     if (c->timing.election_ms < 75) c->timing.election_ms = 75;
     uint32_t beat =
@@ -263,6 +281,7 @@ static uint64_t fault_phase_ms(const struct sim *s)
     if (s->options.ticks) return s->options.ticks;
     if (s->standby) return TICKS_STANDBY;
     enum sim_mode mode = s->options.mode;
+    if (mode == SIM_WIDE) return TICKS_WIDE;
     if (mode == SIM_SEARCH) return s->fault_free ? TICKS_SEARCH / 2 : TICKS_SEARCH;
     if (mode != SIM_SWARM && mode != SIM_LARGE && mode != SIM_REGIONS) return TICKS_DEFAULT;
     int ms = TICKS_DEFAULT - TICKS_PER_FEATURE * __builtin_popcount(s->result->features);
@@ -283,7 +302,7 @@ static void check_invariants(void *ctx)
 {
     struct sim *s = ctx;
     members_check_invariants(s);
-    if (!s->stop) world_after(s->w, CHECK_INTERVAL, check_invariants, s);
+    if (!s->stop) world_after(s->w, sim_sample_ns(s), check_invariants, s);
 }
 
 static void start_one(void *ctx)
@@ -295,8 +314,7 @@ static void start_one(void *ctx)
                  m->exit_message);
 }
 
-/* Joins the witness early, so that it is a member by the time faults occur. */
-static void join_witness(void *ctx)
+static void join_spare(void *ctx)
 {
     struct member *m = ctx;
     if (m->state != MEMBER_IDLE) return;
@@ -642,8 +660,11 @@ static void schedule_starts(struct sim *s)
 {
     for (uint32_t i = 0; i < s->initial_nodes; i++)
         world_after(s->w, draw(s, 0, 100 * MILLISECOND), start_one, &s->member[i]);
+    /* The witness joins early, so that it is a member by the time faults occur. */
     if (s->witness)
-        world_after(s->w, draw(s, 0, 2 * SECOND), join_witness, &s->member[s->initial_nodes]);
+        world_after(s->w, draw(s, 0, 2 * SECOND), join_spare, &s->member[s->initial_nodes]);
+    for (uint32_t i = s->initial_nodes; s->growing && i < s->nodes; i++)
+        world_after(s->w, draw(s, 0, 3 * SECOND), join_spare, &s->member[i]);
 }
 
 static void log_configuration(struct sim *s)
@@ -705,7 +726,7 @@ uint64_t sim_start(struct sim *s)
     s->progress = progress_new(s);
     s->full_disks = full_disks_new(s);
     schedule_starts(s);
-    world_after(s->w, CHECK_INTERVAL, check_invariants, s);
+    world_after(s->w, sim_sample_ns(s), check_invariants, s);
     log_configuration(s);
     nemesis_start(s->nemesis, fault_phase_ns);
     return fault_phase_ns;
@@ -746,11 +767,29 @@ void sim_free(struct sim *s)
     mem_free(s);
 }
 
+static bool all_nodes_serve(struct sim *s, char *missing, size_t size)
+{
+    const struct member *m = s->member;
+    while (m < s->member + s->nodes && s->id[m->id].state == RING_NODE_SERVING) m++;
+    snprintf(missing, size, "node %u does not serve yet", (unsigned)(m - s->member) + 1);
+    return m == s->member + s->nodes;
+}
+
+/* The replicas are still moving to the new nodes when the faults begin. */
+static void grow(struct sim *s)
+{
+    sim_await(s, 0, GROWTH_BOUND, all_nodes_serve);
+    world_log(s->w, s->clients_host, "all %u nodes serve", s->nodes);
+    s->growing = false;
+}
+
 void sim_run(const struct sim_options *options, struct sim_result *result)
 {
     if (options->mode == SIM_STANDBY) return standby_run(options, result);
     struct sim *s = sim_new(options, result, NULL, 0);
-    run_for(s, sim_start(s));
+    uint64_t fault_phase_ns = sim_start(s);
+    if (s->growing) grow(s);
+    run_for(s, fault_phase_ns);
     if (!s->stop) full_disks_run(s->full_disks);
     if (!s->stop) sim_end_faults(s, true);
     sim_finish(s);

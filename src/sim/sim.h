@@ -71,6 +71,8 @@ enum sim_mode {
     SIM_REGIONS, /* like SIM_SWARM, with nodes in distant zones (regions.h) */
     SIM_STANDBY, /* a primary and a standby cluster (standby.h) */
     SIM_SEARCH,  /* like SIM_GENERAL, but every run is short and has SIM_WITH_SEARCH */
+    /* like SIM_ELASTIC, after the cluster has grown to 70 nodes, or to sim_options.nodes */
+    SIM_WIDE,
     SIM_MODES
 };
 extern const char *const sim_mode_names[]; /* indexed by enum sim_mode and terminated by NULL */
@@ -101,7 +103,7 @@ const char *sim_feature_name(enum sim_feature feature);
 struct sim_options {
     uint64_t seed;
     uint32_t ticks; /* length of the fault phase in virtual milliseconds; 0 selects up to 20000 */
-    uint32_t nodes; /* initial number of nodes; 0 lets the seed choose, usually 3 */
+    uint32_t nodes; /* number of nodes before the faults; 0 lets the seed choose, usually 3 */
     enum sim_mode mode;
     /* Maximum deviation of a simulated clock's rate from true time, in parts per million. 0 selects
      * the drift bound that the nodes are configured to expect. */
@@ -155,6 +157,8 @@ struct sim_options {
     X(encrypted_starts) X(encryption_turned_on) X(key_rotations)                                   \
     /* groups and nodes that took the position of one that was merged away or removed */           \
     X(group_positions_reused) X(node_positions_reused)                                             \
+    /* leaders at node positions above 63, and above 191 */                                        \
+    X(leaders_above_63) X(leaders_above_191)                                                       \
     /* counters of membership changes and administrative commands */                               \
     X(elastic) X(witnesses) X(witness_votes) X(witness_last_copies) X(witness_reseeds)             \
     X(deploy_checks) X(joins) X(joined)                                                            \

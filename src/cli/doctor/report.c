@@ -43,7 +43,7 @@ void report_add(struct report *r, enum severity severity, const struct survey_no
     terminal_clean_line(e.fix);
     terminal_clean_line(e.detail);
     for (size_t i = 0; i < r->survey->count; i++)
-        if (r->survey->node[i] == n) node_set_add(&e.nodes, (uint16_t)i);
+        if (r->survey->node[i] == n) node_set_add(&e.nodes, (uint32_t)i);
     for (struct report_entry *old = r->entry; old < r->entry + r->count; old++) {
         if (severity == SEVERITY_OK && old->checks & e.checks) return;
         if (old->checks == e.checks && merge(old, &e)) return;
@@ -118,7 +118,7 @@ static void put_subject(const struct report *r, const struct report_entry *e, st
     const char *separator = node_set_count(e->nodes) > 1 ? " (nodes " : " (node ";
     for (size_t i = 0; i < r->survey->count; i++) {
         const struct survey_node *n = r->survey->node[i];
-        if (!node_set_has(e->nodes, (uint16_t)i)) continue;
+        if (!node_set_has(e->nodes, (uint32_t)i)) continue;
         n->id ? buf_printf(out, "%s%lld", separator, (long long)n->id)
               : buf_printf(out, "%s%s", separator, n->address);
         separator = ", ";
@@ -168,7 +168,7 @@ static json_t *entry_json(const struct report *r, const struct report_entry *e, 
     for (int c = 0; c < DOCTOR_CHECKS; c++)
         if (e->checks >> c & 1) json_array_append_new(checks, json_string(doctor_check_names[c]));
     for (size_t i = 0; i < r->survey->count; i++)
-        if (node_set_has(e->nodes, (uint16_t)i))
+        if (node_set_has(e->nodes, (uint32_t)i))
             json_array_append_new(nodes, json_integer(r->survey->node[i]->id));
     json_t *j = json_pack("{s:s, s:o, s:o}", "severity", severity_names[e->severity], "checks",
                           checks, "nodes", nodes);

@@ -6,17 +6,18 @@
 #include <inttypes.h>
 
 struct balance {
-    uint32_t members; /* bit set of the hosts of the data nodes */
+    struct node_set members; /* the hosts of the data nodes */
     uint64_t node_bytes[SIM_NODES_MAX], sum;
     uint64_t group_bytes[SIM_GROUPS_MAX];
-    uint32_t holders[SIM_GROUPS_MAX]; /* bit sets of hosts */
+    struct node_set holders[SIM_GROUPS_MAX];
 };
 
 /* Returns the hosts of the data nodes that stay if all are healthy and have the same capacity, or
- * else 0. */
-static uint32_t equal_members(const struct sim *s, const struct node *map)
+ * else none. */
+static struct node_set equal_members(const struct sim *s, const struct node *map)
 {
-    uint32_t members = 0, capacity = 0;
+    struct node_set members = {0};
+    uint32_t capacity = 0;
     NODE_FOR_EACH (map, id) {
         const struct ring_node *row = node_row(map, id);
         const struct member *m = s->member;
@@ -25,9 +26,9 @@ static uint32_t equal_members(const struct sim *s, const struct node *map)
         while (m < s->member + s->nodes && (m->state != MEMBER_UP || m->id != id)) m++;
         if (m == s->member + s->nodes || m->damaged || row->state != RING_NODE_SERVING ||
             (capacity && capacity != row->capacity))
-            return 0;
+            return (struct node_set){0};
         capacity = row->capacity;
-        members |= 1u << m->host;
+        node_set_add(&members, m->host);
     }
     return members;
 }
@@ -35,11 +36,11 @@ static uint32_t equal_members(const struct sim *s, const struct node *map)
 static void weigh(const struct sim *s, uint64_t group_bytes_min, struct balance *b)
 {
     for (uint32_t host = 0; host < s->nodes; host++)
-        for (uint32_t g = 0; b->members >> host & 1 && g < s->groups; g++) {
+        for (uint32_t g = 0; node_set_has(b->members, host) && g < s->groups; g++) {
             const struct group *group = group_find(s->member[host].node, s->group_id[g]);
             if (!group || !group->shard) continue;
             b->group_bytes[g] = load_report_group_size(group).live_bytes + group_bytes_min;
-            b->holders[g] |= 1u << host;
+            node_set_add(&b->holders[g], host);
             b->node_bytes[host] += b->group_bytes[g];
             b->sum += b->group_bytes[g];
         }
@@ -49,8 +50,9 @@ static void weigh(const struct sim *s, uint64_t group_bytes_min, struct balance 
 static bool should_move(const struct balance *b, uint32_t g, uint32_t from, uint32_t to)
 {
     uint64_t bytes = b->group_bytes[g];
-    bool matters = 10 * bytes * (uint64_t)__builtin_popcount(b->members) >= b->sum;
-    return matters && b->holders[g] >> from & 1 && (b->members & ~b->holders[g]) >> to & 1 &&
+    bool matters = 10 * bytes * (uint64_t)node_set_count(b->members) >= b->sum;
+    return matters && node_set_has(b->holders[g], from) &&
+           node_set_has(node_set_minus(b->members, b->holders[g]), to) &&
            4 * (b->node_bytes[from] - bytes) >= 5 * (b->node_bytes[to] + bytes);
 }
 
@@ -61,7 +63,7 @@ bool members_are_balanced(struct sim *s, char *why, size_t size)
     struct balance b = {.members = equal_members(s, map)};
     weigh(s, layout_limits(&map->ring.layout).group_bytes_min, &b);
     for (uint32_t g = 0; g < s->groups; g++)
-        for (uint32_t from = 0; from < s->nodes; from++)
+        HOST_SET_FOR_EACH (from, &b.holders[g])
             for (uint32_t to = 0; to < s->nodes; to++) {
                 if (!should_move(&b, g, from, to)) continue;
                 snprintf(why, size,
@@ -71,8 +73,7 @@ bool members_are_balanced(struct sim *s, char *why, size_t size)
                          b.group_bytes[g]);
                 return false;
             }
-    if (map->ring.layout.split_bytes &&
-        (uint32_t)__builtin_popcount(b.members) > map->ring.replicas)
+    if (map->ring.layout.split_bytes && (uint32_t)node_set_count(b.members) > map->ring.replicas)
         SIM_COUNT(s, byte_balances);
     return true;
 }

@@ -180,23 +180,23 @@ bool members_may_lose(struct sim *s, const struct member *m)
 
 /* The promotion of a learner may be in flight, and be chosen after the loss. */
 static bool keeps_majority_without(const struct sim *s, const struct paxos_config *c,
-                                   uint32_t hosts)
+                                   struct node_set hosts)
 {
     uint32_t voters = 0, lost = 0, lost_learners = 0;
     for (const struct paxos_member *p = c->member; p < c->member + c->count; p++) {
         voters += p->role != PAXOS_LEARNER;
         for (uint32_t i = 0; i < s->nodes; i++)
-            if (hosts >> i & 1 && s->member[i].id == p->node)
+            if (node_set_has(hosts, i) && s->member[i].id == p->node)
                 p->role == PAXOS_LEARNER ? lost_learners++ : lost++;
     }
     return 2 * lost + lost_learners < voters;
 }
 
-bool members_may_lose_all(struct sim *s, uint32_t hosts)
+bool members_may_lose_all(struct sim *s, struct node_set hosts)
 {
     struct paxos_config at;
     for (uint32_t i = 0; i < s->nodes; i++)
-        if (hosts >> i & 1 && !members_may_lose(s, &s->member[i])) return false;
+        if (node_set_has(hosts, i) && !members_may_lose(s, &s->member[i])) return false;
     for (uint32_t g = 0; g < s->groups; g++) {
         const struct paxos_config *c = members_newest_config(s, g, NULL);
         if (c && !keeps_majority_without(s, c, hosts)) return false;

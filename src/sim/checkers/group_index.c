@@ -7,6 +7,7 @@
 
 uint32_t sim_group_find(const struct sim *s, uint32_t id)
 {
+    if (id < s->groups && s->group_id[id] == id) return id;
     for (uint32_t g = 0; g < s->groups; g++)
         if (s->group_id[g] == id) return g;
     return SIM_GROUPS_MAX;

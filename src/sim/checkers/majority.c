@@ -39,25 +39,24 @@ bool majority_reaches_clients(struct sim *s, uint32_t host)
            link_is_healthy(s, s->clients_host, host);
 }
 
-bool majority_is_connected(struct sim *s, uint32_t hosts)
+bool majority_is_connected(struct sim *s, struct node_set hosts)
 {
-    for (uint32_t i = 0; i < s->nodes; i++) {
+    HOST_SET_FOR_EACH (i, &hosts) {
         const struct member *m = &s->member[i];
-        if (!(hosts >> i & 1)) continue;
         if (!node_is_running(s, m) || !node_is_active(m->node) || m->stopping || m->damaged ||
             (m->behind && !m->config.witness) || node_is_degraded(s, m))
             return false;
-        for (uint32_t j = 0; j < s->nodes; j++)
-            if (j != i && hosts >> j & 1 && !link_is_healthy(s, i, j)) return false;
+        HOST_SET_FOR_EACH (j, &hosts)
+            if (j != i && !link_is_healthy(s, i, j)) return false;
     }
     return true;
 }
 
 bool majority_sees_fault(struct sim *s)
 {
-    uint32_t members = 0;
+    struct node_set members = {0};
     for (uint32_t i = 0; i < s->nodes; i++)
-        if (s->member[i].state != MEMBER_IDLE && s->member[i].id) members |= 1u << i;
+        if (s->member[i].state != MEMBER_IDLE && s->member[i].id) node_set_add(&members, i);
     return !majority_is_connected(s, members);
 }
 
@@ -70,7 +69,7 @@ static bool view_on(struct sim *s, uint32_t host, uint32_t group, struct node_gr
 
 /* A replica that lacks the newest configuration may need a majority of an older one, so it does not
  * count. */
-bool majority_holds_group(struct sim *s, uint32_t hosts, uint32_t group)
+bool majority_holds_group(struct sim *s, struct node_set hosts, uint32_t group)
 {
     struct node_group_view v;
     uint64_t position;
@@ -79,15 +78,15 @@ bool majority_holds_group(struct sim *s, uint32_t hosts, uint32_t group)
     for (int k = 0; c && k < c->count; k++) {
         if (c->member[k].role == PAXOS_LEARNER) continue;
         voters++;
-        for (uint32_t i = 0; i < s->nodes; i++)
-            usable += hosts >> i & 1 && s->member[i].id == c->member[k].node &&
-                      view_on(s, i, group, &v) && v.replica == c->member[k].replica &&
-                      v.config_position == position && !v.installing && !v.suspect;
+        HOST_SET_FOR_EACH (i, &hosts)
+            usable += s->member[i].id == c->member[k].node && view_on(s, i, group, &v) &&
+                      v.replica == c->member[k].replica && v.config_position == position &&
+                      !v.installing && !v.suspect;
     }
     return usable > voters / 2;
 }
 
-bool majority_lacks_any_group(struct sim *s, uint32_t hosts)
+bool majority_lacks_any_group(struct sim *s, struct node_set hosts)
 {
     for (uint32_t g = 0; g < s->groups; g++)
         if (members_newest_config(s, g, NULL) && !majority_holds_group(s, hosts, g)) return true;
@@ -95,11 +94,11 @@ bool majority_lacks_any_group(struct sim *s, uint32_t hosts)
 }
 
 /* A leader that is slow but reachable keeps its role, and its group is then as slow as it is. */
-static bool has_degraded_leader(struct sim *s, uint32_t hosts, uint32_t group)
+static bool has_degraded_leader(struct sim *s, struct node_set hosts, uint32_t group)
 {
     struct node_group_view v;
     for (uint32_t i = 0; i < s->nodes; i++) {
-        if (hosts >> i & 1 || !view_on(s, i, group, &v) || !v.is_leader) continue;
+        if (node_set_has(hosts, i) || !view_on(s, i, group, &v) || !v.is_leader) continue;
         if (node_is_degraded(s, &s->member[i])) return true;
         for (uint32_t j = 0; j < s->nodes; j++)
             if (j != i && (link_is_degraded(s, i, j) || link_is_degraded(s, j, i))) return true;
@@ -107,7 +106,7 @@ static bool has_degraded_leader(struct sim *s, uint32_t hosts, uint32_t group)
     return false;
 }
 
-static bool group_must_serve(struct sim *s, uint32_t hosts, uint32_t group)
+static bool group_must_serve(struct sim *s, struct node_set hosts, uint32_t group)
 {
     return majority_holds_group(s, hosts, group) && !has_degraded_leader(s, hosts, group);
 }
@@ -138,7 +137,7 @@ static bool owns_slot(struct sim *s, uint32_t group, uint16_t slot)
     return owns;
 }
 
-bool majority_must_serve(struct sim *s, uint32_t hosts, uint16_t slot)
+bool majority_must_serve(struct sim *s, struct node_set hosts, uint16_t slot)
 {
     for (uint32_t g = 0; g < s->groups; g++) {
         if (!owns_slot(s, g, slot) || !group_must_serve(s, hosts, g)) continue;
@@ -147,12 +146,25 @@ bool majority_must_serve(struct sim *s, uint32_t hosts, uint16_t slot)
     return false;
 }
 
-bool majority_awaits_flush(struct sim *s, uint32_t hosts, uint16_t slot)
+struct node_set majority_candidates(struct sim *s, uint16_t slot)
+{
+    struct node_group_view v;
+    struct node_set hosts = {0};
+    for (uint32_t g = 0; g < s->groups; g++) {
+        if (!owns_slot(s, g, slot)) continue;
+        uint32_t other = is_merging(s, g) ? sim_group_find(s, 0) : g;
+        for (uint32_t i = 0; i < s->nodes; i++)
+            if (view_on(s, i, g, &v) || view_on(s, i, other, &v)) node_set_add(&hosts, i);
+    }
+    return hosts;
+}
+
+bool majority_awaits_flush(struct sim *s, struct node_set hosts, uint16_t slot)
 {
     bool prepared = false;
     for (uint32_t i = 0; i < s->nodes; i++) {
         const struct node *n = s->member[i].node;
-        if (!(hosts >> i & 1) || !node_is_active(n)) continue;
+        if (!node_set_has(hosts, i) || !node_is_active(n)) continue;
         for (const struct lock_owner *o = group_at_slot(n, slot)->locks.first; o; o = o->next)
             prepared |= o->dbs.cleared && o->state == LOCK_PREPARED;
     }

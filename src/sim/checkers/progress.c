@@ -13,9 +13,9 @@
 #include "sim/workloads/client.h"
 #include "sim/workloads/reply.h"
 
-#define SAMPLE_INTERVAL (5 * MILLISECOND)
-#define PROBE_INTERVAL  (200 * MILLISECOND) /* from the end of a probe to the client's next one */
-#define PROBE_KEY       "probe"             /* follows the hash tag */
+#define PROBE_INTERVAL (200 * MILLISECOND) /* from the end of a probe to the client's next one */
+#define CANDIDATES_MAX 11      /* the subsets of this many nodes are searched for a majority */
+#define PROBE_KEY      "probe" /* follows the hash tag */
 
 enum probe_kind { PROBE_ONE, PROBE_BEGIN, PROBE_TWO, PROBE_KINDS }; /* one client for each */
 
@@ -27,11 +27,11 @@ enum delay { DELAY_CONNECTION, DELAY_ELECTION, DELAY_PAUSE, DELAY_NONE };
 
 struct probe {
     bool active;
-    bool sent;       /* the client's current request belongs to this probe */
-    uint32_t hosts;  /* the majority, as a bit mask */
-    uint32_t host;   /* the node of the majority that receives the requests */
-    uint32_t starts; /* sum of the start counts of the majority's nodes */
-    char tag[2][8];  /* the hash tags of the keys; only PROBE_TWO uses the second */
+    bool sent;             /* the client's current request belongs to this probe */
+    struct node_set hosts; /* the majority */
+    uint32_t host;         /* the node of the majority that receives the requests */
+    uint32_t starts;       /* sum of the start counts of the majority's nodes */
+    char tag[2][8];        /* the hash tags of the keys; only PROBE_TWO uses the second */
     uint64_t began_at, next_at;
     uint64_t delayed_ns[DELAY_NONE]; /* for how long each reason has been observed */
 };
@@ -89,10 +89,10 @@ static uint64_t probe_bound_ns(const struct sim *s, const struct probe *probe)
 
 /* ---- choosing and watching probes ---- */
 
-static uint32_t count_starts(const struct sim *s, uint32_t hosts)
+static uint32_t count_starts(const struct sim *s, struct node_set hosts)
 {
     uint32_t starts = 0;
-    for (uint32_t i = 0; i < s->nodes; i++) starts += (hosts >> i & 1) * s->member[i].start_count;
+    HOST_SET_FOR_EACH (i, &hosts) starts += s->member[i].start_count;
     return starts;
 }
 
@@ -102,17 +102,17 @@ static uint16_t probe_slot(const struct probe *probe, int key)
 }
 
 /* Returns the probe's majority, and each other node that is connected to it. */
-static uint32_t reachable_hosts(struct sim *s, const struct probe *probe)
+static struct node_set reachable_hosts(struct sim *s, const struct probe *probe)
 {
-    uint32_t reachable = 0;
+    struct node_set reachable = {0};
     for (uint32_t i = 0; i < s->nodes; i++)
-        if (majority_is_connected(s, probe->hosts | 1u << i)) reachable |= 1u << i;
+        if (majority_is_connected(s, host_set_with(probe->hosts, i))) node_set_add(&reachable, i);
     return reachable;
 }
 
 static bool flush_is_in_doubt(struct sim *s, const struct probe *probe)
 {
-    uint32_t hosts = reachable_hosts(s, probe);
+    struct node_set hosts = reachable_hosts(s, probe);
     return majority_awaits_flush(s, hosts, probe_slot(probe, 0)) ||
            majority_awaits_flush(s, hosts, probe_slot(probe, 1));
 }
@@ -125,11 +125,11 @@ static bool probe_must_succeed(struct sim *s, const struct probe *probe, enum pr
            !flush_is_in_doubt(s, probe);
 }
 
-static bool lacks_connection(const struct sim *s, uint32_t hosts)
+static bool lacks_connection(const struct sim *s, struct node_set hosts)
 {
     for (uint32_t i = 0; i < s->nodes; i++)
-        for (uint32_t j = 0; j < s->nodes && hosts >> i & 1; j++) {
-            if (j == i || !(hosts >> j & 1)) continue;
+        for (uint32_t j = 0; j < s->nodes && node_set_has(hosts, i); j++) {
+            if (j == i || !node_set_has(hosts, j)) continue;
             if (!node_is_reachable(s->member[i].node, s->member[j].node->identity.node))
                 return true;
         }
@@ -160,10 +160,10 @@ static bool is_paused(const struct group *g)
 
 /* Returns true if one of these nodes extends the lease of a silent peer, which may only be busy
  * with a job's large result (paxos/lease_patience.h). */
-static bool excuses_silence(const struct sim *s, uint32_t hosts)
+static bool excuses_silence(const struct sim *s, struct node_set hosts)
 {
     for (uint32_t i = 0; i < s->nodes; i++) {
-        if (!(hosts >> i & 1)) continue;
+        if (!node_set_has(hosts, i)) continue;
         const struct node *n = s->member[i].node;
         for (int position = 1; position <= NODE_POSITIONS; position++) {
             const struct lease_peer *l = &n->leases.peer[position];
@@ -178,12 +178,13 @@ static bool excuses_silence(const struct sim *s, uint32_t hosts)
 /* The state of the receiving node is no reason: it must find a leader that it can reach. */
 static enum delay delay_of_slot(struct sim *s, const struct probe *probe, uint16_t slot)
 {
-    uint32_t hosts = reachable_hosts(s, probe);
+    struct node_set hosts = reachable_hosts(s, probe);
     enum delay delay = DELAY_ELECTION;
     for (uint32_t i = 0; i < s->nodes; i++) {
-        const struct group *g = hosts >> i & 1 ? group_at_slot(s->member[i].node, slot) : NULL;
+        const struct group *g =
+            node_set_has(hosts, i) ? group_at_slot(s->member[i].node, slot) : NULL;
         if (!g || !group_serves(g) || !group_has_slot(g, slot)) continue;
-        if (lacks_connection(s, probe->hosts | 1u << i)) return DELAY_CONNECTION;
+        if (lacks_connection(s, host_set_with(probe->hosts, i))) return DELAY_CONNECTION;
         if (is_paused(g)) return DELAY_PAUSE;
         delay = DELAY_NONE;
     }
@@ -207,17 +208,23 @@ static void probe_begin(struct progress *p, enum probe_kind kind)
 {
     struct sim *s = p->s;
     struct probe *probe = &p->probe[kind];
-    uint32_t sets = 1u << s->nodes, first = (uint32_t)client_pool_draw(&p->pool, 0, sets - 1);
+    struct node_set drawn = host_set_draw(&p->pool.random, s->nodes, false, true);
     probe->host = (uint32_t)client_pool_draw(&p->pool, 0, s->nodes - 1);
     for (int k = 0; k < 2; k++)
         snprintf(probe->tag[k], sizeof probe->tag[k], "%u",
                  (unsigned)client_pool_draw(&p->pool, 0, 99999));
     probe->next_at = world_now(s->w) + PROBE_INTERVAL / 4;
-    for (int size = 1; size <= (int)s->nodes && !probe->active; size++)
-        for (uint32_t i = 0; i < sets && !probe->active; i++) {
-            probe->hosts = i ^ first;
-            probe->active = __builtin_popcount(probe->hosts) == size &&
-                            probe->hosts >> probe->host & 1 && probe_must_succeed(s, probe, kind);
+    struct node_set others =
+        node_set_union(majority_candidates(s, probe_slot(probe, 0)),
+                       majority_candidates(s, probe_slot(probe, kind == PROBE_TWO)));
+    node_set_remove(&others, probe->host);
+    struct node_set first = host_set_with(node_set_common(drawn, others), probe->host);
+    int count = node_set_count(others) < CANDIDATES_MAX ? node_set_count(others) : CANDIDATES_MAX;
+    for (int size = 1; size <= node_set_count(others) + 1 && !probe->active; size++)
+        for (uint32_t i = 0; i < 1u << count && !probe->active; i++) {
+            probe->hosts = host_set_toggle(first, others, i);
+            probe->active =
+                node_set_count(probe->hosts) == size && probe_must_succeed(s, probe, kind);
         }
     if (!probe->active) return;
     probe->starts = count_starts(s, probe->hosts);
@@ -243,18 +250,18 @@ static void probe_watch(struct progress *p, enum probe_kind kind)
         !probe_must_succeed(s, probe, kind))
         return probe_end(p, probe);
     enum delay delay = delay_of(s, probe, kind);
-    if (delay != DELAY_NONE) probe->delayed_ns[delay] += SAMPLE_INTERVAL;
+    if (delay != DELAY_NONE) probe->delayed_ns[delay] += sim_sample_ns(s);
     if (waited_ns <= probe_bound_ns(s, probe)) return;
     sim_fail(s, SIM_LIVENESS,
              "%s (slots %u, %u) through node %u has not succeeded for %u ms (%u without a "
-             "connection, %u without a leader, %u paused), although the nodes with mask %x are a "
+             "connection, %u without a leader, %u paused), although the nodes with mask %s are a "
              "healthy majority: %s",
              probe_names[kind], probe_slot(probe, 0), probe_slot(probe, kind == PROBE_TWO),
              probe->host + 1, (unsigned)(waited_ns / MILLISECOND),
              (unsigned)(probe->delayed_ns[DELAY_CONNECTION] / MILLISECOND),
              (unsigned)(probe->delayed_ns[DELAY_ELECTION] / MILLISECOND),
-             (unsigned)(probe->delayed_ns[DELAY_PAUSE] / MILLISECOND), probe->hosts,
-             error[0] ? error : "no reply");
+             (unsigned)(probe->delayed_ns[DELAY_PAUSE] / MILLISECOND),
+             host_set_text(probe->hosts).mask, error[0] ? error : "no reply");
 }
 
 /* This count decides /readyz and the cluster state. Splits, merges and moves must not raise it. */
@@ -274,7 +281,7 @@ static void sample(void *ctx)
     struct sim *s = p->s;
     for (uint32_t i = 0; i < s->nodes; i++) {
         struct member *m = &s->member[i];
-        if (!majority_reaches_clients(s, i)) m->unresponsive_ns += SAMPLE_INTERVAL;
+        if (!majority_reaches_clients(s, i)) m->unresponsive_ns += sim_sample_ns(s);
         if (m->state == MEMBER_UP && node_fetch_allowance(m->node) > m->fetch_allowance_ns)
             m->fetch_allowance_ns = node_fetch_allowance(m->node);
     }
@@ -287,7 +294,7 @@ static void sample(void *ctx)
         else if (!s->faults_ended && world_now(s->w) >= p->probe[kind].next_at)
             probe_begin(p, kind);
     }
-    if (!s->stop) world_after(s->w, SAMPLE_INTERVAL, sample, p);
+    if (!s->stop) world_after(s->w, sim_sample_ns(s), sample, p);
 }
 
 /* ---- requests and replies ---- */
@@ -361,7 +368,7 @@ struct progress *progress_new(struct sim *s)
 {
     struct progress *p = mem_zalloc(sizeof *p);
     p->s = s;
-    world_after(s->w, SAMPLE_INTERVAL, sample, p);
+    world_after(s->w, sim_sample_ns(s), sample, p);
     if (s->follow) return p; /* such a cluster rejects the probes */
     p->pool = (struct client_pool){.ops = &ops_table, .ctx = p, .count = PROBE_KINDS};
     prng_init(&p->pool.random, hash_mix(s->options.seed ^ 0x70726f6265));

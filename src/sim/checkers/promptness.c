@@ -19,7 +19,7 @@ static uint64_t allowance_ns(const struct sim *s)
 /* Returns the first node's peer for the second one, or NULL if they need not be connected. */
 static const struct peer *healthy_peer(struct sim *s, uint32_t from, uint32_t to)
 {
-    if (!majority_is_connected(s, 1u << from | 1u << to)) return NULL;
+    if (!majority_is_connected(s, host_set_with(node_set_of(from), to))) return NULL;
     const struct node *a = s->member[from].node, *b = s->member[to].node;
     if (!node_is_member(a, b->identity.node) || !node_is_member(b, a->identity.node) ||
         !node_is_member(a, a->identity.node) || !node_is_member(b, b->identity.node))
@@ -46,7 +46,8 @@ static bool has_ended(struct sim *s, uint32_t host, const struct lock_owner *o)
     for (uint32_t i = 0; i < s->nodes; i++) {
         const struct member *m = &s->member[i];
         if (m->state != MEMBER_UP || m->node->identity.node != txn_node(o->id)) continue;
-        return !txn_is_running(m->node, o->id) && majority_is_connected(s, 1u << host | 1u << i);
+        return !txn_is_running(m->node, o->id) &&
+               majority_is_connected(s, host_set_with(node_set_of(host), i));
     }
     return false;
 }

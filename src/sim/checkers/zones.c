@@ -164,7 +164,7 @@ bool zones_leaders_follow_load(struct sim *s, char *why, size_t size)
     bool distant = false;
     if (!r || !map || map->ring.zones.listed) return true;
     for (const struct member *m = s->member; m < s->member + s->nodes; m++)
-        if (r->busy_hosts >> m->host & 1 && may_lead(m) && !m->isolated) busy = m;
+        if (node_set_has(r->busy_hosts, m->host) && may_lead(m) && !m->isolated) busy = m;
     for (const struct member *m = s->member; busy && m < s->member + s->nodes; m++) {
         uint32_t a = r->zone[busy->host], b = r->zone[m->host];
         if (a == b || !may_lead(m) || m->isolated) continue;

@@ -20,19 +20,19 @@ enum probe { PROBE_NONE, PROBE_SET, PROBE_GET, PROBE_DEL, PROBE_SET_WHILE_FULL }
 
 struct full_disks {
     struct client_pool pool;
-    uint32_t full; /* one bit for each host */
+    struct node_set full;
     uint32_t host; /* receives the probes */
     char key[SIM_KEY_MAX];
     enum probe wanted, sent;
 };
 
-static uint32_t running_hosts(const struct sim *s)
+static struct node_set running_hosts(const struct sim *s)
 {
-    uint32_t hosts = 0;
+    struct node_set hosts = {0};
     for (uint32_t i = 0; i < s->nodes; i++)
         if (s->member[i].state == MEMBER_UP && !s->member[i].damaged &&
             node_is_active(s->member[i].node))
-            hosts |= 1u << i;
+            node_set_add(&hosts, i);
     return hosts;
 }
 
@@ -46,14 +46,14 @@ static bool majority_is_full(const struct full_disks *f)
 {
     struct sim *s = f->pool.s;
     for (uint32_t i = 0; i < s->nodes; i++) {
-        if (!(running_hosts(s) >> i & 1)) continue;
+        if (!node_set_has(running_hosts(s), i)) continue;
         uint32_t group = sim_group_find(s, group_at_slot(s->member[i].node, key_slot(f))->id);
         const struct paxos_config *c = members_newest_config(s, group, NULL);
         int margin = 0;
         for (int k = 0; c && k < c->count; k++) {
             bool full = false;
             for (uint32_t h = 0; h < s->nodes; h++)
-                full |= f->full >> h & 1 && s->member[h].id == c->member[k].node;
+                full |= node_set_has(f->full, h) && s->member[h].id == c->member[k].node;
             if (c->member[k].role != PAXOS_LEARNER) margin += full ? -1 : 1;
         }
         if (!c || margin > 0) return false;
@@ -77,13 +77,14 @@ static bool is_excused(const struct full_disks *f)
 {
     struct sim *s = f->pool.s;
     enum wal_space_state limit = f->wanted == PROBE_DEL ? WAL_SPACE_SCARCE : WAL_SPACE_NONE;
-    uint32_t hosts = running_hosts(s);
+    struct node_set hosts = running_hosts(s);
     for (uint32_t i = 0; i < s->nodes; i++) {
         const struct node *n = s->member[i].node;
-        if (f->full >> i & hosts >> i & 1 && (n->wal_status.space >= limit || is_reshaping(n)))
+        if (node_set_has(node_set_common(f->full, hosts), i) &&
+            (n->wal_status.space >= limit || is_reshaping(n)))
             return true;
     }
-    return !(hosts >> f->host & 1) || !majority_must_serve(s, hosts, key_slot(f)) ||
+    return !node_set_has(hosts, f->host) || !majority_must_serve(s, hosts, key_slot(f)) ||
            majority_awaits_flush(s, hosts, key_slot(f));
 }
 
@@ -136,15 +137,15 @@ static bool probe(struct full_disks *f, enum probe wanted, uint32_t key)
     uint64_t deadline = world_now(s->w) + progress_bound_ns(s);
     snprintf(f->key, sizeof f->key, "{%u}full", (unsigned)(s->options.seed % 100000 + key));
     f->host = (uint32_t)client_pool_draw(&f->pool, 0, s->nodes - 1);
-    while (running_hosts(s) && !(running_hosts(s) >> f->host & 1))
+    while (!node_set_is_empty(running_hosts(s)) && !node_set_has(running_hosts(s), f->host))
         f->host = (f->host + 1) % s->nodes;
     f->wanted = wanted;
     f->sent = PROBE_NONE;
     while (f->wanted && !s->stop && !is_excused(f)) {
         if (world_now(s->w) > deadline)
             sim_fail(s, SIM_LIVENESS,
-                     "%s of slot %u through node %u has not completed, with the full disks %x: %s",
-                     names[wanted], key_slot(f), f->host + 1, f->full,
+                     "%s of slot %u through node %u has not completed, with the full disks %s: %s",
+                     names[wanted], key_slot(f), f->host + 1, host_set_text(f->full).mask,
                      f->pool.client[0].last_error);
         run_for(s, STEP_NS);
     }
@@ -155,14 +156,15 @@ static bool probe(struct full_disks *f, enum probe wanted, uint32_t key)
 
 /* ---- the episode ---- */
 
-static void set_full(struct full_disks *f, uint32_t hosts)
+static void set_full(struct full_disks *f, struct node_set hosts)
 {
     struct sim *s = f->pool.s;
-    world_log(s->w, s->clients_host, "fault: the disks with mask %x are full", hosts);
+    world_log(s->w, s->clients_host, "fault: the disks with mask %s are full",
+              host_set_text(hosts).mask);
     f->full = hosts;
     for (uint32_t i = 0; i < s->nodes; i++) {
         struct world_disk *d = world_disk(s->w, i);
-        d->taken = hosts >> i & 1 ? d->capacity : 0;
+        d->taken = node_set_has(hosts, i) ? d->capacity : 0;
     }
 }
 
@@ -195,11 +197,11 @@ static void check_while_full(struct nemesis *n, struct full_disks *f)
 static bool is_calm(struct nemesis *n)
 {
     struct sim *s = n->s;
-    uint32_t hosts = 0;
+    struct node_set hosts = {0};
     for (uint32_t i = 0; i < s->nodes; i++) {
         const struct member *m = &s->member[i];
         if (n->restart[i]) return false;
-        if (m->state == MEMBER_UP && m->id && !m->damaged) hosts |= 1u << i;
+        if (m->state == MEMBER_UP && m->id && !m->damaged) node_set_add(&hosts, i);
     }
     return !nemesis_has_partition(n) && majority_is_connected(s, hosts);
 }
@@ -213,12 +215,13 @@ static void run_episode(struct nemesis *n, struct full_disks *f)
         if (!probe(f, PROBE_SET, round)) return;
     if (!is_calm(n)) return;
     /* Each disk is full with a probability of 3/4, so that majorities often are. */
-    uint32_t all = (1u << s->nodes) - 1, hosts = (uint32_t)(draw(n, 1, all) | draw(n, 0, all));
+    struct node_set hosts = host_set_draw(&n->random, s->nodes, true, true);
+    hosts = node_set_union(hosts, host_set_draw(&n->random, s->nodes, false, true));
     SIM_COUNT(s, full_disk_episodes);
     SIM_COUNT(s, disk_full);
-    set_full(f, hosts & running_hosts(s));
+    set_full(f, node_set_common(hosts, running_hosts(s)));
     check_while_full(n, f);
-    set_full(f, 0);
+    set_full(f, (struct node_set){0});
     if (!s->stop && probe(f, PROBE_SET, 0)) SIM_COUNT(s, full_disk_recoveries);
 }
 

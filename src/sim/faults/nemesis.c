@@ -39,13 +39,14 @@ static void task_due(void *ctx)
     mem_free(t);
 }
 
-void nemesis_after(struct nemesis *n, uint64_t delay, void (*run)(struct task *t), uint32_t a,
-                   uint32_t b, uint32_t c)
+struct task *nemesis_after(struct nemesis *n, uint64_t delay, void (*run)(struct task *t),
+                           uint32_t a, uint32_t b, uint32_t c)
 {
     struct task *t = mem_alloc(sizeof *t);
     *t = (struct task){.n = n, .run = run, .a = a, .b = b, .c = c};
     list_push(&n->tasks, &t->in_nemesis);
     world_after(n->s->w, delay, task_due, t);
+    return t;
 }
 
 /* Draws the duration of a fault. Most faults are short, but some outlast every timeout. */
@@ -329,22 +330,24 @@ uint64_t nemesis_election_time(struct nemesis *n)
     return draw_ms(n, both / 2, 3 * both);
 }
 
-void nemesis_partition_for(struct nemesis *n, uint32_t first, uint32_t one_way, uint64_t time)
+void nemesis_partition_for(struct nemesis *n, struct node_set first, uint32_t one_way,
+                           uint64_t time)
 {
-    world_log(n->s->w, n->s->clients_host, "partitioning hosts with mask %x, %s, for %u ms", first,
+    world_log(n->s->w, n->s->clients_host, "partitioning hosts with mask %s, %s, for %u ms",
+              host_set_text(first).mask,
               one_way == 0   ? "both ways"
               : one_way == 1 ? "outgoing only"
                              : "incoming only",
               (unsigned)(time / MILLISECOND));
     for (uint32_t i = 0; i < n->s->nodes; i++)
         for (uint32_t j = 0; j < n->s->nodes; j++) {
-            if (!(first >> i & 1) || (first >> j & 1)) continue;
+            if (!node_set_has(first, i) || node_set_has(first, j)) continue;
             if (one_way != 2) nemesis_block_link_for(n, i, j, time);
             if (one_way != 1) nemesis_block_link_for(n, j, i, time);
         }
 }
 
-static void partition(struct nemesis *n, uint32_t first, uint32_t one_way)
+static void partition(struct nemesis *n, struct node_set first, uint32_t one_way)
 {
     nemesis_partition_for(n, first, one_way,
                           draw(n, 0, 1) ? duration(n) : nemesis_election_time(n));
@@ -361,13 +364,13 @@ static void inject_partition(struct nemesis *n)
         nemesis_block_link_for(n, j, i, time);
         return;
     }
-    partition(n, (uint32_t)draw(n, 1, (1u << n->s->nodes) - 2), 0);
+    partition(n, host_set_draw(&n->random, n->s->nodes, true, false), 0);
 }
 
 static void inject_one_way(struct nemesis *n)
 {
     SIM_COUNT(n->s, one_way);
-    partition(n, (uint32_t)draw(n, 1, (1u << n->s->nodes) - 2), (uint32_t)draw(n, 1, 2));
+    partition(n, host_set_draw(&n->random, n->s->nodes, true, false), (uint32_t)draw(n, 1, 2));
 }
 
 /* Callers skip a second partition, because it would only lengthen the outage without creating a new
@@ -385,7 +388,8 @@ static void inject_isolate_leader(struct nemesis *n)
     struct member *m = nemesis_leader(n);
     if (!m || nemesis_has_partition(n)) return;
     SIM_COUNT(n->s, isolate_leader);
-    nemesis_partition_for(n, 1u << m->host, (uint32_t)draw(n, 0, 2), nemesis_election_time(n));
+    nemesis_partition_for(n, node_set_of(m->host), (uint32_t)draw(n, 0, 2),
+                          nemesis_election_time(n));
 }
 
 /* Blocks a random set of links and restores them one by one in random order. */
@@ -409,7 +413,7 @@ static void inject_pause_long(struct nemesis *n)
     uint64_t time = nemesis_election_time(n);
     world_pause(n->s->w, m->host, time);
     if (n->s->nodes > 1 && !nemesis_has_partition(n) && draw(n, 0, 1))
-        nemesis_partition_for(n, 1u << m->host, 0, time + draw_ms(n, 1, 500));
+        nemesis_partition_for(n, node_set_of(m->host), 0, time + draw_ms(n, 1, 500));
 }
 
 static void inject_client_partition(struct nemesis *n)
@@ -815,7 +819,7 @@ static void schedule_fire(void *ctx)
     struct fault_schedule *c = ctx;
     struct nemesis *n = c->n;
     if (n->s->faults_ended || n->s->stop) return;
-    if (!n->outage.active && !n->paused) {
+    if (!n->outage.active && !n->paused && !n->s->growing) {
         world_hash_event(n->s->w, 'N', c->fault, 0);
         world_log(n->s->w, n->s->clients_host, "fault: %s", kinds[c->fault].name);
         kinds[c->fault].inject(n);

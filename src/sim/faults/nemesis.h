@@ -63,6 +63,7 @@ struct task {
     struct nemesis *n;
     void (*run)(struct task *t);
     uint32_t a, b, c;
+    struct node_set hosts; /* a further argument, which the caller of nemesis_after may set */
     bool done;
 };
 
@@ -79,9 +80,9 @@ struct stale_log_scenario {
     bool active;
     bool laggard_is_learner;
     uint32_t group, leader, laggard;
-    uint32_t final_partition; /* one bit for each host in the partition of the last step */
-    uint64_t chosen;          /* the old leader's chosen position when it was partitioned */
-    uint64_t first;           /* first position that remains in the new leader's log */
+    struct node_set final_partition; /* the hosts in the partition of the last step */
+    uint64_t chosen;                 /* the old leader's chosen position when it was partitioned */
+    uint64_t first;                  /* first position that remains in the new leader's log */
 };
 
 /* The step at which the next batch of transactions is to be hit by a fault (aimed.c). */
@@ -124,8 +125,8 @@ static inline uint64_t draw_ms(struct nemesis *n, uint64_t min, uint64_t max)
 
 /* Schedules an action of the fault injector. The callback `run` is called once: after `delay` ns,
  * or earlier if the simulation stops injecting faults, in which case s->faults_ended is true. */
-void nemesis_after(struct nemesis *n, uint64_t delay, void (*run)(struct task *t), uint32_t a,
-                   uint32_t b, uint32_t c);
+struct task *nemesis_after(struct nemesis *n, uint64_t delay, void (*run)(struct task *t),
+                           uint32_t a, uint32_t b, uint32_t c);
 /* Schedules the start of a stopped simulated node after `delay` ns, unless a start is already
  * scheduled. */
 void nemesis_restart(struct nemesis *n, struct member *m, uint64_t delay);
@@ -144,9 +145,10 @@ void nemesis_block_link_for(struct nemesis *n, uint32_t from, uint32_t to, uint6
 /* Sets the latency of a link in one direction, and restores all its properties after `time`. */
 void nemesis_slow_link_for(struct nemesis *n, uint32_t from, uint32_t to, uint64_t latency,
                            uint64_t time);
-/* Partitions the hosts in the bit mask `first` from the other nodes. `one_way` is 0 to block both
+/* Partitions the hosts in `first` from the other nodes. `one_way` is 0 to block both
  * directions, 1 to block traffic from `first`, and 2 to block traffic to it. */
-void nemesis_partition_for(struct nemesis *n, uint32_t first, uint32_t one_way, uint64_t time);
+void nemesis_partition_for(struct nemesis *n, struct node_set first, uint32_t one_way,
+                           uint64_t time);
 /* Returns true if an injected fault currently blocks any network link between nodes. */
 bool nemesis_has_partition(const struct nemesis *n);
 /* Returns a random fault duration on the order of the lease duration plus the election timeout. */

@@ -252,7 +252,7 @@ static void send_cleanup_command(struct operator* o)
     uint16_t leaver = o->moves_enabled ? pick_node_to_remove(o) : 0;
     o->enabling_moves = !o->moves_enabled;
     if (!o->moves_enabled) {
-        send_command(o, "SYNOD SET moves-max 4");
+        send_command(o, "SYNOD SET moves-max 2");
     } else if (leaver && !o->s->id[leaver].removal_requested) {
         o->s->id[leaver].removal_requested = true;
         SIM_COUNT(o->s, removes);
@@ -400,6 +400,7 @@ static void connect_to_node(struct operator* o)
 uint64_t operator_poll(struct operator* o, uint64_t now)
 {
     if (!sim_has(o->s, SIM_WITH_ELASTIC) && !sim_has(o->s, SIM_WITH_RESHAPE)) return UINT64_MAX;
+    if (o->s->growing) return now + SECOND;
     if (!o->conn) {
         if (now < o->next_at) return o->next_at;
         connect_to_node(o);

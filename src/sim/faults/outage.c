@@ -6,38 +6,43 @@
 #include "sim/checkers/progress.h"
 #include "sim/faults/nemesis.h"
 
-#define AIM_TIMEOUT SECOND       /* the wait for a commit */
-#define OVERTIME    (3 * SECOND) /* beyond the bound; earlier faults end during this time */
-
-static uint32_t all_hosts(const struct sim *s)
-{
-    return (1u << s->nodes) - 1;
-}
+#define VARIED_NODES_MAX 11     /* the search for a cut tries all subsets of this many nodes */
+#define AIM_TIMEOUT      SECOND /* the wait for a commit */
+#define OVERTIME         (3 * SECOND) /* beyond the bound; earlier faults end during this time */
 
 /* Rates the loss of the nodes in `cut` for the groups in the mask `groups` (sim_group_bit): 0 if no
  * group keeps its majority, 1 if all do, and more if only some do. */
-static uint32_t rate_cut(struct sim *s, uint32_t cut, uint64_t groups)
+static uint32_t rate_cut(struct sim *s, struct node_set cut, uint64_t groups)
 {
+    struct node_set all = host_set_below(s->nodes), left = node_set_minus(all, cut);
     bool kept = false, lost = false;
     for (uint32_t g = 0; g < s->groups; g++) {
-        if (!(groups & sim_group_bit(s, g)) || !majority_holds_group(s, all_hosts(s), g)) continue;
-        *(majority_holds_group(s, all_hosts(s) & ~cut, g) ? &kept : &lost) = true;
+        if (!(groups & sim_group_bit(s, g)) || !majority_holds_group(s, all, g)) continue;
+        *(majority_holds_group(s, left, g) ? &kept : &lost) = true;
     }
     /* splits and merges continue only with group 0 */
-    bool reshapes = majority_holds_group(s, all_hosts(s) & ~cut, sim_group_find(s, 0));
+    bool reshapes = majority_holds_group(s, left, sim_group_find(s, 0));
     return !kept ? 0 : !lost ? 1 : 2 + reshapes;
 }
 
-/* Returns a set of running nodes to cut off, or 0 if every such set would stop all groups. */
-static uint32_t draw_cut(struct nemesis *n, uint64_t groups)
+/* Returns a set of running nodes to cut off, or none if every such set would stop all groups. */
+static struct node_set draw_cut(struct nemesis *n, uint64_t groups)
 {
     struct sim *s = n->s;
-    uint32_t running = 0, best = 0, best_rating = 0, enough = (uint32_t)draw(n, 2, 3);
-    uint32_t first = (uint32_t)draw(n, 0, all_hosts(s));
-    for (uint32_t i = 0; i < s->nodes; i++) running |= (s->member[i].state == MEMBER_UP) << i;
-    for (uint32_t i = 0; i <= all_hosts(s) && best_rating < enough; i++) {
-        uint32_t cut = i ^ first, rating = cut && !(cut & ~running) ? rate_cut(s, cut, groups) : 0;
-        if (rating > best_rating) best = cut, best_rating = rating;
+    struct node_set running = {0}, best = {0};
+    uint32_t best_rating = 0, enough = (uint32_t)draw(n, 2, 3);
+    for (uint32_t i = 0; i < s->nodes; i++)
+        if (s->member[i].state == MEMBER_UP) node_set_add(&running, i);
+    struct node_set first =
+        node_set_common(host_set_draw(&n->random, s->nodes, false, true), running);
+    int count =
+        node_set_count(running) < VARIED_NODES_MAX ? node_set_count(running) : VARIED_NODES_MAX;
+    for (uint32_t i = 0; i < 1u << count && best_rating < enough; i++) {
+        struct node_set cut = host_set_toggle(first, running, i);
+        uint32_t rating = node_set_is_empty(cut) ? 0 : rate_cut(s, cut, groups);
+        if (rating <= best_rating) continue;
+        best = cut;
+        best_rating = rating;
     }
     return best;
 }
@@ -56,14 +61,14 @@ static void restart_beside_frozen_nodes(struct task *t)
 }
 
 /* A frozen node's port accepts connections. Another node restarts meanwhile. */
-static void freeze(struct nemesis *n, uint32_t hosts, uint64_t time)
+static void freeze(struct nemesis *n, struct node_set hosts, uint64_t time)
 {
     struct sim *s = n->s;
     uint32_t other = (uint32_t)draw(n, 0, s->initial_nodes - 1);
     SIM_COUNT(s, frozen_node);
     for (uint32_t i = 0; i < s->nodes; i++)
-        if (hosts >> i & 1) world_pause(s->w, i, time);
-    if (hosts >> other & 1) other = (other + 1) % s->initial_nodes;
+        if (node_set_has(hosts, i)) world_pause(s->w, i, time);
+    if (node_set_has(hosts, other)) other = (other + 1) % s->initial_nodes;
     if (s->options.mode != SIM_CLOCKS)
         nemesis_after(n, OVERTIME, restart_beside_frozen_nodes, other, 0, 0);
 }
@@ -72,18 +77,19 @@ static void outage_begin(struct nemesis *n, uint64_t groups)
 {
     enum { BOTH_WAYS, OUTGOING, INCOMING, FROZEN };
     struct sim *s = n->s;
-    uint32_t cut = draw_cut(n, groups), how = draw(n, 0, 1) ? BOTH_WAYS : (uint32_t)draw(n, 1, 2);
+    struct node_set cut = draw_cut(n, groups);
+    uint32_t how = draw(n, 0, 1) ? BOTH_WAYS : (uint32_t)draw(n, 1, 2);
     if (s->options.mode != SIM_NETWORK && !draw(n, 0, 2)) how = FROZEN;
     uint64_t time = progress_bound_ns(s) + OVERTIME;
-    n->outage = (struct lasting_outage){.active = cut != 0};
-    if (!cut) return;
+    n->outage = (struct lasting_outage){.active = !node_set_is_empty(cut)};
+    if (!n->outage.active) return;
     SIM_COUNT(s, lasting_outage);
-    world_log(s->w, s->clients_host, "fault: lasting outage of kind %u, mask %x, for %u ms", how,
-              cut, (unsigned)(time / MILLISECOND));
+    world_log(s->w, s->clients_host, "fault: lasting outage of kind %u, mask %s, for %u ms", how,
+              host_set_text(cut).mask, (unsigned)(time / MILLISECOND));
     if (how == FROZEN) freeze(n, cut, time);
     for (uint32_t i = 0; i < s->nodes && how != FROZEN; i++)
         for (uint32_t j = 0; j < s->nodes; j++) {
-            if (!(cut >> i & 1) || cut >> j & 1) continue;
+            if (!node_set_has(cut, i) || node_set_has(cut, j)) continue;
             if (how != INCOMING) nemesis_block_link_for(n, i, j, time);
             if (how != OUTGOING) nemesis_block_link_for(n, j, i, time);
         }
@@ -106,7 +112,7 @@ static void aim_times_out(struct task *t)
 
 static void outage_arm(struct task *t)
 {
-    if (t->n->s->faults_ended) return;
+    if (t->n->s->faults_ended || t->n->s->growing) return;
     t->n->outage = (struct lasting_outage){.armed = true, .active = true};
     nemesis_after(t->n, AIM_TIMEOUT, aim_times_out, 0, 0, 0);
 }

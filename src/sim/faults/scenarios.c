@@ -61,7 +61,7 @@ static void format(struct nemesis *n, struct member *m)
 }
 
 /* Crashes the up-to-date nodes as soon as the erased node participates in consensus, or once it is
- * clear that it will not. a: the erased host; b: bit mask of the lagging hosts; c: remaining
+ * clear that it will not. a: the erased host; hosts: the lagging ones; c: remaining
  * polls. */
 static void crash_up_to_date_nodes(struct task *t)
 {
@@ -70,19 +70,20 @@ static void crash_up_to_date_nodes(struct task *t)
     bool takes_part = forgot->state == MEMBER_UP && node_is_active(forgot->node);
     if (n->s->faults_ended) return;
     if (t->c && forgot->state != MEMBER_LOST && !takes_part) {
-        nemesis_after(n, 2 * MILLISECOND, crash_up_to_date_nodes, t->a, t->b, t->c - 1);
+        nemesis_after(n, 2 * MILLISECOND, crash_up_to_date_nodes, t->a, 0, t->c - 1)->hosts =
+            t->hosts;
         return;
     }
     for (uint32_t i = 0; i < n->s->nodes; i++) {
         struct member *m = &n->s->member[i];
-        if (i == t->a || (t->b >> i & 1) || m->state != MEMBER_UP) continue;
+        if (i == t->a || node_set_has(t->hosts, i) || m->state != MEMBER_UP) continue;
         member_kill(m, WORLD_POWER);
         nemesis_restart(n, m, draw_ms(n, 1000, 4000));
     }
 }
 
-/* Cuts the power to all nodes and erases one disk. a: the host to erase; b: bit mask of the lagging
- * hosts. */
+/* Cuts the power to all nodes and erases one disk. a: the host to erase; hosts: the lagging
+ * ones. */
 static void power_loss_with_format(struct task *t)
 {
     struct nemesis *n = t->n;
@@ -98,7 +99,7 @@ static void power_loss_with_format(struct task *t)
         member_kill(m, WORLD_POWER);
         nemesis_restart(n, m, draw_ms(n, 1, 50));
     }
-    nemesis_after(n, 2 * MILLISECOND, crash_up_to_date_nodes, t->a, t->b, 500);
+    nemesis_after(n, 2 * MILLISECOND, crash_up_to_date_nodes, t->a, 0, 500)->hosts = t->hosts;
 }
 
 /* Makes a minority lag, then cuts the power and erases the disk of one up-to-date node. All nodes
@@ -110,32 +111,33 @@ void inject_format(struct nemesis *n)
 {
     struct sim *s = n->s;
     struct member *m = nemesis_victim(n);
-    uint32_t lag = 0, wanted = (s->nodes - 1) / 2;
+    struct node_set lag = {0};
+    uint32_t wanted = (s->nodes - 1) / 2;
     if (!m || m->config.join || s->initial_nodes < 3) return;
-    while ((uint32_t)__builtin_popcount(lag) < wanted) {
+    while ((uint32_t)node_set_count(lag) < wanted) {
         uint32_t i = (uint32_t)draw(n, 0, s->nodes - 1);
-        if (i != m->host) lag |= 1u << i;
+        if (i != m->host) node_set_add(&lag, i);
     }
     uint64_t time = draw_ms(n, 200, 1500);
     for (uint32_t i = 0; i < s->nodes; i++)
         for (uint32_t j = 0; j < s->nodes; j++) {
             bool forgets = i == m->host || j == m->host;
-            if ((lag >> i & 1) != (lag >> j & 1))
+            if (node_set_has(lag, i) != node_set_has(lag, j))
                 nemesis_block_link_for(n, i, j, forgets ? time : time + SECOND);
         }
-    nemesis_after(n, time, power_loss_with_format, m->host, lag, 0);
+    nemesis_after(n, time, power_loss_with_format, m->host, 0, 0)->hosts = lag;
 }
 
 /* ---- a stale log ---- */
 
-/* Calls `each` for both directions of every link between the hosts in the bit mask `hosts` and the
+/* Calls `each` for both directions of every link between `hosts` and the
  * other nodes. */
-static void for_each_crossing_link(struct nemesis *n, uint32_t hosts,
+static void for_each_crossing_link(struct nemesis *n, struct node_set hosts,
                                    void (*each)(struct nemesis *, uint32_t, uint32_t))
 {
     for (uint32_t i = 0; i < n->s->nodes; i++)
         for (uint32_t j = 0; j < n->s->nodes; j++)
-            if ((hosts >> i & 1) != (hosts >> j & 1)) each(n, i, j);
+            if (node_set_has(hosts, i) != node_set_has(hosts, j)) each(n, i, j);
 }
 
 static bool group_on(struct nemesis *n, uint32_t host, uint32_t group, struct node_group_view *v)
@@ -183,16 +185,16 @@ static void stale_isolate_pair(struct nemesis *n, const struct node_group_view *
     uint64_t both = (n->s->knobs.timing.lease_ms + n->s->knobs.timing.election_ms) * MILLISECOND;
     uint32_t third = pick_extra_voter(n, v);
     SIM_COUNT(n->s, stale_log_snapshots);
-    f->final_partition = 1u << f->leader | 1u << f->laggard | 1u << third;
+    f->final_partition = host_set_with(host_set_with(node_set_of(f->leader), f->laggard), third);
     for_each_crossing_link(n, f->final_partition, nemesis_block_link);
-    for_each_crossing_link(n, 1u << f->laggard, nemesis_unblock_link);
+    for_each_crossing_link(n, node_set_of(f->laggard), nemesis_unblock_link);
     if (third != f->leader) world_pause(n->s->w, third, 2 * both);
     nemesis_after(n, 5 * both, stale_ends, 0, 0, 0);
 }
 
 static void stale_abort(struct nemesis *n)
 {
-    for_each_crossing_link(n, 1u << n->stale.laggard, nemesis_unblock_link);
+    for_each_crossing_link(n, node_set_of(n->stale.laggard), nemesis_unblock_link);
     n->stale.active = false;
 }
 
@@ -227,7 +229,7 @@ static void stale_await_truncation(struct task *t)
         nemesis_after(n, POLL_INTERVAL, stale_await_truncation, 0, 0, t->c - 1);
         return;
     }
-    for_each_crossing_link(n, 1u << f->leader, nemesis_unblock_link);
+    for_each_crossing_link(n, node_set_of(f->leader), nemesis_unblock_link);
     if (goes_on)
         nemesis_after(n, POLL_INTERVAL, stale_await_snapshot, 0, 0, 300);
     else
@@ -290,7 +292,7 @@ static void stale_begins(struct task *t)
             roles_chosen = stale_choose_roles(n, g, i);
     if (roles_chosen) {
         SIM_COUNT(s, stale_log);
-        for_each_crossing_link(n, 1u << n->stale.laggard, nemesis_block_link);
+        for_each_crossing_link(n, node_set_of(n->stale.laggard), nemesis_block_link);
         for (uint32_t i = 0; i < s->nodes; i++) nemesis_block_link(n, n->stale.leader, i);
         nemesis_after(n, MILLISECOND, stale_await_lone_accept, 0, 0, s->knobs.timing.election_ms);
     } else if (t->c) {

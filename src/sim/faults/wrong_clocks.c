@@ -4,7 +4,6 @@
 #include "node/core/core.h"
 #include "sim/checkers/majority.h"
 
-#define OBSERVE_INTERVAL (5 * MILLISECOND)
 /* The other initial nodes may follow the first by this much. Without faults, a later one is only
  * waiting to dial again, and its peers can already measure its clock. */
 #define BOOTSTRAP_TIME      (500 * MILLISECOND)
@@ -14,12 +13,14 @@
 
 struct wrong_clocks {
     struct sim *s;
-    uint32_t wrong;    /* the hosts whose clocks have ever been wrong */
-    uint32_t members;  /* the hosts that the newest cluster map lists */
-    uint32_t majority; /* of all its nodes, including those whose hosts have been wiped */
+    struct node_set wrong;   /* the hosts whose clocks have ever been wrong */
+    struct node_set members; /* the hosts that the newest cluster map lists */
+    uint32_t majority;       /* of all its nodes, including those whose hosts have been wiped */
     /* The nodes that have learned their ids. No peer knows the clocks of others. */
     struct node_set joined;
     uint64_t bootstrapped_at; /* when the first node became active; 0 before that */
+    struct node_set
+        good; /* the active members with good clocks, if they are a connected majority */
     bool in_doubt;
     struct {
         uint32_t start_count;
@@ -38,7 +39,7 @@ static void doubt(struct wrong_clocks *c)
     uint64_t bootstrap_ns = c->s->fault_free ? BOOTSTRAP_TIME_CALM : BOOTSTRAP_TIME;
     bool bootstrapped =
         c->bootstrapped_at && world_now(c->s->w) > c->bootstrapped_at + bootstrap_ns;
-    c->in_doubt |= c->wrong && bootstrapped;
+    c->in_doubt |= !node_set_is_empty(c->wrong) && bootstrapped;
 }
 
 /* The nodes must measure again if a clock that they know has left the cluster. */
@@ -46,33 +47,50 @@ static void observe_members(struct wrong_clocks *c)
 {
     const struct sim *s = c->s;
     const struct node *map = members_newest_map(s);
-    uint32_t members = 0, nodes = 0;
+    struct node_set members = {0};
+    uint32_t nodes = 0;
     if (!map) return;
     NODE_FOR_EACH (map, id) {
         if (!node_is_member(map, id)) continue;
         for (uint32_t i = 0; i < s->nodes; i++) {
             if (s->member[i].id != id) continue;
-            members |= 1u << i;
+            node_set_add(&members, i);
             node_set_add(&c->joined, id);
         }
         nodes += node_set_has(c->joined, id);
     }
-    for (uint32_t i = 0; i < s->nodes && c->members & ~members; i++) c->host[i].contact_ns = 0;
+    for (uint32_t i = 0; i < s->nodes && !node_set_is_within(c->members, members); i++)
+        c->host[i].contact_ns = 0;
     c->members = members;
     c->majority = nodes / 2 + 1;
 }
 
-static bool has_good_majority(const struct wrong_clocks *c, uint32_t hosts)
+static struct node_set good_among(const struct wrong_clocks *c, struct node_set hosts)
 {
-    return (uint32_t)__builtin_popcount(hosts & c->members & ~c->wrong) >= c->majority;
+    return node_set_common(hosts, node_set_minus(c->members, c->wrong));
+}
+
+static bool has_good_majority(const struct wrong_clocks *c, struct node_set hosts)
+{
+    return (uint32_t)node_set_count(good_among(c, hosts)) >= c->majority;
+}
+
+static void observe_good_majority(struct wrong_clocks *c)
+{
+    struct node_set up = {0};
+    for (uint32_t i = 0; i < c->s->nodes; i++)
+        if (is_active(&c->s->member[i])) node_set_add(&up, i);
+    c->good = good_among(c, up);
+    if (!has_good_majority(c, up) || !majority_is_connected(c->s, c->good))
+        c->good = (struct node_set){0};
 }
 
 static bool reaches_good_majority(const struct wrong_clocks *c, uint32_t host)
 {
-    uint32_t up = 0;
-    for (uint32_t i = 0; i < c->s->nodes; i++) up |= (uint32_t)is_active(&c->s->member[i]) << i;
-    return has_good_majority(c, up) &&
-           majority_is_connected(c->s, (up & c->members & ~c->wrong) | 1u << host);
+    if (node_set_has(c->good, host)) return true;
+    HOST_SET_FOR_EACH (other, &c->good)
+        if (!majority_is_connected(c->s, host_set_with(node_set_of(host), other))) return false;
+    return !node_set_is_empty(c->good);
 }
 
 /* A node remembers the clocks that it has measured, so only its first contact matters. */
@@ -85,7 +103,7 @@ static void observe_host(struct wrong_clocks *c, uint32_t host)
     if (!is_active(m) || *contact_ns >= CONTACT_TIME) return;
     if (!c->bootstrapped_at) c->bootstrapped_at = world_now(c->s->w);
     if (reaches_good_majority(c, host)) {
-        *contact_ns += OBSERVE_INTERVAL;
+        *contact_ns += sim_sample_ns(c->s);
         return;
     }
     *contact_ns = 0;
@@ -97,14 +115,15 @@ static void observe(void *ctx)
     struct wrong_clocks *c = ctx;
     struct sim *s = c->s;
     for (uint32_t i = 0; i < s->nodes; i++)
-        c->wrong |= (uint32_t)(world_wall_error_ms(s->w, i) != 0) << i;
+        if (world_wall_error_ms(s->w, i)) node_set_add(&c->wrong, i);
     observe_members(c);
-    if (!has_good_majority(c, UINT32_MAX)) doubt(c);
+    observe_good_majority(c);
+    if (!has_good_majority(c, node_set_all())) doubt(c);
     for (uint32_t i = 0; i < s->nodes; i++) observe_host(c, i);
     if (c->in_doubt)
         world_log(s->w, s->clients_host, "wrong clocks may decide the time from now on");
     else
-        world_after(s->w, OBSERVE_INTERVAL, observe, c);
+        world_after(s->w, sim_sample_ns(c->s), observe, c);
 }
 
 /* Faults can leave a wrong clock in charge. An error of a year would then expire the idempotency
@@ -130,10 +149,10 @@ struct wrong_clocks *wrong_clocks_new(struct sim *s)
 {
     struct wrong_clocks *c = mem_zalloc(sizeof *c);
     c->s = s;
-    c->members = (1u << s->initial_nodes) - 1;
+    c->members = host_set_below(s->initial_nodes);
     c->majority = s->initial_nodes / 2 + 1;
     if (sim_has(s, SIM_WITH_WRONG_CLOCKS)) set_wrong_clocks(s);
-    world_after(s->w, OBSERVE_INTERVAL, observe, c);
+    world_after(s->w, sim_sample_ns(c->s), observe, c);
     return c;
 }
 
@@ -155,6 +174,6 @@ int64_t wrong_clocks_tolerance_ms(const struct wrong_clocks *c)
     const struct sim *s = c->s;
     uint64_t unmeasured_ms = (s->fault_free ? SECOND : world_now(s->w)) / MILLISECOND;
     uint64_t ppm = (uint64_t)s->drift_ppm + s->knobs.timing.drift_ppm;
-    uint64_t round_trip_ms = c->wrong ? 4 * s->latency_ns / MILLISECOND : 0;
+    uint64_t round_trip_ms = node_set_is_empty(c->wrong) ? 0 : 4 * s->latency_ns / MILLISECOND;
     return (int64_t)(ROUNDING_MS + round_trip_ms + unmeasured_ms * ppm / 1000000);
 }

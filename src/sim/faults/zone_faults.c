@@ -23,10 +23,10 @@ static uint64_t time_until_dead(const struct sim *s)
 }
 
 /* Cuts the power of the running nodes among `hosts`, and restarts them after about `time`. */
-static void power_off(struct nemesis *n, uint32_t hosts, uint64_t time)
+static void power_off(struct nemesis *n, struct node_set hosts, uint64_t time)
 {
     for (struct member *m = n->s->member; m < n->s->member + n->s->nodes; m++) {
-        if (!(hosts >> m->host & 1) || m->state != MEMBER_UP) continue;
+        if (!node_set_has(hosts, m->host) || m->state != MEMBER_UP) continue;
         member_kill(m, WORLD_POWER);
         nemesis_restart(n, m, time + draw_ms(n, 0, 500));
     }
@@ -39,7 +39,8 @@ static void cut_zone(struct task *t)
 {
     struct nemesis *n = t->n;
     struct sim *s = n->s;
-    uint32_t hosts = regions_hosts(s, t->a), how = (uint32_t)draw(n, 0, 3);
+    struct node_set hosts = regions_hosts(s, t->a);
+    uint32_t how = (uint32_t)draw(n, 0, 3);
     uint64_t time =
         draw(n, 0, 2) ? nemesis_election_time(n) : draw(n, SECOND, 2 * time_until_dead(s));
     if (s->faults_ended || n->outage.active || nemesis_has_partition(n)) return;
@@ -55,14 +56,16 @@ static void cut_zone(struct task *t)
 static void destroy_zone(struct task *t)
 {
     struct sim *s = t->n->s;
-    uint32_t hosts = 0;
+    struct node_set hosts = {0};
     for (const struct member *m = s->member; m < s->member + s->nodes; m++)
         if (s->regions->zone[m->host] == t->a && m->state != MEMBER_IDLE && m->state != MEMBER_LOST)
-            hosts |= 1u << m->host;
-    if (s->faults_ended || t->n->outage.active || !hosts || !members_may_lose_all(s, hosts)) return;
+            node_set_add(&hosts, m->host);
+    if (s->faults_ended || t->n->outage.active || node_set_is_empty(hosts) ||
+        !members_may_lose_all(s, hosts))
+        return;
     SIM_COUNT(s, zone_destroyed);
     for (struct member *m = s->member; m < s->member + s->nodes; m++) {
-        if (!(hosts >> m->host & 1)) continue;
+        if (!node_set_has(hosts, m->host)) continue;
         if (m->state == MEMBER_UP) member_kill(m, WORLD_POWER);
         world_log(s->w, m->host, "destroyed with its zone");
         member_format(m);
@@ -75,11 +78,12 @@ static void destroy_zone(struct task *t)
 static void strike_zone(struct nemesis *n, void (*strike)(struct task *t))
 {
     struct sim *s = n->s;
-    uint32_t zone = draw_zone(n), others = regions_hosts(s, draw_other_zone(n, zone));
-    uint64_t delay = others && !draw(n, 0, 2) ? time_until_dead(s) : 0;
+    uint32_t zone = draw_zone(n);
+    struct node_set others = regions_hosts(s, draw_other_zone(n, zone));
+    uint64_t delay = !node_set_is_empty(others) && !draw(n, 0, 2) ? time_until_dead(s) : 0;
     if (delay) {
         SIM_COUNT(s, zone_dead_node);
-        power_off(n, 1u << __builtin_ctz(others), delay + draw_ms(n, 1000, 5000));
+        power_off(n, node_set_of(host_set_from(&others, 0)), delay + draw_ms(n, 1000, 5000));
     }
     nemesis_after(n, delay, strike, zone, 0, 0);
 }

@@ -361,6 +361,14 @@ static bool host_is_usable(const struct sim_client *c, uint32_t host)
            !shuns_host(c, host);
 }
 
+const char *sim_client_aim(struct sim_client *c, const struct reply_split *split)
+{
+    size_t holders = strnlen((const char *)split->holder, sizeof split->holder);
+    if (holders && c->pool->s->options.mode == SIM_WIDE)
+        c->aim = split->holder[client_pool_draw(c->pool, 0, holders - 1)];
+    return split->name;
+}
+
 static void sim_client_connect(struct sim_client *c)
 {
     struct client_pool *pool = c->pool;
@@ -368,6 +376,8 @@ static void sim_client_connect(struct sim_client *c)
     uint32_t nodes = pool->s->nodes, to = (uint32_t)client_pool_draw(pool, 0, nodes - 1);
     const struct sim_client *neighbour = &pool->client[(c->id + 1) % pool->count];
     if (pool->shares_nodes && neighbour->conn && client_pool_draw(pool, 0, 4)) to = neighbour->node;
+    if (c->aim) to = c->aim - 1;
+    c->aim = 0;
     for (uint32_t i = 0; i < nodes && !host_is_usable(c, to); i++) to = (to + 1) % nodes;
     c->node = pool->ops->choose_node ? pool->ops->choose_node(pool->ctx, c) : to;
     c->connection_count++;

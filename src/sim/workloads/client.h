@@ -50,6 +50,7 @@ struct sim_client {
      * id of the current connection. */
     uint32_t connection_count;
     bool switch_node; /* disconnect when idle and connect to a random node */
+    uint32_t aim;     /* if not 0, the next connection goes to this host minus 1 (sim_client_aim) */
     uint64_t next_at; /* time of the next request or connection attempt */
     uint64_t sent_at; /* start of the current wait for a reply or connection, for the timeout */
     /* A description of the request that awaits its reply, for the simulator's log and failure
@@ -187,5 +188,10 @@ void sim_client_fail_protocol(struct sim_client *c, struct bytes raw);
  * many replication groups. Divides the slots into `parts` equal ranges, and stores in `key` the
  * first name of the form "prefix:number" that hashes into range number `part`. */
 void sim_key_in_range(char key[SIM_KEY_MAX], const char *prefix, uint32_t part, uint32_t parts);
+
+struct reply_split;
+/* Returns the name of a split that the client is about to read. In SIM_WIDE, its next connection
+ * goes to a node that is listed for the split, because a random node hardly ever has it. */
+const char *sim_client_aim(struct sim_client *c, const struct reply_split *split);
 
 #endif

@@ -46,7 +46,7 @@ struct snapshot_workload {
     /* State of the current snapshot. */
     enum request_kind next;
     char id[20], cursor[24];
-    reply_split split[REPLY_SPLITS_MAX];
+    struct reply_split split[REPLY_SPLITS_MAX];
     uint32_t splits, at, tries;
     struct bank_snapshot_check *bank;
     int64_t floor[CHAINS], ceiling[CHAINS];
@@ -86,7 +86,7 @@ static void put_subcommand(struct snapshot_workload *k, struct sim_client *c,
     sim_client_put_arg(c, k->id);
     if (k->next == REQ_SPLITS) sim_client_put_arg(c, "9");
     if (k->next == REQ_SCAN) {
-        sim_client_put_arg(c, k->split[k->at]);
+        sim_client_put_arg(c, sim_client_aim(c, &k->split[k->at]));
         sim_client_put_arg(c, k->cursor);
         sim_client_put_arg(c, "COUNT");
         sim_client_put_arg(c, "50");

@@ -16,7 +16,7 @@ struct snapshot_reader {
     uint64_t sent;    /* the moment of SNAPSHOT CREATE */
     uint64_t wake_at; /* the time of the next one */
     char id[20], cursor[24];
-    reply_split split[REPLY_SPLITS_MAX];
+    struct reply_split split[REPLY_SPLITS_MAX];
     uint32_t splits, at, tries;
 };
 
@@ -117,8 +117,9 @@ static bool next_snapshot_request(void *ctx, struct sim_client *c)
         return PUT(c, "a snapshot", "SNAPSHOT", "CREATE", "TTL", "10");
     case SNAPSHOT_SPLITS: return PUT(c, "SNAPSHOT SPLITS", "SNAPSHOT", "SPLITS", r->id, "1");
     case SNAPSHOT_SCAN:
-        return PUT(c, "SNAPSHOT SCAN", "SNAPSHOT", "SCAN", r->id, r->split[r->at], r->cursor,
-                   "COUNT", "1000", "WITHDUMPS", "FOR", "redis");
+        return PUT(c, "SNAPSHOT SCAN", "SNAPSHOT", "SCAN", r->id,
+                   sim_client_aim(c, &r->split[r->at]), r->cursor, "COUNT", "1000", "WITHDUMPS",
+                   "FOR", "redis");
     default: return PUT(c, "SNAPSHOT DROP", "SNAPSHOT", "DROP", r->id);
     }
 }

@@ -171,7 +171,7 @@ static void put_snapshot(struct job_client *w, struct sim_client *c)
     if (w->next == REQ_CREATE) sim_client_put_arg(c, "90");
     if (w->next == REQ_SPLITS) sim_client_put_arg(c, "9");
     if (w->next == REQ_SCAN) {
-        sim_client_put_arg(c, w->split[w->split_at]);
+        sim_client_put_arg(c, sim_client_aim(c, &w->split[w->split_at]));
         sim_client_put_arg(c, w->cursor);
         sim_client_put_arg(c, "COUNT");
         sim_client_put_arg(c, "50");

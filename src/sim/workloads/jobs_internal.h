@@ -79,7 +79,7 @@ struct job_client {
     /* The id of the database snapshot that the client created as input for its current MapReduce
      * jobs, and the client's scan cursor in that snapshot. */
     char id[20], cursor[24];
-    reply_split split[REPLY_SPLITS_MAX];
+    struct reply_split split[REPLY_SPLITS_MAX];
     uint8_t db; /* the database of the round's jobs */
     bool drops_early, dropped, read;
     uint32_t splits, split_at, tries;

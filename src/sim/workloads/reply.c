@@ -27,7 +27,7 @@ struct bytes reply_find(struct bytes text, const char *words)
     return (struct bytes){0};
 }
 
-uint32_t reply_splits(struct bytes raw, reply_split name[REPLY_SPLITS_MAX])
+uint32_t reply_splits(struct bytes raw, struct reply_split split[REPLY_SPLITS_MAX])
 {
     struct bytes item[REPLY_SPLITS_MAX], part[2];
     struct parsed_reply v = reply_parse(raw);
@@ -37,7 +37,16 @@ uint32_t reply_splits(struct bytes raw, reply_split name[REPLY_SPLITS_MAX])
     for (uint32_t i = 0; i < (uint32_t)v.number; i++) {
         if (!reply_items(item[i], part, 2)) return 0;
         struct bytes text = reply_parse(part[0]).bytes;
-        (void)snprintf(name[i], sizeof name[i], "%.*s", (int)text.size, (const char *)text.data);
+        split[i] = (struct reply_split){0};
+        (void)snprintf(split[i].name, sizeof split[i].name, "%.*s", (int)text.size,
+                       (const char *)text.data);
+        struct parsed_reply list = reply_parse(part[1]), address;
+        for (size_t k = 0; k < sizeof split[i].holder && reply_parse_next(&list, &address); k++) {
+            char copy[32];
+            (void)snprintf(copy, sizeof copy, "%.*s", (int)address.bytes.size,
+                           (const char *)address.bytes.data);
+            (void)sscanf(copy, "10.0.0.%hhu", &split[i].holder[k]);
+        }
     }
     return (uint32_t)v.number;
 }

@@ -19,11 +19,14 @@ struct bytes reply_find(struct bytes text, const char *words);
 
 /* Maximum number of slot ranges that the simulated clients accept in a reply to SNAPSHOT SPLITS,
  * which divides a database snapshot into ranges for scanning. */
-#define REPLY_SPLITS_MAX 64
-typedef char reply_split[16];
-/* Extracts the names of a database snapshot's splits (slot ranges that are scanned separately) from
+#define REPLY_SPLITS_MAX 256
+struct reply_split {
+    char name[16];
+    uint8_t holder[8]; /* the last numbers of the listed addresses; the rest is 0 */
+};
+/* Extracts a database snapshot's splits (slot ranges that are scanned separately) from
  * a SNAPSHOT SPLITS reply, [[split, [address, ...]], ...]. Returns their number, or 0 if the reply
  * is malformed. */
-uint32_t reply_splits(struct bytes raw, reply_split name[REPLY_SPLITS_MAX]);
+uint32_t reply_splits(struct bytes raw, struct reply_split split[REPLY_SPLITS_MAX]);
 
 #endif

@@ -89,7 +89,11 @@ struct world {
     struct list streams;
     uint64_t stream_next;
     struct host *host[WORLD_HOSTS_MAX];
-    struct world_link link[WORLD_HOSTS_MAX][WORLD_HOSTS_MAX];
+    struct path {
+        struct world_link link;
+        struct list
+            streams; /* of both directions, if the path leads to a host with a higher index */
+    } * path;        /* see path_of */
     struct world_route route[WORLD_ZONES_MAX + 1][WORLD_ZONES_MAX + 1];
 };
 
@@ -100,6 +104,10 @@ static inline void event_cancel(struct event **e)
 {
     if (*e) (*e)->run = NULL;
     *e = NULL;
+}
+static inline struct path *path_of(const struct world *w, uint32_t from, uint32_t to)
+{
+    return &w->path[from * w->options.hosts + to];
 }
 static inline struct host *host_of(struct io *io)
 {

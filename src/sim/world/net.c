@@ -38,7 +38,7 @@ struct pipe {
 };
 
 struct stream {
-    struct list in_world;
+    struct list in_world, in_path;
     struct world *w;
     uint64_t id;
     uint32_t host[2];
@@ -104,6 +104,7 @@ static void stream_release(struct stream *s)
     struct list *at;
     if (s->end[0] || s->end[1] || s->refs) return;
     list_remove(&s->in_world);
+    list_remove(&s->in_path);
     while ((at = list_pop(&s->delayed_frames)))
         mem_free(LIST_OF(at, struct delayed_frame, in_stream));
     for (int i = 0; i < 2; i++) {
@@ -112,6 +113,11 @@ static void stream_release(struct stream *s)
         buf_deinit(&s->pipe[i].arrived);
     }
     mem_free(s);
+}
+
+static struct list *streams_between(struct world *w, uint32_t a, uint32_t b)
+{
+    return &path_of(w, a < b ? a : b, a < b ? b : a)->streams;
 }
 
 static struct stream *stream_new(struct world *w, uint32_t from, uint32_t to)
@@ -130,13 +136,14 @@ static struct stream *stream_new(struct world *w, uint32_t from, uint32_t to)
         s->pipe[i].side = i;
     }
     list_push(&w->streams, &s->in_world);
+    list_push(streams_between(w, from, to), &s->in_path);
     return s;
 }
 
 static struct world_link *pipe_link(const struct pipe *p)
 {
     const struct stream *s = p->stream;
-    return &s->w->link[s->host[p->side]][s->host[!p->side]];
+    return &path_of(s->w, s->host[p->side], s->host[!p->side])->link;
 }
 
 static const struct world_route *pipe_route(const struct pipe *p)
@@ -314,7 +321,7 @@ static void pipe_step(void *ctx)
 
 void net_unblocked(struct world *w, uint32_t from, uint32_t to)
 {
-    LIST_FOR_EACH (struct stream, s, &w->streams, in_world) {
+    LIST_FOR_EACH (struct stream, s, streams_between(w, from, to), in_path) {
         for (int i = 0; i < 2; i++) {
             struct pipe *p = &s->pipe[i];
             if (!p->held || s->host[i] != from || s->host[!i] != to) continue;
@@ -708,7 +715,7 @@ static struct io_listener *listener_find(const struct host *h, const char *addre
 /* Draws the time that a packet of the handshake takes from one host to another. */
 static uint64_t handshake_delay(struct world *w, uint32_t from, uint32_t to)
 {
-    const struct world_link *l = &w->link[from][to];
+    const struct world_link *l = &path_of(w, from, to)->link;
     return route_between(w, from, to)->latency_ns + l->latency_ns +
            prng_below(&w->random, l->jitter_ns);
 }
@@ -734,8 +741,8 @@ static void connect_arrives(void *ctx)
 {
     struct stream *s = ctx;
     struct world *w = s->w;
-    struct world_link *forward = &w->link[s->host[0]][s->host[1]],
-                      *back = &w->link[s->host[1]][s->host[0]];
+    struct world_link *forward = &path_of(w, s->host[0], s->host[1])->link,
+                      *back = &path_of(w, s->host[1], s->host[0])->link;
     struct host *to = w->host[s->host[1]];
 
     if (!s->end[0]) {
@@ -808,7 +815,7 @@ void net_reap(struct host *h, enum world_death how)
 
 void world_drop_connections(struct world *w, uint32_t from, uint32_t to)
 {
-    LIST_FOR_EACH (struct stream, s, &w->streams, in_world) {
+    LIST_FOR_EACH (struct stream, s, streams_between(w, from, to), in_path) {
         if (s->host[0] != from || s->host[1] != to || !s->open) continue;
         s->dropped = true;
         for (int i = 0; i < 2; i++) event_cancel(&s->pipe[i].event);

@@ -462,10 +462,12 @@ struct world *world_new(const struct world_options *options)
     prng_init(&w->random, hash_mix(options->seed ^ 0x776f726c64));
     list_init(&w->streams);
     for (uint32_t i = 0; i < options->hosts; i++) w->host[i] = host_new(w, i);
-    for (uint32_t i = 0; i < WORLD_HOSTS_MAX; i++)
-        for (uint32_t j = 0; j < WORLD_HOSTS_MAX; j++)
-            w->link[i][j] = (struct world_link){
-                .latency_ns = 50 * MICROSECOND, .jitter_ns = 100 * MICROSECOND, .ns_per_kib = 1000};
+    w->path = mem_alloc(options->hosts * options->hosts * sizeof *w->path);
+    for (struct path *p = w->path; p < w->path + options->hosts * options->hosts; p++) {
+        p->link = (struct world_link){
+            .latency_ns = 50 * MICROSECOND, .jitter_ns = 100 * MICROSECOND, .ns_per_kib = 1000};
+        list_init(&p->streams);
+    }
     return w;
 }
 
@@ -481,6 +483,7 @@ void world_free(struct world *w)
     }
     for (size_t i = 0; i < w->heap_count; i++) mem_free(w->heap[i].event);
     mem_free(w->heap);
+    mem_free(w->path);
     mem_free(w);
 }
 
@@ -527,7 +530,7 @@ struct trace *world_trace(struct world *w, uint32_t host)
 struct world_link *world_link(struct world *w, uint32_t from, uint32_t to)
 {
     ASSERT(from < w->options.hosts && to < w->options.hosts);
-    return &w->link[from][to];
+    return &path_of(w, from, to)->link;
 }
 
 void world_block(struct world *w, uint32_t from, uint32_t to, bool blocked)

@@ -20,7 +20,7 @@
 #include "base/io.h"
 #include "base/prng.h"
 
-#define WORLD_HOSTS_MAX 32
+#define WORLD_HOSTS_MAX 256
 #define WORLD_ZONES_MAX 8
 
 #define WORLD_EPOCH_MS 1700000000000 /* the true Unix time at which a world begins */
