@@ -47,10 +47,10 @@ static void config_defaults(struct node_config *c)
         c->memtable_bytes = (size_t)(c->budget_bytes / (2 * MEMTABLE_STALL_FACTOR));
     default_u64(&c->inline_read_ns, 2 * MS);
     default_u64(&c->inline_write_ns, 5 * c->inline_read_ns);
-    default_u32(&c->timing.lease_ms, 400);
+    default_u32(&c->timing.lease_ms, NODE_LEASE_MS);
     default_u32(&c->timing.drift_ppm, 5000);
-    default_u32(&c->timing.heartbeat_ms, 50);
-    default_u32(&c->timing.election_ms, 300);
+    default_u32(&c->timing.heartbeat_ms, NODE_HEARTBEAT_MS);
+    default_u32(&c->timing.election_ms, NODE_ELECTION_MS);
     default_u32(&c->timing.campaigns_max, 128);
     default_u32(&c->txn_queue_ms, 7000);
     default_u32(&c->clients_limit, 1000000);

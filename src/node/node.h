@@ -19,9 +19,15 @@
 #include "store/engine.h"
 
 #define NODE_INITIAL_NODES_MAX 16 /* most nodes that can bootstrap a cluster */
+#define NODE_RESERVED_PEERS    32 /* node_config.clients_limit leaves descriptors for this many */
 #define NODE_SEEDS_MAX         32
 #define NODE_GROUPS_MAX        16384
 #define NODE_PASSWORD_MAX      512 /* bytes */
+
+/* The defaults of node_config.timing. */
+#define NODE_LEASE_MS     400
+#define NODE_HEARTBEAT_MS 50
+#define NODE_ELECTION_MS  300
 /* The number of map-reduce tasks that may run on a node beyond its configured limit (jobs.slots).
  * Only a job that has no task running on the node may use one of these extra places. */
 #define NODE_JOB_EXTRA_SLOTS 8

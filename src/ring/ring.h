@@ -189,7 +189,7 @@ struct ring_settings {
     uint16_t next_node;
     uint8_t cluster_version;       /* 0 until the first map is chosen */
     uint32_t dead_node_timeout_ms; /* a node that is DOWN for longer than this becomes DEAD */
-    uint32_t moves_max; /* maximum number of groups that change members at the same time */
+    uint32_t moves_max; /* the most replicas that one node sends or receives at the same time */
     struct ring_layout layout;
     struct ring_zones zones;
     struct ring_sentinel sentinel;

@@ -7,7 +7,7 @@
 
 #define MINUTE     60 /* the model's steps are seconds */
 #define GIB        (1ull << 30)
-#define GROUPS_MAX 300
+#define GROUPS_MAX 1100
 
 struct model {
     struct ring_settings settings;
@@ -132,7 +132,7 @@ TEST(a_growing_cluster_keeps_about_four_groups_per_node)
     model_init(&m, 3, 1);
     for (uint16_t nodes = 4; nodes <= NODE_POSITIONS; nodes++) {
         set_nodes(&m, nodes);
-        uint32_t groups = run(&m, 3 * MINUTE);
+        uint32_t groups = run(&m, (3 + nodes / 10) * MINUTE);
         if (nodes <= 7)
             assert_int_equal(groups, 16);
         else

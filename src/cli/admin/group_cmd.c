@@ -149,7 +149,7 @@ static int print_moves_in_progress(struct client **c, const char *at)
     if (strcmp(o.state, "failing") == 0)
         puts("A group without a leader cannot move until it has one; see `synod status`.");
     if (o.moves_max == 0)
-        puts("All moves are stopped because moves-max is 0; `synod set moves-max 4` resumes them.");
+        puts("All moves are stopped because moves-max is 0; `synod set moves-max 2` resumes them.");
     if (status_move_count(&o) == 0) puts("No move is in progress. Planned moves:");
     status_print_moves(stdout, &o);
     bool idle = status_move_count(&o) == 0;

@@ -70,8 +70,9 @@ static int parse_change(struct change *change, int argc, char **argv)
          .help = "How long a node may be down before its replicas are rebuilt on other nodes. "
                  "Default: the value of --dead-node-timeout at bootstrap, normally 5m."},
         {"moves-max", OPTION_NUMBER, value, 0, 16384, .value = "N",
-         .help = "The most groups that may move replicas at the same time; 0 stops all moves. "
-                 "Default: 4."},
+         .help = "The most replicas that one node sends or receives at the same time; 0 stops all "
+                 "moves. "
+                 "Default: 2."},
         {"groups", OPTION_NUMBER, value, 1, 16384, .value = "N", .zero_word = "auto",
          .help = "Split or merge groups until there are this many, and keep them. With auto, the "
                  "cluster chooses the number. Default: the value of --groups at bootstrap."},

@@ -21,7 +21,7 @@
  *                  a node that is down for longer is replaced
  *   absence_limit_ms
  *                  a node that returns sooner catches up from the log, at the recent write rate
- *   moves_max      the most groups that may change members at once
+ *   moves_max      the most replicas that one node sends or receives at once
  *   colocate       the colocation rules, separated by commas, or "none" (optional)
  *   layout         an object about the number of groups (docs/how-to/scale.md), with:
  *     automatic    true if the cluster chooses the number

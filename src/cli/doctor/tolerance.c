@@ -195,7 +195,7 @@ void check_tolerance(struct report *r)
                    "Run nodes in three zones, and run `synod set survive zone`.",
                    view->zones.reason, "the cluster would not survive the loss of a zone");
     if (view->moves_max == 0)
-        report_add(r, SEVERITY_ADVICE, NULL, "Run `synod set moves-max 4`.", NULL,
+        report_add(r, SEVERITY_ADVICE, NULL, "Run `synod set moves-max 2`.", NULL,
                    "moves are stopped, so the replicas of a dead node would not be rebuilt");
     report_add(r, SEVERITY_OK, NULL, NULL, NULL, "every group survives the loss of %lld node%s",
                (long long)t.spare_min, t.spare_min == 1 ? "" : "s");

@@ -340,6 +340,9 @@ static void add_tuning_options(struct buf *all, struct server_options *o, struct
         {"command-fault", OPTION_TEXT, &o->command_fault, .value = "SPEC",
          .help = "For tests only: inject a bug into a command (assert:NAME, segfault:NAME or "
                  "overflow:NAME). Default: none."},
+        {"slow-timers", OPTION_NUMBER, &o->slow_timers, 1, 5, .value = "N",
+         .help = "For tests only: multiply the lease, the election timeout and the heartbeat "
+                 "interval by N. Reads may be stale unless all nodes have the same N. Default: 1."},
         {"config", OPTION_TEXT, .value = "FILE",
          .help = "Read options from this file, as one \"name value\" per line without the dashes. "
                  "The command line overrides the file. Default: none."},

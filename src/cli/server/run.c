@@ -40,7 +40,7 @@
 #endif
 
 #define JOB_SLOTS_MAX 8
-#define FILES_OWN     384u /* Descriptors reserved for the WAL, peers and running compactions. */
+#define FILES_OWN     384u /* Descriptors for the WAL, compactions and NODE_RESERVED_PEERS. */
 /* The engine's block cache serves indexes, filters and range reads, and has 1/8 of the memory
  * budget. Point reads use the value cache (node/core/memory_budget.c). */
 #define BLOCK_CACHE_DIVISOR 8
@@ -498,6 +498,9 @@ static bool server_open(struct server *s, const struct server_options *o, char *
         .redirect = o->redirect,
         .databases = o->databases,
         .clients_limit = clients_limit(o),
+        .timing = {.lease_ms = (uint32_t)o->slow_timers * NODE_LEASE_MS,
+                   .heartbeat_ms = (uint32_t)o->slow_timers * NODE_HEARTBEAT_MS,
+                   .election_ms = (uint32_t)o->slow_timers * NODE_ELECTION_MS},
         .startup_settings = o->startup_settings,
         .engine = s->engine,
         .backup_store = s->backup_store,

@@ -270,8 +270,8 @@ void availability_tick(struct node *n)
                  "blocked), so peers may appear unreachable for a moment",
                  ms_since(n, a->ticked_at));
     a->ticked_at = n->now;
-    NODE_FOR_EACH (n, i)
-        if (node_peer(n, i)) watch_peer(node_peer(n, i));
+    NODE_SET_FOR_EACH (position, node_positions_to_check(n))
+        if (n->nodes.peer[position]) watch_peer(n->nodes.peer[position]);
     bool changed = a->changed || a->leader_epoch != n->leader_epoch;
     uint64_t pause = TICK * (n->group_count / 1024); /* a scan of many groups takes time */
     uint64_t at = changed ? a->scanned_at + pause : a->scan_at;

@@ -374,7 +374,7 @@ void ring_bootstrap(struct node *n)
                                      .next_group = id->groups,
                                      .next_node = (uint16_t)(id->node_count + 1),
                                      .dead_node_timeout_ms = n->config.dead_node_timeout_ms,
-                                     .moves_max = 4};
+                                     .moves_max = 2};
     n->cluster.map.known = true;
     for (uint16_t i = 1; i <= id->node_count; i++) {
         struct ring_node *row = node_row_edit(n, i);

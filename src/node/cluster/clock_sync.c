@@ -79,7 +79,9 @@ bool clock_sync_on_reply(struct peer *p, struct bytes payload)
     reading.correction_ms = read_ms(&r);
     reading.confirmed = reader_u8(&r);
     if (r.bad || sent_at > n->now) return false;
+    bool is_first = !p->clock.known;
     clock_measure(&n->clock, &p->clock, reading, (int64_t)(sent_at / MS), boot_ms(n));
-    compare_clocks(n);
+    /* A comparison sorts all clocks. The next round of STATE frames makes one in any case. */
+    if (is_first || !node_has_many_peers(n)) compare_clocks(n);
     return true;
 }

@@ -5,7 +5,8 @@
 #include "node/cluster/peer_tls.h"
 #include "base/mem.h"
 
-/* Above this limit the oldest connection is closed. A real node needs only two round trips. */
+/* Above this limit, plus one for each peer, the oldest connection is closed. A real node needs only
+ * two round trips. */
 #define PENDING_CONNS_MAX 256
 #define WARN_EVERY        (10000 * MS)
 
@@ -44,7 +45,8 @@ static void close_oldest(struct node *n)
 
 void handshake_accept(struct node *n, struct io_conn *c)
 {
-    if (n->cluster.handshake.count == PENDING_CONNS_MAX) close_oldest(n);
+    if (n->cluster.handshake.count >= PENDING_CONNS_MAX + (uint32_t)n->nodes.peer_count)
+        close_oldest(n);
     struct pending_conn *v = mem_zalloc(sizeof *v);
     v->conn = c;
     peer_tls_accept(n, c, &v->auth);

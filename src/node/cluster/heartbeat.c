@@ -36,9 +36,7 @@ static struct node_set nodes_of(const struct group *g)
 static struct node_set neighbours(const struct node *n)
 {
     struct node_set set = {0};
-    uint32_t peers = 0;
-    NODE_FOR_EACH (n, i) peers += node_peer(n, i) != NULL;
-    if (peers <= SMALL_PEERS_MAX || !n->ring.epoch) return node_set_all();
+    if (n->nodes.peer_count <= SMALL_PEERS_MAX || !n->ring.epoch) return node_set_all();
     for (uint32_t i = 0; i < n->group_count && !MUTANT(neighbours_relax); i++) {
         struct node_set nodes = nodes_of(n->group[i]);
         if (node_set_has(nodes, n->identity.node)) set = node_set_union(set, nodes);
@@ -68,6 +66,7 @@ static bool is_needed(const struct peer *p)
 static void choose_rates(struct node *n)
 {
     struct node_set close = neighbours(n);
+    n->transport.frequent = (struct node_set){0};
     uint64_t need_ns = NEED_LASTS_TIMEOUTS * MS * n->config.timing.election_ms;
     NODE_FOR_EACH (n, i) {
         struct peer *p = node_peer(n, i);
@@ -80,6 +79,7 @@ static void choose_rates(struct node *n)
             allow_slow_heartbeats(p);
         }
         h->due |= !h->relaxed || !h->peer_relaxed;
+        if (!h->relaxed) node_set_add(&n->transport.frequent, i);
     }
 }
 

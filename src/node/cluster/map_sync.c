@@ -10,6 +10,7 @@
  * node that joined must fetch the map again with --join. */
 #include "node/cluster/cluster.h"
 #include "node/core/event_log.h"
+#include "node/core/rtt.h"
 #include "node/cluster/zones.h"
 #include "node/core/settings.h"
 #include "base/array.h"
@@ -22,12 +23,14 @@
 
 #include <stdio.h>
 
-#define RING_FILE      "ring"
-#define RING_NEWFILE   "newring"
-#define RING_MAGIC     0x676e6972646f6e79u /* "ynodring" */
-#define RING_ENCRYPTED 0x636e65676e697279u /* "yringenc": the magic of an encrypted file */
-#define RING_HEAD      24 /* bytes: magic, size of the rows and their checksum, 8 each */
-#define REGISTER_EVERY (500 * MS)
+#define RING_FILE        "ring"
+#define RING_NEWFILE     "newring"
+#define RING_MAGIC       0x676e6972646f6e79u /* "ynodring" */
+#define RING_ENCRYPTED   0x636e65676e697279u /* "yringenc": the magic of an encrypted file */
+#define RING_HEAD        24         /* bytes: magic, size of the rows and their checksum, 8 each */
+#define ROWS_WAIT        (100 * MS) /* for a peer's rows, before the request goes to another peer */
+#define LARGE_SAVE_EVERY (1000 * MS) /* the map of many nodes is large, and changes often */
+#define REGISTER_EVERY   (500 * MS)
 
 /* ---- rows ---- */
 
@@ -227,8 +230,13 @@ void ring_on_peer_epoch(struct peer *p, uint64_t epoch)
         if (!n->lifecycle.active || !node_is_silent(n, p->id)) ring_catch_up_with(p);
         return;
     }
-    struct buf *out = epoch ? peer_out(n, p->id) : NULL;
-    if (out) ring_put_request(n, out);
+    /* All peers soon report the new epoch, and one reply is enough. */
+    bool is_awaited = n->now < n->cluster.map.awaited_until && !MUTANT(map_requested_from_all);
+    struct buf *out = epoch && !is_awaited ? peer_out(n, p->id) : NULL;
+    if (!out) return;
+    ring_put_request(n, out);
+    if (node_has_many_peers(n))
+        n->cluster.map.awaited_until = n->now + ROWS_WAIT + node_allowance(n, p->id);
 }
 
 void ring_on_request(struct peer *p, struct bytes payload)
@@ -263,6 +271,7 @@ void ring_on_rows(struct peer *p, struct bytes payload)
             if (apply) ring_apply_row(n, &row);
         }
     }
+    n->cluster.map.awaited_until = 0;
     if (p->map_is_fetched || !p->out_ready) return;
     p->map_is_fetched = true;
     for (uint32_t i = 0; i < n->group_count; i++) group_signal(n->group[i], WAIT_ANY_REASON);
@@ -585,7 +594,10 @@ static void register_self(struct node *n)
 
 void ring_tick(struct node *n)
 {
-    if (n->cluster.map.dirty && !n->cluster.map.saving && n->cluster.map.known) ring_save(n);
+    struct map_sync_state *map = &n->cluster.map;
+    if (map->dirty && !map->saving && map->known &&
+        (!node_has_many_peers(n) || node_every(n, &map->save_at, LARGE_SAVE_EVERY)))
+        ring_save(n);
     if (!n->lifecycle.active || n->cluster.map.request_pending ||
         !node_every(n, &n->cluster.map.next_at, REGISTER_EVERY) || !n->group_count)
         return;

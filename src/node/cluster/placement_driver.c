@@ -13,19 +13,22 @@
 
 #include <stdio.h>
 
-#define TICK_EVERY         (100 * MS)
-#define PLAN_EVERY         (100 * MS) /* while there is work to do */
-#define PLAN_IDLE          (2000 * MS)
-#define PLAN_TIME_DIVISOR  50          /* planning uses at most 1/50 of the event loop's time */
-#define DOWN_AFTER         (3000 * MS) /* a node that is unreachable for this long becomes DOWN */
-#define MOVES_PER_NODE_MAX 2           /* concurrent moves that one node sends or receives */
+#define TICK_EVERY        (100 * MS)
+#define PLAN_EVERY        (100 * MS) /* while there is work to do */
+#define PLAN_IDLE         (2000 * MS)
+#define PLAN_TIME_DIVISOR 50          /* planning uses at most 1/50 of the event loop's time */
+#define DOWN_AFTER        (3000 * MS) /* a node that is unreachable for this long becomes DOWN */
+/* The cluster runs moves-max moves for each this many nodes, and always twice moves-max. */
+#define NODES_PER_MOVE    8
+#define NODES_PER_COMMAND 16 /* a round sends one more command for each this many nodes */
 /* The most that the load adds to the weights of groups that have one replica, in thousandths. */
 #define LOAD_PART_MAX    250
 #define COMMAND_ARGS_MAX (3 + PAXOS_MEMBERS_MAX)
 
 struct placement_driver {
     struct node *node;
-    bool leading, command_pending;
+    bool leading;
+    uint32_t pending;                           /* the commands that await their replies */
     uint64_t plan_at, plan_soonest, plan_epoch; /* plan_epoch: the map's epoch at the last plan */
     uint64_t seen_at[NODE_POSITIONS + 1];       /* by position: when the node was last reachable */
     uint64_t remove_at;  /* the earliest time for the next removal of a replaced node */
@@ -49,12 +52,20 @@ void placement_driver_free(struct node *n)
     n->cluster.placement_driver = NULL;
 }
 
-/* ---- commands to group 0, one at a time ---- */
+/* ---- commands to group 0 ---- */
+
+/* A round of commands begins when the previous one has been answered. Its commands concern
+ * different nodes or groups. */
+static bool round_is_full(const struct placement_driver *d)
+{
+    uint32_t more = MUTANT(driver_one_command) ? 0 : d->node->nodes.peer_count / NODES_PER_COMMAND;
+    return d->pending > more;
+}
 
 static void on_command_reply(void *ctx, struct parsed_reply result)
 {
     struct placement_driver *d = ctx;
-    d->command_pending = false;
+    d->pending--;
     if (result.status != REPLY_STATUS_OK)
         trace_line("placement driver: command rejected: %.*s", (int)result.bytes.size,
                    (const char *)result.bytes.data);
@@ -68,7 +79,7 @@ static void send_command(struct placement_driver *d, const char *subcommand, con
     for (uint32_t i = 0; i < count; i++)
         arg[1 + i] =
             bytes_of(text[i], (size_t)snprintf(text[i], 24, "%llu", (unsigned long long)number[i]));
-    d->command_pending = true;
+    d->pending++;
     router_send_args(d->node, 0, "synod|map", arg, 1 + count, on_command_reply, d);
 }
 
@@ -95,21 +106,19 @@ static uint8_t next_node_state(struct placement_driver *d, const struct ring_nod
 static bool update_node_states(struct placement_driver *d)
 {
     struct node *n = d->node;
-    bool sent = false;
     NODE_FOR_EACH (n, i) {
         const struct ring_node *r = node_row(n, i);
         if (!r->id) continue;
         uint8_t next = next_node_state(d, r);
-        if (next == r->state || sent) continue;
+        if (next == r->state || round_is_full(d)) continue;
         node_log(n, LOG_LEVEL_INFO, "node %u is %s in the cluster map (was %s)%s", i,
                  ring_node_state_name(next), ring_node_state_name(r->state),
                  next == RING_NODE_DEAD ? "; the dead-node timeout has expired, so its replicas "
                                           "are rebuilt on other nodes where possible"
                                         : "");
         send_command(d, "STATE", (uint64_t[]){i, next}, 2);
-        sent = true;
     }
-    return sent;
+    return d->pending > 0;
 }
 
 /* Returns true if no group has a replica on the node, and no move could add one. */
@@ -128,7 +137,8 @@ static bool is_empty(const struct node *n, uint16_t id)
 static bool remove_replaced_node(struct placement_driver *d)
 {
     struct node *n = d->node;
-    for (uint16_t i = 1; i <= NODE_POSITIONS && n->now >= d->remove_at; i++) {
+    if (n->now < d->remove_at) return false;
+    NODE_SET_FOR_EACH (i, &n->nodes.used) {
         uint16_t id = node_row_at(n, i)->id, replacement = id ? node_replacement(n, id) : 0;
         if (!replacement || !is_empty(n, id)) continue;
         char text[8];
@@ -136,7 +146,7 @@ static bool remove_replaced_node(struct placement_driver *d)
                               bytes_of(text, (size_t)snprintf(text, sizeof text, "%u", id))};
         node_log(n, LOG_LEVEL_INFO, "removing node %u, which node %u has replaced", id,
                  replacement);
-        d->command_pending = true;
+        d->pending++;
         d->remove_at = n->now + PLAN_IDLE;
         router_send_args(n, 0, "synod|node", arg, 2, on_command_reply, d);
         return true;
@@ -435,10 +445,10 @@ static bool cancel_invalid_move(struct placement_driver *d, const struct plan *p
     return false;
 }
 
-static void request_leader_change(struct placement_driver *d, const struct plan *p)
+static void request_leader_changes(struct placement_driver *d, const struct plan *p)
 {
     struct node *n = d->node;
-    for (size_t i = 0; i < p->in.group_count; i++) {
+    for (size_t i = 0; i < p->in.group_count && !round_is_full(d); i++) {
         const struct placement_group *g = &p->group[i];
         const struct ring_group *row = &group_of(n, g->id)->row;
         uint16_t to = p->target[i].leader;
@@ -446,7 +456,6 @@ static void request_leader_change(struct placement_driver *d, const struct plan 
             g->leader && to && to != g->leader && to != row->leader && !p->target[i].changed;
         if (!known || row->target_count || paxos_config_member(&row->config, to) < 0) continue;
         send_command(d, "LEADER", (uint64_t[]){g->id, to}, 2);
-        return;
     }
 }
 
@@ -483,24 +492,27 @@ static bool is_optional(struct node *n, const struct plan *p, const struct place
 
 #define MOVE_CANDIDATES_MAX 64
 
-/* Stores the most urgent permitted move in `out`. Returns false if there is none. */
-static bool next_move(struct placement_driver *d, struct plan *p, bool hold_optional,
-                      struct placement_move *out)
+/* Requests the most urgent permitted moves. */
+static void request_moves(struct placement_driver *d, struct plan *p, bool hold_optional)
 {
     struct placement_move move[MOVE_CANDIDATES_MAX];
-    if (p->running_count >= d->node->ring.moves_max) return false;
-    struct placement_limits limits = {MOVE_CANDIDATES_MAX, MOVES_PER_NODE_MAX, d->next_group,
+    uint32_t per_node = d->node->ring.moves_max,
+             shares = (uint32_t)p->in.node_count / NODES_PER_MOVE;
+    uint32_t total = per_node * (shares > 2 && !MUTANT(moves_max_of_cluster) ? shares : 2);
+    struct placement_limits limits = {(uint16_t)(p->running_count + MOVE_CANDIDATES_MAX),
+                                      (uint16_t)per_node, d->next_group,
                                       MUTANT(refused_move_blocks_others) ? NULL : may_move, p};
+    if (p->running_count >= total) return;
     size_t count = placement_first_moves(&p->in, p->target, p->running, p->running_count, limits,
                                          p->scratch, move);
-    for (size_t i = 0; i < count; i++) {
-        if (hold_optional && is_optional(d->node, p, &move[i])) continue;
-        if (MUTANT(refused_move_blocks_others) && !may_move(p, &move[i])) continue;
-        *out = move[i];
-        d->next_group = out->group + 1;
-        return true;
+    for (const struct placement_move *m = move; m < move + count; m++) {
+        if (round_is_full(d) || p->running_count + d->pending >= total) return;
+        if ((hold_optional && is_optional(d->node, p, m)) || !may_move(p, m)) continue;
+        reserve_room(p, m->add, planned_group(p, m->group)->disk_bytes);
+        reserve_room(p, m->add_too, planned_group(p, m->group)->disk_bytes);
+        d->next_group = m->group + 1;
+        request_voters(d, m->group, voters_after(p, m));
     }
-    return false;
 }
 
 /* A merge moves a group to the nodes of the previous one. */
@@ -567,15 +579,12 @@ static bool choose_leader_zones(struct placement_driver *d)
 static void rebalance_groups(struct placement_driver *d)
 {
     struct plan p;
-    struct placement_move move;
     if (!d->node->ring.moves_max || choose_leader_zones(d)) return;
     bool hold = change_layout(d);
-    if (d->command_pending) return;
+    if (d->pending) return;
     if (plan_make(&p, d->node) && !cancel_invalid_move(d, &p)) {
-        if (next_move(d, &p, hold || p.lacks_sizes, &move))
-            request_voters(d, move.group, voters_after(&p, &move));
-        else if (!hold)
-            request_leader_change(d, &p);
+        request_moves(d, &p, hold || p.lacks_sizes);
+        if (!d->pending && !hold) request_leader_changes(d, &p);
     }
     plan_free(&p);
 }
@@ -584,7 +593,7 @@ static bool raise_cluster_version(struct placement_driver *d)
 {
     uint64_t version = node_cluster_version_common(d->node, !MUTANT(cluster_version_raised_early));
     if (version > d->node->ring.cluster_version) send_command(d, "LEVEL", &version, 1);
-    return d->command_pending;
+    return d->pending > 0;
 }
 
 void placement_driver_tick(struct node *n)
@@ -603,8 +612,7 @@ void placement_driver_tick(struct node *n)
         if (MUTANT(layout_forgets_goal)) send_command(d, "GOAL", (uint64_t[]){n->ring.epoch, 0}, 2);
         d->plan_at = n->now + 5 * PLAN_EVERY;
     }
-    if (d->command_pending || update_node_states(d) || raise_cluster_version(d) ||
-        remove_replaced_node(d))
+    if (d->pending || update_node_states(d) || raise_cluster_version(d) || remove_replaced_node(d))
         return;
     if (n->now < d->plan_at && (n->ring.epoch == d->plan_epoch || n->now < d->plan_soonest)) return;
     uint64_t began = io_now(n->io);
@@ -613,7 +621,7 @@ void placement_driver_tick(struct node *n)
     uint64_t took = io_now(n->io) - began;
     d->plan_soonest = n->now + PLAN_EVERY + PLAN_TIME_DIVISOR * took;
     uint64_t idle = load_report_is_needed(n) ? load_report_interval(n) : PLAN_IDLE;
-    d->plan_at = d->plan_soonest + (d->command_pending || n->ring.layout.goal ? 0 : idle);
+    d->plan_at = d->plan_soonest + (d->pending || n->ring.layout.goal ? 0 : idle);
 }
 
 /* ---- plan description for operators ---- */

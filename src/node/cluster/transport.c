@@ -20,6 +20,7 @@
 #define BACKOFF_FIRST    (20 * MS)
 #define BACKOFF_MAX      (500 * MS)
 #define PEER_TIMEOUT     (1600 * MS)
+#define MANY_PEERS_TICK  (5 * TICK) /* replaces TICK for visits of all peers if there are many */
 #define STATE_FULL_EVERY 8
 #define PREFIX_REMOVED   "REMOVED " /* prefix of a permanent rejection */
 #define TEXT_REMOVED     "was removed from the cluster"
@@ -962,10 +963,14 @@ static void peers_reap(struct node *n)
 void peers_tick(struct node *n)
 {
     struct transport_state *t = &n->transport;
-    bool state = n->now >= t->state_at;
-    if (!state && n->now < t->visit_at && n->now < t->heartbeat_at) return;
+    bool state = n->now >= t->state_at && n->now >= t->state_soonest;
+    if (!state && n->now < t->heartbeat_at) {
+        if (n->now < t->visit_at) return;
+        /* Each of many peers may cause a visit, and they then share one. */
+        if (node_has_many_peers(n) && !node_due(n, t->visited_at + TICK)) return;
+    }
     t->visited_at = n->now;
-    t->visit_at = n->now + TICK;
+    t->visit_at = n->now + (node_has_many_peers(n) ? MANY_PEERS_TICK : TICK);
     peers_reap(n);
     NODE_FOR_EACH (n, i) {
         struct peer *p = node_peer(n, i);
@@ -983,22 +988,28 @@ void peers_tick(struct node *n)
     discover_addresses(n);
     heartbeats_tick(n, state);
     clock_sync_tick(n, state);
-    if (state) send_states(n);
-    if (n->now >= n->transport.state_at) n->transport.state_at = n->now + STATE_INTERVAL;
+    if (!state) return;
+    send_states(n);
+    t->state_at = n->now + STATE_INTERVAL;
+    /* Each change of the map makes all nodes send a report to all others. */
+    if (node_has_many_peers(n) && !MUTANT(state_rounds_unlimited))
+        t->state_soonest = n->now + n->nodes.peer_count * MS;
 }
 
 /* Iterates over positions instead of peers, because a removed node has no peer but becomes
  * unreachable too. */
 bool peers_changed(struct node *n)
 {
+    struct transport_state *t = &n->transport;
     bool changed = false;
-    NODE_SET_FOR_EACH (position, &n->nodes.used) {
+    t->checks_all = !node_has_many_peers(n) || node_every(n, &t->check_all_at, MANY_PEERS_TICK);
+    NODE_SET_FOR_EACH (position, node_positions_to_check(n)) {
         uint16_t i = node_at_position(n, position);
-        if (i == n->identity.node) continue;
+        if (!i || i == n->identity.node) continue;
         const struct lease_peer *l = lease_peer_of(&n->leases, i);
         const struct peer *p = node_peer(n, i);
         bool distant = p && p->heartbeats.distant; /* no group depends on its lease */
-        struct peer_liveness *seen = &n->transport.liveness[position],
+        struct peer_liveness *seen = &t->liveness[position],
                              now = {.node = i,
                                     .silent = node_is_silent(n, i),
                                     .connected = p && p->out_ready,

@@ -46,7 +46,8 @@ struct node_table {
     struct peer *peer[NODE_POSITIONS + 1];
     uint16_t next[NODE_POSITIONS + 1]; /* the next higher id in use, or 0; [0] is the lowest */
     struct node_set used;              /* the positions for which node_at_position has an id */
-    uint16_t id_floor;                 /* see node_skip_ids */
+    uint16_t peer_count;
+    uint16_t id_floor; /* see node_skip_ids */
 };
 
 struct node {
@@ -143,6 +144,16 @@ uint16_t node_successor(const struct node *n, uint16_t id);
 uint32_t node_id_floor(const struct node *n);
 /* Updates the order of NODE_FOR_EACH. Call it after a change of a row, a peer or the own id. */
 void node_table_link(struct node *n);
+/* Returns true if this node has so many peers that it must not visit all of them for each event. */
+static inline bool node_has_many_peers(const struct node *n)
+{
+    return n->nodes.peer_count >= 16;
+}
+/* Returns the positions of the nodes whose liveness the current tick of the node must check. */
+static inline const struct node_set *node_positions_to_check(const struct node *n)
+{
+    return n->transport.checks_all ? &n->nodes.used : &n->transport.frequent;
+}
 /* Returns true if this node knows of no other node. */
 static inline bool node_is_alone(const struct node *n)
 {
@@ -183,7 +194,7 @@ static inline bool node_every(struct node *n, uint64_t *at, uint64_t period)
 
 /* ---- notifications to the modules that own parts of the node ---- */
 /* Makes this node send its periodic status report (the STATE message) to the other nodes now,
- * instead of at the next interval. */
+ * instead of at the next interval. With many peers, it waits up to 1 ms for each of them. */
 static inline void node_send_state_now(struct node *n)
 {
     n->transport.state_at = 0;

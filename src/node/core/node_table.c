@@ -68,8 +68,10 @@ void node_table_link(struct node *n)
     uint16_t *next = n->nodes.next;
     next[0] = 0;
     n->nodes.used = (struct node_set){0};
+    n->nodes.peer_count = 0;
     for (uint16_t position = NODE_POSITIONS; position > 0; position--) {
         uint16_t id = node_at_position(n, position), *link = &next[0];
+        if (n->nodes.peer[position]) n->nodes.peer_count++;
         if (id) node_set_add(&n->nodes.used, position);
         if (!id || !(id == n->identity.node || node_peer(n, id) || node_is_member(n, id))) continue;
         while (*link && *link < id) link = &next[node_position(*link)];

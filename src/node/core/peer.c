@@ -251,6 +251,7 @@ void peer_need_heartbeats(struct peer *p)
     if (until < h->reachable_until && !MUTANT(needed_timeout_long)) h->reachable_until = until;
     h->relaxed = false;
     h->due = true;
+    node_set_add(&n->transport.frequent, p->id);
     n->transport.visit_at = 0;
     node_schedule_tick(n, 0);
 }

@@ -57,11 +57,21 @@ static inline uint64_t settings_generation(const struct node *n)
 {
     return n->cluster.settings->generation;
 }
+/* Returns the number of clients for which this node has descriptors. Each peer needs two. A few
+ * clients are always accepted, so that an operator can act. */
+static inline uint32_t setting_clients_limit(const struct node *n)
+{
+    uint32_t limit = n->config.clients_limit, least = limit < 16 ? limit : 16;
+    uint32_t peers = n->nodes.peer_count > NODE_RESERVED_PEERS && !MUTANT(clients_displace_peers)
+                         ? n->nodes.peer_count - NODE_RESERVED_PEERS
+                         : 0;
+    return limit > least + 2 * peers ? limit - 2 * peers : least;
+}
 /* Returns the most clients that this node accepts: maxclients, or fewer if it lacks descriptors. */
 static inline uint32_t setting_clients_max(const struct node *n)
 {
     int64_t wanted = setting_number(n, SETTING_CLIENTS_MAX);
-    return wanted < n->config.clients_limit ? (uint32_t)wanted : n->config.clients_limit;
+    return wanted < setting_clients_limit(n) ? (uint32_t)wanted : setting_clients_limit(n);
 }
 
 /* Loads the defaults and this node's startup values. The script engine must exist. */

@@ -359,7 +359,7 @@ static bool add_setting(struct node *n, struct change *c, const struct setting_k
     int64_t clients;
     if (key->db >= node_databases(n)) return refuse(c, "there is no such database");
     if (key->row == &setting_table[SETTING_CLIENTS_MAX] && bytes_to_i64(value, &clients) &&
-        clients > n->config.clients_limit)
+        clients > setting_clients_limit(n))
         return refuse(c, "this node's limit on open files is too low for that many clients");
     const struct bytes *own = settings_violated_bound(n, bytes_str(key->name), value);
     if (own) {

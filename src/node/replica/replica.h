@@ -186,12 +186,13 @@ void replica_wake_all(struct group *g);
 /* Returns a cluster-wide id for a client, made of its node's position and its client id. */
 static inline uint64_t replica_writer_id(uint16_t node, uint64_t client)
 {
-    return (uint64_t)node_position(node) << 56 | client;
+    return (uint64_t)node_position(node) << 55 | client;
 }
 /* Returns the position of the node in such an id. */
 static inline uint16_t replica_writer_position(uint64_t writer)
 {
-    return writer >> 56 & 0x7f; /* an unordered request sets the highest bit of `client` */
+    /* A client id has 53 bits, and an unordered request sets the highest bit of `client`. */
+    return MUTANT(writer_position_cut) ? writer >> 55 & 0x7f : writer >> 55 & 0xff;
 }
 
 /* Moves the messages of node->view to the group's outbox, which orders them by the keys that the

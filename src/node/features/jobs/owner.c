@@ -258,7 +258,7 @@ static void owned_sync_nodes(struct owned_job *o)
         if (o->nodes[i].up) lose_if_succeeded(o, o->nodes[i].id);
     for (uint32_t i = 0; i < o->state.maps && !o->begun; i++)
         lose_if_succeeded(o, o->task[i].winner_node);
-    for (uint16_t position = 1; position <= NODE_POSITIONS; position++) {
+    NODE_SET_FOR_EACH (position, &o->node->nodes.used) {
         const struct job_node_status *s = &jobs_of(o->node)->node_status[position];
         uint16_t id = s->node;
         if (!id) continue;
@@ -554,7 +554,7 @@ void jobs_tick(struct node *n)
         j->term = n->group_count ? n->group[0]->term : 0;
         if (!is_owner(n)) return;
     }
-    for (uint16_t position = 1; position <= NODE_POSITIONS; position++)
+    NODE_SET_FOR_EACH (position, &n->nodes.used)
         update_node_status(n, node_at_position(n, position), &j->node_status[position]);
     jobs_poll(n);
     poll_orphans(n);

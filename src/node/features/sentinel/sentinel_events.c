@@ -142,6 +142,7 @@ void sentinel_events_tick(struct node *n)
 {
     struct sentinel_state *old = &sentinel_of(n)->reported;
     if (old->close_at && node_due(n, old->close_at)) close_clients(n);
+    if (!n->transport.checks_all) return;
     struct sentinel_state now = {
         .used = old->used, .epoch = n->ring.sentinel.epoch, .close_at = old->close_at};
     uint16_t master = sentinel_master(n);
