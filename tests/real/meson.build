@@ -117,6 +117,7 @@ if is_variable('synod')
     'users': [],
     'container_cli': [],
     'seeds': [],
+    'wide': ['--io', 'epoll'],
     'witness': [],
   }
   hiredis = dependency('hiredis', required: false)
@@ -126,7 +127,7 @@ if is_variable('synod')
   endif
   # The tests mostly wait, so several run in parallel. The slow scenarios of those in `alone` check
   # response times that a busy machine may miss.
-  alone = ['faults', 'memory', 'partitions']
+  alone = ['faults', 'memory', 'partitions', 'wide']
   longest = ['elastic', 'transactions', 'cluster', 'elastic_clients', 'history', 'operate', 'jobs_failover', 'jobs_faults', 'job_cli', 'clients',
     'tls', 'witness', 'apps', 'jobs_hostile'] # started first
   # These run on both I/O backends. The others do so only in `make test SUITE=full`.
