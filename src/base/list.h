@@ -17,14 +17,16 @@ static inline void *list_element(const struct list *head, struct list *link, siz
 {
     return link == head ? NULL : (char *)link - offset;
 }
-#define LIST_AFTER(link, type, head, member) list_element(head, (link)->next, offsetof(type, member))
+#define LIST_AFTER(link, type, head, member)                                                       \
+    list_element(head, (link)->next, offsetof(type, member))
 
 /* Declares `type *item`, and points it at each element in turn. The body may add and remove any
  * element except `item`. */
 #define LIST_FOR_EACH(type, item, head, member)                                                    \
     for (type *item = LIST_AFTER(head, type, head, member); item;                                  \
          item = LIST_AFTER(&item->member, type, head, member))
-/* Like LIST_FOR_EACH, but the body may remove and free `item`, and must not remove its successor. */
+/* Like LIST_FOR_EACH, but the body may remove and free `item`, and must not remove its successor.
+ */
 #define LIST_FOR_EACH_SAFE(type, item, head, member)                                               \
     for (type *item = LIST_AFTER(head, type, head, member), *item##_next;                          \
          item && (item##_next = LIST_AFTER(&item->member, type, head, member), true);              \

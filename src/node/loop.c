@@ -184,7 +184,7 @@ uint64_t loop_iterate(void *ctx, uint64_t now)
 
     peers_tick(n);
     timer_heap_fire(&n->timers, now, TIMERS_PER_ITERATION_MAX);
-    uint64_t pools_at = txn_pools_run(n);
+    uint64_t pools_at = txn_batch_run_pools(n);
     cluster_config_end_iteration(n);
     slice_run_waiters(n);
     txn_publish_turn(n);

@@ -128,11 +128,11 @@ void txn_begin_promoted(struct client *c, const struct command *cmd, const struc
  * command of its connection has run. */
 bool txn_pipeline_is_waiting(const struct request *r);
 
-/* ---- txn_pool.c ---- */
+/* ---- txn_pool.c and txn_batch.c ---- */
 void txn_pools_init(struct node *n);
 /* Starts the pooled transactions that are ready, in batches. Call it in every loop iteration, after
  * the timers. Returns the time in ns by which it must be called again, or UINT64_MAX. */
-uint64_t txn_pools_run(struct node *n);
+uint64_t txn_batch_run_pools(struct node *n);
 
 /* ---- txn_script.c ---- */
 /* Turns a waiting request with a script, for a group that this node leads, into a transaction

@@ -19,12 +19,12 @@
 #define EFFECTS_BYTES_MAX (4u << 20)
 #define REPLY_BYTES_MAX   (32u << 20)
 /* P6: change feeds number the members with one byte. */
-#define NUMBERED_MAX   (MUTANT(batch_outgrows_feed_numbers) ? TXN_BATCH_MEMBERS_MAX : 255u)
-#define LOOKAHEADS_MAX    8u
-#define SKIPPED_DIVISOR 10 /* the next batch is halved if over 1/10 of the members are skipped */
-#define MISSES_MAX     16u         /* round trips of one member for locks and rows */
-#define RUN_TIME_MAX   (1000 * MS) /* no member starts in an older batch */
-#define HEAD_TIME_MIN  (2000 * MS) /* a head with less time until its deadline commits alone */
+#define NUMBERED_MAX    (MUTANT(batch_outgrows_feed_numbers) ? TXN_BATCH_MEMBERS_MAX : 255u)
+#define LOOKAHEADS_MAX  8u
+#define SKIPPED_DIVISOR 10  /* the next batch is halved if over 1/10 of the members are skipped */
+#define MISSES_MAX      16u /* round trips of one member for locks and rows */
+#define RUN_TIME_MAX    (1000 * MS) /* no member starts in an older batch */
+#define HEAD_TIME_MIN   (2000 * MS) /* a head with less time until its deadline commits alone */
 /* The batch is dissolved if one round of requests takes longer. Unrelated requests have a short
  * limit (P3), with some time for reading each key from a disk. */
 #define WAIT_MAX           (1000 * MS)
@@ -237,7 +237,8 @@ static bool is_eligible(const struct transaction *t, enum txn_batch_role role)
     return t->batching.role >= role && !t->r->abandoned && t->r->frontend.purpose == PURPOSE_NONE;
 }
 
-bool txn_batch_may_lead(struct transaction *t)
+/* Returns true if `t` may have members, as far as is known before it has run. */
+static bool may_lead(struct transaction *t)
 {
     if (!is_eligible(t, TXN_BATCH_HEAD_ONLY) || t->eval.long_running || t->stall.locks_first)
         return false;
@@ -300,12 +301,30 @@ static void join(struct transaction *t, struct transaction *m)
     transaction_set_stage(m, TXN_STAGE_MEMBER);
 }
 
-bool txn_batch_add_unrelated(struct transaction *t, struct transaction *member)
+bool txn_batch_enter_pool(struct transaction *t)
 {
-    if (!may_join(t, member, TXN_BATCH_ANY)) return false;
-    join(t, member);
-    t->batching.batch->unrelated++;
+    if (t->stage == TXN_STAGE_POOLED) return true;
+    struct txn_pool *pool = txn_pool_for(t);
+    if (!pool || !may_lead(t) || !t->items) return false;
+    txn_pool_enter(pool, t);
     return true;
+}
+
+static void start_from_pool(struct transaction *head, struct txn_pool *pool)
+{
+    uint32_t taken = 0, visits = TXN_BATCH_MEMBERS_MAX;
+    LIST_FOR_EACH_SAFE (struct transaction, m, &pool->waiting, batching.pool_link) {
+        if (taken == pool->unrelated_max || !visits--) break;
+        if (!may_join(head, m, TXN_BATCH_ANY)) continue;
+        join(head, m);
+        head->batching.batch->unrelated = ++taken;
+    }
+    transaction_begin(head);
+}
+
+uint64_t txn_batch_run_pools(struct node *n)
+{
+    return txn_pools_run(n, start_from_pool);
 }
 
 /* Returns false if the batch is full, so that no further request needs to be offered. */
@@ -363,7 +382,7 @@ static void start_waiting(struct transaction *t)
 
 bool txn_batch_lock(struct transaction *t)
 {
-    if (t->batching.batch || txn_batch_may_lead(t)) gather_related(t);
+    if (t->batching.batch || may_lead(t)) gather_related(t);
     struct txn_batch *b = t->batching.batch;
     if (!b) return false;
     uint32_t head_items = t->items;

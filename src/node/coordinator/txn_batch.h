@@ -64,11 +64,9 @@ bool txn_batch_extend(struct transaction *t, struct view *v);
 bool txn_batch_is_running(const struct transaction *t);
 /* Runs the remaining members of a running batch, after locks, rows or a time slice have arrived. */
 void txn_batch_continue(struct transaction *t);
-/* Returns true if `t` may have members, as far as is known before it has run. */
-bool txn_batch_may_lead(struct transaction *t);
-/* Makes the unrelated request of `member` part of the batch of `t`. Neither may have begun. The
- * member leaves its pool. Returns false, changing nothing, if it does not fit. */
-bool txn_batch_add_unrelated(struct transaction *t, struct transaction *member);
+/* Call when `t` may begin. Returns true if it now waits in a pool instead, at least until the end
+ * of this loop iteration. */
+bool txn_batch_enter_pool(struct transaction *t);
 /* Call after transaction_plan. Adds the requests that wait for the keys of a member or are
  * pipelined behind one. Returns false if `t` has no members then. Otherwise requests the locks of
  * all of them, and returns true. */
@@ -104,9 +102,13 @@ void txn_batch_detach(struct transaction *t);
 void txn_batch_tick(struct transaction *t);
 
 /* ---- txn_pool.c ---- */
-/* Call when `t` may begin. Returns true if it now waits in a pool instead, at least until the end
- * of this loop iteration. */
-bool txn_pool_enter(struct transaction *t);
+/* Returns the pool in which `t` should wait if it can share a batch, or NULL. */
+struct txn_pool *txn_pool_for(const struct transaction *t);
+void txn_pool_enter(struct txn_pool *pool, struct transaction *t);
+/* Begins `head`, with at most pool->unrelated_max of the requests that still wait in the pool. */
+typedef void txn_pool_start_fn(struct transaction *head, struct txn_pool *pool);
+/* Calls `start` for each batch that is due. Returns the time in ns of the next, or UINT64_MAX. */
+uint64_t txn_pools_run(struct node *n, txn_pool_start_fn *start);
 /* Removes `t` from its pool, or lets the next batch start if the pool has started `t`. */
 void txn_pool_leave(struct transaction *t);
 /* Reports how many members of the batch of `t` were unrelated, and whether many were skipped. */

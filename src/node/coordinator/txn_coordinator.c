@@ -853,7 +853,7 @@ static void begin_if_admitted(struct transaction *t)
     if (admission == TXN_ADMIT_WAIT) return;
     if (admission != TXN_ADMIT_START)
         reject_queued(t, admission);
-    else if (t->r->abandoned || !txn_pool_enter(t))
+    else if (t->r->abandoned || !txn_batch_enter_pool(t))
         transaction_begin(t);
 }
 

@@ -17,6 +17,7 @@
 #include "base/mutant.h"
 #include "node/coordinator/coordinator.h"
 #include "node/coordinator/txn_batch.h"
+#include "node/coordinator/txn_growth.h"
 #include "node/coordinator/txn_queue.h"
 #include "node/coordinator/txn_stage.h"
 #include "redis/internal/participant.h"
@@ -189,13 +190,6 @@ struct txn_publishing {
     struct list link;    /* in node->coordinator.publishing while the receipt is outstanding */
     uint32_t last_voter; /* the participant whose vote waits for the receipt */
     bool overtaken;      /* recovery has committed the transaction and released some of its locks */
-};
-
-/* The data that a transaction is expected to add (txn_growth.c). */
-struct txn_growth {
-    uint64_t dbs; /* the databases that have yet to admit it */
-    size_t bytes;
-    bool measured; /* the numbers come from a run, and not from the arguments */
 };
 
 /* One attempt at a cross-group transaction. A retry is a new object with a new id. */
@@ -430,15 +424,6 @@ void transaction_offload_free(struct transaction *t);
 struct transaction *transaction_new(struct node *n, enum txn_kind kind, struct request *r);
 /* Starts an attempt that has been admitted: plans its keys and requests their locks. */
 void transaction_begin(struct transaction *t);
-/* Returns false if back-pressure delays the transaction before it takes locks, joins a batch or
- * runs COMMIT. It then tries again at txn_growth_retry_at. */
-bool txn_growth_admit(struct transaction *t);
-uint64_t txn_growth_retry_at(struct transaction *t);
-/* Call after a complete run, whose writes are the effects of `v` from an offset on. Returns false
- * if the run must be discarded, because the transaction must wait for txn_growth_admit again. */
-bool txn_growth_admit_run(struct transaction *t, const struct view *v, size_t effects_from);
-/* Makes the COMMIT of an interactive transaction subject to txn_growth_admit. */
-void txn_growth_note_commit(struct transaction *t);
 /* Frees the transaction if it has ended and no request to a group is still in flight. */
 void transaction_free_if_over(struct transaction *t);
 /* Passes an event (enum txn_event_type) about the participating group with index `part` to the

@@ -1,15 +1,4 @@
-/* Applies the back-pressure of databases (struct db_limits) to transactions.
- *
- * A leader never delays the steps of a transaction, because its locks may be what prevents relief.
- * The coordinator therefore asks for admission, at up to two points:
- *
- * 1. Before a request takes locks, for the size of its arguments in the client's database.
- * 2. After it has run, if it adds much more than that, or adds to another database. A request that
- *    is refused then starts again, and waits without locks. An interactive transaction cannot start
- *    again, so its COMMIT waits with the locks. That wait is short, because those locks may keep
- *    eviction from making room for any writer.
- *
- * A transaction waits for at most half of its time, so back-pressure alone never fails it. */
+/* Admits transactions that add data to a database (txn_growth.h). */
 #include "node/coordinator/txn_coordinator.h"
 #include "node/core/feature.h"
 #include "shard/effects.h"

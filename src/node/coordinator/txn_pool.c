@@ -41,19 +41,21 @@ static bool pipeline_writes(const struct transaction *t)
 }
 
 /* A request whose keys are contended would be skipped. P5: a retry goes first with its age. */
-bool txn_pool_enter(struct transaction *t)
+struct txn_pool *txn_pool_for(const struct transaction *t)
 {
     struct txn_pools *pools = &t->node->coordinator.pools;
-    if (t->stage == TXN_STAGE_POOLED) return true;
     bool goes_first = t->tries ? !MUTANT(retry_returns_to_pool) : txn_queue_has_waited(t);
-    if (t->batching.role != TXN_BATCH_ANY || goes_first) return false;
-    bool writes = pipeline_writes(t);
-    if ((writes && !loop_is_busy(t->node)) || !txn_batch_may_lead(t) || !t->items) return false;
-    t->batching.pool = writes ? &pools->writes : &pools->reads;
-    t->batching.pool->count++;
-    list_push(&t->batching.pool->waiting, &t->batching.pool_link);
+    if (t->batching.role != TXN_BATCH_ANY || goes_first) return NULL;
+    if (!pipeline_writes(t)) return &pools->reads;
+    return loop_is_busy(t->node) ? &pools->writes : NULL;
+}
+
+void txn_pool_enter(struct txn_pool *pool, struct transaction *t)
+{
+    t->batching.pool = pool;
+    pool->count++;
+    list_push(&pool->waiting, &t->batching.pool_link);
     transaction_set_stage(t, TXN_STAGE_POOLED);
-    return true;
 }
 
 static void stop_waiting(struct transaction *t)
@@ -87,30 +89,27 @@ void txn_pool_note_batch(const struct transaction *t, uint32_t unrelated, bool h
         pool->unrelated_max += 1 + pool->unrelated_max / 8;
 }
 
-/* Begins the oldest request, with as many of the others as fit. */
-static void start_batch(struct txn_pool *pool, struct txn_pool_batch *slot, uint64_t recent_ns)
+static void start_batch(struct txn_pool *pool, struct txn_pool_batch *slot, uint64_t recent_until,
+                        txn_pool_start_fn *start)
 {
     struct transaction *head = waiter_at(pool->waiting.next);
-    uint32_t taken = 0, visits = TXN_BATCH_MEMBERS_MAX;
     stop_waiting(head);
-    LIST_FOR_EACH_SAFE (struct transaction, member, &pool->waiting, batching.pool_link) {
-        if (taken == pool->unrelated_max || !visits--) break;
-        taken += txn_batch_add_unrelated(head, member);
-    }
-    *slot = (struct txn_pool_batch){head, head->node->now + recent_ns};
-    transaction_begin(head);
+    *slot = (struct txn_pool_batch){head, recent_until};
+    start(head, pool);
 }
 
 /* A batch that is full need not wait. Those of several databases begin together, so that no tenant
  * waits for the commits of all others. */
-static uint64_t pool_run(struct node *n, struct txn_pool *pool, uint32_t slots, uint64_t recent_ns)
+static uint64_t pool_run(struct node *n, struct txn_pool *pool, uint32_t slots, uint64_t recent_ns,
+                         txn_pool_start_fn *start)
 {
     struct txn_pool_batch *oldest = pool->started;
     if (!pool->count) return UINT64_MAX;
     for (uint32_t i = 1; i < slots; i++)
         if (pool->started[i].recent_until < oldest->recent_until) oldest = &pool->started[i];
     bool is_due = n->now >= oldest->recent_until;
-    while (pool->count > (is_due ? 0 : pool->unrelated_max)) start_batch(pool, oldest, recent_ns);
+    while (pool->count > (is_due ? 0 : pool->unrelated_max))
+        start_batch(pool, oldest, n->now + recent_ns, start);
     return pool->count ? oldest->recent_until : UINT64_MAX;
 }
 
@@ -122,10 +121,11 @@ void txn_pools_init(struct node *n)
     p->reads.unrelated_max = p->writes.unrelated_max = TXN_BATCH_MEMBERS_MAX;
 }
 
-uint64_t txn_pools_run(struct node *n)
+uint64_t txn_pools_run(struct node *n, txn_pool_start_fn *start)
 {
     struct txn_pools *p = &n->coordinator.pools;
-    uint64_t reads_at = pool_run(n, &p->reads, TXN_POOL_BATCHES, READS_RECENT);
-    uint64_t writes_at = pool_run(n, &p->writes, 1, WRITES_RECENT + node_cluster_allowance(n));
+    uint64_t reads_at = pool_run(n, &p->reads, TXN_POOL_BATCHES, READS_RECENT, start);
+    uint64_t writes_at =
+        pool_run(n, &p->writes, 1, WRITES_RECENT + node_cluster_allowance(n), start);
     return reads_at < writes_at ? reads_at : writes_at;
 }

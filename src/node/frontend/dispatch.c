@@ -2,7 +2,6 @@
  * It is then queued for EXEC, handled by the node itself (server_commands.c), or sent to its groups
  * (execute.c). */
 #include "node/frontend/multi_tail.h"
-#include "node/frontend/pipeline_order.h"
 #include "node/frontend/server_commands.h"
 #include "base/array.h"
 #include "base/assert.h"
@@ -113,6 +112,25 @@ static __attribute__((noinline)) bool is_fresh(struct client *c, const struct co
     return false;
 }
 
+/* For a command behind a failed write (pipeline_order.h). Returns true if it has written an error.
+ */
+static bool reject_if_halted(struct client *c, const struct command *cmd, const struct cmd_args *a,
+                             struct reply *out)
+{
+    struct cmd_args rest;
+    const struct command *inner = command_unwrap(cmd, a, &rest);
+    bool ends_multi = inner->kind == CMD_IS_EXEC && multi_count(c) >= 0;
+    bool commits = c->session && !strcmp(inner->name, "commit");
+    bool is_data = !(inner->flags & CMD_LOCAL) || inner->kind == CMD_IS_TRACE;
+    if (c->exec_tail || !(is_data || ends_multi || commits)) return false;
+    if (ends_multi) {
+        SCOPED_BUF ok = {0};
+        multi_discard(c, &(struct reply){&ok, c->version});
+    }
+    reply_error(out, ERR_HALTED);
+    return true;
+}
+
 static bool is_admitted(struct client *c, const struct command *cmd, const struct cmd_args *a,
                         struct reply *out)
 {
@@ -122,7 +140,7 @@ static bool is_admitted(struct client *c, const struct command *cmd, const struc
     /* The client may have sent SELECT before the node had joined and knew the cluster version. */
     if (c->db && !client_may_select(c, c->db, out)) return false;
     if (c->readonly && !is_fresh(c, cmd, out)) return false;
-    if (c->halted && pipeline_order_rejects(c, cmd, a, out)) return false;
+    if (c->halted && reject_if_halted(c, cmd, a, out)) return false;
     /* The reads of a client that has timed out still run, and must use the right database. */
     if (c->requests.abandoned && !(cmd->flags & CMD_READONLY) &&
         (cmd->kind != CMD_IS_SELECT || MUTANT(timed_out_client_loses_select))) {

@@ -75,20 +75,3 @@ void pipeline_order_note_reply(struct client *c, struct bytes reply)
     if (status == REPLY_STATUS_UNKNOWN || (dropped && cmd && cmd->flags & CMD_WRITE && !c->session))
         halt(c);
 }
-
-bool pipeline_order_rejects(struct client *c, const struct command *cmd, const struct cmd_args *a,
-                            struct reply *out)
-{
-    struct cmd_args rest;
-    const struct command *inner = command_unwrap(cmd, a, &rest);
-    bool ends_multi = inner->kind == CMD_IS_EXEC && multi_count(c) >= 0;
-    bool commits = c->session && !strcmp(inner->name, "commit");
-    bool is_data = !(inner->flags & CMD_LOCAL) || inner->kind == CMD_IS_TRACE;
-    if (c->exec_tail || !(is_data || ends_multi || commits)) return false;
-    if (ends_multi) {
-        SCOPED_BUF ok = {0};
-        multi_discard(c, &(struct reply){&ok, c->version});
-    }
-    reply_error(out, ERR_HALTED);
-    return true;
-}

@@ -23,9 +23,5 @@ bool pipeline_order_promotes(const struct client *c, const struct command *cmd,
 /* With ordered-pipelines, call before the first entry leaves the reply queue. `reply` is its
  * encoded reply. */
 void pipeline_order_note_reply(struct client *c, struct bytes reply);
-/* Call for each admitted command while c->halted is set. Returns true if it has written an error.
- */
-bool pipeline_order_rejects(struct client *c, const struct command *cmd, const struct cmd_args *a,
-                            struct reply *out);
 
 #endif
