@@ -176,7 +176,7 @@ int admin_wait_until_drained(struct client **c, const char *at, int64_t node)
         struct cluster_status o;
         if (!admin_fetch_status(c, at, &o)) return EXIT_FAILED;
         const struct status_node *n = status_find_node(&o, node);
-        size_t remaining = status_replica_count(&o, node);
+        size_t remaining = status_host_replica_count(&o, node);
         bool draining = n && strcmp(n->state, "draining") == 0;
         bool early = clock_ms() < e.began_ms + GOSSIP_MS;
         char state[16] = "removed";
@@ -208,7 +208,8 @@ int admin_remove_node(struct client **c, const char *at, int64_t node)
     for (;;) {
         struct cluster_status o;
         if (!admin_fetch_status(c, at, &o)) return EXIT_FAILED;
-        size_t remaining = status_replica_count(&o, node);
+        size_t remaining = status_is_failed_lane(&o, node) ? status_replica_count(&o, node)
+                                                           : status_host_replica_count(&o, node);
         bool unreachable = is_newly_unreachable(&o, node, e.began_ms);
         status_free(&o);
         const struct client_reply *r = client_call(*c, "SYNOD NODE REMOVE %lld", (long long)node);

@@ -137,6 +137,7 @@ static bool open_state(struct node *n, char *error, size_t error_size)
                                   .quota_bytes = wal_quota(n),
                                   .index_bytes_max = n->config.budget_bytes / WAL_INDEX_DIVISOR,
                                   .spare_segments = 1,
+                                  .disk_sharers = n->config.lanes.count,
                                   .counter_start = n->config.age.counters,
                                   .keyring = n->config.keyring,
                                   .synced = on_wal_synced,
@@ -190,7 +191,9 @@ static const struct router_hooks router_hooks = {.intercept_reply = frontend_on_
                                                  .long_script = txn_from_leader,
                                                  .snapshot_attempt = db_snapshot_attempt_begin,
                                                  .abandoned = blocked_is_abandoned};
-static const struct cluster_hooks cluster_hooks = {.pubsub_frame = pubsub_on_frame,
+static void on_joined(struct node *n);
+static const struct cluster_hooks cluster_hooks = {.joined = on_joined,
+                                                   .pubsub_frame = pubsub_on_frame,
                                                    .clients_frame = client_frame_receive,
                                                    .peer_lost = pubsub_peer_lost,
                                                    .fill_report = status_report,
@@ -204,6 +207,37 @@ static bool listen_on(struct node *n, const char *address, const struct io_handl
     snprintf(error, error_size, "cannot listen on %s: %s; is another process using it?", address,
              strerror(-result));
     return false;
+}
+
+static bool listen_for_clients(struct node *n, char *error, size_t error_size)
+{
+    const struct node_bind *bind = &n->config.bind;
+    const char *client = bind->client ? bind->client : n->advertised.client;
+    if (!listen_on(n, client, &client_handler, &n->listeners.client, error, error_size) ||
+        !listen_on(n, bind->tls, &client_handler, &n->listeners.tls, error, error_size))
+        return false;
+    for (size_t i = 0; i < NODE_MORE_LISTENERS_MAX; i++)
+        if (!listen_on(n, bind->more[i], &client_handler, &n->listeners.more[i], error,
+                       error_size) ||
+            !listen_on(n, bind->sentinel[i], &sentinel_port_handler, &n->listeners.sentinel[i],
+                       error, error_size))
+            return false;
+    return true;
+}
+
+/* A lane takes none of its host's clients before it has joined, or if it is about to leave. */
+static bool wants_shared_ports(const struct node *n, bool is_member)
+{
+    const struct ring_lane *lane = &n->config.lanes.self;
+    return !lane->shared_port || !lane->index || (is_member && !lane->surplus);
+}
+
+static void on_joined(struct node *n)
+{
+    char error[512];
+    if (!n->listeners.client && !n->frontend.shutdown.stopping && wants_shared_ports(n, true) &&
+        !listen_for_clients(n, error, sizeof error))
+        node_fatal(n, "%s", error);
 }
 
 static struct node *node_alloc(struct io *io, const struct node_config *config)
@@ -312,18 +346,14 @@ struct node *node_new(struct io *io, const struct node_config *config, char *err
         n->identity.node && n->cluster.map.known; /* otherwise fetch it from any known node */
     if (!has_map && !join_start(n, error, error_size)) goto fail;
     const char *peer = config->bind.peer ? config->bind.peer : n->advertised.peer;
-    const char *client = config->bind.client ? config->bind.client : n->advertised.client;
-    if (!listen_on(n, peer, &peer_in_handler, &n->listeners.peer, error, error_size)) goto fail;
-    if (!listen_on(n, client, &client_handler, &n->listeners.client, error, error_size)) goto fail;
-    if (!listen_on(n, config->bind.tls, &client_handler, &n->listeners.tls, error, error_size) ||
+    if (!listen_on(n, peer, &peer_in_handler, &n->listeners.peer, error, error_size) ||
         !listen_on(n, config->bind.http, &http_handler, &n->listeners.http, error, error_size))
         goto fail;
-    for (size_t i = 0; i < NODE_MORE_LISTENERS_MAX; i++)
-        if (!listen_on(n, config->bind.more[i], &client_handler, &n->listeners.more[i], error,
-                       error_size) ||
-            !listen_on(n, config->bind.sentinel[i], &sentinel_port_handler,
-                       &n->listeners.sentinel[i], error, error_size))
+    for (size_t i = 0; i < COUNT_OF(config->bind.lane); i++)
+        if (!listen_on(n, config->bind.lane[i], &lane_port_handler, &n->listeners.lane[i], error,
+                       error_size))
             goto fail;
+    if (wants_shared_ports(n, has_map) && !listen_for_clients(n, error, error_size)) goto fail;
     if (has_map) node_on_id_assigned(n);
     if (has_map && n->identity.bootstrapped && !n->identity.rolled_back)
         node_start_participating(n);
@@ -429,6 +459,12 @@ void node_free(struct node *n)
     event_log_free(n);
     node_table_free(n);
     mem_free(n);
+}
+
+bool node_lane_is_registered(const struct node *n)
+{
+    return n->config.lanes.self.host &&
+           node_row(n, n->identity.node)->lane.host == n->config.lanes.self.host;
 }
 
 bool node_wants_stop(const struct node *n)

@@ -16,6 +16,7 @@
 #include "base/node_id.h"
 #include "base/trace.h"
 #include "paxos/paxos.h"
+#include "ring/ring.h"
 #include "store/engine.h"
 
 #define NODE_INITIAL_NODES_MAX 16 /* most nodes that can bootstrap a cluster */
@@ -124,6 +125,9 @@ struct node_callbacks {
      * program may restart it at once, after moving aside a data directory that has lost writes. If
      * this is NULL, the fatal error callback is called instead. */
     void (*restart)(void *ctx, const char *reason);
+    /* Called when the cluster has removed the node, which therefore holds no needed data. Must
+     * terminate the node. If this is NULL, the fatal error callback is called instead. */
+    void (*removed)(void *ctx, const char *reason);
     /* Hook for the simulator's correctness checks: this node has applied a committed log entry
      * (`valid` is true), or skipped it because it was computed from outdated state. May be NULL. */
     void (*on_applied)(void *ctx, uint32_t group, const struct paxos_entry *entry, bool valid,
@@ -164,6 +168,15 @@ struct node_bind {
     const char *tls, *http;                    /* for TLS clients and for HTTP; NULL: disabled */
     const char *more[NODE_MORE_LISTENERS_MAX]; /* further client addresses; NULL: unused */
     const char *sentinel[NODE_MORE_LISTENERS_MAX]; /* those of the Sentinel ports; NULL: unused */
+    /* The addresses of this lane alone, for `client` and for `tls`; NULL: unused. */
+    const char *lane[2];
+};
+
+/* Describes a node that is one of several on its host. All zeros: the node is a host by itself. */
+struct node_lanes {
+    struct ring_lane self;
+    uint8_t count;                    /* the lanes that the host should have */
+    const char *peer[RING_LANES_MAX]; /* by index: a local peer address; NULL: the advertised one */
 };
 
 /* With seeds, a node decides by itself whether to bootstrap, join or rejoin (cluster/seeds.c). */
@@ -182,6 +195,7 @@ struct node_config {
     uint16_t sentinel_port[2]; /* advertised, without and with TLS; 0: none */
     const char *http;          /* advertised HTTP address, for display only; may be NULL */
     const char *zone;          /* failure domain; may be NULL */
+    struct node_lanes lanes;
     /* Comma-separated node-to-node addresses of the nodes that form a new cluster, identical on
      * each of them. NULL: use the cluster recorded in the data directory, or create a single-node
      * cluster. */
@@ -362,6 +376,9 @@ void node_resign(struct node *n);
  * other nodes, and replies to commands already read. Call it in every event loop iteration until it
  * returns true, which takes at most a few seconds. */
 bool node_stop(struct node *n);
+
+/* Returns true once the cluster map has this node's host, so that its other lanes can join. */
+bool node_lane_is_registered(const struct node *n);
 
 /* Returns true if a client sent SHUTDOWN or the node needs a restart. */
 bool node_wants_stop(const struct node *n);

@@ -9,7 +9,7 @@
 #define ROW_VERSION 2
 
 /* Flags of a node's row. */
-enum { NODE_DRAINED = 1, NODE_WITNESS = 2 };
+enum { NODE_DRAINED = 1, NODE_WITNESS = 2, NODE_LANE = 4 };
 /* Flags of the settings row. Each announces an optional record. */
 enum { SETTINGS_ZONES = 1, SETTINGS_CODE = 2 };
 
@@ -136,11 +136,30 @@ static void settings_put(const struct ring_settings *s, struct buf *out)
     if (s->custody.revision) ring_custody_encode(&s->custody, out);
 }
 
+void ring_lane_encode(const struct ring_lane *l, struct buf *out)
+{
+    buf_u64(out, l->host);
+    buf_u8(out, l->index);
+    buf_u8(out, l->surplus);
+    buf_u16(out, l->shared_port);
+}
+
+void ring_lane_decode(struct reader *r, struct ring_lane *l)
+{
+    l->host = reader_u64(r);
+    l->index = reader_u8(r);
+    uint8_t surplus = reader_u8(r);
+    l->surplus = surplus;
+    l->shared_port = reader_u16(r);
+    r->bad |= !l->host || l->index >= RING_LANES_MAX || surplus > (l->index > 0);
+}
+
 static void node_put(const struct ring_node *n, struct buf *out)
 {
     buf_varint(out, n->id);
     buf_u8(out, n->state);
-    buf_u8(out, (uint8_t)((n->drained ? NODE_DRAINED : 0) | (n->witness ? NODE_WITNESS : 0)));
+    buf_u8(out, (uint8_t)((n->drained ? NODE_DRAINED : 0) | (n->witness ? NODE_WITNESS : 0) |
+                          (n->lane.host ? NODE_LANE : 0)));
     buf_varint(out, n->capacity);
     buf_u64(out, n->disk);
     buf_varint(out, n->epoch);
@@ -149,6 +168,7 @@ static void node_put(const struct ring_node *n, struct buf *out)
     buf_blob(out, bytes_str(n->client));
     buf_blob(out, bytes_str(n->http));
     buf_blob(out, bytes_str(n->zone));
+    if (n->lane.host) ring_lane_encode(&n->lane, out);
 }
 
 static void group_put(const struct ring_group *g, struct buf *out)
@@ -273,7 +293,10 @@ static void node_get(struct reader *r, struct ring_node *n)
     text_get(r, n->client, sizeof n->client);
     text_get(r, n->http, sizeof n->http);
     text_get(r, n->zone, sizeof n->zone);
-    if (n->id == 0 || n->state > RING_NODE_REMOVED || flags > (NODE_DRAINED | NODE_WITNESS))
+    n->lane = (struct ring_lane){0};
+    if (flags & NODE_LANE) ring_lane_decode(r, &n->lane);
+    if (n->id == 0 || n->state > RING_NODE_REMOVED ||
+        flags > (NODE_DRAINED | NODE_WITNESS | NODE_LANE))
         r->bad = true;
 }
 

@@ -80,12 +80,25 @@ uint32_t layout_data_nodes(const struct layout_input *in, uint8_t state)
     return count;
 }
 
+/* Returns the number of replicas that a group can have, which is at most one on each host. */
+static uint32_t possible_replicas(const struct layout_input *in)
+{
+    struct node_set hosts = {0};
+    for (uint16_t i = 1; i <= NODE_POSITIONS; i++) {
+        const struct layout_node *n = &in->node[i];
+        if (n->state != RING_NODE_FREE && n->state < RING_NODE_DEAD && !n->witness)
+            node_set_add(&hosts, n->host && !MUTANT(layout_counts_lanes) ? n->host : i);
+    }
+    uint32_t count = (uint32_t)node_set_count(hosts);
+    return count && count < in->settings->replicas ? count : in->settings->replicas;
+}
+
 /* Half of an average node's data. If every node holds every group, there is nothing to balance. */
 uint64_t layout_split_bytes(const struct layout_input *in)
 {
     uint64_t most = layout_limits(&in->settings->layout).split_bytes, sum = 0;
     uint32_t nodes = layout_data_nodes(in, RING_NODE_SERVING);
-    if (nodes <= in->settings->replicas || MUTANT(layout_keeps_heavy_group)) return most;
+    if (nodes <= possible_replicas(in) || MUTANT(layout_keeps_heavy_group)) return most;
     for (int i = 1; i <= NODE_POSITIONS; i++) {
         if (!is_serving(&in->node[i])) continue;
         if (!in->node[i].reported) return most;
@@ -98,7 +111,7 @@ uint64_t layout_split_bytes(const struct layout_input *in)
 bool layout_should_warn(const struct layout_input *in)
 {
     return in->settings->layout.automatic &&
-           layout_data_nodes(in, RING_NODE_SERVING) > in->settings->replicas &&
+           layout_data_nodes(in, RING_NODE_SERVING) > possible_replicas(in) &&
            layout_spread_percent(in) > MERGE_SPREAD_MIN;
 }
 
@@ -111,6 +124,7 @@ struct decider {
     struct layout_limits limits;
     uint32_t groups, serving, ids_left; /* data groups, serving data nodes, unused group ids */
     uint32_t expected;                  /* data nodes that serve, or probably will soon */
+    uint32_t replicas;                  /* the result of possible_replicas */
     int spread_percent;
     bool any_resizing, any_moving, all_led, all_healthy;
 };
@@ -124,6 +138,7 @@ static void survey(struct decider *d)
     d->serving = layout_data_nodes(in, RING_NODE_SERVING);
     d->expected = d->serving + layout_data_nodes(in, RING_NODE_DOWN) +
                   layout_data_nodes(in, RING_NODE_JOINING);
+    d->replicas = possible_replicas(in);
     d->ids_left = RING_GROUPS_MAX - in->group_count;
     d->spread_percent = layout_spread_percent(in);
     d->all_led = d->all_healthy = true;
@@ -190,8 +205,7 @@ static bool load_calls_for_split(const struct decider *d, uint16_t position)
 
 static bool commands_call_for_merge(const struct decider *d)
 {
-    const struct ring_settings *s = d->in->settings;
-    return d->groups > 1 && d->expected <= s->replicas && d->spread_percent > MERGE_SPREAD_MIN;
+    return d->groups > 1 && d->expected <= d->replicas && d->spread_percent > MERGE_SPREAD_MIN;
 }
 
 /* Only multi-slot commands reduce a cluster to one group, because its load may need more. */
@@ -237,7 +251,7 @@ static bool may_turn(const struct decider *d, bool to_merge)
 static bool split_for_nodes(struct decider *d)
 {
     uint32_t planned = d->layout->goal ? d->layout->goal : d->groups;
-    uint32_t needed = layout_groups_for_nodes(d->serving, d->in->settings->replicas);
+    uint32_t needed = layout_groups_for_nodes(d->serving, d->replicas);
     if (planned >= needed) return false;
     if (d->layout->goal && MUTANT(layout_merge_ignores_join)) return false;
     d->out->goal = d->groups > needed ? d->groups : needed;
@@ -316,7 +330,7 @@ static uint64_t data_bytes(const struct decider *d)
         const struct layout_node *n = &d->in->node[i];
         if (!is_serving(n)) continue;
         if (!n->reported) return UINT64_MAX;
-        sum += n->report.bytes / d->in->settings->replicas;
+        sum += n->report.bytes / d->replicas;
         if (n->report.bytes > most) most = n->report.bytes;
     }
     return sum > most ? sum : most;

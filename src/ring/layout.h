@@ -18,8 +18,9 @@
 #define LAYOUT_GROUPS 16 /* the number of groups with which a cluster starts to shard */
 
 /* Returns the number of groups that this many data nodes need: one if every node can hold every
- * group, 16 for up to seven nodes, and otherwise the power of two that is closest to four per node.
- * A power of two gives groups of equal width, and changes only when the cluster has doubled. */
+ * group (`replicas` is at most the number of hosts), 16 for up to seven nodes, and otherwise the
+ * power of two that is closest to four per node. A power of two gives groups of equal width, and
+ * changes only when the cluster has doubled. */
 uint32_t layout_groups_for_nodes(uint32_t data_nodes, uint32_t replicas);
 
 /* The thresholds from the cluster's settings, with defaults for those that are not set. */
@@ -84,6 +85,7 @@ struct layout_node {
     bool witness;
     bool reported; /* `report` is recent */
     struct layout_report report;
+    uint16_t host; /* a position that is the same for all lanes of a host; 0: a host by itself */
 };
 
 struct layout_group {

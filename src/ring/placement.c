@@ -48,7 +48,8 @@ size_t placement_scratch_size(size_t nodes, size_t groups)
 {
     size_t replicas = groups * PLACEMENT_REPLICAS_MAX, most = nodes > groups ? nodes : groups;
     return shares_size(nodes) + aligned_size(nodes + 1, sizeof(struct shares_zone)) +
-           4 * aligned_size(nodes, sizeof(uint16_t)) +
+           5 * aligned_size(nodes, sizeof(uint16_t)) +
+           aligned_size(nodes, sizeof(struct plan_host)) +
            aligned_size(groups, sizeof(struct plan_group)) +
            aligned_size(replicas, sizeof(uint16_t)) + aligned_size(nodes, sizeof(uint32_t)) +
            2 * aligned_size(replicas, sizeof(uint32_t)) + aligned_size(most, sizeof(uint64_t)) +
@@ -64,6 +65,8 @@ static void lay_out(struct plan *pl, void *scratch)
     pl->zone = carve(&at, nodes + 1, sizeof *pl->zone);
     pl->zone_of = carve(&at, nodes, sizeof *pl->zone_of);
     pl->zone_active = carve(&at, nodes, sizeof *pl->zone_active);
+    pl->host = carve(&at, nodes, sizeof *pl->host);
+    pl->host_of = carve(&at, nodes, sizeof *pl->host_of);
     pl->node_of = carve(&at, nodes, sizeof *pl->node_of);
     pl->place_of = carve(&at, nodes, sizeof *pl->place_of);
     pl->group = carve(&at, groups, sizeof *pl->group);
@@ -154,6 +157,31 @@ static unsigned replicas_in_zone(const struct plan *pl, uint32_t g, uint16_t zon
     return count;
 }
 
+static const struct plan_host *host_at(const struct plan *pl, uint16_t place)
+{
+    return &pl->host[pl->host_of[place]];
+}
+
+/* Returns the index of the group's planned replica on the host of `place`, or the group's replica
+ * count if there is none. */
+static uint32_t replica_on_host(const struct plan *pl, uint32_t g, uint16_t place)
+{
+    uint32_t i = 0;
+    while (i < pl->group[g].count &&
+           pl->host_of[pl->replica_place[plan_replica_of(g, i)]] != pl->host_of[place])
+        i++;
+    return i;
+}
+
+int plan_lanes_apart(const struct plan *pl, uint32_t g, uint16_t place, uint32_t leaving)
+{
+    int apart = 0;
+    for (uint32_t i = 0; i < pl->group[g].count && !MUTANT(placement_mixes_lanes); i++)
+        apart += i != leaving && node_at(pl, pl->replica_place[plan_replica_of(g, i)])->lane !=
+                                     node_at(pl, place)->lane;
+    return apart;
+}
+
 static bool lacks_home(const struct plan *pl, uint32_t g)
 {
     return pl->home != SHARES_NONE && !replicas_in_zone(pl, g, pl->home);
@@ -172,7 +200,7 @@ bool plan_may_place(const struct plan *pl, uint32_t g, uint16_t place, uint32_t 
     if (pl->zone_of[place] != pl->home && is_last_at_home(pl, g, leaving)) return false;
     for (uint32_t i = 0; i < pl->group[g].count; i++) {
         uint16_t at = pl->replica_place[plan_replica_of(g, i)];
-        if (at == place) return false;
+        if (at == place || (i != leaving && pl->host_of[at] == pl->host_of[place])) return false;
         in_zone += i != leaving && pl->zone_of[at] == pl->zone_of[place];
     }
     return in_zone < pl->group[g].spread;
@@ -207,19 +235,37 @@ void plan_unlink(struct plan *pl, uint32_t replica)
 
 /* ---- nodes and zones ---- */
 
-/* Assigns places by sorting the nodes by zone and then by id. */
+/* Adds the next place to its host. */
+static void index_host(struct plan *pl, uint16_t place)
+{
+    const struct placement_node *node = node_at(pl, place);
+    bool joins = place && node->host && node->host == node_at(pl, place - 1)->host &&
+                 !MUTANT(placement_ignores_hosts);
+    ASSERT(!joins || pl->zone_of[place] == pl->zone_of[place - 1]);
+    if (!joins) pl->host[pl->host_count++] = (struct plan_host){.first = place};
+    struct plan_host *host = &pl->host[pl->host_count - 1];
+    host->end = place + 1;
+    pl->host_of[place] = (uint16_t)(pl->host_count - 1);
+    if (plan_node_is_active(pl, place) && !host->capacity) {
+        pl->active_hosts++;
+        pl->active_zones += pl->zone_active[pl->zone_of[place]]++ == 0;
+    }
+    host->capacity += pl->shares.capacity[place];
+}
+
+/* Assigns places by sorting the nodes by zone, then by host and then by id. */
 static void index_nodes(struct plan *pl)
 {
     const struct placement_node *nodes = pl->in->nodes;
     size_t count = pl->in->node_count;
     for (size_t i = 0; i < count; i++) {
         ASSERT(nodes[i].id && (i == 0 || nodes[i - 1].id < nodes[i].id));
-        pl->sorted[i] = (uint64_t)nodes[i].zone << 16 | i;
+        pl->sorted[i] = (uint64_t)nodes[i].zone << 32 | (uint64_t)nodes[i].host << 16 | i;
     }
     plan_sort(pl->sorted, count);
     for (size_t p = 0; p < count; p++) {
         uint16_t i = (uint16_t)pl->sorted[p];
-        bool first = p == 0 || pl->sorted[p - 1] >> 16 != pl->sorted[p] >> 16;
+        bool first = p == 0 || pl->sorted[p - 1] >> 32 != pl->sorted[p] >> 32;
         if (first) {
             pl->zone_active[pl->zone_count] = 0;
             pl->zone[pl->zone_count++] = (struct shares_zone){.first = (uint16_t)p};
@@ -236,8 +282,8 @@ static void index_nodes(struct plan *pl)
         if (nodes[i].witness) continue;
         pl->shares.capacity[p] = nodes[i].capacity ? nodes[i].capacity : 1;
         pl->active++;
-        pl->active_zones += pl->zone_active[pl->zone_count - 1]++ == 0;
     }
+    for (size_t p = 0; p < count; p++) index_host(pl, (uint16_t)p);
 }
 
 /* While all nodes of the preferred zone are down, no zone takes its place, because a short outage
@@ -274,17 +320,21 @@ static struct spread spread_of_active(const struct plan *pl)
 }
 
 /* Returns how many replicas of the group fit with at most `most` per zone. Its voters on down nodes
- * add space of their own. If `all_down` is set, they do so even beyond the limit. */
+ * add space of their own, unless their host counts already. If `all_down` is set, they add space
+ * even beyond the limit. */
 static size_t room_for(const struct plan *pl, const struct spread *s, uint32_t g, uint8_t most,
                        bool all_down)
 {
     size_t fits = s->fits[most];
     for (uint32_t i = 0; i < pl->group[g].down; i++) {
-        uint16_t zone = pl->zone_of[pl->replica_place[plan_replica_of(g, i)]];
-        unsigned before = 0;
-        for (uint32_t j = 0; j < i; j++)
-            before += pl->zone_of[pl->replica_place[plan_replica_of(g, j)]] == zone;
-        fits += pl->zone_active[zone] + before < most || (all_down && before >= most);
+        uint16_t place = pl->replica_place[plan_replica_of(g, i)], zone = pl->zone_of[place];
+        unsigned before = 0, hosts = pl->zone_active[zone];
+        for (uint32_t j = 0; j < i; j++) {
+            uint16_t other = pl->replica_place[plan_replica_of(g, j)];
+            before += pl->zone_of[other] == zone;
+            hosts += pl->zone_of[other] == zone && !host_at(pl, other)->capacity;
+        }
+        fits += (!host_at(pl, place)->capacity && hosts < most) || (all_down && before >= most);
     }
     return fits;
 }
@@ -314,14 +364,15 @@ static void remove_replica(struct plan *pl, uint32_t g, uint32_t index)
     group->count--;
 }
 
-/* Adds the group's current voters whose nodes have this role to the plan. */
+/* Adds the group's current voters whose nodes have this role to the plan, but only one on each
+ * host (R1). */
 static void add_voters(struct plan *pl, uint32_t g, enum placement_role role)
 {
     const struct placement_group *now = &pl->in->groups[g];
     struct plan_group *group = &pl->group[g];
     for (size_t i = 0; i < now->count; i++) {
         uint16_t place = place_of_node(pl, now->node[i]);
-        if (role_of(pl, place) == role)
+        if (role_of(pl, place) == role && replica_on_host(pl, g, place) == group->count)
             pl->replica_place[plan_replica_of(g, group->count++)] = place;
     }
 }
@@ -339,13 +390,13 @@ static void keep_group(struct plan *pl, const struct spread *s, uint32_t g)
     add_voters(pl, g, PLACEMENT_DOWN);
     group->down = group->count;
     add_voters(pl, g, PLACEMENT_ACTIVE);
-    for (uint32_t i = 0; i < group->count; i++)
-        for (uint32_t j = 0; j < i; j++)
-            ASSERT(pl->replica_place[plan_replica_of(g, i)] !=
-                   pl->replica_place[plan_replica_of(g, j)]);
+    for (uint32_t i = 0; i < now->count; i++)
+        for (uint32_t j = 0; j < i; j++) ASSERT(now->node[i] != now->node[j]);
     group->lost = now->count && !group->count && !group->draining;
     if (group->lost) return;
-    size_t most = pl->active + group->down, wanted = pl->in->options.replicas;
+    size_t most = pl->active_hosts, wanted = pl->in->options.replicas;
+    for (uint32_t i = 0; i < group->down; i++)
+        most += !host_at(pl, pl->replica_place[plan_replica_of(g, i)])->capacity;
     group->desired = (uint8_t)(wanted < most ? wanted : most);
     while (group->down && group->count > group->desired) remove_replica(pl, g, 0);
     choose_spread(pl, s, g);
@@ -423,8 +474,10 @@ static void compute_shares(struct plan *pl)
                 &pl->zone[pl->zone_of[pl->replica_place[plan_replica_of(g, i)]]];
             z->limit -= z->limit < pl->group[g].weight ? z->limit : pl->group[g].weight;
         }
-    for (uint32_t p = 0; p < pl->place_count; p++)
-        pl->shares.limit[p] = plan_node_is_active(pl, (uint16_t)p) ? all : 0;
+    for (uint16_t p = 0; p < pl->place_count; p++)
+        pl->shares.limit[p] = plan_node_is_active(pl, p)
+                                  ? fraction(pl->shares.capacity[p], host_at(pl, p)->capacity, all)
+                                  : 0;
     shares_compute_targets(&pl->shares, pl->zone, pl->zone_count, total);
     if (pl->home != SHARES_NONE) reserve_home_share(pl, at_home, total);
 }
@@ -564,8 +617,8 @@ static struct ranges forbidden(const struct plan *pl, uint32_t g)
             add_range(&r, pl->zone[zone].first, pl->zone[zone].end);
     }
     for (uint32_t i = 0; i < pl->group[g].count; i++) {
-        uint16_t p = pl->replica_place[plan_replica_of(g, i)];
-        add_range(&r, p, p + 1u);
+        const struct plan_host *host = host_at(pl, pl->replica_place[plan_replica_of(g, i)]);
+        add_range(&r, host->first, host->end);
     }
     return r;
 }
@@ -596,12 +649,25 @@ static uint16_t emptiest_with_room(struct plan *pl, uint32_t g)
     return place != SHARES_NONE ? place : emptiest;
 }
 
+/* Returns the lane on the host of `place` that suits the group's other replicas best (R9). If that
+ * overloads the lane, balancing moves the new replica again, which costs nothing. */
+static uint16_t matching_lane(const struct plan *pl, uint32_t g, uint16_t place)
+{
+    uint16_t best = place;
+    for (uint16_t p = host_at(pl, place)->first; p < host_at(pl, place)->end; p++)
+        if (p != best && plan_node_is_active(pl, p) && plan_has_room(pl, g, p) &&
+            plan_lanes_apart(pl, g, p, UINT32_MAX) < plan_lanes_apart(pl, g, best, UINT32_MAX))
+            best = p;
+    return best;
+}
+
 static void fill_group(struct plan *pl, uint32_t g)
 {
     struct plan_group *group = &pl->group[g];
     while (group->count < group->desired) {
         uint16_t place = emptiest_with_room(pl, g);
         ASSERT(place != SHARES_NONE); /* guaranteed by the choice of `desired` and `spread` */
+        place = matching_lane(pl, g, place);
         ASSERT(plan_may_place(pl, g, place, group->count));
         pl->replica_place[plan_replica_of(g, group->count++)] = place;
         shares_set_load(&pl->shares, place, pl->shares.load[place] + group->weight);
@@ -633,6 +699,16 @@ static bool zone_has_room(const struct plan *pl, uint32_t g, unsigned staying, u
         voters +=
             staying >> i & 1 && pl->zone_of[place_of_node(pl, now->node[i])] == pl->zone_of[place];
     return voters < pl->zone_voters_max;
+}
+
+/* The same for the host of `place` (R1). */
+static bool host_has_room(const struct plan *pl, uint32_t g, unsigned staying, uint16_t place)
+{
+    for (unsigned i = 0; staying >> i; i++)
+        if (staying >> i & 1 &&
+            pl->host_of[place_of_node(pl, pl->in->groups[g].node[i])] == pl->host_of[place])
+            return false;
+    return replica_on_host(pl, g, place) == pl->group[g].count;
 }
 
 static bool may_be_witness(const struct plan *pl, uint32_t g, unsigned staying, uint16_t place)
@@ -690,7 +766,8 @@ static unsigned draining_that_stay(const struct plan *pl, uint32_t g)
         for (unsigned i = 0; i < now->count && missing; i++) {
             uint16_t place = place_of_node(pl, now->node[i]);
             if ((now->node[i] == now->leader) != leader ||
-                role_of(pl, place) != PLACEMENT_DRAINING || !zone_has_room(pl, g, staying, place))
+                role_of(pl, place) != PLACEMENT_DRAINING || !zone_has_room(pl, g, staying, place) ||
+                !host_has_room(pl, g, staying, place))
                 continue;
             staying |= 1u << i;
             missing--;

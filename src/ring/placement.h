@@ -10,14 +10,15 @@
  *
  * The rules, in order of priority (node roles are in enum placement_role):
  *
- * R1. No node holds two replicas of one group.
+ * R1. No host holds two replicas of one group. A host is one node, or several lanes in one zone.
  * R2. Only active nodes receive new replicas. A voter on a dead or unknown node is dropped. A voter
  *     on a down node is kept unless the live voters suffice without it. A voter on a draining node
  *     is replaced if an active node can take it, and is kept otherwise (groups_drain_blocked). If a
  *     group has too many voters, dead ones go first, then draining ones, then down ones.
- * R3. A group gets min(options.replicas, active nodes + its voters on down nodes) replicas.
+ * R3. A group gets options.replicas replicas, but at most one for each host that has an active node
+ *     or a down node with one of its voters.
  * R4. No zone holds two replicas of one group if there are at least as many zones as replicas. With
- *     fewer zones, the largest number in one zone is as small as the zones and their nodes allow.
+ *     fewer zones, the largest number in one zone is as small as the zones and their hosts allow.
  *     Voters on down nodes stay even if two of them share a zone. With options.survive_zone, a zone
  *     holds less than half of options.replicas, counting draining voters and the witness. This
  *     overrides R2 and R3, so a group may get fewer replicas. With options.voter_near_leaders, each
@@ -44,8 +45,9 @@
  *
  * R9. Two nodes are neighbours if they share a group. Among the moves that satisfy R6, those that
  *     add the fewest neighbours are preferred (Cidon et al., "Copysets", USENIX ATC 2013). Fewer
- *     neighbours mean fewer heartbeats, and fewer sets of failures that stop a group. The rule sets
- *     no hard limit, and never causes a move.
+ *     neighbours mean fewer heartbeats, and fewer sets of failures that stop a group. For the same
+ *     reason, a group's replicas prefer lanes with equal indexes. The rule sets no hard limit, and
+ *     never causes a move.
  * R10. A node receives no replica for which it lacks room, unless R2 to R4 require a replica and no
  *     permitted node has room. The caller must not start such a move. Each replica is compared with
  *     the present room alone, because the caller plans again before every move.
@@ -55,7 +57,7 @@
  * PLACEMENT_WEIGHT_ALL. The weight of a group is capped at the largest node's share, because a
  * heavier group fills any node (groups_heavy; such a group should be split).
  *
- * Fair share. A node's share is proportional to its capacity, except that a node holds at most one
+ * Fair share. A node's share is proportional to its capacity, except that a host holds at most one
  * replica of each group and a zone at most as many as R4 allows. The other nodes share the excess.
  * With three zones and three replicas, each zone's share is one replica of every group, regardless
  * of its capacity.
@@ -98,6 +100,8 @@ struct placement_node {
     bool witness;      /* the node holds only witness replicas, which vote but store no data (R8) */
     uint8_t leader_preference; /* of the node's zone (R7); 0 is the lowest */
     uint64_t room_bytes;       /* disk space for further replicas (R10); 0 means no limit */
+    uint16_t host; /* nodes with equal numbers are on one host (R1); 0: a host by itself */
+    uint8_t lane;  /* its index on that host (R9) */
 };
 
 struct placement_group {
@@ -239,7 +243,7 @@ struct placement_move {
 
 struct placement_limits {
     uint16_t total;    /* maximum number of concurrent moves in the cluster */
-    uint16_t per_node; /* maximum number of concurrent moves that one node sends or receives */
+    uint16_t per_node; /* maximum number of concurrent moves that one host sends or receives */
     /* Moves for balance begin at this group id and wrap around. Pass the id after that of the last
      * move. If one group always came first, two plans could move it back and forth forever, each as
      * the first part of a different way to a balance. */

@@ -17,7 +17,7 @@
 #include "base/mutant.h"
 
 /* Maximum number of partners examined per step: once in the whole cluster, and once more in the
- * node's own zone. */
+ * node's own zone and on its own host. */
 #define PARTNERS_MAX 16
 /* A step with a smaller gain is not worth copying a replica. */
 #define GAIN_MIN (SHARES_FILL_ONE / 1024)
@@ -179,12 +179,16 @@ static int count_shared(const struct plan *pl, uint16_t place, int32_t *shared, 
 }
 
 /* Returns the neighbours that the destination gains if the replica moves, minus those that the
- * source loses. Each counts only if that node has enough neighbours already. */
-static int neighbours_added(const struct plan *pl, uint32_t replica, int at_source,
+ * source loses. Each counts only if that node has enough neighbours already, or if the lanes'
+ * indexes differ. */
+static int neighbours_added(const struct plan *pl, uint32_t replica, uint16_t to, int at_source,
                             int at_destination)
 {
     uint32_t g = plan_replica_group(replica);
-    int added = 0;
+    uint32_t index = replica % PLACEMENT_REPLICAS_MAX;
+    /* A lane that differs before and after counts too, because another move may suit it. */
+    int added = 2 * plan_lanes_apart(pl, g, to, index) -
+                plan_lanes_apart(pl, g, pl->replica_place[replica], index);
     for (uint32_t i = 0; i < pl->group[g].count; i++) {
         uint16_t other = pl->replica_place[plan_replica_of(g, i)];
         if (plan_replica_of(g, i) == replica) continue;
@@ -208,7 +212,7 @@ static void consider_single(const struct plan *pl, uint16_t subject, uint16_t pa
         step.copied = copied_of(pl, s);
         if (!is_worth_copying(pl, subject, partner, &step)) continue;
         step.leads = leads_now(pl, s);
-        step.neighbours = neighbours_added(pl, s, at_source, at_destination);
+        step.neighbours = neighbours_added(pl, s, to, at_source, at_destination);
         if (step_is_better(pl, &step, best) && may_move(pl, s) && may_go(pl, s, to)) *best = step;
     }
     count_shared(pl, from, pl->shared_from, -1), count_shared(pl, to, pl->shared_to, -1);
@@ -264,15 +268,22 @@ static void try_partners(struct plan *pl, uint16_t subject, uint32_t first, uint
     shares_show(l, subject);
 }
 
-/* With as many zones as replicas, a replica can move only within its zone. */
+/* With as many zones as replicas, a replica can move only within its zone. The same holds for
+ * hosts. */
 static struct step best_step(struct plan *pl, uint16_t subject, consider_fn *consider)
 {
     const struct shares_zone *z = &pl->zone[pl->zone_of[subject]];
+    const struct plan_host *host = &pl->host[pl->host_of[subject]];
+    const struct placement_options *o = &pl->in->options;
     struct step best = {.outcome = {PLAN_WORSE, 0, 0}};
-    bool stays_in_zone = pl->zone_count == 1 || pl->active_zones == pl->in->options.replicas;
+    bool stays_on_host =
+        pl->active_hosts < pl->active && pl->active_hosts <= o->replicas && !o->survive_zone;
+    bool stays_in_zone = stays_on_host || pl->zone_count == 1 || pl->active_zones == o->replicas;
     if (!stays_in_zone) try_partners(pl, subject, 0, pl->place_count, consider, &best);
-    if (best.outcome.verdict != PLAN_GOOD)
+    if (!stays_on_host && best.outcome.verdict != PLAN_GOOD)
         try_partners(pl, subject, z->first, z->end, consider, &best);
+    if (host->end - host->first > 1)
+        try_partners(pl, subject, host->first, host->end, consider, &best);
     return best;
 }
 

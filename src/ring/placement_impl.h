@@ -1,6 +1,6 @@
 /* The internal state of the replica placement planner, for use by placement*.c only. placement.c
  * describes the algorithm, and placement.h states the rules R1 to R10. A "place" is a node's index
- * when the nodes are sorted by zone and then by id. */
+ * when the nodes are sorted by zone, then by host and then by id. */
 #ifndef SYNOD_RING_PLACEMENT_IMPL_H
 #define SYNOD_RING_PLACEMENT_IMPL_H
 
@@ -38,12 +38,18 @@ struct plan_group {
     bool lost, heavy;
 };
 
+/* The places [first, end) of one host's nodes. */
+struct plan_host {
+    uint16_t first, end;
+    uint64_t capacity; /* of its active data nodes; 0 if there is none */
+};
+
 struct plan {
     const struct placement_input *in;
     struct placement_summary *sum;
     uint32_t group_count;
     uint16_t place_count;
-    size_t zone_count, active, active_zones;
+    size_t zone_count, host_count, active, active_hosts, active_zones;
     size_t witnesses;        /* number of active witness nodes */
     uint8_t zone_voters_max; /* the limit of options.survive_zone (R4), or a number beyond reach */
     uint16_t home; /* the zone in which every group needs a replica (R4), or SHARES_NONE */
@@ -59,9 +65,11 @@ struct plan {
     struct shares shares;
     struct shares_zone *zone;
     uint16_t *zone_of;     /* zone index of each node, indexed by place (position in zone order) */
-    uint16_t *zone_active; /* number of active nodes in each zone */
-    uint16_t *node_of;     /* maps a place (position in zone order) to an index into in->nodes */
-    uint16_t *place_of;    /* maps an index into in->nodes to a place (position in zone order) */
+    uint16_t *zone_active; /* number of hosts with an active node in each zone */
+    struct plan_host *host;
+    uint16_t *host_of;  /* host index of each node, indexed by place */
+    uint16_t *node_of;  /* maps a place (position in zone order) to an index into in->nodes */
+    uint16_t *place_of; /* maps an index into in->nodes to a place (position in zone order) */
     struct plan_group *group;
     /* The index of the node on which each replica is planned. The array is indexed by the replica's
      * number across all groups (plan_replica_of). */
@@ -131,9 +139,12 @@ bool plan_clip(uint64_t *weight, uint64_t largest);
  * voting replica of the group. */
 bool plan_replica_is_new(const struct plan *pl, uint32_t replica);
 /* Returns true if group `g` may get a replica on node `place` without having two replicas on one
- * node (R1), or too many or too few in one zone (R4). `leaving` is the index of the replica that
+ * host (R1), or too many or too few in one zone (R4). `leaving` is the index of the replica that
  * would be removed in exchange; pass an unused index if there is none. */
 bool plan_may_place(const struct plan *pl, uint32_t g, uint16_t place, uint32_t leaving);
+/* Returns the number of the planned replicas of group `g` whose lane has another index than that of
+ * node `place` (R9). The replica with the index `leaving` does not count. */
+int plan_lanes_apart(const struct plan *pl, uint32_t g, uint16_t place, uint32_t leaving);
 /* Returns true if node `place` has a voter of group `g`, or the disk space for one (R10). */
 bool plan_has_room(const struct plan *pl, uint32_t g, uint16_t place);
 /* Returns true if the group's leader is on a node that is being drained (emptied for removal) but

@@ -13,7 +13,7 @@ enum { RANK_DRAINING = SPARE_MAX + 1, RANK_MISPLACED, RANK_REST, RANKS, RANK_NON
 struct moves {
     const struct placement_input *in;
     struct placement_limits limits;
-    uint16_t *busy; /* per node index: the number of moves that the node sends or receives */
+    uint16_t *busy; /* by host_index: the number of moves that the host sends or receives */
     struct placement_move *out;
     size_t count, running;
 };
@@ -71,6 +71,24 @@ static int margin_after(const struct placement_input *in, const struct placement
     return voters - 2 * most;
 }
 
+static bool share_host(const struct placement_input *in, uint16_t a, uint16_t b)
+{
+    size_t i = node_index(in, a), j = node_index(in, b);
+    return i < in->node_count && j < in->node_count && in->nodes[i].host &&
+           in->nodes[i].host == in->nodes[j].host;
+}
+
+/* Returns true if the move adds a voter to a host that keeps another one (R1). */
+static bool crowds_host(const struct placement_input *in, const struct placement_group *g,
+                        const struct placement_move *move)
+{
+    for (size_t i = 0; i < g->count && !MUTANT(move_ignores_hosts); i++)
+        if (g->node[i] != move->drop &&
+            (share_host(in, g->node[i], move->add) || share_host(in, g->node[i], move->add_too)))
+            return true;
+    return false;
+}
+
 /* Returns true if the group has too many voters, or too many in one zone. The plan's other moves
  * assume a certain repair of it. If they ran first, the next plan could choose another repair and
  * undo them, again and again. */
@@ -107,16 +125,28 @@ static uint16_t source_of(const struct placement_input *in, const struct placeme
     return 0;
 }
 
+/* Returns the index of the first node on this node's host, or node_count if it is unknown. */
+static size_t host_index(const struct placement_input *in, uint16_t id)
+{
+    size_t i = node_index(in, id), first = 0;
+    if (i == in->node_count || !in->nodes[i].host || MUTANT(moves_max_of_lanes)) return i;
+    while (in->nodes[first].host != in->nodes[i].host) first++;
+    return first;
+}
+
 static bool below_limit(const struct moves *m, uint16_t id)
 {
-    size_t i = node_index(m->in, id);
+    size_t i = host_index(m->in, id);
     return i < m->in->node_count && m->busy[i] < m->limits.per_node;
 }
 
-static void occupy(struct moves *m, uint16_t id)
+/* A move within a host counts once. */
+static void occupy(struct moves *m, const struct placement_move *move)
 {
-    size_t i = node_index(m->in, id);
-    if (i < m->in->node_count) m->busy[i]++;
+    size_t host[] = {host_index(m->in, move->source), host_index(m->in, move->add),
+                     host_index(m->in, move->add_too)};
+    for (size_t i = 0; i < 3 && move->add; i++)
+        if (host[i] < m->in->node_count && (i == 0 || host[i] != host[0])) m->busy[host[i]]++;
 }
 
 /* Rates the removal of a voter: dead is best, then down, then draining, then active. Among equals
@@ -152,7 +182,7 @@ static void consider(struct search *s, struct placement_move move)
         if (after > 0) value += 32; /* more than any two removals */
     }
     move.group = s->g->id;
-    if (value <= s->best_value) return;
+    if (value <= s->best_value || crowds_host(s->in, s->g, &move)) return;
     if (s->limits->permits && !s->limits->permits(s->limits->ctx, &move)) return;
     s->best = move, s->best_value = value;
 }
@@ -184,7 +214,7 @@ static void consider_shrinking(struct search *s)
             consider(s, (struct placement_move){.drop = s->drop[j], .drop_too = s->drop[i]});
 }
 
-/* Starts no move if the per-node limits or the zones allow none now. */
+/* Starts no move if the per-host limits or the zones allow none now. */
 static void start_move(struct moves *m, const struct placement_group *g,
                        const struct placement_target *t)
 {
@@ -204,7 +234,7 @@ static void start_move(struct moves *m, const struct placement_group *g,
     if (s.best.add) {
         s.best.source = source_of(m->in, g);
         if (!below_limit(m, s.best.source)) return;
-        occupy(m, s.best.source), occupy(m, s.best.add), occupy(m, s.best.add_too);
+        occupy(m, &s.best);
     }
     m->out[m->count++] = s.best;
 }
@@ -224,10 +254,7 @@ size_t placement_first_moves(const struct placement_input *in,
 {
     struct moves m = {.in = in, .limits = limits, .busy = scratch, .out = moves};
     memset(m.busy, 0, in->node_count * sizeof *m.busy);
-    for (size_t i = 0; i < running_count; i++) {
-        if (running[i].add) occupy(&m, running[i].source);
-        if (running[i].add) occupy(&m, running[i].add), occupy(&m, running[i].add_too);
-    }
+    for (size_t i = 0; i < running_count; i++) occupy(&m, &running[i]);
     size_t first = 0;
     while (first < in->group_count && in->groups[first].id < limits.first_group &&
            !MUTANT(balance_starts_at_one_group))

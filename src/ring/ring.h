@@ -58,7 +58,20 @@ enum ring_node_state {
     RING_NODE_REMOVED,
 };
 
-/* The record that describes one node in the cluster map: its state, addresses, zone and
+#define RING_LANES_MAX 64 /* on one host */
+
+/* A node's place on its *host*, the failure domain below the zone. The nodes of one host are its
+ * *lanes* (`synod server --cores`). All zeros describes a node that is a host by itself. */
+struct ring_lane {
+    uint64_t host;        /* a random id; it does not change while the host has several lanes */
+    uint8_t index;        /* below RING_LANES_MAX; lane 0 represents the host */
+    bool surplus;         /* the host needs this lane no more, so it is drained and removed */
+    uint16_t shared_port; /* the client port of all lanes; 0 if there is none */
+};
+void ring_lane_encode(const struct ring_lane *l, struct buf *out);
+void ring_lane_decode(struct reader *r, struct ring_lane *l); /* may set r->bad */
+
+/* The record that describes one node in the cluster map: its state, addresses, host, zone and
  * capacity. */
 struct ring_node {
     uint16_t id;
@@ -73,7 +86,14 @@ struct ring_node {
     int64_t since_ms;  /* when the node entered `state`, in ms by the clock of group 0 */
     char peer[RING_ADDRESS_BYTES], client[RING_ADDRESS_BYTES], http[RING_ADDRESS_BYTES],
         zone[RING_ZONE_BYTES];
+    struct ring_lane lane;
 };
+
+/* Returns true if the rows describe one node, or two lanes of one host. */
+static inline bool ring_same_host(const struct ring_node *a, const struct ring_node *b)
+{
+    return a->lane.host ? a->lane.host == b->lane.host : a->id && a->id == b->id;
+}
 
 enum ring_group_state {
     RING_GROUP_FREE, /* no group has this id, or the group was merged into its neighbour */
@@ -189,7 +209,7 @@ struct ring_settings {
     uint16_t next_node;
     uint8_t cluster_version;       /* 0 until the first map is chosen */
     uint32_t dead_node_timeout_ms; /* a node that is DOWN for longer than this becomes DEAD */
-    uint32_t moves_max; /* the most replicas that one node sends or receives at the same time */
+    uint32_t moves_max; /* the most replicas that one host sends or receives at the same time */
     struct ring_layout layout;
     struct ring_zones zones;
     struct ring_sentinel sentinel;

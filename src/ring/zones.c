@@ -33,6 +33,19 @@ void zone_table_add(struct zone_table *t, const struct ring_node *n, const char 
     node_set_add(&z->nodes, n->id);
     if (!n->witness) node_set_add(&t->data, n->id);
     if (n->state == RING_NODE_SERVING) node_set_add(&t->serving, n->id);
+    t->host[node_position(n->id)] = n->lane.host;
+}
+
+uint32_t zone_count_hosts(const struct zone_table *t, struct node_set nodes)
+{
+    uint64_t seen[NODE_POSITIONS];
+    uint32_t count = 0;
+    NODE_SET_FOR_EACH (position, &nodes) {
+        uint32_t i = t->host[position] && !MUTANT(lanes_count_as_hosts) ? 0 : count;
+        while (i < count && seen[i] != t->host[position]) i++;
+        if (i == count) seen[count++] = t->host[position];
+    }
+    return count;
 }
 
 /* ---- surviving a zone ---- */
@@ -73,7 +86,7 @@ uint32_t zone_room(const struct zone_table *t, struct node_set usable, uint32_t 
     bool witness = false;
     for (uint32_t z = 0; z < t->count; z++) {
         struct node_set nodes = node_set_common(t->zone[z].nodes, usable);
-        uint32_t data = (uint32_t)node_set_count(node_set_common(nodes, t->data));
+        uint32_t data = zone_count_hosts(t, node_set_common(nodes, t->data));
         room += data < most ? data : most;
         witness |= data < most && !node_set_is_within(nodes, t->data);
     }

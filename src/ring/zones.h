@@ -21,6 +21,7 @@ struct zone_table {
     } zone[NODE_POSITIONS];
     /* The nodes that are not witnesses, and those in the state SERVING. */
     struct node_set data, serving;
+    uint64_t host[NODE_POSITIONS + 1]; /* by position, as in struct ring_lane */
 };
 
 /* Adds a node to the zone `name`, unless the node was removed. An empty name means ZONE_DEFAULT. */
@@ -29,6 +30,9 @@ void zone_table_add(struct zone_table *t, const struct ring_node *n, const char 
 const struct zone *zone_find(const struct zone_table *t, struct bytes name);
 /* Returns the zone of a node, or NULL if the table does not have the node. */
 const struct zone *zone_of_node(const struct zone_table *t, uint16_t node);
+
+/* Returns the number of hosts on which the nodes are. */
+uint32_t zone_count_hosts(const struct zone_table *t, struct node_set nodes);
 
 /* ---- surviving a zone ---- */
 
@@ -52,7 +56,7 @@ static inline uint32_t zone_voters_max(uint32_t replicas)
     return replicas > 2 ? (replicas - 1) / 2 : 1;
 }
 /* Returns how many voters of one group fit on the nodes `usable`, up to `replicas`, with at most
- * zone_voters_max in each zone. One of them may be a witness. */
+ * one on each host and zone_voters_max in each zone. One of them may be a witness. */
 uint32_t zone_room(const struct zone_table *t, struct node_set usable, uint32_t replicas);
 
 /* ---- the zones of the leaders ---- */

@@ -62,6 +62,9 @@ struct wal_options {
     /* The target limit on the memory of the index, which acts like the quota. It applies separately
      * to the list of retained segments, whose oldest are released above it. 0: no limit. */
     uint64_t index_bytes_max;
+    /* The number of WALs on this disk, including this one; 0 means 1. Each counts only on its share
+     * of the free space, so that all of them keep their reserves. */
+    uint32_t disk_sharers;
     /* The number of WAL segment files to preallocate (normally 1), so that writing can continue
      * when the disk fills up. They are never deleted, because another program may take their
      * space. */

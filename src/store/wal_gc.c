@@ -136,6 +136,14 @@ static uint64_t margin(const struct wal *l)
     return l->options.segment_bytes / 2;
 }
 
+/* Returns this WAL's share of the disk's free space, or a negative errno. */
+static int64_t own_free_bytes(const struct wal *l)
+{
+    int64_t bytes = io_disk_free_bytes(l->io);
+    bool is_shared = l->options.disk_sharers && !MUTANT(lanes_share_one_reserve);
+    return bytes > 0 && is_shared ? bytes / l->options.disk_sharers : bytes;
+}
+
 /* Returns the free disk space, in bytes, that is required to create a segment (L6). If the tail is
  * waiting for a file, no margin is required. Pending flushes then have priority only while the
  * oldest segment has live entries, because a flush can free that segment. A segment that holds only
@@ -173,7 +181,7 @@ static void spare_delete(struct wal *l, struct wal_spare *spare)
 static void spare_create(struct wal *l, uint64_t bytes, uint64_t now)
 {
     if (l->create_failed && now < l->retry_at) return;
-    if (io_disk_free_bytes(l->io) < (int64_t)space_needed_for_segment(l, bytes)) {
+    if (own_free_bytes(l) < (int64_t)space_needed_for_segment(l, bytes)) {
         l->create_failed = l->lacks_space = true;
         l->retry_at = now + WAL_RETRY_NS;
         return;
@@ -240,7 +248,7 @@ uint64_t wal_room_bytes(const struct wal *l)
 
 void wal_set_reserve(struct wal *l, uint64_t flush_bytes, uint64_t compaction_bytes)
 {
-    int64_t free_bytes = io_disk_free_bytes(l->io);
+    int64_t free_bytes = own_free_bytes(l);
     /* The free space is unknown; a full disk will show up as a failed write. */
     if (free_bytes < 0) return;
     /* Optional segments are deleted as soon as their space is needed, so they reject no write. */

@@ -111,6 +111,8 @@ test('node_many_nodes', executable('test_many_nodes', 'test_many_nodes.c', 'clus
   include_directories: test_inc, dependencies: cluster_dependencies), suite: 'unit', timeout: 300)
 test('node_wide', executable('test_wide', 'test_wide.c', 'cluster.c', c_args: '-DCLUSTER_MAX=255',
   include_directories: test_inc, dependencies: cluster_dependencies), suite: 'unit', timeout: 300)
+test('node_lanes', executable('test_lanes', 'test_lanes.c', 'cluster.c', c_args: '-DCLUSTER_MAX=9',
+  include_directories: test_inc, dependencies: cluster_dependencies), suite: 'unit', timeout: 180)
 test('node_zones', executable('test_zones', 'test_zones.c', 'cluster.c', c_args: '-DCLUSTER_MAX=6',
   include_directories: test_inc, dependencies: cluster_dependencies), suite: 'unit', timeout: 180)
 region_targets = executable('test_region_targets', 'test_region_targets.c', dependencies: cluster_dep)

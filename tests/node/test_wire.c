@@ -44,7 +44,7 @@ TEST(a_hello_survives_a_round_trip)
 TEST(a_report_survives_a_round_trip)
 {
     struct buf b = {0};
-    struct wire_report r = {.leads = 1, .uptime_s = 2, .reachable_nodes = 3, .workers = 4}, got;
+    struct wire_report r = {.leads = 1, .uptime_s = 2, .reach = 3, .workers = 4}, got;
     wire_put_report(&b, &r);
     struct reader in = reader_of(buf_bytes(&b));
     wire_get_report(&in, &got);
@@ -52,7 +52,7 @@ TEST(a_report_survives_a_round_trip)
     assert_int_equal(reader_remaining(&in), 0);
     assert_int_equal(got.leads, 1);
     assert_int_equal(got.uptime_s, 2);
-    assert_int_equal(got.reachable_nodes, 3);
+    assert_int_equal(got.reach, 3);
     assert_int_equal(got.workers, 4);
     buf_deinit(&b);
 }

@@ -67,6 +67,18 @@ static bool survives(const struct world *w, const struct placement_group *g)
     return true;
 }
 
+static uint16_t host_of(const struct world *w, uint16_t id)
+{
+    return w->node[id - 1].host ? w->node[id - 1].host : NODES + id;
+}
+
+static void check_hosts(const struct world *w, const uint16_t *node, size_t count)
+{
+    for (size_t i = 0; i < count; i++)
+        for (size_t k = 0; k < i; k++)
+            assert_int_not_equal(host_of(w, node[i]), host_of(w, node[k]));
+}
+
 static void make_move(struct world *w, const struct placement_move *m)
 {
     struct placement_group *g = &w->group[m->group];
@@ -76,6 +88,7 @@ static void make_move(struct world *w, const struct placement_move *m)
     if (m->add) g->node[g->count++] = m->add;
     if (m->add_too) g->node[g->count++] = m->add_too;
     if (g->leader == m->drop || g->leader == m->drop_too) g->leader = 0;
+    check_hosts(w, g->node, g->count);
     if (survived && w->in.options.survive_zone) assert_true(survives(w, g));
 }
 
@@ -305,6 +318,112 @@ TEST(two_zones_get_a_witness_from_a_third_zone_only)
             assert_true(survives(&w, &w.group[g]));
         }
     }
+}
+
+/* ---- hosts ---- */
+
+/* Puts `lanes` consecutive nodes on each host. */
+static void set_hosts(struct world *w, size_t lanes)
+{
+    w->in.options.survive_zone = false;
+    for (size_t i = 0; i < w->in.node_count; i++) {
+        w->node[i].host = (uint16_t)(i / lanes + 1);
+        w->node[i].lane = (uint8_t)(i % lanes);
+    }
+}
+
+TEST(the_replicas_of_a_group_spread_to_lanes_with_equal_indexes)
+{
+    for (uint64_t seed = 1; seed <= 20; seed++) {
+        struct world w;
+        unsigned on_lane[4] = {0};
+        world_init(&w, "aaaaaaaaaaaa", GROUPS, 3);
+        prng_init(&w.order, seed);
+        set_hosts(&w, 4);
+        for (uint32_t g = 0; g < GROUPS; g++)
+            w.group[g] = (struct placement_group){.id = g, .count = 3, .node = {1, 5, 9}};
+        assert_true(drive(&w, 36 + 1));
+        for (const struct placement_group *g = w.group; g < w.group + GROUPS; g++)
+            for (size_t i = 0; i < 3; i++) {
+                assert_int_equal(w.node[g->node[i] - 1].lane, w.node[g->node[0] - 1].lane);
+                on_lane[w.node[g->node[i] - 1].lane]++;
+            }
+        for (size_t lane = 0; lane < 4; lane++) assert_int_equal(on_lane[lane], 12);
+    }
+}
+
+static void draw_hosts(struct prng *r, struct world *w)
+{
+    world_init(w, "aaaaaaaaaaaaaa", 1 + prng_below(r, GROUPS), (uint8_t)(1 + prng_below(r, 5)));
+    w->in.node_count = 1 + prng_below(r, NODES);
+    w->in.options.survive_zone = w->in.options.replicas % 2 && !prng_below(r, 4);
+    uint64_t zones = 1 + prng_below(r, 4), hosts = 1 + prng_below(r, 7);
+    for (struct placement_node *n = w->node; n < w->node + w->in.node_count; n++) {
+        n->host = (uint16_t)prng_below(r, hosts + 1);
+        n->zone = (uint16_t)((n->host ? n->host : n->id) % zones);
+        n->witness = !n->host && n > w->node && !prng_below(r, 3);
+        for (const struct placement_node *before = w->node; before < n && n->host; before++)
+            if (before->host == n->host) n->lane++;
+    }
+}
+
+/* Returns the number of hosts that have an active data node, or a down one with a voter. */
+static unsigned usable_hosts(const struct world *w, const struct placement_group *g)
+{
+    uint64_t hosts = 0;
+    for (const struct placement_node *n = w->node; n < w->node + w->in.node_count; n++) {
+        bool votes = false;
+        for (size_t i = 0; i < g->count; i++) votes |= g->node[i] == n->id;
+        if (!n->witness && (n->role == PLACEMENT_ACTIVE || (votes && n->role == PLACEMENT_DOWN)))
+            hosts |= 1ull << host_of(w, n->id);
+    }
+    return (unsigned)__builtin_popcountll(hosts);
+}
+
+TEST(plans_and_moves_give_a_group_one_replica_on_each_of_as_many_hosts_as_possible)
+{
+    struct prng r;
+    prng_init(&r, 5);
+    for (int round = 0; round < 1500; round++) {
+        struct world w;
+        draw_hosts(&r, &w);
+        adopt_plan(&w);
+        for (int event = 0; event < 6; event++) {
+            w.node[prng_below(&r, w.in.node_count)].role = (uint8_t)prng_below(&r, 4);
+            if (prng_below(&r, 2)) (void)drive(&w, 3);
+            assert_true(event % 2 || drive(&w, 400));
+            plan(&w);
+            for (size_t g = 0; g < w.in.group_count; g++) {
+                unsigned usable = usable_hosts(&w, &w.group[g]), wanted = w.in.options.replicas;
+                check_hosts(&w, w.target[g].node, w.target[g].count);
+                if (!w.in.options.survive_zone && !w.sum.groups_lost)
+                    assert_true(w.target[g].count >= (usable < wanted ? usable : wanted));
+            }
+        }
+    }
+}
+
+TEST(the_lanes_of_a_host_share_its_limit_on_moves)
+{
+    struct world w;
+    struct placement_move move[GROUPS];
+    world_init(&w, "aaaaaaaa", GROUPS, 1);
+    set_hosts(&w, 8);
+    for (uint32_t g = 0; g < GROUPS; g++)
+        w.group[g] = (struct placement_group){.id = g, .count = 1, .node = {(uint16_t)(1 + g % 4)}};
+    plan(&w);
+    struct placement_limits limits = {GROUPS, 3};
+    assert_int_equal(placement_first_moves(&w.in, w.target, NULL, 0, limits, w.scratch, move), 3);
+}
+
+TEST(the_second_voter_on_a_host_is_dropped)
+{
+    struct world w;
+    world_init(&w, "aa", 1, 3);
+    set_hosts(&w, 2);
+    w.group[0] = (struct placement_group){.count = 2, .node = {1, 2}};
+    plan(&w);
+    assert_int_equal(w.target[0].count, 1);
 }
 
 /* ---- leader-zones auto ---- */

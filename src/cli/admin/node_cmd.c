@@ -17,7 +17,8 @@ static const char usage[] =
     "       synod node capacity NODE N  Set a node's relative share of the data (normally 100)\n\n"
     "NODE is a node's id, its client or peer address, its host name, the part of that name\n"
     "before the first dot, or `self` for the node at --at. Removing a node that is down\n"
-    "declares it dead, and its replicas are rebuilt on other nodes.\n";
+    "declares it dead, and its replicas are rebuilt on other nodes. A lane stands for all\n"
+    "lanes of its host (--cores).\n";
 
 struct node_request {
     const char *verb, *name;
@@ -30,7 +31,7 @@ static int node_list(struct client **c, const struct node_request *q)
 {
     struct cluster_status o;
     if (!admin_fetch_status(c, q->at, &o)) return EXIT_FAILED;
-    status_print_nodes(stdout, &o);
+    status_print_nodes(stdout, &o, false);
     status_free(&o);
     return EXIT_DONE;
 }
@@ -50,7 +51,7 @@ static int node_drain(struct client **c, const struct node_request *q)
     if (!admin_fetch_status(c, q->at, &o)) return EXIT_FAILED;
     printf("node %lld is draining, %zu replicas left; `synod node drain %lld --wait` waits until "
            "it is empty\n",
-           (long long)q->id, status_replica_count(&o, q->id), (long long)q->id);
+           (long long)q->id, status_host_replica_count(&o, q->id), (long long)q->id);
     status_free(&o);
     return EXIT_DONE;
 }
@@ -70,8 +71,10 @@ static bool connect_to_other_node(struct client **c, struct node_request *q)
     struct cluster_status o;
     char error[256];
     if (!admin_fetch_status(c, q->at, &o)) return false;
-    for (size_t i = 0; i < o.node_count && o.self == q->id; i++) {
-        if (o.node[i].id == q->id || !o.node[i].up) continue;
+    const struct status_node *named = status_find_node(&o, q->id);
+    bool is_connected = status_same_host(status_find_node(&o, o.self), named);
+    for (size_t i = 0; i < o.node_count && is_connected; i++) {
+        if (status_same_host(&o.node[i], named) || !o.node[i].up) continue;
         struct client *other = client_connect(o.node[i].address, 5000, error, sizeof error);
         if (!other) continue;
         client_free(*c);
@@ -101,7 +104,7 @@ static int node_remove(struct client **c, const struct node_request *request)
     struct cluster_status o;
     if (!connect_to_other_node(c, q) || !admin_fetch_status(c, q->at, &o)) return EXIT_FAILED;
     int64_t successor = successor_of(&o, q->id);
-    bool listed = status_find_node(&o, q->id);
+    bool listed = status_find_node(&o, q->id), alone = status_is_failed_lane(&o, q->id);
     status_free(&o);
     int status = q->wait ? admin_remove_node(c, q->at, q->id)
                          : admin_call_ok(*c, "SYNOD NODE REMOVE %lld", (long long)q->id);
@@ -109,6 +112,10 @@ static int node_remove(struct client **c, const struct node_request *request)
         printf("node %lld is removed; node %lld has replaced it at the same address, so keep the "
                "process and the data directory there\n",
                (long long)q->id, (long long)successor);
+    else if (status == EXIT_DONE && alone)
+        printf("node %lld is removed; the other lanes of its host stay, so keep the process and "
+               "the data directory there\n",
+               (long long)q->id);
     else if (status == EXIT_DONE && !listed)
         printf("node %lld was already removed; if another node has replaced it at the same "
                "address, keep the process and the data directory there\n",
@@ -177,15 +184,20 @@ static bool find_named_node(const struct cluster_status *o, struct node_request 
         return true;
     }
     for (const struct status_node *n = o->node; n < o->node + o->node_count; n++) {
-        if (!address_has_name(n->address, q->name) && !address_has_name(n->peer, q->name)) continue;
+        if (!address_has_name(n->address, q->name) && !address_has_name(n->peer, q->name) &&
+            !address_has_name(n->lane.address, q->name))
+            continue;
         if (strcmp(n->state, "removed") == 0 || successor_of(o, n->id)) continue;
+        if (status_same_host(n, status_find_node(o, q->id))) continue;
         if (q->id) {
             cli_fail("nodes %lld and %lld both have the name '%s'; give the node's id or HOST:PORT "
                      "from `synod node list`",
                      (long long)q->id, (long long)n->id, q->name);
             return false;
         }
-        q->id = n->id;
+        q->id = strcasecmp(n->address, q->name) && strcasecmp(n->peer, q->name)
+                    ? status_host_of(o, n)->id
+                    : n->id;
     }
     return true;
 }

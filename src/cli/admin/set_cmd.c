@@ -70,7 +70,7 @@ static int parse_change(struct change *change, int argc, char **argv)
          .help = "How long a node may be down before its replicas are rebuilt on other nodes. "
                  "Default: the value of --dead-node-timeout at bootstrap, normally 5m."},
         {"moves-max", OPTION_NUMBER, value, 0, 16384, .value = "N",
-         .help = "The most replicas that one node sends or receives at the same time; 0 stops all "
+         .help = "The most replicas that one host sends or receives at the same time; 0 stops all "
                  "moves. "
                  "Default: 2."},
         {"groups", OPTION_NUMBER, value, 1, 16384, .value = "N", .zero_word = "auto",

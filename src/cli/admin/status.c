@@ -60,10 +60,40 @@ static void print_node(FILE *out, const struct status_node *n, int address, int 
     if (n->pins) fprintf(out, "  pinned snapshot states: %lld", (long long)n->pins);
     if (!n->up && n->age_ms >= 1000)
         fprintf(out, "  unreachable for %s", status_time_text(n->age_ms / 1000, t));
-    fputc('\n', out);
 }
 
-void status_print_nodes(FILE *out, const struct cluster_status *o)
+static void add_lane(struct status_node *sum, const struct status_node *n)
+{
+    sum->leads += n->leads;
+    sum->follows += n->follows;
+    sum->keys += n->keys;
+    sum->ops_per_s += n->ops_per_s;
+    sum->disk_bytes += n->disk_bytes;
+    sum->wal_bytes += n->wal_bytes;
+    sum->memory_bytes += n->memory_bytes;
+    sum->tasks += n->tasks;
+    sum->pins += n->pins;
+}
+
+/* Prints one row with the sums of the host's lanes, and their ids. A lane whose state differs from
+ * that of lane 0 has its state behind its id. */
+static void print_host(FILE *out, const struct cluster_status *o, const struct status_node *first,
+                       int address, int zone, int state)
+{
+    struct status_node sum = *first;
+    SCOPED_BUF ids = {0};
+    memcpy(sum.address, first->lane.address, sizeof sum.address);
+    for (const struct status_node *n = o->node; n < o->node + o->node_count; n++) {
+        if (!status_same_host(n, first)) continue;
+        if (n != first) add_lane(&sum, n);
+        buf_printf(&ids, " %lld", (long long)n->id);
+        if (strcmp(n->state, first->state) != 0) buf_printf(&ids, " (%s)", n->state);
+    }
+    print_node(out, &sum, address, zone, state);
+    fprintf(out, "  lanes:%.*s\n", (int)ids.size, (const char *)ids.data);
+}
+
+void status_print_nodes(FILE *out, const struct cluster_status *o, bool by_host)
 {
     int address = 7, zone = 4, state = 8;
     for (size_t i = 0; i < o->node_count; i++) {
@@ -75,7 +105,17 @@ void status_print_nodes(FILE *out, const struct cluster_status *o)
     fprintf(out, "%4s  %-*s  %-*s  %-*s  %5s  %7s  %9s  %7s  %7s  %7s  %7s  %6s  %6s  %s\n", "node",
             address, "address", zone, "zone", state, "state", "leads", "follows", "keys", "ops/s",
             "disk", "wal", "memory", "free", "uptime", "io");
-    for (size_t i = 0; i < o->node_count; i++) print_node(out, &o->node[i], address, zone, state);
+    for (const struct status_node *n = o->node; n < o->node + o->node_count; n++) {
+        const struct status_node *first = status_host_of(o, n);
+        if (by_host && n->lane.host[0]) {
+            if (n == first) print_host(out, o, n, address, zone, state);
+            continue;
+        }
+        print_node(out, n, address, zone, state);
+        if (n->lane.host[0])
+            fprintf(out, "  lane %lld of %s", (long long)n->lane.index, first->lane.address);
+        fputc('\n', out);
+    }
 }
 
 /* ---- zones ---- */
@@ -245,9 +285,15 @@ void status_print_moves(FILE *out, const struct cluster_status *o)
     }
     for (size_t i = 0; i < o->node_count; i++) {
         const struct status_node *n = &o->node[i];
-        size_t replica_count = status_replica_count(o, n->id);
         bool draining = strcmp(n->state, "draining") == 0, dead = strcmp(n->state, "dead") == 0;
-        if (draining && replica_count)
+        size_t replica_count = draining && !n->lane.surplus ? status_host_replica_count(o, n->id)
+                                                            : status_replica_count(o, n->id);
+        if (n->lane.surplus)
+            fprintf(out, "node %lld is a surplus lane: %zu replicas left, then it is removed\n",
+                    (long long)n->id, replica_count);
+        else if (draining && status_host_of(o, n) != n)
+            continue;
+        else if (draining && replica_count)
             fprintf(out, "node %lld is draining: %zu replicas left\n", (long long)n->id,
                     replica_count);
         else if (draining)
@@ -362,6 +408,8 @@ static void print_summary(FILE *out, const struct cluster_status *o)
         for (size_t k = 0; k < o->group[i].replica_count; k++)
             if (o->group[i].replica[k].lag > lag) lag = o->group[i].replica[k].lag;
     }
+    if (status_host_count(o) < o->node_count)
+        fprintf(out, "%zu host%s, ", status_host_count(o), status_host_count(o) == 1 ? "" : "s");
     fprintf(out, "%zu of %zu nodes up%s, %zu of %zu groups have a leader, largest lag %lld", up,
             o->node_count - dead, dead ? " (not counting dead nodes)" : "", led, o->group_count,
             (long long)lag);
@@ -401,7 +449,7 @@ void status_print(FILE *out, const struct cluster_status *o)
 {
     fprintf(out, "cluster %s  state %s  epoch %lld  (reported by node %lld, version %s)\n\n",
             o->cluster, o->state, (long long)o->epoch, (long long)o->self, o->version);
-    status_print_nodes(out, o);
+    status_print_nodes(out, o, true);
     fputc('\n', out);
     if (o->zones.count > 1) print_zones(out, &o->zones);
     status_print_groups(out, o);

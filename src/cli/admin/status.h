@@ -21,7 +21,7 @@
  *                  a node that is down for longer is replaced
  *   absence_limit_ms
  *                  a node that returns sooner catches up from the log, at the recent write rate
- *   moves_max      the most replicas that one node sends or receives at once
+ *   moves_max      the most replicas that one host sends or receives at once
  *   colocate       the colocation rules, separated by commas, or "none" (optional)
  *   layout         an object about the number of groups (docs/how-to/scale.md), with:
  *     automatic    true if the cluster chooses the number
@@ -83,6 +83,10 @@
  *                  on other nodes
  *   replaced_by    for a dead node, the node that has taken over its address (optional); the
  *                  cluster removes such a node once its replicas are rebuilt
+ *   lane           an object, present if the node has run with --cores (docs/how-to/cores.md),
+ * with: host, address the host's id as 16 hex digits, and the client address that its lanes share
+ *     index        the lane's number on the host, from 0
+ *     surplus      true if the lane is being drained and removed, because --cores is lower now
  *   up             true if a message arrived recently, in any state
  *   witness        true if the node votes and stores the log, but no data
  *   capacity       its weight in placement; 100 is the standard
@@ -142,7 +146,8 @@ const char *status_time_text(int64_t seconds, char out[24]);
 
 /* Prints the complete output of `synod status`. The functions below each print one part of it. */
 void status_print(FILE *out, const struct cluster_status *o);
-void status_print_nodes(FILE *out, const struct cluster_status *o);
+/* With `by_host`, the lanes of a host share one row. */
+void status_print_nodes(FILE *out, const struct cluster_status *o, bool by_host);
 void status_print_groups(FILE *out, const struct cluster_status *o);
 /* Prints the part of `synod status` about replicas that are moving between nodes. Prints nothing if
  * no move is in progress. */

@@ -135,6 +135,12 @@ static bool read_node(struct status_node *n, json_t *j, json_error_t *error)
     text_copy(n->master_key_id, sizeof n->master_key_id,
               json_string_value(json_object_get(encryption, "key_id")));
     n->encrypted_percent = json_integer_value(json_object_get(encryption, "percent"));
+    json_t *lane = json_object_get(j, "lane");
+    text_copy(n->lane.host, sizeof n->lane.host, json_string_value(json_object_get(lane, "host")));
+    text_copy(n->lane.address, sizeof n->lane.address,
+              json_string_value(json_object_get(lane, "address")));
+    n->lane.index = json_integer_value(json_object_get(lane, "index"));
+    n->lane.surplus = json_is_true(json_object_get(lane, "surplus"));
     n->up = up >= 0 ? up : strcmp(state, "up") == 0 || strcmp(state, "draining") == 0;
     return true;
 }
@@ -382,6 +388,45 @@ size_t status_replica_count(const struct cluster_status *o, int64_t node)
     size_t count = 0;
     for (size_t i = 0; i < o->group_count; i++) count += status_has_replica_on(&o->group[i], node);
     return count;
+}
+
+bool status_same_host(const struct status_node *a, const struct status_node *b)
+{
+    return a && b && (a == b || (a->lane.host[0] && strcmp(a->lane.host, b->lane.host) == 0));
+}
+
+size_t status_host_replica_count(const struct cluster_status *o, int64_t node)
+{
+    const struct status_node *named = status_find_node(o, node);
+    size_t count = status_replica_count(o, node);
+    for (const struct status_node *n = o->node; n < o->node + o->node_count; n++)
+        if (n != named && status_same_host(n, named)) count += status_replica_count(o, n->id);
+    return count;
+}
+
+const struct status_node *status_host_of(const struct cluster_status *o,
+                                         const struct status_node *n)
+{
+    const struct status_node *found = NULL;
+    for (const struct status_node *m = o->node; m < o->node + o->node_count; m++)
+        if (status_same_host(m, n) && (!found || !m->lane.index)) found = m;
+    return found;
+}
+
+size_t status_host_count(const struct cluster_status *o)
+{
+    size_t count = 0;
+    for (const struct status_node *n = o->node; n < o->node + o->node_count; n++)
+        count += status_host_of(o, n) == n;
+    return count;
+}
+
+bool status_is_failed_lane(const struct cluster_status *o, int64_t node)
+{
+    const struct status_node *named = status_find_node(o, node);
+    for (const struct status_node *n = o->node; n < o->node + o->node_count; n++)
+        if (status_same_host(n, named) && n->up && !named->up) return true;
+    return false;
 }
 
 size_t status_move_count(const struct cluster_status *o)

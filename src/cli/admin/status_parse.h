@@ -27,6 +27,11 @@ struct status_node {
     int64_t replaced_by; /* The node that has taken over this dead node's address; otherwise 0. */
     char master_key_id[17]; /* Empty if the node does not encrypt. */
     int64_t encrypted_percent;
+    struct status_lane { /* All zeros if the node is a host by itself. */
+        char host[17], address[OPTION_ADDRESS_MAX];
+        int64_t index;
+        bool surplus;
+    } lane;
 };
 
 struct status_replica {
@@ -134,6 +139,16 @@ const struct status_group *status_find_group(const struct cluster_status *o, int
 bool status_has_replica_on(const struct status_group *g, int64_t node);
 /* Returns the number of replicas on the node. */
 size_t status_replica_count(const struct cluster_status *o, int64_t node);
+/* Returns true if `a` and `b` are one node, or lanes of one host. Either may be NULL. */
+bool status_same_host(const struct status_node *a, const struct status_node *b);
+/* Returns the number of replicas on all lanes of the node's host. */
+size_t status_host_replica_count(const struct cluster_status *o, int64_t node);
+/* Returns the node that stands for the host of `n`: its newest lane 0, or else its first lane. */
+const struct status_node *status_host_of(const struct cluster_status *o,
+                                         const struct status_node *n);
+size_t status_host_count(const struct cluster_status *o);
+/* Returns true if the node is unreachable, but another lane of its host is up. */
+bool status_is_failed_lane(const struct cluster_status *o, int64_t node);
 /* Returns true if the node will hold a replica of the group after the group's current membership
  * change. */
 bool status_is_target(const struct status_group *g, int64_t node);

@@ -136,16 +136,18 @@ static void check_dead_nodes(struct report *r)
 static void check_design(struct report *r, const struct tally *t)
 {
     const struct survey *s = r->survey;
+    size_t hosts = status_host_count(&s->view);
     if (t->voters_min >= 3) return;
-    if (s->count == 1)
+    if (hosts == 1)
         report_add(r, SEVERITY_ADVICE, NULL,
                    "Add two nodes with `--join`, and run `synod set replicas 3` "
                    "(docs/how-to/scale.md).",
-                   NULL, "a single node survives no failure");
+                   NULL, "a single %s survives no failure",
+                   s->view.node_count > 1 ? "host" : "node");
     else
         report_add(r, SEVERITY_WARNING, NULL,
-                   s->count < 3 ? "Add a third node or a witness (docs/how-to/scale.md), and run "
-                                  "`synod set replicas 3`."
+                   hosts < 3 ? "Add a third node or a witness (docs/how-to/scale.md), and run "
+                               "`synod set replicas 3`."
                    : s->view.replicas < 3 ? "Run `synod set replicas 3`."
                                           : "Wait for the moves that `synod rebalance` shows.",
                    NULL, "some groups have only %lld voting replica%s, and so survive no failure",
@@ -197,6 +199,7 @@ void check_tolerance(struct report *r)
     if (view->moves_max == 0)
         report_add(r, SEVERITY_ADVICE, NULL, "Run `synod set moves-max 2`.", NULL,
                    "moves are stopped, so the replicas of a dead node would not be rebuilt");
-    report_add(r, SEVERITY_OK, NULL, NULL, NULL, "every group survives the loss of %lld node%s",
-               (long long)t.spare_min, t.spare_min == 1 ? "" : "s");
+    report_add(r, SEVERITY_OK, NULL, NULL, NULL, "every group survives the loss of %lld %s%s",
+               (long long)t.spare_min, status_host_count(view) < view->node_count ? "host" : "node",
+               t.spare_min == 1 ? "" : "s");
 }

@@ -4,6 +4,7 @@
  * the same connection. A node therefore knows a peer's clock before it gets any reply to a command.
  * Further measurements follow at growing intervals, and then travel with the STATE frames. */
 #include "node/cluster/cluster.h"
+#include "node/core/hosts.h"
 
 #define FIRST_INTERVAL (20 * MS)
 
@@ -12,14 +13,26 @@ static int64_t boot_ms(const struct node *n)
     return (int64_t)(n->now / MS);
 }
 
-/* An unreachable node counts with its last measurement, because its clock keeps running. */
+static bool is_newer(const struct peer_clock *a, const struct peer_clock *b)
+{
+    return a->known && (!b->known || a->range.at_ms > b->range.at_ms);
+}
+
+/* An unreachable node counts with its last measurement, because its clock keeps running. A host has
+ * one clock, so it counts once, with the newest measurement of any lane. */
 static void compare_clocks(struct node *n)
 {
     const struct peer_clock *clocks[NODE_POSITIONS];
-    uint32_t count = 0;
+    uint16_t of_host[NODE_POSITIONS + 1] = {0}; /* one more than its index in `clocks` */
+    uint16_t count = 0;
     NODE_FOR_EACH (n, i) {
         const struct peer *p = node_peer(n, i);
-        if (p && !p->removed && !node_replacement(n, i)) clocks[count++] = &p->clock;
+        bool by_host = !MUTANT(clock_median_of_lanes);
+        if (!p || p->removed || node_replacement(n, i) || (by_host && hosts_is_own(n, i))) continue;
+        uint16_t *at = &of_host[by_host ? hosts_number(n, i) : node_position(i)];
+        if (*at && !is_newer(&p->clock, clocks[*at - 1])) continue;
+        if (!*at) *at = ++count;
+        clocks[*at - 1] = &p->clock;
     }
     clock_compare(&n->clock, clocks, count, boot_ms(n));
     n->wall_ms = boot_ms(n) + n->clock.offset_ms - clock_correction_ms(&n->clock, boot_ms(n));

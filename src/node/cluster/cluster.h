@@ -21,6 +21,7 @@
 
 /* Callbacks from the cluster module into the modules above it. */
 struct cluster_hooks {
+    void (*joined)(struct node *n); /* this node has become a member of an existing cluster */
     /* Called when the ACL users, which are stored in the cluster's metadata, have changed. */
     void (*users_changed)(struct node *n, struct bytes row);
     /* Handles a Pub/Sub frame from another node. Returns false if the frame is malformed. */

@@ -7,13 +7,14 @@
  *   reports its recent WAL write latency to its peers. A node far above their median is slow.
  * - It is partitioned from a node that others can reach. Its groups would still work. But a
  *   transaction that also involves a leader on the other side could not finish and would keep its
- *   keys locked. Each node reports how many nodes it can reach. A node that reaches fewer than one
+ *   keys locked. Each node reports how many hosts it can reach. A node that reaches fewer than one
  *   of its reachable peers is partitioned. A node failure lowers the count on all nodes alike.
  * - Its disk is full. Its groups would reject writes although other nodes have free space.
  *
  * Each condition must persist for a while to be raised, and be absent for a while to be cleared, so
  * that leaderships do not flap. */
 #include "node/cluster/cluster.h"
+#include "node/core/hosts.h"
 #include "node/core/event_log.h"
 #include "node/core/rtt.h"
 
@@ -49,13 +50,18 @@ static uint64_t sample_write_us(struct node *n)
     return us > age_us ? us : age_us;
 }
 
+/* The lanes of a host share a disk, so each other host counts once. */
 static uint64_t median_of_others(const struct node *n)
 {
+    struct node_set counted = node_set_of(hosts_number(n, n->identity.node));
     uint64_t v[NODE_POSITIONS];
     uint32_t count = 0;
     NODE_FOR_EACH (n, i) {
         const struct peer *p = node_peer(n, i);
         if (!p || !p->out_ready || !p->report.write_us) continue;
+        if (node_set_has(counted, hosts_number(n, i)) && !MUTANT(slow_disk_median_of_lanes))
+            continue;
+        node_set_add(&counted, hosts_number(n, i));
         uint32_t at = count++;
         for (; at && v[at - 1] > p->report.write_us; at--) v[at] = v[at - 1];
         v[at] = p->report.write_us;
@@ -98,26 +104,25 @@ static void check_connectivity(struct node *n)
 {
     struct health *h = &n->cluster.health;
     uint64_t most = 0;
-    h->reachable_nodes = 0;
+    h->reach = hosts_weight(n, n->identity.node);
     NODE_FOR_EACH (n, i) {
         if (i == n->identity.node || !node_is_reachable(n, i)) continue;
-        h->reachable_nodes++;
-        if (node_peer(n, i)->report.reachable_nodes > most)
-            most = node_peer(n, i)->report.reachable_nodes;
+        h->reach += hosts_weight(n, i);
+        if (node_peer(n, i)->report.reach > most) most = node_peer(n, i)->report.reach;
     }
-    if (!condition_update(&h->partitioned, h->reachable_nodes < most, n->now,
+    if (!condition_update(&h->partitioned, h->reach < most, n->now,
                           PARTITIONED_AFTER + node_cluster_allowance(n), PARTITIONED_CLEARS_AFTER))
         return;
     node_send_state_now(n); /* send a STATE frame to the peers at once */
     if (h->partitioned.unhealthy)
         node_log_event(n, LOG_LEVEL_WARN, "network",
-                       "partial network partition: this node reaches %llu other nodes, but a peer "
-                       "reaches %llu; transferring leaderships away; check the network",
-                       (unsigned long long)h->reachable_nodes, (unsigned long long)most);
+                       "partial network partition: this node reaches %.4g other hosts, but a peer "
+                       "reaches %.4g; transferring leaderships away; check the network",
+                       (double)h->reach / HOST_WEIGHT - 1, (double)most / HOST_WEIGHT - 1);
     else
         node_log_event(
             n, LOG_LEVEL_INFO, "network",
-            "the network partition has ended: this node reaches as many nodes as its peers "
+            "the network partition has ended: this node reaches as many hosts as its peers "
             "do, and accepts leaderships again");
 }
 

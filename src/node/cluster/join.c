@@ -54,12 +54,12 @@ static void retry_later(struct joining *j, const char *why)
 
 static bool is_permanent_error(const struct joining *j, struct bytes text)
 {
-    static const char *const codes[] = {"REMOVED", "FULL", "ERR", "INUSE"};
+    static const char *const codes[] = {"FULL", "ERR", "INUSE"};
     /* With --seeds, the node waits for as long as the old node at its address answers. */
     bool early = j->node->config.seeds.list || j->node->now < j->began_at + JOIN_INUSE_RETRY_FOR;
     for (size_t i = 0; i < COUNT_OF(codes); i++) {
         size_t size = strlen(codes[i]);
-        if (text.size > size && memcmp(text.data, codes[i], size) == 0) return i < 3 || !early;
+        if (text.size > size && memcmp(text.data, codes[i], size) == 0) return i < 2 || !early;
     }
     return false;
 }
@@ -101,6 +101,7 @@ static const char *on_joined(struct node *n, struct bytes payload)
              w.node);
     node_on_id_assigned(n);
     node_start_participating(n);
+    n->hooks.cluster->joined(n);
     return NULL;
 }
 
@@ -146,6 +147,8 @@ static size_t joining_data(void *ctx, struct io_conn *c, struct bytes in)
     bool refused = good && type == WIRE_REFUSE;
     if (refused && n->config.seeds.list && bytes_starts_with(payload, "REMOVED"))
         seeds_on_removal(n);
+    else if (refused && bytes_starts_with(payload, "REMOVED"))
+        node_exit_removed(n, "the cluster does not let this node join: %s", why);
     else if (refused && is_permanent_error(j, payload))
         node_fatal(n, "the cluster does not let this node join: %s", why);
     else

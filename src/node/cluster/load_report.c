@@ -7,6 +7,7 @@
  * The leader of each group also reports the group's size and load, in STATE frames. The driver
  * places replicas and leaders by them. */
 #include "node/cluster/cluster.h"
+#include "node/core/hosts.h"
 #include "base/mem.h"
 #include "node/cluster/zones.h"
 #include "node/core/rtt.h"
@@ -396,6 +397,7 @@ uint64_t load_report_room(const struct node *n, uint16_t node)
         r.disk_bytes = n->config.engine->ops->disk_bytes(n->config.engine);
     }
     if (r.disk_free_bytes > INT64_MAX || node_row(n, node)->witness) return UINT64_MAX;
+    if (!MUTANT(lanes_share_one_reserve)) r.disk_free_bytes /= hosts_lanes(n, node);
     uint64_t reserve = (r.disk_free_bytes + r.disk_bytes) / 16 + 2 * n->config.wal_segment_bytes;
     return r.disk_free_bytes > reserve ? r.disk_free_bytes - reserve : 0;
 }
@@ -544,6 +546,7 @@ void load_report_describe_nodes(struct node *n, struct layout_input *in)
         const struct ring_node *row = node_row_at(n, position);
         struct layout_node *node = &in->node[position];
         *node = (struct layout_node){row->id, row->state, row->witness, has_report(l, position)};
+        node->host = row->lane.host ? hosts_number(n, row->id) : 0;
         if (l->by_position[position]) node->report = l->by_position[position]->report;
         if (!node->reported && l->by_position[position] != own_report(l))
             node->report.nearest = (struct bytes){0};

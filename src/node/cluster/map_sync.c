@@ -9,6 +9,7 @@
  * starts. If the file is lost, an initial node falls back on the --initial-cluster addresses, and a
  * node that joined must fetch the map again with --join. */
 #include "node/cluster/cluster.h"
+#include "node/core/hosts.h"
 #include "node/core/event_log.h"
 #include "node/core/rtt.h"
 #include "node/cluster/zones.h"
@@ -124,7 +125,10 @@ void ring_apply_row(struct node *n, const struct ring_row *row)
         struct ring_node *at = node_row_edit(n, node_position(row->node.id));
         if (at->id && row->node.epoch <= at->epoch) return;
         map_log_node(n, at, &row->node);
+        uint64_t former_host = at->lane.host;
         *at = row->node;
+        hosts_update(n, former_host);
+        hosts_update(n, at->lane.host);
         peer_update(n, row->node.id);
         break;
     }
@@ -213,13 +217,14 @@ void ring_on_peer_return(struct peer *p)
 
 bool ring_is_confirmed(struct node *n)
 {
-    uint32_t nodes = 1, fetched = 1;
+    uint64_t all = hosts_weight(n, n->identity.node), fetched = all;
     NODE_FOR_EACH (n, i) {
         const struct peer *p = node_peer(n, i);
-        nodes += p != NULL;
-        fetched += p && p->map_is_fetched && node_is_reachable(n, i);
+        uint64_t weight = p ? hosts_weight(n, i) : 0;
+        all += weight;
+        if (p && p->map_is_fetched && node_is_reachable(n, i)) fetched += weight;
     }
-    return n->ring.epoch && fetched > nodes / 2;
+    return n->ring.epoch && 2 * fetched > all;
 }
 
 void ring_on_peer_epoch(struct peer *p, uint64_t epoch)
@@ -490,7 +495,8 @@ struct wire_join ring_describe_self(const struct node *n)
                               .peer = bytes_str(n->advertised.peer),
                               .client = bytes_str(n->advertised.client),
                               .http = bytes_str(n->advertised.http),
-                              .zone = bytes_str(n->advertised.zone)};
+                              .zone = bytes_str(n->advertised.zone),
+                              .lane = n->config.lanes.self};
 }
 
 static struct bytes number_text(char text[static 24], int64_t number)
@@ -501,7 +507,9 @@ static struct bytes number_text(char text[static 24], int64_t number)
 void ring_send_join(struct node *n, const struct wire_join *w, router_done_fn *done, void *ctx)
 {
     char text[4][24];
-    struct bytes arg[11] = {BYTES("JOIN"),
+    SCOPED_BUF lane = {0};
+    uint32_t count = 10;
+    struct bytes arg[13] = {BYTES("JOIN"),
                             number_text(text[0], (int64_t)w->disk),
                             number_text(text[1], w->capacity),
                             w->peer,
@@ -510,9 +518,14 @@ void ring_send_join(struct node *n, const struct wire_join *w, router_done_fn *d
                             w->zone,
                             BYTES("ids"),
                             number_text(text[2], w->node),
-                            number_text(text[3], node_id_floor(n)),
-                            BYTES("witness")};
-    ring_send_command(n, arg, w->witness ? 11 : 10, done, ctx);
+                            number_text(text[3], node_id_floor(n))};
+    if (w->lane.host) {
+        ring_lane_encode(&w->lane, &lane);
+        arg[count++] = BYTES("lane");
+        arg[count++] = buf_bytes(&lane);
+    }
+    if (w->witness) arg[count++] = BYTES("witness");
+    ring_send_command(n, arg, count, done, ctx);
 }
 
 static void on_command_reply(void *ctx, struct parsed_reply result)
@@ -564,9 +577,17 @@ static bool propose_first_map(struct node *n)
     return true;
 }
 
+/* A node that runs without lanes again keeps its host's id. */
+static bool lane_is_current(const struct ring_lane *row, const struct ring_lane *own)
+{
+    return (!own->host || row->host == own->host) && row->index == own->index &&
+           row->surplus == own->surplus && row->shared_port == own->shared_port;
+}
+
 static bool own_row_is_current(const struct node *n, const struct ring_node *row)
 {
-    return row->disk == n->identity.disk && strcmp(row->client, n->advertised.client) == 0 &&
+    return lane_is_current(&row->lane, &n->config.lanes.self) && row->disk == n->identity.disk &&
+           strcmp(row->client, n->advertised.client) == 0 &&
            strcmp(row->peer, n->advertised.peer) == 0 &&
            strcmp(row->http, n->advertised.http) == 0 && strcmp(row->zone, n->advertised.zone) == 0;
 }
@@ -584,12 +605,20 @@ static void check_zone(struct node *n, const char *before)
     }
 }
 
+static void on_register_reply(void *ctx, struct parsed_reply result)
+{
+    struct node *n = ctx;
+    n->cluster.map.request_pending = false;
+    if (result.type == REPLY_TYPE_ERROR && bytes_starts_with(result.bytes, "REFUSED"))
+        node_fatal(n, "%.*s", (int)result.bytes.size, (const char *)result.bytes.data);
+}
+
 /* Updates this node's row with the addresses, zone and capacity that it was started with. */
 static void register_self(struct node *n)
 {
     check_zone(n, node_row(n, n->identity.node)->zone);
     struct wire_join w = ring_describe_self(n);
-    ring_send_join(n, &w, on_command_reply, n);
+    ring_send_join(n, &w, on_register_reply, n);
 }
 
 void ring_tick(struct node *n)

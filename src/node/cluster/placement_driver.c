@@ -7,6 +7,7 @@
  * unreachable or a load has lasted are in memory, and they restart from zero when group 0 changes
  * its leader. */
 #include "node/cluster/cluster.h"
+#include "node/core/hosts.h"
 #include "base/mem.h"
 #include "node/cluster/zones.h"
 #include "ring/placement.h"
@@ -18,8 +19,8 @@
 #define PLAN_IDLE         (2000 * MS)
 #define PLAN_TIME_DIVISOR 50          /* planning uses at most 1/50 of the event loop's time */
 #define DOWN_AFTER        (3000 * MS) /* a node that is unreachable for this long becomes DOWN */
-/* The cluster runs moves-max moves for each this many nodes, and always twice moves-max. */
-#define NODES_PER_MOVE    8
+/* The cluster runs moves-max moves for each this many hosts, and always twice moves-max. */
+#define HOSTS_PER_MOVE    8
 #define NODES_PER_COMMAND 16 /* a round sends one more command for each this many nodes */
 /* The most that the load adds to the weights of groups that have one replica, in thousandths. */
 #define LOAD_PART_MAX    250
@@ -132,23 +133,29 @@ static bool is_empty(const struct node *n, uint16_t id)
     return true;
 }
 
-/* A replaced node can never return, so it is removed once its replicas have been rebuilt. Group 0
- * checks the removal like an operator's. Returns true if a command was sent. */
+/* A replaced node can never return, and a surplus lane is no longer wanted. They are removed once
+ * their replicas have moved. Group 0 checks the removal like an operator's. Returns true if a
+ * command was sent. */
 static bool remove_replaced_node(struct placement_driver *d)
 {
     struct node *n = d->node;
     if (n->now < d->remove_at) return false;
     NODE_SET_FOR_EACH (i, &n->nodes.used) {
         uint16_t id = node_row_at(n, i)->id, replacement = id ? node_replacement(n, id) : 0;
-        if (!replacement || !is_empty(n, id)) continue;
+        bool surplus = node_is_member(n, id) && node_row(n, id)->lane.surplus;
+        if (!(replacement || surplus) || !is_empty(n, id)) continue;
         char text[8];
         struct bytes arg[] = {BYTES("REMOVE"),
-                              bytes_of(text, (size_t)snprintf(text, sizeof text, "%u", id))};
-        node_log(n, LOG_LEVEL_INFO, "removing node %u, which node %u has replaced", id,
-                 replacement);
+                              bytes_of(text, (size_t)snprintf(text, sizeof text, "%u", id)),
+                              BYTES("LANE")};
+        if (replacement)
+            node_log(n, LOG_LEVEL_INFO, "removing node %u, which node %u has replaced", id,
+                     replacement);
+        else
+            node_log(n, LOG_LEVEL_INFO, "removing node %u, a surplus lane of its host", id);
         d->pending++;
         d->remove_at = n->now + PLAN_IDLE;
-        router_send_args(n, 0, "synod|node", arg, 2, on_command_reply, d);
+        router_send_args(n, 0, "synod|node", arg, 3, on_command_reply, d);
         return true;
     }
     return false;
@@ -186,14 +193,21 @@ static void plan_node(struct plan *p, const struct node *n, const struct ring_no
     int role = r->id ? role_of(r->state) : -1;
     if (role < 0) return;
     uint64_t room = load_report_room(n, r->id);
+    uint16_t host = r->lane.host ? hosts_number(n, r->id) : 0;
+    uint16_t zone = (uint16_t)(zone_of_node(&p->zones, r->id) - p->zones.zone);
+    /* The lanes of a host report a new zone one by one, but the planner needs them in one zone. */
+    for (size_t i = 0; host && i < p->in.node_count; i++)
+        if (p->node[i].host == host) zone = p->node[i].zone;
     p->node[p->in.node_count++] =
         (struct placement_node){.id = r->id,
                                 .role = (uint8_t)role,
-                                .zone = (uint16_t)(zone_of_node(&p->zones, r->id) - p->zones.zone),
+                                .zone = zone,
                                 .capacity = r->capacity,
                                 .witness = r->witness,
                                 .leader_preference = zone_preference(&n->ring.zones, r),
-                                .room_bytes = room ? room : 1};
+                                .room_bytes = room ? room : 1,
+                                .host = host,
+                                .lane = r->lane.index};
 }
 
 static bool has_voter_on(const struct ring_group *r, uint16_t node)
@@ -330,9 +344,12 @@ struct voters {
     uint16_t node[PAXOS_MEMBERS_MAX];
 };
 
-static void voters_add(struct voters *v, uint16_t node)
+/* Adds the node, unless its host has a voter already. */
+static void voters_add(const struct node *n, struct voters *v, uint16_t node)
 {
     if (!node || v->count == PAXOS_MEMBERS_MAX) return;
+    for (uint32_t i = 0; i < v->count && !MUTANT(cancel_ignores_hosts); i++)
+        if (hosts_are_same(n, v->node[i], node)) return;
     v->node[v->count++] = node;
     node_set_add(&v->set, node);
 }
@@ -342,9 +359,10 @@ static struct voters voters_after(const struct plan *p, const struct placement_m
     const struct placement_group *g = planned_group(p, m->group);
     struct voters v = {0};
     for (int i = 0; g && i < g->count; i++)
-        if (g->node[i] != m->drop && g->node[i] != m->drop_too) voters_add(&v, g->node[i]);
-    voters_add(&v, m->add);
-    voters_add(&v, m->add_too);
+        if (g->node[i] != m->drop && g->node[i] != m->drop_too)
+            voters_add(p->owner, &v, g->node[i]);
+    voters_add(p->owner, &v, m->add);
+    voters_add(p->owner, &v, m->add_too);
     return v;
 }
 
@@ -396,11 +414,11 @@ static struct voters valid_target(const struct node *n, const struct ring_group 
 {
     struct voters v = {0};
     for (int k = 0; k < r->target_count; k++)
-        if (may_be_target(n, r, r->target[k])) voters_add(&v, r->target[k]);
+        if (may_be_target(n, r, r->target[k])) voters_add(n, &v, r->target[k]);
     for (int k = 0; k < r->config.count && v.count < r->target_count; k++) {
         uint16_t node = r->config.member[k].node;
         if (!ring_group_is_target(r, node) && has_voter_on(r, node) && may_be_target(n, r, node))
-            voters_add(&v, node);
+            voters_add(n, &v, node);
     }
     return v;
 }
@@ -419,7 +437,7 @@ static void keep_zones(const struct node *n, const struct zone_table *t, const s
                      is_reachable_target(n, now, target);
     *v = (struct voters){0};
     for (int k = 0; k < r->config.count && !continues; k++)
-        if (r->config.member[k].role != PAXOS_LEARNER) voters_add(v, r->config.member[k].node);
+        if (r->config.member[k].role != PAXOS_LEARNER) voters_add(n, v, r->config.member[k].node);
 }
 
 /* Corrects the target of one move that cannot finish. Returns true if it sent a command. */
@@ -465,9 +483,17 @@ static bool fits(struct plan *p, const struct placement_group *g, uint16_t node)
     return !planned || g->disk_bytes <= planned->room_bytes || MUTANT(move_ignores_room);
 }
 
-/* A voter is not dropped without a replacement, even if its node is dead, unless the group has too
- * many. The smaller group would need all of its remaining voters, and the dead node may return with
- * its disk. */
+/* Only an interrupted move within a host can leave two voters there (reconcile.c). */
+static bool has_sibling(const struct node *n, const struct placement_group *g, uint16_t node)
+{
+    for (int i = 0; i < g->count; i++)
+        if (g->node[i] != node && hosts_are_same(n, g->node[i], node)) return true;
+    return false;
+}
+
+/* A voter is not dropped without a replacement, even if its node is dead, unless the group or its
+ * host has too many. The smaller group would need all of its remaining voters, and the dead node
+ * may return with its disk. */
 static bool may_move(void *plan, const struct placement_move *m)
 {
     struct plan *p = plan;
@@ -478,7 +504,7 @@ static bool may_move(void *plan, const struct placement_move *m)
         !is_reachable_target(n, zone_voters(now), voters_after(p, m).set))
         return false;
     if (m->add) return ring_can_add_replica(now) && fits(p, g, m->add) && fits(p, g, m->add_too);
-    return !g || g->count > n->ring.replicas;
+    return !g || g->count > n->ring.replicas || has_sibling(n, g, m->drop);
 }
 
 /* Returns true if the move only improves the balance, and neither adds redundancy nor empties a
@@ -496,11 +522,13 @@ static bool is_optional(struct node *n, const struct plan *p, const struct place
 static void request_moves(struct placement_driver *d, struct plan *p, bool hold_optional)
 {
     struct placement_move move[MOVE_CANDIDATES_MAX];
-    uint32_t per_node = d->node->ring.moves_max,
-             shares = (uint32_t)p->in.node_count / NODES_PER_MOVE;
-    uint32_t total = per_node * (shares > 2 && !MUTANT(moves_max_of_cluster) ? shares : 2);
+    uint64_t weight = 0;
+    for (size_t i = 0; i < p->in.node_count; i++) weight += hosts_weight(d->node, p->node[i].id);
+    uint32_t per_host = d->node->ring.moves_max;
+    uint32_t shares = (uint32_t)(weight / HOST_WEIGHT / HOSTS_PER_MOVE);
+    uint32_t total = per_host * (shares > 2 && !MUTANT(moves_max_of_cluster) ? shares : 2);
     struct placement_limits limits = {(uint16_t)(p->running_count + MOVE_CANDIDATES_MAX),
-                                      (uint16_t)per_node, d->next_group,
+                                      (uint16_t)per_host, d->next_group,
                                       MUTANT(refused_move_blocks_others) ? NULL : may_move, p};
     if (p->running_count >= total) return;
     size_t count = placement_first_moves(&p->in, p->target, p->running, p->running_count, limits,
@@ -685,7 +713,7 @@ static void describe_obstacles(const struct plan *p, size_t waiting, struct buf 
                    s->groups_under_replicated, n->ring.replicas,
                    n->ring.zones.survive_zone
                        ? "nodes in different zones; add a node to a zone that lacks one"
-                       : "nodes; add a node");
+                       : "hosts; add a node on another machine");
     if (s->groups_drain_blocked)
         buf_printf(
             out,

@@ -5,6 +5,7 @@
  * It compares the actual state with the desired state and takes one step at a time. It keeps no
  * state of its own, so a new leader continues where the previous one stopped. */
 #include "node/cluster/cluster.h"
+#include "node/core/hosts.h"
 #include "base/assert.h"
 #include "base/mem.h"
 #include "base/mutant.h"
@@ -182,6 +183,23 @@ static bool is_safe(const struct group *g, const struct paxos_config *c)
     return live_after > after / 2 && live_after >= (live_before < after ? live_before : after);
 }
 
+/* A leader that is to be removed is an extra voter in `next`. A learner on the same host then waits
+ * for the next leader, which promotes it and removes this one in a single entry. If no other host
+ * could lead, the group depends on this host anyway, and both lanes vote until the hand-over. */
+static void keep_hosts(const struct group *g, struct paxos_config *next)
+{
+    struct paxos_member *sibling = NULL;
+    bool has_successor = false;
+    for (struct paxos_member *m = next->member; m < next->member + next->count; m++) {
+        if (!hosts_is_own(g->node, m->node))
+            has_successor |= m->role == PAXOS_VOTER;
+        else if (!node_set_has(zone_voters(&g->config), m->node))
+            sibling = m;
+    }
+    if (sibling && has_successor && !MUTANT(leaving_leader_ignores_hosts))
+        sibling->role = PAXOS_LEARNER;
+}
+
 /* Adapts `next` to the setting `survive zone`. Returns false if the target itself breaks the
  * setting; the placement driver then cancels the move. A group that absorbs a sealed one must reach
  * its target in any case, because the sealed group serves no commands until then.
@@ -269,6 +287,7 @@ static void reconcile_members(struct group *g)
     if (!may_change(g)) return;
     if (add_learners(g)) return;
     struct paxos_config next = next_config(g, &ready);
+    keep_hosts(g, &next);
     if (!ready || !is_safe(g, &next) || !keep_zones(g, &next) || removes_sender(g, &next)) return;
     if (!same_members(&next, &g->config))
         request_config(g, &next);

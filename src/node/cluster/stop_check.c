@@ -1,5 +1,6 @@
 /* Decides whether this node has caught up, and whether a node may be stopped (stop_check.h). */
 #include "node/cluster/stop_check.h"
+#include "node/core/hosts.h"
 #include "node/cluster/cluster.h"
 #include "node/cluster/zones.h"
 #include "node/core/rtt.h"
@@ -91,14 +92,18 @@ static bool zone_is_full(const struct group *g, const struct ring_node *node)
     return copies >= zone_voters_max(n->ring.replicas);
 }
 
-/* Returns true if placement will add this node to a group that has too few replicas (rules R3, R4
- * and R8 in ring/placement.h). Moves that only improve the balance do not count. */
+/* Returns true if placement will add this node to a group that has too few replicas (rules R1, R3,
+ * R4 and R8 in ring/placement.h). Moves that only improve the balance do not count. */
 static bool is_needed_by(const struct group *g, const struct ring_node *node)
 {
     const struct paxos_config *c = &g->row.config;
     uint32_t copies = count_role(c, PAXOS_VOTER);
     if (node->state != RING_NODE_SERVING || copies >= g->node->ring.replicas) return false;
     if (zone_is_full(g, node)) return false;
+    for (int i = 0; i < c->count && !MUTANT(stop_awaits_second_replica); i++)
+        if (c->member[i].role != PAXOS_LEARNER &&
+            hosts_are_same(g->node, c->member[i].node, node->id))
+            return false;
     return !node->witness || (copies % 2 == 0 && !count_role(c, PAXOS_WITNESS));
 }
 
@@ -151,11 +156,30 @@ static bool check_peer(struct node *n, uint16_t id, struct stop_verdict *v)
     const struct wire_report *r = &node_peer(n, id)->report;
     if (r->stopping) return fail(v, "node %u is shutting down", id);
     if (r->disk_full) return fail(v, "the disk of node %u is full", id);
-    if (r->reachable_nodes < n->cluster.health.reachable_nodes && !MUTANT(stop_ignores_partition))
+    if (r->reach < n->cluster.health.reach && !MUTANT(stop_ignores_partition))
         return fail(v, "node %u cannot reach all other nodes", id);
     if (r->catching_up && !MUTANT(stop_ignores_peers))
         return fail(v, "node %u has not caught up; its /caught-up gives the reason", id);
     return true;
+}
+
+/* Lanes that are joining, dead or surplus do not count, because the host may no longer run them. */
+bool stop_check_host_caught_up(struct node *n, struct stop_verdict *v)
+{
+    uint32_t lanes = 1;
+    if (!stop_check_caught_up(n, v)) return false;
+    if (!n->config.lanes.self.host || MUTANT(stop_ignores_lanes)) return true;
+    NODE_FOR_EACH (n, id) {
+        const struct ring_node *row = node_row(n, id);
+        if (id == n->identity.node || !hosts_is_own(n, id) || row->state >= RING_NODE_DEAD ||
+            row->state == RING_NODE_JOINING || row->lane.surplus)
+            continue;
+        if (!check_peer(n, id, v)) return false;
+        lanes++;
+    }
+    if (lanes < n->config.lanes.count)
+        return fail(v, "only %u of this host's %u lanes are members", lanes, n->config.lanes.count);
+    return pass(v, "all lanes of this host have caught up");
 }
 
 static bool check_group(struct group *g, struct stop_verdict *v)
@@ -183,5 +207,7 @@ bool stop_check_cluster(struct node *n, struct stop_verdict *v)
     for (uint32_t i = 0; i < n->group_count; i++)
         if (n->group[i]->row.state == RING_GROUP_SERVING && !check_group(n->group[i], v))
             return false;
-    return stop_check_caught_up(n, v) && pass(v, "any one node may be stopped");
+    return stop_check_host_caught_up(n, v) &&
+           pass(v, n->config.lanes.self.host ? "any one host may be stopped"
+                                             : "any one node may be stopped");
 }

@@ -20,7 +20,9 @@ struct stop_verdict {
 /* Returns true if this node may vote, each of its replicas is up to date with a serving leader, and
  * no group still waits for this node to restore its redundancy. */
 bool stop_check_caught_up(struct node *n, struct stop_verdict *v);
-/* Returns true if every group would keep serving after the loss of any one node, and every node
+/* The same for all lanes of this node's host. */
+bool stop_check_host_caught_up(struct node *n, struct stop_verdict *v);
+/* Returns true if every group would keep serving after the loss of any one host, and every node
  * with a replica has caught up. This is never the case with fewer than three voters per group. */
 bool stop_check_cluster(struct node *n, struct stop_verdict *v);
 

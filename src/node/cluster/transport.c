@@ -312,7 +312,9 @@ static void on_refuse(struct node *n, struct peer *p, struct bytes payload)
     if (removed && n->config.seeds.list) {
         peer_warn(p, text + strlen(PREFIX_REMOVED), p->address);
         if (strstr(text, TEXT_REMOVED)) seeds_on_removal(n);
-    } else if (removed)
+    } else if (removed && strstr(text, TEXT_REMOVED))
+        node_exit_removed(n, "%s", text + strlen(PREFIX_REMOVED));
+    else if (removed)
         node_fatal(n, "%s", text + strlen(PREFIX_REMOVED));
     else if (rollback_on_rejected(n, p, text))
         return;
@@ -781,7 +783,11 @@ static struct peer *pick_peer_if_isolated(struct node *n)
 static const char *address_to_dial(const struct peer *p)
 {
     const struct peer *other = MUTANT(dial_detours) ? pick_peer_if_isolated(p->node) : NULL;
-    return other ? other->address : p->address;
+    const struct node_lanes *own = &p->node->config.lanes;
+    const struct ring_lane *lane = &node_row(p->node, p->id)->lane;
+    bool is_local = lane->host == own->self.host && lane->index != own->self.index &&
+                    own->peer[lane->index] && !MUTANT(lanes_dial_advertised);
+    return other ? other->address : is_local ? own->peer[lane->index] : p->address;
 }
 
 /* A node that reaches no peer may have been offline while all the others changed their addresses.
@@ -1097,10 +1103,11 @@ void peer_update(struct node *n, uint16_t id)
                      "this node was removed from the cluster; at its first start after the "
                      "removal, it joins as a new node");
         else if (removed)
-            node_fatal(n,
-                       "this node was removed from the cluster; the data directory of node %u is "
-                       "no longer needed",
-                       n->identity.node);
+            node_exit_removed(
+                n,
+                "this node was removed from the cluster; the data directory of node %u is "
+                "no longer needed",
+                n->identity.node);
         else if (row->witness != n->identity.witness)
             node_fatal(n, "the cluster map and this data directory disagree on whether the node is "
                           "a witness; remove the node, and join it again with an empty directory");

@@ -3,7 +3,7 @@
  *
  * - The time advances with the monotonic time since boot. A jump of the system clock is accepted
  *   only after it has persisted for CLOCK_JUMP_CONFIRM_MS, or if it leads to the cluster's time.
- * - The time is the median of all nodes' clocks. With an even number of nodes the earlier middle
+ * - The time is the median of all hosts' clocks. With an even number of hosts the earlier middle
  *   value is used, because expiring late does less harm than expiring early. For the same reason,
  *   a node that knows only some clocks assumes that a minority of all nodes is ahead among them.
  *
@@ -79,7 +79,7 @@ struct clock_reading clock_report(const struct clock *c, int64_t boot_ms);
 /* Records a reading that the peer took between `sent_ms` and `boot_ms`, both times since boot. */
 void clock_measure(const struct clock *c, struct peer_clock *peer, struct clock_reading reading,
                    int64_t sent_ms, int64_t boot_ms);
-/* Recomputes the median and the trust in it. `peers` has the clocks of all `count` other nodes,
+/* Recomputes the median and the trust in it. `peers` has the clocks of all `count` other hosts,
  * measured or not; at most NODE_POSITIONS. */
 void clock_compare(struct clock *c, const struct peer_clock *const *peers, uint32_t count,
                    int64_t boot_ms);

@@ -16,29 +16,39 @@ void node_log(struct node *n, enum log_level level, const char *format, ...)
         n->config.callbacks.log_line(n->config.callbacks.ctx, level, line);
 }
 
-void node_fatal(struct node *n, const char *format, ...)
+/* Ends the node through `callback`, or through the fatal error callback if that is NULL. */
+__attribute__((format(printf, 3, 0))) static void
+end_node(struct node *n, void (*callback)(void *, const char *), const char *format, va_list args)
 {
     char line[512];
-    va_list args;
-    va_start(args, format);
     (void)vsnprintf(line, sizeof line, format, args);
-    va_end(args);
     if (n->lifecycle.dead) return;
     n->lifecycle.dead = true;
-    n->config.callbacks.fatal(n->config.callbacks.ctx, line);
+    (callback ? callback : n->config.callbacks.fatal)(n->config.callbacks.ctx, line);
+}
+
+void node_fatal(struct node *n, const char *format, ...)
+{
+    va_list args;
+    va_start(args, format);
+    end_node(n, NULL, format, args);
+    va_end(args);
 }
 
 void node_restart(struct node *n, const char *format, ...)
 {
-    char line[512];
     va_list args;
     va_start(args, format);
-    (void)vsnprintf(line, sizeof line, format, args);
+    end_node(n, n->config.callbacks.restart, format, args);
     va_end(args);
-    if (n->lifecycle.dead) return;
-    n->lifecycle.dead = true;
-    (n->config.callbacks.restart ? n->config.callbacks.restart
-                                 : n->config.callbacks.fatal)(n->config.callbacks.ctx, line);
+}
+
+void node_exit_removed(struct node *n, const char *format, ...)
+{
+    va_list args;
+    va_start(args, format);
+    end_node(n, n->config.callbacks.removed, format, args);
+    va_end(args);
 }
 
 void node_begin_event(struct node *n)

@@ -44,6 +44,9 @@ struct group_table {
 struct node_table {
     struct ring_node *row[NODE_POSITIONS + 1]; /* NULL until needed; use node_row_at */
     struct peer *peer[NODE_POSITIONS + 1];
+    struct node_host {
+        uint16_t number, lanes;
+    } host[NODE_POSITIONS + 1];        /* use core/hosts.h */
     uint16_t next[NODE_POSITIONS + 1]; /* the next higher id in use, or 0; [0] is the lowest */
     struct node_set used;              /* the positions for which node_at_position has an id */
     uint16_t peer_count;
@@ -326,6 +329,9 @@ void node_fatal(struct node *n, const char *format, ...) __attribute__((format(p
 /* Stops the node after an error that a restart fixes without an operator, and passes the formatted
  * reason to the program's restart callback. */
 void node_restart(struct node *n, const char *format, ...) __attribute__((format(printf, 2, 3)));
+/* Like node_fatal, for a node that the cluster has removed. */
+void node_exit_removed(struct node *n, const char *format, ...)
+    __attribute__((format(printf, 2, 3)));
 /* Refreshes the node's cached time and selects the buffer that records this node's debug events.
  * Every I/O handler calls it first. */
 void node_begin_event(struct node *n);

@@ -21,7 +21,7 @@ struct health { /* of the WAL device, network, disk space and clock (health.c) *
     uint64_t check_at, full_check_at;
     uint64_t writes, write_ns; /* WAL counters at the last check */
     uint64_t write_us;         /* recent average duration of a WAL write */
-    uint64_t reachable_nodes;  /* not counting this node */
+    uint64_t reach;            /* the weight (hosts.h) of this node and of those that it reaches */
 };
 
 struct availability { /* cluster/availability.c; times are node times in ns */

@@ -1,5 +1,6 @@
 /* Buffers frames for other nodes during a loop iteration and sends them at its end. */
 #include "node/core/rtt.h"
+#include "node/core/hosts.h"
 #include "base/assert.h"
 #include "base/mutant.h"
 
@@ -12,22 +13,22 @@ bool peer_is_in_handshake(const struct peer *p)
     return p->out && !p->out_ready && p->out->connected;
 }
 
-/* Returns true if this node reaches a majority, in which no node reaches more nodes than it does. A
- * report counts once its sender has a heartbeat of this process, because it then includes this
- * node.
- */
+/* Returns true if this node reaches a majority of the hosts, in which no node reaches more than it
+ * does. A report counts once its sender has a heartbeat of this process, because it then includes
+ * this node. */
 static bool reaches_all_live_nodes(struct node *n)
 {
-    uint64_t nodes = 1, reached = 0, reports = 0, most = 0;
+    uint64_t all = hosts_weight(n, n->identity.node), reached = all, reports = all, most = 0;
     NODE_FOR_EACH (n, i) {
         const struct peer *p = node_peer(n, i);
-        nodes += p != NULL;
+        uint64_t weight = p ? hosts_weight(n, i) : 0;
+        all += weight;
         if (!p || !node_is_reachable(n, i)) continue;
-        reached++;
-        reports += p->state_valid_at >= n->lifecycle.listening_at && p->state_valid_at;
-        if (p->report.reachable_nodes > most) most = p->report.reachable_nodes;
+        reached += weight;
+        if (p->state_valid_at >= n->lifecycle.listening_at && p->state_valid_at) reports += weight;
+        if (p->report.reach > most) most = p->report.reach;
     }
-    return reports + 1 > nodes / 2 && most <= reached;
+    return 2 * reports > all && most <= reached;
 }
 
 /* A frozen process accepts a connection as a distant one does. Only the other nodes can show the

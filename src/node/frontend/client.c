@@ -194,6 +194,7 @@ struct client *client_new(struct node *n, struct io_conn *conn)
     c->id = client_new_id(n);
     c->version = 2;
     c->labels.on_sentinel_port = conn && conn->handler == &sentinel_port_handler;
+    c->labels.on_lane_port = conn && conn->handler == &lane_port_handler;
     list_init(&c->monitor);
     auth_begin(c);
     c->created_at = c->active_at = n->now;
@@ -492,6 +493,11 @@ const struct io_handler client_handler = {.opened = client_opened,
                                           .drained = client_drained,
                                           .closed = client_closed,
                                           .ended = client_ended};
+const struct io_handler lane_port_handler = {.opened = client_opened,
+                                             .data = client_data,
+                                             .drained = client_drained,
+                                             .closed = client_closed,
+                                             .ended = client_ended};
 const struct io_handler sentinel_port_handler = {.opened = client_opened,
                                                  .data = client_data,
                                                  .drained = client_drained,

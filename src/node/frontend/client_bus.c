@@ -8,6 +8,7 @@
  *
  * An answer returns on the connection that carried its call. Calls are never resent. */
 #include "node/frontend/client_bus.h"
+#include "node/core/hosts.h"
 #include "node/core/rtt.h"
 #include "base/mem.h"
 
@@ -18,11 +19,12 @@
 
 enum node_progress { NODE_DONE, NODE_UNSENT, NODE_SENT };
 
-struct call {
+struct client_call {
     struct list link; /* in client_bus.calls */
     uint64_t id, deadline;
     const struct client_call_type *type;
-    struct request *request;
+    struct request *request; /* NULL for client_bus_ask */
+    bool finished;
     struct buf message;                   /* the id and the arguments */
     uint8_t progress[NODE_POSITIONS + 1]; /* enum node_progress, by position */
     struct client_result sum;
@@ -66,7 +68,7 @@ bool client_bus_notify(struct node *n, uint16_t to, enum client_message type, st
 
 /* ---- the caller's node ---- */
 
-static void leave_out(struct node *n, struct call *call, uint16_t id)
+static void leave_out(struct node *n, struct client_call *call, uint16_t id)
 {
     uint8_t *progress = &call->progress[node_position(id)];
     bool may_have_clients =
@@ -77,7 +79,7 @@ static void leave_out(struct node *n, struct call *call, uint16_t id)
 }
 
 /* Sends the call to the nodes that lack it. Returns true if some node may still answer. */
-static bool call_advance(struct node *n, struct call *call)
+static bool call_advance(struct node *n, struct client_call *call)
 {
     bool waits = false;
     NODE_FOR_EACH (n, i) {
@@ -92,7 +94,7 @@ static bool call_advance(struct node *n, struct call *call)
     return waits;
 }
 
-static void call_free(struct call *call)
+static void call_free(struct client_call *call)
 {
     list_remove(&call->link);
     buf_deinit(&call->message);
@@ -100,9 +102,11 @@ static void call_free(struct call *call)
     mem_free(call);
 }
 
-static void call_finish(struct node *n, struct call *call)
+static void call_finish(struct node *n, struct client_call *call)
 {
     struct request *r = call->request;
+    call->finished = true;
+    if (!r) return;
     struct reply out = {&r->reply, r->version};
     struct local_context l = {r->client, n, r->command, &r->args, &out};
     NODE_FOR_EACH (n, i) leave_out(n, call, i);
@@ -113,10 +117,10 @@ static void call_finish(struct node *n, struct call *call)
     call_free(call);
 }
 
-static struct call *call_new(struct node *n, const struct client_call_type *type,
-                             const struct cmd_args *a)
+static struct client_call *call_new(struct node *n, const struct client_call_type *type,
+                                    const struct cmd_args *a)
 {
-    struct call *call = mem_zalloc(sizeof *call);
+    struct client_call *call = mem_zalloc(sizeof *call);
     call->id = ++n->frontend.client_bus->last_call_id;
     call->deadline = n->now + CALL_TIMEOUT_NS + node_cluster_allowance(n);
     call->type = type;
@@ -125,6 +129,13 @@ static struct call *call_new(struct node *n, const struct client_call_type *type
     memset(call->progress, NODE_UNSENT, sizeof call->progress);
     list_push(&n->frontend.client_bus->calls, &call->link);
     return call;
+}
+
+static void call_keep_on_host(struct node *n, struct client_call *call)
+{
+    memset(call->progress, NODE_DONE, sizeof call->progress);
+    NODE_FOR_EACH (n, i)
+        if (hosts_is_own(n, i)) call->progress[node_position(i)] = NODE_UNSENT;
 }
 
 static bool args_fit(const struct cmd_args *a)
@@ -141,13 +152,17 @@ void client_bus_call(struct local_context *l, const struct client_call_type *typ
     if (!args_fit(a))
         return reply_errorf(l->out, "ERR the arguments of this command may have at most %u MiB",
                             CALL_ARGS_BYTES_MAX >> 20);
-    struct call *call = call_new(n, type, a);
+    struct client_call *call = call_new(n, type, a);
     struct local_context here = *l;
     here.a = a;
     if (!call->type->run(&here, n->identity.node, &call->sum)) return call_free(call);
     call->sum.node = n->identity.node;
     bool alone = call->type->per_node ? n->config.redirect && !call->type->ignores_redirect
                                       : call->sum.count > 0;
+    if (type->stays_on_host || (alone && type->per_node && lanes_are_addressed(l))) {
+        call_keep_on_host(n, call);
+        alone = false;
+    }
     bool waits = !alone && call_advance(n, call);
     if (!waits || !local_may_wait(l)) {
         call->sum.unawaited = waits;
@@ -157,6 +172,27 @@ void client_bus_call(struct local_context *l, const struct client_call_type *typ
     call->request = request_new_parent(l->c, l->cmd, l->a);
     request_claim_parent(call->request);
     node_schedule_tick(n, call->deadline);
+}
+
+struct client_call *client_bus_ask(struct node *n, const struct client_call_type *type,
+                                   const struct cmd_args *a)
+{
+    struct client_call *call = call_new(n, type, a);
+    if (type->stays_on_host) call_keep_on_host(n, call);
+    (void)type->run(&(struct local_context){.n = n, .a = a}, n->identity.node, &call->sum);
+    call->finished = !call_advance(n, call);
+    node_schedule_tick(n, call->deadline);
+    return call;
+}
+
+const struct client_result *client_bus_result(const struct client_call *call)
+{
+    return call->finished ? &call->sum : NULL;
+}
+
+void client_bus_forget(struct client_call *call)
+{
+    call_free(call);
 }
 
 bool client_call_reply_ok(struct local_context *l, const struct client_result *sum,
@@ -179,9 +215,9 @@ static void add_text(struct node *n, struct client_result *sum, struct bytes tex
         buf_append_bytes(&sum->text, text);
 }
 
-static struct call *call_find(struct client_bus *bus, uint64_t id)
+static struct client_call *call_find(struct client_bus *bus, uint64_t id)
 {
-    LIST_FOR_EACH (struct call, call, &bus->calls, link)
+    LIST_FOR_EACH (struct client_call, call, &bus->calls, link)
         if (call->id == id) return call;
     return NULL;
 }
@@ -189,7 +225,7 @@ static struct call *call_find(struct client_bus *bus, uint64_t id)
 void client_bus_on_answer(struct peer *p, struct reader *r)
 {
     struct node *n = p->node;
-    struct call *call = call_find(n->frontend.client_bus, reader_u64(r));
+    struct client_call *call = call_find(n->frontend.client_bus, reader_u64(r));
     uint64_t count = reader_u64(r);
     uint8_t failure = reader_u8(r);
     struct bytes text = reader_take(r, reader_remaining(r));
@@ -248,7 +284,7 @@ void client_bus_on_call(struct peer *p, const struct client_call_type *type, str
 void client_bus_tick(struct node *n)
 {
     struct client_bus *bus = n->frontend.client_bus;
-    LIST_FOR_EACH_SAFE (struct call, call, &bus->calls, link)
+    LIST_FOR_EACH_SAFE (struct client_call, call, &bus->calls, link)
         if (!call_advance(n, call) || node_due(n, call->deadline)) call_finish(n, call);
 }
 
@@ -261,7 +297,7 @@ void client_bus_init(struct node *n)
 void client_bus_free(struct node *n)
 {
     struct client_bus *bus = n->frontend.client_bus;
-    while (!list_empty(&bus->calls)) call_free(LIST_OF(bus->calls.next, struct call, link));
+    while (!list_empty(&bus->calls)) call_free(LIST_OF(bus->calls.next, struct client_call, link));
     map_deinit(&bus->listeners);
     buf_deinit(&bus->script_lines);
     mem_free(bus);

@@ -14,6 +14,8 @@
  *   monitor.c             MONITOR
  *   hotkeys_command.c     HOTKEYS
  *   gather.c              SYNOD GATHER
+ *   lane_report.c         INFO and metrics of a host with several lanes
+ *   lane_repeat.c         CONFIG SET and the like on such a host
  *
  * A feature receives its own notices through its table (core/feature.h).
  *
@@ -50,6 +52,9 @@ enum client_message {
     CLIENT_NOTICE_DUMP_REPLY,
     CLIENT_NOTICE_HISTORY_QUERY,
     CLIENT_NOTICE_HISTORY_REPLY,
+    /* Calls among the lanes of a host. */
+    CLIENT_CALL_LANE_REPORT,
+    CLIENT_CALL_LANE_REPEAT,
 };
 
 /* Why a result lacks its text. */
@@ -81,10 +86,11 @@ struct client_call_type {
      * `r` to another module, which completes it. */
     bool (*reply)(struct local_context *l, const struct client_result *sum, struct request *r);
     bool ignores_redirect; /* the call goes to all nodes even with --redirect moved */
+    bool stays_on_host;    /* the call goes only to the other lanes of this host */
 };
 extern const struct client_call_type client_call_list, client_call_kill, client_call_unblock,
     client_call_pause, client_call_unpause, client_call_redirect, client_call_monitor,
-    client_call_hotkeys, client_call_gather;
+    client_call_hotkeys, client_call_gather, client_call_lane_report, client_call_lane_repeat;
 
 struct client_bus {
     struct list calls; /* calls that wait for answers, oldest first */
@@ -106,6 +112,12 @@ void client_bus_free(struct node *n);
  * the reply cannot wait, so the other nodes run the call but the reply covers only this node. */
 void client_bus_call(struct local_context *l, const struct client_call_type *type,
                      const struct cmd_args *a);
+/* Starts a call for which no command waits. The caller polls client_bus_result, which returns NULL
+ * while answers are outstanding, and must free the call with client_bus_forget at any time. */
+struct client_call *client_bus_ask(struct node *n, const struct client_call_type *type,
+                                   const struct cmd_args *a);
+const struct client_result *client_bus_result(const struct client_call *call);
+void client_bus_forget(struct client_call *call);
 /* Returns true if node `to` is connected and has sent something within the last two seconds. */
 bool client_bus_reaches(const struct node *n, uint16_t to);
 /* Sends a notice whose payload is `head` followed by `body`. Returns false, and drops the notice,
@@ -126,6 +138,22 @@ void client_bus_tick(struct node *n);
 /* ---- client_frames.c ---- */
 /* Handles a WIRE_CLIENTS frame. Returns false if the frame is malformed. */
 bool client_frame_receive(struct peer *p, struct bytes payload);
+
+/* ---- lane_report.c and lane_repeat.c ---- */
+/* Returns true if the command addresses all lanes of this host. On a lane's own port it addresses
+ * only that lane, because cluster clients send such a command to every node. */
+static inline bool lanes_are_addressed(const struct local_context *l)
+{
+    return l->c && l->n->config.lanes.self.host && !l->c->labels.on_lane_port &&
+           !l->c->labels.on_sentinel_port && !MUTANT(commands_reach_one_lane);
+}
+/* Replies to INFO with the figures of all lanes. */
+void lanes_info(struct local_context *l);
+/* Requests the metrics of all lanes. The result's text is the input of lane_merge_metrics. */
+struct client_call *lanes_ask_for_metrics(struct node *n);
+/* Replies OK to a command that has changed this node, such as CONFIG RESETSTAT. If it addresses all
+ * lanes, first runs it on the others, where l->c is NULL. */
+void lanes_repeat(struct local_context *l);
 
 /* ---- tracking_redirect.c ---- */
 /* Sends the keys in the tracker's batch to its redirect target on another node. Returns false if

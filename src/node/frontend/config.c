@@ -7,6 +7,8 @@
  * CONFIG SET validates all its arguments before it changes anything. It then makes one change to
  * the cluster map, or changes this node. It refuses to do both, which could not be atomic. */
 #include "node/frontend/server_commands.h"
+#include "node/core/hosts.h"
+#include "node/frontend/client_bus.h"
 #include "base/quantity.h"
 #include "node/cluster/zones.h"
 #include "node/core/settings.h"
@@ -57,7 +59,8 @@ static void get_bind(struct node *n, struct buf *out)
 
 static void get_port(struct node *n, struct buf *out)
 {
-    const char *colon = strrchr(n->advertised.client, ':');
+    struct hosts_address address = hosts_address(n, n->identity.node);
+    const char *colon = strrchr(address.text, ':');
     buf_append_bytes(out, bytes_str(colon ? colon + 1 : "0"));
 }
 
@@ -433,8 +436,9 @@ static void change_node(struct local_context *l, const struct change *c)
         const struct node_parameter *p = node_parameter_find(l->a->v[i]);
         if (p && p->set) (void)p->set(l->n, l->a->v[i + 1], true);
     }
-    if (c->of_node) l->n->cluster.settings->changed_locally = true;
-    reply_ok(l->out);
+    if (!c->of_node) return reply_ok(l->out);
+    l->n->cluster.settings->changed_locally = true;
+    lanes_repeat(l);
 }
 
 static void change_cluster(struct local_context *l, const struct change *c)
@@ -462,7 +466,7 @@ static void local_config_set(struct local_context *l)
         reply_refusal(l, *c.of_node,
                       BYTES("a setting of one node cannot change atomically with cluster-wide "
                             "settings; send a separate command for it"));
-    else
+    else if (l->c) /* another lane repeats only changes of a node */
         change_cluster(l, &c);
     buf_deinit(&c.names);
     buf_deinit(&c.settings);

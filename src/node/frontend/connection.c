@@ -1,18 +1,29 @@
 /* Operations that other modules perform on a client, outside the flow of commands and replies in
  * client.c. */
 #include "node/frontend/multi_tail.h"
+#include "node/core/hosts.h"
 
 #include <stdio.h>
 #include <stdlib.h>
 
-struct address client_address_of(const struct client *c, uint16_t node)
+static struct address address_for(const struct client *c, const char *plain)
 {
     struct address a = {""};
-    const char *plain = node_client_address(c->node, node), *port = strrchr(plain, ':');
+    const char *port = strrchr(plain, ':');
     if (port)
         snprintf(a.text, sizeof a.text, "%.*s:%d", (int)(port - plain), plain,
                  atoi(port + 1) + (c->conn->tls ? c->node->config.tls_port_offset : 0));
     return a;
+}
+
+struct address client_address_of(const struct client *c, uint16_t node)
+{
+    return address_for(c, node_client_address(c->node, node));
+}
+
+struct address client_host_address_of(const struct client *c, uint16_t node)
+{
+    return address_for(c, hosts_address(c->node, node).text);
 }
 
 void client_close_async(struct client *c, const char *why)

@@ -146,6 +146,8 @@ struct address {
 /* Returns the address at which this client can reach `node`: the TLS port if the client uses TLS
  * here, otherwise the plain port. The text is empty if the address is unknown. */
 struct address client_address_of(const struct client *c, uint16_t node);
+/* The same for the address that all lanes of the node's host share. */
+struct address client_host_address_of(const struct client *c, uint16_t node);
 /* Marks the client's connection to be closed at the next periodic check of clients. The client
  * receives no further push messages. `why` is a static string for the log. */
 void client_close_async(struct client *c, const char *why);
@@ -156,6 +158,8 @@ void client_push_or_close(struct client *c, struct bytes push);
  * holding back. Returns false, and closes the client, if it has too much unread output. */
 bool client_admit_push(struct client *c, size_t held_bytes, size_t bytes);
 extern const struct io_handler client_handler;
+/* The same for the ports that a lane does not share with the other lanes of its host. */
+extern const struct io_handler lane_port_handler;
 /* The same for the Sentinel ports. Their clients see the node as a Redis Sentinel, without data. */
 extern const struct io_handler sentinel_port_handler;
 /* Creates the client of a connection that auth_connection_error accepts. client_handler does this

@@ -2,6 +2,8 @@
  * requires a user that may run INFO. Each connection serves one request. This subset of HTTP needs
  * no library, and running it over io.h gives it the node's TLS. */
 #include "node/frontend/frontend.h"
+#include "node/frontend/report/lane_merge.h"
+#include "node/frontend/client_bus.h"
 #include "node/frontend/http_service.h"
 #include "node/core/feature.h"
 #include "base/mem.h"
@@ -19,7 +21,8 @@ struct exchange {
     struct io_conn *conn;
     uint64_t connected_at;
     const struct http_service *service;
-    void *pending; /* the state of the service's response, or NULL */
+    void *pending;               /* the state of the service's response, or NULL */
+    struct client_call *metrics; /* the request for the metrics of all lanes, or NULL */
 };
 
 static void closed(void *ctx, struct io_conn *conn, int error)
@@ -28,6 +31,7 @@ static void closed(void *ctx, struct io_conn *conn, int error)
     (void)ctx;
     (void)error;
     if (s->pending) s->service->free(s->pending);
+    if (s->metrics) client_bus_forget(s->metrics);
     list_remove(&s->link);
     mem_free(s);
 }
@@ -102,24 +106,28 @@ static bool is_ready(struct node *n)
     return n->lifecycle.active && !n->frontend.shutdown.stopping && cluster_has_any_leader(n);
 }
 
-/* Handles a request and returns the HTTP status. */
-static const char *handle_request(struct node *n, const struct io_conn *conn,
-                                  const struct http_request *r, struct buf *body)
+/* Handles a request and returns the HTTP status. The body may have to wait for s->metrics. */
+static const char *handle_request(struct node *n, struct exchange *s, const struct http_request *r,
+                                  struct buf *body)
 {
+    const struct io_conn *conn = s->conn;
     if (!bytes_equal(r->method, BYTES("GET"))) return "405 Method Not Allowed\r\nAllow: GET";
     if (http_path_is(r, "/healthz")) return "200 OK";
     if (http_path_is(r, "/readyz")) return is_ready(n) ? "200 OK" : "503 Service Unavailable";
     if (http_path_is(r, "/primary"))
         return is_ready(n) && !node_is_copy(n, &(uint32_t){0}) ? "200 OK"
                                                                : "503 Service Unavailable";
-    if (http_path_is(r, "/caught-up")) return run_check(n, stop_check_caught_up, body);
+    if (http_path_is(r, "/caught-up")) return run_check(n, stop_check_host_caught_up, body);
     if (http_path_is(r, "/safe-to-stop")) return run_check(n, stop_check_cluster, body);
     if (!http_path_is(r, "/metrics")) return "404 Not Found";
     const struct user *u = auth_protected_mode_rejects(n, conn) ? NULL : user_of(n, conn, r);
     if (!u) return "401 Unauthorized\r\nWWW-Authenticate: Basic realm=\"synod\"";
     if (user_check_command(u, command_named("info"), &(struct cmd_args){0}, 0).kind)
         return "403 Forbidden";
-    metrics_put(n, body);
+    if (n->config.lanes.self.host)
+        s->metrics = lanes_ask_for_metrics(n);
+    else
+        metrics_put(n, body);
     return "200 OK";
 }
 
@@ -147,13 +155,34 @@ static size_t run_service(struct node *n, struct exchange *s, const struct http_
     return in.size;
 }
 
+static void respond(struct io_conn *conn, const char *status, struct buf *body)
+{
+    if (!body->size) buf_printf(body, "%.*s\n", (int)strcspn(status, "\r"), status);
+    buf_printf(
+        io_conn_out(conn),
+        "HTTP/1.1 %s\r\nContent-Type: text/plain; version=0.0.4\r\n"
+        "X-Content-Type-Options: nosniff\r\nContent-Length: %zu\r\nConnection: close\r\n\r\n",
+        status, body->size);
+    buf_append_bytes(io_conn_out(conn), buf_bytes(body));
+    close_connection(conn, true);
+}
+
+static void poll_metrics(struct exchange *s)
+{
+    const struct client_result *all = client_bus_result(s->metrics);
+    SCOPED_BUF body = {0};
+    if (!all) return;
+    lane_merge_metrics(buf_bytes(&all->text), &body);
+    respond(s->conn, "200 OK", &body);
+}
+
 static size_t data(void *ctx, struct io_conn *conn, struct bytes in)
 {
     struct node *n = ctx;
     SCOPED_BUF body = {0};
     struct exchange *s = conn->user;
     struct http_request r;
-    if (s->pending) return in.size;
+    if (s->pending || s->metrics) return in.size;
     const uint8_t *end = memmem(in.data, in.size, "\r\n\r\n", 4);
     if (!end) return 0;
     size_t head_size = (size_t)(end - in.data) + 4;
@@ -162,15 +191,8 @@ static size_t data(void *ctx, struct io_conn *conn, struct bytes in)
     bool valid = http_request_parse(bytes_of(in.data, head_size), &r);
     s->service = valid ? service_for(n, &r) : NULL;
     if (s->service) return run_service(n, s, &r, in, head_size);
-    const char *status = valid ? handle_request(n, conn, &r, &body) : "400 Bad Request";
-    if (!body.size) buf_printf(&body, "%.*s\n", (int)strcspn(status, "\r"), status);
-    buf_printf(
-        io_conn_out(conn),
-        "HTTP/1.1 %s\r\nContent-Type: text/plain; version=0.0.4\r\n"
-        "X-Content-Type-Options: nosniff\r\nContent-Length: %zu\r\nConnection: close\r\n\r\n",
-        status, body.size);
-    buf_append_bytes(io_conn_out(conn), buf_bytes(&body));
-    close_connection(conn, true);
+    const char *status = valid ? handle_request(n, s, &r, &body) : "400 Bad Request";
+    if (!s->metrics) respond(conn, status, &body);
     return in.size;
 }
 
@@ -181,8 +203,10 @@ void http_tick(struct node *n)
     size_t bytes_left = HTTP_TICK_BYTES_MAX; /* so that large responses do not add up */
     struct list *all = &n->frontend.http_clients;
     LIST_FOR_EACH_SAFE (struct exchange, s, all, link)
-        if (s->pending ? s->service->poll(s->pending, &bytes_left)
-                       : node_due(n, s->connected_at + REQUEST_TIMEOUT_NS))
+        if (s->metrics)
+            poll_metrics(s);
+        else if (s->pending ? s->service->poll(s->pending, &bytes_left)
+                            : node_due(n, s->connected_at + REQUEST_TIMEOUT_NS))
             close_connection(s->conn, s->pending != NULL);
 }
 

@@ -1,6 +1,7 @@
 /* Connection and server commands that a node handles itself. Each handler is registered under the
  * command's full name. Larger families, such as INFO and CLUSTER, have their own files. */
 #include "node/core/feature.h"
+#include "node/frontend/client_bus.h"
 #include "node/core/settings.h"
 #include "node/frontend/server_commands.h"
 #include "node/cluster/zones.h"
@@ -275,7 +276,10 @@ static void local_help(struct local_context *l)
 
 static void local_info(struct local_context *l)
 {
-    info_command(l->c, l->a, l->out);
+    if (lanes_are_addressed(l) && local_may_wait(l))
+        lanes_info(l);
+    else
+        info_command(l->c, l->a, l->out);
 }
 
 static void local_time(struct local_context *l)
@@ -494,7 +498,7 @@ static void local_config_resetstat(struct local_context *l)
     l->n->stats = (struct node_stats){0};
     command_stats_reset(l->n);
     io_reset_loop_stats(l->n->io);
-    reply_ok(l->out);
+    lanes_repeat(l);
 }
 
 /* ---- LATENCY, MEMORY ---- */

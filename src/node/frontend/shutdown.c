@@ -5,6 +5,7 @@
  * move. A stopping node then stops reading, replies to every command that it has read, and only
  * then exits. A command that got no reply has therefore not run. */
 #include "node/frontend/server_commands.h"
+#include "node/core/hosts.h"
 #include "node/core/feature.h"
 #include "node/core/rtt.h"
 
@@ -35,12 +36,13 @@ const struct local_handler shutdown_handlers[] = {
     {"client|maint_notifications", maint_notifications}, {0}};
 
 /* Returns the node that the client should move to, or 0 if there is none. Clients are spread over
- * all nodes that can take them. */
+ * all nodes that can take them. The other lanes of this host are about to stop or drain too. */
 static uint16_t pick_target_node(struct node *n, const struct client *c)
 {
     uint16_t fit[NODE_POSITIONS], count = 0;
     NODE_FOR_EACH (n, id) {
         const struct ring_node *row = node_row(n, id);
+        if (hosts_is_own(n, id) && !MUTANT(clients_move_within_host)) continue;
         if (row->state == RING_NODE_SERVING && !row->witness && node_is_reachable(n, id) &&
             peer_accepts_leadership(n, id))
             fit[count++] = id;
@@ -64,7 +66,7 @@ static void send_moving(struct client *c, uint16_t target)
     reply_bulk_str(&out, "MOVING");
     reply_i64(&out, c->node->wall_ms); /* a sequence number that also increases across nodes */
     reply_i64(&out, MOVE_SECONDS);
-    c->handoff == CLIENT_HANDOFF_ON ? reply_bulk_str(&out, client_address_of(c, target).text)
+    c->handoff == CLIENT_HANDOFF_ON ? reply_bulk_str(&out, client_host_address_of(c, target).text)
                                     : reply_nil(&out);
     client_push(c, buf_bytes(&text));
     c->handoff = CLIENT_HANDOFF_SENT;
@@ -180,6 +182,8 @@ void shutdown_close_listeners(struct node *n)
 {
     close_listener(n, &n->listeners.client);
     close_listener(n, &n->listeners.tls);
+    close_listener(n, &n->listeners.lane[0]);
+    close_listener(n, &n->listeners.lane[1]);
     for (size_t i = 0; i < NODE_MORE_LISTENERS_MAX; i++) {
         close_listener(n, &n->listeners.more[i]);
         close_listener(n, &n->listeners.sentinel[i]);
@@ -193,12 +197,14 @@ bool node_stop(struct node *n)
     node_begin_event(n);
     if (!node_every(n, &v->check_at, TICK)) return false;
     bool leads = transfer_leaderships(n);
-    if (n->listeners.client) {
+    if (n->listeners.client || n->listeners.lane[0]) {
         if ((shutdown_notify_clients(n) || leads || is_delayed_by_feature(n)) &&
             n->now < v->since + MOVE_SECONDS * 1000 * MS + node_txn_allowance(n))
             return false;
         shutdown_close_listeners(n);
         v->since = v->busy_at = shutdown_close_consumers(n);
+        /* The consumers of another lane may need the groups that this one still leads. */
+        if (n->config.lanes.self.host) v->busy_at = n->now + CONSUMER_GRACE_NS;
     }
     if (n->now < v->since) {
         (void)shutdown_close_consumers(n);
@@ -208,7 +214,7 @@ bool node_stop(struct node *n)
     if (n->clients.count || !list_empty(&n->router.evaluated) ||
         !list_empty(&n->coordinator.txns) || v->peer_commands != n->stats.forwarded_in ||
         has_commands_awaiting_election(n) || has_lagging_peer(n))
-        v->busy_at = n->now;
+        v->busy_at = v->busy_at > n->now ? v->busy_at : n->now;
     v->peer_commands = n->stats.forwarded_in;
     bool done = n->now > v->busy_at + QUIET_PERIOD_NS ||
                 n->now > v->since + FINISH_TIMEOUT_NS + node_txn_allowance(n);

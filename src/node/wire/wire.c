@@ -279,28 +279,12 @@ void wire_put_report(struct buf *out, const struct wire_report *r)
     /* cluster version 0 reads either bit as a full disk */
     uint64_t unfit = r->disk_full + 2u * r->stopping + 4u * r->catching_up;
     if (r->master_key_id) unfit += REPORT_HAS_ENCRYPTION;
-    const uint64_t v[] = {r->leads,
-                          r->keys,
-                          r->disk_bytes,
-                          r->wal_bytes,
-                          r->disk_free_bytes,
-                          r->memory_bytes,
-                          r->ops_per_s,
-                          r->uptime_s,
-                          r->uring,
-                          r->epoch,
-                          r->echo,
-                          r->write_us,
-                          r->slow_wal,
-                          r->complete,
-                          r->partitioned,
-                          r->reachable_nodes,
-                          r->workers,
-                          r->tasks,
-                          r->pins,
-                          r->log_window_ms,
-                          r->wal_space,
-                          unfit};
+    const uint64_t v[] = {
+        r->leads,        r->keys,      r->disk_bytes, r->wal_bytes, r->disk_free_bytes,
+        r->memory_bytes, r->ops_per_s, r->uptime_s,   r->uring,     r->epoch,
+        r->echo,         r->write_us,  r->slow_wal,   r->complete,  r->partitioned,
+        r->reach,        r->workers,   r->tasks,      r->pins,      r->log_window_ms,
+        r->wal_space,    unfit};
     for (size_t i = 0; i < COUNT_OF(v); i++) buf_varint(out, v[i]);
     if (!r->master_key_id) return;
     buf_u64(out, r->master_key_id);
@@ -319,7 +303,7 @@ void wire_get_report(struct reader *in, struct wire_report *r)
     r->slow_wal = reader_varint(in) != 0;
     r->complete = reader_varint(in) != 0;
     r->partitioned = reader_varint(in) != 0;
-    r->reachable_nodes = reader_varint(in);
+    r->reach = reader_varint(in);
     r->workers = reader_varint(in);
     r->tasks = reader_varint(in);
     r->pins = reader_varint(in);
@@ -418,7 +402,8 @@ void wire_put_join(struct buf *out, const struct wire_join *j)
     buf_blob(out, j->zone);
     buf_u8(out, j->witness);
     buf_u8(out, j->cluster_version);
-    if (j->node) buf_u16(out, j->node);
+    if (j->node || j->lane.host) buf_u16(out, j->node);
+    if (j->lane.host) ring_lane_encode(&j->lane, out);
     wire_end(out, begun);
 }
 
@@ -434,6 +419,8 @@ bool wire_get_join(struct bytes payload, struct wire_join *j)
     j->witness = reader_u8(&r) != 0;
     j->cluster_version = reader_remaining(&r) ? reader_u8(&r) : 0;
     j->node = reader_remaining(&r) ? reader_u16(&r) : 0;
+    j->lane = (struct ring_lane){0};
+    if (reader_remaining(&r)) ring_lane_decode(&r, &j->lane);
     return !r.bad;
 }
 

@@ -100,12 +100,12 @@ struct wire_report {
     /* Reasons why the sending node declines to lead replication groups: its write-ahead log device
      * is slow, it reaches fewer nodes than others do, its disk is full, or it is shutting down. */
     bool slow_wal, partitioned, disk_full, stopping;
-    uint8_t wal_space;        /* enum wal_space_state; unlike disk_full, it changes without delay */
-    bool catching_up;         /* it fails stop_check_caught_up */
-    uint64_t reachable_nodes; /* not counting the sender */
-    bool complete;            /* the frame has a row for every replica of the sender */
-    uint64_t write_us;        /* recent duration of its WAL writes */
-    uint64_t epoch;           /* version of the sender's cluster map */
+    uint8_t wal_space; /* enum wal_space_state; unlike disk_full, it changes without delay */
+    bool catching_up;  /* it fails stop_check_caught_up */
+    uint64_t reach; /* the weight (core/hosts.h) of the sender and of the nodes that it reaches */
+    bool complete;  /* the frame has a row for every replica of the sender */
+    uint64_t write_us;      /* recent duration of its WAL writes */
+    uint64_t epoch;         /* version of the sender's cluster map */
     uint64_t echo;          /* t_send of the last heartbeat that the sender got from the receiver */
     uint64_t workers;       /* task attempts of jobs that it can run concurrently */
     uint64_t tasks;         /* task attempts that are running or queued */
@@ -216,6 +216,7 @@ struct wire_join { /* a new node's disk id, properties and addresses */
     uint8_t cluster_version;
     uint16_t node; /* the id of a member that only needs the cluster map again; otherwise 0 */
     struct bytes peer, client, http, zone;
+    struct ring_lane lane;
 };
 
 struct wire_initial_node {

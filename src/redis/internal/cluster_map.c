@@ -55,6 +55,7 @@ struct join_search {
     struct ring_node same_disk, same_address;
     int64_t own_id, id_floor;            /* see map_join */
     uint16_t holder[NODE_POSITIONS + 1]; /* by position: the id in the map, or 0 */
+    uint64_t host[NODE_POSITIONS + 1];   /* by position; 0 for a removed node */
     struct node_set occupied;            /* the nodes that are not removed, or that a group lists */
 };
 
@@ -71,6 +72,7 @@ static void join_visit(void *ctx, const struct ring_node *n)
     struct join_search *j = ctx;
     j->holder[node_position(n->id)] = n->id;
     if (n->state != RING_NODE_REMOVED) node_set_add(&j->occupied, n->id);
+    if (n->state != RING_NODE_REMOVED) j->host[node_position(n->id)] = n->lane.host;
     bool claimed = n->disk || strcmp(n->peer, j->joining->peer) != 0;
     if ((n->disk == j->joining->disk && !MUTANT(disk_two_ids)) || !claimed)
         j->same_disk = *n;
@@ -102,6 +104,34 @@ static bool join_choose_id(struct map_change *c, const struct join_search *j, st
     return false;
 }
 
+/* Returns true if the host has a node other than the joining one. */
+static bool join_has_lanes(const struct join_search *j, uint64_t host)
+{
+    for (uint16_t position = 1; position <= NODE_POSITIONS && host; position++)
+        if (j->host[position] == host && position != node_position(j->same_disk.id)) return true;
+    return false;
+}
+
+/* Two nodes that may hold replicas never become lanes of one host, or cease to be. A new lane
+ * therefore waits until the map has the host of lane 0. Returns false after an error reply. */
+static bool join_check_host(struct map_change *c, const struct join_search *j, struct ring_node *n)
+{
+    const struct ring_node *old = &j->same_disk;
+    if (!n->lane.host) n->lane.host = old->lane.host;
+    bool is_known = join_has_lanes(j, n->lane.host);
+    if (!old->id && n->lane.index && !is_known && !MUTANT(lane_joins_before_host))
+        reply_error(c->out, "TRYAGAIN lane 0 of this host is not a member of the cluster yet");
+    else if (old->id && old->lane.host != n->lane.host && !MUTANT(lane_changes_host) &&
+             (is_known || join_has_lanes(j, old->lane.host)))
+        reply_errorf(c->out,
+                     "REFUSED node %u belongs to another host; put its data directory back, with "
+                     "the file `host`, or remove the node and empty the directory",
+                     old->id);
+    else
+        return true;
+    return false;
+}
+
 static void join_rows(struct map_change *c, struct join_search *j, struct ring_node *n)
 {
     if (j->same_disk.id) {
@@ -118,6 +148,8 @@ static void join_rows(struct map_change *c, struct join_search *j, struct ring_n
         n->state = RING_NODE_JOINING;
         n->since_ms = c->v->now_ms;
     }
+    if (n->lane.surplus != j->same_disk.lane.surplus && !MUTANT(surplus_lane_stays))
+        map_set_drained(c, n, n->lane.surplus);
     bool again = j->same_disk.id && j->same_address.state == RING_NODE_DEAD &&
                  !strcmp(j->same_disk.peer, n->peer);
     if (j->same_disk.id && j->same_address.id &&
@@ -139,6 +171,12 @@ static bool join_parse(const struct cmd_args *a, struct ring_node *n, struct joi
 {
     int64_t disk, capacity;
     uint32_t end = arg_is(a, 9, "ids") ? 12 : 9;
+    if (end > 9 && arg_is(a, end, "lane") && a->count > end + 1) {
+        struct reader lane = reader_of(a->v[end + 1]);
+        ring_lane_decode(&lane, &n->lane);
+        if (lane.bad) return false;
+        end += 2;
+    }
     n->witness = arg_is(a, end, "witness");
     if (a->count != end + n->witness || !bytes_to_i64(a->v[3], &disk) ||
         !bytes_to_i64(a->v[4], &capacity) || capacity < 1 || capacity > 1000000)
@@ -153,10 +191,10 @@ static bool join_parse(const struct cmd_args *a, struct ring_node *n, struct joi
            text_arg(a->v[7], n->http, sizeof n->http) && text_arg(a->v[8], n->zone, sizeof n->zone);
 }
 
-/* MAP JOIN disk capacity peer client http zone [ids own floor] [witness]: replies with the node id
- * for this data directory, which may be new or already known. A new directory at the address of a
- * node that is down replaces that node. The old node is declared dead, because its disk can never
- * return at that address.
+/* MAP JOIN disk capacity peer client http zone [ids own floor [lane record]] [witness]: replies
+ * with the node id for this data directory, which may be new or already known. A new directory at
+ * the address of a node that is down replaces that node. The old node is declared dead, because its
+ * disk can never return at that address.
  *
  * `own` is the id that the directory already has, or 0. It identifies a removed node whose row a
  * later node has overwritten. A new id is at least `floor`, because the sender may know of ids that
@@ -183,7 +221,7 @@ static void map_join(struct view *v, const struct cmd_args *a, struct reply *out
         reply_errorf(
             out, "INUSE node %u is still running at %s; give the new node a different peer address",
             j.same_address.id, n.peer);
-    else if (j.same_disk.id || join_choose_id(&c, &j, &n)) {
+    else if (join_check_host(&c, &j, &n) && (j.same_disk.id || join_choose_id(&c, &j, &n))) {
         join_rows(&c, &j, &n);
         map_change_end(&c);
         reply_i64(out, n.id);
@@ -274,6 +312,25 @@ static void map_split_done(struct view *v, const struct cmd_args *a, struct repl
     reply_ok(out);
 }
 
+/* Checks that the group's target has at most one node of each host. Returns false after an error
+ * reply, or if data must first be loaded from disk. */
+static bool check_target_hosts(struct map_change *c, const struct ring_group *g)
+{
+    struct ring_node node[PAXOS_MEMBERS_MAX];
+    for (int i = 0; i < g->target_count && !MUTANT(target_ignores_hosts); i++) {
+        if (!map_get_node(c, g->target[i], &node[i])) return false;
+        for (int k = 0; k < i; k++) {
+            if (!ring_same_host(&node[k], &node[i])) continue;
+            reply_errorf(c->out,
+                         "REFUSED nodes %u and %u are lanes of one host, which can hold only one "
+                         "replica of group %u; choose a node of another host",
+                         node[k].id, node[i].id, g->id);
+            return false;
+        }
+    }
+    return true;
+}
+
 /* MAP TARGET group node...: sets the nodes that should hold the group's voters. */
 static void map_target(struct view *v, const struct cmd_args *a, struct reply *out)
 {
@@ -298,6 +355,7 @@ static void map_target(struct view *v, const struct cmd_args *a, struct reply *o
         }
         g.target[g.target_count++] = (uint16_t)node;
     }
+    if (!check_target_hosts(&c, &g)) return;
     map_put_group(&c, &g); /* only the group's leader knows whether the target has been reached */
     map_change_end(&c);
     reply_ok(out);
@@ -443,190 +501,6 @@ static void cmd_map(struct view *v, const struct cmd_args *a, struct reply *out)
     reply_error(out, ERR_SYNTAX);
 }
 
-/* ---- operator commands on nodes ---- */
-
-/* The consequences of draining or removing a node. */
-struct leaving {
-    uint16_t node;
-    bool drains;            /* the node keeps voting until its replicas have moved */
-    uint32_t replica_count; /* groups that have a replica on the node */
-    uint32_t serving;       /* other serving nodes that can hold data */
-    bool witness;           /* another serving node is a witness node */
-    uint32_t moving; /* groups whose members are changing, so their last report may be outdated */
-    /* if `danger` is set, a group that would have no live majority without the node */
-    uint32_t endangered;
-    bool danger;
-    struct node_set alive; /* the other live nodes */
-};
-
-static void leaving_node(void *ctx, const struct ring_node *n)
-{
-    struct leaving *l = ctx;
-    if (n->id == l->node) return;
-    l->serving += n->state == RING_NODE_SERVING && !n->witness;
-    l->witness |= n->state == RING_NODE_SERVING && n->witness;
-    if (ring_node_is_live(n)) node_set_add(&l->alive, n->id);
-}
-
-static void leaving_group(void *ctx, const struct ring_group *g)
-{
-    struct leaving *l = ctx;
-    uint32_t voters = 0, alive = 0;
-    l->moving += g->target_count > 0;
-    if (paxos_config_member(&g->config, l->node) < 0) return;
-    l->replica_count++;
-    for (int i = 0; i < g->config.count; i++) {
-        if (g->config.member[i].role == PAXOS_LEARNER) continue;
-        voters++;
-        alive += node_set_has(l->alive, g->config.member[i].node);
-    }
-    /* A group of one or two voters needs the node, but that does not endanger a drain. */
-    if (alive > voters / 2 || (l->drains && alive + 1 >= voters) || l->danger) return;
-    l->danger = true;
-    l->endangered = g->id;
-}
-
-static bool leaving_compute(struct map_change *c, struct leaving *l)
-{
-    /* Two passes, because the nodes are needed first but their rows sort after the groups' ('g' <
-     * 'n'). */
-    return map_visit(c->v, &(struct map_visitor){.node = leaving_node, .ctx = l}) &&
-           map_visit(c->v, &(struct map_visitor){.group = leaving_group, .ctx = l});
-}
-
-static bool leaving_refused(struct map_change *c, const struct leaving *l, const char *operation)
-{
-    if (!zones_check_leaving(c, l->node, operation)) return true;
-    /* a witness counts as a replica: placement.h, R8 */
-    bool tie = l->witness && l->serving >= 2 && l->serving % 2 == 0;
-    if (l->replica_count && l->serving + tie < c->settings.replicas) {
-        reply_errorf(c->out,
-                     "REFUSED %s node %u would leave %u nodes for groups of %u replicas; add "
-                     "another node first%s",
-                     operation, l->node, l->serving, c->settings.replicas,
-                     l->serving ? ", or lower the replica count with `synod set replicas N`" : "");
-        return true;
-    }
-    if (l->danger) {
-        reply_errorf(c->out,
-                     "REFUSED %s node %u would leave group %u without a live majority; restart the "
-                     "nodes that are down first",
-                     operation, l->node, l->endangered);
-        return true;
-    }
-    return false;
-}
-
-static void node_set_state(struct map_change *c, struct ring_node *n, uint8_t state)
-{
-    n->state = state;
-    n->drained = false;
-    n->since_ms = c->v->now_ms;
-    map_put_node(c, n);
-    map_change_end(c);
-    reply_ok(c->out);
-}
-
-static void node_drain(struct map_change *c, struct ring_node *n)
-{
-    struct leaving l = {.node = n->id, .drains = true};
-    if (n->state == RING_NODE_DRAINING) {
-        reply_ok(c->out);
-        return;
-    }
-    if (n->state != RING_NODE_SERVING && n->state != RING_NODE_JOINING) {
-        reply_errorf(c->out,
-                     "REFUSED node %u is %s, so it cannot be drained; to give it up, run `synod "
-                     "node remove %u`",
-                     n->id, ring_node_state_name(n->state), n->id);
-        return;
-    }
-    if (!leaving_compute(c, &l) || leaving_refused(c, &l, "draining")) return;
-    node_set_state(c, n, RING_NODE_DRAINING);
-}
-
-static void node_remove(struct map_change *c, struct ring_node *n)
-{
-    struct leaving l = {.node = n->id};
-    if (n->state == RING_NODE_REMOVED) {
-        reply_ok(c->out);
-        return;
-    }
-    if (!leaving_compute(c, &l)) return;
-    if (l.replica_count == 0 && l.moving) {
-        reply_errorf(c->out,
-                     "TRYAGAIN %u groups are being moved, possibly to node %u; remove the node "
-                     "after the moves have finished",
-                     l.moving, n->id);
-        return;
-    }
-    if (l.replica_count == 0) {
-        node_set_state(c, n, RING_NODE_REMOVED);
-        return;
-    }
-    if (n->state == RING_NODE_DRAINING) { /* the node may already be empty, because reports lag */
-        reply_errorf(c->out,
-                     "TRYAGAIN node %u still holds %u replicas, which are being moved to other "
-                     "nodes; remove it when it is empty",
-                     n->id, l.replica_count);
-        return;
-    }
-    if (ring_node_is_live(n)) {
-        reply_errorf(c->out,
-                     "REFUSED node %u still holds %u replicas; run `synod node drain %u` first, "
-                     "and wait until the node is empty",
-                     n->id, l.replica_count, n->id);
-        return;
-    }
-    if (leaving_refused(c, &l, "removing")) return;
-    bool marks = n->state != RING_NODE_DEAD; /* only UNKNOWN may follow a change (G5) */
-    if (marks) {
-        n->state = RING_NODE_DEAD;
-        n->since_ms = c->v->now_ms;
-        map_put_node(c, n);
-        map_change_end(c);
-    }
-    reply_errorf(c->out,
-                 "%s node %u is marked as dead, and its %u replicas are being rebuilt on "
-                 "other nodes; repeat the removal when none is left",
-                 marks ? "UNKNOWN" : "TRYAGAIN", n->id, l.replica_count);
-}
-
-/* SYNOD NODE DRAIN|UNDRAIN|REMOVE id, SYNOD NODE CAPACITY id n */
-static void cmd_node(struct view *v, const struct cmd_args *a, struct reply *out)
-{
-    struct map_change c;
-    struct ring_node n;
-    int64_t id, capacity;
-    if (!map_change_begin(&c, v, out) || !arg_i64(&c, a, 3, &id) || !map_get_node(&c, id, &n))
-        return;
-    if (arg_is(a, 2, "drain") && a->count == 4) {
-        node_drain(&c, &n);
-    } else if (arg_is(a, 2, "remove") && a->count == 4) {
-        node_remove(&c, &n);
-    } else if (arg_is(a, 2, "undrain") && a->count == 4) {
-        if (n.state == RING_NODE_DRAINING)
-            node_set_state(&c, &n, RING_NODE_SERVING);
-        else
-            reply_errorf(out, "REFUSED node %u is %s, not draining, so there is no drain to cancel",
-                         n.id, ring_node_state_name(n.state));
-    } else if (arg_is(a, 2, "capacity") && a->count == 5) {
-        if (!arg_i64(&c, a, 4, &capacity)) return;
-        if (capacity < 1 || capacity > 1000000) {
-            reply_error(out, "ERR a capacity must be between 1 and 1000000; it is a relative "
-                             "weight, and the default is 100");
-            return;
-        }
-        n.capacity = (uint32_t)capacity;
-        map_put_node(&c, &n);
-        map_change_end(&c);
-        reply_ok(out);
-    } else {
-        reply_error(out,
-                    "ERR syntax: SYNOD NODE DRAIN id | UNDRAIN id | REMOVE id | CAPACITY id n");
-    }
-}
-
 /* ---- operator commands on groups ---- */
 
 static void group_move(struct map_change *c, struct ring_group *g, const struct cmd_args *a)
@@ -663,7 +537,8 @@ static void group_move(struct map_change *c, struct ring_group *g, const struct 
     }
     for (int i = 0; i < g->config.count; i++)
         g->target[g->target_count++] = i == at ? n.id : g->config.member[i].node;
-    if (!zones_check_target(c, g, "choose a node in another zone")) return;
+    if (!check_target_hosts(c, g) || !zones_check_target(c, g, "choose a node in another zone"))
+        return;
     map_put_group(c, g);
     map_change_end(c);
     reply_ok(c->out);
@@ -775,9 +650,10 @@ const struct command ring_commands[] = {
            "or transfers its leadership",
            "<MOVE id from to | SPLIT id [slot] | MERGE id | TRANSFER id node>"),
     SYSTEM("map", -3, CMD_INTERNAL, cmd_map, "Changes the cluster map on behalf of a node", ""),
-    SYSTEM("node", -4, 0, cmd_node,
-           "Drains a node, cancels a drain, removes a node, or sets its capacity",
-           "<DRAIN id | UNDRAIN id | REMOVE id | CAPACITY id n>"),
+    SYSTEM("node", -4, 0, map_node_command,
+           "Drains a node with all lanes of its host, cancels a drain, removes them, or sets their "
+           "capacity",
+           "<DRAIN id | UNDRAIN id | REMOVE id [LANE] | CAPACITY id n>"),
     {"once", "synod", -4, CMD_INTERNAL | CMD_WRAPPER | CMD_NOSCRIPT | CMD_WRITE | CMD_DENYOOM, 0, 0,
      0, CMD_FANOUT_NONE, idempotency_run, "cluster", "synod 0.1", "That of the wrapped command",
      "Runs a request at most once per idempotency token", "", .kind = CMD_IS_ONCE},

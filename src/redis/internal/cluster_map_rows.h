@@ -77,6 +77,12 @@ bool arg_i64(struct map_change *c, const struct cmd_args *a, uint32_t i, int64_t
  * one such change at a time. */
 bool map_check_group_idle(struct map_change *c, const struct ring_group *g);
 
+/* The operator's command SYNOD NODE. See cluster_map_nodes.c. */
+void map_node_command(struct view *v, const struct cmd_args *a, struct reply *out);
+/* Starts or cancels a drain in *n, which the caller must write. For a node that is not live, the
+ * change takes effect when it returns. */
+void map_set_drained(const struct map_change *c, struct ring_node *n, bool drained);
+
 /* The internal commands that record in the cluster map the steps of merging two adjacent
  * replication groups: SYNOD MAP MERGE, SEALED, OPEN and MERGED. See cluster_map_merge.c. */
 void map_merge(struct view *v, const struct cmd_args *a, struct reply *out);
@@ -103,10 +109,12 @@ void map_leader_zones(struct view *v, const struct cmd_args *a, struct reply *ou
  * names another setting. */
 bool map_set_zones(struct map_change *c, const struct cmd_args *a);
 /* These functions check a change against the settings about zones: a new replica count, a node that
- * is drained or removed, a group's new target nodes, and a group's new leader. They return false
- * after an error reply, or if data must first be loaded from disk. */
+ * is drained or removed together with `lanes`, which include it, a group's new target nodes, and a
+ * group's new leader. They return false after an error reply, or if data must first be loaded from
+ * disk. */
 bool zones_check_replicas(struct map_change *c, uint32_t replicas);
-bool zones_check_leaving(struct map_change *c, uint16_t node, const char *operation);
+bool zones_check_leaving(struct map_change *c, uint16_t node, struct node_set lanes,
+                         const char *operation);
 bool zones_check_target(struct map_change *c, const struct ring_group *g, const char *remedy);
 bool zones_check_leader(struct map_change *c, const struct ring_group *g, uint16_t node);
 

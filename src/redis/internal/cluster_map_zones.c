@@ -57,15 +57,16 @@ bool zones_check_replicas(struct map_change *c, uint32_t replicas)
     return read_zones(c, &rows) && check_room(c, &rows.table, replicas);
 }
 
-bool zones_check_leaving(struct map_change *c, uint16_t node, const char *operation)
+bool zones_check_leaving(struct map_change *c, uint16_t node, struct node_set lanes,
+                         const char *operation)
 {
     struct zone_rows rows;
     const struct zone_table *t = &rows.table;
     uint32_t replicas = c->settings.replicas;
     if (!c->settings.zones.survive_zone || MUTANT(drain_ignores_zones)) return true;
     if (!read_zones(c, &rows)) return false;
-    if (zone_room(t, node_set_minus(t->serving, node_set_of(node)), replicas) ==
-        zone_room(t, node_set_union(t->serving, node_set_of(node)), replicas))
+    if (zone_room(t, node_set_minus(t->serving, lanes), replicas) ==
+        zone_room(t, node_set_union(t->serving, lanes), replicas))
         return true;
     reply_errorf(c->out,
                  "REFUSED %s node %u would leave too few zones to survive the loss of one; first "

@@ -5,6 +5,7 @@
  * Each change names the revision that it replaces. A decision from an outdated map therefore has no
  * effect, and is made again. */
 #include "node/features/backup/coordinator.h"
+#include "node/core/hosts.h"
 
 #include "crypto/keyring.h"
 #include "node/cluster/cluster.h"
@@ -175,26 +176,28 @@ static uint64_t key_of(struct node *n, uint16_t id)
     return n->config.keyring ? master_keys_current_id(keyring_master_keys(n->config.keyring)) : 0;
 }
 
-/* The current key that has the most nodes with data, if it has a majority of them. */
+/* The current key that has the most hosts with data, if it has a majority of them. */
 struct key_vote {
     uint64_t key;
-    uint32_t votes, nodes;
+    uint64_t votes, nodes; /* weights (core/hosts.h) */
 };
 
 /* Boyer and Moore's majority vote. An unreachable node abstains. */
 static struct key_vote count_keys(struct node *n)
 {
     struct key_vote v = {0};
-    uint32_t lead = 0;
+    int64_t lead = 0;
     NODE_FOR_EACH (n, id) {
         if (!has_data(n, id) || !node_is_reachable(n, id)) continue;
-        if (!lead) v.key = key_of(n, id);
-        lead = key_of(n, id) == v.key ? lead + 1 : lead - 1;
+        lead += (key_of(n, id) == v.key ? 1 : -1) * (int64_t)hosts_weight(n, id);
+        if (lead >= 0) continue;
+        v.key = key_of(n, id);
+        lead = -lead;
     }
     NODE_FOR_EACH (n, id) {
         if (!has_data(n, id)) continue;
-        v.nodes++;
-        v.votes += node_is_reachable(n, id) && key_of(n, id) == v.key;
+        v.nodes += hosts_weight(n, id);
+        if (node_is_reachable(n, id) && key_of(n, id) == v.key) v.votes += hosts_weight(n, id);
     }
     return v;
 }

@@ -5,6 +5,7 @@
  * from GET-MASTER-ADDR-BY-NAME (ioredis, redis-rb), the flag s_down from MASTERS (redis-py, which
  * gives up on an error), and an error from MASTER (node-redis, which retries on s_down). */
 #include "node/features/sentinel/sentinel.h"
+#include "node/core/hosts.h"
 #include "base/mem.h"
 #include "node/core/settings.h"
 
@@ -18,17 +19,19 @@ const char *sentinel_role_name(enum sentinel_role role)
     return role == SENTINEL_MASTER ? "master" : role == SENTINEL_REPLICA ? "slave" : "sentinel";
 }
 
+/* Lane 0 stands for its host. */
 static bool is_counted(const struct node *n, uint16_t id)
 {
+    if (node_row(n, id)->lane.index && !MUTANT(sentinel_counts_lanes)) return false;
     return node_is_member(n, id) && node_row(n, id)->state != RING_NODE_DEAD;
 }
 
 bool sentinel_lists(const struct node *n, uint16_t id, enum sentinel_role role)
 {
     bool self = id == n->identity.node;
-    if (!self && !(node_peer(n, id) && node_client_address(n, id)[0])) return false;
+    if (!self && !(node_peer(n, id) && hosts_address(n, id).text[0])) return false;
     if (role == SENTINEL_MASTER) return id == sentinel_master(n);
-    if (role == SENTINEL_PEER) return is_counted(n, id) && !self;
+    if (role == SENTINEL_PEER) return is_counted(n, id) && !hosts_is_own(n, id);
     return is_counted(n, id) && id != sentinel_master(n) && !node_row(n, id)->witness;
 }
 
@@ -68,7 +71,7 @@ static int sentinel_port_of(const struct client *c, uint16_t id)
 struct sentinel_endpoint sentinel_node_endpoint(const struct client *c, uint16_t id,
                                                 enum sentinel_role role)
 {
-    struct sentinel_endpoint e = sentinel_endpoint_of(c, node_client_address(c->node, id));
+    struct sentinel_endpoint e = sentinel_endpoint_of(c, hosts_address(c->node, id).text);
     if (role == SENTINEL_PEER && sentinel_port_of(c, id)) e.port = sentinel_port_of(c, id);
     return e;
 }
@@ -77,7 +80,7 @@ void sentinel_put_node_name(const struct client *c, uint16_t id, enum sentinel_r
                             struct buf *out)
 {
     buf_append_bytes(out, role == SENTINEL_PEER ? bytes_str(cluster_node_name(c->node, id).text)
-                                                : bytes_str(client_address_of(c, id).text));
+                                                : bytes_str(client_host_address_of(c, id).text));
 }
 
 struct tally {
@@ -359,7 +362,7 @@ static void put_info(struct node *n, uint8_t db, struct buf *out)
         buf_printf(out, "master%zu:name=%.*s,status=%s,address=%s,slaves=%u,sentinels=%u\r\n", i,
                    (int)name.size, (const char *)name.data,
                    sentinel_is_down(n, master) || hides_master(n) ? "sdown" : "ok",
-                   node_client_address(n, master), count_listed(n, NULL, SENTINEL_REPLICA),
+                   hosts_address(n, master).text, count_listed(n, NULL, SENTINEL_REPLICA),
                    count_listed(n, NULL, SENTINEL_PEER) + 1);
     }
 }
@@ -369,10 +372,10 @@ static const struct feature_info info[] = {{"Sentinel", put_info}, {0}};
 static bool reports_replica(struct node *n, struct reported_master *out)
 {
     bool is_replica = setting_number(n, SETTING_SENTINEL_REPLICA_ROLE) && !n->config.redirect &&
-                      !node_is_copy(n, &(uint32_t){0}) && sentinel_master(n) != n->identity.node &&
+                      !node_is_copy(n, &(uint32_t){0}) && !hosts_is_own(n, sentinel_master(n)) &&
                       sentinel_lists(n, sentinel_master(n), SENTINEL_MASTER);
     if (!is_replica) return false;
-    struct sentinel_endpoint master = parse_endpoint(node_client_address(n, sentinel_master(n)));
+    struct sentinel_endpoint master = parse_endpoint(hosts_address(n, sentinel_master(n)).text);
     *out = (struct reported_master){.port = master.port, .reachable = !sentinel_is_cut_off(n)};
     memcpy(out->host, master.host, sizeof out->host);
     return true;
@@ -383,7 +386,7 @@ static bool reports_replica(struct node *n, struct reported_master *out)
 static bool awaits_switch(struct node *n)
 {
     if (!sentinel_of(n)->reported.serving) return false;
-    if (sentinel_master(n) != n->identity.node) return true; /* the event is not yet published */
+    if (!hosts_is_own(n, sentinel_master(n))) return true; /* the event is not yet published */
     return sentinel_successor(n) && group_has_majority(n->group[0]);
 }
 

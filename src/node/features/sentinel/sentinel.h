@@ -29,7 +29,7 @@ struct sentinel_state { /* the cluster as last reported to subscribers (sentinel
     bool serving;       /* this node is the master, and is not cut off */
     uint64_t epoch;
     struct node_set listed, down; /* `listed` is empty before the first report */
-    char master_address[RING_ADDRESS_BYTES];
+    char master_address[RING_ADDRESS_BYTES + 8];
     uint64_t close_at; /* when this former master closes its remaining clients, or 0 */
 };
 

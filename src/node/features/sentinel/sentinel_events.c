@@ -3,6 +3,7 @@
  * Like a real sentinel, each node reports what it observes to its own subscribers. The events do
  * not travel to other nodes, where they would arrive once for each node. */
 #include "node/features/sentinel/sentinel.h"
+#include "node/core/hosts.h"
 #include "node/core/settings.h"
 
 #include <stdio.h>
@@ -40,7 +41,7 @@ static void put_switch(const struct event *e, const struct client *c, struct buf
 {
     buf_append_bytes(out, e->name);
     put_endpoint(c, sentinel_of(e->n)->reported.master_address, out);
-    put_endpoint(c, node_client_address(e->n, sentinel_master(e->n)), out);
+    put_endpoint(c, hosts_address(e->n, sentinel_master(e->n)).text, out);
 }
 
 /* "master name host port", or "role node-name host port @ name master-host master-port" */
@@ -53,7 +54,7 @@ static void put_node(const struct event *e, const struct client *c, struct buf *
         buf_printf(out, " %s %d @ ", at.host, at.port);
     }
     buf_append_bytes(out, e->name);
-    put_endpoint(c, node_client_address(e->n, sentinel_master(e->n)), out);
+    put_endpoint(c, hosts_address(e->n, sentinel_master(e->n)).text, out);
 }
 
 /* An application that subscribes to "*" and does not use Sentinel expects only its own messages. */
@@ -148,14 +149,14 @@ void sentinel_events_tick(struct node *n)
     uint16_t master = sentinel_master(n);
     if (!n->lifecycle.active || n->config.redirect || !sentinel_lists(n, master, SENTINEL_MASTER))
         return;
-    snprintf(now.master_address, sizeof now.master_address, "%s", node_client_address(n, master));
+    snprintf(now.master_address, sizeof now.master_address, "%s", hosts_address(n, master).text);
     NODE_FOR_EACH (n, id) {
         if (id != n->identity.node && !sentinel_lists(n, id, SENTINEL_PEER)) continue;
         node_set_add(&now.listed, id);
         if (sentinel_is_down(n, id)) node_set_add(&now.down, id);
     }
     now.serving =
-        master == n->identity.node && (node_set_is_empty(now.down) || !sentinel_is_cut_off(n));
+        hosts_is_own(n, master) && (node_set_is_empty(now.down) || !sentinel_is_cut_off(n));
     if (now.serving == old->serving && now.epoch == old->epoch &&
         node_set_equal(now.listed, old->listed) && node_set_equal(now.down, old->down) &&
         strcmp(now.master_address, old->master_address) == 0)

@@ -14,7 +14,7 @@
 #define FOLLOW_AFTER (10000 * MS) /* how long the leaders must have been elsewhere */
 
 enum fitness {
-    UNFIT,       /* unreachable, shutting down, or a witness */
+    UNFIT,       /* unreachable, shutting down, a witness, or a lane other than lane 0 */
     LAST_RESORT, /* serves clients, but is being drained or reaches only some of the nodes */
     FIT
 };
@@ -26,13 +26,14 @@ static struct wire_report report_of(const struct node *n, uint16_t id)
     return (struct wire_report){.leads = n->transport.reported_leads,
                                 .partitioned = n->cluster.health.partitioned.unhealthy,
                                 .stopping = n->frontend.shutdown.stopping,
-                                .reachable_nodes = n->cluster.health.reachable_nodes};
+                                .reach = n->cluster.health.reach};
 }
 
 static enum fitness fitness_of(struct node *n, uint16_t id)
 {
     const struct ring_node *row = node_row(n, id);
-    if (!node_is_member(n, id) || row->witness || !node_is_reachable(n, id)) return UNFIT;
+    if (!node_is_member(n, id) || row->witness || row->lane.index || !node_is_reachable(n, id))
+        return UNFIT;
     struct wire_report report = report_of(n, id);
     if (report.stopping) return UNFIT;
     return row->state == RING_NODE_SERVING && !report.partitioned ? FIT : LAST_RESORT;
@@ -44,7 +45,7 @@ static uint8_t preference_of(const struct node *n, uint16_t id)
 }
 
 /* Returns the best node other than the master whose fitness exceeds `above`, or 0. Among equally
- * fit nodes, prefers the one that reaches the most nodes, then one in the best zone for leaders,
+ * fit nodes, prefers the one that reaches the most hosts, then one in the best zone for leaders,
  * and then the one that leads the most groups, because it forwards the fewest commands. */
 static uint16_t best_node(struct node *n, enum fitness above)
 {
@@ -54,8 +55,8 @@ static uint16_t best_node(struct node *n, enum fitness above)
         enum fitness fitness = fitness_of(n, id);
         if (fitness <= above || id == sentinel_master(n)) continue;
         struct wire_report report = report_of(n, id);
-        uint64_t rank = (uint64_t)fitness << 48 | report.reachable_nodes << 40 |
-                        (uint64_t)preference_of(n, id) << 32 | report.leads;
+        uint64_t rank = (uint64_t)fitness << 56 | report.reach << 24 |
+                        (uint64_t)preference_of(n, id) << 16 | report.leads;
         if (rank > best_rank) best = id, best_rank = rank;
     }
     return best;

@@ -7,6 +7,7 @@
  * stay until the log is reset. A log therefore has at most COMMAND_LOG_ENTRIES entries plus one for
  * each row of the command table. */
 #include "base/mem.h"
+#include "node/frontend/client_bus.h"
 #include "node/core/settings.h"
 #include "node/frontend/server_commands.h"
 
@@ -251,7 +252,7 @@ static void local_reset(struct local_context *l)
     int type = type_of(l);
     if (type < 0) return;
     log_clear(l->n->frontend.logs[type]);
-    reply_ok(l->out);
+    lanes_repeat(l);
 }
 
 /* The variant is set for SLOWLOG, which has no argument for the type. */

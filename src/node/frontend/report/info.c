@@ -1,6 +1,7 @@
 /* The INFO command. It has the sections and fields that Redis tools read. A field either has a true
  * value or is omitted. */
 #include "node/cluster/zones.h"
+#include "node/core/hosts.h"
 #include "node/core/feature.h"
 #include "node/frontend/report/encryption_status.h"
 #include "node/frontend/frontend.h"
@@ -54,13 +55,15 @@ static void info_server(struct node *n, struct buf *out)
                "server_time_usec:%lld\r\n",
                n->config.backend_name ? n->config.backend_name : "?",
                (long)node_process_usage(&n->config.callbacks).pid, n->cluster.run_id,
-               port_of(n->advertised.client), (long long)n->wall_ms * 1000);
+               port_of(hosts_address(n, n->identity.node).text), (long long)n->wall_ms * 1000);
     buf_printf(out,
                "uptime_in_seconds:%llu\r\nuptime_in_days:%llu\r\nhz:100\r\nnode_id:%u\r\n"
                "cluster_id:%016llx\r\n",
                (unsigned long long)up, (unsigned long long)up / 86400, n->identity.node,
                (unsigned long long)n->identity.cluster);
     buf_printf(out, "availability_zone:%s\r\n", node_availability_zone(n, n->identity.node));
+    buf_printf(out, "lanes:%u\r\nlanes_up:1\r\n",
+               n->config.lanes.count ? n->config.lanes.count : 1);
     buf_printf(out, "cluster_version:%u\r\ncluster_version_max:%u\r\n", node_cluster_version(n),
                node_cluster_version_max(n));
     if (n->frontend.host_info.certificate_expiry_s)
@@ -322,9 +325,9 @@ static void info_replication(struct node *n, struct buf *out)
         offset += g->leading ? paxos_chosen(g->px) : 0;
         for (int m = 0; m < g->config.count && g->leading; m++)
             if (node_is_reachable(n, g->config.member[m].node))
-                node_set_add(&follower_nodes, g->config.member[m].node);
+                node_set_add(&follower_nodes, hosts_number(n, g->config.member[m].node));
     }
-    node_set_remove(&follower_nodes, n->identity.node);
+    node_set_remove(&follower_nodes, hosts_number(n, n->identity.node));
     followers = (uint32_t)node_set_count(follower_nodes);
     info_role(n, out);
     buf_printf(out,

@@ -53,6 +53,9 @@ const struct info_field info_fields[] = {
     {"cluster_id", INFO_TEXT, INFO_NO_UNIT, "Id of the cluster, as 16 hexadecimal digits."},
     {"availability_zone", INFO_TEXT, INFO_NO_UNIT,
      "Zone of this node (`--zone`), or empty if it was given none."},
+    {"lanes", INFO_GAUGE, INFO_NO_UNIT, "Lanes that this host should run (`--cores`).",
+     .metric = "synod_lanes"},
+    {"lanes_up", INFO_GAUGE, INFO_NO_UNIT, "Lanes whose figures this reply includes."},
     {"cluster_version", INFO_GAUGE, INFO_NO_UNIT,
      "Version of the wire and disk formats that the cluster uses. It rises once every node "
      "supports a newer one.",

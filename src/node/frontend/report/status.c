@@ -1,5 +1,6 @@
 /* SYNOD STATUS, whose JSON is described in cli/admin/status.h. */
 #include "node/frontend/server_commands.h"
+#include "node/core/hosts.h"
 #include "base/mem.h"
 #include "node/core/feature.h"
 #include "node/cluster/stop_check.h"
@@ -32,7 +33,7 @@ void status_report(struct node *n, struct wire_report *r)
     r->wal_space = n->wal_status.space;
     r->stopping = n->frontend.shutdown.stopping;
     r->catching_up = !stop_check_caught_up(n, &(struct stop_verdict){0});
-    r->reachable_nodes = n->cluster.health.reachable_nodes;
+    r->reach = n->cluster.health.reach;
     FEATURE_FOR_EACH (n, f)
         if (f->fill_report) f->fill_report(n, r);
     r->pins = n->replicas.pin_count;
@@ -80,6 +81,14 @@ static json_t *encryption_json(const struct wire_report *r)
     return json_pack("{s:s, s:i}", "key_id", id, "percent", (int)(r->encrypted_ppm / 10000));
 }
 
+static json_t *lane_json(const struct node *n, const struct ring_node *row)
+{
+    char host[17];
+    snprintf(host, sizeof host, "%016llx", (unsigned long long)row->lane.host);
+    return json_pack("{s:s, s:i, s:b, s:s}", "host", host, "index", (int)row->lane.index, "surplus",
+                     (int)row->lane.surplus, "address", hosts_address(n, row->id).text);
+}
+
 static json_t *node_json(struct node *n, uint16_t id)
 {
     struct wire_report own;
@@ -111,6 +120,7 @@ static json_t *node_json(struct node *n, uint16_t id)
     if (node_replacement(n, id))
         json_object_set_new(j, "replaced_by", json_integer(node_replacement(n, id)));
     json_object_set_new(j, "http", json_string(p ? row->http : n->advertised.http));
+    if (row->lane.host) json_object_set_new(j, "lane", lane_json(n, row));
     if (r->master_key_id) json_object_set_new(j, "encryption", encryption_json(r));
     return j;
 }
