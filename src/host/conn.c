@@ -509,13 +509,23 @@ void conn_accepted(struct io_listener *l, int fd)
     conn_opened(h, c, l->role);
 }
 
-static int conn_listen_socket(const struct sockaddr *a, socklen_t size, int flags, int *fd)
+static bool is_shared_port(const struct host *h, const union host_address *a)
+{
+    uint16_t port = ntohs(a->any.sa_family == AF_INET6 ? a->v6.sin6_port : a->v4.sin_port);
+    for (size_t i = 0; i < HOST_SHARED_PORTS && port; i++)
+        if (h->shared_ports[i] == port) return true;
+    return false;
+}
+
+static int conn_listen_socket(const struct sockaddr *a, socklen_t size, int flags, bool shared,
+                              int *fd)
 {
     int on = 1;
     *fd = socket(a->sa_family, SOCK_STREAM | SOCK_CLOEXEC | flags, 0);
     if (*fd < 0) return -errno;
     conn_tune(*fd);
     (void)setsockopt(*fd, SOL_SOCKET, SO_REUSEADDR, &on, sizeof on);
+    if (shared) (void)setsockopt(*fd, SOL_SOCKET, SO_REUSEPORT, &on, sizeof on);
     if (a->sa_family == AF_INET6) (void)setsockopt(*fd, IPPROTO_IPV6, IPV6_V6ONLY, &on, sizeof on);
     if (bind(*fd, a, size) == 0 && listen(*fd, 1024) == 0) return 0;
     int error = -errno;
@@ -536,7 +546,7 @@ static int conn_listen_unix(const char *path, int flags, int *fd)
         connect(probe, (struct sockaddr *)&a, sizeof a) != 0 && errno == ECONNREFUSED)
         (void)unlink(path);
     close(probe);
-    return conn_listen_socket((struct sockaddr *)&a, sizeof a, flags, fd);
+    return conn_listen_socket((struct sockaddr *)&a, sizeof a, flags, false, fd);
 }
 
 int conn_listen(struct io *io, const char *address, const struct io_handler *handler, void *ctx,
@@ -555,8 +565,9 @@ int conn_listen(struct io *io, const char *address, const struct io_handler *han
     if (role) address = strrchr(address, '/') + 1;
     bool local = bytes_starts_with(bytes_str(address), HOST_UNIX);
     if (!configured || !(local || host_address_parse(address, &a, &size))) return -EINVAL;
-    int error = local ? conn_listen_unix(address + strlen(HOST_UNIX), h->ops->socket_flags, &fd)
-                      : conn_listen_socket(&a.any, size, h->ops->socket_flags, &fd);
+    int error =
+        local ? conn_listen_unix(address + strlen(HOST_UNIX), h->ops->socket_flags, &fd)
+              : conn_listen_socket(&a.any, size, h->ops->socket_flags, is_shared_port(h, &a), &fd);
     if (error) return error;
 
     struct io_listener *l = mem_zalloc(sizeof *l);

@@ -32,8 +32,7 @@
 
 /* ---- the directory ---- */
 
-/* Creates every missing directory of the path, and syncs the parent of each. */
-static int files_make_dir(const char *path)
+int host_make_directories(const char *path)
 {
     char part[PATH_MAX];
     size_t size = strlen(path);
@@ -170,7 +169,7 @@ int files_start(struct host *h, const char *dir, char *error, size_t error_size)
 {
     char **names;
     size_t count;
-    int failed = files_make_dir(dir);
+    int failed = host_make_directories(dir);
     if (failed == 0) {
         h->dir_fd = open(dir, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
         if (h->dir_fd < 0) failed = -errno;

@@ -206,6 +206,7 @@ struct host *host_new(const struct host_options *options, char *error, size_t er
     uint64_t seed = 0;
     struct host *h = mem_zalloc(sizeof *h);
     h->io.ops = &host_io_ops;
+    memcpy(h->shared_ports, options->shared_ports, sizeof h->shared_ports);
     h->log = options->log;
     h->log_ctx = options->log_ctx;
     h->dir_fd = h->lock_fd = -1;

@@ -14,6 +14,8 @@ enum host_backend { HOST_AUTO, HOST_URING, HOST_EPOLL };
  * choosing between the two for each write, depending on the disk and the load (file_pool.c). */
 enum host_writes { HOST_WRITES_AUTO, HOST_WRITES_BY_URING, HOST_WRITES_BY_THREADS };
 
+#define HOST_SHARED_PORTS 4
+
 struct host_options {
     /* The path of the node's data directory. It is created if missing, and locked (flock on the
      * file "LOCK") until host_free. NULL means no file access, as for clients and tests. */
@@ -23,6 +25,9 @@ struct host_options {
     unsigned pool_threads;  /* threads for io_work; 0 means 2 */
     unsigned read_threads;  /* threads for io_work with `read` set; 0 means IO_READ_THREADS_MAX */
     unsigned batch_threads; /* threads for io_work with `batch` set; 0 means 2 */
+    /* Other processes of this user may listen on these TCP ports too (SO_REUSEPORT). The kernel
+     * then distributes the connections. Unused elements are 0. */
+    uint16_t shared_ports[HOST_SHARED_PORTS];
     /* Receives log messages for the operator, such as the reason why io_uring is not used. May be
      * NULL. */
     log_line_fn *log;
@@ -49,6 +54,10 @@ struct host *host_new(const struct host_options *options, char *error, size_t er
  * host. Calls no callbacks. Must be called by the thread that ran host_run, if any did. Open files
  * need no io_file_close and must not be used afterwards. */
 void host_free(struct host *h);
+
+/* Creates every missing directory of the path, and syncs the parent of each. Returns 0 or a
+ * negative errno. */
+int host_make_directories(const char *path);
 
 struct io *host_io(struct host *h);
 const char *host_backend_name(const struct host *h); /* "io_uring" or "epoll" */

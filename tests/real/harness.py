@@ -206,6 +206,7 @@ class Node:
         self.prefix = []  # wrapper command, such as ip netns exec ...
         self.start_args = None  # bootstrap or join arguments; None means the cluster's bootstrap arguments
         self.extra = []
+        self.cores = cluster.cores
 
     @property
     def address(self):
@@ -213,6 +214,7 @@ class Node:
 
     def command(self, extra=()):
         how = self.cluster.bootstrap_args if self.start_args is None else self.start_args
+        how = [*how, "--cores", str(self.cores), "--memory", str(256 * self.cores)] if self.cores > 1 else how
         return [*self.prefix, self.cluster.synod, "server", "--data", self.dir, "--listen", f"{self.host}:{self.port}",
                 "--peer", self.peer, *how, *self.cluster.security_args, "--io", self.cluster.io, "--wal-segment-size", str(self.cluster.log_mib), *self.extra, *extra]
 
@@ -265,6 +267,11 @@ class Node:
     def status(self):
         return json.loads(self.do("SYNOD", "STATUS", timeout=5))
 
+    def lanes(self):
+        """Returns the rows of SYNOD STATUS that describe this host's nodes."""
+        address = f"{self.host}:{self.port}"
+        return [n for n in self.status()["nodes"] if n.get("lane", n)["address"] == address]
+
     def memory(self):
         """Returns the resident memory of the process in bytes."""
         with open(f"/proc/{self.process.pid}/statm", encoding="ascii") as f:
@@ -315,23 +322,24 @@ def free_ports(count):
 
 
 class Cluster:
-    def __init__(self, env, nodes=3, groups=16, directory=None, addresses=None, spares=0, replicas=None, log_mib=16):
+    def __init__(self, env, nodes=3, groups=16, directory=None, addresses=None, spares=0, replicas=None, log_mib=16, cores=1):
         """`groups` is a number or "auto". The option --default-layout replaces it with "auto".
         `spares` is the number of addresses reserved for nodes that join later (see newcomer).
         `log_mib` is the WAL segment size: a node writes and reads a whole segment at startup, and
-        one command may write three quarters of a segment.
+        one command may write three quarters of a segment. With `cores`, each Node is a host of lanes.
         """
         groups = "auto" if env.options.default_layout else groups
         self.synod, self.io, self.groups, self.log_mib = env.synod, env.io, groups, log_mib
         self.dir = directory or os.path.join(env.dir, f"cluster{len(env.clusters)}")
         os.makedirs(self.dir, exist_ok=True)
-        self.processes = []
+        self.processes, self.cores = [], cores
         self.security_args = []
         if addresses:  # non-loopback addresses need a secret
             self.security_args = ["--secret-file", self.secret_file(), "--protected-mode", "no"]
         else:
-            first = free_ports(nodes + spares)
-            addresses = [("127.0.0.1", first + i) for i in range(nodes + spares)]
+            stride = cores + 1 if cores > 1 else 1
+            first = free_ports((nodes + spares) * stride)
+            addresses = [("127.0.0.1", first + i * stride) for i in range(nodes + spares)]
         self.nodes = []
         self.spares = addresses
         for _ in range(len(addresses) - spares):
@@ -372,8 +380,25 @@ class Cluster:
         for n in self.nodes:
             n.start()
         self.wait_ready(seconds=seconds)
-        self.await_even_leaders()
+        self.await_lanes() if self.cores > 1 else self.await_even_leaders()
         return self
+
+    def await_lanes(self, seconds=90):
+        """Waits until every host has its lanes, each lane has a replica, and nothing moves. Checks
+        that no host has two voters of a group meanwhile.
+        """
+        def settled():
+            status = self.any().status()
+            host = {n["id"]: n.get("lane", n)["address"] for n in status["nodes"]}
+            voters = [[host[r["node"]] for r in g["replicas"] if r["votes"]] for g in status["groups"]]
+            if any(1 < len(set(hosts)) < len(hosts) for hosts in voters):
+                raise Diverged(f"a host has two voters of a group: {voters}")
+            used = {r["node"] for g in status["groups"] for r in g["replicas"]}
+            return (len(host) == sum(n.cores for n in self.nodes) and used == set(host) and not status["cluster"]["layout"]["goal"]
+                    and all(len(hosts) == min(len(self.nodes), 3) for hosts in voters)
+                    and all(g["leader"] and "target" not in g for g in status["groups"])
+                    and self.any().do("SYNOD", "PLAN").startswith(b"0 groups change"))
+        until(seconds, "the replicas are spread over all lanes", settled, pause=0.2)
 
     def await_even_leaders(self, seconds=5):
         """A node that starts late loses the first elections, and gets its leaders a second later.

@@ -61,6 +61,7 @@ if is_variable('synod')
     'incidents': [],
     'history': is_variable('synod_check') ? ['--check', synod_check] : [],
     'faults': ['--clock', clock],
+    'cores': [],
     'crashes': [],
     'db_snapshots': [],
     'clients': ['--node-modules', meson.current_build_dir() / 'npm'],

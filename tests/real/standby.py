@@ -165,6 +165,34 @@ def a_smaller_standby_of_a_sharded_cluster_is_promoted_under_transfers(env):
     transfer_and_promote(env, 4, 1)
 
 
+@scenario(limit=300, backends=("epoll",), slow=True)
+def hosts_of_lanes_are_restored_promoted_and_recovered_with_one_replica_each(env):
+    east_target, west_target = f"{env.dir}/east", f"{env.dir}/west"
+    east = backed_up_cluster(env, [east_target], nodes=1, groups=4, cores=2).up(seconds=60)
+    with Ledger(east, tellers=2, pause=0.01) as ledger:
+        ledger.wait_progress()
+    west = create_standby(env, east, east_target, west_target, groups=4, cores=2, spares=2)
+    catch_up(west)
+    east.kill_all()
+    run(standby(west, "promote", "--force"), check=True)
+    west.await_lanes()  # It fails if a host has two voters of a group.
+    ledger.check(west.any(), now_ms())
+
+    west.kill_all()
+    survivor, *lost = west.nodes
+    for directory in (survivor.dir, f"{survivor.dir}/lane-1"):
+        run([env.synod, "group", "recover", directory, "all", "--yes"], check=True)
+    west.wait_ready([survivor.start()])
+    ledger.check(survivor, now_ms())
+    for _ in range(2):
+        west.joined(west.newcomer(survivor).start())
+    for n in lost:
+        west.nodes.remove(n)
+        run([env.synod, "node", "remove", f"{n.host}:{n.port}", "--wait", "--if-exists", "--at", address(west)], timeout=120, check=True)
+    west.await_lanes()
+    ledger.check(west.nodes[1], now_ms())
+
+
 def probe(port, path):
     try:
         with urllib.request.urlopen(f"http://127.0.0.1:{port}{path}", timeout=15) as reply:

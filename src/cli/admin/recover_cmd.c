@@ -3,6 +3,7 @@
 #include "base/mem.h"
 #include "cli/commands.h"
 #include "cli/key_options.h"
+#include "cli/server/lanes.h"
 #include "crypto/keyring.h"
 #include "host/host.h"
 #include "node/node.h"
@@ -160,6 +161,10 @@ int group_recover(int argc, char **argv)
         return cli_fail("%s", error);
     }
     print_survivors(&p);
+    if (lanes_exist(argv[1]))
+        printf("the other lanes of this host have further replicas; repeat the command for each "
+               "directory %s/" LANES_DIR_PREFIX "N\n",
+               argv[1]);
     if (arg_count > 1) status = recover(&p, arg_count - 1, argv + 2, yes);
     close_all(&p);
     return status;

@@ -97,6 +97,9 @@ static int server_options_finish(struct server_options *o, const char *command,
         return cli_usage(
             command,
             "--witness requires --join or --seeds, because the initial nodes must store data");
+    if (o->witness && o->cores > 1)
+        return cli_usage(command,
+                         "a witness runs no commands, so it needs one core; remove --cores");
     char problem[256];
     if (!colocation_init(&(struct colocation){0}, o->colocate, problem, sizeof problem))
         return cli_usage(command, "%s", problem);
@@ -281,7 +284,7 @@ static const struct {
 
 struct tuning {
     const char *io_threads;
-    uint64_t memory, wal_segment, databases;
+    uint64_t memory, wal_segment, databases, cores;
     int profile, scripting;
     int io, read_mode, redirect, log_level, log_format;
 };
@@ -295,6 +298,9 @@ static void add_tuning_options(struct buf *all, struct server_options *o, struct
          .help = "A set of defaults for other options. For devices with little memory and disk, "
                  "small sets --memory 128mb and --wal-segment-size 8mb, and reads from disk with "
                  "4 threads instead of 32. Default: default."},
+        {"cores", OPTION_NUMBER, &t->cores, 1, RING_LANES_MAX, .value = "N",
+         .help = "Run N nodes, the lanes of one host, which share the client ports and divide "
+                 "--memory. Changing N adds or drains lanes. Default: 1."},
         {"memory", OPTION_NUMBER, &t->memory, BUDGET_MIN >> 20, 1u << 24, .value = "SIZE",
          .unit = QUANTITY_MIB,
          .help = "The node's memory budget. Up to about half of it caches stored data. Above three "
@@ -353,6 +359,7 @@ static void add_tuning_options(struct buf *all, struct server_options *o, struct
 static void tuning_apply(struct server_options *o, const struct tuning *t)
 {
     o->databases = (uint8_t)t->databases;
+    o->cores = (unsigned)t->cores;
     o->memory = (t->memory ? t->memory : profiles[t->profile].memory) << 20;
     o->read_threads = profiles[t->profile].read_threads;
     o->wal_segment = (t->wal_segment ? t->wal_segment : profiles[t->profile].wal_segment) << 20;
@@ -395,6 +402,9 @@ static void add_address_options(struct buf *all, struct server_options *o, struc
         {"peer", OPTION_ADDRESS, o->peer, .value = "HOST:PORT",
          .help = "The address for connections from other nodes. Default: the --listen address with "
                  "10000 added to the port."},
+        {"lane-port", OPTION_NUMBER, &o->lanes.first_port, 1, 65535, .value = "PORT",
+         .help = "With --cores: the first of the lanes' own client ports. Their peer and TLS ports "
+                 "move by as much. Default: the port after that of --listen."},
         {"sentinel-port", OPTION_NUMBER, &o->sentinel_port[0], 0, 65535, .value = "PORT",
          .help = "A port, usually 26379, on which the node presents itself as a Redis Sentinel, "
                  "for libraries that check this. It has the hosts, users and TLS of the client "
@@ -484,7 +494,8 @@ int server_options_parse(struct server_options *o, struct options_text *text, in
     *o = (struct server_options){.listen = "127.0.0.1:6379", .zone = "default"};
     int protected_mode = 1;
     struct shape shape = {.bootstrap = 1, .capacity = 100, .dead_node_timeout_s = 300};
-    struct tuning tuning = {.scripting = 1,
+    struct tuning tuning = {.cores = 1,
+                            .scripting = 1,
                             .io = SERVER_IO_AUTO,
                             .read_mode = SERVER_READ_LEASE,
                             .log_level = LOG_LEVEL_INFO};

@@ -9,8 +9,12 @@
 
 #include "cli/server/logger.h"
 #include "cli/server/directives.h"
+#include "cli/server/rescue_file.h"
 #include "crypto/key_source.h"
 #include "host/host.h"
+#include "ring/ring.h"
+
+#include <limits.h>
 
 #define SERVER_INITIAL_NODES_MAX 32 /* The most addresses in --initial-cluster. */
 
@@ -34,6 +38,18 @@ struct redis_options {
     /* The numeric client addresses to bind to besides bind_listen. */
     char more_binds[SERVER_BINDS_MAX][OPTION_ADDRESS_MAX];
     unsigned more_bind_count;
+};
+
+/* The supervisor fills this in for each lane (lanes.h). `count` is 0 in a server without lanes. */
+struct server_lanes {
+    uint64_t first_port; /* The option --lane-port, or 0. */
+    struct ring_lane self;
+    unsigned count, span;      /* The lanes that run, and one more than their highest index. */
+    int shift[RING_LANES_MAX]; /* By index: the distance of the lane's ports from the host's. */
+    char rescue[RESCUE_PASSWORD_CHARS + 1];
+    /* Strings that the options and the node's configuration point to. */
+    char data_dir[PATH_MAX], listen[OPTION_ADDRESS_MAX], bind[2][OPTION_ADDRESS_MAX];
+    char peer[RING_LANES_MAX][OPTION_ADDRESS_MAX];
 };
 
 struct server_options {
@@ -66,6 +82,8 @@ struct server_options {
     uint64_t wal_segment;  /* The size of a WAL file in bytes. */
     uint64_t memory;       /* The memory budget in bytes; 0 for half of the available memory. */
     unsigned read_threads; /* The limit on parallel disk reads; 0 for the highest. */
+    unsigned cores;        /* The number of lanes that the host should have. */
+    struct server_lanes lanes;
     enum server_io io;
     bool io_threads_auto;
     unsigned io_threads; /* The number of I/O threads, unless io_threads_auto is set. */
@@ -106,6 +124,6 @@ int server_options_parse(struct server_options *options, struct options_text *te
 
 /* Runs the node until SIGTERM or SIGINT, or until its startup fails, and then exits the process.
  * Defined in run.c. */
-_Noreturn void server_run(const struct server_options *options);
+_Noreturn void server_run(struct server_options *options);
 
 #endif

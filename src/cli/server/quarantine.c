@@ -1,5 +1,7 @@
 #include "cli/server/quarantine.h"
 #include "base/buf.h"
+#include "base/mutant.h"
+#include "cli/server/lanes.h"
 #include "crypto/keyring.h"
 #include "node/core/event_log.h"
 
@@ -25,6 +27,9 @@ static bool stays_in_place(const char *name)
     return name[0] == '.' || strcmp(name, IDENTITY) == 0 || strcmp(name, "LOCK") == 0 ||
            strcmp(name, "lost+found") == 0 || strcmp(name, KEYRING_FILE) == 0 ||
            strcmp(name, NODE_HISTORY_FILE) == 0 || strcmp(name, EVENT_LOG_EXIT_FILE) == 0 ||
+           strcmp(name, LANES_HOST_FILE) == 0 ||
+           (bytes_starts_with(bytes_str(name), LANES_DIR_PREFIX) &&
+            !MUTANT(quarantine_takes_lanes)) ||
            strncmp(name, QUARANTINE_PREFIX, strlen(QUARANTINE_PREFIX)) == 0;
 }
 

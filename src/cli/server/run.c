@@ -9,6 +9,7 @@
 #include "cli/server/bugs.h"
 #include "cli/server/cgroup.h"
 #include "cli/server/encryption.h"
+#include "cli/server/lanes.h"
 #include "cli/server/redis_files.h"
 #include "cli/server/security.h"
 #include "host/host.h"
@@ -80,24 +81,28 @@ struct server {
     struct bugs bugs;
     uint64_t huge_pages_below_bytes; /* 0 once huge pages are disabled */
     uint64_t huge_pages_check_at;
-    char log[4096]; /* The path of standard output at startup; empty if it is not a file. */
+    bool registered, stops_host; /* The supervisor has been sent these events (lanes.h). */
 };
 
 /* A process has one log. The format is set before any thread starts. The level follows the
  * setting loglevel. */
 static _Atomic enum log_level log_level_least;
 static enum log_format log_format;
+static char log_path[PATH_MAX]; /* Standard output at startup; empty if it is not a file. */
+static char lane_prefix[16];    /* Begins each message of a lane; empty in other processes. */
 
 /* May be called from any thread: one fwrite is never interleaved with another. */
 static void log_line(void *ctx, enum log_level level, const char *message)
 {
     SCOPED_BUF line = {0};
+    SCOPED_BUF text = {0};
     struct timespec now;
     (void)ctx;
     if (level < log_level_least) return;
     clock_gettime(CLOCK_REALTIME, &now);
+    buf_printf(&text, "%s%s%c", lane_prefix, message, 0);
     logger_format(&line, log_format, (int64_t)now.tv_sec * 1000 + now.tv_nsec / 1000000, level,
-                  message);
+                  (const char *)text.data);
     fwrite(line.data, 1, line.size, stdout);
     fflush(stdout);
 }
@@ -137,19 +142,27 @@ static void fatal(void *ctx, const char *why)
     struct buf escaped = {0};
     log_line(ctx, LOG_LEVEL_ERROR, why);
     logger_escape(&escaped, why);
-    fprintf(stderr, "synod: %.*s\n", (int)escaped.size, (const char *)escaped.data);
+    fprintf(stderr, "synod: %s%.*s\n", lane_prefix, (int)escaped.size, (const char *)escaped.data);
     fflush(NULL);
     leave_reason(EVENT_LOG_FATAL, why);
     _exit(EXIT_FAILED);
 }
 
+static void lane_removed(void *ctx, const char *why)
+{
+    log_line(ctx, LOG_LEVEL_INFO, why);
+    _exit(LANE_EXIT_REMOVED);
+}
+
 /* Re-executes this program with the same arguments. The pid stays the same, so a supervisor sees no
- * exit. Files and sockets are closed. Returns only on failure. */
+ * exit. Files and sockets are closed. A lane exits instead, because its supervisor starts it again.
+ * Returns only on failure. */
 static void reexec(void)
 {
     static char line[1 << 16];
     char *argv[1024];
     int argc = 0;
+    if (*lane_prefix) _exit(EXIT_DONE);
     FILE *f = fopen("/proc/self/cmdline", "r");
     size_t size = f ? fread(line, 1, sizeof line - 1, f) : 0;
     for (size_t at = 0; at < size && argc < 1023; at += strlen(line + at) + 1)
@@ -259,28 +272,28 @@ static uint64_t memory_budget(const struct server_options *o)
 
 /* Remembers the path of standard output, which is the log, so that it can be reopened after log
  * rotation. */
-static void log_find(struct server *s)
+static void log_find(void)
 {
     struct stat st;
     ssize_t size = -1;
     if (fstat(STDOUT_FILENO, &st) == 0 && S_ISREG(st.st_mode))
-        size = readlink("/proc/self/fd/1", s->log, sizeof s->log - 1);
-    s->log[size > 0 ? size : 0] = 0;
+        size = readlink("/proc/self/fd/1", log_path, sizeof log_path - 1);
+    log_path[size > 0 ? size : 0] = 0;
 }
 
 /* Reopens the log by its path after SIGHUP, and creates the file if it was moved away. Also
  * redirects stderr if that went to the same file. */
-static void log_reopen(struct server *s)
+static void log_reopen(void)
 {
     struct stat out, err;
     reopen_requested = 0;
-    int file = *s->log ? open(s->log, O_WRONLY | O_APPEND | O_CREAT | O_CLOEXEC, 0600) : -1;
+    int file = *log_path ? open(log_path, O_WRONLY | O_APPEND | O_CREAT | O_CLOEXEC, 0600) : -1;
     if (file < 0) {
         log_line(NULL, LOG_LEVEL_WARN,
-                 *s->log ? "SIGHUP: cannot reopen the log file, so logging continues in the old "
-                           "file; check the directory's permissions and free space"
-                         : "SIGHUP: standard output is not a file, so there is no log file to "
-                           "reopen; no action is needed");
+                 *log_path ? "SIGHUP: cannot reopen the log file, so logging continues in the old "
+                             "file; check the directory's permissions and free space"
+                           : "SIGHUP: standard output is not a file, so there is no log file to "
+                             "reopen; no action is needed");
         return;
     }
     bool both = fstat(STDOUT_FILENO, &out) == 0 && fstat(STDERR_FILENO, &err) == 0 &&
@@ -342,14 +355,27 @@ static void io_threads_report(struct server *s)
                                  stats.thread_reads, stats.thread_writes};
 }
 
+static void report_to_supervisor(struct server *s)
+{
+    if (!s->registered && node_lane_is_registered(s->node)) {
+        s->registered = true;
+        supervisor_notify(LANE_REGISTERED);
+    }
+    if (!s->stops_host && node_wants_stop(s->node) && !node_wants_restart(s->node)) {
+        s->stops_host = true;
+        supervisor_notify(LANE_STOPS_HOST);
+    }
+}
+
 static uint64_t server_end_iteration(void *ctx, uint64_t now)
 {
     struct server *s = ctx;
     if (reopen_requested) {
-        log_reopen(s);
+        log_reopen();
         security_reload(&s->security);
         encryption_reload(&s->encryption);
     }
+    if (*lane_prefix) report_to_supervisor(s);
     if ((stop_requested || node_wants_stop(s->node)) && node_stop(s->node)) host_stop(s->host);
     uint64_t deadline = s->inner.end_iteration(s->inner.ctx, now);
     limit_huge_pages(s, now);
@@ -362,11 +388,11 @@ static uint64_t server_end_iteration(void *ctx, uint64_t now)
 }
 
 /* Returns how many job tasks may run at once. One CPU is left for clients, and the number is capped
- * because each task may use its full memory limit. */
-static uint32_t job_slots(uint64_t memory)
+ * because each task may use its full memory limit. Lanes divide the CPUs. */
+static uint32_t job_slots(const struct server_options *o, uint64_t memory)
 {
     if (memory < NODE_SMALL_BUDGET) return 1;
-    long cpus = sysconf(_SC_NPROCESSORS_ONLN);
+    long cpus = sysconf(_SC_NPROCESSORS_ONLN) / o->cores;
     return cpus <= 2 ? 1 : cpus > JOB_SLOTS_MAX ? JOB_SLOTS_MAX : (uint32_t)cpus - 1;
 }
 
@@ -393,17 +419,17 @@ static bool open_host_and_engine(struct server *s, const struct server_options *
         (void)prctl(PR_SET_THP_DISABLE, 1, 0, 0, 0);
     else
         s->huge_pages_below_bytes = memory / 2;
-    s->host = host_new(
-        &(struct host_options){.data_dir = o->data_dir,
-                               .backend = backends[o->io],
-                               /* For flushes, WAL segments and background reads. */
-                               .pool_threads = 3,
-                               .read_threads = o->read_threads,
-                               /* Two more, for reading task outputs and for the store. */
-                               .batch_threads = job_slots(memory) + NODE_JOB_EXTRA_SLOTS + 2,
-                               .log = log_line,
-                               .fault = o->fault},
-        error, error_size);
+    struct host_options host = {.data_dir = o->data_dir,
+                                .backend = backends[o->io],
+                                /* For flushes, WAL segments and background reads. */
+                                .pool_threads = 3,
+                                .read_threads = o->read_threads,
+                                /* Two more, for reading task outputs and for the store. */
+                                .batch_threads = job_slots(o, memory) + NODE_JOB_EXTRA_SLOTS + 2,
+                                .log = log_line,
+                                .fault = o->fault};
+    if (o->lanes.count) lanes_shared_ports(o, host.shared_ports);
+    s->host = host_new(&host, error, error_size);
     if (!s->host || !restore_dir_check_complete(host_io(s->host), o->data_dir, error, error_size) ||
         !encryption_open(&s->encryption, host_io(s->host), error, error_size))
         return false;
@@ -461,11 +487,10 @@ static struct object_store *open_source_store(void *ctx, const char *source, con
     return opened.store;
 }
 
-static bool server_open(struct server *s, const struct server_options *o, char *error,
-                        size_t error_size)
+static bool server_open(struct server *s, struct server_options *o, char *error, size_t error_size)
 {
     if (!bugs_init(&s->bugs, o->command_fault, log_line, error, error_size)) return false;
-    uint64_t memory = memory_budget(o);
+    uint64_t memory = o->lanes.count ? o->memory : memory_budget(o);
     if (!open_host_and_engine(s, o, memory, error, error_size) ||
         !io_threads_configure(s, o, memory, error, error_size))
         return false;
@@ -509,13 +534,14 @@ static bool server_open(struct server *s, const struct server_options *o, char *
         .standby = {open_source_store, s, SOURCE_PARALLEL_READS},
         .keyring = s->encryption.keyring,
         .containment = &s->bugs.containment,
-        .jobs.slots = job_slots(memory),
+        .jobs.slots = job_slots(o, memory),
         .jobs.dir = o->data_dir,
         .fork_server_program = "/proc/self/exe",
         .backend_name = host_backend_name(s->host),
         .callbacks.log_line = log_line,
         .callbacks.fatal = fatal,
         .callbacks.restart = restart,
+        .callbacks.removed = o->lanes.count ? lane_removed : NULL,
         .wal_segment_bytes = o->wal_segment,
         .budget_bytes = memory,
         .history_bytes = memory < NODE_SMALL_BUDGET ? NODE_HISTORY_BYTES_SMALL : NODE_HISTORY_BYTES,
@@ -523,6 +549,7 @@ static bool server_open(struct server *s, const struct server_options *o, char *
         .callbacks.process_usage = process_usage,
         .callbacks.resident_bytes = resident};
     if (!security_configure(&s->security, s->host, &config, error, error_size)) return false;
+    if (o->lanes.count) lanes_configure(o, &config);
     s->node = node_new(host_io(s->host), &config, error, error_size);
     if (s->node) encryption_report(&s->encryption, s->node, 0);
     return s->node != NULL;
@@ -554,27 +581,47 @@ static _Noreturn void server_exit(int status)
     _exit(status);
 }
 
-void server_run(const struct server_options *options)
+/* Returns only in the process of a lane, whose options *o then are. */
+static void supervise_lanes(struct server_options *o)
 {
-    struct server s = {.security = {options, log_line},
-                       .encryption = {options, log_line, &s.security}};
-    char error[512];
-    struct sigaction act = {.sa_handler = on_signal};
+    int status = security_switch_user(o->user);
+    if (status == EXIT_DONE) status = redis_files_open(o, log_line);
+    if (status != EXIT_DONE) server_exit(status);
+    log_find();
+    supervisor_run(o, memory_budget(o),
+                   (struct supervisor_hooks){log_line, log_reopen, notify_systemd});
+    snprintf(lane_prefix, sizeof lane_prefix, "lane %u: ", o->lanes.self.index);
+}
 
-    log_level_least = options->log_level;
-    log_format = options->log_format;
+static void install_signal_handlers(void)
+{
+    struct sigaction act = {.sa_handler = on_signal};
     crash_install();
     sigaction(SIGTERM, &act, NULL);
     sigaction(SIGINT, &act, NULL);
     sigaction(SIGHUP, &act, NULL);
-    allocator_tune();
     signal(SIGPIPE, SIG_IGN);
+}
+
+void server_run(struct server_options *options)
+{
+    struct server s = {.security = {options, log_line},
+                       .encryption = {options, log_line, &s.security}};
+    char error[512];
+    bool is_lane = supervisor_is_needed(options);
+
+    log_level_least = options->log_level;
+    log_format = options->log_format;
+    install_signal_handlers();
+    if (is_lane) supervise_lanes(options);
+    allocator_tune();
     int status = security_init(&s.security);
     if (status == EXIT_DONE) status = open_backup_store(&s, options);
-    if (status == EXIT_DONE) status = redis_files_open(options, log_line);
+    if (status == EXIT_DONE && !is_lane) status = redis_files_open(options, log_line);
     if (status != EXIT_DONE) server_exit(status);
-    log_find(&s);
-    if (!server_open(&s, options, error, sizeof error)) server_exit(cli_fail("%s", error));
+    if (!is_lane) log_find();
+    if (!server_open(&s, options, error, sizeof error))
+        server_exit(cli_fail("%s%s", lane_prefix, error));
     if (redis_files_publish(options, log_line) != EXIT_DONE) server_exit(EXIT_FAILED);
 
     s.inner = host_io(s.host)->client;
@@ -585,7 +632,7 @@ void server_run(const struct server_options *options)
     snprintf(line, sizeof line, "synod %s: %s, serves clients on %s and peers on %s (%s)",
              SYNOD_VERSION, identity, options->listen, options->peer, host_backend_name(s.host));
     log_line(NULL, LOG_LEVEL_INFO, line);
-    notify_systemd();
+    is_lane ? supervisor_notify(LANE_LISTENS) : notify_systemd();
     host_run(s.host);
     if (s.backup_store) object_store_cancel(s.backup_store);
     for (struct source_store *at = s.sources; at; at = at->next) object_store_cancel(at->store);

@@ -171,8 +171,9 @@ static const struct node_settings tls_settings = {
 
 /* ---- startup ---- */
 
-static int switch_user(const char *name)
+int security_switch_user(const char *name)
 {
+    if (!name) return EXIT_DONE;
     const struct passwd *account = getpwnam(name);
     if (!account) return cli_fail("--user: this machine has no user '%s'", name);
     if (getuid() == account->pw_uid || (!initgroups(name, account->pw_gid) &&
@@ -244,7 +245,7 @@ static int protect_peer_port(struct security *g, const struct server_options *o)
 int security_init(struct security *g)
 {
     const struct server_options *o = g->options;
-    int status = o->user ? switch_user(o->user) : EXIT_DONE;
+    int status = security_switch_user(o->user);
     (void)prctl(PR_SET_NO_NEW_PRIVS, 1, 0, 0, 0);
     if (status == EXIT_DONE) status = secret_read(&g->secret, o->secret_file);
     if (status == EXIT_DONE) status = secret_read(&g->other_secret, o->other_secret_file);
@@ -263,13 +264,20 @@ bool security_save_rescue_password(struct security *g)
     return !failed;
 }
 
-/* Generates the password for emergency access, new at each start, and writes it to DATA/rescue.
- * Returns NULL on failure, for example if the disk is full. */
+bool security_new_rescue_password(char password[RESCUE_PASSWORD_CHARS + 1])
+{
+    uint8_t random[RESCUE_PASSWORD_CHARS / 2];
+    if (getrandom(random, sizeof random, 0) != sizeof random) return false;
+    for (size_t i = 0; i < sizeof random; i++) snprintf(password + 2 * i, 3, "%02x", random[i]);
+    return true;
+}
+
+/* Writes the password for emergency access, new at each start of the host, to DATA/rescue. Returns
+ * NULL on failure, for example if the disk is full. */
 static const char *rescue_password_create(struct security *g)
 {
-    uint8_t random[sizeof g->rescue / 2];
-    if (getrandom(random, sizeof random, 0) != sizeof random) return NULL;
-    for (size_t i = 0; i < sizeof random; i++) snprintf(g->rescue + 2 * i, 3, "%02x", random[i]);
+    memcpy(g->rescue, g->options->lanes.rescue, sizeof g->rescue);
+    if (!g->rescue[0] && !security_new_rescue_password(g->rescue)) return NULL;
     return security_save_rescue_password(g) ? g->rescue : NULL;
 }
 

@@ -30,6 +30,11 @@ struct security {
     int64_t warned_s;
 };
 
+/* Switches to the operating system user `name`, unless it is NULL. Returns EXIT_DONE, or
+ * EXIT_FAILED after printing an error. */
+int security_switch_user(const char *name);
+/* Generates a random password for the emergency user. Returns false on failure. */
+bool security_new_rescue_password(char password[RESCUE_PASSWORD_CHARS + 1]);
 /* Does the security setup at startup: switches to the operating system user given by --user, reads
  * the secrets that authenticate other nodes, and opens the audit log. In protected mode, also
  * restricts an unauthenticated node-to-node port to loopback. Set the fields `options` and `log`
