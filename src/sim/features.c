@@ -40,11 +40,13 @@ static const struct {
     [SIM_WITH_PROFILES] = {"profiles", 3, 0, 0},
     [SIM_WITH_NO_FAULTS] = {"no-faults", 5, MODE(CALM),
                             ~(MODE(SWARM) | MODE(GENERAL) | MODE(SEARCH) | MODE(LARGE) |
-                              MODE(REGIONS))},
+                              MODE(LANES) | MODE(REGIONS))},
     [SIM_WITH_NO_ORDER] = {"unordered-pipelines", 5, 0, 0},
     [SIM_WITH_SEARCH] = {"search", 3, MODE(SEARCH), FOCUSED},
     [SIM_WITH_EVENTS] = {"events", 4, 0, FOCUSED | MODE(STANDBY)},
     [SIM_WITH_WRONG_CLOCKS] = {"wrong-clocks", 4, MODE(CLOCKS), RESTRICTED | MODE(STANDBY)},
+    [SIM_WITH_LANES] = {"lanes", 4, MODE(LANES),
+                        ~(MODE(SWARM) | MODE(GENERAL) | MODE(ELASTIC) | MODE(RESHAPE))},
 };
 
 const char *sim_feature_name(enum sim_feature feature)
@@ -77,6 +79,7 @@ void features_draw(struct sim *s)
         if ((features[f].always & mode) || (drawn && !(features[f].never & mode)))
             s->result->features |= 1u << f;
     }
+    if (sim_has(s, SIM_WITH_LANES)) s->result->features |= 1u << SIM_WITH_ELASTIC;
     if (s->standby) s->result->features &= features_of_site(s);
     if (s->site)
         s->result->features |= s->standby->site[0]->result->features & 1u << SIM_WITH_SEARCH;

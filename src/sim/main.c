@@ -367,8 +367,9 @@ static int simulate(int argc, char **argv)
          "with a live migration), feed (all kinds, with change feeds), general (all kinds, with "
          "only the general and register workloads), large (all kinds, with 8 to 11 nodes), "
          "regions (all kinds, with nodes in distant zones), standby (a primary and a standby "
-         "cluster), search (like general, with short runs that all have search indexes), or wide "
-         "(like elastic, with 70 nodes or --nodes)",
+         "cluster), search (like general, with short runs that all have search indexes), wide "
+         "(like elastic, with 70 nodes or --nodes), or lanes (all kinds, with several nodes on a "
+         "machine)",
          NULL},
         {"drift", OPTION_NUMBER, &s.drift, 1, 500000, NULL, "PPM",
          "maximum clock drift in parts per million (default: the bound that the nodes are "

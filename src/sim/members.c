@@ -160,7 +160,7 @@ static bool exit_is_expected(struct member *m)
 {
     struct sim *s = m->s;
     if (exit_message_has(m, "was removed from the cluster") && m->id &&
-        s->id[m->id].removal_requested) {
+        (s->id[m->id].removal_requested || m->may_be_removed)) {
         SIM_COUNT(s, removed);
         m->state = MEMBER_IDLE;
         return true;
@@ -602,6 +602,7 @@ void members_check_invariants(struct sim *s)
         if (!m->id && m->config.join && node_id(m->node)) SIM_COUNT(s, joined);
         if (node_wants_restart(m->node)) nemesis_graceful_restart(s->nemesis, m);
         m->id = node_id(m->node);
+        if (m->id) s->id[m->id].machine = (uint16_t)m->config.lanes.self.host;
         check_id_is_unique(s, m);
         m->has_participated |= node_is_active(m->node);
         for (uint32_t g = 0; g < s->groups; g++) observe_group(s, m, g);

@@ -110,6 +110,7 @@ struct member {
     bool store_corrupt; /* part of the store became unreadable; see member_store_is_intact */
     /* The node may exit by itself before its next restart, because a disk failure was injected. */
     bool may_exit;
+    bool may_be_removed;  /* the removal of a surplus lane or of a whole machine may include it */
     bool stopping;        /* a graceful shutdown was requested */
     bool killed_in_write; /* the simulator killed the process in the middle of a blocking write */
     /* The total time for which the node was paused or stalled, or its link to the clients was
@@ -182,7 +183,8 @@ struct id_observation {
     uint8_t state; /* in the newest cluster map */
     bool lost;     /* the node's disk was lost or damaged */
     bool removal_requested;
-    uint32_t disk; /* member.disk_number of the node that joined with this id; 0: none */
+    uint16_t machine; /* as in its node_config.lanes; 0: it has one for itself */
+    uint32_t disk;    /* member.disk_number of the node that joined with this id; 0: none */
 };
 
 struct sim {
@@ -201,7 +203,8 @@ struct sim {
     /* Hosts with an index below `initial_nodes` form the initial cluster. The other hosts with an
      * index below `nodes` are spares that may join later. */
     uint32_t initial_nodes, nodes;
-    bool witness; /* the first spare is a witness node */
+    uint32_t first_lane; /* the hosts from this index on are further lanes of others (lanes.h) */
+    bool witness;        /* the first spare is a witness node */
     /* The initial number of replication groups (0: the cluster chooses), the highest number of
      * groups that any node has known, and the index of the host that runs the simulated clients. */
     uint32_t initial_groups, groups, clients_host;

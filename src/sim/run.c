@@ -1,6 +1,7 @@
 /* Drives one simulated run: derives the configuration from the seed, runs the fault phase and the
  * liveness phase, and then checks the recorded histories. */
 #include "sim/run.h"
+#include "sim/lanes.h"
 
 #include "sim/checkers/commit_log.h"
 #include "sim/checkers/index_rows.h"
@@ -69,10 +70,10 @@
 #define TICKS_SEARCH      6000
 #define TICKS_PER_FEATURE 1500
 
-const char *const sim_mode_names[] = {"swarm",   "calm",    "crashes", "network", "disks",
-                                      "clocks",  "elastic", "batches", "reshape", "replace",
-                                      "backup",  "follow",  "feed",    "general", "large",
-                                      "regions", "standby", "search",  "wide",    NULL};
+const char *const sim_mode_names[] = {
+    "swarm",   "calm",    "crashes", "network", "disks",  "clocks", "elastic",
+    "batches", "reshape", "replace", "backup",  "follow", "feed",   "general",
+    "large",   "regions", "standby", "search",  "wide",   "lanes",  NULL};
 
 const char *sim_class_name(enum sim_class class)
 {
@@ -225,6 +226,7 @@ static void draw_knobs(struct sim *s)
         draw_wide(s);
     else if (sim_has(s, SIM_WITH_ELASTIC))
         draw_elastic(s);
+    lanes_draw(s);
     if (sim_has(s, SIM_WITH_LAYOUT)) draw_layout(s);
     draw_counter_start(s);
     if (!s->site) draw_colocation(s); /* a standby has the rules of its primary */
@@ -283,7 +285,8 @@ static uint64_t fault_phase_ms(const struct sim *s)
     enum sim_mode mode = s->options.mode;
     if (mode == SIM_WIDE) return TICKS_WIDE;
     if (mode == SIM_SEARCH) return s->fault_free ? TICKS_SEARCH / 2 : TICKS_SEARCH;
-    if (mode != SIM_SWARM && mode != SIM_LARGE && mode != SIM_REGIONS) return TICKS_DEFAULT;
+    if (mode != SIM_SWARM && mode != SIM_LANES && mode != SIM_LARGE && mode != SIM_REGIONS)
+        return TICKS_DEFAULT;
     int ms = TICKS_DEFAULT - TICKS_PER_FEATURE * __builtin_popcount(s->result->features);
     if (s->fault_free) ms /= 2;
     return (uint64_t)(ms > TICKS_DEFAULT / 4 ? ms : TICKS_DEFAULT / 4);
@@ -472,6 +475,7 @@ static void await_convergence(struct sim *s)
     uint64_t began = world_now(s->w), bound = regions_stretch(s, CONVERGENCE_BOUND);
     uint32_t fewest = count_groups(s);
     while (!s->stop && !(members_converged(s, missing, sizeof missing) &&
+                         lanes_converged(s, missing, sizeof missing) &&
                          zones_converged(s, missing, sizeof missing) &&
                          members_are_balanced(s, missing, sizeof missing))) {
         uint32_t groups = count_groups(s);
@@ -720,6 +724,7 @@ uint64_t sim_start(struct sim *s)
 {
     uint64_t fault_phase_ns = fault_phase_ms(s) * MILLISECOND;
     features_start(s, fault_phase_ns);
+    lanes_start(s);
     s->wrong_clocks = wrong_clocks_new(s);
     workloads_new(s, fault_phase_ns);
     regions_start(s);

@@ -73,6 +73,7 @@ enum sim_mode {
     SIM_SEARCH,  /* like SIM_GENERAL, but every run is short and has SIM_WITH_SEARCH */
     /* like SIM_ELASTIC, after the cluster has grown to 70 nodes, or to sim_options.nodes */
     SIM_WIDE,
+    SIM_LANES, /* like SIM_SWARM, and always with SIM_WITH_LANES */
     SIM_MODES
 };
 extern const char *const sim_mode_names[]; /* indexed by enum sim_mode and terminated by NULL */
@@ -96,6 +97,7 @@ enum sim_feature {
     SIM_WITH_SEARCH,       /* the general workload has search indexes (workloads/documents.h) */
     SIM_WITH_EVENTS,       /* keyspace notifications (workloads/awaiting.h) */
     SIM_WITH_WRONG_CLOCKS, /* a minority has them from the start (faults/wrong_clocks.h) */
+    SIM_WITH_LANES,        /* some nodes share a machine (lanes.h); implies SIM_WITH_ELASTIC */
     SIM_FEATURES
 };
 const char *sim_feature_name(enum sim_feature feature);
@@ -175,6 +177,9 @@ struct sim_options {
     X(zone_rtt_jumps) X(zone_thin_routes) X(zone_load_moves) X(zone_snapshot_faults)               \
     X(zone_configs) X(zone_leaders_listed) X(zone_leaders_auto) X(zone_status_safe)                \
     X(zone_status_at_risk) X(zone_snapshots)                                                       \
+    /* counters of machines with several lanes: their faults, and the configurations checked */    \
+    X(lanes_started) X(machine_crash) X(machine_pause) X(machine_isolated) X(cores_changes)        \
+    X(machine_configs)                                                                             \
     /* counters of changes of the number of groups */                                              \
     X(layout_runs) X(layouts_sharded) X(layouts_merged) X(layouts_requested)                       \
     X(layout_merges_reversed) X(layout_drivers_changed)                                            \

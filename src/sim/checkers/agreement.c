@@ -5,6 +5,7 @@
  * - A state that a replica loads from its store, a snapshot or a split corresponds to the state
  *   that the other replicas had at that position. */
 #include "node/wire/shared_buf.h"
+#include "sim/lanes.h"
 #include "base/array.h"
 #include "sim/checkers/commit_log.h"
 #include "sim/members.h"
@@ -76,6 +77,7 @@ static void record_first_apply(struct member *m, uint32_t group, const struct pa
         c->config = id;
         SIM_COUNT(s, configs);
         zones_check_config(s, group, shared_buf_bytes(e->value));
+        lanes_check_config(s, group, shared_buf_bytes(e->value));
     }
     s->result->cover.noops += e->kind == PAXOS_NOOP;
     s->result->cover.invalid += e->kind == PAXOS_DATA && !valid;

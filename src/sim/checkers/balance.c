@@ -1,6 +1,7 @@
 /* Checks at the end of a run that placement has balanced bytes. The rule is much weaker than the
  * planner's, so that it needs no model of fair shares. It applies only to nodes that are alike. */
 #include "node/cluster/cluster.h"
+#include "sim/lanes.h"
 #include "sim/members.h"
 
 #include <inttypes.h>
@@ -56,6 +57,17 @@ static bool should_move(const struct balance *b, uint32_t g, uint32_t from, uint
            4 * (b->node_bytes[from] - bytes) >= 5 * (b->node_bytes[to] + bytes);
 }
 
+/* Returns true if the machine of `to` has a replica of the group besides that on `from`. */
+static bool crowds_machine(const struct sim *s, uint32_t g, uint32_t from, uint32_t to)
+{
+    struct node_group_view v;
+    for (const struct member *m = s->member; m < s->member + s->nodes; m++)
+        if (m->host != from && m->state == MEMBER_UP && lanes_share_machine(m, &s->member[to]) &&
+            member_group(m, g, &v))
+            return true;
+    return false;
+}
+
 bool members_are_balanced(struct sim *s, char *why, size_t size)
 {
     const struct node *map = members_newest_map(s);
@@ -65,7 +77,7 @@ bool members_are_balanced(struct sim *s, char *why, size_t size)
     for (uint32_t g = 0; g < s->groups; g++)
         HOST_SET_FOR_EACH (from, &b.holders[g])
             for (uint32_t to = 0; to < s->nodes; to++) {
-                if (!should_move(&b, g, from, to)) continue;
+                if (!should_move(&b, g, from, to) || crowds_machine(s, g, from, to)) continue;
                 snprintf(why, size,
                          "node %u has %" PRIu64 " bytes and node %u has %" PRIu64
                          ", but group %u with %" PRIu64 " does not move",

@@ -2,6 +2,7 @@
  * allows a node to lose its data, and verifies at the end of a run that all replicas are where the
  * map places them. */
 #include "ring/ring.h"
+#include "node/core/hosts.h"
 #include "ring/zones.h"
 #include "sim/members.h"
 
@@ -221,7 +222,8 @@ struct convergence {
     struct sim *s;
     struct node *map;
     struct ring_settings settings;
-    uint32_t serving; /* number of nodes that accept data replicas */
+    uint32_t serving;                 /* number of machines that accept data replicas */
+    struct node_set serving_machines; /* by hosts_number */
     bool enough; /* those nodes, plus a tie-breaking witness, suffice for the replication factor */
     bool needs_no_witness; /* the data nodes suffice */
     bool degraded;         /* a replica is on a node that is not serving, so merges must wait */
@@ -250,9 +252,10 @@ static void count_serving(struct convergence *t)
     for (uint16_t position = 1; position <= NODE_POSITIONS; position++) {
         uint16_t i = node_ring_id_at(t->map, position);
         if (state_of(t, i) != RING_NODE_SERVING) continue;
-        t->serving += !is_witness(t, i);
+        if (!is_witness(t, i)) node_set_add(&t->serving_machines, hosts_number(t->map, i));
         witness |= is_witness(t, i);
     }
+    t->serving = (uint32_t)node_set_count(t->serving_machines);
     bool tie = witness && t->serving >= 2 && t->serving % 2 == 0;
     t->enough = t->serving + tie >= t->settings.replicas;
     t->needs_no_witness = t->serving >= t->settings.replicas;
@@ -273,13 +276,14 @@ static void count_room_in_zones(struct convergence *t)
 }
 
 /* Returns true if the node may still have replicas in a converged cluster. A dead or draining node
- * may keep them only if there are too few other nodes. A node that is down keeps them until the
- * dead-node timeout, which may be longer than the run. */
+ * may keep them only if there are too few other machines, and no other lane on its own. A node that
+ * is down keeps them until the dead-node timeout, which may be longer than the run. */
 static bool may_keep_replicas(const struct convergence *t, uint16_t node)
 {
     uint8_t state = state_of(t, node);
     if (state == RING_NODE_SERVING) return true;
     if (state == RING_NODE_DOWN) return t->settings.dead_node_timeout_ms > SIM_GRACE_SHORT;
+    if (node_set_has(t->serving_machines, hosts_number(t->map, node))) return false;
     return !t->enough && (state == RING_NODE_DRAINING || state == RING_NODE_DEAD);
 }
 

@@ -6,6 +6,7 @@
  * (one member per group), and every other fault ends. A healthy majority therefore remains, and
  * every failed run indicates a bug. */
 #include "sim/faults/nemesis.h"
+#include "sim/lanes.h"
 
 #include "ring/slot.h"
 #include "sim/regions.h"
@@ -16,7 +17,8 @@ enum fault_family {
     FAMILY_DISK = 4,
     FAMILY_CLOCK = 8,
     FAMILY_MEMBERSHIP = 16,
-    FAMILY_ZONES = 32
+    FAMILY_ZONES = 32,
+    FAMILY_LANES = 64
 };
 
 struct fault_kind {
@@ -253,8 +255,7 @@ static void inject_wall_clock_jump(struct nemesis *n)
 {
     SIM_COUNT(n->s, wall_jump);
     int64_t ms = (int64_t)draw(n, 0, 20000000) - 10000000;
-    world_wall_jump(n->s->w, (uint32_t)draw(n, 0, n->s->nodes - 1),
-                    draw(n, 0, 1) ? ms : ms / 10000);
+    lanes_wall_jump(n->s, (uint32_t)draw(n, 0, n->s->nodes - 1), draw(n, 0, 1) ? ms : ms / 10000);
 }
 
 static void clock_rate(struct nemesis *n, uint32_t host, int32_t ppm)
@@ -812,6 +813,10 @@ static const struct fault_kind kinds[FAULTS] = {
     [FAULT_THIN_ROUTE] = {"thin-route", FAMILY_ZONES, 400000, 4000, 3, inject_thin_route},
     [FAULT_FREEZE] = {"freeze", FAMILY_ZONES, 600000, 1500, 3, inject_freeze_fault},
     [FAULT_RESET_STORM] = {"reset-storm", FAMILY_NET, 250000, 4000, 2, inject_reset_storm},
+    [FAULT_MACHINE_CRASH] = {"machine-crash", FAMILY_LANES, 700000, 3000, 1, inject_machine_crash},
+    [FAULT_MACHINE_PAUSE] = {"machine-pause", FAMILY_LANES, 500000, 3000, 1, inject_machine_pause},
+    [FAULT_MACHINE_CUT] = {"machine-cut", FAMILY_LANES, 600000, 3000, 1, inject_machine_cut},
+    [FAULT_CORES_CHANGE] = {"cores-change", FAMILY_LANES, 400000, 4000, 1, inject_cores_change},
 };
 
 static void schedule_fire(void *ctx)
@@ -864,6 +869,7 @@ struct nemesis *nemesis_new(struct sim *s)
             has &= draw(n, 0, 1), mean = regions_stretch(s, mean);
         /* A join is no fault, and replicas can move only if there are further nodes. */
         if (f != FAULT_JOIN && !run_allows(s, kinds[f].family)) has = false;
+        if (kinds[f].family == FAMILY_LANES && s->first_lane == s->nodes) has = false;
         if (s->nodes < kinds[f].nodes_min) has = false;
         if (kinds[f].family == FAMILY_MEMBERSHIP && !sim_has(s, SIM_WITH_ELASTIC)) has = false;
         n->schedule[f] = (struct fault_schedule){n, f, has ? mean : 0};

@@ -53,6 +53,10 @@ enum fault {
     FAULT_THIN_ROUTE,
     FAULT_FREEZE,
     FAULT_RESET_STORM,
+    FAULT_MACHINE_CRASH,
+    FAULT_MACHINE_PAUSE,
+    FAULT_MACHINE_CUT,
+    FAULT_CORES_CHANGE,
     FAULTS,
 };
 
@@ -169,6 +173,12 @@ void inject_zone_cut(struct nemesis *n);
 void inject_zone_loss(struct nemesis *n);
 void inject_rtt_jump(struct nemesis *n);
 void inject_thin_route(struct nemesis *n);
+
+/* ---- Faults of machines with several lanes (sim/lanes.c) ---- */
+void inject_machine_crash(struct nemesis *n);
+void inject_machine_pause(struct nemesis *n);
+void inject_machine_cut(struct nemesis *n);
+void inject_cores_change(struct nemesis *n);
 
 /* ---- An outage that outlasts the bound of the progress check (outage.c) ---- */
 /* Schedules the outage in some of the seeds. Call it when the fault phase begins. */

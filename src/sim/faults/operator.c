@@ -3,6 +3,7 @@
  * requests the next. After the fault phase it re-enables replica moves and removes drained and dead
  * nodes. A command may be rejected, but only with one of the expected errors. */
 #include "ring/ring.h"
+#include "sim/lanes.h"
 #include "base/array.h"
 #include "node/cluster/cluster.h"
 #include "sim/members.h"
@@ -141,7 +142,7 @@ static void send_node_command(struct operator* o, enum verb verb)
         break;
     case VERB_REMOVE:
         id = pick_node_to_remove(o);
-        o->s->id[id].removal_requested = true;
+        lanes_expect_removal(o->s, id);
         SIM_COUNT(o->s, removes);
         send_command(o, "SYNOD NODE REMOVE %u", id);
         break;
@@ -254,7 +255,7 @@ static void send_cleanup_command(struct operator* o)
     if (!o->moves_enabled) {
         send_command(o, "SYNOD SET moves-max 2");
     } else if (leaver && !o->s->id[leaver].removal_requested) {
-        o->s->id[leaver].removal_requested = true;
+        lanes_expect_removal(o->s, leaver);
         SIM_COUNT(o->s, removes);
         send_command(o, "SYNOD NODE REMOVE %u", leaver);
     }

@@ -1,7 +1,8 @@
 #include "sim/faults/wrong_clocks.h"
+#include "sim/lanes.h"
 
 #include "base/array.h"
-#include "node/core/core.h"
+#include "node/core/hosts.h"
 #include "sim/checkers/majority.h"
 
 /* The other initial nodes may follow the first by this much. Without faults, a later one is only
@@ -51,7 +52,8 @@ static void observe_members(struct wrong_clocks *c)
     uint32_t nodes = 0;
     if (!map) return;
     NODE_FOR_EACH (map, id) {
-        if (!node_is_member(map, id)) continue;
+        /* One lane stands for its machine. */
+        if (!node_is_member(map, id) || hosts_number(map, id) != node_position(id)) continue;
         for (uint32_t i = 0; i < s->nodes; i++) {
             if (s->member[i].id != id) continue;
             node_set_add(&members, i);
@@ -139,7 +141,7 @@ static void set_wrong_clocks(struct sim *s)
         uint32_t host = (first + i) % s->initial_nodes;
         int64_t ms = errors_ms[prng_below(&random, kinds)];
         if (prng_below(&random, 2)) ms = -ms;
-        world_wall_jump(s->w, host, ms);
+        lanes_wall_jump(s, host, ms);
         world_log(s->w, host, "the clock is wrong by %+lld ms", (long long)ms);
         SIM_COUNT(s, wrong_clocks);
     }
