@@ -5,7 +5,8 @@ is killed and a group moves.
 Usage: apps.py SYNOD [--node-modules DIR] [--long]
 
 The default is Sidekiq. --slow runs BullMQ under a prefix that no colocation rule covers. The full suite
-adds Celery. --long runs all libraries, as `make test SUITE=apps` does. It also makes library calls that touch
+adds Celery. --long runs all libraries, as `make test SUITE=apps` does, on three nodes and on three hosts of
+four lanes. It also makes library calls that touch
 thousands of keys in one script or transaction, with 1 and 16 groups.
 """
 import importlib.util
@@ -22,6 +23,9 @@ from harness import Skip, expect, main, run, scenario, until
 from programs import APPLICATIONS, APPS, application, npm_folder
 
 JOBS, PAUSE_MS, TRIES = 200, 25, 4
+# Four lanes on a small machine take five times as long to die as one node. At the usual pace, nearly
+# every run would have a write in flight then, which some libraries cannot survive.
+LANES_JOBS, LANES_PAUSE_MS = 80, 125
 REQUEUED = 16000
 # Returns a dead worker's messages to their queue with two calls per message, as brokers do. No key
 # is declared, and the keys are in different groups if there are 16.
@@ -59,17 +63,34 @@ def kill_leader_and_move_group(c, key):
     until(30, "the group moves", moved)
 
 
-def attempt(env, name):
+def kill_leading_host(c, key):
+    """Kills and restarts the host that leads the library's busiest key."""
+    victim, number = c.nodes[2], c.group_of(key)
+    lanes = {lane["id"] for lane in victim.lanes()}
+
+    def led_there():
+        group = next(g for g in c.nodes[0].status()["groups"] if g["id"] == number)
+        c.nodes[0].do("SYNOD", "GROUP", "TRANSFER", number, next(r["node"] for r in group["replicas"] if r["node"] in lanes))
+        return group["leader"] in lanes
+    until(20, "the victim leads the group", led_there)
+    time.sleep(1.5)
+    victim.kill()
+    time.sleep(1)
+    c.wait_ready([victim.start()])
+
+
+def attempt(env, name, cores):
     """Runs the library once. Returns (failure text or a false value, number of commands with an
     unknown outcome).
     """
-    c = env.cluster(groups=8, spares=1).up()
-    command = [*application(env, name), *map(str, (c.nodes[0].port, JOBS, PAUSE_MS, c.nodes[1].port))]
+    c = env.cluster(groups=8, spares=1, cores=cores).up()
+    pace = (LANES_JOBS, LANES_PAUSE_MS) if cores > 1 else (JOBS, PAUSE_MS)
+    command = [*application(env, name), *map(str, (c.nodes[0].port, *pace, c.nodes[1].port))]
     with tempfile.TemporaryFile("w+") as output, subprocess.Popen(command, stdout=subprocess.PIPE, stderr=output, text=True, start_new_session=True) as it:
         try:
             if "ready\n" in it.stdout:
-                kill_leader_and_move_group(c, APPLICATIONS[name])
-                expect(it.poll() != 0, "the library finished before the group moved")
+                (kill_leading_host if cores > 1 else kill_leader_and_move_group)(c, APPLICATIONS[name])
+                expect(it.poll() != 0, "the library finished before the faults ended")
             it.communicate(timeout=100)
         finally:
             if it.poll() is None:
@@ -81,19 +102,19 @@ def attempt(env, name):
     return wrong, unknown_count
 
 
-def does_each_job_once(name):
+def does_each_job_once(name, cores=1):
     """Returns the scenario for one library. A command that is in flight when its leader dies has an
     unknown outcome (docs/concepts/guarantees.md), and libraries handle that differently. A failed
     run is therefore repeated if it had such a command.
     """
     def test(env):
         for _ in range(TRIES):
-            wrong, unknown_count = attempt(env, name)
+            wrong, unknown_count = attempt(env, name, cores)
             if not wrong or not unknown_count:
                 break
             print(f"# {name}: retrying because {unknown_count} commands had an unknown outcome:", wrong.strip().splitlines()[-1])
         expect(not wrong, wrong)
-    test.__name__ = name + "_does_each_job_once"
+    test.__name__ = name + "_does_each_job_once" + ("_on_hosts_of_four_lanes" if cores > 1 else "")
     return test
 
 
@@ -150,6 +171,8 @@ def with_groups(check, groups):
 if __name__ == "__main__":
     for each in APPLICATIONS if "--long" in sys.argv else ("bullmq-spread", "sidekiq", "celery"):
         scenario(limit=400, backends=("epoll",), slow=each == "bullmq-spread", heavy=each == "celery")(does_each_job_once(each))
+    for each in APPLICATIONS if "--long" in sys.argv else ("bullmq-spread",):
+        scenario(limit=400, backends=("epoll",), slow=True)(does_each_job_once(each, cores=4))
     for each in LARGE_CALLS if "--long" in sys.argv else ():
         for count in (1, 16):
             scenario(limit=200, backends=("epoll",))(with_groups(each, count))
