@@ -178,6 +178,33 @@ TEST(the_cluster_map_can_be_learned_from_an_unknown_node)
 
 /* A node that is unreachable for longer than the dead node timeout stays a member until another
  * node can replace it. */
+static void expect_no_error(void *ctx, struct parsed_reply got)
+{
+    (void)ctx;
+    assert_int_not_equal(got.type, '-');
+}
+
+/* Regression test (simulator, lanes seed 25070074). */
+TEST(a_move_does_not_give_up_the_last_data_replica_while_that_seems_dead)
+{
+    struct cluster c;
+    cluster_init(&c, 3, 3, 1);
+    cluster_run(&c, 3000);
+    assert_int_equal(cluster_leader(&c, 0), 0);
+    assert_int_equal(cluster_leader(&c, 1), 1);
+    client_check(client_open(&c, 0), "SYNOD SET dead-node-timeout-ms 1000", "+OK\r\n");
+    cluster_kill(&c, 1);
+    struct bytes word[] = {BYTES("TARGET"), BYTES("1"), BYTES("2"), BYTES("3")};
+    world_enter(c.w, 0);
+    internal_send(c.member[0].node, "synod|map", &(struct cmd_args){word, 4}, expect_no_error,
+                  NULL);
+    world_leave(c.w, 0);
+    cluster_run(&c, 10000);
+    assert_int_equal(node_row(c.member[0].node, 2)->state, RING_NODE_DEAD);
+    assert_true(ring_group_is_target(&group_of(c.member[0].node, 1)->row, 2));
+    cluster_deinit(&c);
+}
+
 TEST(a_dead_node_keeps_its_replicas_until_there_is_a_replacement)
 {
     struct cluster c;

@@ -440,6 +440,15 @@ static void keep_zones(const struct node *n, const struct zone_table *t, const s
         if (r->config.member[k].role != PAXOS_LEARNER) voters_add(n, v, r->config.member[k].node);
 }
 
+/* If all data replicas of a group seem dead, only their return can help. A target without them
+ * would then remove them, and might consist of a witness alone. */
+static bool keeps_data(const struct node *n, const struct ring_group *r, const struct voters *v)
+{
+    for (uint32_t i = 0; i < v->count; i++)
+        if (has_voter_on(r, v->node[i]) && !node_row(n, v->node[i])->witness) return true;
+    return v->count && MUTANT(cancel_drops_all_data);
+}
+
 /* Corrects the target of one move that cannot finish. Returns true if it sent a command. */
 static bool cancel_invalid_move(struct placement_driver *d, const struct plan *p)
 {
@@ -450,7 +459,7 @@ static bool cancel_invalid_move(struct placement_driver *d, const struct plan *p
         if (n->ring.zones.survive_zone && r->target_count && !r->merge_id &&
             !MUTANT(cancel_ignores_zones))
             keep_zones(n, &p->zones, r, &v);
-        if (!v.count || node_set_equal(v.set, zone_targets(r))) continue;
+        if (!keeps_data(n, r, &v) || node_set_equal(v.set, zone_targets(r))) continue;
         for (int k = 0; k < r->target_count; k++)
             if (lacks_room(n, r, r->target[k]))
                 node_log(n, LOG_LEVEL_WARN,
