@@ -1,6 +1,7 @@
 /* Replicas that are behind: the memory that they use, the log that is retained for them, and the
  * snapshots that they receive. */
 #include "cluster.h"
+#include "internal_requests.h"
 
 #include "node/groups/groups.h"
 #include "node/replica/catch_up.h"
@@ -162,6 +163,25 @@ TEST(a_catch_up_waits_for_flushes_and_receives_each_entry_once)
     assert_in_range(peak, LIMIT, 8 * LIMIT);
     assert_in_range(node_at(&f, f.leader)->stats.catch_up_log_bytes, 900 * VALUE_BYTES,
                     1100 * VALUE_BYTES);
+    cluster_deinit(&f.c);
+}
+
+/* Regression test (simulator, network seed 25070376). */
+TEST(a_former_leader_catches_up_although_its_empty_memtable_exceeds_the_limit)
+{
+    struct fixture f;
+    set_up(&f);
+    struct client *k = client_open(&f.c, f.leader);
+    internal_flush_memtables(node_at(&f, f.leader));
+    cluster_run(&f.c, 1000);
+    cluster_isolate(&f.c, f.leader, true);
+    for (int i = 0; i < 500; i++) client_sendf(k, "SET lost%d x", i);
+    cluster_run(&f.c, 5000);
+    f.late = f.leader;
+    node_at(&f, f.late)->config.memtable_bytes = memory_at(&f, f.late) / 8;
+    write_values(&f, "key", 300, 10);
+    cluster_isolate(&f.c, f.late, false);
+    await_caught_up(&f, 60);
     cluster_deinit(&f.c);
 }
 

@@ -140,6 +140,14 @@ static bool may_flush_for_wal(const struct group *g)
     return g && g->px && !g->lifecycle.dropping && g->node->now >= g->retention.flush_retry_at;
 }
 
+/* A memtable without writes still has some memory, above all after a former leader has rolled
+ * writes back. No flush can free that, so a catch-up that waited for it would never go on. */
+static bool has_unflushed_writes(const struct shard *s)
+{
+    return s->written_high > s->flushed || s->applied > s->flushed || layers_flushing(s->layers) ||
+           MUTANT(empty_memtables_stall_catch_up);
+}
+
 /* Flushes the largest memtable if all memtables together are too large. If the WAL is too long,
  * flushes a group that retains its oldest segment. */
 void groups_flush_tick(struct node *n)
@@ -158,7 +166,7 @@ void groups_flush_tick(struct node *n)
     n->storage.flush.applied_bytes_at_check = n->replicas.applied_bytes;
     for (uint32_t i = 0; i < n->group_count; i++) {
         struct group *g = n->group[i];
-        if (!g->shard || g->lifecycle.dropping) continue;
+        if (!g->shard || g->lifecycle.dropping || !has_unflushed_writes(g->shard)) continue;
         flushing |= layers_flushing(g->shard->layers);
         total += layers_memory(g->shard->layers);
         if (n->now < g->retention.flush_retry_at) continue;
