@@ -107,7 +107,7 @@ foreach name : [
     suite: 'unit', timeout: 180)
 endforeach
 
-test('node_many_nodes', executable('test_many_nodes', 'test_many_nodes.c', 'cluster.c', c_args: '-DCLUSTER_MAX=31',
+test('node_many_nodes', executable('test_many_nodes', 'test_many_nodes.c', 'cluster.c', 'internal_requests.c', c_args: '-DCLUSTER_MAX=31',
   include_directories: test_inc, dependencies: cluster_dependencies), suite: 'unit', timeout: 300)
 test('node_wide', executable('test_wide', 'test_wide.c', 'cluster.c', c_args: '-DCLUSTER_MAX=255',
   include_directories: test_inc, dependencies: cluster_dependencies), suite: 'unit', timeout: 300)

@@ -2,8 +2,11 @@
  * that share no group (node/cluster/heartbeat.c). MANY_NODES sets the size of the two largest
  * clusters, up to 31; that size takes about a minute. */
 #include "cluster.h"
+#include "internal_requests.h"
 
+#include "base/array.h"
 #include "node/core/rtt.h"
+#include "node/groups/groups.h"
 
 #define ELECTION_MS 300
 #define PHASES      5  /* faults are repeated at this many points between two slow heartbeats */
@@ -220,6 +223,34 @@ TEST(a_broken_link_to_a_distant_node_is_a_partial_partition_but_a_failed_node_is
     cluster_run(&c, 3000);
     assert_int_equal(partitioned_nodes(&c), 1u << leader | 1u << FAR);
     client_check(client_open(&c, FAR), "SET a 1", "+OK\r\n");
+    cluster_deinit(&c);
+}
+
+static void expect_no_error(void *ctx, struct parsed_reply got)
+{
+    (void)ctx;
+    assert_int_not_equal(got.type, '-');
+}
+
+/* Regression test (simulator, reshape seed 25080149). A merge may need such a move. */
+TEST(a_group_moves_more_replicas_than_a_configuration_has_room_for)
+{
+    struct cluster c;
+    cluster_init(&c, 10, 1, 5);
+    cluster_run(&c, 3000);
+    const struct ring_group *row = &group_of(c.member[0].node, 0)->row;
+    struct bytes word[] = {BYTES("TARGET"), BYTES("0"), BYTES("6"), BYTES("7"),
+                           BYTES("8"),      BYTES("9"), BYTES("10")};
+    assert_true(paxos_config_member(&row->config, 6) < 0);
+    world_enter(c.w, 0);
+    internal_send(c.member[0].node, "synod|map", &(struct cmd_args){word, COUNT_OF(word)},
+                  expect_no_error, NULL);
+    world_leave(c.w, 0);
+    cluster_run(&c, 200);
+    assert_int_equal(row->target_count, 5);
+    for (int i = 0; i < 600 && row->target_count; i++) cluster_run(&c, 50);
+    assert_int_equal(row->config.count, 5);
+    for (uint16_t id = 6; id <= 10; id++) assert_true(paxos_config_member(&row->config, id) >= 0);
     cluster_deinit(&c);
 }
 

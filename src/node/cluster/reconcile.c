@@ -140,6 +140,20 @@ static bool add_learners(struct group *g)
     return true;
 }
 
+/* A configuration may lack the room for all learners of a move, which then takes several steps.
+ * Meanwhile, voters outside the target stand in for the missing ones. */
+static void keep_old_voters(const struct group *g, struct paxos_config *next)
+{
+    for (int i = 0; i < g->config.count && next->count < g->row.target_count; i++) {
+        const struct paxos_member *m = &g->config.member[i];
+        bool fits = m->role != PAXOS_LEARNER && group_member_is_reachable(g, m->node);
+        for (int k = 0; k < next->count; k++)
+            fits &= m->node != next->member[k].node &&
+                    !hosts_are_same(g->node, m->node, next->member[k].node);
+        if (fits) next->member[next->count++] = *m;
+    }
+}
+
 /* Returns the next configuration on the way to the target: learners that have caught up become
  * voters, and members outside the target are removed, all in one entry. The leader itself stays
  * until it has transferred its leadership. *ready is false while a target node is missing or
@@ -159,7 +173,9 @@ static struct paxos_config next_config(const struct group *g, bool *ready)
         m.role = node_row(g->node, m.node)->witness ? PAXOS_WITNESS : PAXOS_VOTER;
         c.member[c.count++] = m;
     }
-    for (int i = 0; i < g->row.target_count; i++)
+    bool is_full = g->config.count == PAXOS_MEMBERS_MAX && !MUTANT(wide_move_needs_one_step);
+    if (is_full) keep_old_voters(g, &c);
+    for (int i = 0; i < g->row.target_count && !is_full; i++)
         *ready &= paxos_config_member(&c, g->row.target[i]) >= 0;
     return c;
 }
