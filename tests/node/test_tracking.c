@@ -116,6 +116,21 @@ TEST(a_partition_flushes_client_caches_and_does_not_block_writers)
     cluster_deinit(&c);
 }
 
+/* Regression test (simulator, seed 25080034). */
+TEST(client_caches_are_flushed_while_a_node_that_counts_as_dead_may_lead_a_group)
+{
+    struct cluster c;
+    cluster_init(&c, 3, 3, 1);
+    client_check(client_open(&c, 0), "SYNOD SET dead-node-timeout-ms 1000", OK);
+    struct client *k = tracker(&c, 0, "");
+    cluster_run(&c, 3000);
+    cluster_isolate(&c, 1, true);
+    cluster_run(&c, 10000);
+    buf_clear(&k->got);
+    client_expect(k, FLUSH);
+    cluster_deinit(&c);
+}
+
 TEST(tracking_modes_and_acl_rules_select_the_invalidations)
 {
     struct cluster c;
