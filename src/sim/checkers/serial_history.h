@@ -12,7 +12,8 @@
  * M3. A repeated idempotency token changes nothing, and gets the first reply (G11).
  * M4. An EXEC runs only if its watched keys have not changed, and no data of them has expired (G3).
  * M5. The pipelined requests of a connection to one key run in order (G6). With ordered
- *     pipelines, all its requests do, and none follows a write that the cluster has dropped.
+ *     pipelines, all its requests do. None follows a write that the cluster has dropped, unless the
+ *     node received it after that failure.
  * M6. A leader deletes a key on its own only if the key has expired or is evicted.
  * M7. A command that runs group by group is exact for each key that does not change meanwhile.
  *     A flush is such a command only in runs that begin with an older cluster version.
@@ -74,6 +75,9 @@ struct serial_attempt {
     uint64_t sent, ended;             /* moments; `ended` is UINT64_MAX while it is open */
     enum request_outcome outcome;
     struct buf reply;
+    /* Offsets in the node's output to this connection. The node had received the attempt when its
+     * output had `received_at` bytes, which is UINT64_MAX if that is unknown. */
+    uint64_t reply_offset, received_at;
     uint64_t evaluated; /* the moment at which a node reported its latest evaluation */
     /* Set by the replay. `first` and `last` number the evaluations that explain the attempt. */
     uint64_t first, last;

@@ -549,12 +549,25 @@ static bool has_known_position(const struct serial_attempt *a)
     return a->first && !a->earlier && a == a->request->latest;
 }
 
+static bool is_dropped_write(const struct serial_attempt *a)
+{
+    struct bytes reply = buf_bytes(&a->reply);
+    bool writes = false;
+    for (uint32_t i = 0; i < a->request->steps; i++)
+        writes |= (a->request->step[i].command->flags & CMD_WRITE) != 0;
+    return writes && !reply_find(reply, "pipelined behind a write").data &&
+           (bytes_starts_with(reply, "-TRYAGAIN") || bytes_starts_with(reply, "-CLUSTERDOWN") ||
+            bytes_starts_with(reply, "-TXNABORT"));
+}
+
 /* M5 with ordered pipelines. It needs the whole replay, because a write with an unknown outcome may
  * take effect after its attempt has ended. */
 static void check_full_order(struct replay *p, const struct serial_attempt *a)
 {
     for (const struct serial_attempt *b = a->pipelined; b && has_known_position(a);
          b = b->pipelined) {
+        if (a->outcome == OUTCOME_DONE && a->received_at <= b->reply_offset && is_dropped_write(b))
+            fail(p, a, "a request ran after a failed write of its pipeline");
         if (!has_known_position(b)) continue;
         SIM_COUNT(p->h->s, general_ordered_pairs);
         if (a->pinned ? a->evaluated < b->evaluated && b->took_effect : a->last < b->first)

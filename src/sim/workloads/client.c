@@ -318,12 +318,14 @@ static size_t on_data(void *ctx, struct io_conn *conn, struct bytes in)
         if (n == 0) break;
         if (!c->open && bytes_equal(left, BYTES("+OK\r\n"))) {
             c->open = true;
+            c->reply_offset += left.size;
             return in.size;
         }
         const struct client_ops *ops = c->pool->ops;
         if (n > 0 && left.data[0] == '>' && ops->on_push &&
             ops->on_push(c->pool->ctx, c, bytes_of(left.data, (size_t)n))) {
             used += (size_t)n;
+            c->reply_offset += (size_t)n;
             continue;
         }
         if (n < 0 || !c->request_name || c->replies_received == c->sent) {
@@ -332,6 +334,7 @@ static size_t on_data(void *ctx, struct io_conn *conn, struct bytes in)
         }
         sim_client_on_reply(c, (struct bytes){left.data, (size_t)n});
         used += (size_t)n;
+        c->reply_offset += (size_t)n;
     }
     return used;
 }
@@ -381,6 +384,7 @@ static void sim_client_connect(struct sim_client *c)
     for (uint32_t i = 0; i < nodes && !host_is_usable(c, to); i++) to = (to + 1) % nodes;
     c->node = pool->ops->choose_node ? pool->ops->choose_node(pool->ctx, c) : to;
     c->connection_count++;
+    c->reply_offset = 0;
     snprintf(address, sizeof address, "10.0.0.%u:7000", c->node + 1);
     c->conn = io_connect(pool->io, address, &sim_client_handler, c);
     io_conn_set_limit(c->conn, 65u << 20); /* a reply may have 64 MiB */

@@ -60,6 +60,7 @@ struct sim_client {
     /* end offset of each command in `text` */
     size_t end[SIM_PIPELINE_MAX * SIM_CLIENT_COMMANDS_MAX];
     uint32_t commands, sent, replies_received; /* each counts over the whole pipeline */
+    uint64_t reply_offset; /* the bytes that the connection has received before the current reply */
     struct sim_request request[SIM_PIPELINE_MAX];
     uint32_t requests;
     uint32_t current; /* index of the oldest request without an outcome */

@@ -402,6 +402,9 @@ static void on_result(void *ctx, struct sim_client *c, enum request_outcome how,
     serial_attempt_end(w->history, p->attempt[c->current], is_late ? OUTCOME_UNKNOWN : how,
                        error.size ? buf_bytes(&error) : raw);
     buf_deinit(&error);
+    p->attempt[c->current]->reply_offset = c->reply_offset;
+    p->attempt[c->current]->received_at =
+        raw.size ? world_peer_written_at_read(c->conn) : UINT64_MAX;
     if (r->has_token && chance(w, 70)) w->with_token[r->id % TOKENS_KEPT] = r;
     if (w->quiet && !p->final_read && how == OUTCOME_DONE)
         w->backlog_ns = world_now(w->pool.s->w) - w->quiet_at;

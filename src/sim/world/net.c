@@ -62,6 +62,7 @@ struct conn {
     bool opened, resumed, drain, broken, paused, retired, in_ready_list;
     int error;
     struct buf in;
+    uint64_t sent_bytes, written_at_read; /* the latter for world_peer_written_at_read */
     struct list in_host, in_ready, in_dirty;
 };
 
@@ -480,6 +481,7 @@ static void conn_flush(struct conn *c, bool all)
         s->framed ? frames_send(p, buf_bytes(out), space) : (out->size < space ? out->size : space);
     if (!s->framed && n) pipe_send(p, (struct bytes){out->data, n});
     buf_drop_front(out, n);
+    c->sent_bytes += n;
     if (!prng_chance(&w->random, pipe_link(p)->reset_ppm)) return;
     w->counts.resets++;
     /* data already sent arrives before the reset */
@@ -583,6 +585,12 @@ const struct io_conn *world_conn_other_end(const struct io_conn *base)
     return other ? &other->base : NULL;
 }
 
+uint64_t world_peer_written_at_read(const struct io_conn *base)
+{
+    const struct conn *other = (const struct conn *)(const void *)world_conn_other_end(base);
+    return other ? other->written_at_read : UINT64_MAX;
+}
+
 /* ---- handlers ---- */
 
 struct conn *net_ready(struct host *h)
@@ -621,6 +629,7 @@ static size_t conn_take(struct conn *c, size_t space)
     if (n > READ_MAX) n = READ_MAX;
     if (n == 0) return 0;
     buf_append(&c->in, p->arrived.data, n);
+    c->written_at_read = c->sent_bytes + c->base.out.size;
     conn_count_kept(c);
     buf_drop_front(&p->arrived, n);
     window_opens(c->stream->end[!c->side]);

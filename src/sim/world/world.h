@@ -191,6 +191,9 @@ bool world_stalled(const struct world *w, uint32_t host);
 bool world_conn_timed_out(const struct io_conn *c);
 /* Returns the other end of a simulated connection, or NULL if that end no longer exists. */
 const struct io_conn *world_conn_other_end(const struct io_conn *c);
+/* Returns the number of bytes that the other end had written when it last read from the socket, or
+ * UINT64_MAX if that end no longer exists. */
+uint64_t world_peer_written_at_read(const struct io_conn *c);
 /* Simulates shutdown(SHUT_WR) on an open connection: the peer sees the end of the stream, and this
  * side can still receive. */
 void world_half_close(struct io_conn *c);
