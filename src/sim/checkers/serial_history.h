@@ -12,8 +12,8 @@
  * M3. A repeated idempotency token changes nothing, and gets the first reply (G11).
  * M4. An EXEC runs only if its watched keys have not changed, and no data of them has expired (G3).
  * M5. The pipelined requests of a connection to one key run in order (G6). With ordered
- *     pipelines, all its requests do. None follows a write that the cluster has dropped, unless the
- *     node received it after that failure.
+ *     pipelines, all its requests do. None writes after a write that the cluster has dropped,
+ *     unless the node received it after that failure.
  * M6. A leader deletes a key on its own only if the key has expired or is evicted.
  * M7. A command that runs group by group is exact for each key that does not change meanwhile.
  *     A flush is such a command only in runs that begin with an older cluster version.

@@ -566,7 +566,8 @@ static void check_full_order(struct replay *p, const struct serial_attempt *a)
 {
     for (const struct serial_attempt *b = a->pipelined; b && has_known_position(a);
          b = b->pipelined) {
-        if (a->outcome == OUTCOME_DONE && a->received_at <= b->reply_offset && is_dropped_write(b))
+        if (a->outcome == OUTCOME_DONE && a->took_effect && a->received_at <= b->reply_offset &&
+            is_dropped_write(b))
             fail(p, a, "a request ran after a failed write of its pipeline");
         if (!has_known_position(b)) continue;
         SIM_COUNT(p->h->s, general_ordered_pairs);
