@@ -575,6 +575,31 @@ TEST(no_merge_stops_a_group_while_the_disk_of_a_member_is_full)
     cluster_deinit(&c);
 }
 
+/* The left group's leader loses its replica of group 2 once that group cannot reopen any more. No
+ * snapshot arrives, as if it were large. */
+TEST(a_merge_does_not_wait_for_its_leader_to_rebuild_the_sealed_group)
+{
+    struct cluster c;
+    cluster_init(&c, 3, 3, 3);
+    await_booted(&c);
+    cluster_run(&c, 2000);
+    uint32_t leader = cluster_leader(&c, 1);
+    struct client *k = client_open(&c, (leader + 1) % 3);
+    struct group *right = group_of(c.member[leader].node, 2);
+    client_check(k, "SYNOD GROUP MERGE 1", ":2\r\n");
+    for (int i = 0; i < 50000 && !right->row.sealed; i++)
+        world_run(c.w, world_now(c.w) + MILLISECOND / 10, NULL);
+    assert_true(right->row.sealed);
+    group_rebuild(right, "a test");
+    for (uint32_t i = 1; i < 3; i++)
+        group_peer(group_of(c.member[(leader + i) % 3].node, 2), (uint16_t)(leader + 1))
+            ->snapshot_retry_at = UINT64_MAX;
+    uint64_t began = world_now(c.w);
+    client_check(k, "SET a 1", "+OK\r\n"); /* slot 15495 */
+    assert_true(world_now(c.w) - began < 1000 * MILLISECOND);
+    cluster_deinit(&c);
+}
+
 /* The slow member stays reachable, but cannot store the seal in time. */
 TEST(a_cancelled_automatic_merge_is_not_repeated_at_once)
 {

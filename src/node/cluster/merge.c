@@ -158,8 +158,12 @@ static void reconcile_merge(struct group *g)
     if (!right || !right->row.sealed || g->reconcile.reshape_position ||
         !ring_same_nodes(&g->config, &right->row.config) || has_prepared_group_change(g))
         return;
-    if (flushed_by_all(g, g->shard->wiped, false) &&
-        has_sealed_replica(g, right->id, right->row.sealed) && leader_hooks_before_merge(g))
+    /* The right group does not serve until the merge, so another replica must lead it. */
+    if (!has_sealed_replica(g, right->id, right->row.sealed)) {
+        if (!MUTANT(merge_waits_for_rebuild)) group_hand_over_to_best(g);
+        return;
+    }
+    if (flushed_by_all(g, g->shard->wiped, false) && leader_hooks_before_merge(g))
         reconcile_propose_exclusive(g, run_merge);
 }
 
