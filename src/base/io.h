@@ -117,6 +117,8 @@ struct io_work {
     void *backend[4];
 };
 #define IO_READ_THREADS_MAX 32u
+/* The least number of threads for work with `client_waiting` set. */
+#define IO_CLIENT_THREADS 3
 
 /* Measurements of one event loop iteration, from wake-up until no work is left. */
 struct io_iteration {

@@ -1,6 +1,7 @@
 /* The GROUP and JOIN queries. GROUP keeps statistics per group, where the group is a hash field's
  * value or a part of the key. JOIN keeps, for each value of a field, the keys on both sides that
  * have it. Both choose the reduce partition by hashing that value. */
+#include "base/key_table.h"
 #include "job/aggregate_impl.h"
 #include "base/array.h"
 
@@ -77,7 +78,7 @@ static void group_encode(const struct aggregate *a, uint32_t partition, uint32_t
 {
     const struct groups *g = a->state;
     for (uint32_t i = 0; i < g->tab.count; i++) {
-        struct bytes key = key_table_key(&g->tab, i);
+        struct bytes key = key_table_at(&g->tab, i);
         if (agg_partition(key, partitions) != partition) continue;
         buf_blob(out, key);
         numbers_put(&g->numbers[i], out);
@@ -102,7 +103,7 @@ static void group_finish(struct aggregate *a)
     struct bytes value;
     for (uint32_t i = 0; i < g->tab.count; i++)
         if (agg_numbers_result(&g->numbers[order[i]], a->query.group_op, text, &value))
-            agg_row(a, key_table_key(&g->tab, order[i]), value);
+            agg_row(a, key_table_at(&g->tab, order[i]), value);
     mem_free(order);
     agg_note_number(a, "groups", g->tab.count);
 }
@@ -182,11 +183,11 @@ static void join_encode(const struct aggregate *a, uint32_t partition, uint32_t 
 {
     const struct join *j = a->state;
     for (uint32_t v = 0; v < j->value.count; v++) {
-        struct bytes value = key_table_key(&j->value, v);
+        struct bytes value = key_table_at(&j->value, v);
         if (agg_partition(value, partitions) != partition) continue;
         for (uint32_t m = j->first[v]; m; m = j->entry[m - 1].next) {
             buf_blob(out, value);
-            buf_blob(out, key_table_key(&j->key, j->entry[m - 1].key));
+            buf_blob(out, key_table_at(&j->key, j->entry[m - 1].key));
             buf_u8(out, j->entry[m - 1].side);
         }
     }
@@ -207,7 +208,7 @@ static uint32_t keys_on_side(const struct join *j, uint32_t first, uint8_t side,
 {
     uint32_t n = 0;
     for (uint32_t m = first; m; m = j->entry[m - 1].next)
-        if (j->entry[m - 1].side & side) out[n++] = key_table_key(&j->key, j->entry[m - 1].key);
+        if (j->entry[m - 1].side & side) out[n++] = key_table_at(&j->key, j->entry[m - 1].key);
     return n;
 }
 
@@ -229,7 +230,7 @@ static void join_finish(struct aggregate *a)
         qsort(right, r, sizeof *right, by_bytes);
         for (uint32_t x = 0; x < l; x++)
             for (uint32_t y = 0; y < r; y++)
-                agg_row3(a, key_table_key(&j->value, order[i]), left[x], right[y]);
+                agg_row3(a, key_table_at(&j->value, order[i]), left[x], right[y]);
     }
     mem_free(left);
     mem_free(right);

@@ -28,30 +28,6 @@ void numbers_merge(struct numbers *n, const struct numbers *other);
 void numbers_put(const struct numbers *n, struct buf *out);
 void numbers_get(struct numbers *n, struct reader *r);
 
-/* A hash table that interns byte strings: each distinct string gets an index 0, 1, ... in insertion
- * order. A zeroed struct is an empty table. */
-struct key_table {
-    /* The hash table's open-addressing array. Each element holds an entry's index + 1, or 0 if it
-     * is free. */
-    uint32_t *slot;
-    uint32_t mask; /* Number of slots - 1, or 0 before the first insertion. */
-    struct key_table_entry {
-        uint32_t hash, size;
-        uint64_t at; /* Offset of the string in `text`. */
-    } * entry;
-    uint32_t count, capacity;
-    struct buf text;
-};
-void key_table_deinit(struct key_table *t);
-/* Returns the index of the string `key` in the interning table, after inserting a copy if the
- * string is new. */
-uint32_t key_table_add(struct key_table *t, struct bytes key);
-struct bytes key_table_key(const struct key_table *t, uint32_t index);
-size_t key_table_memory(const struct key_table *t);
-/* Returns an array with the indices of all strings in the interning table, sorted by string. The
- * caller frees it. */
-uint32_t *key_table_sorted(const struct key_table *t);
-
 struct agg_kind {
     bool partitioned;
     size_t state_size;

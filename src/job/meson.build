@@ -11,7 +11,7 @@ luajit_renamed = custom_target('luajit_renamed',
 
 # Record processing inside a task: the built-in queries and user-supplied Lua.
 task_lib = static_library('synod_task', 'aggregate.c', 'agg_numbers.c', 'agg_distinct.c', 'agg_quantiles.c', 'agg_histogram.c',
-  'agg_group.c', 'agg_rows.c', 'hash_table.c', 'sorter.c', 'spill_file.c', 'task_value.c', 'lua_sandbox.c', 'lua_task.c', 'task_run.c',
+  'agg_group.c', 'agg_rows.c', 'sorter.c', 'spill_file.c', 'task_value.c', 'lua_sandbox.c', 'lua_task.c', 'task_run.c',
   'agg_document.c', 'lua_advice.c', 'lua_value.c', '../script/json.c', '../script/msgpack.c', luajit_renamed[1],
   c_args: ['-include', luajit_renamed[1].full_path()], link_with: luajit_renamed[0],
   include_directories: inc, dependencies: [job_dep, json_dep, crypto_dep, luajit.partial_dependency(compile_args: true), libm])
