@@ -67,10 +67,12 @@ struct engine_ops {
     enum engine_result (*get_at)(struct engine *e, const struct engine_snapshot *at,
                                  struct bytes key, struct buf *value);
     /* Creates an iterator over the keys in [lo, hi), in ascending order or descending if `reverse`
-     * is set. Copies lo and hi. The iterator sees the state at the time of its creation. On
-     * ENGINE_FOUND the caller must free *out; otherwise *out is NULL. */
-    enum engine_result (*iter_new)(struct engine *e, struct bytes lo, struct bytes hi, bool reverse,
-                                   bool block, struct engine_iter **out);
+     * is set. Copies lo and hi. The iterator sees the snapshot `at`, or if that is NULL, the state
+     * at the time of its creation. On ENGINE_FOUND the caller must free *out; otherwise *out is
+     * NULL. */
+    enum engine_result (*iter_new)(struct engine *e, const struct engine_snapshot *at,
+                                   struct bytes lo, struct bytes hi, bool reverse, bool block,
+                                   struct engine_iter **out);
     /* Creates an ascending, blocking iterator for bulk reads, which does not fill the caches. It
      * reads the engine snapshot `at`, or the current state if `at` is NULL. The data that it can
      * see stays on disk until it is freed. */
@@ -174,7 +176,7 @@ static inline enum engine_result engine_get(struct engine *e, struct bytes key, 
 static inline enum engine_result engine_iter_new(struct engine *e, struct bytes lo, struct bytes hi,
                                                  bool reverse, bool block, struct engine_iter **out)
 {
-    return e->ops->iter_new(e, lo, hi, reverse, block, out);
+    return e->ops->iter_new(e, NULL, lo, hi, reverse, block, out);
 }
 static inline enum engine_result engine_scan_new(struct engine *e, const struct engine_snapshot *at,
                                                  struct bytes lo, struct bytes hi,

@@ -246,13 +246,14 @@ static struct engine_iter *iter_make(struct engine_mem *m, const struct engine_s
     return it;
 }
 
-static enum engine_result mem_iter_new(struct engine *e, struct bytes lo, struct bytes hi,
-                                       bool reverse, bool block, struct engine_iter **out)
+static enum engine_result mem_iter_new(struct engine *e, const struct engine_snapshot *at,
+                                       struct bytes lo, struct bytes hi, bool reverse, bool block,
+                                       struct engine_iter **out)
 {
     struct engine_mem *m = mem_of(e);
     *out = NULL;
     if (mem_misses(m, lo, block) || mem_misses(m, hi, block)) return ENGINE_MISS;
-    *out = iter_make(m, NULL, lo, hi, reverse, block);
+    *out = iter_make(m, at, lo, hi, reverse, block);
     return ENGINE_FOUND;
 }
 

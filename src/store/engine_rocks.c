@@ -275,10 +275,11 @@ static struct engine_iter *iter_make(struct engine_rocks *r, const struct engine
     }
 }
 
-static enum engine_result rocks_iter_new(struct engine *e, struct bytes lo, struct bytes hi,
-                                         bool reverse, bool block, struct engine_iter **out)
+static enum engine_result rocks_iter_new(struct engine *e, const struct engine_snapshot *at,
+                                         struct bytes lo, struct bytes hi, bool reverse, bool block,
+                                         struct engine_iter **out)
 {
-    *out = iter_make(rocks_of(e), NULL, (struct engine_range){lo, hi}, read_options_new(block));
+    *out = iter_make(rocks_of(e), at, (struct engine_range){lo, hi}, read_options_new(block));
     (*out)->reverse = reverse;
     return ENGINE_FOUND;
 }

@@ -229,7 +229,7 @@ static void merge_add_layers(const struct layers *s, struct merge_iter *m, uint6
         if (memtable_last_wipe(s->immutable, upto)) return;
         merge_iter_hide(m, s->scheme, memtable_cleared(s->immutable, upto, NULL));
     }
-    merge_iter_add_engine(m, s->engine, block);
+    merge_iter_add_engine(m, s->engine, NULL, block);
 }
 
 /* Calls `each` for the iterator's rows, then releases the iterator. */
@@ -367,7 +367,7 @@ layers_pin_fetch_range(const struct layers_pin *p, struct bytes lo, struct bytes
     struct merge_iter m;
     if (bytes_compare(lo, hi) >= 0) return ENGINE_ABSENT;
     merge_iter_init(&m, lo, hi, false);
-    if (pin_merge_memtables(p, &m)) merge_iter_add_engine(&m, p->engine, true);
+    if (pin_merge_memtables(p, &m)) merge_iter_add_engine(&m, p->engine, NULL, true);
     return merge_visit(&m, each, ctx);
 }
 
@@ -379,6 +379,17 @@ enum engine_result layers_pin_range(const struct layers_pin *p, struct bytes lo,
     if (bytes_compare(lo, hi) >= 0) return ENGINE_ABSENT;
     merge_iter_init(&m, lo, hi, false);
     if (pin_merge_memtables(p, &m)) merge_iter_add_snapshot(&m, p->engine, p->snap);
+    return merge_visit(&m, each, ctx);
+}
+
+enum engine_result
+layers_pin_lookup_range(const struct layers_pin *p, struct bytes lo, struct bytes hi, bool reverse,
+                        bool (*each)(void *ctx, struct bytes key, struct bytes value), void *ctx)
+{
+    struct merge_iter m;
+    if (bytes_compare(lo, hi) >= 0) return ENGINE_ABSENT;
+    merge_iter_init(&m, lo, hi, reverse);
+    if (pin_merge_memtables(p, &m)) merge_iter_add_engine(&m, p->engine, p->snap, true);
     return merge_visit(&m, each, ctx);
 }
 
@@ -439,6 +450,8 @@ void layers_pin_scan_end(const struct layers_pin *p, struct engine_iter *scan)
 
 /* ---- engine data that the memtable has made obsolete ---- */
 
+#define TOMBSTONE_BYTES 128
+
 struct layers_shadow {
     struct layers_pin *pin;
     struct buf lo, hi;
@@ -455,7 +468,8 @@ struct layers_shadow *layers_shadow_new(struct layers *s)
     return h;
 }
 
-/* Estimates the bytes freed by deleted keys and by keys overwritten with shorter values. */
+/* Estimates the bytes freed by deleted keys and by keys overwritten with shorter values. A
+ * tombstone counts even if it hides nothing, because range reads step over it. */
 static uint64_t shadow_of_keys(const struct layers_pin *p, struct bytes lo, uint64_t stride)
 {
     struct memtable_cursor c;
@@ -465,6 +479,8 @@ static uint64_t shadow_of_keys(const struct layers_pin *p, struct bytes lo, uint
     memtable_seek_pinned(p->memtable, lo, p->upto, &c);
     for (enum memtable_result found; (found = memtable_next(&c, &key, &value)) != MEMTABLE_NONE;) {
         if (hash64(key, 2) % stride != 0) continue;
+        if (found == MEMTABLE_DELETED && !MUTANT(shadow_ignores_tombstones))
+            bytes += TOMBSTONE_BYTES;
         if (engine_get(p->engine, key, true, &stored) != ENGINE_FOUND) continue;
         if (found == MEMTABLE_DELETED)
             bytes += key.size + stored.size;

@@ -213,6 +213,10 @@ bool layers_pin_detach(struct layers_pin *p);
 enum engine_result layers_pin_range(const struct layers_pin *p, struct bytes lo, struct bytes hi,
                                     bool (*each)(void *ctx, struct bytes key, struct bytes value),
                                     void *ctx);
+/* The same for a range that is read often, in either direction. It fills the engine's cache. */
+enum engine_result
+layers_pin_lookup_range(const struct layers_pin *p, struct bytes lo, struct bytes hi, bool reverse,
+                        bool (*each)(void *ctx, struct bytes key, struct bytes value), void *ctx);
 /* Reads one key from a pin (a read-only snapshot of a group's data). Intended for many lookups
  * within [lo, hi), which share one storage engine iterator, *scan. Set *scan to NULL before the
  * first call, pass it to each call, and release it with layers_pin_scan_end. The value is borrowed

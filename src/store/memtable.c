@@ -639,29 +639,8 @@ static enum memtable_result cursor_step(struct memtable_cursor *c, struct bytes 
     return MEMTABLE_NONE;
 }
 
-enum memtable_result memtable_next(struct memtable_cursor *c, struct bytes *key,
-                                   struct bytes *value)
-{
-    if (!c->needs_lock) return cursor_step(c, key, value);
-    const struct memtable *t = c->memtable;
-    pthread_mutex_lock((pthread_mutex_t *)&t->mutex);
-    if (c->changes != t->changes) {
-        c->changes = t->changes;
-        c->leaf = btree_seek(&t->tree, c->key, &c->at);
-        if (c->after_key) (void)cursor_step(c, key, value);
-    }
-    enum memtable_result found = cursor_step(c, key, value);
-    if (found != MEMTABLE_NONE) {
-        c->key = *key;
-        c->after_key = true;
-    }
-    c->needs_lock = !t->frozen;
-    pthread_mutex_unlock((pthread_mutex_t *)&t->mutex);
-    return found;
-}
-
-enum memtable_result memtable_prev(struct memtable_cursor *c, struct bytes *key,
-                                   struct bytes *value)
+static enum memtable_result cursor_step_back(struct memtable_cursor *c, struct bytes *key,
+                                             struct bytes *value)
 {
     const struct btree_leaf *leaf = c->leaf;
     while (leaf) {
@@ -676,6 +655,39 @@ enum memtable_result memtable_prev(struct memtable_cursor *c, struct bytes *key,
         if (found != MEMTABLE_NONE) return found;
     }
     return MEMTABLE_NONE;
+}
+
+static enum memtable_result cursor_step_locked(struct memtable_cursor *c, bool back,
+                                               struct bytes *key, struct bytes *value)
+{
+    const struct memtable *t = c->memtable;
+    pthread_mutex_lock((pthread_mutex_t *)&t->mutex);
+    if (c->changes != t->changes) {
+        c->changes = t->changes;
+        c->leaf = btree_seek(&t->tree, c->key, &c->at);
+        if (c->after_key && !back) (void)cursor_step(c, key, value);
+    }
+    enum memtable_result found = (back ? cursor_step_back : cursor_step)(c, key, value);
+    if (found != MEMTABLE_NONE) {
+        c->key = *key;
+        c->after_key = true;
+    }
+    c->needs_lock = !t->frozen;
+    pthread_mutex_unlock((pthread_mutex_t *)&t->mutex);
+    return found;
+}
+
+enum memtable_result memtable_next(struct memtable_cursor *c, struct bytes *key,
+                                   struct bytes *value)
+{
+    return c->needs_lock ? cursor_step_locked(c, false, key, value) : cursor_step(c, key, value);
+}
+
+enum memtable_result memtable_prev(struct memtable_cursor *c, struct bytes *key,
+                                   struct bytes *value)
+{
+    return c->needs_lock ? cursor_step_locked(c, true, key, value)
+                         : cursor_step_back(c, key, value);
 }
 
 void memtable_check(const struct memtable *t)

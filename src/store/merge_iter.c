@@ -18,9 +18,9 @@ void merge_iter_add_memtable(struct merge_iter *m, const struct memtable *t, uin
 
 void merge_iter_add_pinned(struct merge_iter *m, const struct memtable *t, uint64_t upto)
 {
-    ASSERT(m->count < MERGE_LAYERS_MAX && !m->engine && !m->reverse);
+    ASSERT(m->count < MERGE_LAYERS_MAX && !m->engine);
     struct merge_source *s = &m->source[m->count++];
-    memtable_seek_pinned(t, m->lo, upto, &s->cursor);
+    memtable_seek_pinned(t, m->reverse ? m->hi : m->lo, upto, &s->cursor);
     s->consumed = true;
     s->hidden = m->hidden;
 }
@@ -44,10 +44,11 @@ static void add_iter(struct merge_iter *m, struct engine *e, enum engine_result 
         (struct merge_source){.iter = iter, .hidden = m->hidden, .consumed = true};
 }
 
-void merge_iter_add_engine(struct merge_iter *m, struct engine *e, bool block)
+void merge_iter_add_engine(struct merge_iter *m, struct engine *e, const struct engine_snapshot *at,
+                           bool block)
 {
     struct engine_iter *iter = NULL;
-    enum engine_result result = engine_iter_new(e, m->lo, m->hi, m->reverse, block, &iter);
+    enum engine_result result = e->ops->iter_new(e, at, m->lo, m->hi, m->reverse, block, &iter);
     add_iter(m, e, result, iter);
 }
 

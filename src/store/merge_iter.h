@@ -36,13 +36,15 @@ struct merge_iter {
 void merge_iter_init(struct merge_iter *m, struct bytes lo, struct bytes hi, bool reverse);
 void merge_iter_add_memtable(struct merge_iter *m, const struct memtable *t, uint64_t upto);
 /* Adds a memtable's snapshot at log position `upto` (memtable_pin) as a source of the merging
- * iterator. Ascending iterators only. */
+ * iterator. */
 void merge_iter_add_pinned(struct merge_iter *m, const struct memtable *t, uint64_t upto);
 /* Hides the keys of these classes (clear.h) in the sources that are added from now on. */
 void merge_iter_hide(struct merge_iter *m, const struct clear_scheme *scheme, uint64_t classes);
-void merge_iter_add_engine(struct merge_iter *m, struct engine *e, bool block);
-/* Adds a snapshot of the storage engine as the oldest source of the merging iterator. Reads of it
- * may wait for the disk. Ascending iterators only. */
+/* Adds the storage engine's snapshot `at`, or its current state if that is NULL. */
+void merge_iter_add_engine(struct merge_iter *m, struct engine *e, const struct engine_snapshot *at,
+                           bool block);
+/* The same for a bulk read, which waits for the disk and does not fill the engine's cache.
+ * Ascending iterators only. */
 void merge_iter_add_snapshot(struct merge_iter *m, struct engine *e,
                              const struct engine_snapshot *at);
 /* Yields the next key and value of the merged sources. On ENGINE_FOUND, both are borrowed until the

@@ -246,11 +246,12 @@ static void count_range(void)
     ++*(world_runs_work(ranges.w, 0) ? &ranges.in_pool : &ranges.on_event_loop);
 }
 
-static enum engine_result counting_iter_new(struct engine *e, struct bytes lo, struct bytes hi,
-                                            bool reverse, bool block, struct engine_iter **out)
+static enum engine_result counting_iter_new(struct engine *e, const struct engine_snapshot *at,
+                                            struct bytes lo, struct bytes hi, bool reverse,
+                                            bool block, struct engine_iter **out)
 {
     count_range();
-    return ranges.inner->iter_new(e, lo, hi, reverse, block, out);
+    return ranges.inner->iter_new(e, at, lo, hi, reverse, block, out);
 }
 
 static enum engine_result counting_scan_new(struct engine *e, const struct engine_snapshot *at,

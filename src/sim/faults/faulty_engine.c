@@ -47,13 +47,14 @@ static struct engine_iter *iter_wrap(struct faulty_engine *h, struct engine_iter
     return (struct engine_iter *)(void *)it;
 }
 
-static enum engine_result faulty_engine_iter_new(struct engine *e, struct bytes lo, struct bytes hi,
-                                                 bool reverse, bool block, struct engine_iter **out)
+static enum engine_result faulty_engine_iter_new(struct engine *e, const struct engine_snapshot *at,
+                                                 struct bytes lo, struct bytes hi, bool reverse,
+                                                 bool block, struct engine_iter **out)
 {
     struct faulty_engine *h = faulty_engine_of(e);
     struct engine_iter *inner = NULL;
     monitor_workload_check_read(h->s->monitor, h->m->host, lo, hi);
-    enum engine_result r = h->inner->ops->iter_new(h->inner, lo, hi, reverse, block, &inner);
+    enum engine_result r = h->inner->ops->iter_new(h->inner, at, lo, hi, reverse, block, &inner);
     h->s->result->cover.cache_misses += r == ENGINE_MISS;
     /* Only searches read ranges of postings and codes. */
     h->s->result->cover.search_cache_misses += r == ENGINE_MISS && lo.size >= ROW_HEAD &&
