@@ -216,7 +216,8 @@ struct host *host_new(const struct host_options *options, char *error, size_t er
         pool_new(options->pool_threads ? options->pool_threads : 2, POOL_NORMAL, host_pool_wake, h);
     h->read_pool = pool_new(options->read_threads ? options->read_threads : IO_READ_THREADS_MAX,
                             POOL_BATCH, host_pool_wake, h);
-    h->client_pool = pool_new(2, POOL_NORMAL, host_pool_wake, h);
+    h->client_pool = pool_new(options->client_threads ? options->client_threads : IO_CLIENT_THREADS,
+                              POOL_NORMAL, host_pool_wake, h);
     h->remote_pool = pool_new(REMOTE_THREADS_MAX, POOL_NORMAL, host_pool_wake, h);
     h->file_pool = pool_new(2, POOL_NORMAL, host_pool_wake, h);
     h->tls_pool = pool_new(1, POOL_NORMAL, host_pool_wake, h);

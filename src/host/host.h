@@ -22,9 +22,10 @@ struct host_options {
     const char *data_dir;
     enum host_backend backend;
     enum host_writes writes;
-    unsigned pool_threads;  /* threads for io_work; 0 means 2 */
-    unsigned read_threads;  /* threads for io_work with `read` set; 0 means IO_READ_THREADS_MAX */
-    unsigned batch_threads; /* threads for io_work with `batch` set; 0 means 2 */
+    unsigned pool_threads;   /* threads for io_work; 0 means 2 */
+    unsigned read_threads;   /* threads for io_work with `read` set; 0 means IO_READ_THREADS_MAX */
+    unsigned client_threads; /* for io_work with `client_waiting` set; 0 means IO_CLIENT_THREADS */
+    unsigned batch_threads;  /* threads for io_work with `batch` set; 0 means 2 */
     /* Other processes of this user may listen on these TCP ports too (SO_REUSEPORT). The kernel
      * then distributes the connections. Unused elements are 0. */
     uint16_t shared_ports[HOST_SHARED_PORTS];

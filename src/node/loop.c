@@ -3,7 +3,7 @@
 #include "node/core/feature.h"
 #include "node/core/event_log.h"
 #include "node/core/memory_budget.h"
-#include "node/frontend/client_bus.h"
+#include "node/frontend/cursors.h"
 #include "node/frontend/follower_reads.h"
 #include "node/frontend/report/encryption_status.h"
 #include "node/loop.h"
@@ -91,6 +91,8 @@ void node_on_timer(struct timer *a)
     http_tick(n);
     clients_tick(n);
     client_bus_tick(n);
+    cursors_tick(n);
+    budget_work_tick(n);
     redirect_tick(n);
     monitor_tick(n);
     db_snapshot_attempt_tick(n);

@@ -8,7 +8,7 @@
 #include "node/replica/catch_up.h"
 #include "node/replica/hot_session.h"
 #include "node/core/settings.h"
-#include "node/frontend/client_bus.h"
+#include "node/frontend/cursors.h"
 #include "node/frontend/follower_reads.h"
 #include "base/array.h"
 #include "base/assert.h"
@@ -47,6 +47,7 @@ static void config_defaults(struct node_config *c)
         c->memtable_bytes = (size_t)(c->budget_bytes / (2 * MEMTABLE_STALL_FACTOR));
     default_u64(&c->inline_read_ns, 2 * MS);
     default_u64(&c->inline_write_ns, 5 * c->inline_read_ns);
+    default_u32(&c->client_threads, IO_CLIENT_THREADS);
     default_u32(&c->timing.lease_ms, NODE_LEASE_MS);
     default_u32(&c->timing.drift_ppm, 5000);
     default_u32(&c->timing.heartbeat_ms, NODE_HEARTBEAT_MS);
@@ -267,6 +268,8 @@ static struct node *node_alloc(struct io *io, const struct node_config *config)
     list_init(&n->memory.waiting[0]);
     list_init(&n->memory.waiting[1]);
     list_init(&n->memory.waiting_with_locks);
+    list_init(&n->memory.running[0]);
+    list_init(&n->memory.running[1]);
     list_init(&n->replicas.learns);
     list_init(&n->replicas.reads);
     list_init(&n->replicas.batching_groups);
@@ -385,6 +388,7 @@ static void free_client_work(struct node *n)
         client_disconnect(c, false);
     }
     map_deinit(&n->clients.by_id);
+    cursors_free(n);
     client_bus_free(n);
     txn_free_all(n);
     txn_scripts_free(n);

@@ -260,7 +260,8 @@ struct node_config {
     /* Estimated CPU time that a write, or another command that must lock its keys, may use on the
      * event loop before it is moved to another thread; 0: 5 times the limit for reads. */
     uint64_t inline_write_ns;
-    uint32_t history_bytes; /* the size of the file of metrics and events; 0: keep no history */
+    uint32_t client_threads; /* the host's threads for offloaded commands; 0: IO_CLIENT_THREADS */
+    uint32_t history_bytes;  /* the size of the file of metrics and events; 0: keep no history */
     struct node_timing timing;
     bool loop_seems_busy;   /* for tests: unrelated writes always share batches */
     bool no_txn_batching;   /* for tests: every cross-group request runs alone */

@@ -204,11 +204,14 @@ void rdb_put_functions(struct buf *out, struct bytes payload)
     if (payload.size > footer) buf_append(out, payload.data, payload.size - footer);
 }
 
-void rdb_put_index(struct buf *out, struct bytes definition)
+void rdb_put_index(struct buf *out, struct bytes definition, struct bytes aliases)
 {
+    SCOPED_BUF value = {0};
+    buf_blob(&value, definition);
+    buf_blob(&value, aliases);
     buf_u8(out, RDB_OP_AUX);
     rdb_put_string(out, BYTES(RDB_AUX_INDEX));
-    rdb_put_string(out, definition);
+    rdb_put_string(out, buf_bytes(&value));
 }
 
 void rdb_put_database(struct buf *out, uint8_t db)

@@ -139,8 +139,9 @@ void rdb_put_string(struct buf *out, struct bytes s);
 void rdb_put_header(struct buf *out, enum rdb_target target, const char *release);
 /* `payload` is the reply of FUNCTION DUMP. */
 void rdb_put_functions(struct buf *out, struct bytes payload);
-/* `definition` has the arguments of FT.CREATE after the command's name, as blobs. */
-void rdb_put_index(struct buf *out, struct bytes definition);
+/* `definition` has the arguments of FT.CREATE after the command's name, as blobs. `aliases` has
+ * the index's other names, as blobs. */
+void rdb_put_index(struct buf *out, struct bytes definition, struct bytes aliases);
 /* Selects the database of the following keys. */
 void rdb_put_database(struct buf *out, uint8_t db);
 /* `expire_ms` is a Unix time, or -1 for no expiry. `value` is the type byte followed by the encoded

@@ -1,4 +1,5 @@
-/* Converts the definitions of search indexes in a dump to FT.CREATE, or reports them.
+/* Converts the definitions of search indexes in a dump to FT.CREATE and FT.ALIASADD, or reports
+ * them.
  *
  * RediSearch writes one auxiliary module record, a sequence of numbers (#) and strings. Strings end
  * with a NUL, except for separators and stop words. The record has a count, and for each index:
@@ -36,6 +37,7 @@ struct decoder {
     unsigned version;
     struct buf plain, name;
     struct buf head, fields; /* the arguments before and after SCHEMA, as blobs */
+    struct buf aliases;      /* as blobs */
 };
 
 /* ---- the items of a module's record ---- */
@@ -69,11 +71,11 @@ static void skip_numbers(struct decoder *d)
         *d->in.at == RDB_MODULE_DOUBLE ? (void)get_double(d) : (void)get_number(d);
 }
 
-static uint64_t skip_texts(struct decoder *d)
+/* Replaces `out` with the strings of a list, as blobs. */
+static void get_texts(struct decoder *d, struct buf *out)
 {
-    uint64_t count = get_number(d);
-    for (uint64_t n = count; n && !d->in.bad; n--) (void)get_text(d);
-    return count;
+    buf_clear(out);
+    for (uint64_t n = get_number(d); n && !d->in.bad; n--) buf_blob(out, get_text(d));
 }
 
 /* ---- arguments ---- */
@@ -203,7 +205,20 @@ static void put_language(struct decoder *d)
 
 /* ---- indexes ---- */
 
-static bool emit(struct rdb_parse *p, struct bytes name, struct bytes arguments)
+static bool emit_aliases(struct rdb_parse *p, struct bytes aliases)
+{
+    for (struct reader r = reader_of(aliases); reader_remaining(&r);) {
+        struct bytes alias = reader_blob(&r);
+        if (r.bad) return rdb_fail(p, "the aliases of an index are corrupt");
+        rdb_begin(p, "FT.ALIASADD");
+        rdb_arg(p, alias);
+        if (!rdb_end(p)) return false;
+    }
+    return true;
+}
+
+static bool emit(struct rdb_parse *p, struct bytes name, struct bytes arguments,
+                 struct bytes aliases)
 {
     p->kind = RDB_KIND_INDEX;
     p->key = name.size ? name : BYTES("");
@@ -213,7 +228,8 @@ static bool emit(struct rdb_parse *p, struct bytes name, struct bytes arguments)
         if (r.bad) return rdb_fail(p, "an index definition is corrupt");
         rdb_arg(p, arg);
     }
-    bool good = p->count ? rdb_end(p) && rdb_end_key(p) : rdb_fail(p, "an index has no fields");
+    bool good = p->count ? rdb_end(p) && emit_aliases(p, aliases) && rdb_end_key(p)
+                         : rdb_fail(p, "an index has no fields");
     p->key = (struct bytes){0};
     return good;
 }
@@ -240,15 +256,15 @@ static void read_index(struct decoder *d, struct rdb_parse *p)
     if (flags & HAS_STOP_WORDS) put_list(d, "STOPWORDS");
     for (uint64_t n = flags & HAS_SYNONYMS ? get_number(d) : 0; n && !d->in.bad; n--) {
         (void)get_text(d);
-        (void)skip_texts(d);
+        get_texts(d, &d->aliases); /* the synonym's groups, which the real aliases replace */
     }
-    uint64_t lifetime_s = get_number(d) / 1000, aliases = skip_texts(d);
+    uint64_t lifetime_s = get_number(d) / 1000;
+    get_texts(d, &d->aliases);
     if (flags & IS_TEMPORARY) put_number(&d->head, "TEMPORARY", (double)lifetime_s);
     put_word(&d->head, "SCHEMA");
     buf_append_bytes(&d->head, buf_bytes(&d->fields));
     if (!p) return;
-    (void)emit(p, name, buf_bytes(&d->head));
-    if (aliases) report(p, name, "its aliases are left out, because synod has none");
+    (void)emit(p, name, buf_bytes(&d->head), buf_bytes(&d->aliases));
     if (flags & HAS_SYNONYMS) report(p, name, "its synonyms are left out, because synod has none");
     if (flags & HAS_PHONETICS) report(p, name, "PHONETIC is left out, because synod lacks it");
 }
@@ -274,6 +290,7 @@ bool rdb_read_redisearch(struct rdb_parse *p, unsigned version, struct bytes rec
     buf_deinit(&d.name);
     buf_deinit(&d.head);
     buf_deinit(&d.fields);
+    buf_deinit(&d.aliases);
     return !p->stopped;
 }
 
@@ -312,10 +329,11 @@ void rdb_report_valkey_search(struct rdb_parse *p, struct bytes record)
     buf_deinit(&d.plain);
 }
 
-bool rdb_read_own_index(struct rdb_parse *p, struct bytes definition)
+bool rdb_read_own_index(struct rdb_parse *p, struct bytes index)
 {
-    struct reader r = reader_of(definition);
-    struct bytes name = reader_blob(&r);
+    struct reader parts = reader_of(index), r = reader_of(reader_blob(&parts));
+    struct bytes name = reader_blob(&r), aliases = reader_blob(&parts);
+    r.bad |= parts.bad;
     return rdb_check_reader(p, &r, "an index definition") &&
-           emit(p, name, reader_take(&r, reader_remaining(&r)));
+           emit(p, name, reader_take(&r, reader_remaining(&r)), aliases);
 }

@@ -112,8 +112,10 @@ bool rdb_end(struct rdb_parse *p)
     struct bytes *arg = (struct bytes *)buf_reserve(&p->vector, (p->count + 3) * sizeof *arg);
     arg[count++] = bytes_of(p->command, space ? (size_t)(space - p->command) : strlen(p->command));
     if (space) arg[count++] = bytes_str(space + 1);
-    if (p->kind != RDB_KIND_FUNCTION) arg[count++] = p->key;
+    bool key_is_last = strcmp(p->command, "FT.ALIASADD") == 0;
+    if (p->kind != RDB_KIND_FUNCTION && !key_is_last) arg[count++] = p->key;
     for (; p->count; p->count--) arg[count++] = reader_blob(&r);
+    if (key_is_last) arg[count++] = p->key;
     ASSERT(!r.bad && !reader_remaining(&r));
     buf_clear(&p->args);
     return emit_command(p, count, arg);
@@ -756,11 +758,11 @@ bool rdb_parts_read(const struct rdb_parts *parts, struct rdb_reading *to)
     return good;
 }
 
-bool rdb_index_read(struct bytes definition, struct rdb_reading *to)
+bool rdb_index_read(struct bytes index, struct rdb_reading *to)
 {
     struct rdb_parse p;
-    parse_begin(&p, definition, to);
-    bool good = rdb_read_own_index(&p, definition);
+    parse_begin(&p, index, to);
+    bool good = rdb_read_own_index(&p, index);
     parse_end(&p);
     return good;
 }

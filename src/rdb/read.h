@@ -102,8 +102,9 @@ struct rdb_parts {
 /* Converts one key into commands and an end marker, as rdb_read() does for each key of a file. */
 bool rdb_parts_read(const struct rdb_parts *parts, struct rdb_reading *r);
 
-/* Converts one of synod's index definitions (rdb_put_index) into a command and an end marker. */
-bool rdb_index_read(struct bytes definition, struct rdb_reading *r);
+/* Converts one of synod's indexes into commands and an end marker. `index` has the arguments of
+ * rdb_put_index as two blobs. */
+bool rdb_index_read(struct bytes index, struct rdb_reading *r);
 
 /* Verifies only the version and checksum of a DUMP payload. This check is separate from parsing
  * because RESTORE has a distinct error for it, "DUMP payload version or checksum are wrong". */

@@ -80,6 +80,6 @@ bool rdb_read_stream(struct rdb_parse *p, uint8_t type);
  * including RDB_MODULE_END. They return false after an error, or if the callback has stopped. */
 bool rdb_read_redisearch(struct rdb_parse *p, unsigned version, struct bytes record);
 void rdb_report_valkey_search(struct rdb_parse *p, struct bytes record);
-bool rdb_read_own_index(struct rdb_parse *p, struct bytes definition);
+bool rdb_read_own_index(struct rdb_parse *p, struct bytes index);
 
 #endif

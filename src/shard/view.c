@@ -102,6 +102,7 @@ void view_begin(struct view *v, const struct view_source *source, int64_t now_ms
     v->changes.txn_ms = 0;
     v->feed = (struct view_feed){0};
     v->codes = NULL;
+    v->postings = NULL;
     v->follow = (struct view_follow){0};
     v->counts.hits = v->counts.keys_absent = v->counts.expired = 0;
     v->work_max = UINT64_MAX;
@@ -197,7 +198,8 @@ static bool may_read_range(struct view *v, struct bytes lo, struct bytes hi)
 bool view_work(struct view *v, uint64_t ns)
 {
     v->work = ns < UINT64_MAX - v->work ? v->work + ns : UINT64_MAX;
-    if (v->work > v->work_max) view_refuse(v, VIEW_LONG_RUNNING);
+    if (v->work > v->work_max || (v->reservation.cancelled && *v->reservation.cancelled))
+        view_refuse(v, VIEW_LONG_RUNNING);
     if (v->miss.pause && v->work > v->miss.pause->yield_at && !MUTANT(script_never_yields))
         v->miss.pause->yield(v);
     return !v->missed;

@@ -52,6 +52,7 @@ enum view_refusal {
      * same idempotency token (redis/command/idempotency.h). */
     VIEW_STORED_REPLY_TOO_LARGE,
     VIEW_PATTERN_TOO_COSTLY, /* Glob matching has exhausted view_meters.glob. */
+    VIEW_DOCUMENT_TOO_LARGE, /* A search index cannot hold a document that the command wrote. */
     VIEW_SCRIPTS_TOO_LONG,   /* view_meters.script_ns has exceeded its limit. */
     VIEW_CROSS_GROUP,        /* The command accessed a key outside the slots [slot_lo, slot_hi). */
     /* The command was rejected because its group is being split or merged. Retry once that change
@@ -113,6 +114,7 @@ struct view_source {
      * of database `db`, or to NULL if none has. Returns false if that is not known. The function
      * may be NULL. */
     bool (*occupied)(void *ctx, uint8_t db, const uint8_t **slots);
+    void (*release)(void *ctx); /* Implements view_release_rows. It may be NULL. */
 };
 
 /* A callback that checks each key that a script is about to use. Returns false if the script may
@@ -285,12 +287,14 @@ struct view_lifetime {
     int64_t log_ms;
 };
 
-/* Lets the runner account for the memory of a long command while it grows. */
+/* Lets the runner account for the memory of a long command while it grows, and stop it. */
 struct view_reservation {
     /* Is called with the bytes that the command's buffers are about to hold. Returns false if the
      * command must stop, which then ends with VIEW_MEMORY. May be NULL. */
     bool (*reserve)(void *ctx, size_t bytes);
     void *ctx;
+    /* Another thread sets this to end the command with VIEW_LONG_RUNNING. May be NULL. */
+    const _Atomic bool *cancelled;
     size_t growth; /* Bytes that the command has declared or read since the last call. */
 };
 
@@ -338,6 +342,7 @@ struct view {
     /* The leader's cache of vector codes, for the state that this view reads
      * (redis/search/vector.h). NULL after view_begin. */
     struct code_cache_state *codes;
+    struct posting_cache *postings; /* Likewise (redis/search/rows.h). */
     struct view_follow follow;
     /* The command's estimated CPU time so far, and the limit beyond which it is restarted on
      * another thread, in nanoseconds. There is no limit by default. */
@@ -456,6 +461,13 @@ enum view_result view_peek_source(struct view *v, struct bytes key, struct bytes
 enum view_result view_range(struct view *v, struct bytes lo, struct bytes hi, bool reverse,
                             view_each *each, void *ctx);
 
+/* Declares that the command no longer uses any value that view_get has returned. A command that
+ * reads many keys calls it between them, so that the source need not keep them all. */
+static inline void view_release_rows(struct view *v)
+{
+    if (v->source.release) v->source.release(v->source.ctx);
+}
+
 /* Like view_range in ascending order, but visits only the command's own writes. */
 enum view_result view_range_written(struct view *v, struct bytes lo, struct bytes hi,
                                     view_each *each, void *ctx);
@@ -568,6 +580,13 @@ void view_count(struct view *v, struct key_count change);
 /* Returns an unused id for a new collection or long string. The id is part of the storage keys of
  * all its elements or pieces. */
 uint64_t view_new_objid(struct view *v);
+
+/* Returns a number that clients cannot know, without changing the view's random numbers. */
+static inline uint64_t view_hash_seed(const struct view *v)
+{
+    struct prng random = v->random;
+    return prng_u64(&random);
+}
 
 /* Returns the hash slot of a Redis key in this cluster. */
 static inline uint16_t view_slot(const struct view *v, struct bytes key)

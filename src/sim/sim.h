@@ -222,7 +222,8 @@ struct sim_options {
     /* counters of searches that the model has confirmed, and of the ways in which searches ran */ \
     X(search_checked) X(search_matches) X(search_neighbours) X(search_own_writes)                  \
     X(search_inexact) X(search_scattered) X(search_offloaded) X(search_cache_misses)               \
-    X(search_allowed) X(search_denied) X(search_rows_compared)                                     \
+    X(search_allowed) X(search_denied) X(search_rows_compared) X(search_deferred) \
+    X(search_altered) X(search_by_alias)                                     \
     /* counters of the follow mode workload */                                                     \
     X(follow_batches) X(follow_late_writes) X(follow_lost_replies) X(follow_conflicts)             \
     X(follow_rollbacks) X(follow_takeovers) X(follow_stale_writes) X(follow_reads)                 \

@@ -66,6 +66,7 @@ foreach name : [
   'multi',
   'node_ids',
   'offload',
+  'turns',
   'outage',
   'overload',
   'partial',

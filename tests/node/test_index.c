@@ -137,26 +137,36 @@ static void expect_row(struct model *m, enum row_kind kind, uint8_t field, struc
     m->expected_rows++;
 }
 
-static bool is_other_key(void *key, struct bytes found, struct bytes value)
+static bool is_other_key(void *key, const struct posting *p)
 {
-    (void)value;
-    if (!bytes_equal(*(struct bytes *)key, found)) return true;
+    if (!bytes_equal(*(struct bytes *)key, p->key)) return true;
     *(struct bytes *)key = (struct bytes){0};
     return false;
 }
 
-static void expect_posting(void *ctx, uint8_t field, struct bytes term)
+static void expect_posting(struct model *m, uint8_t field, struct bytes term)
 {
-    struct model *m = ctx;
-    struct term t = {(uint8_t)term.size};
-    struct term_range range;
     struct bytes missing = m->key;
-    memcpy(t.data, term.data, term.size);
-    term_range_of(&t, &range);
-    assert_true(rows_each_posting(&m->rows, field, term_bytes(&range.lo), term_bytes(&range.hi),
-                                  is_other_key, &missing));
+    SCOPED_BUF lo = buf_copy(term);
+    buf_append_bytes(&lo, m->key);
+    buf_u8(&lo, 0);
+    for (const struct anchor *a = NULL; missing.size && (a = rows_next_anchor(&m->rows, a));)
+        assert_true(rows_each_posting(&m->rows, a, field, bytes_of(lo.data, lo.size - 1),
+                                      buf_bytes(&lo), false, is_other_key, &missing));
     assert_int_equal(missing.size, 0);
     m->expected_rows++;
+}
+
+static void expect_postings(struct model *m, struct bytes record, struct bytes stored)
+{
+    struct record_section s;
+    struct record_term t;
+    for (struct reader all = record_sections(record); record_next_section(&all, &s);)
+        for (struct reader r = reader_of(s.terms); record_next_term(&r, &t);)
+            expect_posting(m, s.field, t.term);
+    for (struct reader all = record_sections(stored); record_next_section(&all, &s);)
+        m->expected_rows += s.detached;
+    m->expected_rows += record_expire_ms(record) >= 0;
 }
 
 static bool expect_document(void *ctx, uint64_t cursor, const struct object *o)
@@ -165,20 +175,24 @@ static bool expect_document(void *ctx, uint64_t cursor, const struct object *o)
     struct bytes stored;
     (void)cursor;
     if (!schema_covers(m->rows.schema, m->key = o->key)) return true;
-    enum record_result result = record_build(m->rows.view, m->rows.schema, o, 0, &m->parts);
+    enum record_result result = record_rebuild(m->rows.view, m->rows.schema, o, (struct bytes){0},
+                                               m->rows.fingerprint, &m->parts);
     struct bytes record = buf_bytes(&m->parts.record);
-    if (result == RECORD_INVALID) {
+    if (result == RECORD_INVALID || result == RECORD_TOO_LARGE) {
         expect_row(m, ROW_FAILURE, 0, buf_bytes(&m->parts.error));
-        m->counts.failures++, m->expected_rows++;
+        m->counts.failures++, m->expected_rows += 1 + (result == RECORD_TOO_LARGE);
     }
     assert_true(rows_get_record(&m->rows, o->key, &stored));
-    assert_true(bytes_equal(stored, result == RECORD_BUILT ? record : (struct bytes){0}));
+    assert_int_equal(stored.size > 0, result == RECORD_BUILT);
     if (result != RECORD_BUILT) return true;
     m->counts.documents++, m->counts.words += record_length(record);
-    expect_row(m, ROW_FORWARD, 0, record);
-    record_each_term(record, expect_posting, m);
+    expect_row(m, ROW_FORWARD, 0, stored);
+    expect_postings(m, record, stored);
+    assert_true(rows_attach_terms(&m->rows, o->key, NULL, &stored));
+    assert_true(bytes_equal(stored, record));
     for (struct reader r = reader_of(buf_bytes(&m->parts.codes)); reader_remaining(&r);) {
         uint8_t field = reader_u8(&r);
+        (void)reader_u16(&r);
         expect_row(m, ROW_CODE, field, reader_blob(&r));
     }
     return true;
@@ -197,7 +211,8 @@ static bool add_failure(void *m, struct bytes key, struct bytes value)
 static bool add_code(void *ctx, struct bytes key, struct bytes value)
 {
     struct model *m = ctx;
-    return m->found += row_hash(ROW_CODE, m->field, key, value), true;
+    return m->found += row_hash(ROW_CODE, m->field, keys_suffix(key, ROWS_VECTOR_NAME_HEAD), value),
+           true;
 }
 
 static uint32_t row_index(struct bytes row)
@@ -208,8 +223,9 @@ static uint32_t row_index(struct bytes row)
 static bool count_row(void *ctx, struct bytes row, struct bytes value)
 {
     struct model *m = ctx;
-    (void)value;
-    m->stored_rows += row_index(row) == m->rows.id && row.data[ROW_HEAD - 1] != ROW_STATE;
+    if (row_index(row) != m->rows.id || row.data[ROW_HEAD - 1] == ROW_STATE) return true;
+    m->stored_rows++;
+    m->counts.bytes += row.size + value.size;
     return true;
 }
 
@@ -225,7 +241,7 @@ static void compare(struct group *g, struct model *m)
 {
     assert_true(scan_slots(m->rows.view, scan_slot_cursor(g->shard->slot_lo), g->shard->slot_hi,
                            expect_document, m));
-    assert_true(rows_each_record(&m->rows, add_record, m));
+    assert_true(rows_each_record(&m->rows, NULL, add_record, m));
     assert_true(rows_each_failure(&m->rows, add_failure, m));
     for (m->field = 0; m->field < m->rows.schema->field_count; m->field++)
         assert_true(rows_each_code(&m->rows, m->field, add_code, m));
@@ -235,6 +251,7 @@ static void compare(struct group *g, struct model *m)
     assert_int_equal(m->rows.counts.documents, m->counts.documents);
     assert_int_equal(m->rows.counts.words, m->counts.words);
     assert_int_equal(m->rows.counts.failures, m->counts.failures);
+    assert_int_equal(m->rows.counts.bytes, m->counts.bytes);
 }
 
 /* Checks the indexes that a search would not wait for. Returns true if there is no other. */
@@ -252,7 +269,8 @@ static bool check_group(struct group *g)
         struct schema *s = catalog_schema(&v, &e);
         struct model m = {0};
         assert_true(rows_open(&m.rows, &v, s, e.id));
-        m.rows.counts.slots_pending ? (void)(complete = false) : compare(g, &m);
+        m.rows.counts.slots_pending || m.rows.counts.deferred ? (void)(complete = false)
+                                                              : compare(g, &m);
         rows_close(&m.rows), record_parts_deinit(&m.parts), schema_free(s);
     }
     view_deinit(&v);
@@ -388,73 +406,217 @@ TEST(expired_and_evicted_documents_leave_the_index)
     tear_down(&f);
 }
 
-/* The key is 30,000 bytes long, so each tag adds that much to the document's rows. */
-static void send_large_document(struct fixture *f, const char *name, int tags)
+/* ---- deferred documents ---- */
+
+static long search_info(struct fixture *f, const char *name)
 {
-    struct buf line = {0};
-    buf_printf(&line, "HSET d:%s%030000d t ", name, 0);
-    for (int i = 0; i < tags; i++) buf_printf(&line, "%d,", i);
-    buf_printf(&line, "\r\n");
-    client_send(f->k, buf_bytes(&line));
-    buf_deinit(&line);
-    (void)client_reply(f->k, &f->reply);
+    (void)call(f, "INFO search");
+    return atol(reply_part_after(f, name) + 1);
 }
 
-TEST(a_write_whose_rows_do_not_fit_is_refused_and_a_huge_document_is_reported)
+/* Writes `count` documents with `words` distinct words each, in one evaluation. */
+static void send_batch(struct client *k, const char *prefix, int count, int words)
+{
+    client_sendf(
+        k,
+        "EVAL \"for d = 1, %d do local w = {'oak'} for i = 2, %d do w[i] = 'w' .. i + d end "
+        "redis.call('hset', '%s' .. d, 'x', table.concat(w, ' '), 'n', d, 't', 'batch') end "
+        "return 7\" 0",
+        count, words, prefix);
+}
+
+static void write_batch(struct fixture *f, const char *prefix, int count, int words)
+{
+    send_batch(f->k, prefix, count, words);
+    client_expect(f->k, ":7\r\n");
+}
+
+/* Returns the simulated time of a call in milliseconds. */
+static uint64_t timed_reply(struct fixture *f, const char *line, const char *part)
+{
+    uint64_t began = world_now(f->c.w);
+    expect_reply(f, line, part);
+    return (world_now(f->c.w) - began) / MS;
+}
+
+TEST(a_large_batch_is_deferred_and_searches_see_it_at_once)
+{
+    struct fixture f;
+    set_up(&f, 1, 1, 1);
+    client_check(f.k, CREATE, OK);
+    add_documents(&f, "d:", 400);
+    check(&f);
+    write_batch(&f, "d:", 500, 40);
+    assert_in_range(timed_reply(&f, "FT.SEARCH ix oak LIMIT 0 0", ":501\r"), 0, 20);
+    expect_reply(&f, "FT.SEARCH ix @t:{b} LIMIT 0 0", ":1\r");
+    expect_reply(&f, "FT.SEARCH ix * SORTBY n DESC LIMIT 0 1 NOCONTENT", "d:500\r");
+    assert_true(search_info(&f, "search_queue_bytes") > 0);
+    check(&f);
+    assert_int_equal(search_info(&f, "search_backfill_restarts"), 0);
+    assert_in_range(search_info(&f, "search_documents_deferred"), 100, 500);
+    assert_in_range(search_info(&f, "search_documents_backfilled"), 100, 500);
+    tear_down(&f);
+}
+
+TEST(the_rows_follow_random_writes_that_are_mostly_deferred)
+{
+    for (uint64_t ns = 2000; ns <= 200000; ns *= 10) {
+        struct fixture f;
+        set_up(&f, 1, 1, 0);
+        client_check(f.k, CREATE, OK);
+        for (int i = 1; i <= 300; i++) {
+            f.n->config.inline_write_ns = i % 3 ? ns : 10 * MS;
+            write_at_random(&f, 4);
+            if (i % 7 == 0) send_batch(f.k, "d:", 3, 5 + i % 60), (void)client_reply(f.k, &f.reply);
+            if (i % 30 == 0) check(&f);
+        }
+        tear_down(&f);
+    }
+}
+
+TEST(a_long_document_is_indexed_over_several_log_entries_and_a_counter_does_not_repeat_that)
+{
+    struct fixture f;
+    set_up(&f, 3, 1, 0);
+    f.k = client_open(&f.c, cluster_leader(&f.c, 0));
+    client_check(f.k, CREATE, OK);
+    write_batch(&f, "d:", 1, 60000);
+    expect_reply(&f, "FT.SEARCH ix w59000 NOCONTENT", "d:1\r");
+    client_check(f.k, "HINCRBY d:1 n 1", ":2\r\n"); /* meets the queued postings */
+    expect_reply(&f, "FT.SEARCH ix \"w59000 @n:[2 2]\" NOCONTENT", "d:1\r");
+    uint32_t other = cluster_other(&f.c, 0);
+    cluster_kill(&f.c, cluster_leader(&f.c, 0));
+    check(&f);
+    f.k = client_open(&f.c, other);
+    expect_reply(&f, "FT.SEARCH ix w59000 NOCONTENT", "d:1\r");
+    f.k = client_open(&f.c, cluster_leader(&f.c, 0));
+    for (int i = 0; i < 3; i++) (void)call(&f, "HINCRBY d:1 n 1");
+    check(&f);
+    long deferred = search_info(&f, "search_documents_deferred");
+    for (int i = 0; i < 20; i++) (void)call(&f, "HINCRBY d:1 n 1");
+    assert_int_equal(search_info(&f, "search_documents_deferred"), deferred);
+    assert_true(check_now(&f));
+    tear_down(&f);
+}
+
+TEST(postings_that_are_being_written_are_not_cached)
 {
     struct fixture f;
     set_up(&f, 1, 1, 0);
     client_check(f.k, CREATE, OK);
-    send_large_document(&f, "", 40);
-    (void)reply_part_after(&f, "including change feed events and index rows; nothing was changed");
-    send_large_document(&f, "", 200);
-    assert_int_equal(info_number(&f, "hash_indexing_failures"), 1);
-    (void)reply_part_after(&f, "its index rows exceed 4 MiB");
-    assert_int_equal(info_number(&f, "num_docs"), 0);
+    write_batch(&f, "d:", 1, 60000);
+    for (int i = 0; !check_now(&f); i++, cluster_run(&f.c, 1)) {
+        assert_in_range(i, 0, 1000);
+        expect_reply(&f, "FT.SEARCH ix w30000 NOCONTENT", "d:1\r");
+    }
+    expect_reply(&f, "FT.SEARCH ix w30000 NOCONTENT", "d:1\r");
     tear_down(&f);
 }
 
-TEST(a_deletion_whose_rows_do_not_fit_starts_a_backfill)
+/* The key is 30,000 bytes long, so each word adds that much to the document's rows. */
+static void write_oversized_document(struct fixture *f, const char *part)
+{
+    expect_reply(f,
+                 "EVAL \"return redis.call('hset', 'd:{a}' .. ('0'):rep(30000), 'x', "
+                 "('oak '):rep(20000))\" 0",
+                 part);
+}
+
+TEST(a_document_that_is_too_large_is_rejected_or_makes_searches_fail)
 {
     struct fixture f;
-    set_up(&f, 1, 1, 2);
-    add_documents(&f, "d:", 20);
-    for (char name[] = "{a}0"; name[3] < '4'; name[3]++) send_large_document(&f, name, 90);
+    set_up(&f, 1, GROUPS, 0);
+    write_oversized_document(&f, ":1");
     client_check(f.k, CREATE, OK);
+    expect_reply(&f, "FT.SEARCH ix oak", "too large");
+    assert_int_equal(info_number(&f, "hash_indexing_failures"), 1);
     check(&f);
-    assert_int_equal(info_number(&f, "num_docs"), 24);
+    expect_reply(&f, "EVAL \"return redis.call('del', 'd:{a}' .. ('0'):rep(30000))\" 0", ":1");
+    expect_reply(&f, "FT.SEARCH ix oak", ":0");
+    for (uint64_t ns = 1; ns < 100 * MS; ns *= 10 * MS) { /* deferred, and indexed at once */
+        f.n->config.inline_write_ns = ns;
+        write_oversized_document(&f, "too large for a search index");
+        client_check(f.k, "DBSIZE", ":0\r\n");
+    }
+    tear_down(&f);
+}
+
+TEST(the_writers_of_an_index_wait_for_its_long_queue_and_others_do_not)
+{
+    struct fixture f;
+    set_up(&f, 1, 1, 1);
+    client_check(f.k, CREATE, OK);
+    client_check(f.k, "FT.CREATE other PREFIX 1 other SCHEMA t TAG", OK);
+    struct client *loader = client_open(&f.c, 0);
+    long most = 0;
+    for (int i = 0; i < 8; i++) send_batch(loader, i % 2 ? "d:a" : "d:b", 500, 150 + i);
+    for (int i = 0; loader->got.size < 8 * strlen(":7\r\n"); i++, cluster_run(&f.c, 5)) {
+        assert_in_range(i, 0, 10000);
+        assert_in_range(timed_reply(&f, "HINCRBY other t 1", ":"), 0, 100);
+        long bytes = search_info(&f, "search_queue_bytes");
+        if (bytes > most) most = bytes;
+    }
+    assert_in_range(most, 1 << 20, 2 << 20);
+    check(&f);
+    tear_down(&f);
+}
+
+TEST(a_deletion_of_too_many_keys_to_record_starts_a_backfill)
+{
+    struct fixture f;
+    set_up(&f, 1, 1, 0);
+    for (int i = 0; i < 40; i++) (void)call(&f, "FT.CREATE i%d PREFIX 1 d: SCHEMA n NUMERIC", i);
+    client_check(f.k, CREATE, OK);
+    add_documents(&f, "d:", 20);
+    for (int i = 0; i < 10; i++)
+        expect_reply(&f,
+                     "EVAL \"return redis.call('hset', 'd:' .. redis.call('dbsize') .. "
+                     "('0'):rep(10000), 'n', 1)\" 0",
+                     ":1");
+    check(&f);
     expect_reply(&f,
-                 "EVAL \"for i = 0, 3 do redis.call('del', 'd:{a}' .. i .. ('0'):rep(30000)) end "
+                 "EVAL \"for i = 20, 29 do redis.call('del', 'd:' .. i .. ('0'):rep(10000)) end "
                  "return 7\" 0",
                  ":7");
-    expect_reply(&f, "INFO search", "search_backfill_restarts:1\r");
+    assert_true(search_info(&f, "search_backfill_restarts") > 0);
     check(&f);
     assert_int_equal(info_number(&f, "num_docs"), 20);
     tear_down(&f);
 }
 
-/* Returns the number of slots that the only group has yet to backfill. */
-static uint32_t slots_pending_in(struct fixture *f)
-{
-    (void)call(f, "FT.INFO ix");
-    return (uint32_t)((1 - atof(strchr(reply_part_after(f, "percent_indexed\r\n"), '\n'))) * 16384);
-}
-
-TEST(a_write_that_would_outlast_the_lease_is_indexed_by_a_backfill_of_nearby_slots)
+TEST(index_rows_count_towards_maxmemory)
 {
     struct fixture f;
-    set_up(&f, 1, 1, 2);
+    set_up(&f, 3, 1, 0);
+    write_batch(&f, "d:", 100, 100); /* 50 KB, and 250 KB of rows */
+    client_check(f.k, "CONFIG SET maxmemory 150000", OK);
+    cluster_run(&f.c, 200);
+    client_check(f.k, "SET a 1", OK);
     client_check(f.k, CREATE, OK);
-    add_documents(&f, "d:", 400);
-    cluster_run(&f.c, 1100); /* FT.INFO no longer waits */
-    expect_reply(&f,
-                 "EVAL \"for _, k in pairs{'d:{a}', 'd:{b}'} do "
-                 "redis.call('hset', k, 'x', ('oak '):rep(90000)) end return 7\" 0",
-                 ":7");
-    assert_in_range(slots_pending_in(&f), 1, 2 * ROWS_ANCHOR_SLOTS + 1);
-    expect_reply(&f, "INFO search", "search_backfill_restarts:1\r");
-    expect_reply(&f, "FT.SEARCH ix oak LIMIT 0 0", ":402\r");
     check(&f);
+    for (int round = 0; round < 2; round++, cluster_resign(&f.c, cluster_leader(&f.c, 0))) {
+        cluster_run(&f.c, 2000);
+        expect_reply(&f, "SET a 1", "-OOM");
+    }
+    client_check(f.k, "CONFIG SET maxmemory-policy allkeys-random", OK);
+    cluster_run(&f.c, 5000);
+    assert_in_range(call(&f, "DBSIZE").number, 25, 55);
+    tear_down(&f);
+}
+
+TEST(the_tombstones_of_deleted_documents_leave_the_memtable)
+{
+    struct fixture f;
+    set_up(&f, 1, 1, 0);
+    client_check(f.k, CREATE, OK);
+    write_batch(&f, "d:", 200, 100);
+    check(&f);
+    expect_reply(&f, "EVAL \"for d = 1, 200 do redis.call('del', 'd:' .. d) end return 7\" 0",
+                 ":7");
+    check(&f);
+    assert_int_equal(f.n->group[0]->shard->flushed, 0);
+    cluster_run(&f.c, 11000);
+    assert_int_equal(f.n->group[0]->shard->flushed, f.n->group[0]->shard->applied);
     tear_down(&f);
 }
 
@@ -541,9 +703,14 @@ TEST(keys_that_the_creating_transaction_writes_are_indexed)
 
 static void forge_fingerprints(void *ctx, struct view *v)
 {
-    struct index_rows r = {v, .id = 1, .fingerprint = 7};
-    (void)ctx;
-    (void)rows_update(&r, BYTES("d:1"), NULL);
+    struct index_rows r = {v, search_group_of(ctx)->index->schema, .id = 1, .fingerprint = 7};
+    struct rows_change removal;
+    struct anchor a;
+    struct bytes row;
+    assert_true(anchor_find(&r, view_slot(v, BYTES("d:1")), &a));
+    assert_true(anchor_get_row(&r, a.slot, ROW_FORWARD, BYTES(""), BYTES("d:1"), &row));
+    assert_true(rows_plan_removal(&r, a.slot, BYTES("d:1"), row, &removal));
+    assert_true(rows_write(&r, &removal, UINT64_MAX));
     (void)anchors_mark_ready(&r);
     rows_close(&r);
 }
@@ -555,7 +722,7 @@ TEST(rows_that_other_libraries_have_built_are_built_again)
     add_documents(&f, "d:", 20);
     client_check(f.k, CREATE, OK);
     check(&f);
-    struct leader_write w = {forge_fingerprints, .block = true};
+    struct leader_write w = {forge_fingerprints, f.n->group[0], .block = true};
     assert_int_equal(replica_write(f.n->group[0], &w, NULL), SHARD_DONE);
     assert_false(check_now(&f));
     client_check(f.k, "SET flushed 1", OK);
@@ -609,6 +776,23 @@ TEST(a_split_and_a_merge_are_invisible_to_searches)
     assert_true(documents > 30);
     client_check(f.k, "SYNOD GROUP MERGE 1", ":2\r\n");
     write_until_boundary(&f, 15400, false, true);
+    tear_down(&f);
+}
+
+TEST(a_split_completes_while_batches_are_deferred)
+{
+    struct fixture f;
+    set_up(&f, 1, 1, 4);
+    client_check(f.k, CREATE, OK);
+    check(&f);
+    write_batch(&f, "d:{a}", 300, 40);
+    (void)call(&f, "SYNOD GROUP SPLIT 0 15400");
+    for (int i = 0; group_at(&f, 15400) == group_at(&f, 0); i++) {
+        assert_in_range(i, 0, 200);
+        write_batch(&f, "d:{a}", 300, 41 + i);
+        expect_reply(&f, "FT.SEARCH ix oak LIMIT 0 0", ":300\r");
+    }
+    check(&f);
     tear_down(&f);
 }
 
@@ -813,7 +997,7 @@ TEST(the_commands_need_permission_for_all_keys_of_the_prefixes)
     set_up(&f, 1, 1, 0);
     client_check(f.k, "FT.CREATE wide PREFIX 2 d: r: SCHEMA n NUMERIC", OK);
     client_check(f.k, "FT.CREATE all SCHEMA n NUMERIC", OK);
-    client_check(f.k, "ACL SETUSER u on >secret +@search ~d:* %R~r:*", OK);
+    client_check(f.k, "ACL SETUSER u on >secret +@search +unlink ~d:* %R~r:*", OK);
     client_check(f.k, "AUTH u secret", OK);
     client_check(f.k, CREATE, OK);
     expect_reply(&f, "FT.CREATE other PREFIX 1 d SCHEMA n NUMERIC", "covers 'd*'");
@@ -845,18 +1029,153 @@ TEST(one_selector_must_allow_both_the_command_and_the_keys)
     tear_down(&f);
 }
 
-TEST(the_number_of_indexes_is_limited_and_dropped_ones_make_room)
+TEST(a_user_leaves_half_of_the_indexes_to_others_and_dropped_ones_make_room)
 {
     struct fixture f;
     set_up(&f, 1, 1, 0);
-    client_check(f.k, "MULTI", OK);
-    for (int i = 0; i < CATALOG_INDEXES_MAX; i++) (void)call(&f, "FT.CREATE %d SCHEMA t TAG", i);
-    assert_int_equal(call(&f, "EXEC").number, CATALOG_INDEXES_MAX);
-    expect_reply(&f, CREATE, "at most 256 indexes");
+    client_check(f.k, "ACL SETUSER a on >secret +@all ~a:*", OK);
+    client_check(f.k, "ACL SETUSER b on >secret +@all ~d:*", OK);
+    client_check(f.k, "AUTH a secret", OK);
+    for (int i = 0; i < CATALOG_INDEXES_MAX / 2; i++)
+        assert_int_equal(call(&f, "FT.CREATE %d PREFIX 1 a:%d: SCHEMA t TAG", i, i).status,
+                         REPLY_STATUS_OK);
+    expect_reply(&f, "FT.CREATE more PREFIX 1 a: SCHEMA t TAG", "drop an index first");
     client_check(f.k, "FT.DROPINDEX 7", OK);
+    client_check(f.k, "FT.CREATE more PREFIX 1 a:1 SCHEMA t TAG", OK);
+    client_check(f.k, "HSET a:12:x t red", ":1\r\n");
+    expect_reply(&f, "FT.SEARCH 12 @t:{red}", "a:12:x");
+    expect_reply(&f, "FT.SEARCH more @t:{red}", "a:12:x");
+    client_check(f.k, "FT.SEARCH 1 @t:{red}", "*1\r\n:0\r\n");
+    client_check(f.k, "AUTH b secret", OK);
     client_check(f.k, CREATE, OK);
+    client_check(f.k, "FT._LIST", "*1\r\n$2\r\nix\r\n");
     client_check(f.k, "SELECT 1", OK);
     client_check(f.k, CREATE, "-Cannot create index on db != 0\r\n");
+    tear_down(&f);
+}
+
+TEST(dd_needs_the_right_to_delete_the_keys)
+{
+    struct fixture f;
+    set_up(&f, 1, 1, 0);
+    client_check(f.k, CREATE, OK);
+    add_documents(&f, "d:", 1);
+    client_check(f.k, "ACL SETUSER u on >secret +@search +exists ~d:*", OK);
+    client_check(f.k, "AUTH u secret", OK);
+    expect_reply(&f, "FT.DROPINDEX ix DD", "-NOPERM");
+    expect_reply(&f, "FT.DROP ix", "-NOPERM");
+    client_check(f.k, "FT.DROPINDEX ix", OK);
+    client_check(f.k, "EXISTS d:0", ":1\r\n");
+    tear_down(&f);
+}
+
+/* ---- FT.ALTER and aliases ---- */
+
+/* A page has one key, so the new index takes longer than a dropped one is kept. */
+TEST(searches_continue_while_an_altered_index_is_built)
+{
+    struct fixture f;
+    set_up(&f, 3, 1, 1);
+    client_check(f.k, "FT.CREATE ix PREFIX 1 d: SCHEMA t TAG", OK);
+    add_documents(&f, "d:", 4000);
+    check(&f);
+    client_check(f.k, "FT.ALTER ix SCHEMA ADD n NUMERIC", OK);
+    expect_reply(&f, "FT.ALTER ix SCHEMA ADD n TAG", "Duplicate field");
+    client_check(f.k, "FT.ALTER ix SCHEMA ADD x TEXT", OK);
+    client_check(f.k, "DEL d:0", ":1\r\n");
+    for (int i = 0; i < 30; i++, cluster_run(&f.c, 100))
+        assert_in_range(timed_reply(&f, "FT.SEARCH ix @t:{a0} LIMIT 0 0", ":799\r"), 0, 50);
+    assert_int_equal(info_number(&f, "indexing"), 1);
+    expect_reply(&f, "FT.SEARCH ix \"@n:[0 9] oak\" LIMIT 0 0", ":9\r"); /* it waits */
+    cluster_run(&f.c, 3000);
+    expect_reply(&f, "INFO search", "search_indexes:");
+    assert_int_equal(search_group_of(f.c.member[cluster_leader(&f.c, 0)].node->group[0])->count, 1);
+    check(&f);
+    tear_down(&f);
+}
+
+TEST(an_alias_switches_between_indexes_and_survives_an_alter)
+{
+    struct fixture f;
+    set_up(&f, 1, GROUPS, 0);
+    client_check(f.k, CREATE, OK);
+    client_check(f.k, "FT.CREATE other PREFIX 1 e: SCHEMA t TAG", OK);
+    add_documents(&f, "d:", 2), add_documents(&f, "e:", 3);
+    client_check(f.k, "FT.ALIASADD live other", OK);
+    client_check(f.k, "FT.ALIASADD live ix", "-Alias already exists\r\n");
+    expect_reply(&f, "FT.ALIASADD ix other", "conflicts");
+    expect_reply(&f, "FT.CREATE live SCHEMA t TAG", "already exists");
+    client_check(f.k, "FT.ALTER live SCHEMA ADD n NUMERIC", OK);
+    client_check(f.k, "FT.SEARCH live \"@n:[0 9]\" LIMIT 0 0", "*1\r\n:3\r\n");
+    client_check(f.k, "FT.ALIASUPDATE live ix", OK);
+    client_check(f.k, "FT.SEARCH live * LIMIT 0 0", "*1\r\n:2\r\n");
+    client_check(f.k, "ACL SETUSER u on >secret +@all ~e:*", OK);
+    struct client *tenant = client_open(&f.c, 0), *admin = f.k;
+    client_check(f.k = tenant, "AUTH u secret", OK);
+    expect_reply(&f, "FT.ALIASUPDATE live other", "-NOPERM");
+    expect_reply(&f, "FT.ALIASDEL live", "-NOPERM");
+    expect_reply(&f, "FT.SEARCH live *", "-NOPERM");
+    client_check(f.k = admin, "FT.DROPINDEX ix", OK);
+    expect_reply(&f, "FT.SEARCH live *", "no such index");
+    client_check(f.k, "FT.ALIASDEL live", "-Alias does not exist\r\n");
+    tear_down(&f);
+}
+
+/* ---- cursors ---- */
+
+static int64_t cursor_of_reply(const struct fixture *f)
+{
+    return atoll((const char *)memrchr(f->reply.data, ':', f->reply.size) + 1);
+}
+
+TEST(a_cursor_shows_one_state_on_every_node_and_only_to_its_user)
+{
+    static const char aggregate[] =
+        "FT.AGGREGATE ix * SORTBY 1 @n MAX 99 WITHCURSOR COUNT 2 MAXIDLE 500";
+    struct fixture f;
+    set_up(&f, 3, GROUPS, 0);
+    client_check(f.k, CREATE, OK);
+    client_check(f.k, "ACL SETUSER u on >secret +@all ~d:*", OK);
+    add_documents(&f, "d:", 5);
+    expect_reply(&f, aggregate, "*2\r\n*3\r\n:5\r\n*2\r\n$1\r\nn\r\n$1\r\n0\r\n");
+    long long id = cursor_of_reply(&f);
+    client_check(f.k, "DEL d:2 d:4", ":2\r\n");
+    struct client *owner = client_open(&f.c, 1);
+    client_check(f.k = client_open(&f.c, 2), "AUTH u secret", OK);
+    assert_true(
+        bytes_equal(call(&f, "FT.CURSOR READ ix %lld", id).bytes, BYTES("Cursor not found")));
+    f.k = owner;
+    (void)call(&f, "FT.CURSOR READ ix %lld", id);
+    (void)reply_part_after(&f, "$1\r\n2\r\n*2\r\n$1\r\nn\r\n$1\r\n3\r\n:");
+    (void)call(&f, "FT.CURSOR READ ix %lld COUNT 9", id);
+    (void)reply_part_after(&f, "$1\r\n4\r\n:0\r\n");
+    assert_true(
+        bytes_equal(call(&f, "FT.CURSOR DEL ix %lld", id).bytes, BYTES("Cursor does not exist")));
+    (void)call(&f, "HELLO 3");
+    expect_reply(&f, aggregate, "total_results\r\n:3\r");
+    assert_int_equal(call(&f, "FT.CURSOR DEL ix %lld", (long long)cursor_of_reply(&f)).status,
+                     REPLY_STATUS_OK);
+    expect_reply(&f, aggregate, "results\r\n*2\r");
+    id = cursor_of_reply(&f);
+    cluster_run(&f.c, 600);
+    assert_true(
+        bytes_equal(call(&f, "FT.CURSOR READ ix %lld", id).bytes, BYTES("Cursor not found")));
+    tear_down(&f);
+}
+
+TEST(valkey_glide_gets_flat_replies_and_dialect_2)
+{
+    struct fixture f;
+    set_up(&f, 3, 1, 0);
+    f.k = client_open(&f.c, cluster_other(&f.c, 0));
+    client_check(f.k, CREATE, OK);
+    add_documents(&f, "d:", 1);
+    (void)call(&f, "HELLO 3");
+    expect_reply(&f, "FT.SEARCH ix * NOCONTENT", "total_results");
+    client_check(f.k, "CLIENT SETINFO LIB-NAME GlidePy", OK);
+    client_check(f.k, "FT.SEARCH ix \"*=>[KNN 1 @v $q]\" PARAMS 2 q abcd NOCONTENT",
+                 "*2\r\n:1\r\n$3\r\nd:0\r\n");
+    assert_int_equal(call(&f, "FT.INFO ix").type, REPLY_TYPE_ARRAY);
     tear_down(&f);
 }
 

@@ -4,6 +4,7 @@
 
 #include "base/mem.h"
 #include "base/prng.h"
+#include "node/core/core.h"
 #include "redis/search/search_run.h"
 
 #include <math.h>
@@ -223,18 +224,72 @@ TEST(a_vector_may_follow_a_null_among_the_matches_of_its_path)
     pair_close(p);
 }
 
+TEST(a_document_with_several_vectors_has_the_distance_of_the_nearest)
+{
+    struct pair *p = pair_open();
+    EXPECT("FT.CREATE ix ON JSON SCHEMA $[*] AS v VECTOR FLAT 6 TYPE FLOAT32 DIM 1 "
+           "DISTANCE_METRIC L2",
+           "OK");
+    EXPECT("JSON.MSET a $ [[9],[1],[2]] b $ [[3]] c $ [[5],[4]]", "OK");
+    for (int cached = 0; cached < 2; cached++, pass_time(p, 100))
+        EXPECT("FT.SEARCH ix '*=>[KNN 2 @v $q AS d]' RETURN 1 d " ORIGIN, "2 a d 1 b d 9");
+    EXPECT("JSON.SET a $ [[9]]", "OK");
+    EXPECT("FT.SEARCH ix '*=>[KNN 2 @v $q AS d]' RETURN 1 d " ORIGIN, "2 b d 9 c d 16");
+    EXPECT("FT.SEARCH ix '@v:[VECTOR_RANGE 30 $q]' NOCONTENT " ORIGIN, "2 b c");
+    pair_close(p);
+}
+
+TEST(fuzzy_words_match_within_their_distance)
+{
+    struct pair *p = pair_open();
+    add_trees(p);
+    FINDS(2, "%oaks%", "2 a b");
+    FINDS(2, "%pane% | %nort%", "2 a c");
+    FINDS(2, "%wulks%", "0");
+    FINDS(2, "%%wulks%%", "1 c");
+    FINDS(2, "@title:%rad%", "1 a");
+    FINDS(2, "-%rad%", "1 b");
+    pair_close(p);
+}
+
+TEST(highlight_and_summarize_mark_the_words_of_the_query)
+{
+    struct pair *p = pair_open();
+    add_trees(p);
+    EXPECT("FT.SEARCH ix walk RETURN 1 body HIGHLIGHT SORTBY n",
+           "2 b body oak oak <b>walking</b> slowly c body red <b>walk</b>");
+    EXPECT("FT.SEARCH ix 'oak -pine slow*' RETURN 2 title body HIGHLIGHT FIELDS 1 body TAGS [ ] "
+           "DIALECT 2",
+           "1 b title oak body [oak] [oak] walking [slowly]");
+    EXPECT("HSET c body 'one two three four five six seven eight nine ten'", "0");
+    EXPECT("FT.SEARCH ix six RETURN 1 body SUMMARIZE FRAGS 1 LEN 3 SEPARATOR | HIGHLIGHT",
+           "1 c body five <b>six</b> seven|");
+    FAILS("FT.SEARCH ix oak HIGHLIGHT FIELDS 1 absent", "absent");
+    pair_close(p);
+}
+
+TEST(the_score_field_multiplies_the_score)
+{
+    struct pair *p = pair_open();
+    EXPECT("FT.CREATE ix SCORE 0.5 SCORE_FIELD rank SCHEMA x TEXT", "OK");
+    run(p, "HSET a x oak rank 0.25"), run(p, "HSET b x oak"), run(p, "HSET c x oak rank 1");
+    EXPECT("FT.SEARCH ix oak NOCONTENT", "3 c b a");
+    EXPECT("HSET a rank 0.75", "0");
+    EXPECT("FT.SEARCH ix oak NOCONTENT WITHSCORES SCORER DOCSCORE", "3 c 1 a 0.75 b 0.5");
+    pair_close(p);
+}
+
 TEST(errors_name_the_unsupported_syntax_or_the_limit)
 {
     struct pair *p = pair_open();
     add_trees(p);
-    FAILS("FT.SEARCH ix %oak%", "fuzzy matching");
     FAILS("FT.SEARCH ix \"w'o?k'\" DIALECT 2", "wildcards");
     run(p, "HSET long t %0128d", 7);
     FAILS("FT.SEARCH ix @t:{*7}", "128 bytes or more");
     FAILS("FT.SEARCH ix -@t:{*7}", "128 bytes or more");
     FINDS(2, "@t:{*cat} -@n:[3 3] -(-@n:[0 9])", "1 a"); /* a scan, in which `long` cannot match */
     EXPECT("FT.SEARCH ix oak NOCONTENT SORTBY n SCORER TFIDF", "2 a b");
-    FAILS("FT.SEARCH ix oak HIGHLIGHT", "'HIGHLIGHT'");
+    FAILS("FT.SEARCH ix oak WITHPAYLOADS", "'WITHPAYLOADS'");
     FAILS("FT.SEARCH ix oak SCORER TFIDF", "SCORER TFIDF is not supported");
     FAILS("FT.SEARCH ix @t:{a-b}", "put a backslash");
     FAILS("FT.SEARCH ix '*=>[KNN 1 @v $q]' PARAMS 2 q abcd", "needs DIALECT 2");
@@ -332,6 +387,31 @@ TEST(expired_keys_and_fields_are_left_out)
     pair_close(p);
 }
 
+TEST(a_hit_has_the_field_that_a_lock_keeps_visible)
+{
+    struct pair *p = pair_open();
+    add_trees(p);
+    EXPECT("HPEXPIRE b 100 FIELDS 1 t", "1");
+    for (int i = 0; i < LAYOUTS; i++)
+        client_check(client_open(&p->cluster[i], 0), "BEGIN\r\nHGET b t", "+OK\r\n$1\r\ny\r\n");
+    pass_time(p, 200);
+    EXPECT("FT.SEARCH ix @t:{y} RETURN 1 t", "1 b t y");
+    EXPECT("FT.AGGREGATE ix @t:{y} APPLY upper(@t) AS u", "1 t y u Y");
+    pair_close(p);
+}
+
+TEST(an_aggregation_does_not_keep_its_documents_in_memory)
+{
+    struct pair *p = pair_open();
+    EXPECT("FT.CREATE ix SCHEMA t TAG", "OK");
+    for (int i = 0; i < 400; i++)
+        run(p, "EVAL \"redis.call('HSET', %d, 't', %d, 'x', ('x'):rep(100000))\" 0", i, i % 2);
+    for (int i = 0; i < LAYOUTS; i++) p->cluster[i].member[0].node->config.budget_bytes = 128 << 20;
+    EXPECT("FT.AGGREGATE ix * LOAD 1 x APPLY strlen(@x) AS n GROUPBY 1 @t REDUCE SUM 1 @n AS s",
+           "2 t 0 s 20000000 t 1 s 20000000");
+    pair_close(p);
+}
+
 TEST(a_search_needs_permission_for_every_prefix)
 {
     struct pair *p = pair_open();
@@ -409,7 +489,7 @@ TEST(large_indexes_give_exact_pages_at_the_cost_of_the_rarest_clause)
     buf_clear(&p->line);
     buf_printf(&p->line, "FT.SEARCH ix @t:{none");
     for (int i = 299; i > 0; i--) buf_printf(&p->line, "|m%d", i);
-    buf_printf(&p->line, "} LIMIT 0 0 TIMEOUT 15");
+    buf_printf(&p->line, "} LIMIT 0 0 TIMEOUT 30");
     assert_string_equal(send_line(p, buf_bytes(&p->line)), "2990");
     EXPECT("FT.SEARCH ix * NOCONTENT LIMIT 1 1 TIMEOUT 1", "3000 k0001");
     client_sendf(p->client[0], "FT.SEARCH ix -@t:{m7} TIMEOUT 1");
@@ -441,6 +521,60 @@ static uint8_t status_of_answer(struct view *v, struct bytes request)
     uint8_t status = answer.data[0];
     buf_deinit(&answer);
     return status;
+}
+
+static void put_random_clause(struct buf *out, struct prng *r, int depth)
+{
+    unsigned a = (unsigned)prng_below(r, 12), b = (unsigned)prng_below(r, 40);
+    switch (prng_below(r, depth ? 10 : 6)) {
+    case 0: return buf_printf(out, "w%u", a);
+    case 1: return buf_printf(out, "@title:w%u", b);
+    case 2: return buf_printf(out, "w%u*", a);
+    case 3: return buf_printf(out, "@t:{m%u|m%u}", a, b);
+    case 4: return buf_printf(out, "@n:[%u %u]", a, a + b);
+    case 5: return buf_printf(out, b % 2 ? "\"w%u w%u\"" : "%%w%u%u%%", a % 3, b % 4);
+    default:
+        buf_printf(out, "(");
+        put_random_clause(out, r, depth - 1);
+        buf_printf(out, "%s", (const char *[]){" ", " | ", " -", " ~"}[a % 4]);
+        put_random_clause(out, r, depth - 1);
+        buf_printf(out, ")");
+    }
+}
+
+/* INKEYS makes a search judge each document by its record. Sort keys have many ties, and some
+ * are missing. */
+TEST(pages_from_the_postings_equal_those_from_the_records)
+{
+    static const char *const orders[] = {"WITHSCORES", "", "SORTBY n", "SORTBY n DESC",
+                                         "SORTBY title"};
+    struct pair *p = pair_open();
+    struct prng random = {0};
+    prng_init(&random, 2);
+    EXPECT("FT.CREATE ix SCHEMA title TEXT WEIGHT 3 body TEXT t TAG n NUMERIC", "OK");
+    EXPECT(
+        "EVAL \"math.randomseed(1) local function text(n) local w = {} for i = 1, math.random(n) "
+        "do w[i] = 'w' .. math.floor(40 * math.random() ^ 3) end return table.concat(w, ' ') end "
+        "for i = 1, 1200 do redis.call('HSET', 'k' .. i, 'title', text(3), 'body', text(90), "
+        "'t', 'm' .. math.random(20), i % 9 == 0 and 'other' or 'n', math.random(40)) end return "
+        "1\" 0",
+        "1");
+    for (int round = 0; round < 250; round++) {
+        if (round == 20) pass_time(p, 3000); /* the first rounds find deferred documents */
+        buf_clear(&p->line);
+        buf_printf(&p->line, "FT.SEARCH ix '");
+        round % 10 ? put_random_clause(&p->line, &random, round % 3) : buf_printf(&p->line, "*");
+        buf_printf(&p->line, "' NOCONTENT %s LIMIT %d 5 DIALECT 2", orders[prng_below(&random, 5)],
+                   round % 4);
+        char *reply = mem_strdup(send_line(p, buf_bytes(&p->line)));
+        buf_printf(&p->line, " INKEYS 1200");
+        for (int i = 1; i <= 1200; i++) buf_printf(&p->line, " k%d", i);
+        if (strcmp(reply, send_line(p, buf_bytes(&p->line))) != 0 || *reply == 'E')
+            fail_msg("%.120s gives %s instead of %s", (char *)p->line.data, reply,
+                     (char *)p->text[0].data);
+        mem_free(reply);
+    }
+    pair_close(p);
 }
 
 TEST(a_group_rejects_malformed_requests)

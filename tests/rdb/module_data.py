@@ -51,4 +51,4 @@ SHOP = ("shop", 0x8 | 0x100, 3,
         "v", 0, 16, 0, 9, 16, 2, 1, 1024, 0, 4, 2, 0, 16, 200, 10, 0.01,
         "JSON", 2, "a:", "b:", 0, 0, 1, "__score", 0, 0.5, 0, 0, 1, b"the", 1, "car", 1, "g", 0, 1, "alias")
 GERMAN = ("de", 0, 1, "n", 0, 2, 0, 9, "HASH", 1, "", 0, 0, 0, 0, 1.0, 9, 0, 0, 0)
-OWN = b"\xfa" + string(b"synod-index") + string(b"".join(string(w) for w in b"own SCHEMA n NUMERIC".split()))
+OWN = b"\xfa" + string(b"synod-index") + string(string(b"".join(string(w) for w in b"own SCHEMA n NUMERIC".split())) + string(b""))

@@ -120,10 +120,10 @@ def check_indexes(tool, path):
     valkey = b"\xf7" + module_id("Vk-Search", 1) + items(2, 1, 1, b"\x08\x01\x10\x01\x1a\x06\x0a\x02vk\x18\x01", b"\x08\x01 data")
     _, commands, reports = read(search + items(1, 2, *SHOP, *GERMAN) + OWN + valkey)
     expect(commands == b"FT.CREATE shop ON JSON PREFIX 2 a: b: SCORE 0.5 STOPWORDS 1 the SCHEMA $.t AS title TEXT WEIGHT 2.5 NOSTEM SORTABLE "
-           b"tags TAG CASESENSITIVE SEPARATOR ; v VECTOR HNSW 6 TYPE FLOAT32 DIM 4 DISTANCE_METRIC COSINE "
+           b"tags TAG CASESENSITIVE SEPARATOR ; v VECTOR HNSW 6 TYPE FLOAT32 DIM 4 DISTANCE_METRIC COSINE FT.ALIASADD alias shop "
            b"FT.CREATE de ON HASH PREFIX 1 SCORE 1 LANGUAGE german SCHEMA n NUMERIC FT.CREATE own SCHEMA n NUMERIC", commands)
-    expected = (b"shop: its aliases", b"shop: its synonyms", b"vk: not created")
-    expect(len(reports.splitlines()) == 3 and all(map(bytes.startswith, reports.splitlines(), expected)), reports)
+    expected = (b"shop: its synonyms", b"vk: not created")
+    expect(len(reports.splitlines()) == 2 and all(map(bytes.startswith, reports.splitlines(), expected)), reports)
     subprocess.run([tool, "--corrupt", path], capture_output=True, check=True)
 
 

@@ -40,7 +40,8 @@ copy A C; copy A B replace; copy A B db 1; del A B; expire A 8000; expireat A 1;
 pexpireat A {LATER}000; rename A B; rename A A; renamenx A C; unlink A; sort A alpha store B; restore A 0 DUMP replace
 """.replace("\n", ";")
 # These commands name no key, or have tests of their own.
-NOT_RUN = {"delmatch", "flushall", "flushdb", "ft.create", "ft.drop", "ft.dropindex", "function", "idempotent", "job", "migrate", "swapdb", "xrestore"}
+NOT_RUN = {"delmatch", "flushall", "flushdb", "ft.aliasadd", "ft.aliasdel", "ft.aliasupdate", "ft.alter", "ft.create",
+           "ft.drop", "ft.dropindex", "function", "idempotent", "job", "migrate", "swapdb", "xrestore"}
 DOCUMENT = 'json.set A $ {"n":5,"t":true,"a":[1,2],"s":"%s"}'
 VALUES = {
     "": "", "n": "set A 5 ex 9000", "long": "setrange A 70000 x", "hll": "pfadd A a",

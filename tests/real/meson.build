@@ -103,6 +103,7 @@ if is_variable('synod')
     'regions': [],
     'restore': [],
     'scripts': [],
+    'search_large': [],
     'sentinel': ['--node-modules', meson.current_build_dir() / 'npm'],
     'standby': [],
     'standby_load': [],

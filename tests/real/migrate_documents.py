@@ -40,14 +40,15 @@ def indexes(node):
 def fill(node):
     for command in (("FT.CREATE", "docs", "ON", "JSON", "PREFIX", 1, "doc:", "SCHEMA", "$.n", "AS", "n", "NUMERIC"),
                     ("FT.CREATE", "hashes", "PREFIX", 1, "h:", "SCHEMA", "t", "TAG"), ("FT.CREATE", "gone", "SCHEMA", "t", "TAG"),
-                    ("FT.DROPINDEX", "gone"), ("JSON.SET", "doc:1", "$", '{"z":0.1,"n":1}'), ("JSON.SET", "doc:2", "$", '{"n":2}'),
+                    ("FT.DROPINDEX", "gone"), ("FT.ALTER", "hashes", "SCHEMA", "ADD", "u", "TAG"), ("FT.ALIASADD", "live", "hashes"),
+                    ("JSON.SET", "doc:1", "$", '{"z":0.1,"n":1}'), ("JSON.SET", "doc:2", "$", '{"n":2}'),
                     ("PEXPIREAT", "doc:2", FAR_MS), ("JSON.SET", "large", "$", LARGE), ("HSET", "h:1", "t", "red")):
         expect(not isinstance(reply := node.do(*command), Err), command[:2], reply)
 
 
 def expect_filled(node):
     expect(indexes(node) == [b"docs", b"hashes"] and node.do("DBSIZE") == 4, indexes(node), node.do("KEYS", "*"))
-    expect(found(node, "docs", "@n:[1 2]") == [b"doc:1", b"doc:2"] and found(node, "hashes", "@t:{red}") == [b"h:1"])
+    expect(found(node, "docs", "@n:[1 2]") == [b"doc:1", b"doc:2"] and found(node, "live", "@t:{red} -@u:{red}") == [b"h:1"])
     expect(node.do("JSON.GET", "doc:1") == b'{"z":0.1,"n":1}' and node.do("JSON.GET", "large") == LARGE.encode())
     expect([node.do("PEXPIRETIME", key) for key in ("doc:1", "doc:2", "large")] == [-1, FAR_MS, -1])
 
@@ -80,8 +81,8 @@ def exports_and_imports_keep_documents_and_indexes(env):
     path.write_bytes(b"REDIS0014\xf7" + module_id("ft_index0", 25) + items(1, 2, *SHOP, *filtered) +
                      b"".join(b"\x07" + string(key) + value for key, (_, value, _) in JSON.items()) + b"\xff" + bytes(8))
     done = synod(env, node, "import", path)
-    expect(done.returncode == 1 and "index 'shop': its aliases" in done.stderr and "index 'filtered': not created" in done.stderr, done)
-    expect(indexes(node) == [b"docs", b"hashes", b"shop"])
+    expect(done.returncode == 1 and "index 'shop': its synonyms" in done.stderr and "index 'filtered': not created" in done.stderr, done)
+    expect(indexes(node) == [b"docs", b"hashes", b"shop"] and found(node, "alias", "*") == [])
     for key, (_, value, commands) in JSON.items():
         expect(node.do("RESTORE", "copy", 0, b"\x07" + value + b"\x0e\0" + bytes(8), "REPLACE") == b"OK")
         expect(json.loads(node.do("JSON.GET", key)) == json.loads(node.do("JSON.GET", "copy")) == json.loads(commands[0][3]), key)
@@ -158,9 +159,12 @@ def a_migration_follows_documents_and_indexes_and_reports_what_is_missing(env):
         c.pipeline([line.split() for line in (
             "MULTI", "FT._CREATEIFNX new PREFIX 1 h: SCHEMA t TAG", "HSET h:1 t red", "FT._CREATEIFNX rs SCHEMA t TAG", "FT._DROPINDEXIFX none _FORCEKEEPDOCS",
             "FT._DROPINDEXIFX vk _FORCEKEEPDOCS", "FT._CREATEIFNX shapes SCHEMA s GEOSHAPE", "EXEC")])
+        c.pipeline([line.split() for line in (
+            "FT._ALTERIFNX new SCHEMA ADD u TAG", "FT._ALTERIFNX new SCHEMA ADD u TAG", "HSET h:1 u blue", "FT._ALIASADDIFNX live rs",
+            "FT._ALIASADDIFNX live rs", "FT.ALIASUPDATE live new", "FT._ALIASDELIFX none")])
     define(source, rs=REDISEARCH_INFO, new="{}", shapes="{}")
     migration.wait_caught_up([source])
-    expect(indexes(node) == [b"new", b"rs"] and found(node, "new", "*") == [b"h:1"] and node.do("PEXPIRETIME", "doc:2") == FAR_MS)
+    expect(indexes(node) == [b"new", b"rs"] and found(node, "live", "@u:{blue}") == [b"h:1"] and node.do("PEXPIRETIME", "doc:2") == FAR_MS)
     expect(migration.output().count("cannot apply") == 1 and 'FT.CREATE "shapes"' in migration.output(), migration.output())
     for option in ("--verify", "--promote"):
         done = run(migration.command(option))

@@ -19,7 +19,7 @@ from programs import APPS, HERE, npm_folder, tool
 
 SOURCE = os.path.join(APPS, "search")
 EXAMPLE = os.path.join(HERE, "../../examples/agent-memory")
-LIBRARIES = ("langgraph-checkpointer", "langgraph-store", "langchain", "mem0", "redis-om", "node-redis", "redisvl")
+LIBRARIES = ("langgraph-checkpointer", "langgraph-store", "langchain", "mem0", "redis-om", "node-redis", "glide", "redisvl")
 ROUNDS = 3  # before the kill, after it, and after the restart
 FAILURES_MAX = 2
 

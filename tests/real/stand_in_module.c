@@ -96,6 +96,8 @@ int RedisModule_OnLoad(void *ctx)
         command *run;
     } commands[] = {{"JSON.SET", json_set},          {"STAND-IN.STORE", store},
                     {"JSON.DEL", replicate},         {"FT._CREATEIFNX", replicate},
+                    {"FT._ALTERIFNX", replicate},    {"FT._ALIASADDIFNX", replicate},
+                    {"FT.ALIASUPDATE", replicate},   {"FT._ALIASDELIFX", replicate},
                     {"FT._DROPINDEXIFX", replicate}, {"FT._LIST", call_function},
                     {"FT.INFO", call_function}};
     memcpy(&look_up, ctx, sizeof look_up);

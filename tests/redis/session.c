@@ -149,7 +149,7 @@ static void add_index(struct world *w)
     assert_true(rows_open(&rows, v, schema, 1) && anchors_mark_ready(&rows));
     for (int i = 0; i < 2; i++)
         assert_true(object_get_stored(v, 0, i ? BYTES("d1") : BYTES("d0"), &o) == OBJECT_OK &&
-                    rows_refresh(&rows, &o, &parts, &(bool){0}));
+                    rows_refresh(&rows, &o, &parts) == ROWS_REFRESHED);
     world_commit(w);
     rows_close(&rows), record_parts_deinit(&parts), schema_free(schema);
     buf_deinit(&definition), buf_deinit(&key), buf_deinit(&row);

@@ -151,6 +151,8 @@ TEST(steps_run_in_their_order)
     EXPECT(&f, "SORTBY 1 @price FILTER @price>9 LIMIT 0 1", "[3, ['price', '10']]");
     EXPECT(&f, "LOAD 1 price APPLY 7 AS price LIMIT 0 1", "[5, ['price', '7']]");
     EXPECT(&f, "LIMIT 0 0", "[5]");
+    EXPECT(&f, "APPLY case(exists(@n),@n*2,'none') AS c LIMIT 0 2",
+           "[5, ['n', '1', 'c', '2'], ['c', 'none']]");
     f.world.version = 3;
     EXPECT(&f, "LOAD 1 n LIMIT 0 1",
            "{attributes: [], format: STRING, results: [{extra_attributes: {'n': '1'}, values: "
@@ -241,7 +243,7 @@ TEST(expressions_follow_redisearch)
 TEST(errors_name_their_cause)
 {
     static const char *const cases[][2] = {
-        {"WITHCURSOR", "WITHCURSOR"},
+        {"WITHCURSOR COUNT many", "WITHCURSOR"},
         {"APPLY timefmt(1) AS t", "timefmt"},
         {"GROUPBY 0 REDUCE RANDOM_SAMPLE 2 @n 1", "RANDOM_SAMPLE"},
         {"SORTBY 1 @absent", "absent"},

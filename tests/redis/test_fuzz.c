@@ -45,7 +45,8 @@ static bool always_fails(const char *name)
 {
     /* The first needs an LFU policy, and the others a transaction's coordinator. */
     return strcmp(name, "object|freq") == 0 || strcmp(name, "swapdb") == 0 ||
-           strcmp(name, "ft.create") == 0 || strncmp(name, "ft.drop", 7) == 0;
+           strcmp(name, "ft.create") == 0 || strncmp(name, "ft.drop", 7) == 0 ||
+           strncmp(name, "ft.al", 5) == 0;
 }
 
 /* Returns true and sets `name` if some command has not succeeded yet. */

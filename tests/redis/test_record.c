@@ -241,7 +241,7 @@ TEST(a_huge_document_obeys_the_limits_of_the_view)
     struct fixture f;
     struct buf text = {0};
     fixture_init(&f, "ix SCHEMA t TAG");
-    for (int i = 0; i <= RECORD_VALUES_MAX; i++) buf_append_bytes(&text, BYTES("x,"));
+    for (int i = 0; i < 1000000; i++) buf_append_bytes(&text, BYTES("x,"));
     struct bytes hset[] = {BYTES("hset"), BYTES("k"), BYTES("t"), buf_bytes(&text)};
     assert_string_equal(world_run_args(&f.w, hset, 4), "1");
     struct view *v = world_begin(&f.w);
@@ -252,24 +252,26 @@ TEST(a_huge_document_obeys_the_limits_of_the_view)
     assert_true(build_in(&f, v, 0) == RECORD_MISSED && v->refused == VIEW_MEMORY);
     v = world_begin(&f.w);
     v->memory_max = SIZE_MAX;
-    assert_true(build_in(&f, v, 0) == RECORD_INVALID && v->memory == 0);
+    assert_true(build_in(&f, v, 0) == RECORD_BUILT && v->memory == 0);
     buf_deinit(&text);
     fixture_deinit(&f);
 }
 
-/* None of these fields has a value, so the limit on values does not apply. */
-TEST(the_fields_of_a_document_share_one_limit_on_their_time)
+TEST(the_fields_of_a_document_share_the_limits_on_their_size_and_time)
 {
     static const struct {
         const char *definition;
         enum record_result result;
     } cases[] = {
-        {"ix ON JSON SCHEMA $.spaces AS a TAG $.nulls[0,0,0,0,0] AS b TAG", RECORD_INVALID},
+        {"ix ON JSON SCHEMA $.spaces AS a TAG $.nulls[0,0,0,0,0,0,0,0,0,0,0,0,0,0,0,0] AS b TAG "
+         "$.nulls[0,0,0,0,0,0,0,0,0,0,0,0,0,0,0,0] AS c TAG",
+         RECORD_TOO_LARGE},
         {"ix ON JSON SCHEMA $.spaces AS a TAG $.nulls[0] AS b TAG", RECORD_BUILT},
-        {"ix ON JSON SCHEMA $.spaces AS a TAG $.spaces AS b TAG", RECORD_INVALID},
-        {"ix ON JSON SCHEMA $..[?count($..*)<0] AS a TAG", RECORD_INVALID}};
+        {"ix ON JSON SCHEMA $.spaces AS a TAG $.spaces AS b TAG $.spaces AS c TAG",
+         RECORD_TOO_LARGE},
+        {"ix ON JSON SCHEMA $..[?count($..*)<0] AS a TAG", RECORD_TOO_LARGE}};
     struct buf text = {0};
-    buf_printf(&text, "{\"spaces\":\"%*s\",\"nulls\":[[null", 3000000, "");
+    buf_printf(&text, "{\"spaces\":\"%*s\",\"nulls\":[[null", 800000, "");
     for (int i = 0; i < 100000; i++) buf_append_bytes(&text, BYTES(",null"));
     buf_append_bytes(&text, BYTES("]]}"));
     struct bytes set[] = {BYTES("json.set"), BYTES("k"), BYTES("$"), buf_bytes(&text)};

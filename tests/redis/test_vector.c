@@ -176,7 +176,9 @@ static void store(struct fixture *f, uint32_t i)
     struct buf code = {0};
     (void)world_run_raw(&f->w, (struct bytes[]){BYTES("HSET"), key, BYTES("v"), blob}, 4);
     vector_encode(&f->spec, vector_at(f, i), &code);
-    code_table_fill(f->table, (struct code_key){0, key}, buf_bytes(&code));
+    SCOPED_BUF name = {0};
+    rows_put_vector_name(&name, 0, key);
+    code_table_fill(f->table, (struct code_key){0, buf_bytes(&name)}, buf_bytes(&code));
     buf_deinit(&code);
 }
 
@@ -187,7 +189,6 @@ static void store_all(struct fixture *f, enum shape shape)
     struct index_rows rows;
     struct object o;
     char key[KEY_BYTES];
-    bool exists;
     for (uint32_t i = 0; i < f->count; i++) {
         random_vector(&f->random, shape, f->spec.dimensions, vector_at(f, i));
         store(f, i);
@@ -197,7 +198,7 @@ static void store_all(struct fixture *f, enum shape shape)
     assert_true(rows_open(&rows, v, f->schema, 1));
     for (uint32_t i = 0; i < f->count; i++) {
         assert_int_equal(object_get_stored(v, 0, key_at(i, key), &o), OBJECT_OK);
-        assert_true(rows_refresh(&rows, &o, &parts, &exists) && exists);
+        assert_int_equal(rows_refresh(&rows, &o, &parts), ROWS_REFRESHED);
     }
     rows_close(&rows), record_parts_deinit(&parts);
     world_apply(&f->w, buf_bytes(&v->effects));
@@ -241,10 +242,12 @@ enum { CACHED = 1, BY_KEYS = 2, METHODS = 4 };
 
 static bool search_on(struct fixture *f, struct view *v, unsigned method, uint64_t k, double radius)
 {
-    struct buf keys = {0};
+    struct doc_set keys = {0};
     struct index_rows rows;
     char key[KEY_BYTES];
-    for (uint32_t i = 0; i < f->count + 5; i += f->divisor) buf_blob(&keys, key_at(i, key));
+    for (uint32_t i = 0; i < f->count + 5; i += f->divisor)
+        (void)doc_set_add(v, &keys, key_at(i, key), 0);
+    (void)doc_set_seal(v, &keys);
     struct vector_query q = {0,
                              f->query,
                              k,
@@ -256,8 +259,8 @@ static bool search_on(struct fixture *f, struct view *v, unsigned method, uint64
     buf_clear(&f->hits);
     f->filtered = 0;
     v->codes = method & CACHED ? &f->cache : NULL;
-    bool done = rows_open(&rows, v, f->schema, 1) && vector_search(&rows, v, &q);
-    rows_close(&rows), buf_deinit(&keys);
+    bool done = rows_open(&rows, v, f->schema, 1) && vector_search(&rows, &q);
+    rows_close(&rows), doc_set_deinit(v, &keys);
     return done;
 }
 
@@ -369,8 +372,8 @@ static void expect_portable_estimates(const struct fixture *f)
     struct bits_probe probe;
     uint64_t bits[16];
     double estimate, portable;
-    bits_encode(coder, code_table_find(f->table, BYTES("1"), 0), bits);
-    bits_probe_init(&probe, coder, code_table_find(f->table, BYTES("2"), 0));
+    bits_encode(coder, code_table_find(f->table, BYTES("\0\0001"), 0), bits);
+    bits_probe_init(&probe, coder, code_table_find(f->table, BYTES("\0\0002"), 0));
     bits_probe_estimates(&probe, bits, 1, &estimate);
     probe.avx2 = false;
     bits_probe_estimates(&probe, bits, 1, &portable);
@@ -401,7 +404,7 @@ TEST(an_approximate_search_finds_the_neighbours_and_a_selective_filter_makes_it_
             f.divisor = 200;
             expect_exact(&f, CACHED, 10, INFINITY);
         }
-        code_table_write(f.table, (struct code_key){0, BYTES("1")}, (struct bytes){0}, 1);
+        code_table_write(f.table, (struct code_key){0, BYTES("\0\0001")}, (struct bytes){0}, 1);
         assert_null(code_table_coder(f.table));
         tear_down(&f);
     }

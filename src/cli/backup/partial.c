@@ -26,6 +26,11 @@
 #define REJECTED_MAX     100
 #define SHOW_INTERVAL_MS 100
 
+struct unsent_index {
+    struct schema *schema;
+    struct buf encoded; /* for rdb_index_read */
+};
+
 struct partial {
     const struct partial_options *options;
     struct importer *importer;
@@ -44,7 +49,8 @@ struct partial {
     struct dump_part part;
     struct buf part_bytes;
     bool has_more_parts;
-    struct buf schemas; /* A struct schema * for each index of the backup that is not sent yet. */
+    struct buf
+        indexes; /* A struct unsent_index for each index of the backup that is not sent yet. */
 
     char malformed[VALUE_NAME_MAX]; /* The key that could not be decoded, or empty. */
     uint64_t matched, expired, other_db_keys;
@@ -167,10 +173,14 @@ static void load_indexes(struct partial *p)
     if (view_get(&p->view, CATALOG_FIRST_KEY, &row) == VIEW_FOUND)
         catalog_list_definitions(row, &definitions);
     for (struct reader r = reader_of(buf_bytes(&definitions)); reader_remaining(&r);) {
+        const uint8_t *start = r.at;
         struct reader name = reader_of(reader_blob(&r));
         struct schema *s = schema_parse(bytes_of(name.at, reader_remaining(&name)), &error);
+        (void)reader_blob(&r);
         if (s)
-            buf_append(&p->schemas, &s, sizeof s);
+            buf_append(&p->indexes,
+                       &(struct unsent_index){s, buf_copy(bytes_of(start, (size_t)(r.at - start)))},
+                       sizeof(struct unsent_index));
         else
             importer_report_index(reader_blob(&name),
                                   "not created, because this release cannot parse its definition");
@@ -182,14 +192,15 @@ static void load_indexes(struct partial *p)
 /* Removes the indexes that cover a key of database 0, or with NULL all, from the list. */
 static void take_indexes(struct partial *p, const struct bytes *key, bool creates)
 {
-    struct schema **schema = (struct schema **)(void *)p->schemas.data;
+    struct unsent_index *index = (struct unsent_index *)(void *)p->indexes.data;
     struct rdb_reading reading = {.on_command = take_command, .ctx = p};
-    for (size_t i = p->schemas.size / sizeof *schema; i--;) {
-        if (key && !schema_covers(schema[i], *key)) continue;
-        if (creates) (void)rdb_index_read(schema[i]->definition, &reading);
-        schema_free(schema[i]);
-        p->schemas.size -= sizeof *schema;
-        schema[i] = schema[p->schemas.size / sizeof *schema];
+    for (size_t i = p->indexes.size / sizeof *index; i--;) {
+        if (key && !schema_covers(index[i].schema, *key)) continue;
+        if (creates) (void)rdb_index_read(buf_bytes(&index[i].encoded), &reading);
+        schema_free(index[i].schema);
+        buf_deinit(&index[i].encoded);
+        p->indexes.size -= sizeof *index;
+        index[i] = index[p->indexes.size / sizeof *index];
     }
 }
 
@@ -337,7 +348,7 @@ static int replay_and_copy(struct partial *p, struct replay_options replay)
     row_copies_free(&p->lent);
     buf_deinit(&p->row);
     buf_deinit(&p->part_bytes);
-    buf_deinit(&p->schemas);
+    buf_deinit(&p->indexes);
     return status;
 }
 

@@ -336,6 +336,15 @@ static unsigned usable_cpus(void)
     return limit < (uint64_t)cpus ? (unsigned)limit : (unsigned)cpus;
 }
 
+/* One user's long commands may use all cores of the node, and one more thread stays free for the
+ * others. Each running command needs memory. */
+static unsigned client_threads(const struct server_options *o, uint64_t memory)
+{
+    unsigned cores = usable_cpus() / (o->lanes.count ? o->lanes.count : 1);
+    if (cores > memory / NODE_SMALL_BUDGET) cores = (unsigned)(memory / NODE_SMALL_BUDGET);
+    return cores < IO_CLIENT_THREADS ? IO_CLIENT_THREADS : cores + 1;
+}
+
 /* Only clients use I/O threads, so that heartbeats never wait behind their traffic. */
 static bool io_threads_configure(struct server *s, const struct server_options *o, uint64_t memory,
                                  char *error, size_t error_size)
@@ -424,6 +433,7 @@ static bool open_host_and_engine(struct server *s, const struct server_options *
                                 /* For flushes, WAL segments and background reads. */
                                 .pool_threads = 3,
                                 .read_threads = o->read_threads,
+                                .client_threads = client_threads(o, memory),
                                 /* Two more, for reading task outputs and for the store. */
                                 .batch_threads = job_slots(o, memory) + NODE_JOB_EXTRA_SLOTS + 2,
                                 .log = log_line,
@@ -544,6 +554,7 @@ static bool server_open(struct server *s, struct server_options *o, char *error,
         .callbacks.removed = o->lanes.count ? lane_removed : NULL,
         .wal_segment_bytes = o->wal_segment,
         .budget_bytes = memory,
+        .client_threads = client_threads(o, memory),
         .history_bytes = memory < NODE_SMALL_BUDGET ? NODE_HISTORY_BYTES_SMALL : NODE_HISTORY_BYTES,
         .callbacks.thread_cpu_ns = thread_cpu_ns,
         .callbacks.process_usage = process_usage,

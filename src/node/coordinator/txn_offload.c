@@ -1,6 +1,6 @@
 /* Runs a long evaluation on a worker thread. This is safe because the transaction owns its rows and
- * its keys are locked. The state machine is paused meanwhile, and an abort is deferred until the
- * evaluation ends. The same applies while the transaction waits for a time slice. */
+ * its keys are locked. The state machine is paused meanwhile, so an abort first stops the
+ * evaluation. The same applies while the transaction waits for a time slice. */
 #include "base/mem.h"
 #include "node/coordinator/txn_coordinator.h"
 
@@ -58,10 +58,16 @@ static void done(void *ctx)
     transaction_free_if_over(t);
 }
 
+static bool is_unwanted(const void *ctx)
+{
+    return ((const struct txn_offload *)ctx)->t->eval.abort_pending;
+}
+
 void transaction_offload(struct transaction *t)
 {
     struct txn_offload *a = t->eval.offload = mem_zalloc(sizeof *a);
-    *a = (struct txn_offload){.job.holds_locks = true, .t = t};
+    *a = (struct txn_offload){
+        .job = {.holds_locks = true, .user_id = t->r->user_id, .is_unwanted = is_unwanted}, .t = t};
     struct view *v = view_of(a);
     transaction_prepare_view(t, v);
     a->users = replica_prepare_offload_view(t->node, t->r->user_id, v);

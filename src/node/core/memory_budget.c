@@ -10,7 +10,7 @@
 #define INPUT_BACKLOG_DIVISOR 8  /* 1/8 may hold input from clients that do not read replies */
 #define RESERVE_DIVISOR       4  /* 1/4 is reserved for running work */
 #define OVERDRAFT_DIVISOR     10 /* running commands may reserve up to 1/10 beyond the budget */
-#define RUNNING_MAX           2  /* budget_work items per thread pool */
+#define BACKGROUND_TASKS_MAX  2  /* running budget_work items for which no client waits */
 
 /* The value cache may grow until the process uses 9/16 of the budget. That is below the 5/8 from
  * which writes wait for flushes. */
@@ -129,26 +129,89 @@ bool budget_has(struct node *n, uint64_t bytes)
            admission_limit(n);
 }
 
-static struct list *next_waiting(struct node *n, bool for_client)
+static uint32_t count_running(struct node *n, bool for_client, const uint32_t *user_id)
 {
-    struct list *others = &n->memory.waiting[for_client];
-    if (!for_client || list_empty(&n->memory.waiting_with_locks)) return list_pop(others);
-    n->memory.prefer_lock_holders = !n->memory.prefer_lock_holders || list_empty(others);
-    return list_pop(n->memory.prefer_lock_holders ? &n->memory.waiting_with_locks : others);
+    uint32_t count = 0;
+    LIST_FOR_EACH (const struct budget_work, w, &n->memory.running[for_client], link)
+        count += !user_id || w->user_id == *user_id;
+    return count;
+}
+
+/* Removes the first task whose user leaves a thread for others. That user's other tasks go last. */
+static struct budget_work *take_turn(struct node *n, struct list *waiting)
+{
+    struct budget_work *chosen = NULL;
+    struct list later;
+    list_init(&later);
+    LIST_FOR_EACH_SAFE (struct budget_work, w, waiting, link) {
+        if (!chosen && (count_running(n, true, &w->user_id) + 1 < n->config.client_threads ||
+                        MUTANT(user_takes_all_threads))) {
+            chosen = w;
+            list_remove(&w->link);
+        } else if (chosen && w->user_id == chosen->user_id && !MUTANT(users_take_no_turns)) {
+            list_remove(&w->link);
+            list_push(&later, &w->link);
+        }
+    }
+    list_join(waiting, &later);
+    return chosen;
+}
+
+static struct budget_work *next_waiting(struct node *n, bool for_client)
+{
+    struct memory_budget *m = &n->memory;
+    struct list *queue[] = {&m->waiting[for_client], &m->waiting_with_locks};
+    struct budget_work *w;
+    if (count_running(n, for_client, NULL) >=
+        (for_client ? n->config.client_threads : BACKGROUND_TASKS_MAX))
+        return NULL;
+    if (!for_client)
+        return list_empty(queue[0]) ? NULL : LIST_OF(list_pop(queue[0]), struct budget_work, link);
+    for (int tries = 0; tries < 2; tries++) {
+        m->prefer_lock_holders = !m->prefer_lock_holders;
+        if ((w = take_turn(n, queue[m->prefer_lock_holders]))) return w;
+    }
+    return NULL;
 }
 
 static void start_waiting(struct node *n, bool for_client)
 {
-    struct list *l;
-    while (n->memory.running[for_client] < RUNNING_MAX && (l = next_waiting(n, for_client))) {
-        struct budget_work *w = LIST_OF(l, struct budget_work, link);
+    for (struct budget_work *w; (w = next_waiting(n, for_client));) {
         w->over_budget = !budget_available(n);
         w->limit_bytes = is_enforced(n)
                              ? n->config.budget_bytes + n->config.budget_bytes / OVERDRAFT_DIVISOR
                              : 0;
-        n->memory.running[for_client]++;
+        list_push(&n->memory.running[for_client], &w->link);
         io_work(n->io, &w->outer);
     }
+}
+
+static bool cancel_if_unwanted(struct budget_work *w)
+{
+    if (w->is_unwanted && w->is_unwanted(w->work.ctx) && !MUTANT(offload_never_cancelled))
+        w->cancelled = true;
+    return w->cancelled;
+}
+
+/* A cancelled task passes through the other pool, so that its callback need not wait for a turn. */
+static void skip_unwanted(struct node *n, struct list *waiting)
+{
+    LIST_FOR_EACH_SAFE (struct budget_work, w, waiting, link) {
+        if (!cancel_if_unwanted(w)) continue;
+        list_remove(&w->link);
+        w->outer.client_waiting = false;
+        io_work(n->io, &w->outer);
+    }
+}
+
+void budget_work_tick(struct node *n)
+{
+    struct memory_budget *m = &n->memory;
+    if (list_empty(&m->running[true])) return;
+    LIST_FOR_EACH (struct budget_work, w, &m->running[true], link) (void)cancel_if_unwanted(w);
+    skip_unwanted(n, &m->waiting[true]);
+    skip_unwanted(n, &m->waiting_with_locks);
+    node_schedule_tick(n, n->now + CHECK_INTERVAL);
 }
 
 /* Returns the bytes that all tasks have reserved afterwards. Any thread may call it. */
@@ -174,7 +237,7 @@ static bool work_reserve(void *ctx, size_t bytes) /* on a pool thread */
 
 void budget_work_watch(struct budget_work *w, struct view *v)
 {
-    v->reservation = (struct view_reservation){work_reserve, w};
+    v->reservation = (struct view_reservation){work_reserve, w, &w->cancelled};
 }
 
 static void work_run(void *ctx)
@@ -182,7 +245,7 @@ static void work_run(void *ctx)
     struct budget_work *w = ctx;
     const struct node_callbacks *c = &w->node->config.callbacks;
     uint64_t began = c->thread_cpu_ns ? c->thread_cpu_ns(c->ctx) : 0;
-    if (!w->over_budget) w->work.run(w->work.ctx);
+    if (!w->over_budget && !w->cancelled) w->work.run(w->work.ctx);
     (void)set_reservation(w, 0);
     if (c->thread_cpu_ns) w->cpu_ns = c->thread_cpu_ns(c->ctx) - began;
 }
@@ -192,8 +255,8 @@ static void work_done(void *ctx)
     struct budget_work *w = ctx;
     struct node *n = w->node;
     bool for_client = w->work.client_waiting;
+    list_remove(&w->link);
     w->work.done(w->work.ctx); /* this may free w */
-    n->memory.running[for_client]--;
     start_waiting(n, for_client);
 }
 
@@ -204,5 +267,6 @@ void budget_work_submit(struct node *n, struct budget_work *w)
     list_push(w->holds_locks ? &n->memory.waiting_with_locks
                              : &n->memory.waiting[w->work.client_waiting],
               &w->link);
+    if (w->is_unwanted) node_schedule_tick(n, n->now + CHECK_INTERVAL);
     start_waiting(n, w->work.client_waiting);
 }

@@ -43,13 +43,19 @@ bool budget_end_iteration(struct node *n);
 
 /* A task for a background thread that builds a reply of unbounded size. Only a few such tasks run
  * at once, and each starts only if the node is within its memory budget. Otherwise the task is
- * skipped, and its completion callback runs with `over_budget` set. */
+ * skipped, and its completion callback runs with `over_budget` set. The users of waiting tasks take
+ * turns, and no user gets all threads. */
 struct budget_work {
-    struct io_work work; /* filled in by the caller */
+    struct io_work work; /* filled in by the caller, like the next three fields */
+    uint32_t user_id;    /* as in struct request */
+    /* Is polled on the event loop with work.ctx, and returns true if nobody needs the result any
+     * more. The task is then skipped or stopped, and `cancelled` is set. May be NULL. */
+    bool (*is_unwanted)(const void *ctx);
     /* True if this background task holds key locks that other commands wait for. Such tasks have
      * their own queue, which takes turns with the queue of other clients' tasks. */
     bool holds_locks;
     bool over_budget;
+    _Atomic bool cancelled;
     size_t reserved_bytes; /* its part of node->memory.reserved_bytes */
     uint64_t limit_bytes;  /* for the resident and the reserved memory together; 0: none */
     uint64_t cpu_ns;       /* the CPU time that `work.run` has used; 0 in the simulator */
@@ -60,6 +66,8 @@ struct budget_work {
 /* Queues a task for a background thread, which runs it if the node's memory budget allows. `w` must
  * stay valid until its completion callback (`work.done`) is called. */
 void budget_work_submit(struct node *n, struct budget_work *w);
+/* Periodic work: cancels the tasks that are no longer wanted. */
+void budget_work_tick(struct node *n);
 /* Makes the command that the task runs in `v` reserve its memory as it grows. A buffer that is
  * enlarged needs its size once more, so the reservations of all tasks count in addition to the
  * resident memory. A command for which the budget has no room stops, and `over_budget` is set. */

@@ -127,7 +127,7 @@ struct memory_budget { /* memory use, and offloaded work that waits for memory (
      * pool. Tasks that hold key locks have a separate queue. */
     struct list waiting[2], waiting_with_locks;
     bool prefer_lock_holders;
-    uint32_t running[2];
+    struct list running[2];
     _Atomic uint64_t reserved_bytes; /* by the running tasks (budget_work_watch) */
 };
 

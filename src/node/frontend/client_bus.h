@@ -14,6 +14,7 @@
  *   monitor.c             MONITOR
  *   hotkeys_command.c     HOTKEYS
  *   gather.c              SYNOD GATHER
+ *   cursors.c             FT.CURSOR
  *   lane_report.c         INFO and metrics of a host with several lanes
  *   lane_repeat.c         CONFIG SET and the like on such a host
  *
@@ -55,6 +56,7 @@ enum client_message {
     /* Calls among the lanes of a host. */
     CLIENT_CALL_LANE_REPORT,
     CLIENT_CALL_LANE_REPEAT,
+    CLIENT_CALL_CURSOR,
 };
 
 /* Why a result lacks its text. */
@@ -90,11 +92,13 @@ struct client_call_type {
 };
 extern const struct client_call_type client_call_list, client_call_kill, client_call_unblock,
     client_call_pause, client_call_unpause, client_call_redirect, client_call_monitor,
-    client_call_hotkeys, client_call_gather, client_call_lane_report, client_call_lane_repeat;
+    client_call_hotkeys, client_call_gather, client_call_lane_report, client_call_lane_repeat,
+    client_call_cursor;
 
 struct client_bus {
     struct list calls; /* calls that wait for answers, oldest first */
     uint64_t last_call_id;
+    struct list cursors; /* of FT.AGGREGATE (cursors.h) */
     /* This node's clients that receive invalidations from other nodes, by id. */
     struct map listeners;
     uint64_t listeners_flush_at;

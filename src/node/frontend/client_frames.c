@@ -3,9 +3,9 @@
 #include "base/array.h"
 
 static const struct client_call_type *const call_types[] = {
-    &client_call_list,    &client_call_kill,        &client_call_unblock,    &client_call_pause,
-    &client_call_unpause, &client_call_redirect,    &client_call_monitor,    &client_call_hotkeys,
-    &client_call_gather,  &client_call_lane_report, &client_call_lane_repeat};
+    &client_call_list,    &client_call_kill,        &client_call_unblock,     &client_call_pause,
+    &client_call_unpause, &client_call_redirect,    &client_call_monitor,     &client_call_hotkeys,
+    &client_call_gather,  &client_call_lane_report, &client_call_lane_repeat, &client_call_cursor};
 
 static const struct client_call_type *call_type_of(uint8_t message)
 {

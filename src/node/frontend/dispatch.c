@@ -1,6 +1,9 @@
 /* Dispatches a client's command. The command is looked up and checked (redis/command/admission.h).
  * It is then queued for EXEC, handled by the node itself (server_commands.c), or sent to its groups
  * (execute.c). */
+#include "node/frontend/cursors.h"
+#include "redis/search/manage.h"
+#include "redis/search/search.h"
 #include "node/frontend/multi_tail.h"
 #include "node/frontend/server_commands.h"
 #include "base/array.h"
@@ -268,7 +271,8 @@ static bool must_pause(struct client *c, const struct command *cmd, const struct
 static void dispatch_search(struct client *c, const struct command *cmd, const struct cmd_args *a)
 {
     struct group *g = group_at_slot(c->node, 0);
-    if (cmd->flags & CMD_WRITE || g != group_at_slot(c->node, SLOT_COUNT - 1))
+    if (cmd->flags & CMD_WRITE || g != group_at_slot(c->node, SLOT_COUNT - 1) ||
+        cursors_are_requested(cmd, a))
         txn_begin(c, cmd, a, false);
     else
         dispatch_group(c, cmd, a, g, 0);
@@ -320,6 +324,21 @@ static void execute(struct client *c, const struct command *cmd, const struct cm
     } else {
         dispatch_keyed(c, cmd, a, false, out);
     }
+}
+
+/* valkey-glide parses only the replies of valkey-search, and relies on its default dialect. The
+ * option that selects both goes before all others. */
+static void execute_search(struct client *c, const struct command *cmd, const struct cmd_args *a,
+                           bool queues, struct reply *out)
+{
+    uint32_t at = cmd->fn == ft_info ? 2 : cmd->fn == ft_search || cmd->fn == ft_aggregate ? 3 : 0;
+    if (!at || !bytes_starts_with(buf_bytes(&c->labels.lib_name), "Glide"))
+        return execute(c, cmd, a, queues, out);
+    struct cmd_args marked = {mem_alloc((a->count + 1) * sizeof *a->v), a->count + 1};
+    for (uint32_t i = 0; i < a->count; i++) marked.v[i + (i >= at)] = a->v[i];
+    marked.v[at] = BYTES(SEARCH_VALKEY_OPTION);
+    execute(c, cmd, &marked, queues, out);
+    mem_free(marked.v);
 }
 
 /* Any web page can make a browser send an HTTP request to this port, and the lines of its body
@@ -422,7 +441,11 @@ static bool dispatch(struct client *c, const struct command *cmd)
     if (how == RESOLVE_READY) {
         /* script_resolve may have rewritten it to EVAL */
         if (cmd->kind == CMD_IS_EVALSHA) cmd = command_find(&a, NULL);
-        execute(c, cmd, &a, is_queued_for_exec(c, cmd, exec), &out);
+        bool queues = is_queued_for_exec(c, cmd, exec);
+        if (cmd->fanout == CMD_FANOUT_SCATTER)
+            execute_search(c, cmd, &a, queues, &out);
+        else
+            execute(c, cmd, &a, queues, &out);
     } else {
         script_reset_lookup(c);
         multi_mark_failed(c);
@@ -500,5 +523,6 @@ bool frontend_on_reply(struct request *r)
     if (r->client->tracker) tracking_on_reply(r);
     if (r->frontend.purpose == PURPOSE_WATCH) multi_on_watch_reply(r);
     if (r->frontend.purpose == PURPOSE_SELECT) multi_on_exec_reply(r);
+    if (r->command->fanout == CMD_FANOUT_SCATTER) cursors_on_reply(r);
     return blocked_on_reply(r);
 }

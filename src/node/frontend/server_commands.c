@@ -680,7 +680,7 @@ void local_handlers_init(struct node *n)
                                          client_handlers,   cluster_handlers,     config_handlers,
                                          shutdown_handlers, pubsub_handlers,      tracking_handlers,
                                          hotkeys_handlers,  command_log_handlers, gather_handlers,
-                                         follow_handlers,   digest_handlers};
+                                         follow_handlers,   digest_handlers,      cursor_handlers};
     n->frontend.server_commands = mem_zalloc(command_rows() * sizeof *n->frontend.server_commands);
     for (size_t i = 0; i < COUNT_OF(all); i++)
         for (const struct local_handler *row = all[i]; row->name; row++)

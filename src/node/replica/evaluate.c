@@ -253,6 +253,10 @@ void replica_reply_refused(const struct node *n, struct reply *out, const struct
             "do it in parts",
             effects_max >> 10,
             v->changes.notes ? ", including change feed events and index rows" : "");
+    else if (v->refused == VIEW_DOCUMENT_TOO_LARGE)
+        reply_error(out,
+                    "ERR a document would be too large for a search index that covers its key; "
+                    "nothing was changed. Divide the document, or index fewer of its fields");
     else if (v->refused == VIEW_DATA_LIMIT)
         reply_error(out, ERR_DATA_LIMIT);
     else if (v->refused == VIEW_LOG_FULL)

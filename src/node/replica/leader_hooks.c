@@ -131,6 +131,15 @@ bool leader_hooks_delay(struct group *g, const struct command *cmd, bool holds_l
     return false;
 }
 
+uint64_t leader_hooks_derived_bytes(const struct group *g)
+{
+    const struct leader_hooks *h;
+    uint64_t bytes = 0;
+    for (unsigned id = 0; (h = next_observer(g, &id));)
+        if (h->derived_bytes) bytes += h->derived_bytes(g);
+    return bytes;
+}
+
 void leader_hooks_prepare_view(const struct group *g, const struct command *cmd, struct view *v)
 {
     const struct leader_hooks *h;

@@ -63,6 +63,9 @@ struct leader_hooks {
      * derived rows. The hook must not evaluate anything. */
     void (*written)(struct group *g, struct bytes effects);
 
+    /* Returns the size of the feature's rows that count towards the maxmemory of database 0. */
+    uint64_t (*derived_bytes)(const struct group *g);
+
     /* ---- called with LEADER_DERIVE ---- */
 
     /* Adds rows of at most `room_bytes` to an evaluation that has written, and so to the same log
@@ -96,6 +99,7 @@ void leader_hooks_prepare_view(const struct group *g, const struct command *cmd,
 struct leader_hold *leader_hooks_pin_view(struct group *g, const struct command *cmd,
                                           struct view *v);
 void leader_holds_release(struct leader_hold *list);
+uint64_t leader_hooks_derived_bytes(const struct group *g);
 void leader_hooks_written(struct group *g, struct bytes effects);
 
 /* Returns false if the selected hooks have nothing to call. */

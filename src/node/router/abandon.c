@@ -1,4 +1,4 @@
-/* Rejects the writes of a client that has timed out (guarantee G5).
+/* Rejects the writes and the long reads of a client that has timed out (guarantee G5).
  *
  * A client library that times out closes its connection and sends the command again on a new one.
  * If the first copy kept waiting, both would run. TCP does not show whether a client has timed out,
@@ -50,13 +50,20 @@ static bool has_timed_out(struct client *c)
     return since < n->now && n->now - since >= TIMED_OUT_AFTER + node_txn_allowance(n);
 }
 
+/* Only the leader knows whether it has offloaded a forwarded read. */
+static bool may_compute_long(const struct request *r)
+{
+    return r->offload.long_running || r->command->fanout == CMD_FANOUT_SCATTER ||
+           (r->state == REQUEST_FORWARDED && !(r->command->flags & CMD_FAST));
+}
+
 void abandon_if_timed_out(struct client *c)
 {
     if (c->requests.abandoned || !has_timed_out(c) || MUTANT(write_outlives_client)) return;
     c->requests.abandoned = true;
     for (uint32_t i = 0; i < c->replies.count; i++) {
         struct request *r = client_reply_at(c, i)->request;
-        if (!r || !is_cancellable(r) || !r->writes) continue;
+        if (!r || !is_cancellable(r) || (!r->writes && !may_compute_long(r))) continue;
         r->abandoned = true;
         r->state == REQUEST_FORWARDED ? credit_abandon(r) : request_wake(r);
     }

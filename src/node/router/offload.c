@@ -40,6 +40,8 @@
 #include "shard/key_layout.h"
 #include "shard/row_copies.h"
 
+#define KEPT_COPIES_BYTES_MAX (256u << 10) /* after view_release_rows */
+
 struct offload {
     struct users *users; /* a reference, because the node's users may be replaced meanwhile */
     struct request *r;
@@ -168,20 +170,25 @@ static enum view_result result_of(struct offload *a, enum engine_result r)
     return VIEW_MISS;
 }
 
+/* A search reads scattered rows, and the next search reads many of them again. It therefore uses
+ * the Bloom filters and the block cache. Other commands read neighbouring rows, once. */
+static bool is_search(const struct command *cmd)
+{
+    return cmd->fanout == CMD_FANOUT_SCATTER || cmd->kind == CMD_IS_LOCK;
+}
+
 static enum view_result source_range(void *ctx, struct bytes lo, struct bytes hi, bool reverse,
                                      view_each *each, void *each_ctx)
 {
     struct offload *a = ctx;
-    ASSERT(!reverse); /* no offloadable command scans in reverse */
-    return result_of(a, layers_pin_range(a->state, lo, hi, each, each_ctx));
+    return result_of(a, reverse || is_search(a->r->command)
+                            ? layers_pin_lookup_range(a->state, lo, hi, reverse, each, each_ctx)
+                            : layers_pin_range(a->state, lo, hi, each, each_ctx));
 }
 
-/* A search reads scattered rows, and the next search reads many of them again. It therefore uses
- * the Bloom filters and the block cache. Other commands read neighbouring rows, once. */
 static enum engine_result read_row(struct offload *a, struct bytes key, struct bytes *value)
 {
-    const struct command *cmd = a->r->command;
-    if (cmd->fanout != CMD_FANOUT_SCATTER && cmd->kind != CMD_IS_LOCK)
+    if (!is_search(a->r->command))
         return layers_pin_get(a->state, &a->scan, buf_bytes(&a->lo), buf_bytes(&a->hi), key, value);
     enum engine_result r = layers_pin_fetch(a->state, key, &a->row);
     *value = buf_bytes(&a->row);
@@ -205,6 +212,12 @@ static enum view_result source_get(void *ctx, struct bytes key, struct bytes *va
     }
     *value = row_copies_add(&a->copies, key, found);
     return VIEW_FOUND;
+}
+
+static void source_release(void *ctx)
+{
+    struct offload *a = ctx;
+    if (a->copies.bytes > KEPT_COPIES_BYTES_MAX) row_copies_free(&a->copies);
 }
 
 static bool source_occupied(void *ctx, uint8_t db, const uint8_t **slots)
@@ -407,6 +420,10 @@ static void done(void *ctx)
         request_drop(r);
         return;
     }
+    if (a->job.cancelled) {
+        offload_free(r);
+        return r->offload.expired ? request_expired(r) : group_signal(g, WAIT_ANY_REASON);
+    }
     if (a->failed && rebuild_on_read_error(g)) { /* another replica is about to lead */
         offload_free(r);
         return;
@@ -434,6 +451,12 @@ static void done(void *ctx)
         return;
     }
     finish(a, g);
+}
+
+static bool is_unwanted(const void *ctx)
+{
+    const struct request *r = ((const struct offload *)ctx)->r;
+    return r->abandoned || r->lock.cancelled || r->offload.expired;
 }
 
 /* ---- pinning the state ---- */
@@ -519,8 +542,9 @@ static void pin_state(struct offload *a, struct group *g)
     keys_slot(&a->lo, s->slot_lo);
     keys_slot(&a->hi, s->slot_hi);
     a->seed = prng_u64(&g->node->random);
-    view_begin(v, &(struct view_source){source_get, source_range, a, source_occupied}, a->now_ms,
-               a->seed, WRITE_SET_TEMP_ID_MIN, s->slot_lo, s->slot_hi);
+    view_begin(v,
+               &(struct view_source){source_get, source_range, a, source_occupied, source_release},
+               a->now_ms, a->seed, WRITE_SET_TEMP_ID_MIN, s->slot_lo, s->slot_hi);
     v->may_lag = a->may_lag;
     a->users = replica_prepare_offload_view(g->node, a->r->user_id, v);
     v->delayed_dbs = node_delayed_dbs(g->node, a->r->db, a->r->more_dbs);
@@ -595,6 +619,8 @@ bool offload_step(struct request *r, struct group *g)
     if (g->shard->applied < a->after_position || !catch_up_with_search(a, g)) return true;
     pin_state(a, g);
     a->job.work = (struct io_work){.run = run, .done = done, .ctx = a, .client_waiting = true};
+    a->job.user_id = r->user_id;
+    a->job.is_unwanted = is_unwanted;
     request_set_state(r, REQUEST_FETCHING);
     g->node->stats.offloaded++;
     budget_work_watch(&a->job, &a->view);

@@ -27,6 +27,9 @@
 
 #include <stdio.h>
 
+/* After VIEW_DELAYED, a command waits this many times as long as it has computed. */
+#define DELAY_PER_WORK 20
+#define DELAY_NS_MAX   (200 * MS)
 #define MISSES_MAX                                                                                 \
     12 /* then read synchronously: a value larger than the cache would miss forever */
 /* A script is restarted this often for a cache miss or a locked key, and then pauses instead. */
@@ -629,7 +632,13 @@ static enum attempt start_long_script(struct request *r)
 /* The command has reached a database whose writes must wait. */
 static enum attempt delay(struct request *r, struct group *g)
 {
-    r->more_dbs |= r->node->view.delayed_dbs;
+    const struct view *v = &r->node->view;
+    uint64_t pause =
+        v->work < DELAY_NS_MAX / DELAY_PER_WORK ? v->work * DELAY_PER_WORK : DELAY_NS_MAX;
+    /* Only a data limit is an obstacle, which is checked without evaluating the command again. */
+    if (!(v->delayed_dbs & r->node->replicas.db_limits.delayed_dbs))
+        r->evaluate_at = r->node->now + pause;
+    r->more_dbs |= v->delayed_dbs;
     group_mark_active(g); /* retry at the next tick: an offloaded run may outlast the delay */
     return waits_for(r, g, WAIT_APPLY);
 }
@@ -749,6 +758,10 @@ enum attempt request_evaluate(struct request *r, struct group *g)
         offload_free(r);
     if (obstacle != OBSTACLE_NONE) return wait_or_reject(r, g, obstacle);
     (void)waits_for(r, g, r->wait.replicas ? WAIT_REPLICAS : WAIT_APPLY);
+    if (n->now < r->evaluate_at) {
+        group_mark_active(g);
+        return ATTEMPT_WAITING;
+    }
     if (r->wait.replicas) return wait_evaluate(r, g, n->now >= r->deadline);
     if (!staged_write_step(r, g, offload_result(r))) return ATTEMPT_WAITING;
     if (must_announce_step(r, g)) return ATTEMPT_WAITING;
@@ -1270,8 +1283,7 @@ static void time_out_in_flight(struct request *r)
         end_with_status(r, status, r->writes ? ERR_OUTCOME_UNKNOWN : ERR_NO_LEADER);
 }
 
-/* May free the request, and also its parent, which precedes it in node->router.requests. */
-static void request_expired(struct request *r)
+void request_expired(struct request *r)
 {
     if (r->wait.replicas && r->state != REQUEST_DONE) {
         wait_expired(r);
@@ -1292,6 +1304,9 @@ static void request_expired(struct request *r)
             break;
         }
         time_out_in_flight(r);
+        break;
+    case REQUEST_FETCHING:
+        r->offload.expired = r->offload.state && !MUTANT(offload_has_no_deadline);
         break;
     case REQUEST_FORWARDED:
         if (r->credit.needed) credit_cancel(r, false);
@@ -1356,15 +1371,18 @@ void request_check_deadlines(struct timer *timer)
 
 void request_client_gone(struct node *n, struct client *c)
 {
+    uint32_t told_group = UINT32_MAX;
     (void)n;
     for (uint32_t i = 0; i < c->replies.count; i++) {
         struct request *r = client_reply_at(c, i)->request;
         if (!r) continue;
         bool pops = r->state == REQUEST_FORWARDED && r->command->blocks_on;
-        if (r->credit.needed || pops) credit_cancel(r, !pops);
+        bool unread = r->state == REQUEST_FORWARDED && !r->writes;
+        bool may_be_long = unread && !(r->command->flags & CMD_FAST) && r->group != told_group;
+        if (r->credit.needed || pops || may_be_long) credit_cancel(r, !pops);
+        if (may_be_long && !pops) told_group = r->group;
         r->client = NULL;
         r->abandoned = true;
-        bool unread = r->state == REQUEST_FORWARDED && !r->writes;
         bool idle = r->state == REQUEST_DONE || r->state == REQUEST_WAITING ||
                     (r->frontend.blocked && r->parked);
         if (idle || unread)

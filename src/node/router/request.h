@@ -96,6 +96,7 @@ struct request {
     struct request_fanout fanout;
     union request_task task;
     struct request_offload offload;
+    uint64_t evaluate_at; /* the earliest time for the next attempt after VIEW_DELAYED */
     struct request_lock lock;
     struct request_key_wait key_wait;
     struct request_replica_wait wait;
@@ -139,6 +140,9 @@ void request_set_deadline(struct request *r, uint64_t deadline);
  * client's latest request was executed. A long pipeline then times out only if it stands still. */
 void request_renew_deadline(struct request *r, const struct client *c);
 void request_check_deadlines(struct timer *timer);
+/* Handles a request whose deadline has passed. May free the request, and also its parent, which
+ * precedes it in node->router.requests. */
+void request_expired(struct request *r);
 void request_client_gone(struct node *n, struct client *c);
 /* Ends a request that is `abandoned` and has had no effect. May free it. */
 void request_drop(struct request *r);

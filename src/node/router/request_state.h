@@ -140,6 +140,7 @@ struct request_offload {
     /* the age that sets its priority in lock conflicts, as for a transaction; 0: none yet */
     uint64_t age;
     bool long_running; /* it must be offloaded from the event loop */
+    bool expired;      /* its deadline has passed while it was with the thread pool */
 };
 
 /* The state of an internal request (SYNOD AWAIT) that waits at a leader for a key to be written, on

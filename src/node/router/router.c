@@ -20,6 +20,7 @@ static struct request *request_of(struct node *n, const struct router_command *c
     if (a.v != few) mem_free(a.v);
     r->db = c->db;
     r->follow_epoch = c->follow_epoch;
+    r->user_id = c->user_id;
     r->callback.done = c->done;
     r->callback.ctx = c->ctx;
     r->callback.unordered = c->unordered;

@@ -36,7 +36,7 @@ struct router_command {
     uint64_t *compute_ns; /* if not NULL, likewise receives the leader's computing time */
     uint64_t timeout_ns;  /* 0: REQUEST_DEADLINE */
     uint8_t db;
-    uint32_t follow_epoch; /* as in struct request */
+    uint32_t follow_epoch, user_id; /* as in struct request */
     /* The command neither waits for earlier commands of this node, nor delays later ones. */
     bool unordered;
     bool

@@ -312,6 +312,10 @@ const struct command local_commands[] = {
         CMD_ADMIN | CMD_NOSCRIPT | CMD_NOMULTI | CMD_NOBEGIN | CMD_NEEDS_CLUSTER | CMD_FENCE,
         "server", "synod 0.10", "O(1)", "Returns the options, state and lag of a change feed",
         "name"),
+    LOCAL("ft.cursor", -4, CMD_READONLY | CMD_NOSCRIPT | CMD_NOMULTI, "search", "synod 0.12",
+          "O(N) where N is the number of rows returned",
+          "Returns the next rows of an FT.AGGREGATE with WITHCURSOR, or discards them",
+          "<READ | DEL> index cursor [COUNT count]"),
     LOCAL(
         "hello", -1, CMD_NOAUTH | CMD_SECRET | CMD_NOSCRIPT | CMD_LOADING | CMD_FAST, "connection",
         "6.0.0", "O(1)",

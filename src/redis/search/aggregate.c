@@ -218,6 +218,7 @@ static bool flush_rows(struct aggregate_plan *p, struct stage *stage, struct buf
     for (size_t i = 0; i < kept_count(stage); i++) {
         const struct kept_row *r = kept_rows(stage)[i];
         cell_arena_clear(&p->scratch);
+        search_forget_documents(p->search);
         if (!decode_row(p, stage->shape, r->cells) || !search_work(p->search, 0) ||
             !load_cells(p, &(struct search_hit){.key = r->key}, false) ||
             !encode_row(p, stage->shape))
@@ -354,6 +355,25 @@ static void reply_rows(struct aggregate_plan *p, struct reply *out, const struct
     }
 }
 
+void aggregate_reply_head(struct reply *out, size_t rows, uint64_t total)
+{
+    if (out->version < 3) {
+        reply_array(out, rows + 1);
+        return reply_i64(out, (int64_t)total);
+    }
+    reply_map(out, 5);
+    reply_simple(out, "attributes"), reply_array(out, 0);
+    reply_simple(out, "format"), reply_simple(out, "STRING");
+    reply_simple(out, "results"), reply_array(out, rows);
+}
+
+void aggregate_reply_tail(struct reply *out, uint64_t total)
+{
+    if (out->version < 3) return;
+    reply_simple(out, "total_results"), reply_i64(out, (int64_t)total);
+    reply_simple(out, "warning"), reply_array(out, 0);
+}
+
 static bool reply(struct search *s, void *state, struct reply *out)
 {
     struct aggregate_plan *p = state;
@@ -362,19 +382,11 @@ static bool reply(struct search *s, void *state, struct reply *out)
         if (p->stage[at]->kind >= STAGE_SORT && !drain(p, at)) return false;
     if (!trim(s->view, last)) return false;
     size_t count = kept_count(last) > last->offset ? kept_count(last) - last->offset : 0;
-    if (out->version < 3) {
-        reply_array(out, count + 1);
-        reply_i64(out, (int64_t)last->seen);
-        reply_rows(p, out, last);
-        return true;
-    }
-    reply_map(out, 5);
-    reply_simple(out, "attributes"), reply_array(out, 0);
-    reply_simple(out, "format"), reply_simple(out, "STRING");
-    reply_simple(out, "results"), reply_array(out, count);
+    if (p->has_cursor) reply_array(out, 2);
+    aggregate_reply_head(out, count, last->seen);
     reply_rows(p, out, last);
-    reply_simple(out, "total_results"), reply_i64(out, (int64_t)last->seen);
-    reply_simple(out, "warning"), reply_array(out, 0);
+    aggregate_reply_tail(out, last->seen);
+    if (p->has_cursor) reply_i64(out, 0);
     return true;
 }
 

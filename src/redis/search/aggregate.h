@@ -69,6 +69,7 @@ struct aggregate_plan {
     struct row_shape documents;
     struct stage *stage[AGGREGATE_STAGES_MAX + 1];
     uint32_t stage_count, boundary;
+    bool has_cursor; /* the reply is a pair of all rows and the cursor 0 */
     struct buf rank, order, encoded;
 };
 

@@ -150,6 +150,7 @@ static bool open_column(struct parser *p, struct column *c)
         c->origin = COLUMN_FIELD;
     }
     c->early |= c->origin != COLUMN_FIELD || c->field.distance >= 0;
+    s->needs_records |= c->early && c->origin == COLUMN_FIELD && c->field.field >= 0;
     return true;
 }
 
@@ -337,6 +338,16 @@ static bool parse_group(struct parser *p)
     return valid;
 }
 
+/* The client's node uses the numbers (node/frontend/cursors.h). */
+static bool parse_cursor(struct parser *p)
+{
+    uint64_t number;
+    p->plan->has_cursor = true;
+    while (take(p, "COUNT") || take(p, "MAXIDLE"))
+        if (!take_number(p, "WITHCURSOR", INT64_MAX, &number)) return false;
+    return true;
+}
+
 static bool parse_step(struct parser *p)
 {
     if (take(p, "LOAD")) return parse_load(p);
@@ -347,9 +358,7 @@ static bool parse_step(struct parser *p)
     if (take(p, "LIMIT")) return parse_limit(p);
     if (take(p, "ADDSCORES")) return p->search->needs_scores = true;
     if (take(p, "WITHCOUNT") || take(p, "WITHOUTCOUNT")) return true;
-    if (take(p, "WITHCURSOR"))
-        return search_fail(p->search,
-                           "ERR WITHCURSOR is not supported; read pages with SORTBY and LIMIT");
+    if (take(p, "WITHCURSOR")) return parse_cursor(p);
     return search_parse_option(p->search, &p->at);
 }
 

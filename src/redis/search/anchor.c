@@ -3,6 +3,9 @@
 #include "redis/command/scan.h"
 #include "shard/key_layout.h"
 
+/* An empty queue starts here, so that entries can be added at its front. */
+#define SEQUENCE_FIRST (1u << 27)
+
 void anchor_put_head(struct buf *out, uint16_t anchor, uint32_t id, enum row_kind kind)
 {
     buf_clear(out);
@@ -14,9 +17,39 @@ void anchor_put_head(struct buf *out, uint16_t anchor, uint32_t id, enum row_kin
     out->size = ROW_HEAD;
 }
 
+bool anchor_parse_head(struct bytes row, enum row_kind kind, uint16_t *anchor, uint32_t *id)
+{
+    if (row.size < ROW_HEAD || row.data[2] != KEYS_INDEX || row.data[ROW_HEAD - 1] != kind)
+        return false;
+    *anchor = be16_get(row.data);
+    *id = (uint32_t)be16_get(row.data + 3) << 16 | be16_get(row.data + 5);
+    return true;
+}
+
+/* Returns a number of the state row by its position, or NULL after the last. */
+static uint64_t *number_at(struct anchor *a, size_t i)
+{
+    struct index_counts *c = &a->counts;
+    uint64_t *number[] = {&c->documents, &c->words,       &c->expiring, &c->failures,
+                          &c->too_large, &c->bytes,       &c->checksum, &a->queue.first,
+                          &a->queue.end, &a->queue.bytes, &a->cursor,   NULL};
+    return number[i];
+}
+
+uint32_t anchor_decode(struct bytes state, struct anchor *a)
+{
+    struct reader in = reader_of(state);
+    a->end = reader_u16(&in);
+    a->phase = reader_u8(&in);
+    uint32_t fingerprint = reader_u32(&in);
+    for (size_t i = 0; number_at(a, i); i++) *number_at(a, i) = reader_varint(&in);
+    ASSERT(!in.bad);
+    return fingerprint;
+}
+
 static void restart(struct anchor *a)
 {
-    bool has_rows = (a->documents || a->failures) && !MUTANT(backfill_keeps_deleted);
+    bool has_rows = (a->counts.documents || a->counts.failures) && !MUTANT(backfill_keeps_deleted);
     a->phase = has_rows ? ANCHOR_CLEANING : ANCHOR_BUILDING;
     a->cursor = scan_slot_cursor(a->slot);
 }
@@ -26,17 +59,13 @@ bool anchor_next(struct index_rows *r, struct anchor *a)
     struct view *v = r->view;
     struct bytes row;
     if (a->end >= v->slot_hi) return false;
-    *a = (struct anchor){.slot = a->end, .previous = a->slot};
+    *a = (struct anchor){
+        .slot = a->end, .previous = a->slot, .queue = {SEQUENCE_FIRST, SEQUENCE_FIRST}};
     anchor_put_head(&r->row, a->slot, r->id, ROW_STATE);
     if (view_get(v, buf_bytes(&r->row), &row) == VIEW_MISS) return false;
     if (row.size) {
-        struct reader in = reader_of(row);
-        a->end = reader_u16(&in);
-        a->phase = reader_u8(&in);
-        a->stored = reader_u32(&in) == r->fingerprint || MUTANT(index_ignores_fingerprint);
-        a->documents = reader_varint(&in), a->words = reader_varint(&in);
-        a->failures = reader_varint(&in), a->cursor = reader_varint(&in);
-        ASSERT(!in.bad && a->end > a->slot && a->end <= v->slot_hi);
+        a->stored = anchor_decode(row, a) == r->fingerprint || MUTANT(index_ignores_fingerprint);
+        ASSERT(a->end > a->slot && a->end <= v->slot_hi);
     } else {
         a->end = (uint16_t)((a->slot / ROWS_ANCHOR_SLOTS + 1) * ROWS_ANCHOR_SLOTS);
         if (a->end > v->slot_hi) a->end = v->slot_hi;
@@ -57,12 +86,13 @@ bool anchor_find(struct index_rows *r, uint16_t slot, struct anchor *out)
 
 void anchor_store(struct index_rows *r, const struct anchor *a)
 {
+    struct anchor copy = *a;
+    if (a->phase == ANCHOR_READY) copy.cursor = 0;
     anchor_put_head(&r->row, a->slot, r->id, ROW_STATE);
     buf_u16(&r->row, a->end);
     buf_u8(&r->row, a->phase);
     buf_u32(&r->row, r->fingerprint);
-    buf_varint(&r->row, a->documents), buf_varint(&r->row, a->words);
-    buf_varint(&r->row, a->failures), buf_varint(&r->row, a->phase ? a->cursor : 0);
+    for (size_t i = 0; number_at(&copy, i); i++) buf_varint(&r->row, *number_at(&copy, i));
     view_put(r->view, bytes_of(r->row.data, ROW_HEAD), keys_suffix(buf_bytes(&r->row), ROW_HEAD));
 }
 
@@ -97,23 +127,28 @@ static bool are_ready(struct index_rows *r)
 /* Gives the slots from `slot` on an anchor of their own. */
 static void divide(struct index_rows *r, struct anchor *a, uint16_t slot)
 {
-    struct anchor upper = {.slot = slot, .end = a->end, .cursor = scan_slot_cursor(slot)};
+    struct anchor upper = {.slot = slot,
+                           .end = a->end,
+                           .cursor = scan_slot_cursor(slot),
+                           .queue = {SEQUENCE_FIRST, SEQUENCE_FIRST}};
     upper.phase = a->phase == ANCHOR_READY ? ANCHOR_MOVING : ANCHOR_BUILDING;
     a->end = slot;
     anchor_store(r, a);
     anchor_store(r, &upper);
 }
 
-bool anchors_prepare_split(struct index_rows *r, uint16_t slot, bool may_wait)
+enum split_readiness anchors_prepare_split(struct index_rows *r, uint16_t slot, bool may_wait)
 {
     struct anchor a;
-    if (!anchors_begin(r, ANCHOR_NO_BLOCKS) || !anchor_find(r, slot, &a)) return false;
-    if (a.slot == slot && (a.phase != ANCHOR_MOVING || MUTANT(split_before_move))) return true;
+    if (!anchors_begin(r, ANCHOR_NO_BLOCKS) || !anchor_find(r, slot, &a)) return SPLIT_AWAITS_PAGES;
+    if (a.slot == slot && (a.phase != ANCHOR_MOVING || MUTANT(split_before_move)))
+        return SPLIT_READY;
     if (may_wait ? !are_ready(r)
                  : !anchors_begin(r, ANCHOR_ALL_BLOCKS) || !anchor_find(r, slot, &a))
-        return false;
+        return SPLIT_AWAITS_PAGES;
+    if (may_wait && a.queue.bytes && !MUTANT(split_divides_queue)) return SPLIT_AWAITS_EMPTY_QUEUE;
     if (a.slot < slot) divide(r, &a, slot);
-    return false;
+    return SPLIT_AWAITS_PAGES;
 }
 
 bool anchors_trash(struct index_rows *r)
@@ -123,4 +158,58 @@ bool anchors_trash(struct index_rows *r)
         view_trash(r->view, bytes_of(r->row.data, ROW_HEAD - 1));
     }
     return !r->view->missed;
+}
+
+/* ---- queues ---- */
+
+struct queue_entry queue_entry_of(struct bytes value)
+{
+    struct reader in = reader_of(value);
+    struct queue_entry e = {reader_blob(&in)};
+    e.slot = reader_u16(&in);
+    e.bytes = reader_varint(&in);
+    e.postings = reader_take(&in, reader_remaining(&in));
+    ASSERT(!in.bad);
+    return e;
+}
+
+void queue_put_sequence(struct buf *out, uint64_t sequence)
+{
+    be64_put(buf_reserve(out, 8), sequence);
+    out->size += 8;
+}
+
+static struct bytes entry_row(struct index_rows *r, const struct anchor *a, uint64_t sequence)
+{
+    anchor_put_head(&r->row, a->slot, r->id, ROW_QUEUE);
+    queue_put_sequence(&r->row, sequence);
+    return buf_bytes(&r->row);
+}
+
+bool queue_peek(struct index_rows *r, const struct anchor *a, struct queue_entry *out)
+{
+    struct bytes value;
+    if (a->queue.first == a->queue.end ||
+        view_get(r->view, entry_row(r, a, a->queue.first), &value) == VIEW_MISS)
+        return false;
+    *out = queue_entry_of(value);
+    return true;
+}
+
+void queue_push(struct index_rows *r, struct anchor *a, const struct queue_entry *e)
+{
+    size_t key_size = entry_row(r, a, e->postings.size ? --a->queue.first : a->queue.end++).size;
+    buf_blob(&r->row, e->key);
+    buf_u16(&r->row, e->slot);
+    buf_varint(&r->row, e->bytes);
+    buf_append_bytes(&r->row, e->postings);
+    view_put(r->view, bytes_of(r->row.data, key_size), keys_suffix(buf_bytes(&r->row), key_size));
+    a->queue.bytes += queue_entry_bytes(e);
+}
+
+void queue_pop(struct index_rows *r, struct anchor *a, uint64_t entries, uint64_t bytes)
+{
+    ASSERT(entries <= a->queue.end - a->queue.first && bytes <= a->queue.bytes);
+    while (entries--) view_del(r->view, entry_row(r, a, a->queue.first++));
+    a->queue.bytes -= bytes;
 }

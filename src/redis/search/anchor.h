@@ -1,9 +1,11 @@
-/* The state of an index in one anchor (rows.h), and the work that changes it: backfills, and the
- * preparation of splits. The state row is end:2, phase:1, fingerprint:4, and then documents, words,
- * failures and cursor as varints.
+/* The state of an index in one anchor (rows.h), and the work that changes it: backfills, queues,
+ * and the preparation of splits. The state row is end:2, phase:1, fingerprint:4, and then the
+ * counts, the queue's numbers and the cursor as varints.
  *
- * Writes maintain the rows of their documents in every phase. A *page* brings the rows of other
- * documents up to date, so it may be repeated or lost without harm.
+ * In every phase, a write either maintains the rows of its documents, or adds their keys to the
+ * anchor's *queue*. A *page* brings the rows of other documents, or of queued keys, up to date. It
+ * may be repeated or lost without harm. If a document's postings are too many for one page, the
+ * page puts them at the front of the queue, and the next pages write them.
  *
  * The functions have no state, so any thread may call them. Those that return bool return false
  * once the view has had a cache miss or was refused. */
@@ -13,7 +15,16 @@
 #include "redis/search/rows.h"
 
 /* The numbers are stored. */
-enum row_kind { ROW_STATE, ROW_FORWARD, ROW_POSTING, ROW_CODE, ROW_FAILURE };
+enum row_kind {
+    ROW_STATE,
+    ROW_FORWARD,
+    ROW_POSTING,
+    ROW_CODE,
+    ROW_FAILURE,
+    ROW_TERMS,
+    ROW_TOO_LARGE,
+    ROW_QUEUE
+};
 #define ROW_HEAD 8 /* the bytes of a storage key up to and including its enum row_kind */
 
 /* The numbers are stored. Searches wait during the last two phases. */
@@ -32,13 +43,21 @@ struct anchor {
      * then those of a new backfill. */
     bool stored;
     uint64_t cursor; /* as in SCAN (redis/command/scan.h) */
-    uint64_t documents, words, failures;
+    struct index_counts counts;
+    struct {
+        uint64_t first, end; /* the entries have the sequence numbers [first, end) */
+        uint64_t bytes;      /* the sum of their queue_entry_bytes */
+    } queue;
 };
 
 /* ---- states (anchor.c) ---- */
 
 /* Replaces `out` with the first ROW_HEAD bytes of a storage key. */
 void anchor_put_head(struct buf *out, uint16_t anchor, uint32_t id, enum row_kind kind);
+/* Returns true if `row` is the storage key of a row of this kind, and sets its parts. */
+bool anchor_parse_head(struct bytes row, enum row_kind kind, uint16_t *anchor, uint32_t *id);
+/* Sets the counts and the queue of `a` from the value of a state row. Returns its fingerprint. */
+uint32_t anchor_decode(struct bytes state, struct anchor *a);
 /* Reads the anchor that follows `a`. For the first, set a->end to the view's first slot. Returns
  * false after the last one too. */
 bool anchor_next(struct index_rows *r, struct anchor *a);
@@ -58,56 +77,105 @@ static inline uint32_t anchor_block_of(uint16_t slot)
 bool anchors_begin(struct index_rows *r, uint32_t blocks);
 /* Declares the backfill of all anchors complete. It is meant for models of the rows in tests. */
 bool anchors_mark_ready(struct index_rows *r);
-/* Takes the next step towards a split at `slot`, and returns true if the rows permit the split.
+enum split_readiness { SPLIT_READY, SPLIT_AWAITS_PAGES, SPLIT_AWAITS_EMPTY_QUEUE };
+/* Takes the next step towards a split at `slot`, and returns whether the rows permit the split.
  * Until then, pages must run. Unless `may_wait`, begins a new backfill instead of waiting. */
-bool anchors_prepare_split(struct index_rows *r, uint16_t slot, bool may_wait);
+enum split_readiness anchors_prepare_split(struct index_rows *r, uint16_t slot, bool may_wait);
 /* Deletes all rows of the index. Its id must never be used again. */
 bool anchors_trash(struct index_rows *r);
 
-/* ---- changes of one document (rows.c) ---- */
+/* ---- queues (anchor.c) ---- */
 
-/* The step from one forward row to the next. An empty row does not exist. */
+/* It is stored as the key (blob), slot:2, bytes (varint) and the postings. */
+struct queue_entry {
+    struct bytes key;
+    uint16_t slot;
+    uint64_t bytes;        /* the size of the document or of the postings, as a measure of work */
+    struct bytes postings; /* as in struct rows_change; empty if the key must be refreshed */
+};
+struct queue_entry queue_entry_of(struct bytes value);
+/* Returns the entry's weight in its queue. A deleted key has a weight too. */
+static inline uint64_t queue_entry_bytes(const struct queue_entry *e)
+{
+    return 256 + e->key.size + e->bytes;
+}
+/* Appends the part of an entry's storage key that follows its head. */
+void queue_put_sequence(struct buf *out, uint64_t sequence);
+/* Reads the first entry, which is borrowed from the view. Returns false if there is none. */
+bool queue_peek(struct index_rows *r, const struct anchor *a, struct queue_entry *out);
+/* These change `a`, which the caller must then store. Postings go to the front, and keys to the
+ * back. `bytes` is the weight of the removed entries. */
+void queue_push(struct index_rows *r, struct anchor *a, const struct queue_entry *e);
+void queue_pop(struct index_rows *r, struct anchor *a, uint64_t entries, uint64_t bytes);
+
+/* ---- the rows of one document (rows.c, rows_write.c) ---- */
+
+/* The parts of a forward row. All are empty if the row does not exist. */
+struct forward {
+    struct bytes row, record;
+    struct bytes hashes; /* of the codes */
+    struct bytes cause;  /* if the record is empty */
+    bool too_large;
+};
+struct forward forward_of(struct bytes row);
+/* Adds a document to counts other than `bytes`, or subtracts it if `sign` is -1. */
+void forward_count(const struct forward *f, int sign, struct index_counts *counts);
+/* Reads the row whose storage key ends with `name` and `key`. Returns true if it was found. */
+bool anchor_get_row(struct index_rows *r, uint16_t anchor, enum row_kind kind, struct bytes name,
+                    struct bytes key, struct bytes *value);
+
+/* The writes that take one anchor from a document's old rows to its new ones. Each write in the two
+ * lists is kind:1, and the row's name and value as blobs. An empty value deletes the row. */
 struct rows_change {
     struct bytes key;
-    uint16_t old_anchor, anchor;
-    struct bytes old, forward;
-    struct bytes codes; /* as in struct record_parts */
+    uint16_t anchor;
+    struct bytes rows;     /* empty if nothing changes */
+    struct bytes postings; /* and codes; they may be written later */
+    struct index_counts counts;
+    uint64_t write_ns; /* the estimated CPU time of all writes */
 };
 
-/* Computes the change that rows_refresh would write for a key of the anchor `a`. The result points
- * into `r`, `scratch` and o->key. */
+/* Computes what rows_refresh would write for a key of the anchor `a`. The first change removes the
+ * document from the previous anchor. The results point into `r` and o->key. */
 bool rows_plan(struct index_rows *r, const struct anchor *a, const struct object *o,
-               struct record_parts *scratch, struct rows_change *out);
-static inline bool rows_change_is_empty(const struct rows_change *c)
-{
-    return c->old_anchor == c->anchor && bytes_equal(c->old, c->forward);
-}
-/* Estimates the CPU time of writing a change, in ns. */
-uint64_t rows_change_cost(const struct rows_change *c);
-/* Writes a change, whose bytes must not be borrowed from the view. Reads only state rows. */
-bool rows_write(struct index_rows *r, const struct rows_change *c);
+               struct record_parts *scratch, struct rows_change out[2]);
+/* Computes the change that removes the document with the forward row `row`. */
+bool rows_plan_removal(struct index_rows *r, uint16_t anchor, struct bytes key, struct bytes row,
+                       struct rows_change *out);
+/* Writes a change, whose bytes must not be borrowed from the view. Queues its postings if it would
+ * take more than `write_ns_max`. Reads only state rows. */
+bool rows_write(struct index_rows *r, const struct rows_change *c, uint64_t write_ns_max);
+/* Writes one list of a change. */
+void rows_write_list(struct index_rows *r, uint16_t anchor, struct bytes key, struct bytes list);
 
 /* ---- pages (page.c) ---- */
 
 struct index_page {
-    uint32_t keys_max; /* input; 0 selects the default */
+    /* Inputs. */
+    uint32_t keys_max;     /* 0 means no limit */
+    uint64_t write_ns_max; /* the estimated time of index_page_write, at which the page is full */
+    bool prefers_backfill; /* to queued keys */
     /* Input and output: the lowest key that the first anchor in ANCHOR_CLEANING has not checked. */
     struct buf clean_from;
-    struct buf changes;  /* private */
-    struct buf advanced; /* private */
-    uint32_t documents;  /* output: the number of changes */
+    /* Outputs. */
+    struct buf anchors; /* all struct anchor, before the page */
+    bool backfilling;   /* one of them is not ready */
+    uint32_t documents; /* the number of changed documents */
+    int64_t growth_bytes;
+    struct buf changes, advanced; /* private */
 };
 void index_page_deinit(struct index_page *p);
 
 /* Computes the next page of work. It only reads, and may take tens of milliseconds. */
 bool index_page_read(struct index_rows *r, struct index_page *p);
-/* Returns true if index_page_read found that all anchors are ready. */
+/* Returns true if index_page_read found no work. */
 static inline bool index_page_is_empty(const struct index_page *p)
 {
     return !p->advanced.size;
 }
 /* Writes a page to a later state of the group. In between, the index's rows may have been changed
- * only by rows_refresh, and `refreshed` must return true for exactly those keys. */
+ * only by rows_refresh and rows_defer. `refreshed` must return true for exactly the keys of the
+ * former. */
 bool index_page_write(struct index_rows *r, const struct index_page *p,
                       bool (*refreshed)(void *ctx, struct bytes key), void *ctx);
 

@@ -12,9 +12,12 @@ bool catalog_next(struct reader *entries, struct catalog_entry *out)
 {
     if (!reader_remaining(entries)) return false;
     out->id = reader_u32(entries);
+    out->replaced = reader_u8(entries);
     out->created_ms = (int64_t)reader_bounded(entries, INT64_MAX);
     out->dropped_ms = (int64_t)reader_bounded(entries, INT64_MAX);
+    out->owner = (uint32_t)reader_bounded(entries, UINT32_MAX);
     out->definition = reader_blob(entries);
+    out->aliases = reader_blob(entries);
     struct reader arguments = reader_of(out->definition);
     out->name = reader_blob(&arguments);
     entries->bad |= arguments.bad;
@@ -31,10 +34,25 @@ bool catalog_decode(struct bytes row, struct catalog *out)
     return !r.bad;
 }
 
+bool catalog_has_alias(const struct catalog_entry *e, struct bytes alias)
+{
+    for (struct reader r = reader_of(e->aliases); reader_remaining(&r) && !r.bad;)
+        if (bytes_equal(reader_blob(&r), alias)) return true;
+    return false;
+}
+
 bool catalog_find(const struct catalog *c, struct bytes name, struct catalog_entry *out)
 {
     for (struct reader r = reader_of(c->entries); catalog_next(&r, out);)
-        if (!out->dropped_ms && bytes_equal(out->name, name)) return true;
+        if (!out->dropped_ms && (bytes_equal(out->name, name) || catalog_has_alias(out, name)))
+            return true;
+    return false;
+}
+
+bool catalog_find_replaced(const struct catalog *c, struct bytes name, struct catalog_entry *out)
+{
+    for (struct reader r = reader_of(c->entries); catalog_next(&r, out);)
+        if (out->replaced && bytes_equal(out->name, name)) return true;
     return false;
 }
 
@@ -53,9 +71,12 @@ void catalog_put_head(struct buf *row, uint32_t next_id)
 void catalog_put_entry(struct buf *row, const struct catalog_entry *e)
 {
     buf_u32(row, e->id);
+    buf_u8(row, e->replaced);
     buf_varint(row, (uint64_t)e->created_ms);
     buf_varint(row, (uint64_t)e->dropped_ms);
+    buf_varint(row, e->owner);
     buf_blob(row, e->definition);
+    buf_blob(row, e->aliases);
 }
 
 static struct catalog catalog_of(struct bytes row)
@@ -74,8 +95,11 @@ bool catalog_row_is_valid(struct bytes row)
 void catalog_list_definitions(struct bytes row, struct buf *out)
 {
     struct catalog_entry e;
-    for (struct reader r = reader_of(catalog_of(row).entries); catalog_next(&r, &e);)
-        if (!e.dropped_ms) buf_blob(out, e.definition);
+    for (struct reader r = reader_of(catalog_of(row).entries); catalog_next(&r, &e);) {
+        if (e.dropped_ms) continue;
+        buf_blob(out, e.definition);
+        buf_blob(out, e.aliases);
+    }
 }
 
 void catalog_drop_all(struct bytes row, struct buf *out)
@@ -169,22 +193,40 @@ static bool covers_prefixes(const struct user *u, const struct schema *s, unsign
     return true;
 }
 
-bool catalog_permits(struct view *v, const struct cmd_args *a, const struct schema *s, bool writes,
-                     struct reply *out)
+static bool may_delete(const struct user *u, struct bytes key)
+{
+    const struct cmd_args a = {(struct bytes[]){BYTES("del"), key}, 2};
+    return !user_check_command(u, command_named("del"), &a, 0).kind ||
+           !user_check_command(u, command_named("unlink"), &a, 0).kind ||
+           MUTANT(drop_deletes_without_permission);
+}
+
+bool catalog_permits(struct view *v, const struct cmd_args *a, const struct schema *s,
+                     enum catalog_access access, struct reply *out)
 {
     if (!v->user || MUTANT(index_ignores_acl)) return true;
     const struct command *c = command_find(a, NULL);
     struct bytes prefix = BYTES("");
+    bool covered = false;
     for (uint32_t i = 0; i < v->user->selectors; i++) {
         struct user one = {.selector = &v->user->selector[i], .selectors = 1};
         if (user_check_command(&one, c, a, 0).kind && !MUTANT(index_mixes_selectors)) continue;
-        if (covers_prefixes(&one, s, writes ? ACL_ACCESS_READ_WRITE : ACL_ACCESS_READ, &prefix))
-            return true;
+        if (!covers_prefixes(&one, s, access ? ACL_ACCESS_READ_WRITE : ACL_ACCESS_READ, &prefix))
+            continue;
+        if (access != CATALOG_DELETES || may_delete(&one, prefix)) return true;
+        covered = true;
     }
-    reply_errorf(out,
-                 "NOPERM User %s has no permissions to %s all keys of the index; it needs a key "
-                 "pattern that covers '%.*s*'",
-                 v->user->name, writes ? "read and write" : "read", (int)prefix.size,
-                 (const char *)prefix.data);
+    if (out && covered)
+        reply_errorf(out,
+                     "NOPERM User %s has no permissions to run the 'del' command, which deleting "
+                     "an index's documents needs",
+                     v->user->name);
+    else if (out)
+        reply_errorf(
+            out,
+            "NOPERM User %s has no permissions to %s all keys of the index; it needs a key "
+            "pattern that covers '%.*s*'",
+            v->user->name, access ? "read and write" : "read", (int)prefix.size,
+            (const char *)prefix.data);
     return false;
 }

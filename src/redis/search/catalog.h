@@ -1,6 +1,10 @@
 /* The catalog of search indexes. Every group has a copy as a row in its first slot, under
- * KEYS_INDEX_CATALOG. The row is next_id:4, and for each index id:4, created_ms and dropped_ms
- * (varints) and its definition (blob). A missing or empty row is the empty catalog.
+ * KEYS_INDEX_CATALOG. The row is next_id:4, and for each index id:4, replaced:1, created_ms,
+ * dropped_ms and owner (varints), and its definition and aliases (blobs). A missing or empty row is
+ * the empty catalog.
+ *
+ * FT.ALTER adds an entry with a new id, and marks the old one as dropped and *replaced*. The old
+ * one answers searches until the new one is built. A name has at most one replaced entry.
  *
  * The catalog changes only in transactions over all groups, so all copies are equal. A flush of
  * database 0 is such a transaction: each leader then removes all entries from its copy. Ids are
@@ -17,8 +21,9 @@
 #include "redis/search/catalog_row.h"
 #include "redis/search/schema.h"
 
-#define CATALOG_INDEXES_MAX 256
-#define CATALOG_BYTES_MAX   (128u << 10)
+/* A user may have at most as many indexes and bytes as remain free for the others. */
+#define CATALOG_INDEXES_MAX 4096
+#define CATALOG_BYTES_MAX   (2u << 20)
 /* A dropped index is maintained for this long, so that FT.CREATE can revive it. */
 #define CATALOG_REVIVAL_MS 60000
 
@@ -28,6 +33,9 @@ struct catalog_entry {
     struct bytes name;
     struct bytes definition; /* for schema_parse; it begins with the name */
     int64_t created_ms;
+    struct bytes aliases; /* as blobs */
+    uint32_t owner;       /* the creator's users_request_id */
+    bool replaced;
 };
 
 struct catalog {
@@ -39,8 +47,11 @@ struct catalog {
 bool catalog_decode(struct bytes row, struct catalog *out);
 /* Reads the next entry, dropped or not, from reader_of(c->entries). Returns false at the end. */
 bool catalog_next(struct reader *entries, struct catalog_entry *out);
-/* Finds the index with this name that has not been dropped. */
+bool catalog_has_alias(const struct catalog_entry *e, struct bytes alias);
+/* Finds the index with this name or alias that has not been dropped. */
 bool catalog_find(const struct catalog *c, struct bytes name, struct catalog_entry *out);
+/* Finds the replaced entry with this name. */
+bool catalog_find_replaced(const struct catalog *c, struct bytes name, struct catalog_entry *out);
 /* Finds an index by its id, even if it has been dropped. */
 bool catalog_find_id(const struct catalog *c, uint32_t id, struct catalog_entry *out);
 
@@ -65,10 +76,11 @@ struct schema *catalog_schema(struct view *v, const struct catalog_entry *e);
  * not set, the index does not exist. */
 struct schema *catalog_open(struct view *v, struct bytes name, uint32_t *id);
 
-/* Returns true if one selector of v->user allows the command `a`, and allows reading every key that
- * begins with one of the index's prefixes, and also writing it if `writes` is set. Otherwise writes
- * a NOPERM error. */
-bool catalog_permits(struct view *v, const struct cmd_args *a, const struct schema *s, bool writes,
-                     struct reply *out);
+enum catalog_access { CATALOG_READS, CATALOG_WRITES, CATALOG_DELETES };
+/* Returns true if one selector of v->user allows the command `a`, and this access to every key that
+ * begins with one of the index's prefixes. CATALOG_DELETES needs DEL or UNLINK as well as
+ * CATALOG_WRITES. Otherwise writes a NOPERM error, unless `out` is NULL. */
+bool catalog_permits(struct view *v, const struct cmd_args *a, const struct schema *s,
+                     enum catalog_access access, struct reply *out);
 
 #endif

@@ -15,7 +15,8 @@ void catalog_drop_all(struct bytes row, struct buf *out);
 /* Appends a copy of a valid row in which each index has a new id, and so is built again. Leaves out
  * dropped indexes. */
 void catalog_renumber(struct bytes row, struct buf *out);
-/* Appends the definition of each index of a valid row as a blob. Leaves out dropped indexes. */
+/* Appends the definition and the aliases of each index of a valid row as two blobs. Leaves out
+ * dropped indexes. */
 void catalog_list_definitions(struct bytes row, struct buf *out);
 
 #endif

@@ -68,6 +68,14 @@ bool doc_set_add_changes(struct view *v, struct doc_set *s, const struct schema 
     return doc_set_seal(v, s);
 }
 
+void doc_set_remove(struct doc_set *s, const struct doc_set *others)
+{
+    size_t count = s->count;
+    s->count = 0;
+    for (size_t i = 0; i < count; i++)
+        if (!doc_set_find(others, s->item[i].key)) s->item[s->count++] = s->item[i];
+}
+
 void doc_set_write(const struct doc_set *s, struct buf *blobs)
 {
     for (size_t i = 0; i < s->count; i++) buf_blob(blobs, s->item[i].key);

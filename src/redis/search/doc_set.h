@@ -27,6 +27,8 @@ bool doc_set_seal(struct view *v, struct doc_set *s);
 bool doc_set_read(struct view *v, struct doc_set *s, struct bytes blobs);
 /* Adds the keys of an index that the view has changed, and seals the set. */
 bool doc_set_add_changes(struct view *v, struct doc_set *s, const struct schema *index);
+/* Removes the keys of `others` from a sealed set. */
+void doc_set_remove(struct doc_set *s, const struct doc_set *others);
 /* Appends the keys of a sealed set as blobs. */
 void doc_set_write(const struct doc_set *s, struct buf *blobs);
 /* Returns NULL if the sealed set lacks the key. */

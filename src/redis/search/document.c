@@ -1,6 +1,5 @@
 #include "redis/search/document.h"
 #include "redis/encoding/fields.h"
-#include "redis/search/vector.h"
 #include "redis/types/json.h"
 
 bool document_open(struct document *d, struct view *v, const struct schema *s,
@@ -72,12 +71,4 @@ bool document_get(struct document *d, struct bytes source, const struct jpath *p
     bool complete = document_each(d, source, path, path ? keep_first_not_null : keep_first, &first);
     *value = first.value;
     return complete && first.found;
-}
-
-bool document_vector(struct document *d, const struct schema_field *f, float *out)
-{
-    struct bytes value;
-    if (!document_get(d, f->source, f->path, &value)) return false;
-    return f->path ? vector_from_json(&f->vector, value, out)
-                   : vector_from_blob(&f->vector, value, out);
 }

@@ -39,8 +39,4 @@ bool document_each(struct document *d, struct bytes source, const struct jpath *
 /* Sets *value to the first such value that is not null. Returns false if there is none. */
 bool document_get(struct document *d, struct bytes source, const struct jpath *path,
                   struct bytes *value);
-/* Reads the f->vector.dimensions elements of a vector field. Returns false if the document has no
- * valid vector there. */
-bool document_vector(struct document *d, const struct schema_field *f, float *out);
-
 #endif

@@ -286,6 +286,11 @@ __attribute__((noinline)) static bool evaluate_call(struct search *s, struct cel
 {
     struct cell argument[EXPRESSION_ARGUMENTS_MAX];
     struct expression_call call = {e->function, s, scratch, argument, 0};
+    if (!e->function->call)
+        return expression_evaluate(s, scratch, e->first, row, out) &&
+               expression_evaluate(s, scratch,
+                                   expression_is_true(*out) ? e->first->next : e->first->next->next,
+                                   row, out);
     for (const struct expression *a = e->first; a; a = a->next) {
         char type = e->function->types[call.count];
         struct cell *c = &argument[call.count++];

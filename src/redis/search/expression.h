@@ -41,6 +41,7 @@ struct expression_function {
     /* A letter for each argument: s is a string, n a number, . any value, and ? may be absent. */
     const char *types;
     uint8_t count_min;
+    /* NULL for case(), which evaluates only the argument that it chooses. */
     bool (*call)(const struct expression_call *c, struct cell *out);
     double (*math)(double);
 };

@@ -213,6 +213,7 @@ static const struct expression_function functions[] = {
     {"log", ".", 1, call_math, log},
     {"log2", ".", 1, call_math, log2},
     {"sqrt", ".", 1, call_math, sqrt},
+    {"case", "...", 3, NULL},
     {"exists", "?", 1, call_exists},
     {"strlen", "s", 1, call_strlen},
     {"lower", ".", 1, call_lower},

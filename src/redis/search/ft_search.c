@@ -7,6 +7,7 @@
 #include "redis/search/search.h"
 
 #include "base/mem.h"
+#include "redis/search/highlight.h"
 #include "redis/search/record.h"
 
 #include <math.h>
@@ -37,12 +38,13 @@ struct ft_search {
     struct column sort; /* without SORTBY, its name is empty */
     bool returns_all;   /* there is no RETURN */
     struct buf columns;
+    struct highlight highlight;
 
     uint64_t total;
     size_t loaded_bytes;
     struct buf rows;
     bool is_full; /* the first offset + limit rows are sorted, and no worse one is needed */
-    struct buf order, value, contents;
+    struct buf order, value, highlighted, contents;
     struct search *search;
 };
 
@@ -109,6 +111,8 @@ static bool parse_argument(struct search *s, struct ft_search *f, uint32_t *at)
     if (bytes_equal_nocase(name, "withsortkeys")) return f->with_sort_keys = true;
     if (bytes_equal_nocase(name, "return")) return parse_return(s, f, at);
     if (bytes_equal_nocase(name, "sortby")) return parse_sort(s, f, at);
+    if (bytes_equal_nocase(name, "highlight")) return highlight_parse_marks(s, at, &f->highlight);
+    if (bytes_equal_nocase(name, "summarize")) return highlight_parse_summary(s, at, &f->highlight);
     if (bytes_equal_nocase(name, "withcount") || bytes_equal_nocase(name, "withoutcount"))
         return true; /* the total is always exact */
     if (bytes_equal_nocase(name, "limit"))
@@ -143,7 +147,8 @@ static bool parse(struct search *s, void *state)
     *f = (struct ft_search){.limit = LIMIT_DEFAULT, .returns_all = true, .search = s};
     for (uint32_t at = 3; at < s->args.count;)
         if (!parse_argument(s, f, &at)) return false;
-    if (!search_parse_query(s) || !open_columns(s, f)) return false;
+    if (!search_parse_query(s) || !open_columns(s, f) || !highlight_check_fields(s, &f->highlight))
+        return false;
     f->no_content |= !f->returns_all && !column_count(f);
 
     bool by_score = !f->sort.name.size && s->knn_distance < 0;
@@ -153,6 +158,11 @@ static bool parse(struct search *s, void *state)
     s->needs_scores = f->limit && (f->with_scores || by_score);
     s->scores_only_order = !f->with_scores;
     s->orders_by_key = !f->limit || (by_score && !s->scores_differ);
+    s->descending = f->descending;
+    if (!f->sort.name.size || f->sort.field.distance >= 0 || !f->limit) return true;
+    const struct schema_field *sorted = &s->schema->field[f->sort.field.field];
+    s->needs_records = true;
+    if (sorted->type == FIELD_NUMERIC && !sorted->no_index) s->sort_field = f->sort.field.field;
     return true;
 }
 
@@ -222,6 +232,7 @@ static void deinit(void *state)
     truncate_rows(f, 0);
     buf_deinit(&f->columns), buf_deinit(&f->rows);
     buf_deinit(&f->order), buf_deinit(&f->value), buf_deinit(&f->contents);
+    buf_deinit(&f->highlighted);
 }
 
 /* ---- in a group ---- */
@@ -257,8 +268,28 @@ static bool visit(struct search *s, void *state, const struct search_hit *hit)
     return offer(s, f, r, true);
 }
 
-static bool put_field(struct ft_search *f, struct bytes name, struct bytes value)
+static bool may_keep(struct search *s, void *state, const struct search_hit *bound,
+                     struct bytes sort_term)
 {
+    struct ft_search *f = state;
+    if (!s->page_end) return false;
+    if (f->sort.name.size && !sort_term.size) return true;
+    if (!f->is_full && (row_count(f) < s->page_end || !sort_rows(s, f))) return true;
+    if (sort_term.size) {
+        buf_clear(&f->order);
+        buf_u8(&f->order, 0);
+        buf_append_bytes(&f->order, sort_term);
+    } else {
+        build_order(s, f, bound);
+    }
+    return compare_rows(&(struct row){*bound, buf_bytes(&f->order)}, row_at(f, s->page_end - 1),
+                        f) < 0;
+}
+
+/* `field` is the number of the schema's field that has the value, or -1. */
+static bool put_field(struct ft_search *f, int field, struct bytes name, struct bytes value)
+{
+    if (!highlight_apply(f->search, &f->highlight, field, &value, &f->highlighted)) return false;
     size_t size = name.size + value.size + 8;
     struct view *v = f->search->view;
     f->loaded_bytes += size;
@@ -271,7 +302,14 @@ static bool put_field(struct ft_search *f, struct bytes name, struct bytes value
 
 static bool put_other_field(void *state, struct bytes name, struct bytes value)
 {
-    return has_column(state, name) || put_field(state, name, value);
+    struct ft_search *f = state;
+    const struct schema *schema = f->search->schema;
+    bool highlights = (f->highlight.marks || f->highlight.summarizes) && !schema->on_json;
+    int field = highlights ? (int)schema->field_count - 1 : -1;
+    while (field >= 0 && (schema->field[field].type != FIELD_TEXT ||
+                          !bytes_equal(schema->field[field].source, name)))
+        field--;
+    return has_column(f, name) || put_field(f, field, name, value);
 }
 
 static bool load_contents(struct search *s, struct ft_search *f, const struct search_hit *hit)
@@ -281,7 +319,7 @@ static bool load_contents(struct search *s, struct ft_search *f, const struct se
         bool found;
         buf_clear(&f->value);
         if (!search_load(s, hit, &c->field, NULL, &f->value, &found)) return false;
-        if (found && !put_field(f, c->name, buf_bytes(&f->value))) return false;
+        if (found && !put_field(f, c->field.field, c->name, buf_bytes(&f->value))) return false;
     }
     return !f->returns_all || search_load_all(s, hit->key, put_other_field, f);
 }
@@ -294,6 +332,7 @@ static bool flush(struct search *s, void *state, struct buf *answer)
     for (size_t i = 0; i < row_count(f); i++) {
         const struct row *r = row_at(f, i);
         buf_clear(&f->contents);
+        search_forget_documents(s);
         if (s->has_contents && !s->defers_contents && !load_contents(s, f, &r->hit)) return false;
         buf_blob(answer, r->hit.key), buf_blob(answer, r->order);
         search_put_double(answer, r->hit.score);
@@ -412,7 +451,7 @@ static bool reply(struct search *s, void *state, struct reply *out)
 }
 
 const struct search_ops search_ops_search = {
-    sizeof(struct ft_search), parse, visit, flush, merge, reply, deinit};
+    sizeof(struct ft_search), parse, visit, flush, merge, reply, deinit, may_keep};
 
 void ft_search(struct view *v, const struct cmd_args *a, struct reply *out)
 {

@@ -1,130 +1,293 @@
+/* The commands that change and list the catalog. */
 #include "redis/search/manage.h"
-#include "base/array.h"
 #include "rdb/format.h"
-#include "redis/search/catalog.h"
-#include "redis/search/doc_set.h"
-#include "redis/search/rows.h"
-#include "ring/slot.h"
+#include "redis/acl/user.h"
+#include "redis/search/index_state.h"
 #include "shard/key_layout.h"
 #include "shard/lookahead.h"
 
-/* One transaction of FT.DROPINDEX DD takes this many documents from a group that has all slots, and
- * at least the minimum from each group. */
-#define DELETE_KEYS_MAX  1024
-#define DELETE_KEYS_MIN  128
-#define DELETE_BYTES_MAX (128u << 10) /* of keys and records */
-/* A listing of keys skips the rows that earlier transactions have deleted. The view cannot count
- * those, so this estimate moves the listing to a pool thread. */
-#define LISTING_NS 20000000
-/* FT.INFO waits for the backfill of an index that is younger than this. LangChain numbers new keys
- * by num_docs, so a count that is too low makes it overwrite documents. */
-#define INFO_WAIT_MS 1000
+#define ERR_UNKNOWN_INDEX "Unknown index name"
+/* One purge asks the groups for the progress of at most this many altered indexes. */
+#define PROGRESS_READS_MAX 4
 
-/* ---- changing the catalog ---- */
+/* ---- editing the catalog ---- */
 
-static bool store_catalog(struct view *v, const struct buf *row)
+/* A copy of the catalog. An entry with the id 0 has been removed. */
+struct edit {
+    struct view *view;
+    uint32_t next_id;
+    struct buf copy, entries;
+};
+
+#define EDIT_FOR_EACH(edit, e)                                                                     \
+    for (struct catalog_entry *e = (void *)(edit)->entries.data;                                   \
+         e && (uint8_t *)e < (edit)->entries.data + (edit)->entries.size; e++)
+
+static void edit_deinit(struct edit *edit)
 {
-    struct scatter_parts groups = {0};
-    SCOPED_BUF key = {0};
-    for (uint32_t i = 0, all = scatter_lock_catalog(v, &groups); all && i < groups.count; i++) {
-        keys_kind(&key, groups.part[i].slot_lo, KEYS_INDEX_CATALOG);
-        view_put(v, buf_bytes(&key), buf_bytes(row));
-    }
-    scatter_parts_deinit(&groups);
-    return !v->missed;
+    buf_deinit(&edit->copy);
+    buf_deinit(&edit->entries);
 }
 
-/* Builds the catalog with the index `s`, which is new or revived. Other dropped indexes remain if
- * `keeps_dropped` is set. Returns false if the result exceeds a limit. */
-static bool add_index(const struct view *v, const struct catalog *c, const struct schema *s,
-                      bool keeps_dropped, struct buf *row)
+static bool edit_begin(struct view *v, struct edit *edit)
 {
+    struct catalog c;
     struct catalog_entry e;
-    uint32_t count = 0;
+    *edit = (struct edit){v};
+    if (!catalog_read(v, &c)) return false;
+    edit->next_id = c.next_id;
+    edit->copy = buf_copy(c.entries);
+    for (struct reader r = reader_of(buf_bytes(&edit->copy)); catalog_next(&r, &e);)
+        buf_append(&edit->entries, &e, sizeof e);
+    return true;
+}
+
+/* Returns the index with this name or alias that has not been dropped, or NULL. */
+static struct catalog_entry *edit_find(const struct edit *edit, struct bytes name)
+{
+    EDIT_FOR_EACH (edit, e)
+        if (!e->dropped_ms && (bytes_equal(e->name, name) || catalog_has_alias(e, name))) return e;
+    return NULL;
+}
+
+static void edit_store(const struct edit *edit, struct reply *out)
+{
+    struct view *v = edit->view;
+    struct scatter_parts groups = {0};
+    SCOPED_BUF key = {0};
+    SCOPED_BUF row = {0};
+    catalog_put_head(&row, edit->next_id);
+    EDIT_FOR_EACH (edit, e)
+        if (e->id) catalog_put_entry(&row, e);
+    for (uint32_t i = 0, all = scatter_lock_catalog(v, &groups); all && i < groups.count; i++) {
+        keys_kind(&key, groups.part[i].slot_lo, KEYS_INDEX_CATALOG);
+        view_put(v, buf_bytes(&key), buf_bytes(&row));
+    }
+    scatter_parts_deinit(&groups);
+    if (!v->missed) reply_ok(out);
+}
+
+/* Returns true if the entries fit, and the owner leaves at least as much to others as it uses. */
+static bool is_within_limits(const struct edit *edit, uint32_t owner)
+{
+    size_t count = 0, bytes = 0;
+    EDIT_FOR_EACH (edit, e) {
+        size_t times = !e->id ? 0 : 1u + (e->owner == owner && !MUTANT(tenant_takes_all_indexes));
+        count += times;
+        bytes += times * (32 + e->definition.size + e->aliases.size);
+    }
+    return count <= CATALOG_INDEXES_MAX && bytes <= CATALOG_BYTES_MAX;
+}
+
+/* Stores a catalog in which the indexes of `owner` have grown. Dropped indexes make room. */
+static void edit_store_grown(struct edit *edit, uint32_t owner, struct reply *out)
+{
+    bool fits = is_within_limits(edit, owner);
+    EDIT_FOR_EACH (edit, e)
+        if (!fits && e->dropped_ms && !e->replaced) e->id = 0;
+    if (edit->next_id > INT32_MAX)
+        reply_error(out,
+                    "ERR the cluster has used all its index ids; export the data to a new cluster");
+    else if (!is_within_limits(edit, owner))
+        reply_errorf(
+            out,
+            "ERR a cluster can have %u indexes with definitions of %u MiB, and one user at "
+            "most as much of that as remains free; drop an index first",
+            CATALOG_INDEXES_MAX, CATALOG_BYTES_MAX >> 20);
+    else
+        edit_store(edit, out);
+}
+
+static void mark_dropped(const struct view *v, struct catalog_entry *e, bool replaced)
+{
+    e->dropped_ms = v->now_ms > 0 ? v->now_ms : 1;
+    e->replaced = replaced;
+    e->aliases = (struct bytes){0};
+}
+
+/* Adds an index, or revives a dropped one with the same definition. Removes the other dropped ones
+ * with its name, except a replaced one. */
+static void edit_add(struct edit *edit, const struct schema *s, struct catalog_entry added)
+{
     bool revived = false;
-    buf_clear(row);
-    catalog_put_head(row, c->next_id + 1);
-    for (struct reader r = reader_of(c->entries); catalog_next(&r, &e);) {
-        bool same_name = bytes_equal(e.name, s->name);
-        if (same_name &&
-            (bytes_equal(e.definition, s->definition) || MUTANT(revives_other_schema))) {
-            e.dropped_ms = 0;
-            revived = true;
+    added = (struct catalog_entry){
+        edit->next_id++, 0, s->name, s->definition, edit->view->now_ms, added.aliases, added.owner};
+    EDIT_FOR_EACH (edit, e) {
+        if (!e->id || e->replaced || !bytes_equal(e->name, s->name)) continue;
+        if (revived ||
+            !(bytes_equal(e->definition, s->definition) || MUTANT(revives_other_schema))) {
+            e->id = 0;
+            continue;
         }
-        if (!e.dropped_ms || (keeps_dropped && !same_name)) {
-            catalog_put_entry(row, &e);
-            count++;
-        }
+        *e = (struct catalog_entry){
+            e->id, 0, e->name, e->definition, e->created_ms, added.aliases, added.owner};
+        revived = true;
     }
-    e = (struct catalog_entry){c->next_id, .definition = s->definition, .created_ms = v->now_ms};
-    if (!revived) {
-        catalog_put_entry(row, &e);
-        count++;
-    }
-    return count <= CATALOG_INDEXES_MAX && row->size <= CATALOG_BYTES_MAX;
+    if (!revived) buf_append(&edit->entries, &added, sizeof added);
+}
+
+/* ---- FT.CREATE and FT.ALTER ---- */
+
+/* Parses a definition that consists of `head` and the arguments from number `first` on. Returns
+ * NULL after an error reply. */
+static struct schema *parse_definition(const char *command, struct bytes head,
+                                       const struct cmd_args *a, uint32_t first, struct reply *out)
+{
+    SCOPED_BUF definition = buf_copy(head);
+    SCOPED_BUF error = {0};
+    /* schema_parse rejects a definition that was cut, because it is too long. */
+    for (uint32_t i = first; i < a->count && definition.size <= SCHEMA_BYTES_MAX; i++)
+        buf_blob(&definition,
+                 bytes_of(a->v[i].data,
+                          a->v[i].size < SCHEMA_BYTES_MAX ? a->v[i].size : SCHEMA_BYTES_MAX));
+    struct schema *s = schema_parse(buf_bytes(&definition), &error);
+    size_t skipped = strlen("ERR FT.CREATE");
+    if (!s)
+        reply_errorf(out, "ERR %s%.*s", command, (int)(error.size - skipped),
+                     (const char *)error.data + skipped);
+    return s;
 }
 
 static void create(struct view *v, const struct cmd_args *a, const struct schema *s,
                    struct reply *out)
 {
-    struct catalog c;
-    struct catalog_entry e;
-    SCOPED_BUF row = {0};
+    struct edit edit;
+    uint32_t owner = v->user ? v->user->id : 0;
     if (v->db) return reply_error(out, "Cannot create index on db != 0");
-    if (!catalog_permits(v, a, s, true, out) || !catalog_read(v, &c)) return;
-    if (catalog_find(&c, s->name, &e)) return reply_error(out, "Index already exists");
-    if (c.next_id > INT32_MAX)
-        return reply_error(out, "ERR the cluster has used all its index ids; export the data to a "
-                                "new cluster");
-    if (!add_index(v, &c, s, true, &row) && !add_index(v, &c, s, false, &row))
-        reply_errorf(out,
-                     "ERR a cluster can have at most %u indexes, with definitions of %u KiB in "
-                     "total; drop an index first",
-                     CATALOG_INDEXES_MAX, CATALOG_BYTES_MAX >> 10);
-    else if (store_catalog(v, &row))
-        reply_ok(out);
+    if (!catalog_permits(v, a, s, CATALOG_WRITES, out) || !edit_begin(v, &edit)) return;
+    if (edit_find(&edit, s->name)) {
+        reply_error(out, "Index already exists");
+    } else {
+        edit_add(&edit, s, (struct catalog_entry){.owner = owner});
+        edit_store_grown(&edit, owner, out);
+    }
+    edit_deinit(&edit);
 }
 
 void ft_create(struct view *v, const struct cmd_args *a, struct reply *out)
 {
-    struct buf definition = {0}, error = {0};
-    /* schema_parse rejects a definition that was cut, because it is too long. */
-    for (uint32_t i = 1; i < a->count && definition.size <= SCHEMA_BYTES_MAX; i++)
-        buf_blob(&definition,
-                 bytes_of(a->v[i].data,
-                          a->v[i].size < SCHEMA_BYTES_MAX ? a->v[i].size : SCHEMA_BYTES_MAX));
-    struct schema *s = schema_parse(buf_bytes(&definition), &error);
-    s ? create(v, a, s, out) : reply_error_bytes(out, buf_bytes(&error));
+    struct schema *s = parse_definition("FT.CREATE", BYTES(""), a, 1, out);
+    if (s) create(v, a, s, out);
     schema_free(s);
-    buf_deinit(&definition);
-    buf_deinit(&error);
 }
 
-/* Drops the index `id`, if it is not 0, and removes those dropped at or before `purge_ms`. */
-static void drop(struct view *v, uint32_t id, int64_t purge_ms, struct reply *out)
+/* The present index answers searches until the new one is built. If it is still being built itself,
+ * the index that it has replaced continues to do so. The catalog is locked first, so that no search
+ * can find it complete after this command has not. */
+static void replace(struct view *v, struct index_state *old, const struct schema *s,
+                    struct reply *out)
 {
-    struct catalog c;
-    struct catalog_entry e;
-    SCOPED_BUF row = {0};
-    bool changed = id;
-    if (!catalog_read(v, &c)) return;
-    catalog_put_head(&row, c.next_id);
-    for (struct reader r = reader_of(c.entries); catalog_next(&r, &e);) {
-        if (e.id == id) e.dropped_ms = v->now_ms > 0 ? v->now_ms : 1;
-        if (e.dropped_ms && e.dropped_ms <= purge_ms)
-            changed = true;
-        else
-            catalog_put_entry(&row, &e);
+    struct scatter_parts groups = {0};
+    struct edit edit;
+    bool locked = scatter_lock_catalog(v, &groups);
+    scatter_parts_deinit(&groups);
+    if (!locked || !index_state_read(v, old, STATE_PROGRESS, false) || !edit_begin(v, &edit))
+        return;
+    struct catalog_entry *present = edit_find(&edit, s->name), before = *present;
+    bool serves = !old->counts.slots_pending || MUTANT(second_alter_stops_searches);
+    EDIT_FOR_EACH (&edit, e)
+        if (serves && bytes_equal(e->name, s->name)) e->replaced = false;
+    mark_dropped(v, present, serves);
+    edit_add(&edit, s, before);
+    edit_store_grown(&edit, before.owner, out);
+    edit_deinit(&edit);
+}
+
+/* SKIPINITIALSCAN has no effect, because a search is always complete. */
+void ft_alter(struct view *v, const struct cmd_args *a, struct reply *out)
+{
+    struct index_state old = {0};
+    uint32_t at = 2 + bytes_equal_nocase(a->v[2], "skipinitialscan");
+    if (!bytes_equal_nocase(a->v[at], "schema") || !bytes_equal_nocase(a->v[at + 1], "add"))
+        return reply_error(out, "ERR FT.ALTER needs SCHEMA ADD and the new fields");
+    if (index_state_open(v, a, ERR_UNKNOWN_INDEX, CATALOG_WRITES, &old, out)) {
+        struct schema *s = parse_definition("FT.ALTER", old.schema->definition, a, at + 2, out);
+        /* A name that is also an option would change the last field instead. */
+        bool adds = s && s->field_count > old.schema->field_count &&
+                    s->field[old.schema->field_count].source.data - s->definition.data <=
+                        (ptrdiff_t)(old.schema->definition.size + varint_size(a->v[at + 2].size));
+        if (adds) replace(v, &old, s, out);
+        if (s && !adds)
+            reply_error(out, "ERR FT.ALTER needs a field's name and type after SCHEMA ADD");
+        schema_free(s);
     }
-    if (!changed || store_catalog(v, &row)) reply_ok(out);
+    index_state_deinit(v, &old);
 }
 
-void ft_purge(struct view *v, const struct cmd_args *a, struct reply *out)
+/* ---- aliases ---- */
+
+/* Returns false after a miss or an error reply. */
+static bool may_change(struct view *v, const struct cmd_args *a, const struct catalog_entry *e,
+                       struct reply *out)
 {
-    int64_t purge_ms;
-    if (!bytes_to_i64(a->v[2], &purge_ms)) return reply_error(out, ERR_NOT_INTEGER);
-    drop(v, 0, purge_ms, out);
+    struct schema *s = catalog_schema(v, e);
+    bool permitted = s && catalog_permits(v, a, s, CATALOG_WRITES, out);
+    schema_free(s);
+    return permitted;
 }
+
+/* Moves an alias between two indexes, either of which may be NULL. */
+static void move_alias(struct edit *edit, const struct cmd_args *a, struct catalog_entry *from,
+                       struct catalog_entry *to, struct reply *out)
+{
+    SCOPED_BUF kept = {0};
+    SCOPED_BUF grown = {0};
+    if ((from && !may_change(edit->view, a, from, out)) ||
+        (to && !may_change(edit->view, a, to, out)))
+        return;
+    for (struct reader r = reader_of(from ? from->aliases : BYTES("")); reader_remaining(&r);) {
+        struct bytes alias = reader_blob(&r);
+        if (!bytes_equal(alias, a->v[1])) buf_blob(&kept, alias);
+    }
+    if (from && !MUTANT(alias_keeps_old_index)) from->aliases = buf_bytes(&kept);
+    if (!to) return edit_store(edit, out);
+    buf_append_bytes(&grown, to->aliases);
+    buf_blob(&grown, a->v[1]);
+    to->aliases = buf_bytes(&grown);
+    edit_store_grown(edit, to->owner, out);
+}
+
+static void set_alias(struct view *v, const struct cmd_args *a, bool replaces, struct reply *out)
+{
+    struct edit edit;
+    if (!edit_begin(v, &edit)) return;
+    struct catalog_entry *from = edit_find(&edit, a->v[1]), *to = edit_find(&edit, a->v[2]);
+    if (!to || !bytes_equal(to->name, a->v[2]))
+        reply_error(out, ERR_UNKNOWN_INDEX " (or name is an alias itself)");
+    else if (from && bytes_equal(from->name, a->v[1]))
+        reply_error(out, "Alias conflicts with an existing index name");
+    else if (from && !replaces)
+        reply_error(out, "Alias already exists");
+    else if (a->v[1].size > SCHEMA_NAME_MAX)
+        reply_errorf(out, "ERR an alias may have at most %d bytes", SCHEMA_NAME_MAX);
+    else
+        move_alias(&edit, a, from, to, out);
+    edit_deinit(&edit);
+}
+
+void ft_aliasadd(struct view *v, const struct cmd_args *a, struct reply *out)
+{
+    set_alias(v, a, false, out);
+}
+
+void ft_aliasupdate(struct view *v, const struct cmd_args *a, struct reply *out)
+{
+    set_alias(v, a, true, out);
+}
+
+void ft_aliasdel(struct view *v, const struct cmd_args *a, struct reply *out)
+{
+    struct edit edit;
+    if (!edit_begin(v, &edit)) return;
+    struct catalog_entry *from = edit_find(&edit, a->v[1]);
+    if (from && catalog_has_alias(from, a->v[1]))
+        move_alias(&edit, a, from, NULL, out);
+    else
+        reply_error(out, "Alias does not exist");
+    edit_deinit(&edit);
+}
+
+/* ---- FT._LIST ---- */
 
 /* Replies with the records that a dump file has for the indexes. */
 static void reply_dump(struct view *v, const struct cmd_args *a, const struct catalog *c,
@@ -136,147 +299,71 @@ static void reply_dump(struct view *v, const struct cmd_args *a, const struct ca
     for (struct reader r = reader_of(c->entries); permitted && catalog_next(&r, &e);) {
         if (e.dropped_ms) continue;
         struct schema *s = catalog_schema(v, &e);
-        permitted = s && catalog_permits(v, a, s, false, out);
-        if (s) schema_free(s);
-        rdb_put_index(&records, e.definition);
+        permitted = s && catalog_permits(v, a, s, CATALOG_READS, out);
+        schema_free(s);
+        rdb_put_index(&records, e.definition, e.aliases);
     }
     if (permitted) reply_bulk(out, buf_bytes(&records));
+}
+
+static bool may_list(struct view *v, const struct cmd_args *a, const struct catalog_entry *e)
+{
+    if (!v->user || MUTANT(list_shows_all_indexes)) return true;
+    struct schema *s = catalog_schema(v, e);
+    bool permitted = s && catalog_permits(v, a, s, CATALOG_READS, NULL);
+    schema_free(s);
+    return permitted;
 }
 
 void ft_list(struct view *v, const struct cmd_args *a, struct reply *out)
 {
     struct catalog c;
     struct catalog_entry e;
-    size_t count = 0;
+    size_t count = 0, start = out->out->size;
     if (a->count > 2 || (a->count == 2 && !bytes_equal_nocase(a->v[1], "dump")))
         return reply_error(out, ERR_SYNTAX);
     if (!catalog_read(v, &c)) return;
     if (a->count == 2) return reply_dump(v, a, &c, out);
-    for (struct reader r = reader_of(c.entries); catalog_next(&r, &e);) count += !e.dropped_ms;
+    for (struct reader r = reader_of(c.entries); catalog_next(&r, &e);) {
+        if (e.dropped_ms || !may_list(v, a, &e)) continue;
+        reply_bulk(out, e.name);
+        count++;
+    }
+    size_t end = out->out->size;
     reply_set(out, count);
-    for (struct reader r = reader_of(c.entries); catalog_next(&r, &e);)
-        if (!e.dropped_ms) reply_bulk(out, e.name);
+    reply_move_header(out, end, start);
 }
 
-/* ---- the state of an index in all groups ---- */
+/* ---- SYNOD FT-PURGE ---- */
 
-/* The request of SCATTER_INFO is the index's id:4, lists_keys:1, and the keys that the counts must
- * leave out, as blobs. The answer has the counts as varints, and then blobs: either some documents'
- * keys, or the key and the cause of one failure. */
-struct listing {
-    struct buf *out;
-    size_t keys_max, bytes;
-};
-
-static bool list_key(void *ctx, struct bytes key, struct bytes record)
+/* Returns true if the index that has replaced `e` may still be incomplete. */
+static bool still_serves(struct edit *edit, const struct catalog_entry *e, uint32_t *reads)
 {
-    struct listing *l = ctx;
-    buf_blob(l->out, key);
-    l->bytes += key.size + record.size;
-    return --l->keys_max && l->bytes < DELETE_BYTES_MAX;
+    const struct catalog_entry *successor = e->replaced ? edit_find(edit, e->name) : NULL;
+    if (!successor || MUTANT(purge_removes_serving_index)) return false;
+    struct index_state s = {*successor};
+    bool serves = ++*reads > PROGRESS_READS_MAX ||
+                  !index_state_read(edit->view, &s, STATE_PROGRESS, false) ||
+                  s.counts.slots_pending;
+    index_state_deinit(edit->view, &s);
+    return serves;
 }
 
-static bool list_failure(void *answer, struct bytes key, struct bytes cause)
+void ft_purge(struct view *v, const struct cmd_args *a, struct reply *out)
 {
-    buf_blob(answer, key);
-    buf_blob(answer, cause);
-    return false;
-}
-
-static void put_counts(struct buf *out, const struct index_counts *c)
-{
-    buf_varint(out, c->documents);
-    buf_varint(out, c->words);
-    buf_varint(out, c->failures);
-    buf_varint(out, c->slots_pending);
-}
-
-void ft_answer_info(struct view *v, struct bytes request, struct buf *answer)
-{
-    struct reader in = reader_of(request);
-    uint32_t id = reader_u32(&in), slots = (uint32_t)(v->slot_hi - v->slot_lo);
-    struct listing keys = {answer, DELETE_KEYS_MAX * slots / SLOT_COUNT};
-    struct catalog c;
-    struct catalog_entry e;
-    struct index_rows rows;
-    if (!catalog_read_local(v, &c)) return;
-    if (!catalog_find_id(&c, id, &e)) /* the running transaction has created the index */
-        return put_counts(answer, &(struct index_counts){.slots_pending = slots});
-    struct schema *s = catalog_schema(v, &e);
-    if (!s) return;
-    if (keys.keys_max < DELETE_KEYS_MIN) keys.keys_max = DELETE_KEYS_MIN;
-    bool lists_keys = reader_u8(&in), read = rows_open(&rows, v, s, id);
-    read = read && (!lists_keys || view_work(v, LISTING_NS));
-    for (struct bytes key; read && (key = reader_blob(&in), !in.bad);)
-        read = rows_discount(&rows, key);
-    if (read) {
-        put_counts(answer, &rows.counts);
-        (void)(lists_keys ? rows_each_record(&rows, list_key, &keys)
-                          : rows_each_failure(&rows, list_failure, answer));
+    struct edit edit;
+    int64_t purge_ms;
+    uint32_t reads = 0;
+    bool changed = false;
+    if (!bytes_to_i64(a->v[2], &purge_ms)) return reply_error(out, ERR_NOT_INTEGER);
+    if (!edit_begin(v, &edit)) return;
+    EDIT_FOR_EACH (&edit, e) {
+        if (!e->dropped_ms || e->dropped_ms > purge_ms || still_serves(&edit, e, &reads)) continue;
+        e->id = 0;
+        changed = true;
     }
-    rows_close(&rows);
-    schema_free(s);
-}
-
-struct index_state {
-    struct catalog_entry entry; /* its bytes must not be used */
-    struct schema *schema;
-    struct doc_set changed; /* by the running transaction */
-    struct index_counts counts;
-    struct buf blobs; /* of the first answers, up to about twice DELETE_BYTES_MAX */
-};
-
-static void state_deinit(struct view *v, struct index_state *s)
-{
-    doc_set_deinit(v, &s->changed);
-    schema_free(s->schema);
-    buf_deinit(&s->blobs);
-}
-
-/* Returns false after a miss, or after an error reply. */
-static bool state_open(struct view *v, const struct cmd_args *a, const char *unknown, bool writes,
-                       struct index_state *s, struct reply *out)
-{
-    struct catalog c;
-    if (!catalog_read(v, &c)) return false;
-    if (!catalog_find(&c, a->v[1], &s->entry)) {
-        reply_error(out, unknown);
-        return false;
-    }
-    s->schema = catalog_schema(v, &s->entry);
-    return s->schema && catalog_permits(v, a, s->schema, writes, out) &&
-           doc_set_add_changes(v, &s->changed, s->schema);
-}
-
-static bool state_read(struct view *v, struct index_state *s, bool lists_keys, bool locks)
-{
-    SCOPED_BUF request = {0};
-    struct scatter_parts parts = {0};
-    buf_u32(&request, s->entry.id);
-    buf_u8(&request, lists_keys);
-    if (!lists_keys) doc_set_write(&s->changed, &request);
-    struct scatter all = {SCATTER_INFO, buf_bytes(&request)};
-    if (locks) all.prefixes = s->schema->prefixes;
-    s->counts = (struct index_counts){0};
-    buf_clear(&s->blobs);
-    for (uint32_t i = 0, read = scatter_read(v, &all, &parts); read && i < parts.count; i++) {
-        struct reader in = reader_of(parts.part[i].answer);
-        s->counts.documents += reader_varint(&in);
-        s->counts.words += reader_varint(&in);
-        s->counts.failures += reader_varint(&in);
-        s->counts.slots_pending += (uint32_t)reader_bounded(&in, SLOT_COUNT);
-        if (s->blobs.size < DELETE_BYTES_MAX / 2)
-            buf_append_bytes(&s->blobs, reader_take(&in, reader_remaining(&in)));
-    }
-    scatter_parts_deinit(&parts);
-    return !v->missed;
-}
-
-/* A transaction that has changed the catalog must not wait, because it may have created the index.
- */
-static bool may_wait(const struct view *v)
-{
-    return !view_has_written(v, bytes_of((const uint8_t[]){0, 0, KEYS_INDEX_CATALOG}, 3));
+    changed ? edit_store(&edit, out) : reply_ok(out);
+    edit_deinit(&edit);
 }
 
 /* ---- FT.DROPINDEX ---- */
@@ -309,9 +396,9 @@ static bool list_documents(struct view *v, struct index_state *s, bool locks, st
     static const char building[] = "TRYAGAIN FT.DROPINDEX DD needs a complete index, and this one "
                                    "is still being built; see percent_indexed in FT.INFO";
     uint64_t count = 0;
-    if (!view_require_coordinator(v) || !state_read(v, s, true, locks)) return false;
+    if (!view_require_coordinator(v) || !index_state_read(v, s, STATE_KEYS, locks)) return false;
     if (s->counts.slots_pending && !MUTANT(drop_ignores_backfill)) {
-        may_wait(v) ? scatter_retry(v, out, building) : reply_error(out, building);
+        index_state_may_wait(v) ? scatter_retry(v, out, building) : reply_error(out, building);
         return false;
     }
     for (struct reader r = reader_of(buf_bytes(&s->blobs)); reader_blob(&r), !r.bad;) count++;
@@ -333,6 +420,17 @@ static bool delete_documents(struct view *v, struct index_state *s, struct reply
     return !v->missed;
 }
 
+static void drop(struct view *v, struct bytes name, struct reply *out)
+{
+    struct edit edit;
+    if (!edit_begin(v, &edit)) return;
+    EDIT_FOR_EACH (&edit, e)
+        if (bytes_equal(e->name, name) && (!e->dropped_ms || e->replaced))
+            mark_dropped(v, e, false);
+    edit_store(&edit, out);
+    edit_deinit(&edit);
+}
+
 /* The word `option` reverses `deletes`. Older versions of redis-py send it empty to omit it. */
 static void drop_named(struct view *v, const struct cmd_args *a, const char *option, bool deletes,
                        struct reply *out)
@@ -342,10 +440,11 @@ static void drop_named(struct view *v, const struct cmd_args *a, const char *opt
     if (a->count > 3 || (has_option && !bytes_equal_nocase(a->v[2], option)))
         return reply_error(out, ERR_SYNTAX);
     deletes ^= has_option;
-    if (state_open(v, a, "Unknown Index name", true, &s, out) &&
+    if (index_state_open(v, a, "Unknown Index name", deletes ? CATALOG_DELETES : CATALOG_WRITES, &s,
+                         out) &&
         (!deletes || delete_documents(v, &s, out)))
-        drop(v, s.entry.id, 0, out);
-    state_deinit(v, &s);
+        drop(v, s.schema->name, out);
+    index_state_deinit(v, &s);
 }
 
 void ft_dropindex(struct view *v, const struct cmd_args *a, struct reply *out)
@@ -356,194 +455,4 @@ void ft_dropindex(struct view *v, const struct cmd_args *a, struct reply *out)
 void ft_drop(struct view *v, const struct cmd_args *a, struct reply *out)
 {
     drop_named(v, a, "keepdocs", true, out);
-}
-
-/* ---- FT.INFO ---- */
-
-static void put_text(struct reply *out, const char *name, const char *value)
-{
-    reply_simple(out, name);
-    reply_simple(out, value);
-}
-
-static void put_bytes(struct reply *out, const char *name, struct bytes value)
-{
-    reply_simple(out, name);
-    reply_bulk(out, value);
-}
-
-static void put_number(struct reply *out, const char *name, uint64_t value)
-{
-    reply_simple(out, name);
-    reply_i64(out, (int64_t)value);
-}
-
-static uint64_t vector_option(const struct schema_field *f, const char *name, int64_t number)
-{
-    for (struct reader r = reader_of(f->vector_options); reader_remaining(&r);) {
-        bool found = bytes_equal_nocase(reader_blob(&r), name);
-        struct bytes value = reader_blob(&r);
-        if (found) (void)bytes_to_i64(value, &number);
-    }
-    return (uint64_t)number;
-}
-
-/* Returns the number of pairs. */
-static size_t put_options(struct reply *out, const struct schema_field *f)
-{
-    static const char *const elements[] = {"FLOAT32", "FLOAT64", "FLOAT16", "BFLOAT16"};
-    static const char *const metrics[] = {"L2", "IP", "COSINE"};
-    if (f->type == FIELD_TEXT) {
-        reply_simple(out, "WEIGHT");
-        reply_double(out, f->weight);
-        return 1;
-    }
-    if (f->type == FIELD_TAG) {
-        put_bytes(out, "SEPARATOR", bytes_of(&f->separator, !!f->separator));
-        return 1;
-    }
-    if (f->type != FIELD_VECTOR) return 0;
-    put_text(out, "algorithm", f->vector.approximate ? "HNSW" : "FLAT");
-    put_text(out, "data_type", elements[f->vector.element]);
-    put_number(out, "dim", f->vector.dimensions);
-    put_text(out, "distance_metric", metrics[f->vector.metric]);
-    if (!f->vector.approximate) return 4;
-    put_number(out, "M", vector_option(f, "m", 16));
-    put_number(out, "ef_construction", vector_option(f, "ef_construction", 200));
-    return 6;
-}
-
-/* RESP2 has the flags after the pairs, and RESP3 has them in a further pair. */
-static void put_field(struct reply *out, const struct schema_field *f)
-{
-    static const char *const types[] = {"TAG", "NUMERIC", "TEXT", "GEO", "VECTOR"};
-    static const char *const flags[] = {"CASESENSITIVE", "SORTABLE",    "UNF",
-                                        "NOSTEM",        "NOINDEX",     "WITHSUFFIXTRIE",
-                                        "INDEXEMPTY",    "INDEXMISSING"};
-    const bool has[] = {f->case_sensitive, f->sortable,    f->unnormalized, f->no_stem,
-                        f->no_index,       f->suffix_trie, f->index_empty,  f->index_missing};
-    size_t start = out->out->size, count = 0;
-    put_bytes(out, "identifier", f->source);
-    put_bytes(out, "attribute", f->name);
-    put_text(out, "type", types[f->type]);
-    size_t pairs = 3 + put_options(out, f);
-    for (size_t i = 0; i < COUNT_OF(has); i++) count += has[i];
-    if (out->version == 3) {
-        reply_simple(out, "flags");
-        reply_array(out, count);
-    }
-    for (size_t i = 0; i < COUNT_OF(has); i++)
-        if (has[i]) reply_simple(out, flags[i]);
-    size_t end = out->out->size;
-    out->version == 3 ? reply_map(out, pairs + 1) : reply_array(out, 2 * pairs + count);
-    reply_move_header(out, end, start);
-}
-
-static void put_definition(struct reply *out, const struct schema *s)
-{
-    size_t count = 0;
-    reply_simple(out, "index_definition");
-    reply_map(out, 4);
-    put_text(out, "key_type", s->on_json ? "JSON" : "HASH");
-    for (struct reader r = reader_of(s->prefixes); reader_blob(&r), !r.bad;) count++;
-    reply_simple(out, "prefixes");
-    reply_array(out, count);
-    for (struct reader r = reader_of(s->prefixes); count--;) reply_bulk(out, reader_blob(&r));
-    put_text(out, "default_language", s->language);
-    reply_simple(out, "default_score");
-    reply_double(out, s->score);
-}
-
-/* Writes nil for the statistics of RediSearch's memory structures, which synod does not have. */
-static void put_absent_statistics(struct reply *out)
-{
-    static const char *const names[] = {"max_doc_id",
-                                        "num_terms",
-                                        "num_records",
-                                        "inverted_sz_mb",
-                                        "vector_index_sz_mb",
-                                        "total_inverted_index_blocks",
-                                        "offset_vectors_sz_mb",
-                                        "doc_table_size_mb",
-                                        "sortable_values_size_mb",
-                                        "key_table_size_mb",
-                                        "records_per_doc_avg",
-                                        "bytes_per_record_avg",
-                                        "offsets_per_term_avg",
-                                        "offset_bits_per_record_avg"};
-    for (size_t i = 0; i < COUNT_OF(names); i++) {
-        reply_simple(out, names[i]);
-        reply_nil(out);
-    }
-}
-
-/* node-redis 4 reads the entries up to stopwords_list by their positions, and throws an exception
- * unless gc_stats and cursor_stats are arrays. */
-static void put_info(struct reply *out, const struct index_state *state)
-{
-    const struct schema *s = state->schema;
-    const struct index_counts *c = &state->counts;
-    struct reader failure = reader_of(buf_bytes(&state->blobs));
-    struct bytes key = reader_blob(&failure), cause = reader_blob(&failure);
-    reply_map(out, 26u + s->own_stop_words);
-    put_bytes(out, "index_name", s->name);
-    reply_simple(out, "index_options");
-    reply_array(out, 0);
-    put_definition(out, s);
-    reply_simple(out, "attributes");
-    reply_array(out, s->field_count);
-    for (uint32_t i = 0; i < s->field_count; i++) put_field(out, &s->field[i]);
-    put_number(out, "num_docs", c->documents);
-    put_absent_statistics(out);
-    put_number(out, "hash_indexing_failures", c->failures);
-    put_number(out, "indexing", c->slots_pending > 0);
-    reply_simple(out, "percent_indexed");
-    reply_double(out, 1 - (double)c->slots_pending / SLOT_COUNT);
-    reply_simple(out, "gc_stats");
-    reply_map(out, 0);
-    reply_simple(out, "cursor_stats");
-    reply_map(out, 0);
-    if (s->own_stop_words) {
-        reply_simple(out, "stopwords_list");
-        reply_array(out, s->stop_word_count);
-        for (uint32_t i = 0; i < s->stop_word_count; i++) reply_bulk(out, s->stop_word[i]);
-    }
-    put_number(out, "num_words", c->words);
-    reply_simple(out, "Index Errors");
-    reply_map(out, 3);
-    put_number(out, "indexing failures", c->failures);
-    put_bytes(out, "last indexing error", failure.bad ? BYTES("N/A") : cause);
-    put_bytes(out, "last indexing error key", failure.bad ? BYTES("N/A") : key);
-}
-
-static bool count_own_writes(struct view *v, struct index_state *s)
-{
-    struct record_parts parts = {0};
-    struct object o;
-    for (size_t i = 0; i < s->changed.count && !MUTANT(info_ignores_own_writes); i++) {
-        if (object_get_stored(v, 0, s->changed.item[i].key, &o) == OBJECT_MISSED) break;
-        enum record_result result = record_build(v, s->schema, &o, 0, &parts);
-        s->counts.failures += result == RECORD_INVALID;
-        if (result == RECORD_BUILT) {
-            s->counts.documents++;
-            s->counts.words += record_length(buf_bytes(&parts.record));
-        }
-    }
-    record_parts_deinit(&parts);
-    return !v->missed;
-}
-
-void ft_info(struct view *v, const struct cmd_args *a, struct reply *out)
-{
-    struct index_state s = {0};
-    if (state_open(v, a, "Unknown index name", false, &s, out) && state_read(v, &s, false, true) &&
-        count_own_writes(v, &s)) {
-        int64_t age_ms = v->now_ms - s.entry.created_ms;
-        if (s.counts.slots_pending && age_ms < INFO_WAIT_MS && age_ms > -INFO_WAIT_MS &&
-            may_wait(v))
-            scatter_retry(v, out, "TRYAGAIN the index has just been created; send FT.INFO again");
-        else
-            put_info(out, &s);
-    }
-    state_deinit(v, &s);
 }

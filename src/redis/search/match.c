@@ -1,17 +1,21 @@
 #include "redis/search/match.h"
 
+#include "redis/search/fuzzy.h"
+
 #include <math.h>
 #include <stdlib.h>
 
 #define K1 1.2
 #define B  0.75
 
-#define NODE_NS      20
-#define BYTES_PER_NS 2 /* of a record, while its terms are compared */
-#define POSITION_NS  60
-#define POINT_NS     100
-#define LOOKUP_NS    100
-#define STEM_NS      1000
+#define NODE_NS        20
+#define BYTES_PER_NS   2 /* of a record, while its terms are compared */
+#define POSITION_NS    60
+#define POINT_NS       100
+#define LOOKUP_NS      100
+#define STEM_NS        1000
+#define FUZZY_NS       100
+#define POSTED_NODE_NS 8
 
 void matcher_deinit(struct matcher *m)
 {
@@ -49,15 +53,47 @@ static bool has_pattern(struct matcher *m, const struct query_node *n, struct by
     return found || (is_cut && !m->negated);
 }
 
+static bool is_near_enough(const struct query_node *n, struct bytes term)
+{
+    return !n->fuzzy.size || fuzzy_matches(buf_bytes(&n->fuzzy), n->distance, term, NULL);
+}
+
 /* Reads the next term that a QUERY_TERMS node accepts. */
 static bool next_accepted(struct matcher *m, struct reader *terms, const struct query_node *n,
                           struct record_term *out)
 {
-    while (next_in(terms, n, out))
+    while (next_in(terms, n, out)) {
+        if (n->fuzzy.size && !(search_work(m->search, FUZZY_NS) && is_near_enough(n, out->term)))
+            continue;
         if (!n->pattern.size ||
             ((n->form < QUERY_EXACT || out->positions.size) && has_pattern(m, n, out->term)))
             return true;
+    }
     return false;
+}
+
+bool match_word(struct matcher *m, const struct query_node *n, struct bytes word)
+{
+    struct term t;
+    term_of_text(n->form == QUERY_STEM ? text_stem(&m->query->stemmer, m->schema->language, word)
+                                       : word,
+                 &t);
+    struct bytes term = term_bytes(&t);
+    return bytes_compare(term, n->lo) >= 0 && bytes_compare(term, n->hi) < 0 &&
+           is_near_enough(n, term) && (!n->pattern.size || has_pattern(m, n, term));
+}
+
+/* Only the record can decide a clause. Returns the result that favours a match of the query. */
+static bool assume(struct matcher *m)
+{
+    m->undecided = true;
+    return !m->negated;
+}
+
+static uint32_t posted_frequency(struct matcher *m, const struct query_node *leaf)
+{
+    return leaf->plan.complete || MUTANT(postings_trust_partial_leaf) ? leaf->plan.frequency
+                                                                      : assume(m);
 }
 
 /* Returns the number of the document's values that a QUERY_TERMS node matches. */
@@ -65,6 +101,7 @@ static uint32_t frequency(struct matcher *m, const struct query_node *n)
 {
     struct record_term t;
     uint32_t count = 0;
+    if (!m->record.size) return posted_frequency(m, n);
     for (struct reader terms = terms_of(m, n->field); next_accepted(m, &terms, n, &t);)
         count += n->form >= QUERY_EXACT ? record_position_count(&t) : t.frequency;
     return count;
@@ -75,7 +112,8 @@ bool match_has_posting(const struct query_node *word, struct bytes record)
     struct record_term t;
     for (const struct query_node *n = word->child; n; n = n->next) {
         struct reader terms = record_terms(record, n->field);
-        if (next_in(&terms, n, &t)) return true;
+        while (next_in(&terms, n, &t))
+            if (is_near_enough(n, t.term)) return true;
     }
     return false;
 }
@@ -83,6 +121,7 @@ bool match_has_posting(const struct query_node *word, struct bytes record)
 static bool has_listed_tag(struct matcher *m, const struct query_node *n)
 {
     struct record_term t;
+    if (!m->record.size) return posted_frequency(m, n);
     struct reader terms = terms_of(m, n->field);
     while (record_next_term(&terms, &t) && search_work(m->search, LOOKUP_NS))
         if (bsearch(&t.term, n->tags.data, n->tags.size / sizeof t.term, sizeof t.term,
@@ -91,12 +130,18 @@ static bool has_listed_tag(struct matcher *m, const struct query_node *n)
     return false;
 }
 
+bool match_point(const struct query_node *circle, struct bytes term)
+{
+    return geohash_distance(circle->center, term_point(term)) <= circle->radius;
+}
+
 static bool matches_circle(struct matcher *m, const struct query_node *n)
 {
     struct record_term t;
+    if (!m->record.size) return posted_frequency(m, n);
     struct reader terms = terms_of(m, n->field);
     while (record_next_term(&terms, &t) && search_work(m->search, POINT_NS))
-        if (geohash_distance(n->center, term_point(t.term)) <= n->radius) return true;
+        if (match_point(n, t.term)) return true;
     return false;
 }
 
@@ -117,8 +162,8 @@ static bool matches_word(struct matcher *m, const struct query_node *n, double *
         weighted += count * m->schema->field[c->field].weight;
         found |= count > 0;
     }
-    if (!found || !scored) return found;
-    double length = record_length(m->record) / m->average_length;
+    if (!found || !scored || !m->scores) return found;
+    double length = m->length / m->average_length;
     *score = m->idf[n->index] * weighted * (K1 + 1) / (weighted + K1 * (1 - B + B * length));
     return true;
 }
@@ -244,7 +289,8 @@ static bool matches_all(struct matcher *m, const struct query_node *n, double *s
 {
     for (const struct query_node *c = n->child; c; c = c->next)
         if (!matches(m, c, score)) return false;
-    return (n->slop == QUERY_ANY_SLOP && !n->in_order) || matches_proximity(m, n);
+    if (n->slop == QUERY_ANY_SLOP && !n->in_order) return true;
+    return m->record.size ? matches_proximity(m, n) : assume(m);
 }
 
 static bool matches_any(struct matcher *m, const struct query_node *n, double *score)
@@ -266,7 +312,7 @@ static bool matches_negation(struct matcher *m, const struct query_node *n)
 
 static bool matches_vector(struct matcher *m, const struct query_node *n)
 {
-    const struct keyed *item = doc_set_find(&m->in_range[n->index], m->key);
+    const struct keyed *item = m->record.size ? doc_set_find(&m->in_range[n->index], m->key) : NULL;
     if (!item || !record_has_field(m->record, m->query->vector[n->index].field)) return false;
     m->distance[n->index] = item->distance;
     return true;
@@ -283,7 +329,7 @@ static bool matches_node(struct matcher *m, const struct query_node *n, double *
     case QUERY_TERMS: return frequency(m, n) > 0;
     case QUERY_WORD: return matches_word(m, n, score);
     case QUERY_GEO: return matches_circle(m, n);
-    case QUERY_MISSING: return !record_has_field(m->record, n->field);
+    case QUERY_MISSING: return m->record.size ? !record_has_field(m->record, n->field) : assume(m);
     case QUERY_VECTOR: return matches_vector(m, n);
     }
     return false;
@@ -293,7 +339,8 @@ static bool matches_node(struct matcher *m, const struct query_node *n, double *
 static bool matches(struct matcher *m, const struct query_node *n, double *sum)
 {
     double score = 0;
-    if (!search_work(m->search, NODE_NS) || !matches_node(m, n, &score)) return false;
+    if ((m->record.size && !search_work(m->search, NODE_NS)) || !matches_node(m, n, &score))
+        return false;
     if (n->weight > 0) *sum += n->weight * score;
     return true;
 }
@@ -302,8 +349,26 @@ bool match_record(struct matcher *m, struct bytes key, struct bytes record)
 {
     m->key = key;
     m->record = record;
+    m->length = record_length(record);
+    m->scores = true;
     m->score = 0;
     m->undecided = false;
     for (int i = 0; i < QUERY_VECTORS_MAX; i++) m->distance[i] = NAN;
     return matches(m, m->query->root, &m->score) && !m->view->missed;
+}
+
+/* Every leaf of a score is visited even without `scores`, so that the verdict is MATCH_UNKNOWN if
+ * the score is. */
+enum match_verdict match_postings(struct matcher *m, uint32_t length, bool scores)
+{
+    m->record = (struct bytes){0};
+    m->length = length;
+    m->scores = scores;
+    m->score = 0;
+    m->undecided = false;
+    if (!search_work(m->search,
+                     POSTED_NODE_NS * (uint64_t)(m->query->node_count - m->query->listed_tags)) ||
+        !matches(m, m->query->root, &m->score))
+        return MATCH_NO;
+    return m->undecided ? MATCH_UNKNOWN : MATCH_YES;
 }

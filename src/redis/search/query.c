@@ -5,6 +5,7 @@
 #include "redis/search/query_parser.h"
 
 #include "base/mem.h"
+#include "redis/search/fuzzy.h"
 
 #include <stdarg.h>
 #include <stdio.h>
@@ -119,13 +120,20 @@ struct bytes parser_parameter(struct parser *p)
     return BYTES("");
 }
 
+int query_field_named(struct query *q, const struct schema *s, struct bytes name)
+{
+    int field = schema_field_named(s, name);
+    if (field >= (int)q->named_fields) q->named_fields = (uint32_t)field + 1;
+    return field;
+}
+
 int parser_field(struct parser *p)
 {
     size_t at = p->at;
     /* LangChain does not escape the dot in `@metadata.year`. */
     while (parser_word(p).size && parser_byte(p, 0) == '.') p->at++;
     struct bytes name = parser_unescape(p, bytes_of(p->text.data + at, p->at - at));
-    int field = schema_field_named(p->schema, name);
+    int field = query_field_named(p->query, p->schema, name);
     if (!name.size) parser_fail_syntax(p, "expected the name of a field");
     if (!view_work(p->view, 5 * p->schema->field_count)) p->failed = true;
     if (field < 0 && p->options->dialect >= 2)
@@ -355,6 +363,28 @@ static struct query_node *parse_word(struct parser *p)
     return word_node(p, prefix ? QUERY_PREFIX : QUERY_STEM);
 }
 
+/* Parses a word or a parameter between one to three percent signs. */
+static struct query_node *parse_fuzzy(struct parser *p)
+{
+    uint8_t distance = 0;
+    while (distance < FUZZY_DISTANCE_MAX && parser_accept(p, "%")) distance++;
+    struct bytes word = parser_next(p) == '$' ? parser_parameter(p) : parser_word(p);
+    struct term term;
+    if (!text_next_word(&word, &p->word)) return parser_fail_syntax(p, "expected a word after %");
+    for (uint8_t i = 0; i < distance; i++) parser_expect(p, "%");
+    term_of_text(buf_bytes(&p->word), &term);
+    if (term.size > FUZZY_BYTES_MAX + 1)
+        return parser_fail(p, "a fuzzy word may have at most %d bytes", FUZZY_BYTES_MAX);
+    buf_clear(&p->word);
+    struct query_node *n = word_node(p, QUERY_PREFIX);
+    for (struct query_node *c = n->child; c && view_allocates(p->view, 2 * term.size);
+         c = c->next) {
+        c->fuzzy = buf_copy(term_text(term_bytes(&term)));
+        c->distance = distance;
+    }
+    return n;
+}
+
 /* Returns true if the next token is a word and not a prefix. */
 static bool at_plain_word(struct parser *p)
 {
@@ -427,7 +457,7 @@ static struct query_node *parse_operand(struct parser *p)
     if (c == '$' || parser_in_word(c)) return parse_words(p);
     if (c == '*' && (parser_in_word(parser_byte(p, 1)) || parser_byte(p, 1) == '$'))
         return parse_word(p);
-    if (c == '%') return parser_fail(p, "fuzzy matching (%%word%%) is not supported");
+    if (c == '%') return parse_fuzzy(p);
     if (!parser_is_one_of(c, "@-~*(")) return parser_fail_syntax(p, "expected a word or a clause");
     p->at++;
     if (c == '@') return parse_field_clause(p);
@@ -477,7 +507,7 @@ static void select_fields(struct parser *p, struct field_set *fields)
     if (!view_work(p->view, (uint64_t)names->count * p->schema->field_count * 5)) p->failed = true;
     memset(fields->has, !names->count, sizeof fields->has);
     for (uint32_t i = 0; i < names->count && !p->failed; i++) {
-        int field = schema_field_named(p->schema, names->v[i]);
+        int field = query_field_named(p->query, p->schema, names->v[i]);
         if (field >= 0) fields->has[field] = true;
     }
     p->fields = p->allowed = fields;
@@ -513,7 +543,10 @@ void query_deinit(struct query *q)
 {
     for (struct query_node *n = q->allocated, *before; n; n = before) {
         before = n->allocated_before;
-        buf_deinit(&n->keys), buf_deinit(&n->pattern), buf_deinit(&n->tags);
+        buf_deinit(&n->pattern);
+        buf_deinit(&n->fuzzy);
+        buf_deinit(&n->tags);
+        buf_deinit(&n->plan.resume);
         mem_free(n);
     }
     for (uint32_t i = 0; i < q->vector_count; i++) {

@@ -54,18 +54,25 @@ struct query_node {
     /* For *abc and *abc*: a term must also end with this text, or contain it. */
     struct buf pattern;
     bool is_suffix;
+    /* For %abc%: a term must also be at most `distance` edits away from this text. */
+    struct buf fuzzy;
+    uint8_t distance;
     /* For a QUERY_OR of many whole tags of `field`: their terms, as sorted struct bytes. */
     struct buf tags;
     struct geohash_point center;
     double radius; /* metres */
     struct query_node *child, *last_child, *next;
     struct query_node *allocated_before;
-    /* For the planner (candidates.c): the number of postings if `counted` is set, and the child of
-     * a QUERY_AND that has the fewest. */
-    bool counted;
-    uint64_t postings;
-    struct query_node *rarest;
-    struct buf keys; /* as blobs, if the node has only a few postings */
+    /* The progress of postings.c in the current anchor. */
+    struct {
+        bool complete; /* all postings of this leaf have been read */
+        bool drives;
+        uint32_t frequency; /* in the document that is being judged */
+        uint64_t postings;
+        const struct query_node *range; /* the one to read next, from `resume` if that is set */
+        struct buf resume;
+        struct query_node *rarest; /* of a QUERY_AND */
+    } plan;
 };
 
 struct query_vector {
@@ -94,6 +101,8 @@ struct query {
     struct query_node *root;      /* for a KNN query, its filter */
     struct query_node *allocated; /* all nodes, through allocated_before */
     uint32_t node_count, word_count;
+    uint32_t listed_tags;  /* the nodes that a sorted list of tags stands for */
+    uint32_t named_fields; /* the command names no field with this number or a higher one */
     uint32_t vector_count;
     struct query_vector vector[QUERY_VECTORS_MAX];
     const struct query_vector *knn; /* NULL, or the last of `vector` */
@@ -107,6 +116,8 @@ struct query {
 bool query_parse(struct query *q, struct view *v, const struct schema *s, struct bytes text,
                  const struct query_options *options, struct buf *error);
 void query_deinit(struct query *q);
+/* Like schema_field_named, but updates q->named_fields. */
+int query_field_named(struct query *q, const struct schema *s, struct bytes name);
 /* Compares two struct bytes, for qsort and bsearch. */
 int query_compare_terms(const void *a, const void *b);
 

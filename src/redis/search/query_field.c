@@ -63,6 +63,7 @@ static void sort_tags(struct parser *p, struct query_node *any)
         buf_append(&any->tags, &n->lo, sizeof n->lo);
     qsort(any->tags.data, count, sizeof(struct bytes), query_compare_terms);
     any->field = any->child->field;
+    p->query->listed_tags += (uint32_t)count;
 }
 
 struct query_node *parser_tags(struct parser *p, int field)
@@ -183,7 +184,7 @@ static struct query_node *circle_node(struct parser *p, int field, struct geohas
 struct query_node *parser_filter(struct parser *p, const struct cmd_args *filter)
 {
     const struct bytes *a = filter->v;
-    int field = schema_field_named(p->schema, a[0]);
+    int field = query_field_named(p->query, p->schema, a[0]);
     if (field < 0 && p->options->dialect >= 2)
         parser_fail(p, "Unknown field '%.*s' in a filter", SEARCH_SHOWN(a[0]));
     struct bound first = to_bound(p, a[1]), second = to_bound(p, a[2]);

@@ -3,7 +3,8 @@
  * document's postings follow from it, and a query is a predicate on it.
  *
  *   length (varint), expire_ms + 1 (varint), and for each field that has a value, in order:
- *     field:1, and a blob of:
+ *     field:1, and a blob that is the field's *section*:
+ *       flags:1, the number of words (varint), and the source's hash:8 if the flags say so
  *       sort key: 0 if it must be read from the document, or its size + 1 (varint) and its bytes
  *       for each term in ascending order: term (blob), frequency (varint), positions (blob)
  *
@@ -14,31 +15,41 @@
 #define SYNOD_REDIS_SEARCH_RECORD_H
 
 #include "redis/encoding/object.h"
+#include "base/key_table.h"
 #include "redis/search/term.h"
 #include "redis/search/text.h"
 
-/* A document with more tags, numbers, points and words than this is invalid. */
-#define RECORD_VALUES_MAX 250000
-/* A document is also invalid if evaluating its paths and reading its values has a higher estimated
- * cost than this, for all fields together. That bounds the time of every write to the document. */
+/* A document is too large if its indexed values exceed this size. Each value counts 8 bytes more,
+ * and a vector has one byte for each dimension. Every posting repeats the key, so the limit shrinks
+ * in proportion for a key above RECORD_LONG_KEY_BYTES. */
+#define RECORD_SOURCE_BYTES_MAX (2u << 20)
+#define RECORD_LONG_KEY_BYTES   128
+/* It is also too large if evaluating its JSON paths has a higher estimated cost than this, */
 #define RECORD_SCAN_NS_MAX 60000000
+/* or if its record exceeds this size, because a change between two records must fit a log entry. */
+#define RECORD_BYTES_MAX (12u << 20)
 /* The distance between the positions of words in different elements of a JSON array. */
 #define RECORD_POSITION_GAP 100
 
 enum record_result {
     RECORD_BUILT,
-    RECORD_NONE,    /* the key is absent or has another type */
-    RECORD_INVALID, /* a field has an unusable value, so the whole document is left out */
-    RECORD_MISSED,  /* the view has had a cache miss or was refused */
+    RECORD_NONE,      /* the key is absent or has another type */
+    RECORD_INVALID,   /* a field has an unusable value, so the whole document is left out */
+    RECORD_TOO_LARGE, /* the document exceeds a limit above */
+    RECORD_MISSED,    /* the view has had a cache miss or was refused */
 };
 
 /* The reusable result of record_build. A zeroed struct is ready for use. */
 struct record_parts {
     struct buf record;
-    struct buf codes; /* for each vector of the document, field:1 and its code (blob; vector.h) */
-    struct buf error; /* after RECORD_INVALID, the field and the cause */
-    struct buf terms, occurrences, word, section, positions; /* private */
-    struct text_stemmer stemmer;                             /* private */
+    /* For each vector of the document: field:1, its number in the field:2, and its code (blob;
+     * vector.h). */
+    struct buf codes;
+    struct buf error; /* after RECORD_INVALID or RECORD_TOO_LARGE, the cause */
+    /* The rest is private. */
+    struct key_table terms;
+    struct buf values, uses, occurrences, order, word, sort_key, section, positions;
+    struct text_stemmer stemmer;
 };
 void record_parts_deinit(struct record_parts *p);
 
@@ -47,14 +58,40 @@ void record_parts_deinit(struct record_parts *p);
 enum record_result record_build(struct view *v, const struct schema *s, const struct object *o,
                                 int64_t now_ms, struct record_parts *out);
 
-/* A record that expires has one more term in this field: record_expire_ms, 8 bytes big-endian. */
+/* Like record_build for the key as it is stored, but copies the sections of the record `old` whose
+ * values have not changed, even detached ones. `old` may be empty. A section is copied only if it
+ * was built with the same `fingerprint` (schema_fingerprint). */
+enum record_result record_rebuild(struct view *v, const struct schema *s, const struct object *o,
+                                  struct bytes old, uint32_t fingerprint, struct record_parts *out);
+/* Returns true if a document's values are too large. Reads them, but splits none into words. */
+bool record_is_too_large(struct view *v, const struct schema *s, const struct object *o,
+                         struct record_parts *scratch);
+
+/* The section of this field has the value of the index's SCORE_FIELD as its sort key. */
+#define RECORD_SCORE_FIELD 254
+/* A record that expires has a posting in this field: record_expire_ms, 8 bytes big-endian. */
 #define RECORD_EXPIRY_FIELD 255
 
-/* Calls `each` for the record's distinct terms in ascending order of field and term. A *term* is
- * the part of a posting's storage key that identifies a value. No term of a field is a prefix of
- * another, and the terms of numbers sort like the numbers. */
-void record_each_term(struct bytes record,
-                      void (*each)(void *ctx, uint8_t field, struct bytes term), void *ctx);
+struct record_section {
+    uint8_t field;
+    bool detached; /* the terms are stored elsewhere (rows.h), and `terms` is empty */
+    bool verbatim; /* the sort key is the value that a client loads from the document */
+    uint32_t words;
+    uint64_t source_hash;  /* 0 if the values are short */
+    struct bytes sort_key; /* its data is NULL if the key must be read from the document */
+    struct bytes terms;    /* for record_next_term */
+};
+/* Returns a reader for record_next_section, which returns false at the end. */
+struct reader record_sections(struct bytes record);
+bool record_next_section(struct reader *sections, struct record_section *out);
+/* Returns false if the field has no value. */
+bool record_find_section(struct bytes record, uint8_t field, struct record_section *out);
+/* To copy a record with changes, append its head, and then each section. */
+void record_put_head(struct buf *out, uint32_t length, int64_t expire_ms);
+void record_put_section(struct buf *out, const struct record_section *s);
+
+/* Returns the document's own score from 0 to 1, by which its BM25 score is multiplied. */
+double record_score(struct bytes record, const struct schema *s);
 /* Returns the number of indexed words, which is the document's length in BM25. */
 uint32_t record_length(struct bytes record);
 /* Returns the earliest expiry time of the key and its indexed fields in Unix ms, or -1. */
@@ -63,7 +100,8 @@ int64_t record_expire_ms(struct bytes record);
 /* Returns true if the document has a value other than null in the field, such as a vector. */
 bool record_has_field(struct bytes record, uint8_t field);
 
-/* One term of a field. A stemmed query word matches if the term of its stem exists. A verbatim
+/* One term of a field. A *term* is the part of a posting's storage key that identifies a value
+ * (term.h). A stemmed query word matches if the term of its stem exists. A verbatim
  * word, a prefix and a phrase match only terms that have positions. */
 struct record_term {
     struct bytes term;

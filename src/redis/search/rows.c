@@ -1,22 +1,39 @@
+/* Reads the rows of an index. rows_write.c changes them. */
 #include "redis/search/rows.h"
 #include "base/assert.h"
-#include "base/hash.h"
 #include "redis/command/scan.h"
 #include "redis/search/anchor.h"
 #include "shard/key_layout.h"
 
-#define ROW_WRITE_NS  1000
-#define BYTE_WRITE_NS 4
-#define POSTING_BYTES 16 /* in a log entry, besides its term and key */
+#define SEEK_NS 4000
+#define STEP_NS 300 /* to the next row of the storage engine, beyond what the view charges */
+
+void index_counts_add(struct index_counts *sum, const struct index_counts *c)
+{
+    sum->documents += c->documents;
+    sum->words += c->words;
+    sum->expiring += c->expiring;
+    sum->failures += c->failures;
+    sum->too_large += c->too_large;
+    sum->bytes += c->bytes;
+    sum->checksum += c->checksum;
+}
+
+void index_counts_add_record(struct index_counts *sum, enum record_result result,
+                             struct bytes record)
+{
+    sum->failures += result == RECORD_INVALID || result == RECORD_TOO_LARGE;
+    sum->documents += result == RECORD_BUILT;
+    sum->words += result == RECORD_BUILT ? record_length(record) : 0;
+}
 
 bool rows_open(struct index_rows *r, struct view *v, const struct schema *s, uint32_t id)
 {
     *r = (struct index_rows){v, s, id, .fingerprint = (uint32_t)schema_fingerprint(s)};
     for (struct anchor a = {.end = v->slot_lo}; anchor_next(r, &a);) {
         buf_append(&r->anchors, &a, sizeof a);
-        r->counts.documents += a.documents;
-        r->counts.words += a.words;
-        r->counts.failures += a.failures;
+        index_counts_add(&r->counts, &a.counts);
+        r->counts.deferred += a.queue.end - a.queue.first;
         if (a.phase >= ANCHOR_BUILDING && !MUTANT(search_ignores_backfill))
             r->counts.slots_pending += a.end - (uint32_t)(a.cursor >> SCAN_HASH_BITS);
     }
@@ -25,392 +42,299 @@ bool rows_open(struct index_rows *r, struct view *v, const struct schema *s, uin
 
 void rows_close(struct index_rows *r)
 {
-    buf_deinit(&r->anchors), buf_deinit(&r->row), buf_deinit(&r->old);
-    buf_deinit(&r->forward), buf_deinit(&r->terms);
+    buf_deinit(&r->anchors);
+    buf_deinit(&r->row);
+    buf_deinit(&r->end);
+    buf_deinit(&r->record);
+    buf_deinit(&r->forward);
+    for (int i = 0; i < 4; i++) buf_deinit(&r->writes[i / 2][i % 2]);
 }
 
-/* ---- the parts of a forward row ---- */
+const struct anchor *rows_next_anchor(const struct index_rows *r, const struct anchor *a)
+{
+    const struct anchor *first = (const void *)r->anchors.data;
+    size_t next = a ? (size_t)(a - first) + 1 : 0;
+    return next < r->anchors.size / sizeof *a ? first + next : NULL;
+}
 
-struct forward {
-    bool exists;
-    struct bytes record;
-    struct bytes hashes; /* of the codes */
-    struct bytes cause;  /* if the record is empty */
-};
+/* ---- single rows ---- */
 
-static struct forward forward_of(struct bytes row)
+struct forward forward_of(struct bytes row)
 {
     if (!row.size) return (struct forward){0};
     struct reader in = reader_of(keys_suffix(row, 2));
-    struct forward f = {true, reader_blob(&in)};
+    struct forward f = {row, reader_blob(&in)};
+    f.too_large = !f.record.size && reader_u8(&in);
     *(f.record.size ? &f.hashes : &f.cause) = reader_take(&in, reader_remaining(&in));
     ASSERT(!in.bad);
     return f;
 }
 
-/* ---- reading ---- */
-
-static const struct anchor *anchors_end(const struct index_rows *r)
+void forward_count(const struct forward *f, int sign, struct index_counts *counts)
 {
-    return (const struct anchor *)r->anchors.data + r->anchors.size / sizeof(struct anchor);
+    struct index_counts own = {.failures = (uint64_t)(f->row.size ? sign : 0),
+                               .too_large = (uint64_t)(sign * f->too_large)};
+    if (f->record.size)
+        own = (struct index_counts){(uint64_t)sign, (uint64_t)sign * record_length(f->record),
+                                    (uint64_t)(record_expire_ms(f->record) >= 0 ? sign : 0)};
+    index_counts_add(counts, &own);
 }
 
-/* Reads the row `kind` `field` `key` of a document of the anchor `a`, and sets *found_in. */
-static bool get_row(struct index_rows *r, const struct anchor *a, enum row_kind kind, uint8_t field,
-                    struct bytes key, struct bytes *value, uint16_t *found_in)
+bool anchor_get_row(struct index_rows *r, uint16_t anchor, enum row_kind kind, struct bytes name,
+                    struct bytes key, struct bytes *value)
 {
-    anchor_put_head(&r->row, *found_in = a->slot, r->id, kind);
-    if (kind == ROW_CODE) buf_u8(&r->row, field);
+    anchor_put_head(&r->row, anchor, r->id, kind);
+    buf_append_bytes(&r->row, name);
     buf_append_bytes(&r->row, key);
-    if (view_get(r->view, buf_bytes(&r->row), value) == VIEW_ABSENT && a->phase == ANCHOR_MOVING &&
-        !MUTANT(lookup_ignores_move)) {
-        be16_put(r->row.data, a->previous);
-        if (view_get(r->view, buf_bytes(&r->row), value) == VIEW_FOUND) *found_in = a->previous;
-    }
-    return !r->view->missed;
+    return view_get(r->view, buf_bytes(&r->row), value) == VIEW_FOUND;
 }
 
-static bool look_up(struct index_rows *r, enum row_kind kind, uint8_t field, struct bytes key,
+static bool look_up(struct index_rows *r, enum row_kind kind, struct bytes name, struct bytes key,
                     struct bytes *value)
 {
-    uint16_t slot = view_slot(r->view, key), found_in;
+    uint16_t slot = view_slot(r->view, key);
+    const struct anchor *a = NULL;
     *value = (struct bytes){0};
-    for (const struct anchor *a = (const void *)r->anchors.data; a < anchors_end(r); a++)
-        if (slot >= a->slot && slot < a->end)
-            return get_row(r, a, kind, field, key, value, &found_in);
+    while ((a = rows_next_anchor(r, a)) && (slot < a->slot || slot >= a->end)) {
+    }
+    if (a && !anchor_get_row(r, a->slot, kind, name, key, value) && a->phase == ANCHOR_MOVING &&
+        !MUTANT(lookup_ignores_move))
+        (void)anchor_get_row(r, a->previous, kind, name, key, value);
     return !r->view->missed;
 }
 
 bool rows_get_record(struct index_rows *r, struct bytes key, struct bytes *record)
 {
-    bool read = look_up(r, ROW_FORWARD, 0, key, record);
+    bool read = look_up(r, ROW_FORWARD, BYTES(""), key, record);
     *record = forward_of(*record).record;
     return read;
+}
+
+bool rows_attach_terms(struct index_rows *r, struct bytes key, const bool *wanted,
+                       struct bytes *record)
+{
+    struct record_section s;
+    bool lacks = false;
+    for (struct reader in = record_sections(*record); !lacks && record_next_section(&in, &s);)
+        lacks = s.detached && (!wanted || wanted[s.field]);
+    if (!lacks) return true;
+    buf_clear(&r->record);
+    record_put_head(&r->record, record_length(*record), record_expire_ms(*record));
+    for (struct reader in = record_sections(*record); record_next_section(&in, &s);) {
+        if (s.detached && (!wanted || wanted[s.field]))
+            s.detached = !look_up(r, ROW_TERMS, bytes_of(&s.field, 1), key, &s.terms);
+        record_put_section(&r->record, &s);
+    }
+    *record = buf_bytes(&r->record);
+    return !r->view->missed;
 }
 
 bool rows_discount(struct index_rows *r, struct bytes key)
 {
     struct bytes row;
-    if (!look_up(r, ROW_FORWARD, 0, key, &row)) return false;
+    if (!look_up(r, ROW_FORWARD, BYTES(""), key, &row)) return false;
     struct forward f = forward_of(row);
-    if (f.record.size) r->counts.documents--, r->counts.words -= record_length(f.record);
-    r->counts.failures -= f.exists && !f.record.size;
+    forward_count(&f, -1, &r->counts);
     return true;
 }
 
-bool rows_get_code(struct index_rows *r, uint8_t field, struct bytes key, struct bytes *code)
+void rows_put_vector_name(struct buf *out, uint16_t number, struct bytes key)
 {
-    return look_up(r, ROW_CODE, field, key, code);
+    buf_u16(out, number);
+    buf_append_bytes(out, key);
 }
 
-/* A scan of the same range in each anchor. */
+bool rows_get_code(struct index_rows *r, uint8_t field, struct bytes name, struct bytes *code)
+{
+    uint8_t head[] = {field, name.data[0], name.data[1]};
+    return look_up(r, ROW_CODE, bytes_of(head, sizeof head),
+                   keys_suffix(name, ROWS_VECTOR_NAME_HEAD), code);
+}
+
+bool rows_parse_code(struct bytes row, uint16_t *anchor, uint32_t *id, uint8_t *field,
+                     struct bytes *name)
+{
+    if (!anchor_parse_head(row, ROW_CODE, anchor, id) || row.size == ROW_HEAD) return false;
+    *field = row.data[ROW_HEAD];
+    *name = keys_suffix(row, ROW_HEAD + 1);
+    return true;
+}
+
+/* ---- ranges of rows ---- */
+
 struct walk {
     enum row_kind kind;
-    uint8_t field;       /* of postings and codes */
-    struct bytes lo, hi; /* of postings */
-    uint64_t count_max;  /* in each anchor */
+    uint8_t field; /* of codes */
     rows_each *each;
     void *ctx;
-    uint64_t count;
     bool stopped;
 };
-
-static bool has_field(enum row_kind kind)
-{
-    return kind == ROW_POSTING || kind == ROW_CODE;
-}
 
 static bool walk_row(void *ctx, struct bytes row, struct bytes value)
 {
     struct walk *w = ctx;
-    struct bytes key = keys_suffix(row, ROW_HEAD + (size_t)has_field(w->kind));
+    struct bytes key = keys_suffix(row, ROW_HEAD + (w->kind == ROW_CODE));
     if (w->kind == ROW_FORWARD && !(value = forward_of(value).record).size) return true;
-    if (w->kind == ROW_POSTING) {
-        ASSERT(value.size == 1 && value.data[0] <= key.size);
-        key = keys_suffix(key, value.data[0]);
-        value = (struct bytes){0};
-    }
+    if (w->kind == ROW_QUEUE) key = queue_entry_of(value).key;
     w->stopped = !w->each(w->ctx, key, value);
-    return !w->stopped && ++w->count < w->count_max;
+    return !w->stopped;
 }
 
-/* Replaces `key` with the lowest key above all those that begin with it. */
-static void skip_prefix(struct buf *key)
+static uint64_t rows_expected(const struct anchor *a, enum row_kind kind)
 {
-    while (key->data[key->size - 1] == UINT8_MAX) key->size--;
-    key->data[key->size - 1]++;
+    return kind == ROW_QUEUE       ? a->queue.end - a->queue.first
+           : kind == ROW_FAILURE   ? a->counts.failures
+           : kind == ROW_TOO_LARGE ? a->counts.too_large
+                                   : a->counts.documents;
+}
+
+/* The scan of a queue starts at its first entry, and so skips the tombstones of earlier ones. */
+static void walk_anchor(struct index_rows *r, const struct anchor *a, struct walk *w)
+{
+    SCOPED_BUF lo = {0};
+    SCOPED_BUF hi = {0};
+    if (!rows_expected(a, w->kind) || !view_work(r->view, SEEK_NS)) return;
+    anchor_put_head(&lo, a->slot, r->id, w->kind);
+    anchor_put_head(&hi, a->slot, r->id, w->kind + (w->kind != ROW_CODE));
+    if (w->kind == ROW_CODE) {
+        buf_u8(&lo, w->field);
+        buf_u8(&hi, (uint8_t)(w->field + 1));
+    }
+    if (w->kind == ROW_QUEUE) queue_put_sequence(&lo, a->queue.first);
+    (void)view_range(r->view, buf_bytes(&lo), buf_bytes(&hi), false, walk_row, w);
 }
 
 static bool walk_anchors(struct index_rows *r, struct walk w)
 {
-    struct buf lo = {0}, hi = {0};
-    anchor_put_head(&lo, 0, r->id, w.kind);
-    if (has_field(w.kind)) buf_u8(&lo, w.field);
-    buf_append_bytes(&hi, buf_bytes(&lo));
-    buf_append_bytes(&lo, w.lo);
-    w.kind == ROW_POSTING ? buf_append_bytes(&hi, w.hi) : skip_prefix(&hi);
-    for (const struct anchor *a = (const void *)r->anchors.data; a < anchors_end(r); a++) {
-        if (!(w.kind == ROW_FAILURE ? a->failures : a->documents)) continue;
-        be16_put(lo.data, a->slot), be16_put(hi.data, a->slot);
-        w.count = 0;
-        (void)view_range(r->view, buf_bytes(&lo), buf_bytes(&hi), false, walk_row, &w);
-        if (w.stopped || r->view->missed) break;
-    }
-    buf_deinit(&lo), buf_deinit(&hi);
+    for (const struct anchor *a = NULL; !w.stopped && (a = rows_next_anchor(r, a));)
+        walk_anchor(r, a, &w);
     return !r->view->missed;
 }
 
-bool rows_first_records(struct index_rows *r, uint64_t count, rows_each *each, void *ctx)
+bool rows_each_record(struct index_rows *r, const struct anchor *a, rows_each *each, void *ctx)
 {
-    if (!count) return !r->view->missed;
-    return walk_anchors(r, (struct walk){ROW_FORWARD, .count_max = count, each, ctx});
-}
-
-bool rows_each_record(struct index_rows *r, rows_each *each, void *ctx)
-{
-    return rows_first_records(r, UINT64_MAX, each, ctx);
-}
-
-bool rows_each_posting(struct index_rows *r, uint8_t field, struct bytes lo, struct bytes hi,
-                       rows_each *each, void *ctx)
-{
-    if (bytes_compare(lo, hi) >= 0) return !r->view->missed;
-    return walk_anchors(r, (struct walk){ROW_POSTING, field, lo, hi, UINT64_MAX, each, ctx});
+    struct walk w = {ROW_FORWARD, 0, each, ctx};
+    if (!a) return walk_anchors(r, w);
+    walk_anchor(r, a, &w);
+    return !r->view->missed;
 }
 
 bool rows_each_code(struct index_rows *r, uint8_t field, rows_each *each, void *ctx)
 {
-    return walk_anchors(r, (struct walk){ROW_CODE, field, .count_max = UINT64_MAX, each, ctx});
+    return walk_anchors(r, (struct walk){ROW_CODE, field, each, ctx});
 }
 
 bool rows_each_failure(struct index_rows *r, rows_each *each, void *ctx)
 {
-    return walk_anchors(r, (struct walk){ROW_FAILURE, .count_max = UINT64_MAX, each, ctx});
+    return walk_anchors(r, (struct walk){ROW_FAILURE, 0, each, ctx});
 }
 
-bool rows_parse_code(struct bytes row, uint16_t *anchor, uint32_t *id, uint8_t *field,
-                     struct bytes *key)
+struct unindexed {
+    struct view *view;
+    struct doc_set *stale, *own;
+};
+
+/* After a split, a queue may still have postings to delete for a key of the other group. */
+static bool add_unindexed(void *ctx, struct bytes key, struct bytes value)
 {
-    if (row.size <= ROW_HEAD || row.data[2] != KEYS_INDEX || row.data[ROW_HEAD - 1] != ROW_CODE)
-        return false;
-    *anchor = be16_get(row.data);
-    *id = (uint32_t)be16_get(row.data + 3) << 16 | be16_get(row.data + 5);
-    *field = row.data[ROW_HEAD];
-    *key = keys_suffix(row, ROW_HEAD + 1);
+    struct unindexed *u = ctx;
+    uint16_t slot = view_slot(u->view, key);
+    (void)value;
+    return doc_set_add(u->view, u->stale, key, 0) &&
+           (slot < u->view->slot_lo || slot >= u->view->slot_hi ||
+            doc_set_add(u->view, u->own, key, 0));
+}
+
+bool rows_list_unindexed(struct index_rows *r, const struct doc_set *left_out,
+                         struct doc_set *stale, struct doc_set *unindexed)
+{
+    struct unindexed u = {r->view, stale, unindexed};
+    if (!MUTANT(search_ignores_deferred))
+        (void)walk_anchors(r, (struct walk){ROW_QUEUE, 0, add_unindexed, &u});
+    if (!MUTANT(search_omits_too_large))
+        (void)walk_anchors(r, (struct walk){ROW_TOO_LARGE, 0, add_unindexed, &u});
+    for (size_t i = 0; i < left_out->count && !MUTANT(search_keeps_overwritten); i++)
+        (void)doc_set_add(r->view, stale, left_out->item[i].key, 0);
+    if (!doc_set_seal(r->view, stale) || !doc_set_seal(r->view, unindexed)) return false;
+    doc_set_remove(unindexed, left_out);
     return true;
 }
 
-/* ---- writing the difference between two forward rows ---- */
-
-struct writer {
-    struct index_rows *rows;
-    uint16_t anchor;
-    struct bytes key;
-    struct reader old_terms; /* each is a blob of field:1 and the term */
+struct posting_walk {
+    struct view *view;
+    rows_each_posting_fn *each;
+    void *ctx;
+    struct buf entry; /* for the cache: each row's name and value as blobs */
+    size_t entry_bytes_max;
 };
 
-/* Deletes the row if `value` is empty. `name` is the part between the row's kind and the key. */
-static void write_row(const struct writer *w, enum row_kind kind, struct bytes name,
-                      struct bytes value)
+/* `name` is the term and the key. */
+static bool pass_posting(const struct posting_walk *w, struct bytes name, struct bytes value)
 {
-    struct index_rows *r = w->rows;
-    anchor_put_head(&r->row, w->anchor, r->id, kind);
-    buf_append_bytes(&r->row, name);
-    buf_append_bytes(&r->row, w->key);
-    if (!view_work(r->view, ROW_WRITE_NS)) return;
-    value.size ? view_put(r->view, buf_bytes(&r->row), value)
-               : view_del(r->view, buf_bytes(&r->row));
-}
-
-static void list_term(void *terms, uint8_t field, struct bytes term)
-{
-    buf_varint(terms, 1 + term.size);
-    buf_u8(terms, field);
-    buf_append_bytes(terms, term);
-}
-
-/* Deletes the old postings before `name`, or all if it is empty. Returns true if `name` is old. */
-static bool delete_postings_before(struct writer *w, struct bytes name)
-{
-    for (struct reader next = w->old_terms; reader_remaining(&next);) {
-        struct bytes old = reader_blob(&next);
-        int order = name.size ? bytes_compare(old, name) : -1;
-        if (order > 0) break;
-        w->old_terms = next;
-        if (order == 0) return true;
-        if (!MUTANT(index_keeps_old_postings)) write_row(w, ROW_POSTING, old, (struct bytes){0});
+    ASSERT(value.size && value.data[0] <= name.size);
+    struct posting p = {bytes_of(name.data, value.data[0]), keys_suffix(name, value.data[0]), 1};
+    if (value.size > 1) {
+        struct reader in = reader_of(keys_suffix(value, 1));
+        p.frequency = (uint32_t)reader_varint(&in);
+        p.positions = (uint32_t)reader_varint(&in);
+        p.length = (uint32_t)reader_varint(&in);
     }
-    return false;
+    return w->each(w->ctx, &p);
 }
 
-static void write_posting(void *ctx, uint8_t field, struct bytes term)
+static bool walk_posting(void *ctx, struct bytes row, struct bytes value)
 {
-    uint8_t name[1 + TERM_SIZE_MAX] = {field}, size = (uint8_t)term.size;
-    ASSERT(term.size <= TERM_SIZE_MAX);
-    memcpy(name + 1, term.data, term.size);
-    if (!delete_postings_before(ctx, bytes_of(name, 1 + term.size)))
-        write_row(ctx, ROW_POSTING, bytes_of(name, 1 + term.size), bytes_of(&size, 1));
+    struct posting_walk *w = ctx;
+    struct bytes name = keys_suffix(row, ROW_HEAD + 1);
+    if (w->entry.size < w->entry_bytes_max) {
+        buf_blob(&w->entry, name);
+        buf_blob(&w->entry, value);
+    }
+    return view_work(w->view, STEP_NS) && pass_posting(w, name, value);
 }
 
-static void write_postings(struct writer *w, struct bytes old, struct bytes record)
+static void walk_cached(const struct posting_walk *w)
 {
-    struct buf *terms = &w->rows->terms;
-    if (bytes_equal(old, record)) return;
-    buf_clear(terms);
-    if (old.size) record_each_term(old, list_term, terms);
-    w->old_terms = reader_of(buf_bytes(terms));
-    if (record.size) record_each_term(record, write_posting, w);
-    (void)delete_postings_before(w, (struct bytes){0});
-}
-
-/* Returns the field and hash of a code in a forward row, or empty bytes if the row has none. */
-static struct bytes hash_entry(struct bytes hashes, uint8_t field)
-{
-    for (size_t at = 0; at < hashes.size; at += 9)
-        if (hashes.data[at] == field) return bytes_of(hashes.data + at, 9);
-    return (struct bytes){0};
-}
-
-static void write_codes(const struct writer *w, struct bytes old, struct bytes hashes,
-                        struct bytes codes)
-{
-    for (size_t at = 0; at < old.size; at += 9)
-        if (!hash_entry(hashes, old.data[at]).size)
-            write_row(w, ROW_CODE, bytes_of(old.data + at, 1), (struct bytes){0});
-    for (struct reader in = reader_of(codes); reader_remaining(&in);) {
-        uint8_t field = reader_u8(&in);
-        struct bytes code = reader_blob(&in);
-        if (!bytes_equal(hash_entry(old, field), hash_entry(hashes, field)))
-            write_row(w, ROW_CODE, bytes_of(&field, 1), code);
+    struct reader in = reader_of(buf_bytes(&w->entry));
+    for (bool more = view_work(w->view, w->entry.size); more && reader_remaining(&in);) {
+        struct bytes name = reader_blob(&in);
+        more = pass_posting(w, name, reader_blob(&in));
     }
 }
 
-static void write_counts(const struct writer *w, struct forward old, struct forward now)
+/* While postings are queued, the checksum is ahead of the rows. */
+static void walk_postings(struct posting_walk *w, const struct anchor *a, struct bytes lo,
+                          struct bytes hi, bool reverse)
 {
-    struct anchor a;
-    int documents = !!now.record.size - !!old.record.size;
-    int failures = now.exists - old.exists - documents;
-    int64_t words = (int64_t)(now.record.size ? record_length(now.record) : 0) -
-                    (old.record.size ? record_length(old.record) : 0);
-    if ((!documents && !failures && !words) || !anchor_find(w->rows, w->anchor, &a)) return;
-    a.documents += (uint64_t)documents, a.failures += (uint64_t)failures;
-    a.words += (uint64_t)words;
-    anchor_store(w->rows, &a);
+    bool is_settled = !a->queue.bytes || MUTANT(cache_keeps_partial_postings);
+    struct posting_cache *cache = is_settled && !reverse ? w->view->postings : NULL;
+    SCOPED_BUF name = {0};
+    if (cache) {
+        buf_u64(&name, MUTANT(cache_keeps_old_postings) ? 0 : a->counts.checksum);
+        buf_blob(&name, lo);
+        buf_blob(&name, hi);
+        if (cache->get(cache, buf_bytes(&name), &w->entry)) return walk_cached(w);
+        w->entry_bytes_max = cache->entry_bytes_max;
+    }
+    if (view_work(w->view, SEEK_NS) &&
+        view_range(w->view, lo, hi, reverse, walk_posting, w) == VIEW_ABSENT && !w->view->missed &&
+        w->entry.size < w->entry_bytes_max)
+        cache->put(cache, buf_bytes(&name), buf_bytes(&w->entry));
 }
 
-static void write_difference(struct index_rows *r, uint16_t anchor, const struct rows_change *c,
-                             struct bytes old_row, struct bytes row)
+bool rows_each_posting(struct index_rows *r, const struct anchor *a, uint8_t field, struct bytes lo,
+                       struct bytes hi, bool reverse, rows_each_posting_fn *each, void *ctx)
 {
-    struct writer w = {r, anchor, c->key};
-    struct forward old = forward_of(old_row), now = forward_of(row);
-    if (bytes_equal(old_row, row)) return;
-    write_row(&w, ROW_FORWARD, (struct bytes){0}, row);
-    write_postings(&w, old.record, now.record);
-    write_codes(&w, old.hashes, now.hashes, now.record.size ? c->codes : (struct bytes){0});
-    if (!bytes_equal(old.cause, now.cause))
-        write_row(&w, ROW_FAILURE, (struct bytes){0}, now.cause);
-    write_counts(&w, old, now);
-}
-
-bool rows_write(struct index_rows *r, const struct rows_change *c)
-{
-    bool moves = c->old_anchor != c->anchor;
-    if (moves) write_difference(r, c->old_anchor, c, c->old, (struct bytes){0});
-    write_difference(r, c->anchor, c, moves ? (struct bytes){0} : c->old, c->forward);
+    SCOPED_BUF from = {0};
+    struct posting_walk w = {r->view, each, ctx};
+    if (bytes_compare(lo, hi) >= 0 || !view_work(r->view, STEP_NS)) return !r->view->missed;
+    anchor_put_head(&from, a->slot, r->id, ROW_POSTING);
+    buf_u8(&from, field);
+    buf_clear(&r->end);
+    buf_append_bytes(&r->end, buf_bytes(&from));
+    buf_append_bytes(&from, lo);
+    buf_append_bytes(&r->end, hi);
+    walk_postings(&w, a, buf_bytes(&from), buf_bytes(&r->end), reverse);
+    buf_deinit(&w.entry);
     return !r->view->missed;
-}
-
-/* ---- computing changes ---- */
-
-struct size_estimate {
-    size_t key_size, rows, bytes;
-};
-
-static void count_posting(void *ctx, uint8_t field, struct bytes term)
-{
-    struct size_estimate *e = ctx;
-    (void)field;
-    e->rows++;
-    e->bytes += POSTING_BYTES + term.size + e->key_size;
-}
-
-uint64_t rows_change_cost(const struct rows_change *c)
-{
-    struct size_estimate e = {c->key.size, 2, c->key.size + c->forward.size + c->codes.size};
-    struct bytes old = forward_of(c->old).record, record = forward_of(c->forward).record;
-    if (old.size) record_each_term(old, count_posting, &e);
-    if (record.size) record_each_term(record, count_posting, &e);
-    return e.rows * ROW_WRITE_NS + e.bytes * BYTE_WRITE_NS;
-}
-
-/* A record has fewer terms than bytes, so most documents need no count. */
-static bool is_too_large(struct bytes key, const struct record_parts *parts)
-{
-    struct size_estimate e = {key.size, 0, parts->record.size + parts->codes.size};
-    size_t bound = e.bytes + (1 + parts->record.size) * (POSTING_BYTES + 1 + key.size);
-    if (bound > ROWS_DOCUMENT_BYTES_MAX)
-        record_each_term(buf_bytes(&parts->record), count_posting, &e);
-    return e.bytes > ROWS_DOCUMENT_BYTES_MAX;
-}
-
-static void put_forward(struct buf *out, uint16_t slot, struct bytes key,
-                        const struct record_parts *parts)
-{
-    buf_u16(out, slot);
-    if (!parts->record.size || is_too_large(key, parts)) {
-        buf_u8(out, 0);
-        if (!parts->record.size) return buf_append_bytes(out, buf_bytes(&parts->error));
-        return buf_printf(out, "its index rows exceed %u MiB", ROWS_DOCUMENT_BYTES_MAX >> 20);
-    }
-    buf_blob(out, buf_bytes(&parts->record));
-    for (struct reader in = reader_of(buf_bytes(&parts->codes)); reader_remaining(&in);) {
-        buf_u8(out, reader_u8(&in));
-        buf_u64(out, hash64(reader_blob(&in), 0));
-    }
-}
-
-static bool plan(struct index_rows *r, const struct anchor *a, uint16_t slot, struct bytes key,
-                 const struct record_parts *parts, struct rows_change *out)
-{
-    *out = (struct rows_change){key, .anchor = a->slot};
-    if (!get_row(r, a, ROW_FORWARD, 0, key, &out->old, &out->old_anchor)) return false;
-    buf_clear(&r->old), buf_clear(&r->forward);
-    buf_append_bytes(&r->old, out->old);
-    if (parts) put_forward(&r->forward, slot, key, parts), out->codes = buf_bytes(&parts->codes);
-    out->old = buf_bytes(&r->old), out->forward = buf_bytes(&r->forward);
-    return true;
-}
-
-bool rows_plan(struct index_rows *r, const struct anchor *a, const struct object *o,
-               struct record_parts *scratch, struct rows_change *out)
-{
-    enum record_result result = record_build(r->view, r->schema, o, 0, scratch);
-    if (result == RECORD_INVALID) buf_clear(&scratch->record);
-    return result != RECORD_MISSED &&
-           plan(r, a, o->slot, o->key, result == RECORD_NONE ? NULL : scratch, out);
-}
-
-/* All states are stored together, so that they have one fingerprint and leave no gap. */
-static bool write_planned(struct index_rows *r, const struct anchor *a, const struct rows_change *c)
-{
-    return (a->stored || anchors_begin(r, ANCHOR_NO_BLOCKS)) && rows_write(r, c);
-}
-
-bool rows_update(struct index_rows *r, struct bytes key, const struct record_parts *parts)
-{
-    uint16_t slot = view_slot(r->view, key);
-    struct rows_change c;
-    struct anchor a;
-    return anchor_find(r, slot, &a) && plan(r, &a, slot, key, parts, &c) &&
-           write_planned(r, &a, &c);
-}
-
-bool rows_refresh(struct index_rows *r, const struct object *o, struct record_parts *scratch,
-                  bool *exists)
-{
-    struct rows_change c;
-    struct anchor a;
-    if (!anchor_find(r, o->slot, &a) || !rows_plan(r, &a, o, scratch, &c)) return false;
-    *exists = c.forward.size;
-    return write_planned(r, &a, &c);
 }

@@ -197,13 +197,15 @@ static bool parse_field_option(struct parser *p, struct schema_field *f)
     return true;
 }
 
-static void compile_path(struct parser *p, struct schema_field *f)
+static struct jpath *compile_path(struct parser *p, struct bytes source)
 {
     SCOPED_BUF cause = {0};
+    if (!p->s->on_json || p->failed) return NULL;
     buf_append_bytes(&cause, BYTES(": "));
-    f->path = jpath_compile(f->source, &cause);
+    struct jpath *path = jpath_compile(source, &cause);
     buf_u8(&cause, 0);
-    if (!f->path) fail(p, "invalid path", f->source, (const char *)cause.data);
+    if (!path) fail(p, "invalid path", source, (const char *)cause.data);
+    return path;
 }
 
 static void parse_field(struct parser *p)
@@ -221,7 +223,7 @@ static void parse_field(struct parser *p)
     while (parse_field_option(p, &f)) {
     }
     if (f.sortable && (s->on_json || f.case_sensitive)) f.unnormalized = true;
-    if (s->on_json && !p->failed) compile_path(p, &f);
+    f.path = compile_path(p, f.source);
     buf_append(&p->owned->fields, &f, sizeof f);
     s->field = (struct schema_field *)(void *)p->owned->fields.data;
     s->field_count++;
@@ -280,6 +282,8 @@ static void parse_index_option(struct parser *p)
     } else if (bytes_equal_nocase(option, "SCORE")) {
         s->score = take_number(p, option);
         if (s->score > 1) fail(p, "a number from 0 to 1 must follow", option, "");
+    } else if (bytes_equal_nocase(option, "SCORE_FIELD")) {
+        s->score_source = take_after(p, option);
     } else if (bytes_equal_nocase(option, "LANGUAGE")) {
         struct bytes name = take_after(p, option);
         s->language = text_language(name);
@@ -295,6 +299,7 @@ static void parse_definition(struct parser *p)
 {
     p->s->name = take_after(p, BYTES("FT.CREATE"));
     while (has_more(p) && !accept_word(p, "SCHEMA")) parse_index_option(p);
+    if (p->s->score_source.size) p->s->score_path = compile_path(p, p->s->score_source);
     while (has_more(p)) parse_field(p);
     if (p->args.bad || !p->s->field_count)
         fail(p, "the index", p->s->name, " needs SCHEMA and at least one field");
@@ -329,6 +334,7 @@ void schema_free(struct schema *s)
     struct owned_schema *owned = (struct owned_schema *)s;
     if (!s) return;
     for (uint32_t i = 0; i < s->field_count; i++) jpath_free(s->field[i].path);
+    jpath_free(s->score_path);
     buf_deinit(&owned->fields);
     buf_deinit(&owned->stop_words);
     buf_deinit(&owned->stop_text);

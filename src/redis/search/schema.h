@@ -45,6 +45,8 @@ struct schema {
     struct bytes prefixes; /* at least one blob; an empty prefix matches every key */
     bool on_json;
     double score;
+    struct bytes score_source; /* SCORE_FIELD, or empty */
+    struct jpath *score_path;
     const char *language; /* from text_language */
     bool own_stop_words;  /* the definition has STOPWORDS */
     uint32_t stop_word_count;

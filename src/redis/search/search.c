@@ -21,6 +21,7 @@
 
 /* Round 4 is used if the groups could otherwise send more than this many documents in vain. */
 #define DISCARDED_MAX  2048
+#define ALTER_WAIT_MS  1000
 #define ARGS_BYTES_MAX (2u << 20) /* each group receives a copy */
 
 /* The answers of one round. That of the transaction's own writes comes after those of the groups.
@@ -35,6 +36,7 @@ struct coordinator {
     struct reply *out;
     struct buf args, changed, statistics;
     struct round counts, hits, reloaded;
+    uint64_t slots_pending; /* of the backfill */
 };
 
 static void round_deinit(struct round *r)
@@ -153,26 +155,28 @@ static bool count_documents(struct coordinator *c)
     uint32_t word_count = search_run_counts_words(r) ? r->query.word_count : 0;
     struct totals t = {.having = mem_zalloc((word_count + 1) * sizeof *t.having)};
     if (word_count) r->request.args = buf_bytes(&c->args);
-    if (word_count && s->scores_only_order) r->request.flags = SEARCH_MAY_SKIP_WORDS;
+    /* The weight of a query's only word does not change the order. */
+    uint8_t unweighted = word_count == 1 && s->scores_only_order ? SEARCH_UNWEIGHTED : 0;
+    if (word_count && s->scores_only_order) r->request.flags = SEARCH_MAY_SKIP_WORDS | unweighted;
     bool done = sum_counts(c, SCATTER_COUNTS, word_count, &t);
-    r->request.flags = 0;
-    if (done && t.slots_pending)
-        wait_for_backfill(c, t.slots_pending);
-    else if (done && t.skipped && t.hits >= SEARCH_SEVERAL && !MUTANT(scores_skip_words))
+    r->request.flags = unweighted;
+    c->slots_pending = done ? t.slots_pending : 0;
+    if (done && !t.slots_pending && t.skipped && t.hits >= SEARCH_SEVERAL &&
+        !MUTANT(scores_skip_words))
         done = sum_counts(c, SCATTER_WORDS, word_count, &t);
 
     if (word_count)
         search_put_double(&c->statistics,
                           t.words && t.documents ? (double)t.words / (double)t.documents : 1);
     for (uint32_t w = 0; w < word_count; w++)
-        search_put_double(&c->statistics, match_idf(t.documents, t.having[w]));
+        search_put_double(&c->statistics, unweighted ? 1 : match_idf(t.documents, t.having[w]));
     mem_free(t.having);
     r->request.args = buf_bytes(&c->args);
     r->request.statistics = buf_bytes(&c->statistics);
     uint64_t discarded_max = s->view->at_coordinator ? DISCARDED_MAX : 0; /* else a round is free */
     s->defers_contents = s->has_contents && t.rows > s->page_size + discarded_max;
     r->request.flags = s->defers_contents ? SEARCH_DEFERS_CONTENTS : 0;
-    return done && !s->view->missed;
+    return done && !c->slots_pending && !s->view->missed;
 }
 
 /* ---- hits ---- */
@@ -261,25 +265,48 @@ static bool check_primary(const struct view *v, struct reply *out)
     return false;
 }
 
-void search_run(struct view *v, const struct cmd_args *a, struct reply *out,
-                enum search_command command)
+/* Returns true if the index that FT.ALTER has replaced may answer instead of the one that is being
+ * built. A search for words in all fields first waits a moment for new TEXT fields, so that a small
+ * index has them at once. */
+static bool may_use_replaced(struct coordinator *c, const struct catalog_entry *e,
+                             struct catalog_entry *replaced)
 {
-    struct coordinator c = {
-        .run.search = {v, *a}, .run.request.command = (uint8_t)command, .out = out};
+    const struct query *q = &c->run.query;
+    struct view *v = c->run.search.view;
+    struct catalog catalog;
+    if (e->replaced || !catalog_read(v, &catalog) ||
+        !catalog_find_replaced(&catalog, c->run.search.schema->name, replaced) ||
+        MUTANT(alter_stops_searches))
+        return false;
+    struct schema *old = catalog_schema(v, replaced);
+    uint32_t fields = old ? old->field_count : 0;
+    schema_free(old);
+    bool is_young = llabs(v->now_ms - e->created_ms) < ALTER_WAIT_MS;
+    for (const struct query_node *n = q->allocated; n && is_young; n = n->allocated_before)
+        if (n->kind == QUERY_TERMS && n->field >= fields) return false;
+    return !v->missed && (q->named_fields <= fields || MUTANT(alter_hides_new_field));
+}
+
+/* `e` is borrowed from the view, so only its numbers remain valid. */
+static void search_index(struct view *v, const struct cmd_args *a, struct reply *out,
+                         enum search_command command, const struct catalog_entry *e)
+{
+    struct schema *schema = catalog_schema(v, e);
+    struct coordinator c = {.run.search = {v, *a, schema}, .out = out};
     struct search_run *r = &c.run;
-    struct schema *schema = catalog_open(v, a->v[1], &r->request.index_id);
-    if (!schema) {
-        int shown = a->v[1].size < SCHEMA_NAME_MAX ? (int)a->v[1].size : SCHEMA_NAME_MAX;
-        if (!v->missed) reply_errorf(out, "%.*s: no such index", shown, (const char *)a->v[1].data);
-        return;
-    }
-    r->search.schema = schema;
-    r->request.definition = schema->definition;
-    if (check_primary(v, out) && catalog_permits(v, a, schema, false, out) && search_run_parse(r) &&
-        encode_args(&c) && list_changed_keys(&c) && count_documents(&c) &&
+    struct catalog_entry replaced;
+    if (!schema) return;
+    r->request = (struct search_request){(uint8_t)command, 0, e->id, schema->definition};
+    if (check_primary(v, out) && catalog_permits(v, a, schema, CATALOG_READS, out) &&
+        search_run_parse(r) && encode_args(&c) && list_changed_keys(&c) && count_documents(&c) &&
         collect_hits(&c, &c.hits))
-        (void)r->ops->reply(&r->search, r->state, out);
+        (void)r->ops->reply(&r->search, r->state,
+                            &(struct reply){out->out, r->search.is_valkey ? 2 : out->version});
     if (r->error.size && !v->missed) reply_error_bytes(out, buf_bytes(&r->error));
+    if (c.slots_pending && may_use_replaced(&c, e, &replaced))
+        search_index(v, a, out, command, &replaced);
+    else if (c.slots_pending)
+        wait_for_backfill(&c, c.slots_pending);
 
     search_run_deinit(r);
     round_deinit(&c.counts);
@@ -289,4 +316,17 @@ void search_run(struct view *v, const struct cmd_args *a, struct reply *out,
     buf_deinit(&c.changed);
     buf_deinit(&c.statistics);
     schema_free(schema);
+}
+
+void search_run(struct view *v, const struct cmd_args *a, struct reply *out,
+                enum search_command command)
+{
+    struct catalog c;
+    struct catalog_entry e;
+    int shown = a->v[1].size < SCHEMA_NAME_MAX ? (int)a->v[1].size : SCHEMA_NAME_MAX;
+    if (!catalog_read(v, &c)) return;
+    if (catalog_find(&c, a->v[1], &e))
+        search_index(v, a, out, command, &e);
+    else
+        reply_errorf(out, "%.*s: no such index", shown, (const char *)a->v[1].data);
 }

@@ -30,7 +30,9 @@ struct search {
     struct cmd_args args;
     const struct schema *schema;
     uint8_t dialect;
-    bool needs_scores; /* `parse` sets it if `visit` uses search_hit.score */
+    bool needs_scores;  /* `parse` sets it if `visit` uses search_hit.score */
+    bool needs_records; /* `parse` sets it if `visit` uses search_hit.record */
+    bool is_valkey;     /* the client expects the replies and the dialect of valkey-search */
     /* After search_parse_query: the names under which the query yields its distances. */
     uint32_t distance_count;
     struct bytes distance_name[SEARCH_DISTANCES_MAX];
@@ -42,10 +44,11 @@ struct search {
     /* The rest is optional, for a command that replies with one page of the hits. `parse` sets the
      * page's size, and its end, which is the offset plus the size. */
     uint64_t page_size, page_end;
-    /* `parse` sets this if the hits are ordered by key. A group may then only count the hits after
-     * the page. It sets `unvisited` to their number before `flush`. */
-    bool orders_by_key;
-    uint64_t unvisited;
+    /* `parse` sets orders_by_key, or sort_field and `descending`, if the rows of the index have the
+     * order of the hits. sort_field is a NUMERIC field with postings, or -1. */
+    bool orders_by_key, descending;
+    int sort_field;
+    uint64_t unvisited; /* before `flush`: the hits that were only counted, because of `may_keep` */
     bool scores_only_order; /* `parse` sets this if the reply has no scores */
     /* `parse` sets has_contents if `flush` loads fields. If most of those would be discarded, the
      * driver sets defers_contents. `flush` must then load none, and `reply` calls search_reload. */
@@ -73,6 +76,12 @@ struct search_ops {
     /* Writes the reply. It must not return false after it has written a part of it. */
     bool (*reply)(struct search *s, void *state, struct reply *out);
     void (*deinit)(void *state);
+    /* Returns false if a hit with the key of `bound`, and at most its score, cannot belong to the
+     * page. `sort_term` is its value in search.sort_field, or empty if that is unknown. May be
+     * NULL.
+     */
+    bool (*may_keep)(struct search *s, void *state, const struct search_hit *bound,
+                     struct bytes sort_term);
 };
 extern const struct search_ops search_ops_search, search_ops_aggregate;
 
@@ -81,6 +90,9 @@ void search_run(struct view *v, const struct cmd_args *a, struct reply *out,
                 enum search_command command);
 cmd_fn ft_search; /* FT.SEARCH */
 cmd_fn ft_aggregate;
+/* Write the parts of a reply of FT.AGGREGATE that precede and follow its rows. */
+void aggregate_reply_head(struct reply *out, size_t rows, uint64_t total);
+void aggregate_reply_tail(struct reply *out, uint64_t total);
 /* Repeats the search for only these keys, given as blobs, and merges its answers. They have
  * contents. */
 bool search_reload(struct search *s, struct bytes keys);
@@ -100,8 +112,9 @@ bool search_fail_malformed(struct search *s);
 /* ---- parsing ---- */
 
 /* Parses the option at s->args.v[*at] and advances *at past it. Accepts PARAMS, DIALECT, VERBATIM,
- * NOSTOPWORDS, SCORER, INFIELDS, INKEYS, FILTER, GEOFILTER, SLOP, INORDER, LANGUAGE and TIMEOUT,
- * and fails for any other word. Call it for each argument that the command does not know itself. */
+ * NOSTOPWORDS, SCORER, INFIELDS, INKEYS, FILTER, GEOFILTER, SLOP, INORDER, LANGUAGE, TIMEOUT
+ * and VALKEY, and fails for any other word. Call it for each argument that the command does not
+ * know itself. */
 bool search_parse_option(struct search *s, uint32_t *at);
 bool search_parse_query(struct search *s);
 /* Parses an integer from 0 to `max` for the option `name`, and advances *at. */
@@ -109,6 +122,9 @@ bool search_parse_count(struct search *s, uint32_t *at, const char *name, uint64
                         uint64_t *count);
 /* Parses a count and that many arguments, and advances *at. */
 bool search_parse_list(struct search *s, uint32_t *at, const char *name, struct cmd_args *list);
+
+/* The option with which a node marks the commands of a client that expects valkey-search. */
+#define SEARCH_VALKEY_OPTION "VALKEY"
 
 /* ---- loading ---- */
 
@@ -123,8 +139,8 @@ struct search_field {
  * it after search_parse_query. `name` has no @, and must outlive `out`. */
 bool search_field_open(struct search *s, struct bytes name, struct search_field *out);
 
-/* Appends the value as the text that clients receive, and sets *found. Uses only the key and
- * distances of `hit`, so `flush` may call it too. A command that computes with the value passes
+/* Appends the value as the text that clients receive, and sets *found. The record of `hit`
+ * may be empty, so `flush` may call it too. A command that computes with the value passes
  * `number`, which it has set to NAN. A number is then stored there instead of being printed, and a
  * JSON value is the first match in every dialect. */
 bool search_load(struct search *s, const struct search_hit *hit, const struct search_field *f,
@@ -132,6 +148,9 @@ bool search_load(struct search *s, const struct search_hit *hit, const struct se
 /* Calls `each` for every field of a hash, or once for a JSON document with the name $. */
 typedef bool search_each_field(void *ctx, struct bytes name, struct bytes value);
 bool search_load_all(struct search *s, struct bytes key, search_each_field *each, void *ctx);
+/* Frees the rows that the search has read so far, so that its memory does not grow with the number
+ * of matches. No bytes that are borrowed from the view may be used afterwards. */
+void search_forget_documents(struct search *s);
 /* Append and read the 8 bytes of a double in an answer. */
 void search_put_double(struct buf *out, double number);
 double search_read_double(struct reader *r);

@@ -1,4 +1,5 @@
 /* Loads the fields of a hit's document, as the text that clients receive. */
+#include "redis/search/record.h"
 #include "redis/search/search_run.h"
 
 #include "redis/encoding/fields.h"
@@ -64,12 +65,40 @@ bool search_field_open(struct search *s, struct bytes name, struct search_field 
             out->distance = (int)i;
             return true;
         }
-    out->field = schema_field_named(s->schema, name);
+    out->field = query_field_named(&search_run_of(s)->query, s->schema, name);
     if (out->field < 0)
         return !s->schema->on_json || !bytes_starts_with(name, "$") || compile_path(s, name, out);
     out->source = s->schema->field[out->field].source;
     out->path = s->schema->field[out->field].path;
     return true;
+}
+
+static void close_document(struct search *s)
+{
+    struct document *d = &search_run_of(s)->document;
+    if (d->view) document_close(d);
+    d->view = NULL;
+}
+
+void search_forget_documents(struct search *s)
+{
+    close_document(s);
+    if (!MUTANT(search_keeps_documents)) view_release_rows(s->view);
+}
+
+/* Returns the time as of which a hash has its fields. A lock that has kept the document's record
+ * alive for the query must also keep the fields that it has matched. */
+static int64_t time_of_fields(struct search *s, struct document *d)
+{
+    int64_t now_ms = view_expiry_ms(s->view);
+    struct bytes value;
+    if (!fields_may_expire(s->view, &d->object) || MUTANT(hit_lacks_matched_field)) return now_ms;
+    for (uint32_t i = 0; i < s->schema->field_count; i++)
+        (void)document_get(d, s->schema->field[i].source, NULL, &value);
+    if (s->schema->score_source.size) (void)document_get(d, s->schema->score_source, NULL, &value);
+    bool is_kept = d->expire_ms >= 0 && d->expire_ms < now_ms &&
+                   !scatter_is_expired(s->view, d->object.key, d->expire_ms);
+    return is_kept ? d->expire_ms : now_ms;
 }
 
 /* Returns NULL after a cache miss or a refusal. */
@@ -79,11 +108,10 @@ static struct document *open_document(struct search *s, struct bytes key)
     struct document *d = &r->document;
     if (s->view->missed) return NULL;
     if (d->view && bytes_equal(buf_bytes(&r->document_key), key)) return d;
-    if (d->view) document_close(d);
+    close_document(s);
     buf_clear(&r->document_key);
     buf_append_bytes(&r->document_key, key);
-    if (!document_load(d, s->view, s->schema, buf_bytes(&r->document_key),
-                       view_expiry_ms(s->view))) {
+    if (!document_load(d, s->view, s->schema, buf_bytes(&r->document_key), 0)) {
         if (!s->view->missed)
             (void)search_fail(s,
                               "ERR the index lists the key '%.*s', which is not a document; "
@@ -91,6 +119,7 @@ static struct document *open_document(struct search *s, struct bytes key)
                               SEARCH_SHOWN(key));
         return NULL;
     }
+    d->now_ms = time_of_fields(s, d);
     if (s->view->lifetime.tracked) object_note_lifetime(s->view, &d->object);
     return s->view->missed ? NULL : d;
 }
@@ -159,6 +188,21 @@ static bool load_each_match(void *ctx, struct bytes value)
            view_allocates(l->search->view, l->text->size - size);
 }
 
+/* Returns false if only the document has the value. */
+static bool load_from_record(struct loader *l, struct bytes record)
+{
+    const struct schema *schema = l->search->schema;
+    struct record_section section;
+    if (!record.size || l->field->field < 0 || (schema->on_json && !l->number)) return false;
+    if (!record_find_section(record, (uint8_t)l->field->field, &section)) return !schema->on_json;
+    if (!section.verbatim) return false;
+    if (schema->field[section.field].type == FIELD_NUMERIC)
+        put_number(l->text, term_number(section.sort_key), l->number);
+    else
+        buf_append_bytes(l->text, section.sort_key);
+    return l->found = true;
+}
+
 bool search_load(struct search *s, const struct search_hit *hit, const struct search_field *f,
                  double *number, struct buf *text, bool *found)
 {
@@ -167,6 +211,10 @@ bool search_load(struct search *s, const struct search_hit *hit, const struct se
     if (*found) put_number(text, hit->distance[f->distance], number);
     if (!search_work(s, NUMBER_NS)) return false;
     if (f->distance >= 0) return true;
+    if (load_from_record(&l, hit->record)) {
+        *found = l.found;
+        return true;
+    }
 
     struct document *d = open_document(s, hit->key);
     if (!d) return false;
@@ -185,8 +233,13 @@ bool search_load_all(struct search *s, struct bytes key, search_each_field *each
     struct search_run *r = search_run_of(s);
     struct document *d = open_document(s, key);
     if (!d) return false;
-    if (!s->schema->on_json)
-        return fields_each(s->view, &d->object, 0, each, ctx) && !s->view->missed && !r->error.size;
+    if (!s->schema->on_json) {
+        int64_t now_ms = s->view->now_ms;
+        if (d->now_ms < view_expiry_ms(s->view)) s->view->now_ms = d->now_ms;
+        bool done = fields_each(s->view, &d->object, 0, each, ctx);
+        s->view->now_ms = now_ms;
+        return done && !s->view->missed && !r->error.size;
+    }
     buf_clear(&r->text);
     if (s->dialect >= WRAPPING_DIALECT) buf_u8(&r->text, '[');
     if (!put_json(s, d->root, &r->text)) return false;

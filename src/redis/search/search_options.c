@@ -133,6 +133,7 @@ bool search_parse_option(struct search *s, uint32_t *at)
     struct query_options *o = &r->options;
     struct bytes name = s->args.v[(*at)++];
     if (bytes_equal_nocase(name, "dialect")) return parse_dialect(s, at);
+    if (bytes_equal_nocase(name, SEARCH_VALKEY_OPTION)) return s->is_valkey = true;
     if (bytes_equal_nocase(name, "params")) return parse_params(s, at, &o->params);
     if (bytes_equal_nocase(name, "verbatim")) return o->verbatim = true;
     if (bytes_equal_nocase(name, "nostopwords")) return o->no_stop_words = true;
@@ -155,6 +156,7 @@ bool search_parse_query(struct search *s)
 {
     struct search_run *r = search_run_of(s);
     struct query *q = &r->query;
+    if (!s->dialect) s->dialect = s->is_valkey ? 2 : 1;
     r->options.dialect = s->dialect;
     if (!r->timeout_ms || r->timeout_ms > TIMEOUT_MS_MAX) r->timeout_ms = TIMEOUT_MS_MAX;
     if (!query_parse(q, s->view, s->schema, s->args.v[2], &r->options, &r->error)) return false;
@@ -162,7 +164,7 @@ bool search_parse_query(struct search *s)
     for (uint32_t i = 0; i < q->vector_count; i++)
         s->distance_name[i] = buf_bytes(&q->vector[i].name);
     s->knn_distance = q->knn ? (int)(q->knn - q->vector) : -1;
-    s->scores_differ = q->word_count && !r->document_scores;
+    s->scores_differ = r->document_scores ? s->schema->score_source.size > 0 : q->word_count > 0;
     return true;
 }
 
@@ -171,7 +173,7 @@ bool search_run_parse(struct search_run *r)
     struct search *s = &r->search;
     r->ops = r->request.command < SEARCH_COMMANDS ? commands[r->request.command] : NULL;
     if (!r->ops || s->args.count < 3) return search_fail_malformed(s);
-    s->dialect = 1;
+    s->sort_field = -1;
     r->work_before = s->view->work;
     s->defers_contents = r->request.flags & SEARCH_DEFERS_CONTENTS;
     r->options.slop = QUERY_ANY_SLOP;

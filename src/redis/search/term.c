@@ -122,19 +122,22 @@ bool term_parse_point(struct bytes text, struct geohash_point *out)
 
 /* ---- ranges ---- */
 
-/* Ends the range above every string that begins with r->lo, because a storage key has more bytes
- * after its term. */
+void term_skip_prefix(struct term *t)
+{
+    while (t->size && t->data[t->size - 1] == 0xff) t->size--;
+    if (t->size) {
+        t->data[t->size - 1]++;
+    } else {
+        t->size = sizeof t->data;
+        memset(t->data, 0xff, sizeof t->data);
+    }
+}
+
+/* A storage key has more bytes after its term. */
 static void end_after_lo(struct term_range *r)
 {
-    struct term *hi = &r->hi;
-    *hi = r->lo;
-    while (hi->size && hi->data[hi->size - 1] == 0xff) hi->size--;
-    if (hi->size) {
-        hi->data[hi->size - 1]++;
-    } else {
-        hi->size = sizeof hi->data;
-        memset(hi->data, 0xff, sizeof hi->data);
-    }
+    r->hi = r->lo;
+    term_skip_prefix(&r->hi);
 }
 
 void term_range_of(const struct term *t, struct term_range *out)

@@ -47,6 +47,8 @@ bool term_parse_number(struct bytes text, double *out);
 /* Parses "longitude,latitude". Returns false if it is malformed or outside the map. */
 bool term_parse_point(struct bytes text, struct geohash_point *out);
 
+/* Replaces `t` with a bound above every string that begins with it, and below all later terms. */
+void term_skip_prefix(struct term *t);
 /* Builds the range that has only this term. */
 void term_range_of(const struct term *t, struct term_range *out);
 /* Builds the range of the tags or words that begin with a normalized prefix. Returns false if the

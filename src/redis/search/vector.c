@@ -117,14 +117,14 @@ static void ranking_deinit(struct ranking *r)
 
 struct knn {
     struct index_rows *rows;
-    struct view *view, *documents;
+    struct view *view;
     const struct vector_query *query;
     const struct schema_field *field;
     const struct code_table *table; /* NULL if the rows must be scanned */
     struct vector_probe probe;
-    struct ranking candidates, results;
+    struct ranking candidates, results; /* of the names of vectors (rows.h), and of keys */
     struct ranked done; /* earlier passes have handled the candidates up to this one */
-    struct buf done_key;
+    struct buf done_key, name;
     uint64_t rejected; /* candidates that `accepts` has rejected */
     float *vector;     /* of the current document */
 };
@@ -150,27 +150,33 @@ static uint64_t code_ns(const struct knn *s)
     return 10 + s->field->vector.dimensions / 10;
 }
 
-static bool offer_key(struct knn *s, struct bytes key)
+/* Returns false if the document has no vector with this number. */
+static bool offer_vector(struct knn *s, struct bytes key, uint16_t number)
 {
     struct bytes code = {0};
+    buf_clear(&s->name);
+    rows_put_vector_name(&s->name, number, key);
     if (s->table) {
-        code.data = code_table_find(s->table, key, s->view->codes->position);
+        code.data = code_table_find(s->table, buf_bytes(&s->name), s->view->codes->position);
         code.size = code.data ? vector_code_size(&s->field->vector) : 0;
-    } else if (!rows_get_code(s->rows, s->query->field, key, &code)) {
-        return false;
+    } else {
+        view_release_rows(s->view);
+        (void)rows_get_code(s->rows, s->query->field, buf_bytes(&s->name), &code);
     }
-    return offer_code(s, key, code);
+    return code.size && offer_code(s, buf_bytes(&s->name), code);
 }
 
-static bool scan_keys(struct knn *s, struct bytes keys)
+static bool scan_keys(struct knn *s, const struct doc_set *keys)
 {
     struct lookahead ahead = {0};
-    uint64_t count = 0;
-    for (struct reader r = reader_of(keys); reader_remaining(&r) && !r.bad; count++)
-        (void)reader_blob(&r);
-    if (!view_work(s->view, count * (LOOKUP_NS + code_ns(s)))) return false;
-    for (struct reader r = reader_of(keys); count-- && lookahead_continue(s->view, &ahead);)
-        (void)offer_key(s, reader_blob(&r));
+    uint32_t vectors_max = s->rows->schema->on_json ? UINT16_MAX + 1 : 1;
+    uint64_t ns = LOOKUP_NS + code_ns(s);
+    if (!view_work(s->view, keys->count * ns)) return false;
+    for (size_t i = 0; i < keys->count && lookahead_continue(s->view, &ahead); i++)
+        for (uint32_t number = 0; number < vectors_max; number++)
+            if (!offer_vector(s, keys->item[i].key, (uint16_t)number) ||
+                !view_work(s->view, number ? ns : 0))
+                break;
     lookahead_end(s->view, &ahead);
     return !s->view->missed;
 }
@@ -186,9 +192,9 @@ static bool scan_table(struct knn *s, const struct bits_probe *bits, uint64_t ns
 }
 
 /* Each scan declares its cost first, so that a long one is offloaded before it starts. */
-static bool scan(struct knn *s, const struct buf *keys)
+static bool scan(struct knn *s, const struct doc_set *keys)
 {
-    if (keys) return scan_keys(s, buf_bytes(keys));
+    if (keys) return scan_keys(s, keys);
     if (s->table) return scan_table(s, NULL, code_ns(s));
     return view_work(s->view, s->rows->counts.documents * (LOOKUP_NS + code_ns(s))) &&
            rows_each_code(s->rows, s->query->field, offer_code, s) && !s->view->missed;
@@ -198,46 +204,89 @@ static bool scan(struct knn *s, const struct buf *keys)
 
 static bool has_stopped(const struct knn *s)
 {
-    return s->view->missed || s->documents->missed;
+    return s->view->missed;
 }
 
-/* Sets s->vector to the document's vector as it is stored. The caller's filter judges expiry. */
-static bool read_vector(struct knn *s, struct bytes key)
+/* The vector of one document that is nearest to the query. */
+struct nearest {
+    struct knn *search;
+    uint32_t count, number;
+    double distance;
+};
+
+static bool compare_vector(void *ctx, struct bytes value)
 {
+    struct nearest *n = ctx;
+    struct knn *s = n->search;
+    const struct vector_spec *spec = &s->field->vector;
+    if (s->field->path && jv_type_of(value) == JV_NULL) return true;
+    if (!view_work(s->view, 4 * (uint64_t)spec->dimensions) ||
+        !(s->field->path ? vector_from_json : vector_from_blob)(spec, value, s->vector))
+        return false;
+    double distance = vector_distance(spec, s->query->vector, s->vector);
+    if (!n->count || (distance < n->distance && !MUTANT(vector_uses_first_of_several))) {
+        n->distance = distance;
+        n->number = n->count;
+    }
+    n->count++;
+    return true;
+}
+
+/* Reads the document as it is stored. The caller's filter judges expiry. */
+static struct nearest find_nearest(struct knn *s, struct bytes key)
+{
+    struct nearest n = {s};
     struct document d;
-    bool found = view_work(s->documents, 4 * (uint64_t)s->field->vector.dimensions);
-    if (!found) return false;
-    found = document_load(&d, s->documents, s->rows->schema, key, 0) &&
-            document_vector(&d, s->field, s->vector);
+    if (document_load(&d, s->view, s->rows->schema, key, 0))
+        (void)document_each(&d, s->field->source, s->field->path, compare_vector, &n);
     document_close(&d);
-    return found;
+    view_release_rows(s->view);
+    return n;
+}
+
+static struct bytes key_at(const struct knn *s, uint64_t i)
+{
+    struct bytes name = items_of(&s->candidates)[i].key;
+    return bytes_of(name.data + ROWS_VECTOR_NAME_HEAD, name.size - ROWS_VECTOR_NAME_HEAD);
 }
 
 static void read_ahead(struct knn *s, uint64_t from)
 {
     struct lookahead ahead = {0};
     for (uint64_t i = from; i < s->candidates.count && i < from + READ_AHEAD; i++) {
-        if (!lookahead_continue(s->documents, &ahead)) break;
-        (void)read_vector(s, items_of(&s->candidates)[i].key);
+        if (!lookahead_continue(s->view, &ahead)) break;
+        (void)find_nearest(s, key_at(s, i));
     }
-    lookahead_end(s->documents, &ahead);
+    lookahead_end(s->view, &ahead);
+}
+
+/* Adds a document to the results, but only for the candidate `name` of its nearest vector. An empty
+ * name stands for any. */
+static void rank_document(struct knn *s, struct bytes key, struct bytes name)
+{
+    const struct vector_query *q = s->query;
+    struct reader number = reader_of(name);
+    if (q->accepts && !q->accepts(q->ctx, key)) {
+        s->rejected++;
+        return;
+    }
+    struct nearest n = find_nearest(s, key);
+    if (n.count && !has_stopped(s) && (!name.size || reader_u16(&number) == n.number))
+        (void)ranking_add(&s->results, (struct ranked){n.distance, key});
 }
 
 /* Reads the documents of the sorted candidates. Returns false if it has not reached a candidate
  * that rules out all later ones. */
 static bool refine(struct knn *s)
 {
-    const struct vector_query *q = s->query;
     for (uint64_t i = 0; i < s->candidates.count && !has_stopped(s); i++) {
         struct ranked item = items_of(&s->candidates)[i];
-        if (!ranking_admits(&s->results, item)) return true;
-        if (q->accepts && !q->accepts(q->ctx, item.key)) {
-            s->rejected++;
-        } else if (read_vector(s, item.key)) {
-            item.score = vector_distance(&s->field->vector, q->vector, s->vector);
-            (void)ranking_add(&s->results, item);
-        }
-        if (s->documents->missed) read_ahead(s, i);
+        struct bytes key = key_at(s, i);
+        if (item.score > s->results.limit) return true;
+        if (ranking_admits(&s->results, (struct ranked){item.score, key}) &&
+            !(s->query->stale && doc_set_find(s->query->stale, key)))
+            rank_document(s, key, item.key);
+        if (has_stopped(s)) read_ahead(s, i);
     }
     return false;
 }
@@ -257,7 +306,7 @@ static void start_over(struct knn *s)
     s->done = (struct ranked){-INFINITY};
 }
 
-static void search_exactly(struct knn *s, const struct buf *keys)
+static void search_exactly(struct knn *s, const struct doc_set *keys)
 {
     uint64_t capacity = at_least(CANDIDATES_MIN, s->query->k, 4);
     for (bool more = true; more; capacity = at_least(0, capacity, PASS_GROWTH)) {
@@ -274,9 +323,9 @@ static void search_exactly(struct knn *s, const struct buf *keys)
     }
 }
 
-/* Appends the keys of the `count` vectors whose bits are nearest to the query, as blobs. */
+/* Finds the keys of the `count` vectors whose bits are nearest to the query. */
 static bool find_shortlist(struct knn *s, const struct bits_coder *coder, uint64_t count,
-                           struct buf *keys)
+                           struct doc_set *keys)
 {
     struct bits_probe bits;
     SCOPED_BUF code = {0};
@@ -284,13 +333,11 @@ static bool find_shortlist(struct knn *s, const struct bits_coder *coder, uint64
     bits_probe_init(&bits, coder, code.data);
     s->candidates = (struct ranking){s->view, count, .limit = INFINITY};
     (void)scan_table(s, &bits, 5 + coder->spec.dimensions / 48);
-    for (uint64_t i = 0; i < s->candidates.count; i++) {
-        struct bytes key = items_of(&s->candidates)[i].key;
-        if (view_allocates(s->view, 2 * (key.size + 1))) buf_blob(keys, key);
-    }
+    for (uint64_t i = 0; i < s->candidates.count; i++)
+        (void)doc_set_add(s->view, keys, key_at(s, i), 0);
     ranking_deinit(&s->candidates);
     bits_probe_deinit(&bits);
-    return !s->view->missed;
+    return doc_set_seal(s->view, keys);
 }
 
 /* Returns false if the search must be exact. That includes a filter that rejects so much of the
@@ -300,33 +347,37 @@ static bool search_approximately(struct knn *s)
     const struct vector_query *q = s->query;
     const struct bits_coder *coder = s->table && !q->keys ? code_table_coder(s->table) : NULL;
     uint64_t count = at_least(at_least(CANDIDATES_MIN, q->shortlist, 1), q->k, 10);
-    SCOPED_BUF keys = {0};
+    struct doc_set keys = {0};
     if (!coder || count > code_table_size(s->table).live / 8) return false;
     if (find_shortlist(s, coder, count, &keys)) search_exactly(s, &keys);
+    doc_set_deinit(s->view, &keys);
     if (has_stopped(s) || (s->results.count == q->k && s->rejected <= count / 8)) return true;
     start_over(s);
     return false;
 }
 
-bool vector_search(struct index_rows *r, struct view *documents, const struct vector_query *q)
+bool vector_search(struct index_rows *r, const struct vector_query *q)
 {
-    struct knn s = {r, r->view, documents, q, &r->schema->field[q->field]};
+    struct knn s = {r, r->view, q, &r->schema->field[q->field]};
     struct code_field field = {r->id, q->field, s.field->vector};
     struct code_cache_state *cache = s.view->codes;
     size_t scratch_bytes = 32 * (size_t)field.spec.dimensions;
     if (!q->k) return !has_stopped(&s);
-    if (cache) s.table = cache->get(cache, &field, r->counts.documents);
+    if (cache && r->anchors.size) s.table = cache->get(cache, &field, r->counts.documents);
     if (!view_allocates(s.view, scratch_bytes)) return false;
     s.vector = mem_alloc(field.spec.dimensions * sizeof *s.vector);
     vector_probe_init(&s.probe, &field.spec, q->vector);
     start_over(&s);
     if (!search_approximately(&s)) search_exactly(&s, q->keys);
+    for (size_t i = 0; q->unindexed && i < q->unindexed->count && !has_stopped(&s); i++)
+        rank_document(&s, q->unindexed->item[i].key, BYTES(""));
     if (!has_stopped(&s) && ranking_sort(&s.results))
         for (uint64_t i = 0; i < s.results.count && !has_stopped(&s); i++)
             q->found(q->ctx, items_of(&s.results)[i].key, items_of(&s.results)[i].score);
     ranking_deinit(&s.results);
     vector_probe_deinit(&s.probe);
     buf_deinit(&s.done_key);
+    buf_deinit(&s.name);
     mem_free(s.vector);
     view_frees(s.view, scratch_bytes);
     return !has_stopped(&s);

@@ -6,6 +6,7 @@
 #ifndef SYNOD_REDIS_SEARCH_VECTOR_H
 #define SYNOD_REDIS_SEARCH_VECTOR_H
 
+#include "redis/search/doc_set.h"
 #include "redis/search/rows.h"
 
 /* Convert a client's blob, or a JSON array, to spec->dimensions floats. They return false if its
@@ -22,8 +23,11 @@ struct vector_query {
     double radius; /* the largest distance; INFINITY for a KNN query */
     /* EF_RUNTIME, or 0. An approximate search ranks at least this many candidates exactly. */
     uint32_t shortlist;
-    /* If not NULL, the distinct keys of the only candidates, as blobs. */
-    const struct buf *keys;
+    /* If not NULL, only the codes of these keys are candidates. */
+    const struct doc_set *keys;
+    /* If not NULL, the keys whose codes must be ignored, and those that are candidates without a
+     * code. */
+    const struct doc_set *stale, *unindexed;
     /* If not NULL, returns false for a document that must be skipped. It is called only for
      * documents that may belong to the result, and may read from the view. */
     bool (*accepts)(void *ctx, struct bytes key);
@@ -32,8 +36,9 @@ struct vector_query {
     void *ctx;
 };
 
-/* Finds the nearest vectors, and reads the candidates' documents from `documents`. Returns false
- * after a cache miss or a refusal of either view. */
-bool vector_search(struct index_rows *r, struct view *documents, const struct vector_query *q);
+/* Finds the documents with the nearest vectors. A document with several vectors in the field has
+ * the distance of the nearest. Returns false after a cache miss or a refusal. No bytes that are
+ * borrowed from the view may be used afterwards. */
+bool vector_search(struct index_rows *r, const struct vector_query *q);
 
 #endif

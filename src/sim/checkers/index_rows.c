@@ -29,7 +29,7 @@ void index_rows_derive(struct view *v, uint32_t id_offset)
             if (slot < v->slot_lo || slot >= v->slot_hi || !schema_covers(s, buf_bytes(&key)))
                 continue;
             (void)object_get_stored(v, 0, buf_bytes(&key), &o);
-            (void)rows_refresh(&rows, &o, &parts, &(bool){0});
+            (void)rows_refresh(&rows, &o, &parts);
         }
         rows_close(&rows);
         schema_free(s);
@@ -84,10 +84,12 @@ static void audit_index(struct audit *a, struct view *v, const struct catalog_en
     bool same_rows = map_get(&a->digests, e->id) == map_get(&a->digests, e->id + DERIVED_IDS);
     if (e->dropped_ms) a->unfinished = "still has a dropped index";
     if (has.slots_pending) a->unfinished = "has not finished a backfill";
+    if (has.deferred) a->unfinished = "has deferred documents";
     if (a->unfinished) return;
     a->s->result->cover.search_rows_compared += due.documents;
     if (!same_rows || has.documents != due.documents || has.words != due.words ||
-        has.failures != due.failures)
+        has.failures != due.failures || has.expiring != due.expiring || has.bytes != due.bytes ||
+        has.checksum != due.checksum)
         sim_fail(a->s, SIM_DIVERGED,
                  "the %s of the index %.*s in the slots [%u, %u) do not follow from the documents",
                  same_rows ? "counts" : "rows", (int)e->name.size, (const char *)e->name.data,

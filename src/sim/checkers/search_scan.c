@@ -264,6 +264,7 @@ const char *search_scan_check(struct scan *s, struct bytes reply)
         return NULL;
     } /* a standby maintains no index */
     if (!index) return reply_is_error(reply) ? NULL : "a search has used a missing index";
+    s->altered = index->field_count > SCAN_FIELDS;
     for (uint32_t i = 0; i < GRAMMAR_KEYS_MAX; i++) {
         struct document *d = &all[i];
         buf_clear(&key);

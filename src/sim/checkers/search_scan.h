@@ -53,6 +53,7 @@ struct scan {
     /* Results: the number of certain matches, and whether a lock may keep expired data visible. */
     uint32_t matches;
     bool sees_expired;
+    bool altered; /* a result: FT.ALTER has added a field to the index */
     /* A result: the bit set of the keys (grammar_key) whose expiry the reply reveals. */
     uint64_t expired;
 };

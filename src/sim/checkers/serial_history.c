@@ -2,6 +2,7 @@
 #include "sim/checkers/serial_history.h"
 
 #include "node/core/evaluation.h"
+#include "redis/search/anchor.h"
 #include "redis/command/idempotency.h"
 #include "redis/command/multi.h"
 #include "redis/internal/participant.h"
@@ -346,6 +347,15 @@ static void on_search_page(struct serial_history *h, const struct node_evaluatio
     h->s->result->cover.search_offloaded += e->site == EVALUATION_OF_PINNED_STATE;
 }
 
+static void count_deferred(struct serial_history *h, struct bytes effects)
+{
+    struct effect e;
+    for (struct reader r = reader_of(effects); effects_next(&r, &e) == 1;)
+        h->s->result->cover.search_deferred +=
+            e.op == EFFECT_PUT &&
+            anchor_parse_head(e.key, ROW_QUEUE, &(uint16_t){0}, &(uint32_t){0});
+}
+
 /* Every replica must be able to finish a transaction that another one has prepared. */
 static void on_refusal(struct serial_history *h, const struct node_evaluation *e)
 {
@@ -373,6 +383,7 @@ void serial_history_on_evaluation(struct serial_history *h, const struct node_ev
     if (e->site == EVALUATION_ENDS) return on_txn_end(h, e);
     if (on_participant_step(h, e)) return;
     if (e->command && lock_traits(e->command, e->args) & PAGE_QUERIES) on_search_page(h, e);
+    count_deferred(h, e->effects);
     if (e->command && e->command->fn == multi_watch) on_watch(h, e);
     struct serial_request *r = request_of(h, e);
     if (!r) return on_deletions(h, e);

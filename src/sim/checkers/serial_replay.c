@@ -179,6 +179,8 @@ static void check_search(struct replay *p, struct view *v, const struct serial_e
     p->expired |= scan.expired;
     struct sim_cover *cover = &p->h->s->result->cover;
     cover->search_checked++;
+    cover->search_altered += scan.altered && scan.matches;
+    cover->search_by_alias += scan.matches && strcmp(step->query.index, "alias") == 0;
     cover->search_matches += scan.matches;
     cover->search_neighbours += step->query.neighbours && scan.matches;
     cover->search_own_writes += overlaid;

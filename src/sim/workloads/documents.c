@@ -122,6 +122,26 @@ static const char *any_index(struct builder *b)
     return PICK(b, "hashes", "hashes", "documents", "documents", "varying");
 }
 
+static const char *any_name(struct builder *b)
+{
+    return below(b, 8) ? any_index(b) : "alias";
+}
+
+/* The new field accepts every document that the others do, so the replaced index and the new one
+ * give the same answers. */
+static void put_alter(struct builder *b)
+{
+    const char *name = any_name(b);
+    bool json = *name == 'd' || (*name != 'h' && below(b, 2));
+    put(b, "ft.alter %s SCHEMA ADD %s AS e%u TAG", name, json ? "$.t" : "m3", below(b, 4));
+}
+
+static void put_alias(struct builder *b)
+{
+    if (!below(b, 6)) return put(b, "ft.aliasdel alias");
+    put(b, "%s alias %s", PICK(b, "ft.aliasadd", "ft.aliasupdate"), any_index(b));
+}
+
 /* Two of the indexes nearly always have the same definition, so that they are revived. */
 static void put_create(struct builder *b)
 {
@@ -185,7 +205,7 @@ static void put_search(struct builder *b)
 {
     struct scan_query *q = &b->query;
     uint32_t roll = below(b, 100);
-    *q = (struct scan_query){SCAN_SEARCH, any_index(b), .limit = GRAMMAR_KEYS_MAX,
+    *q = (struct scan_query){SCAN_SEARCH, any_name(b), .limit = GRAMMAR_KEYS_MAX,
                              .skipped = b->words - 1};
     if (roll < 10) return q->kind = SCAN_INFO, put(b, "ft.info %s", q->index);
     put(b, roll < 30 ? "ft.aggregate" : "ft.search"), put_query(b);
@@ -208,23 +228,26 @@ static void put_search(struct builder *b)
 static bool has_create(const struct serial_request *r)
 {
     for (const struct serial_step *s = r->step; s < r->step + r->steps; s++)
-        if (s->command == command_named("ft.create")) return true;
+        if (s->command == command_named("ft.create") || s->command == command_named("ft.alter"))
+            return true;
     return false;
 }
 
-/* A transaction can search an index that it creates only if the index is revived. The model does
- * not know for how long that is possible. */
+/* A transaction can search an index that it creates or alters only if the index is revived. The
+ * model does not know for how long that is possible. */
 static void put_command(struct builder *b, const struct serial_request *r)
 {
     uint32_t roll = r->kind == SERIAL_BEGIN || has_create(r) ? 0 : below(b, 100);
-    bool scripted = roll < 92 && !below(b, 6);
+    bool scripted = roll < 88 && !below(b, 6);
     if (scripted) {
         put(b, "eval %s 0  ", CALL_BOTH);
         if (below(b, 3)) put_write(b), put(b, " ");
         buf_printf(&b->word[3], "%u", b->words - 5);
     }
     if (roll < 50) return put_write(b);
-    if (roll < 92) return put_search(b);
+    if (roll < 88) return put_search(b);
+    if (roll < 90) return put_alias(b);
+    if (roll < 92) return put_alter(b);
     if (roll < 99 - below(b, 2)) return put_create(b);
     put(b, "ft.dropindex %s%s", any_index(b), below(b, 4) ? "" : " DD");
 }

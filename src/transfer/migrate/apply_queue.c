@@ -101,7 +101,9 @@ static void fail_index(struct apply_queue *q, struct apply_item *item, struct by
     struct cmd_args a = command_of(q, item);
     item->action = APPLY_NOTHING;
     source_fail(text, "%.*s", (int)cause.size, (const char *)cause.data);
-    if (strstr(text, "Index already exists") || strstr(text, "Unknown Index name")) return;
+    if (strstr(text, " already exists") || strstr(text, "Unknown Index name") ||
+        strstr(text, "Alias does not exist") || strstr(text, "Duplicate field in schema"))
+        return;
     q->failed_indexes++;
     batch_sender_warn(&q->sender, "cannot apply %.*s %s: %s", (int)a.v[0].size,
                       (const char *)a.v[0].data, key_copy_name(a.v[1], name), text);

@@ -83,19 +83,23 @@ static enum translation translate_keyed(struct cmd_args *a, const struct command
  * with an option of its own, after a DEL for each document that it has deleted. */
 static bool translate_index(struct cmd_args *a)
 {
+    static const char *const spellings[][2] = {
+        {"FT.CREATE", "FT._CREATEIFNX"},     {"FT.DROPINDEX", "FT._DROPINDEXIFX"},
+        {"FT.DROPINDEX", "FT._DROPIFX"},     {"FT.ALTER", "FT._ALTERIFNX"},
+        {"FT.ALIASADD", "FT._ALIASADDIFNX"}, {"FT.ALIASDEL", "FT._ALIASDELIFX"},
+        {"FT.ALIASUPDATE", "FT.ALIASUPDATE"}};
     if (a->count < 2) return false;
     struct bytes name = a->v[0];
     if (bytes_starts_with(name, "_")) name = bytes_of(name.data + 1, name.size - 1);
-    if (bytes_equal_nocase(name, "ft.create") || bytes_equal_nocase(name, "ft._createifnx")) {
-        a->v[0] = BYTES("FT.CREATE");
+    for (size_t i = 0; i < COUNT_OF(spellings); i++) {
+        if (!bytes_equal_nocase(name, spellings[i][0]) &&
+            !bytes_equal_nocase(name, spellings[i][1]))
+            continue;
+        a->v[0] = bytes_str(spellings[i][0]);
+        if (arg_is(a, 0, "ft.dropindex")) a->count = 2;
         return true;
     }
-    if (!bytes_equal_nocase(name, "ft.dropindex") && !bytes_equal_nocase(name, "ft._dropifx") &&
-        !bytes_equal_nocase(name, "ft._dropindexifx"))
-        return false;
-    a->v[0] = BYTES("FT.DROPINDEX");
-    a->count = 2;
-    return true;
+    return false;
 }
 
 enum valkey_difference translate_valkey_difference(const struct cmd_args *a)

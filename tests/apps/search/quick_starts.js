@@ -187,9 +187,32 @@ async function nodeRedis() {
   };
 }
 
+async function glide() {
+  const { GlideClient, GlideFt } = await import("@valkey/valkey-glide");
+  const client = await GlideClient.createClient({ addresses: [{ host: "127.0.0.1", port: Number(port) }], requestTimeout: 15000 });
+  const vector = (...numbers) => Buffer.from(new Float32Array(numbers).buffer);
+  await GlideFt.create(client, "notes", [{ type: "TAG", name: "team" }, { type: "NUMERIC", name: "n" },
+    { type: "VECTOR", name: "v", attributes: { algorithm: "HNSW", type: "FLOAT32", dimensions: 2, distanceMetric: "L2" } }],
+    { dataType: "HASH", prefixes: ["note:"] });
+  return {
+    async round(team) {
+      for (const n of [1, 2]) await client.hset(`note:${team}:${n}`, { team, n: `${n}`, v: vector(n, 0) });
+    },
+    async check(team) {
+      const found = await GlideFt.search(client, "notes", `@team:{${team}}=>[KNN 1 @v $q]`,
+        { params: [{ key: "q", value: vector(4, 0) }], returnFields: [{ fieldIdentifier: "__v_score" }] });
+      assert.deepEqual(found, [1, [{ key: `note:${team}:2`, value: [{ key: "__v_score", value: "4" }] }]]);
+      const rows = await GlideFt.aggregate(client, "notes", `@team:{${team}}`,
+        { clauses: [{ type: "GROUPBY", properties: ["@team"], reducers: [{ function: "SUM", args: ["@n"], name: "sum" }] }] });
+      assert.deepEqual(rows, [[{ key: "team", value: team }, { key: "sum", value: "3" }]]);
+      assert.equal((await GlideFt.info(client, "notes")).index_name, "notes");
+    },
+  };
+}
+
 const app = await {
   "langgraph-checkpointer": langgraphCheckpointer, "langgraph-store": langgraphStore,
-  langchain, mem0, "redis-om": redisOm, "node-redis": nodeRedis,
+  langchain, mem0, "redis-om": redisOm, "node-redis": nodeRedis, glide,
 }[library]();
 let running = true;
 process.stdin.on("end", () => { running = false; }).resume();

@@ -242,6 +242,8 @@ static struct usage local_usage(const struct group *g, int64_t bytes[KEYS_DATABA
     uint64_t flushing = flushing_dbs(g);
     for (uint8_t db = 0; db < s->key_counts.dbs; db++)
         bytes[db] = flushing >> db & 1 ? 0 : key_counts_bytes(&s->key_counts, db);
+    if (s->key_counts.dbs && bytes[0] && !MUTANT(maxmemory_omits_indexes))
+        bytes[0] += (int64_t)leader_hooks_derived_bytes(g);
     return (struct usage){
         s->slot_lo, s->slot_hi, s->key_counts.dbs, evict_exhausted(g), g->node->now, bytes, g->id};
 }

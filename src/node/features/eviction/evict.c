@@ -3,6 +3,7 @@
 #include "node/core/settings.h"
 #include "node/features/features.h"
 #include "node/replica/background.h"
+#include "node/replica/leader_hooks.h"
 #include "node/replica/replica.h"
 #include "redis/encoding/object.h"
 #include "shard/key_sample.h"
@@ -483,6 +484,14 @@ struct deletion {
     bool deferred;        /* the key is larger than the debt, and stays a candidate */
 };
 
+/* Adds an average key's share of the index rows to a key's own bytes. */
+static uint64_t with_index_rows(const struct group *g, uint8_t db, uint64_t bytes)
+{
+    uint64_t rows = db ? 0 : leader_hooks_derived_bytes(g);
+    double keys = rows ? (double)key_counts_bytes(&g->shard->key_counts, db) : 0;
+    return keys > 0 ? bytes + (uint64_t)((double)bytes * (double)rows / keys) : bytes;
+}
+
 static void delete_if_eligible(void *ctx, struct view *v)
 {
     struct deletion *d = ctx;
@@ -490,12 +499,13 @@ static void delete_if_eligible(void *ctx, struct view *v)
     struct object o;
     if (object_get(v, d->key.name, &o) == OBJECT_MISSED || o.type == OBJECT_NONE) return;
     if (is_volatile(e->order.policy) && o.expire_ms < 0) return;
-    d->deferred = (double)prng_below(&v->random, o.live_bytes << 8) >= e->order.debt_bytes * 256;
+    uint64_t bytes = with_index_rows(e->group, d->key.db, o.live_bytes);
+    d->deferred = (double)prng_below(&v->random, bytes << 8) >= e->order.debt_bytes * 256;
     if (d->deferred) return;
     object_delete(v, &o);
     notify_publish(v, 'e', "evicted", o.key);
     d->key.expire_ms = o.expire_ms;
-    d->freed_bytes = o.live_bytes;
+    d->freed_bytes = bytes;
 }
 
 /* The evaluation may have found the key expired instead. */

@@ -1,7 +1,7 @@
-/* Runs the pages of backfills and of moves between anchors (redis/search/anchor.h). A group has one
- * page at a time, which takes these steps:
+/* Runs the pages of queues, backfills and moves between anchors (redis/search/anchor.h). A group
+ * has one page at a time, which takes these steps:
  *
- * 1. It begins to note the keys that writes change, and waits until all earlier writes are applied.
+ * 1. It begins to note the keys that writes index, and waits until all earlier writes are applied.
  * 2. A pool thread computes the page from the applied state.
  * 3. The leader writes the page, except for the noted keys, whose rows are already right.
  *
@@ -12,11 +12,13 @@
 #include "node/features/search/search.h"
 #include "node/replica/background.h"
 #include "redis/encoding/change.h"
+#include "shard/effects.h"
 #include "shard/row_copies.h"
 #include "node/replica/disk_space.h"
 
 #define READS_MAX      2 /* for each node */
 #define NOTED_KEYS_MAX 65536
+#define WRITE_NS_MIN   10000 /* of a page */
 #define RETRY_NS       (1000 * MS)
 
 struct backfill {
@@ -63,11 +65,19 @@ void backfill_stop(struct search_group *s)
     list_remove(&s->busy);
 }
 
+void backfill_wake(struct search_group *s, struct search_index *x)
+{
+    if (x) x->unfinished = x->schema;
+    if (list_empty(&s->busy)) list_push(&search_node_of(s->group->node)->busy, &s->busy);
+}
+
 void backfill_restart(struct search_group *s, struct search_index *x)
 {
-    backfill_stop(s);
-    if (x) x->unfinished = x->schema, buf_clear(&x->clean_from);
-    list_push(&search_node_of(s->group->node)->busy, &s->busy);
+    discard(s);
+    backfill_wake(s, x);
+    if (!x) return;
+    x->backfilling = x->schema;
+    buf_clear(&x->clean_from);
 }
 
 /* ---- step 1 ---- */
@@ -88,19 +98,37 @@ static void begin(struct search_group *s, struct search_index *x)
                            shard->slot_lo,
                            shard->slot_hi};
     b->page.keys_max = n->config.search_page_keys;
+    b->page.write_ns_max = n->config.inline_write_ns / 2 + WRITE_NS_MIN;
+    b->page.prefers_backfill = x->prefers_backfill = !x->prefers_backfill;
     b->page.clean_from = buf_copy(buf_bytes(&x->clean_from));
 }
 
+/* Fills a map, by hash, with the keys that the effects add to the queues of the page's index. */
+static void find_deferred(struct backfill *b, struct bytes effects, struct map *out)
+{
+    struct effect e;
+    uint16_t anchor;
+    uint32_t id;
+    for (struct reader r = reader_of(effects); b->index->queue_bytes && effects_next(&r, &e) == 1;)
+        if (e.op == EFFECT_PUT && anchor_parse_head(e.key, ROW_QUEUE, &anchor, &id) && id == b->id)
+            map_put(out, hash64(queue_entry_of(e.value).key, b->seed), b);
+}
+
+/* A deferred key is not noted, because its rows have not changed. */
 void backfill_written(struct search_group *s, struct bytes effects)
 {
     struct backfill *b = s->backfill;
     struct key_change c;
+    struct map deferred = {0};
     if (!b || MUTANT(backfill_overwrites_change)) return;
+    find_deferred(b, effects, &deferred);
     for (struct changes list = changes_of(effects); changes_next(&list, &c);) {
         if (c.kind == CHANGE_WIPED || c.db || !schema_covers(b->index->schema, c.key)) continue;
-        if (b->noted.count == NOTED_KEYS_MAX) return discard(s);
-        map_put(&b->noted, hash64(c.key, b->seed), b);
+        if (!map_get(&deferred, hash64(c.key, b->seed)))
+            map_put(&b->noted, hash64(c.key, b->seed), b);
     }
+    map_deinit(&deferred);
+    if (b->noted.count > NOTED_KEYS_MAX) discard(s);
 }
 
 /* ---- step 2, on a pool thread ---- */
@@ -137,7 +165,8 @@ static bool read_page(void *ctx, const struct layers_pin *pin)
     struct index_rows rows = {&v, schema, b->id, .fingerprint = b->fingerprint};
     b->pin = pin;
     view_init(&v);
-    view_begin(&v, &(struct view_source){pin_get, pin_range, b}, 0, 0, 0, b->slot_lo, b->slot_hi);
+    view_begin(&v, &(struct view_source){pin_get, pin_range, b}, 0, b->seed, 0, b->slot_lo,
+               b->slot_hi);
     bool read = index_page_read(&rows, &b->page);
     ASSERT(!v.refused);
     rows_close(&rows), view_deinit(&v), schema_free(schema);
@@ -181,9 +210,12 @@ static bool finish(struct search_group *s)
     struct backfill *b = s->backfill;
     struct leader_write w = {write_page, b, .block = true};
     io_set_activity(s->group->node->io, "indexing keys", s->group->id);
+    usage_note_page(s, b->index, &b->page);
+    b->index->backfilling = b->page.backfilling;
     if (index_page_is_empty(&b->page))
-        b->index->unfinished = false;
-    else if (group_disk_is_full(s->group) || replica_write(s->group, &w, NULL) != SHARD_DONE)
+        b->index->unfinished = b->index->queue_bytes;
+    else if ((group_disk_is_full(s->group) && b->page.growth_bytes >= 0) ||
+             replica_write(s->group, &w, NULL) != SHARD_DONE)
         return false;
     buf_clear(&b->index->clean_from);
     buf_move(&b->index->clean_from, &b->page.clean_from);

@@ -337,7 +337,8 @@ static void forget_dropped_indexes(struct code_cache *c, struct bytes row)
     bool valid = catalog_decode(row, &catalog);
     c->drops++;
     FIELD_FOR_EACH (c, f)
-        if (!valid || !catalog_find_id(&catalog, f->id.index, &e) || e.dropped_ms) field_free(f);
+        if (!valid || !catalog_find_id(&catalog, f->id.index, &e) || (e.dropped_ms && !e.replaced))
+            field_free(f);
 }
 
 void code_cache_written(struct code_cache *c, struct bytes effects)

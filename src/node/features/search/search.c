@@ -11,6 +11,7 @@
 #include <inttypes.h>
 
 #define PURGE_RETRY_NS (500 * MS)
+#define DRAIN_NS       (200 * MS) /* longer than the interval between calls of before_split */
 
 /* ---- the catalog ---- */
 
@@ -19,6 +20,7 @@ static void free_indexes(struct search_group *s)
     for (uint32_t i = 0; i < s->count; i++) {
         schema_free(s->index[i].schema);
         buf_deinit(&s->index[i].clean_from);
+        buf_deinit(&s->index[i].anchors);
     }
     mem_free(s->index);
 }
@@ -31,6 +33,7 @@ static void close_group(struct group *g)
     code_cache_close(s->codes);
     list_remove(&s->link);
     free_indexes(s);
+    buf_deinit(&s->prefixes);
     mem_free(s);
     g->feature[FEATURE_SEARCH] = NULL;
 }
@@ -40,18 +43,16 @@ static struct search_index load_index(struct search_group *s, const struct catal
 {
     struct search_index x = {e->id, .dropped_ms = e->dropped_ms};
     SCOPED_BUF error = {0};
-    for (struct search_index *old = s->index; old < s->index + s->count; old++) {
-        if (old->id != e->id || !old->schema ||
-            !bytes_equal(old->schema->definition, e->definition))
-            continue;
+    struct search_index *old = search_find_index(s, e->id);
+    if (old && old->schema && bytes_equal(old->schema->definition, e->definition)) {
         x = *old;
         x.dropped_ms = e->dropped_ms;
-        *old = (struct search_index){0};
+        *old = (struct search_index){e->id};
         return x;
     }
     if ((x.schema = schema_parse(e->definition, &error))) {
         x.fingerprint = (uint32_t)schema_fingerprint(x.schema);
-        x.unfinished = true;
+        x.unfinished = x.backfilling = true;
     } else
         node_log(s->group->node, LOG_LEVEL_ERROR,
                  "group %u: this node cannot maintain the search index %.*s, so its searches will "
@@ -85,6 +86,8 @@ static void set_catalog(struct group *g, struct bytes row)
     free_indexes(s);
     s->index = (struct search_index *)indexes.data;
     s->count = (uint32_t)(indexes.size / sizeof *s->index);
+    search_sort_prefixes(s);
+    usage_recount(s, false);
     backfill_restart(s, NULL);
     group_mark_active(g);
 }
@@ -120,9 +123,15 @@ static void internal_command_ran(struct group *g, const struct command *cmd,
 
 static void written(struct group *g, struct bytes effects)
 {
+    usage_written(search_group_of(g), effects);
     backfill_written(search_group_of(g), effects);
     code_cache_written(search_group_of(g)->codes, effects);
     follow_catalog(g, effects);
+}
+
+static uint64_t derived_bytes(const struct group *g)
+{
+    return search_group_of(g)->row_bytes;
 }
 
 /* ---- splits and merges ---- */
@@ -162,8 +171,13 @@ static void prepare_reshape(void *ctx, struct view *v)
         struct index_rows *rows = search_rows(s->group->node, x, v);
         size_t before = v->effects.size;
         bool may_wait = x->schema && !search_is_standby(s->group);
-        r->ready &= r->at ? anchors_prepare_split(rows, r->at, may_wait)
-                          : anchors_begin(rows, ANCHOR_NO_BLOCKS);
+        enum split_readiness readiness = r->at ? anchors_prepare_split(rows, r->at, may_wait)
+                                         : anchors_begin(rows, ANCHOR_NO_BLOCKS)
+                                             ? SPLIT_READY
+                                             : SPLIT_AWAITS_PAGES;
+        r->ready &= readiness == SPLIT_READY;
+        if (readiness == SPLIT_AWAITS_EMPTY_QUEUE)
+            s->draining_until = s->group->node->now + DRAIN_NS;
         if (v->effects.size > before) backfill_restart(s, x);
     }
 }
@@ -184,6 +198,7 @@ static void reshaped(struct group *g)
 {
     struct search_group *s = search_group_of(g);
     if (!MUTANT(codes_survive_reshape)) code_cache_clear(s->codes);
+    usage_recount(s, true);
     for (uint32_t i = 0; i < s->count; i++) backfill_restart(s, &s->index[i]);
 }
 
@@ -221,17 +236,19 @@ static void tick(struct group *g)
     (void)group_due(g, n->now + PURGE_RETRY_NS);
 }
 
-/* ---- the cache of vector codes ---- */
+/* ---- the caches ---- */
 
 static void prepare_view(const struct group *g, const struct command *cmd, struct view *v)
 {
     (void)cmd;
+    v->postings = search_node_of(g->node)->postings;
     code_cache_prepare_view(search_group_of(g)->codes, v);
 }
 
 static struct leader_hold *pin_view(struct group *g, const struct command *cmd, struct view *v)
 {
     bool may_search = cmd->fanout == CMD_FANOUT_SCATTER || cmd->kind == CMD_IS_LOCK;
+    v->postings = search_node_of(g->node)->postings;
     return may_search ? code_cache_pin_view(search_group_of(g)->codes, v) : NULL;
 }
 
@@ -246,16 +263,23 @@ static void put_info(struct node *n, uint8_t db, struct buf *out)
 {
     const struct search_node *t = search_node_of(n);
     uint32_t indexes = 0, backfills = 0;
+    uint64_t row_bytes = 0, queue_bytes = 0;
     (void)db;
     LIST_FOR_EACH (const struct search_group, s, &t->groups, link) {
         if (s->count > indexes) indexes = s->count;
         for (uint32_t i = 0; i < s->count; i++) backfills += s->index[i].unfinished;
+        row_bytes += s->row_bytes;
+        for (uint32_t i = 0; i < s->count; i++) queue_bytes += s->index[i].queue_bytes;
     }
     buf_printf(out,
                "search_indexes:%u\r\nsearch_backfills:%u\r\n"
                "search_documents_backfilled:%" PRIu64 "\r\nsearch_backfill_restarts:%" PRIu64
                "\r\n",
                indexes, backfills, t->documents_backfilled, t->restarts);
+    buf_printf(out,
+               "search_documents_deferred:%" PRIu64 "\r\nsearch_queue_bytes:%" PRIu64
+               "\r\nsearch_index_bytes:%" PRIu64 "\r\n",
+               t->documents_deferred, queue_bytes, row_bytes);
     code_caches_put_info(t->codes, out);
 }
 
@@ -265,6 +289,7 @@ static void search_init(struct node *n)
     list_init(&t->groups);
     list_init(&t->busy);
     t->codes = code_caches_new(n);
+    t->postings = posting_cache_new(n->config.budget_bytes);
 }
 
 static void search_free(struct node *n)
@@ -273,10 +298,12 @@ static void search_free(struct node *n)
     while (!list_empty(&t->groups))
         close_group(LIST_OF(t->groups.next, struct search_group, link)->group);
     code_caches_free(t->codes);
+    posting_cache_free(t->postings);
     record_parts_deinit(&t->parts);
     rows_close(&t->rows);
     buf_deinit(&t->changed);
     buf_deinit(&t->sorted);
+    buf_deinit(&t->concerned);
     mem_free(t);
 }
 
@@ -290,6 +317,7 @@ static const struct leader_hooks leader = {
     .prepare_view = prepare_view,
     .pin_view = pin_view,
     .written = written,
+    .derived_bytes = derived_bytes,
     .derive = search_derive,
 };
 
