@@ -796,6 +796,23 @@ TEST(a_split_completes_while_batches_are_deferred)
     tear_down(&f);
 }
 
+/* A move between anchors visits only the keys that exist. */
+TEST(a_split_waits_for_deferred_deletions)
+{
+    struct fixture f;
+    set_up(&f, 1, 1, 1);
+    client_check(f.k, CREATE, OK);
+    write_batch(&f, "d:{a}", 1500, 10);
+    check(&f);
+    expect_reply(&f, "EVAL \"for d = 1, 1500 do redis.call('del', 'd:{a}' .. d) end return 7\" 0",
+                 ":7");
+    (void)call(&f, "SYNOD GROUP SPLIT 0 15400");
+    for (int i = 0; group_at(&f, 15400) == group_at(&f, 0); i++, cluster_run(&f.c, 100))
+        assert_in_range(i, 0, 200);
+    check(&f);
+    tear_down(&f);
+}
+
 TEST(a_split_waits_for_a_backfill_and_survives_a_failover)
 {
     struct fixture f;

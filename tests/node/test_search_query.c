@@ -387,6 +387,23 @@ TEST(expired_keys_and_fields_are_left_out)
     pair_close(p);
 }
 
+TEST(a_total_from_the_postings_leaves_out_expired_keys)
+{
+    struct pair *p = pair_open();
+    EXPECT("FT.CREATE ix SCHEMA t TAG", "OK");
+    EXPECT("EVAL \"for i = 1, 200 do redis.call('HSET', i, 't', 'x') "
+           "redis.call('PEXPIRE', i, i % 2 == 0 and 100 or 100000) end return 1\" 0",
+           "1");
+    for (int i = 0; i < 40; i++, pass_time(p, 3)) {
+        client_sendf(p->client[0], "MULTI\r\nFT.SEARCH ix @t:{x} LIMIT 0 0\r\nEXISTS 2\r\nEXEC");
+        client_expect(p->client[0], "+OK\r\n" QUEUED QUEUED);
+        flatten(client_reply(p->client[0], &p->reply), &p->text[0]);
+        if (strcmp((char *)p->text[0].data, "200 1") != 0) break;
+    }
+    assert_string_equal((char *)p->text[0].data, "100 0");
+    pair_close(p);
+}
+
 TEST(a_hit_has_the_field_that_a_lock_keeps_visible)
 {
     struct pair *p = pair_open();
