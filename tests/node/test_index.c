@@ -1138,6 +1138,18 @@ TEST(an_alias_switches_between_indexes_and_survives_an_alter)
     tear_down(&f);
 }
 
+TEST(dd_waits_for_a_backfill_after_its_transaction_has_moved_an_alias)
+{
+    struct fixture f;
+    set_up(&f, 1, 1, 1);
+    add_documents(&f, "d:", 100);
+    client_check(f.k, "FT.CREATE next PREFIX 1 e: SCHEMA t TAG", OK);
+    client_check(f.k, CREATE, OK);
+    run_multi(&f, "FT.ALIASUPDATE live next;FT.DROPINDEX ix DD", "*2\r\n+OK\r\n+OK");
+    client_check(f.k, "DBSIZE", ":0\r\n");
+    tear_down(&f);
+}
+
 /* ---- cursors ---- */
 
 static int64_t cursor_of_reply(const struct fixture *f)

@@ -205,8 +205,7 @@ void ft_info(struct view *v, const struct cmd_args *a, struct reply *out)
     if (index_state_open(v, a, "Unknown index name", CATALOG_READS, &s, out) &&
         read_counts(v, &s)) {
         int64_t age_ms = v->now_ms - s.entry.created_ms;
-        if (s.counts.slots_pending && age_ms < INFO_WAIT_MS && age_ms > -INFO_WAIT_MS &&
-            index_state_may_wait(v))
+        if (s.counts.slots_pending && age_ms < INFO_WAIT_MS && age_ms > -INFO_WAIT_MS && !s.is_new)
             scatter_retry(v, out, "TRYAGAIN the index has just been created; send FT.INFO again");
         else
             put_info(&(struct reply){out->out, is_valkey ? 2 : out->version}, &s, is_valkey);

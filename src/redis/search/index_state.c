@@ -96,8 +96,9 @@ void ft_answer_info(struct view *v, struct bytes request, struct buf *answer)
     struct catalog c;
     struct catalog_entry e;
     if (!catalog_read_local(v, &c)) return;
-    if (!catalog_find_id(&c, id, &e)) /* the running transaction has created the index */
-        return put_counts(answer, &(struct index_counts){.slots_pending = slots});
+    bool is_new = !catalog_find_id(&c, id, &e);
+    buf_u8(answer, is_new);
+    if (is_new) return put_counts(answer, &(struct index_counts){.slots_pending = slots});
     struct schema *s = catalog_schema(v, &e);
     if (!s) return;
     if (l.keys_max < DELETE_KEYS_MIN) l.keys_max = DELETE_KEYS_MIN;
@@ -146,6 +147,7 @@ bool index_state_read(struct view *v, struct index_state *s, enum state_request 
     buf_clear(&s->blobs);
     for (uint32_t i = 0, read = scatter_read(v, &all, &parts); read && i < parts.count; i++) {
         struct reader in = reader_of(parts.part[i].answer);
+        s->is_new |= reader_u8(&in);
         s->counts.documents += reader_varint(&in);
         s->counts.words += reader_varint(&in);
         s->counts.failures += reader_varint(&in);
@@ -155,9 +157,4 @@ bool index_state_read(struct view *v, struct index_state *s, enum state_request 
     }
     scatter_parts_deinit(&parts);
     return !v->missed;
-}
-
-bool index_state_may_wait(const struct view *v)
-{
-    return !view_has_written(v, bytes_of((const uint8_t[]){0, 0, KEYS_INDEX_CATALOG}, 3));
 }

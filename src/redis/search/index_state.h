@@ -19,6 +19,7 @@ struct index_state {
     struct schema *schema;
     struct doc_set changed; /* by the running transaction; STATE_COUNTS leaves them out */
     struct index_counts counts;
+    bool is_new; /* the running transaction has created the index, so it must not wait for it */
     struct buf blobs; /* up to about 200 KiB */
 };
 void index_state_deinit(struct view *v, struct index_state *s);
@@ -30,8 +31,5 @@ bool index_state_open(struct view *v, const struct cmd_args *a, const char *unkn
 /* Sets s->counts and s->blobs. Unless `locks` is set, the groups answer at different times, and
  * only s->entry.id is needed. */
 bool index_state_read(struct view *v, struct index_state *s, enum state_request kind, bool locks);
-/* Returns true if the command may wait for a backfill. A transaction that has changed the catalog
- * must not, because it may have created the index. */
-bool index_state_may_wait(const struct view *v);
 
 #endif

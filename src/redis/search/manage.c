@@ -398,7 +398,7 @@ static bool list_documents(struct view *v, struct index_state *s, bool locks, st
     uint64_t count = 0;
     if (!view_require_coordinator(v) || !index_state_read(v, s, STATE_KEYS, locks)) return false;
     if (s->counts.slots_pending && !MUTANT(drop_ignores_backfill)) {
-        index_state_may_wait(v) ? scatter_retry(v, out, building) : reply_error(out, building);
+        s->is_new ? reply_error(out, building) : scatter_retry(v, out, building);
         return false;
     }
     for (struct reader r = reader_of(buf_bytes(&s->blobs)); reader_blob(&r), !r.bad;) count++;
