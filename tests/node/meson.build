@@ -66,7 +66,7 @@ foreach name : [
   'multi',
   'node_ids',
   'offload',
-  'turns',
+  'offload_queue',
   'outage',
   'overload',
   'partial',

@@ -274,8 +274,8 @@ static void post_hits(const struct postings *p, const struct posted_document *d,
         h->leaf->plan.frequency = shown ? h->leaf->plan.frequency + h->frequency : 0;
 }
 
-static enum match_verdict judge(struct postings *p, const struct posted_document *d,
-                                uint32_t length, bool scores)
+static enum match_verdict check_document(struct postings *p, const struct posted_document *d,
+                                         uint32_t length, bool scores)
 {
     post_hits(p, d, true);
     enum match_verdict verdict = match_postings(p->matcher, length, scores);
@@ -287,7 +287,7 @@ double postings_score(struct postings *p, uint32_t number, uint32_t length)
 {
     const struct posted_document *d = postings_document(p, number);
     if (!p->matcher->idf || !length) return d->score_max;
-    (void)judge(p, d, length, true);
+    (void)check_document(p, d, length, true);
     return p->matcher->score;
 }
 
@@ -310,7 +310,7 @@ bool postings_add_expired(struct postings *p)
                              bytes_of(now, 8), false, mark_expired, p);
 }
 
-bool postings_judge_candidates(struct postings *p)
+bool postings_check_candidates(struct postings *p)
 {
     uint64_t candidates = 0, seeks = p->anchor->counts.expiring > 0;
     for (uint32_t i = 0; i < p->keys.count; i++)
@@ -328,7 +328,8 @@ bool postings_judge_candidates(struct postings *p)
     for (uint32_t i = 0; i < p->keys.count && !view_of(p)->missed; i++) {
         struct posted_document *d = postings_document(p, i);
         if (d->verdict != MATCH_UNKNOWN || !d->hit) continue;
-        d->verdict = (uint8_t)judge(p, d, d->length + MUTANT(score_bound_too_low), p->matcher->idf);
+        d->verdict =
+            (uint8_t)check_document(p, d, d->length + MUTANT(score_bound_too_low), p->matcher->idf);
         d->score_max = p->matcher->idf ? p->matcher->score : 0;
     }
     return !view_of(p)->missed;

@@ -51,7 +51,7 @@ bool postings_cover_query(const struct postings *p);
  * more, or do not fit into the view's memory. */
 bool postings_find_candidates(struct postings *p, uint64_t count_max);
 /* Reads other leaves, and gives a verdict to the candidates for which the postings suffice. */
-bool postings_judge_candidates(struct postings *p);
+bool postings_check_candidates(struct postings *p);
 /* Gives MATCH_UNKNOWN to the anchor's documents that have expired data, and adds them if needed. */
 bool postings_add_expired(struct postings *p);
 /* Returns the BM25 score of a document with MATCH_YES and `length` words. If `length` is 0, returns

@@ -283,7 +283,7 @@ static void visit_candidates(struct visit *t, const struct anchor *a)
     for (uint32_t i = 0; t->g->matcher.knows_ranges && i < p->keys.count; i++)
         if (is_special(t->g, key_table_at(&p->keys, i)))
             postings_document(p, i)->verdict = MATCH_NO;
-    if (!postings_judge_candidates(p)) return;
+    if (!postings_check_candidates(p)) return;
     uint64_t unsettled = settle_all(t);
     if (walks_in_order(t) && unsettled > t->search->page_end &&
         unsettled * WALKED_PER_HIT > a->counts.documents) {
