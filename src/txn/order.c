@@ -160,15 +160,19 @@ static bool waits_for_messages(const struct order *o, uint64_t seq)
     return false;
 }
 
-/* Q1 and Q2. After a close, the client would resend the command without knowing that it ran. */
+/* Q1 and Q2. After a close, the client would resend the command without knowing that it ran. A
+ * transaction survives a failover, in which an earlier write of the only group may be lost. */
 static bool waits_for_earlier(const struct order *o, uint64_t seq)
 {
     uint32_t group = order_at(o, seq)->group;
+    bool outlives_leader = o->strict && order_at(o, seq)->stage == ORDER_COORDINATED &&
+                           !MUTANT(transaction_passes_lost_write);
     for (uint64_t i = o->first; i < seq; i++) {
         const struct order_command *e = order_at(o, i);
         bool is_elsewhere =
             e->stage != ORDER_LOCAL && (e->group != group || group == ORDER_NO_GROUP);
-        if (is_unfinished(e) || e->traits & ORDER_GAVE_UP || (o->sharded && is_elsewhere))
+        if (is_unfinished(e) || e->traits & ORDER_GAVE_UP || (o->sharded && is_elsewhere) ||
+            (outlives_leader && e->stage != ORDER_LOCAL))
             return true;
     }
     return false;
