@@ -114,21 +114,26 @@ static void find_deferred(struct backfill *b, struct bytes effects, struct map *
             map_put(out, hash64(queue_entry_of(e.value).key, b->seed), b);
 }
 
-/* A deferred key is not noted, because its rows have not changed. */
+/* A deferred key is not noted, because its rows have not changed. If it has been noted already, the
+ * page is discarded, because it might take the key from the queue and then skip it. */
 void backfill_written(struct search_group *s, struct bytes effects)
 {
     struct backfill *b = s->backfill;
     struct key_change c;
     struct map deferred = {0};
+    bool is_lost = false;
     if (!b || MUTANT(backfill_overwrites_change)) return;
     find_deferred(b, effects, &deferred);
     for (struct changes list = changes_of(effects); changes_next(&list, &c);) {
         if (c.kind == CHANGE_WIPED || c.db || !schema_covers(b->index->schema, c.key)) continue;
-        if (!map_get(&deferred, hash64(c.key, b->seed)))
-            map_put(&b->noted, hash64(c.key, b->seed), b);
+        uint64_t hash = hash64(c.key, b->seed);
+        if (!map_get(&deferred, hash))
+            map_put(&b->noted, hash, b);
+        else
+            is_lost |= map_get(&b->noted, hash) != NULL;
     }
     map_deinit(&deferred);
-    if (b->noted.count > NOTED_KEYS_MAX) discard(s);
+    if (is_lost || b->noted.count > NOTED_KEYS_MAX) discard(s);
 }
 
 /* ---- step 2, on a pool thread ---- */
