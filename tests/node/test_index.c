@@ -691,6 +691,30 @@ TEST(a_page_does_not_undo_a_write_that_overtakes_it)
     tear_down(&f);
 }
 
+TEST(a_page_does_not_skip_a_key_that_is_indexed_and_then_deferred)
+{
+    struct fixture f;
+    set_up(&f, 3, 1, 0);
+    uint32_t leader = cluster_leader(&f.c, 0);
+    struct client *second = client_open(&f.c, leader), *third = client_open(&f.c, leader);
+    f.k = client_open(&f.c, leader);
+    client_check(f.k, CREATE, OK);
+    check(&f);
+    for (uint32_t i = 1; i < 3; i++) world_block(f.c.w, (leader + i) % 3, leader, true);
+    send_batch(f.k, "d:", 100, 40);
+    cluster_run(&f.c, 10);
+    for (int d = 1; d <= 100; d++) client_sendf(second, "DEL d:%d", d);
+    cluster_run(&f.c, 10);
+    send_batch(third, "d:", 100, 40);
+    cluster_run(&f.c, 10);
+    world_pause(f.c.w, leader, 20 * MS); /* it then applies all writes in one iteration */
+    cluster_isolate(&f.c, leader, false);
+    client_expect(f.k, ":7\r\n");
+    client_expect(third, ":7\r\n");
+    check(&f);
+    tear_down(&f);
+}
+
 TEST(keys_that_the_creating_transaction_writes_are_indexed)
 {
     struct fixture f;

@@ -1,6 +1,7 @@
 /* Tests of JSON values and of the JSON.* commands. The model is a tree of jansson's. */
 #include "base/prng.h"
 #include "json/json.h"
+#include "redis/encoding/string_value.h"
 #include "redis/types/value_type.h"
 #include "redis/world.h"
 
@@ -422,6 +423,27 @@ TEST(the_paths_of_one_command_share_a_limit_on_their_time)
     assert_non_null(strstr(run(&w, "json.get k %1$s %1$s %1$s %1$s", path), "simplify"));
     assert_non_null(
         strstr(run(&w, "json.mset k %1$s 0 k %1$s 0 k %1$s 0 k %1$s 0", path), "simplify"));
+    world_deinit(&w);
+}
+
+TEST(a_write_at_a_path_stores_only_the_chunks_that_change)
+{
+    struct world w;
+    SCOPED_BUF text = {0};
+    world_init(&w);
+    for (int i = 0; i < 5000; i++) buf_printf(&text, "%c`%0200d`", i ? ',' : '[', i);
+    assert_string_equal(run(&w, "JSON.SET k $ %.*s]", (int)text.size, text.data), "OK");
+    CHECK(&w, "JSON.ARRAPPEND k . 7", "5001");
+    assert_in_range(w.effects.size, 1, 3 * STRING_VALUE_CHUNK);
+    assert_string_equal(run(&w, "JSON.SET k [2500] `%0200d`", 1), "OK");
+    assert_in_range(w.effects.size, 1, 3 * STRING_VALUE_CHUNK);
+    memcpy(text.data + 2500 * 203 + 198, "0001", 4);
+    CHECK(&w, "JSON.ARRINSERT k . 0 8", "5002");
+    CHECK(&w, "JSON.ARRTRIM k . 1 3000", "3000");
+    const char *stored = strchr(run(&w, "JSON.GET k"), '[');
+    assert_memory_equal(stored, text.data, 3000 * 203);
+    assert_string_equal(stored + 3000 * 203, "]'");
+    CHECK(&w, "JSON.ARRTRIM k . 0 1", "2");
     world_deinit(&w);
 }
 

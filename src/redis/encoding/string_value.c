@@ -155,8 +155,16 @@ static struct object long_string(struct view *v, const struct object *original, 
                           expire_ms);
 }
 
+static struct bytes chunk_of(struct bytes value, size_t number)
+{
+    size_t at = number * STRING_VALUE_CHUNK, left = at < value.size ? value.size - at : 0;
+    return bytes_of(left ? value.data + at : NULL,
+                    left < STRING_VALUE_CHUNK ? left : STRING_VALUE_CHUNK);
+}
+
+/* `stored` is empty, or has the contents of the chunks that the object will reuse. */
 static void put_long(struct view *v, const struct object *original, uint8_t type,
-                     struct bytes bytes, int64_t expire_ms)
+                     struct bytes stored, struct bytes bytes, int64_t expire_ms)
 {
     struct staged_string *staged = v->staged.value;
     if (staged && !staged->used && staged->bytes.data == bytes.data &&
@@ -168,12 +176,10 @@ static void put_long(struct view *v, const struct object *original, uint8_t type
     }
     struct object o = long_string(v, original, type, bytes.size, expire_ms);
     size_t count = chunk_count(bytes.size);
-    view_reserve_effects(v, bytes.size + count * 64);
-    for (size_t i = 0; i < count; i++) {
-        size_t at = i * STRING_VALUE_CHUNK, left = bytes.size - at;
-        chunk_put(v, &o, i,
-                  bytes_of(bytes.data + at, left < STRING_VALUE_CHUNK ? left : STRING_VALUE_CHUNK));
-    }
+    if (!stored.size) view_reserve_effects(v, bytes.size + count * 64);
+    for (size_t i = 0; i < count; i++)
+        if (!bytes_equal(chunk_of(stored, i), chunk_of(bytes, i)))
+            chunk_put(v, &o, i, chunk_of(bytes, i));
     SCOPED_BUF key = {0};
     for (size_t i = count; o.objid == original->objid && i < chunk_count(original->count); i++) {
         chunk_key(&key, &o, i);
@@ -185,8 +191,19 @@ static void put_long(struct view *v, const struct object *original, uint8_t type
 void string_value_put_as(struct view *v, const struct object *original, uint8_t type,
                          struct bytes bytes, int64_t expire_ms)
 {
-    (bytes.size <= STRING_VALUE_CHUNK ? object_put_bytes : put_long)(v, original, type, bytes,
-                                                                     expire_ms);
+    if (bytes.size <= STRING_VALUE_CHUNK)
+        object_put_bytes(v, original, type, bytes, expire_ms);
+    else
+        put_long(v, original, type, BYTES(""), bytes, expire_ms);
+}
+
+void string_value_update(struct view *v, const struct object *original, struct bytes old,
+                         struct bytes bytes)
+{
+    if (original->objid && bytes.size > STRING_VALUE_CHUNK)
+        put_long(v, original, original->type, old, bytes, original->expire_ms);
+    else
+        string_value_put_as(v, original, original->type, bytes, original->expire_ms);
 }
 
 void string_value_put(struct view *v, const struct object *original, struct bytes bytes,

@@ -49,6 +49,10 @@ void string_value_put(struct view *v, const struct object *original, struct byte
 /* Like string_value_put, for any type for which object_type_is_bytes is true. */
 void string_value_put_as(struct view *v, const struct object *original, uint8_t type,
                          struct bytes bytes, int64_t expire_ms);
+/* Replaces the value of an existing key, and keeps its type and expiry. Writes only the chunks that
+ * differ from `old`, which is the result of string_value_get. */
+void string_value_update(struct view *v, const struct object *original, struct bytes old,
+                         struct bytes bytes);
 /* Overwrites the string with `bytes` at `offset`, as SETRANGE does, padding any gap with zeros and
  * keeping the expiry. `bytes` must not point into the view (the command's buffer of reads and
  * writes). The key `original` must be a string or absent. Returns false if data must first be

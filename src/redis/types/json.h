@@ -1,5 +1,6 @@
 /* JSON documents as a data type. A document is one value in the binary form of json/json.h, and is
- * stored like a string (redis/encoding/string_value.h). A write at a path rewrites the whole value.
+ * stored like a string (redis/encoding/string_value.h). A write at a path builds the whole value
+ * again, and stores the chunks that have changed.
  *
  * The functions use only their view, so the view's thread may call them. */
 #ifndef SYNOD_REDIS_TYPES_JSON_H

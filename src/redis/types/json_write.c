@@ -180,13 +180,18 @@ static bool rewrite(struct edit *e, struct bytes node, uint32_t depth)
 }
 
 /* The text is limited like the binary form, so that every document can be exported and imported. */
-static bool store(struct json_call *c, struct bytes document)
+static bool may_store(struct json_call *c, struct bytes document)
 {
     size_t text_size = 0;
     if (document.size > JSON_BYTES_MAX / 6 && !jv_text_size(document, &c->meter, &text_size))
         return false;
-    if (document.size > JSON_BYTES_MAX || text_size > JSON_BYTES_MAX)
-        return json_call_fail(c, "ERR " JSON_TOO_LARGE);
+    return (document.size <= JSON_BYTES_MAX && text_size <= JSON_BYTES_MAX) ||
+           json_call_fail(c, "ERR " JSON_TOO_LARGE);
+}
+
+static bool store(struct json_call *c, struct bytes document)
+{
+    if (!may_store(c, document)) return false;
     string_value_put_as(c->v, &c->o, OBJECT_JSON, document, c->o.expire_ms);
     return !c->v->missed;
 }
@@ -204,7 +209,11 @@ static bool apply(struct edit *e, const struct operation *op)
 
 static bool store_if_changed(struct edit *e)
 {
-    return e->changed == e->unchanged || store(e->c, buf_bytes(&e->document.out));
+    struct json_call *c = e->c;
+    if (e->changed == e->unchanged) return true;
+    if (!may_store(c, buf_bytes(&e->document.out))) return false;
+    string_value_update(c->v, &c->o, c->document, buf_bytes(&e->document.out));
+    return !c->v->missed;
 }
 
 /* Finds the matches of a path in a document that must exist. */

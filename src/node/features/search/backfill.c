@@ -133,7 +133,8 @@ void backfill_written(struct search_group *s, struct bytes effects)
             is_lost |= map_get(&b->noted, hash) != NULL;
     }
     map_deinit(&deferred);
-    if (is_lost || b->noted.count > NOTED_KEYS_MAX) discard(s);
+    if ((is_lost && !MUTANT(page_skips_deferred_key)) || b->noted.count > NOTED_KEYS_MAX)
+        discard(s);
 }
 
 /* ---- step 2, on a pool thread ---- */

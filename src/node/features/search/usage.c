@@ -4,7 +4,7 @@
 #include "node/replica/disk_space.h"
 #include "shard/effects.h"
 
-/* A search indexes all deferred documents itself, which takes about 50 ms for this many bytes. */
+/* A search indexes all deferred documents itself, so this bounds its extra work. */
 #define QUEUE_BYTES_MAX (1u << 20)
 
 /* An element of search_index.anchors. */
