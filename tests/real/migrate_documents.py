@@ -96,6 +96,7 @@ def a_restore_into_a_running_cluster_recreates_the_indexes_of_its_keys(env):
     node = cluster.nodes[0].start("--backup-target", str(target))
     cluster.wait_ready()
     fill(node)
+    until(60, "the backup has a restore point", lambda: node.status()["cluster"]["backup"].get("last_point_ms"))
     written_ms = time.time() * 1000
     until(60, "the backup has the writes", lambda: (node.status()["cluster"]["backup"].get("last_point_ms") or 0) > written_ms)
     run([env.synod, "backup", "verify", "--from", target], check=True)

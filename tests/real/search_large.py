@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Searches of a large index, during batches of writes, a failover, a split and FT.ALTER.
+"""Searches of a large index, during batches of writes, a failover, a split, FT.ALTER and a full disk.
 
 Usage: search_large.py SYNOD [--long]
 
@@ -14,7 +14,7 @@ import threading
 import time
 
 sys.dont_write_bytecode = True  # keep __pycache__ out of the source tree
-from harness import Err, expect, main, scenario, until
+from harness import Err, Skip, expect, main, run, scenario, until
 
 BATCH = 1000
 WORDS = [f"w{i}" for i in range(20000)]
@@ -105,6 +105,49 @@ def searches_are_answered_during_batches_a_failover_a_split_and_an_alter(env):
                   lambda: None if isinstance(r := node.do("FT.SEARCH", "i", "@rank:[7 7]", "LIMIT", 0, 0, timeout=60), Err) else r)
     expect(reply == [batches * BATCH // 100], reply)
     expect(not any(info_number(n, "search_backfill_restarts") for n in c.nodes))
+
+
+@scenario(limit=300, backends=("epoll",), slow=True)
+def deferred_documents_survive_abandoned_batches_and_a_full_disk(env):
+    small = f"{env.dir}/small"
+    os.mkdir(small)
+    if run(["mount", "-t", "tmpfs", "-o", "size=400m", "synod-test", small]).returncode != 0:
+        raise Skip("a small file system cannot be mounted here")
+    env.cleanup(lambda: run(["umount", "-l", small]))
+    c = env.cluster(nodes=1, groups=1, directory=f"{small}/c").up()
+    node = c.nodes[0]
+    c.execute("FT.CREATE", "i", "PREFIX", 1, "d:", "SCHEMA", "n", "NUMERIC", "text", "TEXT")
+
+    def batch(number):
+        return [["MULTI"], *(["HSET", f"d:{i}", "n", i, "text", "oak " + " ".join(random.choices(WORDS, k=40))]
+                             for i in range(number * BATCH, (number + 1) * BATCH)), ["EXEC"]]
+
+    def agrees():
+        reply = node.do("FT.SEARCH", "i", "oak", "LIMIT", 0, 0, timeout=60)
+        expect(reply == [node.do("DBSIZE")], reply, node.do("DBSIZE"))
+
+    for number in range(3):  # a pooled client that times out, closes its connection and resends
+        for _ in range(3):
+            with node.conn() as conn:
+                for command in [*batch(number), ["FT.SEARCH", "i", "oak"]]:
+                    conn.send(*command)
+        with node.conn(timeout=60) as conn:
+            expect(isinstance(conn.pipeline(batch(number))[-1], list))
+        agrees()
+    with open(f"{small}/ballast", "wb") as ballast, node.conn(timeout=60) as conn:
+        for number in itertools.count(3):
+            if not isinstance(conn.pipeline(batch(number))[-1], list):
+                break
+            free = os.statvfs(small).f_bavail * os.statvfs(small).f_frsize
+            os.posix_fallocate(ballast.fileno(), os.fstat(ballast.fileno()).st_size, free // 3)
+        agrees()
+        expect(conn.do("DEL", *(f"d:{i}" for i in range(BATCH))) == BATCH)
+    agrees()
+    c.restart_all()
+    agrees()
+    os.unlink(f"{small}/ballast")
+    until(60, "the queue is empty", lambda: node.do("HSET", "d:0", "text", "oak") in (0, 1) and not info_number(node, "search_queue_bytes"))
+    agrees()
 
 
 if __name__ == "__main__":
