@@ -837,6 +837,28 @@ TEST(a_split_waits_for_deferred_deletions)
     tear_down(&f);
 }
 
+TEST(a_move_between_anchors_waits_for_deletions_that_are_deferred_meanwhile)
+{
+    struct fixture f;
+    set_up(&f, 1, 1, 1);
+    client_check(f.k, CREATE, OK);
+    write_batch(&f, "d:{a}", 1500, 10);
+    check(&f);
+    long backfilled = search_info(&f, "search_documents_backfilled");
+    (void)call(&f, "SYNOD GROUP SPLIT 0 15400");
+    for (int i = 0; search_info(&f, "search_documents_backfilled") == backfilled; i++) {
+        assert_in_range(i, 0, 2000);
+        cluster_run(&f.c, 5);
+    }
+    expect_reply(&f, "EVAL \"for d = 1, 1500 do redis.call('del', 'd:{a}' .. d) end return 7\" 0",
+                 ":7");
+    for (int i = 0; group_at(&f, 15400) == group_at(&f, 0); i++, cluster_run(&f.c, 100))
+        assert_in_range(i, 0, 200);
+    expect_reply(&f, "FT.SEARCH ix * LIMIT 0 0", ":0\r");
+    check(&f);
+    tear_down(&f);
+}
+
 TEST(a_split_waits_for_a_backfill_and_survives_a_failover)
 {
     struct fixture f;

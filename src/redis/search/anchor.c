@@ -143,6 +143,8 @@ enum split_readiness anchors_prepare_split(struct index_rows *r, uint16_t slot, 
     if (!anchors_begin(r, ANCHOR_NO_BLOCKS) || !anchor_find(r, slot, &a)) return SPLIT_AWAITS_PAGES;
     if (a.slot == slot && (a.phase != ANCHOR_MOVING || MUTANT(split_before_move)))
         return SPLIT_READY;
+    if (may_wait && a.slot == slot && a.cursor == scan_slot_cursor(a.end))
+        return SPLIT_AWAITS_EMPTY_QUEUE;
     if (may_wait ? !are_ready(r)
                  : !anchors_begin(r, ANCHOR_ALL_BLOCKS) || !anchor_find(r, slot, &a))
         return SPLIT_AWAITS_PAGES;

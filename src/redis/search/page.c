@@ -98,7 +98,7 @@ static void build(struct pager *p)
         p->advance.cursor = rest;
         p->stopped = true;
     }
-    if (!p->stopped) p->advance.phase = ANCHOR_READY;
+    if (!p->stopped) p->advance.cursor = scan_slot_cursor(a->end);
 }
 
 /* The next phase corrects the rows of keys that exist. A *foreign* row belongs to a slot of another
@@ -186,6 +186,15 @@ static void backfill(struct pager *p)
     p->anchor.phase == ANCHOR_CLEANING ? clean(p) : build(p);
 }
 
+/* The scan of a move misses deleted keys. If a deletion was deferred, its rows are still in the
+ * previous anchor, and only a moving anchor looks there. */
+static bool is_complete(const struct anchor *a, const struct advance *done)
+{
+    bool is_drained = done->entries == a->queue.end - a->queue.first;
+    return done->cursor == scan_slot_cursor(a->end) &&
+           (a->phase != ANCHOR_MOVING || is_drained || MUTANT(move_ends_before_queue));
+}
+
 /* Gives each anchor a turn until the page is full. Returns true if there was work. */
 static bool run_pass(struct pager *p, void (*step)(struct pager *p))
 {
@@ -194,6 +203,7 @@ static bool run_pass(struct pager *p, void (*step)(struct pager *p))
         p->anchor = a[i];
         p->advance = (struct advance){a[i].cursor, .anchor = a[i].slot, .phase = a[i].phase};
         step(p);
+        if (is_complete(&a[i], &p->advance)) p->advance.phase = ANCHOR_READY;
         if (p->advance.entries || (step == backfill && a[i].phase != ANCHOR_READY))
             buf_append(&p->page->advanced, &p->advance, sizeof p->advance);
     }
