@@ -279,13 +279,15 @@ static void load(struct backup_workload *b)
                  b->points.status.last_index);
 }
 
-/* A former replica's log is durable only once the replica's removal is complete. */
+/* A former replica's log is durable only once the replica's removal is complete, and the entry that
+ * describes the log is on disk. */
 void backup_workload_on_exit(struct backup_workload *b, const struct node *n)
 {
     if (!b || !n) return;
     note_released_log(b, n);
     for (uint32_t i = 0; i < n->group_count; i++)
         if (n->group[i]->replica && backup_keeps_log(n, n->group[i]->id)) note_lost_log(b);
+    if (n->wal && wal_synced(n->wal) < backup_of(n)->logs.described_lsn) note_lost_log(b);
 }
 
 /* ---- the schedule ---- */

@@ -41,6 +41,7 @@ struct backup_logs {
     uint64_t full_since; /* when the disk became nearly full; 0 if it is not */
     /* For the simulator: a nearly full disk has ended the retention of entries not yet archived. */
     bool released_for_space;
+    uint64_t described_lsn; /* for the simulator: of the last entry that describes a former log */
 };
 
 struct log_tails {

@@ -194,7 +194,7 @@ bool backup_save_log(const struct group *g)
                                      .size = (uint32_t)value.size,
                                      .kind = PAXOS_DATA},
                            .value = buf_bytes(&value)};
-    (void)wal_append(n->wal, &r);
+    backup_of(n)->logs.described_lsn = wal_append(n->wal, &r);
     return true;
 }
 
