@@ -20,11 +20,17 @@ BATCH = 1000
 WORDS = [f"w{i}" for i in range(20000)]
 
 
-def write_batch(conn, number, version):
-    """One transaction gives all documents of a batch the same version. It is safe to repeat."""
+def write_batch(node, number, version):
+    """One transaction gives all documents of a batch the same version. It is safe to repeat, and a
+    failover may close its connection.
+    """
     commands = [["HSET", f"d:{i}", "batch", f"b{number}", "version", version, "n", i, "rank", i % 100,
                  "text", " ".join(random.choices(WORDS, k=6))] for i in range(number * BATCH, (number + 1) * BATCH)]
-    until(120, "a batch is written", lambda: isinstance(conn.pipeline([["MULTI"], *commands, ["EXEC"]])[-1], list))
+
+    def attempt():
+        with node.conn(timeout=120) as conn:
+            return isinstance(conn.pipeline([["MULTI"], *commands, ["EXEC"]])[-1], list)
+    until(120, "a batch is written", attempt)
 
 
 class Traffic:
@@ -45,9 +51,9 @@ class Traffic:
         except (AssertionError, OSError) as error:
             self.problems.append(error)
 
-    def write(self, conn, version):
+    def write(self, _, version):
         number = random.randrange(self.batches)
-        write_batch(conn, number, version)
+        write_batch(self.node, number, version)
         self.written = number, version
 
     def search(self, conn, count):
@@ -81,9 +87,9 @@ def searches_are_answered_during_batches_a_failover_a_split_and_an_alter(env):
     batches = env.scale(50, 1000)
     c = env.cluster(groups=1, log_mib=64).up()
     c.execute("FT.CREATE", "i", "PREFIX", 1, "d:", "SCHEMA", "batch", "TAG", "version", "NUMERIC", "n", "NUMERIC", "text", "TEXT")
-    with c.leader_of("d:0").conn(timeout=120) as conn:
-        for number in range(batches):
-            write_batch(conn, number, 0)
+    leader = c.leader_of("d:0")
+    for number in range(batches):
+        write_batch(leader, number, 0)
     victim = c.leader_of("d:0")
     node = c.others(victim)[0]
     traffic = Traffic(node, batches)
