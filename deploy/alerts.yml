@@ -170,6 +170,24 @@ groups:
           description: >-
             The node's log names the feed and the cause. Create the feed again with SNAPSHOT, and
             let its consumers rebuild their copies.
+      - alert: SynodSiteLate
+        expr: max(synod_sites_late) > 0 or max(synod_sites_stopped) > 0
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: >-
+            The link of an edge site is silent, behind or stopped.
+          description: >-
+            `synod link --status` names the link, and shows its last contact and any error.
+      - alert: SynodSiteGap
+        expr: increase(max by (db, link) (synod_site_gaps_total)[1h:1m]) > 0
+        for: 0m
+        labels: {severity: warning}
+        annotations:
+          summary: >-
+            The link {{ $labels.link }} has skipped entries that its site no longer had.
+          description: >-
+            The link's stream of gaps lists them. Let the site keep more entries.
       - alert: SynodClockWrong
         expr: abs(synod_clock_offset_seconds) > 2
         for: 10m

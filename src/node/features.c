@@ -15,6 +15,7 @@ const struct feature *const features[FEATURE_COUNT + 1] = {
     [FEATURE_JOBS] = &jobs_feature,
     [FEATURE_SEARCH] = &search_feature,
     [FEATURE_SENTINEL] = &sentinel_feature,
+    [FEATURE_SITES] = &sites_feature,
     [FEATURE_STANDBY] = &standby_feature,
     /* clang-format on */
 };

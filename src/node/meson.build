@@ -201,6 +201,7 @@ node_sources = files(
   'features/feeds/feed_outbox.c',
   'features/feeds/feeds.c',
   'features/feeds/relay.c',
+  'features/sites/sites.c',
   'features/history/history.c',
   'features/history/history_command.c',
   'features/history/history_file.c',

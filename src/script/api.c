@@ -12,6 +12,9 @@
 #include <math.h>
 #include <stdio.h>
 #include <string.h>
+#include <zstd.h>
+
+#define DECOMPRESSED_BYTES_MAX (4u << 20)
 
 /* The release of Valkey whose additions to the scripting API are implemented. */
 #define VALKEY_VERSION     "9.1.0"
@@ -282,6 +285,23 @@ static int api_sha1hex(lua_State *L)
     return 1;
 }
 
+/* The frame must state its size, so that the memory limit applies before any work is done. */
+static int api_zstd_decompress(lua_State *L)
+{
+    size_t size;
+    const char *frame = luaL_checklstring(L, 1, &size);
+    unsigned long long full = ZSTD_getFrameContentSize(frame, size);
+    if (full > DECOMPRESSED_BYTES_MAX)
+        return api_error(
+            L, "ERR the argument is not a zstd frame that states a size of at most 4 MiB");
+    engine_charge(engine_of(L), L, 1000 + (size + full) / 4);
+    void *text = lua_newuserdata(L, full);
+    if (ZSTD_decompress(text, full, frame, size) != full)
+        return api_error(L, "ERR the zstd frame is damaged");
+    lua_pushlstring(L, text, full);
+    return 1;
+}
+
 static int api_log(lua_State *L)
 {
     struct script_engine *e = engine_of(L);
@@ -382,6 +402,7 @@ static void push_common(lua_State *L)
     static const luaL_Reg fns[] = {{"error_reply", api_error_reply},
                                    {"status_reply", api_status_reply},
                                    {"sha1hex", api_sha1hex},
+                                   {"zstd_decompress", api_zstd_decompress},
                                    {"log", api_log},
                                    {"setresp", api_setresp},
                                    {"set_repl", api_set_repl},

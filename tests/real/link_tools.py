@@ -11,8 +11,9 @@ import time
 from harness import Err, die_with_parent, expect, free_ports, run, until
 
 # The rules of docs/how-to/edge-sites.md.
-WRITER = "+eval +select +type +hget +hgetall +hset +xadd +xinfo +xrange +xrevrange +scan +set +del +hdel +pexpireat +persist +restore".split()
-READER = "+select +role +time +feed|info +xread +xinfo +scan +exists +dump +pexpiretime".split()
+WRITER = ("+select +scan +time +eval +evalsha +type +hget +hgetall +hset +hdel +xadd +xinfo +xrange +xrevrange "
+          "+set +del +json.set +pexpireat +hpexpireat +persist +restore +dump +pexpiretime").split()
+READER = "+select +role +feed|info +xread +xinfo +scan +exists +dump +pexpiretime".split()
 
 
 def start(env, count, groups=1, small=True, extra=lambda n: []):
@@ -59,7 +60,7 @@ def contents(node, pattern, db=0):
     read = {b"string": ("GET",), b"hash": ("HGETALL",), b"list": ("LRANGE", 0, -1), b"set": ("SMEMBERS",),
             b"zset": ("ZRANGE", 0, -1, "WITHSCORES"), b"stream": ("XRANGE", "-", "+"), b"none": ("GET",)}
     with node.conn() as c:
-        keys = [k for k in do(node, "KEYS", pattern, db=db) if not k.endswith(b":synod-link")]
+        keys = [k for k in do(node, "KEYS", pattern, db=db) if b":{synod-link}" not in k]
         c.do("SELECT", db)
         types = c.pipeline([("TYPE", k) for k in keys])
         values = c.pipeline([(read[t][0], k, *read[t][1:]) for k, t in zip(keys, types)])
@@ -86,7 +87,7 @@ class Wire:
     def __init__(self, env, address, delay=0.0, rate=None, faults=0.0):
         self.target, self.delay, self.rate, self.faults, self.cut = address, delay, rate, faults, False
         self.rng = random.Random(env.rng.random())
-        self.round_trips = self.lost = self.late = 0
+        self.round_trips = self.lost = self.late = self.bytes = 0
         self.batches = []  # those that lost their reply
         self.host, self.port = "127.0.0.1", free_ports(1)
         self.listener = socket.create_server((self.host, self.port))
@@ -114,13 +115,14 @@ class Wire:
         time.sleep((self.delay if first else 0) + (len(data) / self.rate if self.rate else 0))
         while self.cut:
             time.sleep(0.05)
+        self.bytes += len(data)
         to.sendall(data)
 
     def _requests(self, client, server, state):
         while data := client.recv(4096 if self.rate else 1 << 20):
             first, state["asked"] = not state["asked"], True
             self.round_trips += first
-            faulty = b"\r\nEVAL\r\n" in data[:32] and self.rng.random() < self.faults
+            faulty = b"\r\nEVAL" in data[:32] and self.rng.random() < self.faults
             if faulty and self.rng.random() < 0.5:
                 self.late += 1
                 client.shutdown(socket.SHUT_RDWR)

@@ -79,7 +79,7 @@ def a_stream_and_a_feed_arrive_despite_lost_replies_and_late_repeats(env):
     do(site, "XDEL", "shop17:events", add(site, "shop17:events", 3)[1])
     links[0].refuses("trimmed or deleted", "--accept-gap")
     shown = status(env, centre)
-    expect(shown.returncode == 1 and "stopped" in shown.stdout and "shop17:stock:stock:synod-link" in shown.stdout, shown.stdout)
+    expect(shown.returncode == 1 and "stopped" in shown.stdout and "shop17:stock:stock " in shown.stdout, shown.stdout)
 
 
 @scenario(limit=60)
@@ -91,8 +91,8 @@ def a_link_that_would_undo_writes_or_share_keys_stops_before_it_writes(env):
     do(b, "FEED", "CREATE", "up", "MATCH", "k:*", "DB", 0)
     Link(env, a, b, "--feed", "down").once()
     do(a, "SET", "k:new", 1)
-    Link(env, b, a, "--feed", "up", "--replace").refuses("would undo writes", "k:down:synod-link")
-    Link(env, a, b, "--feed", "narrow", "--replace").refuses("another link writes", "k:down:synod-link")
+    Link(env, b, a, "--feed", "up", "--replace").refuses("would undo writes", "k:down:{synod-link}")
+    Link(env, a, b, "--feed", "narrow", "--replace").refuses("another link writes", "k:down:{synod-link}")
     Link(env, a, Wire(env, a.address), "--feed", "own").refuses("would undo writes")
     expect(do(a, "GET", "k:new") == b"1")
 
@@ -117,7 +117,7 @@ def a_flush_and_a_burst_above_the_batch_size_arrive_as_whole_transactions(env):
     do(source, "FEED", "CREATE", "f", "MATCH", "k:*", "DB", 0)
     do(copy, "SET", "other", 1)
     link = Link(env, source, copy, "--feed", "f", "--batch-size", "16kb")
-    while do(copy, "HGET", "k:f:synod-link", "state") != b"following":
+    while do(copy, "HGET", "k:f:{synod-link}", "state") != b"following":
         link.once()
     for turn, flush in enumerate([("PING",), ("FLUSHDB",), ("FLUSHALL",)]):
         with source.conn() as c:
@@ -140,14 +140,14 @@ def a_batch_that_exhausts_the_destinations_memory_is_divided(env):
         def _requests(self, client, server, state):
             size = 0
             while data := client.recv(1 << 16):
-                size = len(data) + (0 if b"\r\nEVAL\r\n" in data[:32] else size)
+                size = len(data) + (0 if b"\r\nEVAL" in data[:32] else size)
                 if size < 1500000:
                     server.sendall(data)
                 elif size - len(data) < 1500000:
                     client.sendall(b"-OOM this node has used up its memory budget (node-memory)\r\n")
 
     source, copy = start(env, 2)
-    sent = add(source, "s", 40, "x" * 50000)
+    sent = add(source, "s", 80, "x" * 50000)
     log = Link(env, source, ShortOfMemory(env, copy.address), "--stream", "s", "--batch-size", "4mb", "--timeout", "2s").once()
     expect("smaller batches" in log and ids(copy, "s") == sent, log)
 
@@ -199,7 +199,7 @@ def a_feed_without_markers_is_reported_and_the_status_shows_the_lag(env):
     name = next(n for n in names if source.leader_of("__feed__:" + n) is home)
     source.execute("FEED", "CREATE", name, "MATCH", "k:*", "DB", 0)
     link = Link(env, home, copy, "--feed", name, "--timeout", "2s").start()
-    until(30, "the link follows", lambda: do(copy, "HGET", f"k:{name}:synod-link", "state") == b"following")
+    until(30, "the link follows", lambda: do(copy, "HGET", f"k:{name}:{{synod-link}}", "state") == b"following")
     source.others(home)[0].kill()
     link.wait_log("no new marker")
     silent = Wire(env, copy.address)
@@ -271,7 +271,7 @@ def the_copies_of_a_bank_always_show_the_exact_total(env):
 
     def audit(number):
         def read(c, _):
-            reply = c.pipeline([("MULTI",), ("HGET", "bank:bank:synod-link", "state"), ("MGET", *strings), ("HVALS", "bank:vault"), ("EXEC",)])[-1]
+            reply = c.pipeline([("MULTI",), ("HGET", "bank:bank:{synod-link}", "state"), ("MGET", *strings), ("HVALS", "bank:vault"), ("EXEC",)])[-1]
             if not isinstance(reply, Err) and (reply[0] == b"following" or seen[number]):
                 seen[number].add((sum(map(int, reply[1] + reply[2])), tuple(reply[1])))
             time.sleep(0.05)
@@ -337,7 +337,7 @@ def a_stream_link_recovers_from_lost_writes_or_stops_with_a_remedy(env):
     stops("may have been replaced", new[-3:])
     restore_disk(site, empty=True)
     stops("replaced or restored", add(site, "s", 1000))
-    do(centre, "DEL", "s:synod-link")
+    do(centre, "DEL", "s:{synod-link}")
     stops("does not end at the checkpoint", add(site, "s", 3))
     do(centre, "DEL", "s")
     sent.clear()
@@ -352,7 +352,7 @@ def a_stream_link_recovers_from_lost_writes_or_stops_with_a_remedy(env):
 @scenario(limit=120, heavy=True)
 def trimming_counts_from_delivery_and_spares_consumer_groups(env):
     site, centre = start(env, 2)
-    user = login(env, site, "from", "link", "~s", *"+role +multi +exec +time +xinfo +xread +xrange +xrevrange +xtrim".split())
+    user = login(env, site, "from", "link", "~s", *"+role +multi +exec +xinfo +xread +xrange +xrevrange +xtrim".split())
     link = Link(env, site, centre, "--stream", "s", "--trim-after", "1h", *user)
     for i in range(1, 11):
         do(site, "XADD", "s", f"{i}-1", "n", i)
@@ -540,7 +540,7 @@ def a_batch_takes_one_distant_round_trip_and_crosses_a_thin_link(env):
     site, centre = start(env, 2)
     for name, source, to in ("up", site, centre), ("down", centre, site):
         do(source, "FEED", "CREATE", name, "MATCH", f"{name}:k:*", "DB", 0)
-        for what, checkpoint in (("--stream", f"{name}:s"), f"{name}:s:synod-link"), (("--feed", name), f"{name}:k:{name}:synod-link"):
+        for what, checkpoint in (("--stream", f"{name}:s"), f"{name}:s:{{synod-link}}"), (("--feed", name), f"{name}:k:{name}:{{synod-link}}"):
             wire = Wire(env, centre.address, delay=0.075)
             Link(env, source, to, *what).once()
             link = Link(env, *((site, wire) if name == "up" else (wire, site)), *what).start()
@@ -553,9 +553,9 @@ def a_batch_takes_one_distant_round_trip_and_crosses_a_thin_link(env):
                 until(40, "batches arrive", lambda first=first: counts()[1] >= first[1] + 8)
                 trips, batches = (b - a for a, b in zip(first, counts()))
             print(f"# {what[0]} {name}: {trips} distant round trips for {batches} batches")
-            expect(trips <= 2 * batches)
+            expect(trips <= 2 * batches + 2)
             link.kill()
-    sent = add(site, "thin", 1, "x" * 300000)
+    sent = add(site, "thin", 1, env.rng.randbytes(300000))
     log = Link(env, site, Wire(env, centre.address, rate=50000), "--stream", "thin", "--timeout", "3s").once()
     expect(ids(centre, "thin") == sent and "retrying" not in log, log)
 

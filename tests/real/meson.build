@@ -9,7 +9,7 @@ if is_variable('cli_dep')
     '../../src/transfer/migrate/stale_keys.c', '../../src/transfer/migrate/stream_parser.c', '../../src/transfer/migrate/translate.c',
     include_directories: test_inc, dependencies: [node_dep, cmocka]), suite: 'unit')
   test('cli-link-plan', executable('test_link_plan', 'test_link_plan.c', '../../src/transfer/link/plan.c',
-    include_directories: test_inc, dependencies: [cli_dep, cmocka]), suite: 'unit')
+    '../../src/transfer/link/batch.c', include_directories: test_inc, dependencies: [cli_dep, script_dep, cmocka]), suite: 'unit')
   test('etcd-wire', executable('test_etcd_wire', 'test_etcd_wire.c', '../../bench/etcd_wire.c',
     include_directories: test_inc, dependencies: [base_dep, cmocka]), suite: 'unit')
   test('cli-migrate-spool', executable('test_migrate_spool', 'test_migrate_spool.c',
@@ -65,6 +65,7 @@ if is_variable('synod')
     'crashes': [],
     'db_snapshots': [],
     'clients': ['--node-modules', meson.current_build_dir() / 'npm'],
+    'devices': ['--io', 'epoll', '--clock', clock],
     'doctor': ['--io', 'epoll', '--clock', clock],
     'client_modes': [],
     'dumps': [],

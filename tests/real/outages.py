@@ -303,6 +303,21 @@ def the_alerts_about_a_feed_fire_when_its_stream_is_unavailable(env):
 
 
 @long_scenario
+def the_alerts_about_sites_fire_for_a_gap_and_for_a_link_that_has_stopped(env):
+    centre, site = with_http(env.cluster(nodes=1, groups=2, log_mib=8)).up().nodes[0], env.cluster(nodes=1, groups=1, log_mib=8).up().nodes[0]
+
+    def link(*options):
+        site.do("XADD", "s", "MAXLEN", 0, "*", "v", 1)
+        run([env.synod, "link", "--stream", "s", "--once", "--from", f"{site.host}:{site.port}", "--to", f"{centre.host}:{centre.port}", *options])
+
+    link("--accept-gap")
+    until(30, "the site has metrics", lambda: "synod_site_gaps_total{" in http(http_address(centre), "metrics")[1])
+    prometheus = Prometheus(env, [centre], lambda rules: rules.replace(":1m]", ":1s]"))
+    prometheus.expect_fires("SynodSiteGap", lambda: link("--accept-gap"))
+    prometheus.expect_fires("SynodSiteLate", link)
+
+
+@long_scenario
 def the_alert_about_ids_fires_when_replicas_move(env):
     """Using up half of the replica ids would take hours, so the threshold is lowered to just above
     the ids that the three initial nodes use.

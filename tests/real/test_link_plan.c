@@ -8,7 +8,7 @@
 /* ---- streams ---- */
 
 /* The link has delivered the entries 1 to 10. */
-static const struct link_checkpoint ten = {.position = {10}, .entries = 10, .digest = 7};
+static const struct link_mark ten = {.position = {10}, .entries = 10, .digest = 7};
 
 static enum link_verdict check(struct link_stream_view v)
 {
@@ -22,7 +22,7 @@ TEST(a_stream_continues_if_only_entries_before_the_last_delivered_one_were_remov
     assert_int_equal(CHECK(15, 15, {15}, {0}, 7, 5), LINK_CONTINUES);
     assert_int_equal(CHECK(15, 6, {15}, {0}, 7, 5), LINK_CONTINUES);
     assert_int_equal(CHECK(15, 14, {15}, {9}, 7, 5), LINK_CONTINUES);
-    assert_int_equal(link_stream_check(&(struct link_checkpoint){0}, &(struct link_stream_view){0}),
+    assert_int_equal(link_stream_check(&(struct link_mark){0}, &(struct link_stream_view){0}),
                      LINK_CONTINUES);
 }
 
@@ -33,7 +33,7 @@ TEST(a_removed_entry_that_was_not_delivered_is_a_gap)
     assert_int_equal(CHECK(15, 14, {15}, {14}, 7, 4), LINK_GAP);
     /* Trimming with ACKED can leave a hole without raising the deleted id. */
     assert_int_equal(CHECK(15, 14, {15}, {0}, 7, 4), LINK_GAP);
-    struct link_checkpoint accepted = {.position = {10}, .entries = 11, .digest = 7};
+    struct link_mark accepted = {.position = {10}, .entries = 11, .digest = 7};
     assert_int_equal(
         link_stream_check(&accepted, &(struct link_stream_view){15, 14, {15}, {14}, 7, 4}),
         LINK_CONTINUES);
@@ -58,13 +58,43 @@ TEST(matching_counters_do_not_replace_the_last_delivered_entry)
 
 TEST(only_entries_that_were_delivered_long_enough_ago_are_trimmed)
 {
-    struct link_checkpoint c = {.position = {5}};
-    assert_int_equal(link_stream_plan_trim(&c, 9000, 0).ms, 0);
-    assert_int_equal(link_stream_plan_trim(&c, 9000, 1000).ms, 0);
-    c.position = ID(8);
-    assert_int_equal(link_stream_plan_trim(&c, 9999, 1000).ms, 0);
-    assert_int_equal(link_stream_plan_trim(&c, 10000, 1000).ms, 5);
-    assert_int_equal(link_stream_plan_trim(&c, 11000, 1000).ms, 8);
+    struct link_trim t = {0};
+    assert_int_equal(link_stream_plan_trim(&t, ID(5), 9000, 0).ms, 0);
+    assert_int_equal(link_stream_plan_trim(&t, ID(5), 9000, 1000).ms, 0);
+    assert_int_equal(link_stream_plan_trim(&t, ID(8), 9999, 1000).ms, 0);
+    assert_int_equal(link_stream_plan_trim(&t, ID(8), 10000, 1000).ms, 5);
+    assert_int_equal(link_stream_plan_trim(&t, ID(8), 11000, 1000).ms, 8);
+}
+
+TEST(a_time_from_the_future_does_not_end_trimming)
+{
+    struct link_trim t = {ID(5), 1000000};
+    assert_int_equal(link_stream_plan_trim(&t, ID(8), 9000, 1000).ms, 0);
+    assert_int_equal(link_stream_plan_trim(&t, ID(8), 10000, 1000).ms, 5);
+}
+
+TEST(skipping_a_gap_counts_the_missing_entries)
+{
+    struct link_mark m = ten;
+    struct link_stream_view v = {25, 4, {25}, {0}, 0, 4};
+    assert_int_equal(link_stream_skip(&m, &v, link_stream_check(&m, &v)), 11);
+    assert_int_equal(link_stream_check(&m, &v), LINK_CONTINUES);
+    assert_int_equal(m.position.ms, 10);
+}
+
+TEST(a_new_stream_with_lower_ids_continues_behind_the_destinations_last_id)
+{
+    struct link_mark m = {ID(10), ID(10), 10, 7};
+    struct link_stream_view v = {3, 3, {3}};
+    struct client_reply fields[2] = {{CLIENT_BULK}},
+                        entry[] = {{CLIENT_BULK}, {CLIENT_ARRAY, .count = 2, .items = fields}};
+    struct link_batch b = {0};
+    assert_int_equal(link_stream_skip(&m, &v, link_stream_check(&m, &v)), 3);
+    assert_int_equal(m.position.ms, 3);
+    link_batch_entry(&b, BYTES("s"),
+                     &(struct client_reply){CLIENT_ARRAY, .count = 2, .items = entry}, ID(4), &m);
+    assert_true(m.position.ms == 4 && m.top.ms == 10 && m.top.seq == 1 && m.entries == 4);
+    link_batch_clear(&b);
 }
 
 TEST(the_count_of_a_read_follows_the_size_of_the_entries)
@@ -108,17 +138,14 @@ static void add(struct link_window *w, uint64_t id, const char *text, size_t byt
 }
 
 /* Returns the arguments, each followed by a space. */
-static const char *words(const struct link_args *a)
+static const char *words(const struct buf *blobs)
 {
     static char text[1 << 16];
-    struct bytes rest = buf_bytes(&a->resp);
     char *end = text;
     *end = 0;
-    for (size_t i = 0; i < a->count; i++) {
-        struct client_reply r;
-        size_t size = (size_t)client_parse(rest, &r, &(struct client_arrays *){0});
-        end += sprintf(end, "%.*s ", (int)r.text.size, (const char *)r.text.data);
-        rest = bytes_of(rest.data + size, rest.size - size);
+    for (struct reader r = reader_of(buf_bytes(blobs)); reader_remaining(&r);) {
+        struct bytes word = reader_blob(&r);
+        end += sprintf(end, "%.*s ", (int)word.size, (const char *)word.data);
     }
     return text;
 }
@@ -144,12 +171,21 @@ TEST(a_key_gets_only_the_commands_for_its_final_state)
          "key h type hash time 2 expire 5 fields all +a 1 +b 2", "key s type none time 2",
          "key h type hash time 3 expire 99 fields changed -a _ +c 3",
          "key t type string time 3 expire 77 value new", "db 1 key other type none time 3",
-         "key x:synod-link type none time 3", MARKER);
+         "key x:{synod-link} type none time 3", MARKER);
     assert_string_equal(words(&cut.batch.commands),
                         "2 DEL h 6 HSET h a 1 b 2 3 HDEL h a 4 HSET h c 3 3 PEXPIREAT h 99 "
                         "2 DEL s 3 SET t new 3 PEXPIREAT t 77 ");
-    assert_string_equal(words(&cut.batch.keys), "h s t ");
-    assert_int_equal(cut.batch.guards.count + cut.fetch.size, 0);
+    assert_int_equal(cut.batch.guards.size + cut.fetch.size, 0);
+}
+
+TEST(a_document_and_the_expiry_times_of_fields_need_no_fetch)
+{
+    PLAN("key d type ReJSON-RL value [1] time 1",
+         "key h type hash fields changed +a 1 @a 77 +b 2 time 2", MARKER);
+    assert_string_equal(words(&cut.batch.commands),
+                        "2 DEL d 4 JSON.SET d $ [1] 4 HSET h a 1 6 HPEXPIREAT h 77 FIELDS 1 a 4 "
+                        "HSET h b 2 2 PERSIST h ");
+    assert_int_equal(cut.fetch.size, 0);
 }
 
 TEST(values_that_the_events_lack_are_fetched_once)

@@ -490,6 +490,35 @@ static void check_hot_keys(struct report *r)
     report_add(r, SEVERITY_OK, NULL, NULL, NULL, "no key dominates a node's load");
 }
 
+/* ---- edge sites ---- */
+
+/* Only one node reports the sites, and it may be any. */
+static void check_sites(struct report *r)
+{
+    static const char fix[] = "Run `synod link --status`, which names the links.";
+    int64_t sites = 0, late = 0, stopped = 0, gaps = 0;
+    for (size_t i = 0; i < r->survey->count; i++) {
+        const json_t *info = report_need(r, r->survey->node[i], PART_INFO);
+        if (survey_number(info, "sites") <= sites) continue;
+        sites = survey_number(info, "sites");
+        late = survey_number(info, "sites_late");
+        stopped = survey_number(info, "sites_stopped");
+        gaps = survey_number(info, "sites_gaps");
+    }
+    if (stopped)
+        report_add(r, SEVERITY_WARNING, NULL, fix, NULL, "%lld of %lld links have stopped",
+                   (long long)stopped, (long long)sites);
+    if (late)
+        report_add(r, SEVERITY_WARNING, NULL, fix, NULL,
+                   "%lld of %lld links are more than a minute late", (long long)late,
+                   (long long)sites);
+    if (gaps)
+        report_add(r, SEVERITY_ADVICE, NULL, fix, NULL, "the links have recorded %lld gaps",
+                   (long long)gaps);
+    report_add(r, SEVERITY_OK, NULL, NULL, NULL, "%s",
+               sites ? "all links are up to date" : "no link writes to this cluster");
+}
+
 /* ---- all checks ---- */
 
 void report_run_checks(struct report *r)
@@ -503,7 +532,8 @@ void report_run_checks(struct report *r)
                                                      [CHECK_CLOCKS] = check_clocks,
                                                      [CHECK_SYNC] = check_sync,
                                                      [CHECK_ERRORS] = check_errors,
-                                                     [CHECK_HOT_KEYS] = check_hot_keys};
+                                                     [CHECK_HOT_KEYS] = check_hot_keys,
+                                                     [CHECK_SITES] = check_sites};
     const struct survey *s = r->survey;
     bool any_answered = false;
     for (size_t i = 0; i < s->count; i++) any_answered |= s->node[i]->contact == CONTACT_ANSWERED;

@@ -21,6 +21,7 @@ enum doctor_check {
     CHECK_SYNC,
     CHECK_ERRORS,
     CHECK_HOT_KEYS,
+    CHECK_SITES,
     DOCTOR_CHECKS
 };
 extern const char *const doctor_check_names[DOCTOR_CHECKS + 1]; /* ends with NULL */

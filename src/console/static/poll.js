@@ -61,3 +61,5 @@ export const events = new Source(async () => (await ask("SYNOD", "EVENTS")).reve
 export const hotKeys = new Source(() => gather("HOT"));
 export const slowLog = new Source(() => gather("SLOW"));
 export const transactions = new Source(() => gather("TXNS"));
+export const sites = new Source(async () => (await ask("SYNOD", "SITES")).map(
+  ([name, state, error, db, silentMs, lagMs, delayMs, pending, gaps, lost]) => ({ name, state, error, db, silentMs, lagMs, delayMs, pending, gaps, lost })));

@@ -67,6 +67,8 @@ struct feature {
     /* The commands that the client's node runs itself. The array ends with {0}. */
     const struct local_handler *commands;
     const struct feature_info *info;
+    /* Appends metrics with labels, which INFO cannot express. Call metrics_head for each. */
+    void (*put_metrics)(struct node *n, struct buf *out);
     /* Adds members to the object "cluster" of SYNOD STATUS. */
     void (*put_status)(struct node *n, struct json_t *cluster);
 

@@ -16,6 +16,7 @@ enum feature_id {
     FEATURE_JOBS,
     FEATURE_SEARCH,
     FEATURE_SENTINEL,
+    FEATURE_SITES,
     FEATURE_STANDBY,
     FEATURE_COUNT,
 };
@@ -29,6 +30,7 @@ extern const struct feature history_feature;
 extern const struct feature jobs_feature;
 extern const struct feature search_feature;
 extern const struct feature sentinel_feature;
+extern const struct feature sites_feature;
 extern const struct feature standby_feature;
 
 #endif

@@ -3,6 +3,7 @@
 #include "node/replica/hot_session.h"
 #include "base/assert.h"
 #include "node/core/evaluation.h"
+#include "redis/command/sites.h"
 #include "redis/command/database.h"
 #include "redis/internal/job.h"
 #include "redis/command/blocking.h"
@@ -26,6 +27,7 @@
 
 bool replica_is_offloadable_read(const struct command *cmd)
 {
+    if (cmd->fn == sites_read) return true;
     return cmd->flags & CMD_READONLY && !(cmd->flags & (CMD_GROUP | CMD_SYSTEM | CMD_SCRIPT |
                                                         CMD_UNDECLARED_KEYS | CMD_INTERNAL));
 }

@@ -609,6 +609,12 @@ const struct command local_commands[] = {
         "Returns the moves that would balance the cluster, as text", ""),
     SUB("rebuild", "synod", 3, CMD_ADMIN | CMD_NOSCRIPT, "cluster", "synod 0.1", "O(1)",
         "Rebuilds this node's replica of a group from another replica", "group"),
+    SUB("sites", "synod", 2, CMD_ADMIN | CMD_NOMULTI | CMD_NOSCRIPT | CMD_NOBEGIN, "cluster",
+        "synod 0.11", "O(N) where N is the number of links",
+        "Returns each link that writes to this cluster: its name, state, error and database, the "
+        "milliseconds since its last contact, of its lag and of its delay, and its pending "
+        "entries, gaps and lost entries",
+        ""),
     SUB("standby", "synod", -3, CMD_ADMIN | CMD_LOADING | CMD_NOMULTI | CMD_NOSCRIPT | CMD_NOBEGIN,
         "cluster", "synod 0.11", "O(1)",
         "Returns the cluster's role and lag, or performs one step of `synod standby promote`",

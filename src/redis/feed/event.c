@@ -92,6 +92,7 @@ struct change {
     int64_t now_ms;       /* the group's time for expiry */
     int64_t expire_ms;    /* the key's expiry time as clients know it */
     bool replaced;
+    bool fields_expire;         /* the key is a hash in which some field has an expiry time */
     struct feed_hash_rest rest; /* the objid is 0 unless a further event must follow */
     size_t bytes_max;           /* of all rows of the evaluation */
 };
@@ -163,15 +164,32 @@ static void put_whole_value(const struct change *c)
     put_pair(out, "omitted", BYTES("1"));
 }
 
+static void put_field_name(struct buf *out, char sign, struct bytes name)
+{
+    buf_varint(out, name.size + 1);
+    buf_u8(out, (uint8_t)sign);
+    buf_append_bytes(out, name);
+}
+
+static void put_field_expiry(const struct change *c, struct bytes borrowed_name)
+{
+    SCOPED_BUF name = buf_copy(borrowed_name);
+    char text[REPLY_I64_MAX];
+    int64_t ms;
+    if (fields_expiry(c->view, &c->object, buf_bytes(&name), &ms) != VIEW_FOUND || ms < 0) return;
+    ms = expiry_time_to_unix_at(c->now_ms, c->builder->wall_ms, ms);
+    put_field_name(&c->builder->fields, '@', buf_bytes(&name));
+    buf_blob(&c->builder->fields, bytes_of(text, reply_format_i64(text, ms)));
+}
+
 /* `value` is NULL for a deleted field. */
 static void put_field(const struct change *c, struct bytes name, const struct bytes *value)
 {
     struct buf *out = &c->builder->fields;
     bool fits = value && value->size <= c->feed->value_bytes_max;
-    buf_varint(out, name.size + 1);
-    buf_u8(out, fits ? '+' : value ? '?' : '-');
-    buf_append_bytes(out, name);
+    put_field_name(out, fits ? '+' : value ? '?' : '-', name);
     buf_blob(out, fits ? *value : (struct bytes){0});
+    if (value && c->fields_expire) put_field_expiry(c, name);
 }
 
 static bool event_is_full(const struct change *c)
@@ -308,6 +326,7 @@ static bool change_open(struct change *c, const struct feed_note *note)
     bool valid = found != VIEW_FOUND || object_decode_value(value, &c->object);
     ASSERT(valid);
     c->expire_ms = expiry_time_to_unix_at(c->now_ms, c->builder->wall_ms, c->object.expire_ms);
+    c->fields_expire = fields_may_expire(c->view, &c->object);
     return found != VIEW_MISS;
 }
 

@@ -311,7 +311,7 @@ static void cmd_xadd(struct view *v, const struct cmd_args *a, struct reply *out
         s.idmp_duplicates++;
         notify_record(v, EVENT_SILENT, a->v[1]);
         stream_reply_id(add.id, out);
-    } else if (choose_id(&s, &add, v->now_ms, out)) {
+    } else if (choose_id(&s, &add, view_unix_ms(v), out)) {
         for (uint32_t i = add.fields; i < a->count; i++) buf_blob(&fields, a->v[i]);
         stream_append(&s, add.id, buf_bytes(&fields));
         if (add.has_token) stream_idmp_put(&s, &add.idmp, add.id);

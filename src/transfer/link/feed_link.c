@@ -27,6 +27,8 @@ struct feed_link {
     struct buf page; /* As blobs, the keys of one reply of SCAN. */
     uint64_t scan_count;
     struct key_copy copy;
+    bool has_backlog; /* The feed probably has entries beyond the window. */
+    struct link_verifier verifier;
 };
 
 #define PATTERN_ARGS(f) (int)(f)->pattern.size, (const char *)(f)->pattern.data
@@ -37,11 +39,15 @@ struct feed_link {
 static bool commit(struct feed_link *f, struct link_batch *b, struct link_checkpoint next,
                    const struct client_reply **missing)
 {
+    struct link *l = f->link;
     const struct client_reply *guard;
     if (next.state >= LINK_CONVERGING)
         next.state = next.complete_ms > next.ahead_ms ? LINK_FOLLOWING : LINK_CONVERGING;
     next.created_ms = f->created_ms;
-    if (!link_commit(f->link, b, next, &guard)) return false;
+    b->is_current = next.state >= LINK_CONVERGING && !f->has_backlog &&
+                    next.complete_ms > l->checkpoint.complete_ms;
+    if (!link_commit(l, b, next, &guard)) return false;
+    l->done = l->once && l->goal_ms && l->checkpoint.complete_ms >= l->goal_ms;
     if (missing) *missing = guard;
     return !guard || (missing && guard->count) ||
            link_fail(f->link, LINK_STOP,
@@ -63,8 +69,8 @@ static void add_copy(struct feed_link *f, struct link_batch *b, struct bytes key
     struct bytes argv[KEY_COPY_ARGS_MAX];
     link_batch_command(b, key_copy_command(&f->copy, key, argv), argv);
     if (rdb_kind_of_value(buf_bytes(&f->copy.payload)) != RDB_KIND_STREAM) return;
-    struct buf checkpoint = buf_copy(key);
-    buf_append_bytes(&checkpoint, BYTES(LINK_SUFFIX));
+    struct buf checkpoint = {0};
+    link_put_checkpoint_key(&checkpoint, key);
     link_batch_guard(b, LINK_GUARD_ABSENT, buf_bytes(&checkpoint), BYTES(""));
     buf_deinit(&checkpoint);
 }
@@ -88,49 +94,36 @@ static bool receive_copy(struct feed_link *f, struct link_batch *b, struct bytes
     return true;
 }
 
+/* Reads a time that no commit exceeds whose values have been received. The time of day may be
+ * behind the commit clock. */
+static bool read_time(struct feed_link *f, uint64_t *ms)
+{
+    LINK_SEND(&f->link->from, BYTES("FEED"), BYTES("INFO"), bytes_str(f->link->feed));
+    const struct client_reply *r = link_reply(f->link, &f->link->from, "read the time");
+    if (r) *ms = (uint64_t)link_field(r, "now")->integer;
+    return r != NULL;
+}
+
 /* Adds the current values of `keys`, which are blobs, to the batch, and raises *ahead_ms to their
  * time. Commits the batch whenever it is full. */
 static bool fetch(struct feed_link *f, struct bytes keys, struct link_batch *b, uint64_t *ahead_ms)
 {
-    struct link *l = f->link;
-    struct reader requests = reader_of(keys), replies = requests;
-    do {
+    uint64_t now_ms;
+    for (struct reader requests = reader_of(keys), replies = requests;
+         reader_remaining(&requests);) {
         size_t count = 0;
         for (; count < FETCH_KEYS_MAX && reader_remaining(&requests); count++)
-            key_copy_request(l->from.client, reader_blob(&requests));
-        LINK_SEND(&l->from, BYTES("TIME"));
+            key_copy_request(f->link->from.client, reader_blob(&requests));
         while (count--)
             if (!receive_copy(f, b, reader_blob(&replies))) return false;
-        const struct client_reply *r = link_reply(l, &l->from, "read the time");
-        if (!r) return false;
-        if (*ahead_ms < link_time_of(r) || *ahead_ms == LINK_AHEAD_UNKNOWN)
-            *ahead_ms = link_time_of(r);
-    } while (reader_remaining(&requests));
+    }
     key_copy_deinit(&f->copy);
+    if (!read_time(f, &now_ms)) return false;
+    if (*ahead_ms < now_ms || *ahead_ms == LINK_AHEAD_UNKNOWN) *ahead_ms = now_ms;
     return true;
 }
 
 /* ---- other links ---- */
-
-/* Returns true if the checkpoint belongs to a link that writes some of this link's keys. */
-static bool overlaps(const struct feed_link *f, struct bytes name, const struct client_reply *c)
-{
-    const struct client_reply *match = link_field(c, "match");
-    struct bytes stream = bytes_of(name.data, name.size - strlen(LINK_SUFFIX));
-    return match->type == CLIENT_NIL ? bytes_glob(buf_bytes(&f->pattern), stream, false)
-                                     : link_patterns_overlap(buf_bytes(&f->pattern), match->text);
-}
-
-static bool check_at_destination(void *ctx, struct bytes name, const struct client_reply *c)
-{
-    struct feed_link *f = ctx;
-    char text[KEY_COPY_NAME_MAX];
-    return bytes_equal(name, buf_bytes(&f->link->name)) || !overlaps(f, name, c) ||
-           link_fail(f->link, LINK_STOP,
-                     "another link writes keys that match %.*s; use a narrower pattern, or stop "
-                     "that link and delete its checkpoint %s",
-                     PATTERN_ARGS(f), key_copy_name(name, text));
-}
 
 /* The source may get the keys from a third cluster, but not from a feed of the destination. */
 static bool check_at_source(void *ctx, struct bytes name, const struct client_reply *c)
@@ -139,9 +132,9 @@ static bool check_at_source(void *ctx, struct bytes name, const struct client_re
     struct link *l = f->link;
     char text[KEY_COPY_NAME_MAX];
     size_t prefix = link_pattern_prefix(link_field(c, "match")->text).size,
-           end = name.size - strlen(LINK_SUFFIX);
+           end = name.size - strlen(SITE_SUFFIX);
     uint64_t created_ms = link_field_number(c, "created");
-    if (!created_ms || prefix > end || !overlaps(f, name, c)) return true;
+    if (!created_ms || prefix > end || !link_overlaps(buf_bytes(&f->pattern), name, c)) return true;
     LINK_SEND(&l->to, BYTES("FEED"), BYTES("INFO"), bytes_of(name.data + prefix, end - prefix));
     const struct client_reply *r = link_receive(l, &l->to, "look for a loop");
     if (!r || retry_client_is_transient(r))
@@ -161,7 +154,7 @@ static bool check_other_links(struct feed_link *f)
 {
     struct link *l = f->link;
     return l->checkpoint.batches > 1 || MUTANT(link_ignores_other_links) ||
-           (link_each_checkpoint(l, &l->to, check_at_destination, f) &&
+           (link_check_overlap(l, buf_bytes(&f->pattern)) &&
             link_each_checkpoint(l, &l->from, check_at_source, f));
 }
 
@@ -254,9 +247,10 @@ static bool read_options(struct feed_link *f)
     buf_clear(&f->pattern);
     buf_append_bytes(&f->pattern, pattern);
     /* The checkpoint begins like the feed's keys, so that one ACL rule covers both. */
+    SCOPED_BUF name = buf_copy(link_pattern_prefix(pattern));
+    buf_append_bytes(&name, bytes_str(l->feed));
     buf_clear(&l->name);
-    buf_append_bytes(&l->name, link_pattern_prefix(pattern));
-    buf_printf(&l->name, "%s" LINK_SUFFIX, l->feed);
+    link_put_checkpoint_key(&l->name, buf_bytes(&name));
     f->created_ms = (uint64_t)link_field(r, "created")->integer;
     return true;
 }
@@ -304,7 +298,8 @@ static bool start_copy(struct feed_link *f, const char *reason)
                        (struct bytes[]){BYTES("HSET"), buf_bytes(&l->name), BYTES("match"),
                                         buf_bytes(&f->pattern)});
     l->goal_ms = 0;
-    if (!commit(f, &f->cut.batch, (struct link_checkpoint){.position = v.last}, NULL)) return false;
+    struct link_checkpoint next = {.position = v.last, .verified_ms = link_destination_ms(l)};
+    if (!commit(f, &f->cut.batch, next, NULL)) return false;
     f->witnessed = true;
     link_log(l, LOG_LEVEL_INFO, "copying all keys that match %.*s, because %s", PATTERN_ARGS(f),
              reason);
@@ -430,6 +425,44 @@ static bool apply_cut(struct feed_link *f)
     return true;
 }
 
+/* Fetches the suspects again if the cuts that followed their reading have not changed them. */
+static bool repair_suspects(struct feed_link *f)
+{
+    struct link *l = f->link;
+    SCOPED_BUF damaged = {0};
+    char name[KEY_COPY_NAME_MAX];
+    if (!link_verify_suspects(l, &f->verifier, &damaged)) return false;
+    if (!damaged.size) return true;
+    link_log(l, LOG_LEVEL_WARN,
+             "keys such as %s were evicted or changed at the destination; copying them again",
+             key_copy_name(reader_blob((struct reader[]){reader_of(buf_bytes(&damaged))}), name));
+    link_cut_clear(&f->cut);
+    return fetch(f, buf_bytes(&damaged), &f->cut.batch, &(uint64_t){0}) &&
+           commit_ahead(f, &f->cut.batch);
+}
+
+/* Takes one step of the periodic comparison of all keys. */
+static bool verify(struct feed_link *f)
+{
+    struct link *l = f->link;
+    struct link_verifier *v = &f->verifier;
+    struct link_checkpoint next = l->checkpoint;
+    if (v->suspects.size) return next.complete_ms <= v->read_ms || repair_suspects(f);
+    if (!v->sides_left) {
+        /* The age wraps around if the destination's clock was ahead. */
+        uint64_t age_ms = link_destination_ms(l) + MARKER_MS - next.verified_ms;
+        if (!l->verify_every_ms || age_ms < l->verify_every_ms + MARKER_MS) return true;
+        v->sides_left = 2;
+    }
+    if (!scan(f, v->sides_left == 2 ? &l->to : &l->from, &v->cursor) ||
+        !link_verify_page(l, v, buf_bytes(&f->page)) || !read_time(f, &v->read_ms))
+        return false;
+    if (v->cursor || --v->sides_left) return true;
+    next.verified_ms = link_destination_ms(l);
+    link_cut_clear(&f->cut);
+    return commit(f, &f->cut.batch, next, NULL);
+}
+
 /* Returns true when the link is done, must copy all keys, or has passed a gap. */
 static bool follow(struct feed_link *f)
 {
@@ -437,7 +470,7 @@ static bool follow(struct feed_link *f)
     struct link_window *w = &f->window;
     link_window_reset(w, &l->checkpoint, l->db);
     if (l->once && !l->goal_ms) {
-        if (!fetch(f, BYTES(""), NULL, &l->goal_ms)) return false;
+        if (!read_time(f, &l->goal_ms)) return false;
         l->goal_ms++;
     }
     uint64_t moved_ms = clock_ms();
@@ -446,11 +479,12 @@ static bool follow(struct feed_link *f)
         if (!read_events(f, &more, &gap)) return false;
         if (gap) return resume(f); /* on this connection, which has witnessed the position */
         bool has_cut = w->marker_ms > l->checkpoint.complete_ms, has_events = w->events.size > 0;
-        bool has_news = has_events || l->checkpoint.state != LINK_FOLLOWING;
+        bool has_news =
+            has_events || l->checkpoint.state != LINK_FOLLOWING || f->verifier.suspects.size;
         /* A backlog goes in large batches, which need fewer round trips. */
-        more |= w->full;
+        f->has_backlog = more |= w->full;
         if (more || has_cut) moved_ms = clock_ms();
-        if (clock_ms() - moved_ms > MARKER_MS + l->timeout_ms)
+        if (clock_ms() - moved_ms > MARKER_MS + l->delay_ms + l->timeout_ms)
             return link_fail(l, LINK_WAIT,
                              "the feed has no new marker, so a group of the source is probably "
                              "unavailable; check `synod status` there");
@@ -459,10 +493,12 @@ static bool follow(struct feed_link *f)
             continue;
         if ((w->full || (has_cut && (has_news || link_heartbeat_is_due(l)))) && !apply_cut(f))
             return false;
+        if (more || l->once || l->checkpoint.state < LINK_CONVERGING) continue;
+        if (!verify(f)) return false;
         /* Further events are of no use before the next marker, so one read gets them all. */
+        uint64_t pause_ms = l->delay_ms > MARKER_MS ? l->delay_ms : has_events ? MARKER_MS : 0;
         uint64_t spent_ms = clock_ms() - began_ms;
-        if (has_events && !more && !l->done && spent_ms < MARKER_MS)
-            sleep_ms((long)(MARKER_MS - spent_ms));
+        if (spent_ms < pause_ms) sleep_ms((long)(pause_ms - spent_ms));
     }
     return true;
 }
@@ -476,6 +512,7 @@ bool link_run_feed(struct link *l)
         good = l->checkpoint.state < LINK_CONVERGING ? copy_all(&f) : follow(&f);
     buf_deinit(&f.key), buf_deinit(&f.pattern), buf_deinit(&f.page), buf_deinit(&f.window.events);
     link_cut_clear(&f.cut);
+    buf_deinit(&f.verifier.suspects);
     key_copy_deinit(&f.copy);
     return good;
 }

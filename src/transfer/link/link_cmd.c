@@ -15,20 +15,23 @@
 #define REMIND_FIRST_MS  60000
 #define REMIND_MAX_MS    600000
 #define READ_COUNT_FIRST 64
+#define VERIFY_EVERY_MS  86400000
 
 static const char usage[] =
     "usage: synod link --stream KEY --from ADDRESSES --to ADDRESSES [options]\n"
+    "       synod link --streams PATTERN --from ADDRESSES --to ADDRESSES [options]\n"
     "       synod link --feed NAME --from ADDRESSES --to ADDRESSES [options]\n"
     "       synod link --status --to ADDRESSES [options]\n\n"
-    "Forwards the entries of a stream, or the keys of a change feed, from one cluster to another,\n"
-    "exactly once and in order. It waits while either cluster is unreachable, and stops with an\n"
-    "error instead of skipping data. Its position is stored at the destination, so after any\n"
-    "interruption, run the same command again.\n\n"
+    "Forwards the entries of streams, or the keys of a change feed, from one cluster to another,\n"
+    "exactly once and in order. It waits while either cluster is unreachable, and never skips\n"
+    "data silently. Its position is stored at the destination, so after any interruption, run\n"
+    "the same command again.\n\n"
     "ADDRESSES is HOST:PORT[,HOST:PORT...], the client addresses of some nodes of one cluster.\n";
 
 struct link_options {
     const char *from, *to;
     bool status, accept_gap;
+    int on_gap;
     uint64_t lag_max_ms;
 };
 
@@ -52,6 +55,8 @@ static int parse(struct link *l, struct link_options *o, int argc, char **argv)
     const struct option table[] = {
         {"stream", OPTION_TEXT, &l->stream, .value = "KEY",
          .help = "Append this stream's entries to the same key at the destination. Default: none."},
+        {"streams", OPTION_TEXT, &l->streams, .value = "PATTERN",
+         .help = "Do the same for all streams that match, including new ones. Default: none."},
         {"feed", OPTION_TEXT, &l->feed, .value = "NAME",
          .help = "Keep a copy of this feed's keys at the destination. Default: none."},
         {"from", OPTION_TEXT, &o->from, .value = "ADDRESSES",
@@ -63,9 +68,20 @@ static int parse(struct link *l, struct link_options *o, int argc, char **argv)
          .unit = QUANTITY_MILLISECONDS,
          .help = "Remove a stream's entries from the source once the destination has had them for "
                  "this long. Default: never."},
+        {"delay", OPTION_NUMBER, &l->delay_ms, 0, 86400000, .value = "TIME",
+         .unit = QUANTITY_MILLISECONDS,
+         .help = "Collect changes for this long, so that fewer and smaller packets cross the "
+                 "network. Default: 0."},
+        {"on-gap", OPTION_CHOICE, &o->on_gap, .choices = (const char *[]){"stop", "skip", NULL},
+         .value = "stop|skip",
+         .help = "What to do if the source has lost entries of a stream that the destination "
+                 "lacks. skip records the gap at the destination, and continues. Default: stop."},
         {"accept-gap", OPTION_FLAG, &o->accept_gap,
-         .help = "Make a stream's link continue after the destination's last entry, whatever is "
-                 "missing, and exit."},
+         .help = "The same as --on-gap skip with --once."},
+        {"verify-every", OPTION_NUMBER, &l->verify_every_ms, 0, 1ull << 40, .value = "TIME",
+         .unit = QUANTITY_MILLISECONDS,
+         .help = "Compare all keys of a feed's copy this often, and repair those that were evicted "
+                 "or changed there. That transfers all values. 0 means never. Default: 1 d."},
         {"replace", OPTION_FLAG, &l->replace,
          .help = "Let a feed's link overwrite and delete matching keys that it has not written, or "
                  "that came from a source that may since have been replaced or restored."},
@@ -80,8 +96,8 @@ static int parse(struct link *l, struct link_options *o, int argc, char **argv)
          .unit = QUANTITY_MILLISECONDS,
          .help = "Connect again if no data moves for this long. Default: 30 s."},
         {"status", OPTION_FLAG, &o->status,
-         .help = "List the links that write to the destination's database. The exit status is 1 "
-                 "if there is none, or if one has stopped or lags by more than --max-lag."},
+         .help = "List the links that write to the destination. The exit status is 1 if there is "
+                 "none, or if one has stopped or lags by more than its --delay and --max-lag."},
         {"max-lag", OPTION_NUMBER, &o->lag_max_ms, 1, 1ull << 40, .value = "TIME",
          .unit = QUANTITY_MILLISECONDS, .help = "The lag that --status accepts. Default: 1 m."},
         SIDE_OPTIONS("from", "source", &l->from),
@@ -116,10 +132,13 @@ static int check(struct link *l, const struct link_options *o, const char *comma
 {
     int status = check_side(command, &l->to, o->to);
     if (status != EXIT_DONE || o->status) return status;
-    if (!l->stream == !l->feed) return cli_usage(command, "give one of --stream and --feed");
-    if (l->feed && (o->accept_gap || l->trim_after_ms))
-        return cli_usage(command, "--accept-gap and --trim-after apply only to --stream");
-    if (l->stream && l->replace) return cli_usage(command, "--replace applies only to --feed");
+    if (!!l->stream + !!l->streams + !!l->feed != 1)
+        return cli_usage(command, "give one of --stream, --streams and --feed");
+    if (l->feed && (o->accept_gap || o->on_gap || l->trim_after_ms))
+        return cli_usage(command, "--on-gap, --accept-gap and --trim-after apply only to streams; "
+                                  "a feed has --replace");
+    if (!l->feed && (l->replace || l->verify_every_ms != VERIFY_EVERY_MS))
+        return cli_usage(command, "--replace and --verify-every apply only to --feed");
     if (l->stream && bytes_starts_with(bytes_str(l->stream), "__feed__:"))
         return cli_usage(command, "use --feed NAME for a change feed");
     if (o->from && strcmp(o->from, o->to) == 0)
@@ -135,52 +154,49 @@ static void disconnect(struct link *l)
 
 /* ---- --status ---- */
 
-struct report {
-    uint64_t lag_max_ms;
-    struct buf rows;
-    bool unhealthy;
-};
-
-static bool add_row(void *ctx, struct bytes name, const struct client_reply *fields)
+static const char *age_text(int64_t ms, char out[32])
 {
-    struct report *report = ctx;
-    struct link_checkpoint c;
-    char line[2 * SOURCE_ERROR_MAX], lag[32] = "-";
-    if (!link_checkpoint_parse(fields, &c)) return true;
-    struct bytes error = link_field(fields, "error")->text;
-    uint64_t now = (uint64_t)clock_wall_ms(),
-             lag_ms = now > c.complete_ms ? now - c.complete_ms : 0;
-    bool lags = lag_ms > report->lag_max_ms;
-    const char *state = lags && c.state == LINK_FOLLOWING ? "lagging" : link_state_name(c.state);
-    if (c.complete_ms) (void)snprintf(lag, sizeof lag, "%" PRIu64 " s", lag_ms / 1000);
-    report->unhealthy |= error.size || lags;
-    (void)snprintf(line, sizeof line, "%-36.*s %-10s %10s %10" PRIu64 "%s%.*s", (int)name.size,
-                   (const char *)name.data, error.size ? "stopped" : state, lag, c.pending,
+    if (ms >= 0) (void)snprintf(out, 32, "%" PRId64 " s", ms / 1000);
+    return ms < 0 ? "-" : out;
+}
+
+/* Returns true if the link is healthy. */
+static bool print_site(const struct client_reply *site, uint64_t lag_max_ms)
+{
+    char line[3 * SOURCE_ERROR_MAX], silent[32], lag[32];
+    int64_t n[SITE_COLUMNS];
+    for (int i = 0; i < SITE_COLUMNS; i++) n[i] = link_item(site, (size_t)i)->integer;
+    struct bytes name = link_item(site, SITE_NAME)->text, error = link_item(site, SITE_ERROR)->text,
+                 state = link_item(site, SITE_STATE)->text;
+    bool lags = site_is_late(n[SITE_LAG_MS], n[SITE_DELAY_MS], (int64_t)lag_max_ms);
+    if (lags && bytes_equal(state, BYTES("following"))) state = BYTES("lagging");
+    (void)snprintf(line, sizeof line,
+                   "%-28.*s %2d %-10.*s %9s %9s %9" PRId64 " %6" PRId64 " %9" PRId64 "%s%.*s",
+                   (int)name.size, (const char *)name.data, (int)n[SITE_DB], (int)state.size,
+                   (const char *)state.data, age_text(n[SITE_SILENT_MS], silent),
+                   age_text(n[SITE_LAG_MS], lag), n[SITE_PENDING], n[SITE_GAPS], n[SITE_LOST],
                    error.size ? "  " : "", (int)error.size, (const char *)error.data);
     terminal_clean_line(line);
-    buf_printf(&report->rows, "%s\n", line);
-    return true;
+    puts(line);
+    return !error.size && !lags;
 }
 
 static int print_status(struct link *l, uint64_t lag_max_ms)
 {
-    struct report report = {lag_max_ms};
-    bool good = false;
-    for (unsigned i = 0; !good && i < l->to.addresses; i++) {
-        report = (struct report){lag_max_ms, report.rows};
-        buf_clear(&report.rows);
-        good = link_connect(l, &l->to) && link_each_checkpoint(l, &l->to, add_row, &report);
+    const struct client_reply *r = NULL;
+    bool healthy = true;
+    for (unsigned i = 0; !r && i < l->to.addresses; i++) {
         disconnect(l);
+        if (!link_connect(l, &l->to)) continue;
+        LINK_SEND(&l->to, BYTES("SYNOD"), BYTES("SITES"));
+        r = link_reply(l, &l->to, "list the links");
     }
-    bool found = good && report.rows.size;
-    if (found)
-        printf("%-36s %-10s %10s %10s\n%.*s", "CHECKPOINT", "STATE", "LAG", "PENDING",
-               (int)report.rows.size, (const char *)report.rows.data);
-    buf_deinit(&report.rows);
-    if (!good) return cli_fail("%s", l->error);
-    if (!found)
-        return cli_fail("no link has written to database %d; check --to and --db", (int)l->db);
-    return report.unhealthy ? EXIT_FAILED : EXIT_DONE;
+    if (!r) return cli_fail("%s", l->error);
+    if (!r->count) return cli_fail("no link has written to this cluster; check --to");
+    printf("%-28s %2s %-10s %9s %9s %9s %6s %9s\n", "LINK", "DB", "STATE", "CONTACT", "LAG",
+           "PENDING", "GAPS", "LOST");
+    for (size_t i = 0; i < r->count; i++) healthy &= print_site(&r->items[i], lag_max_ms);
+    return healthy ? EXIT_DONE : EXIT_FAILED;
 }
 
 /* ---- running ---- */
@@ -225,15 +241,13 @@ static void report_outage(struct link *l, uint64_t now)
     l->remind_ms = now + (wait_ms < REMIND_MAX_MS ? wait_ms : REMIND_MAX_MS);
 }
 
-static int run(struct link *l, bool accept_gap)
+static int run(struct link *l)
 {
     for (uint64_t pause_ms = 0;;) {
         uint64_t advances = l->advances, began_ms = clock_ms();
         l->loaded = false;
         if (link_connect(l, &l->from) && link_connect(l, &l->to) &&
-            (accept_gap  ? link_accept_gap(l)
-             : l->stream ? link_run_stream(l)
-                         : link_run_feed(l)))
+            (l->feed ? link_run_feed(l) : link_run_stream(l)))
             return EXIT_DONE;
         disconnect(l);
         uint64_t now = clock_ms();
@@ -252,9 +266,10 @@ static int run(struct link *l, bool accept_gap)
 
 int cmd_link(int argc, char **argv)
 {
-    struct link_options o = {.lag_max_ms = 60000};
+    struct link_options o = {.lag_max_ms = SITE_LAG_MS_MAX};
     struct link l = {.batch_bytes_max = 1 << 20,
                      .timeout_ms = 30000,
+                     .verify_every_ms = VERIFY_EVERY_MS,
                      .from = {"source", "from"},
                      .to = {"destination", "to"},
                      .read_count = READ_COUNT_FIRST};
@@ -263,10 +278,11 @@ int cmd_link(int argc, char **argv)
     if (status != EXIT_DONE) return status;
     if (getrandom(&l.first_version, sizeof l.first_version, 0) != sizeof l.first_version)
         return cli_fail("cannot get random numbers from the kernel");
-    l.first_version = l.first_version / 2 + 1;
+    l.first_version = l.first_version % (1u << 31) + 1; /* A small number takes fewer bytes. */
     l.batch_bytes = l.batch_bytes_max;
     l.once |= o.accept_gap;
-    status = o.status ? print_status(&l, o.lag_max_ms) : run(&l, o.accept_gap);
+    l.skips_gaps = o.on_gap || o.accept_gap;
+    status = o.status ? print_status(&l, o.lag_max_ms) : run(&l);
     disconnect(&l);
     buf_deinit(&l.name);
     return status;

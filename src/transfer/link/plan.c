@@ -12,10 +12,16 @@
 #define READ_COUNT_MAX  4096
 #define FIELDS_PER_CALL 1000
 
+/* An earlier hash tag would choose another slot. */
+void link_put_checkpoint_key(struct buf *out, struct bytes name)
+{
+    for (size_t i = 0; i < name.size; i++) buf_u8(out, name.data[i] == '{' ? '(' : name.data[i]);
+    buf_append_bytes(out, BYTES(SITE_SUFFIX));
+}
+
 bool link_key_is_checkpoint(struct bytes key)
 {
-    size_t size = sizeof LINK_SUFFIX - 1;
-    return key.size >= size && memcmp(key.data + key.size - size, LINK_SUFFIX, size) == 0;
+    return key.size && memmem(key.data, key.size, SITE_SUFFIX, strlen(SITE_SUFFIX));
 }
 
 struct bytes link_pattern_prefix(struct bytes pattern)
@@ -85,101 +91,6 @@ static bool field_is(const struct client_reply *pairs, const char *name, const c
     return bytes_equal(link_field(pairs, name)->text, bytes_str(value));
 }
 
-/* ---- batches ---- */
-
-/* KEYS[1] is the checkpoint. ARGV has its expected version, the number of guards, three arguments
- * for each guard, and then each command after its length. An error undoes all writes (G12). */
-static const char script[] =
-    "if (redis.call('HGET', KEYS[1], 'version') or '0') ~= ARGV[1] then return 'changed' end\n"
-    "local at, missing = 3 + 3 * ARGV[2], {}\n"
-    "for i = 3, at - 1, 3 do\n"
-    " local guard, key, top = ARGV[i], ARGV[i + 1], '0-0'\n"
-    " local found = redis.call('TYPE', key).ok\n"
-    " if guard == 'h' and found ~= 'hash' then missing[#missing + 1] = key end\n"
-    " if guard == 'a' and found ~= 'none' then return 'exists' end\n"
-    " if guard == 't' and found ~= 'none' then\n"
-    "  top = redis.call('XINFO', 'STREAM', key, 'FULL', 'COUNT', 1)[8]\n"
-    " end\n"
-    " if guard == 't' and top ~= ARGV[i + 2] then return 'top' end\n"
-    "end\n"
-    "if #missing > 0 then return missing end\n"
-    "while at <= #ARGV do\n"
-    " redis.call(unpack(ARGV, at + 1, at + ARGV[at]))\n"
-    " at = at + ARGV[at] + 1\n"
-    "end\n"
-    "return 'applied'";
-
-static void put(struct link_args *a, struct bytes arg)
-{
-    buf_printf(&a->resp, "$%zu\r\n", arg.size);
-    buf_append_bytes(&a->resp, arg);
-    buf_append(&a->resp, "\r\n", 2);
-    a->count++;
-}
-
-static void put_number(struct link_args *a, uint64_t n)
-{
-    char text[24];
-    put(a, bytes_of(text, (size_t)snprintf(text, sizeof text, "%" PRIu64, n)));
-}
-
-/* Starts a command, to which the caller adds `more` arguments. */
-static void put_command(struct link_batch *b, const char *name, struct bytes key, size_t more)
-{
-    put_number(&b->commands, 2 + more);
-    put(&b->commands, bytes_str(name));
-    put(&b->commands, key);
-}
-
-void link_batch_key(struct link_batch *b, struct bytes key)
-{
-    put(&b->keys, key);
-}
-
-void link_batch_guard(struct link_batch *b, enum link_guard guard, struct bytes key,
-                      struct bytes value)
-{
-    put(&b->guards, bytes_of(&"hta"[guard], 1));
-    put(&b->guards, key);
-    put(&b->guards, value);
-}
-
-void link_batch_command(struct link_batch *b, size_t argc, const struct bytes *argv)
-{
-    put_number(&b->commands, argc);
-    for (size_t i = 0; i < argc; i++) put(&b->commands, argv[i]);
-    link_batch_key(b, argv[1]);
-    b->items++;
-}
-
-size_t link_batch_bytes(const struct link_batch *b)
-{
-    return b->keys.resp.size + b->guards.resp.size + b->commands.resp.size;
-}
-
-void link_batch_clear(struct link_batch *b)
-{
-    buf_deinit(&b->keys.resp);
-    buf_deinit(&b->guards.resp);
-    buf_deinit(&b->commands.resp);
-    *b = (struct link_batch){0};
-}
-
-static void put_all(struct link_args *to, const struct link_args *from)
-{
-    buf_append_bytes(&to->resp, buf_bytes(&from->resp));
-    to->count += from->count;
-}
-
-void link_batch_move(struct link_batch *to, struct link_batch *from)
-{
-    put_all(&to->keys, &from->keys);
-    put_all(&to->guards, &from->guards);
-    put_all(&to->commands, &from->commands);
-    to->items += from->items;
-    link_batch_clear(from);
-}
-
 /* ---- checkpoints ---- */
 
 #define NUMBER(name, member)                                                                       \
@@ -194,12 +105,15 @@ static const struct {
     const char *name;
     size_t offset;
     bool is_id;
-} stored[] = {
-    NUMBER("version", version),         NUMBER("batches", batches), ID("position", position),
-    NUMBER("complete-ms", complete_ms), NUMBER("entries", entries), NUMBER("digest", digest),
-    NUMBER("pending", pending),         ID("trim", trim),           NUMBER("trim-ms", trim_ms),
-    NUMBER("created", created_ms),      NUMBER("cursor", cursor),   NUMBER("ahead-ms", ahead_ms)};
-#define STORED (COUNT_OF(stored))
+} stored[] = {NUMBER("delay-ms", delay_ms),
+              NUMBER("gaps", gaps),
+              NUMBER("lost", lost),
+              ID("position", position),
+              NUMBER("complete-ms", complete_ms),
+              NUMBER("created", created_ms),
+              NUMBER("cursor", cursor),
+              NUMBER("ahead-ms", ahead_ms),
+              NUMBER("verified-ms", verified_ms)};
 
 const char *link_state_name(enum link_state state)
 {
@@ -210,52 +124,65 @@ bool link_checkpoint_parse(const struct client_reply *hash, struct link_checkpoi
 {
     *c = (struct link_checkpoint){0};
     if (!hash->count) return hash->type == CLIENT_ARRAY;
-    for (size_t i = 0; i < STORED; i++) {
+    c->version = link_field_number(hash, "version");
+    c->batches = link_field_number(hash, "batches");
+    for (size_t i = 0; i < COUNT_OF(stored); i++) {
         struct bytes text = link_field(hash, stored[i].name)->text;
         void *to = (char *)c + stored[i].offset;
-        if (stored[i].is_id ? !link_id_parse(text, to) : !link_number_parse(text, to)) return false;
+        if (text.size && !(stored[i].is_id ? link_id_parse(text, to) : link_number_parse(text, to)))
+            return false;
     }
     while (c->state < LINK_STATES && !field_is(hash, "state", link_state_name(c->state)))
         c->state++;
     return c->state < LINK_STATES && c->version;
 }
 
-static void put_checkpoint(struct link_batch *b, struct bytes name, const struct link_checkpoint *c)
+void link_checkpoint_put_changes(struct link_batch *b, struct bytes key,
+                                 const struct link_checkpoint *old,
+                                 const struct link_checkpoint *next)
 {
-    const char *texts[] = {"state", link_state_name(c->state), "error", ""};
-    put_command(b, "HSET", name, 4 + 2 * STORED);
-    for (size_t i = 0; i < 4; i++) put(&b->commands, bytes_str(texts[i]));
-    for (size_t i = 0; i < STORED; i++) {
-        char text[LINK_ID_MAX];
-        const void *from = (const char *)c + stored[i].offset;
-        put(&b->commands, bytes_str(stored[i].name));
+    struct bytes argv[4 + 2 * COUNT_OF(stored)] = {BYTES("HSET"), key, BYTES("state"),
+                                                   bytes_str(link_state_name(next->state))};
+    char text[COUNT_OF(stored)][LINK_ID_MAX];
+    size_t argc = old->version && old->state == next->state ? 2 : 4;
+    for (size_t i = 0; i < COUNT_OF(stored); i++) {
+        const void *was = (const char *)old + stored[i].offset;
+        const void *is = (const char *)next + stored[i].offset;
+        if (!memcmp(was, is, stored[i].is_id ? sizeof(struct stream_id) : sizeof(uint64_t)))
+            continue;
         if (stored[i].is_id)
-            put(&b->commands, bytes_str(link_id_text(*(const struct stream_id *)from, text)));
+            (void)link_id_text(*(const struct stream_id *)is, text[i]);
         else
-            put_number(&b->commands, *(const uint64_t *)from);
+            (void)snprintf(text[i], sizeof text[i], "%" PRIu64, *(const uint64_t *)is);
+        argv[argc++] = bytes_str(stored[i].name);
+        argv[argc++] = bytes_str(text[i]);
     }
-}
-
-void link_batch_send(struct link_batch *b, struct bytes name, uint64_t expected,
-                     const struct link_checkpoint *next, struct client *to)
-{
-    struct link_args head = {0};
-    put_checkpoint(b, name, next);
-    buf_printf(&head.resp, "*%zu\r\n", 6 + b->keys.count + b->guards.count + b->commands.count);
-    put(&head, BYTES("EVAL"));
-    put(&head, bytes_str(MUTANT(link_ignores_version) ? strchr(script, '\n') : script));
-    put_number(&head, 1 + b->keys.count);
-    put(&head, name);
-    buf_append_bytes(&head.resp, buf_bytes(&b->keys.resp));
-    put_number(&head, expected);
-    put_number(&head, b->guards.count / 3);
-    client_append_raw(to, buf_bytes(&head.resp));
-    client_append_raw(to, buf_bytes(&b->guards.resp));
-    client_append_raw(to, buf_bytes(&b->commands.resp));
-    buf_deinit(&head.resp);
+    if (argc > 2) link_batch_command(b, argc, argv);
 }
 
 /* ---- streams ---- */
+
+static struct bytes take_word(struct bytes *text)
+{
+    const uint8_t *space = text->size ? memchr(text->data, ' ', text->size) : NULL;
+    struct bytes word = bytes_of(text->data, space ? (size_t)(space - text->data) : text->size);
+    *text = space ? bytes_of(space + 1, text->size - word.size - 1) : BYTES("");
+    return word;
+}
+
+bool link_mark_parse(struct bytes text, struct link_mark *m)
+{
+    if (!link_id_parse(take_word(&text), &m->top)) return false;
+    m->position = m->top;
+    return link_number_parse(take_word(&text), &m->entries) &&
+           link_number_parse(take_word(&text), &m->digest) &&
+           (!text.size || link_id_parse(text, &m->position));
+}
+
+bool link_trim_parse(struct bytes text, struct link_trim *t)
+{
+    return link_id_parse(take_word(&text), &t->id) && link_number_parse(text, &t->ms);
+}
 
 static bool is_before(struct stream_id a, struct stream_id b)
 {
@@ -263,8 +190,7 @@ static bool is_before(struct stream_id a, struct stream_id b)
 }
 
 /* Trimming leaves no trace in a stream except in its counters, so the check counts entries. */
-enum link_verdict link_stream_check(const struct link_checkpoint *c,
-                                    const struct link_stream_view *v)
+enum link_verdict link_stream_check(const struct link_mark *c, const struct link_stream_view *v)
 {
     if (c->digest && v->anchor && v->anchor != c->digest && !MUTANT(link_ignores_digest))
         return LINK_REPLACED;
@@ -282,7 +208,7 @@ uint64_t link_entry_digest(const struct client_reply *entry)
     const struct client_reply *fields = link_item(entry, 1);
     uint64_t digest = hash64(link_item(entry, 0)->text, 0);
     for (size_t i = 0; i < fields->count; i++) digest = hash64(fields->items[i].text, digest);
-    return digest | 1;
+    return (uint32_t)digest | 1;
 }
 
 bool link_entry_id(const struct client_reply *entry, struct stream_id *id)
@@ -290,23 +216,52 @@ bool link_entry_id(const struct client_reply *entry, struct stream_id *id)
     return link_item(entry, 1)->count && link_id_parse(entry->items[0].text, id);
 }
 
-void link_batch_entry(struct link_batch *b, struct bytes key, const struct client_reply *entry)
+void link_batch_entry(struct link_batch *b, struct bytes key, const struct client_reply *entry,
+                      struct stream_id id, struct link_mark *m)
 {
     const struct client_reply *fields = &entry->items[1];
-    put_command(b, "XADD", key, 1 + fields->count);
-    put(&b->commands, entry->items[0].text);
-    for (size_t i = 0; i < fields->count; i++) put(&b->commands, fields->items[i].text);
+    char text[LINK_ID_MAX];
+    is_before(m->top, id) ? (void)(m->top = id) : (void)stream_id_increment(&m->top);
+    m->position = id;
+    m->entries++;
+    link_batch_begin(b, "XADD", key, 1 + fields->count);
+    link_batch_arg(b, bytes_str(link_id_text(m->top, text)));
+    for (size_t i = 0; i < fields->count; i++) link_batch_arg(b, fields->items[i].text);
     b->items++;
 }
 
-struct stream_id link_stream_plan_trim(struct link_checkpoint *c, uint64_t now_ms,
-                                       uint64_t delay_ms)
+void link_batch_mark(struct link_batch *b, struct bytes key, const struct link_mark *m)
 {
-    struct stream_id due = MUTANT(link_trims_at_once) ? c->position : c->trim;
-    if (!delay_ms || (c->trim_ms && now_ms < c->trim_ms + delay_ms)) return (struct stream_id){0};
-    c->trim = c->position;
-    c->trim_ms = now_ms;
-    return due;
+    char text[LINK_ID_MAX] = "";
+    if (stream_id_compare(m->position, m->top)) (void)link_id_text(m->position, text);
+    link_batch_begin(b, LINK_MARK_COMMAND, key, 3);
+    link_batch_number(b, m->entries);
+    link_batch_number(b, m->digest);
+    link_batch_arg(b, bytes_str(text));
+}
+
+/* Of another history, any entry up to the position may or may not have been delivered. */
+uint64_t link_stream_skip(struct link_mark *m, const struct link_stream_view *v,
+                          enum link_verdict verdict)
+{
+    uint64_t passed = v->added - v->after;
+    uint64_t lost = verdict == LINK_GAP || verdict == LINK_UNPROVEN ? passed - m->entries
+                                                                    : v->length - v->after;
+    if (is_before(v->last, m->position) && !MUTANT(link_waits_for_old_ids)) m->position = v->last;
+    m->entries = passed;
+    m->digest = v->anchor;
+    return lost;
+}
+
+struct stream_id link_stream_plan_trim(struct link_trim *t, struct stream_id position,
+                                       uint64_t now_ms, uint64_t delay_ms)
+{
+    struct stream_id due = MUTANT(link_trims_at_once) ? position : t->id;
+    if (!delay_ms) return (struct stream_id){0};
+    if (t->ms > now_ms) t->ms = now_ms; /* The clock was ahead. */
+    if (t->ms && now_ms < t->ms + delay_ms) return (struct stream_id){0};
+    if (stream_id_compare(t->id, position)) *t = (struct link_trim){position, now_ms};
+    return is_before(position, due) ? (struct stream_id){0} : due;
 }
 
 uint64_t link_read_count(uint64_t count, uint64_t entries, size_t bytes, size_t bytes_aim)
@@ -320,10 +275,18 @@ uint64_t link_read_count(uint64_t count, uint64_t entries, size_t bytes, size_t 
 /* ---- a feed's window ---- */
 
 /* The kinds before EVENT_MERGE replace the whole key. */
-enum event_kind { EVENT_DELETE, EVENT_STRING, EVENT_HASH, EVENT_FETCH, EVENT_MERGE, EVENT_FLUSH };
+enum event_kind {
+    EVENT_DELETE,
+    EVENT_STRING,
+    EVENT_JSON,
+    EVENT_HASH,
+    EVENT_FETCH,
+    EVENT_MERGE,
+    EVENT_FLUSH
+};
 
 /* An event in a window. Its key and its data follow, padded to a multiple of 8 bytes. The data is a
- * string's value, or the blobs "+name" or "-name" and the value of each field of a hash. */
+ * string's value, a document's text, or the pairs "+name", "@name" and "-name" as blobs. */
 struct event {
     struct stream_id previous; /* The feed's entry before this one. */
     uint64_t time_ms, expire_ms;
@@ -365,15 +328,16 @@ static uint8_t put_data(struct buf *out, const struct client_reply *f)
     const struct client_reply *value = link_field(f, "value");
     if (link_field(f, "first-slot")->type != CLIENT_NIL) return EVENT_FLUSH;
     if (field_is(f, "type", "none")) return EVENT_DELETE;
-    if (field_is(f, "type", "string") && value->type != CLIENT_NIL) {
+    bool is_json = field_is(f, "type", "ReJSON-RL");
+    if ((is_json || field_is(f, "type", "string")) && value->type != CLIENT_NIL) {
         buf_append_bytes(out, value->text);
-        return EVENT_STRING;
+        return is_json ? EVENT_JSON : EVENT_STRING;
     }
     if (!field_is(f, "type", "hash")) return EVENT_FETCH;
     for (size_t i = 0; i + 1 < f->count; i += 2) {
         struct bytes name = f->items[i].text;
         if (bytes_starts_with(name, "?")) return EVENT_FETCH;
-        if (!bytes_starts_with(name, "+") && !bytes_starts_with(name, "-")) continue;
+        if (!name.size || !name.data[0] || !strchr("+@-", name.data[0])) continue;
         buf_blob(out, name);
         buf_blob(out, f->items[i + 1].text);
     }
@@ -432,7 +396,8 @@ static int event_compare(const void *x, const void *y)
     return order ? order : (a > b) - (a < b);
 }
 
-/* Each run of set fields becomes one HSET, and each run of deleted fields one HDEL. */
+/* Each run of set fields becomes one HSET, and each run of deleted fields one HDEL. HSET
+ * removes an expiry time, and the field's own follows it. */
 static void put_fields(struct link_batch *b, const struct event *e)
 {
     for (struct reader r = reader_of(event_data(e)); reader_remaining(&r);) {
@@ -444,12 +409,19 @@ static void put_fields(struct link_batch *b, const struct event *e)
             (void)reader_blob(&ahead);
             count++;
         }
-        put_command(b, sign == '+' ? "HSET" : "HDEL", event_key(e),
-                    sign == '+' ? 2 * count : count);
+        if (sign != '@')
+            link_batch_begin(b, sign == '+' ? "HSET" : "HDEL", event_key(e),
+                             sign == '+' ? 2 * count : count);
         while (count--) {
             struct bytes name = reader_blob(&r), value = reader_blob(&r);
-            put(&b->commands, bytes_of(name.data + 1, name.size - 1));
-            if (sign == '+') put(&b->commands, value);
+            if (sign == '@') {
+                link_batch_begin(b, "HPEXPIREAT", event_key(e), 4);
+                link_batch_arg(b, value);
+                link_batch_arg(b, BYTES("FIELDS"));
+                link_batch_number(b, 1);
+            }
+            link_batch_arg(b, bytes_of(name.data + 1, name.size - 1));
+            if (sign == '+') link_batch_arg(b, value);
         }
     }
 }
@@ -464,23 +436,27 @@ static void plan_key(struct link_cut *cut, struct event **first, struct event **
     uint8_t kind = (*base)->kind;
     if (kind == EVENT_FETCH || (kind < EVENT_HASH && *base != last))
         return buf_blob(&cut->fetch, key);
-    link_batch_key(b, key);
     b->items++;
     if (kind == EVENT_STRING) {
-        put_command(b, "SET", key, 1);
-        put(&b->commands, event_data(last));
+        link_batch_begin(b, "SET", key, 1);
+        link_batch_arg(b, event_data(last));
     } else if (kind != EVENT_MERGE) {
-        put_command(b, "DEL", key, 0);
+        link_batch_begin(b, "DEL", key, 0);
     } else if (!MUTANT(link_merges_into_nothing)) {
         /* The hash may have expired or been evicted at the destination. */
         link_batch_guard(b, LINK_GUARD_HASH, key, BYTES(""));
     }
+    if (kind == EVENT_JSON) {
+        link_batch_begin(b, "JSON.SET", key, 2);
+        link_batch_arg(b, BYTES("$"));
+        link_batch_arg(b, event_data(last));
+    }
     for (; kind >= EVENT_HASH && base < end; base++) put_fields(b, *base);
     if (last->expire_ms) {
-        put_command(b, "PEXPIREAT", key, 1);
-        put_number(&b->commands, last->expire_ms);
+        link_batch_begin(b, "PEXPIREAT", key, 1);
+        link_batch_number(b, last->expire_ms);
     } else if (kind == EVENT_MERGE) {
-        put_command(b, "PERSIST", key, 0);
+        link_batch_begin(b, "PERSIST", key, 0);
     }
 }
 

@@ -1,5 +1,5 @@
-/* The decisions of `synod link` (docs/internals/links.md): the checkpoint, the batch that advances
- * it, the check that a stream continues at the checkpoint, and the cuts of a feed.
+/* The decisions of `synod link` (docs/internals/links.md): the checkpoint, the check that a stream
+ * continues at the checkpoint, and the cuts of a feed.
  *
  * The functions do no I/O and keep no state. They take replies from servers, and assume nothing
  * about their form. */
@@ -8,12 +8,15 @@
 
 #include "base/buf.h"
 #include "cli/client.h"
+#include "redis/command/sites.h"
 #include "redis/encoding/stream_rows.h"
+#include "transfer/link/batch.h"
 
-/* The end of every checkpoint's name. A feed link neither copies nor deletes such a key. */
-#define LINK_SUFFIX ":synod-link"
 #define LINK_ID_MAX 42 /* A stream id as text, with its NUL. */
 
+/* Appends the key of the checkpoint of the link `name`. */
+void link_put_checkpoint_key(struct buf *out, struct bytes name);
+/* Returns true for a checkpoint and its stream of gaps. No link copies or deletes such a key. */
 bool link_key_is_checkpoint(struct bytes key);
 /* Returns the part of a glob pattern before its first special character. */
 struct bytes link_pattern_prefix(struct bytes pattern);
@@ -41,65 +44,50 @@ const char *link_state_name(enum link_state state);
 
 #define LINK_AHEAD_UNKNOWN UINT64_MAX /* An ahead_ms that the next read of the time replaces. */
 
-/* All times are Unix times of the source. {0} stands for a missing checkpoint. */
+/* {0} stands for a missing checkpoint. The hash also has the fields that batch.h names. */
 struct link_checkpoint {
     uint64_t version; /* Each write sets a new value, which no other write of any process uses. */
     uint64_t batches;
     enum link_state state;
+    uint64_t delay_ms;   /* The option --delay, by which the destination judges the lag. */
+    uint64_t gaps, lost; /* The recorded gaps in streams, and their entries. */
+
+    /* Feeds. The times are those of the source's commit clock. */
     struct stream_id position; /* Reading continues after this entry. */
     uint64_t complete_ms;      /* The destination has all changes before this time. */
-
-    /* Streams: */
-    uint64_t entries;      /* The source's entries-added after it had added `position`. */
-    uint64_t digest;       /* The hash of the entry at `position`; 0 if it is unknown. */
-    uint64_t pending;      /* The source's entries that follow `position`. */
-    struct stream_id trim; /* The entries before this id were delivered by `trim_ms`. */
-    uint64_t trim_ms;
-
-    /* Feeds: */
-    uint64_t created_ms; /* Identifies the feed; 0 if it is not known. */
-    uint64_t cursor;     /* The SCAN cursor in the states DELETING and COPYING. */
-    uint64_t ahead_ms;   /* No key at the destination is newer than this time or the cut. */
+    uint64_t created_ms;       /* Identifies the feed; 0 if it is not known. */
+    uint64_t cursor;           /* The SCAN cursor in the states DELETING and COPYING. */
+    uint64_t ahead_ms;         /* No key at the destination is newer than this time or the cut. */
+    uint64_t verified_ms;      /* The destination's time at the last comparison of all keys. */
 };
 
 /* Parses a reply of HGETALL. Returns false if the hash is not a checkpoint. */
 bool link_checkpoint_parse(const struct client_reply *hash, struct link_checkpoint *c);
-
-/* ---- a batch, which one script applies at the destination. {0} is empty. ---- */
-
-/* The most arguments of one command, because Lua can pass only about 8,000. */
-#define LINK_ARGS_MAX 7900
-
-struct link_args {
-    struct buf resp;
-    size_t count;
-};
-
-struct link_batch {
-    struct link_args keys, guards, commands;
-    size_t items; /* The number of keys or entries that it writes. */
-};
-
-/* The script writes nothing unless all guards hold. */
-enum link_guard {
-    LINK_GUARD_HASH,   /* The key is a hash. The script replies with all keys that are not. */
-    LINK_GUARD_TOP,    /* The stream's last id is `value`. Otherwise the reply is "top". */
-    LINK_GUARD_ABSENT, /* The key does not exist. Otherwise the reply is "exists". */
-};
-
-void link_batch_key(struct link_batch *b, struct bytes key); /* Declares a key of the script. */
-void link_batch_guard(struct link_batch *b, enum link_guard, struct bytes key, struct bytes value);
-/* Adds a command that writes the key argv[1], and declares that key. */
-void link_batch_command(struct link_batch *b, size_t argc, const struct bytes *argv);
-void link_batch_move(struct link_batch *to, struct link_batch *from); /* Appends, and clears. */
-size_t link_batch_bytes(const struct link_batch *b);
-void link_batch_clear(struct link_batch *b); /* Also frees its memory. */
-/* Appends the request that applies the batch and stores `next` in the hash `name`, if the hash
- * still has the version `expected`. Its reply is "applied", "changed" or that of a guard. */
-void link_batch_send(struct link_batch *b, struct bytes name, uint64_t expected,
-                     const struct link_checkpoint *next, struct client *to);
+/* Adds a command for the fields that differ, other than `version` and `batches`. */
+void link_checkpoint_put_changes(struct link_batch *b, struct bytes key,
+                                 const struct link_checkpoint *old,
+                                 const struct link_checkpoint *next);
 
 /* ---- streams ---- */
+
+/* The progress of one stream. {0} stands for a stream of which nothing was delivered. */
+struct link_mark {
+    struct stream_id position; /* Reading continues after this entry. */
+    struct stream_id top;      /* The destination's last id. It differs only after a gap. */
+    uint64_t entries;          /* The source's entries-added after it had added `position`. */
+    uint64_t digest;           /* The hash of the entry at `position`; 0 if it is unknown. */
+};
+
+/* The entries before `id` were delivered by `ms`, a time of the destination. */
+struct link_trim {
+    struct stream_id id;
+    uint64_t ms;
+};
+
+/* The checkpoint has the field "stream:KEY" with the text "top entries digest [position]", and
+ * "trim:KEY" with "id ms". These return false if the text is malformed. */
+bool link_mark_parse(struct bytes text, struct link_mark *m);
+bool link_trim_parse(struct bytes text, struct link_trim *t);
 
 /* The state of the source's stream, read in one transaction. {0} stands for a missing key. */
 struct link_stream_view {
@@ -117,19 +105,27 @@ enum link_verdict {
     LINK_UNPROVEN,
     LINK_REPLACED /* The source has another history. */
 };
-enum link_verdict link_stream_check(const struct link_checkpoint *c,
-                                    const struct link_stream_view *v);
+enum link_verdict link_stream_check(const struct link_mark *c, const struct link_stream_view *v);
 
-/* Returns a hash of an entry's id and fields, which is never 0. */
+/* Returns a hash of an entry's id and fields, which has 32 bits and is never 0. */
 uint64_t link_entry_digest(const struct client_reply *entry);
 /* Returns false unless `entry` is an array of an id and its fields. */
 bool link_entry_id(const struct client_reply *entry, struct stream_id *id);
-void link_batch_entry(struct link_batch *b, struct bytes key, const struct client_reply *entry);
+/* Appends the entry to the destination's stream, and advances the mark, except for its digest. The
+ * entry keeps its id unless that is too low, which only a gap can cause. */
+void link_batch_entry(struct link_batch *b, struct bytes key, const struct client_reply *entry,
+                      struct stream_id id, struct link_mark *m);
+void link_batch_mark(struct link_batch *b, struct bytes key, const struct link_mark *m);
+/* Makes the mark agree with a source that does not continue it, so that no entry is sent twice.
+ * Returns the number of entries that the destination may lack. */
+uint64_t link_stream_skip(struct link_mark *m, const struct link_stream_view *v,
+                          enum link_verdict verdict);
 
-/* Returns the id before which the source may be trimmed once `c` is stored, or zero. The delay
- * counts from the delivery of an entry, because a backlog is already old when it arrives. */
-struct stream_id link_stream_plan_trim(struct link_checkpoint *c, uint64_t now_ms,
-                                       uint64_t delay_ms);
+/* Returns the id before which the source may be trimmed once the destination has confirmed that it
+ * is still at `position`, or zero. The delay counts from the delivery of an entry, because a
+ * backlog is already old when it arrives. */
+struct stream_id link_stream_plan_trim(struct link_trim *t, struct stream_id position,
+                                       uint64_t now_ms, uint64_t delay_ms);
 
 /* Returns the COUNT of the next read, so that its reply has about `bytes_aim` bytes. */
 uint64_t link_read_count(uint64_t count, uint64_t entries, size_t bytes, size_t bytes_aim);

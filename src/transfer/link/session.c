@@ -5,6 +5,8 @@
 #include "cli/retry_client.h"
 #include "cli/server/logger.h"
 #include "cli/terminal.h"
+#include "redis/command/scan.h"
+#include "transfer/migrate/key_copy.h"
 
 #include <inttypes.h>
 #include <linux/sockios.h>
@@ -38,7 +40,10 @@ void link_log(struct link *l, enum log_level level, const char *format, ...)
     va_start(args, format);
     (void)vsnprintf(text, sizeof text, format, args);
     va_end(args);
-    buf_printf(&message, "%s %s: %s", l->feed ? "feed" : "stream", l->feed ? l->feed : l->stream,
+    buf_printf(&message, "%s %s: %s", l->feed ? "feed" : "stream",
+               l->feed     ? l->feed
+               : l->stream ? l->stream
+                           : l->streams,
                text);
     if (l->lines_dropped) buf_printf(&message, " (%" PRIu64 " lines omitted)", l->lines_dropped);
     l->lines_dropped = 0;
@@ -189,12 +194,17 @@ bool link_receive_role(struct link *l)
                      address);
 }
 
-uint64_t link_time_of(const struct client_reply *r)
+static uint64_t time_of(const struct client_reply *r)
 {
     uint64_t seconds, micros;
     bool good = link_number_parse(link_item(r, 0)->text, &seconds) &&
                 link_number_parse(link_item(r, 1)->text, &micros);
     return good ? seconds * 1000 + micros / 1000 : 0;
+}
+
+uint64_t link_destination_ms(const struct link *l)
+{
+    return clock_ms() + (uint64_t)l->clock_offset_ms;
 }
 
 /* ---- the checkpoint ---- */
@@ -203,14 +213,15 @@ bool link_each_checkpoint(struct link *l, struct link_side *s, link_each_fn *eac
 {
     SCOPED_BUF names = {0};
     const struct client_reply *r;
-    uint64_t cursor = 0;
+    uint16_t slot = slot_of(BYTES(SITE_SUFFIX));
+    uint64_t cursor = scan_slot_cursor(slot);
     do {
-        client_appendf(s->client, "SCAN %" PRIu64 " MATCH *" LINK_SUFFIX " COUNT 10000", cursor);
+        client_appendf(s->client, "SCAN %" PRIu64 " MATCH *" SITE_SUFFIX " COUNT 1000", cursor);
         if (!(r = link_reply(l, s, "list the checkpoints"))) break;
         (void)link_number_parse(link_item(r, 0)->text, &cursor);
         for (size_t i = 0; i < link_item(r, 1)->count; i++)
             buf_blob(&names, r->items[1].items[i].text);
-    } while (cursor);
+    } while (cursor && cursor < scan_slot_cursor(slot + 1));
     bool good = r != NULL;
     for (struct reader n = reader_of(buf_bytes(&names)); good && reader_remaining(&n);) {
         struct bytes name = reader_blob(&n);
@@ -222,12 +233,40 @@ bool link_each_checkpoint(struct link *l, struct link_side *s, link_each_fn *eac
     return good;
 }
 
-bool link_load(struct link *l)
+bool link_overlaps(struct bytes pattern, struct bytes name, const struct client_reply *fields)
+{
+    const struct client_reply *match = link_field(fields, "match");
+    struct bytes stream = bytes_of(name.data, name.size - strlen(SITE_SUFFIX));
+    return match->type == CLIENT_NIL ? bytes_glob(pattern, stream, false)
+                                     : link_patterns_overlap(pattern, match->text);
+}
+
+struct overlap_check {
+    struct link *link;
+    struct bytes pattern;
+};
+
+static bool check_other(void *ctx, struct bytes name, const struct client_reply *fields)
+{
+    const struct overlap_check *c = ctx;
+    char text[KEY_COPY_NAME_MAX];
+    return bytes_equal(name, buf_bytes(&c->link->name)) ||
+           !link_overlaps(c->pattern, name, fields) ||
+           link_fail(c->link, LINK_STOP,
+                     "another link writes keys that match %.*s; use a narrower pattern, or stop "
+                     "that link and delete its checkpoint %s",
+                     (int)c->pattern.size, (const char *)c->pattern.data,
+                     key_copy_name(name, text));
+}
+
+bool link_check_overlap(struct link *l, struct bytes pattern)
+{
+    return link_each_checkpoint(l, &l->to, check_other, &(struct overlap_check){l, pattern});
+}
+
+static bool adopt_checkpoint(struct link *l, const struct client_reply *r)
 {
     struct link_checkpoint c, known = l->checkpoint;
-    LINK_SEND(&l->to, BYTES("HGETALL"), buf_bytes(&l->name));
-    const struct client_reply *r = link_reply(l, &l->to, "read the checkpoint");
-    if (!r) return false;
     if (!link_checkpoint_parse(r, &c))
         return link_fail(l, LINK_STOP,
                          "the key %.*s at the destination is not a checkpoint; rename or delete it",
@@ -254,6 +293,17 @@ bool link_load(struct link *l)
                      "maxmemory or choose a volatile-* policy");
 }
 
+const struct client_reply *link_load(struct link *l)
+{
+    LINK_SEND(&l->to, BYTES("TIME"));
+    LINK_SEND(&l->to, BYTES("HGETALL"), buf_bytes(&l->name));
+    const struct client_reply *r = link_reply(l, &l->to, "read the time");
+    if (!r) return NULL;
+    l->clock_offset_ms = (int64_t)(time_of(r) - clock_ms());
+    r = link_reply(l, &l->to, "read the checkpoint");
+    return r && adopt_checkpoint(l, r) ? r : NULL;
+}
+
 static bool commit_failed(struct link *l, const struct client_reply *r, size_t size, size_t items)
 {
     char action[80];
@@ -264,6 +314,7 @@ static bool commit_failed(struct link *l, const struct client_reply *r, size_t s
                         size);
     bool refused =
         l->failure == LINK_STOP && client_reply_failed(r, "ERR") && size >= SHRINK_BYTES_MIN;
+    l->item_is_refused = refused && items < 2 && size >= MEMORY_SAFE_BYTES;
     if (refused && items < 2) return link_fail(l, LINK_STOP, "%s; %s", l->error, l->subject);
     /* Waiting does not help if the batch itself exhausts the node's memory or its request limit. */
     bool exhausts = r ? size > MEMORY_SAFE_BYTES && strstr(l->error, "(node-memory)")
@@ -276,26 +327,42 @@ static bool commit_failed(struct link *l, const struct client_reply *r, size_t s
     return link_fail(l, LINK_RESTART, "%s", l->error);
 }
 
+/* The destination has the script once it has run it, until it restarts. */
+static const struct client_reply *run_batch(struct link *l, const struct link_batch *b,
+                                            uint64_t version)
+{
+    const struct client_reply *r = NULL;
+    for (int sends_script = 0; sends_script < 2; sends_script++) {
+        link_batch_send(b, buf_bytes(&l->name), l->checkpoint.version, version, sends_script,
+                        l->to.client);
+        r = link_receive(l, &l->to, "write a batch");
+        if (!client_reply_failed(r, "NOSCRIPT")) break;
+    }
+    return r;
+}
+
 bool link_commit(struct link *l, struct link_batch *b, struct link_checkpoint next,
                  const struct client_reply **guard)
 {
     size_t size = link_batch_bytes(b), items = b->items;
     next.version = l->first_version + l->versions++;
     next.batches = l->checkpoint.batches + 1;
-    link_batch_send(b, buf_bytes(&l->name), l->checkpoint.version, &next, l->to.client);
+    next.delay_ms = l->delay_ms;
+    link_checkpoint_put_changes(b, buf_bytes(&l->name), &l->checkpoint, &next);
+    const struct client_reply *r = run_batch(l, b, next.version);
     link_batch_clear(b);
-    const struct client_reply *r = link_receive(l, &l->to, "write a batch");
     *guard = NULL;
     if (!r || r->type == CLIENT_ERROR) return commit_failed(l, r, size, items);
     if (client_reply_is(r, CLIENT_BULK, "changed"))
         return link_fail(l, LINK_RIVAL, "the checkpoint has changed");
-    if (!client_reply_is(r, CLIENT_BULK, "applied")) {
+    if (r->type != CLIENT_INTEGER) {
         *guard = r;
         return true;
     }
-    l->advances += stream_id_compare(next.position, l->checkpoint.position) ||
-                   next.cursor != l->checkpoint.cursor ||
-                   next.complete_ms != l->checkpoint.complete_ms;
+    l->advances += l->feed ? stream_id_compare(next.position, l->checkpoint.position) ||
+                                 next.cursor != l->checkpoint.cursor ||
+                                 next.complete_ms != l->checkpoint.complete_ms
+                           : 1;
     l->checkpoint = l->written = next;
     l->committed_ms = clock_ms();
     if (l->committed_ms - l->shrunk_ms > SHRINK_FOR_MS) l->batch_bytes = l->batch_bytes_max;
@@ -308,7 +375,6 @@ bool link_commit(struct link *l, struct link_batch *b, struct link_checkpoint ne
                  (const char *)l->name.data);
     l->commits++;
     l->outage_ms = 0;
-    l->done = l->once && l->goal_ms && next.complete_ms >= l->goal_ms;
     return true;
 }
 

@@ -32,9 +32,9 @@ enum link_failure {
 };
 
 struct link {
-    const char *stream, *feed; /* One of them is NULL. */
-    uint64_t db, batch_bytes_max, timeout_ms, trim_after_ms;
-    bool replace, once;
+    const char *stream, *streams, *feed; /* Only one of them is not NULL. */
+    uint64_t db, batch_bytes_max, timeout_ms, trim_after_ms, delay_ms, verify_every_ms;
+    bool replace, once, skips_gaps;
     struct link_side from, to;
 
     struct buf name;                   /* The checkpoint's key. */
@@ -48,8 +48,11 @@ struct link {
     uint64_t batch_bytes, shrunk_ms;  /* The limit falls if the destination rejects a batch. */
     uint64_t read_count;
     size_t reply_bytes; /* The size of the last reply. */
-    uint64_t goal_ms;   /* For `once`: the link is done when complete_ms reaches this time. */
+    uint64_t goal_ms;   /* For a feed with `once`: the link is done when complete_ms reaches it. */
     bool done;
+    int64_t clock_offset_ms; /* The destination's time minus clock_ms(). */
+    bool item_is_refused;    /* The last batch had one large item, and got an error. */
+    uint64_t refused_digest; /* Of the stream entry that was that item, or 0. */
     char subject[SOURCE_ERROR_MAX /
                  2]; /* For errors: the remedy if the batch's one item is too large. */
 
@@ -85,15 +88,19 @@ const struct client_reply *link_receive_entries(struct link *l, const char *acti
 /* Receives the source's reply to ROLE, and fails unless that cluster is the primary. The link would
  * otherwise report a retired cluster's last state as current. */
 bool link_receive_role(struct link *l);
-/* Returns a reply of TIME in ms. */
-uint64_t link_time_of(const struct client_reply *r);
+/* Returns the destination's time of day. The clock of a site may be wrong. */
+uint64_t link_destination_ms(const struct link *l);
 
 /* Calls `each` with the name and the fields of every checkpoint that the side's user may read,
  * until it returns false. */
 typedef bool link_each_fn(void *ctx, struct bytes name, const struct client_reply *fields);
 bool link_each_checkpoint(struct link *l, struct link_side *s, link_each_fn *each, void *ctx);
-/* Reads the checkpoint `name` from the destination. */
-bool link_load(struct link *l);
+/* Returns true if the checkpoint belongs to a link that writes some keys that match `pattern`. */
+bool link_overlaps(struct bytes pattern, struct bytes name, const struct client_reply *fields);
+/* Fails if another link writes such keys at the destination. */
+bool link_check_overlap(struct link *l, struct bytes pattern);
+/* Reads the checkpoint `name` from the destination, and returns its fields. */
+const struct client_reply *link_load(struct link *l);
 /* Applies the batch and stores `next`, in one transaction, and empties the batch. If a guard
  * fails, the function succeeds without a change, and sets *guard to the script's reply. */
 bool link_commit(struct link *l, struct link_batch *b, struct link_checkpoint next,
@@ -103,7 +110,19 @@ bool link_heartbeat_is_due(const struct link *l);
 /* These run on a connected link until it fails or is done. */
 bool link_run_stream(struct link *l);
 bool link_run_feed(struct link *l);
-/* Moves the checkpoint past a gap. */
-bool link_accept_gap(struct link *l);
+
+/* ---- feed_verify.c ---- */
+
+/* Looks for keys that something else has changed at the destination. {0} is idle. */
+struct link_verifier {
+    uint8_t sides_left; /* 2 while it lists the destination's keys, and then 1 for the source's. */
+    uint64_t cursor;
+    struct buf suspects; /* For each key that differed, its name (blob) and the copy's digest:8. */
+    uint64_t read_ms;    /* The source's time after it had read them. */
+};
+/* Adds the keys of `page`, which are blobs, to the suspects if the two sides differ. */
+bool link_verify_page(struct link *l, struct link_verifier *v, struct bytes page);
+/* Moves the suspects that no cut has changed since to `damaged`, as blobs, and drops the others. */
+bool link_verify_suspects(struct link *l, struct link_verifier *v, struct buf *damaged);
 
 #endif

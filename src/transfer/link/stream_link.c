@@ -1,29 +1,161 @@
-/* A link that appends the entries of a stream, with their ids, to the same key elsewhere. */
+/* A link that appends the entries of streams, with their ids, to the same keys elsewhere. Each
+ * round waits for new entries, reads the streams that have some, and commits one batch. */
+#include "base/array.h"
+#include "base/key_table.h"
 #include "cli/clock.h"
 #include "transfer/link/session.h"
+#include "transfer/migrate/key_copy.h"
 
 #include <inttypes.h>
 #include <stdio.h>
 
-#define BLOCK_MS   1000
-#define TRIM_COUNT 5000
-#define ACCEPT     "run this command once with --accept-gap"
+#define STREAMS_MAX       10000
+#define BATCH_STREAMS_MAX 500
+#define IDLE_CHECKS_MAX   64 /* Streams without new entries that a heartbeat reads. */
+#define DISCOVERY_MS      2000
+#define DISCOVERY_SHARE   20 /* The search for new streams takes at most 1/20 of the time. */
+#define TRIM_COUNT        5000
+#define GAPS_KEPT         "10000"
+#define ACCEPT            "run this command once with --accept-gap, or always with --on-gap skip"
+
+/* The fields describe the state after the batch. A failure discards them, with the connection. */
+struct forwarded {
+    struct link_mark mark;
+    struct link_trim trim;
+    struct stream_id trimmed; /* The source has nothing to trim before this id. */
+    struct stream_id trim_due;
+    uint64_t pending; /* The source's entries that followed the mark at the last read. */
+    bool has_news;    /* The stream must be read. */
+    bool rewound;
+    bool is_gone; /* The checkpoint no longer has it. */
+    /* The destination's stream did not end at the stored mark, and `mark` has adopted its end. */
+    bool is_adopted;
+};
 
 /* The state of one connection. */
 struct stream_link {
     struct link *link;
-    struct bytes key;
+    struct key_table keys;
+    struct buf streams; /* A struct forwarded for each key. */
+    uint32_t read_turn, check_turn;
+    uint64_t discover_at_ms;
     struct link_batch batch;
-    struct stream_id trim_due; /* Zero unless the source has entries to trim. */
-    bool idle, rewound;
+    struct link_checkpoint next;
+    uint32_t batch_streams;
+    uint64_t first_digest; /* Of the batch's first entry. */
 };
 
-/* The result of one read. */
+/* The reading of one stream. */
 struct step {
+    struct forwarded *stream;
+    struct bytes key;
     struct link_stream_view view;
-    struct link_checkpoint next; /* With the entries of the batch. */
-    uint64_t now_ms;
+    char name[KEY_COPY_NAME_MAX];
 };
+
+static struct forwarded *stream_at(const struct stream_link *s, uint32_t number)
+{
+    return (struct forwarded *)(void *)s->streams.data + number;
+}
+
+static struct forwarded *add_stream(struct stream_link *s, struct bytes key)
+{
+    uint32_t known = s->keys.count, number = key_table_add(&s->keys, key);
+    if (number == known)
+        buf_append(&s->streams, &(struct forwarded){.has_news = true}, sizeof(struct forwarded));
+    return stream_at(s, number);
+}
+
+/* ---- finding the streams that have new entries ---- */
+
+static bool discover(struct stream_link *s)
+{
+    struct link *l = s->link;
+    uint64_t began_ms = clock_ms();
+    char cursor[24] = "0";
+    do {
+        LINK_SEND(&l->from, BYTES("SCAN"), bytes_str(cursor), BYTES("MATCH"), bytes_str(l->streams),
+                  BYTES("COUNT"), BYTES("10000"), BYTES("TYPE"), BYTES("stream"));
+        const struct client_reply *r = link_reply(l, &l->from, "list the streams");
+        if (!r) return false;
+        source_copy_text(cursor, sizeof cursor, link_item(r, 0)->text);
+        for (size_t i = 0; i < link_item(r, 1)->count; i++) {
+            struct bytes key = r->items[1].items[i].text;
+            if (!link_key_is_checkpoint(key)) (void)add_stream(s, key);
+        }
+    } while (strcmp(cursor, "0") != 0 && s->keys.count <= STREAMS_MAX);
+    uint64_t pause_ms = (clock_ms() - began_ms) * DISCOVERY_SHARE;
+    s->discover_at_ms = clock_ms() + (pause_ms > DISCOVERY_MS ? pause_ms : DISCOVERY_MS);
+    bool has_gone = false;
+    for (uint32_t i = 0; i < s->keys.count; i++) has_gone |= stream_at(s, i)->is_gone;
+    return s->keys.count <= STREAMS_MAX ||
+           link_fail(l, has_gone ? LINK_RESTART : LINK_STOP,
+                     "more than %d streams match; divide them among several links", STREAMS_MAX);
+}
+
+static void send_wait(struct stream_link *s, uint64_t block_ms)
+{
+    struct client *c = s->link->from.client;
+    SCOPED_BUF request = {0};
+    char id[LINK_ID_MAX];
+    buf_printf(&request, "*%u\r\n$5\r\nXREAD\r\n$5\r\nCOUNT\r\n$1\r\n1\r\n", 6 + 2 * s->keys.count);
+    (void)snprintf(id, sizeof id, "%" PRIu64, block_ms);
+    buf_printf(&request, "$5\r\nBLOCK\r\n$%zu\r\n%s\r\n$7\r\nSTREAMS\r\n", strlen(id), id);
+    for (uint32_t i = 0; i < 2 * s->keys.count; i++) {
+        struct bytes arg =
+            i < s->keys.count
+                ? key_table_at(&s->keys, i)
+                : bytes_str(link_id_text(stream_at(s, i - s->keys.count)->mark.position, id));
+        buf_printf(&request, "$%zu\r\n", arg.size);
+        buf_append_bytes(&request, arg);
+        buf_append(&request, "\r\n", 2);
+    }
+    client_append_raw(c, buf_bytes(&request));
+}
+
+/* Sets has_news for the streams that have entries after their marks. */
+static bool find_news(struct stream_link *s, uint64_t block_ms)
+{
+    struct link *l = s->link;
+    LINK_SEND(&l->from, BYTES("ROLE"));
+    if (!s->keys.count) return sleep_ms((long)block_ms), link_receive_role(l);
+    send_wait(s, block_ms);
+    if (!link_receive_role(l)) return false;
+    const struct client_reply *r = link_receive(l, &l->from, "read the stream");
+    if (!r) return false;
+    bool is_too_large = client_reply_failed(r, "ERR");
+    if (r->type == CLIENT_ERROR && !is_too_large)
+        return link_reject(l, &l->from, r, "read the stream");
+    for (uint32_t i = 0; is_too_large && i < s->keys.count; i++) stream_at(s, i)->has_news = true;
+    for (size_t i = 0; i < r->count; i++) {
+        uint32_t number = key_table_find(&s->keys, link_item(&r->items[i], 0)->text);
+        if (number != KEY_TABLE_ABSENT) stream_at(s, number)->has_news = true;
+    }
+    return true;
+}
+
+static uint64_t until(uint64_t at_ms)
+{
+    uint64_t now_ms = clock_ms();
+    return at_ms > now_ms ? at_ms - now_ms : 0;
+}
+
+/* A stream that was replaced by one with lower ids wakes nobody, so heartbeats read some more. */
+static bool await_news(struct stream_link *s, bool has_backlog)
+{
+    struct link *l = s->link;
+    bool waits = !has_backlog && !l->once && l->committed_ms;
+    if (waits) sleep_ms((long)until(l->committed_ms + l->delay_ms));
+    if (l->streams && !until(s->discover_at_ms) && !discover(s)) return false;
+    uint64_t block_ms = waits ? until(l->committed_ms + LINK_HEARTBEAT_MS) : 0;
+    if (block_ms > l->timeout_ms / 2) block_ms = l->timeout_ms / 2;
+    if (l->streams && block_ms > until(s->discover_at_ms)) block_ms = until(s->discover_at_ms);
+    for (uint32_t i = 0; i < s->keys.count; i++) block_ms *= !stream_at(s, i)->has_news;
+    if (!(l->stream && stream_at(s, 0)->has_news) && !find_news(s, block_ms + 1)) return false;
+    for (uint32_t i = 0; i < IDLE_CHECKS_MAX && s->keys.count && link_heartbeat_is_due(l); i++)
+        stream_at(s, s->check_turn++ % s->keys.count)->has_news = true;
+    return true;
+}
 
 /* ---- reading ---- */
 
@@ -45,98 +177,64 @@ static void send_info(struct link_side *s, struct bytes key, struct bytes after)
     LINK_SEND(s, BYTES("XINFO"), BYTES("STREAM"), key, BYTES("AFTER"), after);
 }
 
-/* Reads the stream's counters and its entries from `position` on, at one instant and in one round
- * trip. Sets all of step->view, and returns the entries. */
-static const struct client_reply *read_source(struct stream_link *s, struct stream_id position,
-                                              struct step *step)
+/* Reads the stream's counters and its entries from the mark on, at one instant and in one round
+ * trip. Sets step->view, and returns the entries. */
+static const struct client_reply *read_source(struct link *l, struct step *step)
 {
-    struct link *l = s->link;
-    struct link_stream_view *v = &step->view;
-    char id_text[LINK_ID_MAX], count[24], block[24];
-    struct bytes id = bytes_str(link_id_text(position, id_text));
+    char id_text[LINK_ID_MAX], count[24];
+    struct bytes id = bytes_str(link_id_text(step->stream->mark.position, id_text));
     (void)snprintf(count, sizeof count, "%" PRIu64, l->read_count + 1);
-    (void)snprintf(block, sizeof block, "%d", BLOCK_MS);
     LINK_SEND(&l->from, BYTES("ROLE"));
-    if (s->idle)
-        LINK_SEND(&l->from, BYTES("XREAD"), BYTES("COUNT"), BYTES("1"), BYTES("BLOCK"),
-                  bytes_str(block), BYTES("STREAMS"), s->key, id);
     LINK_SEND(&l->from, BYTES("MULTI"));
-    LINK_SEND(&l->from, BYTES("TIME"));
-    send_info(&l->from, s->key, id);
-    LINK_SEND(&l->from, BYTES("XRANGE"), s->key, id, BYTES("+"), BYTES("COUNT"), bytes_str(count));
+    send_info(&l->from, step->key, id);
+    LINK_SEND(&l->from, BYTES("XRANGE"), step->key, id, BYTES("+"), BYTES("COUNT"),
+              bytes_str(count));
     LINK_SEND(&l->from, BYTES("EXEC"));
     if (!link_receive_role(l)) return NULL;
-    for (int i = 0; i < 4 + s->idle; i++)
+    for (int i = 0; i < 3; i++)
         if (!link_reply(l, &l->from, "read the stream")) return NULL;
     const struct client_reply *r = link_receive_entries(l, "read the stream");
     if (!r) return NULL;
-    const struct client_reply *entries = r->count == 3 ? &r->items[2] : r;
-    if (r->count != 3 || entries->type != CLIENT_ARRAY)
+    const struct client_reply *entries = r->count == 2 ? &r->items[1] : r;
+    if (r->count != 2 || entries->type != CLIENT_ARRAY)
         return link_reject(l, &l->from, entries, "read the stream"), NULL;
-    if (!parse_info(l, &l->from, &r->items[1], v)) return NULL;
-    step->now_ms = link_time_of(&r->items[0]);
+    if (!parse_info(l, &l->from, &r->items[0], &step->view)) return NULL;
     if (bytes_equal(link_item(link_item(entries, 0), 0)->text, id))
-        v->anchor = link_entry_digest(&entries->items[0]);
+        step->view.anchor = link_entry_digest(&entries->items[0]);
     l->read_count =
         link_read_count(l->read_count, entries->count, l->reply_bytes, l->batch_bytes / 2);
     return entries;
 }
 
-/* Puts as many of the new entries into the batch as fit, and at least one. */
-static bool fill_batch(struct stream_link *s, const struct client_reply *entries, struct step *step)
-{
-    struct link *l = s->link;
-    const struct client_reply *last = NULL;
-    char id[LINK_ID_MAX];
-    for (size_t i = step->view.anchor != 0; i < entries->count; i++) {
-        const struct client_reply *entry = &entries->items[i], *fields = link_item(entry, 1);
-        size_t size = link_batch_bytes(&s->batch);
-        for (size_t f = 0; f < fields->count; f++) size += fields->items[f].text.size;
-        if (last && (size > l->batch_bytes || fields->count > LINK_ARGS_MAX)) break;
-        if (!link_entry_id(entry, &step->next.position))
-            return link_reject(l, &l->from, entry, "read the stream");
-        if (!last)
-            (void)snprintf(l->subject, sizeof l->subject,
-                           "if the entry %s is too large, XDEL it at the source and " ACCEPT,
-                           link_id_text(step->next.position, id));
-        if (fields->count > LINK_ARGS_MAX)
-            return link_fail(l, LINK_STOP, "a link cannot send an entry with over %d fields; %s",
-                             LINK_ARGS_MAX / 2, l->subject);
-        link_batch_entry(&s->batch, s->key, last = entry);
-    }
-    if (last) step->next.digest = link_entry_digest(last);
-    return true;
-}
-
 /* ---- a source that has lost its last writes ---- */
 
 /* Reads the newest entry up to `end` from one side. Sets *digest to 0 if there is none. */
-static bool read_newest(struct stream_link *s, struct link_side *side, struct stream_id *end,
-                        uint64_t *digest)
+static bool read_newest(struct link *l, struct link_side *side, struct bytes key,
+                        struct stream_id *end, uint64_t *digest)
 {
     char id[LINK_ID_MAX];
-    LINK_SEND(side, BYTES("XREVRANGE"), s->key, bytes_str(link_id_text(*end, id)), BYTES("-"),
+    LINK_SEND(side, BYTES("XREVRANGE"), key, bytes_str(link_id_text(*end, id)), BYTES("-"),
               BYTES("COUNT"), BYTES("1"));
-    const struct client_reply *r = link_reply(s->link, side, "compare the streams");
+    const struct client_reply *r = link_reply(l, side, "compare the streams");
     if (r) *digest = link_entry_id(link_item(r, 0), end) ? link_entry_digest(&r->items[0]) : 0;
     return r != NULL;
 }
 
 /* Finds the newest entry that both sides have, and counts the destination's entries after it. Sets
  * *lost to 0 if the source's newest old entry is not at the destination. */
-static bool count_lost(struct stream_link *s, uint64_t *lost)
+static bool count_lost(struct link *l, const struct step *step, uint64_t *lost)
 {
-    struct link *l = s->link;
-    struct stream_id at = l->checkpoint.position;
+    struct stream_id at = step->stream->mark.position;
     uint64_t ours, theirs;
     *lost = 0;
-    if (!read_newest(s, &l->from, &at, &ours) || !read_newest(s, &l->to, &at, &theirs))
+    if (!read_newest(l, &l->from, step->key, &at, &ours) ||
+        !read_newest(l, &l->to, step->key, &at, &theirs))
         return false;
     for (uint64_t page = l->read_count, got = page; ours && ours == theirs && got == page;) {
         char after[LINK_ID_MAX + 1] = "(", count[24];
         (void)link_id_text(at, after + 1);
         (void)snprintf(count, sizeof count, "%" PRIu64, page);
-        LINK_SEND(&l->to, BYTES("XRANGE"), s->key, bytes_str(after), BYTES("+"), BYTES("COUNT"),
+        LINK_SEND(&l->to, BYTES("XRANGE"), step->key, bytes_str(after), BYTES("+"), BYTES("COUNT"),
                   bytes_str(count));
         const struct client_reply *r = link_reply(l, &l->to, "compare the streams");
         if (!r) return false;
@@ -147,145 +245,368 @@ static bool count_lost(struct stream_link *s, uint64_t *lost)
     return true;
 }
 
-/* Decides whether the entries that were read continue the destination's stream, and sets the
- * number of entries that precede them. */
-static bool check_source(struct stream_link *s, struct step *step)
+/* ---- gaps ---- */
+
+static void record_gap(struct stream_link *s, const struct step *step, uint64_t lost,
+                       const char *cause)
 {
-    struct link *l = s->link;
-    struct link_checkpoint c = l->checkpoint;
-    enum link_verdict verdict = link_stream_check(&c, &step->view);
+    SCOPED_BUF key = buf_copy(buf_bytes(&s->link->name));
     char id[LINK_ID_MAX];
-    uint64_t lost = 0;
-    if (verdict == LINK_REWOUND && !count_lost(s, &lost)) return false;
-    if (lost && lost <= c.entries) {
-        c.entries -= lost;
-        c.digest = 0;
-        verdict = link_stream_check(&c, &step->view);
-    }
+    const struct bytes args[] = {
+        BYTES("MAXLEN"),  BYTES(GAPS_KEPT), BYTES("*"),
+        BYTES("stream"),  step->key,        BYTES("cause"),
+        bytes_str(cause), BYTES("after"),   bytes_str(link_id_text(step->stream->mark.top, id)),
+        BYTES("entries")};
+    buf_append_bytes(&key, BYTES(":gaps"));
+    link_batch_begin(&s->batch, "XADD", buf_bytes(&key), COUNT_OF(args) + 1);
+    for (size_t i = 0; i < COUNT_OF(args); i++) link_batch_arg(&s->batch, args[i]);
+    link_batch_number(&s->batch, lost);
+    s->next.gaps++;
+    s->next.lost += lost;
+    link_log(s->link, LOG_LEVEL_WARN, "skipping %" PRIu64 " entries of %s after %s (%s)", lost,
+             step->name, id, cause);
+}
+
+static bool stop_at_gap(struct link *l, const struct step *step, enum link_verdict verdict)
+{
+    char id[LINK_ID_MAX];
+    (void)link_id_text(step->stream->mark.position, id);
     if (verdict == LINK_GAP)
         return link_fail(l, LINK_STOP,
-                         "the source has trimmed or deleted entries after %s, which the "
+                         "the source has trimmed or deleted entries of %s after %s, which the "
                          "destination lacks; to continue without them, " ACCEPT,
-                         link_id_text(c.position, id));
+                         step->name, id);
     if (verdict == LINK_UNPROVEN)
         return link_fail(l, LINK_STOP,
-                         "the source no longer has the last delivered entry %s, so its stream may "
-                         "have been replaced; if it was only trimmed, " ACCEPT,
-                         link_id_text(c.position, id));
-    if (verdict != LINK_CONTINUES)
-        return link_fail(l, LINK_STOP,
-                         "the source does not continue the stream that the destination has up to "
-                         "%s, so it was deleted, replaced or restored; check --from, and to send "
-                         "its entries after that id, " ACCEPT,
-                         link_id_text(c.position, id));
-    if (lost && !s->rewound)
+                         "the source no longer has the last delivered entry %s, so its stream %s "
+                         "may have been replaced; if it was only trimmed, " ACCEPT,
+                         id, step->name);
+    return link_fail(l, LINK_STOP,
+                     "the source does not continue the stream %s that the destination has up to "
+                     "%s, so it was deleted, replaced or restored; check --from, and to send its "
+                     "entries after that id, " ACCEPT,
+                     step->name, id);
+}
+
+/* Sets *base to the mark after which the entries that were read continue. It differs from the
+ * stream's mark if the source has lost writes, or after a gap. Sets *skipped in the latter case. */
+static bool check_source(struct stream_link *s, struct step *step, uint64_t lost_writes,
+                         struct link_mark *base, bool *skipped)
+{
+    struct link *l = s->link;
+    struct forwarded *f = step->stream;
+    char id[LINK_ID_MAX];
+    *base = f->mark;
+    if (lost_writes)
+        *base = (struct link_mark){base->position, base->top, base->entries - lost_writes};
+    enum link_verdict verdict = link_stream_check(base, &step->view);
+    if (lost_writes && !f->rewound && verdict == LINK_CONTINUES)
         link_log(l, LOG_LEVEL_WARN,
                  "the source has lost its last writes; the destination keeps %" PRIu64
                  " entries that the source lacks, and receives those after %s",
-                 lost, link_id_text(c.position, id));
-    s->rewound = lost > 0;
-    /* Without a new entry the checkpoint stays, because a lagging source may still catch up. */
-    if (s->batch.items) step->next.entries = c.entries + s->batch.items;
-    step->next.pending = step->view.added - c.entries - s->batch.items;
+                 lost_writes, link_id_text(base->position, id));
+    *skipped = verdict != LINK_CONTINUES || f->is_adopted;
+    f->rewound = lost_writes && !*skipped;
+    if (!*skipped) return true;
+    if (!l->skips_gaps) return stop_at_gap(l, step, verdict);
+    uint64_t lost = link_stream_skip(base, &step->view, verdict);
+    if (f->is_adopted && step->view.anchor) lost = 0;
+    if (f->is_adopted || verdict != LINK_UNPROVEN)
+        record_gap(s, step, lost,
+                   f->is_adopted         ? "destination-changed"
+                   : verdict == LINK_GAP ? "trimmed"
+                   : step->view.added    ? "replaced"
+                                         : "deleted");
+    return true;
+}
+
+/* ---- building a batch ---- */
+
+static bool is_full(const struct stream_link *s)
+{
+    return s->batch_streams >= BATCH_STREAMS_MAX ||
+           (s->batch.items && link_batch_bytes(&s->batch) >= s->link->batch_bytes);
+}
+
+static bool fits(const struct stream_link *s, const struct client_reply *fields)
+{
+    size_t size = link_batch_bytes(&s->batch);
+    for (size_t i = 0; i < fields->count; i++) size += fields->items[i].text.size;
+    return !s->batch.items || (size <= s->link->batch_bytes && fields->count <= LINK_ARGS_MAX);
+}
+
+/* Returns false, with a remedy in l->subject, if the destination cannot accept the entry. */
+static bool begin_with(struct stream_link *s, const struct step *step,
+                       const struct client_reply *entry)
+{
+    struct link *l = s->link;
+    struct bytes id = link_item(entry, 0)->text;
+    (void)snprintf(l->subject, sizeof l->subject,
+                   "if the entry %.*s of %.60s is too large, XDEL it at the source and run this "
+                   "command once with --accept-gap",
+                   (int)id.size, (const char *)id.data, step->name);
+    s->first_digest = link_entry_digest(entry);
+    return link_item(entry, 1)->count <= LINK_ARGS_MAX && s->first_digest != l->refused_digest;
+}
+
+/* Puts as many of the new entries into the batch as fit, and advances the stream's mark. */
+static bool add_entries(struct stream_link *s, struct step *step,
+                        const struct client_reply *entries)
+{
+    struct link *l = s->link;
+    struct link_mark *m = &step->stream->mark;
+    const struct client_reply *last = NULL;
+    struct stream_id id;
+    for (size_t i = step->view.anchor != 0; i < entries->count; i++) {
+        const struct client_reply *entry = &entries->items[i];
+        if (!fits(s, link_item(entry, 1))) break;
+        if (!link_entry_id(last = entry, &id))
+            return link_reject(l, &l->from, entry, "read the stream");
+        if (s->batch.items || begin_with(s, step, entry)) {
+            link_batch_entry(&s->batch, step->key, entry, id, m);
+        } else if (l->skips_gaps) {
+            record_gap(s, step, 1, "too-large");
+            *m = (struct link_mark){id, m->top, m->entries + 1};
+        } else {
+            return link_fail(l, LINK_STOP, "a link cannot send an entry with over %d fields; %s",
+                             LINK_ARGS_MAX / 2, l->subject);
+        }
+    }
+    if (last) m->digest = link_entry_digest(last);
+    return true;
+}
+
+static void put_field(struct stream_link *s, const char *command, const char *prefix,
+                      struct bytes key, size_t values)
+{
+    SCOPED_BUF name = buf_copy(bytes_str(prefix));
+    buf_append_bytes(&name, key);
+    link_batch_begin(&s->batch, command, buf_bytes(&s->link->name), 1 + values);
+    link_batch_arg(&s->batch, buf_bytes(&name));
+}
+
+/* The streams of a pattern come and go, so the checkpoint forgets a deleted one. */
+static void store_mark(struct stream_link *s, const struct step *step, struct stream_id old_top)
+{
+    struct forwarded *f = step->stream;
+    char top[LINK_ID_MAX] = "";
+    s->batch_streams++;
+    if (s->link->streams && !step->view.added) {
+        put_field(s, "HDEL", "stream:", step->key, 0);
+        put_field(s, "HDEL", "trim:", step->key, 0);
+        *f = (struct forwarded){.is_gone = true};
+        return;
+    }
+    if (f->is_adopted) (void)link_id_text(old_top, top);
+    link_batch_guard(&s->batch, LINK_GUARD_TOP, step->key, bytes_str(top));
+    link_batch_mark(&s->batch, step->key, &f->mark);
+    f->is_adopted = f->is_gone = false;
+}
+
+static bool read_stream(struct stream_link *s, uint32_t number)
+{
+    struct link *l = s->link;
+    struct forwarded *f = stream_at(s, number);
+    struct step step = {f, key_table_at(&s->keys, number)};
+    struct link_mark old = f->mark, base;
+    uint64_t lost_writes = 0;
+    bool skipped;
+    (void)key_copy_name(step.key, step.name);
+    const struct client_reply *entries = read_source(l, &step);
+    if (entries && !f->is_adopted && link_stream_check(&old, &step.view) == LINK_REWOUND) {
+        if (!count_lost(l, &step, &lost_writes)) return false;
+        if (lost_writes > old.entries) lost_writes = 0;
+        step.view = (struct link_stream_view){0};
+        entries = read_source(l, &step);
+    }
+    if (!entries || !check_source(s, &step, lost_writes, &base, &skipped)) return false;
+    if (l->stream && !l->commits && !step.view.added)
+        link_log(l, LOG_LEVEL_WARN, "the source has no such stream in database %d yet", (int)l->db);
+    f->mark = base;
+    if (!add_entries(s, &step, entries)) return false;
+    f->pending = step.view.added - f->mark.entries;
+    f->has_news = f->pending;
+    if (skipped) f->trim = (struct link_trim){0};
+    /* Without a new entry the mark stays, because a lagging source may still catch up. */
+    if (skipped || f->mark.entries != base.entries)
+        store_mark(s, &step, old.top);
+    else
+        f->mark = old;
+    return true;
+}
+
+/* The streams take turns, so that a backlog in one does not hold up the others. */
+static bool read_streams(struct stream_link *s)
+{
+    for (uint32_t i = 0; i < s->keys.count && !is_full(s); i++) {
+        uint32_t number = s->read_turn++ % s->keys.count;
+        if (stream_at(s, number)->has_news && !read_stream(s, number)) return false;
+    }
+    return true;
+}
+
+/* ---- trimming ---- */
+
+static void plan_trims(struct stream_link *s)
+{
+    struct link *l = s->link;
+    char id[LINK_ID_MAX], text[LINK_ID_MAX + 24];
+    for (uint32_t i = 0; i < s->keys.count; i++) {
+        struct forwarded *f = stream_at(s, i);
+        struct stream_id old = f->trim.id;
+        struct stream_id due = link_stream_plan_trim(&f->trim, f->mark.position,
+                                                     link_destination_ms(l), l->trim_after_ms);
+        if (!stream_id_is_zero(due) && !f->rewound && stream_id_compare(due, f->trimmed))
+            f->trim_due = due;
+        if (!stream_id_compare(old, f->trim.id)) continue;
+        (void)snprintf(text, sizeof text, "%s %" PRIu64, link_id_text(f->trim.id, id), f->trim.ms);
+        put_field(s, "HSET", "trim:", key_table_at(&s->keys, i), 1);
+        link_batch_arg(&s->batch, bytes_str(text));
+    }
+}
+
+/* Removes the delivered entries. ACKED spares those that a consumer group still needs. */
+static bool trim_source(struct stream_link *s, uint32_t number)
+{
+    struct forwarded *f = stream_at(s, number);
+    char id[LINK_ID_MAX], count[24];
+    (void)snprintf(count, sizeof count, "%d", TRIM_COUNT);
+    while (!stream_id_is_zero(f->trim_due)) {
+        LINK_SEND(&s->link->from, BYTES("XTRIM"), key_table_at(&s->keys, number), BYTES("MINID"),
+                  BYTES("~"), bytes_str(link_id_text(f->trim_due, id)), BYTES("LIMIT"),
+                  bytes_str(count), BYTES("ACKED"));
+        const struct client_reply *r = link_reply(s->link, &s->link->from, "trim the stream");
+        if (!r) return false;
+        if (!r->integer) f->trimmed = f->trim_due;
+        if (r->integer < TRIM_COUNT) f->trim_due = (struct stream_id){0};
+    }
+    return true;
+}
+
+/* ---- the checkpoint ---- */
+
+static bool load_field(struct stream_link *s, struct bytes name, struct bytes value)
+{
+    bool is_mark = bytes_starts_with(name, "stream:");
+    size_t size = strlen(is_mark ? "stream:" : "trim:");
+    if (!is_mark && !bytes_starts_with(name, "trim:")) return true;
+    struct bytes key = bytes_of(name.data + size, name.size - size);
+    if (s->link->stream && !bytes_equal(key, bytes_str(s->link->stream))) return true;
+    struct forwarded *f = add_stream(s, key);
+    return is_mark ? link_mark_parse(value, &f->mark) : link_trim_parse(value, &f->trim);
+}
+
+static bool load(struct stream_link *s)
+{
+    struct link *l = s->link;
+    const struct client_reply *r = link_load(l);
+    key_table_clear(&s->keys, l->first_version);
+    buf_clear(&s->streams);
+    s->discover_at_ms = 0;
+    if (l->stream) (void)add_stream(s, bytes_str(l->stream));
+    for (size_t i = 0; r && i + 1 < r->count; i += 2)
+        if (!load_field(s, r->items[i].text, r->items[i + 1].text))
+            return link_fail(l, LINK_STOP, "the checkpoint %.*s is damaged; delete it, and " ACCEPT,
+                             (int)l->name.size, (const char *)l->name.data);
+    return r &&
+           (!l->streams || l->checkpoint.version || link_check_overlap(l, bytes_str(l->streams)));
+}
+
+/* Entries up to the destination's last id count as delivered. */
+static bool adopt_top(struct stream_link *s, struct bytes key)
+{
+    struct link *l = s->link;
+    struct link_stream_view there;
+    send_info(&l->to, key, BYTES("0"));
+    const struct client_reply *r = link_receive(l, &l->to, "read the stream");
+    if (!r || !parse_info(l, &l->to, r, &there)) return false;
+    struct forwarded *f = add_stream(s, key);
+    f->is_adopted = true;
+    f->mark.top = there.last;
+    if (stream_id_compare(f->mark.position, there.last) < 0)
+        f->mark = (struct link_mark){there.last, there.last, f->mark.entries};
+    return true;
+}
+
+/* The failed batch has advanced other streams too, so all marks are read again. Each stream that
+ * was adopted before is adopted again. */
+static bool handle_wrong_top(struct stream_link *s, struct bytes reply, struct buf *adopted)
+{
+    struct link *l = s->link;
+    struct bytes key = bytes_of(reply.data + strlen("top:"), reply.size - strlen("top:"));
+    char name[KEY_COPY_NAME_MAX];
+    if (!bytes_starts_with(reply, "top:"))
+        return link_fail(l, LINK_STOP, "the destination's reply to a batch has an unknown form");
+    if (!l->skips_gaps)
+        return link_fail(l, LINK_STOP,
+                         "the destination's stream %s does not end at the checkpoint's id, so "
+                         "another client has added entries, or one of the two keys was deleted or "
+                         "evicted; check --from and --to, and to continue at its end, " ACCEPT,
+                         key_copy_name(key, name));
+    for (struct reader r = reader_of(buf_bytes(adopted)); reader_remaining(&r);)
+        if (bytes_equal(reader_blob(&r), key))
+            return link_fail(l, LINK_WAIT, "another client keeps adding to the destination's %s",
+                             key_copy_name(key, name));
+    buf_blob(adopted, key);
+    if (!load(s)) return false;
+    for (struct reader r = reader_of(buf_bytes(adopted)); reader_remaining(&r);)
+        if (!adopt_top(s, reader_blob(&r))) return false;
     return true;
 }
 
 /* ---- forwarding ---- */
 
-/* Removes some delivered entries. ACKED spares those that a consumer group still needs. */
-static bool trim_source(struct stream_link *s)
-{
-    char id[LINK_ID_MAX], count[24];
-    (void)snprintf(count, sizeof count, "%d", TRIM_COUNT);
-    LINK_SEND(&s->link->from, BYTES("XTRIM"), s->key, BYTES("MINID"), BYTES("~"),
-              bytes_str(link_id_text(s->trim_due, id)), BYTES("LIMIT"), bytes_str(count),
-              BYTES("ACKED"));
-    const struct client_reply *r = link_reply(s->link, &s->link->from, "trim the stream");
-    if (r && r->integer < TRIM_COUNT) s->trim_due = (struct stream_id){0};
-    return r != NULL;
-}
-
-/* Commits the batch if the destination's stream ends at `top`. */
-static bool commit(struct stream_link *s, struct stream_id top, struct link_checkpoint next)
-{
-    const struct client_reply *guard;
-    char id[LINK_ID_MAX];
-    next.state = LINK_FOLLOWING;
-    link_batch_key(&s->batch, s->key);
-    link_batch_guard(&s->batch, LINK_GUARD_TOP, s->key, bytes_str(link_id_text(top, id)));
-    return link_commit(s->link, &s->batch, next, &guard) &&
-           (!guard || link_fail(s->link, LINK_STOP,
-                                "the destination's stream does not end at the checkpoint's id %s, "
-                                "so another client has added entries, or one of the two keys was "
-                                "deleted or evicted; check --from and --to, and to continue at its "
-                                "end, " ACCEPT,
-                                id));
-}
-
-static bool forward(struct stream_link *s)
+static bool commit(struct stream_link *s, const struct client_reply **guard)
 {
     struct link *l = s->link;
-    struct step step = {.next = l->checkpoint};
-    const struct client_reply *entries = read_source(s, l->checkpoint.position, &step);
-    if (!entries || !fill_batch(s, entries, &step) || !check_source(s, &step)) return false;
-    if (!l->goal_ms && !step.view.added)
-        link_log(l, LOG_LEVEL_WARN, "the source has no such stream in database %d yet", (int)l->db);
-    if (!l->goal_ms) l->goal_ms = step.now_ms;
-    if (!step.next.pending) step.next.complete_ms = step.now_ms;
-    if (s->batch.items || link_heartbeat_is_due(l)) {
-        struct stream_id due = link_stream_plan_trim(&step.next, step.now_ms, l->trim_after_ms);
-        if (!commit(s, l->checkpoint.position, step.next)) return false;
-        if (!stream_id_is_zero(due) && !s->rewound) s->trim_due = due;
+    plan_trims(s);
+    if (l->streams && !l->checkpoint.version) {
+        link_batch_begin(&s->batch, "HSET", buf_bytes(&l->name), 2);
+        link_batch_arg(&s->batch, BYTES("match"));
+        link_batch_arg(&s->batch, bytes_str(l->streams));
     }
-    if (!stream_id_is_zero(s->trim_due) && !trim_source(s)) return false;
-    s->idle = !step.next.pending && stream_id_is_zero(s->trim_due);
-    return true;
+    l->item_is_refused = false;
+    if (link_commit(l, &s->batch, s->next, guard)) return true;
+    if (!l->item_is_refused || !l->skips_gaps) return false;
+    l->refused_digest = s->first_digest;
+    return link_fail(l, LINK_RESTART, "%s", l->error);
 }
 
-static bool begin(struct link *l, struct stream_link *s)
+/* Runs one round. `adopted` has the keys that handle_wrong_top has found since the last commit. */
+static bool forward(struct stream_link *s, bool *has_backlog, struct buf *adopted)
 {
-    *s = (struct stream_link){l, bytes_str(l->stream)};
-    buf_clear(&l->name);
-    buf_printf(&l->name, "%s" LINK_SUFFIX, l->stream);
-    return link_load(l);
+    struct link *l = s->link;
+    const struct client_reply *guard;
+    s->next = l->checkpoint;
+    s->next.state = LINK_FOLLOWING;
+    s->batch_streams = 0;
+    if (!await_news(s, *has_backlog) || !read_streams(s)) return false;
+    *has_backlog = false;
+    for (uint32_t i = 0; i < s->keys.count; i++) {
+        *has_backlog |= stream_at(s, i)->has_news;
+        s->batch.pending += stream_at(s, i)->pending;
+    }
+    s->batch.is_current = !*has_backlog;
+    if (!s->batch.args && !link_heartbeat_is_due(l)) return link_batch_clear(&s->batch), true;
+    if (!commit(s, &guard)) return false;
+    if (guard) return *has_backlog = true, handle_wrong_top(s, guard->text, adopted);
+    buf_clear(adopted);
+    for (uint32_t i = 0; i < s->keys.count; i++)
+        if (!trim_source(s, i)) return false;
+    l->done = l->once && !*has_backlog;
+    return true;
 }
 
 bool link_run_stream(struct link *l)
 {
-    struct stream_link s;
-    bool good = begin(l, &s);
-    while (good && !(l->done && s.idle)) good = forward(&s);
+    struct stream_link s = {l};
+    SCOPED_BUF adopted = {0};
+    buf_clear(&l->name);
+    link_put_checkpoint_key(&l->name, bytes_str(l->stream ? l->stream : l->streams));
+    bool good = load(&s);
+    for (bool has_backlog = true; good && !l->done;) good = forward(&s, &has_backlog, &adopted);
     link_batch_clear(&s.batch);
+    key_table_deinit(&s.keys);
+    buf_deinit(&s.streams);
     return good;
-}
-
-/* ---- --accept-gap ---- */
-
-bool link_accept_gap(struct link *l)
-{
-    struct stream_link s;
-    struct link_stream_view there;
-    struct step step = {0};
-    char id[LINK_ID_MAX];
-    if (!begin(l, &s)) return false;
-    struct link_checkpoint next = l->checkpoint;
-    send_info(&l->to, s.key, BYTES("0"));
-    const struct client_reply *r = link_receive(l, &l->to, "read the stream");
-    if (!r || !parse_info(l, &l->to, r, &there)) return false;
-    if (!stream_id_is_zero(there.last)) next.position = there.last;
-    if (!read_source(&s, next.position, &step)) return false;
-    next.digest = step.view.anchor;
-    next.pending = step.view.after;
-    next.entries = step.view.added - next.pending;
-    next.trim = (struct stream_id){0};
-    (void)link_id_text(next.position, id);
-    if (stream_id_compare(there.last, next.position)) /* Creates an empty stream with this id. */
-        link_batch_command(&s.batch, 7,
-                           (struct bytes[]){BYTES("XADD"), s.key, BYTES("MAXLEN"), BYTES("0"),
-                                            bytes_str(id), BYTES(""), BYTES("")});
-    if (!commit(&s, there.last, next)) return false;
-    printf("the link will continue after %s, with %" PRIu64
-           " entries to send; start it without --accept-gap\n",
-           id, next.pending);
-    return true;
 }

@@ -2,14 +2,16 @@ import { changeOf, sum } from "../cluster.js";
 import { h } from "../dom.js";
 import { compact, count, duration, micros } from "../format.js";
 import { latencyChart, load, throughputChart } from "../load.js";
-import { events, status } from "../poll.js";
+import { events, sites, status } from "../poll.js";
 import { ring } from "../ring.js";
-import { card, muted, show } from "../widgets.js";
+import { card, muted, show, table } from "../widgets.js";
 import { eventList } from "./events.js";
 import { nodeTable } from "./nodes.js";
 
 const NODES_MAX = 7;
 const EVENTS_MAX = 6;
+const SITES_MAX = 20;
+const SITE_LAG_MS_MAX = 60000;
 
 function restorePoint(backup) {
   if (!backup) return muted("backup is off");
@@ -45,12 +47,31 @@ function someNodes({ nodes }) {
   return nodeTable([...nodes].sort((a, b) => (a.status === "up") - (b.status === "up")).slice(0, NODES_MAX));
 }
 
+const isLate = ({ lagMs, delayMs }) => lagMs < 0 || lagMs - delayMs > SITE_LAG_MS_MAX;
+
+// Sites with a problem come first.
+function sitesCard(all) {
+  const rank = (site) => (site.error ? 2 : Number(isLate(site)));
+  const age = (ms) => (ms < 0 ? muted("unknown") : duration(ms));
+  const rows = [...all].sort((a, b) => rank(b) - rank(a) || b.gaps - a.gaps || a.name.localeCompare(b.name));
+  return card("Sites", `${count(all.filter(rank).length)} of ${count(all.length)} links need attention`,
+    table("Sites", rows.slice(0, SITES_MAX), (site) => `${site.db} ${site.name}`, {
+      Link: (site) => [site.name, site.db > 0 && muted(` in database ${site.db}`)],
+      State: (site) => (site.error ? `stopped: ${site.error}` : isLate(site) && site.state === "following" ? "lagging" : site.state),
+      ">Last contact": (site) => age(site.silentMs),
+      ">Lag": (site) => age(site.lagMs),
+      ">Backlog": (site) => count(site.pending),
+      ">Gaps": (site) => count(site.gaps),
+      ">Lost entries": (site) => count(site.lost),
+    }));
+}
+
 const link = (page, text) => h("a", { href: `#${page}` }, text);
 
 export default {
   title: "Overview",
   icon: "M4 4h7v9H4zM15 4h5v5h-5zM15 13h5v7h-5zM4 17h7v3H4z",
-  sources: () => [events],
+  sources: () => [events, sites],
   render: () => [
     status.value && stats(status.value),
     h("div.columns", null,
@@ -60,6 +81,7 @@ export default {
       card("Slot ring", link("groups", "All groups"), show(status, ring)),
       card("Recent events", [link("events", "All events"), " · ", link("history", "Past incidents")], eventList(EVENTS_MAX))),
     card("Nodes", link("nodes", `All ${status.value?.nodes.length ?? ""} nodes`), show(status, someNodes)),
+    sites.value?.length > 0 && sitesCard(sites.value),
   ],
   draw() {
     throughputChart.draw();

@@ -42,8 +42,11 @@ static void on_info(void *ctx, struct parsed_reply got)
     struct request *r = ctx;
     struct reply out = {&r->reply, r->version};
     if (got.type == REPLY_TYPE_ARRAY) {
-        reply_map(&out, (size_t)got.number / 2);
+        struct node *n = r->node;
+        reply_map(&out, (size_t)got.number / 2 + 1);
         buf_append_bytes(&r->reply, got.bytes);
+        reply_bulk(&out, BYTES("now"));
+        reply_i64(&out, commit_clock_now_ms(&n->commit_clock, n->wall_ms, n->now));
     } else {
         reply_error_bytes(&out, got.bytes);
     }

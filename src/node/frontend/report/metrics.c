@@ -2,6 +2,7 @@
  * metric has the same name as in the usual Redis exporter, if that exports it. */
 #include "node/frontend/frontend.h"
 #include "base/assert.h"
+#include "node/core/feature.h"
 #include "node/frontend/report/info_fields.h"
 #include "node/frontend/report/zone_status.h"
 #include "shard/key_layout.h"
@@ -86,4 +87,6 @@ void metrics_put(struct node *n, struct buf *out)
     metrics_head(out, "synod_zone_rtt_seconds");
     zone_status_put_rtts(n, out);
     command_stats_put_metrics(n, out);
+    FEATURE_FOR_EACH (n, f)
+        if (f->put_metrics) f->put_metrics(n, out);
 }

@@ -1,0 +1,180 @@
+#!/usr/bin/env python3
+"""Links of devices that nobody attends: patterns, gaps, traffic, wrong clocks, and the centre's reports."""
+import collections
+import re
+import sys
+import time
+
+sys.dont_write_bytecode = True  # keep __pycache__ out of the source tree
+from clock import Clock
+from harness import SCENARIOS, expect, main, run, scenario, until
+from link_tools import WRITER, Link, Wire, do, entries, login, start, wait_equal
+from outages import http, http_address
+
+SCENARIOS.clear()  # those of outages.py
+YEAR = 365 * 86400
+Site = collections.namedtuple("Site", "name state error db silent_ms lag_ms delay_ms pending gaps lost")
+
+
+def sites(centre):
+    return {row[0].decode(): Site(*row) for row in do(centre, "SYNOD", "SITES")}
+
+
+def gaps(centre, link):
+    """Returns (stream, cause, entries) for each recorded gap."""
+    return [(f[1].decode(), f[3].decode(), int(f[7])) for _, f in entries(centre, link + ":{synod-link}:gaps")]
+
+
+def values(node, key):
+    return [int(fields[1]) for _, fields in entries(node, key)]
+
+
+def add(node, key, numbers, *options, id_="*"):
+    with node.conn() as c:
+        c.pipeline([("XADD", key, *options, id_, "v", n) for n in numbers])
+
+
+@scenario(limit=120)
+def one_link_forwards_all_matching_streams_and_records_each_kind_of_gap(env):
+    site, centre = start(env, 2)
+    user = login(env, centre, "to", "d", "~d:*", *WRITER)
+    link = Link(env, site, centre, "--streams", "d:*", "--on-gap", "skip", *user)
+    do(site, "SET", "d:text", 1), add(site, "other", [1])
+    for i in range(600):  # more than one batch takes
+        add(site, f"d:{i}", [i])
+    link.start()
+    until(40, "the streams arrive", lambda: do(centre, "DBSIZE") == 601)
+    add(site, "d:new", [1, 2])
+    until(40, "a new stream arrives", lambda: values(centre, "d:new") == [1, 2])
+    link.kill()
+
+    add(site, "d:0", range(1, 11), "MAXLEN", 4)
+    do(site, "DEL", "d:1", "d:2"), add(site, "d:2", [7], id_="5-*")
+    do(site, "XADD", "d:3", "*", *range(10000)), add(site, "d:3", [8])
+    do(centre, "DEL", "d:4"), add(site, "d:4", [9])
+    add(site, "d:5", [6], "MAXLEN", 1)  # only a delivered entry is trimmed
+    Link(env, site, centre, "--streams", "d:*").refuses("--on-gap skip")
+    expect(sites(centre)["d:*"].state == b"stopped")
+    link.once()
+    add(site, "d:2", [8], id_="5-*")
+    link.once()
+    expect([values(centre, f"d:{i}") for i in range(6)] == [[0, 7, 8, 9, 10], [1], [2, 8], [3, 8], [9], [5, 6]])
+    expected = [("d:0", "trimmed", 6), ("d:1", "deleted", 0), ("d:2", "replaced", 1), ("d:3", "too-large", 1), ("d:4", "destination-changed", 0)]
+    expect(sorted(gaps(centre, "d:*")) == expected, gaps(centre, "d:*"))
+    expect(sites(centre)["d:*"][-3:] == (0, 5, 8), sites(centre))
+    Link(env, site, centre, "--streams", "d:1*").refuses("another link writes")
+
+
+@scenario(limit=60)
+def a_sample_costs_under_200_bytes_alone_and_under_20_in_a_batch_of_60(env):
+    site, centre = start(env, 2)
+    wire, sent = Wire(env, centre.address), []
+
+    def cost(count):
+        before = wire.bytes
+        with site.conn() as c:
+            new = [("XADD", "shop17:temp", f"{1767158400000 + 1000 * (len(sent) + i) + env.rng.randrange(9)}-0", "v",
+                    f"{env.rng.uniform(20, 23):.1f}") for i in range(count)]
+            sent.extend(c.pipeline([("MULTI",), *new, ("EXEC",)])[-1])
+        until(20, "the samples arrive", lambda: do(centre, "XLEN", "shop17:temp") == len(sent))
+        return (wire.bytes - before) / count
+
+    Link(env, site, wire, "--stream", "shop17:temp").start()
+    cost(1)
+    alone, together = (sorted(cost(count) for _ in range(5))[2] for count in (1, 60))  # a heartbeat may fall into one
+    print(f"# {alone:.0f} bytes alone, and {together:.1f} in a batch of 60")
+    expect(alone < 200 and together < 20 and entries(centre, "shop17:temp") == entries(site, "shop17:temp"))
+
+
+@scenario(limit=90)
+def a_copy_has_documents_and_the_expiry_of_fields_and_is_repaired_after_foreign_writes(env):
+    source, copy = start(env, 2)
+    do(source, "FEED", "CREATE", "f", "MATCH", "k:*", "DB", 0)
+    do(source, "MSET", "k:doc", 1, "k:evicted", 2, "k:changed", 3)
+    do(source, "HSET", "k:large", *range(2000))
+    link = Link(env, source, copy, "--feed", "f", *login(env, copy, "to", "k", "~k:*", *WRITER)).start()
+    until(30, "the link follows", lambda: sites(copy)["k:f"].state == b"following")
+    ahead = do(copy, "HGET", "k:f:{synod-link}", "ahead-ms")
+    do(source, "DEL", "k:doc"), do(source, "JSON.SET", "k:doc", "$", '{"n":0.1,"big":12345678901234567890}')
+    do(source, "HSETEX", "k:small", "PXAT", 4102444800000, "FIELDS", 2, "a", 1, "b", 2), do(source, "HPERSIST", "k:small", "FIELDS", 1, "b")
+    do(source, "HPEXPIREAT", "k:large", 4102444800001, "FIELDS", 1, 0)
+    until(30, "the changes arrive", lambda: do(copy, "HPEXPIRETIME", "k:large", "FIELDS", 2, 0, 2) == [4102444800001, -1])
+    expect(do(copy, "HPEXPIRETIME", "k:small", "FIELDS", 2, "a", "b") == [4102444800000, -1])
+    expect(do(copy, "JSON.GET", "k:doc") == do(source, "JSON.GET", "k:doc"))
+    expect(do(copy, "HGET", "k:f:{synod-link}", "ahead-ms") == ahead, "the link has fetched a value, so the copy was no cut")
+
+    do(source, "DEL", "k:doc"), do(copy, "DEL", "k:evicted"), do(copy, "MSET", "k:changed", 0, "k:foreign", 0)
+    link.kill().start("--verify-every", "1s").wait_log("evicted or changed")
+    until(30, "the copy is repaired", lambda: do(copy, "MGET", "k:doc", "k:evicted", "k:changed", "k:foreign") == [None, b"2", b"3", None])
+    wait_equal(source, copy, "k:*")
+
+
+@scenario(limit=120)
+def the_centre_reports_a_site_by_its_own_clock_and_a_wrong_clock_does_no_lasting_harm(env):
+    centre = start(env, 1, extra=lambda n: ["--http", http_address(n)])[0]
+    site = env.cluster(nodes=1, groups=1, log_mib=8).nodes[0]
+    clock, link = Clock(env, site), Link(env, site, centre, "--streams", "d:*", "--trim-after", "1s")
+    for offset in 14 * YEAR, 86400 - time.time(), 0:
+        clock.jump(offset)
+        site.start().cluster.wait_ready()
+        expect(abs(int(do(site, "TIME")[0]) - time.time() - offset) < 60, "the clock is not shifted")
+        add(site, "d:old", range(300))
+        link.start()
+        until(40, "the site is trimmed", lambda: do(site, "XLEN", "d:old") < 150)
+        expect(0 <= sites(centre)["d:*"].lag_ms < 60000, sites(centre))
+        link.kill(), site.kill()
+    expect(values(centre, "d:old") == list(range(300)) * 3)
+    site.start().cluster.wait_ready()
+    expect(abs(int(do(site, "XADD", "d:new", "*", "v", 1).split(b"-")[0]) / 1000 - time.time()) < 60)
+
+    do(centre, "HINCRBY", "d:*:{synod-link}", "current-ms", -120000), do(centre, "HSET", "d:*:{synod-link}", "gaps", 2)
+    do(centre, "HSET", 'x"\n\xff:{synod-link}', "version", 1, "pending", 1 << 62, "error", "e" * 5000, db=3)
+    until(30, "the metrics show the sites", lambda: "\nsynod_sites_late 2\n" in http(http_address(centre), "metrics")[1])
+    text = http(http_address(centre), "metrics")[1]
+    expect('synod_site_gaps_total{db="db0",link="d:*"} 2\n' in text and re.search(r'pending_entries\{db="db3",link="x%22%0A[%\w]+"\} 0', text), text[-1500:])
+    shown = run([env.synod, "link", "--status", "--to", f"{centre.host}:{centre.port}"])
+    expect(shown.returncode == 1 and "lagging" in shown.stdout, shown.stdout)
+    report = run([env.synod, "doctor", "--at", f"{centre.host}:{centre.port}"]).stdout
+    expect("2 of 2 links are more than a minute late" in report and "1 of 2 links have stopped" in report, report)
+
+
+@scenario(limit=900, heavy=True)
+def fifty_sites_survive_outages_power_losses_and_wrong_clocks_without_help(env):
+    centre, count = start(env, 1, groups=4, small=False)[0], 50
+    nodes = [env.cluster(nodes=1, groups=1, log_mib=8).nodes[0] for _ in range(count)]
+    wires, clocks, links, serial = [Wire(env, centre.address, faults=0.05) for _ in nodes], [], [], 0
+    for i, node in enumerate(nodes):
+        node.number, node.extra = node.number + 100 * i, ["--profile", "small"]  # each needs its own clock
+        clocks.append(Clock(env, node))
+        node.start().cluster.wait_ready()
+        links.append(Link(env, node, wires[i], "--streams", f"d{i}:*", "--on-gap", "skip", "--trim-after", "2s", "--timeout", "3s", "--delay", "1s"))
+        links[i].command[:0] = node.prefix
+        links[i].start()
+    for _ in range(env.scale(4, 12)):
+        for i, node in enumerate(nodes):
+            wires[i].cut = env.rng.random() < 0.3
+            if env.rng.random() < 0.3:
+                links[i].kill(), node.kill()
+                clocks[i].jump(env.rng.choice([0, 0, 14 * YEAR, 86400 - time.time()]))
+                links[i].start(), node.start().cluster.wait_ready()
+        for _ in range(4):
+            for i, node in enumerate(nodes):
+                for sensor in "ab":
+                    add(node, f"d{i}:{sensor}", range(serial, serial + 10), "MAXLEN", 25)
+            serial += 10
+            time.sleep(1)
+    for wire in wires:
+        wire.cut = False
+    for i in range(count):
+        for key in f"d{i}:a", f"d{i}:b":
+            until(120, f"{key} has caught up", lambda key=key: values(centre, key)[-1:] == [serial - 1], pause=0.3)
+            got, lost = values(centre, key), sum(n for stream, _, n in gaps(centre, f"d{i}:*") if stream == key)
+            expect(got == sorted(set(got)) and len(got) + lost == serial, key, len(got), "samples and", lost, "lost ones of", serial)
+        links[i].kill()
+    total = sites(centre).values()
+    print(f"# {2 * count * serial} samples, of which {sum(s.lost for s in total)} are in {sum(s.gaps for s in total)} gaps")
+    expect(len(total) == count and any(s.gaps for s in total))
+
+
+if __name__ == "__main__":
+    sys.exit(main())
