@@ -319,6 +319,22 @@ TEST(a_replica_gets_the_entries_that_its_leader_lacks_from_another_replica)
     cluster_deinit(&f.c);
 }
 
+TEST(a_replica_that_cannot_use_the_other_replica_gets_a_snapshot_also_with_slow_timers)
+{
+    struct fixture f;
+    prepare(&f);
+    for (uint32_t i = 0; i < 3; i++) f.c.member[i].config.timing.election_ms = 1500;
+    start(&f);
+    miss_much_log(&f);
+    node_at(&f, f.leader)->config.assumed_copy_bytes = 1;
+    cluster_run(&f.c, 3000);
+    world_block(f.c.w, f.late, f.other, true), world_block(f.c.w, f.other, f.late, true);
+    cluster_start(&f.c, f.late);
+    await_caught_up(&f, 30);
+    assert_int_equal(f.c.member[f.late].installs, 1);
+    cluster_deinit(&f.c);
+}
+
 TEST(the_log_is_released_once_a_snapshot_would_be_cheaper)
 {
     struct fixture f;

@@ -43,7 +43,10 @@ static bool may_use_detour(struct group *g, struct group_peer *gp, uint64_t posi
 {
     struct unserved_fetch *u = &gp->unserved;
     uint64_t now = g->node->now, allowance = node_allowance(g->node, gp->node);
-    if (position != u->position || now > u->requested_at + LOST_AFTER + allowance) u->since = now;
+    /* Paxos passes on a repeated request only once in up to two election timeouts. */
+    uint64_t pause = MUTANT(detour_never_ends) ? 0 : 2 * g->node->config.timing.election_ms * MS;
+    if (position != u->position || now > u->requested_at + LOST_AFTER + pause + allowance)
+        u->since = now;
     u->position = position;
     u->requested_at = now;
     return find_source(g, position) && now < u->since + DETOUR_TIMEOUT + 2 * allowance &&
