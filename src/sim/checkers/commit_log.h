@@ -53,6 +53,9 @@ struct commit_log {
     int64_t shift_ms;
     uint64_t clock_seen[WORLD_HOSTS_MAX];  /* each node's commit clock when it was last measured */
     int64_t was_ahead_ms[WORLD_HOSTS_MAX]; /* after its previous iteration; 0 if it was doubted */
+    /* Its monotonic time minus the true time then, and the number of its start. */
+    int64_t boot_ahead_ms[WORLD_HOSTS_MAX];
+    uint32_t observed_start[WORLD_HOSTS_MAX];
 };
 
 /* Call it once the number of initial groups is known. */
