@@ -231,6 +231,7 @@ struct sim_options {
     /* counters of the change feed workload */                                                     \
     X(feed_runs) X(feed_events) X(feed_snapshot_events) X(feed_expired) X(feed_evicted)            \
     X(feed_flushed) X(feed_gaps) X(feed_overflows) X(feed_copies)                                  \
+    X(feed_edits) X(feed_key_copies)                                                               \
     /* counters of optional client workloads; a name in _runs counts the runs that had one */      \
     X(bank_runs) X(transfers) X(audits) X(pairs) X(bank_rejected) X(bank_unknown) X(list_runs)     \
     X(lists) X(lists_interactive) X(lists_done) X(lists_rejected) X(lists_unknown)                 \

@@ -8,6 +8,7 @@ transfer_sources += files(
   'migrate/applier.c', 'migrate/apply_queue.c', 'migrate/batch_sender.c', 'migrate/checkpoint.c',
   'migrate/control.c', 'migrate/copy.c', 'migrate/copy_backoff.c', 'migrate/follow_mode.c',
   'migrate/indexes.c', 'migrate/key_copy.c', 'migrate/large_value.c', 'migrate/link.c',
+  'migrate/fence.c', 'migrate/mirror.c', 'migrate/mirror_server.c', 'migrate/switch_back.c',
   'migrate/migrate_cmd.c', 'migrate/migration.c', 'migrate/promote.c', 'migrate/report.c',
   'migrate/scan_follow.c', 'migrate/scan_report.c', 'migrate/scan_watch.c', 'migrate/sides.c',
   'migrate/source.c', 'migrate/source_layout.c', 'migrate/spool.c', 'migrate/stale_keys.c',

@@ -90,6 +90,7 @@ if is_variable('synod')
     'migrate_aof': ['--io', 'epoll'],
     'migrate_documents': ['--io', 'epoll'],
     'migrate_faults': ['--io', 'epoll'],
+    'migrate_mirror': ['--io', 'epoll', '--only', 'a_switch_under_load'],
     'migrate_mistakes': ['--io', 'epoll', '--only', 'a_source_that_re'],
     'migrate_once': ['--io', 'epoll', '--only', 'a_one_time_copy'],
     'migrate_rdb': ['--io', 'epoll'],

@@ -402,7 +402,7 @@ def check_slot_move(env, kind):
     move_slot(kind, old.do("CLUSTER", "KEYSLOT", "key1"), old, new)
     until(60, "the slot has moved", lambda: new.do("RPUSH", "key1", "moved") == 2)
     until(60, "the old master has dropped the slot", lambda: b"key1" not in old.do("KEYS", "key1"))
-    migration.wait("the move is reported", lambda: "moving" in migration.output() or "moved" in migration.output())
+    migration.continue_after_slot_move()
     expect_converged(migration, node, *masters)
 
 

@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Moves a running BullMQ application to synod as docs/how-to/migrate-live.md describes.
+"""Moves a running BullMQ application to synod and back, as docs/how-to/migrate-live.md describes.
 
 Usage: migrate_bullmq.py SYNOD [--node-modules DIR]
 """
@@ -15,7 +15,7 @@ from migration import Migration
 from programs import APPS, npm_folder
 from sources import REDIS_8, Server
 
-BEFORE, AFTER = 600, 50  # jobs that are added to the source and to synod
+BEFORE, AFTER, BACK = 600, 600, 50  # jobs that are added to the source, to synod, and to the source again
 
 
 def start_application(env, folder, port, first, count, log):
@@ -31,8 +31,8 @@ def stop_application(process):
     expect(process.wait(60) == 0, "the application failed")
 
 
-@scenario(limit=120)
-def each_job_of_a_moved_bullmq_application_runs_once(env):
+@scenario(limit=240)
+def each_job_of_a_bullmq_application_that_moves_and_returns_runs_once(env):
     folder, log = npm_folder(env, APPS), pathlib.Path(env.dir, "runs")
     source, cluster = Server(env, REDIS_8), env.cluster(groups="auto").up()
     node, migration = cluster.nodes[0], Migration(env, cluster, source.url)
@@ -44,19 +44,34 @@ def each_job_of_a_moved_bullmq_application_runs_once(env):
         migration.kill()
         migration.start().wait_caught_up([source])
     stop_application(application)
-    migration.promote()
-    source.kill()
+    migration.run("--promote", "--reversible")
+    expect(migration.process.wait(60) == 0, migration.output())
 
-    wanted = collections.Counter([f"job{n}" for n in range(BEFORE + AFTER)] + [f"child{n}" for n in range(3, BEFORE + AFTER, 5)])
+    mirror = Migration(env, cluster, source.url, "--mirror")
     application = start_application(env, folder, node.port, BEFORE, AFTER, log)
+    for _ in range(3):
+        mirror.kill()
+        goal = len(runs()) + 20
+        mirror.start().wait("jobs run on synod", lambda goal=goal: len(runs()) > goal and "mirroring" in mirror.output())
+    stop_application(application)
+    print("#", migration.run("--switch-back").stdout.strip())
+    expect("cmdstat_flushall" not in source.info("commandstats"), "the source needed a new copy")
+    for each in cluster.nodes:
+        each.kill()
+
+    total = BEFORE + AFTER + BACK
+    wanted = collections.Counter([f"job{n}" for n in range(total)] + [f"child{n}" for n in range(3, total, 5)])
+    application = start_application(env, folder, source.port, BEFORE + AFTER, BACK, log)
     unfinished = [f"bull:jobs:{state}" for state in ("wait", "active", "delayed", "prioritized", "waiting-children", "failed")]
-    until(240, "all jobs have run", lambda: len(runs()) >= wanted.total() and node.do("EXISTS", *unfinished) == 0, pause=0.5)
+    until(240, "all jobs have run", lambda: len(runs()) >= wanted.total() and source.do("EXISTS", *unfinished) == 0, pause=0.5)
     stop_application(application)
     ran = collections.Counter(name for name, _ in runs())
     expect(ran == wanted, "jobs that ran twice:", list(ran - wanted)[:10], "and never:", list(wanted - ran)[:10])
-    moved = sum(port == str(node.port) and int(name.lstrip("jobchild")) < BEFORE for name, port in runs())
-    expect(moved > 0, "no job was waiting at the switch")
-    print(f"# {wanted.total()} jobs; {moved} were added to Redis and ran on synod")
+    numbers = [(int(name.lstrip("jobchild")), int(port)) for name, port in runs()]
+    moved = sum(port == node.port and n < BEFORE for n, port in numbers)
+    returned = sum(port == source.port and BEFORE <= n < BEFORE + AFTER for n, port in numbers)
+    expect(moved and returned, "no job was waiting at a switch")
+    print(f"# {wanted.total()} jobs; {moved} were added to Redis and ran on synod, and {returned} the other way round")
 
 
 if __name__ == "__main__":

@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Runs the commands of docs/how-to/migrate-live.md. Only the addresses are replaced.
+"""Runs the commands of docs/how-to/migrate-live.md and migrate-back.md. Only the addresses are replaced.
 
 Usage: migrate_guide.py SYNOD
 """
@@ -17,14 +17,15 @@ GUIDE = pathlib.Path(__file__).resolve().parents[2] / "docs/how-to/migrate-live.
 WAIT_FOR_COPY = "until grep -q '^following' output; do kill -0 $migration; sleep 0.1; done"
 
 
-def set_up(env, kind):
+def set_up(env, kind, more=""):
     """Returns a source with data, a synod node, a function that runs shell lines, and the guide's blocks."""
     source, node = Server(env, kind, password="admin"), env.cluster(groups="auto").up().nodes[0]
     with source.conn() as c:
         c.pipeline([("SET", f"key{i}", i, "EX", 3600) for i in range(996)] + [("HSET", "hash", "f", 1), ("XADD", "stream", "*", "f", 1),
                                                                                ("XGROUP", "CREATE", "stream", "g", 0), ("SELECT", 1), ("SADD", "set", 1), ("RPUSH", "list", 1)])
-    text = GUIDE.read_text()
-    for name, address in {"old-redis:6379": f"127.0.0.1:{source.port}", "-h old-redis": f"-p {source.port}", "10.0.0.1:6379": f"127.0.0.1:{node.port}"}.items():
+    text = GUIDE.read_text() + more
+    for name, address in {"old-redis:6379": f"127.0.0.1:{source.port}", "-h old-redis": f"-p {source.port}", "10.0.0.1:6379": f"127.0.0.1:{node.port}",
+                          "-h 10.0.0.1": f"-p {node.port}"}.items():
         text = text.replace(name, address)
     programs = pathlib.Path(env.dir, "bin")
     programs.mkdir()
@@ -70,6 +71,18 @@ def the_guide_migrates_without_psync(env):
     expect_equal(contents(source), contents(node))
 
 
+def the_guide_returns_to_the_old_server(env, kind):
+    guide = GUIDE.with_name("migrate-back.md").read_text()
+    source, node, shell, (create_user, _, migrate, _, _, _, promote, mirror, switch_back, _) = set_up(env, kind, guide)
+    output = shell(create_user, in_background(migrate), promote, "wait $migration", in_background(mirror).replace("^following", "^mirroring"),
+                   f"redis-cli -p {node.port} RPUSH later 1 2>/dev/null", switch_back, "wait $migration")
+    for text in ("0 keys waiting, 0 keys refused", "accepts writes, and synod is read-only"):
+        expect(text in output and text in guide, text, "is missing:", output)
+    expect_equal(contents(node), contents(source))
+    expect(source.do("RPUSH", "later", 2) == 2 and source.do("ACL", "LOG") == [])
+
+
 if __name__ == "__main__":
     for_kinds(the_guide_migrates_a_server)
+    for_kinds(the_guide_returns_to_the_old_server)
     sys.exit(main())

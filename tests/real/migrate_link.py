@@ -536,7 +536,7 @@ def a_second_copy_of_one_shard_leaves_the_others_alone(env):
 
 
 @scenario(120)
-def a_cluster_is_copied_again_after_a_slot_has_moved(env):
+def a_slot_move_stops_the_migration_until_a_new_copy_is_requested(env):
     source, cluster = SourceCluster(env, REDIS_7, replicas=0), one_node(env)
     old = fill(source, 60)["k0"]
     new = next(s for s in source.masters() if s is not old)
@@ -549,7 +549,7 @@ def a_cluster_is_copied_again_after_a_slot_has_moved(env):
     wait_output(m, "still waiting: a slot is open")
     for s in (new, *source.masters()):
         expect(not isinstance(s.do("CLUSTER", "SETSLOT", slot, "NODE", new.do("CLUSTER", "MYID")), Err))
-    m.wait("the second copy is complete", lambda: m.output().count(": copied ") >= 6)
+    m.continue_after_slot_move()
     new.do("RPUSH", "k0", 2)
     expect_same(m, *source.masters())
 

@@ -62,6 +62,13 @@ class Migration:
         self.options = options
         return True
 
+    def continue_after_slot_move(self):
+        """Expects the migration to stop with synod's keys intact, and then copies all data again."""
+        expect(self.process.wait(120) == 1 and "moved slots" in self.output() and self.cluster.any().do("DBSIZE"), self.output()[-1500:])
+        options, self.options = self.options, (*self.options, "--recopy")
+        self.start().wait("the new copy is complete", lambda: "following:" in self.output())
+        self.options = options
+
     def wait_caught_up(self, masters):
         """Waits until synod has all writes that the masters have executed so far. The first mark may
         arrive with a copy that is still incomplete, but the second cannot.

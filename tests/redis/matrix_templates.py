@@ -93,4 +93,4 @@ TEMPLATES = {
 WITHOUT_KEYS = "keys *; scan 0 count 1000; scan 0 count 1000 type list; dbsize; randomkey; flushall; flushdb"
 
 # The node itself handles these commands, and the driver has no node.
-NEEDS_A_NODE = {"watch", "idempotent", "migrate", "spublish", "ssubscribe", "sunsubscribe"}
+NEEDS_A_NODE = {"feed|copy", "watch", "idempotent", "migrate", "spublish", "ssubscribe", "sunsubscribe"}

@@ -73,6 +73,7 @@ uint32_t acl_command_categories(const struct command *c)
     if (flags & (CMD_SCRIPT | CMD_SYSTEM) || is_named_in(c, " script function cluster debug "))
         flags &= ~(uint32_t)CMD_READONLY;
     if (flags & (CMD_SCRIPT | CMD_SYSTEM) && !(flags & CMD_LIBRARY)) flags &= ~(uint32_t)CMD_WRITE;
+    if (c == command_named("feed|copy")) flags &= ~(uint32_t)CMD_WRITE; /* it returns a value */
     bool grouped =
         !is_named_in(c, " sort sort_ro wait waitaof txn ") && c != command_named("pubsub|help");
     for (unsigned i = 0; i < ACL_CATEGORY_COUNT; i++) {

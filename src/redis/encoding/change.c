@@ -59,6 +59,12 @@ void change_note_key(struct view *v, const struct object *o, uint8_t kind, struc
     change_note_row(v, buf_bytes(&v->changes.row), kind, v->changes.op, detail);
 }
 
+void change_describe_redo(struct view *v, const struct object *o, struct bytes log)
+{
+    bool fits = v->effects.size + log.size <= v->effects_max / 4;
+    change_note_key(v, o, CHANGE_REDO, fits ? log : (struct bytes){0});
+}
+
 void change_describe_write_set(struct view *v, struct bytes write_set)
 {
     struct effect e;

@@ -24,9 +24,10 @@
 
 enum change_kind {
     /* The kinds of notes. Their numbers are sent between nodes and stored in prepared records. */
-    CHANGE_EDITED,    /* the key changed in place */
-    CHANGE_REPLACED,  /* the key was created, deleted or given another value */
-    CHANGE_FIELDS,    /* the detail has the names of a hash's changed fields, as blobs */
+    CHANGE_EDITED,   /* the key changed in place */
+    CHANGE_REPLACED, /* the key was created, deleted or given another value */
+    CHANGE_FIELDS,   /* the detail has the names of a hash's changed fields, as blobs */
+    CHANGE_REDO, /* the detail is a redo log (redo_log.h), or empty if none describes the change */
     CHANGE_REQUESTED, /* nothing changed, but the reader that the detail names needs the value */
     /* The kinds that follow from other effects. */
     CHANGE_WRITTEN, /* the meta row was written */
@@ -80,6 +81,14 @@ static inline void change_describe(struct view *v, const struct object *o, uint8
 {
     if (v->changes.notes && !o->hidden) change_note_key(v, o, kind, (struct bytes){0});
 }
+/* Returns true if a change to the elements or chunks of `o` needs change_describe_redo. A value
+ * that is stored inline is small, so feeds report it whole. */
+static inline bool change_needs_redo(const struct view *v, const struct object *o)
+{
+    return v->changes.notes && o->objid && !o->hidden;
+}
+/* Adds a CHANGE_REDO note. Leaves out a log that would take much of the view's room for effects. */
+void change_describe_redo(struct view *v, const struct object *o, struct bytes log);
 /* Notes every key that a write set changes as replaced, if the write set has no notes. That happens
  * if it was computed before its node had learned that the group needs them. */
 void change_describe_write_set(struct view *v, struct bytes write_set);

@@ -1,5 +1,6 @@
 #include "redis/encoding/collection.h"
 #include "base/assert.h"
+#include "redis/encoding/change.h"
 #include "redis/types/value_type.h"
 #include "shard/key_layout.h"
 
@@ -9,6 +10,8 @@ static void decode_heads(struct view *v, struct collection *c)
 {
     c->heads = buf_copy(c->o.string);
     c->o.string = c->original.string = (struct bytes){0};
+    c->redo_log = (struct buf){0};
+    c->redo = c->o.type != OBJECT_HASH && change_needs_redo(v, &c->o) ? &c->redo_log : NULL;
     struct reader r = reader_of(buf_bytes(&c->heads));
     c->rows = (struct counted_map_rows){.view = v, .slot = c->o.slot, .objid = c->o.objid};
     (void)counted_map_allocates(&c->rows, c->heads.size); /* if refused, the next read fails */
@@ -106,7 +109,10 @@ void collection_end(struct collection *c)
         if (c->original.type && !c->replaces) notify_record(c->rows.view, EVENT_WROTE, c->o.key);
         c->o.objid = c->rows.objid;
         write_heads(c);
+        if (c->redo && c->o.count && !c->replaces)
+            change_describe_redo(c->rows.view, &c->original, buf_bytes(c->redo));
     }
+    buf_deinit(&c->redo_log);
     buf_deinit(&c->heads);
     for (unsigned i = 0; i < COLLECTION_MAPS; i++) counted_map_deinit(&c->map[i]);
     counted_map_rows_deinit(&c->rows);

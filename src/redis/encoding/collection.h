@@ -13,6 +13,7 @@
 
 #include "redis/encoding/counted_map.h"
 #include "redis/encoding/object.h"
+#include "redis/encoding/redo_log.h"
 
 #define COLLECTION_MAPS 3
 
@@ -25,6 +26,9 @@ struct collection {
     struct buf heads;
     struct counted_map_rows rows;
     struct counted_map map[COLLECTION_MAPS]; /* all empty if the key does not exist */
+    /* The code that changes the maps must describe that here with REDO, except for a hash. It is
+     * NULL unless a feed may need that, and otherwise points to `redo_log`. */
+    struct buf *redo, redo_log;
 };
 
 /* Looks up `key` and opens it as a collection of `type` (list, set, sorted set and so on). A

@@ -467,15 +467,19 @@ void object_put_string(struct view *v, const struct object *o, struct bytes valu
 
 /* A note is cheaper than the meta row, because it stays out of the log. But a write set has either
  * all notes or none (change_describe_write_set), and a script's loop would add notes without end.
- */
+ * A standby gets only the log, and must know which documents to index again. */
 void object_note_elements(struct view *v, const struct object *original, struct object *o)
 {
     bool is_write_set = v->objids.next >= WRITE_SET_TEMP_ID_MIN;
+    bool takes_note = v->changes.notes || (!is_write_set && v->effects.size <= NOTED_EFFECTS_MAX);
+    bool is_document =
+        (o->type == OBJECT_HASH || o->type == OBJECT_JSON) && !MUTANT(document_elements_alone);
     if (MUTANT(elements_name_no_key)) return;
-    if (v->changes.notes || (!is_write_set && v->effects.size <= NOTED_EFFECTS_MAX))
-        return change_note_key(v, original, CHANGE_EDITED, (struct bytes){0});
     keys_meta(&v->changes.row, o->slot, database_of(v, o), o->key);
-    if (!view_has_written(v, buf_bytes(&v->changes.row))) put_meta(v, original, o);
+    bool puts = (is_document || !takes_note) && !view_has_written(v, buf_bytes(&v->changes.row));
+    if (puts) put_meta(v, original, o);
+    if (v->changes.notes || (takes_note && !puts))
+        change_note_key(v, original, CHANGE_EDITED, (struct bytes){0});
 }
 
 void object_put_collection(struct view *v, const struct object *original, struct object *o)

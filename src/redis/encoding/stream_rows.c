@@ -3,6 +3,9 @@
 #include "base/assert.h"
 #include "base/mutant.h"
 
+#include <inttypes.h>
+#include <stdio.h>
+
 /* ---- stream metadata ---- */
 
 static void put_id(struct buf *out, struct stream_id id)
@@ -56,6 +59,21 @@ bool stream_get(struct view *v, struct bytes key, struct stream *s, struct reply
     return true;
 }
 
+/* XADD maintains the counters by itself. */
+static void redo_metadata(struct stream *s, struct bytes old)
+{
+    struct reader r = reader_of(old);
+    struct stream_id last = get_id(&r), max_deleted = get_id(&r);
+    if (reader_varint(&r) + s->appended != s->added ||
+        stream_id_compare(max_deleted, s->max_deleted) ||
+        (!s->appended && stream_id_compare(last, s->last)))
+        stream_redo_counters(s->c.redo, s);
+    (void)reader_varint(&r);
+    uint64_t duration_s = reader_varint(&r);
+    if (duration_s != s->idmp_duration_s || reader_varint(&r) != s->idmp_max_size)
+        stream_redo_idmp_limits(s->c.redo, s);
+}
+
 static void put_metadata(struct stream *s)
 {
     struct counted_map *e = &s->c.map[1];
@@ -71,10 +89,12 @@ static void put_metadata(struct stream *s)
         buf_varint(&s->value, s->idmp_added);
         buf_varint(&s->value, s->idmp_duplicates);
     }
-    if (!counted_map_find(e, (struct bytes){0}, &p))
+    if (!counted_map_find(e, (struct bytes){0}, &p)) {
         (void)counted_map_insert(e, &p, (struct bytes){0}, buf_bytes(&s->value));
-    else if (!bytes_equal(p.value, buf_bytes(&s->value)))
+    } else if (!bytes_equal(p.value, buf_bytes(&s->value))) {
+        if (s->c.redo) redo_metadata(s, p.value);
         (void)counted_map_replace(e, &p, buf_bytes(&s->value));
+    }
 }
 
 void stream_end(struct stream *s)
@@ -149,12 +169,19 @@ void stream_append(struct stream *s, struct stream_id id, struct bytes fields)
     (void)counted_map_insert(&s->c.map[0], &p, id_key(id, &scratch), fields);
     s->last = id;
     s->added++;
+    s->appended++;
+    stream_redo_entry(s->c.redo, id, fields);
     s->exists = true;
 }
 
 void stream_remove(struct stream *s, uint64_t rank, uint64_t count)
 {
-    if (count && !s->c.rows.view->missed) (void)counted_map_remove(&s->c.map[0], rank, count);
+    struct counted_map_cursor p;
+    if (!count || s->c.rows.view->missed) return;
+    if (!rank) REDO(s->c.redo, "XTRIM", BYTES("MAXLEN"), REDO_NUMBER(stream_length(s) - count));
+    for (uint64_t i = 0; rank && s->c.redo && i < count && stream_entry_at(s, rank + i, &p); i++)
+        REDO(s->c.redo, "XDEL", REDO_STREAM_ID(stream_entry_id(&p)));
+    (void)counted_map_remove(&s->c.map[0], rank, count);
 }
 
 void stream_reply_fields(const struct counted_map_cursor *p, struct reply *out)
@@ -327,6 +354,7 @@ bool stream_group_find(struct stream *s, struct bytes name, struct stream_group 
 
 void stream_group_put(struct stream *s, struct stream_group *g)
 {
+    stream_redo_group(s->c.redo, g->number ? "XGROUP SETID" : "XGROUP CREATE", g);
     if (!g->number) g->number = ++s->last_number;
     buf_append_bytes(key_of(s, GROUP, 0), g->name);
     buf_clear(&s->value);
@@ -339,6 +367,7 @@ void stream_group_put(struct stream *s, struct stream_group *g)
 void stream_group_drop(struct stream *s, const struct stream_group *g)
 {
     struct stream_consumer c;
+    REDO(s->c.redo, "XGROUP DESTROY", g->name);
     struct stream_span all = stream_consumers(s, g);
     for (uint64_t i = 0; i < all.count && stream_consumer_at(s, all.rank + i, &c); i++) {
         /* sorts after the consumers, so their ranks stay valid */
@@ -456,6 +485,8 @@ bool stream_consumer_find(struct stream *s, const struct stream_group *g, struct
 
 void stream_consumer_put(struct stream *s, const struct stream_group *g, struct stream_consumer *c)
 {
+    /* No command sets a consumer's times, but an empty log would mean an unknown change. */
+    REDO(s->c.redo, "XGROUP CREATECONSUMER", g->name, c->name);
     if (!c->number) {
         notify_record(s->c.rows.view, EVENT_CONSUMER, s->c.o.key);
         c->number = ++s->last_number;
@@ -524,6 +555,7 @@ static void drop_ids(struct stream *s, const struct stream_group *g, struct byte
 void stream_consumer_drop(struct stream *s, const struct stream_group *g,
                           const struct stream_consumer *c)
 {
+    REDO(s->c.redo, "XGROUP DELCONSUMER", g->name, c->name);
     struct buf ids = ids_of(s, c);
     buf_append_bytes(key_of(s, CONSUMER, g->number), c->name);
     drop(s);
@@ -598,6 +630,7 @@ void stream_pending_put(struct stream *s, const struct stream_group *g,
                         const struct stream_pending *p)
 {
     struct stream_pending was;
+    stream_redo_pending(s->c.redo, s, g, p);
     if (!stream_pending_find(s, g, p->id, &was) || was.consumer != p->consumer) {
         if (was.consumer) {
             key_pending(s, was.consumer, p->id);
@@ -618,6 +651,7 @@ void stream_pending_put(struct stream *s, const struct stream_group *g,
 void stream_pending_drop(struct stream *s, const struct stream_group *g,
                          const struct stream_pending *p)
 {
+    REDO(s->c.redo, "XACK", g->name, REDO_STREAM_ID(p->id));
     key_pending(s, g->number, p->id);
     drop(s);
     if (!p->consumer || MUTANT(stream_acked)) return;
@@ -674,6 +708,7 @@ static bool evict_token(struct stream *s, struct bytes producer, uint64_t max)
 static void put_token(struct stream *s, const struct stream_token *t, struct stream_id id,
                       uint64_t since_ms)
 {
+    stream_redo_token(s->c.redo, t, id);
     buf_append_bytes(key_producer(s, TOKEN, t->producer), t->token);
     buf_clear(&s->value);
     put_id(&s->value, id);
@@ -807,4 +842,58 @@ int stream_erase(struct stream *s, struct stream_id id, enum stream_policy polic
     stream_remove(s, p.rank, 1);
     if (stream_id_compare(id, s->max_deleted) > 0) s->max_deleted = id;
     return 1;
+}
+
+/* ---- commands for a redo log ---- */
+
+struct bytes stream_id_format(char text[STREAM_ID_TEXT_MAX], struct stream_id id)
+{
+    int size = snprintf(text, STREAM_ID_TEXT_MAX, "%" PRIu64 "-%" PRIu64, id.ms, id.seq);
+    return bytes_of(text, (size_t)size);
+}
+
+void stream_redo_entry(struct buf *log, struct stream_id id, struct bytes fields)
+{
+    size_t count = 1;
+    if (!log) return;
+    for (struct reader r = reader_of(fields); reader_remaining(&r); count++) (void)reader_blob(&r);
+    redo_begin(log, "XADD", count);
+    buf_blob(log, REDO_STREAM_ID(id));
+    buf_append_bytes(log, fields);
+}
+
+void stream_redo_counters(struct buf *log, const struct stream *s)
+{
+    REDO(log, "XSETID", REDO_STREAM_ID(s->last), BYTES("ENTRIESADDED"), REDO_NUMBER(s->added),
+         BYTES("MAXDELETEDID"), REDO_STREAM_ID(s->max_deleted));
+}
+
+void stream_redo_group(struct buf *log, const char *command, const struct stream_group *g)
+{
+    REDO(log, command, g->name, REDO_STREAM_ID(g->last), BYTES("ENTRIESREAD"),
+         REDO_NUMBER(g->entries_read));
+}
+
+void stream_redo_pending(struct buf *log, struct stream *s, const struct stream_group *g,
+                         const struct stream_pending *p)
+{
+    struct stream_consumer c;
+    if (!p->consumer)
+        REDO(log, "XNACK", g->name, BYTES("FAIL"), BYTES("IDS"), BYTES("1"), REDO_STREAM_ID(p->id),
+             BYTES("RETRYCOUNT"), REDO_NUMBER(p->delivery_count), BYTES("FORCE"));
+    else if (log && stream_consumer_by_number(s, p->consumer, &c))
+        REDO(log, "XCLAIM", g->name, c.name, BYTES("0"), REDO_STREAM_ID(p->id), BYTES("TIME"),
+             REDO_NUMBER(p->delivered_ms), BYTES("RETRYCOUNT"), REDO_NUMBER(p->delivery_count),
+             BYTES("FORCE"), BYTES("JUSTID"));
+}
+
+void stream_redo_token(struct buf *log, const struct stream_token *t, struct stream_id id)
+{
+    REDO(log, "XIDMPRECORD", t->producer, t->token, REDO_STREAM_ID(id));
+}
+
+void stream_redo_idmp_limits(struct buf *log, const struct stream *s)
+{
+    REDO(log, "XCFGSET", BYTES("IDMP-DURATION"), REDO_NUMBER(s->idmp_duration_s),
+         BYTES("IDMP-MAXSIZE"), REDO_NUMBER(s->idmp_max_size));
 }

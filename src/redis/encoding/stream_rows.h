@@ -74,6 +74,7 @@ struct stream {
     uint64_t idmp_max_size;       /* how many tokens are kept per producer */
     uint64_t idmp_added;          /* the number of tokens ever recorded */
     uint64_t idmp_duplicates;     /* the number of XADDs that found their token */
+    uint64_t appended;            /* the number of entries added since the stream was opened */
     /* Scratch buffers for reading and writing the records of the stream's consumer groups. */
     struct buf key, value;
 };
@@ -247,5 +248,20 @@ bool stream_policy_parse(struct bytes word, enum stream_policy *policy);
  * such entry, or 2 if a consumer group has not read or acknowledged this id. As in Redis, 2 takes
  * precedence over -1. */
 int stream_erase(struct stream *s, struct stream_id id, enum stream_policy policy);
+
+/* ---- commands for a redo log (redo_log.h). They do nothing if `log` is NULL. ---- */
+
+#define STREAM_ID_TEXT_MAX 42
+struct bytes stream_id_format(char text[STREAM_ID_TEXT_MAX], struct stream_id id);
+#define REDO_STREAM_ID(id) stream_id_format((char[STREAM_ID_TEXT_MAX]){0}, id)
+
+void stream_redo_entry(struct buf *log, struct stream_id id, struct bytes fields);
+void stream_redo_counters(struct buf *log, const struct stream *s);
+/* `command` is XGROUP CREATE or XGROUP SETID. */
+void stream_redo_group(struct buf *log, const char *command, const struct stream_group *g);
+void stream_redo_pending(struct buf *log, struct stream *s, const struct stream_group *g,
+                         const struct stream_pending *p);
+void stream_redo_token(struct buf *log, const struct stream_token *t, struct stream_id id);
+void stream_redo_idmp_limits(struct buf *log, const struct stream *s);
 
 #endif

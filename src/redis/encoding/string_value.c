@@ -1,4 +1,6 @@
 #include "redis/encoding/string_value.h"
+#include "redis/encoding/change.h"
+#include "redis/encoding/redo_log.h"
 #include "base/assert.h"
 #include "base/hash.h"
 #include "base/mutant.h"
@@ -186,6 +188,7 @@ static void put_long(struct view *v, const struct object *original, uint8_t type
         view_del(v, buf_bytes(&key));
     }
     object_put_collection(v, original, &o);
+    if (change_needs_redo(v, original)) change_describe_redo(v, original, BYTES(""));
 }
 
 void string_value_put_as(struct view *v, const struct object *original, uint8_t type,
@@ -262,6 +265,10 @@ bool string_value_write(struct view *v, const struct object *original, size_t of
         chunk_put(v, &o, i, overlay(left, i * STRING_VALUE_CHUNK, offset, bytes, scratch));
     }
     object_put_collection(v, original, &o);
+    if (!change_needs_redo(v, original)) return true;
+    SCOPED_BUF log = {0};
+    redo_add(&log, "SETRANGE", 2, (struct bytes[]){REDO_NUMBER(offset), bytes});
+    change_describe_redo(v, original, buf_bytes(&log));
     return true;
 }
 

@@ -265,6 +265,7 @@ static bool order_remove(struct collection *c, const struct zset_entry *entry)
 
 bool zset_put(struct collection *c, const struct zset_entry *entry, struct zset_found *f)
 {
+    REDO(c->redo, "ZADD", REDO_SCORE(entry->score + 0.0), entry->member);
     if (c->map[1].count && !index_put(c, entry, f)) return false;
     if (f->exists && !order_remove(c, &(struct zset_entry){f->score, entry->member})) return false;
     return order_add(c, entry) && index_maintain(c);
@@ -272,6 +273,7 @@ bool zset_put(struct collection *c, const struct zset_entry *entry, struct zset_
 
 bool zset_remove(struct collection *c, const struct zset_entry *entry)
 {
+    REDO(c->redo, "ZREM", entry->member);
     if (c->map[1].count && !index_remove(c, entry->member)) return false;
     return order_remove(c, entry) && index_maintain(c);
 }
@@ -314,6 +316,7 @@ bool zset_remove_ranks(struct collection *c, uint64_t from, uint64_t count)
     if (e->rows->view->missed) return false;
     zset_prefetch_hint(c, count);
     if (count > e->count / 2) return remove_most(c, from, count);
+    REDO(c->redo, "ZREMRANGEBYRANK", REDO_NUMBER(from), REDO_NUMBER(from + count - 1));
     bool more = c->map[1].count && !MUTANT(zset_index) && counted_map_at(e, from, &p);
     for (uint64_t n = count; more && n; more = counted_map_next(e, &p), n--)
         if (view_allocates(e->rows->view, p.key.size)) buf_blob(&members, collection_member(p.key));

@@ -21,7 +21,7 @@ static void feed_encode(const struct feed *f, struct buf *out)
     buf_varint(out, f->id);
     buf_varint(out, (uint64_t)f->created_ms);
     buf_u8(out, f->state);
-    buf_u8(out, f->snapshot);
+    buf_u8(out, (uint8_t)(f->snapshot | f->commands << 1));
     buf_blob(out, f->name);
     buf_blob(out, f->pattern);
     buf_u64(out, f->databases);
@@ -40,7 +40,9 @@ static void feed_decode(struct reader *r, struct feed *f)
     f->id = reader_varint(r);
     f->created_ms = (int64_t)reader_bounded(r, INT64_MAX);
     f->state = (uint8_t)reader_bounded(r, FEED_DROPPING);
-    f->snapshot = reader_bounded(r, 1);
+    uint64_t flags = reader_bounded(r, 3);
+    f->snapshot = flags & 1;
+    f->commands = flags & 2;
     f->name = reader_blob(r);
     f->pattern = reader_blob(r);
     f->databases = reader_u64(r);
@@ -190,6 +192,8 @@ bool feed_parse(const struct cmd_args *a, uint32_t at, uint8_t databases, struct
         uint8_t db;
         if (bytes_equal_nocase(option, "snapshot")) {
             f->snapshot = true;
+        } else if (bytes_equal_nocase(option, "commands")) {
+            f->commands = true;
         } else if (++i == a->count) {
             reply_error(out, ERR_SYNTAX);
             return false;
@@ -212,9 +216,9 @@ bool feed_parse(const struct cmd_args *a, uint32_t at, uint8_t databases, struct
 bool feed_has_same_options(const struct feed *a, const struct feed *b)
 {
     return bytes_equal(a->pattern, b->pattern) && a->snapshot == b->snapshot &&
-           a->databases == b->databases && a->max_entries == b->max_entries &&
-           a->max_bytes == b->max_bytes && a->value_bytes_max == b->value_bytes_max &&
-           a->backlog_bytes_max == b->backlog_bytes_max;
+           a->commands == b->commands && a->databases == b->databases &&
+           a->max_entries == b->max_entries && a->max_bytes == b->max_bytes &&
+           a->value_bytes_max == b->value_bytes_max && a->backlog_bytes_max == b->backlog_bytes_max;
 }
 
 void feed_stream_key(struct buf *out, struct bytes name)

@@ -39,6 +39,7 @@ struct feed {
     int64_t created_ms;
     uint8_t state;
     bool snapshot; /* it starts with the current data */
+    bool commands; /* its events have commands instead of values (redo.h) */
     struct bytes name, pattern;
     uint64_t databases;              /* a bit set */
     uint64_t max_entries, max_bytes; /* the stream's retention */

@@ -1,5 +1,6 @@
-/* FEED LIST, and the internal commands that create and drop feeds and scan their initial data.
- * node/features/feeds/driver.c sends most of them. Each may be repeated. Numbers are decimal.
+/* FEED LIST and FEED COPY, and the internal commands that create and drop feeds and scan their
+ * initial data. node/features/feeds/driver.c sends most of them. Each may be repeated. Numbers are
+ * decimal.
  *
  *   SYNOD FEED-CREATE name MATCH ...    group 0; replies with the feed's id unless it is active
  *   SYNOD FEED-DROP name                group 0; replies with the feed's id unless it is gone
@@ -12,6 +13,7 @@
 #include "base/array.h"
 #include "base/mutant.h"
 #include "redis/command/scan.h"
+#include "redis/feed/redo.h"
 #include "redis/feed/sink.h"
 #include "redis/internal/participant.h"
 #include "redis/internal/cluster_map_rows.h"
@@ -20,6 +22,7 @@
 #define SCAN_KEYS_MAX  1000         /* visited by one FEED-SCAN */
 #define SCAN_BYTES_MAX (256u << 10) /* of its events */
 #define EVENT_BYTES    160          /* an estimate, without the key and the value */
+#define COPY_BYTE_NS   4            /* approximate cost of FEED COPY */
 
 #define ERR_IN_PROGRESS "TRYAGAIN the change of the feed has not reached all groups yet"
 
@@ -231,6 +234,33 @@ static void feed_scan(struct view *v, const struct cmd_args *a, struct reply *ou
     buf_deinit(&p.row);
 }
 
+/* FEED COPY key token cursor bytes */
+static void feed_copy(struct view *v, const struct cmd_args *a, struct reply *out)
+{
+    struct object o;
+    SCOPED_BUF log = {0}, commands = {0};
+    int64_t n[3];
+    for (int i = 0; i < 3; i++)
+        if (!bytes_to_i64(a->v[3 + i], &n[i]) || n[i] < (i == 2))
+            return reply_error(out, ERR_NOT_INTEGER);
+    if (object_get_stored(v, v->db, a->v[2], &o) != OBJECT_OK) return;
+    size_t bytes_max = (uint64_t)n[2] < v->memory_max / 8 ? (size_t)n[2] : v->memory_max / 8;
+    size_t expected = o.live_bytes < bytes_max || o.type == OBJECT_JSON ? o.live_bytes : bytes_max;
+    if (!view_work(v, expected * COPY_BYTE_NS)) return;
+    struct redo_source source = {v, &o, v->now_ms, v->wall_ms};
+    v->now_ms = 0;
+    uint64_t next = redo_put_value(&source, (uint64_t)n[1], bytes_max, &log);
+    v->now_ms = source.now_ms;
+    if (!view_allocates(v, 3 * log.size)) return;
+    struct reader r = reader_of(buf_bytes(&log));
+    redo_encode(&r, o.key, v->memory_max, &commands);
+    if (reader_remaining(&r)) return view_refuse(v, VIEW_MEMORY);
+    feed_note_copy(v, &o, (uint64_t)n[0]);
+    reply_array(out, 2);
+    reply_i64(out, (int64_t)next);
+    reply_bulk(out, buf_bytes(&commands));
+}
+
 #define INTERNAL(name, arity, flags, key, fn, summary, kind_of)                                    \
     {                                                                                              \
         name, "synod", arity, CMD_INTERNAL | CMD_NOSCRIPT | (flags), key, key, !!(key),            \
@@ -240,6 +270,11 @@ static void feed_scan(struct view *v, const struct cmd_args *a, struct reply *ou
     INTERNAL(name, arity, CMD_WRITE | CMD_SYSTEM, 0, fn, summary, CMD_IS_CATALOG)
 
 const struct command feed_commands[] = {
+    {"copy", "feed", 6, CMD_WRITE | CMD_ADMIN | CMD_NOSCRIPT | CMD_NOMULTI | CMD_NOBEGIN,
+     .first = 2, .last = 2, .step = 1, .fn = feed_copy, .group = "server", .since = "synod 0.12",
+     .complexity = "O(N) where N is the size of the reply",
+     .summary = "Returns commands that rebuild a key, and marks their place in feeds with COMMANDS",
+     .syntax = "key token cursor bytes"},
     {"list", "feed", 2, CMD_READONLY | CMD_SYSTEM | CMD_ADMIN | CMD_NOSCRIPT, .fn = feed_list,
      .group = "server", .since = "synod 0.10", .complexity = "O(1)",
      .summary = "Returns the names of the change feeds", .syntax = ""},

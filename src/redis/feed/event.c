@@ -2,11 +2,14 @@
 #include "base/assert.h"
 #include "base/mutant.h"
 #include "redis/encoding/fields.h"
+#include "redis/feed/redo.h"
 #include "redis/types/expiry_time.h"
 #include "redis/types/value_type.h"
 #include "shard/effects.h"
 
 #include <stdlib.h>
+
+#define FEED_OF_COPY UINT64_MAX /* in the note of FEED COPY, which names no feed */
 
 /* ---- outbox rows ---- */
 
@@ -92,6 +95,7 @@ struct change {
     int64_t now_ms;       /* the group's time for expiry */
     int64_t expire_ms;    /* the key's expiry time as clients know it */
     bool replaced;
+    bool undescribed;           /* no redo log describes some change */
     bool fields_expire;         /* the key is a hash in which some field has an expiry time */
     struct feed_hash_rest rest; /* the objid is 0 unless a further event must follow */
     size_t bytes_max;           /* of all rows of the evaluation */
@@ -243,9 +247,66 @@ static void put_changed_fields(struct change *c)
     }
 }
 
+/* ---- events with commands ---- */
+
+/* Reports a redo log in as many events as its size needs, or only its absence if it is too large.
+ */
+static void report_redo(struct change *c, struct bytes log, bool is_whole, size_t bytes_max)
+{
+    struct feed_builder *b = c->builder;
+    struct reader r = reader_of(log);
+    bool has_length = !is_whole && !c->fields_expire && c->object.type != OBJECT_JSON;
+    for (size_t end = b->rows.size + bytes_max; reader_remaining(&r) || !log.size;
+         is_whole = false) {
+        event_begin(c);
+        if (!log.size || r.bad || b->rows.size > end)
+            return put_pair(&b->fields, "omitted", BYTES("1")), event_end(c);
+        if (is_whole) put_pair(&b->fields, "replaces", BYTES("1"));
+        buf_clear(&b->string);
+        redo_encode(&r, c->object.key, b->fields_max, &b->string);
+        put_pair(&b->fields, "commands", buf_bytes(&b->string));
+        if (has_length && !reader_remaining(&r))
+            put_number(&b->fields, "length",
+                       (int64_t)c->object.count - value_type_of(c->object.type)->keeps_empty);
+        event_end(c);
+    }
+}
+
+/* Commands take at most a part of the room for derived rows, so that they cannot make a write fail.
+ * A consumer gets an omitted value with FEED COPY. */
+static void report_commands(struct change *c)
+{
+    struct feed_builder *b = c->builder;
+    struct redo_source source = {c->view, &c->object, c->now_ms, b->wall_ms};
+    size_t room = c->bytes_max / 4 > b->rows.size ? c->bytes_max / 4 - b->rows.size : 0;
+    bool is_whole = c->replaced || c->undescribed || !c->object.objid, fits;
+    SCOPED_BUF log = {0};
+    if (is_whole) {
+        size_t most = room < c->feed->value_bytes_max ? room : c->feed->value_bytes_max;
+        fits = !c->object.type || (c->object.live_bytes <= most + c->object.key.size && most);
+        fits = fits && !redo_put_value(&source, 0, most, &log);
+    } else {
+        buf_append_bytes(&log, buf_bytes(&b->redo));
+        if (b->names.size) redo_put_fields(&source, buf_bytes(&b->names), room, &log);
+        redo_put_expiry(&source, &log);
+        fits = true;
+    }
+    fits = fits && (log.size <= room || !c->object.type);
+    report_redo(c, fits ? buf_bytes(&log) : BYTES(""), is_whole, room);
+}
+
+static void report_copy(struct change *c, uint64_t token)
+{
+    if (!c->feed->commands) return;
+    event_begin(c);
+    put_number(&c->builder->fields, "token", (int64_t)token);
+    event_end(c);
+}
+
 static void report(struct change *c)
 {
     c->rest = (struct feed_hash_rest){0};
+    if (c->feed->commands) return report_commands(c);
     event_begin(c);
     if (value_type_of(c->object.type)->shape == VALUE_WHOLE)
         put_whole_value(c);
@@ -273,12 +334,13 @@ static void report_rest(struct change *c, struct feed_hash_rest rest)
 struct feed_note {
     uint8_t kind;
     struct bytes row, op;
-    struct bytes fields;        /* CHANGE_FIELDS */
+    struct bytes fields;        /* CHANGE_FIELDS and CHANGE_REDO */
     uint64_t feed;              /* CHANGE_REQUESTED */
     struct feed_hash_rest rest; /* CHANGE_REQUESTED */
 };
 
-void feed_note_snapshot(struct view *v, struct bytes row, uint64_t feed, struct feed_hash_rest rest)
+static void note_request(struct view *v, struct bytes row, const char *op, uint64_t feed,
+                         struct feed_hash_rest rest)
 {
     SCOPED_BUF detail = {0};
     buf_varint(&detail, feed);
@@ -286,7 +348,20 @@ void feed_note_snapshot(struct view *v, struct bytes row, uint64_t feed, struct 
     buf_varint(&detail, rest.position);
     buf_varint(&detail, (uint64_t)rest.time_ms);
     buf_varint(&detail, (uint64_t)rest.written_ms);
-    change_note_row(v, row, CHANGE_REQUESTED, "snapshot", buf_bytes(&detail));
+    change_note_row(v, row, CHANGE_REQUESTED, op, buf_bytes(&detail));
+}
+
+void feed_note_snapshot(struct view *v, struct bytes row, uint64_t feed, struct feed_hash_rest rest)
+{
+    note_request(v, row, "snapshot", feed, rest);
+}
+
+void feed_note_copy(struct view *v, const struct object *o, uint64_t token)
+{
+    SCOPED_BUF row = {0};
+    keys_meta(&row, o->slot, v->db, o->key);
+    note_request(v, buf_bytes(&row), "copy", FEED_OF_COPY,
+                 (struct feed_hash_rest){.position = token});
 }
 
 /* Returns false unless the effect is a valid note about a key of a database. */
@@ -343,17 +418,22 @@ static void report_notes(struct change c, const struct feed_note *first,
                          const struct feed_note *end)
 {
     struct feed_builder *b = c.builder;
+    bool is_copy = first->feed == FEED_OF_COPY;
     buf_clear(&b->names);
+    buf_clear(&b->redo);
     for (const struct feed_note *n = first; n < end; n++) {
         c.replaced |= n->kind == CHANGE_REPLACED || n->kind == CHANGE_REQUESTED;
-        buf_append_bytes(&b->names, n->fields);
+        c.undescribed |= n->kind == CHANGE_REDO && !n->fields.size;
+        buf_append_bytes(n->kind == CHANGE_REDO ? &b->redo : &b->names, n->fields);
     }
-    b->has_changes |= !first->feed;
-    if (first->feed) c.time_ms = first->rest.time_ms;
+    b->has_changes |= !first->feed || is_copy;
+    if (first->feed && !is_copy) c.time_ms = first->rest.time_ms;
     if (!change_open(&c, end - 1)) return;
     for (uint32_t i = 0; i < b->feeds; i++) {
         c.feed = b->feed[i];
-        if ((first->feed && first->feed != c.feed->id) || !feed_matches(c.feed, &c)) continue;
+        if (!feed_matches(c.feed, &c)) continue;
+        if (is_copy) report_copy(&c, first->rest.position);
+        if (first->feed && first->feed != c.feed->id) continue;
         if (end - first > 1 && bytes_equal(first->op, BYTES(CHANGE_OP_EXPIRED))) report_expiry(c);
         first->rest.objid ? report_rest(&c, first->rest) : report(&c);
     }
@@ -489,4 +569,5 @@ void feed_builder_deinit(struct feed_builder *b)
     buf_deinit(&b->value);
     buf_deinit(&b->string);
     buf_deinit(&b->txn);
+    buf_deinit(&b->redo);
 }

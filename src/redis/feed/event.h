@@ -40,6 +40,9 @@ struct feed_hash_rest {
 /* Requests an event with the current value of the key whose meta row is `row`, for one feed. The
  * request is a CHANGE_REQUESTED note, whose detail has the feed's id and `rest` as varints. */
 void feed_note_snapshot(struct view *v, struct bytes row, uint64_t feed, struct feed_hash_rest);
+/* Gives each feed with COMMANDS an event with `token` for the key `o`, which the running command
+ * has read. The event's place among those of the key shows which changes the command has seen. */
+void feed_note_copy(struct view *v, const struct object *o, uint64_t token);
 
 enum feed_event_kind {
     FEED_EVENT_WHOLE,
@@ -101,7 +104,7 @@ struct feed_builder {
     bool has_changes; /* output: some events are not initial data or parts of a large hash */
     size_t fields_max;
     uint64_t cleared_dbs; /* the databases that the current transaction has flushed */
-    struct buf notes, names, fields, value, string, txn;
+    struct buf notes, names, fields, value, string, txn, redo;
 };
 
 /* Replaces b->rows with the events for the view's notes. Each changed key gets one event with its

@@ -287,12 +287,13 @@ static void reply_info(const struct view *v, const struct feed *feed, const stru
     const char *snapshot = !feed->snapshot                           ? "none"
                            : snapshot_is_done(feed->scan, marker_ms) ? "done"
                                                                      : "running";
-    reply_array(out, 2 * 14);
+    reply_array(out, 2 * 15);
     reply_text(out, "name", feed->name);
     reply_text(out, "state", bytes_str(state));
     reply_text(out, "match", feed->pattern);
     reply_number(out, "db", feed->databases == UINT64_MAX ? -1 : __builtin_ctzll(feed->databases));
     reply_text(out, "snapshot", bytes_str(snapshot));
+    reply_number(out, "commands", feed->commands);
     reply_number(out, "maxlen", (int64_t)feed->max_entries);
     reply_number(out, "maxbytes", (int64_t)feed->max_bytes);
     reply_number(out, "maxvalue", (int64_t)feed->value_bytes_max);

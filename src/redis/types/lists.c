@@ -25,9 +25,11 @@ static bool parse_side(struct bytes word, bool *left)
 
 /* ---- pushing ---- */
 
-static bool push(struct counted_map *e, bool left, struct bytes item)
+static bool push(struct collection *c, bool left, struct bytes item)
 {
+    struct counted_map *e = &c->map[0];
     struct counted_map_cursor p;
+    REDO(c->redo, left ? "LPUSH" : "RPUSH", item);
     (void)counted_map_at(e, left ? 0 : e->count, &p);
     return counted_map_insert(e, &p, (struct bytes){0}, item);
 }
@@ -42,9 +44,11 @@ static void push_all(struct view *v, const struct cmd_args *a, bool left, bool o
     if (!list_get(v, a->v[1], &c, out)) return;
     if (!left) (void)counted_map_at(e, e->count, &end);
     if (!only_if_exists || e->count)
-        for (uint32_t i = 2; i < a->count && ok; i++)
-            ok = left ? push(e, true, a->v[i])
+        for (uint32_t i = 2; i < a->count && ok; i++) {
+            if (!left) REDO(c.redo, "RPUSH", a->v[i]);
+            ok = left ? push(&c, true, a->v[i])
                       : counted_map_append(e, &end, (struct bytes){0}, a->v[i]);
+        }
     reply_i64(out, (int64_t)c.map[0].count);
     collection_end(&c);
 }
@@ -71,6 +75,12 @@ static void cmd_rpushx(struct view *v, const struct cmd_args *a, struct reply *o
 
 /* ---- popping ---- */
 
+static void redo_pop(struct collection *c, bool left, uint64_t count)
+{
+    REDO(c->redo, "LTRIM", REDO_NUMBER(left ? count : 0),
+         REDO_NUMBER(left ? -1 : -1 - (int64_t)count));
+}
+
 /* Call after a pop of `count` elements has missed. */
 static void pop_read_ahead(struct counted_map *e, bool left, uint64_t count)
 {
@@ -79,8 +89,9 @@ static void pop_read_ahead(struct counted_map *e, bool left, uint64_t count)
 }
 
 /* Removes up to `count` elements from one end, and replies with them as an array. */
-static void pop_some(struct counted_map *e, bool left, uint64_t count, struct reply *out)
+static void pop_some(struct collection *c, bool left, uint64_t count, struct reply *out)
 {
+    struct counted_map *e = &c->map[0];
     struct counted_map_cursor p;
     if (count > e->count) count = e->count;
     reply_array(out, count);
@@ -90,15 +101,18 @@ static void pop_some(struct counted_map *e, bool left, uint64_t count, struct re
         if (++n == count) break;
     }
     if (e->rows->view->missed) return pop_read_ahead(e, left, count);
+    redo_pop(c, left, count);
     (void)counted_map_remove(e, left ? 0 : e->count - count, count);
 }
 
 /* Removes the element at one end, and replies with it. */
-static void pop_one(struct counted_map *e, bool left, struct reply *out)
+static void pop_one(struct collection *c, bool left, struct reply *out)
 {
+    struct counted_map *e = &c->map[0];
     struct counted_map_cursor p;
     if (!counted_map_at(e, left ? 0 : e->count - 1, &p)) return pop_read_ahead(e, left, 1);
     reply_bulk(out, p.value);
+    redo_pop(c, left, 1);
     (void)counted_map_remove_at(e, &p);
 }
 
@@ -115,9 +129,9 @@ static void pop(struct view *v, const struct cmd_args *a, bool left, struct repl
     if (c.map[0].count == 0)
         a->count == 3 ? reply_nil_array(out) : reply_nil(out);
     else if (a->count == 3)
-        pop_some(&c.map[0], left, (uint64_t)count, out);
+        pop_some(&c, left, (uint64_t)count, out);
     else
-        pop_one(&c.map[0], left, out);
+        pop_one(&c, left, out);
     collection_end(&c);
 }
 
@@ -156,7 +170,7 @@ static void mpop(struct view *v, const struct cmd_args *a, uint32_t at, struct r
     if (!first_list(v, m.keys, m.key_count, &c, out)) return;
     reply_array(out, 2);
     reply_bulk(out, c.o.key);
-    pop_some(&c.map[0], !m.second, m.count, out);
+    pop_some(&c, !m.second, m.count, out);
     collection_end(&c);
 }
 
@@ -178,7 +192,7 @@ static void bpop(struct view *v, const struct cmd_args *a, bool left, struct rep
     if (!first_list(v, a->v + 1, a->count - 2, &c, out)) return;
     reply_array(out, 2);
     reply_bulk(out, c.o.key);
-    pop_one(&c.map[0], left, out);
+    pop_one(&c, left, out);
     collection_end(&c);
 }
 
@@ -210,12 +224,9 @@ static void move(struct view *v, const struct cmd_args *a, bool from_left, bool 
     if (!list_get(v, to, &d, out)) return collection_end(&c);
     if (counted_map_at(e, from_left ? 0 : e->count - 1, &p)) {
         struct buf item = buf_copy(p.value);
+        redo_pop(&c, from_left, 1);
         (void)counted_map_remove_at(e, &p);
-        if (bytes_equal(from, to)) {
-            (void)push(e, to_left, buf_bytes(&item));
-        } else {
-            (void)push(&d.map[0], to_left, buf_bytes(&item));
-        }
+        (void)push(bytes_equal(from, to) ? &c : &d, to_left, buf_bytes(&item));
         if (!v->missed) reply_bulk(out, buf_bytes(&item));
         buf_deinit(&item);
     }
@@ -260,9 +271,10 @@ static bool parse_lmovem(const struct cmd_args *a, struct lmovem_args *m, struct
 
 /* Removes all elements before it inserts any, even if both lists are the same. The reply lists them
  * in their final order. */
-static void move_many(struct counted_map *from, struct counted_map *to, const struct lmovem_args *m,
-                      struct reply *out)
+static void move_many(struct collection *source, struct collection *target,
+                      const struct lmovem_args *m, struct reply *out)
 {
+    struct counted_map *from = &source->map[0], *to = &target->map[0];
     uint64_t count = (uint64_t)m->count < from->count ? (uint64_t)m->count : from->count;
     uint64_t first = m->from_left ? 0 : from->count - count;
     bool reversed = m->one_by_one && m->from_left == m->to_left;
@@ -277,10 +289,15 @@ static void move_many(struct counted_map *from, struct counted_map *to, const st
         if (--n == 0) break;
     }
     ok = ok && counted_map_remove(from, first, count);
-    uint64_t rank = m->to_left ? 0 : to->count;
+    redo_pop(source, m->from_left, count);
+    uint64_t start = m->to_left ? 0 : to->count, rank = start;
     for (struct reader r = reader_of(buf_bytes(&items)); ok && reader_remaining(&r); rank++) {
         (void)counted_map_at(to, rank, &p);
         ok = counted_map_insert(to, &p, (struct bytes){0}, reader_blob(&r));
+    }
+    for (uint64_t i = 0; ok && target->redo && i < count; i++) {
+        ok = counted_map_at(to, m->to_left ? count - 1 - i : start + i, &p);
+        if (ok) REDO(target->redo, m->to_left ? "LPUSH" : "RPUSH", p.value);
     }
 }
 
@@ -295,7 +312,7 @@ static void cmd_lmovem(struct view *v, const struct cmd_args *a, struct reply *o
         return collection_end(&c);
     }
     if (!list_get(v, a->v[2], &d, out)) return collection_end(&c);
-    move_many(&c.map[0], bytes_equal(a->v[1], a->v[2]) ? &c.map[0] : &d.map[0], &m, out);
+    move_many(&c, bytes_equal(a->v[1], a->v[2]) ? &c : &d, &m, out);
     collection_end(&c);
     collection_end(&d);
 }
@@ -457,6 +474,7 @@ static void cmd_lset(struct view *v, const struct cmd_args *a, struct reply *out
         reply_error(out, ERR_OUT_OF_RANGE);
     else if (counted_map_at(&c.map[0], rank, &p) && counted_map_replace(&c.map[0], &p, a->v[3]))
         reply_ok(out);
+    REDO(c.redo, "LSET", a->v[2], a->v[3]);
     collection_end(&c);
 }
 
@@ -484,6 +502,7 @@ static void cmd_linsert(struct view *v, const struct cmd_args *a, struct reply *
     } else if (!find(e, counted_map_at(e, 0, &p), &p, a->v[3], false)) {
         reply_i64(out, -1);
     } else {
+        REDO(c.redo, "LINSERT", a->v[2], a->v[3], a->v[4]);
         if (after) (void)counted_map_at(e, p.rank + 1, &p);
         (void)counted_map_insert(e, &p, (struct bytes){0}, a->v[4]);
         reply_i64(out, (int64_t)e->count);
@@ -513,6 +532,7 @@ static void cmd_lrem(struct view *v, const struct cmd_args *a, struct reply *out
         removed++;
         more = reverse ? rank && counted_map_at(e, rank - 1, &p) : counted_map_at(e, rank, &p);
     }
+    REDO(c.redo, "LREM", a->v[2], a->v[3]);
     reply_i64(out, (int64_t)removed);
     collection_end(&c);
 }
@@ -530,6 +550,7 @@ static void cmd_ltrim(struct view *v, const struct cmd_args *a, struct reply *ou
         object_delete(v, &c.original);
     } else if (counted_map_remove(e, r.from + r.count, e->count - r.from - r.count)) {
         (void)counted_map_remove(e, 0, r.from);
+        REDO(c.redo, "LTRIM", REDO_NUMBER(r.from), REDO_NUMBER(r.from + r.count - 1));
     }
     reply_ok(out);
     collection_end(&c);

@@ -39,22 +39,36 @@ static bool has(struct counted_map *e, struct buf *scratch, struct bytes member)
 }
 
 /* Returns true if the member is new. */
-static bool add(struct counted_map *e, struct buf *scratch, struct bytes member)
+static bool add(struct collection *c, struct buf *scratch, struct bytes member)
 {
     struct counted_map_cursor p;
     struct bytes key = key_of(scratch, member);
-    return !counted_map_find(e, key, &p) && counted_map_insert(e, &p, key, (struct bytes){0});
+    if (counted_map_find(&c->map[0], key, &p)) return false;
+    REDO(c->redo, "SADD", member);
+    return counted_map_insert(&c->map[0], &p, key, (struct bytes){0});
 }
 
-static bool remove_member(struct counted_map *e, struct buf *scratch, struct bytes member)
+static bool remove_at(struct collection *c, struct counted_map_cursor *p)
+{
+    REDO(c->redo, "SREM", collection_member(p->key));
+    return counted_map_remove_at(&c->map[0], p);
+}
+
+static bool remove_member(struct collection *c, struct buf *scratch, struct bytes member)
 {
     struct counted_map_cursor p;
-    return counted_map_find(e, key_of(scratch, member), &p) && counted_map_remove_at(e, &p);
+    return counted_map_find(&c->map[0], key_of(scratch, member), &p) && remove_at(c, &p);
+}
+
+static bool remove_rank(struct collection *c, uint64_t rank)
+{
+    struct counted_map_cursor p;
+    return counted_map_at(&c->map[0], rank, &p) && remove_at(c, &p);
 }
 
 /* ---- members ---- */
 
-typedef bool change_fn(struct counted_map *e, struct buf *scratch, struct bytes member);
+typedef bool change_fn(struct collection *c, struct buf *scratch, struct bytes member);
 
 /* Applies `fn` to each member argument, and replies with the number that changed the set. */
 static void change(struct view *v, const struct cmd_args *a, change_fn *fn, struct reply *out)
@@ -63,8 +77,7 @@ static void change(struct view *v, const struct cmd_args *a, change_fn *fn, stru
     SCOPED_BUF scratch = {0};
     int64_t changed = 0;
     if (!set_get(v, a->v[1], &c, out)) return;
-    for (uint32_t i = 2; i < a->count && !v->missed; i++)
-        changed += fn(&c.map[0], &scratch, a->v[i]);
+    for (uint32_t i = 2; i < a->count && !v->missed; i++) changed += fn(&c, &scratch, a->v[i]);
     reply_i64(out, changed);
     collection_end(&c);
 }
@@ -121,8 +134,8 @@ static void cmd_smove(struct view *v, const struct cmd_args *a, struct reply *ou
     if (bytes_equal(a->v[1], a->v[2])) {
         exists = has(&from.map[0], &scratch, a->v[3]);
     } else {
-        exists = remove_member(&from.map[0], &scratch, a->v[3]);
-        if (exists) (void)add(&to.map[0], &scratch, a->v[3]);
+        exists = remove_member(&from, &scratch, a->v[3]);
+        if (exists) (void)add(&to, &scratch, a->v[3]);
     }
     reply_i64(out, exists);
     collection_end(&from);
@@ -259,15 +272,16 @@ static void cmd_srandmember(struct view *v, const struct cmd_args *a, struct rep
     collection_end(&c);
 }
 
-static void pop_some(struct counted_map *e, uint64_t count, struct reply *out)
+static void pop_some(struct collection *c, uint64_t count, struct reply *out)
 {
+    struct counted_map *e = &c->map[0];
     struct view *v = e->rows->view;
     if (!view_sorts(v, count) || !view_allocates(v, count * DRAW_BYTES)) return;
     uint64_t *rank = draw(v, e->count, count);
     reply_set(out, count);
     reply_ranks(e, rank, count, out);
     /* highest rank first, so the other ranks stay valid */
-    while (count && counted_map_remove(e, rank[count - 1], 1)) count--;
+    while (count && remove_rank(c, rank[count - 1])) count--;
     mem_free(rank);
 }
 
@@ -286,9 +300,9 @@ static void cmd_spop(struct view *v, const struct cmd_args *a, struct reply *out
     } else if (a->count == 2) {
         uint64_t rank = prng_below(&v->random, e->count);
         reply_one(e, rank, out);
-        (void)counted_map_remove(e, rank, 1);
+        (void)remove_rank(&c, rank);
     } else if (count && (uint64_t)count < e->count) {
-        pop_some(e, (uint64_t)count, out);
+        pop_some(&c, (uint64_t)count, out);
     } else {
         reply_set(out, count ? e->count : 0);
         if (count) reply_members(e, out);

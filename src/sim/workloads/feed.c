@@ -4,6 +4,7 @@
 #include "sim/checkers/commit_log.h"
 #include "sim/checkers/feed_copy.h"
 #include "sim/workloads/client.h"
+#include "sim/workloads/feed_commands.h"
 #include "sim/workloads/reply.h"
 
 #define HOT_STRINGS        8 /* the first keys; most writes of strings go to them */
@@ -53,6 +54,7 @@ struct feeds {
     struct client_pool readers;
     struct consumer consumer[CONSUMERS];
     struct feed_traces traces;
+    struct feed_commands *commands;
     bool writing, quiet, flushes, flushes_all;
 };
 
@@ -481,6 +483,7 @@ struct feeds *feeds_new(struct sim *s)
         w->pool.think_ns += 30 * MILLISECOND; /* keeps a run cheap */
     }
     start_consumers(all, s, &random);
+    all->commands = feed_commands_new(s, FEED_SIM_DB);
     SIM_COUNT(s, feed_runs);
     return all;
 }
@@ -494,6 +497,7 @@ void feeds_free(struct feeds *w)
         buf_deinit(&w->consumer[i].unacknowledged);
     }
     client_pool_deinit(&w->readers);
+    feed_commands_free(w->commands);
     mem_free(w->traces.item);
     mem_free(w);
 }
@@ -507,6 +511,7 @@ void feeds_stop_requests(struct feeds *w)
 {
     if (!w) return;
     w->quiet = true;
+    feed_commands_stop_requests(w->commands);
     client_pool_extend_timeout(&w->readers);
 }
 
@@ -519,5 +524,5 @@ bool feeds_made_progress(const struct feeds *w, char *missing, size_t size)
                  r->copy.why[0] ? r->copy.why : w->readers.client[i].last_error);
         return false;
     }
-    return true;
+    return !w || feed_commands_made_progress(w->commands, missing, size);
 }

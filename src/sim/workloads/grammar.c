@@ -80,7 +80,7 @@ static const struct kind {
     {"timeout", NULL, "0.001 0.01 1", FLOATS},
     {"start stop end index offset rank", NULL, "0 -1 #9 -#9 #200 -#200", INTEGERS},
     {"num-vertices", NULL, "3", INTEGERS},
-    {"count", NULL, "1 2 #9 #200 -#9 -3000", INTEGERS},
+    {"count bytes", NULL, "1 2 #9 #200 -#9 -3000", INTEGERS},
     {"cursor db destination-db index1 index2 min-idle-time split from numlocal numreplicas", NULL,
      "0 0 0 1", INTEGERS},
     {"len length limit size bits entries-added entries-read frequency n number id to node slot "
@@ -116,7 +116,7 @@ static const struct kind {
     {"section", NULL, "all server keyspace", STRINGS},
     {"parameter", NULL, "* slowlog-max-len notify-keyspace-events", STRINGS},
     {"master-name primary-name", NULL, "mymaster mymaster other", STRINGS},
-    {"quorum run", NULL, "1 2", INTEGERS},
+    {"quorum run overridden-id accepts-loss", NULL, "1 2", INTEGERS},
     {"query how", NULL, "count sum", STRINGS},
     {"host ip ip:port", NULL, "10.0.0.9 10.0.0.9:1", STRINGS},
     {"yes/no", NULL, "yes no", STRINGS},

@@ -1,9 +1,6 @@
 /* Starts, takes over and abandons a migration on synod's side. */
 #include "transfer/migrate/migration.h"
 
-#include "base/mem.h"
-#include "transfer/migrate/sides.h"
-
 #include <stdio.h>
 
 #define DATABASES_MAX    64 /* of any cluster */
@@ -193,34 +190,12 @@ bool follow_mode_may_discard(struct control *c, const char *cause)
     return false;
 }
 
-static bool is_kept(const struct client_reply *source, const struct source_info *masters,
-                    unsigned count)
+/* A master could die before its new dump has arrived. */
+bool follow_mode_start_over(struct control *c)
 {
-    struct checkpoint c;
-    uint64_t identity = 0;
-    if (!checkpoint_decode(&c, source->items[1].text)) return false;
-    if (bytes_equal(source->items[0].text, BYTES(CHECKPOINT_SCAN_NAME))) {
-        for (unsigned i = 0; i < count; i++) identity += sides_identity(&masters[i]);
-        return sides_has_identity(c.replication_id, identity);
-    }
-    for (unsigned i = 0; i < count; i++)
-        if (checkpoint_is_kept_by(&masters[i], c.replication_id, c.position.offset)) return true;
-    return false;
-}
-
-bool follow_mode_start_over(struct control *c, const struct source *source,
-                            const struct source_layout *layout)
-{
-    char cause[SOURCE_ERROR_MAX] = "its masters cannot be shown to have all writes that synod has";
-    struct source_info *masters = mem_zalloc(layout->shards * sizeof *masters);
-    struct control_status status;
-    for (unsigned i = 0; i < layout->shards; i++)
-        (void)source_probe(source, layout->shard[i].address, &masters[i], cause);
-    bool has_status = control_status(c, &status), kept = has_status && status.count;
-    for (size_t i = 0; kept && i < status.count; i++)
-        kept = is_kept(&status.sources[i], masters, layout->shards);
-    mem_free(masters);
-    return has_status && (kept || follow_mode_may_discard(c, cause)) && delete_everything(c);
+    return follow_mode_may_discard(c, "all data must be copied again, because it has moved slots, "
+                                      "has other masters, or needs another method") &&
+           delete_everything(c);
 }
 
 /* ---- starting and ending ---- */

@@ -2,6 +2,7 @@
 #include "cli/clock.h"
 #include "cli/commands.h"
 #include "transfer/migrate/migration.h"
+#include "transfer/migrate/mirror.h"
 #include "transfer/migrate/promote.h"
 #include "transfer/migrate/verify.h"
 #include "cli/request.h"
@@ -15,7 +16,9 @@
 static const char usage[] =
     "usage: synod migrate URL [options]\n"
     "       synod migrate URL --verify [--repair] [options]\n"
-    "       synod migrate URL --promote [--force] [options]\n"
+    "       synod migrate URL --promote [--reversible | --force] [options]\n"
+    "       synod migrate URL --mirror [options]\n"
+    "       synod migrate URL --switch-back [--force] [--without-synod] [options]\n"
     "       synod migrate URL --once [options]\n"
     "       synod migrate --abandon [options]\n\n"
     "Joins a running Redis or Valkey as a replica, copies its data, and applies its writes until\n"
@@ -28,6 +31,7 @@ struct migrate_args {
     struct migrate_options options;
     struct source_options source;
     bool verify, repair, promote, force, abandon;
+    bool reversible, mirror, switch_back, without_synod;
     uint64_t timeout_ms;
 };
 
@@ -40,7 +44,8 @@ static int parse(struct migrate_args *a, int argc, char **argv, int *urls)
          .help = "Start even if synod has keys or functions, and delete all of them."},
         {"recopy", OPTION_FLAG, &o->recopy,
          .help = "Discard the progress of the migration and delete synod's keys, and copy all data "
-                 "again, even from another source or one that has lost its keys."},
+                 "again, even from another source or one that has lost its keys. With --mirror, "
+                 "delete the server's keys instead."},
         {"spool-dir", OPTION_TEXT, &o->spool_dir, .value = "DIR",
          .help = "The directory that buffers the source's dump and writes, without encryption. "
                  "Default: ./synod-migrate."},
@@ -67,13 +72,25 @@ static int parse(struct migrate_args *a, int argc, char **argv, int *urls)
         {"promote", OPTION_FLAG, &a->promote,
          .help = "Stop writes at the source, wait until the running migration has no lag, and "
                  "open synod for writes."},
+        {"reversible", OPTION_FLAG, &a->reversible,
+         .help = "With --promote, record synod's changes, so that --mirror needs no new copy."},
+        {"mirror", OPTION_FLAG, &a->mirror,
+         .help = "Keep the server at URL equal to synod, and stop its clients' writes. It must be "
+                 "empty, or the source of --promote --reversible."},
+        {"switch-back", OPTION_FLAG, &a->switch_back,
+         .help = "Stop writes in synod, wait until the mirror at URL is complete, and open it for "
+                 "writes."},
+        {"without-synod", OPTION_FLAG, &a->without_synod,
+         .help = "With --switch-back, open the mirror as it is, because synod is lost."},
         {"force", OPTION_FLAG, &a->force,
          .help = "With --promote, accept keys that could not be migrated, data beyond maxmemory, "
                  "and masters that are "
-                 "unreachable or whose writes cannot be stopped."},
+                 "unreachable or whose writes cannot be stopped. With --switch-back, accept that "
+                 "the mirror lacks keys, functions or indexes."},
         {"timeout", OPTION_NUMBER, &a->timeout_ms, 100, 24 * 3600 * 1000, .value = "TIME",
          .unit = QUANTITY_MILLISECONDS,
-         .help = "How long --verify and --promote wait for the running migration. Default: 30 s."},
+         .help = "How long --verify, --promote and --switch-back wait for the other side. Default: "
+                 "30 s."},
         {"abandon", OPTION_FLAG, &a->abandon,
          .help = "End the migration without promoting it, and delete its checkpoints and spool. "
                  "synod keeps the keys that it has, and accepts writes."},
@@ -83,15 +100,24 @@ static int parse(struct migrate_args *a, int argc, char **argv, int *urls)
 
 static int check(const struct migrate_args *a, const char *command, int urls)
 {
-    int actions = a->verify + a->promote + a->abandon;
+    int actions = a->verify + a->promote + a->abandon + a->mirror + a->switch_back;
     if (actions > 1)
-        return cli_usage(command, "give only one of --verify, --promote and --abandon");
-    if (actions && a->options.recopy)
-        return cli_usage(command, "--recopy applies only to starting a migration");
+        return cli_usage(
+            command, "give only one of --verify, --promote, --mirror, --switch-back and --abandon");
+    if (actions && !a->mirror && a->options.recopy)
+        return cli_usage(command, "--recopy applies only to starting a migration or a mirror");
     if (a->options.once && (actions || a->options.scan))
-        return cli_usage(command, "--once excludes --scan, --verify, --promote and --abandon");
+        return cli_usage(command, "--once excludes --scan and the other actions");
     if (a->repair && !a->verify) return cli_usage(command, "--repair needs --verify");
-    if (a->force && !a->promote) return cli_usage(command, "--force needs --promote");
+    if (a->force && !a->promote && !a->switch_back)
+        return cli_usage(command, "--force needs --promote or --switch-back");
+    if (a->reversible && (!a->promote || a->force))
+        return cli_usage(command, "--reversible needs --promote without --force");
+    if (a->options.replace && (a->mirror || a->switch_back))
+        return cli_usage(command,
+                         "--replace does not apply to a mirror; empty the server yourself");
+    if (a->without_synod && !a->switch_back)
+        return cli_usage(command, "--without-synod needs --switch-back");
     if (urls > 1 || (urls == 0 && !a->abandon))
         return cli_usage(command,
                          "expected one argument: the source's URL, such as redis://host:6379");
@@ -139,6 +165,12 @@ int cmd_migrate(int argc, char **argv)
     if (a.abandon) return abandon(&a.options);
     if (!source_open(&source, argv[1], &a.source, error)) return cli_usage(argv[0], "%s", error);
     if (a.verify) return migrate_verify(&source, a.options.at, (uint32_t)a.timeout_ms, a.repair);
-    if (a.promote) return migrate_promote(&source, a.options.at, (uint32_t)a.timeout_ms, a.force);
+    if (a.promote)
+        return migrate_promote(&source, a.options.at, (uint32_t)a.timeout_ms, a.force,
+                               a.reversible);
+    if (a.mirror) return migrate_mirror(&source, a.options.at, a.options.recopy);
+    if (a.switch_back)
+        return migrate_switch_back(&source, a.options.at, (uint32_t)a.timeout_ms, a.force,
+                                   a.without_synod);
     return migrate_run(&a.options, &source);
 }

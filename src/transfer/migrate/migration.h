@@ -104,8 +104,6 @@ struct round {
 void round_end(struct round *r, enum round_end reason);
 /* Sleeps, and returns false as soon as the round has ended. */
 bool round_sleep(const struct round *r, int ms);
-/* Prints a line on standard error. */
-void migrate_log(const char *format, ...) __attribute__((format(printf, 1, 2)));
 /* Prints a line that names the shard's master. */
 void shard_log(struct migrate_shard *s, const char *format, ...)
     __attribute__((format(printf, 2, 3)));
@@ -154,10 +152,9 @@ bool follow_mode_enter(struct control *c, const struct migrate_options *options,
 /* Call before a copy from a source that may lack writes which synod has received, because synod may
  * hold their only copy. Succeeds only if synod is empty. `cause` is part of the error. */
 bool follow_mode_may_discard(struct control *c, const char *cause);
-/* Deletes all checkpoints, keys and functions for a new copy. Fails instead, as
- * follow_mode_may_discard does, unless the masters have the writes of every checkpoint. */
-bool follow_mode_start_over(struct control *c, const struct source *source,
-                            const struct source_layout *layout);
+/* Deletes all checkpoints for a new copy. Fails, as follow_mode_may_discard does, unless synod is
+ * empty. */
+bool follow_mode_start_over(struct control *c);
 /* Marks the copy of every shard as incomplete. */
 bool follow_mode_invalidate(struct control *c);
 /* Begins a new run. Fails if another process has taken over. Sets *is_over and returns false

@@ -11,32 +11,31 @@
 #include "transfer/migrate/indexes.h"
 #include "transfer/migrate/key_copy.h"
 #include "transfer/migrate/migration.h"
-#include "transfer/migrate/sides.h"
+#include "transfer/migrate/mirror.h"
 
-#include <signal.h>
 #include <stdio.h>
 
-#define FENCE_REPLICAS 1000000
-#define FENCE_LAG_S    10 /* Redis's default. A limit of 0 would disable the fence. */
-#define LONG_PAUSE_H   24 /* The pause that replaces the fence where CONFIG is refused. */
-#define REPLICAS_MAX   64 /* For each master. */
-#define QUIET_MS       2000
-#define LISTED_KEYS    10
+#define LONG_PAUSE_H 24 /* The pause that replaces the fence where CONFIG is refused. */
+#define QUIET_MS     2000
+#define LISTED_KEYS  10
 
 struct fence {
     char address[OPTION_ADDRESS_MAX];
-    int64_t replicas, lag_s; /* The settings to restore. */
+    struct fence_settings open; /* The settings to restore. */
 };
 
 struct promotion {
     struct sides *sides;
     uint32_t timeout_ms;
-    bool force;
+    bool force, reversible;
+    struct mirror mirror;
+    uint64_t feed_created_ms;
     bool has_all_masters;
     bool paused[SOURCE_SHARDS_MAX];
     bool stays_paused[SOURCE_SHARDS_MAX];
-    struct buf replicas; /* An array of addresses of OPTION_ADDRESS_MAX bytes each. */
-    struct buf fences;   /* An array of struct fence. */
+    /* As in fence_list_replicas. It only grows, because a promoted replica leaves its master. */
+    struct buf replicas;
+    struct buf fences; /* An array of struct fence. */
 };
 
 static void warn(const char *message)
@@ -139,27 +138,13 @@ static bool is_ok(const struct client_reply *r)
     return client_reply_is(r, CLIENT_STATUS, "OK");
 }
 
-static bool read_setting(struct client *c, const char *name, int64_t *value)
-{
-    const struct client_reply *r = client_call(c, "CONFIG GET %s", name);
-    return r && r->count == 2 && bytes_to_i64(r->items[1].text, value);
-}
-
-static bool set_fence(struct client *c, int64_t replicas, int64_t lag_s)
-{
-    return is_ok(client_call(c, "CONFIG SET min-replicas-to-write %lld min-replicas-max-lag %lld",
-                             (long long)replicas, (long long)lag_s));
-}
-
 static bool fence_server(struct promotion *p, struct client *c, const char *address)
 {
     struct fence f;
     strcpy(f.address, address);
-    if (!read_setting(c, "min-replicas-to-write", &f.replicas) ||
-        !read_setting(c, "min-replicas-max-lag", &f.lag_s))
-        return false;
-    if (f.replicas == FENCE_REPLICAS) f.replicas = 0; /* An earlier promotion was killed. */
-    bool fenced = set_fence(c, FENCE_REPLICAS, f.lag_s ? f.lag_s : FENCE_LAG_S);
+    if (!fence_read(c, &f.open)) return false;
+    if (f.open.replicas == FENCE_REPLICAS) f.open.replicas = 0; /* An earlier one was killed. */
+    bool fenced = fence_write(c, FENCE_UP);
     /* If the reply was lost, the command may have taken effect. */
     if (fenced || *client_error(c)) buf_append(&p->fences, &f, sizeof f);
     return fenced;
@@ -183,33 +168,11 @@ static bool fence_replica(struct promotion *p, const char *address)
     return warn(s->error), true;
 }
 
-static void add_replica(struct promotion *p, const char address[OPTION_ADDRESS_MAX])
-{
-    for (size_t at = 0; at < p->replicas.size; at += OPTION_ADDRESS_MAX)
-        if (strcmp((const char *)p->replicas.data + at, address) == 0) return;
-    buf_append(&p->replicas, address, OPTION_ADDRESS_MAX);
-}
-
-/* Replicas that were listed before stay listed, because a replica leaves its master when it is
- * promoted. ROLE replies ["master", offset, [[host, port, offset], ...]]. The migration's own link
- * has no port. */
-static void list_replicas(struct promotion *p, struct source_master *m)
-{
-    const struct client_reply *r = client_call(m->client, "ROLE");
-    for (size_t i = 0; r && r->count == 3 && i < r->items[2].count && i < REPLICAS_MAX; i++) {
-        const struct client_reply *replica = &r->items[2].items[i];
-        char address[OPTION_ADDRESS_MAX] = "";
-        int64_t port;
-        if (replica->count >= 2 && bytes_to_i64(replica->items[1].text, &port) &&
-            source_join_address(replica->items[0].text, port, address))
-            add_replica(p, address);
-    }
-}
-
 static bool fence_shard(struct promotion *p, unsigned i)
 {
     struct source_master *m = &p->sides->master[i];
-    if (fence_server(p, m->client, m->address)) return list_replicas(p, m), true;
+    if (fence_server(p, m->client, m->address))
+        return fence_list_replicas(m->client, &p->replicas), true;
     const struct client_reply *r =
         client_call(m->client, "CLIENT PAUSE %d WRITE", LONG_PAUSE_H * 3600 * 1000);
     if (!r) return source_call_failed(m->client, r, "stop the source's writes", p->sides->error);
@@ -245,11 +208,11 @@ static void unfence_source(struct promotion *p)
     const struct fence *f = (const struct fence *)p->fences.data;
     for (size_t n = p->fences.size / sizeof *f; n; n--, f++) {
         struct client *c = source_connect(p->sides->source, f->address, SOURCE_TIMEOUT_MS, error);
-        if (!c || !set_fence(c, f->replicas, f->lag_s)) {
+        if (!c || !fence_write(c, f->open)) {
             source_fail(error,
                         "%s may still refuse writes; send it CONFIG SET "
                         "min-replicas-to-write %lld",
-                        f->address, (long long)f->replicas);
+                        f->address, (long long)f->open.replicas);
             warn(error);
         }
         client_free(c);
@@ -271,6 +234,41 @@ static void unpause_source(struct promotion *p, bool promoted)
     }
 }
 
+/* ---- the way back ---- */
+
+static bool check_reversible(struct promotion *p)
+{
+    if (!p->reversible) return true;
+    return mirror_connect(&p->mirror) && mirror_drop_feed(&p->mirror) &&
+           (!p->mirror.has_checkpoint ||
+            source_fail(p->sides->error, "the source has the key " MIRROR_KEY "; delete it"));
+}
+
+/* Both sides are equal and unchanging now, so the feed gets exactly what the source will lack. */
+static bool record_changes(struct promotion *p)
+{
+    if (!p->reversible) return true;
+    if (p->stays_paused[0])
+        return source_fail(p->sides->error, "the source refuses CONFIG SET; omit --reversible");
+    return mirror_create_feed(&p->mirror, &p->feed_created_ms);
+}
+
+/* The checkpoint comes last, because the running migration would copy it. */
+static int make_mirror(struct promotion *p)
+{
+    struct mirror *m = &p->mirror;
+    struct mirror_checkpoint first = {.created_ms = p->feed_created_ms};
+    if (!p->reversible) return EXIT_DONE;
+    bool good = mirror_connect(m) && mirror_fence(m, &first.open) &&
+                mirror_read_number(m, "INFO stats", "evicted_keys", &first.evicted_keys);
+    first.open = ((const struct fence *)p->fences.data)->open;
+    if (!good || !mirror_commit(m, &(struct mirror_batch){0}, first))
+        return cli_fail("%s; for a way back, empty the source and run --mirror", p->sides->error);
+    printf("to keep the source current, run this command with --mirror in place of --promote "
+           "--reversible\n");
+    return EXIT_DONE;
+}
+
 /* ---- the steps ---- */
 
 /* With a mistyped URL, --force would otherwise take a running source for a lost one. */
@@ -289,7 +287,7 @@ static bool check_url(struct sides *s)
 static bool prepare(struct promotion *p)
 {
     struct sides *s = p->sides;
-    if (!check_complete(s)) return false;
+    if (!check_complete(s) || !check_reversible(p)) return false;
     p->has_all_masters = sides_connect_source(s);
     if (!check_url(s)) return false;
     if (!p->has_all_masters &&
@@ -300,7 +298,7 @@ static bool prepare(struct promotion *p)
         return source_fail(s->error, "the source has %u masters, but synod has a copy of %zu",
                            s->layout.shards, s->checkpoints);
     for (unsigned i = 0; i < s->layout.shards; i++)
-        if (s->master[i].client) list_replicas(p, &s->master[i]);
+        if (s->master[i].client) fence_list_replicas(s->master[i].client, &p->replicas);
     return catch_up(p) && (p->force || (check_no_failures(p) && check_indexes(p))) &&
            (sides_check_maxmemory(s) || forced(p, "synod evicts keys or rejects writes"));
 }
@@ -311,7 +309,8 @@ static bool stop_source(struct promotion *p)
     pause_source(p);
     return catch_up(p) && fence_source(p) && catch_up(p) &&
            (p->has_all_masters ? sides_check_layout(s) : wait_for_spool(p)) &&
-           sides_read_status(s) && check_complete(s) && check_no_failures(p) && check_indexes(p);
+           sides_read_status(s) && check_complete(s) && check_no_failures(p) && check_indexes(p) &&
+           record_changes(p);
 }
 
 static void print_source_state(const struct promotion *p)
@@ -320,7 +319,7 @@ static void print_source_state(const struct promotion *p)
     for (size_t n = p->fences.size / sizeof *f; n; n--, f++)
         printf("%s refuses writes until it restarts; to undo that, send it CONFIG SET "
                "min-replicas-to-write %lld\n",
-               f->address, (long long)f->replicas);
+               f->address, (long long)f->open.replicas);
     for (unsigned i = 0; i < p->sides->layout.shards; i++)
         if (p->stays_paused[i])
             printf("%s refuses CONFIG SET, so its writes are only paused, for %d hours or until a "
@@ -350,10 +349,9 @@ static int check_fences(const struct promotion *p)
     const struct fence *f = (const struct fence *)p->fences.data;
     for (size_t n = p->fences.size / sizeof *f; n; n--, f++) {
         struct client *c = source_connect(p->sides->source, f->address, SOURCE_TIMEOUT_MS, error);
-        int64_t replicas;
-        if (c && read_setting(c, "min-replicas-to-write", &replicas) &&
-            replicas != FENCE_REPLICAS) {
-            (void)set_fence(c, FENCE_REPLICAS, FENCE_LAG_S);
+        struct fence_settings now;
+        if (c && fence_read(c, &now) && !fence_is_up(now)) {
+            (void)fence_write(c, FENCE_UP);
             status = cli_fail("synod accepts writes, but %s was reopened during the promotion and "
                               "may have newer data; run --verify before you move any client",
                               f->address);
@@ -374,6 +372,7 @@ static int give_up(struct promotion *p)
     if (promoted) warn("another --promote has opened synod, so the source stays closed");
     if (!promoted) unfence_source(p);
     unpause_source(p, promoted);
+    if (!promoted && p->reversible) (void)mirror_drop_feed(&p->mirror);
     return cli_fail("cannot promote: %s", cause);
 }
 
@@ -383,14 +382,10 @@ static int promote(struct promotion *p)
     if (!prepare(p)) return cli_fail("cannot promote: %s", s->error);
 
     /* A signal now makes the waits fail, so that the source is reopened. */
-    sigset_t signals;
-    sigemptyset(&signals);
-    sigaddset(&signals, SIGINT), sigaddset(&signals, SIGTERM), sigaddset(&signals, SIGHUP);
-    (void)sigprocmask(SIG_BLOCK, &signals, NULL);
-    (void)signal(SIGPIPE, SIG_IGN);
+    sides_block_signals();
     uint64_t began_ms = clock_ms();
     if (!stop_source(p)) return give_up(p);
-    print_source_state(p);
+    if (!p->reversible) print_source_state(p);
     int status = open_synod(s);
     unpause_source(p, true);
     uint64_t stopped_ms = clock_ms() - began_ms;
@@ -398,16 +393,23 @@ static int promote(struct promotion *p)
     if (status == EXIT_DONE)
         printf("promoted: synod accepts writes; writes were stopped for %llu ms\n",
                (unsigned long long)stopped_ms);
-    return status;
+    return status == EXIT_DONE ? make_mirror(p) : status;
 }
 
-int migrate_promote(const struct source *source, const char *at, uint32_t timeout_ms, bool force)
+int migrate_promote(const struct source *source, const char *at, uint32_t timeout_ms, bool force,
+                    bool reversible)
 {
-    struct promotion p = {
-        .sides = sides_open(source, at), .timeout_ms = timeout_ms, .force = force};
+    struct promotion p = {.sides = sides_open(source, at),
+                          .timeout_ms = timeout_ms,
+                          .force = force,
+                          .reversible = reversible};
     if (!p.sides) return EXIT_FAILED;
+    p.mirror.sides = p.sides;
     int status;
-    if (sides_is_following(p.sides))
+    if (p.sides->has_switch_note)
+        status = cli_fail("cannot promote: no migration is running, because synod was promoted "
+                          "before and has seen a --switch-back");
+    else if (sides_is_following(p.sides))
         status = promote(&p);
     else if (!check_complete(p.sides))
         status = cli_fail("cannot promote: synod has no complete copy of a source; run synod "
@@ -415,6 +417,7 @@ int migrate_promote(const struct source *source, const char *at, uint32_t timeou
     else if ((status = open_synod(p.sides)) == EXIT_DONE)
         printf("the migration has already ended, and synod accepts writes\n");
     buf_deinit(&p.fences), buf_deinit(&p.replicas);
+    mirror_deinit(&p.mirror);
     sides_free(p.sides);
     return status;
 }

@@ -10,6 +10,7 @@
 /* `at` is the address of a node of synod. timeout_ms limits each wait for the migration, and the
  * pause at the source. `force` accepts keys that could not be migrated, masters that are
  * unreachable, and masters whose writes cannot be stopped. Returns the exit status. */
-int migrate_promote(const struct source *source, const char *at, uint32_t timeout_ms, bool force);
+int migrate_promote(const struct source *source, const char *at, uint32_t timeout_ms, bool force,
+                    bool reversible);
 
 #endif

@@ -23,10 +23,16 @@ static bool count_databases(struct sides *s)
     return true;
 }
 
-struct sides *sides_open(const struct source *source, const char *at)
+struct sides *sides_new(const struct source *source)
 {
     struct sides *s = mem_zalloc(sizeof *s);
     s->source = source;
+    return s;
+}
+
+struct sides *sides_open(const struct source *source, const char *at)
+{
+    struct sides *s = sides_new(source);
     s->at = at;
     bool connected = retry_client_open(&s->synod, at);
     if (connected && sides_read_status(s) && count_databases(s)) return s;
@@ -137,7 +143,7 @@ static const struct client_reply *check_reply(struct sides *s, const char *comma
 const struct client_reply *sides_call(struct sides *s, const char *format, ...)
 {
     char line[256];
-    struct bytes argv[8];
+    struct bytes argv[12];
     size_t argc = 0;
     va_list args;
     va_start(args, format);
@@ -207,7 +213,7 @@ bool sides_read_status(struct sides *s)
     const struct client_reply *r = sides_call(s, "SYNOD FOLLOW STATUS");
     if (!r) return false;
     bool good = control_parse_status(r, &status);
-    s->checkpoints = 0;
+    s->checkpoints = s->has_switch_note = 0;
     if (good) {
         s->state = status.state;
         s->run = status.run;
@@ -215,6 +221,8 @@ bool sides_read_status(struct sides *s)
     }
     for (size_t i = 0; good && i < status.count; i++) {
         struct bytes stored = status.sources[i].items[1].text;
+        s->has_switch_note |=
+            bytes_equal(status.sources[i].items[0].text, BYTES(SIDES_SWITCH_NAME));
         if (stored.size) good = checkpoint_decode(&s->checkpoint[s->checkpoints++], stored);
     }
     return good || source_fail(s->error, "cannot decode SYNOD FOLLOW STATUS; use the version of "
@@ -276,7 +284,16 @@ static bool has_next_round(struct sides *s, int64_t *goal)
            source_fail(s->error, "the migration has not confirmed the latest changes");
 }
 
-static bool is_interrupted(void)
+void sides_block_signals(void)
+{
+    sigset_t signals;
+    sigemptyset(&signals);
+    sigaddset(&signals, SIGINT), sigaddset(&signals, SIGTERM), sigaddset(&signals, SIGHUP);
+    (void)sigprocmask(SIG_BLOCK, &signals, NULL);
+    (void)signal(SIGPIPE, SIG_IGN);
+}
+
+bool sides_is_interrupted(void)
 {
     sigset_t pending;
     return sigpending(&pending) == 0 &&
@@ -290,7 +307,7 @@ bool sides_wait_caught_up(struct sides *s, uint64_t timeout_ms)
     uint64_t deadline = clock_ms() + timeout_ms;
     int64_t round = -1;
     for (long pause_ms = 1;; pause_ms += pause_ms < POLL_MS_MAX) {
-        if (is_interrupted()) return source_fail(s->error, "interrupted by a signal");
+        if (sides_is_interrupted()) return source_fail(s->error, "interrupted by a signal");
         if (!sides_read_status(s)) return false;
         if (!sides_is_following(s)) return source_fail(s->error, "follow mode has ended");
         if (sides_is_scanning(s) ? has_next_round(s, &round) : has_offsets(s)) return true;

@@ -7,9 +7,10 @@
 
 #include "transfer/migrate/control.h"
 
-#define SIDES_TIMEOUT_MS 30000 /* The longest wait for one reply. */
-#define SIDES_DATABASES  64
-#define EXIT_INCOMPLETE  3 /* The exit status if some keys could not be compared or copied. */
+#define SIDES_TIMEOUT_MS  30000         /* The longest wait for one reply. */
+#define SIDES_SWITCH_NAME "switch-back" /* The source whose note --switch-back leaves in synod. */
+#define SIDES_DATABASES   64
+#define EXIT_INCOMPLETE   3 /* The exit status if some keys could not be compared or copied. */
 
 struct source_master {
     const char *address;
@@ -34,13 +35,20 @@ struct sides {
     int64_t run;
     struct checkpoint *checkpoint;
     size_t checkpoints;
+    bool has_switch_note;
 
     char error[SOURCE_ERROR_MAX];
 };
 
 /* Connects to synod and reads the status of follow mode. Returns NULL after printing an error. */
 struct sides *sides_open(const struct source *source, const char *at);
+/* Returns sides without synod, for the functions that concern only the source. */
+struct sides *sides_new(const struct source *source);
 void sides_free(struct sides *s);
+
+/* Blocks SIGINT, SIGTERM and SIGHUP, so that a command can undo its steps when one is pending. */
+void sides_block_signals(void);
+bool sides_is_interrupted(void);
 
 /* ---- the source ---- */
 

@@ -131,6 +131,8 @@ struct bytes source_info_field(struct bytes text, const char *name);
 void source_copy_text(char *out, size_t out_size, struct bytes text);
 /* Writes HOST:PORT. Returns false if either part is invalid. */
 bool source_join_address(struct bytes host, int64_t port, char out[OPTION_ADDRESS_MAX]);
+/* Prints a line on standard error (migration.c). */
+void migrate_log(const char *format, ...) __attribute__((format(printf, 1, 2)));
 /* Writes a message to `error` and returns false. */
 bool source_fail(char error[SOURCE_ERROR_MAX], const char *format, ...)
     __attribute__((format(printf, 2, 3)));

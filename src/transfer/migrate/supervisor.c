@@ -180,12 +180,8 @@ static bool prepare_shards(struct supervisor *v)
     create_shards(v);
     if (!control_status(&v->control, &status)) return false;
     if (!load_checkpoints(r, &status)) {
-        if (status.count)
-            migrate_log("warning: the source's shards do not match the checkpoints, so all data "
-                        "must be copied again");
         free_shards(r);
-        if (!follow_mode_start_over(&v->control, v->source, &v->layout) || !clear_spools(v))
-            return false;
+        if (!follow_mode_start_over(&v->control) || !clear_spools(v)) return false;
         create_shards(v);
     }
     for (struct migrate_shard *s = r->shard; s < r->shard + r->shards; s++) {
@@ -349,8 +345,7 @@ static int fall_back(struct supervisor *v)
     const char *at = control_live_address(&v->control);
     if (!at || !control_status(&v->control, &stored)) return EXIT_FAILED;
     bool was_scanning = control_checkpoint(&stored, CHECKPOINT_SCAN_NAME).size > 0;
-    if (!(was_scanning || follow_mode_start_over(&v->control, v->source, &v->layout)) ||
-        !clear_spools(v))
+    if (!(was_scanning || follow_mode_start_over(&v->control)) || !clear_spools(v))
         return EXIT_FAILED;
     control_clone(&v->signal_control, &v->control, -1);
     start_thread(&waiter, exit_on_signal, v);

@@ -260,7 +260,9 @@ void feed_outbox_derive(struct group *g, struct view *v, enum derive_mode mode, 
     if (b->next.entry != g->shard->objid_base + g->shard->next)
         b->next = (struct feed_position){g->shard->objid_base + g->shard->next};
     derive_events(o, v, mode, room_bytes);
-    if (b->rows.capacity + b->notes.capacity + b->names.capacity > SCRATCH_BYTES_MAX)
+    if (b->rows.capacity + b->notes.capacity + b->names.capacity + b->redo.capacity +
+            b->string.capacity >
+        SCRATCH_BYTES_MAX)
         feed_builder_deinit(b);
 }
 
