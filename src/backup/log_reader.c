@@ -412,7 +412,8 @@ static enum archive_result report_gap(const struct log_reader *r, struct object_
 {
     char time[ARCHIVE_TIME_MAX];
     return archive_error(error, ARCHIVE_DAMAGED,
-                         "the backup lacks the log after %s, because %.200s; " REMEDY,
+                         "the backup lacks the log after %s, because %.200s; the standby reloads "
+                         "the primary's next full backup, so run `synod backup create` there",
                          archive_time_text(complete_ms(r), time),
                          r->damage.text[0] ? r->damage.text : "it has a gap or was pruned");
 }

@@ -115,7 +115,8 @@ static enum object_status unexpected_reply(const struct s3_store *s, const struc
     const char *region = x->http.bucket_region;
     if (*region && strcmp(region, s->region) != 0 && x->http.status / 100 != 5)
         return object_fail(error,
-                           "HTTP status %ld %s: the bucket is in the region %s; set AWS_REGION",
+                           "HTTP status %ld %s: the bucket is in the region %s; set AWS_REGION or "
+                           "the option for the S3 region",
                            x->http.status, x->code, region);
     if (*x->code)
         s3_quote_error(buf_bytes(x->http.reply), "Message", bytes_str(x->keys.session_token),
@@ -371,26 +372,25 @@ static enum object_status s3_list(struct object_store *store, const struct objec
 
 /* ---- configuration ---- */
 
-/* Returns the first of two environment variables that is set and not empty, or NULL. */
-static const char *variable(const char *name, const char *fallback_name)
-{
-    const char *value = getenv(name);
-    if (value && *value) return value;
-    return fallback_name ? variable(fallback_name, NULL) : NULL;
-}
-
 static bool consists_of(const char *text, const char *characters)
 {
     return text[strspn(text, characters)] == 0;
 }
 
-static bool read_region(struct s3_store *s, struct object_error *error)
+static bool read_region(struct s3_store *s, const struct target_options *o,
+                        struct object_error *error)
 {
-    const char *region = variable("AWS_REGION", "AWS_DEFAULT_REGION");
+    const char *region = o->s3_region, *profile = o->s3_profile;
+    if (profile && (!*profile || strlen(profile) > 64 || !consists_of(profile, ALPHANUMERIC "_"))) {
+        object_fail(error, "the S3 profile must have 1 to 64 letters, digits and '_'");
+        return false;
+    }
+    if (!region) region = s3_variable(profile, "AWS_REGION", "AWS_DEFAULT_REGION");
     if (!region) region = "us-east-1";
     snprintf(s->region, sizeof s->region, "%s", region);
     if (strlen(region) < sizeof s->region && consists_of(region, ALPHANUMERIC "-_")) return true;
-    object_fail(error, "AWS_REGION is not the name of a region, such as us-east-1");
+    object_fail(error,
+                "AWS_REGION or the S3 region is not the name of a region, such as us-east-1");
     return false;
 }
 
@@ -442,9 +442,11 @@ static bool split_url(const char *url, const char **scheme, char host[HOST_SIZE]
     return size && size < HOST_SIZE && consists_of(url + size, "/");
 }
 
-static bool parse_endpoint(struct s3_store *s, const char *url, struct object_error *error)
+static bool parse_endpoint(struct s3_store *s, const struct target_options *o,
+                           struct object_error *error)
 {
-    if (!url) url = variable("AWS_ENDPOINT_URL_S3", "AWS_ENDPOINT_URL");
+    const char *url = o->s3_endpoint;
+    if (!url) url = s3_variable(o->s3_profile, "AWS_ENDPOINT_URL_S3", "AWS_ENDPOINT_URL");
     if (!url) {
         use_aws_endpoint(s);
         return true;
@@ -456,13 +458,15 @@ static bool parse_endpoint(struct s3_store *s, const char *url, struct object_er
 }
 
 /* As in the AWS tools, an endpoint for S3 alone does not receive the web identity token. */
-static bool parse_sts_endpoint(struct s3_store *s, struct object_error *error)
+static bool parse_sts_endpoint(struct s3_store *s, const char *profile, struct object_error *error)
 {
-    const char *url = variable("AWS_ENDPOINT_URL_STS", "AWS_ENDPOINT_URL"), *scheme = "https://";
+    const char *url = s3_variable(profile, "AWS_ENDPOINT_URL_STS", "AWS_ENDPOINT_URL"),
+               *scheme = "https://";
     char host[HOST_SIZE];
     snprintf(host, sizeof host, "sts.%s.amazonaws.com%s", s->region,
              strncmp(s->region, "cn-", 3) == 0 ? ".cn" : "");
-    if (url && variable("AWS_WEB_IDENTITY_TOKEN_FILE", NULL) && !split_url(url, &scheme, host)) {
+    if (url && s3_variable(profile, "AWS_WEB_IDENTITY_TOKEN_FILE", NULL) &&
+        !split_url(url, &scheme, host)) {
         object_fail(error, "AWS_ENDPOINT_URL_STS must have the form https://HOST[:PORT] or "
                            "http://HOST[:PORT], without a user or a path");
         return false;
@@ -487,15 +491,16 @@ struct object_store *object_s3_open(const struct target_options *o, struct objec
     s->store.ops = &ops;
     s->store.location = s->location;
     s->retry_ms = o->retry_ms ? o->retry_ms : RETRY_DEFAULT_MS;
-    const char *ca_file = variable("AWS_CA_BUNDLE", NULL);
+    const char *ca_file = s3_variable(o->s3_profile, "AWS_CA_BUNDLE", NULL);
     s->ca_file = ca_file ? mem_strdup(ca_file) : NULL;
     uint32_t stall_s = o->stall_timeout_s ? o->stall_timeout_s : STALL_TIMEOUT_DEFAULT_S;
     struct s3_credentials_options credentials = {.sts_url = s->sts_url,
                                                  .command_timeout_ms = 2 * stall_s * 1000,
-                                                 .cancelled = &s->store.cancelled};
-    if (parse_target(s, o->target, error) && read_region(s, error) &&
-        (s->credentials = s3_credentials_new(&credentials, error)) &&
-        parse_endpoint(s, o->s3_endpoint, error) && parse_sts_endpoint(s, error)) {
+                                                 .cancelled = &s->store.cancelled,
+                                                 .profile = o->s3_profile};
+    if (parse_target(s, o->target, error) && read_region(s, o, error) &&
+        (s->credentials = s3_credentials_new(&credentials, error)) && parse_endpoint(s, o, error) &&
+        parse_sts_endpoint(s, o->s3_profile, error)) {
         snprintf(s->signing, sizeof s->signing, "aws:amz:%s:s3", s->region);
         struct http_client_options http = {
             .ca_file = s->ca_file, .stall_timeout_s = stall_s, .cancelled = &s->store.cancelled};

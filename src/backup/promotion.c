@@ -1,5 +1,6 @@
 #include "backup/promotion.h"
 
+#include "backup/index.h"
 #include "base/array.h"
 #include "base/mutant.h"
 #include "redis/protocol/info_text.h"
@@ -33,6 +34,7 @@ void promotion_parse_status(struct bytes text, struct promotion_status *s)
     s->point_ms = info_text_number(text, "standby_point_ms");
     s->objid_max = info_text_number(text, "standby_objid_max");
     s->last_ms = info_text_number(text, "standby_last_ms");
+    s->refused_ms = info_text_number(text, "standby_refused_ms");
     s->first_ms = info_text_number(text, "standby_first_ms");
 }
 
@@ -248,10 +250,34 @@ static void decide_planned(struct promotion *p, const struct promotion_status *s
 
 /* ---- the other kinds ---- */
 
+static void report_refusal(struct promotion *p, const struct promotion_status *s)
+{
+    char newest[ARCHIVE_TIME_MAX], own[ARCHIVE_TIME_MAX],
+        loss[200] = "this standby's data is incomplete";
+    if (s->point_ms)
+        (void)snprintf(loss, sizeof loss,
+                       "this standby has stopped at %s, and the backup may have later writes",
+                       archive_time_text(s->point_ms, own));
+    if (s->point_ms && s->refused_ms > s->point_ms)
+        (void)snprintf(loss, sizeof loss,
+                       "the backup has the writes up to %s, but this standby only those up to %s",
+                       archive_time_text(s->refused_ms, newest),
+                       archive_time_text(s->point_ms, own));
+    end_round(p, FAIL,
+              "%s; wait until it has reloaded the backup, restore that with `synod restore`, or "
+              "add --accept-loss%s%s",
+              loss, *s->error ? ". The standby's error is: " : "", s->error);
+}
+
 static void decide_forced(struct promotion *p, const struct promotion_status *s)
 {
     bool is_primary = has_role(s, "primary");
     p->lost_steps |= !s->point_ms && (has_role(s, "standby") || has_role(s, "promoting"));
+    if (has_role(s, "retired") && p->forced_revision && s->revision > p->forced_revision)
+        return end_round(p, FAIL,
+                         "the cluster whose backup is %s was promoted first, so this one is "
+                         "retired; it keeps its data",
+                         s->successor);
     if (is_primary && !s->forced)
         return end_round(p, FAIL, "this cluster is a primary already; check --at");
     if (has_role(s, "yielding"))
@@ -269,7 +295,17 @@ static void decide_forced(struct promotion *p, const struct promotion_status *s)
                          "the cluster whose backup is %s has taken over, and may have newer "
                          "writes; if it is lost or unwanted, stop it and add --ignore-successor",
                          s->successor);
+    if (s->refused_ms && p->forced_revision && s->revision > p->forced_revision && p->accepts_loss)
+        return end_round(p, FAIL,
+                         "this standby has reloaded only a part of its data; restore the backup "
+                         "with `synod restore`. The standby's error is: %s",
+                         s->error);
+    if (s->refused_ms && p->forced_revision && s->revision > p->forced_revision)
+        return report_refusal(p, s);
+    p->forced_revision = s->revision + 1;
     change(p, PROMOTION_STANDBY, "FORCE");
+    add_text(p, *s->successor ? s->successor : "0000000000000000");
+    add_text(p, p->accepts_loss ? "1" : "0");
 }
 
 static void decide_abandon(struct promotion *p, const struct promotion_status *old)

@@ -31,6 +31,7 @@ struct promotion_status {
     char role[16], id[PROMOTION_ID_SIZE], peer[PROMOTION_ID_SIZE], successor[PROMOTION_ID_SIZE];
     int64_t revision, settled, forced, owes_mark, cluster_version;
     int64_t point_ms, last_ms, first_ms, objid_max;
+    int64_t refused_ms;
     char target[1024], endpoint[256]; /* of its own backup */
     char error[512];
     struct {
@@ -51,10 +52,11 @@ struct promotion_step {
     struct bytes argv[7];
 };
 
-/* Set the first two fields, and leave the others 0. */
+/* Set the first three fields, and leave the others 0. */
 struct promotion {
     enum promotion_kind kind;
     bool ignores_successor; /* force it although another cluster is known to have taken over */
+    bool accepts_loss;      /* force it although the backup has writes that it cannot apply */
 
     /* The reason for a failure, or else what the promotion is waiting for. It may be empty. */
     char message[PROMOTION_TEXT_MAX];
@@ -67,6 +69,7 @@ struct promotion {
     struct promotion_step step;
     uint32_t reads, mark_waits;
     bool changing, saw_yielding;
+    int64_t forced_revision; /* the one after the last FORCE; 0 before */
     char number[3][24];
 };
 

@@ -490,7 +490,7 @@ static bool put_standby_state(struct replay *r, const struct standby_batch *batc
                               .reserved_next = batch->reserved_next,
                               .fresh_ms_max = batch->fresh_ms_max};
     struct buf key = {0}, value = {0};
-    if (strlen(o->standby_source) >= sizeof s.source || strlen(endpoint) >= sizeof s.endpoint)
+    if (strlen(o->standby_source) >= sizeof s.source || strlen(endpoint) + 1 >= sizeof s.endpoint)
         return fail(r, "the backup target is too long for a standby; use a shorter path");
     strcpy(s.source, o->standby_source);
     strcpy(s.endpoint, endpoint);

@@ -42,7 +42,7 @@ struct replay_options {
      * key in the engine. The second checks every meta row, even if the log overwrites it. */
     bool checks_values, checks_versions;
     /* If standby_source is not NULL, the rows are those of a standby that follows this backup
-     * target (redis/internal/standby.h). The endpoint is that of struct target_options. */
+     * target (redis/internal/standby.h). The endpoint is the access of backup/target.h. */
     const char *standby_source, *standby_endpoint;
     /* If not NULL, only the groups that this layout gives to `node` are stored, and the rows of
      * slot 0 that are archive_row_is_shared. Other groups' parts of bases are not downloaded. */

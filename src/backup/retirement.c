@@ -1,8 +1,9 @@
-/* A mark and its dismissal are envelopes (index.h) with fixed names, so that a reader needs no
- * listing. Their body is successor:8, serial:8. */
+/* A mark, its dismissal, a claim and a hold are envelopes (index.h) with fixed names, so that a
+ * reader needs no listing. Their body is successor:8, serial:8. */
 #include "backup/retirement.h"
 
 #include "backup/index.h"
+#include "base/hash.h"
 #include "base/mutant.h"
 
 #include <inttypes.h>
@@ -10,6 +11,8 @@
 #define FOLDER_RETIRED   "retired"
 #define NUMBER_MARK      1
 #define NUMBER_DISMISSAL 2
+#define NUMBER_HOLD      3
+#define NUMBER_CLAIM_MIN 4 /* plus a hash of the mark that the claim succeeds */
 
 /* The caller frees *x, whatever the result. */
 static enum archive_result read_newest_index(const struct archive *a, struct index *x,
@@ -40,9 +43,12 @@ static enum archive_result write_record(const struct archive *a, uint64_t number
     if (result == ARCHIVE_OK && x.signature.since)
         result = envelope_sign(a, x.signature, &raw, error);
     archive_name(a->cluster, FOLDER_RETIRED, number, name);
-    if (result == ARCHIVE_OK &&
-        object_store_put(a->store, name, buf_bytes(&raw), error) != OBJECT_DONE)
-        result = ARCHIVE_FAILED;
+    if (result == ARCHIVE_OK) {
+        enum object_status status =
+            (number >= NUMBER_CLAIM_MIN ? object_store_put_if_absent
+                                        : object_store_put)(a->store, name, buf_bytes(&raw), error);
+        if (status != OBJECT_DONE && status != OBJECT_EXISTS) result = ARCHIVE_FAILED;
+    }
     index_deinit(&x);
     return result;
 }
@@ -86,6 +92,45 @@ enum archive_result retirement_find(const struct archive *a, struct retirement *
     if (result != ARCHIVE_OK || memcmp(mark, &dismissed, sizeof *mark) == 0)
         *mark = (struct retirement){0};
     return result;
+}
+
+static bool is_rival(struct retirement other, struct retirement own, uint64_t overridden)
+{
+    return other.successor && other.successor != own.successor && other.successor != overridden;
+}
+
+/* Clusters that have read the same mark compete for the same claim. */
+enum archive_result retirement_claim(const struct archive *a, struct retirement mark,
+                                     uint64_t overridden, struct retirement *rival,
+                                     struct object_error *error)
+{
+    struct retirement last, dismissed;
+    enum archive_result result = read_record(a, NUMBER_MARK, &last, error);
+    if (result == ARCHIVE_OK) result = read_record(a, NUMBER_DISMISSAL, &dismissed, error);
+    *rival = (struct retirement){0};
+    if (result != ARCHIVE_OK || memcmp(&last, &mark, sizeof mark) == 0) return result;
+    if (memcmp(&last, &dismissed, sizeof last) == 0 || !is_rival(last, mark, overridden)) {
+        uint64_t number =
+            NUMBER_CLAIM_MIN + (hash_mix(last.successor ^ hash_mix(last.serial)) >> 2);
+        result = write_record(a, number, mark, error);
+        if (result == ARCHIVE_OK) result = read_record(a, number, &last, error);
+    }
+    if (result == ARCHIVE_OK && is_rival(last, mark, overridden) &&
+        !MUTANT(promotion_ignores_rival))
+        *rival = last;
+    return result;
+}
+
+enum archive_result retirement_record_hold(const struct archive *a, struct retirement hold,
+                                           struct object_error *error)
+{
+    return write_record(a, NUMBER_HOLD, hold, error);
+}
+
+enum archive_result retirement_find_hold(const struct archive *a, struct retirement *hold,
+                                         struct object_error *error)
+{
+    return read_record(a, NUMBER_HOLD, hold, error);
 }
 
 enum archive_result retirement_check_successor(const struct archive *a, struct object_error *error)

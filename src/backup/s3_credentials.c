@@ -269,19 +269,31 @@ const char *s3_credentials_remedy(const struct s3_credentials *c)
 
 /* ---- configuration ---- */
 
-/* Returns NULL if the variable is not set or empty. */
-static char *copy_variable(const char *name)
+const char *s3_variable(const char *profile, const char *name, const char *fallback_name)
 {
-    const char *value = getenv(name);
-    return value && *value ? mem_strdup(value) : NULL;
+    char full[128];
+    (void)snprintf(full, sizeof full, "%.64s%s%s", profile ? profile : "", profile ? "_" : "",
+                   name);
+    const char *value = getenv(full);
+    if (value && *value) return value;
+    return fallback_name ? s3_variable(profile, fallback_name, NULL) : NULL;
 }
 
-static bool read_key(const char *name, bool required, char *out, size_t out_size,
-                     struct object_error *error)
+static char *copy_variable(const struct s3_credentials *c, const char *name)
 {
-    if (!copy_key(getenv(name), out, out_size))
+    const char *value = s3_variable(c->options.profile, name, NULL);
+    return value ? mem_strdup(value) : NULL;
+}
+
+static bool read_key(const char *profile, const char *name, bool required, char *out,
+                     size_t out_size, struct object_error *error)
+{
+    if (!copy_key(s3_variable(profile, name, NULL), out, out_size))
         object_fail(error, "%s is too long, or contains a line break or another control character",
                     name);
+    else if (required && !*out && profile)
+        object_fail(error, "the S3 profile %s has no credentials, because %s_%s is not set",
+                    profile, profile, name);
     else if (required && !*out)
         object_fail(error,
                     "an S3 target needs credentials, but %s is not set; set AWS_ACCESS_KEY_ID and "
@@ -297,23 +309,25 @@ static bool read_fixed_keys(struct s3_credentials *c, struct object_error *error
 {
     struct s3_keys *k = &c->keys;
     c->expires_ms = c->renew_ms = INT64_MAX;
-    return read_key("AWS_ACCESS_KEY_ID", true, k->access_key, sizeof k->access_key, error) &&
-           read_key("AWS_SECRET_ACCESS_KEY", true, k->secret_key, sizeof k->secret_key, error) &&
-           read_key("AWS_SESSION_TOKEN", false, k->session_token, sizeof k->session_token, error);
+    return read_key(c->options.profile, "AWS_ACCESS_KEY_ID", true, k->access_key,
+                    sizeof k->access_key, error) &&
+           read_key(c->options.profile, "AWS_SECRET_ACCESS_KEY", true, k->secret_key,
+                    sizeof k->secret_key, error) &&
+           read_key(c->options.profile, "AWS_SESSION_TOKEN", false, k->session_token,
+                    sizeof k->session_token, error);
 }
 
 struct s3_credentials *s3_credentials_new(const struct s3_credentials_options *options,
                                           struct object_error *error)
 {
     struct s3_credentials *c = mem_zalloc(sizeof *c);
-    const char *access_key = getenv("AWS_ACCESS_KEY_ID");
+    const char *access_key = s3_variable(options->profile, "AWS_ACCESS_KEY_ID", NULL);
     pthread_mutex_init(&c->mutex, NULL);
     c->options = *options;
-    c->command = copy_variable(COMMAND_VARIABLE);
-    if (!c->command && !(access_key && *access_key))
-        c->token_file = copy_variable("AWS_WEB_IDENTITY_TOKEN_FILE");
-    c->role_arn = copy_variable("AWS_ROLE_ARN");
-    c->session_name = copy_variable("AWS_ROLE_SESSION_NAME");
+    c->command = copy_variable(c, COMMAND_VARIABLE);
+    if (!c->command && !access_key) c->token_file = copy_variable(c, "AWS_WEB_IDENTITY_TOKEN_FILE");
+    c->role_arn = copy_variable(c, "AWS_ROLE_ARN");
+    c->session_name = copy_variable(c, "AWS_ROLE_SESSION_NAME");
     if (c->command || c->token_file || read_fixed_keys(c, error)) return c;
     s3_credentials_free(c);
     return NULL;

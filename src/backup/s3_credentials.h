@@ -26,7 +26,12 @@ struct s3_credentials_options {
     const char *sts_url;
     uint32_t command_timeout_ms;
     const atomic_bool *cancelled; /* ends a fetch when it becomes true */
+    const char *profile;          /* as in struct target_options; read only at first */
 };
+
+/* Returns the value of an environment variable, or else that of `fallback_name`, or NULL. An empty
+ * value counts as none. `profile` and `fallback_name` may be NULL. */
+const char *s3_variable(const char *profile, const char *name, const char *fallback_name);
 
 /* Reads the environment, but fetches nothing. Returns NULL with *error set if it names no source,
  * or has invalid keys. */

@@ -33,6 +33,7 @@ struct standby_builder {
     struct view view; /* scratch space for a write set */
     bool primary_is_loading;
     bool is_replay; /* the batch goes into one storage engine, which can clear any slots */
+    struct ring_settings inherited; /* as in the last STANDBY_ROW_MAP */
     char error[400];
     struct buf load_key, load_value;
 
@@ -176,6 +177,15 @@ static bool take_batch(struct standby_builder *b, struct standby_batch *out)
 
 /* ---- rows ---- */
 
+/* Most changes of the settings row concern only the primary. */
+static bool changes_inherited(struct standby_builder *b, const struct ring_settings *s)
+{
+    struct ring_settings before;
+    memcpy(&before, &b->inherited, sizeof before);
+    ring_settings_inherit(&b->inherited, s);
+    return memcmp(&before, &b->inherited, sizeof before) != 0 && !MUTANT(standby_drops_settings);
+}
+
 static void take_map_row(struct standby_builder *b, const struct effect *e)
 {
     struct bytes suffix = keys_suffix(e->key, KEYS_SYSTEM_HEAD);
@@ -188,15 +198,15 @@ static void take_map_row(struct standby_builder *b, const struct effect *e)
         /* The standby has its own nodes, groups and snapshots. */
     } else if (!ring_row_decode(e->value, &row) || row.type != type) {
         fail_malformed(b, "a cluster map");
-    } else if (is_kept) {
+    } else if (!is_kept && row.settings.cluster_version > b->limits.cluster_version &&
+               !MUTANT(standby_ignores_version)) {
+        fail(b, "the primary has reached cluster version %u; upgrade all nodes of the standby",
+             row.settings.cluster_version);
+    } else if (is_kept || changes_inherited(b, &row.settings)) {
         standby_row_key(&key, STANDBY_ROW_MAP);
         buf_u8(&key, type);
         put_effect(b, 0, &(struct effect){EFFECT_PUT, .key = buf_bytes(&key), .value = e->value});
         b->batch.changes_map = true;
-    } else if (row.settings.cluster_version > b->limits.cluster_version &&
-               !MUTANT(standby_ignores_version)) {
-        fail(b, "the primary has reached cluster version %u; upgrade all nodes of the standby",
-             row.settings.cluster_version);
     }
 }
 
@@ -246,6 +256,9 @@ static void take_row(struct standby_builder *b, const struct effect *e, const st
         standby_state_decode(e->value, &state)) {
         b->primary_is_loading = state.loading || standby_has_lost_steps(&state);
         b->batch.fresh_ms_max = standby_state_fresh_ms(&state);
+        if (state.reloading)
+            fail(b, "the primary is a standby that has reloaded its data; run `synod backup "
+                    "create` there");
     }
     if (kind < KEYS_FEED_CATALOG && kind != KEYS_SCRIPT) return;
     if (kind == KEYS_SCRIPT) b->batch.changes_map = true;
@@ -440,6 +453,18 @@ bool standby_builder_add(struct standby_builder *b, const struct log_entry *entr
     take_txn_rows(b, &s);
     take_effects(b, &s);
     return !b->error[0];
+}
+
+void standby_builder_add_row(struct standby_builder *b, struct bytes key, struct bytes value)
+{
+    struct effect e = {EFFECT_PUT, .key = key, .value = value};
+    struct object o;
+    if (standby_row_of(key) == STANDBY_ROW_TXN) put_effect(b, 0, &e);
+    if (!standby_row_of(key)) take_row(b, &e, &(struct buf){0});
+    if (keys_is_meta(key) && object_decode(key, value, &o) && !o.hidden)
+        put_effect(b, o.slot,
+                   &(struct effect){EFFECT_COUNT, .slot = o.slot, .db = keys_meta_db(key),
+                                    .delta = 1, .bytes = (int64_t)o.live_bytes});
 }
 
 static bool is_due(const struct replay_txn *t)

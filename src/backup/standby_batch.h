@@ -48,6 +48,9 @@ bool standby_builder_load(struct standby_builder *b, struct bytes key, struct by
 void standby_builder_take_txns(struct standby_builder *b, struct replay_txns *txns);
 
 bool standby_builder_add(struct standby_builder *b, const struct log_entry *entry);
+/* Adds a row of a replay for a standby (replay.h), for a standby that has been emptied. A failure
+ * shows in standby_builder_end. */
+void standby_builder_add_row(struct standby_builder *b, struct bytes key, struct bytes value);
 /* Returns the size of the effects that have been added since the last batch. */
 size_t standby_builder_bytes(const struct standby_builder *b);
 /* Returns false while the primary is itself a standby that is between two restore points. */

@@ -231,7 +231,7 @@ node_sources = files(
   'features/sentinel/sentinel_events.c',
   'features/sentinel/sentinel_master.c',
   'features/standby/applier.c',
-  'features/standby/fetch.c',
+  'features/standby/fetch.c', 'features/standby/reload.c',
   'features/standby/standby.c',
   'features/standby/step_check.c',
   'features/standby/promotion.c',

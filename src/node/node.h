@@ -277,7 +277,8 @@ struct node_config {
     /* The target of continuous backup; borrowed until node_free; NULL: none. Cancel its calls
      * (object_store_cancel) before stopping the I/O backend. */
     struct object_store *backup_store;
-    /* The target and the S3 endpoint by which another cluster opens that store; NULL means "". */
+    /* The target and the access (backup/target.h) by which another cluster opens that store.
+     * NULL means "". */
     const char *backup_target, *backup_endpoint;
     struct node_standby_config {
         /* Returns the store of the backup that a standby follows, or NULL with *error set. The
@@ -289,6 +290,10 @@ struct node_config {
         uint32_t parallel_reads; /* as in struct archive */
         /* For tests: the size of a step. A millisecond of twice that size takes several steps. */
         size_t step_bytes;
+        /* Returns an empty, temporary engine for a reload, or NULL with *error set. At most one is
+         * open. Both run on a pool thread. Without them, a standby never reloads. */
+        struct engine *(*open_scratch)(void *ctx, struct object_error *error);
+        void (*close_scratch)(void *ctx, struct engine *e);
     } standby;
     /* For tests: how long a dropped index is kept, and the most keys in a page of a backfill; 0:
      * the defaults. */

@@ -50,7 +50,7 @@ static void layout_put(const struct ring_layout *l, struct buf *out)
 
 static void zones_put(const struct ring_zones *z, struct buf *out)
 {
-    buf_u8(out, z->survive_zone);
+    buf_u8(out, z->survive_node ? 2 : z->survive_zone);
     buf_u8(out, z->listed);
     buf_varint(out, (uint64_t)z->moved_ms);
     for (int i = 0; i < RING_LEADER_ZONES_MAX; i++) buf_blob(out, bytes_str(z->leaders[i]));
@@ -118,7 +118,7 @@ static void settings_put(const struct ring_settings *s, struct buf *out)
     buf_varint(out, s->moves_max);
     if (!s->cluster_version) return;
     buf_u8(out, s->cluster_version);
-    bool has_zones = s->zones.survive_zone || s->zones.leaders[0][0];
+    bool has_zones = s->zones.survive_zone || s->zones.survive_node || s->zones.leaders[0][0];
     bool has_code = s->library_changes || s->script_flushes;
     buf_u16(out, (has_zones ? SETTINGS_ZONES : 0) | (has_code ? SETTINGS_CODE : 0));
     layout_put(&s->layout, out);
@@ -236,11 +236,13 @@ static void layout_get(struct reader *r, struct ring_layout *l)
 
 static void zones_get(struct reader *r, struct ring_zones *z)
 {
-    z->survive_zone = reader_bounded(r, 1);
+    uint64_t survive = reader_bounded(r, 2);
+    z->survive_zone = survive == 1;
+    z->survive_node = survive == 2;
     z->listed = reader_bounded(r, 1);
     z->moved_ms = (int64_t)reader_bounded(r, INT64_MAX / 2);
     for (int i = 0; i < RING_LEADER_ZONES_MAX; i++) text_get(r, z->leaders[i], RING_ZONE_BYTES);
-    r->bad |= !z->leaders[0][0] && (z->listed || !z->survive_zone);
+    r->bad |= !z->leaders[0][0] && (z->listed || !survive);
 }
 
 static void settings_get(struct reader *r, struct ring_settings *s)
@@ -355,4 +357,14 @@ bool ring_row_decode(struct bytes in, struct ring_row *row)
     default: return false;
     }
     return !r.bad && reader_remaining(&r) == 0;
+}
+
+void ring_settings_inherit(struct ring_settings *to, const struct ring_settings *origin)
+{
+    to->dead_node_timeout_ms = origin->dead_node_timeout_ms;
+    to->moves_max = origin->moves_max;
+    to->layout.busy_percent = origin->layout.busy_percent;
+    to->layout.period_ms = origin->layout.period_ms;
+    to->layout.split_bytes = origin->layout.split_bytes;
+    to->zones.survive_node |= origin->zones.survive_node && !to->zones.survive_zone;
 }

@@ -36,8 +36,8 @@
  * Until a release is published, a format changes without a compatible path: raise both numbers by
  * two. The higher version adds only SYNOD VERSION-GATE, with which tests exercise the mechanism
  * (docs/internals/formats.md). */
-#define CLUSTER_VERSION     17 /* the highest cluster version that this build supports */
-#define CLUSTER_VERSION_MIN 16 /* the lowest; older data, peers and backups are rejected */
+#define CLUSTER_VERSION     19 /* the highest cluster version that this build supports */
+#define CLUSTER_VERSION_MIN 18 /* the lowest; older data, peers and backups are rejected */
 
 enum ring_node_state {
     RING_NODE_FREE, /* no node has this id */
@@ -157,8 +157,11 @@ struct ring_sentinel {
 /* The settings `survive` and `leader-zones` (zones.h). All zeros are the defaults. */
 struct ring_zones {
     bool survive_zone; /* no change may make a group depend on one zone */
-    bool listed;       /* the operator has set `leaders`; otherwise the placement driver does */
-    int64_t moved_ms;  /* when the driver last moved the leaders, by the clock of group 0; or 0 */
+    /* The operator has chosen against that. Otherwise the placement driver sets survive_zone as
+     * soon as the zones permit it. */
+    bool survive_node;
+    bool listed;      /* the operator has set `leaders`; otherwise the placement driver does */
+    int64_t moved_ms; /* when the driver last moved the leaders, by the clock of group 0; or 0 */
     /* The zones for leaders, the best first. Unused elements are empty. */
     char leaders[RING_LEADER_ZONES_MAX][RING_ZONE_BYTES];
 };
@@ -222,6 +225,9 @@ struct ring_settings {
      * discards its copy of that code when the number changes (node/frontend/script.c). */
     uint64_t library_changes, script_flushes;
 };
+/* Copies the settings that a restored cluster or a standby takes from its origin. The others depend
+ * on the nodes that a cluster has. */
+void ring_settings_inherit(struct ring_settings *to, const struct ring_settings *origin);
 
 /* Returns true if leaders derive data from changed keys (node/replica/leader_hooks.h). Coordinators
  * of transactions then add notes (redis/encoding/change.h), and leave room for the derived rows. */

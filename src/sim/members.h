@@ -90,6 +90,7 @@ struct member {
     enum member_state state;
     struct node *node;
     struct engine_mem_disk *disk;
+    struct engine_mem_disk *scratch_disk; /* during a standby's reload */
     /* A saved copy of the node's disk, which a later fault restores to simulate lost writes. NULL
      * if there is none. */
     struct disk_copy *copy;

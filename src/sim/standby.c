@@ -122,6 +122,19 @@ static struct object_store *open_source(void *ctx, const char *source, const cha
     return ((struct member *)ctx)->config.backup_store;
 }
 
+static struct engine *open_scratch(void *ctx, struct object_error *error)
+{
+    struct member *m = ctx;
+    (void)error;
+    return engine_mem_open(m->scratch_disk = engine_mem_disk_new());
+}
+
+static void close_scratch(void *ctx, struct engine *e)
+{
+    engine_close(e);
+    engine_mem_disk_free(((struct member *)ctx)->scratch_disk);
+}
+
 /* Small steps divide the log often, and send large transactions through the state LOADING. They
  * may be slower than the primary, so they end with the faults. */
 static void configure_appliers(struct run *r, struct sim *s)
@@ -131,6 +144,8 @@ static void configure_appliers(struct run *r, struct sim *s)
     for (struct member *m = s->member; m < s->member + s->nodes; m++) {
         m->config.backup_target = "memory";
         m->config.standby.open = open_source;
+        m->config.standby.open_scratch = open_scratch;
+        m->config.standby.close_scratch = close_scratch;
         m->config.standby.ctx = m;
         m->config.standby.step_bytes = bytes;
     }

@@ -188,7 +188,8 @@ struct image {
 
 static inline bool image_collect(void *rows, struct bytes key, struct bytes value)
 {
-    if (key.data[2] == KEYS_SCRIPT || key.data[2] >= KEYS_FEED_CATALOG)
+    bool is_index = key.data[2] == KEYS_INDEX || key.data[2] == KEYS_INDEX_CATALOG;
+    if (key.data[2] == KEYS_SCRIPT || (key.data[2] >= KEYS_FEED_CATALOG && !is_index))
         buf_blob(rows, key), buf_blob(rows, value);
     return true;
 }

@@ -1708,7 +1708,22 @@ TEST(a_new_full_backup_follows_if_the_nodes_drop_a_key_that_the_newest_one_needs
     stop(&t);
 }
 
-TEST(a_dropped_key_is_also_found_at_a_low_check_rate)
+TEST(a_dropped_key_is_also_found_without_the_patrol)
+{
+    struct fixture t;
+    start_with_keys(&t, (const char *[]){"1", "1", "1"});
+    command(&t, "CONFIG SET backup-check-rate 0");
+    for (uint32_t i = 0; i < 3; i++) rotate(&t, i, "21");
+    write_keys(&t, 10);
+    cluster_run(&t.c, 2000);
+    for (uint32_t i = 0; i < 3; i++) rotate(&t, i, "2");
+    master_keys_free(t.restore_keys);
+    t.restore_keys = keys_new("2");
+    expect_repair(&t, 1);
+    stop(&t);
+}
+
+TEST(a_dropped_key_is_also_found_after_a_restart)
 {
     struct fixture t;
     start_with_keys(&t, (const char *[]){"1", "1", "1"});
@@ -1719,10 +1734,10 @@ TEST(a_dropped_key_is_also_found_at_a_low_check_rate)
     for (uint32_t i = 0; i < 3; i++) rotate(&t, i, "2");
     master_keys_free(t.restore_keys);
     t.restore_keys = keys_new("2");
-    /* A new coordinator starts the patrol again. */
     for (uint32_t i = 0; i < 3; i++) cluster_kill(&t.c, i);
     boot(&t);
-    expect_repair(&t, 1);
+    AWAIT(&t, status(&t)->damages && status(&t)->state == BACKUP_RUNNING);
+    assert_int_equal(restored_keys(&t, status(&t)->point_ms), t.keys);
     stop(&t);
 }
 

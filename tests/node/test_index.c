@@ -877,15 +877,14 @@ TEST(a_split_waits_for_a_backfill_and_survives_a_failover)
     tear_down(&f);
 }
 
-/* A primary has these flags while it pauses for a switchover. */
-TEST(a_standby_splits_at_once_and_repairs_its_rows_when_it_resumes)
+TEST(a_loading_standby_splits_at_once_and_repairs_its_rows_when_it_resumes)
 {
     struct fixture f;
     set_up(&f, 1, 2, 2);
     client_check(f.k, CREATE, OK);
     add_documents(&f, "d:", 100), add_documents_near_split(&f);
     check(&f);
-    f.n->group[1]->shard->follow_epoch.applied = FOLLOW_STANDBY | 1;
+    f.n->group[1]->shard->follow_epoch.applied = FOLLOW_STANDBY | FOLLOW_LOADING | 1;
     client_check(f.k, "SYNOD GROUP SPLIT 1 15400", ":2\r\n");
     cluster_run(&f.c, 1000);
     assert_int_equal(f.n->group[1]->slot_hi, 15400);

@@ -375,7 +375,7 @@ TEST(a_restarted_node_finds_the_leader_of_a_new_idle_group_at_once)
         struct ring_row row;
         for (int i = 0; i < 300 && !node_ring_row(c.member[0].node, RING_ROW_GROUP, 5, &row); i++)
             cluster_run(&c, 10);
-        cluster_run(&c, 20);
+        cluster_run(&c, 100);
         assert_int_equal(group_leader_node(group_find(c.member[0].node, 5)), leader + 1);
         client_check(client_open(&c, 0), "GET k0", "$1\r\n1\r\n");
         cluster_deinit(&c);

@@ -123,20 +123,26 @@ static bool has_all_writes(struct fixture *t, struct site *s)
            count == t->acknowledged;
 }
 
+static struct archive archive_of(struct site *s)
+{
+    struct archive a = {s->own};
+    assert_true(bytes_to_hex64(
+        info_text_field(bytes_str(call(s, "INFO backup")), "backup_cluster_id"), &a.cluster));
+    return a;
+}
+
 static void set_up(struct fixture *t)
 {
     struct setting_key key;
-    uint64_t id;
     *t = (struct fixture){.bucket = object_bucket_new(1)};
     assert_true(setting_find(BYTES("backup-point-interval-ms"), &key));
     assert_true(setting_append(&key, BYTES("200"), &t->settings, NULL));
     cluster_prepare(&t->a.c, 3, 3, 0);
     start_site(t, &t->a);
-    assert_true(bytes_to_hex64(
-        info_text_field(bytes_str(call(&t->a, "INFO backup")), "backup_cluster_id"), &id));
+    struct archive archive = archive_of(&t->a);
     cluster_prepare_beside(&t->b.c, &t->a.c, 2, 2, 0);
     t->b.c.standby_source = "memory";
-    cluster_restore(&t->b.c, &(struct archive){t->a.own, id}, (struct restored_point){0});
+    cluster_restore(&t->b.c, &archive, (struct restored_point){0});
     start_site(t, &t->b);
     assert_int_equal(write_both(t), 1);
     AWAIT(t, has_all_writes(t, &t->b));
@@ -415,6 +421,122 @@ TEST(a_forced_promotion_without_the_store_marks_it_later_and_can_be_undone)
     tear_down(&t);
 }
 
+TEST(a_forced_promotion_refuses_to_lose_writes_that_the_backup_has)
+{
+    struct fixture t;
+    set_up(&t);
+    struct command_run r = command(PROMOTION_FORCED, &t.b, NULL);
+    int64_t applied = t.acknowledged;
+    for (uint32_t i = 0; i < t.b.c.nodes; i++) t.b.c.member[i].config.databases = 1;
+    restart(&t.b);
+    expect(&t.a, "EVAL \"redis.call('SELECT',1) return redis.call('SET','k',1)\" 0", "+OK");
+    assert_int_equal(write_both(&t), 1);
+    cluster_run(&t.a.c, 1000);
+    expect_failure(&t, r, "--accept-loss");
+    assert_true(has_role(&t.b, "standby"));
+    cluster_run(&t.a.c, 3000);
+    assert_int_equal(write_both(&t), 1);
+    set_reachable(t.b.other, false);
+    restart(&t.b);
+    expect_failure(&t, r, "--accept-loss");
+    r.p.accepts_loss = true;
+    expect_done(&t, r);
+    t.acknowledged = applied;
+    assert_true(has_all_writes(&t, &t.b));
+    tear_down(&t);
+}
+
+/* The test itself acts as the standby that was promoted first. */
+TEST(of_two_forced_standbys_the_one_that_reaches_the_backup_later_retires)
+{
+    struct fixture t;
+    struct object_error error;
+    struct retirement first = {77, 1}, rival;
+    set_up(&t);
+    struct archive archive = archive_of(&t.a);
+    set_reachable(t.b.other, false);
+    expect_done(&t, command(PROMOTION_FORCED, &t.b, NULL));
+    expect(&t.b, "SET own 1", "+OK");
+    assert_int_equal(retirement_claim(&archive, first, 0, &rival, &error), ARCHIVE_OK);
+    assert_int_equal(rival.successor, 0);
+    set_reachable(t.b.other, true);
+    AWAIT(&t, has_role(&t.b, "retired"));
+    cluster_run(&t.a.c, 5000);
+    expect(&t.b, "SET k v", "-READONLY"), expect(&t.b, "GET own", "1");
+    assert_int_equal(retirement_claim(&archive, first, 0, &rival, &error), ARCHIVE_OK);
+    assert_int_equal(rival.successor, 0);
+    tear_down(&t);
+}
+
+TEST(a_restarted_primary_reads_its_mark_before_it_writes_but_waits_at_most_ten_seconds)
+{
+    struct fixture t;
+    set_up(&t);
+    set_reachable(t.a.own, false);
+    uint64_t began = world_now(t.a.c.w);
+    restart(&t.a);
+    expect(&t.a, "SET k v", "+OK");
+    assert_in_range(world_now(t.a.c.w) - began, 9000 * MILLISECOND, 12000 * MILLISECOND);
+    expect_done(&t, command(PROMOTION_FORCED, &t.b, NULL));
+    restart(&t.a);
+    client_sendf(t.a.client, "SET k lost");
+    cluster_run(&t.a.c, 2000);
+    set_reachable(t.a.own, true);
+    assert_true(bytes_starts_with(client_reply(t.a.client, &t.a.reply), "-READONLY"));
+    tear_down(&t);
+}
+
+TEST(a_node_that_has_read_a_mark_holds_writes_back_until_the_others_have_started)
+{
+    struct fixture t;
+    set_up(&t);
+    for (uint32_t i = 0; i < 3; i++) cluster_kill(&t.a.c, i);
+    expect_done(&t, command(PROMOTION_FORCED, &t.b, NULL));
+    cluster_start(&t.a.c, 0);
+    cluster_run(&t.a.c, 12000);
+    assert_true(t.a.c.member[0].node->clients.writes_held);
+    cluster_start(&t.a.c, 1), cluster_start(&t.a.c, 2);
+    t.a.client = client_open(&t.a.c, 0);
+    expect(&t.a, "SET k v", "-READONLY");
+    tear_down(&t);
+}
+
+/* The test acts as a standby of `a` that is forced after `b` has taken over. */
+TEST(a_former_primary_passes_the_mark_of_its_own_standby_on)
+{
+    struct fixture t;
+    struct object_error error;
+    set_up(&t);
+    struct archive archive = archive_of(&t.a);
+    switch_over(&t, &t.b, &t.a);
+    assert_int_equal(retirement_mark(&archive, (struct retirement){77, 1}, &error), ARCHIVE_OK);
+    AWAIT(&t, has_role(&t.b, "retired"));
+    cluster_run(&t.a.c, 3000);
+    assert_int_equal(write_both(&t), 0);
+    expect_failure(&t, command(PROMOTION_FORCED, &t.a, NULL), "--ignore-successor");
+    tear_down(&t);
+}
+
+/* The hold is what a former primary has recorded in its backup before its disks were set back. */
+TEST(a_primary_whose_backup_shows_a_later_role_retires)
+{
+    struct fixture t;
+    struct object_error error;
+    struct retirement hold;
+    set_up(&t);
+    struct archive archive = archive_of(&t.a);
+    switch_over(&t, &t.b, &t.a);
+    AWAIT(&t, retirement_find_hold(&archive, &hold, &error) == ARCHIVE_OK && hold.serial);
+    switch_over(&t, &t.a, &t.b);
+    restart(&t.a);
+    assert_int_equal(write_both(&t), 1);
+    hold.serial += 100;
+    assert_int_equal(retirement_record_hold(&archive, hold, &error), ARCHIVE_OK);
+    restart(&t.a);
+    expect(&t.a, "SET k v", "-READONLY");
+    tear_down(&t);
+}
+
 struct hanging_ops {
     struct object_store_ops ops;
     struct world *world;
@@ -535,8 +657,12 @@ TEST(a_standby_rejects_changes_and_names_no_master)
 
     struct client *tracker = client_open(&t.a.c, 0);
     client_check(tracker, "CLIENT TRACKING ON", "+OK\r\n");
+    struct client *subscriber = client_open(&t.a.c, 0);
+    client_check(subscriber, "SUBSCRIBE +49", "*3\r\n$9\r\nsubscribe\r\n$3\r\n+49\r\n:1\r\n");
     switch_over(&t, &t.b, &t.a);
-    AWAIT(&t, !tracker->conn);
+    AWAIT(&t, !tracker->conn && !subscriber->conn);
+    expect(&t.a, "PUBLISH c lost", "-READONLY");
+    expect(&t.a, "EVAL \"return redis.call('PUBLISH','c','lost')\" 1 k", "READONLY");
     expect(&t.b, "SENTINEL GET-MASTER-ADDR-BY-NAME mymaster", "*2");
     for (size_t i = 0; i < sizeof changes / sizeof *changes; i++) expect(&t.b, changes[i], "+OK");
     tear_down(&t);
@@ -560,6 +686,26 @@ TEST(maxlag_turns_old_data_into_an_error_also_after_a_restart)
     expect(&t.b, "READONLY MAXLAG 2000", "+OK");
     set_reachable(t.b.other, true);
     AWAIT(&t, has_all_writes(&t, &t.b));
+    tear_down(&t);
+}
+
+TEST(the_rule_maxlag_gives_a_user_local_reads_without_readonly)
+{
+    struct fixture t;
+    set_up(&t);
+    expect(&t.a, "ACL SETUSER near on nopass ~* +@all maxlag=2000", "+OK");
+    expect(&t.a, "ACL LIST", "maxlag=2000");
+    AWAIT(&t, replies(&t.b, "AUTH near any", "+OK"));
+    assert_true(has_all_writes(&t, &t.b));
+    set_reachable(t.b.other, false);
+    cluster_run(&t.a.c, 2500);
+    expect(&t.b, "GET b", "-MASTERDOWN");
+    expect(&t.b, "READONLY", "+OK"), expect(&t.b, "GET b", "-MASTERDOWN");
+    expect(&t.b, "SET b 1", "-READONLY");
+    expect(&t.b, "AUTH default any", "+OK");
+    assert_true(has_all_writes(&t, &t.b));
+    expect(&t.b, "READONLY MAXLAG 100", "+OK"), expect(&t.b, "AUTH near any", "+OK");
+    expect(&t.b, "GET b", "MAXLAG of 100 ms");
     tear_down(&t);
 }
 

@@ -232,6 +232,7 @@ static void fixture_init(struct fixture *f)
                        "if i % 8 == 1 then redis.call('hset', k, 'f', ('x'):rep(1100)) "
                        "elseif i % 2 == 1 then redis.call('set', k, i, 'ex', 100000) "
                        "else redis.call('set', k, i) end");
+    run_for(f, 1000); /* a flush that is already running would miss the last keys */
     internal_flush_memtables(f->c.member[0].node);
     run_for(f, 1000);
     if (f->state == DELETED) for_unrelated_keys(f, k, "redis.call('del', k)");

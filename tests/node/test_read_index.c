@@ -598,12 +598,12 @@ TEST(a_read_after_watch_sees_an_earlier_write_that_left_the_meta_row_alone)
 {
     struct rig r;
     rig_init(&r, 3, 1);
-    for (int i = 0; i < 100; i++) client_sendf(r.writer, "HSET h %d %0100d", i, 0);
-    for (int i = 0; i < 100; i++) client_expect(r.writer, ":1\r\n");
-    client_check(r.writer, "HSET h f 0", ":1\r\n");
-    write_without_disks(&r, "HSET h f 1");
-    client_check(r.reader, "WATCH h", OK);
-    expect_pending_value(&r, "HGET h f");
+    for (int i = 0; i < 100; i++) client_sendf(r.writer, "RPUSH l %0100d", i);
+    for (int i = 0; i < 100; i++) (void)client_reply(r.writer, &r.reply);
+    client_check(r.writer, "LSET l 50 0", OK);
+    write_without_disks(&r, "LSET l 50 1");
+    client_check(r.reader, "WATCH l", OK);
+    expect_pending_value(&r, "LINDEX l 50");
     rig_deinit(&r);
 }
 

@@ -221,7 +221,7 @@ TEST(every_restore_point_has_a_flush_with_the_drop_of_its_indexes_or_neither)
     object_bucket_free(t.bucket);
 }
 
-TEST(a_standby_follows_the_definitions_and_searches_only_after_its_promotion)
+TEST(a_standby_follows_the_definitions_and_keeps_its_indexes_current)
 {
     struct pair t;
     start_primary(&t);
@@ -236,9 +236,7 @@ TEST(a_standby_follows_the_definitions_and_searches_only_after_its_promotion)
     site_command(&t.a, "FT.DROPINDEX dropped");
     catch_up(&t.b, &t.a);
     assert_true(replies(&t.b, "FT._LIST", "*1\r\n$1\r\ni\r\n"));
-    assert_true(replies(&t.b, "FT.SEARCH i *", "standby"));
-    assert_true(replies(&t.b, "EVAL \"return redis.pcall('FT.SEARCH','i','*')\" 0", "standby"));
-    assert_int_equal(index_rows(&t.b).of_documents, 0);
+    expect_tags(&t.b, "new", "old");
     change_role(&t.b, "END", 0, 0, STANDBY_NONE);
     expect_tags(&t.b, "new", "old");
     stop(&t);
@@ -274,7 +272,7 @@ TEST(a_step_that_ends_with_a_flush_drops_the_indexes_that_it_has_created)
     stop(&t);
 }
 
-TEST(a_former_primary_builds_its_indexes_again_but_a_paused_one_keeps_them)
+TEST(both_clusters_keep_their_indexes_through_promotions)
 {
     struct pair t;
     start_primary(&t);
@@ -289,11 +287,30 @@ TEST(a_former_primary_builds_its_indexes_again_but_a_paused_one_keeps_them)
     switch_over(&t.b, &t.a);
     write_documents(&t.b, "new");
     catch_up(&t.a, &t.b);
-    assert_true(replies(&t.a, "FT.SEARCH i *", "standby"));
-    assert_int_equal(index_rows(&t.a).of_documents + index_rows(&t.a).of_state, 0);
+    expect_tags(&t.a, "new", "old");
     switch_over(&t.a, &t.b);
     expect_tags(&t.a, "new", "old");
+    assert_int_equal(next_index_id(&t.a), next_id);
     stop(&t);
+}
+
+/* Such a change leaves the hash's size and the root of its tree alone. */
+TEST(a_standby_indexes_a_changed_field_of_a_large_hash_also_after_an_oversized_millisecond)
+{
+    for (size_t step_bytes = 0; step_bytes <= 512; step_bytes += 512) {
+        struct pair t;
+        start_primary(&t);
+        site_command(&t.a, "FT.CREATE h PREFIX 1 h SCHEMA f7 TAG");
+        start_copy(&t, "memory");
+        site_node(&t.b)->config.standby.step_bytes = step_bytes;
+        site_command(&t.a, "EVAL \"for i=1,500 do redis.call('HSET','h','f'..i,'old') end\" 0");
+        catch_up(&t.b, &t.a);
+        AWAIT(&t.b, replies(&t.b, "FT.SEARCH h @f7:{old} LIMIT 0 0", ":1\r\n"));
+        site_command(&t.a, "HSET h f7 new");
+        catch_up(&t.b, &t.a);
+        AWAIT(&t.b, replies(&t.b, "FT.SEARCH h @f7:{new} LIMIT 0 0", ":1\r\n"));
+        stop(&t);
+    }
 }
 
 TEST_MAIN

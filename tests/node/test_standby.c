@@ -302,7 +302,9 @@ TEST(users_parameters_functions_and_tokens_are_copied_and_nothing_is_evicted)
     site_command(&t.a, "FUNCTION LOAD \"#!lua name=l\\nredis.register_function{function_name='f',"
                        "callback=function() return 7 end,flags={'no-writes'}}\"");
     client_check(t.a.client, "IDEMPOTENT token INCR n", ":1\r\n");
+    site_command(&t.a, "SYNOD SET moves-max 7");
     expect_current(&t.b, &t.a);
+    AWAIT(&t.b, site_node(&t.b)->ring.moves_max == 7);
     client_check(client_open(&t.b.c, 0), "AUTH reader secret", "+OK\r\n");
     client_check(t.b.client, "FCALL_RO f 0", ":7\r\n");
     site_command(&t.a, "FUNCTION DELETE l");
@@ -670,7 +672,7 @@ TEST(a_standby_stops_before_pruned_log_and_can_still_be_promoted)
     for (uint64_t number = last_index(&t.a); number; number--) delete_index(&t.a, number);
     set_reachable(t.b.source, true);
     site_command(&t.a, "SET after 1");
-    await_stuck(&t.b, "make a new standby");
+    await_stuck(&t.b, "next full backup");
     cluster_run(&t.b.c, 1500);
     await_stuck(&t.b, "lacks the log after");
     request(&t.b, NULL, "END 0 0");
@@ -678,6 +680,100 @@ TEST(a_standby_stops_before_pruned_log_and_can_still_be_promoted)
     client_check(t.b.client, "KEYS *", "*1\r\n$6\r\nbefore\r\n");
     assert_string_equal(status(&t.b)->error, "");
     stop(&t);
+}
+
+struct scratch {
+    struct site *site;
+    struct engine_mem_disk *disk;
+};
+
+static struct object_store *open_scratch_source(void *ctx, const char *source, const char *endpoint,
+                                                struct object_error *error)
+{
+    return open_source(((struct scratch *)ctx)->site, source, endpoint, error);
+}
+
+static struct engine *open_scratch(void *ctx, struct object_error *error)
+{
+    struct scratch *s = ctx;
+    (void)error;
+    return engine_mem_open(s->disk = engine_mem_disk_new());
+}
+
+static void close_scratch(void *ctx, struct engine *e)
+{
+    struct scratch *s = ctx;
+    engine_close(e);
+    engine_mem_disk_free(s->disk);
+    s->disk = NULL;
+}
+
+static void delete_objects(struct site *s, uint64_t index)
+{
+    char name[OBJECT_NAME_MAX];
+    struct archive archive = site_archive(s);
+    struct object_error error;
+    struct index x;
+    assert_int_equal(index_read(&archive, index, &x, &error), ARCHIVE_OK);
+    for (uint32_t i = 0; i < x.object_count; i++) {
+        data_object_name(archive.cluster, &x.objects[i], name);
+        assert_int_equal(object_store_delete(s->reader, name, &error), OBJECT_DONE);
+    }
+    index_deinit(&x);
+}
+
+/* The standby misses log that is then lost. Its large objects keep their ids in the full backup. */
+static void lose_log(struct pair *t, struct scratch scratch[3])
+{
+    start_primary(t, 1, 2);
+    prepare_standby(&t->b, t, &t->a, 3, 3, 4096);
+    for (uint32_t i = 0; i < 3; i++) {
+        scratch[i] = (struct scratch){&t->b};
+        t->b.c.member[i].config.standby = (struct node_standby_config){
+            open_scratch_source, &scratch[i], 0, 4096, open_scratch, close_scratch};
+    }
+    site_boot(&t->b);
+    site_command(&t->a, "MSET deleted 1 {06S}deleted 2");
+    site_command(&t->a, "FT.CREATE i PREFIX 1 d SCHEMA t TAG");
+    site_command(&t->a, "HSET d1 t old");
+    workload_run(&t->a, 5, WORKLOAD_PLAIN);
+    await_current(&t->b, &t->a);
+    set_reachable(t->b.source, false);
+    uint64_t applied = last_index(&t->a);
+    site_command(&t->a, "DEL deleted {06S}deleted d1");
+    site_command(&t->a, "HSET d2 t new");
+    site_command(&t->a, "ACL SETUSER late on nopass +@all");
+    workload_run(&t->a, 2, WORKLOAD_ALL);
+    (void)site_await_point(&t->a);
+    uint64_t lost = last_index(&t->a);
+    site_command(&t->a, "SYNOD BACKUP CREATE");
+    cluster_run(&t->a.c, 3000);
+    for (; lost > applied; lost--) delete_objects(&t->a, lost);
+    set_reachable(t->b.source, true);
+}
+
+TEST(a_standby_behind_lost_log_reloads_a_newer_full_backup_despite_failovers)
+{
+    for (uint64_t steps = 0; steps < 12; steps += 3) {
+        struct pair t;
+        struct scratch scratch[3];
+        lose_log(&t, scratch);
+        AWAIT(&t.b, !status(&t.b)->state.point_ms);
+        uint64_t before = status(&t.b)->steps;
+        AWAIT(&t.b, status(&t.b)->steps >= before + steps);
+        assert_false(expect_total(t.b.client));
+        request(&t.b, "is reloading", "END 0 0");
+        uint32_t leader = cluster_leader(&t.b.c, 0);
+        if (steps) cluster_kill(&t.b.c, leader), cluster_start(&t.b.c, leader);
+        t.b.client = client_open(&t.b.c, (leader + 1) % 3);
+        (void)run_with_readers(&t, 5);
+        await_current(&t.b, &t.a);
+        client_check(t.b.client, "FT.SEARCH i * NOCONTENT", "*2\r\n:1\r\n$2\r\nd2\r\n");
+        client_check(client_open(&t.b.c, 1), "AUTH late any", "+OK\r\n");
+        expect_current(&t.b, &t.a);
+        assert_false(scratch[0].disk || scratch[1].disk || scratch[2].disk);
+        stop(&t);
+    }
 }
 
 TEST(a_standby_stops_at_a_gap)
@@ -892,11 +988,11 @@ TEST(a_standby_whose_group_has_lost_steps_rejects_reads_until_it_is_promoted)
     for (uint32_t group = 0; group < 2; group++) {
         struct pair t;
         recover_group(&t, group, true);
-        await_stuck(&t.b, "have lost changes");
+        await_stuck(&t.b, "data is incomplete");
         set_reachable(t.b.source, true);
         site_command(&t.a, "SET later 1");
         cluster_run(&t.b.c, 1500);
-        await_stuck(&t.b, "have lost changes");
+        await_stuck(&t.b, "data is incomplete");
         expect_error(t.b.client, "MGET a0 a1 a2 a3 a4 a5 a6 a7", LOADING);
         assert_true(summary_has(&t.b, "damaged data"));
         request(&t.b, NULL, "END 0 0");
@@ -965,7 +1061,7 @@ TEST(disk_copies_of_different_moments_are_not_read_together)
     cluster_run(&t.b.c, 3000);
     expect_error(client_open(&t.b.c, old), "MGET {c} {a}", LOADING);
     cluster_start(&t.b.c, first);
-    await_stuck(&t.b, "have lost changes");
+    await_stuck(&t.b, "data is incomplete");
     stop(&t);
 }
 
@@ -1022,7 +1118,7 @@ TEST(a_merge_does_not_hide_lost_steps)
     client_sendf(t.b.client, "SYNOD GROUP MERGE 1");
     AWAIT(&t.b, group_of(site_node(&t.b), 2)->shard->sealed);
     s->follow_epoch.written = s->follow_epoch.applied -= ONE_STEP;
-    await_stuck(&t.b, "have lost changes");
+    await_stuck(&t.b, "data is incomplete");
     assert_int_equal(s->slot_hi, SLOT_COUNT);
     stop(&t);
 }

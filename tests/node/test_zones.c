@@ -117,6 +117,8 @@ TEST(with_survive_node_the_reports_show_that_a_group_has_come_to_depend_on_a_zon
 {
     struct cluster c;
     start(&c, "abc", 1, 3);
+    expect(&c, 0, "INFO zones", "*survive:zone\r\n*");
+    expect(&c, 0, "SYNOD SET survive node", "+OK\r\n");
     join(&c, 'a');
     expect(&c, 3, "INFO zones", "*zones:3\r\nsurvive:node\r\n*zone_loss_survived:1\r\n*");
     cluster_kill(&c, 2);
@@ -133,6 +135,20 @@ TEST(with_survive_node_the_reports_show_that_a_group_has_come_to_depend_on_a_zon
     expect(&c, 0, "SYNOD STATUS", "*\"state\":\"degraded\"*");
     cluster_run(&c, 4000);
     expect(&c, 1, "SYNOD STATUS", "*\"state\":\"ok\"*\"survives_zone_loss\":true*");
+    cluster_deinit(&c);
+}
+
+TEST(a_zone_with_a_full_disk_cannot_stand_in_for_a_lost_one)
+{
+    struct cluster c;
+    start(&c, "abc", 1, 3);
+    expect(&c, 0, "INFO zones", "*zone_loss_survived:1\r\n*");
+    world_disk(c.w, 2)->taken = (uint64_t)io_disk_free_bytes(world_io(c.w, 2));
+    cluster_run(&c, 3000);
+    expect(&c, 0, "INFO zones", "*zone_loss_survived:0\r\n*");
+    world_disk(c.w, 2)->taken = 0;
+    cluster_run(&c, 15000);
+    expect(&c, 0, "INFO zones", "*zone_loss_survived:1\r\n*");
     cluster_deinit(&c);
 }
 
@@ -361,6 +377,7 @@ TEST(a_draining_leader_hands_over_within_its_zone)
 {
     struct cluster c;
     start(&c, "abc", 1, 3);
+    expect(&c, 0, "SYNOD SET survive node", "+OK\r\n");
     join(&c, 'c');
     expect(&c, 0, "SYNOD SET leader-zones c", "+OK\r\n");
     cluster_run(&c, 2000);

@@ -200,7 +200,7 @@ def the_data_files_and_wal_of_the_previous_version_are_readable(env):
 
 @scenario(backends=("epoll",))
 def data_of_an_unsupported_version_is_refused_with_a_remedy(env):
-    for version in (0, 6, 7, 10, 12, 14):
+    for version in (0, 6, 7, 10, 12, 14, 16):
         n = env.cluster(nodes=1, groups=2, log_mib=8).nodes[0]
         with tarfile.open(os.path.join(BEFORE, f"unsupported-{version}.tar.xz")) as data:
             data.extractall(n.dir)

@@ -592,7 +592,7 @@ TEST(the_settings_and_the_round_trip_times_survive_encoding)
     layout_link_put(&links, (struct layout_link){NODE_POSITIONS, 1000000});
     struct layout_report sent = {.farthest = {200, 2000000}, .nearest = buf_bytes(&links)}, got;
     struct buf bytes = {0};
-    row.settings.zones = (struct ring_zones){true, true, 12345, {"east", "central"}};
+    row.settings.zones = (struct ring_zones){true, false, true, 12345, {"east", "central"}};
     row.settings.sentinel = (struct ring_sentinel){2, 9};
     ring_row_encode(&row, &bytes);
     assert_true(ring_row_decode(buf_bytes(&bytes), &back));

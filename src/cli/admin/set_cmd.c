@@ -60,7 +60,7 @@ static int parse_change(struct change *change, int argc, char **argv)
          .help =
              "With zone, every group keeps a majority of its voters outside of any one zone, and "
              "changes that would break this are refused. It needs three zones, and 3 or 5 "
-             "replicas. Default: node."},
+             "replicas. Default: zone as soon as that is possible, and node before."},
         {"leader-zones", OPTION_TEXT, &change->text, .value = "ZONES",
          .help = "Up to five zones, separated by commas. Each group is led from the first one that "
                  "has a healthy replica. With auto, leaders move near the clients if zones are "

@@ -75,7 +75,7 @@ int backup_source_find(const char *command, const struct backup_args *args,
         !backup_time_parse(args->trust_until, clock_wall_ms(), &source->archive.trusted_until_ms))
         return cli_usage(command, "--trust-unsigned-until must be " TIME_FORMS ", not '%s'",
                          args->trust_until);
-    struct target_options target = {.target = args->from, .s3_endpoint = args->s3_endpoint};
+    struct target_options target = backup_args_target(args);
     source->archive.store = target_open(&target, &error);
     bool opened = source->archive.store && key_source_load(&args->keys, &source->archive.keys,
                                                            error.text, sizeof error.text);
@@ -263,4 +263,10 @@ void backup_warn_of_damage(const struct replay_result *result, int64_t wanted_ms
     else if (result->damage[0])
         fprintf(stderr, "warning: %s; an older full backup was used instead, and nothing is lost\n",
                 result->damage);
+}
+
+struct target_options backup_args_target(const struct backup_args *args)
+{
+    return (struct target_options){args->from, args->s3_endpoint, .s3_region = args->s3_region,
+                                   .s3_profile = args->s3_profile};
 }

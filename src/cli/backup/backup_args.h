@@ -3,12 +3,13 @@
 #ifndef SYNOD_CLI_BACKUP_ARGS_H
 #define SYNOD_CLI_BACKUP_ARGS_H
 
+#include "backup/target.h"
 #include "backup/catalog.h"
 #include "cli/key_options.h"
 
 /* The values of the options; NULL if not given. */
 struct backup_args {
-    const char *from, *backup_id, *s3_endpoint, *trust_until;
+    const char *from, *backup_id, *s3_endpoint, *s3_region, *s3_profile, *trust_until;
     struct key_source keys; /* filled in by KEY_OPTIONS(args.keys) */
 };
 
@@ -22,6 +23,11 @@ struct backup_args {
              "the only one in the target."},                                                       \
     {"cluster-id", OPTION_TEXT, &(args).backup_id, .value = "ID",                                  \
      .help = "Another name for --backup-id. Default: none."},                                      \
+    {"s3-region", OPTION_TEXT, &(args).s3_region, .value = "NAME",                                 \
+     .help = "The bucket's region. Default: AWS_REGION, or us-east-1."},                           \
+    {"s3-profile", OPTION_TEXT, &(args).s3_profile, .value = "NAME",                               \
+     .help = "Read NAME_AWS_ACCESS_KEY_ID instead of AWS_ACCESS_KEY_ID, and likewise all other "   \
+             "variables for the bucket. Default: none."},                                          \
     {"s3-endpoint", OPTION_TEXT, &(args).s3_endpoint, .value = "URL",                              \
      .help = "The S3-compatible server. Default: AWS_ENDPOINT_URL_S3, AWS_ENDPOINT_URL, or "       \
              "Amazon S3."},                                                                        \
@@ -81,5 +87,8 @@ int backup_restore_point(const char *command, const struct catalog *catalog, con
 struct replay_result;
 /* Prints a warning if a successful replay to `wanted_ms` had to avoid damage. */
 void backup_warn_of_damage(const struct replay_result *result, int64_t wanted_ms);
+
+/* Returns the options that name the target. They point into `args`. */
+struct target_options backup_args_target(const struct backup_args *args);
 
 #endif

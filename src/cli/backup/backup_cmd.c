@@ -33,16 +33,20 @@ static const struct verb {
 } verbs[] = {
     {"create", backup_create, " at no-wait timeout "},
     {"list", backup_list,
-     " from backup-id cluster-id s3-endpoint encryption-key-file encryption-key-command json "},
+     " from backup-id cluster-id s3-endpoint s3-region s3-profile encryption-key-file "
+     "encryption-key-command json "},
     {"verify", backup_verify,
-     " from backup-id cluster-id s3-endpoint encryption-key-file encryption-key-command "
+     " from backup-id cluster-id s3-endpoint s3-region s3-profile encryption-key-file "
+     "encryption-key-command "
      "trust-unsigned-until shallow "},
     {"prune", backup_prune,
-     " from backup-id cluster-id s3-endpoint encryption-key-file encryption-key-command keep "
+     " from backup-id cluster-id s3-endpoint s3-region s3-profile encryption-key-file "
+     "encryption-key-command keep "
      "keep-for "
      "dry-run "},
     {"resolve", backup_resolve,
-     " from backup-id cluster-id s3-endpoint encryption-key-file encryption-key-command "},
+     " from backup-id cluster-id s3-endpoint s3-region s3-profile encryption-key-file "
+     "encryption-key-command "},
 };
 
 const char *backup_bytes_format(uint64_t bytes, char out[BACKUP_BYTES_SIZE])

@@ -148,7 +148,10 @@ static bool write_rows(struct restore *r)
     replay.ctx = r;
     char *source = r->args->standby ? target_absolute(r->args->backup.from) : NULL;
     replay.standby_source = source;
-    replay.standby_endpoint = r->args->backup.s3_endpoint;
+    char access[TARGET_ACCESS_MAX];
+    struct target_options target = backup_args_target(&r->args->backup);
+    (void)target_access(&target, access); /* replay_run rejects one that fills the buffer. */
+    replay.standby_endpoint = access;
     progress_begin(&r->bar, stderr, "restoring");
     bool good = replay_run(&replay, &result);
     progress_end(&r->bar, true);

@@ -22,7 +22,7 @@ static const char usage[] =
     "`promote` makes the standby at --at the primary. With --primary, it stops that cluster's\n"
     "writes for a few seconds, loses none of them, and makes it a standby of the new primary.\n"
     "If it is interrupted, run it again. With --force, it needs no primary, and loses the\n"
-    "writes that the standby cannot read from the backup.\n"
+    "writes that the backup lacks.\n"
     "\n"
     "`abandon` resumes the writes of the primary at --at after an interrupted promotion. It\n"
     "fails if the standby may accept writes already.\n"
@@ -32,7 +32,7 @@ static const char usage[] =
 
 struct standby_args {
     char at[OPTION_ADDRESS_MAX], primary[OPTION_ADDRESS_MAX];
-    bool force, ignore_successor;
+    bool force, ignore_successor, accept_loss;
     uint64_t timeout_s;
 };
 
@@ -133,15 +133,54 @@ static void report_forced(const struct promotion *p)
           stderr);
 }
 
+/* Sets *name to a search index that is not built yet, or empties it. */
+static bool find_unbuilt_index(struct retry_client *rc, struct buf *name)
+{
+    SCOPED_BUF names = {0};
+    const struct client_reply *r =
+        retry_client_call(rc, RETRY_CLIENT_TIMEOUT_MS, 1, &BYTES("FT._LIST"));
+    for (size_t i = 0; r && i < r->count; i++) buf_blob(&names, r->items[i].text);
+    buf_clear(name);
+    for (struct reader in = reader_of(buf_bytes(&names));
+         r && reader_remaining(&in) && !name->size;) {
+        struct bytes argv[] = {BYTES("FT.INFO"), reader_blob(&in)};
+        r = retry_client_call(rc, RETRY_CLIENT_TIMEOUT_MS, 2, argv);
+        for (size_t i = 0; r && i + 1 < r->count; i += 2)
+            if (bytes_equal(r->items[i].text, BYTES("indexing")) &&
+                (r->items[i + 1].integer || bytes_equal(r->items[i + 1].text, BYTES("1"))))
+                buf_append_bytes(name, argv[1]);
+    }
+    return name->size > 0;
+}
+
+/* A new standby may still be building its indexes, and searches would fail after the promotion. */
+static int await_indexes(struct retry_client *rc, uint64_t timeout_s)
+{
+    SCOPED_BUF name = {0};
+    uint64_t began_ms = clock_ms();
+    for (bool shown = false; find_unbuilt_index(rc, &name); sleep_ms(100)) {
+        if (clock_ms() - began_ms > timeout_s * 1000)
+            return cli_fail("timed out: the standby is still building its search indexes; nothing "
+                            "was changed, see FT.INFO there and run the command again");
+        if (!shown && (shown = clock_ms() - began_ms > QUIET_MS))
+            fputs("waiting: the standby is building its search indexes\n", stderr);
+    }
+    return EXIT_DONE;
+}
+
 static int promote(const struct standby_args *a, enum promotion_kind kind)
 {
-    struct promotion p = {.kind = kind, .ignores_successor = a->ignore_successor};
+    struct promotion p = {
+        .kind = kind, .ignores_successor = a->ignore_successor, .accepts_loss = a->accept_loss};
     struct retry_client side[2] = {0};
     enum promotion_side own = kind == PROMOTION_ABANDON ? PROMOTION_PRIMARY : PROMOTION_STANDBY;
     uint64_t began_ms = clock_ms();
     bool open = retry_client_open(&side[own], a->at) &&
                 (!*a->primary || retry_client_open(&side[PROMOTION_PRIMARY], a->primary));
-    int status = open ? run(&p, side, a->timeout_s) : EXIT_FAILED;
+    int status = !open                       ? EXIT_FAILED
+                 : kind == PROMOTION_PLANNED ? await_indexes(&side[own], a->timeout_s)
+                                             : EXIT_DONE;
+    if (status == EXIT_DONE) status = run(&p, side, a->timeout_s);
     retry_client_close(&side[0]), retry_client_close(&side[1]);
     if (status != EXIT_DONE) return status;
     if (kind == PROMOTION_FORCED) report_forced(&p);
@@ -164,8 +203,9 @@ static int run_verb(const char *command, const char *verb, const struct standby_
         if (a->force == (*a->primary != 0))
             return cli_usage(command, "promote needs either --primary, a node of the primary, or "
                                       "--force if the primary is lost");
-        if (a->ignore_successor && !a->force)
-            return cli_usage(command, "--ignore-successor needs --force");
+        if ((a->ignore_successor || a->accept_loss) && !a->force)
+            return cli_usage(command, "--%s needs --force",
+                             a->accept_loss ? "accept-loss" : "ignore-successor");
         return promote(a, a->force ? PROMOTION_FORCED : PROMOTION_PLANNED);
     }
     bool abandons = strcmp(verb, "abandon") == 0;
@@ -175,7 +215,7 @@ static int run_verb(const char *command, const char *verb, const struct standby_
         suggest_offer(&nearest, "abandon"), suggest_offer(&nearest, "forget");
         return cli_unknown(command, "subcommand", &nearest);
     }
-    if (*a->primary || a->force || a->ignore_successor)
+    if (*a->primary || a->force || a->ignore_successor || a->accept_loss)
         return cli_usage(command, "%s accepts only --at and --timeout", verb);
     return abandons ? promote(a, PROMOTION_ABANDON) : forgets ? forget(a) : show_status(a);
 }
@@ -191,6 +231,9 @@ int cmd_standby(int argc, char **argv)
          .help = "For promote: do it without the primary, which then needs a new copy."},
         {"ignore-successor", OPTION_FLAG, &a.ignore_successor,
          .help = "With --force: promote this cluster although another one has taken over."},
+        {"accept-loss", OPTION_FLAG, &a.accept_loss,
+         .help = "With --force: promote this cluster although the backup has newer writes that it "
+                 "cannot apply."},
         {"timeout", OPTION_NUMBER, &a.timeout_s, 1, UINT32_MAX, .value = "DURATION",
          .unit = QUANTITY_SECONDS, .help = "Fail after this long. Default: 2m."},
         {0}};

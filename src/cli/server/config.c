@@ -197,6 +197,11 @@ static void add_backup_options(struct buf *all, struct server_options *o)
          .may_be_empty = true,
          .help = "The S3-compatible server for --backup-target. Default: AWS_ENDPOINT_URL_S3, "
                  "AWS_ENDPOINT_URL, or Amazon S3."},
+        {"backup-s3-region", OPTION_TEXT, &o->backup_s3_region, .value = "NAME",
+         .help = "The region of that bucket. Default: AWS_REGION, or us-east-1."},
+        {"backup-s3-profile", OPTION_TEXT, &o->backup_s3_profile, .value = "NAME",
+         .help = "Read NAME_AWS_ACCESS_KEY_ID instead of AWS_ACCESS_KEY_ID, and likewise all other "
+                 "variables for that bucket. Default: none."},
     };
     buf_append(all, table, sizeof table);
 }

@@ -101,7 +101,8 @@ struct server_options {
     bool tls_only;
     uint64_t sentinel_port[2]; /* Without and with TLS; 0 if there is none. */
     struct key_source keys;    /* Encryption at rest is off if this is empty. */
-    const char *backup_target, *backup_s3_endpoint; /* NULL if not given. */
+    const char *backup_target, *backup_s3_endpoint; /* NULL if not given, like the next two. */
+    const char *backup_s3_region, *backup_s3_profile;
     bool scripting_disabled;
     const char *http_hosts;
     bool protected_mode, hold_cluster_version, no_client_handoff;

@@ -21,6 +21,7 @@
 
 #include <errno.h>
 #include <fcntl.h>
+#include <ftw.h>
 #include <jemalloc/jemalloc.h>
 #include <limits.h>
 #include <sched.h>
@@ -74,8 +75,10 @@ struct server {
     struct security security;
     struct encryption encryption;
     struct object_store *backup_store; /* NULL if backup is off. */
-    char *backup_target;               /* As another cluster must name it. */
-    struct source_store *sources;      /* The backup targets that the node has used as a standby. */
+    char backup_access[TARGET_ACCESS_MAX];
+    char *backup_target;          /* As another cluster must name it. */
+    char scratch_path[PATH_MAX];  /* The engine of a standby's reload. */
+    struct source_store *sources; /* The backup targets that the node has used as a standby. */
     char initial_cluster[SERVER_INITIAL_NODES_MAX *
                          OPTION_ADDRESS_MAX]; /* The node borrows this string while it runs. */
     struct bugs bugs;
@@ -463,15 +466,21 @@ static bool open_host_and_engine(struct server *s, const struct server_options *
 static int open_backup_store(struct server *s, const struct server_options *o)
 {
     struct object_error error;
-    if (!o->backup_target && o->backup_s3_endpoint)
-        return cli_usage("synod server", "--backup-s3-endpoint has no effect without "
-                                         "--backup-target s3://BUCKET/PREFIX");
+    struct target_options target = {o->backup_target, o->backup_s3_endpoint,
+                                    .create_directory = true, .s3_region = o->backup_s3_region,
+                                    .s3_profile = o->backup_s3_profile};
+    if (!o->backup_target && (target.s3_endpoint || target.s3_region || target.s3_profile))
+        return cli_usage("synod server",
+                         "--backup-s3-%s has no effect without --backup-target "
+                         "s3://BUCKET/PREFIX",
+                         target.s3_endpoint ? "endpoint"
+                         : target.s3_region ? "region"
+                                            : "profile");
     if (!o->backup_target) return EXIT_DONE;
+    if (!target_access(&target, s->backup_access))
+        return cli_usage("synod server", "--backup-s3-endpoint is too long; use a shorter name");
     s->backup_target = target_absolute(o->backup_target);
-    s->backup_store = target_open(&(struct target_options){.target = o->backup_target,
-                                                           .s3_endpoint = o->backup_s3_endpoint,
-                                                           .create_directory = true},
-                                  &error);
+    s->backup_store = target_open(&target, &error);
     return s->backup_store ? EXIT_DONE
                            : cli_usage("synod server", "--backup-target: %s", error.text);
 }
@@ -488,13 +497,36 @@ static struct object_store *open_source_store(void *ctx, const char *source, con
     if (!known && count == SOURCE_STORES_MAX)
         (void)object_fail(error, "this node has opened too many backup targets; restart it");
     else if (!known)
-        opened.store = target_open(&(struct target_options){source, endpoint}, error);
+        opened.store = target_open_by_access(source, endpoint, error);
     if (!opened.store) {
         buf_deinit(&opened.name);
         return known ? known->store : NULL;
     }
     s->sources = mem_dup(&opened, sizeof opened);
     return opened.store;
+}
+
+static int remove_entry(const char *path, const struct stat *st, int type, struct FTW *at)
+{
+    (void)st, (void)type, (void)at;
+    return remove(path);
+}
+
+static void close_scratch_engine(void *ctx, struct engine *e)
+{
+    if (e) engine_close(e);
+    (void)nftw(((struct server *)ctx)->scratch_path, remove_entry, 4, FTW_DEPTH | FTW_PHYS);
+}
+
+static struct engine *open_scratch_engine(void *ctx, struct object_error *error)
+{
+    struct server *s = ctx;
+    close_scratch_engine(s, NULL);
+    return engine_rocks_open(&(struct engine_rocks_options){.path = s->scratch_path,
+                                                            .cache_bytes = 1u << 20,
+                                                            .keyring = s->encryption.keyring,
+                                                            .small_reserve = true},
+                             error->text, sizeof error->text);
 }
 
 static bool server_open(struct server *s, struct server_options *o, char *error, size_t error_size)
@@ -540,8 +572,9 @@ static bool server_open(struct server *s, struct server_options *o, char *error,
         .engine = s->engine,
         .backup_store = s->backup_store,
         .backup_target = s->backup_target,
-        .backup_endpoint = o->backup_s3_endpoint,
-        .standby = {open_source_store, s, SOURCE_PARALLEL_READS},
+        .backup_endpoint = s->backup_access,
+        .standby = {open_source_store, s, SOURCE_PARALLEL_READS,
+                    .open_scratch = open_scratch_engine, .close_scratch = close_scratch_engine},
         .keyring = s->encryption.keyring,
         .containment = &s->bugs.containment,
         .jobs.slots = job_slots(o, memory),
@@ -561,6 +594,8 @@ static bool server_open(struct server *s, struct server_options *o, char *error,
         .callbacks.resident_bytes = resident};
     if (!security_configure(&s->security, s->host, &config, error, error_size)) return false;
     if (o->lanes.count) lanes_configure(o, &config);
+    snprintf(s->scratch_path, sizeof s->scratch_path, "%s/reload", o->data_dir);
+    close_scratch_engine(s, NULL);
     s->node = node_new(host_io(s->host), &config, error, error_size);
     if (s->node) encryption_report(&s->encryption, s->node, 0);
     return s->node != NULL;

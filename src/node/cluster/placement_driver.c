@@ -613,10 +613,29 @@ static bool choose_leader_zones(struct placement_driver *d)
     return true;
 }
 
+/* A cluster that could survive the loss of a zone must not lose that in a repair. A node without a
+ * zone might be in any of the others. Returns true if it sent a command. */
+static bool choose_survive_zone(struct placement_driver *d)
+{
+    struct node *n = d->node;
+    struct zone_table t;
+    if (n->ring.zones.survive_zone || n->ring.zones.survive_node || n->ring.replicas < 3 ||
+        MUTANT(survive_zone_is_no_default))
+        return false;
+    NODE_FOR_EACH (n, id)
+        if (node_is_member(n, id) &&
+            (!node_row(n, id)->client[0] || !node_availability_zone(n, id)[0]))
+            return false;
+    node_zones(n, &t);
+    if (zone_room(&t, t.serving, n->ring.replicas) < n->ring.replicas) return false;
+    send_command(d, "SURVIVE", (uint64_t[]){0}, 1);
+    return true;
+}
+
 static void rebalance_groups(struct placement_driver *d)
 {
     struct plan p;
-    if (!d->node->ring.moves_max || choose_leader_zones(d)) return;
+    if (choose_survive_zone(d) || !d->node->ring.moves_max || choose_leader_zones(d)) return;
     bool hold = change_layout(d);
     if (d->pending) return;
     if (plan_make(&p, d->node) && !cancel_invalid_move(d, &p)) {

@@ -391,21 +391,11 @@ bool restored_colocation(struct node *n, struct colocation *rules, char *error, 
     return true;
 }
 
-/* The numbers of replicas and groups come from the new cluster's options instead. */
-static void adopt_settings(struct ring_settings *to, const struct ring_settings *old)
-{
-    to->dead_node_timeout_ms = old->dead_node_timeout_ms;
-    to->moves_max = old->moves_max;
-    to->layout.busy_percent = old->layout.busy_percent;
-    to->layout.period_ms = old->layout.period_ms;
-    to->layout.split_bytes = old->layout.split_bytes;
-}
-
 /* The colocation rules are already in the node's identity. */
 static void adopt_row(struct node *n, struct ring_row *row)
 {
     if (row->type == RING_ROW_SETTINGS) {
-        adopt_settings(&n->ring, &row->settings);
+        ring_settings_inherit(&n->ring, &row->settings);
     } else if (row->type == RING_ROW_USERS) {
         n->access.epoch = FIRST_MAP_EPOCH;
         n->hooks.cluster->users_changed(n, row->users.list);

@@ -2,6 +2,7 @@
  * It is then queued for EXEC, handled by the node itself (server_commands.c), or sent to its groups
  * (execute.c). */
 #include "node/frontend/cursors.h"
+#include "redis/command/follow.h"
 #include "redis/search/manage.h"
 #include "redis/search/search.h"
 #include "node/frontend/multi_tail.h"
@@ -98,14 +99,27 @@ bool dispatch_admits(struct client *c, uint8_t db, const struct command *cmd,
     return admitted && admits_debug(c, cmd, a, out);
 }
 
+/* A change of the ACL rule maxlag, or of the user, acts like READONLY MAXLAG or READWRITE. A limit
+ * that the client has chosen itself stays. */
+static __attribute__((noinline)) void apply_user_maxlag(struct client *c)
+{
+    struct client_follower_reads *f = &c->follower_reads;
+    f->user_lag_max_ms = c->user->lag_max_ms;
+    if (c->readonly && f->has_own_maxlag) return;
+    c->readonly = f->has_own_maxlag = false;
+    f->lag_max_ms = c->user->lag_max_ms;
+    f->has_maxlag = c->user->lag_max_ms;
+    if (c->user->lag_max_ms) client_set_readonly(c);
+}
+
 /* Applies READONLY MAXLAG to a standby. The error's code is that of a stale Redis replica. */
 static __attribute__((noinline)) bool is_fresh(struct client *c, const struct command *cmd,
                                                struct reply *out)
 {
     uint32_t age_ms;
     if (!c->follower_reads.has_maxlag || cmd->flags & (CMD_LOCAL | CMD_PUBLISH) ||
-        !node_is_copy(c->node, &age_ms) || age_ms <= c->follower_reads.lag_max_ms ||
-        MUTANT(standby_ignores_maxlag))
+        follow_restricts(cmd) || !node_is_copy(c->node, &age_ms) ||
+        age_ms <= c->follower_reads.lag_max_ms || MUTANT(standby_ignores_maxlag))
         return true;
     reply_errorf(
         out,
@@ -142,7 +156,11 @@ static bool is_admitted(struct client *c, const struct command *cmd, const struc
     if (c->labels.on_sentinel_port && !admits_on_sentinel_port(cmd, out)) return false;
     /* The client may have sent SELECT before the node had joined and knew the cluster version. */
     if (c->db && !client_may_select(c, c->db, out)) return false;
+    if (c->user->lag_max_ms != c->follower_reads.user_lag_max_ms) apply_user_maxlag(c);
     if (c->readonly && !is_fresh(c, cmd, out)) return false;
+    if (cmd->flags & CMD_PUBLISH && !(cmd->flags & CMD_SCRIPT) &&
+        !MUTANT(standby_keeps_subscribers) && node_is_copy(n, &(uint32_t){0}))
+        return reply_error(out, follow_error(VIEW_STANDBY)), false;
     if (c->halted && reject_if_halted(c, cmd, a, out)) return false;
     /* The reads of a client that has timed out still run, and must use the right database. */
     if (c->requests.abandoned && !(cmd->flags & CMD_READONLY) &&
@@ -252,8 +270,9 @@ static bool must_pause(struct client *c, const struct command *cmd, const struct
     struct node *n = c->node;
     bool exec = cmd->kind == CMD_IS_EXEC;
     uint32_t flags = exec ? multi_flags(c) : cmd->flags;
-    bool paused = n->now < n->clients.pause_until && !(cmd->flags & CMD_NOPAUSE) &&
-                  (n->clients.pause_all ||
+    bool is_pause = n->now < n->clients.pause_until;
+    bool paused = (is_pause || n->clients.writes_held) && !(cmd->flags & CMD_NOPAUSE) &&
+                  ((is_pause && n->clients.pause_all) ||
                    (exec ? flags & CMD_PAUSED : dispatch_is_pausable_write(n, cmd, a)));
     bool runs = exec || multi_count(c) < 0; /* otherwise the command is only queued */
     if (runs && paused)

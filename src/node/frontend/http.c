@@ -115,8 +115,9 @@ static const char *handle_request(struct node *n, struct exchange *s, const stru
     if (http_path_is(r, "/healthz")) return "200 OK";
     if (http_path_is(r, "/readyz")) return is_ready(n) ? "200 OK" : "503 Service Unavailable";
     if (http_path_is(r, "/primary"))
-        return is_ready(n) && !node_is_copy(n, &(uint32_t){0}) ? "200 OK"
-                                                               : "503 Service Unavailable";
+        return is_ready(n) && !n->clients.writes_held && !node_is_copy(n, &(uint32_t){0})
+                   ? "200 OK"
+                   : "503 Service Unavailable";
     if (http_path_is(r, "/caught-up")) return run_check(n, stop_check_host_caught_up, body);
     if (http_path_is(r, "/safe-to-stop")) return run_check(n, stop_check_cluster, body);
     if (!http_path_is(r, "/metrics")) return "404 Not Found";

@@ -65,6 +65,7 @@ static void local_reset(struct local_context *l)
     auth_begin(c);
     list_remove(&c->monitor);
     c->readonly = c->no_evict = c->no_touch = false;
+    c->follower_reads.user_lag_max_ms = 0;
     c->follow_epoch = 0;
     c->handoff = CLIENT_HANDOFF_OFF;
     multi_free(c);
@@ -241,7 +242,7 @@ static void local_hello(struct local_context *l)
  * leaders by at most that time. */
 static void local_readonly(struct local_context *l)
 {
-    int64_t ms = LAG_MAX_MS;
+    int64_t ms = l->c->user->lag_max_ms ? l->c->user->lag_max_ms : LAG_MAX_MS;
     bool has_maxlag = l->a->count == 3 && arg_is(l, 1, "maxlag") && bytes_to_i64(l->a->v[2], &ms);
     if (l->a->count != 1 && !has_maxlag) {
         reply_error(l->out, ERR_SYNTAX);
@@ -251,7 +252,8 @@ static void local_readonly(struct local_context *l)
     } else {
         client_set_readonly(l->c);
         l->c->follower_reads.lag_max_ms = (uint32_t)ms;
-        l->c->follower_reads.has_maxlag = has_maxlag;
+        l->c->follower_reads.has_maxlag = has_maxlag || l->c->user->lag_max_ms;
+        l->c->follower_reads.has_own_maxlag = has_maxlag;
         reply_ok(l->out);
     }
 }

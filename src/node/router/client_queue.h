@@ -111,8 +111,10 @@ struct client_output {
 struct client_follower_reads {
     struct read_floor *floors; /* by group id; NULL: it never sent READONLY */
     uint32_t floor_count;
-    uint32_t lag_max_ms; /* READONLY: staleness limit for follower reads */
-    bool has_maxlag;     /* the client chose that limit, so it also applies to a standby's lag */
+    uint32_t lag_max_ms;      /* READONLY: staleness limit for follower reads */
+    uint32_t user_lag_max_ms; /* the ACL rule maxlag, as it was last applied */
+    bool has_maxlag;          /* the limit is no default, so it also applies to a standby's lag */
+    bool has_own_maxlag;      /* the client has chosen it */
 };
 
 /* A client's linearizable reads at followers (frontend/follower_reads.h). */

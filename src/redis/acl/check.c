@@ -194,7 +194,7 @@ static void search_write_command(void *ctx, const struct command *c)
     const struct user *u = search->user;
     if (search->found) return;
     (void)command_children(c, search_write_command, search);
-    if (!(c->flags & CMD_WRITE) || c->flags & CMD_SCRIPT || !c->first) return;
+    if (!(c->flags & CMD_WRITE) || c->flags & (CMD_SCRIPT | CMD_NOSCRIPT) || !c->first) return;
     size_t index = command_index(c);
     for (const struct selector *s = u->selector; s < u->selector + u->selectors; s++)
         search->found |= s->commands[index / 64] >> index % 64 & 1;

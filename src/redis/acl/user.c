@@ -330,6 +330,7 @@ static const char *apply_user_rule(struct user *u, struct bytes rule)
     if (bytes_starts_with(rule, "maxbytes="))
         return apply_limit(&u->bytes_max, skip_bytes(rule, 9));
     if (bytes_starts_with(rule, "maxops=")) return apply_limit(&u->ops_max, skip_bytes(rule, 7));
+    if (bytes_starts_with(rule, "maxlag=")) return apply_limit(&u->lag_max_ms, skip_bytes(rule, 7));
     for (uint8_t i = 0; i <= ACL_ACCESS_READ_WRITE; i++)
         if (is(audits[i])) return u->audit = i, NULL;
     if (is("on") || is("off"))
@@ -423,6 +424,7 @@ static void put_flags(const struct user *u, struct buf *out)
     if (u->clients_max) buf_printf(out, " maxclients=%u", u->clients_max);
     if (u->bytes_max) buf_printf(out, " maxbytes=%u", u->bytes_max);
     if (u->ops_max) buf_printf(out, " maxops=%u", u->ops_max);
+    if (u->lag_max_ms) buf_printf(out, " maxlag=%u", u->lag_max_ms);
 }
 
 void user_describe(const struct user *u, struct buf *out)

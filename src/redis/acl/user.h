@@ -59,6 +59,7 @@ struct user {
     /* The user's limits on each node: connections, commands per second, and bytes in flight. 0
      * means unlimited. */
     uint32_t clients_max, ops_max, bytes_max;
+    uint32_t lag_max_ms; /* unless it is 0, the connections begin with READONLY MAXLAG */
     struct buf hashes;
     /* The user's ACL selectors (sets of permissions). The first holds the user's top-level rules;
      * each of the others comes from rules in parentheses. */

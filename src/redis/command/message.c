@@ -1,6 +1,7 @@
 /* The encoding of pub/sub messages, PUBLISH and SPUBLISH, and the table rows of all pub/sub
  * commands. */
 #include "redis/command/message.h"
+#include "shard/follow_epoch.h"
 #include "base/mutant.h"
 #include "shard/key_layout.h"
 #include "base/array.h"
@@ -76,6 +77,7 @@ size_t messages_bytes_max(const struct view *v)
 
 static void publish(struct view *v, uint8_t kind, const struct cmd_args *a, struct reply *out)
 {
+    if (v->follow.epoch & FOLLOW_STANDBY) return view_refuse(v, VIEW_STANDBY);
     if (a->v[1].size > COMMAND_KEY_MAX)
         return reply_error(out, "ERR the channel name is longer than the limit of 64 KiB");
     if (kind == TOPIC_CHANNEL && bytes_equal(a->v[1], BYTES("+switch-master")))

@@ -301,7 +301,8 @@ const struct command local_commands[] = {
         CMD_ADMIN | CMD_NOSCRIPT | CMD_NOMULTI | CMD_NOBEGIN | CMD_NEEDS_CLUSTER, "server",
         "synod 0.10", "O(N) for N groups; with SNAPSHOT, reads all keys in the background",
         "Creates a change feed, and replies once it reports every later write",
-        "name MATCH pattern [DB db] [SNAPSHOT] [MAXLEN count] [MAXBYTES count] [MAXVALUE count] "
+        "name MATCH pattern [DB db] [SNAPSHOT] [COMMANDS] [MAXLEN count] [MAXBYTES count] "
+        "[MAXVALUE count] "
         "[BACKLOG count]"),
     SUB("drop", "feed", 3, CMD_ADMIN | CMD_NOSCRIPT | CMD_NOMULTI | CMD_NOBEGIN | CMD_NEEDS_CLUSTER,
         "server", "synod 0.10", "O(N) for N groups", "Deletes a change feed and its stream",
@@ -619,7 +620,8 @@ const struct command local_commands[] = {
         "cluster", "synod 0.11", "O(1)",
         "Returns the cluster's role and lag, or performs one step of `synod standby promote`",
         "<STATUS | YIELD revision id target endpoint | RESUME revision | RELEASE revision | "
-        "PROMOTE revision last-ms objid | FOLLOW revision first-ms | FORCE revision | MARKED "
+        "PROMOTE revision last-ms objid | FOLLOW revision first-ms | FORCE revision [overridden-id "
+        "accepts-loss] | MARKED "
         "revision>"),
     SUB("status", "synod", -2, CMD_LOADING, "cluster", "synod 0.1",
         "O(N) where N is the number of groups",

@@ -482,16 +482,27 @@ static void cmd_map(struct view *v, const struct cmd_args *a, struct reply *out)
     static const struct {
         const char *name;
         void (*fn)(struct view *v, const struct cmd_args *a, struct reply *out);
-    } part[] = {{"boot", map_boot},       {"join", map_join},
-                {"state", map_state},     {"report", map_report},
-                {"target", map_target},   {"born", map_split_done},
-                {"leader", map_leader},   {"split", cmd_group},
-                {"merge", map_merge},     {"sealed", map_sealed},
-                {"open", map_open},       {"merged", map_merged},
-                {"goal", map_goal},       {"level", map_cluster_version},
-                {"users", map_users},     {"master", map_master},
-                {"config", map_config},   {"backup", map_backup},
-                {"custody", map_custody}, {"zones", map_leader_zones},
+    } part[] = {{"boot", map_boot},
+                {"join", map_join},
+                {"state", map_state},
+                {"report", map_report},
+                {"target", map_target},
+                {"born", map_split_done},
+                {"leader", map_leader},
+                {"split", cmd_group},
+                {"merge", map_merge},
+                {"sealed", map_sealed},
+                {"open", map_open},
+                {"merged", map_merged},
+                {"goal", map_goal},
+                {"level", map_cluster_version},
+                {"users", map_users},
+                {"master", map_master},
+                {"config", map_config},
+                {"backup", map_backup},
+                {"custody", map_custody},
+                {"zones", map_leader_zones},
+                {"survive", map_survive_zone},
                 {"epoch", map_epoch}};
     for (size_t i = 0; i < COUNT_OF(part); i++) {
         if (!arg_is(a, 2, part[i].name)) continue;

@@ -105,6 +105,8 @@ bool map_set_layout(struct map_change *c, const struct cmd_args *a);
 /* The internal command `SYNOD MAP ZONES moves node...`, with which the placement driver makes the
  * zones of these nodes the leaders' zones. `moves` is 1 if the leaders leave another zone. */
 void map_leader_zones(struct view *v, const struct cmd_args *a, struct reply *out);
+/* MAP SURVIVE 0: sets `survive zone`, unless the operator has chosen `survive node`. */
+void map_survive_zone(struct view *v, const struct cmd_args *a, struct reply *out);
 /* Runs SYNOD SET for `survive` and `leader-zones`. Returns false, without a reply, if the command
  * names another setting. */
 bool map_set_zones(struct map_change *c, const struct cmd_args *a);

@@ -119,6 +119,7 @@ static bool set_survive(struct map_change *c, const struct zone_table *t, const 
         return false;
     }
     c->settings.zones.survive_zone = zone;
+    c->settings.zones.survive_node = !zone;
     return !zone || check_room(c, t, c->settings.replicas);
 }
 
@@ -150,7 +151,8 @@ static bool set_leader_zones(struct map_change *c, const struct zone_table *t,
     struct ring_zones *z = &c->settings.zones;
     struct bytes list = a->v[3];
     bool listed = !arg_is(a, 3, "auto");
-    if (listed || z->listed) *z = (struct ring_zones){z->survive_zone, .listed = listed};
+    if (listed || z->listed)
+        *z = (struct ring_zones){z->survive_zone, z->survive_node, .listed = listed};
     for (size_t start = 0, end = 0; listed && end <= list.size; end++) {
         if (end < list.size && list.data[end] != ',') continue;
         if (!add_leader_zone(c, t, bytes_of(list.data + start, end - start))) return false;
@@ -173,6 +175,18 @@ bool map_set_zones(struct map_change *c, const struct cmd_args *a)
     return true;
 }
 
+void map_survive_zone(struct view *v, const struct cmd_args *a, struct reply *out)
+{
+    struct map_change c;
+    struct zone_rows rows;
+    (void)a;
+    if (!map_change_begin(&c, v, out) || !read_zones(&c, &rows)) return;
+    if (c.settings.zones.survive_node) return reply_ok(out);
+    if (!check_room(&c, &rows.table, c.settings.replicas)) return;
+    c.settings.zones.survive_zone = true;
+    map_settings_changed(&c);
+}
+
 void map_leader_zones(struct view *v, const struct cmd_args *a, struct reply *out)
 {
     struct map_change c;
@@ -182,7 +196,7 @@ void map_leader_zones(struct view *v, const struct cmd_args *a, struct reply *ou
     if (!map_change_begin(&c, v, out) || !arg_i64(&c, a, 3, &moves)) return;
     if (a->count > 4 + RING_LEADER_ZONES_MAX) return reply_error(out, ERR_SYNTAX);
     if (z->listed) return reply_ok(out); /* the operator has made a choice in the meantime */
-    *z = (struct ring_zones){z->survive_zone, .moved_ms = moves ? v->now_ms : 0};
+    *z = (struct ring_zones){z->survive_zone, z->survive_node, .moved_ms = moves ? v->now_ms : 0};
     for (uint32_t i = 4; i < a->count; i++) {
         if (!arg_i64(&c, a, i, &id) || !map_get_node(&c, id, &n)) return;
         strcpy(z->leaders[i - 4], n.zone[0] ? n.zone : ZONE_DEFAULT);

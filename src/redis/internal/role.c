@@ -31,6 +31,9 @@ static void row_encode(const struct role_row *row, struct buf *out)
     buf_u64(out, row->owed_serial);
     buf_u64(out, row->mark_successor);
     buf_u64(out, row->mark_serial);
+    buf_u64(out, row->overridden);
+    buf_u8(out, row->accepts_loss);
+    buf_u64(out, (uint64_t)row->refused_ms);
 }
 
 /* `to` must be zeroed. */
@@ -60,6 +63,9 @@ static bool row_decode(struct bytes value, struct role_row *row)
     row->owed_serial = reader_u64(&in);
     row->mark_successor = reader_u64(&in);
     row->mark_serial = reader_u64(&in);
+    row->overridden = reader_u64(&in);
+    row->accepts_loss = reader_bounded(&in, 1);
+    row->refused_ms = (int64_t)reader_u64(&in);
     return !in.bad && !reader_remaining(&in);
 }
 
@@ -152,6 +158,7 @@ struct change {
     struct view *v;
     struct reply *out;
     const struct bytes *arg;
+    uint32_t arg_count;
     struct role_rows rows;
     struct role_row *row; /* in `rows` */
 };
@@ -218,16 +225,42 @@ static bool follow(struct change *c)
                                                bytes_str(b->target), bytes_str(b->endpoint)});
 }
 
-/* A standby first applies what it can; the leader then sends END. */
-static bool force(struct change *c)
+static bool end_forced(struct change *c)
 {
     struct role_backup other = role_peer(&c->rows);
+    c->row->refused_ms = 0;
     if (*other.target) {
         c->row->owed = other;
         c->row->owed_serial = c->row->revision;
     }
-    c->row->forced = true;
-    return c->rows.state.phase == STANDBY_FOLLOWING || end(c);
+    return end(c);
+}
+
+/* A standby first applies what it can; the leader then sends END or REFUSE. */
+static bool force(struct change *c)
+{
+    struct role_row *row = c->row;
+    row->overridden = 0;
+    if (c->arg_count && !bytes_to_hex64(c->arg[0], &row->overridden)) return reject(c, ERR_SYNTAX);
+    row->accepts_loss = c->arg_count && bytes_equal(c->arg[1], BYTES("1"));
+    row->forced = true;
+    return c->rows.state.phase == STANDBY_FOLLOWING || end_forced(c);
+}
+
+static bool refuse(struct change *c)
+{
+    uint64_t ms;
+    if (!bytes_to_hex64(c->arg[0], &ms) || c->rows.state.end_requested)
+        return reject(c, ERR_SYNTAX);
+    if (c->row->refused_ms < (int64_t)ms) c->row->refused_ms = (int64_t)ms;
+    c->row->forced = false;
+    return true;
+}
+
+bool role_forwards_mark(const struct role_rows *r)
+{
+    return role_of(r) == ROLE_STANDBY && r->row.mark_successor &&
+           r->row.mark_successor != r->state.archive && !MUTANT(promotion_stops_at_standby);
 }
 
 static bool marked(struct change *c)
@@ -240,9 +273,16 @@ static bool marked(struct change *c)
 static bool retire(struct change *c)
 {
     struct role_row *row = c->row;
+    uint64_t revision;
     if (!bytes_to_hex64(c->arg[0], &row->mark_successor) ||
-        !bytes_to_hex64(c->arg[1], &row->mark_serial))
+        !bytes_to_hex64(c->arg[1], &row->mark_serial) || !bytes_to_hex64(c->arg[2], &revision))
         return reject(c, ERR_SYNTAX);
+    if (row->revision < revision) row->revision = revision;
+    if (role_forwards_mark(&c->rows)) {
+        row->owed = role_peer(&c->rows);
+        row->owed_serial = row->mark_serial;
+        row->overridden = 0;
+    }
     if (role_of(&c->rows) == ROLE_STANDBY) return true;
     struct role_backup known = role_peer(&c->rows);
     row->peer = known.id == row->mark_successor ? known : (struct role_backup){row->mark_successor};
@@ -265,9 +305,11 @@ static const struct verb {
     {"promote", promote, 2, IN(STANDBY)},
     {"follow", follow, 1, IN(RELEASED)},
     {"force", force, 0, IN(STANDBY) | IN(RELEASED) | IN(RETIRED)},
-    {"end", end, 0, IN(PROMOTING)},
+    {"force", force, 2, IN(STANDBY) | IN(RELEASED) | IN(RETIRED)},
+    {"end", end_forced, 0, IN(PROMOTING)},
+    {"refuse", refuse, 1, IN(PROMOTING)},
     {"marked", marked, 0, ~0u, true},
-    {"retire", retire, 2, ~IN(PROMOTING)},
+    {"retire", retire, 3, ~IN(PROMOTING)},
 };
 
 static void change_role(struct change *c, const struct verb *verb, uint64_t revision)
@@ -289,7 +331,7 @@ static void change_role(struct change *c, const struct verb *verb, uint64_t revi
 
 void role_set(struct view *v, const struct cmd_args *a, struct reply *out)
 {
-    struct change c = {v, out, a->v + 5, .row = &c.rows.row};
+    struct change c = {v, out, a->v + 5, a->count - 5, .row = &c.rows.row};
     int64_t revision;
     for (const struct verb *verb = verbs; verb < verbs + COUNT_OF(verbs); verb++)
         if (bytes_equal_nocase(a->v[3], verb->name) && a->count == 5 + verb->arg_count &&

@@ -15,11 +15,14 @@
  *   RELEASE                    yielding -> released
  *   PROMOTE last_ms objid_max  standby  -> promoting  and then primary
  *   FOLLOW first_ms            released -> standby
- *   FORCE                      standby  -> promoting; released or retired -> primary
+ *   FORCE [overridden accepts_loss]
+ *                              standby  -> promoting; released or retired -> primary
  *   MARKED                     the owed mark is written, or is no longer wanted
  *
  *   END                        ends the applying of a forced promotion
- *   RETIRE id serial           primary, yielding or released -> retired; a standby ignores the mark
+ *   REFUSE newest_ms           promoting -> standby, because the backup has newer data
+ *   RETIRE id serial revision  primary, yielding or released -> retired; a standby keeps the
+ * mark. It raises the row's revision to the given one.
  *
  * The functions have no state, so any thread may call them. */
 #ifndef SYNOD_REDIS_INTERNAL_ROLE_H
@@ -55,6 +58,12 @@ struct role_row {
     uint64_t owed_serial;
     /* The last mark that was found in this cluster's own backup (backup/retirement.h). */
     uint64_t mark_successor, mark_serial;
+    /* Of the last FORCE: the backup of a successor that the operator has declared lost, and whether
+     * the cluster may have less than the backup that it follows. */
+    uint64_t overridden;
+    bool accepts_loss;
+    int64_t refused_ms; /* the restore point for which that FORCE was refused; 1 if that is unknown;
+                           or 0 */
 };
 
 struct role_rows {
@@ -65,6 +74,9 @@ struct role_rows {
 /* Decodes the reply of ROLE-GET. */
 bool role_decode(struct bytes in, struct role_rows *r);
 enum role role_of(const struct role_rows *r);
+/* Returns true for a standby that a third cluster has replaced. It passes the mark on to its own
+ * primary, of which that cluster knows nothing. */
+bool role_forwards_mark(const struct role_rows *r);
 const char *role_name(enum role role);
 /* Returns false while the groups have yet to start or stop accepting writes. */
 bool role_is_settled(const struct role_rows *r);

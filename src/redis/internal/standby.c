@@ -3,14 +3,17 @@
 #include "base/array.h"
 #include "redis/command/follow.h"
 #include "redis/command/scan_txn.h"
+#include "redis/encoding/object.h"
 #include "redis/internal/cluster_map_rows.h"
 #include "redis/internal/role.h"
 #include "redis/search/catalog_row.h"
 #include "ring/parameters.h"
 #include "shard/effects.h"
 
-#define STATE_VERSION 1
-#define ERR_BAD       "ERR malformed internal request of a standby; this is a bug in synod"
+#define STATE_VERSION  1
+#define WIPE_ROWS_MAX  2000
+#define WIPE_BYTES_MAX (1u << 20)
+#define ERR_BAD        "ERR malformed internal request of a standby; this is a bug in synod"
 
 /* ---- rows ---- */
 
@@ -62,7 +65,7 @@ void standby_state_encode(const struct standby_state *s, struct buf *out)
     buf_u8(out, STATE_VERSION);
     buf_u8(out, s->phase);
     buf_u8(out, s->loading);
-    buf_u8(out, (uint8_t)(s->end_requested | s->has_followed << 1));
+    buf_u8(out, (uint8_t)(s->end_requested | s->had_lost_steps << 1 | s->reloading << 2));
     for (size_t i = 0; i < COUNT_OF(numbers); i++) buf_u64(out, numbers[i]);
     buf_u32(out, s->next_part);
     buf_u32(out, s->part_end);
@@ -86,9 +89,10 @@ bool standby_state_decode(struct bytes in, struct standby_state *s)
     if (reader_u8(&r) != STATE_VERSION) return false;
     s->phase = (uint8_t)reader_bounded(&r, STANDBY_PAUSED);
     s->loading = reader_bounded(&r, 1);
-    uint64_t flags = reader_bounded(&r, 3);
+    uint64_t flags = reader_bounded(&r, 7);
     s->end_requested = flags & 1;
-    s->has_followed = flags >> 1;
+    s->had_lost_steps = flags & 2;
+    s->reloading = flags & 4;
     s->stamp = reader_u64(&r);
     s->archive = reader_u64(&r);
     s->point_ms = (int64_t)reader_u64(&r);
@@ -183,6 +187,8 @@ static const char *request_end(const struct standby_request *r, struct standby_s
 {
     if (r->objid_max >= STANDBY_OBJID_MIN) return ERR_BAD;
     if (s->phase == STANDBY_NONE || s->phase == STANDBY_ENDING) return NULL;
+    if (s->reloading && !r->ms && !MUTANT(standby_ends_half_reloaded))
+        return "ERR this standby is reloading its data; wait until that has ended";
     if (s->objid_max < r->objid_max && !MUTANT(standby_ignores_primary_objids))
         s->objid_max = r->objid_max;
     if (s->phase == STANDBY_FOLLOWING) {
@@ -387,15 +393,66 @@ static void standby_step(struct view *v, const struct cmd_args *a, struct reply 
             if (s.next_part > old.next_part) apply_part(v, old.next_part, groups);
             apply_batch(v, a->v[5], groups);
         }
-        /* With new ids, the indexes are built again, and a former primary's rows are deleted. */
-        if (old.has_followed && s.phase == STANDBY_NONE && !MUTANT(standby_keeps_index_ids))
+        /* With new ids, all groups build the indexes again. */
+        if (old.had_lost_steps && s.phase == STANDBY_NONE)
             change_indexes(v, catalog_renumber, groups);
-        s.has_followed =
-            s.phase == STANDBY_ENDING && (old.has_followed || old.phase == STANDBY_FOLLOWING);
+        s.had_lost_steps =
+            s.phase == STANDBY_ENDING && (old.had_lost_steps || standby_has_lost_steps(&old));
         if (locks_groups) set_modes(v, &s, now_ms, groups);
         state_write(v, &s);
         reply_state(out, &s);
     }
+}
+
+/* ---- reloading ---- */
+
+struct wipe {
+    struct buf keys;   /* blobs */
+    struct buf counts; /* struct key_count */
+    struct buf next;
+    size_t visited, bytes, key_bytes_max;
+};
+
+static bool wipe_row(void *ctx, struct bytes key, struct bytes value)
+{
+    struct wipe *w = ctx;
+    struct object o;
+    if (w->visited++ == WIPE_ROWS_MAX || w->bytes > WIPE_BYTES_MAX ||
+        w->keys.size > w->key_bytes_max)
+        return buf_append_bytes(&w->next, key), false;
+    w->bytes += value.size;
+    if (key.data[2] < KEYS_META && key.data[2] != KEYS_SCRIPT &&
+        standby_row_of(key) != STANDBY_ROW_TXN)
+        return true;
+    buf_blob(&w->keys, key);
+    if (keys_is_meta(key) && object_decode(key, value, &o) && !o.hidden)
+        buf_append(&w->counts,
+                   &(struct key_count){o.slot, keys_meta_db(key), -1, -(int64_t)o.live_bytes},
+                   sizeof(struct key_count));
+    return true;
+}
+
+/* A flush would not do, because it deletes elements later, and the same object ids will return.
+ * Each step changes the epoch, so a late command deletes nothing. */
+static void standby_wipe(struct view *v, const struct cmd_args *a, struct reply *out)
+{
+    struct wipe w = {.key_bytes_max = v->effects_max / 16};
+    SCOPED_BUF end = {0};
+    int64_t epoch;
+    if (a->v[2].size < 2 || !bytes_to_i64(a->v[3], &epoch)) return reply_error(out, ERR_BAD);
+    if (be16_get(a->v[2].data) < v->slot_lo || be16_get(a->v[2].data) >= v->slot_hi)
+        return view_refuse(v, VIEW_CROSS_GROUP);
+    if (!(epoch & FOLLOW_LOADING) || (v->follow.epoch ^ (uint32_t)epoch) & ~FOLLOW_UNCHECKED)
+        return reply_error(out, "ERR the group has not applied the standby's last step yet");
+    keys_slot(&end, v->slot_hi);
+    if (view_range(v, a->v[2], buf_bytes(&end), false, wipe_row, &w) != VIEW_MISS) {
+        for (struct reader r = reader_of(buf_bytes(&w.keys)); reader_remaining(&r);)
+            view_del(v, reader_blob(&r));
+        for (size_t i = 0; i < w.counts.size / sizeof(struct key_count); i++)
+            view_count(v, ((const struct key_count *)(void *)w.counts.data)[i]);
+        reply_bulk(out, buf_bytes(w.next.size ? &w.next : &end));
+    }
+    buf_deinit(&w.keys), buf_deinit(&w.counts), buf_deinit(&w.next);
 }
 
 /* ---- users and parameters ---- */
@@ -425,7 +482,7 @@ static void adopt_parameters(struct map_change *map, struct bytes primary)
 /* A step cannot write the cluster map itself, because the map's commands ignore locks. */
 static void standby_adopt(struct view *v, const struct cmd_args *a, struct reply *out)
 {
-    static const uint8_t types[] = {RING_ROW_USERS, RING_ROW_PARAMETERS};
+    static const uint8_t types[] = {RING_ROW_USERS, RING_ROW_PARAMETERS, RING_ROW_SETTINGS};
     struct map_change map;
     SCOPED_BUF key = {0};
     (void)a;
@@ -439,12 +496,17 @@ static void standby_adopt(struct view *v, const struct cmd_args *a, struct reply
         bool valid = ring_row_decode(value, &row);
         if (valid && row.type == RING_ROW_USERS) map_put_row(&map, &row);
         if (valid && row.type == RING_ROW_PARAMETERS) adopt_parameters(&map, row.parameters.list);
+        if (valid && row.type == RING_ROW_SETTINGS) {
+            ring_settings_inherit(&map.settings, &row.settings);
+            map.settings.epoch += !map.changed;
+            map.changed = true;
+        }
         view_del(v, buf_bytes(&key));
     }
     map_change_end(&map);
-    /* The steps have written the libraries as plain rows. */
+    /* The steps have written the libraries and scripts as plain rows. */
     if (!MUTANT(standby_keeps_old_functions) && !map_note_code_change(v, MAP_LIBRARIES)) return;
-    reply_ok(out);
+    if (map_note_code_change(v, MAP_SCRIPTS)) reply_ok(out);
 }
 
 #define STANDBY(name, arity, flags, fn, summary)                                                   \
@@ -467,5 +529,9 @@ const struct command standby_commands[] = {
             "Applies a batch of the primary's log, and replaces the state"),
     STANDBY("standby-step-free", 7, CMD_WRITE, standby_step,
             "Like STANDBY-STEP, but allowed on a full disk"),
+    {"standby-wipe", "synod", 4, CMD_INTERNAL | CMD_NOSCRIPT | CMD_WRITE, .fn = standby_wipe,
+     .group = "cluster", .since = "synod 0.12", .complexity = "O(1)",
+     .summary = "Deletes a page of a standby's rows before a reload", .syntax = "",
+     .kind = CMD_IS_FOLLOW_STEP},
 };
 const size_t standby_command_count = COUNT_OF(standby_commands);

@@ -12,7 +12,7 @@
  *   'T' key:19 chunk:2    a transaction row of the primary (backup/standby_batch.h)
  *
  * Internal subcommands of SYNOD. `lock` is follow_lock(0), and numbers are decimal. All but
- * the last two reply with the encoded state.
+ * the last three reply with the encoded state.
  *
  *   STANDBY-STATE lock
  *   STANDBY-REQUEST lock PAUSE | FOLLOW archive point_ms source endpoint | END min_ms objid_max |
@@ -23,6 +23,9 @@
  *       applies and deletes the old state's next part.
  *   STANDBY-ADOPT lock
  *       Moves the 'M' rows into the cluster map.
+ *   STANDBY-WIPE key epoch
+ *       Deletes some of the primary's rows from the storage key `key` on, in that key's group. The
+ *       group must be loading and have this follow epoch. Replies with the next key.
  *   STANDBY-COMPARE lock
  *       Runs like a step, but writes nothing. Replies 1 if all groups have the same steps, or 0.
  *
@@ -64,9 +67,10 @@ enum standby_phase {
 
 /* Times are Unix ms. {0} is the state of a cluster that has never been a standby. */
 struct standby_state {
-    uint8_t phase;     /* enum standby_phase */
-    bool loading;      /* the data is not at point_ms yet, and reads get LOADING */
-    bool has_followed; /* in STANDBY_ENDING: steps may have changed keys without their index rows */
+    uint8_t phase;       /* enum standby_phase */
+    bool loading;        /* the data is not at point_ms yet, and reads get LOADING */
+    bool reloading;      /* the data is being replaced, and must never be promoted */
+    bool had_lost_steps; /* in STANDBY_ENDING: the groups' catalogs of indexes may differ */
     /* The archive that is followed, or that was followed last, and the applied restore point. */
     uint64_t archive;
     char source[STANDBY_SOURCE_MAX], endpoint[STANDBY_ENDPOINT_MAX];

@@ -7,6 +7,7 @@
  * 3. SCATTER_SEARCH returns the hits.
  * 4. If most contents would be discarded, round 3 omits them, and search_reload fetches those of
  *    the chosen page. */
+#include "redis/command/follow.h"
 #include "redis/search/search_run.h"
 
 #include "base/mem.h"
@@ -256,12 +257,10 @@ static bool encode_args(struct coordinator *c)
     return true;
 }
 
-/* A standby has the definitions of its indexes, but does not maintain their rows. */
-static bool check_primary(const struct view *v, struct reply *out)
+static bool check_loaded(struct view *v)
 {
-    if (!(v->follow.epoch & FOLLOW_STANDBY) || MUTANT(standby_searches)) return true;
-    reply_error(out, "ERR this cluster is a standby, which builds its indexes only once it is "
-                     "promoted; search on the primary, or see `synod standby status`");
+    if (!follow_is_loading(v)) return true;
+    view_refuse(v, VIEW_LOADING);
     return false;
 }
 
@@ -297,7 +296,7 @@ static void search_index(struct view *v, const struct cmd_args *a, struct reply 
     struct catalog_entry replaced;
     if (!schema) return;
     r->request = (struct search_request){(uint8_t)command, 0, e->id, schema->definition};
-    if (check_primary(v, out) && catalog_permits(v, a, schema, CATALOG_READS, out) &&
+    if (check_loaded(v) && catalog_permits(v, a, schema, CATALOG_READS, out) &&
         search_run_parse(r) && encode_args(&c) && list_changed_keys(&c) && count_documents(&c) &&
         collect_hits(&c, &c.hits))
         (void)r->ops->reply(&r->search, r->state,

@@ -259,10 +259,6 @@ const char *search_scan_check(struct scan *s, struct bytes reply)
     uint32_t id;
     struct schema *index = catalog_open(s->view, bytes_str(s->query->index), &id);
     s->matches = 0;
-    if (s->view->follow.epoch & FOLLOW_STANDBY && reply_is_error(reply)) {
-        schema_free(index);
-        return NULL;
-    } /* a standby maintains no index */
     if (!index) return reply_is_error(reply) ? NULL : "a search has used a missing index";
     s->altered = index->field_count > SCAN_FIELDS;
     for (uint32_t i = 0; i < GRAMMAR_KEYS_MAX; i++) {

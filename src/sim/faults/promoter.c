@@ -22,6 +22,7 @@ struct promoter {
     struct client_pool pool[2]; /* by site, with one client each */
     struct promotion promotion;
     struct promotion_step step;
+    bool was_refused;
     bool is_due; /* `step` has yet to be sent */
     uint32_t promotions_left, crashes_left;
     int64_t last_write_ms; /* the old primary's newest entry when it was last seen as a writer */
@@ -109,6 +110,7 @@ static void on_command_end(struct promoter *p)
     enum promotion_kind kind = r->forced ? PROMOTION_FORCED : PROMOTION_PLANNED;
     if (p->step.action == PROMOTION_DONE && p->promotion.kind == kind) return succeed(p);
     if (p->step.action == PROMOTION_DONE) SIM_COUNT(s, standby_abandoned);
+    p->was_refused |= p->promotion.status[PROMOTION_STANDBY].refused_ms != 0;
     snprintf(p->failure, sizeof p->failure, "%s", p->promotion.message);
     if (p->promotion.kind != PROMOTION_PLANNED || !has_role(p, PROMOTION_STANDBY, "standby") ||
         !has_role(p, PROMOTION_PRIMARY, "primary") || !standby_is_stranded(r))
@@ -129,7 +131,8 @@ static void schedule_step(struct promoter *p, uint64_t delay_ns)
 
 static void restart_command(struct promoter *p, enum promotion_kind kind, uint64_t delay_ns)
 {
-    p->promotion = (struct promotion){.kind = kind};
+    p->promotion =
+        (struct promotion){.kind = kind, .accepts_loss = p->was_refused && pick(p, 0, 1)};
     schedule_step(p, delay_ns);
 }
 

@@ -243,8 +243,7 @@ static void on_checked(void *ctx)
     if (j->patrols) schedule_patrol(c);
     if (!passed && k->patrol_at < k->due_at) k->patrol_at = k->due_at;
     /* A step without the patrol would pass, and so restart the wait in key_stays_missing. */
-    if (j->result == ARCHIVE_NO_KEY && !MUTANT(backup_slow_check_misses_key))
-        k->patrol_at = k->due_at;
+    if (j->result == ARCHIVE_NO_KEY) k->patrol_at = k->due_at;
     if (j->result == ARCHIVE_FAILED) {
         c->errors++;
         backup_set_error(k->error, "the backup cannot be checked: %s", j->error.text);
@@ -255,6 +254,24 @@ static void on_checked(void *ctx)
     /* The objects of a full backup that is no longer the newest may have been pruned. */
     if (k->is_outdated || !c->claimed || j->full.id != c->view.restorable.id) return;
     if (key_stays_missing(k, n) || (!passed && j->result != ARCHIVE_NO_KEY)) note_damage(c);
+}
+
+/* The patrol would find the objects of a removed key only when it reaches them. */
+static void check_keys(struct backup_coordinator *c)
+{
+    struct node *n = c->backup->node;
+    for (int i = 0; i < RING_CUSTODY_KEYS && !MUTANT(backup_overlooks_removed_key); i++) {
+        const struct ring_used_key *k = &n->ring.custody.used[i];
+        if (!k->until_ms || k->until_ms <= c->view.restorable.began_ms ||
+            backup_has_key(n, k->id, NULL) || !custody_keys_agree(n))
+            continue;
+        (void)object_fail(&c->check.job.error,
+                          "it needs master key %016llx, which this node no longer has; keep that "
+                          "key to restore the earlier points",
+                          (unsigned long long)k->id);
+        c->check.job.full = c->view.restorable;
+        return note_damage(c);
+    }
 }
 
 /* A new full backup restarts the patrol. */
@@ -304,6 +321,7 @@ void check_tick(struct backup_coordinator *c)
         !setting_number(n, SETTING_BACKUP_CHECK_RATE))
         k->progress.since_ms = backup_now_ms(n);
     save_progress(k, n);
+    if (c->claimed && c->view.restorable.id && !check_has_failed(c)) check_keys(c);
     if (!c->view.restorable.id || check_has_failed(c)) {
         k->error[0] = 0;
         return;

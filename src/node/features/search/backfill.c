@@ -246,7 +246,7 @@ static bool begin_next(struct search_group *s)
 static bool step(struct search_group *s)
 {
     struct group *g = s->group;
-    if (!g->leading || search_is_standby(g)) return discard(s), false;
+    if (!g->leading || search_is_loading(g)) return discard(s), false;
     bool finished = s->backfill && s->backfill->step == BACKFILL_READ && finish(s);
     if (!search_group_of(g)) return true; /* a read error has ended the term */
     if (!s->backfill && !begin_next(s)) return list_remove(&s->busy), finished;

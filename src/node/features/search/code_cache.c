@@ -351,8 +351,6 @@ void code_cache_written(struct code_cache *c, struct bytes effects)
         struct cached_field *f;
         struct code_key key;
         struct code_field id;
-        /* On a standby, ids may change their meaning. */
-        if (e.op == EFFECT_MODE) code_cache_clear(c);
         if (!is_row || e.key.size < 3) continue;
         if (e.key.data[2] == KEYS_INDEX_CATALOG) forget_dropped_indexes(c, value);
         if (rows_parse_code(e.key, &key.anchor, &id.index, &id.field, &key.key) &&

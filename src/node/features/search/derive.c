@@ -241,20 +241,23 @@ static void restart(const struct derivation *d, struct search_index *x, struct v
     bool was_ready = x->schema && !x->backfilling;
     backfill_restart(d->group, x);
     search_node_of(g->node)->restarts++;
-    if (!was_ready) return;
+    if (!was_ready || search_is_loading(g)) return;
     node_log(g->node, LOG_LEVEL_WARN,
              "group %u: a write changed too many keys to record them; searches wait until the "
              "index with id %u has checked the keys in nearby slots",
              g->id, x->id);
 }
 
-/* Deletions are never refused, and neither is a write for the sake of a dropped index. */
+/* Deletions and a standby's steps are never refused, and neither is a write for the sake of a
+ * dropped index. */
 static void update_index(struct derivation *d, struct search_index *x)
 {
     struct view *v = d->view;
     struct view_mark before = view_mark(v);
     struct lookahead ahead = {0};
-    bool adds = false, may_refuse = d->mode != DERIVE_MUST_SUCCEED && !x->dropped_ms;
+    bool adds = false, may_refuse = d->mode != DERIVE_MUST_SUCCEED && !x->dropped_ms &&
+                                    !(shard_follow_epoch(d->group->group->shard) & FOLLOW_STANDBY);
+    if (search_is_loading(d->group->group)) return restart(d, x, before);
     v->work_max = d->deferring.work;
     for (size_t i = 0; i < d->count && lookahead_continue(v, &ahead); i++) {
         if (!covers(x, keys_suffix(d->row[i], KEYS_META_HEAD))) continue;
@@ -324,9 +327,10 @@ void search_derive(struct group *g, struct view *v, enum derive_mode mode, size_
     if (lifted > d.deferring.bytes && lifted <= SHARD_EFFECTS_MAX) d.deferring.bytes = lifted;
     v->effects_max = SIZE_MAX;
     bool changed = change_catalog(v, &row) && catalog_decode(buf_bytes(&row), &after);
-    if (!search_is_standby(g)) list_changes(&d);
+    list_changes(&d);
     const uint8_t *concerned = search_node_of(g->node)->concerned.data;
-    for (uint32_t i = 0; i < s->count && d.count && mode != DERIVE_MUST_SUCCEED; i++)
+    for (uint32_t i = 0;
+         i < s->count && d.count && mode != DERIVE_MUST_SUCCEED && !search_is_loading(g); i++)
         if (concerned[i] && usage_is_congested(s, &s->index[i])) view_refuse_delayed(v, 0);
     struct reader kept = reader_of(changed ? after.entries : BYTES(""));
     for (uint32_t i = 0; i < s->count && (changed || d.count) && !v->missed; i++) {

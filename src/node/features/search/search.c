@@ -38,7 +38,7 @@ static void close_group(struct group *g)
     g->feature[FEATURE_SEARCH] = NULL;
 }
 
-/* Takes the state from the previous catalog if it can. A standby's ids may change their meaning. */
+/* Takes the state from the previous catalog if it can. */
 static struct search_index load_index(struct search_group *s, const struct catalog_entry *e)
 {
     struct search_index x = {e->id, .dropped_ms = e->dropped_ms};
@@ -170,7 +170,7 @@ static void prepare_reshape(void *ctx, struct view *v)
         struct search_index *x = &s->index[i];
         struct index_rows *rows = search_rows(s->group->node, x, v);
         size_t before = v->effects.size;
-        bool may_wait = x->schema && !search_is_standby(s->group);
+        bool may_wait = x->schema && !search_is_loading(s->group);
         enum split_readiness readiness = r->at ? anchors_prepare_split(rows, r->at, may_wait)
                                          : anchors_begin(rows, ANCHOR_NO_BLOCKS)
                                              ? SPLIT_READY

@@ -61,11 +61,10 @@ static inline struct search_group *search_group_of(const struct group *g)
 {
     return g->feature[FEATURE_SEARCH];
 }
-/* A standby's steps are rows without notes, and may end within a value. Nothing is derived from
- * them, because the promotion gives all indexes new ids. */
-static inline bool search_is_standby(const struct group *g)
+/* Returns true while a standby's steps may end within a value, so that no document may be read. */
+static inline bool search_is_loading(const struct group *g)
 {
-    return shard_follow_epoch(g->shard) & FOLLOW_STANDBY;
+    return shard_follow_epoch(g->shard) & FOLLOW_LOADING;
 }
 
 /* ---- derive.c ---- */

@@ -46,7 +46,6 @@ void usage_written(struct search_group *s, struct bytes effects)
     struct anchor a;
     struct search_index *x;
     uint32_t id;
-    if (search_is_standby(s->group)) return;
     for (struct reader r = reader_of(effects); effects_next(&r, &e) == 1;) {
         if (e.op != EFFECT_PUT) continue;
         if (anchor_parse_head(e.key, ROW_QUEUE, &a.slot, &id))

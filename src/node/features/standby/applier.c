@@ -7,6 +7,7 @@
 #include "node/core/settings.h"
 #include "node/features/standby/fetch.h"
 #include "node/features/standby/promotion.h"
+#include "node/features/standby/reload.h"
 #include "redis/command/follow.h"
 #include "redis/internal/participant.h"
 #include "shard/effects.h"
@@ -20,7 +21,8 @@
 #define BUDGET_DIVISOR     8 /* the reader needs twice its bytes, which is the budget's reserve */
 #define STALLED_INTERVALS  10
 #define POLLS_PER_INTERVAL 5
-#define STUCK_INTERVALS    5 /* between attempts after an error that needs the operator */
+#define STUCK_INTERVALS    5   /* between attempts after an error that needs the operator */
+#define RELOAD_INTERVALS   600 /* between attempts to restore the same full backup */
 #define RETRY_AFTER        (50 * MS)
 /* A step that locks all groups waits for their prepared transactions. A second one proves that the
  * first has also taken effect everywhere. */
@@ -29,7 +31,20 @@
 #define OBJID_MARGIN (1ull << 40)
 
 /* The effect of the step in flight on the applier's batch. */
-enum step_kind { STEP_OTHER, STEP_BARRIER, STEP_STORES_PART, STEP_TAKES_BATCH };
+enum step_kind { STEP_OTHER, STEP_BARRIER, STEP_STORES_PART, STEP_TAKES_BATCH, STEP_RELOADS };
+
+/* Once the scratch engine has the rows, a reload takes the phases from RELOAD_HIDES on. */
+enum reload_phase { RELOAD_IDLE, RELOAD_HIDES, RELOAD_WIPES, RELOAD_FILLS, RELOAD_SHOWS };
+
+struct reloading {
+    struct standby_reload job;
+    struct io_work work;
+    bool is_running, is_wanted;
+    enum reload_phase phase, sent_phase;
+    struct buf wipe_from;
+    bool has_batch;
+    uint64_t try_at, retry_failed_at;
+};
 
 /* A batch that has yet to be committed. */
 struct pending {
@@ -68,6 +83,8 @@ struct applier {
     uint64_t fetch_at, grown_at;
     int64_t rejected_ms; /* as in the last fetch */
     bool fetch_failed;   /* status.error is about the archive */
+
+    struct reloading reload;
 };
 
 static struct applier *applier_of(const struct node *n)
@@ -161,6 +178,7 @@ static void forget(struct applier *a)
     a->barriers = 0;
     a->next_stamp = 0;
     a->must_load = true;
+    if (a->reload.phase) a->reload.phase = RELOAD_HIDES;
 }
 
 struct loading {
@@ -240,11 +258,14 @@ static void log_phase(const struct applier *a)
                  s->own_ms + 1);
 }
 
+static void on_reload_step(struct applier *a, uint64_t index_before);
+
 static void on_committed(struct applier *a, struct bytes reply)
 {
     struct standby_state *s = &a->status.state;
     uint8_t phase = s->phase;
     bool was_loading = s->loading;
+    uint64_t index = s->index;
     a->must_load |= !standby_state_decode(reply, s);
     a->status.steps++;
     a->next_stamp = 0;
@@ -259,7 +280,10 @@ static void on_committed(struct applier *a, struct bytes reply)
                     (was_loading && !s->loading && !a->fetch_is_current);
     if (!a->fetch_failed || s->phase != STANDBY_FOLLOWING) clear_error(a);
     if (s->phase != phase) log_phase(a);
-    if (standby_has_lost_steps(s)) forget(a);
+    if (a->step_kind == STEP_RELOADS)
+        on_reload_step(a, index);
+    else if (standby_has_lost_steps(s))
+        forget(a);
 }
 
 /* A large row cannot be divided, so its steps may exceed a limit of a node. */
@@ -455,6 +479,8 @@ static void on_fetched(void *ctx)
     a->status.fetched_bytes += f->fetched_bytes;
     if (!a->fetch_is_current) return;
     a->rejected_ms = f->rejected_ms;
+    bool is_stuck = f->result == ARCHIVE_DAMAGED || f->result == ARCHIVE_REFUSED;
+    if (is_stuck || f->result == ARCHIVE_END || f->has_batch) a->reload.is_wanted = is_stuck;
     if (f->has_batch) {
         a->grown_at = n->now;
         a->status.stalled = false;
@@ -525,15 +551,15 @@ static void fetch_tick(struct applier *a)
         f->restarts = true;
         return start_fetch(a);
     }
-    if (!follows(a) || a->must_load || f->has_batch) return;
+    if (!follows(a) || a->must_load || f->has_batch || a->reload.phase) return;
     bool is_idle = !a->pending.exists && !a->status.state.loading;
     if (!node_due(a->node, a->fetch_at)) return;
     if (standby_has_lost_steps(&a->status.state))
-        set_fetch_error(a,
-                        "some groups of this cluster have lost changes, in an unsafe recovery or "
-                        "because disks were set back, so it rejects reads; make a new standby with "
-                        "`synod restore --standby`",
-                        true);
+        set_fetch_error(
+            a,
+            "this cluster's data is incomplete, after an unsafe recovery, an interrupted reload or "
+            "disks that were set back; it rejects reads until it has reloaded a full backup",
+            true);
     else if (a->builder)
         restart_fetch(a);
     else if (a->fetch_is_current && f->result <= ARCHIVE_FAILED)
@@ -542,6 +568,178 @@ static void fetch_tick(struct applier *a)
         a->must_load = true;
         node_schedule_tick(a->node, 0);
     }
+}
+
+/* ---- reloading ---- */
+
+static void run_reload(void *ctx) /* on a pool thread */
+{
+    standby_reload_run(&((struct applier *)ctx)->reload.job);
+}
+
+static void report_reload(struct applier *a, const char *prefix, const char *text)
+{
+    SCOPED_BUF error = {0};
+    buf_printf(&error, "%s%s", prefix, text);
+    node_log(a->node, LOG_LEVEL_WARN, "standby: %s%s", prefix, text);
+    set_error(a, buf_bytes(&error), true);
+    a->fetch_failed = true;
+}
+
+static void on_reload_job(void *ctx)
+{
+    struct applier *a = ctx;
+    struct reloading *r = &a->reload;
+    struct node *n = a->node;
+    node_begin_event(n);
+    node_schedule_tick(n, 0);
+    r->is_running = false;
+    r->has_batch = r->job.task == RELOAD_READ;
+    r->try_at = n->now + STUCK_INTERVALS * interval(n);
+    if (!r->job.engine) r->phase = RELOAD_IDLE;
+    if (r->job.cancelled) return;
+    if (r->job.error.text[0]) {
+        r->retry_failed_at = n->now + RELOAD_INTERVALS * interval(n);
+        report_reload(a, "cannot reload a newer full backup: ", r->job.error.text);
+    } else if (r->job.task == RELOAD_RESTORE && r->job.engine) {
+        r->phase = RELOAD_HIDES;
+        forget(a);
+        report_reload(a, "",
+                      "the log cannot be applied, so this cluster is reloading a newer full "
+                      "backup, and rejects reads meanwhile");
+    }
+}
+
+static void start_reload_job(struct applier *a, enum reload_task task)
+{
+    struct reloading *r = &a->reload;
+    struct node *n = a->node;
+    r->job.task = task;
+    r->job.cancelled = false;
+    r->job.config = &n->config.standby;
+    r->job.limits = (struct standby_limits){node_cluster_version(n), node_databases(n)};
+    r->job.batch_bytes = step_bytes(n);
+    r->is_running = true;
+    r->work = (struct io_work){.run = run_reload, .done = on_reload_job, .ctx = a, .remote = true};
+    io_work(n->io, &r->work);
+}
+
+static void start_restore(struct applier *a)
+{
+    struct reloading *r = &a->reload;
+    struct node *n = a->node;
+    const struct standby_state *s = &a->status.state;
+    r->try_at = n->now + STUCK_INTERVALS * interval(n);
+    if (!applier_open_archive(n, s->source, s->endpoint, s->archive, &r->job.archive,
+                              &r->job.error))
+        return;
+    if (n->now >= r->retry_failed_at) r->job.failed_full = 0;
+    r->job.after_ms = s->point_ms;
+    r->job.memory_bytes = reader_bytes(n) / 2;
+    r->job.disk_free_bytes = io_disk_free_bytes(n->io);
+    start_reload_job(a, RELOAD_RESTORE);
+}
+
+static void reload_tick(struct applier *a)
+{
+    struct reloading *r = &a->reload;
+    bool is_wanted = follows(a) && (r->is_wanted || standby_has_lost_steps(&a->status.state));
+    if (!is_wanted && !(a->leading && a->must_load)) {
+        r->phase = RELOAD_IDLE;
+        r->job.cancelled = true;
+    }
+    a->status.is_reloading = r->phase || (r->is_running && a->status.state.reloading);
+    if (r->is_running || a->sending) return;
+    if (r->phase == RELOAD_HIDES) {
+        buf_clear(&r->job.cursor);
+        buf_deinit(&r->job.batch.effects);
+        r->has_batch = r->job.at_end = false;
+    }
+    if (!r->phase && r->job.engine)
+        start_reload_job(a, RELOAD_CLOSE);
+    else if (r->phase == RELOAD_FILLS && !r->has_batch)
+        start_reload_job(a, RELOAD_READ);
+    else if (!r->phase && is_wanted && !a->must_load && !a->pending.exists &&
+             a->node->config.standby.open_scratch && !MUTANT(standby_never_reloads) &&
+             node_due(a->node, r->try_at))
+        start_restore(a);
+}
+
+/* Each step raises the state's `index`, unless it has found lost steps and applied nothing. */
+static void on_reload_step(struct applier *a, uint64_t index_before)
+{
+    struct reloading *r = &a->reload;
+    if (r->phase == RELOAD_SHOWS && a->status.state.point_ms) {
+        node_log(a->node, LOG_LEVEL_INFO, "standby: the reload is complete");
+        r->phase = RELOAD_IDLE;
+        r->is_wanted = false;
+        clear_error(a);
+        forget(a);
+    } else if (!r->phase || a->status.state.index == index_before) {
+        forget(a);
+    } else if (r->sent_phase != r->phase) {
+        return;
+    } else if (r->phase == RELOAD_HIDES) {
+        keys_slot(&r->wipe_from, 0);
+        r->phase = RELOAD_WIPES;
+    } else {
+        buf_deinit(&r->job.batch.effects);
+        r->has_batch = false;
+        if (r->job.at_end) r->phase = RELOAD_SHOWS;
+    }
+}
+
+static void on_wiped(void *ctx, struct parsed_reply reply)
+{
+    struct applier *a = ctx;
+    struct reloading *r = &a->reload;
+    a->sending = false;
+    node_schedule_tick(a->node, 0);
+    if (reply.status != REPLY_STATUS_OK || reply.bytes.size < 2) {
+        a->send_at = a->node->now + RETRY_AFTER;
+    } else if (r->phase == RELOAD_WIPES) {
+        buf_clear(&r->wipe_from);
+        buf_append_bytes(&r->wipe_from, reply.bytes);
+        if (be16_get(reply.bytes.data) == SLOT_COUNT || MUTANT(standby_reload_keeps_rows))
+            r->phase = RELOAD_FILLS;
+    }
+}
+
+static void send_wipe(struct applier *a)
+{
+    char epoch[REPLY_I64_MAX];
+    struct bytes arg[] = {
+        buf_bytes(&a->reload.wipe_from),
+        bytes_of(epoch, reply_format_i64(epoch, shard_follow_epoch(a->node->group[0]->shard)))};
+    a->sending = true;
+    (void)router_send_to_slot(a->node, be16_get(arg[0].data),
+                              &(struct router_command){"synod|standby-wipe", arg, 2, on_wiped, a});
+}
+
+/* Until its last step, the standby has no restore point, as if it had lost steps. */
+static void send_reload(struct applier *a)
+{
+    struct reloading *r = &a->reload;
+    const struct standby_state *restored = &r->job.restored;
+    struct standby_state next = a->status.state;
+    if (r->phase == RELOAD_WIPES) return send_wipe(a);
+    if (r->is_running || (r->phase == RELOAD_FILLS && !r->has_batch)) return;
+    next.point_ms = next.fresh_ms = 0;
+    next.index++;
+    next.reloading = r->phase != RELOAD_SHOWS;
+    if (next.objid_max < restored->objid_max) next.objid_max = restored->objid_max;
+    if (next.reserved_next < restored->reserved_next) next.reserved_next = restored->reserved_next;
+    if (r->phase == RELOAD_SHOWS) {
+        next.point_ms = restored->point_ms;
+        next.fresh_ms =
+            restored->fresh_ms < a->node->wall_ms ? restored->fresh_ms : a->node->wall_ms;
+        next.fresh_ms_max = restored->fresh_ms_max;
+        next.index = 0;
+    }
+    r->sent_phase = r->phase;
+    send_step(a, STEP_RELOADS, next,
+              r->phase == RELOAD_FILLS ? buf_bytes(&r->job.batch.effects) : BYTES(""),
+              r->job.now_ms);
 }
 
 /* ---- changes of the role ---- */
@@ -613,6 +811,8 @@ static void send_next(struct applier *a)
         delete_part(a);
     else if (a->must_adopt)
         send_adopt(a);
+    else if (a->reload.phase)
+        send_reload(a);
     else if (must_check(a))
         send_step(a, STEP_OTHER, *s, (struct bytes){0}, 0);
     else if (a->pending.exists)
@@ -639,7 +839,7 @@ static struct applier *follow_leadership(struct node *n, const struct group *g)
         a->load_position = leading ? g->shard->written_high : 0;
         a->send_at = a->fetch_at = a->checked_epoch = a->checking_epoch = 0;
         a->status.error[0] = 0;
-        a->status.stuck = a->fetch_failed = false;
+        a->status.stuck = a->fetch_failed = a->reload.is_wanted = false;
     }
     return a;
 }
@@ -659,6 +859,7 @@ void applier_tick(struct node *n)
     if (may_send && a->must_load && !must_wait_for_step(a) && g->shard->applied >= a->load_position)
         load(a, g);
     fetch_tick(a);
+    reload_tick(a);
     if (may_send && !a->must_load) send_next(a);
     if (may_send && a->must_load && !a->sending && must_wait_for_step(a)) send_adopt(a);
 }
@@ -669,6 +870,9 @@ void applier_deinit(struct node *n)
     if (!a) return;
     forget(a);
     standby_fetch_deinit(&a->fetch);
+    a->reload.job.task = RELOAD_CLOSE;
+    standby_reload_run(&a->reload.job);
+    buf_deinit(&a->reload.wipe_from);
     mem_free(a);
     standby_of(n)->applier = NULL;
 }

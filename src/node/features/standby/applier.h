@@ -24,6 +24,7 @@ struct applier_status {
     /* The error is not a failure of the store or of a group, so it probably needs the operator. The
      * applier retries every error nevertheless. */
     bool stuck;
+    bool is_reloading; /* this applier is replacing the data by a full backup */
     char error[sizeof(struct object_error)]; /* with the remedy; empty while all is well */
     uint64_t steps, fetched_bytes, errors;   /* since this node started */
 };

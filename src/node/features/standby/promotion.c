@@ -2,11 +2,14 @@
  * and names its revision, so a deposed leader changes nothing. */
 #include "node/features/standby/promotion.h"
 
+#include "backup/catalog.h"
 #include "backup/dispute.h"
+#include "base/array.h"
 #include "crypto/keyring.h"
 #include "node/core/peer.h"
 #include "node/core/settings.h"
 #include "node/features/standby/applier.h"
+#include "node/frontend/pubsub/pubsub_bus.h"
 
 #include <inttypes.h>
 #include <stdio.h>
@@ -22,6 +25,13 @@
 /* A forced promotion ends the applying after this long without progress. */
 #define FORCE_SILENT_NS  (5000 * MS)
 #define FORCE_FAILING_NS (1000 * MS)
+#define SURVEY_STUCK_NS                                                                            \
+    (30000 * MS) /* the wait for the catalog of a store that has been replying */
+/* After its start, a node holds writes back for this long while it cannot read its backup. The
+ * shorter time applies if another node has been running for longer than the first. */
+#define STARTUP_WAIT_S        10
+#define STARTUP_SHORT_WAIT_NS (300 * MS)
+#define CLOSE_SUBSCRIBERS_NS  (1000 * MS)
 
 static struct role_leader *leader_of(const struct node *n)
 {
@@ -35,6 +45,14 @@ static const struct role_rows *rows_of(const struct node *n)
 
 /* ---- object stores ---- */
 
+static void survey(struct store_job *j)
+{
+    struct catalog *catalog;
+    if ((j->result = catalog_load(&j->archive, &catalog, &j->error)) != ARCHIVE_OK) return;
+    j->newest_ms = catalog_status(catalog).restorable_ms;
+    catalog_free(catalog);
+}
+
 static void run_job(void *ctx) /* on a pool thread */
 {
     struct store_job *j = ctx;
@@ -45,7 +63,17 @@ static void run_job(void *ctx) /* on a pool thread */
         j->disputed = j->result == ARCHIVE_OK && dispute_check(a, &j->error) == ARCHIVE_REFUSED;
         break;
     case STORE_FIND: j->result = retirement_find(a, &j->mark, &j->error); break;
-    case STORE_MARK: j->result = retirement_mark(a, j->mark, &j->error); break;
+    case STORE_FIND_ALL:
+        j->result = retirement_find(a, &j->mark, &j->error);
+        if (j->result == ARCHIVE_OK) j->result = retirement_find_hold(a, &j->hold, &j->error);
+        break;
+    case STORE_MARK:
+        j->result = retirement_claim(a, j->mark, j->overridden, &j->rival, &j->error);
+        if (j->result == ARCHIVE_OK && !j->rival.successor)
+            j->result = retirement_mark(a, j->mark, &j->error);
+        break;
+    case STORE_HOLD: j->result = retirement_record_hold(a, j->mark, &j->error); break;
+    case STORE_SURVEY: survey(j); break;
     case STORE_DISMISS: j->result = retirement_dismiss(a, j->mark, &j->error); break;
     case STORE_CHECK: j->result = retirement_check_successor(a, &j->error); break;
     }
@@ -70,11 +98,18 @@ void promotion_start_job(struct node *n, struct store_job *j, enum store_task ta
                             .archive = {n->config.backup_store, n->ring.backup_id,
                                         keyring_master_keys(n->config.keyring)},
                             .mark = j->mark,
+                            .overridden = j->overridden,
                             .result = ARCHIVE_FAILED,
                             .done = done};
     j->running =
         !b || applier_open_archive(n, b->target, b->endpoint, b->id, &j->archive, &j->error);
     j->running ? io_work(n->io, &j->work) : done(j);
+}
+
+/* The next tick reads the result from the job. */
+static void ignore_job(struct store_job *j)
+{
+    (void)j;
 }
 
 static bool job_is_due(struct node *n, const struct store_job *j)
@@ -93,20 +128,26 @@ static void on_changed(void *ctx, struct parsed_reply got)
     node_schedule_tick(n, leader_of(n)->read_at);
 }
 
-/* `mark` is NULL unless the verb is RETIRE. A change that fails is decided again. */
-static void change(struct node *n, const char *verb, const struct retirement *mark)
+/* A change that fails is decided again. */
+static void change(struct node *n, const char *verb, uint32_t count, const uint64_t *numbers)
 {
-    char revision[24], id[24], serial[24];
+    char text[1 + ROLE_ARGS_MAX][24];
     struct role_leader *l = leader_of(n);
-    snprintf(revision, sizeof revision, "%" PRIu64, rows_of(n)->row.revision);
-    snprintf(id, sizeof id, "%016" PRIx64, mark ? mark->successor : 0);
-    snprintf(serial, sizeof serial, "%016" PRIx64, mark ? mark->serial : 0);
-    struct bytes arg[] = {follow_lock(0), bytes_str(verb), bytes_str(revision), bytes_str(id),
-                          bytes_str(serial)};
+    snprintf(text[0], sizeof *text, "%" PRIu64, rows_of(n)->row.revision);
+    struct bytes arg[3 + ROLE_ARGS_MAX] = {follow_lock(0), bytes_str(verb), bytes_str(text[0])};
+    for (uint32_t i = 0; i < count; i++) {
+        snprintf(text[1 + i], sizeof *text, "%016" PRIx64, numbers[i]);
+        arg[3 + i] = bytes_str(text[1 + i]);
+    }
     l->changing = true;
     l->is_current = false;
     (void)router_send_to_slot(
-        n, 0, &(struct router_command){"synod|role-set", arg, mark ? 5 : 3, on_changed, n});
+        n, 0, &(struct router_command){"synod|role-set", arg, 3 + count, on_changed, n});
+}
+
+static void retire(struct node *n, struct retirement mark, uint64_t revision_min)
+{
+    change(n, "retire", 3, (uint64_t[]){mark.successor, mark.serial, revision_min});
 }
 
 /* A dead command must not keep the primary from writing. */
@@ -119,17 +160,30 @@ static bool yield_has_expired(struct node *n)
     return true;
 }
 
+static bool knows_newest_point(const struct role_leader *l)
+{
+    return l->force.is_surveyed && !l->survey.running && l->survey.result == ARCHIVE_OK;
+}
+
 /* Returns true once a forced promotion has applied all that the archive had when it began, or all
  * that it can read. The old primary may still be adding restore points, as fast as steps commit. */
 static bool force_may_end(struct node *n)
 {
     struct role_leader *l = leader_of(n);
     const struct applier_status *s = applier_status(n);
-    if (!s) return false;
+    if (!s || s->is_reloading) return false;
     if (s->steps + s->fetched_bytes != l->progress) {
         l->progress = s->steps + s->fetched_bytes;
         l->progress_at = n->now;
     }
+    /* An applier that is slower than the old primary never reaches the end of the log. */
+    if (!l->survey.running && !l->force.is_surveyed) {
+        struct role_backup source = role_peer(rows_of(n));
+        l->force.is_surveyed = true;
+        promotion_start_job(n, &l->survey, STORE_SURVEY, &source, ignore_job);
+    }
+    if (!l->force.point_ms && knows_newest_point(l) && !MUTANT(promotion_chases_primary))
+        l->force.point_ms = l->survey.newest_ms;
     if (!l->force.drains) l->force.drains = s->drains + 2; /* the next may have polled earlier */
     if (s->drains >= l->force.drains && (!l->force.point_ms || MUTANT(promotion_chases_primary)))
         l->force.point_ms = s->drained_ms;
@@ -138,12 +192,42 @@ static bool force_may_end(struct node *n)
            MUTANT(promotion_forced_early);
 }
 
+/* If the applier has given up, the archive may still have a newer restore point. */
+static void end_force(struct node *n)
+{
+    struct role_leader *l = leader_of(n);
+    const struct applier_status *s = applier_status(n);
+    const struct role_row *row = &rows_of(n)->row;
+    bool lacks_known = s->state.point_ms < row->refused_ms && !MUTANT(promotion_forgets_refusal);
+    bool has_all =
+        !s->stuck && !lacks_known && l->force.point_ms && s->state.point_ms >= l->force.point_ms;
+    if (!s->state.reloading && (has_all || row->accepts_loss || MUTANT(promotion_forced_early) ||
+                                MUTANT(promotion_hides_loss)))
+        return change(n, "end", 0, NULL);
+    /* A store that hangs must not block the promotion of a standby that has applied all it got. */
+    if (l->survey.running && !node_due(n, l->survey.due_at + (s->stuck ? SURVEY_STUCK_NS : 0)))
+        return;
+    bool is_known = knows_newest_point(l);
+    if ((is_known ? l->survey.newest_ms > s->state.point_ms : s->stuck) || lacks_known ||
+        !s->state.point_ms)
+        change(n, "refuse", 1,
+               &(uint64_t){is_known && l->survey.newest_ms ? (uint64_t)l->survey.newest_ms : 1});
+    else
+        change(n, "end", 0, NULL);
+}
+
 /* ---- marks ---- */
 
 static void on_own_mark(struct store_job *j)
 {
-    bool found = j->task == STORE_FIND && j->archive.cluster == j->node->ring.backup_id;
-    leader_of(j->node)->found = found ? j->mark : (struct retirement){0};
+    struct role_leader *l = leader_of(j->node);
+    bool is_own = j->archive.cluster == j->node->ring.backup_id;
+    if (j->task != STORE_HOLD)
+        l->found = is_own && j->task != STORE_DISMISS ? j->mark : (struct retirement){0};
+    if (!is_own || j->result != ARCHIVE_OK || (j->task != STORE_FIND_ALL && j->task != STORE_HOLD))
+        return;
+    l->hold = j->task == STORE_HOLD ? j->mark : j->hold;
+    l->knows_hold = true;
 }
 
 static void on_source_mark(struct store_job *j)
@@ -174,16 +258,30 @@ static bool has_written_owed_mark(const struct node *n)
 
 /* A mark that the row knows is void unless the cluster is retired. Other standbys learn that from
  * its dismissal. */
+static void start_own_job(struct node *n)
+{
+    struct role_leader *l = leader_of(n);
+    const struct role_rows *r = rows_of(n);
+    enum role role = role_of(r);
+    enum store_task task = l->knows_hold ? STORE_FIND : STORE_FIND_ALL;
+    bool holds = role == ROLE_RELEASED || role == ROLE_RETIRED || role == ROLE_STANDBY;
+    l->own.mark = l->found;
+    if (l->found.successor && knows_mark(&r->row, l->found) && role != ROLE_RETIRED &&
+        !role_forwards_mark(r)) {
+        task = STORE_DISMISS;
+    } else if (holds && l->knows_hold && l->hold.serial < r->row.revision &&
+               l->own.task != STORE_HOLD) {
+        task = STORE_HOLD;
+        l->own.mark = (struct retirement){role_peer(r).id, r->row.revision};
+    }
+    promotion_start_job(n, &l->own, task, NULL, on_own_mark);
+}
+
 static void start_jobs(struct node *n)
 {
     struct role_leader *l = leader_of(n);
     const struct role_rows *r = rows_of(n);
-    if (n->config.backup_store && n->ring.backup_id && job_is_due(n, &l->own)) {
-        bool is_void =
-            l->found.successor && knows_mark(&r->row, l->found) && role_of(r) != ROLE_RETIRED;
-        l->own.mark = l->found;
-        promotion_start_job(n, &l->own, is_void ? STORE_DISMISS : STORE_FIND, NULL, on_own_mark);
-    }
+    if (n->config.backup_store && n->ring.backup_id && job_is_due(n, &l->own)) start_own_job(n);
     if (role_of(r) == ROLE_STANDBY && job_is_due(n, &l->source)) {
         struct role_backup source = role_peer(r);
         bool watches = n->now >= l->watch_at;
@@ -194,7 +292,9 @@ static void start_jobs(struct node *n)
     /* A cluster without a backup names itself by its cluster id. */
     if (r->row.owed.id && !has_written_owed_mark(n) && job_is_due(n, &l->owed)) {
         uint64_t id = n->ring.backup_id ? n->ring.backup_id : n->identity.cluster;
-        l->owed.mark = (struct retirement){id, r->row.owed_serial};
+        l->owed.mark = (struct retirement){role_forwards_mark(r) ? r->row.mark_successor : id,
+                                           r->row.owed_serial};
+        l->owed.overridden = r->row.overridden;
         promotion_start_job(n, &l->owed, STORE_MARK, &r->row.owed, on_marked);
     }
 }
@@ -205,19 +305,110 @@ static void decide(struct node *n)
     const struct role_rows *r = rows_of(n);
     enum role role = role_of(r);
     start_jobs(n);
-    if (l->found.successor && !knows_mark(&r->row, l->found) && role != ROLE_PROMOTING &&
-        role_is_settled(r) && !MUTANT(promotion_ignores_mark))
-        change(n, "retire", &l->found);
+    bool may_retire = role != ROLE_PROMOTING && role_is_settled(r);
+    bool is_marked = r->row.owed.id && role != ROLE_PROMOTING && has_written_owed_mark(n);
+    if (may_retire && l->found.successor && !knows_mark(&r->row, l->found) &&
+        !MUTANT(promotion_ignores_mark))
+        retire(n, l->found, 0);
+    else if (may_retire && l->knows_hold && l->hold.serial > r->row.revision &&
+             !MUTANT(promotion_forgets_hold))
+        retire(n, l->hold, l->hold.serial);
     else if (role == ROLE_YIELDING && r->row.hold == ROLE_YIELDING && yield_has_expired(n))
-        change(n, "resume", NULL);
+        change(n, "resume", 0, NULL);
     else if (role == ROLE_PROMOTING && r->row.forced && !r->state.end_requested &&
              r->state.phase == STANDBY_FOLLOWING && force_may_end(n))
-        change(n, "end", NULL);
-    else if (r->row.owed.id && role != ROLE_PROMOTING && has_written_owed_mark(n))
-        change(n, "marked", NULL);
+        end_force(n);
+    else if (is_marked && l->owed.rival.successor && !knows_mark(&r->row, l->owed.rival))
+        retire(n, l->owed.rival, 0);
+    else if (is_marked)
+        change(n, "marked", 0, NULL);
+}
+
+/* ---- the start of a node ---- */
+
+static bool has_older_peer(struct node *n)
+{
+    NODE_FOR_EACH (n, id)
+        if (id != n->identity.node && node_is_reachable(n, id) &&
+            node_peer(n, id)->report.uptime_s > STARTUP_WAIT_S)
+            return true;
+    return false;
+}
+
+/* Returns true once the groups reject writes themselves, or the backup shows no reason to. */
+static bool knows_role(struct node *n)
+{
+    const struct store_job *j = &promotion_of(n)->startup;
+    const struct role_rows *r = rows_of(n);
+    if (follow_local_epoch(n) & FOLLOW_STANDBY && role_is_settled(r)) return true;
+    if (j->done && !j->running && j->result == ARCHIVE_OK)
+        return (!j->mark.successor || knows_mark(&r->row, j->mark)) &&
+               j->hold.serial <= r->row.revision && role_is_settled(r);
+    return !promotion_of(n)->was_replaced && has_older_peer(n) &&
+           node_due(n, n->lifecycle.started_at + STARTUP_SHORT_WAIT_NS);
+}
+
+static void on_startup_read(struct store_job *j)
+{
+    if (j->result == ARCHIVE_OK)
+        promotion_of(j->node)->was_replaced =
+            (j->mark.successor && !knows_mark(&rows_of(j->node)->row, j->mark)) ||
+            (rows_of(j->node)->state.stamp && j->hold.serial > rows_of(j->node)->row.revision);
+}
+
+/* A cluster that was down may have been replaced meanwhile, and its writes would then be lost. */
+static void release_writes(struct node *n)
+{
+    struct store_job *j = &promotion_of(n)->startup;
+    bool is_late = !promotion_of(n)->was_replaced &&
+                   node_due(n, n->lifecycle.started_at + STARTUP_WAIT_S * 1000 * MS);
+    if (n->ring.backup_id && !knows_role(n) && !MUTANT(promotion_writes_before_reading)) {
+        if (!is_late && job_is_due(n, j))
+            promotion_start_job(n, j, STORE_FIND_ALL, NULL, on_startup_read);
+        if (!is_late) return;
+        node_log(n, LOG_LEVEL_WARN,
+                 "standby: accepting writes, although the backup has not shown within %d s that "
+                 "no other cluster has taken over; check the backup target",
+                 STARTUP_WAIT_S);
+    }
+    n->clients.writes_held = false;
+    node_schedule_tick(n, 0);
 }
 
 /* ---- reports ---- */
+
+static bool is_sentinel_channel(struct bytes name)
+{
+    static const char *const channels[] = {
+        "+switch-master",   "+new-epoch", "+slave", "+sentinel",          "+sdown",
+        "-sdown",           "+odown",     "-odown", "+slave-reconf-done", "+replica-reconf-done",
+        "+convert-to-slave"};
+    for (size_t i = 0; i < COUNT_OF(channels); i++)
+        if (bytes_equal(name, bytes_str(channels[i]))) return true;
+    return false;
+}
+
+/* A client of Sentinel must stay, because its messages tell it where the primary is. */
+static bool awaits_messages(const struct client *c)
+{
+    if (!subscriber_is_active(c) || c->labels.on_sentinel_port) return false;
+    for (int kind = 0; kind < TOPIC_KINDS; kind++)
+        LIST_FOR_EACH (const struct subscription, s, &c->subscriber->subscriptions[kind],
+                       subscriber_link)
+            if (!is_sentinel_channel(s->topic->name)) return true;
+    return false;
+}
+
+/* A subscriber sends nothing, so no error could tell it to look for the primary. */
+static void close_subscribers(struct node *n)
+{
+    if (!n->pubsub.has_subscribers || MUTANT(standby_keeps_subscribers) ||
+        !node_every(n, &promotion_of(n)->close_at, CLOSE_SUBSCRIBERS_NS))
+        return;
+    LIST_FOR_EACH (struct client, c, &n->clients.all, link)
+        if (awaits_messages(c))
+            client_close_async(c, "it has subscribed, and the cluster is not the primary");
+}
 
 void promotion_update_copy(struct node *n)
 {
@@ -318,6 +509,7 @@ static void on_read(void *ctx, struct parsed_reply got)
         l->revision_at = l->progress_at = n->now;
         l->force.drains = 0;
         l->force.point_ms = 0;
+        l->force.is_surveyed = false;
         l->successor = 0;
         l->disputed = false;
     }
@@ -337,16 +529,19 @@ void promotion_tick(struct node *n)
 {
     struct role_leader *l = leader_of(n);
     promotion_update_copy(n);
+    if (promotion_of(n)->is_copy) close_subscribers(n);
+    if (n->clients.writes_held && n->lifecycle.active) release_writes(n);
     if (!n->lifecycle.active || !n->group_count || !n->group[0]->leading ||
         !(n->ring.backup_id || follow_local_epoch(n)))
         return;
     if (l->term != n->group[0]->term) {
         l->term = n->group[0]->term;
-        l->is_current = false;
+        l->is_current = l->knows_hold = false;
         l->read_at = 0;
         l->revision_at = l->progress_at = n->now;
         l->force.drains = 0;
         l->force.point_ms = 0;
+        l->force.is_surveyed = false;
     }
     if (l->reading || l->changing) return;
     if (l->is_current) decide(n);

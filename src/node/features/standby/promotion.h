@@ -30,12 +30,24 @@ struct role_report {
 struct store_job {
     struct io_work work;
     struct node *node;
-    enum store_task { STORE_FIND, STORE_WATCH, STORE_MARK, STORE_DISMISS, STORE_CHECK } task;
+    enum store_task {
+        STORE_FIND,
+        STORE_FIND_ALL, /* also sets `hold` */
+        STORE_WATCH,    /* STORE_FIND for the primary's backup; also sets `disputed` */
+        STORE_MARK,     /* sets `rival` instead, if there is one */
+        STORE_DISMISS,
+        STORE_HOLD,
+        STORE_CHECK,
+        STORE_SURVEY /* sets `newest_ms` */
+    } task;
     bool running;
     uint64_t due_at;
     struct archive archive;
     struct retirement mark;
-    bool disputed; /* set by STORE_WATCH, which is STORE_FIND for the primary's backup */
+    uint64_t overridden; /* for STORE_MARK */
+    struct retirement hold, rival;
+    bool disputed;
+    int64_t newest_ms; /* the newest restore point */
     enum archive_result result;
     struct object_error error;
     void (*done)(struct store_job *j);
@@ -54,8 +66,11 @@ struct role_leader {
     struct {
         uint64_t drains;
         int64_t point_ms;
+        bool is_surveyed; /* `survey` has started since */
     } force;
-    struct store_job own, source, owed;
+    struct store_job own, source, owed, survey;
+    bool knows_hold;         /* `hold` was read in this term */
+    struct retirement hold;  /* in this cluster's backup */
     uint64_t watch_at;       /* the earliest time of the next STORE_WATCH */
     struct retirement found; /* in this cluster's backup, by the last job */
     uint64_t successor;      /* as in struct role_report */
@@ -67,6 +82,9 @@ struct promotion_node {
     struct role_report report;
     bool is_copy; /* as of the last tick or report */
     bool has_ticked;
+    struct store_job startup; /* looks for a mark while node.clients.writes_held is set */
+    bool was_replaced;        /* the last such read has shown a successor */
+    uint64_t close_at;        /* when a copy next disconnects its subscribers */
     struct role_leader leader;
     struct store_job check;  /* of SYNOD STANDBY YIELD */
     struct request *checked; /* the request that waits for it */
@@ -96,7 +114,7 @@ void promotion_note_command(struct node *n, const struct command *cmd);
 bool promotion_on_frame(struct peer *p, struct bytes payload);
 /* Returns role_report.fresh_ms for rows that have just been read. */
 int64_t promotion_fresh_ms(const struct node *n, const struct role_rows *r);
-/* Sets `is_copy`, and disconnects the clients that would miss invalidations. */
+/* Sets `is_copy`, and disconnects the clients that would miss invalidations or messages. */
 void promotion_update_copy(struct node *n);
 /* Starts a job on another cluster's backup, or on this one's if `b` is NULL. `done` is called
  * later, or at once if the store cannot be opened. */

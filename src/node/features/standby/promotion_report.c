@@ -80,8 +80,10 @@ static void summarize(const struct node *n, const struct role_report *r, struct 
                           "them unless the promotion continues within about 30 s.",
         [ROLE_RELEASED] = "This cluster rejects writes, because it has handed over to its standby. "
                           "If the promotion was interrupted, run the same command again.",
-        [ROLE_RETIRED] = "This cluster rejects writes, because its standby was promoted by force. "
-                         "Its data is out of date; create it again as a standby of that cluster.",
+        [ROLE_RETIRED] =
+            "This cluster rejects writes, because another one has taken over. It keeps "
+            "its data, which the other may lack. Copy what you need, and create it "
+            "again as a standby of that cluster.",
         [ROLE_PROMOTING] = "This cluster is becoming the primary."};
     enum role role = shown_role(n, r);
     role == ROLE_STANDBY ? summarize_standby(n, r, out) : buf_printf(out, "%s", texts[role]);
@@ -164,6 +166,7 @@ static void put_protocol(const struct node *n, const struct role_rows *r, struct
                r->row.revision, role_is_settled(r), r->row.forced, r->row.owed.id != 0,
                is_paused ? r->state.own_ms : r->row.last_ms, is_paused ? 0 : r->state.own_ms,
                (int64_t)r->state.objid_max);
+    buf_printf(out, "standby_refused_ms:%" PRId64 "\r\n", r->row.refused_ms);
     put_id(out, "standby_backup_id", n->ring.backup_id);
     buf_printf(out,
                "standby_backup_target:%s\r\nstandby_backup_endpoint:%s\r\n"

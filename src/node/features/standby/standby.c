@@ -7,6 +7,7 @@
 static void standby_init(struct node *n)
 {
     n->feature[FEATURE_STANDBY] = mem_zalloc(sizeof(struct standby_node));
+    n->clients.writes_held = n->config.backup_store;
 }
 
 static void standby_free(struct node *n)

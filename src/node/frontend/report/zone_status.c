@@ -9,8 +9,8 @@
 
 struct zone_survey {
     struct zone_table table;
-    struct layout_input reports; /* without groups */
-    struct node_set reachable;
+    struct layout_input reports;     /* without groups */
+    struct node_set reachable, full; /* a node with a full disk accepts no entries */
     /* By zone: the groups that it leads, and the groups that would stop without it. */
     uint32_t leads[NODE_POSITIONS], at_risk[NODE_POSITIONS];
     uint32_t groups, groups_at_risk, groups_stopped;
@@ -42,7 +42,7 @@ static void survey_group(struct zone_survey *s, const struct group *g)
     bool at_risk = false;
     for (uint32_t z = 0; z < s->table.count; z++) {
         struct node_set left = node_set_minus(up, s->table.zone[z].nodes);
-        bool stops = 2 * node_set_count(left) <= node_set_count(voters) ||
+        bool stops = 2 * node_set_count(node_set_minus(left, s->full)) <= node_set_count(voters) ||
                      !node_set_overlaps(left, may_lead);
         s->at_risk[z] += stops && !node_set_equal(up, left);
         at_risk |= stops;
@@ -63,6 +63,10 @@ static struct zone_survey *survey(struct node *n)
     NODE_FOR_EACH (n, i)
         if (node_is_reachable(n, i) || MUTANT(zone_status_counts_lost_nodes))
             node_set_add(&s->reachable, i);
+    NODE_FOR_EACH (n, i)
+        if (node_is_reachable(n, i) && node_disk_is_full(n, i) &&
+            !MUTANT(zone_status_counts_full_disks))
+            node_set_add(&s->full, i);
     for (uint32_t i = 0; i < n->group_count; i++)
         if (n->group[i]->row.state == RING_GROUP_SERVING) survey_group(s, n->group[i]);
     return s;
@@ -103,6 +107,7 @@ static const char *remedy(const struct node *n, const struct zone_survey *s)
     const struct zone_table *t = &s->table;
     struct node_set usable = node_set_common(t->serving, s->reachable);
     uint32_t replicas = n->ring.replicas;
+    if (!s->groups_misplaced && node_set_count(s->full)) return "free some space on the full disks";
     if (!s->groups_misplaced) return "bring back or replace the nodes that are down";
     if (zone_room(t, usable, 3) < 3) return "a node or a witness must run in each of three zones";
     if (!n->ring.zones.survive_zone) return "run `synod set survive zone`";
