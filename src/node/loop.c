@@ -5,6 +5,7 @@
 #include "node/core/memory_budget.h"
 #include "node/frontend/cursors.h"
 #include "node/frontend/follower_reads.h"
+#include "node/frontend/incidents/workload.h"
 #include "node/frontend/report/encryption_status.h"
 #include "node/loop.h"
 #include "base/array.h"
@@ -90,6 +91,11 @@ void node_on_timer(struct timer *a)
     auth_tick(n);
     http_tick(n);
     clients_tick(n);
+    if (incidents_check_is_due(n)) {
+        workload_check(n);
+        lock_holders_check(n);
+        incidents_end_check(n);
+    }
     client_bus_tick(n);
     cursors_tick(n);
     budget_work_tick(n);

@@ -10,6 +10,7 @@
 #include "node/core/settings.h"
 #include "node/frontend/cursors.h"
 #include "node/frontend/follower_reads.h"
+#include "node/frontend/incidents/workload.h"
 #include "base/array.h"
 #include "base/assert.h"
 #include "base/hash.h"
@@ -296,6 +297,8 @@ static struct node *node_alloc(struct io *io, const struct node_config *config)
     settings_init(n);
     local_handlers_init(n);
     client_bus_init(n);
+    incidents_init(n);
+    workload_init(n);
     if (config->fork_server_program) n->fork_server = fork_server_new(config->fork_server_program);
     restore_init(n);
     list_init(&n->frontend.digests);
@@ -460,6 +463,8 @@ void node_free(struct node *n)
     buf_deinit(&n->scratch);
     buf_deinit(&n->scratch2);
     trace_use(NULL);
+    workload_free(n);
+    incidents_free(n);
     event_log_free(n);
     node_table_free(n);
     mem_free(n);

@@ -51,6 +51,7 @@ foreach name : [
   'history',
   'idempotency',
   'in_effect',
+  'incidents',
   'index',
   'job_rows',
   'large_txn',

@@ -1,7 +1,7 @@
 /* Authentication: determines the user of a connection. Permissions are checked by
  * redis/command/admission.h. */
-#include "node/frontend/frontend.h"
-#include "node/core/settings.h"
+#include "node/frontend/incidents/workload.h"
+#include "node/frontend/reserved.h"
 #include "base/array.h"
 #include "base/hash.h"
 #include "redis/command/database.h"
@@ -148,6 +148,7 @@ bool auth_login(struct client *c, struct bytes user, struct bytes password, stru
         return false;
     }
     if (has_no_room(c, u)) {
+        workload_note_rejection(c->node, u);
         reply_error(out, ERR_USER_CLIENTS);
         return false;
     }
@@ -156,6 +157,7 @@ bool auth_login(struct client *c, struct bytes user, struct bytes password, stru
                          "cannot change its user; send RESET first");
         return false;
     }
+    if (c->reserved && u != c->user) reserved_set(c, RESERVED_PROBATION);
     set_user(c, u, !u->nopass);
     audit_event(c->node, c, "auth", NULL, 0);
     if (u == &c->node->access.rescue_user)
@@ -177,7 +179,6 @@ bool auth_rate_limit_admit(struct client *c)
 
 const char *auth_connection_error(const struct node *n, const struct io_conn *conn)
 {
-    if (n->clients.count >= setting_clients_max(n)) return "ERR max number of clients reached";
     if (!auth_protected_mode_rejects(n, conn)) return NULL;
     return "DENIED synod is in protected mode: no password is set, so it accepts only connections "
            "from its own machine. Start it with --requirepass or, on a trusted network, with "

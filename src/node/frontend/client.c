@@ -11,7 +11,9 @@
  * input. A client that reaches that limit and reads no reply for CLIENT_STUCK_NS is deadlocked, so
  * its connection is closed. */
 #include "node/frontend/client_bus.h"
+#include "node/frontend/incidents/workload.h"
 #include "node/frontend/pipeline_order.h"
+#include "node/frontend/reserved.h"
 #include "node/core/settings.h"
 #include "node/router/prefetch.h"
 #include "base/assert.h"
@@ -183,7 +185,7 @@ void client_flush_replies(struct client *c)
 static void evict_unauthenticated(struct node *n)
 {
     LIST_FOR_EACH (struct client, c, &n->clients.all, link)
-        if (c->needs_auth) return client_disconnect(c, false);
+        if (c->needs_auth && !c->reserved) return client_disconnect(c, false);
 }
 
 struct client *client_new(struct node *n, struct io_conn *conn)
@@ -209,27 +211,43 @@ struct client *client_new(struct node *n, struct io_conn *conn)
     return c;
 }
 
+static void note_rejected(struct node *n, const struct io_conn *conn)
+{
+    n->stats.rejected++;
+    audit_event(n, NULL, "rejected", (struct bytes[]){bytes_str(conn->peer)}, 1);
+}
+
 static void client_opened(void *ctx, struct io_conn *conn)
 {
     struct node *n = ctx;
     node_begin_event(n);
-    if (n->clients.count >= setting_clients_max(n)) evict_unauthenticated(n);
     const char *refusal = auth_connection_error(n, conn);
     if (refusal) {
-        n->stats.rejected++;
-        audit_event(n, NULL, "rejected", (struct bytes[]){bytes_str(conn->peer)}, 1);
+        note_rejected(n, conn);
         reply_error(&(struct reply){io_conn_out(conn), 2}, refusal);
         io_conn_close(conn, true);
         return;
     }
+    if (reserved_is_needed(n)) evict_unauthenticated(n);
+    bool is_reserved = reserved_is_needed(n);
+    struct client *displaced = is_reserved ? reserved_to_displace(n, conn) : NULL;
+    if (displaced) client_disconnect(displaced, reserved_reject(displaced));
+    struct client *c = client_new(n, conn);
+    if (is_reserved) reserved_set(c, RESERVED_PROBATION);
     n->stats.connections++;
-    audit_event(n, client_new(n, conn), "connect", NULL, 0);
+    audit_event(n, c, "connect", NULL, 0);
 }
 
 static void client_destroy(struct client *c)
 {
     struct node *n = c->node;
     if (!c->conn->ended && !n->lifecycle.dead) abandon_if_timed_out(c);
+    workload_note_disconnect(c);
+    if (c->reserved == RESERVED_PROBATION && !n->lifecycle.dead) {
+        note_rejected(n, c->conn);
+        workload_note_rejection(n, NULL);
+    }
+    reserved_set(c, RESERVED_NO);
     request_client_gone(n, c);
     auth_end(c);
     list_remove(&c->monitor);
@@ -444,6 +462,7 @@ static void close_stuck(struct client *c)
         &(struct reply){io_conn_out(conn), c->version},
         "ERR closed: too many requests were sent before any reply was read; use smaller pipelines");
     n->stats.slow_clients_closed++;
+    workload_note_dropped_reader(c, io_conn_backlog(conn));
     client_disconnect(c, true);
 }
 
@@ -483,6 +502,8 @@ void clients_tick(struct node *n)
             close_marked(c);
         else if (is_idle(c))
             client_disconnect(c, true);
+        else if (c->reserved && reserved_has_expired(c))
+            client_disconnect(c, reserved_reject(c));
         else if (c->paused && (!blocked_is_waiting(client_holding_request(c)) || is_recheck_due(c)))
             io_conn_pause(c->conn, true); /* there may be memory to buffer more input now */
     }

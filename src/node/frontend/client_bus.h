@@ -57,6 +57,7 @@ enum client_message {
     CLIENT_CALL_LANE_REPORT,
     CLIENT_CALL_LANE_REPEAT,
     CLIENT_CALL_CURSOR,
+    CLIENT_NOTICE_LOCK_HOLDER, /* incidents/lock_holders.c */
 };
 
 /* Why a result lacks its text. */

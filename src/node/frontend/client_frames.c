@@ -1,6 +1,7 @@
 /* Passes each WIRE_CLIENTS frame from another node to the module that handles it (client_bus.h). */
 #include "node/frontend/client_bus.h"
 #include "base/array.h"
+#include "node/frontend/incidents/incidents.h"
 
 static const struct client_call_type *const call_types[] = {
     &client_call_list,    &client_call_kill,        &client_call_unblock,     &client_call_pause,
@@ -30,6 +31,7 @@ bool client_frame_receive(struct peer *p, struct bytes payload)
     case CLIENT_NOTICE_INVALIDATE: redirect_on_invalidate(p, &r); break;
     case CLIENT_NOTICE_REDIRECT_GONE: redirect_on_gone(p, &r); break;
     case CLIENT_NOTICE_MONITORING: monitor_on_monitoring(p->node, p->id); break;
+    case CLIENT_NOTICE_LOCK_HOLDER: lock_holders_on_notice(p->node, &r); break;
     case CLIENT_NOTICE_MONITOR_LINE:
         monitor_on_line(p->node, reader_take(&r, reader_remaining(&r)));
         break;

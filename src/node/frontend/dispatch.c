@@ -5,7 +5,9 @@
 #include "redis/command/follow.h"
 #include "redis/search/manage.h"
 #include "redis/search/search.h"
+#include "node/frontend/incidents/workload.h"
 #include "node/frontend/multi_tail.h"
+#include "node/frontend/reserved.h"
 #include "node/frontend/server_commands.h"
 #include "base/array.h"
 #include "base/assert.h"
@@ -152,6 +154,7 @@ static bool is_admitted(struct client *c, const struct command *cmd, const struc
                         struct reply *out)
 {
     struct node *n = c->node;
+    if (c->reserved && !reserved_admits(c, cmd, out)) return false;
     if (!dispatch_admits(c, c->multi ? multi_database(c) : c->db, cmd, a, out)) return false;
     if (c->labels.on_sentinel_port && !admits_on_sentinel_port(cmd, out)) return false;
     /* The client may have sent SELECT before the node had joined and knew the cluster version. */
@@ -461,6 +464,7 @@ static bool dispatch(struct client *c, const struct command *cmd)
         /* script_resolve may have rewritten it to EVAL */
         if (cmd->kind == CMD_IS_EVALSHA) cmd = command_find(&a, NULL);
         bool queues = is_queued_for_exec(c, cmd, exec);
+        workload_note_command(c, inner, &rest);
         if (cmd->fanout == CMD_FANOUT_SCATTER)
             execute_search(c, cmd, &a, queues, &out);
         else

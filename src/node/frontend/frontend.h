@@ -100,8 +100,7 @@ bool auth_login(struct client *c, struct bytes user, struct bytes password, stru
 /* Makes `u`, which the caller has authenticated, the user of a new client. Returns NULL, or a
  * static error reply if the user has too many connections. */
 const char *auth_assume(struct client *c, struct user *u);
-/* Returns the error reply with which a new connection is rejected (maxclients or protected mode),
- * or NULL if the connection is accepted. */
+/* Returns the error reply with which protected mode rejects a new connection, or NULL. */
 const char *auth_connection_error(const struct node *n, const struct io_conn *conn);
 
 /* ---- blocked.c ---- */

@@ -7,6 +7,7 @@
 #include "node/core/event_log.h"
 #include "base/array.h"
 #include "node/frontend/client_bus.h"
+#include "node/frontend/incidents/workload.h"
 #include "redis/protocol/reply_parse.h"
 
 #define SLOWLOG_ENTRIES 32 /* per node */
@@ -62,7 +63,9 @@ static const struct report {
                {"hot", "synod|hot", put_hot_keys},
                {"slow", "slowlog|get", command_log_reply_groups},
                {"slowlog", "slowlog|get", put_slow_log},
-               {"txns", "txn|list", txn_list}};
+               {"txns", "txn|list", txn_list},
+               {"users", "client|list", workload_reply_users},
+               {"incidents", "synod|incidents", incidents_reply_without_keys}};
 
 static const struct report *report_named(struct bytes name)
 {
@@ -126,7 +129,8 @@ static void local_gather(struct local_context *l)
     const struct report *report = report_named(l->a->v[2]);
     struct bytes args[] = {l->a->v[2], l->out->version == 3 ? BYTES("3") : BYTES("2")};
     if (!report)
-        return reply_error(l->out, "ERR unknown report; use LOAD, HOT, SLOW, SLOWLOG or TXNS");
+        return reply_error(
+            l->out, "ERR unknown report; use LOAD, HOT, SLOW, SLOWLOG, TXNS, USERS or INCIDENTS");
     if (user_check_command(l->c->user, command_named(report->command), &(struct cmd_args){0},
                            l->c->db)
             .kind)

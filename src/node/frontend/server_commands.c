@@ -2,6 +2,7 @@
  * command's full name. Larger families, such as INFO and CLUSTER, have their own files. */
 #include "node/core/feature.h"
 #include "node/frontend/client_bus.h"
+#include "node/frontend/incidents/incidents.h"
 #include "node/core/settings.h"
 #include "node/frontend/server_commands.h"
 #include "node/cluster/zones.h"
@@ -678,11 +679,11 @@ static void bind_help(void *ctx, const struct command *cmd)
 
 void local_handlers_init(struct node *n)
 {
-    const struct local_handler *all[] = {server_handlers,   acl_handlers,         monitor_handlers,
-                                         client_handlers,   cluster_handlers,     config_handlers,
-                                         shutdown_handlers, pubsub_handlers,      tracking_handlers,
-                                         hotkeys_handlers,  command_log_handlers, gather_handlers,
-                                         follow_handlers,   digest_handlers,      cursor_handlers};
+    const struct local_handler *all[] = {
+        server_handlers,   acl_handlers,     monitor_handlers,     client_handlers,
+        cluster_handlers,  config_handlers,  shutdown_handlers,    pubsub_handlers,
+        tracking_handlers, hotkeys_handlers, command_log_handlers, gather_handlers,
+        follow_handlers,   digest_handlers,  cursor_handlers,      incident_handlers};
     n->frontend.server_commands = mem_zalloc(command_rows() * sizeof *n->frontend.server_commands);
     for (size_t i = 0; i < COUNT_OF(all); i++)
         for (const struct local_handler *row = all[i]; row->name; row++)

@@ -181,6 +181,7 @@ struct client {
     uint32_t user_id;      /* from users_request_id */
     bool authenticated;    /* it has authenticated as `user` */
     bool needs_auth;       /* it must authenticate before it may run commands */
+    uint8_t reserved;      /* enum reserved_state (frontend/reserved.h); 0 within maxclients */
     /* If not NULL, the reason why the client's connection is about to be closed. The client then
      * gets no more output. */
     const char *close_reason;

@@ -594,7 +594,9 @@ const struct command local_commands[] = {
         .kind = CMD_IS_FOLLOW),
     SUB("gather", "synod", 3, CMD_LOADING | CMD_NOMULTI | CMD_NOSCRIPT, "cluster", "synod 0.9",
         "O(N) where N is the number of nodes",
-        "Returns the load, hot keys, slow log or transactions of each reachable node", "report"),
+        "Returns the load, hot keys, slow log, transactions, users or incidents of each reachable "
+        "node",
+        "report"),
     SUB("help", "synod", 2, CMD_LOADING, "cluster", "synod 0.1", "O(1)",
         "Returns the syntax and summary of each subcommand", ""),
     SUB("history", "synod", -2, CMD_ADMIN | CMD_LOADING | CMD_NOMULTI | CMD_NOSCRIPT | CMD_NOBEGIN,
@@ -604,6 +606,9 @@ const struct command local_commands[] = {
     SUB("hot", "synod", 2, CMD_ADMIN | CMD_NOSCRIPT, "cluster", "synod 0.9", "O(1)",
         "Returns the busiest keys of the groups that this node leads, each with its database and "
         "estimated recent command count",
+        ""),
+    SUB("incidents", "synod", 2, CMD_ADMIN | CMD_LOADING | CMD_NOSCRIPT, "cluster", "synod 0.11",
+        "O(1)", "Returns the open incidents that this node's clients cause, each with its client",
         ""),
     SUB("plan", "synod", 2, CMD_ADMIN | CMD_LOADING, "cluster", "synod 0.1",
         "O(N) where N is the number of nodes and groups",

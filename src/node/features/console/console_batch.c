@@ -3,6 +3,7 @@
  * TLS state and certificate of the HTTP connection. */
 #include "node/features/console/console.h"
 #include "base/mem.h"
+#include "node/frontend/reserved.h"
 #include "redis/protocol/reply_parse.h"
 
 /* longer than the timeout of a command, so that the command's own error is shown */
@@ -66,6 +67,8 @@ static const char *open_client(struct console_batch *b, struct user *u, uint8_t 
 {
     const char *error = auth_connection_error(b->node, &b->conn);
     if (error) return error;
+    /* The HTTP port bounds these clients, and they need no descriptor. */
+    if (reserved_is_needed(b->node) && !reserved_is_for(u)) return ERR_MAX_CLIENTS;
     struct client *c = client_new(b->node, &b->conn);
     b->closed = false;
     c->version = 3;

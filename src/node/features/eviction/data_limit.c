@@ -27,6 +27,7 @@
 #include "node/core/peer.h"
 #include "node/core/settings.h"
 #include "node/features/eviction/evict.h"
+#include "node/features/eviction/forecast.h"
 #include "node/features/features.h"
 #include "node/frontend/frontend.h"
 #include "node/replica/leader_hooks.h"
@@ -91,6 +92,8 @@ struct data_limits {
     struct group_record *record; /* by group index */
     uint32_t record_count;
     struct eviction *eviction;
+    struct forecast forecast[KEYS_DATABASES + 1]; /* by pool */
+    uint64_t forecast_at;
 };
 
 static struct data_limits *limits_of(const struct node *n)
@@ -610,6 +613,21 @@ static bool end_iteration(struct node *n)
     return n->replicas.db_limits.limited_dbs && evict_turn(limits_of(n)->eviction);
 }
 
+static void check_forecasts(struct node *n)
+{
+    struct data_limits *l = limits_of(n);
+    if (!n->replicas.db_limits.limited_dbs || !l->round_at ||
+        !node_every(n, &l->forecast_at, 1000 * MS))
+        return;
+    for (int i = 0; i <= SHARED_POOL; i++) {
+        const struct pool *p = &l->pool[i];
+        if (p->limit)
+            forecast_check(n, &l->forecast[i],
+                           &(struct forecast_input){p->dbs, p->used, p->limit, p->evictable > 0,
+                                                    p->dbs & n->replicas.db_limits.full_dbs});
+    }
+}
+
 /* Charges a write to its pools. Evictions count only in the next round: if they raised the
  * allowance at once, a pool far above its limit would never shrink. */
 static void charge(struct group *g, struct bytes effects)
@@ -723,6 +741,7 @@ static const struct feature_info info[] = {{"Memory", put_memory_info}, {0}};
 const struct feature eviction_feature = {
     .init = limits_init,
     .free = limits_free,
+    .tick = check_forecasts,
     .end_iteration = end_iteration,
     .frame = WIRE_USAGE,
     .on_frame = on_frame,

@@ -8,6 +8,7 @@
 #include "base/mem.h"
 #include "base/mutant.h"
 #include "node/core/event_log.h"
+#include "node/frontend/incidents/incidents.h"
 
 #include <ctype.h>
 #include <stdio.h>
@@ -26,7 +27,7 @@
 struct file_work {
     struct io_work work;
     bool running, may_create, syncs, has_query;
-    struct buf records[HISTORY_STREAMS], unfinished, report;
+    struct buf records[HISTORY_STREAMS], unfinished, incidents, report;
     struct history_stamp stamp, previous_run;
     struct history_query query;
     struct history_context context;
@@ -194,6 +195,14 @@ static void copy_events(struct history *h)
     if (first <= last && !h->sync_due) h->sync_due = admits_extra(n, &h->event_writes);
 }
 
+/* The incidents have their own rate limits. */
+static void copy_incidents(struct history *h, uint32_t set)
+{
+    if (!set) return;
+    history_incidents_put(records_of(h, HISTORY_EVENTS), h->node, set, false);
+    h->sync_due = true;
+}
+
 static void note_clock_jump(struct history *h)
 {
     struct node *n = h->node;
@@ -250,6 +259,7 @@ static void note_stop(struct history *h)
 {
     struct node *n = h->node;
     copy_events(h);
+    copy_incidents(h, incidents_unstored(n));
     history_event_put(records_of(h, HISTORY_EVENTS), n->wall_ms, "stop",
                       n->storage.restart_requested ? "this node is shutting down to restart itself"
                                                    : "this node is shutting down on request");
@@ -302,7 +312,7 @@ static void log_file_error(struct history *h, int error)
 static void free_buffers(struct file_work *w)
 {
     for (int i = 0; i < HISTORY_STREAMS; i++) buf_deinit(&w->records[i]);
-    buf_deinit(&w->unfinished), buf_deinit(&w->report);
+    buf_deinit(&w->unfinished), buf_deinit(&w->incidents), buf_deinit(&w->report);
 }
 
 static void work_start(struct history *h);
@@ -339,6 +349,8 @@ static void take_query(struct history *h)
     memmove(h->query, h->query + 1, --h->queries * sizeof *h->query);
     measure(h, h->node->now, &unused, &w->unfinished);
     w->context.unfinished = buf_bytes(&w->unfinished);
+    history_incidents_put(&w->incidents, h->node, UINT32_MAX, true);
+    w->context.incidents = buf_bytes(&w->incidents);
 }
 
 /* The first work only opens the file. Nothing is written before the gap since the previous run,
@@ -391,6 +403,7 @@ static void tick(struct node *n)
         copy_events(h);
         h->polled_at = n->now, h->polled_ms = n->wall_ms;
     }
+    copy_incidents(h, incidents_take_due(n));
     if (n->frontend.shutdown.stopping && !h->stop_noted) note_stop(h);
     work_start(h);
 }

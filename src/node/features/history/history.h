@@ -2,10 +2,12 @@
  *
  * The history is not replicated, so reading it needs no majority. Nothing else depends on it: if
  * its file fails, the node logs that and continues. The file is not encrypted, so it holds only
- * numbers, the names of known error codes, and the texts of the event log (core/event_log.h).
+ * numbers, the names of known error codes, the texts of the event log (core/event_log.h), and the
+ * incidents of applications with their clients (frontend/incidents/incidents.h), but never a key.
  *
  *   history.c           takes samples, copies events, and schedules the work on the file
  *   history_sample.c    measures, encodes and decodes a sample
+ *   history_incident.c  encodes and decodes an incident of an application
  *   history_file.c      the file
  *   history_report.c    computes the reply to a query
  *   history_command.c   SYNOD HISTORY, and its messages between nodes
@@ -105,6 +107,31 @@ void history_event_put(struct buf *records, int64_t at_ms, const char *kind, con
  * malformed. */
 bool history_sample_decode(struct bytes body, struct history_sample *out);
 
+/* ---- history_incident.c ---- */
+
+enum history_incident_text {
+    HISTORY_INCIDENT_KIND,
+    HISTORY_INCIDENT_LEVEL,
+    HISTORY_INCIDENT_TEXT,
+    HISTORY_INCIDENT_ADDRESS, /* this and the following ones describe the client */
+    HISTORY_INCIDENT_NAME,
+    HISTORY_INCIDENT_USER,
+    HISTORY_INCIDENT_LIBRARY,
+    HISTORY_INCIDENT_TEXTS
+};
+
+struct history_incident {
+    uint64_t subject, episodes;
+    bool is_open;
+    struct bytes text[HISTORY_INCIDENT_TEXTS]; /* these point into the record */
+};
+
+/* Appends a record for each of the node's incidents in the bit set `set`. Only a record for a query
+ * is marked as open, because the file outlives the process. */
+void history_incidents_put(struct buf *records, const struct node *n, uint32_t set, bool for_query);
+/* Returns false if the body of a record is malformed, or is that of an event. */
+bool history_incident_decode(struct bytes body, struct history_incident *out);
+
 /* ---- history_report.c ---- */
 
 struct history_range {
@@ -117,6 +144,7 @@ struct history_context {
     uint16_t node;
     int64_t now_ms, interval_ms;
     struct bytes unfinished; /* the record of the sample that is still being measured */
+    struct bytes incidents;  /* the records of the incidents in memory */
     int error;               /* of the file; 0 or a negative errno */
 };
 

@@ -6,6 +6,7 @@
 #include <stdlib.h>
 
 #define PERIODS_MAX      500
+#define INCIDENTS_SHOWN  200
 #define EVENTS_MAX       1000
 #define STRING_BYTES_MAX 400
 #define DETECTION_MS     3500
@@ -23,13 +24,22 @@ struct period {
     uint64_t lost_count, leaderless, sync_us;
 };
 
+/* The latest record of an incident that an application has caused. */
+struct incident_record {
+    int64_t from_ms, to_ms;
+    struct buf body;
+    struct history_incident decoded;
+};
+
 struct report {
     struct history_range range;
     int64_t to_ms;
     struct step *step;
     struct period open[HISTORY_CONDITIONS]; /* to_ms is 0 if there is none */
     struct period period[PERIODS_MAX];      /* a ring of the latest */
-    uint64_t periods, events, events_to_skip;
+    /* A ring of their own, so that a client cannot displace the outages. */
+    struct incident_record incident[INCIDENTS_SHOWN];
+    uint64_t periods, incidents, events, events_to_skip;
     struct buf *out;
 };
 
@@ -47,6 +57,17 @@ static int64_t clamp(int64_t value, int64_t least, int64_t most)
 static void raise_to(uint64_t *value, uint64_t least)
 {
     if (*value < least) *value = least;
+}
+
+/* Replaces all but printable ASCII, because a text may be cut within a character, or forged. */
+static void put_string(struct bytes s, struct buf *out)
+{
+    buf_u8(out, '"');
+    for (size_t i = 0; i < s.size && i < STRING_BYTES_MAX; i++) {
+        if (s.data[i] == '"' || s.data[i] == '\\') buf_u8(out, '\\');
+        buf_u8(out, s.data[i] < ' ' || s.data[i] > '~' ? '?' : s.data[i]);
+    }
+    buf_u8(out, '"');
 }
 
 /* ---- series ---- */
@@ -84,6 +105,54 @@ static void add_to_series(struct report *p, const struct history_record *r,
                     (double)(next - r->from_ms) / duration_ms);
         p->step[i].covered_ms += (uint64_t)(next - at);
     }
+}
+
+/* ---- the incidents of applications ---- */
+
+static size_t incidents_shown(const struct report *p)
+{
+    return p->incidents < INCIDENTS_SHOWN ? (size_t)p->incidents : INCIDENTS_SHOWN;
+}
+
+static void add_incident(void *ctx, const struct history_record *r)
+{
+    struct report *p = ctx;
+    struct history_incident new;
+    if (!history_incident_decode(r->body, &new)) return;
+    struct incident_record *i = p->incident, *end = i + incidents_shown(p);
+    while (i < end &&
+           (i->from_ms != r->from_ms || i->decoded.subject != new.subject ||
+            !bytes_equal(i->decoded.text[HISTORY_INCIDENT_KIND], new.text[HISTORY_INCIDENT_KIND])))
+        i++;
+    if (i == end) i = &p->incident[p->incidents++ % INCIDENTS_SHOWN];
+    buf_deinit(&i->body);
+    *i = (struct incident_record){r->from_ms, r->to_ms, buf_copy(r->body)};
+    (void)history_incident_decode(buf_bytes(&i->body), &i->decoded);
+}
+
+static void add_incidents(struct report *p, struct history_file *f, struct bytes in_memory)
+{
+    struct history_record r;
+    history_file_each(f, HISTORY_EVENTS, p->range.from_ms, p->to_ms, add_incident, p);
+    for (struct reader records = reader_of(in_memory); history_record_next(&records, &r);)
+        if (r.to_ms >= p->range.from_ms && r.from_ms <= p->to_ms) add_incident(p, &r);
+}
+
+static void put_incident(const struct incident_record *i, struct buf *out)
+{
+    static const char *const heads[HISTORY_INCIDENT_TEXTS] = {
+        ",\"kind\":", ",\"level\":", ",\"text\":",   ",\"client\":{\"address\":",
+        ",\"name\":", ",\"user\":",  ",\"library\":"};
+    buf_printf(out,
+               "%s{\"from_ms\":%" PRId64 ",\"to_ms\":%" PRId64
+               ",\"began_earlier\":false,\"continues\":%s,\"episodes\":%" PRIu64,
+               out->data[out->size - 1] == '[' ? "" : ",", i->from_ms, i->to_ms,
+               i->decoded.is_open ? "true" : "false", i->decoded.episodes);
+    for (int k = 0; k < HISTORY_INCIDENT_TEXTS; k++) {
+        buf_append_bytes(out, bytes_str(heads[k]));
+        put_string(i->decoded.text[k], out);
+    }
+    buf_printf(out, "}}");
 }
 
 /* ---- periods ---- */
@@ -187,7 +256,8 @@ static void put_periods(struct report *p, int64_t now_ms)
     for (int c = 0; c < HISTORY_CONDITIONS; c++) close_period(p, &p->open[c]);
     size_t count = p->periods < PERIODS_MAX ? (size_t)p->periods : PERIODS_MAX;
     qsort(p->period, count, sizeof *p->period, compare_periods);
-    buf_printf(p->out, ",\"periods_omitted\":%" PRIu64 ",\"periods\":[", p->periods - count);
+    buf_printf(p->out, ",\"periods_omitted\":%" PRIu64 ",\"periods\":[",
+               p->periods - count + p->incidents - incidents_shown(p));
     for (const struct period *d = p->period; d < p->period + count; d++) {
         bool is_gap = HISTORY_GAP >> d->condition & 1; /* one record, so it is never cut off */
         bool earlier = !is_gap && d->from_ms <= p->range.from_ms;
@@ -200,32 +270,28 @@ static void put_periods(struct report *p, int64_t now_ms)
         put_period_text(d, p->out);
         buf_printf(p->out, "\"}");
     }
+    for (size_t i = 0; i < incidents_shown(p); i++) put_incident(&p->incident[i], p->out);
     buf_u8(p->out, ']');
 }
 
 /* ---- events ---- */
 
-/* Replaces all but printable ASCII, because a text may be cut within a character, or forged. */
-static void put_string(struct bytes s, struct buf *out)
+static bool is_event(const struct history_record *r)
 {
-    buf_u8(out, '"');
-    for (size_t i = 0; i < s.size && i < STRING_BYTES_MAX; i++) {
-        if (s.data[i] == '"' || s.data[i] == '\\') buf_u8(out, '\\');
-        buf_u8(out, s.data[i] < ' ' || s.data[i] > '~' ? '?' : s.data[i]);
-    }
-    buf_u8(out, '"');
+    struct reader body = reader_of(r->body);
+    return reader_blob(&body).size;
 }
 
 static void count_event(void *ctx, const struct history_record *r)
 {
-    (void)r;
-    ((struct report *)ctx)->events++;
+    ((struct report *)ctx)->events += is_event(r);
 }
 
 static void put_event(void *ctx, const struct history_record *r)
 {
     struct report *p = ctx;
     struct reader body = reader_of(r->body);
+    if (!is_event(r)) return;
     if (++p->events <= p->events_to_skip || p->events > p->events_to_skip + EVENTS_MAX) return;
     buf_printf(p->out,
                "%s{\"time_ms\":%" PRId64 ",\"kind\":", p->events > p->events_to_skip + 1 ? "," : "",
@@ -304,9 +370,11 @@ void history_report(struct history_file *f, const struct history_range *range,
     put_string(bytes_str(context->error ? strerror_r(-context->error, cause, sizeof cause) : ""),
                out);
     put_series(p);
+    add_incidents(p, f, context->incidents);
     put_periods(p, context->now_ms);
     put_events(p, f);
     buf_u8(out, '}');
+    for (size_t i = 0; i < incidents_shown(p); i++) buf_deinit(&p->incident[i].body);
     mem_free(p->step);
     mem_free(p);
 }

@@ -3,7 +3,7 @@
  *
  * Latency is measured from a command's arrival until its reply can be sent. Unlike in Redis, it
  * includes the time spent on disks and other nodes, because that dominates the execution time. */
-#include "node/frontend/server_commands.h"
+#include "node/frontend/incidents/workload.h"
 #include "base/array.h"
 #include "base/mem.h"
 #include "node/frontend/report/error_codes.h"
@@ -70,7 +70,9 @@ void command_stats_record(struct client *c, const struct queued_reply *a, struct
         latency_histogram_add(&u->latency, micros);
         u->failed += error;
     }
-    if (a->command) command_log_record(c, a, micros, reply.size);
+    if (!a->command) return;
+    workload_note_reply(c, a, micros, error);
+    command_log_record(c, a, micros, reply.size);
 }
 
 void command_stats_reset(struct node *n)

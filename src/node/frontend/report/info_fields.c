@@ -93,6 +93,12 @@ const struct info_field info_fields[] = {
      .metric = "redis_connected_clients"},
     {"maxclients", INFO_GAUGE, INFO_NO_UNIT, "Limit on client connections.",
      .metric = "redis_config_maxclients"},
+    {NULL, INFO_GAUGE, INFO_NO_UNIT,
+     "The worst open incident of this kind that an application causes: 0 none, 1 advice, 2 "
+     "warning, 3 critical.",
+     .metric = "synod_incident_level", .labels = "kind"},
+    {NULL, INFO_COUNTER, INFO_NO_UNIT, "Incidents of this kind that have reached a warning.",
+     .metric = "synod_incidents_total", .labels = "kind"},
     {"blocked_clients", INFO_GAUGE, INFO_NO_UNIT,
      "Clients that wait in a blocking command or whose next command is deferred.",
      .metric = "redis_blocked_clients"},

@@ -1,6 +1,6 @@
 /* The /metrics page. Most values are parsed from the output of INFO, so the two cannot disagree. A
  * metric has the same name as in the usual Redis exporter, if that exports it. */
-#include "node/frontend/frontend.h"
+#include "node/frontend/incidents/incidents.h"
 #include "base/assert.h"
 #include "node/core/feature.h"
 #include "node/frontend/report/info_fields.h"
@@ -73,6 +73,19 @@ static void put_groups(struct node *n, struct buf *out)
                        keys[db] ? expiry_stats_get(n, db).share * (double)keys[db] : 0);
 }
 
+/* These name no user, because anyone who may run INFO can read them. */
+static void put_incidents(const struct node *n, struct buf *out)
+{
+    metrics_head(out, "synod_incident_level");
+    for (enum incident_kind k = 0; k < INCIDENT_KINDS; k++)
+        buf_printf(out, "synod_incident_level{kind=\"%s\"} %d\n", incident_kind_names[k],
+                   incidents_totals(n, k).level);
+    metrics_head(out, "synod_incidents_total");
+    for (enum incident_kind k = 0; k < INCIDENT_KINDS; k++)
+        buf_printf(out, "synod_incidents_total{kind=\"%s\"} %llu\n", incident_kind_names[k],
+                   (unsigned long long)incidents_totals(n, k).warnings);
+}
+
 void metrics_put(struct node *n, struct buf *out)
 {
     struct buf info = {0};
@@ -87,6 +100,7 @@ void metrics_put(struct node *n, struct buf *out)
     metrics_head(out, "synod_zone_rtt_seconds");
     zone_status_put_rtts(n, out);
     command_stats_put_metrics(n, out);
+    put_incidents(n, out);
     FEATURE_FOR_EACH (n, f)
         if (f->put_metrics) f->put_metrics(n, out);
 }
