@@ -100,6 +100,107 @@ groups:
             Compare used_memory_rss with node_memory_budget in INFO memory. Look for very large commands
             and for clients that do not read their replies (CLIENT LIST), or raise the budget with
             --memory or CONFIG SET node-memory.
+      # The incidents that applications cause. A short one may fall between two scrapes, so some
+      # rules also use the counter.
+      - alert: SynodConnectionsRunOut
+        expr: synod_incident_level{kind="connections"} >= 2
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: >-
+            {{ $labels.instance }} is near maxclients, or rejects connections.
+          description: >-
+            `synod doctor` or `synod history` names the client. The finding names the host, user and
+            library with the most connections. Close them with CLIENT KILL, and fix the leak.
+      - alert: SynodReconnectStorm
+        expr: synod_incident_level{kind="reconnects"} >= 2
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: >-
+            Clients of {{ $labels.instance }} reconnect over 100 times per second.
+          description: >-
+            `synod doctor` or `synod history` names the client. Give the application a connection
+            pool, and a pause before it reconnects.
+      - alert: SynodLockHolder
+        expr: synod_incident_level{kind="lock-holder"} >= 2 or increase(synod_incidents_total{kind="lock-holder"}[5m]) > 0
+        for: 0m
+        labels: {severity: warning}
+        annotations:
+          summary: >-
+            A transaction of a client of {{ $labels.instance }} blocks other clients.
+          description: >-
+            `synod doctor` or `synod history` names the client. End it with CLIENT KILL, and make
+            the application commit before it does other work.
+      - alert: SynodMaxmemoryNear
+        expr: max(synod_incident_level{kind="maxmemory"}) == 2
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: >-
+            A database without eviction is about to reach its maxmemory.
+          description: >-
+            `synod doctor` or `synod history` names the client. The finding gives the time left.
+            Delete keys, raise the limit or choose an eviction policy.
+      - alert: SynodMaxmemoryReached
+        expr: max(synod_incident_level{kind="maxmemory"}) == 3
+        for: 0m
+        labels: {severity: critical}
+        annotations:
+          summary: >-
+            A database has reached its maxmemory, so writes fail with OOM.
+          description: >-
+            `synod doctor` or `synod history` names the client. Delete keys, raise the limit or
+            choose an eviction policy.
+      - alert: SynodHotKey
+        expr: synod_incident_level{kind="hot-key"} >= 2
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: >-
+            One key receives most of the commands of {{ $labels.instance }}.
+          description: >-
+            `synod doctor` or `synod history` names the client. Spread the data over several keys,
+            or cache it in the clients.
+      - alert: SynodSlowScript
+        expr: synod_incident_level{kind="slow-script"} >= 2 or increase(synod_incidents_total{kind="slow-script"}[5m]) > 0
+        for: 0m
+        labels: {severity: warning}
+        annotations:
+          summary: >-
+            A client of {{ $labels.instance }} runs slow scripts.
+          description: >-
+            `synod doctor` or `synod history` names the client. SYNOD GATHER SLOW shows the script.
+            Divide its work into short calls.
+      - alert: SynodKeysInLoop
+        expr: synod_incident_level{kind="keys-loop"} >= 2
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: >-
+            A client of {{ $labels.instance }} runs KEYS in a loop.
+          description: >-
+            `synod doctor` or `synod history` names the client. Make the application use SCAN, or
+            keep the names in a set.
+      - alert: SynodSlowReader
+        expr: synod_incident_level{kind="slow-reader"} >= 2 or increase(synod_incidents_total{kind="slow-reader"}[5m]) > 0
+        for: 0m
+        labels: {severity: warning}
+        annotations:
+          summary: >-
+            A subscriber of {{ $labels.instance }} does not read its messages.
+          description: >-
+            `synod doctor` or `synod history` names the client. It loses its connection and its
+            messages at a backlog of 32 MiB.
+      - alert: SynodQueueGrows
+        expr: synod_incident_level{kind="growing-queue"} >= 2
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: >-
+            A queue that a client of {{ $labels.instance }} fills only grows.
+          description: >-
+            `synod doctor` or `synod history` names the client. Start, repair or add consumers.
       - alert: SynodInternalError
         expr: synod_internal_errors_total > 0
         for: 0m

@@ -7,11 +7,13 @@ import contextlib
 import json
 import os
 import pathlib
+import re
 import shutil
 import signal
 import sys
 
 sys.dont_write_bytecode = True  # keep __pycache__ out of the source tree
+from bad_clients import KINDS, SECRET, BadClients
 from harness import Err, Skip, expect, main, refused, run, scenario, until
 
 ONCE = ("epoll",)
@@ -27,6 +29,40 @@ def kinds(node, of="periods"):
 
 def printed(env, node, *args):
     return run([env.synod, "history", "--at", f"{node.host}:{node.port}", *args], check=True).stdout
+
+
+@scenario(backends=ONCE, limit=300, slow=True)
+def doctor_and_the_history_name_the_client_behind_each_incident_of_an_application(env):
+    c = env.cluster(nodes=3, groups=4, log_mib=8).up()
+    full = c.nodes[2]  # it reaches maxclients
+    bad, found = BadClients(env, c).start(), {}
+
+    def doctor_has_named_all():
+        text = run([env.synod, "doctor", "--json", "--at", f"{full.host}:{full.port}"]).stdout
+        for f in json.loads(text)["findings"]:
+            for kind in KINDS:
+                if f"name=bad-{kind} user=tenant lib=badlib" in f["detail"] and f["severity"] in ("warning", "critical") and f["fix"]:
+                    found[kind] = f
+        expect(set(found) == KINDS, KINDS - set(found), text)
+        return True
+    until(150, "doctor has named every client", doctor_has_named_all, pause=2)
+    expect(all(SECRET in found[kind]["detail"] for kind in ("hot-key", "lock-holder", "growing-queue")), found)
+    expect(run([env.synod, "status", "--at", f"{full.host}:{full.port}"]).returncode == 0)
+
+    bad.stop()
+    expect(c.execute("FLUSHALL") == b"OK")
+    until(60, "all incidents have ended", lambda: all(n.do("SYNOD", "INCIDENTS") == [] for n in c.nodes), pause=1)
+    logs = "".join(n.log_text() for n in c.nodes)
+    for n in c.nodes:
+        n.kill()
+        expect(SECRET.encode() not in pathlib.Path(n.dir, "history").read_bytes() and SECRET not in logs, "a key is on record")
+    for n in c.nodes:
+        n.start()
+    c.wait_ready()
+    text = until(20, "all nodes print their history", lambda: (t := printed(env, full)).count("this node started") >= 6 and t)
+    for kind in KINDS:
+        expect(re.search(rf"node \d +{kind} .*\n +client addr=[\d.]+:\d+ name=bad-{kind} user=tenant lib=badlib", text), kind, text)
+        expect(re.search(rf"incident {kind} .*name=bad-{kind}", logs), kind, logs)
 
 
 @scenario(backends=ONCE)

@@ -18,6 +18,7 @@ import urllib.error
 import urllib.request
 
 sys.dont_write_bytecode = True  # keep __pycache__ out of the source tree
+from bad_clients import BadClients
 from harness import Skip, die_with_parent, expect, free_ports, main, options_parse, run, scenario, until
 from network import Network, move_into_a_namespace
 from programs import tool
@@ -234,6 +235,16 @@ def the_alerts_about_security_replicas_and_memory_fire(env):
     for k in unread:
         k.close()
     prometheus.expect_fires("SynodReplicaDamaged", lambda: n.do("SYNOD", "REBUILD", 1))  # there is no peer to rebuild it from
+
+
+@scenario(backends=ONE, limit=240, heavy=True)
+def the_alerts_about_applications_fire(env):
+    c = with_http(env.cluster(nodes=3, groups=1, log_mib=8)).up()
+    prometheus, fired = Prometheus(env, c.nodes), set()
+    wanted = {"SynodConnectionsRunOut", "SynodReconnectStorm", "SynodLockHolder", "SynodMaxmemoryNear", "SynodMaxmemoryReached",
+              "SynodHotKey", "SynodSlowScript", "SynodKeysInLoop", "SynodSlowReader", "SynodQueueGrows"}
+    BadClients(env, c).start()
+    until(180, "all these alerts have fired", lambda: fired.update(prometheus.firing()) or expect(wanted <= fired, wanted - fired) or True, 0.5)
 
 
 @long_scenario

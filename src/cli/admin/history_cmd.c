@@ -11,6 +11,7 @@
 #define STEPS        900 /* the resolution of the times of errors */
 #define METRICS_ROWS 24
 #define TIME_SIZE    24
+#define TEXT_COLUMN  55 /* where the text of an incident begins */
 
 static const char usage[] =
     "usage: synod history [--since TIME] [--until TIME] [options]\n\n"
@@ -80,10 +81,20 @@ static void print_period(const struct entry *e)
     char time[TIME_SIZE], duration[TIME_SIZE];
     bool earlier = json_is_true(json_object_get(e->item, "began_earlier"));
     bool continues = json_is_true(json_object_get(e->item, "continues"));
-    printf("  %s  %7s  node %-2lld %-11s  %s%s%s\n", format_time(e->time_ms, time),
+    printf("  %s  %7s  node %-2lld %-13s  %s%s%s\n", format_time(e->time_ms, time),
            format_duration(number(e->item, "to_ms") - e->time_ms, duration), (long long)e->node,
            text(e->item, "kind"), text(e->item, "text"), earlier ? " (began earlier)" : "",
            continues ? " (continues)" : "");
+    const json_t *client = json_object_get(e->item, "client");
+    if (*text(client, "address"))
+        printf("%*sclient addr=%s name=%s user=%s lib=%s\n", TEXT_COLUMN, "",
+               text(client, "address"), text(client, "name"), text(client, "user"),
+               text(client, "library"));
+    if (strcmp(text(e->item, "level"), "advice") == 0)
+        printf("%*sthis is only advice, because it may be intended\n", TEXT_COLUMN, "");
+    if (number(e->item, "episodes") > 1)
+        printf("%*sthis is the worst of %lld episodes\n", TEXT_COLUMN, "",
+               (long long)number(e->item, "episodes"));
 }
 
 static void print_event(const struct entry *e)

@@ -533,7 +533,8 @@ void report_run_checks(struct report *r)
                                                      [CHECK_SYNC] = check_sync,
                                                      [CHECK_ERRORS] = check_errors,
                                                      [CHECK_HOT_KEYS] = check_hot_keys,
-                                                     [CHECK_SITES] = check_sites};
+                                                     [CHECK_SITES] = check_sites,
+                                                     [CHECK_CLIENTS] = check_clients};
     const struct survey *s = r->survey;
     bool any_answered = false;
     for (size_t i = 0; i < s->count; i++) any_answered |= s->node[i]->contact == CONTACT_ANSWERED;

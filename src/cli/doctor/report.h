@@ -22,6 +22,7 @@ enum doctor_check {
     CHECK_ERRORS,
     CHECK_HOT_KEYS,
     CHECK_SITES,
+    CHECK_CLIENTS,
     DOCTOR_CHECKS
 };
 extern const char *const doctor_check_names[DOCTOR_CHECKS + 1]; /* ends with NULL */
@@ -54,10 +55,11 @@ struct report {
     size_t count;
 };
 
-/* ---- checks.c, tolerance.c ---- */
+/* ---- checks.c, tolerance.c, clients.c ---- */
 /* Runs the checks that are not skipped on r->survey, and fills the report. */
 void report_run_checks(struct report *r);
 void check_tolerance(struct report *r);
+void check_clients(struct report *r);
 
 /* ---- report.c ---- */
 /* Adds an entry for the running check. `n` is NULL for the whole cluster. `fix` and `detail` may be

@@ -90,6 +90,7 @@ static const struct {
     [PART_HOURS] = {"SYNOD HISTORY FROM -21600000 STEP 120000", "+synod|history", decode_json},
     [PART_HOT] = {"SYNOD HOT", "+synod|hot", decode_plain},
     [PART_ALL_KEYS] = {"SLOWLOG LEN", "+slowlog|len %R~* alldbs", decode_plain},
+    [PART_INCIDENTS] = {"SYNOD INCIDENTS", "+synod|incidents", decode_plain},
     [PART_WEEK] = {"SYNOD HISTORY FROM -604800000 STEP 1800000", "+synod|history", decode_json},
     [PART_SLOW] = {"SYNOD GATHER SLOW", "+synod|gather +slowlog|get", decode_plain},
 };

@@ -16,13 +16,14 @@
 #define SURVEY_NODES_MAX STATUS_NODES_MAX
 
 enum survey_part {
-    PART_STATUS,   /* SYNOD STATUS */
-    PART_INFO,     /* an object of strings */
-    PART_CONFIG,   /* an object of strings */
-    PART_RECENT,   /* SYNOD HISTORY of the last ten minutes */
-    PART_HOURS,    /* SYNOD HISTORY of the last six hours */
-    PART_HOT,      /* SYNOD HOT: [[key, database, commands]], the busiest first */
-    PART_ALL_KEYS, /* present if the user may read all keys, so that PART_HOT is complete */
+    PART_STATUS,    /* SYNOD STATUS */
+    PART_INFO,      /* an object of strings */
+    PART_CONFIG,    /* an object of strings */
+    PART_RECENT,    /* SYNOD HISTORY of the last ten minutes */
+    PART_HOURS,     /* SYNOD HISTORY of the last six hours */
+    PART_HOT,       /* SYNOD HOT: [[key, database, commands]], the busiest first */
+    PART_ALL_KEYS,  /* present if the user may read all keys, so that PART_HOT is complete */
+    PART_INCIDENTS, /* SYNOD INCIDENTS: for each, an array of names and values in turn */
     /* Only for a bundle: */
     PART_WEEK, /* SYNOD HISTORY of the last week */
     PART_SLOW, /* SYNOD GATHER SLOW, from one node and for all */
