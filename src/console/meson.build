@@ -4,13 +4,13 @@ console_files = files(
   'static/actions.js', 'static/api.js',
   'static/charts.js', 'static/cluster.js',
   'static/console.css', 'static/dom.js', 'static/format.js', 'static/history.js',
-  'static/history_cards.js', 'static/icon.svg', 'static/index.html',
+  'static/history_cards.js', 'static/icon.svg', 'static/incidents.js', 'static/index.html',
   'static/load.js', 'static/main.js', 'static/pages/activity.js', 'static/pages/command.js',
   'static/pages/events.js', 'static/pages/groups.js', 'static/pages/history.js',
   'static/pages/jobs.js', 'static/pages/node.js',
   'static/pages/nodes.js', 'static/pages/overview.js', 'static/poll.js', 'static/resp_text.js',
   'static/ring.js', 'static/route.js',
-  'static/timeline.js', 'static/vendor/uplot.LICENSE', 'static/vendor/uplot.css',
+  'static/timeline.js', 'static/users.js', 'static/vendor/uplot.LICENSE', 'static/vendor/uplot.css',
   'static/vendor/uplot.js', 'static/widgets.js')
 console_table = custom_target('console_table', input: console_files, output: 'asset_table.c',
   command: [find_program('embed'), '@OUTPUT@', '@CURRENT_SOURCE_DIR@/static', '@INPUT@'])

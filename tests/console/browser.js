@@ -144,8 +144,31 @@ const steps = {
     await see("[aria-label='Open transactions'] tr", "participant");
     const waiter = client(3, ...Array(30).fill(`SET ${HOSTILE} 999`));
     await see("[aria-label='Open transactions'] td", `which has locked the key ${HOSTILE}`);
+    await see("[aria-label='Open incidents'] tr", /Lock holder.*Client billing/);
     await shot("transactions");
     for (const socket of [waiter, holder]) socket.destroy();
+  },
+  async "a tenant's load and its incident are shown, and the history names its client afterwards"() {
+    const OPEN = "[aria-label='Open incidents'] tr";
+    const CLIENT = /Client <img\/src=x\/onerror=alert\(1\)> at 127\.0\.0\.1:\d+ user reports library redis-py/;
+    redis("ACL", "SETUSER", "reports", "on", ">secret", "~*", "+@all", "-@admin");
+    const tenant = client(2, "AUTH reports secret", `CLIENT SETNAME ${HOSTILE}`, "CLIENT SETINFO LIB-NAME redis-py");
+    const loop = setInterval(() => tenant.write("KEYS report:*\r\n"), 100);
+    await open("Activity");
+    for (const column of [3, 4, 6]) await see(`[aria-label='Users'] [data-key=reports] td:nth-child(${column})`, /[1-9]/);
+    await see(`${OPEN}:has-text('KEYS in a loop')`, CLIENT);
+    await shot("users");
+    await open("Overview");
+    await see(OPEN, CLIENT);
+    await shot("open-incident");
+    clearInterval(loop);
+    tenant.destroy();
+    await page.locator(OPEN, { hasText: "KEYS in a loop" }).waitFor({ state: "detached" });
+    await open("History");
+    await see(`${incident("KEYS in a loop")}:not(:has-text('continues'))`, CLIENT);
+    await see(incident("Lock holder"), "Client billing");
+    assert.equal(await page.locator("#page img").count(), 0);
+    await shot("past-incidents");
   },
   async "a killed node is reported while the keyboard focus stays in place"() {
     await open("Overview");

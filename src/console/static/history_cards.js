@@ -4,6 +4,7 @@ import { sum } from "./cluster.js";
 import { h } from "./dom.js";
 import { capitalize, compact, count, duration, list, moment, plural, visible } from "./format.js";
 import { addUp, history, incidents, overlap, perSecond, range, withRange } from "./history.js";
+import { applicationKind, clientLine } from "./incidents.js";
 import { badge, card, empty, eventItem, muted, nodeLink, show, table, toast } from "./widgets.js";
 
 const MINUTE = 60_000, HOUR = 60 * MINUTE;
@@ -23,7 +24,7 @@ const KINDS = {
   "slow-disk": { tone: "warn", name: "Slow disk", cause: "had a slow disk" },
   unreachable: { tone: "warn", name: "Node lost" },
 };
-const kindOf = ({ kind }) => KINDS[kind] ?? { tone: "warn", name: visible(kind) };
+const kindOf = (period) => KINDS[period.kind] ?? applicationKind(period);
 
 const MEANINGS = {
   CLUSTERDOWN: "A group had no leader. The command did not run.",
@@ -92,7 +93,7 @@ function around({ from_ms, to_ms }) {
 
 function incidentTable(value) {
   const all = incidents(value.reports);
-  if (!all.length) return empty("No outage, stopped node, full disk or slow disk was recorded in this time.");
+  if (!all.length) return empty("No outage, stopped node, disk trouble or incident of an application was recorded in this time.");
   return [table("Incidents", all.slice(0, INCIDENTS_MAX), (row) => `${row.kind} ${row.nodes[0]} ${row.from_ms}`, {
     Incident: (row) => badge(kindOf(row).tone, kindOf(row).name),
     Start: (row) => [row.began_earlier && muted("before "), h("time", null, moment(row.from_ms))],
@@ -101,7 +102,8 @@ function incidentTable(value) {
     "Recorded by": (row) => (row.nodes.length > 2 ? plural(row.nodes.length, "node")
       : row.nodes.map((id) => h("div", null, nodeLink(id, range())))),
     Description: (row) => h("span.wrap.wide", null, `${capitalize(visible(row.text, 300))}. `,
-      row.kind === "outage" && h("strong", null, causeOf(row, all, value))),
+      row.kind === "outage" && h("strong", null, causeOf(row, all, value)),
+      row.episodes > 1 && `This is the worst of ${count(row.episodes)} episodes.`, row.client && clientLine(row.client)),
     ">Range": (row) => h("a", { href: around(row), "aria-label": `Zoom to the incident at ${moment(row.from_ms)}` }, "Zoom"),
   }), omitted(Math.max(0, all.length - INCIDENTS_MAX) + sum(value.reports, (report) => report.periods_omitted))];
 }

@@ -48,7 +48,7 @@ export class Source {
 export const ask = (...command) => call(command, TIMEOUT_MS);
 
 // Returns {nodes: the ids that answered, rows: [{node, row}]} for a list that each node keeps.
-async function gather(subject) {
+export async function gather(subject) {
   const lists = Object.entries(await ask("SYNOD", "GATHER", subject)).filter(([, rows]) => Array.isArray(rows));
   return {
     nodes: lists.map(([node]) => Number(node)),
@@ -58,6 +58,7 @@ async function gather(subject) {
 
 export const status = new Source(async () => JSON.parse(await ask("SYNOD", "STATUS")));
 export const events = new Source(async () => (await ask("SYNOD", "EVENTS")).reverse());
+export const openIncidents = new Source(() => gather("INCIDENTS"));
 export const hotKeys = new Source(() => gather("HOT"));
 export const slowLog = new Source(() => gather("SLOW"));
 export const transactions = new Source(() => gather("TXNS"));

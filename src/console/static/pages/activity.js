@@ -1,6 +1,8 @@
 import { h } from "../dom.js";
 import { compact, duration, micros, moment, visible } from "../format.js";
-import { hotKeys, slowLog, status, transactions } from "../poll.js";
+import { openIncidentCard } from "../incidents.js";
+import { hotKeys, openIncidents, slowLog, status, transactions } from "../poll.js";
+import { userCard, users } from "../users.js";
 import { card, code, empty, meter, muted, nodeName, show, table } from "../widgets.js";
 
 const ROWS_MAX = 25;
@@ -78,8 +80,10 @@ function slowLogTable(rows) {
 export default {
   title: "Activity",
   icon: "M3 12h4l3-8 4 16 3-8h4",
-  sources: () => [hotKeys, transactions, slowLog],
+  sources: () => [openIncidents, users, hotKeys, transactions, slowLog],
   render: () => [
+    openIncidentCard(),
+    userCard(),
     section("Hot keys", hotKeys, ([, , commands]) => commands, "No key stands out.", hotKeyTable),
     section("Open transactions", transactions, transactionRank, "No transaction is open.", transactionTable),
     // A command that computes delays the others, so causes come before the commands that only waited.

@@ -1,8 +1,9 @@
 import { changeOf, sum } from "../cluster.js";
 import { h } from "../dom.js";
 import { compact, count, duration, micros } from "../format.js";
+import { openIncidentCard } from "../incidents.js";
 import { latencyChart, load, throughputChart } from "../load.js";
-import { events, sites, status } from "../poll.js";
+import { events, openIncidents, sites, status } from "../poll.js";
 import { ring } from "../ring.js";
 import { card, muted, show, table } from "../widgets.js";
 import { eventList } from "./events.js";
@@ -71,9 +72,10 @@ const link = (page, text) => h("a", { href: `#${page}` }, text);
 export default {
   title: "Overview",
   icon: "M4 4h7v9H4zM15 4h5v5h-5zM15 13h5v7h-5zM4 17h7v3H4z",
-  sources: () => [events, sites],
+  sources: () => [events, openIncidents, sites],
   render: () => [
     status.value && stats(status.value),
+    openIncidents.value?.rows.length > 0 && openIncidentCard(),
     h("div.columns", null,
       card("Throughput", "Commands per second", show(load, () => throughputChart.placeholder())),
       card("Latency", "From arrival to reply, all nodes", show(load, () => latencyChart.placeholder()))),
