@@ -137,7 +137,7 @@ void loop_stats_get(struct io *io, struct io_loop_stats *out)
     struct host_loop_stats *t = &host_of(io)->loop_stats;
     uint64_t now = host_now();
     if (!out) {
-        t->total = (struct io_loop_stats){0};
+        t->total = (struct io_loop_stats){.stall_count = t->total.stall_count};
         t->minute = t->previous_minute = (struct io_iteration){0};
         return;
     }

@@ -178,6 +178,7 @@ node_sources = files(
   'frontend/report/monitor.c',
   'frontend/report/status.c',
   'frontend/report/status_summary.c',
+  'frontend/report/verdict.c',
   'frontend/report/zone_status.c',
   'features/backup/assign.c',
   'features/backup/backup.c',

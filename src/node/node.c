@@ -409,7 +409,7 @@ static void free_client_work(struct node *n)
 void node_free(struct node *n)
 {
     if (!n) return;
-    command_stats_reset(n);
+    command_stats_free(n);
     command_log_deinit(n);
     hot_session_free(n);
     mem_free(n->frontend.server_commands);

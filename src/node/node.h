@@ -250,6 +250,7 @@ struct node_config {
     /* Memory limit of the process in bytes. The node rejects client commands when it nears the
      * limit. 0: unlimited. */
     uint64_t budget_bytes;
+    uint64_t system_memory_bytes; /* of the machine or the control group; 0: unknown */
     /* Limit on the total size of the node's memtables (in-memory write buffers). Above it, the
      * largest one is flushed to disk. 0: 64 MiB. */
     size_t memtable_bytes;

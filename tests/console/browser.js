@@ -365,7 +365,11 @@ const steps = {
     cluster("kill", 4);
     await see("[aria-label='Remove node 4']");
     await shot("remove");
-    // The first removal starts the rebuild, and is rejected until the cluster has noticed the failure.
+    redis("SYNOD", "SET", "dead-node-timeout-ms", 1000);
+    await eventually("node 4 has no replicas", () => /no longer needed/.test(redis("SYNOD", "STATUS")));
+    await see("#health", /Healthy.*node 4 is dead and no longer needed/);
+    await see("tr[data-key='4']", "no replicas");
+    await shot("dead");
     await eventually("node 4 is removed", async () => {
       if (!await page.locator("tr[data-key='4']").count()) return true;
       await page.locator("[aria-label='Remove node 4']").evaluateAll(([button]) => button?.click());

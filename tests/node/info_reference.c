@@ -16,10 +16,10 @@ static const char info_intro[] =
     "Without an argument it returns all sections except Commandstats and Latencystats; `INFO all`\n"
     "includes those too. Fields that Redis also has keep their Redis names. Many fields are also\n"
     "[Prometheus metrics](metrics.md).\n\n"
-    "A **counter** only grows. It starts at 0 when the node starts, and `CONFIG RESETSTAT` resets "
+    "A **counter** only grows. It starts at 0 when the node starts. `CONFIG RESETSTAT` resets "
     "most\n"
-    "counters. A **gauge** can rise and fall. **Text** is a string, an id, a constant or a list "
-    "of\n"
+    "counters in INFO, but not in the metrics, the history or the console.\n"
+    "A **gauge** can rise and fall. **Text** is a string, an id, a constant or a list of\n"
     "`name=value` pairs.\n";
 
 static const char metrics_intro[] =

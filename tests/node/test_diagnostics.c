@@ -1,5 +1,9 @@
-/* HOTKEYS and COMMANDLOG. With two groups, key b is in the first and key a in the second. */
+/* HOTKEYS, COMMANDLOG and the counters of INFO. With two groups, key b is in the first and key a in
+ * the second. */
 #include "cluster.h"
+
+/* From node/frontend/frontend.h, whose struct client clashes with that of the harness. */
+void metrics_put(struct node *n, struct buf *out);
 
 #define OK  "+OK\r\n"
 #define NIL "$-1\r\n"
@@ -155,6 +159,81 @@ TEST(the_slow_log_has_the_computing_time_of_a_remote_leader)
     assert_false(reply_has(k, "SYNOD GATHER SLOW", idle));
     assert_true(reply_has(k, "SYNOD GATHER SLOW",
                           "set\r\n$5\r\ncount\r\n:1\r\n$10\r\ncompute-us\r\n:0\r\n"));
+    cluster_deinit(&c);
+}
+
+TEST(resetstat_resets_info_but_neither_rates_nor_metrics)
+{
+    struct cluster c;
+    SCOPED_BUF metrics = {0};
+    cluster_init(&c, 1, 1, 1);
+    struct client *k = client_open(&c, 0);
+    for (int i = 0; i < 50; i++) client_check(k, "GET a", NIL);
+    assert_true(reply_has(k, "GET", "-ERR") && reply_has(k, "SET b 1", OK));
+    cluster_run(&c, 3000);
+
+    client_check(k, "CONFIG RESETSTAT", OK);
+
+    client_check(k, "GET a", NIL);
+    assert_true(reply_has(k, "INFO", "\nkeyspace_misses:1\r"));
+    assert_true(reply_has(k, "INFO", "\ntotal_error_replies:0\r"));
+    assert_true(reply_has(k, "INFO all", "cmdstat_get:calls=1,"));
+    assert_false(reply_has(k, "INFO all", "cmdstat_set") || reply_has(k, "INFO", "errorstat_"));
+    assert_true(reply_has(k, "GET", "-ERR") && reply_has(k, "INFO", "errorstat_ERR:count=1\r"));
+    for (int i = 0; i < 10; i++) {
+        SCOPED_BUF storage = {0};
+        cluster_run(&c, 300);
+        client_sendf(k, "INFO stats");
+        struct bytes info = client_reply(k, &storage);
+        const char *rate = memmem(info.data, info.size, "ops_per_sec:", 12);
+        assert_in_range(strtoull(rate + 12, NULL, 10), 0, 20);
+    }
+    metrics_put(c.member[0].node, &metrics);
+    buf_u8(&metrics, 0);
+    assert_non_null(strstr((char *)metrics.data, "\nredis_keyspace_misses_total 51\n"));
+    assert_non_null(strstr((char *)metrics.data, "\nsynod_error_replies_total 2\n"));
+    assert_non_null(strstr((char *)metrics.data, "\nredis_commands_total{cmd=\"set\"} 1\n"));
+    cluster_deinit(&c);
+}
+
+/* collectd and many scripts take the first place where a name occurs. */
+TEST(no_earlier_line_of_info_contains_the_name_of_a_field)
+{
+    struct cluster c;
+    SCOPED_BUF storage = {0};
+    cluster_init(&c, 1, 1, 1);
+    struct client *k = client_open(&c, 0);
+    client_check(k, "SET a 1", OK);
+    client_sendf(k, "INFO");
+    struct bytes info = client_reply(k, &storage);
+    for (const char *line = (const char *)info.data, *end = line + info.size;
+         (line = memchr(line, '\n', (size_t)(end - line))) && ++line < end;) {
+        char name[64];
+        size_t size = strcspn(line, ":\r");
+        if (line[size] != ':') continue;
+        snprintf(name, sizeof name, "%.*s", (int)size, line);
+        /* Redis repeats the first name, and lacks the others. */
+        if (!strcmp(name, "module") || !strcmp(name, "wal_write_us") ||
+            !strcmp(name, "leader_zone"))
+            continue;
+        if (memmem(info.data, info.size, name, size) != line) fail_msg("%s", name);
+    }
+    cluster_deinit(&c);
+}
+
+TEST(the_memory_of_the_system_is_reported_unless_used_memory_may_exceed_it)
+{
+    struct cluster c;
+    cluster_prepare(&c, 1, 1, 1);
+    c.member[0].config.system_memory_bytes = 1 << 30;
+    cluster_start(&c, 0);
+    cluster_settle(&c);
+    struct client *k = client_open(&c, 0);
+    assert_true(reply_has(k, "INFO memory", "\ntotal_system_memory:1073741824\r"));
+    client_check(k, "CONFIG SET maxmemory 100mb", OK);
+    assert_true(reply_has(k, "INFO memory", "\ntotal_system_memory:1073741824\r"));
+    client_check(k, "CONFIG SET maxmemory 100gb", OK);
+    assert_false(reply_has(k, "INFO memory", "total_system_memory"));
     cluster_deinit(&c);
 }
 

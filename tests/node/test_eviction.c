@@ -117,8 +117,8 @@ TEST(used_memory_is_the_size_that_the_limit_applies_to)
     expect_reply_with(k, "INFO memory", "used_memory:", &bytes);
     assert_int_equal(bytes, 10 * KEY_BYTES);
     expect_reply_with(k, "INFO memory", "maxmemory_human:10.00G", NULL);
-    expect_reply_with(other, "INFO memory", "maxmemory_db1:10737418240", NULL);
-    expect_reply_with(k, "INFO memory", "used_memory_db2:", &bytes);
+    expect_reply_with(other, "INFO memory", "maxmemory_database1:10737418240", NULL);
+    expect_reply_with(k, "INFO memory", "used_memory_database2:", &bytes);
     assert_int_equal(bytes, 3 * KEY_BYTES);
     cluster_deinit(&c);
 }

@@ -1,6 +1,9 @@
 /* An unhealthy node leads no groups, but still votes. A node is unhealthy if its WAL device is
- * slow, its disk is full, or it cannot reach a peer that other nodes can reach. */
+ * slow or stalled, its disk is full, or it cannot reach a peer that other nodes can reach. */
 #include "cluster.h"
+
+/* From node/frontend/frontend.h, whose struct client clashes with that of the harness. */
+void metrics_put(struct node *n, struct buf *out);
 
 #define GROUPS 8
 
@@ -32,17 +35,44 @@ static void block(struct cluster *c, uint32_t a, uint32_t b, bool blocked)
     world_block(c->w, b, a, blocked);
 }
 
+static bool contains(struct bytes text, const char *part)
+{
+    return memmem(text.data, text.size, part, strlen(part)) != NULL;
+}
+
+static bool reply_has(struct client *k, const char *line, const char *part)
+{
+    SCOPED_BUF reply = {0};
+    client_sendf(k, "%s", line);
+    return contains(client_reply(k, &reply), part);
+}
+
 /* Returns true if SYNOD STATUS on the client's node shows some node in this state. */
 static bool reports_state(struct client *k, const char *state)
 {
-    struct buf reply = {0};
     char field[40];
     snprintf(field, sizeof field, "\"status\":\"%s\"", state);
-    client_sendf(k, "SYNOD STATUS");
-    struct bytes r = client_reply(k, &reply);
-    bool found = memmem(r.data, r.size, field, strlen(field)) != NULL;
-    buf_deinit(&reply);
-    return found;
+    return reply_has(k, "SYNOD STATUS", field);
+}
+
+/* Checks that the status, INFO and the metrics of every running node give this verdict. */
+static void expect_verdict(struct cluster *c, const char *state, const char *summary)
+{
+    char text[80];
+    for (uint32_t i = 0; i < c->nodes; i++) {
+        if (!c->member[i].node) continue;
+        struct client *k = client_open(c, i);
+        SCOPED_BUF metrics = {0};
+        snprintf(text, sizeof text, "\"state\":\"%s\"", state);
+        assert_true(reply_has(k, "SYNOD STATUS", text));
+        assert_true(reply_has(k, "SYNOD STATUS", summary));
+        snprintf(text, sizeof text, "cluster_health:%s\r", state);
+        assert_true(reply_has(k, "INFO cluster", text));
+        snprintf(text, sizeof text, "synod_cluster_state{state=\"%s\"} 1\n", state);
+        metrics_put(c->member[i].node, &metrics);
+        assert_true(contains(buf_bytes(&metrics), text));
+        client_close(k);
+    }
 }
 
 static void transfer(struct client *k, const char *reply)
@@ -74,6 +104,7 @@ TEST(the_fully_connected_node_leads_all_groups_during_a_partial_partition)
     assert_true(await_led(&c, 2, GROUPS, GROUPS, 5000));
     assert_true(reports_state(observer, "partitioned"));
     cluster_run(&c, 2000);
+    expect_verdict(&c, "degraded", "partitioned");
     for (uint32_t n = 0; n < 3; n++) {
         uint64_t began = world_now(c.w);
         struct client *k = client_open(&c, n);
@@ -176,9 +207,73 @@ TEST(a_node_with_a_full_disk_leads_no_group_until_it_has_free_space)
         assert_int_equal(led_by(&c, 0), 0);
     }
     assert_true(reports_state(k, "full"));
+    expect_verdict(&c, "degraded", "node 1 is out of disk space");
     disk->taken = 0;
     assert_true(await_led(&c, 0, 1, GROUPS, 60000));
     assert_false(reports_state(k, "full"));
+    cluster_deinit(&c);
+}
+
+/* The node's own clients keep its groups busy, so the other nodes start no election. */
+TEST(a_stalled_disk_is_no_outage_for_the_clients_of_any_node)
+{
+    struct cluster c;
+    cluster_init(&c, 3, GROUPS, 3);
+    await_spread(&c);
+    struct client *own = client_open(&c, 0), *other = client_open(&c, 1);
+    SCOPED_BUF reply = {0};
+    world_disk(c.w, 0)->stalled = true;
+    for (int i = 0; i < 120; i++) {
+        for (int key = 0; key < 32; key++) client_sendf(own, "INCR k%d", key);
+        cluster_run(&c, 50);
+        assert_true(reply_has(other, "INFO cluster", "cluster_groups_without_leader:0"));
+        if (i == 25) assert_int_equal(led_by(&c, 0), 0);
+    }
+    for (int i = 0; i < 120 * 32; i++) assert_int_equal(client_reply(own, &reply).data[0], ':');
+    expect_verdict(&c, "degraded", "node 1 is blocked by a stalled disk");
+    world_disk_resume(c.w, 0);
+    assert_true(await_led(&c, 0, 1, GROUPS, 80000));
+    expect_verdict(&c, "ok", "All 3 nodes are up");
+    cluster_deinit(&c);
+}
+
+TEST(a_majority_of_stalled_disks_fails_the_cluster_at_every_node)
+{
+    for (uint32_t healthy = 0; healthy < 3; healthy++) {
+        struct cluster c;
+        cluster_init(&c, 3, 1, 3);
+        cluster_run(&c, 5000);
+        uint32_t leader = cluster_leader(&c, 0);
+        struct client *k = client_open(&c, leader);
+        for (uint32_t i = 0; i < 3; i++) world_disk(c.w, i)->stalled = i != healthy;
+        client_sendf(k, "INCR a");
+        cluster_run(&c, 2500);
+        expect_verdict(&c, "failing", "are blocked by a stalled disk");
+        for (uint32_t i = 0; i < 3; i++) world_disk_resume(c.w, i);
+        if (healthy == leader) client_expect(k, ":1\r\n");
+        cluster_deinit(&c);
+    }
+}
+
+TEST(a_dead_node_degrades_the_cluster_only_until_its_replicas_are_rebuilt)
+{
+    struct cluster c;
+    cluster_init(&c, 4, GROUPS, 3);
+    struct client *k = client_open(&c, 0);
+    client_check(k, "SYNOD SET dead-node-timeout-ms 1000", "+OK\r\n");
+    client_check(k, "SYNOD SET moves-max 0", "+OK\r\n");
+    cluster_kill(&c, 3);
+    cluster_run(&c, 20000);
+    assert_true(reports_state(k, "dead"));
+    expect_verdict(&c, "degraded", "node 4 is unreachable");
+    assert_true(reply_has(k, "INFO cluster", "cluster_nodes_unreachable:1"));
+
+    client_check(k, "SYNOD SET moves-max 2", "+OK\r\n");
+    cluster_run(&c, 60000);
+
+    expect_verdict(&c, "ok", "node 4 is dead and no longer needed");
+    assert_true(reply_has(k, "INFO cluster", "cluster_nodes_unreachable:0"));
+    assert_true(reply_has(k, "INFO cluster", "cluster_nodes:4"));
     cluster_deinit(&c);
 }
 

@@ -58,6 +58,7 @@ static void print_node(FILE *out, const struct status_node *n, int address, int 
     if (n->capacity != 100) fprintf(out, "  capacity %lld", (long long)n->capacity);
     if (n->tasks) fprintf(out, "  job tasks: %lld", (long long)n->tasks);
     if (n->pins) fprintf(out, "  pinned snapshot states: %lld", (long long)n->pins);
+    if (n->rejection[0]) fprintf(out, "  handshake fails: %s", n->rejection);
     if (!n->up && n->age_ms >= 1000)
         fprintf(out, "  unreachable for %s", status_time_text(n->age_ms / 1000, t));
 }
@@ -447,8 +448,10 @@ static void print_encryption(FILE *out, const struct cluster_status *o)
 
 void status_print(FILE *out, const struct cluster_status *o)
 {
-    fprintf(out, "cluster %s  state %s  epoch %lld  (reported by node %lld, version %s)\n\n",
+    fprintf(out, "cluster %s  state %s  epoch %lld  (reported by node %lld, version %s)\n",
             o->cluster, o->state, (long long)o->epoch, (long long)o->self, o->version);
+    if (o->summary[0] && strcmp(o->state, "ok") != 0) fprintf(out, "%s\n", o->summary);
+    fputc('\n', out);
     status_print_nodes(out, o, true);
     fputc('\n', out);
     if (o->zones.count > 1) print_zones(out, &o->zones);
@@ -494,9 +497,10 @@ static int status_exit_code(const struct cluster_status *o)
     fflush(stdout);
     if (strcmp(o->state, "ok") == 0 || strcmp(o->state, "degraded") == 0) return EXIT_DONE;
     if (strcmp(o->state, "failing") == 0)
-        return cli_fail("some groups have no leader that node %lld can reach, so their keys are "
-                        "unavailable; restart or reconnect the nodes that are down",
-                        (long long)o->self);
+        return cli_fail(
+            "some groups have no leader that node %lld can reach, or none that can commit, so "
+            "their keys are unavailable; `synod doctor` names the cause and the remedy",
+            (long long)o->self);
     return cli_fail("the node is not a member of a cluster (state %s); see its log for the reason",
                     o->state);
 }

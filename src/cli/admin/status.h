@@ -10,10 +10,11 @@
  *   version        the replying node's software version
  *   epoch          the version of the cluster map; 0 until the map is first written
  *   state          "ok": every group has a serving leader
- *                  "degraded": the same, but a replica is down or being rebuilt, or the setting
- *                  `survive zone` is not met
- *                  "failing": some group has no leader
+ *                  "degraded": the same, but a node has a `problem`, a replica is being rebuilt,
+ *                  or the setting `survive zone` is not met
+ *                  "failing": some group has no leader, or no majority whose disks respond
  *                  "joining": the replying node is not yet a member of a cluster
+ *                  "refused": the replying node's disk was rolled back, so it does not serve
  *   summary        the state as a sentence (optional)
  *   self           the replying node's id
  *   replicas       the desired number of replicas per group
@@ -76,11 +77,15 @@
  *   address, peer  HOST:PORT for clients and for other nodes
  *   status         "up", "joining" or "draining"
  *                  "down": no recent message from the node
+ *                  "stalled": its WAL device completes no writes
  *                  "slow": its WAL device is slow
  *                  "partitioned": another node can reach more nodes than it can
  *                  "full": its disk is full
  *                  "dead": down for too long, or removed while down; its replicas are rebuilt
  *                  on other nodes
+ *   problem        "down", "stalled", "full", "slow" or "partitioned", whatever the status is
+ *                  (optional); absent for a dead node without replicas
+ *   rejection      why handshakes between it and the replying node fail (optional)
  *   replaced_by    for a dead node, the node that has taken over its address (optional); the
  *                  cluster removes such a node once its replicas are rebuilt
  *   lane           an object, present if the node has run with --cores (docs/how-to/cores.md),

@@ -254,17 +254,27 @@ static uint64_t thread_cpu_ns(void *ctx)
     return (uint64_t)t.tv_sec * 1000000000 + (uint64_t)t.tv_nsec;
 }
 
+static uint64_t machine_memory(void)
+{
+    return (uint64_t)sysconf(_SC_PHYS_PAGES) * (uint64_t)sysconf(_SC_PAGESIZE);
+}
+
+static uint64_t usable_memory(void)
+{
+    uint64_t limit = cgroup_memory_limit("/proc/self");
+    return limit < machine_memory() ? limit : machine_memory();
+}
+
 /* Returns the budget in bytes: --memory, or half of the memory that the process may use. */
 static uint64_t memory_budget(const struct server_options *o)
 {
     char line[256];
-    uint64_t machine = (uint64_t)sysconf(_SC_PHYS_PAGES) * (uint64_t)sysconf(_SC_PAGESIZE);
-    uint64_t limit = cgroup_memory_limit("/proc/self");
-    uint64_t usable = limit < machine ? limit : machine;
+    uint64_t usable = usable_memory();
     uint64_t budget = usable / 2 > NODE_SMALL_BUDGET ? usable / 2 : NODE_SMALL_BUDGET;
     if (o->memory) budget = o->memory;
     snprintf(line, sizeof line, "the memory budget is %llu MiB; the %s has %llu MiB%s",
-             (unsigned long long)(budget >> 20), limit < machine ? "control group" : "machine",
+             (unsigned long long)(budget >> 20),
+             usable < machine_memory() ? "control group" : "machine",
              (unsigned long long)(usable >> 20),
              budget < usable ? ""
                              : ", so the kernel may kill this process under load; lower --memory "
@@ -587,6 +597,7 @@ static bool server_open(struct server *s, struct server_options *o, char *error,
         .callbacks.removed = o->lanes.count ? lane_removed : NULL,
         .wal_segment_bytes = o->wal_segment,
         .budget_bytes = memory,
+        .system_memory_bytes = usable_memory(),
         .client_threads = client_threads(o, memory),
         .history_bytes = memory < NODE_SMALL_BUDGET ? NODE_HISTORY_BYTES_SMALL : NODE_HISTORY_BYTES,
         .callbacks.thread_cpu_ns = thread_cpu_ns,

@@ -22,9 +22,7 @@ const STATES = {
   joining: ["busy", "Joining"], refused: ["bad", "Not serving"],
 };
 
-// Returns the health of the cluster as [tone, headline, sentence]. The cluster's state covers only
-// the replicas, so a node with a problem also counts.
-export function health({ cluster, nodes }) {
-  const troubled = nodes.some((node) => !node.up || ["slow", "full", "partitioned"].includes(node.status));
-  return [...STATES[cluster.state === "ok" && troubled ? "degraded" : cluster.state], cluster.summary];
+// Returns the health of the cluster as [tone, headline, sentence].
+export function health({ cluster }) {
+  return [...STATES[cluster.state], cluster.summary];
 }

@@ -194,8 +194,26 @@ static uint64_t scan_group(struct group *g)
 
 /* ---- peers ---- */
 
+struct node_set availability_missing_nodes(struct node *n)
+{
+    struct node_set missing = {0}, holders = {0};
+    for (uint32_t i = 0; i < n->group_count; i++) {
+        const struct group *g = n->group[i];
+        if (g->row.state != RING_GROUP_SERVING && !g->px) continue;
+        for (int m = 0; m < g->config.count; m++) node_set_add(&holders, g->config.member[m].node);
+    }
+    NODE_FOR_EACH (n, id) {
+        bool dead = node_row(n, id)->state == RING_NODE_DEAD;
+        if (node_is_member(n, id) && !node_is_reachable(n, id) &&
+            (!dead || node_set_has(holders, id)))
+            node_set_add(&missing, id);
+    }
+    return missing;
+}
+
 static const char *unreachable_reason(const struct peer *p)
 {
+    if (peer_is_stalled(p)) return "its disk has stalled";
     if (p->out_ready) return "it sends no heartbeats";
     if (p->watch.error > 0) return strerror(p->watch.error);
     return p->watch.error ? "the connection was closed" : "it does not respond";

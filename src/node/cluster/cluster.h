@@ -51,6 +51,9 @@ uint16_t availability_leader(const struct group *g);
 /* Returns true if the group has had no leader for a second, or none since this node started. A
  * shorter gap, as in a failover, a split or a merge, only delays requests. */
 bool availability_is_outage(const struct group *g);
+/* Returns the members that are unreachable, except dead nodes without replicas. Nothing depends on
+ * those, and they remain members only until an operator removes them. */
+struct node_set availability_missing_nodes(struct node *n);
 /* Logs changes in the reachability of peers and in the leaders and availability of groups. */
 void availability_tick(struct node *n);
 
@@ -187,8 +190,8 @@ const char *seeds_join_address(const struct node *n);
 
 /* ---- checking this node's own health (health.c) ---- */
 /* Checks this node's write-ahead log latency, connectivity, free disk space and clock. While the
- * disk is slow or full or the node is partitioned, hands the leader role of each group that it
- * leads to another node. */
+ * disk is slow, stalled or full or the node is partitioned, hands the leader role of each group
+ * that it leads to another node. */
 void health_tick(struct node *n);
 /* Balances leaders across nodes: for a few of the replication groups that this node leads, hands
  * the leader role to the group's preferred node, if that node is healthy and up to date. */

@@ -1,7 +1,9 @@
 /* Decides whether this node is fit to lead. An unhealthy node transfers its leaderships away and
  * accepts none. It keeps voting, because a majority need not wait for it. A node is unhealthy in
- * three cases:
+ * four cases:
  *
+ * - Its WAL disk has stalled. The node then sends no heartbeats, so its peers no longer forward
+ *   commands to it. They elect no other leader either, while it sends entries for its own clients.
  * - Its WAL disk is slow. A disk that still completes writes lets the node keep its leases, so a
  *   half-failed disk would otherwise slow all clients of the node's groups indefinitely. Each node
  *   reports its recent WAL write latency to its peers. A node far above their median is slow.
@@ -11,8 +13,8 @@
  *   of its reachable peers is partitioned. A node failure lowers the count on all nodes alike.
  * - Its disk is full. Its groups would reject writes although other nodes have free space.
  *
- * Each condition must persist for a while to be raised, and be absent for a while to be cleared, so
- * that leaderships do not flap. */
+ * Each condition must persist for a while to be raised. Except for a stall, it must also be absent
+ * for a while to be cleared, so that leaderships do not flap. */
 #include "node/cluster/cluster.h"
 #include "node/core/hosts.h"
 #include "node/core/event_log.h"
@@ -100,6 +102,24 @@ static void check_wal_latency(struct node *n)
             "this node's WAL write latency has been normal for 60 s; it accepts leaderships again");
 }
 
+/* The peers suspect this node one election timeout after its last heartbeat. A write also looks old
+ * after a long loop iteration, but the previous write has then just completed. */
+static void check_wal_stall(struct node *n)
+{
+    struct health *h = &n->cluster.health;
+    bool hangs = !heartbeats_may_send(n) &&
+                 n->now >= wal_last_completion(n->wal) + n->config.timing.lease_ms * MS;
+    if (!condition_update(&h->stalled, hangs, n->now, n->config.timing.election_ms * MS, 0)) return;
+    node_send_state_now(n);
+    if (h->stalled.unhealthy)
+        node_log_event(n, LOG_LEVEL_WARN, "disk",
+                       "this node's disk has stalled: a WAL write has not completed for %llu ms; "
+                       "transferring leaderships away if possible; check the disk",
+                       (unsigned long long)(wal_write_age(n->wal, n->now) / MS));
+    else
+        node_log_event(n, LOG_LEVEL_INFO, "disk", "this node's disk completes writes again");
+}
+
 static void check_connectivity(struct node *n)
 {
     struct health *h = &n->cluster.health;
@@ -157,6 +177,18 @@ static void check_clock(struct node *n)
                        "this node's clock agrees with the majority of the cluster again");
 }
 
+/* Without such a majority, an election could not finish before a stall does. */
+static bool others_have_majority(const struct group *g)
+{
+    int margin = 0;
+    for (const struct paxos_member *m = g->config.member; m < g->config.member + g->config.count;
+         m++)
+        if (m->role != PAXOS_LEARNER)
+            margin +=
+                m->node != g->node->identity.node && node_is_reachable(g->node, m->node) ? 1 : -1;
+    return margin > 0;
+}
+
 void health_tick(struct node *n)
 {
     struct health *h = &n->cluster.health;
@@ -166,11 +198,12 @@ void health_tick(struct node *n)
         check_wal_latency(n);
         check_clock(n);
     }
+    check_wal_stall(n);
     check_connectivity(n);
     check_disk_space(n);
     bool unhealthy = h->slow_wal.unhealthy || h->partitioned.unhealthy || h->disk_full.unhealthy;
-    for (uint32_t i = 0; unhealthy && i < n->group_count; i++) {
-        if (!n->group[i]->leading) continue;
+    for (uint32_t i = 0; (unhealthy || h->stalled.unhealthy) && i < n->group_count; i++) {
+        if (!n->group[i]->leading || !(unhealthy || others_have_majority(n->group[i]))) continue;
         group_hand_over_to_best(n->group[i]);
         if (!n->group[i]->leading) return;
     }

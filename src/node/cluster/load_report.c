@@ -243,10 +243,10 @@ static struct layout_peak hottest_group(struct node *n)
 }
 
 /* Adds the growth of a counter to an exponential moving average. `scale` converts the growth to the
- * unit of the average. CONFIG RESETSTAT may have set the counter back. */
+ * unit of the average. */
 static void average_add(double *average, uint64_t *before, uint64_t counter, double scale)
 {
-    uint64_t growth = counter >= *before ? counter - *before : counter;
+    uint64_t growth = counter - *before;
     *average += ((double)growth * scale - *average) / 4;
     *before = counter;
 }

@@ -522,7 +522,7 @@ static void finish_handshake(struct peer *p)
         p->out_ready = true;
         p->node->transport.visit_at = 0;
         p->up_since = p->last_received_at = p->echo_awaited_since = n->now;
-        p->state_sent_at = 0;
+        p->state_sent_at = p->watch.rejected_at = 0;
         clock_sync_request(p);
         ring_on_peer_return(p);
         node_send_state_now(n);

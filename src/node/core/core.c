@@ -107,8 +107,8 @@ bool node_disk_is_full(const struct node *n, uint16_t id)
 bool peer_accepts_leadership(const struct node *n, uint16_t other)
 {
     const struct peer *p = node_peer(n, other);
-    return p && !p->report.slow_wal && !p->report.partitioned && !p->report.disk_full &&
-           !p->report.stopping;
+    return p && !p->report.slow_wal && !p->report.stalled && !p->report.partitioned &&
+           !p->report.disk_full && !p->report.stopping;
 }
 
 int64_t txn_age_ms(const struct node *n, uint64_t start)

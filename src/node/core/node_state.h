@@ -17,7 +17,7 @@ struct health_condition {
 };
 
 struct health { /* of the WAL device, network, disk space and clock (health.c) */
-    struct health_condition slow_wal, partitioned, disk_full, clock_skewed;
+    struct health_condition slow_wal, stalled, partitioned, disk_full, clock_skewed;
     uint64_t check_at, full_check_at;
     uint64_t writes, write_ns; /* WAL counters at the last check */
     uint64_t write_us;         /* recent average duration of a WAL write */
@@ -228,11 +228,20 @@ struct slot_samples {
     bool wanted; /* the slot of the current command is not recorded yet */
 };
 
-struct command_stats {            /* since startup or CONFIG RESETSTAT (command_stats.c) */
-    struct command_stat *command; /* by command index; NULL: nothing recorded yet */
+/* The counters here and in struct node_stats never decrease, so that any two readings give a rate.
+ * CONFIG RESETSTAT only records their values, which INFO then subtracts. */
+struct stats_baseline {
+    struct node_stats node;
+    uint64_t errors, stalls;
+    struct command_stat command[]; /* by command index */
+};
+
+struct command_stats {               /* since startup (command_stats.c) */
+    struct stats_baseline *baseline; /* NULL before the first CONFIG RESETSTAT */
+    struct command_stat *command;    /* by command index; NULL: nothing recorded yet */
     struct error_stat {
         char name[32];
-        uint64_t count;
+        uint64_t count, baseline;
     } error[COMMAND_STATS_ERRORS_MAX];
     uint64_t errors;
     /* Latency histograms for the groups that this node leads: a command's wait before it runs, its

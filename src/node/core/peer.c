@@ -4,6 +4,8 @@
 #include "base/assert.h"
 #include "base/mutant.h"
 
+#include <stdio.h>
+
 #define PEER_BACKLOG_MAX      (64u << 20)
 #define ENTRY_BACKLOG_DIVISOR 16          /* the share of the budget for entries to one peer */
 #define BATCH_BYTES           (32u << 10) /* a batch of this size becomes a frame at once */
@@ -295,7 +297,24 @@ void peers_check(const struct node *n)
 void peer_warn(struct peer *p, const char *text, const char *address)
 {
     struct node *n = p->node;
+    snprintf(p->watch.rejection, sizeof p->watch.rejection, "%s", text);
+    for (char *c = p->watch.rejection; *c; c++) /* the peer may have chosen the text */
+        if (*c < ' ' || *c > '~') *c = '?';
+    p->watch.rejected_at = n->now;
     if (p->warned_at && n->now - p->warned_at < 10000 * MS) return;
     p->warned_at = n->now;
     node_log(n, LOG_LEVEL_WARN, "node %u at %s: %s", p->id, address, text);
+}
+
+/* Both nodes repeat a failed handshake, so an older failure means that the peer has stopped. */
+const char *peer_rejection(const struct peer *p)
+{
+    uint64_t at = p->watch.rejected_at;
+    return at && p->node->now - at < PEER_CONNECT_NS + PEER_HANDSHAKE_NS ? p->watch.rejection
+                                                                         : NULL;
+}
+
+bool peer_is_stalled(const struct peer *p)
+{
+    return p->out_ready && p->report.stalled && p->report_at >= p->up_since;
 }

@@ -20,6 +20,8 @@ struct peer_watch {   /* cluster/availability.c */
     bool reachable;   /* as last logged */
     uint64_t lost_at; /* the time of its last message before it became unreachable; else 0 */
     int error; /* why the last outgoing connection ended: an errno; -1: closed; 0: timed out */
+    char rejection[320];  /* why a handshake last failed; printable ASCII */
+    uint64_t rejected_at; /* the time of that failure; 0: a handshake has succeeded since */
 };
 
 struct peer_heartbeats { /* cluster/heartbeat.c; all zeros means frequent heartbeats */
@@ -144,7 +146,11 @@ void peer_need_heartbeats(struct peer *p);
 void peer_note_output(struct peer *p);
 void peers_flush(struct node *n);       /* sends the buffered frames; ends each loop iteration */
 void peers_check(const struct node *n); /* asserts that peers_flush will find all output */
-/* Logs a warning about the peer, at most once in 10 s. */
+/* Records why a handshake with the peer has failed, and logs that at most once in 10 s. */
 void peer_warn(struct peer *p, const char *text, const char *address);
+/* Returns the text of peer_warn while handshakes keep failing, and otherwise NULL. */
+const char *peer_rejection(const struct peer *p);
+/* Returns true if the peer sends reports but no heartbeats, because its disk has stalled. */
+bool peer_is_stalled(const struct peer *p);
 
 #endif

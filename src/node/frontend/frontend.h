@@ -254,6 +254,8 @@ uint32_t cluster_leaderless_groups(struct node *n);
 /* ---- info.c ---- */
 /* Appends the INFO sections that the arguments of the INFO command `a` select. */
 void info_put(struct node *n, uint8_t db, const struct cmd_args *a, struct buf *text);
+/* Appends the default sections for database 0, with counters that ignore CONFIG RESETSTAT. */
+void info_put_totals(struct node *n, struct buf *text);
 void info_command(struct client *c, const struct cmd_args *a, struct reply *out);
 /* Returns true, and sets *out, if a feature shows this node as a replica of another one. */
 bool info_reports_replica(struct node *n, struct reported_master *out);
@@ -443,7 +445,11 @@ void client_put_info(struct client *c, struct buf *out);
 /* Records a command's latency and errors, and adds it to the slow log if needed. Called when its
  * reply is sent. */
 void command_stats_record(struct client *c, const struct queued_reply *a, struct bytes reply);
+/* Implements CONFIG RESETSTAT (struct stats_baseline). */
 void command_stats_reset(struct node *n);
+void command_stats_free(struct node *n);
+/* Returns n->stats as INFO shows it, which is without the counts before CONFIG RESETSTAT. */
+struct node_stats command_stats_since_reset(const struct node *n);
 void command_stats_put_commands(struct node *n, struct buf *out);
 void command_stats_put_latencies(struct node *n, struct buf *out);
 void command_stats_put_errors(struct node *n, struct buf *out);

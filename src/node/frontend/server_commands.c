@@ -498,9 +498,7 @@ static void local_synod_plan(struct local_context *l)
 
 static void local_config_resetstat(struct local_context *l)
 {
-    l->n->stats = (struct node_stats){0};
     command_stats_reset(l->n);
-    io_reset_loop_stats(l->n->io);
     lanes_repeat(l);
 }
 

@@ -69,7 +69,7 @@ void command_log_reply(const struct node *n, enum command_log_type type, uint64_
                        struct reply *out);
 /* Writes this node's report for SYNOD GATHER SLOW: the slow log's totals for each command. */
 void command_log_reply_groups(struct node *n, struct reply *out);
-/* The totals of the data commands of this node's clients, since startup or CONFIG RESETSTAT. The
+/* The totals of the data commands of this node's clients, since startup. The
  * buckets are those of struct latency_histogram, and omit commands that can block. */
 struct command_load {
     uint64_t commands, errors, bucket[LATENCY_BUCKETS];

@@ -177,7 +177,7 @@ static struct group *queue_pop(struct list *queue)
 bool expiry_turn(struct node *n)
 {
     struct expiry *x = n->replicas.expiry;
-    uint64_t commands = n->stats.evaluated - x->evaluated; /* wraps if the counters were reset */
+    uint64_t commands = n->stats.evaluated - x->evaluated;
     uint64_t budget_ns =
         commands < STEP_NS_MAX / COMMAND_NS ? STEP_NS + commands * COMMAND_NS : STEP_NS_MAX;
     x->evaluated = n->stats.evaluated;

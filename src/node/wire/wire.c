@@ -277,7 +277,7 @@ bool wire_get_heartbeat_reply(struct bytes payload, struct lease_reply *a)
 void wire_put_report(struct buf *out, const struct wire_report *r)
 {
     /* cluster version 0 reads either bit as a full disk */
-    uint64_t unfit = r->disk_full + 2u * r->stopping + 4u * r->catching_up;
+    uint64_t unfit = r->disk_full + 2u * r->stopping + 4u * r->catching_up + 16u * r->stalled;
     if (r->master_key_id) unfit += REPORT_HAS_ENCRYPTION;
     const uint64_t v[] = {
         r->leads,        r->keys,      r->disk_bytes, r->wal_bytes, r->disk_free_bytes,
@@ -313,6 +313,7 @@ void wire_get_report(struct reader *in, struct wire_report *r)
     r->disk_full = unfit & 1;
     r->stopping = unfit & 2;
     r->catching_up = unfit & 4;
+    r->stalled = unfit & 16;
     r->master_key_id = unfit & REPORT_HAS_ENCRYPTION ? reader_u64(in) : 0;
     r->encrypted_ppm = r->master_key_id ? reader_bounded(in, 1000000) : 0;
 }

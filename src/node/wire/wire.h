@@ -100,6 +100,7 @@ struct wire_report {
     /* Reasons why the sending node declines to lead replication groups: its write-ahead log device
      * is slow, it reaches fewer nodes than others do, its disk is full, or it is shutting down. */
     bool slow_wal, partitioned, disk_full, stopping;
+    bool stalled;      /* another such reason: a WAL write hangs, so it sends no heartbeats */
     uint8_t wal_space; /* enum wal_space_state; unlike disk_full, it changes without delay */
     bool catching_up;  /* it fails stop_check_caught_up */
     uint64_t reach; /* the weight (core/hosts.h) of the sender and of the nodes that it reaches */

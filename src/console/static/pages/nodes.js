@@ -4,9 +4,10 @@ import { bytes, capitalize, compact, count, duration, micros, plural, visible } 
 import { status } from "../poll.js";
 import { badge, card, muted, nodeLink, show, table } from "../widgets.js";
 
-const TONES = { up: "good", draining: "busy", joining: "busy", down: "bad", dead: "bad", full: "bad" };
+const TONES = { up: "good", draining: "busy", joining: "busy", down: "bad", dead: "bad", full: "bad", stalled: "bad" };
 
 function state(node) {
+  if (node.status === "dead" && !node.problem) return [badge("plain", "Dead"), muted(" no replicas")];
   const tone = TONES[node.status] ?? "warn";
   return [badge(tone, capitalize(node.status)), !node.up && tone !== "bad" && [" ", badge("bad", "Down")]];
 }

@@ -32,7 +32,7 @@ function stats({ cluster, nodes, groups }) {
     return typeof value === "number" ? format(value) : "–";
   };
   return h("dl.card.stats", null,
-    stat("Nodes up", share(nodes, (node) => node.up)),
+    stat("Nodes up", share(nodes.filter((node) => node.up || node.problem), (node) => node.up)),
     stat("Groups with a leader", share(groups, (group) => group.leader)),
     stat("Moves and splits", count(groups.filter(changeOf).length)),
     stat("Keys", compact(sum(groups, (group) => group.keys))),

@@ -703,7 +703,7 @@ static void put_databases(struct node *n, struct data_limits *l, struct buf *out
     }
     for (int db = 0; db < KEYS_DATABASES; db++)
         if (!db || bytes[db] || l->pool_of[db] != SHARED_POOL)
-            buf_printf(out, "used_memory_db%d:%lld\r\nmaxmemory_db%d:%lld\r\n", db,
+            buf_printf(out, "used_memory_database%d:%lld\r\nmaxmemory_database%d:%lld\r\n", db,
                        (long long)bytes[db], db, (long long)l->pool[l->pool_of[db]].limit);
 }
 
@@ -718,6 +718,9 @@ static void put_memory_info(struct node *n, uint8_t db, struct buf *out)
     uint64_t used = limit ? (uint64_t)t.used[l->pool_of[db]] : info_memory_bytes(n);
     put_size("used_memory", used, out);
     buf_printf(out, "used_memory_dataset:%llu\r\n", (unsigned long long)t.used[l->pool_of[db]]);
+    /* Other alerts divide it by the system's memory, which does not limit the data on disk. */
+    if (n->config.system_memory_bytes && (uint64_t)limit <= n->config.system_memory_bytes)
+        put_size("total_system_memory", n->config.system_memory_bytes, out);
     put_size("maxmemory", (uint64_t)limit, out);
     buf_printf(out, "maxmemory_policy:%s\r\n",
                setting_table[SETTING_MAXMEMORY_POLICY].choices[l->policy[db]]);

@@ -594,7 +594,7 @@ bool evict_is_deleting(const struct eviction *x)
 bool evict_turn(struct eviction *x)
 {
     struct node *n = x->node;
-    uint64_t commands = n->stats.evaluated - x->evaluated; /* wraps if the counters were reset */
+    uint64_t commands = n->stats.evaluated - x->evaluated;
     x->evaluated = n->stats.evaluated;
     struct evictor *e = queue_pop(x, &x->ready);
     if (e) run_step(x, e, commands < STEP_KEYS_MAX ? STEP_KEYS + commands : STEP_KEYS_MAX);

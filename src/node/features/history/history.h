@@ -95,7 +95,7 @@ struct history_reading {
 
 struct history_state history_state_now(struct node *n);
 void history_read(struct node *n, struct history_reading *out);
-/* Returns the sample for the time between two readings. Counters may have been reset meanwhile. */
+/* Returns the sample for the time between two readings. */
 struct history_sample history_sample_between(const struct history_reading *before,
                                              const struct history_reading *after,
                                              const struct history_state *state);

@@ -3,6 +3,7 @@
  *   sample = conditions | 4 node ids | count | value... | count | (error code | errors)...
  *   event  = kind (blob) | text (blob) */
 #include "node/features/history/history.h"
+#include "node/cluster/cluster.h"
 
 #define SLOW_SYNC_US   250000 /* slow even if the other nodes are no faster */
 #define VALUE_MAX      (1ull << 52)
@@ -43,8 +44,9 @@ struct history_state history_state_now(struct node *n)
         s.slow_sync_us = health->write_us;
     }
     if (!n->lifecycle.active) return s;
+    struct node_set missing = availability_missing_nodes(n);
     NODE_FOR_EACH (n, id) {
-        if (!node_is_member(n, id) || node_is_reachable(n, id)) continue;
+        if (!node_set_has(missing, id)) continue;
         if (s.lost_count < HISTORY_LOST_IDS) s.lost[s.lost_count] = id;
         s.lost_count++;
     }
@@ -95,20 +97,15 @@ void history_read(struct node *n, struct history_reading *out)
     memcpy(out->sync, wal.write_latency.bucket, sizeof out->sync);
 }
 
-static uint64_t growth(uint64_t before, uint64_t after)
-{
-    return after >= before ? after - before : after;
-}
-
 /* Returns a percentile of the durations that were added to a histogram, or 0 if there are none. It
  * interpolates within a bucket, which spans from half of its upper bound to that bound. */
 static uint64_t percentile_us(const uint64_t *before, const uint64_t *after, double fraction)
 {
     double rank = 0;
-    for (int b = 0; b < LATENCY_BUCKETS; b++) rank += (double)growth(before[b], after[b]);
+    for (int b = 0; b < LATENCY_BUCKETS; b++) rank += (double)(after[b] - before[b]);
     rank *= fraction;
     for (int b = 0; b < LATENCY_BUCKETS; b++) {
-        double count = (double)growth(before[b], after[b]);
+        double count = (double)(after[b] - before[b]);
         if (count > 0 && rank <= count)
             return (uint64_t)((double)(1ull << b) / 2 * (1 + rank / count) + 0.5);
         rank -= count;
@@ -123,10 +120,9 @@ struct history_sample history_sample_between(const struct history_reading *befor
     struct history_sample s = {state->conditions};
     memcpy(s.lost, state->lost, sizeof s.lost);
     for (int i = 0; i < HISTORY_COLUMNS; i++)
-        s.value[i] = history_columns[i].combine == HISTORY_SUM
-                         ? growth(before->value[i], after->value[i])
-                         : after->value[i];
-    for (int i = 0; i < ERROR_CODES; i++) s.errors[i] = growth(before->errors[i], after->errors[i]);
+        s.value[i] = history_columns[i].combine == HISTORY_SUM ? after->value[i] - before->value[i]
+                                                               : after->value[i];
+    for (int i = 0; i < ERROR_CODES; i++) s.errors[i] = after->errors[i] - before->errors[i];
     s.value[HISTORY_LATENCY_P50_US] = percentile_us(before->latency, after->latency, 0.5);
     s.value[HISTORY_LATENCY_P99_US] = percentile_us(before->latency, after->latency, 0.99);
     s.value[HISTORY_SYNC_P99_US] = percentile_us(before->sync, after->sync, 0.99);

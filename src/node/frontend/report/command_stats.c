@@ -75,24 +75,74 @@ void command_stats_record(struct client *c, const struct queued_reply *a, struct
     command_log_record(c, a, micros, reply.size);
 }
 
+/* ---- CONFIG RESETSTAT ---- */
+
+/* Frees the counters of unlisted codes, which only INFO shows. */
+static void reset_errors(struct error_stat *error)
+{
+    struct error_stat *kept = error;
+    for (struct error_stat *e = error; e < error + COMMAND_STATS_ERRORS_MAX; e++) {
+        struct error_stat old = *e;
+        *e = (struct error_stat){0};
+        old.baseline = old.count;
+        if (error_code_index(old.name)) *kept++ = old;
+    }
+}
+
 void command_stats_reset(struct node *n)
 {
+    struct command_stats *u = &n->command_stats;
+    struct io_loop_stats loop;
+    size_t size = command_rows() * sizeof *u->command;
+    io_reset_loop_stats(n->io);
+    io_get_loop_stats(n->io, &loop);
+    n->stats.freeze_last_ns = n->stats.freeze_max_ns = 0;
+    if (!u->baseline) u->baseline = mem_zalloc(sizeof *u->baseline + size);
+    u->baseline->node = n->stats;
+    u->baseline->errors = u->errors;
+    u->baseline->stalls = loop.stall_count;
+    if (u->command) memcpy(u->baseline->command, u->command, size);
+    reset_errors(u->error);
+    memset(u->hot, 0, sizeof u->hot);
+}
+
+void command_stats_free(struct node *n)
+{
     mem_free(n->command_stats.command);
-    n->command_stats = (struct command_stats){0};
+    mem_free(n->command_stats.baseline);
+}
+
+/* Both arguments are structs of `size` bytes that consist only of uint64_t. */
+static void subtract_counters(void *counters, const void *baseline, size_t size)
+{
+    for (size_t i = 0; i < size / sizeof(uint64_t); i++)
+        ((uint64_t *)counters)[i] -= ((const uint64_t *)baseline)[i];
+}
+
+struct node_stats command_stats_since_reset(const struct node *n)
+{
+    struct node_stats s = n->stats;
+    const struct stats_baseline *baseline = n->command_stats.baseline;
+    if (baseline) subtract_counters(&s, &baseline->node, sizeof s);
+    return s;
 }
 
 /* ---- INFO and LATENCY HISTOGRAM ---- */
 
 typedef void stats_each(const struct command *c, const struct command_stat *u, void *ctx);
 
-static void each_used(struct node *n, stats_each *each, void *ctx)
+/* Visits the commands that were used since `since`, or since startup if it is NULL. */
+static void each_used(struct node *n, const struct stats_baseline *since, stats_each *each,
+                      void *ctx)
 {
-    const struct command_stat *u = n->command_stats.command;
-    for (size_t t = 0; t < command_table_count && u; t++) {
-        size_t count = *command_table[t].count;
-        for (size_t i = 0; i < count; i++, u++)
-            if (u->latency.count) each(&command_table[t].row[i], u, ctx);
-    }
+    const struct command_stat *all = n->command_stats.command;
+    for (size_t t = 0, index = 0; t < command_table_count && all; t++)
+        for (size_t i = 0; i < *command_table[t].count; i++, index++) {
+            if (!all[index].latency.count) continue;
+            struct command_stat u = all[index];
+            if (since) subtract_counters(&u, &since->command[index], sizeof u);
+            if (u.latency.count) each(&command_table[t].row[i], &u, ctx);
+        }
 }
 
 /* Leaves out the commands that a node answers by itself, because monitoring consists of those. */
@@ -109,7 +159,7 @@ static void add_load(const struct command *c, const struct command_stat *u, void
 struct command_load command_stats_load(struct node *n)
 {
     struct command_load sum = {0};
-    each_used(n, add_load, &sum);
+    each_used(n, NULL, add_load, &sum);
     return sum;
 }
 
@@ -145,7 +195,7 @@ static void put_stats(const struct command *c, const struct command_stat *u, voi
 
 void command_stats_put_commands(struct node *n, struct buf *out)
 {
-    each_used(n, put_stats, out);
+    each_used(n, n->command_stats.baseline, put_stats, out);
 }
 
 /* Returns the upper bound, in microseconds, of the histogram bucket that contains the
@@ -170,14 +220,16 @@ static void put_latency(const struct command *c, const struct command_stat *u, v
 
 void command_stats_put_latencies(struct node *n, struct buf *out)
 {
-    each_used(n, put_latency, out);
+    each_used(n, n->command_stats.baseline, put_latency, out);
 }
 
 void command_stats_put_errors(struct node *n, struct buf *out)
 {
-    for (int i = 0; i < COMMAND_STATS_ERRORS_MAX && n->command_stats.error[i].count; i++)
-        buf_printf(out, "errorstat_%s:count=%llu\r\n", n->command_stats.error[i].name,
-                   (unsigned long long)n->command_stats.error[i].count);
+    const struct error_stat *error = n->command_stats.error;
+    for (const struct error_stat *e = error; e < error + COMMAND_STATS_ERRORS_MAX; e++)
+        if (e->count > e->baseline)
+            buf_printf(out, "errorstat_%s:count=%llu\r\n", e->name,
+                       (unsigned long long)(e->count - e->baseline));
 }
 
 struct histograms {
@@ -223,7 +275,7 @@ void command_stats_reply_histograms(struct node *n, const struct cmd_args *a, st
 {
     SCOPED_BUF items = {0};
     struct histograms h = {a, {&items, out->version}, 0};
-    each_used(n, put_histogram, &h);
+    each_used(n, n->command_stats.baseline, put_histogram, &h);
     reply_map(out, h.count);
     buf_append_bytes(out->out, buf_bytes(&items));
 }
@@ -288,11 +340,11 @@ static void put_stages(const struct node *n, struct buf *out)
 void command_stats_put_metrics(struct node *n, struct buf *out)
 {
     metrics_head(out, "redis_commands_total");
-    each_used(n, put_calls, out);
+    each_used(n, NULL, put_calls, out);
     metrics_head(out, "redis_commands_duration_seconds_total");
-    each_used(n, put_seconds, out);
+    each_used(n, NULL, put_seconds, out);
     metrics_head(out, HISTOGRAM);
-    each_used(n, put_buckets, out);
+    each_used(n, NULL, put_buckets, out);
     put_stages(n, out);
 }
 

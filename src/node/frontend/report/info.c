@@ -10,6 +10,7 @@
 #include "base/array.h"
 #include "base/assert.h"
 #include "node/frontend/report/info_fields.h"
+#include "node/frontend/report/verdict.h"
 #include "node/frontend/report/zone_status.h"
 #include "node/frontend/server_commands.h"
 #include "redis/command/contain.h"
@@ -135,6 +136,7 @@ static void info_memory(struct node *n, struct buf *out)
                "number_of_functions:%u\r\n",
                script_engine_memory(n->scripts.engine), script_engine_count(n->scripts.engine),
                n->scripts.names);
+    buf_printf(out, "used_memory_lua:%zu\r\n", script_engine_memory(n->scripts.engine));
     buf_printf(out, "mem_allocator:jemalloc\r\n");
 }
 
@@ -182,28 +184,27 @@ static void info_errorstats(struct node *n, struct buf *out)
     command_stats_put_errors(n, out);
 }
 
-static void info_overload(const struct node *n, struct buf *out)
+static void info_overload(const struct node *n, const struct node_stats *s, struct buf *out)
 {
     const struct {
         const char *name;
         uint64_t value;
-    } fields[] = {{"lock_conflicts", n->stats.lock_conflicts},
+    } fields[] = {{"lock_conflicts", s->lock_conflicts},
                   {"transaction_queue_length", n->coordinator.txn_queue.waiting},
                   {"transactions_queued", n->coordinator.txn_queue.arrivals},
                   {"transaction_batches", n->coordinator.batches.committed},
                   {"transaction_batch_members", n->coordinator.batches.members},
                   {"transaction_batches_dissolved", n->coordinator.batches.dissolved},
-                  {"refused_overload", n->stats.refused_overload},
-                  {"refused_locked", n->stats.refused_locked},
-                  {"refused_no_leader", n->stats.refused_no_leader},
-                  {"refused_timeout", n->stats.refused_timeout}};
+                  {"refused_overload", s->refused_overload},
+                  {"refused_locked", s->refused_locked},
+                  {"refused_no_leader", s->refused_no_leader},
+                  {"refused_timeout", s->refused_timeout}};
     for (size_t i = 0; i < COUNT_OF(fields); i++)
         buf_printf(out, "%s:%llu\r\n", fields[i].name, (unsigned long long)fields[i].value);
 }
 
-static void info_scripts(const struct node *n, struct buf *out)
+static void info_scripts(const struct node *n, const struct node_stats *s, struct buf *out)
 {
-    const struct node_stats *s = &n->stats;
     buf_printf(out,
                "scripts_running:%u\r\nscripts_paused:%llu\r\nscript_waits:%llu\r\n"
                "script_yields:%llu\r\nscripts_killed:%llu\r\n",
@@ -221,7 +222,9 @@ static void put_catch_up_bytes(const struct node_stats *s, struct buf *out)
 
 static void info_stats(struct node *n, struct buf *out)
 {
-    const struct node_stats *s = &n->stats;
+    const struct node_stats stats = command_stats_since_reset(n), *s = &stats;
+    const struct stats_baseline *baseline = n->command_stats.baseline;
+    uint64_t errors = n->command_stats.errors - (baseline ? baseline->errors : 0);
     buf_printf(out,
                "total_connections_received:%llu\r\ntotal_commands_processed:%llu\r\n"
                "instantaneous_ops_per_sec:%llu\r\ntotal_net_input_bytes:%llu\r\n",
@@ -259,7 +262,7 @@ static void info_stats(struct node *n, struct buf *out)
                "keyspace_hits:%llu\r\nkeyspace_misses:%llu\r\nexpired_keys:%llu\r\n"
                "total_error_replies:%llu\r\ntotal_net_output_bytes:%llu\r\n",
                (unsigned long long)s->keys_found, (unsigned long long)s->keys_absent,
-               (unsigned long long)s->expired, (unsigned long long)n->command_stats.errors,
+               (unsigned long long)s->expired, (unsigned long long)errors,
                (unsigned long long)s->net_out);
     buf_printf(out, "expiry_prefetches:%llu\r\n", (unsigned long long)s->expiry_prefetches);
     static const char *const denied[] = {"", "cmd", "db", "key", "channel", "auth"};
@@ -283,11 +286,11 @@ static void info_stats(struct node *n, struct buf *out)
                (unsigned long long)s->txn_aborted);
     buf_printf(out, "transactions_stalled:%llu\r\ntransactions_readers_aborted:%llu\r\n",
                (unsigned long long)s->txn_stalled, (unsigned long long)s->txn_readers_aborted);
-    info_scripts(n, out);
+    info_scripts(n, s, out);
     const struct containment *containment = n->config.containment;
     buf_printf(out, "internal_errors:%llu\r\n",
                containment ? (unsigned long long)containment->failures : 0);
-    info_overload(n, out);
+    info_overload(n, s, out);
 }
 
 static long long staleness_ms(struct group *g)
@@ -380,12 +383,9 @@ static void info_module_lines(struct node *n, struct buf *out)
 
 static void info_cluster(struct node *n, struct buf *out)
 {
-    uint32_t nodes = 0, groups = 0, unreachable = 0;
-    NODE_FOR_EACH (n, i)
-        if (node_is_member(n, i)) {
-            nodes++;
-            unreachable += !node_is_reachable(n, i);
-        }
+    uint32_t nodes = 0, groups = 0,
+             unreachable = (uint32_t)node_set_count(availability_missing_nodes(n));
+    NODE_FOR_EACH (n, i) nodes += node_is_member(n, i);
     for (uint32_t i = 0; i < n->group_count; i++)
         groups += n->group[i]->row.state == RING_GROUP_SERVING;
     buf_printf(out,
@@ -394,6 +394,7 @@ static void info_cluster(struct node *n, struct buf *out)
                cluster_mode_enabled(n), nodes, groups, (unsigned long long)n->ring.epoch);
     buf_printf(out, "cluster_nodes_unreachable:%u\r\ncluster_groups_without_leader:%u\r\n",
                unreachable, cluster_leaderless_groups(n));
+    buf_printf(out, "cluster_health:%s\r\n", verdict_cluster_state(n));
 }
 
 static void info_keyspace(struct node *n, struct buf *out)
@@ -415,7 +416,7 @@ static void info_keyspace(struct node *n, struct buf *out)
  * frozen, and how many replica states it retains for snapshots. */
 static void info_snapshots(struct node *n, struct buf *out)
 {
-    const struct node_stats *s = &n->stats;
+    const struct node_stats stats = command_stats_since_reset(n), *s = &stats;
     buf_printf(out,
                "snapshots_created:%llu\r\nsnapshots_aborted:%llu\r\n"
                "snapshot_freeze_last_us:%llu\r\nsnapshot_freeze_max_us:%llu\r\n"
@@ -471,8 +472,10 @@ static void info_event_loop(struct node *n, struct buf *out)
 {
     struct io_loop_stats t;
     io_get_loop_stats(n->io, &t);
+    if (n->command_stats.baseline) t.stall_count -= n->command_stats.baseline->stalls;
     buf_printf(out, "eventloop_stalls:%llu\r\ncommands_offloaded:%llu\r\n",
-               (unsigned long long)t.stall_count, (unsigned long long)n->stats.offloaded);
+               (unsigned long long)t.stall_count,
+               (unsigned long long)command_stats_since_reset(n).offloaded);
     put_iteration(out, "longest", &t.longest);
     put_iteration(out, "recent_longest", &t.longest_recent);
     buf_printf(out, "eventloop_max_cpu_us:%llu\r\neventloop_max_cpu_activity:%s\r\n",
@@ -550,14 +553,25 @@ static void put_sections(struct node *n, uint8_t db, const char *mode, const str
         if (!is_requested(a, f->name, !core || !core->on_request)) continue;
         buf_printf(text, "%s# %s\r\n", text->size ? "\r\n" : "", f->name);
         if (core && core->fn == info_server) put_version(mode, text);
+        /* Monitors take the first match of a name, so used_memory must precede used_memory_rss. */
+        bool features_first = core && core->fn == info_memory;
+        if (features_first) put_feature_fields(n, f->name, db, text);
         if (core) core->fn(n, text);
-        put_feature_fields(n, f->name, db, text);
+        if (!features_first) put_feature_fields(n, f->name, db, text);
     }
 }
 
 void info_put(struct node *n, uint8_t db, const struct cmd_args *a, struct buf *text)
 {
     put_sections(n, db, cluster_mode_enabled(n) ? "cluster" : "standalone", a, text);
+}
+
+void info_put_totals(struct node *n, struct buf *text)
+{
+    struct stats_baseline *baseline = n->command_stats.baseline;
+    n->command_stats.baseline = NULL;
+    info_put(n, 0, &(struct cmd_args){.count = 1}, text);
+    n->command_stats.baseline = baseline;
 }
 
 void info_command(struct client *c, const struct cmd_args *a, struct reply *out)

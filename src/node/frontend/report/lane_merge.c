@@ -69,12 +69,13 @@ static const struct {
 } rules[] = {
     {MERGE_FIRST, "backup_*"}, /* every node reports the figures of the cluster */
     {MERGE_PAIRS, "db[0-9]* cmdstat_* errorstat_*"},
-    {MERGE_SUM, "lanes_up *_clients maxclients tracking_total_* used_memory_rss* used_memory_peak* "
-                "used_memory_vm_eval node_memory_budget memtable_* value_cache_* wal_segments "
-                "wal_reserve_bytes wal_retained_bytes engine_*_bytes engine_keys_estimate "
-                "engine_files_* engine_compactions_running instantaneous_ops_per_sec "
-                "scripts_running transaction_queue_length master_repl_offset local_replicas "
-                "groups_led replicas_* snapshot_pins search_backfills vector_cache_* job_*"},
+    {MERGE_SUM,
+     "lanes_up *_clients maxclients tracking_total_* used_memory_rss* used_memory_peak* "
+     "used_memory_vm_eval used_memory_lua node_memory_budget memtable_* value_cache_* wal_segments "
+     "wal_reserve_bytes wal_retained_bytes engine_*_bytes engine_keys_estimate "
+     "engine_files_* engine_compactions_running instantaneous_ops_per_sec "
+     "scripts_running transaction_queue_length master_repl_offset local_replicas "
+     "groups_led replicas_* snapshot_pins search_backfills vector_cache_* job_*"},
     {MERGE_MAX, "disk_full encryption_reload_failed encryption_plaintext_dirs wal_write_us_* "
                 "connected_slaves snapshot_freeze_* object_ids_used_ppm data_time_ahead_ms"},
     {MERGE_MIN, "encrypted_ppm absence_limit_ms"},

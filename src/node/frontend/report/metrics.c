@@ -4,6 +4,7 @@
 #include "base/assert.h"
 #include "node/core/feature.h"
 #include "node/frontend/report/info_fields.h"
+#include "node/frontend/report/verdict.h"
 #include "node/frontend/report/zone_status.h"
 #include "shard/key_layout.h"
 
@@ -89,7 +90,7 @@ static void put_incidents(const struct node *n, struct buf *out)
 void metrics_put(struct node *n, struct buf *out)
 {
     struct buf info = {0};
-    info_put(n, 0, &(struct cmd_args){.count = 1}, &info);
+    info_put_totals(n, &info);
     metrics_head(out, "redis_up");
     buf_printf(out, "redis_up %d\n", n->lifecycle.active);
     for (const struct info_field *f = info_fields; f->type != INFO_END; f++)
@@ -97,6 +98,8 @@ void metrics_put(struct node *n, struct buf *out)
             (f->labels ? put_database_field : put_field)(f, buf_bytes(&info), out);
     buf_deinit(&info);
     put_groups(n, out);
+    metrics_head(out, "synod_cluster_state");
+    verdict_put_metric(n, out);
     metrics_head(out, "synod_zone_rtt_seconds");
     zone_status_put_rtts(n, out);
     command_stats_put_metrics(n, out);

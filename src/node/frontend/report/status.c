@@ -8,6 +8,7 @@
 #include "node/coordinator/txn_coordinator.h"
 #include "node/frontend/report/encryption_status.h"
 #include "node/frontend/report/status_summary.h"
+#include "node/frontend/report/verdict.h"
 #include "node/frontend/report/zone_status.h"
 
 #include <jansson.h>
@@ -28,6 +29,7 @@ void status_report(struct node *n, struct wire_report *r)
     r->epoch = n->cluster.map.known ? n->ring.epoch : 0;
     r->write_us = n->cluster.health.write_us;
     r->slow_wal = n->cluster.health.slow_wal.unhealthy;
+    r->stalled = n->cluster.health.stalled.unhealthy;
     r->partitioned = n->cluster.health.partitioned.unhealthy;
     r->disk_full = n->cluster.health.disk_full.unhealthy;
     r->wal_space = n->wal_status.space;
@@ -57,21 +59,12 @@ static bool node_is_up(struct node *n, uint16_t id)
     return node_is_reachable(n, id);
 }
 
-/* Returns the state of a node. A state such as draining in the cluster map takes precedence.
- * Otherwise the state reflects this node's own view of reachability and health. */
-static const char *node_state(struct node *n, uint16_t id)
+/* A state such as draining in the cluster map takes precedence over a problem. */
+static const char *node_state(struct node *n, uint16_t id, const char *problem)
 {
     uint8_t state = node_row(n, id)->state;
     bool plain = state == RING_NODE_SERVING || state == RING_NODE_DOWN;
-    if (!plain) return ring_node_state_name(state);
-    if (!node_is_up(n, id)) return "down";
-    bool here = id == n->identity.node;
-    if (here ? n->cluster.health.slow_wal.unhealthy : node_peer(n, id)->report.slow_wal)
-        return "slow";
-    if (node_disk_is_full(n, id)) return "full";
-    return (here ? n->cluster.health.partitioned.unhealthy : node_peer(n, id)->report.partitioned)
-               ? "partitioned"
-               : "up";
+    return !plain ? ring_node_state_name(state) : problem ? problem : "up";
 }
 
 static json_t *encryption_json(const struct wire_report *r)
@@ -89,7 +82,7 @@ static json_t *lane_json(const struct node *n, const struct ring_node *row)
                      (int)row->lane.surplus, "address", hosts_address(n, row->id).text);
 }
 
-static json_t *node_json(struct node *n, uint16_t id)
+static json_t *node_json(struct node *n, uint16_t id, const char *problem)
 {
     struct wire_report own;
     const struct ring_node *row = node_row(n, id);
@@ -110,13 +103,16 @@ static json_t *node_json(struct node *n, uint16_t id)
         "{s:i, s:s, s:s, s:s, s:s, s:b, s:b, s:i, s:I, s:I, s:I, s:I, s:I, s:I, s:I, "
         "s:I, s:I, s:I, s:I, s:I, s:s}",
         "id", (int)id, "address", client, "peer", row->peer, "zone", node_zone(n, id), "status",
-        node_state(n, id), "up", (int)node_is_up(n, id), "witness", (int)row->witness, "capacity",
-        (int)row->capacity, "age_ms", (json_int_t)age, "leads", (json_int_t)r->leads, "follows",
-        (json_int_t)follows, "keys", (json_int_t)r->keys, "disk_bytes", (json_int_t)r->disk_bytes,
-        "wal_bytes", (json_int_t)r->wal_bytes, "disk_free_bytes", (json_int_t)r->disk_free_bytes,
-        "memory_bytes", (json_int_t)r->memory_bytes, "ops_per_s", (json_int_t)r->ops_per_s,
-        "uptime_s", (json_int_t)r->uptime_s, "tasks", (json_int_t)r->tasks, "snapshot_pins",
-        (json_int_t)r->pins, "io", r->uring ? "io_uring" : "epoll");
+        node_state(n, id, problem), "up", (int)node_is_up(n, id), "witness", (int)row->witness,
+        "capacity", (int)row->capacity, "age_ms", (json_int_t)age, "leads", (json_int_t)r->leads,
+        "follows", (json_int_t)follows, "keys", (json_int_t)r->keys, "disk_bytes",
+        (json_int_t)r->disk_bytes, "wal_bytes", (json_int_t)r->wal_bytes, "disk_free_bytes",
+        (json_int_t)r->disk_free_bytes, "memory_bytes", (json_int_t)r->memory_bytes, "ops_per_s",
+        (json_int_t)r->ops_per_s, "uptime_s", (json_int_t)r->uptime_s, "tasks",
+        (json_int_t)r->tasks, "snapshot_pins", (json_int_t)r->pins, "io",
+        r->uring ? "io_uring" : "epoll");
+    if (problem) json_object_set_new(j, "problem", json_string(problem));
+    if (p && peer_rejection(p)) json_object_set_new(j, "rejection", json_string(peer_rejection(p)));
     if (node_replacement(n, id))
         json_object_set_new(j, "replaced_by", json_integer(node_replacement(n, id)));
     json_object_set_new(j, "http", json_string(p ? row->http : n->advertised.http));
@@ -232,35 +228,6 @@ static json_t *group_json(struct group *g)
     return j;
 }
 
-static bool group_exists(const struct group *g)
-{
-    return g->row.state == RING_GROUP_SERVING || g->px;
-}
-
-static bool member_is_healthy(struct group *g, const struct paxos_member *m)
-{
-    const struct group_peer *gp = g->px ? group_peer(g, m->node) : NULL;
-    bool suspect = m->node == g->node->identity.node ? g->rebuild.suspect != REPLICA_HEALTHY
-                                                     : gp && gp->suspect;
-    return node_is_up(g->node, m->node) && !suspect;
-}
-
-static const char *cluster_state(struct node *n, const json_t *zones)
-{
-    bool survives = json_is_true(json_object_get(zones, "survives_zone_loss"));
-    const char *state = n->ring.zones.survive_zone && !survives ? "degraded" : "ok";
-    if (n->identity.rolled_back) return "refused"; /* see disk_rollback.c */
-    if (!n->lifecycle.active) return "joining";
-    if (cluster_leaderless_groups(n)) return "failing";
-    for (uint32_t i = 0; i < n->group_count; i++) {
-        const struct group *g = n->group[i];
-        if (!group_exists(g)) continue;
-        for (int m = 0; m < g->config.count; m++)
-            if (!member_is_healthy(n->group[i], &g->config.member[m])) state = "degraded";
-    }
-    return state;
-}
-
 static json_t *layout_json(struct node *n)
 {
     struct layout_input in;
@@ -327,15 +294,17 @@ void status_json(struct node *n, struct buf *out)
     char id[17];
     json_t *nodes = json_array(), *groups = json_array(), *zones = zone_status_json(n);
     snprintf(id, sizeof id, "%016llx", (unsigned long long)n->identity.cluster);
+    struct node_set missing = availability_missing_nodes(n);
     NODE_FOR_EACH (n, i)
-        if (node_is_member(n, i)) json_array_append_new(nodes, node_json(n, i));
+        if (node_is_member(n, i))
+            json_array_append_new(nodes, node_json(n, i, verdict_node_problem(n, i, missing)));
     struct group **sorted = groups_sorted_by_id(n);
     for (uint32_t i = 0; i < n->group_count; i++)
-        if (group_exists(sorted[i])) json_array_append_new(groups, group_json(sorted[i]));
+        if (verdict_covers(sorted[i])) json_array_append_new(groups, group_json(sorted[i]));
     mem_free(sorted);
     json_t *whole = json_pack("{s:{s:s, s:s, s:I, s:s, s:i, s:i, s:I, s:i, s:I}, s:o, s:o}",
                               "cluster", "id", id, "version", SYNOD_VERSION, "epoch",
-                              (json_int_t)n->ring.epoch, "state", cluster_state(n, zones), "self",
+                              (json_int_t)n->ring.epoch, "state", verdict_cluster_state(n), "self",
                               (int)n->identity.node, "replicas", (int)n->ring.replicas,
                               "dead_node_timeout_ms", (json_int_t)n->ring.dead_node_timeout_ms,
                               "moves_max", (int)n->ring.moves_max, "snapshot_pins",

@@ -9,11 +9,10 @@ static bool field_is(const json_t *object, const char *name, const char *value)
     return text && !strcmp(text, value);
 }
 
-/* A node that is not up counts as "down" whatever its state in the cluster map is. */
+/* `status` is a problem, or else a state in the cluster map that is no problem. */
 static bool node_is(const json_t *node, const char *status)
 {
-    return json_is_true(json_object_get(node, "up")) ? field_is(node, "status", status)
-                                                     : !strcmp(status, "down");
+    return field_is(node, json_object_get(node, "problem") ? "problem" : "status", status);
 }
 
 /* Appends a clause such as "nodes 2 and 3 are unreachable" if any node has this status. */
@@ -40,6 +39,7 @@ static void put_groups(const json_t *groups, struct buf *out)
     size_t count = json_array_size(groups), leaderless = 0;
     for (size_t i = 0; i < count; i++)
         leaderless += !json_integer_value(json_object_get(json_array_get(groups, i), "leader"));
+    if (!leaderless) return buf_printf(out, "Some groups cannot commit writes");
     if (leaderless == count) return buf_printf(out, "This node can reach no group's leader");
     buf_printf(out, "%zu of %zu groups %s no leader that this node can reach", leaderless, count,
                leaderless == 1 ? "has" : "have");
@@ -64,9 +64,13 @@ json_t *status_summary(const json_t *status)
     if (field_is(cluster, "state", "joining"))
         return json_string("This node has not joined a cluster yet.");
     put_nodes(nodes, "down", "unreachable", &problems);
+    put_nodes(nodes, "stalled", "blocked by a stalled disk", &problems);
     put_nodes(nodes, "slow", "slow to write to disk", &problems);
     put_nodes(nodes, "full", "out of disk space", &problems);
     put_nodes(nodes, "partitioned", "partitioned", &problems);
+    size_t alive = 0;
+    for (size_t i = 0; i < json_array_size(nodes); i++)
+        alive += !node_is(json_array_get(nodes, i), "dead");
     if (field_is(cluster, "state", "failing")) {
         put_groups(json_object_get(status, "groups"), &text);
         if (problems.size) buf_printf(&text, ", and ");
@@ -74,14 +78,16 @@ json_t *status_summary(const json_t *status)
                (!field_is(cluster, "state", "ok") && !depends_on_a_zone(cluster))) {
         buf_printf(&text, "Every group has a leader, but %s",
                    problems.size ? "" : "some replicas are being rebuilt");
-    } else if (json_array_size(nodes) == 1) {
+    } else if (alive < json_array_size(nodes)) {
+        buf_printf(&text, "Every group has a leader and its replicas are up");
+    } else if (alive == 1) {
         buf_printf(&text, "The only node is up and every group has a leader");
     } else {
-        buf_printf(&text, "All %zu nodes are up and every group has a leader",
-                   json_array_size(nodes));
+        buf_printf(&text, "All %zu nodes are up and every group has a leader", alive);
     }
     buf_append_bytes(&text, buf_bytes(&problems));
     put_nodes(nodes, "draining", "draining", &text);
+    put_nodes(nodes, "dead", "dead and no longer needed", &text);
     if (depends_on_a_zone(cluster) && !field_is(cluster, "state", "failing"))
         buf_printf(&text, "; the cluster would not survive the loss of a zone");
     buf_u8(&text, '.');

@@ -77,6 +77,14 @@ static bool survives(const struct zone_survey *s)
     return s->groups && !s->groups_at_risk;
 }
 
+bool zone_status_survives(struct node *n)
+{
+    struct zone_survey *s = survey(n);
+    bool result = survives(s);
+    mem_free(s);
+    return result;
+}
+
 /* Returns -1 if the time is unknown. The reports about a lost zone remain for a few seconds. */
 static int rtt_us(const struct zone_survey *s, const struct zone *a, const struct zone *b)
 {

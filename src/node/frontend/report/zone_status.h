@@ -10,6 +10,8 @@ struct json_t;
 
 /* Returns a new object for the field cluster.zones of SYNOD STATUS (cli/admin/status.h). */
 struct json_t *zone_status_json(struct node *n);
+/* Returns true if every group would keep its majority after the loss of any one zone. */
+bool zone_status_survives(struct node *n);
 /* Appends the fields of INFO's section Zones. */
 void zone_status_put_info(struct node *n, struct buf *out);
 /* Appends the samples of the metric synod_zone_rtt_seconds. */
