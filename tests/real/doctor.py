@@ -24,6 +24,7 @@ class Report:
         at = [word for n in nodes for word in ("--at", f"{n.host}:{n.port + shift}")]
         done = run([env.synod, "doctor", "--json", *at, *args], env={**os.environ, **variables}, timeout=40)
         self.status, self.text, self.findings = done.returncode, done.stdout, json.loads(done.stdout)["findings"]
+        self.state = json.loads(done.stdout)["state"]
 
     def find(self, severity, check, text=""):
         return [f for f in self.findings if f["severity"] == severity and check in f["checks"] and text in f["text"] + f["detail"]]
@@ -61,6 +62,24 @@ def doctor_follows_a_cluster_from_health_into_an_outage(env):
     expect(all(f["fix"] for f in report.findings if f["severity"] in ("critical", "warning", "advice")), report.text)
     report = Report(env, [b, d], "--timeout", "200ms")
     expect(report.status == 1 and report.checks("unchecked") == CHECKS - {"tolerance"} and not report.checks("ok"), report.text)
+
+
+@scenario(limit=120, slow=True, backends=("epoll",))
+def doctor_names_a_different_secret_as_the_cause(env):
+    c = env.cluster(groups=1, log_mib=8)
+    for n in c.nodes:
+        n.extra = ["--secret-file", os.path.join(c.dir, "secret")]
+    c.secret_file()
+    a, b, d = c.up().nodes
+    for n, state, severity in (d, "degraded", "warning"), (b, "failing", "critical"):
+        n.kill()
+        n.extra = ["--secret-file", c.secret_file(f"other{n.id}")]
+        n.start()
+        report = until_report("the secret is named", lambda r, s=state, v=severity, n=n: r.state == s and any(
+            n.id in f["nodes"] for f in r.find(v, "tolerance", "different cluster secrets")), env, [a], *MACHINE)
+    expect(report.findings[0]["text"].startswith("nodes 2, 3 fail the peer handshake, so"), report.text)
+    d.kill()
+    until_report("the old cause is dropped", lambda r: r.find("critical", "tolerance", "is down"), env, [a], *MACHINE)
 
 
 @scenario(limit=120)

@@ -192,4 +192,44 @@ TEST(a_node_without_history_does_not_pass_the_disk_check)
     expect_entry(&p, CHECK_DISK, SEVERITY_UNCHECKED, "");
 }
 
+/* Checks the first finding about a group on three nodes that has no leader. The first two nodes
+ * have the problem, which may be "memory" or "secret" here. */
+static void expect_outage(const char *problem, const char *text, const char *fix)
+{
+    struct survey_node node[3] = {{1}, {2}, {3}};
+    struct status_group group = {.replica_count = 3};
+    struct survey s = {{node, node + 1, node + 2}, 3};
+    struct report r = {&s, ~(1u << CHECK_TOLERANCE)};
+    bool secret = strcmp(problem, "secret") == 0, memory = strcmp(problem, "memory") == 0;
+    s.view.node_count = 3, s.view.group = &group, s.view.group_count = 1;
+    for (int i = 0; i < 3; i++) {
+        struct status_node *m = &s.view.node[i];
+        group.replica[i] = (struct status_replica){i + 1, .votes = true};
+        *m = (struct status_node){i + 1, .up = i == 2 || (!secret && strcmp(problem, "down") != 0)};
+        if (i == 2) continue;
+        strcpy(m->problem, secret ? "down" : memory ? "" : problem);
+        strcpy(m->rejection, secret ? "different secrets" : "");
+        node[i].part[PART_INFO] =
+            json_pack("{s:i, s:i}", "node_memory_budget", 100, "used_memory_rss", memory ? 80 : 70);
+    }
+    report_run_checks(&r);
+    assert_int_equal(r.entry[0].severity, SEVERITY_CRITICAL);
+    if (!bytes_starts_with(bytes_str(r.entry[0].text), text) || !strstr(r.entry[0].fix, fix))
+        fail_msg("%s; %s", r.entry[0].text, r.entry[0].fix);
+    report_free(&r);
+    for (int i = 0; i < 3; i++) json_decref(node[i].part[PART_INFO]);
+}
+
+TEST(an_outage_is_reported_with_its_cause_and_the_remedy_for_that_cause)
+{
+    expect_outage("full", "nodes 1, 2 have full disks, so 1 of 1 groups have no leader", "Free");
+    expect_outage("stalled", "nodes 1, 2 have stalled disks, so 1 of 1 groups have lost", "frozen");
+    expect_outage("slow", "nodes 1, 2 have slow disks", "iostat");
+    expect_outage("down", "nodes 1, 2 are unreachable", "Bring back");
+    expect_outage("partitioned", "nodes 1, 2 reach only some nodes", "network");
+    expect_outage("secret", "nodes 1, 2 fail the peer handshake", "secret");
+    expect_outage("memory", "nodes 1, 2 have used up their memory", "node-memory");
+    expect_outage("", "1 of 1 groups have no leader", "An election");
+}
+
 TEST_MAIN

@@ -16,7 +16,7 @@ static const char containers[] = " cluster nodes groups layout zones list rtt_us
                                  "safe_to_stop security encryption slots target transactions "
                                  "replicas series periods events ";
 static const char texts[] = " id version state status address peer zone name io role ballot "
-                            "survive kind ";
+                            "survive kind problem ";
 /* The texts of these kinds of events name only nodes and groups. Others may quote a path, a URL or
  * a setting. */
 static const char event_kinds[] = " leader outage node clock network start stop crash crashed move "
@@ -28,9 +28,9 @@ static const char error_codes[] =
     "MOVED EXECABORT WRONGTYPE NOSCRIPT NOGROUP NOAUTH NOPERM WRONGPASS DENIED REFUSED FEEDGAP "
     "NOFEED NOSNAPSHOT JOBFAILED NOJOB CROSSSLOT BUSYGROUP BUSYKEY UNBLOCKED ROLLEDBACK other ";
 /* Text fields of INFO. The prefixes are followed by a command or a number, and have figures. */
-static const char info_texts[] =
-    " synod_version multiplexing_api engine backup_state standby_role maxmemory maxmemory_policy "
-    "eventloop_longest_activity eventloop_recent_longest_activity ";
+static const char info_texts[] = " synod_version cluster_health multiplexing_api engine "
+                                 "backup_state standby_role maxmemory maxmemory_policy "
+                                 "eventloop_longest_activity eventloop_recent_longest_activity ";
 static const char *const info_prefixes[] = {"cmdstat_", "latency_percentiles_usec_", "group", "db"};
 static const char settings[] =
     " backup-full-interval-seconds backup-log-limit backup-point-interval-ms "

@@ -109,6 +109,7 @@ static void check_disk(struct report *r)
     for (size_t k = 0; k < r->survey->count; k++) {
         const struct survey_node *n = r->survey->node[k];
         const json_t *info = report_need(r, n, PART_INFO);
+        const struct status_node *member = status_find_node(&r->survey->view, n->id);
         if (!info) continue;
         int64_t free_bytes = survey_number(info, "disk_free_bytes");
         /* Compaction and the WAL need this much space to work in. */
@@ -122,6 +123,9 @@ static void check_disk(struct report *r)
         if (survey_number(info, "disk_full"))
             report_add(r, SEVERITY_CRITICAL, n, DISK_FIX, NULL,
                        "the disk is full, so the node rejects writes");
+        else if (member && strcmp(member->problem, "full") == 0)
+            report_add(r, SEVERITY_WARNING, n, DISK_FIX, NULL,
+                       "the disk was full in the last 10 s");
         else if (!report_growth(r, n, SEVERITY_CRITICAL, fast, HOUR_S) &&
                  !report_growth(r, n, SEVERITY_WARNING, slow, 3 * DAY_S) && free_bytes < needed)
             report_add(r, SEVERITY_WARNING, n, DISK_FIX, NULL, "only %s is free",
@@ -378,7 +382,7 @@ static void check_sync(struct report *r)
         if (us > SYNC_US_MAX && (recent || survey_number(info, "wal_writes") >= SYNCS_MIN))
             report_add(r, SEVERITY_WARNING, n, fix, NULL, "a WAL sync took %.0f ms on average %s",
                        us / 1000, recent ? "in the last 5 minutes" : "since the node started");
-        else if (member && strcmp(member->state, "slow") == 0)
+        else if (member && strcmp(member->problem, "slow") == 0)
             report_add(r, SEVERITY_WARNING, n, fix, NULL,
                        "WAL syncs take ten times as long as on other nodes, so it leads no groups");
     }

@@ -260,7 +260,8 @@ static bool parse_view(const struct survey_node *n, struct cluster_status *view)
 static int64_t view_rank(const struct cluster_status *view)
 {
     int64_t rank = 0;
-    for (size_t i = 0; i < view->node_count; i++) rank += view->node[i].up;
+    for (size_t i = 0; i < view->node_count; i++)
+        rank += view->node[i].up && strcmp(view->node[i].problem, "stalled") != 0;
     for (size_t i = 0; i < view->group_count; i++)
         rank += view->group[i].leader ? STATUS_NODES_MAX + 1 : 0;
     return strcmp(view->state, "ok") == 0 || strcmp(view->state, "degraded") == 0

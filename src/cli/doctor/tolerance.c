@@ -3,7 +3,72 @@
 #include "cli/admin/status.h"
 #include "cli/doctor/report.h"
 
-#define RECOVER "docs/how-to/recover.md"
+#define RECOVER                "docs/how-to/recover.md"
+#define DISK_NEARLY_FULL_BYTES (256 << 20)
+#define NAMED_NODES_MAX        4
+
+/* The reasons for which a group can have no leader. A more specific one comes first. */
+enum cause {
+    CAUSE_HANDSHAKE,
+    CAUSE_STALLED,
+    CAUSE_DOWN,
+    CAUSE_FULL,
+    CAUSE_MEMORY,
+    CAUSE_PARTITIONED,
+    CAUSE_SLOW,
+    CAUSE_NONE
+};
+
+static const struct {
+    const char *problem; /* in SYNOD STATUS */
+    const char *one, *several, *fix;
+} causes[CAUSE_NONE] = {
+    [CAUSE_HANDSHAKE] = {NULL, "fails the peer handshake", "fail the peer handshake",
+                         "Give all nodes the same secret and cluster options and a compatible "
+                         "version, and restart the node that differs."},
+    [CAUSE_STALLED] = {"stalled", "has a stalled disk", "have stalled disks",
+                       "Look for a frozen file system, a detached volume or I/O errors with "
+                       "`dmesg` and `iostat -x 1`. A node resumes as soon as its disk does."},
+    [CAUSE_DOWN] = {"down", "is unreachable", "are unreachable",
+                    "Bring back the nodes below. Only if their disks are lost for good, use `synod "
+                    "group recover` (" RECOVER ")."},
+    [CAUSE_FULL] = {"full", "has a full disk", "have full disks",
+                    "Free some space on the disks, or enlarge them. No restart is needed."},
+    [CAUSE_MEMORY] =
+        {NULL, "has used up its memory budget", "have used up their memory budgets",
+         "Look for clients with a large `omem` in `CLIENT LIST`, or raise `node-memory`."},
+    [CAUSE_PARTITIONED] = {"partitioned", "reaches only some nodes", "reach only some nodes",
+                           "Open the network between all peer ports. `synod status` at a node "
+                           "shows which nodes it misses."},
+    [CAUSE_SLOW] = {"slow", "has a slow disk", "have slow disks",
+                    "Look for other I/O, throttling and errors with `iostat -x 1` and `dmesg`."},
+};
+
+/* A node rejects commands from three quarters of its budget on (core/memory_budget.h). */
+static bool lacks_memory(const json_t *info)
+{
+    int64_t budget = survey_number(info, "node_memory_budget");
+    return budget && survey_number(info, "used_memory_rss") >= budget / 4 * 3;
+}
+
+static enum cause cause_of(const struct survey_node *n, const struct status_node *m)
+{
+    const bool seen[CAUSE_NONE] = {[CAUSE_HANDSHAKE] = !m->up && m->rejection[0],
+                                   [CAUSE_DOWN] = !m->up,
+                                   [CAUSE_FULL] = survey_number(n->part[PART_INFO], "disk_full"),
+                                   [CAUSE_MEMORY] = lacks_memory(n->part[PART_INFO])};
+    enum cause c = 0;
+    while (c < CAUSE_NONE && !seen[c] &&
+           !(causes[c].problem && !strcmp(m->problem, causes[c].problem)))
+        c++;
+    return c;
+}
+
+/* A node with a stalled disk may be reachable, but cannot vote. */
+static bool can_vote(const struct status_node *n)
+{
+    return n && n->up && strcmp(n->problem, "stalled") != 0;
+}
 
 struct tally {
     size_t leaderless, without_majority;
@@ -11,6 +76,7 @@ struct tally {
     size_t rebuilding; /* replicas */
     int64_t spare_min; /* the further failures that every group survives */
     int64_t voters_min;
+    struct node_set involved; /* the nodes that have a voter of a leaderless group */
 };
 
 static void tally_group(const struct cluster_status *view, const struct status_group *g,
@@ -20,11 +86,13 @@ static void tally_group(const struct cluster_status *view, const struct status_g
     for (const struct status_replica *m = g->replica; m < g->replica + g->replica_count; m++) {
         const struct status_node *n = status_find_node(view, m->node);
         voters += m->votes;
-        up += m->votes && n && n->up;
+        up += m->votes && can_vote(n);
         t->rebuilding += m->rebuild[0] && n && n->up;
     }
     int64_t spare = up - (voters / 2 + 1);
     t->leaderless += !g->leader || spare < 0;
+    for (size_t i = 0; i < g->replica_count && (!g->leader || spare < 0); i++)
+        if (g->replica[i].votes) node_set_add(&t->involved, (uint32_t)g->replica[i].node);
     t->without_majority += spare < 0;
     t->fragile += g->leader && spare == 0;
     if (spare < t->spare_min) t->spare_min = spare;
@@ -66,7 +134,7 @@ static void check_without_view(struct report *r)
 static void report_down(struct report *r, const struct survey_node *n, const struct status_node *m,
                         enum severity severity)
 {
-    char fix[400];
+    char fix[400], detail[64], size[16];
     if (n->contact == CONTACT_ANSWERED) {
         snprintf(fix, sizeof fix,
                  "Open the network and the firewall between its peer port %.100s and the other "
@@ -80,10 +148,13 @@ static void report_down(struct report *r, const struct survey_node *n, const str
                    "or restart it with `systemctl restart synod`.",
                    NULL, "the node at %s hangs, or its machine is unreachable", m->address);
     } else {
+        snprintf(detail, sizeof detail, "its disk last had only %s free",
+                 status_size_text(m->disk_free_bytes, size));
         report_add(r, severity, n,
                    "Read its log and start it, as with `systemctl start synod`. If its disk is "
                    "lost, replace it (" RECOVER ").",
-                   NULL, "the node at %s is down", m->address);
+                   m->wal_bytes && m->disk_free_bytes < DISK_NEARLY_FULL_BYTES ? detail : NULL,
+                   "the node at %s is down", m->address);
     }
 }
 
@@ -96,17 +167,16 @@ static size_t check_nodes(struct report *r, enum severity severity_of_down)
         const struct survey_node *n = s->node[i];
         const struct status_node *m = status_find_node(&s->view, n->id);
         if (!m) continue;
-        down += !m->up;
+        enum cause c = cause_of(n, m);
+        down += !can_vote(m);
         if (strcmp(survey_text(survey_cluster(n), "state"), "refused") == 0)
             report_add(r, severity_of_down, n, "Follow the instructions in its log (" RECOVER ").",
                        NULL, "the node does not serve, because its disk was rolled back");
-        else if (!m->up)
+        else if (c == CAUSE_DOWN)
             report_down(r, n, m, severity_of_down);
-        else if (strcmp(m->state, "partitioned") == 0)
-            report_add(r, SEVERITY_WARNING, n,
-                       "Open the network between all peer ports. `synod status` at this node shows "
-                       "which nodes it misses.",
-                       NULL, "the node reaches only some of the other nodes");
+        else if (c != CAUSE_NONE && c != CAUSE_FULL && c != CAUSE_SLOW) /* they have own checks */
+            report_add(r, can_vote(m) ? SEVERITY_WARNING : severity_of_down, n, causes[c].fix,
+                       c == CAUSE_HANDSHAKE ? m->rejection : NULL, "the node %s", causes[c].one);
         else if (n->contact != CONTACT_ANSWERED)
             (void)report_need(r, n, PART_STATUS);
     }
@@ -154,22 +224,59 @@ static void check_design(struct report *r, const struct tally *t)
                    (long long)t->voters_min, t->voters_min == 1 ? "" : "s");
 }
 
+/* Appends a clause such as "nodes 1, 2 have full disks" for each cause among the involved nodes.
+ * Returns the first cause. */
+static enum cause put_causes(const struct survey *s, struct node_set involved, struct buf *out)
+{
+    enum cause first = CAUSE_NONE;
+    for (enum cause c = 0; c < CAUSE_NONE; c++) {
+        SCOPED_BUF ids = {0};
+        size_t count = 0;
+        for (size_t i = 0; i < s->count; i++) {
+            const struct status_node *m = status_find_node(&s->view, s->node[i]->id);
+            if (m && node_set_has(involved, (uint32_t)m->id) && cause_of(s->node[i], m) == c)
+                buf_printf(&ids, count++ ? ", %lld" : "%lld", (long long)m->id);
+        }
+        if (!count) continue;
+        if (first == CAUSE_NONE)
+            first = c;
+        else
+            buf_printf(out, " and ");
+        if (count > NAMED_NODES_MAX)
+            buf_printf(out, "%zu nodes %s", count, causes[c].several);
+        else
+            buf_printf(out, "node%s %.*s %s", count > 1 ? "s" : "", (int)ids.size,
+                       (const char *)ids.data, count > 1 ? causes[c].several : causes[c].one);
+    }
+    return first;
+}
+
+static void report_outage(struct report *r, const struct tally *t)
+{
+    SCOPED_BUF text = {0};
+    /* A group that still has a majority is not stopped by the nodes that it has lost. */
+    struct node_set involved = t->involved;
+    const struct cluster_status *view = &r->survey->view;
+    for (size_t i = 0; i < view->node_count && !t->without_majority; i++)
+        if (!can_vote(&view->node[i])) node_set_remove(&involved, (uint32_t)view->node[i].id);
+    enum cause cause = put_causes(r->survey, involved, &text);
+    if (cause != CAUSE_NONE) buf_printf(&text, ", so ");
+    buf_printf(&text, "%zu of %zu groups have %s, and their keys are unavailable",
+               t->without_majority ? t->without_majority : t->leaderless, view->group_count,
+               t->without_majority ? "lost their majority" : "no leader");
+    report_add(r, SEVERITY_CRITICAL, NULL,
+               cause != CAUSE_NONE   ? causes[cause].fix
+               : t->without_majority ? causes[CAUSE_DOWN].fix
+                                     : "An election takes a few seconds, so check again. If this "
+                                       "lasts, read the logs of the nodes.",
+               NULL, "%.*s", (int)text.size, (const char *)text.data);
+}
+
 static void check_groups(struct report *r, const struct tally *t)
 {
     const struct cluster_status *view = &r->survey->view;
-    if (t->without_majority)
-        report_add(r, SEVERITY_CRITICAL, NULL,
-                   "Bring back the nodes below. Only if their disks are lost for good, use "
-                   "`synod group recover` (" RECOVER ").",
-                   NULL,
-                   "%zu of %zu groups have lost their majority, so their keys are unavailable",
-                   t->without_majority, view->group_count);
-    else if (t->leaderless || !view->group_count)
-        report_add(r, SEVERITY_CRITICAL, NULL,
-                   "An election takes a few seconds, so check again. If this lasts, read the logs "
-                   "of the nodes.",
-                   NULL, "%zu of %zu groups have no leader, so their keys are unavailable",
-                   t->leaderless, view->group_count);
+    if (t->leaderless || !view->group_count)
+        report_outage(r, t);
     else if (t->fragile && t->voters_min >= 3)
         report_add(r, SEVERITY_WARNING, NULL,
                    "Bring back the nodes below, and stop no other node until then.", NULL,
