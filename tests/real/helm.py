@@ -214,7 +214,9 @@ def life_cycle(env, tls):
                 r.upgrade(f"replicas={size}")
                 r.settle(size)
         expect(first == [r.pod(i) for i in range(3)], "scaling restarted a pod")
-    with r.step("kubectl scale, and back"):
+    with r.step("kubectl scale without the guard, and back"):
+        r.upgrade("scaleGuard=false")
+        until(60, "the guard is gone", lambda: not r.kubectl("scale", "statefulset", NAME, "--replicas=3", "--dry-run=server", check=False).returncode, 0.5)
         r.kubectl("scale", "statefulset", NAME, "--replicas=3")
         until(120, "two pods are gone", lambda: len(api(r.kube.core + "/pods")["items"]) == 3, 0.5)
         r.kubectl("scale", "statefulset", NAME, "--replicas=5")
@@ -233,6 +235,35 @@ def no_write_is_lost_in_the_life_cycle(env):
 @scenario(limit=400, backends=("epoll",))
 def no_write_is_lost_with_tls(env):
     life_cycle(env, tls=True)
+
+
+@scenario(limit=400, backends=("epoll",))
+def only_an_upgrade_can_lower_the_number_of_pods(env):
+    r = Release(env)
+    r.install()
+    r.settle(3)
+
+    def scale(size):
+        return "kubectl", "scale", "statefulset", NAME, f"--replicas={size}"
+
+    def patch(size):
+        return "kubectl", "patch", "statefulset", NAME, "-p", json.dumps({"spec": {"replicas": size}})
+
+    def expect_rejected(*commands):
+        for command in commands:
+            done = r.kube.tool(*command, check=False)
+            expect(done.returncode and "can lose its majority" in done.stderr, command, done.stderr)
+
+    expect_rejected(scale(2), scale(0), patch(1))
+    for size in (4, 3):  # revisions 2 and 3
+        r.upgrade(f"replicas={size}")
+        r.settle(size)
+    r.kube.tool(*scale(4))
+    expect_rejected(scale(3), patch(3))
+    r.settle(4)
+    r.upgrade("replicas=4")
+    expect_rejected(*(("helm", "rollback", NAME, revision, "--force-conflicts") for revision in "31"))
+    expect(r.kubectl("get", "statefulset", NAME, "-o=jsonpath={.spec.replicas}").stdout == "4")
 
 
 @scenario(limit=400, backends=("epoll",))

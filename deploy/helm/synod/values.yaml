@@ -10,6 +10,10 @@ image:
 # The number of nodes. Change it only with `helm upgrade`, which drains the departing nodes.
 replicas: 3
 
+# Reject every other way to lower that number, such as `kubectl scale`. This needs Kubernetes 1.30,
+# and the cluster-wide right to create a ValidatingAdmissionPolicy and its binding.
+scaleGuard: true
+
 # The first `seeds` pods create the cluster, and the others join through them. This is also the
 # number of copies of each key, and the lowest value of `replicas`. It cannot be changed later.
 seeds: 3

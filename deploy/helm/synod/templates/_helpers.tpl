@@ -20,6 +20,12 @@
 {{ .Values.auth.existingSecret | default (printf "%s-auth" (include "synod.name" .)) }}
 {{- end }}
 
+{{/* The number of pods before this upgrade, or 0. */}}
+{{- define "synod.currentReplicas" -}}
+{{- $old := lookup "apps/v1" "StatefulSet" .Release.Namespace (include "synod.name" .) -}}
+{{ int (.Values.hooks.currentReplicas | default (dig "spec" "replicas" 0 $old)) }}
+{{- end }}
+
 {{/* Selects the server pods, but not the pods of hooks. */}}
 {{- define "synod.selector" -}}
 app.kubernetes.io/name: synod

@@ -40,8 +40,7 @@ data:
 {{- /* Before an upgrade, drain the nodes whose pods it deletes. A preStop hook cannot do this,
 because it cannot tell a scale-down from a restart. All drains start before the first wait, so that
 few replicas move to another departing node. */}}
-{{- $old := lookup "apps/v1" "StatefulSet" .Release.Namespace $name }}
-{{- $current := int (.Values.hooks.currentReplicas | default (dig "spec" "replicas" 0 $old)) }}
+{{- $current := int (include "synod.currentReplicas" .) }}
 {{- $departing := untilStep (int .Values.replicas) $current 1 }}
 {{- $at := printf "%s:6379" (include "synod.firstPod" .) }}
 {{- $steps := list }}

@@ -19,6 +19,9 @@ metadata:
   labels: {{- include "synod.labels" . | nindent 4 }}
   annotations:
     synod/seeds: {{ .Values.seeds | quote }}
+    # For scale-guard.yaml.
+    synod/scaling: {{ include "synod.currentReplicas" . }} to {{ int .Values.replicas }}
+    synod/revision: {{ .Release.Revision | quote }}
 spec:
   serviceName: {{ $name }}-headless
   replicas: {{ .Values.replicas }}
