@@ -250,7 +250,8 @@ def every_info_field_and_metric_is_documented(env):
                                "master_link_status", "sentinel_masters", "sentinel_tilt", "master<number>"})
     text = get(n, "metrics", b"admin:sesame1")[1]
     values = dict(re.findall(r"^(\w+)\S* (\S+)$", text, re.M))
-    check_documented("metrics.md", values, optional={"synod_certificate_expiry_timestamp_seconds", "synod_zone_rtt_seconds"})
+    per_link = {"synod_site_" + name for name in ("silent_seconds", "lag_seconds", "pending_entries", "gaps_total", "lost_entries_total")}
+    check_documented("metrics.md", values, optional={"synod_certificate_expiry_timestamp_seconds", "synod_zone_rtt_seconds", *per_link})
     described = set(re.findall(r"^# HELP (\w+) \S", text, re.M))
     expect(all(name in described or name.rpartition("_")[0] in described for name in values), "a metric has no HELP line", text)
 
