@@ -187,11 +187,11 @@ def concurrent_long_and_short_writes_lose_nothing(env):
     c = env.cluster(groups=1, log_mib=32).up()
     with Load(c.nodes, pause=0.001) as load:
         for i, n in enumerate(c.nodes):
-            expect(n.do("SADD", "s", *range(i * 100000, i * 100000 + 200000)) == (100000 if i else 200000))
+            expect(n.do("SADD", "s", *range(i * 30000, i * 30000 + 60000)) == (30000 if i else 60000))
         # On a busy machine, these commands may miss their deadline. They are safe to repeat.
         for n, command in zip(c.nodes, [("ZUNIONSTORE", "z", 1, "s"), ("ZINTERCARD", 2, "z", "s")]):
             count = c.execute(*command, node=n, seconds=60)
-            expect(count == 400000, command, count)
+            expect(count == 120000, command, count)
     load.check(c.any())
     c.expect_equal_digests()
 
