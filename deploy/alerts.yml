@@ -271,6 +271,16 @@ groups:
           description: >-
             The node's log names the feed and the cause. Create the feed again with SNAPSHOT, and
             let its consumers rebuild their copies.
+      - alert: SynodErasureOverdue
+        expr: max(synod_erasure_overdue) > 0
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: >-
+            The disks may have deleted data that is older than deleted-data-max-age-seconds.
+          description: >-
+            `synod status` names what holds the erasure back, such as a node that is down or a
+            feed with unread events.
       - alert: SynodSiteLate
         expr: max(synod_sites_late) > 0 or max(synod_sites_stopped) > 0
         for: 10m

@@ -15,6 +15,7 @@ int group_recover(int argc, char **argv); /* synod group recover */
 int cmd_rebalance(int argc, char **argv);
 int cmd_set(int argc, char **argv);
 int cmd_backup(int argc, char **argv);
+int cmd_erase(int argc, char **argv);
 int cmd_standby(int argc, char **argv);
 int cmd_job(int argc, char **argv);
 int cmd_export(int argc, char **argv);

@@ -31,6 +31,7 @@ static const struct command commands[] = {
     {"rebalance", cmd_rebalance, "Show the replica moves that are in progress or planned"},
     {"set", cmd_set, "Change a cluster-wide setting"},
     {"backup", cmd_backup, "Create, list, verify and prune backups"},
+    {"erase", cmd_erase, "Remove deleted data from the disks of all nodes"},
     {"job", cmd_job, "Run map-reduce jobs and aggregate queries inside the cluster"},
     {"restore", cmd_restore, "Restore a backup to a point in time"},
     {"standby", cmd_standby, "Show the lag of a standby cluster, or promote it"},

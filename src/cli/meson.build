@@ -1,6 +1,6 @@
 # The code that does not run a node. synod, synod-demo, synod-sim and the tests link it.
 cli_sources = files(
-  'admin/diagram.c', 'admin/status.c', 'admin/status_parse.c', 'admin/trace_diagram.c',
+  'admin/diagram.c', 'admin/status.c', 'admin/status_erasure.c', 'admin/status_parse.c', 'admin/trace_diagram.c',
   'bench/bench.c',
   'bench/bench_keys.c', 'bench/bench_wire.c', 'bench/histogram.c', 'client.c', 'job/job_args.c',
   'job/job_print.c', 'job/job_progress.c', 'job/job_result.c', 'job/job_run.c', 'job/job_view.c',
@@ -14,7 +14,7 @@ cli_dep = declare_dependency(link_with: cli_lib, dependencies: cli_dependencies)
 
 # The subcommands of the synod program, which the top-level meson.build links.
 cli_main = files(
-  'admin/explain.c', 'admin/group_cmd.c', 'admin/health_cmd.c',
+  'admin/erase_cmd.c', 'admin/explain.c', 'admin/group_cmd.c', 'admin/health_cmd.c',
   'admin/history_cmd.c',
   'admin/key_cmd.c', 'admin/node_cmd.c', 'admin/recover_cmd.c',
   'admin/set_cmd.c', 'admin/wal_cmd.c', 'job/job_cmd.c', 'local/cluster_cmd.c',

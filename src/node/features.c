@@ -8,6 +8,7 @@ const struct feature *const features[FEATURE_COUNT + 1] = {
     /* clang-format off */
     [FEATURE_BACKUP] = &backup_feature,
     [FEATURE_CONSOLE] = &console_feature,
+    [FEATURE_ERASURE] = &erasure_feature,
     [FEATURE_EVICTION] = &eviction_feature,
     [FEATURE_EXPORT] = &export_feature,
     [FEATURE_FEEDS] = &feeds_feature,

@@ -128,6 +128,10 @@ struct node_callbacks {
     /* Called when the cluster has removed the node, which therefore holds no needed data. Must
      * terminate the node. If this is NULL, the fatal error callback is called instead. */
     void (*removed)(void *ctx, const char *reason);
+    /* Deletes the data that the node has set aside, unless that was less than age_min_s ago.
+     * Returns 0 if none is left, 1 if some is too recent, or a negative errno. Blocks; a pool
+     * thread calls it, and only while node_config.has_set_aside is true. */
+    int (*delete_set_aside)(void *ctx, int64_t age_min_s);
     /* Hook for the simulator's correctness checks: this node has applied a committed log entry
      * (`valid` is true), or skipped it because it was computed from outdated state. May be NULL. */
     void (*on_applied)(void *ctx, uint32_t group, const struct paxos_entry *entry, bool valid,
@@ -209,6 +213,7 @@ struct node_config {
      * gone back in time; this flag erases the records that this check relies on, and any earlier
      * rejection of this node. */
     bool restored_from_backup;
+    bool has_set_aside; /* the data directory still has the data of an earlier node */
     /* The number of groups at bootstrap; 0: the cluster chooses the number, and changes it later.
      */
     uint32_t groups;

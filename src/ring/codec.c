@@ -2,6 +2,7 @@
  * the fields as LEB128 numbers and blobs in the order in which this file writes them
  * (docs/internals/formats.md). */
 #include "ring/ring.h"
+#include "base/array.h"
 #include "ring/parameters.h"
 
 #include <string.h>
@@ -11,7 +12,7 @@
 /* Flags of a node's row. */
 enum { NODE_DRAINED = 1, NODE_WITNESS = 2, NODE_LANE = 4 };
 /* Flags of the settings row. Each announces an optional record. */
-enum { SETTINGS_ZONES = 1, SETTINGS_CODE = 2 };
+enum { SETTINGS_ZONES = 1, SETTINGS_CODE = 2, SETTINGS_ERASURE = 4 };
 
 static void put_be(struct buf *out, uint64_t v, int size)
 {
@@ -107,6 +108,23 @@ void ring_custody_decode(struct reader *r, struct ring_custody *c)
     r->bad |= !c->revision;
 }
 
+void ring_erasure_encode(const struct ring_erasure *e, struct buf *out)
+{
+    uint64_t words[sizeof *e / sizeof(uint64_t)];
+    memcpy(words, e, sizeof words);
+    for (size_t i = 0; i < COUNT_OF(words); i++) buf_varint(out, words[i]);
+}
+
+void ring_erasure_decode(struct reader *r, struct ring_erasure *e)
+{
+    uint64_t words[sizeof *e / sizeof(uint64_t)];
+    for (size_t i = 0; i < COUNT_OF(words); i++) words[i] = reader_bounded(r, INT64_MAX);
+    memcpy(e, words, sizeof words);
+    int64_t times = e->erased_ms | e->since_ms | e->requested_ms | e->began_ms | e->horizon_ms;
+    r->bad |= !e->revision || e->phase > ERASURE_FILES || e->request > ERASURE_WITH_FEEDS ||
+              times > INT64_MAX / 4;
+}
+
 static void settings_put(const struct ring_settings *s, struct buf *out)
 {
     buf_u64(out, s->cluster);
@@ -120,13 +138,15 @@ static void settings_put(const struct ring_settings *s, struct buf *out)
     buf_u8(out, s->cluster_version);
     bool has_zones = s->zones.survive_zone || s->zones.survive_node || s->zones.leaders[0][0];
     bool has_code = s->library_changes || s->script_flushes;
-    buf_u16(out, (has_zones ? SETTINGS_ZONES : 0) | (has_code ? SETTINGS_CODE : 0));
+    buf_u16(out, (has_zones ? SETTINGS_ZONES : 0) | (has_code ? SETTINGS_CODE : 0) |
+                     (s->erasure.revision ? SETTINGS_ERASURE : 0));
     layout_put(&s->layout, out);
     if (has_zones) zones_put(&s->zones, out);
     if (has_code) {
         buf_varint(out, s->library_changes);
         buf_varint(out, s->script_flushes);
     }
+    if (s->erasure.revision) ring_erasure_encode(&s->erasure, out);
     if (s->sentinel.epoch || s->backup_id || s->has_feeds) {
         buf_varint(out, s->sentinel.master);
         buf_varint(out, s->sentinel.epoch);
@@ -265,6 +285,7 @@ static void settings_get(struct reader *r, struct ring_settings *s)
         s->library_changes = reader_varint(r);
         s->script_flushes = reader_varint(r);
     }
+    if (flags & SETTINGS_ERASURE) ring_erasure_decode(r, &s->erasure);
     if (!reader_remaining(r)) return;
     s->sentinel.master = (uint16_t)reader_bounded(r, NODE_ID_MAX);
     s->sentinel.epoch = reader_bounded(r, INT64_MAX);

@@ -36,8 +36,8 @@
  * Until a release is published, a format changes without a compatible path: raise both numbers by
  * two. The higher version adds only SYNOD VERSION-GATE, with which tests exercise the mechanism
  * (docs/internals/formats.md). */
-#define CLUSTER_VERSION     19 /* the highest cluster version that this build supports */
-#define CLUSTER_VERSION_MIN 18 /* the lowest; older data, peers and backups are rejected */
+#define CLUSTER_VERSION     21 /* the highest cluster version that this build supports */
+#define CLUSTER_VERSION_MIN 20 /* the lowest; older data, peers and backups are rejected */
 
 enum ring_node_state {
     RING_NODE_FREE, /* no node has this id */
@@ -203,6 +203,37 @@ struct ring_custody {
 void ring_custody_encode(const struct ring_custody *c, struct buf *out);
 void ring_custody_decode(struct reader *r, struct ring_custody *c); /* may set r->bad */
 
+#define RING_ERASURE_STEPS 8
+
+enum ring_erasure_phase { ERASURE_IDLE, ERASURE_LOGS, ERASURE_FILES };
+enum ring_erasure_request { ERASURE_BY_CRON, ERASURE_BY_OPERATOR, ERASURE_WITH_FEEDS };
+
+/* The state of the removal of deleted data from all disks (docs/internals/erasure.md). All members
+ * have 64 bits, and times are Unix ms. */
+struct ring_erasure {
+    uint64_t revision; /* the number of changes */
+    int64_t erased_ms; /* data that was deleted before it is gone from all nodes; 0: unknown */
+    int64_t since_ms;  /* the age of deleted data counts from here while erased_ms is 0 */
+    int64_t requested_ms;
+    uint64_t request; /* enum ring_erasure_request */
+    /* The running round, or else the last one. */
+    uint64_t phase;      /* enum ring_erasure_phase */
+    uint64_t serial;     /* the revision at which the phase began */
+    int64_t began_ms;    /* of its survey */
+    int64_t horizon_ms;  /* it erases the data that was deleted before this time */
+    uint64_t fence_ts;   /* no log entry from this commit timestamp on has such data */
+    uint64_t is_partial; /* it has left out a dead node */
+    /* Data that was deleted before backup_ms is gone from the archive backup_id. */
+    uint64_t backup_id;
+    int64_t backup_ms;
+    struct ring_erasure_step { /* later values of backup_ms, ascending; unused ones are 0 */
+        uint64_t ticket;       /* once the archive has no object with a lower ticket */
+        int64_t erased_ms;
+    } steps[RING_ERASURE_STEPS];
+};
+void ring_erasure_encode(const struct ring_erasure *e, struct buf *out);
+void ring_erasure_decode(struct reader *r, struct ring_erasure *e); /* may set r->bad */
+
 /* The record in the cluster map that holds the cluster-wide settings. Its epoch (version number) is
  * also the version of the whole map. */
 struct ring_settings {
@@ -220,6 +251,7 @@ struct ring_settings {
      * serve, because clusters that are created at the same addresses share it. */
     uint64_t backup_id;
     struct ring_custody custody;
+    struct ring_erasure erasure;
     bool has_feeds; /* A change feed exists. */
     /* The number of changes to the function libraries, and of SCRIPT FLUSH commands. A node
      * discards its copy of that code when the number changes (node/frontend/script.c). */

@@ -26,15 +26,16 @@ static const struct {
     uint32_t always, never; /* sets of modes that override the draw; `always` has priority */
 } features[SIM_FEATURES] = {
     [SIM_WITH_BACKUP] = {"backup", 4, MODE(BACKUPS) | MODE(STANDBY), FOCUSED},
-    [SIM_WITH_FEEDS] = {"feeds", 6, MODE(FEEDS), FOCUSED},
-    [SIM_WITH_EVICTION] = {"eviction", 4, 0, FOCUSED},
-    [SIM_WITH_FOLLOW] = {"follow", 6, MODE(FOLLOW), FOCUSED | MODE(WIDE)},
-    [SIM_WITH_JOBS] = {"jobs", 3, 0, FOCUSED},
+    [SIM_WITH_FEEDS] = {"feeds", 6, MODE(FEEDS), FOCUSED | MODE(ERASURE)},
+    [SIM_WITH_EVICTION] = {"eviction", 4, 0, FOCUSED | MODE(ERASURE)},
+    [SIM_WITH_FOLLOW] = {"follow", 6, MODE(FOLLOW), FOCUSED | MODE(WIDE) | MODE(ERASURE)},
+    [SIM_WITH_JOBS] = {"jobs", 3, 0, FOCUSED | MODE(ERASURE)},
     [SIM_WITH_SNAPSHOTS] = {"snapshots", 2, 0, MODE(FOLLOW) | MODE(FEEDS)},
     [SIM_WITH_LAYOUT] = {"layout", 6, 0, MODE(RESHAPE) | MODE(WIDE)},
     [SIM_WITH_RESHAPE] = {"reshape", 6, MODE(RESHAPE), RESTRICTED | MODE(REPLACE) | MODE(WIDE)},
     [SIM_WITH_ELASTIC] = {"elastic", 2,
-                          MODE(ELASTIC) | MODE(RESHAPE) | MODE(REPLACE) | MODE(FOLLOW) | MODE(WIDE),
+                          MODE(ELASTIC) | MODE(RESHAPE) | MODE(REPLACE) | MODE(FOLLOW) |
+                              MODE(WIDE) | MODE(ERASURE),
                           RESTRICTED},
     [SIM_WITH_UPGRADE] = {"upgrade", 6, 0, RESTRICTED | MODE(WIDE)},
     [SIM_WITH_PROFILES] = {"profiles", 3, 0, 0},
@@ -42,11 +43,12 @@ static const struct {
                             ~(MODE(SWARM) | MODE(GENERAL) | MODE(SEARCH) | MODE(LARGE) |
                               MODE(LANES) | MODE(REGIONS))},
     [SIM_WITH_NO_ORDER] = {"unordered-pipelines", 5, 0, 0},
-    [SIM_WITH_SEARCH] = {"search", 3, MODE(SEARCH), FOCUSED},
-    [SIM_WITH_EVENTS] = {"events", 4, 0, FOCUSED | MODE(STANDBY)},
+    [SIM_WITH_SEARCH] = {"search", 3, MODE(SEARCH), FOCUSED | MODE(ERASURE)},
+    [SIM_WITH_EVENTS] = {"events", 4, 0, FOCUSED | MODE(STANDBY) | MODE(ERASURE)},
     [SIM_WITH_WRONG_CLOCKS] = {"wrong-clocks", 4, MODE(CLOCKS), RESTRICTED | MODE(STANDBY)},
     [SIM_WITH_LANES] = {"lanes", 4, MODE(LANES),
                         ~(MODE(SWARM) | MODE(GENERAL) | MODE(ELASTIC) | MODE(RESHAPE))},
+    [SIM_WITH_ERASURE] = {"erasure", 6, MODE(ERASURE), FOCUSED | MODE(STANDBY) | MODE(WIDE)},
 };
 
 const char *sim_feature_name(enum sim_feature feature)

@@ -124,6 +124,7 @@ bool member_start(struct member *m)
         m->observed[g].row_epoch = 0;
     }
     m->exit_message[0] = 0;
+    if (sim_has(s, SIM_WITH_ERASURE)) engine_mem_keep_garbage(m->disk);
     faulty_engine_open(m);
     m->config.trace = world_trace(s->w, m->host);
     if (m->config.join && !m->id) choose_join_address(m);

@@ -171,6 +171,7 @@ struct nemesis;
 struct registers;
 struct visibility_workload;
 struct deploys;
+struct secrets;
 struct operator;
 
 /* The state of a change of the number of groups, as last seen by members_observe_layout. */
@@ -260,6 +261,7 @@ struct sim {
     struct monitor_workload *monitor;
     struct visibility_workload *visibility;
     struct deploys *deploys;
+    struct secrets *secrets;
     struct pubsub_workload *pubsub;
     struct overload_workload *overload;
     struct operator* operator;

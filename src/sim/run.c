@@ -33,6 +33,7 @@
 #include "sim/workloads/queue.h"
 #include "sim/workloads/readers.h"
 #include "sim/workloads/deploys.h"
+#include "sim/workloads/secrets.h"
 #include "sim/workloads/visibility.h"
 
 #include <stdarg.h>
@@ -53,7 +54,8 @@
 /* The migration's clients take several steps in turn, and each may first have to time out. */
 #define FOLLOW_BOUND (4 * LIVENESS_BOUND)
 /* An upload to a node that has become unreachable must time out first. */
-#define BACKUP_BOUND (6 * LIVENESS_BOUND)
+#define ERASURE_BOUND (240 * SECOND) /* it waits for abandoned snapshots and staged rows */
+#define BACKUP_BOUND  (6 * LIVENESS_BOUND)
 /* Leaders that have moved recently follow the load only after 20 layout periods. */
 #define LEADERS_BOUND (3 * LIVENESS_BOUND)
 /* The scans for the feeds' initial data take round trips to each group, one after the other. */
@@ -71,9 +73,9 @@
 #define TICKS_PER_FEATURE 1500
 
 const char *const sim_mode_names[] = {
-    "swarm",   "calm",    "crashes", "network", "disks",  "clocks", "elastic",
-    "batches", "reshape", "replace", "backup",  "follow", "feed",   "general",
-    "large",   "regions", "standby", "search",  "wide",   "lanes",  NULL};
+    "swarm",   "calm",    "crashes", "network", "disks",   "clocks",  "elastic", "batches",
+    "reshape", "replace", "backup",  "follow",  "feed",    "general", "large",   "regions",
+    "standby", "search",  "wide",    "lanes",   "erasure", NULL};
 
 const char *sim_class_name(enum sim_class class)
 {
@@ -87,6 +89,7 @@ const char *sim_class_name(enum sim_class class)
         [SIM_DIVERGED] = "diverged",
         [SIM_BACKUP] = "backup",
         [SIM_FEED] = "feed",
+        [SIM_ERASED] = "erasure",
         [SIM_STANDBY_STATE] = "standby",
         [SIM_LIVENESS] = "liveness",
         [SIM_UNEXPECTED_EXIT] = "unexpected-exit",
@@ -284,6 +287,7 @@ static uint64_t fault_phase_ms(const struct sim *s)
     if (s->standby) return TICKS_STANDBY;
     enum sim_mode mode = s->options.mode;
     if (mode == SIM_WIDE) return TICKS_WIDE;
+    if (mode == SIM_ERASURE) return TICKS_DEFAULT * 3 / 4;
     if (mode == SIM_SEARCH) return s->fault_free ? TICKS_SEARCH / 2 : TICKS_SEARCH;
     if (mode != SIM_SWARM && mode != SIM_LANES && mode != SIM_LARGE && mode != SIM_REGIONS)
         return TICKS_DEFAULT;
@@ -516,6 +520,7 @@ void sim_stop_requests(struct sim *s)
     overload_stop_requests(s->overload);
     visibility_stop_requests(s->visibility);
     deploys_stop_requests(s->deploys);
+    secrets_stop_requests(s->secrets);
     snapshot_workload_stop_requests(s->snapshots);
     backup_workload_stop_requests(s->backup);
 }
@@ -566,6 +571,7 @@ static void phase_liveness(struct sim *s)
     sim_await(s, world_now(s->w), CLEANUP_BOUND, jobs_cleaned_up);
     backup_workload_require_progress(s->backup);
     sim_await(s, world_now(s->w), BACKUP_BOUND, backup_done);
+    sim_await(s, world_now(s->w), ERASURE_BOUND, secrets_are_erased);
     if (sim_has(s, SIM_WITH_SEARCH))
         sim_await(s, world_now(s->w), CLIENTS_BOUND, index_rows_are_final);
     await_convergence(s);
@@ -620,7 +626,10 @@ static void workloads_new(struct sim *s, uint64_t fault_phase_ns)
     if (sim_has(s, SIM_WITH_EVICTION)) s->caches = caches_new(s);
     if (sim_has(s, SIM_WITH_JOBS)) s->jobs = job_workload_new(s);
     if (sim_has(s, SIM_WITH_BACKUP)) s->backup = backup_workload_new(s);
-    if (s->options.mode == SIM_FOLLOW || s->options.mode == SIM_FEEDS || s->site) return;
+    if (sim_has(s, SIM_WITH_ERASURE)) s->secrets = secrets_new(s);
+    if (s->options.mode == SIM_FOLLOW || s->options.mode == SIM_FEEDS ||
+        s->options.mode == SIM_ERASURE || s->site)
+        return;
     if (s->options.mode != SIM_BATCHES) s->general = general_new(s);
     if (s->general && !s->standby) companions_new(s);
     if (s->general && !s->standby) s->monitor = monitor_workload_new(s);
@@ -658,6 +667,7 @@ static void workloads_free(struct sim *s)
     overload_free(s->overload);
     visibility_free(s->visibility);
     deploys_free(s->deploys);
+    secrets_free(s->secrets);
 }
 
 static void schedule_starts(struct sim *s)

@@ -30,6 +30,7 @@ enum sim_class {
     SIM_DIVERGED,      /* replicas at the same position hold different data */
     SIM_BACKUP,        /* a restore point is inconsistent, incomplete or cannot be restored */
     SIM_FEED,          /* a change feed lost, reordered or invented an event */
+    SIM_ERASED,        /* a file has data that was deleted before the time of the last erasure */
     SIM_STANDBY_STATE, /* a standby or a promoted cluster has the wrong data, or two clusters write
                         */
     SIM_LIVENESS,      /* no progress although a majority is healthy */
@@ -74,6 +75,8 @@ enum sim_mode {
     /* like SIM_ELASTIC, after the cluster has grown to 70 nodes, or to sim_options.nodes */
     SIM_WIDE,
     SIM_LANES, /* like SIM_SWARM, and always with SIM_WITH_LANES */
+    /* like SIM_ELASTIC, with erasures and few other workloads, which would hold them back */
+    SIM_ERASURE,
     SIM_MODES
 };
 extern const char *const sim_mode_names[]; /* indexed by enum sim_mode and terminated by NULL */
@@ -98,6 +101,7 @@ enum sim_feature {
     SIM_WITH_EVENTS,       /* keyspace notifications (workloads/awaiting.h) */
     SIM_WITH_WRONG_CLOCKS, /* a minority has them from the start (faults/wrong_clocks.h) */
     SIM_WITH_LANES,        /* some nodes share a machine (lanes.h); implies SIM_WITH_ELASTIC */
+    SIM_WITH_ERASURE,      /* deleted data is erased (workloads/secrets.h) */
     SIM_FEATURES
 };
 const char *sim_feature_name(enum sim_feature feature);
@@ -208,6 +212,8 @@ struct sim_options {
     X(standby_own_groups) X(byte_balances) \
     X(standby_stranded) X(standby_planned) X(standby_failbacks) X(standby_abandoned)               \
     X(standby_forced) X(standby_promotion_crashes) X(standby_backlogs) X(standby_enlarged)         \
+    /* times that the disks were searched after an erasure, and the secrets that had to be gone */ \
+    X(erasures) X(erasures_during_faults) X(secrets_erased)                                        \
     /* counters of the monitor workload */                                                         \
     X(info_polls) X(info_estimates) X(info_range_reads)                                            \
     /* counters of the general workload */                                                         \

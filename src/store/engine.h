@@ -58,6 +58,17 @@ struct engine_damage {
     char description[100];
 };
 
+/* The progress of the removal of deleted rows from the engine's files. */
+struct engine_erasure {
+    enum engine_erasure_state {
+        ENGINE_ERASING,
+        ENGINE_ERASURE_AWAITS_READER, /* A snapshot or an iterator keeps old rows. */
+        ENGINE_ERASURE_AWAITS_SPACE,  /* Or a file is damaged. */
+        ENGINE_ERASED,
+    } state;
+    uint8_t percent;
+};
+
 struct engine_ops {
     /* Reads one key from the storage engine. Clears *value, and fills it if the key exists
      * (ENGINE_FOUND). */
@@ -115,6 +126,9 @@ struct engine_ops {
      * repeatedly while the disk is nearly full. Any thread may call it. NULL in an engine that
      * frees deleted data immediately. */
     void (*reclaim)(struct engine *e);
+    /* With `restart`, begins to remove from all files the keys and values that earlier batches have
+     * deleted or overwritten. Returns the progress of that work. Does not block. */
+    struct engine_erasure (*erase)(struct engine *e, bool restart);
     /* Verifies the checksums of one sorted file, reading from the disk and bypassing caches.
      * *cursor selects the file (0 for the first) and is advanced to the next, or set to 0 after the
      * last. Returns the file's size in bytes. If the file is damaged, fills `damage`, whose `hi`
@@ -148,8 +162,8 @@ struct engine_rocks_options {
     struct keyring *keyring;
     bool small_reserve; /* Makes the file smaller that reserves space for a full disk. */
     /* Minimum time between background searches for deleted or overwritten data to compact
-     * (rocks_reclaim.h). 0 disables these searches, the merges of rocks_merge.h and the rewriting
-     * of unencrypted files, and leaves compaction entirely to RocksDB. */
+     * (rocks_reclaim.h). 0 disables these searches, the merges of rocks_merge.h, erasures and the
+     * rewriting of unencrypted files, and leaves compaction entirely to RocksDB. */
     uint32_t reclaim_pause_ms;
     /* The least size on disk of a wiped range that is dropped without reading it (rocks_planes.h).
      * 0 selects the default, and 1 drops even an empty range. */
@@ -227,6 +241,11 @@ struct engine *engine_mem_open(struct engine_mem_disk *d);
 void engine_mem_set_miss(struct engine *e, uint32_t ppm, uint64_t seed);
 /* Simulates a full disk. While `full` is set, writes to the storage engine fail with -ENOSPC. */
 void engine_mem_set_full(struct engine_mem_disk *d, bool full);
+/* Makes the simulated disk keep deleted and overwritten rows until they are erased. */
+void engine_mem_keep_garbage(struct engine_mem_disk *d);
+/* Calls `each` with the key and the value of every row on the simulated disk, garbage included. */
+void engine_mem_each_stored(struct engine_mem_disk *d, void (*each)(void *ctx, struct bytes row),
+                            void *ctx);
 /* Simulates disk corruption. The records now stored in the key range [lo, hi) become unreadable
  * until they are overwritten or deleted. Returns false if the range is empty. */
 bool engine_mem_corrupt(struct engine_mem_disk *d, struct bytes lo, struct bytes hi);

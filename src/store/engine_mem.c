@@ -40,7 +40,9 @@ struct engine_mem_disk {
      * loop reads. */
     pthread_mutex_t lock;
     struct array *array;
-    bool full;
+    bool full, keeps_garbage;
+    struct item **garbage; /* Replaced items, oldest first. Each holds a reference. */
+    size_t garbage_count, garbage_capacity;
 };
 
 struct engine_mem {
@@ -50,6 +52,7 @@ struct engine_mem {
     struct prng prng;
     struct map warm; /* The set of hashes of keys that were read with block = true. */
     uint64_t gets, misses, ingests;
+    size_t unerased; /* The running erasure must remove this many of the first items of garbage. */
 };
 
 struct engine_iter {
@@ -98,12 +101,16 @@ static void array_push(struct array *a, struct item *i)
     a->item[a->count++] = i;
 }
 
+static void item_release(struct item *i)
+{
+    if (--i->refs == 0) mem_free(i);
+}
+
 static void array_release(struct array *a)
 {
     ASSERT(a->refs > 0);
     if (--a->refs) return;
-    for (size_t i = 0; i < a->count; i++)
-        if (--a->item[i]->refs == 0) mem_free(a->item[i]);
+    for (size_t i = 0; i < a->count; i++) item_release(a->item[i]);
     mem_free(a);
 }
 
@@ -143,6 +150,8 @@ void engine_mem_disk_free(struct engine_mem_disk *d)
 {
     if (!d) return;
     array_release(d->array);
+    while (d->garbage_count) item_release(d->garbage[--d->garbage_count]);
+    mem_free(d->garbage);
     pthread_mutex_destroy(&d->lock);
     mem_free(d);
 }
@@ -150,6 +159,21 @@ void engine_mem_disk_free(struct engine_mem_disk *d)
 void engine_mem_set_full(struct engine_mem_disk *d, bool full)
 {
     d->full = full;
+}
+
+void engine_mem_keep_garbage(struct engine_mem_disk *d)
+{
+    d->keeps_garbage = true;
+}
+
+void engine_mem_each_stored(struct engine_mem_disk *d, void (*each)(void *ctx, struct bytes row),
+                            void *ctx)
+{
+    for (size_t i = 0; i < d->array->count + d->garbage_count; i++) {
+        const struct item *x =
+            i < d->array->count ? d->array->item[i] : d->garbage[i - d->array->count];
+        each(ctx, bytes_of(x->bytes, x->key_size + x->value_size));
+    }
 }
 
 bool engine_mem_corrupt(struct engine_mem_disk *d, struct bytes lo, struct bytes hi)
@@ -346,6 +370,21 @@ static void array_push_old(struct array *to, struct item *i, const struct engine
     if (!range_hides(source, item_key(i))) array_push(to, i);
 }
 
+/* Keeps the items of `old` that the disk's current array lacks. */
+static void keep_garbage(struct engine_mem_disk *d, const struct array *old)
+{
+    for (size_t i = 0, at = 0; i < old->count; i++) {
+        struct item *x = old->item[i];
+        while (at < d->array->count && d->array->item[at] != x &&
+               bytes_compare(item_key(d->array->item[at]), item_key(x)) < 0)
+            at++;
+        if (at < d->array->count && d->array->item[at] == x) continue;
+        ARRAY_RESERVE(d->garbage, d->garbage_capacity, d->garbage_count + 1);
+        d->garbage[d->garbage_count++] = x;
+        x->refs++;
+    }
+}
+
 static int mem_ingest(struct engine *e, struct engine_source *source)
 {
     struct engine_mem *m = mem_of(e);
@@ -373,11 +412,31 @@ static int mem_ingest(struct engine *e, struct engine_source *source)
     }
     while (at < old->count) array_push_old(new, old->item[at++], source);
     m->disk->array = new;
+    if (m->disk->keeps_garbage) keep_garbage(m->disk, old);
     array_release(old);
     m->ingests++;
     pthread_mutex_unlock(&m->disk->lock);
     mem_free(batch);
     return 0;
+}
+
+/* Each call removes about half of the remaining garbage, so that an erasure takes a while. */
+static struct engine_erasure mem_erase(struct engine *e, bool restart)
+{
+    struct engine_mem *m = mem_of(e);
+    struct engine_mem_disk *d = m->disk;
+    size_t removed = 0;
+    pthread_mutex_lock(&d->lock);
+    if (restart) m->unerased = d->garbage_count;
+    size_t wanted = d->full ? 0 : m->unerased < 64 ? m->unerased : m->unerased / 2;
+    while (removed < wanted && d->garbage[removed]->refs == 1) item_release(d->garbage[removed++]);
+    d->garbage_count -= removed;
+    m->unerased -= removed;
+    if (removed) memmove(d->garbage, d->garbage + removed, d->garbage_count * sizeof *d->garbage);
+    pthread_mutex_unlock(&d->lock);
+    if (!m->unerased) return (struct engine_erasure){ENGINE_ERASED, 100};
+    if (d->full) return (struct engine_erasure){ENGINE_ERASURE_AWAITS_SPACE};
+    return (struct engine_erasure){removed ? ENGINE_ERASING : ENGINE_ERASURE_AWAITS_READER};
 }
 
 static void mem_stats(struct engine *e, struct buf *text)
@@ -455,6 +514,7 @@ struct engine *engine_mem_open(struct engine_mem_disk *d)
         .stats = mem_stats,
         .disk_bytes = mem_disk_bytes,
         .range_bytes = mem_range_bytes,
+        .erase = mem_erase,
         .scrub = mem_scrub,
         .repair = mem_ingest, /* The batch's wiped ranges cover the damaged rows. */
         .close = mem_close,

@@ -20,6 +20,7 @@
  * therefore rejected if it would leave no space for the manifest. If another program takes that
  * space, the manifest grows into the reserve (rocks_fs.h). */
 #include "store/engine.h"
+#include "store/rocks_erase.h"
 #include "store/rocks_fs.h"
 #include "store/rocks_merge.h"
 #include "store/rocks_repair.h"
@@ -85,6 +86,7 @@ struct engine_rocks {
     struct rocks_fs *fs;
     bool encrypts;
     struct rocks_reclaim *reclaim; /* NULL if disabled. */
+    struct rocks_erase *erase;
     struct rocks_dead *dead;
     struct rocks_views *views;
     uint32_t drop_bytes_min;
@@ -701,6 +703,22 @@ static int ingest_commit(struct ingest *g, struct rocks_view *next)
     return 0;
 }
 
+/* Returns `error`, or else the ingestion's own. */
+static int ingest_end(struct ingest *g, struct rocks_view *next, int error)
+{
+    if (!error) ingest_verify(g);
+    if (!error && !g->error) error = ingest_commit(g, next);
+    if (g->error) error = rocks_write_error(g->engine, g->error);
+    for (size_t i = 0; i < g->count; i++) {
+        /* After a successful ingestion, RocksDB has moved the files. */
+        if (error) (void)unlink(g->file[i]);
+        mem_free(g->file[i]);
+    }
+    mem_free(g->file);
+    buf_deinit(&g->stored);
+    return error;
+}
+
 /* `next` is NULL, or the changed map to store with the batch. The caller holds ingest_lock. */
 static int ingest_batch(struct engine_rocks *r, struct engine_source *source,
                         struct rocks_view *next)
@@ -714,16 +732,7 @@ static int ingest_batch(struct engine_rocks *r, struct engine_source *source,
     ingest_keys(&g, source, &wipe);
     int error = wipe.failed ? -EIO : source->error;
     wipe_deinit(&wipe);
-    if (!error) ingest_verify(&g);
-    if (!error && !g.error) error = ingest_commit(&g, next);
-    if (g.error) error = rocks_write_error(r, g.error);
-    for (size_t i = 0; i < g.count; i++) {
-        /* After a successful ingestion, RocksDB has moved the files. */
-        if (error) (void)unlink(g.file[i]);
-        mem_free(g.file[i]);
-    }
-    mem_free(g.file);
-    buf_deinit(&g.stored);
+    error = ingest_end(&g, next, error);
     (void)rocks_views_release(r->views, view);
     return error;
 }
@@ -812,6 +821,36 @@ static int rocks_ingest(struct engine *e, struct engine_source *source)
     r->ingests++;
     pthread_mutex_unlock(&r->lock);
     return 0;
+}
+
+/* ---- erasing ---- */
+
+static uint64_t renew_view(void *ctx)
+{
+    struct engine_rocks *r = ctx;
+    pthread_rwlock_wrlock(&r->ingest_lock);
+    uint64_t serial = rocks_views_renew(r->views);
+    pthread_rwlock_unlock(&r->ingest_lock);
+    return serial;
+}
+
+static bool ingest_deletion(void *ctx, struct bytes key)
+{
+    struct ingest g = {.engine = ctx};
+    pthread_rwlock_rdlock(&g.engine->ingest_lock);
+    ingest_stored(&g, key, (struct bytes){0}, true);
+    ingest_finish(&g);
+    int error = ingest_end(&g, NULL, g.engine->needs_reopen ? -EAGAIN : 0);
+    pthread_rwlock_unlock(&g.engine->ingest_lock);
+    return !error;
+}
+
+static struct engine_erasure rocks_erase(struct engine *e, bool restart)
+{
+    struct engine_rocks *r = rocks_of(e);
+    struct engine_erasure progress = rocks_erase_poll(r->erase, restart);
+    if (restart) rocks_reclaim_note_erasure(r->reclaim);
+    return progress;
 }
 
 /* ---- scrubbing and repair ---- */
@@ -1002,6 +1041,7 @@ static void rocks_close(struct engine *e)
     struct engine_rocks *r = rocks_of(e);
     if (r->db) rocksdb_cancel_all_background_work(r->db, 0); /* Interrupts a running merge. */
     rocks_reclaim_stop(r->reclaim);
+    rocks_erase_free(r->erase);
     rocks_views_free(r->views);
     if (r->db) {
         rocksdb_cancel_all_background_work(r->db, 1);
@@ -1274,10 +1314,13 @@ static void rocks_fatal(void *ctx, const char *why)
 
 static bool reclaim_start(struct engine_rocks *r, uint32_t pause_ms, char *error, size_t error_size)
 {
+    r->erase = rocks_erase_new(&(struct rocks_erase_options){
+        r->db, r->views, r->path, compaction_budget, renew_view, purge, ingest_deletion, r});
     if (!pause_ms) return true;
     r->reclaim = rocks_reclaim_start(&(struct rocks_reclaim_options){.db = r->db,
                                                                      .fs = r->fs,
                                                                      .dead = r->dead,
+                                                                     .erase = r->erase,
                                                                      .files_max = r->files_max / 2,
                                                                      .pause_ms = pause_ms,
                                                                      .budget = compaction_budget,
@@ -1320,6 +1363,7 @@ struct engine *engine_rocks_open(const struct engine_rocks_options *options, cha
         .scrub = rocks_scrub,
         .repair = rocks_repair,
         .reclaim = rocks_reclaim,
+        .erase = rocks_erase,
         .close = rocks_close,
     };
     ASSERT(error_size > 0);

@@ -210,7 +210,8 @@ bool rocks_merge_small_files(rocksdb_t *db, uint32_t files_max, uint64_t budget_
 
 /* ---- merging a range ---- */
 
-static bool overlaps(const rocksdb_livefiles_t *files, int file, const struct rocks_range *range)
+bool rocks_merge_overlaps(const rocksdb_livefiles_t *files, int file,
+                          const struct rocks_range *range)
 {
     return bytes_compare(last_key(files, file), rocks_bound_bytes(&range->lo)) >= 0 &&
            bytes_compare(first_key(files, file), rocks_bound_bytes(&range->hi)) < 0;
@@ -228,7 +229,7 @@ static bool is_level0_wide(const rocksdb_livefiles_t *files, const struct rocks_
 {
     bool needed = false;
     for (int i = 0; i < file_count(files) && rocksdb_livefiles_level(files, i) == 0; i++) {
-        needed |= overlaps(files, i, range);
+        needed |= rocks_merge_overlaps(files, i, range);
         if (needed && !is_inside(files, i, range)) return true;
     }
     return false;
@@ -254,7 +255,7 @@ static bool cut_middle_levels(rocksdb_t *db, const struct rocks_range *range, ui
         const char *name = rocksdb_livefiles_name(files, i);
         int level = rocksdb_livefiles_level(files, i);
         if (level == 0 || level == ROCKS_LEVELS - 1) continue;
-        if (overlaps(files, i, range) && !is_inside(files, i, range))
+        if (rocks_merge_overlaps(files, i, range) && !is_inside(files, i, range))
             cut = rocksdb_livefiles_size(files, i) <= bytes_max &&
                   rocks_compact_files(db, &name, 1, level, ROCKS_FILE_BYTES, range);
     }
@@ -272,7 +273,7 @@ static bool merge_inside(rocksdb_t *db, const struct rocks_range *range)
     for (int i = 0; i < file_count(files); i++) {
         int level = rocksdb_livefiles_level(files, i);
         bool may_cross = level == ROCKS_LEVELS - 1 || MUTANT(merge_takes_wide_files);
-        if (level >= top && (may_cross ? overlaps : is_inside)(files, i, range))
+        if (level >= top && (may_cross ? rocks_merge_overlaps : is_inside)(files, i, range))
             names[count++] = rocksdb_livefiles_name(files, i);
     }
     bool merged = !count || rocks_compact_files(db, names, count, ROCKS_LEVELS - 1,
@@ -287,8 +288,8 @@ uint64_t rocks_merge_range_excess(rocksdb_t *db, const struct rocks_range *range
     const rocksdb_livefiles_t *files = rocksdb_livefiles(db);
     uint64_t bytes = 0;
     for (int i = 0; i < file_count(files); i++)
-        if (rocksdb_livefiles_level(files, i) == ROCKS_LEVELS - 1 && overlaps(files, i, range) &&
-            !is_inside(files, i, range))
+        if (rocksdb_livefiles_level(files, i) == ROCKS_LEVELS - 1 &&
+            rocks_merge_overlaps(files, i, range) && !is_inside(files, i, range))
             bytes += rocksdb_livefiles_size(files, i);
     rocksdb_livefiles_destroy(files);
     return bytes;

@@ -58,6 +58,10 @@ bool rocks_merge_range(rocksdb_t *db, const struct rocks_range *range, uint64_t 
 /* Returns the size of the files that this merge rewrites although they extend beyond the range. */
 uint64_t rocks_merge_range_excess(rocksdb_t *db, const struct rocks_range *range);
 
+/* Returns true if the keys of file number `file` of the list reach into the range. */
+bool rocks_merge_overlaps(const rocksdb_livefiles_t *files, int file,
+                          const struct rocks_range *range);
+
 /* Speeds up the reads of a store that no longer receives flushes. Merges the upper levels before
  * level 0 is full, if that combines at least four sorted runs. Returns true if it did. */
 bool rocks_merge_idle(rocksdb_t *db, uint64_t budget_bytes);

@@ -2,6 +2,7 @@
 #include "base/mem.h"
 #include "base/mutant.h"
 #include "base/prng.h"
+#include "store/rocks_erase.h"
 #include "store/rocks_merge.h"
 #include "store/rocks_planes.h"
 
@@ -48,6 +49,7 @@ struct rocks_reclaim {
     bool await_snapshot;    /* Releasing a snapshot should request a survey. */
     bool released;          /* A snapshot was released since the survey began. */
     uint64_t ingested_ms;
+    uint64_t erase_at_ms; /* The time of an erasure's next step, or UINT64_MAX. */
     struct rocks_reclaim_stats stats;
 };
 
@@ -307,6 +309,19 @@ static void rewrite_step(struct rocks_reclaim *r)
     r->rewrite_postponed = result == ROCKS_MERGE_POSTPONED;
 }
 
+/* Called with the lock held, and releases it meanwhile. */
+static void erase_step(struct rocks_reclaim *r)
+{
+    r->erase_at_ms = UINT64_MAX;
+    pthread_mutex_unlock(&r->lock);
+    uint64_t pause_ms = rocks_erase_step(r->options.erase);
+    pthread_mutex_lock(&r->lock);
+    if (pause_ms == UINT64_MAX)
+        r->purge_requested = r->survey_requested = true;
+    else if (r->erase_at_ms == UINT64_MAX)
+        r->erase_at_ms = clock_ms(CLOCK_MONOTONIC) + pause_ms;
+}
+
 /* Runs one survey, and returns the pause before the next. Called with the lock held, and releases
  * it meanwhile. */
 static uint64_t survey_step(struct rocks_reclaim *r)
@@ -353,10 +368,13 @@ static void *thread_run(void *ctx)
             if (r->merge_requested) merge_step(r);
         } else if (r->merge_requested) {
             merge_step(r);
+        } else if (clock_ms(CLOCK_MONOTONIC) >= r->erase_at_ms) {
+            erase_step(r);
         } else if (r->rewrite_requested) {
             rewrite_step(r);
-        } else if (pausing) {
-            struct timespec at = {(time_t)(at_ms / 1000), (long)(at_ms % 1000) * 1000000};
+        } else if (pausing || r->erase_at_ms != UINT64_MAX) {
+            uint64_t ms = pausing && at_ms < r->erase_at_ms ? at_ms : r->erase_at_ms;
+            struct timespec at = {(time_t)(ms / 1000), (long)(ms % 1000) * 1000000};
             (void)pthread_cond_timedwait(&r->wake, &r->lock, &at);
         } else {
             (void)pthread_cond_wait(&r->wake, &r->lock);
@@ -382,6 +400,7 @@ struct rocks_reclaim *rocks_reclaim_start(const struct rocks_reclaim_options *op
                                 .rewrite_requested = true,
                                 .survey_requested = true,
                                 .ingested_ms = clock_ms(CLOCK_MONOTONIC),
+                                .erase_at_ms = UINT64_MAX,
                                 .stats.live_bytes = UINT64_MAX};
     pthread_condattr_t monotonic;
     pthread_condattr_init(&monotonic);
@@ -423,6 +442,15 @@ void rocks_reclaim_note_garbage(struct rocks_reclaim *r)
     if (!r) return;
     pthread_mutex_lock(&r->lock);
     r->purge_requested = r->survey_requested = true;
+    pthread_cond_signal(&r->wake);
+    pthread_mutex_unlock(&r->lock);
+}
+
+void rocks_reclaim_note_erasure(struct rocks_reclaim *r)
+{
+    if (!r) return;
+    pthread_mutex_lock(&r->lock);
+    r->erase_at_ms = 0;
     pthread_cond_signal(&r->wake);
     pthread_mutex_unlock(&r->lock);
 }

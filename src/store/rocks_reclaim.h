@@ -16,7 +16,8 @@
  * pieces, each of which has at most 256 MiB of live data, and no more than fits on the disk.
  *
  * The same thread deletes the files of dropped ranges (rocks_views.h), merges the upper levels
- * after flushes (rocks_merge.h), and rewrites unencrypted and small files.
+ * after flushes (rocks_merge.h), rewrites unencrypted and small files, and runs erasures
+ * (rocks_erase.h).
  *
  * Threading: any thread. */
 #ifndef SYNOD_STORE_ROCKS_RECLAIM_H
@@ -28,12 +29,14 @@
 
 #include <rocksdb/c.h>
 
+struct rocks_erase;
 struct rocks_reclaim;
 
 struct rocks_reclaim_options {
-    rocksdb_t *db;           /* Borrowed. */
-    struct rocks_fs *fs;     /* Borrowed. If NULL, no files are rewritten to encrypt them. */
-    struct rocks_dead *dead; /* Borrowed; may be NULL. Its rows count as garbage. */
+    rocksdb_t *db;             /* Borrowed. */
+    struct rocks_fs *fs;       /* Borrowed. If NULL, no files are rewritten to encrypt them. */
+    struct rocks_dead *dead;   /* Borrowed; may be NULL. Its rows count as garbage. */
+    struct rocks_erase *erase; /* Borrowed; may be NULL. */
     uint32_t files_max; /* Small files are joined while the store has more files; 0 for never. */
     /* Minimum time between surveys, which sample RocksDB for deleted or overwritten data to
      * compact. The store counts as idle, and is compacted more eagerly, after five such pauses
@@ -64,6 +67,7 @@ void rocks_reclaim_stop(struct rocks_reclaim *r);
 void rocks_reclaim_note_ingest(struct rocks_reclaim *r);
 /* Call when a range has been dropped, or when its rows may have lost their last reader. */
 void rocks_reclaim_note_garbage(struct rocks_reclaim *r);
+void rocks_reclaim_note_erasure(struct rocks_reclaim *r); /* Call when one has been restarted. */
 void rocks_reclaim_note_full_disk(struct rocks_reclaim *r);
 void rocks_reclaim_note_snapshot_released(struct rocks_reclaim *r);
 struct rocks_reclaim_stats rocks_reclaim_stats(struct rocks_reclaim *r);

@@ -10,7 +10,8 @@ struct rocks_views {
     rocksdb_t *db;
     struct rocks_dead *dead;
     pthread_mutex_t lock; /* Protects the fields below, and the views' private fields. */
-    struct list all;
+    struct list all;      /* Oldest first. */
+    uint64_t created;
     struct rocks_view *current;
 };
 
@@ -22,6 +23,7 @@ static struct rocks_view *view_new(struct rocks_views *v, const struct planes *p
     view->planes.version = version;
     view->references = 1;
     pthread_mutex_lock(&v->lock);
+    view->serial = ++v->created;
     list_push(&v->all, &view->link);
     pthread_mutex_unlock(&v->lock);
     return view;
@@ -108,6 +110,20 @@ void rocks_views_freeze(struct rocks_views *v)
 void rocks_views_publish(struct rocks_views *v, struct rocks_view *next)
 {
     replace_current(v, next ? rocks_views_hold(v, next) : copy_current(v));
+}
+
+uint64_t rocks_views_renew(struct rocks_views *v)
+{
+    rocks_views_publish(v, NULL);
+    return v->current->serial;
+}
+
+uint64_t rocks_views_oldest(struct rocks_views *v)
+{
+    pthread_mutex_lock(&v->lock);
+    uint64_t serial = LIST_OF(v->all.next, struct rocks_view, link)->serial;
+    pthread_mutex_unlock(&v->lock);
+    return serial;
 }
 
 /* ---- removing garbage ---- */

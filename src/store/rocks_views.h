@@ -19,7 +19,8 @@
 struct rocks_view {
     struct planes planes;
     const rocksdb_snapshot_t *snapshot; /* NULL to read RocksDB's current state. */
-    unsigned references;                /* This field and `link` are private. */
+    unsigned references;                /* This field and the next two are private. */
+    uint64_t serial;
     struct list link;
 };
 
@@ -42,6 +43,12 @@ struct rocks_view *rocks_views_fork(struct rocks_views *v);
  * pass NULL for `next`. No other ingestion may run in between. */
 void rocks_views_freeze(struct rocks_views *v);
 void rocks_views_publish(struct rocks_views *v, struct rocks_view *next);
+
+/* Publishes a copy of the current view, and returns its serial number. Readers that have already
+ * begun hold views with lower numbers. No ingestion may run meanwhile. */
+uint64_t rocks_views_renew(struct rocks_views *v);
+/* Returns the lowest serial number of any view. */
+uint64_t rocks_views_oldest(struct rocks_views *v);
 
 /* Deletes the files that hold only garbage that no view needs, and lets compactions skip the rest
  * of that garbage. Returns true if a range of garbage has no rows left. Blocks.

@@ -376,13 +376,14 @@ static bool nothing_queued(const struct wal *l)
            (!l->open_block || !l->open_block->count);
 }
 
-/* Returns true if a segment with plaintext cannot be erased until a block records its retirement
- * (L4). */
+/* Returns true if a segment that is stale or has plaintext cannot be erased until a block records
+ * its retirement (L4). */
 static bool erasing_awaits_block(const struct wal *l)
 {
     if (list_empty(&l->retired)) return false;
     const struct wal_segment *s = LIST_OF(l->retired.prev, struct wal_segment, link);
-    return s->needs_erasing && s->sequence >= l->oldest_durable;
+    bool is_unwanted = s->needs_erasing || l->oldest_durable < l->stale_below;
+    return is_unwanted && s->sequence >= l->oldest_durable;
 }
 
 /* Returns when to write a marker record, whose block header proves that the earlier records were
@@ -399,6 +400,11 @@ void wal_end_iteration(struct wal *l)
     uint64_t now = io_now(l->io);
     ASSERT(!l->freed);
     wal_gc(l, now);
+    if (wal_should_leave_tail(l)) {
+        if (l->open_block) block_seal(l);
+        (void)segment_begin(l);
+        wal_put(l, &(struct wal_record){.type = WAL_MARKER});
+    }
     if (now >= idle_marker_at(l)) wal_put(l, &(struct wal_record){.type = WAL_MARKER});
     start_writes(l);
     wal_start_reads(l);

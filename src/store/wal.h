@@ -216,6 +216,14 @@ uint32_t *wal_list_groups(const struct wal *l, size_t *count);
  * records of the group obsolete. */
 void wal_drop_group(struct wal *l, uint32_t group);
 
+/* Declares all that the WAL's files hold now *stale*. The WAL continues in a new file, and deletes
+ * each stale file once no entry in it is needed. A restart forgets the declaration. */
+void wal_begin_erasure(struct wal *l);
+/* Returns true while a stale file exists. */
+bool wal_is_erasing(const struct wal *l);
+/* Returns the highest position of the group that is needed and in a stale file, or 0. */
+uint64_t wal_last_stale(const struct wal *l, uint32_t group);
+
 /* A request to read the log entries of `group` from the WAL, from `position` to `last` inclusive.
  * It returns at most about bytes_max bytes, but at least one entry.
  *

@@ -6,7 +6,10 @@
  * 3. Obsolete: no record in it is needed, and the records that replaced them are synced.
  * 4. Retired: waiting until a durable block records the retirement and no read is in flight (L4).
  *    It then becomes a spare again, after its plaintext was erased if encryption is on (L7).
- *    A segment that lagging replicas still need is retained instead (wal_retained.h). */
+ *    A segment that lagging replicas still need is retained instead (wal_retained.h).
+ *
+ * An erasure replaces the stale spares by new files (L8). They stay usable until then, so an
+ * erasure never makes a write wait. */
 #include <errno.h>
 #include <stdio.h>
 
@@ -20,21 +23,37 @@
 
 /* ---- spares ---- */
 
-void wal_add_spare(struct wal *l, struct io_file *file, const char *name)
+struct wal_spare *wal_add_spare(struct wal *l, struct io_file *file, const char *name)
 {
     ARRAY_RESERVE(l->spare, l->spare_capacity, l->spare_count + 1);
     struct wal_spare *s = &l->spare[l->spare_count++];
-    s->file = file;
-    s->bytes = io_file_size(l->io, file);
+    *s = (struct wal_spare){.file = file, .bytes = io_file_size(l->io, file)};
     snprintf(s->name, sizeof s->name, "%s", name);
+    return s;
 }
 
-/* Returns the newest spare of this size, or NULL. */
-static struct wal_spare *spare_find(const struct wal *l, uint64_t bytes)
+/* Returns the newest spare of this size that is stale or not, or NULL. */
+static struct wal_spare *spare_find_by_state(const struct wal *l, uint64_t bytes, bool is_stale)
 {
     for (uint32_t i = l->spare_count; i-- > 0;)
-        if (l->spare[i].bytes == bytes) return &l->spare[i];
+        if (l->spare[i].bytes == bytes && l->spare[i].is_stale == is_stale) return &l->spare[i];
     return NULL;
+}
+
+static struct wal_spare *spare_find(const struct wal *l, uint64_t bytes)
+{
+    struct wal_spare *clean = spare_find_by_state(l, bytes, false);
+    return clean ? clean : spare_find_by_state(l, bytes, true);
+}
+
+static void make_stale(struct wal *l, const struct wal_segment *s)
+{
+    if (l->stale_below <= s->sequence) l->stale_below = s->sequence + 1;
+}
+
+static bool tail_is_stale(const struct wal *l)
+{
+    return l->segment[l->segment_count - 1]->sequence < l->stale_below;
 }
 
 bool wal_take_spare(struct wal *l, struct wal_segment *s)
@@ -42,6 +61,7 @@ bool wal_take_spare(struct wal *l, struct wal_segment *s)
     ASSERT(!s->file);
     struct wal_spare *spare = spare_find(l, s->bytes);
     if (!spare) return false;
+    if (spare->is_stale && !MUTANT(erasure_reuses_stale_spare)) make_stale(l, s);
     s->file = spare->file;
     memcpy(s->name, spare->name, sizeof s->name);
     *spare = l->spare[--l->spare_count];
@@ -202,9 +222,23 @@ static struct wal_spare *spare_find_unusable(const struct wal *l, uint64_t next_
     return NULL;
 }
 
+/* Returns true if it has started a job. */
+static bool replace_stale_spare(struct wal *l, uint64_t now)
+{
+    uint64_t bytes = l->options.segment_bytes;
+    struct wal_spare *stale = spare_find_by_state(l, bytes, true);
+    if ((!stale && !tail_is_stale(l)) || tail_needs_file(l)) return false;
+    bool has_clean = spare_find_by_state(l, bytes, false);
+    if (!has_clean && l->space_state == WAL_SPACE_OK)
+        spare_create(l, bytes, now);
+    else if (has_clean && stale && l->spare_count > l->options.spare_segments)
+        spare_delete(l, stale);
+    return l->job.busy;
+}
+
 static void adjust_spares(struct wal *l, uint64_t now)
 {
-    if (l->job.busy) return;
+    if (l->job.busy || replace_stale_spare(l, now)) return;
     uint64_t bytes = next_file_bytes(l);
     struct wal_spare *unusable = spare_find_unusable(l, bytes);
     if (unusable) {
@@ -370,7 +404,8 @@ static void recycle_retired_segments(struct wal *l, uint64_t now)
             continue;
         }
         list_remove(&s->link);
-        wal_add_spare(l, s->file, s->name);
+        wal_add_spare(l, s->file, s->name)->is_stale =
+            s->sequence < l->stale_below && !MUTANT(erasure_keeps_recycled_segment);
         wal_segment_free(s);
     }
 }
@@ -427,6 +462,8 @@ static void rewrite_done(void *ctx, struct wal_read *r, const struct wal_record 
         struct wal_record copy = records[i];
         if (g->chosen > copy.chosen) copy.chosen = g->chosen;
         wal_put(l, &copy);
+        if (l->segment[0]->sequence < l->stale_below && !MUTANT(erasure_ignores_copies))
+            make_stale(l, l->segment[l->segment_count - 1]);
         moved++;
     }
     if (!moved && has_entries_in_oldest(l, index_group(l, r->group))) l->rewrite_failed = true;
@@ -555,6 +592,43 @@ bool wal_pressure(const struct wal *l, uint32_t *group)
 {
     if (l->under_pressure) *group = l->pressure_group;
     return l->under_pressure;
+}
+
+/* ---- erasing ---- */
+
+void wal_begin_erasure(struct wal *l)
+{
+    make_stale(l, l->segment[l->segment_count - 1]);
+    for (uint32_t i = 0; i < l->spare_count; i++) l->spare[i].is_stale = true;
+}
+
+bool wal_should_leave_tail(const struct wal *l)
+{
+    return tail_is_stale(l) && !tail_needs_file(l) && l->space_state == WAL_SPACE_OK &&
+           spare_find_by_state(l, l->options.segment_bytes, false);
+}
+
+bool wal_is_erasing(const struct wal *l)
+{
+    for (uint32_t i = 0; i < l->spare_count; i++)
+        if (l->spare[i].is_stale) return true;
+    LIST_FOR_EACH (const struct wal_segment, s, &l->retired, link)
+        if (s->sequence < l->stale_below) return true;
+    bool is_deleting = l->job.busy && !l->job.create_bytes;
+    return l->segment[0]->sequence < l->stale_below || is_deleting ||
+           (retained_oldest(l) < l->stale_below && !MUTANT(erasure_keeps_retained_log));
+}
+
+uint64_t wal_last_stale(const struct wal *l, uint32_t group)
+{
+    const struct wal_group *g = map_get(&l->groups, group);
+    uint64_t last = 0;
+    for (uint32_t i = 0; g && i < g->retained_count; i++)
+        if (g->retained[i].sequence < l->stale_below)
+            last = g->retained[i].first + g->retained[i].count - 1;
+    for (uint32_t i = 0; g && i < g->run_count && g->run[i].sequence < l->stale_below; i++)
+        if (g->run[i].last > last) last = g->run[i].last;
+    return last;
 }
 
 void wal_gc(struct wal *l, uint64_t now)

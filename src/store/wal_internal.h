@@ -17,6 +17,8 @@
  *     eventually recycled. This invariant is not checked, because other files also use the disk.
  * L7. With a keyring, records are appended only to encrypted segments, and a spare file contains no
  *     plaintext. A file with an encrypted header therefore has none either.
+ * L8. The data from before the last wal_begin_erasure is only in the segments below `stale_below`
+ *     and in the spares that are marked as stale. Recycled files keep old data beyond their end.
  *
  * Threading: event loop only, except for struct wal_job. */
 #ifndef SYNOD_STORE_WAL_INTERNAL_H
@@ -154,6 +156,7 @@ struct wal_spare {
     uint64_t bytes;
     struct io_file *file;
     char name[WAL_NAME_MAX];
+    bool is_stale; /* L8 */
 };
 
 struct wal {
@@ -173,6 +176,7 @@ struct wal {
     uint64_t oldest_durable;
     struct wal_spare *spare;
     uint32_t spare_count, spare_capacity;
+    uint64_t stale_below; /* A sequence number (L8). */
     uint64_t next_name;
     struct wal_job job;
     bool create_failed; /* The last attempt to create a segment failed. */
@@ -264,7 +268,9 @@ void wal_gc(struct wal *l, uint64_t now);
 bool wal_take_spare(struct wal *l, struct wal_segment *s);
 /* Overwrites a segment file with zeros. Returns 0 or a negative errno. Blocks; any thread. */
 int wal_erase_file(struct io *io, struct io_file *file, uint64_t bytes);
-void wal_add_spare(struct wal *l, struct io_file *file, const char *name);
+struct wal_spare *wal_add_spare(struct wal *l, struct io_file *file, const char *name);
+/* Returns true if the tail is stale, and a spare that is not can replace it. */
+bool wal_should_leave_tail(const struct wal *l);
 
 /* ---- reading log entries back from the WAL (wal_read.c) ---- */
 void wal_start_reads(struct wal *l);

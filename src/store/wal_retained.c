@@ -455,6 +455,13 @@ void retained_gc(struct wal *l, uint64_t bytes_max, uint64_t now)
     if (s) job_start(l, s->run_count ? rename_run : delete_run, &s->file);
 }
 
+uint64_t retained_oldest(const struct wal *l)
+{
+    const struct list *all = &l->retained.segments;
+    return list_empty(all) ? UINT64_MAX
+                           : LIST_OF(all->next, struct retained_segment, link)->file.sequence;
+}
+
 uint64_t retained_plaintext_bytes(const struct wal *l)
 {
     uint64_t bytes = 0;

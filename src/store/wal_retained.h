@@ -85,6 +85,8 @@ bool retained_has(const struct wal *l, uint64_t sequence);
 bool retained_take(struct wal *l, struct wal_segment *s);
 /* Releases the oldest optional entries while `bytes` exceeds bytes_max, and starts due tasks. */
 void retained_gc(struct wal *l, uint64_t bytes_max, uint64_t now);
+/* Returns the lowest sequence number of any segment, or UINT64_MAX. */
+uint64_t retained_oldest(const struct wal *l);
 uint64_t retained_plaintext_bytes(const struct wal *l);
 void retained_check(const struct wal *l);
 

@@ -24,6 +24,7 @@ foreach name : [
   'begin_rule',
   'blocked',
   'catch_up',
+  'erasure',
   'chunking',
   'client_bus',
   'clients',

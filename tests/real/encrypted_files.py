@@ -6,7 +6,6 @@ Usage: encrypted_files.py SYNOD
 The same search must find the secrets on an unencrypted node, which proves that it works.
 """
 import contextlib
-import ctypes
 import glob
 import hashlib
 import os
@@ -18,6 +17,7 @@ import time
 sys.dont_write_bytecode = True  # keep __pycache__ out of the source tree
 from harness import Closed, expect, main, run, scenario, until
 from jobkit import Jobs, tasks
+from zstd import zstd_frames
 
 # The secrets are random. LZ4, which compresses SSTs, therefore stores them unchanged at least once.
 KEY, VALUE, PASSWORD = (hashlib.sha256(name).hexdigest()[:24].encode() for name in (b"key", b"value", b"password"))
@@ -30,18 +30,6 @@ SPINS = "function reduce(k, values, emit) while true do end end"
 
 
 # ---- searching ----
-
-def zstd_frames(data):
-    """Yields the contents of the zstd frames at any offset of `data`."""
-    zstd, out = ctypes.CDLL("libzstd.so.1"), ctypes.create_string_buffer(4 * MIB)
-    zstd.ZSTD_findFrameCompressedSize.restype = zstd.ZSTD_decompress.restype = ctypes.c_ssize_t  # negative on failure
-    for magic in re.finditer(re.escape(b"\x28\xb5\x2f\xfd"), data):
-        rest = data[magic.start():]
-        size = zstd.ZSTD_findFrameCompressedSize(rest, ctypes.c_size_t(len(rest)))
-        size = size if size < 0 else zstd.ZSTD_decompress(out, ctypes.c_size_t(len(out)), rest, ctypes.c_size_t(size))
-        if size > 0:
-            yield out[:size]
-
 
 def secrets_in(data):
     """Returns the names of the secrets that occur as they are, in hexadecimal, or in a zstd frame."""

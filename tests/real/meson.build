@@ -43,8 +43,11 @@ if is_variable('synod')
   test('object-stores', python3, suite: 'real', timeout: 600, depends: object_drive,
     args: [files('object_stores.py'), synod, '--io', 'epoll'])
 
+  read_files = executable('read-files', 'read_files.cc', 'read_files_keys.c', '../../src/sim/checkers/wal_contents.c',
+    dependencies: [host_dep, layers_dep, wal_dep])
   # The detector for planted bugs that only real processes show (tests/mutants.tsv).
-  custom_target('scenario', input: 'scenario.sh', output: 'scenario', command: ['cp', '@INPUT@', '@OUTPUT@'], depends: synod)
+  custom_target('scenario', input: 'scenario.sh', output: 'scenario', command: ['cp', '@INPUT@', '@OUTPUT@'],
+    depends: [synod, read_files])
 
   # The timeouts detect hangs, not slowness; each scenario also has its own.
   shared_module('stand_in_module', 'stand_in_module.c', name_prefix: '', override_options: ['b_sanitize=none'])
@@ -75,6 +78,7 @@ if is_variable('synod')
     'encryption': [],
     'encrypted_files': [],
     'engines': [],
+    'erasure': [],
     'events': [],
     'feeds': ['--io', 'epoll'],
     'backup_cli': ['--io', 'epoll'],

@@ -6,3 +6,5 @@ test('store_rocks_crypt', executable('test_store_rocks_crypt', 'test_rocks_crypt
   dependencies: [layers_dep, wal_rig_dep]), suite: 'unit', timeout: 300)
 test('store_reclaim', executable('test_store_reclaim', 'test_reclaim.c', include_directories: test_inc,
   dependencies: [layers_dep, cmocka]), suite: 'unit', timeout: 300)
+test('store_erase', executable('test_store_erase', 'test_erase.c', include_directories: test_inc,
+  dependencies: [layers_dep, cmocka]), suite: 'unit', timeout: 300)

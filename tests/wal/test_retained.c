@@ -177,6 +177,74 @@ TEST(retained_plaintext_is_erased_once_it_is_optional)
     rig_deinit(&g);
 }
 
+/* ---- erasure ---- */
+
+#define DELETED "deleted-value"
+
+static bool has_deleted_value(const struct rig *g)
+{
+    for (const struct fake_file *f = g->f.file; f < g->f.file + g->f.file_count; f++)
+        if (f->data && memmem(f->data, f->size, DELETED, strlen(DELETED))) return true;
+    return false;
+}
+
+/* Continues group 1 up to position 900. Its entries from `required` on and the entry of group 2
+ * are released at position 600. The erasure must end, but never while a file has the value. */
+static void erase_while_writing(struct rig *g, uint64_t first, uint64_t required)
+{
+    assert_true(has_deleted_value(g));
+    wal_begin_erasure(g->l);
+    for (uint64_t p = first; p <= 900; p += 4) {
+        fill(g, p, p + 3, p < 600 ? required : UINT64_MAX);
+        if (p >= 600 || required == UINT64_MAX) wal_set_floor(g->l, 1, p);
+        if (p == 601) wal_set_floor(g->l, 2, 2);
+        assert_true(wal_is_erasing(g->l) || !has_deleted_value(g));
+    }
+    assert_false(wal_is_erasing(g->l));
+    rig_deinit(g);
+}
+
+TEST(an_erasure_waits_for_the_retained_segments_that_are_required)
+{
+    struct rig g;
+    start(&g, 1, false);
+    rig_append_entry(&g, 1, 1, 1, DELETED);
+    fill(&g, 2, 300, 1);
+    erase_while_writing(&g, 301, 1);
+}
+
+TEST(an_erasure_follows_an_entry_that_is_copied_to_the_tail)
+{
+    struct rig g;
+    start(&g, 1, false);
+    rig_append_entry(&g, 2, 1, 1, DELETED);
+    fill(&g, 1, 8, UINT64_MAX);
+    erase_while_writing(&g, 9, UINT64_MAX);
+}
+
+TEST(a_spare_that_a_burst_takes_before_its_deletion_is_erased_later)
+{
+    struct rig g;
+    start(&g, 1, false);
+    for (uint64_t p = 1; p <= 100; p++) {
+        rig_append_entry(&g, 1, p, 1, DELETED);
+        rig_settle(&g);
+        wal_set_floor(g.l, 1, p + 1);
+    }
+    assert_true(g.l->spare_count > 0);
+    wal_begin_erasure(g.l);
+    for (uint64_t p = 101; p <= 400; p++) rig_append_entry(&g, 1, p, 1, value_of(1, p, 1));
+    rig_settle(&g);
+    for (uint64_t p = 401; p <= 410 && wal_is_erasing(g.l); p++) {
+        wal_set_floor(g.l, 1, 101);
+        if (p > 405) wal_set_floor(g.l, 1, p);
+        fill(&g, p, p, 1);
+    }
+    assert_false(wal_is_erasing(g.l));
+    assert_false(has_deleted_value(&g));
+    rig_deinit(&g);
+}
+
 /* ---- a model ---- */
 
 enum { GROUPS = 3, POSITIONS = 2000 };

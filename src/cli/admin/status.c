@@ -462,6 +462,7 @@ void status_print(FILE *out, const struct cluster_status *o)
     status_print_transactions(out, o);
     print_encryption(out, o);
     print_backup(out, &o->backup);
+    status_print_erasure(out, &o->erasure);
     if (o->standby[0])
         fprintf(out, "standby: %s\n", o->standby);
     else if (o->following)

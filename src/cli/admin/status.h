@@ -55,6 +55,17 @@
  *                  the Unix time and the age of the newest restore point; both 0 if there is none
  *     full_percent the progress of the running full backup; -1 if there is none
  *     error        the last error; empty while the backup is healthy
+ *   erasure        an object (docs/how-to/erase.md). Its times are Unix ms, and 0 if unknown:
+ *     erased_ms, backup_erased_ms
+ *                  data that was deleted earlier is gone from the nodes; from the backup (optional)
+ *     now_ms, requested_ms, due_ms
+ *                  the node's time; the last request; the start of the next automatic erasure
+ *     age_max_ms, overdue
+ *                  deleted-data-max-age-seconds; a boolean, true if that bound is missed
+ *     state, percent
+ *                  "idle", "running" or "waiting"; the progress
+ *     causes       what holds it back, as objects with `text` and `until_ms`
+ *     removed_nodes  objects with `id` and `address`
  *   standby        an object, absent on an ordinary primary (docs/how-to/standby.md), with:
  *     role, point_ms, lag_ms, failing
  *                  as in INFO standby; `failing` is a boolean
@@ -157,6 +168,8 @@ void status_print_groups(FILE *out, const struct cluster_status *o);
 /* Prints the part of `synod status` about replicas that are moving between nodes. Prints nothing if
  * no move is in progress. */
 void status_print_moves(FILE *out, const struct cluster_status *o);
+/* Prints the times before which deleted data is gone, and what holds an erasure back. */
+void status_print_erasure(FILE *out, const struct status_erasure *e);
 /* Prints a one-line summary of the cross-group transactions in progress, if there are any. */
 void status_print_transactions(FILE *out, const struct cluster_status *o);
 

@@ -1,6 +1,7 @@
 /* Fetches and parses the reply of SYNOD STATUS. */
 #include "cli/admin/status_parse.h"
 
+#include "base/array.h"
 #include "base/mem.h"
 
 #include <jansson.h>
@@ -27,6 +28,39 @@ static struct status_backup read_backup(json_t *j)
     text_copy(b.error, sizeof b.error, error);
     text_copy(b.key_ids, sizeof b.key_ids, json_string_value(json_object_get(j, "key_ids")));
     return b;
+}
+
+static void read_erasure(struct status_erasure *e, const json_t *j)
+{
+    const json_t *causes = json_object_get(j, "causes"),
+                 *nodes = json_object_get(j, "removed_nodes");
+    *e = (struct status_erasure){
+        .now_ms = json_integer_value(json_object_get(j, "now_ms")),
+        .erased_ms = json_integer_value(json_object_get(j, "erased_ms")),
+        .backup_erased_ms = json_integer_value(json_object_get(j, "backup_erased_ms")),
+        .requested_ms = json_integer_value(json_object_get(j, "requested_ms")),
+        .due_ms = json_integer_value(json_object_get(j, "due_ms")),
+        .percent = json_integer_value(json_object_get(j, "percent")),
+        .has_backup = json_object_get(j, "backup_erased_ms"),
+        .overdue = json_is_true(json_object_get(j, "overdue"))};
+    text_copy(e->state, sizeof e->state, json_string_value(json_object_get(j, "state")));
+    for (size_t i = 0; i < json_array_size(causes) && i < COUNT_OF(e->cause); i++) {
+        const json_t *cause = json_array_get(causes, i);
+        struct status_erasure_cause *c = &e->cause[e->cause_count++];
+        c->until_ms = json_integer_value(json_object_get(cause, "until_ms"));
+        text_copy(c->text, sizeof c->text, json_string_value(json_object_get(cause, "text")));
+    }
+    for (size_t i = 0, at = 0; i < json_array_size(nodes); i++, at = strlen(e->removed)) {
+        const json_t *node = json_array_get(nodes, i);
+        const char *address = json_string_value(json_object_get(node, "address"));
+        if (at + 100 > sizeof e->removed) {
+            snprintf(e->removed + at, 100, " and %zu more", json_array_size(nodes) - i);
+            break;
+        }
+        snprintf(e->removed + at, 100, "%s%lld (%.60s)", i ? ", " : "",
+                 (long long)json_integer_value(json_object_get(node, "id")),
+                 address ? address : "");
+    }
 }
 
 static struct status_layout read_layout(const json_t *j)
@@ -92,6 +126,7 @@ static bool read_cluster(struct cluster_status *o, json_t *j, json_error_t *erro
     text_copy(o->standby, sizeof o->standby,
               json_string_value(json_object_get(json_object_get(j, "standby"), "summary")));
     o->backup = read_backup(json_object_get(j, "backup"));
+    read_erasure(&o->erasure, json_object_get(j, "erasure"));
     return true;
 }
 

@@ -111,6 +111,18 @@ struct cluster_status {
         int64_t last_point_ms, last_point_age_ms, full_percent;
         char id[17] /* empty if unknown */, error[400], key_ids[300];
     } backup;
+    /* The "erasure" object of the reply. Its state is empty if the node has no cluster map yet. */
+    struct status_erasure {
+        char state[16];
+        int64_t now_ms, erased_ms, backup_erased_ms, requested_ms, due_ms, percent;
+        bool has_backup, overdue;
+        size_t cause_count;
+        struct status_erasure_cause {
+            int64_t until_ms;
+            char text[320];
+        } cause[8];
+        char removed[400]; /* The ids and addresses of the removed nodes, as far as they fit. */
+    } erasure;
     struct status_node node[STATUS_NODES_MAX];
     size_t node_count;
     struct status_group *group;

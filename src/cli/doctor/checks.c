@@ -494,6 +494,22 @@ static void check_hot_keys(struct report *r)
     report_add(r, SEVERITY_OK, NULL, NULL, NULL, "no key dominates a node's load");
 }
 
+/* ---- erasure ---- */
+
+static void check_erasure(struct report *r)
+{
+    const struct status_erasure *e = &r->survey->view.erasure;
+    const char *cause = e->cause_count ? e->cause[0].text : NULL;
+    static const char fix[] = "Run `synod status`, which names all that holds the erasure back.";
+    if (e->overdue)
+        report_add(r, SEVERITY_WARNING, NULL, fix, cause,
+                   "the disks may have deleted data that is older than "
+                   "deleted-data-max-age-seconds");
+    else if (strcmp(e->state, "waiting") == 0)
+        report_add(r, SEVERITY_ADVICE, NULL, fix, cause, "an erasure of deleted data is waiting");
+    report_add(r, SEVERITY_OK, NULL, NULL, NULL, "no erasure of deleted data is overdue");
+}
+
 /* ---- edge sites ---- */
 
 /* Only one node reports the sites, and it may be any. */
@@ -527,18 +543,13 @@ static void check_sites(struct report *r)
 
 void report_run_checks(struct report *r)
 {
-    static void (*const checks[DOCTOR_CHECKS])(struct report *
-                                               r) = {[CHECK_TOLERANCE] = check_tolerance,
-                                                     [CHECK_DISK] = check_disk,
-                                                     [CHECK_BACKUP] = check_backup,
-                                                     [CHECK_PASSWORDS] = check_passwords,
-                                                     [CHECK_TLS] = check_tls,
-                                                     [CHECK_CLOCKS] = check_clocks,
-                                                     [CHECK_SYNC] = check_sync,
-                                                     [CHECK_ERRORS] = check_errors,
-                                                     [CHECK_HOT_KEYS] = check_hot_keys,
-                                                     [CHECK_SITES] = check_sites,
-                                                     [CHECK_CLIENTS] = check_clients};
+    static void (*const checks[DOCTOR_CHECKS])(struct report * r) = {
+        [CHECK_TOLERANCE] = check_tolerance, [CHECK_DISK] = check_disk,
+        [CHECK_BACKUP] = check_backup,       [CHECK_ERASURE] = check_erasure,
+        [CHECK_PASSWORDS] = check_passwords, [CHECK_TLS] = check_tls,
+        [CHECK_CLOCKS] = check_clocks,       [CHECK_SYNC] = check_sync,
+        [CHECK_ERRORS] = check_errors,       [CHECK_HOT_KEYS] = check_hot_keys,
+        [CHECK_SITES] = check_sites,         [CHECK_CLIENTS] = check_clients};
     const struct survey *s = r->survey;
     bool any_answered = false;
     for (size_t i = 0; i < s->count; i++) any_answered |= s->node[i]->contact == CONTACT_ANSWERED;

@@ -15,6 +15,7 @@ enum doctor_check {
     CHECK_TOLERANCE,
     CHECK_DISK,
     CHECK_BACKUP,
+    CHECK_ERASURE,
     CHECK_PASSWORDS,
     CHECK_TLS,
     CHECK_CLOCKS,

@@ -78,7 +78,7 @@ void encryption_reload(struct encryption *e)
 
 void encryption_count_quarantines(struct encryption *e)
 {
-    if (e->keyring) e->plaintext_quarantines = quarantine_count_plaintext(e->options->data_dir);
+    if (e->keyring) e->plaintext_quarantines = quarantine_count(e->options->data_dir, true);
     if (e->plaintext_quarantines)
         e->log(
             NULL, LOG_LEVEL_WARN,
@@ -90,7 +90,7 @@ void encryption_report(struct encryption *e, struct node *n, uint64_t now)
 {
     /* Quarantines appear only at startup, but the operator may delete them at any time. */
     if (e->plaintext_quarantines && now >= e->recount_at) {
-        e->plaintext_quarantines = quarantine_count_plaintext(e->options->data_dir);
+        e->plaintext_quarantines = quarantine_count(e->options->data_dir, true);
         e->recount_at = now + COUNT_INTERVAL_NS;
     }
     node_host_info(n)->plaintext_quarantines = e->plaintext_quarantines;

@@ -14,6 +14,7 @@
 #include <stdio.h>
 #include <string.h>
 #include <sys/stat.h>
+#include <time.h>
 #include <unistd.h>
 
 #define IDENTITY            "identity"
@@ -131,17 +132,23 @@ static bool has_only_encrypted_data(int dir, const char *name)
     return keyring_file_forbids_plaintext(buf_bytes(&file));
 }
 
-uint32_t quarantine_count_plaintext(const char *dir)
+/* Returns true for a quarantine with data, even if an operator has changed the end of its name. */
+static bool has_data(DIR *d, const char *name, struct stat *identity)
+{
+    char path[PATH_MAX];
+    snprintf(path, sizeof path, "%s/" IDENTITY, name);
+    return strncmp(name, QUARANTINE_PREFIX, strlen(QUARANTINE_PREFIX)) == 0 &&
+           fstatat(dirfd(d), path, identity, 0) == 0;
+}
+
+uint32_t quarantine_count(const char *dir, bool only_plaintext)
 {
     DIR *d = opendir(dir);
     uint32_t count = 0;
-    for (const struct dirent *e; d && (e = readdir(d));) {
-        char path[PATH_MAX];
-        snprintf(path, sizeof path, "%s/" IDENTITY, e->d_name);
-        count += strncmp(e->d_name, QUARANTINE_PREFIX, strlen(QUARANTINE_PREFIX)) == 0 &&
-                 faccessat(dirfd(d), path, F_OK, 0) == 0 &&
-                 !has_only_encrypted_data(dirfd(d), e->d_name);
-    }
+    struct stat st;
+    for (const struct dirent *e; d && (e = readdir(d));)
+        count += has_data(d, e->d_name, &st) &&
+                 !(only_plaintext && has_only_encrypted_data(dirfd(d), e->d_name));
     if (d) closedir(d);
     return count;
 }
@@ -155,10 +162,22 @@ static int delete_own_file(const char *path, const struct stat *st, int type, st
     (void)type;
     for (int level = walk->level; level > 1; level--)
         for (top--; top[-1] != '/';) top--;
-    bool own = fnmatch("engine", top, FNM_LEADING_DIR) == 0 || fnmatch("ring", top, 0) == 0 ||
+    bool own = fnmatch("engine", top, FNM_LEADING_DIR) == 0 ||
+               fnmatch("reload", top, FNM_LEADING_DIR) == 0 || fnmatch("ring", top, 0) == 0 ||
                fnmatch(KEYRING_FILE, top, 0) == 0 || fnmatch("retained-[0-9]*", top, 0) == 0 ||
                fnmatch("log-[0-9][0-9][0-9][0-9][0-9][0-9]", top, 0) == 0;
     return own ? remove(path) : 0;
+}
+
+/* Returns 0 or a negative errno. The identity file goes last, because it marks the data. */
+static int delete_quarantine(const char *path)
+{
+    char identity[PATH_MAX + sizeof IDENTITY];
+    snprintf(identity, sizeof identity, "%s/" IDENTITY, path);
+    if (nftw(path, delete_own_file, 16, FTW_DEPTH | FTW_PHYS | FTW_MOUNT) || unlink(identity))
+        return -errno;
+    (void)rmdir(path);
+    return 0;
 }
 
 /* Deletes the oldest quarantines, so that repeated removals cannot fill the disk. */
@@ -166,18 +185,38 @@ static void delete_oldest(const char *dir, const char *newest, log_line_fn *log)
 {
     char path[PATH_MAX], text[PATH_MAX + 200];
     while (find_oldest(dir, newest, path) >= QUARANTINES_MAX) {
-        snprintf(text, sizeof text, "%s/" IDENTITY, path);
-        if (nftw(path, delete_own_file, 16, FTW_DEPTH | FTW_PHYS | FTW_MOUNT) || unlink(text)) {
+        int failed = delete_quarantine(path);
+        if (failed) {
             snprintf(text, sizeof text, "cannot delete the old data in %s: %s; delete it by hand",
-                     path, strerror(errno));
+                     path, strerror(-failed));
             log(NULL, LOG_LEVEL_WARN, text);
             return;
         }
-        (void)rmdir(path);
         snprintf(text, sizeof text, "deleted the old data in %s, because only the last %d are kept",
                  path, QUARANTINES_MAX);
         log(NULL, LOG_LEVEL_INFO, text);
     }
+}
+
+int quarantine_delete_all(const char *dir, int64_t age_min_s)
+{
+    DIR *d = opendir(dir);
+    if (!d) return -errno;
+    int result = 0;
+    struct stat st;
+    for (const struct dirent *e; result >= 0 && (e = readdir(d));) {
+        char path[PATH_MAX];
+        if (!has_data(d, e->d_name, &st)) continue;
+        snprintf(path, sizeof path, "%s/%s", dir, e->d_name);
+        int64_t age_s = time(NULL) - st.st_mtime;
+        int left = !is_quarantine(e->d_name)         ? -EPERM
+                   : age_s >= 0 && age_s < age_min_s ? 1
+                                                     : delete_quarantine(path);
+        if (left) result = left;
+    }
+    if (!result && syncfs(dirfd(d)) != 0) result = -errno;
+    closedir(d);
+    return result;
 }
 
 bool quarantine_if_rolled_back(struct io *io, const char *dir, log_line_fn *log, char *error,

@@ -15,8 +15,11 @@
  * move. Returns false, with a message in `error`, if the move fails. */
 bool quarantine_if_rolled_back(struct io *io, const char *dir, log_line_fn *log, char *error,
                                size_t error_size);
-/* Counts the quarantines in the data directory `dir` whose data was not completely encrypted when
- * it was set aside. */
-uint32_t quarantine_count_plaintext(const char *dir);
+/* Counts the quarantines in the data directory `dir`, or only those whose data was not completely
+ * encrypted when it was set aside. */
+uint32_t quarantine_count(const char *dir, bool only_plaintext);
+/* Implements node_callbacks.delete_set_aside. An operator who has renamed a quarantine wants to
+ * keep it, so the result is then -EPERM. */
+int quarantine_delete_all(const char *dir, int64_t age_min_s);
 
 #endif

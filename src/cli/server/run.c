@@ -472,6 +472,12 @@ static bool open_host_and_engine(struct server *s, const struct server_options *
     return s->engine != NULL;
 }
 
+static int delete_set_aside(void *ctx, int64_t age_min_s)
+{
+    const struct security *security = ctx;
+    return quarantine_delete_all(security->options->data_dir, age_min_s);
+}
+
 /* Does not access the target, because a node must start while its backup storage is down. */
 static int open_backup_store(struct server *s, const struct server_options *o)
 {
@@ -591,6 +597,8 @@ static bool server_open(struct server *s, struct server_options *o, char *error,
         .jobs.dir = o->data_dir,
         .fork_server_program = "/proc/self/exe",
         .backend_name = host_backend_name(s->host),
+        .has_set_aside = quarantine_count(o->data_dir, false),
+        .callbacks.delete_set_aside = delete_set_aside,
         .callbacks.log_line = log_line,
         .callbacks.fatal = fatal,
         .callbacks.restart = restart,

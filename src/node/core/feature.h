@@ -38,6 +38,12 @@ struct reported_master {
     bool reachable;
 };
 
+/* The tickets that order the uploads to a backup (docs/internals/backup-archive.md#pruning). */
+struct archive_tickets {
+    uint64_t unissued;      /* no upload that has begun has this one or a higher one */
+    uint64_t lowest_stored; /* all objects with lower ones have been deleted */
+};
+
 struct feature {
     /* Called once at startup, before the node has read its identity, its groups and its WAL. */
     void (*init)(struct node *n);
@@ -94,6 +100,8 @@ struct feature {
     /* Returns true if the data is a read-only copy of another cluster's. Sets *age_ms to the time
      * by which it may be out of date, or to UINT32_MAX if that is unknown. It must be cheap. */
     bool (*is_copy)(struct node *n, uint32_t *age_ms);
+    /* Returns zeros unless this node coordinates a backup and has read its archive. */
+    struct archive_tickets (*archive_tickets)(struct node *n);
     /* Returns true if all reads fail until an operator acts, so that the node is not ready. */
     bool (*rejects_reads)(struct node *n);
     /* Returns true if a graceful shutdown should keep the client port open for now. The shutdown

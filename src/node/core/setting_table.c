@@ -51,6 +51,11 @@ const struct setting setting_table[SETTING_COUNT] = {
         {"cluster-enabled", SETTING_YES_NO, "no",
          .help = "With yes, INFO and HELLO report cluster mode, which older cluster clients "
                  "require. Nodes with --redirect moved report it in any case."},
+    [SETTING_DELETED_DATA_AGE_S] =
+        {"deleted-data-max-age-seconds", SETTING_INTEGER, "2592000", 0, INT32_MAX,
+         .help = "The time after which deleted data must be gone from the disks of all nodes. They "
+                 "rewrite their data after three quarters of it. With 0, only `synod erase` and "
+                 "BGREWRITEAOF start that work."},
     [SETTING_EVENTS] = {"notify-keyspace-events", SETTING_EVENT_CLASSES, "",
                         .help = "The classes of keyspace events to publish, with the same letters "
                                 "as in Redis."},

@@ -9,6 +9,7 @@
 enum feature_id {
     FEATURE_BACKUP,
     FEATURE_CONSOLE,
+    FEATURE_ERASURE,
     FEATURE_EVICTION,
     FEATURE_EXPORT,
     FEATURE_FEEDS,
@@ -23,6 +24,7 @@ enum feature_id {
 
 extern const struct feature backup_feature;
 extern const struct feature console_feature;
+extern const struct feature erasure_feature;
 extern const struct feature eviction_feature;
 extern const struct feature export_feature;
 extern const struct feature feeds_feature;

@@ -235,6 +235,13 @@ void acl_log_clear(struct node *n)
     log_truncate(&n->access.denials);
 }
 
+void acl_log_erase(struct node *n)
+{
+    for (struct acl_log_entry *r = n->access.denials; r; r = r->older)
+        if (strcmp(r->key.reason, "key") == 0)
+            strncpy(r->key.object, "(erased)", sizeof r->key.object);
+}
+
 /* Unlinks and returns a recent log entry with the same key. If there is none, returns a new entry,
  * and drops the oldest entries to stay within the limit. */
 static struct acl_log_entry *log_take_or_create(struct node *n, const struct acl_log_key *key)

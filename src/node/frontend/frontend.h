@@ -41,6 +41,7 @@ void acl_log_add(struct node *n, struct client *c, struct bytes user, const stru
                  const char *context);
 /* Removes all entries of ACL LOG. */
 void acl_log_clear(struct node *n);
+void acl_log_erase(struct node *n); /* removes the names of keys from the entries */
 
 /* ---- audit.c ---- */
 /* Writes an event with `count` arguments to the audit log, if that is enabled. The event concerns
@@ -461,5 +462,7 @@ void command_stats_reply_histograms(struct node *n, const struct cmd_args *a, st
 void command_log_record(struct client *c, const struct queued_reply *a, uint64_t micros,
                         size_t reply_bytes);
 void command_log_deinit(struct node *n);
+/* Removes the arguments from the entries of all command logs, except for the commands' names. */
+void command_log_erase(struct node *n);
 
 #endif

@@ -588,7 +588,6 @@ static const struct local_handler server_handlers[] = {
     {"asking", local_ok},
     {"auth", local_auth},
     {"begin", local_begin},
-    {"bgrewriteaof", local_ok},
     {"bgsave", local_save},
     {"save", local_save},
     {"commit", local_commit},

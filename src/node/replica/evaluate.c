@@ -5,6 +5,7 @@
 #include "node/core/evaluation.h"
 #include "redis/command/sites.h"
 #include "redis/command/database.h"
+#include "redis/internal/erase.h"
 #include "redis/internal/job.h"
 #include "redis/command/blocking.h"
 #include "redis/encoding/string_value.h"
@@ -27,7 +28,7 @@
 
 bool replica_is_offloadable_read(const struct command *cmd)
 {
-    if (cmd->fn == sites_read) return true;
+    if (cmd->fn == sites_read || cmd->fn == erase_survey) return true;
     return cmd->flags & CMD_READONLY && !(cmd->flags & (CMD_GROUP | CMD_SYSTEM | CMD_SCRIPT |
                                                         CMD_UNDECLARED_KEYS | CMD_INTERNAL));
 }

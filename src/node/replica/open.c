@@ -79,6 +79,7 @@ bool group_open(struct group *g, const struct shard_record *r, char *error, size
                  g->id);
         return false;
     }
+    n->replicas.openings++;
     g->replica = r->replica;
     g->slot_lo = r->slot_lo;
     g->slot_hi = r->slot_hi;
@@ -117,6 +118,7 @@ void group_skip_wal_before_snapshot(struct group *g)
 
 void group_install_begin(struct group *g)
 {
+    g->node->replicas.openings++;
     paxos_install_begin(g->px, &(struct paxos_sink){group_emit, g});
 }
 

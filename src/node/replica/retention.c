@@ -179,9 +179,9 @@ static uint64_t copy_bytes(const struct group *g)
 
 /* Returns the first position that is worth keeping for another member, or UINT64_MAX.
  *
- * Entries within the WAL's quota always are. Beyond it, they are kept until the member's node is
- * dead or a snapshot would be cheaper. A reachable member whose entries are already gone will get
- * a snapshot, and then needs the entries after it. */
+ * Entries within the WAL's quota are, unless an erasure leaves the member out. Beyond it, they are
+ * kept until the member's node is dead or a snapshot would be cheaper. A reachable member whose
+ * entries are already gone will get a snapshot, and then needs the entries after it. */
 static uint64_t wanted_by(struct group *g, const struct group_peer *gp)
 {
     struct node *n = g->node;
@@ -189,6 +189,7 @@ static uint64_t wanted_by(struct group *g, const struct group_peer *gp)
     if (gp->reported_at && has + 1 < wal_first_readable(n->wal, g->id) &&
         !node_is_reachable(n, gp->node))
         return UINT64_MAX;
+    if (n->ring.erasure.phase == ERASURE_LOGS && is_dead_or_removed(n, gp->node)) return UINT64_MAX;
     struct wal_backlog backlog = wal_backlog(n->wal, g->id, has + 1);
     if (!backlog.retained_bytes) return has + 1;
     if (MUTANT(log_not_retained)) return UINT64_MAX;

@@ -55,6 +55,7 @@ enum wire_type {
     WIRE_TXN,      /* whether a transaction has ended (coordinator/txn_recover.c) */
     WIRE_TIME,     /* requests a reading of the receiver's clock (cluster/clock_sync.c) */
     WIRE_TIME_REPLY,
+    WIRE_ERASURE, /* a poll or its answer (node/features/erasure/erasure.c) */
 };
 
 #define WIRE_CHUNK_HEAD                                                                            \

@@ -85,7 +85,9 @@ bool admission_runs_after_commit(const struct command *c)
         "auth",        "hello",        "subscribe",    "psubscribe",   "ssubscribe",
         "unsubscribe", "punsubscribe", "sunsubscribe", "config|set",   "config|reset",
         "acl|setuser", "acl|deluser",  "acl|load",     "debug|digest", "synod|digest"};
-    if (c->flags & CMD_SYSTEM) return c->flags & CMD_LIBRARY || c->kind == CMD_IS_SCRIPT_FLUSH;
+    if (c->flags & CMD_SYSTEM)
+        return c->flags & CMD_LIBRARY || c->kind == CMD_IS_SCRIPT_FLUSH ||
+               c == command_named("bgrewriteaof");
     for (size_t i = 0; c->flags & CMD_LOCAL && i < COUNT_OF(names); i++)
         if (c == command_named(names[i])) return true;
     return false;

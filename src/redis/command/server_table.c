@@ -72,8 +72,6 @@ const struct command local_commands[] = {
           "Starts an interactive transaction over any keys, in which each command gets its reply "
           "at once",
           "[READ ONLY] [TIMEOUT ms] [RETRY number]"),
-    LOCAL("bgrewriteaof", 1, CMD_ADMIN | CMD_NOSCRIPT, "server", "1.0.0", "O(1)",
-          "Does nothing, because the write-ahead log is truncated continuously", ""),
     LOCAL("bgsave", -1, CMD_ADMIN | CMD_NOSCRIPT, "server", "1.0.0", "O(1)",
           "Returns an error; use `synod export` to write an RDB file", "[SCHEDULE]"),
     LOCAL("client", -2, CMD_CONTAINER | CMD_LOADING, "connection", "2.4.0", "Depends on subcommand",

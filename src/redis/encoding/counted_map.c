@@ -590,6 +590,15 @@ static void recount(struct counted_map *e, struct counted_map_cursor *p, unsigne
     splice(e, p, l, x.end - p->level[l].at, buf_bytes(&new));
 }
 
+/* Appends an inner run, or the part of one that becomes a run, without its first key. */
+static void put_without_first_key(struct buf *out, struct bytes run)
+{
+    size_t at = 0;
+    (void)blob_read(run, &at);
+    buf_blob(out, (struct bytes){0});
+    buf_append(out, run.data + at, run.size - at);
+}
+
 static unsigned entries_in(struct bytes run, unsigned max)
 {
     unsigned n = 0;
@@ -682,7 +691,9 @@ static void split_run(struct counted_map *e, struct counted_map_cursor *p, unsig
     b.count -= b2.count;
     struct bytes between =
         inner ? first.key : separator_key(entry_read(run, entry_before(run, split)).key, first.key);
-    struct buf *new = run_new(e, right, &b2.id);
+    if (inner) put_without_first_key(&entries, right);
+    struct buf *new = run_new(e, inner ? buf_bytes(&entries) : right, &b2.id);
+    buf_clear(&entries);
     child_ref_put(&entries, above.key, b);
     size_t second = entries.size;
     child_ref_put(&entries, between, b2);
@@ -757,11 +768,46 @@ bool counted_map_append(struct counted_map *e, struct counted_map_cursor *p, str
 
 /* ---- removal ---- */
 
-/* Removes the entry at the cursor from the run at level `l`. */
+/* Shortens the key of the entry at the cursor's offset in the inner run at level `l`. */
+static void set_separator(struct counted_map *e, struct counted_map_cursor *p, unsigned l,
+                          struct bytes key)
+{
+    struct bytes old = entry_read(p->level[l].run, p->level[l].at).key;
+    ASSERT(key.size <= old.size);
+    if (bytes_equal(key, old)) return;
+    blob_write(resize_range(e, p, l, p->level[l].at, blob_size(old), blob_size(key)), key);
+}
+
+/* Removes the entry at the cursor from the inner run at level `l`. */
 static void remove_entry(struct counted_map *e, struct counted_map_cursor *p, unsigned l)
 {
     splice(e, p, l, entry_read(p->level[l].run, p->level[l].at).end - p->level[l].at,
            (struct bytes){0});
+    if (!p->level[l].at && p->level[l].run.size) set_separator(e, p, l, (struct bytes){0});
+}
+
+/* Returns the level of the separator that is a prefix of the cursor's key, or -1 if it has none. */
+static int separator_level(const struct counted_map *e, const struct counted_map_cursor *p)
+{
+    int l = e->depth;
+    while (l >= 0 && !p->level[l].at) l--;
+    return l >= 0 && l < e->depth && entry_read(p->level[l].run, p->level[l].at).key.size ? l : -1;
+}
+
+/* Call after the removal of an entry that had a separator. The entry at `rank` has inherited that
+ * separator, which may still spell the removed key. Returns false after a cache miss. */
+static bool renew_separator(struct counted_map *e, uint64_t rank)
+{
+    struct counted_map_cursor p;
+    if (rank == e->count || MUTANT(separator_outlives_member)) return true;
+    if (!counted_map_at(e, rank, &p)) return false;
+    int l = separator_level(e, &p);
+    if (l < 0) return true;
+    struct bytes old = entry_read(p.level[l].run, p.level[l].at).key;
+    struct bytes key = separator_key(old, p.key);
+    if (key.size > old.size) return true; /* it is a prefix of this key too */
+    set_separator(e, &p, (unsigned)l, key);
+    return true;
 }
 
 /* Merges the run at level `l` with a sibling if the result is small enough, and sets *merged
@@ -789,8 +835,7 @@ static bool merge_with_sibling(struct counted_map *e, struct counted_map_cursor 
 
     struct buf one = buf_copy(whole[0]), entry = {0};
     run = whole[1];
-    /* Searches ignore the first key of an inner run, so it may be stale. Use the parent's key
-     * instead. */
+    /* The first key of an inner run is empty. Use the parent's key instead. */
     if (l < e->depth) {
         struct entry first = entry_read(run, 0);
         child_ref_put(&one, MUTANT(run_key) ? first.key : right.key, child_ref_read(first.value));
@@ -890,6 +935,7 @@ static uint64_t remove_whole_leaf(struct counted_map *e, struct counted_map_curs
     struct child_ref b = child_ref_read(entry_read(p->level[l].run, p->level[l].at).value);
     if (p->rank != from || b.count > count) return 0;
     p->level[e->depth].id = b.id;
+    p->level[e->depth].at = 0;
     p->level[e->depth].run = (struct bytes){0};
     p->level[e->depth].copy = NULL;
     e->rows->entry_bytes -= leaf_bytes_estimate(e->rows, b.count);
@@ -933,9 +979,10 @@ static bool finish_removal(struct counted_map *e, struct counted_map_cursor *p, 
 bool counted_map_remove_at(struct counted_map *e, struct counted_map_cursor *p)
 {
     if (!view_work(e->rows->view, CHANGE_NS)) return false;
-    uint64_t n = remove_from_leaf(e, p, 1);
+    bool had_separator = separator_level(e, p) >= 0;
+    uint64_t rank = p->rank, n = remove_from_leaf(e, p, 1);
     ASSERT(n == 1);
-    return finish_removal(e, p, n);
+    return finish_removal(e, p, n) && (!had_separator || renew_separator(e, rank));
 }
 
 /* Call when a removal of `count` more entries has failed. Returns false. */
@@ -950,16 +997,17 @@ bool counted_map_remove(struct counted_map *e, uint64_t from, uint64_t count)
 {
     struct counted_map_cursor p;
     ASSERT(from + count <= e->count);
-    bool reads = should_read_leaves(e, count);
+    bool reads = should_read_leaves(e, count), had_separator = false;
     while (count) {
         if (!view_work(e->rows->view, CHANGE_NS)) return false;
         uint64_t n = reads ? 0 : remove_whole_leaf(e, &p, from, count);
         if (!n && counted_map_at(e, from, &p)) n = remove_from_leaf(e, &p, count);
         if (!n) return removal_read_ahead(e, from, count, reads);
+        had_separator |= separator_level(e, &p) >= 0;
         if (!finish_removal(e, &p, n)) return false;
         count -= n;
     }
-    return true;
+    return !had_separator || renew_separator(e, from);
 }
 
 /* ---- invariant checks ---- */
@@ -974,6 +1022,11 @@ static bool key_is_valid(struct bytes key, struct bytes last, bool first, const 
     if (key.size == 0 && last.size == 0) return true; /* the map is a sequence */
     return (first || bytes_compare(last, key) < 0) && bytes_compare(key, in->from) >= 0 &&
            (!in->has_upper || bytes_compare(key, in->to) < 0);
+}
+
+static bool has_prefix(struct bytes key, struct bytes prefix)
+{
+    return prefix.size <= key.size && bytes_equal(bytes_of(key.data, prefix.size), prefix);
 }
 
 /* Checks a run and its subtree. Returns false after a cache miss or if an invariant is violated. */
@@ -991,8 +1044,9 @@ static bool run_is_valid(struct counted_map *e, struct bytes run, unsigned l,
         struct entry x = entry_read(run, at);
         bool first = at == 0;
         at = x.end;
-        /* searches ignore this key, so it may be stale */
+        if (l < e->depth && first && x.key.size) return false;
         if (l < e->depth && first) x.key = in->from;
+        if (first && !has_prefix(x.key, in->from)) return false;
         if (!key_is_valid(x.key, last, first, in)) return false;
         last = x.key;
         if (l == e->depth) {

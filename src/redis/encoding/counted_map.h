@@ -4,9 +4,9 @@
  *
  * A tree node is called a *run*. A leaf run is a sequence of entries, each a length-prefixed key
  * and value, of at most COUNTED_MAP_LEAF_BYTES bytes. A longer entry has a run to itself. An inner
- * run has one entry per child. Its key is the smallest key that belongs in the child, or a prefix
- * that separates the child equally well. Its value is the child's run id and the number of entries
- * below it.
+ * run has one entry per child. Its key, the *separator*, is a prefix of the child's first key
+ * that sorts after all earlier keys. It is empty for a run's first child. No part of a removed key
+ * therefore stays in the tree. Its value is the child's run id and the number of entries below it.
  *
  * The *root* run is stored in the row that holds the Redis key's type and expiry, so a small map
  * needs no other row. Every other run is one row (counted_map_row_key). Several maps may share the

@@ -111,7 +111,7 @@ void feed_stream_append(struct feed_stream *f, struct bytes fields)
     stream_append(s, id, fields);
     f->bytes += ID_BYTES + fields.size;
     f->markers += bytes_starts_with(fields, MARKER_START);
-    f->appended = true;
+    f->changed = true;
 }
 
 void feed_stream_fail(struct feed_stream *f)
@@ -127,12 +127,13 @@ static bool exceeds_retention(const struct feed_stream *f, uint64_t entries)
            (f->spec.max_bytes && f->bytes > f->spec.max_bytes);
 }
 
-static void trim(struct feed_stream *f)
+/* Removes the `count` oldest entries, and then those that exceed the retention. */
+static void trim(struct feed_stream *f, uint64_t count)
 {
     struct stream *s = &f->stream;
     struct counted_map_cursor p;
     uint64_t length = stream_length(s), removed = 0;
-    while (removed + 1 < length && exceeds_retention(f, length - removed) &&
+    while (removed + 1 < length && (removed < count || exceeds_retention(f, length - removed)) &&
            (removed ? counted_map_next(&s->c.map[0], &p) : stream_entry_at(s, 0, &p))) {
         s->max_deleted = stream_entry_id(&p);
         f->bytes -= ID_BYTES + p.value.size;
@@ -142,10 +143,26 @@ static void trim(struct feed_stream *f)
     stream_remove(s, 0, removed);
 }
 
+void feed_stream_remove_oldest(struct feed_stream *f, uint64_t count)
+{
+    if (count) trim(f, count);
+    f->changed |= count > 0;
+}
+
+struct feed_entry feed_entry_of(struct bytes fields)
+{
+    struct feed_entry e = {bytes_starts_with(fields, MARKER_START)};
+    for (struct reader r = reader_of(fields); reader_remaining(&r) && !r.bad && !e.time_ms;) {
+        struct bytes name = reader_blob(&r), value = reader_blob(&r);
+        if (bytes_equal(name, BYTES("time"))) (void)bytes_to_i64(value, &e.time_ms);
+    }
+    return e;
+}
+
 void feed_stream_end(struct feed_stream *f)
 {
-    if (f->appended) {
-        trim(f);
+    if (f->changed) {
+        trim(f, 0);
         struct feed_stream stored = {0};
         read_settings(&f->stream, &stored);
         f->spec.pattern = stored.spec.pattern; /* because the changes may have moved it */

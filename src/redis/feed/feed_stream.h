@@ -7,8 +7,8 @@
  * reach it, and none of them adds or deletes entries.
  *
  * Invariants:
- * - Entries are removed only by retention, oldest first. stream.max_deleted is the id of the newest
- *   entry that was removed. The newest entry is never removed.
+ * - Entries are removed only by retention and by erasures, oldest first. stream.max_deleted is the
+ * id of the newest entry that was removed. The newest entry is never removed.
  * - A reader has the right to read every key that the feed can report. Events are not filtered,
  *   because a consumer group would then lose the events that one of its members may not see.
  * - A read continues only from an id that this stream has issued and from which no entry is
@@ -41,7 +41,7 @@ struct feed_stream {
     struct feed_stream_spec spec; /* the pattern is borrowed until the stream changes */
     uint64_t bytes;               /* the size of the retained entries */
     uint64_t markers;             /* the number of retained entries that are markers */
-    bool appended, failed;        /* failed: the stream ends with the entry of feed_stream_fail */
+    bool changed, failed;         /* failed: the stream ends with the entry of feed_stream_fail */
 };
 /* Opens the stream without checking any rights. Returns false after a cache miss. Otherwise the
  * caller must call feed_stream_end, which applies the retention and writes the changes. */
@@ -51,7 +51,16 @@ void feed_stream_append(struct feed_stream *f, struct bytes fields);
 /* Ends the feed with the entry `op overflow`, because events were lost. Readers get an error after
  * that entry, and feed_stream_append does nothing from then on. */
 void feed_stream_fail(struct feed_stream *f);
+/* Removes this many entries, which must be fewer than the stream has. */
+void feed_stream_remove_oldest(struct feed_stream *f, uint64_t count);
 void feed_stream_end(struct feed_stream *f);
+
+struct feed_entry {
+    bool is_marker;
+    int64_t time_ms; /* 0 for the entry of feed_stream_fail */
+};
+/* Describes an entry, given its fields as they are stored. */
+struct feed_entry feed_entry_of(struct bytes fields);
 
 /* ---- for the stream commands that consumers use ---- */
 

@@ -86,6 +86,14 @@ static void progress_deinit(struct progress *p)
     buf_deinit(&p->ranges);
 }
 
+int64_t feed_sink_marker_ms(struct view *v, struct bytes stream_key, uint64_t feed)
+{
+    struct progress p;
+    progress_get(v, stream_key, feed, &p);
+    progress_deinit(&p);
+    return p.marker_ms;
+}
+
 static struct range *range_of(const struct progress *p, uint16_t slot)
 {
     struct range *lo = ranges_begin(p), *hi = ranges_end(p) - 1;
@@ -310,13 +318,10 @@ void feed_sink_info(struct view *v, const struct cmd_args *a, struct reply *out)
 {
     struct feed_catalog catalog;
     struct feed_stream f;
-    struct progress p;
     if (!feed_catalog_get(v, &catalog)) return;
     const struct feed *feed = feed_catalog_find_name(&catalog, name_of(a->v[2]));
     if (!feed) return reply_error(out, ERR_FEED_UNKNOWN);
     if (!feed_stream_open(v, a->v[2], &f)) return;
-    progress_get(v, a->v[2], feed->id, &p);
-    reply_info(v, feed, &f, p.marker_ms, out);
-    progress_deinit(&p);
+    reply_info(v, feed, &f, feed_sink_marker_ms(v, a->v[2], feed->id), out);
     feed_stream_end(&f);
 }

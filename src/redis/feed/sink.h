@@ -29,6 +29,9 @@ void feed_sink_update(struct view *v, const struct cmd_args *a, struct reply *ou
 /* SYNOD FEED-INFO key. Replies with the pairs of FEED INFO, as an array. */
 void feed_sink_info(struct view *v, const struct cmd_args *a, struct reply *out);
 
+/* Returns the time of the feed's last marker, or 0. No earlier event is still to come. */
+int64_t feed_sink_marker_ms(struct view *v, struct bytes stream_key, uint64_t feed);
+
 /* Returns true if the command appends events to a stream, which a full disk must reject. */
 bool feed_sink_needs_disk_space(const struct command *cmd, const struct cmd_args *a);
 

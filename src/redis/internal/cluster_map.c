@@ -43,6 +43,7 @@ static void map_boot(struct view *v, const struct cmd_args *a, struct reply *out
         }
         if (row.type == RING_ROW_SETTINGS) c.settings = row.settings;
     }
+    c.settings.erasure = (struct ring_erasure){.revision = 1, .since_ms = v->wall_ms};
     for (uint32_t i = 3; i < a->count && found == ROW_ABSENT; i++)
         if (ring_row_decode(a->v[i], &row) && row.type != RING_ROW_SETTINGS) map_put_row(&c, &row);
     map_change_end(&c);
@@ -452,6 +453,25 @@ static void map_custody(struct view *v, const struct cmd_args *a, struct reply *
     reply_i64(out, is_next);
 }
 
+/* MAP ERASURE record: replaces the struct ring_erasure, and replies like MAP CUSTODY. */
+static void map_erasure(struct view *v, const struct cmd_args *a, struct reply *out)
+{
+    struct map_change c;
+    struct ring_erasure erasure;
+    struct reader in = reader_of(a->count == 4 ? a->v[3] : BYTES(""));
+    if (!map_change_begin(&c, v, out)) return;
+    ring_erasure_decode(&in, &erasure);
+    if (in.bad) return reply_error(out, ERR_SYNTAX);
+    bool is_next = erasure.revision == c.settings.erasure.revision + 1;
+    if (is_next) {
+        c.settings.erasure = erasure;
+        c.settings.epoch++;
+        c.changed = true;
+        map_change_end(&c);
+    }
+    reply_i64(out, is_next);
+}
+
 /* MAP LEVEL n: raises the cluster version to n, which all nodes support. */
 static void map_cluster_version(struct view *v, const struct cmd_args *a, struct reply *out)
 {
@@ -482,27 +502,17 @@ static void cmd_map(struct view *v, const struct cmd_args *a, struct reply *out)
     static const struct {
         const char *name;
         void (*fn)(struct view *v, const struct cmd_args *a, struct reply *out);
-    } part[] = {{"boot", map_boot},
-                {"join", map_join},
-                {"state", map_state},
-                {"report", map_report},
-                {"target", map_target},
-                {"born", map_split_done},
-                {"leader", map_leader},
-                {"split", cmd_group},
-                {"merge", map_merge},
-                {"sealed", map_sealed},
-                {"open", map_open},
-                {"merged", map_merged},
-                {"goal", map_goal},
-                {"level", map_cluster_version},
-                {"users", map_users},
-                {"master", map_master},
-                {"config", map_config},
-                {"backup", map_backup},
-                {"custody", map_custody},
-                {"zones", map_leader_zones},
-                {"survive", map_survive_zone},
+    } part[] = {{"boot", map_boot},          {"join", map_join},
+                {"state", map_state},        {"report", map_report},
+                {"target", map_target},      {"born", map_split_done},
+                {"leader", map_leader},      {"split", cmd_group},
+                {"merge", map_merge},        {"sealed", map_sealed},
+                {"open", map_open},          {"merged", map_merged},
+                {"goal", map_goal},          {"level", map_cluster_version},
+                {"users", map_users},        {"master", map_master},
+                {"config", map_config},      {"backup", map_backup},
+                {"custody", map_custody},    {"erasure", map_erasure},
+                {"zones", map_leader_zones}, {"survive", map_survive_zone},
                 {"epoch", map_epoch}};
     for (size_t i = 0; i < COUNT_OF(part); i++) {
         if (!arg_is(a, 2, part[i].name)) continue;

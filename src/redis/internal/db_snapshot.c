@@ -289,6 +289,18 @@ static bool list_rows(struct view *v, struct listing *l)
     return !v->missed;
 }
 
+void db_snapshot_each(struct view *v, void (*each)(void *ctx, const struct db_snapshot_meta *s),
+                      void *ctx)
+{
+    struct listing l;
+    struct db_snapshot_meta s;
+    (void)list_rows(v, &l);
+    for (struct reader r = reader_of(buf_bytes(&l.rows)); reader_remaining(&r);)
+        if (db_snapshot_meta_get(reader_blob(&r), &s)) each(ctx, &s);
+    buf_deinit(&l.rows);
+    buf_deinit(&l.expired);
+}
+
 static void row_delete(struct view *v, uint64_t id)
 {
     SCOPED_BUF key = {0};

@@ -100,6 +100,10 @@ void db_snapshot_meta_put(struct buf *out, const struct db_snapshot_meta *s);
  * it is malformed. */
 bool db_snapshot_meta_get(struct bytes in, struct db_snapshot_meta *s);
 
+/* Calls `each` for the snapshots that have not expired. Only for a view of group 0. */
+void db_snapshot_each(struct view *v, void (*each)(void *ctx, const struct db_snapshot_meta *s),
+                      void *ctx);
+
 /* The length of a snapshot id as users see it, in hexadecimal digits. */
 #define DB_SNAPSHOT_NAME_BYTES 16
 void db_snapshot_name_put(char name[DB_SNAPSHOT_NAME_BYTES + 1], uint64_t id);

@@ -132,6 +132,11 @@ static int faulty_engine_ingest(struct engine *e, struct engine_source *source)
     return h->inner->ops->ingest(h->inner, source);
 }
 
+static struct engine_erasure faulty_engine_erase(struct engine *e, bool restart)
+{
+    return faulty_engine_of(e)->inner->ops->erase(faulty_engine_of(e)->inner, restart);
+}
+
 static uint64_t faulty_engine_scrub(struct engine *e, uint64_t *place, uint64_t rate,
                                     struct engine_damage *damage)
 {
@@ -177,6 +182,7 @@ static const struct engine_ops faulty_engine_ops = {
     .stats = faulty_engine_stats,
     .disk_bytes = faulty_engine_disk_bytes,
     .range_bytes = faulty_engine_range_bytes,
+    .erase = faulty_engine_erase,
     .scrub = faulty_engine_scrub,
     .repair = faulty_engine_repair,
 };

@@ -526,6 +526,13 @@ static void files_copy(struct list *to, const struct list *from)
     }
 }
 
+void world_each_file(struct world *w, uint32_t host,
+                     void (*each)(void *ctx, const char *name, struct bytes contents), void *ctx)
+{
+    LIST_FOR_EACH (const struct disk_file, f, &w->host[host]->files, in_host)
+        each(ctx, f->name, bytes_of(f->data, f->size));
+}
+
 struct world_copy *world_copy_disk(struct world *w, uint32_t host)
 {
     struct world_copy *copy = mem_alloc(sizeof *copy);

@@ -215,6 +215,9 @@ enum world_damage { WORLD_FLIP, WORLD_ZERO, WORLD_MISDIRECT, WORLD_DAMAGES };
 bool world_damage(struct world *w, uint32_t host, enum world_damage kind, char *description,
                   size_t description_size);
 
+/* Calls `each` for every file of a host, including those that are deleted but still open. */
+void world_each_file(struct world *w, uint32_t host,
+                     void (*each)(void *ctx, const char *name, struct bytes contents), void *ctx);
 /* Deletes all files of a stopped host. */
 void world_format(struct world *w, uint32_t host);
 

@@ -123,4 +123,5 @@ const struct feature backup_feature = {
     .info = info,
     .put_status = put_status,
     .log = &log_hooks,
+    .archive_tickets = backup_archive_tickets,
 };

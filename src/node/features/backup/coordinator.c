@@ -569,6 +569,18 @@ static void sweep_tick(struct backup_coordinator *c)
     io_work(n->io, &j->work);
 }
 
+/* The view may lack the index that is being written. */
+struct archive_tickets backup_archive_tickets(struct node *n)
+{
+    const struct backup_coordinator *c = backup_of(n) ? backup_of(n)->coordinator : NULL;
+    if (!c || !c->view.status.last_index || c->fenced || c->view.status.owner != c->owner ||
+        c->index.archive.cluster != n->ring.backup_id)
+        return (struct archive_tickets){0};
+    bool is_swept = !c->sweep.running && c->sweep.result == ARCHIVE_END;
+    return (struct archive_tickets){c->view.status.ticket + 2,
+                                    is_swept ? c->sweep.floor.ticket : 0};
+}
+
 /* ---- rounds ---- */
 
 /* Returns true once the marks have had time to be applied, and the nodes to report. */

@@ -82,6 +82,25 @@ void command_log_deinit(struct node *n)
         log_clear(n->frontend.logs[type]), mem_free(n->frontend.logs[type]);
 }
 
+static void entry_erase(struct entry *e)
+{
+    struct reader r = reader_of(buf_bytes(&e->args));
+    (void)reader_blob(&r);
+    if (!reader_remaining(&r)) return;
+    e->args.size -= reader_remaining(&r);
+    buf_blob(&e->args, BYTES("(erased)"));
+}
+
+void command_log_erase(struct node *n)
+{
+    for (int type = 0; type < COMMAND_LOGS; type++) {
+        struct command_log *log = n->frontend.logs[type];
+        for (uint32_t i = 0; log && i < log->count; i++) entry_erase(log->entry[i]);
+        for (size_t i = 0; log && i < command_rows(); i++)
+            if (log->group[i]) entry_erase(&log->group[i]->worst);
+    }
+}
+
 /* Returns the position of the oldest entry of the command that has the most entries. */
 static uint32_t most_redundant(const struct command_log *log)
 {

@@ -630,6 +630,21 @@ const struct info_field info_fields[] = {
      "Times that a group stopped a feed, because it could not store the feed's events.",
      .metric = "synod_feed_overflows_total"},
 
+    {"Erasure", INFO_SECTION, INFO_NO_UNIT,
+     "The [removal of deleted data](../how-to/erase.md) from the disks of all nodes."},
+    {"erasure_time_ms", INFO_GAUGE, INFO_MS,
+     "Data that was deleted before this Unix time is gone from all nodes; 0 if that is unknown.",
+     .metric = "synod_erasure_timestamp_seconds"},
+    {"erasure_backup_time_ms", INFO_GAUGE, INFO_MS, "The same for the backup.",
+     .metric = "synod_erasure_backup_timestamp_seconds"},
+    {"erasure_age_ms", INFO_GAUGE, INFO_MS,
+     "Time since `erasure_time_ms`, or since the cluster was created."},
+    {"erasure_active", INFO_GAUGE, INFO_NO_UNIT, "1 while an erasure is running or waiting.",
+     .metric = "synod_erasure_active"},
+    {"erasure_overdue", INFO_GAUGE, INFO_NO_UNIT,
+     "1 if the nodes may have deleted data that is older than `deleted-data-max-age-seconds`.",
+     .metric = "synod_erasure_overdue"},
+
     {"Sites", INFO_SECTION, INFO_NO_UNIT,
      "The [links](../how-to/edge-sites.md) that write to this cluster. One node reports them, and "
      "the others show 0."},

@@ -1,0 +1,72 @@
+/* synod erase. */
+#include "cli/admin/status.h"
+#include "cli/clock.h"
+#include "cli/commands.h"
+#include "cli/progress.h"
+#include "cli/request.h"
+
+#define POLL_INTERVAL_MS 100
+
+static const char usage[] =
+    "usage: synod erase [options]\n\n"
+    "Removes all data that has been deleted, overwritten, expired or evicted so far from the\n"
+    "disks of all nodes, while the cluster serves. Each node rewrites all its data. Results of\n"
+    "jobs and the acknowledged events of feeds are removed too.\n\n"
+    "If something cannot be removed yet, the command says what and until when, and exits with\n"
+    "status 1. The cluster then finishes by itself; `synod status` shows when it has.\n";
+
+/* Returns false after printing an error. Otherwise *o is the last status. */
+static bool follow(struct client **c, const char *at, int64_t requested_ms, bool waits,
+                   struct cluster_status *o)
+{
+    struct progress_bar bar;
+    const struct status_erasure *e = &o->erasure;
+    progress_begin(&bar, stdout, "erasing");
+    for (;; status_free(o), sleep_ms(POLL_INTERVAL_MS)) {
+        if (!admin_fetch_status(c, at, o)) break;
+        /* The correction of a wrong clock moves the request back. */
+        bool is_known = e->requested_ms >= requested_ms || e->now_ms < requested_ms - 5000;
+        bool is_done = is_known && e->erased_ms &&
+                       (e->erased_ms >= requested_ms || e->erased_ms >= e->requested_ms);
+        if (is_done) progress_update(&bar, 100, 100, "%s", "");
+        if (is_done || (is_known && !waits && strcmp(e->state, "waiting") == 0)) {
+            progress_end(&bar, is_done);
+            return true;
+        }
+        const char *cause = e->cause_count ? e->cause[0].text : "";
+        progress_update(&bar, (size_t)e->percent, 100, "%.*s", (int)strcspn(cause, ";,"), cause);
+    }
+    progress_end(&bar, false);
+    return false;
+}
+
+int cmd_erase(int argc, char **argv)
+{
+    static struct cluster_status o;
+    char at[OPTION_ADDRESS_MAX] = "";
+    bool feeds = false, waits = false;
+    const struct option options[] = {
+        {"feeds", OPTION_FLAG, &feeds,
+         .help = "Also remove the events that feeds retain and that may be unread. A reader that "
+                 "has missed any gets the error FEEDGAP."},
+        {"wait", OPTION_FLAG, &waits,
+         .help = "Wait until all is removed, however long that takes."},
+        ADMIN_OPTION_AT(at),
+        {0}};
+    int status = options_parse(&(struct options){usage, options}, argc, argv, NULL);
+    if (status != EXIT_DONE) return status;
+    struct client *c = admin_connect(at);
+    if (!c) return EXIT_FAILED;
+    const struct client_reply *r = admin_call(c, feeds ? "SYNOD ERASE FEEDS" : "SYNOD ERASE");
+    status = !r ? EXIT_FAILED : r->type == CLIENT_ERROR ? admin_report_error(r) : EXIT_DONE;
+    if (status == EXIT_DONE && !follow(&c, at, r->integer, waits, &o)) status = EXIT_FAILED;
+    client_free(c);
+    if (status != EXIT_DONE) return status;
+    status_print_erasure(stdout, &o.erasure);
+    bool is_waiting = strcmp(o.erasure.state, "waiting") == 0;
+    status_free(&o);
+    fflush(stdout);
+    return is_waiting ? cli_fail("some deleted data remains; the cluster will erase it by itself "
+                                 "as soon as it can")
+                      : EXIT_DONE;
+}

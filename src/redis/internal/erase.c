@@ -1,0 +1,477 @@
+#include "redis/internal/erase.h"
+
+#include "base/array.h"
+#include "base/mutant.h"
+#include "redis/command/idempotency.h"
+#include "redis/command/tables.h"
+#include "redis/encoding/string_value.h"
+#include "redis/feed/feed_stream.h"
+#include "redis/feed/sink.h"
+#include "redis/internal/cluster_map_rows.h"
+#include "redis/internal/db_snapshot.h"
+#include "redis/internal/job_rows.h"
+#include "redis/internal/participant.h"
+#include "redis/search/anchor.h"
+#include "redis/search/catalog.h"
+#include "ring/slot.h"
+#include "shard/follow_epoch.h"
+
+#define ERR_BAD "ERR malformed request of an erasure from another node; this is a bug in synod"
+
+#define DAY_MS (24 * 3600 * 1000)
+/* A snapshot's row is written after its state was pinned, and dated then. */
+#define SNAPSHOT_DELAY_MS_MAX 2000
+/* A reader without a consumer group needs a moment for the newest events. */
+#define UNREAD_GRACE_MS 2000
+/* An event may precede older ones from groups whose relays are slower. */
+#define DISORDER_MS_MAX 60000
+#define CLOCK_AHEAD_MS  1000
+#define PAGE_SEEKS      2048
+#define PAGE_ROWS       65536
+#define PAGE_FIELD_ROWS 512
+#define PAGE_BYTES      (256u << 10)
+#define PAGE_EVENTS     512
+#define SEEK_NS         20000 /* an estimate */
+#define ROW_NS          200
+#define SKIPS_PER_SEEK  8 /* to step over this many rows costs less than a seek */
+
+/* ---- queries and answers ---- */
+
+void erase_query_encode(const struct erase_query *q, struct buf *out)
+{
+    buf_u64(out, (uint64_t)q->began_ms);
+    buf_u64(out, (uint64_t)q->remove_before_ms);
+    buf_u8(out, q->removes_unread);
+    buf_u8(out, q->is_patient);
+}
+
+bool erase_answer_decode(struct bytes in, struct erase_answer *out)
+{
+    struct reader r = reader_of(in);
+    for (struct erase_hold *h = out->hold; h < out->hold + HOLD_KINDS; h++) {
+        h->exists = reader_u8(&r);
+        h->since_ms = (int64_t)reader_bounded(&r, INT64_MAX / 2);
+        h->until_ms = (int64_t)reader_bounded(&r, INT64_MAX / 2);
+    }
+    out->must_wait = reader_u8(&r);
+    out->next = reader_blob(&r);
+    out->rest = reader_blob(&r);
+    return !r.bad;
+}
+
+void erase_hold_add(struct erase_hold *to, struct erase_hold hold)
+{
+    if (hold.exists && (!to->exists || hold.since_ms < to->since_ms)) *to = hold;
+}
+
+/* The state of one command. */
+struct inquiry {
+    struct view *view;
+    struct erase_query query;
+    struct erase_hold hold[HOLD_KINDS];
+    bool must_wait;
+    struct buf next, rest;
+};
+
+/* Returns false after an error reply. Otherwise the caller must call inquiry_end. */
+static bool inquiry_begin(struct inquiry *q, struct view *v, const struct cmd_args *a,
+                          struct reply *out)
+{
+    struct reader r = reader_of(a->v[2]);
+    *q = (struct inquiry){v};
+    q->query.began_ms = (int64_t)reader_u64(&r);
+    q->query.remove_before_ms = (int64_t)reader_u64(&r);
+    q->query.removes_unread = reader_u8(&r);
+    q->query.is_patient = reader_u8(&r);
+    if (r.bad) reply_error(out, ERR_BAD);
+    return !r.bad;
+}
+
+static void inquiry_end(struct inquiry *q, struct reply *out)
+{
+    SCOPED_BUF answer = {0};
+    for (const struct erase_hold *h = q->hold; h < q->hold + HOLD_KINDS; h++) {
+        buf_u8(&answer, h->exists);
+        buf_varint(&answer, (uint64_t)h->since_ms);
+        buf_varint(&answer, (uint64_t)h->until_ms);
+    }
+    buf_u8(&answer, q->must_wait);
+    buf_blob(&answer, buf_bytes(&q->next));
+    buf_blob(&answer, buf_bytes(&q->rest));
+    if (!q->view->missed) reply_bulk(out, buf_bytes(&answer));
+    buf_deinit(&q->next);
+    buf_deinit(&q->rest);
+}
+
+/* Converts a past time of the group's clock to a time of day that is not too late. A clock that is
+ * ahead runs at half speed (node/core/commit_clock.h). */
+static int64_t time_of_day(const struct view *v, int64_t ms)
+{
+    int64_t ahead_ms = v->now_ms > v->wall_ms ? v->now_ms - v->wall_ms : 0;
+    if (ahead_ms > CLOCK_AHEAD_MS && ms < v->now_ms) ms -= v->now_ms - ms;
+    return ms > ahead_ms ? ms - ahead_ms : 0;
+}
+
+static void add_hold(struct inquiry *q, enum erase_hold_kind kind, int64_t since_ms,
+                     int64_t until_ms)
+{
+    since_ms = time_of_day(q->view, since_ms);
+    erase_hold_add(&q->hold[kind], (struct erase_hold){since_ms < q->query.began_ms, since_ms,
+                                                       time_of_day(q->view, until_ms)});
+}
+
+/* Like add_hold, for a hold that usually goes within a second. Returns false if the page ends. */
+static bool add_brief_hold(struct inquiry *q, enum erase_hold_kind kind, int64_t since_ms)
+{
+    q->must_wait = q->query.is_patient && time_of_day(q->view, since_ms) < q->query.began_ms;
+    if (!q->must_wait) add_hold(q, kind, since_ms, 0);
+    return !q->must_wait;
+}
+
+/* ---- group 0 ---- */
+
+static void check_snapshot(void *ctx, const struct db_snapshot_meta *s)
+{
+    if (MUTANT(erasure_overlooks_snapshot)) return;
+    add_hold(ctx, HOLD_SNAPSHOT, (int64_t)s->created_ms - SNAPSHOT_DELAY_MS_MAX,
+             (int64_t)s->expires_ms);
+}
+
+/* A job may have read a snapshot of any age that its user supplied. */
+static void check_job(struct inquiry *q, const struct job_entry *e)
+{
+    struct view *v = q->view;
+    struct job_spec spec;
+    struct bytes row;
+    if (job_get(v, 'd', e->job, &row) != VIEW_FOUND || MUTANT(erasure_overlooks_job)) return;
+    int64_t submitted_ms = (int64_t)e->submitted_ms;
+    int64_t since_ms = job_spec_decode(row, &spec) && !spec.snapshot ? submitted_ms : 0;
+    int64_t kept_ms = submitted_ms + (int64_t)e->head.spent_ms + ERASE_JOB_GRACE_MS;
+    bool may_go = job_head_ended(&e->head) && time_of_day(v, since_ms) < q->query.remove_before_ms;
+    if (may_go && e->head.dropped && kept_ms <= v->now_ms)
+        (void)job_delete(v, e->job);
+    else
+        add_hold(q, HOLD_JOB, since_ms, may_go ? kept_ms : 0);
+}
+
+static void erase_meta(struct view *v, const struct cmd_args *a, struct reply *out)
+{
+    struct inquiry q;
+    struct job_listing jobs;
+    struct feed_catalog feeds;
+    SCOPED_BUF key = {0};
+    if (!inquiry_begin(&q, v, a, out)) return;
+    db_snapshot_each(v, check_snapshot, &q);
+    if (job_list(v, &jobs))
+        for (uint32_t i = 0; i < jobs.count; i++) check_job(&q, &jobs.entry[i]);
+    job_listing_free(&jobs);
+    bool has_catalog = feed_catalog_get(v, &feeds);
+    for (uint32_t i = 0; has_catalog && i < feeds.count; i++) {
+        feed_stream_key(&key, feeds.feed[i].name);
+        buf_blob(&q.rest, buf_bytes(&key));
+    }
+    inquiry_end(&q, out);
+}
+
+/* ---- feeds ---- */
+
+/* Returns the newest id up to which the entries may be removed. */
+static struct stream_id last_removable(const struct inquiry *q, struct stream *s)
+{
+    struct stream_span groups = stream_groups(s);
+    struct stream_id last = groups.count ? s->last : (struct stream_id){0};
+    struct stream_group g;
+    struct stream_pending first;
+    if (q->query.removes_unread)
+        return (struct stream_id){(uint64_t)q->view->now_ms - UNREAD_GRACE_MS};
+    for (uint64_t i = 0; i < groups.count && stream_group_at(s, groups.rank + i, &g); i++) {
+        struct stream_span pending =
+            stream_pending(s, g.number, (struct stream_id){0}, STREAM_ID_MAX);
+        if (pending.count && stream_pending_at(s, pending.rank, &first) &&
+            stream_id_compare(first.id, g.last) <= 0 && !MUTANT(erasure_removes_pending_events)) {
+            g.last = first.id;
+            (void)stream_id_decrement(&g.last);
+        }
+        if (stream_id_compare(g.last, last) < 0) last = g.last;
+    }
+    return last;
+}
+
+/* Removes the oldest entries, up to the first marker that follows all events of the query. Returns
+ * true if more should go. */
+static bool trim_feed(struct inquiry *q, struct feed_stream *f)
+{
+    struct stream *s = &f->stream;
+    struct stream_id last = last_removable(q, s);
+    struct counted_map_cursor p;
+    uint64_t count = 0;
+    bool is_early = false;
+    for (bool has = stream_entry_at(s, 0, &p); has && count < PAGE_EVENTS; count++) {
+        struct feed_entry e = feed_entry_of(p.value);
+        int64_t end_ms = q->query.remove_before_ms + (e.is_marker ? 0 : DISORDER_MS_MAX);
+        if (count + 1 == stream_length(s) || time_of_day(q->view, e.time_ms) >= end_ms) break;
+        is_early = stream_id_compare(stream_entry_id(&p), last) > 0;
+        if (is_early) break;
+        has = counted_map_next(&s->c.map[0], &p);
+    }
+    feed_stream_remove_oldest(f, count);
+    /* The readers may be just about to get there. */
+    q->must_wait = is_early && q->query.is_patient && !stream_id_is_zero(last);
+    return count == PAGE_EVENTS || q->must_wait;
+}
+
+/* Events are not in the order of their times, but none is earlier than a marker before it. */
+static void scan_feed(struct inquiry *q, struct feed_stream *f, struct stream_id from)
+{
+    struct stream *s = &f->stream;
+    struct counted_map_cursor p;
+    struct stream_span rest = stream_between(s, from, STREAM_ID_MAX);
+    bool has = rest.count && stream_entry_at(s, rest.rank, &p);
+    for (uint64_t i = 0; has && i < PAGE_EVENTS; i++, has = counted_map_next(&s->c.map[0], &p)) {
+        struct feed_entry e = feed_entry_of(p.value);
+        const struct erase_hold *h = &q->hold[HOLD_FEED];
+        if (e.is_marker &&
+            time_of_day(q->view, e.time_ms) >= (h->exists ? h->since_ms : q->query.began_ms))
+            return;
+        if (!e.is_marker && e.time_ms && !MUTANT(erasure_overlooks_feed))
+            add_hold(q, HOLD_FEED, e.time_ms, 0);
+    }
+    if (has) from = stream_entry_id(&p);
+    /* Earlier events may still arrive from other groups. */
+    int64_t marker_ms = feed_sink_marker_ms(q->view, s->c.o.key, f->spec.id);
+    if (!has && (f->failed || add_brief_hold(q, HOLD_FEED, marker_ms))) return;
+    buf_u64(&q->next, from.ms);
+    buf_u64(&q->next, from.seq);
+}
+
+static void erase_feed(struct view *v, const struct cmd_args *a, struct reply *out)
+{
+    struct inquiry q;
+    struct feed_stream f;
+    struct reader cursor = reader_of(a->v[3]);
+    struct stream_id from = {.ms = reader_u64(&cursor)};
+    from.seq = reader_u64(&cursor);
+    if (!inquiry_begin(&q, v, a, out)) return;
+    if (!feed_stream_open(v, a->v[4], &f)) return inquiry_end(&q, out);
+    bool has_events = f.stream.exists && stream_length(&f.stream) > f.markers;
+    if (has_events && stream_id_is_zero(from) && trim_feed(&q, &f))
+        buf_u8(&q.next, 0); /* the same page again */
+    else if (f.stream.exists && !v->missed)
+        scan_feed(&q, &f, has_events ? from : f.stream.last);
+    feed_stream_end(&f);
+    inquiry_end(&q, out);
+}
+
+/* ---- the rows of a group ---- */
+
+struct survey {
+    struct inquiry *inquiry;
+    struct catalog indexes;
+    struct buf from; /* the rows below it need no visit */
+    struct buf field_rows;
+    uint32_t rows, field_count, skips;
+};
+
+static void skip_to_kind(struct survey *s, struct bytes row, uint8_t kind)
+{
+    keys_kind(&s->from, be16_get(row.data), kind);
+}
+
+/* An index has the rows of deleted documents while it has queued keys or is being repaired. */
+static bool check_index_row(struct survey *s, struct bytes row, struct bytes value)
+{
+    struct anchor a = {0};
+    struct catalog_entry index;
+    uint32_t id;
+    bool is_state = anchor_parse_head(row, ROW_STATE, &a.slot, &id);
+    if (is_state && catalog_find_id(&s->indexes, id, &index)) {
+        (void)anchor_decode(value, &a);
+        bool is_behind = a.queue.first != a.queue.end || a.phase >= ANCHOR_BUILDING;
+        if (is_behind && !MUTANT(erasure_overlooks_index) &&
+            !add_brief_hold(s->inquiry, HOLD_INDEX, 0))
+            return false;
+    }
+    buf_clear(&s->from);
+    buf_append(&s->from, row.data, ROW_HEAD - 1);
+    buf_u8(&s->from, UINT8_MAX);
+    return true;
+}
+
+static bool check_expiry_row(struct survey *s, struct bytes row)
+{
+    struct inquiry *q = s->inquiry;
+    int64_t ms = (int64_t)be64_get(row.data + 3);
+    uint8_t kind = keys_expiry_parse(row).kind;
+    if (kind == KEYS_IDEMPOTENCY_EXPIRY) {
+        if (!MUTANT(erasure_overlooks_token)) add_hold(q, HOLD_TOKEN, ms - IDEMPOTENCY_TTL_MS, ms);
+    } else if (kind == KEYS_STAGED) {
+        if (!add_brief_hold(q, HOLD_WRITE, ms - STAGED_STRING_TTL_MS)) return false;
+    } else if (ms < q->view->now_ms && !MUTANT(erasure_overlooks_expired)) {
+        if (!add_brief_hold(q, HOLD_EXPIRY, ms)) return false;
+    }
+    if (kind == KEYS_FIELD_EXPIRY) {
+        buf_blob(&s->field_rows, row);
+        s->field_count++;
+    }
+    /* The rows of one kind are in the order of their times. */
+    if (row.data[2] < KEYS_FIELD_EXPIRY) skip_to_kind(s, row, row.data[2] + 1);
+    return true;
+}
+
+/* Returns false if the page must end before this row. */
+static bool check_row(struct survey *s, struct bytes row, struct bytes value)
+{
+    struct txn_record txn;
+    struct feed_event event;
+    uint8_t kind = row.data[2];
+    if (kind == KEYS_TXN && txn_record_get(value, &txn))
+        return add_brief_hold(s->inquiry, HOLD_WRITE, (int64_t)(txn.start >> 20));
+    if (kind == KEYS_FEED_EVENT && feed_event_decode(value, &event))
+        return add_brief_hold(s->inquiry, HOLD_FEED, event.time_ms);
+    if (kind == KEYS_INDEX) return check_index_row(s, row, value);
+    if (kind >= KEYS_EXPIRY && kind <= KEYS_DB_EXPIRY) return check_expiry_row(s, row);
+    if (kind > KEYS_DB_EXPIRY)
+        keys_slot(&s->from, be16_get(row.data) + 1);
+    else
+        skip_to_kind(s, row,
+                     kind < KEYS_TXN          ? KEYS_TXN
+                     : kind < KEYS_FEED_EVENT ? KEYS_FEED_EVENT
+                     : kind < KEYS_INDEX      ? KEYS_INDEX
+                                              : KEYS_EXPIRY);
+    return true;
+}
+
+static bool visit_row(void *ctx, struct bytes row, struct bytes value)
+{
+    struct survey *s = ctx;
+    if (bytes_compare(row, buf_bytes(&s->from)) < 0) return ++s->skips < SKIPS_PER_SEEK;
+    bool is_full = ++s->rows > PAGE_ROWS || s->field_count >= PAGE_FIELD_ROWS ||
+                   s->field_rows.size >= PAGE_BYTES;
+    s->skips = 0;
+    if (!is_full && check_row(s, row, value)) return view_work(s->inquiry->view, ROW_NS);
+    buf_append_bytes(&s->inquiry->next, row);
+    return false;
+}
+
+/* The row for the expiry of a hash's fields has the key's name, and outlives the hash. */
+static bool is_obsolete(struct view *v, struct bytes row)
+{
+    struct keys_expiry_target target = keys_expiry_parse(row);
+    struct object o;
+    return object_get_stored(v, target.db, target.key, &o) == OBJECT_OK &&
+           (o.type != OBJECT_HASH || !o.maps) && !MUTANT(erasure_overlooks_field_expiry);
+}
+
+void erase_survey(struct view *v, const struct cmd_args *a, struct reply *out)
+{
+    struct inquiry q;
+    struct survey s = {&q};
+    SCOPED_BUF lo = {0}, hi = {0};
+    if (a->v[3].size < 2) return reply_error(out, ERR_BAD);
+    uint16_t slot = be16_get(a->v[3].data);
+    if (slot < v->slot_lo || slot >= v->slot_hi) return view_refuse(v, VIEW_CROSS_GROUP);
+    if (!catalog_read_local(v, &s.indexes) || !inquiry_begin(&q, v, a, out)) return;
+    keys_slot(&hi, v->slot_hi);
+    buf_append_bytes(&s.from, a->v[3]);
+    for (int seeks = 0; !q.next.size && view_work(v, SEEK_NS); seeks++) {
+        buf_clear(&lo);
+        buf_append_bytes(&lo, buf_bytes(&s.from));
+        s.skips = 0;
+        if (bytes_compare(buf_bytes(&lo), buf_bytes(&hi)) >= 0) break;
+        if (seeks == PAGE_SEEKS)
+            buf_append_bytes(&q.next, buf_bytes(&lo));
+        else if (view_range(v, buf_bytes(&lo), buf_bytes(&hi), false, visit_row, &s) != VIEW_FOUND)
+            break;
+    }
+    if (!q.next.size && v->slot_hi < SLOT_COUNT) keys_slot(&q.next, v->slot_hi);
+    for (struct reader r = reader_of(buf_bytes(&s.field_rows)); reader_remaining(&r);) {
+        struct bytes row = reader_blob(&r);
+        if (is_obsolete(v, row)) buf_blob(&q.rest, row);
+    }
+    buf_deinit(&s.from);
+    buf_deinit(&s.field_rows);
+    inquiry_end(&q, out);
+}
+
+/* Answers with the rows that it has left for another call. A standby must keep the rows of its
+ * primary, which may belong to a hash that it has not loaded yet. */
+static void erase_rows(struct view *v, const struct cmd_args *a, struct reply *out)
+{
+    struct inquiry q;
+    struct reader r = reader_of(a->v[3]);
+    if (!inquiry_begin(&q, v, a, out)) return;
+    if (v->follow.epoch & FOLLOW_STANDBY) add_hold(&q, HOLD_PRIMARY, 0, 0);
+    while (reader_remaining(&r) && !v->missed && !(v->follow.epoch & FOLLOW_STANDBY)) {
+        struct bytes row = reader_blob(&r);
+        if (row.size < KEYS_EXPIRY_HEAD) break;
+        uint16_t slot = be16_get(row.data);
+        if (slot < v->slot_lo || slot >= v->slot_hi || v->effects.size > v->effects_max / 4)
+            buf_blob(&q.rest, row);
+        else if (is_obsolete(v, row))
+            view_del(v, row);
+    }
+    inquiry_end(&q, out);
+}
+
+/* ---- requests ---- */
+
+/* The time of a request follows the horizon of every round that has begun. */
+static void store_request(struct map_change *c, enum ring_erasure_request request)
+{
+    struct ring_erasure *e = &c->settings.erasure;
+    bool is_open = e->requested_ms > e->erased_ms;
+    if (!is_open || e->request < request) e->request = request;
+    e->requested_ms = (c->v->wall_ms > e->horizon_ms ? c->v->wall_ms : e->horizon_ms) + 1;
+    e->revision++;
+    c->settings.epoch++;
+    c->changed = true;
+    map_change_end(c);
+}
+
+static void cmd_erase(struct view *v, const struct cmd_args *a, struct reply *out)
+{
+    struct map_change c;
+    if (a->count > 3 || (a->count == 3 && !bytes_equal_nocase(a->v[2], "feeds")))
+        return reply_error(out, "ERR syntax: SYNOD ERASE [FEEDS]");
+    if (!map_change_begin(&c, v, out)) return;
+    store_request(&c, a->count == 3 ? ERASURE_WITH_FEEDS : ERASURE_BY_OPERATOR);
+    reply_i64(out, c.settings.erasure.requested_ms);
+}
+
+static void cmd_bgrewriteaof(struct view *v, const struct cmd_args *a, struct reply *out)
+{
+    struct map_change c;
+    (void)a;
+    if (!map_change_begin(&c, v, out)) return;
+    int64_t last_ms = c.settings.erasure.requested_ms;
+    if (last_ms && v->wall_ms < last_ms + DAY_MS && !MUTANT(bgrewriteaof_always_erases))
+        return reply_simple(out, "Nothing started, because deleted data is erased at most once a "
+                                 "day in this way; use synod erase");
+    store_request(&c, ERASURE_BY_CRON);
+    reply_simple(out, "Background append only file rewriting started");
+}
+
+#define INTERNAL(name, arity, flags, key, fn, summary)                                             \
+    {                                                                                              \
+        name, "synod", arity, CMD_INTERNAL | CMD_NOSCRIPT | (flags), key, key, !!(key),            \
+            CMD_FANOUT_NONE, fn, "cluster", "synod 0.12", "O(N)", summary, ""                      \
+    }
+
+const struct command erase_commands[] = {
+    {"bgrewriteaof", NULL, 1, CMD_SYSTEM | CMD_WRITE | CMD_ADMIN | CMD_NOSCRIPT,
+     .fn = cmd_bgrewriteaof, .group = "server", .since = "1.0.0", .complexity = "O(1)",
+     .summary = "Starts to erase deleted data from the disks of all nodes, at most once a day",
+     .syntax = ""},
+    {"erase", "synod", -2, CMD_SYSTEM | CMD_WRITE | CMD_ADMIN | CMD_NOSCRIPT, .fn = cmd_erase,
+     .group = "cluster", .since = "synod 0.12", .complexity = "O(1)",
+     .summary = "Starts to erase deleted data from the disks of all nodes, and returns the Unix "
+                "time in milliseconds up to which it will",
+     .syntax = "[FEEDS]"},
+    INTERNAL("erase-feed", 5, CMD_WRITE, 4, erase_feed, "Finds a feed's oldest event"),
+    INTERNAL("erase-meta", 4, CMD_WRITE | CMD_SYSTEM, 0, erase_meta,
+             "Finds the oldest snapshot and job"),
+    INTERNAL("erase-rows", 4, CMD_WRITE, 0, erase_rows, "Deletes obsolete rows"),
+    INTERNAL("erase-survey", 4, CMD_READONLY, 0, erase_survey,
+             "Finds the rows that hold deleted data"),
+};
+const size_t erase_command_count = COUNT_OF(erase_commands);
