@@ -37,7 +37,7 @@ const MEANINGS = {
   WRONGPASS: "A client sent a wrong password.",
   NOPERM: "A user lacked a permission.",
   READONLY: "The cluster accepted no writes.",
-  ERR: "Usually a mistake in a client's command.",
+  ERR: "A mistake in a client's command, or a connection beyond maxclients.",
   other: "Rare codes, and codes that scripts define.",
 };
 

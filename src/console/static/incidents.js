@@ -30,4 +30,4 @@ function openTable(rows) {
 }
 
 export const openIncidentCard = () => card("Open incidents", h("a", { href: "#history" }, "Past incidents"),
-  show(openIncidents, ({ rows }) => (rows.length ? openTable(rows) : empty("No application causes an incident."))));
+  show(openIncidents, ({ rows }) => (rows.length ? openTable(rows) : empty("No incident is open."))));
