@@ -306,6 +306,7 @@ TEST(data_that_a_node_has_set_aside_withdraws_the_time_until_an_operator_erases_
     fixture_init(&t, 3, 1);
     request(&t, "SYNOD ERASE");
     expect_gone(&t);
+    cluster_run(&t.c, 2000); /* A node that restarts within the round would delete the data. */
     cluster_kill(&t.c, 2);
     t.c.member[2].config.has_set_aside = true;
     t.c.member[2].config.callbacks.delete_set_aside = delete_set_aside;

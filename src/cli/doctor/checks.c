@@ -501,6 +501,8 @@ static void check_erasure(struct report *r)
     const struct status_erasure *e = &r->survey->view.erasure;
     const char *cause = e->cause_count ? e->cause[0].text : NULL;
     static const char fix[] = "Run `synod status`, which names all that holds the erasure back.";
+    for (size_t i = 0; i < r->survey->count && !r->survey->view.node_count; i++)
+        (void)report_need(r, r->survey->node[i], PART_STATUS);
     if (e->overdue)
         report_add(r, SEVERITY_WARNING, NULL, fix, cause,
                    "the disks may have deleted data that is older than "

@@ -27,6 +27,7 @@
 #define DISORDER_MS_MAX 60000
 #define CLOCK_AHEAD_MS  1000
 #define PAGE_SEEKS      2048
+#define PAGE_SLOTS      1024u /* After FLUSHDB, each slot costs seeks although it yields no row. */
 #define PAGE_ROWS       65536
 #define PAGE_FIELD_ROWS 512
 #define PAGE_BYTES      (256u << 10)
@@ -371,7 +372,8 @@ void erase_survey(struct view *v, const struct cmd_args *a, struct reply *out)
     uint16_t slot = be16_get(a->v[3].data);
     if (slot < v->slot_lo || slot >= v->slot_hi) return view_refuse(v, VIEW_CROSS_GROUP);
     if (!catalog_read_local(v, &s.indexes) || !inquiry_begin(&q, v, a, out)) return;
-    keys_slot(&hi, v->slot_hi);
+    uint32_t end = slot + PAGE_SLOTS < v->slot_hi ? slot + PAGE_SLOTS : v->slot_hi;
+    keys_slot(&hi, end);
     buf_append_bytes(&s.from, a->v[3]);
     for (int seeks = 0; !q.next.size && view_work(v, SEEK_NS); seeks++) {
         buf_clear(&lo);
@@ -383,7 +385,7 @@ void erase_survey(struct view *v, const struct cmd_args *a, struct reply *out)
         else if (view_range(v, buf_bytes(&lo), buf_bytes(&hi), false, visit_row, &s) != VIEW_FOUND)
             break;
     }
-    if (!q.next.size && v->slot_hi < SLOT_COUNT) keys_slot(&q.next, v->slot_hi);
+    if (!q.next.size && end < SLOT_COUNT) keys_slot(&q.next, end);
     for (struct reader r = reader_of(buf_bytes(&s.field_rows)); reader_remaining(&r);) {
         struct bytes row = reader_blob(&r);
         if (is_obsolete(v, row)) buf_blob(&q.rest, row);
@@ -459,11 +461,13 @@ static void cmd_bgrewriteaof(struct view *v, const struct cmd_args *a, struct re
 
 const struct command erase_commands[] = {
     {"bgrewriteaof", NULL, 1, CMD_SYSTEM | CMD_WRITE | CMD_ADMIN | CMD_NOSCRIPT,
-     .fn = cmd_bgrewriteaof, .group = "server", .since = "1.0.0", .complexity = "O(1)",
+     .fn = cmd_bgrewriteaof, .group = "server", .since = "1.0.0",
+     .complexity = "O(1); reads all keys in the background",
      .summary = "Starts to erase deleted data from the disks of all nodes, at most once a day",
      .syntax = ""},
     {"erase", "synod", -2, CMD_SYSTEM | CMD_WRITE | CMD_ADMIN | CMD_NOSCRIPT, .fn = cmd_erase,
-     .group = "cluster", .since = "synod 0.12", .complexity = "O(1)",
+     .group = "cluster", .since = "synod 0.12",
+     .complexity = "O(1); reads all keys in the background",
      .summary = "Starts to erase deleted data from the disks of all nodes, and returns the Unix "
                 "time in milliseconds up to which it will",
      .syntax = "[FEEDS]"},
