@@ -372,7 +372,7 @@ void erase_survey(struct view *v, const struct cmd_args *a, struct reply *out)
     uint16_t slot = be16_get(a->v[3].data);
     if (slot < v->slot_lo || slot >= v->slot_hi) return view_refuse(v, VIEW_CROSS_GROUP);
     if (!catalog_read_local(v, &s.indexes) || !inquiry_begin(&q, v, a, out)) return;
-    uint32_t end = slot + PAGE_SLOTS < v->slot_hi ? slot + PAGE_SLOTS : v->slot_hi;
+    uint16_t end = (uint16_t)(slot + PAGE_SLOTS < v->slot_hi ? slot + PAGE_SLOTS : v->slot_hi);
     keys_slot(&hi, end);
     buf_append_bytes(&s.from, a->v[3]);
     for (int seeks = 0; !q.next.size && view_work(v, SEEK_NS); seeks++) {
