@@ -5,7 +5,8 @@ Usage: soak.py SYNOD [--minutes N]
 
 Three nodes serve a mixed workload at a fixed rate. The workload creates and deletes data all the time, but the amount of live data is
 constant, so every resource must level off. Clients connect and vanish, and nodes 2 and 3 are killed and restarted now and then. Node 1 is never
-restarted, because a restart would hide a leak. Encryption, backup, a change feed, a search index and eviction are on throughout.
+restarted, because a restart would hide a leak. Encryption, backup, a standby, a link, a change feed, a search index, eviction and
+erasure are on throughout.
 
 The run fails if memory, disk space, open files, CPU per operation or latency trend upward, if an acknowledged write is lost, or if one of
 those features fails its check. Without --minutes only the trend detector is tested, which is what `make test` does; `make test SUITE=soak-real` runs the soak."""
@@ -16,12 +17,16 @@ import pathlib
 import random
 import statistics
 import struct
+import subprocess
 import sys
 import threading
 import time
 
 sys.dont_write_bytecode = True  # keep __pycache__ out of the source tree
-from harness import ThreadGroup, Err, Skip, encode, expect, main, run, scenario, until
+from harness import SCENARIOS, Err, Skip, ThreadGroup, die_with_parent, encode, expect, main, run, scenario, until
+from standby import catch_up, create_standby
+
+SCENARIOS.clear()  # those of the imported modules
 
 MIB = 1 << 20
 MEMORY_BUDGET_MIB = 256  # small, so that the caches and the memtables reach their limits during the warm-up
@@ -36,6 +41,7 @@ CACHE_DB, CACHE_BYTES = 2, 4 * MIB
 CACHE_EXCESS = 0.15  # writers wait from 6% on, and each node may admit one more command
 FEED_EVENTS = 5000  # eight minutes of changes, so that the feed is trimmed during the warm-up
 FULL_BACKUPS = 16
+ERASURES = 12
 RETRYABLE = ("TRYAGAIN", "UNKNOWN", "CLUSTERDOWN", "TXNABORT", "TXNLOST", "NOSNAPSHOT")
 TRANSFER = "redis.call('DECRBY', KEYS[1], ARGV[1]) return redis.call('INCRBY', KEYS[2], ARGV[1])"
 
@@ -89,9 +95,22 @@ def capped_collections(rng, i):
 
 def transactions(rng, i):
     source, target = (f"account:{n}" for n in rng.sample(range(ACCOUNTS), 2))
+    if i % 10 == 0:
+        return [("BEGIN",), ("DECRBY", source, 5), ("INCRBY", target, 5), ("COMMIT",)]
     if i % 2:
         return [("EVAL", TRANSFER, 2, source, target, 7)]
     return [("MULTI",), ("DECRBY", source, 3), ("INCRBY", target, 3), ("EXEC",)]
+
+
+def documents(rng, i):
+    key = f"document:{rng.randrange(100)}"
+    return [("MULTI",), ("JSON.SET", key, "$", '{"log":[]}', "NX"), ("JSON.ARRAPPEND", key, "$.log", f'"{rng.randbytes(200).hex()}"'),
+            ("JSON.ARRTRIM", key, "$.log", -10, -1), ("EXEC",)]
+
+
+def readings(rng, i):
+    """The link trims this stream."""
+    return [("XADD", "readings", f"{i + 1}-0", "value", i)]
 
 
 def bulk_deletes(rng, i):
@@ -139,14 +158,16 @@ def abandoned(rng, i):
 
 
 STEPS_PER_SECOND = {overwrite: 10, sessions: 5, capped_collections: 8, transactions: 5, bulk_deletes: 0.5, cache: 10, products: 10, searches: 1,
-                    queries: 1 / 30, abandoned: 5}
+                    documents: 3, readings: 2, queries: 1 / 30, abandoned: 5}
 
 
 class Workload(ThreadGroup):
     """One paced thread for each kind of step, and one that counts acknowledged increments."""
 
-    def __init__(self, nodes):
+    def __init__(self, nodes, tokens_from):
+        """Increments have tokens from the monotonic time `tokens_from` on, because a token holds the erasure time back for a day."""
         self.nodes, self.stopping, self.lock = nodes, threading.Event(), threading.Lock()
+        self.tokens_from, self.readings = tokens_from, set()
         self.operations, self.latencies_ms, self.errors, self.faults = 0, [], {}, []
         self.increments_sent = self.increments_acknowledged = 0
         rates = {**STEPS_PER_SECOND, self.increment: 5}
@@ -154,7 +175,8 @@ class Workload(ThreadGroup):
 
     def increment(self, rng, i):
         self.increments_sent += 1
-        return [("INCR", "counter")]
+        token = ("IDEMPOTENT", f"increment-{i}") if time.monotonic() > self.tokens_from else ()
+        return [(*token, "INCR", "counter")]
 
     def take_latencies(self):
         with self.lock:
@@ -167,6 +189,8 @@ class Workload(ThreadGroup):
             self.operations += len(replies)
             self.latencies_ms.append(seconds * 1000)
             self.increments_acknowledged += step == self.increment and not errors
+            if step is readings and not errors:
+                self.readings.add(replies[0])
             for error in errors:
                 word = error.split(" ")[0]
                 self.errors[word] = self.errors.get(word, 0) + 1
@@ -215,13 +239,13 @@ def info(node, section, db=0):
 
 
 def read_database(node, db):
-    """Returns {key: value} for the keys that neither expire nor have expiring fields."""
+    """Returns {key: value} for the keys that change only when a client writes."""
     readers = {b"string": ("GET",), b"hash": ("HGETALL",), b"list": ("LRANGE", 0, -1), b"zset": ("ZRANGE", 0, -1, "WITHSCORES"),
-               b"stream": ("XRANGE", "-", "+")}
+               b"stream": ("XRANGE", "-", "+"), b"ReJSON-RL": ("JSON.GET",)}
     data = {}
     with node.conn(60) as conn:
         conn.do("SELECT", db)
-        keys = [key for key in conn.do("KEYS", "*") if not key.startswith((b"session:", b"online"))]
+        keys = [key for key in conn.do("KEYS", "*") if not key.startswith((b"session:", b"online", b"readings"))]
         for at in range(0, len(keys), 500):
             batch = keys[at:at + 500]
             types = conn.pipeline([("TYPE", key) for key in batch])
@@ -287,12 +311,42 @@ def start_cluster(env, key, target):
                    "--backup-full-interval-seconds", str(backup_seconds), "--backup-retention-seconds", str(backup_seconds)]
     cluster.up()
     for command in [("CONFIG", "SET", f"maxmemory-db{CACHE_DB}", CACHE_BYTES, f"maxmemory-policy-db{CACHE_DB}", "allkeys-lru"),
+                    ("CONFIG", "SET", "deleted-data-max-age-seconds", max(int(env.options.minutes * 60 / ERASURES), 20)),
                     ("FEED", "CREATE", "products", "MATCH", "product:*", "DB", 0, "MAXLEN", FEED_EVENTS),
                     ("FT.CREATE", "products", "PREFIX", 1, "product:", "SCHEMA", "title", "TEXT", "colour", "TAG", "price", "NUMERIC",
                      "v", "VECTOR", "FLAT", 6, "TYPE", "FLOAT32", "DIM", DIMENSIONS, "DISTANCE_METRIC", "L2")]:
         reply = cluster.execute(*command)
         expect(reply == b"OK", command, reply)
     return cluster
+
+
+def addresses(cluster):
+    return ",".join(f"{n.host}:{n.port}" for n in cluster.nodes)
+
+
+def start_link(env, cluster):
+    """Starts a link that forwards the stream "readings". Returns its destination."""
+    centre = env.cluster(nodes=1, groups=1).up()
+    link = subprocess.Popen([env.synod, "link", "--stream", "readings", "--trim-after", "10s", "--from", addresses(cluster),
+                             "--to", addresses(centre)], stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL, preexec_fn=die_with_parent)
+    env.cleanup(link.kill)
+    return centre
+
+
+def check_link(cluster, centre, acknowledged):
+    def lost():
+        return sorted(acknowledged - {entry[0] for entry in centre.execute("XRANGE", "readings", "-", "+")})
+    until(120, "the link has forwarded all readings", lambda: not lost(), pause=0.5)
+    until(120, "the link has trimmed its source", lambda: cluster.execute("XLEN", "readings") <= 100 < len(acknowledged), pause=0.5)
+    print(f"# the link forwarded {len(acknowledged)} entries")
+
+
+def check_erasure(cluster, began_ms, minutes):
+    """The feed keeps its events for FEED_EVENTS changes, which holds the time back in a short run."""
+    erasure = cluster.nodes[0].status()["cluster"]["erasure"]
+    reached = (erasure["erased_ms"] - began_ms) / 60000
+    print(f"# data deleted before minute {max(reached, 0):.0f} is gone")
+    expect(reached >= minutes / 2 - minutes / ERASURES - FEED_EVENTS / STEPS_PER_SECOND[products] / 60 - 2 or minutes < 30, erasure)
 
 
 def check_index(cluster, stored, rng):
@@ -419,7 +473,9 @@ def resources_level_off_under_a_constant_amount_of_live_data(env):
         raise Skip("make test SUITE=soak-real runs it")
     key, target = os.path.join(env.dir, "master.key"), os.path.join(env.dir, "backup")
     cluster = start_cluster(env, key, target)
-    workload = Workload(cluster.nodes)
+    standby = create_standby(env, cluster, target, os.path.join(env.dir, "standby-backup"), "--encryption-key-file", key, nodes=1, groups=2)
+    centre, began_ms = start_link(env, cluster), time.time() * 1000
+    workload = Workload(cluster.nodes, tokens_from=time.monotonic() + env.options.minutes * 30)
     with Mirror(cluster.nodes, workload.faults) as mirror:
         with workload:
             samples = soak(cluster, target, workload, env.options.minutes, env.rng)
@@ -444,6 +500,12 @@ def resources_level_off_under_a_constant_amount_of_live_data(env):
     check_index(cluster, stored, env.rng)
     check_cache(cluster, samples)
     check_encryption(cluster, target)
+    check_link(cluster, centre, workload.readings)
+    check_erasure(cluster, began_ms, env.options.minutes)
+    catch_up(standby)
+    for db, data in databases.items():
+        expect_same(read_database(standby.nodes[0], db), data, f"the standby's database {db}")
+    check_index(standby, stored, env.rng)
     check_index(check_backup(env, cluster, key, target, databases), stored, env.rng)
     expect(not rising, "these trend upward:", "; ".join(rising))
 
