@@ -108,6 +108,7 @@ if is_variable('synod')
     'redis_conf': [],
     'regions': [],
     'restore': [],
+    'restore_release': ['--io', 'epoll'],
     'scripts': [],
     'search_large': [],
     'sentinel': ['--node-modules', meson.current_build_dir() / 'npm'],
