@@ -127,9 +127,9 @@ test-dist: dist $(DEBIAN_ROOTS) ## Run the tarball on bare Debian 12 and 13 (nee
 	@tools/deps --dist-test
 	tests/real/tarball.sh $(BUILD)/dist $(DEBIAN_ROOTS)
 
-test-container: dist $(BUILD)/debian/bookworm ## Build the image and run the Compose file (needs root)
+test-container: $(BUILD)/debian/bookworm ## Build the image and run the Compose file (needs root)
 	@tools/deps --container-test
-	tests/real/container.py $(BUILD)/dist $(BUILD)/debian/bookworm
+	tests/real/container.py $(BUILD)/debian/bookworm
 
 $(DEBIAN_ROOTS):
 	@tools/deps --dist-test

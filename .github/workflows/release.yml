@@ -59,7 +59,7 @@ jobs:
   assemble:
     needs: build
     runs-on: ubuntu-latest
-    timeout-minutes: 20
+    timeout-minutes: 40
     permissions:
       contents: write
     steps:
@@ -73,13 +73,12 @@ jobs:
           path: dist
       - name: Build the image and the chart
         run: |
-          docker build -t localhost/synod -f deploy/Containerfile dist
+          docker build -t localhost/synod -f deploy/Containerfile .
           version=$(docker run --rm --read-only localhost/synod version | cut -d' ' -f2)
           docker tag localhost/synod "localhost/synod:$version" # the chart's default image
           docker save localhost/synod:latest "localhost/synod:$version" |
             gzip > "dist/synod-image-$version-amd64.tar.gz"
           helm package deploy/helm/synod --version "$version" --app-version "$version" -d dist
-      # The image's build context must have only one tarball, so this one is added afterwards.
       - uses: actions/download-artifact@v4
         with:
           name: arm64

@@ -1,8 +1,8 @@
 #!/usr/bin/python3
 """Builds the image with buildah, and runs the services of the Compose file from it.
 
-Usage, as root: container.py DIST ROOT
-DIST is the output of `make dist`. ROOT, the output of tools/debian-root, replaces the base image.
+Usage, as root: container.py ROOT
+ROOT, the output of tools/debian-root, replaces the base image. The build compiles synod.
 
 No container engine is involved. `docker-compose config` resolves the file, and this script runs
 each service's command, environment, volumes and health check in namespaces, with a read-only root,
@@ -37,13 +37,13 @@ def wait_until(what, condition):
         time.sleep(0.2)
 
 
-def build_image(dist, base):
+def build_image(base):
     """Returns the image's root directory and its configuration."""
     container = run(*BUILDAH, "from", "scratch")
     run(*BUILDAH, "add", "--quiet", container, base, "/")
     run(*BUILDAH, "commit", "--quiet", "--rm", container, "base")
     run(*BUILDAH, "build", "--quiet", "--isolation", "chroot", "--format", "docker",
-        "--build-arg", "BASE=localhost/base", "-t", "synod", "-f", TOP / "deploy/Containerfile", dist)
+        "--build-arg", "BASE=localhost/base", "-t", "synod", "-f", TOP / "deploy/Containerfile", TOP)
     container = run(*BUILDAH, "from", "localhost/synod")
     assert run(*BUILDAH, "run", "--isolation", "chroot", container, "id", "-u") == "1000"
     listing = subprocess.run([*BUILDAH, "run", "--isolation", "chroot", "--env", "AWS_ACCESS_KEY_ID=a",
@@ -188,9 +188,9 @@ def main():
         sys.exit("container.py needs docker-compose 2 or later on the PATH; conda-forge has it")
     run("mount", "-t", "tmpfs", "none", "/run")
     WORK.mkdir()
-    image = build_image(*(Path(argument).resolve() for argument in sys.argv[1:]))
+    image = build_image(Path(sys.argv[1]).resolve())
     print("ok buildah builds the image, and runs it as user 1000")
-    # Only the build needs the outside network, to install libcurl.
+    # Only the build needs the outside network, to install packages.
     assert ctypes.CDLL(None).unshare(CLONE_NEWNET) == 0
     try:
         secret, *nodes = create_containers(image)
