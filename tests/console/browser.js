@@ -2,6 +2,7 @@
 // the cluster, so they run in order and stop at the first failure.
 //
 // Usage: node browser.js SYNOD [SCREENSHOT_DIRECTORY]
+// The first screenshot, console.png, is the one in the README.
 // CONSOLE_TEST_PORT sets the first client port (default: 7391).
 import assert from "node:assert/strict";
 import { execFileSync } from "node:child_process";
@@ -101,6 +102,8 @@ const steps = {
     await see(".ring .total", "16");
     await see("#chart-throughput .u-value", /[1-9]/);
     await see("#chart-latency .u-value", /[1-9]/);
+    if (shots) await page.waitForTimeout(60_000); // fills the charts
+    await shot("console");
   },
   async "explain draws a write and a two-phase commit"() {
     await open("Command");

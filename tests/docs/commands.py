@@ -12,7 +12,7 @@ and timing, the output must only contain each of the words shown.
 
 The commands run in a private network namespace, so that the default ports are free, and in a
 temporary directory that looks like a built source tree. `make run` uses the real Makefile and the
-bundled sample data. `make test` is skipped, because it would start this test again.
+bundled sample data.
 """
 import dataclasses
 import os
@@ -131,7 +131,7 @@ def main():
         print("skip: this test needs redis-cli and permission to create a network namespace")
         return SKIPPED
     synod, document = (Path(argument).resolve() for argument in sys.argv[1:])
-    commands = [c for c in parse(document.read_text()) if not c.text.startswith("make test")]
+    commands = parse(document.read_text())
     good = bool(commands) and comparison_detects_differences()
     print("ok" if good else "not ok", "the document has commands, and the comparison detects differences")
     signal.signal(signal.SIGTERM, lambda *_: sys.exit(1))
