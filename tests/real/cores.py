@@ -225,8 +225,12 @@ def a_rolled_back_lane_0_rejoins_beside_the_other_lanes(env):
     stop(n)
     shutil.copy(old, os.path.join(n.dir, "identity"))
     n.start()
-    until(60, "lane 0 is replaced", lambda: len({lane["id"] for lane in n.lanes()} - before) == 1 and len(n.lanes()) == 2)
-    expect(len({lane["id"] for lane in n.lanes()} & before) == 1 and os.path.exists(os.path.join(n.dir, "lane-1", "identity")))
+
+    def is_replaced():
+        ids = {lane["id"] for lane in n.lanes()}  # once, because each call may reach another lane
+        return len(ids) == 2 and len(ids & before) == 1
+    until(60, "lane 0 is replaced", is_replaced)
+    expect(os.path.exists(os.path.join(n.dir, "lane-1", "identity")))
     expect_keys(c)
 
 

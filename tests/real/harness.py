@@ -512,7 +512,7 @@ class Cluster:
         """Sends a command, retries it after transient errors, and returns the first other reply."""
         def attempt():
             reply = (node or self.any()).do(*command)
-            return None if isinstance(reply, Err) and reply.startswith(("TRYAGAIN", "CLUSTERDOWN", "UNKNOWN")) else [reply]
+            return None if isinstance(reply, Err) and reply.startswith(("TRYAGAIN", "CLUSTERDOWN", "TXNABORT", "UNKNOWN")) else [reply]
         return until(seconds, " ".join(map(str, command)), attempt, pause=0.1)[0]
 
     def replica_holders(self):

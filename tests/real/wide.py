@@ -65,7 +65,7 @@ def eighty_nodes_serve_through_each_node_and_survive_kills(env):
     with Load(c.nodes, threads=4, pause=0.05, reconnect_every=10) as load:
         voters = until(600, "nearly all nodes have a replica", is_spread, pause=1)
         for n in c.nodes:
-            expect(c.execute("MSET", f"a{n.id}", n.id, f"b{n.id}", n.id, node=n, seconds=120) == b"OK")
+            expect((reply := c.execute("MSET", f"a{n.id}", n.id, f"b{n.id}", n.id, node=n, seconds=120)) == b"OK", reply)
         check_views(env, c)
         # No group may lose two voters, so later moves must not begin.
         expect(c.execute("SYNOD", "SET", "moves-max", 0, seconds=120) == b"OK")
