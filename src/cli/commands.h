@@ -22,6 +22,7 @@ int cmd_export(int argc, char **argv);
 int cmd_import(int argc, char **argv);
 int cmd_migrate(int argc, char **argv);
 int cmd_link(int argc, char **argv);
+int cmd_lock(int argc, char **argv);
 int cmd_restore(int argc, char **argv);
 int cmd_bench(int argc, char **argv);
 int cmd_key(int argc, char **argv);

@@ -39,6 +39,7 @@ static const struct command commands[] = {
     {"import", cmd_import, "Load a Redis or Valkey dump (RDB) file or append-only files (AOF)"},
     {"migrate", cmd_migrate, "Copy a running Redis or Valkey, and follow it until you switch over"},
     {"link", cmd_link, "Forward a stream or a change feed to another cluster, exactly once"},
+    {"lock", cmd_lock, "Run a command while holding a lock with a fencing token"},
     {"bench", cmd_bench, "Generate load and measure throughput and latency"},
     {"explain", cmd_explain, "Run one command and show its path through the cluster"},
     {"log", cmd_log, "Print or check the write-ahead log of a stopped node"},
@@ -79,8 +80,9 @@ int main(int argc, char **argv)
         return fork_server_main(); /* Internal: a node starts its job fork server this way. */
     if (strcmp(name, "--help") == 0 || strcmp(name, "-h") == 0) name = "help";
     if (strcmp(name, "--version") == 0 || strcmp(name, "-v") == 0) name = "version";
-    /* Files hold data and password hashes. RocksDB and fopen take their modes from the umask. */
-    umask(S_IRWXG | S_IRWXO);
+    /* Files hold data and password hashes. RocksDB and fopen take their modes from the umask.
+     * `synod lock` writes no files, and its command must inherit the user's umask. */
+    if (strcmp(name, "lock") != 0) umask(S_IRWXG | S_IRWXO);
     signal(SIGPIPE, SIG_IGN); /* Report a closed connection as EPIPE instead of dying. */
 
     for (size_t i = 0; i < COMMANDS; i++) {

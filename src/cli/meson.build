@@ -29,3 +29,4 @@ cli_main += files('backup/partial.c', 'backup/scratch_dir.c')
 doctor_checks = files('doctor/checks.c', 'doctor/clients.c', 'doctor/report.c',
   'doctor/survey.c', 'doctor/tolerance.c')
 cli_main += doctor_checks + files('doctor/bundle.c', 'doctor/doctor_cmd.c')
+cli_main += files('lock_cmd.c')
