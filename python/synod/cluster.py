@@ -11,6 +11,7 @@ REPLY_TIMEOUT_S = 15  # longer than the 10 s for which a node waits for a leader
 CONNECT_TIMEOUT_S = 3
 # Error codes after which a retry can succeed (docs/reference/errors.md).
 TRANSIENT_CODES = ("TRYAGAIN", "CLUSTERDOWN", "UNKNOWN", "TXNABORT", "IOERR")
+RESP2 = {"protocol": 2} if redis.VERSION[0] >= 5 else {}
 URL = re.compile(r"(?:redis(?P<tls>s?)://)?(?:(?P<user>[^:@/]*):(?P<password>[^/]*)@)?"
                  r"(?P<nodes>[^@/]+)(?:/(?P<db>\d*))?")
 ADDRESS = re.compile(r"(\[[0-9A-Fa-f:.]+\]|[\w.-]+):\d{1,5}")
@@ -59,14 +60,15 @@ class Cluster:
                          "ssl_keyfile": tls_key, "ssl_cert_reqs": "required",
                          "ssl_check_hostname": True}
 
-    def connection(self, address):
-        """Returns a connection to HOST:PORT that is opened at its first use."""
+    def connection(self, address, **overrides):
+        """Returns a connection to HOST:PORT that is opened at its first use. `overrides` are
+        arguments of redis.Connection.
+        """
         host, _, port = address.rpartition(":")
         settings = {"host": host.strip("[]"), "port": int(port), "db": self.db,
                     "username": self._user, "password": self._password,
                     "socket_timeout": REPLY_TIMEOUT_S, "socket_connect_timeout": CONNECT_TIMEOUT_S}
-        if redis.VERSION[0] >= 5:
-            settings["protocol"] = 2
+        settings.update(RESP2, **overrides)
         if self._tls:
             return redis.SSLConnection(**settings, **self._tls)
         return redis.Connection(**settings)

@@ -1,0 +1,47 @@
+"""The command methods of redis-py, without its connections and retries."""
+import redis
+from redis.commands import CoreCommands, RedisModuleCommands
+
+# These commands change their connection, which the next request may not get.
+STATEFUL = {"AUTH", "HELLO", "SELECT", "RESET", "QUIT", "READONLY", "MULTI", "EXEC", "DISCARD",
+            "WATCH", "UNWATCH", "BEGIN", "COMMIT", "ROLLBACK", "SUBSCRIBE", "PSUBSCRIBE",
+            "SSUBSCRIBE", "MONITOR", "SYNC", "PSYNC", "CLIENT REPLY", "CLIENT TRACKING"}
+
+
+def word(argument):
+    return (argument.decode("latin1") if isinstance(argument, bytes) else str(argument)).upper()
+
+
+def split_command(args):
+    """Returns the arguments with the command's name first, in upper case. redis-py passes a name
+    such as "XGROUP CREATE" as one argument. Raises DataError for a command in STATEFUL.
+    """
+    words = (*word(args[0]).split(), *args[1:])
+    if words[0] == "IDEMPOTENT" and len(words) > 2:
+        split_command(words[2:])
+    name = f"CLIENT {word(words[1])}" if words[0] == "CLIENT" and words[1:] else words[0]
+    if name in STATEFUL and not (name == "ROLLBACK" and words[1:]):  # ROLLBACK TO is harmless
+        raise redis.DataError(f"{name} is not allowed on a pooled connection; put the database and "
+                              "the password in the URL, use transaction() or pipeline(), or use a "
+                              "plain redis-py client")
+    return words
+
+
+class Commands(RedisModuleCommands, CoreCommands):
+    """The base of classes that define execute_command. `codec` is a redis.Redis that never
+    connects, and converts the replies to redis-py's usual types.
+    """
+
+    def __init__(self, codec):
+        self._codec = codec
+        self.response_callbacks = codec.response_callbacks
+        self.set_response_callback = codec.set_response_callback
+        self.get_encoder = codec.get_encoder
+
+    def register_script(self, script):
+        """Returns a function like redis-py's Script. It always sends EVAL, because NOSCRIPT would
+        fail a part of a pipeline, or hide the outcome of an earlier attempt.
+        """
+        def call(keys=(), args=(), client=None):
+            return (client or self).eval(script, len(keys), *keys, *args)
+        return call

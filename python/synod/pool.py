@@ -1,0 +1,178 @@
+"""The connections of a Client, and the rules for retrying a request on them.
+
+redis-py never resends on these connections. Every retry is decided here.
+"""
+import collections
+import os
+import random
+import time
+
+import redis
+
+from .cluster import SynodError, is_transient
+
+TOKEN_AGE_S_MAX = 12 * 3600  # half the time for which synod keeps an idempotency token
+# These errors reject one attempt before the node has looked up its token.
+REJECTION_CODES = ("OOM", "NOPERM", "READONLY", "MASTERDOWN", "NOSCRIPT", "MOVED")
+# redis-py removes these codes from the message. Version 4.3 lacks some of the classes.
+CODES = {"OutOfMemoryError": "OOM", "NoPermissionError": "NOPERM", "ReadOnlyError": "READONLY",
+         "MasterDownError": "MASTERDOWN", "NoScriptError": "NOSCRIPT", "MovedError": "MOVED",
+         "TryAgainError": "TRYAGAIN", "ClusterDownError": "CLUSTERDOWN",
+         "BusyLoadingError": "LOADING", "AuthenticationError": "NOAUTH"}
+
+
+class Unavailable(SynodError, redis.ConnectionError):
+    """The request failed until its retries ended. It was not applied."""
+
+
+class OutcomeUnknown(SynodError, redis.RedisError):
+    """The request may or may not have been applied. It was not applied twice."""
+
+
+def now_s():
+    """Returns a time that never jumps. On Linux, it advances while the machine is suspended."""
+    if hasattr(time, "CLOCK_BOOTTIME"):
+        return time.clock_gettime(time.CLOCK_BOOTTIME)
+    return time.monotonic()
+
+
+def code_of(error):
+    """Returns the first word of an error reply, or None if the error is not a reply."""
+    if isinstance(error, redis.ResponseError):
+        return CODES.get(type(error).__name__) or str(error).partition(" ")[0]
+    return CODES.get(type(error).__name__)
+
+
+def is_uncertain(error):
+    """Returns true if a request that was sent may have been applied despite the error (G5)."""
+    return code_of(error) in (None, "UNKNOWN")
+
+
+def is_retryable(error):
+    kinds = (redis.ConnectionError, redis.TimeoutError, redis.ResponseError)
+    return isinstance(error, kinds) and is_transient(error)
+
+
+class Retries:
+    """Paces and ends the retries of one request. `name` describes the request in errors."""
+
+    def __init__(self, name, retry_s):
+        self.name, self.uncertain = name, False
+        self._started, self._retry_s, self._pause_s = now_s(), retry_s, 0.005
+
+    def is_token_old(self):
+        return now_s() - self._started > TOKEN_AGE_S_MAX
+
+    def unknown(self, error):
+        return OutcomeUnknown(f"{self.name} may or may not have been applied; read its keys before "
+                              f"you repeat it (last error: {error})")
+
+    def pause(self, error):
+        """Returns when the request should be sent again after `error`. Otherwise raises."""
+        if is_retryable(error):
+            time.sleep(random.uniform(0, self._pause_s))
+            self._pause_s = min(2 * self._pause_s, 0.5)
+            if now_s() - self._started < self._retry_s and not self.is_token_old():
+                return
+        elif not self.uncertain or (isinstance(error, redis.ResponseError)
+                                    and code_of(error) not in REJECTION_CODES):
+            raise error
+        if self.uncertain:
+            raise self.unknown(error) from error
+        raise Unavailable(f"{self.name} was not applied, and its retries have ended; check "
+                          f"`synod status` (last error: {error})") from error
+
+
+class Pool:
+    """Connections to one node, which is replaced by the next address when it fails. Threads may
+    share a pool. A forked process opens its own connections.
+    """
+
+    def __init__(self, cluster, **settings):
+        self._cluster, self._settings = cluster, settings
+        self._address = cluster.addresses[0]
+        self._idle = collections.deque()  # needs no mutex, which a fork could leave locked
+
+    def take(self):
+        """Returns an open connection, which the caller must pass to give_back."""
+        while connection := self._pop():
+            try:
+                # An idle connection is readable only if the node has closed it.
+                if (connection.pid == os.getpid() and connection.address == self._address
+                        and not connection.can_read()):
+                    return connection
+            except (redis.RedisError, OSError):
+                pass
+            connection.disconnect()
+        address = self._address
+        connection = self._cluster.connection(address, **self._settings)
+        connection.address = address
+        try:
+            connection.connect()
+        except BaseException:
+            self._fail_over(connection)
+            raise
+        return connection
+
+    def give_back(self, connection, error=None):
+        """Keeps the connection unless `error`, the failure of its last request, has spoiled it."""
+        is_intact = error is None or isinstance(error, (redis.ResponseError, redis.DataError))
+        if is_intact and code_of(error) not in ("UNKNOWN", "CLUSTERDOWN"):
+            self._idle.append(connection)
+        else:
+            self._fail_over(connection)
+
+    def run(self, retries, request, repeatable=True):
+        """Returns request(connection), with retries. A request that is not `repeatable` is retried
+        only while it certainly was not applied.
+        """
+        while True:
+            connection = None
+            try:
+                connection = self.take()
+                reply = request(connection)
+            except BaseException as error:
+                if connection:
+                    self.give_back(connection, error)
+                if not isinstance(error, redis.RedisError):
+                    raise
+                if connection and is_retryable(error) and is_uncertain(error):
+                    retries.uncertain = True
+                    if not repeatable:
+                        raise retries.unknown(error) from error
+                retries.pause(error)
+            else:
+                self.give_back(connection)
+                return reply
+
+    def close(self):
+        while connection := self._pop():
+            connection.disconnect()
+
+    def _pop(self):
+        try:
+            return self._idle.pop()
+        except IndexError:
+            return None
+
+    def _fail_over(self, connection):
+        connection.disconnect()
+        addresses = self._cluster.addresses
+        if connection.address == self._address:
+            self._address = addresses[(addresses.index(connection.address) + 1) % len(addresses)]
+
+
+def exchange_all(connection, commands):
+    """Sends the commands as a pipeline and returns their replies. Raises the first error reply
+    only after reading all replies, so that the connection stays usable.
+    """
+    connection.send_packed_command(connection.pack_commands(commands))
+    replies, errors = [], []
+    for _ in commands:
+        try:
+            replies.append(connection.read_response())
+        except redis.ResponseError as error:
+            errors.append(error)
+    if errors:
+        raise errors[0]
+    return replies
