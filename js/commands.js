@@ -1,0 +1,44 @@
+// The command methods of ioredis, without its connections and retries.
+"use strict";
+const { Redis } = require("ioredis");
+const { SynodError } = require("./pool");
+
+// These commands change their connection, which the next request may not get.
+const STATEFUL = new Set(["AUTH", "HELLO", "SELECT", "RESET", "QUIT", "READONLY", "MULTI", "EXEC",
+  "DISCARD", "WATCH", "UNWATCH", "BEGIN", "COMMIT", "ROLLBACK", "SUBSCRIBE", "PSUBSCRIBE",
+  "SSUBSCRIBE", "MONITOR", "SYNC", "PSYNC", "CLIENT REPLY", "CLIENT TRACKING"]);
+
+const word = (argument) => String(argument).toUpperCase();
+
+// Returns the name of an ioredis Command in upper case, followed by its arguments. Throws for a
+// command in STATEFUL.
+function wordsOf(command) {
+  const words = [word(command.name), ...command.args];
+  const [first, second] = words.slice(words[0] === "IDEMPOTENT" ? 2 : 0);
+  const name = word(first) === "CLIENT" ? `CLIENT ${word(second)}` : word(first);
+  if (STATEFUL.has(name) && !(name === "ROLLBACK" && second)) { // ROLLBACK TO is harmless
+    throw new SynodError(`${name} is not allowed on a pooled connection; put the database and the `
+      + "password in the URL, use transaction() or multi(), or use a plain ioredis client");
+  }
+  return words;
+}
+
+// Each method builds an ioredis Command and passes it to sendCommand. A subclass defines
+// _send(words), and the Command converts its reply to ioredis's usual type.
+class Commands {
+  options = {};
+
+  sendCommand(command) {
+    const send = async () => this._send(wordsOf(command));
+    send().then((reply) => command.resolve(reply), (error) => command.reject(error));
+    return command.promise;
+  }
+}
+
+for (const name of ["call", ...Redis.prototype.getBuiltinCommands()]) {
+  for (const method of name === "multi" || name === "exec" ? [] : [name, `${name}Buffer`]) {
+    Commands.prototype[method] = Redis.prototype[method];
+  }
+}
+
+module.exports = { Commands, word, wordsOf };

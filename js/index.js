@@ -1,0 +1,135 @@
+// A client whose writes are retried across failovers and applied exactly once. index.d.ts
+// documents the interface.
+"use strict";
+const { randomUUID } = require("node:crypto");
+const { Commands, word, wordsOf } = require("./commands");
+const { Lock, LockLost, LockTimeout } = require("./lock");
+const { CONNECT_TIMEOUT_MS, REPLY_TIMEOUT_MS, OutcomeUnknown, Pool, Retries, SynodError,
+  Unavailable, codeOf, parseUrl } = require("./pool");
+const transaction = require("./transaction");
+
+// These commands accept no token, and need none.
+const REPEATABLE = new Set(["PING", "ECHO", "TIME", "INFO", "DBSIZE", "SCAN", "KEYS", "RANDOMKEY",
+  "COMMAND", "SCRIPT", "EVAL_RO", "EVALSHA_RO", "FCALL_RO", "FT.SEARCH", "FT.AGGREGATE", "FT.INFO",
+  "IDEMPOTENT"]);
+const TOKEN_REJECTED = /IDEMPOTENT (supports only|must (have|declare) at least one key)/;
+// {blocking command: the index of its timeout}
+const TIMEOUT_INDEX = { BLPOP: -1, BRPOP: -1, BRPOPLPUSH: -1, BLMOVE: -1, BZPOPMIN: -1,
+  BZPOPMAX: -1, BLMPOP: 1, BZMPOP: 1 };
+
+// Returns how long the command may block, which is Infinity for the timeout 0.
+function blockingMs(words) {
+  let ms = words[0] in TIMEOUT_INDEX ? 1000 * words.at(TIMEOUT_INDEX[words[0]]) : NaN;
+  if (words[0] === "XREAD" || words[0] === "XREADGROUP") {
+    const options = words.slice(words[0] === "XREAD" ? 1 : 4).map(word);
+    const at = options.slice(0, options.indexOf("STREAMS")).indexOf("BLOCK");
+    if (at >= 0) ms = Number(options[at + 1]);
+  }
+  return ms >= 0 ? ms || Infinity : 0;
+}
+
+class Client extends Commands {
+  constructor(url, { retryMs = 30000, username, password, db, tls, ...unknown } = {}) {
+    super();
+    for (const name in unknown) throw new SynodError(`the client has no option '${name}'`);
+    const cluster = parseUrl(url, { username, password, db, tls });
+    this._retryMs = retryMs;
+    this._pool = new Pool(cluster, REPLY_TIMEOUT_MS);
+    // A renewal must leave a frozen node long before its lock expires.
+    this._lockPool = new Pool(cluster, CONNECT_TIMEOUT_MS);
+  }
+
+  close() {
+    this._pool.close();
+    this._lockPool.close();
+  }
+
+  _send(words) {
+    const blockMs = blockingMs(words);
+    return this._runOnce(words[0], (connection, prefix) => connection.send([...prefix, ...words],
+      blockMs), blockMs > 0);
+  }
+
+  // Resolves to request(connection, prefix). The prefix has a token if the request accepts one.
+  // A blocking command gets none, because a write with a token does not block.
+  async _runOnce(name, request, blocks = false) {
+    const run = (prefix, repeatable) => this._pool.run(new Retries(name, this._retryMs),
+      (connection) => request(connection, prefix), { repeatable, exclusive: blocks });
+    if (!REPEATABLE.has(name) && name !== "PUBLISH" && !blocks) {
+      try {
+        return await run(["IDEMPOTENT", randomUUID()], true);
+      } catch (error) {
+        if (!codeOf(error) || !TOKEN_REJECTED.test(error.message)) throw error;
+      }
+    }
+    return run([], REPEATABLE.has(name));
+  }
+
+  multi() { return new Pipeline(this); }
+
+  pipeline() { return new Pipeline(this); }
+
+  transaction(fn, { timeoutMs = 10000 } = {}) { return transaction.run(this, fn, timeoutMs); }
+
+  lock(name, options) { return Lock.acquire(this, name, options); }
+
+  async withLock(name, fn, options) {
+    const lock = await this.lock(name, options);
+    try {
+      const result = await fn(lock);
+      if (lock._wasLost) throw lock.signal.reason;
+      return result;
+    } finally {
+      await lock.release();
+    }
+  }
+
+  async* campaign(name, label, { ttlMs, signal } = {}) {
+    for (;;) {
+      const term = await this.lock(name, { ttlMs, label, signal });
+      try {
+        yield term;
+      } finally {
+        await term.release();
+      }
+    }
+  }
+
+  async holder(name) {
+    const [owner, token] = await this.hmget(name, "owner", "token");
+    return owner && { label: owner.slice(owner.indexOf(" ") + 1), token: Number(token) };
+  }
+}
+
+// Collects commands, which exec() applies exactly once with MULTI and EXEC.
+class Pipeline extends Commands {
+  #client;
+  #queued = [];
+
+  constructor(client) {
+    super();
+    this.#client = client;
+  }
+
+  get length() { return this.#queued.length; }
+
+  sendCommand(command) {
+    this.#queued.push({ command, words: wordsOf(command) });
+    return this;
+  }
+
+  async exec(callback) {
+    if (callback) return this.exec().then((replies) => callback(null, replies), callback);
+    const queued = this.#queued.splice(0);
+    const replies = await this.#client._runOnce("EXEC", (connection, prefix) => connection.sendAll(
+      [["MULTI"], ...queued.map((q) => q.words), [...prefix, "EXEC"]]));
+    return Promise.all(replies.at(-1).map((reply, i) => {
+      const { command } = queued[i];
+      if (reply instanceof Error) command.reject(reply);
+      else command.resolve(reply);
+      return command.promise.then((value) => [null, value], (error) => [error, null]);
+    }));
+  }
+}
+
+module.exports = { Client, LockLost, LockTimeout, OutcomeUnknown, SynodError, Unavailable };

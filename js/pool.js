@@ -1,0 +1,217 @@
+// The connections of a Client, and the rules for retrying a request on them. ioredis never
+// reconnects (findings/ioredis-reconnect-forgets-watch.sh) or resends on these connections.
+"use strict";
+const { setTimeout: sleep } = require("node:timers/promises");
+const { Redis, ReplyError } = require("ioredis");
+
+const REPLY_TIMEOUT_MS = 15000; // longer than the 10 s for which a node waits for a leader
+const CONNECT_TIMEOUT_MS = 3000;
+const TIMER_MS_MAX = 2 ** 31 - 1;
+const TOKEN_AGE_MS_MAX = 12 * 3600 * 1000; // half the time for which synod keeps a token
+const IDLE_MAX = 32;
+const TRANSIENT_CODES = ["TRYAGAIN", "CLUSTERDOWN", "UNKNOWN", "TXNABORT", "IOERR", "LOADING"];
+// These errors reject one attempt before the node has looked up its token.
+const REJECTION_CODES = ["OOM", "NOPERM", "READONLY", "MASTERDOWN", "NOSCRIPT", "MOVED", "NOAUTH",
+  "WRONGPASS", "DENIED"];
+const URL_PARTS = /^(?:redis(s?):\/\/)?(?:([^:@/]*):([^/]*)@)?([^@/]+)(?:\/(\d*))?$/;
+const ADDRESS = /^(?:\[([\da-f:.]+)\]|([\w.-]+)):(\d{1,5})$/i;
+
+class SynodError extends Error {
+  get name() { return this.constructor.name; }
+}
+class Unavailable extends SynodError {}
+class OutcomeUnknown extends SynodError {}
+
+// Returns the first word of an error reply, or null if the error is not a reply.
+const codeOf = (error) => (error instanceof ReplyError ? error.message.split(" ")[0] : null);
+// Returns true if a request that was sent may have been applied despite the error (G5).
+const isUncertain = (error) => [null, "UNKNOWN"].includes(codeOf(error));
+const isRetryable = (error) => (codeOf(error) ? TRANSIENT_CODES.includes(codeOf(error))
+  : !(error instanceof SynodError || /CERT|_SIGNATURE/.test(error.code)));
+
+// Paces and ends the retries of one request. `name` describes the request in errors.
+class Retries {
+  uncertain = false;
+  #pauseMs = 5;
+  #startedAt = Date.now(); // unlike performance.now(), this clock advances during a suspend
+
+  constructor(name, retryMs) {
+    this.name = name;
+    this.end = performance.now() + retryMs;
+  }
+
+  isTokenOld() { return Date.now() - this.#startedAt > TOKEN_AGE_MS_MAX; }
+
+  unknown(cause) {
+    return new OutcomeUnknown(`${this.name} may or may not have been applied; read its keys before `
+      + `you repeat it (last error: ${cause.message})`, { cause });
+  }
+
+  // Resolves when the request should be sent again after `cause`. Otherwise rejects.
+  async pause(cause) {
+    if (isRetryable(cause)) {
+      await sleep(Math.random() * this.#pauseMs);
+      this.#pauseMs = Math.min(2 * this.#pauseMs, 500);
+      if (performance.now() < this.end && !this.isTokenOld()) return;
+    } else if (!this.uncertain || (codeOf(cause) && !REJECTION_CODES.includes(codeOf(cause)))) {
+      throw cause;
+    }
+    if (this.uncertain) throw this.unknown(cause);
+    throw new Unavailable(`${this.name} was not applied, and its retries have ended; check `
+      + `\`synod status\` (last error: ${cause.message})`, { cause });
+  }
+}
+
+function parseUrl(url, { username, password, db, tls }) {
+  const parts = URL_PARTS.exec(url);
+  const nodes = parts?.[4].split(",").map((address) => ADDRESS.exec(address));
+  if (!nodes?.every(Boolean)) { // the message omits the URL, because it may contain a password
+    throw new SynodError("invalid URL; use redis://HOST:PORT, or in full "
+      + "redis[s]://USER:PASSWORD@HOST:PORT,HOST:PORT/DB");
+  }
+  if (tls && !parts[1]) {
+    throw new SynodError("TLS options were given for a URL without TLS; start it with rediss://");
+  }
+  username ||= decodeURIComponent(parts[2] ?? "");
+  password ||= decodeURIComponent(parts[3] ?? "");
+  db ??= Number(parts[5] ?? 0);
+  return {
+    nodes: nodes.map((node) => ({ host: node[1] ?? node[2], port: Number(node[3]) })),
+    tls: parts[1] ? tls ?? {} : undefined,
+    handshake: [password && ["AUTH", username || "default", password], db && ["SELECT", db]]
+      .filter(Boolean),
+  };
+}
+
+// One socket. Once it has failed, all requests on it fail.
+class Connection {
+  #redis;
+  #failure = null;
+
+  constructor(node, { tls, handshake }, timeoutMs) {
+    this.node = node;
+    this.timeoutMs = timeoutMs;
+    this.#redis = new Redis({
+      ...node, tls, protocol: 2, lazyConnect: true, retryStrategy: null, enableOfflineQueue: false,
+      enableReadyCheck: false, disableClientInfo: true, maintNotifications: "disabled",
+      connectTimeout: CONNECT_TIMEOUT_MS, disconnectTimeout: 0, keepAlive: 15000,
+    }).on("error", (error) => this.close(error));
+    // With ioredis's own handshake, a rejected SELECT would leave the connection in database 0
+    // (findings/ioredis-rejected-select-writes-to-db0.sh).
+    this.ready = this.#redis.connect().then(() => this.sendAll(handshake)).catch((error) => {
+      this.close(error);
+      throw this.#failure;
+    });
+  }
+
+  get isOpen() { return !this.#failure && this.#redis.status !== "end"; }
+
+  // Resolves to the reply, with buffers for strings. words[0] must be in upper case, because
+  // ioredis converts the arguments and replies of some commands in lower case.
+  async send(words, blockMs = 0) {
+    if (this.#failure) throw this.#failure;
+    const waitMs = this.timeoutMs + blockMs;
+    const timer = waitMs <= TIMER_MS_MAX && setTimeout(() => this.close(
+      new Error(`no reply from ${this.node.host}:${this.node.port} within ${waitMs} ms`)), waitMs);
+    try {
+      return await this.#redis.callBuffer(words[0], words.slice(1));
+    } catch (error) {
+      throw codeOf(error) ? error : this.#failure ?? error;
+    } finally {
+      clearTimeout(timer);
+    }
+  }
+
+  // Sends the commands as a pipeline. After all replies, rejects with the first error, unless the
+  // last reply was lost.
+  async sendAll(commands) {
+    const results = await Promise.allSettled(commands.map((words) => this.send(words)));
+    const errors = results.filter((r) => r.status === "rejected").map((r) => r.reason);
+    if (errors.length) throw errors.find((error) => !codeOf(error)) ?? errors[0];
+    return results.map((r) => r.value);
+  }
+
+  close(cause = new Error("the connection was closed")) {
+    if (this.isOpen) this.#redis.disconnect();
+    this.#failure ??= cause;
+  }
+}
+
+// Connections to one node, which is replaced by the next address when it fails.
+class Pool {
+  #at = 0;
+  #idle = [];
+  #all = new Set();
+  #shared = null;
+  closed = false;
+
+  constructor(cluster, timeoutMs) {
+    this.cluster = cluster;
+    this.timeoutMs = timeoutMs;
+  }
+
+  // Resolves to a connection, which the caller must pass to giveBack. Unless it is `exclusive`,
+  // other requests use the connection at the same time.
+  async take(exclusive) {
+    if (this.closed) throw new SynodError("the client is closed");
+    const node = this.cluster.nodes[this.#at];
+    let connection = exclusive ? this.#idle.pop() : this.#shared;
+    if (!connection?.isOpen || (exclusive && connection.node !== node)) {
+      connection?.close();
+      connection = new Connection(node, this.cluster, this.timeoutMs);
+      for (const old of this.#all) if (!old.isOpen) this.#all.delete(old);
+      this.#all.add(connection);
+      connection.exclusive = exclusive;
+      if (!exclusive) this.#shared = connection;
+    }
+    await connection.ready.catch((error) => {
+      this.#failOver(connection);
+      throw error;
+    });
+    return connection;
+  }
+
+  // Keeps the connection unless `error`, the failure of its last request, has spoiled it.
+  giveBack(connection, error) {
+    if (error && [null, "UNKNOWN", "CLUSTERDOWN"].includes(codeOf(error))) {
+      this.#failOver(connection);
+    } else if (connection.exclusive && this.#idle.push(connection) > IDLE_MAX) {
+      this.#idle.shift().close();
+    }
+  }
+
+  // Resolves to request(connection), with retries. A request that is not `repeatable` is retried
+  // only while it certainly was not applied.
+  async run(retries, request, { repeatable = true, exclusive = false } = {}) {
+    for (;;) {
+      let connection;
+      try {
+        connection = await this.take(exclusive);
+        const reply = await request(connection);
+        this.giveBack(connection);
+        return reply;
+      } catch (error) {
+        if (connection) this.giveBack(connection, error);
+        if (connection && isUncertain(error)) {
+          retries.uncertain = true;
+          if (!repeatable) throw retries.unknown(error);
+        }
+        await retries.pause(error);
+      }
+    }
+  }
+
+  close() {
+    this.closed = true;
+    for (const connection of this.#all) connection.close(new SynodError("the client is closed"));
+  }
+
+  #failOver(connection) {
+    const { nodes } = this.cluster;
+    connection.close();
+    if (connection.node === nodes[this.#at]) this.#at = (this.#at + 1) % nodes.length;
+  }
+}
+
+module.exports = { CONNECT_TIMEOUT_MS, REJECTION_CODES, REPLY_TIMEOUT_MS, OutcomeUnknown, Pool,
+  Retries, SynodError, Unavailable, codeOf, isRetryable, isUncertain, parseUrl };
