@@ -12,6 +12,8 @@
 -- paused past its expiry, so the protected resource should reject any token lower than the highest
 -- that it has seen (Kleppmann, "How to do distributed locking", 2016).
 --
+-- These locks exclude those of docs/how-to/libraries.md, which also wait and renew.
+--
 -- To elect a leader, every candidate calls `lock` every MS/3 milliseconds. The candidate that
 -- receives a token is the leader, and the token is its term.
 
