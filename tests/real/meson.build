@@ -89,6 +89,7 @@ if is_variable('synod')
     'jobs_hostile': [],
     'jobs_large': [],
     'layout': [],
+    'libraries': ['--io', 'epoll', '--clock', clock, '--node-modules', meson.current_build_dir() / 'npm'],
     'links': ['--io', 'epoll'],
     'memory': [],
     'migrate_aof': ['--io', 'epoll'],
