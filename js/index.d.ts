@@ -40,8 +40,8 @@ export interface Lock {
   /** Is aborted with LockLost when the lock is lost or released. */
   readonly signal: AbortSignal;
   /**
-   * Rejects with LockLost unless the lock is held. Otherwise the transaction `tx` is ordered before
-   * all transactions of later holders, however long this process pauses.
+   * Makes the transaction `tx` fail with LockLost instead of committing, unless the lock is held.
+   * It is thus ordered before all transactions of later holders, however long this process pauses.
    */
   check(tx: Commands): Promise<void>;
   /** Releases the lock. If no node replies, the lock expires instead. */
@@ -60,9 +60,9 @@ export class Client {
   /** Closes all connections. Requests in flight fail, and locks expire. */
   close(): void;
   /** Collects commands, which exec() applies exactly once with MULTI and EXEC. */
-  multi(): ChainableCommander;
+  multi(commands?: unknown[][]): ChainableCommander;
   /** The same as multi(), because one token must cover all commands. */
-  pipeline(): ChainableCommander;
+  pipeline(commands?: unknown[][]): ChainableCommander;
   /**
    * Calls fn between BEGIN and COMMIT, and resolves to the result of the call that was applied.
    * An aborted attempt calls fn again, so fn must have no effects outside `tx`. If fn throws,

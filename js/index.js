@@ -12,6 +12,8 @@ const transaction = require("./transaction");
 const REPEATABLE = new Set(["PING", "ECHO", "TIME", "INFO", "DBSIZE", "SCAN", "KEYS", "RANDOMKEY",
   "COMMAND", "SCRIPT", "EVAL_RO", "EVALSHA_RO", "FCALL_RO", "FT.SEARCH", "FT.AGGREGATE", "FT.INFO",
   "IDEMPOTENT"]);
+// These run inside MULTI, where the script's own TRYAGAIN cannot be mistaken for the cluster's.
+const SCRIPTS = new Set(["EVAL", "EVALSHA", "FCALL"]);
 const TOKEN_REJECTED = /IDEMPOTENT (supports only|must (have|declare) at least one key)/;
 // {blocking command: the index of its timeout}
 const TIMEOUT_INDEX = { BLPOP: -1, BRPOP: -1, BRPOPLPUSH: -1, BLMOVE: -1, BZPOPMIN: -1,
@@ -44,10 +46,22 @@ class Client extends Commands {
     this._lockPool.close();
   }
 
-  _send(words) {
+  async _send(words) {
+    if (SCRIPTS.has(words[0])) {
+      const [reply] = await this._exec([words]);
+      if (reply instanceof Error) throw reply;
+      return reply;
+    }
     const blockMs = blockingMs(words);
     return this._runOnce(words[0], (connection, prefix) => connection.send([...prefix, ...words],
       blockMs), blockMs > 0);
+  }
+
+  // Applies the commands with MULTI and EXEC, and resolves to their replies.
+  async _exec(commands) {
+    const replies = await this._runOnce("EXEC", (connection, prefix) => connection.sendAll(
+      [["MULTI"], ...commands, [...prefix, "EXEC"]]));
+    return replies.at(-1);
   }
 
   // Resolves to request(connection, prefix). The prefix has a token if the request accepts one.
@@ -65,9 +79,9 @@ class Client extends Commands {
     return run([], REPEATABLE.has(name));
   }
 
-  multi() { return new Pipeline(this); }
+  multi(commands) { return new Pipeline(this, commands); }
 
-  pipeline() { return new Pipeline(this); }
+  pipeline(commands) { return new Pipeline(this, commands); }
 
   transaction(fn, { timeoutMs = 10000 } = {}) { return transaction.run(this, fn, timeoutMs); }
 
@@ -106,9 +120,10 @@ class Pipeline extends Commands {
   #client;
   #queued = [];
 
-  constructor(client) {
+  constructor(client, commands = []) {
     super();
     this.#client = client;
+    for (const [method, ...args] of commands) this[method](...args);
   }
 
   get length() { return this.#queued.length; }
@@ -121,9 +136,8 @@ class Pipeline extends Commands {
   async exec(callback) {
     if (callback) return this.exec().then((replies) => callback(null, replies), callback);
     const queued = this.#queued.splice(0);
-    const replies = await this.#client._runOnce("EXEC", (connection, prefix) => connection.sendAll(
-      [["MULTI"], ...queued.map((q) => q.words), [...prefix, "EXEC"]]));
-    return Promise.all(replies.at(-1).map((reply, i) => {
+    const replies = await this.#client._exec(queued.map((q) => q.words));
+    return Promise.all(replies.map((reply, i) => {
       const { command } = queued[i];
       if (reply instanceof Error) command.reject(reply);
       else command.resolve(reply);

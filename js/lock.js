@@ -73,9 +73,12 @@ class Lock {
 
   get _wasLost() { return !this.held && !this.#released; }
 
+  // An earlier read would block renewals and waiters, which then abort the transaction.
   async check(tx) {
-    const [owner, token] = await tx.hmget(this.name, "owner", "token");
-    if (owner !== this.#owner || Number(token) !== this.token) throw this.#lost();
+    tx._beforeCommit.push(async () => {
+      const [owner, token] = await tx.hmget(this.name, "owner", "token");
+      if (owner !== this.#owner || Number(token) !== this.token) throw this.#lost();
+    });
   }
 
   async release() {

@@ -88,8 +88,10 @@ class Connection {
   #redis;
   #failure = null;
 
-  constructor(node, { tls, handshake }, timeoutMs) {
+  constructor(node, cluster, timeoutMs) {
+    const { tls, handshake } = cluster;
     this.node = node;
+    this.cluster = cluster;
     this.timeoutMs = timeoutMs;
     this.#redis = new Redis({
       ...node, tls, protocol: 2, lazyConnect: true, retryStrategy: null, enableOfflineQueue: false,
@@ -98,7 +100,11 @@ class Connection {
     }).on("error", (error) => this.close(error));
     // With ioredis's own handshake, a rejected SELECT would leave the connection in database 0
     // (findings/ioredis-rejected-select-writes-to-db0.sh).
-    this.ready = this.#redis.connect().then(() => this.sendAll(handshake)).catch((error) => {
+    this.ready = this.#redis.connect().then(async () => {
+      await this.sendAll(handshake);
+      // If MULTI were denied later, the commands behind it would run one by one.
+      await this.sendAll([["MULTI"], ["DISCARD"]]);
+    }).catch((error) => {
       this.close(error);
       throw this.#failure;
     });
@@ -111,15 +117,27 @@ class Connection {
   async send(words, blockMs = 0) {
     if (this.#failure) throw this.#failure;
     const waitMs = this.timeoutMs + blockMs;
-    const timer = waitMs <= TIMER_MS_MAX && setTimeout(() => this.close(
-      new Error(`no reply from ${this.node.host}:${this.node.port} within ${waitMs} ms`)), waitMs);
+    const timer = waitMs <= TIMER_MS_MAX && setTimeout(() => this.close(Object.assign(
+      new Error(`no reply from ${this.node.host}:${this.node.port} within ${waitMs} ms`),
+      { code: "ETIMEDOUT" })), waitMs);
+    const probes = blockMs && setInterval(() => this.#probe(), this.timeoutMs);
     try {
       return await this.#redis.callBuffer(words[0], words.slice(1));
     } catch (error) {
       throw codeOf(error) ? error : this.#failure ?? error;
     } finally {
       clearTimeout(timer);
+      clearInterval(probes);
     }
+  }
+
+  // A frozen node keeps its connections open. While a command blocks, the node must therefore
+  // complete a handshake now and then, or reject it.
+  #probe() {
+    const probe = new Connection(this.node, this.cluster, this.timeoutMs);
+    probe.ready.then(() => probe.close(), (error) => {
+      if (error.code === "ETIMEDOUT") this.close(error);
+    });
   }
 
   // Sends the commands as a pipeline. After all replies, rejects with the first error, unless the

@@ -14,6 +14,7 @@ class Transaction extends Commands {
   _failure = null;
   _open = true;
   _sent = [];
+  _beforeCommit = [];
 
   async _send(words) {
     if (!this._open) {
@@ -67,6 +68,7 @@ async function attempt(tx, fn, token, begin) {
       throw (tx._failure = error);
     });
     result = await fn(tx);
+    for (const check of tx._beforeCommit) await check();
   } catch (error) {
     // The function may have drawn its conclusion from replies that only a COMMIT confirms.
     if (!tx._failure && !codeOf(error)) {

@@ -6,7 +6,7 @@ import uuid
 
 import redis
 
-from .cluster import CONNECT_TIMEOUT_S, REPLY_TIMEOUT_S, RESP2, RETRY_S, Cluster
+from .cluster import CONNECT_TIMEOUT_S, RESP2, RETRY_S, Cluster
 from .commands import Commands, split_command, word
 from .lock import TTL_S, acquire, text
 from .pool import Pool, Retries, exchange_all
@@ -16,8 +16,10 @@ from .transaction import run_transaction
 REPEATABLE = {"PING", "ECHO", "TIME", "INFO", "DBSIZE", "SCAN", "KEYS", "RANDOMKEY", "COMMAND",
               "SCRIPT", "EVAL_RO", "EVALSHA_RO", "FCALL_RO", "FT.SEARCH", "FT.AGGREGATE", "FT.INFO",
               "IDEMPOTENT"}
+# These run inside MULTI, where the script's own TRYAGAIN cannot be mistaken for the cluster's.
+SCRIPTS = {"EVAL", "EVALSHA", "FCALL"}
 TOKEN_REJECTED = re.compile("IDEMPOTENT (supports only|must (have|declare) at least one key)")
-# A command that blocks without a timeout learns of a dead machine only from TCP keepalives.
+# A command that blocks without a timeout learns of a restarted machine only from TCP keepalives.
 KEEPALIVE = {getattr(socket, name): seconds for name, seconds
              in (("TCP_KEEPIDLE", 15), ("TCP_KEEPINTVL", 1)) if hasattr(socket, name)}
 # {blocking command: the index of its timeout}
@@ -67,12 +69,13 @@ class Client(Commands):
     def execute_command(self, *args, **options):
         words = split_command(args)
         block_s = max(blocking_s(words), 0)
+        if words[0] in SCRIPTS:
+            return self.pipeline().execute_command(*args, **options).execute()[0]
 
         def request(connection, prefix):
             connection.send_command(*prefix, *words)
-            if block_s and not connection.can_read(None if block_s == math.inf
-                                                   else block_s + REPLY_TIMEOUT_S):
-                raise redis.TimeoutError(f"no reply from {connection.address}")
+            if block_s:
+                self._pool.await_reply(connection, block_s)
             return self._codec.parse_response(connection, args[0], **options)
         return self._run_once(words[0], request, blocks=block_s > 0)
 

@@ -80,7 +80,7 @@ def is_transient(error):
     if isinstance(error, (exceptions.TryAgainError, exceptions.ClusterDownError)):
         return True
     if isinstance(error, redis.ResponseError):
-        return str(error).startswith(TRANSIENT_CODES)
+        return str(error).partition(" ")[0] in TRANSIENT_CODES
     return "CERTIFICATE_VERIFY_FAILED" not in str(error)
 
 

@@ -38,6 +38,10 @@ class Commands(RedisModuleCommands, CoreCommands):
         self.set_response_callback = codec.set_response_callback
         self.get_encoder = codec.get_encoder
 
+    def watch(self, *keys):
+        """Raises DataError. The inherited method only warns."""
+        return self.execute_command("WATCH", *keys)
+
     def register_script(self, script):
         """Returns a function like redis-py's Script. It always sends EVAL, because NOSCRIPT would
         fail a part of a pipeline, or hide the outcome of an earlier attempt.

@@ -80,11 +80,16 @@ class Lock:
         return not self.held
 
     def check(self, tx):
-        """Raises LockLost unless the lock is held. Otherwise the transaction `tx` is ordered before
-        all transactions of later holders, however long this process pauses.
+        """Makes the transaction `tx` raise LockLost instead of committing, unless the lock is held.
+        It is thus ordered before all transactions of later holders, however long this process
+        pauses.
         """
-        if [*map(text, tx.hmget(self.name, "owner", "token"))] != [self._owner, str(self.token)]:
-            raise self._lost()
+        def fence():
+            owner, token = map(text, tx.hmget(self.name, "owner", "token"))
+            if (owner, token) != (self._owner, str(self.token)):
+                raise self._lost()
+        # An earlier read would block renewals and waiters, which then abort the transaction.
+        tx._before_commit.append(fence)
 
     def release(self):
         """Releases the lock. If no node replies, the lock expires instead."""

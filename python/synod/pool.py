@@ -9,7 +9,7 @@ import time
 
 import redis
 
-from .cluster import SynodError, is_transient
+from .cluster import REPLY_TIMEOUT_S, SynodError, exchange, is_transient
 
 TOKEN_AGE_S_MAX = 12 * 3600  # half the time for which synod keeps an idempotency token
 # These errors reject one attempt before the node has looked up its token.
@@ -108,7 +108,8 @@ class Pool:
         connection = self._cluster.connection(address, **self._settings)
         connection.address = address
         try:
-            connection.connect()
+            # If MULTI were denied later, the commands behind it would run one by one.
+            exchange(connection, ("MULTI",), ("DISCARD",))
         except BaseException:
             self._fail_over(connection)
             raise
@@ -144,6 +145,22 @@ class Pool:
             else:
                 self.give_back(connection)
                 return reply
+
+    def await_reply(self, connection, block_s):
+        """Waits for the reply of a blocking command. A frozen node keeps its connections open, so
+        it must answer a PING on another connection now and then.
+        """
+        end = now_s() + block_s
+        while not connection.can_read(REPLY_TIMEOUT_S) and now_s() < end:
+            probe = self._cluster.connection(connection.address, socket_timeout=REPLY_TIMEOUT_S)
+            try:
+                exchange(probe, ("PING",))
+            except redis.TimeoutError:
+                raise
+            except redis.RedisError:  # such as a reached maxclients
+                pass
+            finally:
+                probe.disconnect()
 
     def close(self):
         while connection := self._pop():

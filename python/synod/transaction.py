@@ -20,6 +20,7 @@ class Transaction(Commands):
         self._pool, self._connection = client._pool, None
         self._open, self._failure = False, None
         self._sent = []  # [arguments, whether the command succeeded]
+        self._before_commit = []  # functions
 
     def execute_command(self, *args, **options):
         entry = [split_command(args), False]
@@ -83,6 +84,8 @@ def run_transaction(client, fn, timeout_s):
             if tx._control(("BEGIN", "TIMEOUT", round(timeout_s * 1000), *age),
                            ("SAVEPOINT", token)):
                 result = fn(tx)
+                for check in tx._before_commit:
+                    check()
                 committing = not tx._failure
                 if tx._finish(("IDEMPOTENT", token, "COMMIT")):
                     return result

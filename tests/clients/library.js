@@ -1,5 +1,5 @@
 // Uses the npm package for tests/real/libraries.py. library.py does the same in Python.
-// Usage: library.js check URL | hold URL NAME TTL-SECONDS | load URL
+// Usage: library.js check URL | hold URL NAME TTL-SECONDS | pop URL | load URL
 "use strict";
 const { deepStrictEqual: equal, rejects } = require("node:assert");
 const { once } = require("node:events");
@@ -31,7 +31,7 @@ const checks = {
       equal(await db.multi().hincrby("h", "f", 1).hgetall("h").mset({ k: 1 }).exec(),
         [[null, i + 1], [null, { f: `${i + 1}` }], [null, "OK"]]);
     }
-    await fault("lose-reply:EVAL lose-reply:SCAN");
+    await fault("lose-reply:EXEC lose-reply:SCAN");
     equal(await db.eval("return redis.call('INCR', KEYS[1])", 1, "calls"), 1);
     equal(await db.scan(0, "MATCH", "cal*", "COUNT", 1000).then((reply) => reply.length), 2);
     await db.set("bytes", Buffer.from([255, 0]));
@@ -59,7 +59,7 @@ const checks = {
     for (const [faults, write] of [
       ["lose-reply:INCR", () => using(new Client(url, { retryMs: 0 }), (c) => c.incr("n"))],
       ["lose-reply:INCR oom:INCR", () => db.incr("n")],
-      ["none:EVAL lose-reply:EVAL", () => db.eval("return redis.call('INCR', 'n')", 0)],
+      ["none:EXEC lose-reply:EXEC", () => db.eval("return redis.call('INCR', 'n')", 0)],
       ["lose-reply:PUBLISH", () => db.publish("channel", "1")],
       ["lose-reply:COMMIT oom:PEXPIREAT", () => db.transaction((tx) => tx.incr("n"))]]) {
       await fault(faults);
@@ -76,6 +76,31 @@ const checks = {
       await rejects(db.call(...command), /pooled/);
     }
     equal(await db.get("n"), "4");
+  },
+
+  async a_scripts_own_error_is_not_retried() {
+    for (const keys of [[], ["n"]]) {
+      for (const code of ["TRYAGAIN", "UNKNOWN"]) {
+        await rejects(db.eval(`redis.call('INCR', 'n') return redis.error_reply('${code} mine')`, keys.length, ...keys),
+          { name: "ReplyError", message: /mine/ });
+      }
+    }
+    equal(await db.get("n"), "4");
+  },
+
+  async a_denied_pipeline_applies_nothing_and_leaves_the_pool_clean() {
+    for (const username of ["multi", "idempotent"]) {
+      await db.acl("SETUSER", username, "on", ">p", "~*", "+@all", `-${username}`);
+      await using(new Client(url, { username, password: "p" }), async (limited) => {
+        await rejects(limited.multi().incr("n").exec(), /NOPERM/);
+        equal(await (username === "multi" ? db : limited).keys("*"), []);
+      });
+    }
+  },
+
+  async a_pipeline_accepts_an_array() {
+    equal(await db.pipeline([["set", "k", 1], ["incr", "k"]]).exec(), [[null, "OK"], [null, 2]]);
+    equal(await db.multi([["get", "k"]]).exec(), [[null, "2"]]);
   },
 
   async a_token_that_may_have_expired_is_not_trusted() {
@@ -163,6 +188,16 @@ const checks = {
     equal([last.token, last.held, await db.holder("lock")], [2, false, null]);
   },
 
+  async a_waiter_does_not_abort_a_fenced_transaction() {
+    let attempts = 0;
+    await db.withLock("lock", (lock) => db.transaction(async (tx) => {
+      await lock.check(tx);
+      if (++attempts === 1) await rejects(db.lock("lock", { waitMs: 0, ttlMs: 600000 }), LockTimeout);
+      await tx.incr("n");
+    }, { timeoutMs: 100000 }), { ttlMs: 600000 });
+    equal([attempts, await db.get("n")], [1, "1"]);
+  },
+
   async a_lock_is_not_held_after_its_time_even_before_the_renewal_notices() {
     await rejects(db.withLock("lock", (lock) => {
       performance.now = () => 1e15;
@@ -194,6 +229,12 @@ async function hold(name, ttlSeconds) {
     return once(lock.signal, "abort");
   }, { ttlMs: ttlSeconds * 1000 }), LockLost);
   process.exitCode = 125;
+}
+
+// Prints an item, once a node that works has one.
+async function pop() {
+  await rejects(db.blpop("list", 0), OutcomeUnknown);
+  console.log((await db.blpop("list", 0))[1]);
 }
 
 // Works until its input ends, and prints how many operations of each kind were acknowledged.
@@ -240,4 +281,4 @@ async function load() {
   console.log(JSON.stringify(done));
 }
 
-({ check, hold, load })[mode](...args).then(() => db.close());
+({ check, hold, pop, load })[mode](...args).then(() => db.close());

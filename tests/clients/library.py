@@ -1,6 +1,6 @@
 """Uses the Python package for tests/real/libraries.py. library.js does the same in Node.js.
 
-Usage: library.py check URL | hold URL NAME TTL-SECONDS | load URL
+Usage: library.py check URL | hold URL NAME TTL-SECONDS | pop URL | load URL
 """
 import itertools
 import json
@@ -89,6 +89,24 @@ def errors_tell_whether_a_write_may_have_been_applied():
     for command in (("SELECT", 0), ("begin",), (b"MULTI",), ("CLIENT REPLY", "OFF")):
         raises(redis.DataError, "pooled", db.execute_command, *command)
     equal(db.get("n"), "4")
+
+
+@check
+def a_scripts_own_error_is_not_retried():
+    for keys in (), ("n",):
+        for code in "TRYAGAIN", "UNKNOWN", "UNKNOWN_ITEM":
+            raises(redis.ResponseError, "mine", db.eval, f"redis.call('INCR', 'n') return redis.error_reply('{code} mine')", len(keys), *keys)
+    equal(db.get("n"), "6")
+
+
+@check
+def a_denied_pipeline_applies_nothing_and_leaves_the_pool_clean():
+    for denied in "multi", "idempotent":
+        db.execute_command("ACL", "SETUSER", denied, "on", ">p", "~*", "+@all", f"-{denied}")
+        limited = synod.Client(URL, user=denied, password="p")
+        raises(redis.ResponseError, denied, limited.pipeline().incr("n").execute)
+    equal((limited.keys(), db.keys()), ([], []))
+    raises(redis.DataError, "pooled", db.pipeline().watch, "n")
 
 
 @check
@@ -194,6 +212,18 @@ def a_lock_survives_lost_replies_and_fences_an_old_holder():
 
 
 @check
+def a_waiter_does_not_abort_a_fenced_transaction():
+    def slow(tx):
+        attempts.append(lock.check(tx))
+        if len(attempts) == 1:
+            raises(synod.LockTimeout, "another client", db.lock, "lock", wait_s=0, ttl_s=600)
+        return tx.incr("n")
+    attempts = []
+    with db.lock("lock", ttl_s=600) as lock:
+        equal((db.transaction(slow, timeout_s=100), len(attempts)), (1, 1))
+
+
+@check
 def a_lock_is_not_held_after_its_time_even_before_the_renewal_notices():
     with raises(synod.LockLost, "token 1"), db.lock("lock", ttl_s=600) as lock:
         with mock.patch("synod.lock.now_s", lambda: 1e12):
@@ -223,6 +253,12 @@ def hold(name, ttl_s):
             lock.wait_lost(1e6)
     except synod.LockLost:
         sys.exit(125)
+
+
+def pop():
+    """Prints an item, once a node that works has one."""
+    raises(synod.OutcomeUnknown, "BLPOP", db.blpop, "list", 0)
+    print(db.blpop("list", 0)[1])
 
 
 def load():
@@ -277,4 +313,4 @@ def load():
     print(json.dumps({"journal": sum(done[:3]), "tokens": sum(done[3:5]), "batches": done[5]}))
 
 
-{"check": run_checks, "hold": hold, "load": load}[MODE](*sys.argv[3:])
+{"check": run_checks, "hold": hold, "pop": pop, "load": load}[MODE](*sys.argv[3:])

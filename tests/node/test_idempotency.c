@@ -343,6 +343,13 @@ TEST(commands_that_cannot_have_a_token_are_rejected)
         "-EXECABORT Transaction discarded because of: wrong number of arguments for 'exec' "
         "command\r\n");
     client_check(k, "GET a", "$1\r\n1\r\n");
+    /* Any rejected EXEC ends the transaction. */
+    client_check(k, "MULTI", "+OK\r\n");
+    client_check(k, "INCR a", QUEUED);
+    client_check(
+        k, "IDEMPOTENT 0123456789012345678901234567890123456789012345678901234567890123x EXEC",
+        "-ERR an IDEMPOTENT token must be 1 to 64 bytes long\r\n");
+    client_check(k, "GET a", "$1\r\n1\r\n");
     cluster_deinit(&c);
 }
 

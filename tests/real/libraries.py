@@ -215,6 +215,17 @@ def holders_keep_their_locks_through_clock_jumps_and_the_failure_of_their_node(e
         expect_renewals(c, processes)
 
 
+@scenario(limit=270, backends=EPOLL, slow=True)
+def a_blocked_client_leaves_a_frozen_node(env):
+    c = env.cluster(groups=1).up()
+    processes = [start(env, [*program, "pop", url(c)]) for program in (PYTHON, node_js(env))]
+    until(60, "both clients block", lambda: b"blocked_clients:2" in c.nodes[0].do("INFO", "clients"))
+    c.nodes[0].pause()
+    until(120, "both block at the next node", lambda: b"blocked_clients:2" in c.nodes[1].do("INFO", "clients"))
+    c.execute("RPUSH", "list", "a", "b", node=c.nodes[1])
+    expect(sorted(process.communicate(timeout=60)[0] for process in processes) == ["a\n", "b\n"])
+
+
 def bank_and_counter_survive(env, rounds, ioredis):
     c = env.cluster(groups=4).up()
     accounts = [f"account:{i}" for i in range(8)]

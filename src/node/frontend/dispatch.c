@@ -428,13 +428,17 @@ static bool is_valid_after_begin(const struct client *c, const struct command *c
     return valid;
 }
 
-/* Reports the error that starts at the offset `before` to the client's BEGIN transaction. */
+/* Reports the error that starts at the offset `before` to the client's transaction. As in Redis,
+ * a rejected EXEC ends it, or the next user of a pooled connection would get QUEUED. */
 static __attribute__((noinline)) void note_error(struct client *c, const struct command *cmd,
                                                  const struct cmd_args *a, bool ran, size_t before)
 {
     struct cmd_args rest;
-    if (multi_count(c) >= 0) return;
     const struct command *inner = command_unwrap(cmd, a, &rest);
+    if (multi_count(c) >= 0) {
+        if (inner && inner->kind == CMD_IS_EXEC) multi_abandon(c);
+        return;
+    }
     struct bytes reply = bytes_of(c->replies.buf.data + before, c->replies.buf.size - before);
     txn_session_on_error(c, inner, &rest, reply,
                          c->session && !ran && is_valid_after_begin(c, cmd, a));

@@ -312,6 +312,8 @@ void multi_mark_failed(struct client *c);
  * (admission_runs_when_queued) and has not run yet, sends it to group 0, stalls the client and
  * returns true. The command is then parsed again once its reply has been saved. */
 bool multi_must_run_early(struct client *c, const struct command *cmd, const struct cmd_args *a);
+/* Discards the queued commands and the watches, if there are any. */
+void multi_abandon(struct client *c);
 /* If EXEC was sent with arguments, discards the transaction, writes the same EXECABORT error as
  * Redis and returns true. */
 bool multi_reject_exec_args(struct client *c, const struct cmd_args *a, struct reply *out);

@@ -207,11 +207,16 @@ static void multi_reset(struct multi *m)
     buf_deinit(&m->early);
 }
 
+void multi_abandon(struct client *c)
+{
+    if (c->multi) multi_reset(c->multi);
+    c->watch_count = 0;
+}
+
 bool multi_reject_exec_args(struct client *c, const struct cmd_args *a, struct reply *out)
 {
     if (a->count == 1) return false;
-    if (c->multi) multi_reset(c->multi);
-    c->watch_count = 0;
+    multi_abandon(c);
     reply_error(out, "EXECABORT Transaction discarded because of: wrong number of arguments for "
                      "'exec' command");
     return true;
@@ -234,8 +239,7 @@ void multi_discard(struct client *c, struct reply *out)
         reply_error(out, "ERR DISCARD without MULTI");
         return;
     }
-    multi_reset(c->multi);
-    c->watch_count = 0;
+    multi_abandon(c);
     reply_ok(out);
 }
 
