@@ -316,13 +316,19 @@ static bool wrote_only_expiry(struct replay *p, const struct view *v)
     return any;
 }
 
-/* Returns true if the model has only noted that a key was written, as when HSET repeats a value. In
- * a batch, such a transaction adds nothing if an earlier member has written the key. */
+/* Returns true if the model has only noted that a key was written, as when HSET repeats a value. A
+ * document's note is its unchanged meta row (object_note_elements). In a batch, such a transaction
+ * adds nothing if an earlier member has written the key. */
 static bool wrote_only_notes(const struct view *v)
 {
     struct effect e;
-    for (struct reader r = reader_of(buf_bytes(&v->effects)); effects_next(&r, &e) == 1;)
-        if (e.op != EFFECT_NOTE) return false;
+    struct bytes stored;
+    for (struct reader r = reader_of(buf_bytes(&v->effects)); effects_next(&r, &e) == 1;) {
+        bool repeats = e.op == EFFECT_PUT && keys_is_meta(e.key) &&
+                       v->source.get(v->source.ctx, e.key, &stored) == VIEW_FOUND &&
+                       bytes_equal(stored, e.value);
+        if (e.op != EFFECT_NOTE && !repeats) return false;
+    }
     return true;
 }
 
