@@ -1,5 +1,6 @@
 #include "job/spec.h"
 #include "base/array.h"
+#include "base/assert.h"
 #include "job/job_state.h"
 #include "job/records.h"
 
@@ -8,6 +9,10 @@ struct parse {
     size_t at, count;
     struct job_spec *s;
     struct job_spec_error *error;
+    /* The keywords of the clauses and limits so far. Each may appear once. */
+    const char *seen[24];
+    size_t seen_count;
+    const char *repeated; /* A keyword that appeared twice, or NULL. */
 };
 
 const char *job_op_name(unsigned op)
@@ -55,6 +60,25 @@ static bool accept_word(struct parse *p, const char *w)
 {
     if (!more(p) || !bytes_equal_nocase(p->arg[p->at], w)) return false;
     p->at++;
+    return true;
+}
+
+static bool has_clause(const struct parse *p, const char *keyword)
+{
+    for (size_t i = 0; i < p->seen_count; i++)
+        if (strcmp(p->seen[i], keyword) == 0) return true;
+    return false;
+}
+
+/* Like accept_word, for the keyword of a clause that may appear only once. */
+static bool accept_clause(struct parse *p, const char *keyword)
+{
+    if (!accept_word(p, keyword)) return false;
+    ASSERT(p->seen_count < COUNT_OF(p->seen));
+    if (has_clause(p, keyword))
+        p->repeated = keyword;
+    else
+        p->seen[p->seen_count++] = keyword;
     return true;
 }
 
@@ -166,9 +190,9 @@ static bool query_head(struct parse *p, struct job_query *q)
  * them, and -1 on error. */
 static int query_clause(struct parse *p, struct job_query *q)
 {
-    if (accept_word(p, "FIELD")) return text(p, "FIELD", JOB_FIELD_MAX, &q->field) ? 1 : -1;
-    if (accept_word(p, "BY")) return by(p, q) ? 1 : -1;
-    if (q->op == JOB_OP_HISTOGRAM && accept_word(p, "STEP")) return step(p, q) ? 1 : -1;
+    if (accept_clause(p, "FIELD")) return text(p, "FIELD", JOB_FIELD_MAX, &q->field) ? 1 : -1;
+    if (accept_clause(p, "BY")) return by(p, q) ? 1 : -1;
+    if (q->op == JOB_OP_HISTOGRAM && accept_clause(p, "STEP")) return step(p, q) ? 1 : -1;
     return 0;
 }
 
@@ -247,7 +271,7 @@ static bool limits(struct parse *p)
     for (bool found = true; found;) {
         found = false;
         for (size_t i = 0; i < COUNT_OF(row); i++)
-            if (accept_word(p, row[i].word)) {
+            if (accept_clause(p, row[i].word)) {
                 if (!number(p, row[i].range, row[i].lo, row[i].hi, row[i].to)) return false;
                 found = true;
             }
@@ -275,10 +299,10 @@ static bool snapshot(struct parse *p)
 static int common_clause(struct parse *p)
 {
     struct job_spec *s = p->s;
-    if (accept_word(p, "MATCH")) return text(p, "MATCH", JOB_PATTERN_MAX, &s->match) ? 1 : -1;
-    if (accept_word(p, "TYPE")) return type(p) ? 1 : -1;
-    if (accept_word(p, "DB")) return database(p) ? 1 : -1;
-    if (accept_word(p, "SNAPSHOT")) return snapshot(p) ? 1 : -1;
+    if (accept_clause(p, "MATCH")) return text(p, "MATCH", JOB_PATTERN_MAX, &s->match) ? 1 : -1;
+    if (accept_clause(p, "TYPE")) return type(p) ? 1 : -1;
+    if (accept_clause(p, "DB")) return database(p) ? 1 : -1;
+    if (accept_clause(p, "SNAPSHOT")) return snapshot(p) ? 1 : -1;
     if (accept_word(p, "LIMITS")) return limits(p) ? 1 : -1;
     return 0;
 }
@@ -298,19 +322,16 @@ static int submit_clause(struct parse *p)
 {
     struct job_spec *s = p->s;
     uint64_t n;
-    if (accept_word(p, "COMBINE"))
+    if (accept_clause(p, "COMBINE"))
         return step_clause(p, true, &s->combine_op, &s->combine) ? 1 : -1;
-    if (accept_word(p, "REDUCE")) return step_clause(p, false, &s->reduce_op, &s->reduce) ? 1 : -1;
+    if (accept_clause(p, "REDUCE")) return step_clause(p, false, &s->reduce_op, &s->reduce) ? 1 : -1;
     if (accept_word(p, "ARG")) return argument(p) ? 1 : -1;
-    if (accept_word(p, "RETURN")) {
-        s->into = false;
-        return 1;
-    }
-    if (accept_word(p, "INTO")) {
+    if (accept_clause(p, "RETURN")) return 1;
+    if (accept_clause(p, "INTO")) {
         s->into = true;
         return text(p, "INTO", JOB_PATTERN_MAX, &s->prefix) ? 1 : -1;
     }
-    if (accept_word(p, "PARTITIONS")) {
+    if (accept_clause(p, "PARTITIONS")) {
         if (!number(p, "PARTITIONS takes a number from 1 to 1024", 1, JOB_PARTITIONS_MAX, &n))
             return -1;
         s->partitions = (uint32_t)n;
@@ -326,6 +347,10 @@ static bool clauses(struct parse *p, bool submit)
         if (!found && submit) found = submit_clause(p);
         if (!found && p->s->kind == JOB_KIND_QUERY) found = query_clause(p, &p->s->query);
         if (found < 0) return false;
+        if (p->repeated) {
+            struct bytes name = bytes_str(p->repeated);
+            return parse_error(p, "repeated option", &name, "give it only once");
+        }
         if (found) continue;
         return parse_error(
             p, "unknown option", &p->arg[p->at],
@@ -366,9 +391,11 @@ static bool check_combination(struct parse *p)
         (s->combine.size || s->reduce.size || s->combine_op || s->reduce_op || s->arguments))
         return parse_error(p, "ARG, COMBINE and REDUCE cannot be used with a built-in query", NULL,
                            "remove these clauses");
-    if (s->kind == JOB_KIND_TASKS && (s->type || s->snapshot || !bytes_equal(s->match, BYTES("*"))))
+    if (s->kind == JOB_KIND_TASKS && (s->type || s->snapshot || has_clause(p, "MATCH")))
         return parse_error(p, "MATCH, TYPE and SNAPSHOT cannot be used with TASKS", NULL,
                            "remove these clauses, because a TASKS job reads no keys");
+    if (s->into && has_clause(p, "RETURN"))
+        return parse_error(p, "INTO and RETURN exclude each other", NULL, "remove one of them");
     return true;
 }
 

@@ -20,7 +20,8 @@
  * field. It applies to GROUP, COUNT, SUM, MIN, MAX and AVG. Both accept a JSON path.
  *
  * The MAP source may also define combine and reduce; the COMBINE and REDUCE clauses override them.
- * Keywords are case-insensitive, and the clauses after the first may come in any order. */
+ * Keywords are case-insensitive, and the clauses after the first may come in any order. Only ARG
+ * and LIMITS may be repeated, with different names. */
 #ifndef SYNOD_JOB_SPEC_H
 #define SYNOD_JOB_SPEC_H
 

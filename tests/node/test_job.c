@@ -601,6 +601,8 @@ TEST(invalid_job_commands_get_errors_that_state_the_expected_input)
     expect_text(k, "JOB RUN MEDIAN", "-ERR unknown query 'MEDIAN'; expected COUNT");
     expect_text(k, "JOB STATUS nobody", "-NOJOB there is no job with that name");
     expect_text(k, "JOB WAIT nobody x", "-ERR syntax: JOB WAIT name [milliseconds]");
+    expect_text(k, "JOB RESULT nobody COUNT 1 COUNT 2", "-ERR syntax: JOB RESULT name");
+    expect_text(k, "JOB RESULT nobody CURSOR 0 COUNT 1 CURSOR 0", "-ERR syntax: JOB RESULT name");
     expect_text(k, "JOB RUN COUNT SNAPSHOT 00000000000000aa", "-JOBFAILED there is no snapshot");
     submit(k, "one", MAP, NULL);
     client_sendf(k, "JOB SUBMIT one MAP COUNT");

@@ -694,10 +694,12 @@ static bool get_page(const struct cmd_args *a, struct bytes *cursor, int64_t *ro
 {
     if (a->count > 3) *rows = PAGE_ROWS_DEFAULT;
     for (uint32_t i = 3; i < a->count; i += 2) {
-        bool has_value = i + 1 < a->count;
-        if (has_value && bytes_equal_nocase(a->v[i], "cursor")) {
+        bool is_cursor = bytes_equal_nocase(a->v[i], "cursor");
+        bool repeats = i > 5 || (i == 5 && is_cursor == bytes_equal_nocase(a->v[3], "cursor"));
+        bool valid = i + 1 < a->count && !repeats;
+        if (valid && is_cursor) {
             *cursor = a->v[i + 1];
-        } else if (!has_value || !bytes_equal_nocase(a->v[i], "count") ||
+        } else if (!valid || !bytes_equal_nocase(a->v[i], "count") ||
                    !bytes_to_i64(a->v[i + 1], rows) || *rows < 1) {
             reply_error(out, "ERR syntax: JOB RESULT name [CURSOR cursor] [COUNT rows]; the first "
                              "cursor is 0, and COUNT is at least 1");
