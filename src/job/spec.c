@@ -318,18 +318,35 @@ static bool step_clause(struct parse *p, bool combine, uint8_t *op, struct bytes
                                : "expected LUA source, SUM, COUNT, MIN or MAX");
 }
 
+static bool into_type(struct parse *p)
+{
+    static const char *const name[JOB_INTO_TYPES] = {NULL, "STRING", "JSON", "HASH"};
+    for (uint8_t into = JOB_INTO_STRING; into < JOB_INTO_TYPES; into++) {
+        if (!accept_word(p, name[into])) continue;
+        p->s->into = into;
+        return true;
+    }
+    return parse_error(p, "invalid argument for", &BYTES("AS"), "expected STRING, JSON or HASH");
+}
+
 static int submit_clause(struct parse *p)
 {
     struct job_spec *s = p->s;
     uint64_t n;
     if (accept_clause(p, "COMBINE"))
         return step_clause(p, true, &s->combine_op, &s->combine) ? 1 : -1;
-    if (accept_clause(p, "REDUCE")) return step_clause(p, false, &s->reduce_op, &s->reduce) ? 1 : -1;
+    if (accept_clause(p, "REDUCE"))
+        return step_clause(p, false, &s->reduce_op, &s->reduce) ? 1 : -1;
     if (accept_word(p, "ARG")) return argument(p) ? 1 : -1;
     if (accept_clause(p, "RETURN")) return 1;
     if (accept_clause(p, "INTO")) {
-        s->into = true;
+        if (!s->into) s->into = JOB_INTO_STRING;
         return text(p, "INTO", JOB_PATTERN_MAX, &s->prefix) ? 1 : -1;
+    }
+    if (accept_clause(p, "AS")) return into_type(p) ? 1 : -1;
+    if (accept_clause(p, "REPLACE")) {
+        s->replace = true;
+        return 1;
     }
     if (accept_clause(p, "PARTITIONS")) {
         if (!number(p, "PARTITIONS takes a number from 1 to 1024", 1, JOB_PARTITIONS_MAX, &n))
@@ -354,8 +371,8 @@ static bool clauses(struct parse *p, bool submit)
         if (found) continue;
         return parse_error(
             p, "unknown option", &p->arg[p->at],
-            submit ? "expected COMBINE, REDUCE, MATCH, TYPE, DB, SNAPSHOT, INTO, RETURN, "
-                     "PARTITIONS, ARG, LIMITS (and for queries FIELD, BY)"
+            submit ? "expected COMBINE, REDUCE, MATCH, TYPE, DB, SNAPSHOT, INTO, AS, REPLACE, "
+                     "RETURN, PARTITIONS, ARG, LIMITS (and for queries FIELD, BY)"
                    : "expected MATCH, TYPE, DB, FIELD, BY, SNAPSHOT or LIMITS");
     }
     return p->s->kind != JOB_KIND_QUERY || query_end(p, &p->s->query);
@@ -394,6 +411,11 @@ static bool check_combination(struct parse *p)
     if (s->kind == JOB_KIND_TASKS && (s->type || s->snapshot || has_clause(p, "MATCH")))
         return parse_error(p, "MATCH, TYPE and SNAPSHOT cannot be used with TASKS", NULL,
                            "remove these clauses, because a TASKS job reads no keys");
+    if ((s->into || s->replace) && !has_clause(p, "INTO"))
+        return parse_error(p, "AS and REPLACE require INTO", NULL, "add INTO key-prefix");
+    if (s->replace && !s->prefix.size)
+        return parse_error(p, "REPLACE with an empty prefix would delete all other keys", NULL,
+                           "give INTO a prefix");
     if (s->into && has_clause(p, "RETURN"))
         return parse_error(p, "INTO and RETURN exclude each other", NULL, "remove one of them");
     return true;

@@ -6,7 +6,8 @@
  *       [COMBINE LUA source | SUM | MIN | MAX]
  *       [REDUCE LUA source | SUM | COUNT | MIN | MAX]
  *       [MATCH pattern] [TYPE string|hash|list|set|zset|stream|json] [DB n] [SNAPSHOT id]
- *       [INTO key-prefix | RETURN] [PARTITIONS n] [ARG name value]...
+ *       [INTO key-prefix [AS STRING|JSON|HASH] [REPLACE] | RETURN]
+ *       [PARTITIONS n] [ARG name value]...
  *       [LIMITS TIME ms | CPU ms | MEMORY bytes | SPILL bytes | OUTPUT bytes ...]
  *   JOB RUN query [MATCH pattern] [TYPE type] [DB n] [SNAPSHOT id] [LIMITS ...]
  *
@@ -82,6 +83,9 @@ struct job_query {
 
 enum job_kind { JOB_KIND_LUA, JOB_KIND_QUERY, JOB_KIND_TASKS };
 
+/* The type of the keys that INTO writes. The numbers are stored. */
+enum job_into { JOB_INTO_NOTHING, JOB_INTO_STRING, JOB_INTO_JSON, JOB_INTO_HASH, JOB_INTO_TYPES };
+
 struct job_limits {
     /* Wall-clock limit of the whole job, and CPU time limit of one execution of a task. */
     uint64_t time_ms, cpu_ms;
@@ -101,9 +105,10 @@ struct job_spec {
     uint8_t combine_op, reduce_op;
     struct bytes match; /* Glob pattern of the keys to read; "*" by default. */
     uint8_t type; /* Restricts the input to one type: enum record_type + 1, or 0 for all types. */
-    /* If true, the job writes its result to Redis keys that start with `prefix`. Otherwise the
-     * client reads the result as a command's reply. */
-    bool into;
+    /* An enum job_into. Unless it is 0, the job writes its result to Redis keys that start with
+     * `prefix`. Otherwise the client reads the result as a command's reply. */
+    uint8_t into;
+    bool replace; /* The job also deletes all other keys that start with `prefix`. */
     struct bytes prefix;
     uint32_t partitions; /* The number of reduce tasks, or 0 for the default. */
     uint32_t tasks;      /* The n of `TASKS n`. Valid if `kind` is JOB_KIND_TASKS. */

@@ -1,7 +1,7 @@
 #include "job/spec.h"
 #include "job/records.h"
 
-#define SPEC_VERSION 2
+#define SPEC_VERSION 3
 
 static void put_double(struct buf *out, double v)
 {
@@ -45,6 +45,7 @@ void job_spec_encode(const struct job_spec *s, struct buf *out)
     buf_blob(out, s->match);
     buf_u8(out, s->type);
     buf_u8(out, s->into);
+    buf_u8(out, s->replace);
     buf_blob(out, s->prefix);
     buf_varint(out, s->partitions);
     buf_varint(out, s->tasks);
@@ -113,7 +114,8 @@ bool job_spec_decode(struct bytes data, struct job_spec *s)
     s->reduce_op = below(&r, JOB_OP_AVG);
     s->match = blob(&r, JOB_PATTERN_MAX);
     s->type = below(&r, RECORD_TYPES + 1);
-    s->into = below(&r, 2);
+    s->into = below(&r, JOB_INTO_TYPES);
+    s->replace = below(&r, 2);
     s->prefix = blob(&r, JOB_PATTERN_MAX);
     s->partitions = (uint32_t)reader_bounded(&r, JOB_PARTITIONS_MAX);
     s->tasks = (uint32_t)reader_bounded(&r, UINT32_MAX);

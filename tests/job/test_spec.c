@@ -34,7 +34,7 @@ TEST(job_submit_parses_every_clause)
     struct job_spec s;
     struct job_spec_error e;
     assert_true(parse("SUBMIT wc map lua m combine SUM REDUCE LUA r MATCH doc:* TYPE hash SNAPSHOT "
-                      "0000000000000007 INTO out: "
+                      "0000000000000007 AS hash INTO out: REPLACE "
                       "PARTITIONS 8 LIMITS TIME 60000 MEMORY 64m CPU 5000 SPILL 1g OUTPUT 2k",
                       &s, &e));
     EXPECT_BYTES(s.name, "wc");
@@ -47,7 +47,7 @@ TEST(job_submit_parses_every_clause)
     assert_int_equal(s.reduce_op, JOB_OP_NONE);
     assert_int_equal(s.type, RECORD_HASH + 1);
     assert_int_equal(s.snapshot, 7);
-    assert_true(s.into);
+    assert_true(s.into == JOB_INTO_HASH && s.replace);
     assert_int_equal(s.partitions, 8);
     assert_int_equal(s.limits.time_ms, 60000);
     assert_int_equal(s.limits.memory, 64 << 20);
@@ -115,6 +115,9 @@ TEST(parse_errors_name_the_problem_and_the_expected_syntax)
         {"SUBMIT j MAP LUA m REDUCE SUM REDUCE LUA r", "repeated option 'REDUCE'"},
         {"SUBMIT j MAP LUA m INTO a INTO b", "repeated option 'INTO'"},
         {"SUBMIT j MAP LUA m INTO a RETURN", "INTO and RETURN exclude each other"},
+        {"SUBMIT j MAP LUA m REPLACE", "AS and REPLACE require INTO"},
+        {"SUBMIT j MAP LUA m AS JSON", "AS and REPLACE require INTO"},
+        {"SUBMIT j MAP LUA m INTO a AS list", "invalid argument for 'AS'"},
         {"RUN COUNT INTO x", "unknown option 'INTO'; expected MATCH"},
         {"RUN GROUP", "GROUP requires a BY clause; add BY"},
         {"RUN TOP 3 BY f", "BY cannot be used with 'TOP'"},
@@ -169,7 +172,7 @@ TEST(a_spec_survives_a_round_trip_and_a_truncated_one_is_rejected)
     struct job_spec_error e;
     struct buf b = {0}, again = {0};
     assert_true(parse("SUBMIT j MAP SUM FIELD price BY PART 3 MATCH a* TYPE zset SNAPSHOT "
-                      "fedcba9876543210 INTO p PARTITIONS 9 "
+                      "fedcba9876543210 INTO p AS JSON REPLACE PARTITIONS 9 "
                       "LIMITS TIME 2000 CPU 3000 MEMORY 17m SPILL 0 OUTPUT 4k",
                       &s, &e));
     job_spec_encode(&s, &b);
@@ -181,7 +184,7 @@ TEST(a_spec_survives_a_round_trip_and_a_truncated_one_is_rejected)
     assert_int_equal(back.query.n, 3);
     assert_int_equal(back.snapshot, 0xfedcba9876543210);
     assert_int_equal(back.type, RECORD_ZSET + 1);
-    assert_true(back.into && back.partitions == 9);
+    assert_true(back.into == JOB_INTO_JSON && back.replace && back.partitions == 9);
     assert_int_equal(back.limits.memory, 17 << 20);
     for (size_t i = 0; i < b.size; i++) assert_false(job_spec_decode(bytes_of(b.data, i), &back));
     struct job_spec bad = s;

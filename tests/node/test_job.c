@@ -2,7 +2,7 @@
  * cleanup. */
 #define client node_client /* cluster.h also defines a struct client */
 #include "node/frontend/frontend.h"
-#include "node/features/jobs/jobs.h"
+#include "node/features/jobs/internal.h"
 #undef client
 
 #include "base/hash.h"
@@ -345,6 +345,127 @@ TEST(a_result_too_large_for_into_writes_no_key_and_stays_readable)
     cluster_deinit(&c);
 }
 
+/* Submits a job that stores the rows 0 to count - 1 as {n = row}. `more` is a further argument. */
+static void submit_tables(struct client *k, const char *name, const char *count, const char *prefix,
+                          const char *type, const char *more)
+{
+    send_args(k, (const char *[]){"JOB", "SUBMIT", name, "TASKS", count, "LUA",
+                                  "function task(i, n, emit) emit(i, i) end "
+                                  "function reduce(i, values, emit) emit(i, {n = values()}) end",
+                                  "INTO", prefix, "AS", type, more, NULL});
+}
+
+static void expect_reply(struct client *k, const char *start)
+{
+    SCOPED_BUF reply = {0};
+    struct bytes r = client_reply(k, &reply);
+    if (!bytes_starts_with(r, start)) fail_msg("%.*s", (int)r.size, (const char *)r.data);
+}
+
+static void run_tables(struct client *k, const char *count, const char *prefix, const char *type,
+                       const char *more)
+{
+    submit_tables(k, "tables", count, prefix, type, more);
+    expect_reply(k, "$16");
+    client_check(k, "JOB WAIT tables", "$4\r\ndone\r\n");
+    client_check(k, "JOB FORGET tables", "+OK\r\n");
+}
+
+TEST(only_replace_deletes_the_other_keys_under_the_literal_prefix)
+{
+    struct cluster c;
+    cluster_init(&c, 3, 4, 3);
+    struct client *k = client_open(&c, 0), *other = client_open(&c, 1);
+    client_check(other, "SET o[u]t*?:9 1", "+OK\r\n");
+    client_check(k, "SELECT 1", "+OK\r\n");
+    client_check(k, "MSET outer:9 1 o[u]t*? 1 o[u]tx?:9 1", "+OK\r\n");
+    client_check(k, "RPUSH o[u]t*?: x", ":1\r\n");
+    run_tables(k, "30", "o[u]t*?:", "JSON", NULL);
+    run_tables(k, "2", "o[u]t*?:", "HASH", NULL);
+    client_check(k, "HGET o[u]t*?:1 n", "$1\r\n1\r\n");
+    client_check(k, "JSON.GET o[u]t*?:29 n", "$2\r\n29\r\n");
+
+    run_tables(k, "3", "o[u]t*?:", "STRING", "REPLACE");
+    client_check(k, "GET o[u]t*?:2", "$7\r\n{\"n\":2}\r\n");
+    client_check(k, "EXISTS outer:9 o[u]t*? o[u]tx?:9", ":3\r\n");
+    client_check(k, "DBSIZE", ":6\r\n");
+    client_check(other, "DBSIZE", ":1\r\n");
+    submit_tables(k, "all", "1", "", "JSON", "REPLACE");
+    expect_reply(k, "-ERR REPLACE with an empty prefix");
+    cluster_deinit(&c);
+}
+
+TEST(documents_hashes_and_deletions_cause_their_own_notifications)
+{
+    struct cluster c;
+    cluster_init(&c, 3, 1, 3);
+    struct client *k = client_open(&c, 0), *subscriber = client_open(&c, 1);
+    client_check(k, "CONFIG SET notify-keyspace-events KA", "+OK\r\n");
+    client_sendf(subscriber, "SUBSCRIBE __keyspace@0__:out:1");
+    expect_reply(subscriber, "*3\r\n$9\r\nsubscribe");
+    run_tables(k, "2", "out:", "JSON", NULL);
+    run_tables(k, "2", "out:", "HASH", "REPLACE");
+    run_tables(k, "1", "out:", "HASH", "REPLACE");
+#define MESSAGE "*3\r\n$7\r\nmessage\r\n$20\r\n__keyspace@0__:out:1\r\n"
+    expect_reply(subscriber, MESSAGE "$8\r\njson.set");
+    expect_reply(subscriber, MESSAGE "$4\r\nhset");
+    expect_reply(subscriber, MESSAGE "$3\r\ndel");
+    cluster_deinit(&c);
+}
+
+TEST(a_job_with_replace_does_not_run_beside_one_with_an_overlapping_prefix)
+{
+    struct cluster c;
+    cluster_init(&c, 3, 4, 3);
+    struct client *k = client_open(&c, 0);
+    submit_tables(k, "first", "5000", "out:", "JSON", "REPLACE");
+    expect_reply(k, "$16");
+    submit_tables(k, "inner", "1", "out:x", "JSON", NULL);
+    expect_reply(k, "-ERR an unfinished job writes under an overlapping INTO prefix");
+    submit_tables(k, "outer", "1", "o", "JSON", NULL);
+    expect_reply(k, "-ERR an unfinished job");
+    submit_tables(k, "beside", "1", "out2:", "JSON", "REPLACE");
+    expect_reply(k, "$16");
+    client_check(k, "JOB CANCEL first", "+OK\r\n");
+    client_check(k, "JOB WAIT first", "$9\r\ncancelled\r\n");
+    run_tables(k, "1", "out:", "JSON", "REPLACE");
+    cluster_deinit(&c);
+}
+
+TEST(deletions_count_toward_the_limit_of_into)
+{
+    struct cluster c;
+    cluster_init(&c, 3, 4, 3);
+    lower_limits(&c, 4);
+    struct client *k = client_open(&c, 0);
+    client_check(k, "MSET out:0 1 out:a 1 out:b 1", "+OK\r\n");
+    submit_tables(k, "over", "3", "out:", "JSON", "REPLACE");
+    expect_reply(k, "$16");
+    client_check(k, "JOB WAIT over", "$6\r\nfailed\r\n");
+    expect_text(k, "JOB STATUS over", "REPLACE deletes exceed the limit for INTO; no key was");
+    client_check(k, "DBSIZE", ":3\r\n");
+    run_tables(k, "2", "out:", "JSON", "REPLACE");
+    client_check(k, "DBSIZE", ":2\r\n");
+    cluster_deinit(&c);
+}
+
+TEST(replace_needs_the_permission_to_delete_all_keys_under_the_prefix)
+{
+    struct cluster c;
+    cluster_init(&c, 3, 1, 3);
+    struct client *admin = client_open(&c, 0), *k = client_open(&c, 0);
+    client_check(admin, "ACL SETUSER u on nopass ~tables ~out:* +job", "+OK\r\n");
+    client_check(k, "AUTH u x", "+OK\r\n");
+    run_tables(k, "1", "out:", "JSON", NULL);
+    submit_tables(k, "tables", "1", "out:", "JSON", "REPLACE");
+    expect_reply(k, "-NOPERM");
+    client_check(admin, "ACL SETUSER u +del", "+OK\r\n");
+    submit_tables(k, "tables", "1", "out", "JSON", "REPLACE");
+    expect_reply(k, "-NOPERM");
+    run_tables(k, "1", "out:", "JSON", "REPLACE");
+    cluster_deinit(&c);
+}
+
 TEST(into_writes_no_key_to_a_full_database)
 {
     struct cluster c;
@@ -507,6 +628,28 @@ TEST(a_job_finishes_after_a_node_crashes)
 TEST(a_job_finishes_under_a_new_owner_after_its_owner_crashes)
 {
     for (uint64_t ms = 0; ms <= 400; ms += 80) crash_during_job(true, ms);
+}
+
+/* Crashes the owner ever later, until the job has ended before the crash. */
+TEST(replace_deletes_the_stale_keys_whenever_the_owner_crashes)
+{
+    bool ended = false;
+    for (uint64_t ms = 0; !ended; ms += 2) {
+        struct cluster c;
+        cluster_init(&c, 3, 4, 3);
+        uint32_t owner = cluster_leader(&c, 0);
+        struct client *k = client_open(&c, (owner + 1) % 3);
+        client_check(k, "MSET out:a 1 out:b 1 out:c 1 out:d 1 out:e 1", "+OK\r\n");
+        submit_tables(k, "j", "3", "out:", "HASH", "REPLACE");
+        expect_reply(k, "$16");
+        cluster_run(&c, ms);
+        ended = ms && list_empty(&jobs_of(c.member[owner].node)->owned);
+        cluster_kill(&c, owner);
+        client_check(k, "JOB WAIT j 20000", "$4\r\ndone\r\n");
+        client_check(k, "EXISTS out:0 out:1 out:2", ":3\r\n");
+        client_check(k, "DBSIZE", ":3\r\n");
+        cluster_deinit(&c);
+    }
 }
 
 /* The owner crashes after some maps have finished and the input has changed. The update moves a

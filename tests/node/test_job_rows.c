@@ -123,7 +123,7 @@ static void send_publish(struct cluster *c, uint32_t node, uint64_t job, bool ke
     put(&list, BYTES("SYNOD")), put(&list, BYTES("JOB-PUBLISH"));
     put_number(&list, job), put_number(&list, 1), put_number(&list, 1);
     put(&list, buf_bytes(&record));
-    for (int i = 0; keys && i < 4; i++) put(&list, bytes_str(key[i])), put(&list, BYTES("1"));
+    for (int i = 0; keys && i < 4; i++) put(&list, bytes_str(key[i])), put(&list, BYTES("\0011"));
     world_enter(c->w, node);
     internal_run_txn(c->member[node].node, "synod|job-publish",
                      &(struct cmd_args){list.v, list.count}, on_reply, a);
@@ -323,7 +323,7 @@ TEST(a_publication_sets_ten_thousand_keys)
     struct received a = {0};
     struct arg_list head = {0};
     static struct bytes v[6 + 2 * MANY_KEYS];
-    static char name[MANY_KEYS][16], value[100];
+    static char name[MANY_KEYS][16], value[1 + 100] = {JOB_INTO_STRING};
     cluster_init(&c, 3, 4, 3);
     uint64_t job = new_job(&c, 1);
     expect_record(&c, 1, job, (struct record_fields){1, 1, JOB_COMMITTING, false}, ":1\r\n");

@@ -665,10 +665,16 @@ TEST(job_lists_report_the_progress_of_each_job)
 
 /* ---- publishing ---- */
 
+/* The first byte of a value (enum job_into). */
+#define STRING "\1"
+#define JSON   "\2"
+#define HASH   "\3"
+
 TEST(a_publication_sets_keys_as_set_does_and_once)
 {
     WORLD(w);
-    static const char *const pairs[] = {"h", "1", "s", "2", "new", "3", "s", "4", NULL};
+    static const char *const pairs[] = {"h",        STRING "1", "s",        STRING "2", "new",
+                                        STRING "3", "s",        STRING "4", NULL};
     uint64_t job = new_job(&w, "a", true);
     EXPECT_RUN(&w, "hset h f v", "1");
     EXPECT_RUN(&w, "set s old px 100000", "OK");
@@ -694,6 +700,50 @@ TEST(a_publication_sets_keys_as_set_does_and_once)
     world_deinit(&w);
 }
 
+TEST(documents_and_hashes_replace_keys_of_any_type_and_size)
+{
+    WORLD(w);
+    SCOPED_BUF large = {0};
+    buf_printf(&large, HASH "{\"f0\":0");
+    for (int i = 1; i < 500; i++) buf_printf(&large, ",\"f%d\":%d", i, i);
+    buf_append(&large, "}", 2);
+    const char *const pairs[] = {
+        "doc",   JSON "{\"a\":[1]}",       "small", HASH "{\"s\":\"x\",\"e\":\"\",\"t\":[true]}",
+        "large", (const char *)large.data, "empty", HASH "{}",
+        NULL};
+    uint64_t job = new_job(&w, "a", true);
+    EXPECT_RUN(&w, "rpush doc x", "1");
+    EXPECT_RUN(&w, "hset small old 1", "1");
+    EXPECT_RUN(&w, "hset large old 1", "1");
+    EXPECT_RUN(&w, "hexpire large 100 fields 1 old", "[1]");
+    EXPECT_RUN(&w, "expire large 100", "1");
+    EXPECT_RUN(&w, "set empty old", "OK");
+    EXPECT_RECORD(&w, job, 0, 0, "1", 1, 1, JOB_COMMITTING, false);
+
+    assert_string_equal(publish(&w, job, 1, 1, pairs), "1");
+    EXPECT_RUN(&w, "json.get doc $.a", "'[[1]]'");
+    EXPECT_RUN(&w, "hmget small s e t old", "['x', '', '[true]', nil]");
+    EXPECT_RUN(&w, "hmget large f0 f499 old", "['0', '499', nil]");
+    EXPECT_RUN(&w, "hlen large", "500");
+    EXPECT_RUN(&w, "ttl large", "-1");
+    EXPECT_RUN(&w, "dbsize", "3");
+    world_deinit(&w);
+}
+
+TEST(a_value_that_does_not_suit_its_type_stops_the_whole_publication)
+{
+    static const char *const wrong[] = {JSON "word", JSON, HASH "{", HASH "7", HASH "[1]"};
+    WORLD(w);
+    uint64_t job = new_job(&w, "a", true);
+    EXPECT_RECORD(&w, job, 0, 0, "1", 1, 1, JOB_COMMITTING, false);
+    for (size_t i = 0; i < sizeof wrong / sizeof *wrong; i++) {
+        const char *const pairs[] = {"good", JSON "1", "bad", wrong[i], NULL};
+        assert_non_null(strstr(publish(&w, job, 1, 1, pairs), "ERR the value for the key 'bad'"));
+        assert_false(w.wrote);
+    }
+    world_deinit(&w);
+}
+
 TEST(a_publication_that_is_malformed_or_too_large_is_an_error)
 {
     WORLD(w);
@@ -701,6 +751,8 @@ TEST(a_publication_that_is_malformed_or_too_large_is_an_error)
     EXPECT_RECORD(&w, job, 0, 0, "1", 1, 1, JOB_COMMITTING, false);
     static const char *const odd[] = {"k", NULL};
     assert_string_equal(publish(&w, job, 1, 1, odd), BAD);
+    assert_string_equal(publish(&w, job, 1, 1, (const char *[]){"k", "", NULL}), BAD);
+    assert_string_equal(publish(&w, job, 1, 1, (const char *[]){"k", "\4", NULL}), BAD);
     struct buf record = record_of((struct record_fields){1, 2, JOB_FAILED, false}), key = {0};
     struct arg_list s = new_args("JOB-PUBLISH", NULL);
     NUMBERS(s, job, 1, 1);
@@ -711,7 +763,7 @@ TEST(a_publication_that_is_malformed_or_too_large_is_an_error)
     s.v[s.count - 1] = buf_bytes(&record);
     memset(buf_reserve(&key, COMMAND_KEY_MAX + 1), 'k', COMMAND_KEY_MAX + 1);
     word(&s, bytes_of(key.data, COMMAND_KEY_MAX + 1));
-    word(&s, BYTES("v"));
+    word(&s, BYTES(STRING "v"));
     EXPECT_ARGS(&w, s, "ERR key is too long (the limit is 64 KiB in synod)");
     assert_false(w.wrote);
     s.count -= 2;

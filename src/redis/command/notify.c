@@ -398,6 +398,14 @@ static void emit_increx(struct notification *t)
     emit_each(t);
 }
 
+static void emit_job_output(struct notification *t)
+{
+    enum job_into type = job_published_type(t->a);
+    if (type == JOB_INTO_JSON) t->class = 'd', t->event = "json.set";
+    if (type == JOB_INTO_HASH) t->class = 'h', t->event = "hset";
+    emit_each(t);
+}
+
 /* Emits `event` for the fields that were recorded with `change`, if there are any. */
 static void emit_fields(struct notification *t, unsigned change, const char *event)
 {
@@ -431,7 +439,7 @@ static const struct event_rule {
     void (*emit)(struct notification *t);
 } event_rules[] = {
     {" setnx setex psetex getset mset msetnx msetex bitop ", "set"},
-    {" synod-job-publish ", "set", '$'},
+    {" synod-job-publish ", "set", '$', emit_job_output},
     {" incr decr decrby ", "incrby"},
     {" increx ", .emit = emit_increx},
     {" bitfield ", "setbit"},

@@ -378,7 +378,8 @@ const struct command local_commands[] = {
         "synod 0.1", "O(N), divided among the nodes; reads all keys of the database",
         "Starts a job and returns its id; repeating the same submission returns the same job",
         "name <MAP LUA source | MAP query | TASKS n LUA source> [COMBINE how] [REDUCE how] [MATCH "
-        "pattern] [TYPE type] [DB n] [SNAPSHOT id] [INTO prefix | RETURN] [PARTITIONS n] [ARG name "
+        "pattern] [TYPE type] [DB n] [SNAPSHOT id] [INTO prefix [AS STRING | JSON | HASH] "
+        "[REPLACE] | RETURN] [PARTITIONS n] [ARG name "
         "value] [LIMITS limit value [limit value ...]]"),
     SUB("wait", "job", -3, CMD_NOMULTI | CMD_NEEDS_CLUSTER | CMD_NOSCRIPT, "jobs", "synod 0.1",
         "O(1)", "Waits for a job to end and returns its final state, or nil after the timeout",

@@ -107,8 +107,8 @@ void fields_expire(struct fields_edit *e, struct bytes name, int64_t expire_ms);
 void fields_end(struct fields_edit *e);
 
 /* Stores a new hash at the key of `to`, replacing any value there. `blobs` holds the fields as
- * alternating length-prefixed names and values, sorted by name. `from` supplies the number of
- * fields and the key's expiry time. */
+ * alternating length-prefixed names and values, at least one pair. `from` supplies the key's expiry
+ * time. */
 void fields_write(struct view *v, struct bytes blobs, const struct object *from,
                   const struct object *to);
 

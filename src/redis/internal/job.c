@@ -4,9 +4,11 @@
 #include "base/array.h"
 #include "base/assert.h"
 #include "base/mutant.h"
+#include "redis/encoding/fields.h"
 #include "redis/encoding/string_value.h"
 #include "redis/internal/cluster_map_rows.h"
 #include "redis/command/tables.h"
+#include "redis/types/json.h"
 
 #define ERR_BAD       "ERR malformed internal job request from another node; this is a bug in synod"
 #define STAGED_MAX    (9u << 20) /* bytes per piece */
@@ -116,6 +118,24 @@ static void put_new(struct view *v, uint64_t job, const struct cmd_args *a)
     buf_deinit(&row);
 }
 
+/* Returns true if an unfinished job may write keys that this job would delete, or the reverse.
+ * The owner lists the keys to delete before it publishes, so their results could mix. */
+static bool conflicts(struct view *v, const struct job_listing *l, const struct job_spec *spec)
+{
+    for (const struct job_entry *e = l->entry; spec->into && e < l->entry + l->count; e++) {
+        struct job_spec other;
+        struct bytes row;
+        if (job_head_ended(&e->head) || e->db != spec->db ||
+            job_get(v, 'd', e->job, &row) != VIEW_FOUND || !job_spec_decode(row, &other))
+            continue;
+        size_t size = other.prefix.size < spec->prefix.size ? other.prefix.size : spec->prefix.size;
+        if (other.into && (other.replace || spec->replace) &&
+            bytes_equal(bytes_of(other.prefix.data, size), bytes_of(spec->prefix.data, size)))
+            return true;
+    }
+    return false;
+}
+
 static void new_job(struct view *v, struct job_spec *spec, const struct cmd_args *a,
                     struct reply *out)
 {
@@ -127,7 +147,10 @@ static void new_job(struct view *v, struct job_spec *spec, const struct cmd_args
                          "ERR there are %d unfinished jobs, which is the limit; wait for one to "
                          "end, or stop one with JOB CANCEL",
                          JOB_LIVE_MAX);
-        } else if (job && trim(v, &l)) {
+        } else if (conflicts(v, &l, spec)) {
+            reply_error(out, "ERR an unfinished job writes under an overlapping INTO prefix, and "
+                             "one of the two has REPLACE; wait until that job has ended");
+        } else if (job && !v->missed && trim(v, &l)) {
             put_new(v, job, a);
             put_spec(v, job, spec);
             reply_job(out, job);
@@ -552,11 +575,17 @@ static bool publish_fits(const struct cmd_args *a, struct reply *out)
 {
     size_t bytes = 0, keys = (a->count - PUBLISH_FIRST) / 2;
     for (uint32_t i = PUBLISH_FIRST; i < a->count; i++) {
-        size_t limit = (i - PUBLISH_FIRST) % 2 ? COMMAND_VALUE_MAX : COMMAND_KEY_MAX;
-        bytes += a->v[i].size;
-        if (a->v[i].size <= limit) continue;
+        bool is_value = (i - PUBLISH_FIRST) % 2;
+        if (is_value && (!a->v[i].size || a->v[i].data[0] >= JOB_INTO_TYPES)) {
+            reply_error(out, ERR_BAD);
+            return false;
+        }
+        size_t size = a->v[i].size - is_value;
+        size_t limit = is_value ? COMMAND_VALUE_MAX : COMMAND_KEY_MAX;
+        bytes += size;
+        if (size <= limit) continue;
         reply_errorf(out, "ERR the job produced a %s of %zu bytes, but the limit is %zu bytes",
-                     limit == COMMAND_KEY_MAX ? "key" : "value", a->v[i].size, limit);
+                     is_value ? "value" : "key", size, limit);
         return false;
     }
     bool fits = keys <= JOB_PUBLISH_KEYS && bytes <= JOB_PUBLISH_BYTES;
@@ -568,13 +597,92 @@ static bool publish_fits(const struct cmd_args *a, struct reply *out)
     return fits;
 }
 
-/* Sets a key as SET does. Returns false after a cache miss. */
-static bool publish_key(struct view *v, struct bytes key, struct bytes value)
+enum job_into job_published_type(const struct cmd_args *a)
+{
+    return (enum job_into)a->v[PUBLISH_FIRST + 1].data[0];
+}
+
+static struct bytes text_of(struct bytes value)
+{
+    return bytes_of(value.data + 1, value.size - 1);
+}
+
+/* Returns the reason why the JSON value cannot become a hash, or NULL. An empty Lua table may have
+ * become an empty array. */
+static const char *hash_problem(struct bytes json)
+{
+    if (!jv_is_container(json) || (jv_type_of(json) == JV_ARRAY && jv_count(json)))
+        return "is not a table with string keys";
+    for (uint32_t i = 0; i < jv_count(json); i++)
+        if (jv_name_at(json, i).size > COMMAND_KEY_MAX)
+            return "is not a table with keys of at most 64 KiB";
+    return NULL;
+}
+
+/* Sets `json` to the parsed text of a value that becomes a document or a hash. Returns false after
+ * an error reply, or if the command must stop. */
+static bool parse_value(struct view *v, struct bytes key, struct bytes value, struct buf *json,
+                        struct reply *out)
+{
+    if (value.data[0] != JOB_INTO_JSON && value.data[0] != JOB_INTO_HASH) return true;
+    SCOPED_BUF cause = {0};
+    struct jv_meter meter = json_view_meter(v);
+    size_t memory = v->memory;
+    buf_clear(json);
+    bool parsed = jv_parse(text_of(value), &meter, json, &cause);
+    view_frees(v, v->memory - memory); /* the next value reuses the buffer */
+    if (v->missed) return false;
+    const char *problem = !parsed                          ? "is not a table or JSON text"
+                          : value.data[0] == JOB_INTO_HASH ? hash_problem(buf_bytes(json))
+                                                           : NULL;
+    if (problem)
+        reply_errorf(out, "ERR the value for the key '%.*s' %s, which AS %s requires",
+                     (int)(key.size < 40 ? key.size : 40), (const char *)key.data, problem,
+                     value.data[0] == JOB_INTO_HASH ? "HASH" : "JSON");
+    return !problem;
+}
+
+/* Replaces the key with a hash of the object's members. A member that is not a string becomes JSON
+ * text. */
+static void put_hash(struct view *v, const struct object *o, struct bytes json)
+{
+    SCOPED_BUF fields = {0}, text = {0};
+    for (uint32_t i = 0; i < jv_count(json); i++) {
+        struct bytes member = jv_at(json, i);
+        buf_clear(&text);
+        if (jv_type_of(member) != JV_STRING) jv_print(member, &text);
+        buf_blob(&fields, jv_name_at(json, i));
+        buf_blob(&fields, text.size ? buf_bytes(&text) : jv_string(member));
+    }
+    if (fields.size)
+        fields_write(v, buf_bytes(&fields), &(struct object){.expire_ms = -1}, o);
+    else
+        object_delete(v, o);
+}
+
+static void publish_key(struct view *v, struct bytes key, struct bytes value, struct bytes json)
 {
     struct object o;
-    if (object_get(v, key, &o) == OBJECT_MISSED) return false;
-    string_value_put(v, &o, value, -1);
-    return true;
+    if (object_get(v, key, &o) == OBJECT_MISSED) return;
+    switch (value.data[0]) {
+    case JOB_INTO_STRING: string_value_put(v, &o, text_of(value), -1); break;
+    case JOB_INTO_JSON: string_value_put_as(v, &o, OBJECT_JSON, json, -1); break;
+    case JOB_INTO_HASH: put_hash(v, &o, json); break;
+    default: object_delete(v, &o);
+    }
+}
+
+/* Parses each value twice, so that all checks precede the first write without holding all parsed
+ * values in memory. Returns false after an error reply, or if the command must stop. */
+static bool publish_keys(struct view *v, const struct cmd_args *a, struct reply *out)
+{
+    SCOPED_BUF json = {0};
+    for (uint32_t i = PUBLISH_FIRST; i < a->count; i += 2)
+        if (!parse_value(v, a->v[i], a->v[i + 1], &json, out)) return false;
+    for (uint32_t i = PUBLISH_FIRST; i < a->count && !v->missed; i += 2)
+        if (parse_value(v, a->v[i], a->v[i + 1], &json, out))
+            publish_key(v, a->v[i], a->v[i + 1], buf_bytes(&json));
+    return !v->missed;
 }
 
 /* J4: publishes only if the stored record is the COMMITTING record that the owner names. A previous
@@ -597,8 +705,7 @@ void job_publish(struct view *v, const struct cmd_args *a, struct reply *out)
     if (due && a->count > PUBLISH_FIRST && !follow_may_write(v)) return follow_refuse(v);
     if (due && a->count > PUBLISH_FIRST && v->eviction.full_dbs >> v->db & 1)
         return view_refuse(v, VIEW_DATA_LIMIT);
-    for (uint32_t i = PUBLISH_FIRST; due && i < a->count; i += 2)
-        if (!publish_key(v, a->v[i], a->v[i + 1])) return;
+    if (due && !publish_keys(v, a, out)) return;
     if (due) put_record(v, job, &next, a->v[5]);
     reply_i64(out, due || is_same(&next, &current));
 }

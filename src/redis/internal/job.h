@@ -28,7 +28,8 @@
  *   SYNOD JOB NEW name spec
  *       Creates a job and replies with job:8. If the name exists with the same spec, replies with
  *       that job; with another spec, fails with JOBEXISTS. Deletes the oldest ended jobs beyond
- *       JOB_HISTORY_MAX.
+ *       JOB_HISTORY_MAX. Fails if an unfinished job writes under an overlapping prefix and
+ *       either job has REPLACE.
  *   SYNOD JOB OWN job
  *       Assigns a new epoch. Replies with epoch:8 submitted_ms:8 cancelled:1, and name, spec and
  *       record as blobs (struct job_owned). The record is empty if there is none yet.
@@ -52,9 +53,11 @@
  *       Deletes all rows of an ended job. Replies 0 if the job has not ended.
  *   SYNOD JOB-PUBLISH job epoch revision record [key value]...
  *       Runs as a transaction (txn_run), because the keys may belong to any groups. If the stored
- *       record has this epoch and revision and is COMMITTING, sets all keys as SET does, stores
- *       `record`, and replies 1. `record` must be DONE and have revision + 1. If it is already
- *       stored, replies 1 and changes nothing. Otherwise replies 0.
+ *       record has this epoch and revision and is COMMITTING, replaces all keys, stores `record`,
+ *       and replies 1. `record` must be DONE and have revision + 1. If it is already stored,
+ *       replies 1 and changes nothing. Otherwise replies 0. Each value is one byte of enum
+ *       job_into, followed by the row's text. JOB_INTO_NOTHING deletes the key; such values come
+ *       last. A text that does not suit its type is an error, and no key is written.
  *
  *   SYNOD JOB-READ LIVE
  *       Replies with job:8 cancelled:1 for each job that has not yet ended and been cleaned up.
@@ -81,6 +84,8 @@
 #define JOB_PUBLISH_BYTES (64u << 20)
 
 cmd_fn job_publish;
+/* Returns the type of the keys that a successful JOB-PUBLISH with at least one key has written. */
+enum job_into job_published_type(const struct cmd_args *a);
 
 /* Returns true if a job in this phase (enum job_phase) has a result that JOB RESULT reads from its
  * staged output. A job with INTO has one only if it computed the whole result but then failed. */

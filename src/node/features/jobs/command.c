@@ -138,7 +138,8 @@ static bool deny(struct node *n, const struct user *u, const struct command *cmd
     acl_log_add(n, requester, bytes_str(u->name), &d, "toplevel");
     reply_errorf(out,
                  "NOPERM User %s has no permissions to access '%.*s': a job's name, MATCH pattern "
-                 "and INTO prefix must all be within the user's key patterns for its database",
+                 "and INTO prefix must all be within the user's key patterns for its database, and "
+                 "REPLACE needs DEL",
                  u->name, (int)(name.size < 128 ? name.size : 128), name.data);
     return false;
 }
@@ -158,14 +159,19 @@ static const struct bytes *forbidden_part(const struct user *u, const struct com
     if (s->into && changes &&
         !user_may_use(u, cmd, db, ACL_ACCESS_WRITE, s->prefix, USER_KEYS_WITH_PREFIX))
         return &s->prefix;
+    if (s->replace && changes &&
+        !user_may_use(u, command_named("del"), db, ACL_ACCESS_WRITE, s->prefix,
+                      USER_KEYS_WITH_PREFIX))
+        return &s->prefix;
     return NULL;
 }
 
 /* Checks the user's permissions for a job, and returns false after writing an error. A job's name
  * is checked like a key, except for the random name of JOB RUN. Any access to a job needs read
  * permission for all keys that it reads. Submitting, cancelling or deleting it also needs write
- * permission for the keys that it writes. All of this applies to the job's database. If `spec` is
- * NULL, only the name is checked, and any database will do. */
+ * permission for the keys that it writes, and with REPLACE the permission to run DEL on them. All
+ * of this applies to the job's database. If `spec` is NULL, only the name is checked, and any
+ * database will do. */
 static bool is_permitted(struct node *n, uint32_t user_id, struct client *requester,
                          const struct command *cmd, enum job_op_kind op, struct bytes name,
                          const struct job_spec *spec, struct reply *out)

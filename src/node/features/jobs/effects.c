@@ -11,6 +11,7 @@
 
 #include <inttypes.h>
 #include <stdio.h>
+#include <stdlib.h>
 
 #define SNAPSHOT_TTL_MARGIN_MS                                                                     \
     (60 * 1000ull) /* A job's snapshot expires this long after the job's time limit. */
@@ -206,6 +207,12 @@ static void publish_too_large(struct owned_job *o, size_t limit, const char *uni
     publish_failed(o, bytes_str(text), false);
 }
 
+static void replace_too_large(struct owned_job *o)
+{
+    publish_failed(
+        o, BYTES("the result and the keys that REPLACE deletes exceed the limit for INTO"), false);
+}
+
 static void published(void *ctx, struct parsed_reply got)
 {
     struct owned_job *o = ctx;
@@ -234,20 +241,57 @@ static void publication_add(struct publication *p, struct bytes s)
     p->v[p->count++] = s;
 }
 
-/* Appends each result pair to `texts` as two blobs: the key with the INTO prefix, and the value as
- * text. */
-static void put_keys(const struct owned_job *o, struct bytes pairs, struct buf *texts)
+/* Appends two arguments of JOB-PUBLISH to `texts` as blobs: the key with the INTO prefix, and the
+ * value with its type. */
+static void put_key(const struct owned_job *o, struct bytes key, uint8_t type, struct bytes text,
+                    struct buf *texts)
 {
-    struct reader r = reader_of(pairs);
+    buf_varint(texts, o->spec.prefix.size + key.size);
+    buf_append_bytes(texts, o->spec.prefix);
+    buf_append_bytes(texts, key);
+    buf_varint(texts, 1 + text.size);
+    buf_u8(texts, type);
+    buf_append_bytes(texts, text);
+}
+
+struct existing_key {
+    struct bytes key;
+    bool in_result;
+};
+
+static int by_key(const void *a, const void *b)
+{
+    const struct existing_key *x = a, *y = b;
+    return bytes_compare(x->key, y->key);
+}
+
+/* Appends the result's pairs, and a deletion for each existing key that the result lacks. Returns
+ * the number of deletions, and adds the size of their keys to *bytes. */
+static uint32_t put_keys(const struct owned_job *o, struct bytes pairs, struct buf *texts,
+                         size_t *bytes)
+{
+    uint32_t count = o->existing_count, stale = 0;
+    struct existing_key *old = mem_zalloc((count + 1) * sizeof *old);
+    struct reader r = reader_of(buf_bytes(&o->existing));
     struct gather_pair pair;
     char number[40];
-    while (reader_remaining(&r) && gather_next(&r, &pair)) {
+    for (uint32_t i = 0; i < count; i++) old[i].key = reader_blob(&r);
+    qsort(old, count, sizeof *old, by_key);
+    for (r = reader_of(pairs); reader_remaining(&r) && gather_next(&r, &pair);) {
         if (pair.note) continue;
-        buf_varint(texts, o->spec.prefix.size + pair.key.size);
-        buf_append_bytes(texts, o->spec.prefix);
-        buf_append_bytes(texts, pair.key);
-        buf_blob(texts, task_value_text(&pair.value, number));
+        struct existing_key *same =
+            bsearch(&(struct existing_key){pair.key}, old, count, sizeof *old, by_key);
+        if (same) same->in_result = true;
+        put_key(o, pair.key, o->spec.into, task_value_text(&pair.value, number), texts);
     }
+    for (uint32_t i = 0; i < count; i++) {
+        if (old[i].in_result || MUTANT(job_replace_keeps_stale_keys)) continue;
+        put_key(o, old[i].key, JOB_INTO_NOTHING, BYTES(""), texts);
+        *bytes += o->spec.prefix.size + old[i].key.size;
+        stale++;
+    }
+    mem_free(old);
+    return stale;
 }
 
 static void send_publication(struct owned_job *o, struct bytes texts)
@@ -288,31 +332,32 @@ static void gathered(void *ctx, struct gathered *result)
     struct owned_job *o = ctx;
     SCOPED_BUF texts = {0};
     size_t bytes_max = node_size_limit(o->node, JOB_PUBLISH_BYTES);
+    uint32_t keys_max = jobs_state_of(o->node)->into_keys_max;
     o->gather = NULL;
     if (result->error) {
         struct bytes error = bytes_str(result->error);
         return publish_failed(o, error, !bytes_starts_with(error, "ERR"));
     }
     if (result->more && !MUTANT(job_into_stores_first_page))
-        return publish_too_large(o, jobs_state_of(o->node)->into_keys_max, "keys");
+        return publish_too_large(o, keys_max, "keys");
     size_t bytes = result->pairs.size + result->rows * o->spec.prefix.size;
     if (bytes > bytes_max) return publish_too_large(o, bytes_max >> 20, "MiB");
     if (exceeds_maxmemory(o, result->rows, bytes))
         return publish_failed(o, BYTES("the result is larger than the database's maxmemory"),
                               false);
-    bool is_large =
-        result->rows > jobs_state_of(o->node)->into_keys_max / 10 || bytes > bytes_max / 8;
+    (void)buf_reserve(&texts, bytes + 1);
+    uint64_t keys = result->rows + put_keys(o, buf_bytes(&result->pairs), &texts, &bytes);
+    buf_deinit(&result->pairs);
+    buf_deinit(&o->existing);
+    if (keys > keys_max || bytes > bytes_max) return replace_too_large(o);
+    bool is_large = keys > keys_max / 10 || bytes > bytes_max / 8;
     if (is_large && owners_since_reduce(&o->state) > PUBLISH_OWNERS_MAX)
         return publish_failed(o, BYTES(TEXT_PUBLISH_TOO_SLOW), false);
-    (void)buf_reserve(&texts, bytes + 1);
-    put_keys(o, buf_bytes(&result->pairs), &texts);
-    buf_deinit(&result->pairs);
     send_publication(o, buf_bytes(&texts));
 }
 
-static void publish(struct owned_job *o)
+static void gather_result(struct owned_job *o)
 {
-    if (!o->spec.into) return send_publication(o, (struct bytes){0});
     size_t bytes_max = node_size_limit(o->node, JOB_PUBLISH_BYTES);
     struct gather *g = gather_new(o->node, o->id, &o->state, BYTES("0"));
     if (gather_result_bytes(g) > bytes_max) {
@@ -326,6 +371,53 @@ static void publish(struct owned_job *o)
                                              .bytes_max = SIZE_MAX,
                                              .done = gathered,
                                              .ctx = o});
+}
+
+static router_done_fn on_existing_keys;
+
+/* Lists the keys under the prefix from the SCAN cursor on. The prefix is literal text. */
+static void list_existing_keys(struct owned_job *o, uint64_t cursor)
+{
+    SCOPED_BUF pattern = {0};
+    for (size_t i = 0; i < o->spec.prefix.size; i++) {
+        if (memchr("*?[\\", o->spec.prefix.data[i], 4)) buf_u8(&pattern, '\\');
+        buf_u8(&pattern, o->spec.prefix.data[i]);
+    }
+    buf_u8(&pattern, '*');
+    jobs_scan(o->node, o->spec.db, cursor, buf_bytes(&pattern), on_existing_keys, o);
+}
+
+static void on_existing_keys(void *ctx, struct parsed_reply got)
+{
+    struct owned_job *o = ctx;
+    const struct job *j = &o->state;
+    struct parsed_reply cursor, examined, keys, key;
+    size_t prefix = o->spec.prefix.size;
+    if (got.type != REPLY_TYPE_ARRAY || !reply_parse_next(&got, &cursor) ||
+        !reply_parse_next(&got, &examined) || !reply_parse_next(&got, &keys))
+        return publish_failed(o, got.bytes, true);
+    for (; reply_parse_next(&keys, &key); o->existing_count++)
+        buf_blob(&o->existing, bytes_of(key.bytes.data + prefix, key.bytes.size - prefix));
+    if (o->existing_count > jobs_state_of(o->node)->into_keys_max ||
+        o->existing.size > node_size_limit(o->node, JOB_PUBLISH_BYTES))
+        return replace_too_large(o);
+    if (!cursor.number) return gather_result(o);
+    /* The state machine cannot end a job while it publishes, and a large database takes long. */
+    if (j->cancelling || j->spent_ms + j->now_ms - j->began_ms > (int64_t)o->spec.limits.time_ms)
+        return publish_failed(o, BYTES("the job was stopped while REPLACE listed the keys"), true);
+    list_existing_keys(o, (uint64_t)cursor.number);
+}
+
+static void publish(struct owned_job *o)
+{
+    buf_clear(&o->existing);
+    o->existing_count = 0;
+    if (o->spec.replace)
+        list_existing_keys(o, 0);
+    else if (o->spec.into)
+        gather_result(o);
+    else
+        send_publication(o, (struct bytes){0});
 }
 
 /* ---- cleanup ---- */

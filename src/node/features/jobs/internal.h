@@ -55,6 +55,10 @@ struct request *jobs_request(struct node *n, const char *name, router_done_fn *d
  * Writes the keys to database `db`, and passes the reply to the callback `done`. */
 void jobs_publish(struct node *n, uint8_t db, const struct cmd_args *a, router_done_fn *done,
                   void *ctx);
+/* Reads one page of SCAN from `cursor` on in database `db`, and passes the leader's reply
+ * (scan_cmd_scan) to the callback `done`. */
+void jobs_scan(struct node *n, uint8_t db, uint64_t cursor, struct bytes pattern,
+               router_done_fn *done, void *ctx);
 /* Cancels the callbacks of all outstanding job requests that were made with `ctx`. The requests
  * themselves may still execute. */
 void jobs_cancel_calls(struct node *n, const void *ctx);
@@ -93,6 +97,9 @@ struct owned_job {
     uint32_t fx_count, fx_at, fx_capacity;
     struct buf record; /* The encoded job record that is being written or published. */
     struct gather *gather;
+    /* For REPLACE: the keys that exist under the prefix, without it, as blobs. */
+    struct buf existing;
+    uint32_t existing_count;
     struct buf log; /* Lines of the job's log that have not been sent to the meta group yet. */
     /* The bytes of the job's log that lines from Lua code have used, in the map phase and after it.
      */

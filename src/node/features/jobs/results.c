@@ -1,7 +1,9 @@
-/* Sends job-related requests to the meta group (group 0). */
+/* Sends job-related requests, most of them to the meta group (group 0). */
+#include "base/array.h"
 #include "base/mem.h"
 #include "node/features/jobs/internal.h"
 #include "node/coordinator/coordinator.h"
+#include "redis/command/scan.h"
 
 struct meta_call {
     struct list link; /* Link in jobs->meta_calls. */
@@ -65,6 +67,18 @@ void jobs_publish(struct node *n, uint8_t db, const struct cmd_args *a, router_d
 {
     txn_run(n, &(struct router_command){"synod|job-publish", a->v, a->count, on_meta_reply,
                                         meta_call_new(n, done, ctx), .db = db, .unordered = true});
+}
+
+void jobs_scan(struct node *n, uint8_t db, uint64_t cursor, struct bytes pattern,
+               router_done_fn *done, void *ctx)
+{
+    char text[REPLY_I64_MAX];
+    struct bytes arg[] = {bytes_of(text, reply_format_i64(text, (int64_t)cursor)), BYTES("MATCH"),
+                          pattern, BYTES("COUNT"), BYTES("10000")};
+    (void)router_send_to_slot(n, (uint16_t)(cursor >> SCAN_HASH_BITS),
+                              &(struct router_command){"scan", arg, COUNT_OF(arg), on_meta_reply,
+                                                       meta_call_new(n, done, ctx), .db = db,
+                                                       .unordered = true});
 }
 
 void jobs_cancel_calls(struct node *n, const void *ctx)
