@@ -253,7 +253,8 @@ struct sim_options {
     X(general_events) X(events_awaited) X(optimistic_commits)                                      \
     X(db_snapshot_runs) X(db_snapshots) X(db_snapshots_read) X(db_snapshots_failed)                \
     X(db_snapshots_unread) X(causal_chain_ops) X(job_runs) X(jobs) X(jobs_ended) X(jobs_checked)   \
-    X(jobs_into) X(jobs_failed) X(jobs_cancelled) X(jobs_duplicated) X(jobs_unread)
+    X(jobs_into) X(jobs_into_json) X(jobs_into_hash) X(jobs_replaced)                              \
+    X(jobs_failed) X(jobs_cancelled) X(jobs_duplicated) X(jobs_unread)
 /* clang-format on */
 struct sim_cover {
 #define SIM_COVER_FIELD(name) uint64_t name;

@@ -309,7 +309,7 @@ bool jobs_may_fail(uint32_t conditions, struct bytes reason)
         {JOBS_FAULTS, "TXNABORT"},
         {JOBS_FAULTS, "OOM"},
         {JOBS_FAULTS, "group 0 kept losing its leader"},
-        {JOBS_TOO_MANY_KEYS, "keys, the limit for INTO"},
+        {JOBS_TOO_MANY_KEYS, "the limit for INTO"},
         {JOBS_FOLLOWING, "READONLY this cluster is following"},
     };
     for (size_t i = 0; i < COUNT_OF(may); i++)

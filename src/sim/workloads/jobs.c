@@ -1,6 +1,5 @@
 #include "sim/workloads/jobs_internal.h"
 #include "base/array.h"
-#include "job/spec.h"
 #include "node/core/core.h"
 #include "node/features/jobs/jobs.h"
 
@@ -12,6 +11,7 @@ static const char *const request_names[] = {
     [REQ_CREATE] = "SNAPSHOT CREATE",
     [REQ_SPLITS] = "SNAPSHOT SPLITS",
     [REQ_SCAN] = "SNAPSHOT SCAN",
+    [REQ_STALE] = "a write under a job's prefix",
     [REQ_SUBMIT] = "a job",
     [REQ_WAIT] = "JOB WAIT",
     [REQ_CANCEL] = "JOB CANCEL",
@@ -64,6 +64,8 @@ void job_workload_record_output(struct job_workload *k, struct tracked_job *e)
     }
     b->must_exist = e->state == TRACKED_DONE;
     b->may_exist = b->must_exist || e->state == TRACKED_RUNNING || e->submit_unresolved;
+    b->stale_may_exist =
+        e->stale == STALE_UNKNOWN || (e->stale == STALE_WRITTEN && !(e->replace && b->must_exist));
     if (!e->known || b->known) return;
     b->known = true;
     for (uint32_t i = 0; i < e->expected.count; i++)
@@ -94,7 +96,13 @@ static void draw_plan(struct job_workload *k, uint8_t db, struct tracked_job *e)
     p->tasks = (uint32_t)job_workload_draw(k, 1, 7);
     p->failing_letter = "acrhlx"[job_workload_draw(k, 0, 5)];
     bool lua = e->uses_client_snapshot ? p->kind >= JOBS_WORDS : p->kind == JOBS_TASKS;
-    e->into = lua && !db && job_workload_draw(k, 0, 2) == 0;
+    e->into = lua && !db && job_workload_draw(k, 0, 1);
+    if (e->into) {
+        e->type = job_workload_draw(k, JOB_INTO_STRING, JOB_INTO_JSON);
+        if (p->kind == JOBS_TABLES && job_workload_draw(k, 0, 2)) e->type = JOB_INTO_HASH;
+        e->replace = job_workload_draw(k, 0, 2);
+        e->stale = job_workload_draw(k, 0, 3) ? STALE_PLANNED : STALE_NONE;
+    }
     e->cancel_after = job_workload_draw(k, 0, 4) ? 0 : (uint32_t)job_workload_draw(k, 1, 8);
 }
 
@@ -136,12 +144,13 @@ static void round_begin(struct job_workload *k, struct job_client *w)
 static void put_submit(struct job_workload *k, struct sim_client *c, const struct job_client *of,
                        struct tracked_job *e)
 {
+    static const char *const type_names[JOB_INTO_TYPES] = {NULL, "STRING", "JSON", "HASH"};
     const char *word[JOBS_ARGS_MAX];
     uint32_t count = jobs_plan_args(&e->plan, word);
     bool given = e->uses_client_snapshot && e->plan.kind != JOBS_TASKS;
     if (!e->sent) bank_snapshot_sent(k->pool.s->bank, e->bank);
     e->sent = true;
-    sim_client_put_head(c, 3 + count + 2 * e->into + 2 * given);
+    sim_client_put_head(c, 3 + count + 4 * e->into + e->replace + 2 * given);
     sim_client_put_arg(c, "JOB");
     sim_client_put_arg(c, "SUBMIT");
     sim_client_put_arg(c, e->name);
@@ -149,6 +158,9 @@ static void put_submit(struct job_workload *k, struct sim_client *c, const struc
     if (e->into) {
         sim_client_put_arg(c, "INTO");
         sim_client_put_arg(c, e->prefix);
+        sim_client_put_arg(c, "AS");
+        sim_client_put_arg(c, type_names[e->type]);
+        if (e->replace) sim_client_put_arg(c, "REPLACE");
     }
     if (given) {
         sim_client_put_arg(c, "SNAPSHOT");
@@ -180,16 +192,34 @@ static void put_snapshot(struct job_client *w, struct sim_client *c)
     sim_client_put_end(c);
 }
 
+static void put_stale(struct sim_client *c, const struct tracked_job *e)
+{
+    char key[sizeof e->prefix + sizeof STALE_KEY];
+    snprintf(key, sizeof key, "%s" STALE_KEY, e->prefix);
+    if (e->type == JOB_INTO_STRING) SIM_PUT(c, "SET", key, "1");
+    if (e->type == JOB_INTO_JSON) SIM_PUT(c, "JSON.SET", key, "$", "1");
+    if (e->type == JOB_INTO_HASH) SIM_PUT(c, "HSET", key, "size", "1");
+}
+
+/* Atomically reads the expected output keys, and then the stale key. The reply is an array with the
+ * text of each key, or for hashes with its field `size`. */
 static void put_keys(struct sim_client *c, const struct tracked_job *e)
 {
     char key[sizeof e->prefix + JOBS_TEXT_MAX];
-    sim_client_put_head(c, 1 + e->expected.count);
-    sim_client_put_arg(c, "MGET");
-    for (uint32_t i = 0; i < e->expected.count; i++) {
-        snprintf(key, sizeof key, "%s%s", e->prefix, e->expected.row[i].key);
-        sim_client_put_arg(c, key);
+    bool hashes = e->type == JOB_INTO_HASH, documents = e->type == JOB_INTO_JSON;
+    if (hashes) {
+        SIM_PUT(c, "MULTI");
+    } else {
+        sim_client_put_head(c, 2 + e->expected.count + documents);
+        sim_client_put_arg(c, documents ? "JSON.MGET" : "MGET");
     }
-    sim_client_put_end(c);
+    for (uint32_t i = 0; i <= e->expected.count; i++) {
+        snprintf(key, sizeof key, "%s%s", e->prefix,
+                 i < e->expected.count ? e->expected.row[i].key : STALE_KEY);
+        hashes ? SIM_PUT(c, "HGET", key, "size") : sim_client_put_arg(c, key);
+    }
+    if (documents) sim_client_put_arg(c, ".");
+    hashes ? SIM_PUT(c, "EXEC") : sim_client_put_end(c);
 }
 
 static void put_job(struct job_workload *k, struct sim_client *c, enum job_request_kind kind,
@@ -224,12 +254,14 @@ static void put_page(struct job_workload *k, struct sim_client *c, const struct 
 static void put_round_request(struct job_workload *k, struct job_client *w, struct sim_client *c)
 {
     struct tracked_job *e = &w->job[w->at];
+    if (w->next == REQ_SUBMIT && e->stale == STALE_PLANNED) w->next = REQ_STALE;
     sim_client_begin(c, request_names[w->next]);
     switch (w->next) {
     case REQ_CREATE:
     case REQ_SPLITS:
     case REQ_SCAN:
     case REQ_DROP: put_snapshot(w, c); break;
+    case REQ_STALE: put_stale(c, e); break;
     case REQ_SUBMIT: put_submit(k, c, w, e); break;
     case REQ_DUPLICATE_SUBMIT: put_submit(k, c, &k->client[!c->id], w->duplicate); break;
     case REQ_PAGE: put_page(k, c, e); break;
@@ -291,6 +323,10 @@ static void on_failure(struct job_workload *k, struct job_client *w, struct sim_
         if (++w->tries < READS_MAX) break;
         SIM_COUNT(k->pool.s, jobs_unread);
         job_client_scan_ended(w, false);
+        break;
+    case REQ_STALE:
+        e->stale = how == OUTCOME_UNKNOWN ? STALE_UNKNOWN : STALE_NONE;
+        w->next = REQ_SUBMIT;
         break;
     case REQ_SUBMIT:
         e->submit_unresolved |= how == OUTCOME_UNKNOWN;

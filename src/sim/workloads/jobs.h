@@ -10,7 +10,9 @@
  * W2. A job has one result. Fetching it again from another node returns the same bytes, and
  *     submitting the job again returns the same id.
  * W3. With INTO, all output keys exist if the job succeeded, and none otherwise. No other output
- *     keys exist at the end of the run. FLUSHALL may remove all of them.
+ *     keys exist at the end of the run. FLUSHALL may remove all of them. They are strings,
+ *     documents or hashes. An older key under the prefix is gone exactly if a job with REPLACE
+ *     has succeeded.
  * W4. A submitted job does not disappear, and eventually ends. It is cancelled only on request, and
  *     fails only for a reason that the injected faults explain.
  * W5. After all jobs have ended and been forgotten, no job record, snapshot, task attempt or

@@ -208,7 +208,8 @@ static void check_failure(struct job_workload *k, const struct job_client *w, st
     uint32_t world = 0;
     if (!s->fault_free || sim_has(s, SIM_WITH_UPGRADE)) world |= JOBS_FAULTS;
     if (e->into && sim_has(s, SIM_WITH_FOLLOW)) world |= JOBS_FOLLOWING;
-    if (e->rows.count > job_workload_into_keys_max(s)) world |= JOBS_TOO_MANY_KEYS;
+    if (e->rows.count + (e->replace && e->stale) > job_workload_into_keys_max(s))
+        world |= JOBS_TOO_MANY_KEYS;
     if (e->uses_client_snapshot && w->dropped) world |= JOBS_DROPPED;
     if (e->plan.kind == JOBS_FAILING && (!e->known || e->fails)) world |= JOBS_HIT_FAILING_KEY;
     SIM_COUNT(k->pool.s, jobs_failed);
@@ -300,18 +301,39 @@ static bool take_page(struct job_workload *k, struct job_client *w, struct sim_c
     return true;
 }
 
+static void check_stale_key(struct job_workload *k, const struct tracked_job *e, struct bytes raw)
+{
+    bool exists = reply_parse(raw).type != REPLY_TYPE_NIL;
+    bool deleted = e->replace && e->state == TRACKED_DONE;
+    if (e->stale != STALE_WRITTEN) return;
+    if (exists && deleted) job_workload_fail(k, e->name, "REPLACE has left a stale key");
+    if (!exists && !deleted && !general_flushes_all(k->pool.s->general))
+        job_workload_fail(k, e->name,
+                          "a key under its prefix is gone without a successful REPLACE");
+    if (deleted) SIM_COUNT(k->pool.s, jobs_replaced);
+}
+
+/* Returns the text that put_keys reads for this row. Only JOBS_TABLES is stored as hashes, and
+ * `size` is the last member of its rows. */
+static struct bytes expected_text(const struct tracked_job *e, const struct jobs_row *row)
+{
+    if (e->type != JOB_INTO_HASH) return bytes_str(row->value);
+    struct bytes rest = reply_find(bytes_str(row->value), "\"size\":");
+    return bytes_of(rest.data, rest.size - 1);
+}
+
 static bool take_keys(struct job_workload *k, struct job_client *w, struct bytes raw)
 {
     struct tracked_job *e = &w->job[w->at];
     struct bytes *item = mem_alloc((e->expected.count + 1) * sizeof *item);
-    bool good = reply_items(raw, item, e->expected.count), done = e->state == TRACKED_DONE;
+    bool good = reply_items(raw, item, e->expected.count + 1), done = e->state == TRACKED_DONE;
     char why[200];
     if (good && e->expected.count && general_flushes_all(k->pool.s->general))
         done &= reply_parse(item[0]).type != REPLY_TYPE_NIL; /* a flush removes all of them */
     for (uint32_t i = 0; good && i < e->expected.count; i++) {
         const struct jobs_row *row = &e->expected.row[i];
         struct parsed_reply v = reply_parse(item[i]);
-        bool right = reply_is_text(v) && text_is(v.bytes, row->value);
+        bool right = reply_is_text(v) && bytes_equal(v.bytes, expected_text(e, row));
         if (done ? right : v.type == REPLY_TYPE_NIL) continue;
         snprintf(why, sizeof why,
                  "output key %s%s is '%.*s'; the job is %s and its expected output is '%s'",
@@ -319,8 +341,11 @@ static bool take_keys(struct job_workload *k, struct job_client *w, struct bytes
                  done ? "done" : "not done", row->value);
         job_workload_fail(k, e->name, why);
     }
+    if (good) check_stale_key(k, e, item[e->expected.count]);
     mem_free(item);
     SIM_COUNT(k->pool.s, jobs_into);
+    if (done && e->type == JOB_INTO_JSON) SIM_COUNT(k->pool.s, jobs_into_json);
+    if (done && e->type == JOB_INTO_HASH) SIM_COUNT(k->pool.s, jobs_into_hash);
     after_job(w);
     return good;
 }
@@ -367,6 +392,10 @@ void job_client_on_reply(struct job_workload *k, struct job_client *w, struct si
     case REQ_SCAN:
         good = take_scan(k, w, raw);
         c->switch_node |= w->db && w->next != REQ_SCAN; /* A new connection uses database 0. */
+        break;
+    case REQ_STALE:
+        w->job[w->at].stale = STALE_WRITTEN;
+        w->next = REQ_SUBMIT;
         break;
     case REQ_SUBMIT: good = take_submitted(k, w, raw); break;
     case REQ_WAIT: good = take_waited(k, w, raw); break;

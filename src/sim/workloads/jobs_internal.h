@@ -4,6 +4,7 @@
 #ifndef SYNOD_SIM_WORKLOADS_JOBS_INTERNAL_H
 #define SYNOD_SIM_WORKLOADS_JOBS_INTERNAL_H
 
+#include "job/spec.h"
 #include "sim/workloads/bank.h"
 #include "sim/workloads/client.h"
 #include "sim/workloads/jobs.h"
@@ -12,12 +13,14 @@
 
 #define JOB_CLIENTS    2
 #define ROUND_JOBS_MAX 3
+#define STALE_KEY      "stale" /* follows the prefix; no job emits it */
 
 enum job_request_kind {
     REQ_NOTHING, /* the client is between two rounds */
     REQ_CREATE,
     REQ_SPLITS,
     REQ_SCAN,
+    REQ_STALE, /* write a key under the prefix of a job with INTO, as an earlier run would */
     REQ_SUBMIT,
     REQ_WAIT,
     REQ_CANCEL,
@@ -42,6 +45,8 @@ enum job_request_kind {
 
 enum tracked_state { TRACKED_RUNNING, TRACKED_DONE, TRACKED_FAILED, TRACKED_CANCELLED };
 
+enum stale_key { STALE_NONE, STALE_PLANNED, STALE_WRITTEN, STALE_UNKNOWN };
+
 struct tracked_job { /* A client's record of one job that it submits. */
     struct jobs_plan plan;
     char name[24], prefix[24], id[20];
@@ -49,6 +54,9 @@ struct tracked_job { /* A client's record of one job that it submits. */
      * `uses_client_snapshot` is true if the job reads a database snapshot that the client
      * created. */
     bool into, uses_client_snapshot;
+    enum job_into type; /* of the output keys */
+    bool replace;
+    enum stale_key stale;
     bool sent;         /* JOB SUBMIT was sent, so the job may exist */
     bool after_faults; /* the job was submitted after the fault phase */
     bool cancelled;    /* a client sent JOB CANCEL */
@@ -89,7 +97,7 @@ struct job_client {
 struct job_output_keys { /* The keys that a job with INTO is expected to leave in the database. */
     char prefix[24];
     bool must_exist, may_exist; /* whether the keys must exist, and whether they may exist */
-    bool known;
+    bool known, stale_may_exist;
     struct jobs_rows rows;
     uint32_t found;
 };

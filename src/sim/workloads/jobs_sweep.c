@@ -127,6 +127,7 @@ static void check_key(struct job_workload *k, struct bytes key)
     struct job_output_keys *b = output_of(k, key);
     size_t prefix = b ? strlen(b->prefix) : 0;
     struct bytes rest = bytes_of(key.data + prefix, key.size - prefix);
+    if (b && b->stale_may_exist && bytes_equal(rest, BYTES(STALE_KEY))) return;
     if (b) b->found++;
     if (b && b->may_exist && (!b->known || jobs_rows_find(&b->rows, rest))) return;
     snprintf(why, sizeof why, "the key %.*s exists, but no successful job produced it",
