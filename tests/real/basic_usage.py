@@ -96,7 +96,7 @@ def a_local_cluster_starts_with_the_options_in_its_cluster_conf(env):
     port, home = free_ports(1), env.dir + "/local"
     os.mkdir(home)
     with open(home + "/cluster.conf", "w") as conf:
-        conf.write(f"nodes 1\nport {port}\ngroups 1\ndead-node-timeout 7\nwal-segment-size 8\n")
+        conf.write(f"nodes 1\nport {port}\ngroups 1\ndead-node-timeout 7s\nwal-segment-size 8\n")
     env.cleanup(lambda: run([env.synod, "cluster", "down", "--dir", home]))
     run([env.synod, "cluster", "up", "--dir", home], check=True)
     status = [env.synod, "status", "--json", "--at", f"127.0.0.1:{port}"]

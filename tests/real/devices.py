@@ -148,7 +148,7 @@ def fifty_sites_survive_outages_power_losses_and_wrong_clocks_without_help(env):
         clocks.append(Clock(env, node))
         node.start().cluster.wait_ready()
         links.append(Link(env, node, wires[i], "--streams", f"d{i}:*", "--on-gap", "skip", "--trim-after", "2s", "--timeout", "3s", "--delay", "1s"))
-        links[i].command[:0] = node.prefix
+        links[i].prefix = node.prefix
         links[i].start()
     for _ in range(env.scale(4, 12)):
         for i, node in enumerate(nodes):

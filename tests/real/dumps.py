@@ -281,7 +281,7 @@ def a_killed_export_leaves_a_snapshot_with_a_short_lease(env):
     left = [dict(zip(row[::2], row[1::2]))[b"ttl-ms"] for row in c.any().do("SNAPSHOT", "LIST")]
     expect(left and max(left) <= 65000, "milliseconds until the snapshot is released:", left)
     # A lease of 12 s is due for renewal after 2 s, so the delayed export must renew it again before it ends.
-    kill_export_when(env, c, lambda sent: sent.count(b"RENEW") >= 2, "--lease", "12", splits_delay_s=2)
+    kill_export_when(env, c, lambda sent: sent.count(b"RENEW") >= 2, "--lease", "12s", splits_delay_s=2)
 
 
 @scenario(limit=90, backends=("epoll",))

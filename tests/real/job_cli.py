@@ -136,7 +136,7 @@ def errors_in_user_code_are_reported_and_a_cancelled_job_writes_nothing(env):
     until(30, "the job is running", lambda: json.loads(job(c, "status", "slow", "--json").stdout)["running"])
     job(c, "forget", "slow", status=1)
     job(c, "result", "slow", status=1)
-    job(c, "wait", "slow", "--timeout", "1", status=1)
+    job(c, "wait", "slow", "--timeout", "1s", status=1)
     job(c, "cancel", "slow")
     _, errors = runs.communicate(timeout=60)
     expect(runs.returncode == 1 and "was cancelled" in errors, runs.returncode, errors)

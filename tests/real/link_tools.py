@@ -148,13 +148,22 @@ class Link:
     """A `synod link` command. `source` and `to` have a host and a port."""
 
     def __init__(self, env, source, to, *args):
-        self.env, self.process = env, None
-        self.command = [env.synod, "link", "--from", f"{source.host}:{source.port}", "--to", f"{to.host}:{to.port}", *map(str, args)]
+        self.env, self.process, self.prefix = env, None, []
+        self.options = ["--from", f"{source.host}:{source.port}", "--to", f"{to.host}:{to.port}", *map(str, args)]
         self.log_path = os.path.join(env.dir, f"link{id(self)}.log")
+
+    def command(self, *more):
+        """A later option replaces an earlier one of the same name."""
+        options = {}
+        for word in map(str, (*self.options, *more)):
+            if word.startswith("--"):
+                words = options[word] = []
+            words.append(word)
+        return [*self.prefix, self.env.synod, "link", *(word for words in options.values() for word in words)]
 
     def start(self, *more):
         with open(self.log_path, "ab") as log:
-            self.process = subprocess.Popen([*self.command, *more], stderr=log, preexec_fn=die_with_parent)
+            self.process = subprocess.Popen(self.command(*more), stderr=log, preexec_fn=die_with_parent)
         self.env.clusters[0].processes.append(self.process)
         return self
 
@@ -172,10 +181,10 @@ class Link:
         until(40, f"the link logs '{text}'", lambda: expect(text in self.log(), self.log()[-600:]) or True)
 
     def once(self, *more):
-        return run([*self.command, "--once", *more], check=True).stderr
+        return run(self.command("--once", *more), check=True).stderr
 
     def refuses(self, *texts):
-        done = run([*self.command, "--once"])
+        done = run(self.command("--once"))
         expect(done.returncode == 1 and all(t in done.stderr for t in texts), "expected", texts, "but got", done.returncode, done.stderr[-600:])
 
     def peak_mib(self):

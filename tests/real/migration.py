@@ -12,6 +12,9 @@ import time
 from harness import Err, ThreadGroup, die_with_parent, expect, run, until
 from sources import REDIS_7, REDIS_8, VALKEY, SourceCluster, contents, expect_equal
 
+# The options that only the copying process accepts, each with its number of words.
+START_OPTIONS = {"--replace": 1, "--scan": 1, "--once": 1, "--spool-dir": 2, "--spool-max": 2, "--psync-command": 2}
+
 
 class Migration:
     """`synod migrate URL` into a synod cluster. Each start uses the first node that is running."""
@@ -23,8 +26,13 @@ class Migration:
         env.cleanup(self.kill)
 
     def command(self, *more):
-        node = self.cluster.any()
-        return [self.env.synod, "migrate", self.url, "--at", f"{node.host}:{node.port}", *self.options, *more]
+        node, options = self.cluster.any(), list(self.options)
+        if {"--verify", "--promote", "--abandon", "--mirror", "--switch-back"} & set(more):
+            for name, words in START_OPTIONS.items():
+                if name in options:
+                    del options[options.index(name):options.index(name) + words]
+        at = [] if "--at" in options else ["--at", f"{node.host}:{node.port}"]
+        return [self.env.synod, "migrate", self.url, *at, *options, *more]
 
     def start(self):
         self.log_start = os.path.getsize(self.log)
