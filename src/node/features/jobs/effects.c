@@ -11,7 +11,6 @@
 
 #include <inttypes.h>
 #include <stdio.h>
-#include <stdlib.h>
 
 #define SNAPSHOT_TTL_MARGIN_MS                                                                     \
     (60 * 1000ull) /* A job's snapshot expires this long after the job's time limit. */
@@ -254,43 +253,29 @@ static void put_key(const struct owned_job *o, struct bytes key, uint8_t type, s
     buf_append_bytes(texts, text);
 }
 
-struct existing_key {
-    struct bytes key;
-    bool in_result;
-};
-
-static int by_key(const void *a, const void *b)
-{
-    const struct existing_key *x = a, *y = b;
-    return bytes_compare(x->key, y->key);
-}
-
 /* Appends the result's pairs, and a deletion for each existing key that the result lacks. Returns
  * the number of deletions, and adds the size of their keys to *bytes. */
 static uint32_t put_keys(const struct owned_job *o, struct bytes pairs, struct buf *texts,
                          size_t *bytes)
 {
-    uint32_t count = o->existing_count, stale = 0;
-    struct existing_key *old = mem_zalloc((count + 1) * sizeof *old);
-    struct reader r = reader_of(buf_bytes(&o->existing));
+    bool *in_result = mem_zalloc(o->existing.count + 1);
     struct gather_pair pair;
     char number[40];
-    for (uint32_t i = 0; i < count; i++) old[i].key = reader_blob(&r);
-    qsort(old, count, sizeof *old, by_key);
-    for (r = reader_of(pairs); reader_remaining(&r) && gather_next(&r, &pair);) {
+    uint32_t stale = 0;
+    for (struct reader r = reader_of(pairs); reader_remaining(&r) && gather_next(&r, &pair);) {
         if (pair.note) continue;
-        struct existing_key *same =
-            bsearch(&(struct existing_key){pair.key}, old, count, sizeof *old, by_key);
-        if (same) same->in_result = true;
+        uint32_t i = key_table_find(&o->existing, pair.key);
+        if (i != KEY_TABLE_ABSENT) in_result[i] = true;
         put_key(o, pair.key, o->spec.into, task_value_text(&pair.value, number), texts);
     }
-    for (uint32_t i = 0; i < count; i++) {
-        if (old[i].in_result || MUTANT(job_replace_keeps_stale_keys)) continue;
-        put_key(o, old[i].key, JOB_INTO_NOTHING, BYTES(""), texts);
-        *bytes += o->spec.prefix.size + old[i].key.size;
+    for (uint32_t i = 0; i < o->existing.count; i++) {
+        if (in_result[i] || MUTANT(job_replace_keeps_stale_keys)) continue;
+        struct bytes key = key_table_at(&o->existing, i);
+        put_key(o, key, JOB_INTO_NOTHING, BYTES(""), texts);
+        *bytes += o->spec.prefix.size + key.size;
         stale++;
     }
-    mem_free(old);
+    mem_free(in_result);
     return stale;
 }
 
@@ -348,7 +333,7 @@ static void gathered(void *ctx, struct gathered *result)
     (void)buf_reserve(&texts, bytes + 1);
     uint64_t keys = result->rows + put_keys(o, buf_bytes(&result->pairs), &texts, &bytes);
     buf_deinit(&result->pairs);
-    buf_deinit(&o->existing);
+    key_table_deinit(&o->existing);
     if (keys > keys_max || bytes > bytes_max) return replace_too_large(o);
     bool is_large = keys > keys_max / 10 || bytes > bytes_max / 8;
     if (is_large && owners_since_reduce(&o->state) > PUBLISH_OWNERS_MAX)
@@ -396,10 +381,13 @@ static void on_existing_keys(void *ctx, struct parsed_reply got)
     if (got.type != REPLY_TYPE_ARRAY || !reply_parse_next(&got, &cursor) ||
         !reply_parse_next(&got, &examined) || !reply_parse_next(&got, &keys))
         return publish_failed(o, got.bytes, true);
-    for (; reply_parse_next(&keys, &key); o->existing_count++)
-        buf_blob(&o->existing, bytes_of(key.bytes.data + prefix, key.bytes.size - prefix));
-    if (o->existing_count > jobs_state_of(o->node)->into_keys_max ||
-        o->existing.size > node_size_limit(o->node, JOB_PUBLISH_BYTES))
+    while (reply_parse_next(&keys, &key)) {
+        (void)key_table_add(&o->existing,
+                            bytes_of(key.bytes.data + prefix, key.bytes.size - prefix));
+        o->existing_bytes += key.bytes.size;
+    }
+    if (o->existing.count > jobs_state_of(o->node)->into_keys_max ||
+        o->existing_bytes > node_size_limit(o->node, JOB_PUBLISH_BYTES))
         return replace_too_large(o);
     if (!cursor.number) return gather_result(o);
     /* The state machine cannot end a job while it publishes, and a large database takes long. */
@@ -410,14 +398,11 @@ static void on_existing_keys(void *ctx, struct parsed_reply got)
 
 static void publish(struct owned_job *o)
 {
-    buf_clear(&o->existing);
-    o->existing_count = 0;
-    if (o->spec.replace)
-        list_existing_keys(o, 0);
-    else if (o->spec.into)
-        gather_result(o);
-    else
-        send_publication(o, (struct bytes){0});
+    if (!o->spec.into) return send_publication(o, (struct bytes){0});
+    if (!o->spec.replace) return gather_result(o);
+    key_table_clear(&o->existing, prng_u64(&o->node->random));
+    o->existing_bytes = 0;
+    list_existing_keys(o, 0);
 }
 
 /* ---- cleanup ---- */

@@ -5,6 +5,7 @@
 #ifndef SYNOD_NODE_JOBS_INTERNAL_H
 #define SYNOD_NODE_JOBS_INTERNAL_H
 
+#include "base/key_table.h"
 #include "node/features/jobs/gather.h"
 #include "node/features/jobs/jobs.h"
 #include "redis/internal/job.h"
@@ -97,9 +98,9 @@ struct owned_job {
     uint32_t fx_count, fx_at, fx_capacity;
     struct buf record; /* The encoded job record that is being written or published. */
     struct gather *gather;
-    /* For REPLACE: the keys that exist under the prefix, without it, as blobs. */
-    struct buf existing;
-    uint32_t existing_count;
+    /* For REPLACE: the keys that exist under the prefix, without it, and their total size. */
+    struct key_table existing;
+    size_t existing_bytes;
     struct buf log; /* Lines of the job's log that have not been sent to the meta group yet. */
     /* The bytes of the job's log that lines from Lua code have used, in the map phase and after it.
      */
