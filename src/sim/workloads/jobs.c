@@ -96,10 +96,11 @@ static void draw_plan(struct job_workload *k, uint8_t db, struct tracked_job *e)
     p->tasks = (uint32_t)job_workload_draw(k, 1, 7);
     p->failing_letter = "acrhlx"[job_workload_draw(k, 0, 5)];
     bool lua = e->uses_client_snapshot ? p->kind >= JOBS_WORDS : p->kind == JOBS_TASKS;
-    e->into = lua && !db && job_workload_draw(k, 0, 1);
+    e->into = lua && !db && job_workload_draw(k, 0, 2);
     if (e->into) {
-        e->type = job_workload_draw(k, JOB_INTO_STRING, JOB_INTO_JSON);
-        if (p->kind == JOBS_TABLES && job_workload_draw(k, 0, 2)) e->type = JOB_INTO_HASH;
+        e->type = (enum job_into)job_workload_draw(
+            k, JOB_INTO_STRING, e->uses_client_snapshot ? JOB_INTO_HASH : JOB_INTO_JSON);
+        if (e->type == JOB_INTO_HASH) p->kind = JOBS_TABLES;
         e->replace = job_workload_draw(k, 0, 2);
         e->stale = job_workload_draw(k, 0, 3) ? STALE_PLANNED : STALE_NONE;
     }
