@@ -47,12 +47,11 @@ static const struct unit {
     [QUANTITY_MIB] = {&sizes, MIB, "MiB"},
     [QUANTITY_MILLISECONDS] = {&durations, 1, "milliseconds"},
     [QUANTITY_SECONDS] = {&durations, SECOND, "seconds"},
-    [QUANTITY_HOURS] = {&durations, HOUR, "hours"},
 };
 
-const char *quantity_unit_name(enum quantity_unit unit)
+const char *quantity_bare_unit(enum quantity_unit unit)
 {
-    return units[unit].name;
+    return units[unit].dimension == &sizes ? units[unit].name : NULL;
 }
 
 /* The exact number digits / scale, where scale is a power of ten. */
@@ -94,6 +93,8 @@ bool quantity_parse(const char *text, enum quantity_unit unit, uint64_t *out,
     if (*suffix == '.' && isdigit((unsigned char)suffix[1]))
         suffix = read_digits(suffix + 1, &d, true);
 
+    if (!*suffix && d.digits && u->dimension == &durations)
+        return FAIL("a duration needs a unit (use %s)", durations.suffix_list);
     uint64_t factor = suffix_factor(u, suffix);
     if (!factor) return FAIL("unknown unit '%.16s' (use %s)", suffix, u->dimension->suffix_list);
     if (d.overflow) return FAIL("the number has too many digits");

@@ -9,14 +9,14 @@
 #include <stddef.h>
 #include <stdint.h>
 
-/* The unit in which a value is stored. A number without a suffix is taken to be in this unit. */
+/* The unit in which a value is stored. A size without a suffix is taken to be in this unit. A
+ * duration other than 0 needs a suffix. */
 enum quantity_unit {
     QUANTITY_COUNT, /* A plain integer, which accepts no suffix. */
     QUANTITY_BYTES,
     QUANTITY_MIB,
     QUANTITY_MILLISECONDS,
     QUANTITY_SECONDS,
-    QUANTITY_HOURS,
 };
 
 #define QUANTITY_TEXT_SIZE  32
@@ -31,7 +31,7 @@ bool quantity_parse(const char *text, enum quantity_unit unit, uint64_t *out,
 /* Formats `value` with the largest suffix that represents it exactly, and returns `out`. */
 const char *quantity_format(uint64_t value, enum quantity_unit unit, char out[QUANTITY_TEXT_SIZE]);
 
-/* Returns the unit's name for messages, such as "seconds". */
-const char *quantity_unit_name(enum quantity_unit unit);
+/* Returns the unit of a size without a suffix, such as "MiB". Returns NULL for other quantities. */
+const char *quantity_bare_unit(enum quantity_unit unit);
 
 #endif

@@ -15,5 +15,6 @@
      .help = "A shell command that prints the master keys, instead of --encryption-key-file. "     \
              "Default: none."}
 /* clang-format on */
+#define KEY_OPTION_NAMES "--encryption-key-file --encryption-key-command"
 
 #endif

@@ -1,11 +1,14 @@
 /* The option parser. */
 #include "cli/options.h"
 
+#include "base/assert.h"
 #include "base/bytes.h"
 #include "cli/terminal.h"
 
+#include <jansson.h>
 #include <stdarg.h>
 #include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
 #include <strings.h>
 
@@ -13,12 +16,20 @@
 #define LABEL_SIZE   512 /* An option's name. */
 #define HELP_INDENT  32  /* The column at which descriptions start. */
 #define HELP_WIDTH   100
+#define OPTIONS_MAX  64 /* In one table that options_parse reads. */
 
 /* A message may quote a server, a file or a mistyped URL. */
 static void format_message(char out[MESSAGE_SIZE], const char *format, va_list args)
 {
     (void)vsnprintf(out, MESSAGE_SIZE, format, args);
     terminal_clean_lines(out);
+}
+
+void cli_print_json(json_t *value)
+{
+    json_dumpf(value, stdout, JSON_COMPACT);
+    putchar('\n');
+    json_decref(value);
 }
 
 int cli_fail(const char *format, ...)
@@ -132,6 +143,7 @@ static int number_set(const char *command, const char *label, const struct optio
                       const char *value)
 {
     char error[QUANTITY_ERROR_SIZE], min[QUANTITY_TEXT_SIZE], max[QUANTITY_TEXT_SIZE];
+    const char *bare = quantity_bare_unit(o->unit);
     uint64_t number;
     if (o->zero_word && strcmp(value, o->zero_word) == 0) {
         *(uint64_t *)o->target = 0;
@@ -140,10 +152,10 @@ static int number_set(const char *command, const char *label, const struct optio
     if (!quantity_parse(value, o->unit, &number, error))
         return cli_usage(command, "%s cannot be '%s': %s", label, value, error);
     if (number < o->min || number > o->max)
-        return cli_usage(
-            command, "%s must be from %s to %s, not '%s'%s%s", label,
-            quantity_format(o->min, o->unit, min), quantity_format(o->max, o->unit, max), value,
-            o->unit == QUANTITY_COUNT ? "" : "; a bare number is in ", quantity_unit_name(o->unit));
+        return cli_usage(command, "%s must be from %s to %s, not '%s'%s%s", label,
+                         quantity_format(o->min, o->unit, min),
+                         quantity_format(o->max, o->unit, max), value,
+                         bare ? "; a bare number is in " : "", bare ? bare : "");
     *(uint64_t *)o->target = number;
     return EXIT_DONE;
 }
@@ -181,18 +193,85 @@ int option_set(const char *command, const char *label, const struct option *o, c
     return EXIT_USAGE;
 }
 
+/* ---- rules ---- */
+
+/* Sets *word to the first word of the space-separated *list, and advances *list past it. Returns
+ * false if the list is empty or NULL. */
+static bool next_word(const char **list, struct bytes *word)
+{
+    if (!*list || !**list) return false;
+    *word = bytes_of(*list, strcspn(*list, " "));
+    *list += word->size + strspn(*list + word->size, " ");
+    return true;
+}
+
+static bool has_word(const char *list, struct bytes wanted)
+{
+    for (struct bytes word; next_word(&list, &word);)
+        if (bytes_equal(word, wanted)) return true;
+    return false;
+}
+
+/* Appends the words of a list as "a, b or c". */
+static void put_alternatives(const char *list, struct buf *out)
+{
+    for (struct bytes word; next_word(&list, &word);) {
+        buf_append_bytes(out, word);
+        if (*list) buf_printf(out, strchr(list, ' ') ? ", " : " or ");
+    }
+}
+
+/* Returns the option that a word of a rule names, or NULL if the word is a subcommand. */
+static const struct option *rule_option(const struct options *options, struct bytes word)
+{
+    const struct option *o =
+        bytes_starts_with(word, "--")
+            ? option_find(options->table, bytes_of(word.data + 2, word.size - 2))
+            : NULL;
+    ASSERT(o || has_word(options->subcommands, word));
+    return o;
+}
+
+static bool rule_covers(const struct options *options, const struct option_rule *r,
+                        const struct option *o)
+{
+    const char *list = r->options;
+    for (struct bytes word; next_word(&list, &word);)
+        if (rule_option(options, word) == o) return true;
+    return false;
+}
+
+static bool subcommand_accepts(const struct options *options, struct bytes subcommand,
+                               const struct option *o)
+{
+    for (const struct option_rule *r = options->rules; subcommand.size && r && r->options; r++) {
+        bool needs_another = r->needs && r->needs[0] != '-' && !has_word(r->needs, subcommand);
+        if (rule_covers(options, r, o) && (needs_another || has_word(r->excludes, subcommand)))
+            return false;
+    }
+    return true;
+}
+
 /* ---- help ---- */
 
-/* Appends an option's description, followed by the facts that its table entry implies. */
-static void describe_one(const struct option *o, struct buf *text)
+/* Appends an option's description, followed by the facts that its table entry and the rules imply.
+ * `subcommand` is empty unless the help is for one subcommand. */
+static void describe_one(const struct options *options, struct bytes subcommand,
+                         const struct option *o, struct buf *text)
 {
     char min[QUANTITY_TEXT_SIZE], max[QUANTITY_TEXT_SIZE];
     buf_printf(text, "%s", o->help);
     if (o->kind == OPTION_NUMBER && o->max < UINT32_MAX)
         buf_printf(text, " Range: %s to %s.", quantity_format(o->min, o->unit, min),
                    quantity_format(o->max, o->unit, max));
-    if (o->unit != QUANTITY_COUNT)
-        buf_printf(text, " A bare number is in %s.", quantity_unit_name(o->unit));
+    if (quantity_bare_unit(o->unit))
+        buf_printf(text, " A bare number is in %s.", quantity_bare_unit(o->unit));
+    for (const struct option_rule *r = options->rules; r && r->options; r++) {
+        if (!r->needs || has_word(r->needs, subcommand) || !rule_covers(options, r, o)) continue;
+        buf_printf(text, " Only with ");
+        put_alternatives(r->needs, text);
+        buf_u8(text, '.');
+    }
     buf_u8(text, 0);
 }
 
@@ -214,25 +293,78 @@ static void put_wrapped(struct buf *out, size_t column, const char *text)
     buf_u8(out, '\n');
 }
 
-void options_describe(const struct option *table, const char *dashes, struct buf *out)
+/* The documentation generator, tools/reference, parses this layout. */
+static void put_option(const struct options *options, struct bytes subcommand,
+                       const struct option *o, const char *dashes, struct buf *out)
 {
-    for (const struct option *o = table; o->name; o++) {
-        SCOPED_BUF text = {0};
-        size_t line_start = out->size;
-        buf_printf(out, "  %s%s", dashes, o->name);
-        if (o->value) buf_printf(out, " %s", o->value);
-        describe_one(o, &text);
-        put_wrapped(out, out->size - line_start, (const char *)text.data);
-    }
+    SCOPED_BUF text = {0};
+    size_t line_start = out->size;
+    buf_printf(out, "  %s%s", dashes, o->name);
+    if (o->value) buf_printf(out, " %s", o->value);
+    describe_one(options, subcommand, o, &text);
+    put_wrapped(out, out->size - line_start, (const char *)text.data);
 }
 
-void options_help(const struct options *options)
+static void print_help(const struct options *options, struct bytes subcommand)
 {
-    struct buf text = buf_copy(bytes_str(options->usage));
+    SCOPED_BUF text = buf_copy(bytes_str(options->usage));
+    if (options->settings) buf_printf(&text, "\nSettings:\n");
+    for (const struct option *o = options->settings; o && o->name; o++)
+        put_option(options, subcommand, o, "", &text);
     if (options->table->name) buf_printf(&text, "\nOptions:\n");
-    options_describe(options->table, "--", &text);
+    for (const struct option *o = options->table; o->name; o++)
+        if (subcommand_accepts(options, subcommand, o))
+            put_option(options, subcommand, o, "--", &text);
     fwrite(text.data, 1, text.size, stdout);
-    buf_deinit(&text);
+}
+
+/* ---- completion ---- */
+
+static void print_option_names(const struct options *options, const char *command,
+                               struct bytes subcommand)
+{
+    printf("    '%s%s%.*s --') words_='--help", command, subcommand.size ? " " : "",
+           (int)subcommand.size, (const char *)subcommand.data);
+    for (const struct option *o = options->table; o->name; o++)
+        if (subcommand_accepts(options, subcommand, o)) printf(" --%s", o->name);
+    puts("' ;;");
+}
+
+/* Lists the alternatives of a placeholder such as "yes|no". Other values complete as file names. */
+static void print_values(const char *command, const struct option *o)
+{
+    printf("    '%s --%s') words_='", command, o->name);
+    for (const char *const *choice = o->choices; choice && *choice; choice++)
+        printf("%s ", *choice);
+    for (const char *c = o->value; !o->choices && strchr(o->value, '|') && *c; c++)
+        putchar(*c == '|' ? ' ' : *c);
+    puts("' ;;");
+}
+
+/* Prints the command's rows of the shell function _synod_lookup (completion.h). */
+static void print_completion(const struct options *options, const char *command)
+{
+    const char *list = options->subcommands;
+    printf("    '%s') words_='%s", command, list ? list : "");
+    for (const struct option *o = options->settings; o && o->name; o++) printf("%s ", o->name);
+    puts("' ;;");
+    print_option_names(options, command, BYTES(""));
+    for (struct bytes word; next_word(&list, &word);) print_option_names(options, command, word);
+    for (const struct option *o = options->table; o->name; o++)
+        if (o->kind != OPTION_FLAG) print_values(command, o);
+}
+
+bool options_describe(const struct options *options, const char *command, const char *subcommand,
+                      const char *argument)
+{
+    bool known = subcommand && has_word(options->subcommands, bytes_str(subcommand));
+    if (strcmp(argument, "--help") == 0 || strcmp(argument, "-h") == 0)
+        print_help(options, bytes_str(known ? subcommand : ""));
+    else if (strcmp(argument, OPTIONS_COMPLETION_ARGUMENT) == 0)
+        print_completion(options, command);
+    else
+        return false;
+    return true;
 }
 
 /* ---- the command line ---- */
@@ -258,19 +390,99 @@ static const struct option *option_take(const struct option *table, int argc, ch
     return o;
 }
 
+struct command_line {
+    const struct options *options;
+    const char *command;
+    struct bytes subcommand;        /* Empty if the command has none. */
+    const char *value[OPTIONS_MAX]; /* By position in the table; NULL if the option is absent. */
+};
+
 /* Sets the option at argv[*at], and advances *at past it and its value. */
-static int argument_set(const struct option *table, int argc, char **argv, int *at)
+static int argument_set(struct command_line *l, int argc, char **argv, int *at)
 {
     char label[LABEL_SIZE];
     const char *value;
+    const struct option *table = l->options->table;
     snprintf(label, sizeof label, "%.*s", (int)strcspn(argv[*at], "="), argv[*at]);
     const struct option *o = option_take(table, argc, argv, at, &value);
-    return o ? option_set(argv[0], label, o, value) : EXIT_USAGE;
+    int status = o ? option_set(l->command, label, o, value) : EXIT_USAGE;
+    if (status != EXIT_DONE) return status;
+    if (!value) value = "yes";
+    /* Two names for one option share its variable. */
+    for (size_t i = 0; table[i].name && o->kind != OPTION_LIST; i++) {
+        ASSERT(i < OPTIONS_MAX);
+        if (table[i].target == o->target && l->value[i] && strcmp(l->value[i], value) != 0)
+            return cli_usage(l->command, "%s is given twice with different values; keep one",
+                             label);
+    }
+    l->value[o - table] = value;
+    return EXIT_DONE;
+}
+
+static int subcommand_set(struct command_line *l, const char *typed)
+{
+    const char *list = l->options->subcommands;
+    SCOPED_BUF names = {0};
+    if (!list) return EXIT_DONE;
+    if (!typed) {
+        put_alternatives(list, &names);
+        return cli_usage(l->command, "missing subcommand: %.*s", (int)names.size,
+                         (const char *)names.data);
+    }
+    l->subcommand = bytes_str(typed);
+    if (has_word(list, l->subcommand)) return EXIT_DONE;
+    struct suggestion nearest = {.typed = l->subcommand};
+    buf_append(&names, list, strlen(list) + 1);
+    for (char *rest = (char *)names.data; rest;) suggest_offer(&nearest, strsep(&rest, " "));
+    return cli_unknown(l->command, "subcommand", &nearest);
+}
+
+/* Returns the first word of the list that is on the command line, or an empty word. A flag that is
+ * turned off counts as absent. */
+static struct bytes first_present(const struct command_line *l, const char *list)
+{
+    struct bytes found = BYTES("");
+    for (struct bytes word; next_word(&list, &word);) {
+        const struct option *o = rule_option(l->options, word);
+        bool present =
+            !o ? bytes_equal(word, l->subcommand)
+               : l->value[o - l->options->table] && (o->kind != OPTION_FLAG || *(bool *)o->target);
+        if (present && !found.size) found = word;
+    }
+    return found;
+}
+
+static int rule_check(const struct command_line *l, const struct option_rule *r)
+{
+    SCOPED_BUF needs = {0};
+    struct bytes name = first_present(l, r->options), other = first_present(l, r->excludes);
+    bool lacks = r->needs && !first_present(l, r->needs).size;
+    if (!name.size || !(lacks || other.size)) return EXIT_DONE;
+    if (lacks && r->needs[0] == '-') {
+        put_alternatives(r->needs, &needs);
+        return cli_usage(l->command, "%.*s needs %.*s", (int)name.size, (const char *)name.data,
+                         (int)needs.size, (const char *)needs.data);
+    }
+    if (lacks) other = l->subcommand;
+    return cli_usage(l->command, "%.*s does not accept %.*s", (int)other.size,
+                     (const char *)other.data, (int)name.size, (const char *)name.data);
+}
+
+static int variables_apply(const struct command_line *l)
+{
+    int status = EXIT_DONE;
+    for (const struct option *o = l->options->table; o->name && status == EXIT_DONE; o++) {
+        const char *value = o->variable ? getenv(o->variable) : NULL;
+        if (value && *value && !l->value[o - l->options->table] &&
+            subcommand_accepts(l->options, l->subcommand, o))
+            status = option_set(l->command, o->variable, o, value);
+    }
+    return status;
 }
 
 int options_parse(const struct options *options, int argc, char **argv, int *positional_count)
 {
-    const struct option *table = options->table;
+    struct command_line l = {options, argv[0]};
     int status = EXIT_DONE;
     int kept = 1;
     bool ended = false;
@@ -279,11 +491,11 @@ int options_parse(const struct options *options, int argc, char **argv, int *pos
         if (!ended && strcmp(argv[at], "--") == 0) {
             ended = true;
             at++;
-        } else if (!ended && (strcmp(argv[at], "--help") == 0 || strcmp(argv[at], "-h") == 0)) {
-            options_help(options);
+        } else if (!ended &&
+                   options_describe(options, argv[0], kept > 1 ? argv[1] : NULL, argv[at])) {
             status = OPTIONS_HELP_SHOWN;
         } else if (!ended && strncmp(argv[at], "--", 2) == 0) {
-            status = argument_set(table, argc, argv, &at);
+            status = argument_set(&l, argc, argv, &at);
         } else if (positional_count) {
             argv[kept++] = argv[at++];
             ended |= options->stop_at_positional;
@@ -292,5 +504,8 @@ int options_parse(const struct options *options, int argc, char **argv, int *pos
         }
     }
     if (positional_count) *positional_count = kept - 1;
-    return status;
+    if (status == EXIT_DONE) status = subcommand_set(&l, kept > 1 ? argv[1] : NULL);
+    for (const struct option_rule *r = options->rules; status == EXIT_DONE && r && r->options; r++)
+        status = rule_check(&l, r);
+    return status == EXIT_DONE ? variables_apply(&l) : status;
 }

@@ -2,7 +2,8 @@
  * also reads its config files through such a table (server/directives.h).
  *
  * Each entry of the table gives an option's name, type, bounds, help text and the variable that
- * receives its value. A later value overrides an earlier one.
+ * receives its value. No option is ignored: it is an error to repeat one with another value, unless
+ * it is a list, or to give one where a rule (struct option_rule) forbids it.
  *
  * A usage error is reported as one line on stderr, and the caller then exits with EXIT_USAGE. */
 #ifndef SYNOD_CLI_OPTIONS_H
@@ -52,15 +53,39 @@ struct option {
     bool *given;       /* If not NULL, set to true when the option is present. */
     enum quantity_unit unit; /* For OPTION_NUMBER: the unit of the target and of its bounds. */
     const char *zero_word;   /* For OPTION_NUMBER: a word such as "auto" that stores 0, or NULL. */
+    const char *variable;    /* The environment variable that supplies a missing value, or NULL. */
     /* For the server's OPTION_TEXT: the value may be several arguments; an empty one means NULL. */
     bool words, may_be_empty;
+};
+
+/* The table entry of every command that prints a table. `flag` is a bool. */
+#define OPTION_JSON(flag)                                                                          \
+    {                                                                                              \
+        "json", OPTION_FLAG, &(flag), .help = "Print JSON instead of a table."                     \
+    }
+
+/* Restricts where options apply. Each member is a list of words with spaces between them, or NULL.
+ * A word is an option with its dashes, or a subcommand. */
+struct option_rule {
+    const char *options;  /* NULL ends the table. */
+    const char *needs;    /* One of these must be present. They are all options, or none is. */
+    const char *excludes; /* None of these may be present. */
 };
 
 struct options {
     const char *usage; /* Whole lines that --help prints above the options. */
     const struct option *table;
     bool stop_at_positional; /* The first positional argument ends the options, like "--". */
+    /* If not NULL, the first positional argument must be one of these space-separated words. */
+    const char *subcommands;
+    const struct option_rule *rules; /* May be NULL. */
+    /* If not NULL, the names that the first positional argument may have, for help and completion.
+     */
+    const struct option *settings;
 };
+
+/* With this argument, a command prints its part of the shell completion, and does nothing else. */
+#define OPTIONS_COMPLETION_ARGUMENT "--print-completion"
 
 /* Parses argv[1..] and stores the values. argv[0] is the subcommand's full name ("synod server"),
  * for messages. Positional arguments are moved to argv[1..] and counted in *positional_count; if
@@ -68,8 +93,10 @@ struct options {
  *
  * Returns EXIT_DONE, OPTIONS_HELP_SHOWN after --help, or EXIT_USAGE after printing an error. */
 int options_parse(const struct options *options, int argc, char **argv, int *positional_count);
-/* Prints the usage lines and the options on standard output. */
-void options_help(const struct options *options);
+/* If `argument` is --help, -h or OPTIONS_COMPLETION_ARGUMENT, prints the requested text on standard
+ * output and returns true. The help omits the options that `subcommand` rejects; it may be NULL. */
+bool options_describe(const struct options *options, const char *command, const char *subcommand,
+                      const char *argument);
 
 /* Looks up a command-line option in `table` by its name. Returns NULL if there is no such option.
  */
@@ -81,9 +108,6 @@ void option_suggest(const struct option *table, struct suggestion *s);
  * result in the option's variable. `label` names the option in messages, such as "--memory".
  * Returns EXIT_DONE, or EXIT_USAGE after printing an error. */
 int option_set(const char *command, const char *label, const struct option *o, const char *value);
-/* Appends the --help text for each option in `table` to `out`, with the prefix `dashes` before each
- * name. The documentation generator, tools/reference, parses this layout. */
-void options_describe(const struct option *table, const char *dashes, struct buf *out);
 
 /* Splits "host:port" or "[ipv6]:port", and removes the brackets. Returns false if the address is
  * malformed or the host does not fit. */
@@ -92,6 +116,10 @@ bool address_split(const char *address, char *host, size_t host_size, uint16_t *
 /* Writes `address` with its port replaced to `out`, which has OPTION_ADDRESS_MAX bytes. Returns
  * false if the address or the port is invalid. */
 bool address_with_port(const char *address, uint32_t port, char *out);
+
+struct json_t;
+/* Prints a JSON value and a newline on standard output, and releases the value. */
+void cli_print_json(struct json_t *value);
 
 /* Prints "synod: MESSAGE" on stderr and returns EXIT_FAILED. */
 int cli_fail(const char *format, ...) __attribute__((format(printf, 1, 2)));

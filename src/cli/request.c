@@ -6,6 +6,7 @@
 #include "cli/local/cluster.h"
 #include "cli/options.h"
 
+#include <jansson.h>
 #include <stdarg.h>
 #include <stdio.h>
 
@@ -131,6 +132,28 @@ bool admin_fetch_status(struct client **c, const char *at, struct cluster_status
     return false;
 }
 
+json_t *admin_status_json(struct client *c)
+{
+    const struct client_reply *r = admin_call(c, "SYNOD STATUS");
+    json_t *status = r && r->type == CLIENT_BULK
+                         ? json_loadb((const char *)r->text.data, r->text.size, 0, NULL)
+                         : NULL;
+    if (r && !status)
+        cli_fail("SYNOD STATUS failed: %.*s; check that the server is a synod node and that the "
+                 "user may run this command",
+                 (int)r->text.size, (const char *)r->text.data);
+    return status;
+}
+
+int admin_print_status_member(struct client *c, const char *name)
+{
+    json_t *status = admin_status_json(c);
+    if (!status) return EXIT_FAILED;
+    cli_print_json(json_incref(json_object_get(status, name)));
+    json_decref(status);
+    return EXIT_DONE;
+}
+
 /* ---- waiting ---- */
 
 struct drain_progress {
@@ -158,7 +181,7 @@ static void drain_progress_show(struct drain_progress *e, size_t remaining)
     progress_end(&e->bar, true);
     fprintf(stderr,
             "synod: no replica has moved for %d s; check `synod status` for nodes that are down "
-            "and for moves-max 0, and `synod rebalance --dry-run` for the planned moves\n",
+            "and for moves-max 0, and `synod status --plan` for the planned moves\n",
             STALLED_MS / 1000);
 }
 

@@ -12,9 +12,9 @@
 #define ADMIN_OPTION_AT(address)                                                                   \
     {                                                                                              \
         "at", OPTION_ADDRESS, address,                                                             \
-            .value = "HOST:PORT",                                                                  \
-            .help = "The client address of any node. Default: a running node of the cluster in "   \
-                    "./synod-data, then 127.0.0.1:7001, then 127.0.0.1:6379."                      \
+            .value = "HOST:PORT", .variable = "SYNOD_AT",                                          \
+            .help = "The client address of any node. Default: SYNOD_AT, then a running node of "   \
+                    "the cluster in ./synod-data, then 127.0.0.1:7001, then 127.0.0.1:6379."       \
     }
 
 /* Connects to the address `at`. If `at` is NULL or empty, tries the running nodes of the local test
@@ -38,6 +38,12 @@ int admin_report_error(const struct client_reply *r);
  * if the connection fails. Reconnecting replaces the connection *c, possibly with NULL. Returns
  * false after printing an error. */
 bool admin_fetch_status(struct client **c, const char *at, struct cluster_status *o);
+
+/* Returns the node's reply to SYNOD STATUS (cli/admin/status.h), which the caller releases. Returns
+ * NULL after printing an error. */
+struct json_t *admin_status_json(struct client *c);
+/* Prints one member of that reply, such as "nodes", as JSON. Returns an exit status. */
+int admin_print_status_member(struct client *c, const char *name);
 
 /* Waits until all replicas have moved off the node, and shows a progress bar. Returns EXIT_DONE, or
  * EXIT_FAILED after printing an error. */

@@ -354,8 +354,7 @@ static int simulate(int argc, char **argv)
         {"seeds", OPTION_NUMBER, &s.seeds, 1, 1000000000, NULL, "N", "run N consecutive seeds.",
          NULL},
         {"ticks", OPTION_NUMBER, &s.ticks, 100, 10000000, NULL, "MS",
-         "length of the fault phase in virtual milliseconds (default: up to 20000).",
-         .unit = QUANTITY_MILLISECONDS},
+         "length of the fault phase in virtual milliseconds (default: up to 20000).", NULL},
         {"nodes", OPTION_NUMBER, &s.nodes, 1, NODE_POSITIONS, NULL, "N",
          "initial number of nodes (default: chosen by the seed); more than 5 only in the mode wide",
          NULL},
@@ -385,14 +384,16 @@ static int simulate(int argc, char **argv)
         {"jobs", OPTION_NUMBER, &s.jobs, 1, WORKERS_MAX, NULL, "N",
          "number of worker processes (default 2)", NULL},
         {"soak-hours", OPTION_NUMBER, &s.soak_hours, 1, 10000, NULL, "H",
-         "run consecutive seeds for this long.", .unit = QUANTITY_HOURS},
+         "run consecutive seeds for this many hours.", NULL},
         {"verbose", OPTION_FLAG, &s.verbose, 0, 0, NULL, NULL,
          "print a trace of the run (use with --seed)", NULL},
         {"quiet", OPTION_FLAG, &s.quiet, 0, 0, NULL, NULL,
          "print only failures and the final count", NULL},
         {0},
     };
-    const struct options options = {"usage: synod-sim --seed S | --seeds N [options]\n", table};
+    static const struct option_rule rules[] = {{"--seeds", .excludes = "--soak-hours"}, {0}};
+    const struct options options = {"usage: synod-sim --seed S | --seeds N [options]\n", table,
+                                    .rules = rules};
     int status = options_parse(&options, argc, argv, NULL);
     if (status != EXIT_DONE) return status;
     if (s.nodes > 5 && s.mode != SIM_WIDE) {

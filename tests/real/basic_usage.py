@@ -82,10 +82,10 @@ def cluster_up_fails_when_another_cluster_uses_the_ports(env):
 
 
 @scenario(backends=("epoll",))
-def the_dead_node_timeout_is_set_with_or_without_a_unit(env):
+def the_dead_node_timeout_is_set_with_a_unit_or_in_milliseconds(env):
     n = env.cluster(nodes=1).up().nodes[0]
-    name = "dead-node-timeout-ms"
-    for value, wanted_ms in (("2m", 120000), ("7000", 7000)):
+    name = "dead-node-timeout"
+    for value, wanted_ms in (("2m", 120000), ("7000ms", 7000)):
         run([env.synod, "set", name, value, "--at", f"{n.host}:{n.port}"], check=True)
         until(10, f"{name} is {value}", lambda: json.loads(n.do("SYNOD", "STATUS"))["cluster"]["dead_node_timeout_ms"] == wanted_ms)
     expect(n.do("SYNOD", "SET", "dead-node-timeout-ms", 8000) == b"OK")

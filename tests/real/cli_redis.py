@@ -75,7 +75,7 @@ def check_hints():
                            ("server --memory 2xb", "unknown unit 'xb'"),
                            ("server --memory 2", "from 128mb to 16tb, not '2'; a bare number is in MiB"),
                            ("server --dead-node-timeout 1500ms", "not a whole number of seconds"),
-                           ("set dead-node-timeout-ms 250ms", "from 1s to 1d")):
+                           ("set dead-node-timeout 250ms", "from 1s to 1d")):
             done = synod(*line.split())
             case(f"synod {' '.join(line.split()[:2])} prints: {hint}", done.returncode == 2 and hint in done.stderr, done)
 
@@ -99,7 +99,7 @@ def check_against_redis(port):
     case("a fill writes each key once", done.returncode == 0 and count == "1234", (done, count))
 
     redis(port, "config", "set", "maxmemory", "1")
-    done = synod("bench", "--at", at, "--json", "--duration", "300", "--warmup", "0", "--mix", "set")
+    done = synod("bench", "--at", at, "--json", "--duration", "300ms", "--warmup", "0", "--mix", "set")
     case("errors are counted by kind and not as operations", done.returncode == 1 and
          json.loads(done.stdout)["ops"] == 0 and json.loads(done.stdout)["errors"].get("OOM", 0) > 0, done)
     done = demo("--at", at, "--file", SAMPLE)

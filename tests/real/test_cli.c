@@ -156,7 +156,7 @@ TEST(cluster_options_work_on_the_command_line_and_in_the_config_file)
     struct options_text text = {0};
     assert_int_equal(SERVER_PARSE(&o[0], "--data", "d", "--initial-cluster", "127.0.0.1:16379",
                                   "--hold-cluster-version", "--no-client-handoff",
-                                  "--restored-from-backup", "--dead-node-timeout", "120",
+                                  "--restored-from-backup", "--dead-node-timeout", "120s",
                                   "--wal-segment-size", "16"),
                      EXIT_DONE);
     assert_int_equal(SERVER_PARSE(&o[1], "--data", "d", "--config", path), EXIT_DONE);
@@ -187,11 +187,11 @@ TEST(quantities_are_converted_to_the_unit_of_their_option)
         {"512", QUANTITY_MIB, 512},
         {"1.5GiB", QUANTITY_MIB, 1536},
         {"2048kb", QUANTITY_MIB, 2},
-        {"250", QUANTITY_MILLISECONDS, 250},
+        {"0", QUANTITY_MILLISECONDS, 0},
         {"250ms", QUANTITY_MILLISECONDS, 250},
         {"0.25s", QUANTITY_MILLISECONDS, 250},
         {"5m", QUANTITY_SECONDS, 300},
-        {"2d", QUANTITY_HOURS, 48},
+        {"2d", QUANTITY_SECONDS, 172800},
         {"12", QUANTITY_COUNT, 12},
     };
     for (size_t i = 0; i < sizeof cases / sizeof *cases; i++) {
@@ -214,6 +214,7 @@ TEST(an_invalid_quantity_is_rejected_with_its_reason)
     } cases[] = {
         {"", QUANTITY_BYTES, "expected a size"},
         {"mb", QUANTITY_BYTES, "expected a size"},
+        {"5", QUANTITY_SECONDS, "needs a unit"},
         {"-1", QUANTITY_SECONDS, "expected a duration"},
         {"1k", QUANTITY_COUNT, "expected a whole number"},
         {"1s", QUANTITY_BYTES, "unknown unit 's'"},

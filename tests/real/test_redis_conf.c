@@ -197,6 +197,15 @@ TEST(the_data_gets_a_directory_of_its_own_and_paths_are_relative_to_dir)
     assert_string_equal(accepted("dir /d", "redis.conf --data /e")->data_dir, "/e");
 }
 
+TEST(a_repeated_flag_with_another_value_causes_a_warning)
+{
+    const struct server_options *o =
+        accepted("", "--data a --data b --maxclients 5 --maxclients 6");
+    assert_non_null(strstr(o->redis.warning, "--data is given twice; only the last value applies"));
+    assert_non_null(strstr(o->redis.warning, "--maxclients is given twice"));
+    assert_null(accepted("port 1", "redis.conf --port 2 --port 2")->redis.warning);
+}
+
 TEST(one_warning_lists_each_ignored_directive_once)
 {
     const struct server_options *o = accepted("save 1 1\nmaxmemory 1gb\nsave 2 2\nappendonly yes\n"

@@ -148,7 +148,7 @@ int cmd_health(int argc, char **argv)
     bool chosen[CHECK_COUNT] = {0}, tls = tls_only && strcasecmp(tls_only, "yes") == 0;
     uint64_t wait_s = 0;
     const struct option table[] = {
-        {"http", OPTION_ADDRESS, address, .value = "HOST:PORT",
+        {"http", OPTION_ADDRESS, address, .value = "HOST:PORT", .variable = "SYNOD_HTTP",
          .help = "The node's HTTP address. Default: the value of SYNOD_HTTP."},
         {"live", OPTION_FLAG, &chosen[CHECK_LIVE], .help = "Check that the process replies."},
         {"ready", OPTION_FLAG, &chosen[CHECK_READY],
@@ -167,8 +167,6 @@ int cmd_health(int argc, char **argv)
         {0},
     };
     int status = options_parse(&(struct options){usage, table}, argc, argv, NULL);
-    if (status == EXIT_DONE && !*address && client_variable("SYNOD_HTTP"))
-        status = option_set(argv[0], "SYNOD_HTTP", &table[0], client_variable("SYNOD_HTTP"));
     if (status != EXIT_DONE) return status;
     if (!*address)
         return cli_usage(argv[0], "give the node's HTTP address with --http or SYNOD_HTTP");

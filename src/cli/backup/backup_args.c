@@ -197,7 +197,6 @@ static bool parse_ago(const char *text, int64_t now_ms, int64_t *ms)
     uint64_t ago_ms;
     size_t size = strcspn(text, " ");
     if (size >= sizeof duration || strcmp(text + size, " ago") != 0) return false;
-    if (strspn(text, DIGITS ".") == size) return false; /* A duration needs its unit. */
     snprintf(duration, sizeof duration, "%.*s", (int)size, text);
     if (!quantity_parse(duration, QUANTITY_MILLISECONDS, &ago_ms, error) ||
         ago_ms > (uint64_t)now_ms)

@@ -84,11 +84,11 @@ int cmd_doctor(int argc, char **argv)
     const char *bundle = NULL;
     bool as_json = false;
     const struct option table[] = {
-        {"at", OPTION_LIST, &o.at, .value = "HOST:PORT",
-         .help =
-             "The client address of any node. Repeat it in case that node is down. Default: the "
-             "running nodes of the cluster in ./synod-data, or else 127.0.0.1:7001 and "
-             "127.0.0.1:6379."},
+        {"at", OPTION_LIST, &o.at, .value = "HOST:PORT", .variable = "SYNOD_AT",
+         .help = "The client address of any node. Repeat it in case that node is down. Default: "
+                 "SYNOD_AT, or else the running nodes of the cluster in ./synod-data, or else "
+                 "127.0.0.1:7001 and "
+                 "127.0.0.1:6379."},
         {"bundle", OPTION_TEXT, &bundle, .value = "FILE",
          .help = "Also write a JSON file for a bug report, with the findings and each node's "
                  "status, figures and history. It has no keys, values or secrets. Default: none."},

@@ -222,9 +222,13 @@ static int read_file(struct reading *r, enum directive_source source, const char
  * SYNOD_PORT=tcp://10.0.0.1:6379. */
 static bool is_foreign_variable(const char *entry)
 {
-    static const char *const patterns[] = {"PASSWORD=*",         "USER=*",
-                                           "CACERT=*",           "CERT=*",
-                                           "FATAL_ASSERTIONS=*", "S3_CREDENTIAL_COMMAND=*",
+    static const char *const patterns[] = {"PASSWORD=*",
+                                           "USER=*",
+                                           "CACERT=*",
+                                           "CERT=*",
+                                           "FATAL_ASSERTIONS=*",
+                                           "S3_CREDENTIAL_COMMAND=*",
+                                           "AT=*",
                                            "*PORT=tcp://*"};
     struct bytes rest = bytes_str(entry + strlen(VARIABLE_PREFIX));
     for (size_t i = 0; i < COUNT_OF(patterns); i++)
@@ -302,10 +306,8 @@ static int read_flags(struct reading *r, int argc, char **argv, int at, enum fla
     while (at < argc && status == EXIT_DONE) {
         char label[LABEL_SIZE];
         struct arguments a = {0};
-        if (strcmp(argv[at], "--help") == 0 || strcmp(argv[at], "-h") == 0) {
-            options_help(r->reader->options);
+        if (options_describe(r->reader->options, r->command, NULL, argv[at]))
             return OPTIONS_HELP_SHOWN;
-        }
         if (!is_flag(argv[at]))
             return cli_usage(r->command, "unexpected argument '%s'; a redis.conf must come first",
                              argv[at]);

@@ -157,6 +157,20 @@ static const char *capped(struct redis_conf *r, const struct directive *d, int64
     return exceeds ? text : d->value;
 }
 
+/* As in Redis, the last flag counts, because scripts append flags to override earlier ones. */
+static void warn_if_repeated(struct redis_conf *r, const struct directive *d)
+{
+    char warning[256];
+    struct parameter p;
+    const char *value = d->value ? d->value : "yes";
+    if (d->source != DIRECTIVE_FLAG) return;
+    snprintf(warning, sizeof warning, "%s is given twice; only the last value applies", d->label);
+    for (struct reader list = reader_of(buf_bytes(&r->flags)); parameters_next(&list, &p);)
+        if (bytes_equal(p.name, bytes_str(d->name)) && !bytes_equal(p.value, bytes_str(value)))
+            put(&r->warnings, d->label, warning);
+    put(&r->flags, d->name, value);
+}
+
 static int apply_setting(struct redis_conf *r, const struct directive *d,
                          const struct setting_key *key)
 {
@@ -165,6 +179,7 @@ static int apply_setting(struct redis_conf *r, const struct directive *d,
     int status = EXIT_DONE;
     if (!key->row->help || key->row->cluster_only) return ignore(r, d);
     if (d->count != 1) return cli_usage(r->command, "%s needs one value", d->label);
+    warn_if_repeated(r, d);
     const char *value = d->value;
     if (key->row->kind == SETTING_INTEGER && key->row->max)
         value =
@@ -267,6 +282,7 @@ static int apply_option(struct redis_conf *r, const struct directive *d, const s
     if (d->count > 1 && !o->words)
         return cli_usage(r->command, "%s takes one value; put quotes around a value with blanks",
                          d->label);
+    if (o->kind != OPTION_LIST) warn_if_repeated(r, d);
     if (is(d, "databases"))
         return option_set(r->command, d->label, o, capped(r, d, (int64_t)o->max, false, text));
     if (is(d, "requirepass"))
@@ -447,4 +463,5 @@ void redis_conf_deinit(struct redis_conf *r)
     buf_deinit(&r->users);
     buf_deinit(&r->ignored);
     buf_deinit(&r->warnings);
+    buf_deinit(&r->flags);
 }

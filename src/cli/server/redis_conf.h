@@ -29,6 +29,7 @@ struct redis_conf {
     struct buf users;               /* the `user` lines, as the text of an ACL file */
     struct buf ignored;             /* a list of ring/parameters.h, with empty values */
     struct buf warnings;            /* such a list, with the warning about each directive, or "" */
+    struct buf flags;               /* such a list, with the value of each flag so far */
 };
 
 /* Appends the server options that exist for the sake of Redis's directives to a table. */
