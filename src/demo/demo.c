@@ -320,7 +320,9 @@ int main(int argc, char **argv)
          .help = "The --read-mode option for the nodes of a new cluster."},
         {0},
     };
-    int status = options_parse(&(struct options){usage, table}, argc, argv, NULL);
+    static const struct option_rule rules[] = {
+        {"--exit --dir --port --nodes --groups --io --read-mode", .excludes = "--at"}, {0}};
+    int status = options_parse(&(struct options){usage, table, .rules = rules}, argc, argv, NULL);
     if (status == EXIT_DONE) {
         struct demo *d = mem_zalloc(sizeof *d);
         d->loader.packages = &d->packages;

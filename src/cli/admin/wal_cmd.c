@@ -47,16 +47,9 @@ int cmd_log(int argc, char **argv)
     struct key_source source = {0};
     const struct option table[] = {KEY_OPTIONS(source), {0}};
     int arg_count;
-    int status = options_parse(&(struct options){usage, table}, argc, argv, &arg_count);
+    const struct options options = {usage, table, .subcommands = "dump check"};
+    int status = options_parse(&options, argc, argv, &arg_count);
     if (status != EXIT_DONE) return status;
-    if (arg_count == 0) return cli_usage(argv[0], "missing subcommand: dump or check");
-    bool dump = strcmp(argv[1], "dump") == 0;
-    if (!dump && strcmp(argv[1], "check") != 0) {
-        struct suggestion nearest = {.typed = bytes_str(argv[1])};
-        suggest_offer(&nearest, "dump");
-        suggest_offer(&nearest, "check");
-        return cli_unknown(argv[0], "subcommand", &nearest);
-    }
     if (arg_count != 2) return cli_usage(argv[0], "%s takes one data directory", argv[1]);
-    return print_log(argv[2], &source, dump);
+    return print_log(argv[2], &source, strcmp(argv[1], "dump") == 0);
 }

@@ -29,24 +29,9 @@ static const char usage[] =
 static const struct verb {
     const char *name;
     int (*run)(const struct backup_request *q);
-    const char *options; /* each with a space on both sides */
 } verbs[] = {
-    {"create", backup_create, " at no-wait timeout "},
-    {"list", backup_list,
-     " from backup-id cluster-id s3-endpoint s3-region s3-profile encryption-key-file "
-     "encryption-key-command json "},
-    {"verify", backup_verify,
-     " from backup-id cluster-id s3-endpoint s3-region s3-profile encryption-key-file "
-     "encryption-key-command "
-     "trust-unsigned-until shallow "},
-    {"prune", backup_prune,
-     " from backup-id cluster-id s3-endpoint s3-region s3-profile encryption-key-file "
-     "encryption-key-command keep "
-     "keep-for "
-     "dry-run "},
-    {"resolve", backup_resolve,
-     " from backup-id cluster-id s3-endpoint s3-region s3-profile encryption-key-file "
-     "encryption-key-command "},
+    {"create", backup_create}, {"list", backup_list},       {"verify", backup_verify},
+    {"prune", backup_prune},   {"resolve", backup_resolve},
 };
 
 const char *backup_bytes_format(uint64_t bytes, char out[BACKUP_BYTES_SIZE])
@@ -59,55 +44,48 @@ const char *backup_bytes_format(uint64_t bytes, char out[BACKUP_BYTES_SIZE])
     return out;
 }
 
-static int run_verb(const char *name, const struct option *table, const struct backup_request *q)
-{
-    struct suggestion nearest = {.typed = bytes_str(name)};
-    for (const struct verb *v = verbs; v < verbs + COUNT_OF(verbs); v++) {
-        suggest_offer(&nearest, v->name);
-        if (strcmp(v->name, name) != 0) continue;
-        for (const struct option *o = table; o->name; o++) {
-            char word[64];
-            snprintf(word, sizeof word, " %s ", o->name);
-            if (*o->given && !strstr(v->options, word))
-                return cli_usage(q->command, "%s does not accept --%s", name, o->name);
-        }
-        return v->run(q);
-    }
-    return cli_unknown(q->command, "subcommand", &nearest);
-}
-
 int cmd_backup(int argc, char **argv)
 {
     struct backup_request q = {.command = argv[0], .timeout_s = 600};
-    struct option table[] = {
+    const struct option table[] = {
         ADMIN_OPTION_AT(q.at),
-        {"no-wait", OPTION_FLAG, &q.no_wait, .help = "For create: only start the backup."},
+        {"no-wait", OPTION_FLAG, &q.no_wait, .help = "Only start the backup."},
         {"timeout", OPTION_NUMBER, &q.timeout_s, 1, UINT32_MAX, .value = "DURATION",
          .unit = QUANTITY_SECONDS,
-         .help = "For create: fail after this long without progress. The cluster keeps trying. "
+         .help = "Fail after this long without progress. The cluster keeps trying. "
                  "Default: 10m."},
         BACKUP_OPTIONS(q.args),
         KEY_OPTIONS(q.args.keys),
         {"shallow", OPTION_FLAG, &q.shallow,
-         .help = "For verify: do not decode the elements of large values. That check needs scratch "
+         .help = "Do not decode the elements of large values. That check needs scratch "
                  "space in TMPDIR or /var/tmp, up to the size of the database."},
-        {"json", OPTION_FLAG, &q.json, .help = "For list: print JSON."},
+        OPTION_JSON(q.json),
         {"keep", OPTION_NUMBER, &q.keep, 1, CATALOG_FULLS_MAX, .value = "N",
-         .help = "For prune: keep the newest N full backups. Default: none."},
+         .help = "Keep the newest N full backups. Default: none."},
         {"keep-for", OPTION_NUMBER, &q.keep_for_s, 1, UINT32_MAX, .value = "DURATION",
          .unit = QUANTITY_SECONDS,
-         .help = "For prune: keep every restore point within this time before the newest one. "
+         .help = "Keep every restore point within this time before the newest one. "
                  "Default: none."},
-        {"dry-run", OPTION_FLAG, &q.dry_run, .help = "For prune: only show what would be deleted."},
+        {"dry-run", OPTION_FLAG, &q.dry_run, .help = "Only show what would be deleted."},
         {0},
     };
-    bool given[COUNT_OF(table)] = {0};
-    for (size_t i = 0; table[i].name; i++) table[i].given = &given[i];
     int arg_count;
-    int status = options_parse(&(struct options){usage, table}, argc, argv, &arg_count);
+    static const struct option_rule rules[] = {
+        {"--at --no-wait --timeout", "create"},
+        {"--from --backup-id --cluster-id --s3-endpoint --s3-region --s3-profile " KEY_OPTION_NAMES,
+         .excludes = "create"},
+        {"--json", "list"},
+        {"--trust-unsigned-until --shallow", "verify"},
+        {"--keep --keep-for --dry-run", "prune"},
+        {"--timeout", .excludes = "--no-wait"},
+        {0},
+    };
+    const struct options options = {usage, table, .subcommands = "create list verify prune resolve",
+                                    .rules = rules};
+    int status = options_parse(&options, argc, argv, &arg_count);
     if (status != EXIT_DONE) return status;
-    if (arg_count == 0)
-        return cli_usage(argv[0], "missing subcommand: create, list, verify, prune or resolve");
     if (arg_count > 1) return cli_usage(argv[0], "unexpected argument '%s'", argv[2]);
-    return run_verb(argv[1], table, &q);
+    const struct verb *v = verbs;
+    while (strcmp(v->name, argv[1]) != 0) v++;
+    return v->run(&q);
 }

@@ -208,18 +208,11 @@ static int restore_directory(const struct restore_args *args, struct backup_sour
 
 static int check_arguments(const char *command, const struct restore_args *a)
 {
-    const struct partial_options *p = &a->partial;
-    if (a->dir && *p->address) return cli_usage(command, "give either --dir or --at, not both");
-    if (a->standby && *p->address) return cli_usage(command, "--standby needs --dir, not --at");
-    if (a->layout.nodes && *p->address) return cli_usage(command, "--nodes needs --dir, not --at");
-    if (*p->address)
-        return a->to ? EXIT_DONE
-                     : cli_usage(command, "--at needs --to, a time at which the keys were intact");
-    if (!a->dir || !*a->dir)
+    if (*a->partial.address && !a->to)
+        return cli_usage(command, "--at needs --to, a time at which the keys were intact");
+    if (!*a->partial.address && !a->dir)
         return cli_usage(command, "missing --dir, the data directory to create, or --at, a node of "
                                   "a running cluster");
-    if (p->match || p->has_db || p->replace)
-        return cli_usage(command, "--match, --db and --replace need --at instead of --dir");
     return EXIT_DONE;
 }
 
@@ -258,19 +251,19 @@ static int parse_arguments(struct restore_args *a, int argc, char **argv)
                  "restore that did not finish. Default: none."},
         LAYOUT_OPTIONS(a->layout),
         {"standby", OPTION_FLAG, &a->standby,
-         .help = "With --dir, create a standby: a read-only cluster that continues the restore as "
+         .help = "Create a standby: a read-only cluster that continues the restore as "
                  "the backup grows."},
         {"at", OPTION_ADDRESS, a->partial.address, .value = "HOST:PORT",
          .help = "The client address of any node of the running cluster that receives the keys. "
                  "Default: none."},
         {"match", OPTION_TEXT, &a->partial.match, .value = "PATTERN",
-         .help = "With --at, restore only the keys that match this pattern, as for KEYS. Default: "
+         .help = "Restore only the keys that match this pattern, as for KEYS. Default: "
                  "all keys."},
         {"db", OPTION_NUMBER, &a->partial.db, 0, UINT8_MAX, .value = "N",
          .given = &a->partial.has_db,
-         .help = "With --at, restore only this database. Default: all databases."},
+         .help = "Restore only this database. Default: all databases."},
         {"replace", OPTION_FLAG, &a->partial.replace,
-         .help = "With --at, overwrite keys that exist. By default they are left unchanged."},
+         .help = "Overwrite keys that exist. By default they are left unchanged."},
         {"force", OPTION_FLAG, &a->force,
          .help = "Restore even if the result may have less data than expected, or the disk seems "
                  "too small. Without it, such a restore explains the reason and fails."},
@@ -283,7 +276,14 @@ static int parse_arguments(struct restore_args *a, int argc, char **argv)
          .help = "Succeed without reading the backup if DIR already has a node's data or a "
                  "finished restore. This is for steps that run before each start of a node."},
         {0}};
-    int status = options_parse(&(struct options){usage, table}, argc, argv, NULL);
+    static const struct option_rule rules[] = {
+        {"--at", .excludes = "--dir"},
+        {"--standby --nodes --if-empty", "--dir"},
+        {"--match --db --replace", "--at"},
+        {0},
+    };
+    const struct options options = {usage, table, .rules = rules};
+    int status = options_parse(&options, argc, argv, NULL);
     if (status == EXIT_DONE) status = check_arguments(argv[0], a);
     return status == EXIT_DONE ? restore_layout_parse(argv[0], &a->layout) : status;
 }

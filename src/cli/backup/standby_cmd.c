@@ -198,26 +198,14 @@ static int promote(const struct standby_args *a, enum promotion_kind kind)
 
 static int run_verb(const char *command, const char *verb, const struct standby_args *a)
 {
-    struct suggestion nearest = {.typed = bytes_str(verb)};
     if (strcmp(verb, "promote") == 0) {
         if (a->force == (*a->primary != 0))
             return cli_usage(command, "promote needs either --primary, a node of the primary, or "
                                       "--force if the primary is lost");
-        if ((a->ignore_successor || a->accept_loss) && !a->force)
-            return cli_usage(command, "--%s needs --force",
-                             a->accept_loss ? "accept-loss" : "ignore-successor");
         return promote(a, a->force ? PROMOTION_FORCED : PROMOTION_PLANNED);
     }
-    bool abandons = strcmp(verb, "abandon") == 0;
-    bool forgets = strcmp(verb, "forget") == 0;
-    if (!abandons && !forgets && strcmp(verb, "status") != 0) {
-        suggest_offer(&nearest, "status"), suggest_offer(&nearest, "promote");
-        suggest_offer(&nearest, "abandon"), suggest_offer(&nearest, "forget");
-        return cli_unknown(command, "subcommand", &nearest);
-    }
-    if (*a->primary || a->force || a->ignore_successor || a->accept_loss)
-        return cli_usage(command, "%s accepts only --at and --timeout", verb);
-    return abandons ? promote(a, PROMOTION_ABANDON) : forgets ? forget(a) : show_status(a);
+    if (strcmp(verb, "abandon") == 0) return promote(a, PROMOTION_ABANDON);
+    return strcmp(verb, "forget") == 0 ? forget(a) : show_status(a);
 }
 
 int cmd_standby(int argc, char **argv)
@@ -226,22 +214,28 @@ int cmd_standby(int argc, char **argv)
     const struct option table[] = {
         ADMIN_OPTION_AT(a.at),
         {"primary", OPTION_ADDRESS, a.primary, .value = "HOST:PORT",
-         .help = "For promote: the client address of any node of the primary. Default: none."},
+         .help = "The client address of any node of the primary. Default: none."},
         {"force", OPTION_FLAG, &a.force,
-         .help = "For promote: do it without the primary, which then needs a new copy."},
+         .help = "Promote without the primary, which then needs a new copy."},
         {"ignore-successor", OPTION_FLAG, &a.ignore_successor,
-         .help = "With --force: promote this cluster although another one has taken over."},
+         .help = "Promote this cluster although another one has taken over."},
         {"accept-loss", OPTION_FLAG, &a.accept_loss,
-         .help = "With --force: promote this cluster although the backup has newer writes that it "
+         .help = "Promote this cluster although the backup has newer writes that it "
                  "cannot apply."},
         {"timeout", OPTION_NUMBER, &a.timeout_s, 1, UINT32_MAX, .value = "DURATION",
          .unit = QUANTITY_SECONDS, .help = "Fail after this long. Default: 2m."},
         {0}};
     int arg_count;
-    int status = options_parse(&(struct options){usage, table}, argc, argv, &arg_count);
+    static const struct option_rule rules[] = {
+        {"--primary --force --ignore-successor --accept-loss", "promote"},
+        {"--ignore-successor --accept-loss", "--force"},
+        {"--timeout", "promote abandon"},
+        {0},
+    };
+    const struct options options = {usage, table, .subcommands = "status promote abandon forget",
+                                    .rules = rules};
+    int status = options_parse(&options, argc, argv, &arg_count);
     if (status != EXIT_DONE) return status;
-    if (arg_count == 0)
-        return cli_usage(argv[0], "missing subcommand: status, promote, abandon or forget");
     if (arg_count > 1) return cli_usage(argv[0], "unexpected argument '%s'", argv[2]);
     return run_verb(argv[0], argv[1], &a);
 }

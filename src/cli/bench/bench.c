@@ -518,6 +518,12 @@ static void bench_end(struct bench *b)
     mem_free(b);
 }
 
+static const struct option_rule rules[] = {
+    {"--duration", .excludes = "--fill --requests"},
+    {"--requests --zipf", .excludes = "--fill"},
+    {0},
+};
+
 int bench_main(int argc, char **argv, const struct bench_protocol *protocol, const char *usage)
 {
     struct bench *b = mem_zalloc(sizeof *b);
@@ -534,9 +540,9 @@ int bench_main(int argc, char **argv, const struct bench_protocol *protocol, con
                         .prefix = "bench:",
                         .epoll = -1};
     const struct option table[] = {
-        {"at", OPTION_TEXT, &at, .value = "HOST:PORT,...",
+        {"at", OPTION_TEXT, &at, .value = "HOST:PORT,...", .variable = "SYNOD_AT",
          .help = "The servers' addresses. Connections are spread over them evenly. Default: "
-                 "127.0.0.1:7001."},
+                 "SYNOD_AT, or else 127.0.0.1:7001."},
         {"clients", OPTION_NUMBER, &b->clients, 1, 60000, .value = "N",
          .help = "The number of connections. Default: 50."},
         {"pipeline", OPTION_NUMBER, &b->pipeline, 1, BENCH_PIPELINE_MAX, .value = "P",
@@ -576,7 +582,8 @@ int bench_main(int argc, char **argv, const struct bench_protocol *protocol, con
         {"json", OPTION_FLAG, &b->as_json, .help = "Print the results as one JSON object."},
         {0},
     };
-    int status = options_parse(&(struct options){usage, table}, argc, argv, NULL);
+    const struct options options = {usage, table, .rules = rules};
+    int status = options_parse(&options, argc, argv, NULL);
     if (status == EXIT_DONE) status = zipf_parse(b, argv[0], zipf);
     if (status == EXIT_DONE) status = bench_begin(b, argv[0], at, pids, mix);
     if (status == EXIT_DONE) {

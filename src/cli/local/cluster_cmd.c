@@ -20,8 +20,7 @@ static const char usage[] =
     "       synod cluster pause N           Freeze node N (SIGSTOP)\n"
     "       synod cluster resume N          Unfreeze node N (SIGCONT)\n"
     "       synod cluster start N           Start node N again\n\n"
-    "Manages a test cluster on this machine. Every subcommand accepts --dir; the other\n"
-    "options are for `up` only.\n";
+    "Manages a test cluster on this machine.\n";
 
 /* The server options that `up` passes to every node. */
 static const struct {
@@ -329,17 +328,6 @@ static int cluster_one(const char *command, const char *dir, size_t verb, const 
     return status;
 }
 
-/* Returns EXIT_DONE if `verb` is a subcommand, and otherwise prints an error. */
-static int verb_check(const char *command, const char *verb)
-{
-    static const char *const whole_cluster[] = {"up", "down", "restart", "add"};
-    struct suggestion nearest = {.typed = bytes_str(verb)};
-    for (size_t i = 0; i < COUNT_OF(whole_cluster); i++) suggest_offer(&nearest, whole_cluster[i]);
-    for (size_t i = 0; i < COUNT_OF(one); i++) suggest_offer(&nearest, one[i].verb);
-    if (nearest.best && strcmp(nearest.best, verb) == 0) return EXIT_DONE;
-    return cli_unknown(command, "subcommand", &nearest);
-}
-
 int cmd_cluster(int argc, char **argv)
 {
     struct cluster_request q = {.dir = "./synod-data", .nodes = 3, .port = 7001};
@@ -376,20 +364,19 @@ int cmd_cluster(int argc, char **argv)
                                        .given = &q.passed_given,
                                        .help = passed_options[i].help};
 
+    SCOPED_BUF for_up = {0};
+    for (const struct option *o = table + 1; o->name; o++) buf_printf(&for_up, "--%s ", o->name);
+    buf_u8(&for_up, 0);
+    const struct option_rule rules[] = {{(const char *)for_up.data, "up"}, {0}};
+    const struct options options = {usage, table, .rules = rules,
+                                    .subcommands =
+                                        "up down restart add remove kill pause resume start"};
     int arg_count;
-    int status = options_parse(&(struct options){usage, table}, argc, argv, &arg_count);
+    int status = options_parse(&options, argc, argv, &arg_count);
     if (status != EXIT_DONE) return status;
 
-    const char *verb = arg_count > 0 ? argv[1] : NULL;
-    if (!verb)
-        return cli_usage(
-            argv[0],
-            "missing subcommand: up, down, restart, add, remove, kill, pause, resume or start");
-    if (verb_check(argv[0], verb) != EXIT_DONE) return EXIT_USAGE;
+    const char *verb = argv[1];
     bool up = strcmp(verb, "up") == 0;
-    if (!up && (q.secure || q.zones || q.rtt_given || q.nodes_given || q.port_given ||
-                q.groups_given || q.passed_given))
-        return cli_usage(argv[0], "%s accepts no option other than --dir", verb);
     bool add = strcmp(verb, "add") == 0, restart = strcmp(verb, "restart") == 0;
     if (up || add || restart || strcmp(verb, "down") == 0) {
         if (arg_count > 1) return cli_usage(argv[0], "unexpected argument '%s'", argv[2]);

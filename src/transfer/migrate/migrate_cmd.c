@@ -35,6 +35,24 @@ struct migrate_args {
     uint64_t timeout_ms;
 };
 
+#define OTHER_ACTIONS "--verify --promote --switch-back"
+
+static const struct option_rule rules[] = {
+    {"--replace --scan --once --spool-max --psync-command",
+     .excludes = OTHER_ACTIONS " --mirror --abandon"},
+    {"--recopy", .excludes = OTHER_ACTIONS " --abandon"},
+    {"--spool-dir", .excludes = OTHER_ACTIONS " --mirror"},
+    {"--source-password-file --source-cacert --source-cert --source-key", .excludes = "--abandon"},
+    {"--scan", .excludes = "--once"},
+    {"--psync-command", .excludes = "--scan --once"},
+    {"--timeout", OTHER_ACTIONS},
+    {"--repair", "--verify"},
+    {"--force", "--promote --switch-back"},
+    {"--reversible", "--promote", .excludes = "--force"},
+    {"--without-synod", "--switch-back"},
+    {0},
+};
+
 static int parse(struct migrate_args *a, int argc, char **argv, int *urls)
 {
     struct migrate_options *o = &a->options;
@@ -68,12 +86,12 @@ static int parse(struct migrate_args *a, int argc, char **argv, int *urls)
          .help = "Compare all keys of the source and synod, beside the running migration. The exit "
                  "status is 1 if keys differ, and otherwise 3 if some changed too often to be "
                  "compared."},
-        {"repair", OPTION_FLAG, &a->repair, .help = "With --verify, copy differing keys again."},
+        {"repair", OPTION_FLAG, &a->repair, .help = "Copy differing keys again."},
         {"promote", OPTION_FLAG, &a->promote,
          .help = "Stop writes at the source, wait until the running migration has no lag, and "
                  "open synod for writes."},
         {"reversible", OPTION_FLAG, &a->reversible,
-         .help = "With --promote, record synod's changes, so that --mirror needs no new copy."},
+         .help = "Record synod's changes, so that --mirror needs no new copy."},
         {"mirror", OPTION_FLAG, &a->mirror,
          .help = "Keep the server at URL equal to synod, and stop its clients' writes. It must be "
                  "empty, or the source of --promote --reversible."},
@@ -81,21 +99,21 @@ static int parse(struct migrate_args *a, int argc, char **argv, int *urls)
          .help = "Stop writes in synod, wait until the mirror at URL is complete, and open it for "
                  "writes."},
         {"without-synod", OPTION_FLAG, &a->without_synod,
-         .help = "With --switch-back, open the mirror as it is, because synod is lost."},
+         .help = "Open the mirror as it is, because synod is lost."},
         {"force", OPTION_FLAG, &a->force,
          .help = "With --promote, accept keys that could not be migrated, data beyond maxmemory, "
                  "and masters that are "
                  "unreachable or whose writes cannot be stopped. With --switch-back, accept that "
                  "the mirror lacks keys, functions or indexes."},
-        {"timeout", OPTION_NUMBER, &a->timeout_ms, 100, 24 * 3600 * 1000, .value = "TIME",
+        {"timeout", OPTION_NUMBER, &a->timeout_ms, 100, 24 * 3600 * 1000, .value = "DURATION",
          .unit = QUANTITY_MILLISECONDS,
-         .help = "How long --verify, --promote and --switch-back wait for the other side. Default: "
-                 "30 s."},
+         .help = "How long to wait for the other side. Default: 30s."},
         {"abandon", OPTION_FLAG, &a->abandon,
          .help = "End the migration without promoting it, and delete its checkpoints and spool. "
                  "synod keeps the keys that it has, and accepts writes."},
         {0}};
-    return options_parse(&(struct options){usage, table}, argc, argv, urls);
+    const struct options options = {usage, table, .rules = rules};
+    return options_parse(&options, argc, argv, urls);
 }
 
 static int check(const struct migrate_args *a, const char *command, int urls)
@@ -104,20 +122,6 @@ static int check(const struct migrate_args *a, const char *command, int urls)
     if (actions > 1)
         return cli_usage(
             command, "give only one of --verify, --promote, --mirror, --switch-back and --abandon");
-    if (actions && !a->mirror && a->options.recopy)
-        return cli_usage(command, "--recopy applies only to starting a migration or a mirror");
-    if (a->options.once && (actions || a->options.scan))
-        return cli_usage(command, "--once excludes --scan and the other actions");
-    if (a->repair && !a->verify) return cli_usage(command, "--repair needs --verify");
-    if (a->force && !a->promote && !a->switch_back)
-        return cli_usage(command, "--force needs --promote or --switch-back");
-    if (a->reversible && (!a->promote || a->force))
-        return cli_usage(command, "--reversible needs --promote without --force");
-    if (a->options.replace && (a->mirror || a->switch_back))
-        return cli_usage(command,
-                         "--replace does not apply to a mirror; empty the server yourself");
-    if (a->without_synod && !a->switch_back)
-        return cli_usage(command, "--without-synod needs --switch-back");
     if (urls > 1 || (urls == 0 && !a->abandon))
         return cli_usage(command,
                          "expected one argument: the source's URL, such as redis://host:6379");
