@@ -3,7 +3,7 @@ docs_python = find_program('/usr/bin/python3', 'python3')
 test('docs-links', docs_python, suite: 'unit', timeout: 120, args: ['-B', files('links.py')])
 foreach name, document : {'readme': 'README.md', 'tutorial': 'docs/tutorial.md', 'sentinel': 'docs/how-to/sentinel.md',
     'devices': 'docs/how-to/devices.md', 'edge-sites': 'docs/how-to/edge-sites.md', 'feeds': 'docs/how-to/feeds.md',
-    'search': 'docs/how-to/search.md', 'core-ideas': 'docs/concepts/core-ideas.md'}
+    'jobs': 'docs/how-to/jobs.md', 'search': 'docs/how-to/search.md', 'core-ideas': 'docs/concepts/core-ideas.md'}
   test('docs-' + name, docs_python, suite: 'real', timeout: 900, depends: synod_demo,
     args: ['-B', files('commands.py'), synod, meson.project_source_root() / document])
 endforeach

@@ -158,7 +158,7 @@ def synod(*args, timeout=60):
 # ---- cases ----
 
 def check_usage():
-    for args, status in (([], 2), (["nonsense"], 2), (["--at", "h:1", "list"], 2), (["run"], 2), (["run", "a", "b"], 2), (["query"], 2),
+    for args, status in (([], 2), (["nonsense"], 2), (["run"], 2), (["run", "a", "b"], 2), (["query"], 2),
                          (["status"], 2), (["list", "x"], 2), (["status", "x", "--rows", "3"], 2), (["wait", "x", "--json"], 2),
                          (["query", "COUNT", "--tasks", "3"], 2), (["run", SYNOD, "--partitions", "0"], 2),
                          (["run", "/nonexistent.lua"], 1), (["run", "/dev/null"], 1), (["run", "/"], 1),
@@ -170,7 +170,7 @@ def check_usage():
 
 def check_limits(lua):
     for text in ("memory", "memory=", "memory=12xb", "memory=-1", "memory=1m=2", "memory=99999999999999999999", "memory=18014398509481984kb",
-                 "heap=1mb", "time=3mb", "=3", "memory=1mb,", "cpu=1.5ms"):
+                 "heap=1mb", "time=3mb", "=3", "memory=1mb,", "cpu=1.5ms", "cpu=1500"):
         done = synod("run", lua, "--limit", text)
         case(f"--limit {text} is rejected before any request is sent", done.returncode == 2 and "--limit" in done.stderr, done)
 
@@ -178,7 +178,7 @@ def check_limits(lua):
 def check_run(lua):
     fake = FakeCluster(A_JOB, result=RESULT)
     done = synod("run", lua, "--at", fake.at, "--match", "pkg:*", "--type", "hash", "--partitions", "4", "--reduce", "sum", "--rows", "2",
-                 "--limit", "memory=256mb", "--limit", "time=10m,cpu=1500")
+                 "--limit", "memory=256mb", "--limit", "time=10m,cpu=1500ms")
     sent = fake.sent_args("SUBMIT")[0]
     case("run sends its file and options as arguments of JOB SUBMIT", sent[3:] == [
         "MAP", "LUA", "-- the source\n", "REDUCE", "sum", "MATCH", "pkg:*", "TYPE", "hash", "PARTITIONS", "4", "LIMITS", "MEMORY",
@@ -242,7 +242,7 @@ def check_failures(lua):
     case("a cancelled job exits with status 1", done.returncode == 1 and "was cancelled" in done.stderr, done)
     fake.end()
     fake = FakeCluster([job_status("map", 4)])
-    done = synod("wait", "x", "--at", fake.at, "--timeout", "1")
+    done = synod("wait", "x", "--at", fake.at, "--timeout", "1s")
     case("wait stops at its timeout", done.returncode == 1 and "not ended after 1 s" in done.stderr, done)
     fake.end()
     fake = FakeCluster([Err("NOJOB there is no job with that name")], forget=Err("NOJOB there is no job with that name"))

@@ -129,11 +129,13 @@ static int clauses_add(struct job_args *w, const char *command, const struct job
     add_pair(w, "TYPE", q->type);
     add_pair(w, "SNAPSHOT", q->snapshot);
     add_pair(w, "INTO", q->into);
+    add_pair(w, "AS", q->as);
+    if (q->replace) add(w, BYTES("REPLACE"));
     if (q->partitions) {
         snprintf(w->number[1], sizeof w->number[1], "%llu", (unsigned long long)q->partitions);
         add_pair(w, "PARTITIONS", w->number[1]);
     }
-    if (q->db) {
+    if (q->has_db) {
         snprintf(w->number[2], sizeof w->number[2], "%llu", (unsigned long long)q->db);
         add_pair(w, "DB", w->number[2]);
     }

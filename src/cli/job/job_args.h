@@ -11,9 +11,10 @@
 #define JOB_ARGS_FILE_MAX (1u << 20)
 
 struct job_request {
-    const char *name;                                              /* NULL generates a name. */
-    const char *match, *type, *snapshot, *combine, *reduce, *into; /* NULL if not given. */
-    uint64_t partitions, tasks, db;                                /* 0 if not given. */
+    const char *name;                                                   /* NULL generates a name. */
+    const char *match, *type, *snapshot, *combine, *reduce, *into, *as; /* NULL if not given. */
+    uint64_t partitions, tasks, db;                                     /* 0 if not given. */
+    bool has_db, replace;
     /* The job's resource limits from the command line. Each value is a comma-separated list like
      * "memory=256mb,time=10m". */
     struct option_list limits;

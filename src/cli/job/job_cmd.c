@@ -1,6 +1,5 @@
 /* synod job: submits, monitors and cancels map-reduce jobs. */
 #include "cli/request.h"
-#include "base/array.h"
 #include "cli/commands.h"
 #include "cli/job/job_print.h"
 #include "cli/job/job_result.h"
@@ -23,13 +22,12 @@ static const char usage[] =
     "       synod job forget NAME              Remove an ended job from the history\n\n"
     "Queries include COUNT, SUM FIELD f, TOP 10 FIELD f, GROUP AVG FIELD f BY g and\n"
     "QUANTILES. Add MATCH 'pkg:*' or TYPE hash to select keys. A job without --name is\n"
-    "removed from the history once its result has been printed. See docs/how-to/jobs.md.\n\n"
-    "Run `synod job SUBCOMMAND --help` for the options.\n";
+    "removed from the history once its result has been printed. See docs/how-to/jobs.md.\n";
 
 #define ROWS_DEFAULT 20
 
 struct job_command {
-    const char *typed; /* The full command name, such as "synod job run". */
+    const char *typed; /* The command's name, for usage errors. */
     char at[OPTION_ADDRESS_MAX];
     struct job_request request;
     uint64_t rows, timeout_s, sample;
@@ -93,9 +91,6 @@ static int verb_run(const struct job_command *q)
 {
     struct job_args args;
     int status = job_args_from_file(&args, q->typed, &q->request, q->arg[0]);
-    if (status == EXIT_DONE && q->sample && (q->json || q->request.snapshot))
-        status = cli_usage(q->typed, "--sample prints text about the current data; remove %s",
-                           q->json ? "--json" : "--snapshot");
     if (status == EXIT_DONE)
         status = q->sample ? job_sample(q->at, &args, q->arg[0], (uint32_t)q->sample)
                            : submit_and_show(q, &args);
@@ -186,156 +181,112 @@ static int show_result(const struct job_command *q, struct retry_client *client)
 
 /* ---- verbs ---- */
 
-enum { TAKES_SUBMIT = 1, TAKES_LUA = 2, TAKES_ROWS = 4, TAKES_JSON = 8, TAKES_TIMEOUT = 16 };
-
 static const struct verb {
-    const char *name;
-    const char *syntax, *takes; /* The arguments, for --help and for error messages. */
+    const char *name, *takes; /* The arguments, for error messages. */
     int args_min, args_max;
-    unsigned options;
     /* Exactly one of the two functions is set. `run` opens its own connection. */
     int (*run)(const struct job_command *q);
     int (*run_connected)(const struct job_command *q, struct retry_client *client);
 } verbs[] = {
-    {"run", " FILE.lua", "one Lua file", 1, 1, TAKES_SUBMIT | TAKES_LUA | TAKES_ROWS | TAKES_JSON,
-     verb_run, NULL},
-    {"query", " ARGUMENT ...", "a query, such as COUNT MATCH 'pkg:*'", 1, JOB_ARGS_MAX,
-     TAKES_SUBMIT | TAKES_ROWS | TAKES_JSON, verb_query, NULL},
-    {"status", " NAME", "one job name", 1, 1, TAKES_JSON, NULL, show_status},
-    {"list", "", "no arguments", 0, 0, TAKES_JSON, NULL, show_live},
-    {"history", "", "no arguments", 0, 0, TAKES_JSON, NULL, show_history},
-    {"log", " NAME", "one job name", 1, 1, 0, NULL, show_log},
-    {"cancel", " NAME", "one job name", 1, 1, 0, NULL, cancel},
-    {"wait", " NAME", "one job name", 1, 1, TAKES_TIMEOUT, NULL, wait_for_end},
-    {"result", " NAME", "one job name", 1, 1, TAKES_ROWS | TAKES_JSON, NULL, show_result},
-    {"forget", " NAME", "one job name", 1, 1, 0, NULL, forget},
+    {"run", "one Lua file", 1, 1, verb_run, NULL},
+    {"query", "a query, such as COUNT MATCH 'pkg:*'", 1, JOB_ARGS_MAX, verb_query, NULL},
+    {"status", "one job name", 1, 1, NULL, show_status},
+    {"list", "no arguments", 0, 0, NULL, show_live},
+    {"history", "no arguments", 0, 0, NULL, show_history},
+    {"log", "one job name", 1, 1, NULL, show_log},
+    {"cancel", "one job name", 1, 1, NULL, cancel},
+    {"wait", "one job name", 1, 1, NULL, wait_for_end},
+    {"result", "one job name", 1, 1, NULL, show_result},
+    {"forget", "one job name", 1, 1, NULL, forget},
 };
 
-#define OPTIONS_MAX 24
+static const struct option_rule rules[] = {
+    {"--name --match --type --db --snapshot --limit", "run query"},
+    {"--arg --sample --into --as --replace --partitions --tasks --combine --reduce", "run"},
+    {"--rows", "run query result", .excludes = "--json --into"},
+    {"--json", "run query status list history result"},
+    {"--timeout", "wait"},
+    {"--as --replace", "--into"},
+    {"--name --snapshot --as --replace --partitions --rows --json", .excludes = "--sample"},
+    {"--match --type --snapshot", .excludes = "--tasks"},
+    {0},
+};
 
-/* Fills `out` with the options that the verb accepts, followed by an empty entry. */
-static void options_of(const struct verb *v, struct job_command *q, struct option out[OPTIONS_MAX])
+static int parse(struct job_command *q, int argc, char **argv, int *count)
 {
     struct job_request *r = &q->request;
-    const struct {
-        unsigned of;
-        struct option option;
-    } all[] = {
-        {0, ADMIN_OPTION_AT(q->at)},
-        {TAKES_SUBMIT,
-         {"name", OPTION_TEXT, &r->name, .value = "NAME",
-          .help = "The job's name. A named job stays in the history after it ends. Default: a "
-                  "generated name."}},
-        {TAKES_SUBMIT,
-         {"match", OPTION_TEXT, &r->match, .value = "PATTERN",
-          .help = "Read only keys that match this glob pattern, as in KEYS. Default: all keys."}},
-        {TAKES_SUBMIT,
-         {"type", OPTION_TEXT, &r->type, .value = "TYPE",
-          .help = "Read only keys of this type: string, hash, list, set, zset, stream or json. "
-                  "Default: all types."}},
-        {TAKES_SUBMIT,
-         {"db", OPTION_NUMBER, &r->db, 0, 63, .value = "N",
-          .help = "The database to read, and to write with --into. Default: 0."}},
-        {TAKES_SUBMIT,
-         {"snapshot", OPTION_TEXT, &r->snapshot, .value = "ID",
-          .help =
-              "Read this existing database snapshot. Default: the job creates its own snapshot."}},
-        {TAKES_SUBMIT,
-         {"limit", OPTION_LIST, &r->limits, .value = "NAME=VALUE",
-          .help = "Set a resource limit; may be repeated. The limits time and cpu are durations (a "
-                  "bare number is in milliseconds). The limits memory, spill and output are sizes "
-                  "(a bare number is in bytes). Default: time=1h, cpu=10m, memory=256mb, "
-                  "spill=16gb, output=16gb."}},
-        {TAKES_LUA,
-         {"arg", OPTION_LIST, &r->arguments, .value = "NAME=VALUE",
-          .help = "Pass a string to the program, which reads it as ARGS.NAME; may be repeated. "
-                  "Default: none."}},
-        {TAKES_LUA,
-         {"sample", OPTION_NUMBER, &q->sample, 1, JOB_SAMPLE_KEYS_MAX, .value = "N",
-          .help = "Try the program on N keys on this machine, and print what each function "
-                  "receives and emits. Writes nothing. Default: run the job."}},
-        {TAKES_LUA,
-         {"into", OPTION_TEXT, &r->into, .value = "PREFIX",
-          .help = "Store the result atomically in keys that begin with PREFIX. Default: print the "
-                  "result."}},
-        {TAKES_LUA,
-         {"partitions", OPTION_NUMBER, &r->partitions, 1, 1024, .value = "N",
-          .help = "The number of reduce tasks. Default: 4."}},
-        {TAKES_LUA,
-         {"tasks", OPTION_NUMBER, &r->tasks, 1, 16384, .value = "N",
-          .help = "Read no keys, and call the program's task(i, n, emit) N times instead. Default: "
-                  "map over the keys."}},
-        {TAKES_LUA,
-         {"combine", OPTION_TEXT, &r->combine, .value = "OP",
-          .help = "Use the built-in combiner sum, min or max. Default: the program's combine "
-                  "function."}},
-        {TAKES_LUA,
-         {"reduce", OPTION_TEXT, &r->reduce, .value = "OP",
-          .help = "Use the built-in reducer sum, count, min or max. Default: the program's reduce "
-                  "function."}},
-        {TAKES_ROWS,
-         {"rows", OPTION_NUMBER, &q->rows, 0, UINT32_MAX, .value = "N",
-          .help = "The most rows to print in the table. Default: 20."}},
-        {TAKES_JSON,
-         {"json", OPTION_FLAG, &q->json,
-          .help = "Print JSON on standard output. Progress goes to standard error."}},
-        {TAKES_TIMEOUT,
-         {"timeout", OPTION_NUMBER, &q->timeout_s, 1, 1000000, .value = "DURATION",
-          .unit = QUANTITY_SECONDS,
-          .help =
-              "Exit with an error after this time; the job keeps running. Default: no timeout."}},
+    const struct option table[] = {
+        ADMIN_OPTION_AT(q->at),
+        {"name", OPTION_TEXT, &r->name, .value = "NAME",
+         .help = "The job's name. A named job stays in the history after it ends. Default: a "
+                 "generated name."},
+        {"match", OPTION_TEXT, &r->match, .value = "PATTERN",
+         .help = "Read only keys that match this glob pattern, as in KEYS. Default: all keys."},
+        {"type", OPTION_TEXT, &r->type, .value = "TYPE",
+         .help = "Read only keys of this type: string, hash, list, set, zset, stream or json. "
+                 "Default: all types."},
+        {"db", OPTION_NUMBER, &r->db, 0, 63, .value = "N", .given = &r->has_db,
+         .help = "The database to read, and to write with --into. Default: 0."},
+        {"snapshot", OPTION_TEXT, &r->snapshot, .value = "ID",
+         .help =
+             "Read this existing database snapshot. Default: the job creates its own snapshot."},
+        {"limit", OPTION_LIST, &r->limits, .value = "NAME=VALUE",
+         .help = "Set a resource limit; may be repeated. The limits time and cpu are durations. "
+                 "The limits memory, spill and output are sizes (a bare number is in bytes). "
+                 "Default: time=1h, cpu=10m, memory=256mb, spill=16gb, output=16gb."},
+        {"arg", OPTION_LIST, &r->arguments, .value = "NAME=VALUE",
+         .help = "Pass a string to the program, which reads it as ARGS.NAME; may be repeated. "
+                 "Default: none."},
+        {"sample", OPTION_NUMBER, &q->sample, 1, JOB_SAMPLE_KEYS_MAX, .value = "N",
+         .help = "Try the program on N keys on this machine, and print what each function "
+                 "receives and emits. Writes nothing. Default: run the job."},
+        {"into", OPTION_TEXT, &r->into, .value = "PREFIX",
+         .help = "Store the result atomically in keys that begin with PREFIX. Default: print the "
+                 "result."},
+        {"as", OPTION_TEXT, &r->as, .value = "string|json|hash",
+         .help = "The type of the stored keys. For json, each value must be a table, a number, a "
+                 "boolean or JSON text. For hash, it must be a table with string keys. Default: "
+                 "string."},
+        {"replace", OPTION_FLAG, &r->replace,
+         .help = "Also delete all other keys that begin with the prefix, in the same transaction."},
+        {"partitions", OPTION_NUMBER, &r->partitions, 1, 1024, .value = "N",
+         .help = "The number of reduce tasks. Default: 4."},
+        {"tasks", OPTION_NUMBER, &r->tasks, 1, 16384, .value = "N",
+         .help = "Read no keys, and call the program's task(i, n, emit) N times instead. Default: "
+                 "map over the keys."},
+        {"combine", OPTION_TEXT, &r->combine, .value = "sum|min|max",
+         .help = "Use a built-in combiner. Default: the program's combine function."},
+        {"reduce", OPTION_TEXT, &r->reduce, .value = "sum|count|min|max",
+         .help = "Use a built-in reducer. Default: the program's reduce function."},
+        {"rows", OPTION_NUMBER, &q->rows, 0, UINT32_MAX, .value = "N",
+         .help = "The most rows to print in the table. Default: 20."},
+        {"json", OPTION_FLAG, &q->json,
+         .help = "Print JSON on standard output. Progress goes to standard error."},
+        {"timeout", OPTION_NUMBER, &q->timeout_s, 1, 1000000, .value = "DURATION",
+         .unit = QUANTITY_SECONDS,
+         .help = "Exit with an error after this time; the job keeps running. Default: no timeout."},
+        {0},
     };
-    size_t count = 0;
-    for (size_t i = 0; i < COUNT_OF(all); i++)
-        if (!all[i].of || (all[i].of & v->options)) out[count++] = all[i].option;
-    out[count] = (struct option){0};
-}
-
-static int verb_parse(const struct verb *v, struct job_command *q, int argc, char **argv)
-{
-    struct option table[OPTIONS_MAX];
-    char head[160];
-    options_of(v, q, table);
-    snprintf(head, sizeof head, "usage: %s%s [options]\n", argv[0], v->syntax);
-    int status = options_parse(&(struct options){head, table}, argc, argv, &q->arg_count);
-    q->arg = argv + 1;
-    if (status != EXIT_DONE) return status;
-    if (q->arg_count < v->args_min || q->arg_count > v->args_max)
-        return cli_usage(argv[0], "expected %s", v->takes);
-    return EXIT_DONE;
-}
-
-static int verb_run_parsed(const struct verb *v, const struct job_command *q)
-{
-    struct retry_client client;
-    if (v->run) return v->run(q);
-    if (!retry_client_open(&client, q->at)) return EXIT_FAILED;
-    int status = v->run_connected(q, &client);
-    retry_client_close(&client);
-    return status;
+    const struct options options = {
+        usage, table, .rules = rules,
+        .subcommands = "run query status list history wait result log cancel forget"};
+    return options_parse(&options, argc, argv, count);
 }
 
 int cmd_job(int argc, char **argv)
 {
-    char typed[40];
-    struct job_command q = {.typed = typed, .rows = ROWS_DEFAULT};
-    if (argc < 2)
-        return cli_usage(argv[0], "missing subcommand: run, query, status, list, history, wait, "
-                                  "result, log, cancel or forget");
-    if (strcmp(argv[1], "--help") == 0 || strcmp(argv[1], "-h") == 0) {
-        fputs(usage, stdout);
-        return OPTIONS_HELP_SHOWN;
-    }
-    if (argv[1][0] == '-') return cli_usage(argv[0], "the subcommand must come before any option");
-    struct suggestion nearest = {.typed = bytes_str(argv[1])};
-    for (size_t i = 0; i < COUNT_OF(verbs); i++) {
-        const struct verb *v = &verbs[i];
-        suggest_offer(&nearest, v->name);
-        if (strcmp(v->name, argv[1]) != 0) continue;
-        snprintf(typed, sizeof typed, "%s %s", argv[0], v->name);
-        argv[1] = typed;
-        int status = verb_parse(v, &q, argc - 1, argv + 1);
-        return status == EXIT_DONE ? verb_run_parsed(v, &q) : status;
-    }
-    return cli_unknown(argv[0], "subcommand", &nearest);
+    struct job_command q = {.typed = argv[0], .rows = ROWS_DEFAULT, .arg = argv + 2};
+    struct retry_client client;
+    int count, status = parse(&q, argc, argv, &count);
+    if (status != EXIT_DONE) return status;
+    const struct verb *v = verbs;
+    while (strcmp(v->name, argv[1]) != 0) v++;
+    q.arg_count = count - 1;
+    if (q.arg_count < v->args_min || q.arg_count > v->args_max)
+        return cli_usage(argv[0], "%s takes %s", v->name, v->takes);
+    if (v->run) return v->run(&q);
+    if (!retry_client_open(&client, q.at)) return EXIT_FAILED;
+    status = v->run_connected(&q, &client);
+    retry_client_close(&client);
+    return status;
 }
