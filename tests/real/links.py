@@ -1,5 +1,6 @@
 #!/usr/bin/env python3
 """`synod link` between real clusters (guarantee G33)."""
+import json
 import itertools
 import random
 import sys
@@ -204,8 +205,10 @@ def a_feed_without_markers_is_reported_and_the_status_shows_the_lag(env):
     link.wait_log("no new marker")
     silent = Wire(env, copy.address)
     silent.cut = True
-    shown = status(env, copy, "--max-lag", "1s", "--timeout", "2s", "--to", f"{silent.host}:{silent.port},{copy.host}:{copy.port}")
+    shown = run([env.synod, "link", "--status", "--max-lag", "1s", "--timeout", "2s", "--to", f"{silent.host}:{silent.port},{copy.host}:{copy.port}"])
     expect(shown.returncode == 1 and "lagging" in shown.stdout, shown.stdout, shown.stderr)
+    shown = status(env, copy, "--max-lag", "1s", "--json")
+    expect(shown.returncode == 1 and any(row["state"] == "lagging" and row["lag_ms"] > 1000 for row in json.loads(shown.stdout)), shown)
 
 
 @scenario(limit=120, heavy=True)

@@ -9,6 +9,7 @@
 #include <inttypes.h>
 #include <libgen.h>
 #include <limits.h>
+#include <jansson.h>
 #include <stdio.h>
 #include <unistd.h>
 
@@ -61,15 +62,23 @@ static int generate(const char *path)
     return EXIT_DONE;
 }
 
-static int list(const char *command, const struct key_source *source)
+static int list(const char *command, const struct key_source *source, bool as_json)
 {
     struct master_keys *m;
     char error[512];
     uint64_t id;
     if (!key_source_load(source, &m, error, sizeof error)) return cli_fail("%s", error);
     if (!m) return cli_usage(command, "pass --encryption-key-file or --encryption-key-command");
-    for (uint32_t i = 0; master_keys_id_at(m, i, &id); i++)
-        printf("%016" PRIx64 " %s\n", id, i ? "decrypts only" : "current");
+    json_t *keys = as_json ? json_array() : NULL;
+    for (uint32_t i = 0; master_keys_id_at(m, i, &id); i++) {
+        if (as_json)
+            json_array_append_new(
+                keys,
+                json_pack("{s:o, s:b}", "id", json_sprintf("%016" PRIx64, id), "current", i == 0));
+        else
+            printf("%016" PRIx64 " %s\n", id, i ? "decrypts only" : "current");
+    }
+    if (as_json) cli_print_json(keys);
     master_keys_free(m);
     return EXIT_DONE;
 }
@@ -99,24 +108,24 @@ static int rescue(const char *dir, const struct key_source *source)
 int cmd_key(int argc, char **argv)
 {
     struct key_source source = {0};
-    const struct option table[] = {KEY_OPTIONS(source), {0}};
+    bool as_json = false;
+    const struct option table[] = {KEY_OPTIONS(source), OPTION_JSON(as_json), {0}};
     int count;
-    int status = options_parse(&(struct options){usage, table}, argc, argv, &count);
+    static const struct option_rule rules[] = {
+        {KEY_OPTION_NAMES, "list rescue"},
+        {"--json", "list"},
+        {0},
+    };
+    const struct options options = {usage, table, .subcommands = "generate list rescue",
+                                    .rules = rules};
+    int status = options_parse(&options, argc, argv, &count);
     if (status != EXIT_DONE) return status;
-    if (count == 0) return cli_usage(argv[0], "missing subcommand: generate, list or rescue");
     if (strcmp(argv[1], "generate") == 0)
-        return count > 2 || source.file || source.command
-                   ? cli_usage(argv[0], "generate takes one file name at most, and no options")
-                   : generate(count == 2 ? argv[2] : NULL);
+        return count > 2 ? cli_usage(argv[0], "generate takes one file name at most")
+                         : generate(count == 2 ? argv[2] : NULL);
     if (strcmp(argv[1], "list") == 0)
         return count > 1 ? cli_usage(argv[0], "list takes no arguments, only options")
-                         : list(argv[0], &source);
-    if (strcmp(argv[1], "rescue") == 0)
-        return count != 2 ? cli_usage(argv[0], "rescue takes one data directory")
-                          : rescue(argv[2], &source);
-    struct suggestion nearest = {.typed = bytes_str(argv[1])};
-    suggest_offer(&nearest, "generate");
-    suggest_offer(&nearest, "list");
-    suggest_offer(&nearest, "rescue");
-    return cli_unknown(argv[0], "subcommand", &nearest);
+                         : list(argv[0], &source, as_json);
+    return count != 2 ? cli_usage(argv[0], "rescue takes one data directory")
+                      : rescue(argv[2], &source);
 }

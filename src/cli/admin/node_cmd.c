@@ -1,6 +1,5 @@
 /* synod node: lists, drains and removes nodes, and changes their capacity. */
 #include "cli/request.h"
-#include "base/array.h"
 #include "cli/commands.h"
 #include "cli/options.h"
 #include "cli/admin/status.h"
@@ -24,12 +23,13 @@ struct node_request {
     const char *verb, *name;
     char at[OPTION_ADDRESS_MAX];
     int64_t id, number;
-    bool wait, if_exists;
+    bool wait, if_exists, json;
 };
 
 static int node_list(struct client **c, const struct node_request *q)
 {
     struct cluster_status o;
+    if (q->json) return admin_print_status_member(*c, "nodes");
     if (!admin_fetch_status(c, q->at, &o)) return EXIT_FAILED;
     status_print_nodes(stdout, &o, false);
     status_free(&o);
@@ -133,7 +133,7 @@ static int node_capacity(struct client **c, const struct node_request *q)
         admin_call_ok(*c, "SYNOD NODE CAPACITY %lld %lld", (long long)q->id, (long long)q->number);
     if (status == EXIT_DONE)
         printf("node %lld now has capacity %lld; replicas move automatically (see `synod "
-               "rebalance`)\n",
+               "status --plan`)\n",
                (long long)q->id, (long long)q->number);
     return status;
 }
@@ -141,14 +141,13 @@ static int node_capacity(struct client **c, const struct node_request *q)
 static const struct {
     const char *verb, *takes;
     int arg_count; /* Arguments after the verb. */
-    bool waits;
     int (*run)(struct client **c, const struct node_request *q);
 } verbs[] = {
-    {"list", "no arguments", 0, false, node_list},
-    {"drain", "a node's id or name", 1, true, node_drain},
-    {"undrain", "a node's id or name", 1, false, node_undrain},
-    {"remove", "a node's id or name", 1, true, node_remove},
-    {"capacity", "a node and a capacity", 2, false, node_capacity},
+    {"list", "no arguments", 0, node_list},
+    {"drain", "a node's id or name", 1, node_drain},
+    {"undrain", "a node's id or name", 1, node_undrain},
+    {"remove", "a node's id or name", 1, node_remove},
+    {"capacity", "a node and a capacity", 2, node_capacity},
 };
 
 static int args_parse(const char *command, struct node_request *q, int arg_count, char **args,
@@ -227,36 +226,34 @@ int cmd_node(int argc, char **argv)
     const struct option table[] = {
         ADMIN_OPTION_AT(q.at),
         {"wait", OPTION_FLAG, &q.wait,
-         .help =
-             "For drain and remove: wait until the operation is complete, and show its progress."},
+         .help = "Wait until the operation is complete, and show its progress."},
         {"if-exists", OPTION_FLAG, &q.if_exists,
          .help = "Succeed without a change if there is no such node, so that a script can be "
                  "repeated."},
+        OPTION_JSON(q.json),
         {0},
     };
     int arg_count;
-    int status = options_parse(&(struct options){usage, table}, argc, argv, &arg_count);
+    static const struct option_rule rules[] = {
+        {"--wait", "drain remove"},
+        {"--if-exists", .excludes = "list"},
+        {"--json", "list"},
+        {0},
+    };
+    const struct options options = {
+        usage, table, .subcommands = "list drain undrain remove capacity", .rules = rules};
+    int status = options_parse(&options, argc, argv, &arg_count);
     if (status != EXIT_DONE) return status;
-    if (arg_count == 0)
-        return cli_usage(argv[0], "missing subcommand: list, drain, undrain, remove or capacity");
 
     q.verb = argv[1];
-    struct suggestion nearest = {.typed = bytes_str(q.verb)};
-    for (size_t i = 0; i < COUNT_OF(verbs); i++) {
-        suggest_offer(&nearest, verbs[i].verb);
-        if (strcmp(verbs[i].verb, q.verb) != 0) continue;
-        if (arg_count - 1 != verbs[i].arg_count)
-            return cli_usage(argv[0], "%s takes %s", q.verb, verbs[i].takes);
-        if (q.wait && !verbs[i].waits)
-            return cli_usage(argv[0], "%s does not accept --wait", q.verb);
-        status = args_parse(argv[0], &q, verbs[i].arg_count, argv + 2, verbs[i].takes);
-        struct client *c = status == EXIT_DONE ? admin_connect(q.at) : NULL;
-        if (c)
-            status = run_on_node(&c, &q, verbs[i].run);
-        else if (status == EXIT_DONE)
-            status = EXIT_FAILED;
-        client_free(c);
-        return status;
-    }
-    return cli_unknown(argv[0], "subcommand", &nearest);
+    size_t i = 0;
+    while (strcmp(verbs[i].verb, q.verb) != 0) i++;
+    if (arg_count - 1 != verbs[i].arg_count)
+        return cli_usage(argv[0], "%s takes %s", q.verb, verbs[i].takes);
+    status = args_parse(argv[0], &q, verbs[i].arg_count, argv + 2, verbs[i].takes);
+    if (status != EXIT_DONE) return status;
+    struct client *c = admin_connect(q.at);
+    status = c ? run_on_node(&c, &q, verbs[i].run) : EXIT_FAILED;
+    client_free(c);
+    return status;
 }

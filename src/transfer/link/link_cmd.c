@@ -5,6 +5,7 @@
 #include "transfer/link/session.h"
 #include "cli/terminal.h"
 
+#include <jansson.h>
 #include <inttypes.h>
 #include <stdio.h>
 #include <sys/random.h>
@@ -30,7 +31,7 @@ static const char usage[] =
 
 struct link_options {
     const char *from, *to;
-    bool status, accept_gap;
+    bool status, accept_gap, json;
     int on_gap;
     uint64_t lag_max_ms;
 };
@@ -50,6 +51,17 @@ struct link_options {
      .help = "The private key of --" name "-cert. Default: the key in that file."}
 /* clang-format on */
 
+static const struct option_rule rules[] = {
+    {"--stream --streams --feed --from --db --delay --once --batch-size --from-user "
+     "--from-password-file --from-cacert --from-cert --from-key",
+     .excludes = "--status"},
+    {"--on-gap --accept-gap --trim-after", "--stream --streams"},
+    {"--replace --verify-every", "--feed"},
+    {"--max-lag --json", "--status"},
+    {"--on-gap", .excludes = "--accept-gap"},
+    {0},
+};
+
 static int parse(struct link *l, struct link_options *o, int argc, char **argv)
 {
     const struct option table[] = {
@@ -64,11 +76,11 @@ static int parse(struct link *l, struct link_options *o, int argc, char **argv)
         {"to", OPTION_TEXT, &o->to, .value = "ADDRESSES", .help = "The destination. Required."},
         {"db", OPTION_NUMBER, &l->db, 0, 63, .value = "N",
          .help = "The database, on both sides. Default: 0."},
-        {"trim-after", OPTION_NUMBER, &l->trim_after_ms, 1000, 1ull << 40, .value = "TIME",
+        {"trim-after", OPTION_NUMBER, &l->trim_after_ms, 1000, 1ull << 40, .value = "DURATION",
          .unit = QUANTITY_MILLISECONDS,
          .help = "Remove a stream's entries from the source once the destination has had them for "
                  "this long. Default: never."},
-        {"delay", OPTION_NUMBER, &l->delay_ms, 0, 86400000, .value = "TIME",
+        {"delay", OPTION_NUMBER, &l->delay_ms, 0, 86400000, .value = "DURATION",
          .unit = QUANTITY_MILLISECONDS,
          .help = "Collect changes for this long, so that fewer and smaller packets cross the "
                  "network. Default: 0."},
@@ -78,10 +90,10 @@ static int parse(struct link *l, struct link_options *o, int argc, char **argv)
                  "lacks. skip records the gap at the destination, and continues. Default: stop."},
         {"accept-gap", OPTION_FLAG, &o->accept_gap,
          .help = "The same as --on-gap skip with --once."},
-        {"verify-every", OPTION_NUMBER, &l->verify_every_ms, 0, 1ull << 40, .value = "TIME",
+        {"verify-every", OPTION_NUMBER, &l->verify_every_ms, 0, 1ull << 40, .value = "DURATION",
          .unit = QUANTITY_MILLISECONDS,
          .help = "Compare all keys of a feed's copy this often, and repair those that were evicted "
-                 "or changed there. That transfers all values. 0 means never. Default: 1 d."},
+                 "or changed there. That transfers all values. 0 means never. Default: 1d."},
         {"replace", OPTION_FLAG, &l->replace,
          .help = "Let a feed's link overwrite and delete matching keys that it has not written, or "
                  "that came from a source that may since have been replaced or restored."},
@@ -92,18 +104,20 @@ static int parse(struct link *l, struct link_options *o, int argc, char **argv)
          .unit = QUANTITY_BYTES,
          .help = "The data in one transaction at the destination. A feed's link uses up to four "
                  "times as much to keep the source's transactions whole. Default: 1 MiB."},
-        {"timeout", OPTION_NUMBER, &l->timeout_ms, 2000, 3600000, .value = "TIME",
+        {"timeout", OPTION_NUMBER, &l->timeout_ms, 2000, 3600000, .value = "DURATION",
          .unit = QUANTITY_MILLISECONDS,
-         .help = "Connect again if no data moves for this long. Default: 30 s."},
+         .help = "Connect again if no data moves for this long. Default: 30s."},
         {"status", OPTION_FLAG, &o->status,
          .help = "List the links that write to the destination. The exit status is 1 if there is "
                  "none, or if one has stopped or lags by more than its --delay and --max-lag."},
-        {"max-lag", OPTION_NUMBER, &o->lag_max_ms, 1, 1ull << 40, .value = "TIME",
-         .unit = QUANTITY_MILLISECONDS, .help = "The lag that --status accepts. Default: 1 m."},
+        {"max-lag", OPTION_NUMBER, &o->lag_max_ms, 1, 1ull << 40, .value = "DURATION",
+         .unit = QUANTITY_MILLISECONDS, .help = "The lag that --status accepts. Default: 1m."},
+        OPTION_JSON(o->json),
         SIDE_OPTIONS("from", "source", &l->from),
         SIDE_OPTIONS("to", "destination", &l->to),
         {0}};
-    return options_parse(&(struct options){usage, table}, argc, argv, NULL);
+    const struct options options = {usage, table, .rules = rules};
+    return options_parse(&options, argc, argv, NULL);
 }
 
 static int check_side(const char *command, struct link_side *s, const char *list)
@@ -134,11 +148,6 @@ static int check(struct link *l, const struct link_options *o, const char *comma
     if (status != EXIT_DONE || o->status) return status;
     if (!!l->stream + !!l->streams + !!l->feed != 1)
         return cli_usage(command, "give one of --stream, --streams and --feed");
-    if (l->feed && (o->accept_gap || o->on_gap || l->trim_after_ms))
-        return cli_usage(command, "--on-gap, --accept-gap and --trim-after apply only to streams; "
-                                  "a feed has --replace");
-    if (!l->feed && (l->replace || l->verify_every_ms != VERIFY_EVERY_MS))
-        return cli_usage(command, "--replace and --verify-every apply only to --feed");
     if (l->stream && bytes_starts_with(bytes_str(l->stream), "__feed__:"))
         return cli_usage(command, "use --feed NAME for a change feed");
     if (o->from && strcmp(o->from, o->to) == 0)
@@ -160,8 +169,18 @@ static const char *age_text(int64_t ms, char out[32])
     return ms < 0 ? "-" : out;
 }
 
-/* Returns true if the link is healthy. */
-static bool print_site(const struct client_reply *site, uint64_t lag_max_ms)
+/* Returns the text as a JSON string, without the bytes that a table would not show either. */
+static json_t *clean_string(struct bytes text)
+{
+    char line[3 * SOURCE_ERROR_MAX];
+    source_copy_text(line, sizeof line, text);
+    terminal_clean_line(line);
+    return json_string(line);
+}
+
+/* Prints the link's row, or appends it to `json` if that is not NULL. Returns true if the link is
+ * healthy. */
+static bool print_site(const struct client_reply *site, uint64_t lag_max_ms, json_t *json)
 {
     char line[3 * SOURCE_ERROR_MAX], silent[32], lag[32];
     int64_t n[SITE_COLUMNS];
@@ -170,6 +189,16 @@ static bool print_site(const struct client_reply *site, uint64_t lag_max_ms)
                  state = link_item(site, SITE_STATE)->text;
     bool lags = site_is_late(n[SITE_LAG_MS], n[SITE_DELAY_MS], (int64_t)lag_max_ms);
     if (lags && bytes_equal(state, BYTES("following"))) state = BYTES("lagging");
+    if (json) {
+        json_array_append_new(
+            json,
+            json_pack("{s:o, s:I, s:o, s:I, s:I, s:I, s:I, s:I, s:o}", "link", clean_string(name),
+                      "db", (json_int_t)n[SITE_DB], "state", clean_string(state), "contact_ms",
+                      (json_int_t)n[SITE_SILENT_MS], "lag_ms", (json_int_t)n[SITE_LAG_MS],
+                      "pending", (json_int_t)n[SITE_PENDING], "gaps", (json_int_t)n[SITE_GAPS],
+                      "lost", (json_int_t)n[SITE_LOST], "error", clean_string(error)));
+        return !error.size && !lags;
+    }
     (void)snprintf(line, sizeof line,
                    "%-28.*s %2d %-10.*s %9s %9s %9" PRId64 " %6" PRId64 " %9" PRId64 "%s%.*s",
                    (int)name.size, (const char *)name.data, (int)n[SITE_DB], (int)state.size,
@@ -181,7 +210,7 @@ static bool print_site(const struct client_reply *site, uint64_t lag_max_ms)
     return !error.size && !lags;
 }
 
-static int print_status(struct link *l, uint64_t lag_max_ms)
+static int print_status(struct link *l, const struct link_options *o)
 {
     const struct client_reply *r = NULL;
     bool healthy = true;
@@ -193,9 +222,12 @@ static int print_status(struct link *l, uint64_t lag_max_ms)
     }
     if (!r) return cli_fail("%s", l->error);
     if (!r->count) return cli_fail("no link has written to this cluster; check --to");
-    printf("%-28s %2s %-10s %9s %9s %9s %6s %9s\n", "LINK", "DB", "STATE", "CONTACT", "LAG",
-           "PENDING", "GAPS", "LOST");
-    for (size_t i = 0; i < r->count; i++) healthy &= print_site(&r->items[i], lag_max_ms);
+    json_t *json = o->json ? json_array() : NULL;
+    if (!json)
+        printf("%-28s %2s %-10s %9s %9s %9s %6s %9s\n", "LINK", "DB", "STATE", "CONTACT", "LAG",
+               "PENDING", "GAPS", "LOST");
+    for (size_t i = 0; i < r->count; i++) healthy &= print_site(&r->items[i], o->lag_max_ms, json);
+    if (json) cli_print_json(json);
     return healthy ? EXIT_DONE : EXIT_FAILED;
 }
 
@@ -282,7 +314,7 @@ int cmd_link(int argc, char **argv)
     l.batch_bytes = l.batch_bytes_max;
     l.once |= o.accept_gap;
     l.skips_gaps = o.on_gap || o.accept_gap;
-    status = o.status ? print_status(&l, o.lag_max_ms) : run(&l);
+    status = o.status ? print_status(&l, &o) : run(&l);
     disconnect(&l);
     buf_deinit(&l.name);
     return status;
