@@ -11,8 +11,6 @@ int cmd_health(int argc, char **argv);
 int cmd_history(int argc, char **argv);
 int cmd_node(int argc, char **argv);
 int cmd_group(int argc, char **argv);
-int group_recover(int argc, char **argv); /* synod group recover */
-int cmd_rebalance(int argc, char **argv);
 int cmd_set(int argc, char **argv);
 int cmd_backup(int argc, char **argv);
 int cmd_erase(int argc, char **argv);

@@ -1,6 +1,7 @@
 /* The entry point of `synod COMMAND ...`, which dispatches to the subcommand. */
 #include "cli/commands.h"
 #include "base/array.h"
+#include "cli/completion.h"
 #include "cli/options.h"
 #include "job/fork_server.h"
 
@@ -13,59 +14,122 @@ struct command {
     const char *name;
     int (*run)(int argc, char **argv);
     const char *help;
+    const char *heading; /* If not NULL, a section of the help starts with this command. */
 };
 
+static int cmd_completion(int argc, char **argv);
 static int cmd_help(int argc, char **argv);
 static int cmd_version(int argc, char **argv);
 
 static const struct command commands[] = {
-    {"server", cmd_server, "Run a node"},
+    {"server", cmd_server, "Run a node", "Run a cluster"},
     {"cluster", cmd_cluster, "Start, stop and disrupt a test cluster on this machine"},
-    {"status", cmd_status, "Show nodes, groups, leaders, replication lag and moves in progress"},
+
+    {"job", cmd_job, "Run map-reduce jobs and aggregate queries inside the cluster",
+     "Work with data"},
+    {"lock", cmd_lock, "Run a command while holding a lock with a fencing token"},
+    {"explain", cmd_explain, "Run one command and show its path through the cluster"},
+    {"bench", cmd_bench, "Generate load and measure throughput and latency"},
+
+    {"status", cmd_status, "Show nodes, groups, leaders, replication lag and replica moves",
+     "Monitor and diagnose"},
     {"doctor", cmd_doctor, "Check a running cluster and print what to fix, most urgent first"},
     {"health", cmd_health, "Check a node's health, for container probes and rolling updates"},
     {"history", cmd_history, "Show the outages, errors, events and metrics of the last week"},
+    {"log", cmd_log, "Print or check the write-ahead log of a stopped node"},
+
+    {"set", cmd_set, "Show or change the cluster-wide settings", "Change the cluster"},
     {"node", cmd_node, "List, drain and remove nodes"},
     {"group", cmd_group,
      "List, move, split, merge and recover groups, or transfer their leadership"},
-    {"rebalance", cmd_rebalance, "Show the replica moves that are in progress or planned"},
-    {"set", cmd_set, "Change a cluster-wide setting"},
-    {"backup", cmd_backup, "Create, list, verify and prune backups"},
-    {"erase", cmd_erase, "Remove deleted data from the disks of all nodes"},
-    {"job", cmd_job, "Run map-reduce jobs and aggregate queries inside the cluster"},
+
+    {"backup", cmd_backup, "Create, list, verify and prune backups", "Protect data"},
     {"restore", cmd_restore, "Restore a backup to a point in time"},
     {"standby", cmd_standby, "Show the lag of a standby cluster, or promote it"},
+    {"key", cmd_key, "Create or use a master key for encryption at rest"},
+    {"erase", cmd_erase, "Remove deleted data from the disks of all nodes"},
+
+    {"import", cmd_import, "Load a Redis or Valkey dump (RDB) file or append-only files (AOF)",
+     "Move data in and out"},
     {"export", cmd_export, "Write a consistent copy of the database to a Redis dump (RDB) file"},
-    {"import", cmd_import, "Load a Redis or Valkey dump (RDB) file or append-only files (AOF)"},
     {"migrate", cmd_migrate, "Copy a running Redis or Valkey, and follow it until you switch over"},
     {"link", cmd_link, "Forward a stream or a change feed to another cluster, exactly once"},
-    {"lock", cmd_lock, "Run a command while holding a lock with a fencing token"},
-    {"bench", cmd_bench, "Generate load and measure throughput and latency"},
-    {"explain", cmd_explain, "Run one command and show its path through the cluster"},
-    {"log", cmd_log, "Print or check the write-ahead log of a stopped node"},
-    {"key", cmd_key, "Create or use a master key for encryption at rest"},
+
+    {"completion", cmd_completion, "Print the completion script for bash or zsh", "Get help"},
     {"version", cmd_version, "Print the version"},
-    {"help", cmd_help, "Print this list"},
+    {"help", cmd_help, "Print this list, or the help of one command"},
 };
 
 #define COMMANDS (COUNT_OF(commands))
 
+static const struct option no_options[] = {{0}};
+
+/* Runs the command `name` with the arguments argv[1..]. Overwrites argv[0]. */
+static int run(const char *name, int argc, char **argv)
+{
+    struct suggestion nearest = {.typed = bytes_str(name + strspn(name, "-"))};
+    for (size_t i = 0; i < COMMANDS; i++) {
+        suggest_offer(&nearest, commands[i].name);
+        if (strcmp(commands[i].name, name) != 0) continue;
+        char typed[64];
+        snprintf(typed, sizeof typed, "synod %s", name);
+        argv[0] = typed;
+        return commands[i].run(argc, argv);
+    }
+    if (strcmp(name, "sim") == 0 || strcmp(name, "demo") == 0) {
+        fprintf(stderr, "synod: '%s' is the separate program synod-%s; `make` builds it\n", name,
+                name);
+        return EXIT_USAGE;
+    }
+    return cli_usage("synod", "unknown command '%s'%s", name, suggest_hint(&nearest, ""));
+}
+
 static int cmd_help(int argc, char **argv)
 {
-    (void)argc;
-    (void)argv;
-    puts("usage: synod COMMAND [options]\n\nCommands:");
-    for (size_t i = 0; i < COMMANDS; i++)
-        printf("  %-10s %s\n", commands[i].name, commands[i].help);
+    int count;
+    int status = options_parse(&(struct options){"usage: synod help [COMMAND]\n", no_options}, argc,
+                               argv, &count);
+    if (status != EXIT_DONE) return status;
+    if (count > 1) return cli_usage(argv[0], "unexpected argument '%s'", argv[2]);
+    if (count) return run(argv[1], 2, (char *[]){NULL, "--help", NULL});
+    puts("usage: synod COMMAND [options]");
+    for (size_t i = 0; i < COMMANDS; i++) {
+        if (commands[i].heading) printf("\n%s:\n", commands[i].heading);
+        printf("  %-10s  %s\n", commands[i].name, commands[i].help);
+    }
     puts("\nRun `synod COMMAND --help` for the options of a command.");
     return EXIT_DONE;
 }
 
 static int cmd_version(int argc, char **argv)
 {
-    (void)argc;
-    (void)argv;
-    puts("synod " SYNOD_VERSION);
+    int status =
+        options_parse(&(struct options){"usage: synod version\n", no_options}, argc, argv, NULL);
+    if (status == EXIT_DONE) puts("synod " SYNOD_VERSION);
+    return status;
+}
+
+static int cmd_completion(int argc, char **argv)
+{
+    static const char usage[] =
+        "usage: synod completion bash|zsh\n\n"
+        "Prints a script that completes commands, options and their values. The Debian package\n"
+        "installs both. Otherwise, add `source <(synod completion bash)` to ~/.bashrc, or save "
+        "the\n"
+        "script for zsh as _synod in a directory of $fpath.\n";
+    int count;
+    int status = options_parse(&(struct options){usage, no_options, .subcommands = "bash zsh"},
+                               argc, argv, &count);
+    if (status != EXIT_DONE) return status;
+    if (count > 1) return cli_usage(argv[0], "unexpected argument '%s'", argv[2]);
+    bool zsh = strcmp(argv[1], "zsh") == 0;
+    completion_print_head(zsh);
+    printf("    'synod' | 'synod help') words_='");
+    for (size_t i = 0; i < COMMANDS; i++) printf("%s ", commands[i].name);
+    puts("' ;;");
+    for (size_t i = 0; i < COMMANDS; i++)
+        (void)run(commands[i].name, 2, (char *[]){NULL, OPTIONS_COMPLETION_ARGUMENT, NULL});
+    completion_print_tail(zsh);
     return EXIT_DONE;
 }
 
@@ -85,22 +149,8 @@ int main(int argc, char **argv)
     if (strcmp(name, "lock") != 0) umask(S_IRWXG | S_IRWXO);
     signal(SIGPIPE, SIG_IGN); /* Report a closed connection as EPIPE instead of dying. */
 
-    for (size_t i = 0; i < COMMANDS; i++) {
-        if (strcmp(commands[i].name, name) != 0) continue;
-        char typed[64];
-        snprintf(typed, sizeof typed, "synod %s", name);
-        argv[1] = typed;
-        int status = commands[i].run(argc - 1, argv + 1);
-        if (fflush(stdout) != 0 && status == EXIT_DONE)
-            status = cli_fail("cannot write to standard output; check that the disk is not full");
-        return status == OPTIONS_HELP_SHOWN ? EXIT_DONE : status;
-    }
-    if (strcmp(name, "sim") == 0 || strcmp(name, "demo") == 0) {
-        fprintf(stderr, "synod: '%s' is the separate program synod-%s; `make` builds it\n", name,
-                name);
-        return EXIT_USAGE;
-    }
-    struct suggestion nearest = {.typed = bytes_str(name + strspn(name, "-"))};
-    for (size_t i = 0; i < COMMANDS; i++) suggest_offer(&nearest, commands[i].name);
-    return cli_usage("synod", "unknown command '%s'%s", name, suggest_hint(&nearest, ""));
+    int status = run(name, argc - 1, argv + 1);
+    if (fflush(stdout) != 0 && status == EXIT_DONE)
+        status = cli_fail("cannot write to standard output; check that the disk is not full");
+    return status == OPTIONS_HELP_SHOWN ? EXIT_DONE : status;
 }

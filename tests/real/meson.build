@@ -54,6 +54,7 @@ if is_variable('synod')
   clock = shared_module('clock', 'clock.c', name_prefix: '', override_options: ['b_sanitize=none'])
   real_tests = {
     'cluster': [],
+    'command_line': ['--io', 'epoll'],
     'apps': ['--node-modules', meson.current_build_dir() / 'apps'],
     'idempotency': [],
     'follow': [],

@@ -53,7 +53,7 @@ class Local:
         def quiet():
             s = self.json(number)
             return not any("target" in g or "splits_at" in g for g in s["groups"]) and \
-                self.execute("rebalance", "--dry-run", number=number).startswith("0 groups change")
+                "planned moves:\n0 groups change" in self.execute("status", "--plan", number=number, status=None)
         until(seconds, "the cluster is balanced", quiet)
 
 
@@ -71,9 +71,9 @@ def every_usage_error_is_reported_in_one_line(env):
                  ["node", "list", "1"], ["node", "list", "--wait"], ["node", "capacity", "1"], ["node", "capacity", "1", "0"],
                  ["node", "capacity", "1", "x"], ["node", "undrain", "1", "--wait"], ["group"], ["group", "nonsense"], ["group", "move", "1", "2"],
                  ["group", "move", "1", "2", "x"], ["group", "split"], ["group", "split", "1", "2", "3"], ["group", "merge"], ["group", "merge", "1", "2"], ["group", "transfer", "1"],
-                 ["group", "list", "1"], ["group", "split", "-1"], ["rebalance", "now"], ["rebalance", "--dry-run", "x"], ["set"],
-                 ["set", "replicas"], ["set", "nonsense", "1"], ["set", "replicas", "x"], ["set", "replicas", "1", "2"], ["set", "replicas", "-1"],
-                 ["set", "replicas", "6"], ["set", "dead-node-timeout-ms", "1"]):
+                 ["group", "list", "1"], ["group", "split", "-1"], ["status", "now"],
+                 ["set", "nonsense", "1"], ["set", "replicas", "x"], ["set", "replicas", "1", "2"], ["set", "replicas", "-1"],
+                 ["set", "replicas", "6"], ["set", "dead-node-timeout", "1ms"]):
         c.execute(*args, status=2)
     for args in (["node", "drain", "9"], ["node", "drain", "64"], ["node", "drain", "x"], ["node", "undrain", "1"], ["node", "remove", "1"], ["node", "drain", "1"],
                  ["group", "move", "0", "1", "9"], ["group", "move", "7", "1", "1"], ["group", "move", "0", "1", "1"],
@@ -81,14 +81,14 @@ def every_usage_error_is_reported_in_one_line(env):
                  ["group", "transfer", "9", "1"]):
         output = c.execute(*args, status=1)
         expect(not re.search(r"\b(ERR|REFUSED|TRYAGAIN)\b", output), "the message contains a protocol error code:", output)
-    for args in (["node", "list"], ["group", "list"], ["rebalance"], ["set", "replicas", "1"], ["status"]):
+    for args in (["node", "list"], ["group", "list"], ["set"], ["set", "replicas", "1"], ["status"]):
         run_at = [*args, "--at", "127.0.0.1:1"]
         c.call(*run_at, status=1)
         c.call(*args, "--at", "nowhere", status=2)
     for args in (["add", "1"], ["remove"], ["remove", "x"], ["remove", "9"], ["remove", "1", "2"], ["kill"], ["add", "--nodes", "3"], ["nonsense"], []):
         c.cluster(*args, status=2)
     c.cluster("remove", "1", status=1)
-    for command in ("node", "group", "rebalance", "set", "cluster", "status"):
+    for command in ("node", "group", "set", "cluster", "status"):
         expect("usage: synod " + command in c.call(command, "--help"), command)
 
 
@@ -168,7 +168,7 @@ def groups_move_split_and_change_their_leader(env):
     c.cluster("add")
     c.settled()
     c.execute("set", "moves-max", 0)
-    expect("All moves are stopped" in c.execute("rebalance") and "moves-max 0" in c.execute("status"), c.execute("rebalance"))
+    expect("all moves stopped (moves-max 0)" in c.execute("status"), c.execute("status"))
     group = next(g for g in c.json()["groups"] if 4 not in [r["node"] for r in g["replicas"]])
     source = next(r["node"] for r in group["replicas"] if r["node"] != group["leader"])
     c.execute("group", "move", group["id"], source, 4)

@@ -1,7 +1,8 @@
-/* The subcommands `synod group` and `synod rebalance`. */
+/* synod group: lists and changes groups. */
 #include "cli/request.h"
-#include "base/array.h"
+#include "cli/admin/recover.h"
 #include "cli/commands.h"
+#include "cli/key_options.h"
 #include "cli/options.h"
 #include "cli/admin/status.h"
 
@@ -15,17 +16,17 @@ static const char group_usage[] =
     "       synod group split G [SLOT]      Split at SLOT (default: in the middle)\n"
     "       synod group merge G             Merge the group that has the next slots into group G\n"
     "       synod group transfer G NODE     Make node NODE the leader of group G\n"
-    "       synod group recover DIR ...     Recover groups that lost their majority\n\n"
+    "       synod group recover DIR         List the replicas in this data directory\n"
+    "       synod group recover DIR G ...   Make these replicas the only members of their groups\n"
+    "       synod group recover DIR all     Do so for every replica in the directory\n\n"
     "A group is a set of replicas that stores a range of hash slots. The cluster places\n"
     "replicas and leaders automatically; these commands request a change by hand and do not\n"
-    "wait for it.\n";
-
-static const char rebalance_usage[] =
-    "usage: synod rebalance [--dry-run] [--at HOST:PORT]\n\n"
-    "Shows the replica moves in progress or, if there are none, the planned moves. The\n"
-    "cluster rebalances automatically, so this command changes nothing.\n";
-
-/* ---- group ---- */
+    "wait for it.\n\n"
+    "`recover` is a last resort for groups that have permanently lost a majority of their\n"
+    "replicas. Writes that only the lost replicas had are lost. The node that owns DIR must be\n"
+    "stopped. Compare the surviving directories, and recover each group from the one with the\n"
+    "highest ballot and last position. Never start the other replicas' nodes with their old data\n"
+    "again. Add them back with an empty directory and --join.\n";
 
 static int group_list(struct client **c, const char *at)
 {
@@ -96,81 +97,40 @@ static const struct {
 
 int cmd_group(int argc, char **argv)
 {
-    if (argc > 1 && strcmp(argv[1], "recover") == 0) {
-        argv[1] = "synod group recover";
-        return group_recover(argc - 1, argv + 1);
-    }
     char at[OPTION_ADDRESS_MAX] = "";
-    const struct option table[] = {ADMIN_OPTION_AT(at), {0}};
-    int arg_count;
-    int64_t number[3] = {0};
-    int status = options_parse(&(struct options){group_usage, table}, argc, argv, &arg_count);
-    if (status != EXIT_DONE) return status;
-    if (arg_count == 0)
-        return cli_usage(argv[0],
-                         "missing subcommand: list, move, split, merge, transfer or recover");
-
-    struct suggestion nearest = {.typed = bytes_str(argv[1])};
-    if (strcmp(argv[1], "recover") == 0)
-        return cli_usage(argv[0], "recover must come before any option");
-    suggest_offer(&nearest, "recover");
-    for (size_t i = 0; i < COUNT_OF(group_verbs); i++) {
-        suggest_offer(&nearest, group_verbs[i].verb);
-        if (strcmp(group_verbs[i].verb, argv[1]) != 0) continue;
-        int count = arg_count - 1;
-        bool good = count >= group_verbs[i].args_min && count <= group_verbs[i].args_max;
-        for (int w = 0; w < count && good; w++)
-            good = bytes_to_i64(bytes_str(argv[2 + w]), &number[w]) && number[w] >= 0;
-        if (!good) return cli_usage(argv[0], "%s takes %s", argv[1], group_verbs[i].takes);
-        struct client *c = admin_connect(at);
-        status = c ? group_run(&c, at, argv[1], count, number) : EXIT_FAILED;
-        client_free(c);
-        return status;
-    }
-    return cli_unknown(argv[0], "subcommand", &nearest);
-}
-
-/* ---- rebalance ---- */
-
-static int print_plan(struct client *c)
-{
-    const struct client_reply *r = admin_call(c, "SYNOD PLAN");
-    if (!r) return EXIT_FAILED;
-    if (r->type != CLIENT_BULK) return admin_report_error(r);
-    fwrite(r->text.data, 1, r->text.size, stdout);
-    return EXIT_DONE;
-}
-
-static int print_moves_in_progress(struct client **c, const char *at)
-{
-    struct cluster_status o;
-    if (!admin_fetch_status(c, at, &o)) return EXIT_FAILED;
-    puts("The cluster rebalances automatically, a few groups at a time.");
-    if (strcmp(o.state, "failing") == 0)
-        puts("A group without a leader cannot move until it has one; see `synod status`.");
-    if (o.moves_max == 0)
-        puts("All moves are stopped because moves-max is 0; `synod set moves-max 2` resumes them.");
-    if (status_move_count(&o) == 0) puts("No move is in progress. Planned moves:");
-    status_print_moves(stdout, &o);
-    bool idle = status_move_count(&o) == 0;
-    status_free(&o);
-    return idle ? print_plan(*c) : EXIT_DONE;
-}
-
-int cmd_rebalance(int argc, char **argv)
-{
-    char at[OPTION_ADDRESS_MAX] = "";
-    bool dry_run = false;
+    struct recover_options o = {0};
     const struct option table[] = {
-        {"dry-run", OPTION_FLAG, &dry_run, .help = "Print only the planned moves."},
         ADMIN_OPTION_AT(at),
+        OPTION_JSON(o.json),
+        {"yes", OPTION_FLAG, &o.yes, .help = "Do not prompt for confirmation."},
+        KEY_OPTIONS(o.keys),
         {0},
     };
-    int status = options_parse(&(struct options){rebalance_usage, table}, argc, argv, NULL);
+    static const struct option_rule rules[] = {
+        {"--at", .excludes = "recover"},
+        {"--json", "list recover"},
+        {"--yes " KEY_OPTION_NAMES, "recover"},
+        {0},
+    };
+    const struct options options = {group_usage, table, .rules = rules,
+                                    .subcommands = "list move split merge transfer recover"};
+    int arg_count;
+    int64_t number[3] = {0};
+    int status = options_parse(&options, argc, argv, &arg_count);
     if (status != EXIT_DONE) return status;
+    int count = arg_count - 1;
+    if (strcmp(argv[1], "recover") == 0) return group_recover(argv[0], &o, count, argv + 2);
+
+    size_t i = 0;
+    while (strcmp(group_verbs[i].verb, argv[1]) != 0) i++;
+    bool good = count >= group_verbs[i].args_min && count <= group_verbs[i].args_max;
+    for (int w = 0; w < count && good; w++)
+        good = bytes_to_i64(bytes_str(argv[2 + w]), &number[w]) && number[w] >= 0;
+    if (!good) return cli_usage(argv[0], "%s takes %s", argv[1], group_verbs[i].takes);
     struct client *c = admin_connect(at);
     if (!c) return EXIT_FAILED;
-    status = dry_run ? print_plan(c) : print_moves_in_progress(&c, at);
+    status =
+        o.json ? admin_print_status_member(c, "groups") : group_run(&c, at, argv[1], count, number);
     client_free(c);
     return status;
 }

@@ -1,8 +1,8 @@
 /* synod group recover: restarts groups that have permanently lost their majority from the replicas
  * in one data directory (node/cluster/unsafe_recovery.c). The directory's node must be stopped. */
 #include "base/mem.h"
-#include "cli/commands.h"
-#include "cli/key_options.h"
+#include "cli/admin/recover.h"
+#include "cli/options.h"
 #include "cli/server/lanes.h"
 #include "crypto/keyring.h"
 #include "host/host.h"
@@ -11,21 +11,11 @@
 #include "store/wal.h"
 
 #include <errno.h>
+#include <jansson.h>
 #include <stdio.h>
 #include <string.h>
 #include <time.h>
 #include <unistd.h>
-
-static const char usage[] =
-    "usage: synod group recover DIR             List the replicas in this data directory\n"
-    "       synod group recover DIR G ...       Make these replicas the only members of their "
-    "groups\n"
-    "       synod group recover DIR all         Do so for every replica in the directory\n\n"
-    "A last resort for groups that have permanently lost a majority of their replicas. Writes\n"
-    "that only the lost replicas had are lost. The node that owns DIR must be stopped.\n\n"
-    "Compare the surviving directories, and recover each group from the one with the highest\n"
-    "ballot and last position. Never start the other replicas' nodes with their old data\n"
-    "again. Add them back with an empty directory and --join.\n";
 
 struct data_directory {
     struct key_source key_source;
@@ -100,6 +90,21 @@ static void print_survivors(const struct data_directory *p)
     }
 }
 
+static void print_survivors_json(const struct data_directory *p)
+{
+    json_t *list = json_array();
+    for (const struct node_surviving_replica *s = p->list; s < p->list + p->count; s++)
+        json_array_append_new(
+            list, json_pack("{s:I, s:[i,i], s:i, s:[I,i], s:I, s:I, s:I, s:I}", "group",
+                            (json_int_t)s->group, "slots", (int)s->slot_lo, (int)s->slot_hi - 1,
+                            "replicas", (int)s->config.count, "ballot",
+                            (json_int_t)paxos_ballot_round(s->ballot),
+                            (int)paxos_ballot_replica(s->ballot), "last_position",
+                            (json_int_t)s->last, "applied", (json_int_t)s->applied, "last_write_ms",
+                            (json_int_t)s->at_ms, "recovered_ms", (json_int_t)s->recovered_ms));
+    cli_print_json(list);
+}
+
 static bool is_named(const struct node_surviving_replica *s, int count, char **names)
 {
     char text[16];
@@ -143,29 +148,25 @@ static int recover(struct data_directory *p, int count, char **names, bool yes)
     return EXIT_DONE;
 }
 
-int group_recover(int argc, char **argv)
+int group_recover(const char *command, const struct recover_options *o, int count, char **args)
 {
-    bool yes = false;
-    struct data_directory p = {0};
-    const struct option table[] = {
-        {"yes", OPTION_FLAG, &yes, .help = "Do not prompt for confirmation."},
-        KEY_OPTIONS(p.key_source),
-        {0}};
+    struct data_directory p = {o->keys};
     char error[512];
-    int arg_count;
-    int status = options_parse(&(struct options){usage, table}, argc, argv, &arg_count);
-    if (status != EXIT_DONE) return status;
-    if (arg_count == 0) return cli_usage(argv[0], "missing argument: the data directory");
-    if (!open_all(&p, argv[1], error, sizeof error)) {
+    if (count == 0) return cli_usage(command, "missing argument: the data directory");
+    if (count == 1 && o->yes) return cli_usage(command, "--yes needs the groups to recover");
+    if (count > 1 && o->json)
+        return cli_usage(command, "--json only lists the replicas, so it takes no groups");
+    if (!open_all(&p, args[0], error, sizeof error)) {
         close_all(&p);
         return cli_fail("%s", error);
     }
-    print_survivors(&p);
-    if (lanes_exist(argv[1]))
-        printf("the other lanes of this host have further replicas; repeat the command for each "
-               "directory %s/" LANES_DIR_PREFIX "N\n",
-               argv[1]);
-    if (arg_count > 1) status = recover(&p, arg_count - 1, argv + 2, yes);
+    (o->json ? print_survivors_json : print_survivors)(&p);
+    if (lanes_exist(args[0]))
+        fprintf(o->json ? stderr : stdout,
+                "the other lanes of this host have further replicas; repeat the command for each "
+                "directory %s/" LANES_DIR_PREFIX "N\n",
+                args[0]);
+    int status = count > 1 ? recover(&p, count - 1, args + 1, o->yes) : EXIT_DONE;
     close_all(&p);
     return status;
 }

@@ -7,6 +7,8 @@
 #include "cli/commands.h"
 #include "cli/options.h"
 
+#include <jansson.h>
+#include <stdlib.h>
 #include <time.h>
 
 #define MOVE_BAR 20
@@ -506,54 +508,66 @@ static int status_exit_code(const struct cluster_status *o)
                     o->state);
 }
 
-static int status_json(struct client *c)
+/* Returns the text of the planned moves, which is valid until the next call on `c`. Returns NULL
+ * after printing an error. */
+static const struct bytes *fetch_plan(struct client *c)
 {
-    const struct client_reply *r = client_call(c, "SYNOD STATUS");
-    if (!r) return cli_fail("%s", client_error(c));
-    if (r->type != CLIENT_BULK)
-        return cli_fail("SYNOD STATUS failed: %.*s; check that the server is a synod node and that "
-                        "the user may run this command",
-                        (int)r->text.size, (const char *)r->text.data);
-    fwrite(r->text.data, 1, r->text.size, stdout);
-    putchar('\n');
+    const struct client_reply *r = admin_call(c, "SYNOD PLAN");
+    if (r && r->type != CLIENT_BULK) (void)admin_report_error(r);
+    return r && r->type == CLIENT_BULK ? &r->text : NULL;
+}
+
+static int show_json(struct client *c, bool with_plan)
+{
     struct cluster_status o;
     char error[256];
-    int status = status_parse(&o, r->text, error, sizeof error) ? status_exit_code(&o)
-                                                                : cli_fail("%s", error);
+    json_t *json = admin_status_json(c);
+    if (!json) return EXIT_FAILED;
+    const struct bytes *plan = with_plan ? fetch_plan(c) : NULL;
+    if (plan) json_object_set_new(json, "plan", json_stringn((const char *)plan->data, plan->size));
+    char *text = json_dumps(json, JSON_COMPACT);
+    cli_print_json(json);
+    int status = status_parse(&o, bytes_str(text), error, sizeof error) ? status_exit_code(&o)
+                                                                        : cli_fail("%s", error);
     status_free(&o);
-    return status;
+    free(text);
+    return with_plan && !plan ? EXIT_FAILED : status;
+}
+
+static int show_tables(struct client *c, bool with_plan)
+{
+    struct cluster_status o;
+    char error[256];
+    if (!status_fetch(&o, c, error, sizeof error)) return cli_fail("%s", error);
+    status_print(stdout, &o);
+    int status = status_exit_code(&o);
+    status_free(&o);
+    if (!with_plan) return status;
+    const struct bytes *plan = fetch_plan(c);
+    if (plan) printf("\nplanned moves:\n%.*s", (int)plan->size, (const char *)plan->data);
+    return plan ? status : EXIT_FAILED;
 }
 
 int cmd_status(int argc, char **argv)
 {
-    char at[OPTION_ADDRESS_MAX] = "", error[256];
-    bool as_json = false;
+    static const char usage[] =
+        "usage: synod status [options]\n\n"
+        "Shows the nodes, the groups with their leaders and replication lag, and the moves\n"
+        "in progress. Exits with 1 unless every group has a leader.\n";
+    char at[OPTION_ADDRESS_MAX] = "";
+    bool as_json = false, with_plan = false;
     const struct option table[] = {
         ADMIN_OPTION_AT(at),
-        {"json", OPTION_FLAG, &as_json,
-         .help = "Print the node's reply as JSON instead of tables."},
+        {"plan", OPTION_FLAG, &with_plan,
+         .help = "Also show the replica moves with which the cluster will balance itself."},
+        OPTION_JSON(as_json),
         {0},
     };
-    int status = options_parse(
-        &(struct options){
-            "usage: synod status [--at HOST:PORT] [--json]\n\n"
-            "Shows the nodes, the groups with their leaders and replication lag, and the moves\n"
-            "in progress. Exits with 1 unless every group has a leader.\n",
-            table},
-        argc, argv, NULL);
+    int status = options_parse(&(struct options){usage, table}, argc, argv, NULL);
     if (status != EXIT_DONE) return status;
     struct client *c = admin_connect(at);
     if (!c) return EXIT_FAILED;
-    struct cluster_status o;
-    if (as_json) {
-        status = status_json(c);
-    } else if (status_fetch(&o, c, error, sizeof error)) {
-        status_print(stdout, &o);
-        status = status_exit_code(&o);
-        status_free(&o);
-    } else {
-        status = cli_fail("%s", error);
-    }
+    status = (as_json ? show_json : show_tables)(c, with_plan);
     client_free(c);
     return status;
 }

@@ -219,7 +219,7 @@ static void check_design(struct report *r, const struct tally *t)
                    hosts < 3 ? "Add a third node or a witness (docs/how-to/scale.md), and run "
                                "`synod set replicas 3`."
                    : s->view.replicas < 3 ? "Run `synod set replicas 3`."
-                                          : "Wait for the moves that `synod rebalance` shows.",
+                                          : "Wait for the moves that `synod status --plan` shows.",
                    NULL, "some groups have only %lld voting replica%s, and so survive no failure",
                    (long long)t->voters_min, t->voters_min == 1 ? "" : "s");
 }
