@@ -49,6 +49,8 @@ cli='REDISCLI_AUTH=$(cat password) redis-cli --tls --cacert ca.crt --user admin 
 soon on 1 "$well"
 on 1 "$(lines 3) | tail -n 1"
 echo "ok three machines form a cluster"
+on 1 "test -s /usr/share/bash-completion/completions/synod && test -s /usr/share/zsh/vendor-completions/_synod"
+echo "ok the package installs the completion scripts"
 on 1 "$well; seq -f 'HSET pkg:%g Depends libc6,zlib' 3000 | $cli >/dev/null; synod job run top_dependencies.lua --at 10.0.0.1:6379 | grep 3000 >/dev/null"
 echo "ok a Lua job runs under the systemd unit"
 for i in 1 2 3; do

@@ -38,7 +38,9 @@ for library in rocksdb openssl jemalloc luajit lua5.1 liblzf libseccomp libzstd 
     snowball uplot; do
     grep -q "^$library (" "$home/LICENSES"
 done
-ok "the tarball contains the licences"
+test -s "$home/deploy/completion/synod.bash"
+test -s "$home/deploy/completion/_synod"
+ok "the tarball contains the licences and the completion scripts"
 
 synod cluster up >/dev/null
 synod status --at 127.0.0.1:7001 | grep '3 of 3 nodes up' >/dev/null
