@@ -2,7 +2,7 @@
 
 _synod_lookup() {
     case $1 in
-    'synod' | 'synod help') words_='server cluster job explain bench status doctor health history log set node group backup restore standby key erase import export migrate link completion version help ' ;;
+    'synod' | 'synod help') words_='server cluster job lock explain bench status doctor health history log set node group backup restore standby key erase import export migrate link completion version help ' ;;
     'synod server') words_='' ;;
     'synod server --') words_='--help --data --listen --peer --lane-port --sentinel-port --http --http-hosts --announce --zone --seeds --initial-size --bootstrap --initial-cluster --join --witness --hold-cluster-version --no-client-handoff --restored-from-backup --groups --replicas --colocate --capacity --dead-node-timeout --profile --cores --memory --wal-segment-size --databases --scripting --io --io-threads --read-mode --redirect --log-level --log-format --encryption-allow-core-dumps --fault --command-fault --slow-timers --config --backup-target --backup-s3-endpoint --backup-s3-region --backup-s3-profile --dir --bind --port --unixsocket --unixsocketperm --unixsocketgroup --logfile --pidfile --acl-users --enable-debug-command --requirepass --secret-file --other-secret-file --encryption-key-file --encryption-key-command --aclfile --audit-log --user --tls-port --tls-sentinel-port --tls-only --tls-cluster --tls-cert-file --tls-key-file --tls-key-file-pass --tls-ca-cert-file --tls-crl-file --tls-protocols --tls-ciphers --tls-ciphersuites --tls-prefer-server-ciphers --tls-auth-clients --tls-auth-clients-user --protected-mode' ;;
     'synod server --data') words_='' ;;
@@ -135,6 +135,12 @@ _synod_lookup() {
     'synod job --reduce') words_='sum count min max' ;;
     'synod job --rows') words_='' ;;
     'synod job --timeout') words_='' ;;
+    'synod lock') words_='' ;;
+    'synod lock --') words_='--help --wait --ttl --db --at' ;;
+    'synod lock --wait') words_='' ;;
+    'synod lock --ttl') words_='' ;;
+    'synod lock --db') words_='' ;;
+    'synod lock --at') words_='' ;;
     'synod explain') words_='' ;;
     'synod explain --') words_='--help --at --text' ;;
     'synod explain --at') words_='' ;;

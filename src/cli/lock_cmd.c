@@ -10,7 +10,6 @@
 #include "cli/request.h"
 #include "cli/retry_client.h"
 
-#include <ctype.h>
 #include <dirent.h>
 #include <errno.h>
 #include <inttypes.h>
@@ -266,27 +265,18 @@ static int command_run(struct lock *l, char **argv)
 
 /* ---- the command line ---- */
 
-/* Returns false after printing a usage error. */
-static bool parse_duration(const char *command, const char *option, const char *text, uint64_t *ms)
-{
-    char error[QUANTITY_ERROR_SIZE] = "add a unit, as in 30s";
-    if (*text && isalpha((unsigned char)text[strlen(text) - 1]) &&
-        quantity_parse(text, QUANTITY_MILLISECONDS, ms, error))
-        return true;
-    cli_usage(command, "invalid %s '%s': %s", option, text, error);
-    return false;
-}
-
 int cmd_lock(int argc, char **argv)
 {
     static struct lock l;
     char at[OPTION_ADDRESS_MAX] = "";
-    const char *ttl = "15s", *wait = NULL;
     uint64_t wait_ms = UINT64_MAX;
+    l.ttl_ms = 15000;
     const struct option options[] = {
-        {"wait", OPTION_TEXT, &wait, .value = "DURATION",
+        {"wait", OPTION_NUMBER, &wait_ms, 0, 365ull * DAY_MS, .value = "DURATION",
+         .unit = QUANTITY_MILLISECONDS,
          .help = "How long to wait for the lock; 0s does not wait. Default: forever."},
-        {"ttl", OPTION_TEXT, &ttl, .value = "DURATION",
+        {"ttl", OPTION_NUMBER, &l.ttl_ms, 1000, DAY_MS, .value = "DURATION",
+         .unit = QUANTITY_MILLISECONDS,
          .help = "The lock expires this long after its last renewal. Default: 15s."},
         {"db", OPTION_NUMBER, &l.db, 0, INT32_MAX, .value = "N",
          .help = "The database of the lock. Default: 0."},
@@ -297,11 +287,6 @@ int cmd_lock(int argc, char **argv)
     int status = options_parse(&(struct options){usage, options}, dashes, argv, &names);
     if (status != EXIT_DONE) return status;
     if (names != 1 || dashes + 1 >= argc) return cli_usage(argv[0], "expected NAME -- COMMAND");
-    if (!parse_duration(argv[0], "--ttl", ttl, &l.ttl_ms) ||
-        (wait && !parse_duration(argv[0], "--wait", wait, &wait_ms)))
-        return EXIT_USAGE;
-    if (l.ttl_ms < 1000 || l.ttl_ms > DAY_MS)
-        return cli_usage(argv[0], "--ttl must be from 1s to 1d");
     l.name = argv[1];
     if (!retry_client_open(&l.client, at)) return EXIT_FAILED;
     status = lock_acquire(&l, wait_ms);

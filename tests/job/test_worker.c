@@ -744,7 +744,7 @@ TEST(a_worker_runs_at_idle_priority)
     if (!w) fail_msg("%s", error);
     for (int i = 0; i < 1000 && sched_getscheduler(worker_pid(w)) != SCHED_IDLE; i++) usleep(10000);
     assert_int_equal(sched_getscheduler(worker_pid(w)), SCHED_IDLE);
-    assert_int_equal(sched_getscheduler(child_named("job-nursery")), SCHED_OTHER);
+    assert_int_equal(sched_getscheduler(child_named("job-nursery")), sched_getscheduler(0));
     worker_free(w);
 }
 
