@@ -253,6 +253,8 @@ TEST(a_merge_does_not_let_a_script_pass_an_earlier_write_of_its_undeclared_key)
 TEST(the_unread_part_of_a_pipeline_shares_commits_after_a_change)
 {
     assert_in_range(run_long_pipeline(SPLIT, "DBSIZE", "RPUSH {d} ", ""), 250, 2000);
+    const char *unordered = "CONFIG SET ordered-pipelines no\r\nDBSIZE";
+    assert_in_range(run_long_pipeline(SPLIT, unordered, "RPUSH {d} ", ""), 250, 2000);
 }
 
 /* Transactions with tokens commit one by one. */
