@@ -688,7 +688,7 @@ static void crash_while_sizes_change(uint64_t ms)
 
 TEST(a_new_owner_reads_the_same_snapshot_as_the_first)
 {
-    for (uint64_t ms = 0; ms <= 200; ms += 20) crash_while_sizes_change(ms);
+    for (uint64_t ms = 0; ms <= 200; ms += ms < 40 ? 2 : 20) crash_while_sizes_change(ms);
 }
 
 /* Regression test (simulator, elastic seed 5021). The snapshot's row expires before there is a new

@@ -178,6 +178,13 @@ TEST(a_pipelined_read_does_not_wait_until_an_open_transaction_ends)
     client_sendf(k, "EXISTS a\r\nINCR b\r\nEXISTS a\r\nEXISTS c");
     cluster_run(&c, 1000);
     EXPECT_BYTES(buf_bytes(&k->got), ":0\r\n:1\r\n:0\r\n:0\r\n");
+    /* Nor does it wait in its node's queue, behind a transaction that needs the key. */
+    buf_clear(&k->got);
+    client_sendf(client_open(&c, 1), "MSET a 1 d 1");
+    cluster_run(&c, 100);
+    client_sendf(k, "EXISTS a\r\nINCR b\r\nEXISTS c");
+    cluster_run(&c, 1000);
+    EXPECT_BYTES(buf_bytes(&k->got), ":0\r\n:2\r\n:0\r\n");
     cluster_deinit(&c);
 }
 

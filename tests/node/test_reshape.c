@@ -141,6 +141,7 @@ static void run_schedule(uint64_t seed)
         p[i] = (struct pipeliner){client_open(&c, i), &random, seed, .id = i};
     }
     struct client *admin = client_open(&c, 0);
+    if (seed % 3 == 0) client_check(admin, "CONFIG SET ordered-pipelines no", "+OK\r\n");
     for (uint32_t tick = 0; splits < 4 || merges < 4; tick++) {
         assert_true(tick < 20000);
         for (uint32_t i = 0; i < NODES; i++) step(&p[i], 3 + (uint32_t)(seed + i) % 7);
@@ -160,9 +161,10 @@ TEST(random_pipelines_do_not_notice_changes_of_the_layout)
     const char *runs = getenv("RESHAPE_RUNS");
     const char *seed = getenv("RESHAPE_SEED");
     if (seed) return run_schedule(strtoull(seed, NULL, 10));
-    for (uint64_t i = 1; i <= (runs ? strtoull(runs, NULL, 10) : 6); i++) run_schedule(i);
+    for (uint64_t i = 1; i <= (runs ? strtoull(runs, NULL, 10) : 9); i++) run_schedule(i);
 }
 
+#define UNORDERED  "CONFIG SET ordered-pipelines no\r\n"
 #define SPLIT      "SYNOD GROUP SPLIT 1" /* separates {a} from {d} */
 #define UNDECLARED "EVAL \"return redis.call('INCR', 'b')\" 1 {a}"
 
@@ -189,7 +191,7 @@ static uint64_t run_long_pipeline(const char *change, const char *first, const c
     cluster_run(&c, 1);
     world_link(c.w, own, leader)->latency_ns = 100 * MICROSECOND;
     client_sendf(admin, "%s", change);
-    if (strchr(first, '\n')) client_expect(k, "+OK\r\n");
+    for (const char *at = first; (at = strchr(at, '\n')); at++) client_expect(k, "+OK\r\n");
     for (int i = 0; i <= COUNT; i++) {
         struct parsed_reply got = reply_parse(client_reply(k, &reply));
         if (got.status != REPLY_STATUS_OK ||
@@ -224,6 +226,8 @@ TEST(commands_that_return_behind_a_script_share_commits)
 TEST(resent_commands_do_not_pass_a_command_whose_keys_a_split_has_separated)
 {
     (void)run_long_pipeline(SPLIT, "SET {a} 1000\r\nMSET {d} 1 {a} 0", "IDEMPOTENT t", " INCR {a}");
+    (void)run_long_pipeline(SPLIT, UNORDERED "SET {a} 1000\r\nMSET {d} 1 {a} 0", "IDEMPOTENT t",
+                            " INCR {a}");
 }
 
 /* The SET goes to group 2, which returns it if the merge has begun. The script goes to group 1, and
@@ -253,8 +257,7 @@ TEST(a_merge_does_not_let_a_script_pass_an_earlier_write_of_its_undeclared_key)
 TEST(the_unread_part_of_a_pipeline_shares_commits_after_a_change)
 {
     assert_in_range(run_long_pipeline(SPLIT, "DBSIZE", "RPUSH {d} ", ""), 250, 2000);
-    const char *unordered = "CONFIG SET ordered-pipelines no\r\nDBSIZE";
-    assert_in_range(run_long_pipeline(SPLIT, unordered, "RPUSH {d} ", ""), 250, 2000);
+    assert_in_range(run_long_pipeline(SPLIT, UNORDERED "DBSIZE", "RPUSH {d} ", ""), 250, 2000);
 }
 
 /* Transactions with tokens commit one by one. */

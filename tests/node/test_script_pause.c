@@ -498,6 +498,7 @@ TEST(the_time_limit_counts_computing_but_not_waiting)
     struct client *holder = close_gate(&r, r.leader);
     struct client *k =
         send_and_pause(&r, "EVAL \"" SPIN "redis.call('incr', '{a}gate') " SPIN "return 1\" 1 a");
+    cluster_run(&r.c, 100);
     client_check(holder, "COMMIT", OK);
     client_expect(k, ":1\r\n");
     client_sendf(k, FOREVER "a");

@@ -384,6 +384,13 @@ TEST(expired_keys_and_fields_are_left_out)
     FINDS(2, "-@t:{y}", "2 b c");
     EXPECT("FT.SEARCH ix * RETURN 2 t n LIMIT 0 1", "2 b n 2.5");
     EXPECT("FT.SEARCH ix '*=>[KNN 1 @v $q]' NOCONTENT " ORIGIN, "1 c");
+    /* A leader soon deletes expired data, except in follow mode. */
+    run(p, "HSET d t x"), run(p, "HSET e t x n 1");
+    run(p, "PEXPIRE d 5000"), run(p, "HPEXPIRE e 5000 FIELDS 1 t");
+    run(p, "SYNOD FOLLOW START");
+    FINDS(2, "@t:{x|y}", "3 e c d");
+    pass_time(p, 6000);
+    FINDS(2, "@t:{x|y}", "1 c");
     pair_close(p);
 }
 
