@@ -734,6 +734,35 @@ TEST(a_new_owner_fails_the_job_rather_than_replace_an_expired_snapshot)
     assert_true(done && failed);
 }
 
+/* Only the dead node may still have the job's snapshot, because the others have restarted. */
+TEST(a_new_owner_does_not_wait_again_for_a_dead_node)
+{
+    struct cluster c;
+    cluster_init(&c, 3, 1, 3);
+    struct client *k = client_open(&c, 0);
+    for (uint32_t i = 0; i < 3; i++) c.member[i].node->config.jobs.slots = 0;
+    client_check(k, "SYNOD SET dead-node-timeout-ms 1000", "+OK\r\n");
+    fill(k);
+    cluster_run(&c, 2000);
+    submit(k, "j", MAP, NULL);
+    cluster_run(&c, 1000);
+    cluster_kill(&c, 2);
+    cluster_run(&c, 10000);
+    for (uint32_t i = 0; i < 2; i++) { /* so that a restart does not replay the snapshot's entry */
+        world_enter(c.w, i);
+        assert_true(group_flush(c.member[i].node->group[0]));
+        world_leave(c.w, i);
+    }
+    cluster_run(&c, 1000);
+    for (uint32_t i = 0; i < 2; i++) cluster_kill(&c, i);
+    for (uint32_t i = 0; i < 2; i++) cluster_start(&c, i);
+    cluster_run(&c, 3000);
+    k = client_open(&c, 0);
+    client_check(k, "JOB WAIT j 9000", "$6\r\nfailed\r\n");
+    expect_text(k, "JOB RESULT j", "-JOBFAILED no node has the job's snapshot");
+    cluster_deinit(&c);
+}
+
 /* ---- invalid commands ---- */
 
 TEST(invalid_job_commands_get_errors_that_state_the_expected_input)

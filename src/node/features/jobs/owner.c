@@ -287,14 +287,19 @@ static uint32_t reduces_of(const struct job_spec *s)
     return s->kind == JOB_KIND_QUERY ? 1 : LUA_REDUCES;
 }
 
+/* A dead node counts too. Each new owner would otherwise wait for it again, and a job whose owners
+ * change often would never end. */
 static void report_removed_holders(struct owned_job *o)
 {
     for (uint32_t i = 0; i < o->state.maps; i++) {
         const struct job_task *t = &o->task[i];
         for (int h = 0; h < t->holder_count; h++) {
-            bool removed = node_row(o->node, (uint16_t)t->holder[h])->state == RING_NODE_REMOVED;
+            uint16_t id = (uint16_t)t->holder[h];
+            uint8_t state = node_row(o->node, id)->state;
+            bool removed = state == RING_NODE_REMOVED ||
+                           (state == RING_NODE_DEAD && !node_is_reachable(o->node, id));
             if (!removed || t->unfit >> h & 1) continue;
-            owned_step(o, (struct job_event){.type = JOB_EV_NODE_REMOVED, .node = t->holder[h]});
+            owned_step(o, (struct job_event){.type = JOB_EV_NODE_REMOVED, .node = id});
         }
     }
 }
