@@ -96,7 +96,7 @@ struct layout_group {
     bool moving;            /* its members are changing */
     bool resizing;          /* it takes part in a split or a merge */
     bool healthy; /* all its members are on nodes that are reachable, not draining and not full */
-    bool lacks_room;     /* its replicas do not fit on the nodes of the previous group */
+    bool lacks_room;     /* the previous group's nodes lack the space or the zones for it */
     uint64_t disk_bytes; /* of one replica; 0 if unknown */
 };
 

@@ -552,15 +552,20 @@ static void request_moves(struct placement_driver *d, struct plan *p, bool hold_
     }
 }
 
-/* A merge moves a group to the nodes of the previous one. */
-static void describe_sizes(const struct node *n, struct layout_input *in)
+/* A merge moves a group to the nodes of the previous one. If `survive zone` forbids that, a merge
+ * would be refused in every round, and would hold back the moves that spread the previous group. */
+static void describe_sizes(struct node *n, struct layout_input *in)
 {
+    struct zone_table zones;
+    node_zones(n, &zones);
     for (struct layout_group *g = in->group; g < in->group + in->group_count; g++) {
         const struct ring_group *own = &group_of(n, g->id)->row;
         const struct paxos_config *left = g > in->group ? &group_of(n, g[-1].id)->row.config : NULL;
         g->disk_bytes = load_report_of_group(n, g->id).size.disk_bytes;
         for (int i = 0; left && in->settings->layout.goal && i < left->count; i++)
             g->lacks_room |= lacks_room(n, own, left->member[i].node);
+        if (left && n->ring.zones.survive_zone)
+            g->lacks_room |= !zone_permits(&zones, zone_voters(&own->config), zone_voters(left));
     }
 }
 
