@@ -41,7 +41,7 @@ FILL = """
 for i = 1, 400 do
     for _, list in ipairs{'biglist1', 'biglist2'} do redis.call('RPUSH', ARGV[1] .. list, 'element' .. i) end
     for _, set in ipairs{'bigset1', 'bigset2'} do redis.call('SADD', ARGV[1] .. set, 'element' .. i) end
-    redis.call('ZADD', ARGV[1] .. 'bigzset1', i / 7, 'element' .. i)
+    redis.call('ZADD', ARGV[1] .. 'bigzset1', i / 7, 'element' .. i, i / 3, 'more' .. i, -i, 'low' .. i)
     redis.call('HSET', ARGV[1] .. 'bighash1', 'element' .. i, i)
     redis.call('XADD', ARGV[1] .. 'bigstream1', '*', 'n', i)
 end
@@ -121,6 +121,7 @@ def every_write_returns_through_kills_and_a_failover(env, kind):
             workload.wait_progress(100)
             mirror.start()
         workload.expect_coverage()
+    mirror.wait_current(server)  # a mirror that has written nothing before the switch exits with an error
     done = mirror.switch()
     expect(done.returncode == 0 and "switched back" in done.stdout, done, mirror.output())
     expect(mirror.process.wait(60) == 0, mirror.output())

@@ -27,7 +27,8 @@ def filled(env, keys=100):
 
 def another(m, url, *options):
     """Returns a second migration into the same cluster, with its own spool and log."""
-    second = Migration(m.env, m.cluster, url, "--spool-dir", "second", *options)
+    spool = () if "--promote" in options else ("--spool-dir", "second")
+    second = Migration(m.env, m.cluster, url, *spool, *options)
     second.log = pathlib.Path(m.env.dir, "second.log")
     second.log.touch()
     return second
