@@ -15,6 +15,9 @@ const REPEATABLE = new Set(["PING", "ECHO", "TIME", "INFO", "DBSIZE", "SCAN", "K
 // These run inside MULTI, where the script's own TRYAGAIN cannot be mistaken for the cluster's.
 const SCRIPTS = new Set(["EVAL", "EVALSHA", "FCALL"]);
 const TOKEN_REJECTED = /IDEMPOTENT (supports only|must (have|declare) at least one key)/;
+// The node would reject a token for these requests, and later commands would then pass them.
+const rejectsToken = (words) => ["PUBLISH", "FLUSHDB", "FLUSHALL"].includes(words[0])
+  || (SCRIPTS.has(words[0]) && Number(words[2]) === 0);
 // {blocking command: the index of its timeout}
 const TIMEOUT_INDEX = { BLPOP: -1, BRPOP: -1, BRPOPLPUSH: -1, BLMOVE: -1, BZPOPMIN: -1,
   BZPOPMAX: -1, BLMPOP: 1, BZMPOP: 1 };
@@ -54,22 +57,22 @@ class Client extends Commands {
     }
     const blockMs = blockingMs(words);
     return this._runOnce(words[0], (connection, prefix) => connection.send([...prefix, ...words],
-      blockMs), blockMs > 0);
+      blockMs), { blocks: blockMs > 0, tokenless: rejectsToken(words) });
   }
 
   // Applies the commands with MULTI and EXEC, and resolves to their replies.
   async _exec(commands) {
     const replies = await this._runOnce("EXEC", (connection, prefix) => connection.sendAll(
-      [["MULTI"], ...commands, [...prefix, "EXEC"]]));
+      [["MULTI"], ...commands, [...prefix, "EXEC"]]), { tokenless: commands.every(rejectsToken) });
     return replies.at(-1);
   }
 
   // Resolves to request(connection, prefix). The prefix has a token if the request accepts one.
   // A blocking command gets none, because a write with a token does not block.
-  async _runOnce(name, request, blocks = false) {
+  async _runOnce(name, request, { blocks = false, tokenless }) {
     const run = (prefix, repeatable) => this._pool.run(new Retries(name, this._retryMs),
       (connection) => request(connection, prefix), { repeatable, exclusive: blocks });
-    if (!REPEATABLE.has(name) && name !== "PUBLISH" && !blocks) {
+    if (!REPEATABLE.has(name) && !tokenless && !blocks) {
       try {
         return await run(["IDEMPOTENT", randomUUID()], true);
       } catch (error) {

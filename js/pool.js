@@ -10,6 +10,7 @@ const TIMER_MS_MAX = 2 ** 31 - 1;
 const TOKEN_AGE_MS_MAX = 12 * 3600 * 1000; // half the time for which synod keeps a token
 const IDLE_MAX = 32;
 const TRANSIENT_CODES = ["TRYAGAIN", "CLUSTERDOWN", "UNKNOWN", "TXNABORT", "IOERR", "LOADING"];
+const TOO_MANY_CLIENTS = "ERR max number of clients";
 // These errors reject one attempt before the node has looked up its token.
 const REJECTION_CODES = ["OOM", "NOPERM", "READONLY", "MASTERDOWN", "NOSCRIPT", "MOVED", "NOAUTH",
   "WRONGPASS", "DENIED"];
@@ -26,7 +27,8 @@ class OutcomeUnknown extends SynodError {}
 const codeOf = (error) => (error instanceof ReplyError ? error.message.split(" ")[0] : null);
 // Returns true if a request that was sent may have been applied despite the error (G5).
 const isUncertain = (error) => [null, "UNKNOWN"].includes(codeOf(error));
-const isRetryable = (error) => (codeOf(error) ? TRANSIENT_CODES.includes(codeOf(error))
+const isRetryable = (error) => (codeOf(error)
+  ? TRANSIENT_CODES.includes(codeOf(error)) || error.message.startsWith(TOO_MANY_CLIENTS)
   : !(error instanceof SynodError || /CERT|_SIGNATURE/.test(error.code)));
 
 // Paces and ends the retries of one request. `name` describes the request in errors.
@@ -87,6 +89,8 @@ function parseUrl(url, { username, password, db, tls }) {
 class Connection {
   #redis;
   #failure = null;
+  #inFlight = 0;
+  #timer = null; // restarts with each reply, because a long backlog is not a failure
 
   constructor(node, cluster, timeoutMs) {
     const { tls, handshake } = cluster;
@@ -117,16 +121,19 @@ class Connection {
   async send(words, blockMs = 0) {
     if (this.#failure) throw this.#failure;
     const waitMs = this.timeoutMs + blockMs;
-    const timer = waitMs <= TIMER_MS_MAX && setTimeout(() => this.close(Object.assign(
-      new Error(`no reply from ${this.node.host}:${this.node.port} within ${waitMs} ms`),
-      { code: "ETIMEDOUT" })), waitMs);
+    if (this.#inFlight++ === 0) {
+      this.#timer = waitMs > TIMER_MS_MAX ? null : setTimeout(() => this.close(Object.assign(
+        new Error(`no reply from ${this.node.host}:${this.node.port} within ${waitMs} ms`),
+        { code: "ETIMEDOUT" })), waitMs);
+    }
     const probes = blockMs && setInterval(() => this.#probe(), this.timeoutMs);
     try {
       return await this.#redis.callBuffer(words[0], words.slice(1));
     } catch (error) {
       throw codeOf(error) ? error : this.#failure ?? error;
     } finally {
-      clearTimeout(timer);
+      if (--this.#inFlight) this.#timer?.refresh();
+      else clearTimeout(this.#timer);
       clearInterval(probes);
     }
   }
@@ -210,6 +217,7 @@ class Pool {
         return reply;
       } catch (error) {
         if (connection) this.giveBack(connection, error);
+        if (retries.uncertain && !connection && !isRetryable(error)) throw retries.unknown(error);
         if (connection && isUncertain(error)) {
           retries.uncertain = true;
           if (!repeatable) throw retries.unknown(error);

@@ -109,26 +109,44 @@ async function run(client, fn, timeoutMs) {
 // changes nothing. Either the COMMIT has used the token, or it never can.
 //
 // The token is beside the smallest key of the first command with keys that the node accepted. A
-// command that failed may or may not have been accepted, so its key is tried too.
+// command that failed may or may not have been accepted, so its key is tried too. That attempt
+// then uses the token itself, for all keys of its slot.
 async function wasCommitted(client, tx, token, retries) {
+  const tried = [];
   try {
     for (const { words, succeeded } of tx._sent) {
       const keys = await client._send(["COMMAND", "GETKEYS", ...words]).catch((error) => {
         if (codeOf(error) && NO_KEYS.test(error.message)) return [];
         throw error;
       });
-      if (!keys.length) continue;
-      const fence = ["IDEMPOTENT", token, "PEXPIREAT", keys.sort(Buffer.compare)[0], 0, "GT"];
-      // The write may wait for the transaction's locks, so it must not delay other commands.
-      await client._pool.run(new Retries("PEXPIREAT", client._retryMs), (c) => c.send(fence),
-        { exclusive: true });
+      const [key] = keys.sort(Buffer.compare);
+      if (!key) continue;
+      if (await isUsed(client, token, key) && !await sharesSlot(client, key, tried)) return true;
       if (succeeded && !retries.isTokenOld()) return false;
+      tried.push(key);
     }
   } catch (error) {
-    if (error.message.includes(TOKEN_USED)) return true;
     throw retries.unknown(error);
   }
   throw retries.unknown(tx._failure);
+}
+
+// Uses the token in the key's slot. Resolves to true if another request has used it there.
+function isUsed(client, token, key) {
+  const fence = ["IDEMPOTENT", token, "PEXPIREAT", key, 0, "GT"];
+  // The write may wait for the transaction's locks, so it must not delay other commands.
+  return client._pool.run(new Retries("PEXPIREAT", client._retryMs), (c) => c.send(fence),
+    { exclusive: true }).then(() => false, (error) => {
+    if (error.message.includes(TOKEN_USED)) return true;
+    throw error;
+  });
+}
+
+// Only the cluster knows its colocation rules, so a new token reveals a common slot.
+async function sharesSlot(client, key, others) {
+  const token = randomUUID();
+  for (const other of others) await isUsed(client, token, other);
+  return others.length > 0 && isUsed(client, token, key);
 }
 
 module.exports = { run };

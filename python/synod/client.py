@@ -147,6 +147,12 @@ class Pipeline(Commands):
     def __exit__(self, *_):
         self._queued = []
 
+    def __len__(self):
+        return len(self._queued)
+
+    def __bool__(self):
+        return True
+
     def execute_command(self, *args, **options):
         self._queued.append((split_command(args), args[0], options))
         return self

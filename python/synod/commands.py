@@ -16,7 +16,8 @@ def split_command(args):
     """Returns the arguments with the command's name first, in upper case. redis-py passes a name
     such as "XGROUP CREATE" as one argument. Raises DataError for a command in STATEFUL.
     """
-    words = (*word(args[0]).split(), *args[1:])
+    first, *rest = args[0].split() if isinstance(args[0], (str, bytes)) else (args[0],)
+    words = (word(first), *rest, *args[1:])
     if words[0] == "IDEMPOTENT" and len(words) > 2:
         split_command(words[2:])
     name = f"CLIENT {word(words[1])}" if words[0] == "CLIENT" and words[1:] else words[0]

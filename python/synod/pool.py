@@ -137,6 +137,8 @@ class Pool:
                     self.give_back(connection, error)
                 if not isinstance(error, redis.RedisError):
                     raise
+                if retries.uncertain and not connection and not is_retryable(error):
+                    raise retries.unknown(error) from error
                 if connection and is_retryable(error) and is_uncertain(error):
                     retries.uncertain = True
                     if not repeatable:
@@ -185,11 +187,16 @@ def exchange_all(connection, commands):
     """
     connection.send_packed_command(connection.pack_commands(commands))
     replies, errors = [], []
-    for _ in commands:
+    for command in commands:
         try:
             replies.append(connection.read_response())
         except redis.ResponseError as error:
             errors.append(error)
+        except redis.ConnectionError as error:
+            # redis-py also raises a script's own LOADING or NOAUTH from inside the reply of EXEC.
+            if command[-1] == "EXEC" and code_of(error):
+                raise redis.ConnectionError(f"the reply of EXEC has the error '{error}'") from error
+            raise
     if errors:
         raise errors[0]
     return replies

@@ -108,19 +108,40 @@ def was_committed(client, tx, token, retries):
     changes nothing. Either the COMMIT has used the token, or it never can.
 
     The token is beside the smallest key of the first command with keys that the node accepted. A
-    command that failed may or may not have been accepted, so its key is tried too.
+    command that failed may or may not have been accepted, so its key is tried too. That attempt
+    then uses the token itself, for all keys of its slot.
     """
+    tried = []
     try:
         for words, succeeded in tx._sent:
             if keys := keys_of(client, words):
-                client.execute_command("IDEMPOTENT", token, "PEXPIREAT", min(keys), 0, "GT")
+                if is_used(client, token, min(keys)) and not shares_slot(client, min(keys), tried):
+                    return True
                 if succeeded and not retries.is_token_old():
                     return False
+                tried.append(min(keys))
+    except redis.RedisError as error:
+        raise retries.unknown(error) from error
+    raise retries.unknown(tx._failure)
+
+
+def is_used(client, token, key):
+    """Uses the token in the key's slot. Returns true if another request has used it there."""
+    try:
+        client.execute_command("IDEMPOTENT", token, "PEXPIREAT", key, 0, "GT")
     except redis.RedisError as error:
         if TOKEN_USED in str(error):
             return True
-        raise retries.unknown(error) from error
-    raise retries.unknown(tx._failure)
+        raise
+    return False
+
+
+def shares_slot(client, key, others):
+    """Only the cluster knows its colocation rules, so a new token reveals a common slot."""
+    token = uuid.uuid4().hex
+    for other in others:
+        is_used(client, token, other)
+    return bool(others) and is_used(client, token, key)
 
 
 def keys_of(client, words):

@@ -52,6 +52,7 @@ bool retry_client_open(struct retry_client *rc, const char *at)
     if (at && *at) snprintf(rc->address[rc->addresses++], OPTION_ADDRESS_MAX, "%s", at);
     rc->client = admin_connect(at);
     if (rc->client) discover_nodes(rc);
+    rc->next = rc->addresses > 1; /* after a failure, another node is more likely to reply */
     return rc->client != NULL;
 }
 

@@ -59,7 +59,7 @@ const checks = {
     for (const [faults, write] of [
       ["lose-reply:INCR", () => using(new Client(url, { retryMs: 0 }), (c) => c.incr("n"))],
       ["lose-reply:INCR oom:INCR", () => db.incr("n")],
-      ["none:EXEC lose-reply:EXEC", () => db.eval("return redis.call('INCR', 'n')", 0)],
+      ["lose-reply:EXEC", () => db.eval("return redis.call('INCR', 'n')", 0)],
       ["lose-reply:PUBLISH", () => db.publish("channel", "1")],
       ["lose-reply:COMMIT oom:PEXPIREAT", () => db.transaction((tx) => tx.incr("n"))]]) {
       await fault(faults);
@@ -136,6 +136,41 @@ const checks = {
       equal(await db.keys("random:*"), [written]);
       await db.del(written);
     }
+  },
+
+  async a_failed_first_command_in_the_same_slot_does_not_hide_the_outcome() {
+    await db.set("{u}text", "x");
+    for (const [i, kind] of ["lose-request", "lose-reply"].entries()) {
+      await fault(`${kind}:COMMIT`);
+      const n = await db.transaction(async (tx) => {
+        await rejects(tx.lpush("{u}text", 1), /WRONGTYPE/);
+        return tx.incr("{u}n");
+      });
+      equal([n, await db.get("{u}n")], [i + 1, `${i + 1}`]);
+    }
+  },
+
+  async commands_without_a_token_keep_their_order() {
+    await Promise.all([db.flushdb(), db.set("a", 1), db.eval("redis.call('SET', 'b', 1)", 0), db.set("b", 2)]);
+    equal(await db.mget("a", "b"), ["1", "2"]);
+  },
+
+  async a_full_node_does_not_hide_that_a_write_was_applied() {
+    await fault("lose-reply:INCR full:AUTH");
+    equal(await db.incr("n"), 1);
+    await fault("lose-reply:INCR error:AUTH");
+    await rejects(db.incr("n"), OutcomeUnknown);
+    equal(await db.get("n"), "2");
+  },
+
+  // The timer is fake, so the test does not depend on the machine's speed.
+  async a_backlog_has_one_timeout_which_each_reply_restarts() {
+    await db.ping();
+    const { setTimeout: real } = globalThis, timers = [];
+    globalThis.setTimeout = () => timers[timers.push({ restarts: 0, refresh() { this.restarts++; } }) - 1];
+    await Promise.all(Array.from({ length: 100 }, () => db.incr("n")));
+    globalThis.setTimeout = real;
+    equal(timers.map((timer) => timer.restarts), [99]);
   },
 
   async no_command_runs_outside_its_transaction() {

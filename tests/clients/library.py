@@ -97,6 +97,11 @@ def a_scripts_own_error_is_not_retried():
         for code in "TRYAGAIN", "UNKNOWN", "UNKNOWN_ITEM":
             raises(redis.ResponseError, "mine", db.eval, f"redis.call('INCR', 'n') return redis.error_reply('{code} mine')", len(keys), *keys)
     equal(db.get("n"), "6")
+    for code in "LOADING", "NOAUTH":
+        with raises(redis.RedisError, "mine") as caught:
+            db.eval(f"redis.call('INCR', 'n') return redis.error_reply('{code} mine')", 0)
+        equal(isinstance(caught.exception, (synod.Unavailable, redis.AuthenticationError)), False)
+    equal(db.get("n"), "8")
 
 
 @check
@@ -144,6 +149,23 @@ def a_transaction_is_applied_once_whatever_its_first_command_is():
         fault("lose-reply:COMMIT")
         equal([db.transaction(add)], keys := db.keys("random:*"))
         db.delete(*keys)
+
+
+@check
+def a_failed_first_command_in_the_same_slot_does_not_hide_the_outcome():
+    def add(tx):
+        raises(redis.ResponseError, "WRONGTYPE", tx.lpush, "{u}text", 1)
+        return tx.incr("{u}n")
+    db.set("{u}text", "x")
+    for n, kind in enumerate(("lose-request", "lose-reply"), 1):
+        fault(f"{kind}:COMMIT")
+        equal((db.transaction(add), db.get("{u}n")), (n, str(n)))
+
+
+@check
+def arguments_in_the_commands_name_keep_their_case():
+    db.execute_command("set user bob")
+    equal((db.execute_command(b"GET user"), len(db.pipeline().get("user"))), ("bob", 1))
 
 
 @check

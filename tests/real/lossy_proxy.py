@@ -7,6 +7,7 @@ request that contains its WORD. The first three kinds close the client's connect
   lose-reply    The node completes the request first.
   delay         The node receives the request just after the next request with a token.
   oom           The proxy replies -OOM, and the node does not receive the request.
+  full, error   The same, with the error at maxclients or with another one.
   none          The request passes, so that the next fault hits a later one.
 """
 import contextlib
@@ -16,6 +17,9 @@ import socket
 import threading
 
 from harness import Conn
+
+REPLIES = {b"oom": b"-OOM rejected by the proxy\r\n", b"full": b"-ERR max number of clients reached\r\n",
+           b"error": b"-ERR rejected by the proxy\r\n"}
 
 
 class LossyProxy:
@@ -50,8 +54,8 @@ class LossyProxy:
             self.faults += [fault.split(b":") for fault in queued[1].split()]
         elif self.faults and self.faults[0][1] in data:
             kind = self.faults.pop(0)[0]
-        if kind == b"oom":
-            client.sendall(b"-OOM rejected by the proxy\r\n")
+        if kind in REPLIES:
+            client.sendall(REPLIES[kind] * (1 + data.count(b"\r\n*")))
         elif kind == b"delay":
             self.delayed.append((server.sock.dup(), data))
         elif kind == b"lose-reply":
@@ -64,7 +68,7 @@ class LossyProxy:
                 with late:
                     late.sendall(request)
                     finish(late)
-        return kind in (b"none", b"oom")
+        return kind == b"none" or kind in REPLIES
 
 
 def finish(sock):
