@@ -64,12 +64,18 @@ export function remove({ id, address }) {
   });
 }
 
+// A group also has no leader during an election.
+function lacksMajority({ leader, replicas }) {
+  const voters = replicas.filter(({ role }) => role !== "learner");
+  return !leader && 2 * voters.filter(({ role }) => role !== "down").length <= voters.length;
+}
+
 export function explainRecovery(node) {
   const { nodes, groups } = status.value, healthy = nodes.find(({ up }) => up);
   const step = (title, ...text) => h("p", null, h("strong", null, title), " ", text);
   advise(`Node ${node.id} is down`,
     step("Restart it.", `Read the end of the log on ${visible(node.address)}, fix the cause, and start synod again. The node catches up by itself.`),
-    groups.some((group) => !group.leader)
+    groups.some(lacksMajority)
       ? step("The cluster has lost a majority,", "so no node can be added or removed. If too few nodes can return, follow “Recover from a lost majority” in the guide on recovery.")
       : step("Or replace it", "if its disk or machine is lost. Start a node with an empty data directory and ",
         code(`--join ${healthy.peer}`), `. If node ${node.id} is still listed afterwards, Remove appears beside it.`));
