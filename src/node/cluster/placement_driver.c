@@ -564,7 +564,7 @@ static void describe_sizes(struct node *n, struct layout_input *in)
         g->disk_bytes = load_report_of_group(n, g->id).size.disk_bytes;
         for (int i = 0; left && in->settings->layout.goal && i < left->count; i++)
             g->lacks_room |= lacks_room(n, own, left->member[i].node);
-        if (left && n->ring.zones.survive_zone)
+        if (left && n->ring.zones.survive_zone && !MUTANT(merge_ignores_zones))
             g->lacks_room |= !zone_permits(&zones, zone_voters(&own->config), zone_voters(left));
     }
 }
