@@ -606,7 +606,7 @@ const struct command local_commands[] = {
         "Returns the busiest keys of the groups that this node leads, each with its database and "
         "estimated recent command count",
         ""),
-    SUB("incidents", "synod", 2, CMD_ADMIN | CMD_LOADING | CMD_NOSCRIPT, "cluster", "synod 0.11",
+    SUB("incidents", "synod", 2, CMD_ADMIN | CMD_LOADING | CMD_NOSCRIPT, "cluster", "synod 0.12",
         "O(1)", "Returns the open incidents that this node's clients cause, each with its client",
         ""),
     SUB("plan", "synod", 2, CMD_ADMIN | CMD_LOADING, "cluster", "synod 0.1",
@@ -615,7 +615,7 @@ const struct command local_commands[] = {
     SUB("rebuild", "synod", 3, CMD_ADMIN | CMD_NOSCRIPT, "cluster", "synod 0.1", "O(1)",
         "Rebuilds this node's replica of a group from another replica", "group"),
     SUB("sites", "synod", 2, CMD_ADMIN | CMD_NOMULTI | CMD_NOSCRIPT | CMD_NOBEGIN, "cluster",
-        "synod 0.11", "O(N) where N is the number of links",
+        "synod 0.12", "O(N) where N is the number of links",
         "Returns each link that writes to this cluster: its name, state, error and database, the "
         "milliseconds since its last contact, of its lag and of its delay, and its pending "
         "entries, gaps and lost entries",

@@ -81,6 +81,6 @@ void sites_read(struct view *v, const struct cmd_args *a, struct reply *out)
 
 const struct command sites_commands[] = {
     {"sites-read", "synod", 3, CMD_INTERNAL | CMD_NOSCRIPT | CMD_READONLY, 2, 2, 1, CMD_FANOUT_NONE,
-     sites_read, "cluster", "synod 0.11", "O(N)", "Describes the links that write to this cluster",
+     sites_read, "cluster", "synod 0.12", "O(N)", "Describes the links that write to this cluster",
      ""}};
 const size_t sites_command_count = 1;
