@@ -233,26 +233,39 @@ TEST(a_leader_that_leaves_never_shares_the_vote_with_its_replacement)
     cluster_deinit(&c);
 }
 
-/* A round trip takes longer than the layout period, so a refused merge would be due again at once.
- */
+static uint32_t merges_requested;
+
+static void count_merges(void *ctx, enum log_level level, const char *line)
+{
+    (void)ctx, (void)level;
+    merges_requested += strstr(line, "layout: merg") != NULL;
+}
+
+/* If a refusal takes longer than the layout period, repeating the merge would delay those moves for
+ * ever. */
 TEST(a_merge_that_would_depend_on_a_zone_waits_for_the_moves_that_allow_it)
 {
     struct cluster c;
-    start(&c, "abc", 3, 3);
+    cluster_prepare(&c, 3, 3, 3);
+    for (uint32_t i = 0; i < 3; i++) {
+        c.member[i].config.callbacks.log_line = count_merges;
+        set_zone(&c, i, "abc"[i]), cluster_start(&c, i);
+    }
+    cluster_settle(&c);
+    cluster_run(&c, 1500);
     expect(&c, 0, "SYNOD SET survive node", "+OK\r\n");
     expect(&c, 0, "SYNOD SET moves-max 0", "+OK\r\n");
     join(&c, 'a');
-    expect(&c, 0, "SYNOD GROUP MOVE 1 3 4", "+OK\r\n");
+    expect(&c, 0, "SYNOD GROUP SPLIT 0 1", ":3\r\n");
+    cluster_run(&c, 1500);
+    expect(&c, 0, "SYNOD GROUP MOVE 3 3 4", "+OK\r\n");
     cluster_run(&c, 2500);
-    expect_members(&c, 1, "124");
+    expect_members(&c, 3, "124");
     expect(&c, 0, "SYNOD SET survive zone", "+OK\r\n");
-    expect(&c, 0, "SYNOD SET layout-period-ms 100", "+OK\r\n");
-    expect(&c, 0, "SYNOD SET groups 2", "+OK\r\n");
-    for (uint32_t from = 1; from <= 3; from++)
-        for (uint32_t to = 1; to <= 3; to++)
-            if (from != to) world_route(c.w, from, to)->latency_ns = 60 * 1000000ull;
+    expect(&c, 0, "SYNOD SET groups 1", "+OK\r\n");
     expect(&c, 0, "SYNOD SET moves-max 2", "+OK\r\n");
-    cluster_run(&c, 20000);
+    cluster_run(&c, 10000);
+    assert_int_equal(merges_requested, 2);
     expect(&c, 0, "INFO cluster", "*cluster_groups:2\r\n*");
     expect(&c, 0, "SYNOD STATUS", "*\"survives_zone_loss\":true*");
     cluster_deinit(&c);
