@@ -28,7 +28,9 @@ void member_fatal(void *ctx, const char *why)
 static void on_log_line(void *ctx, enum log_level level, const char *line)
 {
     const struct member *m = ctx;
-    if (level == LOG_LEVEL_ERROR) feeds_on_log_line(m->s->feeds, line);
+    if (level != LOG_LEVEL_ERROR) return;
+    feeds_on_log_line(m->s->feeds, line);
+    backup_workload_on_error(m->s->backup, m, line);
 }
 
 static void on_applied(void *ctx, uint32_t group, const struct paxos_entry *entry, bool valid,

@@ -49,7 +49,8 @@ struct backup_workload {
     uint64_t inspect_at;
     int64_t required_ms; /* the restore point that W4 requires */
     uint32_t damages_left;
-    bool only_needed_fulls; /* no other full backup can hide that the cluster missed damage */
+    uint64_t unreadable_points; /* see backup_workload_on_error */
+    bool only_needed_fulls;     /* no other full backup can hide that the cluster missed damage */
     bool wants_intruder;
     bool keeps_log;            /* no setting or damage takes away the log that a standby needs */
     bool is_repaired;          /* the reported restore point was readable at the last look */
@@ -206,6 +207,17 @@ static void check_gaps(struct backup_workload *b)
     if (status->restorable_ms > b->lost_until_ms) b->has_lost_log = false;
 }
 
+/* If all nodes with the newest master key seem dead, the others cannot read what those have
+ * uploaded. They are then right to replace the restore point. */
+void backup_workload_on_error(struct backup_workload *b, const struct member *m, const char *line)
+{
+    bool lacks_key = false;
+    if (!b || !strstr(line, "new full backup starts") || !strstr(line, "master key")) return;
+    for (uint32_t i = 0; i < m->s->nodes; i++)
+        lacks_key |= m->s->member[i].encryption.master_key_count > m->encryption.master_key_count;
+    b->unreadable_points += lacks_key;
+}
+
 static void check_status(struct backup_workload *b, const struct member *m)
 {
     struct sim *s = b->pool.s;
@@ -218,7 +230,7 @@ static void check_status(struct backup_workload *b, const struct member *m)
         s->result->cover.backup_repairs |= status->damages > 0;
         return;
     }
-    if (status->damages)
+    if (status->damages > b->unreadable_points)
         sim_fail(s, SIM_BACKUP, "node %u reports damage to an intact archive: %s", m->host + 1,
                  status->error);
     if (status->point_ms > b->points.status.restorable_ms)

@@ -27,6 +27,7 @@
 #include <stddef.h>
 
 struct faulty_store;
+struct member;
 struct node;
 struct sim;
 struct backup_workload;
@@ -42,6 +43,8 @@ struct faulty_store *backup_workload_store(struct backup_workload *b);
 bool backup_workload_has_small_limit(const struct backup_workload *b);
 /* Call it before a node is freed. `n` may be NULL. */
 void backup_workload_on_exit(struct backup_workload *b, const struct node *n);
+/* Call it with each error that the node of `m` logs. */
+void backup_workload_on_error(struct backup_workload *b, const struct member *m, const char *line);
 /* Ends the store's faults, and requires a restore point after all entries so far (W4). */
 void backup_workload_require_progress(struct backup_workload *b);
 /* Returns true once that point exists. Otherwise describes the archive in `missing`. */
