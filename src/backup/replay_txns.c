@@ -23,7 +23,7 @@ struct row {
 
 void replay_txns_del(struct replay_txns *t, struct bytes key)
 {
-    uint64_t hash = hash64(key, 0);
+    uint64_t hash = hash64_keyed(key, 0);
     struct row *first = map_remove(&t->rows, hash), **at = &first;
     while (*at && !bytes_equal(bytes_of((*at)->key, KEY_BYTES), key)) at = &(*at)->next;
     struct row *row = *at;
@@ -37,7 +37,7 @@ void replay_txns_del(struct replay_txns *t, struct bytes key)
 
 struct replay_txn *replay_txns_find(const struct replay_txns *t, struct bytes key)
 {
-    struct row *row = map_get(&t->rows, hash64(key, 0));
+    struct row *row = map_get(&t->rows, hash64_keyed(key, 0));
     while (row && !bytes_equal(row->txn.key, key)) row = row->next;
     return row ? &row->txn : NULL;
 }
@@ -56,7 +56,7 @@ bool replay_txns_put(struct replay_txns *t, struct bytes key, struct bytes value
         !write_set_valid(row->txn.record.effects))
         return mem_free(row), false;
     replay_txns_del(t, key);
-    uint64_t hash = hash64(key, 0);
+    uint64_t hash = hash64_keyed(key, 0);
     row->next = map_get(&t->rows, hash);
     map_put(&t->rows, hash, row);
     t->bytes += bytes;

@@ -27,3 +27,15 @@ uint64_t hash64_concat(struct bytes s, struct bytes suffix, uint64_t seed)
     (void)XXH3_64bits_update_dispatch(&state, suffix.data, suffix.size);
     return XXH3_64bits_digest(&state);
 }
+
+static uint64_t process_secret; /* constant once the process has started */
+
+uint64_t hash64_keyed(struct bytes s, uint64_t number)
+{
+    return hash64(s, hash_mix(number) + process_secret);
+}
+
+void hash_set_secret(uint64_t secret)
+{
+    process_secret = secret;
+}

@@ -1,5 +1,5 @@
-/* Checksums and hash functions. Both use the 64-bit XXH3 from the xxHash library. Stateless and
- * thread-safe. */
+/* Checksums and hash functions. Both use the 64-bit XXH3 from the xxHash library. Thread-safe.
+ */
 #ifndef SYNOD_BASE_HASH_H
 #define SYNOD_BASE_HASH_H
 
@@ -28,5 +28,12 @@ static inline uint64_t hash64_numbered(struct bytes s, uint64_t number)
 {
     return hash64(s, hash_mix(number));
 }
+
+/* Like hash64_numbered, but for tables in memory whose keys a client chooses. The result depends on
+ * the process's secret, so a client cannot make keys collide (Crosby and Wallach, "Denial of
+ * Service via Algorithmic Complexity Attacks", 2003). Never store it or send it to another node. */
+uint64_t hash64_keyed(struct bytes s, uint64_t number);
+/* Sets that secret. Call it before any table or thread exists. The simulator keeps the secret 0. */
+void hash_set_secret(uint64_t secret);
 
 #endif

@@ -74,7 +74,7 @@ uint8_t keys_name_db(uint8_t db, struct bytes key)
 
 uint64_t keys_name_hash(uint8_t db, struct bytes key)
 {
-    return hash64_numbered(key, keys_name_db(db, key));
+    return hash64_keyed(key, keys_name_db(db, key));
 }
 
 uint64_t keys_database_bit(struct bytes row)

@@ -140,7 +140,7 @@ uint64_t keys_database_bit(struct bytes row);
 /* Returns the database under which the name `key` of database `db` is locked and waited for. A name
  * that can refer to a hidden object is the same in all databases, and gets KEYS_HIDDEN_DB. */
 uint8_t keys_name_db(uint8_t db, struct bytes key);
-/* Returns a hash of the name and its keys_name_db. */
+/* Returns hash64_keyed of the name and its keys_name_db. */
 uint64_t keys_name_hash(uint8_t db, struct bytes key);
 
 static inline uint8_t keys_meta_kind(uint8_t db)

@@ -16,7 +16,7 @@ enum lookahead_kind lookahead_kind_of(struct bytes row)
  * second is only fetched in a later round. */
 static uint32_t count_miss(struct view_ahead *a, struct bytes row)
 {
-    uint64_t hash = hash64(row, 0);
+    uint64_t hash = hash64_keyed(row, 0);
     uintptr_t times = (uintptr_t)map_get(&a->misses, hash) + 1;
     map_put(&a->misses, hash, (void *)times);
     return (uint32_t)times;

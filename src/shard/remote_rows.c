@@ -25,7 +25,7 @@ struct known_range { /* All rows in [lo, hi) have been fetched; lo < hi. */
 };
 
 struct remote_rows {
-    struct map points; /* Keyed by hash64(key, 0). */
+    struct map points; /* Keyed by hash64_keyed(key, 0). */
     struct row *row;   /* Sorted by key. Each row is inside a known range. */
     size_t row_count, row_capacity;
     struct known_range *known; /* Sorted, with a gap between any two. */
@@ -66,7 +66,7 @@ static bool is_point(struct bytes lo, struct bytes hi)
 
 static const struct point *point_find(const struct remote_rows *r, struct bytes key)
 {
-    const struct point *p = map_get(&r->points, hash64(key, 0));
+    const struct point *p = map_get(&r->points, hash64_keyed(key, 0));
     while (p && !bytes_equal(point_key(p), key)) p = p->hash_next;
     return p;
 }
@@ -81,7 +81,7 @@ static void point_drop(struct remote_rows *r, struct point *p)
 static void point_add(struct remote_rows *r, struct bytes key, const struct bytes *value)
 {
     size_t size = value ? value->size : 0;
-    uint64_t hash = hash64(key, 0);
+    uint64_t hash = hash64_keyed(key, 0);
     struct point *p = mem_alloc(sizeof *p + key.size + size), *head = map_get(&r->points, hash);
     *p = (struct point){head, key.size, size, value != NULL};
     memcpy(p->data, key.data, key.size);

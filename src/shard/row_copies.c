@@ -11,7 +11,7 @@ struct copied_row {
 
 bool row_copies_find(const struct row_copies *l, struct bytes key, struct bytes *value)
 {
-    const struct copied_row *row = map_get(&l->rows, hash64(key, 0));
+    const struct copied_row *row = map_get(&l->rows, hash64_keyed(key, 0));
     while (row && !bytes_equal(bytes_of(row->data, row->key_size), key)) row = row->next;
     if (row) *value = bytes_of(row->data + row->key_size, row->value_size);
     return row != NULL;
@@ -19,7 +19,7 @@ bool row_copies_find(const struct row_copies *l, struct bytes key, struct bytes 
 
 struct bytes row_copies_add(struct row_copies *l, struct bytes key, struct bytes value)
 {
-    uint64_t hash = hash64(key, 0);
+    uint64_t hash = hash64_keyed(key, 0);
     struct copied_row *row = mem_alloc(sizeof *row + key.size + value.size + 1);
     *row = (struct copied_row){map_get(&l->rows, hash), key.size, value.size};
     memcpy(row->data, key.data, key.size);

@@ -8,7 +8,7 @@
 #include "base/map.h"
 
 struct row_copies {
-    struct map rows; /* by hash64(key, 0) */
+    struct map rows; /* by hash64_keyed(key, 0) */
     size_t bytes;    /* allocated for all rows */
 };
 

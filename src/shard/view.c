@@ -312,7 +312,7 @@ bool view_require_coordinator(struct view *v)
 
 static uint32_t *index_slot(const struct view *v, struct bytes key)
 {
-    uint32_t i = (uint32_t)hash64(key, 1) & v->writes.index_mask;
+    uint32_t i = (uint32_t)hash64_keyed(key, 0) & v->writes.index_mask;
     while (v->writes.index[i] &&
            !bytes_equal(write_key(v, &v->writes.item[v->writes.index[i] - 1]), key))
         i = (i + 1) & v->writes.index_mask;

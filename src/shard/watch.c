@@ -19,7 +19,7 @@ static void entry_remove(struct watch *w, uint64_t hash)
 
 uint64_t watch_begin(struct watch *w, uint8_t db, struct bytes key, bool expired)
 {
-    uint64_t hash = hash64_numbered(key, db);
+    uint64_t hash = hash64_keyed(key, db);
     uintptr_t version = entry_of(w, hash) / 2;
     if (!version) version = ++w->last;
     if (w->young.count >= WATCH_KEYS) {
@@ -33,12 +33,12 @@ uint64_t watch_begin(struct watch *w, uint8_t db, struct bytes key, bool expired
 
 uint64_t watch_version(const struct watch *w, uint8_t db, struct bytes key)
 {
-    return entry_of(w, hash64_numbered(key, db)) / 2;
+    return entry_of(w, hash64_keyed(key, db)) / 2;
 }
 
 void watch_written(struct watch *w, uint8_t db, struct bytes key, bool deleted)
 {
-    uint64_t hash = hash64_numbered(key, db);
+    uint64_t hash = hash64_keyed(key, db);
     uintptr_t entry = entry_of(w, hash);
     if (!entry) return;
     entry_remove(w, hash);

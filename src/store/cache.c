@@ -104,7 +104,7 @@ static size_t entry_size(const struct entry *e)
 
 static uint32_t hash_of(struct bytes key)
 {
-    return (uint32_t)hash64(key, 0);
+    return (uint32_t)hash64_keyed(key, 0);
 }
 
 /* Returns the first two bytes of a key, padded with zeros. */

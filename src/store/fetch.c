@@ -110,7 +110,7 @@ bool fetch_batch_add(struct fetch_batch *b, struct bytes key, bool hint)
                             : cache_share(b->cache, RESERVED_DIVISOR, SIZE_MAX);
     bool keeps = b->state->reserved_bytes < bytes_max && has_room_for_values(b);
     if (hint && !keeps) return false;
-    uint64_t hash = hash64(key, 0), reservation = 0;
+    uint64_t hash = hash64_keyed(key, 0), reservation = 0;
     if (map_get(&b->seen, hash)) return true;
     if (keeps) {
         reservation = cache_reserve(b->cache, key);

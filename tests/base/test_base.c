@@ -309,4 +309,14 @@ TEST(sets_of_nodes_agree_with_arrays_of_flags)
     }
 }
 
+TEST(a_keyed_hash_depends_on_the_secret_and_a_stored_hash_does_not)
+{
+    uint64_t keyed = hash64_keyed(BYTES("key"), 1), stored = hash64_numbered(BYTES("key"), 1);
+    hash_set_secret(7);
+    assert_int_not_equal(hash64_keyed(BYTES("key"), 1), keyed);
+    assert_int_not_equal(hash64_keyed(BYTES("key"), 1), hash64_keyed(BYTES("key"), 2));
+    assert_int_equal(hash64_numbered(BYTES("key"), 1), stored);
+    hash_set_secret(0);
+}
+
 TEST_MAIN

@@ -114,7 +114,7 @@ struct txn_lock_item *transaction_item_of(const struct transaction *t, uint8_t d
         key_order(&t->item[i], db, key) == 0)
         return &t->item[i];
     if (!t->item_index.by_hash.count) return NULL;
-    i = (uint32_t)(uintptr_t)map_get(&t->item_index.by_hash, hash64_numbered(key, db));
+    i = (uint32_t)(uintptr_t)map_get(&t->item_index.by_hash, hash64_keyed(key, db));
     while (i && (t->item[i - 1].skipped || key_order(&t->item[i - 1], db, key)))
         i = t->item[i - 1].hash_next;
     return i ? &t->item[i - 1] : NULL;
@@ -200,7 +200,7 @@ static void add_key(struct transaction *t, uint8_t db, struct bytes key, enum lo
         if (item->mode < mode) transaction_raise_item(t, item, mode);
         return;
     }
-    uint64_t hash = hash64_numbered(key, db);
+    uint64_t hash = hash64_keyed(key, db);
     item = item_append(t, db, key, mode);
     item->hash_next = (uint32_t)(uintptr_t)map_get(&t->item_index.by_hash, hash);
     map_put(&t->item_index.by_hash, hash, (void *)(uintptr_t)t->items);

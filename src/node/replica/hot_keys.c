@@ -44,7 +44,7 @@ static void note_slot(struct node *n, struct bytes key)
 static void count_key(struct node *n, uint8_t db, struct bytes key)
 {
     struct hot_key *hot = n->command_stats.hot, *unused = NULL;
-    uint64_t hash = hash64_numbered(key, db);
+    uint64_t hash = hash64_keyed(key, db);
     if (n->command_stats.slots.wanted) note_slot(n, key);
     for (size_t i = 0; i < HOT_KEYS; i++) {
         if (hot[i].hash == hash) return (void)hot[i].weight++;

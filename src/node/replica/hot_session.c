@@ -104,7 +104,7 @@ static void charge_key(void *ctx, struct bytes key)
     struct charge *c = ctx;
     struct hot_session *s = c->session;
     if (c->charged_keys++ >= KEYS_PER_COMMAND_MAX || !is_selected(s, key)) return;
-    uint64_t hash = hash64(key, 0);
+    uint64_t hash = hash64_keyed(key, 0);
     for (int m = 0; m < HOT_METRICS; m++) {
         uint64_t share = c->cost[m] / c->keys;
         if (s->options.tracks[m]) add_cost(s->counter[m], key, hash, share ? share : 1);

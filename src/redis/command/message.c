@@ -2,6 +2,7 @@
  * commands. */
 #include "redis/command/message.h"
 #include "shard/follow_epoch.h"
+#include "base/hash.h"
 #include "base/mutant.h"
 #include "shard/key_layout.h"
 #include "base/array.h"
@@ -39,7 +40,8 @@ void messages_take_deliverable(struct buf *messages, struct buf *out)
 void message_stamp_add_key(struct buf *keys, uint8_t db, struct bytes key)
 {
     if (MUTANT(stamp_ignores_database)) db = 0;
-    if (keys->size < 8 * MESSAGE_STAMP_KEYS_MAX) buf_u64(keys, keys_name_hash(db, key));
+    if (keys->size < 8 * MESSAGE_STAMP_KEYS_MAX)
+        buf_u64(keys, hash64_numbered(key, keys_name_db(db, key)));
 }
 
 void message_stamp_put(struct buf *out, const struct message_stamp *s)
