@@ -236,6 +236,57 @@ static struct client *restart_with_clocks(struct cluster *c, unsigned nodes, int
     return client_open(c, 0);
 }
 
+#define TO_1970_MS (30000 - WORLD_EPOCH_MS)
+
+TEST(absolute_expiry_times_hold_after_a_boot_in_1970)
+{
+    struct cluster c;
+    char command[80];
+    long long late_ms = WORLD_EPOCH_MS + HOUR_MS;
+    cluster_init(&c, 1, 4, 1);
+    (void)snprintf(command, sizeof command, "SET early 1 PXAT %lld", late_ms);
+    client_check(client_open(&c, 0), command, "+OK\r\n");
+    struct client *k = restart_with_clocks(&c, 1, TO_1970_MS);
+    (void)snprintf(command, sizeof command, "SET ticket 1 PXAT %lld", late_ms);
+    client_check(k, command, "+OK\r\n");
+    cluster_run(&c, 10000);
+    check_time(k, "PEXPIRETIME early", late_ms);
+    assert_true(data_time_ahead_ms(k) < 1000);
+    assert_true(number_after(k, "INFO server", "clock_offset_ms:") < TO_1970_MS + HOUR_MS);
+    k = restart_with_clocks(&c, 1, -TO_1970_MS);
+    check_time(k, "PEXPIRETIME ticket", late_ms);
+    cluster_deinit(&c);
+}
+
+TEST(nodes_without_a_set_clock_do_not_drive_each_other_ahead)
+{
+    struct cluster c;
+    cluster_init(&c, 3, 4, 3);
+    set_keys(client_open(&c, 0), 0);
+    struct client *k = restart_with_clocks(&c, 3, TO_1970_MS);
+    for (int i = 0; i < 50; i++) set_keys(k, 0), cluster_run(&c, 100);
+    int64_t true_ms = WORLD_EPOCH_MS + (int64_t)(world_now(c.w) / MILLISECOND);
+    for (int i = 0; i < 3; i++) assert_in_range(c.member[i].node->wall_ms, WORLD_EPOCH_MS, true_ms);
+    cluster_deinit(&c);
+}
+
+TEST(a_lock_and_a_token_from_just_after_the_first_setting_of_the_clock_last)
+{
+    struct cluster c;
+    cluster_prepare(&c, 1, 1, 1);
+    world_wall_jump(c.w, 0, TO_1970_MS);
+    cluster_start(&c, 0);
+    cluster_settle(&c);
+    world_wall_jump(c.w, 0, -TO_1970_MS);
+    struct client *k = client_open(&c, 0);
+    set_keys(k, 0);
+    client_check(k, "IDEMPOTENT once INCR n", ":1\r\n");
+    cluster_run(&c, CLOCK_JUMP_CONFIRM_MS + 5000);
+    keys_are_there(k, 20);
+    client_check(k, "IDEMPOTENT once INCR n", ":1\r\n");
+    cluster_deinit(&c);
+}
+
 TEST(an_expiry_time_stays_the_same_within_a_transaction_after_the_clock_was_ahead)
 {
     struct cluster c;

@@ -238,6 +238,27 @@ TEST(a_time_from_a_clock_that_was_ahead_is_withdrawn)
     fixture_deinit(&t);
 }
 
+static void reboot_with_clock(struct fixture *t, int64_t jump_ms)
+{
+    cluster_kill(&t->c, 0);
+    world_wall_jump(t->c.w, 0, jump_ms);
+    start(t);
+}
+
+TEST(a_boot_in_1970_keeps_the_time_and_starts_no_round)
+{
+    struct fixture t;
+    fixture_init(&t, 1, 1);
+    plant_and_delete(&t);
+    erase(&t);
+    struct ring_erasure before = *record(&t);
+    reboot_with_clock(&t, 30000 - WORLD_EPOCH_MS);
+    reboot_with_clock(&t, WORLD_EPOCH_MS - 30000);
+    assert_int_equal(record(&t)->erased_ms, before.erased_ms);
+    assert_int_equal(record(&t)->serial, before.serial);
+    fixture_deinit(&t);
+}
+
 /* ---- nodes ---- */
 
 TEST(a_node_that_is_down_holds_the_time_back_and_the_bound_is_missed)

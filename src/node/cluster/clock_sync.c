@@ -35,7 +35,8 @@ static void compare_clocks(struct node *n)
         clocks[*at - 1] = &p->clock;
     }
     clock_compare(&n->clock, clocks, count, boot_ms(n));
-    n->wall_ms = boot_ms(n) + n->clock.offset_ms - clock_correction_ms(&n->clock, boot_ms(n));
+    struct clock_reading own = clock_report(&n->clock, boot_ms(n));
+    node_set_wall_ms(n, own.local_ms - own.correction_ms);
 }
 
 void clock_sync_request(struct peer *p)

@@ -163,7 +163,7 @@ static void check_disk_space(struct node *n)
 static void check_clock(struct node *n)
 {
     struct health *h = &n->cluster.health;
-    int64_t offset_ms = clock_correction_ms(&n->clock, (int64_t)(n->now / MS));
+    int64_t offset_ms = node_clock_offset_ms(n);
     bool skewed = llabs(offset_ms) >= CLOCK_WARNING_MS;
     if (!condition_update(&h->clock_skewed, skewed, n->now, CLOCK_AFTER, CLOCK_AFTER)) return;
     if (h->clock_skewed.unhealthy)

@@ -33,9 +33,17 @@ static bool is_repair(const struct clock *c, int64_t boot_ms, int64_t offset_ms)
            !MUTANT(repaired_clock_stays_wrong);
 }
 
+/* An unset clock is certainly wrong. A wait would only move the jump to a moment when applications
+ * have seen the right system time, and have taken locks that the jump ends. */
+static bool is_first_setting(const struct clock *c, int64_t boot_ms, int64_t offset_ms)
+{
+    return clock_is_unset(boot_ms + c->offset_ms) && !clock_is_unset(boot_ms + offset_ms);
+}
+
 static void update_offset(struct clock *c, int64_t boot_ms, int64_t offset_ms)
 {
-    if (near(offset_ms, c->offset_ms) || is_repair(c, boot_ms, offset_ms) || MUTANT(wall_clock)) {
+    if (near(offset_ms, c->offset_ms) || is_repair(c, boot_ms, offset_ms) ||
+        is_first_setting(c, boot_ms, offset_ms) || MUTANT(wall_clock)) {
         c->offset_ms = offset_ms;
         c->jumped = false;
         return;

@@ -2,7 +2,8 @@
  * irreversible, so one wrong system clock must not decide it. Two rules protect it:
  *
  * - The time advances with the monotonic time since boot. A jump of the system clock is accepted
- *   only after it has persisted for CLOCK_JUMP_CONFIRM_MS, or if it leads to the cluster's time.
+ *   only after it has persisted for CLOCK_JUMP_CONFIRM_MS, if it leads to the cluster's time, or if
+ *   it sets a clock that was unset.
  * - The time is the median of all hosts' clocks. With an even number of hosts the earlier middle
  *   value is used, because expiring late does less harm than expiring early. For the same reason,
  *   a node that knows only some clocks assumes that a minority of all nodes is ahead among them.
@@ -22,6 +23,13 @@
 
 #define CLOCK_STEP_MS         1000  /* smaller changes are drift or NTP corrections, not jumps */
 #define CLOCK_JUMP_CONFIRM_MS 60000 /* a jump that persists this long is accepted */
+#define CLOCK_SET_MS_MIN      1577836800000 /* 2020-01-01 */
+
+/* A machine without a clock battery starts at a fixed date, such as 1970 or 2000. */
+static inline bool clock_is_unset(int64_t unix_ms)
+{
+    return unix_ms < CLOCK_SET_MS_MIN;
+}
 
 /* An offset lay between these bounds at the time since boot `at_ms`. */
 struct clock_range {

@@ -51,10 +51,25 @@ void node_exit_removed(struct node *n, const char *format, ...)
     va_end(args);
 }
 
+void node_set_wall_ms(struct node *n, int64_t clock_ms)
+{
+    n->wall_ms = clock_ms;
+    if (!clock_is_unset(clock_ms)) return;
+    int64_t logged_ms = commit_clock_expiry_ms(&n->commit_clock, clock_ms, n->now);
+    if (!clock_is_unset(logged_ms)) n->wall_ms = logged_ms;
+}
+
+int64_t node_clock_offset_ms(const struct node *n)
+{
+    struct clock_reading own = clock_report(&n->clock, (int64_t)(n->now / MS));
+    bool is_replaced = clock_is_unset(own.local_ms) && !clock_is_unset(n->wall_ms);
+    return is_replaced ? own.local_ms - n->wall_ms : own.correction_ms;
+}
+
 void node_begin_event(struct node *n)
 {
     n->now = io_now(n->io);
-    n->wall_ms = clock_read(&n->clock, (int64_t)(n->now / MS), io_wall_ms(n->io));
+    node_set_wall_ms(n, clock_read(&n->clock, (int64_t)(n->now / MS), io_wall_ms(n->io)));
     n->loop.had_event = true;
     io_set_activity(n->io, "handling an event", UINT32_MAX);
     trace_use(n->config.trace ? n->config.trace : &n->trace);

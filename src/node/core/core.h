@@ -65,7 +65,7 @@ struct node {
     /* The fields below are services that all of the node's modules share: time, timers, random
      * numbers, memory accounting and statistics. */
     uint64_t now;    /* monotonic ns at the start of this iteration or handler */
-    int64_t wall_ms; /* Unix time in ms according to `clock` */
+    int64_t wall_ms; /* Unix time in ms (node_set_wall_ms) */
     struct clock clock;
     struct commit_clock commit_clock;
     struct timer_heap timers; /* the heap of all timers */
@@ -332,6 +332,11 @@ void node_restart(struct node *n, const char *format, ...) __attribute__((format
 /* Like node_fatal, for a node that the cluster has removed. */
 void node_exit_removed(struct node *n, const char *format, ...)
     __attribute__((format(printf, 2, 3)));
+/* Sets the node's time of day to a reading of its `clock`. If that is unset and the groups' time is
+ * not, the node uses the groups' time, because they would otherwise seem to be decades ahead. */
+void node_set_wall_ms(struct node *n, int64_t clock_ms);
+/* Returns how far the local clock is ahead of (positive) or behind the node's time of day. */
+int64_t node_clock_offset_ms(const struct node *n);
 /* Refreshes the node's cached time and selects the buffer that records this node's debug events.
  * Every I/O handler calls it first. */
 void node_begin_event(struct node *n);

@@ -77,8 +77,7 @@ static void info_server(struct node *n, struct buf *out)
                threads->count, threads->active, (unsigned long long)threads->clients);
     buf_printf(out, "io_threaded_reads_processed:%llu\r\nio_threaded_writes_processed:%llu\r\n",
                (unsigned long long)threads->reads, (unsigned long long)threads->writes);
-    buf_printf(out, "clock_offset_ms:%lld\r\n",
-               (long long)clock_correction_ms(&n->clock, (int64_t)(n->now / MS)));
+    buf_printf(out, "clock_offset_ms:%lld\r\n", (long long)node_clock_offset_ms(n));
     buf_printf(out, "data_time_ahead_ms:%lld\r\n", (long long)data_time_ahead_ms(n));
 }
 
