@@ -96,6 +96,7 @@ struct host_tls {
     bool certs_name_users;
     bool prefer_client_ciphers; /* If set, the client's order of preference decides the cipher. */
     bool cluster;               /* If set, all outgoing connections go to nodes and use TLS. */
+    bool ignores_own_dates;     /* If set, cert_file may be expired or not valid yet. */
 };
 /* Loads the certificate and key files and uses them for new connections. Sets *expiry_s to the
  * certificate's expiry in Unix seconds. On failure, returns false, writes a message to `error` and

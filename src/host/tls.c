@@ -70,9 +70,9 @@ static bool is_server_cert(X509 *c)
 
 static const char *cert_problem(X509 *own, const struct host_tls *o)
 {
-    if (X509_cmp_current_time(X509_get0_notAfter(own)) < 0)
+    if (!o->ignores_own_dates && X509_cmp_current_time(X509_get0_notAfter(own)) < 0)
         return "the certificate has expired; renew it, or correct this machine's clock";
-    if (X509_cmp_current_time(X509_get0_notBefore(own)) > 0)
+    if (!o->ignores_own_dates && X509_cmp_current_time(X509_get0_notBefore(own)) > 0)
         return "the certificate is not valid yet; check its start date and this machine's clock";
     return o->cluster && !is_server_cert(own)
                ? "the certificate lacks extendedKeyUsage=serverAuth, which --tls-cluster needs; "

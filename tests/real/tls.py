@@ -17,7 +17,7 @@ import redis
 
 sys.dont_write_bytecode = True  # keep __pycache__ out of the source tree
 from authority import SHIFT, Authority
-from harness import Conn, Load, encode, expect, free_ports, main, refused, run, scenario, until
+from harness import Conn, Load, encode, expect, free_ports, main, run, scenario, until
 from programs import npm_folder, tool
 
 
@@ -120,8 +120,13 @@ def a_certificate_selects_its_user_and_each_bad_one_logs_its_own_reason(env):
     for own, shift, why in ((None, SHIFT, "did not return a certificate"), (revoked, SHIFT, "revoked"), (ca.issue("old", when=past), SHIFT, "has expired"),
                             (Authority(env, "theirs").issue("ann"), SHIFT, "issuer"), (ann, 10000, "purpose"), (ca.issue("any", None), 10000, "node certificate")):
         expect_rejected(n, lambda own=own, shift=shift: ca.conn(n, own, shift), why)
-    for when in (past, future):
-        refused([env.synod, "server", "--data", env.dir + "/other", "--tls-only", "yes", *ca.server_args("other", when=when)], "other.crt", "clock")
+    for count, when in enumerate((past, future), 1):
+        ca.server_args(when=when)
+        reply = n.do("CONFIG", "SET", "tls-cert-file", f"{ca.dir}/node.crt")
+        expect("node.crt" in str(reply) and "clock" in str(reply), reply)
+        n.kill()
+        n.start().cluster.wait_ready()
+        expect(n.log_text().count("has expired or is not valid yet") == count, "the node has not warned at startup")
 
 
 @scenario(backends=("epoll",))

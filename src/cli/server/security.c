@@ -132,6 +132,22 @@ static bool tls_load(struct security *g, char *const *changes, char *error, size
            host_configure_tls(g->host, &t, &g->host_info.certificate_expiry_s, error, error_size);
 }
 
+/* The clock may be wrong at startup, and no older certificate is there to keep. The certificate's
+ * dates therefore cause only a warning. */
+static bool tls_load_at_startup(struct security *g, char *error, size_t error_size)
+{
+    struct host_tls t = g->options->tls;
+    if (tls_load(g, g->tls, error, error_size)) return true;
+    t.ignores_own_dates = true;
+    if (tls_change(&t, g->tls) ||
+        !host_configure_tls(g->host, &t, &g->host_info.certificate_expiry_s, error, error_size))
+        return false;
+    g->log(NULL, LOG_LEVEL_WARN,
+           "this node's TLS certificate has expired or is not valid yet, so clients and nodes may "
+           "reject it; correct this machine's clock, or renew --tls-cert-file and send SIGHUP");
+    return true;
+}
+
 static const char *tls_get(void *ctx, size_t i)
 {
     struct security *g = ctx;
@@ -350,7 +366,7 @@ bool security_configure(struct security *g, struct host *h, struct node_config *
     add_sentinel_listeners(g, c);
     if (uses_psk(g) && !host_configure_psk(h, c->secret, c->other_secret, error, error_size))
         return false;
-    return !o->tls.cert_file || tls_load(g, g->tls, error, error_size);
+    return !o->tls.cert_file || tls_load_at_startup(g, error, error_size);
 }
 
 /* ---- while the server runs ---- */
@@ -359,7 +375,7 @@ static void warn_if_certificate_expires(struct security *g)
 {
     char line[128];
     int64_t now = time(NULL), days = (g->host_info.certificate_expiry_s - now) / DAY_S;
-    if (days >= 30 || now < g->warned_s + DAY_S) return;
+    if (days >= 30 || llabs(now - g->warned_s) < DAY_S) return;
     g->warned_s = now;
     snprintf(line, sizeof line,
              "this node's TLS certificate expires in %lld days; replace its files and send SIGHUP",
