@@ -428,6 +428,27 @@ TEST(a_feed_without_groups_loses_its_events_only_on_request)
     fixture_deinit(&t);
 }
 
+TEST(a_feed_delays_an_erasure_only_briefly_after_the_clock_was_ahead)
+{
+    struct fixture t;
+    fixture_init(&t, 1, 2);
+    must(&t, "FEED CREATE f MATCH *");
+    reboot_with_clock(&t, 24 * HOUR_MS);
+    must(&t, "SET k 1");
+    reboot_with_clock(&t, -24 * HOUR_MS);
+    cluster_run(&t.c, 60000);
+    plant_and_delete(&t);
+    request(&t, "SYNOD ERASE");
+    expect_held_back(&t, "the feed f retains");
+    cluster_run(&t.c, 5000);
+    assert_true(record(&t)->erased_ms < t.requested_ms);
+    request(&t, "SYNOD ERASE FEEDS");
+    for (int i = 0; i < 40; i++) must(&t, "INCR k"), cluster_run(&t.c, 500);
+    assert_true(record(&t)->erased_ms >= t.requested_ms);
+    expect_gone(&t);
+    fixture_deinit(&t);
+}
+
 TEST(an_index_that_is_behind_holds_the_time_back)
 {
     struct fixture t;

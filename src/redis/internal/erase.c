@@ -44,6 +44,8 @@ void erase_query_encode(const struct erase_query *q, struct buf *out)
     buf_u64(out, (uint64_t)q->remove_before_ms);
     buf_u8(out, q->removes_unread);
     buf_u8(out, q->is_patient);
+    buf_u64(out, (uint64_t)q->fence_ms);
+    buf_u64(out, (uint64_t)q->fence_began_ms);
 }
 
 bool erase_answer_decode(struct bytes in, struct erase_answer *out)
@@ -84,6 +86,8 @@ static bool inquiry_begin(struct inquiry *q, struct view *v, const struct cmd_ar
     q->query.remove_before_ms = (int64_t)reader_u64(&r);
     q->query.removes_unread = reader_u8(&r);
     q->query.is_patient = reader_u8(&r);
+    q->query.fence_ms = (int64_t)reader_u64(&r);
+    q->query.fence_began_ms = (int64_t)reader_u64(&r);
     if (r.bad) reply_error(out, ERR_BAD);
     return !r.bad;
 }
@@ -113,10 +117,19 @@ static int64_t time_of_day(const struct view *v, int64_t ms)
     return ms > ahead_ms ? ms - ahead_ms : 0;
 }
 
+/* Does the same for the time of a hold. Feeds go by the commit clock, which falls ever further
+ * behind a group's time that is ahead. The query's fence limits the resulting error. */
+static int64_t hold_time_of_day(const struct inquiry *q, enum erase_hold_kind kind, int64_t ms)
+{
+    int64_t estimate_ms = time_of_day(q->view, ms), least_ms = q->query.fence_began_ms;
+    bool follows_fence = kind == HOLD_FEED && ms >= q->query.fence_ms;
+    return follows_fence && estimate_ms < least_ms ? least_ms : estimate_ms;
+}
+
 static void add_hold(struct inquiry *q, enum erase_hold_kind kind, int64_t since_ms,
                      int64_t until_ms)
 {
-    since_ms = time_of_day(q->view, since_ms);
+    since_ms = hold_time_of_day(q, kind, since_ms);
     erase_hold_add(&q->hold[kind], (struct erase_hold){since_ms < q->query.began_ms, since_ms,
                                                        time_of_day(q->view, until_ms)});
 }
@@ -124,7 +137,7 @@ static void add_hold(struct inquiry *q, enum erase_hold_kind kind, int64_t since
 /* Like add_hold, for a hold that usually goes within a second. Returns false if the page ends. */
 static bool add_brief_hold(struct inquiry *q, enum erase_hold_kind kind, int64_t since_ms)
 {
-    q->must_wait = q->query.is_patient && time_of_day(q->view, since_ms) < q->query.began_ms;
+    q->must_wait = q->query.is_patient && hold_time_of_day(q, kind, since_ms) < q->query.began_ms;
     if (!q->must_wait) add_hold(q, kind, since_ms, 0);
     return !q->must_wait;
 }
@@ -210,7 +223,8 @@ static bool trim_feed(struct inquiry *q, struct feed_stream *f)
     for (bool has = stream_entry_at(s, 0, &p); has && count < PAGE_EVENTS; count++) {
         struct feed_entry e = feed_entry_of(p.value);
         int64_t end_ms = q->query.remove_before_ms + (e.is_marker ? 0 : DISORDER_MS_MAX);
-        if (count + 1 == stream_length(s) || time_of_day(q->view, e.time_ms) >= end_ms) break;
+        if (count + 1 == stream_length(s) || hold_time_of_day(q, HOLD_FEED, e.time_ms) >= end_ms)
+            break;
         is_early = stream_id_compare(stream_entry_id(&p), last) > 0;
         if (is_early) break;
         has = counted_map_next(&s->c.map[0], &p);
@@ -231,8 +245,8 @@ static void scan_feed(struct inquiry *q, struct feed_stream *f, struct stream_id
     for (uint64_t i = 0; has && i < PAGE_EVENTS; i++, has = counted_map_next(&s->c.map[0], &p)) {
         struct feed_entry e = feed_entry_of(p.value);
         const struct erase_hold *h = &q->hold[HOLD_FEED];
-        if (e.is_marker &&
-            time_of_day(q->view, e.time_ms) >= (h->exists ? h->since_ms : q->query.began_ms))
+        if (e.is_marker && hold_time_of_day(q, HOLD_FEED, e.time_ms) >=
+                               (h->exists ? h->since_ms : q->query.began_ms))
             return;
         if (!e.is_marker && e.time_ms && !MUTANT(erasure_overlooks_feed))
             add_hold(q, HOLD_FEED, e.time_ms, 0);

@@ -43,6 +43,9 @@ struct erase_query {
     int64_t remove_before_ms;
     bool removes_unread; /* so are the other events */
     bool is_patient;     /* end the page at a hold that usually goes within a second */
+    /* The events of feeds with a commit time from fence_ms on happened after the time of day
+     * fence_began_ms. Both are 0 if no such pair is known. */
+    int64_t fence_ms, fence_began_ms;
 };
 
 struct erase_answer {

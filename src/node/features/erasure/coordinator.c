@@ -48,6 +48,7 @@ struct erasure_coordinator {
     uint64_t failing_since;             /* 0 unless the last request has failed */
     struct erase_hold hold[HOLD_KINDS]; /* of the last complete survey */
     char feed[64 + 1];
+    int64_t fence_ms, fence_began_ms; /* of an earlier survey (struct erase_query) */
 
     uint64_t poll, poll_at;
     uint64_t done_digest; /* of the previous poll, if all nodes were done */
@@ -142,6 +143,10 @@ static void survey_begin(struct erasure *x)
         (struct erase_query){.began_ms = n->wall_ms,
                              .remove_before_ms = is_requested ? e->requested_ms : 0,
                              .removes_unread = is_requested && e->request == ERASURE_WITH_FEEDS};
+    if (x->coordinator->fence_began_ms <= n->wall_ms) {
+        s->query.fence_ms = x->coordinator->fence_ms;
+        s->query.fence_began_ms = x->coordinator->fence_began_ms;
+    }
     if (age_ms && !s->query.removes_unread)
         s->query.remove_before_ms = later(s->query.remove_before_ms, n->wall_ms - age_ms / 2);
 }
@@ -292,9 +297,14 @@ static void survey_end(struct erasure *x)
     memcpy(c->feed, c->survey.feed, sizeof c->feed);
     for (const struct erase_hold *h = c->hold; h < c->hold + HOLD_KINDS; h++)
         if (h->exists && h->since_ms < horizon_ms) horizon_ms = h->since_ms;
+    /* The answers have raised the clock past every entry that the survey has seen. */
+    int64_t fence_ms = commit_clock_now_ms(&n->commit_clock, n->wall_ms, n->now) + 1;
+    /* A fence that is late enough stays, so that slow readers of a feed can pass it. */
+    if (c->survey.query.fence_began_ms < horizon_wanted(n)) {
+        c->fence_ms = fence_ms;
+        c->fence_began_ms = c->survey.query.began_ms;
+    }
     if (horizon_ms >= horizon_wanted(n) || is_worth_a_partial_round(x, horizon_ms)) {
-        /* The answers have raised the clock past every entry that the survey has seen. */
-        int64_t fence_ms = commit_clock_now_ms(&n->commit_clock, n->wall_ms, n->now) + 1;
         next.fence_ts = (uint64_t)fence_ms << 16;
         next.began_ms = c->survey.query.began_ms;
         next.horizon_ms = horizon_ms;
@@ -547,6 +557,7 @@ static void reset(struct erasure *x)
     c->requested_ms = e->requested_ms;
     c->since = c->changed_at = n->now;
     c->is_outdated = true;
+    c->fence_ms = c->fence_began_ms = 0;
     c->poll = io_random(n->io);
     c->survey_at = c->poll_at = c->failing_since = c->done_digest = 0;
 }
