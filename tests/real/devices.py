@@ -65,6 +65,33 @@ def one_link_forwards_all_matching_streams_and_records_each_kind_of_gap(env):
     Link(env, site, centre, "--streams", "d:1*").refuses("another link writes")
 
 
+@scenario(limit=90, slow=True)
+def a_busy_link_notices_a_stream_that_was_replaced_by_one_with_lower_ids(env):
+    site, centre = start(env, 2)
+    add(site, "d:flow", [0], id_="900-*")
+    Link(env, site, centre, "--streams", "d:*", "--on-gap", "skip").start()
+    until(40, "the stream arrives", lambda: add(site, "d:busy", [1]) or values(centre, "d:flow"))
+    with site.conn() as c:
+        c.pipeline([("MULTI",), ("DEL", "d:flow"), ("XADD", "d:flow", "5-1", "v", 1), ("EXEC",)])
+    until(40, "the gap is recorded", lambda: add(site, "d:busy", [1]) or gaps(centre, "d:*") == [("d:flow", "replaced", 1)])
+
+
+@scenario(limit=60)
+def a_stream_that_is_replaced_between_its_read_and_its_trim_is_not_trimmed(env):
+    class Replacing(Wire):
+        def _pass(self, data, to, first):
+            if b"\r\nEVAL" in data[:32] and values(site, "s")[0] == 0:
+                do(site, "DEL", "s"), add(site, "s", range(1, 301), id_="5-*")
+            super()._pass(data, to, first)
+
+    site, centre = start(env, 2)
+    add(site, "s", [0], id_="900-*")
+    Link(env, site, centre, "--stream", "s", "--trim-after", "1h").once()
+    do(centre, "HSET", "s:{synod-link}", "trim:s", "900-0 1")  # delivered in 1970
+    Link(env, site, Replacing(env, centre.address), "--stream", "s", "--trim-after", "1h").once()
+    expect(values(site, "s") == list(range(1, 301)), "undelivered entries were trimmed")
+
+
 @scenario(limit=60)
 def a_sample_costs_under_200_bytes_alone_and_under_20_in_a_batch_of_60(env):
     site, centre = start(env, 2)

@@ -70,8 +70,8 @@ bool link_fail(struct link *l, enum link_failure failure, const char *format, ..
 
 static bool may_pass(const struct client_reply *r)
 {
-    static const char *const codes[] = {"OOM", "READONLY", "IOERR", "NOFEED",
-                                        "ERR max number of clients"};
+    static const char *const codes[] = {"OOM",    "READONLY", "IOERR",
+                                        "NOFEED", "TXNABORT", "ERR max number of clients"};
     for (size_t i = 0; i < COUNT_OF(codes); i++)
         if (client_reply_failed(r, codes[i])) return true;
     return !r || retry_client_is_transient(r);

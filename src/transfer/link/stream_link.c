@@ -11,7 +11,7 @@
 
 #define STREAMS_MAX       10000
 #define BATCH_STREAMS_MAX 500
-#define IDLE_CHECKS_MAX   64 /* Streams without new entries that a heartbeat reads. */
+#define IDLE_CHECKS_MAX   64 /* Streams without new entries that one check reads. */
 #define DISCOVERY_MS      2000
 #define DISCOVERY_SHARE   20 /* The search for new streams takes at most 1/20 of the time. */
 #define TRIM_COUNT        5000
@@ -38,7 +38,7 @@ struct stream_link {
     struct key_table keys;
     struct buf streams; /* A struct forwarded for each key. */
     uint32_t read_turn, check_turn;
-    uint64_t discover_at_ms;
+    uint64_t discover_at_ms, check_at_ms;
     struct link_batch batch;
     struct link_checkpoint next;
     uint32_t batch_streams;
@@ -140,7 +140,16 @@ static uint64_t until(uint64_t at_ms)
     return at_ms > now_ms ? at_ms - now_ms : 0;
 }
 
-/* A stream that was replaced by one with lower ids wakes nobody, so heartbeats read some more. */
+/* A stream that was replaced by one with lower ids does not end an XREAD, so the link reads idle
+ * streams too. A busy link sends no heartbeats, and therefore needs a timer for that. */
+static void check_idle_streams(struct stream_link *s)
+{
+    if (until(s->check_at_ms) && !link_heartbeat_is_due(s->link)) return;
+    s->check_at_ms = clock_ms() + LINK_HEARTBEAT_MS;
+    for (uint32_t i = 0; i < IDLE_CHECKS_MAX && s->keys.count; i++)
+        stream_at(s, s->check_turn++ % s->keys.count)->has_news = true;
+}
+
 static bool await_news(struct stream_link *s, bool has_backlog)
 {
     struct link *l = s->link;
@@ -152,8 +161,7 @@ static bool await_news(struct stream_link *s, bool has_backlog)
     if (l->streams && block_ms > until(s->discover_at_ms)) block_ms = until(s->discover_at_ms);
     for (uint32_t i = 0; i < s->keys.count; i++) block_ms *= !stream_at(s, i)->has_news;
     if (!(l->stream && stream_at(s, 0)->has_news) && !find_news(s, block_ms + 1)) return false;
-    for (uint32_t i = 0; i < IDLE_CHECKS_MAX && s->keys.count && link_heartbeat_is_due(l); i++)
-        stream_at(s, s->check_turn++ % s->keys.count)->has_news = true;
+    check_idle_streams(s);
     return true;
 }
 
@@ -426,7 +434,7 @@ static bool read_stream(struct stream_link *s, uint32_t number)
     if (!add_entries(s, &step, entries)) return false;
     f->pending = step.view.added - f->mark.entries;
     f->has_news = f->pending;
-    if (skipped) f->trim = (struct link_trim){0};
+    if (skipped) f->trim = (struct link_trim){0}, f->trimmed = (struct stream_id){0};
     /* Without a new entry the mark stays, because a lagging source may still catch up. */
     if (skipped || f->mark.entries != base.entries)
         store_mark(s, &step, old.top);
@@ -456,7 +464,8 @@ static void plan_trims(struct stream_link *s)
         struct stream_id old = f->trim.id;
         struct stream_id due = link_stream_plan_trim(&f->trim, f->mark.position,
                                                      link_destination_ms(l), l->trim_after_ms);
-        if (!stream_id_is_zero(due) && !f->rewound && stream_id_compare(due, f->trimmed))
+        if (!stream_id_is_zero(due) && f->mark.digest && !f->rewound &&
+            stream_id_compare(due, f->trimmed))
             f->trim_due = due;
         if (!stream_id_compare(old, f->trim.id)) continue;
         (void)snprintf(text, sizeof text, "%s %" PRIu64, link_id_text(f->trim.id, id), f->trim.ms);
@@ -465,20 +474,52 @@ static void plan_trims(struct stream_link *s)
     }
 }
 
-/* Removes the delivered entries. ACKED spares those that a consumer group still needs. */
+/* Begins a transaction at the source, which locks the stream. Sets *is_same if the stream still has
+ * the last delivered entry, and continues the mark. */
+static bool begin_trim(struct link *l, struct bytes key, const struct link_mark *m, bool *is_same)
+{
+    struct link_stream_view view;
+    char id_text[LINK_ID_MAX];
+    struct bytes id = bytes_str(link_id_text(m->position, id_text));
+    LINK_SEND(&l->from, BYTES("BEGIN"));
+    send_info(&l->from, key, id);
+    LINK_SEND(&l->from, BYTES("XRANGE"), key, id, id);
+    if (!link_reply(l, &l->from, "trim the stream")) return false;
+    const struct client_reply *r = link_receive(l, &l->from, "trim the stream");
+    if (!r || !parse_info(l, &l->from, r, &view)) return false;
+    if (!(r = link_receive(l, &l->from, "trim the stream"))) return false;
+    if (r->count) view.anchor = link_entry_digest(&r->items[0]);
+    *is_same = view.anchor && link_stream_check(m, &view) == LINK_CONTINUES;
+    return true;
+}
+
+/* Removes the delivered entries. ACKED spares those that a consumer group still needs. The check
+ * and the trim are one transaction, because a new stream may have lower ids. */
 static bool trim_source(struct stream_link *s, uint32_t number)
 {
+    struct link *l = s->link;
     struct forwarded *f = stream_at(s, number);
+    struct bytes key = key_table_at(&s->keys, number);
     char id[LINK_ID_MAX], count[24];
     (void)snprintf(count, sizeof count, "%d", TRIM_COUNT);
     while (!stream_id_is_zero(f->trim_due)) {
-        LINK_SEND(&s->link->from, BYTES("XTRIM"), key_table_at(&s->keys, number), BYTES("MINID"),
-                  BYTES("~"), bytes_str(link_id_text(f->trim_due, id)), BYTES("LIMIT"),
-                  bytes_str(count), BYTES("ACKED"));
-        const struct client_reply *r = link_reply(s->link, &s->link->from, "trim the stream");
+        bool is_same;
+        if (!begin_trim(l, key, &f->mark, &is_same)) return false;
+        if (!is_same) {
+            f->trim_due = (struct stream_id){0};
+            f->has_news = true;
+            LINK_SEND(&l->from, BYTES("ROLLBACK"));
+            return link_reply(l, &l->from, "trim the stream") != NULL;
+        }
+        LINK_SEND(&l->from, BYTES("XTRIM"), key, BYTES("MINID"), BYTES("~"),
+                  bytes_str(link_id_text(f->trim_due, id)), BYTES("LIMIT"), bytes_str(count),
+                  BYTES("ACKED"));
+        LINK_SEND(&l->from, BYTES("COMMIT"));
+        const struct client_reply *r = link_reply(l, &l->from, "trim the stream");
         if (!r) return false;
         if (!r->integer) f->trimmed = f->trim_due;
         if (r->integer < TRIM_COUNT) f->trim_due = (struct stream_id){0};
+        if (!link_reply(l, &l->from, "trim the stream")) return false;
     }
     return true;
 }
