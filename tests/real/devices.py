@@ -92,6 +92,19 @@ def a_stream_that_is_replaced_between_its_read_and_its_trim_is_not_trimmed(env):
     expect(values(site, "s") == list(range(1, 301)), "undelivered entries were trimmed")
 
 
+@scenario(limit=120, slow=True)
+def the_marks_of_deleted_streams_are_removed_and_do_not_count_towards_the_limit(env):
+    site, centre = start(env, 2)
+    link = Link(env, site, centre, "--streams", "d:*", "--on-gap", "skip")
+    link.once()
+    for first in range(0, 10001, 1000):
+        do(centre, "HSET", "d:*:{synod-link}", *(x for i in range(first, first + 1000) for x in (f"stream:d:{i}", "1-1 1 1")))
+    add(site, "d:new", [1])
+    link.start()
+    until(100, "the marks are removed", lambda: expect(link.process.poll() is None, link.log()) or do(centre, "HLEN", "d:*:{synod-link}") < 20)
+    until(40, "the new stream arrives", lambda: values(centre, "d:new") == [1])
+
+
 @scenario(limit=60)
 def a_sample_costs_under_200_bytes_alone_and_under_20_in_a_batch_of_60(env):
     site, centre = start(env, 2)

@@ -27,7 +27,7 @@ struct forwarded {
     uint64_t pending; /* The source's entries that followed the mark at the last read. */
     bool has_news;    /* The stream must be read. */
     bool rewound;
-    bool is_gone; /* The checkpoint no longer has it. */
+    bool is_listed; /* The last SCAN has returned it. */
     /* The destination's stream did not end at the stored mark, and `mark` has adopted its end. */
     bool is_adopted;
 };
@@ -68,11 +68,35 @@ static struct forwarded *add_stream(struct stream_link *s, struct bytes key)
 
 /* ---- finding the streams that have new entries ---- */
 
+static bool has_mark(const struct forwarded *f)
+{
+    return f->mark.entries || !stream_id_is_zero(f->mark.top);
+}
+
+/* Removes the streams that neither the source nor the checkpoint has. */
+static void forget_deleted(struct stream_link *s)
+{
+    struct key_table keys = {0};
+    key_table_clear(&keys, s->link->first_version);
+    for (uint32_t i = 0; i < s->keys.count; i++) {
+        const struct forwarded *f = stream_at(s, i);
+        if (f->is_listed || f->has_news || has_mark(f))
+            *stream_at(s, key_table_add(&keys, key_table_at(&s->keys, i))) = *f;
+    }
+    buf_truncate(&s->streams, keys.count * sizeof(struct forwarded));
+    key_table_deinit(&s->keys);
+    s->keys = keys;
+}
+
+/* Adds the new streams. A known stream that is not listed must be read, to record its deletion. */
 static bool discover(struct stream_link *s)
 {
     struct link *l = s->link;
     uint64_t began_ms = clock_ms();
+    uint32_t listed = 0;
     char cursor[24] = "0";
+    forget_deleted(s);
+    for (uint32_t i = 0; i < s->keys.count; i++) stream_at(s, i)->is_listed = false;
     do {
         LINK_SEND(&l->from, BYTES("SCAN"), bytes_str(cursor), BYTES("MATCH"), bytes_str(l->streams),
                   BYTES("COUNT"), BYTES("10000"), BYTES("TYPE"), BYTES("stream"));
@@ -81,16 +105,19 @@ static bool discover(struct stream_link *s)
         source_copy_text(cursor, sizeof cursor, link_item(r, 0)->text);
         for (size_t i = 0; i < link_item(r, 1)->count; i++) {
             struct bytes key = r->items[1].items[i].text;
-            if (!link_key_is_checkpoint(key)) (void)add_stream(s, key);
+            if (link_key_is_checkpoint(key)) continue;
+            struct forwarded *f = add_stream(s, key);
+            listed += !f->is_listed;
+            f->is_listed = true;
         }
-    } while (strcmp(cursor, "0") != 0 && s->keys.count <= STREAMS_MAX);
+    } while (strcmp(cursor, "0") != 0 && listed <= STREAMS_MAX);
     uint64_t pause_ms = (clock_ms() - began_ms) * DISCOVERY_SHARE;
     s->discover_at_ms = clock_ms() + (pause_ms > DISCOVERY_MS ? pause_ms : DISCOVERY_MS);
-    bool has_gone = false;
-    for (uint32_t i = 0; i < s->keys.count; i++) has_gone |= stream_at(s, i)->is_gone;
-    return s->keys.count <= STREAMS_MAX ||
-           link_fail(l, has_gone ? LINK_RESTART : LINK_STOP,
-                     "more than %d streams match; divide them among several links", STREAMS_MAX);
+    for (uint32_t i = 0; i < s->keys.count; i++)
+        stream_at(s, i)->has_news |= !stream_at(s, i)->is_listed;
+    return listed <= STREAMS_MAX ||
+           link_fail(l, LINK_STOP, "more than %d streams match; divide them among several links",
+                     STREAMS_MAX);
 }
 
 static void send_wait(struct stream_link *s, uint64_t block_ms)
@@ -402,13 +429,13 @@ static void store_mark(struct stream_link *s, const struct step *step, struct st
     if (s->link->streams && !step->view.added) {
         put_field(s, "HDEL", "stream:", step->key, 0);
         put_field(s, "HDEL", "trim:", step->key, 0);
-        *f = (struct forwarded){.is_gone = true};
+        *f = (struct forwarded){0};
         return;
     }
     if (f->is_adopted) (void)link_id_text(old_top, top);
     link_batch_guard(&s->batch, LINK_GUARD_TOP, step->key, bytes_str(top));
     link_batch_mark(&s->batch, step->key, &f->mark);
-    f->is_adopted = f->is_gone = false;
+    f->is_adopted = false;
 }
 
 static bool read_stream(struct stream_link *s, uint32_t number)
@@ -421,7 +448,8 @@ static bool read_stream(struct stream_link *s, uint32_t number)
     bool skipped;
     (void)key_copy_name(step.key, step.name);
     const struct client_reply *entries = read_source(l, &step);
-    if (entries && !f->is_adopted && link_stream_check(&old, &step.view) == LINK_REWOUND) {
+    if (entries && !f->is_adopted && step.view.added &&
+        link_stream_check(&old, &step.view) == LINK_REWOUND) {
         if (!count_lost(l, &step, &lost_writes)) return false;
         if (lost_writes > old.entries) lost_writes = 0;
         step.view = (struct link_stream_view){0};
@@ -436,7 +464,8 @@ static bool read_stream(struct stream_link *s, uint32_t number)
     f->has_news = f->pending;
     if (skipped) f->trim = (struct link_trim){0}, f->trimmed = (struct stream_id){0};
     /* Without a new entry the mark stays, because a lagging source may still catch up. */
-    if (skipped || f->mark.entries != base.entries)
+    if (skipped || f->mark.entries != base.entries ||
+        (l->streams && !step.view.added && has_mark(f)))
         store_mark(s, &step, old.top);
     else
         f->mark = old;
