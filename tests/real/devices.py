@@ -106,6 +106,27 @@ def the_marks_of_deleted_streams_are_removed_and_do_not_count_towards_the_limit(
 
 
 @scenario(limit=60)
+def a_stream_that_returns_after_its_deletion_arrives_whole_and_other_skipped_entries_count_as_lost(env):
+    site, centre = start(env, 2)
+    link = Link(env, site, centre, "--streams", "d:*", "--on-gap", "skip")
+    for key in "d:count", "d:low", "d:same", "d:shared":
+        add(site, key, [1, 2], id_="5-*")
+    link.once()
+    do(site, "DEL", "d:count", "d:low", "d:same")
+    link.once()
+    add(site, "d:count", [3, 4, 5], id_="5-*"), add(site, "d:low", [3, 4], id_="1-*"), add(site, "d:same", [1, 2, 3], id_="5-*")
+    add(centre, "d:shared", [0], id_="5-*"), add(site, "d:shared", [3, 4], id_="5-*")
+    link.once()
+    got = [values(centre, f"d:{name}") for name in ("count", "low", "same", "shared")]
+    expect(got == [[1, 2, 3, 4, 5], [1, 2, 3, 4], [1, 2, 3], [1, 2, 0, 4]], got)
+    expect(sorted((key, lost) for key, _, lost in gaps(centre, "d:*") if lost) == [("d:same", 2), ("d:shared", 1)], gaps(centre, "d:*"))
+
+    do(site, "DEL", "d:count", "d:low"), do(centre, "DEL", "d:*:{synod-link}")
+    link.once()
+    expect(values(centre, "d:same") == [1, 2, 3] and sites(centre)["d:*"].lost == 0, "a lost checkpoint repeats or loses entries")
+
+
+@scenario(limit=60)
 def a_sample_costs_under_200_bytes_alone_and_under_20_in_a_batch_of_60(env):
     site, centre = start(env, 2)
     wire, sent = Wire(env, centre.address), []

@@ -30,6 +30,8 @@ struct forwarded {
     bool is_listed; /* The last SCAN has returned it. */
     /* The destination's stream did not end at the stored mark, and `mark` has adopted its end. */
     bool is_adopted;
+    bool is_new;             /* It is adopted, and follows an earlier stream with its name. */
+    uint64_t adopted_digest; /* Of an entry up to which an earlier checkpoint has delivered. */
 };
 
 /* The state of one connection. */
@@ -39,6 +41,9 @@ struct stream_link {
     struct buf streams; /* A struct forwarded for each key. */
     uint32_t read_turn, check_turn;
     uint64_t discover_at_ms, check_at_ms;
+    /* The link had caught up before it read the checkpoint. Every stream that existed then got a
+     * mark, so a stream without one was created later. */
+    bool was_current;
     struct link_batch batch;
     struct link_checkpoint next;
     uint32_t batch_streams;
@@ -345,13 +350,13 @@ static bool check_source(struct stream_link *s, struct step *step, uint64_t lost
     if (!*skipped) return true;
     if (!l->skips_gaps) return stop_at_gap(l, step, verdict);
     uint64_t lost = link_stream_skip(base, &step->view, verdict);
-    if (f->is_adopted && step->view.anchor) lost = 0;
+    if (f->is_adopted && step->view.anchor && step->view.anchor == f->adopted_digest) lost = 0;
     if (f->is_adopted || verdict != LINK_UNPROVEN)
         record_gap(s, step, lost,
-                   f->is_adopted         ? "destination-changed"
-                   : verdict == LINK_GAP ? "trimmed"
-                   : step->view.added    ? "replaced"
-                                         : "deleted");
+                   f->is_adopted && !f->is_new ? "destination-changed"
+                   : verdict == LINK_GAP       ? "trimmed"
+                   : step->view.added          ? "replaced"
+                                               : "deleted");
     return true;
 }
 
@@ -435,7 +440,7 @@ static void store_mark(struct stream_link *s, const struct step *step, struct st
     if (f->is_adopted) (void)link_id_text(old_top, top);
     link_batch_guard(&s->batch, LINK_GUARD_TOP, step->key, bytes_str(top));
     link_batch_mark(&s->batch, step->key, &f->mark);
-    f->is_adopted = false;
+    f->is_adopted = f->is_new = false;
 }
 
 static bool read_stream(struct stream_link *s, uint32_t number)
@@ -573,6 +578,7 @@ static bool load(struct stream_link *s)
     key_table_clear(&s->keys, l->first_version);
     buf_clear(&s->streams);
     s->discover_at_ms = 0;
+    s->was_current = r && link_field_number(r, "current-ms");
     if (l->stream) (void)add_stream(s, bytes_str(l->stream));
     for (size_t i = 0; r && i + 1 < r->count; i += 2)
         if (!load_field(s, r->items[i].text, r->items[i + 1].text))
@@ -582,7 +588,9 @@ static bool load(struct stream_link *s)
            (!l->streams || l->checkpoint.version || link_check_overlap(l, bytes_str(l->streams)));
 }
 
-/* Entries up to the destination's last id count as delivered. */
+/* Continues at the end of the destination's stream. A new stream is sent from its start, unless the
+ * destination has its entries, as after a restore of the source. Otherwise the entries up to the
+ * destination's last id are skipped. */
 static bool adopt_top(struct stream_link *s, struct bytes key)
 {
     struct link *l = s->link;
@@ -591,10 +599,19 @@ static bool adopt_top(struct stream_link *s, struct bytes key)
     const struct client_reply *r = link_receive(l, &l->to, "read the stream");
     if (!r || !parse_info(l, &l->to, r, &there)) return false;
     struct forwarded *f = add_stream(s, key);
+    struct stream_id at = there.last;
+    uint64_t ours, theirs;
+    if (!read_newest(l, &l->from, key, &at, &ours) || !read_newest(l, &l->to, key, &at, &theirs))
+        return false;
+    bool is_shared = ours && ours == theirs;
     f->is_adopted = true;
+    f->is_new = s->was_current && !has_mark(f);
     f->mark.top = there.last;
-    if (stream_id_compare(f->mark.position, there.last) < 0)
-        f->mark = (struct link_mark){there.last, there.last, f->mark.entries};
+    if ((f->is_new && !is_shared) || stream_id_compare(f->mark.position, there.last) >= 0)
+        return true;
+    f->mark = (struct link_mark){there.last, there.last, f->mark.entries};
+    /* A new stream can repeat an entry by chance, so its skipped entries count as lost. */
+    f->adopted_digest = is_shared && !f->is_new ? ours : 0;
     return true;
 }
 
