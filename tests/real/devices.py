@@ -127,6 +127,20 @@ def a_stream_that_returns_after_its_deletion_arrives_whole_and_other_skipped_ent
 
 
 @scenario(limit=60)
+def a_key_of_another_type_is_a_deleted_stream_at_the_source_and_is_named_at_the_destination(env):
+    site, centre = start(env, 2)
+    link = Link(env, site, centre, "--streams", "d:*", "--on-gap", "skip")
+    add(site, "d:a", [1]), add(site, "d:state", [1])
+    link.once()
+    do(site, "SET", "d:state", "off"), add(site, "d:a", [2])
+    Link(env, site, centre, "--streams", "d:*").refuses('"d:state"', "--on-gap skip")
+    link.once()
+    expect(values(centre, "d:a") == [1, 2] and gaps(centre, "d:*") == [("d:state", "deleted", 0)], gaps(centre, "d:*"))
+    do(centre, "SET", "d:a", "mine"), add(site, "d:a", [3])
+    link.refuses('"d:a" is not a stream')
+
+
+@scenario(limit=60)
 def a_sample_costs_under_200_bytes_alone_and_under_20_in_a_batch_of_60(env):
     site, centre = start(env, 2)
     wire, sent = Wire(env, centre.address), []

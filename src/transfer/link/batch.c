@@ -30,6 +30,7 @@
     " if guard == 'h' and found ~= 'hash' then missing[#missing + 1] = key end\n"                  \
     " if guard == 'a' and found ~= 'none' then return 'exists' end\n"                              \
     " if guard == 't' then\n"                                                                      \
+    "  if found ~= 'none' and found ~= 'stream' then return 'key:' .. key end\n"                   \
     "  if top == '' then top = (call('HGET', c, 'stream:' .. key) or '0-0'):match('%S+') end\n"    \
     "  tops[key] = found == 'none' and '0-0' or call('XINFO', 'STREAM', key, 'FULL', 'COUNT', "    \
     "1)[8]\n"                                                                                      \

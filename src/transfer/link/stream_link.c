@@ -71,6 +71,12 @@ static struct forwarded *add_stream(struct stream_link *s, struct bytes key)
     return stream_at(s, number);
 }
 
+/* At the source, a key of another type counts as a deleted stream. */
+static bool is_other_type(const struct client_reply *r)
+{
+    return client_reply_failed(r, "WRONGTYPE");
+}
+
 /* ---- finding the streams that have new entries ---- */
 
 static bool has_mark(const struct forwarded *f)
@@ -155,10 +161,12 @@ static bool find_news(struct stream_link *s, uint64_t block_ms)
     if (!link_receive_role(l)) return false;
     const struct client_reply *r = link_receive(l, &l->from, "read the stream");
     if (!r) return false;
-    bool is_too_large = client_reply_failed(r, "ERR");
-    if (r->type == CLIENT_ERROR && !is_too_large)
+    /* Neither a key of another type nor a reply that is too large identifies the stream. */
+    bool reads_all = is_other_type(r) || client_reply_failed(r, "ERR");
+    if (r->type == CLIENT_ERROR && !reads_all)
         return link_reject(l, &l->from, r, "read the stream");
-    for (uint32_t i = 0; is_too_large && i < s->keys.count; i++) stream_at(s, i)->has_news = true;
+    if (is_other_type(r)) sleep_ms((long)block_ms); /* XREAD does not wait then. */
+    for (uint32_t i = 0; reads_all && i < s->keys.count; i++) stream_at(s, i)->has_news = true;
     for (size_t i = 0; i < r->count; i++) {
         uint32_t number = key_table_find(&s->keys, link_item(&r->items[i], 0)->text);
         if (number != KEY_TABLE_ABSENT) stream_at(s, number)->has_news = true;
@@ -199,14 +207,14 @@ static bool await_news(struct stream_link *s, bool has_backlog)
 
 /* ---- reading ---- */
 
-/* Parses a reply of XINFO STREAM, which is an error if the key does not exist. */
+/* Parses a reply of XINFO STREAM, which is an error if the key is not a stream. */
 static bool parse_info(struct link *l, struct link_side *s, const struct client_reply *r,
                        struct link_stream_view *v)
 {
     *v = (struct link_stream_view){.added = (uint64_t)link_field(r, "entries-added")->integer,
                                    .length = (uint64_t)link_field(r, "length")->integer,
                                    .after = (uint64_t)link_field(r, "entries-after")->integer};
-    return client_reply_failed(r, "ERR no such key") ||
+    return client_reply_failed(r, "ERR no such key") || is_other_type(r) ||
            (link_id_parse(link_field(r, "last-generated-id")->text, &v->last) &&
             link_id_parse(link_field(r, "max-deleted-entry-id")->text, &v->deleted)) ||
            link_reject(l, s, r, "read the stream");
@@ -236,7 +244,7 @@ static const struct client_reply *read_source(struct link *l, struct step *step)
     const struct client_reply *r = link_receive_entries(l, "read the stream");
     if (!r) return NULL;
     const struct client_reply *entries = r->count == 2 ? &r->items[1] : r;
-    if (r->count != 2 || entries->type != CLIENT_ARRAY)
+    if (r->count != 2 || (entries->type != CLIENT_ARRAY && !is_other_type(entries)))
         return link_reject(l, &l->from, entries, "read the stream"), NULL;
     if (!parse_info(l, &l->from, &r->items[0], &step->view)) return NULL;
     if (bytes_equal(link_item(link_item(entries, 0), 0)->text, id))
@@ -255,9 +263,11 @@ static bool read_newest(struct link *l, struct link_side *side, struct bytes key
     char id[LINK_ID_MAX];
     LINK_SEND(side, BYTES("XREVRANGE"), key, bytes_str(link_id_text(*end, id)), BYTES("-"),
               BYTES("COUNT"), BYTES("1"));
-    const struct client_reply *r = link_reply(l, side, "compare the streams");
-    if (r) *digest = link_entry_id(link_item(r, 0), end) ? link_entry_digest(&r->items[0]) : 0;
-    return r != NULL;
+    const struct client_reply *r = link_receive(l, side, "compare the streams");
+    if (!r) return false;
+    *digest = link_entry_id(link_item(r, 0), end) ? link_entry_digest(&r->items[0]) : 0;
+    return r->type != CLIENT_ERROR || is_other_type(r) ||
+           link_reject(l, side, r, "compare the streams");
 }
 
 /* Finds the newest entry that both sides have, and counts the destination's entries after it. Sets
@@ -622,6 +632,10 @@ static bool handle_wrong_top(struct stream_link *s, struct bytes reply, struct b
     struct link *l = s->link;
     struct bytes key = bytes_of(reply.data + strlen("top:"), reply.size - strlen("top:"));
     char name[KEY_COPY_NAME_MAX];
+    if (bytes_starts_with(reply, "key:"))
+        return link_fail(l, LINK_STOP,
+                         "the destination's key %s is not a stream; rename or delete it there",
+                         key_copy_name(key, name));
     if (!bytes_starts_with(reply, "top:"))
         return link_fail(l, LINK_STOP, "the destination's reply to a batch has an unknown form");
     if (!l->skips_gaps)
