@@ -7,7 +7,7 @@ import time
 
 sys.dont_write_bytecode = True  # keep __pycache__ out of the source tree
 from clock import Clock
-from harness import SCENARIOS, expect, main, run, scenario, until
+from harness import SCENARIOS, Err, expect, main, run, scenario, until
 from link_tools import WRITER, Link, Wire, do, entries, login, start, wait_equal
 from outages import http, http_address
 
@@ -138,6 +138,30 @@ def a_key_of_another_type_is_a_deleted_stream_at_the_source_and_is_named_at_the_
     expect(values(centre, "d:a") == [1, 2] and gaps(centre, "d:*") == [("d:state", "deleted", 0)], gaps(centre, "d:*"))
     do(centre, "SET", "d:a", "mine"), add(site, "d:a", [3])
     link.refuses('"d:a" is not a stream')
+
+
+@scenario(limit=120, slow=True)
+def a_full_copy_gets_the_deletions_that_wait_behind_a_batch_that_does_not_fit(env):
+    source, copy = start(env, 2, groups=2)
+    do(source, "FEED", "CREATE", "f", "MATCH", "k:*", "DB", 0)
+    do(source, "MSET", "k:kept", 1, "k:large", "x" * 400000)
+    wire = Wire(env, source.address)
+    link = Link(env, wire, copy, "--feed", "f", *login(env, copy, "to", "k", "~k:*", *WRITER)).start()
+    until(30, "the link follows", lambda: sites(copy)["k:f"].state == b"following")
+    do(copy, "SET", "ballast", "x" * 400000), do(copy, "CONFIG", "SET", "maxmemory", "200kb")
+    until(20, "the copy is full", lambda: isinstance(copy.do("SET", "probe", 1), Err))
+    do(source, "MSET", *(x for i in range(100) for x in (f"k:{i}", "v" * 1000)))
+    link.wait_log("OOM")
+    before = wire.bytes
+    do(source, "DEL", "k:large")
+    until(40, "the key is deleted", lambda: not do(copy, "EXISTS", "k:large"))
+    expect(sites(copy)["k:f"].state == b"converging" and do(copy, "GET", "k:kept"), sites(copy))
+    expect(wire.bytes - before < 100000, "each retry reads the batch again")
+    link.kill()
+    do(copy, "DEL", "ballast")
+    link.start()
+    until(40, "the link follows again", lambda: sites(copy)["k:f"].state == b"following")
+    wait_equal(source, copy, "k:*", seconds=0)
 
 
 @scenario(limit=60)

@@ -50,7 +50,10 @@ static bool add_site(void *ctx, uint64_t cursor, const struct object *o)
         return ++l->keys < KEYS_MAX;
     reply_array(&out, SITE_COLUMNS);
     reply_bulk(&out, shorten(bytes_of(o->key.data, size)));
-    reply_bulk(&out, text_of(v, o, "error").size ? BYTES("stopped") : text_of(v, o, "state"));
+    /* A link removes the state when it deletes keys to make room. */
+    reply_bulk(&out, text_of(v, o, "error").size   ? BYTES("stopped")
+                     : text_of(v, o, "state").size ? text_of(v, o, "state")
+                                                   : BYTES("converging"));
     reply_bulk(&out, text_of(v, o, "error"));
     reply_i64(&out, v->db);
     reply_i64(&out, age_of(v, o, "contact-ms"));

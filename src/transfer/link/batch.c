@@ -21,7 +21,8 @@
     " a = cmsgpack.unpack(a[1]:byte() == 40 and redis.zstd_decompress(a[1]) or a[1])\n"            \
     "end\n"
 #define SCRIPT_CHECK                                                                               \
-    "if (call('HGET', c, 'version') or 0) + 0 ~= a[1] + 0 then return 'changed' end\n"
+    "local sign = call('HGET', c, 'state') and 1 or -1\n"                                          \
+    "if (call('HGET', c, 'version') or 0) * sign ~= a[1] + 0 then return 'changed' end\n"
 #define SCRIPT_BODY                                                                                \
     "local at, missing, tops = 6 + 3 * a[5], {}, {}\n"                                             \
     "for i = 6, at - 1, 3 do\n"                                                                    \
@@ -196,7 +197,7 @@ static void put_packed(struct buf *out, struct bytes packed)
     put_bulk(out, size && !ZSTD_isError(size) ? bytes_of(frame.data, size) : packed);
 }
 
-void link_batch_send(const struct link_batch *b, struct bytes checkpoint, uint64_t expected,
+void link_batch_send(const struct link_batch *b, struct bytes checkpoint, int64_t expected,
                      uint64_t next, bool sends_script, struct client *to)
 {
     struct bytes script =
@@ -208,8 +209,8 @@ void link_batch_send(const struct link_batch *b, struct bytes checkpoint, uint64
     key_table_clear(&e.keys, next);
     (void)key_table_add(&e.keys, checkpoint);
     if (e.packs) pack_head(&e.args, 5 + b->args, 0x90, 16, 0xdc);
-    put_number(&e, expected);
-    put_number(&e, next == expected + 1 ? 0 : next);
+    put_number(&e, (uint64_t)expected);
+    put_number(&e, (int64_t)next == expected + 1 ? 0 : next);
     put_batch(&e, b);
     script_sha1_hex(script, sha);
     buf_printf(&head, "*%zu\r\n", 3 + e.keys.count + (e.packs ? 1 : 5 + b->args));

@@ -54,8 +54,10 @@ void link_batch_clear(struct link_batch *b); /* Also frees its memory. */
 
 /* Appends the request that applies the batch and gives the hash `checkpoint` the version `next`, if
  * it still has the version `expected`. Its reply is an integer, "changed", or that of a guard.
- * Unless `sends_script` is set, it may also be NOSCRIPT. */
-void link_batch_send(const struct link_batch *b, struct bytes checkpoint, uint64_t expected,
+ * Unless `sends_script` is set, it may also be NOSCRIPT. The version of a checkpoint without
+ * `state` counts as negative, so that removing that field also rejects the batches that are under
+ * way. */
+void link_batch_send(const struct link_batch *b, struct bytes checkpoint, int64_t expected,
                      uint64_t next, bool sends_script, struct client *to);
 
 #endif

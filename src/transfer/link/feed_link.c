@@ -9,12 +9,14 @@
 #include <inttypes.h>
 #include <stdio.h>
 
-#define BLOCK_MS       1000
-#define MARKER_MS      1000 /* The interval of a feed's markers. */
-#define FETCH_KEYS_MAX 1000 /* In one pipeline, and in one batch. */
-#define SCAN_COUNT_MIN 500
-#define SCAN_COUNT_MAX 8000
-#define REPLACE        "check --from and --to, and add --replace to overwrite and delete those keys"
+#define BLOCK_MS           1000
+#define MARKER_MS          1000 /* The interval of a feed's markers. */
+#define FETCH_KEYS_MAX     1000 /* In one pipeline, and in one batch. */
+#define SCAN_COUNT_MIN     500
+#define SCAN_COUNT_MAX     8000
+#define PRUNE_AFTER_MS     1000 /* A destination that evicts keys makes room by itself before. */
+#define PRUNE_PAUSE_MAX_MS 3600000
+#define REPLACE            "check --from and --to, and add --replace to overwrite and delete those keys"
 
 /* The state of one connection. */
 struct feed_link {
@@ -182,17 +184,30 @@ static bool scan(struct feed_link *f, struct link_side *s, uint64_t *cursor)
     return true;
 }
 
-static bool delete_vanished(struct feed_link *f, struct link_batch *b)
+/* Leaves only the keys that the source lacks in f->page. */
+static bool keep_vanished(struct feed_link *f)
 {
     struct link *l = f->link;
-    struct reader keys = reader_of(buf_bytes(&f->page));
+    SCOPED_BUF page = buf_copy(buf_bytes(&f->page));
+    struct reader keys = reader_of(buf_bytes(&page));
+    buf_clear(&f->page);
     for (struct reader r = keys; reader_remaining(&r);)
         LINK_SEND(&l->from, BYTES("EXISTS"), reader_blob(&r));
     while (reader_remaining(&keys)) {
         struct bytes key = reader_blob(&keys);
         const struct client_reply *r = link_reply(l, &l->from, "look for a key");
         if (!r) return false;
-        if (r->integer) continue;
+        if (!r->integer) buf_blob(&f->page, key);
+    }
+    return true;
+}
+
+static bool delete_vanished(struct feed_link *f, struct link_batch *b)
+{
+    struct link *l = f->link;
+    if (!keep_vanished(f)) return false;
+    for (struct reader keys = reader_of(buf_bytes(&f->page)); reader_remaining(&keys);) {
+        struct bytes key = reader_blob(&keys);
         if (b->items && link_batch_bytes(b) > l->batch_bytes && !commit_ahead(f, b)) return false;
         link_batch_command(b, 2, (struct bytes[]){BYTES("DEL"), key});
     }
@@ -219,6 +234,70 @@ static bool copy_all(struct feed_link *f)
     }
     link_log(l, LOG_LEVEL_INFO, "the copy is complete; applying the changes since its start");
     return true;
+}
+
+/* ---- a full destination ---- */
+
+/* Deletes the next of `keys`, which are blobs, if the checkpoint is unchanged. This is a
+ * transaction of plain deletes, because a full destination rejects scripts. */
+static bool prune_keys(struct link *l, struct reader *keys)
+{
+    static const char action[] = "delete keys to make room";
+    struct bytes argv[1 + FETCH_KEYS_MAX] = {BYTES("DEL")};
+    size_t argc = 1;
+    uint64_t version;
+    for (size_t size = 0;
+         argc <= FETCH_KEYS_MAX && size < l->batch_bytes && reader_remaining(keys);)
+        size += (argv[argc++] = reader_blob(keys)).size;
+    LINK_SEND(&l->to, BYTES("BEGIN"));
+    LINK_SEND(&l->to, BYTES("HGET"), buf_bytes(&l->name), BYTES("version"));
+    const struct client_reply *r = link_reply(l, &l->to, action);
+    if (!r || !(r = link_reply(l, &l->to, action))) return false;
+    if (!link_number_parse(r->text, &version) || version != l->checkpoint.version)
+        return link_fail(l, LINK_RIVAL, "the checkpoint has changed");
+    bool removes_state = l->checkpoint.state >= LINK_CONVERGING;
+    if (removes_state) LINK_SEND(&l->to, BYTES("HDEL"), buf_bytes(&l->name), BYTES("state"));
+    client_append(l->to.client, argc, argv);
+    LINK_SEND(&l->to, BYTES("COMMIT"));
+    for (int i = 0; i < 2 + removes_state; i++)
+        if (!link_reply(l, &l->to, action)) return false;
+    l->checkpoint.is_pruned = removes_state;
+    return true;
+}
+
+/* The deletions that would make room wait in the feed behind a batch that does not fit. The link
+ * therefore deletes the keys that the source lacks. That sends all names over the network, so the
+ * pauses grow with the time for which the destination has been full. */
+static bool prune(struct feed_link *f)
+{
+    struct link *l = f->link;
+    uint64_t cursor = 0, lasted_ms = l->full_ms - l->full_since_ms;
+    size_t listed_bytes = 0, deleted_bytes = 0;
+    if (!l->is_full || lasted_ms < PRUNE_AFTER_MS || clock_ms() < l->prune_at_ms) return true;
+    l->prune_at_ms =
+        clock_ms() + (lasted_ms / 2 < PRUNE_PAUSE_MAX_MS ? lasted_ms / 2 : PRUNE_PAUSE_MAX_MS);
+    do {
+        if (!scan(f, &l->to, &cursor)) return false;
+        listed_bytes += f->page.size;
+        if (!keep_vanished(f)) return false;
+        deleted_bytes += f->page.size;
+        for (struct reader keys = reader_of(buf_bytes(&f->page)); reader_remaining(&keys);)
+            if (!prune_keys(l, &keys)) return false;
+    } while (cursor);
+    if (!deleted_bytes) return true;
+    link_log(l, LOG_LEVEL_INFO, "the destination is full; deleted the keys that the source lacks");
+    /* Such a search costs less than the delivery of the keys that it has found. */
+    if (deleted_bytes > listed_bytes / 2) l->full_ms = l->full_since_ms = l->prune_at_ms = 0;
+    l->advances++;
+    return true;
+}
+
+/* An empty batch shows whether there is room, before the link reads a large one from the source. It
+ * also stores that the copy is ahead of its position. */
+static bool check_room(struct feed_link *f)
+{
+    link_cut_clear(&f->cut);
+    return !(f->link->is_full || f->link->checkpoint.is_pruned) || commit_ahead(f, &f->cut.batch);
 }
 
 /* ---- starting ---- */
@@ -338,9 +417,10 @@ static bool resume(struct feed_link *f)
         return false;
     if (!check_other_links(f) || !read_view(f, &v)) return false;
     enum link_verdict verdict = link_feed_check(&l->checkpoint, &v);
-    if (verdict == LINK_CONTINUES) return f->witnessed = true;
+    if (verdict == LINK_CONTINUES) return f->witnessed = true, prune(f) && check_room(f);
     if (verdict == LINK_GAP || l->replace)
-        return start_copy(f, "the feed no longer has the events that follow the checkpoint");
+        return prune(f) &&
+               start_copy(f, "the feed no longer has the events that follow the checkpoint");
     return link_fail(
         l, LINK_STOP,
         "%s, so the destination's keys that match %.*s may be newer than the source's; " REPLACE,

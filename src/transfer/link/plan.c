@@ -134,6 +134,8 @@ bool link_checkpoint_parse(const struct client_reply *hash, struct link_checkpoi
     }
     while (c->state < LINK_STATES && !field_is(hash, "state", link_state_name(c->state)))
         c->state++;
+    c->is_pruned = c->batches && link_field(hash, "state")->type == CLIENT_NIL;
+    if (c->is_pruned) c->state = LINK_CONVERGING;
     return c->state < LINK_STATES && c->version;
 }
 
@@ -144,7 +146,7 @@ void link_checkpoint_put_changes(struct link_batch *b, struct bytes key,
     struct bytes argv[4 + 2 * COUNT_OF(stored)] = {BYTES("HSET"), key, BYTES("state"),
                                                    bytes_str(link_state_name(next->state))};
     char text[COUNT_OF(stored)][LINK_ID_MAX];
-    size_t argc = old->version && old->state == next->state ? 2 : 4;
+    size_t argc = old->version && !old->is_pruned && old->state == next->state ? 2 : 4;
     for (size_t i = 0; i < COUNT_OF(stored); i++) {
         const void *was = (const char *)old + stored[i].offset;
         const void *is = (const char *)next + stored[i].offset;

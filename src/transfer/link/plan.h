@@ -49,6 +49,9 @@ struct link_checkpoint {
     uint64_t version; /* Each write sets a new value, which no other write of any process uses. */
     uint64_t batches;
     enum link_state state;
+    /* A full destination has deleted keys outside a batch. It accepts only deletes, so the hash
+     * shows that by lacking `state`. The copy is no longer a cut. */
+    bool is_pruned;
     uint64_t delay_ms;   /* The option --delay, by which the destination judges the lag. */
     uint64_t gaps, lost; /* The recorded gaps in streams, and their entries. */
 

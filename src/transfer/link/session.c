@@ -18,6 +18,7 @@
 #define LOG_BURST_LINES    20
 #define LOSSES_MAX         3
 #define LOSSES_CALM_MS     3600000
+#define FULL_CALM_MS       600000
 #define POLL_MS            1000
 #define SHRINK_FOR_MS      60000
 #define SHRINK_BYTES_MIN   4096 /* No limit of a server rejects a batch of this size. */
@@ -304,11 +305,20 @@ const struct client_reply *link_load(struct link *l)
     return r && adopt_checkpoint(l, r) ? r : NULL;
 }
 
+static void note_full(struct link *l)
+{
+    uint64_t now_ms = clock_ms();
+    if (!l->full_ms || now_ms - l->full_ms > FULL_CALM_MS) l->full_since_ms = now_ms;
+    l->full_ms = now_ms;
+    l->is_full = true;
+}
+
 static bool commit_failed(struct link *l, const struct client_reply *r, size_t size, size_t items)
 {
     char action[80];
     (void)snprintf(action, sizeof action, "write a batch of %zu bytes", size);
     if (r) (void)link_reject(l, &l->to, r, action);
+    if (client_reply_failed(r, "OOM") && !strstr(l->error, "(node-memory)")) note_full(l);
     if (!r && size > REQUEST_SAFE_BYTES)
         (void)link_fail(l, l->failure, "%s; a request of %zu bytes may exceed its limit", l->error,
                         size);
@@ -332,9 +342,9 @@ static const struct client_reply *run_batch(struct link *l, const struct link_ba
                                             uint64_t version)
 {
     const struct client_reply *r = NULL;
+    int64_t expected = (int64_t)l->checkpoint.version * (l->checkpoint.is_pruned ? -1 : 1);
     for (int sends_script = 0; sends_script < 2; sends_script++) {
-        link_batch_send(b, buf_bytes(&l->name), l->checkpoint.version, version, sends_script,
-                        l->to.client);
+        link_batch_send(b, buf_bytes(&l->name), expected, version, sends_script, l->to.client);
         r = link_receive(l, &l->to, "write a batch");
         if (!client_reply_failed(r, "NOSCRIPT")) break;
     }
@@ -348,6 +358,7 @@ bool link_commit(struct link *l, struct link_batch *b, struct link_checkpoint ne
     next.version = l->first_version + l->versions++;
     next.batches = l->checkpoint.batches + 1;
     next.delay_ms = l->delay_ms;
+    next.is_pruned = false;
     link_checkpoint_put_changes(b, buf_bytes(&l->name), &l->checkpoint, &next);
     const struct client_reply *r = run_batch(l, b, next.version);
     link_batch_clear(b);
@@ -359,10 +370,12 @@ bool link_commit(struct link *l, struct link_batch *b, struct link_checkpoint ne
         *guard = r;
         return true;
     }
-    l->advances += l->feed ? stream_id_compare(next.position, l->checkpoint.position) ||
-                                 next.cursor != l->checkpoint.cursor ||
-                                 next.complete_ms != l->checkpoint.complete_ms
-                           : 1;
+    bool advances = l->feed ? stream_id_compare(next.position, l->checkpoint.position) ||
+                                  next.cursor != l->checkpoint.cursor ||
+                                  next.complete_ms != l->checkpoint.complete_ms
+                            : true;
+    l->advances += advances;
+    l->is_full &= !advances;
     l->checkpoint = l->written = next;
     l->committed_ms = clock_ms();
     if (l->committed_ms - l->shrunk_ms > SHRINK_FOR_MS) l->batch_bytes = l->batch_bytes_max;

@@ -51,6 +51,10 @@ struct link {
     uint64_t goal_ms;   /* For a feed with `once`: the link is done when complete_ms reaches it. */
     bool done;
     int64_t clock_offset_ms; /* The destination's time minus clock_ms(). */
+    bool is_full; /* The destination has had no room, and the link has not advanced since. */
+    /* When it first and last rejected a batch, without a long calm between the two. */
+    uint64_t full_since_ms, full_ms;
+    uint64_t prune_at_ms;    /* When a feed's link may next look for keys to delete there. */
     bool item_is_refused;    /* The last batch had one large item, and got an error. */
     uint64_t refused_digest; /* Of the stream entry that was that item, or 0. */
     char subject[SOURCE_ERROR_MAX /
