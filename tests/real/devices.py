@@ -164,6 +164,22 @@ def a_full_copy_gets_the_deletions_that_wait_behind_a_batch_that_does_not_fit(en
     wait_equal(source, copy, "k:*", seconds=0)
 
 
+@scenario(limit=90, slow=True)
+def the_centre_shows_that_a_feed_has_overflowed_until_it_is_created_again(env):
+    site, centre = start(env, 2)
+    create = "FEED", "CREATE", "f", "MATCH", "k:*", "DB", 0
+    do(site, *create)
+    link = Link(env, site, centre, "--feed", "f", "--replace")
+    link.once()
+    site.kill()
+    site.extra.append("--restored-from-backup")  # which ends the feed like an overflow
+    site.start().cluster.wait_ready()
+    link.start()
+    until(40, "the centre shows the error", lambda: b"overflowed" in sites(centre)["k:f"].error)
+    do(site, "FEED", "DROP", "f"), do(site, *create), do(site, "SET", "k:new", 1)
+    until(40, "the link continues", lambda: do(centre, "GET", "k:new") and not sites(centre)["k:f"].error)
+
+
 @scenario(limit=60)
 def a_sample_costs_under_200_bytes_alone_and_under_20_in_a_batch_of_60(env):
     site, centre = start(env, 2)

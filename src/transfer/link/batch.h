@@ -5,7 +5,7 @@
  *   contact-ms         the destination's time at the last batch
  *   current-ms         the same for the last batch that left nothing to send
  *   pending            the entries that waited at the source after the last batch
- *   error              empty; a link that stops sets it
+ *   error              empty; a link that needs an operator sets it
  *   stream:KEY         a struct link_mark
  *
  * The functions keep no state of their own. */

@@ -302,6 +302,17 @@ static bool check_room(struct feed_link *f)
 
 /* ---- starting ---- */
 
+/* Other consumers may share the feed, so the link leaves its replacement to an operator. */
+static bool report_overflow(struct link *l)
+{
+    static const char error[] =
+        "the feed has overflowed; drop it at the source, and create it again";
+    const struct client_reply *r = link_load(l);
+    if (!r) return false;
+    bool is_stored = client_reply_is(link_field(r, "error"), CLIENT_BULK, error);
+    return (is_stored || link_store_error(l, error)) && link_fail(l, LINK_WAIT, "%s", error);
+}
+
 static bool read_options(struct feed_link *f)
 {
     struct link *l = f->link;
@@ -312,10 +323,10 @@ static bool read_options(struct feed_link *f)
     if (!r) return false;
     struct bytes pattern = link_field(r, "match")->text, state = link_field(r, "state")->text;
     int64_t db = link_field(r, "db")->integer;
-    if (!bytes_equal(state, BYTES("active")))
-        return link_fail(
-            l, LINK_WAIT, "the feed's state is '%.*s'%s", (int)state.size, (const char *)state.data,
-            bytes_equal(state, BYTES("overflowed")) ? "; drop it and create it again" : "");
+    bool has_overflowed = bytes_equal(state, BYTES("overflowed"));
+    if (!has_overflowed && !bytes_equal(state, BYTES("active")))
+        return link_fail(l, LINK_WAIT, "the feed's state is '%.*s'", (int)state.size,
+                         (const char *)state.data);
     if (db >= 0 && (uint64_t)db != l->db)
         return link_fail(l, LINK_STOP, "the feed reports only database %d; give --db %d", (int)db,
                          (int)db);
@@ -331,7 +342,7 @@ static bool read_options(struct feed_link *f)
     buf_clear(&l->name);
     link_put_checkpoint_key(&l->name, buf_bytes(&name));
     f->created_ms = (uint64_t)link_field(r, "created")->integer;
-    return true;
+    return !has_overflowed || report_overflow(l);
 }
 
 static void send_read(struct feed_link *f, struct stream_id after, uint64_t count)

@@ -238,19 +238,10 @@ static int print_status(struct link *l, const struct link_options *o)
  * may then be the result of an old one. */
 static bool confirm_stop(struct link *l)
 {
-    static const char script[] =
-        "local version = redis.call('HGET', KEYS[1], 'version')\n"
-        "if (version or '0') ~= ARGV[1] then return 'changed' end\n"
-        "if version then redis.call('HSET', KEYS[1], 'error', ARGV[2]) end";
-    char error[SOURCE_ERROR_MAX], version[24];
+    char error[SOURCE_ERROR_MAX];
     const struct client_reply *r = NULL;
     strcpy(error, l->error);
-    (void)snprintf(version, sizeof version, "%" PRIu64, l->checkpoint.version);
-    if (l->loaded && link_connect(l, &l->to)) {
-        LINK_SEND(&l->to, BYTES("EVAL"), bytes_str(script), BYTES("1"), buf_bytes(&l->name),
-                  bytes_str(version), bytes_str(error));
-        r = link_receive(l, &l->to, "store the error");
-    }
+    if (l->loaded && link_connect(l, &l->to)) r = link_store_error(l, error);
     bool changed = client_reply_is(r, CLIENT_BULK, "changed");
     if (client_reply_failed(r, "READONLY") && !MUTANT(link_stops_at_retired_checkpoint))
         (void)link_reject(l, &l->to, r, "write the checkpoint");

@@ -391,6 +391,19 @@ bool link_commit(struct link *l, struct link_batch *b, struct link_checkpoint ne
     return true;
 }
 
+const struct client_reply *link_store_error(struct link *l, const char *error)
+{
+    static const char script[] =
+        "local version = redis.call('HGET', KEYS[1], 'version')\n"
+        "if (version or '0') ~= ARGV[1] then return 'changed' end\n"
+        "if version then redis.call('HSET', KEYS[1], 'error', ARGV[2]) end";
+    char version[24];
+    (void)snprintf(version, sizeof version, "%" PRIu64, l->checkpoint.version);
+    LINK_SEND(&l->to, BYTES("EVAL"), bytes_str(script), BYTES("1"), buf_bytes(&l->name),
+              bytes_str(version), bytes_str(error));
+    return link_receive(l, &l->to, "store the error");
+}
+
 bool link_heartbeat_is_due(const struct link *l)
 {
     return l->once || !l->committed_ms || clock_ms() - l->committed_ms >= LINK_HEARTBEAT_MS;

@@ -109,6 +109,9 @@ const struct client_reply *link_load(struct link *l);
  * fails, the function succeeds without a change, and sets *guard to the script's reply. */
 bool link_commit(struct link *l, struct link_batch *b, struct link_checkpoint next,
                  const struct client_reply **guard);
+/* Stores the error in the checkpoint, until the next batch. The reply is "changed" if the
+ * checkpoint is no longer the one that the link has read. */
+const struct client_reply *link_store_error(struct link *l, const char *error);
 bool link_heartbeat_is_due(const struct link *l);
 
 /* These run on a connected link until it fails or is done. */
