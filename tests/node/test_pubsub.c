@@ -61,6 +61,66 @@ TEST(one_command_can_subscribe_to_more_than_ten_thousand_channels)
     cluster_deinit(&c);
 }
 
+/* Subscribes to the channel `number`, which counts as 240,300 bytes. Returns false if rejected. */
+static bool subscribe_long(struct client *k, int number)
+{
+    SCOPED_BUF reply = {0};
+    client_sendf(k, "SUBSCRIBE %060000d", number);
+    return !bytes_starts_with(client_reply(k, &reply), "-ERR");
+}
+
+static int subscribe_until_rejected(struct client *k, int first)
+{
+    int count = 0;
+    while (count < 100 && subscribe_long(k, first + count)) count++;
+    return count;
+}
+
+static struct client *tenant(struct cluster *c, uint32_t node)
+{
+    struct client *k = client_open(c, node);
+    client_check(k, "AUTH shop pw", "+OK\r\n");
+    return k;
+}
+
+TEST(the_subscriptions_of_all_connections_of_a_user_fit_in_its_maxbytes)
+{
+    struct cluster c;
+    cluster_init(&c, 1, 1, 1);
+    struct client *admin = client_open(&c, 0);
+    client_check(admin, "ACL SETUSER shop on >pw &* +@all maxbytes=1000000", "+OK\r\n");
+    struct client *first = tenant(&c, 0), *second = tenant(&c, 0);
+    assert_int_equal(subscribe_until_rejected(first, 0), 4);
+    assert_true(subscribe_long(first, 0)); /* needs no further memory */
+    assert_false(subscribe_long(second, 0));
+    assert_true(subscribe_long(admin, 9));
+    client_close(first);
+    cluster_run(&c, 100);
+    assert_int_equal(subscribe_until_rejected(second, 10), 4);
+    cluster_deinit(&c);
+}
+
+TEST(a_user_leaves_others_as_much_memory_for_subscriptions_as_it_takes)
+{
+    struct cluster c;
+    cluster_prepare(&c, 2, 1, 2);
+    for (uint32_t i = 0; i < 2; i++) {
+        c.member[i].config.budget_bytes = 128u << 20; /* a quarter holds 139 long channels */
+        cluster_start(&c, i);
+    }
+    cluster_settle(&c);
+    client_check(client_open(&c, 0), "ACL SETUSER shop on >pw &* +@all", "+OK\r\n");
+    cluster_run(&c, 2000);
+    struct client *first = tenant(&c, 0), *second = tenant(&c, 1);
+    assert_int_equal(subscribe_until_rejected(first, 0), 69);
+    assert_int_equal(subscribe_until_rejected(second, 100), 35);
+    assert_true(subscribe_long(client_open(&c, 0), 0));
+    client_close(first);
+    cluster_run(&c, 100);
+    assert_int_equal(subscribe_until_rejected(second, 200), 34);
+    cluster_deinit(&c);
+}
+
 TEST(a_clients_messages_arrive_in_order_and_only_if_their_command_took_effect)
 {
     struct cluster c;

@@ -5,8 +5,9 @@
 
 #define PATTERN_MAX 1024u /* bytes; every message is matched against every pattern */
 /* per command; after a reconnection, client libraries resubscribe to everything in one command */
-#define NAMES_MAX     100000u
-#define PIPELINED_MAX 1024u /* unconfirmed commands of a client; then its further ones wait */
+#define NAMES_MAX      100000u
+#define PIPELINED_MAX  1024u /* unconfirmed commands of a client; then its further ones wait */
+#define BUDGET_DIVISOR 4     /* subscriptions may use this fraction of the memory budget */
 
 /* Appends the confirmation for one topic. `name` is NULL if there was no subscription to end. */
 static void confirm(const struct local_context *l, struct request *r, const struct bytes *name)
@@ -31,6 +32,33 @@ static struct request *confirmation_request(struct local_context *l)
     return r;
 }
 
+/* Returns false after an error reply if the new subscriptions exceed the user's or the node's
+ * limit. A user must leave at least as much to other users as it has. */
+static bool has_room(const struct local_context *l, uint8_t kind)
+{
+    const struct pubsub_bus *bus = l->n->pubsub.bus;
+    const struct user *user = l->c->user;
+    uint64_t added = 0, node_max = l->n->config.budget_bytes / BUDGET_DIVISOR;
+    for (uint32_t i = 1; i < l->a->count; i++)
+        added += subscriber_bytes_needed(l->c, kind, l->a->v[i]);
+    uint64_t own = subscriptions_bytes_of_user(bus, user->id) + added;
+    if (!added) return true;
+    if (user->bytes_max && own > user->bytes_max)
+        reply_errorf(l->out,
+                     "ERR the user's subscriptions on this node would exceed its maxbytes of %u "
+                     "bytes; nothing was changed, unsubscribe from others or raise maxbytes",
+                     user->bytes_max);
+    else if (node_max && bus->subscription_bytes + added + own > node_max)
+        reply_errorf(l->out,
+                     "ERR subscriptions may use %llu MiB of this node's memory, and one user at "
+                     "most as much as remains free; nothing was changed, unsubscribe from others "
+                     "or raise node-memory",
+                     (unsigned long long)(node_max >> 20));
+    else
+        return true;
+    return false;
+}
+
 static void subscribe(struct local_context *l)
 {
     uint8_t kind = (uint8_t)l->handler->variant;
@@ -41,6 +69,7 @@ static void subscribe(struct local_context *l)
             return reply_errorf(
                 l->out, "ERR '%s' accepts at most %u names per command, each of at most %u bytes",
                 l->cmd->name, NAMES_MAX, limit);
+    if (!has_room(l, kind)) return;
     struct request *r = confirmation_request(l);
     for (uint32_t i = 1; i < l->a->count; i++) {
         subscriber_add(l->c, kind, l->a->v[i], r->seq);

@@ -652,6 +652,7 @@ void pubsub_free(struct node *n)
         topic_free_if_unused(bus, LIST_OF(l, struct topic, changed));
     for (uint16_t i = 1; i <= NODE_POSITIONS; i++) forget_node(bus, i);
     map_deinit(&bus->by_name);
+    map_deinit(&bus->bytes_by_user);
     mem_free(bus->key_stamps);
     tracking_end_iteration(n, true);
     mem_free(n->frontend.tracking);

@@ -47,6 +47,7 @@ struct subscription {
     /* The client's replies are numbered. Its messages follow the reply `begin_seq`, which confirms
      * it. Once it is leaving, they follow no later reply than `last_seq`, and precede `end_seq`. */
     uint64_t begin_seq, last_seq, end_seq;
+    uint32_t user_id; /* the user that has subscribed, which AUTH does not change */
     bool leaving;
 };
 
@@ -110,6 +111,9 @@ struct pubsub_bus {
     struct list topics[TOPIC_KINDS], changed;
     uint64_t seed, topic_id;
     uint32_t used[TOPIC_KINDS]; /* number of topics that have subscribers on this node */
+    /* The estimated memory of this node's subscriptions, and of the topics of other nodes. */
+    uint64_t subscription_bytes;
+    struct map bytes_by_user; /* user id -> uint64_t, the user's part of subscription_bytes */
     /* Whether a client of this node uses CLIENT TRACKING, as last reported to the peers. */
     bool tracking;
     /* True if this node must announce again that it has CLIENT TRACKING clients, because a peer may
@@ -162,6 +166,10 @@ void topic_set_remote_count(struct pubsub_bus *p, uint8_t kind, struct bytes nam
 /* Frees the entry of a channel or pattern if it has no subscribers on any node, and no change of
  * its subscriber count remains to be sent to the peers. */
 void topic_free_if_unused(struct pubsub_bus *p, struct topic *t);
+/* Returns the bytes that subscriber_add would add to pubsub_bus.subscription_bytes. */
+uint64_t subscriber_bytes_needed(const struct client *c, uint8_t kind, struct bytes name);
+/* Returns the estimated memory of the subscriptions that a user has on this node. */
+uint64_t subscriptions_bytes_of_user(const struct pubsub_bus *p, uint32_t user_id);
 /* Subscribes the client to a channel, shard channel or pattern. Does nothing if it is already
  * subscribed. `seq` is the number of the reply that confirms the command. */
 void subscriber_add(struct client *c, uint8_t kind, struct bytes name, uint64_t seq);

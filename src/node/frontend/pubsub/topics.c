@@ -7,6 +7,14 @@
 #define LOOKUP_STEPS  50 /* the cost of finding a channel by name */
 #define PATTERN_STEPS 10 /* the cost of a pattern, apart from matching it */
 
+#define SUBSCRIPTION_BYTES 300 /* a topic, a subscription, and their entries in two maps */
+#define NAME_COPIES        4   /* a name is also buffered for the client and for the peers */
+
+static uint64_t estimated_bytes(struct bytes name)
+{
+    return SUBSCRIPTION_BYTES + NAME_COPIES * (uint64_t)name.size;
+}
+
 struct topic *topic_find(const struct pubsub_bus *p, uint8_t kind, struct bytes name)
 {
     struct topic *t = map_get(&p->by_name, hash64(name, p->seed));
@@ -52,7 +60,9 @@ void topic_set_remote_count(struct pubsub_bus *p, uint8_t kind, struct bytes nam
     if (node >= t->nodes)
         t->count_by_node = mem_realloc(t->count_by_node, (node + 1u) * sizeof *t->count_by_node);
     while (t->nodes <= node) t->count_by_node[t->nodes++] = 0;
+    if (t->remote_count) p->subscription_bytes -= estimated_bytes(t->name);
     t->remote_count += count - t->count_by_node[node];
+    if (t->remote_count) p->subscription_bytes += estimated_bytes(t->name);
     t->count_by_node[node] = count;
     topic_free_if_unused(p, t);
 }
@@ -81,6 +91,27 @@ bool topics_search(const struct pubsub_bus *p, struct topic_search *s,
 }
 
 /* ---- subscriptions of this node's clients ---- */
+
+uint64_t subscriptions_bytes_of_user(const struct pubsub_bus *p, uint32_t user_id)
+{
+    const uint64_t *bytes = map_get(&p->bytes_by_user, user_id);
+    return bytes ? *bytes : 0;
+}
+
+static void charge_user(struct pubsub_bus *p, uint32_t user_id, int64_t delta_bytes)
+{
+    uint64_t *bytes = map_get(&p->bytes_by_user, user_id);
+    if (!bytes) map_put(&p->bytes_by_user, user_id, bytes = mem_zalloc(sizeof *bytes));
+    *bytes += (uint64_t)delta_bytes;
+    p->subscription_bytes += (uint64_t)delta_bytes;
+    if (!*bytes) mem_free(map_remove(&p->bytes_by_user, user_id));
+}
+
+uint64_t subscriber_bytes_needed(const struct client *c, uint8_t kind, struct bytes name)
+{
+    const struct topic *t = c->subscriber ? topic_find(c->node->pubsub.bus, kind, name) : NULL;
+    return t && map_get(&c->subscriber->by_topic, t->id) ? 0 : estimated_bytes(name);
+}
 
 static void add_local_count(struct client *c, struct topic *t, uint32_t delta)
 {
@@ -120,7 +151,8 @@ void subscriber_add(struct client *c, uint8_t kind, struct bytes name, uint64_t 
         list_remove(&s->subscriber_link);
     } else {
         s = mem_alloc(sizeof *s);
-        *s = (struct subscription){.topic = t, .client = c};
+        *s = (struct subscription){.topic = t, .client = c, .user_id = c->user->id};
+        charge_user(c->node->pubsub.bus, s->user_id, (int64_t)estimated_bytes(name));
         list_push(&t->subscriptions, &s->topic_link);
         map_put(&c->subscriber->by_topic, t->id, s);
     }
@@ -161,6 +193,7 @@ void subscriber_finish_leaving(struct client *c, uint64_t seq)
         (void)map_remove(&c->subscriber->by_topic, s->topic->id);
         list_remove(&s->subscriber_link);
         list_remove(&s->topic_link);
+        charge_user(c->node->pubsub.bus, s->user_id, -(int64_t)estimated_bytes(s->topic->name));
         topic_free_if_unused(c->node->pubsub.bus, s->topic);
         mem_free(s);
     }
