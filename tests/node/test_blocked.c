@@ -823,4 +823,38 @@ TEST(a_blocked_read_with_claim_takes_an_entry_once_it_has_become_idle)
     cluster_deinit(&c);
 }
 
+/* Sends `head`, the numbers below `count` in each of `lists` lists, and `tail` unless it is NULL.
+ */
+static void send_many(struct client *k, const char *const *head, int lists, int count,
+                      const char *tail)
+{
+    SCOPED_BUF request = {0};
+    int words = 0;
+    while (head[words]) words++;
+    buf_printf(&request, "*%d\r\n", words + lists * count + (tail != NULL));
+    for (; *head; head++) buf_printf(&request, "$%zu\r\n%s\r\n", strlen(*head), *head);
+    for (int i = 0; i < lists * count; i++) buf_printf(&request, "$5\r\n%05d\r\n", i % count);
+    if (tail) buf_printf(&request, "$%zu\r\n%s\r\n", strlen(tail), tail);
+    client_send(k, buf_bytes(&request));
+}
+
+TEST(a_command_waits_for_at_most_ten_thousand_keys)
+{
+    static const char *const blpop[] = {"BLPOP", NULL}, *const xread[] = {"XREAD", "STREAMS", NULL};
+    static const char *const xread_block[] = {"XREAD", "BLOCK", "1", "STREAMS", NULL};
+    struct cluster c;
+    cluster_init(&c, 1, 1, 0);
+    struct client *k = client_open(&c, 0);
+    send_many(k, blpop, 1, 10000, "0.001");
+    send_many(k, xread_block, 2, 10000, NULL);
+    send_many(k, xread, 2, 10001, NULL);
+    client_expect(k, "*-1\r\n*-1\r\n*-1\r\n");
+    send_many(k, blpop, 1, 10001, "0.001");
+    client_expect(k, "-ERR 'blpop' can wait for at most 10000 keys; divide them among several "
+                     "connections\r\n");
+    send_many(k, xread_block, 2, 10001, NULL);
+    client_expect(k, "-ERR 'xread' can wait for at most 10000 keys");
+    cluster_deinit(&c);
+}
+
 TEST_MAIN

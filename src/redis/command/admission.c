@@ -3,12 +3,16 @@
 #include "redis/internal/participant.h"
 #include "redis/command/scan_txn.h"
 #include "redis/acl/users.h"
+#include "redis/command/blocking.h"
 #include "redis/command/multi.h"
 #include "redis/command/idempotency.h"
 #include "redis/command/script.h"
 #include "redis/command/unsupported.h"
 
 #define REFUSE(...) (reply_errorf(out, __VA_ARGS__), false)
+
+/* The event loop registers and removes all keys of a blocked client in one step. */
+#define BLOCKING_KEYS_MAX 10000u
 
 static bool check_acl(const struct admission *g, const struct command *c, const struct cmd_args *a,
                       struct reply *out)
@@ -120,6 +124,23 @@ static bool may_queue(const struct command *c, struct reply *out)
                   c->name);
 }
 
+static void count_item(void *count, const struct blocking_item *item)
+{
+    (void)item;
+    ++*(uint32_t *)count;
+}
+
+static bool may_block(const struct command *c, const struct cmd_args *a, struct reply *out)
+{
+    uint64_t timeout_ms;
+    uint32_t keys = 0;
+    if (a->count <= BLOCKING_KEYS_MAX || !blocking_timeout(c, a, &timeout_ms)) return true;
+    blocking_items(c, a, count_item, &keys);
+    return keys <= BLOCKING_KEYS_MAX ||
+           REFUSE("ERR '%s' can wait for at most %u keys; divide them among several connections",
+                  c->name, BLOCKING_KEYS_MAX);
+}
+
 static bool check_source(const struct admission *g, const struct command *c,
                          const struct command *inner, struct reply *out)
 {
@@ -196,6 +217,7 @@ bool admission_check(const struct admission *g, const struct command *c, const s
     if (g->source == ADMISSION_SCRIPT && !check_script_call(g, c, a, out)) return false;
     if (!check_common(g, c, a, out)) return false;
     const struct command *inner = command_unwrap(c, a, &rest);
+    if (c->blocks_on && g->source == ADMISSION_CLIENT && !may_block(c, a, out)) return false;
     if (rest.v == a->v) return check_source(g, c, c, out);
     if (!check_common(g, inner, &rest, out) || !check_source(g, c, inner, out)) return false;
     return c->kind == CMD_IS_TRACE ? may_trace(inner, out)
