@@ -670,6 +670,27 @@ TEST(a_backfill_continues_after_a_failover_and_shows_its_progress)
     tear_down(&f);
 }
 
+TEST(the_many_indexes_of_one_user_do_not_delay_the_backfill_of_another)
+{
+    struct fixture f;
+    set_up(&f, 1, 1, 1);
+    struct client *tenant = client_open(&f.c, 0);
+    client_check(f.k, "ACL SETUSER shop on >pw ~s:* +@all", OK);
+    client_check(tenant, "AUTH shop pw\r\nMULTI", OK OK);
+    add_documents(&f, "s:", 200);
+    add_documents(&f, "d:", 20);
+    for (int i = 0; i < 50; i++) {
+        client_sendf(tenant, "FT.CREATE s%d PREFIX 1 s: SCHEMA n NUMERIC", i);
+        client_expect(tenant, QUEUED);
+    }
+    client_check(tenant, "EXEC", "*50\r\n");
+    uint64_t before = search_node_of(f.n)->documents_backfilled;
+    client_check(f.k, CREATE, OK);
+    while (info_number(&f, "indexing")) continue;
+    assert_in_range(search_node_of(f.n)->documents_backfilled - before, 20, 500);
+    tear_down(&f);
+}
+
 TEST(a_page_does_not_undo_a_write_that_overtakes_it)
 {
     struct fixture f;

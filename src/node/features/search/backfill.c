@@ -232,14 +232,27 @@ static bool finish(struct search_group *s)
 
 /* ---- scheduling ---- */
 
-/* The indexes take turns. Returns false if none has work. */
+/* Owners take turns in the cyclic order of their ids, and so do the indexes of one owner. */
+static bool goes_before(const struct search_group *s, const struct search_index *x,
+                        const struct search_index *y)
+{
+    if (x->owner == y->owner) return x->last_turn < y->last_turn;
+    return x->owner - s->next_owner < y->owner - s->next_owner;
+}
+
+/* Returns false if no index has work. */
 static bool begin_next(struct search_group *s)
 {
+    struct search_index *next = NULL;
     for (uint32_t i = 0; i < s->count; i++) {
-        struct search_index *x = &s->index[s->turn++ % s->count];
-        if (x->unfinished) return begin(s, x), true;
+        struct search_index *x = &s->index[i];
+        if (x->unfinished && (!next || goes_before(s, x, next))) next = x;
     }
-    return false;
+    if (!next) return false;
+    next->last_turn = ++s->turns;
+    s->next_owner = next->owner + 1;
+    begin(s, next);
+    return true;
 }
 
 /* Returns true if it has used the event loop for a page. */

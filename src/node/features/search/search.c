@@ -41,12 +41,13 @@ static void close_group(struct group *g)
 /* Takes the state from the previous catalog if it can. */
 static struct search_index load_index(struct search_group *s, const struct catalog_entry *e)
 {
-    struct search_index x = {e->id, .dropped_ms = e->dropped_ms};
+    struct search_index x = {e->id, .dropped_ms = e->dropped_ms, .owner = e->owner};
     SCOPED_BUF error = {0};
     struct search_index *old = search_find_index(s, e->id);
     if (old && old->schema && bytes_equal(old->schema->definition, e->definition)) {
         x = *old;
         x.dropped_ms = e->dropped_ms;
+        x.owner = e->owner;
         *old = (struct search_index){e->id};
         return x;
     }

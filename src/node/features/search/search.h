@@ -20,6 +20,8 @@ struct search_index {
     bool backfilling;      /* an anchor may not be ready */
     bool prefers_backfill; /* as in struct index_page, like the next field */
     struct buf clean_from;
+    uint32_t owner;                  /* as in struct catalog_entry */
+    uint64_t last_turn;              /* search_group.turns when its latest page began */
     struct buf anchors;              /* for usage.c */
     uint64_t row_bytes, queue_bytes; /* the sums over the anchors that are known so far */
 };
@@ -48,7 +50,8 @@ struct search_group {
     struct buf prefixes;       /* for derive.c */
     uint64_t row_bytes;        /* of the indexes that have not been dropped */
     uint64_t draining_until;   /* a split waits for empty queues */
-    uint32_t turn;             /* the index whose page comes next */
+    uint64_t turns;            /* pages that have begun */
+    uint32_t next_owner;       /* the next page is for the first owner from this one on */
     struct backfill *backfill; /* the page in progress, or NULL */
     struct code_cache *codes;
 };
