@@ -391,6 +391,48 @@ TEST(the_result_of_a_job_goes_a_minute_after_its_end)
     fixture_deinit(&t);
 }
 
+TEST(later_jobs_on_an_unknown_snapshot_do_not_hold_the_time_back)
+{
+    struct fixture t;
+    char line[100];
+    fixture_init(&t, 1, 1);
+    plant_and_delete(&t);
+    int64_t deleted_ms = t.c.member[0].node->wall_ms;
+    cluster_run(&t.c, 4000);
+    for (int i = 0; i < 12 && record(&t)->erased_ms <= deleted_ms; i++) {
+        snprintf(line, sizeof line, "JOB SUBMIT j%d MAP COUNT SNAPSHOT 0123456789abcdef", i);
+        must(&t, line);
+        if (i == 0) request(&t, "SYNOD ERASE");
+        cluster_run(&t.c, 10000);
+    }
+    assert_true(record(&t)->erased_ms > deleted_ms);
+    assert_false(node_has_secret(&t, 0));
+    fixture_deinit(&t);
+}
+
+TEST(a_job_is_as_old_as_the_snapshot_that_it_was_given)
+{
+    struct fixture t;
+    char id[17], line[100];
+    fixture_init(&t, 1, 1);
+    must(&t, "SET k " SECRET);
+    snprintf(id, sizeof id, "%.16s", must(&t, "SNAPSHOT CREATE TTL 3600") + 5);
+    must(&t, "DEL k");
+    cluster_run(&t.c, 1000);
+    request(&t, "SYNOD ERASE");
+    cluster_run(&t.c, 5000);
+    snprintf(line, sizeof line, "JOB SUBMIT j MAP GREP kx SNAPSHOT %s", id);
+    must(&t, line);
+    must(&t, "JOB WAIT j");
+    snprintf(line, sizeof line, "SNAPSHOT DROP %s", id);
+    must(&t, line);
+    cluster_run(&t.c, 50000);
+    must(&t, "JOB RESULT j");
+    assert_true(record(&t)->erased_ms < t.requested_ms);
+    expect_gone(&t);
+    fixture_deinit(&t);
+}
+
 TEST(a_feed_keeps_the_events_that_a_group_has_not_acknowledged)
 {
     struct fixture t;

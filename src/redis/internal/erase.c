@@ -151,15 +151,17 @@ static void check_snapshot(void *ctx, const struct db_snapshot_meta *s)
              (int64_t)s->expires_ms);
 }
 
-/* A job may have read a snapshot of any age that its user supplied. */
+/* A job is as old as the snapshot that its user supplied, even after that was dropped. */
 static void check_job(struct inquiry *q, const struct job_entry *e)
 {
     struct view *v = q->view;
-    struct job_spec spec;
-    struct bytes row;
-    if (job_get(v, 'd', e->job, &row) != VIEW_FOUND || MUTANT(erasure_overlooks_job)) return;
+    struct bytes row = {0};
+    enum view_result supplied = job_get(v, 'a', e->job, &row);
+    if (supplied == VIEW_MISS || MUTANT(erasure_overlooks_job)) return;
+    struct reader r = reader_of(row);
     int64_t submitted_ms = (int64_t)e->submitted_ms;
-    int64_t since_ms = job_spec_decode(row, &spec) && !spec.snapshot ? submitted_ms : 0;
+    int64_t since_ms =
+        supplied == VIEW_FOUND ? (int64_t)reader_u64(&r) - SNAPSHOT_DELAY_MS_MAX : submitted_ms;
     int64_t kept_ms = submitted_ms + (int64_t)e->head.spent_ms + ERASE_JOB_GRACE_MS;
     bool may_go = job_head_ended(&e->head) && time_of_day(v, since_ms) < q->query.remove_before_ms;
     if (may_go && e->head.dropped && kept_ms <= v->now_ms)

@@ -7,6 +7,7 @@
 #include "redis/encoding/fields.h"
 #include "redis/encoding/string_value.h"
 #include "redis/internal/cluster_map_rows.h"
+#include "redis/internal/db_snapshot.h"
 #include "redis/command/tables.h"
 #include "redis/types/json.h"
 
@@ -96,6 +97,28 @@ static uint64_t random_job_id(struct view *v)
     return v->missed ? 0 : job;
 }
 
+static void note_snapshot(void *ctx, const struct db_snapshot_meta *s)
+{
+    struct db_snapshot_meta *wanted = ctx;
+    if (s->id == wanted->id) wanted->created_ms = s->created_ms;
+}
+
+/* Returns the creation time of the snapshot that the spec names. If that does not exist, returns
+ * the current time, because an expired or dropped snapshot never returns. */
+static uint64_t snapshot_created_ms(struct view *v, const struct job_spec *spec)
+{
+    struct db_snapshot_meta wanted = {.id = spec->snapshot, .created_ms = (uint64_t)v->now_ms};
+    if (spec->snapshot) db_snapshot_each(v, note_snapshot, &wanted);
+    return wanted.created_ms;
+}
+
+static void put_number(struct view *v, uint8_t kind, uint64_t job, uint64_t number)
+{
+    SCOPED_BUF row = {0};
+    buf_u64(&row, number);
+    job_put(v, kind, job, buf_bytes(&row));
+}
+
 static void put_spec(struct view *v, uint64_t job, const struct job_spec *spec)
 {
     SCOPED_BUF row = {0};
@@ -140,7 +163,7 @@ static void new_job(struct view *v, struct job_spec *spec, const struct cmd_args
                     struct reply *out)
 {
     struct job_listing l;
-    uint64_t job = random_job_id(v);
+    uint64_t job = random_job_id(v), snapshot_ms = snapshot_created_ms(v, spec);
     if (job_list(v, &l)) {
         if (l.count - count_ended(&l) >= JOB_LIVE_MAX) {
             reply_errorf(out,
@@ -153,6 +176,7 @@ static void new_job(struct view *v, struct job_spec *spec, const struct cmd_args
         } else if (job && !v->missed && trim(v, &l)) {
             put_new(v, job, a);
             put_spec(v, job, spec);
+            if (spec->snapshot) put_number(v, 'a', job, snapshot_ms);
             reply_job(out, job);
         }
     }

@@ -10,6 +10,7 @@
  *   'j' job:8    submitted_ms:8, name
  *   'd' job:8    the spec, which defines the job
  *   'b' job:8    db:1, the spec's database, for listings; absent for database 0
+ *   'a' job:8    created_ms:8 of the snapshot that the spec names; absent if it names none
  *   'e' job:8    epoch:8, the last one given to an owner
  *   'r' job:8    the record
  *   'h' job:8    the head of the record (job_rows.h), written with it. Checks and listings read
