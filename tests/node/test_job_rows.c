@@ -81,6 +81,7 @@ static uint64_t new_job(struct cluster *c, uint32_t node)
     assert_true(job_spec_submit(words, 3, &spec, &error));
     job_spec_encode(&spec, &text);
     put(&list, BYTES("NEW")), put(&list, BYTES("a")), put(&list, buf_bytes(&text));
+    put(&list, BYTES("\0\0\0\0\0\0\0\0")); /* the user */
     send_internal(c, node, "synod|job", &list, &a);
     for (int i = 0; i < 1000 && !a.times; i++) cluster_run(c, 10);
     assert_int_equal(a.text.size, 4 + 8 + 2);

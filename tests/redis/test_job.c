@@ -12,6 +12,8 @@
 
 #define BAD "ERR malformed internal job request from another node; this is a bug in synod"
 
+#define USER(id) BYTES(id "\0\0\0\0\0\0\0")
+
 /* ---- building commands ---- */
 
 struct arg_list { /* Command arguments, with storage for the numeric ones. */
@@ -102,9 +104,9 @@ static struct buf spec_of(const char *name, bool into)
 static uint64_t new_job(struct world *w, const char *name, bool into)
 {
     struct buf spec = spec_of(name, into);
-    struct bytes v[] = {BYTES("SYNOD"), BYTES("JOB"), BYTES("NEW"), bytes_str(name),
-                        buf_bytes(&spec)};
-    uint64_t job = job_of(world_run_raw(w, v, 5));
+    struct bytes v[] = {BYTES("SYNOD"),  BYTES("JOB"),     BYTES("NEW"),
+                        bytes_str(name), buf_bytes(&spec), USER("\0")};
+    uint64_t job = job_of(world_run_raw(w, v, 6));
     buf_deinit(&spec);
     assert_true(job != 0);
     return job;
@@ -212,8 +214,9 @@ TEST(submitting_a_job_twice_creates_one_job)
     assert_true(new_job(&w, "a", false) == a);
     assert_false(w.wrote);
     struct buf spec = spec_of("other", false);
-    struct bytes v[] = {BYTES("SYNOD"), BYTES("JOB"), BYTES("NEW"), BYTES("a"), buf_bytes(&spec)};
-    assert_string_equal(world_run_args(&w, v, 5),
+    struct bytes v[] = {BYTES("SYNOD"), BYTES("JOB"),     BYTES("NEW"),
+                        BYTES("a"),     buf_bytes(&spec), USER("\0")};
+    assert_string_equal(world_run_args(&w, v, 6),
                         "JOBEXISTS a job named 'a' already exists with a different definition; "
                         "choose another name, or delete it with JOB FORGET after it has ended");
     struct job_rows rows = get(&w, "a");
@@ -251,13 +254,13 @@ TEST(malformed_job_commands_are_rejected)
     struct buf spec = spec_of("a", false);
     char name[JOB_NAME_MAX + 2] = {0};
     memset(name, 'n', JOB_NAME_MAX + 1);
-    struct bytes v[] = {BYTES("SYNOD"), BYTES("JOB"), BYTES("NEW"), bytes_str(name),
-                        buf_bytes(&spec)};
-    assert_string_equal(world_run_args(&w, v, 5), BAD);
+    struct bytes v[] = {BYTES("SYNOD"),  BYTES("JOB"),     BYTES("NEW"),
+                        bytes_str(name), buf_bytes(&spec), USER("\0")};
+    assert_string_equal(world_run_args(&w, v, 6), BAD);
     v[3].size--;
-    assert_true(job_of(world_run_raw(&w, v, 5)) != 0);
+    assert_true(job_of(world_run_raw(&w, v, 6)) != 0);
     v[3].size = 0;
-    assert_string_equal(world_run_args(&w, v, 5), BAD);
+    assert_string_equal(world_run_args(&w, v, 6), BAD);
 
     uint64_t job = new_job(&w, "a", false);
     struct arg_list s = job_args("RECORD", job);
@@ -278,6 +281,35 @@ static void end_job(struct world *w, uint64_t job, bool dropped)
     if (dropped) EXPECT_RECORD(w, job, 0, 0, "1", 1, 2, JOB_FAILED, true);
 }
 
+/* Returns 0 if the job is rejected. */
+static uint64_t job_of_user(struct world *w, struct bytes user, int number)
+{
+    char name[16];
+    snprintf(name, sizeof name, "j%d", number);
+    SCOPED_BUF spec = spec_of(name, false);
+    struct bytes v[] = {BYTES("SYNOD"),  BYTES("JOB"),     BYTES("NEW"),
+                        bytes_str(name), buf_bytes(&spec), user};
+    w->now_ms++;
+    struct bytes reply = world_run_raw(w, v, 6);
+    return bytes_starts_with(reply, "-ERR this user has") ? 0 : job_of(reply);
+}
+
+TEST(a_user_neither_takes_all_job_slots_nor_displaces_the_result_of_another)
+{
+    WORLD(w);
+    int number = 0;
+    w.unchecked = true;
+    end_job(&w, job_of_user(&w, USER("\2"), number++), true);
+    while (number < JOB_HISTORY_MAX + 6) end_job(&w, job_of_user(&w, USER("\3"), number++), true);
+    (void)get(&w, "j0");
+    EXPECT_RUN(&w, "synod job-read get j1", "nil");
+    for (int i = 0; i < JOB_LIVE_MAX / 2; i++) assert_true(job_of_user(&w, USER("\3"), number++));
+    assert_false(job_of_user(&w, USER("\3"), number++));
+    assert_true(job_of_user(&w, USER("\2"), number));
+    assert_int_equal(rows_of(&w, 'u'), rows_of(&w, 'j'));
+    world_deinit(&w);
+}
+
 TEST(the_numbers_of_active_and_finished_jobs_are_bounded)
 {
     WORLD(w);
@@ -289,8 +321,9 @@ TEST(the_numbers_of_active_and_finished_jobs_are_bounded)
         job[i] = new_job(&w, name, false);
     }
     struct buf spec = spec_of("x", false);
-    struct bytes v[] = {BYTES("SYNOD"), BYTES("JOB"), BYTES("NEW"), BYTES("x"), buf_bytes(&spec)};
-    assert_string_equal(world_run_args(&w, v, 5),
+    struct bytes v[] = {BYTES("SYNOD"), BYTES("JOB"),     BYTES("NEW"),
+                        BYTES("x"),     buf_bytes(&spec), USER("\0")};
+    assert_string_equal(world_run_args(&w, v, 6),
                         "ERR there are 16 unfinished jobs, which is the limit; wait for one to "
                         "end, or stop one with JOB CANCEL");
     end_job(&w, job[0], false); /* This job is the oldest, but it is not cleaned up yet. */

@@ -73,19 +73,40 @@ static uint32_t count_ended(const struct job_listing *l)
     return ended;
 }
 
-/* Deletes the oldest ended jobs beyond JOB_HISTORY_MAX, starting with those that have been cleaned
- * up. Returns false after a cache miss. */
+static uint32_t count_of_user(const struct job_listing *l, uint64_t user, bool ended)
+{
+    uint32_t count = 0;
+    for (const struct job_entry *e = l->entry; e < l->entry + l->count; e++)
+        count += e->user == user && job_head_ended(&e->head) == ended;
+    return count;
+}
+
+/* Returns the first ended job of the user that has most, and prefers one that has been cleaned up.
+ * The listing must have an ended job. */
+static struct job_entry *next_to_trim(const struct job_listing *l)
+{
+    struct job_entry *next = NULL;
+    uint32_t highest = 0;
+    for (struct job_entry *e = l->entry; e < l->entry + l->count; e++) {
+        if (!job_head_ended(&e->head)) continue;
+        uint32_t rank = 2 * count_of_user(l, e->user, true) + e->head.dropped;
+        if (rank > highest) next = e, highest = rank;
+    }
+    ASSERT(next);
+    return next;
+}
+
+/* Deletes the ended jobs beyond JOB_HISTORY_MAX, also from the listing. Returns false after a cache
+ * miss. */
 static bool trim(struct view *v, struct job_listing *l)
 {
-    uint32_t ended = count_ended(l);
     job_listing_by_age(l);
-    for (int undropped = 0; undropped < 2; undropped++)
-        for (uint32_t i = 0; i < l->count && ended > JOB_HISTORY_MAX; i++) {
-            const struct job_head *h = &l->entry[i].head;
-            if (!job_head_ended(h) || h->dropped == undropped) continue;
-            if (!job_delete(v, l->entry[i].job)) return false;
-            ended--;
-        }
+    while (count_ended(l) > JOB_HISTORY_MAX) {
+        struct job_entry *e = next_to_trim(l);
+        if (!job_delete(v, e->job)) return false;
+        l->count--;
+        memmove(e, e + 1, (size_t)(l->entry + l->count - e) * sizeof *e);
+    }
     return true;
 }
 
@@ -164,12 +185,19 @@ static void new_job(struct view *v, struct job_spec *spec, const struct cmd_args
 {
     struct job_listing l;
     uint64_t job = random_job_id(v), snapshot_ms = snapshot_created_ms(v, spec);
+    uint64_t user = number_at(a, 5);
     if (job_list(v, &l)) {
-        if (l.count - count_ended(&l) >= JOB_LIVE_MAX) {
+        uint32_t live = l.count - count_ended(&l), own = count_of_user(&l, user, false);
+        if (live >= JOB_LIVE_MAX) {
             reply_errorf(out,
                          "ERR there are %d unfinished jobs, which is the limit; wait for one to "
                          "end, or stop one with JOB CANCEL",
                          JOB_LIVE_MAX);
+        } else if (user && own && (live + 1) + (own + 1) > JOB_LIVE_MAX) {
+            reply_errorf(out,
+                         "ERR this user has %u unfinished jobs, and must leave as many of the %d "
+                         "to others; wait for one to end, or stop one with JOB CANCEL",
+                         own, JOB_LIVE_MAX);
         } else if (conflicts(v, &l, spec)) {
             reply_error(out, "ERR an unfinished job writes under an overlapping INTO prefix, and "
                              "one of the two has REPLACE; wait until that job has ended");
@@ -177,6 +205,7 @@ static void new_job(struct view *v, struct job_spec *spec, const struct cmd_args
             put_new(v, job, a);
             put_spec(v, job, spec);
             if (spec->snapshot) put_number(v, 'a', job, snapshot_ms);
+            if (user) put_number(v, 'u', job, user);
             reply_job(out, job);
         }
     }
@@ -745,7 +774,7 @@ struct subcommand { /* a subcommand of SYNOD JOB or SYNOD JOB-READ */
 };
 
 static const struct subcommand subcommands[] = {
-    {"new", true, 5, 0, 0, cmd_new},        {"own", true, 4, 3, 4, cmd_own},
+    {"new", true, 6, 5, 6, cmd_new},        {"own", true, 4, 3, 4, cmd_own},
     {"record", true, 9, 3, 8, cmd_record},  {"news", true, 7, 3, 5, cmd_news},
     {"stage", true, 9, 3, 8, cmd_stage},    {"unstage", true, 7, 3, 7, cmd_unstage},
     {"clean", true, 5, 3, 5, cmd_clean},    {"cancel", true, 4, 3, 4, cmd_cancel},

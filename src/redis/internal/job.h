@@ -11,6 +11,7 @@
  *   'd' job:8    the spec, which defines the job
  *   'b' job:8    db:1, the spec's database, for listings; absent for database 0
  *   'a' job:8    created_ms:8 of the snapshot that the spec names; absent if it names none
+ *   'u' job:8    user:8, the submitter's users_request_id; absent if that is 0
  *   'e' job:8    epoch:8, the last one given to an owner
  *   'r' job:8    the record
  *   'h' job:8    the head of the record (job_rows.h), written with it. Checks and listings read
@@ -26,11 +27,12 @@
  * Commands. Numbers in arguments are 8 bytes, little-endian. The reply 1 means success, 0 means
  * that the operation is no longer allowed, and nil means that the job does not exist.
  *
- *   SYNOD JOB NEW name spec
+ *   SYNOD JOB NEW name spec user
  *       Creates a job and replies with job:8. If the name exists with the same spec, replies with
- *       that job; with another spec, fails with JOBEXISTS. Deletes the oldest ended jobs beyond
- *       JOB_HISTORY_MAX. Fails if an unfinished job writes under an overlapping prefix and
- *       either job has REPLACE.
+ *       that job; with another spec, fails with JOBEXISTS. Deletes the ended jobs beyond
+ *       JOB_HISTORY_MAX, from the user that has most. Fails if an unfinished job writes under an
+ *       overlapping prefix and either job has REPLACE, or if a user other than 0 would have more
+ *       unfinished jobs than remain free.
  *   SYNOD JOB OWN job
  *       Assigns a new epoch. Replies with epoch:8 submitted_ms:8 cancelled:1, and name, spec and
  *       record as blobs (struct job_owned). The record is empty if there is none yet.

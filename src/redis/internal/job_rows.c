@@ -321,7 +321,7 @@ bool job_unstage_all(struct view *v, uint64_t job)
 
 bool job_delete(struct view *v, uint64_t job)
 {
-    static const char kinds[] = "jdbaehrcpl";
+    static const char kinds[] = "jdbauehrcpl";
     SCOPED_BUF key = {0};
     struct bytes value;
     if (job_get(v, 'j', job, &value) == VIEW_FOUND) {
@@ -393,6 +393,13 @@ static bool each_database(void *ctx, struct bytes key, struct bytes value)
     return true;
 }
 
+static bool each_user(void *ctx, struct bytes key, struct bytes value)
+{
+    struct reader r = reader_of(value);
+    entry_of(ctx, key)->user = reader_u64(&r);
+    return true;
+}
+
 static bool kind_each(struct view *v, uint8_t kind, view_each *each, void *ctx)
 {
     struct buf lo = {0}, hi = {0};
@@ -408,7 +415,8 @@ bool job_list(struct view *v, struct job_listing *l)
 {
     *l = (struct job_listing){0};
     return kind_each(v, 'j', each_job, l) && kind_each(v, 'h', each_head, l) &&
-           kind_each(v, 'c', each_cancelled, l) && kind_each(v, 'b', each_database, l);
+           kind_each(v, 'c', each_cancelled, l) && kind_each(v, 'b', each_database, l) &&
+           kind_each(v, 'u', each_user, l);
 }
 
 static int by_age(const void *a, const void *b)

@@ -63,7 +63,7 @@ bool job_uses_snapshot(struct view *v, uint64_t job, uint64_t snapshot);
 /* One job in a listing of all jobs. A listing reads only each job's small summary, not its full
  * stored state. */
 struct job_entry {
-    uint64_t job, submitted_ms;
+    uint64_t job, submitted_ms, user;
     struct job_head head; /* head.error is empty; use error_at and error_size instead */
     bool cancelled;
     uint8_t db;

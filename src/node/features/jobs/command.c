@@ -657,7 +657,7 @@ static void submit(struct client *client, const struct command *cmd, const struc
 {
     struct job_spec spec;
     struct job_spec_error error;
-    SCOPED_BUF encoded = {0};
+    SCOPED_BUF encoded = {0}, user = {0};
     char random_name[32];
     bool run = op == JOB_COMMAND_RUN;
     bool valid = run ? job_spec_run(a->v + 2, a->count - 2, &spec, &error)
@@ -677,10 +677,12 @@ static void submit(struct client *client, const struct command *cmd, const struc
         spec.name = bytes_str(random_name);
     }
     job_spec_encode(&spec, &encoded);
+    buf_u64(&user, client->user_id);
     struct job_request *c = job_request_new(client, cmd, a, op);
     buf_append_bytes(&c->name, spec.name);
-    jobs_call(c->node, "synod|job", (struct bytes[]){BYTES("NEW"), spec.name, buf_bytes(&encoded)},
-              3, on_submit_reply, c);
+    jobs_call(c->node, "synod|job",
+              (struct bytes[]){BYTES("NEW"), spec.name, buf_bytes(&encoded), buf_bytes(&user)}, 4,
+              on_submit_reply, c);
 }
 
 static bool get_timeout(const struct cmd_args *a, int64_t *ms, struct reply *out)
