@@ -212,6 +212,21 @@ TEST(the_watched_keys_of_a_connection_are_bounded)
     cluster_deinit(&c);
 }
 
+TEST(one_watch_accepts_at_most_ten_thousand_keys)
+{
+    struct cluster c;
+    SCOPED_BUF line = {0};
+    cluster_init(&c, 1, 1, 1);
+    struct client *k = client_open(&c, 0);
+    buf_printf(&line, "WATCH");
+    for (int i = 0; i < 10000; i++) buf_printf(&line, " %d", i);
+    client_send(k, buf_bytes(&line));
+    client_check(k, "", "+OK\r\n");
+    client_send(k, buf_bytes(&line));
+    client_check(k, " more", "-ERR one WATCH accepts at most 10000 keys");
+    cluster_deinit(&c);
+}
+
 TEST(writes_to_other_keys_abort_no_transaction)
 {
     struct cluster c;

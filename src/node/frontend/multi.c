@@ -25,7 +25,8 @@
 #define COUNT_MAX        (RESP_ARGS_MAX - 3)
 /* bytes of a connection's watches, which are sent with its EXEC */
 #define WATCH_MAX            (4u << 20)
-#define WATCH_OVERHEAD_BYTES 32 /* at most, per watched key (redis/command/multi.h) */
+#define WATCH_OVERHEAD_BYTES 32     /* at most, per watched key (redis/command/multi.h) */
+#define WATCH_KEYS_MAX       10000u /* per command, because a leader registers them in one step */
 
 struct multi {
     bool active, failed; /* `failed` means that a command was rejected, so EXEC will fail */
@@ -583,6 +584,9 @@ void multi_watch_keys(struct client *c, const struct cmd_args *a, struct reply *
         reply_error(out, "ERR WATCH inside MULTI is not allowed");
         return;
     }
+    if (a->count - 1 > WATCH_KEYS_MAX)
+        return reply_errorf(out, "ERR one WATCH accepts at most %u keys; send several commands",
+                            WATCH_KEYS_MAX);
     if (!watches_fit(c, a)) {
         reply_errorf(out,
                      "ERR a connection can watch at most %u MiB of keys; release the current ones "
