@@ -2,6 +2,7 @@
 #include "base/array.h"
 #include "node/core/core.h"
 #include "node/features/jobs/jobs.h"
+#include "sim/faults/wrong_clocks.h"
 
 #include <inttypes.h>
 
@@ -46,6 +47,11 @@ void job_workload_lower_limits(const struct sim *s, struct node *n)
 {
     jobs_state_of(n)->into_keys_max = job_workload_into_keys_max(s);
     if (s->options.seed % 2) jobs_state_of(n)->stage_bytes_max = 100;
+}
+
+bool job_workload_may_lose_jobs(const struct job_workload *k)
+{
+    return k->pool.s->secrets && !wrong_clocks_are_outvoted(k->pool.s->wrong_clocks);
 }
 
 /* ---- expected output keys ---- */
@@ -375,6 +381,7 @@ static bool accepts_error(void *ctx, const struct sim_client *c, struct bytes te
     };
     if (kind == REQ_FORGET && w->job[w->at].submit_unresolved && bytes_starts_with(text, "JOBRUNS"))
         return true; /* A delayed SUBMIT recreated the job after it was forgotten. */
+    if (bytes_starts_with(text, "NOJOB") && job_workload_may_lose_jobs(k)) return true;
     for (size_t i = 0; i < COUNT_OF(may); i++)
         if (may[i].of == kind && bytes_starts_with(text, may[i].text)) return true;
     return false;

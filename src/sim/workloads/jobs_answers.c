@@ -100,7 +100,7 @@ static bool take_scan(struct job_workload *k, struct job_client *w, struct bytes
 
 static void take_id(struct job_workload *k, struct tracked_job *e, struct bytes id)
 {
-    if (e->id[0] && !text_is(id, e->id))
+    if (e->id[0] && !text_is(id, e->id) && !job_workload_may_lose_jobs(k))
         job_workload_fail(k, e->name, "two submissions with the same name returned different ids");
     text_take(e->id, sizeof e->id, id);
 }
@@ -386,6 +386,7 @@ void job_client_on_reply(struct job_workload *k, struct job_client *w, struct si
                          struct bytes raw)
 {
     bool good = true;
+    if (w->next != REQ_FORGET && bytes_starts_with(raw, "-NOJOB")) return after_job(w);
     switch (w->next) {
     case REQ_CREATE: good = take_created(w, raw); break;
     case REQ_SPLITS: good = take_splits(w, raw); break;
