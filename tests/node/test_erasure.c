@@ -391,6 +391,23 @@ TEST(the_result_of_a_job_goes_a_minute_after_its_end)
     fixture_deinit(&t);
 }
 
+TEST(the_minute_of_a_job_that_an_outage_has_delayed_begins_at_its_end)
+{
+    struct fixture t;
+    fixture_init(&t, 1, 1);
+    must(&t, "SET k " SECRET);
+    must(&t, "JOB SUBMIT j MAP GREP kx");
+    cluster_kill(&t.c, 0);
+    cluster_run(&t.c, 120000);
+    cluster_start(&t.c, 0);
+    cluster_run(&t.c, 3000);
+    t.client = client_open(&t.c, 0);
+    request(&t, "SYNOD ERASE");
+    cluster_run(&t.c, 30000);
+    must(&t, "JOB WAIT j");
+    fixture_deinit(&t);
+}
+
 TEST(later_jobs_on_an_unknown_snapshot_do_not_hold_the_time_back)
 {
     struct fixture t;

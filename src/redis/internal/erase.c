@@ -151,20 +151,26 @@ static void check_snapshot(void *ctx, const struct db_snapshot_meta *s)
              (int64_t)s->expires_ms);
 }
 
+static int64_t job_time_ms(struct view *v, uint8_t kind, uint64_t job, int64_t otherwise_ms)
+{
+    struct bytes row;
+    if (job_get(v, kind, job, &row) != VIEW_FOUND) return otherwise_ms;
+    struct reader r = reader_of(row);
+    return (int64_t)reader_u64(&r);
+}
+
 /* A job is as old as the snapshot that its user supplied, even after that was dropped. */
 static void check_job(struct inquiry *q, const struct job_entry *e)
 {
     struct view *v = q->view;
-    struct bytes row = {0};
-    enum view_result supplied = job_get(v, 'a', e->job, &row);
-    if (supplied == VIEW_MISS || MUTANT(erasure_overlooks_job)) return;
-    struct reader r = reader_of(row);
-    int64_t submitted_ms = (int64_t)e->submitted_ms;
+    if (MUTANT(erasure_overlooks_job)) return;
+    int64_t snapshot_ms = job_time_ms(v, 'a', e->job, -1);
+    int64_t kept_ms = job_time_ms(v, 'z', e->job, v->now_ms) + ERASE_JOB_GRACE_MS;
+    if (v->missed) return;
     int64_t since_ms =
-        supplied == VIEW_FOUND ? (int64_t)reader_u64(&r) - SNAPSHOT_DELAY_MS_MAX : submitted_ms;
-    int64_t kept_ms = submitted_ms + (int64_t)e->head.spent_ms + ERASE_JOB_GRACE_MS;
+        snapshot_ms < 0 ? (int64_t)e->submitted_ms : snapshot_ms - SNAPSHOT_DELAY_MS_MAX;
     bool may_go = job_head_ended(&e->head) && time_of_day(v, since_ms) < q->query.remove_before_ms;
-    if (may_go && e->head.dropped && kept_ms <= v->now_ms)
+    if (may_go && kept_ms <= v->now_ms)
         (void)job_delete(v, e->job);
     else
         add_hold(q, HOLD_JOB, since_ms, may_go ? kept_ms : 0);

@@ -315,6 +315,7 @@ static void put_record(struct view *v, uint64_t job, const struct job_head *h, s
     job_head_put(&row, h);
     job_put(v, 'h', job, buf_bytes(&row));
     job_put(v, 'r', job, record);
+    if (h->dropped) put_number(v, 'z', job, (uint64_t)v->now_ms);
 }
 
 static void cmd_record(struct view *v, const struct cmd_args *a, struct reply *out)

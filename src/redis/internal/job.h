@@ -16,6 +16,7 @@
  *   'r' job:8    the record
  *   'h' job:8    the head of the record (job_rows.h), written with it. Checks and listings read
  *                only the head, because the record may be a thousand times larger.
+ *   'z' job:8    ended_ms:8, written with the record of a job that has been cleaned up
  *   'c' job:8    empty; cancellation was requested
  *   'p' job:8    the owner's progress report (struct job_progress)
  *   'l' job:8    the job's log, as lines of text

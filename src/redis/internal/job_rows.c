@@ -321,7 +321,7 @@ bool job_unstage_all(struct view *v, uint64_t job)
 
 bool job_delete(struct view *v, uint64_t job)
 {
-    static const char kinds[] = "jdbauehrcpl";
+    static const char kinds[] = "jdbauehrzcpl";
     SCOPED_BUF key = {0};
     struct bytes value;
     if (job_get(v, 'j', job, &value) == VIEW_FOUND) {
