@@ -7,6 +7,7 @@
 #include "base/prng.h"
 
 #include <errno.h>
+#include <unistd.h>
 
 #define SLOTS         3
 #define CLASSES       3
@@ -296,6 +297,9 @@ TEST(a_clear_with_few_survivors_reads_only_those)
         classified = 0;
         world_flush(&w, 2, "at 2");
         assert_in_range(classified, 1, 100);
+        /* A file that is being compacted is deleted later. */
+        for (int i = 0; i < 12000 && w.engine->ops->disk_bytes(w.engine) > 10000; i++)
+            usleep(10000);
         assert_in_range(w.engine->ops->disk_bytes(w.engine), 1, 10000);
         world_crash(&w);
         EXPECT_BYTES(world_get(&w, "a000", true), "(absent)");
