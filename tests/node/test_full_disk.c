@@ -161,6 +161,42 @@ TEST(a_full_follower_that_is_far_behind_stops_no_deletes)
     cluster_deinit(&c);
 }
 
+TEST(a_full_follower_takes_a_snapshot_once_most_of_its_data_has_been_deleted)
+{
+    struct cluster c;
+    struct node_group_view behind, ahead;
+    cluster_init(&c, 3, 1, 3);
+    struct client *k = client_open(&c, 1);
+    for (int i = 0; i < 1000; i++) client_sendf(k, "SET key%d %01000d", i, i);
+    for (int i = 0; i < 1000; i++) client_expect(k, OK);
+    world_disk(c.w, 0)->taken = world_disk(c.w, 0)->capacity;
+    cluster_run(&c, 3000);
+    for (int flushes = 0; flushes < 2; flushes++) {
+        client_check(k, flushes ? "FLUSHALL" : "SET other 1", OK);
+        assert_true(node_group(c.member[1].node, 0, &ahead));
+        cluster_run(&c, 10000);
+        assert_true(node_group(c.member[0].node, 0, &behind));
+        assert_int_equal(behind.applied >= ahead.applied, flushes);
+    }
+    cluster_deinit(&c);
+}
+
+TEST(a_group_is_split_only_when_all_its_members_have_space)
+{
+    struct cluster c;
+    cluster_init(&c, 3, 1, 3);
+    struct client *k = client_open(&c, 1);
+    set_full(&c, 1);
+    cluster_run(&c, 5000);
+    client_check(k, "SYNOD SET groups 2", OK);
+    cluster_run(&c, 5000);
+    assert_int_equal(node_group_count(c.member[1].node), 1);
+    set_full(&c, 0);
+    cluster_run(&c, 40000);
+    assert_int_equal(node_group_count(c.member[1].node), 2);
+    cluster_deinit(&c);
+}
+
 /* The first node's disk has a little free space again, but no flush and no snapshot fits there. */
 TEST(a_member_that_cannot_catch_up_does_not_count_towards_a_majority_with_space)
 {

@@ -569,6 +569,17 @@ static void describe_sizes(struct node *n, struct layout_input *in)
     }
 }
 
+/* A member creates the new group of a split only after a flush. A split that waited for that would
+ * keep the group from moving to a node with space, so it is not requested. */
+static bool lacks_space_to_split(struct node *n, uint32_t group)
+{
+    const struct paxos_config *c = &group_of(n, group)->row.config;
+    for (const struct paxos_member *m = c->member; m < c->member + c->count; m++)
+        if (node_disk_is_full(n, m->node) && node_is_reachable(n, m->node))
+            return !MUTANT(split_ignores_full_member);
+    return false;
+}
+
 /* Takes the next step towards the right number of groups (ring/layout.h), and logs its reason.
  * Returns true if optional moves should wait. */
 static bool change_layout(struct placement_driver *d)
@@ -579,6 +590,8 @@ static bool change_layout(struct placement_driver *d)
     describe_sizes(n, &in);
     struct layout_decision l =
         in.group_count ? layout_decide(&in, &d->layout) : (struct layout_decision){0};
+    if (l.action == LAYOUT_SPLIT && lacks_space_to_split(n, l.group))
+        l = (struct layout_decision){0};
     if (l.action != LAYOUT_NOTHING) map_log_layout(n, &in, &l);
     mem_free(in.group);
     switch (l.action) {

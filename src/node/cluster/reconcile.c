@@ -405,6 +405,21 @@ static bool split_child_exists(const struct group *g)
     return g->row.split_id && g->slot_hi == g->row.split_at && child && child->px;
 }
 
+/* A full follower leaves the log to the other members (replica/disk_space.h), so it also misses the
+ * deletes that would free its disk. It takes a snapshot instead, once that needs less than half of
+ * its space. The leader's report must be of a later position, because it might predate a growth. */
+static void rebuild_if_shrunk(struct group *g)
+{
+    struct node *n = g->node;
+    struct group_report report = load_report_of_group(n, g->id);
+    if (n->wal_status.space < WAL_SPACE_RESERVE || !g->shard || !report.leader ||
+        report.leader != g->rebuild.ahead_leader_node || group_disk_is_full(g))
+        return;
+    uint64_t worth_bytes = 2 * report.size.live_bytes + n->config.wal_segment_bytes / 4;
+    if (load_report_group_size(g).live_bytes > worth_bytes && !MUTANT(full_follower_keeps_data))
+        group_rebuild(g, "the disk is full, and most of this replica's data has been deleted");
+}
+
 /* A split child may exist on too few members to elect a leader, if one member skipped the split
  * through a snapshot and another is unreachable. Any voter of a leaderless group therefore sends
  * CREATE to the other members. */
@@ -415,6 +430,7 @@ static void follower_tick(struct group *g)
     if (!paxos_leader(g->px) && paxos_is_voter(g->px)) send_missing_creates(g);
     if (g->node->ring.epoch) (void)merge_report(g);
     group_release_dead_ballot(g);
+    rebuild_if_shrunk(g);
 }
 
 /* Returns true if the group differs from its row in the map, has no leader, or has a change
