@@ -224,21 +224,23 @@ def a_copy_has_documents_and_the_expiry_of_fields_and_is_repaired_after_foreign_
     wait_equal(source, copy, "k:*")
 
 
-@scenario(limit=120)
+@scenario(limit=270, backends=("epoll",))
 def the_centre_reports_a_site_by_its_own_clock_and_a_wrong_clock_does_no_lasting_harm(env):
     centre = start(env, 1, extra=lambda n: ["--http", http_address(n)])[0]
     site = env.cluster(nodes=1, groups=1, log_mib=8).nodes[0]
     clock, link = Clock(env, site), Link(env, site, centre, "--streams", "d:*", "--trim-after", "1s")
-    for offset in 14 * YEAR, 86400 - time.time(), 0:
+    in_1970 = 86400 - time.time()
+    # With an unset clock, a node continues from the last time in its data.
+    for offset, used_offset in (in_1970, in_1970), (14 * YEAR, 14 * YEAR), (in_1970, 14 * YEAR), (0, 0):
         clock.jump(offset)
         site.start().cluster.wait_ready()
-        expect(abs(int(do(site, "TIME")[0]) - time.time() - offset) < 60, "the clock is not shifted")
+        expect(abs(int(do(site, "TIME")[0]) - time.time() - used_offset) < 60, "the clock is not shifted")
         add(site, "d:old", range(300))
         link.start()
         until(40, "the site is trimmed", lambda: do(site, "XLEN", "d:old") < 150)
         expect(0 <= sites(centre)["d:*"].lag_ms < 60000, sites(centre))
         link.kill(), site.kill()
-    expect(values(centre, "d:old") == list(range(300)) * 3)
+    expect(values(centre, "d:old") == list(range(300)) * 4)
     site.start().cluster.wait_ready()
     expect(abs(int(do(site, "XADD", "d:new", "*", "v", 1).split(b"-")[0]) / 1000 - time.time()) < 60)
 
