@@ -521,6 +521,10 @@ static bool should_copy(const struct wal *l, const struct wal_group *g)
 {
     bool requested = g->copy_sequence == l->segment[0]->sequence && recovery_needs_oldest(l, g);
     if (requested && l->space_state == WAL_SPACE_OK) return true;
+    /* A copy would make the tail stale too, and the erasure might never end. */
+    if (l->segment[0]->sequence < l->stale_below && l->space_state == WAL_SPACE_OK &&
+        !MUTANT(erasure_copies_cold_entries))
+        return false;
     return l->space_state != WAL_SPACE_NONE && group_is_cold(l, g);
 }
 

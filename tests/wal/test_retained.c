@@ -198,6 +198,7 @@ static void erase_while_writing(struct rig *g, uint64_t first, uint64_t required
         fill(g, p, p + 3, p < 600 ? required : UINT64_MAX);
         if (p >= 600 || required == UINT64_MAX) wal_set_floor(g->l, 1, p);
         if (p == 601) wal_set_floor(g->l, 2, 2);
+        wal_copy_oldest(g->l, 2); /* as if that group could not flush */
         assert_true(wal_is_erasing(g->l) || !has_deleted_value(g));
     }
     assert_false(wal_is_erasing(g->l));
@@ -220,6 +221,23 @@ TEST(an_erasure_follows_an_entry_that_is_copied_to_the_tail)
     rig_append_entry(&g, 2, 1, 1, DELETED);
     fill(&g, 1, 8, UINT64_MAX);
     erase_while_writing(&g, 9, UINT64_MAX);
+}
+
+/* Each copy would make another segment stale, for as long as the group has a recent entry. */
+TEST(an_erasure_requests_a_flush_instead_of_copying_a_cold_entry)
+{
+    struct rig g;
+    uint32_t group = 0;
+    start(&g, 1, false);
+    rig_append_entry(&g, 2, 1, 1, DELETED);
+    rig_settle(&g);
+    wal_begin_erasure(g.l);
+    uint64_t stale_below = g.l->stale_below;
+    fill(&g, 1, 600, UINT64_MAX);
+    assert_int_equal(g.l->stale_below, stale_below);
+    assert_true(wal_pressure(g.l, &group));
+    assert_int_equal(group, 2);
+    rig_deinit(&g);
 }
 
 TEST(a_spare_that_a_burst_takes_before_its_deletion_is_erased_later)
