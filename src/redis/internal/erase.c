@@ -117,8 +117,8 @@ static int64_t time_of_day(const struct view *v, int64_t ms)
     return ms > ahead_ms ? ms - ahead_ms : 0;
 }
 
-/* Does the same for the time of a hold. Feeds go by the commit clock, which falls ever further
- * behind a group's time that is ahead. The query's fence limits the resulting error. */
+/* Like time_of_day, for a hold. The events of feeds have commit times, for which that estimate
+ * becomes ever older while the group's time is ahead. The query's fence bounds it from below. */
 static int64_t hold_time_of_day(const struct inquiry *q, enum erase_hold_kind kind, int64_t ms)
 {
     int64_t estimate_ms = time_of_day(q->view, ms), least_ms = q->query.fence_began_ms;

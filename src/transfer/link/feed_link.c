@@ -14,7 +14,7 @@
 #define FETCH_KEYS_MAX     1000 /* In one pipeline, and in one batch. */
 #define SCAN_COUNT_MIN     500
 #define SCAN_COUNT_MAX     8000
-#define PRUNE_AFTER_MS     1000 /* A destination that evicts keys makes room by itself before. */
+#define PRUNE_AFTER_MS     1000 /* A destination that evicts keys has made room by then. */
 #define PRUNE_PAUSE_MAX_MS 3600000
 #define REPLACE            "check --from and --to, and add --replace to overwrite and delete those keys"
 
@@ -286,7 +286,7 @@ static bool prune(struct feed_link *f)
     } while (cursor);
     if (!deleted_bytes) return true;
     link_log(l, LOG_LEVEL_INFO, "the destination is full; deleted the keys that the source lacks");
-    /* Such a search costs less than the delivery of the keys that it has found. */
+    /* A search that deleted most keys was worth its traffic, so the next one needs no pause. */
     if (deleted_bytes > listed_bytes / 2) l->full_ms = l->full_since_ms = l->prune_at_ms = 0;
     l->advances++;
     return true;

@@ -52,9 +52,9 @@ struct link {
     bool done;
     int64_t clock_offset_ms; /* The destination's time minus clock_ms(). */
     bool is_full; /* The destination has had no room, and the link has not advanced since. */
-    /* When it first and last rejected a batch, without a long calm between the two. */
+    /* The destination's first and last -OOM. A long time without one starts a new period. */
     uint64_t full_since_ms, full_ms;
-    uint64_t prune_at_ms;    /* When a feed's link may next look for keys to delete there. */
+    uint64_t prune_at_ms;    /* The earliest time of the next search for keys to delete. */
     bool item_is_refused;    /* The last batch had one large item, and got an error. */
     uint64_t refused_digest; /* Of the stream entry that was that item, or 0. */
     char subject[SOURCE_ERROR_MAX /

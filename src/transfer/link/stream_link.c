@@ -30,8 +30,9 @@ struct forwarded {
     bool is_listed; /* The last SCAN has returned it. */
     /* The destination's stream did not end at the stored mark, and `mark` has adopted its end. */
     bool is_adopted;
-    bool is_new;             /* It is adopted, and follows an earlier stream with its name. */
-    uint64_t adopted_digest; /* Of an entry up to which an earlier checkpoint has delivered. */
+    bool is_new; /* The adopted stream has replaced a deleted one with the same name. */
+    /* The digest of the last entry that both sides had at the adoption, or 0 if they had none. */
+    uint64_t adopted_digest;
 };
 
 /* The state of one connection. */
