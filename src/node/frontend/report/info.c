@@ -219,6 +219,17 @@ static void put_catch_up_bytes(const struct node_stats *s, struct buf *out)
                (unsigned long long)s->catch_up_snapshot_bytes);
 }
 
+static void put_transactions(const struct node_stats *s, struct buf *out)
+{
+    buf_printf(out,
+               "transactions_committed:%llu\r\ntransactions_retried:%llu\r\n"
+               "transactions_aborted:%llu\r\n",
+               (unsigned long long)s->txn_committed, (unsigned long long)s->txn_retried,
+               (unsigned long long)s->txn_aborted);
+    buf_printf(out, "transactions_stalled:%llu\r\ntransactions_readers_aborted:%llu\r\n",
+               (unsigned long long)s->txn_stalled, (unsigned long long)s->txn_readers_aborted);
+}
+
 static void info_stats(struct node *n, struct buf *out)
 {
     const struct node_stats stats = command_stats_since_reset(n), *s = &stats;
@@ -278,13 +289,7 @@ static void info_stats(struct node *n, struct buf *out)
                (unsigned long long)script_engine_evicted(n->scripts.engine));
     buf_append_bytes(out, BYTES("evicted_clients:0\r\nlatest_fork_usec:0\r\ntotal_forks:0\r\n"
                                 "sync_full:0\r\nsync_partial_ok:0\r\nsync_partial_err:0\r\n"));
-    buf_printf(out,
-               "transactions_committed:%llu\r\ntransactions_retried:%llu\r\n"
-               "transactions_aborted:%llu\r\n",
-               (unsigned long long)s->txn_committed, (unsigned long long)s->txn_retried,
-               (unsigned long long)s->txn_aborted);
-    buf_printf(out, "transactions_stalled:%llu\r\ntransactions_readers_aborted:%llu\r\n",
-               (unsigned long long)s->txn_stalled, (unsigned long long)s->txn_readers_aborted);
+    put_transactions(s, out);
     info_scripts(n, s, out);
     const struct containment *containment = n->config.containment;
     buf_printf(out, "internal_errors:%llu\r\n",
