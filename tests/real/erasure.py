@@ -5,6 +5,7 @@ Usage: erasure.py SYNOD
 
 Each search first finds the data, which proves that it works.
 """
+import contextlib
 import os
 import pathlib
 import re
@@ -130,7 +131,10 @@ def await_backup(env, c, deleted_ms):
 
 
 def traces_in_backup(target):
-    frames = [frame for path in pathlib.Path(target).glob("*/data/*") for frame in zstd_frames(path.read_bytes())]
+    frames = []
+    for path in pathlib.Path(target).glob("*/data/[0-9a-f]*"):
+        with contextlib.suppress(FileNotFoundError):  # its retention has just ended
+            frames += zstd_frames(path.read_bytes())
     return {name for name, trace in TRACES.items() if any(trace in frame for frame in frames)}
 
 
