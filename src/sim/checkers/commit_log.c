@@ -3,6 +3,7 @@
 #include "base/array.h"
 #include "node/core/core.h"
 #include "node/replica/group.h"
+#include "redis/internal/job_rows.h"
 #include "redis/internal/participant.h"
 #include "shard/effects.h"
 #include "sim/standby.h"
@@ -40,6 +41,7 @@ void commit_log_free(struct commit_log *l)
 {
     free_values(&l->groups);
     free_values(&l->txns);
+    map_deinit(&l->ended_jobs);
     for (size_t i = 0; i < l->count; i++) buf_deinit(&l->entry[i].effects);
     mem_free(l->entry);
     mem_free(l);
@@ -176,6 +178,15 @@ static void check_follows(struct sim *s, uint32_t group, uint64_t commit_ts, uin
              group, commit_ts, previous_ts);
 }
 
+/* Notes the row that records a job's end (redis/internal/job.h). */
+static void on_job_row(struct commit_log *l, struct bytes key)
+{
+    SCOPED_BUF ended = {0};
+    uint64_t job = key.size > 8 ? be64_get(key.data + key.size - 8) : 0;
+    job_key(&ended, 'z', job);
+    if (bytes_equal(key, buf_bytes(&ended))) map_put(&l->ended_jobs, job, l);
+}
+
 static void on_effect(struct sim *s, uint32_t id, struct logged_group *g, const struct effect *e)
 {
     struct commit_log *l = s->commit_log;
@@ -188,6 +199,8 @@ static void on_effect(struct sim *s, uint32_t id, struct logged_group *g, const 
         check_follows(s, id, g->commit_ts, right->commit_ts);
     } else if ((e->op == EFFECT_PUT || e->op == EFFECT_DEL) && txn_row_id(e->key, &txn)) {
         on_txn_row(s, id, g->commit_ts, e);
+    } else if (e->op == EFFECT_PUT && id == 0) {
+        on_job_row(l, e->key);
     }
 }
 

@@ -39,6 +39,7 @@ struct logged_txn {
 
 struct commit_log {
     struct map groups, txns;
+    struct map ended_jobs;      /* a set of job ids */
     bool keeps_entries;         /* the backup workload sets it before the first entry */
     struct logged_entry *entry; /* in the order of first application, which each slot's log obeys */
     size_t count, capacity;

@@ -213,8 +213,13 @@ void backup_workload_on_error(struct backup_workload *b, const struct member *m,
 {
     bool lacks_key = false;
     if (!b || !strstr(line, "new full backup starts") || !strstr(line, "master key")) return;
-    for (uint32_t i = 0; i < m->s->nodes; i++)
-        lacks_key |= m->s->member[i].encryption.master_key_count > m->encryption.master_key_count;
+    for (uint32_t i = 0; i < m->s->nodes; i++) {
+        const struct member *other = &m->s->member[i];
+        bool seems_dead = !node_is_member(m->node, other->id) ||
+                          node_row(m->node, other->id)->state == RING_NODE_DEAD;
+        lacks_key |=
+            seems_dead && other->encryption.master_key_count > m->encryption.master_key_count;
+    }
     b->unreadable_points += lacks_key;
 }
 

@@ -2,9 +2,11 @@
 #include "base/array.h"
 #include "node/core/core.h"
 #include "node/features/jobs/jobs.h"
+#include "sim/checkers/commit_log.h"
 #include "sim/faults/wrong_clocks.h"
 
 #include <inttypes.h>
+#include <stdlib.h>
 
 #define READS_MAX 40
 
@@ -49,9 +51,11 @@ void job_workload_lower_limits(const struct sim *s, struct node *n)
     if (s->options.seed % 2) jobs_state_of(n)->stage_bytes_max = 100;
 }
 
-bool job_workload_may_lose_jobs(const struct job_workload *k)
+bool job_workload_may_lose(const struct job_workload *k, const struct tracked_job *e)
 {
-    return k->pool.s->secrets && !wrong_clocks_are_outvoted(k->pool.s->wrong_clocks);
+    const struct sim *s = k->pool.s;
+    return s->secrets && !wrong_clocks_are_outvoted(s->wrong_clocks) &&
+           map_get(&s->commit_log->ended_jobs, strtoull(e->id, NULL, 16));
 }
 
 /* ---- expected output keys ---- */
@@ -381,7 +385,9 @@ static bool accepts_error(void *ctx, const struct sim_client *c, struct bytes te
     };
     if (kind == REQ_FORGET && w->job[w->at].submit_unresolved && bytes_starts_with(text, "JOBRUNS"))
         return true; /* A delayed SUBMIT recreated the job after it was forgotten. */
-    if (bytes_starts_with(text, "NOJOB") && job_workload_may_lose_jobs(k)) return true;
+    if (bytes_starts_with(text, "NOJOB") && w->at < w->jobs &&
+        job_workload_may_lose(k, &w->job[w->at]))
+        return true;
     for (size_t i = 0; i < COUNT_OF(may); i++)
         if (may[i].of == kind && bytes_starts_with(text, may[i].text)) return true;
     return false;

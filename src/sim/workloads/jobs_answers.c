@@ -100,7 +100,7 @@ static bool take_scan(struct job_workload *k, struct job_client *w, struct bytes
 
 static void take_id(struct job_workload *k, struct tracked_job *e, struct bytes id)
 {
-    if (e->id[0] && !text_is(id, e->id) && !job_workload_may_lose_jobs(k))
+    if (e->id[0] && !text_is(id, e->id) && !job_workload_may_lose(k, e))
         job_workload_fail(k, e->name, "two submissions with the same name returned different ids");
     text_take(e->id, sizeof e->id, id);
 }

@@ -128,9 +128,9 @@ static inline uint64_t job_workload_draw(struct job_workload *k, uint64_t min, u
 /* Fails the simulation, as an atomicity violation, because the MapReduce job `name` behaved
  * incorrectly. `problem` describes the error. */
 void job_workload_fail(struct job_workload *k, const char *name, const char *problem);
-/* Returns true if an erasure may remove an ended job at once, because wrong clocks can end the
- * minute for which it keeps the job (G15). */
-bool job_workload_may_lose_jobs(const struct job_workload *k);
+/* Returns true if the job has ended and an erasure may remove it at once, because wrong clocks can
+ * end the minute for which it is kept (G15). */
+bool job_workload_may_lose(const struct job_workload *k, const struct tracked_job *e);
 /* Returns the most keys that INTO stores in this run. */
 uint32_t job_workload_into_keys_max(const struct sim *s);
 /* For a MapReduce job that writes its result to database keys (INTO), updates from the job's
