@@ -264,6 +264,22 @@ TEST(selectors_and_databases_do_not_add_up)
     cluster_deinit(&c);
 }
 
+/* Such a command would take the feed's lock, which is the same in all databases. */
+TEST(a_user_of_some_databases_needs_a_rule_for_the_key_of_a_feed)
+{
+    struct cluster c;
+    struct client *admin = with_ann(&c, "~* db=0 +@all"), *k = ann(&c, 1);
+    const char *refused[] = {"GET __feed__:f", "SET __feed__:f 1", "XLEN __feed__:f",
+                             "MGET a __feed__:f", "SORT names BY *"};
+    client_check(k, "GET missing\r\nRPUSH names __feed__:f", "$-1\r\n:1\r\n");
+    for (size_t i = 0; i < sizeof refused / sizeof *refused; i++)
+        expect_prefix(k, refused[i], "-NOPERM");
+    expect_prefix(admin, "ACL SETUSER ann \"(~__feed__:f db=0 +xlen)\"", OK);
+    cluster_run(&c, 100);
+    expect_prefix(k, "XLEN __feed__:f", "-NOFEED"), expect_prefix(k, "XLEN __feed__:g", "-NOPERM");
+    cluster_deinit(&c);
+}
+
 TEST(a_command_may_be_allowed_with_one_first_argument)
 {
     struct cluster c;

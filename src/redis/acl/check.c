@@ -1,18 +1,23 @@
 /* Permission checks: decides whether a user's ACL rules allow a command, key, channel or database.
  * user.h documents the interface. */
 #include "redis/acl/user.h"
+#include "shard/key_layout.h"
 
 static bool has_prefix(struct bytes text, struct bytes head)
 {
     return text.size >= head.size && bytes_equal(head, bytes_of(text.data, head.size));
 }
 
+/* All databases share the names of feeds, and their locks. A selector that is limited to some
+ * databases therefore covers them only by a rule that starts with their prefix. */
 static bool allows_key(const struct selector *s, unsigned need, struct bytes key)
 {
+    bool is_shared = ~s->databases && has_prefix(key, BYTES(KEYS_HIDDEN_PREFIX));
     for (struct reader r = reader_of(buf_bytes(&s->keys)); reader_remaining(&r);) {
         uint8_t granted = reader_u8(&r);
         struct bytes pattern = reader_blob(&r);
         if ((granted & need) != need) continue;
+        if (is_shared && !has_prefix(pattern, BYTES(KEYS_HIDDEN_PREFIX))) continue;
         if (granted & USER_PREFIX ? has_prefix(key, bytes_of(pattern.data, pattern.size - 1))
                                   : bytes_glob(pattern, key, false))
             return true;
@@ -87,7 +92,10 @@ static struct denial check_selector(const struct selector *s, const struct comma
     for (uint32_t i = 1; i <= channels; i++)
         if (!allows_channel(s, a->v[i], c->kind == CMD_IS_PSUBSCRIBE))
             return (struct denial){DENIED_CHANNEL, c, a->v[i]};
-    return s->all_keys_access == ACL_ACCESS_READ_WRITE ? (struct denial){0} : check_keys(s, c, a);
+    if (s->all_keys_access != ACL_ACCESS_READ_WRITE) return check_keys(s, c, a);
+    struct key_check j = {s, {ACL_ACCESS_READ_WRITE, ACL_ACCESS_READ_WRITE}, {.command = c}};
+    if (~s->databases && c->first) (void)command_keys(c, a, check_key, &j);
+    return j.denial;
 }
 
 /* If every selector denies the command, returns the denial of the selector that passed the most
@@ -122,6 +130,7 @@ void user_cache_add(const struct user *u, const struct command *c, const struct 
         if ((granted & need) != need) continue;
         head.size--;
         if (!has_prefix(a->v[1], head)) continue;
+        if (~s->databases && has_prefix(BYTES(KEYS_HIDDEN_PREFIX), head)) continue;
         struct user_cache_entry *p = user_cache_slot(u, c);
         *p = (struct user_cache_entry){c, head, .db = db};
         for (size_t i = 0; i < head.size && i < 8; i++) {
