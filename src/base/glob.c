@@ -1,7 +1,5 @@
 #include "base/glob.h"
 
-#define FREE_STEPS_PER_BYTE 8 /* uncharged steps per text byte in glob_metered */
-
 /* Matches `c` against the [class] whose '[' is at *p, and advances *p to the last byte of the
  * class. As in Redis, ']' ends the class, a backslash escapes, and a range may be reversed. */
 static bool glob_class(struct bytes pat, size_t *p, uint8_t c, bool nocase)
@@ -80,7 +78,7 @@ bool glob_metered(struct glob_meter *m, struct bytes pattern, struct bytes text,
 {
     if (m->exhausted) return false;
     int64_t shared = GLOB_EXCESS_MAX - m->excess;
-    int64_t steps = shared + FREE_STEPS_PER_BYTE * ((int64_t)text.size + 1);
+    int64_t steps = shared + glob_free_steps(text);
     enum glob_result result = glob_run(&(struct glob){0}, pattern, text, nocase, &steps);
     if (steps < shared) m->excess = GLOB_EXCESS_MAX - steps;
     m->exhausted = steps <= 0;

@@ -24,6 +24,12 @@ enum glob_result { GLOB_MISMATCH, GLOB_MATCH, GLOB_SUSPENDED };
 enum glob_result glob_run(struct glob *g, struct bytes pattern, struct bytes text, bool nocase,
                           int64_t *steps);
 
+/* Returns the steps that suffice to match an ordinary pattern against `text`. */
+static inline int64_t glob_free_steps(struct bytes text)
+{
+    return 8 * ((int64_t)text.size + 1);
+}
+
 /* A CPU budget for all glob pattern matches in one command. Work that is linear in the length of
  * the text is free, so ordinary patterns never exhaust the budget. All further work shares
  * GLOB_EXCESS_MAX steps. Zero the struct before use. */

@@ -321,4 +321,20 @@ TEST(a_long_match_loses_no_message_and_keeps_their_order)
     cluster_deinit(&c);
 }
 
+TEST(a_subscriber_whose_patterns_take_too_long_is_disconnected)
+{
+    struct cluster c;
+    SCOPED_BUF reply = {0};
+    cluster_init(&c, 2, 1, 1);
+    struct client *costly = client_open(&c, 1), *other = subscriber(&c, 1), *k = client_open(&c, 0);
+    for (int i = 0; i < 100; i++) {
+        client_sendf(costly, "PSUBSCRIBE *%01000dx%d", 0, i);
+        assert_true(bytes_starts_with(client_reply(costly, &reply), "*3\r\n$10\r\npsubscribe"));
+    }
+    client_sendf(k, "PUBLISH %060000d m\r\nPUBLISH c a", 0);
+    client_expect(other, MESSAGE("a"));
+    assert_null(costly->conn);
+    cluster_deinit(&c);
+}
+
 TEST_MAIN

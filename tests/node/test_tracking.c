@@ -136,7 +136,7 @@ TEST(tracking_modes_and_acl_rules_select_the_invalidations)
     struct cluster c;
     (void)begin(&c);
     struct client *in = tracker(&c, 0, "OPTIN"),
-                  *all = tracker(&c, 1, "BCAST PREFIX a PREFIX b NOLOOP"),
+                  *all = tracker(&c, 1, "BCAST PREFIX cc PREFIX b PREFIX d PREFIX a NOLOOP"),
                   *ann = client_open(&c, 2);
     expect_success(in, "ACL SETUSER ann on nopass +@all ~b"),
         expect_success(ann, "HELLO 3 AUTH ann x");

@@ -69,6 +69,8 @@ struct topic_search {
     /* the next subscribed pattern to match against the message; NULL before the search begins */
     const struct list *next;
     struct glob glob; /* state of the match against that pattern */
+    int64_t steps;    /* that match's steps so far */
+    int64_t excess;   /* the steps beyond glob_free_steps of the earlier patterns */
 };
 
 /* Delays the acknowledgement of a peer's round in which subscribers have left, until this node has
@@ -155,7 +157,8 @@ struct topic *topic_find(const struct pubsub_bus *p, uint8_t kind, struct bytes 
  * message. *steps is a budget of CPU work (see base/glob.h), which the search reduces; `each` may
  * reduce it too. Returns false if the budget ran out before the search ended. Only the search in
  * pubsub_bus.delivery may be resumed later, because any other is invalidated when a pattern is
- * removed. */
+ * removed. That search skips patterns without a subscriber on this node, and disconnects the
+ * subscribers of costly ones once the message has taken too many steps. */
 bool topics_search(const struct pubsub_bus *p, struct topic_search *s,
                    const struct message *message, int64_t *steps,
                    void (*each)(void *ctx, struct topic *t), void *ctx);
@@ -267,6 +270,8 @@ struct tracker {
     bool redirect_broken; /* the last invalidation did not reach `redirect` */
     bool redirect_gone;   /* `redirect_node` has reported that the client has disconnected */
     struct buf prefixes;  /* BCAST prefixes, each preceded by its length */
+    struct bytes *sorted; /* the same in byte order; set by tracking_begin */
+    uint32_t prefix_count;
     /* keys for the client's next cache invalidation message, as RESP bulk strings */
     struct buf batch;
     uint32_t batched;

@@ -7,6 +7,8 @@
 #define LOOKUP_STEPS  50 /* the cost of finding a channel by name */
 #define PATTERN_STEPS 10 /* the cost of a pattern, apart from matching it */
 
+#define EXCESS_STEPS_MAX 100000000 /* per message; more than the costliest single pattern takes */
+
 #define SUBSCRIPTION_BYTES 300 /* a topic, a subscription, and their entries in two maps */
 #define NAME_COPIES        4   /* a name is also buffered for the client and for the peers */
 
@@ -47,7 +49,8 @@ void topic_free_if_unused(struct pubsub_bus *p, struct topic *t)
     while (*at != t) at = &(*at)->hash_next;
     *at = t->hash_next;
     if (first) map_put(&p->by_name, hash, first);
-    if (p->delivery.next == &t->link) p->delivery = (struct topic_search){t->link.next};
+    if (p->delivery.next == &t->link)
+        p->delivery = (struct topic_search){t->link.next, .excess = p->delivery.excess};
     list_remove(&t->link);
     mem_free(t->count_by_node);
     mem_free(t);
@@ -67,6 +70,25 @@ void topic_set_remote_count(struct pubsub_bus *p, uint8_t kind, struct bytes nam
     topic_free_if_unused(p, t);
 }
 
+/* Continues the match of the pattern `t` for delivery. All messages wait for it. */
+static enum glob_result match_for_delivery(struct topic_search *s, const struct topic *t,
+                                           struct bytes channel, int64_t *steps)
+{
+    if (list_empty(&t->subscriptions)) return GLOB_MISMATCH;
+    int64_t before = *steps;
+    enum glob_result result = glob_run(&s->glob, t->name, channel, false, steps);
+    s->steps += before - *steps;
+    int64_t excess = s->steps - glob_free_steps(channel);
+    if (excess <= 0) return result;
+    if (result != GLOB_SUSPENDED) s->excess += excess;
+    if (result != GLOB_SUSPENDED || s->excess + excess <= EXCESS_STEPS_MAX) return result;
+    s->excess += excess;
+    LIST_FOR_EACH (struct subscription, subscription, &t->subscriptions, topic_link)
+        client_close_async(subscription->client, "matching its pattern against a channel takes "
+                                                 "too long; subscribe to simpler patterns");
+    return GLOB_MISMATCH;
+}
+
 bool topics_search(const struct pubsub_bus *p, struct topic_search *s,
                    const struct message *message, int64_t *steps,
                    void (*each)(void *ctx, struct topic *t), void *ctx)
@@ -80,11 +102,13 @@ bool topics_search(const struct pubsub_bus *p, struct topic_search *s,
     }
     while (s->next != patterns) {
         struct topic *t = LIST_OF(s->next, struct topic, link);
-        enum glob_result result = glob_run(&s->glob, t->name, message->channel, false, steps);
+        enum glob_result result = s == &p->delivery
+                                      ? match_for_delivery(s, t, message->channel, steps)
+                                      : glob_run(&s->glob, t->name, message->channel, false, steps);
         if (result == GLOB_SUSPENDED) return false;
         if (result == GLOB_MATCH) each(ctx, t);
         *steps -= PATTERN_STEPS;
-        *s = (struct topic_search){s->next->next};
+        *s = (struct topic_search){s->next->next, .excess = s->excess};
     }
     *s = (struct topic_search){0};
     return true;

@@ -11,8 +11,11 @@
  * unreachable, it therefore invalidates its clients' whole caches once a second. */
 #include "node/frontend/client_bus.h"
 #include "node/core/settings.h"
+#include "base/array.h"
 #include "base/hash.h"
 #include "base/mem.h"
+
+#include <stdlib.h>
 
 #define BYTES_MAX         (128u << 20)
 #define EVICT_MAX         10000 /* keys per loop iteration */
@@ -123,19 +126,24 @@ static void invalidate_all(struct node *n)
         invalidate_key(n, LIST_OF(all->oldest.next, struct tracked, link), INVALIDATE_ALL);
 }
 
+/* Compares a key with a prefix. It is equal if it starts with the prefix. */
+static int compare_with_prefix(const void *key, const void *prefix)
+{
+    struct bytes k = *(const struct bytes *)key, p = *(const struct bytes *)prefix;
+    return bytes_compare(bytes_of(k.data, k.size < p.size ? k.size : p.size), p);
+}
+
 /* Adds a written key to the batch of a BCAST client, if it matches a prefix. Each message holds the
  * keys of only one prefix. */
 static void broadcast(struct tracker *t, struct bytes key, uint64_t writer)
 {
     const struct client *c = t->client;
-    for (struct reader r = reader_of(buf_bytes(&t->prefixes)); reader_remaining(&r);) {
-        struct bytes prefix = reader_blob(&r);
-        if (prefix.size > key.size || !bytes_equal(prefix, bytes_of(key.data, prefix.size)))
-            continue;
-        if (t->batched && t->batch_prefix != prefix.data) send_invalidation(t);
-        t->batch_prefix = prefix.data;
-        if (!c->user_id || user_may_read(c->user, c->db, key)) (void)batch_add(t, key, writer);
-    }
+    const struct bytes *prefix =
+        bsearch(&key, t->sorted, t->prefix_count, sizeof *prefix, compare_with_prefix);
+    if (!prefix) return;
+    if (t->batched && t->batch_prefix != prefix) send_invalidation(t);
+    t->batch_prefix = prefix;
+    if (!c->user_id || user_may_read(c->user, c->db, key)) (void)batch_add(t, key, writer);
 }
 
 void tracking_invalidate(struct node *n, struct bytes keys)
@@ -249,12 +257,15 @@ void tracking_on_reply(struct request *r)
     if (incomplete) send_invalidation(t); /* without keys, it invalidates the whole cache */
 }
 
-static uint64_t prefix_count(const struct tracker *t)
+/* No prefix of a client starts with another, so compare_with_prefix orders them too. */
+static void sort_prefixes(struct tracker *t)
 {
-    uint64_t count = 0;
-    for (struct reader r = reader_of(buf_bytes(&t->prefixes)); reader_remaining(&r); count++)
-        (void)reader_blob(&r);
-    return count;
+    uint32_t capacity = 0;
+    for (struct reader r = reader_of(buf_bytes(&t->prefixes)); reader_remaining(&r);) {
+        ARRAY_RESERVE(t->sorted, capacity, t->prefix_count + 1);
+        t->sorted[t->prefix_count++] = reader_blob(&r);
+    }
+    if (t->sorted) qsort(t->sorted, t->prefix_count, sizeof *t->sorted, compare_with_prefix);
 }
 
 void tracking_begin(struct client *c, const struct tracker *options)
@@ -268,7 +279,8 @@ void tracking_begin(struct client *c, const struct tracker *options)
     c->tracker = t;
     t->bcast ? list_push(&all->broadcast, &t->link) : list_init(&t->link);
     map_put(&all->trackers, c->id, t);
-    all->prefixes += prefix_count(t);
+    sort_prefixes(t);
+    all->prefixes += t->prefix_count;
     c->node->invalidation.enabled = true;
 }
 
@@ -279,9 +291,10 @@ void tracking_end(struct client *c)
     if (!t) return;
     (void)map_remove(&all->trackers, c->id);
     if (!all->trackers.count) map_deinit(&all->trackers);
-    all->prefixes -= prefix_count(t);
+    all->prefixes -= t->prefix_count;
     list_remove(&t->link);
     buf_deinit(&t->prefixes);
+    mem_free(t->sorted);
     mem_free(t);
     c->tracker = NULL;
 }
