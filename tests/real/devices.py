@@ -127,6 +127,22 @@ def a_stream_that_returns_after_its_deletion_arrives_whole_and_other_skipped_ent
 
 
 @scenario(limit=60)
+def streams_that_return_together_need_few_round_trips(env):
+    site, centre = start(env, 2)
+    wire, keys = Wire(env, centre.address), [f"d:{i}" for i in range(30)]
+    link = Link(env, site, wire, "--streams", "d:*", "--on-gap", "skip")
+    for value in 1, 2:
+        do(site, "DEL", *keys)
+        link.once()
+        with site.conn() as c:
+            c.pipeline([("XADD", key, "*", "v", value) for key in keys])
+        before = wire.round_trips
+        link.once()
+    expect(wire.round_trips - before < len(keys), wire.round_trips - before)
+    expect(all(values(centre, key) == [1, 2] for key in keys))
+
+
+@scenario(limit=60)
 def a_key_of_another_type_is_a_deleted_stream_at_the_source_and_is_named_at_the_destination(env):
     site, centre = start(env, 2)
     link = Link(env, site, centre, "--streams", "d:*", "--on-gap", "skip")

@@ -35,7 +35,7 @@
     "  if top == '' then top = (call('HGET', c, 'stream:' .. key) or '0-0'):match('%S+') end\n"    \
     "  tops[key] = found == 'none' and '0-0' or call('XINFO', 'STREAM', key, 'FULL', 'COUNT', "    \
     "1)[8]\n"                                                                                      \
-    "  if tops[key] ~= top then return 'top:' .. key end\n"                                        \
+    "  if tops[key] ~= top then missing[#missing + 1] = key end\n"                                 \
     " end\n"                                                                                       \
     "end\n"                                                                                        \
     "if #missing > 0 then return missing end\n"                                                    \

@@ -34,8 +34,8 @@ struct link_batch {
 /* The script writes nothing unless all guards hold. */
 enum link_guard {
     LINK_GUARD_HASH, /* The key is a hash. The script replies with all keys that are not. */
-    /* The stream's last id is `value`, or that of its mark if `value` is empty. Otherwise the reply
-     * is "top:KEY", or "key:KEY" if the key has another type. */
+    /* The stream's last id is `value`, or that of its mark if `value` is empty. The script replies
+     * with all keys that differ, or with "key:KEY" if a key has another type. */
     LINK_GUARD_TOP,
     LINK_GUARD_ABSENT, /* The key does not exist. Otherwise the reply is "exists". */
 };

@@ -48,6 +48,7 @@ struct stream_link {
     struct link_batch batch;
     struct link_checkpoint next;
     uint32_t batch_streams;
+    bool is_adopting;      /* The batch has only adopted streams. */
     uint64_t first_digest; /* Of the batch's first entry. */
 };
 
@@ -257,13 +258,17 @@ static const struct client_reply *read_source(struct link *l, struct step *step)
 
 /* ---- a source that has lost its last writes ---- */
 
-/* Reads the newest entry up to `end` from one side. Sets *digest to 0 if there is none. */
-static bool read_newest(struct link *l, struct link_side *side, struct bytes key,
-                        struct stream_id *end, uint64_t *digest)
+static void send_newest(struct link_side *side, struct bytes key, struct stream_id end)
 {
     char id[LINK_ID_MAX];
-    LINK_SEND(side, BYTES("XREVRANGE"), key, bytes_str(link_id_text(*end, id)), BYTES("-"),
+    LINK_SEND(side, BYTES("XREVRANGE"), key, bytes_str(link_id_text(end, id)), BYTES("-"),
               BYTES("COUNT"), BYTES("1"));
+}
+
+/* Sets *end to the id of the newest entry up to it, and *digest to 0 if there is none. */
+static bool receive_newest(struct link *l, struct link_side *side, struct stream_id *end,
+                           uint64_t *digest)
+{
     const struct client_reply *r = link_receive(l, side, "compare the streams");
     if (!r) return false;
     *digest = link_entry_id(link_item(r, 0), end) ? link_entry_digest(&r->items[0]) : 0;
@@ -278,9 +283,10 @@ static bool count_lost(struct link *l, const struct step *step, uint64_t *lost)
     struct stream_id at = step->stream->mark.position;
     uint64_t ours, theirs;
     *lost = 0;
-    if (!read_newest(l, &l->from, step->key, &at, &ours) ||
-        !read_newest(l, &l->to, step->key, &at, &theirs))
-        return false;
+    send_newest(&l->from, step->key, at);
+    if (!receive_newest(l, &l->from, &at, &ours)) return false;
+    send_newest(&l->to, step->key, at);
+    if (!receive_newest(l, &l->to, &at, &theirs)) return false;
     for (uint64_t page = l->read_count, got = page; ours && ours == theirs && got == page;) {
         char after[LINK_ID_MAX + 1] = "(", count[24];
         (void)link_id_text(at, after + 1);
@@ -488,12 +494,16 @@ static bool read_stream(struct stream_link *s, uint32_t number)
     return true;
 }
 
-/* The streams take turns, so that a backlog in one does not hold up the others. */
+/* The streams take turns, so that a backlog in one does not hold up the others. Adopted streams get
+ * batches of their own, because the failed guard of another stream would discard the adoptions. */
 static bool read_streams(struct stream_link *s)
 {
+    s->is_adopting = false;
+    for (uint32_t i = 0; i < s->keys.count; i++) s->is_adopting |= stream_at(s, i)->is_adopted;
     for (uint32_t i = 0; i < s->keys.count && !is_full(s); i++) {
         uint32_t number = s->read_turn++ % s->keys.count;
-        if (stream_at(s, number)->has_news && !read_stream(s, number)) return false;
+        const struct forwarded *f = stream_at(s, number);
+        if ((s->is_adopting ? f->is_adopted : f->has_news) && !read_stream(s, number)) return false;
     }
     return true;
 }
@@ -599,61 +609,85 @@ static bool load(struct stream_link *s)
            (!l->streams || l->checkpoint.version || link_check_overlap(l, bytes_str(l->streams)));
 }
 
-/* Continues at the end of the destination's stream. A new stream is sent from its start, unless the
- * destination has its entries, as after a restore of the source. Otherwise the entries up to the
- * destination's last id are skipped. */
-static bool adopt_top(struct stream_link *s, struct bytes key)
+/* The comparison of a stream that does not end at its mark at the destination. */
+struct adoption {
+    struct bytes key;
+    struct stream_id top;  /* The destination's last id. */
+    struct stream_id at;   /* The source's newest entry up to that id. */
+    uint64_t ours, theirs; /* The digests of both sides' newest entries up to `at`, or 0. */
+};
+
+/* Fills in the adoptions, which have their keys, in three round trips. */
+static bool compare_tops(struct link *l, struct adoption *all, const struct adoption *end)
 {
-    struct link *l = s->link;
     struct link_stream_view there;
-    send_info(&l->to, key, BYTES("0"));
-    const struct client_reply *r = link_receive(l, &l->to, "read the stream");
-    if (!r || !parse_info(l, &l->to, r, &there)) return false;
-    struct forwarded *f = add_stream(s, key);
-    struct stream_id at = there.last;
-    uint64_t ours, theirs;
-    if (!read_newest(l, &l->from, key, &at, &ours) || !read_newest(l, &l->to, key, &at, &theirs))
-        return false;
-    bool is_shared = ours && ours == theirs;
-    f->is_adopted = true;
-    f->is_new = s->was_current && !has_mark(f);
-    f->mark.top = there.last;
-    if ((f->is_new && !is_shared) || stream_id_compare(f->mark.position, there.last) >= 0)
-        return true;
-    f->mark = (struct link_mark){there.last, there.last, f->mark.entries};
-    /* A new stream can repeat an entry by chance, so its skipped entries count as lost. */
-    f->adopted_digest = is_shared && !f->is_new ? ours : 0;
+    for (struct adoption *a = all; a < end; a++) send_info(&l->to, a->key, BYTES("0"));
+    for (struct adoption *a = all; a < end; a++) {
+        const struct client_reply *r = link_receive(l, &l->to, "read the stream");
+        if (!r || !parse_info(l, &l->to, r, &there)) return false;
+        a->top = a->at = there.last;
+        send_newest(&l->from, a->key, a->at);
+    }
+    for (struct adoption *a = all; a < end; a++) {
+        if (!receive_newest(l, &l->from, &a->at, &a->ours)) return false;
+        send_newest(&l->to, a->key, a->at);
+    }
+    for (struct adoption *a = all; a < end; a++)
+        if (!receive_newest(l, &l->to, &a->at, &a->theirs)) return false;
     return true;
 }
 
-/* The failed batch has advanced other streams too, so all marks are read again. Each stream that
- * was adopted before is adopted again. */
-static bool handle_wrong_top(struct stream_link *s, struct bytes reply, struct buf *adopted)
+/* Continues at the end of the destination's stream. A new stream is sent from its start, unless the
+ * destination has its entries, as after a restore of the source. Otherwise the entries up to the
+ * destination's last id are skipped. */
+static void adopt_top(struct stream_link *s, const struct adoption *a)
+{
+    struct forwarded *f = add_stream(s, a->key);
+    bool is_shared = a->ours && a->ours == a->theirs;
+    f->is_adopted = true;
+    f->is_new = s->was_current && !has_mark(f);
+    f->mark.top = a->top;
+    if ((f->is_new && !is_shared) || stream_id_compare(f->mark.position, a->top) >= 0) return;
+    f->mark = (struct link_mark){a->top, a->top, f->mark.entries};
+    /* A new stream can repeat an entry by chance, so its skipped entries count as lost. */
+    f->adopted_digest = is_shared && !f->is_new ? a->ours : 0;
+}
+
+/* The failed batch has advanced other streams too, so all marks are read again. */
+static bool adopt_tops(struct stream_link *s, const struct client_reply *keys)
+{
+    struct adoption all[BATCH_STREAMS_MAX], *end = all;
+    SCOPED_BUF names = {0};
+    for (size_t i = 0; i < keys->count && i < COUNT_OF(all); i++)
+        buf_blob(&names, keys->items[i].text);
+    for (struct reader r = reader_of(buf_bytes(&names)); reader_remaining(&r);)
+        *end++ = (struct adoption){reader_blob(&r)};
+    if (!load(s) || !compare_tops(s->link, all, end)) return false;
+    for (const struct adoption *a = all; a < end; a++) adopt_top(s, a);
+    return true;
+}
+
+static bool handle_failed_guard(struct stream_link *s, const struct client_reply *r)
 {
     struct link *l = s->link;
-    struct bytes key = bytes_of(reply.data + strlen("top:"), reply.size - strlen("top:"));
     char name[KEY_COPY_NAME_MAX];
-    if (bytes_starts_with(reply, "key:"))
-        return link_fail(l, LINK_STOP,
-                         "the destination's key %s is not a stream; rename or delete it there",
-                         key_copy_name(key, name));
-    if (!bytes_starts_with(reply, "top:"))
+    if (bytes_starts_with(r->text, "key:"))
+        return link_fail(
+            l, LINK_STOP, "the destination's key %s is not a stream; rename or delete it there",
+            key_copy_name(bytes_of(r->text.data + strlen("key:"), r->text.size - strlen("key:")),
+                          name));
+    if (!r->count)
         return link_fail(l, LINK_STOP, "the destination's reply to a batch has an unknown form");
+    (void)key_copy_name(r->items[0].text, name);
     if (!l->skips_gaps)
         return link_fail(l, LINK_STOP,
                          "the destination's stream %s does not end at the checkpoint's id, so "
                          "another client has added entries, or one of the two keys was deleted or "
                          "evicted; check --from and --to, and to continue at its end, " ACCEPT,
-                         key_copy_name(key, name));
-    for (struct reader r = reader_of(buf_bytes(adopted)); reader_remaining(&r);)
-        if (bytes_equal(reader_blob(&r), key))
-            return link_fail(l, LINK_WAIT, "another client keeps adding to the destination's %s",
-                             key_copy_name(key, name));
-    buf_blob(adopted, key);
-    if (!load(s)) return false;
-    for (struct reader r = reader_of(buf_bytes(adopted)); reader_remaining(&r);)
-        if (!adopt_top(s, reader_blob(&r))) return false;
-    return true;
+                         name);
+    if (s->is_adopting)
+        return link_fail(l, LINK_WAIT, "another client keeps adding to the destination's %s", name);
+    return adopt_tops(s, r);
 }
 
 /* ---- forwarding ---- */
@@ -674,8 +708,8 @@ static bool commit(struct stream_link *s, const struct client_reply **guard)
     return link_fail(l, LINK_RESTART, "%s", l->error);
 }
 
-/* Runs one round. `adopted` has the keys that handle_wrong_top has found since the last commit. */
-static bool forward(struct stream_link *s, bool *has_backlog, struct buf *adopted)
+/* Runs one round. */
+static bool forward(struct stream_link *s, bool *has_backlog)
 {
     struct link *l = s->link;
     const struct client_reply *guard;
@@ -691,8 +725,7 @@ static bool forward(struct stream_link *s, bool *has_backlog, struct buf *adopte
     s->batch.is_current = !*has_backlog;
     if (!s->batch.args && !link_heartbeat_is_due(l)) return link_batch_clear(&s->batch), true;
     if (!commit(s, &guard)) return false;
-    if (guard) return *has_backlog = true, handle_wrong_top(s, guard->text, adopted);
-    buf_clear(adopted);
+    if (guard) return *has_backlog = true, handle_failed_guard(s, guard);
     for (uint32_t i = 0; i < s->keys.count; i++)
         if (!trim_source(s, i)) return false;
     l->done = l->once && !*has_backlog;
@@ -702,11 +735,10 @@ static bool forward(struct stream_link *s, bool *has_backlog, struct buf *adopte
 bool link_run_stream(struct link *l)
 {
     struct stream_link s = {l};
-    SCOPED_BUF adopted = {0};
     buf_clear(&l->name);
     link_put_checkpoint_key(&l->name, bytes_str(l->stream ? l->stream : l->streams));
     bool good = load(&s);
-    for (bool has_backlog = true; good && !l->done;) good = forward(&s, &has_backlog, &adopted);
+    for (bool has_backlog = true; good && !l->done;) good = forward(&s, &has_backlog);
     link_batch_clear(&s.batch);
     key_table_deinit(&s.keys);
     buf_deinit(&s.streams);
