@@ -92,6 +92,24 @@ def a_stream_that_is_replaced_between_its_read_and_its_trim_is_not_trimmed(env):
     expect(values(site, "s") == list(range(1, 301)), "undelivered entries were trimmed")
 
 
+@scenario(limit=60)
+def a_full_source_is_trimmed_and_its_writers_do_not_wait_for_the_links_round_trip(env):
+    class Writing(Wire):
+        def _pass(self, data, to, first):
+            if b"XTRIM" in data:
+                do(site, "XDEL", "s", do(site, "XRANGE", "s", "-", "+", "COUNT", 1)[0][0])  # would abort a transaction that has read the stream
+            super()._pass(data, to, first)
+
+    site, centre = start(env, 2)
+    add(site, "s", range(1000), id_="5-*")
+    Link(env, site, centre, "--stream", "s", "--trim-after", "1h").once()
+    do(site, "CONFIG", "SET", "maxmemory", "1kb")
+    until(20, "the source is full", lambda: isinstance(site.do("SET", "probe", 1), Err))
+    do(centre, "HSET", "s:{synod-link}", "trim:s", "5-999 1")  # delivered in 1970
+    Link(env, Writing(env, site.address), centre, "--stream", "s", "--trim-after", "1h").once()
+    expect(do(site, "XLEN", "s") < 200)
+
+
 @scenario(limit=120, slow=True)
 def the_marks_of_deleted_streams_are_removed_and_do_not_count_towards_the_limit(env):
     site, centre = start(env, 2)

@@ -3,6 +3,7 @@
 #include "base/array.h"
 #include "base/key_table.h"
 #include "cli/clock.h"
+#include "redis/command/script.h"
 #include "transfer/link/session.h"
 #include "transfer/migrate/key_copy.h"
 
@@ -529,52 +530,64 @@ static void plan_trims(struct stream_link *s)
     }
 }
 
-/* Begins a transaction at the source, which locks the stream. Sets *is_same if the stream still has
- * the last delivered entry, and continues the mark. */
-static bool begin_trim(struct link *l, struct bytes key, const struct link_mark *m, bool *is_same)
+/* Trims the stream if it continues the mark, and otherwise returns -1. The arguments are the mark's
+ * position and entries, the SHA-1 of that entry's fields, and the id and limit for XTRIM. ACKED
+ * spares the entries that a consumer group still needs. */
+static const char trim_script[] =
+    "#!lua flags=allow-oom\n"
+    "local key, at = KEYS[1], ARGV[1]\n"
+    "local entry = redis.pcall('XRANGE', key, at, at)[1]\n"
+    "if not entry or redis.sha1hex(table.concat(entry[2], ' ')) ~= ARGV[3] then return -1 end\n"
+    "local list, info = redis.call('XINFO', 'STREAM', key, 'AFTER', at), {}\n"
+    "for i = 1, #list, 2 do info[list[i]] = list[i + 1] end\n"
+    "if info['entries-added'] - info['entries-after'] ~= ARGV[2] + 0 then return -1 end\n"
+    "return redis.call('XTRIM', key, 'MINID', '~', ARGV[4], 'LIMIT', ARGV[5], 'ACKED')";
+
+/* Gets the SHA-1 that trim_script expects, because a script cannot compute the mark's digest.
+ * Leaves `sha` unchanged if the source lacks the last delivered entry. */
+static bool read_anchor_sha(struct link *l, struct bytes key, const struct link_mark *m,
+                            char sha[SHA1_HEX])
 {
-    struct link_stream_view view;
-    char id_text[LINK_ID_MAX];
-    struct bytes id = bytes_str(link_id_text(m->position, id_text));
-    LINK_SEND(&l->from, BYTES("BEGIN"));
-    send_info(&l->from, key, id);
-    LINK_SEND(&l->from, BYTES("XRANGE"), key, id, id);
-    if (!link_reply(l, &l->from, "trim the stream")) return false;
+    char id[LINK_ID_MAX];
+    SCOPED_BUF text = {0};
+    (void)link_id_text(m->position, id);
+    LINK_SEND(&l->from, BYTES("XRANGE"), key, bytes_str(id), bytes_str(id));
     const struct client_reply *r = link_receive(l, &l->from, "trim the stream");
-    if (!r || !parse_info(l, &l->from, r, &view)) return false;
-    if (!(r = link_receive(l, &l->from, "trim the stream"))) return false;
-    if (r->count) view.anchor = link_entry_digest(&r->items[0]);
-    *is_same = view.anchor && link_stream_check(m, &view) == LINK_CONTINUES;
+    if (!r) return false;
+    if (r->type == CLIENT_ERROR && !is_other_type(r))
+        return link_reject(l, &l->from, r, "trim the stream");
+    if (!r->count || link_entry_digest(&r->items[0]) != m->digest) return true;
+    const struct client_reply *fields = link_item(&r->items[0], 1);
+    for (size_t i = 0; i < fields->count; i++) {
+        if (i) buf_u8(&text, ' ');
+        buf_append_bytes(&text, fields->items[i].text);
+    }
+    script_sha1_hex(buf_bytes(&text), sha);
     return true;
 }
 
-/* Removes the delivered entries. ACKED spares those that a consumer group still needs. The check
- * and the trim are one transaction, because a new stream may have lower ids. */
+/* Removes the delivered entries. The check and the trim are atomic, because a new stream may have
+ * lower ids. They are one request, so that no lock is held during a round trip. */
 static bool trim_source(struct stream_link *s, uint32_t number)
 {
     struct link *l = s->link;
     struct forwarded *f = stream_at(s, number);
     struct bytes key = key_table_at(&s->keys, number);
-    char id[LINK_ID_MAX], count[24];
+    char at[LINK_ID_MAX], due[LINK_ID_MAX], entries[24], count[24], sha[SHA1_HEX] = "";
+    if (stream_id_is_zero(f->trim_due)) return true;
+    if (!read_anchor_sha(l, key, &f->mark, sha)) return false;
+    (void)snprintf(entries, sizeof entries, "%" PRIu64, f->mark.entries);
     (void)snprintf(count, sizeof count, "%d", TRIM_COUNT);
     while (!stream_id_is_zero(f->trim_due)) {
-        bool is_same;
-        if (!begin_trim(l, key, &f->mark, &is_same)) return false;
-        if (!is_same) {
-            f->trim_due = (struct stream_id){0};
-            f->has_news = true;
-            LINK_SEND(&l->from, BYTES("ROLLBACK"));
-            return link_reply(l, &l->from, "trim the stream") != NULL;
-        }
-        LINK_SEND(&l->from, BYTES("XTRIM"), key, BYTES("MINID"), BYTES("~"),
-                  bytes_str(link_id_text(f->trim_due, id)), BYTES("LIMIT"), bytes_str(count),
-                  BYTES("ACKED"));
-        LINK_SEND(&l->from, BYTES("COMMIT"));
+        LINK_SEND(&l->from, BYTES("EVAL"), bytes_str(trim_script), BYTES("1"), key,
+                  bytes_str(link_id_text(f->mark.position, at)), bytes_str(entries),
+                  bytes_of(sha, sizeof sha), bytes_str(link_id_text(f->trim_due, due)),
+                  bytes_str(count));
         const struct client_reply *r = link_reply(l, &l->from, "trim the stream");
         if (!r) return false;
+        if (r->integer < 0) f->has_news = true;
         if (!r->integer) f->trimmed = f->trim_due;
         if (r->integer < TRIM_COUNT) f->trim_due = (struct stream_id){0};
-        if (!link_reply(l, &l->from, "trim the stream")) return false;
     }
     return true;
 }
