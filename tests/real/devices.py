@@ -272,6 +272,34 @@ def a_copy_has_documents_and_the_expiry_of_fields_and_is_repaired_after_foreign_
     wait_equal(source, copy, "k:*")
 
 
+@scenario(limit=120, slow=True, backends=("epoll",))
+def a_copy_keeps_its_lifetimes_whatever_the_sources_clock_shows(env):
+    centre = start(env, 1)[0]
+    site = env.cluster(nodes=1, groups=1, log_mib=8).nodes[0]
+    clock, link, day = Clock(env, site), Link(env, site, centre, "--feed", "f", "--replace"), 86400
+
+    def boot(offset):
+        clock.jump(offset)
+        site.start().cluster.wait_ready()
+
+    def deliver(value):
+        link.once()
+        expect(do(centre, "GET", "k:n") == do(centre, "HGET", "k:h", "f") == value)
+        for seconds in do(centre, "TTL", "k:n"), do(centre, "HTTL", "k:h", "FIELDS", 1, "f")[0]:
+            expect(29 * day < seconds < 33 * day, seconds)
+
+    def write():
+        do(site, "INCR", "k:n"), do(site, "HINCRBY", "k:h", "f", 1)
+
+    boot(0)
+    do(site, "FEED", "CREATE", "f", "MATCH", "k:*", "DB", 0)
+    do(site, "SET", "k:n", 0, "EX", 30 * day), do(site, "HSETEX", "k:h", "EX", 30 * day, "FIELDS", 1, "f", 0)
+    site.kill(), boot(-2 * YEAR)
+    deliver(b"0")  # as dumps
+    write(), deliver(b"1")  # as events
+    write(), site.kill(), boot(0), deliver(b"2")  # as events from before the correction
+
+
 @scenario(limit=270, backends=("epoll",))
 def the_centre_reports_a_site_by_its_own_clock_and_a_wrong_clock_does_no_lasting_harm(env):
     centre = start(env, 1, extra=lambda n: ["--http", http_address(n)])[0]

@@ -210,6 +210,29 @@ TEST(changed_fields_are_merged_only_into_an_existing_hash)
     assert_string_equal(words(&cut.batch.commands), "4 HSET a f 1 2 PERSIST a ");
 }
 
+TEST(there_is_a_skew_only_if_the_sources_clock_is_provably_behind)
+{
+    const struct link_clock near = {0, 100}, slow = {-20000, 20000}, ahead = {9000, 9100};
+    assert_int_equal(link_clock_skew_ms(near, near), 0);
+    assert_int_equal(link_clock_skew_ms(slow, ahead), 0);
+    assert_int_equal(link_clock_skew_ms(near, ahead), 9100);
+    assert_int_equal(link_clock_skew_ms(ahead, near), 0);
+}
+
+TEST(expiry_times_are_shifted_and_those_from_a_clock_that_was_set_since_are_fetched)
+{
+    const struct link_checkpoint start = {0};
+    link_window_reset(&window, &start, 0);
+    window.source_ms = 500, window.skew_ms = 7000;
+    add(&window, 1, "key a type hash time 9000 expire 600 fields all +f 1 @f 550", SIZE_MAX);
+    add(&window, 2, "key b type string time 9000 expire 400 value 1", SIZE_MAX);
+    add(&window, 3, "op marker time 9001 snapshot done", SIZE_MAX);
+    link_window_plan(&window, &start, &cut);
+    assert_string_equal(words(&cut.batch.commands),
+                        "2 DEL a 4 HSET a f 1 6 HPEXPIREAT a 7550 FIELDS 1 f 3 PEXPIREAT a 7600 ");
+    EXPECT_BYTES(buf_bytes(&cut.fetch), "\1b");
+}
+
 TEST(a_flush_of_the_links_database_needs_a_copy_once_it_is_due)
 {
     PLAN("op flushdb db 1 first-slot 0 time 1", "op flushall first-slot 0 time 10", MARKER);

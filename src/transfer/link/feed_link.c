@@ -70,6 +70,10 @@ static bool commit_ahead(struct feed_link *f, struct link_batch *b)
 static void add_copy(struct feed_link *f, struct link_batch *b, struct bytes key)
 {
     struct bytes argv[KEY_COPY_ARGS_MAX];
+    if (f->copy.expire_ms > 0)
+        f->copy.expire_ms =
+            (int64_t)link_shift_expiry((uint64_t)f->copy.expire_ms, f->link->skew_ms);
+    link_shift_payload(&f->copy.payload, f->link->skew_ms);
     link_batch_command(b, key_copy_command(&f->copy, key, argv), argv);
     if (rdb_kind_of_value(buf_bytes(&f->copy.payload)) != RDB_KIND_STREAM) return;
     struct buf checkpoint = {0};
@@ -115,8 +119,11 @@ static bool fetch(struct feed_link *f, struct bytes keys, struct link_batch *b, 
     for (struct reader requests = reader_of(keys), replies = requests;
          reader_remaining(&requests);) {
         size_t count = 0;
+        uint64_t sent_ms = clock_ms();
+        LINK_SEND(&f->link->from, BYTES("TIME"));
         for (; count < FETCH_KEYS_MAX && reader_remaining(&requests); count++)
             key_copy_request(f->link->from.client, reader_blob(&requests));
+        if (!link_receive_skew(f->link, sent_ms)) return false;
         while (count--)
             if (!receive_copy(f, b, reader_blob(&replies))) return false;
     }
@@ -521,9 +528,13 @@ static bool resume(struct feed_link *f)
 static bool read_events(struct feed_link *f, bool *more, bool *gap)
 {
     struct link *l = f->link;
+    uint64_t sent_ms = clock_ms();
     LINK_SEND(&l->from, BYTES("ROLE"));
+    LINK_SEND(&l->from, BYTES("TIME"));
     send_read(f, f->window.last, l->read_count);
-    if (!link_receive_role(l)) return false;
+    if (!link_receive_role(l) || !link_receive_skew(l, sent_ms)) return false;
+    f->window.source_ms = clock_ms() + (uint64_t)l->from.clock.low_ms;
+    f->window.skew_ms = l->skew_ms;
     const struct client_reply *r = link_receive_entries(l, "read the feed");
     if (!r) return false;
     if (client_reply_failed(r, "FEEDGAP")) return *gap = true;

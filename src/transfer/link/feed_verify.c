@@ -5,7 +5,7 @@
 #include "transfer/migrate/key_copy.h"
 
 /* Appends a digest of each key's value and expiry time. All keys that the side refuses to dump have
- * the digest 0. */
+ * the digest 0. While the clocks differ, only the presence of an expiry time counts. */
 static bool read_digests(struct link *l, struct link_side *s, struct bytes keys, struct buf *out)
 {
     struct key_copy copy = {0};
@@ -17,6 +17,7 @@ static bool read_digests(struct link *l, struct link_side *s, struct bytes keys,
     while (good && count--) {
         enum key_copy_result result = key_copy_receive(s->client, &copy, error);
         uint64_t seed = copy.payload.size ? (uint64_t)copy.expire_ms : 0;
+        if (l->skew_ms) seed = copy.payload.size && copy.expire_ms >= 0;
         buf_u64(out, result == KEY_COPY_OK ? hash64(buf_bytes(&copy.payload), seed) | 1 : 0);
         if (result == KEY_COPY_REFUSED && strstr(error, "NOPERM"))
             good = link_fail(l, LINK_STOP, "%s: %s; or give --verify-every 0", s->role, error);

@@ -3,6 +3,7 @@
 #include "base/array.h"
 #include "base/hash.h"
 #include "base/mutant.h"
+#include "rdb/format.h"
 #include "ring/slot.h"
 
 #include <inttypes.h>
@@ -274,6 +275,32 @@ uint64_t link_read_count(uint64_t count, uint64_t entries, size_t bytes, size_t 
     return fit < 1 ? 1 : fit > READ_COUNT_MAX ? READ_COUNT_MAX : fit;
 }
 
+/* ---- clocks ---- */
+
+int64_t link_clock_skew_ms(struct link_clock source, struct link_clock destination)
+{
+    bool is_behind = destination.low_ms - source.high_ms > LINK_SKEW_MS_MIN;
+    return is_behind ? destination.high_ms - source.low_ms : 0;
+}
+
+uint64_t link_shift_expiry(uint64_t expire_ms, int64_t skew_ms)
+{
+    int64_t ms;
+    return __builtin_add_overflow((int64_t)expire_ms, skew_ms, &ms) ? expire_ms : (uint64_t)ms;
+}
+
+/* The fields' times are relative to the earliest one, which follows the type. */
+void link_shift_payload(struct buf *payload, int64_t skew_ms)
+{
+    struct reader r = reader_of(buf_bytes(payload));
+    if (!skew_ms || payload->size < 1 + 8 + 8 || reader_u8(&r) != RDB_HASH_TTL) return;
+    SCOPED_BUF first = {0};
+    buf_u64(&first, link_shift_expiry(reader_u64(&r), skew_ms));
+    memcpy(payload->data + 1, first.data, first.size);
+    buf_truncate(payload, payload->size - 8);
+    buf_u64(payload, rdb_crc64(0, buf_bytes(payload)));
+}
+
 /* ---- a feed's window ---- */
 
 /* The kinds before EVENT_MERGE replace the whole key. */
@@ -346,6 +373,22 @@ static uint8_t put_data(struct buf *out, const struct client_reply *f)
     return field_is(f, "fields", "all") ? EVENT_HASH : EVENT_MERGE;
 }
 
+/* Returns true if the event has an expiry time that had passed before its commit, and has passed by
+ * the source's present clock too. The source's clock was then behind, and has been set since. */
+static bool has_stale_expiry(const struct link_window *w, const struct client_reply *f,
+                             uint64_t time_ms)
+{
+    for (size_t i = 0; i + 1 < f->count; i += 2) {
+        struct bytes name = f->items[i].text;
+        uint64_t ms;
+        if ((bytes_equal(name, BYTES("expire")) || bytes_starts_with(name, "@")) &&
+            link_number_parse(f->items[i + 1].text, &ms) && ms && ms < w->source_ms &&
+            ms + LINK_SKEW_MS_MIN < time_ms)
+            return true;
+    }
+    return false;
+}
+
 static void add_event(struct link_window *w, const struct client_reply *f, uint64_t time_ms,
                       size_t bytes_max)
 {
@@ -355,6 +398,7 @@ static void add_event(struct link_window *w, const struct client_reply *f, uint6
     buf_append(&w->events, &e, sizeof e);
     buf_append_bytes(&w->events, key);
     e.kind = put_data(&w->events, f);
+    if (e.kind != EVENT_DELETE && has_stale_expiry(w, f, time_ms)) e.kind = EVENT_FETCH;
     e.data_size = (uint32_t)(w->events.size - start - sizeof e - key.size);
     e.slot = (uint16_t)link_field_number(f, e.kind == EVENT_FLUSH ? "first-slot" : "slot");
     if (e.kind == EVENT_FLUSH) e.last_slot = (uint16_t)link_field_number(f, "last-slot");
@@ -400,7 +444,7 @@ static int event_compare(const void *x, const void *y)
 
 /* Each run of set fields becomes one HSET, and each run of deleted fields one HDEL. HSET
  * removes an expiry time, and the field's own follows it. */
-static void put_fields(struct link_batch *b, const struct event *e)
+static void put_fields(struct link_batch *b, const struct event *e, int64_t skew_ms)
 {
     for (struct reader r = reader_of(event_data(e)); reader_remaining(&r);) {
         struct reader ahead = r, first = r;
@@ -417,8 +461,10 @@ static void put_fields(struct link_batch *b, const struct event *e)
         while (count--) {
             struct bytes name = reader_blob(&r), value = reader_blob(&r);
             if (sign == '@') {
+                uint64_t ms;
                 link_batch_begin(b, "HPEXPIREAT", event_key(e), 4);
-                link_batch_arg(b, value);
+                link_number_parse(value, &ms) ? link_batch_number(b, link_shift_expiry(ms, skew_ms))
+                                              : link_batch_arg(b, value);
                 link_batch_arg(b, BYTES("FIELDS"));
                 link_batch_number(b, 1);
             }
@@ -429,7 +475,8 @@ static void put_fields(struct link_batch *b, const struct event *e)
 }
 
 /* Plans the events [first, end) of one key. */
-static void plan_key(struct link_cut *cut, struct event **first, struct event **end)
+static void plan_key(struct link_cut *cut, struct event **first, struct event **end,
+                     int64_t skew_ms)
 {
     struct link_batch *b = &cut->batch;
     struct event **base = end - 1, *last = end[-1];
@@ -453,10 +500,10 @@ static void plan_key(struct link_cut *cut, struct event **first, struct event **
         link_batch_arg(b, BYTES("$"));
         link_batch_arg(b, event_data(last));
     }
-    for (; kind >= EVENT_HASH && base < end; base++) put_fields(b, *base);
+    for (; kind >= EVENT_HASH && base < end; base++) put_fields(b, *base, skew_ms);
     if (last->expire_ms) {
         link_batch_begin(b, "PEXPIREAT", key, 1);
-        link_batch_number(b, last->expire_ms);
+        link_batch_number(b, link_shift_expiry(last->expire_ms, skew_ms));
     } else if (kind == EVENT_MERGE) {
         link_batch_begin(b, "PERSIST", key, 0);
     }
@@ -505,7 +552,7 @@ void link_window_plan(const struct link_window *w, const struct link_checkpoint 
     if (count) qsort(events, count, sizeof *events, event_compare);
     for (size_t i = 0, next = 0; i < count; i = next) {
         while (next < count && bytes_equal(event_key(events[next]), event_key(events[i]))) next++;
-        plan_key(cut, events + i, events + next);
+        plan_key(cut, events + i, events + next, w->skew_ms);
     }
     buf_deinit(&due);
     /* The cut must have every group's entry of the flush, and all later values. */

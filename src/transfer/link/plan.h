@@ -133,6 +133,24 @@ struct stream_id link_stream_plan_trim(struct link_trim *t, struct stream_id pos
 /* Returns the COUNT of the next read, so that its reply has about `bytes_aim` bytes. */
 uint64_t link_read_count(uint64_t count, uint64_t entries, size_t bytes, size_t bytes_aim);
 
+/* ---- clocks ---- */
+
+#define LINK_SKEW_MS_MIN 5000 /* Clocks that may be closer than this count as equal. */
+
+/* A side's time of day minus the link's monotonic time lay between these bounds. */
+struct link_clock {
+    int64_t low_ms, high_ms;
+};
+
+/* Returns the amount to add to the source's expiry times, so that keys have at least their
+ * remaining lifetime at the destination. It is never negative, because a destination whose clock is
+ * behind would lose such keys when that clock is set. */
+int64_t link_clock_skew_ms(struct link_clock source, struct link_clock destination);
+/* Returns the destination's expiry time for one of the source. */
+uint64_t link_shift_expiry(uint64_t expire_ms, int64_t skew_ms);
+/* Applies the skew to the expiry times of hash fields in a reply of DUMP. */
+void link_shift_payload(struct buf *payload, int64_t skew_ms);
+
 /* ---- feeds ---- */
 
 /* The events that a link has read but not applied, in the feed's order. */
@@ -143,7 +161,9 @@ struct link_window {
     uint64_t applied_ms;   /* Events before this time were applied earlier. */
     uint64_t ahead_ms;     /* Markers up to this time are not consistent cuts. */
     uint64_t db;
-    bool full; /* The next entry does not fit. */
+    uint64_t source_ms; /* The source's time of day at the last read. */
+    int64_t skew_ms;    /* From link_clock_skew_ms. */
+    bool full;          /* The next entry does not fit. */
 };
 
 void link_window_reset(struct link_window *w, const struct link_checkpoint *c, uint64_t db);

@@ -19,6 +19,7 @@
 #define LOSSES_MAX         3
 #define LOSSES_CALM_MS     3600000
 #define FULL_CALM_MS       600000
+#define CLOCK_AGE_MS_MAX   60000
 #define POLL_MS            1000
 #define SHRINK_FOR_MS      60000
 #define SHRINK_BYTES_MIN   4096 /* No limit of a server rejects a batch of this size. */
@@ -203,9 +204,38 @@ static uint64_t time_of(const struct client_reply *r)
     return good ? seconds * 1000 + micros / 1000 : 0;
 }
 
+static bool receive_time(struct link *l, struct link_side *s, uint64_t sent_ms)
+{
+    const struct client_reply *r = link_reply(l, s, "read the time");
+    if (!r) return false;
+    s->clock_read_ms = clock_ms();
+    s->clock = (struct link_clock){(int64_t)(time_of(r) - s->clock_read_ms),
+                                   (int64_t)(time_of(r) - sent_ms)};
+    return true;
+}
+
+/* A skew needs a new reading of the destination's clock, which may have been corrected. */
+bool link_receive_skew(struct link *l, uint64_t sent_ms)
+{
+    if (!receive_time(l, &l->from, sent_ms)) return false;
+    if (link_clock_skew_ms(l->from.clock, l->to.clock) ||
+        clock_ms() - l->to.clock_read_ms > CLOCK_AGE_MS_MAX) {
+        LINK_SEND(&l->to, BYTES("TIME"));
+        if (!receive_time(l, &l->to, clock_ms())) return false;
+    }
+    int64_t skew_ms = link_clock_skew_ms(l->from.clock, l->to.clock);
+    if (skew_ms && !l->skew_ms)
+        link_log(l, LOG_LEVEL_WARN,
+                 "the source's clock is %" PRId64 " s behind the destination's; copying remaining "
+                 "lifetimes instead of expiry times; check NTP",
+                 skew_ms / 1000);
+    l->skew_ms = skew_ms;
+    return true;
+}
+
 uint64_t link_destination_ms(const struct link *l)
 {
-    return clock_ms() + (uint64_t)l->clock_offset_ms;
+    return clock_ms() + (uint64_t)l->to.clock.low_ms;
 }
 
 /* ---- the checkpoint ---- */
@@ -298,10 +328,8 @@ const struct client_reply *link_load(struct link *l)
 {
     LINK_SEND(&l->to, BYTES("TIME"));
     LINK_SEND(&l->to, BYTES("HGETALL"), buf_bytes(&l->name));
-    const struct client_reply *r = link_reply(l, &l->to, "read the time");
-    if (!r) return NULL;
-    l->clock_offset_ms = (int64_t)(time_of(r) - clock_ms());
-    r = link_reply(l, &l->to, "read the checkpoint");
+    if (!receive_time(l, &l->to, clock_ms())) return NULL;
+    const struct client_reply *r = link_reply(l, &l->to, "read the checkpoint");
     return r && adopt_checkpoint(l, r) ? r : NULL;
 }
 

@@ -22,6 +22,8 @@ struct link_side {
     unsigned addresses, current;
     char password_advice[80], tls_advice[160];
     struct client *client; /* NULL while disconnected. */
+    struct link_clock clock;
+    uint64_t clock_read_ms; /* The clock_ms() of that reading. */
 };
 
 enum link_failure {
@@ -50,8 +52,8 @@ struct link {
     size_t reply_bytes; /* The size of the last reply. */
     uint64_t goal_ms;   /* For a feed with `once`: the link is done when complete_ms reaches it. */
     bool done;
-    int64_t clock_offset_ms; /* The destination's time minus clock_ms(). */
-    bool is_full; /* The destination has had no room, and the link has not advanced since. */
+    int64_t skew_ms; /* For a feed: link_clock_skew_ms at the last link_receive_skew. */
+    bool is_full;    /* The destination has had no room, and the link has not advanced since. */
     /* The destination's first and last -OOM. A long time without one starts a new period. */
     uint64_t full_since_ms, full_ms;
     uint64_t prune_at_ms;    /* The earliest time of the next search for keys to delete. */
@@ -92,6 +94,9 @@ const struct client_reply *link_receive_entries(struct link *l, const char *acti
 /* Receives the source's reply to ROLE, and fails unless that cluster is the primary. The link would
  * otherwise report a retired cluster's last state as current. */
 bool link_receive_role(struct link *l);
+/* Receives the source's reply to TIME, which was not sent before clock_ms() was `sent_ms`, and sets
+ * `skew_ms`. The destination must have no outstanding replies. */
+bool link_receive_skew(struct link *l, uint64_t sent_ms);
 /* Returns the destination's time of day. The clock of a site may be wrong. */
 uint64_t link_destination_ms(const struct link *l);
 
