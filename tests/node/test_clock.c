@@ -258,6 +258,57 @@ TEST(absolute_expiry_times_hold_after_a_boot_in_1970)
     cluster_deinit(&c);
 }
 
+#define YEAR_MS (INT64_C(365) * 24 * HOUR_MS)
+
+static int64_t lag_ms(struct cluster *c)
+{
+    return WORLD_EPOCH_MS + (int64_t)(c->member[0].node->now / MILLISECOND) -
+           c->member[0].node->wall_ms;
+}
+
+TEST(an_unset_clock_continues_from_the_time_of_day_although_the_data_is_ahead)
+{
+    struct cluster c;
+    char command[80];
+    cluster_init(&c, 1, 4, 1);
+    set_keys(restart_with_clocks(&c, 1, 14 * YEAR_MS), 0);
+    (void)restart_with_clocks(&c, 1, -14 * YEAR_MS);
+    cluster_run(&c, 2000);
+    struct client *k = restart_with_clocks(&c, 1, TO_1970_MS);
+    assert_in_range(c.member[0].node->wall_ms, WORLD_EPOCH_MS - 60000, WORLD_EPOCH_MS + 60000);
+    (void)snprintf(command, sizeof command, "SET ticket 1 PXAT %lld",
+                   (long long)WORLD_EPOCH_MS + HOUR_MS);
+    client_check(k, command, "+OK\r\n");
+    client_check(k, "EXISTS ticket", ":1\r\n");
+    cluster_deinit(&c);
+}
+
+TEST(the_time_runs_at_full_speed_while_the_clock_is_unset)
+{
+    struct cluster c;
+    cluster_init(&c, 1, 4, 1);
+    set_keys(client_open(&c, 0), 0);
+    (void)restart_with_clocks(&c, 1, TO_1970_MS);
+    int64_t first_ms = lag_ms(&c);
+    cluster_run(&c, 16000);
+    assert_true(llabs(lag_ms(&c) - first_ms) < 100);
+    cluster_deinit(&c);
+}
+
+TEST(a_first_setting_of_the_clock_far_beyond_the_logged_time_must_persist)
+{
+    struct cluster c;
+    cluster_init(&c, 1, 1, 1);
+    client_check(client_open(&c, 0), "SET k 1 EX 1000", "+OK\r\n");
+    struct client *k = restart_with_clocks(&c, 1, TO_1970_MS);
+    world_wall_jump(c.w, 0, 14 * YEAR_MS - TO_1970_MS);
+    cluster_run(&c, 1000);
+    client_check(k, "EXISTS k", ":1\r\n");
+    cluster_run(&c, CLOCK_JUMP_CONFIRM_MS + 1000);
+    client_check(k, "EXISTS k", ":0\r\n");
+    cluster_deinit(&c);
+}
+
 TEST(nodes_without_a_set_clock_do_not_drive_each_other_ahead)
 {
     struct cluster c;

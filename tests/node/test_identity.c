@@ -137,6 +137,7 @@ TEST(the_largest_identity_fits)
     for (int i = 1; i <= NODE_POSITIONS; i++) id.known[i] = (struct incarnation){1, 2, (uint16_t)i};
     memset(id.join, 'j', sizeof id.join - 1);
     id.restored = UINT64_MAX;
+    id.data_ahead_ms = INT64_MAX / 2;
     assert_int_equal(identity_save(r.io, &id), 0);
     assert_int_equal(identity_load(r.io, &back), IDENTITY_FOUND);
     same(&id, &back);

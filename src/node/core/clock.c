@@ -10,7 +10,8 @@
 #define AGREEMENT_MS 10 /* good clocks may differ by this much and still confirm each other */
 /* A range stops widening at this age. The clock of a node that is down for long thus keeps its
  * vote, which is better than letting a wrong clock among the others go uncorrected. */
-#define WIDENING_AGE_MS_MAX 5000
+#define WIDENING_AGE_MS_MAX   5000
+#define PLAUSIBLE_DOWNTIME_MS (INT64_C(365) * 86400000)
 
 void clock_init(struct clock *c, int64_t boot_ms, int64_t wall_ms, uint32_t drift_ppm)
 {
@@ -34,10 +35,14 @@ static bool is_repair(const struct clock *c, int64_t boot_ms, int64_t offset_ms)
 }
 
 /* An unset clock is certainly wrong. A wait would only move the jump to a moment when applications
- * have seen the right system time, and have taken locks that the jump ends. */
+ * have seen the right system time, and have taken locks that the jump ends. A jump far beyond the
+ * logged time must persist like any other, because it would expire most keys. */
 static bool is_first_setting(const struct clock *c, int64_t boot_ms, int64_t offset_ms)
 {
-    return clock_is_unset(boot_ms + c->offset_ms) && !clock_is_unset(boot_ms + offset_ms);
+    bool is_far = c->has_logged_time && !clock_is_unset(boot_ms + c->logged_offset_ms) &&
+                  offset_ms - c->logged_offset_ms > PLAUSIBLE_DOWNTIME_MS;
+    return clock_is_unset(boot_ms + c->offset_ms) && !clock_is_unset(boot_ms + offset_ms) &&
+           !is_far;
 }
 
 static void update_offset(struct clock *c, int64_t boot_ms, int64_t offset_ms)
@@ -88,6 +93,22 @@ int64_t clock_read(struct clock *c, int64_t boot_ms, int64_t wall_ms)
 {
     update_offset(c, boot_ms, wall_ms - boot_ms);
     return boot_ms + c->offset_ms - clock_correction_ms(c, boot_ms);
+}
+
+/* Nodes learn `known_ms` from each other. Without the margin, their rounding errors would add up.
+ */
+int64_t clock_time_of_day(struct clock *c, int64_t boot_ms, int64_t clock_ms, int64_t known_ms)
+{
+    bool was_unset = c->set_at_ms == CLOCK_NOT_SET_YET;
+    if (!clock_is_unset(clock_ms)) {
+        if (was_unset) c->set_at_ms = clock_ms;
+        return clock_ms;
+    }
+    if (!was_unset || known_ms - boot_ms > c->resumed_offset_ms + AGREEMENT_MS)
+        c->resumed_offset_ms = known_ms - boot_ms;
+    c->set_at_ms = CLOCK_NOT_SET_YET;
+    int64_t resumed_ms = boot_ms + c->resumed_offset_ms;
+    return clock_is_unset(resumed_ms) ? clock_ms : resumed_ms;
 }
 
 void clock_note_logged(struct clock *c, int64_t boot_ms, int64_t logged_ms)

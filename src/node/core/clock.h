@@ -3,7 +3,7 @@
  *
  * - The time advances with the monotonic time since boot. A jump of the system clock is accepted
  *   only after it has persisted for CLOCK_JUMP_CONFIRM_MS, if it leads to the cluster's time, or if
- *   it sets a clock that was unset.
+ *   it sets a clock that was unset to a plausible time.
  * - The time is the median of all hosts' clocks. With an even number of hosts the earlier middle
  *   value is used, because expiring late does less harm than expiring early. For the same reason,
  *   a node that knows only some clocks assumes that a minority of all nodes is ahead among them.
@@ -24,6 +24,7 @@
 #define CLOCK_STEP_MS         1000  /* smaller changes are drift or NTP corrections, not jumps */
 #define CLOCK_JUMP_CONFIRM_MS 60000 /* a jump that persists this long is accepted */
 #define CLOCK_SET_MS_MIN      1577836800000 /* 2020-01-01 */
+#define CLOCK_NOT_SET_YET     INT64_MAX
 
 /* A machine without a clock battery starts at a fixed date, such as 1970 or 2000. */
 static inline bool clock_is_unset(int64_t unix_ms)
@@ -54,6 +55,10 @@ struct clock {
     bool knows_good_clock; /* the known clocks are too many to be all wrong, or one is confirmed */
     int64_t logged_offset_ms; /* the offset of the latest time that this node has found in a log */
     bool has_logged_time;
+    int64_t resumed_offset_ms; /* the offset of the time of day while the clock is unset */
+    /* The time of day at which the clock stopped being unset. It is CLOCK_NOT_SET_YET until then,
+     * and 0 if the clock has been set since the start. */
+    int64_t set_at_ms;
 };
 
 /* The state of a node's clock, as it is sent to a peer. */
@@ -75,6 +80,9 @@ struct peer_clock {
 void clock_init(struct clock *c, int64_t boot_ms, int64_t wall_ms, uint32_t drift_ppm);
 /* Returns the time to use for expiry, in Unix ms. */
 int64_t clock_read(struct clock *c, int64_t boot_ms, int64_t wall_ms);
+/* Returns the time of day, given a result of clock_read. While that is unset, the time continues at
+ * full speed from `known_ms`, the latest time of day that the node can derive from its data. */
+int64_t clock_time_of_day(struct clock *c, int64_t boot_ms, int64_t clock_ms, int64_t known_ms);
 /* Returns by how many ms the local clock is ahead of (positive) or behind (negative) the time that
  * clock_read returns. */
 int64_t clock_correction_ms(const struct clock *c, int64_t boot_ms);

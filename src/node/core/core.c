@@ -53,10 +53,9 @@ void node_exit_removed(struct node *n, const char *format, ...)
 
 void node_set_wall_ms(struct node *n, int64_t clock_ms)
 {
-    n->wall_ms = clock_ms;
-    if (!clock_is_unset(clock_ms)) return;
-    int64_t logged_ms = commit_clock_expiry_ms(&n->commit_clock, clock_ms, n->now);
-    if (!clock_is_unset(logged_ms)) n->wall_ms = logged_ms;
+    int64_t data_ms = commit_clock_expiry_ms(&n->commit_clock, 0, n->now);
+    n->wall_ms = clock_time_of_day(&n->clock, (int64_t)(n->now / MS), clock_ms,
+                                   data_ms - n->identity.data_ahead_ms);
 }
 
 int64_t node_clock_offset_ms(const struct node *n)

@@ -332,8 +332,8 @@ void node_restart(struct node *n, const char *format, ...) __attribute__((format
 /* Like node_fatal, for a node that the cluster has removed. */
 void node_exit_removed(struct node *n, const char *format, ...)
     __attribute__((format(printf, 2, 3)));
-/* Sets the node's time of day to a reading of its `clock`. If that is unset and the groups' time is
- * not, the node uses the groups' time, because they would otherwise seem to be decades ahead. */
+/* Sets the node's time of day to a reading of its `clock`. If that is unset, the node continues
+ * from the groups' time, less the amount by which that was known to be ahead. */
 void node_set_wall_ms(struct node *n, int64_t clock_ms);
 /* Returns how far the local clock is ahead of (positive) or behind the node's time of day. */
 int64_t node_clock_offset_ms(const struct node *n);

@@ -67,8 +67,10 @@ static void body_encode(const struct identity *id, struct buf *out)
     history_encode(id, out);
     buf_blob(out, bytes_str(id->join));
     if (id->colocation.text[0]) buf_blob(out, bytes_str(id->colocation.text));
-    if (id->client_id_blocks || id->restored) buf_varint(out, id->client_id_blocks);
-    if (id->restored) buf_u64(out, id->restored);
+    bool has_more = id->restored || id->data_ahead_ms;
+    if (id->client_id_blocks || has_more) buf_varint(out, id->client_id_blocks);
+    if (has_more) buf_u64(out, id->restored);
+    if (id->data_ahead_ms) buf_varint(out, (uint64_t)id->data_ahead_ms);
 }
 
 static bool text_decode(struct reader *r, char *text, size_t size)
@@ -111,6 +113,7 @@ static bool body_decode(struct bytes body, uint32_t version, struct identity *id
     if (version > 2 && !colocation_decode(reader_blob(&r), &id->colocation)) return false;
     if (reader_remaining(&r)) id->client_id_blocks = reader_varint(&r);
     if (reader_remaining(&r)) id->restored = reader_u64(&r);
+    if (reader_remaining(&r)) id->data_ahead_ms = (int64_t)reader_bounded(&r, INT64_MAX / 2);
     return !r.bad;
 }
 

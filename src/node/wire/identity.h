@@ -43,6 +43,8 @@ struct identity {
     /* The fingerprint of the restored rows with which the cluster started, or 0
      * (cluster/restored.h). A node that joined with an empty directory has 0. */
     uint64_t restored;
+    /* How far the groups' time was ahead of the time of day when the clock was last set, or 0. */
+    int64_t data_ahead_ms;
     struct incarnation_history history;
     struct incarnation known[NODE_POSITIONS + 1]; /* by position: a peer's last incarnation */
     bool rolled_back; /* a peer knows a later incarnation, so this node must not participate */
