@@ -34,7 +34,8 @@ struct catalog {
     struct archive_floor floor; /* of the newest intact checkpoint */
     uint64_t checkpoint_key;    /* the master key that signed it, or 0 */
     uint64_t damaged;
-    uint64_t lost_index; /* the newest one that the load skipped, or 0 */
+    uint64_t lost_index;     /* the newest one that the load skipped, or 0 */
+    int64_t clock_set_at_ms; /* see catalog_note_clock */
 };
 
 /* ---- loading ---- */
@@ -406,6 +407,11 @@ static enum archive_result sign_index(const struct archive *a, const struct summ
     return result;
 }
 
+void catalog_note_clock(struct catalog *c, int64_t set_at_ms)
+{
+    c->clock_set_at_ms = set_at_ms;
+}
+
 /* Tries to create the index that follows `s`, and applies it to `s` on success. Returns ARCHIVE_END
  * if another index has that number. */
 static enum archive_result create_index(const struct catalog *c, struct summary *s, struct index *x,
@@ -417,6 +423,7 @@ static enum archive_result create_index(const struct catalog *c, struct summary 
     x->number = s->last_index + 1;
     x->checkpoint = c->checkpoint;
     x->log_ts_before = s->log_ts;
+    x->clock_was_unset = c->clock_set_at_ms && c->clock_set_at_ms > catalog_status(c).restorable_ms;
     memcpy(x->previous, s->last_sha256, sizeof x->previous);
     char name[OBJECT_NAME_MAX];
     SCOPED_BUF raw = {0};

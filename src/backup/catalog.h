@@ -132,6 +132,11 @@ enum archive_result catalog_succeed(struct catalog *c, uint64_t owner, int64_t n
 enum archive_result archive_index_owner(const struct archive *archive, uint64_t number,
                                         uint64_t *owner, struct object_error *error);
 
+/* Records the Unix time in ms at which the writer's clock stopped being unset: INT64_MAX
+ * if it still is, and 0 if it never was. The following indexes are marked until a restore point has
+ * reached that time (clock_shift.h). */
+void catalog_note_clock(struct catalog *c, int64_t set_at_ms);
+
 struct catalog_batch {
     int64_t now_ms;
     /* Begins a full backup, and abandons the pending one. It completes by itself, in the append

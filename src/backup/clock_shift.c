@@ -14,26 +14,45 @@ int64_t clock_shift_point_ms(const struct clock_shift *s, int64_t ms)
     return s->wall_ms && ms >= s->wall_ms ? s->commit_ms + (ms - s->wall_ms) / 2 : 0;
 }
 
-/* Sets trusted_ms to the time of the newest index that is not after wall_ms. The times of indexes
- * come from the commit clock, so they ascend. An unreadable index can only lower the result. */
-static enum archive_result find_trusted(const struct catalog *c, struct clock_shift *s,
-                                        struct object_error *error)
+/* The indexes around a time. */
+struct neighbours {
+    int64_t earlier_ms; /* of the newest index that is not after the time, or 0 */
+    bool earlier_was_unset, later_was_unset;
+};
+
+/* The times of indexes come from the commit clock, so they ascend. An unreadable index can only
+ * lower earlier_ms. */
+static enum archive_result find_neighbours(const struct catalog *c, int64_t ms,
+                                           struct neighbours *out, struct object_error *error)
 {
     struct catalog_status status = catalog_status(c);
-    s->trusted_ms = 0;
+    *out = (struct neighbours){0};
     for (uint64_t lo = u64_max(status.first_index, 1), end = status.last_index + 1; lo < end;) {
         struct index x;
         uint64_t middle = lo + (end - lo) / 2;
         enum archive_result result = index_read(catalog_archive(c), middle, &x, error);
         index_deinit(&x);
         if (result == ARCHIVE_FAILED) return result;
-        if (result == ARCHIVE_OK && x.now_ms <= s->wall_ms) {
-            s->trusted_ms = x.now_ms;
+        if (result == ARCHIVE_OK && x.now_ms <= ms) {
+            out->earlier_ms = x.now_ms;
+            out->earlier_was_unset = x.clock_was_unset;
             lo = middle + 1;
-        } else
+        } else {
+            if (result == ARCHIVE_OK) out->later_was_unset = x.clock_was_unset;
             end = middle;
+        }
     }
     return ARCHIVE_OK;
+}
+
+/* Sets trusted_ms to the time of the newest index that is not after wall_ms. */
+static enum archive_result find_trusted(const struct catalog *c, struct clock_shift *s,
+                                        struct object_error *error)
+{
+    struct neighbours around;
+    enum archive_result result = find_neighbours(c, s->wall_ms, &around, error);
+    s->trusted_ms = around.earlier_ms;
+    return result;
 }
 
 enum archive_result clock_shift_record(const struct catalog *c, struct clock_shift shift,
@@ -146,6 +165,10 @@ enum archive_result clock_shift_find(const struct catalog *c, int64_t ms, int64_
 {
     enum archive_result result = find_recorded(catalog_archive(c), ms, out, error);
     if (result != ARCHIVE_END) return result;
+    struct neighbours around;
+    if (find_neighbours(c, ms, &around, error) != ARCHIVE_OK) return ARCHIVE_FAILED;
+    *out = (struct clock_shift){.was_unset = around.earlier_was_unset || around.later_was_unset};
+    if (out->was_unset) return ARCHIVE_OK;
     *out = (struct clock_shift){wall_ms, catalog_status(c).restorable_ms};
     if (!clock_shift_matters(out)) return ARCHIVE_END;
     if (find_trusted(c, out, error) != ARCHIVE_OK) return ARCHIVE_FAILED;

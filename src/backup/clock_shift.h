@@ -5,6 +5,9 @@
  * been corrected. A restore to such a time would silently give the data of an earlier moment. The
  * coordinator therefore stores a record, and a restore looks for one that covers its time.
  *
+ * While the clocks are unset, the times lag by the downtime, and a restore would give the data of a
+ * later moment. The end of that period is not known in advance, so its indexes are marked instead.
+ *
  * Threading: the functions that take an error block on the store. */
 #ifndef SYNOD_BACKUP_CLOCK_SHIFT_H
 #define SYNOD_BACKUP_CLOCK_SHIFT_H
@@ -17,6 +20,7 @@
 struct clock_shift {
     int64_t wall_ms, commit_ms; /* the time of day and the commit clock, read at one moment */
     int64_t trusted_ms;         /* the restore points up to this time are from before the shift */
+    bool was_unset;             /* the clocks were unset, and the other fields are 0 */
 };
 
 static inline bool clock_shift_matters(const struct clock_shift *s)

@@ -135,6 +135,8 @@ enum archive_result envelope_read(const struct archive *a, const char *folder, u
     return same ? ARCHIVE_OK : archive_damaged(error, name, "was replaced by another object");
 }
 
+enum { FLAG_BEGIN_FULL = 1, FLAG_CLOCK_WAS_UNSET = 2 };
+
 void index_encode(struct index *x, uint64_t cluster, struct buf *out)
 {
     buf_clear(out);
@@ -144,7 +146,8 @@ void index_encode(struct index *x, uint64_t cluster, struct buf *out)
     buf_varint(out, x->checkpoint);
     buf_varint(out, x->log_ts_before);
     buf_varint(out, (uint64_t)x->now_ms);
-    buf_u8(out, x->begin_full);
+    buf_u8(out, (uint8_t)((x->begin_full ? FLAG_BEGIN_FULL : 0) |
+                          (x->clock_was_unset ? FLAG_CLOCK_WAS_UNSET : 0)));
     buf_varint(out, x->prune.full);
     if (x->prune.full) {
         buf_varint(out, x->prune.floor.index);
@@ -165,7 +168,9 @@ bool index_decode(struct reader *body, struct index *x)
     x->checkpoint = reader_bounded(body, x->number);
     x->log_ts_before = reader_varint(body);
     x->now_ms = (int64_t)reader_varint(body);
-    x->begin_full = reader_bounded(body, 1);
+    uint64_t flags = reader_bounded(body, FLAG_BEGIN_FULL | FLAG_CLOCK_WAS_UNSET);
+    x->begin_full = flags & FLAG_BEGIN_FULL;
+    x->clock_was_unset = flags & FLAG_CLOCK_WAS_UNSET;
     x->prune.full = reader_bounded(body, x->number);
     if (x->prune.full) {
         x->prune.floor.index = reader_bounded(body, x->prune.full);

@@ -88,6 +88,7 @@ struct index {
     uint64_t log_ts_before;                 /* no log piece of an earlier index ends after this */
     int64_t now_ms;
     bool begin_full;
+    bool clock_was_unset; /* see catalog_note_clock */
     struct index_prune prune;
     struct data_object *objects;
     uint32_t object_count;

@@ -840,6 +840,35 @@ TEST(times_that_a_wrong_clock_has_shifted_are_recognized)
     stop(&t);
 }
 
+TEST(times_at_which_the_clock_was_unset_are_recognized)
+{
+    enum { BEFORE, DURING, AFTER };
+    const int64_t to_1970_ms = 30000 - WORLD_EPOCH_MS;
+    struct fixture t;
+    struct clock_shift shift;
+    start(&t, 1, 1, 1);
+    write_keys(&t, 1);
+    expect_moments(&t, 0);
+    cluster_run(&t.c, 3000);
+    command(&t, "SET last 1");
+    cluster_kill(&t.c, 0);
+    cluster_run(&t.c, 20000);
+    world_wall_jump(t.c.w, 0, to_1970_ms);
+    boot(&t);
+    write_keys(&t, 1);
+    t.moment[DURING].ms = WORLD_EPOCH_MS + (int64_t)(world_now(t.c.w) / MILLISECOND);
+    cluster_run(&t.c, 25000);
+    assert_true(is_shifted(&t, DURING, &shift) && shift.was_unset);
+    world_wall_jump(t.c.w, 0, -to_1970_ms);
+    cluster_run(&t.c, 5000);
+    write_keys(&t, 1);
+    cluster_run(&t.c, 1000);
+    assert_false(is_shifted(&t, BEFORE, &shift));
+    assert_true(is_shifted(&t, DURING, &shift) && shift.was_unset);
+    assert_false(is_shifted(&t, AFTER, &shift));
+    stop(&t);
+}
+
 static bool has_shift_record(struct fixture *t, struct clock_shift shift)
 {
     char name[OBJECT_NAME_MAX];

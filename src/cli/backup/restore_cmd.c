@@ -226,6 +226,11 @@ static int check_clock(const struct restore_args *a, const struct catalog *catal
     enum archive_result result = clock_shift_find(catalog, to_ms, clock_wall_ms(), &shift, &error);
     if (result == ARCHIVE_END) return EXIT_DONE;
     if (result != ARCHIVE_OK) return cli_fail("%s", error.text);
+    if (shift.was_unset)
+        return cli_fail("cannot restore to %s: the cluster's clocks were not set, so the restore "
+                        "point with this time may hold newer data; choose a time before the "
+                        "cluster was started with such clocks, or add --force",
+                        backup_time_format(to_ms, wanted));
     int64_t point_ms = to_ms <= clock_wall_ms() ? clock_shift_point_ms(&shift, to_ms) : 0;
     if (point_ms)
         snprintf(remedy, sizeof remedy, "for the data of about that moment, use --to %s --force",

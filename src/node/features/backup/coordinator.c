@@ -345,6 +345,7 @@ static enum archive_result survey(struct index_job *j)
 
 static enum archive_result run_task(struct index_job *j)
 {
+    if (j->catalog) catalog_note_clock(j->catalog, j->clock_set_at_ms);
     switch (j->task) {
     case INDEX_LOAD:
         catalog_free(j->catalog);
@@ -426,6 +427,7 @@ static void start_index_job(struct backup_coordinator *c, enum index_task task)
     j->owner = c->owner;
     j->now_ms = backup_now_ms(n);
     j->shift = (struct clock_shift){n->wall_ms, j->now_ms};
+    j->clock_set_at_ms = n->clock.set_at_ms;
     if (j->begin_full && c->requested_ms > j->now_ms) j->now_ms = c->requested_ms;
     if (task != INDEX_APPEND) j->prune = false;
     j->surveys = task == INDEX_APPEND &&

@@ -48,6 +48,7 @@ struct index_job {
     uint64_t owner;
     int64_t now_ms;
     struct clock_shift shift; /* as read when the job started */
+    int64_t clock_set_at_ms;  /* likewise (struct clock) */
     int64_t shift_end_ms;     /* of the last shift that this coordinator has recorded */
     struct buf objects;       /* struct data_object; kept after a failure, for another attempt */
     struct buf starts;        /* struct piece, from assign_logs */
