@@ -92,13 +92,14 @@ struct conn {
     uint8_t ops_in_flight; /* poller operations not yet completed (H1) */
     bool eof : 1;          /* the remote end has finished sending */
     bool paused : 1;
-    bool resumed : 1;       /* deliver the buffered input in the next step */
-    bool drained : 1;       /* call the `drained` handler in the next step */
-    bool send_busy : 1;     /* a send is in flight, or waits for socket buffer space */
-    bool recv_armed : 1;    /* io_uring: a receive is in flight */
-    bool recv_stopping : 1; /* io_uring: that receive is being cancelled */
-    bool readable : 1;      /* epoll: the socket may have input */
-    bool hung_up : 1;       /* epoll: the remote end hung up; read until end of stream */
+    bool resumed : 1;        /* deliver the buffered input in the next step */
+    bool drained : 1;        /* call the `drained` handler in the next step */
+    bool send_busy : 1;      /* a send is in flight, or waits for socket buffer space */
+    bool recv_armed : 1;     /* io_uring: a receive is in flight */
+    bool recv_multishot : 1; /* io_uring: that receive is multishot */
+    bool recv_stopping : 1;  /* io_uring: that receive is being cancelled */
+    bool readable : 1;       /* epoll: the socket may have input */
+    bool hung_up : 1;        /* epoll: the remote end hung up; read until end of stream */
     /* A pool thread is running a DNS lookup or a TLS handshake step for this connection. */
     bool on_pool_thread : 1;
     /* True until the connection's owner has received its `opened` callback. If the connection ends

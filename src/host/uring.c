@@ -49,7 +49,8 @@ struct poller {
     unsigned buffers_provided; /* receive buffers in circulation */
     bool starved;              /* the receive buffers ran out during this wait */
     bool multishot, enabled, wake_armed;
-    bool has_events; /* this wait produced work for the event loop */
+    bool has_multishots; /* one has been armed since uring_stop_multishots */
+    bool has_events;     /* this wait produced work for the event loop */
     size_t ops_in_flight;
     /* File operations not yet started, linked through their `backend` fields. */
     struct list writes, reads;
@@ -283,14 +284,20 @@ static void uring_connect(struct host *h, struct conn *c)
     io_uring_prep_connect(uring_sqe(h->poller, TAG_CONNECT, c), c->fd, &c->address.any, size);
 }
 
+static bool has_too_much_input(const struct io *io)
+{
+    return io->input_memory_max && io->input_memory >= io->input_memory_max;
+}
+
 /* A multishot receive empties the socket before the connection's owner can pause it, which may be
  * several MiB for each connection. While the node has too much unprocessed input, a receive
  * therefore takes only one buffer. */
 static void uring_arm_recv(struct poller *p, struct conn *c)
 {
     struct io_uring_sqe *sqe = uring_sqe(p, TAG_RECV, c);
-    const struct io *io = c->io.io;
-    if (p->multishot && (!io->input_memory_max || io->input_memory < io->input_memory_max))
+    c->recv_multishot = p->multishot && !has_too_much_input(c->io.io);
+    p->has_multishots |= c->recv_multishot;
+    if (c->recv_multishot)
         io_uring_prep_recv_multishot(sqe, c->fd, NULL, 0, 0);
     else
         io_uring_prep_recv(sqe, c->fd, NULL, URING_BUFFER_BYTES, 0);
@@ -298,6 +305,21 @@ static void uring_arm_recv(struct poller *p, struct conn *c)
     sqe->buf_group = URING_GROUP;
     c->recv_armed = true;
     c->ops_in_flight++;
+}
+
+static void uring_stop_recv(struct poller *p, struct conn *c)
+{
+    if (!c->recv_armed || c->recv_stopping || c->eof) return;
+    c->recv_stopping = true;
+    io_uring_prep_cancel64(uring_sqe(p, TAG_NONE, NULL), (uintptr_t)c | TAG_RECV, 0);
+}
+
+/* Applies that rule to the receives that were armed earlier. They are re-armed when they end. */
+static void uring_stop_multishots(struct host *h)
+{
+    h->poller->has_multishots = false;
+    LIST_FOR_EACH (struct conn, c, &h->conns, state_link)
+        if (c->recv_multishot) uring_stop_recv(h->poller, c);
 }
 
 static void uring_read(struct host *h, struct conn *c)
@@ -348,11 +370,11 @@ static void uring_on_recv(struct host *h, struct conn *c, const struct io_uring_
     if (c->state == CONN_DEAD || c->error) return;
     if (conn_reading(c)) {
         if (!c->recv_armed) conn_make_ready(h, c); /* the next step re-arms the receive */
-    } else if (c->recv_armed && !c->recv_stopping && !c->eof) {
+    } else {
         /* The connection is paused. The receive is cancelled lazily, now that input has arrived. */
-        c->recv_stopping = true;
-        io_uring_prep_cancel64(uring_sqe(p, TAG_NONE, NULL), (uintptr_t)c | TAG_RECV, 0);
+        uring_stop_recv(p, c);
     }
+    if (p->has_multishots && has_too_much_input(c->io.io)) uring_stop_multishots(h);
 }
 
 static void uring_on_send(struct conn *c, int result)

@@ -613,6 +613,34 @@ BOTH(a_connection_reads_little_ahead_at_the_total_input_memory_limit)
     world_end(&w);
 }
 
+/* The second connection is already being read when the first one exceeds the limit. */
+BOTH(an_idle_connection_reads_little_ahead_once_the_input_memory_limit_is_reached)
+{
+    static const struct io_handler pausing = {
+        .opened = end_opened, .data = pause_at_first_data, .closed = end_closed};
+    static const uint8_t input[64u << 10];
+    struct world w = {0};
+    struct end server[2] = {0};
+    int fd[2];
+    world_start(&w, backend, NULL);
+    w.io->input_memory_max = 1;
+    for (int i = 0; i < 2; i++) {
+        char address[32];
+        world_listen(&w, &pausing, &server[i], address);
+        fd[i] = world_socket(address);
+        world_run(&w, end_is_open, &server[i]);
+        world_idle(&w, 5);
+    }
+    for (int i = 0; i < 2; i++) {
+        while (send(fd[i], input, sizeof input, MSG_NOSIGNAL | MSG_DONTWAIT) > 0) continue;
+        world_run(&w, end_has_input, &server[i]);
+        world_idle(&w, 5);
+    }
+    assert_in_range(server[1].conn->input_bytes, 1, sizeof input);
+    close(fd[0]), close(fd[1]);
+    world_end(&w);
+}
+
 BOTH(input_that_exceeds_its_limit_closes_the_connection)
 {
     struct world w = {0};
