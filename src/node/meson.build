@@ -164,6 +164,7 @@ node_sources = files(
   'frontend/incidents/suspects.c',
   'frontend/incidents/workload.c',
   'frontend/reserved.c',
+  'frontend/user_memory.c',
   'frontend/report/command_log.c',
   'frontend/report/command_stats.c',
   'frontend/report/encryption_status.c',

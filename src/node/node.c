@@ -9,6 +9,7 @@
 #include "node/replica/hot_session.h"
 #include "node/core/settings.h"
 #include "node/frontend/cursors.h"
+#include "node/frontend/user_memory.h"
 #include "node/frontend/follower_reads.h"
 #include "node/frontend/incidents/workload.h"
 #include "base/array.h"
@@ -188,6 +189,7 @@ static const struct replica_hooks replica_hooks = {.map_row = ring_row_stored,
                                                    .unreadable = node_scrub,
                                                    .on_timer = group_on_timer};
 static const struct router_hooks router_hooks = {.intercept_reply = frontend_on_reply,
+                                                 .measure_client = user_memory_measure,
                                                  .on_free = blocked_free,
                                                  .cross_group = txn_from_request,
                                                  .long_script = txn_from_leader,
@@ -297,6 +299,7 @@ static struct node *node_alloc(struct io *io, const struct node_config *config)
     settings_init(n);
     local_handlers_init(n);
     client_bus_init(n);
+    user_memory_init(n);
     incidents_init(n);
     workload_init(n);
     if (config->fork_server_program) n->fork_server = fork_server_new(config->fork_server_program);
@@ -391,6 +394,7 @@ static void free_client_work(struct node *n)
         client_disconnect(c, false);
     }
     map_deinit(&n->clients.by_id);
+    user_memory_free(n);
     cursors_free(n);
     client_bus_free(n);
     txn_free_all(n);

@@ -527,6 +527,154 @@ TEST(maxbytes_limits_the_bytes_that_a_user_has_in_flight)
     cluster_deinit(&c);
 }
 
+/* ---- maxbytes over all connections of a user ---- */
+
+enum { POOL = 40, VALUE_BYTES = 1 << 20 };
+
+/* Gives node 0 a small budget, whose allowance beyond maxbytes is 16 MiB. Opens a pool to it. */
+static struct client *with_pool(struct cluster *c, struct client *pool[POOL])
+{
+    cluster_init(c, 3, 1, 0);
+    cluster_kill(c, 0);
+    c->member[0].config.budget_bytes = 128 << 20;
+    cluster_start(c, 0);
+    cluster_run(c, 2000);
+    struct client *admin = client_open(c, 0);
+    client_sendf(admin, "ACL SETUSER ann on >pw +@all ~* &* maxbytes=%d", 2 * VALUE_BYTES);
+    client_expect(admin, OK);
+    client_sendf(admin, "SETRANGE big %d x", VALUE_BYTES - 1);
+    client_expect(admin, ":1048576\r\n");
+    for (int i = 0; i < POOL; i++) pool[i] = ann(c, 0);
+    return admin;
+}
+
+static void lead_at(struct cluster *c, struct client *admin, uint32_t node)
+{
+    if (cluster_leader(c, 0) == node) return;
+    client_sendf(admin, "SYNOD GROUP TRANSFER 0 %u", node_id(c->member[node].node));
+    client_expect(admin, OK);
+    cluster_run(c, 2000);
+}
+
+static uint64_t closed_count(const struct cluster *c)
+{
+    return c->member[0].node->stats.slow_clients_closed;
+}
+
+/* Returns a command with `count` further arguments of `size` bytes. */
+static struct buf command_of(const char *name, const char *key, uint32_t count, size_t size)
+{
+    struct buf text = {0};
+    buf_printf(&text, "*%u\r\n$%zu\r\n%s\r\n$%zu\r\n%s\r\n", 2 + count, strlen(name), name,
+               strlen(key), key);
+    for (uint32_t i = 0; i < count; i++) buf_printf(&text, "$%zu\r\n%0*u\r\n", size, (int)size, i);
+    return text;
+}
+
+static void hold_unread_reply(struct client *k)
+{
+    client_pause_reads(k, true);
+    client_sendf(k, "MGET big big");
+}
+
+static void hold_unfinished_request(struct client *k)
+{
+    SCOPED_BUF large = command_of("EXISTS", "k", 20, 50000);
+    client_send(k, bytes_of(large.data, large.size - 10));
+}
+
+static void hold_multi(struct client *k)
+{
+    SCOPED_BUF large = command_of("EXISTS", "k", 20, 50000);
+    client_sendf(k, "MULTI");
+    client_send(k, buf_bytes(&large));
+}
+
+static void hold_watches(struct client *k)
+{
+    SCOPED_BUF watch = command_of("WATCH", "k", 20, 50000);
+    client_send(k, buf_bytes(&watch));
+}
+
+static void hold_begin(struct client *k)
+{
+    client_sendf(k, "BEGIN TIMEOUT 3600000\r\nSETRANGE %p 60000 x", (void *)k);
+    for (int i = 0; i < 15; i++) client_sendf(k, "COPY %p %p:%d", (void *)k, (void *)k, i);
+}
+
+static void hold_blocked(struct client *k)
+{
+    SCOPED_BUF pop = command_of("BLPOP", "k", 5000, 40); /* the last number is the timeout */
+    client_send(k, buf_bytes(&pop));
+}
+
+TEST(a_user_that_retains_far_more_than_maxbytes_loses_its_largest_connections)
+{
+    static void (*const holds[])(struct client *) = {hold_unread_reply, hold_unfinished_request,
+                                                     hold_multi,        hold_watches,
+                                                     hold_begin,        hold_blocked};
+    for (size_t kind = 0; kind < sizeof holds / sizeof *holds; kind++) {
+        struct cluster c;
+        struct client *pool[POOL], *admin = with_pool(&c, pool);
+        for (int i = 1; i < POOL; i++) holds[kind](pool[i]);
+        const struct clients_state *clients = &c.member[0].node->clients;
+        for (int s = 0; s < 100 && (closed_count(&c) < 5 || clients->postponed_count); s++)
+            cluster_run(&c, 1000);
+        if (closed_count(&c) < 5) fail_msg("case %zu: the connections stay open", kind);
+        client_check(pool[0], "PING", "+PONG\r\n");
+        client_check(admin, "SET other 1", OK);
+        cluster_deinit(&c);
+    }
+}
+
+TEST(a_pool_that_reads_large_replies_waits_and_keeps_its_connections)
+{
+    for (uint32_t leader = 0; leader < 2; leader++) {
+        struct cluster c;
+        SCOPED_BUF storage = {0};
+        struct client *pool[POOL], *admin = with_pool(&c, pool);
+        lead_at(&c, admin, leader);
+        uint64_t before = c.member[0].node->stats.net_out;
+        for (int i = 0; i < POOL; i++) hold_unread_reply(pool[i]);
+        cluster_run(&c, 1000);
+        assert_in_range(c.member[0].node->stats.net_out - before, 1, POOL * VALUE_BYTES / 2);
+        for (int i = 0; i < POOL; i++) client_pause_reads(pool[i], false);
+        for (int i = 0; i < POOL; i++)
+            assert_true(client_reply(pool[i], &storage).size > 2 * VALUE_BYTES);
+        assert_int_equal(closed_count(&c), 0);
+        cluster_deinit(&c);
+    }
+}
+
+TEST(the_connections_of_a_user_take_turns_at_sending_large_requests)
+{
+    struct cluster c;
+    struct client *pool[POOL];
+    SCOPED_BUF large = command_of("EXISTS", "k", 20, 50000);
+    (void)with_pool(&c, pool);
+    for (int i = 0; i < POOL; i++) hold_unfinished_request(pool[i]);
+    cluster_run(&c, 1000);
+    assert_in_range(c.member[0].node->clients.postponed_count, POOL - 3, POOL - 1);
+    for (int i = 0; i < POOL; i++) client_send(pool[i], bytes_of(large.data + large.size - 10, 10));
+    for (int i = 0; i < POOL; i++) client_expect(pool[i], ":0\r\n");
+    assert_int_equal(closed_count(&c), 0);
+    cluster_deinit(&c);
+}
+
+TEST(no_command_waits_for_memory_that_its_user_retains)
+{
+    struct cluster c;
+    struct client *pool[POOL];
+    (void)with_pool(&c, pool);
+    for (int i = 1; i < 6; i++) hold_multi(pool[i]), client_expect(pool[i], OK QUEUED);
+    for (int i = 6; i < 9; i++) hold_unread_reply(pool[i]);
+    cluster_run(&c, 100);
+    client_check(pool[0], "PING", "+PONG\r\n");
+    for (int i = 1; i < 6; i++) client_check(pool[i], "EXEC", "*1\r\n:0\r\n");
+    assert_int_equal(closed_count(&c), 0);
+    cluster_deinit(&c);
+}
+
 TEST(clients_cannot_send_the_forms_that_nodes_send_each_other)
 {
     static const char name[] = "\"f\\n#!lua name=x\\nredis.register_function{function_name='f', "

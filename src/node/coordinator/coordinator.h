@@ -50,6 +50,9 @@ void snapshot_leases_tick(struct node *n);
 void txn_session_begin(struct client *c, const struct cmd_args *a, struct reply *out);
 /* Returns true if the client is inside a transaction that it opened with BEGIN READ ONLY. */
 bool txn_session_is_read_only(const struct client *c);
+/* Returns the approximate memory of the client's BEGIN transaction in bytes: its buffered writes,
+ * the rows that it has read, and its locks. */
+size_t txn_session_bytes(const struct client *c);
 /* Handles a data command between BEGIN and COMMIT. Either writes an error to `out` at once, or
  * queues a request that replies after the command's keys are locked and it has run. */
 void txn_session_command(struct client *c, const struct command *cmd, const struct cmd_args *a,

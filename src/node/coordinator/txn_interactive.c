@@ -439,6 +439,20 @@ bool txn_session_is_read_only(const struct client *c)
     return c->session && c->session->read_only;
 }
 
+/* A pool thread may be changing the view, so only the writes of earlier commands count then. The
+ * lock items count twice, because the leaders hold them too. */
+size_t txn_session_bytes(const struct client *c)
+{
+    const struct transaction *t = c->session ? c->session->t : NULL;
+    if (!t) return 0;
+    const struct view *v = t->view;
+    size_t bytes = 2 * (size_t)t->items * sizeof *t->item + remote_rows_bytes(t->rows);
+    for (uint32_t i = 0; i < t->parts; i++) bytes += 2 * t->part[i].items.size;
+    if (t->eval.offload) return bytes + t->eval.mark.effects + t->eval.mark.messages;
+    return bytes + v->effects.capacity + v->messages.capacity + v->writes.undo.capacity +
+           v->writes.capacity * sizeof *v->writes.item;
+}
+
 /* Records the keys beside which place_token stores a token. */
 static void note_keys(struct session *s, const struct command *cmd, const struct cmd_args *a)
 {

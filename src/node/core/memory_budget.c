@@ -144,6 +144,7 @@ static struct budget_work *take_turn(struct node *n, struct list *waiting)
     struct list later;
     list_init(&later);
     LIST_FOR_EACH_SAFE (struct budget_work, w, waiting, link) {
+        if (!chosen && w->must_wait && w->must_wait(w->work.ctx)) continue;
         if (!chosen && (count_running(n, true, &w->user_id) + 1 < n->config.client_threads ||
                         MUTANT(user_takes_all_threads))) {
             chosen = w;
@@ -207,10 +208,11 @@ static void skip_unwanted(struct node *n, struct list *waiting)
 void budget_work_tick(struct node *n)
 {
     struct memory_budget *m = &n->memory;
-    if (list_empty(&m->running[true])) return;
+    if (list_empty(&m->running[true]) && list_empty(&m->waiting[true])) return;
     LIST_FOR_EACH (struct budget_work, w, &m->running[true], link) (void)cancel_if_unwanted(w);
     skip_unwanted(n, &m->waiting[true]);
     skip_unwanted(n, &m->waiting_with_locks);
+    start_waiting(n, true);
     node_schedule_tick(n, n->now + CHECK_INTERVAL);
 }
 

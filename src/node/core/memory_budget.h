@@ -46,11 +46,13 @@ bool budget_end_iteration(struct node *n);
  * skipped, and its completion callback runs with `over_budget` set. The users of waiting tasks take
  * turns, and no user gets all threads. */
 struct budget_work {
-    struct io_work work; /* filled in by the caller, like the next three fields */
+    struct io_work work; /* filled in by the caller, like the next four fields */
     uint32_t user_id;    /* as in struct request */
     /* Is polled on the event loop with work.ctx, and returns true if nobody needs the result any
      * more. The task is then skipped or stopped, and `cancelled` is set. May be NULL. */
     bool (*is_unwanted)(const void *ctx);
+    /* Is polled likewise, and returns true while the task must not start. May be NULL. */
+    bool (*must_wait)(const void *ctx);
     /* True if this background task holds key locks that other commands wait for. Such tasks have
      * their own queue, which takes turns with the queue of other clients' tasks. */
     bool holds_locks;
@@ -66,7 +68,7 @@ struct budget_work {
 /* Queues a task for a background thread, which runs it if the node's memory budget allows. `w` must
  * stay valid until its completion callback (`work.done`) is called. */
 void budget_work_submit(struct node *n, struct budget_work *w);
-/* Periodic work: cancels the tasks that are no longer wanted. */
+/* Periodic work: cancels the tasks that are no longer wanted, and starts those that had to wait. */
 void budget_work_tick(struct node *n);
 /* Makes the command that the task runs in `v` reserve its memory as it grows. A buffer that is
  * enlarged needs its size once more, so the reservations of all tasks count in addition to the

@@ -14,6 +14,7 @@
 #include "node/frontend/incidents/workload.h"
 #include "node/frontend/pipeline_order.h"
 #include "node/frontend/reserved.h"
+#include "node/frontend/user_memory.h"
 #include "node/core/settings.h"
 #include "node/router/prefetch.h"
 #include "base/assert.h"
@@ -32,6 +33,8 @@
 #define UNAUTHENTICATED_BYTES_MAX (16u << 10) /* per request before AUTH */
 #define CLIENT_STUCK_NS           (10000 * MS)
 #define CLIENTS_TICK_NS           (1000 * MS)
+/* the parser's arrays are freed after a command with more arguments */
+#define PARSER_ARGS_KEPT_MAX 1024
 /* for all clients; above it, clients with more input must yield */
 #define ITERATION_COMMANDS_MAX 4096
 /* commands that a client may still run before it yields */
@@ -175,6 +178,7 @@ void client_flush_replies(struct client *c)
         client_disconnect(c, true);
         return;
     }
+    user_memory_update(c);
     client_update_pause(c);
     if (c->paused) limit_paused_input(c);
 }
@@ -249,6 +253,7 @@ static void client_destroy(struct client *c)
     }
     reserved_set(c, RESERVED_NO);
     request_client_gone(n, c);
+    user_memory_forget(c);
     auth_end(c);
     list_remove(&c->monitor);
     txn_session_free(c);
@@ -339,7 +344,8 @@ static void clients_unpause(struct node *n)
 {
     if (!n->clients.postponed_count || !node_due(n, n->clients.pause_until)) return;
     LIST_FOR_EACH_SAFE (struct client, c, &n->clients.all, link)
-        if (client_wait_is_postponement(c->wait)) client_resume(c, c->wait);
+        if (client_wait_is_postponement(c->wait) && !user_memory_is_queued(c))
+            client_resume(c, c->wait);
 }
 
 static size_t client_data(void *ctx, struct io_conn *conn, struct bytes in)
@@ -373,6 +379,8 @@ static size_t client_data(void *ctx, struct io_conn *conn, struct bytes in)
             done = in.size;
             break;
         }
+        if (size == 0 && c->user->bytes_max && !user_memory_admit_input(c, in.size - done))
+            client_stall(c, CLIENT_WAIT_USER_LIMIT);
         if (size == 0) break;
         c->replies.request_bytes = (uint32_t)size;
         c->read_index.command_end = done + (size_t)size;
@@ -390,6 +398,7 @@ static size_t client_data(void *ctx, struct io_conn *conn, struct bytes in)
         commands++;
         n->clients.iteration_commands++;
     }
+    if (c->args.capacity > PARSER_ARGS_KEPT_MAX && !c->args.expected) resp_args_deinit(&c->args);
     c->more_input = false;
     c->halted &= done < in.size;
     if (commands && c->order.holding)
@@ -398,6 +407,7 @@ static size_t client_data(void *ctx, struct io_conn *conn, struct bytes in)
     if (conn->ended) blocked_client_ended(c); /* a blocking command may have started only now */
     c->in_bytes += done;
     n->stats.net_in += done;
+    user_memory_update(c);
     limit_paused_input(c);
     if (c->closing &&
         c->replies.count == 0) { /* QUIT with nothing in flight: the out-buffer has the OK */
@@ -413,6 +423,7 @@ static void client_drained(void *ctx, struct io_conn *conn)
     struct client *c = conn->user;
     node_begin_event(ctx);
     if (!c) return;
+    user_memory_update(c); /* records the progress before the output is refilled */
     /* a command may have been waiting for the output to drain */
     request_wake_next(c);
     client_flush_replies(c);
@@ -491,11 +502,13 @@ static bool is_recheck_due(const struct client *c)
 
 void clients_tick(struct node *n)
 {
+    user_memory_tick(n);
     clients_unpause(n);
     if (!node_every(n, &n->clients.tick_at, CLIENTS_TICK_NS)) return;
     if (node_row(n, n->identity.node)->state == RING_NODE_DRAINING)
         (void)shutdown_notify_clients(n);
     LIST_FOR_EACH_SAFE (struct client, c, &n->clients.all, link) {
+        user_memory_update(c);
         if (is_stuck(c))
             close_stuck(c);
         else if (c->close_reason)

@@ -3,6 +3,7 @@
 #include "node/frontend/multi_tail.h"
 #include "node/core/hosts.h"
 #include "node/frontend/incidents/workload.h"
+#include "node/frontend/user_memory.h"
 
 #include <stdio.h>
 #include <stdlib.h>
@@ -59,9 +60,9 @@ void client_push_or_close(struct client *c, struct bytes push)
 {
     struct multi_tail *tail = c->exec_tail;
     if (!client_admit_push(c, tail ? tail->pushes.size : 0, push.size)) return;
-    if (!tail) return client_push(c, push);
-    if (!tail->pushes.size) tail->pushes_version = c->version;
-    buf_append_bytes(&tail->pushes, push);
+    if (tail && !tail->pushes.size) tail->pushes_version = c->version;
+    tail ? buf_append_bytes(&tail->pushes, push) : client_push(c, push);
+    user_memory_update(c);
 }
 
 /* Some clients, such as ioredis, ignore a failed SELECT and continue in the previous database. The

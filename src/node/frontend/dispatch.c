@@ -9,6 +9,7 @@
 #include "node/frontend/multi_tail.h"
 #include "node/frontend/reserved.h"
 #include "node/frontend/server_commands.h"
+#include "node/frontend/user_memory.h"
 #include "base/array.h"
 #include "base/assert.h"
 #include "base/crash.h"
@@ -266,6 +267,12 @@ static bool waits_for_order(struct client *c, const struct command *cmd, struct 
     return true;
 }
 
+/* A connection's pipeline is limited to its share, so that it leaves room for the user's others. */
+static bool fits_maxbytes(struct client *c)
+{
+    return client_in_flight(c) <= auth_client_bytes_max(c) && user_memory_admit_command(c);
+}
+
 /* Postpones the command and returns true if it must wait: because of CLIENT PAUSE, because of
  * its user's limits, or because it may publish while subscribers are far behind. */
 static bool must_pause(struct client *c, const struct command *cmd, const struct cmd_args *a)
@@ -282,7 +289,7 @@ static bool must_pause(struct client *c, const struct command *cmd, const struct
         client_stall(c, CLIENT_WAIT_PAUSE);
     else if (runs && flags & CMD_PUBLISH && pubsub_is_lagging(n))
         client_stall(c, CLIENT_WAIT_SUBSCRIBERS);
-    else if ((c->user->bytes_max && client_in_flight(c) > auth_client_bytes_max(c)) ||
+    else if ((c->user->bytes_max && !fits_maxbytes(c)) ||
              (c->user->ops_max && !auth_rate_limit_admit(c)))
         client_stall(c, CLIENT_WAIT_USER_LIMIT);
     return c->wait;
@@ -494,6 +501,8 @@ static bool dispatch_again(struct client *c, const struct command *cmd)
     uint32_t answers = c->replies.count;
     struct node_stats *stats = &c->node->stats;
     uint64_t keyed = stats->keyed, multi_slot = stats->multi_slot;
+    if (c->user->bytes_max && !user_memory_admit_command(c))
+        return client_stall(c, CLIENT_WAIT_USER_LIMIT), false;
     c->read_index.repeats = false;
     c->read_index.attempts++;
     if (MUTANT(read_index_keeps_permission) || is_admitted(c, cmd, &a, &out))

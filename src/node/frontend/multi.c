@@ -85,6 +85,15 @@ void multi_free(struct client *c)
     c->multi = NULL;
 }
 
+size_t multi_bytes(const struct client *c)
+{
+    const struct multi *m = c->multi;
+    const struct multi_tail *tail = c->exec_tail;
+    if (!m) return 0;
+    return m->items.size + m->watches.size + m->early.size + m->tail_items.size +
+           (tail ? tail->items.size + tail->pushes.size : 0);
+}
+
 int64_t multi_count(const struct client *c)
 {
     return c->multi && c->multi->active ? (int64_t)c->multi->count + c->multi->tail_count : -1;

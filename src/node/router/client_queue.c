@@ -293,6 +293,11 @@ bool client_is_next_reply(const struct client *c, const struct request *r)
     return client_first_request(c) == r && io_conn_backlog(c->conn) <= IO_OUT_HIGH;
 }
 
+bool client_is_throttled(const struct client *c)
+{
+    return c->user->bytes_max && map_get(&c->node->clients.throttled_users, c->user->id);
+}
+
 bool client_can_take_reply(const struct client *c, const struct request *r)
 {
     return !client_reply_buffer_full(c) || client_is_next_reply(c, r);

@@ -254,6 +254,9 @@ bool client_is_slow_reader(const struct client *c);
 /* Returns true if the reply to request `r` is the next one due to the client, and the client's
  * socket has no large backlog of unread output. */
 bool client_is_next_reply(const struct client *c, const struct request *r);
+/* Returns true if the connections of the client's user have more than its `maxbytes` in flight
+ * (frontend/user_memory.h). The client's commands and large replies must then wait. */
+bool client_is_throttled(const struct client *c);
 /* Returns true if the client has room for the reply to its waiting request `r`, so that the request
  * may be executed now. Returns false if the reply would only add to a full output buffer. */
 bool client_can_take_reply(const struct client *c, const struct request *r);

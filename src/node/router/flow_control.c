@@ -56,7 +56,8 @@ static bool may_grant(const struct request *r)
     const struct request *root = r->parent ? r->parent : r;
     const struct peer *p = node_peer(r->node, r->forward.to);
     if (p->credit_bytes && p->credit_bytes + r->credit.needed > PEER_CREDIT_MAX) return false;
-    return !root->client || client_is_next_reply(root->client, root);
+    return !root->client ||
+           (client_is_next_reply(root->client, root) && !client_is_throttled(root->client));
 }
 
 void credit_grant_waiting(struct node *n)

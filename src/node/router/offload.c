@@ -459,6 +459,13 @@ static bool is_unwanted(const void *ctx)
     return r->abandoned || r->lock.cancelled || r->offload.expired;
 }
 
+/* A command that holds locks must not wait for its user, because it would delay others. */
+static bool must_wait(const void *ctx)
+{
+    const struct request *r = ((const struct offload *)ctx)->r;
+    return r->client && !r->writes && !r->offload.age && client_is_throttled(r->client);
+}
+
 /* ---- pinning the state ---- */
 
 static struct offload *offload_new(struct request *r, struct group *g)
@@ -621,6 +628,7 @@ bool offload_step(struct request *r, struct group *g)
     a->job.work = (struct io_work){.run = run, .done = done, .ctx = a, .client_waiting = true};
     a->job.user_id = r->user_id;
     a->job.is_unwanted = is_unwanted;
+    a->job.must_wait = must_wait;
     request_set_state(r, REQUEST_FETCHING);
     g->node->stats.offloaded++;
     budget_work_watch(&a->job, &a->view);

@@ -520,6 +520,7 @@ void request_evaluated(struct request *r)
     list_push(&n->router.evaluated, &r->link);
     request_set_state(r, REQUEST_RUNNING);
     node_mark_replies_ready(n);
+    if (r->client && r->client->user->bytes_max) n->hooks.router->measure_client(r->client);
 }
 
 /* The offload starts on a later attempt, because the arguments may still point into a received
@@ -983,6 +984,7 @@ static void request_try(struct request *r, struct group *g)
     if (resends) before = *order_at(&r->client->order, r->seq);
     if (group_serves(g)) {
         bool unread = r->credit.awaited || (r->client && !client_can_take_reply(r->client, r));
+        unread |= r->client && !r->writes && client_is_throttled(r->client);
         /* do not hold locks while waiting for a slow client */
         if (unread && r->offload.age) offload_free(r);
         (void)(unread ? waits_for(r, g, WAIT_REPLY_CREDIT) : request_evaluate(r, g));

@@ -15,6 +15,8 @@ struct router_hooks {
      * client-facing code withholds the reply and keeps the request waiting, as for a BLPOP that
      * found no data. */
     bool (*intercept_reply)(struct request *r);
+    /* Is called when a reply has been computed for a client whose user has `maxbytes`. */
+    void (*measure_client)(struct client *c);
     void (*on_free)(struct request *r); /* a request that the frontend kept is being freed */
     /* Hook that the router calls when a request turns out to need keys of several groups, so that
      * it is run as a cross-group transaction. */

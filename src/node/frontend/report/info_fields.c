@@ -278,7 +278,8 @@ const struct info_field info_fields[] = {
      "Client connections rejected, for example because of `maxclients` or protected mode.",
      .metric = "redis_rejected_connections_total"},
     {"slow_clients_closed", INFO_COUNTER, INFO_NO_UNIT,
-     "Clients that were disconnected because they did not read their replies."},
+     "Clients that were disconnected because they did not read their replies, or held too "
+     "much memory for their user's maxbytes."},
     {"commands_evaluated", INFO_COUNTER, INFO_NO_UNIT,
      "Commands executed on this node's replicas."},
     {"commands_forwarded", INFO_COUNTER, INFO_NO_UNIT,
