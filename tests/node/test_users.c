@@ -675,6 +675,22 @@ TEST(no_command_waits_for_memory_that_its_user_retains)
     cluster_deinit(&c);
 }
 
+TEST(the_tracking_table_has_at_most_an_eighth_of_the_memory_budget)
+{
+    struct cluster c;
+    struct client *pool[POOL], *admin = with_pool(&c, pool);
+    expect_prefix(admin, "HELLO 3", "%");
+    client_check(admin, "CLIENT TRACKING ON", OK);
+    for (int i = 0; i < 270; i++) {
+        client_sendf(admin, "EXISTS %060000d", i);
+        client_expect(admin, ":0\r\n");
+    }
+    for (int i = 0; i < 20; i++) client_sendf(admin, "EXISTS x%060000d", i);
+    cluster_run(&c, 1000);
+    assert_true(bytes_glob(BYTES("*invalidate*"), buf_bytes(&admin->got), false));
+    cluster_deinit(&c);
+}
+
 TEST(clients_cannot_send_the_forms_that_nodes_send_each_other)
 {
     static const char name[] = "\"f\\n#!lua name=x\\nredis.register_function{function_name='f', "

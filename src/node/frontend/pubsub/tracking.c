@@ -17,8 +17,9 @@
 
 #include <stdlib.h>
 
-#define BYTES_MAX         (128u << 20)
-#define EVICT_MAX         10000 /* keys per loop iteration */
+#define BYTES_MAX         (128u << 20) /* for the table of keys, */
+#define BUDGET_DIVISOR    8            /* which also has at most this part of the memory budget */
+#define EVICT_MAX         10000        /* keys per loop iteration */
 #define FLUSH_INTERVAL_NS (1000 * MS)
 
 struct tracked {
@@ -165,12 +166,18 @@ void tracking_invalidate(struct node *n, struct bytes keys)
         if (tracker->batched) send_invalidation(tracker);
 }
 
+static bool is_too_large(const struct node *n)
+{
+    uint64_t bytes = n->frontend.tracking->bytes, budget = n->config.budget_bytes;
+    return bytes > BYTES_MAX || (budget && bytes > budget / BUDGET_DIVISOR);
+}
+
 static bool is_over_limit(const struct node *n)
 {
     const struct tracking *all = n->frontend.tracking;
     uint64_t keys_max = (uint64_t)setting_number(n, SETTING_TRACKED_KEYS_MAX);
     if (!all->trackers.count) return all->keys.count;
-    return all->bytes > BYTES_MAX || (keys_max && all->keys.count > keys_max);
+    return is_too_large(n) || (keys_max && all->keys.count > keys_max);
 }
 
 void tracking_end_iteration(struct node *n, bool complete)
@@ -183,8 +190,8 @@ void tracking_end_iteration(struct node *n, bool complete)
         all->flush_at = n->now + FLUSH_INTERVAL_NS;
         invalidate_all(n);
     }
-    for (int i = 0;
-         is_over_limit(n) && (i < EVICT_MAX || all->bytes > BYTES_MAX || n->lifecycle.dead); i++)
+    for (int i = 0; is_over_limit(n) && (i < EVICT_MAX || is_too_large(n) || n->lifecycle.dead);
+         i++)
         invalidate_key(n, LIST_OF(all->oldest.next, struct tracked, link), 0);
     if (!all->keys.count) map_deinit(&all->keys);
 }
