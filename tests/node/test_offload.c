@@ -505,6 +505,30 @@ TEST(a_pipeline_of_heavy_commands_yields_to_a_later_client)
     cluster_deinit(&c);
 }
 
+TEST(readers_of_many_streams_are_not_all_woken_in_one_iteration)
+{
+    enum { READERS = 12, KEYS = 4000 };
+    struct cluster c;
+    struct client *k = NULL;
+    SCOPED_BUF line = {0};
+    cluster_init(&c, 1, 1, 0);
+    buf_printf(&line, "XREAD BLOCK 0 STREAMS");
+    for (int i = 0; i < KEYS; i++) buf_printf(&line, " s%d", i);
+    for (int i = 0; i < KEYS; i++) buf_printf(&line, " 0");
+    buf_printf(&line, "\r\n");
+    for (int i = 0; i < READERS; i++) client_send(k = client_open(&c, 0), buf_bytes(&line));
+    cluster_run(&c, 2000);
+    const struct node *n = c.member[0].node;
+    assert_int_equal(n->clients.blocked_count, READERS);
+    client_sendf(client_open(&c, 0), "XADD s0 * f v");
+    while (!k->got.size) {
+        uint32_t blocked = n->clients.blocked_count;
+        assert_true(world_step(c.w));
+        assert_true(blocked < n->clients.blocked_count + READERS);
+    }
+    cluster_deinit(&c);
+}
+
 TEST(scripts_that_wait_for_a_lock_do_not_starve_its_holder)
 {
     enum { WAITERS = 40 };

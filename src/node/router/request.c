@@ -46,6 +46,8 @@
 #define SPARES_MAX  1024u /* finished requests are recycled, so forwarding does not allocate */
 #define SPARE_BYTES 1024u /* requests with larger buffers are not recycled */
 
+#define AWAIT_UNSLICED_ARGS_MAX 300 /* three per key */
+
 /* ---- creating and ending ---- */
 
 struct request *request_new(struct node *n)
@@ -566,10 +568,12 @@ static bool is_for_client(const struct request *r)
 }
 
 /* Staged and offloaded requests already use the event loop only briefly, and must not queue for
- * each step. */
+ * each step. A SYNOD AWAIT of many keys takes milliseconds, and one write may wake hundreds. */
 static bool is_time_sliced(const struct request *r)
 {
-    return is_for_client(r) && !r->offload.long_running && !r->staged;
+    bool is_long_await =
+        r->args.count > AWAIT_UNSLICED_ARGS_MAX && r->command->fn == blocking_cmd_await;
+    return (is_for_client(r) || is_long_await) && !r->offload.long_running && !r->staged;
 }
 
 static uint64_t writer_of(const struct request *r)
