@@ -526,6 +526,52 @@ TEST(a_timeout_returns_nil_only_after_all_groups_have_replied)
     cluster_deinit(&c);
 }
 
+static void expect_closed_without_reply(struct client *k)
+{
+    assert_null(k->conn);
+    assert_int_equal(k->got.size, 0);
+}
+
+/* The second connection has blocked before, so its node asks the leader first. */
+TEST(a_pop_that_reaches_no_leader_closes_its_connection_instead_of_replying_nil)
+{
+    struct cluster c;
+    cluster_init(&c, 5, 1, 3);
+    uint32_t leader = cluster_leader(&c, 0), at = 4;
+    struct client *fresh = client_open(&c, at), *worker = client_open(&c, at);
+    client_check(worker, "BLPOP q 0.1", "*-1\r\n");
+    client_check(fresh, "RPUSH q x", ":1\r\n");
+    struct client *patient = wait_for(&c, at, "BLPOP other 0");
+    uint32_t follower = (leader + 1) % 3;
+    cluster_kill(&c, leader), cluster_kill(&c, follower);
+    cluster_run(&c, 2000);
+    client_sendf(fresh, "BLPOP q 1"), client_sendf(worker, "BLPOP q 1");
+    cluster_run(&c, 25000);
+    expect_closed_without_reply(fresh), expect_closed_without_reply(worker);
+
+    /* No other node could have served this client, so it has kept its place. */
+    cluster_start(&c, leader), cluster_start(&c, follower);
+    client_check(client_open(&c, at), "RPUSH other y", ":1\r\n");
+    expect_popped(patient, "other", "y");
+    cluster_deinit(&c);
+}
+
+TEST(a_node_that_is_cut_off_closes_the_connections_of_its_blocked_clients)
+{
+    for (uint32_t node = 0; node < 3; node++) {
+        struct cluster c;
+        cluster_init(&c, 3, 1, 0);
+        struct client *pop = wait_for(&c, node, "BLPOP q 0");
+        struct client *read = wait_for(&c, node, "XREAD BLOCK 0 STREAMS s $");
+        cluster_isolate(&c, node, true);
+        cluster_run(&c, 8000);
+        assert_non_null(pop->conn);
+        cluster_run(&c, 12000);
+        expect_closed_without_reply(pop), expect_closed_without_reply(read);
+        cluster_deinit(&c);
+    }
+}
+
 TEST(commands_pipelined_behind_a_blocked_command_run_after_it)
 {
     struct cluster c;

@@ -7,7 +7,9 @@
  * and keeps its place in the order.
  *
  * SYNOD AWAIT changes nothing, so it is resent to a new leader like any read. The client therefore
- * notices no failover, move or split.
+ * notices no failover, move or split. Nil says that the keys were empty, so it is sent only if
+ * their leaders have reported that. A client that gets no such report, or whose node is cut off,
+ * loses its connection instead, and can try another node.
  *
  * A leader wakes one waiter at a time. A woken request may leave the data unused, because its
  * client disconnected, it timed out or another group was first. It then passes the wake-up on with
@@ -20,7 +22,9 @@
  * connection without a reply, and the commands behind it do not run, as in Redis. A command that
  * has already taken an item still gets its reply, because a half-closed client can read it. */
 #include "node/frontend/frontend.h"
+#include "node/cluster/cluster.h"
 #include "node/core/rtt.h"
+#include "node/router/timeout.h"
 #include "base/assert.h"
 #include "base/hash.h"
 #include "base/mem.h"
@@ -56,6 +60,8 @@ struct blocked {
     uint32_t wait_count; /* 0 while the command itself is running */
     bool first_try;      /* its keys have not been checked yet, so a wrong type is an error */
     bool waited;         /* it has blocked, because its keys had nothing */
+    bool found_empty;    /* the leaders have reported that none of its keys has data */
+    uint64_t cut_off_at; /* since when its node has been cut off from a leader; 0 if it is not */
     bool probing;        /* the pending SYNOD AWAITs are probes, to which groups reply at once */
     bool needs_probe;    /* the next SYNOD AWAITs must be probes, because a key may have data */
     /* the arguments while the command runs on a single key; otherwise NULL */
@@ -381,6 +387,13 @@ static bool all_probes_replied(const struct blocked *b)
     return true;
 }
 
+static void set_error_reply(struct request *r, const char *error)
+{
+    if (!error) return; /* keep the nil reply */
+    buf_clear(&r->reply);
+    reply_error(&(struct reply){&r->reply, r->version}, error);
+}
+
 static void finish(struct blocked *b)
 {
     stop_waiting(b);
@@ -389,13 +402,26 @@ static void finish(struct blocked *b)
     request_done(b->r); /* the reply is still the nil of the last try */
 }
 
+static void set_no_leader_reply(struct request *r)
+{
+    set_error_reply(r, ERR_NO_LEADER);
+    r->failure.gave_up = true;
+}
+
+/* Returns true if a command that has timed out at `until` may no longer wait for its leaders. */
+static bool is_overdue(const struct request *r, uint64_t until)
+{
+    return r->node->now >= until && r->node->now - until >= REQUEST_DEADLINE;
+}
+
 /* Ends a probe once all groups have replied or timed out. However short the client's timeout is,
- * nil is sent only after every group has reported no data, or after the request deadline. */
+ * nil is sent only after every group has reported no data. */
 static void end_probe(struct blocked *b)
 {
     uint64_t now = b->r->node->now;
     struct choice c = {.b = b};
     blocking_items(b->r->command, &b->r->args, choose, &c);
+    b->found_empty |= !c.found && all_probes_replied(b);
     if (c.found) {
         retry_command(b, c.key);
     } else if (now < b->deadline) {
@@ -403,7 +429,10 @@ static void end_probe(struct blocked *b)
         stop_waiting(b);
         send_awaits(b);
     } else if (all_probes_replied(b) || MUTANT(block_timeout_early) ||
-               now > b->r->arrived_at + REQUEST_DEADLINE) {
+               (b->found_empty && now > b->r->arrived_at + REQUEST_DEADLINE)) {
+        finish(b);
+    } else if (is_overdue(b->r, b->deadline)) {
+        set_no_leader_reply(b->r);
         finish(b);
     } else {
         set_timer(b, now + PROBE_TIMEOUT_NS + node_cluster_allowance(b->r->node));
@@ -455,7 +484,6 @@ static struct blocked *blocked_new(struct request *r)
 /* Blocks the request. `needs_probe` is true if a key may already have data. */
 static void start_waiting(struct request *r, uint64_t until, bool needs_probe)
 {
-    if (!r->frontend.blocked) r->frontend.blocked = blocked_new(r);
     r->frontend.blocked->needs_probe = needs_probe;
     r->client->expects_to_block = true;
     r->frontend.blocked->deadline = until;
@@ -492,13 +520,6 @@ static bool transient_error_to_nil(struct request *r)
     buf_clear(&r->reply);
     reply_nil_array(&(struct reply){&r->reply, r->version});
     return true;
-}
-
-static void set_error_reply(struct request *r, const char *error)
-{
-    if (!error) return; /* keep the nil reply */
-    buf_clear(&r->reply);
-    reply_error(&(struct reply){&r->reply, r->version}, error);
 }
 
 static void count_item(void *ctx, const struct blocking_item *item)
@@ -545,8 +566,12 @@ bool blocked_on_reply(struct request *r)
         return false;
     }
     uint64_t until = deadline_of(r, ms);
-    bool needs_probe = !all_keys && now < r->arrived_at + REQUEST_DEADLINE;
+    bool found_empty = all_keys || (b && b->found_empty);
+    bool needs_probe = !found_empty || (!all_keys && now < r->arrived_at + REQUEST_DEADLINE);
     if (now >= until && !needs_probe) return false;
+    if (is_overdue(r, until)) return set_no_leader_reply(r), false;
+    if (!b) b = r->frontend.blocked = blocked_new(r);
+    b->found_empty = found_empty;
     start_waiting(r, until, needs_probe);
     return true;
 }
@@ -621,6 +646,28 @@ bool blocked_unblock(struct client *c, const char *error)
     return true;
 }
 
+static bool lacks_leader(const struct blocked *b)
+{
+    for (uint32_t i = 0; i < b->wait_count; i++) {
+        const struct request *q = b->waits[i].r;
+        if (q && q->state == REQUEST_WAITING && request_timeout_cause(q) == TIMEOUT_NO_LEADER)
+            return true;
+    }
+    return false;
+}
+
+void blocked_end_if_cut_off(struct client *c)
+{
+    struct request *r = client_holding_request(c);
+    if (!blocked_is_waiting(r)) return;
+    struct blocked *b = r->frontend.blocked;
+    bool is_cut_off = lacks_leader(b) && !ring_is_confirmed(c->node);
+    if (!is_cut_off || !b->cut_off_at) b->cut_off_at = is_cut_off ? c->node->now : 0;
+    if (!is_cut_off || !is_overdue(r, b->cut_off_at)) return;
+    set_no_leader_reply(r);
+    finish(b);
+}
+
 void blocked_client_ended(struct client *c)
 {
     struct request *r = client_holding_request(c);
@@ -633,16 +680,18 @@ void blocked_client_ended(struct client *c)
 static void on_timer(struct timer *a)
 {
     struct blocked *b = LIST_OF(a, struct blocked, timer);
+    bool is_due = b->r->node->now >= b->deadline;
     if (!b->wait_count) { /* set by cancel_if_ended while the command itself is in flight */
         if (b->r->state == REQUEST_FORWARDED && !MUTANT(block_at_leader))
             credit_cancel(b->r, false);
     } else if (b->probing) {
         end_probe(b);
-    } else if (b->r->node->now >= b->deadline || b->r->client->conn->ended) {
+    } else if ((is_due && b->found_empty) || b->r->client->conn->ended) {
         finish(b);
     } else if (polls(b->r)) {
         retry_command(b, (struct bytes){0});
     } else {
+        b->needs_probe = is_due;
         stop_waiting(b);
         send_awaits(b);
     }

@@ -509,6 +509,7 @@ void clients_tick(struct node *n)
         (void)shutdown_notify_clients(n);
     LIST_FOR_EACH_SAFE (struct client, c, &n->clients.all, link) {
         user_memory_update(c);
+        blocked_end_if_cut_off(c);
         if (is_stuck(c))
             close_stuck(c);
         else if (c->close_reason)
