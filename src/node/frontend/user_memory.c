@@ -2,7 +2,7 @@
 #include "base/mem.h"
 #include "node/core/memory_budget.h"
 
-#define COUNTED_BYTES_MIN (64u << 10) /* a connection that holds less has no account */
+#define UNCOUNTED_BYTES_MAX (64u << 10)
 /* A connection has stalled if for STALL_NS it has neither completed a command nor transferred
  * PROGRESS_BYTES_MIN. While it has unread output, only reading counts. */
 #define STALL_NS           (2000 * MS)
@@ -33,7 +33,7 @@ struct quota {
     struct account *receiver; /* has the turn to send a large request; NULL: none */
 };
 
-/* A connection that holds at least COUNTED_BYTES_MIN, or waits. */
+/* A connection that is not small, or waits. */
 struct account {
     struct list link, queue_link; /* in its quota */
     struct quota *quota;
@@ -227,11 +227,18 @@ static void account_measure(struct account *a)
     account_set(a, c->close_reason ? (struct usage){0} : used);
 }
 
+/* A small connection needs no account. */
+static bool is_small(uint64_t bytes, uint32_t bytes_max)
+{
+    return bytes < UNCOUNTED_BYTES_MAX && bytes < bytes_max;
+}
+
 /* Only the tick ends the throttling, so that the waiting clients go first. */
 void user_memory_measure(struct client *c)
 {
     struct account *a = account_find(c);
-    if (!a && usage_of(c, io_conn_backlog(c->conn)).total_bytes < COUNTED_BYTES_MIN) return;
+    if (!a && is_small(usage_of(c, io_conn_backlog(c->conn)).total_bytes, c->user->bytes_max))
+        return;
     if (!a) a = account_open(c);
     account_measure(a);
     struct quota *q = a->quota;
@@ -390,8 +397,8 @@ static void quota_measure(struct quota *q)
         if (c->user->id == q->user_id) q->bytes_max = c->user->bytes_max;
         bool has_left = !q->bytes_max || (c->user->id != q->user_id && c->authenticated);
         account_measure(a);
-        bool is_small = a->used.total_bytes < COUNTED_BYTES_MIN && list_empty(&a->queue_link);
-        if (has_left || is_small) account_free(a);
+        if (has_left || (is_small(a->used.total_bytes, q->bytes_max) && list_empty(&a->queue_link)))
+            account_free(a);
     }
 }
 

@@ -319,8 +319,11 @@ static void send_hello(struct append_workload *a, struct sim_client *c, bool res
 
 static void send_user_command(struct append_workload *a, struct sim_client *c)
 {
-    static const char *const create[] = {"ACL",    "SETUSER", "lists", "on",
-                                         "nopass", "~list*",  "&*",    "+@all"};
+    static const char *const limits[] = {"maxbytes=0", "maxbytes=1000", "maxbytes=100"};
+    const char *const create[] = {
+        "ACL", "SETUSER", "lists",
+        "on",  "nopass",  "~list*",
+        "&*",  "+@all",   limits[c->pool->s->options.seed % COUNT_OF(limits)]};
     bool restricted = draw(a, 0, 1);
     add_request(
         a, c,
