@@ -159,6 +159,57 @@ static void lock_release(struct lock *l)
     }
 }
 
+/* ---- signals ---- */
+
+/* Blocks SIGCHLD and the signals to forward, and lists them in `signals`. */
+static void signals_block(sigset_t *signals, sigset_t *before)
+{
+    static const int handled[] = {SIGCHLD, SIGHUP, SIGINT, SIGQUIT, SIGTERM, SIGUSR1, SIGUSR2};
+    sigemptyset(signals);
+    for (size_t i = 0; i < COUNT_OF(handled); i++) sigaddset(signals, handled[i]);
+    signal(SIGCHLD, SIG_DFL); /* If SIGCHLD is ignored, the kernel discards the exit status. */
+    sigprocmask(SIG_BLOCK, signals, before);
+}
+
+/* The terminal's signals are not forwarded, because it sends them to the whole process group. */
+static bool signal_is_forwarded(int number, const siginfo_t *info)
+{
+    return number > 0 && number != SIGCHLD && info->si_code != SI_KERNEL;
+}
+
+/* ---- inherited children ---- */
+
+/* Forwards the blocked `signals` to `child`, and then ends in the same way as the child. */
+static _Noreturn void relay_run(pid_t child, const sigset_t *signals, const sigset_t *before)
+{
+    int how = 0;
+    while (waitpid(child, &how, WNOHANG) == 0) {
+        siginfo_t info;
+        int number = sigwaitinfo(signals, &info);
+        if (signal_is_forwarded(number, &info)) kill(child, number);
+    }
+    if (WIFEXITED(how)) _exit(WEXITSTATUS(how));
+    sigprocmask(SIG_SETMASK, before, NULL);
+    raise(WTERMSIG(how));
+    _exit(128 + WTERMSIG(how));
+}
+
+/* A process keeps its children across exec, such as the `cat` of `synod lock ... > >(cat)`. They
+ * and their orphans would count as processes of the command. If there are any, this function
+ * therefore returns in a new process. Returns false with errno set if that cannot be started. */
+static bool leave_inherited_children(void)
+{
+    if (waitpid(-1, NULL, WNOHANG) < 0) return true;
+    sigset_t signals, before;
+    signals_block(&signals, &before);
+    pid_t parent = getpid(), child = fork();
+    if (child > 0) relay_run(child, &signals, &before);
+    if (child < 0 || prctl(PR_SET_PDEATHSIG, SIGKILL) != 0) return false;
+    if (getppid() != parent) _exit(EXIT_FAILED);
+    sigprocmask(SIG_SETMASK, &before, NULL);
+    return true;
+}
+
 /* ---- the command ---- */
 
 /* Returns 0 if the process has exited. */
@@ -225,8 +276,7 @@ static int command_supervise(struct lock *l, pid_t child, const sigset_t *signal
     for (bool is_running = true; is_running;) {
         siginfo_t info;
         int number = sigtimedwait(signals, &info, &(struct timespec){.tv_nsec = TICK_MS * 1000000});
-        /* The terminal sends its signals to the whole process group. */
-        if (number > 0 && number != SIGCHLD && info.si_code != SI_KERNEL) command_signal(number);
+        if (signal_is_forwarded(number, &info)) command_signal(number);
         is_running = command_reap(child, &status);
         if (has_passed(l, l->renewed_ms, KILL_PERCENT)) l->is_lost = true;
         if (l->is_lost) {
@@ -245,13 +295,9 @@ static int command_supervise(struct lock *l, pid_t child, const sigset_t *signal
 
 static int command_run(struct lock *l, char **argv)
 {
-    static const int handled[] = {SIGCHLD, SIGHUP, SIGINT, SIGQUIT, SIGTERM, SIGUSR1, SIGUSR2};
     sigset_t signals, before;
     pthread_t renewal;
-    sigemptyset(&signals);
-    for (size_t i = 0; i < COUNT_OF(handled); i++) sigaddset(&signals, handled[i]);
-    signal(SIGCHLD, SIG_DFL); /* If SIGCHLD is ignored, the kernel discards the exit status. */
-    sigprocmask(SIG_BLOCK, &signals, &before);
+    signals_block(&signals, &before);
     pid_t child = command_start(l, argv, &before);
     if (child < 0) return cli_fail("cannot start %s: %s", argv[0], strerror(errno));
     /* Without the thread, the command is stopped when the lock runs out. */
@@ -288,6 +334,7 @@ int cmd_lock(int argc, char **argv)
     if (status != EXIT_DONE) return status;
     if (names != 1 || dashes + 1 >= argc) return cli_usage(argv[0], "expected NAME -- COMMAND");
     l.name = argv[1];
+    if (!leave_inherited_children()) return cli_fail("cannot start a process: %s", strerror(errno));
     if (!retry_client_open(&l.client, at)) return EXIT_FAILED;
     status = lock_acquire(&l, wait_ms);
     if (status == EXIT_DONE) {

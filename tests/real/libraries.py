@@ -182,6 +182,20 @@ def synod_lock_runs_its_command_as_a_shell_would(env):
     process.communicate(timeout=30)
 
 
+@scenario(backends=EPOLL)
+def synod_lock_neither_awaits_nor_signals_the_children_that_it_inherits(env):
+    c = env.cluster(nodes=1, groups=1).up()
+    # The filter ends only after synod lock has ended.
+    filtered = lambda text: ["bash", "-c", 'exec "$@" > >(cat; echo end)', "bash", *synod_lock(env, c, "l", "--", "sh", "-c", text)]
+    for send, status in ((signal.SIGTERM, 128 + signal.SIGTERM), (signal.SIGKILL, -signal.SIGKILL)):
+        done = start(env, filtered("echo done; exit 7"))
+        expect((done.communicate(timeout=30)[0], done.returncode) == ("done\nend\n", 7))
+        expect(c.execute("HGET", "l", "owner") is None, "the lock was not released")
+        process = hold(env, {"l": filtered("echo 0; exec sleep 1000")})["l"]
+        process.send_signal(send)
+        expect((process.communicate(timeout=30)[0], process.returncode) == ("end\n", status))
+
+
 @scenario(backends=EPOLL, slow=True)
 def synod_lock_stops_its_command_before_the_lock_expires_at_a_frozen_node(env):
     c = env.cluster(nodes=1, groups=1).up()
