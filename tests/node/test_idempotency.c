@@ -5,6 +5,7 @@
 
 #include "node/core/clock.h"
 
+#include "base/array.h"
 #include "base/prng.h"
 
 static void send_exec(struct client *k, const char *token)
@@ -293,26 +294,36 @@ TEST(a_request_with_an_unknown_outcome_is_never_reported_as_not_executed)
 
 /* ---- rejected requests ---- */
 
-TEST(a_request_whose_reply_is_too_large_to_store_is_rejected_without_effect)
+#define TOO_LARGE                                                                                  \
+    "-ERR the reply is larger than the 64 KiB that can be stored for an idempotency token; "       \
+    "nothing was changed, request less data with a new token\r\n"
+
+static void send_with_large_replies(struct client *k)
+{
+    static const char *const transactions[][2] = {{"INCR {a}n", "IDEMPOTENT one-group EXEC"},
+                                                  {"INCR b", "IDEMPOTENT two-groups EXEC"},
+                                                  {"FLUSHALL", "IDEMPOTENT all-groups EXEC"}};
+    client_check(k, "IDEMPOTENT plain GETDEL a", TOO_LARGE);
+    for (size_t i = 0; i < COUNT_OF(transactions); i++) {
+        client_check(k, "MULTI", "+OK\r\n");
+        client_check(k, "GETDEL a", QUEUED);
+        client_check(k, transactions[i][0], QUEUED);
+        client_check(k, transactions[i][1], TOO_LARGE);
+    }
+}
+
+TEST(a_request_whose_reply_is_too_large_to_store_has_no_effect_and_neither_have_its_copies)
 {
     struct cluster c;
     cluster_init(&c, 3, 4, 3);
     struct client *k = client_open(&c, 0);
     client_check(k, "SETRANGE a 69999 x", ":70000\r\n");
-    for (int round = 0; round < 2; round++) {
-        client_check(k, "IDEMPOTENT t GETDEL a",
-                     "-ERR the reply is larger than the 64 KiB that can be stored for an "
-                     "idempotency token; nothing "
-                     "was changed, request less data\r\n");
-        client_check(k, "MULTI", "+OK\r\n");
-        client_check(k, "INCR b", QUEUED), client_check(k, "GET a", QUEUED);
-        client_check(k, "IDEMPOTENT t EXEC",
-                     "-ERR the reply is larger than the 64 KiB that can be stored for an "
-                     "idempotency token; nothing "
-                     "was changed, request less data\r\n");
-    }
+    send_with_large_replies(k);
     client_check(k, "STRLEN a", ":70000\r\n");
-    client_check(k, "EXISTS a b", ":1\r\n");
+    client_check(k, "SET a small", "+OK\r\n");
+    for (uint32_t n = 0; n < c.nodes; n++) send_with_large_replies(client_open(&c, n));
+    client_check(k, "GET a", "$5\r\nsmall\r\n");
+    client_check(k, "DBSIZE", ":1\r\n");
     cluster_deinit(&c);
 }
 

@@ -12,7 +12,6 @@
 #include "redis/internal/db_snapshot.h"
 #include "node/core/feature.h"
 #include "redis/command/multi.h"
-#include "redis/command/idempotency.h"
 #include "redis/command/script.h"
 #include "redis/internal/participant.h"
 #include "node/replica/leader_hooks.h"
@@ -240,11 +239,6 @@ void replica_reply_refused(const struct node *n, struct reply *out, const struct
 {
     if (v->refused == VIEW_INTERNAL_ERROR)
         reply_error(out, ERR_INTERNAL);
-    else if (v->refused == VIEW_STORED_REPLY_TOO_LARGE)
-        reply_errorf(out,
-                     "ERR the reply is larger than the %u KiB that can be stored for an "
-                     "idempotency token; nothing was changed, request less data",
-                     IDEMPOTENCY_REPLY_MAX >> 10);
     else if (v->refused == VIEW_REPLY_TOO_LARGE)
         reply_errorf(
             out, "ERR the reply is larger than %zu MiB; read it in parts (HSCAN, HMGET, GETRANGE)",

@@ -235,20 +235,24 @@ static void run_and_store(struct view *v, struct bytes row, const struct command
                           struct reply *out)
 {
     size_t before = out->out->size;
+    struct view_mark start = view_mark(v);
     if (watch_failed)
         reply_nil_array(out);
     else
         command_run(c, v, request, out);
-    if (v->missed || MUTANT(idempotency_not_stored)) return;
+    if (v->missed || v->refused || MUTANT(idempotency_not_stored)) return;
     /* Clients answer NOSCRIPT by sending the same request with the code. */
     if (lacks_code(c, request) && !MUTANT(token_stores_noscript)) return;
+    if (out->out->size - before > IDEMPOTENCY_REPLY_MAX) {
+        /* The error is stored, because a delayed copy of the request may have a smaller reply. */
+        view_rewind(v, start);
+        buf_truncate(out->out, before);
+        reply_error(out, IDEMPOTENCY_TOO_LARGE);
+    }
     struct bytes reply = bytes_of(out->out->data + before, out->out->size - before);
-    if (reply.size > IDEMPOTENCY_REPLY_MAX)
-        v->refused = VIEW_STORED_REPLY_TOO_LARGE;
-    else
-        completion_put(v, row,
-                       &(struct completion){(uint64_t)(view_ttl_base_ms(v) + IDEMPOTENCY_TTL_MS),
-                                            hash, .version = out->version, .reply = reply});
+    completion_put(v, row,
+                   &(struct completion){(uint64_t)(view_ttl_base_ms(v) + IDEMPOTENCY_TTL_MS), hash,
+                                        .version = out->version, .reply = reply});
 }
 
 static void run_with_token(struct view *v, const struct cmd_args *a, struct reply *out,

@@ -26,9 +26,12 @@
 
 #define IDEMPOTENCY_TOKEN_MAX 64
 /* Limits the reply that is stored for an idempotency token, in bytes. A request with a token whose
- * reply is larger is rejected and changes nothing. */
+ * reply is larger changes nothing, and IDEMPOTENCY_TOO_LARGE is stored as its reply. */
 #define IDEMPOTENCY_REPLY_MAX (64u << 10)
-#define IDEMPOTENCY_TTL_MS    (24 * 3600 * 1000)
+#define IDEMPOTENCY_TOO_LARGE                                                                      \
+    "ERR the reply is larger than the 64 KiB that can be stored for an idempotency token; "        \
+    "nothing was changed, request less data with a new token"
+#define IDEMPOTENCY_TTL_MS (24 * 3600 * 1000)
 /* The status reply to a repeated COMMIT. It is not OK, because the commands of the repetition ran
  * again, and their replies describe writes that are discarded. */
 #define IDEMPOTENCY_REPEATED "REPEATED"

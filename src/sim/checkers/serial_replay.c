@@ -210,6 +210,7 @@ static struct view *run_request(struct replay *p, const struct serial_event *e)
 {
     const struct serial_request *r = e->request;
     struct view *v = sequential_begin(p->model, p->h->db, &e->at);
+    struct view_mark start = view_mark(v);
     struct reply out = {&p->reply, 2};
     buf_clear(&p->reply);
     if (r->completed) {
@@ -226,6 +227,12 @@ static struct view *run_request(struct replay *p, const struct serial_event *e)
             if (r->step[i].query.kind && !v->missed) check_search(p, v, e, &r->step[i], at);
         }
         delete_revealed_keys(p, r);
+    }
+    bool stores_reply = r->has_token && r->kind != SERIAL_BEGIN;
+    if (stores_reply && !v->missed && p->reply.size > IDEMPOTENCY_REPLY_MAX) {
+        view_rewind(v, start);
+        buf_clear(&p->reply);
+        reply_error(&out, IDEMPOTENCY_TOO_LARGE);
     }
     return v;
 }
