@@ -11,9 +11,13 @@ const TOKEN_AGE_MS_MAX = 12 * 3600 * 1000; // half the time for which synod keep
 const IDLE_MAX = 32;
 const TRANSIENT_CODES = ["TRYAGAIN", "CLUSTERDOWN", "UNKNOWN", "TXNABORT", "IOERR", "LOADING"];
 const TOO_MANY_CLIENTS = "ERR max number of clients";
-// These errors reject one attempt before the node has looked up its token.
-const REJECTION_CODES = ["OOM", "NOPERM", "READONLY", "MASTERDOWN", "NOSCRIPT", "MOVED", "NOAUTH",
-  "WRONGPASS", "DENIED"];
+// These errors hold for all attempts of a request, because the node stores them under the token, or
+// because the arguments cause them. Any other error may concern only one attempt.
+const FINAL_ERRORS = new RegExp("^(ERR )?("
+  + "WRONGTYPE |NOGROUP |BUSYGROUP |BUSYKEY |(hash )?value is |increment |no such key"
+  + "|index out of range|The ID specified in XADD|the reply .* for an idempotency token"
+  + "|syntax error|wrong number of arguments|Invalid (command|number of arguments|arguments)"
+  + "|The command has no key arguments|(this |a .* with )?IDEMPOTENT )");
 const URL_PARTS = /^(?:redis(s?):\/\/)?(?:([^:@/]*):([^/]*)@)?([^@/]+)(?:\/(\d*))?$/;
 const ADDRESS = /^(?:\[([\da-f:.]+)\]|([\w.-]+)):(\d{1,5})$/i;
 
@@ -55,7 +59,7 @@ class Retries {
       await sleep(Math.random() * this.#pauseMs);
       this.#pauseMs = Math.min(2 * this.#pauseMs, 500);
       if (performance.now() < this.end && !this.isTokenOld()) return;
-    } else if (!this.uncertain || (codeOf(cause) && !REJECTION_CODES.includes(codeOf(cause)))) {
+    } else if (!this.uncertain || FINAL_ERRORS.test(cause.message)) {
       throw cause;
     }
     if (this.uncertain) throw this.unknown(cause);
@@ -239,5 +243,5 @@ class Pool {
   }
 }
 
-module.exports = { CONNECT_TIMEOUT_MS, REJECTION_CODES, REPLY_TIMEOUT_MS, OutcomeUnknown, Pool,
-  Retries, SynodError, Unavailable, codeOf, isRetryable, isUncertain, parseUrl };
+module.exports = { CONNECT_TIMEOUT_MS, REPLY_TIMEOUT_MS, OutcomeUnknown, Pool, Retries, SynodError,
+  Unavailable, codeOf, isRetryable, isUncertain, parseUrl };

@@ -2,10 +2,11 @@
 "use strict";
 const { randomUUID } = require("node:crypto");
 const { Commands } = require("./commands");
-const { REJECTION_CODES, Retries, SynodError, codeOf, isRetryable,
-  isUncertain } = require("./pool");
+const { Retries, SynodError, codeOf, isRetryable, isUncertain } = require("./pool");
 
 const TOKEN_USED = "token was already used";
+const ABORTING_CODES = ["OOM", "NOPERM", "READONLY", "MASTERDOWN", "MOVED", "NOAUTH", "WRONGPASS",
+  "DENIED"];
 const NO_KEYS = /no key arguments|Invalid (command|number of arguments|arguments)/;
 
 // One attempt, on a connection of its own. After a failure, every command fails in the same way.
@@ -30,9 +31,7 @@ class Transaction extends Commands {
     } catch (error) {
       // After an error by the command's own fault, the transaction stays open.
       const code = codeOf(error);
-      if (!code || isRetryable(error) || (REJECTION_CODES.includes(code) && code !== "NOSCRIPT")) {
-        this._failure ??= error;
-      }
+      if (!code || isRetryable(error) || ABORTING_CODES.includes(code)) this._failure ??= error;
       throw error;
     }
   }

@@ -5,6 +5,7 @@ redis-py never resends on these connections. Every retry is decided here.
 import collections
 import os
 import random
+import re
 import time
 
 import redis
@@ -12,8 +13,13 @@ import redis
 from .cluster import REPLY_TIMEOUT_S, SynodError, exchange, is_transient
 
 TOKEN_AGE_S_MAX = 12 * 3600  # half the time for which synod keeps an idempotency token
-# These errors reject one attempt before the node has looked up its token.
-REJECTION_CODES = ("OOM", "NOPERM", "READONLY", "MASTERDOWN", "NOSCRIPT", "MOVED")
+# These errors hold for all attempts of a request, because the node stores them under the token, or
+# because the arguments cause them. Any other error may concern only one attempt.
+FINAL_ERRORS = re.compile(
+    "WRONGTYPE |NOGROUP |BUSYGROUP |BUSYKEY |(hash )?value is |increment |no such key"
+    "|index out of range|The ID specified in XADD|the reply .* for an idempotency token"
+    "|syntax error|wrong number of arguments|Invalid (command|number of arguments|arguments)"
+    "|The command has no key arguments|(this |a .* with )?IDEMPOTENT ")
 # redis-py removes these codes from the message. Version 4.3 lacks some of the classes.
 CODES = {"OutOfMemoryError": "OOM", "NoPermissionError": "NOPERM", "ReadOnlyError": "READONLY",
          "MasterDownError": "MASTERDOWN", "NoScriptError": "NOSCRIPT", "MovedError": "MOVED",
@@ -74,8 +80,7 @@ class Retries:
             self._pause_s = min(2 * self._pause_s, 0.5)
             if now_s() - self._started < self._retry_s and not self.is_token_old():
                 return
-        elif not self.uncertain or (isinstance(error, redis.ResponseError)
-                                    and code_of(error) not in REJECTION_CODES):
+        elif not self.uncertain or FINAL_ERRORS.match(str(error)):
             raise error
         if self.uncertain:
             raise self.unknown(error) from error

@@ -5,9 +5,10 @@ import uuid
 import redis
 
 from .commands import Commands, split_command
-from .pool import REJECTION_CODES, Retries, code_of, exchange_all, is_retryable, is_uncertain
+from .pool import Retries, code_of, exchange_all, is_retryable, is_uncertain
 
 TOKEN_USED = "token was already used"
+ABORTING_CODES = ("OOM", "NOPERM", "READONLY", "MASTERDOWN", "MOVED")
 
 
 class Transaction(Commands):
@@ -45,7 +46,7 @@ class Transaction(Commands):
             raise
         except BaseException as error:
             # After an error by the command's own fault, the transaction stays open.
-            aborts = code_of(error) in REJECTION_CODES and code_of(error) != "NOSCRIPT"
+            aborts = code_of(error) in ABORTING_CODES
             if aborts or is_retryable(error) or not isinstance(error, redis.ResponseError):
                 self._failure = error
             raise

@@ -59,6 +59,7 @@ const checks = {
     for (const [faults, write] of [
       ["lose-reply:INCR", () => using(new Client(url, { retryMs: 0 }), (c) => c.incr("n"))],
       ["lose-reply:INCR oom:INCR", () => db.incr("n")],
+      ["lose-request:INCR error:INCR", () => db.incr("n")],
       ["lose-reply:EXEC", () => db.eval("return redis.call('INCR', 'n')", 0)],
       ["lose-reply:PUBLISH", () => db.publish("channel", "1")],
       ["lose-reply:COMMIT oom:PEXPIREAT", () => db.transaction((tx) => tx.incr("n"))]]) {
@@ -76,6 +77,20 @@ const checks = {
       await rejects(db.call(...command), /pooled/);
     }
     equal(await db.get("n"), "4");
+  },
+
+  async an_error_that_holds_for_all_attempts_stays_exact_after_a_lost_reply() {
+    await db.mset({ text: "x".repeat(70000), max: 2n ** 63n - 1n });
+    for (const [message, ...command] of [[/not an integer/, "INCR", "text"], [/overflow/, "INCR", "max"],
+      [/64 KiB/, "GETDEL", "text"], [/no such key/, "RENAME", "a", "b"], [/syntax/, "SET", "a", 1, "NOPE"],
+      [/no key arguments/, "COMMAND", "GETKEYS", "PING", "x"]]) {
+      await fault(`lose-reply:${command[0]}`);
+      await rejects(db.call(...command), { name: "ReplyError", message });
+    }
+    await fault("lose-reply:EXEC");
+    await rejects(db.eval("return redis.error_reply('ERR mine')", 1, "a"), { name: "ReplyError" });
+    await fault("lose-reply:LASTSAVE"); // this attempt has a token, which the node rejects
+    equal(typeof await db.lastsave(), "number");
   },
 
   async a_scripts_own_error_is_not_retried() {

@@ -75,6 +75,8 @@ def errors_tell_whether_a_write_may_have_been_applied():
     impatient = synod.Client(URL, retry_s=0)
     for faults, write in (("lose-reply:INCR", lambda: impatient.incr("n")),
                           ("lose-reply:INCR oom:INCR", lambda: db.incr("n")),
+                          ("lose-request:INCR error:INCR", lambda: db.incr("n")),
+                          ("lose-request:EXEC error:EXEC", lambda: db.pipeline().incr("n").execute()),
                           ("none:EVAL lose-reply:EVAL", lambda: db.eval("return redis.call('INCR', 'n')", 0)),
                           ("lose-reply:PUBLISH", lambda: db.publish("channel", 1)),
                           ("lose-reply:COMMIT oom:PEXPIREAT", lambda: db.transaction(lambda tx: tx.incr("n")))):
@@ -89,6 +91,19 @@ def errors_tell_whether_a_write_may_have_been_applied():
     for command in (("SELECT", 0), ("begin",), (b"MULTI",), ("CLIENT REPLY", "OFF")):
         raises(redis.DataError, "pooled", db.execute_command, *command)
     equal(db.get("n"), "4")
+
+
+@check
+def an_error_that_holds_for_all_attempts_stays_exact_after_a_lost_reply():
+    db.mset({"text": "x" * 70000, "max": 2**63 - 1})
+    for message, *command in (("not an integer", "INCR", "text"), ("overflow", "INCR", "max"), ("64 KiB", "GETDEL", "text"),
+                              ("no such key", "RENAME", "a", "b"), ("syntax", "SET", "a", 1, "NOPE"),
+                              ("no key arguments", "COMMAND", "GETKEYS", "PING", "x"),
+                              ("mine", "EVAL", "return redis.error_reply('ERR mine')", 1, "a")):
+        fault(f"lose-reply:{command[0]}")
+        raises(redis.ResponseError, message, db.execute_command, *command)
+    fault("lose-reply:FLUSHDB")  # this attempt has a token, which the node rejects
+    equal(db.flushdb(), True)
 
 
 @check
