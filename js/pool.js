@@ -34,6 +34,10 @@ const isUncertain = (error) => [null, "UNKNOWN"].includes(codeOf(error));
 const isRetryable = (error) => (codeOf(error)
   ? TRANSIENT_CODES.includes(codeOf(error)) || error.message.startsWith(TOO_MANY_CLIENTS)
   : !(error instanceof SynodError || /CERT|_SIGNATURE/.test(error.code)));
+// Returns true if another node may not have this error. A conflict would occur at any node.
+const suggestsFailover = (error) => (isRetryable(error)
+  ? !/conflict|a writer waited/.test(error.message)
+  : /^OOM .*memory budget/.test(error.message));
 
 // Paces and ends the retries of one request. `name` describes the request in errors.
 class Retries {
@@ -91,6 +95,7 @@ function parseUrl(url, { username, password, db, tls }) {
 
 // One socket. Once it has failed, all requests on it fail.
 class Connection {
+  users = 0; // the callers that have taken it from the pool
   #redis;
   #failure = null;
   #inFlight = 0;
@@ -193,6 +198,7 @@ class Pool {
       connection.exclusive = exclusive;
       if (!exclusive) this.#shared = connection;
     }
+    connection.users++;
     await connection.ready.catch((error) => {
       this.#failOver(connection);
       throw error;
@@ -202,10 +208,16 @@ class Pool {
 
   // Keeps the connection unless `error`, the failure of its last request, has spoiled it.
   giveBack(connection, error) {
+    connection.users--;
     if (error && [null, "UNKNOWN", "CLUSTERDOWN"].includes(codeOf(error))) {
       this.#failOver(connection);
-    } else if (connection.exclusive && this.#idle.push(connection) > IDLE_MAX) {
-      this.#idle.shift().close();
+      return;
+    }
+    if (error && suggestsFailover(error)) this.#leave(connection);
+    if (connection.exclusive) {
+      if (this.#idle.push(connection) > IDLE_MAX) this.#idle.shift().close();
+    } else if (connection !== this.#shared && !connection.users) {
+      connection.close(); // closing it earlier would lose the replies of its other users
     }
   }
 
@@ -237,9 +249,14 @@ class Pool {
   }
 
   #failOver(connection) {
-    const { nodes } = this.cluster;
     connection.close();
+    this.#leave(connection);
+  }
+
+  #leave(connection) {
+    const { nodes } = this.cluster;
     if (connection.node === nodes[this.#at]) this.#at = (this.#at + 1) % nodes.length;
+    if (connection === this.#shared && connection.node !== nodes[this.#at]) this.#shared = null;
   }
 }
 

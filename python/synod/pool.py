@@ -59,6 +59,13 @@ def is_retryable(error):
     return isinstance(error, kinds) and is_transient(error)
 
 
+def suggests_failover(error):
+    """Returns true if another node may not have this error. A conflict would occur at any node."""
+    if is_retryable(error):
+        return not re.search("conflict|a writer waited", str(error))
+    return code_of(error) == "OOM" and "memory budget" in str(error)
+
+
 class Retries:
     """Paces and ends the retries of one request. `name` describes the request in errors."""
 
@@ -125,6 +132,8 @@ class Pool:
         is_intact = error is None or isinstance(error, (redis.ResponseError, redis.DataError))
         if is_intact and code_of(error) not in ("UNKNOWN", "CLUSTERDOWN"):
             self._idle.append(connection)
+            if suggests_failover(error):
+                self._leave(connection.address)
         else:
             self._fail_over(connection)
 
@@ -181,9 +190,12 @@ class Pool:
 
     def _fail_over(self, connection):
         connection.disconnect()
+        self._leave(connection.address)
+
+    def _leave(self, address):
         addresses = self._cluster.addresses
-        if connection.address == self._address:
-            self._address = addresses[(addresses.index(connection.address) + 1) % len(addresses)]
+        if address == self._address:
+            self._address = addresses[(addresses.index(address) + 1) % len(addresses)]
 
 
 def exchange_all(connection, commands):

@@ -93,6 +93,23 @@ const checks = {
     equal(typeof await db.lastsave(), "number");
   },
 
+  // The second address bypasses the proxy, so only a client that stays gets the second fault.
+  async a_client_leaves_its_node_unless_every_node_would_have_the_error() {
+    const both = url.replace("/3", `,127.0.0.1:${/tcp_port:(\d+)/.exec(await db.info("server"))[1]}/3`);
+    for (const write of [(c) => c.incr("n"), (c) => c.transaction((tx) => tx.incr("n"))]) {
+      for (const kind of ["no-leader", "loading", "budget", "oom", "conflict"]) {
+        await using(new Client(both), async (client) => {
+          const stays = ["oom", "conflict"].includes(kind);
+          await fault(`${kind}:INCR error:INCR`);
+          if (["budget", "oom"].includes(kind)) await rejects(write(client), /OOM/);
+          if (!stays) await write(client);
+          await rejects(write(stays ? client : db), /ERR rejected/);
+        });
+      }
+    }
+    equal(await db.get("n"), "6");
+  },
+
   async a_scripts_own_error_is_not_retried() {
     for (const keys of [[], ["n"]]) {
       for (const code of ["TRYAGAIN", "UNKNOWN"]) {

@@ -107,6 +107,23 @@ def an_error_that_holds_for_all_attempts_stays_exact_after_a_lost_reply():
 
 
 @check
+def a_client_leaves_its_node_unless_every_node_would_have_the_error():
+    """The second address bypasses the proxy, so only a client that stays gets the second fault."""
+    both = URL.replace("/3", f",127.0.0.1:{db.info('server')['tcp_port']}/3")
+    for write in lambda c: c.incr("n"), lambda c: c.transaction(lambda tx: tx.incr("n")):
+        for kind in "no-leader", "loading", "budget", "oom", "conflict":
+            client = synod.Client(both)
+            fault(f"{kind}:INCR error:INCR")
+            if kind in ("budget", "oom"):
+                raises(redis.ResponseError, "budget|proxy", write, client)
+            if kind not in ("oom", "conflict"):
+                write(client)
+                client = db
+            raises(redis.ResponseError, "proxy", write, client)
+    equal(db.get("n"), "6")
+
+
+@check
 def a_scripts_own_error_is_not_retried():
     for keys in (), ("n",):
         for code in "TRYAGAIN", "UNKNOWN", "UNKNOWN_ITEM":
