@@ -48,9 +48,6 @@ enum view_refusal {
     VIEW_ALLOWED,
     VIEW_EFFECTS_TOO_LARGE,
     VIEW_REPLY_TOO_LARGE,
-    /* The command's reply is too large to be stored for replay to a client that retries with the
-     * same idempotency token (redis/command/idempotency.h). */
-    VIEW_STORED_REPLY_TOO_LARGE,
     VIEW_PATTERN_TOO_COSTLY, /* Glob matching has exhausted view_meters.glob. */
     VIEW_DOCUMENT_TOO_LARGE, /* A search index cannot hold a document that the command wrote. */
     VIEW_SCRIPTS_TOO_LONG,   /* view_meters.script_ns has exceeded its limit. */
