@@ -138,21 +138,50 @@ static void add_run(struct clear_plan *p, struct bytes key, uint64_t classes)
     buf_append(&p->runs, &run, sizeof run);
 }
 
+/* Drops the rows of these classes in the cursor's slot, and moves the cursor past that slot. */
+static void scan_slot(struct clear_plan *p, struct cursor *c, uint64_t classes)
+{
+    uint8_t slot[CLEAR_SLOT_BYTES];
+    memcpy(slot, c->key.data, sizeof slot);
+    while (cursor_is_in(c, slot, sizeof slot)) {
+        if (clear_covers(p->scheme, classes, c->key)) {
+            add_run(p, c->key, classes);
+            clear_plan_drop(p, c->key, c->value);
+        }
+        if (clear_covers(p->scheme, classes, bytes_of(c->key.data, CLEAR_RUN_BYTES)))
+            cursor_next(c);
+        else
+            cursor_skip(c, c->key.data, CLEAR_RUN_BYTES);
+    }
+}
+
+/* Moves the cursor forward until it is in one of the slots. Returns false at its end. */
+static bool cursor_find_slot(struct cursor *c, const struct engine_slots *slots)
+{
+    while (c->result == ENGINE_FOUND) {
+        uint32_t current = be16_get(c->key.data), slot = current;
+        while (slot <= UINT16_MAX && !(slots->bits[slot / 8] >> slot % 8 & 1)) slot++;
+        if (slot > UINT16_MAX) return false;
+        if (slot == current) return true;
+        cursor_seek(c,
+                    bytes_of((uint8_t[]){(uint8_t)(slot >> 8), (uint8_t)slot}, CLEAR_SLOT_BYTES));
+    }
+    return false;
+}
+
+/* Skips the slots without rows of these classes. A seek reads a block from each level of the
+ * engine, so seeks through all slots can read most of the large values of other classes. */
 bool clear_plan_scan(struct clear_plan *p, struct engine *e, struct engine_range range,
                      uint64_t classes)
 {
     struct cursor c;
     if (!classes) return true;
-    for (cursor_open(&c, e, range); c.result == ENGINE_FOUND;) {
-        if (clear_covers(p->scheme, classes, c.key)) {
-            add_run(p, c.key, classes);
-            clear_plan_drop(p, c.key, c.value);
-        }
-        if (clear_covers(p->scheme, classes, bytes_of(c.key.data, CLEAR_RUN_BYTES)))
-            cursor_next(&c);
-        else
-            cursor_skip(&c, c.key.data, CLEAR_RUN_BYTES);
-    }
+    struct engine_slots slots = {0};
+    if (MUTANT(clear_visits_every_slot) ||
+        !e->ops->class_slots(e, range, p->scheme->class_of, classes, &slots))
+        memset(&slots, 0xff, sizeof slots);
+    cursor_open(&c, e, range);
+    while (cursor_find_slot(&c, &slots)) scan_slot(p, &c, classes);
     return cursor_close(&c);
 }
 

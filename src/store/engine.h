@@ -69,6 +69,14 @@ struct engine_erasure {
     uint8_t percent;
 };
 
+/* Returns a set of classes for a row's key, as clear_scheme.class_of does (clear.h). */
+typedef uint64_t engine_class_fn(struct bytes key);
+
+/* A bit set of slots. A key's slot is its first two bytes, as a big-endian number. */
+struct engine_slots {
+    uint8_t bits[(UINT16_MAX + 1) / 8];
+};
+
 struct engine_ops {
     /* Reads one key from the storage engine. Clears *value, and fills it if the key exists
      * (ENGINE_FOUND). */
@@ -122,6 +130,10 @@ struct engine_ops {
     /* Estimates the bytes that the keys in [lo, hi) occupy on disk. Blocks; any thread may call
      * it. */
     uint64_t (*range_bytes)(struct engine *e, struct bytes lo, struct bytes hi);
+    /* Adds to `slots` at least the slots of `range` that have a row of one of the classes, without
+     * reading rows from disk. Returns false if they are unknown. Blocks; any thread may call it. */
+    bool (*class_slots)(struct engine *e, struct engine_range range, engine_class_fn *class_of,
+                        uint64_t classes, struct engine_slots *slots);
     /* Starts a background search for garbage, which compacts even small amounts of it. Call it
      * repeatedly while the disk is nearly full. Any thread may call it. NULL in an engine that
      * frees deleted data immediately. */
@@ -160,6 +172,9 @@ struct engine_rocks_options {
     /* Encrypts all new files, unless it is NULL (rocks_crypt.hh). Borrowed. A store that was once
      * opened with a keyring cannot be opened without it. */
     struct keyring *keyring;
+    /* Each new file records the slots of these classes, for engine_ops.class_slots. May be NULL.
+     * A store must never be opened with two different functions. */
+    engine_class_fn *class_of;
     bool small_reserve; /* Makes the file smaller that reserves space for a full disk. */
     /* Minimum time between background searches for deleted or overwritten data to compact
      * (rocks_reclaim.h). 0 disables these searches, the merges of rocks_merge.h, erasures and the

@@ -467,6 +467,21 @@ static uint64_t mem_range_bytes(struct engine *e, struct bytes lo, struct bytes 
     return bytes;
 }
 
+static bool mem_class_slots(struct engine *e, struct engine_range range, engine_class_fn *class_of,
+                            uint64_t classes, struct engine_slots *slots)
+{
+    struct engine_mem_disk *d = mem_of(e)->disk;
+    pthread_mutex_lock(&d->lock);
+    size_t end = array_lower(d->array, range.hi);
+    for (size_t i = array_lower(d->array, range.lo); i < end; i++) {
+        struct bytes key = item_key(d->array->item[i]);
+        uint16_t slot = be16_get(key.data);
+        if (class_of(key) & classes) slots->bits[slot / 8] |= (uint8_t)(1u << slot % 8);
+    }
+    pthread_mutex_unlock(&d->lock);
+    return true;
+}
+
 /* Treats each run of SCRUB_ITEMS consecutive items as one file. */
 static uint64_t mem_scrub(struct engine *e, uint64_t *cursor, uint64_t rate,
                           struct engine_damage *damage)
@@ -514,6 +529,7 @@ struct engine *engine_mem_open(struct engine_mem_disk *d)
         .stats = mem_stats,
         .disk_bytes = mem_disk_bytes,
         .range_bytes = mem_range_bytes,
+        .class_slots = mem_class_slots,
         .erase = mem_erase,
         .scrub = mem_scrub,
         .repair = mem_ingest, /* The batch's wiped ranges cover the damaged rows. */

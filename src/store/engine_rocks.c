@@ -20,6 +20,7 @@
  * therefore rejected if it would leave no space for the manifest. If another program takes that
  * space, the manifest grows into the reserve (rocks_fs.h). */
 #include "store/engine.h"
+#include "store/rocks_classes.h"
 #include "store/rocks_erase.h"
 #include "store/rocks_fs.h"
 #include "store/rocks_merge.h"
@@ -85,6 +86,7 @@ struct engine_rocks {
     rocksdb_envoptions_t *env_options;
     struct rocks_fs *fs;
     bool encrypts;
+    engine_class_fn *class_of;
     struct rocks_reclaim *reclaim; /* NULL if disabled. */
     struct rocks_erase *erase;
     struct rocks_dead *dead;
@@ -441,6 +443,25 @@ static uint64_t rocks_bytes_between(struct engine *e, struct bytes lo, struct by
     uint64_t bytes = bytes_in(r, &view->planes, (struct engine_range){lo, hi});
     view_release(r, view);
     return bytes;
+}
+
+static bool rocks_class_slots(struct engine *e, struct engine_range range,
+                              engine_class_fn *class_of, uint64_t classes,
+                              struct engine_slots *slots)
+{
+    struct engine_rocks *r = rocks_of(e);
+    SCOPED_BUF lo = {0};
+    SCOPED_BUF hi = {0};
+    if (class_of != r->class_of || bytes_compare(range.lo, range.hi) >= 0) return false;
+    struct rocks_view *view = rocks_views_hold(r->views, NULL);
+    const struct planes *p = &view->planes;
+    bool known = true;
+    for (size_t i = planes_find(p, range.lo); known && i <= planes_find_last(p, range); i++) {
+        planes_store_range(p, i, range, &lo, &hi);
+        known = rocks_classes_find(r->db, lo.data, lo.size, hi.data, hi.size, classes, slots->bits);
+    }
+    view_release(r, view);
+    return known;
 }
 
 /* ---- iterating over the keys of wiped ranges ---- */
@@ -1100,12 +1121,19 @@ static uint32_t open_files_max(size_t cache_bytes)
     return files < OPEN_FILES_MIN ? OPEN_FILES_MIN : (uint32_t)files;
 }
 
+static uint64_t classes_of_key(void *ctx, const uint8_t *key, size_t size)
+{
+    const struct engine_rocks *r = ctx;
+    return r->class_of(bytes_of(key, size));
+}
+
 static void rocks_options(struct engine_rocks *r, size_t cache_bytes)
 {
     rocksdb_options_t *o = r->options = rocksdb_options_create();
     rocksdb_options_set_env(o, rocks_fs_env(r->fs));
     rocks_table_options(r, cache_bytes);
     r->dead = rocks_dead_new(o);
+    if (r->class_of) rocks_classes_record(o, classes_of_key, r);
     rocksdb_options_set_create_if_missing(o, 1);
     rocksdb_options_set_paranoid_checks(o, 1);
     r->files_max = open_files_max(cache_bytes);
@@ -1360,6 +1388,7 @@ struct engine *engine_rocks_open(const struct engine_rocks_options *options, cha
         .wipe_bytes = rocks_wipe_bytes,
         .plain_bytes = rocks_plain_bytes,
         .range_bytes = rocks_bytes_between,
+        .class_slots = rocks_class_slots,
         .scrub = rocks_scrub,
         .repair = rocks_repair,
         .reclaim = rocks_reclaim,
@@ -1374,6 +1403,7 @@ struct engine *engine_rocks_open(const struct engine_rocks_options *options, cha
     locks_init(r);
     r->drop_bytes_min = options->drop_bytes_min ? options->drop_bytes_min : DROP_BYTES_MIN;
     r->encrypts = options->keyring != NULL;
+    r->class_of = options->class_of;
     r->fs = rocks_fs_new(r->path, options->keyring, rocks_fatal, r, options->plan);
     r->reserve_bytes = options->small_reserve ? RESERVE_SMALL_BYTES : RESERVE_BYTES;
     rocks_options(r, options->cache_bytes);

@@ -12,10 +12,6 @@
 using rocksdb::KeyVersion;
 using rocksdb::Slice;
 
-struct rocksdb_options_t { /* Copied from RocksDB's C API (db/c.cc). */
-    rocksdb::Options rep;
-};
-
 namespace
 {
 

@@ -78,5 +78,8 @@ void rocks_delete_orphans(rocksdb_t *db);
 struct rocksdb_t {
     rocksdb::DB *rep;
 };
+struct rocksdb_options_t {
+    rocksdb::Options rep;
+};
 #endif
 #endif

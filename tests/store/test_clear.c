@@ -312,7 +312,7 @@ TEST(a_clear_with_few_survivors_reads_only_those)
 TEST(a_clear_of_few_rows_does_not_copy_the_others)
 {
     struct world w;
-    world_init(&w, false, 0, 1);
+    world_init(&w, true, 0, 1);
     fill_slots(&w, 10000);
     layers_clear(w.layers, 2, 2);
     classified = 0;
@@ -321,6 +321,51 @@ TEST(a_clear_of_few_rows_does_not_copy_the_others)
     EXPECT_BYTES(world_get(&w, "a000", true), "a000");
     EXPECT_BYTES(world_get(&w, "a1e00000001x", true), "(absent)");
     world_deinit(&w);
+}
+
+/* Fills 1,000 slots with rows of class 0, in two files. Two of them have a row of class 1 too. */
+static void fill_many_slots(struct world *w)
+{
+    for (unsigned i = 0; i < 1000; i++) {
+        char slot[] = {(char)('b' + i / 50), (char)('0' + i % 50)};
+        world_put(w, 1, (char[]){slot[0], slot[1], '0', 'k', 0}, "kept");
+        world_put(w, 1, (char[]){slot[0], slot[1], 'x', '0', 0}, "kept");
+    }
+    world_put(w, 1, "k51k", "cleared");
+    world_flush(w, 1, "at 1");
+    world_put(w, 2, "t7x1", "cleared");
+    world_flush(w, 2, "at 2");
+}
+
+/* Returns how many keys the flush of a clear of class 1 has classified. */
+static uint64_t clear_among_many_slots(bool files_have_classes)
+{
+    struct world w;
+    world_init(&w, true, 0, 1);
+    w.scheme = files_have_classes ? &scheme : NULL;
+    world_crash(&w);
+    fill_many_slots(&w);
+    w.scheme = &scheme;
+    world_crash(&w);
+    layers_clear(w.layers, 3, 2);
+    classified = 0;
+    world_flush(&w, 3, "at 3");
+    uint64_t count = classified;
+    EXPECT_BYTES(world_get(&w, "k51k", true), "(absent)");
+    EXPECT_BYTES(world_get(&w, "t7x1", true), "(absent)");
+    EXPECT_BYTES(world_get(&w, "t7x0", true), "kept");
+    world_deinit(&w);
+    return count;
+}
+
+TEST(a_clear_skips_the_slots_without_rows_of_its_classes)
+{
+    assert_in_range(clear_among_many_slots(true), 1, 1000);
+}
+
+TEST(a_clear_visits_all_slots_if_a_file_has_no_record_of_classes)
+{
+    assert_true(clear_among_many_slots(false) > 3000);
 }
 
 static bool no_rows(void *ctx, struct bytes *key, struct bytes *value, bool *deleted)

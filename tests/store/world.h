@@ -56,8 +56,10 @@ static inline void world_open(struct world *w)
     char error[256];
     if (w->rocks) {
         w->engine = engine_rocks_open(
-            &(struct engine_rocks_options){
-                .path = w->dir, .cache_bytes = 8u << 20, .drop_bytes_min = w->drop_bytes_min},
+            &(struct engine_rocks_options){.path = w->dir,
+                                           .cache_bytes = 8u << 20,
+                                           .class_of = w->scheme ? w->scheme->class_of : NULL,
+                                           .drop_bytes_min = w->drop_bytes_min},
             error, sizeof error);
         if (!w->engine) fail_msg("%s", error);
     } else {

@@ -19,6 +19,7 @@
 #include "node/cluster/restored.h"
 #include "node/core/memory_budget.h"
 #include "redis/command/database.h"
+#include "shard/key_layout.h"
 
 #include <jemalloc/jemalloc.h>
 #include <inttypes.h>
@@ -132,6 +133,7 @@ static bool open_directory(struct restore *r)
     struct engine_rocks_options options = {.path = path,
                                            .cache_bytes = (r->args->memory_mib << 20) / 16,
                                            .keyring = r->keyring,
+                                           .class_of = keys_database_bit,
                                            .small_reserve = true};
     r->engine = engine_rocks_open(&options, r->error, sizeof r->error);
     return r->engine != NULL;

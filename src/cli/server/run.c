@@ -18,6 +18,7 @@
 #include "node/node.h"
 #include "ring/parameters.h"
 #include "store/engine.h"
+#include "shard/key_layout.h"
 
 #include <errno.h>
 #include <fcntl.h>
@@ -465,6 +466,7 @@ static bool open_host_and_engine(struct server *s, const struct server_options *
         &(struct engine_rocks_options){.path = path,
                                        .cache_bytes = (size_t)(memory / BLOCK_CACHE_DIVISOR),
                                        .keyring = s->encryption.keyring,
+                                       .class_of = keys_database_bit,
                                        .small_reserve = memory < NODE_SMALL_BUDGET,
                                        .reclaim_pause_ms = 2000,
                                        .fatal = fatal},

@@ -168,6 +168,14 @@ static uint64_t faulty_engine_range_bytes(struct engine *e, struct bytes lo, str
     return faulty_engine_of(e)->inner->ops->range_bytes(faulty_engine_of(e)->inner, lo, hi);
 }
 
+static bool faulty_engine_class_slots(struct engine *e, struct engine_range range,
+                                      engine_class_fn *class_of, uint64_t classes,
+                                      struct engine_slots *slots)
+{
+    struct engine *inner = faulty_engine_of(e)->inner;
+    return inner->ops->class_slots(inner, range, class_of, classes, slots);
+}
+
 static const struct engine_ops faulty_engine_ops = {
     .get = faulty_engine_get,
     .get_at = faulty_engine_get_at,
@@ -182,6 +190,7 @@ static const struct engine_ops faulty_engine_ops = {
     .stats = faulty_engine_stats,
     .disk_bytes = faulty_engine_disk_bytes,
     .range_bytes = faulty_engine_range_bytes,
+    .class_slots = faulty_engine_class_slots,
     .erase = faulty_engine_erase,
     .scrub = faulty_engine_scrub,
     .repair = faulty_engine_repair,
