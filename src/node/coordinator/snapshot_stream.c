@@ -129,7 +129,11 @@ static void request_snapshot_row(struct snapshot_stream *s)
 static bool pin_make_readable(struct pin *p)
 {
     if (layers_pin_detach(p->state)) return true;
-    (void)group_flush(p->group);
+    struct node *n = p->group->node;
+    if (groups_have_room_for_flush(n))
+        (void)group_flush(p->group);
+    else
+        node_schedule_tick(n, 0);
     return layers_pin_detach(p->state);
 }
 

@@ -1,5 +1,6 @@
-/* Decides which group's memtable is flushed to the storage engine next. One flush runs at a
- * time. */
+/* Decides which group's memtable is flushed to the storage engine next. It starts a flush only
+ * while no other one is running. Splits, jobs and backups may add one (groups_have_room_for_flush).
+ */
 #include "node/core/memory_budget.h"
 #include "node/groups/groups.h"
 #include "node/replica/backpressure.h"

@@ -111,7 +111,7 @@ static void wait_for_flush(struct digest *d, struct group *g)
     if (n->now - d->waits_since > FLUSH_WAIT_MAX)
         return digest_end(d, "TRYAGAIN this node is still deleting the data of a flushed "
                              "database; send the command again");
-    (void)group_flush(g);
+    if (groups_have_room_for_flush(n)) (void)group_flush(g);
     timer_set(&n->timers, &d->timer, n->now + FLUSH_POLL);
 }
 
