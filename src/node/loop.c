@@ -18,12 +18,17 @@
 #define WAL_PROBE_INTERVAL (1000 * MS)
 
 /* Returns true if other work waits for this group's memtable to be flushed: the child of a split,
- * the record of a seal or a merge, or a pending merge whose data an unflushed wipe would hide. */
+ * the record of a seal or a merge, or a pending merge whose data an unflushed wipe would hide.
+ * A follower also flushes a wipe while its leader prepares a split or a seal, because clients wait
+ * for the flush after that entry. */
 static bool needs_flush(const struct group *g)
 {
     const struct shard *s = g->shard;
+    bool prepares = !g->leading && (g->row.split_id || g->row.merging) &&
+                    layers_has_wipe(s->layers) && groups_have_room_for_flush(g->node) &&
+                    !MUTANT(split_waits_for_clear);
     return shard_has_unflushed_child(s) || s->sealed > s->flushed ||
-           (g->row.merge_id && s->wiped > s->flushed);
+           (g->row.merge_id && s->wiped > s->flushed) || prepares;
 }
 
 /* Each module does its due work and schedules its own next tick (group_due). */

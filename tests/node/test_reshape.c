@@ -5,6 +5,7 @@
 
 #include "redis/protocol/reply_parse.h"
 #include "ring/ring.h"
+#include "store/engine.h"
 
 #define NODES        4 /* with three replicas, so that one node has no replica of a group */
 #define KEYS         6 /* per client */
@@ -306,6 +307,71 @@ TEST(a_pending_split_does_not_stop_transactions_while_another_group_is_down)
     client_sendf(other, "BEGIN\r\nINCR {b}free\r\nCOMMIT");
     cluster_run(&c, 200);
     EXPECT_BYTES(buf_bytes(&other->got), "+OK\r\n:1\r\n+OK\r\n");
+    buf_deinit(&reply);
+    cluster_deinit(&c);
+}
+
+static struct {
+    struct cluster *cluster;
+    const struct engine_ops *inner;
+    struct engine_ops ops;
+    unsigned count;
+} slow_clears;
+
+static int ingest_clears_slowly(struct engine *e, struct engine_source *source)
+{
+    struct cluster *c = slow_clears.cluster;
+    for (uint32_t i = 0; source->spares && i < c->nodes; i++)
+        if (c->member[i].engine == e) world_delay_work(c->w, i, 3 * SECOND);
+    slow_clears.count += source->spares != NULL;
+    return slow_clears.inner->ingest(e, source);
+}
+
+/* Sends a FLUSHDB whose memtable flush takes 3 s on each replica. */
+static void clear_slowly(struct cluster *c)
+{
+    cluster_run(c, 2000);
+    slow_clears.cluster = c;
+    slow_clears.count = 0;
+    slow_clears.inner = c->member[0].engine->ops;
+    slow_clears.ops = *slow_clears.inner;
+    slow_clears.ops.ingest = ingest_clears_slowly;
+    for (uint32_t i = 0; i < c->nodes; i++) c->member[i].engine->ops = &slow_clears.ops;
+    client_check(client_open(c, 0), "SELECT 5\r\nSET x 1\r\nFLUSHDB", "+OK\r\n+OK\r\n+OK\r\n");
+}
+
+TEST(transactions_do_not_wait_for_the_flush_of_a_clear_during_a_split)
+{
+    struct cluster c;
+    cluster_init(&c, 3, 2, 3);
+    clear_slowly(&c);
+    struct client *k = client_open(&c, 0);
+    client_check(k, "SYNOD GROUP SPLIT 1", ":2\r\n");
+    for (int i = 0; i < 100; i++) {
+        uint64_t began = world_now(c.w);
+        client_check(k, "MSET a 1 b 1 c 1 d 1", "+OK\r\n");
+        assert_in_range((world_now(c.w) - began) / MILLISECOND, 0, 1000);
+        cluster_run(&c, 50);
+    }
+    assert_int_not_equal(cluster_leader(&c, 2), UINT32_MAX);
+    cluster_deinit(&c);
+}
+
+TEST(the_flushes_before_many_splits_leave_a_pool_thread_free)
+{
+    struct cluster c;
+    struct buf reply = {0};
+    cluster_init(&c, 1, 4, 1);
+    clear_slowly(&c);
+    struct client *k = client_open(&c, 0);
+    for (int group = 0; group < 4; group++) {
+        client_sendf(k, "SYNOD GROUP SPLIT %d", group);
+        assert_int_equal(client_reply(k, &reply).data[0], ':');
+    }
+    cluster_run(&c, 2000);
+    assert_int_equal(slow_clears.count, 2);
+    cluster_run(&c, 10000);
+    assert_int_not_equal(cluster_leader(&c, 7), UINT32_MAX);
     buf_deinit(&reply);
     cluster_deinit(&c);
 }

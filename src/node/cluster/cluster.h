@@ -349,6 +349,8 @@ void reconcile_on_reply(void *ctx, struct parsed_reply result);
  * entry may follow such an entry until it is applied, so writes to the group wait meanwhile. Call
  * this repeatedly until the entry is proposed. */
 void reconcile_propose_exclusive(struct group *g, void (*run)(void *ctx, struct view *v));
+/* The same for an entry that requires a group without transactions. */
+void reconcile_drain_and_propose(struct group *g, void (*run)(void *ctx, struct view *v));
 
 /* ---- creating and deleting this node's replicas (replica_lifecycle.c) ---- */
 /* Stops this node's replica of group `g`, because `g` is being merged into the group `merged_into`.

@@ -84,9 +84,9 @@ static void reconcile_seal(struct group *g)
     bool may = left && group_members_can_merge(g->node, &g->config) && group_leader_node(left) &&
                group_leader_is_reachable(g->node->group[0]) &&
                ring_same_nodes(&left->row.config, &g->config);
-    if (may && (g->reconcile.reshape_position || txn_drain_for_reshape(g)))
-        reconcile_propose_exclusive(g, run_seal);
-    else if (!may && !g->reconcile.meta_request_pending && left)
+    if (may)
+        reconcile_drain_and_propose(g, run_seal);
+    else if (!g->reconcile.meta_request_pending && left)
         reconcile_send(g, "OPEN", (uint64_t[]){g->id}, 1, reconcile_on_reply);
 }
 

@@ -327,19 +327,28 @@ static bool supersede_map_config(struct group *g)
 
 /* The memtable is flushed before the entry is proposed, so that the flush after the entry, for
  * which clients wait, is small. A busy group refills its memtable during every flush, so the number
- * of attempts is limited. */
+ * of attempts is limited. Returns true if no further flush is needed. */
+static bool flush_before_exclusive(struct group *g)
+{
+    const struct layers *layers = g->shard->layers;
+    if (g->reconcile.draining) return true;
+    if (layers_flushing(layers)) return false;
+    bool is_slow = layers_memtable_bytes(layers) > EXCLUSIVE_MEMTABLE_BYTES_MAX ||
+                   (layers_has_wipe(layers) && !MUTANT(split_waits_for_clear));
+    if (!is_slow || g->reconcile.flushes >= EXCLUSIVE_FLUSHES_MAX) return true;
+    if (!groups_have_room_for_flush(g->node)) return false;
+    if (!group_flush(g)) return true;
+    g->reconcile.flushes++;
+    return false;
+}
+
 void reconcile_propose_exclusive(struct group *g, void (*run)(void *ctx, struct view *v))
 {
     struct node *n = g->node;
     struct shard *s = g->shard;
     if (g->reconcile.desired_config.size || g->reconcile.reshape_position) return;
     if (!g->reconcile.draining) {
-        if (layers_flushing(s->layers)) return;
-        if (layers_memtable_bytes(s->layers) > EXCLUSIVE_MEMTABLE_BYTES_MAX &&
-            g->reconcile.flushes < EXCLUSIVE_FLUSHES_MAX && group_flush(g)) {
-            g->reconcile.flushes++;
-            return;
-        }
+        if (!flush_before_exclusive(g)) return;
         g->reconcile.flushes = 0;
         g->reconcile.draining = true;
         g->reconcile.drain_since = n->now;
@@ -349,6 +358,14 @@ void reconcile_propose_exclusive(struct group *g, void (*run)(void *ctx, struct 
     struct reply_barrier barrier = {0};
     if (replica_write(g, &w, &barrier) == SHARD_DONE)
         g->reconcile.reshape_position = barrier.position;
+}
+
+/* The drain comes last, because transactions must not wait for the flushes. */
+void reconcile_drain_and_propose(struct group *g, void (*run)(void *ctx, struct view *v))
+{
+    if (g->reconcile.reshape_position || !txn_may_drain(g)) return;
+    if ((MUTANT(drain_precedes_flush) || flush_before_exclusive(g)) && txn_drain(g))
+        reconcile_propose_exclusive(g, run);
 }
 
 static void run_split(void *ctx, struct view *v)
@@ -366,7 +383,7 @@ static void reconcile_split(struct group *g)
     if (group_disk_is_full(g)) return; /* the new group serves only after a flush */
     /* The drain pauses transactions, so it must not begin while a feature delays the split. */
     if (g->reconcile.reshape_position || !leader_hooks_before_split(g, g->row.split_at)) return;
-    if (txn_drain_for_reshape(g)) reconcile_propose_exclusive(g, run_split);
+    reconcile_drain_and_propose(g, run_split);
 }
 
 static void drain_tick(struct group *g)

@@ -509,9 +509,11 @@ bool txn_allowed_when_sealed(const struct group *g, const struct command *cmd);
  * would abort a transaction that began before the first call. Call it at least every 2 s until it
  * returns false, which takes at most 10 s. The group keeps accepting transactions meanwhile. */
 bool txn_delays_planned_change(struct group *g);
-/* Clears the group of transactions before its hash slot range is split or merged, once
- * txn_delays_planned_change allows it. Call it repeatedly until it returns true. */
-bool txn_drain_for_reshape(struct group *g);
+/* Returns true if txn_delays_planned_change allows txn_drain, and a drain could succeed. */
+bool txn_may_drain(struct group *g);
+/* Clears the group of transactions before its hash slot range is split or merged. Each call delays
+ * new transactions for 500 ms. Returns true if no transaction holds locks in the group any more. */
+bool txn_drain(struct group *g);
 /* Lets transactions begin in the group again, after they were paused for a split or merge of its
  * hash slot range. */
 void txn_drain_end(struct group *g);

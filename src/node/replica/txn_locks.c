@@ -299,12 +299,10 @@ static bool has_stuck_commit(const struct group *g)
     return false;
 }
 
-/* Delays new transactions for 500 ms. Aborts the unprepared ones, because they may be waiting for
- * one that the pause blocks. Returns true if no transaction holds locks in the group any more. */
-static bool txn_drain(struct group *g)
+/* Aborts the unprepared transactions, because they may be waiting for one that the pause blocks. */
+bool txn_drain(struct group *g)
 {
     struct lock_owner *next;
-    if (has_stuck_commit(g)) return false;
     g->txn_pause = (struct txn_pause){.until = g->node->now + TXN_PAUSE_DURATION +
                                                node_cluster_allowance(g->node)};
     group_mark_active(g);
@@ -331,9 +329,9 @@ bool txn_delays_planned_change(struct group *g)
     return false;
 }
 
-bool txn_drain_for_reshape(struct group *g)
+bool txn_may_drain(struct group *g)
 {
-    return !txn_delays_planned_change(g) && txn_drain(g);
+    return !txn_delays_planned_change(g) && !has_stuck_commit(g);
 }
 
 void txn_drain_end(struct group *g)
