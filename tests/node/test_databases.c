@@ -301,6 +301,31 @@ TEST(info_samples_a_small_and_a_large_database_with_few_reads_off_the_event_loop
     cluster_deinit(&c);
 }
 
+static enum engine_result slow_scan_new(struct engine *e, const struct engine_snapshot *at,
+                                        struct bytes lo, struct bytes hi, struct engine_iter **out)
+{
+    if (world_runs_work(ranges.w, 0)) world_delay_work(ranges.w, 0, SECOND);
+    return counting_scan_new(e, at, lo, hi, out);
+}
+
+TEST(info_repeats_a_slow_sample_rarely)
+{
+    struct cluster c;
+    cluster_init(&c, 1, 1, 1);
+    struct client *k = client_open(&c, 0);
+    client_check(k, "SET a 1", OK);
+    cluster_run(&c, 12000);
+    count_ranges(&c);
+    ranges.ops.scan_new = slow_scan_new;
+    ranges.in_pool = 0;
+    for (int i = 0; i < 10; i++) {
+        expect_reply_with(k, "INFO keyspace", "db0:keys=1,");
+        cluster_run(&c, 6000);
+    }
+    assert_int_equal(ranges.in_pool, 2);
+    cluster_deinit(&c);
+}
+
 static void check_swap_of_every_kind_of_key(uint32_t groups)
 {
     struct cluster c;

@@ -12,6 +12,10 @@
 #include "shard/key_layout.h"
 
 #define SAMPLE_INTERVAL_NS (5000 * MS)
+/* A seek among large values reads a large block from each level of the engine. The pause after a
+ * sample is therefore at least this multiple of its duration, up to the limit. */
+#define PAUSE_FACTOR 50
+#define PAUSE_MAX_NS (300000 * MS)
 /* A sample consists of RUNS evenly spaced runs of consecutive keys. A database of up to
  * RUNS * RUN_KEYS keys is read completely. */
 #define RUNS             64
@@ -27,6 +31,7 @@ struct slot_share {
 struct sample {
     uint8_t db;
     int64_t now_ms;
+    uint64_t began_at;
     uint32_t next_group; /* an index of node->group */
     /* The keys of all groups are numbered in sequence. A run begins at each multiple of `period`,
      * and `rank` is the number of the next group's first key. */
@@ -122,8 +127,11 @@ static void sample_begin(struct expiry_sampler *x)
     uint64_t keys = 0;
     for (uint32_t i = 0; i < n->group_count; i++) keys += keys_in(n->group[i], db);
     uint64_t period = keys / RUNS > RUN_KEYS ? keys / RUNS : RUN_KEYS;
-    x->sample = (struct sample){
-        .db = db, .now_ms = n->wall_ms, .period = period, .rank = prng_below(&n->random, period)};
+    x->sample = (struct sample){.db = db,
+                                .now_ms = n->wall_ms,
+                                .began_at = n->now,
+                                .period = period,
+                                .rank = prng_below(&n->random, period)};
 }
 
 static void sample_end(struct expiry_sampler *x)
@@ -132,6 +140,9 @@ static void sample_end(struct expiry_sampler *x)
     x->stats[s->db] = (struct expiry_stats){s->keys ? (double)s->expiring / (double)s->keys : 0,
                                             s->expiring ? s->ttl_sum_ms / (double)s->expiring : 0};
     x->due &= ~(1ull << s->db);
+    uint64_t pause = PAUSE_FACTOR * (x->node->now - s->began_at);
+    uint64_t at = x->node->now + (pause < PAUSE_MAX_NS ? pause : PAUSE_MAX_NS);
+    if (at > x->next_at[s->db] && !MUTANT(info_repeats_slow_sample)) x->next_at[s->db] = at;
 }
 
 /* Starts reading the next group that has a share of the sample. Returns false if there is none. */
