@@ -259,6 +259,36 @@ TEST(deletes_work_although_the_memtables_were_over_their_limit_when_the_disk_fil
     cluster_deinit(&c);
 }
 
+static unsigned long count_ingests(struct engine *e)
+{
+    SCOPED_BUF text = {0};
+    e->ops->stats(e, &text);
+    buf_u8(&text, 0);
+    return strtoul(strstr((char *)text.data, "ingests:") + strlen("ingests:"), NULL, 10);
+}
+
+/* The engine has space for small files, which it could not merge. */
+TEST(a_trickle_of_deletes_causes_few_flushes_and_does_not_delay_that_of_flushall)
+{
+    struct cluster c;
+    cluster_init(&c, 1, 1, 1);
+    load(&c);
+    set_full(&c, 1);
+    engine_mem_set_full(c.member[0].disk, false);
+    struct client *k = client_open(&c, 0);
+    unsigned long before = count_ingests(c.member[0].engine);
+    for (int i = 0; i < 100; i++) {
+        client_sendf(k, "DEL key%d", i);
+        client_expect(k, ":1\r\n");
+        cluster_run(&c, 300);
+    }
+    assert_in_range(count_ingests(c.member[0].engine) - before, 10, 30);
+    client_check(k, "FLUSHALL", OK);
+    cluster_run(&c, 500);
+    assert_in_range(c.member[0].engine->ops->disk_bytes(c.member[0].engine), 0, KEYS);
+    cluster_deinit(&c);
+}
+
 TEST(an_idle_node_with_a_full_disk_keeps_its_preallocated_space)
 {
     struct cluster c;

@@ -16,6 +16,11 @@
 #define DELETE_ALLOWANCE_DIVISOR   4            /* of the memtables' limit */
 #define DELETE_ALLOWANCE_MIN       (1u << 20)
 #define STALL_MARGIN_DIVISOR       8 /* writes wait 1/8 of the budget before rejections begin */
+/* On a full disk, each group may flush a small memtable once, plus SMALL_FLUSH_BURST flushes for
+ * the node. That allowance refills by one flush per SMALL_FLUSH_EVERY. */
+#define SMALL_FLUSH_BYTES (256u << 10)
+#define SMALL_FLUSH_BURST 16
+#define SMALL_FLUSH_EVERY (10000 * MS)
 
 /* Reserves the disk space that the engine needs regardless of client load: all memtables, plus one
  * compaction. A compaction writes its output before it deletes its input, and without compaction
@@ -47,13 +52,39 @@ static void reclaim_done(void *ctx)
     n->storage.flush.reclaiming = false;
 }
 
+static struct group *find_unflushed_wipe(const struct node *n)
+{
+    for (uint32_t i = 0; i < n->group_count; i++) {
+        struct group *g = n->group[i];
+        if (g->shard && !g->lifecycle.dropping && n->now >= g->retention.flush_retry_at &&
+            g->shard->wiped > g->shard->flushed && layers_has_wipe(g->shard->layers))
+            return g;
+    }
+    return NULL;
+}
+
+/* Each flush adds files to level 0, which a full disk may have no space to merge. Small flushes are
+ * therefore rationed. shadow.c flushes a small memtable that makes much data obsolete. */
+static void flush_to_reclaim(struct node *n, struct group *largest)
+{
+    uint64_t *until = &n->storage.flush.small_flushes_until;
+    struct group *wiped = find_unflushed_wipe(n);
+    if (wiped && group_flush(wiped)) return;
+    bool is_small = layers_memory(largest->shard->layers) < SMALL_FLUSH_BYTES &&
+                    !largest->retention.flush_retry_at && !MUTANT(full_disk_flushes_every_delete);
+    if (*until < n->now) *until = n->now;
+    if (is_small && *until - n->now > (n->group_count + SMALL_FLUSH_BURST) * SMALL_FLUSH_EVERY)
+        return;
+    if (group_flush(largest) && is_small) *until += SMALL_FLUSH_EVERY;
+}
+
 /* Deletes are still accepted on a full disk, but they free space only after a flush and a
  * compaction. Neither would start by itself, because the memtables have stopped growing. */
 static void reclaim_disk_space(struct node *n, struct group *largest)
 {
     struct engine *e = n->config.engine;
     n->storage.flush.reclaim_at = n->now + RECLAIM_EVERY;
-    if (largest) (void)group_flush(largest);
+    if (largest) flush_to_reclaim(n, largest);
     if (!e || !e->ops->reclaim || n->storage.flush.reclaiming) return;
     n->storage.flush.reclaiming = true;
     n->storage.flush.reclaim = (struct io_work){.run = reclaim_run, .done = reclaim_done, .ctx = n};
