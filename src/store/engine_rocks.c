@@ -56,6 +56,7 @@
 #define RESERVE_KEPT_DIVISOR 4 /* This part of the reserve is only for essential files. */
 /* Disk space kept free for RocksDB's manifest, which reaches slightly over 4 MiB. */
 #define MANIFEST_RESERVE_BYTES (8u << 20)
+#define PRUNE_SPARE_BYTES      (1u << 20) /* Stays free while a file is pruned. */
 #define MEASURED_FILES_MAX     512u
 #define OPEN_FILE_CACHE_BYTES  (32u << 10) /* The block cache that allows one more open file. */
 #define OPEN_FILES_MIN         32u
@@ -81,6 +82,7 @@ struct engine_rocks {
     size_t cache_max;
     uint32_t files_max; /* The number of SSTs that may stay open. */
     uint32_t reserve_bytes;
+    uint64_t reserve_owed_bytes;                        /* The size that reserve_repay restores. */
     rocksdb_readoptions_t *read_cached, *read_blocking; /* Options for point reads. */
     rocksdb_ingestexternalfileoptions_t *ingest_options;
     rocksdb_envoptions_t *env_options;
@@ -559,19 +561,46 @@ static void reserve_create(const struct engine_rocks *r)
         rocks_fs_grow_reserve(r->fs, affordable >= r->reserve_bytes ? r->reserve_bytes : kept);
 }
 
+static bool has_damage(struct engine_rocks *r)
+{
+    pthread_mutex_lock(&r->lock);
+    bool damaged = r->damaged_count > 0;
+    pthread_mutex_unlock(&r->lock);
+    return damaged;
+}
+
 /* Returns how many bytes a compaction may write. Returns 0 while a file is damaged, because a
  * compaction that reads a damaged file stops all writes to the store. */
 static uint64_t compaction_budget(void *ctx)
 {
     struct engine_rocks *r = ctx;
     uint64_t free_bytes = disk_free_bytes(r->path);
-    pthread_mutex_lock(&r->lock);
-    bool damaged = r->damaged_count > 0;
-    pthread_mutex_unlock(&r->lock);
     /* The other half is left for flushes and for errors of the estimate. */
-    return damaged || free_bytes < MANIFEST_RESERVE_BYTES
+    return has_damage(r) || free_bytes < MANIFEST_RESERVE_BYTES
                ? 0
                : (free_bytes - MANIFEST_RESERVE_BYTES) / 2;
+}
+
+/* A pruned file frees more space than it takes. It may therefore use most of the space that is kept
+ * free for the manifest, provided that the manifest can grow into the reserve meanwhile. Called on
+ * the background thread, like reserve_repay. */
+static bool reserve_borrow(void *ctx, uint64_t bytes)
+{
+    struct engine_rocks *r = ctx;
+    uint64_t reserve = rocks_fs_reserve_bytes(r->fs), free_bytes = disk_free_bytes(r->path);
+    uint64_t kept = r->reserve_bytes / RESERVE_KEPT_DIVISOR;
+    uint64_t needed = bytes + (reserve >= kept ? PRUNE_SPARE_BYTES : MANIFEST_RESERVE_BYTES);
+    uint64_t lacking = needed > free_bytes ? needed - free_bytes : 0;
+    if (has_damage(r) || (lacking && lacking + kept > reserve)) return false;
+    r->reserve_owed_bytes = lacking ? reserve : 0;
+    if (lacking) rocks_fs_shrink_reserve(r->fs, reserve - lacking);
+    return true;
+}
+
+static void reserve_repay(void *ctx)
+{
+    struct engine_rocks *r = ctx;
+    rocks_fs_grow_reserve(r->fs, r->reserve_owed_bytes);
 }
 
 /* Limits the block cache to roughly the size of the stored data. Otherwise the blocks of files that
@@ -1352,6 +1381,8 @@ static bool reclaim_start(struct engine_rocks *r, uint32_t pause_ms, char *error
                                                                      .files_max = r->files_max / 2,
                                                                      .pause_ms = pause_ms,
                                                                      .budget = compaction_budget,
+                                                                     .borrow = reserve_borrow,
+                                                                     .repay = reserve_repay,
                                                                      .purge = purge,
                                                                      .ctx = r});
     if (!r->reclaim) open_error(r->path, strerror(errno), error, error_size);

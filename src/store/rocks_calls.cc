@@ -3,11 +3,14 @@
 
 #include <rocksdb/compaction_filter.h>
 #include <rocksdb/convenience.h>
+#include <rocksdb/snapshot.h>
+#include <rocksdb/sst_file_reader.h>
 #include <rocksdb/sst_partitioner.h>
 #include <rocksdb/utilities/debug.h>
 
 #include <algorithm>
 #include <mutex>
+#include <random>
 
 using rocksdb::KeyVersion;
 using rocksdb::Slice;
@@ -17,6 +20,7 @@ namespace
 
 const int TYPE_VALUE = 1; /* kTypeValue of RocksDB's file format */
 const size_t VACANCY_PAGE_VERSIONS = 64;
+const uint64_t PRUNE_PROBES = 512; /* The number of keys that the estimate for a file looks up. */
 
 using Ranges = std::vector<rocks_range>;
 
@@ -34,6 +38,38 @@ const rocks_range *range_of(const Ranges &ranges, const Slice &key)
     return at != ranges.end() && slice_of(at->lo).compare(key) <= 0 ? &*at : nullptr;
 }
 
+/* Finds the keys that are deleted in a snapshot of the store. */
+class Deletions
+{
+  public:
+    explicit Deletions(rocksdb::DB *store) : db(store), snapshot(store)
+    {
+        read.ignore_range_deletions = true; /* INV-ROCKS-1 */
+        read.fill_cache = false;
+        read.snapshot = snapshot.snapshot();
+    }
+    bool has(const Slice &key) const
+    {
+        rocksdb::PinnableSlice value;
+        return db->Get(read, db->DefaultColumnFamily(), key, &value).IsNotFound();
+    }
+    /* Returns true if no other snapshot can see a value that is deleted in this one. */
+    bool is_oldest() const
+    {
+        uint64_t oldest;
+        return read.snapshot && db->GetIntProperty("rocksdb.oldest-snapshot-sequence", &oldest) &&
+               oldest >= read.snapshot->GetSequenceNumber();
+    }
+
+  private:
+    rocksdb::DB *const db;
+    rocksdb::ManagedSnapshot snapshot;
+    rocksdb::ReadOptions read;
+};
+
+/* Set during the rocks_prune_file call that is running on this thread. */
+thread_local const Deletions *thread_deletions = nullptr;
+
 class DeadFilter : public rocksdb::CompactionFilter
 {
   public:
@@ -48,13 +84,14 @@ class DeadFilter : public rocksdb::CompactionFilter
                       std::string *skip_until) const override
     {
         const rocks_range *range = range_of(*dead, key);
-        if (!range) return Decision::kKeep;
+        if (!range) return deletions && deletions->has(key) ? Decision::kRemove : Decision::kKeep;
         *skip_until = slice_of(range->hi).ToString();
         return Decision::kRemoveAndSkipUntil;
     }
 
   private:
     const std::shared_ptr<const Ranges> dead;
+    const Deletions *const deletions = thread_deletions;
 };
 
 class DeadFilterFactory : public rocksdb::CompactionFilterFactory
@@ -68,7 +105,8 @@ class DeadFilterFactory : public rocksdb::CompactionFilterFactory
     CreateCompactionFilter(const rocksdb::CompactionFilter::Context &) override
     {
         std::shared_ptr<const Ranges> ranges = get();
-        return ranges->empty() ? nullptr : std::make_unique<DeadFilter>(ranges);
+        return ranges->empty() && !thread_deletions ? nullptr
+                                                    : std::make_unique<DeadFilter>(ranges);
     }
     std::shared_ptr<const Ranges> get()
     {
@@ -270,6 +308,45 @@ bool rocks_compact_files(rocksdb_t *db, const char *const *names, size_t count, 
     thread_cut = nullptr;
     rocks_fs_hide_free_space(false);
     return merged;
+}
+
+/* Looks up each row with a probability that is proportional to its size. Above the last level, a
+ * pruned value leaves its key behind as a deletion. */
+double rocks_prunable_share(rocksdb_t *db, struct rocks_dead *dead, const char *name, int level)
+{
+    rocksdb::SstFileReader file(db->rep->GetOptions());
+    if (!file.Open(db->rep->GetName() + name).ok()) return 0;
+    uint64_t bytes = file.GetTableProperties()->raw_key_size;
+    bytes += file.GetTableProperties()->raw_value_size;
+    uint64_t stride = bytes / PRUNE_PROBES + 1;
+    std::shared_ptr<const Ranges> ranges = dead->filters->get();
+    Deletions deletions(db->rep);
+    std::minstd_rand random;
+    rocksdb::ReadOptions read;
+    read.fill_cache = false;
+    std::unique_ptr<rocksdb::Iterator> it(file.NewIterator(read));
+    bool frees_keys = level == db->rep->NumberLevels() - 1;
+    uint64_t freed = 0;
+    for (it->SeekToFirst(); it->Valid(); it->Next()) {
+        uint64_t size = it->value().size() + (frees_keys ? it->key().size() : 0);
+        if (range_of(*ranges, it->key()))
+            freed += it->key().size() + it->value().size();
+        else if (random() % stride < size && deletions.has(it->key()))
+            freed += std::max(size, stride);
+    }
+    return it->status().ok() && bytes ? double(std::min(freed, bytes)) / double(bytes) : 0;
+}
+
+/* The file is older than the snapshot. If one of its keys is absent there, a newer deletion hides
+ * the file's value from that snapshot and from all later ones. */
+bool rocks_prune_file(rocksdb_t *db, const char *name, int level, uint64_t file_bytes)
+{
+    Deletions deletions(db->rep);
+    if (!deletions.is_oldest()) return false;
+    thread_deletions = &deletions;
+    bool pruned = rocks_compact_files(db, &name, 1, level, file_bytes, nullptr);
+    thread_deletions = nullptr;
+    return pruned;
 }
 
 void rocks_pause_compactions(rocksdb_t *db, bool paused)

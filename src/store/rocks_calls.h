@@ -65,6 +65,13 @@ bool rocks_raw_bytes(rocksdb_t *db, uint32_t files_max, uint64_t *keys, uint64_t
  * if the merge failed. */
 bool rocks_compact_files(rocksdb_t *db, const char *const *names, size_t count, int level,
                          uint64_t file_bytes, const struct rocks_range *cut);
+/* Estimates the fraction of an SST that rocks_prune_file would free. Reads the whole file. Returns
+ * 0 if a read failed. Compactions must be paused. */
+double rocks_prunable_share(rocksdb_t *db, struct rocks_dead *dead, const char *name, int level);
+/* Rewrites one SST below level 0 without the values whose keys a newer file has deleted. The store
+ * must have a set of dead ranges. Returns false, and leaves the store unchanged, if an older
+ * snapshot exists or the compaction failed. Compactions must be paused. */
+bool rocks_prune_file(rocksdb_t *db, const char *name, int level, uint64_t file_bytes);
 /* Pauses RocksDB's own compactions and waits for the running ones, or lets them continue. */
 void rocks_pause_compactions(rocksdb_t *db, bool paused);
 /* Deletes the SSTs that are not part of the store, such as the output of a failed compaction. */

@@ -641,6 +641,11 @@ void rocks_fs_shrink_reserve(struct rocks_fs *fs, uint64_t bytes)
     if (had > bytes && truncate(file.c_str(), (off_t)bytes) == 0) fs->lent_bytes = had - bytes;
 }
 
+uint64_t rocks_fs_reserve_bytes(struct rocks_fs *fs)
+{
+    return file_bytes(fs->path + RESERVE_FILE);
+}
+
 uint64_t rocks_fs_lent_bytes(struct rocks_fs *fs)
 {
     return fs->lent_bytes;

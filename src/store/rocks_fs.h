@@ -76,6 +76,7 @@ void rocks_fs_free(struct rocks_fs *fs); /* Call only after the store is closed.
  * ignore errors, so a file system without fallocate has no reserve. */
 void rocks_fs_grow_reserve(struct rocks_fs *fs, uint64_t bytes);
 void rocks_fs_shrink_reserve(struct rocks_fs *fs, uint64_t bytes);
+uint64_t rocks_fs_reserve_bytes(struct rocks_fs *fs);
 /* Returns the bytes that rocks_fs_shrink_reserve has freed and that the reserve still lacks. */
 uint64_t rocks_fs_lent_bytes(struct rocks_fs *fs);
 /* Returns the RocksDB environment that routes file access through this wrapper, for

@@ -28,8 +28,12 @@
 #define PIECE_BYTES_MAX   (256u << 20)
 #define PIECE_BYTES_MIN   (1u << 20) /* A lack of disk space divides no smaller piece. */
 #define QUIET_PAUSES      5
-#define FULL_DISK_SPEEDUP 10 /* Divides the pause on a full disk. */
-#define PAUSE_FACTOR      30 /* A pause is extended by this multiple of the survey's CPU time. */
+#define FULL_DISK_SPEEDUP 10   /* Divides the pause on a full disk. */
+#define PAUSE_FACTOR      30   /* A pause is extended by this multiple of the survey's CPU time. */
+#define PRUNE_SHARE_MIN   0.03 /* A file is pruned if that frees this fraction of it. */
+#define PRUNE_MARGIN      0.06 /* The possible error of the estimate of that fraction. */
+/* A survey stops pruning when it has read this much of files that it could not prune. */
+#define PRUNE_FUTILE_BYTES_MAX (256u << 20)
 
 struct rocks_reclaim {
     struct rocks_reclaim_options options;
@@ -161,6 +165,8 @@ struct survey {
     uint64_t live_bytes;
     uint64_t other_cpu_ms; /* The thread's time for compactions, which does not extend the pause. */
     bool again, pinned, failed;
+    unsigned stuck_count;     /* The regions whose compaction has failed. */
+    struct rocks_range stuck; /* A random one of them. */
 };
 
 static bool run_urgent_work(struct rocks_reclaim *r);
@@ -195,6 +201,7 @@ static void compact_region(struct rocks_reclaim *r, const struct span *region, d
     bool done = compact(r, region, kept, s->piece_bytes);
     s->other_cpu_ms += clock_ms(CLOCK_THREAD_CPUTIME_ID) - began_ms;
     s->again |= !done;
+    if (!done && prng_below(&r->random, ++s->stuck_count) == 0) s->stuck = region->keys;
     pthread_mutex_lock(&r->lock);
     r->stats.compactions += done;
     pthread_mutex_unlock(&r->lock);
@@ -234,6 +241,45 @@ static void survey_span(struct rocks_reclaim *r, const struct span *span, struct
     survey_span(r, &half[1], s);
 }
 
+static bool prune_file(struct rocks_reclaim *r, const rocksdb_livefiles_t *files, int file)
+{
+    const struct rocks_reclaim_options *o = &r->options;
+    const char *name = rocksdb_livefiles_name(files, file);
+    int level = rocksdb_livefiles_level(files, file);
+    double share = rocks_prunable_share(o->db, o->dead, name, level);
+    double bytes = (1 - share + PRUNE_MARGIN) * (double)rocksdb_livefiles_size(files, file);
+    if (share < PRUNE_SHARE_MIN || !o->borrow(o->ctx, (uint64_t)bytes)) return false;
+    bool pruned = rocks_prune_file(o->db, name, level, ROCKS_FILE_BYTES);
+    o->repay(o->ctx);
+    return pruned;
+}
+
+/* Starts at a random file, so that repeated surveys try all of them. Only a futile attempt extends
+ * the pause. */
+static void prune_stuck_region(struct rocks_reclaim *r, struct survey *s)
+{
+    uint64_t began_ms = clock_ms(CLOCK_THREAD_CPUTIME_ID), futile_bytes = 0;
+    bool pruned = false;
+    rocks_pause_compactions(r->options.db, true);
+    const rocksdb_livefiles_t *files = rocksdb_livefiles(r->options.db);
+    int count = rocksdb_livefiles_count(files);
+    int first = count ? (int)prng_below(&r->random, (uint64_t)count) : 0;
+    for (int i = 0; i < count && futile_bytes < PRUNE_FUTILE_BYTES_MAX; i++) {
+        int file = (first + i) % count;
+        uint64_t bytes = rocksdb_livefiles_size(files, file);
+        if (rocksdb_livefiles_level(files, file) == 0 || bytes < GARBAGE_FULL_MIN ||
+            !rocks_merge_overlaps(files, file, &s->stuck))
+            continue;
+        if (prune_file(r, files, file))
+            pruned = true;
+        else
+            futile_bytes += bytes;
+    }
+    rocksdb_livefiles_destroy(files);
+    rocks_pause_compactions(r->options.db, false);
+    if (pruned) s->other_cpu_ms += clock_ms(CLOCK_THREAD_CPUTIME_ID) - began_ms;
+}
+
 static struct survey survey_run(struct rocks_reclaim *r, bool quiet, bool disk_full)
 {
     struct span all = span_of_store(r->options.db);
@@ -251,6 +297,8 @@ static struct survey survey_run(struct rocks_reclaim *r, bool quiet, bool disk_f
         s.least_garbage = GARBAGE_FULL_MIN;
     }
     survey_span(r, &all, &s);
+    bool may_prune = disk_full && r->options.borrow && !MUTANT(full_disk_needs_room_for_level0);
+    if (may_prune && s.stuck_count && !s.failed && run_urgent_work(r)) prune_stuck_region(r, &s);
     return s;
 }
 

@@ -15,6 +15,10 @@
  * oldest snapshot may need does not count until that snapshot is released. A region is compacted in
  * pieces, each of which has at most 256 MiB of live data, and no more than fits on the disk.
  *
+ * Those compactions must first move level 0 down, and a full disk may lack the space for that. The
+ * thread then *prunes* single files of the region: it rewrites each without the values that newer
+ * files have deleted. That needs space only for the live rows of one file.
+ *
  * The same thread deletes the files of dropped ranges (rocks_views.h), merges the upper levels
  * after flushes (rocks_merge.h), rewrites unencrypted and small files, and runs erasures
  * (rocks_erase.h).
@@ -45,6 +49,10 @@ struct rocks_reclaim_options {
     /* Returns how many bytes of disk space a compaction may use now. Called on the background
      * compaction thread. */
     uint64_t (*budget)(void *ctx);
+    /* Makes room for pruning a file down to `bytes`, from the reserve if necessary, or returns
+     * false. After success, `repay` restores the reserve. If they are NULL, no file is pruned. */
+    bool (*borrow)(void *ctx, uint64_t bytes);
+    void (*repay)(void *ctx);
     /* Deletes the files of dropped ranges. Called on the same thread; may be NULL. */
     void (*purge)(void *ctx);
     void *ctx;

@@ -449,6 +449,100 @@ TEST(garbage_is_reclaimed_in_pieces_if_the_live_rows_exceed_the_free_space)
     store_deinit(&s);
 }
 
+static bool lends_one_mb(void *ctx, uint64_t bytes)
+{
+    (void)ctx;
+    return bytes <= MB;
+}
+
+static void repay(void *ctx)
+{
+    (void)ctx;
+}
+
+/* Writes 8 files of 1 MB into the last level, and wide files into all levels above. The newest one
+ * deletes every other row of the 8 files. Closes the engine. */
+static void delete_behind_wide_files(struct store *s)
+{
+    enum { FILES = 8, FILE_KEYS = 4 * ROWS / FILES, WIDE_FILES = ROCKS_LEVELS + 2 };
+    for (unsigned i = 0; i < FILES; i++)
+        ingest(s, i * FILE_KEYS, (i + 1) * FILE_KEYS, 4, ROW_BYTES);
+    for (unsigned i = 0; i < WIDE_FILES; i++) ingest(s, 4 * i + 1, 4 * ROWS, 400, ROW_BYTES);
+    ingest(s, 0, 4 * ROWS, 8, 0);
+    ingest(s, 8, 9, 1, 8); /* One key exists again. */
+    engine_close(s->engine);
+    s->engine = NULL;
+}
+
+TEST(deleted_rows_are_freed_although_level_0_does_not_fit_on_the_disk)
+{
+    struct store s;
+    char *error = NULL, key[16];
+    uint64_t free_bytes = 0;
+    SCOPED_BUF value = {0};
+    store_init(&s);
+    delete_behind_wide_files(&s);
+    rocksdb_options_t *options = rocksdb_options_create();
+    rocksdb_options_set_disable_auto_compactions(options, 1);
+    struct rocks_dead *dead = rocks_dead_new(options);
+    rocksdb_t *db = rocksdb_open(options, s.dir, &error);
+    assert_non_null(db);
+    struct rocks_reclaim *r =
+        rocks_reclaim_start(&(struct rocks_reclaim_options){.db = db,
+                                                            .dead = dead,
+                                                            .pause_ms = 1,
+                                                            .budget = free_bytes_of,
+                                                            .borrow = lends_one_mb,
+                                                            .repay = repay,
+                                                            .ctx = &free_bytes});
+    uint64_t bytes = UINT64_MAX;
+    for (int i = 0; i < POLLS_MAX && bytes > 5 * MB; i++, usleep(10000)) {
+        rocks_reclaim_note_full_disk(r);
+        bytes = rocks_range_bytes(db, BYTES("\0a"), BYTES("\0z"));
+    }
+    assert_in_range(bytes, 4 * MB, 5 * MB);
+    rocks_reclaim_stop(r);
+    rocksdb_close(db);
+    rocks_dead_free(dead);
+    rocksdb_options_destroy(options);
+    store_reopen(&s, 0);
+    for (unsigned i = 0; i < 4 * ROWS; i += 4) {
+        (void)snprintf(key, sizeof key, "k%07u", i);
+        assert_int_equal(engine_get(s.engine, bytes_str(key), true, &value),
+                         i % 8 || i == 8 ? ENGINE_FOUND : ENGINE_ABSENT);
+    }
+    store_deinit(&s);
+}
+
+TEST(a_file_is_not_pruned_while_a_snapshot_may_read_its_deleted_rows)
+{
+    struct store s;
+    char *error = NULL;
+    store_init(&s);
+    ingest(&s, 0, ROWS, 1, 8);
+    engine_close(s.engine);
+    s.engine = NULL;
+    rocksdb_options_t *options = rocksdb_options_create();
+    struct rocks_dead *dead = rocks_dead_new(options);
+    rocksdb_t *db = rocksdb_open(options, s.dir, &error);
+    const rocksdb_livefiles_t *files = rocksdb_livefiles(db);
+    const char *name = rocksdb_livefiles_name(files, 0);
+    const rocksdb_snapshot_t *snapshot = rocksdb_create_snapshot(db);
+    rocksdb_writeoptions_t *write = rocksdb_writeoptions_create();
+    rocksdb_delete(db, write, "\0k0000001", 9, &error);
+    assert_null(error);
+
+    assert_false(rocks_prune_file(db, name, ROCKS_LEVELS - 1, MB));
+    rocksdb_release_snapshot(db, snapshot);
+    assert_true(rocks_prune_file(db, name, ROCKS_LEVELS - 1, MB));
+    rocksdb_writeoptions_destroy(write);
+    rocksdb_livefiles_destroy(files);
+    rocksdb_close(db);
+    rocks_dead_free(dead);
+    rocksdb_options_destroy(options);
+    store_deinit(&s);
+}
+
 static unsigned count_files(const struct store *s)
 {
     unsigned count = 0;
