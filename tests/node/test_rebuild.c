@@ -132,6 +132,35 @@ TEST(a_rebuild_resumes_after_a_crash_in_an_idle_group)
     assert_true(reinstalled > 0);
 }
 
+TEST(the_status_of_a_replica_that_lacks_released_log_does_not_refer_to_its_log)
+{
+    struct cluster c;
+    bool shown = false;
+    cluster_init_small(&c, 3, 1, 3);
+    for (uint32_t i = 0; i < 3; i++) {
+        c.member[i].config.snapshot_chunk = 50;
+        cluster_kill(&c, i);
+        cluster_start(&c, i);
+    }
+    cluster_settle(&c);
+    uint32_t node = cluster_other(&c, 0);
+    struct client *k = client_open(&c, cluster_leader(&c, 0));
+    cluster_kill(&c, node);
+    for (int i = 0; i < 30; i++)
+        client_check(k, "SETRANGE long 100000 x\r\nDEL long", ":100001\r\n:1\r\n");
+    for (int i = 0; i < 100; i++) fill(k, "long-enough-for-some-flushes-of-the-small-memory-");
+    cluster_run(&c, 10000);
+    world_disk(c.w, node)->write_ns = 200 * MILLISECOND;
+    cluster_start(&c, node);
+    for (int i = 0; i < 3000 && !c.member[node].installs; i++) {
+        assert_false(status_contains(k, "log for the reason"));
+        shown |= status_contains(k, "being copied from another replica");
+        cluster_run(&c, 5);
+    }
+    assert_true(shown);
+    cluster_deinit(&c);
+}
+
 /* Resets the connection that carries the node's acknowledgements, `us` microseconds after the
  * snapshot transfer starts. The connection that carries the chunks stays open. Returns the
  * remaining duration of the rebuild in ms. */

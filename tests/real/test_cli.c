@@ -577,6 +577,15 @@ TEST(transactions_are_counted_once)
     "'zone':'z','age_ms':0,'leads':1,'follows':0,'disk_bytes':1,'wal_bytes':1,"                    \
     "'disk_free_bytes':2,'memory_bytes':3,'uptime_s':4,'io':'epoll'}"
 
+TEST(a_learner_without_a_leader_is_not_catching_up)
+{
+    char *text = status_text(
+        CLUSTER "'nodes':[],'groups':[{'id':3,'slots':[],'leader':0,'chosen':57,'target':[5],"
+                "'replicas':[{'node':5,'role':'learner','applied':0,'lag':57}]}]}");
+    assert_non_null(strstr(text, "5  waiting, because the group has no leader\n"));
+    free(text);
+}
+
 TEST(a_move_shows_its_source_target_and_progress)
 {
     char *text = status_text(

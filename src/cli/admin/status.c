@@ -212,7 +212,8 @@ void status_print_groups(FILE *out, const struct cluster_status *o)
 /* ---- moves ---- */
 
 /* Prints the progress of a replica that is being added to its group. */
-static void print_incoming_replica(FILE *out, const struct status_replica *r)
+static void print_incoming_replica(FILE *out, const struct status_group *g,
+                                   const struct status_replica *r)
 {
     char bar[MOVE_BAR + 3], size[16];
     if (r->snapshot_percent >= 0) {
@@ -226,6 +227,8 @@ static void print_incoming_replica(FILE *out, const struct status_replica *r)
                         0.5);
     } else if (strcmp(r->role, "down") == 0) {
         fprintf(out, "  waiting, because that node is down");
+    } else if (!g->leader) {
+        fprintf(out, "  waiting, because the group has no leader");
     } else if (strcmp(r->role, "learner") == 0) {
         if (r->lag > 0)
             fprintf(out, "  catching up, %lld log entries behind", (long long)r->lag);
@@ -266,7 +269,7 @@ static void print_move(FILE *out, const struct status_group *g)
         fprintf(out, first ? " %lld" : ", %lld", (long long)g->target[i]);
         first = false;
         started |= r != NULL;
-        if (r) print_incoming_replica(out, r);
+        if (r) print_incoming_replica(out, g, r);
     }
     fprintf(out, started ? "\n" : "  not started yet\n");
 }

@@ -152,7 +152,7 @@ static json_t *replica_json(struct group *g, const struct paxos_member *m, uint6
                           m->role != PAXOS_LEARNER, "applied", (json_int_t)applied, "lag", lag);
     if (self && g->rebuild.suspect)
         json_object_set_new(j, "rebuild", json_string(g->rebuild.reason));
-    else if (self && !g->shard && paxos_is_voter(g->px))
+    else if (self ? !g->shard && paxos_is_voter(g->px) : gp && gp->suspect && !gp->applied)
         json_object_set_new(j, "rebuild",
                             json_string("its data is being copied from another replica"));
     else if (gp && gp->suspect)
