@@ -161,6 +161,32 @@ TEST(the_status_of_a_replica_that_lacks_released_log_does_not_refer_to_its_log)
     cluster_deinit(&c);
 }
 
+TEST(transfers_to_a_node_that_has_died_do_not_delay_the_snapshot_for_another_node)
+{
+    enum { GROUPS = 9 };
+    struct cluster c;
+    uint32_t led[GROUPS], count = 0;
+    cluster_init(&c, 3, GROUPS, 3);
+    fill(client_open(&c, 0), "x");
+    cluster_run(&c, 10000);
+    for (uint32_t group = 1; group < GROUPS; group++)
+        if (cluster_leader(&c, group) == 1) led[count++] = group;
+    assert_true(count >= 3);
+    struct client *dying = client_open(&c, 2), *other = client_open(&c, 0);
+    world_disk(c.w, 2)->write_ns = 200 * MILLISECOND;
+    client_sendf(dying, "SYNOD REBUILD %u\r\nSYNOD REBUILD %u", led[0], led[1]);
+    for (int i = 0; i < 50000 && c.member[1].sends < 2; i++)
+        world_run(c.w, world_now(c.w) + 100 * MICROSECOND, NULL);
+    assert_int_equal(c.member[1].sends, 2);
+    cluster_kill(&c, 2);
+
+    client_sendf(other, "SYNOD REBUILD %u", led[2]);
+    client_expect(other, "+OK\r\n");
+    cluster_run(&c, 5000);
+    assert_int_equal(c.member[0].installs, 1);
+    cluster_deinit(&c);
+}
+
 /* Resets the connection that carries the node's acknowledgements, `us` microseconds after the
  * snapshot transfer starts. The connection that carries the chunks stays open. Returns the
  * remaining duration of the rebuild in ms. */

@@ -38,6 +38,7 @@
 #define BEGIN_EVERY   (500 * MS)  /* interval for repeating an unacknowledged SNAP_BEGIN */
 /* A stalled transfer is cancelled, because it prevents log truncation. */
 #define PROGRESS_TIMEOUT (30000 * MS)
+#define YIELD_AFTER      (2000 * MS) /* then an unreachable receiver may lose its slot */
 #define RETRY_AFTER      (1000 * MS)
 #define STALLED_AFTER    (2000 * MS) /* without traffic, the receiver asks for a sign of life */
 #define LOG_EVERY        (30000 * MS)
@@ -252,13 +253,31 @@ static bool witness_is_needed(struct group *g, const struct group_peer *gp)
     return !paxos_quorum_value(&g->config, present, paxos_quorum_prepare(&g->config));
 }
 
+/* Cancels one transfer to an unreachable node. Otherwise that node could keep all slots until
+ * PROGRESS_TIMEOUT, while another group needs a snapshot to regain its majority. */
+static void free_abandoned_slot(struct node *n)
+{
+    for (uint32_t i = 0; i < n->group_count; i++) {
+        struct group *g = n->group[i];
+        for (int k = 0; k < GROUP_PEERS && g->transfer.active; k++) {
+            const struct sending *s = g->peer[k].sending;
+            if (s && !node_is_reachable(n, s->node) &&
+                n->now > s->progress_at + YIELD_AFTER + node_allowance(n, s->node))
+                return send_cancel(g, &g->peer[k],
+                                   "that node is unreachable and another one needs a snapshot");
+        }
+    }
+}
+
 static void send_start(struct group *g, struct group_peer *gp)
 {
     struct node *n = g->node;
     uint16_t replica = group_replica_on(g, gp->node);
-    if (n->cluster.sending_count >= TRANSFERS_MAX || gp->replica != replica ||
-        n->now < gp->snapshot_retry_at || !peer_out(n, gp->node))
-        return;
+    if (gp->replica != replica || n->now < gp->snapshot_retry_at || !peer_out(n, gp->node)) return;
+    if (n->cluster.sending_count >= TRANSFERS_MAX && node_is_reachable(n, gp->node) &&
+        !MUTANT(dead_receiver_keeps_slots))
+        free_abandoned_slot(n);
+    if (n->cluster.sending_count >= TRANSFERS_MAX) return;
     uint64_t least = gp->suspect && gp->snapshot_position_min > gp->chosen
                          ? gp->snapshot_position_min
                          : gp->chosen;
