@@ -164,7 +164,7 @@ struct survey {
     uint64_t piece_bytes; /* The most live bytes that one merge rewrites. */
     uint64_t live_bytes;
     uint64_t other_cpu_ms; /* The thread's time for compactions, which does not extend the pause. */
-    bool again, pinned, failed;
+    bool disk_full, again, pinned, failed;
     unsigned stuck_count;     /* The regions whose compaction has failed. */
     struct rocks_range stuck; /* A random one of them. */
 };
@@ -198,7 +198,11 @@ static void compact_region(struct rocks_reclaim *r, const struct span *region, d
                            struct survey *s)
 {
     uint64_t began_ms = clock_ms(CLOCK_THREAD_CPUTIME_ID);
+    /* A compaction of RocksDB's own that lacks space sleeps for a second, and each piece would wait
+     * for one. Pauses nest. */
+    if (s->disk_full) rocks_pause_compactions(r->options.db, true);
     bool done = compact(r, region, kept, s->piece_bytes);
+    if (s->disk_full) rocks_pause_compactions(r->options.db, false);
     s->other_cpu_ms += clock_ms(CLOCK_THREAD_CPUTIME_ID) - began_ms;
     s->again |= !done;
     if (!done && prng_below(&r->random, ++s->stuck_count) == 0) s->stuck = region->keys;
@@ -288,6 +292,7 @@ static struct survey survey_run(struct rocks_reclaim *r, bool quiet, bool disk_f
                            all.bytes < REGION_BYTES / 2 ? all.bytes : REGION_BYTES / 2,
                        .least_garbage = GARBAGE_MIN,
                        .tombstone_bytes = quiet ? TOMBSTONE_BYTES : 0,
+                       .disk_full = disk_full,
                        .again = !quiet};
     s.piece_bytes = all.bytes / STORE_PIECES;
     if (s.piece_bytes < PIECE_BYTES_SMALL) s.piece_bytes = PIECE_BYTES_SMALL;
@@ -392,6 +397,7 @@ static uint64_t survey_step(struct rocks_reclaim *r)
     r->await_snapshot = s.pinned;
     r->stats.surveys++;
     if (!s.failed) r->stats.live_bytes = s.live_bytes;
+    if (disk_full && s.stuck_count) cpu_ms /= FULL_DISK_SPEEDUP; /* Garbage remains. */
     return (disk_full ? pause_ms / FULL_DISK_SPEEDUP : pause_ms) + PAUSE_FACTOR * cpu_ms;
 }
 
