@@ -156,13 +156,22 @@ static void run_interactive(struct replay *p, struct view *v, const struct seria
     }
 }
 
+/* Returns the attempt that has the reply of an evaluation. With a token, that may be any copy. */
+static const struct serial_attempt *attempt_with_reply(const struct serial_event *e)
+{
+    const struct serial_request *r = e->request;
+    const struct serial_attempt *a = r->has_token && r->kind != SERIAL_BEGIN ? r->latest : NULL;
+    while (a && a->outcome != OUTCOME_DONE) a = a->earlier;
+    return a ? a : attempt_before(r, e->reported);
+}
+
 /* M11. The model's reply to the step starts at the offset `at`. Replaces it with the client's reply
  * if the model cannot know the exact reply, and the client's agrees with the scan. */
 static void check_search(struct replay *p, struct view *v, const struct serial_event *e,
                          const struct serial_step *step, size_t at)
 {
     const struct serial_request *r = e->request;
-    const struct serial_attempt *a = attempt_before(r, e->reported);
+    const struct serial_attempt *a = attempt_with_reply(e);
     struct scan scan = {v, &step->query, (e->txn ? e->txn->locked_since_ms : e->locked_since_ms)};
     struct bytes expected = keys_suffix(buf_bytes(&p->reply), at);
     struct bytes got[SERIAL_STEPS_MAX] = {buf_bytes(&a->reply)};
