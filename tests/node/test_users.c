@@ -675,6 +675,27 @@ TEST(no_command_waits_for_memory_that_its_user_retains)
     cluster_deinit(&c);
 }
 
+/* The owner's read waits until the writers count as stalled, and its COMMIT does not wait. */
+TEST(a_transaction_ends_although_its_users_writes_wait_for_its_lock)
+{
+    for (int reads = 0; reads < 2; reads++) {
+        struct cluster c;
+        struct client *pool[POOL];
+        SCOPED_BUF set = command_of("SET", "k", 1, 50000);
+        (void)with_pool(&c, pool);
+        client_check(pool[0], "BEGIN TIMEOUT 60000\r\nSET k 1", OK OK);
+        for (int i = 1; i < POOL; i++) {
+            for (int k = 0; k < 4; k++) client_send(pool[i], buf_bytes(&set));
+        }
+        cluster_run(&c, 200);
+        client_sendf(pool[0], reads ? "STRLEN k\r\nCOMMIT" : "SET k 2\r\nCOMMIT");
+        cluster_run(&c, reads ? 5000 : 200);
+        assert_true(bytes_equal(buf_bytes(&pool[0]->got), bytes_str(reads ? ":1\r\n" OK : OK OK)));
+        for (int i = 1; i < POOL; i++) client_expect(pool[i], OK OK OK OK);
+        cluster_deinit(&c);
+    }
+}
+
 TEST(the_tracking_table_has_at_most_an_eighth_of_the_memory_budget)
 {
     struct cluster c;

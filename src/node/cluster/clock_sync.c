@@ -6,8 +6,7 @@
 #include "node/cluster/cluster.h"
 #include "node/core/hosts.h"
 
-#define FIRST_INTERVAL      (20 * MS)
-#define AHEAD_EXCESS_MS_MAX 60000 /* of the saved data_ahead_ms over the true one */
+#define FIRST_INTERVAL (20 * MS)
 
 static int64_t boot_ms(const struct node *n)
 {
@@ -60,21 +59,6 @@ void clock_sync_tick(struct node *n, bool with_state)
             clock_sync_request(p);
     }
     if (with_state) compare_clocks(n);
-}
-
-/* The difference shrinks steadily. A saved value that is too high only makes data expire late, so
- * it is renewed rarely. */
-void clock_sync_save_data_ahead(struct node *n)
-{
-    if (n->clock.set_at_ms == CLOCK_NOT_SET_YET || !n->commit_clock.expiry_ms ||
-        node_doubts_clock(n))
-        return;
-    int64_t ahead_ms = commit_clock_expiry_ms(&n->commit_clock, n->wall_ms, n->now) - n->wall_ms;
-    if (ahead_ms <= VIEW_TIME_AHEAD_MS_MAX) ahead_ms = 0;
-    int64_t excess_ms = n->identity.data_ahead_ms - ahead_ms;
-    if (excess_ms >= -CLOCK_STEP_MS && excess_ms <= (ahead_ms ? AHEAD_EXCESS_MS_MAX : 0)) return;
-    n->identity.data_ahead_ms = ahead_ms;
-    identity_save_async(n);
 }
 
 bool clock_sync_on_request(struct peer *p, struct bytes payload)

@@ -269,6 +269,8 @@ void rollback_set_aside(struct node *n, const char *join, const char *reason);
 bool identity_save_or_stop(struct node *n);
 /* Writes the identity file in the background. A failed write stops the node. */
 void identity_save_async(struct node *n);
+/* Keeps identity.data_ahead_ms current, for a later start with an unset clock. */
+void identity_save_data_ahead(struct node *n);
 void rollback_free(struct node *n);
 
 /* ---- agreement on the colocation rules (colocation_rules.c) ---- */
@@ -298,8 +300,6 @@ void heartbeat_on_frame(struct peer *p, struct bytes payload);
 void clock_sync_request(struct peer *p);
 /* Starts the measurements that are due. `with_state` is true if STATE frames follow at once. */
 void clock_sync_tick(struct node *n, bool with_state);
-/* Keeps identity.data_ahead_ms current, for a later start with an unset clock. */
-void clock_sync_save_data_ahead(struct node *n);
 /* These handle a TIME frame from p->in and a TIME_REPLY from p->out. They return false if the frame
  * is malformed. */
 bool clock_sync_on_request(struct peer *p, struct bytes payload);

@@ -11,6 +11,8 @@
 
 #include <stdio.h>
 
+#define AHEAD_EXCESS_MS_MAX 60000 /* of the saved data_ahead_ms over the true one */
+
 /* Prefixes of the rejection that is sent to a rolled-back node. SPARED means that its groups can
  * continue without it. */
 #define PREFIX_PAST   "PAST "
@@ -84,6 +86,21 @@ void identity_save_async(struct node *n)
         n->cluster.identity_dirty = true;
     else
         identity_write_start(n);
+}
+
+/* The difference shrinks steadily. A saved value that is too high only makes data expire late, so
+ * it is renewed rarely. */
+void identity_save_data_ahead(struct node *n)
+{
+    if (n->clock.set_at_ms == CLOCK_NOT_SET_YET || !n->commit_clock.expiry_ms ||
+        node_doubts_clock(n))
+        return;
+    int64_t ahead_ms = commit_clock_expiry_ms(&n->commit_clock, n->wall_ms, n->now) - n->wall_ms;
+    if (ahead_ms <= VIEW_TIME_AHEAD_MS_MAX) ahead_ms = 0;
+    int64_t excess_ms = n->identity.data_ahead_ms - ahead_ms;
+    if (excess_ms >= -CLOCK_STEP_MS && excess_ms <= (ahead_ms ? AHEAD_EXCESS_MS_MAX : 0)) return;
+    n->identity.data_ahead_ms = ahead_ms;
+    identity_save_async(n);
 }
 
 bool identity_save_or_stop(struct node *n)

@@ -197,7 +197,7 @@ void health_tick(struct node *n)
         h->full_check_at = n->now + MEASURE_EVERY;
         check_wal_latency(n);
         check_clock(n);
-        clock_sync_save_data_ahead(n);
+        identity_save_data_ahead(n);
     }
     check_wal_stall(n);
     check_connectivity(n);

@@ -6,6 +6,7 @@
  * state of its own, so a new leader continues where the previous one stopped. */
 #include "node/cluster/cluster.h"
 #include "node/core/hosts.h"
+#include "node/groups/groups.h"
 #include "base/assert.h"
 #include "base/mem.h"
 #include "base/mutant.h"

@@ -6,6 +6,7 @@
 #include "base/mutant.h"
 #include "node/coordinator/read_ahead.h"
 #include "node/coordinator/coordinator.h"
+#include "node/groups/groups.h"
 #include "redis/command/scan.h"
 #include "shard/row_copies.h"
 

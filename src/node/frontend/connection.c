@@ -3,7 +3,6 @@
 #include "node/frontend/multi_tail.h"
 #include "node/core/hosts.h"
 #include "node/frontend/incidents/workload.h"
-#include "node/frontend/user_memory.h"
 
 #include <stdio.h>
 #include <stdlib.h>
@@ -62,7 +61,7 @@ void client_push_or_close(struct client *c, struct bytes push)
     if (!client_admit_push(c, tail ? tail->pushes.size : 0, push.size)) return;
     if (tail && !tail->pushes.size) tail->pushes_version = c->version;
     tail ? buf_append_bytes(&tail->pushes, push) : client_push(c, push);
-    user_memory_update(c);
+    if (c->user->bytes_max) c->node->hooks.router->measure_client(c);
 }
 
 /* Some clients, such as ioredis, ignore a failed SELECT and continue in the previous database. The

@@ -267,10 +267,13 @@ static bool waits_for_order(struct client *c, const struct command *cmd, struct 
     return true;
 }
 
-/* A connection's pipeline is limited to its share, so that it leaves room for the user's others. */
-static bool fits_maxbytes(struct client *c)
+/* A connection's pipeline is limited to its share, so that it leaves room for the user's others.
+ * The writes and the end of a BEGIN transaction wait for no other connection, because that may be
+ * waiting for the transaction's locks. */
+static bool fits_maxbytes(struct client *c, const struct command *cmd)
 {
-    return client_in_flight(c) <= auth_client_bytes_max(c) && user_memory_admit_command(c);
+    if (client_in_flight(c) > auth_client_bytes_max(c)) return false;
+    return (c->session && !(cmd->flags & CMD_READONLY)) || user_memory_admit_command(c);
 }
 
 /* Postpones the command and returns true if it must wait: because of CLIENT PAUSE, because of
@@ -289,7 +292,7 @@ static bool must_pause(struct client *c, const struct command *cmd, const struct
         client_stall(c, CLIENT_WAIT_PAUSE);
     else if (runs && flags & CMD_PUBLISH && pubsub_is_lagging(n))
         client_stall(c, CLIENT_WAIT_SUBSCRIBERS);
-    else if ((c->user->bytes_max && !fits_maxbytes(c)) ||
+    else if ((c->user->bytes_max && !fits_maxbytes(c, cmd)) ||
              (c->user->ops_max && !auth_rate_limit_admit(c)))
         client_stall(c, CLIENT_WAIT_USER_LIMIT);
     return c->wait;

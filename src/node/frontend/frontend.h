@@ -299,8 +299,6 @@ bool multi_is_active(const struct client *c);
  * account. */
 uint8_t multi_database(const struct client *c);
 void multi_free(struct client *c);
-/* Returns the bytes of the client's queued commands and watches. */
-size_t multi_bytes(const struct client *c);
 /* Returns the number of commands queued since MULTI, or -1 if the client is not inside MULTI. */
 int64_t multi_count(const struct client *c);
 /* Queues a command for EXEC and replies QUEUED. If the transaction would exceed its size limits,

@@ -5,7 +5,7 @@
  * entry. Otherwise this node coordinates a cross-group transaction (txn_coordinator.c). Local
  * commands such as PING run on this node at EXEC, and their replies travel with the transaction.
  * Commands that cannot be atomic run after the commit (multi_tail.h). */
-#include "node/frontend/multi_tail.h"
+#include "node/frontend/multi_state.h"
 #include "node/frontend/server_commands.h"
 #include "base/mem.h"
 #include "redis/command/script.h"
@@ -27,24 +27,6 @@
 #define WATCH_MAX            (4u << 20)
 #define WATCH_OVERHEAD_BYTES 32     /* at most, per watched key (redis/command/multi.h) */
 #define WATCH_KEYS_MAX       10000u /* per command, because a leader registers them in one step */
-
-struct multi {
-    bool active, failed; /* `failed` means that a command was rejected, so EXEC will fail */
-    uint32_t flags;      /* union of the flags of the queued commands */
-    bool selects, calls_functions;
-    uint64_t library_version; /* of this node's libraries when the first FCALL was queued */
-    uint8_t selected;         /* the database of the last queued SELECT */
-    uint32_t count;
-    /* the queued commands, encoded as in redis/command/multi.h, each preceded by its length */
-    struct buf items;
-    struct buf watches; /* the `watches` argument of SYNOD EXEC */
-    /* The replies of the commands that ran when they were queued (admission_runs_when_queued), in
-     * order, each preceded by its length. */
-    struct buf early;
-    bool ran_early; /* `early` ends with the reply of the command that is about to be queued */
-    struct buf tail_items; /* like `items`, for the commands that run after the commit */
-    uint32_t tail_count;
-};
 
 static struct multi *multi_of(struct client *c)
 {
@@ -83,15 +65,6 @@ void multi_free(struct client *c)
     multi_tail_free(c);
     mem_free(c->multi);
     c->multi = NULL;
-}
-
-size_t multi_bytes(const struct client *c)
-{
-    const struct multi *m = c->multi;
-    const struct multi_tail *tail = c->exec_tail;
-    if (!m) return 0;
-    return m->items.size + m->watches.size + m->early.size + m->tail_items.size +
-           (tail ? tail->items.size + tail->pushes.size : 0);
 }
 
 int64_t multi_count(const struct client *c)

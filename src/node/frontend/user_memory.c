@@ -1,6 +1,7 @@
 #include "node/frontend/user_memory.h"
 #include "base/mem.h"
 #include "node/core/memory_budget.h"
+#include "node/frontend/multi_state.h"
 
 #define UNCOUNTED_BYTES_MAX (64u << 10)
 /* A connection has stalled if for STALL_NS it has neither completed a command nor transferred
@@ -186,8 +187,9 @@ static bool has_progressed(const struct account *a, uint64_t received_bytes)
     const struct client *c = a->client;
     size_t unread = io_conn_backlog(c->conn);
     if (unread) return unread + PROGRESS_BYTES_MIN <= a->unread_bytes;
-    /* The node is delaying the client, unless that has already wasted a turn for this request. */
-    if (c->wait && !(a->is_receiving && has_had_turn(a))) return true;
+    /* The node is delaying the client, unless that has already wasted a turn for this request. Its
+     * earlier writes may be waiting for a lock whose owner is throttled because of them. */
+    if (c->wait && !throttling_bytes(c) && !(a->is_receiving && has_had_turn(a))) return true;
     return a->unread_bytes || a->reply_seq != c->replies.seq ||
            received_bytes >= a->received_bytes + PROGRESS_BYTES_MIN;
 }
@@ -367,14 +369,14 @@ static void close_largest(struct node *n, struct quota *q, bool is_short)
             largest = a;
     struct client *c = largest->client;
     node_log(n, LOG_LEVEL_WARN,
-             "closing client %llu at %s: it holds %llu KiB, and all connections of user %s hold "
-             "%llu KiB, far more than its maxbytes of %u bytes; the clients should read their "
-             "replies and end their requests and transactions, or maxbytes must be raised",
-             (unsigned long long)c->id, c->conn->peer,
-             (unsigned long long)(largest->used.total_bytes >> 10), c->user->name,
-             (unsigned long long)(q->used.total_bytes >> 10), q->bytes_max);
+             "client %llu holds %llu KiB, and all connections of user %s hold "
+             "%llu KiB, far more than its maxbytes of %u bytes",
+             (unsigned long long)c->id, (unsigned long long)(largest->used.total_bytes >> 10),
+             c->user->name, (unsigned long long)(q->used.total_bytes >> 10), q->bytes_max);
     n->stats.slow_clients_closed++;
-    client_disconnect(c, false);
+    client_close_async(c, "its user holds too much memory; its clients should read their replies "
+                          "and end their requests and transactions, or maxbytes must be raised");
+    account_set(largest, (struct usage){0});
 }
 
 static void close_beyond_allowance(struct node *n)

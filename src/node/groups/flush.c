@@ -16,6 +16,7 @@
 #define DELETE_ALLOWANCE_DIVISOR   4            /* of the memtables' limit */
 #define DELETE_ALLOWANCE_MIN       (1u << 20)
 #define STALL_MARGIN_DIVISOR       8 /* writes wait 1/8 of the budget before rejections begin */
+#define FLUSHES_MAX                2 /* The pool has three threads. */
 /* On a full disk, each group may flush a small memtable once, plus SMALL_FLUSH_BURST flushes for
  * the node. That allowance refills by one flush per SMALL_FLUSH_EVERY. */
 #define SMALL_FLUSH_BYTES (256u << 10)
@@ -50,6 +51,14 @@ static void reclaim_done(void *ctx)
 {
     struct node *n = ctx;
     n->storage.flush.reclaiming = false;
+}
+
+bool groups_have_room_for_flush(const struct node *n)
+{
+    uint32_t running = 0;
+    for (uint32_t i = 0; i < n->group_count; i++)
+        running += n->group[i]->shard && layers_flushing(n->group[i]->shard->layers);
+    return running < FLUSHES_MAX || MUTANT(flushes_fill_pool);
 }
 
 static struct group *find_unflushed_wipe(const struct node *n)

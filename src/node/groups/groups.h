@@ -113,6 +113,9 @@ struct pin *groups_find_pin(const struct node *n, uint64_t snapshot_id, uint16_t
 /* ---- inspect.c, flush.c, scrub.c, shadow.c ---- */
 void groups_check(struct node *n);
 void groups_flush_tick(struct node *n);
+/* Returns true if the node may start a flush for work that can wait, such as a job or a backup.
+ * Flushes must leave a pool thread for WAL segments, snapshots and reads. */
+bool groups_have_room_for_flush(const struct node *n);
 /* Sends the requests for entries that replicas have withheld, once there is memory for them
  * (replica/backpressure.h). Call it at the end of each event loop iteration. */
 void groups_resume_fetches(struct node *n);

@@ -172,9 +172,6 @@ void group_forget_witness_starts(struct group *g);
 /* Starts a flush of the group's memtable. Returns false if a flush is not allowed now or there is
  * nothing to flush. */
 bool group_flush(struct group *g);
-/* Returns true if the node may start a flush for work that can wait, such as a job or a backup.
- * Flushes must leave a pool thread for WAL segments, snapshots and reads. */
-bool groups_have_room_for_flush(const struct node *n);
 void group_peer_state(struct group *g, uint16_t node, const struct wire_state *s);
 /* Returns an upper bound, in ns, on how far the local replica's data lags behind its leader;
  * UINT64_MAX if no bound is known. */

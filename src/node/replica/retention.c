@@ -9,7 +9,6 @@
 
 #include <errno.h>
 
-#define FLUSHES_MAX    2 /* The pool has three threads. */
 #define REVIEW_EVERY   (1000 * MS)
 #define RATE_SMOOTHING 8 /* the write rate is an average over about this many reviews */
 #define WARNING_EVERY  (60000 * MS)
@@ -322,14 +321,6 @@ bool group_wal_covers_applied(const struct group *g)
 bool group_flush(struct group *g)
 {
     return g->shard && group_wal_covers_applied(g) && shard_flush(g->shard);
-}
-
-bool groups_have_room_for_flush(const struct node *n)
-{
-    uint32_t running = 0;
-    for (uint32_t i = 0; i < n->group_count; i++)
-        running += n->group[i]->shard && layers_flushing(n->group[i]->shard->layers);
-    return running < FLUSHES_MAX || MUTANT(flushes_fill_pool);
 }
 
 void group_flush_done(void *ctx, struct shard *s, int error)

@@ -1,6 +1,7 @@
 /* Uploads a base: a replica's rows as of its last flush. A pool thread reads them through one
  * iterator and stores one object at a time, so the memory does not depend on the group's size. */
 #include "node/features/backup/internal.h"
+#include "node/groups/groups.h"
 
 #include "base/mem.h"
 

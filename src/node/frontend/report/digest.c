@@ -4,6 +4,7 @@
  * client has left. One digest runs at a time. A client's later commands wait for its digest, so the
  * queue is bounded by the number of clients. */
 #include "node/frontend/server_commands.h"
+#include "node/groups/groups.h"
 #include "base/mem.h"
 #include "node/router/request.h"
 
