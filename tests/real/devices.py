@@ -198,20 +198,6 @@ def a_full_copy_gets_the_deletions_that_wait_behind_a_batch_that_does_not_fit(en
     wait_equal(source, copy, "k:*", seconds=0)
 
 
-@scenario(limit=120, slow=True)
-def a_full_copy_gets_room_when_the_source_shrinks_a_key(env):
-    source, copy = start(env, 2)
-    do(source, "FEED", "CREATE", "f", "MATCH", "k:*", "DB", 0)
-    do(source, "SET", "k:kept", 1), do(source, "HSET", "k:large", *(x for i in range(100) for x in (i, env.rng.randbytes(4000))))
-    link = Link(env, source, copy, "--feed", "f", *login(env, copy, "to", "k", "~k:*", *WRITER))
-    link.once()
-    do(copy, "CONFIG", "SET", "maxmemory", "200kb")
-    until(20, "the copy is full", lambda: isinstance(copy.do("SET", "probe", 1), Err))
-    do(source, "HSET", "k:large", 100, "v"), do(source, "HDEL", "k:large", *range(1, 100))
-    link.start()
-    wait_equal(source, copy, "k:*", seconds=60)
-
-
 @scenario(limit=90, slow=True)
 def the_centre_shows_that_a_feed_has_overflowed_until_it_is_created_again(env):
     site, centre = start(env, 2)

@@ -16,7 +16,6 @@
 #define SCAN_COUNT_MAX     8000
 #define PRUNE_AFTER_MS     1000 /* A destination that evicts keys has made room by then. */
 #define PRUNE_PAUSE_MAX_MS 3600000
-#define SHRUNK_DIVISOR     8 /* A key has shrunk if it has lost more than 1/8 of its size. */
 #define REPLACE            "check --from and --to, and add --replace to overwrite and delete those keys"
 
 /* The state of one connection. */
@@ -273,79 +272,9 @@ static bool prune_keys(struct link *l, struct reader *keys)
     return true;
 }
 
-/* Appends the estimated size of each key at one side to `sizes`, or 0 if it lacks the key. */
-static bool read_usage(struct link *l, struct link_side *s, struct bytes keys, struct buf *sizes)
-{
-    size_t count = 0;
-    for (struct reader r = reader_of(keys); reader_remaining(&r); count++)
-        LINK_SEND(s, BYTES("MEMORY"), BYTES("USAGE"), reader_blob(&r));
-    while (count--) {
-        const struct client_reply *r = link_reply(l, s, "read the size of a key");
-        if (!r) return false;
-        buf_u64(sizes, r->type == CLIENT_INTEGER ? (uint64_t)r->integer : 0);
-    }
-    return true;
-}
-
-/* Appends the size of each key's dump to `sizes`, or 0 if there is none. */
-static bool read_dump_sizes(struct feed_link *f, struct link_side *s, struct bytes keys,
-                            struct buf *sizes)
-{
-    char error[SOURCE_ERROR_MAX];
-    size_t count = 0;
-    for (struct reader r = reader_of(keys); reader_remaining(&r); count++)
-        key_copy_request(s->client, reader_blob(&r));
-    while (count--) {
-        if (key_copy_receive(s->client, &f->copy, error) == KEY_COPY_BROKEN)
-            return link_fail(f->link, LINK_WAIT, "%s: %s", s->role, error);
-        buf_u64(sizes, f->copy.payload.size);
-    }
-    key_copy_deinit(&f->copy);
-    return true;
-}
-
-/* Adds those of `keys` to f->page whose value at the source is provably smaller. Such a key has an
- * event after the checkpoint, which brings it back. An estimate alone does not prove a change. */
-static bool add_shrunk(struct feed_link *f, struct bytes keys)
-{
-    SCOPED_BUF originals = {0};
-    SCOPED_BUF copies = {0};
-    if (!read_dump_sizes(f, &f->link->from, keys, &originals) ||
-        !read_dump_sizes(f, &f->link->to, keys, &copies))
-        return false;
-    struct reader a = reader_of(buf_bytes(&originals)), b = reader_of(buf_bytes(&copies));
-    for (struct reader r = reader_of(keys); reader_remaining(&r);) {
-        struct bytes key = reader_blob(&r);
-        uint64_t original = reader_u64(&a), copy = reader_u64(&b);
-        if (original && original < copy) buf_blob(&f->page, key);
-    }
-    return true;
-}
-
-/* Leaves only the keys that the source lacks or has shrunk in f->page. */
-static bool keep_vanished_or_shrunk(struct feed_link *f)
-{
-    struct link *l = f->link;
-    SCOPED_BUF page = buf_copy(buf_bytes(&f->page));
-    SCOPED_BUF originals = {0};
-    SCOPED_BUF copies = {0};
-    SCOPED_BUF smaller = {0};
-    if (!read_usage(l, &l->from, buf_bytes(&page), &originals) ||
-        !read_usage(l, &l->to, buf_bytes(&page), &copies))
-        return false;
-    buf_clear(&f->page);
-    struct reader a = reader_of(buf_bytes(&originals)), b = reader_of(buf_bytes(&copies));
-    for (struct reader keys = reader_of(buf_bytes(&page)); reader_remaining(&keys);) {
-        struct bytes key = reader_blob(&keys);
-        uint64_t original = reader_u64(&a), copy = reader_u64(&b);
-        if (original < copy - copy / SHRUNK_DIVISOR) buf_blob(original ? &smaller : &f->page, key);
-    }
-    return add_shrunk(f, buf_bytes(&smaller));
-}
-
 /* The deletions that would make room wait in the feed behind a batch that does not fit. The link
- * therefore deletes the keys that the source lacks or has shrunk. That sends all names over the
- * network, so the pauses grow with the time for which the destination has been full. */
+ * therefore deletes the keys that the source lacks. That sends all names over the network, so the
+ * pauses grow with the time for which the destination has been full. */
 static bool prune(struct feed_link *f)
 {
     struct link *l = f->link;
@@ -357,14 +286,13 @@ static bool prune(struct feed_link *f)
     do {
         if (!scan(f, &l->to, &cursor)) return false;
         listed_bytes += f->page.size;
-        if (!keep_vanished_or_shrunk(f)) return false;
+        if (!keep_vanished(f)) return false;
         deleted_bytes += f->page.size;
         for (struct reader keys = reader_of(buf_bytes(&f->page)); reader_remaining(&keys);)
             if (!prune_keys(l, &keys)) return false;
     } while (cursor);
     if (!deleted_bytes) return true;
-    link_log(l, LOG_LEVEL_INFO,
-             "the destination is full; deleted the keys that the source lacks or has shrunk");
+    link_log(l, LOG_LEVEL_INFO, "the destination is full; deleted the keys that the source lacks");
     /* A search that deleted most keys was worth its traffic, so the next one needs no pause. */
     if (deleted_bytes > listed_bytes / 2) l->full_ms = l->full_since_ms = l->prune_at_ms = 0;
     l->advances++;
