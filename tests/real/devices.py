@@ -110,6 +110,18 @@ def a_full_source_is_trimmed_and_its_writers_do_not_wait_for_the_links_round_tri
     expect(do(site, "XLEN", "s") < 200)
 
 
+@scenario(limit=60)
+def a_rejected_trim_does_not_stop_delivery(env):
+    site, centre = start(env, 2)
+    add(site, "s", range(1000), id_="5-*")
+    link = Link(env, site, centre, "--stream", "s", "--trim-after", "1h", *login(env, site, "from", "u", "~*", "+@all", "-xtrim"))
+    link.once()
+    do(centre, "HSET", "s:{synod-link}", "trim:s", "5-999 1")  # delivered in 1970
+    add(site, "s", [1000], id_="5-*")
+    link.once()
+    expect(do(site, "XLEN", "s") == do(centre, "XLEN", "s") == 1001)
+
+
 @scenario(limit=120, slow=True)
 def the_marks_of_deleted_streams_are_removed_and_do_not_count_towards_the_limit(env):
     site, centre = start(env, 2)

@@ -531,17 +531,29 @@ static void plan_trims(struct stream_link *s)
 }
 
 /* Trims the stream if it continues the mark, and otherwise returns -1. The arguments are the mark's
- * position and entries, the SHA-1 of that entry's fields, and the id and limit for XTRIM. ACKED
+ * position and entries, a SHA-1 of that entry's fields, and the id and limit for XTRIM. The fields
+ * are hashed separately, because a copy of a large entry may exceed the script's memory. ACKED
  * spares the entries that a consumer group still needs. */
 static const char trim_script[] =
     "#!lua flags=allow-oom\n"
     "local key, at = KEYS[1], ARGV[1]\n"
     "local entry = redis.pcall('XRANGE', key, at, at)[1]\n"
-    "if not entry or redis.sha1hex(table.concat(entry[2], ' ')) ~= ARGV[3] then return -1 end\n"
+    "if not entry then return -1 end\n"
+    "local sha = ''\n"
+    "for _, text in ipairs(entry[2]) do sha = redis.sha1hex(sha .. redis.sha1hex(text)) end\n"
+    "if sha ~= ARGV[3] then return -1 end\n"
     "local list, info = redis.call('XINFO', 'STREAM', key, 'AFTER', at), {}\n"
     "for i = 1, #list, 2 do info[list[i]] = list[i + 1] end\n"
     "if info['entries-added'] - info['entries-after'] ~= ARGV[2] + 0 then return -1 end\n"
     "return redis.call('XTRIM', key, 'MINID', '~', ARGV[4], 'LIMIT', ARGV[5], 'ACKED')";
+
+static void log_failed_trim(struct link *l, struct bytes key, const struct client_reply *error)
+{
+    char name[KEY_COPY_NAME_MAX], cause[SOURCE_ERROR_MAX];
+    (void)source_call_failed(l->from.client, error, "trim the stream", cause);
+    link_log(l, LOG_LEVEL_WARN, "source: %s; delivery continues, and the trim of %s is retried",
+             cause, key_copy_name(key, name));
+}
 
 /* Gets the SHA-1 that trim_script expects, because a script cannot compute the mark's digest.
  * Leaves `sha` unchanged if the source lacks the last delivered entry. */
@@ -554,15 +566,16 @@ static bool read_anchor_sha(struct link *l, struct bytes key, const struct link_
     LINK_SEND(&l->from, BYTES("XRANGE"), key, bytes_str(id), bytes_str(id));
     const struct client_reply *r = link_receive(l, &l->from, "trim the stream");
     if (!r) return false;
-    if (r->type == CLIENT_ERROR && !is_other_type(r))
-        return link_reject(l, &l->from, r, "trim the stream");
+    if (r->type == CLIENT_ERROR && !is_other_type(r)) log_failed_trim(l, key, r);
     if (!r->count || link_entry_digest(&r->items[0]) != m->digest) return true;
     const struct client_reply *fields = link_item(&r->items[0], 1);
     for (size_t i = 0; i < fields->count; i++) {
-        if (i) buf_u8(&text, ' ');
-        buf_append_bytes(&text, fields->items[i].text);
+        buf_clear(&text);
+        if (i) buf_append(&text, sha, SHA1_HEX);
+        script_sha1_hex(fields->items[i].text, sha);
+        buf_append(&text, sha, SHA1_HEX);
+        script_sha1_hex(buf_bytes(&text), sha);
     }
-    script_sha1_hex(buf_bytes(&text), sha);
     return true;
 }
 
@@ -583,8 +596,13 @@ static bool trim_source(struct stream_link *s, uint32_t number)
                   bytes_str(link_id_text(f->mark.position, at)), bytes_str(entries),
                   bytes_of(sha, sizeof sha), bytes_str(link_id_text(f->trim_due, due)),
                   bytes_str(count));
-        const struct client_reply *r = link_reply(l, &l->from, "trim the stream");
+        const struct client_reply *r = link_receive(l, &l->from, "trim the stream");
         if (!r) return false;
+        if (r->type == CLIENT_ERROR) {
+            log_failed_trim(l, key, r);
+            f->trim_due = (struct stream_id){0}; /* plan_trims sets it again. */
+            break;
+        }
         if (r->integer < 0) f->has_news = true;
         if (!r->integer) f->trimmed = f->trim_due;
         if (r->integer < TRIM_COUNT) f->trim_due = (struct stream_id){0};
