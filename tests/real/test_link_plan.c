@@ -233,6 +233,24 @@ TEST(expiry_times_are_shifted_and_those_from_a_clock_that_was_set_since_are_fetc
     EXPECT_BYTES(buf_bytes(&cut.fetch), "\1b");
 }
 
+TEST(waiting_events_with_expiry_times_are_fetched_after_a_clock_was_set)
+{
+    const struct link_checkpoint start = {0};
+    link_window_reset(&window, &start, 0);
+    add(&window, 1, "key a type hash time 9000 fields all +f 1 @f 9550", SIZE_MAX);
+    add(&window, 2, "key b type string time 9000 expire 9400 value 1", SIZE_MAX);
+    add(&window, 3, "key c type string time 9000 value 1", SIZE_MAX);
+    add(&window, 4, "op marker time 9001 snapshot done", SIZE_MAX);
+    link_window_set_skew(&window, 70000);
+    link_window_set_skew(&window, 70100);
+    link_window_plan(&window, &start, &cut);
+    assert_int_equal(cut.fetch.size, 0);
+    link_window_set_skew(&window, 0);
+    link_window_plan(&window, &start, &cut);
+    assert_string_equal(words(&cut.batch.commands), "3 SET c 1 ");
+    EXPECT_BYTES(buf_bytes(&cut.fetch), "\1a\1b");
+}
+
 TEST(a_flush_of_the_links_database_needs_a_copy_once_it_is_due)
 {
     PLAN("op flushdb db 1 first-slot 0 time 1", "op flushall first-slot 0 time 10", MARKER);

@@ -462,7 +462,6 @@ static bool read_events(struct feed_link *f, bool *more, bool *gap)
     send_read(f, f->window.last, l->read_count);
     if (!link_receive_role(l) || !link_receive_skew(l, sent_ms)) return false;
     f->window.source_ms = clock_ms() + (uint64_t)l->from.clock.low_ms;
-    f->window.skew_ms = l->skew_ms;
     const struct client_reply *r = link_receive_entries(l, "read the feed");
     if (!r) return false;
     if (client_reply_failed(r, "FEEDGAP")) return *gap = true;
@@ -475,6 +474,7 @@ static bool read_events(struct feed_link *f, bool *more, bool *gap)
             return link_fail(l, LINK_WAIT,
                              "the feed has ended, or has an entry of an unknown form");
     }
+    link_window_set_skew(&f->window, l->skew_ms);
     *more = entries->count == l->read_count;
     l->read_count = link_read_count(l->read_count, entries->count, l->reply_bytes, l->batch_bytes);
     return true;

@@ -582,6 +582,25 @@ bool link_window_refetch(struct link_window *w, const struct client_reply *keys)
     return changed;
 }
 
+static bool has_expiry(const struct event *e)
+{
+    if (e->kind == EVENT_DELETE || e->kind == EVENT_FLUSH) return false;
+    if (e->kind == EVENT_HASH || e->kind == EVENT_MERGE)
+        for (struct reader r = reader_of(event_data(e)); reader_remaining(&r);
+             (void)reader_blob(&r))
+            if (reader_blob(&r).data[0] == '@') return true;
+    return e->expire_ms != 0;
+}
+
+void link_window_set_skew(struct link_window *w, int64_t skew_ms)
+{
+    bool was_set = w->has_skew && llabs(skew_ms - w->skew_ms) > LINK_SKEW_MS_MIN;
+    for (size_t at = 0; was_set && at < w->events.size; at += event_size(event_at(w, at)))
+        if (has_expiry(event_at(w, at))) event_at(w, at)->kind = EVENT_FETCH;
+    w->skew_ms = skew_ms;
+    w->has_skew = true;
+}
+
 void link_window_advance(struct link_window *w, const struct link_cut *cut)
 {
     size_t kept = 0;

@@ -163,6 +163,7 @@ struct link_window {
     uint64_t db;
     uint64_t source_ms; /* The source's time of day at the last read. */
     int64_t skew_ms;    /* From link_clock_skew_ms. */
+    bool has_skew;      /* link_window_set_skew was called. */
     bool full;          /* The next entry does not fit. */
 };
 
@@ -187,6 +188,9 @@ void link_window_plan(const struct link_window *w, const struct link_checkpoint 
 /* Makes later plans fetch these keys, an array that LINK_GUARD_HASH has returned. Returns false if
  * that changes nothing. */
 bool link_window_refetch(struct link_window *w, const struct client_reply *keys);
+/* Records the skew of a read whose entries have been added. If a clock was set since the previous
+ * read, the skew of each event is unknown, so later plans fetch the keys that have expiry times. */
+void link_window_set_skew(struct link_window *w, int64_t skew_ms);
 /* Removes the events of a cut that was applied. */
 void link_window_advance(struct link_window *w, const struct link_cut *cut);
 void link_cut_clear(struct link_cut *cut); /* Also frees its memory. */
