@@ -869,6 +869,32 @@ TEST(times_at_which_the_clock_was_unset_are_recognized)
     stop(&t);
 }
 
+TEST(an_unset_clock_is_remembered_if_the_node_restarts_before_it_reaches_the_target)
+{
+    enum { BEFORE, DURING };
+    const int64_t to_1970_ms = 30000 - WORLD_EPOCH_MS;
+    struct fixture t;
+    struct clock_shift shift;
+    start(&t, 1, 1, 1);
+    write_keys(&t, 1);
+    expect_moments(&t, 0);
+    cluster_run(&t.c, 3000);
+    cluster_kill(&t.c, 0);
+    cluster_run(&t.c, 20000);
+    set_reachable(&t, false);
+    world_wall_jump(t.c.w, 0, to_1970_ms);
+    boot(&t);
+    write_keys(&t, 1);
+    cluster_kill(&t.c, 0);
+    world_wall_jump(t.c.w, 0, -to_1970_ms);
+    set_reachable(&t, true);
+    boot(&t);
+    AWAIT(&t, !node_of(&t)->identity.clock_was_unset);
+    assert_false(is_shifted(&t, BEFORE, &shift));
+    assert_true(is_shifted(&t, DURING, &shift) && shift.was_unset);
+    stop(&t);
+}
+
 static bool has_shift_record(struct fixture *t, struct clock_shift shift)
 {
     char name[OBJECT_NAME_MAX];

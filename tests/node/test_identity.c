@@ -60,6 +60,7 @@ static void same(const struct identity *a, const struct identity *b)
     assert_int_equal(a->bootstrapped, b->bootstrapped);
     assert_int_equal(a->node_count, b->node_count);
     assert_int_equal(a->rolled_back, b->rolled_back);
+    assert_int_equal(a->clock_was_unset, b->clock_was_unset);
     assert_memory_equal(a->history.id, b->history.id, sizeof a->history.id);
     assert_memory_equal(a->known, b->known, sizeof a->known);
     assert_string_equal(a->join, b->join);
@@ -138,6 +139,7 @@ TEST(the_largest_identity_fits)
     memset(id.join, 'j', sizeof id.join - 1);
     id.restored = UINT64_MAX;
     id.data_ahead_ms = INT64_MAX / 2;
+    id.clock_was_unset = true;
     assert_int_equal(identity_save(r.io, &id), 0);
     assert_int_equal(identity_load(r.io, &back), IDENTITY_FOUND);
     same(&id, &back);

@@ -356,6 +356,9 @@ bool identity_open(struct node *n, bool *fresh, char *error, size_t error_size)
         if (!identity_resume(n, error, error_size)) return false;
         break;
     }
+    /* An earlier run's clock was unset until this start at the latest. */
+    if (n->identity.clock_was_unset && !n->clock.set_at_ms) n->clock.set_at_ms = n->wall_ms;
+    if (n->clock.set_at_ms) n->identity.clock_was_unset = true;
     identity_new_incarnation(&n->identity, io_random(n->io));
     int saved = identity_save(n->io, &n->identity);
     if (saved)

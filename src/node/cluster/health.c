@@ -189,6 +189,14 @@ static bool others_have_majority(const struct group *g)
     return margin > 0;
 }
 
+/* A clock can also become unset while the node runs. The backup's coordinator clears the flag. */
+static void save_unset_clock(struct node *n)
+{
+    if (n->clock.set_at_ms != CLOCK_NOT_SET_YET || n->identity.clock_was_unset) return;
+    n->identity.clock_was_unset = true;
+    identity_save_async(n);
+}
+
 void health_tick(struct node *n)
 {
     struct health *h = &n->cluster.health;
@@ -202,6 +210,7 @@ void health_tick(struct node *n)
     check_wal_stall(n);
     check_connectivity(n);
     check_disk_space(n);
+    save_unset_clock(n);
     bool unhealthy = h->slow_wal.unhealthy || h->partitioned.unhealthy || h->disk_full.unhealthy;
     for (uint32_t i = 0; (unhealthy || h->stalled.unhealthy) && i < n->group_count; i++) {
         if (!n->group[i]->leading || !(unhealthy || others_have_majority(n->group[i]))) continue;

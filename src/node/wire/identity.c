@@ -67,10 +67,12 @@ static void body_encode(const struct identity *id, struct buf *out)
     history_encode(id, out);
     buf_blob(out, bytes_str(id->join));
     if (id->colocation.text[0]) buf_blob(out, bytes_str(id->colocation.text));
-    bool has_more = id->restored || id->data_ahead_ms;
+    bool has_clock = id->data_ahead_ms || id->clock_was_unset;
+    bool has_more = id->restored || has_clock;
     if (id->client_id_blocks || has_more) buf_varint(out, id->client_id_blocks);
     if (has_more) buf_u64(out, id->restored);
-    if (id->data_ahead_ms) buf_varint(out, (uint64_t)id->data_ahead_ms);
+    if (has_clock) buf_varint(out, (uint64_t)id->data_ahead_ms);
+    if (id->clock_was_unset) buf_u8(out, 1);
 }
 
 static bool text_decode(struct reader *r, char *text, size_t size)
@@ -114,6 +116,7 @@ static bool body_decode(struct bytes body, uint32_t version, struct identity *id
     if (reader_remaining(&r)) id->client_id_blocks = reader_varint(&r);
     if (reader_remaining(&r)) id->restored = reader_u64(&r);
     if (reader_remaining(&r)) id->data_ahead_ms = (int64_t)reader_bounded(&r, INT64_MAX / 2);
+    if (reader_remaining(&r)) id->clock_was_unset = reader_u8(&r);
     return !r.bad;
 }
 

@@ -45,6 +45,8 @@ struct identity {
     uint64_t restored;
     /* How far the groups' time was ahead of the time of day when the clock was last set, or 0. */
     int64_t data_ahead_ms;
+    /* The clock was unset, and this node has not seen a restore point from after it was set. */
+    bool clock_was_unset;
     struct incarnation_history history;
     struct incarnation known[NODE_POSITIONS + 1]; /* by position: a peer's last incarnation */
     bool rolled_back; /* a peer knows a later incarnation, so this node must not participate */

@@ -7,6 +7,7 @@
  * Bases are ordered beside the rounds, and enter the next index. A lost message only causes work to
  * be ordered again, because every decision is made from the catalog. */
 #include "node/features/backup/coordinator.h"
+#include "node/cluster/cluster.h"
 #include "node/core/event_log.h"
 
 #include "backup/dispute.h"
@@ -118,6 +119,15 @@ static void log_changes(struct backup_coordinator *c, const struct catalog_statu
                  (unsigned long long)status->pending_full);
 }
 
+/* Indexes need no mark once a restore point has reached the time at which the clock was set. */
+static void forget_unset_clock(struct backup_coordinator *c)
+{
+    struct node *n = c->backup->node;
+    if (!n->identity.clock_was_unset || c->view.status.restorable_ms < n->clock.set_at_ms) return;
+    n->identity.clock_was_unset = false;
+    identity_save_async(n);
+}
+
 static void refresh_view(struct backup_coordinator *c)
 {
     struct catalog_view *v = &c->view;
@@ -131,6 +141,7 @@ static void refresh_view(struct backup_coordinator *c)
     v->floor = floor;
     if (v->status.pending_full != old.pending_full) c->full_bytes = 0;
     if (old.last_index) log_changes(c, &old);
+    forget_unset_clock(c);
 }
 
 /* ---- polls ---- */
