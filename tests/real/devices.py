@@ -294,6 +294,10 @@ def a_copy_keeps_its_lifetimes_whatever_the_sources_clock_shows(env):
     do(site, "SET", "k:n", 0, "EX", 30 * day), do(site, "HSETEX", "k:h", "EX", 30 * day, "FIELDS", 1, "f", 0)
     site.kill(), boot(-2 * YEAR)
     deliver(b"0")  # as dumps
+    link.start("--verify-every", "1s")
+    comparisons = set()
+    until(40, "two comparisons", lambda: comparisons.add(do(centre, "HGET", "k:f:{synod-link}", "verified-ms")) or len(comparisons) > 2)
+    expect("evicted or changed" not in link.kill().log(), link.log())
     write(), deliver(b"1")  # as events
     write(), site.kill(), boot(0), deliver(b"2")  # as events from before the correction
 

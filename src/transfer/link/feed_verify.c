@@ -1,8 +1,17 @@
 /* Compares the keys of a feed's copy with those of the source. A key also differs while its change
  * is under way, so it counts as damaged only if a later cut has left it as it was. */
 #include "base/hash.h"
+#include "rdb/format.h"
 #include "transfer/link/session.h"
 #include "transfer/migrate/key_copy.h"
+
+/* Returns the part of a dump that link_shift_payload leaves unchanged. */
+static struct bytes unshifted_part(struct bytes dump)
+{
+    const size_t head = 1 + 8, checksum = 8;
+    if (dump.size < head + checksum || dump.data[0] != RDB_HASH_TTL) return dump;
+    return bytes_of(dump.data + head, dump.size - head - checksum);
+}
 
 /* Appends a digest of each key's value and expiry time. All keys that the side refuses to dump have
  * the digest 0. While the clocks differ, only the presence of an expiry time counts. */
@@ -18,7 +27,9 @@ static bool read_digests(struct link *l, struct link_side *s, struct bytes keys,
         enum key_copy_result result = key_copy_receive(s->client, &copy, error);
         uint64_t seed = copy.payload.size ? (uint64_t)copy.expire_ms : 0;
         if (l->skew_ms) seed = copy.payload.size && copy.expire_ms >= 0;
-        buf_u64(out, result == KEY_COPY_OK ? hash64(buf_bytes(&copy.payload), seed) | 1 : 0);
+        struct bytes dump = buf_bytes(&copy.payload);
+        if (l->skew_ms) dump = unshifted_part(dump);
+        buf_u64(out, result == KEY_COPY_OK ? hash64(dump, seed) | 1 : 0);
         if (result == KEY_COPY_REFUSED && strstr(error, "NOPERM"))
             good = link_fail(l, LINK_STOP, "%s: %s; or give --verify-every 0", s->role, error);
         else if (result != KEY_COPY_OK && result != KEY_COPY_REFUSED)
