@@ -110,6 +110,21 @@ def a_full_source_is_trimmed_and_its_writers_do_not_wait_for_the_links_round_tri
     expect(do(site, "XLEN", "s") < 200)
 
 
+@scenario(limit=90, slow=True)
+def large_entries_are_delivered_and_trimmed_beside_streams_of_small_ones(env):
+    site, centre = start(env, 1)[0], start(env, 1, small=False)[0]
+    for key in "s:a", "s:b", "s:c":
+        add(site, key, range(3))
+    link = Link(env, site, centre, "--streams", "s:*", "--trim-after", "1h")
+    link.once()
+    for key in "s:a", "s:b", "s:c":
+        add(site, key, range(300))
+    for key in "s:a", "s:c":
+        do(site, "XADD", key, "*", "photo", env.rng.randbytes(5 << 20))
+    link.start("--trim-after", "1s")
+    until(60, "the entries are delivered and trimmed", lambda: all(do(centre, "XLEN", k) == 304 > 2 * do(site, "XLEN", k) for k in ("s:a", "s:c")))
+
+
 @scenario(limit=60)
 def a_rejected_trim_does_not_stop_delivery(env):
     site, centre = start(env, 2)

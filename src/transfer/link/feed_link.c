@@ -462,7 +462,7 @@ static bool read_events(struct feed_link *f, bool *more, bool *gap)
     send_read(f, f->window.last, l->read_count);
     if (!link_receive_role(l) || !link_receive_skew(l, sent_ms)) return false;
     f->window.source_ms = clock_ms() + (uint64_t)l->from.clock.low_ms;
-    const struct client_reply *r = link_receive_entries(l, "read the feed");
+    const struct client_reply *r = link_receive_entries(l, l->read_count, "read the feed");
     if (!r) return false;
     if (client_reply_failed(r, "FEEDGAP")) return *gap = true;
     if (r->type == CLIENT_ERROR) return link_reject(l, &l->from, r, "read the feed");

@@ -169,16 +169,16 @@ const struct client_reply *link_reply(struct link *l, struct link_side *s, const
     return r && r->type == CLIENT_ERROR ? (link_reject(l, s, r, action), NULL) : r;
 }
 
-const struct client_reply *link_receive_entries(struct link *l, const char *action)
+const struct client_reply *link_receive_entries(struct link *l, uint64_t count, const char *action)
 {
-    bool several = l->read_count > 1;
+    bool several = count > 1;
     const struct client_reply *r =
         receive(l, &l->from, several ? REPLY_BATCHES * l->batch_bytes_max : SIZE_MAX, action);
     bool too_large = !r ? l->failure == LINK_RESTART
                         : client_reply_failed(r, "ERR") ||
                               (r->count && client_reply_failed(&r->items[r->count - 1], "ERR"));
     if (!too_large || !several) return r;
-    l->read_count = (l->read_count + 7) / 8;
+    l->read_count = ((count < l->read_count ? count : l->read_count) + 7) / 8;
     link_fail(l, LINK_RESTART, "the reply is too large");
     return NULL;
 }

@@ -88,9 +88,9 @@ bool link_connect(struct link *l, struct link_side *s);
 const struct client_reply *link_receive(struct link *l, struct link_side *s, const char *action);
 /* Like link_receive, but fails after an error reply. */
 const struct client_reply *link_reply(struct link *l, struct link_side *s, const char *action);
-/* Like link_receive, for the reply to a read of `read_count` entries from the source. Restarts with
- * a lower count if the reply is too large for the link or for the source. */
-const struct client_reply *link_receive_entries(struct link *l, const char *action);
+/* Like link_receive, for the reply to a read of `count` entries from the source. Restarts with a
+ * lower `read_count` if the reply is too large for the link or for the source. */
+const struct client_reply *link_receive_entries(struct link *l, uint64_t count, const char *action);
 /* Receives the source's reply to ROLE, and fails unless that cluster is the primary. The link would
  * otherwise report a retired cluster's last state as current. */
 bool link_receive_role(struct link *l);

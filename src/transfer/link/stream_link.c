@@ -26,7 +26,10 @@ struct forwarded {
     struct stream_id trimmed; /* The source has nothing to trim before this id. */
     struct stream_id trim_due;
     uint64_t pending; /* The source's entries that followed the mark at the last read. */
-    bool has_news;    /* The stream must be read. */
+    /* The COUNT of the next read, or 0 for the link's. That one only shrinks, so that small entries
+     * of one stream cannot keep the reply of another too large. */
+    uint64_t read_count;
+    bool has_news; /* The stream must be read. */
     bool rewound;
     bool is_listed; /* The last SCAN has returned it. */
     /* The destination's stream did not end at the stored mark, and `mark` has adopted its end. */
@@ -234,7 +237,8 @@ static const struct client_reply *read_source(struct link *l, struct step *step)
 {
     char id_text[LINK_ID_MAX], count[24];
     struct bytes id = bytes_str(link_id_text(step->stream->mark.position, id_text));
-    (void)snprintf(count, sizeof count, "%" PRIu64, l->read_count + 1);
+    uint64_t wanted = step->stream->read_count ? step->stream->read_count : l->read_count;
+    (void)snprintf(count, sizeof count, "%" PRIu64, wanted + 1);
     LINK_SEND(&l->from, BYTES("ROLE"));
     LINK_SEND(&l->from, BYTES("MULTI"));
     send_info(&l->from, step->key, id);
@@ -244,7 +248,7 @@ static const struct client_reply *read_source(struct link *l, struct step *step)
     if (!link_receive_role(l)) return NULL;
     for (int i = 0; i < 3; i++)
         if (!link_reply(l, &l->from, "read the stream")) return NULL;
-    const struct client_reply *r = link_receive_entries(l, "read the stream");
+    const struct client_reply *r = link_receive_entries(l, wanted, "read the stream");
     if (!r) return NULL;
     const struct client_reply *entries = r->count == 2 ? &r->items[1] : r;
     if (r->count != 2 || (entries->type != CLIENT_ARRAY && !is_other_type(entries)))
@@ -252,8 +256,8 @@ static const struct client_reply *read_source(struct link *l, struct step *step)
     if (!parse_info(l, &l->from, &r->items[0], &step->view)) return NULL;
     if (bytes_equal(link_item(link_item(entries, 0), 0)->text, id))
         step->view.anchor = link_entry_digest(&entries->items[0]);
-    l->read_count =
-        link_read_count(l->read_count, entries->count, l->reply_bytes, l->batch_bytes / 2);
+    step->stream->read_count =
+        link_read_count(wanted, entries->count, l->reply_bytes, l->batch_bytes / 2);
     return entries;
 }
 
@@ -288,7 +292,8 @@ static bool count_lost(struct link *l, const struct step *step, uint64_t *lost)
     if (!receive_newest(l, &l->from, &at, &ours)) return false;
     send_newest(&l->to, step->key, at);
     if (!receive_newest(l, &l->to, &at, &theirs)) return false;
-    for (uint64_t page = l->read_count, got = page; ours && ours == theirs && got == page;) {
+    uint64_t page = step->stream->read_count;
+    for (uint64_t got = page; ours && ours == theirs && got == page;) {
         char after[LINK_ID_MAX + 1] = "(", count[24];
         (void)link_id_text(at, after + 1);
         (void)snprintf(count, sizeof count, "%" PRIu64, page);
