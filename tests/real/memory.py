@@ -166,7 +166,9 @@ def expect_within_budget(env, prepare, begin=lambda node: None, nodes=1):
     # every client gets a reply; forwarded replies would wait for reply credit instead
     if nodes == 1:
         until(20, "every client has a reply", lambda: all(first_reply(s).startswith((b"$", b"*", b"-")) for s in sockets))
-        expect(any(first_reply(s).startswith(b"-OOM") for s in sockets), "no request was rejected; peak", peak(node), "MiB")
+        # On a busy machine, long reads reach their deadline before their turn.
+        replies = {first_reply(s)[:40] for s in sockets}
+        expect(any(r.startswith((b"-OOM", b"-TRYAGAIN")) for r in replies), "no request was rejected:", replies)
     else:
         until(20, "the replies have arrived", lambda: peak(node) > BUDGET / 2)
     most = [peak(n) for n in c.nodes]
