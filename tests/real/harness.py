@@ -238,7 +238,10 @@ class Node:
         self.process.wait()
 
     def pause(self):
+        """Returns when all threads have stopped. The signal alone lets each finish its system call."""
         self.signal(signal.SIGSTOP)
+        until(60, f"node {self.number} stops", pause=0.001,
+              check=lambda: not self.alive() or os.waitid(os.P_PID, self.process.pid, os.WSTOPPED | os.WNOHANG | os.WNOWAIT))
 
     def resume(self):
         self.signal(signal.SIGCONT)
