@@ -24,16 +24,16 @@ paxos_reconfig_mutants = executable('paxos_reconfig_mutants', 'test_reconfig.c',
   dependencies: [paxos_mutants_dep, cmocka])
 
 # Exhaustive at the bounds of docs/internals/paxos.md. Only `make test SUITE=full` runs the suite
-# explorer-full.
+# explorer-full, and `make verify` runs the suite slow.
 test('paxos explorer', paxos_explorer, args: ['--fetches', '0'], suite: 'explorer-full', timeout: 900)
-test('paxos explorer crash', paxos_explorer, args: ['--dups', '0', '--fetches', '0'], suite: 'explorer', timeout: 300)
+test('paxos explorer crash', paxos_explorer, args: ['--dups', '0', '--fetches', '0'], suite: ['slow', 'explorer-full'], timeout: 1800)
 test('paxos explorer catch-up', paxos_explorer, args: ['--crashes', '0', '--dups', '0'], suite: 'explorer', timeout: 300)
 test('paxos explorer resignation', paxos_explorer, args: ['--handovers', '1', '--data', '0', '--dups', '0', '--fetches', '0'],
   suite: 'explorer', timeout: 300)
 test('paxos explorer walks', paxos_explorer, args: ['--ballots', '4', '--data', '3', '--walks', '100000'], suite: 'explorer',
   timeout: 300)
 test('paxos explorer leases', paxos_explorer, args: ['--leases', '--crashes', '0', '--dups', '0', '--fetches', '0', '--data', '0',
-  '--times', '3', '--beats', '1', '--handovers', '0'], suite: 'explorer', timeout: 600)
+  '--times', '3', '--beats', '1', '--handovers', '0'], suite: ['slow', 'explorer-full'], timeout: 1800)
 test('paxos explorer lease walks', paxos_explorer, args: ['--leases', '--walks', '300000'], suite: 'explorer', timeout: 300)
 test('paxos explorer reconfiguration', paxos_explorer_reconfig, args: ['--learners', '0', '--data', '0', '--crashes', '0',
   '--dups', '0', '--fetches', '0'], suite: 'explorer-full', timeout: 900)
