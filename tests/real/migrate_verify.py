@@ -273,6 +273,8 @@ class Gate:
                 if is_request and self.hook and self.word in data:
                     hook, self.hook = self.hook, None
                     hook()
+                if not is_request:  # a client that reconnects uses the addresses in CLUSTER SLOTS
+                    data = data.replace(b":%d\r\n" % self.source.address[1], b":%d\r\n" % self.listener.getsockname()[1])
                 writer.sendall(data)
         with contextlib.suppress(OSError):
             writer.shutdown(socket.SHUT_RDWR)
