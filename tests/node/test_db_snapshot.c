@@ -260,6 +260,22 @@ TEST(a_snapshot_is_created_while_one_node_is_down)
     cluster_deinit(&c);
 }
 
+TEST(a_leader_that_has_stepped_down_reports_that_its_group_has_no_leader)
+{
+    struct cluster c;
+    struct snapshot s;
+    char why[200];
+    cluster_init(&c, 3, 1, 3);
+    uint32_t leader = cluster_leader(&c, 0);
+    struct client *k = client_open(&c, leader);
+    cluster_kill(&c, (leader + 1) % 3);
+    cluster_kill(&c, (leader + 2) % 3);
+    cluster_run(&c, 3000);
+    assert_false(create_as(k, "SNAPSHOT CREATE", &s, why));
+    assert_non_null(strstr(why, "group 0 has no leader"));
+    cluster_deinit(&c);
+}
+
 /* The coordinator is paused during an attempt. The freezes on other nodes expire by themselves, and
  * the coordinator must not accept that attempt as a snapshot. */
 TEST(a_freeze_expires_while_its_coordinator_is_paused)

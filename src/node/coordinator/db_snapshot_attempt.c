@@ -259,9 +259,7 @@ static bool groups_collect(struct snapshot_attempt *c)
     uint32_t capacity = 0;
     SLOT_RANGE_FOR_EACH (range, n, 0, SLOT_COUNT) {
         struct group *g = group_of(n, range.group);
-        uint16_t leader = group_leader_node(g);
-        bool led = leader && node_is_reachable(n, leader);
-        if (!led) {
+        if (!group_leader_is_reachable(g)) {
             buf_printf(&c->error, "TRYAGAIN group %u has no leader", g->id);
             return false;
         }
