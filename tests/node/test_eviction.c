@@ -722,24 +722,28 @@ TEST(a_lowered_limit_is_reached_although_writers_continue)
     cluster_deinit(&c);
 }
 
-/* The plain writers alone would use up the allowance of every round. */
+/* The plain writers alone would use up the allowance of every round. In an ordered pipeline over
+ * two groups, they become transactions too. */
 TEST(a_commit_gets_its_turn_among_plain_writers)
 {
-    struct cluster c;
-    cluster_init(&c, 1, 2, 1);
-    struct client *k = client_in(&c, 0, 0), *plain = client_in(&c, 0, 0);
-    client_check(k, "CONFIG SET maxmemory 10000 maxmemory-policy allkeys-lru", OK);
-    for (int i = 0; i < 3000; i++) client_sendf(plain, SET_KEY, 'p', i, 0, "");
-    cluster_run(&c, 200);
-    for (int i = 0; i < 5; i++) {
-        client_check(k, "BEGIN", OK);
-        client_sendf(k, SET_KEY "\r\nCOMMIT", 't', i, 0, "");
-        cluster_run(&c, 100);
-        assert_int_equal(k->got.size, strlen(OK OK));
-        client_expect(k, OK OK);
+    for (int ordered = 0; ordered < 2; ordered++) {
+        struct cluster c;
+        cluster_init(&c, 1, 2, 1);
+        struct client *k = client_in(&c, 0, 0), *plain = client_in(&c, 0, 0);
+        if (!ordered) client_check(k, "CONFIG SET ordered-pipelines no", OK);
+        client_check(k, "CONFIG SET maxmemory 10000 maxmemory-policy allkeys-lru", OK);
+        for (int i = 0; i < 3000; i++) client_sendf(plain, SET_KEY, 'p', i, 0, "");
+        cluster_run(&c, 200);
+        for (int i = 0; i < 5; i++) {
+            client_check(k, "BEGIN", OK);
+            client_sendf(k, SET_KEY "\r\nCOMMIT", 't', i, 0, "");
+            cluster_run(&c, 100);
+            assert_int_equal(k->got.size, strlen(OK OK));
+            client_expect(k, OK OK);
+        }
+        assert_in_range(plain->got.size / strlen(OK), 100, 2500); /* they are still being delayed */
+        cluster_deinit(&c);
     }
-    assert_in_range(plain->got.size / strlen(OK), 100, 2500); /* they are still being delayed */
-    cluster_deinit(&c);
 }
 
 TEST(cross_group_writers_wait_for_eviction_in_their_own_database)

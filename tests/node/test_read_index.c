@@ -333,16 +333,19 @@ TEST(a_connection_uses_no_rounds_after_the_retry_of_an_idempotent_write_has_fail
     rig_deinit(&r);
 }
 
-/* R7. */
+/* R7. Only in an unordered pipeline can the two reads have the same oldest usable round. */
 TEST(a_read_needs_the_round_of_the_group_that_has_its_key)
 {
-    struct rig r;
-    rig_init(&r, 3, 2);
-    client_check(r.reader, "GET {a}", NIL);
-    drop_log(&r, r.leader, r.follower, true);
-    client_check(r.writer, "SET {a} 1", OK);
-    client_check(r.reader, "GET {b}\r\nGET {a}", NIL BULK(1));
-    rig_deinit(&r);
+    for (int ordered = 0; ordered < 2; ordered++) {
+        struct rig r;
+        rig_init(&r, 3, 2);
+        if (!ordered) client_check(r.reader, "CONFIG SET ordered-pipelines no", OK);
+        client_check(r.reader, "GET {a}", NIL);
+        drop_log(&r, r.leader, r.follower, true);
+        client_check(r.writer, "SET {a} 1", OK);
+        client_check(r.reader, "GET {b}\r\nGET {a}", NIL BULK(1));
+        rig_deinit(&r);
+    }
 }
 
 /* R7. The neighbour could take over the keys without this replica's knowledge. */

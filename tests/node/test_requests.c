@@ -660,7 +660,7 @@ TEST(mixed_pipelines_of_several_connections_are_answered_promptly)
     cluster_deinit(&c);
 }
 
-TEST(a_pipeline_with_scripts_of_many_groups_shares_its_commits)
+static void expect_scripts_to_share_commits(const char *setting)
 {
     enum { COUNT = 400 };
     struct cluster c;
@@ -670,6 +670,7 @@ TEST(a_pipeline_with_scripts_of_many_groups_shares_its_commits)
     cluster_run(&c, 5000); /* leaderships have stopped moving */
     for (uint32_t i = 0; i < 3; i++) world_disk(c.w, i)->write_ns = 5 * MILLISECOND;
     struct client *k = client_open(&c, 0);
+    client_check(k, setting, "+OK\r\n");
     for (int i = 0; i < COUNT; i++) {
         buf_printf(&text, "EVAL \"return redis.call('INCR', KEYS[1])\" 1 s%d\r\nINCR k%d\r\n", i,
                    i);
@@ -681,6 +682,12 @@ TEST(a_pipeline_with_scripts_of_many_groups_shares_its_commits)
     client_expect(k, (const char *)expected.data);
     assert_in_range(world_now(c.w) - began, 0, COUNT / 2 * 5 * MILLISECOND);
     cluster_deinit(&c);
+}
+
+TEST(a_pipeline_with_scripts_of_many_groups_shares_its_commits)
+{
+    expect_scripts_to_share_commits("CONFIG SET ordered-pipelines yes");
+    expect_scripts_to_share_commits("CONFIG SET ordered-pipelines no");
 }
 
 /* The pipeline reaches its leader after a hand-over, and returns. The leadership then moves again

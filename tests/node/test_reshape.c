@@ -215,6 +215,7 @@ TEST(pipelined_commands_that_return_as_transactions_share_commits)
 TEST(pipelined_msets_share_commits_even_if_some_have_only_one_group)
 {
     assert_in_range(run_long_pipeline("PING", "PING", "MSET {a} 1 k", " 1"), 250, 2000);
+    assert_in_range(run_long_pipeline("PING", UNORDERED "PING", "MSET {a} 1 k", " 1"), 250, 2000);
 }
 
 TEST(commands_that_return_behind_a_script_share_commits)

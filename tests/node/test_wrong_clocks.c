@@ -23,15 +23,23 @@ static void restart_with_error(struct cluster *c, uint32_t node, int64_t error_m
     cluster_start(c, node);
 }
 
-/* Gives each group a key with a relative expiry time, one with an absolute one, and a hash field.
- */
+static void send_locks(struct client *k, char tag, char copy, int ms)
+{
+    client_sendf(k, "SET {%c}r%c 1 PX %d", tag, copy, ms);
+    client_sendf(k, "SET {%c}a%c 1 PXAT %lld", tag, copy, true_ms(k->cluster) + ms);
+    client_sendf(k, "HSETEX {%c}h%c PX %d FIELDS 1 f 1", tag, copy, ms);
+}
+
+/* Gives each group two copies of a key with a relative expiry time, of one with an absolute one,
+ * and of a hash field. Each group's leader evaluates the first copy. The client's node evaluates
+ * the second one, because a pipeline over several groups becomes a transaction. */
 static void set_locks(struct client *k, int ms)
 {
     for (char tag = 'a'; tag <= 'd'; tag++) {
-        client_sendf(k, "SET {%c}r 1 PX %d", tag, ms);
-        client_sendf(k, "SET {%c}a 1 PXAT %lld", tag, true_ms(k->cluster) + ms);
-        client_sendf(k, "HSETEX {%c}h PX %d FIELDS 1 f 1", tag, ms);
+        send_locks(k, tag, '1', ms);
+        client_expect(k, OK OK ":1\r\n");
     }
+    for (char tag = 'a'; tag <= 'd'; tag++) send_locks(k, tag, '2', ms);
     for (int i = 0; i < GROUPS; i++) client_expect(k, OK OK ":1\r\n");
 }
 
@@ -39,10 +47,10 @@ static void set_locks(struct client *k, int ms)
 static void expect_locks(struct client *k, bool held)
 {
     client_check(k,
-                 "EVAL \"local n = 0 for t in ('abcd'):gmatch('.') do t = '{' .. t .. '}' n = n + "
-                 "redis.call('exists', t .. 'r', t .. 'a') + redis.call('hexists', t .. 'h', 'f') "
-                 "end return n\" 2 {a}r {b}r",
-                 held ? ":12\r\n" : ":0\r\n");
+                 "EVAL \"local n = 0 for t in ('abcd'):gmatch('.') do t = '{' .. t .. '}' "
+                 "for i = 1, 2 do n = n + redis.call('exists', t .. 'r' .. i, t .. 'a' .. i) + "
+                 "redis.call('hexists', t .. 'h' .. i, 'f') end end return n\" 2 {a}r1 {b}r1",
+                 held ? ":24\r\n" : ":0\r\n");
 }
 
 static uint32_t count_led_by(struct cluster *c, uint32_t node)
@@ -236,7 +244,7 @@ TEST(a_minority_that_leads_alone_with_clocks_far_ahead_expires_nothing)
         cluster_init(&c, nodes, GROUPS, nodes - 2);
         set_locks(client_open(&c, 0), 60000);
         start_minority_first(&c, nodes, 0, nodes == 3 ? YEAR_MS : 3600000, first);
-        client_check(client_open(&c, cluster_leader(&c, 1)), "INCR {c}r", ":2\r\n");
+        client_check(client_open(&c, cluster_leader(&c, 1)), "INCR {c}r1", ":2\r\n");
         start_others(&c, nodes, first);
         expect_locks(client_open(&c, 0), true);
         cluster_run(&c, 50000);
