@@ -128,50 +128,34 @@ TEST(an_offloaded_read_runs_once_during_a_series_of_transactions_on_its_key)
     cluster_deinit(&c);
 }
 
-/* Consumes the reply to MGET {a}1 {a}2, and checks that {a}1 is not behind. */
-static void expect_in_order(struct client *k)
-{
-    struct buf reply = {0};
-    int first = 0, second = 0;
-    (void)client_reply(k, &reply);
-    buf_u8(&reply, 0);
-    assert_int_equal(sscanf((char *)reply.data, "*2 $%*d %d $%*d %d", &first, &second), 2);
-    assert_true(first >= second);
-    buf_deinit(&reply);
-}
-
-/* {a}2 is written after the transaction on {a}1 has been acknowledged. The coordinator is so far
- * away that the read's place in the lock queue stops delaying that write (SLOW_HOLDER), which is
- * then applied while the transaction is still prepared. Each read follows a write to {a}3, so it is
- * still waiting for the log when the transaction prepares. */
+/* The read follows a write to {a}3, so it still waits for the log when the transaction on {a}1
+ * prepares. {a}2 is written after that transaction has been acknowledged. The decision is delayed
+ * until the read's place in the lock queue has stopped delaying that write (SLOW_HOLDER). */
 TEST(an_offloaded_read_sees_a_transaction_if_it_sees_a_later_write)
 {
-    struct cluster c;
-    cluster_init_slow(&c);
-    uint32_t leader = cluster_leader(&c, 3), far = cluster_leader(&c, 1);
-    assert_int_not_equal(leader, far);
-    struct client *k = client_open(&c, leader), *near = client_open(&c, leader);
-    struct client *writer = client_open(&c, far), *other = client_open(&c, leader);
-    client_check(near, "MSET {a}1 0 {a}2 0", OK);
-    slow_disks(&c, 5);
-    world_link(c.w, far, leader)->latency_ns = 250 * MILLISECOND;
-    client_sendf(k, "MGET {a}1 {a}2");
-    for (int i = 1; i < 6; i++) {
-        client_sendf(writer, "MSET c %d {a}1 %d", i, i);
-        for (int ms = 0; ms < 2000; ms++) {
-            client_sendf(other, "SET {a}3 x");
-            cluster_run(&c, 1);
-            if (writer->got.size) {
-                client_expect(writer, OK);
-                client_sendf(near, "SET {a}2 %d", i);
-            }
-            if (!k->got.size) continue;
-            expect_in_order(k);
-            client_sendf(k, "MGET {a}1 {a}2");
-        }
+    for (uint64_t write_ms = 30; write_ms <= 70; write_ms += 20) {
+        struct cluster c;
+        cluster_init_slow(&c);
+        uint32_t leader = cluster_leader(&c, 3), far = cluster_leader(&c, 1);
+        assert_int_not_equal(leader, far);
+        struct client *k = client_open(&c, leader), *near = client_open(&c, leader);
+        struct client *writer = client_open(&c, far);
+        client_check(near, "MSET {a}1 0 {a}2 0", OK);
+        slow_disks(&c, write_ms);
+        client_sendf(near, "SET {a}3 x");
+        cluster_run(&c, 2);
+        client_sendf(k, "MGET {a}1 {a}2");
+        cluster_run(&c, 2);
+        client_sendf(writer, "MSET c 1 {a}1 1");
+        cluster_run(&c, 15); /* the PREPARE has arrived */
+        world_link(c.w, far, leader)->latency_ns = 800 * MILLISECOND;
+        client_expect(writer, OK);
         client_expect(near, OK);
+        client_check(near, "SET {a}2 1", OK);
+        assert_int_equal(k->got.size, 0);
+        client_expect(k, "*2\r\n$1\r\n1\r\n$1\r\n1\r\n");
+        cluster_deinit(&c);
     }
-    cluster_deinit(&c);
 }
 
 TEST(other_keys_of_the_group_are_served_between_the_pieces_of_a_staged_write)
