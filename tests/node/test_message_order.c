@@ -1,6 +1,9 @@
 /* The order of pub/sub messages and keyspace events across nodes (guarantee G21). */
 #include "cluster.h"
 
+#include "base/hash.h"
+#include "redis/command/message.h"
+
 #include <stdlib.h>
 
 #define COUNT_AND_PUBLISH(more)                                                                    \
@@ -305,6 +308,21 @@ TEST(an_unsubscribe_does_not_stall_transactions_that_publish)
         skip_replies(cross, 1), skip_replies(single, 1);
     }
     cluster_deinit(&c);
+}
+
+/* A node drops a message after a later one whose stamp has the same key. XXH3 ignores the last 8
+ * bytes of these keys, because it multiplies them by the previous 8 xor a public constant. */
+TEST(stamps_distinguish_keys_with_the_same_xxh3_hash)
+{
+#define HEAD "0123456789abcdef\xde\xd4\x6d\xe9\x83\x90\x97\xdb"
+    struct bytes one = BYTES(HEAD "key:0001"), other = BYTES(HEAD "key:0002");
+#undef HEAD
+    SCOPED_BUF keys = {0};
+    assert_int_equal(hash64_numbered(one, 0), hash64_numbered(other, 0));
+    message_stamp_add_key(&keys, 0, one);
+    message_stamp_add_key(&keys, 0, other);
+    assert_int_equal(keys.size, 16);
+    assert_memory_not_equal(keys.data, keys.data + 8, 8);
 }
 
 TEST_MAIN

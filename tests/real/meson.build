@@ -22,6 +22,8 @@ if is_variable('cli_dep')
     suite: 'unit')
   test('cli-job-view', executable('test_job_view', 'test_job_view.c', include_directories: test_inc, dependencies: [cli_dep, cmocka]),
     suite: 'unit')
+  test('cli-server-start', executable('test_server_start', 'test_server_start.c', '../../src/cli/server/server_cmd.c',
+    include_directories: test_inc, dependencies: [cli_dep, node_dep, cmocka]), suite: 'unit')
   foreach name : ['cgroup', 'logger', 'retry_client']
     test('cli-' + name, executable('test_' + name, 'test_' + name + '.c', include_directories: test_inc,
       dependencies: [cli_dep, cmocka]), suite: 'unit')
