@@ -2,7 +2,10 @@
  * in the first and key a in the second. */
 #include "cluster.h"
 
+#include "redis/command/scan.h"
+#include "redis/internal/page.h"
 #include "redis/protocol/reply_parse.h"
+#include "shard/key_layout.h"
 
 #include <stdlib.h>
 
@@ -476,7 +479,39 @@ TEST(swapdb_refuses_large_databases_and_changes_nothing)
     cluster_deinit(&c);
 }
 
-/* The scan must seek past database 0 in most slots, which is too much work for one page. */
+/* A source with a key of database 0 in every slot. A seek for database 1 reaches the next slot. */
+static enum view_result seek_next_slot(void *seeks, struct bytes lo, struct bytes hi, bool reverse,
+                                       view_each *each, void *each_ctx)
+{
+    SCOPED_BUF row = {0};
+    (void)reverse;
+    ++*(uint32_t *)seeks;
+    if (be16_get(lo.data) + 1 >= be16_get(hi.data)) return VIEW_ABSENT;
+    keys_meta(&row, be16_get(lo.data) + 1, 0, BYTES("k"));
+    (void)each(each_ctx, buf_bytes(&row), BYTES("\1\0v"));
+    return VIEW_FOUND;
+}
+
+/* A leader skips empty slots, but not those whose keys have only pending deletions. */
+TEST(a_page_ends_although_the_next_key_is_far_away)
+{
+    struct view v;
+    SCOPED_BUF key = {0}, page = {0}, next = {0};
+    uint32_t seeks = 0;
+    view_init(&v);
+    view_begin(&v, &(struct view_source){NULL, seek_next_slot, &seeks}, 0, 0, 1, 0, SLOT_COUNT);
+    v.db = 1;
+    keys_kind(&key, 0, KEYS_PAGE);
+    buf_u8(&key, v.db);
+    buf_u64(&key, 0); /* the cursor */
+    buf_blob(&key, BYTES("*"));
+    assert_true(scan_page_type.build(&v, NULL, buf_bytes(&key), &page));
+    assert_in_range(seeks, 2, SLOT_COUNT / 4);
+    buf_u64(&next, scan_slot_cursor((uint16_t)seeks));
+    assert_non_null(memmem(page.data, page.size, next.data, next.size));
+    view_deinit(&v);
+}
+
 TEST(swapdb_finds_one_key_among_many_of_another_database)
 {
     struct cluster c;

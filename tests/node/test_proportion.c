@@ -495,12 +495,14 @@ TEST(a_flushed_database_makes_no_request_dearer)
     expect_proportion(OTHER_DB, FLUSHED);
 }
 
-/* The leader counts the keys of a slot only when it applies their entry. */
+/* The leader counts the keys of a slot only when it applies their entry. In an ordered pipeline,
+ * the scan waits for that. */
 TEST(a_scan_finds_a_key_whose_write_is_still_pending)
 {
     struct cluster c;
     cluster_init(&c, 3, 1, 3);
     struct client *k = client_open(&c, cluster_leader(&c, 0));
+    client_check(k, "CONFIG SET ordered-pipelines no", OK);
     client_check(k, "SET a 1\r\nKEYS *\r\nDEL a\r\nSET b 1\r\nRANDOMKEY",
                  OK "*1\r\n$1\r\na\r\n:1\r\n" OK "$1\r\nb\r\n");
     cluster_deinit(&c);

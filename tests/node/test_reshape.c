@@ -233,15 +233,18 @@ TEST(resent_commands_do_not_pass_a_command_whose_keys_a_split_has_separated)
 }
 
 /* The SET goes to group 2, which returns it if the merge has begun. The script goes to group 1, and
- * waits there for a lock until its undeclared key is in that group too. */
+ * waits there for a lock until its undeclared key is in that group too. In an ordered pipeline, the
+ * two commands become transactions instead. */
 TEST(a_merge_does_not_let_a_script_pass_an_earlier_write_of_its_undeclared_key)
 {
-    for (uint64_t wait_ms = 0; wait_ms < 200; wait_ms += 20) {
+    for (uint64_t run = 0; run < 20; run++) {
+        uint64_t wait_ms = run / 2 * 20;
         struct cluster c;
         cluster_init(&c, 3, 3, 3);
         cluster_run(&c, 4000);
         uint32_t own = cluster_leader(&c, 0);
         struct client *holder = client_open(&c, own), *k = client_open(&c, own);
+        if (run % 2) client_check(k, "CONFIG SET ordered-pipelines no", "+OK\r\n");
         for (uint32_t i = 0; i < 3; i++) world_disk(c.w, i)->write_ns = 25 * MILLISECOND;
         client_sendf(client_open(&c, own), "SYNOD GROUP MERGE 1");
         cluster_run(&c, wait_ms);

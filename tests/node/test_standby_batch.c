@@ -4,6 +4,7 @@
 
 #include "backup/replay_batch.h"
 #include "node/features/standby/fetch.h"
+#include "redis/search/anchor.h"
 #include "shard/effects.h"
 #include "shard/entry.h"
 
@@ -271,6 +272,31 @@ static void expect_rejected(struct buf *effects, const char *text)
     struct standby_batch batch = {0};
     if (!add_entry(b, effects)[0]) assert_false(standby_builder_end(b, 1, &batch));
     assert_non_null(strstr(standby_builder_error(b), text));
+    buf_deinit(&batch.effects);
+    standby_builder_free(b);
+}
+
+/* A standby derives its own index rows, because their anchors depend on its groups. */
+TEST(the_rows_of_indexes_are_left_out)
+{
+    struct standby_builder *b = standby_builder_new(limits, &(struct standby_state){0});
+    struct standby_batch batch;
+    struct buf effects = {0};
+    SCOPED_BUF index_row = {0}, key = {0};
+    struct effect e;
+    uint32_t keys = 0;
+    anchor_put_head(&index_row, 0, 1, ROW_FORWARD);
+    keys_meta(&key, slot_of(BYTES("k")), 0, BYTES("k"));
+    effects_put(&effects, buf_bytes(&index_row), BYTES("row"));
+    effects_put(&effects, buf_bytes(&key), BYTES("\1\0v"));
+    assert_string_equal(add_entry(b, &effects), "");
+    assert_true(standby_builder_end(b, 1, &batch));
+    for (struct reader r = reader_of(buf_bytes(&batch.effects)); effects_next(&r, &e) == 1;) {
+        if (e.op != EFFECT_PUT) continue;
+        assert_int_not_equal(e.key.data[2], KEYS_INDEX);
+        keys += bytes_equal(e.key, buf_bytes(&key));
+    }
+    assert_int_equal(keys, 1);
     buf_deinit(&batch.effects);
     standby_builder_free(b);
 }
