@@ -52,7 +52,7 @@ def store_with_all_features(env, groups, kills):
     if kills:
         def publishing():
             owner = jobs.owner()
-            return jobs.state("j") == "done" or b"prepared" in repr(owner.do("TXN", "LIST")).encode() or (
+            return jobs.state("j") in ("done", "failed") or b"prepared" in repr(owner.do("TXN", "LIST")).encode() or (
                 groups == 1 and b"open" in repr(owner.do("TXN", "LIST")).encode())
         until(300, "the job publishes", publishing, pause=0.03)
         victim = jobs.owner()
