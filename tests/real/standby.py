@@ -318,9 +318,10 @@ def a_standby_with_a_witness_survives_the_loss_of_any_node_and_is_promoted(env):
 
 
 @scenario(limit=180, backends=("epoll",), heavy=True)
-def a_standby_reports_its_last_role_without_a_majority_and_is_not_ready_once_damaged(env):
+def a_standby_reports_its_last_role_without_a_majority_and_is_not_ready_while_damaged(env):
     east = backed_up_cluster(env, [f"{env.dir}/east"], nodes=1, groups=1).up()
-    west, http = create_standby(env, east, f"{env.dir}/east", f"{env.dir}/west", nodes=3, groups=2), free_ports(1)
+    os.symlink(f"{env.dir}/east", link := f"{env.dir}/link")
+    west, http = create_standby(env, east, link, f"{env.dir}/west", nodes=3, groups=2), free_ports(1)
     first, second, stale = west.nodes
     wait_role(west, "standby")
     stale.kill()
@@ -335,11 +336,14 @@ def a_standby_reports_its_last_role_without_a_majority_and_is_not_ready_once_dam
     first.kill()
     run([env.synod, "group", "recover", first.dir, "0", "--yes"], check=True)
     run([env.synod, "group", "recover", stale.dir, "1", "--yes"], check=True)
+    cut_off(link)  # otherwise it reloads its data at once
     first.start("--http", f"127.0.0.1:{http}"), stale.start()
-    until(60, "the standby is damaged", lambda: "have lost changes" in info(first)["standby_last_error"])
+    west.wait_ready([first, stale], seconds=60)
+    until(60, "the standby is damaged", lambda: str(first.do("GET", "k")).startswith("LOADING"))
     expect((probe(http, "/healthz"), probe(http, "/readyz")) == (200, 503))
-    run(standby(west, "promote", "--force"), check=True)
+    reconnect(link)
     until(60, "the node is ready", lambda: probe(http, "/readyz") == 200)
+    expect(west.execute("GET", "k") == b"v")
 
 
 @scenario(limit=120, backends=("epoll",), heavy=True)
@@ -386,7 +390,8 @@ def indexes_are_built_again_after_each_promotion_and_restore(env):
     east.execute("FT.CREATE", "i", "ON", "JSON", "SCHEMA", "$.t", "AS", "t", "TAG")
     write(east, "first")
     west = create_standby(env, east, east_target, west_target, nodes=3, groups=3)
-    expect("standby" in west.execute("FT.SEARCH", "i", "*") and "standby" in west.execute("FT.AGGREGATE", "i", "*"))
+    catch_up(west)
+    check(west, "first")
     promote(west, east)
     west.nodes[0].kill()
     check(west, "first")
