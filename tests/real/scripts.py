@@ -105,7 +105,8 @@ def endless_scripts_are_aborted_and_delay_other_clients_only_briefly(env):
     thread.start()
     while thread.is_alive():
         began = time.monotonic()
-        expect(leader.do("SET", "other", "v", timeout=30) == b"OK")
+        # On a slow machine, the first use of a script's 64 MiB can take long enough for an election.
+        expect(c.execute("SET", "other", "v", node=leader) == b"OK")
         worst[0] = max(worst[0], time.monotonic() - began)
     thread.join()
     expect(len(ended) == 5 and all(isinstance(e, Err) for e in ended), ended)
