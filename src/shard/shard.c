@@ -15,6 +15,7 @@
  * than REWRITE_BYTES_MIN bytes of effects, such as INCR, have too little to save. */
 #define REWRITTEN_DIVISOR 8
 #define REWRITE_BYTES_MIN 96
+#define BATCH_KEPT_BYTES  1024
 
 /* A replica that a split has created and whose record is not flushed yet. */
 struct split_child {
@@ -598,11 +599,11 @@ void shard_begin_leading(struct shard *s, uint64_t next)
     s->boundary = s->pending_config = 0;
 }
 
-/* Empties the batch, and frees its buffer if it has grown unusually large. */
+/* Empties the batch. Only a small buffer is kept, because a node may lead hundreds of groups. */
 static void batch_reset(struct shard *s)
 {
     owner_of(s)->rewritten_bytes = 0;
-    if (s->batch.capacity > 2 * SHARD_BATCH_MAX)
+    if (s->batch.capacity > BATCH_KEPT_BYTES)
         buf_deinit(&s->batch);
     else
         buf_clear(&s->batch);

@@ -50,25 +50,44 @@ TEST(a_new_leader_reads_flushed_keys_without_the_disk)
 }
 
 static struct member *measured;
-static uint64_t other_bytes; /* The memory of the process without the value cache. */
+static uint64_t other_bytes;    /* The memory of the process without the value cache. */
+static uint64_t unpurged_bytes; /* If not 0, the resident memory with all freed pages. */
 
 static uint64_t resident(void *ctx, uint64_t enough)
 {
-    (void)ctx, (void)enough;
+    (void)ctx;
+    if (unpurged_bytes && unpurged_bytes <= enough) return unpurged_bytes;
     return other_bytes + stats_of(measured).bytes;
+}
+
+static struct client *start_measured(struct cluster *c)
+{
+    cluster_prepare(c, 1, 1, 0);
+    measured = &c->member[0];
+    measured->config.budget_bytes = BUDGET_BYTES;
+    measured->config.memtable_bytes = MIB;
+    measured->config.callbacks.resident_bytes = resident;
+    other_bytes = unpurged_bytes = 0;
+    cluster_start(c, 0);
+    cluster_settle(c);
+    return client_open(c, 0);
+}
+
+TEST(freed_pages_just_below_the_limit_cause_no_rejection)
+{
+    struct cluster c;
+    struct client *k = start_measured(&c);
+    other_bytes = BUDGET_BYTES / 4;
+    unpurged_bytes = BUDGET_BYTES / 4 * 3 - 1000;
+    cluster_run(&c, 100);
+    set_keys(k, 100, VALUE_BYTES);
+    cluster_deinit(&c);
 }
 
 TEST(the_cache_shrinks_before_commands_are_rejected_and_grows_again)
 {
     struct cluster c;
-    cluster_prepare(&c, 1, 1, 0);
-    measured = &c.member[0];
-    measured->config.budget_bytes = BUDGET_BYTES;
-    measured->config.memtable_bytes = MIB;
-    measured->config.callbacks.resident_bytes = resident;
-    cluster_start(&c, 0);
-    cluster_settle(&c);
-    struct client *k = client_open(&c, 0);
+    struct client *k = start_measured(&c);
     set_keys(k, 6000, VALUE_BYTES);
     cluster_run(&c, 500);
     assert_int_equal(stats_of(measured).bytes_max, BUDGET_BYTES / 16 * 9);

@@ -435,6 +435,19 @@ TEST(a_read_of_applied_data_needs_no_reply_barrier)
     rig_free(r);
 }
 
+TEST(a_leader_keeps_no_large_buffer_after_it_has_proposed_a_batch)
+{
+    struct rig *r = rig_new(1, 0);
+    uint64_t saw;
+    char key[40], line[80];
+    snprintf(line, sizeof line, "SETRANGE %s 20000 v", random_key(r, key));
+    (void)evaluate(r, line, &saw);
+    assert_true(r->leader.shard->batch.capacity > 20000);
+    settle(r);
+    assert_int_equal(r->leader.shard->batch.capacity, 0);
+    rig_free(r);
+}
+
 /* ---- rejected commands and entries ---- */
 
 TEST(a_command_that_would_write_too_much_changes_nothing)

@@ -211,13 +211,15 @@ static void allocator_tune(void)
 }
 
 /* Returns the resident memory in bytes. If that exceeds `enough`, first purges the freed pages that
- * jemalloc retains for a few seconds. */
+ * jemalloc retains for a few seconds, and the several MiB in this thread's cache of freed blocks.
+ */
 static uint64_t resident(void *ctx, uint64_t enough)
 {
     char purge[32];
     uint64_t bytes = resident_now();
     (void)ctx;
     if (bytes <= enough) return bytes;
+    (void)mallctl("thread.tcache.flush", NULL, NULL, NULL, 0);
     snprintf(purge, sizeof purge, "arena.%d.purge", MALLCTL_ARENAS_ALL);
     (void)mallctl(purge, NULL, NULL, NULL, 0);
     return resident_now();

@@ -77,8 +77,9 @@ static bool is_enforced(const struct node *n)
 }
 
 /* Measures the resident memory, and gives the value cache what the rest leaves of its target.
- * Returns the resident bytes without those that the cache is about to free. */
-static uint64_t measure_and_fit_cache(struct node *n)
+ * Freed pages first return to the kernel if more than `purge_above` bytes are resident. Returns the
+ * resident bytes without those that the cache is about to free. */
+static uint64_t measure_and_fit_cache(struct node *n, uint64_t purge_above)
 {
     struct value_cache_stats cache;
     value_cache_stats(n->cache, &cache);
@@ -86,8 +87,9 @@ static uint64_t measure_and_fit_cache(struct node *n)
     uint64_t least = cache_floor(n);
     /* Freed pages must return to the kernel before the cache shrinks because of them. */
     bool may_shrink = smaller(cache.bytes, cache.bytes_max) > least;
-    uint64_t resident = n->config.callbacks.resident_bytes(
-        n->config.callbacks.ctx, may_shrink ? target : admission_limit(n));
+    if (may_shrink) purge_above = smaller(purge_above, target);
+    uint64_t resident = n->config.callbacks.resident_bytes(n->config.callbacks.ctx, purge_above);
+    n->memory.is_purged = resident > purge_above;
     /* The cache stops short of the target, so that not every measurement has to return pages. */
     uint64_t room = target - budget / 32 + cache.bytes;
     uint64_t limit = smaller(cache_ceiling(n), room > resident + least ? room - resident : least);
@@ -98,15 +100,23 @@ static uint64_t measure_and_fit_cache(struct node *n)
     return resident - smaller(resident, smaller(excess, budget / CACHE_CREDIT_DIVISOR));
 }
 
+static void measure(struct node *n, uint64_t purge_above)
+{
+    n->memory.allocated_bytes = mem_allocated_total();
+    n->memory.resident_bytes = measure_and_fit_cache(n, purge_above);
+    n->memory.at = n->now + CHECK_INTERVAL;
+}
+
+static uint64_t allocated_since_measurement(const struct node *n)
+{
+    return mem_allocated_total() - n->memory.allocated_bytes;
+}
+
 void budget_refresh(struct node *n)
 {
-    uint64_t taken = mem_allocated_total();
     bool due = n->now >= n->memory.at ||
-               taken - n->memory.allocated_bytes > n->config.budget_bytes / REFRESH_DIVISOR;
-    if (!due || !is_enforced(n)) return;
-    n->memory.resident_bytes = measure_and_fit_cache(n);
-    n->memory.allocated_bytes = taken;
-    n->memory.at = n->now + CHECK_INTERVAL;
+               allocated_since_measurement(n) > n->config.budget_bytes / REFRESH_DIVISOR;
+    if (due && is_enforced(n)) measure(n, admission_limit(n));
 }
 
 bool budget_end_iteration(struct node *n)
@@ -121,12 +131,18 @@ bool budget_end_iteration(struct node *n)
     return shrunk;
 }
 
+static bool fits(const struct node *n, uint64_t bytes)
+{
+    return n->memory.resident_bytes + allocated_since_measurement(n) + bytes < admission_limit(n);
+}
+
 bool budget_has(struct node *n, uint64_t bytes)
 {
     if (!is_enforced(n)) return true;
     budget_refresh(n);
-    return n->memory.resident_bytes + (mem_allocated_total() - n->memory.allocated_bytes) + bytes <
-           admission_limit(n);
+    /* The allocator keeps freed pages for a few seconds. They are no reason to reject anything. */
+    if (!fits(n, bytes) && !n->memory.is_purged && !MUTANT(freed_pages_count)) measure(n, 0);
+    return fits(n, bytes);
 }
 
 static uint32_t count_running(struct node *n, bool for_client, const uint32_t *user_id)

@@ -123,6 +123,7 @@ struct memory_budget { /* memory use, and offloaded work that waits for memory (
     /* The process's resident bytes and its total allocated bytes at the last memory measurement,
      * and the time of the next measurement. */
     uint64_t resident_bytes, allocated_bytes, at;
+    bool is_purged; /* freed pages returned to the kernel before the last measurement */
     /* Background tasks that wait for their turn to build a large reply, in one queue per thread
      * pool. Tasks that hold key locks have a separate queue. */
     struct list waiting[2], waiting_with_locks;
