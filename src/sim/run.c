@@ -429,13 +429,16 @@ static bool jobs_cleaned_up(struct sim *s, char *missing, size_t size)
 }
 
 /* On a slow network, an ordered pipeline of searches can alone take most of CLIENTS_BOUND, although
- * its requests keep completing. Only such a backlog extends the bound. */
+ * its requests keep completing. So can the queues of indexes, because a page may have only one key.
+ * Only these backlogs extend the bound. */
 void sim_await(struct sim *s, uint64_t began, uint64_t bound, sim_condition *done)
 {
     char missing[200];
     bound = regions_stretch(s, bound);
     while (!s->stop && !done(s, missing, sizeof missing)) {
         uint64_t backlog_ns = done == clients_done ? general_backlog_ns(s->general) : 0;
+        if (done == index_rows_are_final && s->index_progress_at > began)
+            began = s->index_progress_at;
         if (world_now(s->w) >= began + bound + (backlog_ns > bound / 2 ? backlog_ns : 0))
             sim_fail(s, SIM_LIVENESS, "no progress after %u s without faults: %s",
                      (unsigned)(bound / SECOND), missing);

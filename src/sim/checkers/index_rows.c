@@ -46,6 +46,7 @@ struct audit {
     struct catalog catalog;
     struct map digests; /* for each id: a sum of hashes of its rows, apart from their anchors */
     const char *unfinished;
+    uint64_t work_left; /* slots and deferred keys */
 };
 
 static void load_row(void *model, struct bytes key, struct bytes value)
@@ -85,6 +86,7 @@ static void audit_index(struct audit *a, struct view *v, const struct catalog_en
     if (e->dropped_ms) a->unfinished = "still has a dropped index";
     if (has.slots_pending) a->unfinished = "has not finished a backfill";
     if (has.deferred) a->unfinished = "has deferred documents";
+    a->work_left += has.slots_pending + has.deferred;
     if (a->unfinished) return;
     a->s->result->cover.search_rows_compared += due.documents;
     if (!same_rows || has.documents != due.documents || has.words != due.words ||
@@ -116,6 +118,10 @@ static const char *audit_replica(struct member *m, uint32_t group, uint64_t *cat
     for (struct reader r = reader_of(a.catalog.entries); catalog_next(&r, &e);)
         audit_index(&a, v, &e);
     *catalog = hash64(a.catalog.entries, 0) | 1;
+    if (a.work_left && (!m->s->index_work_left || a.work_left < m->s->index_work_left)) {
+        m->s->index_work_left = a.work_left;
+        m->s->index_progress_at = world_now(m->s->w);
+    }
     map_deinit(&a.digests);
     sequential_free(copy);
     return a.unfinished;
