@@ -192,11 +192,13 @@ static bool waits_for_later(const struct order *o, uint64_t seq)
 }
 
 /* Commands that went to different groups have no order, even if a merge has since joined those
- * groups. If both commands have tokens and unknown outcomes, the log has kept their order. */
+ * groups. If both commands have tokens and unknown outcomes, the log has kept their order. A
+ * command that is still ORDER_EVALUATED cannot be resent, so its reply may stand. */
 static bool has_overtaken(const struct order_command *later, const struct order_command *c)
 {
     bool may_have_run = later->traits & ~c->traits & ORDER_MAY_HAVE_RUN &&
                         later->stage != ORDER_REFUSED && !MUTANT(resend_follows_token);
+    may_have_run |= later->stage == ORDER_EVALUATED && !MUTANT(resend_follows_evaluated);
     if (later->stage != ORDER_RAN && later->stage != ORDER_DEFERRED && !may_have_run) return false;
     if (MUTANT(merge_orders_past_commands) && later->tried_group == c->group) return true;
     return later->tried_group == c->tried_group && later->attempt > c->attempt &&
