@@ -525,8 +525,8 @@ TEST(a_script_that_keeps_waiting_fails_at_its_deadline)
 
 static uint64_t all_memory(void *ctx, uint64_t target_bytes)
 {
-    (void)ctx;
-    return target_bytes;
+    (void)ctx, (void)target_bytes;
+    return 1u << 30;
 }
 
 TEST(a_paused_script_fails_when_the_node_runs_out_of_memory)
