@@ -9,6 +9,7 @@
 #include "node/frontend/report/encryption_status.h"
 #include "node/loop.h"
 #include "base/array.h"
+#include "base/mutant.h"
 #include "node/replica/leader_hooks.h"
 #include "node/replica/disk_space.h"
 
@@ -185,14 +186,15 @@ static void scratch_trim(struct node *n)
         if (scratch[i]->capacity > SCRATCH_BYTES_MAX) buf_deinit(scratch[i]);
 }
 
-uint64_t loop_iterate(void *ctx, uint64_t now)
+uint64_t loop_iterate(void *ctx, uint64_t began_at)
 {
     struct node *n = ctx;
     if (n->lifecycle.dead) return UINT64_MAX;
-    uint64_t cache_at = value_cache_step(n->cache, now); /* the end of a flush is an event */
+    uint64_t cache_at = value_cache_step(n->cache, began_at); /* the end of a flush is an event */
     if (n->loop.had_event) timer_set(&n->timers, &n->loop.tick_timer, n->loop.ticked_at + TICK);
     node_begin_event(n);
-    n->now = now;
+    if (MUTANT(iteration_keeps_earlier_time)) n->now = began_at;
+    uint64_t now = n->now;
     n->clients.iteration_commands = 0;
 
     peers_tick(n);

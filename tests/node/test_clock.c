@@ -3,6 +3,7 @@
 #include "cluster.h"
 
 #include "node/core/core.h"
+#include "sim/world/internal.h"
 
 #include <stdlib.h>
 
@@ -403,6 +404,47 @@ TEST(new_keys_survive_in_groups_that_were_idle_while_the_clocks_were_ahead)
         client_check(k, "EXISTS a b c d e f g h", ":0\r\n");
         cluster_deinit(&c);
     }
+}
+
+static uint32_t readings_until_stall;
+
+static void stall_if_due(struct io *io)
+{
+    if (readings_until_stall && !--readings_until_stall) host_of(io)->skew += 800 * MILLISECOND;
+}
+
+static uint64_t stalling_now(struct io *io)
+{
+    stall_if_due(io);
+    return world_ops.now(io);
+}
+
+static int64_t stalling_wall_ms(struct io *io)
+{
+    stall_if_due(io);
+    return world_ops.wall_ms(io);
+}
+
+/* The process stalls before each reading of either clock in turn, while it handles a write. */
+TEST(a_stall_between_two_clock_readings_does_not_shorten_a_lock)
+{
+    struct cluster c;
+    struct io_ops ops = world_ops;
+    ops.now = stalling_now;
+    ops.wall_ms = stalling_wall_ms;
+    cluster_init(&c, 1, 1, 1);
+    struct client *k = client_open(&c, 0);
+    c.member[0].node->io->ops = &ops;
+    for (uint32_t reading = 1; reading <= 40; reading++) {
+        uint64_t locked_at = world_now(c.w);
+        client_check(k, "SET lock 1 PX 2000", "+OK\r\n");
+        readings_until_stall = reading;
+        client_check(k, "SET other 1", "+OK\r\n");
+        readings_until_stall = 0;
+        world_run(c.w, locked_at + 1950 * MILLISECOND, NULL);
+        client_check(k, "EXISTS lock", ":1\r\n");
+    }
+    cluster_deinit(&c);
 }
 
 /* On resuming, the old leader receives a read before it learns of its successor. */

@@ -211,8 +211,7 @@ static void allocator_tune(void)
 }
 
 /* Returns the resident memory in bytes. If that exceeds `enough`, first purges the freed pages that
- * jemalloc retains for a few seconds, and the several MiB in this thread's cache of freed blocks.
- */
+ * jemalloc retains for a few seconds, and this thread's cache of freed blocks (several MiB). */
 static uint64_t resident(void *ctx, uint64_t enough)
 {
     char purge[32];

@@ -89,14 +89,18 @@ int64_t clock_correction_ms(const struct clock *c, int64_t boot_ms)
     return llabs(likely_ms) < llabs(2 * proven_ms) ? likely_ms : 2 * proven_ms;
 }
 
+bool clock_has_stepped(const struct clock *c, int64_t boot_ms, int64_t wall_ms)
+{
+    return wall_ms - boot_ms - (c->jumped ? c->jump_offset_ms : c->offset_ms) > AGREEMENT_MS;
+}
+
 int64_t clock_read(struct clock *c, int64_t boot_ms, int64_t wall_ms)
 {
     update_offset(c, boot_ms, wall_ms - boot_ms);
     return boot_ms + c->offset_ms - clock_correction_ms(c, boot_ms);
 }
 
-/* Nodes learn `known_ms` from each other. Without the margin, their rounding errors would add up.
- */
+/* Nodes learn `known_ms` from each other. The margin keeps rounding errors from adding up. */
 int64_t clock_time_of_day(struct clock *c, int64_t boot_ms, int64_t clock_ms, int64_t known_ms)
 {
     bool was_unset = c->set_at_ms == CLOCK_NOT_SET_YET;

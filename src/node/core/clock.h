@@ -78,6 +78,9 @@ struct peer_clock {
 /* `boot_ms` is the monotonic time since boot, and `wall_ms` is the system clock's reading.
  * `drift_ppm` bounds the error in the rate of the monotonic time. */
 void clock_init(struct clock *c, int64_t boot_ms, int64_t wall_ms, uint32_t drift_ppm);
+/* Returns true if the system clock has gained on the monotonic time since the last clock_read, by
+ * more than rounding explains. */
+bool clock_has_stepped(const struct clock *c, int64_t boot_ms, int64_t wall_ms);
 /* Returns the time to use for expiry, in Unix ms. */
 int64_t clock_read(struct clock *c, int64_t boot_ms, int64_t wall_ms);
 /* Returns the time of day, given a result of clock_read. While that is unset, the time continues at

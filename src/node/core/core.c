@@ -1,5 +1,6 @@
 /* Services for all node modules: operator logging, time, and facts about other nodes. */
 #include "node/core/core.h"
+#include "base/mutant.h"
 
 #include <stdarg.h>
 #include <stdio.h>
@@ -65,10 +66,19 @@ int64_t node_clock_offset_ms(const struct node *n)
     return is_replaced ? own.local_ms - n->wall_ms : own.correction_ms;
 }
 
+/* Both clocks must show the same moment. Group times advance with the monotonic clock from the
+ * highest wall-clock time, so a stall between the readings would count twice and expire keys
+ * early. Such a stall looks like a step of the system clock. */
 void node_begin_event(struct node *n)
 {
     n->now = io_now(n->io);
-    node_set_wall_ms(n, clock_read(&n->clock, (int64_t)(n->now / MS), io_wall_ms(n->io)));
+    int64_t wall_ms = io_wall_ms(n->io);
+    if (clock_has_stepped(&n->clock, (int64_t)(n->now / MS), wall_ms) &&
+        !MUTANT(clocks_read_once)) {
+        n->now = io_now(n->io);
+        wall_ms = io_wall_ms(n->io);
+    }
+    node_set_wall_ms(n, clock_read(&n->clock, (int64_t)(n->now / MS), wall_ms));
     n->loop.had_event = true;
     io_set_activity(n->io, "handling an event", UINT32_MAX);
     trace_use(n->config.trace ? n->config.trace : &n->trace);
