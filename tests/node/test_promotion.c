@@ -1,6 +1,7 @@
 /* Promotions of a standby (docs/internals/standby.md#promotion), between two simulated clusters. */
 #include "cluster.h"
 
+#include "base/array.h"
 #include "backup/catalog.h"
 #include "backup/object_memory.h"
 #include "backup/promotion.h"
@@ -468,6 +469,13 @@ TEST(of_two_forced_standbys_the_one_that_reaches_the_backup_later_retires)
     tear_down(&t);
 }
 
+static void expect_next(struct site *s, const char *prefix)
+{
+    struct bytes got = client_reply(s->client, &s->reply);
+    if (!bytes_starts_with(got, prefix))
+        fail_msg("expected %s, but got %.*s", prefix, (int)got.size, got.data);
+}
+
 TEST(a_restarted_primary_reads_its_mark_before_it_writes_but_waits_at_most_ten_seconds)
 {
     struct fixture t;
@@ -482,8 +490,58 @@ TEST(a_restarted_primary_reads_its_mark_before_it_writes_but_waits_at_most_ten_s
     client_sendf(t.a.client, "SET k lost");
     cluster_run(&t.a.c, 2000);
     set_reachable(t.a.own, true);
-    assert_true(bytes_starts_with(client_reply(t.a.client, &t.a.reply), "-READONLY"));
+    expect_next(&t.a, "-READONLY");
     tear_down(&t);
+}
+
+/* The replay of the WAL can take longer than the wait for the backup. */
+TEST(a_replaced_primary_reads_its_mark_after_a_long_recovery)
+{
+    struct fixture t;
+    set_up(&t);
+    for (uint32_t i = 0; i < 3; i++) cluster_kill(&t.a.c, i);
+    expect_done(&t, command(PROMOTION_FORCED, &t.b, NULL));
+    set_reachable(t.a.own, false);
+    for (uint32_t i = 0; i < 3; i++) {
+        cluster_start(&t.a.c, i);
+        t.a.c.member[i].node->lifecycle.started_at -= 11 * SECOND;
+    }
+    t.a.client = client_open(&t.a.c, 0);
+    client_sendf(t.a.client, "SET k lost");
+    cluster_run(&t.a.c, 7000);
+    set_reachable(t.a.own, true);
+    expect_next(&t.a, "-READONLY");
+    tear_down(&t);
+}
+
+static void expect_held_writes_to_time_out(struct site *s)
+{
+    static const char *const requests[][2] = {
+        {"SET k v", "-CLUSTERDOWN"}, {"SET k w", "-TRYAGAIN"}, {"ECHO x", "$1"}};
+    uint64_t began = world_now(s->c.w);
+    s->client = client_open(&s->c, 0);
+    for (size_t i = 0; i < COUNT_OF(requests); i++) client_sendf(s->client, "%s", requests[i][0]);
+    for (size_t i = 0; i < COUNT_OF(requests); i++) expect_next(s, requests[i][1]);
+    assert_in_range(world_now(s->c.w) - began, 10 * SECOND, 11 * SECOND);
+    expect(s, "MULTI", "+OK");
+    expect(s, "SET k v", "+QUEUED");
+    expect(s, "EXEC", "-CLUSTERDOWN");
+    expect(s, "DISCARD", "-ERR DISCARD without MULTI");
+}
+
+TEST(writes_time_out_on_a_node_with_a_backup_target_that_has_not_joined)
+{
+    struct site s = {.own = NULL};
+    struct object_bucket *bucket = object_bucket_new(1);
+    cluster_prepare(&s.c, 3, 1, 0);
+    s.c.member[0].config.backup_store = s.own = object_memory_open(bucket);
+    s.c.member[0].config.backup_target = "memory";
+    cluster_start(&s.c, 0);
+    expect_held_writes_to_time_out(&s);
+    cluster_deinit(&s.c);
+    buf_deinit(&s.reply);
+    object_store_close(s.own);
+    object_bucket_free(bucket);
 }
 
 TEST(a_node_that_has_read_a_mark_holds_writes_back_until_the_others_have_started)
@@ -495,6 +553,7 @@ TEST(a_node_that_has_read_a_mark_holds_writes_back_until_the_others_have_started
     cluster_start(&t.a.c, 0);
     cluster_run(&t.a.c, 12000);
     assert_true(t.a.c.member[0].node->clients.writes_held);
+    expect_held_writes_to_time_out(&t.a);
     cluster_start(&t.a.c, 1), cluster_start(&t.a.c, 2);
     t.a.client = client_open(&t.a.c, 0);
     expect(&t.a, "SET k v", "-READONLY");

@@ -10,6 +10,7 @@
 #include "node/frontend/reserved.h"
 #include "node/frontend/server_commands.h"
 #include "node/frontend/user_memory.h"
+#include "node/router/timeout.h"
 #include "base/array.h"
 #include "base/assert.h"
 #include "base/crash.h"
@@ -21,6 +22,8 @@
 
 /* unread reply bytes allowed per client once the memory budget is used up */
 #define UNREAD_MAX (8u << 10)
+/* so that a hold that itself ends after 10 s rejects no write */
+#define HELD_WRITE_MARGIN (100 * MS)
 
 /* With --redirect moved, replies MOVED to a command inside MULTI whose keys another node leads, and
  * makes EXEC fail. Returns true if it did. */
@@ -276,6 +279,30 @@ static bool fits_maxbytes(struct client *c, const struct command *cmd)
     return (c->session && !(cmd->flags & CMD_READONLY)) || user_memory_admit_command(c);
 }
 
+static bool runs_pausable_write(struct client *c, const struct command *cmd,
+                                const struct cmd_args *a)
+{
+    if (cmd->flags & CMD_NOPAUSE) return false;
+    if (cmd->kind == CMD_IS_EXEC) return multi_flags(c) & CMD_PAUSED;
+    return multi_count(c) < 0 && dispatch_is_pausable_write(c->node, cmd, a);
+}
+
+/* A node that has not joined, or that lacks a majority, holds writes back for an unknown time. They
+ * get the deadline of a request. Returns true if it has written an error. */
+static bool reject_if_held_too_long(struct client *c, const struct command *cmd,
+                                    const struct cmd_args *a, struct reply *out)
+{
+    struct node *n = c->node;
+    if (!n->clients.writes_held || !runs_pausable_write(c, cmd, a) ||
+        MUTANT(held_write_has_no_deadline))
+        return false;
+    uint64_t since = c->requests.held_since ? c->requests.held_since : n->now;
+    if (!node_due(n, since + REQUEST_DEADLINE + HELD_WRITE_MARGIN)) return false;
+    reply_error(out, ERR_NO_LEADER);
+    c->halted = true;
+    return true;
+}
+
 /* Postpones the command and returns true if it must wait: because of CLIENT PAUSE, because of
  * its user's limits, or because it may publish while subscribers are far behind. */
 static bool must_pause(struct client *c, const struct command *cmd, const struct cmd_args *a)
@@ -284,9 +311,8 @@ static bool must_pause(struct client *c, const struct command *cmd, const struct
     bool exec = cmd->kind == CMD_IS_EXEC;
     uint32_t flags = exec ? multi_flags(c) : cmd->flags;
     bool is_pause = n->now < n->clients.pause_until;
-    bool paused = (is_pause || n->clients.writes_held) && !(cmd->flags & CMD_NOPAUSE) &&
-                  ((is_pause && n->clients.pause_all) ||
-                   (exec ? flags & CMD_PAUSED : dispatch_is_pausable_write(n, cmd, a)));
+    bool paused = (is_pause && n->clients.pause_all && !(cmd->flags & CMD_NOPAUSE)) ||
+                  ((is_pause || n->clients.writes_held) && runs_pausable_write(c, cmd, a));
     bool runs = exec || multi_count(c) < 0; /* otherwise the command is only queued */
     if (runs && paused)
         client_stall(c, CLIENT_WAIT_PAUSE);
@@ -467,7 +493,8 @@ static bool dispatch(struct client *c, const struct command *cmd)
     if (must_read_first(c)) return false;
     c->last_command = NULL;
     bool rejected = cmd ? exec && multi_reject_exec_args(c, &rest, &out) : reject_http(c, &a, &out);
-    if (!rejected && is_admitted(c, cmd, &a, &out))
+    if (!rejected && is_admitted(c, cmd, &a, &out) &&
+        !reject_if_held_too_long(c, inner, &rest, &out))
         how = waits_for_order(c, cmd, &a, inner, &rest) || must_pause(c, inner, &rest)
                   ? RESOLVE_STALLED
                   : resolve_and_audit(c, inner, &rest);

@@ -345,7 +345,7 @@ static bool knows_role(struct node *n)
         return (!j->mark.successor || knows_mark(&r->row, j->mark)) &&
                j->hold.serial <= r->row.revision && role_is_settled(r);
     return !promotion_of(n)->was_replaced && has_older_peer(n) &&
-           node_due(n, n->lifecycle.started_at + STARTUP_SHORT_WAIT_NS);
+           node_due(n, n->lifecycle.listening_at + STARTUP_SHORT_WAIT_NS);
 }
 
 static void on_startup_read(struct store_job *j)
@@ -360,8 +360,10 @@ static void on_startup_read(struct store_job *j)
 static void release_writes(struct node *n)
 {
     struct store_job *j = &promotion_of(n)->startup;
-    bool is_late = !promotion_of(n)->was_replaced &&
-                   node_due(n, n->lifecycle.started_at + STARTUP_WAIT_S * 1000 * MS);
+    uint64_t since =
+        MUTANT(recovery_shortens_mark_wait) ? n->lifecycle.started_at : n->lifecycle.listening_at;
+    bool is_late =
+        !promotion_of(n)->was_replaced && node_due(n, since + STARTUP_WAIT_S * 1000 * MS);
     if (n->ring.backup_id && !knows_role(n) && !MUTANT(promotion_writes_before_reading)) {
         if (!is_late && job_is_due(n, j))
             promotion_start_job(n, j, STORE_FIND_ALL, NULL, on_startup_read);

@@ -19,12 +19,15 @@ void status_report(struct node *n, struct wire_report *r)
 {
     struct wal_stats s;
     wal_stats(n->wal, &s);
+    /* The uptime excludes the recovery, because peers infer from it how long this node has had to
+     * read its backup target (features/standby/promotion.c). */
+    bool serves = n->lifecycle.started && n->now > n->lifecycle.listening_at;
     *r = (struct wire_report){
         .wal_bytes = s.segments * n->config.wal_segment_bytes + s.retained_bytes,
         .disk_free_bytes = (uint64_t)io_disk_free_bytes(n->io),
         .memory_bytes = info_memory_bytes(n),
         .ops_per_s = n->loop.ops_per_s,
-        .uptime_s = (n->now - n->lifecycle.started_at) / (1000 * MS),
+        .uptime_s = serves ? (n->now - n->lifecycle.listening_at) / (1000 * MS) : 0,
         .uring = n->config.backend_name && strcmp(n->config.backend_name, "io_uring") == 0};
     r->epoch = n->cluster.map.known ? n->ring.epoch : 0;
     r->write_us = n->cluster.health.write_us;
