@@ -99,6 +99,31 @@ TEST(a_flush_is_all_or_nothing_if_its_node_crashes)
     assert_true(flushed && kept);
 }
 
+/* The flush has locked the other groups, and backs off for up to 2 s while it lacks a leader. */
+TEST(a_flush_ends_its_back_off_when_a_failover_is_over)
+{
+    for (uint32_t round = 0; round < 8; round++) {
+        struct cluster c;
+        cluster_init(&c, 3, 6, 3);
+        cluster_run(&c, 3000 + 7 * round);
+        uint32_t coordinator = cluster_leader(&c, 0);
+        struct node *n = c.member[coordinator].node;
+        struct client *k = client_open(&c, coordinator);
+        client_check(k, FILL, OK);
+        cluster_kill(&c, (coordinator + 1) % 3);
+        client_sendf(k, "FLUSHALL");
+        uint64_t leaderless_at = 0;
+        for (; !k->got.size; cluster_run(&c, 10))
+            for (uint32_t i = 0; i < n->group_count; i++)
+                if (!group_leader_is_reachable(n->group[i]) ||
+                    group_leader_node(n->group[i]) == (coordinator + 1) % 3 + 1)
+                    leaderless_at = world_now(c.w);
+        expect_start(k, OK);
+        assert_in_range(world_now(c.w) - leaderless_at, 0, 250 * MILLISECOND);
+        cluster_deinit(&c);
+    }
+}
+
 /* Each group has one replica, so some groups are down while the second node is. */
 TEST(a_flush_fails_without_a_change_while_a_group_is_down_and_the_others_serve)
 {

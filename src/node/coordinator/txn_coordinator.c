@@ -18,9 +18,10 @@
 #include <inttypes.h>
 
 /* a failed scan backs off up to this many times as long as it blocked writers */
-#define SCAN_BACKOFF_FACTOR 8
-#define BACKOFF_MS_MAX      2000
-#define STACK_RETRY_AFTER   (20 * MS)
+#define SCAN_BACKOFF_FACTOR    8
+#define BACKOFF_MS_MAX         2000
+#define BACKOFF_CHECK_INTERVAL (50 * MS)
+#define STACK_RETRY_AFTER      (20 * MS)
 /* SCRIPT KILL spares a younger script unless it is known to be long. */
 #define KILL_AFTER   (100 * MS)
 #define RESEND_AFTER (20 * MS)
@@ -547,6 +548,22 @@ static bool scan_is_obstructed(const struct transaction *t)
            lacks_leader(t);
 }
 
+/* An attempt often ends just before the node learns of the merge or the new leader that caused it.
+ * The long back-off is then not needed. */
+static void check_scan_backoff(struct transaction *t)
+{
+    struct node *n = t->node;
+    if (!t->stall.obstructed_epoch || n->now >= t->begin_at || MUTANT(scan_backoff_outlasts_cause))
+        return;
+    bool is_over = t->stall.obstructed_epoch != n->leader_epoch;
+    for (uint32_t i = 0; i < n->group_count && is_over; i++)
+        is_over =
+            n->group[i]->row.state != RING_GROUP_SERVING || group_leader_is_reachable(n->group[i]);
+    if (!is_over) return transaction_tick_at(t, n->now + BACKOFF_CHECK_INTERVAL);
+    t->stall.obstructed_epoch = 0;
+    t->begin_at = n->now;
+}
+
 /* Starts another attempt with the same age, after a random back-off. */
 static struct transaction *start_retry(struct transaction *t)
 {
@@ -555,8 +572,10 @@ static struct transaction *start_retry(struct transaction *t)
     struct transaction *next = transaction_new(n, t->kind, t->r);
     n->stats.txn_retried++;
     uint64_t wait = 1ull << (t->tries < 6 ? t->tries : 6);
-    if (scan_is_obstructed(t))
+    if (scan_is_obstructed(t)) {
         wait += SCAN_BACKOFF_FACTOR * (n->now - t->stall.scanning_since) / MS;
+        next->stall.obstructed_epoch = n->leader_epoch;
+    }
     transaction_script_end(t);
     t->r = NULL;
     if (t->trace) txn_trace_retry(t, next);
@@ -887,6 +906,7 @@ static void transaction_tick(struct timer *a)
                 (t->interactive.wait_until && n->now > t->interactive.wait_until) ||
                 (early && t->r && t->r->abandoned);
     if (t->stage < TXN_STAGE_RUNNING) {
+        check_scan_backoff(t);
         if (t->stage != TXN_STAGE_MEMBER && n->now >= t->begin_at &&
             (t->kind == TXN_KIND_LEADER_SCRIPT || txn_pipeline_admit(t)))
             begin_if_admitted(t);

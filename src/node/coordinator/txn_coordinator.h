@@ -111,7 +111,8 @@ struct txn_stall {
     uint64_t scanning_since;
     struct buf first_page; /* the page by which this or an earlier attempt queued for such a lock */
     bool scan_rejected;    /* a leader has rejected such a lock after a wait */
-    bool locks_first;      /* this attempt locks `group` alone before it locks the other groups */
+    uint64_t obstructed_epoch; /* node.leader_epoch when a long back-off began; 0: none did */
+    bool locks_first; /* this attempt locks `group` alone before it locks the other groups */
     uint32_t group;
     struct buf items; /* the encoded locks that the stalled attempt had requested in `group` */
 };
