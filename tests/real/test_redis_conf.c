@@ -15,6 +15,8 @@ struct parsed {
 };
 
 static char directory[] = "/tmp/synod-test-XXXXXX";
+/* The environment of `parse`. The test's own may have variables that cause a warning. */
+static char **environment = (char *[]){NULL};
 
 static void leave_directory(void)
 {
@@ -48,7 +50,10 @@ static const struct parsed *parse(const char *file, const char *arguments)
     p.error[0] = 0;
     FILE *saved = stderr;
     stderr = fmemopen(p.error, sizeof p.error, "w");
+    char **own = environ;
+    environ = environment;
     p.status = server_options_parse(&p.o, &p.text, argc, argv);
+    environ = own;
     fclose(stderr);
     stderr = saved;
     return &p;
@@ -251,10 +256,10 @@ TEST(user_defines_an_acl_user_unless_it_is_the_flag_for_an_account)
 /* Like parse, with the environment variables of the NULL-terminated list and no others. */
 static const struct parsed *parse_in(char **variables, const char *file, const char *arguments)
 {
-    char **saved = environ;
-    environ = variables;
+    char **saved = environment;
+    environment = variables;
     const struct parsed *p = parse(file, arguments);
-    environ = saved;
+    environment = saved;
     return p;
 }
 
