@@ -512,7 +512,9 @@ class Cluster:
         until(seconds, "the replicas reach equal positions and digests", agree, pause=0.1)
 
     def execute(self, *command, seconds=30, node=None):
-        """Sends a command, retries it after transient errors, and returns the first other reply."""
+        """Sends a command, retries it after a transient error or a closed connection, and returns the
+        first other reply.
+        """
         def attempt():
             reply = (node or self.any()).do(*command)
             return None if isinstance(reply, Err) and reply.startswith(("TRYAGAIN", "CLUSTERDOWN", "TXNABORT", "UNKNOWN")) else [reply]

@@ -93,27 +93,27 @@ def endless_scripts_are_aborted_and_delay_other_clients_only_briefly(env):
     stats = {n: n.do("INFO", "stats") for n in c.nodes}
     expect(all(stats.values()))
     expect(leader.do("CONFIG", "SET", "lua-time-limit", 200) == b"OK")
-    ended, worst = [], [0.0]
+    ended, worst = [], 0.0
 
+    # On a slow machine, the first use of a script's 64 MiB can take long enough for an election. A
+    # command may then fail, and a script's connection may be closed, so all commands are retried.
     def hostile():
-        with leader.conn(timeout=60) as k:
-            for code in ("while true do end", "while true do pcall(error) end", "local s = 'x' while true do s = s .. s end",
-                         "return string.find(('a'):rep(5000), ('a*'):rep(20) .. 'b')",
-                         "local t = {} for i = 1, 60 do t = {t, t} end return cjson.encode(t)"):
-                ended.append(k.do("EVAL", "redis.call('SET', KEYS[1], 'harm') " + code, 1, "k"))
+        for code in ("while true do end", "while true do pcall(error) end", "local s = 'x' while true do s = s .. s end",
+                     "return string.find(('a'):rep(5000), ('a*'):rep(20) .. 'b')",
+                     "local t = {} for i = 1, 60 do t = {t, t} end return cjson.encode(t)"):
+            ended.append(c.execute("EVAL", "redis.call('SET', KEYS[1], 'harm') " + code, 1, "k", node=leader))
     thread = threading.Thread(target=hostile)
     thread.start()
     while thread.is_alive():
         began = time.monotonic()
-        # On a slow machine, the first use of a script's 64 MiB can take long enough for an election.
         expect(c.execute("SET", "other", "v", node=leader) == b"OK")
-        worst[0] = max(worst[0], time.monotonic() - began)
+        worst = max(worst, time.monotonic() - began)
     thread.join()
     expect(len(ended) == 5 and all(isinstance(e, Err) for e in ended), ended)
-    expect(leader.do("GET", "k") is None, "an aborted script left a write behind")
-    print(f"# longest SET latency during the hostile scripts: {worst[0]:.2f} s", flush=True)
-    expect(c.nodes[0].do("CONFIG", "SET", "lua-time-limit", 50) == b"OK")
-    answer = c.nodes[0].do("EVAL", "while true do end", 0)
+    expect(c.execute("GET", "k", node=leader) is None, "an aborted script left a write behind")
+    print(f"# longest SET latency during the hostile scripts: {worst:.2f} s", flush=True)
+    expect(c.execute("CONFIG", "SET", "lua-time-limit", 50, node=c.nodes[0]) == b"OK")
+    answer = c.execute("EVAL", "while true do end", 0, node=c.nodes[0])
     expect("more than 50 ms" in answer or "instructions" in answer, answer)
 
 
