@@ -127,9 +127,12 @@ test-dist: dist $(DEBIAN_ROOTS) ## Run the tarball on bare Debian 12 and 13 (nee
 	@tools/deps --dist-test
 	tests/real/tarball.sh $(BUILD)/dist $(DEBIAN_ROOTS)
 
-test-container: $(BUILD)/debian/bookworm ## Build the image and run the Compose file (needs root)
+test-container: $(BUILD)/debian/bookworm $(BUILD)/compose ## Build the image and run the Compose file (needs root and micromamba)
 	@tools/deps --container-test
-	tests/real/container.py $(BUILD)/debian/bookworm
+	PATH="$$PATH:$(CURDIR)/$(BUILD)/compose/bin" tests/real/container.py $(BUILD)/debian/bookworm
+
+$(BUILD)/compose: | $(BUILD)/build.ninja
+	micromamba create -y -q -p $(CURDIR)/$@ -c conda-forge docker-compose=5.5.1
 
 $(DEBIAN_ROOTS):
 	@tools/deps --dist-test
