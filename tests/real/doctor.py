@@ -91,7 +91,9 @@ def doctor_reports_open_ports_and_never_passes_what_it_may_not_see(env):
     a = c.up().nodes[0]
     tls = {"shift": SHIFT, "SYNOD_CACERT": f"{ca.dir}/ca.crt"}
     report = until_report("both nodes answer over TLS", lambda r: not r.checks("unchecked"), env, [a], **tls)
-    expect([f["nodes"] for f in report.find("warning", "tls", "expires in 19d")] == [[1, 2]], report.text)
+    # All 20 days are left during the second in which the certificate was issued.
+    expiring = [f for days in (19, 20) for f in report.find("warning", "tls", f"expires in {days}d")]
+    expect(sorted(node for f in expiring for node in f["nodes"]) == [1, 2], report.text)
     expect(report.find("warning", "tolerance", "survive no failure"), report.text)
 
     for name, rules in (("nobody", ["+ping"]), ("metrics", ["+info"]), ("tenant", ["~mine:*", "+@all"])):
