@@ -457,6 +457,31 @@ TEST(a_paused_program_does_not_run_and_then_finds_the_clock_advanced)
     world_free(w);
 }
 
+TEST(a_shorter_pause_replaces_a_longer_one_also_during_a_stall)
+{
+    for (uint32_t stall_ppm = 0; stall_ppm <= 1000000; stall_ppm += 1000000) {
+        struct toy t = {0};
+        struct world *w = toy_world(7);
+        toy_start(&t, w, 0, false);
+        *world_cpu(w, 0) =
+            (struct world_cpu){.stall_ppm = stall_ppm, .stall_ns = SECOND, .iteration_ns = 1};
+        world_run(w, MILLISECOND, NULL);
+        assert_int_equal(world_stalled(w, 0), stall_ppm != 0);
+        world_cpu(w, 0)->stall_ppm = 0;
+        world_pause(w, 0, 10 * SECOND);
+        uint64_t iterations = t.iterations;
+        world_run(w, 2 * SECOND, NULL);
+        world_pause(w, 0, SECOND);
+        world_run(w, 2900 * MILLISECOND, NULL);
+        assert_int_equal(t.iterations, iterations);
+        world_run(w, 3100 * MILLISECOND, NULL);
+        assert_false(world_paused(w, 0));
+        assert_true(t.iterations > iterations);
+        toy_kill(&t, WORLD_EXIT);
+        world_free(w);
+    }
+}
+
 TEST(time_may_pass_between_two_clock_readings_in_one_loop_iteration)
 {
     struct toy t = {0};

@@ -403,7 +403,10 @@ void world_pause(struct world *w, uint32_t host, uint64_t duration)
 {
     struct host *h = w->host[host];
     h->paused_until = w->now + duration;
-    host_ready(h);
+    if (h->interrupted && !h->dead) /* its iteration may be waiting for a longer pause to end */
+        host_schedule_iteration(h, w->now);
+    else
+        host_ready(h);
 }
 
 void world_resume(struct world *w, uint32_t host)

@@ -180,7 +180,8 @@ void world_delay_work(struct world *w, uint32_t host, uint64_t duration);
 /* Returns true if the caller runs in pool work of this host, and not on its event loop. */
 bool world_runs_work(const struct world *w, uint32_t host);
 struct world_cpu *world_cpu(struct world *w, uint32_t host);
-/* Suspends the host's program for `duration` ns. Its sockets and disk keep working. */
+/* Suspends the host's program for `duration` ns, which replaces the rest of any earlier pause. Its
+ * sockets and disk keep working. */
 void world_pause(struct world *w, uint32_t host, uint64_t duration);
 void world_resume(struct world *w, uint32_t host);
 bool world_paused(const struct world *w, uint32_t host);
