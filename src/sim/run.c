@@ -428,15 +428,21 @@ static bool jobs_cleaned_up(struct sim *s, char *missing, size_t size)
     return job_workload_is_clean(s->jobs, missing, size);
 }
 
-/* On a slow network, an ordered pipeline of searches can alone take most of CLIENTS_BOUND, although
- * its requests keep completing. So can the queues of indexes, because a page may have only one key.
- * Only these backlogs extend the bound. */
+static uint64_t pipelines_backlog_ns(const struct sim *s)
+{
+    uint64_t general = general_backlog_ns(s->general), lists = append_backlog_ns(s->append);
+    return general > lists ? general : lists;
+}
+
+/* On a slow network, an earlier pipeline of searches or scripts can alone take most of
+ * CLIENTS_BOUND, although its requests keep completing. So can the queues of indexes, because a
+ * page may have only one key. Only these backlogs extend the bound. */
 void sim_await(struct sim *s, uint64_t began, uint64_t bound, sim_condition *done)
 {
     char missing[200];
     bound = regions_stretch(s, bound);
     while (!s->stop && !done(s, missing, sizeof missing)) {
-        uint64_t backlog_ns = done == clients_done ? general_backlog_ns(s->general) : 0;
+        uint64_t backlog_ns = done == clients_done ? pipelines_backlog_ns(s) : 0;
         if (done == index_rows_are_final && s->index_progress_at > began)
             began = s->index_progress_at;
         if (world_now(s->w) >= began + bound + (backlog_ns > bound / 2 ? backlog_ns : 0))

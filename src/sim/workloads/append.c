@@ -73,6 +73,8 @@ void append_require_progress(struct append_workload *a)
     for (uint32_t i = 0; i < a->pool.count; i++)
         a->client[i].multi_required = a->client[i].script_required = true;
     a->percent[FEATURE_KILL] = 0;
+    a->required_time = a->time;
+    a->required_at = world_now(a->pool.s->w);
     client_pool_extend_timeout(&a->pool);
 }
 
@@ -85,7 +87,13 @@ void append_require_final_reads(struct append_workload *a)
 {
     if (!a) return;
     a->final_reads = true;
+    a->required_time = a->backlog_ns = 0;
     io_wake(a->pool.io);
+}
+
+uint64_t append_backlog_ns(const struct append_workload *a)
+{
+    return a ? a->backlog_ns : 0;
 }
 
 bool append_made_progress(const struct append_workload *a, char *missing, size_t size)

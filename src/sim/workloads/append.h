@@ -13,6 +13,7 @@
 
 #include <stdbool.h>
 #include <stddef.h>
+#include <stdint.h>
 
 struct sim;
 struct append_workload;
@@ -31,6 +32,9 @@ void append_stop_requests(struct append_workload *a);
 /* Makes the clients read every list that the workload ever used, as a final check at the end of the
  * simulation. */
 void append_require_final_reads(struct append_workload *a);
+/* Returns for how long after append_require_progress the earlier pipelines have been committing.
+ * It is 0 again once the final reads are required. */
+uint64_t append_backlog_ns(const struct append_workload *a);
 /* Returns true if the clients have completed the transactions and final reads that must succeed
  * after the faults end (the liveness check). Otherwise describes an outstanding one in
  * `missing`. */
