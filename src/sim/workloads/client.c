@@ -356,11 +356,14 @@ static bool shuns_host(const struct sim_client *c, uint32_t host)
            !bytes_starts_with(bytes_str(c->last_error), "NOSNAPSHOT");
 }
 
+/* A node may keep serving with a damaged disk, and so become the only replica of a group. */
 static bool host_is_usable(const struct sim_client *c, uint32_t host)
 {
     const struct sim *s = c->pool->s;
     const struct member *m = &s->member[host];
-    return m->state != MEMBER_IDLE && !(s->faults_ended && (m->damaged || m->isolated)) &&
+    bool is_needed = c->sole_holder == host + 1 && m->state == MEMBER_UP;
+    return m->state != MEMBER_IDLE &&
+           !(s->faults_ended && ((m->damaged && !is_needed) || m->isolated)) &&
            !shuns_host(c, host);
 }
 
@@ -369,6 +372,7 @@ const char *sim_client_aim(struct sim_client *c, const struct reply_split *split
     size_t holders = strnlen((const char *)split->holder, sizeof split->holder);
     if (holders && c->pool->s->options.mode == SIM_WIDE)
         c->aim = split->holder[client_pool_draw(c->pool, 0, holders - 1)];
+    c->sole_holder = holders == 1 ? split->holder[0] : 0;
     return split->name;
 }
 
@@ -380,8 +384,8 @@ static void sim_client_connect(struct sim_client *c)
     const struct sim_client *neighbour = &pool->client[(c->id + 1) % pool->count];
     if (pool->shares_nodes && neighbour->conn && client_pool_draw(pool, 0, 4)) to = neighbour->node;
     if (c->aim) to = c->aim - 1;
-    c->aim = 0;
     for (uint32_t i = 0; i < nodes && !host_is_usable(c, to); i++) to = (to + 1) % nodes;
+    c->aim = c->sole_holder = 0;
     c->node = pool->ops->choose_node ? pool->ops->choose_node(pool->ctx, c) : to;
     c->connection_count++;
     c->reply_offset = 0;

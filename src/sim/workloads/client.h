@@ -20,6 +20,7 @@
 #define SIM_CLIENT_COMMANDS_MAX 24  /* commands per request, including MULTI and EXEC */
 #define SIM_PIPELINE_MAX        128 /* requests that a client sends at once */
 #define SIM_KEY_MAX             24
+#define SIM_ERROR_MAX           160 /* bytes that a client keeps of an error */
 
 enum request_outcome {
     OUTCOME_DONE,
@@ -51,6 +52,8 @@ struct sim_client {
     uint32_t connection_count;
     bool switch_node; /* disconnect when idle and connect to a random node */
     uint32_t aim;     /* if not 0, the next connection goes to this host minus 1 (sim_client_aim) */
+    /* the same, if no other host has the part of a snapshot that the client reads */
+    uint32_t sole_holder;
     uint64_t next_at; /* time of the next request or connection attempt */
     uint64_t sent_at; /* start of the current wait for a reply or connection, for the timeout */
     /* A description of the request that awaits its reply, for the simulator's log and failure
@@ -78,9 +81,9 @@ struct sim_client {
      * COMMIT) after this many replies. 0 means no pause. */
     uint32_t pause_after;
     uint64_t pause_ns;
-    uint64_t resume_at;   /* end of the current pause; 0 if the client is not pausing */
-    char first_error[80]; /* the first error in the current request */
-    char last_error[80];  /* the error of the most recent failed request */
+    uint64_t resume_at;              /* end of the current pause; 0 if the client is not pausing */
+    char first_error[SIM_ERROR_MAX]; /* the first error in the current request */
+    char last_error[SIM_ERROR_MAX];  /* the error of the most recent failed request */
 };
 
 /* The callbacks and settings through which a test workload supplies requests to a pool of simulated

@@ -375,6 +375,10 @@ static void check_healthy(struct general *w, const struct sim_client *c,
         p->halted = true;
         return;
     }
+    /* A migration may begin between two steps of a command that visits one group after another. */
+    if (how == OUTCOME_UNKNOWN &&
+        strstr(c->first_error, "A step failed with: READONLY this cluster is following"))
+        return;
     SIM_COUNT(s, general_healthy);
     if (how == OUTCOME_DONE || (how == OUTCOME_REJECTED && raw.size && !retries)) return;
     serial_request_print(r, &text);

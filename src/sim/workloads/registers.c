@@ -36,7 +36,7 @@ struct required_op {
     enum { REQUIRED_OPEN, REQUIRED_SENT, REQUIRED_DONE } state;
     bool read; /* true: a read of object `number`; false: a write to the slots [lo, hi) */
     uint32_t number, lo, hi;
-    char last_error[80]; /* the last error reply */
+    char last_error[SIM_ERROR_MAX]; /* the last error reply */
 };
 
 /* A request that awaits its outcome. */
