@@ -3,6 +3,7 @@
 #include "node/core/feature.h"
 #include "node/core/event_log.h"
 #include "node/core/memory_budget.h"
+#include "node/db_snapshot/db_snapshot.h"
 #include "node/frontend/cursors.h"
 #include "node/frontend/follower_reads.h"
 #include "node/frontend/incidents/workload.h"

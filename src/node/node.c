@@ -3,6 +3,7 @@
 #include "node/loop.h"
 #include "node/core/event_log.h"
 #include "node/core/feature.h"
+#include "node/db_snapshot/db_snapshot.h"
 #include "node/replica/log_hooks.h"
 #include "node/replica/background.h"
 #include "node/replica/catch_up.h"

@@ -73,7 +73,7 @@ struct node_settings {
     bool (*set)(void *ctx, const struct bytes *const *value, char *error, size_t error_size);
 };
 
-struct batch_event;     /* node/coordinator/txn_inspect.h */
+struct batch_event;     /* node/coordinator/batch/txn_inspect.h */
 struct node_evaluation; /* node/core/evaluation.h */
 struct containment;     /* redis/command/contain.h */
 struct object_error;    /* backup/object_store.h */

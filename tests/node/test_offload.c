@@ -1,6 +1,6 @@
 /* Long writes and transactions. They are offloaded to another thread (node/router/offload.c,
- * coordinator/txn_offload.c) and staged in the log in pieces (node/router/staged_write.c). Key a is
- * in group 3; b and c are in other groups. */
+ * coordinator/eval/txn_offload.c) and staged in the log in pieces (node/router/staged_write.c). Key
+ * a is in group 3; b and c are in other groups. */
 #include "cluster.h"
 #include "node/core/clock.h"
 #include "node/groups/groups.h"

@@ -2,7 +2,7 @@
  * rows as direct reads. A nested scan causes no additional read. */
 #include "test.h"
 #include "base/prng.h"
-#include "node/coordinator/read_ahead.h"
+#include "node/db_snapshot/read_ahead.h"
 
 #define ROWS 4000
 

@@ -1,5 +1,5 @@
-/* Scripts that pause on a miss or yield to the event loop (coordinator/txn_script.c), in one group
- * and in several, and everything that can happen while they are paused. */
+/* Scripts that pause on a miss or yield to the event loop (coordinator/eval/txn_script.c), in one
+ * group and in several, and everything that can happen while they are paused. */
 #include "cluster.h"
 
 #include "node/core/core.h"

@@ -1,6 +1,6 @@
 /* Turns the reply of the TRACE command, which lists the timed steps of one request, into a sequence
- * diagram (cli/admin/diagram.h). node/replica/trace.c and node/coordinator/txn_trace.c produce the
- * lines that are parsed here. */
+ * diagram (cli/admin/diagram.h). node/replica/trace.c and node/coordinator/state/txn_trace.c
+ * produce the lines that are parsed here. */
 #ifndef SYNOD_CLI_ADMIN_TRACE_DIAGRAM_H
 #define SYNOD_CLI_ADMIN_TRACE_DIAGRAM_H
 

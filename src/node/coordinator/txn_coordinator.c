@@ -5,7 +5,7 @@
  * An attempt that is aborted by a lock conflict or a leader change is retried with a new id and the
  * same age, so that it eventually wins under wound-wait. */
 #include "node/coordinator/txn_coordinator.h"
-#include "node/coordinator/txn_inspect.h"
+#include "node/coordinator/batch/txn_inspect.h"
 #include "node/core/rtt.h"
 #include "base/array.h"
 #include "base/assert.h"

@@ -69,7 +69,7 @@ struct shutdown_state { /* progress of a graceful shutdown (shutdown.c) */
     uint64_t peer_commands; /* commands received from peers, as of the last check */
 };
 
-struct snapshot_poll { /* the periodic read of snapshot leases (coordinator/snapshot_lease.c) */
+struct snapshot_poll { /* the periodic read of snapshot leases (db_snapshot/snapshot_lease.c) */
     uint64_t next_at, requested_at;
     bool pending;
 };
@@ -80,13 +80,13 @@ struct append_mark { /* maps a WAL sequence number to a group's Paxos sequence n
     struct group *group;
 };
 
-struct txn_queue {     /* transactions that wait for contended keys (coordinator/txn_queue.h) */
-    struct map keys;   /* hash of a contended key -> its FIFO */
+struct txn_queue {   /* transactions that wait for contended keys (coordinator/batch/txn_queue.h) */
+    struct map keys; /* hash of a contended key -> its FIFO */
     uint32_t waiting;  /* transactions in all FIFOs */
     uint64_t arrivals; /* transactions that ever waited */
 };
 
-struct txn_batch_stats {         /* counters of transaction batching (coordinator/txn_batch.h) */
+struct txn_batch_stats { /* counters of transaction batching (coordinator/batch/txn_batch.h) */
     uint64_t committed, members; /* committed batches of two or more members, and their members */
     uint64_t dissolved;          /* batches whose members had to run alone */
     uint64_t aborted;            /* other batches whose members returned to the queue */
@@ -167,9 +167,9 @@ struct node_stats {
      * coordinated. */
     uint64_t txn_committed, txn_retried, txn_aborted;
     uint64_t lock_conflicts; /* attempts, in groups led here, that found a key locked */
-    uint64_t txn_stalled; /* attempts that released their locks early (coordinator/txn_stall.c) */
+    uint64_t txn_stalled; /* attempts that released their locks early (txn_stall.c) */
     /* Runs of scripts on a stack of their own, their waits for locks or rows, the turns that they
-     * used up, and the scripts that SCRIPT KILL aborted (coordinator/txn_script.c). */
+     * used up, and the scripts that SCRIPT KILL aborted (coordinator/eval/txn_script.c). */
     uint64_t scripts_paused, script_waits, script_yields, scripts_killed;
     uint64_t txn_readers_aborted; /* in groups led here (replica/lock_order.c) */
     /* Counts of the commands that were rejected without being executed, by cause: overload, a

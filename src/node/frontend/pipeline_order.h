@@ -3,7 +3,7 @@
  *
  * A command of one group that would have to wait for the ones before it may instead be *promoted*
  * to a transaction, and run behind them in their batch, which commits atomically
- * (coordinator/txn_batch.h). It returns to the router if it would not gain from a batch.
+ * (coordinator/batch/txn_batch.h). It returns to the router if it would not gain from a batch.
  *
  * With ordered-pipelines, a write that the cluster has failed to complete *halts* its pipeline
  * (Q2). The commands behind it that have not started are rejected, until the parser has caught up

@@ -6,7 +6,7 @@
  * stops. A restarted node that replays the SNAP entry pins the state again.
  *
  * The row in group 0 decides how long a
- * state is kept (coordinator/snapshot_lease.c). The pin's own deadline then matters only while
+ * state is kept (db_snapshot/snapshot_lease.c). The pin's own deadline then matters only while
  * group 0 cannot be reached. */
 #include "node/replica/replica.h"
 #include "base/mem.h"

@@ -52,7 +52,7 @@ enum wire_type {
     WIRE_CLOCK,    /* commit_ts:8, the sender's commit clock (core/peer.c) */
     WIRE_BACKUP,   /* a message of node/features/backup/message.h */
     WIRE_ROLE,     /* a report of node/features/standby/promotion.h */
-    WIRE_TXN,      /* whether a transaction has ended (coordinator/txn_recover.c) */
+    WIRE_TXN,      /* whether a transaction has ended (coordinator/commit/txn_recover.c) */
     WIRE_TIME,     /* requests a reading of the receiver's clock (cluster/clock_sync.c) */
     WIRE_TIME_REPLY,
     WIRE_ERASURE, /* a poll or its answer (node/features/erasure/erasure.c) */

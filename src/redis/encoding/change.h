@@ -12,7 +12,7 @@
  *
  * A note's value is kind:1, the operation's name (blob), and a detail that depends on the kind.
  * A note with an empty key is a *boundary*. It begins the writes of the next member of a batch of
- * transactions (node/coordinator/txn_batch.h), and its value is that member's number.
+ * transactions (node/coordinator/batch/txn_batch.h), and its value is that member's number.
  *
  * The functions have no state, so any thread may call them. */
 #ifndef SYNOD_REDIS_ENCODING_CHANGE_H

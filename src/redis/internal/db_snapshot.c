@@ -235,7 +235,7 @@ void db_snapshot_cmd_letgo(struct view *v, const struct cmd_args *a, struct repl
     reply_ok(out);
 }
 
-/* The node that leads the group then runs the attempt (node/coordinator/db_snapshot_attempt.c). */
+/* The node that leads the group then runs the attempt (node/db_snapshot/db_snapshot_attempt.c). */
 void db_snapshot_cmd_attempt(struct view *v, const struct cmd_args *a, struct reply *out)
 {
     uint64_t ttl_ms = number_of(a->v[2]);

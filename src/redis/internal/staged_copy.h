@@ -1,7 +1,7 @@
 /* COPY, and RENAME to another slot, for a value that is too large for one log entry.
  *
  * The command becomes a transaction that locks both keys. Its coordinator copies the value's rows,
- * about 1 MiB at a time, to a new object in the destination slot (node/coordinator/txn_copy.c). No
+ * about 1 MiB at a time, to a new object in the destination slot (coordinator/eval/txn_copy.c). No
  * key refers to that object yet, so the commit only has to write the destination key's meta record.
  *
  * Until the commit, a marker row (KEYS_STAGED) records that the object is unreferenced, and names

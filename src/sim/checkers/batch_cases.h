@@ -1,12 +1,12 @@
 /* Counts the situations that batches of cross-group transactions meet in a simulated run, such as a
  * coordinator that dies while its batch commits. The counts appear in the coverage report under
  * names that start with "batch", or with "paused" for scripts that wait on a stack of their own.
- * The module only observes the nodes (node/coordinator/txn_inspect.h); the workloads check the
- * results. */
+ * The module only observes the nodes (node/coordinator/batch/txn_inspect.h); the workloads check
+ * the results. */
 #ifndef SYNOD_SIM_CHECKERS_BATCH_CASES_H
 #define SYNOD_SIM_CHECKERS_BATCH_CASES_H
 
-#include "node/coordinator/txn_inspect.h"
+#include "node/coordinator/batch/txn_inspect.h"
 
 /* The simulator looks at no more than this many batches of one node at a time. */
 #define SIM_BATCHES_MAX 16

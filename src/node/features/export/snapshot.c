@@ -2,7 +2,8 @@
  * from group 0. The contents of a snapshot are read from the replica states that this node retains
  * (snapshot_pin.c). */
 #include "node/features/export/export.h"
-#include "node/coordinator/snapshot_read.h"
+#include "node/db_snapshot/db_snapshot.h"
+#include "node/db_snapshot/snapshot_read.h"
 #include "base/array.h"
 #include "base/mem.h"
 #include "node/core/rtt.h"

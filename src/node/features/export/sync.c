@@ -15,6 +15,7 @@
  *
  * Threading: event loop only. */
 #include "node/features/export/export.h"
+#include "node/db_snapshot/db_snapshot.h"
 #include "base/mem.h"
 #include "node/frontend/client_bus.h"
 #include "rdb/format.h"

@@ -6,6 +6,7 @@
 #include "node/features/jobs/internal.h"
 #include "node/coordinator/coordinator.h"
 #include "node/core/settings.h"
+#include "node/db_snapshot/db_snapshot.h"
 #include "redis/encoding/object.h"
 #include "redis/internal/db_snapshot.h"
 

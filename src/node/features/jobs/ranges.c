@@ -3,7 +3,7 @@
 #include "base/mem.h"
 #include "base/mutant.h"
 #include "node/features/jobs/internal.h"
-#include "node/coordinator/snapshot_read.h"
+#include "node/db_snapshot/snapshot_read.h"
 
 #define RANGES_TARGET 64 /* The approximate number of map tasks. Each group gets at least one. */
 

@@ -18,7 +18,7 @@
 #define SYNOD_NODE_JOBS_TASK_H
 
 #include "node/features/jobs/jobs.h"
-#include "node/coordinator/snapshot_read.h"
+#include "node/db_snapshot/snapshot_read.h"
 #include "job/engine.h"
 #include "job/output.h"
 

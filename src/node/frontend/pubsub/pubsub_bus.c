@@ -32,7 +32,7 @@
 #define QUEUE_MAX    (64u << 20) /* messages are dropped above this backlog */
 #define RECORD_BYTES (1u << 20)  /* the messages of one write are split above this size */
 /* The longest wait for a node to confirm messages. A transaction may wait twice, and must finish
- * before its participants start recovery (coordinator/txn_recover.c). */
+ * before its participants start recovery (coordinator/commit/txn_recover.c). */
 #define CONFIRM_TIMEOUT_NS (1000 * MS)
 /* The longest time for which UNSUBSCRIBE waits for a write that has counted its client. */
 #define COUNTED_WAIT_NS (500 * MS)

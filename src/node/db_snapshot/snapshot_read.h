@@ -3,8 +3,8 @@
  *
  * Each stream has a single reader. Streams are opened and closed on the event loop thread, and may
  * be read on any thread. */
-#ifndef SYNOD_NODE_COORDINATOR_SNAPSHOT_READ_H
-#define SYNOD_NODE_COORDINATOR_SNAPSHOT_READ_H
+#ifndef SYNOD_NODE_DB_SNAPSHOT_SNAPSHOT_READ_H
+#define SYNOD_NODE_DB_SNAPSHOT_SNAPSHOT_READ_H
 
 #include "node/node.h"
 #include "redis/internal/db_snapshot.h"

@@ -3,8 +3,8 @@
  * such range for each collection. Opening an engine iterator for each range costs about ten times
  * as much as reading its rows. This buffer therefore reads whole hash slots at once, so that most
  * of these range reads are served from memory. Only one thread may use a buffer at a time. */
-#ifndef SYNOD_NODE_COORDINATOR_READ_AHEAD_H
-#define SYNOD_NODE_COORDINATOR_READ_AHEAD_H
+#ifndef SYNOD_NODE_DB_SNAPSHOT_READ_AHEAD_H
+#define SYNOD_NODE_DB_SNAPSHOT_READ_AHEAD_H
 
 #include "base/buf.h"
 #include "store/layers.h"

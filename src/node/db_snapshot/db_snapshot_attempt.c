@@ -4,7 +4,7 @@
  *
  * The leader of group 0 normally coordinates, because it is near the other leaders if they are in
  * one zone. Safety does not depend on which node coordinates, or on how many do so at once. */
-#include "node/coordinator/coordinator.h"
+#include "node/db_snapshot/db_snapshot.h"
 #include "base/array.h"
 #include "base/mem.h"
 #include "node/core/rtt.h"

@@ -14,7 +14,7 @@
 #include "node/replica/hot_session.h"
 #include "node/router/last_reply.h"
 #include "node/coordinator/txn_coordinator.h"
-#include "node/coordinator/txn_inspect.h"
+#include "node/coordinator/batch/txn_inspect.h"
 #include "redis/command/multi.h"
 #include "redis/command/idempotency.h"
 #include "redis/command/script.h"

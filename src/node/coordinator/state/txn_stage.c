@@ -1,5 +1,5 @@
 /* The legal transitions between a transaction's stages, and the invariants of each stage. */
-#include "node/coordinator/txn_stage.h"
+#include "node/coordinator/state/txn_stage.h"
 #include "node/coordinator/txn_coordinator.h"
 
 #define TO(stage) (1u << TXN_STAGE_##stage)

@@ -7,7 +7,7 @@
 #include "base/mem.h"
 #include "node/replica/hot_session.h"
 #include "node/coordinator/txn_coordinator.h"
-#include "node/coordinator/txn_inspect.h"
+#include "node/coordinator/batch/txn_inspect.h"
 #include "node/core/rtt.h"
 #include "redis/internal/staged_copy.h"
 #include "redis/encoding/change.h"

@@ -14,8 +14,8 @@
  *
  * An owner takes the transactions in its FIFOs into its batch (txn_batch.h). All functions run on
  * the event loop thread. */
-#ifndef SYNOD_NODE_COORDINATOR_TXN_QUEUE_H
-#define SYNOD_NODE_COORDINATOR_TXN_QUEUE_H
+#ifndef SYNOD_NODE_COORDINATOR_BATCH_TXN_QUEUE_H
+#define SYNOD_NODE_COORDINATOR_BATCH_TXN_QUEUE_H
 
 #include <stdbool.h>
 #include <stdint.h>

@@ -1,4 +1,4 @@
-#include "node/coordinator/txn_inspect.h"
+#include "node/coordinator/batch/txn_inspect.h"
 
 #include "node/coordinator/txn_coordinator.h"
 

@@ -4,7 +4,7 @@
  * The snapshot exists only once its row is written in group 0. State that replicas pinned for an
  * attempt without such a row is unreachable and expires on its own, so an attempt whose reply is
  * lost can be repeated. */
-#include "node/coordinator/coordinator.h"
+#include "node/db_snapshot/db_snapshot.h"
 #include "base/mem.h"
 #include "node/core/rtt.h"
 #include "redis/internal/db_snapshot.h"

@@ -13,8 +13,8 @@
  * - txn_pipeline.c lets one connection have several cross-group requests.
  *
  * All functions run on the event loop thread. */
-#ifndef SYNOD_NODE_COORDINATOR_TXN_BATCH_H
-#define SYNOD_NODE_COORDINATOR_TXN_BATCH_H
+#ifndef SYNOD_NODE_COORDINATOR_BATCH_TXN_BATCH_H
+#define SYNOD_NODE_COORDINATOR_BATCH_TXN_BATCH_H
 
 #include "node/router/request.h"
 

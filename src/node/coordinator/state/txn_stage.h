@@ -6,8 +6,8 @@
  * far two-phase commit has come (txn/twopc.h).
  *
  * Threading: event loop only. */
-#ifndef SYNOD_NODE_COORDINATOR_TXN_STAGE_H
-#define SYNOD_NODE_COORDINATOR_TXN_STAGE_H
+#ifndef SYNOD_NODE_COORDINATOR_STATE_TXN_STAGE_H
+#define SYNOD_NODE_COORDINATOR_STATE_TXN_STAGE_H
 
 struct transaction;
 

@@ -2,8 +2,8 @@
  * scripts (txn_script.c), so that it can aim
  * faults at them and count the cases that it has tested. Nothing here changes a transaction. All
  * functions run on the event loop thread. */
-#ifndef SYNOD_NODE_COORDINATOR_TXN_INSPECT_H
-#define SYNOD_NODE_COORDINATOR_TXN_INSPECT_H
+#ifndef SYNOD_NODE_COORDINATOR_BATCH_TXN_INSPECT_H
+#define SYNOD_NODE_COORDINATOR_BATCH_TXN_INSPECT_H
 
 #include "base/buf.h"
 #include <stdbool.h>

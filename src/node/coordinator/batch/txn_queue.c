@@ -1,5 +1,5 @@
 /* The coordinator's queue for contended keys. txn_queue.h states its purpose and invariants. */
-#include "node/coordinator/txn_queue.h"
+#include "node/coordinator/batch/txn_queue.h"
 #include "base/array.h"
 #include "base/mem.h"
 #include "node/coordinator/txn_coordinator.h"

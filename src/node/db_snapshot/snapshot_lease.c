@@ -5,7 +5,7 @@
  * The same check releases pins that no message would release: those of a coordinator that died
  * before it wrote the row, those that missed a DROP, and those that a restarted node pinned again
  * while it replayed its log. */
-#include "node/coordinator/coordinator.h"
+#include "node/db_snapshot/db_snapshot.h"
 #include "redis/internal/db_snapshot.h"
 
 #define POLL_EVERY (1000 * MS)

@@ -12,8 +12,8 @@
  * A transaction waits for at most half of its time, so back-pressure alone never fails it.
  *
  * All functions run on the event loop thread. */
-#ifndef SYNOD_NODE_COORDINATOR_TXN_GROWTH_H
-#define SYNOD_NODE_COORDINATOR_TXN_GROWTH_H
+#ifndef SYNOD_NODE_COORDINATOR_BATCH_TXN_GROWTH_H
+#define SYNOD_NODE_COORDINATOR_BATCH_TXN_GROWTH_H
 
 #include "shard/view.h"
 

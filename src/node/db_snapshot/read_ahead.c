@@ -1,4 +1,4 @@
-#include "node/coordinator/read_ahead.h"
+#include "node/db_snapshot/read_ahead.h"
 #include "base/array.h"
 #include "base/mem.h"
 #include "ring/slot.h"

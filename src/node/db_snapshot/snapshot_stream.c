@@ -1,11 +1,11 @@
 /* Streams over the replica states that are pinned for database snapshots (snapshot_read.h,
  * replica/snapshot_pin.c). */
-#include "node/coordinator/snapshot_read.h"
+#include "node/db_snapshot/snapshot_read.h"
 #include "base/assert.h"
 #include "base/mem.h"
 #include "base/mutant.h"
-#include "node/coordinator/read_ahead.h"
-#include "node/coordinator/coordinator.h"
+#include "node/db_snapshot/read_ahead.h"
+#include "node/db_snapshot/db_snapshot.h"
 #include "node/groups/groups.h"
 #include "redis/command/scan.h"
 #include "shard/row_copies.h"
