@@ -89,11 +89,11 @@ static void read_status(struct promotion *p, uint32_t delay_ms)
         {BYTES("SYNOD"), bytes_str(r.of_backup ? "BACKUP" : "STANDBY"), BYTES("STATUS")}};
 }
 
-enum outcome { WAIT, FAIL };
+enum round_end { WAIT, FAIL };
 
 /* Ends the round without a change. */
 static void __attribute__((format(printf, 3, 4)))
-end_round(struct promotion *p, enum outcome how, const char *format, ...)
+end_round(struct promotion *p, enum round_end how, const char *format, ...)
 {
     va_list args;
     va_start(args, format);
@@ -334,7 +334,7 @@ static void on_error(struct promotion *p, struct bytes text)
     static const char *const transient[] = {"CHANGED", "CLUSTERDOWN", "LOADING", "TRYAGAIN",
                                             "UNKNOWN"};
     const char *side = side_name[p->step.side];
-    enum outcome how = FAIL;
+    enum round_end how = FAIL;
     if (!text.size) return end_round(p, WAIT, "the %s does not respond", side);
     for (size_t i = 0; i < COUNT_OF(transient); i++)
         if (bytes_starts_with(text, transient[i])) how = WAIT;

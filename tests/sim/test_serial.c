@@ -65,7 +65,7 @@ static struct serial_attempt *send_line(struct fixture *t, const char *line)
 
 static void reply(struct fixture *t, struct serial_attempt *a, const char *text)
 {
-    serial_attempt_end(t->history, a, OUTCOME_DONE, bytes_str(text));
+    serial_attempt_end(t->history, a, SEEN_DONE, bytes_str(text));
 }
 
 /* An evaluation with effects gets an entry of its own. */

@@ -347,7 +347,7 @@ static void on_result(void *ctx, struct sim_client *c, enum request_outcome how,
     (void)raw;
     if (probe->sent && bytes_starts_with(bytes_str(c->first_error), "LOADING"))
         probe_end(p, probe); /* the group has replied, but is between two restore points */
-    if (!probe->sent || how != OUTCOME_DONE) return;
+    if (!probe->sent || how != SEEN_DONE) return;
     uint64_t fault_ns = world_now(s->w) - p->faultless_at;
     SIM_COUNT(s, progress);
     if (p->faultless_at < probe->began_at) SIM_COUNT(s, progress_during_faults);

@@ -126,7 +126,7 @@ struct serial_attempt *serial_attempt_begin(struct serial_history *h, struct ser
     ASSERT(!r->latest || r->latest->ended != UINT64_MAX);
     e->attempt = mem_alloc(sizeof *e->attempt);
     *e->attempt =
-        (struct serial_attempt){r, r->latest, pipelined, e->moment, UINT64_MAX, OUTCOME_UNKNOWN};
+        (struct serial_attempt){r, r->latest, pipelined, e->moment, UINT64_MAX, SEEN_UNKNOWN};
     return r->latest = e->attempt;
 }
 
@@ -140,7 +140,7 @@ void serial_attempt_end(struct serial_history *h, struct serial_attempt *a,
     a->ended = e->moment;
     a->outcome = outcome;
     a->reply = buf_copy(reply);
-    if (a->request->has_token || (a->request->writes && outcome != OUTCOME_DONE)) return;
+    if (a->request->has_token || (a->request->writes && outcome != SEEN_DONE)) return;
     for (uint32_t i = request_keys(a->request, key); i--;)
         (void)map_remove(&h->by_fingerprint, key[i]);
 }

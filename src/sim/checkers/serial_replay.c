@@ -135,7 +135,7 @@ static void run_interactive(struct replay *p, struct view *v, const struct seria
     struct bytes got[SERIAL_STEPS_MAX];
     struct view_mark savepoint = {0};
     bool answered =
-        a && a->outcome == OUTCOME_DONE && reply_items(buf_bytes(&a->reply), got, r->steps);
+        a && a->outcome == SEEN_DONE && reply_items(buf_bytes(&a->reply), got, r->steps);
     v->interactive = true;
     for (const struct serial_step *s = r->step; s < r->step + r->steps; s++) {
         if (!s->command->fn) {
@@ -161,7 +161,7 @@ static const struct serial_attempt *attempt_with_reply(const struct serial_event
 {
     const struct serial_request *r = e->request;
     const struct serial_attempt *a = r->has_token && r->kind != SERIAL_BEGIN ? r->latest : NULL;
-    while (a && a->outcome != OUTCOME_DONE) a = a->earlier;
+    while (a && a->outcome != SEEN_DONE) a = a->earlier;
     return a ? a : attempt_before(r, e->reported);
 }
 
@@ -195,7 +195,7 @@ static void check_search(struct replay *p, struct view *v, const struct serial_e
     cover->search_own_writes += overlaid;
     cover->search_scattered += e->txn && e->txn->unlocked;
     if (step->query.kind != SCAN_INFO && !scan.undeleted && !scan.sees_expired) return;
-    if (a->outcome != OUTCOME_DONE ||
+    if (a->outcome != SEEN_DONE ||
         (r->kind == SERIAL_MULTI && !reply_items(got[0], got, r->steps)) ||
         reply_is_error(expected) || search_scan_check(&scan, got[step - r->step]))
         return;
@@ -259,7 +259,7 @@ static const char *watch_problem(struct replay *p, const struct serial_attempt *
 {
     const struct serial_attempt *watch = a->pipelined;
     if (!is_watched(a)) return e->watch_failed ? "EXEC failed without a WATCH" : NULL;
-    if (e->watch_failed || watch->outcome != OUTCOME_DONE) return NULL;
+    if (e->watch_failed || watch->outcome != SEEN_DONE) return NULL;
     const struct cmd_args *keys = &watch->request->step[0].args;
     for (uint32_t i = 1; i < keys->count; i++) {
         const struct tracked_key *k = key_find(p, p->h->db, keys->v[i]);
@@ -278,7 +278,7 @@ static void check_watch(struct replay *p, const struct serial_attempt *a,
     if (a->request->kind != SERIAL_MULTI || a->request->completed) return;
     const char *problem = watch_problem(p, a, e);
     for (const struct serial_attempt *b = a->earlier; problem && b; b = b->earlier)
-        if (b->outcome == OUTCOME_UNKNOWN && !watch_problem(p, b, e)) return;
+        if (b->outcome == SEEN_UNKNOWN && !watch_problem(p, b, e)) return;
     if (problem) fail(p, a, problem);
 }
 
@@ -286,7 +286,7 @@ static void check_watch(struct replay *p, const struct serial_attempt *a,
 static bool is_reply_to(const struct replay *p, const struct serial_attempt *a,
                         const struct serial_event *e)
 {
-    if (!a || a->outcome == OUTCOME_UNKNOWN || a->ended < e->moment) return false;
+    if (!a || a->outcome == SEEN_UNKNOWN || a->ended < e->moment) return false;
     if (a->request->kind == SERIAL_BEGIN && a->request->completed)
         return bytes_equal(buf_bytes(&a->reply), BYTES("+" IDEMPOTENCY_REPEATED "\r\n"));
     return bytes_equal(buf_bytes(&a->reply), buf_bytes(&p->reply));
@@ -299,10 +299,10 @@ static void check_effect(struct replay *p, const struct serial_event *e, struct 
     const struct serial_request *r = e->request;
     if (!r->writes) return;
     struct serial_attempt *open = a;
-    while (!answered && open && open->outcome != OUTCOME_UNKNOWN) open = open->earlier;
+    while (!answered && open && open->outcome != SEEN_UNKNOWN) open = open->earlier;
     if (r->completed)
         fail(p, a, "a repeated token took effect again");
-    else if (!open && a->outcome == OUTCOME_REJECTED)
+    else if (!open && a->outcome == SEEN_REJECTED)
         fail(p, a, "a rejected request took effect");
     else if (!open && a->ended < e->moment)
         fail(p, a, "a request took effect after its reply");
@@ -381,10 +381,10 @@ static void on_evaluation(struct replay *p, const struct serial_event *e)
 {
     struct serial_request *r = e->request;
     struct serial_attempt *a = attempt_before(r, e->moment > e->reported ? e->moment : e->reported);
-    if (!a || (!e->wrote && (a->outcome == OUTCOME_UNKNOWN || a->ended < e->moment))) return;
+    if (!a || (!e->wrote && (a->outcome == SEEN_UNKNOWN || a->ended < e->moment))) return;
     struct view *v = run_request(p, e);
     if (v->missed) return e->wrote ? fail(p, a, "the model refuses a request") : (void)0;
-    if (a->outcome == OUTCOME_DONE && !r->completed && may_count_expired_key(p, r)) {
+    if (a->outcome == SEEN_DONE && !r->completed && may_count_expired_key(p, r)) {
         buf_clear(&p->reply);
         buf_append_bytes(&p->reply, buf_bytes(&a->reply));
     }
@@ -423,7 +423,7 @@ static bool flush_covers(const struct replay *p, const struct serial_event *e, s
     for (size_t i = 0; e->db == p->h->db && i < p->flushes.size / sizeof *flush; i++) {
         const struct serial_attempt *a = flush[i];
         const struct serial_step *s = a->request->step;
-        bool may_run = a->outcome == OUTCOME_UNKNOWN ||
+        bool may_run = a->outcome == SEEN_UNKNOWN ||
                        (a->ended > e->moment && !reply_is_error(buf_bytes(&a->reply)));
         if (may_run && (s->command->fanout != CMD_FANOUT_DELETE || name_matches(s->args.v[1], key)))
             return true;
@@ -558,7 +558,7 @@ static void check_order(struct replay *p, const struct serial_attempt *a)
     const struct serial_request *r = a->request;
     for (const struct serial_attempt *b = a->pipelined; b && a->first; b = b->pipelined) {
         struct shared_key k = {b->request};
-        if (b->first < a->last || b->outcome != OUTCOME_DONE || a->earlier || b->earlier ||
+        if (b->first < a->last || b->outcome != SEEN_DONE || a->earlier || b->earlier ||
             !(a->took_effect || b->took_effect))
             continue;
         for (const struct serial_step *s = r->step; s < r->step + r->steps; s++)
@@ -592,7 +592,7 @@ static void check_full_order(struct replay *p, const struct serial_attempt *a)
 {
     for (const struct serial_attempt *b = a->pipelined; b && has_known_position(a);
          b = b->pipelined) {
-        if (a->outcome == OUTCOME_DONE && a->took_effect && a->received_at <= b->reply_offset &&
+        if (a->outcome == SEEN_DONE && a->took_effect && a->received_at <= b->reply_offset &&
             is_dropped_write(b))
             fail(p, a, "a request ran after a failed write of its pipeline");
         if (!has_known_position(b)) continue;
@@ -606,7 +606,7 @@ static void check_full_order(struct replay *p, const struct serial_attempt *a)
 static void on_ended(struct replay *p, struct serial_attempt *a)
 {
     enum serial_kind kind = a->request->kind;
-    if (a->outcome != OUTCOME_DONE || kind == SERIAL_WATCH) return;
+    if (a->outcome != SEEN_DONE || kind == SERIAL_WATCH) return;
     if (kind == SERIAL_KEYSPACE && !reply_is_error(buf_bytes(&a->reply))) check_keyspace(p, a);
     if (kind == SERIAL_KEYSPACE) return;
     if (!a->first && !is_early_reply(p, a))

@@ -215,7 +215,7 @@ static void on_snapshot(struct zone_checks *k, const struct sim_client *c, enum 
     struct sim *s = k->pool.s;
     bool at_limit =
         reply_find(raw, "ERR there are").data || reply_find(raw, "would write more than").data;
-    if (how == OUTCOME_DONE && !reply_is_error(raw))
+    if (how == SEEN_DONE && !reply_is_error(raw))
         SIM_COUNT(s, zone_snapshots);
     else if (!at_limit)
         sim_fail(s, SIM_LIVENESS, "a snapshot through node %u failed in a steady state: %.*s",

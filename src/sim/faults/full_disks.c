@@ -106,14 +106,14 @@ static bool next_request(void *ctx, struct sim_client *c)
 static void on_result(void *ctx, struct sim_client *c, enum request_outcome how, struct bytes raw)
 {
     struct full_disks *f = ctx;
-    bool done = how == OUTCOME_DONE;
+    bool done = how == SEEN_DONE;
     if (f->sent != f->wanted) return;
     if (f->wanted == PROBE_SET_WHILE_FULL && majority_is_full(f)) {
-        done = how == OUTCOME_REJECTED && bytes_starts_with(raw, "OOM");
+        done = how == SEEN_REJECTED && bytes_starts_with(raw, "OOM");
         if (done) SIM_COUNT(c->pool->s, full_disk_rejections);
     } else if (f->wanted == PROBE_SET_WHILE_FULL) {
         /* A full leader rejects writes while no healthy member can take over. */
-        done |= how == OUTCOME_REJECTED && bytes_starts_with(raw, "OOM");
+        done |= how == SEEN_REJECTED && bytes_starts_with(raw, "OOM");
     }
     if (done) f->wanted = PROBE_NONE;
 }

@@ -168,8 +168,8 @@ static void on_result(void *ctx, struct sim_client *c, enum request_outcome how,
 {
     struct promoter *p = ctx;
     struct parsed_reply v = {.type = REPLY_TYPE_ERROR, .bytes = raw};
-    if (how == OUTCOME_DONE) v = reply_parse(raw);
-    c->switch_node |= pick(p, 0, how == OUTCOME_DONE ? 20 : 1) == 0;
+    if (how == SEEN_DONE) v = reply_parse(raw);
+    c->switch_node |= pick(p, 0, how == SEEN_DONE ? 20 : 1) == 0;
     if (changes_role(&p->step) && !c->pool->s->faults_ended && pick(p, 0, 7) == 0) {
         bool abandons = p->promotion.kind == PROMOTION_PLANNED && pick(p, 0, 1);
         return restart_command(p, abandons ? PROMOTION_ABANDON : p->promotion.kind, 0);

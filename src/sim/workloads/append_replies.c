@@ -291,10 +291,10 @@ static void on_transaction_result(struct append_workload *a, struct sim_client *
     const struct list_request *r = &t->request[c->current];
     struct op_result result[OPS_MAX] = {0};
     if (c->interactive) note_age(t, raw);
-    if (how == OUTCOME_UNKNOWN) {
+    if (how == SEEN_UNKNOWN) {
         SIM_COUNT(s, lists_unknown);
         record(a, c, CYCLES_UNKNOWN, result);
-    } else if (how == OUTCOME_REJECTED) {
+    } else if (how == SEEN_REJECTED) {
         sim_error_stops_script(raw) ? SIM_COUNT(s, scripts_stopped) : SIM_COUNT(s, lists_rejected);
         record(a, c, CYCLES_ABORTED, result);
     } else if (reply_is_error(raw) && is_size_error(r, raw)) {
@@ -319,7 +319,7 @@ void append_on_result(void *ctx, struct sim_client *c, enum request_outcome how,
     struct append_workload *a = ctx;
     struct list_connection *connection = &a->client[c->id].connection;
     const struct list_request *r = &a->client[c->id].request[c->current];
-    bool done = how == OUTCOME_DONE && !reply_is_error(raw);
+    bool done = how == SEEN_DONE && !reply_is_error(raw);
     switch (r->kind) {
     case REQ_WATCH: connection->watching = done, connection->watched_length = -1; break;
     case REQ_SELECT:

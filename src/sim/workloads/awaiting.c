@@ -148,8 +148,8 @@ static void on_result(void *ctx, struct sim_client *c, enum request_outcome how,
     struct waiter *h = &w->waiter[c->id];
     if (c->id == WRITER) {
         w->writing = false;
-        w->written_at = how == OUTCOME_DONE ? world_now(w->pool.s->w) : 0;
-    } else if (how != OUTCOME_DONE) {
+        w->written_at = how == SEEN_DONE ? world_now(w->pool.s->w) : 0;
+    } else if (how != SEEN_DONE) {
         c->switch_node = true;
     } else if (!strcmp(c->request_name, "HELLO")) {
         h->step = STEP_IDLE;

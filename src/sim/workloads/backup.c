@@ -116,7 +116,7 @@ static void on_result(void *ctx, struct sim_client *c, enum request_outcome how,
     struct sim *s = b->pool.s;
     struct bytes item[2];
     size_t count;
-    if (how != OUTCOME_DONE) return;
+    if (how != SEEN_DONE) return;
     if (b->pair[c->id].sent == SENT_CONFIG) b->point_interval_ms = QUIET_INTERVAL_MS;
     if (b->pair[c->id].sent != SENT_INCREMENT) return;
     if (!reply_items(raw, item, 2)) return sim_client_fail_protocol(c, raw);

@@ -334,9 +334,9 @@ static void on_unknown(struct bank *b, const struct sim_client *c)
 static void on_result(void *ctx, struct sim_client *c, enum request_outcome how, struct bytes raw)
 {
     struct bank *b = ctx;
-    if (how == OUTCOME_DONE)
+    if (how == SEEN_DONE)
         on_done(b, c, raw);
-    else if (how == OUTCOME_REJECTED)
+    else if (how == SEEN_REJECTED)
         on_rejected(b, c);
     else
         on_unknown(b, c);

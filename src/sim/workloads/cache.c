@@ -136,7 +136,7 @@ static void on_result(void *ctx, struct sim_client *c, enum request_outcome how,
 {
     struct cache *w = ctx;
     uint32_t key = w->sent[c->id].key;
-    if (how != OUTCOME_DONE || reply_parse(raw).type == REPLY_TYPE_ERROR) return;
+    if (how != SEEN_DONE || reply_parse(raw).type == REPLY_TYPE_ERROR) return;
     switch (w->sent[c->id].kind) {
     case SENT_CONFIG: w->configured = true; break;
     case SENT_INFO: on_info(w, c, raw); break;

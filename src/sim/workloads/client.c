@@ -194,8 +194,7 @@ static void sim_client_ended(struct sim_client *c, enum request_outcome how, str
  * cannot have taken effect. */
 static void sim_client_no_reply(struct sim_client *c)
 {
-    sim_client_ended(c, c->sent < request_end(c) ? OUTCOME_REJECTED : OUTCOME_UNKNOWN,
-                     (struct bytes){0});
+    sim_client_ended(c, c->sent < request_end(c) ? SEEN_REJECTED : SEEN_UNKNOWN, (struct bytes){0});
 }
 
 static void sim_client_note_error(struct sim_client *c, struct bytes text)
@@ -219,7 +218,7 @@ static void sim_client_failed(struct sim_client *c, struct bytes text)
     if (bytes_starts_with(text, "UNKNOWN"))
         sim_client_no_reply(c);
     else
-        sim_client_ended(c, OUTCOME_REJECTED, text);
+        sim_client_ended(c, SEEN_REJECTED, text);
 }
 
 /* Handles the reply to MULTI or to a queued command. A queued command may be rejected. */
@@ -263,7 +262,7 @@ static void sim_client_committed(struct sim_client *c)
     SCOPED_BUF raw = {0};
     buf_printf(&raw, "*%u\r\n", c->commands - 2);
     buf_append_bytes(&raw, buf_bytes(&c->replies));
-    sim_client_ended(c, OUTCOME_DONE, buf_bytes(&raw));
+    sim_client_ended(c, SEEN_DONE, buf_bytes(&raw));
 }
 
 static void sim_client_on_reply(struct sim_client *c, struct bytes raw)
@@ -278,11 +277,11 @@ static void sim_client_on_reply(struct sim_client *c, struct bytes raw)
     else if (c->interactive && bytes_equal(raw, BYTES("+OK\r\n")))
         sim_client_committed(c);
     else if (v.type != REPLY_TYPE_ERROR)
-        sim_client_ended(c, OUTCOME_DONE, raw);
+        sim_client_ended(c, SEEN_DONE, raw);
     else if (rejects_request(c, v.bytes) || bytes_starts_with(v.bytes, "UNKNOWN"))
         sim_client_failed(c, v.bytes);
     else if (is_accepted_error(c, v.bytes))
-        sim_client_ended(c, OUTCOME_DONE, raw);
+        sim_client_ended(c, SEEN_DONE, raw);
     else
         sim_client_fail_protocol(c, raw);
 }

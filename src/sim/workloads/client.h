@@ -23,9 +23,9 @@
 #define SIM_ERROR_MAX           160 /* bytes that a client keeps of an error */
 
 enum request_outcome {
-    OUTCOME_DONE,
-    OUTCOME_REJECTED, /* the request had no effect and never will */
-    OUTCOME_UNKNOWN,  /* there was no reply, or the reply leaves the outcome open */
+    SEEN_DONE,
+    SEEN_REJECTED, /* the request had no effect and never will */
+    SEEN_UNKNOWN,  /* there was no reply, or the reply leaves the outcome open */
 };
 
 struct client_pool;

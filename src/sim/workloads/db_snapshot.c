@@ -296,11 +296,11 @@ static bool accepts_error(void *ctx, const struct sim_client *c, struct bytes te
 static void on_result(void *ctx, struct sim_client *c, enum request_outcome how, struct bytes raw)
 {
     struct snapshot_workload *k = ctx;
-    if (c->id == 0 && how == OUTCOME_DONE && !bytes_starts_with(raw, "-"))
+    if (c->id == 0 && how == SEEN_DONE && !bytes_starts_with(raw, "-"))
         snapshot_request_done(k, c, raw);
     else if (c->id == 0)
         snapshot_request_failed(k, c);
-    else if (how == OUTCOME_DONE)
+    else if (how == SEEN_DONE)
         chain_done(k, c, raw);
     else
         k->chain[c->id - 1].next_y = k->chain[c->id - 1].next_z = 0;

@@ -78,13 +78,13 @@ static void on_result(void *ctx, struct sim_client *c, enum request_outcome how,
     const struct deploy_request *r = &w->request[c->id];
     c->switch_node = client_pool_draw(&w->pool, 0, 7) == 0;
     if (c->id == 0) {
-        w->in_doubt |= how == OUTCOME_UNKNOWN;
-        if (how == OUTCOME_DONE && !reply_is_error(raw) &&
+        w->in_doubt |= how == SEEN_UNKNOWN;
+        if (how == SEEN_DONE && !reply_is_error(raw) &&
             sim_expects_health(s, c->node, world_now(s->w)))
             w->in_effect[r->subject] = w->version;
         return;
     }
-    if (how != OUTCOME_DONE || !r->version_min || w->in_doubt) return;
+    if (how != SEEN_DONE || !r->version_min || w->in_doubt) return;
     if (reply_is_error(raw) && !bytes_starts_with(raw, "-ERR Function not found")) return;
     int64_t version = version_in(reply_parse(raw));
     SIM_COUNT(s, deploy_checks);

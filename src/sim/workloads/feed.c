@@ -209,10 +209,10 @@ static void on_written(void *ctx, struct sim_client *c, enum request_outcome how
 {
     struct writers *w = ctx;
     struct feed_trace *t = &w->all->traces.item[w->serial[c->id]];
-    bool done = how == OUTCOME_DONE && !reply_is_error(raw);
+    bool done = how == SEEN_DONE && !reply_is_error(raw);
     if (!w->serial[c->id])
         w->configured |= done;
-    else if (how == OUTCOME_REJECTED)
+    else if (how == SEEN_REJECTED)
         t->outcome = FEED_TRACE_REJECTED;
     else if (done && !reply_find(raw, "-OOM").data) /* EXEC reports that for each command */
         t->outcome = FEED_TRACE_DONE;
@@ -402,7 +402,7 @@ static void on_read(void *ctx, struct sim_client *c, enum request_outcome how, s
     struct feeds *w = ctx;
     struct consumer *r = &w->consumer[c->id];
     /* The pool takes BUSYGROUP for a rejection with BUSY. */
-    if (how != OUTCOME_DONE && !bytes_starts_with(raw, "BUSYGROUP")) return;
+    if (how != SEEN_DONE && !bytes_starts_with(raw, "BUSYGROUP")) return;
     if (bytes_starts_with(raw, "-FEEDGAP") || bytes_starts_with(raw, "-NOGROUP")) {
         SIM_COUNT(w->readers.s, feed_gaps);
         if (reply_find(raw, "has stopped").data) SIM_COUNT(w->readers.s, feed_overflows);

@@ -231,7 +231,7 @@ static void on_read(void *ctx, struct sim_client *c, enum request_outcome how, s
 {
     struct feed_commands *w = ctx;
     struct bytes part[2];
-    if (how != OUTCOME_DONE) return;
+    if (how != SEEN_DONE) return;
     if (bytes_starts_with(raw, "-FEEDGAP")) return (void)(w->step = STEP_FINISHED);
     if (w->step == STEP_READ && !take_entries(w, raw)) return sim_client_fail_protocol(c, raw);
     if (w->step == STEP_COPY && reply_items(raw, part, 2) && !reply_parse(part[0]).number)

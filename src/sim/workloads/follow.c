@@ -343,8 +343,8 @@ static void on_failure(struct follow_workload *w, struct sim_client *c, enum req
 {
     const struct follow_client *f = client_of(w, c);
     struct sim *s = c->pool->s;
-    if (how == OUTCOME_UNKNOWN && f->sent == START) w->start_lost_at = world_now(s->w);
-    s->result->cover.follow_lost_replies += how == OUTCOME_UNKNOWN && f->sent == BATCH;
+    if (how == SEEN_UNKNOWN && f->sent == START) w->start_lost_at = world_now(s->w);
+    s->result->cover.follow_lost_replies += how == SEEN_UNKNOWN && f->sent == BATCH;
     if (!bytes_starts_with(text, "READONLY")) return;
     if (c->pool == &w->tools || f->sent != WRITE) return sim_client_fail_protocol(c, text);
     SIM_COUNT(s, follow_readonly);
@@ -355,7 +355,7 @@ static void on_result(void *ctx, struct sim_client *c, enum request_outcome how,
     struct follow_workload *w = ctx;
     struct follow_client *f = client_of(w, c);
     w->starts_in_flight -= f->sent == START;
-    if (how != OUTCOME_DONE) return on_failure(w, c, how, raw);
+    if (how != SEEN_DONE) return on_failure(w, c, how, raw);
     struct parsed_reply got = reply_parse(raw);
     if (got.type == REPLY_TYPE_ERROR) return on_error(w, c, got.bytes);
     switch (f->sent) {

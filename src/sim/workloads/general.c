@@ -364,7 +364,7 @@ static void check_healthy(struct general *w, const struct sim_client *c,
     struct sim *s = w->pool.s;
     SCOPED_BUF text = {0};
     if (s->overload || !sim_expects_health(s, c->node, w->pipeline[c->id].began_at)) return;
-    if (r->kind == SERIAL_WATCH && how == OUTCOME_REJECTED && raw.size) return;
+    if (r->kind == SERIAL_WATCH && how == SEEN_REJECTED && raw.size) return;
     bool retries = bytes_starts_with(raw, "TRYAGAIN") || bytes_starts_with(raw, "CLUSTERDOWN") ||
                    (bytes_starts_with(raw, "TXNABORT") && r->kind != SERIAL_BEGIN);
     struct pipeline *p = &w->pipeline[c->id];
@@ -376,11 +376,11 @@ static void check_healthy(struct general *w, const struct sim_client *c,
         return;
     }
     /* A migration may begin between two steps of a command that visits one group after another. */
-    if (how == OUTCOME_UNKNOWN &&
+    if (how == SEEN_UNKNOWN &&
         strstr(c->first_error, "A step failed with: READONLY this cluster is following"))
         return;
     SIM_COUNT(s, general_healthy);
-    if (how == OUTCOME_DONE || (how == OUTCOME_REJECTED && raw.size && !retries)) return;
+    if (how == SEEN_DONE || (how == SEEN_REJECTED && raw.size && !retries)) return;
     serial_request_print(r, &text);
     sim_fail(s, SIM_LIVENESS, "node %u failed a request in a run without faults (%.*s): %.*s",
              c->node + 1, raw.size ? (int)raw.size : 22,
@@ -394,23 +394,23 @@ static void on_result(void *ctx, struct sim_client *c, enum request_outcome how,
     struct pipeline *p = &w->pipeline[c->id];
     struct serial_request *r = p->request[c->current];
     struct buf error = {0};
-    bool succeeded = how == OUTCOME_DONE && !reply_is_error(raw);
+    bool succeeded = how == SEEN_DONE && !reply_is_error(raw);
     if (!r) return succeeded ? (void)(w->policy = NULL) : (void)0;
     check_healthy(w, c, r, how, raw);
     on_send(w, c, c->current); /* the connection may have closed before the request was sent */
-    if (how == OUTCOME_REJECTED && raw.size) reply_error_bytes(&(struct reply){&error, 2}, raw);
+    if (how == SEEN_REJECTED && raw.size) reply_error_bytes(&(struct reply){&error, 2}, raw);
     /* The run may end between such a reply and the decision of its transaction. A read shares that
      * decision if it is in a batch with writes. */
     bool needs_decision = r->writes || (r->txn && r->txn->wrote);
-    bool is_late = w->final && !p->final_read && needs_decision && how == OUTCOME_DONE;
-    serial_attempt_end(w->history, p->attempt[c->current], is_late ? OUTCOME_UNKNOWN : how,
+    bool is_late = w->final && !p->final_read && needs_decision && how == SEEN_DONE;
+    serial_attempt_end(w->history, p->attempt[c->current], is_late ? SEEN_UNKNOWN : how,
                        error.size ? buf_bytes(&error) : raw);
     buf_deinit(&error);
     p->attempt[c->current]->reply_offset = c->reply_offset;
     p->attempt[c->current]->received_at =
         raw.size ? world_peer_written_at_read(c->conn) : UINT64_MAX;
     if (r->has_token && chance(w, 70)) w->with_token[r->id % TOKENS_KEPT] = r;
-    if (w->quiet && !p->final_read && how == OUTCOME_DONE)
+    if (w->quiet && !p->final_read && how == SEEN_DONE)
         w->backlog_ns = world_now(w->pool.s->w) - w->quiet_at;
     if (p->final_read) w->reading &= ~(1ull << (p->final_read - 1));
     if (p->final_read && succeeded) w->unread &= ~(1ull << (p->final_read - 1));
@@ -418,9 +418,9 @@ static void on_result(void *ctx, struct sim_client *c, enum request_outcome how,
         w->grammar.command = r->step[0].command;
         grammar_note_reply(&w->grammar, raw);
     }
-    w->pool.s->result->cover.general_done += how == OUTCOME_DONE;
-    w->pool.s->result->cover.general_rejected += how == OUTCOME_REJECTED;
-    w->pool.s->result->cover.general_unknown += how == OUTCOME_UNKNOWN;
+    w->pool.s->result->cover.general_done += how == SEEN_DONE;
+    w->pool.s->result->cover.general_rejected += how == SEEN_REJECTED;
+    w->pool.s->result->cover.general_unknown += how == SEEN_UNKNOWN;
 }
 
 /* The model decides whether an error is the right reply. */

@@ -156,7 +156,7 @@ static void on_snapshot_result(void *ctx, struct sim_client *c, enum request_out
     struct general_copies *w = ctx;
     struct snapshot_reader *r = &w->snapshot;
     if (r->step == SNAPSHOT_DROP) return start_over(w, c);
-    if (how != OUTCOME_DONE || reply_is_error(raw)) {
+    if (how != SEEN_DONE || reply_is_error(raw)) {
         c->switch_node = true; /* another node may have the split */
         if (r->step == SNAPSHOT_CREATE) return start_over(w, c);
         if (++r->tries == READS_MAX) r->step = SNAPSHOT_DROP;
@@ -245,7 +245,7 @@ static void on_feed_result(void *ctx, struct sim_client *c, enum request_outcome
                            struct bytes raw)
 {
     struct general_copies *w = ctx;
-    if (how != OUTCOME_DONE) return;
+    if (how != SEEN_DONE) return;
     if (w->feed.step == FEED_CREATE) {
         serial_copies_begin_feed(w->h->copies, serial_history_now(w->h));
         w->feed = (struct feed_reader){FEED_READ, "0"};
@@ -285,16 +285,16 @@ static void on_catalog_result(void *ctx, struct sim_client *c, enum request_outc
                               struct bytes raw)
 {
     struct catalog_editor *e = &((struct general_copies *)ctx)->catalog;
-    if (e->looks && how != OUTCOME_DONE) return;
+    if (e->looks && how != SEEN_DONE) return;
     if (e->looks) {
         bool exists = reply_find(raw, "edited").data;
         if (exists != e->exists && !(exists ? e->create_open : e->drop_open))
             sim_fail(c->pool->s, SIM_MODEL, "a feed %s, although no accepted command has %s it",
                      exists ? "exists" : "is missing", exists ? "created" : "dropped");
         e->exists = exists;
-    } else if (how == OUTCOME_UNKNOWN) {
+    } else if (how == SEEN_UNKNOWN) {
         *(e->creates ? &e->create_open : &e->drop_open) = true;
-    } else if (how == OUTCOME_DONE && !reply_is_error(raw)) {
+    } else if (how == SEEN_DONE && !reply_is_error(raw)) {
         e->exists = e->creates;
     }
     e->looks = !e->looks;
@@ -331,7 +331,7 @@ static void on_guest_result(void *ctx, struct sim_client *c, enum request_outcom
 {
     struct general_copies *w = ctx;
     struct sim *s = c->pool->s;
-    bool succeeded = how == OUTCOME_DONE && !reply_is_error(raw);
+    bool succeeded = how == SEEN_DONE && !reply_is_error(raw);
     if (!c->current) w->guest_exists |= w->guest_authenticated = succeeded;
     if (!c->current || !w->guest_authenticated) return;
     s->result->cover.search_denied += reply_find(raw, "NOPERM").data != NULL;

@@ -321,13 +321,13 @@ static void on_commit(struct general_retries *w, struct sim_client *c, enum requ
 {
     struct begin_attempt *a = attempt_of(w, c);
     struct sim_cover *cover = &w->pool.s->result->cover;
-    if (how == OUTCOME_UNKNOWN)
+    if (how == SEEN_UNKNOWN)
         a->end = BEGIN_END_UNKNOWN;
     else if (bytes_equal(raw, BYTES("+OK\r\n")))
         a->end = BEGIN_END_OK;
     else if (bytes_equal(raw, BYTES("+" IDEMPOTENCY_REPEATED "\r\n")))
         a->end = BEGIN_END_REPEATED;
-    else if (how == OUTCOME_DONE && !reply_is_error(raw))
+    else if (how == SEEN_DONE && !reply_is_error(raw))
         sim_client_fail_protocol(c, raw);
     if (a->end == BEGIN_END_OK || a->end == BEGIN_END_REPEATED)
         w->client[c->id].resends &= chance(w, 25);
@@ -341,7 +341,7 @@ static void on_result(void *ctx, struct sim_client *c, enum request_outcome how,
 {
     struct general_retries *w = ctx;
     uint8_t role = w->client[c->id].role[c->current];
-    bool succeeded = how == OUTCOME_DONE && !reply_is_error(raw);
+    bool succeeded = how == SEEN_DONE && !reply_is_error(raw);
     if (role == ROLE_IGNORED) return;
     if (role == ROLE_FINAL_READ) return succeeded ? on_final_read(w, c, raw) : (void)0;
     if (role == ROLE_COMMIT) return on_commit(w, c, how, raw);
@@ -350,7 +350,7 @@ static void on_result(void *ctx, struct sim_client *c, enum request_outcome how,
         sim_fail(w->pool.s, SIM_ATOMICITY, "PING succeeded after a rejection inside BEGIN");
     if (role == ROLE_PING) return;
     if (role == ROLE_SINGLE_WRITE) {
-        a->end = succeeded ? BEGIN_END_OK : how == OUTCOME_UNKNOWN ? BEGIN_END_UNKNOWN : a->end;
+        a->end = succeeded ? BEGIN_END_OK : how == SEEN_UNKNOWN ? BEGIN_END_UNKNOWN : a->end;
         w->hold.write_closed_at = io_now(w->pool.io);
         return;
     }

@@ -336,16 +336,16 @@ static void on_failure(struct job_workload *k, struct job_client *w, struct sim_
         job_client_scan_ended(w, false);
         break;
     case REQ_STALE:
-        e->stale = how == OUTCOME_UNKNOWN ? STALE_UNKNOWN : STALE_NONE;
+        e->stale = how == SEEN_UNKNOWN ? STALE_UNKNOWN : STALE_NONE;
         w->next = REQ_SUBMIT;
         break;
     case REQ_SUBMIT:
-        e->submit_unresolved |= how == OUTCOME_UNKNOWN;
-        k->any_submit_unresolved |= how == OUTCOME_UNKNOWN;
+        e->submit_unresolved |= how == SEEN_UNKNOWN;
+        k->any_submit_unresolved |= how == SEEN_UNKNOWN;
         break;
     case REQ_DUPLICATE_SUBMIT:
         job_client_duplicate_ended(w, how);
-        k->any_submit_unresolved |= how == OUTCOME_UNKNOWN;
+        k->any_submit_unresolved |= how == SEEN_UNKNOWN;
         break;
     case REQ_DROP: job_client_snapshot_dropped(w); break;
     default: break;
@@ -355,11 +355,11 @@ static void on_failure(struct job_workload *k, struct job_client *w, struct sim_
 static void on_result(void *ctx, struct sim_client *c, enum request_outcome how, struct bytes raw)
 {
     struct job_workload *k = ctx;
-    if (k->cleaning && how == OUTCOME_DONE)
+    if (k->cleaning && how == SEEN_DONE)
         job_cleanup_on_reply(k, c, raw);
     else if (k->cleaning)
         c->switch_node = true;
-    else if (how == OUTCOME_DONE)
+    else if (how == SEEN_DONE)
         job_client_on_reply(k, &k->client[c->id], c, raw);
     else
         on_failure(k, &k->client[c->id], c, how);

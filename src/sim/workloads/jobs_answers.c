@@ -366,7 +366,7 @@ void job_client_snapshot_dropped(struct job_client *w)
 
 void job_client_duplicate_ended(struct job_client *w, enum request_outcome how)
 {
-    w->duplicate->submit_unresolved |= how == OUTCOME_UNKNOWN;
+    w->duplicate->submit_unresolved |= how == SEEN_UNKNOWN;
     w->duplicate->duplicate_submits--;
     w->duplicate = NULL;
     w->next = REQ_NOTHING;
@@ -378,7 +378,7 @@ static bool take_duplicate(struct job_workload *k, struct job_client *w, struct 
     bool good = reply_is_text(v) && v.bytes.size == 16;
     if (good) take_id(k, w->duplicate, v.bytes);
     SIM_COUNT(k->pool.s, jobs_duplicated);
-    job_client_duplicate_ended(w, OUTCOME_DONE);
+    job_client_duplicate_ended(w, SEEN_DONE);
     return good;
 }
 

@@ -290,10 +290,10 @@ static void on_result(void *ctx, struct sim_client *c, enum request_outcome how,
     struct site *t = ctx;
     const struct request *q = &t->request[c->id];
     const struct standby_run *r = t->l->run;
-    if (how == OUTCOME_REJECTED && bytes_starts_with(bytes_str(c->first_error), "LOADING"))
+    if (how == SEEN_REJECTED && bytes_starts_with(bytes_str(c->first_error), "LOADING"))
         SIM_COUNT(t->pool.s, standby_loading);
     t->rejections += bytes_starts_with(bytes_str(c->first_error), "READONLY");
-    if (how != OUTCOME_DONE) return;
+    if (how != SEEN_DONE) return;
     if (q->kind == READ) return on_read(t, c, q, raw);
     if (followed_throughout(t, q))
         sim_fail(t->pool.s, SIM_STANDBY_STATE, "node %u of a standby acknowledges %s", c->node + 1,

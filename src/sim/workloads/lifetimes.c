@@ -129,7 +129,7 @@ static void on_result(void *ctx, struct sim_client *c, enum request_outcome how,
     struct lifetimes *w = ctx;
     uint32_t number = w->asked[c->id].number;
     struct item *item = &w->item[number % ITEMS];
-    if (how != OUTCOME_DONE) return;
+    if (how != SEEN_DONE) return;
     if (c->id == WRITER) {
         item->written = true;
         return;

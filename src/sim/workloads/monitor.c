@@ -68,7 +68,7 @@ static void check_info(struct sim_client *c, struct bytes raw)
 static void on_poll(void *ctx, struct sim_client *c, enum request_outcome how, struct bytes raw)
 {
     struct monitor_workload *w = ctx;
-    if (how != OUTCOME_DONE) return;
+    if (how != SEEN_DONE) return;
     if (w->has_small_key) check_info(c, raw);
     w->has_small_key = true;
     c->switch_node = true;
@@ -78,7 +78,7 @@ static void on_write(void *ctx, struct sim_client *c, enum request_outcome how, 
 {
     struct monitor_workload *w = ctx;
     (void)raw;
-    if (how == OUTCOME_DONE && c->current + 1 == c->requests) w->batches_left--;
+    if (how == SEEN_DONE && c->current + 1 == c->requests) w->batches_left--;
 }
 
 void monitor_workload_check_read(struct monitor_workload *w, uint32_t host, struct bytes lo,

@@ -73,7 +73,7 @@ static void on_result(void *ctx, struct sim_client *c, enum request_outcome how,
 {
     struct optimists *w = ctx;
     struct optimist *o = &w->optimist[c->id];
-    if (how != OUTCOME_DONE) {
+    if (how != SEEN_DONE) {
         c->switch_node = true;
     } else if (!strcmp(c->request_name, "HGET")) {
         if (!bytes_to_i64(reply_parse(raw).bytes, &o->value)) o->value = FIRST;

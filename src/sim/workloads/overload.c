@@ -128,9 +128,9 @@ static void on_result(void *ctx, struct sim_client *c, enum request_outcome how,
 {
     struct burst_pool *burst = ctx;
     struct overload_workload *overload = burst->overload;
-    if (how == OUTCOME_DONE) take_reply(burst, c, raw);
-    if (how == OUTCOME_REJECTED) overload->ceiling -= burst->request[c->id].writes;
-    if (how == OUTCOME_REJECTED && bytes_starts_with(raw, "TRYAGAIN overloaded"))
+    if (how == SEEN_DONE) take_reply(burst, c, raw);
+    if (how == SEEN_REJECTED) overload->ceiling -= burst->request[c->id].writes;
+    if (how == SEEN_REJECTED && bytes_starts_with(raw, "TRYAGAIN overloaded"))
         SIM_COUNT(c->pool->s, overload_rejected);
     if (overload->highest > overload->ceiling)
         sim_fail(c->pool->s, SIM_ATOMICITY, "the hot keys are at %lld after only %lld increments",

@@ -203,8 +203,8 @@ static void on_result(void *ctx, struct sim_client *c, enum request_outcome how,
     struct pubsub_workload *l = ctx;
     struct subscriber *h = &l->subscriber[c->id];
     struct bytes item[3];
-    if (c->id < PUBLISHERS && how == OUTCOME_REJECTED) mark(l, l->sending[c->id], REJECTED);
-    if (how != OUTCOME_DONE) return;
+    if (c->id < PUBLISHERS && how == SEEN_REJECTED) mark(l, l->sending[c->id], REJECTED);
+    if (how != SEEN_DONE) return;
     if (c->id < PUBLISHERS) {
         int64_t value = reply_parse(reply_items(raw, item, 2) ? item[0] : raw).number;
         if (value > l->value) l->value = value;

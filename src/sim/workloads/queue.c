@@ -142,13 +142,13 @@ static void on_result(void *ctx, struct sim_client *c, enum request_outcome how,
 {
     struct queues *q = ctx;
     if (c->id == PRODUCER) {
-        if (how != OUTCOME_DONE) return; /* the producer retries with the same token */
+        if (how != SEEN_DONE) return; /* the producer retries with the same token */
         q->items.data[q->items.size - 1] |= ITEM_PUSHED;
         q->push_unresolved = false;
         SIM_COUNT(q->pool.s, queue_pushed);
-    } else if (how == OUTCOME_DONE) {
+    } else if (how == SEEN_DONE) {
         on_popped(q, c, raw);
-    } else if (how == OUTCOME_UNKNOWN) {
+    } else if (how == SEEN_UNKNOWN) {
         q->unresolved_pops++;
         SIM_COUNT(q->pool.s, queue_unknown);
     } else {

@@ -104,7 +104,7 @@ static void on_result(void *ctx, struct sim_client *c, enum request_outcome how,
 {
     struct readers *r = ctx;
     bool was_idle = c->pause_ns > SECOND && c->replies_received > c->pause_after;
-    if (how == OUTCOME_DONE)
+    if (how == SEEN_DONE)
         c->id < WRITERS ? write_done(r, c) : read_done(r, c, raw);
     else if (was_idle && bytes_starts_with(raw, "TXNABORT"))
         SIM_COUNT(r->pool.s, idle_readers_aborted);

@@ -502,7 +502,7 @@ static void op_failed(struct client *c, const struct pending *p, enum request_ou
                       struct bytes error)
 {
     struct sim *s = c->l->s;
-    if (how == OUTCOME_REJECTED) {
+    if (how == SEEN_REJECTED) {
         history_return(&s->history, p->op, HISTORY_REJECTED, false, 0);
         SIM_COUNT(s, ops_rejected);
         s->result->cover.ops_oom += bytes_starts_with(error, "OOM");
@@ -525,7 +525,7 @@ static void on_result(void *ctx, struct sim_client *io, enum request_outcome how
 {
     struct client *c = client_of(ctx, io);
     const struct pending *p = &c->pending[io->current];
-    bool done = how == OUTCOME_DONE;
+    bool done = how == SEEN_DONE;
     if (p->required) {
         p->required->state = done ? REQUIRED_DONE : REQUIRED_OPEN;
         memcpy(p->required->last_error, io->last_error, sizeof io->last_error);

@@ -206,8 +206,8 @@ static void on_result(void *ctx, struct sim_client *c, enum request_outcome how,
 {
     struct secrets *w = ctx;
     if (c->id)
-        on_written(w, &w->writer[c->id], how == OUTCOME_DONE && !reply_is_error(raw));
-    else if (how == OUTCOME_DONE)
+        on_written(w, &w->writer[c->id], how == SEEN_DONE && !reply_is_error(raw));
+    else if (how == SEEN_DONE)
         on_task_done(w, raw);
 }
 

@@ -332,9 +332,9 @@ static void on_result(void *ctx, struct sim_client *c, enum request_outcome how,
     struct visibility_workload *o = ctx;
     struct visibility_client *l = &o->client[c->id];
     bool writes = l->kind == REQ_WRITE || l->kind == REQ_DELETE;
-    if (how == OUTCOME_UNKNOWN && writes) key_set_renew(o, &l->keys);
-    if (how == OUTCOME_REJECTED) l->keys.deleting = l->keys.deleted;
-    if (how != OUTCOME_DONE) return;
+    if (how == SEEN_UNKNOWN && writes) key_set_renew(o, &l->keys);
+    if (how == SEEN_REJECTED) l->keys.deleting = l->keys.deleted;
+    if (how != SEEN_DONE) return;
     if (writes) l->write_connection = c->connection_count;
     if (may_lag(l, c)) return;
     SIM_COUNT(o->pool.s, visibility_checks);

@@ -32,7 +32,7 @@ static const char limits[] =
     "- completeness if notifications are switched off for a while, or a change sends none.\n"
     "Run --verify before --promote.\n";
 
-enum outcome {
+enum follow_end {
     DONE,
     AGAIN,    /* Changes may have been missed, so a new copy is needed. */
     PROMOTED, /* Follow mode has ended. */
@@ -93,7 +93,7 @@ static void refuse(struct scan *s, struct bytes key, const char *cause)
 /* ---- writing to synod ---- */
 
 /* Reads the stored checkpoint into s->stored. */
-static enum outcome reload(struct scan *s)
+static enum follow_end reload(struct scan *s)
 {
     struct sides *d = s->sides;
     if (!sides_read_status(d)) return sleep_ms(RESTART_MS), AGAIN;
@@ -146,7 +146,7 @@ static bool is_temporary(const struct client_reply *r)
 
 /* Writes the keys and the checkpoint in one transaction, with retries. *accepted is false if synod
  * has refused the transaction, or has undone it because a command failed. */
-static enum outcome commit(struct scan *s, struct fetched *keys, size_t count, bool *accepted)
+static enum follow_end commit(struct scan *s, struct fetched *keys, size_t count, bool *accepted)
 {
     for (;;) {
         const struct client_reply *r = send_transaction(s, keys, count);
@@ -161,16 +161,16 @@ static enum outcome commit(struct scan *s, struct fetched *keys, size_t count, b
         if (!is_temporary(r)) return DONE;
         if (!r) sides_detach(s->sides);
         sleep_ms(RETRY_MS);
-        enum outcome o = reload(s);
+        enum follow_end o = reload(s);
         if (o == PROMOTED || o == FAILED) return o;
         if (!scan_watch_poll(&s->watch)) return AGAIN;
     }
 }
 
-static enum outcome store_checkpoint(struct scan *s)
+static enum follow_end store_checkpoint(struct scan *s)
 {
     bool accepted;
-    enum outcome o = commit(s, NULL, 0, &accepted);
+    enum follow_end o = commit(s, NULL, 0, &accepted);
     return o == DONE && !accepted ? FAILED : o;
 }
 
@@ -181,7 +181,7 @@ static void count_copied(struct scan *s, const struct fetched *k)
 }
 
 /* Writes a key in steps, which also works where RESTORE exceeds a limit. */
-static enum outcome import(struct scan *s, struct fetched *k)
+static enum follow_end import(struct scan *s, struct fetched *k)
 {
     char error[SOURCE_ERROR_MAX];
     bool deleted;
@@ -194,10 +194,10 @@ static enum outcome import(struct scan *s, struct fetched *k)
     return s->once ? commit(s, k, 1, &deleted) : DONE;
 }
 
-static enum outcome write_keys(struct scan *s, struct fetched *keys, size_t count)
+static enum follow_end write_keys(struct scan *s, struct fetched *keys, size_t count)
 {
     bool accepted;
-    enum outcome o = commit(s, keys, count, &accepted);
+    enum follow_end o = commit(s, keys, count, &accepted);
     if (o != DONE) return o;
     if (!accepted && count == 1) return import(s, keys);
     if (!accepted) {
@@ -208,9 +208,9 @@ static enum outcome write_keys(struct scan *s, struct fetched *keys, size_t coun
     return DONE;
 }
 
-static enum outcome write_batch(struct scan *s)
+static enum follow_end write_batch(struct scan *s)
 {
-    enum outcome o = s->count ? write_keys(s, s->batch, s->count) : DONE;
+    enum follow_end o = s->count ? write_keys(s, s->batch, s->count) : DONE;
     for (size_t i = 0; i < s->count; i++) key_copy_deinit(&s->batch[i].copy);
     s->count = s->bytes = 0;
     show_progress(s, false);
@@ -219,7 +219,7 @@ static enum outcome write_batch(struct scan *s)
 
 /* ---- copying keys ---- */
 
-static enum outcome receive_key(struct scan *s, struct client *source, struct bytes key)
+static enum follow_end receive_key(struct scan *s, struct client *source, struct bytes key)
 {
     struct fetched *k = &s->batch[s->count];
     k->key = key;
@@ -230,7 +230,7 @@ static enum outcome receive_key(struct scan *s, struct client *source, struct by
         !key_set_add(&s->watch.streams, s->db, key))
         return source_fail(s->sides->error, "the source has too many streams for --scan"), FAILED;
     if (key_copy_is_large(&k->copy)) {
-        enum outcome o = import(s, k);
+        enum follow_end o = import(s, k);
         key_copy_deinit(&k->copy);
         return o == DONE && !scan_watch_poll(&s->watch) ? AGAIN : o;
     }
@@ -241,11 +241,11 @@ static enum outcome receive_key(struct scan *s, struct client *source, struct by
 
 /* Copies keys of the database s->db, which `source` has selected. A key that changes between its
  * two reads is copied again, because the change sends a notification. */
-static enum outcome copy_keys(struct scan *s, struct client *source, struct key_list *list)
+static enum follow_end copy_keys(struct scan *s, struct client *source, struct key_list *list)
 {
     size_t count;
     const struct bytes *keys = key_list_array(list, &count);
-    enum outcome o = DONE;
+    enum follow_end o = DONE;
     for (size_t first = 0; o == DONE && first < count; first += BATCH_KEYS) {
         size_t end = count - first < BATCH_KEYS ? count : first + BATCH_KEYS;
         for (size_t i = first; i < end; i++) key_copy_request(source, keys[i]);
@@ -255,7 +255,7 @@ static enum outcome copy_keys(struct scan *s, struct client *source, struct key_
     return o;
 }
 
-static enum outcome select_database(struct scan *s, struct client *source, unsigned db)
+static enum follow_end select_database(struct scan *s, struct client *source, unsigned db)
 {
     struct sides *d = s->sides;
     bool exists;
@@ -270,11 +270,11 @@ static enum outcome select_database(struct scan *s, struct client *source, unsig
     return exists ? DONE : (source_fail(d->error, "the source has no database %u", db), AGAIN);
 }
 
-static enum outcome copy_database(struct scan *s, struct source_master *m, unsigned db)
+static enum follow_end copy_database(struct scan *s, struct source_master *m, unsigned db)
 {
     char cursor[SCAN_CURSOR_MAX] = "0";
     struct key_list page = {0};
-    enum outcome o = select_database(s, m->client, db);
+    enum follow_end o = select_database(s, m->client, db);
     for (bool is_first = true; o == DONE; is_first = false) {
         bool has_page = sides_scan(s->sides, m->client, cursor, &page) &&
                         (!s->once || scan_report_page(&s->report, m, &page, is_first));
@@ -286,7 +286,7 @@ static enum outcome copy_database(struct scan *s, struct source_master *m, unsig
 }
 
 /* Copies the keys that have changed so far. Later changes wait for the next round. */
-static enum outcome copy_changed(struct scan *s)
+static enum follow_end copy_changed(struct scan *s)
 {
     enum { LISTS = SIDES_DATABASES + 1 }; /* The last list is for all higher databases. */
     const struct source_layout *layout = &s->sides->layout;
@@ -302,7 +302,7 @@ static enum outcome copy_changed(struct scan *s)
     }
     key_set_deinit(&s->watch.changed);
 
-    enum outcome o = DONE;
+    enum follow_end o = DONE;
     for (size_t i = 0; i < count; i++) {
         struct client *source = s->sides->master[i / LISTS].client;
         if (o == DONE && lists[i].names.size) o = select_database(s, source, (unsigned)(i % LISTS));
@@ -315,7 +315,7 @@ static enum outcome copy_changed(struct scan *s)
 
 /* ---- functions ---- */
 
-static enum outcome load_functions(struct scan *s)
+static enum follow_end load_functions(struct scan *s)
 {
     size_t count;
     const struct bytes *list = key_list_array(&s->functions, &count);
@@ -334,7 +334,7 @@ static enum outcome load_functions(struct scan *s)
 }
 
 /* Functions send no notifications, so each round compares them. */
-static enum outcome copy_functions(struct scan *s)
+static enum follow_end copy_functions(struct scan *s)
 {
     struct key_list all = {0}, one = {0};
     bool good = true;
@@ -365,7 +365,7 @@ static const struct client_reply *write_index(void *ctx, size_t argc, const stru
 }
 
 /* Indexes send no notifications either. All masters of a cluster have the same ones. */
-static enum outcome copy_indexes(struct scan *s)
+static enum follow_end copy_indexes(struct scan *s)
 {
     struct buf now = {0};
     bool good = indexes_read(s->sides->master[0].client, &now, s->sides->error);
@@ -381,13 +381,13 @@ static enum outcome copy_indexes(struct scan *s)
 
 /* ---- the phases ---- */
 
-static enum outcome empty_synod(struct scan *s)
+static enum follow_end empty_synod(struct scan *s)
 {
     s->checkpoint.phase = CHECKPOINT_COPYING;
     s->checkpoint.position.stale = (struct stale_keys){0};
     strcpy(s->checkpoint.replication_id, s->sides->fingerprint);
     s->keys_copied = 0;
-    enum outcome o = store_checkpoint(s);
+    enum follow_end o = store_checkpoint(s);
     if (o != DONE) return o;
 
     struct client *c = sides_attach(s->sides, s->control->run);
@@ -404,9 +404,9 @@ static enum outcome empty_synod(struct scan *s)
     return AGAIN;
 }
 
-static enum outcome copy_everything(struct scan *s)
+static enum follow_end copy_everything(struct scan *s)
 {
-    enum outcome o = empty_synod(s);
+    enum follow_end o = empty_synod(s);
     for (unsigned i = 0; o == DONE && i < s->sides->layout.shards; i++) {
         struct source_master *m = &s->sides->master[i];
         /* The list of databases must be newer than the subscription. */
@@ -418,10 +418,10 @@ static enum outcome copy_everything(struct scan *s)
     return o;
 }
 
-static enum outcome run_round(struct scan *s)
+static enum follow_end run_round(struct scan *s)
 {
     if (!scan_watch_sync(&s->watch)) return AGAIN;
-    enum outcome o = copy_changed(s);
+    enum follow_end o = copy_changed(s);
     if (o == DONE) o = copy_functions(s);
     if (o == DONE) o = copy_indexes(s);
     if (o != DONE) return o;
@@ -463,7 +463,7 @@ static bool is_permanent(const char *error)
 
 /* synod keeps its data until the source is reachable, so that --promote --force can still use it.
  */
-static enum outcome copy_and_follow(struct scan *s)
+static enum follow_end copy_and_follow(struct scan *s)
 {
     if (!sides_connect_source(s->sides)) return AGAIN;
     if (!may_discard(s)) return REFUSED;
@@ -475,7 +475,7 @@ static enum outcome copy_and_follow(struct scan *s)
         return REFUSED;
     }
     copy_backoff_begin(&s->backoff, clock_ms());
-    enum outcome o = copy_everything(s);
+    enum follow_end o = copy_everything(s);
     for (uint64_t checked_ms = clock_ms(); o == DONE;) {
         uint64_t began_ms = clock_ms();
         o = run_round(s);
@@ -490,9 +490,9 @@ static enum outcome copy_and_follow(struct scan *s)
 }
 
 /* Waits until the next copy is due, or the migration has ended. */
-static enum outcome pause_before_copy(struct scan *s)
+static enum follow_end pause_before_copy(struct scan *s)
 {
-    enum outcome o;
+    enum follow_end o;
     do {
         sleep_ms(RESTART_MS);
         o = reload(s);
@@ -501,7 +501,7 @@ static enum outcome pause_before_copy(struct scan *s)
 }
 
 /* Starts from the outcome `o` of reload(). */
-static enum outcome follow(struct scan *s, enum outcome o)
+static enum follow_end follow(struct scan *s, enum outcome o)
 {
     char last[SOURCE_ERROR_MAX] = "";
     while (o == DONE || o == AGAIN) {
@@ -524,11 +524,11 @@ static enum outcome follow(struct scan *s, enum outcome o)
 
 /* ---- the one-time copy ---- */
 
-static enum outcome copy_once(struct scan *s)
+static enum follow_end copy_once(struct scan *s)
 {
     if (!sides_connect_source(s->sides) || !scan_report_begin(&s->report)) return FAILED;
     if (!may_discard(s)) return REFUSED;
-    enum outcome o = copy_everything(s);
+    enum follow_end o = copy_everything(s);
     if (o == DONE) o = copy_functions(s);
     if (o == DONE) o = copy_indexes(s);
     if (o != DONE) return o;
@@ -538,7 +538,7 @@ static enum outcome copy_once(struct scan *s)
 }
 
 /* The checkpoint stays, as after --promote, so that repeating the command deletes no newer data. */
-static int run_once(struct scan *s, enum outcome o)
+static int run_once(struct scan *s, enum follow_end o)
 {
     struct sides *d = s->sides;
     if (o == DONE) o = copy_once(s);
@@ -557,7 +557,7 @@ static int run_once(struct scan *s, enum outcome o)
     return status;
 }
 
-static int run_following(struct scan *s, enum outcome o)
+static int run_following(struct scan *s, enum follow_end o)
 {
     (void)fputs(limits, stdout);
     (void)fflush(stdout);
@@ -578,7 +578,7 @@ int migrate_scan(const struct source *source, const char *at, struct control *co
     s->checkpoint.url_hash = source->url_hash;
     if (getrandom(&s->checkpoint.owner, sizeof s->checkpoint.owner, 0) < 0)
         s->checkpoint.owner = clock_ns();
-    enum outcome o = reload(s);
+    enum follow_end o = reload(s);
     if (o == DONE && sides->checkpoints)
         strcpy(s->checkpoint.replication_id, sides->checkpoint[0].replication_id);
     int status = once ? run_once(s, o) : run_following(s, o);
