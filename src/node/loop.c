@@ -1,5 +1,6 @@
 /* One iteration of the node's event loop: fire the due timers, propose the evaluated writes, write
  * the WAL and release replies. */
+#include "node/coordinator/commit/txn_commit.h"
 #include "node/core/feature.h"
 #include "node/core/event_log.h"
 #include "node/core/memory_budget.h"
@@ -200,7 +201,7 @@ uint64_t loop_iterate(void *ctx, uint64_t began_at)
 
     peers_tick(n);
     timer_heap_fire(&n->timers, now, TIMERS_PER_ITERATION_MAX);
-    uint64_t pools_at = txn_batch_run_pools(n);
+    uint64_t pools_at = txn_begin_pooled(n);
     cluster_config_end_iteration(n);
     slice_run_waiters(n);
     txn_publish_turn(n);

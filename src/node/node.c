@@ -2,6 +2,7 @@
  * hooks. */
 #include "node/loop.h"
 #include "node/core/event_log.h"
+#include "node/coordinator/commit/txn_commit.h"
 #include "node/core/feature.h"
 #include "node/db_snapshot/db_snapshot.h"
 #include "node/replica/log_hooks.h"
@@ -399,7 +400,6 @@ static void free_client_work(struct node *n)
     cursors_free(n);
     client_bus_free(n);
     txn_free_all(n);
-    txn_scripts_free(n);
     db_snapshot_creations_free(n);
     db_snapshot_attempt_free(n);
     snapshot_opens_free(n);

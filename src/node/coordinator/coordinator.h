@@ -1,17 +1,22 @@
-/* Coordinates operations that span several groups, on the node that received the request:
+/* Coordinates transactions that span several groups, on the node that received the request. The
+ * features and the frontend call it.
  *
- * - transactions (txn_*.c; txn_interactive.c handles BEGIN and COMMIT),
- * - recovery of transactions whose coordinator has failed (txn_recover.c).
+ * The files in this folder own a request from its arrival to its reply. They connect the layers in
+ * the subfolders, each of which uses only those after it (tools/layers):
  *
- * The pure state machines are in src/txn. This module turns their effects into requests to group
- * leaders. The jobs and frontend modules call it.
+ * - batch/ decides when a request starts, and which requests share a commit (txn_batch.h).
+ * - eval/ runs a command, and fetches the rows that it misses (txn_eval.h).
+ * - commit/ locks keys and commits writes, with the state machine in src/txn (txn_commit.h). It
+ *   also recovers the transactions of a failed coordinator (txn_recover.h).
+ * - state/ defines struct transaction, with its stages and its trace (transaction.h).
  *
  * Guarantees: transactions are atomic and strictly serializable, and no key stays locked when a
  * node fails (docs/internals/two-phase-commit.md). All functions run on the event loop thread. */
 #ifndef SYNOD_NODE_COORDINATOR_COORDINATOR_H
 #define SYNOD_NODE_COORDINATOR_COORDINATOR_H
 
-#include "node/router/request.h"
+#include "node/coordinator/batch/txn_batch.h"
+#include "node/coordinator/commit/txn_recover.h"
 
 /* ---- txn_interactive.c ---- */
 /* Handles BEGIN [READ ONLY] [TIMEOUT ms] [RETRY number]: opens an interactive transaction for the
@@ -57,6 +62,9 @@ void txn_session_free(struct client *c);
  * the request, which the client's queue owns. */
 struct request *txn_begin(struct client *c, const struct command *cmd, const struct cmd_args *a,
                           bool traced);
+/* Like txn_begin, for a command of one group that satisfies txn_may_batch. The command shares a
+ * commit with its neighbours in the pipeline if it can, and otherwise returns to the router. */
+void txn_begin_promoted(struct client *c, const struct command *cmd, const struct cmd_args *a);
 /* Runs a command that this node itself issues, for example for a map-reduce job, as a cross-group
  * transaction. The transaction locks the command's keys and any internal record that the command
  * updates (txn_row_key), and must have at least one of these to lock. The completion callback is
@@ -69,66 +77,27 @@ void txn_from_request(struct request *r);
  * started to commit, and are long-running or at least 100 ms old. They change no data. Returns the
  * number aborted. */
 uint32_t txn_kill_scripts(struct node *n);
-/* Returns true if this node coordinates the attempt `id`, and may still send requests for it. */
-bool txn_is_running(const struct node *n, struct txn_id id);
 /* Returns true if the request's transaction has not started yet, because it is queued on this node
  * behind other transactions that write the same keys (txn_queue.h). */
 bool txn_is_queued(const struct request *r);
 /* Abandons all transactions that this node coordinates, at shutdown. */
 void txn_free_all(struct node *n);
-/* Continues the transactions whose messages have been confirmed. Call it in every iteration. */
-void txn_publish_turn(struct node *n);
 /* Returns true if an attempt that started at or before that time may hold unsent messages. */
 bool txn_has_unsent_messages(const struct node *n, uint64_t started_by);
-
-/* ---- txn_pipeline.c ---- */
-/* Returns true if a cross-group command, or a packed EXEC, may share a transaction with others and
- * may be parsed while earlier ones of its connection are unfinished. */
-bool txn_may_batch(const struct command *cmd, const struct cmd_args *a);
-/* Like txn_begin, for a command of one group that satisfies txn_may_batch. The command shares a
- * commit with its neighbours in the pipeline if it can, and otherwise returns to the router. */
-void txn_begin_promoted(struct client *c, const struct command *cmd, const struct cmd_args *a);
-/* Returns true if `r` is a transaction that waits for its turn, and neither it nor any later
- * command of its connection has run. */
-bool txn_pipeline_is_waiting(const struct request *r);
-
-/* ---- txn_pool.c and txn_batch.c ---- */
-void txn_pools_init(struct node *n);
 /* Starts the pooled transactions that are ready, in batches. Call it in every loop iteration, after
  * the timers. Returns the time in ns by which it must be called again, or UINT64_MAX. */
-uint64_t txn_batch_run_pools(struct node *n);
+uint64_t txn_begin_pooled(struct node *n);
 
-/* ---- txn_script.c ---- */
+/* ---- txn_leader.c ---- */
 /* Turns a waiting request with a script, for a group that this node leads, into a transaction
  * within that group, so that the script can pause. No part of the request may have been executed.
  * The request may return to the group's queue later. */
 void txn_from_leader(struct request *r);
-/* The number of requests on one node whose scripts can be paused at once. */
-#define TXN_SCRIPTS_MAX 64u
-/* Frees the spare stacks and Lua states, at shutdown. Call it after txn_free_all. */
-void txn_scripts_free(struct node *n);
-
-/* ---- txn_gc.c ---- */
-void txn_gc_free(struct node *n);
 
 /* ---- txn_list.c ---- */
 /* Writes the reply to TXN LIST: the transactions that this node coordinates, and those that hold
  * locks in the groups that it leads. */
 void txn_list(struct node *n, struct reply *out);
-
-/* ---- txn_recover.c ---- */
-/* Periodic cleanup on a group's leader after transactions whose coordinator has failed or stalled.
- * Releases their locks, or, if a transaction is already prepared or decided in two-phase commit,
- * starts the recovery that finishes it. */
-void txn_recover_tick(struct group *g);
-/* Handles a WIRE_TXN frame. Returns false if it is malformed. */
-bool txn_recover_on_frame(struct peer *p, struct bytes payload);
-/* Returns true if transaction `o` is prepared (two-phase commit) in this group and may need
- * recovery, because its coordinator has failed or it began more than 3 s ago. */
-bool txn_is_in_doubt(struct group *g, const struct lock_owner *o);
-/* Returns true if the node that coordinates transaction `id` is unreachable, has been removed, or
- * has restarted since the transaction began. */
-bool txn_coordinator_is_lost(struct node *n, struct txn_id id);
 
 /* ---- txn_status.c ---- */
 /* Handles TXN STATUS id. Writes an error to `out` if the id is malformed. Otherwise queries all

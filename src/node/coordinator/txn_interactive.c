@@ -25,8 +25,6 @@
 #include "shard/key_layout.h"
 
 #include <inttypes.h>
-#include <stdarg.h>
-#include <stdio.h>
 #include <strings.h>
 
 #define TIMEOUT_MS 10000 /* default for BEGIN without TIMEOUT */
@@ -109,18 +107,6 @@ static int quoted_size(struct bytes error)
     return (int)(error.size < QUOTE_BYTES_MAX ? error.size : QUOTE_BYTES_MAX);
 }
 
-void txn_session_note_cause(struct transaction *t, const char *format, ...)
-{
-    char cause[QUOTE_BYTES_MAX + 100];
-    va_list args;
-    if (t->kind != TXN_KIND_INTERACTIVE) return;
-    va_start(args, format);
-    (void)vsnprintf(cause, sizeof cause, format, args);
-    va_end(args);
-    buf_clear(&t->interactive.cause);
-    buf_append_bytes(&t->interactive.cause, bytes_str(cause));
-}
-
 void txn_session_note_error(struct transaction *t, struct parsed_reply error)
 {
     struct bytes text = error.bytes;
@@ -128,11 +114,11 @@ void txn_session_note_error(struct transaction *t, struct parsed_reply error)
     if (end) text.size = (size_t)(end - text.data);
     size_t code = strlen("TXNLOST ");
     if (error.status == REPLY_STATUS_TXNLOST && text.size > code)
-        txn_session_note_cause(t, "%.*s", (int)(text.size - code), (const char *)text.data + code);
+        transaction_note_cause(t, "%.*s", (int)(text.size - code), (const char *)text.data + code);
     else if (error.status == REPLY_STATUS_UNKNOWN)
-        txn_session_note_cause(t, "the leader of a group of its keys was lost or did not reply");
+        transaction_note_cause(t, "the leader of a group of its keys was lost or did not reply");
     else
-        txn_session_note_cause(t, "a group of its keys rejected a request (%.*s)",
+        transaction_note_cause(t, "a group of its keys rejected a request (%.*s)",
                                quoted_size(text), (const char *)text.data);
 }
 
@@ -153,7 +139,7 @@ void txn_session_aborted(struct session *s, struct bytes error)
     if (bytes_starts_with(error, "TXNABORT ")) {
         buf_append_bytes(&s->abort_error, error);
     } else {
-        txn_session_note_cause(t, "one of its commands was rejected (%.*s)", quoted_size(error),
+        transaction_note_cause(t, "one of its commands was rejected (%.*s)", quoted_size(error),
                                (const char *)error.data);
         txn_session_put_abort(t, &s->abort_error);
     }
@@ -363,6 +349,56 @@ void txn_session_begin(struct client *c, const struct cmd_args *a, struct reply 
 
 /* ---- commands ---- */
 
+/* Checks and stores the token of a COMMIT, if it has one, and writes the reply. Returns the same as
+ * idempotency_commit. */
+static enum view_result commit_token(struct transaction *t)
+{
+    const struct buf *row = t->interactive.token_rows;
+    struct reply out = {&t->reply, t->r->version};
+    enum view_result done = VIEW_ABSENT;
+    int64_t fixed_ms = t->view->now_ms;
+    t->view->now_ms = t->now_ms; /* the token's lifetime starts at the commit */
+    buf_clear(&t->reply);
+    reply_ok(&out);
+    for (int i = 0; i < TXN_TOKEN_ROWS_MAX && row[i].size && done == VIEW_ABSENT; i++) {
+        buf_clear(&t->reply);
+        done = idempotency_commit(t->view, buf_bytes(&row[i]), &out);
+    }
+    t->view->now_ms = fixed_ms;
+    return done;
+}
+
+static void evaluate_commit(struct transaction *t)
+{
+    struct view *v = t->view;
+    transaction_advance_time(t);
+    struct view_mark before = view_mark(v);
+    v->reply = NULL;
+    v->work_max = UINT64_MAX;
+    v->db = t->r->db;
+    node_prepare_view(t->node, t->r->user_id, v);
+    enum view_result done = commit_token(t);
+    if (v->refused || (done == VIEW_FOUND && MUTANT(repeated_commit_trusts_token))) {
+        if (v->refused) transaction_put_refusal(t, v);
+        transaction_reply(t);
+        transaction_event(t, TXN_EV_REJECTED, 0);
+    } else if (done == VIEW_MISS) {
+        view_rewind(v, before);
+        transaction_fetch_missing(t, v);
+    } else {
+        /* A repetition discards its writes. It still commits as a read, because the entry that has
+         * stored the token may not be chosen yet (G6). */
+        if (done == VIEW_FOUND) view_rewind(v, (struct view_mark){0});
+        if (done == VIEW_ABSENT && !t->interactive.stores_token) view_rewind(v, before);
+        transaction_start_commit(t, v);
+    }
+}
+
+void txn_session_evaluate(struct transaction *t)
+{
+    t->r->command->fn ? transaction_evaluate(t) : evaluate_commit(t);
+}
+
 /* Takes the command's locks and then evaluates it (txn_eval.c). COMMIT locks the record of its
  * idempotency token. A command also confirms the locks in groups that have not been contacted
  * recently. Those leaders then know that the client is active, and a reader that was aborted while
@@ -380,7 +416,7 @@ static void command_start(struct transaction *t)
         transaction_plan_command(t);
     else
         transaction_plan_tokens(t);
-    if (!transaction_lock_round(t, confirms ? now - CONFIRM_AFTER : 0)) transaction_evaluate(t);
+    if (!transaction_lock_round(t, confirms ? now - CONFIRM_AFTER : 0)) txn_session_evaluate(t);
 }
 
 /* The transaction is ordered after everything that happened to a key before it locked that key, so
@@ -396,7 +432,7 @@ void txn_session_reply(struct transaction *t)
     x->time_fixed = t->now_ms && !MUTANT(begin_sees_expiry);
     if (t->view->lifetime.until_ms >= x->locked_ms || MUTANT(begin_revives_expired))
         return transaction_reply(t);
-    txn_session_note_cause(
+    transaction_note_cause(
         t, "one of its keys or hash fields expired before all its keys were locked");
     transaction_event(t, TXN_EV_GIVE_UP, 0);
 }

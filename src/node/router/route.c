@@ -26,7 +26,7 @@ bool script_known_cross_group(struct node *n, const struct command *cmd, const s
 }
 
 /* A command with more keys runs as a transaction even within one group, so that its keys are locked
- * and read in pieces (txn_coordinator.c). */
+ * and read in pieces (txn_commit.c). */
 #define SINGLE_COMMAND_KEYS_MAX 2000
 
 struct key_locator {

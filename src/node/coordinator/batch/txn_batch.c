@@ -6,8 +6,13 @@
 #include "base/array.h"
 #include "base/mem.h"
 #include "node/replica/hot_session.h"
-#include "node/coordinator/txn_coordinator.h"
+#include "node/coordinator/batch/txn_batch.h"
+#include "node/coordinator/batch/txn_growth.h"
 #include "node/coordinator/batch/txn_inspect.h"
+#include "node/coordinator/batch/txn_queue.h"
+#include "node/coordinator/commit/txn_commit.h"
+#include "node/coordinator/commit/txn_plan.h"
+#include "node/coordinator/eval/txn_eval.h"
 #include "node/core/rtt.h"
 #include "redis/internal/staged_copy.h"
 #include "redis/encoding/change.h"
@@ -201,8 +206,8 @@ void txn_batch_detach(struct transaction *t)
 bool txn_batch_dissolve(struct transaction *t, enum txn_batch_blame blame)
 {
     struct txn_batch *b = t->batching.batch;
-    if (t->batching.promoted) limit_role(t, TXN_BATCH_ALONE);
-    if (!b) return t->batching.promoted;
+    if (t->promoted) limit_role(t, TXN_BATCH_ALONE);
+    if (!b) return t->promoted;
     stats_of(t)->dissolved++;
     report(t, BATCH_DISSOLVED, 0);
     limit_role(t, TXN_BATCH_ALONE);
@@ -310,7 +315,7 @@ bool txn_batch_enter_pool(struct transaction *t)
     return true;
 }
 
-static void start_from_pool(struct transaction *head, struct txn_pool *pool)
+void txn_batch_take_pooled(struct transaction *head, struct txn_pool *pool)
 {
     uint32_t taken = 0, visits = TXN_BATCH_MEMBERS_MAX;
     LIST_FOR_EACH_SAFE (struct transaction, m, &pool->waiting, batching.pool_link) {
@@ -319,12 +324,6 @@ static void start_from_pool(struct transaction *head, struct txn_pool *pool)
         join(head, m);
         head->batching.batch->unrelated = ++taken;
     }
-    transaction_begin(head);
-}
-
-uint64_t txn_batch_run_pools(struct node *n)
-{
-    return txn_pools_run(n, start_from_pool);
 }
 
 /* Returns false if the batch is full, so that no further request needs to be offered. */
@@ -431,11 +430,6 @@ void txn_batch_locked(struct transaction *t)
     if (b->unrelated) txn_pool_note_batch(t, b->unrelated, skipped * SKIPPED_DIVISOR > b->count);
 }
 
-bool txn_batch_may_lock_more(const struct transaction *t)
-{
-    return !txn_batch_is_running(t) || !has_unrelated(t);
-}
-
 /* ---- running ---- */
 
 static void advance(struct transaction *t)
@@ -454,7 +448,9 @@ static void evaluate_member(struct transaction *t, const struct transaction *m)
     t->r = m->r;
     io_set_activity(t->node->io, m->r->command->name, UINT32_MAX);
     prng_init(&v->random, m->seed);
-    transaction_prepare_view(t, v);
+    /* Waiting for a further key would delay unrelated requests. */
+    t->eval.keys_are_fixed = has_unrelated(t);
+    transaction_prepare_next_run(t, v);
     v->effects_max = effects_bytes_max(t->node);
     change_note_boundary(v, (uint8_t)(1 + t->batching.batch->next));
     transaction_run_inline(t, v);
@@ -480,7 +476,12 @@ static void keep_result(struct transaction *t, struct transaction *m)
     if (MUTANT(batch_early_reply) && !m->r->writes) {
         b->member[b->next] = m->batching.head = NULL;
         transaction_set_stage(m, TXN_STAGE_OVER);
-        transaction_reply(m);
+        txn_queue_leave(m);
+        struct request *r = transaction_take_request(m);
+        buf_clear(&r->reply);
+        buf_move(&r->reply, &m->reply);
+        request_release_parent(r);
+        request_done(r);
         transaction_free_if_over(m);
     }
 }
@@ -534,12 +535,12 @@ static bool run_member(struct transaction *t)
     evaluate_member(t, m);
     if (v->missed && !must_run_alone(t, v)) look_ahead(t);
     if (v->refused == VIEW_INTERNAL_ERROR) { /* the view cannot be trusted any more */
-        transaction_reject(t);
+        txn_eval_report(t, TXN_EVAL_REJECTED);
         return false;
     }
     if (must_run_alone(t, v) || (!v->missed && !txn_growth_admit_run(m, v, t->eval.mark.effects))) {
         bool large = v->refused == VIEW_EFFECTS_TOO_LARGE;
-        bool needs_key = v->refused == VIEW_CROSS_GROUP; /* txn_batch_may_lock_more */
+        bool needs_key = v->refused == VIEW_CROSS_GROUP; /* see keys_are_fixed */
         report(t, large ? BATCH_MEMBER_TOO_LARGE : BATCH_MEMBER_TOO_LONG, 1 + b->next);
         view_rewind(v, MUTANT(batch_no_undo) ? view_mark(v) : t->eval.mark); /* B3 */
         leave(b, b->next, needs_key && b->unrelated ? TXN_BATCH_RELATED : TXN_BATCH_HEAD_ONLY);
@@ -574,7 +575,7 @@ static bool enforce_limits(struct transaction *t)
     } else if (b->misses > MISSES_MAX || m->r->abandoned) {
         report(t, m->r->abandoned ? BATCH_MEMBER_HUNG_UP : BATCH_MEMBER_TOO_LONG, 1 + b->next);
         leave(b, b->next, TXN_BATCH_HEAD_ONLY);
-    } else if (txn_pipeline_may_wake(t, m)) {
+    } else if (transaction_may_wake(t, m)) {
         leave(b, b->next, TXN_BATCH_ALONE);
     } else if (exceeds_reply_limit(t, m)) {
         leave(b, b->next, TXN_BATCH_ANY);
@@ -583,7 +584,7 @@ static bool enforce_limits(struct transaction *t)
 }
 
 /* B2: validation begins here, and no code adds a member afterwards. */
-static void commit(struct transaction *t)
+static void end_members(struct transaction *t)
 {
     struct txn_batch *b = t->batching.batch;
     buf_clear(&t->reply);
@@ -593,26 +594,32 @@ static void commit(struct transaction *t)
         t->machine.primary = 0;
     }
     start_waiting(t);
-    transaction_start_commit(t, &b->view);
+    t->eval.report(t, TXN_EVAL_BATCH_RAN, &b->view);
 }
 
-void txn_batch_continue(struct transaction *t)
+static void run_members(struct transaction *t)
 {
     struct txn_batch *b = t->batching.batch;
     ASSERT(b->running && t->machine.phase == TXN_EVALUATING); /* B2 */
     for (;;) {
         if (b->next == b->count) {
-            return commit(t);
+            return end_members(t);
         } else if (!b->member[b->next] || enforce_limits(t)) {
             advance(t);
         } else if (!budget_available(t->node)) {
-            return transaction_reject(t);
+            return txn_eval_report(t, TXN_EVAL_REJECTED);
         } else if (slice_is_over(t->node)) {
-            return transaction_yield(t);
+            return transaction_yield(t, txn_batch_continue);
         } else if (!run_member(t)) {
             return;
         }
     }
+}
+
+void txn_batch_continue(struct transaction *t)
+{
+    transaction_advance_time(t);
+    run_members(t);
 }
 
 static bool scans_keyspace(const struct transaction *t)
@@ -641,7 +648,7 @@ bool txn_batch_extend(struct transaction *t, struct view *v)
     buf_move(&b->head_reply, &t->reply);
     buf_move(&t->publishing.messages, &b->view.messages);
     transaction_reset_evaluation(t);
-    txn_batch_continue(t);
+    run_members(t);
     return true;
 }
 

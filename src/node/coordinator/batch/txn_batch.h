@@ -8,6 +8,10 @@
  * their own transactions. A batch gives them either their replies, if it commits, or an unknown
  * outcome. In every other case they return to the queue unchanged.
  *
+ * This layer decides when a request starts and which requests share its commit. It uses eval/ to
+ * run the members, and a batch reports its result like any evaluation, to t->eval.report.
+ *
+ * - txn_queue.h and txn_growth.h delay requests before they take locks.
  * - txn_pool.c decides when a batch begins, and which unrelated requests share it.
  * - txn_batch.c adds the related requests, runs the members and ends the batch.
  * - txn_pipeline.c lets one connection have several cross-group requests.
@@ -22,17 +26,6 @@ struct transaction;
 
 #define TXN_BATCH_MEMBERS_MAX 1024u /* including the head */
 
-/* The part that a request may take in batches. It only ever decreases. */
-enum txn_batch_role {
-    TXN_BATCH_INELIGIBLE, /* see txn_may_batch */
-    TXN_BATCH_ALONE,      /* its batch was dissolved, possibly because of this request */
-    TXN_BATCH_HEAD_ONLY,  /* it left a batch because it is too large or too slow */
-    /* It has met a locked key, and shares a batch only with requests that have one of its keys or
-     * its connection. */
-    TXN_BATCH_RELATED,
-    TXN_BATCH_ANY
-};
-
 /* The member because of which a batch cannot go on. */
 enum txn_batch_blame {
     TXN_BLAME_HEAD,
@@ -40,24 +33,11 @@ enum txn_batch_blame {
     TXN_BLAME_ANY,  /* any member, for any other reason */
 };
 
-/* A transaction's relation to batches. All zeroes mean that it always runs alone. */
-struct txn_batching {
-    struct txn_batch *batch;  /* the batch of which it is the head, or NULL */
-    struct transaction *head; /* the head of the batch that it has joined, or NULL */
-    struct txn_pool *pool;    /* in which it waits, or which has started it; otherwise NULL */
-    struct list pool_link;    /* in that pool, in TXN_STAGE_POOLED */
-    uint8_t role;             /* enum txn_batch_role */
-    bool committed_batch;     /* it was the head of a batch that has committed */
-    /* The request was parsed behind another cross-group request of its connection, and its turn has
-     * not come yet. Its deadline does not run meanwhile. */
-    bool pipelined;
-    bool promoted; /* see txn_begin_promoted */
-};
-
 /* ---- txn_batch.c ---- */
 /* Call when the evaluation of `t` on the view `v` has succeeded. Returns false if `t` has no
  * members; the caller then commits it. Otherwise takes the contents of `v`, which is left empty,
- * runs the other members and starts the commit, possibly in later steps of the event loop. */
+ * runs the other members and reports TXN_EVAL_BATCH_RAN, possibly in later steps of the event loop.
+ */
 bool txn_batch_extend(struct transaction *t, struct view *v);
 /* Returns true if `t` is a head that has been evaluated, so that its other members are running or
  * committing. */
@@ -67,6 +47,8 @@ void txn_batch_continue(struct transaction *t);
 /* Call when `t` may begin. Returns true if it now waits in a pool instead, at least until the end
  * of this loop iteration. */
 bool txn_batch_enter_pool(struct transaction *t);
+/* Adds the unrelated requests that wait in `pool` to the batch of `head`, which has not begun. */
+void txn_batch_take_pooled(struct transaction *head, struct txn_pool *pool);
 /* Call after transaction_plan. Adds the requests that wait for the keys of a member or are
  * pipelined behind one. Returns false if `t` has no members then. Otherwise requests the locks of
  * all of them, and returns true. */
@@ -74,9 +56,6 @@ bool txn_batch_lock(struct transaction *t);
 /* Call whenever `t` has received the locks that it has requested. Releases the members whose keys
  * were skipped. */
 void txn_batch_locked(struct transaction *t);
-/* Returns false if the running member must not wait for a further key, because that would delay
- * unrelated requests. */
-bool txn_batch_may_lock_more(const struct transaction *t);
 /* Returns the number of requests that the transaction executes, which is 1 without a batch. */
 uint32_t txn_batch_size(const struct transaction *t);
 /* Calls `each` for `t` and for the other members of its batch, if any, in the order of execution.
@@ -102,6 +81,7 @@ void txn_batch_detach(struct transaction *t);
 void txn_batch_tick(struct transaction *t);
 
 /* ---- txn_pool.c ---- */
+void txn_pools_init(struct node *n);
 /* Returns the pool in which `t` should wait if it can share a batch, or NULL. */
 struct txn_pool *txn_pool_for(const struct transaction *t);
 void txn_pool_enter(struct txn_pool *pool, struct transaction *t);
@@ -115,6 +95,12 @@ void txn_pool_leave(struct transaction *t);
 void txn_pool_note_batch(const struct transaction *t, uint32_t unrelated, bool had_conflicts);
 
 /* ---- txn_pipeline.c ---- */
+/* Returns true if a cross-group command, or a packed EXEC, may share a transaction with others and
+ * may be parsed while earlier ones of its connection are unfinished. */
+bool txn_may_batch(const struct command *cmd, const struct cmd_args *a);
+/* Returns true if `r` is a transaction that waits for its turn, and neither it nor any later
+ * command of its connection has run. */
+bool txn_pipeline_is_waiting(const struct request *r);
 /* Call for the new transaction of an eligible request. Lets the parser go on to the client's next
  * command. `behind` is true if the parser has gone past an earlier request to reach this one. */
 void txn_pipeline_enter(struct transaction *t, bool behind);
@@ -132,9 +118,5 @@ struct transaction *txn_pipeline_next(const struct transaction *t);
  * read does not wait for BEGIN, and a timeout has its usual error. Otherwise sets the timer of a
  * promoted `t` for that moment. */
 bool txn_pipeline_is_overdue(struct transaction *t);
-/* Returns true if `member` is promoted and may have written a key that a blocked client waits for.
- * It must then return to the router, because only a leader can delay the connection's next command
- * until that client is served (guarantee G20). `t` holds the locks, and may be `member` itself. */
-bool txn_pipeline_may_wake(const struct transaction *t, const struct transaction *member);
 
 #endif

@@ -1,5 +1,5 @@
 /* Admits transactions that add data to a database (txn_growth.h). */
-#include "node/coordinator/txn_coordinator.h"
+#include "node/coordinator/batch/txn_growth.h"
 #include "node/core/feature.h"
 #include "shard/effects.h"
 

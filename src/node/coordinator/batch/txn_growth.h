@@ -15,16 +15,7 @@
 #ifndef SYNOD_NODE_COORDINATOR_BATCH_TXN_GROWTH_H
 #define SYNOD_NODE_COORDINATOR_BATCH_TXN_GROWTH_H
 
-#include "shard/view.h"
-
-struct transaction;
-
-/* The data that a transaction is expected to add. */
-struct txn_growth {
-    uint64_t dbs; /* the databases that have yet to admit it */
-    size_t bytes;
-    bool measured; /* the numbers come from a run, and not from the arguments */
-};
+#include "node/coordinator/state/transaction.h"
 
 /* Returns false if back-pressure delays the transaction before it takes locks, joins a batch or
  * runs COMMIT. It then tries again at txn_growth_retry_at. */

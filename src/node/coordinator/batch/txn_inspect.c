@@ -1,6 +1,6 @@
 #include "node/coordinator/batch/txn_inspect.h"
 
-#include "node/coordinator/txn_coordinator.h"
+#include "node/coordinator/eval/txn_eval.h"
 
 struct paused_script_counts txn_inspect_scripts(const struct node *n)
 {

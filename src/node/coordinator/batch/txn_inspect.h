@@ -75,15 +75,4 @@ struct batch_view txn_batch_view(const struct transaction *t);
  * callback, or if `t` is not the head of a batch. */
 void txn_batch_report(const struct transaction *t, struct batch_event event);
 
-/* ---- txn_report.c ---- */
-
-struct request;
-struct transaction;
-struct view;
-/* Pass an evaluation to node_callbacks.on_evaluation. Call the first function when `t` has run the
- * command of `r` on `v` and has its reply. Call the second with all writes of `t` when it runs no
- * further commands. */
-void txn_report_run(const struct transaction *t, const struct request *r, const struct view *v);
-void txn_report_end(const struct transaction *t, struct bytes effects);
-
 #endif

@@ -11,7 +11,8 @@
  *
  * Commands of one group are promoted to such requests too, if they would otherwise wait for each
  * other (order_prefers_batch). */
-#include "node/coordinator/txn_coordinator.h"
+#include "node/coordinator/batch/txn_batch.h"
+#include "node/coordinator/state/transaction.h"
 #include "node/core/rtt.h"
 #include "redis/command/script.h"
 
@@ -37,7 +38,7 @@ void txn_pipeline_enter(struct transaction *t, bool behind)
 
 bool txn_pipeline_is_overdue(struct transaction *t)
 {
-    if (!t->batching.promoted || MUTANT(promoted_keeps_waiting)) return false;
+    if (!t->promoted || MUTANT(promoted_keeps_waiting)) return false;
     uint64_t due = t->began_at + PROMOTED_WAIT_MAX + node_txn_allowance(t->node);
     if (t->node->now < due) transaction_tick_at(t, due);
     return t->node->now >= due;
@@ -53,8 +54,8 @@ static bool gains_from_batch(struct transaction *t)
 const struct group *txn_pipeline_demote(struct transaction *t)
 {
     struct request *r = t->r;
-    if (!t->batching.promoted || !r->client || gains_from_batch(t)) return NULL;
-    t->batching.promoted = false;
+    if (!t->promoted || !r->client || gains_from_batch(t)) return NULL;
+    t->promoted = false;
     return route_keys(t->node, r->command, &r->args, &r->slot);
 }
 
@@ -67,17 +68,6 @@ void txn_pipeline_return(struct request *r, const struct group *g, uint64_t dead
     if (r->writes) client_note_write(r->client, g->id);
     client_note_pending_group(r->client, g->id);
     request_start(r, g->id);
-}
-
-bool txn_pipeline_may_wake(const struct transaction *t, const struct transaction *member)
-{
-    if (!member->batching.promoted || MUTANT(ordered_batch_passes_waiter)) return false;
-    for (uint32_t i = 0; i < member->items; i++) {
-        const struct txn_lock_item *held =
-            transaction_item_of(t, member->item[i].db, member->item[i].key);
-        if (member->item[i].mode == LOCK_EXCLUSIVE && held && held->awaited) return true;
-    }
-    return false;
 }
 
 /* Returns true for a command on keys that was sent to a leader, has returned, and may be batched.

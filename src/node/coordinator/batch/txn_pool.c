@@ -5,7 +5,9 @@
  * batches of that pool are in flight. The batches therefore grow with the load. Writes are merged
  * only while the event loop is busy, because a group that fails during the commit keeps the keys of
  * all members locked. */
-#include "node/coordinator/txn_coordinator.h"
+#include "node/coordinator/batch/txn_batch.h"
+#include "node/coordinator/batch/txn_queue.h"
+#include "node/coordinator/state/transaction.h"
 #include "node/core/rtt.h"
 
 /* An older batch no longer delays the next one. */

@@ -2,7 +2,7 @@
 #include "node/coordinator/batch/txn_queue.h"
 #include "base/array.h"
 #include "base/mem.h"
-#include "node/coordinator/txn_coordinator.h"
+#include "node/coordinator/commit/txn_plan.h"
 #include "node/core/rtt.h"
 #include "shard/key_layout.h"
 

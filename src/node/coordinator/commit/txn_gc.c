@@ -2,7 +2,7 @@
  * client waits for the deletion, and one log entry per transaction would be a fifth of all that
  * transactions write. If a batch is lost with a leader or with this node, the primary's leader
  * finds the records by their age (txn_recover.c). */
-#include "node/coordinator/txn_coordinator.h"
+#include "node/coordinator/commit/txn_commit.h"
 #include "base/mem.h"
 #include "redis/internal/participant.h"
 

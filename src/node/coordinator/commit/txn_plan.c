@@ -2,7 +2,7 @@
 #include "base/array.h"
 #include "base/hash.h"
 #include "base/mem.h"
-#include "node/coordinator/txn_coordinator.h"
+#include "node/coordinator/commit/txn_plan.h"
 #include "redis/command/database.h"
 #include "redis/command/multi.h"
 #include "redis/acl/required.h"
@@ -118,6 +118,17 @@ struct txn_lock_item *transaction_item_of(const struct transaction *t, uint8_t d
     while (i && (t->item[i - 1].skipped || key_order(&t->item[i - 1], db, key)))
         i = t->item[i - 1].hash_next;
     return i ? &t->item[i - 1] : NULL;
+}
+
+bool transaction_may_wake(const struct transaction *t, const struct transaction *member)
+{
+    if (!member->promoted || MUTANT(ordered_batch_passes_waiter)) return false;
+    for (uint32_t i = 0; i < member->items; i++) {
+        const struct txn_lock_item *held =
+            transaction_item_of(t, member->item[i].db, member->item[i].key);
+        if (member->item[i].mode == LOCK_EXCLUSIVE && held && held->awaited) return true;
+    }
+    return false;
 }
 
 static void plan_watch(void *ctx, uint8_t db, struct bytes key, struct bytes watch)

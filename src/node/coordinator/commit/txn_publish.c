@@ -5,7 +5,7 @@
  * and still holds its locks. Each leader has delayed its vote until its earlier messages were
  * confirmed. The coordinator in turn delays the last vote until its own messages are confirmed, so
  * neither the reply nor DECIDE can cause a message that overtakes them. */
-#include "node/coordinator/txn_coordinator.h"
+#include "node/coordinator/commit/txn_commit.h"
 #include "base/mutant.h"
 #include "redis/command/message.h"
 
@@ -75,18 +75,6 @@ struct transaction *transaction_take_confirmed(struct node *n)
         return t;
     }
     return NULL;
-}
-
-/* The members of a batch hold their own messages until the batch has been evaluated. */
-bool txn_has_unsent_messages(const struct node *n, uint64_t started_by)
-{
-    const struct list *all = &n->coordinator.txns;
-    LIST_FOR_EACH (const struct transaction, t, all, link) {
-        bool evaluates = t->batching.batch && t->machine.phase <= TXN_EVALUATING;
-        bool commits = t->publishing.ordered.size && t->machine.phase <= TXN_VOTING;
-        if (t->tried_at <= started_by && (evaluates || commits)) return true;
-    }
-    return false;
 }
 
 void transaction_free_messages(struct transaction *t)

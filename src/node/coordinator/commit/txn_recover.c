@@ -10,7 +10,8 @@
  *
  * A group that was merged away is not queried. It was sealed first, and a seal requires that no
  * transaction is prepared or decided there. */
-#include "node/coordinator/coordinator.h"
+#include "node/coordinator/commit/txn_recover.h"
+#include "node/coordinator/state/transaction.h"
 #include "node/core/rtt.h"
 #include "base/assert.h"
 #include "base/mem.h"
@@ -23,6 +24,12 @@
 /* for unprepared locks; exceeds the coordinator's own deadline */
 #define OPEN_TIMEOUT   (15000 * MS)
 #define IN_DOUBT_AFTER (3000 * MS) /* wait before recovery if the coordinator is alive */
+
+bool txn_is_running(const struct node *n, struct txn_id id)
+{
+    const struct transaction *t = map_get(&n->coordinator.txn_by_seq, id.seq);
+    return t && txn_equal(t->id, id) && t->stage != TXN_STAGE_OVER;
+}
 
 bool txn_coordinator_is_lost(struct node *n, struct txn_id id)
 {

@@ -12,7 +12,8 @@
  * The node cannot repeat a transaction opened by BEGIN, so such a transaction may wait for locked
  * keys. It is aborted only if a group does not reply to a probe either. */
 #include "base/mutant.h"
-#include "node/coordinator/txn_coordinator.h"
+#include "node/coordinator/commit/txn_commit.h"
+#include "node/coordinator/commit/txn_plan.h"
 #include "node/core/rtt.h"
 
 #define STALL_TIMEOUT (250 * MS)  /* for a first attempt; four times as long after each stall */
@@ -115,7 +116,7 @@ static void on_probe_reply(void *ctx, struct parsed_reply result)
     t->stall.probes--;
     if (result.status != REPLY_STATUS_OK && may_stall(t)) {
         t->node->stats.txn_stalled++;
-        txn_session_note_cause(t, "a group of its keys did not reply for 1 s");
+        transaction_note_cause(t, "a group of its keys did not reply for 1 s");
         transaction_event(t, TXN_EV_GIVE_UP, 0);
     }
     t->in_flight--;

@@ -1,7 +1,9 @@
 /* Copies a large value to another slot (redis/internal/staged_copy.h). Batches of rows are read
  * from one leader and staged at the other, one after another. The two-phase commit state machine
  * sees the whole copy as one long evaluation. */
-#include "node/coordinator/txn_coordinator.h"
+#include "node/coordinator/commit/txn_commit.h"
+#include "node/coordinator/commit/txn_plan.h"
+#include "node/coordinator/eval/txn_eval.h"
 #include "redis/internal/staged_copy.h"
 
 #define TRIES_MAX 3 /* only this many attempts have their deadline extended */
@@ -15,13 +17,13 @@ static bool may_continue(struct transaction *t, struct parsed_reply result)
     if (result.status == REPLY_STATUS_OK) return true;
     if (reply_is_retryable(result) || result.status == REPLY_STATUS_TXNLOST ||
         result.status == REPLY_STATUS_UNKNOWN) {
-        transaction_retry(t);
+        txn_eval_report(t, TXN_EVAL_RETRY);
         return false;
     }
     buf_clear(&t->reply);
     reply_errorf(&(struct reply){&t->reply, t->r->version}, "%.*s", (int)result.bytes.size,
                  (const char *)result.bytes.data);
-    transaction_reject(t);
+    txn_eval_report(t, TXN_EVAL_REJECTED);
     return false;
 }
 
@@ -59,7 +61,7 @@ static void rewrite(struct buf *b, struct bytes s)
 static void finish(struct transaction *t)
 {
     SCOPED_BUF row = {0};
-    if (t->copy.staged.size != KEYS_EXPIRY_HEAD + 8) return transaction_retry(t);
+    if (t->copy.staged.size != KEYS_EXPIRY_HEAD + 8) return txn_eval_report(t, TXN_EVAL_RETRY);
     remote_rows_encode_one(buf_bytes(&t->copy.row), buf_bytes(&t->copy.staged), &row);
     struct reader r = reader_of(buf_bytes(&row));
     (void)remote_rows_add(t->rows, &r, true);
@@ -105,7 +107,7 @@ void transaction_copy(struct transaction *t, struct bytes row)
     t->copy.from = transaction_part_of_slot(t, be16_get(prefix));
     t->copy.to = transaction_part_of_slot(t, be16_get(row.data));
     if (t->copy.from == t->parts || t->copy.to == t->parts)
-        return transaction_retry(t); /* the cluster map has changed */
+        return txn_eval_report(t, TXN_EVAL_RETRY); /* the cluster map has changed */
     rewrite(&t->copy.row, row);
     rewrite(&t->copy.lo, bytes_of(prefix, KEYS_SUB_HEAD));
     keys_sub(&t->copy.hi, be16_get(prefix), be64_get(prefix + 3) + 1, (struct bytes){0});

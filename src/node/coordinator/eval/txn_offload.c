@@ -2,11 +2,14 @@
  * its keys are locked. The state machine is paused meanwhile, so an abort first stops the
  * evaluation. The same applies while the transaction waits for a time slice. */
 #include "base/mem.h"
-#include "node/coordinator/txn_coordinator.h"
+#include "node/coordinator/commit/txn_commit.h"
+#include "node/coordinator/commit/txn_plan.h"
+#include "node/coordinator/eval/txn_eval.h"
 
 struct txn_offload {
     struct budget_work job;
     struct slice_waiter slice;
+    void (*resume)(struct transaction *t); /* when the time slice has come */
     struct transaction *t;
     struct users *users; /* a counted reference */
     struct view own;     /* unused by an interactive transaction, which has its own view */
@@ -46,12 +49,13 @@ static void done(void *ctx)
     node_begin_event(t->node);
     io_set_activity(t->node->io, t->r->command->name, UINT32_MAX);
     t->eval.offload = NULL;
+    t->suspended = false;
     view_of(a)->reservation = (struct view_reservation){0}; /* the view may outlive the task */
     t->r->charge.compute_ns += a->job.cpu_ns;
-    if (t->eval.abort_pending)
+    if (t->abort_pending)
         transaction_event(t, TXN_EV_GIVE_UP, 0);
     else if (a->job.over_budget)
-        transaction_reject_with(t, ERR_MEMORY_BUDGET);
+        txn_eval_reject(t, ERR_MEMORY_BUDGET);
     else
         transaction_offload_done(t, view_of(a));
     txn_offload_free(a);
@@ -60,7 +64,7 @@ static void done(void *ctx)
 
 static bool is_unwanted(const void *ctx)
 {
-    return ((const struct txn_offload *)ctx)->t->eval.abort_pending;
+    return ((const struct txn_offload *)ctx)->t->abort_pending;
 }
 
 void transaction_offload(struct transaction *t)
@@ -68,6 +72,7 @@ void transaction_offload(struct transaction *t)
     struct txn_offload *a = t->eval.offload = mem_zalloc(sizeof *a);
     *a = (struct txn_offload){
         .job = {.holds_locks = true, .user_id = t->r->user_id, .is_unwanted = is_unwanted}, .t = t};
+    t->suspended = true;
     struct view *v = view_of(a);
     transaction_prepare_view(t, v);
     a->users = replica_prepare_offload_view(t->node, t->r->user_id, v);
@@ -82,16 +87,19 @@ void transaction_offload(struct transaction *t)
 static void on_time_slice(struct slice_waiter *w)
 {
     struct transaction *t = LIST_OF(w, struct txn_offload, slice)->t;
+    void (*resume)(struct transaction *) = t->eval.offload->resume;
     txn_offload_free(t->eval.offload);
     t->eval.offload = NULL;
-    t->eval.abort_pending ? transaction_event(t, TXN_EV_GIVE_UP, 0) : transaction_evaluate(t);
+    t->suspended = false;
+    t->abort_pending ? transaction_event(t, TXN_EV_GIVE_UP, 0) : resume(t);
     transaction_free_if_over(t);
 }
 
-void transaction_yield(struct transaction *t)
+void transaction_yield(struct transaction *t, void (*resume)(struct transaction *t))
 {
     struct txn_offload *a = t->eval.offload = mem_zalloc(sizeof *a);
-    *a = (struct txn_offload){.slice.resume = on_time_slice, .t = t};
+    *a = (struct txn_offload){.slice.resume = on_time_slice, .resume = resume, .t = t};
+    t->suspended = true;
     slice_wait(t->node, &a->slice);
 }
 

@@ -1,6 +1,5 @@
 /* Reports a coordinator's evaluations to the simulator (node/core/evaluation.h). */
-#include "node/coordinator/txn_coordinator.h"
-#include "node/coordinator/batch/txn_inspect.h"
+#include "node/coordinator/eval/txn_eval.h"
 #include "node/core/evaluation.h"
 #include "shard/key_layout.h"
 

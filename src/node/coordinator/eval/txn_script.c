@@ -18,7 +18,9 @@
 #include "base/crash.h"
 #include "base/fiber.h"
 #include "base/mem.h"
-#include "node/coordinator/txn_coordinator.h"
+#include "node/coordinator/commit/txn_commit.h"
+#include "node/coordinator/eval/txn_eval.h"
+#include "node/coordinator/state/txn_trace.h"
 #include "node/router/last_reply.h"
 #include "node/core/rtt.h"
 #include "redis/command/script.h"
@@ -392,10 +394,9 @@ static void take_turn(struct txn_script *s)
     wait_for_slice(s);
 }
 
-/* Returns false if the transaction is bound to a leader term that has ended. */
-static bool transaction_leader_is_unchanged(const struct transaction *t)
+bool transaction_leader_is_unchanged(const struct transaction *t)
 {
-    const struct txn_at_leader *l = &t->eval.at_leader;
+    const struct txn_at_leader *l = &t->at_leader;
     return t->kind != TXN_KIND_LEADER_SCRIPT ||
            (l->group->term == l->term && group_serves(l->group));
 }
@@ -407,14 +408,14 @@ void transaction_script_run(struct transaction *t)
     if (s->driving) {
         s->state = RUN_READY;
     } else if (!transaction_leader_is_unchanged(t)) {
-        transaction_retry(t);
+        txn_eval_report(t, TXN_EVAL_RETRY);
     } else if (t->kind != TXN_KIND_INTERACTIVE &&
                n->now + COMMIT_MARGIN + node_cluster_allowance(n) > t->deadline) {
         timeout_count(n, TIMEOUT_LONG);
         bool has_script = script_is_contained_in(t->r->command, &t->r->args);
-        transaction_reject_with(t, has_script ? ERR_DEADLINE : timeout_text(TIMEOUT_LONG));
+        txn_eval_reject(t, has_script ? ERR_DEADLINE : timeout_text(TIMEOUT_LONG));
     } else if (!budget_available(n)) {
-        transaction_reject_with(t, ERR_MEMORY);
+        txn_eval_reject(t, ERR_MEMORY);
     } else if (slice_is_over(n)) {
         wait_for_slice(s);
     } else {
@@ -424,95 +425,4 @@ void transaction_script_run(struct transaction *t)
         take_turn(s);
         t->in_flight--;
     }
-}
-
-/* ---- scripts of a single group ----
- *
- * A group's leader coordinates a transaction for a script of that group, so that the script can
- * pause. The request may have been forwarded by another node.
- *
- * The request keeps its place in its client's order, so pipelined commands cannot overtake it, and
- * its locks and rows need no network. That order covers one group and one leader term. The
- * transaction therefore returns the request to the router if the script needs another group or the
- * term has ended. The router also handles reply credit and unknown outcomes, as for any command. */
-
-/* The forwarding node must learn of a timeout before its own deadline passes. */
-#define FORWARDED_MARGIN (1000 * MS)
-
-void txn_from_leader(struct request *r)
-{
-    struct node *n = r->node;
-    struct group *g = group_of(n, r->group);
-    if (!r->offload.age) r->offload.age = r->lock.claim ? r->lock.claim->request.start : txn_age(n);
-    lock_order_leave(&r->lock.claim);
-    if (MUTANT(script_overtaken)) leader_order_advance(r);
-    list_remove(&r->link);
-    request_set_state(r, REQUEST_RUNNING);
-    request_claim_parent(r);
-    struct transaction *t = transaction_new(n, TXN_KIND_LEADER_SCRIPT, r);
-    t->start = r->offload.age;
-    t->deadline =
-        r->deadline - (r->origin.node ? FORWARDED_MARGIN + node_allowance(n, r->origin.node) : 0);
-    t->eval.long_running = true;
-    t->eval.at_leader = (struct txn_at_leader){g, g->term};
-}
-
-/* Detaches the request, and releases the locks if the transaction can still be aborted. */
-static struct request *give_back(struct transaction *t)
-{
-    struct request *r = t->r;
-    ASSERT(t->kind == TXN_KIND_LEADER_SCRIPT && t->stage == TXN_STAGE_RUNNING);
-    transaction_script_end(t);
-    t->r = NULL;
-    r->owner = (struct request_owner){0};
-    request_release_parent(r);
-    request_wait(r, t->eval.at_leader.group);
-    return r;
-}
-
-static void abandon(struct transaction *t)
-{
-    if (t->machine.count)
-        transaction_event(t, TXN_EV_REJECTED, 0);
-    else
-        transaction_set_stage(t, TXN_STAGE_OVER);
-}
-
-void transaction_leave_group(struct transaction *t)
-{
-    struct request *r = give_back(t);
-    abandon(t);
-    request_become_cross_group(r);
-}
-
-bool transaction_may_begin_at_leader(struct transaction *t)
-{
-    struct group *g = t->eval.at_leader.group;
-    if (!transaction_leader_is_unchanged(t)) {
-        (void)give_back(t);
-        abandon(t);
-        group_signal(g, WAIT_ANY_REASON);
-    } else if (t->parts != 1 || t->part[0].group != g->id) {
-        transaction_leave_group(t);
-    }
-    return t->r;
-}
-
-bool transaction_reply_has_credit(struct transaction *t, const struct view *v)
-{
-    /* This node publishes the messages of a write itself. Only tracked keys join that reply. */
-    bool has_messages = !view_wrote(v) || v->reports_reads;
-    size_t size = t->reply.size + (has_messages ? v->messages.size : 0);
-    if (size > REPLY_MAX) size = REPLY_MAX;
-    if (size <= credit_available(t->r)) return true;
-    struct request *r = give_back(t);
-    abandon(t);
-    t->node->replicas.reply_bytes_needed = size;
-    credit_request(r);
-    return false;
-}
-
-void transaction_unknown_at_leader(struct transaction *t)
-{
-    request_fail(give_back(t), WIRE_UNKNOWN);
 }

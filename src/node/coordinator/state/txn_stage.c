@@ -1,6 +1,6 @@
 /* The legal transitions between a transaction's stages, and the invariants of each stage. */
 #include "node/coordinator/state/txn_stage.h"
-#include "node/coordinator/txn_coordinator.h"
+#include "node/coordinator/state/transaction.h"
 
 #define TO(stage) (1u << TXN_STAGE_##stage)
 
@@ -25,7 +25,7 @@ static const uint8_t successors[][TXN_STAGE_OVER + 1] = {
 static void check_invariants(const struct transaction *t)
 {
     ASSERT((t->kind == TXN_KIND_INTERACTIVE) == (t->view != NULL));
-    ASSERT((t->kind == TXN_KIND_LEADER_SCRIPT) == (t->eval.at_leader.group != NULL));
+    ASSERT((t->kind == TXN_KIND_LEADER_SCRIPT) == (t->at_leader.group != NULL));
     if (t->stage == TXN_STAGE_OVER) return;
     /* Up to the start of RUNNING, the attempt has sent nothing. */
     ASSERT(!t->parts && !t->in_flight && !t->machine.outstanding);

@@ -20,7 +20,7 @@ enum txn_kind {
      * client can retry it (txn_interactive.c). */
     TXN_KIND_INTERACTIVE,
     /* A script of one group, which that group's leader coordinates so that the script can pause.
-     * It is bound to one leader term (txn_script.c). */
+     * It is bound to one leader term (txn_leader.c). */
     TXN_KIND_LEADER_SCRIPT,
 };
 

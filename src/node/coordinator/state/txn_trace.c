@@ -13,7 +13,7 @@
  *   SENT REPLIED PHASE node N: RESULT               local steps: EVALUATE, ANSWER, TRY */
 #include "base/assert.h"
 #include "base/mem.h"
-#include "node/coordinator/txn_coordinator.h"
+#include "node/coordinator/state/txn_trace.h"
 
 #include <ctype.h>
 #include <stdio.h>

@@ -1,8 +1,39 @@
-/* The text form of a transaction id, which TXN LIST, TXN STATUS and TRACE use. */
-#include "node/coordinator/txn_coordinator.h"
+/* An attempt's request, the cause of its abort, and the text form of its id. */
+#include "node/coordinator/state/transaction.h"
+
+#include <stdarg.h>
+#include <stdio.h>
 
 /* the bits of the id's first word that hold the incarnation */
 #define INCARNATION_MASK ((1ull << 48) - 1)
+#define CAUSE_BYTES_MAX  300
+
+void transaction_attach_request(struct transaction *t, struct request *r)
+{
+    t->r = r;
+    if (r) r->owner = (struct request_owner){&t->timer, t};
+    transaction_tick_at(t, t->node->now);
+}
+
+struct request *transaction_take_request(struct transaction *t)
+{
+    struct request *r = t->r;
+    t->r = NULL;
+    r->owner = (struct request_owner){0};
+    return r;
+}
+
+void transaction_note_cause(struct transaction *t, const char *format, ...)
+{
+    char cause[CAUSE_BYTES_MAX];
+    va_list args;
+    if (t->kind != TXN_KIND_INTERACTIVE) return;
+    va_start(args, format);
+    (void)vsnprintf(cause, sizeof cause, format, args);
+    va_end(args);
+    buf_clear(&t->interactive.cause);
+    buf_append_bytes(&t->interactive.cause, bytes_str(cause));
+}
 
 void txn_put_name(struct buf *out, struct txn_id id)
 {
