@@ -30,7 +30,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     const uint8_t *end = size ? memchr(data, '\n', size) : NULL;
     size_t length = end ? (size_t)(end - data) : size;
     struct buf error = {0}, document = {0};
-    struct jpath *path = jpath_compile(bytes_of(data, length), &error);
+    struct jpath *path = jpath_compile(bytes_of(data, length), &error, NULL);
     if (!path == !error.size) abort();
     if (path) {
         if (!jv_parse(bytes_of(data + length, size - length), NULL, &document, &error))

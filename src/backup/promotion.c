@@ -1,9 +1,11 @@
 #include "backup/promotion.h"
+#include "redis/protocol/failure.h"
 
 #include "backup/index.h"
 #include "base/array.h"
 #include "base/mutant.h"
 #include "redis/protocol/info_text.h"
+#include "redis/protocol/failure.h"
 
 #include <inttypes.h>
 #include <stdarg.h>
@@ -331,14 +333,13 @@ struct promotion_step promotion_next(struct promotion *p)
 
 static void on_error(struct promotion *p, struct bytes text)
 {
-    static const char *const transient[] = {"CHANGED", "CLUSTERDOWN", "LOADING", "TRYAGAIN",
-                                            "UNKNOWN"};
     const char *side = side_name[p->step.side];
-    enum round_end how = FAIL;
     if (!text.size) return end_round(p, WAIT, "the %s does not respond", side);
-    for (size_t i = 0; i < COUNT_OF(transient); i++)
-        if (bytes_starts_with(text, transient[i])) how = WAIT;
-    end_round(p, how, "the %s replied: %.*s", side, (int)text.size, (const char *)text.data);
+    enum error_code code = error_code_of(text);
+    bool is_transient = code == ERROR_CHANGED || code == ERROR_CLUSTERDOWN ||
+                        code == ERROR_LOADING || code == ERROR_TRYAGAIN || code == ERROR_UNKNOWN;
+    end_round(p, is_transient ? WAIT : FAIL, "the %s replied: %.*s", side, (int)text.size,
+              (const char *)text.data);
 }
 
 void promotion_reply(struct promotion *p, bool is_error, struct bytes text)

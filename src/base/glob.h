@@ -39,11 +39,10 @@ struct glob_meter {
 };
 
 #define GLOB_EXCESS_MAX 8000000
-#define GLOB_TOO_COSTLY "ERR matching the pattern takes too long; use a simpler pattern"
 
 /* Returns true if `text` matches the glob pattern, and charges the work to the command's CPU budget
  * `m`. Returns false once the budget is used up (m->exhausted); the command must then fail with the
- * error GLOB_TOO_COSTLY. */
+ * error FAILURE_PATTERN_TOO_COSTLY. */
 bool glob_metered(struct glob_meter *m, struct bytes pattern, struct bytes text, bool nocase);
 
 #endif

@@ -344,6 +344,11 @@ const char *client_error(const struct client *c)
     return c->error;
 }
 
+enum error_code client_reply_code(const struct client_reply *r)
+{
+    return r && r->type == CLIENT_ERROR ? error_code_of(r->text) : ERROR_NONE;
+}
+
 bool client_reply_failed(const struct client_reply *r, const char *prefix)
 {
     size_t size = strlen(prefix);
@@ -513,7 +518,7 @@ int client_next(struct client *c, const struct client_reply **out)
         client_failed(c, "the server's reply is not in the Redis protocol; check that the address "
                          "is a client port");
     if (used <= 0) return (int)used;
-    if (client_reply_failed(&c->reply, "NOAUTH")) {
+    if (client_reply_code(&c->reply) == ERROR_NOAUTH) {
         client_failed(c, "the server requires a password; %s",
                       c->password_advice ? c->password_advice
                                          : "set SYNOD_PASSWORD (and SYNOD_USER, for an ACL user)");

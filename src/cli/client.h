@@ -11,6 +11,7 @@
 #define SYNOD_CLI_CLIENT_H
 
 #include "base/bytes.h"
+#include "redis/protocol/failure.h"
 
 #define CLIENT_REPLY_MAX (256u << 20)
 
@@ -111,8 +112,10 @@ static inline bool client_reply_is(const struct client_reply *r, enum client_typ
 {
     return r && r->type == type && bytes_equal(r->text, bytes_str(text));
 }
-/* Returns true if `r` is an error reply that begins with `prefix`, such as "LOADING". `r` may be
- * NULL. */
+/* Classifies an error reply by its first word. Returns ERROR_NONE if `r` is NULL or no error. */
+enum error_code client_reply_code(const struct client_reply *r);
+/* Returns true if `r` is an error reply that begins with `prefix`, for errors that have no code of
+ * their own, such as "ERR unknown command". `r` may be NULL. */
 bool client_reply_failed(const struct client_reply *r, const char *prefix);
 
 /* Parses one RESP reply from the front of `in`. Returns the number of bytes consumed, 0 if more are

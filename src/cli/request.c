@@ -73,7 +73,7 @@ static const struct client_reply *call_with_retries(struct client *c, const char
         /* A distant cluster replies slowly, and also needs longer to remove the cause. */
         uint64_t took_ms = clock_ms() - sent_ms;
         if (took_ms <= DISTANT_REPLY_MS_MAX) until += took_ms;
-        if (!client_reply_failed(r, "TRYAGAIN") || clock_ms() > until) return r;
+        if (client_reply_code(r) != ERROR_TRYAGAIN || clock_ms() > until) return r;
         sleep_ms(POLL_INTERVAL_MS);
     }
 }
@@ -92,7 +92,7 @@ int admin_report_error(const struct client_reply *r)
 {
     const char *text = (const char *)r->text.data;
     size_t size = r->text.size, code_size = 0;
-    if (client_reply_failed(r, "CLUSTERDOWN"))
+    if (client_reply_code(r) == ERROR_CLUSTERDOWN)
         return cli_fail(
             "the meta group (group 0), which stores the cluster map, has no leader because a "
             "majority of its nodes is down; find them with `synod status` and restart them");
@@ -237,8 +237,9 @@ int admin_remove_node(struct client **c, const char *at, int64_t node)
         status_free(&o);
         const struct client_reply *r = client_call(*c, "SYNOD NODE REMOVE %lld", (long long)node);
         if (!r) return cli_fail("%s", client_error(*c));
-        bool retry = client_reply_failed(r, "TRYAGAIN") || client_reply_failed(r, "UNKNOWN");
-        if (!retry && !(unreachable && client_reply_failed(r, "REFUSED"))) {
+        bool retry =
+            client_reply_code(r) == ERROR_TRYAGAIN || client_reply_code(r) == ERROR_UNKNOWN;
+        if (!retry && !(unreachable && client_reply_code(r) == ERROR_REFUSED)) {
             if (r->type != CLIENT_ERROR && e.first) drain_progress_show(&e, 0);
             progress_end(&e.bar, true);
             return r->type == CLIENT_ERROR ? admin_report_error(r) : EXIT_DONE;

@@ -126,18 +126,17 @@ const struct client_reply *retry_client_wait(struct retry_client *rc, uint32_t t
 
 enum retry_class retry_client_classify(struct bytes error)
 {
-    static const struct {
-        const char *code;
-        enum retry_class class;
-    } transient[] = {{"TRYAGAIN", RETRY_SAFE},     {"CLUSTERDOWN", RETRY_SAFE},
-                     {"TXNABORT", RETRY_SAFE},     {"LOADING", RETRY_SAFE},
-                     {"BUSY", RETRY_SAFE},         {"MASTERDOWN", RETRY_SAFE},
-                     {"UNKNOWN", RETRY_UNCERTAIN}, {"TIMEOUT", RETRY_UNCERTAIN}};
-    struct bytes code = {error.data, 0};
-    while (code.size < error.size && error.data[code.size] != ' ') code.size++;
-    for (size_t i = 0; i < COUNT_OF(transient); i++)
-        if (bytes_equal(code, bytes_str(transient[i].code))) return transient[i].class;
-    return RETRY_NEVER;
+    switch (error_code_of(error)) {
+    case ERROR_TRYAGAIN:
+    case ERROR_CLUSTERDOWN:
+    case ERROR_TXNABORT:
+    case ERROR_LOADING:
+    case ERROR_BUSY:
+    case ERROR_MASTERDOWN: return RETRY_SAFE;
+    case ERROR_UNKNOWN:
+    case ERROR_TIMEOUT: return RETRY_UNCERTAIN;
+    default: return RETRY_NEVER;
+    }
 }
 
 bool retry_client_is_transient(const struct client_reply *r)

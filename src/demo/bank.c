@@ -84,7 +84,7 @@ static void transfer_finish(struct bank *b, struct teller *t, const struct clien
     t->in_flight = false;
     if (r->type == CLIENT_ARRAY)
         b->done++;
-    else if (client_reply_failed(r, "UNKNOWN"))
+    else if (client_reply_code(r) == ERROR_UNKNOWN)
         b->unknown++;
     else
         b->rejected++;

@@ -99,7 +99,7 @@ static void selection_init(struct selection *s, struct bytes name, size_t bytes_
                            struct buf *error)
 {
     *s = (struct selection){.name = name, .bytes_max = bytes_max};
-    if (name.size) s->path = jpath_compile(name, error);
+    if (name.size) s->path = jpath_compile(name, error, NULL);
 }
 
 static struct documents *documents_of(struct aggregate *a)
@@ -186,7 +186,7 @@ const char *aggregate_path_error(const struct aggregate *a)
 static bool check_path(struct bytes field, struct buf *error)
 {
     if (!job_field_is_path(field)) return true;
-    struct jpath *path = jpath_compile(field, error);
+    struct jpath *path = jpath_compile(field, error, NULL);
     bool valid = path != NULL;
     jpath_free(path);
     return valid;

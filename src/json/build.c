@@ -84,7 +84,7 @@ bool jv_put_text(struct jv_builder *b, struct bytes text, const struct jv_meter 
                  struct buf *error)
 {
     size_t start = b->out.size;
-    if (!jv_parse(text, meter, &b->out, error)) return false;
+    if (!jv_parse_into(text, meter, b, error)) return false;
     push(&b->starts, start);
     return true;
 }

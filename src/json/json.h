@@ -117,8 +117,13 @@ bool jv_equal(struct bytes a, struct bytes b, bool strict);
  * caller also keeps to JSON_DEPTH_MAX and JSON_BYTES_MAX. No argument may point into `out`. */
 struct jv_builder {
     struct buf out;
-    struct buf starts; /* the offset in `out` of each open container, and of their children */
+    struct buf starts;  /* the offset in `out` of each open container, and of their children */
+    bool exceeds_limit; /* the latest text was too large or too deep, and may be valid */
 };
+/* Like jv_parse into b->out, and sets b->exceeds_limit. jv_put_text also adds the value to the open
+ * container. */
+bool jv_parse_into(struct bytes text, const struct jv_meter *meter, struct jv_builder *b,
+                   struct buf *error);
 void jv_builder_deinit(struct jv_builder *b);
 /* Like jv_reserve, for one value or member of `size` bytes. Only callers with a meter need it. */
 bool jv_builder_reserve(struct jv_builder *b, size_t size, const struct jv_meter *meter);

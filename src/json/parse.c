@@ -180,10 +180,16 @@ static bool parse_name(struct parser *p)
     return take(p, ':') || fail(p, "expected `:`");
 }
 
+static bool exceed(struct parser *p, const char *cause)
+{
+    p->b.exceeds_limit = true;
+    return fail(p, cause);
+}
+
 static bool parse_container(struct parser *p, uint32_t depth)
 {
     _Static_assert(JSON_DEPTH_MAX == 127, "the error names the limit");
-    if (depth == JSON_DEPTH_MAX) return fail(p, "recursion limit exceeded (127 levels in synod)");
+    if (depth == JSON_DEPTH_MAX) return exceed(p, "recursion limit exceeded (127 levels in synod)");
     bool object = *p->at++ == '{';
     int close = object ? '}' : ']';
     size_t opened = jv_open(&p->b, object ? JV_OBJECT : JV_ARRAY);
@@ -199,7 +205,7 @@ static bool parse_container(struct parser *p, uint32_t depth)
 
 static bool fits(struct parser *p)
 {
-    return p->b.out.size <= p->size_max || fail(p, JSON_TOO_LARGE);
+    return p->b.out.size <= p->size_max || exceed(p, JSON_TOO_LARGE);
 }
 
 static bool parse_value(struct parser *p, uint32_t depth)
@@ -226,8 +232,10 @@ static void describe(const struct parser *p, struct bytes text, struct buf *erro
     buf_printf(error, "%s at line %zu column %zu", p->cause, line, column + (p->at < p->end));
 }
 
-bool jv_parse(struct bytes text, const struct jv_meter *meter, struct buf *out, struct buf *error)
+bool jv_parse_into(struct bytes text, const struct jv_meter *meter, struct jv_builder *b,
+                   struct buf *error)
 {
+    struct buf *out = &b->out;
     if (!jv_charge(meter, text.size * PARSE_NS_PER_BYTE, 0)) return false;
     if (!text.size) text = BYTES("");
     size_t before = out->size;
@@ -237,6 +245,15 @@ bool jv_parse(struct bytes text, const struct jv_meter *meter, struct buf *out, 
     if (!parsed) p.b.out.size = before;
     if (!parsed && p.cause) describe(&p, text, error);
     *out = p.b.out;
+    b->exceeds_limit = p.b.exceeds_limit;
     buf_deinit(&p.b.starts);
+    return parsed;
+}
+
+bool jv_parse(struct bytes text, const struct jv_meter *meter, struct buf *out, struct buf *error)
+{
+    struct jv_builder b = {*out};
+    bool parsed = jv_parse_into(text, meter, &b, error);
+    *out = b.out;
     return parsed;
 }

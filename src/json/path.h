@@ -23,8 +23,9 @@
 struct jpath;
 
 /* Compiles a path, and copies all that it needs from `text`. Returns NULL, and appends the cause to
- * `error`, if the path is invalid or too large. The caller frees the result with jpath_free. */
-struct jpath *jpath_compile(struct bytes text, struct buf *error);
+ * `error`, if the path is invalid or too large. *exceeds_limit is true in the second case; the
+ * pointer may be NULL. The caller frees the result with jpath_free. */
+struct jpath *jpath_compile(struct bytes text, struct buf *error, bool *exceeds_limit);
 void jpath_free(struct jpath *p); /* accepts NULL */
 
 bool jpath_is_legacy(const struct jpath *p);

@@ -15,6 +15,7 @@ struct parser {
     size_t at;
     uint32_t nesting, regexes;
     struct buf *error;
+    bool exceeds_limit;
     bool failed;
 };
 
@@ -54,7 +55,9 @@ static uint32_t expected(struct parser *p, const char *choices)
 
 static uint32_t exceeded(struct parser *p, int limit, const char *unit)
 {
-    if (begin_failure(p)) buf_printf(p->error, "the limit is %d %s", limit, unit);
+    if (!begin_failure(p)) return 0;
+    buf_printf(p->error, "the limit is %d %s", limit, unit);
+    p->exceeds_limit = true;
     return 0;
 }
 
@@ -361,7 +364,7 @@ static uint32_t parse_condition(struct parser *p)
     return n;
 }
 
-struct jpath *jpath_compile(struct bytes text, struct buf *error)
+struct jpath *jpath_compile(struct bytes text, struct buf *error, bool *exceeds_limit)
 {
     struct jpath *path = mem_zalloc(sizeof *path);
     struct parser p = {.path = path, .text = text.size ? text : BYTES(""), .error = error};
@@ -376,6 +379,7 @@ struct jpath *jpath_compile(struct bytes text, struct buf *error)
     bool legacy_root = text.size == 1 && path->legacy && take(&p, ".");
     path->query = parse_query(&p, PATH_ABSOLUTE, path->legacy && !legacy_root);
     if (p.at < text.size) expected(&p, "a dot, [ or the end of the path");
+    if (exceeds_limit) *exceeds_limit = p.exceeds_limit;
     if (!p.failed) return path;
     jpath_free(path);
     return NULL;

@@ -1,5 +1,6 @@
 # The reply parser is a library of its own, so that clients need not link the commands.
-reply_parse_lib = static_library('synod_reply_parse', 'protocol/reply_parse.c', dependencies: base_dep)
+reply_parse_lib = static_library('synod_reply_parse', 'protocol/reply_parse.c', 'protocol/failure.c',
+  dependencies: base_dep)
 reply_parse_dep = declare_dependency(link_with: reply_parse_lib, dependencies: base_dep)
 
 # The Redis layer: RESP, replies, the command table and the data types (one file per type).

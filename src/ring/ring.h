@@ -36,7 +36,7 @@
  * Until a release is published, a format changes without a compatible path: raise both numbers by
  * two. The higher version adds only SYNOD VERSION-GATE, with which tests exercise the mechanism
  * (docs/internals/formats.md). */
-#define CLUSTER_VERSION     23 /* the highest cluster version that this build supports */
+#define CLUSTER_VERSION     24 /* the highest cluster version that this build supports */
 #define CLUSTER_VERSION_MIN 22 /* the lowest; older data, peers and backups are rejected */
 
 enum ring_node_state {

@@ -140,7 +140,7 @@ static void run_local(struct script_engine *e, lua_State *L, const struct comman
 static void try_command(struct script_engine *e, const struct command *c, const struct cmd_args *a)
 {
     struct view *v = e->view;
-    struct reply out = {&e->reply, e->version};
+    struct reply out = {&e->reply, e->version, .failure = &e->call_failure};
     struct touching touching = {v, (c->flags & CMD_WRITE) != 0};
     const struct buf *reply = v->reply;
     size_t reply_max = v->reply_max;
@@ -208,14 +208,17 @@ static int call(lua_State *L, bool raise)
         return call_error(L, raise,
                           "ERR Lua redis lib command arguments must be strings or integers");
     struct cmd_args a = {e->args, count};
-    if (!args_fit(e, &a))
+    if (!args_fit(e, &a)) {
+        e->refusal = FAILURE_LIMIT;
         return call_error(L, raise,
                           "ERR the arguments of redis.call are larger than a script's memory "
                           "limit; pass fewer or smaller arguments");
+    }
     const struct command *c = command_find(&a, NULL);
-    struct reply out = {&e->reply, e->version};
+    struct reply out = {&e->reply, e->version, .failure = &e->call_failure};
     engine_charge(e, L, 20);
     buf_clear(&e->reply);
+    e->call_failure = FAILURE_NONE;
     struct admission gate = {ADMISSION_SCRIPT, .read_only = e->read_only,
                              .cluster_version = e->view->cluster_version, .user = e->view->user,
                              .db = e->view->db};
@@ -228,8 +231,10 @@ static int call(lua_State *L, bool raise)
             c->fn ? run_command(e, L, c, &a) : run_local(e, L, c, &a, &out);
     }
     lua_settop(L, 0); /* Free stack space, because the arguments may have filled the stack. */
-    convert_to_lua(e, L, buf_bytes(&e->reply));
     bool failed = e->reply.size && e->reply.data[0] == '-';
+    if (failed && failure_outcome(e->call_failure) > OUTCOME_OWN_ERROR)
+        e->refusal = e->call_failure;
+    convert_to_lua(e, L, buf_bytes(&e->reply));
     return raise && failed ? lua_error(L) : 1;
 }
 

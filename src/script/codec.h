@@ -29,8 +29,9 @@ struct json_options {
 
 struct codec {
     struct json_options json;
-    struct buf *text;  /* A scratch buffer, which Lua's allocator does not count. */
-    size_t memory_max; /* The limit on an encoded text, in bytes. */
+    struct buf *text;   /* A scratch buffer, which Lua's allocator does not count. */
+    size_t memory_max;  /* The limit on an encoded text, in bytes. */
+    bool out_of_memory; /* The running code has exceeded a limit on its memory. */
     /* Accounts for work in C, measured in Lua instructions. May raise a Lua error. Optional. */
     void (*charge)(void *ctx, lua_State *L, uint64_t steps);
     void *ctx;
@@ -38,6 +39,13 @@ struct codec {
 
 /* Returns the codec of a Lua state. The module that creates the state defines this function. */
 struct codec *codec_of(lua_State *L);
+
+/* Raises the same error as a failed allocation. */
+static inline int codec_fail_memory(lua_State *L)
+{
+    codec_of(L)->out_of_memory = true;
+    return luaL_error(L, "not enough memory");
+}
 
 static inline void codec_charge(struct codec *c, lua_State *L, uint64_t steps)
 {

@@ -2,6 +2,7 @@
 #include "base/mem.h"
 #include "base/mutant.h"
 #include "redis/encoding/object.h"
+#include "redis/protocol/reply_parse.h"
 #include "script/internal.h"
 
 #define STRIDE_MAX 200u /* The maximum number of instructions between two checks of the limits. */
@@ -12,9 +13,6 @@
 #define PARSE_BYTES  1024u /* The bytes of source that are parsed between two checks. */
 /* The bytes of garbage that may accumulate before a full collection follows a run. */
 #define GARBAGE_MAX (8u << 20)
-#define ERR_NO_LUA                                                                                 \
-    "ERR cannot create a Lua state on this node, so it cannot run scripts; check its Lua 5.1 "     \
-    "library"
 
 /* All scripts of one command together may take this multiple of limits.time_ns. */
 #define SHARED_TIME_LIMITS 2
@@ -43,7 +41,10 @@ static void *allocate(void *ctx, void *old, size_t had, size_t wanted)
         return NULL;
     }
     if (wanted > had && !e->unbounded) {
-        if (e->used + (wanted - had) > e->used_max) return NULL;
+        if (e->used + (wanted - had) > e->used_max) {
+            e->codec.out_of_memory = true;
+            return NULL;
+        }
         if (wanted * e->stride > STRIDE_BYTES && e->stride > STRIDE_MIN) shorten_stride(e, wanted);
     }
     void *p = mem_realloc(old, wanted);
@@ -221,10 +222,13 @@ bool engine_open(struct script_engine *e)
     return true;
 }
 
-/* Returns the error reply for a failure of engine_open(). */
-static const char *open_error(const struct script_engine *e)
+/* Writes the error for a failure of engine_open(). */
+static void reply_not_open(const struct script_engine *e, struct reply *out)
 {
-    return e->host.disabled ? SCRIPT_DISABLED : ERR_NO_LUA;
+    if (e->host.disabled) return reply_fail(out, FAILURE_SCRIPTING_DISABLED);
+    reply_failf(out, FAILURE_UNAVAILABLE,
+                "cannot create a Lua state on this node, so it cannot run scripts; check its Lua "
+                "5.1 library");
 }
 
 struct codec *codec_of(lua_State *L)
@@ -242,6 +246,7 @@ static void charge_codec(void *e, lua_State *L, uint64_t steps)
 static bool run_bounded(struct script_engine *e, lua_CFunction fn)
 {
     e->stop_reason = STOP_NONE;
+    e->refusal = FAILURE_NONE;
     e->loading = false;
     e->version = 2;
     e->steps = 0;
@@ -360,7 +365,9 @@ static void reply_text(struct reply *out, struct buf *text)
 bool engine_protected(struct script_engine *e, lua_CFunction fn, struct buf *error)
 {
     if (!engine_open(e)) {
-        buf_append_bytes(error, bytes_str(open_error(e)));
+        SCOPED_BUF reply = {0};
+        reply_not_open(e, &(struct reply){&reply, 2});
+        buf_append_bytes(error, reply_parse(buf_bytes(&reply)).bytes);
         return false;
     }
     bool ok = run_bounded(e, fn);
@@ -452,6 +459,27 @@ static void run_failed(struct script_engine *e, struct view_mark mark, size_t be
     reply_text(e->out, &text);
 }
 
+/* Returns why a script has failed, whatever the text of its error is. */
+static enum failure failure_of(const struct script_engine *e)
+{
+    if (MUTANT(script_hides_refusal)) return FAILURE_OWN;
+    if (e->stop_reason) return FAILURE_LIMIT;
+    return e->refusal ? e->refusal : e->codec.out_of_memory ? FAILURE_LIMIT : FAILURE_OWN;
+}
+
+/* The script's reply starts at the offset `before`. A script that has caught a refusal and returns
+ * an error is refused too, so it must not keep the writes that it has made until then (G5). */
+static void report_outcome(struct script_engine *e, bool returned, struct view_mark mark,
+                           size_t before)
+{
+    const struct buf *reply = e->out->out;
+    bool failed = reply_is_error(bytes_of(reply->data + before, reply->size - before));
+    enum failure why = failed ? failure_of(e) : FAILURE_NONE;
+    if (returned && failed && why != FAILURE_OWN && !MUTANT(refused_script_keeps_writes))
+        object_rewind_except_expiry(e->view, mark);
+    if (e->out->failure) *e->out->failure = why;
+}
+
 static void run_call(struct script_engine *e)
 {
     struct view *v = e->view;
@@ -463,6 +491,7 @@ static void run_call(struct script_engine *e)
     key_discovery_end(e);
     ASSERT(e->stop_reason != STOP_VIEW || v->missed);
     if (!ok && !v->missed) run_failed(e, mark, before);
+    if (!v->missed) report_outcome(e, ok, mark, before);
     run_end(e);
     if (e->calls.size && !v->missed && !v->miss.ahead.active)
         e->host.report_calls(e->host.ctx, buf_bytes(&e->calls));
@@ -478,14 +507,14 @@ static void engine_run(struct script_runner *r, struct view *v, const struct scr
 {
     struct script_engine *e = (struct script_engine *)r;
     if (call->code.size > SCRIPT_CODE_MAX) {
-        reply_errorf(
-            out,
-            "ERR the script is too large: a script has at most %u KiB; pass data in ARGV instead",
+        reply_failf(
+            out, FAILURE_LIMIT,
+            "the script is too large: a script has at most %u KiB; pass data in ARGV instead",
             SCRIPT_CODE_MAX >> 10);
         return;
     }
     if (!engine_open(e)) {
-        reply_error(out, open_error(e));
+        reply_not_open(e, out);
         return;
     }
     e->view = v;

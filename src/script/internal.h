@@ -135,6 +135,10 @@ struct script_engine {
     struct reply *out;
     size_t out_max;
     uint8_t stop_reason; /* An enum stop_reason. */
+    /* The latest failure of a redis.call that was not that command's own error. If the script ends
+     * with any error afterwards, it fails for the same reason. */
+    enum failure refusal;
+    enum failure call_failure; /* Of the reply of the current redis.call(). */
     /* The Lua thread that is executing: the main state `lua` or a coroutine. */
     lua_State *running;
     uint32_t stride; /* The number of instructions between two checks of the limits. */

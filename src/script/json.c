@@ -28,7 +28,7 @@ static int encode_error(struct encoder *j, int at, const char *why)
 static void encode_bound(struct encoder *j)
 {
     codec_charge(j->codec, j->L, 3);
-    if (j->out->size > j->codec->memory_max) (void)luaL_error(j->L, "not enough memory");
+    if (j->out->size > j->codec->memory_max) (void)codec_fail_memory(j->L);
 }
 
 static void put_escaped(struct buf *out, uint8_t c)

@@ -137,7 +137,7 @@ static void pack_value(struct packer *p, int depth)
     uint64_t count;
     int type = lua_type(p->L, -1);
     codec_charge(p->codec, p->L, 3);
-    if (p->out->size > p->codec->memory_max) (void)luaL_error(p->L, "not enough memory");
+    if (p->out->size > p->codec->memory_max) (void)codec_fail_memory(p->L);
     luaL_checkstack(p->L, 5, "in function mp_check");
     if (type == LUA_TSTRING)
         pack_string(p);

@@ -69,7 +69,7 @@ static int guard_xpcall(lua_State *L)
  * allocation error there. A script can exceed its limit by that amount, once. */
 static void reserve_stack(struct script_engine *e, lua_State *L, lua_State *coroutine, int values)
 {
-    if (e->used > e->used_max) (void)luaL_error(L, "not enough memory");
+    if (e->used > e->used_max) (void)codec_fail_memory(L);
     e->unbounded = true;
     bool fits = lua_checkstack(coroutine, values + LUA_MINSTACK);
     e->unbounded = false;
@@ -211,7 +211,7 @@ static int guard_rep(lua_State *L)
     const char *text = luaL_checklstring(L, 1, &size);
     int times = luaL_checkint(L, 2);
     uint64_t total = times > 0 ? (uint64_t)size * (uint64_t)times : 0;
-    if (total > e->limits.memory) return luaL_error(L, "not enough memory");
+    if (total > e->limits.memory) return codec_fail_memory(L);
     engine_charge(e, L, total / 64);
     buf_clear(&e->text);
     uint8_t *to = buf_reserve(&e->text, total + 1);

@@ -139,7 +139,7 @@ static int struct_pack(lua_State *L)
     buf_clear(&e->text);
     while (next_field(&f, e->text.size, &field)) {
         engine_charge(e, L, 3 + field.size / 16);
-        if (e->text.size + field.size > e->limits.memory) return luaL_error(L, "not enough memory");
+        if (e->text.size + field.size > e->limits.memory) return codec_fail_memory(L);
         for (uint32_t i = 0; i < field.padding; i++) buf_u8(&e->text, 0);
         switch (field.type) {
         case 'x': buf_u8(&e->text, 0); break;

@@ -74,7 +74,7 @@ enum view_refusal {
      * state (redis/command/contain.h). */
     VIEW_INTERNAL_ERROR,
     /* The command needs derived data that is still being built. Retry later, without locks.
-     * miss.locked has the error, as a C string, for a client whose deadline has passed. */
+     * miss.locked has the text of a TRYAGAIN error, as a C string, for a client that times out. */
     VIEW_NOT_READY,
     /* The remaining refusals belong to follow mode (redis/command/follow.h). */
     VIEW_FOLLOWING,          /* Only the migration may write. */

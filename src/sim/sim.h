@@ -224,7 +224,7 @@ struct sim_options {
     X(general_deletions) X(general_healthy)                           \
     /* counters of its clients that give up and resend (workloads/general_retries.h) */            \
     X(retries_runs) X(retries_committed) X(retries_repeated) X(retries_unknown)                    \
-    X(retries_refused) X(retries_oom) X(retries_timed_out)                                         \
+    X(retries_refused) X(retries_oom) X(retries_timed_out) X(retries_own_errors)                   \
     /* counters of searches that the model has confirmed, and of the ways in which searches ran */ \
     X(search_checked) X(search_matches) X(search_neighbours) X(search_own_writes)                  \
     X(search_inexact) X(search_scattered) X(search_offloaded) X(search_cache_misses)               \

@@ -14,9 +14,34 @@ static bool is_at_leader(const struct order_command *c)
     return c->stage == ORDER_SENT || c->stage == ORDER_DEFERRED;
 }
 
+/* Returns true if the command has its reply, and has or may have taken effect. */
+static bool has_run(const struct order_command *c)
+{
+    bool had_no_effect = c->outcome == OUTCOME_REFUSED || c->outcome == OUTCOME_DROPPED;
+    return c->stage == ORDER_FINISHED && !had_no_effect;
+}
+
 static bool has_started(const struct order_command *c)
 {
-    return c->stage == ORDER_EVALUATED || is_at_leader(c) || c->stage == ORDER_RAN;
+    return c->stage == ORDER_EVALUATED || is_at_leader(c) || has_run(c);
+}
+
+bool order_outcome_halts(enum outcome outcome, uint32_t facts)
+{
+    if (facts & ORDER_ADMIN || MUTANT(ordered_continues_after_failure)) return false;
+    switch (outcome) {
+    case OUTCOME_DONE:
+    case OUTCOME_OWN_ERROR:
+    case OUTCOME_REFUSED: return false;
+    case OUTCOME_DROPPED: return facts & ORDER_WRITES;
+    case OUTCOME_UNKNOWN: break;
+    }
+    return true;
+}
+
+static bool halts(const struct order *o, const struct order_command *c)
+{
+    return c->outcome && o->strict && order_outcome_halts(c->outcome, c->traits);
 }
 
 /* ---- events ---- */
@@ -82,9 +107,33 @@ void order_note(struct order *o, uint64_t seq, struct order_event e)
         o->batches_behind_undeclared = true;
 
     c->stage = e.stage;
+    c->outcome = e.stage == ORDER_FINISHED ? (uint8_t)e.outcome : OUTCOME_DONE;
     c->group = e.group;
+    o->awaits_replies |= halts(o, c); /* A4 */
     count(o, c, 1);
     if (!o->holding) o->batches_behind_undeclared = false;
+}
+
+void order_note_outcome(struct order *o, uint64_t seq, enum outcome outcome, uint32_t facts)
+{
+    struct order_command *c = order_at(o, seq);
+    ASSERT(seq >= o->first && seq < o->end && c->stage < ORDER_QUEUED);
+    c->outcome = (uint8_t)outcome;
+    c->traits |= facts;
+    o->awaits_replies |= halts(o, c); /* A4 */
+}
+
+bool order_note_error_reply(struct order *o, size_t input_bytes, bool timed_out)
+{
+    const struct order_command *c = order_at(o, o->first);
+    if (timed_out && c->outcome >= OUTCOME_DROPPED && !MUTANT(pipeline_times_out_one_by_one)) {
+        o->late_bytes = input_bytes;
+        o->late_end = o->end;
+    }
+    if (!halts(o, c)) return false;
+    o->halted_end = o->end;
+    o->halts_input = input_bytes > 0;
+    return true;
 }
 
 void order_note_prompt(struct order *o, uint64_t seq)
@@ -160,6 +209,11 @@ static bool waits_for_messages(const struct order *o, uint64_t seq)
     return false;
 }
 
+bool order_stops_at(const struct order *o, uint64_t seq)
+{
+    return order_at(o, seq)->traits & ORDER_MAY_CLOSE || halts(o, order_at(o, seq));
+}
+
 /* Q1 and Q2. After a close, the client would resend the command without knowing that it ran. A
  * transaction survives a failover, in which an earlier write of the only group may be lost. */
 static bool waits_for_earlier(const struct order *o, uint64_t seq)
@@ -171,7 +225,7 @@ static bool waits_for_earlier(const struct order *o, uint64_t seq)
         const struct order_command *e = order_at(o, i);
         bool is_elsewhere =
             e->stage != ORDER_LOCAL && (e->group != group || group == ORDER_NO_GROUP);
-        if (is_unfinished(e) || e->traits & ORDER_GAVE_UP || (o->sharded && is_elsewhere) ||
+        if (is_unfinished(e) || order_stops_at(o, i) || (o->sharded && is_elsewhere) ||
             (outlives_leader && e->stage != ORDER_LOCAL))
             return true;
     }
@@ -197,9 +251,9 @@ static bool waits_for_later(const struct order *o, uint64_t seq)
 static bool has_overtaken(const struct order_command *later, const struct order_command *c)
 {
     bool may_have_run = later->traits & ~c->traits & ORDER_MAY_HAVE_RUN &&
-                        later->stage != ORDER_REFUSED && !MUTANT(resend_follows_token);
+                        later->stage != ORDER_FINISHED && !MUTANT(resend_follows_token);
     may_have_run |= later->stage == ORDER_EVALUATED && !MUTANT(resend_follows_evaluated);
-    if (later->stage != ORDER_RAN && later->stage != ORDER_DEFERRED && !may_have_run) return false;
+    if (!has_run(later) && later->stage != ORDER_DEFERRED && !may_have_run) return false;
     if (MUTANT(merge_orders_past_commands) && later->tried_group == c->group) return true;
     return later->tried_group == c->tried_group && later->attempt > c->attempt &&
            later->attempt <= c->last_behind;
@@ -207,7 +261,7 @@ static bool has_overtaken(const struct order_command *later, const struct order_
 
 static bool is_repeatable(const struct order_command *c)
 {
-    return c->stage == ORDER_RAN && c->traits & ORDER_REPEATABLE;
+    return has_run(c) && c->traits & ORDER_REPEATABLE;
 }
 
 enum order_answer order_ask(const struct order *o, uint64_t seq)
@@ -294,8 +348,8 @@ bool order_was_passed(const struct order *o, uint64_t seq)
 bool order_next_in_batch(const struct order *o, uint64_t *seq)
 {
     while (++*seq < o->end && order_at(o, *seq)->stage < ORDER_QUEUED) continue;
-    return *seq < o->end && order_at(o, *seq)->stage == ORDER_COORDINATED &&
-           !waits_for_messages(o, *seq);
+    return *seq < o->end && *seq >= o->halted_end &&
+           order_at(o, *seq)->stage == ORDER_COORDINATED && !waits_for_messages(o, *seq);
 }
 
 uint64_t order_first_resendable(const struct order *o)

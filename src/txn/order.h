@@ -12,6 +12,10 @@
  * - A2. A command that sends requests of its own waits for all earlier replies.
  * - A3. With ordered-pipelines and several groups, a command that is not routed by its keys waits
  *   for all earlier replies.
+ * - A4. With ordered-pipelines, nothing is dispatched behind a write that has been dropped, or
+ *   whose outcome is unknown, until its reply has been sent. That reply *halts* the pipeline: the
+ *   input that has arrived by then is rejected (order_rejects_input), and so are the commands that
+ *   have been dispatched and have not started (Q2).
  *
  * order_may_send: may it go to its group at once? If not, it is queued.
  * - S1. Commands that take one route arrive in order, and the leader keeps that order
@@ -28,16 +32,22 @@
  * order_ask: may a queued command, or a transaction, start now?
  * - Q1. It waits until all earlier commands have finished.
  * - Q2. It waits for an earlier reply that may close the connection. With ordered-pipelines,
- *   it also waits for those of other groups, and fails behind a failed write (order_halt).
+ *   it also waits for those of other groups and for one that halts, and fails behind that.
  * - Q3. A command that has returned from a leader waits until those that were sent behind it have
  *   returned too. If one of them has run, or may have, the command is overtaken and must fail.
- *   If only reads have overtaken it, it runs and they run again. */
+ *   If only reads have overtaken it, it runs and they run again.
+ *
+ * Commands that have arrived behind one that then times out are *late*, because they have waited
+ * with it. They still run, but do not wait again for the same kind of obstacle (order_is_late).
+ * Otherwise each command of a pipeline would take a whole deadline to fail. */
 #ifndef SYNOD_TXN_ORDER_H
 #define SYNOD_TXN_ORDER_H
 
 #include "base/mutant.h"
+#include "base/outcome.h"
 
 #include <stdbool.h>
+#include <stddef.h>
 #include <stdint.h>
 
 #define ORDER_NO_GROUP UINT32_MAX
@@ -50,8 +60,7 @@ enum order_stage {
     ORDER_COORDINATED, /* a transaction or another module of this node executes it */
     ORDER_SENT,        /* a leader has it, on this node or another one */
     ORDER_DEFERRED,    /* a leader keeps it until the earlier replies have been read */
-    ORDER_RAN,         /* it has its reply, and has or may have taken effect */
-    ORDER_REFUSED,     /* it has an error that guarantees that it had no effect */
+    ORDER_FINISHED,    /* it has its reply and its outcome */
 };
 
 enum order_trait {
@@ -69,20 +78,26 @@ enum order_trait {
     ORDER_SEARCHES = 1 << 8,      /* it may return as a transaction at any time, so it holds (A1) */
     ORDER_REPEATABLE = 1 << 9,    /* a read that may run again until its reply is sent */
     ORDER_MAY_HAVE_RUN = 1 << 10, /* an outcome is unknown, and its token allows a retry */
-    ORDER_GAVE_UP = 1 << 11,      /* it failed in a way that may close the connection */
+    ORDER_MAY_CLOSE = 1 << 11,    /* it failed in a way that may close the connection */
     ORDER_HAS_MESSAGES = 1 << 12, /* its messages are published with its reply */
     ORDER_KEYED = 1 << 13,        /* it is routed by a key */
 
-    /* Only this module sets these. */
-    ORDER_HOLDS = 1 << 14,     /* A1 */
-    ORDER_PUBLISHER = 1 << 15, /* order_publish was called for it */
+    /* A write outside BEGIN, on which later commands may rely. After BEGIN, no write has taken
+     * effect yet, and the client decides how to go on. */
+    ORDER_WRITES = 1 << 14,
+    ORDER_ADMIN = 1 << 15, /* it writes no keys, and reports its progress with errors */
 
-    ORDER_ROUTED = 1 << 16, /* for order_admit: S4 applies to it instead of A3 */
+    /* Only this module sets these. */
+    ORDER_HOLDS = 1 << 16,     /* A1 */
+    ORDER_PUBLISHER = 1 << 17, /* order_publish was called for it */
+
+    ORDER_ROUTED = 1 << 18, /* for order_admit: S4 applies to it instead of A3 */
 };
 
 /* One command whose reply has not been sent yet. */
 struct order_command {
     uint8_t stage;
+    uint8_t outcome; /* enum outcome; OUTCOME_DONE until another one is reported */
     uint32_t traits;
     uint32_t group;
     uint32_t tried_group; /* of its latest attempt */
@@ -90,7 +105,8 @@ struct order_command {
     uint64_t last_behind; /* the connection's latest attempt when that one returned */
 };
 
-/* All zeroes mean a new connection. Commands are numbered from 0 in the order of their arrival. */
+/* All zeroes mean a new connection. Commands are numbered from 0 in the order of their arrival.
+ * Callers make no decision from the fields of the rules; tools/tidy checks that. */
 struct order {
     struct order_command *command; /* a ring that the caller owns (order_grow) */
     uint32_t capacity;
@@ -107,7 +123,10 @@ struct order {
     bool awaits_replies;            /* A2, A3 */
     bool strict;                    /* ordered-pipelines; the caller sets it */
     bool sharded;                   /* `strict`, and the cluster has several groups; likewise */
+    bool halts_input;               /* A4: the unparsed input is behind a failed write */
     uint64_t halted_end;            /* Q2: follows the latest command behind a failed write */
+    size_t late_bytes;              /* of the unparsed input; its commands are late */
+    uint64_t late_end;              /* follows the latest late command that has been parsed */
     struct {
         uint64_t end;        /* follows the latest command that may publish */
         uint64_t waiter_end; /* follows the latest one that S3 has delayed */
@@ -143,10 +162,11 @@ static inline void order_note_evaluated(struct order *o, uint32_t group, bool ke
 }
 
 struct order_event {
-    uint8_t stage;  /* ORDER_QUEUED or a later one */
-    uint32_t facts; /* the traits from ORDER_PUBLISH to ORDER_KEYED that are true now */
-    uint32_t group; /* ORDER_NO_GROUP for ORDER_COORDINATED and for a PUBLISH */
-    uint64_t epoch; /* the node's count of changes of leaders and of the cluster map */
+    uint8_t stage;        /* ORDER_QUEUED or a later one */
+    uint32_t facts;       /* the traits from ORDER_PUBLISH to ORDER_ADMIN that are true now */
+    uint32_t group;       /* ORDER_NO_GROUP for ORDER_COORDINATED and for a PUBLISH */
+    uint64_t epoch;       /* the node's count of changes of leaders and of the cluster map */
+    enum outcome outcome; /* for ORDER_FINISHED */
 };
 /* Reports the stage and the place of a command. Afterwards, call order_next. */
 void order_note(struct order *o, uint64_t seq, struct order_event event);
@@ -166,11 +186,14 @@ static inline void order_let_pass(struct order *o, uint32_t traits)
 /* S3. Reports that the next command may publish messages through `sender`. */
 void order_publish(struct order *o, uint32_t sender);
 
-/* Q2. Reports that the oldest command is a write that the cluster has failed to complete. */
-static inline void order_halt(struct order *o)
-{
-    o->halted_end = o->end;
-}
+/* Reports the outcome of a command that is ORDER_LOCAL or ORDER_EVALUATED, unless that is
+ * OUTCOME_DONE. `facts` has ORDER_WRITES and ORDER_ADMIN as they apply. */
+void order_note_outcome(struct order *o, uint64_t seq, enum outcome outcome, uint32_t facts);
+
+/* Call before the reply of the oldest command is sent, unless its outcome is OUTCOME_DONE.
+ * `input_bytes` have arrived and are not parsed yet. `timed_out` is true if the command has waited
+ * for about its whole deadline. Returns true if the reply halts the pipeline. */
+bool order_note_error_reply(struct order *o, size_t input_bytes, bool timed_out);
 
 /* Removes the oldest command, whose reply has been sent. Afterwards, call order_next. */
 static inline void order_note_replied(struct order *o)
@@ -178,12 +201,50 @@ static inline void order_note_replied(struct order *o)
     if (++o->first == o->end) o->awaits_replies = false;
 }
 
+/* Reports that the parser has consumed `bytes` of input, and whether any is left. */
+static inline void order_note_parsed(struct order *o, size_t bytes, bool has_more)
+{
+    o->halts_input &= has_more;
+    if (!o->late_bytes) return;
+    o->late_bytes = has_more && bytes < o->late_bytes ? o->late_bytes - bytes : 0;
+    o->late_end = o->end;
+}
+
+/* A4. Returns true if this outcome halts an ordered pipeline. `facts` is as in order_note. */
+bool order_outcome_halts(enum outcome outcome, uint32_t facts);
+
 /* ---- the next command ---- */
 
 /* Returns true if no further command may be parsed now. */
 static inline bool order_stops_parser(const struct order *o)
 {
     return o->awaits_replies || (o->holding && !o->passers);
+}
+/* A1. Returns true if an unfinished command holds the parser. A command that is admitted all the
+ * same has passed it, and must stay behind it as a transaction. */
+static inline bool order_is_held(const struct order *o)
+{
+    return o->holding;
+}
+/* A1. Returns true if a command with this trait may pass those that hold the parser. */
+static inline bool order_lets_pass(const struct order *o, uint32_t trait)
+{
+    return o->holding && o->passers & trait;
+}
+/* Returns true if order_admit depends on more than ORDER_PUBLISH and the traits of A2. */
+static inline bool order_needs_route(const struct order *o)
+{
+    return o->holding || o->sharded;
+}
+/* Returns true if order_prefers_batch depends on `next_differs`. */
+static inline bool order_looks_ahead(const struct order *o)
+{
+    return o->sharded && !o->holding;
+}
+/* A4. Returns true if the next command must be rejected, unless it only changes the connection. */
+static inline bool order_rejects_input(const struct order *o)
+{
+    return o->halts_input;
 }
 /* Returns true if a command that has been unfinished has not had its reply sent yet. */
 static inline bool order_has_requests(const struct order *o)
@@ -260,6 +321,15 @@ bool order_next_in_batch(const struct order *o, uint64_t *seq);
 /* Returns the oldest command that may be resent if it turns out to be lost. A later transaction or
  * blocking command has not waited for the ORDER_EVALUATED ones before it. */
 uint64_t order_first_resendable(const struct order *o);
+
+/* Returns true if the command must fail instead of waiting for a leader that is unreachable, or for
+ * a lock that has been held for long. */
+static inline bool order_is_late(const struct order *o, uint64_t seq)
+{
+    return o->late_bytes || seq < o->late_end;
+}
+/* Q2. Returns true if the finished command's reply will halt the pipeline, or may close it. */
+bool order_stops_at(const struct order *o, uint64_t seq);
 
 static inline bool order_was_sent(const struct order *o, uint64_t seq)
 {

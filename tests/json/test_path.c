@@ -36,7 +36,7 @@ static struct result search(const char *path, const char *json, uint64_t ns_max)
     struct result r = {.ns_max = ns_max};
     struct buf document = {0};
     assert_true(jv_parse(bytes_str(json), NULL, &document, &r.text));
-    struct jpath *p = jpath_compile(bytes_str(path), &r.text);
+    struct jpath *p = jpath_compile(bytes_str(path), &r.text, NULL);
     if (p &&
         !jpath_select(p, buf_bytes(&document), &(struct jv_meter){charge, &r}, print_match, &r)) {
         buf_clear(&r.text);
@@ -131,7 +131,7 @@ TEST(the_extensions_of_redisjson_and_legacy_paths_are_accepted)
 static void expect_shape(const char *text, bool legacy, bool root, bool singular, const char *last)
 {
     struct buf error = {0};
-    struct jpath *p = jpath_compile(bytes_str(text), &error);
+    struct jpath *p = jpath_compile(bytes_str(text), &error, NULL);
     struct bytes name;
     assert_int_equal(jpath_is_legacy(p), legacy);
     assert_int_equal(jpath_is_root(p), root);
@@ -159,7 +159,7 @@ TEST(the_parents_of_a_last_name_need_not_have_that_member)
     struct result r = {0};
     struct buf document = {0};
     assert_true(jv_parse(BYTES("[{\"a\":1},{},2]"), NULL, &document, &r.text));
-    struct jpath *p = jpath_compile(BYTES("$[?@ != 2].a"), &r.text);
+    struct jpath *p = jpath_compile(BYTES("$[?@ != 2].a"), &r.text, NULL);
     assert_true(jpath_select_parents(p, buf_bytes(&document), NULL, print_match, &r));
     EXPECT_BYTES(buf_bytes(&r.text), "{\"a\":1} {}");
     jpath_free(p);

@@ -164,7 +164,8 @@ TEST(log_lines_of_scripts_are_quoted_and_rate_limited)
 
 TEST(costly_patterns_are_refused_where_they_would_block_the_event_loop)
 {
-    static const char costly[] = "-" GLOB_TOO_COSTLY "\r\n";
+    static const char costly[] =
+        "-ERR matching the pattern takes too long; use a simpler pattern\r\n";
     struct cluster c;
     struct buf reply = {0};
     cluster_init(&c, 1, 2, 1);
@@ -283,9 +284,11 @@ TEST(a_node_with_scripting_disabled_neither_accepts_nor_runs_lua)
         cluster_run(&c, 1000); /* the leadership returns to the first node */
     }
     for (size_t i = 0; i < sizeof refused / sizeof *refused; i++)
-        client_check(k, refused[i], "-" SCRIPT_DISABLED "\r\n");
-    client_check(other, "EVAL return 1 a", "-" SCRIPT_DISABLED "\r\n");
-    client_check(other, "SCRIPT LOAD return", "-" SCRIPT_DISABLED "\r\n");
+        client_check(k, refused[i], "-ERR scripting is disabled on this node (--scripting no)\r\n");
+    client_check(other, "EVAL return 1 a",
+                 "-ERR scripting is disabled on this node (--scripting no)\r\n");
+    client_check(other, "SCRIPT LOAD return",
+                 "-ERR scripting is disabled on this node (--scripting no)\r\n");
     assert_int_equal(script_engine_memory(c.member[0].node->scripts.engine), 0);
     client_check(k, "FUNCTION LIST\r\nFUNCTION FLUSH\r\nCONFIG GET scripting",
                  "*0\r\n+OK\r\n*2\r\n$9\r\nscripting\r\n$2\r\nno\r\n");

@@ -735,11 +735,17 @@ TEST(the_deadline_of_a_pipelined_request_starts_with_its_turn)
     cluster_init(&c, 3, 4, 3);
     client_check(client_open(&c, 0), "CONFIG SET ordered-pipelines no", OK);
     (void)hold_key(&c, "a");
-    struct client *holder = hold_key(&c, "c"), *k = send_new(&c, "MSET a 1 b 1\r\nMSET c 1 d 1");
+    struct client *k = send_new(&c, "MSET a 1 b 1\r\nMSET c 1 d 1\r\nMSET a 2 d 2");
+    cluster_run(&c, 8000);
+    struct client *holder = hold_key(&c, "c");
     expect_like(k, "-TXNABORT*");
     cluster_run(&c, 2000);
     client_check(holder, "ROLLBACK", OK);
     client_expect(k, OK);
+    /* The lock that made the first one fail does not delay a second one. */
+    uint64_t began = world_now(c.w);
+    expect_like(k, "-TRYAGAIN*");
+    assert_true(world_now(c.w) - began < SECOND);
     cluster_deinit(&c);
 }
 

@@ -3,6 +3,9 @@
  * different groups. */
 #include "cluster.h"
 
+#include "base/array.h"
+#include "redis/protocol/reply.h"
+
 #define OK        "+OK\r\n"
 #define NIL       "$-1\r\n"
 #define LONG_NAME "a-name-of-more-than-64-bytes-exceeds-the-limit-that-savepoints-have"
@@ -58,19 +61,23 @@ TEST(a_rejection_by_the_server_aborts_the_transaction)
 
 TEST(a_command_that_fails_by_its_own_fault_leaves_the_transaction_open)
 {
-    static const char *const lines[] = {"NOSUCH",
-                                        "GET",
-                                        "SET a 1 2",
-                                        "LPUSH a x",
-                                        "INCRBY a x",
-                                        "SCAN 0",
-                                        "WATCH a",
-                                        "SUBSCRIBE news",
-                                        "JOB RUN COUNT INTO d",
-                                        "SNAPSHOT CREATE",
-                                        "ROLLBACK TO nowhere",
-                                        "EVAL \"return redis.error_reply('MINE')\" 0",
-                                        "EVALSHA 0123456789012345678901234567890123456789 0"};
+    static const char *const lines[] = {
+        "NOSUCH",
+        "GET",
+        "SET a 1 2",
+        "LPUSH a x",
+        "INCRBY a x",
+        "SCAN 0",
+        "WATCH a",
+        "SUBSCRIBE news",
+        "JOB RUN COUNT INTO d",
+        "SNAPSHOT CREATE",
+        "ROLLBACK TO nowhere",
+        "EVAL \"return redis.error_reply('MINE')\" 0",
+        "EVAL \"return redis.error_reply('OOM of my own')\" 0",
+        "EVAL \"error('not enough memory')\" 0",
+        "EVAL \"redis.pcall('lpush', 'a', 1) return {err = 'TRYAGAIN later'}\" 0",
+        "EVALSHA 0123456789012345678901234567890123456789 0"};
     struct cluster c;
     cluster_init(&c, 3, 4, 3);
     struct client *k = client_open(&c, 0);
@@ -241,6 +248,162 @@ TEST(a_limit_on_size_aborts_the_transaction)
     client_check(k, "MSET a 1 b 1", OK);
     for (size_t i = 0; i < sizeof cases / sizeof *cases; i++)
         check_aborts(k, cases[i][0], cases[i][1]);
+    cluster_deinit(&c);
+}
+
+/* ---- every limit of docs/reference/limits.md that a command can reach after BEGIN ---- */
+
+/* Words are separated by spaces. "N*TEXT" is one argument that repeats TEXT, "NxTEXT" is N
+ * arguments, and "+" joins the parts of one argument.  */
+static const struct limit {
+    const char *command, *error;
+    bool only_direct; /* scripts cannot call it, or meet another limit first */
+} limits[] = {
+    {"SETRANGE c 40000000 x", "string exceeds"},
+    {"SETBIT c 300000000 1", "at most 32 MiB"},
+    {"BITFIELD c SET u8 300000000 1", "at most 32 MiB"},
+    {"BITFIELD c SET u63 268435450 1", "string exceeds"},
+    {"APPEND text 33554000*x", "string exceeds"},
+    {"JSON.SET c $ [+3800000*1.5,+1]", "JSON document exceeds"},
+    {"JSON.SET c $ 128*[+128*]", "127 levels"},
+    {"JSON.SET json $.a 127*[+127*]", "127 levels"},
+    {"JSON.GET json $+9000*.a", "the limit is 16384 bytes"},
+    {"JSON.GET json $[?+33*(+@+33*)+]", "the limit is 32"},
+    {"JSON.GET json $[?+17*@=~'a'||+@]", "the limit is 16"},
+    {"JSON.GET deep $+12*..*", "limit on its work"},
+    {"GET 65537*k", "64 KiB"},
+    {"HSET c 65537*f 1", "field is longer"},
+    {"HSETEX c FIELDS 1 65537*f 1", "field is longer"},
+    {"PUBLISH 65537*n x", "channel name is longer"},
+    {"PUBLISH news 17000000*x", "may publish at most"},
+    {"MGET 140xtext", "the reply is larger", true},
+    {"ZADD c 0.+600*1 m", "not a valid float"},
+    {"ZCOUNT c 0 0.+600*1", "not a float"},
+    {"ZUNION 1 c WEIGHTS 0.+600*1", "not a float"},
+    {"GEOADD c 0.+600*1 0 m", "not a valid float"},
+    {"SRANDMEMBER set -1048577", "out of range"},
+    {"HRANDFIELD c -1048577", "out of range"},
+    {"ZRANDMEMBER c -1048577", "out of range"},
+    {"SUNION 65537xset", "too many input sets", true},
+    {"LCS text text", "Insufficient memory"},
+    {"EVAL 2000000*- 0", "script is too large", true},
+    {"SAVEPOINT 65*s", "SAVEPOINT limit", true},
+    {"CLIENT SETNAME 4097*n", "cannot be longer", true},
+    {"CLIENT SETINFO LIB-VER 4097*n", "cannot be longer", true},
+    {"CLIENT LIST TYPE normal NAME 1048577*n", "at most 1 MiB", true},
+    {"CLIENT TRACKING ON BCAST PREFIX 4097*p", "tracking prefixes", true},
+    {"PUBSUB CHANNELS 1025*p", "at most one pattern", true},
+    {"CONFIG GET 8193*p", "patterns of CONFIG GET", true},
+    {"COMMAND LIST FILTERBY PATTERN 257*p", "at most 256 bytes", true},
+    {"CONFIG SET requirepass 513*p", "longer than 512 bytes", true},
+    {"CONFIG SET 257xmaxmemory 257x0", "wrong number", true},
+};
+
+static void put_part(struct buf *word, struct bytes part)
+{
+    char *end;
+    unsigned long count = strtoul((const char *)part.data, &end, 10);
+    size_t skip = (size_t)((const uint8_t *)end - part.data) + 1;
+    if (!count || *end != '*') return buf_append_bytes(word, part);
+    while (count--) buf_append(word, part.data + skip, part.size - skip);
+}
+
+/* Appends the encoded arguments that `command` describes, and returns their number. */
+static size_t put_arguments(struct buf *out, const char *command)
+{
+    size_t count = 0;
+    for (const char *at = command; *at; at += *at == ' ') {
+        SCOPED_BUF word = {0};
+        char *end;
+        unsigned long copies = strtoul(at, &end, 10);
+        at = copies && *end == 'x' ? end + 1 : (copies = 1, at);
+        for (size_t size; (size = strcspn(at, " +")); at += size + (at[size] == '+'))
+            put_part(&word, bytes_of(at, size));
+        for (count += copies; copies--;) reply_bulk(&(struct reply){out, 2}, buf_bytes(&word));
+    }
+    return count;
+}
+
+/* `script` calls the command, or is NULL. */
+static void check_limit(struct client *k, const struct limit *l, const char *script)
+{
+    SCOPED_BUF arguments = {0}, request = {0}, reply = {0};
+    size_t count = script ? put_arguments(&arguments, "EVAL") + 2 : 0;
+    if (script) buf_printf(&arguments, "$%zu\r\n%s\r\n$1\r\n0\r\n", strlen(script), script);
+    count += put_arguments(&arguments, l->command);
+    buf_printf(&request, "BEGIN\r\nDEL a\r\n*%zu\r\n", count);
+    buf_append_bytes(&request, buf_bytes(&arguments));
+    buf_printf(&request, "DEL b\r\nCOMMIT\r\n");
+    client_send(k, buf_bytes(&request));
+    client_expect(k, OK ":1\r\n");
+    bool hides = script && strstr(script, "pcall");
+    expect_text(k, "-", hides ? "" : l->error);
+    (void)client_reply(k, &reply);
+    if (!bytes_starts_with(client_reply(k, &reply), "-TXNABORT "))
+        fail_msg("COMMIT has succeeded after %s%s", l->command, script ? " in a script" : "");
+    client_check(k, "EXISTS a b", ":2\r\n");
+}
+
+TEST(commit_applies_nothing_after_any_limit_has_rejected_a_command)
+{
+    struct cluster c;
+    cluster_init(&c, 1, 4, 1);
+    struct client *k = client_open(&c, 0);
+    client_check(k, "MSET a 1 b 1\r\nSADD set m\r\nJSON.SET json $ '{\"a\":1}'", OK ":1\r\n" OK);
+    client_check(k, "SETRANGE text 500000 x", ":500001\r\n");
+    client_check(
+        k, "EVAL \"return redis.call('json.set', 'deep', '$', ('['):rep(60) .. (']'):rep(60))\" 0",
+        OK);
+    for (const struct limit *l = limits; l < limits + COUNT_OF(limits); l++) {
+        check_limit(k, l, NULL);
+        if (l->only_direct) continue;
+        check_limit(k, l, "return redis.call(unpack(ARGV))");
+        check_limit(k, l, "redis.pcall(unpack(ARGV)) return redis.error_reply('MINE too')");
+    }
+    cluster_deinit(&c);
+}
+
+/* These limits count the whole transaction, or only exist inside a script. */
+TEST(commit_applies_nothing_after_a_limit_on_the_transaction_or_the_script)
+{
+    struct cluster c;
+    cluster_init(&c, 1, 4, 1);
+    struct client *k = client_open(&c, 0);
+    client_check(k, "MSET a 1 b 1", OK);
+    check_aborts(k,
+                 "EVAL \"local s = ('k'):rep(1e6) local t = {} for i = 1, 70 do t[i] = s end "
+                 "redis.pcall('rpush', 'c', unpack(t)) return {err = 'ERR mine'}\" 0",
+                 "ERR mine");
+    check_aborts(k, "EVAL \"pcall(string.rep, 'k', 1e9) return {err = 'ERR mine'}\" 0", "ERR mine");
+    check_aborts(k,
+                 "EVAL \"local s = ('k'):rep(1e6) local t = {} for i = 1, 70 do t[i] = s end "
+                 "return cjson.encode(t)\" 0",
+                 "not enough memory");
+
+    client_check(k, "BEGIN\r\nDEL a", OK ":1\r\n");
+    for (int i = 0; i < 1000; i++) client_check(k, "SAVEPOINT s", OK);
+    client_sendf(k, "SAVEPOINT s\r\nCOMMIT");
+    expect_text(k, "-ERR SAVEPOINT limit", "");
+    expect_text(k, "-TXNABORT ", "SAVEPOINT limit");
+
+    /* An entry of this cluster's log holds at most 768 KiB. */
+    client_sendf(k,
+                 "BEGIN\r\nDEL a\r\nEVAL \"redis.call('set', 'c', ('k'):rep(1e6))\" 0\r\nCOMMIT");
+    client_expect(k, OK ":1\r\n" NIL);
+    expect_text(k, "-ERR ", "would write");
+    client_check(k, "EXISTS a b c", ":2\r\n");
+    cluster_deinit(&c);
+}
+
+TEST(a_script_that_fails_after_a_refusal_keeps_no_write)
+{
+#define CAUGHT "EVAL \"redis.call('incr', 'a') redis.pcall('setbit', 'a', 3e8, 1) return "
+    struct cluster c;
+    cluster_init(&c, 3, 4, 3);
+    struct client *k = client_open(&c, 0);
+    client_check(k, CAUGHT "{err = 'NO room'}\" 1 a\r\nGET a", "-NO room\r\n" NIL);
+    client_check(k, CAUGHT "7\" 1 a\r\nGET a", ":7\r\n$1\r\n1\r\n");
+    client_check(k, "BEGIN\r\n" CAUGHT "7\" 1 a\r\nCOMMIT\r\nGET a", OK ":7\r\n" OK "$1\r\n2\r\n");
     cluster_deinit(&c);
 }
 

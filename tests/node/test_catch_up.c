@@ -265,7 +265,10 @@ TEST(a_large_command_is_rejected_if_its_working_memory_would_exceed_the_budget)
     struct client *k = client_open(&c, 0);
     client_sendf(k, "MSET a %05600d b %05600d", 1, 2);
     client_expect(k, "+OK\r\n");
-    client_check(k, "LCS a b IDX MINMATCHLEN 9999", "-" ERR_MEMORY_BUDGET "\r\n"); /* 120 MiB */
+    client_check(
+        k, "LCS a b IDX MINMATCHLEN 9999",
+        "-OOM this node has used up its memory budget (node-memory), usually for replies that "
+        "clients do not read; nothing was changed, retry later\r\n"); /* 120 MiB */
     resident_bytes = 100u << 20;
     client_check(k, "LCS a b IDX MINMATCHLEN 9999",
                  "*4\r\n$7\r\nmatches\r\n*0\r\n$3\r\nlen\r\n:5599\r\n");

@@ -9,8 +9,10 @@
 #include <sys/wait.h>
 #include <unistd.h>
 
-#define OK       "+OK\r\n"
-#define INTERNAL "-" ERR_INTERNAL "\r\n"
+#define OK "+OK\r\n"
+#define INTERNAL                                                                                   \
+    "-ERR internal error: a command failed an assertion, which is a bug in synod; nothing was "    \
+    "changed; the log of the node that ran it has details\r\n"
 
 struct rig {
     struct cluster c;

@@ -40,7 +40,7 @@ static void run(struct fixture *f, const char *lines)
     for (const char *at = lines; *at;) {
         int size = (int)strcspn(at, ";");
         client_sendf(f->k, "%.*s", size, at);
-        if (next_reply(f, f->k).status) fail_msg("%.*s: %s", size, at, (char *)f->reply.data);
+        if (next_reply(f, f->k).failure) fail_msg("%.*s: %s", size, at, (char *)f->reply.data);
         at += size + (at[size] == ';');
     }
 }

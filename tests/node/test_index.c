@@ -87,7 +87,7 @@ static void run_multi(struct fixture *f, const char *commands, const char *part)
     client_check(f->k, "MULTI", OK);
     for (const char *at = commands; *at; at += *at == ';') {
         int size = (int)strcspn(at, ";");
-        assert_int_equal(call(f, "%.*s", size, at).status, REPLY_STATUS_OK);
+        assert_int_equal(call(f, "%.*s", size, at).failure, FAILURE_NONE);
         at += size;
     }
     expect_reply(f, "EXEC", part);
@@ -1120,8 +1120,8 @@ TEST(a_user_leaves_half_of_the_indexes_to_others_and_dropped_ones_make_room)
     client_check(f.k, "ACL SETUSER b on >secret +@all ~d:*", OK);
     client_check(f.k, "AUTH a secret", OK);
     for (int i = 0; i < CATALOG_INDEXES_MAX / 2; i++)
-        assert_int_equal(call(&f, "FT.CREATE %d PREFIX 1 a:%d: SCHEMA t TAG", i, i).status,
-                         REPLY_STATUS_OK);
+        assert_int_equal(call(&f, "FT.CREATE %d PREFIX 1 a:%d: SCHEMA t TAG", i, i).failure,
+                         FAILURE_NONE);
     expect_reply(&f, "FT.CREATE more PREFIX 1 a: SCHEMA t TAG", "drop an index first");
     client_check(f.k, "FT.DROPINDEX 7", OK);
     client_check(f.k, "FT.CREATE more PREFIX 1 a:1 SCHEMA t TAG", OK);
@@ -1248,8 +1248,8 @@ TEST(a_cursor_shows_one_state_on_every_node_and_only_to_its_user)
         bytes_equal(call(&f, "FT.CURSOR DEL ix %lld", id).bytes, BYTES("Cursor does not exist")));
     (void)call(&f, "HELLO 3");
     expect_reply(&f, aggregate, "total_results\r\n:3\r");
-    assert_int_equal(call(&f, "FT.CURSOR DEL ix %lld", (long long)cursor_of_reply(&f)).status,
-                     REPLY_STATUS_OK);
+    assert_int_equal(call(&f, "FT.CURSOR DEL ix %lld", (long long)cursor_of_reply(&f)).failure,
+                     FAILURE_NONE);
     expect_reply(&f, aggregate, "results\r\n*2\r");
     id = cursor_of_reply(&f);
     cluster_run(&f.c, 600);

@@ -20,7 +20,7 @@ static void on_reply(void *ctx, struct parsed_reply got)
     struct received *a = ctx;
     struct reply out = {&a->text, 2};
     switch (got.type) {
-    case REPLY_TYPE_ERROR: reply_error_bytes(&out, got.bytes); break;
+    case REPLY_TYPE_ERROR: reply_relay(&out, got.failure, got.bytes); break;
     case REPLY_TYPE_NIL: reply_nil(&out); break;
     case REPLY_TYPE_INTEGER: reply_i64(&out, got.number); break;
     case REPLY_TYPE_STRING: reply_bulk(&out, got.bytes); break;

@@ -198,7 +198,7 @@ TEST(prepare_refuses_a_transaction_whose_rows_fit_only_for_each_feature_alone)
     char line[64];
     set_up(&f, 1);
     snprintf(line, sizeof line, "SETRANGE {a} %zu x", f.n->replicas.effects_max / 2);
-    assert_int_equal(call(&f, line).status, REPLY_STATUS_OK);
+    assert_int_equal(call(&f, line).failure, FAILURE_NONE);
     f.row_bytes = f.n->replicas.effects_max / 2;
     expire_across_groups(&f, "*2\r\n:1");
     assert_int_equal(f.derived[DERIVE_PREVIEW], 2);
@@ -271,7 +271,7 @@ TEST(a_leaders_own_change_of_keys_waits_for_features_and_for_follow_mode)
     assert_int_equal(f.n->view.refused, VIEW_RETRY_LATER);
     assert_true(replica_may_write(group_of_key(&f, "{a}"), false));
     f.delays = false;
-    assert_int_equal(call(&f, "SYNOD FOLLOW START").status, REPLY_STATUS_OK);
+    assert_int_equal(call(&f, "SYNOD FOLLOW START").failure, FAILURE_NONE);
     assert_int_equal(own_delete(&f), SHARD_REFUSED);
     client_check(f.k, "EXISTS {a}", ":1\r\n");
     tear_down(&f);
@@ -307,7 +307,7 @@ TEST(a_split_makes_only_the_reads_of_its_group_stale)
     replica_read(group_of_key(&f, "{a}"), slow_read, count_read, &f);
     replica_read(group_of_key(&f, "{b}"), slow_read, count_read, &f);
     snprintf(line, sizeof line, "SYNOD GROUP SPLIT %u", group_of_key(&f, "{a}")->id);
-    assert_int_equal(call(&f, line).status, REPLY_STATUS_OK);
+    assert_int_equal(call(&f, line).failure, FAILURE_NONE);
     cluster_run(&f.c, 11000);
     expect_reads(&f, 1, 0, 1);
     tear_down(&f);

@@ -227,6 +227,61 @@ TEST(nothing_runs_after_a_write_that_timed_out)
     cluster_deinit(&c);
 }
 
+/* The second write waits at the leader, behind the first, when that one times out there. */
+TEST(no_write_runs_behind_one_that_the_leader_has_dropped)
+{
+    for (uint32_t distance = 0; distance < 2; distance++) {
+        struct cluster c;
+        struct client *holder = begin(&c, 1, true);
+        struct client *k = client_open(&c, (cluster_leader(&c, 0) + distance) % 3);
+        hold_a(holder);
+        client_sendf(k, "SET a 1");
+        cluster_run(&c, 1000);
+        client_sendf(k, "SET b 1\r\nGET b");
+        cluster_run(&c, 15000);
+        assert_true(next_is_like(k, "-TRYAGAIN*locked*"));
+        assert_true(next_is_like(k, HALTED));
+        assert_true(next_is_like(k, HALTED));
+        client_check(k, "EXISTS b\r\nSET b 1", ":0\r\n" OK);
+        cluster_deinit(&c);
+    }
+}
+
+/* The client resends everything after the close, so the second command must not have run. */
+TEST(nothing_runs_behind_a_script_whose_timeout_closes_the_connection)
+{
+    struct cluster c;
+    struct client *holder = begin(&c, 1, false);
+    struct client *k = client_open(&c, cluster_other(&c, 0));
+    hold_a(holder);
+    client_sendf(k, SET_IN_LUA("a") " 1 a");
+    cluster_run(&c, 1000);
+    client_sendf(k, "INCR b");
+    cluster_run(&c, 15000);
+    assert_true(!k->conn && !k->got.size);
+    client_check(holder, "EXISTS b", ":0\r\n");
+    cluster_deinit(&c);
+}
+
+TEST(the_text_of_a_scripts_error_does_not_halt_its_pipeline)
+{
+    for (uint32_t groups = 1; groups <= 4; groups += 3) {
+        struct cluster c;
+        (void)begin(&c, groups, true);
+        for (uint32_t node = 0; node < 3; node++) {
+            struct client *k = client_open(&c, node);
+            for (enum error_code code = ERROR_ERR; code < ERROR_CODE_COUNT; code++) {
+                client_sendf(k,
+                             "EVAL \"return {err = '%s mine'}\" 1 a\r\nPUBLISH news x\r\nSET b 1",
+                             error_code_name(code));
+                assert_true(next_is_like(k, "-* mine\r\n"));
+                client_expect(k, ":0\r\n" OK);
+            }
+        }
+        cluster_deinit(&c);
+    }
+}
+
 /* The parser has not reached these commands when the write fails. */
 TEST(a_halted_pipeline_still_changes_the_state_of_its_connection)
 {
@@ -320,6 +375,59 @@ TEST(no_transaction_runs_after_a_write_that_the_only_group_has_lost)
     assert_true(next_is_like(k, "-*"));
     assert_true(next_is_like(k, HALTED));
     client_check(k, "FT._LIST", "*0\r\n");
+    cluster_deinit(&c);
+}
+
+/* ---- late commands ---- */
+
+/* Sends 40 copies of `line` and a PING. All must fail within one deadline and a margin. */
+static void expect_to_fail_together(struct client *k, const char *line)
+{
+    for (int i = 0; i < 40; i++) client_sendf(k, "%s", line);
+    client_sendf(k, "PING");
+    cluster_run(k->cluster, 12000);
+    if (k->got.size < 7 || memcmp(k->got.data + k->got.size - 7, "+PONG\r\n", 7))
+        fail_msg("the pipeline of %s is still waiting", line);
+    for (int i = 0; i < 40; i++) assert_true(next_is_like(k, "-*"));
+    client_expect(k, "+PONG\r\n");
+}
+
+TEST(without_a_majority_the_commands_of_a_pipeline_fail_together)
+{
+    static const char *const lines[] = {"GET a", "MGET a b", "DBSIZE", "SET a 1", "MSET a 1 b 1"};
+    for (uint32_t n = 0; n < 4; n++) {
+        struct cluster c;
+        struct client *k = begin(&c, n & 1 ? 4 : 1, n & 2);
+        cluster_kill(&c, 1);
+        cluster_kill(&c, 2);
+        cluster_run(&c, 3000);
+        for (size_t i = 0; i < COUNT_OF(lines); i++) expect_to_fail_together(k, lines[i]);
+
+        client_sendf(k, "GET a"); /* the next command has its whole deadline again */
+        cluster_run(&c, 3000);
+        cluster_start(&c, 1);
+        client_expect(k, "$-1\r\n");
+        cluster_deinit(&c);
+    }
+}
+
+TEST(commands_that_wait_for_the_same_lock_fail_together_and_others_still_run)
+{
+    struct cluster c;
+    (void)begin(&c, 4, false);
+    for (uint32_t node = 0; node < 3; node++) {
+        struct client *holder = client_open(&c, 0), *k = client_open(&c, node);
+        hold_a(holder);
+        expect_to_fail_together(k, "MGET a b");
+        expect_to_fail_together(k, "SET a 1");
+        client_sendf(k, "MGET a b\r\nMSET c 1 d 1\r\nMGET a b\r\nGET c");
+        cluster_run(&c, 12000);
+        assert_true(next_is_like(k, "-T*"));
+        client_expect(k, OK);
+        assert_true(next_is_like(k, "-T*"));
+        client_expect(k, "$1\r\n1\r\n");
+        client_check(holder, "ROLLBACK", OK);
+    }
     cluster_deinit(&c);
 }
 

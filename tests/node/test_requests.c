@@ -1349,7 +1349,8 @@ static void hello_of(struct cluster *c, uint32_t node, struct buf *out)
     world_enter(c->w, node);
     assert_int_equal(identity_load(world_io(c->w, node), &id), IDENTITY_FOUND);
     world_leave(c->w, node);
-    struct wire_hello h = {.cluster = id.cluster,
+    struct wire_hello h = {.protocol = WIRE_PROTOCOL,
+                           .cluster = id.cluster,
                            .node = id.node,
                            .disk = id.disk,
                            .incarnation = id.incarnation,
@@ -1376,6 +1377,27 @@ static void reply_frame(struct buf *out, uint64_t id)
     size_t begun = wire_begin(out, WIRE_REPLY);
     wire_put_reply(out, &(struct wire_reply){id, WIRE_DONE, 0, BYTES("+OK\r\n")});
     wire_end(out, begun);
+}
+
+/* Release 0.12 sends no protocol number. It would take the outcome in a REPLY frame for a status.
+ */
+TEST(a_peer_with_another_protocol_is_rejected_with_the_remedy)
+{
+    struct cluster c;
+    struct wire_hello h;
+    SCOPED_BUF own = {0}, text = {0};
+    cluster_init(&c, 3, 1, 3);
+    hello_of(&c, 1, &own);
+    assert_true(wire_get_hello(bytes_of(own.data + WIRE_HEAD, own.size - WIRE_HEAD), &h));
+    h.protocol = 0;
+    h.cluster_version = CLUSTER_VERSION;
+    wire_put_hello(&text, &h);
+    struct client *k = client_open_peer(&c, 0);
+    client_send(k, buf_bytes(&text));
+    cluster_run(&c, 100);
+    assert_non_null(memmem(k->got.data, k->got.size, "stop all nodes", strlen("stop all nodes")));
+    assert_null(k->conn);
+    cluster_deinit(&c);
 }
 
 TEST(a_peer_without_a_handshake_can_run_no_command)

@@ -85,7 +85,7 @@ static void receive(struct pipeliner *p, uint64_t now)
     for (int64_t size; (size = reply_parse_size(buf_bytes(got))) > 0; p->progress_at = now) {
         const struct expected *e = &p->reply[p->received++];
         struct parsed_reply r = reply_parse(bytes_of(got->data, (size_t)size));
-        if (r.status != REPLY_STATUS_OK || (e->number != ANY && r.number != e->number))
+        if (r.failure || (e->number != ANY && r.number != e->number))
             fail_msg("seed %llu: %s replied %.*s, expected %lld", (unsigned long long)p->seed,
                      e->command, (int)size, (const char *)got->data, (long long)e->number);
         buf_drop_front(got, (size_t)size);
@@ -195,8 +195,7 @@ static uint64_t run_long_pipeline(const char *change, const char *first, const c
     for (const char *at = first; (at = strchr(at, '\n')); at++) client_expect(k, "+OK\r\n");
     for (int i = 0; i <= COUNT; i++) {
         struct parsed_reply got = reply_parse(client_reply(k, &reply));
-        if (got.status != REPLY_STATUS_OK ||
-            (i && got.type == REPLY_TYPE_INTEGER && got.number != i))
+        if (got.failure || (i && got.type == REPLY_TYPE_INTEGER && got.number != i))
             fail_msg("%s%d%s replied %.*s", before, i, after, (int)reply.size, reply.data);
     }
     uint64_t ms = (world_now(c.w) - began) / MILLISECOND;

@@ -120,7 +120,7 @@ static void catch_up(struct site *standby, struct site *primary)
 
 static void on_reply(void *done, struct parsed_reply reply)
 {
-    assert_int_equal(reply.status, REPLY_STATUS_OK);
+    assert_int_equal(reply.failure, FAILURE_NONE);
     *(bool *)done = true;
 }
 

@@ -78,7 +78,7 @@ static void on_answer(void *ctx, struct parsed_reply reply)
 {
     struct answer *a = ctx;
     a->done = true;
-    if (reply.status != REPLY_STATUS_OK)
+    if (reply.failure)
         snprintf(a->error, sizeof a->error, "%.*s", (int)reply.bytes.size, reply.bytes.data);
 }
 
@@ -408,7 +408,7 @@ TEST(a_former_appliers_late_step_changes_nothing)
                      &answer);
     world_leave(t.b.c.w, 0);
     AWAIT(&t.b, answer.done);
-    assert_non_null(strstr(answer.error, STANDBY_STALE));
+    assert_non_null(strstr(answer.error, "STALESTEP"));
     buf_deinit(&state);
     expect_current(&t.b, &t.a);
     stop(&t);

@@ -842,9 +842,32 @@ def same_change(ours, theirs, command):
     return ours == theirs or name in (CHANGE_HIDDEN_BY_REDIS if ours else CHANGE_INVENTED_BY_REDIS)
 
 
+# After its own error, a BEGIN transaction goes on and commits. An error for a command that the other
+# server accepts must therefore be a refusal, unless it is listed here: {text: the commands}.
+OWN_ERRORS = {
+    "syntax error": "BITCOUNT BITPOS",  # Redis 7.0 returns before it has read all arguments
+    "not an integer": "BITCOUNT BITPOS",  # for the same reason
+    "invalid cursor": "SCAN HSCAN SSCAN ZSCAN",  # Redis 7.0 accepts negative cursors
+    "can't be converted into double": "SORT SORT_RO",  # Redis accepts hexadecimal and empty scores
+    "invalid expire time": "RESTORE",  # in Redis, the time overflows
+    "out of range": "LPOS LREM LSET",  # in Redis, the number overflows
+}
+
+
+def is_unlisted_own_error(ours, theirs, command):
+    if not isinstance(ours, Error) or ours.is_refusal or isinstance(theirs, Error):
+        return False
+    if any(text in ours and command[0].upper().decode("latin1") in names.split() for text, names in OWN_ERRORS.items()):
+        return False
+    print(f"# {command[0]!r} fails with its own error, although the other server accepts it: {ours}")
+    return True
+
+
 def agree(server, ours, theirs, command):
     if same(ours, theirs, command):
         return True
+    if is_unlisted_own_error(ours, theirs, command):
+        return False
     ours, theirs = versions.comparable(server, ours, theirs, command)
     return same(ours, theirs, command) or forgive(ours, theirs, command) or versions.forgive(server, ours, theirs, command)
 

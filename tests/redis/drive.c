@@ -3,6 +3,8 @@
  * invariant checks, and writes the raw replies to standard output. It uses the real clock. HELLO 2
  * and HELLO 3 select the RESP version.
  *
+ * An error that is not the command's own (base/outcome.h) has the type byte '!' instead of '-'.
+ *
  * Two extra commands help to set up keys. The prefix UNCHECKED runs a request once, without the
  * fixture's checks. BACKDATE key sets the key's expiry in the past without deleting the key.
  *
@@ -131,7 +133,12 @@ static struct bytes run(struct world *w, struct script_engine *e, struct resp_ar
     struct resp_args rest = {.v = args->v + w->unchecked, .count = args->count - w->unchecked};
     if (rest.count == 2 && bytes_equal_nocase(rest.v[0], "backdate")) return backdate(w, rest.v[1]);
     resolve(w, e, &rest);
-    return world_run_raw(w, rest.v, rest.count);
+    struct bytes reply = world_run_raw(w, rest.v, rest.count);
+    if (failure_outcome(w->failure) < OUTCOME_REFUSED) return reply;
+    buf_clear(&w->text);
+    buf_append_bytes(&w->text, reply);
+    w->text.data[0] = '!';
+    return buf_bytes(&w->text);
 }
 
 /* Runs and removes every complete request in `in`. Returns false after a protocol or write

@@ -186,6 +186,8 @@ def rejects_overflow(ours, request):
 
 
 def agree(server, ours, theirs, request):
+    if differential.is_unlisted_own_error(ours[0], theirs[0], request):
+        return False
     if rejects_overflow(ours[0], request):
         return True
     command = [word.upper() if word == b"claim" else word for word in [request[0].upper()] + request[1:]]

@@ -18,7 +18,8 @@ MARK = b"mark"  # A channel whose messages separate the events of one command fr
 
 
 class Error(str):
-    """An error reply."""
+    """An error reply. `is_refusal` is true if the driver reports that it is not the command's own."""
+    is_refusal = False
 
 
 class Simple(str):
@@ -32,8 +33,10 @@ def read_reply(f):
     kind, rest = line[:1], line[1:-2]
     if kind == b"+":
         return Simple(rest.decode("latin1"))
-    if kind == b"-":
-        return Error(rest.decode("latin1"))
+    if kind in b"-!":
+        error = Error(rest.decode("latin1"))
+        error.is_refusal = kind == b"!"
+        return error
     if kind == b":":
         return int(rest)
     if kind in b"$=":

@@ -274,9 +274,9 @@ TEST(a_hash_too_large_for_one_log_entry_is_not_copied_and_nothing_changes)
         struct bytes v[4] = {BYTES("hset"), BYTES("h"), bytes_str(name), bytes_of(value, size)};
         assert_string_equal(world_run_args(&w, v, 4), "1");
     }
-    EXPECT_RUN(&w, "copy h {h}2", COLLECTION_ERR_COPY);
+    EXPECT_RUN(&w, "copy h {h}2", "ERR " COLLECTION_TEXT_COPY);
     assert_false(w.wrote);
-    EXPECT_RUN(&w, "rename h other", COLLECTION_ERR_COPY);
+    EXPECT_RUN(&w, "rename h other", "ERR " COLLECTION_TEXT_COPY);
     assert_false(w.wrote);
     EXPECT_RUN(&w, "rename h {h}2", "OK");
     mem_free(value);

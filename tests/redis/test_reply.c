@@ -101,17 +101,17 @@ TEST(a_reply_is_read_back_as_a_status_and_a_value)
     assert_true(reply_parse_next(&all, &item) && item.type == REPLY_TYPE_STRING);
     EXPECT_BYTES(item.bytes, "a\r\n");
     assert_true(reply_parse_next(&all, &item) && item.type == REPLY_TYPE_NIL);
-    assert_true(reply_parse_next(&all, &item) && reply_is_retryable(item));
+    assert_true(reply_parse_next(&all, &item) && item.failure == FAILURE_OWN);
     EXPECT_BYTES(item.bytes, "TRYAGAIN soon");
     assert_false(reply_parse_next(&all, &item));
-    assert_int_equal(reply_parse(BYTES("-ERR no\r\n")).status, REPLY_STATUS_REJECTED);
+    assert_int_equal(reply_parse(BYTES("-ERR no\r\n")).failure, FAILURE_OWN);
 }
 
 TEST(a_truncated_reply_has_an_unknown_status)
 {
     struct bytes whole = BYTES("$10\r\n0123456789\r\n");
     for (size_t size = 0; size < whole.size; size++)
-        assert_int_equal(reply_parse(bytes_of(whole.data, size)).status, REPLY_STATUS_UNKNOWN);
+        assert_int_equal(reply_parse(bytes_of(whole.data, size)).failure, FAILURE_NO_REPLY);
 }
 
 static void random_reply(struct prng *r, struct reply *out, int depth)
@@ -228,6 +228,35 @@ TEST(the_nesting_of_a_reply_is_bounded)
     assert_int_equal(reply_parse_size(buf_bytes(&deep)), REPLY_MALFORMED);
     assert_int_equal(reply_parse_size(bytes_of(deep.data + 4, deep.size - 4)), deep.size - 4);
     buf_deinit(&deep);
+}
+
+TEST(every_failure_has_a_row_whose_code_its_text_shows)
+{
+    for (enum failure why = FAILURE_WRONGTYPE; why < FAILURE_COUNT; why++) {
+        SCOPED_BUF text = {0};
+        enum failure recorded = FAILURE_NONE;
+        struct reply out = {&text, 2, .failure = &recorded};
+        failure_text(why) ? reply_fail(&out, why) : reply_failf(&out, why, "because %d", 1);
+        struct parsed_reply got = reply_parse(buf_bytes(&text));
+        assert_int_equal(recorded, why);
+        assert_int_not_equal(failure_outcome(why), OUTCOME_DONE);
+        assert_int_equal(error_code_of(got.bytes), failure_code(why));
+        /* Only UNKNOWN leaves the outcome open (G5). */
+        assert_int_equal(failure_code(why) == ERROR_UNKNOWN,
+                         failure_outcome(why) == OUTCOME_UNKNOWN);
+        assert_int_equal(failure_decode(failure_outcome(why), why), why);
+        assert_int_equal(failure_outcome(failure_decode(failure_outcome(why), 255)),
+                         failure_outcome(why));
+    }
+}
+
+TEST(a_code_is_a_whole_first_word)
+{
+    assert_int_equal(error_code_of(BYTES("UNKNOWN")), ERROR_UNKNOWN);
+    assert_int_equal(error_code_of(BYTES("UNKNOWN_SKU 42")), ERROR_OTHER);
+    assert_int_equal(error_code_of(BYTES("BUSYKEY Target key name already exists.")), ERROR_OTHER);
+    assert_int_equal(error_code_of(BYTES("ERR cannot fetch: OOM now")), ERROR_ERR);
+    assert_int_equal(error_code_of((struct bytes){0}), ERROR_OTHER);
 }
 
 TEST_MAIN

@@ -147,11 +147,16 @@ TEST(sort_rejects_hashes_strings_and_streams)
     world_add(&w, "hset large", "field or value ", 0, 2000);
     EXPECT_RUN(&w, "set string a", "OK");
     EXPECT_RUN(&w, "xadd stream 1-1 a b", "'1-1'");
-    EXPECT_RUN(&w, "sort_ro small", ERR_WRONGTYPE);
-    EXPECT_RUN(&w, "sort small store l", ERR_WRONGTYPE);
-    EXPECT_RUN(&w, "sort large alpha", ERR_WRONGTYPE);
-    EXPECT_RUN(&w, "sort string", ERR_WRONGTYPE);
-    EXPECT_RUN(&w, "sort stream", ERR_WRONGTYPE);
+    EXPECT_RUN(&w, "sort_ro small",
+               "WRONGTYPE Operation against a key holding the wrong kind of value");
+    EXPECT_RUN(&w, "sort small store l",
+               "WRONGTYPE Operation against a key holding the wrong kind of value");
+    EXPECT_RUN(&w, "sort large alpha",
+               "WRONGTYPE Operation against a key holding the wrong kind of value");
+    EXPECT_RUN(&w, "sort string",
+               "WRONGTYPE Operation against a key holding the wrong kind of value");
+    EXPECT_RUN(&w, "sort stream",
+               "WRONGTYPE Operation against a key holding the wrong kind of value");
     world_deinit(&w);
 }
 

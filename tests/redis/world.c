@@ -229,7 +229,7 @@ static void evaluate(struct world *w, const struct command *c, const struct cmd_
     static const struct audience audience = {one_listener};
     static const struct view_source vtable = {source_get, source_range, NULL};
     struct view_source source = vtable;
-    struct reply reply = {out, w->version};
+    struct reply reply = {out, w->version, .failure = out == &w->first ? &w->failure : NULL};
 
     source.ctx = w;
     buf_clear(out);
@@ -305,10 +305,11 @@ static void evaluate_with_misses(struct world *w, const struct command *c, const
 struct bytes world_run_raw(struct world *w, struct bytes *v, uint32_t count)
 {
     struct cmd_args a = {v, count};
-    struct reply reply = {&w->first, w->version};
+    struct reply reply = {&w->first, w->version, .failure = &w->failure};
     const struct command *c = command_find(&a, NULL);
 
     w->wrote = false;
+    w->failure = FAILURE_NONE;
     buf_clear(&w->messages);
     buf_clear(&w->first);
     if (!c) {
@@ -322,7 +323,7 @@ struct bytes world_run_raw(struct world *w, struct bytes *v, uint32_t count)
             reply_errorf(&reply, "ERR '%s' needs a node", c->name);
     } else if (!world_try(w, &a, w->limits, &w->first)) {
         buf_clear(&w->first);
-        reply_error(&reply, WORLD_REFUSED);
+        reply_relay(&reply, FAILURE_LIMIT, BYTES(WORLD_REFUSED));
     } else {
         buf_clear(&w->effects);
         buf_append_bytes(&w->effects, buf_bytes(&w->view.effects));

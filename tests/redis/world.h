@@ -44,11 +44,12 @@ struct world {
     struct script_runner *scripts; /* NULL (the default) disables scripts. */
     const struct user *user;       /* The ACL user. NULL (the default) has all permissions. */
     struct world_limits limits;    /* A command that exceeds these returns WORLD_REFUSED. */
-    uint32_t events;     /* Keyspace notifications (redis/command/notify.h); off by default. */
-    struct buf messages; /* The notifications of the last command (redis/command/message.h). */
-    bool unchecked;      /* Skips the second run and the checks, for speed. */
-    bool wrote;          /* True if the last command had effects. */
-    uint32_t misses;     /* Cache misses in the second run of the last command. */
+    uint32_t events;      /* Keyspace notifications (redis/command/notify.h); off by default. */
+    struct buf messages;  /* The notifications of the last command (redis/command/message.h). */
+    bool unchecked;       /* Skips the second run and the checks, for speed. */
+    bool wrote;           /* True if the last command had effects. */
+    enum failure failure; /* Why the last command has failed, if it has. */
+    uint32_t misses;      /* Cache misses in the second run of the last command. */
 
     struct view view;
     struct resp_args args;

@@ -7,7 +7,8 @@
  * happen at any step:
  *
  * - a change: a group gets a new leader, group 0 splits, or the two groups merge;
- * - a loss: a connection breaks with all its commands and replies, or a leader forgets its fence.
+ * - a loss: a connection breaks with all its commands and replies, or a leader forgets its fence;
+ * - an error: a leader or a transaction ends a command with any outcome other than OUTCOME_DONE.
  *
  * Each run is checked for these properties:
  *
@@ -16,10 +17,11 @@
  * - A command that succeeds has taken effect, and one that is refused has not.
  * - Every command gets its reply, although a waiting one is woken only by order_next.
  * - With --strict 1, no command starts after the client was told that an earlier write has failed.
- * - No command fails without a loss.
+ * - With --strict 1 and without a loss, no command takes effect behind a write that was dropped.
+ * - No command fails without a loss, unless an error is its own or has halted the pipeline.
  * - A command is sent at once if all earlier ones have finished.
  *
- *   order_explorer [--changes N] [--losses N] [--strict 0|1]
+ *   order_explorer [--changes N] [--losses N] [--errors N] [--strict 0|1]
  *
  * Exit status: 0 for no violation, 1 for a violation (its path is printed), 2 for wrong usage. */
 #include "../explore.h"
@@ -58,7 +60,8 @@ struct command {
     uint8_t kind, stage, group;
     uint8_t message, term, epoch; /* of its latest attempt */
     uint8_t saw;                  /* the writes that a read has observed */
-    bool awake, started, spans, may_have_run, unknown, gave_up, must_fail;
+    uint8_t outcome, error; /* enum outcome: of its reply, and of the error that was drawn for it */
+    bool awake, started, spans, may_have_run, may_close, must_fail, follows_dropped;
     bool keeps_layout; /* leader_order_slot_end */
 };
 
@@ -74,13 +77,14 @@ struct state {
     struct layout real, known;
     uint8_t fence[GROUPS]; /* as in node/router/leader_order.c */
     uint8_t applied;       /* the set of writes that have taken effect */
-    uint8_t epoch, changes, losses, splits;
+    uint8_t epoch, changes, losses, errors, splits;
     bool known_splits; /* the node knows of a second group, which a merge does not remove */
     bool reshaped, broke, forgot;
 };
 
 static struct state s;
-static uint32_t changes_max = 2, losses_max = 1, strict;
+static uint32_t changes_max = 2, losses_max = 1, errors_max, strict;
+static uint32_t outcomes_replied; /* a bit set, over all runs */
 static const char *violation;
 
 static void check(bool holds, const char *otherwise)
@@ -114,6 +118,7 @@ static bool must_keep_order(uint32_t i, uint32_t j)
 static void execute(uint32_t i)
 {
     check(!s.command[i].must_fail, "a command has started after an earlier write had failed");
+    check(!s.command[i].follows_dropped || s.losses, "a command has run behind a dropped write");
     s.command[i].saw = s.applied;
     if (!kind_of(i)->writes || (kind_of(i)->token && s.applied & 1 << i)) return;
     check(!(s.applied & 1 << i), "a write took effect twice");
@@ -125,9 +130,11 @@ static void execute(uint32_t i)
 static void check_reply(uint32_t i)
 {
     const struct command *c = &s.command[i];
-    if (c->stage == ORDER_REFUSED || c->unknown) {
-        check(s.losses, "a command failed without a loss");
-        check(c->unknown || !(s.applied & 1 << i), "a refused write has taken effect");
+    outcomes_replied |= 1u << c->outcome;
+    if (c->outcome >= OUTCOME_REFUSED) {
+        check(s.losses || c->error || c->follows_dropped, "a command failed without a cause");
+        check(c->outcome == OUTCOME_UNKNOWN || !(s.applied & 1 << i),
+              "a refused write has taken effect");
     } else if (kind_of(i)->writes) {
         check(s.applied & 1 << i, "a write succeeded without effect");
     } else {
@@ -149,14 +156,17 @@ static void wake_next(void)
 static void set_stage(uint32_t i, enum order_stage stage)
 {
     struct command *c = &s.command[i];
-    uint32_t facts = (c->may_have_run ? ORDER_MAY_HAVE_RUN : 0) | (c->gave_up ? ORDER_GAVE_UP : 0);
+    uint32_t facts =
+        (c->may_have_run ? ORDER_MAY_HAVE_RUN : 0) | (c->may_close ? ORDER_MAY_CLOSE : 0);
+    if (kind_of(i)->writes) facts |= ORDER_WRITES;
     if (c->group != UINT8_MAX) facts |= ORDER_KEYED;
     if (stage == ORDER_SENT && kind_of(i)->undeclared) facts |= ORDER_UNDECLARED;
-    if (stage >= ORDER_RAN && !kind_of(i)->writes) facts |= ORDER_REPEATABLE;
+    if (stage == ORDER_FINISHED && !kind_of(i)->writes) facts |= ORDER_REPEATABLE;
     uint32_t group = c->group == UINT8_MAX ? ORDER_NO_GROUP : c->group;
     c->stage = stage;
+    if (stage != ORDER_FINISHED) c->outcome = OUTCOME_DONE;
     c->awake = stage == ORDER_QUEUED || stage == ORDER_COORDINATED;
-    order_note(&s.order, i, (struct order_event){stage, facts, group, s.epoch});
+    order_note(&s.order, i, (struct order_event){stage, facts, group, s.epoch, c->outcome});
     wake_next();
 }
 
@@ -178,12 +188,14 @@ static void coordinate(uint32_t i)
     set_stage(i, ORDER_COORDINATED);
 }
 
-static void fail(uint32_t i, bool unknown)
+/* request_done */
+static void finish(uint32_t i, enum outcome outcome, bool may_close)
 {
     struct command *c = &s.command[i];
-    c->unknown = unknown || c->may_have_run;
-    c->gave_up = true;
-    set_stage(i, unknown ? ORDER_RAN : ORDER_REFUSED);
+    if (c->may_have_run && outcome >= OUTCOME_REFUSED) outcome = OUTCOME_UNKNOWN;
+    c->outcome = (uint8_t)outcome;
+    c->may_close = may_close;
+    set_stage(i, ORDER_FINISHED);
 }
 
 static bool spans_groups(uint32_t i)
@@ -198,9 +210,11 @@ static bool parse(uint32_t next_differs)
     if (i == COMMANDS || order_stops_parser(&s.order)) return false;
     const struct kind *k = kind_of(i);
     s.order.sharded = strict && s.known_splits;
-    if (s.order.halted_end) { /* pipeline_order_rejects */
+    if (order_rejects_input(&s.order)) { /* reject_if_halted */
         order_add(&s.order);
-        set_stage(i, ORDER_REFUSED);
+        order_note_outcome(&s.order, i, OUTCOME_REFUSED, 0);
+        s.command[i].stage = ORDER_FINISHED;
+        s.command[i].outcome = OUTCOME_REFUSED;
         return true;
     }
     uint32_t group = s.known.slot_group[k->slot];
@@ -254,7 +268,8 @@ static bool try_queued(uint32_t i)
     if (answer == ORDER_WAIT) {
         c->awake = false;
     } else if (answer == ORDER_OVERTAKEN || answer == ORDER_HALTED) {
-        fail(i, false);
+        finish(i, answer == ORDER_HALTED ? OUTCOME_REFUSED : OUTCOME_DROPPED,
+               answer != ORDER_HALTED);
     } else {
         for (uint64_t read = i; order_next_stale_read(&s.order, i, &read);)
             set_stage((uint32_t)read, ORDER_QUEUED);
@@ -278,12 +293,12 @@ static bool run_transaction(uint32_t i)
         enum order_answer answer = order_ask(&s.order, i);
         c->started = answer == ORDER_GO;
         c->awake = false;
-        if (answer == ORDER_HALTED) fail(i, false);
+        if (answer == ORDER_HALTED) finish(i, OUTCOME_REFUSED, false);
     } else if (kind_of(i)->undeclared && order_was_passed(&s.order, i)) {
-        fail(i, false);
+        finish(i, OUTCOME_DROPPED, false);
     } else {
         execute(i);
-        set_stage(i, ORDER_RAN);
+        finish(i, OUTCOME_DONE, false);
     }
     return true;
 }
@@ -314,9 +329,11 @@ static bool receive(uint32_t i)
     if (!is_deliverable(i, false)) return false;
     if (c->message == CROSS_GROUP && order_may_leave_group(&s.order, i)) {
         coordinate(i);
+    } else if (c->message == DONE) {
+        finish(i, c->outcome, c->outcome == OUTCOME_DROPPED);
     } else {
         c->spans = c->message == CROSS_GROUP;
-        set_stage(i, c->message == DONE ? ORDER_RAN : ORDER_QUEUED);
+        set_stage(i, ORDER_QUEUED);
     }
     return true;
 }
@@ -325,10 +342,10 @@ static bool reply(uint32_t unused)
 {
     (void)unused;
     uint32_t i = (uint32_t)s.order.first;
-    if (i == s.order.end || s.command[i].stage < ORDER_RAN) return false;
+    if (i == s.order.end || s.command[i].stage != ORDER_FINISHED) return false;
     check_reply(i);
-    if (strict && s.command[i].gave_up && kind_of(i)->writes) {
-        order_halt(&s.order);
+    if (s.command[i].outcome) (void)order_note_error_reply(&s.order, COMMANDS - s.order.end, false);
+    if (strict && s.command[i].outcome >= OUTCOME_DROPPED && kind_of(i)->writes) {
         for (uint32_t j = i + 1; j < COMMANDS; j++)
             s.command[j].must_fail |=
                 j >= s.order.end || !(order_was_sent(&s.order, j) || s.command[j].started);
@@ -358,10 +375,19 @@ static bool learn_leader(uint32_t group)
 
 /* ---- the leaders ---- */
 
-/* request_evaluate */
-static enum message evaluate(uint32_t i)
+/* Runs the command, unless the outcome means that it had no effect. */
+static void run_with_outcome(uint32_t i, enum outcome outcome)
 {
-    const struct command *c = &s.command[i];
+    s.command[i].error |= (uint8_t)outcome;
+    if (outcome != OUTCOME_REFUSED && outcome != OUTCOME_DROPPED) execute(i);
+    if (!strict || outcome < OUTCOME_DROPPED || !kind_of(i)->writes) return;
+    for (uint32_t j = i + 1; j < COMMANDS; j++) s.command[j].follows_dropped = true;
+}
+
+/* request_evaluate */
+static enum message evaluate(uint32_t i, enum outcome outcome)
+{
+    struct command *c = &s.command[i];
     const struct kind *k = kind_of(i);
     uint8_t *fence = &s.fence[c->group], id = (uint8_t)(i + 1);
     bool exists = !c->group || c->group == s.real.slot_group[1];
@@ -378,14 +404,20 @@ static enum message evaluate(uint32_t i)
         result = CROSS_GROUP;
     }
     *fence = result != DONE;
-    if (result == DONE) execute(i);
-    return result;
+    if (result != DONE) return result;
+    run_with_outcome(i, outcome);
+    c->outcome = (uint8_t)outcome;
+    /* fence_behind_failure */
+    bool halts = strict && order_outcome_halts(outcome, k->writes ? ORDER_WRITES : 0);
+    *fence = (halts || (outcome == OUTCOME_DROPPED && k->undeclared)) &&
+             !MUTANT(write_passes_dropped_write);
+    return DONE;
 }
 
 static bool deliver(uint32_t i)
 {
     if (!is_deliverable(i, true)) return false;
-    s.command[i].message = (uint8_t)evaluate(i);
+    s.command[i].message = (uint8_t)evaluate(i, OUTCOME_DONE);
     return true;
 }
 
@@ -422,7 +454,7 @@ static bool break_connection(uint32_t i)
         if (!lost[j]) continue;
         s.command[j].may_have_run |= kind_of(j)->token;
         set_stage(j, ORDER_QUEUED);
-        if (kind_of(j)->writes && !kind_of(j)->token) fail(j, true);
+        if (kind_of(j)->writes && !kind_of(j)->token) finish(j, OUTCOME_UNKNOWN, true);
     }
     s.epoch++;
     return true;
@@ -436,6 +468,28 @@ static bool forget_fence(uint32_t group)
     s.losses++;
     s.forgot = true;
     s.fence[group] = 0;
+    return true;
+}
+
+/* `argument` is 4 * command + outcome - 1. A leader's UNKNOWN is a broken connection instead, and
+ * a transaction with a token is retried until it knows its outcome. */
+static bool draw_error(uint32_t argument)
+{
+    uint32_t i = argument / 4;
+    enum outcome outcome = argument % 4 + 1;
+    struct command *c = &s.command[i];
+    if (s.errors == errors_max) return false;
+    if (c->stage == ORDER_COORDINATED && c->started) {
+        if (kind_of(i)->undeclared && order_was_passed(&s.order, i)) return false;
+        if (outcome == OUTCOME_UNKNOWN && (!kind_of(i)->writes || kind_of(i)->token)) return false;
+        run_with_outcome(i, outcome);
+        finish(i, outcome, false);
+    } else if (is_deliverable(i, true) && outcome != OUTCOME_UNKNOWN) {
+        c->message = (uint8_t)evaluate(i, outcome);
+    } else {
+        return false;
+    }
+    s.errors++;
     return true;
 }
 
@@ -460,6 +514,7 @@ static const struct step {
     {"split or merge", split_or_merge, 1, true},
     {"break the connection of command", break_connection, COMMANDS, true},
     {"forget the fence of group", forget_fence, GROUPS, true},
+    {"end a command with an error; 4 * command + outcome - 1 is", draw_error, 4 * COMMANDS, true},
 };
 
 static struct seen seen;
@@ -527,6 +582,7 @@ static uint32_t *option_of(const char *name)
 {
     if (!strcmp(name, "--changes")) return &changes_max;
     if (!strcmp(name, "--losses")) return &losses_max;
+    if (!strcmp(name, "--errors")) return &errors_max;
     return strcmp(name, "--strict") ? NULL : &strict;
 }
 
@@ -549,6 +605,11 @@ int main(int argc, char **argv)
         start(run / 2, run % 2);
         search();
         if (violation) return report(run % 2);
+    }
+    if (errors_max && outcomes_replied != (2u << OUTCOME_UNKNOWN) - 1) {
+        printf("order explorer: some outcome was never drawn; the bit set is %x\n",
+               outcomes_replied);
+        return 1;
     }
     printf("order explorer: no violation in %llu states\n", (unsigned long long)seen.count);
     return 0;

@@ -237,7 +237,7 @@ static bool fetch_report(struct client *c, const struct history_args *a, int64_t
     if (!r) return false;
     if (r->type == CLIENT_ERROR) {
         admin_report_error(r);
-        return bytes_starts_with(r->text, "ERR node ") || bytes_starts_with(r->text, "TRYAGAIN");
+        return bytes_starts_with(r->text, "ERR node ") || error_code_of(r->text) == ERROR_TRYAGAIN;
     }
     json_t *report = json_loadb((const char *)r->text.data, r->text.size, 0, NULL);
     if (!report) cli_fail("node %lld sent a malformed history", (long long)node);

@@ -46,7 +46,8 @@ static int show_status(const struct standby_args *a)
     struct promotion_status s;
     struct client *c = admin_connect(a->at);
     const struct client_reply *r = c ? admin_call(c, "SYNOD STANDBY STATUS") : NULL;
-    bool is_down = client_reply_failed(r, "CLUSTERDOWN") || client_reply_failed(r, "TRYAGAIN");
+    bool is_down =
+        client_reply_code(r) == ERROR_CLUSTERDOWN || client_reply_code(r) == ERROR_TRYAGAIN;
     if (is_down) r = admin_call(c, "INFO standby");
     int status = !r ? EXIT_FAILED : r->type == CLIENT_ERROR ? admin_report_error(r) : EXIT_DONE;
     if (status == EXIT_DONE) {
@@ -87,7 +88,7 @@ static void send_step(struct promotion *p, struct retry_client *rc, const struct
     }
     promotion_reply(p, !r || r->type == CLIENT_ERROR, r ? r->text : BYTES(""));
     /* The node may be cut off from the rest of its cluster. */
-    if (client_reply_failed(r, "CLUSTERDOWN")) retry_client_close(rc);
+    if (client_reply_code(r) == ERROR_CLUSTERDOWN) retry_client_close(rc);
 }
 
 static int run(struct promotion *p, struct retry_client side[2], uint64_t timeout_s)

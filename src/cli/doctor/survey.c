@@ -118,7 +118,7 @@ static void store_reply(struct survey_node *n, int p, const struct client_reply 
     char reason[sizeof n->missing[p]];
     json_t *j = r->type == CLIENT_ERROR ? NULL : parts[p].decode(r);
     if (j) return json_decref(n->part[p]), (void)(n->part[p] = j);
-    if (client_reply_failed(r, "NOPERM"))
+    if (client_reply_code(r) == ERROR_NOPERM)
         snprintf(reason, sizeof reason, "the user lacks the permission %s", parts[p].right);
     else if (client_reply_failed(r, "ERR unknown"))
         snprintf(reason, sizeof reason, "the server is too old for %s, or is not synod",

@@ -21,7 +21,7 @@
 int job_run_report_error(const struct client_reply *r, const char *name)
 {
     if (!r) return EXIT_FAILED; /* retry_client_call has printed the error. */
-    if (client_reply_failed(r, "NOJOB"))
+    if (client_reply_code(r) == ERROR_NOJOB)
         return cli_fail(
             "there is no job '%s'; `synod job list` and `synod job history` show the existing jobs",
             name);
@@ -36,7 +36,7 @@ int job_run_submit(struct retry_client *client, const struct job_args *w)
         retry_client_call(client, RETRY_CLIENT_TIMEOUT_MS, w->count, w->arg);
     if (r && r->type == CLIENT_BULK) return EXIT_DONE;
     bool name_is_generated = w->name[0];
-    if (name_is_generated && client_reply_failed(r, "NOPERM") &&
+    if (name_is_generated && client_reply_code(r) == ERROR_NOPERM &&
         memmem(r->text.data, r->text.size, w->name, strlen(w->name)))
         return cli_fail("your user may not submit a job named '%s' in this database, because a "
                         "job's name is checked like a key; pass a --name within your key "
@@ -168,7 +168,7 @@ static const struct client_reply *request_result(struct retry_client *client, co
     for (uint64_t until = clock_ms() + RESULT_RETRY_MS;; sleep_ms(POLL_INTERVAL_MS)) {
         const struct client_reply *r =
             retry_client_call(client, RETRY_CLIENT_TIMEOUT_MS, cursor.size ? 7 : 3, arg);
-        if (!client_reply_failed(r, "JOBRUNS") || clock_ms() >= until) return r;
+        if (client_reply_code(r) != ERROR_JOBRUNS || clock_ms() >= until) return r;
     }
 }
 
@@ -216,6 +216,6 @@ int job_run_show(struct retry_client *client, const char *name, size_t rows_max,
 int job_run_forget(struct retry_client *client, const char *name)
 {
     const struct client_reply *r = retry_client_call_job(client, "FORGET", name);
-    if (r && (r->type == CLIENT_STATUS || client_reply_failed(r, "NOJOB"))) return EXIT_DONE;
+    if (r && (r->type == CLIENT_STATUS || client_reply_code(r) == ERROR_NOJOB)) return EXIT_DONE;
     return job_run_report_error(r, name);
 }

@@ -36,7 +36,7 @@ static const struct client_reply *call(struct client *c, size_t count, const str
     struct bytes why = r ? r->text : bytes_str(client_error(c));
     (void)cli_fail("cannot read the sample with %.*s: %.*s%s", (int)arg[0].size,
                    (const char *)arg[0].data, (int)why.size, (const char *)why.data,
-                   r && client_reply_failed(r, "MOVED ") ? "; pass that address as --at" : "");
+                   r && client_reply_code(r) == ERROR_MOVED ? "; pass that address as --at" : "");
     return NULL;
 }
 

@@ -250,7 +250,7 @@ static void on_join_result(void *ctx, struct parsed_reply result)
         wire_put_joined(io_conn_out(a->conn), &(struct wire_joined){.node = (uint16_t)result.number,
                                                                     .cluster = n->identity.cluster,
                                                                     .rows = buf_bytes(&rows)});
-    } else if (a->conn && bytes_starts_with(result.bytes, "CLUSTERDOWN")) {
+    } else if (a->conn && failure_code(result.failure) == ERROR_CLUSTERDOWN) {
         wire_put_text(io_conn_out(a->conn), WIRE_REFUSE,
                       "CLUSTERDOWN no node can join while group 0, which stores the cluster map, "
                       "has no reachable leader; bring a majority of its nodes back, or use `synod "

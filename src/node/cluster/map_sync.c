@@ -609,7 +609,7 @@ static void on_register_reply(void *ctx, struct parsed_reply result)
 {
     struct node *n = ctx;
     n->cluster.map.request_pending = false;
-    if (result.type == REPLY_TYPE_ERROR && bytes_starts_with(result.bytes, "REFUSED"))
+    if (result.failure == FAILURE_UNSAFE_CHANGE)
         node_fatal(n, "%.*s", (int)result.bytes.size, (const char *)result.bytes.data);
 }
 

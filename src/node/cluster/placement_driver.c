@@ -67,7 +67,7 @@ static void on_command_reply(void *ctx, struct parsed_reply result)
 {
     struct placement_driver *d = ctx;
     d->pending--;
-    if (result.status != REPLY_STATUS_OK)
+    if (result.failure)
         trace_line("placement driver: command rejected: %.*s", (int)result.bytes.size,
                    (const char *)result.bytes.data);
 }

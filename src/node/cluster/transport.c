@@ -54,6 +54,7 @@ static void send_hello(struct node *n, struct io_conn *c, uint16_t to)
                        .history = lives,
                        .wal_end = n->wal_status.end_at_open,
                        .cluster_version = node_cluster_version_max(n),
+                       .protocol = WIRE_PROTOCOL,
                        .groups = n->identity.groups,
                        .sentinel_port = {n->config.sentinel_port[0], n->config.sentinel_port[1]},
                        .incarnation = n->identity.incarnation,
@@ -195,6 +196,18 @@ static void reject_other_cluster(struct node *n, struct io_conn *c, const struct
                      : "");
 }
 
+/* Returns true, with the reason in `text`, if the two nodes cannot work together. */
+static bool protocol_differs(const struct node *n, const struct wire_hello *h, char *text,
+                             size_t size)
+{
+    if (h->protocol == WIRE_PROTOCOL) return false;
+    snprintf(text, size,
+             "node %u uses peer protocol %u, and node %u uses %u, so their releases cannot run "
+             "together; stop all nodes, install the same release on each, and start them again",
+             h->node, h->protocol, n->identity.node, WIRE_PROTOCOL);
+    return true;
+}
+
 /* Validates a HELLO and returns its peer. Returns NULL if the connection must be closed; any
  * rejection has been written to it. */
 static struct peer *hello_check(struct node *n, struct io_conn *c, const struct wire_hello *h)
@@ -232,6 +245,11 @@ static struct peer *hello_check(struct node *n, struct io_conn *c, const struct 
         return NULL;
     }
     if (!p) return NULL; /* the node was removed, or is not the one that this node connected to */
+    if (protocol_differs(n, h, text, sizeof text)) {
+        wire_put_text(io_conn_out(c), WIRE_REFUSE, text);
+        peer_warn(p, text, c->peer);
+        return NULL;
+    }
     if (h->cluster_version < (n->ring.epoch ? n->ring.cluster_version : CLUSTER_VERSION_MIN)) {
         wire_put_text(io_conn_out(c), WIRE_REFUSE, TEXT_VERSION_TOO_OLD);
         peer_warn(p,

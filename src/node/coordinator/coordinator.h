@@ -38,13 +38,12 @@ void txn_session_commit(struct client *c, const struct command *cmd, const struc
 /* Handles ROLLBACK, which aborts the client's transaction, and ROLLBACK TO, which undoes the writes
  * after a savepoint. Writes OK or an error to `out`. */
 void txn_session_rollback(struct client *c, const struct cmd_args *a, struct reply *out);
-/* Enforces the rule of guarantee G3 for BEGIN. Call it for every command that the node has answered
- * at once with the encoded error `reply`, except inside MULTI. `cmd` and `a` are the command
- * without its wrapper; `cmd` is NULL if it is unknown. `refused` is true if the node has declined
- * to run a command that is valid in itself. May abort or end the client's transaction, or open an
- * aborted one. */
+/* Enforces the rule of guarantee G3 for BEGIN. Call it for every command that has failed with
+ * `error` outside the transaction's own evaluation, except inside MULTI. `cmd` and `a` are the
+ * command without its wrapper; `cmd` is NULL if it is unknown. May abort or end the client's
+ * transaction, or open an aborted one. */
 void txn_session_on_error(struct client *c, const struct command *cmd, const struct cmd_args *a,
-                          struct bytes reply, bool refused);
+                          struct parsed_reply error);
 /* If the client's transaction has been aborted, writes its error to `out` and returns true. It is
  * for PING and ECHO, with which pools check a connection. */
 bool txn_session_fails_health_check(const struct client *c, struct reply *out);

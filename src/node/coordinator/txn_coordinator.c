@@ -26,12 +26,6 @@
 #define KILL_AFTER (100 * MS)
 /* An overdue request that still waits for its turn in a pipeline checks this often. */
 #define TURN_CHECK_INTERVAL (1000 * MS)
-#define TEXT_TXN_LOCKED                                                                            \
-    "TXNABORT keys of this transaction were locked by other transactions, or their leaders were "  \
-    "busy or kept changing, for 10 s; nothing was changed, send it again"
-#define TEXT_CONTENDED                                                                             \
-    "TRYAGAIN overloaded: too many transactions are waiting for the same keys; nothing was "       \
-    "changed, send it again after a pause"
 
 /* ---- lifecycle ---- */
 
@@ -65,7 +59,7 @@ static void transaction_free(struct transaction *t)
     buf_deinit(&t->copy.hi);
     buf_deinit(&t->copy.staged);
     buf_deinit(&t->reply);
-    buf_deinit(&t->error);
+    buf_deinit(&t->error_text);
     buf_deinit(&t->token);
     for (int i = 0; i < TXN_TOKEN_ROWS_MAX; i++) buf_deinit(&t->interactive.token_rows[i]);
     buf_deinit(&t->interactive.cause);
@@ -122,23 +116,23 @@ static void detach_request(struct transaction *t)
 
 static struct transaction *begin_with(struct request *r, bool traced);
 
-/* Returns true if the command continues in a new transaction (ERR_PARTLY_DONE). An error of
+/* Returns true if the command continues in a new transaction (FAILURE_PARTLY_DONE). An error of
  * a later transaction must not claim that nothing was changed. */
 static bool continue_command(struct request *r)
 {
-    if (r->command->fanout != CMD_FANOUT_SCATTER || !bytes_starts_with(buf_bytes(&r->reply), "-"))
-        return false;
-    if (bytes_equal(buf_bytes(&r->reply), BYTES("-" ERR_PARTLY_DONE "\r\n"))) {
+    if (r->command->fanout != CMD_FANOUT_SCATTER || !r->failure.why) return false;
+    if (r->failure.why == FAILURE_PARTLY_DONE) {
         if (r->abandoned) return false;
         r->failure.partly_done = true;
-        buf_clear(&r->reply);
+        (void)request_clear_reply(r);
         return begin_with(r, false);
     }
     if (!r->failure.partly_done) return false;
     struct buf cause = r->reply;
     r->reply = (struct buf){0};
-    reply_errorf(&(struct reply){&r->reply, r->version}, "%s. Its last step failed: %.*s",
-                 ERR_PARTLY_DONE, (int)cause.size - 3, (const char *)cause.data + 1);
+    reply_failf(REQUEST_REPLY(r), FAILURE_UNKNOWN, "%s. Its last step failed: %.*s",
+                failure_text(FAILURE_PARTLY_DONE), (int)cause.size - 3,
+                (const char *)cause.data + 1);
     buf_deinit(&cause);
     return false;
 }
@@ -151,6 +145,7 @@ void transaction_reply(struct transaction *t)
     if (t->kind == TXN_KIND_INTERACTIVE) transaction_tick_at(t, t->interactive.keepalive_at);
     buf_clear(&r->reply);
     buf_move(&r->reply, &t->reply);
+    r->failure.why = t->failure;
     if (t->trace) {
         txn_trace_client_reply(t, r);
         return;
@@ -160,14 +155,18 @@ void transaction_reply(struct transaction *t)
     request_done(r);
 }
 
-static void fail_with_error(struct transaction *t, const char *text)
+/* Ends the transaction's session and its request, if it has them, with the error in t->reply. */
+static void reply_with_error(struct transaction *t)
 {
-    if (t->interactive.session) txn_session_aborted(t->interactive.session, bytes_str(text));
-    if (!t->r) return;
-    buf_clear(&t->reply);
-    reply_error(&(struct reply){&t->reply, t->r->version}, text);
-    t->r->failure.refused = true;
-    transaction_reply(t);
+    if (t->interactive.session) txn_session_aborted(t->interactive.session, transaction_result(t));
+    if (t->r) transaction_reply(t);
+}
+
+static void fail_with_error(struct transaction *t, enum failure why)
+{
+    struct reply out = transaction_clear_reply(t);
+    reply_fail(&out, why);
+    reply_with_error(t);
 }
 
 static bool lacks_leader(const struct transaction *t)
@@ -244,8 +243,8 @@ static struct transaction *start_retry(struct transaction *t)
     return next;
 }
 
-/* Returns the error for a transaction that was aborted at its deadline, and counts the cause. */
-static const char *explain_timeout(struct transaction *t)
+/* Returns why a transaction was aborted at its deadline, and counts the cause. */
+static enum failure explain_timeout(struct transaction *t)
 {
     enum timeout_cause cause = TIMEOUT_LOCKED;
     if (lacks_leader(t))
@@ -255,23 +254,22 @@ static const char *explain_timeout(struct transaction *t)
     else if (t->abort_pending) /* it was being evaluated, or waited for a time slice */
         cause = t->eval.long_running ? TIMEOUT_LONG : TIMEOUT_BUSY;
     if (t->r->client) timeout_count(t->node, cause);
-    return cause == TIMEOUT_LOCKED ? TEXT_TXN_LOCKED : timeout_text(cause);
+    return cause == TIMEOUT_LOCKED ? FAILURE_TXN_LOCKED : timeout_failure(cause);
 }
 
 static void on_aborted(struct transaction *t)
 {
     struct node *n = t->node;
-    SCOPED_BUF text = {0};
     /* the error or the slow group may concern only one member of a batch */
-    if ((t->error.size || t->stall.stalled) &&
-        txn_batch_dissolve(t, t->error.size ? TXN_BLAME_ANY : TXN_BLAME_WAIT)) {
-        buf_clear(&t->error);
+    if ((t->error || t->stall.stalled) &&
+        txn_batch_dissolve(t, t->error ? TXN_BLAME_ANY : TXN_BLAME_WAIT)) {
+        t->error = FAILURE_NONE;
         t->stall.stalled = false;
         t->retryable = true;
     }
     if (t->r && t->r->abandoned) {
         n->stats.txn_aborted++;
-        return fail_with_error(t, ERR_CLIENT_DISCONNECTED);
+        return fail_with_error(t, FAILURE_CLIENT_GONE);
     }
     /* an earlier copy of this request may have made the write */
     if (t->watch_failed && t->r->command->kind == CMD_IS_ONCE) {
@@ -279,8 +277,8 @@ static void on_aborted(struct transaction *t)
         return;
     }
     if (t->watch_failed) { /* a watched key was modified */
-        buf_clear(&t->reply);
-        reply_nil_array(&(struct reply){&t->reply, t->r->version});
+        struct reply out = transaction_clear_reply(t);
+        reply_nil_array(&out);
         transaction_reply(t);
         return;
     }
@@ -288,16 +286,15 @@ static void on_aborted(struct transaction *t)
         start_retry(t);
         return;
     }
-    if (t->error.size)
-        buf_append_bytes(&text, buf_bytes(&t->error));
+    struct reply out = transaction_clear_reply(t);
+    if (t->error)
+        reply_relay(&out, t->error, buf_bytes(&t->error_text));
     else if (t->kind == TXN_KIND_INTERACTIVE)
-        txn_session_put_abort(t, &text);
+        txn_session_put_abort(t, &out);
     else
-        buf_printf(&text, "%s", explain_timeout(t));
-    buf_u8(&text, 0);
+        reply_fail(&out, explain_timeout(t));
     n->stats.txn_aborted++;
-    if (t->r && t->kind != TXN_KIND_INTERACTIVE && !t->error.size) t->r->failure.gave_up = true;
-    fail_with_error(t, (const char *)text.data);
+    reply_with_error(t);
 }
 
 /* Aborts the attempt, and starts a new one unless the transaction is interactive or overdue. */
@@ -317,10 +314,7 @@ void transaction_reject(struct transaction *t)
 {
     if (txn_batch_dissolve(t, txn_batch_is_running(t) ? TXN_BLAME_ANY : TXN_BLAME_HEAD))
         return transaction_retry(t);
-    if (t->interactive.session)
-        txn_session_aborted(t->interactive.session, reply_parse(buf_bytes(&t->reply)).bytes);
-    t->r->failure.refused = true;
-    transaction_reply(t);
+    reply_with_error(t);
     transaction_event(t, TXN_EV_REJECTED, 0);
 }
 
@@ -339,8 +333,7 @@ static void reply_committed(const struct transaction *head, struct transaction *
 static void reply_unknown(const struct transaction *head, struct transaction *member)
 {
     bool slow = head->node->now > head->deadline && !lacks_leader(head);
-    member->r->failure.unknown = true;
-    fail_with_error(member, slow ? ERR_WRITE_TIMEOUT : ERR_OUTCOME_UNKNOWN);
+    fail_with_error(member, slow ? FAILURE_COMMIT_TIMEOUT : FAILURE_COMMIT_LEADER_LOST);
 }
 
 static void on_outcome(struct transaction *t, uint8_t outcome)
@@ -380,8 +373,8 @@ static void on_locked(struct transaction *t)
 
 static void on_request_failed(struct transaction *t, struct parsed_reply error)
 {
-    bool lost = error.status == REPLY_STATUS_UNKNOWN;
-    if (lost || error.status == REPLY_STATUS_TXNLOST)
+    bool lost = reply_is_unknown(error);
+    if (lost || error.failure == FAILURE_TXNLOST)
         txn_batch_report(t, (struct batch_event){lost ? BATCH_LOST_REPLY : BATCH_LOST_LOCKS});
     txn_session_note_error(t, error);
 }
@@ -391,17 +384,18 @@ void transaction_start_commit(struct transaction *t, const struct view *v)
     ASSERT(t->machine.phase == TXN_EVALUATING && !v->missed && !v->refused);
     txn_report_end(t, buf_bytes(&v->effects));
     if (t->undeclared_keys && t->r->client && order_was_passed(&t->r->client->order, t->r->seq))
-        return txn_eval_reject(t, ERR_OVERTAKEN);
+        return txn_eval_reject(t, FAILURE_OVERTAKEN);
     if (t->node->hooks.router->abandoned(t->r) && !MUTANT(block_in_txn))
-        return txn_eval_reject(t, ERR_CLIENT_DISCONNECTED);
+        return txn_eval_reject(t, FAILURE_CLIENT_GONE);
     /* The successor's LOCK travels while this transaction commits. The successor of a batch waits
      * for its reply instead, and so takes more requests with it. */
     if (!t->batching.batch) txn_queue_leave(t);
     if (!transaction_set_writes(t, v, txn_batch_size(t) > 1)) return;
     txn_batch_each(t, transaction_collect_messages, t);
     if (!transaction_commit(t, v))
-        txn_eval_reject(t, "ERR the transaction would write too much data in one group; "
-                           "nothing was changed; split it into smaller transactions");
+        txn_eval_rejectf(t, FAILURE_LIMIT,
+                         "the transaction would write too much data in one group; "
+                         "nothing was changed; split it into smaller transactions");
 }
 
 static void on_command_ran(struct transaction *t, struct view *v)
@@ -443,7 +437,7 @@ static void transaction_begin(struct transaction *t)
     t->tried_epoch = t->node->leader_epoch;
     if (t->r->abandoned) {
         transaction_set_stage(t, TXN_STAGE_OVER);
-        return fail_with_error(t, ERR_CLIENT_DISCONNECTED);
+        return fail_with_error(t, FAILURE_CLIENT_GONE);
     }
     transaction_plan(t);
     if (t->kind == TXN_KIND_LEADER_SCRIPT && !transaction_may_begin_at_leader(t)) return;
@@ -468,21 +462,18 @@ uint64_t txn_begin_pooled(struct node *n)
     return txn_pools_run(n, begin_with_pooled);
 }
 
-/* An overload rejection is always an error reply. The other two close the connection of a script or
- * an EXEC, as the same timeouts of a running transaction do. */
 static void reject_queued(struct transaction *t, enum txn_admission why)
 {
     transaction_set_stage(t, TXN_STAGE_OVER);
-    t->r->failure.gave_up = why == TXN_ADMIT_LOCKED || why == TXN_ADMIT_NO_LEADER;
-    if (!t->r->failure.gave_up) {
-        timeout_count(t->node, TIMEOUT_BUSY);
-        fail_with_error(t, why == TXN_ADMIT_OVERLOAD ? TEXT_CONTENDED : timeout_text(TIMEOUT_LONG));
-    } else if (why == TXN_ADMIT_LOCKED) {
+    if (why == TXN_ADMIT_LOCKED) {
         timeout_count(t->node, TIMEOUT_LOCKED);
-        fail_with_error(t, TEXT_TXN_LOCKED);
-    } else {
+        fail_with_error(t, FAILURE_TXN_LOCKED);
+    } else if (why == TXN_ADMIT_NO_LEADER) {
         timeout_count(t->node, TIMEOUT_NO_LEADER);
-        fail_with_error(t, ERR_NO_LEADER);
+        fail_with_error(t, FAILURE_NO_LEADER);
+    } else {
+        timeout_count(t->node, TIMEOUT_BUSY);
+        fail_with_error(t, why == TXN_ADMIT_OVERLOAD ? FAILURE_CONTENDED : FAILURE_NO_TURN);
     }
 }
 
@@ -518,7 +509,7 @@ static void begin_if_admitted(struct transaction *t)
 {
     if (t->kind == TXN_KIND_COMMAND && !t->tries && request_turn(t->r) == ORDER_HALTED) {
         transaction_set_stage(t, TXN_STAGE_OVER);
-        return fail_with_error(t, ERR_HALTED);
+        return fail_with_error(t, FAILURE_HALTED);
     }
     const struct group *g = txn_pipeline_demote(t);
     if (g) return return_to_router(t, g);
@@ -600,7 +591,7 @@ static struct transaction *begin_with(struct request *r, bool traced)
 struct request *txn_begin(struct client *c, const struct command *cmd, const struct cmd_args *a,
                           bool traced)
 {
-    bool behind = c->order.holding;
+    bool behind = order_is_held(&c->order);
     publish_order_enter(c, cmd, a, ORDER_SENDER_COORDINATOR);
     struct transaction *t = begin_with(request_new_parent(c, cmd, a), traced);
     if (!traced && txn_may_batch(cmd, a) && !c->node->config.no_txn_batching)
@@ -671,11 +662,11 @@ uint32_t txn_kill_scripts(struct node *n)
         if (!is_killable(t)) continue;
         txn_batch_detach(t);
         killed++;
-        buf_clear(&t->error);
-        buf_append_bytes(&t->error,
-                         bytes_str(t->kind == TXN_KIND_INTERACTIVE ? "TXNABORT" : "ERR"));
-        buf_append_bytes(&t->error, BYTES(" Error running script: it was killed by SCRIPT KILL; "
-                                          "nothing was changed"));
+        t->error = t->kind == TXN_KIND_INTERACTIVE ? FAILURE_SESSION_ABORTED : FAILURE_UNAVAILABLE;
+        buf_clear(&t->error_text);
+        buf_printf(&t->error_text,
+                   "%s Error running script: it was killed by SCRIPT KILL; nothing was changed",
+                   error_code_name(failure_code(t->error)));
         t->retryable = t->watch_failed = t->promoted = false;
         if (t->stage < TXN_STAGE_RUNNING) {
             txn_init_interactive(&t->machine);
@@ -696,7 +687,8 @@ void txn_free_all(struct node *n)
         if (t->r) (void)transaction_take_request(t);
         if (t->interactive.session)
             txn_session_aborted(t->interactive.session,
-                                BYTES("CLUSTERDOWN the node is shutting down"));
+                                reply_of_failure(FAILURE_NO_LEADER,
+                                                 BYTES("CLUSTERDOWN the node is shutting down")));
         if (t->trace) txn_trace_drop(t);
         txn_queue_leave(t);
         transaction_free_if_over(t);

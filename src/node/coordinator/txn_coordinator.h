@@ -47,11 +47,11 @@ void transaction_reply(struct transaction *t);
 const struct client *txn_session_client(const struct session *s);
 /* Marks an interactive transaction as aborted by the server, with the error text `error`. The
  * client's commands receive a TXNABORT error with that cause until COMMIT or ROLLBACK. */
-void txn_session_aborted(struct session *s, struct bytes error);
+void txn_session_aborted(struct session *s, struct parsed_reply error);
 /* Records a participant's error reply as the cause of an abort (transaction_note_cause). */
 void txn_session_note_error(struct transaction *t, struct parsed_reply error);
 /* Appends the text of an interactive transaction's TXNABORT error, with the recorded cause. */
-void txn_session_put_abort(const struct transaction *t, struct buf *out);
+void txn_session_put_abort(const struct transaction *t, struct reply *out);
 /* Evaluates the current command or COMMIT, whose locks and rows have arrived. */
 void txn_session_evaluate(struct transaction *t);
 /* Sends the reply of an interactive transaction's command, which is in t->reply. Aborts the

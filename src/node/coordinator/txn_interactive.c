@@ -113,42 +113,42 @@ void txn_session_note_error(struct transaction *t, struct parsed_reply error)
     const uint8_t *end = text.size ? memchr(text.data, ';', text.size) : NULL;
     if (end) text.size = (size_t)(end - text.data);
     size_t code = strlen("TXNLOST ");
-    if (error.status == REPLY_STATUS_TXNLOST && text.size > code)
+    if (error.failure == FAILURE_TXNLOST && text.size > code)
         transaction_note_cause(t, "%.*s", (int)(text.size - code), (const char *)text.data + code);
-    else if (error.status == REPLY_STATUS_UNKNOWN)
+    else if (reply_is_unknown(error))
         transaction_note_cause(t, "the leader of a group of its keys was lost or did not reply");
     else
         transaction_note_cause(t, "a group of its keys rejected a request (%.*s)",
                                quoted_size(text), (const char *)text.data);
 }
 
-void txn_session_put_abort(const struct transaction *t, struct buf *out)
+void txn_session_put_abort(const struct transaction *t, struct reply *out)
 {
     struct bytes cause = buf_bytes(&t->interactive.cause);
     if (!cause.size) cause = BYTES(CAUSE_ROUTE);
-    buf_printf(
-        out,
-        "TXNABORT the transaction was aborted because %.*s; nothing was changed; to keep its "
-        "priority, start over with BEGIN RETRY %" PRIu64 " and resend its commands",
-        (int)cause.size, (const char *)cause.data, t->start);
+    reply_failf(out, FAILURE_TXNABORT,
+                "the transaction was aborted because %.*s; nothing was changed; to keep its "
+                "priority, start over with BEGIN RETRY %" PRIu64 " and resend its commands",
+                (int)cause.size, (const char *)cause.data, t->start);
 }
 
-void txn_session_aborted(struct session *s, struct bytes error)
+void txn_session_aborted(struct session *s, struct parsed_reply error)
 {
     struct transaction *t = s->t;
-    if (bytes_starts_with(error, "TXNABORT ")) {
-        buf_append_bytes(&s->abort_error, error);
-    } else {
-        transaction_note_cause(t, "one of its commands was rejected (%.*s)", quoted_size(error),
-                               (const char *)error.data);
-        txn_session_put_abort(t, &s->abort_error);
+    SCOPED_BUF abort = {0};
+    if (failure_code(error.failure) != ERROR_TXNABORT) {
+        transaction_note_cause(t, "one of its commands was rejected (%.*s)",
+                               quoted_size(error.bytes), (const char *)error.bytes.data);
+        txn_session_put_abort(t, &(struct reply){&abort, 2});
+        error = reply_parse(buf_bytes(&abort));
     }
+    buf_append_bytes(&s->abort_error, error.bytes);
     t->interactive.session = NULL;
     s->t = NULL;
 }
 
 /* Aborts the transaction between two commands. */
-static void session_abort(struct session *s, struct bytes error)
+static void session_abort(struct session *s, struct parsed_reply error)
 {
     struct transaction *t = s->t;
     if (!t) return;
@@ -158,71 +158,24 @@ static void session_abort(struct session *s, struct bytes error)
     transaction_event(t, TXN_EV_REJECTED, 0);
 }
 
-/* Returns true for the errors by which a command itself reports one of synod's limits on size. The
- * limits that a view enforces abort a transaction in txn_eval.c. */
-static bool is_size_limit(struct bytes error)
-{
-    static const char *const prefixes[] = {
-        "ERR string exceeds maximum allowed size",
-        "ERR the result exceeds maximum allowed size",
-        "ERR the reply would be longer than the limit",
-        "ERR key is longer than",
-        "ERR key is too long",
-        "ERR field is longer than the limit",
-        "ERR the channel name is longer than the limit",
-        "ERR one command, script or transaction may publish",
-        "ERR cannot copy a key larger than",
-        "ERR too many input sets",
-        "ERR Insufficient memory",
-        "ERR the script is too large",
-        "ERR the arguments of redis.call are larger",
-        "ERR not enough memory",
-    };
-    for (size_t i = 0; i < COUNT_OF(prefixes); i++)
-        if (bytes_starts_with(error, prefixes[i])) return !MUTANT(begin_survives_size_limit);
-    /* Lua's library functions put the script's position before that text. */
-    return bytes_glob(BYTES("ERR user_*: not enough memory script: *"),
-                      bytes_of(error.data, (size_t)quoted_size(error)), false);
-}
-
-/* Returns true if the error of a command that has run is due to the server's state or limits. Any
- * other error is the command's own fault, because it follows from its arguments and the data. */
-static bool is_refusal(struct bytes error)
-{
-    static const char *const prefixes[] = {"OOM ",
-                                           "TRYAGAIN ",
-                                           "CLUSTERDOWN ",
-                                           "IOERR ",
-                                           "LOADING ",
-                                           "READONLY ",
-                                           "MASTERDOWN ",
-                                           "NOPERM ",
-                                           "ERR ACL failure in script",
-                                           "ERR the script ran for more than",
-                                           "ERR SAVEPOINT limit"};
-    for (size_t i = 0; i < COUNT_OF(prefixes); i++)
-        if (bytes_starts_with(error, prefixes[i])) return !MUTANT(begin_survives_refusal);
-    return is_size_limit(error);
-}
-
 static bool is_named(const struct command *cmd, const char *name)
 {
     return cmd && cmd == command_named(name);
 }
 
 void txn_session_on_error(struct client *c, const struct command *cmd, const struct cmd_args *a,
-                          struct bytes reply, bool refused)
+                          struct parsed_reply error)
 {
     struct session *s = c->session;
     bool begins = cmd && cmd->flags & CMD_NOMULTI && is_named(cmd, "begin");
     if (!s && !begins) return;
-    struct bytes error = reply_parse(reply).bytes;
+
     if (begins && !(s && s->t)) {
         if (MUTANT(rejected_begin_autocommits)) return;
         buf_printf(&session_new(c)->abort_error,
                    "TXNABORT the transaction did not start because BEGIN was rejected (%.*s); "
                    "nothing was changed",
-                   quoted_size(error), (const char *)error.data);
+                   quoted_size(error.bytes), (const char *)error.bytes.data);
     } else if (is_named(cmd, "commit") || (is_named(cmd, "rollback") && a->count == 1)) {
         /* The client's next commands do not belong to this transaction. */
         if (!MUTANT(rejected_commit_stays_open)) txn_session_free(c);
@@ -230,15 +183,16 @@ void txn_session_on_error(struct client *c, const struct command *cmd, const str
         /* The client is unaware of the open transaction, which a pool's previous user may have
          * left half done. The client's COMMIT must not apply it. */
         if (!MUTANT(nested_begin_continues)) session_abort(s, error);
-    } else if ((refused && !MUTANT(begin_survives_refusal)) || is_refusal(error)) {
+    } else if (failure_aborts_begin(error.failure)) {
         session_abort(s, error);
     }
 }
 
 static void reply_aborted(const struct session *s, const char *advice, struct reply *out)
 {
-    reply_errorf(out, "%.*s%s", (int)s->abort_error.size, (const char *)s->abort_error.data,
-                 advice);
+    SCOPED_BUF text = buf_copy(buf_bytes(&s->abort_error));
+    buf_append_bytes(&text, bytes_str(advice));
+    reply_relay(out, FAILURE_SESSION_ABORTED, buf_bytes(&text));
 }
 
 #define ADVICE_ROLLBACK "; this connection rejects commands until ROLLBACK"
@@ -354,11 +308,10 @@ void txn_session_begin(struct client *c, const struct cmd_args *a, struct reply 
 static enum view_result commit_token(struct transaction *t)
 {
     const struct buf *row = t->interactive.token_rows;
-    struct reply out = {&t->reply, t->r->version};
+    struct reply out = transaction_clear_reply(t);
     enum view_result done = VIEW_ABSENT;
     int64_t fixed_ms = t->view->now_ms;
     t->view->now_ms = t->now_ms; /* the token's lifetime starts at the commit */
-    buf_clear(&t->reply);
     reply_ok(&out);
     for (int i = 0; i < TXN_TOKEN_ROWS_MAX && row[i].size && done == VIEW_ABSENT; i++) {
         buf_clear(&t->reply);
@@ -425,8 +378,7 @@ static void command_start(struct transaction *t)
 void txn_session_reply(struct transaction *t)
 {
     struct txn_interactive *x = &t->interactive;
-    struct parsed_reply reply = reply_parse(buf_bytes(&t->reply));
-    if (reply.type == REPLY_TYPE_ERROR && is_refusal(reply.bytes)) return transaction_reject(t);
+    if (failure_aborts_begin(t->failure)) return transaction_reject(t);
     if (x->items_locked != t->items) x->locked_ms = t->now_ms;
     x->items_locked = t->items;
     x->time_fixed = t->now_ms && !MUTANT(begin_sees_expiry);
@@ -513,7 +465,7 @@ void txn_session_command(struct client *c, const struct command *cmd, const stru
     if (!route_group(c, cmd, a, &slot, out) && slot != SLOT_CROSS_GROUP) return;
     if (slot >= 0 && replica_rejects_disk_full(group_at_slot(c->node, (uint16_t)slot), cmd, a)) {
         c->node->stats.refused_full++;
-        reply_error(out, ERR_DISK_FULL);
+        reply_fail(out, FAILURE_DISK_FULL);
         return;
     }
     note_keys(s, cmd, a);
@@ -526,7 +478,7 @@ void txn_session_command(struct client *c, const struct command *cmd, const stru
 static void on_keepalive_reply(void *ctx, struct parsed_reply result)
 {
     struct transaction *t = ctx;
-    if (result.status == REPLY_STATUS_TXNLOST && transaction_idle(t)) {
+    if (result.failure == FAILURE_TXNLOST && transaction_idle(t)) {
         txn_session_note_error(t, result);
         transaction_event(t, TXN_EV_GIVE_UP, 0);
     }
@@ -605,10 +557,10 @@ void txn_session_savepoint(struct client *c, const struct cmd_args *a, struct re
     struct bytes name = a->v[1];
     if (reply_if_no_session(c, "SAVEPOINT", out) || reply_if_aborted(c, out)) return;
     if (name.size > NAME_MAX_SIZE || s->savepoints == SAVEPOINTS_MAX) {
-        reply_errorf(out,
-                     "ERR SAVEPOINT limit exceeded: a transaction may have at most %u savepoints, "
-                     "with names of at most %u bytes",
-                     SAVEPOINTS_MAX, NAME_MAX_SIZE);
+        reply_failf(out, FAILURE_LIMIT,
+                    "SAVEPOINT limit exceeded: a transaction may have at most %u savepoints, "
+                    "with names of at most %u bytes",
+                    SAVEPOINTS_MAX, NAME_MAX_SIZE);
         return;
     }
     s->savepoint = mem_realloc(s->savepoint, (s->savepoints + 1) * sizeof *s->savepoint);

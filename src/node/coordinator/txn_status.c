@@ -164,7 +164,7 @@ static void on_reply(void *ctx, struct parsed_reply result)
     struct status_query *q = a->q;
     if (result.type == REPLY_TYPE_STRING) {
         record_state(q, a->group, result.bytes);
-    } else if (result.status != REPLY_STATUS_OK) {
+    } else if (result.failure) {
         q->found[q->count++] = (struct group_state){a->group, STATE_NO_REPLY};
         q->no_reply++;
     }

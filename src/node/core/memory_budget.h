@@ -11,9 +11,6 @@
 #include "node/core/core.h"
 
 #define BUDGET_MIN (128ull << 20)
-#define ERR_MEMORY_BUDGET                                                                          \
-    "OOM this node has used up its memory budget (node-memory), usually for replies that clients " \
-    "do not read; nothing was changed, retry later"
 /* Creates the node's value cache, and applies the configured budget. */
 void budget_init(struct node *n);
 /* Sets the node's memory limit (its budget) in bytes; 0 means no limit. */

@@ -47,33 +47,27 @@ static void finish(struct snapshot_creation *c)
     request_done(r);
 }
 
-static void fail(struct snapshot_creation *c, const char *text)
-{
-    reply_error(&(struct reply){&c->r->reply, c->r->version}, text);
-    c->r->failure.refused = true;
-    finish(c);
-}
-
 /* ---- recording the snapshot ---- */
 
 static void on_recorded(void *ctx, struct parsed_reply result)
 {
     struct snapshot_creation *c = ctx;
-    SCOPED_BUF text = {0};
     c->in_flight--;
-    if (!c->over && result.status == REPLY_STATUS_OK) {
+    if (!c->over && !result.failure) {
         char name[DB_SNAPSHOT_NAME_BYTES + 1];
         db_snapshot_name_put(name, c->id);
         reply_bulk_str(&(struct reply){&c->r->reply, c->r->version}, name);
         finish(c);
     } else if (!c->over) {
-        bool unknown = result.status == REPLY_STATUS_UNKNOWN;
+        bool unknown = reply_is_unknown(result);
         if (!unknown) db_snapshot_release(c->node, c->id);
-        buf_append_bytes(&text, result.bytes);
-        buf_u8(&text, 0);
-        fail(c, unknown ? "UNKNOWN the leader of group 0 was lost while it recorded the snapshot; "
-                          "check with SNAPSHOT LIST whether the snapshot exists"
-                        : (const char *)text.data);
+        if (unknown)
+            reply_failf(REQUEST_REPLY(c->r), FAILURE_UNKNOWN,
+                        "the leader of group 0 was lost while it recorded the snapshot; "
+                        "check with SNAPSHOT LIST whether the snapshot exists");
+        else
+            reply_relay(REQUEST_REPLY(c->r), result.failure, result.bytes);
+        finish(c);
     }
     free_if_over(c);
 }
@@ -144,14 +138,12 @@ static void start_attempt(struct snapshot_creation *c)
 
 static void give_up(struct snapshot_creation *c)
 {
-    SCOPED_BUF text = {0};
-    buf_printf(&text,
-               "TRYAGAIN could not create a consistent snapshot of all groups within %u s (%.*s); "
-               "no snapshot exists and no group is frozen; retry later",
-               (unsigned)((c->node->now - c->began_at) / (1000 * MS)), (int)c->error.size,
-               (const char *)c->error.data);
-    buf_u8(&text, 0);
-    fail(c, (const char *)text.data);
+    reply_failf(REQUEST_REPLY(c->r), FAILURE_TRYAGAIN,
+                "could not create a consistent snapshot of all groups within %u s (%.*s); "
+                "no snapshot exists and no group is frozen; retry later",
+                (unsigned)((c->node->now - c->began_at) / (1000 * MS)), (int)c->error.size,
+                (const char *)c->error.data);
+    finish(c);
 }
 
 static void creation_tick(struct snapshot_creation *c)

@@ -144,14 +144,15 @@ static void keep_error(struct snapshot_attempt *c, struct bytes text)
 static void finish(struct snapshot_attempt *c)
 {
     struct request *r = c->r;
-    struct reply out = {&r->reply, r->version};
+    struct reply out = request_reply(r);
     SCOPED_BUF row = {0};
     if (c->created) {
         put_row(c, &row);
         reply_bulk(&out, buf_bytes(&row));
     } else {
         keep_error(c, BYTES("TRYAGAIN a group was split or merged a moment ago"));
-        reply_error_bytes(&out, buf_bytes(&c->error));
+        reply_relay(&out, FAILURE_TRYAGAIN,
+                    buf_bytes(&c->error)); /* its creator repeats every attempt */
     }
     db_snapshot_attempt_free(c->node);
     request_release_parent(r);
@@ -188,7 +189,7 @@ static bool parse_resume_reply(struct group_result *p, struct reader *r)
 static bool parse_reply(struct snapshot_attempt *c, const struct step_request *a,
                         struct parsed_reply result)
 {
-    if (result.status != REPLY_STATUS_OK) return false;
+    if (result.failure) return false;
     if (a->effect == DB_SNAPSHOT_FX_SNAP) return true;
     if (result.type != REPLY_TYPE_STRING) return false;
     struct reader r = reader_of(result.bytes);
@@ -203,9 +204,8 @@ static void on_reply(void *ctx, struct parsed_reply result)
     if (c && c->id == a->id && a->effect != DB_SNAPSHOT_FX_RELEASE) {
         bool yes = parse_reply(c, a, result);
         if (!yes)
-            keep_error(c, result.status == REPLY_STATUS_OK
-                              ? BYTES("ERR a group's leader sent a malformed reply")
-                              : result.bytes);
+            keep_error(c, !result.failure ? BYTES("ERR a group's leader sent a malformed reply")
+                                          : result.bytes);
         step(c, yes ? DB_SNAPSHOT_EV_YES : DB_SNAPSHOT_EV_NO, a->part);
     }
     mem_free(a);
@@ -280,8 +280,7 @@ void db_snapshot_attempt_begin(struct request *r)
 {
     struct node *n = r->node;
     if (n->coordinator.db_snapshot_attempt) {
-        reply_error(&(struct reply){&r->reply, r->version},
-                    "TRYAGAIN another snapshot is being created");
+        reply_failf(REQUEST_REPLY(r), FAILURE_TRYAGAIN, "another snapshot is being created");
         request_release_parent(r);
         return request_done(r);
     }

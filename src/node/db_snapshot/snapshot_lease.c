@@ -14,8 +14,7 @@ static void leases_received(void *ctx, struct parsed_reply result)
 {
     struct node *n = ctx;
     n->coordinator.snapshot_poll.pending = false;
-    if (n->lifecycle.dead || result.status != REPLY_STATUS_OK || result.type != REPLY_TYPE_STRING)
-        return;
+    if (n->lifecycle.dead || result.failure || result.type != REPLY_TYPE_STRING) return;
     for (uint32_t i = 0; i < n->group_count; i++)
         pins_apply_leases(n->group[i], result.bytes, n->coordinator.snapshot_poll.requested_at);
 }

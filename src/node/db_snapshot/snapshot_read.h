@@ -8,6 +8,7 @@
 
 #include "node/node.h"
 #include "redis/internal/db_snapshot.h"
+#include "redis/protocol/failure.h"
 
 /* Divide one group's part `p` of a database snapshot into slot ranges for parallel readers.
  * snapshot_range_count returns the number of ranges for this part if the whole snapshot should have
@@ -23,16 +24,19 @@ uint32_t snapshot_replica_nodes(struct node *n, uint32_t group, uint16_t *node);
 
 struct snapshot_stream;
 
+/* Receives the stream, or NULL, a failure and its text without the code. The text is valid only
+ * during the call. FAILURE_NO_SNAPSHOT means that this node lacks the data, although another
+ * replica may have it. FAILURE_TRYAGAIN is temporary. */
+typedef void snapshot_open_fn(void *ctx, struct snapshot_stream *s, enum failure why,
+                              const char *error);
+
 /* Opens a stream over the slots [slot_lo, slot_hi) of a database snapshot. The slots must have
  * belonged to one group when the snapshot was taken. Event loop thread only.
  *
  * `done` is called once on the event loop, possibly before this function returns, unless the node
- * shuts down first. It receives the stream, or NULL and an error text that is valid only during the
- * call. "NOSNAPSHOT ..." means that this node lacks the data, although another replica may have it.
- * "TRYAGAIN ..." is a temporary failure. */
+ * shuts down first. */
 void snapshot_open(struct node *n, uint64_t snapshot_id, uint16_t slot_lo, uint16_t slot_hi,
-                   void (*done)(void *ctx, struct snapshot_stream *s, const char *error),
-                   void *ctx);
+                   snapshot_open_fn *done, void *ctx);
 /* Closes and frees a snapshot stream, which need not have been read to its end. Call it on the
  * event loop thread, while no other thread is reading the stream. */
 void snapshot_close(struct snapshot_stream *s);

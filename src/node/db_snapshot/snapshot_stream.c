@@ -28,7 +28,7 @@ struct snapshot_stream {
     uint64_t deadline;
     /* node_stopped: the node shut down while a request was pending */
     bool request_pending, node_stopped;
-    void (*done)(void *ctx, struct snapshot_stream *s, const char *error);
+    snapshot_open_fn *done;
     void *ctx;
     /* state of the reading thread */
     const struct colocation *colocation;
@@ -54,12 +54,12 @@ static void stream_free(struct snapshot_stream *s)
     mem_free(s);
 }
 
-static void open_failed(struct snapshot_stream *s, const char *error)
+static void open_failed(struct snapshot_stream *s, enum failure why, const char *error)
 {
-    void (*done)(void *ctx, struct snapshot_stream *s, const char *error) = s->done;
+    snapshot_open_fn *done = s->done;
     void *ctx = s->ctx;
     stream_free(s);
-    done(ctx, NULL, error);
+    done(ctx, NULL, why, error);
 }
 
 /* Returns true if the pin matches its group's part in the snapshot's row. */
@@ -102,13 +102,15 @@ static void on_snapshot_row(void *ctx, struct parsed_reply result)
         stream_free(s);
         return;
     }
-    if (result.status != REPLY_STATUS_OK) {
-        open_failed(s, "TRYAGAIN cannot open the snapshot because group 0, which stores the list "
-                       "of snapshots, did not reply; retry");
+    if (result.failure) {
+        open_failed(s, FAILURE_TRYAGAIN,
+                    "cannot open the snapshot because group 0, which stores the list "
+                    "of snapshots, did not reply; retry");
     } else if (result.type == REPLY_TYPE_NIL || !db_snapshot_meta_get(result.bytes, &row) ||
                !pin_matches_row(s->pin, &row)) {
-        open_failed(s, "NOSNAPSHOT there is no such snapshot: it has expired, was dropped, or "
-                       "never existed; create a new one");
+        open_failed(s, FAILURE_NO_SNAPSHOT,
+                    "there is no such snapshot: it has expired, was dropped, or "
+                    "never existed; create a new one");
     } else {
         pin_take_row(s->pin, &row);
         pins_take_row(s->node, &row);
@@ -142,26 +144,28 @@ static void open_tick(struct snapshot_stream *s)
 {
     if (s->request_pending) return;
     if (s->pin->dropped) {
-        open_failed(s, "NOSNAPSHOT the snapshot has expired or was dropped; create a new one");
+        open_failed(s, FAILURE_NO_SNAPSHOT,
+                    "the snapshot has expired or was dropped; create a new one");
     } else if (!s->pin->has_row) {
         request_snapshot_row(s);
     } else if (pin_make_readable(s->pin)) {
         list_remove(&s->link);
-        s->done(s->ctx, s, NULL);
+        s->done(s->ctx, s, FAILURE_NONE, NULL);
     } else if (node_due(s->node, s->deadline)) {
-        open_failed(s, "TRYAGAIN cannot open the snapshot because this replica could not flush its "
-                       "memtable within 10 s; retry, or read from another replica");
+        open_failed(s, FAILURE_TRYAGAIN,
+                    "cannot open the snapshot because this replica could not flush its "
+                    "memtable within 10 s; retry, or read from another replica");
     }
 }
 
 void snapshot_open(struct node *n, uint64_t snapshot_id, uint16_t slot_lo, uint16_t slot_hi,
-                   void (*done)(void *ctx, struct snapshot_stream *s, const char *error), void *ctx)
+                   snapshot_open_fn *done, void *ctx)
 {
     ASSERT(slot_lo < slot_hi && slot_hi <= SLOT_COUNT);
     struct pin *p = groups_find_pin(n, snapshot_id, slot_lo, slot_hi);
     if (!p) {
-        done(ctx, NULL,
-             "NOSNAPSHOT this node does not have that part of the snapshot: the node restarted or "
+        done(ctx, NULL, FAILURE_NO_SNAPSHOT,
+             "this node does not have that part of the snapshot: the node restarted or "
              "has no replica of it, the range spans several groups, or the snapshot does not "
              "exist; SNAPSHOT SPLITS lists the ranges and their nodes");
         return;

@@ -83,8 +83,9 @@ void acl_put_password_rules(struct bytes password, struct buf *rules)
 static void deluser(struct local_context *l)
 {
     if (l->a->count - 2 > USERS_MAX)
-        return reply_error(l->out, "ERR ACL DELUSER was given more names than the maximum number "
-                                   "of users; name fewer users");
+        return reply_failf(l->out, FAILURE_LIMIT,
+                           "ACL DELUSER was given more names than the maximum number "
+                           "of users; name fewer users");
     change_users(l, "del", l->a->v + 2, l->a->count - 2);
 }
 

@@ -117,7 +117,7 @@ bool blocked_is_abandoned(const struct request *r)
 static void close_without_reply(struct request *r)
 {
     if (MUTANT(block_pipeline)) return;
-    r->failure.gave_up = true;
+    request_set_error(r, FAILURE_POP_ABANDONED);
     r->client->closing = true;
 }
 
@@ -390,8 +390,8 @@ static bool all_probes_replied(const struct blocked *b)
 static void set_error_reply(struct request *r, const char *error)
 {
     if (!error) return; /* keep the nil reply */
-    buf_clear(&r->reply);
-    reply_error(&(struct reply){&r->reply, r->version}, error);
+    struct reply out = request_clear_reply(r);
+    reply_error(&out, error);
 }
 
 static void finish(struct blocked *b)
@@ -400,12 +400,6 @@ static void finish(struct blocked *b)
     b->finished = true;
     if (b->r->client->conn->ended) close_without_reply(b->r);
     request_done(b->r); /* the reply is still the nil of the last try */
-}
-
-static void set_no_leader_reply(struct request *r)
-{
-    set_error_reply(r, ERR_NO_LEADER);
-    r->failure.gave_up = true;
 }
 
 /* Returns true if a command that has timed out at `until` may no longer wait for its leaders. */
@@ -432,7 +426,7 @@ static void end_probe(struct blocked *b)
                (b->found_empty && now > b->r->arrived_at + REQUEST_DEADLINE)) {
         finish(b);
     } else if (is_overdue(b->r, b->deadline)) {
-        set_no_leader_reply(b->r);
+        request_set_error(b->r, FAILURE_NO_LEADER);
         finish(b);
     } else {
         set_timer(b, now + PROBE_TIMEOUT_NS + node_cluster_allowance(b->r->node));
@@ -457,7 +451,7 @@ static void on_await_reply(void *ctx, struct parsed_reply got)
         blocking_items(b->r->command, &b->r->args, resolve_stream_id, &in);
         send_await(b, w);
         count_as_blocked(b);
-    } else if (got.status != REPLY_STATUS_OK) { /* usually because the cluster map has changed */
+    } else if (got.failure) { /* usually because the cluster map has changed */
         set_timer(b, b->r->node->now + RETRY_DELAY_NS);
     } else if (b->probing) {
         w->replied = true;
@@ -503,11 +497,10 @@ static uint64_t deadline_of(const struct request *r, uint64_t ms)
 static bool wrongtype_to_nil(struct request *r)
 {
     const struct blocked *b = r->frontend.blocked;
-    bool other = b && b->woken && may_narrow(r->command) &&
-                 request_outcome(r).status == REPLY_STATUS_WRONGTYPE;
+    bool other = b && b->woken && may_narrow(r->command) && r->failure.why == FAILURE_WRONGTYPE;
     if (!other) return false;
-    buf_clear(&r->reply);
-    reply_nil_array(&(struct reply){&r->reply, r->version});
+    struct reply out = request_clear_reply(r);
+    reply_nil_array(&out);
     return true;
 }
 
@@ -515,10 +508,10 @@ static bool wrongtype_to_nil(struct request *r)
  * true, so that the client goes on waiting. */
 static bool transient_error_to_nil(struct request *r)
 {
-    if (!reply_is_retryable(request_outcome(r))) return false;
-    r->failure.gave_up = false;
-    buf_clear(&r->reply);
-    reply_nil_array(&(struct reply){&r->reply, r->version});
+    if (!failure_is_transient(r->failure.why)) return false;
+
+    struct reply out = request_clear_reply(r);
+    reply_nil_array(&out);
     return true;
 }
 
@@ -535,7 +528,7 @@ static void pass_unused_wakeup(struct blocked *b, bool nil)
     struct request *r = b->r;
     uint32_t keys = 0;
     blocking_items(r->command, &r->args, count_item, &keys);
-    if (b->woken && !nil && (keys > 1 || request_outcome(r).status != REPLY_STATUS_OK))
+    if (b->woken && !nil && (keys > 1 || request_result(r).failure))
         pass_wakeup(r, b->woken_by_group);
     b->woken = false;
 }
@@ -548,11 +541,12 @@ bool blocked_on_reply(struct request *r)
     bool all_keys = !b || !b->narrowed_args; /* otherwise nil does not cover the other keys */
     if (b) widen(b);
     if (!may_wait(r, &ms) || (b && b->finished)) return false;
-    if (r->failure.unknown) return false; /* it may have taken an item */
+    if (failure_outcome(r->failure.why) == OUTCOME_UNKNOWN)
+        return false; /* it may have taken an item */
     if (transient_error_to_nil(r)) {
         all_keys = false;
     } else {
-        bool nil = wrongtype_to_nil(r) || request_outcome(r).type == REPLY_TYPE_NIL;
+        bool nil = wrongtype_to_nil(r) || request_result(r).type == REPLY_TYPE_NIL;
         if (b) pass_unused_wakeup(b, nil);
         if (!nil && !b) c->expects_to_block = false;
         if (!nil) return false;
@@ -569,7 +563,7 @@ bool blocked_on_reply(struct request *r)
     bool found_empty = all_keys || (b && b->found_empty);
     bool needs_probe = !found_empty || (!all_keys && now < r->arrived_at + REQUEST_DEADLINE);
     if (now >= until && !needs_probe) return false;
-    if (is_overdue(r, until)) return set_no_leader_reply(r), false;
+    if (is_overdue(r, until)) return request_set_error(r, FAILURE_NO_LEADER), false;
     if (!b) b = r->frontend.blocked = blocked_new(r);
     b->found_empty = found_empty;
     start_waiting(r, until, needs_probe);
@@ -664,7 +658,7 @@ void blocked_end_if_cut_off(struct client *c)
     bool is_cut_off = lacks_leader(b) && !ring_is_confirmed(c->node);
     if (!is_cut_off || !b->cut_off_at) b->cut_off_at = is_cut_off ? c->node->now : 0;
     if (!is_cut_off || !is_overdue(r, b->cut_off_at)) return;
-    set_no_leader_reply(r);
+    request_set_error(r, FAILURE_NO_LEADER);
     finish(b);
 }
 

@@ -54,78 +54,84 @@ static void request_finish(struct client *c, struct request *r, struct buf *out,
     request_free(r);
 }
 
-/* Called for a command that timed out or was lost in a failover. Returns true if the connection
- * must be closed instead of sending an error. Job queue libraries treat any error from a script, a
- * transaction or a blocking pop as fatal to the job or the worker, but they recover from a closed
- * connection. */
-static bool closes_on_failure(struct client *c, const struct queued_reply *a)
+/* Returns true if the connection must be closed instead of sending the reply. */
+static bool closes_on_failure(struct client *c, const struct queued_reply *a, enum failure why)
 {
     const struct command *cmd = a->command;
+    if (!cmd || !failure_closes_connection(why)) return false;
     c->in_doubt = cmd->flags & CMD_SCRIPT || cmd->kind == CMD_IS_EXEC || cmd->blocks_on;
     return c->in_doubt;
 }
 
-static const char *failure_text(enum barrier_state state, bool timed_out)
+/* Call before the first queued reply is sent, if its command has failed. Returns false if the
+ * connection must be closed instead. */
+static __attribute__((noinline)) bool note_failure(struct client *c, const struct queued_reply *a,
+                                                   enum failure why)
 {
-    if (state == BARRIER_UNKNOWN) return timed_out ? ERR_WRITE_TIMEOUT : ERR_OUTCOME_UNKNOWN;
-    return timed_out ? ERR_READ_TIMEOUT : ERR_LEADER_CHANGED;
+    bool has_retried = a->request && a->request->failure.maybe_executed;
+    if (failure_outcome(why) == OUTCOME_UNKNOWN &&
+        !(has_retried && MUTANT(read_index_after_unknown_retry))) {
+        c->node->stats.unknown++;
+        c->read_index.had_unknown = true;
+    }
+    if (closes_on_failure(c, a, why)) return false;
+    /* A write that the node has held back has waited before its entry was made. */
+    bool timed_out = c->node->now - a->began >= REQUEST_DEADLINE / 2 ||
+                     (!a->request && why == FAILURE_NO_LEADER);
+    pipeline_order_note_failure(c, timed_out);
+    return true;
 }
 
-static void note_buffered_reply(struct client *c, const struct queued_reply *a,
-                                enum barrier_state state)
+static bool send_request_reply(struct client *c, const struct queued_reply *a)
+{
+    struct request *r = a->request;
+    if (r->state != REQUEST_DONE) return false;
+    bool publishes = r->messages.size || c->replies.publishing.receipt.round;
+    if (publishes && !publish_order_may_reply(c)) return false;
+    if (r->failure.why && !note_failure(c, a, r->failure.why)) return false;
+    command_stats_record(c, a, buf_bytes(&r->reply));
+    request_finish(c, r, io_conn_out(c->conn), a->silent);
+    return true;
+}
+
+/* Replies for a command that this node has evaluated, and that its group has not confirmed. It
+ * times out even if the log cannot be written and no other replica can take over. */
+static bool send_unconfirmed(struct client *c, const struct queued_reply *a,
+                             enum barrier_state state)
+{
+    enum failure why = state == BARRIER_UNKNOWN    ? FAILURE_LEADER_LOST
+                       : state == BARRIER_NOT_DONE ? FAILURE_LEADER_CHANGED
+                       : a->barrier.read_seq       ? FAILURE_TIMEOUT_READ
+                                                   : FAILURE_TIMEOUT_WRITE;
+    enum outcome outcome = failure_outcome(why);
+    order_note_outcome(&c->order, c->replies.seq, outcome,
+                       client_failure_facts(c, a->evaluated_command));
+    if (!note_failure(c, a, why)) return false;
+    c->node->stats.not_done += outcome == OUTCOME_DROPPED;
+    if (!a->silent) reply_fail(&(struct reply){io_conn_out(c->conn), c->version}, why);
+    return true;
+}
+
+static bool send_buffered_reply(struct client *c, const struct queued_reply *a)
 {
     struct bytes reply = bytes_of(c->replies.buf.data + c->replies.buf_at, a->size);
-    if (state == BARRIER_UNKNOWN) reply = BYTES("-" ERR_OUTCOME_UNKNOWN "\r\n");
-    if (state == BARRIER_NOT_DONE) reply = BYTES("-" ERR_LEADER_CHANGED "\r\n");
-    pipeline_order_note_reply(c, reply);
-}
-
-static void note_unknown(struct client *c)
-{
-    c->node->stats.unknown++;
-    c->read_index.had_unknown = true;
-}
-
-/* A request with an idempotency token or with several steps has that outcome only in its reply. */
-static bool has_unknown_outcome(const struct request *r)
-{
-    return r->failure.unknown || (bytes_starts_with(buf_bytes(&r->reply), "-UNKNOWN ") &&
-                                  !MUTANT(read_index_after_unknown_retry));
+    enum barrier_state state = barrier_state(c->node, &a->barrier);
+    if (state == BARRIER_WAIT && c->node->now < a->began + REPLY_TIMEOUT_NS) return false;
+    if (state != BARRIER_READY) {
+        if (!send_unconfirmed(c, a, state)) return false;
+    } else {
+        if (a->failure && !note_failure(c, a, a->failure)) return false;
+        buf_append_bytes(io_conn_out(c->conn), reply);
+    }
+    command_stats_record(c, a, reply);
+    return true;
 }
 
 /* Moves the first queued reply to the connection. Returns false if it cannot be sent yet. */
 static bool send_next_reply(struct client *c)
 {
     struct queued_reply *a = &c->replies.item[c->replies.head];
-    struct buf *out = io_conn_out(c->conn);
-    struct reply err = {out, c->version};
-    enum barrier_state state;
-
-    if (a->request) {
-        if (a->request->state != REQUEST_DONE) return false;
-        bool publishes = a->request->messages.size || c->replies.publishing.receipt.round;
-        if (publishes && !publish_order_may_reply(c)) return false;
-        if (has_unknown_outcome(a->request)) note_unknown(c);
-        if (a->request->failure.gave_up && closes_on_failure(c, a)) return false;
-        command_stats_record(c, a, buf_bytes(&a->request->reply));
-        if (c->order.strict) pipeline_order_note_reply(c, buf_bytes(&a->request->reply));
-        request_finish(c, a->request, out, a->silent);
-    } else {
-        state = barrier_state(c->node, &a->barrier);
-        if (state == BARRIER_WAIT && c->node->now < a->began + REPLY_TIMEOUT_NS) return false;
-        /* Time out even if the log cannot be written and no other replica can take over. */
-        bool timed_out = state == BARRIER_WAIT;
-        if (timed_out) state = a->barrier.read_seq ? BARRIER_NOT_DONE : BARRIER_UNKNOWN;
-        if (state == BARRIER_UNKNOWN) note_unknown(c);
-        if (state != BARRIER_READY && closes_on_failure(c, a)) return false;
-        command_stats_record(c, a, bytes_of(c->replies.buf.data + c->replies.buf_at, a->size));
-        if (c->order.strict) note_buffered_reply(c, a, state);
-        if (state == BARRIER_READY)
-            buf_append(out, c->replies.buf.data + c->replies.buf_at, a->size);
-        else if (!a->silent)
-            reply_error(&err, failure_text(state, timed_out));
-        if (state == BARRIER_NOT_DONE) c->node->stats.not_done++;
-    }
+    if (!(a->request ? send_request_reply(c, a) : send_buffered_reply(c, a))) return false;
     c->replies.buf_at += a->size;
     c->replies.args_buf_at += a->args_size;
     c->replies.head = (c->replies.head + 1) & (c->replies.capacity - 1);
@@ -170,7 +176,7 @@ void client_flush_replies(struct client *c)
     while (c->replies.count && io_conn_backlog(c->conn) <= IO_OUT_HIGH && send_next_reply(c))
         sent = true;
     slice_spend(c->node, 0, c->conn->out.size - before);
-    if (sent && c->order.holding) request_wake_next(c);
+    if (sent) request_wake_next(c);
     buf_drop_consumed(&c->replies.buf, &c->replies.buf_at);
     buf_drop_consumed(&c->replies.args_buf, &c->replies.args_buf_at);
     if (is_dormant(c)) list_remove(&c->waiting);
@@ -290,44 +296,40 @@ void client_disconnect(struct client *c, bool flush)
     io_conn_close(conn, flush);
 }
 
-static void reply_error_and_close(struct client *c, const char *kind, const char *text)
+/* Queues the error that starts at the offset `before` as the connection's last reply. */
+static void close_after_error(struct client *c, size_t before)
 {
     c->last_command = NULL;
-    size_t before = c->replies.buf.size;
-    reply_errorf(&(struct reply){&c->replies.buf, c->version}, "%s%s", kind, text);
     c->reply_mode = CLIENT_REPLY_ON;
     client_queue_reply(c, BARRIER_NONE, before);
     c->closing = true;
-}
-
-static void reject_large_request(struct client *c)
-{
-    char text[128];
-    snprintf(text, sizeof text,
-             "Protocol error: too big request (the limit is %zu MiB); send the data in parts",
-             node_size_limit(c->node, RESP_REQUEST_MAX) >> 20);
-    reply_error_and_close(c, "ERR ", text);
 }
 
 /* If the input is invalid or too large, queues an error, marks the client to be closed and returns
  * true. `size` is the result of resp_parse for the `left` unparsed bytes. */
 static bool reject_bad_input(struct client *c, int64_t size, size_t left)
 {
+    struct reply out = client_reply_writer(c);
+    size_t before = c->replies.buf.size, bytes = size ? (size_t)size : left;
     if (size < 0)
-        reply_error_and_close(c, "ERR ", c->args.error);
-    else if (c->needs_auth && (size ? (size_t)size : left) > UNAUTHENTICATED_BYTES_MAX)
-        reply_error_and_close(
-            c, "ERR ",
-            "Protocol error: unauthenticated request of more than 16 KiB; send AUTH first");
-    else if (c->needs_auth &&
-             io_conn_backlog(c->conn) + c->replies.buf.size > UNAUTHENTICATED_BYTES_MAX)
-        reply_error_and_close(c, "NOAUTH ", "Authentication required; the connection is closed.");
-    else if ((size ? (size_t)size : left) > node_size_limit(c->node, RESP_REQUEST_MAX))
-        reject_large_request(c);
+        reply_errorf(&out, "ERR %s", c->args.error);
+    else if (c->needs_auth && bytes > UNAUTHENTICATED_BYTES_MAX)
+        reply_failf(&out, FAILURE_LIMIT,
+                    "Protocol error: unauthenticated request of more than 16 KiB; send AUTH first");
+    else if (c->needs_auth && io_conn_backlog(c->conn) + before > UNAUTHENTICATED_BYTES_MAX)
+        reply_failf(&out, FAILURE_NOAUTH, "Authentication required; the connection is closed.");
+    else if (bytes > node_size_limit(c->node, RESP_REQUEST_MAX))
+        reply_failf(
+            &out, FAILURE_LIMIT,
+            "Protocol error: too big request (the limit is %zu MiB); send the data in parts",
+            node_size_limit(c->node, RESP_REQUEST_MAX) >> 20);
     else if (size == 0 && left > node_size_limit(c->node, REQUEST_LARGE) &&
              !budget_available(c->node))
-        reply_error_and_close(c, "", ERR_MEMORY_BUDGET);
-    return c->closing;
+        reply_fail(&out, FAILURE_MEMORY_BUDGET);
+    else
+        return c->closing;
+    close_after_error(c, before);
+    return true;
 }
 
 /* Stops reading this client's commands. Its remaining input is delivered again in the next loop
@@ -400,8 +402,8 @@ static size_t client_data(void *ctx, struct io_conn *conn, struct bytes in)
     }
     if (c->args.capacity > PARSER_ARGS_KEPT_MAX && !c->args.expected) resp_args_deinit(&c->args);
     c->more_input = false;
-    c->halted &= done < in.size;
-    if (commands && c->order.holding)
+    order_note_parsed(&c->order, done, done < in.size);
+    if (commands && order_is_held(&c->order))
         prefetch_pipeline(c, &client_holding_request(c)->fetch,
                           bytes_of(in.data + done, in.size - done));
     if (conn->ended) blocked_client_ended(c); /* a blocking command may have started only now */

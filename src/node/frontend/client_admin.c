@@ -25,7 +25,7 @@ static void local_client_getname(struct local_context *l)
 static bool set_label(struct buf *label, const char *what, struct bytes value, struct reply *out)
 {
     if (value.size > LABEL_BYTES_MAX) {
-        reply_errorf(out, "ERR %s cannot be longer than %u bytes", what, LABEL_BYTES_MAX);
+        reply_failf(out, FAILURE_LIMIT, "%s cannot be longer than %u bytes", what, LABEL_BYTES_MAX);
         return false;
     }
     for (size_t i = 0; i < value.size; i++)
@@ -133,13 +133,14 @@ static bool list_reply(struct local_context *l, const struct client_result *sum,
 {
     (void)r;
     if (sum->failure == CLIENT_CALL_TOO_LARGE)
-        reply_errorf(l->out,
-                     "ERR the reply would be larger than %u MiB; select fewer clients with a "
-                     "filter such as LADDR",
-                     CLIENT_CALL_TEXT_MAX >> 20);
+        reply_failf(l->out, FAILURE_LIMIT,
+                    "the reply would be larger than %u MiB; select fewer clients with a "
+                    "filter such as LADDR",
+                    CLIENT_CALL_TEXT_MAX >> 20);
     else if (sum->failure)
-        reply_error(l->out, "TRYAGAIN a node lacks the memory or the bandwidth for this list of "
-                            "clients now; retry, or select fewer clients with a filter");
+        reply_failf(l->out, FAILURE_TRYAGAIN,
+                    "a node lacks the memory or the bandwidth for this list of "
+                    "clients now; retry, or select fewer clients with a filter");
     else
         reply_verbatim(l->out, buf_bytes(&sum->text));
     return true;
@@ -169,10 +170,10 @@ static bool kill_run(struct local_context *l, uint16_t from, struct client_resul
 static bool reply_unconfirmed(struct local_context *l, uint16_t node)
 {
     if (!node || MUTANT(client_call_hides_silent_node)) return false;
-    reply_errorf(l->out,
-                 "UNKNOWN node %u did not confirm the command; the nodes that replied have applied "
-                 "it. Repeat it when `synod status` shows that node as up",
-                 node);
+    reply_failf(l->out, FAILURE_UNKNOWN,
+                "node %u did not confirm the command; the nodes that replied have applied "
+                "it. Repeat it when `synod status` shows that node as up",
+                node);
     return true;
 }
 
@@ -189,8 +190,9 @@ static bool kill_reply(struct local_context *l, const struct client_result *sum,
     if (!by_address)
         reply_i64(l->out, (int64_t)sum->count);
     else if (sum->unawaited)
-        reply_error(l->out, "UNKNOWN this node has no such client, and a transaction cannot wait "
-                            "for the other nodes; send the command outside MULTI");
+        reply_failf(l->out, FAILURE_UNKNOWN,
+                    "this node has no such client, and a transaction cannot wait "
+                    "for the other nodes; send the command outside MULTI");
     else
         reply_error(l->out, "ERR No such client");
     return true;

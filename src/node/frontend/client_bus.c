@@ -107,7 +107,7 @@ static void call_finish(struct node *n, struct client_call *call)
     struct request *r = call->request;
     call->finished = true;
     if (!r) return;
-    struct reply out = {&r->reply, r->version};
+    struct reply out = request_reply(r);
     struct local_context l = {r->client, n, r->command, &r->args, &out};
     NODE_FOR_EACH (n, i) leave_out(n, call, i);
     if (!r->client || call->type->reply(&l, &call->sum, r)) {
@@ -150,8 +150,9 @@ void client_bus_call(struct local_context *l, const struct client_call_type *typ
 {
     struct node *n = l->n;
     if (!args_fit(a))
-        return reply_errorf(l->out, "ERR the arguments of this command may have at most %u MiB",
-                            CALL_ARGS_BYTES_MAX >> 20);
+        return reply_failf(l->out, FAILURE_LIMIT,
+                           "the arguments of this command may have at most %u MiB",
+                           CALL_ARGS_BYTES_MAX >> 20);
     struct client_call *call = call_new(n, type, a);
     struct local_context here = *l;
     here.a = a;

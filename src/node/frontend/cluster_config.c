@@ -41,9 +41,9 @@ static void on_reply(void *ctx, struct parsed_reply got)
         if (!r->task.setting.feed)
             r->deadline += r->node->group_count * node_cluster_allowance(r->node);
         r->task.setting.feed = got.number;
-    } else if (!reply_is_retryable(got) || r->node->now > r->deadline) {
-        buf_clear(&r->reply);
-        reply_error_bytes(&(struct reply){&r->reply, 2}, got.bytes);
+    } else if (!failure_is_transient(got.failure) || r->node->now > r->deadline) {
+        (void)request_clear_reply(r);
+        reply_relay(REQUEST_REPLY(r), got.failure, got.bytes);
         fanout_report_partial(r, "the change may still take effect; check `synod status`, and "
                                  "repeat the command to wait for it");
         finish(r);
@@ -53,8 +53,8 @@ static void on_reply(void *ctx, struct parsed_reply got)
 static void on_code_reply(void *ctx, struct parsed_reply got)
 {
     struct request *r = ctx;
-    struct reply out = {&r->reply, r->version};
-    if (got.status != REPLY_STATUS_OK) return on_reply(r, got);
+    struct reply out = request_reply(r);
+    if (got.failure) return on_reply(r, got);
     if (r->command->fn == command_named("function|load")->fn)
         reply_bulk(&out, got.bytes);
     else
@@ -115,7 +115,7 @@ void cluster_config_change_code(struct client *c, const struct command *cmd,
 void cluster_config_send(struct local_context *l, const char *name, struct bytes *args,
                          uint32_t count)
 {
-    if (!l->n->group_count) return reply_error(l->out, TEXT_NOT_JOINED);
+    if (!l->n->group_count) return reply_fail(l->out, FAILURE_NOT_JOINED);
     if (l->c->last_command != l->cmd || l->c->session)
         return reply_error(l->out, "ERR a cluster-wide setting cannot be changed inside a "
                                    "transaction; send the command on its own");
@@ -175,8 +175,8 @@ void cluster_config_end_iteration(struct node *n)
             finish(r);
         } else if (node_due(n, r->deadline)) {
             buf_clear(&r->reply);
-            reply_error(&(struct reply){&r->reply, 2},
-                        "UNKNOWN the change is committed, but some node has not received it yet; "
+            reply_failf(REQUEST_REPLY(r), FAILURE_UNKNOWN,
+                        "the change is committed, but some node has not received it yet; "
                         "check the nodes with `synod status`");
             finish(r);
         }

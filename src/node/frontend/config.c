@@ -312,9 +312,9 @@ static void local_config_get(struct local_context *l)
     size_t pattern_bytes = 0;
     for (uint32_t i = 2; i < l->a->count; i++) pattern_bytes += l->a->v[i].size + 1;
     if (pattern_bytes > GET_PATTERNS_MAX)
-        return reply_errorf(l->out,
-                            "ERR the patterns of CONFIG GET may have at most %u bytes in total",
-                            GET_PATTERNS_MAX);
+        return reply_failf(l->out, FAILURE_LIMIT,
+                           "the patterns of CONFIG GET may have at most %u bytes in total",
+                           GET_PATTERNS_MAX);
     list_all(l->n, &all);
     reply_map(l->out, all.count);
     for (struct reader r = reader_of(buf_bytes(&all.pairs)); parameters_next(&r, &p);) {
@@ -416,12 +416,14 @@ static bool add_argument(struct node *n, struct change *c, const struct bytes *p
 static void reply_refusal(struct local_context *l, struct bytes name, struct bytes why)
 {
     if (why.size)
-        reply_errorf(l->out, "ERR CONFIG SET failed (possibly related to argument '%.*s') - %.*s",
-                     shown_size(name), (const char *)name.data, (int)why.size,
-                     (const char *)why.data);
+        reply_failf(l->out, FAILURE_UNAVAILABLE,
+                    "CONFIG SET failed (possibly related to argument '%.*s') - %.*s",
+                    shown_size(name), (const char *)name.data, (int)why.size,
+                    (const char *)why.data);
     else
-        reply_errorf(l->out, "ERR Unknown option or number of arguments for CONFIG SET - '%.*s'",
-                     shown_size(name), (const char *)name.data);
+        reply_failf(l->out, FAILURE_UNAVAILABLE,
+                    "Unknown option or number of arguments for CONFIG SET - '%.*s'",
+                    shown_size(name), (const char *)name.data);
 }
 
 /* The host's settings come first, because only they can still fail. They change in one call,
@@ -431,7 +433,7 @@ static void change_node(struct local_context *l, const struct change *c)
     char error[512];
     if (c->changes_host &&
         !l->n->config.settings->set(l->n->config.callbacks.ctx, c->of_host, error, sizeof error))
-        return reply_errorf(l->out, "ERR CONFIG SET failed - %s", error);
+        return reply_failf(l->out, FAILURE_UNAVAILABLE, "CONFIG SET failed - %s", error);
     for (uint32_t i = 2; i < l->a->count; i += 2) {
         const struct node_parameter *p = node_parameter_find(l->a->v[i]);
         if (p && p->set) (void)p->set(l->n, l->a->v[i + 1], true);
@@ -455,8 +457,11 @@ static void local_config_set(struct local_context *l)
     const struct cmd_args *a = l->a;
     struct change c = {0};
     uint32_t i = 2;
-    if (a->count % 2 || a->count / 2 - 1 > SET_NAMES_MAX)
+    if (a->count % 2)
         return reply_error(l->out, "ERR wrong number of arguments for 'config|set' command");
+    if (a->count / 2 - 1 > SET_NAMES_MAX)
+        return reply_failf(l->out, FAILURE_LIMIT,
+                           "wrong number of arguments for 'config|set' command");
     while (i < a->count && add_argument(l->n, &c, &a->v[i])) i += 2;
     if (i < a->count)
         reply_refusal(l, a->v[i], buf_bytes(&c.why));
@@ -481,7 +486,8 @@ static void local_config_reset(struct local_context *l)
     struct setting_key key;
     uint32_t i = 2;
     if (l->a->count - 2 > SET_NAMES_MAX)
-        return reply_error(l->out, "ERR wrong number of arguments for 'config|reset' command");
+        return reply_failf(l->out, FAILURE_LIMIT,
+                           "wrong number of arguments for 'config|reset' command");
     for (; i < l->a->count && setting_find(l->a->v[i], &key); i++)
         parameters_append(&removed, bytes_str(key.name), BYTES(""));
     if (i < l->a->count)

@@ -58,9 +58,10 @@ static bool admits_debug(const struct client *c, const struct command *cmd,
     bool local = io_is_loopback(peer) || bytes_starts_with(bytes_str(peer), "unix:");
     if (bytes_equal(mode, BYTES("yes")) || (local && bytes_equal(mode, BYTES("local"))))
         return true;
-    reply_error(out, "ERR DEBUG command not allowed. If the enable-debug-command option is set to "
-                     "\"local\", you can run it from a local connection, otherwise you need to set "
-                     "this option in the configuration file, and then restart the server.");
+    reply_failf(out, FAILURE_UNAVAILABLE,
+                "DEBUG command not allowed. If the enable-debug-command option is set to "
+                "\"local\", you can run it from a local connection, otherwise you need to set "
+                "this option in the configuration file, and then restart the server.");
     return false;
 }
 
@@ -76,10 +77,10 @@ static bool admits_on_sentinel_port(const struct command *cmd, struct reply *out
     command_full_name(cmd, name);
     for (size_t i = 0; i < COUNT_OF(names); i++)
         if (!strcmp(name, names[i]) || (cmd->parent && !strcmp(cmd->parent, names[i]))) return true;
-    reply_errorf(out,
-                 "ERR unknown command '%s' on the Sentinel port; send it to the client port, which "
-                 "SENTINEL GET-MASTER-ADDR-BY-NAME returns",
-                 name);
+    reply_failf(out, FAILURE_UNAVAILABLE,
+                "unknown command '%s' on the Sentinel port; send it to the client port, which "
+                "SENTINEL GET-MASTER-ADDR-BY-NAME returns",
+                name);
     return false;
 }
 
@@ -127,11 +128,10 @@ static __attribute__((noinline)) bool is_fresh(struct client *c, const struct co
         follow_restricts(cmd) || !node_is_copy(c->node, &age_ms) ||
         age_ms <= c->follower_reads.lag_max_ms || MUTANT(standby_ignores_maxlag))
         return true;
-    reply_errorf(
-        out,
-        "MASTERDOWN this cluster is not the primary, and its data may be more than the "
-        "MAXLAG of %u ms out of date; read from the primary, or see `synod standby status`",
-        c->follower_reads.lag_max_ms);
+    reply_failf(out, FAILURE_MASTERDOWN,
+                "this cluster is not the primary, and its data may be more than the "
+                "MAXLAG of %u ms out of date; read from the primary, or see `synod standby status`",
+                c->follower_reads.lag_max_ms);
     return false;
 }
 
@@ -150,7 +150,7 @@ static bool reject_if_halted(struct client *c, const struct command *cmd, const 
         SCOPED_BUF ok = {0};
         multi_discard(c, &(struct reply){&ok, c->version});
     }
-    reply_error(out, ERR_HALTED);
+    reply_fail(out, FAILURE_HALTED);
     return true;
 }
 
@@ -167,17 +167,17 @@ static bool is_admitted(struct client *c, const struct command *cmd, const struc
     if (c->readonly && !is_fresh(c, cmd, out)) return false;
     if (cmd->flags & CMD_PUBLISH && !(cmd->flags & CMD_SCRIPT) &&
         !MUTANT(standby_keeps_subscribers) && node_is_copy(n, &(uint32_t){0}))
-        return reply_error(out, follow_error(VIEW_STANDBY)), false;
-    if (c->halted && reject_if_halted(c, cmd, a, out)) return false;
+        return reply_fail(out, FAILURE_STANDBY), false;
+    if (order_rejects_input(&c->order) && reject_if_halted(c, cmd, a, out)) return false;
     /* The reads of a client that has timed out still run, and must use the right database. */
     if (c->requests.abandoned && !(cmd->flags & CMD_READONLY) &&
         (cmd->kind != CMD_IS_SELECT || MUTANT(timed_out_client_loses_select))) {
-        reply_error(out, ERR_CLIENT_DISCONNECTED);
+        reply_fail(out, FAILURE_CLIENT_GONE);
         return false;
     }
     if (!budget_applies_to(cmd) || budget_available(n)) return true;
     n->stats.refused_memory++;
-    reply_error(out, ERR_MEMORY_BUDGET);
+    reply_fail(out, FAILURE_MEMORY_BUDGET);
     return false;
 }
 
@@ -251,11 +251,11 @@ static uint32_t traits_of(struct client *c, const struct command *cmd, struct cm
     if (in_multi ? admission_runs_when_queued(inner)
                  : inner->blocks_on && blocking_timeout(inner, rest, &ms))
         traits |= ORDER_AFTER_REQUESTS;
-    if (!c->order.holding && !c->order.sharded) return traits;
+    if (!order_needs_route(&c->order)) return traits;
     if (is_routed(c, inner)) traits |= ORDER_ROUTED;
     if (only_prepares_exec(c, cmd, inner->kind == CMD_IS_EXEC))
         traits |= ORDER_ONLY_QUEUES;
-    else if (c->order.holding && c->order.passers & ORDER_BATCHABLE && is_batchable(c, cmd, a))
+    else if (order_lets_pass(&c->order, ORDER_BATCHABLE) && is_batchable(c, cmd, a))
         traits |= ORDER_BATCHABLE;
     return may_join_subscriptions(c, cmd) ? traits | ORDER_SUBSCRIPTION : traits;
 }
@@ -297,9 +297,9 @@ static bool reject_if_held_too_long(struct client *c, const struct command *cmd,
         MUTANT(held_write_has_no_deadline))
         return false;
     uint64_t since = c->requests.held_since ? c->requests.held_since : n->now;
-    if (!node_due(n, since + REQUEST_DEADLINE + HELD_WRITE_MARGIN)) return false;
-    reply_error(out, ERR_NO_LEADER);
-    c->halted = true;
+    bool is_late = order_is_late(&c->order, c->replies.seq + c->replies.count);
+    if (!is_late && !node_due(n, since + REQUEST_DEADLINE + HELD_WRITE_MARGIN)) return false;
+    reply_fail(out, FAILURE_NO_LEADER);
     return true;
 }
 
@@ -452,38 +452,39 @@ static inline bool finish(struct client *c, uint32_t answers, size_t before)
     return true;
 }
 
-/* Returns true if a node would admit the command after BEGIN, whatever its state and the user. */
-static bool is_valid_after_begin(const struct client *c, const struct command *cmd,
-                                 const struct cmd_args *a)
-{
-    SCOPED_BUF error = {0};
-    struct admission ideal = {.source = ADMISSION_BEGIN,
-                              .read_only = txn_session_is_read_only(c),
-                              .cluster_version = CLUSTER_VERSION};
-    bool valid = admission_check(&ideal, cmd, a, &(struct reply){&error, 2});
-    return valid;
-}
-
-/* Reports the error that starts at the offset `before` to the client's transaction. As in Redis,
- * a rejected EXEC ends it, or the next user of a pooled connection would get QUEUED. */
+/* Reports the error that starts at the offset `before` to the client's transaction, and queues it
+ * unless the reply queue has grown beyond `answers` entries. As in Redis, a rejected EXEC ends its
+ * transaction, or the next user of a pooled connection would get QUEUED. */
 static __attribute__((noinline)) void note_error(struct client *c, const struct command *cmd,
-                                                 const struct cmd_args *a, bool ran, size_t before)
+                                                 const struct cmd_args *a, uint32_t answers,
+                                                 size_t before)
 {
     struct cmd_args rest;
     const struct command *inner = command_unwrap(cmd, a, &rest);
-    if (multi_count(c) >= 0) {
-        if (inner && inner->kind == CMD_IS_EXEC) multi_abandon(c);
-        return;
-    }
-    struct bytes reply = bytes_of(c->replies.buf.data + before, c->replies.buf.size - before);
-    txn_session_on_error(c, inner, &rest, reply,
-                         c->session && !ran && is_valid_after_begin(c, cmd, a));
+    bool is_queued = c->replies.count != answers;
+    bool writes = inner && !is_queued && c->replies.failure &&
+                  failure_outcome(c->replies.failure) == OUTCOME_DROPPED &&
+                  runs_pausable_write(c, inner, &rest);
+    struct parsed_reply error =
+        reply_parse(bytes_of(c->replies.buf.data + before, c->replies.buf.size - before));
+    enum failure why =
+        is_queued ? client_reply_at(c, c->replies.count - 1)->failure : c->replies.failure;
+    if (why) error.failure = why;
+    if (multi_count(c) < 0)
+        txn_session_on_error(c, inner, &rest, error);
+    else if (inner && inner->kind == CMD_IS_EXEC)
+        multi_abandon(c);
+    if (!writes) return;
+    /* The reply queue does not know the command of a write that was not admitted. */
+    client_queue_reply(c, BARRIER_NONE, before);
+    order_note_outcome(&c->order, c->replies.seq + answers, OUTCOME_DROPPED,
+                       client_failure_facts(c, inner) | ORDER_WRITES);
 }
 
 static bool dispatch(struct client *c, const struct command *cmd)
 {
     struct cmd_args a = {c->args.v, c->args.count}, rest;
-    struct reply out = {&c->replies.buf, c->version};
+    struct reply out = client_reply_writer(c);
     size_t before = c->replies.buf.size;
     uint32_t answers = c->replies.count;
     const struct command *inner = command_unwrap(cmd, &a, &rest);
@@ -515,7 +516,7 @@ static bool dispatch(struct client *c, const struct command *cmd)
         multi_mark_failed(c);
     }
     if (c->replies.buf.size > before && c->replies.buf.data[before] == '-')
-        note_error(c, cmd, &a, how == RESOLVE_READY, before);
+        note_error(c, cmd, &a, answers, before);
     if (c->tracker && multi_count(c) < 0 && !(cmd && cmd->parent && cmd->flags & CMD_LOCAL))
         c->tracker->caching = false;
     return finish(c, answers, before);
@@ -526,7 +527,7 @@ static bool dispatch(struct client *c, const struct command *cmd)
 static bool dispatch_again(struct client *c, const struct command *cmd)
 {
     struct cmd_args a = {c->args.v, c->args.count};
-    struct reply out = {&c->replies.buf, c->version};
+    struct reply out = client_reply_writer(c);
     size_t before = c->replies.buf.size;
     uint32_t answers = c->replies.count;
     struct node_stats *stats = &c->node->stats;
@@ -586,6 +587,8 @@ void request_trace(struct client *c, const struct cmd_args *a, struct reply *out
 
 bool frontend_on_reply(struct request *r)
 {
+    if (r->failure.why && r->client->session && r->command->flags & CMD_LOCAL)
+        txn_session_on_error(r->client, r->command, &r->args, request_result(r));
     if (r->client->tracker) tracking_on_reply(r);
     if (r->frontend.purpose == PURPOSE_WATCH) multi_on_watch_reply(r);
     if (r->frontend.purpose == PURPOSE_SELECT) multi_on_exec_reply(r);

@@ -54,12 +54,14 @@ static void dispatch_idempotent(struct client *c, const struct command *cmd,
 
 /* Moves the reply of an evaluated command from the client's buffer into a request. This is needed
  * if the command published messages, because only a request can store them. */
-static void reply_with_messages(struct request *r, struct reply_barrier barrier, size_t held_before)
+static void reply_with_messages(struct request *r, enum failure why, struct reply_barrier barrier,
+                                size_t held_before)
 {
     struct buf *held = &r->client->replies.buf;
     buf_append(&r->reply, held->data + held_before, held->size - held_before);
     held->size = held_before;
     client_reserve_reply(r, r->reply.size);
+    r->failure.why = why;
     r->barrier = barrier;
     request_set_messages(r, buf_bytes(&r->node->view.messages));
     request_evaluated(r);
@@ -75,7 +77,7 @@ void dispatch_publish(struct client *c, const struct command *cmd, const struct 
     view_begin(v, &(struct view_source){0}, 0, 0, 0, 0, 0);
     v->audience = c->node->pubsub.subscribers;
     v->containment = c->node->config.containment;
-    struct reply out = {&r->reply, r->version};
+    struct reply out = request_reply(r);
     command_run(cmd, v, a, &out);
     slice_spend(c->node, v->work, 0);
     v->refused ? replica_reply_refused(c->node, &out, v, 0)
@@ -94,8 +96,8 @@ bool dispatch_moved(struct client *c, const struct command *cmd, const struct cm
     if (!n->config.redirect || c->follow_epoch || !p || !p->client[0] ||
         route_has_colocated_key(n, cmd, a))
         return false;
-    reply_errorf(&(struct reply){&c->replies.buf, c->version}, "MOVED %u %s", slot,
-                 client_address_of(c, leader).text);
+    struct reply out = client_reply_writer(c);
+    reply_failf(&out, FAILURE_MOVED, "%u %s", slot, client_address_of(c, leader).text);
     client_queue_reply(c, BARRIER_NONE, before);
     return true;
 }
@@ -136,7 +138,8 @@ static bool try_follower_read(struct client *c, const struct command *cmd, const
         return false;
     struct crash_note note = {.on_crash = last_reply_to_client, .ctx = c};
     crash_note_push(&note);
-    bool done = replica_follower_read(g, cmd, a, options_of(c), &c->replies.buf);
+    struct reply out = client_reply_writer(c);
+    bool done = replica_follower_read(g, cmd, a, options_of(c), &out);
     crash_note_pop(&note);
     if (!done) return false;
     c->node->stats.follower_reads++;
@@ -152,11 +155,12 @@ static void evaluate_at_leader(struct client *c, const struct command *cmd,
 {
     struct node *n = c->node;
     size_t before = c->replies.buf.size;
+    struct reply out = client_reply_writer(c);
     struct reply_barrier barrier;
     if (cmd->flags & CMD_WRITE) client_note_write(c, g->id);
     struct crash_note note = {.on_crash = last_reply_to_client, .ctx = c};
     crash_note_push(&note);
-    enum eval_result ran = replica_evaluate(g, cmd, a, *options, &c->replies.buf, &barrier);
+    enum eval_result ran = replica_evaluate(g, cmd, a, *options, &out, &barrier);
     crash_note_pop(&note);
     switch (ran) {
     case EVAL_DONE:
@@ -165,10 +169,12 @@ static void evaluate_at_leader(struct client *c, const struct command *cmd,
         if (cmd->flags & CMD_WRITE && c->requests.count &&
             barrier.position < g->shard->written_high)
             barrier.position = g->shard->written_high;
-        if (n->view.messages.size)
-            reply_with_messages(make_request(c, cmd, a, g, slot), barrier, before);
-        else
+        if (n->view.messages.size) {
+            enum failure why = c->replies.failure;
+            reply_with_messages(make_request(c, cmd, a, g, slot), why, barrier, before);
+        } else {
             client_queue_evaluated(c, barrier, before, cmd, a, slot);
+        }
         client_note_pending_group(c, g->id);
         break;
     case EVAL_CACHE_MISS: (void)dispatch_later(c, cmd, a, g, slot, true); break;
@@ -188,7 +194,7 @@ void dispatch_group(struct client *c, const struct command *cmd, const struct cm
                     struct group *g, int32_t slot)
 {
     struct node *n = c->node;
-    struct reply out = {&c->replies.buf, c->version};
+    struct reply out = client_reply_writer(c);
     size_t before = c->replies.buf.size;
     uint64_t ms;
 
@@ -230,7 +236,7 @@ void dispatch_group(struct client *c, const struct command *cmd, const struct cm
     }
     if (obstacle == OBSTACLE_DISK_FULL) {
         n->stats.refused_full++;
-        reply_error(&out, group_disk_full_error(g));
+        reply_fail(&out, group_disk_full_failure(g));
         client_queue_reply(c, BARRIER_NONE, before);
         return;
     }
@@ -253,7 +259,7 @@ void dispatch_keyed(struct client *c, const struct command *cmd, const struct cm
         return txn_begin_promoted(c, cmd, a);
     /* A command that has passed a transaction must stay behind it, even if it has only one group.
      */
-    if (slot == SLOT_CROSS_GROUP || (g && c->order.holding)) {
+    if (slot == SLOT_CROSS_GROUP || (g && order_is_held(&c->order))) {
         txn_begin(c, cmd, a, traced);
     } else if (g && traced) {
         dispatch_traced(c, cmd, a, g, slot);

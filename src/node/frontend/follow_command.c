@@ -87,7 +87,7 @@ static void start_group_lanes(struct request *r)
 
 static void on_settled(struct request *r)
 {
-    struct reply out = {&r->reply, r->version};
+    struct reply out = request_reply(r);
     uint32_t epoch = (uint32_t)r->task.follow.epoch;
     node_log(r->node, LOG_LEVEL_INFO, "follow mode is %s in all groups (run %u)",
              epoch % 2 ? "on" : "off", follow_run(epoch));
@@ -117,11 +117,11 @@ static void on_reply(void *ctx, struct parsed_reply got)
 {
     struct lane *l = ctx;
     struct request *r = l->r;
-    r->failure.partly_done |= got.status == REPLY_STATUS_OK || got.status == REPLY_STATUS_UNKNOWN;
-    if (got.status != REPLY_STATUS_OK) {
-        bool transient = got.status == REPLY_STATUS_UNKNOWN || got.status == REPLY_STATUS_TRYAGAIN;
+    r->failure.partly_done |= !got.failure || reply_is_unknown(got);
+    if (got.failure) {
+        bool transient = reply_is_unknown(got) || failure_code(got.failure) == ERROR_TRYAGAIN;
         if (transient && r->client && ++l->failures < ATTEMPTS_MAX) return lane_send(l);
-        if (!r->reply.size) reply_error_bytes(&(struct reply){&r->reply, r->version}, got.bytes);
+        if (!r->reply.size) reply_relay(REQUEST_REPLY(r), got.failure, got.bytes);
     } else if (r->task.follow.step == STEP_CHOOSE) {
         r->task.follow.epoch = got.number;
     } else if (r->task.follow.step == STEP_GROUPS && got.number < l->slot_end) {
@@ -159,15 +159,15 @@ static void status(struct local_context *l)
 static void on_attach_status(void *ctx, struct parsed_reply got)
 {
     struct request *r = ctx;
-    struct reply out = {&r->reply, r->version};
+    struct reply out = request_reply(r);
     struct parsed_reply name, state = {0}, run = {0};
     bool parsed = reply_parse_next(&got, &name) && reply_parse_next(&got, &state) &&
                   reply_parse_next(&got, &name) && reply_parse_next(&got, &run);
-    if (got.status != REPLY_STATUS_OK) {
-        reply_error_bytes(&out, got.bytes);
+    if (got.failure) {
+        reply_relay(&out, got.failure, got.bytes);
     } else if (!parsed || !bytes_equal(state.bytes, BYTES("on")) ||
                (r->task.follow.epoch && r->task.follow.epoch != run.number)) {
-        reply_error(&out, follow_error(VIEW_NOT_FOLLOWING));
+        reply_fail(&out, FAILURE_NOT_FOLLOWING);
     } else {
         if (r->client) r->client->follow_epoch = (uint32_t)(2 * run.number - 1);
         reply_i64(&out, run.number);

@@ -195,8 +195,7 @@ static void round_check(struct round *r)
 static void on_answer(void *ctx, struct parsed_reply got)
 {
     struct round *r = ctx;
-    if (got.status != REPLY_STATUS_OK || !read_index_get(got.bytes, &r->index))
-        return round_end(r, false);
+    if (got.failure || !read_index_get(got.bytes, &r->index)) return round_end(r, false);
     r->answered_at = r->follower->node->now | 1;
     round_check(r);
 }
@@ -374,8 +373,8 @@ static bool evaluate(struct client *c, const struct command *cmd, const struct c
     if (!read_index_admits(g, &f->index, cmd, a, o->db)) return false;
     if (!f->usage.reads) f->report_at = n->now + REPORT_DELAY_NS;
     crash_note_push(&note);
-    enum eval_result result =
-        replica_index_read(g, cmd, a, o, &f->index, &f->usage, c->conn, &c->replies.buf);
+    struct reply out = client_reply_writer(c);
+    enum eval_result result = replica_index_read(g, cmd, a, o, &f->index, &f->usage, c->conn, &out);
     crash_note_pop(&note);
     if (result != EVAL_DONE) return retry_later(c, g, result);
     /* R9: this read took effect after the instant of the index, so later ones must too. */

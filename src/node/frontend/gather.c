@@ -99,8 +99,9 @@ static bool reply_to_client(struct local_context *l, const struct client_result 
     size_t count = 0, before = l->out->out->size;
     (void)request;
     if (sum->failure) {
-        reply_error(l->out, "TRYAGAIN a node is too busy to send its report, or the "
-                            "report is too large; repeat the command");
+        reply_failf(l->out, FAILURE_TRYAGAIN,
+                    "a node is too busy to send its report, or the "
+                    "report is too large; repeat the command");
         return true;
     }
     for (struct reader r = reader_of(buf_bytes(&sum->text)); reader_remaining(&r); count++) {
@@ -134,8 +135,8 @@ static void local_gather(struct local_context *l)
     if (user_check_command(l->c->user, command_named(report->command), &(struct cmd_args){0},
                            l->c->db)
             .kind)
-        return reply_errorf(l->out, "NOPERM this report needs the permission to run '%s'",
-                            report->command);
+        return reply_failf(l->out, FAILURE_NOPERM, "this report needs the permission to run '%s'",
+                           report->command);
     client_bus_call(l, &client_call_gather, &(struct cmd_args){args, 2});
 }
 

@@ -33,10 +33,10 @@ static bool repeat_reply(struct local_context *l, const struct client_result *su
     uint16_t missed = sum->count ? sum->node : sum->unanswered ? sum->unanswered : sum->unreached;
     (void)r;
     if (missed)
-        reply_errorf(l->out,
-                     "UNKNOWN node %u, a lane of this host, did not confirm the command; other "
-                     "lanes have applied it. Repeat it when `synod status` shows all lanes as up",
-                     missed);
+        reply_failf(l->out, FAILURE_UNKNOWN,
+                    "node %u, a lane of this host, did not confirm the command; other "
+                    "lanes have applied it. Repeat it when `synod status` shows all lanes as up",
+                    missed);
     else
         reply_ok(l->out);
     return true;

@@ -86,7 +86,7 @@ static void on_early_reply(void *ctx, struct parsed_reply got)
     SCOPED_BUF text = {0};
     struct reply out = {&text, c->version};
     if (got.type == REPLY_TYPE_ERROR)
-        reply_error_bytes(&out, got.bytes);
+        reply_relay(&out, got.failure, got.bytes);
     else if (got.type == REPLY_TYPE_ARRAY)
         reply_array(&out, (size_t)got.number);
     else
@@ -169,10 +169,10 @@ void multi_queue(struct client *c, const struct command *cmd, const struct cmd_a
         reply_simple(out, "QUEUED");
     } else {
         m->failed = true;
-        reply_errorf(out,
-                     "ERR a transaction is limited to %u commands and %zu MiB; split it into "
-                     "smaller transactions",
-                     COUNT_MAX, bytes_max >> 20);
+        reply_failf(out, FAILURE_LIMIT,
+                    "a transaction is limited to %u commands and %zu MiB; split it into "
+                    "smaller transactions",
+                    COUNT_MAX, bytes_max >> 20);
     }
 }
 
@@ -299,9 +299,9 @@ static bool run_local_items(struct client *c, const struct multi *m, struct cmd_
     }
     if (growth <= GROWTH_MAX && !is_long) return true;
     c->db = dbs->before;
-    reply_errorf(
-        out,
-        "EXECABORT Transaction discarded because the replies to commands without keys "
+    reply_failf(
+        out, FAILURE_EXEC_LIMIT,
+        "Transaction discarded because the replies to commands without keys "
         "are larger than %u MiB, or take more than %u ms; send those commands outside MULTI",
         GROWTH_MAX >> 20, (unsigned)(LOCAL_NS_MAX / MS));
     return false;
@@ -373,12 +373,12 @@ static void exec_send(struct client *c, const struct command *cmd, const struct 
 void multi_on_exec_reply(struct request *r)
 {
     struct client *c = r->client;
-    struct parsed_reply got = request_outcome(r), lines = got;
+    struct parsed_reply got = request_result(r), lines = got;
     bool traced = c->last_command->kind == CMD_IS_TRACE;
     for (struct parsed_reply item; traced && reply_parse_next(&lines, &item);) got = item;
     if (got.type == REPLY_TYPE_ARRAY) c->db = r->frontend.selected;
     /* the client's current database is unknown */
-    if (got.status == REPLY_STATUS_UNKNOWN) c->closing = true;
+    if (failure_outcome(r->failure.why) == OUTCOME_UNKNOWN) c->closing = true;
     if (got.type == REPLY_TYPE_ARRAY && c->exec_tail)
         multi_tail_commit(c->exec_tail, &r->reply, (size_t)got.number);
 }
@@ -441,8 +441,9 @@ static bool refresh_functions(struct client *c, struct reply *out)
     buf_deinit(&m->items);
     m->items = items;
     if (items.size <= bytes_max) return true;
-    reply_error(out, "EXECABORT Transaction discarded because a function library has grown, which "
-                     "makes it too large; split it into smaller transactions");
+    reply_failf(out, FAILURE_EXEC_LIMIT,
+                "Transaction discarded because a function library has grown, which "
+                "makes it too large; split it into smaller transactions");
     return false;
 }
 
@@ -567,13 +568,14 @@ void multi_watch_keys(struct client *c, const struct cmd_args *a, struct reply *
         return;
     }
     if (a->count - 1 > WATCH_KEYS_MAX)
-        return reply_errorf(out, "ERR one WATCH accepts at most %u keys; send several commands",
-                            WATCH_KEYS_MAX);
+        return reply_failf(out, FAILURE_LIMIT,
+                           "one WATCH accepts at most %u keys; send several commands",
+                           WATCH_KEYS_MAX);
     if (!watches_fit(c, a)) {
-        reply_errorf(out,
-                     "ERR a connection can watch at most %u MiB of keys; release the current ones "
-                     "with UNWATCH, EXEC or DISCARD",
-                     WATCH_MAX >> 20);
+        reply_failf(out, FAILURE_LIMIT,
+                    "a connection can watch at most %u MiB of keys; release the current ones "
+                    "with UNWATCH, EXEC or DISCARD",
+                    WATCH_MAX >> 20);
         return;
     }
     const struct command *cmd = command_named("synod|watch");
@@ -599,8 +601,8 @@ void multi_watch_keys(struct client *c, const struct cmd_args *a, struct reply *
 
 void multi_on_watch_reply(struct request *r)
 {
-    struct parsed_reply got = request_outcome(r), watch;
-    if (got.status != REPLY_STATUS_OK) return;
+    struct parsed_reply got = request_result(r), watch;
+    if (got.failure) return;
     struct multi *m = multi_of(r->client);
     r->client->watch_count += r->args.count - 2;
     while (reply_parse_next(&got, &watch)) buf_append_bytes(&m->watches, watch.bytes);

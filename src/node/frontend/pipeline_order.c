@@ -20,7 +20,7 @@ static bool next_command_differs(const struct client *c, uint32_t group)
     struct resp_args args = {0};
     const struct group *g = NULL;
     uint16_t slot;
-    if (!c->order.sharded || !c->more_input || c->order.holding) return false;
+    if (!c->more_input || !order_looks_ahead(&c->order)) return false;
     struct bytes rest = bytes_of(x->input.data + x->command_end, x->input.size - x->command_end);
     if (resp_parse(&args, rest) > 0 && args.count) {
         struct cmd_args a = {args.v, args.count};
@@ -46,32 +46,13 @@ bool pipeline_order_promotes(const struct client *c, const struct command *cmd,
 }
 
 /* A PUBLISH has its reply at once, but sends its message only with that reply. */
-static void halt(struct client *c)
+void pipeline_order_note_failure(struct client *c, bool timed_out)
 {
-    order_halt(&c->order);
-    c->halted = c->conn->input_bytes > 0;
+    if (!order_note_error_reply(&c->order, c->conn->input_bytes, timed_out)) return;
     for (uint32_t i = 1; i < c->replies.count && !MUTANT(ordered_publish_passes); i++) {
         struct request *r = client_reply_at(c, i)->request;
         if (!r || !(r->command->flags & CMD_PUBLISH) || !r->messages.size) continue;
         buf_deinit(&r->messages);
-        buf_clear(&r->reply);
-        reply_error(&(struct reply){&r->reply, r->version}, ERR_HALTED);
+        request_set_error(r, FAILURE_HALTED);
     }
-}
-
-/* Between BEGIN and COMMIT, no write has taken effect yet, and the client decides how to go on.
- * Administrative commands report their progress with the same codes, and write no keys. */
-void pipeline_order_note_reply(struct client *c, struct bytes reply)
-{
-    if (!reply.size || reply.data[0] != '-' || MUTANT(ordered_continues_after_failure)) return;
-    /* A client that has given up has all its writes rejected anyway (G5). */
-    if (bytes_starts_with(reply, "-" ERR_HALTED) || c->requests.abandoned) return;
-    const struct queued_reply *entry = client_reply_at(c, 0);
-    if (entry->command && entry->command->flags & CMD_ADMIN) return;
-    const struct command *cmd = entry->request ? entry->request->command : entry->evaluated_command;
-    enum reply_status status = reply_parse(reply).status;
-    bool dropped = status == REPLY_STATUS_TRYAGAIN || status == REPLY_STATUS_CLUSTERDOWN ||
-                   status == REPLY_STATUS_TXNABORT;
-    if (status == REPLY_STATUS_UNKNOWN || (dropped && cmd && cmd->flags & CMD_WRITE && !c->session))
-        halt(c);
 }

@@ -6,7 +6,7 @@
  * (coordinator/batch/txn_batch.h). It returns to the router if it would not gain from a batch.
  *
  * With ordered-pipelines, a write that the cluster has failed to complete *halts* its pipeline
- * (Q2). The commands behind it that have not started are rejected, until the parser has caught up
+ * (A4). The commands behind it that have not started are rejected, until the parser has caught up
  * with the input. Commands that only change the connection still run, because the client relies on
  * its database and its MULTI afterwards.
  *
@@ -20,8 +20,8 @@
  * `group`. Has no side effects. */
 bool pipeline_order_promotes(const struct client *c, const struct command *cmd,
                              const struct cmd_args *a, uint32_t group);
-/* With ordered-pipelines, call before the first entry leaves the reply queue. `reply` is its
- * encoded reply. */
-void pipeline_order_note_reply(struct client *c, struct bytes reply);
+/* Call before the first entry leaves the reply queue, if its command has failed. `timed_out` is as
+ * for order_note_error_reply. */
+void pipeline_order_note_failure(struct client *c, bool timed_out);
 
 #endif

@@ -23,7 +23,7 @@ bool reserved_is_for(const struct user *u)
 bool reserved_reject(struct client *c)
 {
     bool is_clear = !c->replies.count && !io_conn_backlog(c->conn);
-    if (is_clear) reply_error(&(struct reply){io_conn_out(c->conn), 2}, ERR_MAX_CLIENTS);
+    if (is_clear) reply_fail(&(struct reply){io_conn_out(c->conn), 2}, FAILURE_MAX_CLIENTS);
     return is_clear;
 }
 
@@ -71,7 +71,7 @@ bool reserved_admits(struct client *c, const struct command *cmd, struct reply *
     if (cmd && is_administrative(cmd) && !c->needs_auth && reserved_is_for(c->user))
         return reserved_set(c, RESERVED_ADMINISTRATOR), true;
     reserved_set(c, RESERVED_PROBATION);
-    reply_error(out, ERR_MAX_CLIENTS);
+    reply_fail(out, FAILURE_MAX_CLIENTS);
     c->closing = true;
     return false;
 }

@@ -15,7 +15,6 @@
 #include "node/frontend/frontend.h"
 
 #define RESERVED_CLIENTS_MAX 16
-#define ERR_MAX_CLIENTS      "ERR max number of clients reached"
 
 enum reserved_state {
     RESERVED_NO,

@@ -183,7 +183,7 @@ static void on_functions_reply(void *ctx, struct parsed_reply got)
 {
     struct node *n = ctx;
     struct scripts *s = &n->scripts;
-    bool good = got.status == REPLY_STATUS_OK;
+    bool good = !got.failure;
     if (got.type == REPLY_TYPE_STRING) {
         struct reader r = reader_of(got.bytes);
         s->version = reader_u64(&r);
@@ -279,7 +279,7 @@ static void on_body_reply(void *ctx, struct parsed_reply got)
         return client_resume(c, CLIENT_WAIT_SCRIPT);
     }
     if (found) script_engine_cache_add(s->engine, got.bytes);
-    unstall(c, CLIENT_WAIT_SCRIPT, got.status != REPLY_STATUS_OK);
+    unstall(c, CLIENT_WAIT_SCRIPT, got.failure);
 }
 
 static void fetch_body(struct client *c, struct bytes sha)

@@ -29,7 +29,7 @@ static void pong_as_message(struct local_context *l)
 static void local_ping(struct local_context *l)
 {
     if (!l->n->lifecycle.active)
-        reply_error(l->out, TEXT_NOT_JOINED);
+        reply_fail(l->out, FAILURE_NOT_JOINED);
     else if (l->a->count > 2)
         reply_error(l->out, "ERR wrong number of arguments for 'ping' command");
     else if (l->c->subscriber && l->c->version == 2)
@@ -201,8 +201,8 @@ static void local_hello(struct local_context *l)
     }
     if (auth && !auth_login(c, l->a->v[auth + 1], l->a->v[auth + 2], l->out)) return;
     if (c->needs_auth) {
-        reply_error(l->out,
-                    "NOAUTH HELLO must be called with the client already authenticated, otherwise "
+        reply_failf(l->out, FAILURE_NOAUTH,
+                    "HELLO must be called with the client already authenticated, otherwise "
                     "the HELLO <proto> AUTH <user> <pass> option can be used to authenticate the "
                     "client and select the RESP protocol version at the same time");
         return;
@@ -576,7 +576,7 @@ static void local_script_kill(struct local_context *l)
 {
     bool killed = txn_kill_scripts(l->n);
     struct request *r = local_may_wait(l) ? pubsub_reply_after_sync(l->c, l->cmd) : NULL;
-    struct reply out = r ? (struct reply){&r->reply, r->version} : *l->out;
+    struct reply out = r ? request_reply(r) : *l->out;
     pubsub_kill_scripts(l->n, r);
     killed ? reply_ok(&out) : reply_error(&out, "NOTBUSY No scripts in execution right now.");
 }

@@ -136,9 +136,9 @@ enum wal_space_state disk_space_of_members(const struct group *g)
     return majority > leader ? majority : leader;
 }
 
-const char *group_disk_full_error(const struct group *g)
+enum failure group_disk_full_failure(const struct group *g)
 {
-    return group_rejects_deletes(g) ? ERR_LOG_FULL : ERR_DISK_FULL;
+    return group_rejects_deletes(g) ? FAILURE_LOG_FULL : FAILURE_DISK_FULL;
 }
 
 bool disk_space_favours(const struct node *n, uint16_t peer)

@@ -64,7 +64,7 @@ static inline bool group_rejects_time(const struct group *g)
     return group_delays_time(g) && group_rejects_deletes(g);
 }
 /* Returns the error for a command that the group rejects because of a full disk. */
-const char *group_disk_full_error(const struct group *g);
+enum failure group_disk_full_failure(const struct group *g);
 
 /* Returns false if the local replica must ignore a message of node `from` for lack of space. */
 bool group_has_space_for(const struct group *g, const struct paxos_message *m, uint16_t from);

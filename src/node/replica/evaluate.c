@@ -116,11 +116,12 @@ size_t replica_reply_bytes_needed(struct view *v, size_t before)
     return size;
 }
 
-static void apply_write_set(struct view *v, const struct offload_result *m, struct buf *out)
+static void apply_write_set(struct view *v, const struct offload_result *m, struct reply *out)
 {
-    ASSERT(!out->size);
-    buf_deinit(out);
-    *out = *m->reply;
+    ASSERT(!out->out->size);
+    buf_deinit(out->out);
+    *out->out = *m->reply;
+    *out->failure = m->failure;
     *m->reply = (struct buf){0};
     v->delayed_dbs = m->view->delayed_dbs;
     if (m->view->refused) return view_refuse(v, m->view->refused);
@@ -223,7 +224,7 @@ static void run_command(void *ctx, struct view *v)
     v->staged.write_set = r->o->staged_effects;
     if (r->o->staged_string) staged_string_open(v, r->o->staged_string);
     if (r->o->offloaded)
-        apply_write_set(v, r->o->offloaded, r->reply.out);
+        apply_write_set(v, r->o->offloaded, &r->reply);
     else
         run_timed(r, v);
     follow_check_writes(v, r->command, r->args);
@@ -237,60 +238,59 @@ static void run_command(void *ctx, struct view *v)
 void replica_reply_refused(const struct node *n, struct reply *out, const struct view *v,
                            size_t effects_max)
 {
+    if (follow_reply_refused(out, v->refused)) return;
     if (v->refused == VIEW_INTERNAL_ERROR)
-        reply_error(out, ERR_INTERNAL);
+        reply_fail(out, FAILURE_INTERNAL);
     else if (v->refused == VIEW_REPLY_TOO_LARGE)
-        reply_errorf(
-            out, "ERR the reply is larger than %zu MiB; read it in parts (HSCAN, HMGET, GETRANGE)",
-            node_size_limit(n, REPLY_MAX) >> 20);
+        reply_failf(out, FAILURE_LIMIT,
+                    "the reply is larger than %zu MiB; read it in parts (HSCAN, HMGET, GETRANGE)",
+                    node_size_limit(n, REPLY_MAX) >> 20);
     else if (v->refused == VIEW_EFFECTS_TOO_LARGE)
-        reply_errorf(
-            out,
-            "ERR the command would write more than %zu KiB at once%s; nothing was changed, "
-            "do it in parts",
-            effects_max >> 10,
-            v->changes.notes ? ", including change feed events and index rows" : "");
+        reply_failf(out, FAILURE_LIMIT,
+                    "the command would write more than %zu KiB at once%s; nothing was changed, "
+                    "do it in parts",
+                    effects_max >> 10,
+                    v->changes.notes ? ", including change feed events and index rows" : "");
     else if (v->refused == VIEW_DOCUMENT_TOO_LARGE)
-        reply_error(out,
-                    "ERR a document would be too large for a search index that covers its key; "
+        reply_failf(out, FAILURE_LIMIT,
+                    "a document would be too large for a search index that covers its key; "
                     "nothing was changed. Divide the document, or index fewer of its fields");
     else if (v->refused == VIEW_DATA_LIMIT)
-        reply_error(out, ERR_DATA_LIMIT);
+        reply_fail(out, FAILURE_DATA_LIMIT);
     else if (v->refused == VIEW_LOG_FULL)
-        reply_error(out, ERR_LOG_FULL);
-    else if (follow_error(v->refused))
-        reply_error(out, follow_error(v->refused));
-    else if (v->refused == VIEW_MEMORY)
-        reply_errorf(out,
-                     "ERR the command needs more than %zu MiB of working memory; nothing was "
-                     "changed, do it in parts or raise node-memory",
-                     v->memory_max >> 20);
-    else if (v->refused == VIEW_LONG_RUNNING)
-        reply_error(out, "ERR the command would compute for more than 10 s; do it in parts (SCAN, "
-                         "HSCAN), or use a shorter pattern");
-    else if (v->refused == VIEW_NO_OBJIDS)
-        reply_error(out, "ERR the group has used all its object ids and cannot create large "
-                         "values; nothing was changed. Export the data to a new cluster");
-    else if (v->refused == VIEW_PATTERN_TOO_COSTLY)
-        reply_error(out, GLOB_TOO_COSTLY);
-    else if (v->refused == VIEW_SCRIPTS_TOO_LONG)
-        reply_error(out, "ERR the scripts of this command together ran for too long; nothing was "
-                         "changed. Send fewer at once; lua-time-limit sets the limit");
-    else if (v->refused == VIEW_RETRY_LATER)
-        reply_error(out, "TRYAGAIN the group of these keys is being split; nothing was changed, "
-                         "send the command again");
-    else if (v->refused == VIEW_SEALED)
-        reply_error(out, "TRYAGAIN the group of these keys is being merged with another; nothing "
-                         "was changed, send the command again");
-    else
-        reply_error(out, "TRYAGAIN the keys of this command are being split into two groups; "
-                         "nothing was changed, send it again");
-}
+        reply_fail(out, FAILURE_LOG_FULL);
 
-void replica_reply_io_error(struct reply *out)
-{
-    reply_error(out, "IOERR the leader failed to read from its storage engine; nothing was "
-                     "changed, check the log and the disk of the leader's node");
+    else if (v->refused == VIEW_MEMORY)
+        reply_failf(out, FAILURE_LIMIT,
+                    "the command needs more than %zu MiB of working memory; nothing was "
+                    "changed, do it in parts or raise node-memory",
+                    v->memory_max >> 20);
+    else if (v->refused == VIEW_LONG_RUNNING)
+        reply_failf(out, FAILURE_LIMIT,
+                    "the command would compute for more than 10 s; do it in parts (SCAN, "
+                    "HSCAN), or use a shorter pattern");
+    else if (v->refused == VIEW_NO_OBJIDS)
+        reply_failf(out, FAILURE_LIMIT,
+                    "the group has used all its object ids and cannot create large "
+                    "values; nothing was changed. Export the data to a new cluster");
+    else if (v->refused == VIEW_PATTERN_TOO_COSTLY)
+        reply_fail(out, FAILURE_PATTERN_TOO_COSTLY);
+    else if (v->refused == VIEW_SCRIPTS_TOO_LONG)
+        reply_failf(out, FAILURE_LIMIT,
+                    "the scripts of this command together ran for too long; nothing was "
+                    "changed. Send fewer at once; lua-time-limit sets the limit");
+    else if (v->refused == VIEW_RETRY_LATER)
+        reply_failf(out, FAILURE_TRYAGAIN,
+                    "the group of these keys is being split; nothing was changed, "
+                    "send the command again");
+    else if (v->refused == VIEW_SEALED)
+        reply_failf(out, FAILURE_TRYAGAIN,
+                    "the group of these keys is being merged with another; nothing "
+                    "was changed, send the command again");
+    else
+        reply_failf(out, FAILURE_TRYAGAIN,
+                    "the keys of this command are being split into two groups; "
+                    "nothing was changed, send it again");
 }
 
 /* Maps the view's refusal to a result. EVAL_DONE means that the refusal becomes an error reply;
@@ -430,7 +430,7 @@ static enum eval_result end_failed_command(struct evaluation *run, size_t reply_
     }
     if (result == SHARD_FAILED) {
         if (rebuild_on_read_error(g)) return EVAL_RETRY_LATER;
-        replica_reply_io_error(&run->reply);
+        reply_fail(&run->reply, FAILURE_READ_ERROR);
         return EVAL_DONE;
     }
     enum eval_result verdict = refusal_result(&n->view, run);
@@ -466,11 +466,12 @@ static bool reads_all(const struct evaluation *run)
 }
 
 enum eval_result replica_evaluate(struct group *g, const struct command *cmd,
-                                  const struct cmd_args *a, struct eval_options o, struct buf *out,
-                                  struct reply_barrier *barrier)
+                                  const struct cmd_args *a, struct eval_options o,
+                                  struct reply *reply, struct reply_barrier *barrier)
 {
     struct node *n = g->node;
-    struct evaluation run = {cmd, a, {out, o.version}, g, &o, .at_leader = true};
+    struct buf *out = reply->out;
+    struct evaluation run = {cmd, a, *reply, g, &o, .at_leader = true};
     struct shard_task task = {.run = run_command,
                               .ctx = &run,
                               .reads_all = reads_all(&run),
@@ -534,9 +535,9 @@ static enum eval_result read_applied(struct evaluation *run, int64_t now_ms, uin
 }
 
 bool replica_follower_read(struct group *g, const struct command *cmd, const struct cmd_args *a,
-                           struct eval_options o, struct buf *out)
+                           struct eval_options o, struct reply *out)
 {
-    struct evaluation run = {cmd, a, {out, o.version}, g, &o};
+    struct evaluation run = {cmd, a, *out, g, &o};
     if (read_applied(&run, 0, prng_u64(&g->node->random)) != EVAL_DONE) return false;
     replica_count_command(g->node, cmd, &g->node->view);
     return true;
@@ -554,10 +555,11 @@ static bool fits_index(const struct group *g, const struct command *cmd,
 enum eval_result replica_index_read(struct group *g, const struct command *cmd,
                                     const struct cmd_args *a, const struct eval_options *o,
                                     const struct read_index *index, struct read_usage *usage,
-                                    const struct io_conn *conn, struct buf *out)
+                                    const struct io_conn *conn, struct reply *reply)
 {
     struct node *n = g->node;
-    struct evaluation run = {cmd, a, {out, o->version}, g, o};
+    struct buf *out = reply->out;
+    struct evaluation run = {cmd, a, *reply, g, o};
     size_t before = out->size, touched = usage->touches.size;
     uint64_t random = prng_u64(&n->random);
     io_set_activity(n->io, cmd->name, g->id);

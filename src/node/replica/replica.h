@@ -313,14 +313,7 @@ void rebuild_reset(struct group *g);
 void rebuild_tick(struct group *g);
 
 /* ---- evaluate.c ---- */
-#define REPLY_MAX      (64u << 20) /* per command and group, because a reply must fit in one frame */
-#define ERR_DATA_LIMIT "OOM command not allowed when used memory > 'maxmemory'."
-#define ERR_DISK_FULL                                                                              \
-    "OOM the disk of the group's leader, or of a majority of its replicas, is nearly full: "       \
-    "writes are rejected, reads and deletes still work; delete data or add disk space"
-#define ERR_LOG_FULL                                                                               \
-    "OOM the disks of this command's group are too full to log deletes or expired keys; "          \
-    "nothing was changed; add disk space or run FLUSHALL"
+#define REPLY_MAX (64u << 20) /* per command and group, because a reply must fit in one frame */
 /* The outcome of trying to execute a command at the group's leader (replica_evaluate). With any
  * result except EVAL_DONE, the command had no effect and produced no reply. */
 enum eval_result {
@@ -341,6 +334,7 @@ struct offload_result {
     const struct view *view;
     struct bytes effects; /* the encoded changes; empty if the command was rejected */
     struct buf *reply;    /* replica_evaluate takes over its memory */
+    enum failure failure; /* of that reply */
     uint64_t seed;        /* of the random numbers that the command used */
 };
 struct eval_options {
@@ -377,19 +371,19 @@ struct eval_options {
  * are committed. The reply has at most o.reply_credit bytes; pass REPLY_MAX for no extra limit.
  * Pub/sub messages that the command published are left in node->view. */
 enum eval_result replica_evaluate(struct group *g, const struct command *cmd,
-                                  const struct cmd_args *a, struct eval_options o, struct buf *out,
-                                  struct reply_barrier *barrier);
+                                  const struct cmd_args *a, struct eval_options o,
+                                  struct reply *out, struct reply_barrier *barrier);
 /* Executes a read on a follower's applied state and appends the reply to `out`. Returns false, with
  * nothing appended, if the read cannot be completed from memory. */
 bool replica_follower_read(struct group *g, const struct command *cmd, const struct cmd_args *a,
-                           struct eval_options o, struct buf *out);
+                           struct eval_options o, struct reply *out);
 /* Like replica_follower_read, for a linearizable read from `conn` that read_index_admits. Adds it
  * to `usage`. Returns EVAL_DONE, EVAL_CACHE_MISS, EVAL_LONG_RUNNING, or EVAL_RETRY_LATER if only
  * the leader can answer. */
 enum eval_result replica_index_read(struct group *g, const struct command *cmd,
                                     const struct cmd_args *a, const struct eval_options *o,
                                     const struct read_index *index, struct read_usage *usage,
-                                    const struct io_conn *conn, struct buf *out);
+                                    const struct io_conn *conn, struct reply *out);
 /* Writes the error reply for a command that was aborted while it ran, for example because it
  * exceeded a size limit; v->refused holds the cause. `effects_max` is the limit on one command's
  * writes, in bytes. */
@@ -398,9 +392,7 @@ void replica_reply_refused(const struct node *n, struct reply *out, const struct
 /* Returns the most bytes that this node may reply to `cmd`. Commands between nodes always get
  * REPLY_MAX, because they size their replies without knowing the budget. */
 size_t replica_reply_max(const struct node *n, const struct command *cmd);
-/* Writes the error reply for a command that failed because the storage engine could not read its
- * data. */
-void replica_reply_io_error(struct reply *out);
+
 /* Returns true if the command must be rejected because it needs space and the disks of the
  * group are nearly full (disk_space.h). */
 bool replica_rejects_disk_full(const struct group *g, const struct command *cmd,

@@ -121,9 +121,27 @@ static uint32_t take_compute_ns(struct client *c)
     return ns < UINT32_MAX ? (uint32_t)ns : UINT32_MAX;
 }
 
+uint32_t client_failure_facts(const struct client *c, const struct command *cmd)
+{
+    if (!cmd) return 0;
+    bool writes = cmd->flags & CMD_WRITE && !c->session;
+    return (writes ? ORDER_WRITES : 0) | (cmd->flags & CMD_ADMIN ? ORDER_ADMIN : 0);
+}
+
+/* The latest error may have been discarded, or may be inside an array. */
+static enum failure take_failure(struct client *c, size_t reply_start)
+{
+    const struct buf *b = &c->replies.buf;
+    enum failure why = c->replies.failure;
+    c->replies.failure = FAILURE_NONE;
+    return reply_is_error(bytes_of(b->data + reply_start, b->size - reply_start)) ? why
+                                                                                  : FAILURE_NONE;
+}
+
 static struct queued_reply *reply_add_buffered(struct client *c, struct reply_barrier barrier,
                                                size_t reply_start)
 {
+    enum failure why = c->replies.failure ? take_failure(c, reply_start) : FAILURE_NONE;
     bool silent = reply_silent(c);
     if (silent) c->replies.buf.size = reply_start;
     ASSERT(c->replies.buf.size - reply_start <= UINT32_MAX);
@@ -131,6 +149,7 @@ static struct queued_reply *reply_add_buffered(struct client *c, struct reply_ba
     *a = (struct queued_reply){.barrier = barrier,
                                .size = (uint32_t)(c->replies.buf.size - reply_start),
                                .silent = silent,
+                               .failure = why,
                                .began = c->node->now,
                                .command = c->last_command,
                                .request_bytes = c->replies.request_bytes,
@@ -138,9 +157,18 @@ static struct queued_reply *reply_add_buffered(struct client *c, struct reply_ba
     return a;
 }
 
+static void report_outcome(struct client *c, const struct queued_reply *newest,
+                           const struct command *cmd)
+{
+    order_note_outcome(&c->order, c->replies.seq + c->replies.count - 1,
+                       failure_outcome(newest->failure), client_failure_facts(c, cmd));
+}
+
 void client_queue_reply(struct client *c, struct reply_barrier barrier, size_t reply_start)
 {
-    save_args(c, reply_add_buffered(c, barrier, reply_start));
+    struct queued_reply *a = reply_add_buffered(c, barrier, reply_start);
+    save_args(c, a);
+    if (a->failure) report_outcome(c, a, a->command);
 }
 
 void client_queue_evaluated(struct client *c, struct reply_barrier barrier, size_t reply_start,
@@ -157,6 +185,7 @@ void client_queue_evaluated(struct client *c, struct reply_barrier barrier, size
     a->follow_epoch = c->follow_epoch;
     a->slot = (int16_t)slot;
     order_note_evaluated(&c->order, barrier.group, slot >= 0);
+    if (a->failure) report_outcome(c, a, cmd);
 }
 
 void client_push(struct client *c, struct bytes push)
@@ -201,6 +230,7 @@ struct request *client_queue_request(struct client *c)
     struct node *n = c->node;
     struct request *r = request_for(c, c->replies.count);
     struct queued_reply *a = reply_add(c);
+    c->replies.failure = FAILURE_NONE;
     *a = (struct queued_reply){.barrier = BARRIER_NONE,
                                .silent = reply_silent(c),
                                .began = n->now,
@@ -228,6 +258,7 @@ void client_requeue_lost(struct client *c)
             struct request *r = a->request = request_for(c, i);
             request_set_command(r, a->evaluated_command, &args, a->version);
             buf_append(&r->reply, c->replies.buf.data + reply_buf_at, a->size);
+            r->failure.why = a->failure;
             request_set_deadline(r, a->began + REQUEST_DEADLINE);
             if (!MUTANT(db_resent)) r->db = a->db;
             r->user_id = a->user_id;

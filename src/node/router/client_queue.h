@@ -11,8 +11,9 @@
 
 struct queued_reply { /* one per command, in command order */
     struct reply_barrier barrier;
-    uint32_t size; /* size of its reply in client->replies.buf; unused if it has a request */
-    bool silent;   /* CLIENT REPLY OFF or SKIP */
+    uint32_t size;        /* size of its reply in client->replies.buf; unused if it has a request */
+    bool silent;          /* CLIENT REPLY OFF or SKIP */
+    enum failure failure; /* of its reply in client->replies.buf */
     uint64_t began;
     const struct command *command; /* NULL: unknown command */
     /* The size in bytes of this command's arguments, as saved in the client's argument buffer. They
@@ -80,6 +81,7 @@ struct client_replies {
     size_t args_buf_at;
     uint32_t request_bytes; /* the size of the command that is being dispatched */
     uint64_t compute_ns;    /* the time spent on evaluating that command so far */
+    enum failure failure;   /* of the latest error that was written for that command */
     /* the node's count of ended leader terms when this client's replies were last checked */
     uint64_t terms_ended;
     uint64_t advanced_at; /* when an entry was last removed, or a fan-out last finished a step */
@@ -170,7 +172,6 @@ struct client {
     struct client_requests requests;
     struct order order;   /* has one command for each entry of `replies` */
     bool more_input;      /* further input follows the command that is being dispatched */
-    bool halted;          /* the unparsed input is behind a failed write (pipeline_order.h) */
     bool paused, closing; /* closing: close once all replies are sent */
     bool in_doubt;        /* close the connection instead of sending the next reply */
     struct client_output output;
@@ -211,6 +212,14 @@ struct client {
 };
 
 /* ---- client_queue.c ---- */
+/* Returns a writer for the reply of the command that is being dispatched. */
+static inline struct reply client_reply_writer(struct client *c)
+{
+    return (struct reply){&c->replies.buf, c->version, .failure = &c->replies.failure};
+}
+/* Returns the facts on which the effect of a command's failure on its pipeline depends
+ * (txn/order.h). `cmd` is NULL for an unknown command. */
+uint32_t client_failure_facts(const struct client *c, const struct command *cmd);
 /* Creates a request object for the client's current command, which cannot complete at once, and
  * reserves its place in the client's ordered queue of replies. */
 struct request *client_queue_request(struct client *c);

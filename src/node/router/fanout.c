@@ -129,7 +129,7 @@ static void scan_next(struct request *p)
 static void scan_begin(struct request *p)
 {
     struct scan_options options;
-    struct reply out = {&p->reply, p->version};
+    struct reply out = request_reply(p);
     if (!scan_cursor_parse(p->args.v[1], &p->fanout.cursor, &out) ||
         !scan_options_parse(&options, &p->args, 2, OBJECT_NONE, &out)) {
         request_done(p);
@@ -245,13 +245,13 @@ void fanout_report_partial(struct request *r, const char *state)
 {
     static const char claim[] = "; nothing was changed";
     struct buf unknown = {0};
-    struct parsed_reply got = request_outcome(r);
-    if (!r->failure.partly_done || got.status == REPLY_STATUS_OK || MUTANT(partial_change_denied))
-        return;
+    struct parsed_reply got = request_result(r);
+    if (!r->failure.partly_done || !got.failure || MUTANT(partial_change_denied)) return;
     const uint8_t *end = memmem(got.bytes.data, got.bytes.size, claim, sizeof claim - 1);
-    reply_errorf(&(struct reply){&unknown, r->version}, "UNKNOWN %s. A step failed with: %.*s",
-                 state, (int)(end ? (size_t)(end - got.bytes.data) : got.bytes.size),
-                 (const char *)got.bytes.data);
+    reply_failf(&(struct reply){&unknown, r->version, .failure = &r->failure.why}, FAILURE_UNKNOWN,
+                "%s. A step failed with: %.*s", state,
+                (int)(end ? (size_t)(end - got.bytes.data) : got.bytes.size),
+                (const char *)got.bytes.data);
     buf_deinit(&r->reply);
     r->reply = unknown;
 }
@@ -287,11 +287,11 @@ static void parent_finish(struct request *p)
 }
 
 /* Combines one group's reply with the parent's result so far. */
-static void parent_add(struct request *p, struct bytes reply)
+static void parent_add(struct request *p, const struct request *child)
 {
-    struct parsed_reply got = reply_parse(reply);
+    struct parsed_reply got = request_result(child);
     enum cmd_fanout how = p->command->fanout;
-    bool error = got.status != REPLY_STATUS_OK;
+    bool error = got.failure;
     if (p->fanout.failed) return;
     if (p->fanout.deletes && !error) {
         delete_add(p, got);
@@ -300,7 +300,8 @@ static void parent_add(struct request *p, struct bytes reply)
         /* this reply is final */
     } else if (error || (how == CMD_FANOUT_ANY && got.type != REPLY_TYPE_NIL)) {
         buf_clear(&p->reply);
-        buf_append_bytes(&p->reply, reply);
+        buf_append_bytes(&p->reply, buf_bytes(&child->reply));
+        p->failure.why = got.failure;
         p->fanout.failed = true;
     } else if (p->wait.replicas) { /* the minimum over all groups */
         if (got.number < p->fanout.sum) p->fanout.sum = got.number;
@@ -312,16 +313,16 @@ static void parent_add(struct request *p, struct bytes reply)
 
 static bool may_have_deleted(const struct request *child)
 {
-    struct parsed_reply got = request_outcome(child);
+    struct parsed_reply got = request_result(child);
     bool deleted = got.type == REPLY_TYPE_INTEGER && got.number > 0;
-    return child->writes && (deleted || got.status == REPLY_STATUS_UNKNOWN);
+    return child->writes && (deleted || reply_is_unknown(got));
 }
 
 void fanout_child_done(struct request *parent, struct request *child)
 {
     if (parent->client) parent->client->replies.advanced_at = parent->node->now;
     parent->failure.partly_done |= may_have_deleted(child);
-    parent_add(parent, buf_bytes(&child->reply));
+    parent_add(parent, child);
     if (--parent->fanout.children) return;
     if (parent->abandoned)
         request_free(parent);

@@ -8,22 +8,11 @@
 #ifndef SYNOD_NODE_ROUTER_LAST_REPLY_H
 #define SYNOD_NODE_ROUTER_LAST_REPLY_H
 
-#include "base/bytes.h"
-
-#define LAST_REPLY                                                                                 \
-    "-ERR internal error: the node crashed while it ran this command, which is a bug in synod; "   \
-    "nothing was changed; do not send it again\r\n"
-
 /* Callbacks for the crash signal handler (base/crash.h). Each tries to send an error reply for the
  * command that was running when the node crashed, so that the command is not resent. */
 void last_reply_to_request(void *request); /* a struct request that is being evaluated */
 /* Called from the crash signal handler: tries to send an error reply to `client`, a struct client
  * whose running command has no entry in its reply queue yet. */
 void last_reply_to_client(void *client);
-
-static inline bool last_reply_is(struct bytes reply)
-{
-    return bytes_equal(reply, BYTES(LAST_REPLY));
-}
 
 #endif

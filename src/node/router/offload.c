@@ -63,6 +63,8 @@ struct offload {
     struct budget_work job;
     struct view view;
     struct buf reply;
+    enum failure failure; /* of that reply */
+
     struct row_copies copies;
     /* For a read: a copy of the group's locks, which can keep keys from expiring. Otherwise its own
      * locks. */
@@ -277,7 +279,7 @@ static void run(void *ctx)
     struct offload *a = ctx;
     struct request *r = a->r;
     struct view *v = &a->view;
-    struct reply out = {&a->reply, r->version};
+    struct reply out = {&a->reply, r->version, .failure = &a->failure};
     if (a->missing_locks.size)
         (void)locks_take(&a->locks, a->id, 0, buf_bytes(&a->missing_locks), 0);
     buf_clear(&a->missing_locks);
@@ -354,12 +356,12 @@ static void keep_search_pin(struct offload *a, struct group *g)
 static void reply_failure(struct offload *a)
 {
     struct node *n = a->r->node;
-    struct reply out = {&a->r->reply, a->r->version};
+    struct reply out = request_reply(a->r);
     n->stats.refused_memory += a->job.over_budget;
     if (a->job.over_budget)
-        reply_error(&out, ERR_MEMORY_BUDGET);
+        reply_fail(&out, FAILURE_MEMORY_BUDGET);
     else if (a->failed)
-        replica_reply_io_error(&out);
+        reply_fail(&out, FAILURE_READ_ERROR);
     else
         replica_reply_refused(n, &out, &a->view, a->view.effects_max);
 }
@@ -382,12 +384,13 @@ static void finish(struct offload *a, struct group *g)
         offload_free(r);
         return request_become_cross_group(r);
     }
-    buf_clear(&r->reply);
+    (void)request_clear_reply(r);
     if (a->job.over_budget || a->failed || a->view.refused) {
         reply_failure(a);
     } else if (delete_expired(a) && log_time(a)) {
         buf_deinit(&r->reply);
         r->reply = a->reply;
+        r->failure.why = a->failure;
         a->reply = (struct buf){0};
         keep_search_pin(a, g);
     } else if (a->term == g->term && group_rejects_time(g)) {
@@ -443,8 +446,8 @@ static void done(void *ctx)
     if (a->id.seq && !a->job.over_budget && !a->failed) {
         if (a->view.refused) a->missing_locks.size = a->view.effects.size = 0;
         if (!a->missing_locks.size)
-            a->result =
-                (struct offload_result){&a->view, buf_bytes(&a->view.effects), &a->reply, a->seed};
+            a->result = (struct offload_result){&a->view, buf_bytes(&a->view.effects), &a->reply,
+                                                a->failure, a->seed};
         a->needs_more_locks = a->missing_locks.size;
         state_free(a);
         group_signal(g, WAIT_ANY_REASON);

@@ -74,7 +74,7 @@ static void publish_finished(struct client *c)
         const struct queued_reply *a = client_reply_at(c, i);
         struct request *r = a->request;
         if (r ? r->state != REQUEST_DONE : barrier_state(n, &a->barrier) != BARRIER_READY) return;
-        if (r && c->order.strict && (r->failure.gave_up || r->failure.unknown)) return; /* Q2 */
+        if (c->order.strict && order_stops_at(&c->order, c->replies.seq + i)) return;
         if (r && r->messages.size) publish_for(r, &c->replies.publishing.receipt);
     }
 }

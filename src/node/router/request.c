@@ -15,6 +15,7 @@
 #include "node/router/prefetch.h"
 #include "node/core/long_step.h"
 #include "node/core/rtt.h"
+#include "node/core/settings.h"
 #include "redis/command/blocking.h"
 #include "redis/encoding/string_value.h"
 #include "redis/internal/db_snapshot.h"
@@ -40,6 +41,7 @@
 #define FETCH_BYTES_MAX         (64u << 20)
 #define FETCH_BUDGET_DIVISOR    16 /* the block cache has at least twice this part of the budget */
 #define EARLY_REJECT_MARGIN     (1000 * MS)
+#define OLD_LOCK_NS             (REQUEST_DEADLINE / 2) /* a late request does not wait for an older one */
 #define DEADLINE_CHECK_INTERVAL (250 * MS) /* longest interval, because deadlines can be paused */
 #define DEADLINE_CHECK_NS_PER_REQUEST                                                              \
     1000u                 /* shortest interval; a check takes a few percent of it */
@@ -88,7 +90,8 @@ void request_set_deadline(struct request *r, uint64_t deadline)
 void request_reset_attempt(struct request *r)
 {
     r->lock.blocked = r->offload.long_running = false;
-    r->failure.refused = r->failure.gave_up = r->failure.maybe_executed = false;
+    r->failure.why = FAILURE_NONE;
+    r->failure.maybe_executed = false;
     r->misses = 0;
     r->offload.age = 0;
     r->barrier = BARRIER_NONE;
@@ -262,13 +265,29 @@ static void wrap_traced(struct request *r)
     }
 }
 
-/* The failure of this attempt does not prove that the earlier attempt failed, so report UNKNOWN. */
+void request_set_error(struct request *r, enum failure why)
+{
+    struct reply out = request_clear_reply(r);
+    reply_fail(&out, why);
+}
+
+/* A command's own error is its true reply, because the leader has looked for its token first. Any
+ * other failure of this attempt does not prove that the earlier attempt failed. */
 static void keep_outcome_unknown(struct request *r)
 {
-    if (request_outcome(r).status == REPLY_STATUS_OK) return;
-    buf_clear(&r->reply);
-    reply_error(&(struct reply){&r->reply, r->version}, ERR_OUTCOME_UNKNOWN);
-    r->failure.refused = false;
+    if (failure_outcome(r->failure.why) > OUTCOME_OWN_ERROR)
+        request_set_error(r, FAILURE_LEADER_LOST);
+}
+
+/* Q2 in txn/order.h. If the reply may halt the pipeline or close the connection at the client's
+ * node, the commands that wait behind it here must return to that node too. */
+static void fence_behind_failure(const struct request *r)
+{
+    bool strict = setting_number(r->node, SETTING_ORDERED_PIPELINES) && !r->follow_epoch;
+    bool halts = order_outcome_halts(failure_outcome(r->failure.why), r->writes ? ORDER_WRITES : 0);
+    bool closes = failure_closes_connection(r->failure.why) && command_runs_others(r->command);
+    if (((strict && halts) || closes) && !MUTANT(write_passes_dropped_write))
+        leader_order_fence_set(r);
 }
 
 /* Short times are left out, so that the replies to ordinary commands do not grow. */
@@ -283,6 +302,7 @@ void request_done(struct request *r)
 {
     struct node *n = r->node;
     if (r->failure.maybe_executed) keep_outcome_unknown(r);
+    if (r->failure.why && r->origin.node) fence_behind_failure(r);
     if (r->trace.enabled && r->state != REQUEST_FORWARDED) wrap_traced(r);
     if (r->offload.state) offload_free(r);
     lock_order_leave(&r->lock.claim);
@@ -305,6 +325,7 @@ void request_done(struct request *r)
             peer_put_reply(node_peer(n, r->origin.node),
                            &(struct wire_reply){.id = r->origin.id,
                                                 .status = WIRE_DONE,
+                                                .failure = r->failure.why,
                                                 .visible_position = r->barrier.visible_position,
                                                 .reply = buf_bytes(&r->reply),
                                                 .messages = buf_bytes(&r->messages),
@@ -314,10 +335,10 @@ void request_done(struct request *r)
             read_index_send_commit(group_of(n, r->group), r->origin.node);
         request_free(r);
     } else if (r->callback.done) {
-        r->callback.done(r->callback.ctx, request_outcome(r));
+        r->callback.done(r->callback.ctx, request_result(r));
         request_free(r);
     } else if (r->client) {
-        if (!r->failure.gave_up && !r->failure.unknown && !r->failure.refused)
+        if (!r->failure.why || failure_outcome(r->failure.why) == OUTCOME_OWN_ERROR)
             r->client->requests.progress_at = n->now;
         if (list_empty(&r->client->waiting))
             list_push(&n->clients.with_replies, &r->client->waiting);
@@ -330,11 +351,9 @@ void request_done(struct request *r)
 }
 
 /* Only for requests that certainly had no effect; request_fail also handles unknown outcomes. */
-static void request_error(struct request *r, const char *text)
+static void request_error(struct request *r, enum failure why)
 {
-    r->failure.refused = true;
-    buf_clear(&r->reply);
-    reply_error(&(struct reply){&r->reply, r->version}, text);
+    request_set_error(r, why);
     request_done(r);
 }
 
@@ -344,14 +363,14 @@ static void time_out(struct request *r)
 {
     enum timeout_cause cause = request_timeout_cause(r);
     if (is_for_client(r) && !txn_is_group_command(r->command)) timeout_count(r->node, cause);
-    r->failure.gave_up = true;
-    request_error(r, timeout_text(cause));
+    request_error(r, timeout_failure(cause));
 }
 
 /* Queues the request for a retry. Its client's new commands wait until it is done. */
 static void requeue(struct request *r)
 {
     buf_clear(&r->messages);
+    r->failure.why = FAILURE_NONE;
     request_wait(r, group_of(r->node, r->group));
     r->wait_reason = WAIT_LEADER; /* retry on a leader change, or after a tick */
 }
@@ -364,8 +383,8 @@ bool request_retry_if_idempotent(struct request *r)
     return true;
 }
 
-/* `text` is the error for a requester on this node; a peer gets only the status. */
-static void end_with_status(struct request *r, enum wire_status status, const char *text)
+/* `why` is the error for a requester on this node; a peer gets only the status. */
+static void end_with_status(struct request *r, enum wire_status status, enum failure why)
 {
     buf_clear(&r->messages);
     if (r->origin.node) {
@@ -381,17 +400,13 @@ static void end_with_status(struct request *r, enum wire_status status, const ch
         return;
     }
     r->node->stats.not_done += status != WIRE_UNKNOWN;
-    buf_clear(&r->reply);
-    reply_error(&(struct reply){&r->reply, r->version}, text);
-    r->failure.unknown = status == WIRE_UNKNOWN;
-    r->failure.refused = !r->failure.unknown;
-    r->failure.gave_up = true;
-    request_done(r);
+    request_error(r, why);
 }
 
 void request_fail(struct request *r, enum wire_status status)
 {
-    end_with_status(r, status, status == WIRE_UNKNOWN ? ERR_OUTCOME_UNKNOWN : ERR_LEADER_CHANGED);
+    end_with_status(r, status,
+                    status == WIRE_UNKNOWN ? FAILURE_LEADER_LOST : FAILURE_LEADER_CHANGED);
 }
 
 /* The requester gets a reply, because it may keep a half-closed connection open until it knows
@@ -399,7 +414,7 @@ void request_fail(struct request *r, enum wire_status status)
 void request_drop(struct request *r)
 {
     if (r->client)
-        request_error(r, ERR_CLIENT_DISCONNECTED);
+        request_error(r, FAILURE_CLIENT_GONE);
     else if (r->origin.node)
         request_fail(r, WIRE_NOT_DONE);
     else
@@ -612,10 +627,10 @@ static enum eval_result run(struct request *r, struct group *g, bool cheap_only)
         .wait = &r->lock.wait};
     staged_fill_options(r, &o);
     o.compute_ns = &r->charge.compute_ns;
-    buf_clear(&r->reply);
+    struct reply out = request_clear_reply(r);
     struct crash_note note = {.on_crash = last_reply_to_request, .ctx = r};
     crash_note_push(&note);
-    enum eval_result result = replica_evaluate(g, r->command, &r->args, o, &r->reply, &r->barrier);
+    enum eval_result result = replica_evaluate(g, r->command, &r->args, o, &out, &r->barrier);
     crash_note_pop(&note);
     if (offloaded) offload_free(r);
     return result;
@@ -693,11 +708,11 @@ static enum attempt wait_or_reject(struct request *r, struct group *g, enum obst
     switch (obstacle) {
     case OBSTACLE_DISK_FULL:
         n->stats.refused_full++;
-        request_error(r, group_disk_full_error(g));
+        request_error(r, group_disk_full_failure(g));
         return ATTEMPT_FINISHED;
     case OBSTACLE_MEMORY:
         n->stats.refused_memory++;
-        request_error(r, ERR_MEMORY_BUDGET);
+        request_error(r, FAILURE_MEMORY_BUDGET);
         return ATTEMPT_FINISHED;
     case OBSTACLE_SLOT_MOVED:
         /* until the cluster map shows the slot's new group */
@@ -730,7 +745,7 @@ static bool must_announce_step(const struct request *r, struct group *g)
     return true;
 }
 
-enum attempt request_evaluate(struct request *r, struct group *g)
+static enum attempt attempt(struct request *r, struct group *g)
 {
     struct node *n = r->node;
     bool outgrown = leader_order_is_outgrown(r, g);
@@ -783,6 +798,24 @@ enum attempt request_evaluate(struct request *r, struct group *g)
     return r->lock.blocked ? waits_for(r, g, WAIT_LOCK) : ATTEMPT_WAITING;
 }
 
+static bool has_old_lock(const struct group *g)
+{
+    uint64_t now = g->node->now;
+    for (const struct lock_owner *o = g->locks.first; o && o->began_at + OLD_LOCK_NS < now;
+         o = o->next)
+        if (o->state != LOCK_DECIDED) return true;
+    return false;
+}
+
+enum attempt request_evaluate(struct request *r, struct group *g)
+{
+    if (attempt(r, g) == ATTEMPT_FINISHED) return ATTEMPT_FINISHED;
+    bool is_locked = r->state == REQUEST_WAITING && r->wait_reason == WAIT_LOCK;
+    if (!is_locked || !request_is_late(r) || !has_old_lock(g)) return ATTEMPT_WAITING;
+    time_out(r);
+    return ATTEMPT_FINISHED;
+}
+
 static void request_fetched(void *ctx, struct layers_fetch *f)
 {
     struct request *r = ctx;
@@ -790,10 +823,7 @@ static void request_fetched(void *ctx, struct layers_fetch *f)
     node_begin_event(n);
     request_set_state(r, REQUEST_WAITING);
     if (f->result == ENGINE_E_IO && !rebuild_on_read_error(group_of(n, r->group))) {
-        buf_clear(&r->reply);
-        replica_reply_io_error(&(struct reply){&r->reply, r->version});
-        r->failure.refused = true;
-        request_done(r);
+        request_error(r, FAILURE_READ_ERROR);
         return;
     }
     if (r->abandoned) {
@@ -841,6 +871,7 @@ bool request_forward(struct request *r, struct group *g)
                              .follow_epoch = r->follow_epoch,
                              .traced = r->trace.enabled,
                              .no_touch = r->frontend.no_touch,
+                             .late = request_is_late(r),
                              .publisher = r->order.publisher,
                              .reply_credit = r->credit.bytes,
                              .shared_args = r->shared_args,
@@ -881,12 +912,13 @@ static bool take_turn(struct request *r, struct group *g)
     enum order_answer answer = request_turn(r);
     if (answer == ORDER_HALTED && r->parent) return true; /* its siblings may have run */
     if (answer == ORDER_HALTED) {
-        request_error(r, ERR_HALTED);
+        request_error(r, FAILURE_HALTED);
     } else if (answer == ORDER_WAIT) {
         offload_free(r); /* the earlier request may need its locks */
         (void)waits_for(r, g, WAIT_PIPELINE);
     } else if (answer == ORDER_OVERTAKEN) {
-        r->forward.cross_group ? request_error(r, ERR_OVERTAKEN) : request_fail(r, WIRE_NOT_DONE);
+        r->forward.cross_group ? request_error(r, FAILURE_OVERTAKEN)
+                               : request_fail(r, WIRE_NOT_DONE);
     } else if (r->client) {
         for (uint64_t read = r->seq; order_next_stale_read(&c->order, r->seq, &read);)
             requeue(client_request_at(c, read));
@@ -958,11 +990,14 @@ static void request_try(struct request *r, struct group *g)
         return;
     }
     if (r->command->blocks_on && g->node->hooks.router->abandoned(r) && !MUTANT(block_unprobed)) {
-        request_error(r, ERR_CLIENT_DISCONNECTED);
+        request_error(r, FAILURE_CLIENT_GONE);
         return;
     }
     if (r->lock.cancelled) {
-        request_error(r, "TXNLOST it ended while it waited for a lock; retry the transaction");
+        struct reply out = request_clear_reply(r);
+        reply_failf(&out, FAILURE_TXNLOST,
+                    "it ended while it waited for a lock; retry the transaction");
+        request_done(r);
         return;
     }
     if (r->slot_hi && !r->origin.node) fanout_adjust(r);
@@ -1005,6 +1040,8 @@ static void request_try(struct request *r, struct group *g)
         if (resends) resend_pipeline(r, &before, g);
         return;
     }
+    if (request_is_late(r) && !r->wait.replicas && !group_leader_is_reachable(g))
+        return time_out(r);
     (void)waits_for(r, g, WAIT_LEADER);
     const struct peer *leader = node_peer(g->node, group_leader_node(g));
     /* the connection's backlog is full; retry at the next tick */
@@ -1130,6 +1167,7 @@ void request_from_peer(struct peer *p, struct io_conn *conn, const struct wire_c
     request_set_deadline(r, n->now + REQUEST_DEADLINE);
     r->trace.enabled = w->traced;
     r->frontend.no_touch = w->no_touch;
+    r->failure.late = w->late;
     r->order.publisher = w->publisher;
     int32_t slot = route_slot(n, cmd, &w->args);
     r->keyed = slot >= 0 || w->slot_hi;
@@ -1214,7 +1252,7 @@ void request_on_reply(struct peer *p, const struct wire_reply *w)
     }
     unmap(r);
     if (w->status == WIRE_DONE && !wait_should_resend(r, w->reply)) {
-        r->failure.refused |= last_reply_is(w->reply); /* so it has overtaken no earlier command */
+        r->failure.why = w->failure;
         note_seen(r, w->visible_position);
         r->charge.compute_ns += w->compute_us * 1000ull;
         request_set_messages(r, w->messages);
@@ -1284,9 +1322,9 @@ static void time_out_in_flight(struct request *r)
     enum wire_status status = r->writes ? WIRE_UNKNOWN : WIRE_NOT_DONE;
     const struct group *g = group_find(r->node, r->group);
     if (g && group_leader_is_reachable(g))
-        end_with_status(r, status, r->writes ? ERR_WRITE_TIMEOUT : ERR_READ_TIMEOUT);
+        end_with_status(r, status, r->writes ? FAILURE_TIMEOUT_WRITE : FAILURE_TIMEOUT_READ);
     else
-        end_with_status(r, status, r->writes ? ERR_OUTCOME_UNKNOWN : ERR_NO_LEADER);
+        end_with_status(r, status, r->writes ? FAILURE_LEADER_LOST : FAILURE_NO_LEADER);
 }
 
 void request_expired(struct request *r)
@@ -1297,10 +1335,9 @@ void request_expired(struct request *r)
     }
     switch (r->state) {
     case REQUEST_WAITING:
-        if (r->origin.node)
-            request_fail(r, WIRE_NOT_DONE);
-        else
-            time_out(r);
+        if (!r->origin.node) return time_out(r);
+        leader_order_fence_set(r); /* its client's node decides whether the next one may run */
+        request_fail(r, WIRE_NOT_DONE);
         break;
     case REQUEST_RUNNING:
         if (r->fanout.children) break; /* the children have their own deadlines */

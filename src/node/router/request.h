@@ -150,25 +150,8 @@ void request_client_gone(struct node *n, struct client *c);
 void request_drop(struct request *r);
 void request_free(struct request *r);
 void request_free_all(struct node *n);
-#define ERR_LEADER_CHANGED                                                                         \
-    "TRYAGAIN the group's leader changed before this command took effect; nothing was changed, "   \
-    "send it again"
-#define ERR_HALTED                                                                                 \
-    "TRYAGAIN this command was pipelined behind a write that failed; nothing was changed, send "   \
-    "both again"
-#define ERR_OVERTAKEN                                                                              \
-    "TRYAGAIN this command turned out to need a transaction (a script scanned the keyspace or "    \
-    "used an undeclared key of another group, or a group was split) after later commands of the "  \
-    "connection had run; nothing was changed, send it again"
-#define ERR_CLIENT_DISCONNECTED "TRYAGAIN the client has disconnected; nothing was changed"
-#define ERR_OUTCOME_UNKNOWN                                                                        \
-    "UNKNOWN the leader was lost before the outcome was known; the write may or may not have "     \
-    "taken effect, check before you send it again"
 void trace_reply(struct request *r, struct bytes wire);
 #define REQUEST_DEADLINE (10000 * MS)
-#define ERR_LOCK_TIMEOUT                                                                           \
-    "TRYAGAIN keys of this command were locked by a transaction for 9 s (TXN LIST shows it); "     \
-    "nothing was changed"
 /* Allocates a request without a command or requester. End it with request_done or request_free. */
 struct request *request_new(struct node *n);
 /* Sets the request's command, copies its arguments and starts the default deadline. `version` is
@@ -245,10 +228,34 @@ static inline enum order_answer request_turn(const struct request *r)
     const struct request *root = r->parent ? r->parent : r;
     return root->client ? order_ask(&root->client->order, root->seq) : ORDER_GO;
 }
-/* Returns the parsed status and value of the request's reply. */
-static inline struct parsed_reply request_outcome(const struct request *r)
+/* Returns true if the request must not wait for an unreachable leader or an old lock. */
+static inline bool request_is_late(const struct request *r)
 {
-    return reply_parse(buf_bytes(&r->reply));
+    const struct request *root = r->parent ? r->parent : r;
+    return r->failure.late || (root->client && order_is_late(&root->client->order, root->seq));
+}
+/* Returns a writer for the request's reply, which records a failure in the request. The macro gives
+ * a pointer to it. */
+static inline struct reply request_reply(struct request *r)
+{
+    return (struct reply){&r->reply, r->version, .failure = &r->failure.why};
+}
+#define REQUEST_REPLY(r) ((struct reply[]){request_reply(r)})
+/* Empties the request's reply, and returns a writer for the next one. */
+static inline struct reply request_clear_reply(struct request *r)
+{
+    buf_clear(&r->reply);
+    r->failure.why = FAILURE_NONE;
+    return request_reply(r);
+}
+/* Replaces the request's reply with the table's error for `why`. */
+void request_set_error(struct request *r, enum failure why);
+/* Returns the value or the failure of the request's reply. */
+static inline struct parsed_reply request_result(const struct request *r)
+{
+    struct parsed_reply result = reply_parse(buf_bytes(&r->reply));
+    if (r->failure.why) result.failure = r->failure.why;
+    return result;
 }
 void request_cancel_locks(struct group *g, struct txn_id id);
 /* Ends the request with a failure status instead of a command reply. A requester on this node gets

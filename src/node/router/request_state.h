@@ -9,12 +9,11 @@
 #include "redis/command/message.h"
 #include "shard/lock_table.h"
 
-/* Flags that classify a failed request, mainly by whether its command may have taken effect. The
- * module that writes the error reply sets them, and several can be set at once. */
+/* Why a request has failed, and what its earlier attempts and steps mean for a failure. */
 struct request_failure {
-    bool refused; /* the reply is an error that guarantees no effect */
-    bool unknown; /* the reply is an error that leaves the outcome unknown */
-    bool gave_up; /* that error is due to a missing leader or unavailable locks */
+    enum failure why; /* of its reply; request_reply records it */
+    /* Another module or node has found that the request is late (order_is_late). */
+    bool late;
     /* True if an earlier attempt at the request may have taken effect. Such a request is resent
      * only because its idempotency token lets the leader detect a duplicate. */
     bool maybe_executed;

@@ -164,7 +164,7 @@ static struct group *find_group(struct client *c, const struct command *cmd,
     }
     *slot = k.slot;
     if (k.too_long) {
-        reply_error(out, "ERR key is longer than 64 KiB, the limit in synod");
+        reply_failf(out, FAILURE_LIMIT, "key is longer than 64 KiB, the limit in synod");
         return NULL;
     }
     bool cross_group = k.group == -2 || keyless || k.count > SINGLE_COMMAND_KEYS_MAX ||

@@ -23,6 +23,7 @@ static struct request *request_of(struct node *n, const struct router_command *c
     r->user_id = c->user_id;
     r->callback.done = c->done;
     r->callback.ctx = c->ctx;
+    r->failure.late = c->late;
     r->callback.unordered = c->unordered;
     r->callback.frees_ctx = c->frees_ctx;
     r->trace.enabled = c->report != NULL;
@@ -38,10 +39,9 @@ void router_send(struct node *n, uint32_t group, const struct router_command *c)
     if (group_find(n, group) || group_is_superseded(n, group))
         request_start(request_of(n, c), group);
     else if (c->done)
-        c->done(c->ctx, (struct parsed_reply){
-                            REPLY_STATUS_TRYAGAIN,
-                            .bytes = BYTES("TRYAGAIN this node does not know the group yet; "
-                                           "nothing was changed, send the command again")});
+        c->done(c->ctx, reply_of_failure(FAILURE_TRYAGAIN,
+                                         BYTES("TRYAGAIN this node does not know the group yet; "
+                                               "nothing was changed, send the command again")));
 }
 
 bool router_uses_group(const struct node *n, uint32_t group)

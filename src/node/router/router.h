@@ -1,6 +1,6 @@
 /* The router sends a command to the leader of a group, on this node or another one. It waits while
  * the group has no leader, and resends the command as long as it certainly had no effect. The
- * result is a status and a value (redis/protocol/reply_parse.h).
+ * result is a value, or a failure with its text (redis/protocol/reply_parse.h).
  *
  * All waiting of a command happens in request_evaluate (request.c): for a leader, for keys that a
  * transaction has locked, for the disk, or for capacity.
@@ -19,8 +19,8 @@ struct request;
 
 /* The callback that receives the result of a command sent through the router to a group's leader.
  * It is called once, and the result's bytes are valid until it returns. When the node shuts down,
- * only CMD_GROUP commands get the callback, with status UNKNOWN. */
-typedef void router_done_fn(void *ctx, struct parsed_reply outcome);
+ * only CMD_GROUP commands get the callback, with FAILURE_NO_REPLY. */
+typedef void router_done_fn(void *ctx, struct parsed_reply result);
 
 struct router_command {
     const char *name;        /* full command name, such as "synod|lock" */
@@ -39,6 +39,7 @@ struct router_command {
     uint32_t follow_epoch, user_id; /* as in struct request */
     /* The command neither waits for earlier commands of this node, nor delays later ones. */
     bool unordered;
+    bool late; /* it is sent for a command that is late (txn/order.h) */
     bool
         frees_ctx; /* If the node shuts down without calling `done`, it passes `ctx` to mem_free. */
 };

@@ -2,25 +2,12 @@
 #include "node/router/request.h"
 #include "node/replica/disk_space.h"
 
-#define NOT_EXECUTED "; nothing was changed, send it again"
-
-static const char *const texts[] = {
-    [TIMEOUT_NO_LEADER] = ERR_NO_LEADER,
-    [TIMEOUT_LOCKED] = ERR_LOCK_TIMEOUT,
-    [TIMEOUT_BUSY] = "TRYAGAIN overloaded: this command timed out waiting for the CPU or for the "
-                     "link to its leader" NOT_EXECUTED,
-    [TIMEOUT_STORAGE] = "TRYAGAIN overloaded: this command timed out because the disks of its "
-                        "group do not keep up" NOT_EXECUTED,
-    [TIMEOUT_EVICTION] = "TRYAGAIN overloaded: this command timed out waiting for eviction to make "
-                         "room below maxmemory; open transactions may have locked the keys to "
-                         "evict" NOT_EXECUTED,
-    [TIMEOUT_DISK_FULL] = ERR_LOG_FULL,
-    [TIMEOUT_LONG] = "TRYAGAIN this command is long-running and timed out, including its wait "
-                     "behind other long commands; nothing was changed, send it again or in parts",
-    [TIMEOUT_PIPELINE] = "TRYAGAIN this command timed out behind earlier commands or unread "
-                         "replies of its connection" NOT_EXECUTED,
-    [TIMEOUT_MOVING] = "TRYAGAIN this command timed out while its group was being split, merged "
-                       "or handed to another leader" NOT_EXECUTED,
+static const enum failure failures[] = {
+    [TIMEOUT_NO_LEADER] = FAILURE_NO_LEADER,       [TIMEOUT_LOCKED] = FAILURE_TIMEOUT_LOCKED,
+    [TIMEOUT_BUSY] = FAILURE_TIMEOUT_BUSY,         [TIMEOUT_STORAGE] = FAILURE_TIMEOUT_STORAGE,
+    [TIMEOUT_EVICTION] = FAILURE_TIMEOUT_EVICTION, [TIMEOUT_DISK_FULL] = FAILURE_LOG_FULL,
+    [TIMEOUT_LONG] = FAILURE_TIMEOUT_LONG,         [TIMEOUT_PIPELINE] = FAILURE_TIMEOUT_PIPELINE,
+    [TIMEOUT_MOVING] = FAILURE_TIMEOUT_MOVING,
 };
 
 /* The request waits with WAIT_LEADER although its group has a leader. */
@@ -69,7 +56,7 @@ void timeout_count(struct node *n, enum timeout_cause cause)
     }
 }
 
-const char *timeout_text(enum timeout_cause cause)
+enum failure timeout_failure(enum timeout_cause cause)
 {
-    return texts[cause];
+    return failures[cause];
 }

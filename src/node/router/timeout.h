@@ -1,7 +1,9 @@
-/* Classifies why a request timed out, and provides the matching error reply. Threading: event loop
+/* Classifies why a request timed out, and provides the matching failure. Threading: event loop
  * only. */
 #ifndef SYNOD_NODE_ROUTER_TIMEOUT_H
 #define SYNOD_NODE_ROUTER_TIMEOUT_H
+
+#include "redis/protocol/failure.h"
 
 struct node;
 struct request;
@@ -18,17 +20,7 @@ enum timeout_cause {
     TIMEOUT_MOVING
 };
 enum timeout_cause request_timeout_cause(const struct request *r); /* r is WAITING */
-const char *timeout_text(enum timeout_cause cause);                /* an error reply; static */
+enum failure timeout_failure(enum timeout_cause cause);
 void timeout_count(struct node *n, enum timeout_cause cause); /* counts one rejection for INFO */
-#define ERR_NO_LEADER                                                                              \
-    "CLUSTERDOWN no leader could be reached for the keys of this command within 10 s; nothing "    \
-    "was changed"
-/* Errors for a request whose deadline passes after it has reached its leader. */
-#define ERR_READ_TIMEOUT                                                                           \
-    "TRYAGAIN timed out after 10 s: the command is long-running, or its group is overloaded or "   \
-    "partitioned; nothing was changed, send it again"
-#define ERR_WRITE_TIMEOUT                                                                          \
-    "UNKNOWN timed out after 10 s: the command is long-running, or its group is overloaded or "    \
-    "partitioned; the write may or may not have taken effect, check before you send it again"
 
 #endif

@@ -45,7 +45,7 @@ static void check_invariants(const struct request *r)
 static enum order_stage stage_of(const struct request *r)
 {
     if (r->state == REQUEST_WAITING) return ORDER_QUEUED;
-    if (r->state == REQUEST_DONE) return r->failure.refused ? ORDER_REFUSED : ORDER_RAN;
+    if (r->state == REQUEST_DONE) return ORDER_FINISHED;
     if (r->group == ORDER_NO_GROUP) return ORDER_COORDINATED;
     return r->credit.needed ? ORDER_DEFERRED : ORDER_SENT;
 }
@@ -63,7 +63,8 @@ static uint32_t facts_of(const struct request *r)
     if (r->state == REQUEST_FORWARDED && route_has_undeclared_keys(cmd, &r->args))
         facts |= ORDER_UNDECLARED;
     if (r->state != REQUEST_DONE) return facts;
-    if (r->failure.gave_up) facts |= ORDER_GAVE_UP;
+    if (r->failure.why) facts |= client_failure_facts(r->client, cmd);
+    if (r->failure.why && failure_closes_connection(r->failure.why)) facts |= ORDER_MAY_CLOSE;
     if (r->messages.size) facts |= ORDER_HAS_MESSAGES;
     if (r->keyed && replica_is_offloadable_read(cmd) && !r->trace.enabled && !cmd->blocks_on)
         facts |= ORDER_REPEATABLE;
@@ -93,8 +94,10 @@ void request_report_order(struct request *r)
     struct client *c = r->client;
     uint64_t next;
     if (!c) return;
-    order_note(&c->order, r->seq,
-               (struct order_event){stage_of(r), facts_of(r), r->group, r->node->leader_epoch});
+    order_note(
+        &c->order, r->seq,
+        (struct order_event){stage_of(r), facts_of(r), r->group, r->node->leader_epoch,
+                             r->failure.why ? failure_outcome(r->failure.why) : OUTCOME_DONE});
     if (order_next(&c->order, &next) && next != r->seq) request_wake(client_request_at(c, next));
 }
 

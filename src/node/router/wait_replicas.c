@@ -9,7 +9,7 @@
 
 void request_wait_reply(struct request *r, uint32_t have)
 {
-    struct reply out = {&r->reply, r->version};
+    struct reply out = request_reply(r);
     buf_clear(&r->reply);
     if (r->wait.disks) reply_array(&out, 2), reply_i64(&out, 1);
     reply_i64(&out, have);

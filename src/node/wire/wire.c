@@ -10,6 +10,7 @@
 
 #define WITH_MESSAGES 0x80 /* flags in a reply's status byte */
 #define WITH_COMPUTE  0x40
+#define WITH_FAILURE  0x20
 
 static const uint8_t wire_magic[2] = {'s', 'y'};
 
@@ -189,12 +190,13 @@ void wire_put_hello(struct buf *out, const struct wire_hello *h)
     buf_blob(out, h->zone);
     buf_u8(out, h->cluster_version);
     buf_varint(out, h->groups);
-    bool has_sentinel = h->sentinel_port[0] || h->sentinel_port[1];
+    bool has_sentinel = h->sentinel_port[0] || h->sentinel_port[1] || h->protocol;
     if (h->colocation.size || has_sentinel) buf_blob(out, h->colocation);
     if (has_sentinel) {
         buf_u16(out, h->sentinel_port[0]);
         buf_u16(out, h->sentinel_port[1]);
     }
+    if (h->protocol) buf_u8(out, h->protocol);
     wire_end(out, begun);
 }
 
@@ -218,6 +220,7 @@ bool wire_get_hello(struct bytes payload, struct wire_hello *h)
     h->groups = reader_remaining(&r) ? (uint32_t)reader_bounded(&r, NODE_GROUPS_MAX) : 0;
     h->colocation = reader_remaining(&r) ? reader_blob(&r) : BYTES("");
     for (int i = 0; i < 2; i++) h->sentinel_port[i] = reader_remaining(&r) ? reader_u16(&r) : 0;
+    h->protocol = reader_remaining(&r) ? reader_u8(&r) : 0;
     return !r.bad;
 }
 
@@ -545,12 +548,13 @@ bool wire_get_snap(struct bytes payload, struct wire_snap *s)
     return !r.bad && s->status <= WIRE_SNAP_STALLED;
 }
 
-/* A flag in the database byte of a command, because its flags byte has no free bit. */
+/* Flags in the database byte of a command, because its flags byte has no free bit. */
 #define DB_WITH_FOLLOW_EPOCH 0x80
+#define DB_LATE              0x40
 
 void wire_put_command_head(struct buf *rows, const struct wire_command *c)
 {
-    uint8_t db = c->db | (c->follow_epoch ? DB_WITH_FOLLOW_EPOCH : 0);
+    uint8_t db = c->db | (c->follow_epoch ? DB_WITH_FOLLOW_EPOCH : 0) | (c->late ? DB_LATE : 0);
     buf_varint(rows, c->id);
     buf_varint(rows, c->client);
     buf_varint(rows, c->group);
@@ -590,8 +594,9 @@ bool wire_get_command(struct reader *r, struct wire_command *c, struct buf *stor
     bool ranged = (c->version & 0x40) != 0;
     c->db = c->version & 0x20 ? reader_u8(r) : 0;
     c->follow_epoch = c->db & DB_WITH_FOLLOW_EPOCH ? reader_u32(r) : 0;
-    c->db &= (uint8_t)~DB_WITH_FOLLOW_EPOCH;
-    if (c->db >= KEYS_DATABASES) return false;
+    c->late = c->db & DB_LATE;
+    c->db &= DB_LATE - 1;
+    _Static_assert(KEYS_DATABASES == DB_LATE, "every value of the remaining bits is a database");
     c->user_id = c->version & 0x10 ? reader_u32(r) : 0;
     c->publisher = (struct publisher){0};
     if (c->version & 0x08) {
@@ -617,12 +622,15 @@ bool wire_get_command(struct reader *r, struct wire_command *c, struct buf *stor
 void wire_put_reply(struct buf *rows, const struct wire_reply *r)
 {
     buf_varint(rows, r->id);
-    buf_u8(rows,
-           r->status | (r->messages.size ? WITH_MESSAGES : 0) | (r->compute_us ? WITH_COMPUTE : 0));
+    buf_u8(rows, r->status | (r->messages.size ? WITH_MESSAGES : 0) |
+                     (r->compute_us ? WITH_COMPUTE : 0) | (r->failure ? WITH_FAILURE : 0));
     buf_varint(rows, r->visible_position);
     buf_blob(rows, r->reply);
     if (r->messages.size) buf_blob(rows, r->messages);
     if (r->compute_us) buf_varint(rows, r->compute_us);
+    if (!r->failure) return;
+    buf_u8(rows, failure_outcome(r->failure));
+    buf_u8(rows, r->failure);
 }
 
 bool wire_get_reply(struct reader *r, struct wire_reply *reply)
@@ -633,6 +641,8 @@ bool wire_get_reply(struct reader *r, struct wire_reply *reply)
     reply->reply = reader_blob(r);
     reply->messages = reply->status & WITH_MESSAGES ? reader_blob(r) : (struct bytes){0};
     reply->compute_us = reply->status & WITH_COMPUTE ? (uint32_t)reader_varint(r) : 0;
-    reply->status &= WITH_COMPUTE - 1;
-    return !r->bad && reply->status <= WIRE_FENCED;
+    uint8_t outcome = reply->status & WITH_FAILURE ? reader_u8(r) : OUTCOME_DONE;
+    reply->failure = outcome ? failure_decode(outcome, reader_u8(r)) : FAILURE_NONE;
+    reply->status &= WITH_FAILURE - 1;
+    return !r->bad && reply->status <= WIRE_FENCED && outcome <= OUTCOME_UNKNOWN;
 }

@@ -16,9 +16,15 @@
 #include "paxos/lease.h"
 #include "paxos/paxos.h"
 #include "redis/command/message.h"
+#include "redis/protocol/failure.h"
 
 #define WIRE_VERSION 9
 #define WIRE_HEAD    16
+
+/* Nodes with different values reject each other, so raising it needs a stop of the whole cluster.
+ * Unlike WIRE_VERSION, it leaves HELLO readable, so both nodes can log the reason. A change that
+ * allows a rolling upgrade raises only the cluster version (ring/ring.h). */
+#define WIRE_PROTOCOL 1
 
 #define WIRE_FRAME_MAX                                                                             \
     (96u << 20) /* fits a promise with a window of entries, or the largest command */
@@ -82,6 +88,7 @@ struct wire_hello {
     struct bytes peer, client, http, zone; /* the sender's addresses and zone */
     struct bytes colocation;   /* the sender's rules, as in colocation.text (ring/colocation.h) */
     uint16_t sentinel_port[2]; /* as in struct node_config */
+    uint8_t protocol;          /* the sender's WIRE_PROTOCOL; 0 in release 0.12 */
 };
 
 struct wire_heartbeat {
@@ -163,6 +170,7 @@ struct wire_command {
     uint8_t db;
     bool traced;
     bool no_touch; /* CLIENT NO-TOUCH */
+    bool late;     /* as in struct request_failure */
     struct publisher publisher;
     uint32_t follow_epoch; /* of a migration's command */
     uint64_t reply_credit; /* bytes that the sender can accept for the reply */
@@ -209,6 +217,7 @@ struct wire_reply {
     struct bytes messages;
     /* The time that the sender spent on evaluating the command; 0 if it is not reported. */
     uint32_t compute_us;
+    enum failure failure; /* with WIRE_DONE: why the command has failed, if it has */
 };
 
 struct wire_join { /* a new node's disk id, properties and addresses */

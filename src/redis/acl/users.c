@@ -191,7 +191,7 @@ bool map_change_users(struct map_change *c, const struct cmd_args *a, uint32_t *
     if (good)
         map_put_row(c, &(struct ring_row){RING_ROW_USERS, .users.list = buf_bytes(&list)});
     else
-        reply_errorf(c->out, "ERR %.*s", (int)error.size, error.data);
+        reply_failf(c->out, FAILURE_UNAVAILABLE, "%.*s", (int)error.size, error.data);
     *removed = before - all->count;
     users_release(all);
     buf_deinit(&error);

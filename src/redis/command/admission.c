@@ -9,7 +9,8 @@
 #include "redis/command/script.h"
 #include "redis/command/unsupported.h"
 
-#define REFUSE(...) (reply_errorf(out, __VA_ARGS__), false)
+#define INVALID(...)     (reply_errorf(out, __VA_ARGS__), false)
+#define REFUSE(why, ...) (reply_failf(out, why, __VA_ARGS__), false)
 
 /* The event loop registers and removes all keys of a blocked client in one step. */
 #define BLOCKING_KEYS_MAX 10000u
@@ -30,10 +31,10 @@ static bool check_acl(const struct admission *g, const struct command *c, const 
                        : g->source == ADMISSION_CLIENT ? "toplevel"
                                                        : "multi");
     denial_explain(g->user, &d, &text);
-    reply_errorf(out, "%s %.*s",
-                 g->source == ADMISSION_SCRIPT ? "ERR ACL failure in script:" : "NOPERM",
-                 (int)text.size, text.data);
-    return false;
+    if (g->source == ADMISSION_SCRIPT)
+        return REFUSE(FAILURE_SCRIPT_NOPERM, "ACL failure in script: %.*s", (int)text.size,
+                      text.data);
+    return REFUSE(FAILURE_NOPERM, "%.*s", (int)text.size, text.data);
 }
 
 /* Returns true for EVAL, FCALL and their variants, SCRIPT LOAD, FUNCTION LOAD and FUNCTION
@@ -62,16 +63,18 @@ static bool check_common(const struct admission *g, const struct command *c,
     }
     if (!command_check_arity(c, a, out)) return false;
     if (g->unauthenticated && !(c->flags & CMD_NOAUTH))
-        return REFUSE("NOAUTH Authentication required.%s", auth_hint(c));
-    if (g->scripting_disabled && uses_lua(c)) return REFUSE(SCRIPT_DISABLED);
+        return REFUSE(FAILURE_NOAUTH, "Authentication required.%s", auth_hint(c));
+    if (g->scripting_disabled && uses_lua(c))
+        return reply_fail(out, FAILURE_SCRIPTING_DISABLED), false;
     if (g->unjoined && (!(c->flags & CMD_LOCAL) || c->flags & (CMD_NEEDS_CLUSTER | CMD_ADMIN)))
-        return REFUSE(TEXT_NOT_JOINED);
+        return reply_fail(out, FAILURE_NOT_JOINED), false;
     if (g->subscribed && !(c->flags & CMD_SUBSCRIBED_OK))
-        return REFUSE("ERR Can't execute '%s': only (P|S)SUBSCRIBE / (P|S)UNSUBSCRIBE / PING / "
-                      "QUIT / RESET are allowed in this context",
-                      c->name);
+        return INVALID("ERR Can't execute '%s': only (P|S)SUBSCRIBE / (P|S)UNSUBSCRIBE / PING / "
+                       "QUIT / RESET are allowed in this context",
+                       c->name);
     if (c->cluster_version > g->cluster_version)
-        return REFUSE("ERR '%s' is available once all nodes are upgraded: it needs cluster version "
+        return REFUSE(FAILURE_UNAVAILABLE,
+                      "'%s' is available once all nodes are upgraded: it needs cluster version "
                       "%u, and the cluster is at version %u (see INFO server)",
                       c->name, c->cluster_version, g->cluster_version);
     if (!g->user || user_cache_allows(g->user, c, a, g->db)) return true;
@@ -118,10 +121,10 @@ static bool may_queue(const struct command *c, struct reply *out)
     bool local = c->flags & CMD_LOCAL;
     if (local ? !(c->flags & CMD_NOMULTI) : multi_accepts(c)) return true;
     if (local || c->flags & CMD_SYSTEM)
-        return REFUSE("ERR Command not allowed inside a transaction");
-    return REFUSE("ERR '%s' is not allowed inside a transaction, because it has no key; send it "
-                  "outside the transaction",
-                  c->name);
+        return INVALID("ERR Command not allowed inside a transaction");
+    return INVALID("ERR '%s' is not allowed inside a transaction, because it has no key; send it "
+                   "outside the transaction",
+                   c->name);
 }
 
 static void count_item(void *count, const struct blocking_item *item)
@@ -137,7 +140,8 @@ static bool may_block(const struct command *c, const struct cmd_args *a, struct 
     if (a->count <= BLOCKING_KEYS_MAX || !blocking_timeout(c, a, &timeout_ms)) return true;
     blocking_items(c, a, count_item, &keys);
     return keys <= BLOCKING_KEYS_MAX ||
-           REFUSE("ERR '%s' can wait for at most %u keys; divide them among several connections",
+           REFUSE(FAILURE_LIMIT,
+                  "'%s' can wait for at most %u keys; divide them among several connections",
                   c->name, BLOCKING_KEYS_MAX);
 }
 
@@ -150,17 +154,17 @@ static bool check_source(const struct admission *g, const struct command *c,
                admission_runs_after_commit(c) || may_queue(c, out);
     case ADMISSION_BEGIN: /* no key space scans, because all writers would wait for one client */
         if (c->flags & CMD_NOBEGIN && inner->kind != CMD_IS_COMMIT)
-            return REFUSE("ERR %s is not allowed between BEGIN and COMMIT", c->name);
+            return INVALID("ERR %s is not allowed between BEGIN and COMMIT", c->name);
         if (c->flags & CMD_LOCAL) return true;
         if (!may_queue(c, out)) return false;
         if (g->read_only && c->flags & CMD_WRITE)
-            return REFUSE(
+            return INVALID(
                 "ERR '%s' is a write command, but the transaction was started with BEGIN READ ONLY",
                 c->name);
         return true;
     case ADMISSION_PEER:
         return c->fn || c->kind == CMD_IS_WAIT ||
-               REFUSE(
+               INVALID(
                    "ERR '%s' cannot be forwarded between nodes, because it does not run in a group",
                    c->name);
     default: return true;
@@ -172,41 +176,43 @@ static bool check_script_call(const struct admission *g, const struct command *c
                               const struct cmd_args *a, struct reply *out)
 {
     if (!c && unsupported_request_reason(a))
-        return REFUSE("ERR Unknown Redis command called from script: %s",
-                      unsupported_request_reason(a));
+        return INVALID("ERR Unknown Redis command called from script: %s",
+                       unsupported_request_reason(a));
     if (!c || c->flags & CMD_INTERNAL)
-        return REFUSE("ERR Unknown Redis command called from script");
+        return INVALID("ERR Unknown Redis command called from script");
     if (!command_arity_fits(c, a))
-        return REFUSE("ERR Wrong number of args calling Redis command from script");
+        return INVALID("ERR Wrong number of args calling Redis command from script");
     if (!admission_allows_in_script(c))
-        return REFUSE("ERR This Redis command is not allowed from script");
+        return INVALID("ERR This Redis command is not allowed from script");
     if (g->read_only && c->flags & (CMD_WRITE | CMD_PUBLISH))
-        return REFUSE("ERR Write commands are not allowed from read-only scripts.");
+        return INVALID("ERR Write commands are not allowed from read-only scripts.");
     return true;
 }
 
 static bool may_trace(const struct command *c, struct reply *out)
 {
     if (c->kind == CMD_IS_EXEC || (multi_accepts(c) && c->first)) return true;
-    return REFUSE("ERR TRACE supports only EXEC and commands that name their keys; this command "
-                  "has no keys or runs on all groups");
+    return INVALID("ERR TRACE supports only EXEC and commands that name their keys; this command "
+                   "has no keys or runs on all groups");
 }
 
 static bool may_have_token(const struct admission *g, struct bytes token, const struct command *c,
                            const struct cmd_args *a, struct reply *out)
 {
     if (token.size == 0 || token.size > IDEMPOTENCY_TOKEN_MAX)
-        return REFUSE("ERR an IDEMPOTENT token must be 1 to %u bytes long", IDEMPOTENCY_TOKEN_MAX);
+        return REFUSE(FAILURE_LIMIT, "an IDEMPOTENT token must be 1 to %u bytes long",
+                      IDEMPOTENCY_TOKEN_MAX);
     if (c->kind == CMD_IS_EXEC || c->kind == CMD_IS_COMMIT) return true;
     if (g->source == ADMISSION_MULTI)
-        return REFUSE("ERR IDEMPOTENT is not allowed for a queued command; put the token on the "
-                      "whole transaction with IDEMPOTENT token EXEC");
+        return INVALID("ERR IDEMPOTENT is not allowed for a queued command; put the token on the "
+                       "whole transaction with IDEMPOTENT token EXEC");
     if (!multi_accepts(c) || !c->first)
-        return REFUSE("ERR IDEMPOTENT supports only EXEC, COMMIT and commands on keys, not '%s'",
-                      c->name);
+        return INVALID("ERR IDEMPOTENT supports only EXEC, COMMIT and commands on keys, not '%s'",
+                       c->name);
     if (c->flags & CMD_SCRIPT && bytes_equal(a->v[2], BYTES("0")))
-        return REFUSE("ERR a script run with IDEMPOTENT must declare at least one key, because its "
-                      "reply is stored in that key's slot");
+        return INVALID(
+            "ERR a script run with IDEMPOTENT must declare at least one key, because its "
+            "reply is stored in that key's slot");
     return true;
 }
 

@@ -34,10 +34,6 @@ struct admission {
     bool scripting_disabled; /* commands that run or load Lua are rejected */
 };
 
-#define TEXT_NOT_JOINED                                                                            \
-    "CLUSTERDOWN this node has not joined its cluster yet; retry later, and check the node's log " \
-    "if this persists"
-
 /* Returns true if the command may run on this node, now, for this user. Otherwise writes an error
  * reply to `out`. `c` is the command table entry for the arguments `a`, or NULL if the command is
  * unknown. */

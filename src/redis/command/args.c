@@ -29,8 +29,8 @@ bool args_parse_random(struct bytes text, int64_t *count, struct reply *out)
     if (!bytes_to_i64(text, count))
         reply_error(out, ERR_NOT_INTEGER);
     else if (*count < -ARGS_RANDOM_MAX)
-        reply_errorf(out, "ERR value is out of range, value must between %d and %lld",
-                     -ARGS_RANDOM_MAX, LLONG_MAX);
+        reply_failf(out, FAILURE_LIMIT, "value is out of range, value must between %d and %lld",
+                    -ARGS_RANDOM_MAX, LLONG_MAX);
     else
         return true;
     return false;

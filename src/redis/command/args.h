@@ -21,8 +21,7 @@ void args_clamp_range(struct args_range *r, uint64_t size);
  * and the bytes of the reply are limited. */
 #define ARGS_RANDOM_MAX   (1 << 20)
 #define ARGS_RANDOM_BYTES (64u << 20)
-#define ERR_RANDOM_BYTES                                                                           \
-    "ERR the reply would be longer than the limit of 64 MiB; request fewer items"
+#define TEXT_RANDOM_BYTES "the reply would be longer than the limit of 64 MiB; request fewer items"
 /* Parses the count of SRANDMEMBER and similar commands. Returns false after writing an error. */
 bool args_parse_random(struct bytes text, int64_t *count, struct reply *out);
 

@@ -146,8 +146,9 @@ static bool refuse_if_too_large(struct reply *out, size_t start)
 {
     if (out->out->size - start <= DESCRIPTIONS_MAX) return false;
     buf_truncate(out->out, start);
-    reply_errorf(out, "ERR the reply would be larger than %u MiB; name each command only once",
-                 DESCRIPTIONS_MAX >> 20);
+    reply_failf(out, FAILURE_LIMIT,
+                "the reply would be larger than %u MiB; name each command only once",
+                DESCRIPTIONS_MAX >> 20);
     return true;
 }
 
@@ -237,8 +238,9 @@ static void command_list(const struct cmd_args *a, struct reply *out)
             return;
         }
         if (l.by_pattern && a->v[4].size > LIST_PATTERN_MAX)
-            return reply_errorf(out, "ERR COMMAND LIST takes a pattern of at most %u bytes",
-                                LIST_PATTERN_MAX);
+            return reply_failf(out, FAILURE_LIMIT,
+                               "COMMAND LIST takes a pattern of at most %u bytes",
+                               LIST_PATTERN_MAX);
         l.pattern = l.category = a->v[4];
     }
     (void)each_below(NULL, list_each, &l);

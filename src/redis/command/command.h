@@ -295,15 +295,9 @@ void command_reference(struct buf *out);
 #define ERR_SYNTAX       "ERR syntax error"
 #define ERR_NOT_INTEGER  "ERR value is not an integer or out of range"
 #define ERR_NOT_FLOAT    "ERR value is not a valid float"
-#define ERR_WRONGTYPE    "WRONGTYPE Operation against a key holding the wrong kind of value"
 #define ERR_OVERFLOW     "ERR increment or decrement would overflow"
 #define ERR_NO_KEY       "ERR no such key"
 #define ERR_OUT_OF_RANGE "ERR index out of range"
-#define ERR_TOO_LARGE    "ERR string exceeds maximum allowed size (32 MiB in synod)"
 #define ERR_EXPIRE       "ERR invalid expire time in '%s' command"
-
-/* With this error, a command that is a transaction of its own (view.ends_transaction) commits a
- * part of its work. Its coordinator then runs it again, unless the client has disconnected. */
-#define ERR_PARTLY_DONE "UNKNOWN the command has done only a part of its work; send it again"
 
 #endif

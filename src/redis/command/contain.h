@@ -17,10 +17,6 @@
 #include "base/assert_scope.h"
 #include "redis/command/command.h"
 
-#define ERR_INTERNAL                                                                               \
-    "ERR internal error: a command failed an assertion, which is a bug in synod; nothing was "     \
-    "changed; the log of the node that ran it has details"
-
 struct containment {
     bool enabled;              /* if false, all assertions are fatal */
     _Atomic uint64_t failures; /* number of failed assertions survived so far */

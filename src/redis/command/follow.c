@@ -70,34 +70,27 @@ void follow_check_writes(struct view *v, const struct command *c, const struct c
     if (for_client && !follow_exempts(v, c, a)) follow_refuse(v);
 }
 
-const char *follow_error(uint8_t refusal)
+bool follow_reply_refused(struct reply *out, uint8_t refusal)
 {
     switch (refusal) {
-    case VIEW_FOLLOWING:
-        return "READONLY this cluster is following another server; nothing was changed. Write to "
-               "the source, or end the migration with `synod migrate --promote` or `synod "
-               "migrate --abandon`";
-    case VIEW_NOT_FOLLOWING:
-        return "NOTFOLLOWING the migration of this connection has ended or was taken over; nothing "
-               "was changed. Check SYNOD FOLLOW STATUS";
+    case VIEW_FOLLOWING: reply_fail(out, FAILURE_FOLLOWING); break;
+    case VIEW_NOT_FOLLOWING: reply_fail(out, FAILURE_NOT_FOLLOWING); break;
+    case VIEW_CHECKPOINT_DIFFERS: reply_fail(out, FAILURE_CHECKPOINT); break;
+    case VIEW_STANDBY: reply_fail(out, FAILURE_STANDBY); break;
+    case VIEW_LOADING: reply_fail(out, FAILURE_LOADING); break;
     case VIEW_FOLLOW_BEGAN:
-        return "TXNLOST follow mode began during the transaction; nothing was changed, retry the "
-               "transaction";
-    case VIEW_CHECKPOINT_DIFFERS:
-        return "CHECKPOINT the stored checkpoint is not the expected one; nothing was changed. "
-               "Continue from the one in SYNOD FOLLOW STATUS";
+        reply_failf(
+            out, FAILURE_TXNLOST,
+            "follow mode began during the transaction; nothing was changed, retry the transaction");
+        break;
     case VIEW_TOO_MANY_SOURCES:
-        return "ERR the migration has too many sources; nothing was changed. Delete the "
-               "checkpoints of sources that no longer exist";
-    case VIEW_STANDBY:
-        return "READONLY this cluster is a standby, or is no longer the primary; nothing was "
-               "changed. Write to the primary, or see `synod standby status`";
-    case VIEW_LOADING:
-        return "LOADING this standby is applying a large change of the primary, or may have lost "
-               "changes in a recovery; retry shortly, and see `synod standby status` if this "
-               "persists";
-    default: return NULL;
+        reply_failf(out, FAILURE_LIMIT,
+                    "the migration has too many sources; nothing was changed. Delete the "
+                    "checkpoints of sources that no longer exist");
+        break;
+    default: return false;
     }
+    return true;
 }
 
 /* ---- arguments ---- */
@@ -122,10 +115,10 @@ const struct command *follow_step_parse(const struct cmd_args *a, struct follow_
     }
     if (!a->v[3].size || a->v[3].size > FOLLOW_NAME_MAX ||
         a->v[a->count - 1].size > (advance ? FOLLOW_CHECKPOINT_MAX : FOLLOW_NOTE_MAX)) {
-        reply_errorf(out,
-                     "ERR a source's name must have 1 to %d bytes, its checkpoint at most %d KiB, "
-                     "and its note at most %d KiB",
-                     FOLLOW_NAME_MAX, FOLLOW_CHECKPOINT_MAX >> 10, FOLLOW_NOTE_MAX >> 10);
+        reply_failf(out, FAILURE_LIMIT,
+                    "a source's name must have 1 to %d bytes, its checkpoint at most %d KiB, "
+                    "and its note at most %d KiB",
+                    FOLLOW_NAME_MAX, FOLLOW_CHECKPOINT_MAX >> 10, FOLLOW_NOTE_MAX >> 10);
         return NULL;
     }
     memcpy(step->v, a->v, a->count * sizeof *a->v);

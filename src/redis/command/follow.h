@@ -95,8 +95,9 @@ static inline bool follow_admits(struct view *v, const struct command *c, const 
  * such as those that another thread computed before the mode began. */
 void follow_check_writes(struct view *v, const struct command *c, const struct cmd_args *a);
 
-/* Returns the error for one of the mode's refusals (enum view_refusal), or NULL for another. */
-const char *follow_error(uint8_t refusal);
+/* Writes the error for one of the mode's refusals (enum view_refusal). Returns false for another.
+ */
+bool follow_reply_refused(struct reply *out, uint8_t refusal);
 
 /* An internal command that is ready to be sent or queued. `args` points into `v`. */
 struct follow_step {

@@ -7,6 +7,7 @@
 #include "redis/command/database.h"
 #include "redis/command/multi.h"
 #include "redis/command/script.h"
+#include "redis/protocol/reply_parse.h"
 #include "ring/slot.h"
 #include "shard/effects.h"
 #include "shard/key_layout.h"
@@ -226,6 +227,8 @@ static void completion_reply(const struct completion *k, const struct view *v, u
         reply_errorf(out, ERR_RESP, k->version);
     else
         buf_append_bytes(out->out, k->reply);
+    /* The row has only the text. A stored error is final, whatever caused it. */
+    if (out->failure && reply_is_error(k->reply)) *out->failure = FAILURE_OWN;
 }
 
 /* ---- evaluation ---- */
@@ -241,13 +244,15 @@ static void run_and_store(struct view *v, struct bytes row, const struct command
     else
         command_run(c, v, request, out);
     if (v->missed || v->refused || MUTANT(idempotency_not_stored)) return;
+    /* The client is told to send the request again, so a stored error would last for a day. */
+    if (out->failure && failure_outcome(*out->failure) == OUTCOME_DROPPED) return;
     /* Clients answer NOSCRIPT by sending the same request with the code. */
     if (lacks_code(c, request) && !MUTANT(token_stores_noscript)) return;
     if (out->out->size - before > IDEMPOTENCY_REPLY_MAX) {
         /* The error is stored, because a delayed copy of the request may have a smaller reply. */
         view_rewind(v, start);
         buf_truncate(out->out, before);
-        reply_error(out, IDEMPOTENCY_TOO_LARGE);
+        reply_relay(out, FAILURE_LIMIT, BYTES(IDEMPOTENCY_TOO_LARGE));
     }
     struct bytes reply = bytes_of(out->out->data + before, out->out->size - before);
     completion_put(v, row,

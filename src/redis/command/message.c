@@ -86,13 +86,15 @@ static void publish(struct view *v, uint8_t kind, const struct cmd_args *a, stru
 {
     if (v->follow.epoch & FOLLOW_STANDBY) return view_refuse(v, VIEW_STANDBY);
     if (a->v[1].size > COMMAND_KEY_MAX)
-        return reply_error(out, "ERR the channel name is longer than the limit of 64 KiB");
+        return reply_failf(out, FAILURE_LIMIT,
+                           "the channel name is longer than the limit of 64 KiB");
     if (kind == TOPIC_CHANNEL && bytes_equal(a->v[1], BYTES("+switch-master")))
         return reply_error(out, "ERR only the server may publish to +switch-master, because "
                                 "Sentinel clients connect to the address in that message");
     if (v->messages.size + a->v[1].size + a->v[2].size > messages_bytes_max(v))
-        return reply_error(out, "ERR one command, script or transaction may publish at most 16 "
-                                "MiB; publish smaller or fewer messages");
+        return reply_failf(out, FAILURE_LIMIT,
+                           "one command, script or transaction may publish at most 16 "
+                           "MiB; publish smaller or fewer messages");
     message_put(&v->messages, &(struct message){kind, a->v[1], a->v[2]});
     reply_i64(out, v->audience ? (int64_t)v->audience->count(v->audience, v, kind, a->v[1]) : 0);
 }

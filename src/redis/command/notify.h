@@ -63,11 +63,13 @@ static inline void notify_record(struct view *v, unsigned changes, struct bytes 
 
 /* Runs a command that a client or a script has issued. Also generates its keyspace notifications,
  * limits its reply size, and turns a failed assertion into an error reply
- * (redis/command/contain.h). */
+ * (redis/command/contain.h). Sets *out->failure, unless the view refuses the command. */
 static inline void command_run(const struct command *c, struct view *v, const struct cmd_args *a,
                                struct reply *out)
 {
-    struct reply limited = {out->out, out->version, v};
+    enum failure failure = FAILURE_NONE;
+    struct reply limited = {out->out, out->version, v, &failure};
+    size_t start = out->out->size;
     size_t memory = v->memory;
     const char *op = v->changes.op;
     if (!follow_admits(v, c, a)) return;
@@ -76,6 +78,10 @@ static inline void command_run(const struct command *c, struct view *v, const st
                                                  : view_refuse_delayed(v, v->db);
     v->changes.op = c->flags & CMD_INTERNAL ? NULL : c->parent ? c->parent : c->name;
     contain_run(notify_run, c, v, a, &limited);
+    /* An error inside an array, as in the reply of EXEC, is no failure of the command. */
+    if (failure && (out->out->size <= start || out->out->data[start] != '-'))
+        failure = FAILURE_NONE;
+    if (out->failure) *out->failure = failure;
     v->changes.op = op;
     v->memory = memory; /* a command frees its working memory before it returns */
 }

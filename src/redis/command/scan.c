@@ -230,10 +230,9 @@ uint64_t scan_databases(struct view *v, uint16_t slot, uint16_t slot_end)
 static bool slot_is_here(const struct view *v, uint64_t slot, struct reply *out)
 {
     if (slot >= v->slot_lo && slot < v->slot_hi) return true;
-    reply_errorf(
-        out,
-        "TRYAGAIN slot %llu moved to another group while the command was in flight; send it again",
-        (unsigned long long)slot);
+    reply_failf(out, FAILURE_TRYAGAIN,
+                "slot %llu moved to another group while the command was in flight; send it again",
+                (unsigned long long)slot);
     return false;
 }
 

@@ -17,11 +17,11 @@
 #define WORK_MAX     100000000  /* nanoseconds for one page, with any pattern */
 #define FOUND_MAX    (8u << 20) /* bytes of pages that one command may read */
 #define SWAP_MAX     20000      /* keys per SWAPDB, during which both databases accept no writes */
-#define ERR_MANY                                                                                   \
-    "ERR the command covers too many keys to run inside a script or transaction; nothing was "     \
+#define TEXT_MANY                                                                                  \
+    "the command covers too many keys to run inside a script or transaction; nothing was "         \
     "changed; send it as a separate command"
-#define ERR_SWAP_SIZE                                                                              \
-    "ERR SWAPDB rewrites every key in one transaction, so it is limited to 20,000 keys and "       \
+#define TEXT_SWAP_SIZE                                                                             \
+    "SWAPDB rewrites every key in one transaction, so it is limited to 20,000 keys and "           \
     "8 MiB of names and small values; nothing was changed; let clients SELECT the other "          \
     "database, or use MOVE"
 #define TYPE_HAS_RECORD 0x40 /* in a page: the key ends with its meta record */
@@ -260,7 +260,7 @@ static bool read_all(struct found *f, struct reply *out)
     size_t size = f->keys.size;
     skim_all(f, &size, &(uint64_t){0}, UINT64_MAX);
     if (size > FOUND_MAX) {
-        reply_error(out, f->records ? ERR_SWAP_SIZE : ERR_MANY);
+        reply_failf(out, FAILURE_LIMIT, f->records ? TEXT_SWAP_SIZE : TEXT_MANY);
         return false;
     }
     for (f->next = 0; !f->view->missed && read_page(f);) continue;
@@ -475,13 +475,14 @@ static void swap(struct found *f, const struct cmd_args *a, struct reply *out)
         skim_all(f, &bytes, &keys, SWAP_MAX);
     }
     if (v->missed) return;
-    if (keys > SWAP_MAX || bytes > FOUND_MAX) return reply_error(out, ERR_SWAP_SIZE);
+    if (keys > SWAP_MAX || bytes > FOUND_MAX)
+        return reply_failf(out, FAILURE_LIMIT, TEXT_SWAP_SIZE);
     v->db = db[0];
     if (!read_all(f, out)) return;
     uint64_t in_first = f->count;
     v->db = db[1];
     if (!read_all(f, out)) return;
-    if (f->count > SWAP_MAX) return reply_error(out, ERR_SWAP_SIZE);
+    if (f->count > SWAP_MAX) return reply_failf(out, FAILURE_LIMIT, TEXT_SWAP_SIZE);
     lock_found(f, db);
     exchange(f, db, in_first);
     buf_clear(&v->event_facts); /* as in Redis, a swap emits no keyspace notifications */

@@ -228,16 +228,16 @@ static void load(struct view *v, const struct cmd_args *a, struct reply *out)
         return;
     }
     if (body.size > SCRIPT_CODE_MAX) {
-        reply_errorf(out, "ERR the script is larger than the limit of %u KiB",
-                     SCRIPT_CODE_MAX >> 10);
+        reply_failf(out, FAILURE_LIMIT, "the script is larger than the limit of %u KiB",
+                    SCRIPT_CODE_MAX >> 10);
     } else if (!v->scripts || !v->scripts->compile(v->scripts, body, &error)) {
         buf_u8(&error, 0);
         reply_error(out, (const char *)error.data);
     } else if (found == VIEW_ABSENT && counts.scripts + body.size > SCRIPT_ROWS_MAX) {
-        reply_errorf(out,
-                     "ERR loaded scripts are limited to %u MiB in total; remove them with SCRIPT "
-                     "FLUSH, or run this script with EVAL",
-                     SCRIPT_ROWS_MAX >> 20);
+        reply_failf(out, FAILURE_LIMIT,
+                    "loaded scripts are limited to %u MiB in total; remove them with SCRIPT "
+                    "FLUSH, or run this script with EVAL",
+                    SCRIPT_ROWS_MAX >> 20);
     } else {
         if (found == VIEW_ABSENT) {
             counts.scripts += body.size;

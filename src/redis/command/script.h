@@ -23,7 +23,6 @@
 /* Limits the total bytes of all loaded scripts, and separately of all function libraries. */
 #define SCRIPT_ROWS_MAX (8u << 20)
 #define SCRIPT_NAME_MAX 256u
-#define SCRIPT_DISABLED "ERR scripting is disabled on this node (--scripting no)"
 #define FUNCTION_NO_NAME                                                                           \
     "ERR Library names can only contain letters, numbers, or underscores(_) and must be at least " \
     "one character long"

@@ -172,7 +172,7 @@ bool command_check_keys(const struct command *c, const struct cmd_args *a, struc
 {
     bool fits = true;
     (void)command_keys(c, a, key_fits, &fits);
-    if (!fits) reply_error(out, "ERR key is too long (the limit is 64 KiB in synod)");
+    if (!fits) reply_failf(out, FAILURE_LIMIT, "key is too long (the limit is 64 KiB in synod)");
     return fits;
 }
 

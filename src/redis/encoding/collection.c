@@ -208,7 +208,7 @@ static bool read_rows(struct view *v, const struct object *o, struct buf *rows, 
     keys_sub(&hi, o->slot, o->objid + 1, (struct bytes){0});
     uint64_t work = v->work;
     enum view_result end = view_range(v, buf_bytes(&lo), buf_bytes(&hi), false, measure_row, &size);
-    if (end == VIEW_FOUND) reply_error(out, COLLECTION_ERR_COPY);
+    if (end == VIEW_FOUND) reply_failf(out, FAILURE_LIMIT, COLLECTION_TEXT_COPY);
     if (end == VIEW_ABSENT) {
         v->work = work; /* charge the work of only one pass */
         (void)buf_reserve(rows, size);

@@ -69,8 +69,8 @@ static inline struct bytes collection_member(struct bytes key)
  * The result is meaningless if data must first be loaded from disk. */
 uint64_t collection_bytes(struct view *v, const struct object *o, uint64_t samples);
 
-#define COLLECTION_ERR_COPY                                                                        \
-    "ERR cannot copy a key larger than 32 MiB that was created in the same transaction. "          \
+#define COLLECTION_TEXT_COPY                                                                       \
+    "cannot copy a key larger than 32 MiB that was created in the same transaction. "              \
     "RENAME works for any size if both names have the same {tag}"
 
 /* Copies the collection `from`, including its expiry, to the key of `to`. Returns false if data

@@ -355,7 +355,7 @@ enum object_result object_get_typed(struct view *v, struct bytes key, uint8_t ty
 {
     if (object_get(v, key, o) == OBJECT_MISSED) return OBJECT_MISSED;
     if (o->type == OBJECT_NONE || o->type == type) return OBJECT_OK;
-    reply_error(out, ERR_WRONGTYPE);
+    reply_fail(out, FAILURE_WRONGTYPE);
     return OBJECT_MISSED;
 }
 

@@ -16,7 +16,7 @@
 
 bool zset_score_parse(struct bytes text, double *score)
 {
-    char copy[512], *end;
+    char copy[ZSET_SCORE_TEXT_MAX + 1], *end;
     int64_t whole;
     /* Most scores are integers, for which strtod is slow. The conversion rounds as strtod does. */
     if (bytes_to_i64(text, &whole)) {
@@ -33,6 +33,14 @@ bool zset_score_parse(struct bytes text, double *score)
     if (errno == ERANGE && (isinf(v) || v == 0)) return false;
     *score = v;
     return true;
+}
+
+bool zset_score_argument(struct bytes text, double *score, const char *error, struct reply *out)
+{
+    if (zset_score_parse(text, score)) return true;
+    reply_relay(out, text.size > ZSET_SCORE_TEXT_MAX ? FAILURE_LIMIT : FAILURE_OWN,
+                bytes_str(error));
+    return false;
 }
 
 uint64_t zset_order(double score)

@@ -27,6 +27,10 @@ struct zset_entry {
 
 /* Parses a score as Redis does. Returns false unless the whole text is a number other than NaN. */
 bool zset_score_parse(struct bytes text, double *score);
+/* Like zset_score_parse, and writes `error` if it fails. Redis accepts a text of any length, so a
+ * longer one than ZSET_SCORE_TEXT_MAX bytes is refused, and is not the command's own error. */
+bool zset_score_argument(struct bytes text, double *score, const char *error, struct reply *out);
+#define ZSET_SCORE_TEXT_MAX 511
 /* Returns the stored encoding of a score, as an integer that sorts like the score. That integer
  * plus one sorts after all entries with this score. */
 uint64_t zset_order(double score);

@@ -184,7 +184,7 @@ bool feed_parse(const struct cmd_args *a, uint32_t at, uint8_t databases, struct
         return false;
     }
     if (f->pattern.size > FEED_PATTERN_MAX) {
-        reply_error(out, "ERR the pattern is too long; use at most 256 bytes");
+        reply_failf(out, FAILURE_LIMIT, "the pattern is too long; use at most 256 bytes");
         return false;
     }
     for (uint32_t i = at + 3; i < a->count; i++) {

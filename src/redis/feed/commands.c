@@ -24,7 +24,7 @@
 #define EVENT_BYTES    160          /* an estimate, without the key and the value */
 #define COPY_BYTE_NS   4            /* approximate cost of FEED COPY */
 
-#define ERR_IN_PROGRESS "TRYAGAIN the change of the feed has not reached all groups yet"
+#define TEXT_IN_PROGRESS "the change of the feed has not reached all groups yet"
 
 static uint64_t number_at(const struct cmd_args *a, uint32_t i)
 {
@@ -68,7 +68,7 @@ static void reply_in_progress(struct edit *e, uint64_t id)
     if (!MUTANT(feed_change_repeated))
         reply_i64(e->map.out, (int64_t)id);
     else
-        reply_error(e->map.out, ERR_IN_PROGRESS);
+        reply_failf(e->map.out, FAILURE_TRYAGAIN, TEXT_IN_PROGRESS);
 }
 
 static void feed_create(struct view *v, const struct cmd_args *a, struct reply *out)
@@ -83,11 +83,13 @@ static void feed_create(struct view *v, const struct cmd_args *a, struct reply *
                                 "choose another name");
     if (old && old->state == FEED_ACTIVE) return reply_done(&e);
     if (!old && e.catalog.count == FEEDS_MAX)
-        return reply_errorf(out, "ERR the cluster has %d feeds, which is the limit; drop one first",
-                            FEEDS_MAX);
+        return reply_failf(out, FAILURE_LIMIT,
+                           "the cluster has %d feeds, which is the limit; drop one first",
+                           FEEDS_MAX);
     if (old && old->state == FEED_DROPPING)
-        return reply_error(out, "TRYAGAIN a feed with this name is still being dropped; nothing "
-                                "was changed, check `synod status` and repeat the command");
+        return reply_failf(out, FAILURE_TRYAGAIN,
+                           "a feed with this name is still being dropped; nothing "
+                           "was changed, check `synod status` and repeat the command");
     if (old) return reply_in_progress(&e, old->id);
     feed.id = e.map.settings.epoch + 1;
     feed.created_ms = v->now_ms;
@@ -114,7 +116,8 @@ static void feed_await(struct view *v, const struct cmd_args *a, struct reply *o
     struct edit e;
     if (!edit_begin(&e, v, out)) return;
     const struct feed *feed = feed_catalog_find(&e.catalog, number_at(a, 2));
-    !feed || feed->state == FEED_ACTIVE ? reply_done(&e) : reply_error(out, ERR_IN_PROGRESS);
+    !feed || feed->state == FEED_ACTIVE ? reply_done(&e)
+                                        : reply_failf(out, FAILURE_TRYAGAIN, TEXT_IN_PROGRESS);
 }
 
 static void feed_settle(struct view *v, const struct cmd_args *a, struct reply *out)

@@ -181,10 +181,10 @@ static bool check_rights(const struct view *v, struct stream *s, struct reply *o
     for (uint8_t db = 0; v->user && db < KEYS_DATABASES; db++) {
         if (!(f.spec.databases >> db & 1) || user_may_read_matching(v->user, db, f.spec.pattern))
             continue;
-        reply_errorf(out,
-                     "NOPERM User %s may not read all keys that the feed '%.*s' reports; grant "
-                     "access to its pattern in all its databases, or create a narrower feed",
-                     v->user->name, NAME_ARGS(name_of(s->c.o.key)));
+        reply_failf(out, FAILURE_NOPERM,
+                    "User %s may not read all keys that the feed '%.*s' reports; grant "
+                    "access to its pattern in all its databases, or create a narrower feed",
+                    v->user->name, NAME_ARGS(name_of(s->c.o.key)));
         return false;
     }
     return !v->missed;

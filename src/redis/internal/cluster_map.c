@@ -121,13 +121,14 @@ static bool join_check_host(struct map_change *c, const struct join_search *j, s
     if (!n->lane.host) n->lane.host = old->lane.host;
     bool is_known = join_has_lanes(j, n->lane.host);
     if (!old->id && n->lane.index && !is_known && !MUTANT(lane_joins_before_host))
-        reply_error(c->out, "TRYAGAIN lane 0 of this host is not a member of the cluster yet");
+        reply_failf(c->out, FAILURE_TRYAGAIN,
+                    "lane 0 of this host is not a member of the cluster yet");
     else if (old->id && old->lane.host != n->lane.host && !MUTANT(lane_changes_host) &&
              (is_known || join_has_lanes(j, old->lane.host)))
-        reply_errorf(c->out,
-                     "REFUSED node %u belongs to another host; put its data directory back, with "
-                     "the file `host`, or remove the node and empty the directory",
-                     old->id);
+        reply_failf(c->out, FAILURE_UNSAFE_CHANGE,
+                    "node %u belongs to another host; put its data directory back, with "
+                    "the file `host`, or remove the node and empty the directory",
+                    old->id);
     else
         return true;
     return false;
@@ -322,10 +323,10 @@ static bool check_target_hosts(struct map_change *c, const struct ring_group *g)
         if (!map_get_node(c, g->target[i], &node[i])) return false;
         for (int k = 0; k < i; k++) {
             if (!ring_same_host(&node[k], &node[i])) continue;
-            reply_errorf(c->out,
-                         "REFUSED nodes %u and %u are lanes of one host, which can hold only one "
-                         "replica of group %u; choose a node of another host",
-                         node[k].id, node[i].id, g->id);
+            reply_failf(c->out, FAILURE_UNSAFE_CHANGE,
+                        "nodes %u and %u are lanes of one host, which can hold only one "
+                        "replica of group %u; choose a node of another host",
+                        node[k].id, node[i].id, g->id);
             return false;
         }
     }
@@ -531,29 +532,33 @@ static void group_move(struct map_change *c, struct ring_group *g, const struct 
     if (!arg_i64(c, a, 4, &from) || !arg_i64(c, a, 5, &to) || !map_get_node(c, to, &n)) return;
     if (!map_check_group_idle(c, g)) return;
     int at = from > 0 && from <= NODE_ID_MAX ? paxos_config_member(&g->config, (uint16_t)from) : -1;
-    if (at < 0 || paxos_config_member(&g->config, n.id) >= 0 || n.state != RING_NODE_SERVING) {
-        reply_errorf(c->out,
-                     at < 0 ? "ERR node %lld has no replica of group %u to move; run `synod group "
-                              "list` to see the replicas"
-                     : n.state != RING_NODE_SERVING
-                         ? "REFUSED node %lld is not serving, so it cannot receive a replica of "
-                           "group %u; choose another node"
-                         : "ERR node %lld already has a replica of group %u; choose another node",
-                     (long long)(at < 0 ? from : to), g->id);
-        return;
-    }
+    if (at < 0)
+        return reply_errorf(c->out,
+                            "ERR node %lld has no replica of group %u to move; run `synod group "
+                            "list` to see the replicas",
+                            (long long)from, g->id);
+    if (n.state != RING_NODE_SERVING)
+        return reply_failf(c->out, FAILURE_UNSAFE_CHANGE,
+                           "node %lld is not serving, so it cannot receive a replica of "
+                           "group %u; choose another node",
+                           (long long)to, g->id);
+    if (paxos_config_member(&g->config, n.id) >= 0)
+        return reply_errorf(c->out,
+                            "ERR node %lld already has a replica of group %u; choose another node",
+                            (long long)to, g->id);
     if (!map_get_node(c, from, &old)) return;
     if (!ring_can_add_replica(&g->config)) {
-        reply_errorf(c->out,
-                     "REFUSED group %u has used all its replica ids, so its replicas cannot be "
-                     "moved; see docs/reference/limits.md",
-                     g->id);
+        reply_failf(c->out, FAILURE_UNSAFE_CHANGE,
+                    "group %u has used all its replica ids, so its replicas cannot be "
+                    "moved; see docs/reference/limits.md",
+                    g->id);
         return;
     }
     if (n.witness != old.witness) {
-        reply_errorf(c->out, "REFUSED node %u is a witness node, and %s", n.witness ? n.id : old.id,
-                     n.witness ? "cannot receive a data replica; choose a data node"
-                               : "its replica can move only to another witness node");
+        reply_failf(c->out, FAILURE_UNSAFE_CHANGE, "node %u is a witness node, and %s",
+                    n.witness ? n.id : old.id,
+                    n.witness ? "cannot receive a data replica; choose a data node"
+                              : "its replica can move only to another witness node");
         return;
     }
     for (int i = 0; i < g->config.count; i++)

@@ -37,8 +37,9 @@ void map_config(struct view *v, const struct cmd_args *a, struct reply *out)
     struct buf list = buf_copy(found == ROW_FOUND ? row.parameters.list : BYTES(""));
     parameters_update(&list, a->v[3], a->v[4]);
     if (list.size > PARAMETERS_BYTES_MAX) {
-        reply_error(out, "ERR CONFIG SET failed - the cluster's settings would exceed 64 KiB; "
-                         "remove some with CONFIG RESET");
+        reply_failf(out, FAILURE_LIMIT,
+                    "CONFIG SET failed - the cluster's settings would exceed 64 KiB; "
+                    "remove some with CONFIG RESET");
     } else if (change_password(&c, a)) {
         row = (struct ring_row){RING_ROW_PARAMETERS, .parameters.list = buf_bytes(&list)};
         map_put_row(&c, &row);

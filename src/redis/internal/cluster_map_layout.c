@@ -13,7 +13,8 @@ void map_goal(struct view *v, const struct cmd_args *a, struct reply *out)
         return;
     if (goal < 0 || goal > RING_GROUPS_MAX) return reply_error(out, ERR_SYNTAX);
     if ((uint64_t)epoch != c.settings.epoch)
-        return reply_error(out, "TRYAGAIN the cluster map has changed since this decision");
+        return reply_failf(out, FAILURE_TRYAGAIN,
+                           "the cluster map has changed since this decision");
     struct ring_layout *l = &c.settings.layout;
     l->goal = (uint32_t)goal;
     if (goal) l->merged = goal == 1, l->changed_ms = v->now_ms;

@@ -71,10 +71,10 @@ void map_merge(struct view *v, const struct cmd_args *a, struct reply *out)
     }
     if (!map_check_group_idle(&c, &g)) return;
     if (!right.exists) {
-        reply_errorf(out,
-                     "TRYAGAIN the group at slot %u is still being created by a split; retry when "
-                     "the split has finished",
-                     g.slot_hi);
+        reply_failf(out, FAILURE_TRYAGAIN,
+                    "the group at slot %u is still being created by a split; retry when "
+                    "the split has finished",
+                    g.slot_hi);
         return;
     }
     if (!map_check_group_idle(&c, &right.found)) return;

@@ -79,18 +79,18 @@ static bool leaving_refused(struct map_change *c, const struct leaving *l, const
     /* a witness counts as a replica: placement.h, R8 */
     bool tie = !node_set_is_within(t->serving, t->data) && hosts >= 2 && hosts % 2 == 0;
     if (l->replica_count && hosts + tie < c->settings.replicas) {
-        reply_errorf(c->out,
-                     "REFUSED %s node %u would leave %u %ss for groups of %u replicas; add "
-                     "another %s first%s",
-                     operation, l->named.id, hosts, unit, c->settings.replicas, unit,
-                     hosts ? ", or lower the replica count with `synod set replicas N`" : "");
+        reply_failf(c->out, FAILURE_UNSAFE_CHANGE,
+                    "%s node %u would leave %u %ss for groups of %u replicas; add "
+                    "another %s first%s",
+                    operation, l->named.id, hosts, unit, c->settings.replicas, unit,
+                    hosts ? ", or lower the replica count with `synod set replicas N`" : "");
         return true;
     }
     if (l->danger) {
-        reply_errorf(c->out,
-                     "REFUSED %s node %u would leave group %u without a live majority; restart the "
-                     "nodes that are down first",
-                     operation, l->named.id, l->endangered);
+        reply_failf(c->out, FAILURE_UNSAFE_CHANGE,
+                    "%s node %u would leave group %u without a live majority; restart the "
+                    "nodes that are down first",
+                    operation, l->named.id, l->endangered);
         return true;
     }
     return false;
@@ -114,10 +114,10 @@ static void node_drain(struct map_change *c, struct leaving *l)
 {
     if (!(l->states & (STATE(SERVING) | STATE(JOINING)))) {
         if (l->states & STATE(DRAINING)) return reply_ok(c->out);
-        return reply_errorf(c->out,
-                            "REFUSED node %u is %s, so it cannot be drained; to give it up, run "
-                            "`synod node remove %u`",
-                            l->named.id, ring_node_state_name(l->named.state), l->named.id);
+        return reply_failf(c->out, FAILURE_UNSAFE_CHANGE,
+                           "node %u is %s, so it cannot be drained; to give it up, run "
+                           "`synod node remove %u`",
+                           l->named.id, ring_node_state_name(l->named.state), l->named.id);
     }
     if (leaving_refused(c, l, "draining")) return;
     ADDRESSED_FOR_EACH(n, l)
@@ -139,9 +139,9 @@ static void node_undrain(struct map_change *c, struct leaving *l)
         map_set_drained(c, n, false);
     }
     if (!drains)
-        return reply_errorf(
-            c->out, "REFUSED node %u is %s, not draining, so there is no drain to cancel",
-            l->named.id,
+        return reply_failf(
+            c->out, FAILURE_UNSAFE_CHANGE,
+            "node %u is %s, not draining, so there is no drain to cancel", l->named.id,
             l->named.lane.surplus ? "a surplus lane" : ring_node_state_name(l->named.state));
     write_addressed(c, l);
     reply_ok(c->out);
@@ -163,10 +163,10 @@ static void remove_unreachable(struct map_change *c, struct leaving *l)
     if (leaving_refused(c, l, "removing")) return;
     bool marks = l->states != STATE(DEAD); /* only UNKNOWN may follow a change (G5) */
     if (marks) set_states(c, l, RING_NODE_DEAD);
-    reply_errorf(c->out,
-                 "%s node %u is marked as dead, and its %u replicas are being rebuilt on "
-                 "other nodes; repeat the removal when none is left",
-                 marks ? "UNKNOWN" : "TRYAGAIN", l->named.id, l->replica_count);
+    reply_failf(c->out, marks ? FAILURE_UNKNOWN : FAILURE_TRYAGAIN,
+                "node %u is marked as dead, and its %u replicas are being rebuilt on "
+                "other nodes; repeat the removal when none is left",
+                l->named.id, l->replica_count);
 }
 
 static void node_remove(struct map_change *c, struct leaving *l)
@@ -175,23 +175,23 @@ static void node_remove(struct map_change *c, struct leaving *l)
     if (l->named.state == RING_NODE_REMOVED) {
         reply_ok(c->out);
     } else if (!l->replica_count && l->moving) {
-        reply_errorf(c->out,
-                     "TRYAGAIN %u groups are being moved, possibly to node %u; remove the node "
-                     "after the moves have finished",
-                     l->moving, id);
+        reply_failf(c->out, FAILURE_TRYAGAIN,
+                    "%u groups are being moved, possibly to node %u; remove the node "
+                    "after the moves have finished",
+                    l->moving, id);
     } else if (!l->replica_count) {
         set_states(c, l, RING_NODE_REMOVED);
         reply_ok(c->out);
     } else if (l->states & STATE(SERVING)) {
-        reply_errorf(c->out,
-                     "REFUSED node %u still holds %u replicas; run `synod node drain %u` first, "
-                     "and wait until the node is empty",
-                     id, l->replica_count, id);
+        reply_failf(c->out, FAILURE_UNSAFE_CHANGE,
+                    "node %u still holds %u replicas; run `synod node drain %u` first, "
+                    "and wait until the node is empty",
+                    id, l->replica_count, id);
     } else if (l->states & STATE(DRAINING)) { /* it may already be empty, because reports lag */
-        reply_errorf(c->out,
-                     "TRYAGAIN node %u still holds %u replicas, which are being moved to other "
-                     "nodes; remove it when it is empty",
-                     id, l->replica_count);
+        reply_failf(c->out, FAILURE_TRYAGAIN,
+                    "node %u still holds %u replicas, which are being moved to other "
+                    "nodes; remove it when it is empty",
+                    id, l->replica_count);
     } else {
         remove_unreachable(c, l);
     }

@@ -2,8 +2,8 @@
 #include "base/mutant.h"
 #include "shard/key_layout.h"
 
-#define ERR_NO_MAP                                                                                 \
-    "TRYAGAIN the cluster is still bootstrapping and has no cluster map yet; retry once all "      \
+#define TEXT_NO_MAP                                                                                \
+    "the cluster is still bootstrapping and has no cluster map yet; retry once all "               \
     "initial nodes are running"
 
 enum row_found map_get_row(struct view *v, uint8_t type, uint32_t id, struct ring_row *row)
@@ -59,7 +59,7 @@ bool map_change_begin(struct map_change *c, struct view *v, struct reply *out)
     *c = (struct map_change){.v = v, .out = out};
     switch (map_get_row(v, RING_ROW_SETTINGS, 0, &row)) {
     case ROW_FOUND: c->settings = row.settings; return true;
-    case ROW_ABSENT: reply_error(out, ERR_NO_MAP); return false;
+    case ROW_ABSENT: reply_failf(out, FAILURE_TRYAGAIN, TEXT_NO_MAP); return false;
     case ROW_MISS: break;
     }
     return false;
@@ -192,9 +192,8 @@ bool arg_i64(struct map_change *c, const struct cmd_args *a, uint32_t i, int64_t
 bool map_check_group_idle(struct map_change *c, const struct ring_group *g)
 {
     if (!ring_group_is_changing(g)) return true;
-    reply_errorf(
-        c->out,
-        "TRYAGAIN group %u is already being moved, split or merged; retry when that has finished",
-        g->id);
+    reply_failf(c->out, FAILURE_TRYAGAIN,
+                "group %u is already being moved, split or merged; retry when that has finished",
+                g->id);
     return false;
 }

@@ -33,18 +33,17 @@ static bool check_room(struct map_change *c, const struct zone_table *t, uint32_
 {
     uint32_t room = zone_room(t, t->serving, replicas);
     if (replicas != 3 && replicas != 5)
-        reply_errorf(c->out,
-                     "REFUSED `survive zone` needs 3 or 5 replicas, not %u; choose one of these "
-                     "numbers with `synod set replicas N`",
-                     replicas);
+        reply_failf(c->out, FAILURE_UNSAFE_CHANGE,
+                    "`survive zone` needs 3 or 5 replicas, not %u; choose one of these "
+                    "numbers with `synod set replicas N`",
+                    replicas);
     else if (room < replicas)
-        reply_errorf(c->out,
-                     "REFUSED `survive zone` needs %u voters per group with at most %u in a zone, "
-                     "but only %u fit on the serving nodes; start a node or a witness in another "
-                     "zone%s",
-                     replicas, zone_voters_max(replicas), room,
-                     replicas == 5 && zone_room(t, t->serving, 3) == 3 ? ", or use 3 replicas"
-                                                                       : "");
+        reply_failf(c->out, FAILURE_UNSAFE_CHANGE,
+                    "`survive zone` needs %u voters per group with at most %u in a zone, "
+                    "but only %u fit on the serving nodes; start a node or a witness in another "
+                    "zone%s",
+                    replicas, zone_voters_max(replicas), room,
+                    replicas == 5 && zone_room(t, t->serving, 3) == 3 ? ", or use 3 replicas" : "");
     else
         return true;
     return false;
@@ -68,10 +67,10 @@ bool zones_check_leaving(struct map_change *c, uint16_t node, struct node_set la
     if (zone_room(t, node_set_minus(t->serving, lanes), replicas) ==
         zone_room(t, node_set_union(t->serving, lanes), replicas))
         return true;
-    reply_errorf(c->out,
-                 "REFUSED %s node %u would leave too few zones to survive the loss of one; first "
-                 "start another node in zone %s or in a new zone" TEXT_OR_SURVIVE_NODE,
-                 operation, node, zone_of_node(t, node)->name);
+    reply_failf(c->out, FAILURE_UNSAFE_CHANGE,
+                "%s node %u would leave too few zones to survive the loss of one; first "
+                "start another node in zone %s or in a new zone" TEXT_OR_SURVIVE_NODE,
+                operation, node, zone_of_node(t, node)->name);
     return false;
 }
 
@@ -81,10 +80,10 @@ bool zones_check_target(struct map_change *c, const struct ring_group *g, const 
     if (!c->settings.zones.survive_zone || !g->target_count) return true;
     if (!read_zones(c, &rows)) return false;
     if (zone_permits(&rows.table, zone_voters(&g->config), zone_targets(g))) return true;
-    reply_errorf(c->out,
-                 "REFUSED group %u would depend on a single zone afterwards; "
-                 "%s" TEXT_OR_SURVIVE_NODE,
-                 g->id, remedy);
+    reply_failf(c->out, FAILURE_UNSAFE_CHANGE,
+                "group %u would depend on a single zone afterwards; "
+                "%s" TEXT_OR_SURVIVE_NODE,
+                g->id, remedy);
     return false;
 }
 
@@ -100,10 +99,10 @@ bool zones_check_leader(struct map_change *c, const struct ring_group *g, uint16
         if (other.state != RING_NODE_SERVING ||
             zone_preference(z, &other) <= zone_preference(z, &chosen))
             continue;
-        reply_errorf(c->out,
-                     "REFUSED node %u cannot lead group %u, because the setting leader-zones "
-                     "prefers the zone of node %u; change it with `synod set leader-zones`",
-                     node, g->id, other.id);
+        reply_failf(c->out, FAILURE_UNSAFE_CHANGE,
+                    "node %u cannot lead group %u, because the setting leader-zones "
+                    "prefers the zone of node %u; change it with `synod set leader-zones`",
+                    node, g->id, other.id);
         return false;
     }
     return true;
@@ -168,8 +167,8 @@ bool map_set_zones(struct map_change *c, const struct cmd_args *a)
     if (!survive && !arg_is(a, 2, "leader-zones")) return false;
     if (!read_zones(c, &rows)) return true;
     if (rows.unregistered)
-        reply_errorf(c->out, "TRYAGAIN node %u has not reported its zone yet; retry in a second",
-                     rows.unregistered);
+        reply_failf(c->out, FAILURE_TRYAGAIN,
+                    "node %u has not reported its zone yet; retry in a second", rows.unregistered);
     else if (survive ? set_survive(c, &rows.table, a) : set_leader_zones(c, &rows.table, a))
         map_settings_changed(c);
     return true;

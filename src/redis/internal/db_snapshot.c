@@ -120,12 +120,12 @@ bool db_snapshot_name_get(struct bytes name, uint64_t *id)
  * further effect. */
 
 static const char *const freeze_errors[] = {
-    [FREEZE_BUSY] = "TRYAGAIN another snapshot is being created; retry shortly",
-    [FREEZE_COOLING_DOWN] = "TRYAGAIN a group was frozen for a snapshot a moment ago, and must "
+    [FREEZE_BUSY] = "another snapshot is being created; retry shortly",
+    [FREEZE_COOLING_DOWN] = "a group was frozen for a snapshot a moment ago, and must "
                             "serve clients before the next freeze; retry shortly",
-    [FREEZE_SLOTS_CHANGING] = "TRYAGAIN a group is about to split, merge or change its members, so "
+    [FREEZE_SLOTS_CHANGING] = "a group is about to split, merge or change its members, so "
                               "it cannot be frozen for a snapshot; retry shortly",
-    [FREEZE_ALREADY_ENDED] = "CUTLOST this snapshot attempt was already aborted",
+    [FREEZE_ALREADY_ENDED] = "this snapshot attempt was already aborted",
 };
 
 static bool parse_id(struct view *v, const struct cmd_args *a, uint64_t *id, struct reply *out)
@@ -143,7 +143,8 @@ void db_snapshot_cmd_freeze(struct view *v, const struct cmd_args *a, struct rep
     if (extra_ms > FREEZE_EXTRA_MAX_MS) return reply_error(out, ERR_BAD);
     enum freeze_result result = freeze_reserve(v->leader.freeze, id, (uint16_t)extra_ms);
     if (result != FREEZE_GRANTED) {
-        reply_error(out, freeze_errors[result]);
+        reply_failf(out, result == FREEZE_ALREADY_ENDED ? FAILURE_CUTLOST : FAILURE_TRYAGAIN, "%s",
+                    freeze_errors[result]);
         return;
     }
     SCOPED_BUF b = {0};
@@ -154,7 +155,7 @@ void db_snapshot_cmd_freeze(struct view *v, const struct cmd_args *a, struct rep
 }
 
 #define TEXT_LOST                                                                                  \
-    "CUTLOST the group is no longer frozen for this snapshot attempt, so the attempt must be "     \
+    "the group is no longer frozen for this snapshot attempt, so the attempt must be "             \
     "repeated"
 
 /* Returns true if the transaction has read a key or field that the snapshot would omit as expired.
@@ -192,14 +193,15 @@ void db_snapshot_cmd_snap(struct view *v, const struct cmd_args *a, struct reply
     if (!parse_id(v, a, &id, out)) return;
     struct freeze *h = v->leader.freeze;
     if (!freeze_is_reserved(h, h->now) || h->snapshot_id != id || !is_same_term(v, a)) {
-        reply_error(out, TEXT_LOST);
+        reply_failf(out, FAILURE_CUTLOST, TEXT_LOST);
         return;
     }
     if (follow_is_loading(v) && !MUTANT(standby_snapshot_while_loading))
         return view_refuse(v, VIEW_LOADING);
     if (v->leader.locks && !order_transactions(v->leader.locks, v->now_ms)) {
-        reply_error(out, "TRYAGAIN a prepared transaction may extend the life of a key that has "
-                         "just expired, so no snapshot can be created; retry shortly");
+        reply_failf(out, FAILURE_TRYAGAIN,
+                    "a prepared transaction may extend the life of a key that has "
+                    "just expired, so no snapshot can be created; retry shortly");
         return;
     }
     freeze_begin(h);
@@ -221,7 +223,7 @@ void db_snapshot_cmd_resume(struct view *v, const struct cmd_args *a, struct rep
         buf_append_bytes(&b, h->rows);
         reply_bulk(out, buf_bytes(&b));
     } else {
-        reply_error(out, TEXT_LOST);
+        reply_failf(out, FAILURE_CUTLOST, TEXT_LOST);
     }
     freeze_end(h, id, h->now);
 }
@@ -318,9 +320,9 @@ static void snapshot_put(struct view *v, const struct cmd_args *a, struct reply 
         return;
     }
     if (list_rows(v, &l) && l.count >= DB_SNAPSHOTS_MAX) {
-        reply_errorf(
-            out, "ERR there are %d snapshots, which is the limit; remove one with SNAPSHOT DROP",
-            DB_SNAPSHOTS_MAX);
+        reply_failf(out, FAILURE_LIMIT,
+                    "there are %d snapshots, which is the limit; remove one with SNAPSHOT DROP",
+                    DB_SNAPSHOTS_MAX);
     } else if (!v->missed) {
         struct buf key = {0}, row = {0};
         struct reader expired = reader_of(buf_bytes(&l.expired));

@@ -189,10 +189,10 @@ static void new_job(struct view *v, struct job_spec *spec, const struct cmd_args
     if (job_list(v, &l)) {
         uint32_t live = l.count - count_ended(&l), own = count_of_user(&l, user, false);
         if (live >= JOB_LIVE_MAX) {
-            reply_errorf(out,
-                         "ERR there are %d unfinished jobs, which is the limit; wait for one to "
-                         "end, or stop one with JOB CANCEL",
-                         JOB_LIVE_MAX);
+            reply_failf(out, FAILURE_LIMIT,
+                        "there are %d unfinished jobs, which is the limit; wait for one to "
+                        "end, or stop one with JOB CANCEL",
+                        JOB_LIVE_MAX);
         } else if (user && own && (live + 1) + (own + 1) > JOB_LIVE_MAX) {
             reply_errorf(out,
                          "ERR this user has %u unfinished jobs, and must leave as many of the %d "
@@ -638,16 +638,17 @@ static bool publish_fits(const struct cmd_args *a, struct reply *out)
         size_t limit = is_value ? COMMAND_VALUE_MAX : COMMAND_KEY_MAX;
         bytes += size;
         if (size <= limit) continue;
-        reply_errorf(out, "ERR the job produced a %s of %zu bytes, but the limit is %zu bytes",
-                     is_value ? "value" : "key", size, limit);
+        reply_failf(out, FAILURE_LIMIT,
+                    "the job produced a %s of %zu bytes, but the limit is %zu bytes",
+                    is_value ? "value" : "key", size, limit);
         return false;
     }
     bool fits = keys <= JOB_PUBLISH_KEYS && bytes <= JOB_PUBLISH_BYTES;
     if (!fits)
-        reply_errorf(out,
-                     "ERR the job would set %zu keys with %zu bytes, but INTO is limited to %d "
-                     "keys and %u MiB; make the job produce less output",
-                     keys, bytes, JOB_PUBLISH_KEYS, JOB_PUBLISH_BYTES >> 20);
+        reply_failf(out, FAILURE_LIMIT,
+                    "the job would set %zu keys with %zu bytes, but INTO is limited to %d "
+                    "keys and %u MiB; make the job produce less output",
+                    keys, bytes, JOB_PUBLISH_KEYS, JOB_PUBLISH_BYTES >> 20);
     return fits;
 }
 

@@ -20,10 +20,6 @@
 #include "shard/remote_rows.h"
 #include "shard/wait_table.h"
 
-#define ERR_OTHER_SLOTS                                                                            \
-    (MUTANT(flush_fails_after_merge)                                                               \
-         ? ERR_BAD                                                                                 \
-         : "TXNLOST a group of its keys was merged; retry the transaction")
 #define ERR_BAD                                                                                    \
     "ERR malformed internal two-phase commit request from another node; this is a bug in synod"
 #define REPLY_BYTES_MAX (8u << 20) /* stop adding rows at this size; the last one may exceed it */
@@ -313,8 +309,14 @@ static void reply_lost(const struct view *v, uint64_t token, struct reply *out)
         [LOCK_LOSS_SILENCE] = "a group's leader lost contact with the client's node",
     };
     const struct lock_table *l = v->leader.locks;
-    reply_errorf(out, "TXNLOST %s; retry the transaction",
-                 causes[l ? locks_loss(l, token) : LOCK_LOSS_OTHER_TERM]);
+    reply_failf(out, FAILURE_TXNLOST, "%s; retry the transaction",
+                causes[l ? locks_loss(l, token) : LOCK_LOSS_OTHER_TERM]);
+}
+
+static void reply_other_slots(struct reply *out)
+{
+    if (MUTANT(flush_fails_after_merge)) return reply_error(out, ERR_BAD);
+    reply_failf(out, FAILURE_TXNLOST, "a group of its keys was merged; retry the transaction");
 }
 
 /* A page that takes no lock needs one that the transaction has held since its earlier request. */
@@ -425,7 +427,7 @@ void txn_apply(struct view *v, const struct cmd_args *a, struct reply *out)
         return;
     }
     if (!write_set_valid(a->v[4])) return reply_error(out, ERR_BAD);
-    if (!slots_fit(v, a->v[4])) return reply_error(out, ERR_OTHER_SLOTS);
+    if (!slots_fit(v, a->v[4])) return reply_other_slots(out);
     if (!follow_permits_commit(v, a->v[4])) return;
     (void)write_set_apply(v, a->v[4]);
     reply_ok(out);
@@ -453,7 +455,7 @@ void txn_prepare(struct view *v, const struct cmd_args *a, struct reply *out)
         return;
     }
     if (!prepared_record_get(a->v[4], &r)) return reply_error(out, ERR_BAD);
-    if (!slots_fit(v, r.effects)) return reply_error(out, ERR_OTHER_SLOTS);
+    if (!slots_fit(v, r.effects)) return reply_other_slots(out);
     if (!follow_permits_commit(v, r.effects)) return;
     /* The commit cannot be refused, and also writes derived rows. The leader measures them
      * (txn_preview_commit), but a further change feed, for example, may begin meanwhile. A
@@ -463,11 +465,11 @@ void txn_prepare(struct view *v, const struct cmd_args *a, struct reply *out)
     size_t room = v->effects_max > RECORD_SPARE ? v->effects_max - RECORD_SPARE : 0;
     size_t record_max = derives ? room / 3 : room;
     if (a->v[4].size > record_max) {
-        reply_errorf(out,
-                     "ERR the command would write more than %zu KiB in one group, the limit for a "
-                     "cross-group or BEGIN transaction%s; nothing was changed, do it in parts",
-                     record_max >> 10,
-                     derives ? " while a change feed or a search index exists" : "");
+        reply_failf(out, FAILURE_LIMIT,
+                    "the command would write more than %zu KiB in one group, the limit for a "
+                    "cross-group or BEGIN transaction%s; nothing was changed, do it in parts",
+                    record_max >> 10,
+                    derives ? " while a change feed or a search index exists" : "");
         return;
     }
     if (v->objids.exhausted && write_set_needs_objids(r.effects)) {

@@ -148,7 +148,7 @@ bool role_admits_map_change(struct view *v, struct reply *out)
     struct standby_state s;
     if (!standby_state_read(v, &s, out)) return false;
     if (s.phase == STANDBY_NONE || MUTANT(role_accepts_map_changes)) return true;
-    reply_error(out, follow_error(VIEW_STANDBY));
+    reply_fail(out, FAILURE_STANDBY);
     return false;
 }
 

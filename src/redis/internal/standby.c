@@ -382,7 +382,7 @@ static void standby_step(struct view *v, const struct cmd_args *a, struct reply 
     /* An earlier attempt of this step has committed, but its reply was lost. */
     if (old.stamp == s.stamp && !MUTANT(standby_step_unchecked)) return reply_state(out, &old);
     if (old.stamp != (uint64_t)stamp && !MUTANT(standby_step_unchecked))
-        return reply_error(out, STANDBY_STALE " the state of the standby has changed meanwhile");
+        return reply_fail(out, FAILURE_STALE_STEP);
     if (!locks_groups || scan_txn_lock_groups(v, &locked)) {
         struct groups groups = groups_of(&locked);
         if (finds_lost_steps(&old, groups) && !MUTANT(standby_ignores_lost_steps)) {

@@ -45,9 +45,6 @@
 /* These bits of a follow epoch with FOLLOW_STANDBY count the steps that have locked the group. */
 #define STANDBY_STEP_BITS 0x3fff0000u
 
-/* The first word of the error of a step that found another stamp. */
-#define STANDBY_STALE "STALESTEP"
-
 enum standby_row {
     STANDBY_ROW_PART = 'B',
     STANDBY_ROW_MAP = 'M',

@@ -90,28 +90,49 @@ void reply_simple(struct reply *r, const char *text)
     put_line(r->out, '+', bytes_str(text));
 }
 
+void reply_relay(struct reply *r, enum failure why, struct bytes text)
+{
+    ASSERT(why != FAILURE_NONE);
+    put_line(r->out, '-', text);
+    if (r->failure) *r->failure = why;
+}
+
 void reply_error(struct reply *r, const char *text)
 {
-    put_line(r->out, '-', bytes_str(text));
+    reply_relay(r, FAILURE_OWN, bytes_str(text));
+}
+
+static void put_formatted(struct reply *r, enum failure why, const char *format, va_list args)
+{
+    char text[1024];
+    const char *code = error_code_name(failure_code(why));
+    size_t start = *code ? (size_t)sprintf(text, "%s ", code) : 0;
+    int size = vsnprintf(text + start, sizeof text - start, format, args);
+    ASSERT(size >= 0);
+    size_t end = start + (size_t)size;
+    reply_relay(r, why, bytes_of(text, end < sizeof text ? end : sizeof text - 1));
 }
 
 void reply_errorf(struct reply *r, const char *format, ...)
 {
-    char text[1024];
     va_list args;
     va_start(args, format);
-    int size = vsnprintf(text, sizeof text, format, args);
+    put_formatted(r, FAILURE_OWN, format, args);
     va_end(args);
-    ASSERT(size >= 0);
-    put_line(r->out, '-',
-             bytes_of(text, (size_t)size < sizeof text ? (size_t)size : sizeof text - 1));
 }
 
-void reply_error_bytes(struct reply *r, struct bytes text)
+void reply_failf(struct reply *r, enum failure why, const char *format, ...)
 {
-    buf_u8(r->out, '-');
-    buf_append_bytes(r->out, text);
-    buf_append_bytes(r->out, BYTES("\r\n"));
+    va_list args;
+    va_start(args, format);
+    put_formatted(r, why, format, args);
+    va_end(args);
+}
+
+void reply_fail(struct reply *r, enum failure why)
+{
+    ASSERT(failure_text(why));
+    reply_failf(r, why, "%s", failure_text(why));
 }
 
 void reply_i64(struct reply *r, int64_t v)

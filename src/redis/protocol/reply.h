@@ -7,6 +7,7 @@
 #define SYNOD_REDIS_PROTOCOL_REPLY_H
 
 #include "base/buf.h"
+#include "redis/protocol/failure.h"
 
 struct view; /* shard/view.h */
 
@@ -17,6 +18,9 @@ struct reply {
      * string that does not fit is omitted and the command is marked as rejected, so the incomplete
      * reply is never sent. command_run sets this field. */
     struct view *view;
+    /* Receives the reason of each error that is written. NULL if the owner of the buffer does not
+     * need the outcome, as for the items of an array. */
+    enum failure *failure;
 };
 
 /* Returns a reply that writes into the temporary buffer `part`, for items whose count is not known
@@ -24,7 +28,7 @@ struct reply {
  * the whole reply. */
 static inline struct reply reply_part(const struct reply *whole, struct buf *part)
 {
-    return (struct reply){part, whole->version, whole->view};
+    return (struct reply){part, whole->version, whole->view, NULL};
 }
 void reply_append_part(struct reply *whole, const struct buf *part);
 
@@ -39,11 +43,18 @@ size_t reply_format_human(char text[REPLY_HUMAN_MAX], long double v);
 
 void reply_ok(struct reply *r);
 void reply_simple(struct reply *r, const char *text);
-/* Writes an error reply. `text` starts with an error code such as "ERR". CR and LF become
- * spaces. */
+/* Writes an error that follows from the arguments and the data (OUTCOME_OWN_ERROR). `text` starts
+ * with an error code such as "ERR". CR and LF become spaces. */
 void reply_error(struct reply *r, const char *text);
 void reply_errorf(struct reply *r, const char *format, ...) __attribute__((format(printf, 2, 3)));
-void reply_error_bytes(struct reply *r, struct bytes text); /* relays a parsed error's text */
+/* Writes the error for a limit, a permission, the server's state or a fault, with the code and the
+ * text that the table has for `why`. */
+void reply_fail(struct reply *r, enum failure why);
+/* Like reply_fail, with a text that follows the table's code. */
+void reply_failf(struct reply *r, enum failure why, const char *format, ...)
+    __attribute__((format(printf, 3, 4)));
+/* Passes on an error that other code has written. `text` starts with its code. */
+void reply_relay(struct reply *r, enum failure why, struct bytes text);
 void reply_i64(struct reply *r, int64_t v);
 void reply_bulk(struct reply *r, struct bytes s);
 void reply_bulk_head(struct reply *r, size_t size); /* the caller appends the bytes and CR LF */

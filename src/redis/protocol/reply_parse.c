@@ -2,18 +2,6 @@
 
 #define NUMBER_BYTES_MAX 20 /* digits and sign of an int64 */
 
-static struct parsed_reply parse_error(struct bytes text)
-{
-    static const char *const code[REPLY_STATUS_REJECTED] = {
-        [REPLY_STATUS_UNKNOWN] = "UNKNOWN",         [REPLY_STATUS_TRYAGAIN] = "TRYAGAIN",
-        [REPLY_STATUS_CLUSTERDOWN] = "CLUSTERDOWN", [REPLY_STATUS_TXNABORT] = "TXNABORT",
-        [REPLY_STATUS_TXNLOST] = "TXNLOST",         [REPLY_STATUS_OOM] = "OOM",
-        [REPLY_STATUS_WRONGTYPE] = "WRONGTYPE",     [REPLY_STATUS_NOGROUP] = "NOGROUP"};
-    enum reply_status status = REPLY_STATUS_UNKNOWN;
-    while (status < REPLY_STATUS_REJECTED && !bytes_starts_with(text, code[status])) status++;
-    return (struct parsed_reply){status, REPLY_TYPE_ERROR, .bytes = text};
-}
-
 /* Finds the line after the type byte, which may have up to `size_max` bytes. Returns the offset
  * after its CR LF, REPLY_INCOMPLETE or REPLY_MALFORMED. */
 static int64_t parse_line(struct bytes in, size_t size_max, struct bytes *line)
@@ -33,7 +21,7 @@ static int64_t parse_scalar(struct bytes in, enum reply_type type, struct parsed
     int64_t size = parse_line(in, REPLY_PARSE_BYTES_MAX, &out->bytes);
     if (size <= 0) return size;
     bool valid = true;
-    if (type == REPLY_TYPE_ERROR) *out = parse_error(out->bytes);
+    if (type == REPLY_TYPE_ERROR) *out = reply_of_failure(FAILURE_OWN, out->bytes);
     if (type == REPLY_TYPE_NIL) valid = out->bytes.size == 0;
     if (type == REPLY_TYPE_INTEGER) valid = bytes_to_i64(out->bytes, &out->number);
     if (type == REPLY_TYPE_BOOLEAN) {
@@ -65,7 +53,7 @@ static int64_t parse_counted(struct bytes in, enum reply_type type, struct parse
     if (rest.size < (size_t)count + 2) return REPLY_INCOMPLETE;
     if (memcmp(rest.data + count, "\r\n", 2) != 0) return REPLY_MALFORMED;
     out->bytes.size = (size_t)count;
-    if (type == REPLY_TYPE_ERROR) *out = parse_error(out->bytes);
+    if (type == REPLY_TYPE_ERROR) *out = reply_of_failure(FAILURE_OWN, out->bytes);
     return head + count + 2;
 }
 
@@ -121,7 +109,8 @@ static struct parsed_reply parse_value(struct bytes *in)
     struct parsed_reply o;
     int64_t size = reply_parse_element(*in, &o);
     if (size <= 0)
-        return parse_error(
+        return reply_of_failure(
+            FAILURE_NO_REPLY,
             BYTES("UNKNOWN no reply was received; the command may or may not have been executed"));
     *in = bytes_of(in->data + size, in->size - (size_t)size);
     return o;

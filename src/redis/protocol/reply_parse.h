@@ -11,6 +11,7 @@
 #define SYNOD_REDIS_PROTOCOL_REPLY_PARSE_H
 
 #include "base/bytes.h"
+#include "redis/protocol/failure.h"
 
 #define REPLY_PARSE_DEPTH_MAX 32        /* aggregates nested in each other */
 #define REPLY_PARSE_BYTES_MAX (1 << 30) /* bytes of one string or line */
@@ -19,23 +20,8 @@
  * or malformed. */
 enum { REPLY_INCOMPLETE = 0, REPLY_MALFORMED = -1 };
 
-enum reply_status {
-    REPLY_STATUS_OK,
-    /* The outcome is unknown: the command may or may not have been executed. All statuses after
-     * this one mean that it was not executed. */
-    REPLY_STATUS_UNKNOWN,
-    REPLY_STATUS_TRYAGAIN,    /* the leader changed or the slot moved */
-    REPLY_STATUS_CLUSTERDOWN, /* no leader was reachable */
-    REPLY_STATUS_TXNABORT,    /* the transaction could not lock all its keys */
-    REPLY_STATUS_TXNLOST,     /* the enclosing transaction has lost its locks */
-    REPLY_STATUS_OOM,         /* a disk or the memory is full */
-    REPLY_STATUS_WRONGTYPE,
-    REPLY_STATUS_NOGROUP,  /* no such stream consumer group */
-    REPLY_STATUS_REJECTED, /* any other error */
-};
-
 enum reply_type {
-    REPLY_TYPE_ERROR, /* the status is not OK; `bytes` is the error message */
+    REPLY_TYPE_ERROR, /* `bytes` is the error message */
     REPLY_TYPE_NIL,
     REPLY_TYPE_INTEGER,
     REPLY_TYPE_STRING, /* a bulk string */
@@ -53,7 +39,9 @@ enum reply_type {
 };
 
 struct parsed_reply {
-    enum reply_status status;
+    /* The parser sets FAILURE_OWN for every error, because it does not interpret the text. A node
+     * replaces that by the reason that has travelled with the reply (router.h). */
+    enum failure failure;
     enum reply_type type;
     /* The value of an integer or boolean, or the item count of an aggregate. Otherwise 0. */
     int64_t number;
@@ -69,7 +57,7 @@ int64_t reply_parse_element(struct bytes in, struct parsed_reply *out);
  * REPLY_INCOMPLETE or REPLY_MALFORMED. */
 int64_t reply_parse_size(struct bytes in);
 /* Parses the first element of a reply that should be complete. If the element is missing, truncated
- * or malformed, returns an error with the status REPLY_STATUS_UNKNOWN. */
+ * or malformed, returns an error with FAILURE_NO_REPLY. */
 struct parsed_reply reply_parse(struct bytes reply);
 /* Parses the next item of `array` into `item` and advances the array. Returns false if no item is
  * left or the reply is not an array. A nested array is supported only as the last item. */
@@ -86,12 +74,15 @@ static inline bool reply_is_integer(struct parsed_reply o, int64_t number)
     return o.type == REPLY_TYPE_INTEGER && o.number == number;
 }
 
-/* Returns true if the command was not executed because of a temporary condition, so that it is safe
- * to retry. */
-static inline bool reply_is_retryable(struct parsed_reply o)
+static inline bool reply_is_unknown(struct parsed_reply o)
 {
-    return o.status == REPLY_STATUS_TRYAGAIN || o.status == REPLY_STATUS_CLUSTERDOWN ||
-           o.status == REPLY_STATUS_TXNABORT;
+    return failure_outcome(o.failure) == OUTCOME_UNKNOWN;
+}
+
+/* Returns an error as a callback receives it. `text` starts with its code, and is borrowed. */
+static inline struct parsed_reply reply_of_failure(enum failure why, struct bytes text)
+{
+    return (struct parsed_reply){why, REPLY_TYPE_ERROR, .bytes = text};
 }
 
 /* Returns true if the encoded reply is an error. Looks only at the first byte. */

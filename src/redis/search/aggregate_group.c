@@ -211,8 +211,9 @@ static bool add_to_buckets(struct grouping *g, struct addition *a, uint32_t k)
     struct view *v = g->arena.view;
     if (k == g->key_count) {
         if (++a->combinations > GROUPING_COMBINATIONS_MAX)
-            return search_fail(a->search, "ERR the lists in one row may form at most %d groups",
-                               GROUPING_COMBINATIONS_MAX);
+            return search_fail_with(a->search, FAILURE_LIMIT,
+                                    "ERR the lists in one row may form at most %d groups",
+                                    GROUPING_COMBINATIONS_MAX);
         struct partial *p = bucket(g, buf_bytes(&g->bucket_key));
         for (uint32_t i = 0; p && i < g->reducer_count; i++)
             reduce(g, &g->reducer[i], &p[i], a->row, a->rank);

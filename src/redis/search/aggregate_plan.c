@@ -77,8 +77,8 @@ static struct column *get_column(struct parser *p, struct row_shape *shape, stru
     if (*index == shape->count) {
         struct column c = {.name = name, .source = name, .origin = (uint8_t)origin};
         if (shape->count == AGGREGATE_COLUMNS_MAX) {
-            search_fail(p->search, "ERR a row may have at most %d properties",
-                        AGGREGATE_COLUMNS_MAX);
+            search_fail_with(p->search, FAILURE_LIMIT, "ERR a row may have at most %d properties",
+                             AGGREGATE_COLUMNS_MAX);
             return NULL;
         }
         if (!cell_reserve(p->search->view, &shape->columns, sizeof c)) return NULL;
@@ -183,7 +183,8 @@ static struct stage *append_stage(struct parser *p, enum stage_kind kind)
 static struct stage *add_stage(struct parser *p, enum stage_kind kind)
 {
     if (p->plan->stage_count < AGGREGATE_STAGES_MAX) return append_stage(p, kind);
-    search_fail(p->search, "ERR FT.AGGREGATE may have at most %d steps", AGGREGATE_STAGES_MAX);
+    search_fail_with(p->search, FAILURE_LIMIT, "ERR FT.AGGREGATE may have at most %d steps",
+                     AGGREGATE_STAGES_MAX);
     return NULL;
 }
 

@@ -217,16 +217,15 @@ bool catalog_permits(struct view *v, const struct cmd_args *a, const struct sche
         covered = true;
     }
     if (out && covered)
-        reply_errorf(out,
-                     "NOPERM User %s has no permissions to run the 'del' command, which deleting "
-                     "an index's documents needs",
-                     v->user->name);
+        reply_failf(out, FAILURE_NOPERM,
+                    "User %s has no permissions to run the 'del' command, which deleting "
+                    "an index's documents needs",
+                    v->user->name);
     else if (out)
-        reply_errorf(
-            out,
-            "NOPERM User %s has no permissions to %s all keys of the index; it needs a key "
-            "pattern that covers '%.*s*'",
-            v->user->name, access ? "read and write" : "read", (int)prefix.size,
-            (const char *)prefix.data);
+        reply_failf(out, FAILURE_NOPERM,
+                    "User %s has no permissions to %s all keys of the index; it needs a key "
+                    "pattern that covers '%.*s*'",
+                    v->user->name, access ? "read and write" : "read", (int)prefix.size,
+                    (const char *)prefix.data);
     return false;
 }

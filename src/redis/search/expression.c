@@ -64,8 +64,9 @@ static struct expression *expected(struct parser *p, const char *what)
 static struct expression *add_node(struct parser *p, enum kind kind, struct expression *first)
 {
     if (++p->nodes > EXPRESSION_NODES_MAX) {
-        search_fail(p->search, "ERR an expression may have at most %d operands and operators",
-                    EXPRESSION_NODES_MAX);
+        search_fail_with(p->search, FAILURE_LIMIT,
+                         "ERR an expression may have at most %d operands and operators",
+                         EXPRESSION_NODES_MAX);
         return NULL;
     }
     struct expression *e = cell_arena_alloc(p->arena, sizeof *e);
@@ -187,8 +188,9 @@ static struct expression *parse_operand(struct parser *p)
 static struct expression *parse(struct parser *p, unsigned precedence_min)
 {
     if (++p->nesting > EXPRESSION_NESTING_MAX) {
-        search_fail(p->search, "ERR an expression may have at most %d levels of nesting",
-                    EXPRESSION_NESTING_MAX);
+        search_fail_with(p->search, FAILURE_LIMIT,
+                         "ERR an expression may have at most %d levels of nesting",
+                         EXPRESSION_NESTING_MAX);
         return NULL;
     }
     struct expression *left = parse_operand(p);

@@ -206,7 +206,7 @@ void ft_info(struct view *v, const struct cmd_args *a, struct reply *out)
         read_counts(v, &s)) {
         int64_t age_ms = v->now_ms - s.entry.created_ms;
         if (s.counts.slots_pending && age_ms < INFO_WAIT_MS && age_ms > -INFO_WAIT_MS && !s.is_new)
-            scatter_retry(v, out, "TRYAGAIN the index has just been created; send FT.INFO again");
+            scatter_retry(v, out, "the index has just been created; send FT.INFO again");
         else
             put_info(&(struct reply){out->out, is_valkey ? 2 : out->version}, &s, is_valkey);
     }

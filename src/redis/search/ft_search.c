@@ -83,7 +83,8 @@ static bool parse_return(struct search *s, struct ft_search *f, uint32_t *at)
         if (i + 1 < list.count && bytes_equal_nocase(list.v[i + 1], "as") && (i += 2) == list.count)
             return search_fail(s, "ERR RETURN needs a name after AS");
         if (column_count(f) == RETURN_MAX)
-            return search_fail(s, "ERR RETURN may have at most %d fields", RETURN_MAX);
+            return search_fail_with(s, FAILURE_LIMIT, "ERR RETURN may have at most %d fields",
+                                    RETURN_MAX);
         if (!view_work(s->view, column_count(f) * (5 + list.v[i].size / 16))) return false;
         add_column(f, source, list.v[i]);
     }
@@ -386,7 +387,7 @@ static bool reload_page(struct search *s, struct ft_search *f)
     f->offset = 0;
     /* A key that another transaction kept alive in the first round may have expired since. */
     if (row_count(f) != count)
-        scatter_retry(s->view, NULL, "TRYAGAIN documents expired during the search; search again");
+        scatter_retry(s->view, NULL, "documents expired during the search; search again");
     return !s->view->missed;
 }
 

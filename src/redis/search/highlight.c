@@ -68,7 +68,8 @@ bool highlight_parse_summary(struct search *s, uint32_t *at, struct highlight *h
 static bool check_names(struct search *s, const struct cmd_args *names)
 {
     if (names->count > SCHEMA_FIELDS_MAX)
-        return search_fail(s, "ERR FIELDS may have at most %d names", SCHEMA_FIELDS_MAX);
+        return search_fail_with(s, FAILURE_LIMIT, "ERR FIELDS may have at most %d names",
+                                SCHEMA_FIELDS_MAX);
     for (uint32_t i = 0; i < names->count; i++)
         if (query_field_named(&search_run_of(s)->query, s->schema, names->v[i]) < 0)
             return search_fail(s, "ERR Property `%.*s` is not in schema",

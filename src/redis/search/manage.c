@@ -89,11 +89,10 @@ static void edit_store_grown(struct edit *edit, uint32_t owner, struct reply *ou
         reply_error(out,
                     "ERR the cluster has used all its index ids; export the data to a new cluster");
     else if (!is_within_limits(edit, owner))
-        reply_errorf(
-            out,
-            "ERR a cluster can have %u indexes with definitions of %u MiB, and one user at "
-            "most as much of that as remains free; drop an index first",
-            CATALOG_INDEXES_MAX, CATALOG_BYTES_MAX >> 20);
+        reply_failf(out, FAILURE_LIMIT,
+                    "a cluster can have %u indexes with definitions of %u MiB, and one user at "
+                    "most as much of that as remains free; drop an index first",
+                    CATALOG_INDEXES_MAX, CATALOG_BYTES_MAX >> 20);
     else
         edit_store(edit, out);
 }
@@ -259,7 +258,7 @@ static void set_alias(struct view *v, const struct cmd_args *a, bool replaces, s
     else if (from && !replaces)
         reply_error(out, "Alias already exists");
     else if (a->v[1].size > SCHEMA_NAME_MAX)
-        reply_errorf(out, "ERR an alias may have at most %d bytes", SCHEMA_NAME_MAX);
+        reply_failf(out, FAILURE_LIMIT, "an alias may have at most %d bytes", SCHEMA_NAME_MAX);
     else
         move_alias(&edit, a, from, to, out);
     edit_deinit(&edit);
@@ -393,20 +392,25 @@ static void delete_keys(struct view *v, struct index_state *s)
  * replies with an error. */
 static bool list_documents(struct view *v, struct index_state *s, bool locks, struct reply *out)
 {
-    static const char building[] = "TRYAGAIN FT.DROPINDEX DD needs a complete index, and this one "
+    static const char building[] = "FT.DROPINDEX DD needs a complete index, and this one "
                                    "is still being built; see percent_indexed in FT.INFO";
     uint64_t count = 0;
     if (!view_require_coordinator(v) || !index_state_read(v, s, STATE_KEYS, locks)) return false;
     if (s->counts.slots_pending && !MUTANT(drop_ignores_backfill)) {
-        s->is_new ? reply_error(out, building) : scatter_retry(v, out, building);
+        s->is_new ? reply_failf(out, FAILURE_TRYAGAIN, "%s", building)
+                  : scatter_retry(v, out, building);
         return false;
     }
     for (struct reader r = reader_of(buf_bytes(&s->blobs)); reader_blob(&r), !r.bad;) count++;
     if (count == s->counts.documents || MUTANT(drop_deletes_one_page)) return true;
-    if (v->ends_transaction) delete_keys(v, s);
-    reply_error(out, v->ends_transaction ? ERR_PARTLY_DONE
-                                         : "ERR the index has too many documents for DD inside a "
-                                           "transaction or script; send the command alone");
+    if (v->ends_transaction) {
+        delete_keys(v, s);
+        reply_fail(out, FAILURE_PARTLY_DONE);
+    } else {
+        reply_failf(out, FAILURE_LIMIT,
+                    "the index has too many documents for DD inside a transaction or script; send "
+                    "the command alone");
+    }
     return false;
 }
 

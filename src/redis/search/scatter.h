@@ -68,7 +68,7 @@ bool scatter_lock_catalog(struct view *v, struct scatter_parts *out);
 bool scatter_is_expired(struct view *v, struct bytes key, int64_t expire_ms);
 
 /* Makes the command release its locks and run again soon, because the index is not ready. Once its
- * deadline has passed, the client gets the error `text` instead. The command must return. */
+ * deadline has passed, the client gets TRYAGAIN with `text` instead. The command must return. */
 void scatter_retry(struct view *v, struct reply *out, const char *text);
 
 #endif

@@ -202,7 +202,7 @@ static struct jpath *compile_path(struct parser *p, struct bytes source)
     SCOPED_BUF cause = {0};
     if (!p->s->on_json || p->failed) return NULL;
     buf_append_bytes(&cause, BYTES(": "));
-    struct jpath *path = jpath_compile(source, &cause);
+    struct jpath *path = jpath_compile(source, &cause, NULL);
     buf_u8(&cause, 0);
     if (!path) fail(p, "invalid path", source, (const char *)cause.data);
     return path;

@@ -61,8 +61,9 @@ static bool check_status(struct search *s, struct bytes answer)
 {
     if (answer.size && answer.data[0] == 0) return true;
     if (answer.size < 2) return search_fail_malformed(s);
-    return search_fail(s, "%.*s", answer.size < 500 ? (int)answer.size - 1 : 500,
-                       (const char *)answer.data + 1);
+    enum failure why = answer.data[0] == FAILURE_LIMIT ? FAILURE_LIMIT : FAILURE_OWN;
+    return search_fail_with(s, why, "%.*s", answer.size < 500 ? (int)answer.size - 1 : 500,
+                            (const char *)answer.data + 1);
 }
 
 static struct bytes without_status(struct bytes answer)
@@ -143,7 +144,7 @@ static void wait_for_backfill(struct coordinator *c, uint64_t slots_pending)
                            ? (unsigned)((SLOT_COUNT - slots_pending) * 100 / SLOT_COUNT)
                            : 0;
     (void)snprintf(text, sizeof text,
-                   "TRYAGAIN the index '%.*s' is still being built (%u%% done); "
+                   "the index '%.*s' is still being built (%u%% done); "
                    "search again once FT.INFO shows 'indexing 0'",
                    SEARCH_SHOWN(c->run.search.schema->name), percent);
     scatter_retry(c->run.search.view, c->out, text);
@@ -250,8 +251,9 @@ static bool encode_args(struct coordinator *c)
     size_t size = 0;
     for (uint32_t i = 0; i < s->args.count; i++) size += s->args.v[i].size + 4;
     if (size > ARGS_BYTES_MAX)
-        return search_fail(s, "ERR the arguments of a search exceed %u MiB; split it",
-                           ARGS_BYTES_MAX >> 20);
+        return search_fail_with(s, FAILURE_LIMIT,
+                                "ERR the arguments of a search exceed %u MiB; split it",
+                                ARGS_BYTES_MAX >> 20);
     if (!view_allocates(s->view, 3 * size) || !view_work(s->view, size)) return false;
     for (uint32_t i = 0; i < s->args.count; i++) buf_blob(&c->args, s->args.v[i]);
     return true;
@@ -301,7 +303,7 @@ static void search_index(struct view *v, const struct cmd_args *a, struct reply 
         collect_hits(&c, &c.hits))
         (void)r->ops->reply(&r->search, r->state,
                             &(struct reply){out->out, r->search.is_valkey ? 2 : out->version});
-    if (r->error.size && !v->missed) reply_error_bytes(out, buf_bytes(&r->error));
+    if (r->error.size && !v->missed) reply_relay(out, search_run_failure(r), buf_bytes(&r->error));
     if (c.slots_pending && may_use_replaced(&c, e, &replaced))
         search_index(v, a, out, command, &replaced);
     else if (c.slots_pending)

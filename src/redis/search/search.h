@@ -101,9 +101,11 @@ scatter_answer_fn search_answer_counts, search_answer_words, search_answer_searc
 
 /* The arguments of "%.*s" for a client's text in an error. */
 #define SEARCH_SHOWN(text) (int)((text).size < 64 ? (text).size : 64), (const char *)(text).data
-/* Records the text of the error reply, with its code, unless there is one already. Returns false.
- */
-bool search_fail(struct search *s, const char *format, ...) __attribute__((format(printf, 2, 3)));
+/* Records the text of the error reply, with its code, unless there is one already. `why` is
+ * FAILURE_OWN or FAILURE_LIMIT. Returns false. */
+bool search_fail_with(struct search *s, enum failure why, const char *format, ...)
+    __attribute__((format(printf, 3, 4)));
+#define search_fail(s, ...) search_fail_with(s, FAILURE_OWN, __VA_ARGS__)
 /* Like view_work, but also fails once the search has exceeded its TIMEOUT. */
 bool search_work(struct search *s, uint64_t ns);
 /* Fails because a peer's message cannot be decoded. */

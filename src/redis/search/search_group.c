@@ -267,9 +267,10 @@ static bool find_ranges(struct group_search *g)
 static void put_error(struct search_run *r, struct buf *answer, size_t start)
 {
     buf_truncate(answer, start);
-    buf_u8(answer, 1);
+    buf_u8(answer, search_run_failure(r));
     buf_append_bytes(answer, buf_bytes(&r->error));
     buf_clear(&r->error);
+    r->failure = FAILURE_NONE;
 }
 
 /* An error concerns only this hit, which may not be among the nearest of all groups. */

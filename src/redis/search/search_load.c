@@ -48,7 +48,7 @@ static bool compile_path(struct search *s, struct bytes text, struct search_fiel
     if (!view_work(s->view, size * JPATH_COMPILE_NS_PER_BYTE) ||
         !view_allocates(s->view, size * JPATH_COMPILE_BYTES_PER_BYTE))
         return false;
-    struct jpath *path = jpath_compile(text, &error);
+    struct jpath *path = jpath_compile(text, &error, NULL);
     if (!path)
         (void)search_fail(s, "ERR cannot load '%.*s': %.*s", SEARCH_SHOWN(text), (int)error.size,
                           (const char *)error.data);
@@ -225,7 +225,8 @@ bool search_load(struct search *s, const struct search_hit *hit, const struct se
     view_frees(s->view, s->view->memory - memory);
     if (wraps && l.found) buf_u8(text, ']');
     *found = l.found;
-    return done || (!s->view->missed && search_fail(s, "ERR " JPATH_TOO_COSTLY));
+    return done ||
+           (!s->view->missed && search_fail_with(s, FAILURE_LIMIT, "ERR " JPATH_TOO_COSTLY));
 }
 
 bool search_load_all(struct search *s, struct bytes key, search_each_field *each, void *ctx)

@@ -16,14 +16,17 @@ static const struct search_ops *const commands[SEARCH_COMMANDS] = {
     [SEARCH_FT_AGGREGATE] = &search_ops_aggregate,
 };
 
-bool search_fail(struct search *s, const char *format, ...)
+bool search_fail_with(struct search *s, enum failure why, const char *format, ...)
 {
+    struct search_run *r = search_run_of(s);
     char text[512];
     va_list args;
+    if (r->error.size) return false;
     va_start(args, format);
     (void)vsnprintf(text, sizeof text, format, args);
     va_end(args);
-    if (!search_run_of(s)->error.size) buf_printf(&search_run_of(s)->error, "%s", text);
+    buf_printf(&r->error, "%s", text);
+    r->failure = why;
     return false;
 }
 
@@ -32,10 +35,10 @@ bool search_work(struct search *s, uint64_t ns)
     struct search_run *r = search_run_of(s);
     if (!view_work(s->view, ns)) return false;
     return !r->timeout_ms || s->view->work - r->work_before < r->timeout_ms * 1000000 ||
-           search_fail(s,
-                       "ERR Timeout limit was reached: the search needs more than %llu ms of "
-                       "CPU time in one group; narrow the query",
-                       (unsigned long long)r->timeout_ms);
+           search_fail_with(s, FAILURE_LIMIT,
+                            "ERR Timeout limit was reached: the search needs more than %llu ms of "
+                            "CPU time in one group; narrow the query",
+                            (unsigned long long)r->timeout_ms);
 }
 
 bool search_fail_malformed(struct search *s)
@@ -123,7 +126,8 @@ static bool parse_slop(struct search *s, uint32_t *at, struct query_options *o)
 static bool parse_filter(struct search *s, uint32_t *at, bool geo, struct query_options *o)
 {
     if (o->filter_count == QUERY_FILTERS_MAX)
-        return search_fail(s, "ERR a search may have at most %d filters", QUERY_FILTERS_MAX);
+        return search_fail_with(s, FAILURE_LIMIT, "ERR a search may have at most %d filters",
+                                QUERY_FILTERS_MAX);
     return take(s, at, geo ? "GEOFILTER" : "FILTER", geo ? 5 : 3, &o->filter[o->filter_count++]);
 }
 

@@ -44,6 +44,7 @@ struct search_run {
     const struct search_ops *ops;
     void *state;
     struct buf error;
+    enum failure failure; /* of that error, if search_fail_with has written it */
 
     struct query_options options;
     struct query query;
@@ -77,5 +78,10 @@ static inline bool search_run_counts_words(const struct search_run *r)
  * request's `changed` were one more group. */
 void search_answer_overlay(struct view *v, enum scatter_kind kind, struct bytes request,
                            struct buf *answer);
+
+static inline enum failure search_run_failure(const struct search_run *r)
+{
+    return r->failure ? r->failure : FAILURE_OWN;
+}
 
 #endif

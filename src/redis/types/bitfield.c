@@ -102,7 +102,7 @@ static bool check_fields(const struct cmd_args *a, size_t *count, size_t *size, 
         if (f.verb != FIELD_GET && end > *size) *size = end;
     }
     if (bad) return false;
-    if (*size > COMMAND_VALUE_MAX) reply_error(out, ERR_TOO_LARGE);
+    if (*size > COMMAND_VALUE_MAX) reply_fail(out, FAILURE_STRING_TOO_LARGE);
     return *size <= COMMAND_VALUE_MAX;
 }
 

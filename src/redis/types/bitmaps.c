@@ -16,7 +16,8 @@ bool bits_offset(struct bytes text, unsigned width, int64_t *offset, struct repl
         return false;
     }
     if (n / 8 >= COMMAND_VALUE_MAX) {
-        reply_error(out, ERR_BIT_OFFSET " (strings have at most 32 MiB in synod)");
+        reply_relay(out, FAILURE_LIMIT,
+                    BYTES(ERR_BIT_OFFSET " (strings have at most 32 MiB in synod)"));
         return false;
     }
     *offset = n;

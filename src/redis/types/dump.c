@@ -128,7 +128,7 @@ static const struct command *find_restore_command(const struct cmd_args *a)
 /* Runs one command of a decoded payload on `key`. Returns false after a cache miss, or if the
  * command is invalid or fails. */
 static bool replay_command(struct view *v, struct bytes key, struct bytes command,
-                           struct buf *arg_buffer)
+                           struct buf *arg_buffer, enum failure *why)
 {
     SCOPED_BUF reply_bytes = {0};
     struct reader r = reader_of(command);
@@ -145,17 +145,18 @@ static bool replay_command(struct view *v, struct bytes key, struct bytes comman
     const struct command *c = find_restore_command(&a);
     if (!c || !c->fn || c->first < 1 || !command_arity_fits(c, &a)) return false;
     a.v[c->first] = key;
-    c->fn(v, &a, &(struct reply){&reply_bytes, 2});
+    c->fn(v, &a, &(struct reply){&reply_bytes, 2, .failure = why});
     return !v->missed && reply_bytes.size && reply_bytes.data[0] != '-';
 }
 
-static bool replay_commands(struct view *v, struct bytes key, struct bytes commands)
+static bool replay_commands(struct view *v, struct bytes key, struct bytes commands,
+                            enum failure *why)
 {
     SCOPED_BUF arg_buffer = {0};
     struct reader r = reader_of(commands);
     bool good = true;
     while (good && reader_remaining(&r))
-        good = replay_command(v, key, reader_blob(&r), &arg_buffer);
+        good = replay_command(v, key, reader_blob(&r), &arg_buffer, why);
     return good && !r.bad;
 }
 
@@ -170,11 +171,13 @@ static void restore(struct view *v, const struct restore_args *r, struct object 
     uint8_t old_type = o->type;
     object_delete(v, o);
     if (expire_ms < 0 || expire_ms >= view_expiry_ms(v)) {
-        bool replayed = replay_commands(v, key, commands);
+        enum failure why = FAILURE_OWN; /* a valid value may exceed a limit */
+        bool replayed = replay_commands(v, key, commands, &why);
         if (v->missed) return;
         if (!replayed) {
             view_rewind(v, mark);
-            return reply_error(out, "ERR Bad data format");
+            if (why == FAILURE_WRONGTYPE) why = FAILURE_OWN;
+            return reply_relay(out, why, BYTES("ERR Bad data format"));
         }
         if (object_get(v, key, o) != OBJECT_OK) return;
         if (old_type && o->type != old_type) notify_record(v, EVENT_RETYPED, key);
@@ -201,8 +204,9 @@ static void cmd_restore(struct view *v, const struct cmd_args *a, struct reply *
     case RESTORE_COMMANDS: return restore(v, &r, &o, out);
     case RESTORE_E_FORMAT: return reply_error(out, "ERR Bad data format");
     case RESTORE_E_PROCESS:
-        return reply_error(out, "TRYAGAIN the helper process that decodes RESTORE payloads did not "
-                                "respond; retry the command");
+        return reply_failf(out, FAILURE_TRYAGAIN,
+                           "the helper process that decodes RESTORE payloads did not "
+                           "respond; retry the command");
     default: return reply_error(out, "ERR DUMP payload version or checksum are wrong");
     }
 }

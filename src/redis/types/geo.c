@@ -20,11 +20,9 @@ static struct geohash_point point_of(double score)
 static bool parse_point(const struct bytes longitude_latitude[2], struct geohash_point *p,
                         struct reply *out)
 {
-    if (!zset_score_parse(longitude_latitude[0], &p->longitude) ||
-        !zset_score_parse(longitude_latitude[1], &p->latitude)) {
-        reply_error(out, ERR_NOT_FLOAT);
+    if (!zset_score_argument(longitude_latitude[0], &p->longitude, ERR_NOT_FLOAT, out) ||
+        !zset_score_argument(longitude_latitude[1], &p->latitude, ERR_NOT_FLOAT, out))
         return false;
-    }
     if (fabs(p->longitude) <= GEOHASH_LONGITUDE_MAX && fabs(p->latitude) <= GEOHASH_LATITUDE_MAX)
         return true;
     reply_errorf(out, "ERR invalid longitude,latitude pair %f,%f", p->longitude, p->latitude);
@@ -190,10 +188,7 @@ static bool parse_member(struct collection *c, struct bytes member, struct searc
 static bool parse_radius(const struct bytes *v, struct search *s, struct reply *out)
 {
     double radius;
-    if (!zset_score_parse(v[0], &radius)) {
-        reply_error(out, "ERR need numeric radius");
-        return false;
-    }
+    if (!zset_score_argument(v[0], &radius, "ERR need numeric radius", out)) return false;
     if (radius < 0) {
         reply_error(out, "ERR radius cannot be negative");
         return false;
@@ -207,14 +202,8 @@ static bool parse_radius(const struct bytes *v, struct search *s, struct reply *
 static bool parse_box(const struct bytes *v, struct search *s, struct reply *out)
 {
     double width, height;
-    if (!zset_score_parse(v[0], &width)) {
-        reply_error(out, "ERR need numeric width");
-        return false;
-    }
-    if (!zset_score_parse(v[1], &height)) {
-        reply_error(out, "ERR need numeric height");
-        return false;
-    }
+    if (!zset_score_argument(v[0], &width, "ERR need numeric width", out)) return false;
+    if (!zset_score_argument(v[1], &height, "ERR need numeric height", out)) return false;
     if (width < 0 || height < 0) {
         reply_error(out, "ERR height or width cannot be negative");
         return false;

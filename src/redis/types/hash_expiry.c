@@ -26,7 +26,7 @@ static bool fields_fit(const struct field_args *f, uint32_t step, struct reply *
 {
     for (uint32_t i = 0; i < f->count * step; i += step)
         if (f->v[i].size > COMMAND_KEY_MAX) {
-            reply_error(out, "ERR field is longer than the limit of 64 KiB");
+            reply_failf(out, FAILURE_LIMIT, "field is longer than the limit of 64 KiB");
             return false;
         }
     return true;

@@ -19,7 +19,7 @@ static bool fields_fit(const struct cmd_args *a, uint32_t first, uint32_t step, 
 {
     for (uint32_t i = first; i < a->count; i += step)
         if (a->v[i].size > COMMAND_KEY_MAX) {
-            reply_error(out, "ERR field is longer than the limit of 64 KiB");
+            reply_failf(out, FAILURE_LIMIT, "field is longer than the limit of 64 KiB");
             return false;
         }
     return true;
@@ -402,7 +402,7 @@ static void choose(struct view *v, const struct object *o, uint64_t fields, uint
         ASSERT(c.at == count);
         for (uint32_t i = 0; i < count; i++) size += c.choices[i].name + c.choices[i].value;
         if (repeat && size > ARGS_RANDOM_BYTES) {
-            reply_error(out, ERR_RANDOM_BYTES);
+            reply_failf(out, FAILURE_LIMIT, TEXT_RANDOM_BYTES);
         } else {
             qsort(c.choices, count, sizeof *c.choices, choice_by_reply_index);
             reply_array(out, values && out->version == 2 ? 2 * (size_t)count : count);

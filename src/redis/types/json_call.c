@@ -8,8 +8,8 @@
 #define REPLY_DOUBLE_NS    2000
 #define REPLY_SCALAR_BYTES 32
 #define RESULT_BYTES_MAX   (64u << 20)
-#define ERR_RESULT_TOO_LARGE                                                                       \
-    "ERR the result exceeds maximum allowed size (32 MiB for a JSON document, 64 MiB for a reply)"
+#define TEXT_RESULT_TOO_LARGE                                                                      \
+    "the result exceeds maximum allowed size (32 MiB for a JSON document, 64 MiB for a reply)"
 #define PATH_SHOWN_MAX 200
 
 struct json_call json_call_begin(struct view *v, struct reply *out)
@@ -29,6 +29,12 @@ bool json_call_fail(struct json_call *c, const char *error)
     return false;
 }
 
+bool json_call_refuse(struct json_call *c, const char *limit)
+{
+    reply_failf(c->out, FAILURE_LIMIT, "%s", limit);
+    return false;
+}
+
 bool json_call_fail_path(struct json_call *c, const char *otherwise)
 {
     size_t size = c->path_text.size < PATH_SHOWN_MAX ? c->path_text.size : PATH_SHOWN_MAX;
@@ -38,9 +44,12 @@ bool json_call_fail_path(struct json_call *c, const char *otherwise)
 }
 
 /* Replies with the cause in c->text. It is empty if the view has stopped the command. */
-static bool fail_with_cause(struct json_call *c)
+static bool fail_with_cause(struct json_call *c, bool exceeds_limit)
 {
-    if (c->text.size) reply_errorf(c->out, "ERR %.*s", (int)c->text.size, c->text.data);
+    if (c->text.size && exceeds_limit)
+        reply_failf(c->out, FAILURE_LIMIT, "%.*s", (int)c->text.size, c->text.data);
+    else if (c->text.size)
+        reply_errorf(c->out, "ERR %.*s", (int)c->text.size, c->text.data);
     return false;
 }
 
@@ -54,7 +63,7 @@ bool json_call_integer(struct json_call *c, struct bytes text, int64_t *out)
 bool json_call_parse(struct json_call *c, struct bytes text, struct jv_builder *b)
 {
     buf_clear(&c->text);
-    return jv_put_text(b, text, &c->meter, &c->text) || fail_with_cause(c);
+    return jv_put_text(b, text, &c->meter, &c->text) || fail_with_cause(c, b->exceeds_limit);
 }
 
 bool json_call_compile(struct json_call *c, struct bytes text)
@@ -70,7 +79,9 @@ bool json_call_compile(struct json_call *c, struct bytes text)
     size_t memory = size * JPATH_COMPILE_BYTES_PER_BYTE;
     if (memory > c->path_memory && !view_allocates(c->v, memory - c->path_memory)) return false;
     if (memory > c->path_memory) c->path_memory = memory;
-    if (!(c->path = jpath_compile(text, &c->text))) return fail_with_cause(c);
+    bool exceeds_limit;
+    c->path = jpath_compile(text, &c->text, &exceeds_limit);
+    if (!c->path) return fail_with_cause(c, exceeds_limit);
     c->legacy = jpath_is_legacy(c->path);
     return true;
 }
@@ -120,17 +131,17 @@ bool json_call_select(struct json_call *c, enum json_selection which)
 {
     uint64_t work = c->v->work;
     buf_clear(&c->matches);
-    if (c->path_ns > JPATH_WORK_NS_MAX) return json_call_fail(c, "ERR " JPATH_TOO_COSTLY);
+    if (c->path_ns > JPATH_WORK_NS_MAX) return json_call_refuse(c, JPATH_TOO_COSTLY);
     bool done = (which == JSON_PARENTS ? jpath_select_parents : jpath_select)(
         c->path, c->document, &c->meter, which == JSON_FIRST ? add_first_match : add_match, c);
     c->path_ns += (int64_t)(c->v->work - work);
-    return !c->v->missed && (done || json_call_fail(c, "ERR " JPATH_TOO_COSTLY));
+    return !c->v->missed && (done || json_call_refuse(c, JPATH_TOO_COSTLY));
 }
 
 bool json_call_reserve(struct json_call *c, struct jv_builder *b, size_t size)
 {
     /* A reply may repeat parts of the document, so only json_write.c applies the exact limit. */
-    if (b->out.size + size > RESULT_BYTES_MAX) return json_call_fail(c, ERR_RESULT_TOO_LARGE);
+    if (b->out.size + size > RESULT_BYTES_MAX) return json_call_refuse(c, TEXT_RESULT_TOO_LARGE);
     return view_work(c->v, 20 + size / 4) && jv_builder_reserve(b, size, &c->meter);
 }
 
@@ -156,8 +167,8 @@ bool json_call_may_reply(struct json_call *c, struct bytes value, enum json_form
     if (format < JSON_EXPAND) return true;
     if (!view_work(c->v, value.size * 5)) return false;
     if (jv_depth(value) <= REPLY_DEPTH_MAX) return true;
-    reply_errorf(c->out, "ERR a nested reply has at most %d levels; request the value as text",
-                 REPLY_DEPTH_MAX);
+    reply_failf(c->out, FAILURE_LIMIT,
+                "a nested reply has at most %d levels; request the value as text", REPLY_DEPTH_MAX);
     return false;
 }
 
@@ -181,7 +192,8 @@ static void reply_nested(struct json_call *c, struct bytes value, enum json_form
 static bool charge_text(void *ctx, uint64_t ns, size_t bytes)
 {
     struct json_call *c = ctx;
-    if (c->text.capacity + bytes > RESULT_BYTES_MAX) return json_call_fail(c, ERR_RESULT_TOO_LARGE);
+    if (c->text.capacity + bytes > RESULT_BYTES_MAX)
+        return json_call_refuse(c, TEXT_RESULT_TOO_LARGE);
     return jv_charge(&c->meter, ns, bytes);
 }
 

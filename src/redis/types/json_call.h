@@ -52,7 +52,9 @@ static inline struct bytes json_call_path_at(const struct cmd_args *a, uint32_t 
 {
     return i < a->count ? a->v[i] : BYTES(".");
 }
-bool json_call_fail(struct json_call *c, const char *error); /* returns false */
+bool json_call_fail(struct json_call *c, const char *error);
+/* Like json_call_fail, for one of synod's limits. The text has no code. */
+bool json_call_refuse(struct json_call *c, const char *limit); /* returns false */
 /* Replies that the path does not exist, followed by `otherwise`. Returns false. */
 bool json_call_fail_path(struct json_call *c, const char *otherwise);
 

@@ -13,8 +13,8 @@
 #include <math.h>
 #include <stdlib.h>
 
-#define ERR_TOO_DEEP "ERR recursion limit exceeded (a document has at most 127 levels in synod)"
-#define ERR_NUMERIC  "ERR numeric overflow"
+#define TEXT_TOO_DEEP "recursion limit exceeded (a document has at most 127 levels in synod)"
+#define ERR_NUMERIC   "ERR numeric overflow"
 
 struct edit;
 
@@ -126,7 +126,7 @@ static bool change(struct edit *e, struct target *t, struct bytes value, uint32_
 {
     size_t before = e->results.out.size;
     if (depth + e->op->nests + e->operand_depth > JSON_DEPTH_MAX && !MUTANT(json_depth_unchecked))
-        return json_call_fail(e->c, ERR_TOO_DEEP);
+        return json_call_refuse(e->c, TEXT_TOO_DEEP);
     if (!json_call_reserve(e->c, &e->document, JV_SCALAR_MAX)) return false;
     if (!json_call_reserve(e->c, &e->results, JV_SCALAR_MAX)) return false;
     e->changed++;
@@ -186,7 +186,7 @@ static bool may_store(struct json_call *c, struct bytes document)
     if (document.size > JSON_BYTES_MAX / 6 && !jv_text_size(document, &c->meter, &text_size))
         return false;
     return (document.size <= JSON_BYTES_MAX && text_size <= JSON_BYTES_MAX) ||
-           json_call_fail(c, "ERR " JSON_TOO_LARGE);
+           json_call_refuse(c, JSON_TOO_LARGE);
 }
 
 static bool store(struct json_call *c, struct bytes document)

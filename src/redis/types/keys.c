@@ -223,7 +223,7 @@ static bool contents_read(struct view *v, const struct object *from, struct cont
     if (object_type_is_bytes(from->type))
         return string_value_read(v, from, 0, string_value_size(from), &c->bytes);
     if (!fields_each(v, from, 0, contents_field, c)) return false;
-    if (c->too_large) reply_error(out, COLLECTION_ERR_COPY);
+    if (c->too_large) reply_failf(out, FAILURE_LIMIT, COLLECTION_TEXT_COPY);
     return !c->too_large;
 }
 

@@ -157,7 +157,8 @@ static void run(struct view *v, struct lcs *l, const struct lcs_options *opt, st
 {
     size_t cells = (l->a.size + 1) * (l->b.size + 1);
     if (cells > LCS_CELLS_MAX) {
-        reply_error(out, "ERR Insufficient memory, transient memory for LCS exceeds 128 MiB");
+        reply_failf(out, FAILURE_LIMIT,
+                    "Insufficient memory, transient memory for LCS exceeds 128 MiB");
         return;
     }
     if (!view_work(v, LCS_CELL_NS * cells) || !view_allocates(v, cells * sizeof *l->cell)) return;

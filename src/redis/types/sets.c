@@ -233,7 +233,7 @@ static void reply_any(struct counted_map *e, uint64_t count, struct reply *out)
         reply_bulk(out, collection_member(p.key));
         if (out->out->size - before < ARGS_RANDOM_BYTES) continue;
         out->out->size = before;
-        return reply_error(out, ERR_RANDOM_BYTES);
+        return reply_failf(out, FAILURE_LIMIT, TEXT_RANDOM_BYTES);
     }
     lookahead_end(v, &l);
 }
@@ -421,8 +421,8 @@ static bool sources_open(struct view *v, const struct bytes *keys, uint32_t coun
         struct source *x = &s->source[s->count];
         bool opened = s->count < SOURCES_MAX && set_get(v, keys[i], &x->c, out);
         if (s->count == SOURCES_MAX)
-            reply_error(
-                out, "ERR too many input sets: a command can combine at most 65536 non-empty sets");
+            reply_failf(out, FAILURE_LIMIT,
+                        "too many input sets: a command can combine at most 65536 non-empty sets");
         if (!opened) {
             sources_end(s);
             return false;

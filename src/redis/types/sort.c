@@ -150,8 +150,8 @@ static bool name_key(struct sort *s, const struct pattern *p, const struct item 
     return s->key.size <= COMMAND_KEY_MAX;
 }
 
-#define ERR_DENIED                                                                                 \
-    "NOPERM a BY or GET pattern of SORT refers to a key that this user has no permission to read"
+#define TEXT_DENIED                                                                                \
+    "a BY or GET pattern of SORT refers to a key that this user has no permission to read"
 
 /* Declares the pattern's keys for `count` elements with view_touch, and checks the user's access to
  * them. Returns false if the view missed; the command must then return. */
@@ -331,7 +331,7 @@ static void sort(struct sort *s, struct collection *c, struct reply *out)
         for (uint32_t g = 0; g < s->gets && count == size; g++)
             (void)touch(s, &s->get[g], 0, s->items); /* declared together with the BY keys */
         if (s->has_by) (void)touch(s, &s->by, 0, s->items);
-        if (s->denied) return reply_error(out, ERR_DENIED);
+        if (s->denied) return reply_failf(out, FAILURE_NOPERM, TEXT_DENIED);
         if (s->view->missed || !load_weights(s, out)) return;
         qsort_r(s->item, s->items, sizeof *s->item, compare, s);
     } else {
@@ -340,7 +340,7 @@ static void sort(struct sort *s, struct collection *c, struct reply *out)
         from = 0;
     }
     for (uint32_t g = 0; g < s->gets; g++) (void)touch(s, &s->get[g], from, s->items ? count : 0);
-    if (s->denied) return reply_error(out, ERR_DENIED);
+    if (s->denied) return reply_failf(out, FAILURE_NOPERM, TEXT_DENIED);
     if (s->view->missed) return;
     s->stores ? store_items(s, from, count, out) : reply_items(s, from, count, out);
 }
@@ -362,7 +362,7 @@ static void run(struct view *v, const struct cmd_args *a, bool may_store, struct
             sort(&s, &c, out);
             collection_end(&c);
         } else {
-            reply_error(out, ERR_WRONGTYPE);
+            reply_fail(out, FAILURE_WRONGTYPE);
         }
     }
     buf_deinit(&s.text);

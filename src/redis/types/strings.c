@@ -46,7 +46,7 @@ static void strings_set(struct view *v, const struct cmd_args *a, struct reply *
     if (object_get(v, a->v[1], &o) == OBJECT_MISSED) return;
     bool compares = opt.given & (SET_GET | SET_COMPARES);
     if (compares && o.type != OBJECT_NONE && o.type != OBJECT_STRING) {
-        reply_error(out, ERR_WRONGTYPE);
+        reply_fail(out, FAILURE_WRONGTYPE);
         return;
     }
     bool set;
@@ -291,7 +291,7 @@ static void write_range(struct view *v, const struct object *o, size_t offset, s
 {
     size_t old_size = string_value_size(o), end = offset + bytes.size;
     if (end > COMMAND_VALUE_MAX)
-        reply_error(out, ERR_TOO_LARGE);
+        reply_fail(out, FAILURE_STRING_TOO_LARGE);
     else if (string_value_write(v, o, offset, bytes))
         reply_i64(out, (int64_t)(end > old_size ? end : old_size));
 }
@@ -320,7 +320,7 @@ static void strings_setrange(struct view *v, const struct cmd_args *a, struct re
     if (a->v[3].size == 0)
         reply_i64(out, (int64_t)string_value_size(&o));
     else if (offset > COMMAND_VALUE_MAX)
-        reply_error(out, ERR_TOO_LARGE);
+        reply_fail(out, FAILURE_STRING_TOO_LARGE);
     else
         write_range(v, &o, (size_t)offset, a->v[3], out);
 }

@@ -31,7 +31,7 @@ struct range {
 /* Parses a score bound with strtod, so an empty string counts as 0. */
 static bool parse_score_bound(struct bytes text, struct bound *b)
 {
-    char copy[512], *end;
+    char copy[ZSET_SCORE_TEXT_MAX + 1], *end;
     *b = (struct bound){.exclusive = text.size && text.data[0] == '('};
     if (text.size >= sizeof copy) return false;
     memcpy(copy, text.size ? text.data : (const uint8_t *)"", text.size);
@@ -66,8 +66,12 @@ static bool parse_ends(const struct bytes ends[2], struct range *r, struct reply
         return true;
     if (r->by == BY_LEX && parse_lex_bound(low, &r->low) && parse_lex_bound(high, &r->high))
         return true;
-    reply_error(out, r->by == BY_SCORE ? "ERR min or max is not a float"
-                                       : "ERR min or max not valid string range item");
+    bool is_long = low.size > ZSET_SCORE_TEXT_MAX || high.size > ZSET_SCORE_TEXT_MAX;
+    if (r->by == BY_SCORE)
+        reply_relay(out, is_long ? FAILURE_LIMIT : FAILURE_OWN,
+                    BYTES("ERR min or max is not a float"));
+    else
+        reply_error(out, "ERR min or max not valid string range item");
     return false;
 }
 

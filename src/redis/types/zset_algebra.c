@@ -57,10 +57,9 @@ static bool parse_keys(const struct cmd_args *a, uint32_t at, const char *name, 
 static bool parse_weights(const struct bytes *weights, struct merge *m, struct reply *out)
 {
     for (uint32_t i = 0; i < m->source_count; i++)
-        if (!zset_score_parse(weights[i], &m->sources[i].weight)) {
-            reply_error(out, "ERR weight value is not a float");
+        if (!zset_score_argument(weights[i], &m->sources[i].weight,
+                                 "ERR weight value is not a float", out))
             return false;
-        }
     return true;
 }
 
@@ -117,7 +116,7 @@ static bool open_sources(struct view *v, const struct bytes *keys, struct merge 
     for (uint32_t i = 0; i < m->source_count; i++) {
         if (object_get(v, keys[i], &o) == OBJECT_MISSED) return false;
         if (o.type != OBJECT_NONE && o.type != OBJECT_SET && o.type != OBJECT_ZSET) {
-            reply_error(out, ERR_WRONGTYPE);
+            reply_fail(out, FAILURE_WRONGTYPE);
             return false;
         }
     }

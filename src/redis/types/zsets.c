@@ -60,10 +60,7 @@ static bool parse_zadd(const struct cmd_args *a, int flags, struct zadd_state *a
         return false;
     }
     for (uint32_t i = 0; i < add->count; i++)
-        if (!zset_score_parse(add->pairs[2 * i], &score)) {
-            reply_error(out, ERR_NOT_FLOAT);
-            return false;
-        }
+        if (!zset_score_argument(add->pairs[2 * i], &score, ERR_NOT_FLOAT, out)) return false;
     return true;
 }
 
@@ -354,7 +351,7 @@ static void random_members(struct view *v, struct collection *c, int64_t count, 
     }
     lookahead_end(v, &l);
     if (repeat && items.size > ARGS_RANDOM_BYTES) {
-        reply_error(out, ERR_RANDOM_BYTES);
+        reply_failf(out, FAILURE_LIMIT, TEXT_RANDOM_BYTES);
     } else {
         zset_reply_head(out, n, scores);
         reply_append_part(out, &items);

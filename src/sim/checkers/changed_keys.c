@@ -154,7 +154,7 @@ static void note_watches(struct changed_keys *k, const struct node_evaluation *e
     }
 }
 
-struct failure {
+struct mismatch {
     const struct changed_keys *keys;
     const struct node_evaluation *e;
     bool explained;
@@ -163,7 +163,7 @@ struct failure {
 /* multi.h has the format of an entry. */
 static void explain(void *ctx, uint8_t db, struct bytes key, struct bytes entry)
 {
-    struct failure *f = ctx;
+    struct mismatch *f = ctx;
     const struct changed_keys *k = f->keys;
     struct reader r = reader_of(entry);
     uint32_t group = reader_u32(&r);
@@ -181,7 +181,7 @@ static void check_failure(struct sim *s, struct changed_keys *k, const struct no
     bool locks = e->command->kind == CMD_IS_LOCK;
     if ((!locks && e->command->fn != multi_exec) || reply_parse(e->reply).type != REPLY_TYPE_NIL)
         return;
-    struct failure f = {k, e};
+    struct mismatch f = {k, e};
     multi_watched_each(e->args->v[locks ? 8 : 2], explain, &f);
     if (!f.explained)
         sim_fail(s, SIM_MODEL, "group %u failed an EXEC although no watched key changed", e->group);

@@ -163,6 +163,14 @@ static bool rejects_request(const struct sim_client *c, struct bytes text)
            (c->request[c->current].has_script && sim_error_stops_script(text));
 }
 
+/* An error that only quotes the script's, as the cause of an abort, has another ending. */
+static bool is_own_error(const struct sim_client *c, struct bytes text)
+{
+    const char *end = c->request[c->current].own_error_end;
+    size_t size = end ? strlen(end) : 0;
+    return end && text.size >= size && !memcmp(text.data + text.size - size, end, size);
+}
+
 static bool is_accepted_error(const struct sim_client *c, struct bytes text)
 {
     return c->pool->ops->accepts_error && c->pool->ops->accepts_error(c->pool->ctx, c, text);
@@ -276,7 +284,7 @@ static void sim_client_on_reply(struct sim_client *c, struct bytes raw)
         (c->interactive ? sim_client_continue_interactive : sim_client_continue_multi)(c, raw);
     else if (c->interactive && bytes_equal(raw, BYTES("+OK\r\n")))
         sim_client_committed(c);
-    else if (v.type != REPLY_TYPE_ERROR)
+    else if (v.type != REPLY_TYPE_ERROR || is_own_error(c, v.bytes))
         sim_client_ended(c, SEEN_DONE, raw);
     else if (rejects_request(c, v.bytes) || bytes_starts_with(v.bytes, "UNKNOWN"))
         sim_client_failed(c, v.bytes);

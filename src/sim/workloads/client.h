@@ -34,8 +34,10 @@ struct sim_request {
     const char *name;
     uint32_t first_command; /* index among all commands of the pipeline */
     bool has_script, takes_snapshot;
-    bool may_block;  /* it has a blocking command, to which no deadline applies */
-    bool has_steps;  /* it has a command that visits the groups in turn, each with a new deadline */
+    bool may_block; /* it has a blocking command, to which no deadline applies */
+    bool has_steps; /* it has a command that visits the groups in turn, each with a new deadline */
+    /* If not NULL, an error that ends with this text is a script's own, whatever its code is. */
+    const char *own_error_end;
     uint64_t gap_ns; /* delay after the previous request of the pipeline was sent; usually 0 */
 };
 

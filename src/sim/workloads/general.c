@@ -398,7 +398,7 @@ static void on_result(void *ctx, struct sim_client *c, enum request_outcome how,
     if (!r) return succeeded ? (void)(w->policy = NULL) : (void)0;
     check_healthy(w, c, r, how, raw);
     on_send(w, c, c->current); /* the connection may have closed before the request was sent */
-    if (how == SEEN_REJECTED && raw.size) reply_error_bytes(&(struct reply){&error, 2}, raw);
+    if (how == SEEN_REJECTED && raw.size) reply_relay(&(struct reply){&error, 2}, FAILURE_OWN, raw);
     /* The run may end between such a reply and the decision of its transaction. A read shares that
      * decision if it is in a batch with writes. */
     bool needs_decision = r->writes || (r->txn && r->txn->wrote);

@@ -1,6 +1,7 @@
 #include "sim/workloads/general_retries.h"
 
 #include "redis/command/idempotency.h"
+#include "redis/protocol/failure.h"
 #include "sim/checkers/begin_rule.h"
 #include "sim/workloads/client.h"
 #include "sim/workloads/reply.h"
@@ -13,10 +14,13 @@
 #define HELD     (KEYS - 1)
 #define NONE     UINT32_MAX
 
-#define HOLD_NS    (3200 * MILLISECOND)
-#define TIMEOUT_NS (2000 * MILLISECOND) /* of the write that waits for the long transaction */
-#define NOTICE_NS  (500 * MILLISECOND)  /* for a close to reach the leader */
-#define LONG_NAME  "a-name-of-more-than-64-bytes-exceeds-the-limit-that-savepoints-have"
+#define HOLD_NS     (3200 * MILLISECOND)
+#define TIMEOUT_NS  (2000 * MILLISECOND) /* of the write that waits for the long transaction */
+#define NOTICE_NS   (500 * MILLISECOND)  /* for a close to reach the leader */
+#define LONG_NAME   "a-name-of-more-than-64-bytes-exceeds-the-limit-that-savepoints-have"
+#define OWN_TEXT    " says the script"
+#define OWN_ERROR   "return redis.error_reply(ARGV[1] .. '" OWN_TEXT "')"
+#define HIDES_LIMIT "redis.pcall('setbit', KEYS[1], 3e8, 1) return redis.error_reply('ERR hidden')"
 #define FINAL_READ                                                                                 \
     "local r = {} for _, db in ipairs(ARGV) do redis.call('select', db) for _, k in ipairs(KEYS) " \
     "do r[#r + 1] = table.concat(redis.call('lrange', k, 0, -1)) end end return r"
@@ -25,7 +29,8 @@
  * ROLE_IGNORED are indexes of the attempt's appends. */
 enum role {
     ROLE_IGNORED = BEGIN_APPENDS_MAX,
-    ROLE_REQUIRED, /* an error is a rejection by the server */
+    ROLE_REQUIRED,  /* an error is a rejection by the server */
+    ROLE_OWN_ERROR, /* a script that returns an error with one of the server's codes */
     ROLE_PING,
     ROLE_COMMIT,
     ROLE_SINGLE_WRITE,
@@ -35,6 +40,7 @@ enum role {
 struct retrier {
     uint32_t attempt; /* the latest one */
     bool resends;     /* the next attempt repeats its token */
+    bool is_clean;    /* the server has rejected nothing in the current transaction's pipeline */
     uint8_t role[SIM_PIPELINE_MAX];
 };
 
@@ -134,10 +140,32 @@ static uint32_t draw_list(struct general_retries *w)
     return chance(w, 30) ? KEYS + key : key;
 }
 
+/* The error's code is that of any row in the table of failures. */
+static void put_own_error(struct general_retries *w, struct sim_client *c)
+{
+    enum failure like = draw(w, FAILURE_WRONGTYPE, FAILURE_COUNT - 1);
+    start_command(w, c, ROLE_OWN_ERROR, "EVAL");
+    c->request[c->requests - 1].has_script = true;
+    c->request[c->requests - 1].own_error_end = OWN_TEXT;
+    SIM_PUT(c, "EVAL", OWN_ERROR, "1", w->key[draw(w, 0, HELD - 1)],
+            error_code_name(failure_code(like)));
+}
+
+/* A limit rejects a valid command, either directly or in a script that catches the error. */
+static void put_limit_exceeded(struct general_retries *w, struct sim_client *c)
+{
+    start_command(w, c, ROLE_REQUIRED, "SETBIT");
+    c->request[c->requests - 1].has_script = true;
+    if (chance(w, 50))
+        SIM_PUT(c, "SETBIT", w->key[0], "300000000", "1");
+    else
+        SIM_PUT(c, "EVAL", HIDES_LIMIT, "1", w->key[0]);
+}
+
 /* Adds commands whose failure must, or must not, abort the transaction. */
 static void put_trouble(struct general_retries *w, struct sim_client *c)
 {
-    switch (draw(w, 0, 9)) {
+    switch (draw(w, 0, 13)) {
     case 0: return put(w, c, ROLE_REQUIRED, "SAVEPOINT", LONG_NAME, NULL);
     case 1: return put(w, c, ROLE_IGNORED, "LPOP", w->key[0], "not-a-number");
     case 2:
@@ -145,6 +173,9 @@ static void put_trouble(struct general_retries *w, struct sim_client *c)
         put(w, c, ROLE_REQUIRED, "SAVEPOINT", "s", NULL);
         put_append(w, c, draw_list(w), true);
         return put(w, c, ROLE_REQUIRED, "ROLLBACK", "TO", "s");
+    case 4: return put_limit_exceeded(w, c);
+    case 5:
+    case 6: return put_own_error(w, c);
     }
 }
 
@@ -186,6 +217,8 @@ static void put_transaction(struct general_retries *w, struct sim_client *c)
     bool has_token = me->resends || chance(w, 60);
     attempt_new(w, c)->first = first;
     me->resends = has_token;
+    me->is_clean = true;
+    if (chance(w, 25)) put_own_error(w, c);      /* it must not halt the pipeline */
     if (first != me->attempt && chance(w, 10)) { /* a repetition that decides not to write */
         put(w, c, ROLE_REQUIRED, "BEGIN", NULL, NULL);
         put_first_command(w, c, first, false);
@@ -269,6 +302,7 @@ static bool is_hold_due(const struct general_retries *w, const struct sim_client
 static bool next_request(void *ctx, struct sim_client *c)
 {
     struct general_retries *w = ctx;
+    w->client[c->id].is_clean = false;
     if (w->quiet) return w->final && !w->checked && put_final_read(w, c);
     if (is_hold_due(w, c))
         put_hold(w, c);
@@ -337,12 +371,28 @@ static void on_commit(struct general_retries *w, struct sim_client *c, enum requ
     cover->retries_refused += a->refused;
 }
 
+/* The text of a script's own error must neither halt the pipeline nor abort the transaction. */
+static void check_own_errors(struct general_retries *w, struct sim_client *c,
+                             enum request_outcome how, struct bytes raw)
+{
+    struct retrier *me = &w->client[c->id];
+    bool is_own = how == SEEN_DONE && reply_find(raw, OWN_TEXT).data;
+    bool is_halted = reply_find(raw, "pipelined behind a write").data;
+    if (how == SEEN_REJECTED && (reply_find(raw, OWN_TEXT).data || (is_halted && me->is_clean)))
+        sim_fail(w->pool.s, SIM_ATOMICITY,
+                 "a script's own error has made the server reject another command: %.*s",
+                 (int)raw.size, (const char *)raw.data);
+    if (is_own) SIM_COUNT(w->pool.s, retries_own_errors);
+    me->is_clean &= how == SEEN_DONE;
+}
+
 static void on_result(void *ctx, struct sim_client *c, enum request_outcome how, struct bytes raw)
 {
     struct general_retries *w = ctx;
     uint8_t role = w->client[c->id].role[c->current];
     bool succeeded = how == SEEN_DONE && !reply_is_error(raw);
-    if (role == ROLE_IGNORED) return;
+    check_own_errors(w, c, how, raw);
+    if (role == ROLE_IGNORED || role == ROLE_OWN_ERROR) return;
     if (role == ROLE_FINAL_READ) return succeeded ? on_final_read(w, c, raw) : (void)0;
     if (role == ROLE_COMMIT) return on_commit(w, c, how, raw);
     struct begin_attempt *a = attempt_of(w, c);

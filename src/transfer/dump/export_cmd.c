@@ -135,7 +135,7 @@ static bool renew_if_due(struct export *e)
 {
     if (clock_ms() < e->renew_at_ms) return true;
     const struct client_reply *r = send_renewal(e);
-    if (r && client_reply_failed(r, "NOSNAPSHOT"))
+    if (r && client_reply_code(r) == ERROR_NOSNAPSHOT)
         (void)cli_fail("the snapshot was dropped, or its lease of %llu s expired while the export "
                        "was stalled; export again, if necessary with a longer --lease",
                        (unsigned long long)e->lease_s);
@@ -151,7 +151,7 @@ static bool lease_snapshot(struct export *e)
     if (!create_snapshot(e, e->lease_s)) return false;
     const struct client_reply *r = send_renewal(e);
     if (!r) return false;
-    if (!client_reply_failed(r, "NOPERM")) return true;
+    if (client_reply_code(r) != ERROR_NOPERM) return true;
     fprintf(stderr,
             "warning: the snapshot cannot be renewed (%.*s); if this export is killed, release "
             "its snapshot with SNAPSHOT DROP, or it stays for 24 hours\n",

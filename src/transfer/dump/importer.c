@@ -443,7 +443,8 @@ static void schedule_retry(struct importer *i, struct key *k, uint64_t now)
 static void key_reject(struct importer *i, struct key *k, const char *error)
 {
     k->rejected = true;
-    bool lacks_access = strstr(error, "NOPERM") && strstr(error, IMPORTER_STAGING_PREFIX);
+    i->counts.code = error_code_of(bytes_str(error));
+    bool lacks_access = i->counts.code == ERROR_NOPERM && strstr(error, IMPORTER_STAGING_PREFIX);
     (void)snprintf(i->counts.error, sizeof i->counts.error, "key '%.*s': %s%s",
                    (int)(k->name.size < 60 ? k->name.size : 60), (const char *)k->name.data, error,
                    lacks_access ? "; give the user the ACL rule ~" IMPORTER_STAGING_PREFIX "*"
@@ -712,7 +713,7 @@ static uint64_t count_databases(struct retry_client *l)
     const struct client_reply *r = retry_client_call(l, RETRY_CLIENT_TIMEOUT_MS, 3, args);
     int64_t count;
     if (!r) return 0;
-    if (client_reply_failed(r, "NOPERM")) return DATABASES_MAX;
+    if (client_reply_code(r) == ERROR_NOPERM) return DATABASES_MAX;
     bool valid = r->type == CLIENT_ARRAY && r->count == 2 && bytes_to_i64(r->items[1].text, &count);
     return valid && count > 0 ? (uint64_t)count : 1;
 }

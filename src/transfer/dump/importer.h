@@ -14,6 +14,7 @@
 
 #include "cli/options.h"
 #include "rdb/read.h"
+#include "redis/protocol/failure.h"
 
 #define IMPORTER_ADDRESSES_MAX  16
 #define IMPORTER_STAGING_PREFIX "synod-import:"
@@ -29,6 +30,7 @@ struct importer_counts {
     uint64_t uncertain; /* Steps that were resent although the first attempt may still succeed. */
     uint64_t bytes;     /* Bytes of completed requests. */
     char error[512];
+    enum error_code code; /* Of the error that has rejected the latest key. */
 };
 
 /* Creates an importer for the cluster of the node at `address`, and sets *databases to its

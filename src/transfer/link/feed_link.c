@@ -89,7 +89,7 @@ static bool receive_copy(struct feed_link *f, struct link_batch *b, struct bytes
     (void)snprintf(remedy, sizeof remedy,
                    "if the key %s is too large, shrink it or move it out of the feed's pattern",
                    key_copy_name(key, name));
-    if (result == KEY_COPY_REFUSED && !strstr(error, ": OOM ") && !strstr(error, ": IOERR "))
+    if (result == KEY_COPY_REFUSED && f->copy.code != ERROR_OOM && f->copy.code != ERROR_IOERR)
         return link_fail(l, LINK_STOP, "source: %s; %s", error, remedy);
     if (result != KEY_COPY_OK) return link_fail(l, LINK_WAIT, "source: %s", error);
     bool fits =
@@ -369,7 +369,7 @@ static bool read_view(struct feed_link *f, struct link_feed_view *v)
     LINK_SEND(&l->from, BYTES("XINFO"), BYTES("STREAM"), buf_bytes(&f->key));
     const struct client_reply *r = link_receive(l, &l->from, "read the feed");
     if (!r) return false;
-    *v = (struct link_feed_view){f->created_ms, .readable = !client_reply_failed(r, "FEEDGAP"),
+    *v = (struct link_feed_view){f->created_ms, .readable = client_reply_code(r) != ERROR_FEEDGAP,
                                  .witnessed = f->witnessed};
     if (v->readable && r->type == CLIENT_ERROR) return link_reject(l, &l->from, r, "read the feed");
     if (!(r = link_reply(l, &l->from, "read the feed"))) return false;
@@ -464,7 +464,7 @@ static bool read_events(struct feed_link *f, bool *more, bool *gap)
     f->window.source_ms = clock_ms() + (uint64_t)l->from.clock.low_ms;
     const struct client_reply *r = link_receive_entries(l, l->read_count, "read the feed");
     if (!r) return false;
-    if (client_reply_failed(r, "FEEDGAP")) return *gap = true;
+    if (client_reply_code(r) == ERROR_FEEDGAP) return *gap = true;
     if (r->type == CLIENT_ERROR) return link_reject(l, &l->from, r, "read the feed");
     const struct client_reply *entries = link_item(link_item(r, 0), 1);
     for (size_t i = 0; i < entries->count && !f->window.full; i++) {

@@ -30,7 +30,7 @@ static bool read_digests(struct link *l, struct link_side *s, struct bytes keys,
         struct bytes dump = buf_bytes(&copy.payload);
         if (l->skew_ms) dump = unshifted_part(dump);
         buf_u64(out, result == KEY_COPY_OK ? hash64(dump, seed) | 1 : 0);
-        if (result == KEY_COPY_REFUSED && strstr(error, "NOPERM"))
+        if (result == KEY_COPY_REFUSED && copy.code == ERROR_NOPERM)
             good = link_fail(l, LINK_STOP, "%s: %s; or give --verify-every 0", s->role, error);
         else if (result != KEY_COPY_OK && result != KEY_COPY_REFUSED)
             good = link_fail(l, LINK_WAIT, "%s: %s", s->role, error);

@@ -243,7 +243,7 @@ static bool confirm_stop(struct link *l)
     strcpy(error, l->error);
     if (l->loaded && link_connect(l, &l->to)) r = link_store_error(l, error);
     bool changed = client_reply_is(r, CLIENT_BULK, "changed");
-    if (client_reply_failed(r, "READONLY") && !MUTANT(link_stops_at_retired_checkpoint))
+    if (client_reply_code(r) == ERROR_READONLY && !MUTANT(link_stops_at_retired_checkpoint))
         (void)link_reject(l, &l->to, r, "write the checkpoint");
     else
         (void)link_fail(l, changed ? LINK_RIVAL : LINK_STOP, "%s", error);

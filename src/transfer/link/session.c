@@ -72,10 +72,10 @@ bool link_fail(struct link *l, enum link_failure failure, const char *format, ..
 
 static bool may_pass(const struct client_reply *r)
 {
-    static const char *const codes[] = {"OOM",    "READONLY", "IOERR",
-                                        "NOFEED", "TXNABORT", "ERR max number of clients"};
-    for (size_t i = 0; i < COUNT_OF(codes); i++)
-        if (client_reply_failed(r, codes[i])) return true;
+    enum error_code code = client_reply_code(r);
+    if (code == ERROR_OOM || code == ERROR_READONLY || code == ERROR_IOERR ||
+        code == ERROR_NOFEED || client_reply_failed(r, "ERR max number of clients"))
+        return true;
     return !r || retry_client_is_transient(r);
 }
 
@@ -87,9 +87,10 @@ bool link_reject(struct link *l, struct link_side *s, const struct client_reply 
     (void)source_call_failed(s->client, r, action, cause);
     if (may_pass(r)) s->current = (s->current + 1) % s->addresses;
     return link_fail(l, may_pass(r) ? LINK_WAIT : LINK_STOP, "%s %s: %s%s", s->role, address, cause,
-                     client_reply_failed(r, "NOPERM")  ? "; ACL LOG there names the missing right"
-                     : client_reply_failed(r, "MOVED") ? "; use a node without --redirect moved"
-                                                       : "");
+                     client_reply_code(r) == ERROR_NOPERM
+                         ? "; ACL LOG there names the missing right"
+                     : client_reply_code(r) == ERROR_MOVED ? "; use a node without --redirect moved"
+                                                           : "");
 }
 
 bool link_connect(struct link *l, struct link_side *s)
@@ -175,8 +176,8 @@ const struct client_reply *link_receive_entries(struct link *l, uint64_t count, 
     const struct client_reply *r =
         receive(l, &l->from, several ? REPLY_BATCHES * l->batch_bytes_max : SIZE_MAX, action);
     bool too_large = !r ? l->failure == LINK_RESTART
-                        : client_reply_failed(r, "ERR") ||
-                              (r->count && client_reply_failed(&r->items[r->count - 1], "ERR"));
+                        : client_reply_code(r) == ERROR_ERR ||
+                              (r->count && client_reply_code(&r->items[r->count - 1]) == ERROR_ERR);
     if (!too_large || !several) return r;
     l->read_count = ((count < l->read_count ? count : l->read_count) + 7) / 8;
     link_fail(l, LINK_RESTART, "the reply is too large");
@@ -346,12 +347,15 @@ static bool commit_failed(struct link *l, const struct client_reply *r, size_t s
     char action[80];
     (void)snprintf(action, sizeof action, "write a batch of %zu bytes", size);
     if (r) (void)link_reject(l, &l->to, r, action);
-    if (client_reply_failed(r, "OOM") && !strstr(l->error, "(node-memory)")) note_full(l);
+    /* A node that lacks memory for a moment uses the same code as a full disk or database. */
+    if (client_reply_code(r) == ERROR_OOM &&
+        !memmem(r->text.data, r->text.size, "(node-memory)", 13))
+        note_full(l);
     if (!r && size > REQUEST_SAFE_BYTES)
         (void)link_fail(l, l->failure, "%s; a request of %zu bytes may exceed its limit", l->error,
                         size);
     bool refused =
-        l->failure == LINK_STOP && client_reply_failed(r, "ERR") && size >= SHRINK_BYTES_MIN;
+        l->failure == LINK_STOP && client_reply_code(r) == ERROR_ERR && size >= SHRINK_BYTES_MIN;
     l->item_is_refused = refused && items < 2 && size >= MEMORY_SAFE_BYTES;
     if (refused && items < 2) return link_fail(l, LINK_STOP, "%s; %s", l->error, l->subject);
     /* Waiting does not help if the batch itself exhausts the node's memory or its request limit. */
@@ -374,7 +378,7 @@ static const struct client_reply *run_batch(struct link *l, const struct link_ba
     for (int sends_script = 0; sends_script < 2; sends_script++) {
         link_batch_send(b, buf_bytes(&l->name), expected, version, sends_script, l->to.client);
         r = link_receive(l, &l->to, "write a batch");
-        if (!client_reply_failed(r, "NOSCRIPT")) break;
+        if (client_reply_code(r) != ERROR_NOSCRIPT) break;
     }
     return r;
 }

@@ -80,7 +80,7 @@ static struct forwarded *add_stream(struct stream_link *s, struct bytes key)
 /* At the source, a key of another type counts as a deleted stream. */
 static bool is_other_type(const struct client_reply *r)
 {
-    return client_reply_failed(r, "WRONGTYPE");
+    return client_reply_code(r) == ERROR_WRONGTYPE;
 }
 
 /* ---- finding the streams that have new entries ---- */
@@ -168,7 +168,7 @@ static bool find_news(struct stream_link *s, uint64_t block_ms)
     const struct client_reply *r = link_receive(l, &l->from, "read the stream");
     if (!r) return false;
     /* Neither a key of another type nor a reply that is too large identifies the stream. */
-    bool reads_all = is_other_type(r) || client_reply_failed(r, "ERR");
+    bool reads_all = is_other_type(r) || client_reply_code(r) == ERROR_ERR;
     if (r->type == CLIENT_ERROR && !reads_all)
         return link_reject(l, &l->from, r, "read the stream");
     if (is_other_type(r)) sleep_ms((long)block_ms); /* XREAD does not wait then. */

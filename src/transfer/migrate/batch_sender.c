@@ -83,18 +83,18 @@ static enum batch_outcome classify(struct batch_sender *s, const struct client_r
     int size = (int)r->text.size;
     const char *text = (const char *)r->text.data;
     note_error(s, r->text);
-    if (client_reply_failed(r, "NOTFOLLOWING"))
+    if (client_reply_code(r) == ERROR_NOTFOLLOWING)
         batch_sender_end(s, APPLIER_NOT_FOLLOWING, "%.*s", size, text);
-    if (client_reply_failed(r, "CHECKPOINT"))
+    if (client_reply_code(r) == ERROR_CHECKPOINT)
         batch_sender_end(s, APPLIER_FENCED, "another `synod migrate` has taken over this source");
-    if (client_reply_failed(r, "NOPERM") || client_reply_failed(r, "NOAUTH"))
+    if (client_reply_code(r) == ERROR_NOPERM || client_reply_code(r) == ERROR_NOAUTH)
         batch_sender_end(s, APPLIER_FAILED,
                          "cannot write to synod; give SYNOD_USER all permissions: %.*s", size,
                          text);
     if (s->result != APPLIER_OK) return BATCH_ENDED;
     /* A migration also waits for disk space and memory, because it cannot skip a write. */
     enum retry_class retry = retry_client_classify(r->text);
-    if (retry == RETRY_SAFE || client_reply_failed(r, "OOM")) return BATCH_BUSY;
+    if (retry == RETRY_SAFE || client_reply_code(r) == ERROR_OOM) return BATCH_BUSY;
     return retry == RETRY_UNCERTAIN ? BATCH_LOST : BATCH_REJECTED;
 }
 
@@ -214,7 +214,7 @@ static bool try_fence(struct batch_sender *s, struct bytes fence)
     append_advance(s, fence);
     const struct client_reply *r = receive(s);
     if (!r) return false;
-    if (r->type != CLIENT_ERROR || client_reply_failed(r, "CHECKPOINT")) return true;
+    if (r->type != CLIENT_ERROR || client_reply_code(r) == ERROR_CHECKPOINT) return true;
     if (classify(s, r) == BATCH_REJECTED)
         batch_sender_end(s, APPLIER_FAILED, "cannot store the checkpoint in synod: %.*s",
                          (int)r->text.size, (const char *)r->text.data);

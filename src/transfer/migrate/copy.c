@@ -218,7 +218,7 @@ static bool load(struct copy *c)
                       "warning: the copy has made no progress for 60 s; check `synod status` "
                       "(last error: %s)",
                       counts->error);
-        if (counts->rejected && strstr(counts->error, ": NOTFOLLOWING")) {
+        if (counts->rejected && counts->code == ERROR_NOTFOLLOWING) {
             round_end(s->round, ROUND_RESTART);
             return false;
         }

@@ -73,7 +73,7 @@ static int64_t count_keys(struct control *c)
     unsigned count = 0;
     bool parallel = address && *address;
     for (; count < DATABASES_MAX; count++) {
-        if (count && client_reply_failed(select_database(c, count), "ERR")) break;
+        if (count && client_reply_code(select_database(c, count)) == ERROR_ERR) break;
         if (parallel) parallel = (counter[count] = send_count(address, count)) != NULL;
     }
     int64_t sum = 0;
@@ -120,7 +120,7 @@ static bool replace_checkpoint(struct control *c, const struct client_reply *sou
     const struct client_reply *r = control_advance(c, buf_bytes(&name), buf_bytes(&old), next);
     buf_deinit(&name);
     buf_deinit(&old);
-    return client_reply_failed(r, "CHECKPOINT") || expect(r, "replace a checkpoint");
+    return client_reply_code(r) == ERROR_CHECKPOINT || expect(r, "replace a checkpoint");
 }
 
 static bool delete_checkpoints(struct control *c)
@@ -261,7 +261,7 @@ bool follow_mode_renew(struct control *c, bool *is_over)
         return false;
     }
     const struct client_reply *r = control_follow(c, "TAKEOVER");
-    *is_over = client_reply_failed(r, "NOTFOLLOWING");
+    *is_over = client_reply_code(r) == ERROR_NOTFOLLOWING;
     return !*is_over && take_run(c, r);
 }
 

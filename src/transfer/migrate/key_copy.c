@@ -36,13 +36,14 @@ const char *key_copy_name(struct bytes key, char out[KEY_COPY_NAME_MAX])
 
 bool key_copy_is_redirect(const struct client_reply *r)
 {
-    return retry_client_is_transient(r) || client_reply_failed(r, "MOVED ") ||
-           client_reply_failed(r, "ASK ") || client_reply_failed(r, "REDIRECT ");
+    return retry_client_is_transient(r) || client_reply_code(r) == ERROR_MOVED ||
+           client_reply_code(r) == ERROR_ASK || client_reply_code(r) == ERROR_REDIRECT;
 }
 
 static enum key_copy_result refused(const struct client *c, const struct client_reply *r,
-                                    char error[SOURCE_ERROR_MAX])
+                                    struct key_copy *copy, char error[SOURCE_ERROR_MAX])
 {
+    copy->code = client_reply_code(r);
     source_call_failed(c, r, "fetch the key", error);
     return !r ? KEY_COPY_BROKEN : key_copy_is_redirect(r) ? KEY_COPY_MOVED : KEY_COPY_REFUSED;
 }
@@ -62,9 +63,9 @@ static enum key_copy_result take_reply(const struct client *c, const struct clie
                                        struct key_copy *copy, char error[SOURCE_ERROR_MAX])
 {
     struct source_info info;
-    if (exec->count != 3) return refused(c, exec, error);
+    if (exec->count != 3) return refused(c, exec, copy, error);
     for (size_t i = 0; i < exec->count; i++)
-        if (exec->items[i].type == CLIENT_ERROR) return refused(c, &exec->items[i], error);
+        if (exec->items[i].type == CLIENT_ERROR) return refused(c, &exec->items[i], copy, error);
     source_parse_info(exec->items[2].text, &info);
     if (!info.is_master) {
         source_fail(error, "the server is no longer a master");
@@ -92,8 +93,9 @@ enum key_copy_result key_copy_fetch(struct client *source, uint64_t db, struct b
     enum key_copy_result result = KEY_COPY_OK;
     const struct client_reply *r = NULL;
     for (unsigned i = 0; i < REQUESTS; i++) {
-        if (!(r = client_wait(source))) return refused(source, r, error);
-        if (r->type == CLIENT_ERROR && result == KEY_COPY_OK) result = refused(source, r, error);
+        if (!(r = client_wait(source))) return refused(source, r, copy, error);
+        if (r->type == CLIENT_ERROR && result == KEY_COPY_OK)
+            result = refused(source, r, copy, error);
     }
     return result == KEY_COPY_OK ? take_reply(source, r, copy, error) : result;
 }
@@ -145,14 +147,15 @@ static bool receive_bytes(struct client *c, uint64_t size, struct buf *out,
 }
 
 /* A payload is read in pieces, so that one above the client's limit does not end the connection. */
-static enum key_copy_result receive_payload(struct client *c, struct buf *out,
+static enum key_copy_result receive_payload(struct client *c, struct key_copy *copy,
                                             char error[SOURCE_ERROR_MAX])
 {
+    struct buf *out = &copy->payload;
     int64_t size;
     if (!receive_bulk_size(c, &size, error)) return KEY_COPY_BROKEN;
     if (size < 0) {
         const struct client_reply *r = client_wait(c);
-        return r && r->type == CLIENT_NIL ? KEY_COPY_OK : refused(c, r, error);
+        return r && r->type == CLIENT_NIL ? KEY_COPY_OK : refused(c, r, copy, error);
     }
     if (!receive_bytes(c, (uint64_t)size, size > KEY_COPY_PAYLOAD_MAX ? NULL : out, error) ||
         !receive_bytes(c, 2, NULL, error))
@@ -168,11 +171,13 @@ enum key_copy_result key_copy_receive(struct client *c, struct key_copy *copy,
                                       char error[SOURCE_ERROR_MAX])
 {
     buf_clear(&copy->payload);
+    copy->code = ERROR_NONE;
     const struct client_reply *r = client_wait(c);
-    if (!r) return refused(c, r, error);
-    enum key_copy_result first = r->type == CLIENT_INTEGER ? KEY_COPY_OK : refused(c, r, error);
+    if (!r) return refused(c, r, copy, error);
+    enum key_copy_result first =
+        r->type == CLIENT_INTEGER ? KEY_COPY_OK : refused(c, r, copy, error);
     copy->expire_ms = r->integer < 0 ? -1 : r->integer;
-    enum key_copy_result result = receive_payload(c, &copy->payload, error);
+    enum key_copy_result result = receive_payload(c, copy, error);
     if (result == KEY_COPY_OK) result = first;
     if (result != KEY_COPY_OK) buf_clear(&copy->payload);
     return result;

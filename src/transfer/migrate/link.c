@@ -376,8 +376,8 @@ static bool refused(struct link *l, const char *cause)
  * failed BGSAVE are not. */
 static bool take_error(struct link *l, const char *error)
 {
-    if (strncmp(error, "NOPERM", 6) != 0 &&
-        (strncmp(error, "ERR", 3) != 0 || strstr(error, "BGSAVE")))
+    enum error_code code = error_code_of(bytes_str(error));
+    if (code != ERROR_NOPERM && (code != ERROR_ERR || strstr(error, "BGSAVE")))
         return broken(l, "the master cannot accept a replica now: %s", error);
     return refused(l, error);
 }

@@ -61,12 +61,12 @@ struct mirror_reader {
 static bool reject(struct mirror *m, const struct client_reply *r, const char *action)
 {
     (void)source_call_failed(m->sides->synod.client, r, action, m->sides->error);
-    if (client_reply_failed(r, "FEEDGAP"))
+    if (client_reply_code(r) == ERROR_FEEDGAP)
         return mirror_fail(m, MIRROR_STOP,
                            "synod no longer has the changes that the mirror lacks; to replace all "
                            "its keys, run --mirror with --recopy");
-    return mirror_fail(m, client_reply_failed(r, "NOPERM") ? MIRROR_STOP : MIRROR_WAIT, "synod: %s",
-                       m->sides->error);
+    return mirror_fail(m, client_reply_code(r) == ERROR_NOPERM ? MIRROR_STOP : MIRROR_WAIT,
+                       "synod: %s", m->sides->error);
 }
 
 static const struct client_reply *receive(struct mirror *m, const char *action)
@@ -81,7 +81,7 @@ static const struct client_reply *read_feed_info(struct mirror *m)
     const struct bytes argv[] = {BYTES("FEED"), BYTES("INFO"), BYTES(MIRROR_FEED)};
     const struct client_reply *r = retry_client_call(&m->sides->synod, SIDES_TIMEOUT_MS, 3, argv);
     if (!r) return mirror_fail(m, MIRROR_WAIT, "no node of synod replies"), NULL;
-    if (r->type != CLIENT_ERROR || client_reply_failed(r, "NOFEED")) return r;
+    if (r->type != CLIENT_ERROR || client_reply_code(r) == ERROR_NOFEED) return r;
     return reject(m, r, "read the feed's state"), NULL;
 }
 
@@ -301,7 +301,7 @@ static bool receive_part(struct mirror *m, struct copy *c, uint64_t *cursor)
     *cursor = 0;
     if (!receive(m, "select a database")) return false;
     const struct client_reply *r = client_wait(f->synod);
-    if (client_reply_failed(r, "ERR")) return refuse(f, c, r->text), true;
+    if (client_reply_code(r) == ERROR_ERR) return refuse(f, c, r->text), true;
     if (!r || r->type == CLIENT_ERROR) return reject(m, r, "copy a key");
     if (c->commands.size + link_item(r, 1)->text.size > COPY_BYTES_MAX)
         return refuse(f, c, BYTES("a copy may have at most 400 MiB")), true;

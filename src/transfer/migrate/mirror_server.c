@@ -113,7 +113,7 @@ bool mirror_fail(struct mirror *m, enum mirror_failure failure, const char *form
 static bool reject(struct mirror *m, const struct client_reply *r, const char *action)
 {
     (void)source_call_failed(m->server, r, action, m->sides->error);
-    bool lacks_right = client_reply_failed(r, "NOPERM");
+    bool lacks_right = client_reply_code(r) == ERROR_NOPERM;
     return mirror_fail(m, lacks_right ? MIRROR_STOP : MIRROR_WAIT, "%s: %s%s",
                        m->sides->master[0].address, m->sides->error,
                        lacks_right ? "; a mirror needs a user with +@all and ~*" : "");
@@ -159,7 +159,7 @@ static bool checkpoint_parse(struct bytes text, struct mirror_checkpoint *c)
 static bool read_checkpoint(struct mirror *m, bool *exists, struct mirror_checkpoint *c)
 {
     const struct client_reply *r = client_call(m->server, "GET " MIRROR_KEY);
-    if (!r || (r->type == CLIENT_ERROR && !client_reply_failed(r, "WRONGTYPE")))
+    if (!r || (r->type == CLIENT_ERROR && client_reply_code(r) != ERROR_WRONGTYPE))
         return reject(m, r, "read the checkpoint");
     *c = (struct mirror_checkpoint){0};
     *exists = r->type != CLIENT_NIL;

@@ -140,8 +140,8 @@ static const struct client_reply *send_transaction(struct scan *s, struct fetche
 
 static bool is_temporary(const struct client_reply *r)
 {
-    return !r || key_copy_is_redirect(r) || client_reply_failed(r, "CHECKPOINT") ||
-           client_reply_failed(r, "NOTFOLLOWING");
+    return !r || key_copy_is_redirect(r) || client_reply_code(r) == ERROR_CHECKPOINT ||
+           client_reply_code(r) == ERROR_NOTFOLLOWING;
 }
 
 /* Writes the keys and the checkpoint in one transaction, with retries. *accepted is false if synod
@@ -501,7 +501,7 @@ static enum follow_end pause_before_copy(struct scan *s)
 }
 
 /* Starts from the outcome `o` of reload(). */
-static enum follow_end follow(struct scan *s, enum outcome o)
+static enum follow_end follow(struct scan *s, enum follow_end o)
 {
     char last[SOURCE_ERROR_MAX] = "";
     while (o == DONE || o == AGAIN) {

@@ -123,7 +123,7 @@ bool sides_select(struct sides *s, struct client *c, unsigned db, bool *exists)
     const struct client_reply *r = client_call(c, "SELECT %u", db);
     /* Some services have only database 0 and no SELECT command. */
     *exists = r && (r->type == CLIENT_STATUS || db == 0);
-    return *exists || client_reply_failed(r, "ERR") ||
+    return *exists || client_reply_code(r) == ERROR_ERR ||
            source_call_failed(c, r, "select a database", s->error);
 }
 

@@ -16,7 +16,7 @@
 static const struct client_reply *check_reply(struct migrate_shard *s, const struct client_reply *r)
 {
     if (!r || r->type != CLIENT_ERROR) return r;
-    if (client_reply_failed(r, "NOTFOLLOWING"))
+    if (client_reply_code(r) == ERROR_NOTFOLLOWING)
         round_end(s->round, ROUND_RESTART);
     else
         (void)shard_fail(s, "synod rejected a command of the migration: %.*s", (int)r->text.size,
@@ -48,7 +48,7 @@ static bool store_checkpoint(struct migrate_shard *s)
     for (;;) {
         r = control_advance(&s->control, bytes_str(s->name), buf_bytes(&s->stored),
                             buf_bytes(&next));
-        if (!client_reply_failed(r, "CHECKPOINT")) break;
+        if (client_reply_code(r) != ERROR_CHECKPOINT) break;
         if (!control_status(&s->control, &status)) {
             if (!s->control.client.stopped) round_end(s->round, ROUND_FAILED);
             r = NULL;

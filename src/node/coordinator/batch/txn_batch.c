@@ -54,6 +54,7 @@ struct txn_batch {
     bool has_failed_member;
     struct view view;
     struct buf head_reply;
+    enum failure head_failure;
 };
 
 static struct txn_batch_stats *stats_of(const struct transaction *t)
@@ -472,6 +473,7 @@ static void keep_result(struct transaction *t, struct transaction *m)
     b->has_failed_member |= failed;
     b->reply_bytes += t->reply.size;
     buf_move(&m->reply, &t->reply);
+    m->failure = t->failure;
     buf_move(&m->publishing.messages, &b->view.messages);
     if (MUTANT(batch_early_reply) && !m->r->writes) {
         b->member[b->next] = m->batching.head = NULL;
@@ -583,12 +585,25 @@ static bool enforce_limits(struct transaction *t)
     return !b->member[b->next];
 }
 
+/* The members' evaluations use t->reply meanwhile. */
+static void set_head_reply_aside(struct transaction *t)
+{
+    buf_move(&t->batching.batch->head_reply, &t->reply);
+    t->batching.batch->head_failure = t->failure;
+}
+
+static void restore_head_reply(struct transaction *t)
+{
+    buf_clear(&t->reply);
+    buf_move(&t->reply, &t->batching.batch->head_reply);
+    t->failure = t->batching.batch->head_failure;
+}
+
 /* B2: validation begins here, and no code adds a member afterwards. */
 static void end_members(struct transaction *t)
 {
     struct txn_batch *b = t->batching.batch;
-    buf_clear(&t->reply);
-    buf_move(&t->reply, &b->head_reply);
+    restore_head_reply(t);
     if (MUTANT(batch_drops_reads) && b->has_failed_member) {
         t->machine.count = b->head_parts;
         t->machine.primary = 0;
@@ -645,7 +660,7 @@ bool txn_batch_extend(struct transaction *t, struct view *v)
     v->colocation = b->view.colocation; /* the node's view must always have the rules */
     report_run(t, t->r, 0);
     b->reply_bytes = t->reply.size;
-    buf_move(&b->head_reply, &t->reply);
+    set_head_reply_aside(t);
     buf_move(&t->publishing.messages, &b->view.messages);
     transaction_reset_evaluation(t);
     run_members(t);
@@ -662,12 +677,11 @@ static void run_late_members(struct transaction *t)
     struct transaction *late = last ? txn_pipeline_next(last) : NULL;
     if (!MUTANT(batch_late_join) || !late || late->r->writes || !may_join_as_related(t, late))
         return;
-    buf_move(&b->head_reply, &t->reply);
+    set_head_reply_aside(t);
     join(t, late);
     evaluate_member(t, late);
     b->view.missed ? release(b, b->next) : keep_result(t, late);
-    buf_clear(&t->reply);
-    buf_move(&t->reply, &b->head_reply);
+    restore_head_reply(t);
 }
 
 /* B7: after an unknown outcome, every member gets that outcome and none runs again. */

@@ -132,7 +132,7 @@ struct transaction *txn_pipeline_next(const struct transaction *t)
 {
     const struct client *c = t->r->client;
     uint64_t seq = t->r->seq;
-    if (!c || !order_next_in_batch(&c->order, &seq) || seq < c->order.halted_end) return NULL;
+    if (!c || !order_next_in_batch(&c->order, &seq)) return NULL;
     struct transaction *next = transaction_of(client_request_at(c, seq));
     return next && next->batching.pipelined ? next : NULL;
 }

@@ -424,7 +424,9 @@ enum txn_admission txn_queue_admit(struct transaction *t)
     }
     uint64_t refuse_at = t->began_at + n->config.txn_queue_ms * MS / REFUSAL_DELAY_DIVISOR;
     switch (e->state) {
-    case ENTRY_WAITING: return n->now > t->deadline ? refusal_of(e) : TXN_ADMIT_WAIT;
+    case ENTRY_WAITING:
+        if (request_is_late(t->r) && refusal_of(e) != TXN_ADMIT_OVERLOAD) return refusal_of(e);
+        return n->now > t->deadline ? refusal_of(e) : TXN_ADMIT_WAIT;
     case ENTRY_REFUSED:
         if (n->now >= refuse_at) return refusal_of(e);
         transaction_tick_at(t, refuse_at);

@@ -29,23 +29,29 @@ struct part_request {
     uint64_t compute_ns;    /* the leader's time on it, which is long for a scan or a search */
 };
 
-static void keep_error(struct transaction *t, struct bytes text)
+static void keep_error(struct transaction *t, enum failure why, struct bytes text)
 {
-    if (!t->error.size) buf_append_bytes(&t->error, text);
+    if (t->error) return;
+    t->error = why;
+    buf_clear(&t->error_text);
+    buf_append_bytes(&t->error_text, text);
 }
 
 /* Maps a participant's error reply to an event for the state machine. */
 static uint8_t event_for_error(struct transaction *t, struct parsed_reply result)
 {
-    bool lost = result.status == REPLY_STATUS_UNKNOWN;
-    t->retryable =
-        lost || result.status == REPLY_STATUS_TXNLOST || result.status == REPLY_STATUS_TRYAGAIN;
+    enum error_code code = failure_code(result.failure);
+    bool lost = reply_is_unknown(result);
+    bool stops_waiting = result.failure == FAILURE_TIMEOUT_LOCKED &&
+                         t->kind != TXN_KIND_INTERACTIVE && t->r && request_is_late(t->r);
+    t->retryable = lost || code == ERROR_TXNLOST || (code == ERROR_TRYAGAIN && !stops_waiting);
     t->callbacks->request_failed(t, result);
     if (lost) return TXN_EV_LOST;
-    if (!t->retryable) keep_error(t, result.bytes);
-    return result.status == REPLY_STATUS_TRYAGAIN || result.status == REPLY_STATUS_CLUSTERDOWN
-               ? TXN_EV_FAILED
-               : TXN_EV_NO;
+    /* A command that has merely carried the transaction cannot fail by the client's fault. */
+    if (!t->retryable)
+        keep_error(t, result.failure == FAILURE_OWN ? FAILURE_UNAVAILABLE : result.failure,
+                   result.bytes);
+    return code == ERROR_TRYAGAIN || code == ERROR_CLUSTERDOWN ? TXN_EV_FAILED : TXN_EV_NO;
 }
 
 /* Marks the items of a list in a LOCK reply as skipped or as awaited. Returns false if the list is
@@ -111,15 +117,16 @@ static void note_scan_reply(struct transaction *t, const struct txn_participant 
 static void handle_reply(struct transaction *t, uint32_t i, struct parsed_reply result)
 {
     struct txn_participant *p = &t->part[i];
-    note_scan_reply(t, p, result.status == REPLY_STATUS_OK);
-    if (result.status != REPLY_STATUS_OK) {
+    note_scan_reply(t, p, !result.failure);
+    if (result.failure) {
         transaction_event(t, event_for_error(t, result), i);
     } else if (p->last_effect == TXN_FX_LOCK && result.type == REPLY_TYPE_NIL) {
         t->watch_failed = true;
         transaction_event(t, TXN_EV_NO, i);
     } else if (p->last_effect == TXN_FX_LOCK && is_search_too_large(t, p, result.bytes.size)) {
-        keep_error(t, BYTES("ERR the groups' results of this search are too large to be merged; "
-                            "request fewer results or fields"));
+        keep_error(t, FAILURE_LIMIT,
+                   BYTES("ERR the groups' results of this search are too large to be merged; "
+                         "request fewer results or fields"));
         t->retryable = false;
         transaction_event(t, TXN_EV_NO, i);
     } else if (p->last_effect == TXN_FX_LOCK) {
@@ -129,7 +136,7 @@ static void handle_reply(struct transaction *t, uint32_t i, struct parsed_reply 
             else
                 transaction_event(t, TXN_EV_YES, i);
         } else {
-            keep_error(t,
+            keep_error(t, FAILURE_UNAVAILABLE,
                        BYTES("ERR a group's leader sent a malformed reply to a lock request; "
                              "nothing was changed; check that all nodes run compatible versions"));
             transaction_event(t, TXN_EV_NO, i);
@@ -178,7 +185,8 @@ static void send_as(struct transaction *t, uint32_t i, uint64_t seq, bool locks,
                 &(struct router_command){name, arg, count, on_reply, a, a->step ? &a->report : NULL,
                                          &a->read_position, &a->compute_ns, .db = db,
                                          .timeout_ns = outcome_timeout_ns(t), .user_id = user_id,
-                                         .follow_epoch = t->r ? t->r->follow_epoch : 0});
+                                         .follow_epoch = t->r ? t->r->follow_epoch : 0,
+                                         .late = locks && t->r && request_is_late(t->r)});
 }
 
 static void send(struct transaction *t, uint32_t i, const char *name, const struct bytes *arg,
@@ -202,7 +210,7 @@ static void send_finish(struct transaction *t, uint32_t i, uint64_t seq, bool co
 /* Returns true for a LOCK that was granted after its transaction had been aborted. */
 static bool locked_late(const struct part_request *a, struct parsed_reply result)
 {
-    return a->locks && !a->t->node->lifecycle.dead && result.status == REPLY_STATUS_OK;
+    return a->locks && !a->t->node->lifecycle.dead && !result.failure;
 }
 
 static void on_reply(void *ctx, struct parsed_reply result)

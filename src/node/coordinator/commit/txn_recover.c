@@ -208,7 +208,7 @@ static void recover_prepared(struct group *g, struct lock_owner *o)
 static void on_finish_reply(void *ctx, struct parsed_reply result)
 {
     struct txn_recovery *e = ctx;
-    e->failed |= result.status != REPLY_STATUS_OK;
+    e->failed |= result.failure;
     if (--e->in_flight) return;
     if (e->failed || !e->forgets)
         mem_free(e);

@@ -114,7 +114,7 @@ static void on_probe_reply(void *ctx, struct parsed_reply result)
 {
     struct transaction *t = ctx;
     t->stall.probes--;
-    if (result.status != REPLY_STATUS_OK && may_stall(t)) {
+    if (result.failure && may_stall(t)) {
         t->node->stats.txn_stalled++;
         transaction_note_cause(t, "a group of its keys did not reply for 1 s");
         transaction_event(t, TXN_EV_GIVE_UP, 0);

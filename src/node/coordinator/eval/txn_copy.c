@@ -14,15 +14,14 @@
 static bool may_continue(struct transaction *t, struct parsed_reply result)
 {
     if (t->stage == TXN_STAGE_OVER || t->machine.phase != TXN_EVALUATING || !t->r) return false;
-    if (result.status == REPLY_STATUS_OK) return true;
-    if (reply_is_retryable(result) || result.status == REPLY_STATUS_TXNLOST ||
-        result.status == REPLY_STATUS_UNKNOWN) {
+    if (!result.failure) return true;
+    if (failure_is_transient(result.failure) || result.failure == FAILURE_TXNLOST ||
+        reply_is_unknown(result)) {
         txn_eval_report(t, TXN_EVAL_RETRY);
         return false;
     }
-    buf_clear(&t->reply);
-    reply_errorf(&(struct reply){&t->reply, t->r->version}, "%.*s", (int)result.bytes.size,
-                 (const char *)result.bytes.data);
+    struct reply out = transaction_clear_reply(t);
+    reply_relay(&out, result.failure, result.bytes);
     txn_eval_report(t, TXN_EVAL_REJECTED);
     return false;
 }

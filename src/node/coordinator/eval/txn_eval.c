@@ -17,6 +17,9 @@
 #include "shard/key_layout.h"
 #include "shard/lookahead.h"
 
+#include <stdarg.h>
+#include <stdio.h>
+
 #define WRITES_MAX           (256u << 20) /* bytes that a transaction may write */
 #define PROMOTED_FETCHES_MAX 16u /* then the request returns to its leader, which has the rows */
 /* A script is restarted this often after a miss, and then pauses instead. The second limit applies
@@ -90,18 +93,27 @@ static bool touch(void *ctx, struct view *v, struct bytes key, bool writes)
     return false;
 }
 
-void txn_eval_reject(struct transaction *t, const char *error)
+void txn_eval_reject(struct transaction *t, enum failure why)
 {
-    buf_clear(&t->reply);
-    reply_error(&(struct reply){&t->reply, t->r->version}, error);
+    txn_eval_rejectf(t, why, "%s", failure_text(why));
+}
+
+void txn_eval_rejectf(struct transaction *t, enum failure why, const char *format, ...)
+{
+    char text[512];
+    va_list args;
+    va_start(args, format);
+    (void)vsnprintf(text, sizeof text, format, args);
+    va_end(args);
+    struct reply out = transaction_clear_reply(t);
+    reply_failf(&out, why, "%s", text);
     txn_eval_report(t, TXN_EVAL_REJECTED);
 }
 
 void transaction_put_refusal(struct transaction *t, const struct view *v)
 {
-    buf_clear(&t->reply);
-    replica_reply_refused(t->node, &(struct reply){&t->reply, t->r->version}, v,
-                          node_size_limit(t->node, WRITES_MAX));
+    struct reply out = transaction_clear_reply(t);
+    replica_reply_refused(t->node, &out, v, node_size_limit(t->node, WRITES_MAX));
 }
 
 static void view_open(struct transaction *t, struct view *v)
@@ -170,7 +182,8 @@ void transaction_prepare_view(struct transaction *t, struct view *v)
 void transaction_run(struct transaction *t, struct view *v, struct buf *reply)
 {
     const struct request *r = t->r;
-    struct reply out = {reply, r->version};
+    struct reply out = {reply, r->version, .failure = &t->failure};
+    t->failure = FAILURE_NONE;
     t->nil ? idempotency_run_watch_failed(v, &r->args, &out)
            : command_run(r->command, v, &r->args, &out);
     follow_check_writes(v, r->command, &r->args);
@@ -191,7 +204,7 @@ static void wait_for_derived_data(struct transaction *t, const struct view *v)
 {
     if (t->node->now + NOT_READY_MARGIN + 2 * node_txn_allowance(t->node) < t->deadline)
         return txn_eval_report(t, TXN_EVAL_RETRY);
-    txn_eval_reject(t, (const char *)v->miss.locked.data);
+    txn_eval_rejectf(t, FAILURE_TRYAGAIN, "%s", (const char *)v->miss.locked.data);
 }
 
 /* `upgraded` is true if the run has already obtained exclusive locks for all its writes. */
@@ -255,8 +268,9 @@ static void evaluate_script(struct transaction *t)
     if (transaction_script_reserve(t)) return transaction_script_run(t);
     t->eval.long_running = true;
     if (t->kind == TXN_KIND_INTERACTIVE)
-        txn_eval_reject(t, "TXNABORT this node runs too many long scripts; nothing was "
-                           "changed; start the transaction again after a pause");
+        txn_eval_rejectf(t, FAILURE_TXNABORT,
+                         "this node runs too many long scripts; nothing was "
+                         "changed; start the transaction again after a pause");
     else
         txn_eval_report(t, TXN_EVAL_RETRY);
 }
@@ -339,7 +353,7 @@ void transaction_evaluate(struct transaction *t)
     if (transaction_script_is_paused(t)) return transaction_script_run(t);
     transaction_advance_time(t);
     if (!budget_available(t->node)) /* the reply needs memory in addition to the rows */
-        txn_eval_reject(t, ERR_MEMORY_BUDGET);
+        txn_eval_reject(t, FAILURE_MEMORY_BUDGET);
     else if (script_must_pause(t))
         evaluate_script(t);
     else if (t->eval.long_running)

@@ -31,8 +31,11 @@ static inline void txn_eval_report(struct transaction *t, enum txn_eval_result r
     t->eval.report(t, result, NULL);
 }
 
-/* Stops the evaluation with TXN_EVAL_REJECTED and the text `error`. */
-void txn_eval_reject(struct transaction *t, const char *error);
+/* Stop the evaluation with TXN_EVAL_REJECTED, and write the error as reply_fail and reply_failf do.
+ */
+void txn_eval_reject(struct transaction *t, enum failure why);
+void txn_eval_rejectf(struct transaction *t, enum failure why, const char *format, ...)
+    __attribute__((format(printf, 3, 4)));
 
 /* Creates the private buffer (t->view) that holds the writes of a BEGIN transaction until
  * COMMIT. */

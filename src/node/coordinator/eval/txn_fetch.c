@@ -126,7 +126,7 @@ static void fetch_more(struct transaction *t, const struct view *v)
     if (lo.size >= 2 && be16_get(lo.data) < SLOT_COUNT)
         i = transaction_part_of_slot(t, be16_get(lo.data));
     if (!budget_available(t->node)) {
-        txn_eval_reject(t, ERR_MEMORY_BUDGET);
+        txn_eval_reject(t, FAILURE_MEMORY_BUDGET);
     } else if (i == t->parts) {
         txn_eval_report(t, TXN_EVAL_RETRY); /* the cluster map has changed */
     } else {
@@ -211,12 +211,10 @@ static void fetch_search_pages(struct transaction *t, struct bytes page)
 
 static void reject_large_read(struct transaction *t)
 {
-    char error[128];
-    snprintf(error, sizeof error,
-             "ERR the transaction reads more than %zu MiB; nothing was changed; split it into "
-             "smaller transactions",
-             node_size_limit(t->node, TXN_ROWS_MAX) >> 20);
-    txn_eval_reject(t, error);
+    txn_eval_rejectf(t, FAILURE_LIMIT,
+                     "the transaction reads more than %zu MiB; nothing was changed; split it into "
+                     "smaller transactions",
+                     node_size_limit(t->node, TXN_ROWS_MAX) >> 20);
 }
 
 /* A transaction that discovers its keys or rows step by step needs a round trip for each step. The
@@ -238,9 +236,10 @@ void transaction_fetch_missing(struct transaction *t, const struct view *v)
     if (remote_rows_bytes(t->rows) > node_size_limit(t->node, TXN_ROWS_MAX))
         reject_large_read(t);
     else if (!t->eval.script && (t->eval.loop_ns > EVAL_TIME_MAX || ++t->fetches > FETCHES_MAX))
-        txn_eval_reject(t, "ERR the transaction needed too many round trips for undeclared "
-                           "keys or for parts of large values; nothing was changed; "
-                           "declare its keys, or split it into smaller transactions");
+        txn_eval_rejectf(t, FAILURE_LIMIT,
+                         "the transaction needed too many round trips for undeclared "
+                         "keys or for parts of large values; nothing was changed; "
+                         "declare its keys, or split it into smaller transactions");
     else if (t->eval.needs_locks)
         txn_eval_report(t, TXN_EVAL_NEEDS_KEYS);
     else if (page.traits & PAGE_SCANS && has_passed_queue(t, buf_bytes(&v->miss.lo)) &&

@@ -55,7 +55,7 @@ static void done(void *ctx)
     if (t->abort_pending)
         transaction_event(t, TXN_EV_GIVE_UP, 0);
     else if (a->job.over_budget)
-        txn_eval_reject(t, ERR_MEMORY_BUDGET);
+        txn_eval_reject(t, FAILURE_MEMORY_BUDGET);
     else
         transaction_offload_done(t, view_of(a));
     txn_offload_free(a);

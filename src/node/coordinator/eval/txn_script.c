@@ -34,15 +34,10 @@
 #define CHECK_WORK_NS    5u    /* estimated cost per written byte of transaction_upgrade_locks */
 #define COMMIT_MARGIN    (250 * MS) /* a run is stopped this long before its deadline */
 
-#define ERR_DEADLINE                                                                               \
-    "ERR the script did not finish within its deadline (10 s, or more between distant nodes), "    \
+#define TEXT_DEADLINE                                                                              \
+    "the script did not finish within its deadline (10 s, or more between distant nodes), "        \
     "which includes waiting for keys and for other scripts; nothing was changed. Declare its "     \
     "keys, or do less work per call"
-
-#define ERR_MEMORY                                                                                 \
-    "OOM this node has used up its memory budget (node-memory), which includes the memory of all " \
-    "scripts that are running; nothing was changed. Retry later, or run fewer large scripts at "   \
-    "once"
 
 enum run_state {
     RUN_IDLE,    /* not started, or finished */
@@ -413,9 +408,10 @@ void transaction_script_run(struct transaction *t)
                n->now + COMMIT_MARGIN + node_cluster_allowance(n) > t->deadline) {
         timeout_count(n, TIMEOUT_LONG);
         bool has_script = script_is_contained_in(t->r->command, &t->r->args);
-        txn_eval_reject(t, has_script ? ERR_DEADLINE : timeout_text(TIMEOUT_LONG));
+        has_script ? txn_eval_rejectf(t, FAILURE_LIMIT, TEXT_DEADLINE)
+                   : txn_eval_reject(t, FAILURE_NO_TURN);
     } else if (!budget_available(n)) {
-        txn_eval_reject(t, ERR_MEMORY);
+        txn_eval_reject(t, FAILURE_SCRIPT_MEMORY_BUDGET);
     } else if (slice_is_over(n)) {
         wait_for_slice(s);
     } else {

@@ -316,7 +316,11 @@ struct transaction {
     /* Counts, for each collection (such as a set or list, identified by a hash), how often the
      * transaction lacked part of it and had to fetch that part from the group's leader. */
     struct map missed;
-    struct buf reply, error;
+    struct buf reply;
+    enum failure failure; /* of that reply */
+    /* The first error that has ended the attempt and allows no retry, with its text. */
+    enum failure error;
+    struct buf error_text;
     struct txn_publishing publishing;
     uint32_t expired; /* number of expired keys that the transaction's writes delete */
     int64_t log_ms;   /* view_lifetime.log_ms of the evaluation that is being committed */
@@ -373,5 +377,20 @@ void transaction_note_cause(struct transaction *t, const char *format, ...)
  * txn_put_name appends to `out`. txn_get_name returns false if `name` is malformed. */
 void txn_put_name(struct buf *out, struct txn_id id);
 bool txn_get_name(struct bytes name, struct txn_id *id);
+
+/* Empties the transaction's reply, and returns a writer for the next one. */
+static inline struct reply transaction_clear_reply(struct transaction *t)
+{
+    buf_clear(&t->reply);
+    t->failure = FAILURE_NONE;
+    return (struct reply){&t->reply, t->r ? t->r->version : 2, .failure = &t->failure};
+}
+/* Returns the value or the failure of the transaction's reply. */
+static inline struct parsed_reply transaction_result(const struct transaction *t)
+{
+    struct parsed_reply result = reply_parse(buf_bytes(&t->reply));
+    if (t->failure) result.failure = t->failure;
+    return result;
+}
 
 #endif

@@ -188,7 +188,7 @@ void txn_trace_response(struct transaction *t, uint32_t step, uint32_t part,
     t->trace->in_flight--;
     s->replied_at = now(t->trace);
     if (g && group_leader_node(g)) s->node = group_leader_node(g);
-    if (result.status != REPLY_STATUS_OK)
+    if (result.failure)
         put_text(s->outcome, sizeof s->outcome, result.bytes);
     else
         snprintf(s->outcome, sizeof s->outcome, "%s", describe_result(t, part, s->phase, result));
@@ -211,9 +211,9 @@ void txn_trace_eval_end(struct transaction *t, const char *outcome)
 void txn_trace_client_reply(struct transaction *t, struct request *r)
 {
     struct txn_trace *trace = t->trace;
-    struct parsed_reply result = request_outcome(r);
+    struct parsed_reply result = request_result(r);
     char text[OUTCOME_BYTES] = "the client's reply is known";
-    if (result.status != REPLY_STATUS_OK) put_text(text, sizeof text, result.bytes);
+    if (result.failure) put_text(text, sizeof text, result.bytes);
     trace->replied_at = now(trace);
     trace->until = trace->node->now + TRACE_WAIT;
     trace->r = r;

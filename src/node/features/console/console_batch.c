@@ -68,7 +68,8 @@ static const char *open_client(struct console_batch *b, struct user *u, uint8_t 
     const char *error = auth_connection_error(b->node, &b->conn);
     if (error) return error;
     /* The HTTP port bounds these clients, and they need no descriptor. */
-    if (reserved_is_needed(b->node) && !reserved_is_for(u)) return ERR_MAX_CLIENTS;
+    if (reserved_is_needed(b->node) && !reserved_is_for(u))
+        return "ERR max number of clients reached";
     struct client *c = client_new(b->node, &b->conn);
     b->closed = false;
     c->version = 3;

@@ -73,7 +73,7 @@ void migrate_free_all(struct node *n)
 /* ---- replies to the client ---- */
 
 /* Makes an error the reply, unless an earlier key has failed. */
-__attribute__((format(printf, 2, 3))) static void note_error(struct migration *m,
+__attribute__((format(printf, 3, 4))) static void note_error(struct migration *m, enum failure why,
                                                              const char *format, ...)
 {
     char text[TARGET_REPLY_MAX];
@@ -81,7 +81,7 @@ __attribute__((format(printf, 2, 3))) static void note_error(struct migration *m
     va_start(args, format);
     (void)vsnprintf(text, sizeof text, format, args);
     va_end(args);
-    if (!m->request->reply.size) reply_error(&(struct reply){&m->request->reply, 2}, text);
+    if (!m->request->reply.size) reply_relay(REQUEST_REPLY(m->request), why, bytes_str(text));
 }
 
 static void finish(struct migration *m)
@@ -96,7 +96,8 @@ static void finish(struct migration *m)
 
 static void fail_io(struct migration *m, const char *cause)
 {
-    note_error(m, "IOERR error or timeout %s target instance: %s; the current key was kept here",
+    note_error(m, FAILURE_IOERR,
+               "IOERR error or timeout %s target instance: %s; the current key was kept here",
                m->step == STEP_PING ? "connecting to" : "reading from", cause);
     finish(m);
 }
@@ -106,7 +107,8 @@ static bool failed_here(struct migration *m, struct parsed_reply got)
 {
     if (got.type != REPLY_TYPE_ERROR) return false;
     /* Such an error may say that nothing was changed, which is true only of this step. */
-    note_error(m, "%.*s (MIGRATE stopped at key %u of %u; the target may have a copy of it)",
+    note_error(m, got.failure,
+               "%.*s (MIGRATE stopped at key %u of %u; the target may have a copy of it)",
                (int)got.bytes.size, got.bytes.data, m->key + 1, m->args.key_count);
     finish(m);
     return true;
@@ -189,8 +191,7 @@ static void on_deleted(void *ctx, struct parsed_reply got)
 {
     struct migration *m = ctx;
     struct client *c = m->request->client;
-    m->request->failure.partly_done |=
-        got.type == REPLY_TYPE_ARRAY || got.status == REPLY_STATUS_UNKNOWN;
+    m->request->failure.partly_done |= got.type == REPLY_TYPE_ARRAY || reply_is_unknown(got);
     if (failed_here(m, got)) return;
     if (got.type == REPLY_TYPE_ARRAY) {
         uint32_t group = m->node->slot_group[node_slot(m->node, current_key(m))];
@@ -201,7 +202,7 @@ static void on_deleted(void *ctx, struct parsed_reply got)
     } else if (m->args.replace && m->attempts < ATTEMPTS_MAX) {
         return begin_key(m);
     } else {
-        note_error(m,
+        note_error(m, FAILURE_OWN,
                    "ERR key %u of %u was written during MIGRATE, or its leader changed; the key "
                    "was kept here and the target has an older copy; %s",
                    m->key + 1, m->args.key_count,
@@ -229,7 +230,8 @@ static void on_dumped(void *ctx, struct parsed_reply got)
     (void)reply_parse_next(&got, &dump);
     if (failed_here(m, got) || failed_here(m, ttl) || failed_here(m, dump)) return;
     if (dump.type != REPLY_TYPE_STRING && m->attempts > 1)
-        note_error(m, "ERR key %u of %u was deleted during MIGRATE, but the target has a copy",
+        note_error(m, FAILURE_OWN,
+                   "ERR key %u of %u was deleted during MIGRATE, but the target has a copy",
                    m->key + 1, m->args.key_count);
     if (dump.type != REPLY_TYPE_STRING) return next_key(m);
     m->found_key = true;
@@ -260,7 +262,7 @@ static void begin_key(struct migration *m)
 {
     if (m->key == m->args.key_count || !m->request->client) return finish(m);
     if (!budget_available(m->node)) {
-        note_error(m, ERR_MEMORY_BUDGET);
+        if (!m->request->reply.size) request_set_error(m->request, FAILURE_MEMORY_BUDGET);
         return finish(m);
     }
     m->attempts++;
@@ -277,10 +279,10 @@ static void on_target_reply(struct migration *m, struct parsed_reply got)
     if (!refused && (got.type != REPLY_TYPE_SIMPLE || !bytes_equal(got.bytes, expected)))
         return fail_io(m, "it is not a Redis server");
     bool needs_auth =
-        bytes_starts_with(got.bytes, "NOAUTH") || bytes_starts_with(got.bytes, "NOPERM");
+        error_code_of(got.bytes) == ERROR_NOAUTH || error_code_of(got.bytes) == ERROR_NOPERM;
     if (refused && !(m->step == STEP_PING && needs_auth)) {
-        note_error(m, "ERR Target instance replied with error: %.*s", (int)got.bytes.size,
-                   got.bytes.data);
+        note_error(m, FAILURE_OWN, "ERR Target instance replied with error: %.*s",
+                   (int)got.bytes.size, got.bytes.data);
         return m->step == STEP_RESTORE ? next_key(m) : finish(m);
     }
     if (m->step == STEP_RESTORE) return on_restored(m);
@@ -380,20 +382,25 @@ static bool may_start(struct local_context *l, char address[ADDRESS_MAX])
     if (!error && !put_address(&args, address)) error = "ERR the host or the port is invalid";
     if (!error && !is_listed(l->n, "*") && !is_listed(l->n, address))
         error = "ERR the setting migrate-targets does not allow MIGRATE to this host and port";
-    if (!error && is_unlisted_name(l->n, address) && !may_look_up_names(l->n))
-        error = "TRYAGAIN MIGRATE has failed to connect to too many host names; wait, use an IP "
-                "address, or list the target in migrate-targets";
-    if (!error && running >= MIGRATIONS_MAX)
-        error = "TRYAGAIN this node runs too many MIGRATE commands; nothing was changed";
-    if (error) reply_error(l->out, error);
-    return !error && command_check_keys(l->cmd, l->a, l->out);
+    if (error)
+        reply_error(l->out, error);
+    else if (is_unlisted_name(l->n, address) && !may_look_up_names(l->n))
+        reply_failf(l->out, FAILURE_TRYAGAIN,
+                    "MIGRATE has failed to connect to too many host names; wait, use an IP "
+                    "address, or list the target in migrate-targets");
+    else if (running >= MIGRATIONS_MAX)
+        reply_failf(l->out, FAILURE_TRYAGAIN,
+                    "this node runs too many MIGRATE commands; nothing was changed");
+    else
+        return command_check_keys(l->cmd, l->a, l->out);
+    return false;
 }
 
 void migrate_command(struct local_context *l)
 {
     static const struct io_handler handler = {on_opened, on_data, .closed = on_closed};
     char address[ADDRESS_MAX];
-    if (follow_local_epoch(l->n) % 2) return reply_error(l->out, follow_error(VIEW_FOLLOWING));
+    if (follow_local_epoch(l->n) % 2) return reply_fail(l->out, FAILURE_FOLLOWING);
     if (!may_start(l, address)) return;
     struct migration *m = mem_zalloc(sizeof *m);
     m->node = l->n;

@@ -89,14 +89,14 @@ static void finish(struct request *r)
 static void on_lookup_reply(void *ctx, struct parsed_reply got)
 {
     struct snapshot_lookup *q = ctx;
-    struct reply out = {&q->r->reply, q->r->version};
+    struct reply out = request_reply(q->r);
     struct db_snapshot_meta s;
     if (q->node->lifecycle.dead) {
         mem_free(q);
         return;
     }
-    if (got.status != REPLY_STATUS_OK)
-        reply_error_bytes(&out, got.bytes);
+    if (got.failure)
+        reply_relay(&out, got.failure, got.bytes);
     else if (got.type == REPLY_TYPE_NIL || !db_snapshot_meta_get(got.bytes, &s))
         q->handle(q, NULL, &out);
     else
@@ -134,8 +134,9 @@ static void send_lookup(struct local_context *l, const char *verb, uint64_t ttl_
 
 static void reply_no_snapshot(struct reply *out)
 {
-    reply_error(out, "NOSNAPSHOT the snapshot does not exist, has expired or was dropped; create a "
-                     "new one with SNAPSHOT CREATE");
+    reply_failf(out, FAILURE_NO_SNAPSHOT,
+                "the snapshot does not exist, has expired or was dropped; create a "
+                "new one with SNAPSHOT CREATE");
 }
 
 /* Writes a snapshot as a map: for SNAPSHOT INFO if `details` is set, otherwise for SNAPSHOT LIST.
@@ -199,7 +200,7 @@ static void handle_renew(struct snapshot_lookup *q, const struct db_snapshot_met
 static void on_list_reply(void *ctx, struct parsed_reply got)
 {
     struct snapshot_lookup *q = ctx;
-    struct reply out = {&q->r->reply, q->r->version};
+    struct reply out = request_reply(q->r);
     if (q->node->lifecycle.dead) {
         mem_free(q);
         return;
@@ -212,7 +213,7 @@ static void on_list_reply(void *ctx, struct parsed_reply got)
             put_snapshot(q->node, &s, false, &out);
         }
     } else {
-        reply_error_bytes(&out, got.bytes);
+        reply_relay(&out, got.failure, got.bytes);
     }
     finish(q->r);
     mem_free(q);
@@ -438,32 +439,34 @@ static void put_records(const struct scan *s, struct reply *out)
 static void scan_done(void *ctx)
 {
     struct scan *s = ctx;
-    struct reply out = {&s->r->reply, s->r->version};
+    struct reply out = request_reply(s->r);
     node_begin_event(s->node);
     s->node->stats.refused_memory += s->job.over_budget;
     if (s->job.over_budget)
-        reply_error(&out, ERR_MEMORY_BUDGET);
+        reply_fail(&out, FAILURE_MEMORY_BUDGET);
     else if (s->meter.exhausted)
-        reply_error(&out, GLOB_TOO_COSTLY);
+        reply_fail(&out, FAILURE_PATTERN_TOO_COSTLY);
     else if (s->result == SNAPSHOT_MORE || s->result == SNAPSHOT_END)
         put_records(s, &out);
     else if (s->result == SNAPSHOT_E_TOO_LARGE)
-        reply_errorf(&out,
-                     "ERR a collection in this split is larger than %u MiB; scan without "
-                     "WITHVALUES, and read the value in parts with SNAPSHOT PART",
-                     SNAPSHOT_VALUE_MAX >> 21);
+        reply_failf(&out, FAILURE_LIMIT,
+                    "a collection in this split is larger than %u MiB; scan without "
+                    "WITHVALUES, and read the value in parts with SNAPSHOT PART",
+                    SNAPSHOT_VALUE_MAX >> 21);
     else
-        reply_error(&out, "IOERR the storage engine failed to read the snapshot; retry on another "
-                          "node that SNAPSHOT SPLITS lists");
+        reply_failf(&out, FAILURE_IOERR,
+                    "the storage engine failed to read the snapshot; retry on another "
+                    "node that SNAPSHOT SPLITS lists");
     finish(s->r);
     scan_free(s);
 }
 
-static void scan_opened(void *ctx, struct snapshot_stream *stream, const char *error)
+static void scan_opened(void *ctx, struct snapshot_stream *stream, enum failure why,
+                        const char *error)
 {
     struct scan *s = ctx;
     if (error) {
-        reply_error(&(struct reply){&s->r->reply, s->r->version}, error);
+        reply_failf(REQUEST_REPLY(s->r), why, "%s", error);
         finish(s->r);
         scan_free(s);
         return;
@@ -544,7 +547,7 @@ void snapshot_start_read(struct request *r)
 {
     uint64_t snapshot_id;
     uint16_t lo, hi;
-    struct reply out = {&r->reply, r->version};
+    struct reply out = request_reply(r);
     struct scan *s = mem_zalloc(sizeof *s);
     *s = (struct scan){.node = r->node, .r = r};
     list_push(&exports_of(s->node)->scans, &s->link);

@@ -68,7 +68,8 @@ struct dump {
     struct buf out; /* bytes of the dump that the connection does not have yet */
     uint64_t checksum;
     char mark[MARK_BYTES + 1]; /* empty until the transfer has begun */
-    char error[200];           /* the last failure */
+    enum failure failure;      /* the last one */
+    char error[200];           /* its text */
 };
 
 /* A command that runs on this node for a dump of node `from`. It may outlive that dump. */
@@ -80,8 +81,9 @@ struct call {
     struct request *read; /* NULL unless the command reads from the snapshot */
 };
 
-static void fail(struct dump *d, struct bytes error)
+static void fail(struct dump *d, enum failure why, struct bytes error)
 {
+    d->failure = why;
     (void)snprintf(d->error, sizeof d->error, "%.*s", (int)error.size, error.data);
     d->failed = true;
 }
@@ -95,9 +97,11 @@ static uint16_t node_after(const struct node *n, uint16_t id)
 }
 
 /* Moves on to the next node after a failed read. Returns false once all nodes have been tried. */
-static bool try_next_source(struct dump *d, struct bytes error)
+static bool try_next_source(struct dump *d, struct parsed_reply got)
 {
-    bool lacks_part = bytes_starts_with(error, "NOSNAPSHOT");
+    struct bytes error = got.bytes;
+    bool lacks_part = got.failure == FAILURE_NO_SNAPSHOT;
+    if (!lacks_part) d->failure = FAILURE_TRYAGAIN;
     if (!lacks_part)
         (void)snprintf(d->error, sizeof d->error,
                        "TRYAGAIN cannot read the snapshot on node %u: %.*s", d->source,
@@ -106,8 +110,9 @@ static bool try_next_source(struct dump *d, struct bytes error)
     d->source = node_after(d->node, d->source);
     if (d->source != d->node->identity.node) return true;
     if (!d->source_may_exist)
-        fail(d, BYTES("NOSNAPSHOT the snapshot was dropped, or the nodes that had a part of it "
-                      "have restarted"));
+        fail(d, FAILURE_NO_SNAPSHOT,
+             BYTES("NOSNAPSHOT the snapshot was dropped, or the nodes that had a part of it "
+                   "have restarted"));
     d->source_may_exist = false;
     return false;
 }
@@ -201,13 +206,14 @@ static void dump_take(struct dump *d, struct parsed_reply got)
     bool pauses = false;
     d->call_id = 0;
     if (got.type == REPLY_TYPE_ERROR && d->step == STEP_READ)
-        pauses = !try_next_source(d, got.bytes);
+        pauses = !try_next_source(d, got);
     else if (got.type == REPLY_TYPE_ERROR)
-        fail(d, got.bytes);
+        fail(d, got.failure, got.bytes);
     else if (take[d->step](d, got))
         note_progress(d);
     else
-        fail(d, BYTES("ERR a node sent an unexpected reply while the dump was read; retry"));
+        fail(d, FAILURE_OWN,
+             BYTES("ERR a node sent an unexpected reply while the dump was read; retry"));
     timer_set(&n->timers, &d->timer, n->now + (pauses && !d->failed ? CHECK_NS : 0));
 }
 
@@ -239,6 +245,8 @@ static void on_call_done(void *ctx, struct parsed_reply got)
     struct node *n = call->node;
     SCOPED_BUF id = {0};
     buf_u64(&id, call->id);
+    buf_u8(&id, failure_outcome(got.failure));
+    buf_u8(&id, got.failure);
     if (call->from == n->identity.node)
         deliver(n, call->id, got);
     else if (!n->lifecycle.dead)
@@ -269,9 +277,14 @@ static void on_read(struct node *n, uint16_t from, struct reader *r)
 static void on_reply(struct node *n, struct reader *r)
 {
     uint64_t id = reader_u64(r);
+    uint8_t outcome = reader_u8(r), failure = reader_u8(r);
     struct bytes reply = reader_take(r, reader_remaining(r));
-    r->bad |= !reply.size || reply_parse_size(reply) != (int64_t)reply.size;
-    if (!r->bad) deliver(n, id, reply_parse(reply));
+    r->bad |=
+        !reply.size || reply_parse_size(reply) != (int64_t)reply.size || outcome > OUTCOME_UNKNOWN;
+    if (r->bad) return;
+    struct parsed_reply got = reply_parse(reply);
+    if (got.failure && outcome) got.failure = failure_decode(outcome, failure);
+    deliver(n, id, got);
 }
 
 bool sync_on_notice(struct peer *p, uint8_t message, struct reader *r)
@@ -297,7 +310,8 @@ static void put_read(struct dump *d, struct buf *out)
 
 static void on_source_lost(struct dump *d)
 {
-    dump_take(d, reply_parse(BYTES("-TRYAGAIN it is unreachable or did not reply in time\r\n")));
+    dump_take(d, reply_of_failure(FAILURE_TRYAGAIN,
+                                  BYTES("TRYAGAIN it is unreachable or did not reply in time")));
 }
 
 static void send_read(struct dump *d)
@@ -383,7 +397,7 @@ static void finish(struct dump *d)
     if (d->mark[0] && c)
         client_disconnect(c, !d->failed);
     else if (d->failed)
-        reply_error(&(struct reply){&r->reply, 2}, d->error);
+        reply_relay(REQUEST_REPLY(r), d->failure, bytes_str(d->error));
     dump_free(d);
     request_release_parent(r);
     request_done(r);
@@ -412,8 +426,9 @@ static void check_progress(struct dump *d, size_t backlog)
     d->unsent = backlog;
     if (d->node->now - d->progress_at < STALL_NS) return;
     if (backlog > IO_OUT_HIGH || d->step == STEP_CLOSE)
-        fail(d, BYTES("the client has read nothing for 60 s"));
-    if (!d->error[0]) fail(d, BYTES("TRYAGAIN the snapshot could not be read for 60 s"));
+        fail(d, FAILURE_OWN, BYTES("the client has read nothing for 60 s"));
+    if (!d->error[0])
+        fail(d, FAILURE_TRYAGAIN, BYTES("TRYAGAIN the snapshot could not be read for 60 s"));
     d->failed = true;
 }
 
@@ -429,7 +444,7 @@ static void on_timer(struct timer *timer)
     /* Output to a closed connection is discarded without an error. As in Redis, a half-close
      * therefore ends the dump too. */
     if (c && c->conn->ended && d->step != STEP_CLOSE && !MUTANT(dump_outlives_client))
-        fail(d, BYTES("ERR the client has closed its connection"));
+        fail(d, FAILURE_OWN, BYTES("ERR the client has closed its connection"));
     if (!c || d->failed) return finish(d);
     if (d->snapshot_id && n->now >= d->renew_at) {
         d->renew_at = n->now + RENEW_NS;
@@ -464,23 +479,25 @@ void psync_command(struct local_context *l)
 
 static const char *sync_refusal(const struct local_context *l)
 {
-    const struct list *all = &exports_of(l->n)->dumps;
-    unsigned running = 0, wanted = REPLCONF_EOF | REPLCONF_RDB_ONLY;
-    for (const struct list *at = all->next; at != all; at = at->next) running++;
+    unsigned wanted = REPLCONF_EOF | REPLCONF_RDB_ONLY;
     if ((l->c->labels.feature[FEATURE_EXPORT] & wanted) != wanted)
         return "ERR synod cannot be the master of a Redis replica, which would silently go stale; "
                "for a copy, use `synod export` or redis-cli 7.0 or later with --rdb";
     if (l->c->subscriber || l->c->tracker || !list_empty(&l->c->monitor))
         return "ERR SYNC needs a connection without subscriptions, tracking or MONITOR";
-    if (running >= DUMPS_MAX)
-        return "TRYAGAIN this node is sending too many dumps; wait, or use another node";
     return NULL;
 }
 
 void sync_command(struct local_context *l)
 {
     const char *refusal = sync_refusal(l);
+    const struct list *all = &exports_of(l->n)->dumps;
+    unsigned running = 0;
+    for (const struct list *at = all->next; at != all; at = at->next) running++;
     if (refusal) return reply_error(l->out, refusal);
+    if (running >= DUMPS_MAX)
+        return reply_failf(l->out, FAILURE_TRYAGAIN,
+                           "this node is sending too many dumps; wait, or use another node");
     struct dump *d = mem_zalloc(sizeof *d);
     *d = (struct dump){.node = l->n,
                        .request = request_new_parent(l->c, l->cmd, l->a),

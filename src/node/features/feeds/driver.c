@@ -15,7 +15,7 @@ static struct feed_driver *on_reply(struct feed_outbox *o, struct parsed_reply g
     if (!feed_outbox_release(o)) return NULL;
     o->driver.sending = false;
     timer_set(&o->node->timers, &o->group->schedule.tick_timer, o->node->now);
-    if (got.status == REPLY_STATUS_OK) return &o->driver;
+    if (!got.failure) return &o->driver;
     o->driver.retry_at = o->node->now + RETRY_NS;
     return NULL;
 }

@@ -40,7 +40,7 @@ static void local_feed_change(struct local_context *l)
 static void on_info(void *ctx, struct parsed_reply got)
 {
     struct request *r = ctx;
-    struct reply out = {&r->reply, r->version};
+    struct reply out = request_reply(r);
     if (got.type == REPLY_TYPE_ARRAY) {
         struct node *n = r->node;
         reply_map(&out, (size_t)got.number / 2 + 1);
@@ -48,7 +48,7 @@ static void on_info(void *ctx, struct parsed_reply got)
         reply_bulk(&out, BYTES("now"));
         reply_i64(&out, commit_clock_now_ms(&n->commit_clock, n->wall_ms, n->now));
     } else {
-        reply_error_bytes(&out, got.bytes);
+        reply_relay(&out, got.failure, got.bytes);
     }
     request_release_parent(r);
     request_done(r);

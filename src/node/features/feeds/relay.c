@@ -150,7 +150,8 @@ static void on_appended(void *ctx, struct parsed_reply got)
     group_mark_active(q->outbox->group);
     if (!same_feed) return;
     if (got.type != REPLY_TYPE_INTEGER) {
-        r->retry_at = n->now + (bytes_starts_with(got.bytes, "OOM") ? NO_SPACE_RETRY_NS : RETRY_NS);
+        r->retry_at =
+            n->now + (failure_code(got.failure) == ERROR_OOM ? NO_SPACE_RETRY_NS : RETRY_NS);
         return;
     }
     feed_totals_of(n)->relayed += r->sent;

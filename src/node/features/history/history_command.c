@@ -32,12 +32,12 @@ static void call_free(struct node *n, struct call *call)
 static void call_finish(struct node *n, struct call *call, struct bytes report, const char *cause)
 {
     struct request *r = call->request;
-    struct reply out = {&r->reply, r->version};
+    struct reply out = request_reply(r);
     if (report.size)
         reply_bulk(&out, report);
     else
-        reply_errorf(&out, "TRYAGAIN cannot read the history of node %u, because %s",
-                     call->node ? call->node : n->identity.node, cause);
+        reply_failf(&out, FAILURE_TRYAGAIN, "cannot read the history of node %u, because %s",
+                    call->node ? call->node : n->identity.node, cause);
     call_free(n, call);
     request_release_parent(r);
     request_done(r);
@@ -171,7 +171,7 @@ static void local_history(struct local_context *l)
     if (!other && !n->config.history_bytes)
         return reply_error(l->out, "ERR this node keeps no history");
     if (calls->count == HISTORY_QUERIES_MAX || (!other && !history_enqueue(n, &q)))
-        return reply_error(l->out, "TRYAGAIN too many queries of the history are waiting");
+        return reply_failf(l->out, FAILURE_TRYAGAIN, "too many queries of the history are waiting");
     if (other && !send_query(n, other, &q))
         return reply_errorf(l->out, "ERR node %u is unreachable, and only it has its history",
                             other);

@@ -103,13 +103,21 @@ static void finish(struct job_request *c)
 
 static struct reply reply_of(struct job_request *c)
 {
-    return (struct reply){&c->r->reply, c->r->version};
+    return request_reply(c->r);
 }
 
 static void finish_with_error(struct job_request *c, const char *text)
 {
     struct reply out = reply_of(c);
     reply_error(&out, text);
+    finish(c);
+}
+
+/* `text` starts with the error's code. If it is NULL, the table has the text. */
+static void finish_refused(struct job_request *c, enum failure why, const char *text)
+{
+    struct reply out = reply_of(c);
+    text ? reply_relay(&out, why, bytes_str(text)) : reply_fail(&out, why);
     finish(c);
 }
 
@@ -122,10 +130,10 @@ static void finish_with_failure(struct job_request *c, struct bytes why)
 
 static void finish_with_outcome(struct job_request *c, struct parsed_reply got)
 {
-    if (got.status != REPLY_STATUS_OK)
-        reply_error_bytes(&(struct reply){&c->r->reply, c->r->version}, got.bytes);
+    if (got.failure)
+        reply_relay(REQUEST_REPLY(c->r), got.failure, got.bytes);
     else
-        reply_error(&(struct reply){&c->r->reply, c->r->version}, ERR_OUTCOME_UNKNOWN);
+        reply_fail(REQUEST_REPLY(c->r), FAILURE_LEADER_LOST);
     finish(c);
 }
 
@@ -136,11 +144,11 @@ static bool deny(struct node *n, const struct user *u, const struct command *cmd
 {
     struct denial d = {DENIED_KEY, cmd, name};
     acl_log_add(n, requester, bytes_str(u->name), &d, "toplevel");
-    reply_errorf(out,
-                 "NOPERM User %s has no permissions to access '%.*s': a job's name, MATCH pattern "
-                 "and INTO prefix must all be within the user's key patterns for its database, and "
-                 "REPLACE needs DEL",
-                 u->name, (int)(name.size < 128 ? name.size : 128), name.data);
+    reply_failf(out, FAILURE_NOPERM,
+                "User %s has no permissions to access '%.*s': a job's name, MATCH pattern "
+                "and INTO prefix must all be within the user's key patterns for its database, and "
+                "REPLACE needs DEL",
+                u->name, (int)(name.size < 128 ? name.size : 128), name.data);
     return false;
 }
 
@@ -272,7 +280,7 @@ static void on_result_formatted(void *ctx)
 {
     struct job_request *c = ctx;
     node_begin_event(c->node);
-    if (c->format_work.over_budget) return finish_with_error(c, ERR_MEMORY_BUDGET);
+    if (c->format_work.over_budget) return finish_refused(c, FAILURE_MEMORY_BUDGET, NULL);
     buf_deinit(&c->r->reply);
     c->r->reply = c->result;
     c->result = (struct buf){0};
@@ -283,7 +291,7 @@ static void on_result_fetched(void *ctx, struct gathered *result)
 {
     struct job_request *c = ctx;
     c->gather = NULL;
-    if (result->error) return finish_with_error(c, result->error);
+    if (result->failure) return finish_refused(c, result->failure, result->error);
     buf_move(&c->pairs, &result->pairs);
     buf_clear(&c->cursor);
     buf_move(&c->cursor, &result->cursor);
@@ -319,11 +327,11 @@ static void fetch_next_result(struct node *n)
 static void reject_whole_result(struct job_request *c)
 {
     struct reply out = reply_of(c);
-    reply_errorf(&out,
-                 "ERR the job's result has more than %zu MiB, the limit for one reply; read it in "
-                 "pages with JOB RESULT %.*s CURSOR 0",
-                 node_size_limit(c->node, RESULT_BYTES_MAX) >> 20, (int)c->name.size,
-                 (const char *)c->name.data);
+    reply_failf(&out, FAILURE_LIMIT,
+                "the job's result has more than %zu MiB, the limit for one reply; read it in "
+                "pages with JOB RESULT %.*s CURSOR 0",
+                node_size_limit(c->node, RESULT_BYTES_MAX) >> 20, (int)c->name.size,
+                (const char *)c->name.data);
     c->id = 0;
     finish(c);
 }
@@ -668,7 +676,7 @@ static void submit(struct client *client, const struct command *cmd, const struc
     }
     if (!complete_spec(client, &spec, out)) return;
     if (client->node->config.scripting_disabled && spec.kind != JOB_KIND_QUERY)
-        return reply_error(out, SCRIPT_DISABLED);
+        return reply_fail(out, FAILURE_SCRIPTING_DISABLED);
     if (!is_permitted(client->node, client->user_id, client, cmd, op, spec.name, &spec, out))
         return;
     if (run) {

@@ -216,12 +216,12 @@ static void replace_too_large(struct owned_job *o)
 static void published(void *ctx, struct parsed_reply got)
 {
     struct owned_job *o = ctx;
-    bool transient = reply_is_retryable(got) || got.status == REPLY_STATUS_OOM;
+    bool transient = failure_is_transient(got.failure) || failure_code(got.failure) == ERROR_OOM;
     if (reply_is_integer(got, 1))
         step_event(o, JOB_EV_PUBLISHED);
     else if (reply_is_integer(got, 0))
         step_event(o, JOB_EV_DEPOSED);
-    else if (got.status == REPLY_STATUS_UNKNOWN)
+    else if (reply_is_unknown(got))
         step_event(o, JOB_EV_PUBLISH_UNKNOWN);
     else
         publish_failed(o, got.bytes, transient);
@@ -320,9 +320,9 @@ static void gathered(void *ctx, struct gathered *result)
     size_t bytes_max = node_size_limit(o->node, JOB_PUBLISH_BYTES);
     uint32_t keys_max = jobs_state_of(o->node)->into_keys_max;
     o->gather = NULL;
-    if (result->error) {
-        struct bytes error = bytes_str(result->error);
-        return publish_failed(o, error, !bytes_starts_with(error, "ERR"));
+    if (result->failure) {
+        const char *error = result->error ? result->error : failure_text(result->failure);
+        return publish_failed(o, bytes_str(error), result->failure != FAILURE_OWN);
     }
     if (result->more && !MUTANT(job_into_stores_first_page))
         return publish_too_large(o, keys_max, "keys");

@@ -142,11 +142,11 @@ void gather_cancel(struct gather *g)
     mem_free(g);
 }
 
-static void end(struct gather *g, const char *error)
+static void end(struct gather *g, enum failure why, const char *error)
 {
     struct gather_options options = g->options;
-    struct gathered result = {.error = error};
-    if (!error) {
+    struct gathered result = {.failure = why, .error = error};
+    if (!why) {
         result = g->result;
         g->result.pairs = (struct buf){0};
         result.more = g->queued;
@@ -258,9 +258,9 @@ static void advance(struct gather *g)
         if (l->evicted)
             lane_read(l);
         else if (!lane_take(l))
-            return end(g, ERR_INCOMPLETE);
+            return end(g, FAILURE_OWN, ERR_INCOMPLETE);
     }
-    if (!g->reads) end(g, NULL);
+    if (!g->reads) end(g, FAILURE_NONE, NULL);
 }
 
 static void on_piece(void *ctx, struct parsed_reply got)
@@ -268,12 +268,12 @@ static void on_piece(void *ctx, struct parsed_reply got)
     struct lane *l = ctx;
     struct gather *g = l->gather;
     g->reads--;
-    if (got.type == REPLY_TYPE_NIL) return end(g, ERR_INCOMPLETE);
-    if (got.type != REPLY_TYPE_STRING) return end(g, ERR_UNREADABLE);
-    if (!budget_available(g->node)) return end(g, ERR_MEMORY_BUDGET);
+    if (got.type == REPLY_TYPE_NIL) return end(g, FAILURE_OWN, ERR_INCOMPLETE);
+    if (got.type != REPLY_TYPE_STRING) return end(g, FAILURE_TRYAGAIN, ERR_UNREADABLE);
+    if (!budget_available(g->node)) return end(g, FAILURE_MEMORY_BUDGET, NULL);
     lane_set_data(l, got.bytes);
     l->evicted = false;
-    if (!lane_enqueue(l)) return end(g, ERR_INCOMPLETE);
+    if (!lane_enqueue(l)) return end(g, FAILURE_OWN, ERR_INCOMPLETE);
     if (g->held_bytes > node_size_limit(g->node, HELD_BYTES_MAX)) lane_evict(l);
     advance(g);
 }

@@ -11,12 +11,14 @@
 
 #include "job/job_state.h"
 #include "job/task_value.h"
+#include "redis/protocol/failure.h"
 
 struct node;
 struct gather;
 
 struct gathered {
-    const char *error; /* An error reply for a client; if set, the other fields are empty. */
+    enum failure failure; /* If set, the fields after `error` are empty. */
+    const char *error; /* Its reply for a client, or NULL if the table of failures has the text. */
     struct buf pairs;  /* Encoded pairs (job/task_value.h). The callback may move this buffer. */
     uint64_t rows;     /* The number of pairs that are not notes. */
     bool more;         /* A limit was reached before the end of the result. */

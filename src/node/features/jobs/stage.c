@@ -11,7 +11,7 @@ static void on_stage_reply(void *ctx, struct parsed_reply got)
     struct task_attempt *a = ctx;
     if (a->state != TASK_STAGING) return;
     a->stage_in_flight = false;
-    if (got.status != REPLY_STATUS_OOM) a->had_space_at = a->node->now;
+    if (failure_code(got.failure) != ERROR_OOM) a->had_space_at = a->node->now;
     if (a->node->now - a->had_space_at > TASK_NO_SPACE_TIMEOUT) {
         attempt_fail(a, JOB_REPORT_FAILED, "group 0 cannot store the result: %.*s",
                      (int)got.bytes.size, (const char *)got.bytes.data);

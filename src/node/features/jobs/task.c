@@ -227,7 +227,7 @@ void attempt_fail(struct task_attempt *a, uint8_t status, const char *format, ..
 
 static void open_later(struct task_attempt *a);
 
-static void opened(void *ctx, struct snapshot_stream *s, const char *error)
+static void opened(void *ctx, struct snapshot_stream *s, enum failure why, const char *error)
 {
     struct task_attempt *a = ctx;
     struct node *n = a->node;
@@ -240,8 +240,8 @@ static void opened(void *ctx, struct snapshot_stream *s, const char *error)
         snapshot_select(s, a->spec.db);
         enter(a, TASK_RUNNING);
         attempt_next(a);
-    } else if (strncmp(error, "NOSNAPSHOT ", 11) == 0) {
-        attempt_fail(a, JOB_REPORT_UNFIT, "%s", error + 11);
+    } else if (why == FAILURE_NO_SNAPSHOT) {
+        attempt_fail(a, JOB_REPORT_UNFIT, "%s", error);
     } else if (n->now - a->began_at > TASK_OPEN_TIMEOUT) {
         attempt_fail(a, JOB_REPORT_FAILED, "the snapshot cannot be read: %s", error);
     } else {

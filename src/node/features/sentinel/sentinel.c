@@ -311,7 +311,7 @@ static void sentinel_reset(struct local_context *l)
     struct glob_meter meter = {0};
     for (struct bytes rest = master_names(l->n), name; (name = setting_next_word(&rest)).size;)
         count += glob_metered(&meter, l->a->v[2], name, false);
-    meter.exhausted ? reply_error(l->out, GLOB_TOO_COSTLY) : reply_i64(l->out, count);
+    meter.exhausted ? reply_fail(l->out, FAILURE_PATTERN_TOO_COSTLY) : reply_i64(l->out, count);
 }
 
 static void sentinel_flush_config(struct local_context *l)

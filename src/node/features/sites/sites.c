@@ -65,12 +65,12 @@ static void sites_tick(struct node *n)
 static void on_listed(void *ctx, struct parsed_reply got)
 {
     struct request *r = ctx;
-    struct reply out = {&r->reply, r->version};
+    struct reply out = request_reply(r);
     if (got.type == REPLY_TYPE_ARRAY) {
         reply_array(&out, (size_t)got.number);
         buf_append_bytes(&r->reply, got.bytes);
     } else {
-        reply_error_bytes(&out, got.bytes);
+        reply_relay(&out, got.failure, got.bytes);
     }
     request_release_parent(r);
     request_done(r);

@@ -287,12 +287,12 @@ static void on_committed(struct applier *a, struct bytes reply)
 }
 
 /* A large row cannot be divided, so its steps may exceed a limit of a node. */
-static void report_failure(struct applier *a, struct bytes error)
+static void report_failure(struct applier *a, struct parsed_reply error)
 {
     bool may_be_large =
         a->status.state.loading || a->pending.batch.effects.size > 2 * step_bytes(a->node);
-    bool hit_limit = may_be_large && (bytes_starts_with(error, "ERR ") ||
-                                      bytes_equal(error, BYTES(ERR_MEMORY_BUDGET)));
+    bool hit_limit =
+        may_be_large && (error.failure == FAILURE_LIMIT || error.failure == FAILURE_MEMORY_BUDGET);
     SCOPED_BUF text = {0};
     buf_printf(&text, "%s",
                hit_limit
@@ -300,7 +300,7 @@ static void report_failure(struct applier *a, struct bytes error)
                      "each node of this cluster with at least the primary's --memory and "
                      "a larger --wal-segment-size, or make a new standby. The step's error was: "
                    : "a step has failed in this cluster, and is retried: ");
-    buf_append_bytes(&text, error);
+    buf_append_bytes(&text, error.bytes);
     set_error(a, buf_bytes(&text), false);
     a->fetch_failed = false;
     a->send_at = a->node->now + interval(a->node) / (hit_limit ? 1 : POLLS_PER_INTERVAL);
@@ -310,18 +310,18 @@ static void report_failure(struct applier *a, struct bytes error)
  * A leader with less memory than this node may have rejected it for its size. */
 static void on_failed(struct applier *a, struct parsed_reply reply)
 {
-    struct bytes word = BYTES(STANDBY_STALE);
+
     bool too_large = a->step_kind == STEP_TAKES_BATCH && !a->pending.in_parts &&
-                     a->pending.batch.effects.size > step_bytes(a->node) && reply.bytes.size > 4 &&
-                     memcmp(reply.bytes.data, "ERR ", 4) == 0;
+                     a->pending.batch.effects.size > step_bytes(a->node) &&
+                     reply.failure == FAILURE_LIMIT;
     a->send_at = a->node->now + RETRY_AFTER;
-    if (reply.bytes.size >= word.size && memcmp(reply.bytes.data, word.data, word.size) == 0) {
+    if (reply.failure == FAILURE_STALE_STEP) {
         a->must_load = true;
     } else if (too_large) {
         a->pending.in_parts = true;
         a->next_stamp = 0; /* the next step is another one */
     } else {
-        report_failure(a, reply.bytes);
+        report_failure(a, reply);
     }
 }
 
@@ -329,7 +329,7 @@ static void on_step(void *ctx, struct parsed_reply reply)
 {
     struct applier *a = ctx;
     a->sending = false;
-    reply.status == REPLY_STATUS_OK ? on_committed(a, reply.bytes) : on_failed(a, reply);
+    !reply.failure ? on_committed(a, reply.bytes) : on_failed(a, reply);
     node_schedule_tick(a->node, 0);
 }
 
@@ -363,7 +363,7 @@ static void on_adopted(void *ctx, struct parsed_reply reply)
     struct applier *a = ctx;
     a->sending = false;
     node_schedule_tick(a->node, 0);
-    if (reply.status != REPLY_STATUS_OK) {
+    if (reply.failure) {
         a->send_at = a->node->now + RETRY_AFTER;
         return;
     }
@@ -695,7 +695,7 @@ static void on_wiped(void *ctx, struct parsed_reply reply)
     struct reloading *r = &a->reload;
     a->sending = false;
     node_schedule_tick(a->node, 0);
-    if (reply.status != REPLY_STATUS_OK || reply.bytes.size < 2) {
+    if (reply.failure || reply.bytes.size < 2) {
         a->send_at = a->node->now + RETRY_AFTER;
     } else if (r->phase == RELOAD_WIPES) {
         buf_clear(&r->wipe_from);

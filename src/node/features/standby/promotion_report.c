@@ -149,8 +149,8 @@ static void finish(struct request *r)
 static void on_reply(void *ctx, struct parsed_reply got)
 {
     struct request *r = ctx;
-    struct reply out = {&r->reply, r->version};
-    got.status == REPLY_STATUS_OK ? reply_ok(&out) : reply_error_bytes(&out, got.bytes);
+    struct reply out = request_reply(r);
+    !got.failure ? reply_ok(&out) : reply_relay(&out, got.failure, got.bytes);
     finish(r);
 }
 
@@ -181,7 +181,7 @@ static void on_status(void *ctx, struct parsed_reply got)
     struct role_report report = promotion_of(r->node)->report;
     enum role reported = role_of(&report.rows);
     SCOPED_BUF text = {0};
-    if (got.status != REPLY_STATUS_OK) return on_reply(r, got);
+    if (got.failure) return on_reply(r, got);
     if (!role_decode(got.bytes, &report.rows)) return on_reply(r, reply_parse(BYTES("")));
     if (role_of(&report.rows) != reported) {
         report.error[0] = 0;
@@ -215,7 +215,7 @@ static void on_checked(struct store_job *j)
                "ERR this cluster could not follow the standby's backup: %s; nothing was changed. "
                "Give both clusters the same master keys, and access to each other's target",
                j->error.text);
-    reply_error_bytes(&(struct reply){&r->reply, r->version}, buf_bytes(&text));
+    reply_relay(REQUEST_REPLY(r), FAILURE_UNAVAILABLE, buf_bytes(&text));
     finish(r);
 }
 
@@ -235,7 +235,8 @@ static void yield(struct local_context *l)
     if (!l->n->config.backup_store)
         return reply_error(l->out, "ERR backup is off; start every node with --backup-target");
     if (p->check.running)
-        return reply_error(l->out, "TRYAGAIN this node is still reading a standby's backup");
+        return reply_failf(l->out, FAILURE_TRYAGAIN,
+                           "this node is still reading a standby's backup");
     p->checked = begin(l);
     promotion_start_job(l->n, &p->check, STORE_CHECK, &b, on_checked);
 }
@@ -245,7 +246,7 @@ static void local_standby(struct local_context *l)
     struct bytes lock = follow_lock(0);
     bool changes = arg_is(l, 2, "resume") || arg_is(l, 2, "release") || arg_is(l, 2, "promote") ||
                    arg_is(l, 2, "follow") || arg_is(l, 2, "force") || arg_is(l, 2, "marked");
-    if (!l->n->group_count) return reply_error(l->out, TEXT_NOT_JOINED);
+    if (!l->n->group_count) return reply_fail(l->out, FAILURE_NOT_JOINED);
     if (arg_is(l, 2, "yield")) return yield(l);
     if (changes && l->a->count >= 4 && l->a->count <= 4 + ROLE_ARGS_MAX)
         return send_change(begin(l));

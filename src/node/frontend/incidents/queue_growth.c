@@ -140,7 +140,7 @@ static void on_probe_reply(void *ctx, struct parsed_reply got)
     struct queue *queue = ctx;
     queue->is_probing = false;
     if (queue->subject != suspect_of(queue)->subject) return;
-    queue->is_other_type = got.status == REPLY_STATUS_WRONGTYPE;
+    queue->is_other_type = got.failure == FAILURE_WRONGTYPE;
     if (got.type == REPLY_TYPE_INTEGER)
         note_length(queue, got.number);
     else if (got.type == REPLY_TYPE_ARRAY && got.number)

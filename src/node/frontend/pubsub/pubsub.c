@@ -12,7 +12,7 @@
 /* Appends the confirmation for one topic. `name` is NULL if there was no subscription to end. */
 static void confirm(const struct local_context *l, struct request *r, const struct bytes *name)
 {
-    struct reply out = {&r->reply, r->version};
+    struct reply out = request_reply(r);
     reply_push(&out, 3);
     reply_bulk_str(&out, l->cmd->name);
     name ? reply_bulk(&out, *name) : reply_nil(&out);
@@ -44,16 +44,16 @@ static bool has_room(const struct local_context *l, uint8_t kind)
     uint64_t own = subscriptions_bytes_of_user(bus, user->id) + added;
     if (!added) return true;
     if (user->bytes_max && own > user->bytes_max)
-        reply_errorf(l->out,
-                     "ERR the user's subscriptions on this node would exceed its maxbytes of %u "
-                     "bytes; nothing was changed, unsubscribe from others or raise maxbytes",
-                     user->bytes_max);
+        reply_failf(l->out, FAILURE_LIMIT,
+                    "the user's subscriptions on this node would exceed its maxbytes of %u "
+                    "bytes; nothing was changed, unsubscribe from others or raise maxbytes",
+                    user->bytes_max);
     else if (node_max && bus->subscription_bytes + added + own > node_max)
-        reply_errorf(l->out,
-                     "ERR subscriptions may use %llu MiB of this node's memory, and one user at "
-                     "most as much as remains free; nothing was changed, unsubscribe from others "
-                     "or raise node-memory",
-                     (unsigned long long)(node_max >> 20));
+        reply_failf(l->out, FAILURE_LIMIT,
+                    "subscriptions may use %llu MiB of this node's memory, and one user at "
+                    "most as much as remains free; nothing was changed, unsubscribe from others "
+                    "or raise node-memory",
+                    (unsigned long long)(node_max >> 20));
     else
         return true;
     return false;
@@ -63,12 +63,13 @@ static void subscribe(struct local_context *l)
 {
     uint8_t kind = (uint8_t)l->handler->variant;
     uint32_t limit = kind == TOPIC_PATTERN ? PATTERN_MAX : COMMAND_KEY_MAX;
-    if (!budget_available(l->n)) return reply_error(l->out, ERR_MEMORY_BUDGET);
+    if (!budget_available(l->n)) return reply_fail(l->out, FAILURE_MEMORY_BUDGET);
     for (uint32_t i = 1; i < l->a->count; i++)
         if (l->a->v[i].size > limit || i > NAMES_MAX)
-            return reply_errorf(
-                l->out, "ERR '%s' accepts at most %u names per command, each of at most %u bytes",
-                l->cmd->name, NAMES_MAX, limit);
+            return reply_failf(
+                l->out, FAILURE_LIMIT,
+                "'%s' accepts at most %u names per command, each of at most %u bytes", l->cmd->name,
+                NAMES_MAX, limit);
     if (!has_room(l, kind)) return;
     struct request *r = confirmation_request(l);
     for (uint32_t i = 1; i < l->a->count; i++) {
@@ -116,9 +117,9 @@ static void topics(struct local_context *l)
     bool named = l->handler->variant != TOPIC_PATTERN;
     struct glob_meter meter = {0};
     if (l->a->count > 3 || (l->a->count == 3 && l->a->v[2].size > PATTERN_MAX))
-        return reply_errorf(
-            l->out, "ERR this PUBSUB subcommand accepts at most one pattern, of at most %u bytes",
-            PATTERN_MAX);
+        return reply_failf(
+            l->out, FAILURE_LIMIT,
+            "this PUBSUB subcommand accepts at most one pattern, of at most %u bytes", PATTERN_MAX);
     LIST_FOR_EACH (const struct topic, t, all, link) {
         if (!subscribers(l, t) ||
             (l->a->count == 3 && !glob_metered(&meter, l->a->v[2], t->name, false)))
@@ -128,7 +129,7 @@ static void topics(struct local_context *l)
     }
     if (meter.exhausted) {
         l->out->out->size = before;
-        return reply_error(l->out, GLOB_TOO_COSTLY);
+        return reply_fail(l->out, FAILURE_PATTERN_TOO_COSTLY);
     }
     size_t head = l->out->out->size;
     named ? reply_array(l->out, count) : reply_i64(l->out, (int64_t)count);

@@ -4,7 +4,8 @@
 #define PREFIXES_MAX 4096 /* bytes per client; every written key is matched against them */
 #define ERR_NO_TARGET                                                                              \
     "ERR The client ID you want redirect to does not exist, or belongs to another user"
-#define REFUSE(...) (reply_errorf(l->out, __VA_ARGS__), false)
+#define INVALID(...)     (reply_errorf(l->out, __VA_ARGS__), false)
+#define REFUSE(why, ...) (reply_failf(l->out, why, __VA_ARGS__), false)
 
 #define ERR_STANDBY                                                                                \
     "ERR this cluster is not the primary, so it sends no invalidations; connect to the primary, "  \
@@ -13,7 +14,8 @@
 static bool add_prefix(struct local_context *l, struct tracker *t, struct bytes prefix)
 {
     if (t->prefixes.size + prefix.size > PREFIXES_MAX)
-        return REFUSE("ERR the tracking prefixes of a client may have at most %u bytes in total",
+        return REFUSE(FAILURE_LIMIT,
+                      "the tracking prefixes of a client may have at most %u bytes in total",
                       PREFIXES_MAX);
     for (struct reader r = reader_of(buf_bytes(&t->prefixes)); reader_remaining(&r);) {
         struct bytes other = reader_blob(&r);
@@ -24,8 +26,8 @@ static bool add_prefix(struct local_context *l, struct tracker *t, struct bytes 
             l->c->tracker && (size_t)(r.at - t->prefixes.data) <= l->c->tracker->prefixes.size;
         /* in the same order as in Redis */
         struct bytes first = had ? prefix : other, second = had ? other : prefix;
-        return REFUSE("ERR Prefix '%.*s' overlaps with '%.*s': keep only the shorter one",
-                      (int)first.size, first.data, (int)second.size, second.data);
+        return INVALID("ERR Prefix '%.*s' overlaps with '%.*s': keep only the shorter one",
+                       (int)first.size, first.data, (int)second.size, second.data);
     }
     buf_blob(&t->prefixes, prefix);
     return true;
@@ -34,10 +36,10 @@ static bool add_prefix(struct local_context *l, struct tracker *t, struct bytes 
 static bool set_redirect(struct local_context *l, struct tracker *t, struct bytes text)
 {
     int64_t id;
-    if (t->redirect) return REFUSE("ERR A client can only redirect to a single other client");
-    if (!bytes_to_i64(text, &id)) return REFUSE(ERR_NOT_INTEGER);
+    if (t->redirect) return INVALID("ERR A client can only redirect to a single other client");
+    if (!bytes_to_i64(text, &id)) return INVALID(ERR_NOT_INTEGER);
     t->redirect = (uint64_t)id;
-    return id > 0 || REFUSE(ERR_NO_TARGET);
+    return id > 0 || INVALID(ERR_NO_TARGET);
 }
 
 /* Invalidations do not name a database, so BCAST is allowed only for a user that may access all
@@ -69,19 +71,20 @@ static bool parse(struct local_context *l, struct tracker *t)
         else if (more && arg_is(l, i, "redirect"))
             good = set_redirect(l, t, l->a->v[++i]);
         else
-            good = REFUSE(ERR_SYNTAX);
+            good = INVALID(ERR_SYNTAX);
         if (!good) return false;
     }
     if (previous && (previous->bcast != t->bcast || (previous->optin && t->optout) ||
                      (previous->optout && t->optin)))
-        return REFUSE("ERR cannot switch the tracking mode while tracking is on; send CLIENT "
-                      "TRACKING OFF first");
+        return INVALID("ERR cannot switch the tracking mode while tracking is on; send CLIENT "
+                       "TRACKING OFF first");
     if (t->bcast + t->optin + t->optout > 1)
-        return REFUSE("ERR CLIENT TRACKING accepts only one of BCAST, OPTIN and OPTOUT");
+        return INVALID("ERR CLIENT TRACKING accepts only one of BCAST, OPTIN and OPTOUT");
     if (t->prefixes.size && !t->bcast)
-        return REFUSE("ERR PREFIX option requires BCAST mode to be enabled");
+        return INVALID("ERR PREFIX option requires BCAST mode to be enabled");
     if (t->bcast && !has_all_databases(l->c->user))
-        return REFUSE("NOPERM BCAST reports keys of all databases, so it needs a user with access "
+        return REFUSE(FAILURE_NOPERM,
+                      "BCAST reports keys of all databases, so it needs a user with access "
                       "to all databases");
     return !t->bcast || t->prefixes.size || add_prefix(l, t, BYTES(""));
 }

@@ -46,13 +46,13 @@ static void digest_free(struct node *n, struct digest *d)
 
 /* Replies with the result, or with `error` unless it is NULL. The next digest starts by its timer,
  * so that a long queue needs no recursion. */
-static void digest_end(struct digest *d, const char *error)
+static void digest_end(struct digest *d, enum failure why, const char *text)
 {
     struct request *r = d->request;
     struct node *n = r->node;
-    struct reply out = {&r->reply, r->version};
-    if (error)
-        reply_error(&out, error);
+    struct reply out = request_reply(r);
+    if (why)
+        reply_failf(&out, why, "%s", text);
     else if (d->reply == DIGEST_LINES)
         reply_bulk(&out, buf_bytes(&d->lines));
     else
@@ -87,8 +87,9 @@ static void step_done(void *ctx)
     struct digest *d = ctx;
     node_begin_event(d->request->node);
     if (d->result == ENGINE_E_IO)
-        return digest_end(d, "IOERR this node failed to read from its storage engine; check its "
-                             "log and its disk");
+        return digest_end(d, FAILURE_IOERR,
+                          "this node failed to read from its storage engine; check its "
+                          "log and its disk");
     if (d->result == ENGINE_ABSENT) add_replica(d);
     digest_continue(d);
 }
@@ -110,8 +111,9 @@ static void wait_for_flush(struct digest *d, struct group *g)
     struct node *n = g->node;
     if (!d->waits_since) d->waits_since = n->now;
     if (n->now - d->waits_since > FLUSH_WAIT_MAX)
-        return digest_end(d, "TRYAGAIN this node is still deleting the data of a flushed "
-                             "database; send the command again");
+        return digest_end(d, FAILURE_TRYAGAIN,
+                          "this node is still deleting the data of a flushed "
+                          "database; send the command again");
     if (groups_have_room_for_flush(n)) (void)group_flush(g);
     timer_set(&n->timers, &d->timer, n->now + FLUSH_POLL);
 }
@@ -119,10 +121,11 @@ static void wait_for_flush(struct digest *d, struct group *g)
 static void digest_continue(struct digest *d)
 {
     struct node *n = d->request->node;
-    if (d->request->abandoned) return digest_end(d, ERR_CLIENT_DISCONNECTED);
+    if (d->request->abandoned)
+        return digest_end(d, FAILURE_CLIENT_GONE, failure_text(FAILURE_CLIENT_GONE));
     if (!d->replica) {
         struct group *g = find_next_group(n, d);
-        if (!g) return digest_end(d, NULL);
+        if (!g) return digest_end(d, FAILURE_NONE, NULL);
         if (layers_has_wipe(g->shard->layers)) return wait_for_flush(d, g);
         d->waits_since = 0;
         d->next_group = g->id;

@@ -306,7 +306,8 @@ static bool reply_to_client(struct local_context *l, const struct client_result 
 {
     (void)r;
     if (sum->failure)
-        reply_error(l->out, "TRYAGAIN a node is too busy to send its hot keys; repeat the command");
+        reply_failf(l->out, FAILURE_TRYAGAIN,
+                    "a node is too busy to send its hot keys; repeat the command");
     else if (!sum->count)
         reply_nil(l->out);
     else if (arg_is(l, 1, "get"))
