@@ -1366,7 +1366,7 @@ static void command_frame(struct buf *out, uint32_t group, uint64_t id)
     wire_put_command(out, &(struct wire_command){.id = id,
                                                  .client = 1,
                                                  .group = group,
-                                                 .version = 2,
+                                                 .caller.version = 2,
                                                  .reply_credit = 1000,
                                                  .args = {v, 3}});
     wire_end(out, begun);

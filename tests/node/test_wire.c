@@ -69,14 +69,14 @@ TEST(batches_of_commands_and_replies_survive_a_round_trip)
         wire_put_command(&b, &(struct wire_command){.id = id,
                                                     .client = 8,
                                                     .group = 9,
-                                                    .version = 3,
+                                                    .caller.version = 3,
                                                     .traced = true,
                                                     .args = {argv, 3}});
     wire_end(&b, begun);
     struct reader r = reader_of(open_one(&b, WIRE_COMMAND));
     for (uint64_t id = 7; id < 300; id++) {
         assert_true(wire_get_command(&r, &got, &storage));
-        assert_true(got.id == id && got.client == 8 && got.group == 9 && got.version == 3 &&
+        assert_true(got.id == id && got.client == 8 && got.group == 9 && got.caller.version == 3 &&
                     got.traced && got.args.count == 3);
         EXPECT_BYTES(got.args.v[0], "SET");
         EXPECT_BYTES(got.args.v[2], "");
@@ -86,14 +86,15 @@ TEST(batches_of_commands_and_replies_survive_a_round_trip)
 
     buf_clear(&b);
     begun = wire_begin(&b, WIRE_COMMAND);
-    wire_put_command(
-        &b,
-        &(struct wire_command){
-            .id = 7, .version = 2, .slot_lo = 300, .slot_hi = SLOT_COUNT, .reply_credit = 1000000});
+    wire_put_command(&b, &(struct wire_command){.id = 7,
+                                                .caller.version = 2,
+                                                .slot_lo = 300,
+                                                .slot_hi = SLOT_COUNT,
+                                                .reply_credit = 1000000});
     wire_end(&b, begun);
     r = reader_of(open_one(&b, WIRE_COMMAND));
     assert_true(wire_get_command(&r, &got, &storage));
-    assert_true(got.slot_lo == 300 && got.slot_hi == SLOT_COUNT && got.version == 2);
+    assert_true(got.slot_lo == 300 && got.slot_hi == SLOT_COUNT && got.caller.version == 2);
     assert_true(got.reply_credit == 1000000 && got.args.count == 0);
 
     buf_clear(&b);
@@ -118,7 +119,7 @@ TEST(a_truncated_frame_is_incomplete_and_a_flipped_bit_is_detected)
     struct buf b = {0};
     struct bytes argv[] = {BYTES("GET"), BYTES("key")};
     size_t begun = wire_begin(&b, WIRE_COMMAND);
-    wire_put_command(&b, &(struct wire_command){.id = 1, .version = 2, .args = {argv, 2}});
+    wire_put_command(&b, &(struct wire_command){.id = 1, .caller.version = 2, .args = {argv, 2}});
     wire_end(&b, begun);
 
     for (size_t length = 0; length < b.size; length++)

@@ -187,7 +187,7 @@ static bool scan_is_obstructed(const struct transaction *t)
     if (!t->stall.scanning_since) return false;
     bool waited = t->stall.stalled || t->stall.scan_rejected;
     bool is_first_of_step =
-        t->r->follow_epoch == FOLLOW_STANDBY && !t->tries && !MUTANT(standby_step_backs_off);
+        t->r->caller.follow_epoch == FOLLOW_STANDBY && !t->tries && !MUTANT(standby_step_backs_off);
     return (waited && t->tried_epoch == t->node->leader_epoch && !is_first_of_step) ||
            lacks_leader(t);
 }

@@ -328,8 +328,8 @@ static void evaluate_commit(struct transaction *t)
     struct view_mark before = view_mark(v);
     v->reply = NULL;
     v->work_max = UINT64_MAX;
-    v->db = t->r->db;
-    node_prepare_view(t->node, t->r->user_id, v);
+    v->db = t->r->caller.db;
+    node_prepare_view(t->node, t->r->caller.user_id, v);
     enum view_result done = commit_token(t);
     if (v->refused || (done == VIEW_FOUND && MUTANT(repeated_commit_trusts_token))) {
         if (v->refused) transaction_put_refusal(t, v);

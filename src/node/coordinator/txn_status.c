@@ -149,7 +149,7 @@ static void query_release(struct status_query *q)
 {
     if (--q->in_flight) return;
     if (!q->node->lifecycle.dead) {
-        put_status(q, &(struct reply){&q->r->reply, q->r->version});
+        put_status(q, &(struct reply){&q->r->reply, q->r->caller.version});
         request_release_parent(q->r);
         request_done(q->r);
     }

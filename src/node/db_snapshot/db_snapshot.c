@@ -56,7 +56,7 @@ static void on_recorded(void *ctx, struct parsed_reply result)
     if (!c->over && !result.failure) {
         char name[DB_SNAPSHOT_NAME_BYTES + 1];
         db_snapshot_name_put(name, c->id);
-        reply_bulk_str(&(struct reply){&c->r->reply, c->r->version}, name);
+        reply_bulk_str(&(struct reply){&c->r->reply, c->r->caller.version}, name);
         finish(c);
     } else if (!c->over) {
         bool unknown = reply_is_unknown(result);

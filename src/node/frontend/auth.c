@@ -235,7 +235,7 @@ static bool may_keep_pipeline(const struct client *c)
         const struct request *r = client_reply_at(c, i)->request;
         struct cmd_args a;
         if (!r || r->state == REQUEST_DONE) continue;
-        check.db = r->db;
+        check.db = r->caller.db;
         const struct command *cmd = idempotency_unwrap(r->command, &r->args, &a);
         recheck_command(&check, cmd, &a);
     }
@@ -252,7 +252,8 @@ static bool may_stay_connected(const struct client *c, const struct user *old_us
         return false;
     if (c->subscriber && !may_keep_subscriptions(c, u)) return false;
     if (!c->user->unrestricted && !may_keep_pipeline(c)) return false;
-    if (r && r->command->blocks_on && user_check_command(u, r->command, &r->args, r->db).kind)
+    if (r && r->command->blocks_on &&
+        user_check_command(u, r->command, &r->args, r->caller.db).kind)
         return false;
     return list_empty(&c->monitor) ||
            !user_check_command(u, command_named("monitor"), &(struct cmd_args){0}, c->db).kind;

@@ -175,8 +175,8 @@ static struct request *send_to_group(struct request *r, uint32_t group, const ch
     if (head) await_args_add(&g, first);
     blocking_items(r->command, &r->args, await_args_add_item, &g);
     struct router_command c = {name, (struct bytes *)(void *)g.v.data,
-                               (uint32_t)(g.v.size / sizeof first), .db = r->db,
-                               .follow_epoch = r->follow_epoch};
+                               (uint32_t)(g.v.size / sizeof first), .db = r->caller.db,
+                               .follow_epoch = r->caller.follow_epoch};
     struct request *q =
         c.count > head ? router_send_to_slot(r->node, node_slot(r->node, c.arg[head]), &c) : NULL;
     buf_deinit(&g.v);

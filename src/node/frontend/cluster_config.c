@@ -89,7 +89,7 @@ static void send_step(struct request *r)
         step.arg += 2;
         step.count -= 2;
         step.done = on_code_reply;
-        step.follow_epoch = r->follow_epoch;
+        step.follow_epoch = r->caller.follow_epoch;
     }
     if (MUTANT(setting_outlives_deadline)) step.timeout_ns = 0;
     router_send(r->node, 0, &step);

@@ -117,8 +117,8 @@ static bool has_room(struct node *n, uint32_t user_id, size_t bytes)
 void cursors_on_reply(struct request *r)
 {
     struct node *n = r->node;
-    struct cursor c = {.user_id = r->user_id,
-                       .version = r->version,
+    struct cursor c = {.user_id = r->caller.user_id,
+                       .version = r->caller.version,
                        .page_rows = PAGE_ROWS,
                        .idle_ns = IDLE_MS_MAX * MS};
     if (!r->reply.size || !cursors_are_requested(r->command, &r->args)) return;

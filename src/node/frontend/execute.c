@@ -16,7 +16,6 @@ static struct request *make_request(struct client *c, const struct command *cmd,
     struct request *r = client_queue_request(c);
     request_set_command(r, cmd, a, c->version);
     r->group = g->id;
-    r->frontend.no_touch = c->no_touch;
     r->keyed = slot >= 0;
     r->slot = (uint16_t)slot;
     if (r->writes) client_note_write(c, g->id);
@@ -104,12 +103,7 @@ bool dispatch_moved(struct client *c, const struct command *cmd, const struct cm
 
 static struct eval_options options_of(struct client *c)
 {
-    return (struct eval_options){c->version,
-                                 c->db,
-                                 .reply_credit = REPLY_MAX,
-                                 .user_id = c->user_id,
-                                 .follow_epoch = c->follow_epoch,
-                                 .no_touch = c->no_touch,
+    return (struct eval_options){client_caller(c), .reply_credit = REPLY_MAX,
                                  .compute_ns = &c->replies.compute_ns,
                                  .writer = replica_writer_id(c->node->identity.node, c->id)};
 }

@@ -370,7 +370,7 @@ static bool evaluate(struct client *c, const struct command *cmd, const struct c
     struct node *n = c->node;
     size_t before = c->replies.buf.size;
     struct crash_note note = {.on_crash = last_reply_to_client, .ctx = c};
-    if (!read_index_admits(g, &f->index, cmd, a, o->db)) return false;
+    if (!read_index_admits(g, &f->index, cmd, a, o->caller.db)) return false;
     if (!f->usage.reads) f->report_at = n->now + REPORT_DELAY_NS;
     crash_note_push(&note);
     struct reply out = client_reply_writer(c);

@@ -607,5 +607,5 @@ void multi_on_watch_reply(struct request *r)
     r->client->watch_count += r->args.count - 2;
     while (reply_parse_next(&got, &watch)) buf_append_bytes(&m->watches, watch.bytes);
     buf_clear(&r->reply);
-    reply_ok(&(struct reply){&r->reply, r->version});
+    reply_ok(&(struct reply){&r->reply, r->caller.version});
 }

@@ -193,13 +193,13 @@ static void run_command(void *ctx, struct view *v)
     size_t limit = replica_reply_max(r->group->node, r->command);
     v->reply_max = before + (r->o->reply_credit < limit ? r->o->reply_credit : limit);
     v->scripts = script_engine_runner(r->group->node->scripts.engine);
-    node_prepare_view(r->group->node, r->o->user_id, v);
-    v->delayed_dbs = node_delayed_dbs(r->group->node, r->o->db, r->o->more_dbs);
-    follow_prepare_view(v, v->follow.epoch, r->o->follow_epoch);
+    node_prepare_view(r->group->node, r->o->caller.user_id, v);
+    v->delayed_dbs = node_delayed_dbs(r->group->node, r->o->caller.db, r->o->more_dbs);
+    follow_prepare_view(v, v->follow.epoch, r->o->caller.follow_epoch);
     v->reports_reads &= r->at_leader;
     v->at_follower = !r->at_leader && !MUTANT(follower_expires_locked);
     v->eviction.access = r->group->node->replicas.key_uses;
-    v->eviction.no_touch = r->o->no_touch;
+    v->eviction.no_touch = r->o->caller.no_touch;
     lookahead_enable(v, r->at_leader);
     v->touch = touch;
     v->touch_ctx = r;
@@ -363,14 +363,15 @@ static void notify_watchers(const struct evaluation *run, uint64_t seen_position
      * WATCH itself waits only for those that have changed the key's meta row. */
     if (n->view.begins_watch && !MUTANT(read_index_ignores_watch))
         read_index_expose(g, g->shard->written_high);
-    if (blocked) handoff_begin_command(g, cmd, run->args, run->o->db, run->o->writer);
+    if (blocked) handoff_begin_command(g, cmd, run->args, run->o->caller.db, run->o->writer);
     if (wrote)
         replica_wrote(g, &(struct write_origin){cmd, run->args, run->o->writer, run->o->publisher},
                       waits);
     if (wrote && (n->view.follow.epoch ^ shard_follow_epoch(g->shard)) &
                      ~(FOLLOW_LOADING | STANDBY_STEP_BITS))
         replica_wake_all(g);
-    if (cmd->kind == CMD_IS_PASS) database_keys(cmd, run->args, run->o->db, wake_next_waiter, g);
+    if (cmd->kind == CMD_IS_PASS)
+        database_keys(cmd, run->args, run->o->caller.db, wake_next_waiter, g);
     if (blocked) waits->handoff_chain = handoff_end_command(g, cmd);
 }
 
@@ -382,7 +383,7 @@ static void report_command(const struct evaluation *run, size_t reply_at, uint64
     const struct buf *out = run->reply.out;
     struct node_evaluation e = {.command = run->command,
                                 .args = run->args,
-                                .db = run->o->db,
+                                .db = run->o->caller.db,
                                 .view = offloaded ? offloaded->view : v,
                                 .effects = buf_bytes(&v->effects),
                                 .reply = bytes_of(out->data + reply_at, out->size - reply_at)};
@@ -477,7 +478,7 @@ enum eval_result replica_evaluate(struct group *g, const struct command *cmd,
                               .reads_all = reads_all(&run),
                               .block = o.block,
                               .on_sealed = txn_is_group_command(cmd),
-                              .db = o.db,
+                              .db = o.caller.db,
                               .first_attempt = o.first_attempt};
     struct reply_barrier watchers = {0};
     size_t before = out->size;
@@ -516,7 +517,8 @@ enum eval_result replica_evaluate(struct group *g, const struct command *cmd,
 static enum eval_result read_applied(struct evaluation *run, int64_t now_ms, uint64_t random)
 {
     struct node *n = run->group->node;
-    struct shard_task task = {.run = run_command, .ctx = run, .db = run->o->db, .now_ms = now_ms};
+    struct shard_task task = {
+        .run = run_command, .ctx = run, .db = run->o->caller.db, .now_ms = now_ms};
     struct buf *out = run->reply.out;
     size_t before = out->size;
     uint64_t began = hot_session_is_active(n) ? io_now(n->io) : 0;
@@ -576,11 +578,11 @@ enum eval_result replica_index_read(struct group *g, const struct command *cmd,
     }
     replica_count_command(n, cmd, &n->view);
     usage->reads++;
-    if (random % SAMPLE_EVERY == 0) sample_put_keys(&usage->samples, cmd, a, o->db);
+    if (random % SAMPLE_EVERY == 0) sample_put_keys(&usage->samples, cmd, a, o->caller.db);
     if (n->config.callbacks.on_evaluation)
         replica_report(g,
-                       &(struct node_evaluation){EVALUATION_AT_FOLLOWER, cmd, a, o->db, &n->view,
-                                                 .conn = conn},
+                       &(struct node_evaluation){EVALUATION_AT_FOLLOWER, cmd, a, o->caller.db,
+                                                 &n->view, .conn = conn},
                        random);
     return EVAL_DONE;
 }

@@ -338,20 +338,16 @@ struct offload_result {
     uint64_t seed;        /* of the random numbers that the command used */
 };
 struct eval_options {
-    uint8_t version; /* RESP version */
-    uint8_t db;
+    struct caller caller;
     uint64_t more_dbs;  /* as in struct request */
     bool block;         /* read from disk synchronously instead of reporting a cache miss */
     bool first_attempt; /* as in struct shard_task */
     uint64_t seed;      /* for the command's random numbers; 0 draws a new one */
     size_t reply_credit;
-    uint32_t user_id;                  /* the requester's ACL user (redis/acl/users.h) */
     uint64_t writer;                   /* replica_writer_id; 0: no client */
     const struct publisher *publisher; /* orders the command's messages; may be NULL */
-    uint32_t follow_epoch; /* of a migration's command (redis/command/follow.h); otherwise 0 */
-    bool no_touch;         /* the client has set CLIENT NO-TOUCH */
-    bool long_running;     /* known to be slow: return EVAL_LONG_RUNNING as early as possible */
-    bool cheap_only;       /* return EVAL_LONG_RUNNING above slice_cheap_ns of work */
+    bool long_running; /* known to be slow: return EVAL_LONG_RUNNING as early as possible */
+    bool cheap_only;   /* return EVAL_LONG_RUNNING above slice_cheap_ns of work */
     /* The result of a command that has already run on a background thread. If set, the leader
      * applies this result instead of running the command. */
     const struct offload_result *offloaded;

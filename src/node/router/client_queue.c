@@ -179,10 +179,7 @@ void client_queue_evaluated(struct client *c, struct reply_barrier barrier, size
     for (uint32_t i = 0; i < args->count; i++) buf_blob(&c->replies.args_buf, args->v[i]);
     a->args_size = (uint32_t)(c->replies.args_buf.size - before);
     a->evaluated_command = cmd;
-    a->version = c->version;
-    a->db = c->db;
-    a->user_id = c->user_id;
-    a->follow_epoch = c->follow_epoch;
+    a->caller = client_caller(c);
     a->slot = (int16_t)slot;
     order_note_evaluated(&c->order, barrier.group, slot >= 0);
     if (a->failure) report_outcome(c, a, cmd);
@@ -212,10 +209,7 @@ static struct request *request_for(struct client *c, uint32_t i)
     struct request *r = request_new(c->node);
     r->client = c;
     r->seq = c->replies.seq + i;
-    r->version = c->version;
-    r->db = c->db;
-    r->user_id = c->user_id;
-    r->follow_epoch = c->follow_epoch;
+    r->caller = client_caller(c);
     if (publish_order_place(c, r->seq)) r->order.publisher = c->replies.publishing.publisher;
     c->requests.count++;
     /* A later read must see what this command sees or writes, which an earlier round may lack. */
@@ -256,13 +250,12 @@ void client_requeue_lost(struct client *c)
             a->barrier.term != group_get_or_create(n, a->barrier.group)->term) {
             struct cmd_args args = saved_args_at(c, a, args_buf_at, &storage);
             struct request *r = a->request = request_for(c, i);
-            request_set_command(r, a->evaluated_command, &args, a->version);
+            request_set_command(r, a->evaluated_command, &args, a->caller.version);
             buf_append(&r->reply, c->replies.buf.data + reply_buf_at, a->size);
             r->failure.why = a->failure;
             request_set_deadline(r, a->began + REQUEST_DEADLINE);
-            if (!MUTANT(db_resent)) r->db = a->db;
-            r->user_id = a->user_id;
-            r->follow_epoch = a->follow_epoch;
+            r->caller = a->caller;
+            if (MUTANT(db_resent)) r->caller.db = c->db;
             r->group = a->barrier.group;
             r->barrier = a->barrier;
             r->keyed = a->slot >= 0;

@@ -22,9 +22,7 @@ struct queued_reply { /* one per command, in command order */
     uint32_t args_size;
     uint32_t request_bytes; /* the size of the command as the client sent it */
     uint32_t compute_ns;    /* the time spent on it before it was queued; a request has the rest */
-    uint32_t user_id;
-    uint32_t follow_epoch;
-    uint8_t version, db;
+    struct caller caller;
     int16_t slot;
     /* The command, if this node executed it immediately as its group's leader; otherwise NULL. It
      * is kept so that it can be resent if the leader changes before its result is committed. */
@@ -210,6 +208,12 @@ struct client {
     const struct command *last_command; /* NULL: none, or unknown command */
     uint64_t commands, in_bytes;
 };
+
+/* Returns the settings under which the client's next command runs. */
+static inline struct caller client_caller(const struct client *c)
+{
+    return (struct caller){c->user_id, c->follow_epoch, c->db, c->version, c->no_touch};
+}
 
 /* ---- client_queue.c ---- */
 /* Returns a writer for the reply of the command that is being dispatched. */

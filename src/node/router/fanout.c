@@ -248,8 +248,8 @@ void fanout_report_partial(struct request *r, const char *state)
     struct parsed_reply got = request_result(r);
     if (!r->failure.partly_done || !got.failure || MUTANT(partial_change_denied)) return;
     const uint8_t *end = memmem(got.bytes.data, got.bytes.size, claim, sizeof claim - 1);
-    reply_failf(&(struct reply){&unknown, r->version, .failure = &r->failure.why}, FAILURE_UNKNOWN,
-                "%s. A step failed with: %.*s", state,
+    reply_failf(&(struct reply){&unknown, r->caller.version, .failure = &r->failure.why},
+                FAILURE_UNKNOWN, "%s. A step failed with: %.*s", state,
                 (int)(end ? (size_t)(end - got.bytes.data) : got.bytes.size),
                 (const char *)got.bytes.data);
     buf_deinit(&r->reply);
@@ -259,7 +259,7 @@ void fanout_report_partial(struct request *r, const char *state)
 static void parent_finish(struct request *p)
 {
     struct buf combined = {0};
-    struct reply out = {&combined, p->version};
+    struct reply out = {&combined, p->caller.version};
     if (p->fanout.failed) {
         fanout_report_partial(p, "some of the keys may have been deleted; send the command again");
         request_done(p);

@@ -24,7 +24,7 @@ static void send_credit(const struct request *r, uint64_t id, uint64_t credit)
     peer_put_command(p, &(struct wire_command){.id = id,
                                                .client = request_order_id(r),
                                                .group = r->group,
-                                               .version = r->version,
+                                               .caller.version = r->caller.version,
                                                .reply_credit = credit});
 }
 
@@ -87,7 +87,7 @@ void credit_abandon(struct request *r)
 /* The client and the group are no longer known. */
 void credit_refuse(struct peer *p, uint64_t id)
 {
-    if (p->out_ready) peer_put_command(p, &(struct wire_command){.id = id, .version = 2});
+    if (p->out_ready) peer_put_command(p, &(struct wire_command){.id = id, .caller.version = 2});
 }
 
 /* ---- at the leader ---- */

@@ -46,7 +46,7 @@ static void found_empty(void *ctx, const struct blocking_item *item)
 
 void key_wait_begin(struct request *r, struct group *g)
 {
-    struct key_wait_items p = {.group = g, .db = r->db};
+    struct key_wait_items p = {.group = g, .db = r->caller.db};
     key_wait_set_age(r);
     struct reader in = reader_of(r->args.v[2]);
     uint64_t waited = reader_u64(&in),

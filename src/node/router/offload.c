@@ -255,7 +255,7 @@ static bool is_lock_blocked(struct offload *a)
     if (searches && locks_any_committing_by(&prepared, 1, UINT64_MAX))
         view_refuse(&a->view, VIEW_CROSS_GROUP);
     bool lock_blocked = !searches && !txn_admits(&r->node->identity.colocation, &prepared,
-                                                 r->command, &r->args, r->db, 0);
+                                                 r->command, &r->args, r->caller.db, 0);
     locks_clear(&prepared);
     return lock_blocked;
 }
@@ -279,7 +279,7 @@ static void run(void *ctx)
     struct offload *a = ctx;
     struct request *r = a->r;
     struct view *v = &a->view;
-    struct reply out = {&a->reply, r->version, .failure = &a->failure};
+    struct reply out = {&a->reply, r->caller.version, .failure = &a->failure};
     if (a->missing_locks.size)
         (void)locks_take(&a->locks, a->id, 0, buf_bytes(&a->missing_locks), 0);
     buf_clear(&a->missing_locks);
@@ -318,7 +318,8 @@ static bool delete_expired(struct offload *a)
     struct request *r = a->r;
     struct node *n = r->node;
     struct group *g = group_of(n, r->group);
-    struct leader_write w = {expire, a, CHANGE_OP_EXPIRED, r->db, .block = true, .admitted = true};
+    struct leader_write w = {expire,          a, CHANGE_OP_EXPIRED, r->caller.db, .block = true,
+                             .admitted = true};
     if (!view_wrote(&a->view)) return true;
     a->view.counts.expired =
         0; /* the sweep or another command may have deleted the keys meanwhile */
@@ -433,7 +434,7 @@ static void done(void *ctx)
     }
     r->lock.blocked = a->view.refused == VIEW_LOCKED;
     if (r->lock.blocked) {
-        lock_order_add_key(g, r->command, &r->args, r->db, &a->view, &r->lock.claim);
+        lock_order_add_key(g, r->command, &r->args, r->caller.db, &a->view, &r->lock.claim);
         offload_free(r);
         return group_mark_active(g); /* retry at the next tick: the lock may already be released */
     }
@@ -483,7 +484,7 @@ bool offload_lock(struct request *r, struct group *g)
 {
     if (!r->offload.age) r->offload.age = txn_age(g->node);
     struct lock_owner *o =
-        txn_lock_local(g, r->offload.age, r->command, &r->args, r->db, &r->lock.claim);
+        txn_lock_local(g, r->offload.age, r->command, &r->args, r->caller.db, &r->lock.claim);
     if (!o) return false;
     r->offload.age = o->start;
     struct offload *a = offload_new(r, g);
@@ -556,10 +557,10 @@ static void pin_state(struct offload *a, struct group *g)
                &(struct view_source){source_get, source_range, a, source_occupied, source_release},
                a->now_ms, a->seed, WRITE_SET_TEMP_ID_MIN, s->slot_lo, s->slot_hi);
     v->may_lag = a->may_lag;
-    a->users = replica_prepare_offload_view(g->node, a->r->user_id, v);
-    v->delayed_dbs = node_delayed_dbs(g->node, a->r->db, a->r->more_dbs);
-    follow_prepare_view(v, shard_follow_epoch(s), a->r->follow_epoch);
-    v->db = a->r->db;
+    a->users = replica_prepare_offload_view(g->node, a->r->caller.user_id, v);
+    v->delayed_dbs = node_delayed_dbs(g->node, a->r->caller.db, a->r->more_dbs);
+    follow_prepare_view(v, shard_follow_epoch(s), a->r->caller.follow_epoch);
+    v->db = a->r->caller.db;
     v->keys = key_counts_get(&s->key_counts, v->db).keys;
     occupancy_copy(&a->occupancy, &s->key_counts, a->r->command->fanout ? 1ull << v->db : 0);
     buf_clear(&a->reply);
@@ -629,7 +630,7 @@ bool offload_step(struct request *r, struct group *g)
     if (g->shard->applied < a->after_position || !catch_up_with_search(a, g)) return true;
     pin_state(a, g);
     a->job.work = (struct io_work){.run = run, .done = done, .ctx = a, .client_waiting = true};
-    a->job.user_id = r->user_id;
+    a->job.user_id = r->caller.user_id;
     a->job.is_unwanted = is_unwanted;
     a->job.must_wait = must_wait;
     request_set_state(r, REQUEST_FETCHING);

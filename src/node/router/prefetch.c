@@ -67,7 +67,7 @@ static void add_request(struct prefetch *p, const struct request *r)
 {
     struct cmd_args a;
     const struct command *c = idempotency_unwrap(r->command, &r->args, &a);
-    p->db = r->db;
+    p->db = r->caller.db;
     if (c->kind == CMD_IS_LOCK) {
         struct lock_args lock = lock_args_decode(&a);
         (void)lock_args_each_item(&lock, add_lock_item, p);

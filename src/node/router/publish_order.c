@@ -63,7 +63,7 @@ static void publish_for(struct request *r, struct message_receipt *receipt)
     buf_deinit(&r->messages);
     if (count < 0 || !(r->command->flags & CMD_PUBLISH) || r->trace.enabled) return;
     buf_clear(&r->reply); /* subscribers may have left since the command ran */
-    reply_i64(&(struct reply){&r->reply, r->version}, count);
+    reply_i64(&(struct reply){&r->reply, r->caller.version}, count);
 }
 
 /* Publishes the messages of the finished commands at the head of the client's queue. */

@@ -133,7 +133,7 @@ void request_set_command(struct request *r, const struct command *cmd, const str
     }
     r->args = (struct cmd_args){v, a->count};
     r->command = cmd;
-    r->version = version;
+    r->caller.version = version;
     r->writes = (cmd->flags & CMD_WRITE) != 0;
     request_set_deadline(r, r->node->now + REQUEST_DEADLINE);
     if (r->client) client_charge_bytes(r->client, r, array + size);
@@ -236,7 +236,7 @@ void trace_reply(struct request *r, struct bytes wire)
     buf_append_bytes(&text, report);
     buf_printf(&text, "total at node %u: %.1f us\n", n->identity.node,
                (double)(io_now(n->io) - r->trace.began) / 1000.0);
-    trace_put_lines(&(struct reply){&combined, r->version}, buf_bytes(&text), reply);
+    trace_put_lines(&(struct reply){&combined, r->caller.version}, buf_bytes(&text), reply);
     buf_deinit(&text);
     buf_deinit(&r->reply);
     r->reply = combined;
@@ -283,7 +283,7 @@ static void keep_outcome_unknown(struct request *r)
  * node, the commands that wait behind it here must return to that node too. */
 static void fence_behind_failure(const struct request *r)
 {
-    bool strict = setting_number(r->node, SETTING_ORDERED_PIPELINES) && !r->follow_epoch;
+    bool strict = setting_number(r->node, SETTING_ORDERED_PIPELINES) && !r->caller.follow_epoch;
     bool halts = order_outcome_halts(failure_outcome(r->failure.why), r->writes ? ORDER_WRITES : 0);
     bool closes = failure_closes_connection(r->failure.why) && command_runs_others(r->command);
     if (((strict && halts) || closes) && !MUTANT(write_passes_dropped_write))
@@ -609,19 +609,15 @@ static enum eval_result run(struct request *r, struct group *g, bool cheap_only)
     const struct offload_result *offloaded = offload_result(r);
     uint16_t node = r->client ? r->node->identity.node : r->origin.node;
     struct eval_options o = {
-        .version = r->version,
-        .db = r->db,
+        .caller = r->caller,
         .more_dbs = r->more_dbs,
         .block = r->misses >= MISSES_MAX || offloaded,
         .first_attempt = r->misses == 0,
         .seed = r->misses && !MUTANT(retry_draws_again) ? retry_seed(r) : 0,
         .reply_credit = credit_available(r),
-        .user_id = r->user_id,
-        .follow_epoch = r->follow_epoch,
         .writer = replica_writer_id(node, r->client ? r->client->id : r->origin.client),
         .long_running = r->offload.long_running,
         .cheap_only = cheap_only,
-        .no_touch = r->frontend.no_touch,
         .offloaded = offloaded,
         .publisher = &r->order.publisher,
         .wait = &r->lock.wait};
@@ -678,7 +674,7 @@ static enum attempt evaluate(struct request *r, struct group *g)
         return ATTEMPT_WAITING;
     case EVAL_LONG_RUNNING: return cheap_only ? wait_for_slice(r, g) : start_offload(r, g);
     case EVAL_LOCKED:
-        lock_order_add_key(g, r->command, &r->args, r->db, &n->view, &r->lock.claim);
+        lock_order_add_key(g, r->command, &r->args, r->caller.db, &n->view, &r->lock.claim);
         r->misses += script_runs_in_turns(r->command, &r->args);
         if (script_must_pause(r)) return start_offload(r, g);
         r->lock.blocked = true;
@@ -726,7 +722,7 @@ static enum attempt wait_or_reject(struct request *r, struct group *g, enum obst
         return waits_for(r, g, WAIT_APPLY);
     case OBSTACLE_LOCKED:
         r->lock.blocked = !txn_is_group_command(r->command);
-        r->lock.wait = txn_blocking_key(&g->locks, r->command, &r->args, r->db);
+        r->lock.wait = txn_blocking_key(&g->locks, r->command, &r->args, r->caller.db);
         return waits_for(r, g, WAIT_LOCK);
     default: ASSERT(obstacle == OBSTACLE_NOT_SERVING); return waits_for(r, g, WAIT_LEADER);
     }
@@ -760,7 +756,7 @@ static enum attempt attempt(struct request *r, struct group *g)
                                    .args = &r->args,
                                    .slot = r->keyed ? r->slot : -1,
                                    .slot_hi = r->keyed ? r->slot_hi : 0,
-                                   .db = r->db,
+                                   .db = r->caller.db,
                                    .more_dbs = r->more_dbs,
                                    .time_sliced = is_time_sliced(r),
                                    .budgeted = is_for_client(r),
@@ -865,17 +861,14 @@ bool request_forward(struct request *r, struct group *g)
                              .group = g->id,
                              .slot_lo = slot_hi ? r->slot : 0,
                              .slot_hi = slot_hi,
-                             .version = r->version,
-                             .db = r->db,
-                             .user_id = MUTANT(user_id_lost) ? 0 : r->user_id,
-                             .follow_epoch = r->follow_epoch,
+                             .caller = r->caller,
                              .traced = r->trace.enabled,
-                             .no_touch = r->frontend.no_touch,
                              .late = request_is_late(r),
                              .publisher = r->order.publisher,
                              .reply_credit = r->credit.bytes,
                              .shared_args = r->shared_args,
                              .args = r->args};
+    if (MUTANT(user_id_lost)) w.caller.user_id = 0;
     if (r->wait.replicas) {
         wait_arguments(r, v, text);
         w.args = (struct cmd_args){v, 3};
@@ -1134,7 +1127,7 @@ void request_from_peer(struct peer *p, struct io_conn *conn, const struct wire_c
     struct node *n = p->node;
     struct group *g = group_find(n, w->group);
     const struct command *cmd = command_find(&w->args, NULL);
-    struct reply none = {&n->scratch2, w->version};
+    struct reply none = {&n->scratch2, w->caller.version};
 
     n->stats.forwarded_in++;
     buf_clear(&n->scratch2);
@@ -1159,14 +1152,10 @@ void request_from_peer(struct peer *p, struct io_conn *conn, const struct wire_c
     r->group = g->id;
     r->command = cmd;
     r->args = w->args;
-    r->version = w->version;
-    r->db = w->db;
-    r->user_id = w->user_id;
-    r->follow_epoch = w->follow_epoch;
+    r->caller = w->caller;
     r->writes = (cmd->flags & CMD_WRITE) != 0;
     request_set_deadline(r, n->now + REQUEST_DEADLINE);
     r->trace.enabled = w->traced;
-    r->frontend.no_touch = w->no_touch;
     r->failure.late = w->late;
     r->order.publisher = w->publisher;
     int32_t slot = route_slot(n, cmd, &w->args);
@@ -1193,7 +1182,7 @@ void request_from_peer(struct peer *p, struct io_conn *conn, const struct wire_c
         r->shared_args = shared_buf_retain(frame);
         return;
     }
-    request_set_command(r, cmd, &borrowed, w->version);
+    request_set_command(r, cmd, &borrowed, w->caller.version);
     r->deadline = deadline;
 }
 
@@ -1342,7 +1331,7 @@ void request_expired(struct request *r)
     case REQUEST_RUNNING:
         if (r->fanout.children) break; /* the children have their own deadlines */
         if (r->frontend.purpose == PURPOSE_SLEEP) {
-            reply_ok(&(struct reply){&r->reply, r->version});
+            reply_ok(&(struct reply){&r->reply, r->caller.version});
             request_done(r);
             break;
         }

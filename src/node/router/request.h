@@ -58,10 +58,7 @@ struct request {
     const struct command *command;
     struct cmd_args args;           /* point into `bytes`, or into shared_args */
     struct shared_buf *shared_args; /* holds large arguments; otherwise NULL */
-    uint32_t follow_epoch; /* of a migration's request (redis/command/follow.h); otherwise 0 */
-    uint32_t user_id;      /* the requester's ACL user (redis/acl/users.h) */
-    uint8_t version;       /* RESP version */
-    uint8_t db;            /* the database in which it starts */
+    struct caller caller;
     bool writes;
     /* The other databases to which it is known to add data, because they have delayed it. */
     uint64_t more_dbs;
@@ -238,7 +235,7 @@ static inline bool request_is_late(const struct request *r)
  * a pointer to it. */
 static inline struct reply request_reply(struct request *r)
 {
-    return (struct reply){&r->reply, r->version, .failure = &r->failure.why};
+    return (struct reply){&r->reply, r->caller.version, .failure = &r->failure.why};
 }
 #define REQUEST_REPLY(r) ((struct reply[]){request_reply(r)})
 /* Empties the request's reply, and returns a writer for the next one. */

@@ -191,7 +191,6 @@ enum request_purpose {
 struct request_frontend {
     struct blocked *blocked; /* its client is or was blocked on a key (blocked.c); else NULL */
     uint8_t purpose;         /* enum request_purpose */
-    bool no_touch;           /* its client has set CLIENT NO-TOUCH */
     uint8_t selected;        /* PURPOSE_SELECT: the database to switch to */
 };
 

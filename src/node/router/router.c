@@ -18,9 +18,9 @@ static struct request *request_of(struct node *n, const struct router_command *c
     struct request *r = request_new(n);
     request_set_command(r, cmd, &a, 2);
     if (a.v != few) mem_free(a.v);
-    r->db = c->db;
-    r->follow_epoch = c->follow_epoch;
-    r->user_id = c->user_id;
+    r->caller.db = c->db;
+    r->caller.follow_epoch = c->follow_epoch;
+    r->caller.user_id = c->user_id;
     r->callback.done = c->done;
     r->callback.ctx = c->ctx;
     r->failure.late = c->late;
@@ -64,11 +64,10 @@ struct request *router_send_child(struct request *parent, const struct command *
                                   const struct cmd_args *a, uint32_t group)
 {
     struct request *r = request_new(parent->node);
-    request_set_command(r, cmd, a, parent->version);
-    r->db = parent->db;
-    r->follow_epoch = parent->follow_epoch;
+    request_set_command(r, cmd, a, parent->caller.version);
+    r->caller = parent->caller;
     /* a deleting parent may delete all keys and returns none */
-    if (!parent->fanout.deletes) r->user_id = parent->user_id;
+    if (parent->fanout.deletes) r->caller.user_id = 0;
 
     r->parent = parent;
     parent->fanout.children++;

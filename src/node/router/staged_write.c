@@ -76,7 +76,7 @@ bool staged_write_step(struct request *r, struct group *g, const struct offload_
     if (!string.size && r->writes) effects = large_effects(r, g, offloaded);
     if (!string.size && !effects.size) return staged_free(r), true;
     /* The command will be rejected, and its staged rows would stay until follow mode ends. */
-    if (shard_is_following(g->shard) && r->follow_epoch != shard_follow_epoch(g->shard))
+    if (shard_is_following(g->shard) && r->caller.follow_epoch != shard_follow_epoch(g->shard))
         return staged_free(r), true;
     if (!a || a->group != g->id || a->term != g->term) {
         staged_free(r);

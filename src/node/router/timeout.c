@@ -36,7 +36,7 @@ enum timeout_cause request_timeout_cause(const struct request *r)
     if (r->wait_reason == WAIT_APPLY && r->command->flags & CMD_WRITE && group_delays_deletes(g))
         return TIMEOUT_DISK_FULL;
     if (r->wait_reason == WAIT_APPLY && command_may_grow_database(r->command) &&
-        r->node->replicas.db_limits.delayed_dbs & (r->more_dbs | 1ull << r->db))
+        r->node->replicas.db_limits.delayed_dbs & (r->more_dbs | 1ull << r->caller.db))
         return TIMEOUT_EVICTION;
     if (r->wait_reason == WAIT_APPLY)
         return g->reconcile.draining ? TIMEOUT_MOVING : TIMEOUT_STORAGE;

@@ -554,16 +554,17 @@ bool wire_get_snap(struct bytes payload, struct wire_snap *s)
 
 void wire_put_command_head(struct buf *rows, const struct wire_command *c)
 {
-    uint8_t db = c->db | (c->follow_epoch ? DB_WITH_FOLLOW_EPOCH : 0) | (c->late ? DB_LATE : 0);
+    uint8_t db = c->caller.db | (c->caller.follow_epoch ? DB_WITH_FOLLOW_EPOCH : 0) |
+                 (c->late ? DB_LATE : 0);
     buf_varint(rows, c->id);
     buf_varint(rows, c->client);
     buf_varint(rows, c->group);
-    buf_u8(rows, (uint8_t)(c->version | (c->traced ? 0x80 : 0) | (c->slot_hi ? 0x40 : 0) |
-                           (db ? 0x20 : 0) | (c->user_id ? 0x10 : 0) |
-                           (c->publisher.epoch ? 0x08 : 0) | (c->no_touch ? 0x04 : 0)));
+    buf_u8(rows, (uint8_t)(c->caller.version | (c->traced ? 0x80 : 0) | (c->slot_hi ? 0x40 : 0) |
+                           (db ? 0x20 : 0) | (c->caller.user_id ? 0x10 : 0) |
+                           (c->publisher.epoch ? 0x08 : 0) | (c->caller.no_touch ? 0x04 : 0)));
     if (db) buf_u8(rows, db);
-    if (c->follow_epoch) buf_u32(rows, c->follow_epoch);
-    if (c->user_id) buf_u32(rows, c->user_id);
+    if (c->caller.follow_epoch) buf_u32(rows, c->caller.follow_epoch);
+    if (c->caller.user_id) buf_u32(rows, c->caller.user_id);
     if (c->publisher.epoch) {
         buf_u64(rows, c->publisher.id);
         buf_varint(rows, c->publisher.epoch);
@@ -589,22 +590,22 @@ bool wire_get_command(struct reader *r, struct wire_command *c, struct buf *stor
     c->id = reader_varint(r);
     c->client = reader_varint(r);
     c->group = (uint32_t)reader_varint(r);
-    c->version = reader_u8(r);
-    c->traced = (c->version & 0x80) != 0;
-    bool ranged = (c->version & 0x40) != 0;
-    c->db = c->version & 0x20 ? reader_u8(r) : 0;
-    c->follow_epoch = c->db & DB_WITH_FOLLOW_EPOCH ? reader_u32(r) : 0;
-    c->late = c->db & DB_LATE;
-    c->db &= DB_LATE - 1;
+    uint8_t flags = reader_u8(r);
+    c->traced = (flags & 0x80) != 0;
+    bool ranged = (flags & 0x40) != 0;
+    c->caller.db = flags & 0x20 ? reader_u8(r) : 0;
+    c->caller.follow_epoch = c->caller.db & DB_WITH_FOLLOW_EPOCH ? reader_u32(r) : 0;
+    c->late = c->caller.db & DB_LATE;
+    c->caller.db &= DB_LATE - 1;
     _Static_assert(KEYS_DATABASES == DB_LATE, "every value of the remaining bits is a database");
-    c->user_id = c->version & 0x10 ? reader_u32(r) : 0;
+    c->caller.user_id = flags & 0x10 ? reader_u32(r) : 0;
     c->publisher = (struct publisher){0};
-    if (c->version & 0x08) {
+    if (flags & 0x08) {
         c->publisher.id = reader_u64(r);
         c->publisher.epoch = reader_varint(r);
     }
-    c->no_touch = (c->version & 0x04) != 0;
-    c->version &= 0x03;
+    c->caller.no_touch = (flags & 0x04) != 0;
+    c->caller.version = flags & 0x03;
     c->slot_lo = ranged ? reader_u16(r) : 0;
     c->slot_hi = ranged ? reader_u16(r) : 0;
     if (c->slot_hi > SLOT_COUNT || (ranged && c->slot_lo >= c->slot_hi)) return false;
@@ -616,7 +617,7 @@ bool wire_get_command(struct reader *r, struct wire_command *c, struct buf *stor
     struct bytes *v = (struct bytes *)(void *)buf_reserve(storage, (size_t)count * sizeof *v);
     for (uint64_t i = 0; i < count; i++) v[i] = reader_blob(r);
     c->args = (struct cmd_args){v, (uint32_t)count};
-    return !r->bad && (c->version == 2 || c->version == 3);
+    return !r->bad && (c->caller.version == 2 || c->caller.version == 3);
 }
 
 void wire_put_reply(struct buf *rows, const struct wire_reply *r)

@@ -11,6 +11,7 @@
 #define SYNOD_NODE_WIRE_WIRE_H
 
 #include "base/buf.h"
+#include "node/wire/caller.h"
 #include "node/wire/identity.h"
 #include "node/wire/shared_buf.h"
 #include "paxos/lease.h"
@@ -159,20 +160,16 @@ struct wire_state {
 };
 
 struct wire_command {
-    uint32_t user_id; /* the requester's ACL user (redis/acl/users.h) */
-    uint64_t id;      /* chosen by the sender, and repeated in the reply */
-    uint64_t client;  /* commands with the same value run in arrival order */
+    struct caller caller;
+    uint64_t id;     /* chosen by the sender, and repeated in the reply */
+    uint64_t client; /* commands with the same value run in arrival order */
     uint32_t group;
     /* A fan-out child covers [slot_lo, slot_hi). For a command with keys, slot_hi is the result of
      * leader_order_slot_end. Both are 0 if they do not apply. */
     uint16_t slot_lo, slot_hi;
-    uint8_t version; /* RESP version */
-    uint8_t db;
     bool traced;
-    bool no_touch; /* CLIENT NO-TOUCH */
-    bool late;     /* as in struct request_failure */
+    bool late; /* as in struct request_failure */
     struct publisher publisher;
-    uint32_t follow_epoch; /* of a migration's command */
     uint64_t reply_credit; /* bytes that the sender can accept for the reply */
     /* When sending a forwarded command: the reference-counted buffer that holds the command's last
      * argument, or NULL. */

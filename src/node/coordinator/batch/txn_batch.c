@@ -129,7 +129,7 @@ static void report_run(const struct transaction *t, const struct request *r, uin
 {
     bool expired = t->batching.batch->view.counts.expired > t->eval.mark.expired;
     txn_batch_report(t, (struct batch_event){BATCH_MEMBER_RAN, .position = position,
-                                             .user_id = r->user_id,
+                                             .user_id = r->caller.user_id,
                                              .failed = reply_is_error(buf_bytes(&t->reply)),
                                              .found_expired = expired});
 }
@@ -265,8 +265,8 @@ static bool may_join(const struct transaction *t, struct transaction *m, enum tx
 {
     const struct txn_batch *b = t->batching.batch;
     if (!is_eligible(m, role) || m->stage == TXN_STAGE_MEMBER || m->stall.locks_first ||
-        m->eval.long_running || m->r->db != t->r->db || m->r->follow_epoch != t->r->follow_epoch ||
-        is_full(t))
+        m->eval.long_running || m->r->caller.db != t->r->caller.db ||
+        m->r->caller.follow_epoch != t->r->caller.follow_epoch || is_full(t))
         return false;
     if ((b ? b->args_bytes : t->r->charge.args_bytes) + m->r->charge.args_bytes > ARGS_BYTES_MAX)
         return false;
@@ -467,7 +467,8 @@ static void keep_result(struct transaction *t, struct transaction *m)
     stats_of(t)->failed += failed;
     hot_session_charge(t->node, m->r->command, &m->r->args, t->eval.loop_ns, t->reply.size);
     /* The leaders see each key of a batch only once, however many members use it. */
-    if (m->seed % SAMPLE_EVERY == 0) sample_keys(t->node, m->r->command, &m->r->args, m->r->db);
+    if (m->seed % SAMPLE_EVERY == 0)
+        sample_keys(t->node, m->r->command, &m->r->args, m->r->caller.db);
     report_run(t, m->r, 1 + b->next);
     txn_report_run(t, m->r, &b->view);
     b->has_failed_member |= failed;
@@ -523,7 +524,7 @@ static void look_ahead(struct transaction *t)
         if (!r || r->command->flags & (CMD_WRAPPER | CMD_SCRIPT | CMD_UNDECLARED_KEYS)) continue;
         view_rewind(v, t->eval.mark);
         buf_clear(&t->reply);
-        command_run(r->command, v, &r->args, &(struct reply){&t->reply, r->version});
+        command_run(r->command, v, &r->args, &(struct reply){&t->reply, r->caller.version});
     }
     lookahead_end(v, &l);
 }

@@ -29,8 +29,8 @@ bool txn_growth_admit(struct transaction *t)
     const struct request *r = t->r;
     struct txn_growth *g = &t->growth;
     if (!g->measured && is_new(t) && may_grow(r))
-        *g = (struct txn_growth){.dbs = 1ull << r->db, .bytes = r->charge.args_bytes};
-    if (!(g->dbs & t->node->replicas.db_limits.limited_dbs) || r->follow_epoch) return true;
+        *g = (struct txn_growth){.dbs = 1ull << r->caller.db, .bytes = r->charge.args_bytes};
+    if (!(g->dbs & t->node->replicas.db_limits.limited_dbs) || r->caller.follow_epoch) return true;
     bool has_locks = t->kind == TXN_KIND_INTERACTIVE && !MUTANT(commit_blocks_eviction_for_long);
     uint64_t wait_max = has_locks ? COMMIT_WAIT_MAX : REQUEST_DEADLINE / 2;
     /* The time of a pipelined request starts only when its turn comes. */
@@ -70,7 +70,7 @@ bool txn_growth_admit_run(struct transaction *t, const struct view *v, size_t ef
         t->growth.measured || !may_grow(r) || MUTANT(coordinator_trusts_arguments))
         return true;
     struct txn_growth g = measure(t->node, v, effects_from);
-    if (!(g.dbs & ~(1ull << r->db)) && g.bytes <= ESTIMATE_FACTOR * r->charge.args_bytes)
+    if (!(g.dbs & ~(1ull << r->caller.db)) && g.bytes <= ESTIMATE_FACTOR * r->charge.args_bytes)
         return true;
     t->growth = g;
     return txn_growth_admit(t);

@@ -176,16 +176,16 @@ static void send_as(struct transaction *t, uint32_t i, uint64_t seq, bool locks,
     struct part_request *a = mem_zalloc(sizeof *a);
     *a = (struct part_request){t, i, seq, locks, 0, {0}, 0};
     struct page_request page = page_of(buf_bytes(&t->part[i].lo));
-    uint8_t db = !locks || !t->r ? 0 : page.type ? page.db : t->r->db;
+    uint8_t db = !locks || !t->r ? 0 : page.type ? page.db : t->r->caller.db;
     /* A search takes its user's turn on the leader's threads. */
-    uint32_t user_id = locks && t->r && page.traits & PAGE_QUERIES ? t->r->user_id : 0;
+    uint32_t user_id = locks && t->r && page.traits & PAGE_QUERIES ? t->r->caller.user_id : 0;
     if (t->trace) a->step = txn_trace_request(t, i, name);
     t->in_flight++;
     router_send(t->node, t->part[i].group,
                 &(struct router_command){name, arg, count, on_reply, a, a->step ? &a->report : NULL,
                                          &a->read_position, &a->compute_ns, .db = db,
                                          .timeout_ns = outcome_timeout_ns(t), .user_id = user_id,
-                                         .follow_epoch = t->r ? t->r->follow_epoch : 0,
+                                         .follow_epoch = t->r ? t->r->caller.follow_epoch : 0,
                                          .late = locks && t->r && request_is_late(t->r)});
 }
 
@@ -261,7 +261,7 @@ static bool command_may_write(const struct transaction *t)
     const struct request *r = t->r;
     return r->writes &&
            (!(r->command->flags & CMD_SCRIPT) ||
-            user_has_write_command(users_by_request_id(t->node->access.users, r->user_id)));
+            user_has_write_command(users_by_request_id(t->node->access.users, r->caller.user_id)));
 }
 
 static enum lock_purpose purpose_of(const struct transaction *t)

@@ -142,7 +142,7 @@ void transaction_plan_keys(struct transaction *t)
 {
     const struct request *r = t->r;
     if (t->items) return;
-    if (!t->nil) txn_keys(r->command, &r->args, r->db, plan_item, t);
+    if (!t->nil) txn_keys(r->command, &r->args, r->caller.db, plan_item, t);
     if (txn_row_key(&t->node->identity.colocation, r->command, &r->args, &t->token))
         plan_item(t, (struct lock_item){LOCK_RECORD, 0, buf_bytes(&t->token)});
     plan_sort(t);
@@ -257,7 +257,7 @@ void transaction_plan_command(struct transaction *t)
 {
     const struct request *r = t->r;
     struct command_planning p = {t, acl_required_key_access(r->command, &r->args)};
-    database_keys(r->command, &r->args, r->db, add_command_key, &p);
+    database_keys(r->command, &r->args, r->caller.db, add_command_key, &p);
     if (r->command->flags & CMD_DENYOOM) t->allowed_on_full_disk = false;
 }
 

@@ -133,7 +133,7 @@ void transaction_open_view(struct transaction *t)
 /* The participants compare a migration's epoch with their own when the transaction commits. */
 void transaction_prepare_follow(const struct transaction *t, struct view *v)
 {
-    uint32_t attached = t->r->follow_epoch;
+    uint32_t attached = t->r->caller.follow_epoch;
     follow_prepare_view(v, attached ? attached : t->following, attached);
 }
 
@@ -159,10 +159,10 @@ void transaction_prepare_next_run(struct transaction *t, struct view *v)
     v->reply = &t->reply;
     v->reply_max = replica_reply_max(t->node, t->r->command);
     v->scripts = script_engine_runner(t->node->scripts.engine);
-    node_prepare_view(t->node, t->r->user_id, v);
+    node_prepare_view(t->node, t->r->caller.user_id, v);
     transaction_prepare_follow(t, v);
     lookahead_enable(v, transaction_may_look_ahead(t));
-    v->db = t->r->db;
+    v->db = t->r->caller.db;
     v->touch = touch;
     v->at_coordinator = v->watches_unchanged = true;
     v->interactive = t->kind == TXN_KIND_INTERACTIVE;
@@ -182,7 +182,7 @@ void transaction_prepare_view(struct transaction *t, struct view *v)
 void transaction_run(struct transaction *t, struct view *v, struct buf *reply)
 {
     const struct request *r = t->r;
-    struct reply out = {reply, r->version, .failure = &t->failure};
+    struct reply out = {reply, r->caller.version, .failure = &t->failure};
     t->failure = FAILURE_NONE;
     t->nil ? idempotency_run_watch_failed(v, &r->args, &out)
            : command_run(r->command, v, &r->args, &out);

@@ -71,11 +71,12 @@ void transaction_offload(struct transaction *t)
 {
     struct txn_offload *a = t->eval.offload = mem_zalloc(sizeof *a);
     *a = (struct txn_offload){
-        .job = {.holds_locks = true, .user_id = t->r->user_id, .is_unwanted = is_unwanted}, .t = t};
+        .job = {.holds_locks = true, .user_id = t->r->caller.user_id, .is_unwanted = is_unwanted},
+        .t = t};
     t->suspended = true;
     struct view *v = view_of(a);
     transaction_prepare_view(t, v);
-    a->users = replica_prepare_offload_view(t->node, t->r->user_id, v);
+    a->users = replica_prepare_offload_view(t->node, t->r->caller.user_id, v);
     transaction_prepare_follow(t, v);
     v->touch = touch;
     a->job.work = (struct io_work){.run = run, .done = done, .ctx = a, .client_waiting = true};

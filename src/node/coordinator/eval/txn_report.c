@@ -9,10 +9,10 @@ void txn_report_run(const struct transaction *t, const struct request *r, const 
     if (!callbacks->on_evaluation) return;
     struct bytes effects = buf_bytes(&v->effects);
     if (effects.size) effects = keys_suffix(effects, t->eval.mark.effects);
-    callbacks->on_evaluation(callbacks->ctx,
-                             &(struct node_evaluation){EVALUATION_AT_COORDINATOR, r->command,
-                                                       &r->args, r->db, v, t->eval.random, effects,
-                                                       buf_bytes(&t->reply), .txn = t->id});
+    callbacks->on_evaluation(
+        callbacks->ctx,
+        &(struct node_evaluation){EVALUATION_AT_COORDINATOR, r->command, &r->args, r->caller.db, v,
+                                  t->eval.random, effects, buf_bytes(&t->reply), .txn = t->id});
 }
 
 void txn_report_end(const struct transaction *t, struct bytes effects)

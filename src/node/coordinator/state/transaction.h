@@ -383,7 +383,7 @@ static inline struct reply transaction_clear_reply(struct transaction *t)
 {
     buf_clear(&t->reply);
     t->failure = FAILURE_NONE;
-    return (struct reply){&t->reply, t->r ? t->r->version : 2, .failure = &t->failure};
+    return (struct reply){&t->reply, t->r ? t->r->caller.version : 2, .failure = &t->failure};
 }
 /* Returns the value or the failure of the transaction's reply. */
 static inline struct parsed_reply transaction_result(const struct transaction *t)

@@ -285,7 +285,8 @@ static void put_reply(struct txn_trace *trace)
     struct request *r = trace->r;
     struct buf whole = {0}, text = {0};
     put_text_of(trace, &text);
-    trace_put_lines(&(struct reply){&whole, r->version}, buf_bytes(&text), buf_bytes(&r->reply));
+    trace_put_lines(&(struct reply){&whole, r->caller.version}, buf_bytes(&text),
+                    buf_bytes(&r->reply));
     buf_deinit(&text);
     buf_deinit(&r->reply);
     r->reply = whole;

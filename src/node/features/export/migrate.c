@@ -162,7 +162,7 @@ static void send_to_leader(struct migration *m, const char *name, const struct b
     (void)router_send_to_slot(m->node, node_slot(m->node, current_key(m)),
                               &(struct router_command){name, arg, count, done, m,
                                                        .visible_position = &m->position,
-                                                       .db = m->request->db});
+                                                       .db = m->request->caller.db});
 }
 
 /* Encodes a command on the current key as an item of SYNOD EXEC. The caller frees the result. */

@@ -472,7 +472,7 @@ static void scan_opened(void *ctx, struct snapshot_stream *stream, enum failure 
         return;
     }
     s->stream = stream;
-    snapshot_select(stream, s->r->db);
+    snapshot_select(stream, s->r->caller.db);
     s->job.work = (struct io_work){.run = scan_run, .done = scan_done, .ctx = s};
     budget_work_submit(s->node, &s->job);
 }

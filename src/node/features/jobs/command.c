@@ -259,7 +259,7 @@ static void put_pairs(struct bytes pairs, struct reply *out)
 static void format_result(void *ctx) /* runs on a worker thread */
 {
     struct job_request *c = ctx;
-    struct reply out = {&c->result, c->r->version};
+    struct reply out = {&c->result, c->r->caller.version};
     struct bytes pairs = buf_bytes(&c->pairs);
     reply_map(&out, c->page_rows ? 3 : 2);
     reply_bulk_str(&out, "rows");
@@ -514,8 +514,8 @@ static void handle_rows(struct job_request *c, const struct job_rows *rows)
         return;
     }
     c->id = rows->job;
-    if (!is_permitted(c->node, c->r->user_id, c->r->client, c->r->command, c->op, rows->name, &spec,
-                      &out))
+    if (!is_permitted(c->node, c->r->caller.user_id, c->r->client, c->r->command, c->op, rows->name,
+                      &spec, &out))
         return finish(c);
     switch ((enum job_op_kind)c->op) {
     case JOB_COMMAND_CANCEL:
@@ -581,7 +581,7 @@ static void on_list_reply(void *ctx, struct parsed_reply got)
     struct reply to = {&items, out.version};
     struct job_summary s;
     size_t count = 0;
-    const struct user *u = users_by_request_id(c->node->access.users, c->r->user_id);
+    const struct user *u = users_by_request_id(c->node->access.users, c->r->caller.user_id);
     if (got.type != REPLY_TYPE_ARRAY) {
         finish_with_outcome(c, got);
         return;

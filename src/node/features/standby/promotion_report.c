@@ -193,7 +193,7 @@ static void on_status(void *ctx, struct parsed_reply got)
     buf_printf(&text, "standby_summary:");
     summarize(r->node, &report, &text);
     buf_printf(&text, "\r\n");
-    reply_bulk(&(struct reply){&r->reply, r->version}, buf_bytes(&text));
+    reply_bulk(&(struct reply){&r->reply, r->caller.version}, buf_bytes(&text));
     finish(r);
 }
 

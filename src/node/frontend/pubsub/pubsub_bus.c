@@ -322,7 +322,7 @@ static void receive_killed(struct node *n, uint64_t round)
     LIST_FOR_EACH (struct request, r, waiting, link) {
         if (r->task.pubsub.round != round) continue;
         buf_clear(&r->reply);
-        reply_ok(&(struct reply){&r->reply, r->version});
+        reply_ok(&(struct reply){&r->reply, r->caller.version});
     }
 }
 

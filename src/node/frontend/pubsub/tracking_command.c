@@ -111,7 +111,7 @@ static void turn_on(struct local_context *l, struct tracker *options, struct req
     options->seq = r->seq;
     tracking_begin(l->c, options);
     l->c->pushes_after = r->seq + 1;
-    reply_ok(&(struct reply){&r->reply, r->version});
+    reply_ok(&(struct reply){&r->reply, r->caller.version});
 }
 
 /* Looks for the REDIRECT target. The arguments are its id:8 and the name of the caller's user. */

@@ -1,0 +1,17 @@
+/* The settings of a connection under which one of its commands runs. They are copied from the client
+ * once, and travel with the command to wherever it is evaluated. */
+#ifndef SYNOD_NODE_WIRE_CALLER_H
+#define SYNOD_NODE_WIRE_CALLER_H
+
+#include <stdbool.h>
+#include <stdint.h>
+
+struct caller {
+    uint32_t user_id;      /* its ACL user (redis/acl/users.h); 0 for the node itself */
+    uint32_t follow_epoch; /* of a migration (redis/command/follow.h); otherwise 0 */
+    uint8_t db;            /* the database in which the command starts */
+    uint8_t version;       /* RESP version */
+    bool no_touch;         /* CLIENT NO-TOUCH */
+};
+
+#endif
