@@ -8,9 +8,11 @@
 #define BUCKETS_MAX     (1u << 22) /* 128 MiB; the index must not overlap the tag's bits */
 #define TIME_SHIFT      4
 #define HINT_TIME_SHIFT 6 /* A key that is in constant use produces about one hint per second. */
-#define TOUCHES_MAX     16384u
 #define HINTS_MAX       2048
 #define COUNTER_MAX     255u
+#define LOG_TOUCH_BYTES 9
+#define LOG_SET_BYTES   14
+#define LOG_SETS        0x80 /* added to the database of an entry */
 
 static struct access_level level_new(uint32_t buckets)
 {
@@ -156,22 +158,7 @@ static inline void touch(struct access_table *t, struct access_key key, int64_t 
 
 void access_touch(struct access_table *t, struct bytes meta_key, int64_t now_ms)
 {
-    struct access_key key = access_key_of(meta_key);
-    if (!t->touches) return touch(t, key, now_ms);
-    if (t->touches->size >= TOUCHES_MAX * ACCESS_TOUCH_BYTES) return;
-    uint8_t *at = buf_reserve(t->touches, ACCESS_TOUCH_BYTES);
-    be64_put(at, (uint64_t)key.slot << 48 | key.id);
-    at[8] = key.db;
-    t->touches->size += ACCESS_TOUCH_BYTES;
-}
-
-void access_apply_touches(struct access_table *t, struct bytes touches, int64_t now_ms)
-{
-    for (size_t i = 0; i + ACCESS_TOUCH_BYTES <= touches.size; i += ACCESS_TOUCH_BYTES) {
-        const uint8_t *at = touches.data + i;
-        struct access_key key = {be64_get(at) & 0xffffffffffffull, be16_get(at), at[8]};
-        if (key.slot < SLOT_COUNT && key.db < KEYS_DATABASES) touch(t, key, now_ms);
-    }
+    touch(t, access_key_of(meta_key), now_ms);
 }
 
 void access_forget(struct access_table *t, struct bytes meta_key)
@@ -209,4 +196,61 @@ struct access_info access_lookup(const struct access_table *t, struct bytes meta
 void access_apply_hint(struct access_table *t, const uint8_t *hint, int64_t now_ms)
 {
     store(t, be64_get(hint) & 0xffffffffffffull, time_of(now_ms), hint[8]);
+}
+
+/* ---- logs of uses ---- */
+
+void access_log_append(struct buf *log, struct bytes entries)
+{
+    if (log->size < ACCESS_LOG_BYTES_MAX) buf_append_bytes(log, entries);
+}
+
+static void log_put_key(uint8_t *entry, struct bytes meta_key)
+{
+    struct access_key key = access_key_of(meta_key);
+    be64_put(entry, (uint64_t)key.slot << 48 | key.id);
+    entry[8] = key.db;
+}
+
+void access_log_touch(struct buf *log, struct bytes meta_key)
+{
+    uint8_t entry[LOG_TOUCH_BYTES];
+    log_put_key(entry, meta_key);
+    access_log_append(log, bytes_of(entry, sizeof entry));
+}
+
+void access_log_set(struct buf *log, struct bytes meta_key, int64_t idle_ms, uint8_t frequency)
+{
+    uint8_t entry[LOG_TOUCH_BYTES];
+    if (log->size >= ACCESS_LOG_BYTES_MAX) return;
+    log_put_key(entry, meta_key);
+    entry[8] |= LOG_SETS;
+    buf_append(log, entry, sizeof entry);
+    buf_u8(log, frequency);
+    buf_u32(log, time_of(idle_ms));
+}
+
+bool access_log_next(struct reader *log, struct bytes *entry, uint16_t *slot)
+{
+    if (reader_remaining(log) < LOG_TOUCH_BYTES) return false;
+    *entry = reader_take(log, log->at[8] & LOG_SETS ? LOG_SET_BYTES : LOG_TOUCH_BYTES);
+    if (log->bad) return false;
+    *slot = be16_get(entry->data);
+    return *slot < SLOT_COUNT && (entry->data[8] & ~LOG_SETS) < KEYS_DATABASES;
+}
+
+void access_apply_log(struct access_table *t, struct bytes log, int64_t now_ms)
+{
+    struct reader r = reader_of(log);
+    struct access_key key;
+    for (struct bytes entry; access_log_next(&r, &entry, &key.slot);) {
+        struct reader rest = reader_of(keys_suffix(entry, 8));
+        uint8_t db = reader_u8(&rest), frequency = reader_u8(&rest);
+        key.id = be64_get(entry.data) & 0xffffffffffffull;
+        key.db = (uint8_t)(db & ~LOG_SETS);
+        if (db & LOG_SETS)
+            set(t, key, now_ms - ((int64_t)reader_u32(&rest) << TIME_SHIFT), frequency);
+        else
+            touch(t, key, now_ms);
+    }
 }

@@ -9,16 +9,21 @@
  * Changes that matter for eviction are also appended to `hints`. The node sends them to the other
  * replicas, so that a new leader knows which keys are in use.
  *
- * Threading: event loop only. */
+ * Only a key's leader has the table that counts. A command that runs on another node or thread
+ * appends its uses to a log instead, which the leader applies. An entry is slot:2 and id:6, both
+ * big-endian, and db:1. If db has the bit 0x80, the entry replaces the key's history, and continues
+ * with counter:1 and idle:4, in units of 16 ms.
+ *
+ * Threading: a table belongs to the event loop. Any thread may write a log. */
 #ifndef SYNOD_SHARD_ACCESS_TABLE_H
 #define SYNOD_SHARD_ACCESS_TABLE_H
 
 #include "base/buf.h"
 #include "base/prng.h"
 
-#define ACCESS_FREQUENCY_NEW 5 /* The counter of a new key. */
-#define ACCESS_HINT_BYTES    9 /* slot:2, id:6 (both big-endian), counter:1 */
-#define ACCESS_TOUCH_BYTES   9 /* like a hint, with the database instead of the counter */
+#define ACCESS_FREQUENCY_NEW 5            /* The counter of a new key. */
+#define ACCESS_HINT_BYTES    9            /* slot:2, id:6 (both big-endian), counter:1 */
+#define ACCESS_LOG_BYTES_MAX (640u << 10) /* about 70,000 uses; further ones are dropped */
 
 struct access_entry {
     uint32_t tag_and_counter; /* The counter is the low byte. 0 if the entry is unused. */
@@ -41,9 +46,6 @@ struct access_table {
     uint64_t displaced; /* The number of entries that `current` has lost for lack of space. */
     struct prng random;
     struct buf hints; /* Bounded; the owner sends and clears them. */
-    /* While this is set, access_touch appends the access to it instead of changing the table. A
-     * follower sends these bytes to its leader. They are bounded. */
-    struct buf *touches;
 };
 
 struct access_key {
@@ -91,9 +93,19 @@ static inline bool access_table_has_overflowed(const struct access_table *t)
 {
     return t->displaced > t->current.bucket_mask / 4;
 }
-/* Records the accesses that another node has collected in its `touches`. */
-void access_apply_touches(struct access_table *t, struct bytes touches, int64_t now_ms);
 /* Applies one hint of ACCESS_HINT_BYTES from another node's table. */
 void access_apply_hint(struct access_table *t, const uint8_t *hint, int64_t now_ms);
+
+/* ---- logs of uses ---- */
+/* Append what access_touch and access_set would do, unless the log is full. */
+void access_log_touch(struct buf *log, struct bytes meta_key);
+void access_log_set(struct buf *log, struct bytes meta_key, int64_t idle_ms, uint8_t frequency);
+/* Appends entries of another log, unless `log` is full. */
+void access_log_append(struct buf *log, struct bytes entries);
+/* Reads the next entry of a log and the slot of its key. Returns false at the end, or if the entry
+ * is malformed. */
+bool access_log_next(struct reader *log, struct bytes *entry, uint16_t *slot);
+/* Applies a log as if its uses happened now. Stops at a malformed entry. */
+void access_apply_log(struct access_table *t, struct bytes log, int64_t now_ms);
 
 #endif

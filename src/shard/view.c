@@ -34,6 +34,7 @@ void view_deinit(struct view *v)
     buf_deinit(&v->effects);
     buf_deinit(&v->messages);
     buf_deinit(&v->event_facts);
+    buf_deinit(&v->uses);
     buf_deinit(&v->changes.row);
     buf_deinit(&v->changes.value);
     buf_deinit(&v->miss.lo);
@@ -584,6 +585,8 @@ void view_rewind(struct view *v, struct view_mark to)
 void view_restart(struct view *v, const struct view_restart *from)
 {
     view_rewind(v, MUTANT(script_repeats_writes) ? view_mark(v) : from->mark);
+    v->counts = from->counts;
+    v->uses.size = from->uses;
     v->random = from->random;
     v->objids.next = from->objid;
     v->db = from->db;

@@ -244,9 +244,10 @@ struct view_objids {
 struct view_eviction {
     uint64_t full_dbs; /* The bit set of the databases that accept no more data. */
     uint64_t lfu_dbs;  /* The bit set of the databases with an LFU policy. */
-    /* Records the keys that the command uses. NULL on other threads and at a coordinator. */
+    /* Records the keys that the command uses. NULL if the table is on another node or thread. */
     struct access_table *access;
-    bool no_touch; /* Looking up a key does not count as a use. */
+    bool logs_uses; /* Without a table, the uses are appended to view.uses. */
+    bool no_touch;  /* Looking up a key does not count as a use. */
 };
 
 /* The state of follow mode (redis/command/follow.h). Zero after view_begin. */
@@ -334,6 +335,7 @@ struct view {
     struct view_staged staged;
     struct view_counts counts;
     struct view_eviction eviction;
+    struct buf uses; /* A log (shard/access_table.h). The runner that sets logs_uses empties it. */
     struct view_changes changes;
     struct view_feed feed;
     /* The leader's cache of vector codes, for the state that this view reads
@@ -489,16 +491,20 @@ static inline struct view_mark view_mark(const struct view *v)
  * merge of the group. Takes time in proportion to the undone writes. */
 void view_rewind(struct view *v, struct view_mark to);
 
-/* A savepoint from which a command can be repeated with the same random numbers and object ids. */
+/* A savepoint from which a command can be repeated with the same random numbers and object ids.
+ * Its hits, misses and logged uses then count only once. */
 struct view_restart {
     struct view_mark mark;
+    struct view_counts counts;
+    size_t uses;
     struct prng random;
     uint64_t objid;
     uint8_t db;
 };
 static inline struct view_restart view_restart_point(const struct view *v)
 {
-    return (struct view_restart){view_mark(v), v->random, v->objids.next, v->db};
+    return (struct view_restart){view_mark(v), v->counts,      v->uses.size,
+                                 v->random,    v->objids.next, v->db};
 }
 void view_restart(struct view *v, const struct view_restart *from);
 /* Call after a command has missed. If the evaluation can pause, undoes the command, waits for the

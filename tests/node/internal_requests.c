@@ -4,6 +4,7 @@
 #include "node/cluster/cluster.h"
 #include "node/features/jobs/internal.h"
 #include "node/frontend/frontend.h"
+#include "node/replica/hot_session.h"
 
 void internal_send(struct node *n, const char *name, const struct cmd_args *a,
                    internal_reply_fn *done, void *ctx)
@@ -91,4 +92,28 @@ bool internal_coordinates_in_phase(struct node *n, uint8_t phase)
     LIST_FOR_EACH (struct transaction, t, &n->coordinator.txns, link)
         if (t->machine.phase == phase) return true;
     return false;
+}
+
+uint64_t internal_counter(const struct node *n, enum internal_counter which)
+{
+    const struct node_stats *s = &n->stats;
+    const struct txn_batch_stats *batches = &n->coordinator.batches;
+    const uint64_t value[COUNTERS_COUNT] = {
+        [COUNTER_HITS] = s->keys_found,
+        [COUNTER_MISSES] = s->keys_absent,
+        [COUNTER_EXPIRED] = s->expired,
+        [COUNTER_HOT_BYTES] = n->replicas.hot_session->total[HOT_ALL][HOT_NET],
+        [COUNTER_FORWARDED] = s->forwarded,
+        [COUNTER_STALE_READS] = s->follower_reads,
+        [COUNTER_INDEX_READS] = s->read_index_reads,
+        [COUNTER_OFFLOADED] = s->offloaded,
+        [COUNTER_FIBERS] = s->scripts_paused,
+        [COUNTER_COMMITTED] = s->txn_committed,
+        [COUNTER_BATCHED] = batches->members - 2 * batches->committed};
+    return value[which];
+}
+
+void internal_set_inline_ns(struct node *n, uint64_t ns)
+{
+    n->config.inline_read_ns = n->config.inline_write_ns = ns;
 }

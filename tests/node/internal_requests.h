@@ -47,4 +47,23 @@ int internal_save_map_as(struct node *n, uint8_t cluster_version);
 /* Returns true if the node coordinates a transaction that is in this enum txn_phase. */
 bool internal_coordinates_in_phase(struct node *n, uint8_t phase);
 
+/* Statistics of a node, since it started. */
+enum internal_counter {
+    COUNTER_HITS,
+    COUNTER_MISSES,
+    COUNTER_EXPIRED,
+    COUNTER_HOT_BYTES, /* of the requests and replies in the HOTKEYS session, which must exist */
+    COUNTER_FORWARDED,
+    COUNTER_STALE_READS,
+    COUNTER_INDEX_READS,
+    COUNTER_OFFLOADED,
+    COUNTER_FIBERS,
+    COUNTER_COMMITTED, /* requests that a coordinator has committed */
+    COUNTER_BATCHED,   /* the members of committed batches, except the first two of each */
+    COUNTERS_COUNT
+};
+uint64_t internal_counter(const struct node *n, enum internal_counter which);
+/* Sets the time for which a command may run on the event loop (node_config.inline_read_ns). */
+void internal_set_inline_ns(struct node *n, uint64_t ns);
+
 #endif

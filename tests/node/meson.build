@@ -140,6 +140,9 @@ test('node_proportion', executable('test_proportion', 'test_proportion.c', link_
     + ',--wrap=keys_database_bit,--wrap=layers_shadow_estimate'), suite: 'unit', timeout: 300)
 test('node_commands', executable('test_commands', 'test_commands.c', link_with: grammar_lib,
   dependencies: cluster_dep), suite: 'unit', timeout: 300)
+# The test learns the outcome of each reply from this function.
+test('node_ways', executable('test_ways', 'test_ways.c', link_with: grammar_lib,
+  dependencies: cluster_dep, link_args: '-Wl,--wrap=failure_closes_connection'), suite: 'unit', timeout: 300)
 pop_explorer = executable('pop_explorer', 'pop_explorer.c', dependencies: cluster_dep)
 test('node_pops', pop_explorer, suite: 'explorer-full', timeout: 600, priority: 1)
 test('node_pops_sample', pop_explorer, args: 'move_within_a_group_with_the_first_waiter_on_the_leader',

@@ -572,12 +572,12 @@ TEST(a_fetch_of_the_function_libraries_does_not_resume_a_read)
     rig_deinit(&r);
 }
 
-/* NO-TOUCH keeps the commands out of a batch. The second round must follow the first read. */
+/* If the commands form no batch, the second round must follow the first read. */
 TEST(each_read_of_an_ordered_pipeline_has_its_own_round)
 {
     struct rig r;
     rig_init(&r, 3, 2);
-    client_check(r.reader, "CLIENT NO-TOUCH on", OK);
+    follower(&r)->config.no_txn_batching = true;
     set_latency(&r, r.follower, r.other, 50);
     client_sendf(r.reader, "GET {b}\r\nGET {a}");
     cluster_run(&r.c, 10);

@@ -35,6 +35,7 @@ static void transaction_free(struct transaction *t)
         struct txn_participant *p = &t->part[i];
         buf_deinit(&p->items);
         buf_deinit(&p->optional);
+        buf_deinit(&p->uses);
         buf_deinit(&p->watches);
         buf_deinit(&p->effects);
         buf_deinit(&p->lo);
@@ -327,6 +328,7 @@ static void reply_committed(const struct transaction *head, struct transaction *
     }
     r->node->stats.txn_committed++;
     request_set_messages(r, buf_bytes(&member->publishing.messages));
+    transaction_count_run(member);
     transaction_reply(member);
 }
 

@@ -328,8 +328,7 @@ static void evaluate_commit(struct transaction *t)
     struct view_mark before = view_mark(v);
     v->reply = NULL;
     v->work_max = UINT64_MAX;
-    v->db = t->r->caller.db;
-    node_prepare_view(t->node, t->r->caller.user_id, v);
+    evaluation_begin(t->node, &t->r->caller, SITE_COORDINATOR, v);
     enum view_result done = commit_token(t);
     if (v->refused || (done == VIEW_FOUND && MUTANT(repeated_commit_trusts_token))) {
         if (v->refused) transaction_put_refusal(t, v);
@@ -382,8 +381,10 @@ void txn_session_reply(struct transaction *t)
     if (x->items_locked != t->items) x->locked_ms = t->now_ms;
     x->items_locked = t->items;
     x->time_fixed = t->now_ms && !MUTANT(begin_sees_expiry);
-    if (t->view->lifetime.until_ms >= x->locked_ms || MUTANT(begin_revives_expired))
+    if (t->view->lifetime.until_ms >= x->locked_ms || MUTANT(begin_revives_expired)) {
+        transaction_count_run(t);
         return transaction_reply(t);
+    }
     transaction_note_cause(
         t, "one of its keys or hash fields expired before all its keys were locked");
     transaction_event(t, TXN_EV_GIVE_UP, 0);
@@ -435,7 +436,8 @@ size_t txn_session_bytes(const struct client *c)
     if (!t) return 0;
     const struct view *v = t->view;
     size_t bytes = 2 * (size_t)t->items * sizeof *t->item + remote_rows_bytes(t->rows);
-    for (uint32_t i = 0; i < t->parts; i++) bytes += 2 * t->part[i].items.size;
+    for (uint32_t i = 0; i < t->parts; i++)
+        bytes += 2 * t->part[i].items.size + t->part[i].uses.size;
     if (t->eval.offload) return bytes + t->eval.mark.effects + t->eval.mark.messages;
     return bytes + v->effects.capacity + v->messages.capacity + v->writes.undo.capacity +
            v->writes.capacity * sizeof *v->writes.item;

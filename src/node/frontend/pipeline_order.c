@@ -2,12 +2,12 @@
 #include "redis/internal/participant.h"
 
 /* Returns true if a transaction would lose what the connection has asked for: a read from a
- * follower, a key that is not touched, or a MOVED reply. */
+ * follower, or a MOVED reply. */
 static bool needs_own_route(const struct client *c, const struct command *cmd,
                             const struct cmd_args *a)
 {
     uint16_t slot;
-    if (c->no_touch || (c->readonly && !(cmd->flags & CMD_WRITE))) return true;
+    if (c->readonly && !(cmd->flags & CMD_WRITE)) return true;
     const struct group *g = c->node->config.redirect ? route_keys(c->node, cmd, a, &slot) : NULL;
     return g && !group_serves(g);
 }

@@ -16,6 +16,7 @@
 #include "redis/internal/participant.h"
 #include "node/replica/leader_hooks.h"
 #include "node/replica/read_index.h"
+#include "node/replica/site.h"
 #include "redis/internal/standby.h"
 #include "shard/lookahead.h"
 #include "node/replica/disk_space.h"
@@ -54,15 +55,69 @@ static uint64_t assume_subscribers(const struct audience *a, struct view *v, uin
     return 1;
 }
 
-struct users *replica_prepare_offload_view(struct node *n, uint32_t user_id, struct view *v)
+/* These two functions are in this file so that the compiler can inline them for a leader. */
+void evaluation_begin(struct node *n, const struct caller *who, enum site where, struct view *v)
 {
     static const struct audience unknown = {assume_subscribers};
-    node_prepare_view(n, user_id, v);
-    v->audience = &unknown;
-    v->scripts = NULL;
-    v->work_max = OFFLOAD_NS_MAX;
-    n->access.users->refcount++;
-    return n->access.users;
+    node_prepare_view(n, who->user_id, v);
+    follow_prepare_view(v, v->follow.epoch, who->follow_epoch);
+    v->db = who->db;
+    v->eviction.no_touch = who->no_touch;
+    if (where == SITE_LEADER || where == SITE_FOLLOWER) {
+        v->eviction.access = n->replicas.key_uses;
+    } else { /* the view may have served an earlier command of the transaction */
+        v->eviction.logs_uses = true;
+        buf_clear(&v->uses);
+        v->counts.hits = v->counts.keys_absent = 0;
+        v->at_coordinator = where == SITE_COORDINATOR || where == SITE_COORDINATOR_THREAD;
+    }
+    if (where == SITE_FOLLOWER || where == SITE_READ_INDEX) {
+        v->reports_reads = false;
+        v->at_follower = !MUTANT(follower_expires_locked);
+    }
+    if (where == SITE_LEADER_THREAD || where == SITE_COORDINATOR_THREAD) {
+        v->audience = &unknown;
+        v->scripts = NULL;
+        v->work_max = OFFLOAD_NS_MAX;
+    } else {
+        v->scripts = script_engine_runner(n->scripts.engine);
+    }
+}
+
+void evaluation_end(struct node *n, const struct evaluated *e)
+{
+    n->stats.evaluated += e->group != NULL;
+    n->stats.expired += e->counts.expired;
+    if (e->command->flags & CMD_READONLY) {
+        n->stats.keys_found += e->counts.hits;
+        n->stats.keys_absent += e->counts.keys_absent;
+    }
+    if (hot_session_is_active(n))
+        hot_session_charge(n, e->command, e->args, e->cpu_ns, e->reply_bytes);
+    switch (e->where) {
+    case SITE_LEADER:
+    case SITE_LEADER_THREAD:
+        e->group->load.total++;
+        if (e->uses.size) replica_apply_uses(n, e->uses);
+        if (e->sampled) sample_command(n, e->command, e->args, e->db);
+        break;
+    case SITE_FOLLOWER: break; /* it has cost the leader nothing */
+    case SITE_READ_INDEX:
+        e->usage->reads++;
+        access_log_append(&e->usage->touches, e->uses);
+        if (e->sampled) sample_put_keys(&e->usage->samples, e->command, e->args, e->db);
+        break;
+    case SITE_COORDINATOR:
+    case SITE_COORDINATOR_THREAD: /* the leaders count its locks as their load */
+        if (e->sampled) sample_keys(n, e->command, e->args, e->db);
+        break;
+    }
+}
+
+void replica_apply_uses(struct node *n, struct bytes uses)
+{
+    access_apply_log(n->replicas.key_uses, uses, n->wall_ms);
+    slice_spend(n, 0, uses.size);
 }
 
 struct evaluation {
@@ -72,9 +127,9 @@ struct evaluation {
     struct group *group;
     const struct eval_options *o;
     size_t reply_bytes_needed; /* set when the command ends */
-    bool at_leader;            /* false for a follower read */
-    uint16_t last_slot;        /* of the keys that scripts accessed */
-    uint8_t slots;             /* how many slots those keys have, counted up to 2 */
+    enum site site;
+    uint16_t last_slot; /* of the keys that scripts accessed */
+    uint8_t slots;      /* how many slots those keys have, counted up to 2 */
 };
 
 /* Checks the group and the locks of each key that a script accesses. The keys of other commands
@@ -83,7 +138,7 @@ static bool touch(void *ctx, struct view *v, struct bytes key, bool writes)
 {
     struct evaluation *r = ctx;
     struct group *g = r->group;
-    const struct lock_table *locks = r->at_leader ? &g->locks : &g->follower.prepared;
+    const struct lock_table *locks = r->site == SITE_LEADER ? &g->locks : &g->follower.prepared;
     uint16_t slot = view_slot(v, key);
     if (!r->slots || (r->slots == 1 && slot != r->last_slot)) {
         r->slots++;
@@ -127,9 +182,7 @@ static void apply_write_set(struct view *v, const struct offload_result *m, stru
     if (m->view->refused) return view_refuse(v, m->view->refused);
     (void)write_set_apply(v, m->effects);
     buf_append_bytes(&v->messages, buf_bytes(&m->view->messages));
-    v->counts.hits = m->view->counts.hits;
-    v->counts.keys_absent = m->view->counts.keys_absent;
-    v->counts.expired = m->view->counts.expired;
+    v->counts = m->view->counts;
 }
 
 /* Returns the Unix time in ms that the group's log must reach, because the command or its
@@ -192,22 +245,16 @@ static void run_command(void *ctx, struct view *v)
     size_t before = r->reply.out->size;
     size_t limit = replica_reply_max(r->group->node, r->command);
     v->reply_max = before + (r->o->reply_credit < limit ? r->o->reply_credit : limit);
-    v->scripts = script_engine_runner(r->group->node->scripts.engine);
-    node_prepare_view(r->group->node, r->o->caller.user_id, v);
     v->delayed_dbs = node_delayed_dbs(r->group->node, r->o->caller.db, r->o->more_dbs);
-    follow_prepare_view(v, v->follow.epoch, r->o->caller.follow_epoch);
-    v->reports_reads &= r->at_leader;
-    v->at_follower = !r->at_leader && !MUTANT(follower_expires_locked);
-    v->eviction.access = r->group->node->replicas.key_uses;
-    v->eviction.no_touch = r->o->caller.no_touch;
-    lookahead_enable(v, r->at_leader);
+    evaluation_begin(r->group->node, &r->o->caller, r->site, v);
+    lookahead_enable(v, r->site == SITE_LEADER);
     v->touch = touch;
     v->touch_ctx = r;
     if (!r->o->offloaded && !r->o->staged_string)
         v->work_max =
             r->o->long_running ? 0 : replica_inline_ns_max(r->group->node, r->command, r->args);
     if (r->o->cheap_only) v->work_max = slice_cheap_ns(r->group->node);
-    if (r->at_leader) {
+    if (r->site == SITE_LEADER) {
         v->lifetime.must_keep = group_delays_deletes(r->group) &&
                                 !(r->command->flags & CMD_WRITE) &&
                                 !MUTANT(full_reads_delete_expired);
@@ -230,7 +277,7 @@ static void run_command(void *ctx, struct view *v)
     follow_check_writes(v, r->command, r->args);
     if (r->command->flags & CMD_GROUP && txn_log_time_ms(r->command, r->args))
         v->lifetime.kept_expired = true;
-    if (v->lifetime.kept_expired && r->at_leader) check_log_time(r, v);
+    if (v->lifetime.kept_expired && r->site == SITE_LEADER) check_log_time(r, v);
     staged_string_close(v);
     r->reply_bytes_needed = replica_reply_bytes_needed(v, before);
 }
@@ -320,15 +367,6 @@ static enum eval_result refusal_result(const struct view *v, const struct evalua
 static void wake_next_waiter(void *ctx, uint8_t db, struct bytes key)
 {
     replica_wake_key(ctx, db, key);
-}
-
-void replica_count_command(struct node *n, const struct command *cmd, const struct view *v)
-{
-    n->stats.evaluated++;
-    n->stats.expired += v->counts.expired;
-    if (!(cmd->flags & CMD_READONLY)) return;
-    n->stats.keys_found += v->counts.hits;
-    n->stats.keys_absent += v->counts.keys_absent;
 }
 
 void replica_charge_slice(struct node *n, const struct command *cmd, const struct view *v)
@@ -466,13 +504,37 @@ static bool reads_all(const struct evaluation *run)
            lock_traits(cmd, run->args);
 }
 
+/* Ends an evaluation on the node's view. `began` is 0 if the run was not timed. */
+static inline void count_run(const struct evaluation *run, bool has_run, uint64_t seed,
+                             uint64_t began, size_t reply_bytes, struct read_usage *usage)
+{
+    struct node *n = run->group->node;
+    struct evaluated e = {run->site,
+                          run->command,
+                          run->args,
+                          run->o->caller.db,
+                          run->group,
+                          usage,
+                          .cpu_ns = began ? io_now(n->io) - began : 0,
+                          .reply_bytes = reply_bytes,
+                          .sampled = seed % SAMPLE_EVERY == 0};
+    if (has_run) {
+        e.counts = n->view.counts;
+        if (run->o->offloaded) e.uses = buf_bytes(&run->o->offloaded->view->uses);
+        if (usage) e.uses = buf_bytes(&n->view.uses);
+    }
+    if (e.sampled && e.where == SITE_LEADER)
+        latency_histogram_add(&n->command_stats.evaluate, e.cpu_ns / 1000);
+    evaluation_end(n, &e);
+}
+
 enum eval_result replica_evaluate(struct group *g, const struct command *cmd,
                                   const struct cmd_args *a, struct eval_options o,
                                   struct reply *reply, struct reply_barrier *barrier)
 {
     struct node *n = g->node;
     struct buf *out = reply->out;
-    struct evaluation run = {cmd, a, *reply, g, &o, .at_leader = true};
+    struct evaluation run = {cmd, a, *reply, g, &o, .site = SITE_LEADER};
     struct shard_task task = {.run = run_command,
                               .ctx = &run,
                               .reads_all = reads_all(&run),
@@ -503,13 +565,10 @@ enum eval_result replica_evaluate(struct group *g, const struct command *cmd,
     set_barrier(&run, result == SHARD_DONE, seen_position, &watchers, barrier);
     if (for_snapshot) group_freeze_exempt(cmd, barrier);
 
-    replica_count_command(n, cmd, &n->view);
-    g->load.total++;
     /* The router counts declared keys, and cannot know that such a script uses further slots. */
     if (run.slots > 1 && cmd->flags & CMD_SCRIPT && bytes_equal(a->v[2], BYTES("1")))
         n->stats.multi_slot++;
-    if (began && random % SAMPLE_EVERY == 0) sample_command(n, cmd, a, began);
-    if (began) hot_session_charge(n, cmd, a, io_now(n->io) - began, out->size - before);
+    count_run(&run, result == SHARD_DONE, random, began, out->size - before, NULL);
     return EVAL_DONE;
 }
 
@@ -521,15 +580,9 @@ static enum eval_result read_applied(struct evaluation *run, int64_t now_ms, uin
         .run = run_command, .ctx = run, .db = run->o->caller.db, .now_ms = now_ms};
     struct buf *out = run->reply.out;
     size_t before = out->size;
-    uint64_t began = hot_session_is_active(n) ? io_now(n->io) : 0;
     enum shard_result result = shard_read(run->group->shard, &n->view, &task, random);
     replica_charge_slice(n, run->command, &n->view);
-    if (result == SHARD_DONE && !n->view.messages.size) {
-        if (began)
-            hot_session_charge(n, run->command, run->args, io_now(n->io) - began,
-                               out->size - before);
-        return EVAL_DONE;
-    }
+    if (result == SHARD_DONE && !n->view.messages.size) return EVAL_DONE;
     buf_truncate(out, before);
     if (result == SHARD_MISS) return EVAL_CACHE_MISS;
     if (result == SHARD_FAILED) (void)rebuild_on_read_error(run->group);
@@ -539,9 +592,12 @@ static enum eval_result read_applied(struct evaluation *run, int64_t now_ms, uin
 bool replica_follower_read(struct group *g, const struct command *cmd, const struct cmd_args *a,
                            struct eval_options o, struct reply *out)
 {
-    struct evaluation run = {cmd, a, *out, g, &o};
-    if (read_applied(&run, 0, prng_u64(&g->node->random)) != EVAL_DONE) return false;
-    replica_count_command(g->node, cmd, &g->node->view);
+    struct evaluation run = {cmd, a, *out, g, &o, .site = SITE_FOLLOWER};
+    struct node *n = g->node;
+    size_t before = out->out->size;
+    uint64_t random = prng_u64(&n->random), began = hot_session_is_active(n) ? io_now(n->io) : 0;
+    if (read_applied(&run, 0, random) != EVAL_DONE) return false;
+    count_run(&run, true, random, began, out->out->size - before, NULL);
     return true;
 }
 
@@ -561,24 +617,19 @@ enum eval_result replica_index_read(struct group *g, const struct command *cmd,
 {
     struct node *n = g->node;
     struct buf *out = reply->out;
-    struct evaluation run = {cmd, a, *reply, g, o};
-    size_t before = out->size, touched = usage->touches.size;
-    uint64_t random = prng_u64(&n->random);
+    struct evaluation run = {cmd, a, *reply, g, o, .site = SITE_READ_INDEX};
+    size_t before = out->size;
+    uint64_t random = prng_u64(&n->random), began = hot_session_is_active(n) ? io_now(n->io) : 0;
     io_set_activity(n->io, cmd->name, g->id);
-    n->replicas.key_uses->touches = &usage->touches;
     enum eval_result result =
         read_applied(&run, MUTANT(read_index_old_time) ? 0 : index->time_ms, random); /* R4 */
-    n->replicas.key_uses->touches = NULL;
     if (result == EVAL_DONE && (view_wrote(&n->view) || !fits_index(g, cmd, index)))
         result = EVAL_RETRY_LATER;
     if (result != EVAL_DONE) {
         buf_truncate(out, before);
-        buf_truncate(&usage->touches, touched);
         return result;
     }
-    replica_count_command(n, cmd, &n->view);
-    usage->reads++;
-    if (random % SAMPLE_EVERY == 0) sample_put_keys(&usage->samples, cmd, a, o->caller.db);
+    count_run(&run, true, random, began, out->size - before, usage);
     if (n->config.callbacks.on_evaluation)
         replica_report(g,
                        &(struct node_evaluation){EVALUATION_AT_FOLLOWER, cmd, a, o->caller.db,

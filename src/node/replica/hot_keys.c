@@ -7,7 +7,6 @@
 #include "node/replica/replica.h"
 #include "redis/internal/participant.h"
 #include "base/hash.h"
-#include "redis/command/multi.h"
 #include "redis/internal/lock_args.h"
 
 #include <stdlib.h>
@@ -30,6 +29,11 @@ void hot_keys_decay(struct node *n)
     u->decayed_at += halves * HALF_LIFE;
     for (size_t i = 0; i < HOT_KEYS; i++) u->hot[i].weight >>= halves < 63 ? halves : 63;
     qsort(u->hot, HOT_KEYS, sizeof *u->hot, by_weight);
+}
+
+static void decay_if_due(struct node *n)
+{
+    if (n->now - n->command_stats.decayed_at >= HALF_LIFE) hot_keys_decay(n);
 }
 
 static void note_slot(struct node *n, struct bytes key)
@@ -57,40 +61,27 @@ static void count_key(struct node *n, uint8_t db, struct bytes key)
     if (key.size) memcpy(unused->name, key.data, unused->size);
 }
 
-static void note_key(void *ctx, struct bytes key)
-{
-    struct node *n = ctx;
-    count_key(n, n->view.db, key);
-}
-
 static void note_lock(void *ctx, struct lock_item item)
 {
     if (item.mode < LOCK_RECORD) count_key(ctx, item.db, item.key);
 }
 
-static void note_command(void *ctx, const struct command *cmd, const struct cmd_args *a)
-{
-    if (cmd->kind == CMD_IS_LOCK) {
-        struct lock_args lock = lock_args_decode(a);
-        (void)lock_args_each_item(&lock, note_lock, ctx);
-    } else if (!(cmd->flags & CMD_INTERNAL)) {
-        (void)command_keys(cmd, a, note_key, ctx);
-    }
-}
-
-void sample_command(struct node *n, const struct command *cmd, const struct cmd_args *a,
-                    uint64_t began)
-{
-    latency_histogram_add(&n->command_stats.evaluate, (io_now(n->io) - began) / 1000);
-    if (n->now - n->command_stats.decayed_at >= HALF_LIFE) hot_keys_decay(n);
-    n->command_stats.slots.wanted = true;
-    cmd->kind == CMD_IS_BATCH ? (void)multi_commands(a, note_command, n) : note_command(n, cmd, a);
-}
-
 void sample_keys(struct node *n, const struct command *cmd, const struct cmd_args *a, uint8_t db)
 {
-    if (n->now - n->command_stats.decayed_at >= HALF_LIFE) hot_keys_decay(n);
+    decay_if_due(n);
     txn_keys(cmd, a, db, note_lock, n);
+}
+
+void sample_command(struct node *n, const struct command *cmd, const struct cmd_args *a, uint8_t db)
+{
+    n->command_stats.slots.wanted = true;
+    if (cmd->kind == CMD_IS_LOCK) {
+        struct lock_args lock = lock_args_decode(a);
+        decay_if_due(n);
+        (void)lock_args_each_item(&lock, note_lock, n);
+    } else if (cmd->flags & CMD_WRAPPER || !(cmd->flags & CMD_INTERNAL)) {
+        sample_keys(n, cmd, a, db);
+    }
 }
 
 struct key_writer {
@@ -115,7 +106,7 @@ void sample_put_keys(struct buf *samples, const struct command *cmd, const struc
 
 void sample_remote_keys(struct node *n, struct bytes samples)
 {
-    if (samples.size && n->now - n->command_stats.decayed_at >= HALF_LIFE) hot_keys_decay(n);
+    if (samples.size) decay_if_due(n);
     for (struct reader r = reader_of(samples); reader_remaining(&r);) {
         uint8_t head = reader_u8(&r);
         struct bytes key = reader_blob(&r);

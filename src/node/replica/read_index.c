@@ -3,6 +3,7 @@
 #include "node/replica/read_index.h"
 #include "base/hash.h"
 #include "node/core/rtt.h"
+#include "node/replica/site.h"
 #include "redis/internal/participant.h"
 
 /* With more locked keys, the filter would send too many other reads to the leader. */
@@ -24,8 +25,7 @@ static void note_usage(struct group *g, const struct cmd_args *a)
     if (MUTANT(read_index_hides_usage)) return;
     g->load.total += reads < READS_MAX ? reads : READS_MAX;
     sample_remote_keys(n, a->v[3]);
-    access_apply_touches(n->replicas.key_uses, a->v[4], n->view.now_ms);
-    slice_spend(n, 0, a->v[4].size);
+    replica_apply_uses(n, a->v[4]);
 }
 
 /* R11. Returns true if a client may rely on a notification for every write that its reads have not

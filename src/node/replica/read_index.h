@@ -29,7 +29,7 @@ struct read_index {
 struct read_usage {
     uint64_t reads;
     struct buf samples; /* for sample_remote_keys */
-    struct buf touches; /* for access_apply_touches */
+    struct buf touches; /* a log of uses (shard/access_table.h) */
 };
 
 /* ---- the leader ---- */

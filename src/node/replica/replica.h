@@ -399,8 +399,6 @@ bool replica_changes_keys(const struct command *cmd);
 /* Deducts the cost of a command that just ran on the event loop from the loop's current time
  * allowance (slice), which keeps each iteration short. */
 void replica_charge_slice(struct node *n, const struct command *cmd, const struct view *v);
-/* Adds an evaluated command to the INFO counters. */
-void replica_count_command(struct node *n, const struct command *cmd, const struct view *v);
 /* Call after a command has run. Returns the size of its reply in bytes, or an estimate if the reply
  * was cut short. If the reply exceeds its size limit, marks the command as aborted (v->refused).
  * `before` is the size that the reply buffer had before the command. */
@@ -419,17 +417,14 @@ bool replica_log_time(struct group *g, const struct command *cmd, const struct c
  * moved. */
 uint64_t replica_inline_ns_max(const struct node *n, const struct command *cmd,
                                const struct cmd_args *a);
-/* Prepares the execution context (view) of a command that will run on a background thread, by
- * filling in the cluster settings and the ACL user. Returns a reference to the table of ACL users,
- * which the caller releases when the command has finished. */
-struct users *replica_prepare_offload_view(struct node *n, uint32_t user_id, struct view *v);
 
 /* ---- hot_keys.c ---- */
 #define SAMPLE_EVERY 128 /* one in this many evaluations is sampled */
 /* Counts the keys of a command that this node has run as a member of a batch. */
 void sample_keys(struct node *n, const struct command *cmd, const struct cmd_args *a, uint8_t db);
+/* Counts the keys and the slot of a command that this node has run as a leader. */
 void sample_command(struct node *n, const struct command *cmd, const struct cmd_args *a,
-                    uint64_t began);
+                    uint8_t db);
 /* A follower appends the keys of a sampled read to `samples`, which stays small. Its leader passes
  * those bytes to sample_remote_keys. */
 void sample_put_keys(struct buf *samples, const struct command *cmd, const struct cmd_args *a,

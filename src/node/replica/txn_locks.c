@@ -6,6 +6,7 @@
 #include "base/mutant.h"
 #include "node/replica/read_index.h"
 #include "node/core/rtt.h"
+#include "node/replica/site.h"
 #include "redis/internal/participant.h"
 #include "shard/effects.h"
 
@@ -273,6 +274,7 @@ uint64_t txn_after_evaluate(struct group *g, const struct command *cmd, const st
 {
     struct txn_id id;
     if (cmd->kind == CMD_IS_LOCK) count_load(g, a);
+    replica_apply_uses(g->node, txn_uses(cmd, a));
     expose_writes(g, cmd, a, read_position);
     uint64_t position = txn_evaluated(&g->locks, cmd, a, read_position, g->node->now);
     bool keeps_locks = cmd->kind == CMD_IS_LOCK || cmd->kind == CMD_IS_HOLDS ||

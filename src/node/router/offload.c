@@ -28,8 +28,8 @@
 #include "base/assert.h"
 #include "base/mem.h"
 #include "node/core/evaluation.h"
-#include "node/replica/hot_session.h"
 #include "node/replica/leader_hooks.h"
+#include "node/replica/site.h"
 #include "base/mutant.h"
 #include "redis/command/multi.h"
 #include "redis/command/notify.h"
@@ -327,7 +327,9 @@ static bool delete_expired(struct offload *a)
     if (replica_write(g, &w, &a->barrier) != SHARD_DONE) return false;
     if (!view_wrote(&n->view)) return true;
     a->view.counts.expired = n->view.counts.expired;
-    request_set_messages(r, buf_bytes(&n->view.messages));
+    SCOPED_BUF misses = a->view.messages; /* a key expires before it is missed */
+    a->view.messages = buf_copy(buf_bytes(&n->view.messages));
+    buf_append_bytes(&a->view.messages, buf_bytes(&misses));
     return true;
 }
 
@@ -353,6 +355,11 @@ static void keep_search_pin(struct offload *a, struct group *g)
     o->attachment = &p->attachment;
 }
 
+static bool has_failed(const struct offload *a)
+{
+    return a->job.over_budget || a->failed || a->view.refused;
+}
+
 /* Replies with the reason why the work has no result. */
 static void reply_failure(struct offload *a)
 {
@@ -365,6 +372,24 @@ static void reply_failure(struct offload *a)
         reply_fail(&out, FAILURE_READ_ERROR);
     else
         replica_reply_refused(n, &out, &a->view, a->view.effects_max);
+}
+
+static void count_run(const struct offload *a, struct group *g)
+{
+    const struct request *r = a->r;
+    struct evaluated e = {SITE_LEADER_THREAD,
+                          r->command,
+                          &r->args,
+                          r->caller.db,
+                          g,
+                          .cpu_ns = a->view.work,
+                          .reply_bytes = r->reply.size,
+                          .sampled = a->seed % SAMPLE_EVERY == 0};
+    if (!has_failed(a)) {
+        e.counts = a->view.counts;
+        e.uses = buf_bytes(&a->view.uses);
+    }
+    evaluation_end(r->node, &e);
 }
 
 /* Replies with the result of a read, or with the error of any command, or runs it again. */
@@ -386,13 +411,14 @@ static void finish(struct offload *a, struct group *g)
         return request_become_cross_group(r);
     }
     (void)request_clear_reply(r);
-    if (a->job.over_budget || a->failed || a->view.refused) {
+    if (has_failed(a)) {
         reply_failure(a);
     } else if (delete_expired(a) && log_time(a)) {
         buf_deinit(&r->reply);
         r->reply = a->reply;
         r->failure.why = a->failure;
         a->reply = (struct buf){0};
+        request_set_messages(r, buf_bytes(&a->view.messages));
         keep_search_pin(a, g);
     } else if (a->term == g->term && group_rejects_time(g)) {
         a->view.refused = VIEW_LOG_FULL;
@@ -403,10 +429,8 @@ static void finish(struct offload *a, struct group *g)
         return;
     }
     r->barrier = a->barrier;
-    replica_count_command(n, r->command, &a->view);
-    hot_session_charge(n, r->command, &r->args, a->view.work, r->reply.size);
+    count_run(a, g);
     offload_free(r);
-    g->load.total++;
     request_evaluated(r);
 }
 
@@ -557,10 +581,10 @@ static void pin_state(struct offload *a, struct group *g)
                &(struct view_source){source_get, source_range, a, source_occupied, source_release},
                a->now_ms, a->seed, WRITE_SET_TEMP_ID_MIN, s->slot_lo, s->slot_hi);
     v->may_lag = a->may_lag;
-    a->users = replica_prepare_offload_view(g->node, a->r->caller.user_id, v);
     v->delayed_dbs = node_delayed_dbs(g->node, a->r->caller.db, a->r->more_dbs);
-    follow_prepare_view(v, shard_follow_epoch(s), a->r->caller.follow_epoch);
-    v->db = a->r->caller.db;
+    v->follow.epoch = shard_follow_epoch(s);
+    evaluation_begin(g->node, &a->r->caller, SITE_LEADER_THREAD, v);
+    a->users = evaluation_retain_users(g->node);
     v->keys = key_counts_get(&s->key_counts, v->db).keys;
     occupancy_copy(&a->occupancy, &s->key_counts, a->r->command->fanout ? 1ull << v->db : 0);
     buf_clear(&a->reply);
@@ -575,7 +599,7 @@ static void pin_state(struct offload *a, struct group *g)
         v->effects_max = s->effects_max;
         v->changes.notes = s->derive;
     } else {
-        v->events = 0; /* `expire` publishes the keyspace events */
+        v->events = notify_only_misses(v->events); /* `expire` publishes the other events */
         v->leader.locks = &a->locks;
         buf_clear(&a->txn_keys);
         buf_append_bytes(&a->txn_keys, shard_txn_keys(s));

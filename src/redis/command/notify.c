@@ -20,6 +20,11 @@ static unsigned bit_of(int letter)
     return at ? 1u << (at - letters) : letter == 'A' ? CLASSES_ALL : 0;
 }
 
+uint32_t notify_only_misses(uint32_t events)
+{
+    return events & bit_of('m') ? events & (bit_of('m') | bit_of('K') | bit_of('E')) : 0;
+}
+
 bool notify_parse_flags(struct bytes text, uint32_t *events)
 {
     *events = 0;

@@ -86,4 +86,7 @@ static inline void command_run(const struct command *c, struct view *v, const st
     v->memory = memory; /* a command frees its working memory before it returns */
 }
 
+/* Returns the setting for view.events that publishes only the `keymiss` events of `events`. */
+uint32_t notify_only_misses(uint32_t events);
+
 #endif

@@ -216,6 +216,22 @@ void object_note_lifetime(struct view *v, const struct object *o)
     view_note_lifetime(v, fields_next_expiry(v, o));
 }
 
+static inline void note_use(struct view *v, struct bytes meta)
+{
+    if (v->eviction.access)
+        access_touch(v->eviction.access, meta, v->now_ms);
+    else if (v->eviction.logs_uses)
+        access_log_touch(&v->uses, meta);
+}
+
+static inline void reset_uses(struct view *v, struct bytes meta, int64_t idle_ms, uint8_t frequency)
+{
+    if (v->eviction.access)
+        access_set(v->eviction.access, meta, v->now_ms - idle_ms, frequency);
+    else if (v->eviction.logs_uses)
+        access_log_set(&v->uses, meta, idle_ms, frequency);
+}
+
 enum object_result object_get(struct view *v, struct bytes key, struct object *o)
 {
     struct scratch s;
@@ -226,8 +242,7 @@ enum object_result object_get(struct view *v, struct bytes key, struct object *o
     struct buf *meta = scratch_init(&s, size);
     keys_meta(meta, o->slot, v->db, key);
     enum view_result r = view_get(v, buf_bytes(meta), &value);
-    if (r == VIEW_FOUND && v->eviction.access && !v->eviction.no_touch)
-        access_touch(v->eviction.access, buf_bytes(meta), v->now_ms);
+    if (r == VIEW_FOUND && !v->eviction.no_touch) note_use(v, buf_bytes(meta));
     bool tracked = v->lifetime.tracked && !view_has_written(v, buf_bytes(meta));
     scratch_deinit(&s, size);
 
@@ -299,9 +314,8 @@ struct access_info object_access(const struct view *v, const struct object *o)
 void object_set_access(struct view *v, const struct object *o, int64_t idle_ms, uint8_t frequency)
 {
     SCOPED_BUF meta = {0};
-    if (!v->eviction.access) return;
     keys_meta(&meta, o->slot, v->db, o->key);
-    access_set(v->eviction.access, buf_bytes(&meta), v->now_ms - idle_ms, frequency);
+    reset_uses(v, buf_bytes(&meta), idle_ms, frequency);
 }
 
 /* Looks up every key that was deleted since the mark, which deletes the expired ones again. */
@@ -423,8 +437,8 @@ static void put_meta(struct view *v, const struct object *original, struct objec
     uint64_t live_bytes = live_bytes_of(o);
     count_change(v, original, live_bytes);
     o->live_bytes = live_bytes;
-    if (original->type == OBJECT_NONE && v->eviction.access && !o->hidden)
-        access_set(v->eviction.access, buf_bytes(key), v->now_ms, ACCESS_FREQUENCY_NEW);
+    if (original->type == OBJECT_NONE && !o->hidden)
+        reset_uses(v, buf_bytes(key), 0, ACCESS_FREQUENCY_NEW);
     scratch_deinit(&t, value_size);
     scratch_deinit(&s, key_size);
 }

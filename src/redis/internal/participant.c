@@ -13,7 +13,6 @@
 #include "redis/command/idempotency.h"
 #include "redis/command/tables.h"
 #include "ring/slot.h"
-#include "shard/access_table.h"
 #include "shard/effects.h"
 #include "shard/key_layout.h"
 #include "shard/lookahead.h"
@@ -132,6 +131,15 @@ int64_t txn_log_time_ms(const struct command *c, const struct cmd_args *a)
     return carries && a->count > (uint32_t)-c->arity ? time_get(&r) : 0;
 }
 
+struct bytes txn_uses(const struct command *c, const struct cmd_args *a)
+{
+    bool has_token =
+        c->fn == txn_validate || c->fn == txn_release || c->fn == txn_prepare || c->fn == txn_apply;
+    if (!has_token && c->fn != txn_finish) return (struct bytes){0};
+    size_t at = has_token ? 8 : 16;
+    return a->v[3].size > at ? keys_suffix(a->v[3], at) : (struct bytes){0};
+}
+
 static void row_key(const struct view *v, struct txn_id id, struct buf *out)
 {
     keys_txn(out, v->slot_lo, id.coordinator, id.seq);
@@ -214,7 +222,6 @@ static void read_item(void *ctx, struct lock_item item)
     if (item.mode != LOCK_RECORD) {
         keys_meta(&r->meta, slot, item.db, key);
         key = buf_bytes(&r->meta);
-        if (r->v->eviction.access) access_touch(r->v->eviction.access, key, r->v->now_ms);
     }
     r->failed =
         !remote_rows_encode(r->v, key, (struct bytes){0}, false, TXN_REPLY_ROWS_BYTES, r->out) ||

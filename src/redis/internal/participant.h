@@ -46,6 +46,11 @@
  * RELEASE, APPLY and PREPARE have a time if the transaction has treated stored data as expired
  * without deleting it (view_note_kept). The leader raises the group's time to it.
  *
+ * A lock does not count as a use of its key, because only the evaluation shows which keys a command
+ * uses. The first HOLDS, RELEASE, APPLY, PREPARE or FINISH that a group receives therefore carries
+ * the log of those uses (shard/access_table.h). The log follows the token, or the commit time of
+ * FINISH, in the same argument. It is never stored.
+ *
  * The replies 1 and 2 also carry the time of the group's record; see struct txn_answer.
  *
  * `txn` is the id, who:8 seq:8. `token` identifies the locks that one leader granted; the first
@@ -213,6 +218,8 @@ struct bytes txn_announced_effects(const struct command *c, const struct cmd_arg
 bool txn_is_flush(const struct command *c, const struct cmd_args *a);
 /* Returns the Unix time in ms that a RELEASE, APPLY or PREPARE carries, and otherwise 0. */
 int64_t txn_log_time_ms(const struct command *c, const struct cmd_args *a);
+/* Returns the log of uses that the request carries, which is empty for most commands. */
+struct bytes txn_uses(const struct command *c, const struct cmd_args *a);
 
 /* The handlers of the internal two-phase commit commands at a participant's leader: SYNOD LOCK,
  * HOLDS (txn_validate), RELEASE, APPLY, PREPARE, DECIDE, FINISH, PREPARED, RESOLVE, FORGET and

@@ -5,7 +5,6 @@
  * only for the keys of the head, and the members whose keys are busy leave. */
 #include "base/array.h"
 #include "base/mem.h"
-#include "node/replica/hot_session.h"
 #include "node/coordinator/batch/txn_batch.h"
 #include "node/coordinator/batch/txn_growth.h"
 #include "node/coordinator/batch/txn_inspect.h"
@@ -451,7 +450,7 @@ static void evaluate_member(struct transaction *t, const struct transaction *m)
     prng_init(&v->random, m->seed);
     /* Waiting for a further key would delay unrelated requests. */
     t->eval.keys_are_fixed = has_unrelated(t);
-    transaction_prepare_next_run(t, v);
+    transaction_prepare_next_run(t, SITE_COORDINATOR, v);
     v->effects_max = effects_bytes_max(t->node);
     change_note_boundary(v, (uint8_t)(1 + t->batching.batch->next));
     transaction_run_inline(t, v);
@@ -465,12 +464,8 @@ static void keep_result(struct transaction *t, struct transaction *m)
     struct txn_batch *b = t->batching.batch;
     bool failed = t->reply.size && t->reply.data[0] == '-';
     stats_of(t)->failed += failed;
-    hot_session_charge(t->node, m->r->command, &m->r->args, t->eval.loop_ns, t->reply.size);
-    /* The leaders see each key of a batch only once, however many members use it. */
-    if (m->seed % SAMPLE_EVERY == 0)
-        sample_keys(t->node, m->r->command, &m->r->args, m->r->caller.db);
     report_run(t, m->r, 1 + b->next);
-    txn_report_run(t, m->r, &b->view);
+    transaction_note_run(t, m, &b->view);
     b->has_failed_member |= failed;
     b->reply_bytes += t->reply.size;
     buf_move(&m->reply, &t->reply);

@@ -84,7 +84,7 @@ static bool is_returned(const struct request *r)
         return t->batching.role == TXN_BATCH_INELIGIBLE && !t->tries && !t->trace &&
                t->stage != TXN_STAGE_QUEUED;
     return r->keyed && !r->trace.enabled && !r->offload.long_running && !r->staged &&
-           !r->frontend.purpose && !r->caller.no_touch;
+           !r->frontend.purpose;
 }
 
 /* `head` is its client's oldest request. If none of the later ones has started, the returned ones

@@ -195,12 +195,19 @@ static void send(struct transaction *t, uint32_t i, const char *name, const stru
     send_as(t, i, ++t->part[i].request_seq, false, name, arg, count);
 }
 
+static void take_uses(struct txn_participant *p, struct buf *arg)
+{
+    buf_append_bytes(arg, buf_bytes(&p->uses));
+    buf_deinit(&p->uses);
+}
+
 static void send_finish(struct transaction *t, uint32_t i, uint64_t seq, bool commit)
 {
     struct buf id = {0}, number = {0};
     txn_put_id(&id, t->id);
     buf_u64(&number, commit);
     buf_u64(&number, (uint64_t)t->commit_ms);
+    take_uses(&t->part[i], &number);
     send_as(t, i, seq, false, "synod|finish", (struct bytes[]){buf_bytes(&id), buf_bytes(&number)},
             2);
     buf_deinit(&id);
@@ -334,6 +341,7 @@ static void send_part(struct transaction *t, uint32_t i)
     txn_put_id(&id, t->id);
     struct bytes d = buf_bytes(&id);
     buf_u64(&number, p->token);
+    if (p->last_effect != TXN_FX_LOCK && p->last_effect != TXN_FX_FINISH) take_uses(p, &number);
     transaction_stall_on_request(t, i);
     if ((p->last_effect == TXN_FX_PREPARE || p->last_effect == TXN_FX_APPLY) && !t->commit_until)
         t->commit_until = t->node->now + COMMIT_TIME_MIN + node_txn_allowance(t->node);

@@ -44,7 +44,10 @@ void txn_publish_turn(struct node *n);
 /* Gives each write in `v` to the participant that has its slot. `is_batch` is true if several
  * requests have written. Returns false, and aborts the attempt, if a slot has moved. */
 bool transaction_set_writes(struct transaction *t, const struct view *v, bool is_batch);
-/* Starts to commit those writes. Returns false, and sends nothing, if they are too large. */
+/* Divides a log of uses (shard/access_table.h) among the participants. Each receives its part with
+ * the request that commits or aborts the attempt. */
+void transaction_add_uses(struct transaction *t, struct bytes uses);
+/* Starts to commit the writes. Returns false, and sends nothing, if they are too large. */
 bool transaction_commit(struct transaction *t, const struct view *v);
 
 /* ---- txn_publish.c ---- */

@@ -1,7 +1,8 @@
-/* Divides the writes of an evaluated transaction among its participants, and starts the commit. */
+/* Divides an evaluated transaction's writes and uses of keys among its participants. */
 #include "node/coordinator/commit/txn_commit.h"
 #include "node/coordinator/commit/txn_plan.h"
 #include "redis/encoding/change.h"
+#include "shard/access_table.h"
 #include "shard/effects.h"
 
 /* bytes of a Prepared record besides its effects and locks */
@@ -64,6 +65,16 @@ bool transaction_set_writes(struct transaction *t, const struct view *v, bool is
     t->expired = v->counts.expired;
     t->log_ms = v->lifetime.log_ms;
     return true;
+}
+
+void transaction_add_uses(struct transaction *t, struct bytes uses)
+{
+    struct reader r = reader_of(uses);
+    uint16_t slot;
+    for (struct bytes entry; access_log_next(&r, &entry, &slot);) {
+        uint32_t i = transaction_part_of_slot(t, slot);
+        if (i < t->parts) access_log_append(&t->part[i].uses, entry);
+    }
 }
 
 static bool fits(const struct transaction *t, const struct view *v)

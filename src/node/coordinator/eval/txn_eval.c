@@ -7,7 +7,6 @@
 #include "base/crash.h"
 #include "base/mem.h"
 #include "node/core/rtt.h"
-#include "node/replica/hot_session.h"
 #include "node/router/last_reply.h"
 #include "redis/command/notify.h"
 #include "redis/command/follow.h"
@@ -130,13 +129,6 @@ void transaction_open_view(struct transaction *t)
     view_open(t, t->view);
 }
 
-/* The participants compare a migration's epoch with their own when the transaction commits. */
-void transaction_prepare_follow(const struct transaction *t, struct view *v)
-{
-    uint32_t attached = t->r->caller.follow_epoch;
-    follow_prepare_view(v, attached ? attached : t->following, attached);
-}
-
 void transaction_set_view_time(const struct transaction *t, struct view *v)
 {
     if (t->interactive.time_fixed) return;
@@ -146,7 +138,7 @@ void transaction_set_view_time(const struct transaction *t, struct view *v)
     v->lifetime.tracked = t->kind == TXN_KIND_INTERACTIVE || t->eval.script;
 }
 
-void transaction_prepare_next_run(struct transaction *t, struct view *v)
+void transaction_prepare_next_run(struct transaction *t, enum site where, struct view *v)
 {
     t->eval.mark = view_mark(v);
     t->eval.random = v->random;
@@ -158,13 +150,12 @@ void transaction_prepare_next_run(struct transaction *t, struct view *v)
     v->work_max = UINT64_MAX;
     v->reply = &t->reply;
     v->reply_max = replica_reply_max(t->node, t->r->command);
-    v->scripts = script_engine_runner(t->node->scripts.engine);
-    node_prepare_view(t->node, t->r->caller.user_id, v);
-    transaction_prepare_follow(t, v);
+    /* The participants compare a migration's epoch with their own when the transaction commits. */
+    v->follow.epoch = t->r->caller.follow_epoch ? t->r->caller.follow_epoch : t->following;
+    evaluation_begin(t->node, &t->r->caller, where, v);
     lookahead_enable(v, transaction_may_look_ahead(t));
-    v->db = t->r->caller.db;
     v->touch = touch;
-    v->at_coordinator = v->watches_unchanged = true;
+    v->watches_unchanged = true;
     v->interactive = t->kind == TXN_KIND_INTERACTIVE;
     v->ends_transaction = t->r->command->fanout == CMD_FANOUT_SCATTER;
     v->touch_ctx = t;
@@ -173,10 +164,10 @@ void transaction_prepare_next_run(struct transaction *t, struct view *v)
     t->eval.runs++;
 }
 
-void transaction_prepare_view(struct transaction *t, struct view *v)
+void transaction_prepare_view(struct transaction *t, enum site where, struct view *v)
 {
     if (t->kind != TXN_KIND_INTERACTIVE) view_open(t, v);
-    transaction_prepare_next_run(t, v);
+    transaction_prepare_next_run(t, where, v);
 }
 
 void transaction_run(struct transaction *t, struct view *v, struct buf *reply)
@@ -242,8 +233,7 @@ bool transaction_keep_run(struct transaction *t, const struct view *v)
         transaction_lock_more(t, more);
         return false;
     }
-    hot_session_charge(t->node, t->r->command, &t->r->args, t->eval.loop_ns, t->reply.size);
-    txn_report_run(t, t->r, v);
+    transaction_note_run(t, t, v);
     return true;
 }
 
@@ -321,7 +311,7 @@ static bool lookahead_needs_thread(const struct transaction *t, const struct vie
 static void evaluate(struct transaction *t)
 {
     struct view *v = t->view ? t->view : &t->node->view;
-    transaction_prepare_view(t, v);
+    transaction_prepare_view(t, SITE_COORDINATOR, v);
     transaction_run_inline(t, v);
     if (lookahead_needs_thread(t, v)) t->eval.long_running = true;
     if (v->refused != VIEW_LONG_RUNNING) return on_evaluated(t, v, false);

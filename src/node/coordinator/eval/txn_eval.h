@@ -17,6 +17,7 @@
 #define SYNOD_NODE_COORDINATOR_EVAL_TXN_EVAL_H
 
 #include "node/coordinator/state/transaction.h"
+#include "node/replica/site.h"
 
 /* ---- txn_eval.c ---- */
 /* Starts or continues the evaluation of t->r. Requires the phase TXN_EVALUATING. */
@@ -45,11 +46,9 @@ void transaction_open_view(struct transaction *t);
  * transaction_run executes the command on the worker. transaction_offload_done handles the result
  * on the event loop. A transaction opened by BEGIN passes its own view, t->view; any other passes a
  * new one. */
-void transaction_prepare_view(struct transaction *t, struct view *v);
+void transaction_prepare_view(struct transaction *t, enum site where, struct view *v);
 /* Sets the time at which the next run on `v` takes place. */
 void transaction_set_view_time(const struct transaction *t, struct view *v);
-/* Sets the state of follow mode in a view. Call it after node_prepare_view. */
-void transaction_prepare_follow(const struct transaction *t, struct view *v);
 void transaction_run(struct transaction *t, struct view *v, struct buf *reply);
 void transaction_offload_done(struct transaction *t, struct view *v);
 
@@ -57,7 +56,7 @@ void transaction_offload_done(struct transaction *t, struct view *v);
 /* Moves the transaction's time to the present. Call it before each stretch of runs. */
 void transaction_advance_time(struct transaction *t);
 /* Like transaction_prepare_view, but the run sees the writes that `v` already has. */
-void transaction_prepare_next_run(struct transaction *t, struct view *v);
+void transaction_prepare_next_run(struct transaction *t, enum site where, struct view *v);
 /* Replaces t->reply with the error for v->refused. */
 void transaction_put_refusal(struct transaction *t, const struct view *v);
 /* Resets the limits and counters that apply to each command of a transaction separately. */
@@ -113,10 +112,12 @@ void transaction_offload(struct transaction *t);
 void transaction_offload_free(struct transaction *t);
 
 /* ---- txn_report.c ---- */
-/* Pass an evaluation to node_callbacks.on_evaluation. Call the first function when `t` has run the
- * command of `r` on `v` and has its reply. Call the second with all writes of `t` when it runs no
- * further commands. */
-void txn_report_run(const struct transaction *t, const struct request *r, const struct view *v);
+/* Call when `t` has run the request of `member`, which may be `t` itself, on `v`, and keeps the
+ * result. The reply must still be in t->reply. */
+void transaction_note_run(struct transaction *t, struct transaction *member, const struct view *v);
+/* Call just before the reply of that run is sent, and not if its attempt is aborted. */
+void transaction_count_run(struct transaction *t);
+/* Reports all writes of `t` to node_callbacks.on_evaluation, when it runs no further commands. */
 void txn_report_end(const struct transaction *t, struct bytes effects);
 
 #endif

@@ -75,9 +75,8 @@ void transaction_offload(struct transaction *t)
         .t = t};
     t->suspended = true;
     struct view *v = view_of(a);
-    transaction_prepare_view(t, v);
-    a->users = replica_prepare_offload_view(t->node, t->r->caller.user_id, v);
-    transaction_prepare_follow(t, v);
+    transaction_prepare_view(t, SITE_COORDINATOR_THREAD, v);
+    a->users = evaluation_retain_users(t->node);
     v->touch = touch;
     a->job.work = (struct io_work){.run = run, .done = done, .ctx = a, .client_waiting = true};
     t->node->stats.offloaded++;

@@ -234,13 +234,12 @@ static void start(struct txn_script *s)
     struct transaction *t = s->t;
     struct node *n = t->node;
     struct view *v = view_of(s);
-    transaction_prepare_view(t, v);
+    transaction_prepare_view(t, SITE_COORDINATOR, v);
     script_engine_copy_limits(s->engine, n->scripts.engine);
     s->pause = (struct view_pause){
         .yield = on_turn_over, .wait = on_miss, .sleep = on_sleep, .wake = on_wake};
     s->paused_at = io_now(n->io);
-    s->users = n->access.users;
-    s->users->refcount++;
+    s->users = evaluation_retain_users(n);
     v->source = (struct view_source){source_get, source_range, s};
     v->scripts = script_engine_runner(s->engine);
     v->reply = &s->reply;

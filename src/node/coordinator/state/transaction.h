@@ -68,6 +68,7 @@ struct txn_participant {
     uint8_t last_effect;
     bool commit, resend;
     struct buf items, watches, effects;
+    struct buf uses;     /* of its keys, which the next request other than a LOCK reports */
     struct buf optional; /* the optional lock items of the next LOCK */
     /* The number of bytes of this group's encoded list of keys to lock that have been sent so far.
      * A long list is sent in several LOCK requests. */
@@ -168,7 +169,13 @@ struct txn_evaluation {
     struct txn_script *script; /* the stack and Lua state of a script that can pause, or NULL */
     bool has_write_locks;      /* the last run has obtained exclusive locks for all its writes */
     bool keys_are_fixed; /* a run that reaches an unlocked key is refused with VIEW_CROSS_GROUP */
-    uint32_t runs;       /* how often the evaluation has started */
+    /* The run whose reply the request gets, until that reply is sent (transaction_count_run). */
+    struct txn_kept_run {
+        bool exists, sampled;
+        uint32_t hits, keys_absent;
+        uint64_t cpu_ns;
+    } kept;
+    uint32_t runs; /* how often the evaluation has started */
     /* For a transaction opened by BEGIN: a savepoint in its buffered writes, taken before the
      * current command ran, so that the command's writes can be undone. */
     struct view_mark mark;
