@@ -210,8 +210,8 @@ struct node_config {
      * but stores no data. */
     bool witness;
     /* Set when all nodes were restored from backup. Nodes normally reject a peer whose disk has
-     * gone back in time; this flag erases the records that this check relies on, and any earlier
-     * rejection of this node. */
+     * gone back in time; this flag erases the records that this check relies on. It does not end
+     * an earlier rejection of or by this node. */
     bool restored_from_backup;
     bool has_set_aside; /* the data directory still has the data of an earlier node */
     /* The number of groups at bootstrap; 0: the cluster chooses the number, and changes it later.

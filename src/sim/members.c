@@ -199,7 +199,7 @@ void member_format(struct member *m)
     engine_mem_disk_free(m->disk);
     m->disk = engine_mem_disk_new();
     for (uint32_t g = 0; g < SIM_GROUPS_MAX; g++) m->observed[g].dropped_id_max = 0;
-    m->store_corrupt = false;
+    m->store_corrupt = m->rejected = m->config.restored_from_backup = false;
 }
 
 void member_wipe(struct member *m)
@@ -608,6 +608,8 @@ void members_check_invariants(struct sim *s)
         if (m->id) s->id[m->id].machine = (uint16_t)m->config.lanes.self.host;
         check_id_is_unique(s, m);
         m->has_participated |= node_is_active(m->node);
+        if (m->rejected && node_is_active(m->node))
+            sim_fail(s, SIM_AGREEMENT, "node %u participates although its disk was rejected", i + 1);
         for (uint32_t g = 0; g < s->groups; g++) observe_group(s, m, g);
         check_ranges_disjoint(s, m);
         check_slow_heartbeats(s, m);

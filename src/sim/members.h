@@ -108,6 +108,7 @@ struct member {
      * not caught up since. */
     bool behind;
     bool damaged;       /* the disk was corrupted, erased or rolled back */
+    bool rejected;      /* the node has exited because a peer detected the rollback */
     bool store_corrupt; /* part of the store became unreadable; see member_store_is_intact */
     /* The node may exit by itself before its next restart, because a disk failure was injected. */
     bool may_exit;

@@ -128,6 +128,94 @@ TEST(a_rolled_back_node_waits_without_voting_while_its_groups_lack_a_majority)
     cluster_deinit(&c);
 }
 
+/* Leaves node 2 with an old disk, node 3 without the newest writes, and all nodes down. If
+ * `same_run` is set, only the end of node 2's WAL reveals the rollback, and node 3 stays up. */
+static void lose_writes_of_node_2(struct cluster *c, bool same_run)
+{
+    cluster_init_small(c, 3, 4, 3);
+    write_some(c, 0, "old");
+    cluster_copy_disk(c, 1);
+    if (!same_run) restart(c, 1);
+    write_some(c, 0, "newer");
+    cluster_run(c, 1000);
+    if (same_run)
+        cluster_isolate(c, 2, true);
+    else
+        cluster_kill(c, 2);
+    cluster_settle(c);
+    write_some(c, 0, "new");
+    cluster_kill(c, 0);
+    cluster_kill(c, 1);
+    cluster_restore_disk(c, 1);
+    c->member[1].may_exit = true;
+}
+
+static void expect_no_leader(struct cluster *c)
+{
+    cluster_run(c, 5000);
+    for (uint32_t g = 0; g < 4; g++) assert_int_equal(cluster_leader(c, g), UINT32_MAX);
+}
+
+static void expect_recovery_from_node_1(struct cluster *c)
+{
+    cluster_start(c, 0);
+    expect_exit(c, 1, "set aside");
+    c->member[1].may_exit = false;
+    expect_new_node(c, 1, 4);
+    expect_all(c, 1, "new");
+}
+
+/* The option stays in the configuration, first of the rejected node and then of its peer too. */
+TEST(the_restore_option_does_not_end_a_rejection)
+{
+    struct cluster c;
+    lose_writes_of_node_2(&c, false);
+    c.member[1].config.restored_from_backup = true;
+    cluster_start(&c, 1);
+    cluster_start(&c, 2);
+    expect_exit(&c, 1, "starts again, and waits");
+    cluster_kill(&c, 2);
+    c.member[2].config.restored_from_backup = true;
+    cluster_start(&c, 1);
+    cluster_start(&c, 2);
+    expect_no_leader(&c);
+    assert_non_null(c.member[1].node);
+    assert_false(node_is_active(c.member[1].node));
+    expect_recovery_from_node_1(&c);
+    cluster_deinit(&c);
+}
+
+/* The copy is restored a second time, so only the peer has a record of the rejection. */
+TEST(a_peer_remembers_its_rejection_after_any_number_of_restarts)
+{
+    for (int same_run = 0; same_run < 2; same_run++) {
+        struct cluster c;
+        lose_writes_of_node_2(&c, same_run);
+        if (same_run)
+            cluster_isolate(&c, 2, false);
+        else
+            cluster_start(&c, 2);
+        cluster_run(&c, 5000);
+        cluster_start(&c, 1);
+        expect_exit(&c, 1, "starts again, and waits");
+        cluster_run(&c, 1000);
+        cluster_kill(&c, 2);
+        cluster_restore_disk(&c, 1);
+        for (int i = 0; i < (same_run ? 0 : 40); i++) {
+            cluster_start(&c, 1);
+            cluster_kill(&c, 1);
+        }
+        c.member[2].config.restored_from_backup = true;
+        cluster_start(&c, 2);
+        cluster_start(&c, 1);
+        expect_exit(&c, 1, "starts again, and waits");
+        cluster_start(&c, 1);
+        expect_no_leader(&c);
+        expect_recovery_from_node_1(&c);
+        cluster_deinit(&c);
+    }
+}
+
 /* A restarted node does not wait for peers that are down. A handshake with one peer is enough. */
 TEST(a_restarted_node_resumes_with_any_one_of_its_peers)
 {

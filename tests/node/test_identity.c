@@ -64,6 +64,11 @@ static void same(const struct identity *a, const struct identity *b)
     assert_memory_equal(a->history.id, b->history.id, sizeof a->history.id);
     assert_memory_equal(a->known, b->known, sizeof a->known);
     assert_string_equal(a->join, b->join);
+    for (int i = 0; i < IDENTITY_REJECTIONS; i++) {
+        assert_int_equal(a->rejection[i].node, b->rejection[i].node);
+        assert_int_equal(a->rejection[i].wal_synced, b->rejection[i].wal_synced);
+        assert_int_equal(a->rejection[i].run_id, b->rejection[i].run_id);
+    }
     for (int i = 1; i <= a->node_count; i++) {
         assert_string_equal(a->address[i], b->address[i]);
         assert_int_equal(a->disks[i], b->disks[i]);
@@ -137,6 +142,9 @@ TEST(the_largest_identity_fits)
         memset(id.address[i], 'h', IDENTITY_ADDRESSES_BYTES_MAX / NODE_INITIAL_NODES_MAX);
     for (int i = 1; i <= NODE_POSITIONS; i++) id.known[i] = (struct incarnation){1, 2, (uint16_t)i};
     memset(id.join, 'j', sizeof id.join - 1);
+    for (uint16_t i = 1; i <= IDENTITY_REJECTIONS; i++)
+        id.rejection[i - 1] = (struct identity_rejection){i, 100u + i, 200u + i};
+    id.client_id_blocks = UINT64_MAX;
     id.restored = UINT64_MAX;
     id.data_ahead_ms = INT64_MAX / 2;
     id.clock_was_unset = true;
@@ -317,6 +325,41 @@ TEST(an_incarnation_older_than_the_history_is_compared_by_number)
     }
     known.number = id.incarnation + 1;
     assert_int_equal(identity_compare(known, id.incarnation, id.history.id), IDENTITY_ROLLED_BACK);
+}
+
+static struct identity_claim claim_of(const struct identity *peer, uint64_t wal_end)
+{
+    return (struct identity_claim){peer->node, peer->incarnation, peer->history.id, wal_end};
+}
+
+/* The copy is from before the known incarnation, or from within it. */
+TEST(a_rejected_copy_stays_rejected_but_the_newest_disk_is_admitted)
+{
+    for (int within = 0; within < 2; within++) {
+        struct identity id = {0}, newest = {.node = 2}, copy = newest;
+        identity_new_incarnation(&newest, 1000);
+        if (within) copy = newest;
+        struct identity_claim claim = claim_of(&newest, 0);
+        assert_true(identity_note_admission(&id, &claim));
+
+        identity_new_incarnation(&copy, 2000);
+        claim = claim_of(&copy, 40);
+        assert_false(identity_admits(&id, &claim, 50));
+        assert_true(identity_note_rejection(&id, &claim, 50));
+        identity_forget_peers(&id);
+        for (uint64_t i = 0; i < 3 * IDENTITY_INCARNATIONS; i++) {
+            identity_new_incarnation(&copy, 2 * i);
+            claim = claim_of(&copy, 40 + i);
+            assert_false(identity_admits(&id, &claim, 0));
+            assert_false(identity_note_rejection(&id, &claim, 0));
+        }
+
+        identity_new_incarnation(&newest, 3000);
+        claim = claim_of(&newest, 50);
+        assert_true(identity_admits(&id, &claim, 0));
+        assert_true(identity_note_admission(&id, &claim));
+        assert_int_equal(id.rejection[0].node, 0);
+    }
 }
 
 TEST_MAIN

@@ -458,8 +458,7 @@ static bool open_host_and_engine(struct server *s, const struct server_options *
     if (!s->host || !restore_dir_check_complete(host_io(s->host), o->data_dir, error, error_size) ||
         !encryption_open(&s->encryption, host_io(s->host), error, error_size))
         return false;
-    if (!o->restored_from_backup &&
-        !quarantine_if_rolled_back(host_io(s->host), o->data_dir, log_line, error, error_size))
+    if (!quarantine_if_rolled_back(host_io(s->host), o->data_dir, log_line, error, error_size))
         return false;
     encryption_count_quarantines(&s->encryption);
     snprintf(path, sizeof path, "%s/engine", o->data_dir);

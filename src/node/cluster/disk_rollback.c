@@ -4,7 +4,7 @@
  * Before a node talks to a peer, it stores the peer's current incarnation on disk. It can therefore
  * recognize a peer that has forgotten an incarnation, and it rejects that peer. A rejected node
  * stops participating. If its groups can continue without it, its data is set aside and it rejoins
- * as a new, empty node. */
+ * as a new, empty node. Both sides store the rejection, so that no restart ends it. */
 #include "node/cluster/cluster.h"
 #include "base/mem.h"
 #include "base/mutant.h"
@@ -18,20 +18,26 @@
 #define PREFIX_PAST   "PAST "
 #define PREFIX_SPARED "SPARED "
 
-/* The peer must remember everything that this node has received from it. For its last known
- * incarnation the end of its WAL decides, because the disk may have been copied during that
- * incarnation. */
+static struct identity_claim claim_of(const struct wire_hello *h)
+{
+    return (struct identity_claim){h->node, h->incarnation, h->history.id, h->wal_end};
+}
+
 bool rollback_detect(const struct node *n, const struct peer *p, const struct wire_hello *h)
 {
     if (!h->history.id[0]) return true;
-    if (MUTANT(lost_disk_rejoin)) return false;
-    struct incarnation known = n->identity.known[node_position(p->id)];
-    if (known.node != p->id && !MUTANT(node_inherits_history)) known = (struct incarnation){0};
-    enum identity_verdict w = identity_compare(known, h->incarnation, h->history.id);
-    return w == IDENTITY_ROLLED_BACK || (w == IDENTITY_LATER && h->wal_end < p->wal_synced);
+    struct identity_claim claim = claim_of(h);
+    return !identity_admits(&n->identity, &claim, p->wal_synced) && !MUTANT(lost_disk_rejoin);
 }
 
 /* ---- recording peers ---- */
+
+/* A peer's rejection of this node. */
+struct rejection {
+    uint16_t by; /* 0: none */
+    bool replaceable;
+    char text[200];
+};
 
 struct identity_write {
     struct io_work work;
@@ -39,9 +45,11 @@ struct identity_write {
     struct io *io;
     struct identity identity;
     int error;
+    struct rejection waiting; /* arrived during the write */
 };
 
 static void identity_write_start(struct node *n);
+static void stop_rolled_back(struct node *n, const struct rejection *r);
 
 static void identity_write_run(void *ctx)
 {
@@ -54,6 +62,7 @@ static void identity_write_done(void *ctx)
     struct identity_write *w = ctx;
     struct node *n = w->node;
     int error = w->error;
+    struct rejection waiting = w->waiting;
     node_begin_event(n);
     rollback_free(n);
     if (error)
@@ -61,6 +70,8 @@ static void identity_write_done(void *ctx)
                    "cannot write the identity file: %s; this node is stopping; check the data "
                    "directory's disk and restart it",
                    strerror(-error));
+    else if (waiting.by)
+        stop_rolled_back(n, &waiting);
     else if (n->cluster.identity_dirty)
         identity_write_start(n);
     else
@@ -129,13 +140,11 @@ void rollback_record_peer(struct node *n, const struct peer *p, const struct wir
                           uint64_t disk)
 {
     struct identity *id = &n->identity;
-    struct incarnation *known = &id->known[node_position(p->id)];
+    struct identity_claim claim = claim_of(h);
     /* the cluster map records the disks of nodes that joined */
     bool new_disk = p->id <= id->node_count && disk != h->disk;
-    if (!new_disk && known->id == h->history.id[0]) return;
     if (new_disk) id->disks[p->id] = h->disk;
-    *known = (struct incarnation){h->incarnation, h->history.id[0], p->id};
-    identity_save_async(n);
+    if (identity_note_admission(id, &claim) || new_disk) identity_save_async(n);
 }
 
 /* ---- rejecting a peer ---- */
@@ -154,9 +163,11 @@ static bool is_replaceable(struct node *n, uint16_t id)
     return n->lifecycle.active && n->ring.epoch;
 }
 
-void rollback_reject_peer(struct node *n, struct io_conn *c, struct peer *p)
+void rollback_reject_peer(struct node *n, struct io_conn *c, struct peer *p, const struct wire_hello *h)
 {
     char text[200];
+    struct identity_claim claim = claim_of(h);
+    if (identity_note_rejection(&n->identity, &claim, p->wal_synced)) identity_save_async(n);
     bool replaceable = is_replaceable(n, p->id);
     snprintf(text, sizeof text,
              "%snode %u has lost acknowledged writes: its disk was restored from an old copy or is "
@@ -188,25 +199,23 @@ static void list_peers(const struct node *n, char *out, size_t size)
 
 /* This node has lost promises and accepted entries, so it must not vote again, even after a
  * restart. */
-static void stop_rolled_back(struct node *n, struct peer *p, const char *text, bool replaceable)
+static void stop_rolled_back(struct node *n, const struct rejection *r)
 {
     struct identity *id = &n->identity;
-    if (n->cluster.identity_write)
-        return; /* the peer repeats the rejection on the next connection */
-    if (id->rolled_back && !replaceable) {
-        peer_warn(p, text, p->address);
+    if (n->cluster.identity_write) {
+        n->cluster.identity_write->waiting = *r;
         return;
     }
     id->rolled_back = true;
-    if (replaceable) list_peers(n, id->join, sizeof id->join);
+    if (r->replaceable) list_peers(n, id->join, sizeof id->join);
     if (identity_save_or_stop(n))
         node_restart(n,
-                     replaceable
+                     r->replaceable
                          ? "the data of this node is set aside, and it restarts to rejoin as a "
                            "new, empty node, because node %u reports: %s"
                          : "this node starts again, and waits without voting until its groups have "
                            "leaders on other nodes, because node %u reports: %s",
-                     p->id, text);
+                     r->by, r->text);
 }
 
 void rollback_set_aside(struct node *n, const char *join, const char *reason)
@@ -234,6 +243,11 @@ bool rollback_on_rejected(struct node *n, struct peer *p, const char *text)
     }
     bool replaceable = strncmp(text, PREFIX_SPARED, strlen(PREFIX_SPARED)) == 0;
     if (!replaceable && strncmp(text, PREFIX_PAST, strlen(PREFIX_PAST)) != 0) return false;
-    stop_rolled_back(n, p, text + strlen(replaceable ? PREFIX_SPARED : PREFIX_PAST), replaceable);
+    struct rejection r = {.by = p->id, .replaceable = replaceable};
+    snprintf(r.text, sizeof r.text, "%s", text + strlen(replaceable ? PREFIX_SPARED : PREFIX_PAST));
+    if (n->identity.rolled_back && !replaceable)
+        peer_warn(p, r.text, p->address);
+    else
+        stop_rolled_back(n, &r);
     return true;
 }

@@ -265,7 +265,7 @@ static struct peer *hello_check(struct node *n, struct io_conn *c, const struct 
     }
     if (!colocation_accepts_peer(n, c, h)) return NULL;
     if (rollback_detect(n, p, h)) {
-        rollback_reject_peer(n, c, p);
+        rollback_reject_peer(n, c, p, h);
         return NULL;
     }
     rollback_record_peer(n, p, h, disk_of(n, p->id));

@@ -108,6 +108,6 @@ int node_unsafe_recover(struct io *io, struct engine *e, const struct node_survi
     paxos_config_encode(&alone, &config);
     int error = shard_recover(e, s->group, by, buf_bytes(&config), now_ms);
     if (error || !id.rolled_back) return error;
-    identity_forget_peers(&id); /* the peers that detected the rollback are lost */
+    identity_forget_rejections(&id); /* the peers that detected the rollback are lost */
     return identity_save(io, &id);
 }

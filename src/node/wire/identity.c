@@ -47,6 +47,24 @@ static bool history_decode(struct reader *r, struct identity *id)
     return !r->bad;
 }
 
+static void rejections_encode(const struct identity *id, struct buf *out)
+{
+    for (int i = 0; i < IDENTITY_REJECTIONS && id->rejection[i].node; i++) {
+        buf_u16(out, id->rejection[i].node);
+        buf_u64(out, id->rejection[i].wal_synced);
+        buf_u64(out, id->rejection[i].run_id);
+    }
+}
+
+static void rejections_decode(struct reader *r, struct identity *id)
+{
+    for (int i = 0; i < IDENTITY_REJECTIONS && reader_remaining(r); i++) {
+        id->rejection[i].node = reader_u16(r);
+        id->rejection[i].wal_synced = reader_u64(r);
+        id->rejection[i].run_id = reader_u64(r);
+    }
+}
+
 static void body_encode(const struct identity *id, struct buf *out)
 {
     buf_u64(out, id->sequence);
@@ -67,12 +85,14 @@ static void body_encode(const struct identity *id, struct buf *out)
     history_encode(id, out);
     buf_blob(out, bytes_str(id->join));
     if (id->colocation.text[0]) buf_blob(out, bytes_str(id->colocation.text));
-    bool has_clock = id->data_ahead_ms || id->clock_was_unset;
+    bool has_unset = id->clock_was_unset || id->rejection[0].node;
+    bool has_clock = id->data_ahead_ms || has_unset;
     bool has_more = id->restored || has_clock;
     if (id->client_id_blocks || has_more) buf_varint(out, id->client_id_blocks);
     if (has_more) buf_u64(out, id->restored);
     if (has_clock) buf_varint(out, (uint64_t)id->data_ahead_ms);
-    if (id->clock_was_unset) buf_u8(out, 1);
+    if (has_unset) buf_u8(out, id->clock_was_unset);
+    rejections_encode(id, out);
 }
 
 static bool text_decode(struct reader *r, char *text, size_t size)
@@ -117,6 +137,7 @@ static bool body_decode(struct bytes body, uint32_t version, struct identity *id
     if (reader_remaining(&r)) id->restored = reader_u64(&r);
     if (reader_remaining(&r)) id->data_ahead_ms = (int64_t)reader_bounded(&r, INT64_MAX / 2);
     if (reader_remaining(&r)) id->clock_was_unset = reader_u8(&r);
+    rejections_decode(&r, id);
     return !r.bad;
 }
 
@@ -191,15 +212,31 @@ void identity_new_incarnation(struct identity *id, uint64_t random)
     id->incarnation++;
 }
 
+/* Returns the index of the node's rejection, or -1. */
+static int rejection_find(const struct identity *id, uint16_t node)
+{
+    for (int i = 0; i < IDENTITY_REJECTIONS && id->rejection[i].node; i++)
+        if (id->rejection[i].node == node) return i;
+    return -1;
+}
+
 void identity_forget_peers(struct identity *id)
 {
+    if (MUTANT(restore_option_ends_rejection)) identity_forget_rejections(id);
+    for (int i = 1; i <= NODE_POSITIONS; i++)
+        if (rejection_find(id, id->known[i].node) < 0) id->known[i] = (struct incarnation){0};
+}
+
+void identity_forget_rejections(struct identity *id)
+{
     memset(id->known, 0, sizeof id->known);
+    memset(id->rejection, 0, sizeof id->rejection);
     if (id->rolled_back) id->join[0] = 0;
     id->rolled_back = false;
 }
 
-/* An incarnation older than the history is compared by number only. A node that recorded it has
- * missed all later starts, and a copy that was started that often alone has contacted no peer. */
+/* An incarnation older than the history is compared by number only, because a node that was down
+ * for long may have missed all later starts. */
 enum identity_verdict identity_compare(struct incarnation known, uint64_t incarnation,
                                        const uint64_t *history)
 {
@@ -209,4 +246,65 @@ enum identity_verdict identity_compare(struct incarnation known, uint64_t incarn
     if (ago < IDENTITY_INCARNATIONS && history[ago] != known.id && !MUTANT(incarnation_id_ignored))
         return IDENTITY_ROLLED_BACK;
     return ago ? IDENTITY_LATER : IDENTITY_SAME;
+}
+
+static struct incarnation known_of(const struct identity *id, uint16_t node)
+{
+    struct incarnation known = id->known[node_position(node)];
+    return known.node == node || MUTANT(node_inherits_history) ? known : (struct incarnation){0};
+}
+
+static bool history_has(const struct identity_claim *peer, uint64_t run_id)
+{
+    for (int i = 0; run_id && i < IDENTITY_INCARNATIONS; i++)
+        if (peer->history[i] == run_id) return true;
+    return false;
+}
+
+/* For the last known incarnation the end of the WAL decides, because the disk may have been copied
+ * during that incarnation. */
+bool identity_admits(const struct identity *id, const struct identity_claim *peer,
+                     uint64_t wal_synced)
+{
+    struct incarnation known = known_of(id, peer->node);
+    enum identity_verdict verdict = identity_compare(known, peer->incarnation, peer->history);
+    if (verdict != IDENTITY_LATER) return verdict == IDENTITY_SAME;
+    if (peer->wal_end < wal_synced) return false;
+    int at = MUTANT(rejection_expires) ? -1 : rejection_find(id, peer->node);
+    if (at < 0) return true;
+    /* A rejected disk raises its number with each restart, and may extend its WAL with the help of
+     * nodes that know less. It needs proof. */
+    const struct identity_rejection *r = &id->rejection[at];
+    return history_has(peer, known.id) && !history_has(peer, r->run_id) &&
+           peer->wal_end >= r->wal_synced;
+}
+
+bool identity_note_rejection(struct identity *id, const struct identity_claim *peer,
+                             uint64_t wal_synced)
+{
+    struct incarnation known = known_of(id, peer->node);
+    if (!known.id) return false; /* there is no evidence to keep */
+    int at = rejection_find(id, peer->node);
+    bool is_new = at < 0;
+    if (is_new) {
+        memmove(&id->rejection[1], &id->rejection[0], sizeof id->rejection - sizeof *id->rejection);
+        id->rejection[at = 0] = (struct identity_rejection){.node = peer->node};
+    }
+    struct identity_rejection *r = &id->rejection[at], before = *r;
+    if (wal_synced > r->wal_synced) r->wal_synced = wal_synced;
+    /* Only the WAL reveals a copy that has the known incarnation. */
+    if (history_has(peer, known.id) && !history_has(peer, r->run_id)) r->run_id = peer->history[0];
+    return is_new || r->wal_synced != before.wal_synced || r->run_id != before.run_id;
+}
+
+bool identity_note_admission(struct identity *id, const struct identity_claim *peer)
+{
+    struct incarnation *known = &id->known[node_position(peer->node)];
+    int at = rejection_find(id, peer->node);
+    if (at < 0 && known->id == peer->history[0]) return false;
+    *known = (struct incarnation){peer->incarnation, peer->history[0], peer->node};
+    if (at < 0) return true;
+    for (; at + 1 < IDENTITY_REJECTIONS; at++) id->rejection[at] = id->rejection[at + 1];
+    id->rejection[at] = (struct identity_rejection){0};
+    return true;
 }

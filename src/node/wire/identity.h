@@ -17,6 +17,7 @@
  * alone is not enough, because the next start of the copy would reuse the number. */
 #define IDENTITY_INCARNATIONS 32
 #define IDENTITY_JOIN_MAX     1000
+#define IDENTITY_REJECTIONS   8
 /* The total size of the initial members' addresses for which a copy of the identity has room. */
 #define IDENTITY_ADDRESSES_BYTES_MAX 1100
 
@@ -29,6 +30,14 @@ struct incarnation {
  * starts ago. */
 struct incarnation_history {
     uint64_t id[IDENTITY_INCARNATIONS];
+};
+
+/* The record that a peer was rejected. It keeps the evidence that a restart would otherwise erase,
+ * until the peer proves that it has its newest disk again. */
+struct identity_rejection {
+    uint16_t node;       /* 0: unused */
+    uint64_t wal_synced; /* the durable end of its WAL that the peer had reported */
+    uint64_t run_id;     /* an incarnation that started with a shorter WAL, or 0 */
 };
 
 struct identity {
@@ -49,6 +58,7 @@ struct identity {
     bool clock_was_unset;
     struct incarnation_history history;
     struct incarnation known[NODE_POSITIONS + 1]; /* by position: a peer's last incarnation */
+    struct identity_rejection rejection[IDENTITY_REJECTIONS]; /* newest first */
     bool rolled_back; /* a peer knows a later incarnation, so this node must not participate */
     uint32_t groups, replicas;
     /* True once this node is a confirmed member of the cluster: it has joined, or a majority of the
@@ -81,9 +91,10 @@ int identity_save(struct io *io, struct identity *id);
 /* Records a new start of the node's process (an incarnation) in its identity, under the given
  * random id. The caller must then save the identity to disk. */
 void identity_new_incarnation(struct identity *id, uint64_t random);
-/* Erases the process runs recorded for other nodes, and clears the flag that marks this node's disk
- * as rolled back. */
+/* Erases the incarnations recorded for other nodes, except for those that this node has rejected. */
 void identity_forget_peers(struct identity *id);
+/* Also erases every rejection of or by this node. Only an unsafe recovery may do that. */
+void identity_forget_rejections(struct identity *id);
 enum identity_verdict {
     IDENTITY_SAME,        /* the recorded incarnation */
     IDENTITY_LATER,       /* a successor of it, or none was recorded */
@@ -95,5 +106,25 @@ enum identity_verdict {
  * handshake. The history must contain the recorded run. */
 enum identity_verdict identity_compare(struct incarnation known, uint64_t incarnation,
                                        const uint64_t *history);
+
+/* A peer's state, from its handshake. */
+struct identity_claim {
+    uint16_t node;
+    uint64_t incarnation;
+    const uint64_t *history; /* IDENTITY_INCARNATIONS ids, newest first */
+    uint64_t wal_end;        /* at the start of that incarnation */
+};
+/* Returns true if the peer remembers everything that this node has received from it. `wal_synced`
+ * is the durable end of the peer's WAL as reported since this node started, or 0. */
+bool identity_admits(const struct identity *id, const struct identity_claim *peer,
+                     uint64_t wal_synced);
+/* Records that identity_admits returned false for these arguments. It then never admits that disk
+ * again, however often either node restarts. If all IDENTITY_REJECTIONS records are in use, the
+ * oldest is dropped. Returns true if the identity has changed and must be saved. */
+bool identity_note_rejection(struct identity *id, const struct identity_claim *peer,
+                             uint64_t wal_synced);
+/* Records an admitted peer's incarnation, and ends any rejection of that node. Returns true if the
+ * identity has changed and must be saved. */
+bool identity_note_admission(struct identity *id, const struct identity_claim *peer);
 
 #endif

@@ -152,6 +152,7 @@ void nemesis_on_node_exit(struct nemesis *n, struct member *m)
 {
     bool rolled_back = strstr(m->exit_message, "starts again, and waits"),
          quarantined = strstr(m->exit_message, "set aside");
+    m->rejected |= rolled_back;
     if (quarantined && sim_has(n->s, SIM_WITH_ELASTIC)) member_wipe(m);
     if (m->damaged && !rolled_back && !m->killed_in_write && !m->may_exit)
         m->state = MEMBER_LOST;
@@ -690,6 +691,7 @@ static void try_disk_rollback(struct task *t)
     SIM_COUNT(n->s, disk_rollback);
     member_kill(m, draw(n, 0, 1) ? WORLD_POWER : WORLD_EXIT);
     member_roll_back_disk(m);
+    m->config.restored_from_backup = draw(n, 0, 1); /* the operator's mistake must do no harm */
     nemesis_restart(n, m, duration(n));
 }
 
