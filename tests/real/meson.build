@@ -112,6 +112,7 @@ if is_variable('synod')
     'redis_conf': [],
     'regions': [],
     'restore': [],
+    'open_release': ['--io', 'epoll'],
     'restore_release': ['--io', 'epoll'],
     'scripts': [],
     'search_large': [],
