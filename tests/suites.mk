@@ -127,6 +127,9 @@ test-dist: dist $(DEBIAN_ROOTS) ## Run the tarball on bare Debian 12 and 13 (nee
 	@tools/deps --dist-test
 	tests/real/tarball.sh $(BUILD)/dist $(DEBIAN_ROOTS)
 
+test-debian-13: $(BUILD)/debian/trixie ## Run `make test` on HEAD in a fresh Debian 13, as a user with sudo (needs root)
+	tools/debian-test $<
+
 test-container: $(BUILD)/debian/bookworm $(BUILD)/compose ## Build the image and run the Compose file (needs root and micromamba)
 	@tools/deps --container-test
 	PATH="$$PATH:$(CURDIR)/$(BUILD)/compose/bin" tests/real/container.py $(BUILD)/debian/bookworm

@@ -23,6 +23,7 @@
 #include "store/rocks_classes.h"
 #include "store/rocks_erase.h"
 #include "store/rocks_fs.h"
+#include "store/rocks_gate.h"
 #include "store/rocks_merge.h"
 #include "store/rocks_repair.h"
 #include "store/rocks_reclaim.h"
@@ -634,6 +635,7 @@ struct ingest {
     struct engine_rocks *engine;
     const struct planes *planes;
     char **file; /* Paths of the finished files, followed by the open one. */
+    struct rocks_extent *extent; /* The keys of each file. */
     size_t count;
     rocksdb_sstfilewriter_t *writer;
     size_t open_bytes; /* 0 if no file is open. */
@@ -654,6 +656,8 @@ static void ingest_open(struct ingest *g)
     buf_printf(&name, "%s/" INGEST_DIR "/%llu.sst", r->path, (unsigned long long)number);
     buf_u8(&name, 0);
     g->file = mem_realloc(g->file, (g->count + 1) * sizeof *g->file);
+    g->extent = mem_realloc(g->extent, (g->count + 1) * sizeof *g->extent);
+    g->extent[g->count] = (struct rocks_extent){0};
     g->file[g->count++] = (char *)name.data;
     g->writer = rocksdb_sstfilewriter_create(r->env_options, r->options);
     rocksdb_sstfilewriter_open(g->writer, (const char *)name.data, &g->error);
@@ -669,12 +673,26 @@ static void ingest_finish(struct ingest *g)
     g->open_bytes = 0;
 }
 
+static void key_set(struct rocks_key *to, struct bytes key)
+{
+    if (key.size > to->capacity) to->data = mem_realloc(to->data, to->capacity = key.size);
+    memcpy(to->data, key.data, to->size = key.size);
+}
+
+static bool key_is_below(struct rocks_key a, struct rocks_key b)
+{
+    return bytes_compare(bytes_of(a.data, a.size), bytes_of(b.data, b.size)) < 0;
+}
+
 static void ingest_stored(struct ingest *g, struct bytes key, struct bytes value, bool deleted)
 {
     if (g->open_bytes >= ROCKS_FILE_BYTES || (g->open_bytes && g->open_plane != key.data[0]))
         ingest_finish(g);
     if (g->open_bytes == 0 && !g->error) ingest_open(g);
     if (g->error) return; /* No file is open: finishing or opening one failed. */
+    struct rocks_extent *extent = &g->extent[g->count - 1];
+    if (!extent->first.size) key_set(&extent->first, key);
+    key_set(&extent->last, key);
     g->open_plane = key.data[0];
     g->open_bytes += key.size + value.size;
     g->keys++;
@@ -725,14 +743,34 @@ static void ingest_keys(struct ingest *g, struct engine_source *source, struct w
 /* Reads the new files back and verifies them, because the WAL will soon discard the only other copy
  * of their data. Files of small rows are read through the page cache, which warms it. Files of
  * large rows bypass it, because they would only evict other data. */
-static void ingest_verify(struct ingest *g)
+static void ingest_verify(struct ingest *g, size_t first)
 {
     char why[300];
-    for (size_t i = 0; i < g->count && !g->error; i++) {
+    for (size_t i = first; i < g->count && !g->error; i++) {
         struct rocks_check check = {.file = g->file[i], .direct = g->bytes / g->keys >= ROW_LARGE};
         if (rocks_fs_verify(g->engine->fs, &check, why, sizeof why) != ROCKS_FILE_INTACT)
             g->error = strdup(why);
     }
+}
+
+/* Puts a cover file (rocks_gate.h) in front of the batch's files. */
+static void ingest_cover(struct ingest *g)
+{
+    struct rocks_key first = g->extent[0].first, last = g->extent[0].last;
+    for (size_t i = 1; i < g->count; i++) {
+        if (key_is_below(g->extent[i].first, first)) first = g->extent[i].first;
+        if (key_is_below(last, g->extent[i].last)) last = g->extent[i].last;
+    }
+    ingest_open(g);
+    if (!g->error)
+        rocksdb_sstfilewriter_delete(g->writer, first.data, first.size, &g->error);
+    if (!g->error)
+        rocksdb_sstfilewriter_delete(g->writer, last.data, last.size, &g->error);
+    ingest_finish(g);
+    ingest_verify(g, g->count - 1);
+    char *cover = g->file[g->count - 1];
+    memmove(g->file + 1, g->file, (g->count - 1) * sizeof *g->file);
+    g->file[0] = cover;
 }
 
 /* Adds the files to the store, and publishes `next` unless it is NULL. */
@@ -745,25 +783,31 @@ static int ingest_commit(struct ingest *g, struct rocks_view *next)
             "the disk is too full to leave space for RocksDB's manifest; free some disk space");
         return -ENOSPC;
     }
+    bool entered = rocks_gate_enter(r->db, g->extent, g->count);
+    if (!entered) ingest_cover(g);
     if (next) rocks_views_freeze(r->views);
-    if (g->count)
+    if (g->count && !g->error)
         rocksdb_ingest_external_file(r->db, (const char *const *)g->file, g->count,
                                      r->ingest_options, &g->error);
     if (next) rocks_views_publish(r->views, g->error ? NULL : next);
+    if (entered) rocks_gate_leave();
     return 0;
 }
 
 /* Returns `error`, or else the ingestion's own. */
 static int ingest_end(struct ingest *g, struct rocks_view *next, int error)
 {
-    if (!error) ingest_verify(g);
+    if (!error) ingest_verify(g, 0);
     if (!error && !g->error) error = ingest_commit(g, next);
     if (g->error) error = rocks_write_error(g->engine, g->error);
     for (size_t i = 0; i < g->count; i++) {
         /* After a successful ingestion, RocksDB has moved the files. */
         if (error) (void)unlink(g->file[i]);
         mem_free(g->file[i]);
+        mem_free(g->extent[i].first.data);
+        mem_free(g->extent[i].last.data);
     }
+    mem_free(g->extent);
     mem_free(g->file);
     buf_deinit(&g->stored);
     return error;
@@ -1171,6 +1215,13 @@ static void rocks_options(struct engine_rocks *r, size_t cache_bytes)
     /* Each shard of the table cache has a limit of its own, which is rounded up. */
     rocksdb_options_set_table_cache_numshardbits(o, 2);
     rocksdb_options_set_compression(o, rocksdb_lz4_compression);
+    /* rocks_merge.h needs all levels, with fixed sizes. RocksDB 8.4 changed the last default. */
+    rocksdb_options_set_compaction_style(o, rocksdb_level_compaction);
+    rocksdb_options_set_num_levels(o, ROCKS_LEVELS);
+    rocksdb_options_set_max_bytes_for_level_multiplier(o, 10);
+    rocksdb_options_set_level_compaction_dynamic_level_bytes(o, 0);
+    /* Compaction filters and partitioners receive their arguments in thread-local variables. */
+    rocksdb_options_set_max_subcompactions(o, 1);
     rocksdb_options_set_max_background_jobs(o, 2);
     rocksdb_options_set_target_file_size_base(o, ROCKS_FILE_BYTES);
     rocksdb_options_set_max_bytes_for_level_base(o, LEVEL_BYTES);
@@ -1193,6 +1244,7 @@ static void rocks_options(struct engine_rocks *r, size_t cache_bytes)
     rocksdb_options_set_stats_dump_period_sec(o, 0);
     rocksdb_options_set_stats_persist_period_sec(o, 0);
     rocksdb_options_set_skip_stats_update_on_db_open(o, 1);
+    rocks_pin_defaults(o);
 }
 
 /* Creates a directory durably, unless it exists. Returns 0 or a negative errno. */

@@ -1,11 +1,13 @@
 #include "store/rocks_calls.h"
 #include "store/rocks_fs.h"
+#include "store/rocks_gate.h"
 
 #include <rocksdb/compaction_filter.h>
 #include <rocksdb/convenience.h>
 #include <rocksdb/snapshot.h>
 #include <rocksdb/sst_file_reader.h>
 #include <rocksdb/sst_partitioner.h>
+#include <rocksdb/table.h>
 #include <rocksdb/utilities/debug.h>
 
 #include <algorithm>
@@ -104,6 +106,7 @@ class DeadFilterFactory : public rocksdb::CompactionFilterFactory
     std::unique_ptr<rocksdb::CompactionFilter>
     CreateCompactionFilter(const rocksdb::CompactionFilter::Context &) override
     {
+        rocks_gate_leave(); /* The compaction is registered, and its input files are marked. */
         std::shared_ptr<const Ranges> ranges = get();
         return ranges->empty() && !thread_deletions ? nullptr
                                                     : std::make_unique<DeadFilter>(ranges);
@@ -198,6 +201,14 @@ bool has_no_visible_key(rocksdb_t *db, const rocks_range *range)
 
 } /* namespace */
 
+void rocks_pin_defaults(rocksdb_options_t *options)
+{
+    options->rep.fail_if_options_file_error = false;
+    options->rep.write_dbid_to_manifest = false;
+    auto *table = options->rep.table_factory->GetOptions<rocksdb::BlockBasedTableOptions>();
+    table->optimize_filters_for_memory = false;
+}
+
 struct rocks_dead {
     std::shared_ptr<DeadFilterFactory> filters = std::make_shared<DeadFilterFactory>();
 };
@@ -233,7 +244,9 @@ void rocks_dead_delete_files(struct rocks_dead *dead, rocksdb_t *db)
     std::shared_ptr<const Ranges> ranges = dead->filters->get();
     for (const rocks_range &range : *ranges) {
         Slice lo = slice_of(range.lo), hi = slice_of(range.hi);
+        rocks_gate_close(db);
         (void)rocksdb::DeleteFilesInRange(db->rep, db->rep->DefaultColumnFamily(), &lo, &hi, false);
+        rocks_gate_leave();
     }
 }
 
@@ -304,7 +317,9 @@ bool rocks_compact_files(rocksdb_t *db, const char *const *names, size_t count, 
     std::vector<std::string> files(names, names + count);
     rocks_fs_hide_free_space(true);
     thread_cut = cut;
+    rocks_gate_close(db);
     bool merged = db->rep->CompactFiles(options, files, level).ok();
+    rocks_gate_leave();
     thread_cut = nullptr;
     rocks_fs_hide_free_space(false);
     return merged;

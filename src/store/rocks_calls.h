@@ -23,6 +23,10 @@ struct rocks_range {
     struct rocks_bound lo, hi; /* `hi` is exclusive. */
 };
 
+/* Keeps RocksDB 7.8's values of the options that its C API lacks and whose defaults have changed
+ * since. Call it after the table factory is set. */
+void rocks_pin_defaults(rocksdb_options_t *options);
+
 /* A set of ranges that no reader needs any more, not even one with a snapshot. Compactions skip
  * their rows without reading them. */
 struct rocks_dead;

@@ -1,4 +1,5 @@
 #include "store/rocks_fs.h"
+#include "store/rocks_gate.h"
 #include "store/rocks_calls.h"
 #include "store/rocks_crypt.hh"
 
@@ -501,7 +502,7 @@ struct rocks_fs *rocks_fs_new(const char *path, struct keyring *keyring,
     fs->outside = std::make_shared<Guard>(path, nullptr, nullptr, nullptr);
     std::shared_ptr<rocksdb::FileSystem> top = fs->guard;
     if (keyring) top = fs->encrypted = std::make_shared<EncryptedFileSystem>(top, keyring);
-    fs->env = rocksdb::NewCompositeEnv(top);
+    fs->env = rocks_gate_env(rocksdb::NewCompositeEnv(top));
     fs->c = {fs->env.get(), false};
     return fs;
 }

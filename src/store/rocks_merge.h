@@ -21,7 +21,7 @@
 #include <stdbool.h>
 #include <stdint.h>
 
-#define ROCKS_LEVELS     7           /* RocksDB's default, which all versions of synod use. */
+#define ROCKS_LEVELS     7           /* Existing stores have this many. */
 #define ROCKS_FILE_BYTES (64u << 20) /* Target size of an SST. */
 /* A merge starts at this many files in level 0. A flush adds two: its data and its applied record.
  * A higher number saves writes, but every read searches more files. */

@@ -203,7 +203,7 @@ TEST(a_compaction_keeps_new_rows_where_a_dropped_range_was)
 {
     char dir[] = "/tmp/synod-test-XXXXXX", *error = NULL;
     struct planes planes;
-    rocksdb_options_t *options = rocksdb_options_create();
+    rocksdb_options_t *options = world_rocks_options();
     rocksdb_writeoptions_t *write = rocksdb_writeoptions_create();
     struct rocks_dead *dead = rocks_dead_new(options);
     rocksdb_options_set_create_if_missing(options, 1);

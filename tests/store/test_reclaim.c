@@ -194,7 +194,7 @@ TEST(a_compaction_waits_until_the_disk_has_space_for_the_live_rows)
     ingest(&s, 0, 3 * ROWS / 4, 1, 0);
     engine_close(s.engine);
     s.engine = NULL;
-    rocksdb_options_t *options = rocksdb_options_create();
+    rocksdb_options_t *options = world_rocks_options();
     rocksdb_t *db = rocksdb_open(options, s.dir, &error);
     assert_non_null(db);
     struct rocks_reclaim *r = rocks_reclaim_start(&(struct rocks_reclaim_options){
@@ -336,7 +336,7 @@ TEST(a_level_0_that_is_larger_than_the_free_space_is_merged_in_parts)
     store_init(&s);
     engine_close(s.engine);
     s.engine = NULL;
-    rocksdb_options_t *options = rocksdb_options_create();
+    rocksdb_options_t *options = world_rocks_options();
     rocksdb_options_set_disable_auto_compactions(options, 1);
     rocksdb_t *db = rocksdb_open(options, s.dir, &error);
     assert_non_null(db);
@@ -401,7 +401,7 @@ TEST(the_merge_of_a_range_does_not_rewrite_all_that_a_wide_file_overlaps)
     for (unsigned i = 0; i < WIDE_FILES; i++) ingest(&s, i, FILES * FILE_ROWS, 2 * WIDE_FILES, 0);
     engine_close(s.engine);
     s.engine = NULL;
-    rocksdb_options_t *options = rocksdb_options_create();
+    rocksdb_options_t *options = world_rocks_options();
     struct rocks_dead *dead = rocks_dead_new(options);
     rocksdb_t *db = rocksdb_open(options, s.dir, &error);
     assert_non_null(db);
@@ -434,7 +434,7 @@ TEST(garbage_is_reclaimed_in_pieces_if_the_live_rows_exceed_the_free_space)
     ingest(&s, 0, FILES * FILE_ROWS, 3, 0);
     engine_close(s.engine);
     s.engine = NULL;
-    rocksdb_options_t *options = rocksdb_options_create();
+    rocksdb_options_t *options = world_rocks_options();
     struct rocks_dead *dead = rocks_dead_new(options);
     rocksdb_t *db = rocksdb_open(options, s.dir, &error);
     assert_non_null(db);
@@ -482,7 +482,7 @@ TEST(deleted_rows_are_freed_although_level_0_does_not_fit_on_the_disk)
     SCOPED_BUF value = {0};
     store_init(&s);
     delete_behind_wide_files(&s);
-    rocksdb_options_t *options = rocksdb_options_create();
+    rocksdb_options_t *options = world_rocks_options();
     rocksdb_options_set_disable_auto_compactions(options, 1);
     struct rocks_dead *dead = rocks_dead_new(options);
     rocksdb_t *db = rocksdb_open(options, s.dir, &error);
@@ -522,7 +522,7 @@ TEST(a_file_is_not_pruned_while_a_snapshot_may_read_its_deleted_rows)
     ingest(&s, 0, ROWS, 1, 8);
     engine_close(s.engine);
     s.engine = NULL;
-    rocksdb_options_t *options = rocksdb_options_create();
+    rocksdb_options_t *options = world_rocks_options();
     struct rocks_dead *dead = rocks_dead_new(options);
     rocksdb_t *db = rocksdb_open(options, s.dir, &error);
     const rocksdb_livefiles_t *files = rocksdb_livefiles(db);

@@ -3,12 +3,15 @@
 #include "world.h"
 #include "base/array.h"
 #include "base/prng.h"
+#include "store/rocks_gate.h"
 #include "store/rocks_fs.h"
 
 #include <dirent.h>
 #include <errno.h>
 #include <fcntl.h>
+#include <glob.h>
 #include <signal.h>
+#include <stdatomic.h>
 #include <sys/wait.h>
 
 static void make_dir(char *dir)
@@ -313,7 +316,7 @@ static unsigned damage_maps(const char *dir)
 {
     char *error = NULL, path[400];
     unsigned count = 0;
-    rocksdb_options_t *options = rocksdb_options_create();
+    rocksdb_options_t *options = world_rocks_options();
     rocksdb_t *db = rocksdb_open_for_read_only(options, dir, 0, &error);
     assert_null(error);
     const rocksdb_livefiles_t *files = rocksdb_livefiles(db);
@@ -584,6 +587,111 @@ TEST(a_flush_is_atomic_under_sigkill_including_its_wipes_trash_and_record)
         world_close(&w);
     }
     assert_true(before > 5);
+    world_remove_dir(dir);
+}
+
+/* ---- differences between versions of RocksDB ---- */
+
+TEST(the_options_whose_defaults_have_changed_are_the_same_in_every_version)
+{
+    static const char *const expected[] = {
+        " level_compaction_dynamic_level_bytes=false\n", " format_version=5\n",
+        " fail_if_options_file_error=false\n",           " write_dbid_to_manifest=false\n",
+        " optimize_filters_for_memory=false\n",          " compaction_readahead_size=1048576\n",
+    };
+    char dir[64], pattern[80], text[16384] = "";
+    glob_t found;
+    make_dir(dir);
+    engine_close(must_open(dir));
+    (void)snprintf(pattern, sizeof pattern, "%s/OPTIONS-*", dir);
+    assert_int_equal(glob(pattern, 0, NULL, &found), 0);
+    int fd = open(found.gl_pathv[0], O_RDONLY);
+    assert_true(read(fd, text, sizeof text - 1) > 0);
+    for (size_t i = 0; i < COUNT_OF(expected); i++)
+        if (!strstr(text, expected[i])) fail_msg("the OPTIONS file lacks%s", expected[i]);
+    close(fd);
+    globfree(&found);
+    world_remove_dir(dir);
+}
+
+static atomic_bool compaction_began, compaction_released;
+
+/* RocksDB calls this for each row that it writes to a file. */
+static uint64_t hold_compactions(struct bytes key)
+{
+    (void)key;
+    if (gettid() == getpid()) return 0;
+    for (compaction_began = true; !compaction_released;) usleep(1000);
+    return 0;
+}
+
+struct some_keys {
+    const char *const *key;
+    const char *value;
+};
+
+static bool some_keys_next(void *ctx, struct bytes *key, struct bytes *value, bool *deleted)
+{
+    struct some_keys *s = ctx;
+    if (!*s->key) return false;
+    *key = bytes_str(*s->key++);
+    *value = bytes_str(s->value);
+    *deleted = false;
+    return true;
+}
+
+static void put_keys(struct engine *e, const char *const *keys, const char *value)
+{
+    struct engine_source source = {.next = some_keys_next, .ctx = &(struct some_keys){keys, value}};
+    assert_int_equal(engine_ingest(e, &source), 0);
+}
+
+static void expect_keys(struct engine *e, const char *const *keys, const char *value)
+{
+    for (; *keys; keys++) {
+        SCOPED_BUF got = {0};
+        assert_int_equal(engine_get(e, bytes_str(*keys), true, &got), ENGINE_FOUND);
+        assert_true(bytes_equal(buf_bytes(&got), bytes_str(value)));
+    }
+}
+
+static size_t count_tables(const char *dir)
+{
+    char pattern[80];
+    glob_t found;
+    (void)snprintf(pattern, sizeof pattern, "%s/*.sst", dir);
+    assert_int_equal(glob(pattern, 0, NULL, &found), 0);
+    size_t count = found.gl_pathc;
+    globfree(&found);
+    return count;
+}
+
+/* INV-GATE-1. The gate is cautious, so this ingestion gets a cover although it would need none. */
+TEST(a_cover_file_deletes_no_key_of_its_ingestion)
+{
+    static const char *const outer[] = {"aa", "\xff\xffz", NULL}, *const inner[] = {"mm", NULL};
+    char dir[64], error[256];
+    make_dir(dir);
+    struct engine *e = engine_rocks_open(
+        &(struct engine_rocks_options){
+            .path = dir, .cache_bytes = 8u << 20, .class_of = hold_compactions},
+        error, sizeof error);
+    put_keys(e, outer, "old");
+    for (int file = 0; file < 6 + 4; file++) put_keys(e, inner, "inner");
+    while (!compaction_began) usleep(1000);
+    size_t tables = count_tables(dir);
+
+    put_keys(e, outer, "new");
+
+    assert_int_equal(count_tables(dir) - tables, rocks_gate_is_needed() ? 3 : 2);
+    expect_keys(e, outer, "new");
+    compaction_released = true;
+    for (int file = 0; file < 8; file++) put_keys(e, inner, "inner");
+    engine_close(e);
+    e = must_open(dir);
+    expect_keys(e, outer, "new");
+    expect_keys(e, inner, "inner");
+    engine_close(e);
     world_remove_dir(dir);
 }
 

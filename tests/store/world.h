@@ -8,6 +8,7 @@
 #include "store/layers.h"
 
 #include <ftw.h>
+#include <rocksdb/c.h>
 #include <unistd.h>
 
 #define APPLIED_KEY                                                                                \
@@ -44,6 +45,15 @@ static inline int world_remove_one(const char *path, const struct stat *st, int 
 {
     (void)st, (void)type, (void)at;
     return remove(path);
+}
+
+/* Returns options with which a test can open an engine's directory directly. With its default for
+ * the levels, RocksDB 8.4 and later would move the files. */
+static inline rocksdb_options_t *world_rocks_options(void)
+{
+    rocksdb_options_t *options = rocksdb_options_create();
+    rocksdb_options_set_level_compaction_dynamic_level_bytes(options, 0);
+    return options;
 }
 
 static inline void world_remove_dir(const char *path)
