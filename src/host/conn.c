@@ -5,6 +5,7 @@
 #include "base/io_psk.h"
 #include "base/mem.h"
 #include "host/internal.h"
+#include "host/socket_error.h"
 
 #include <arpa/inet.h>
 #include <errno.h>
@@ -275,6 +276,11 @@ void conn_broken(struct conn *c, int error)
     if (c->state == CONN_DEAD) return;
     if (!c->error) c->error = error;
     conn_make_ready(host_of(c->io.io), c);
+}
+
+void conn_read_failed(struct conn *c, int error)
+{
+    socket_error_spares_input(error, c->io.handler->ended) ? conn_eof(c) : conn_broken(c, error);
 }
 
 void conn_pause(struct io *io, struct io_conn *ic, bool paused)

@@ -133,7 +133,7 @@ static void host_epoll_event(struct host *h, struct conn *c, uint32_t events)
     }
     if (events & EPOLLERR) { /* reported at once, even if reading is paused */
         int error = host_epoll_socket_error(c->fd);
-        if (!socket_error_spares_input(error)) return conn_broken(c, error ? error : -EIO);
+        if (!socket_error_spares_input(error, c->io.handler->ended)) return conn_broken(c, error ? error : -EIO);
     }
     if (events & (EPOLLRDHUP | EPOLLHUP)) c->hung_up = true;
     if (events & (EPOLLIN | EPOLLRDHUP | EPOLLHUP)) {
@@ -209,7 +209,7 @@ static void host_epoll_read(struct host *h, struct conn *c)
     ssize_t n = recv(c->fd, data, sizeof h->poller->data, 0);
     if (n < 0) {
         c->readable = false;
-        if (errno != EAGAIN) conn_broken(c, -errno);
+        if (errno != EAGAIN) conn_read_failed(c, -errno);
         return;
     }
     if (n == 0) {
@@ -229,7 +229,7 @@ static void host_epoll_send(struct host *h, struct conn *c)
     (void)h;
     size_t left = c->sending.size - c->sent;
     ssize_t n = send(c->fd, c->sending.data + c->sent, left, MSG_NOSIGNAL);
-    if (n < 0 && socket_error_spares_input(-errno)) n = (ssize_t)left;
+    if (n < 0 && socket_error_spares_input(-errno, c->io.handler->ended)) n = (ssize_t)left;
     if (n < 0 && errno != EAGAIN) {
         conn_broken(c, -errno);
         return;

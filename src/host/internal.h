@@ -298,6 +298,8 @@ void conn_eof(struct conn *c);
 /* Records a socket error (a negative errno) on a connection. The connection's owner is notified in
  * a later step of the event loop. */
 void conn_broken(struct conn *c, int error);
+/* Records a failed read, as the end of the stream if it spares the input (socket_error.h). */
+void conn_read_failed(struct conn *c, int error);
 void conn_sent(struct conn *c, size_t size);
 /* Returns true if the socket should be read. An owner that yields to other connections may consume
  * its input more slowly than it arrives, so reading then waits until the buffer has shrunk. */

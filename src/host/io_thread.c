@@ -27,6 +27,7 @@ struct io_thread_socket {
     void *owner;
     struct tls *tls;
     int fd;
+    bool reset_is_end;
     atomic_bool paused;
     bool readable, hung_up; /* as in struct conn */
     bool stalled, ended, failed;
@@ -103,7 +104,7 @@ static size_t send_some(struct io_thread *t, struct io_thread_socket *s, const u
                         size_t size)
 {
     ssize_t n = send(s->fd, data, size, MSG_NOSIGNAL | MSG_DONTWAIT);
-    if (n < 0 && socket_error_spares_input(-errno)) return size;
+    if (n < 0 && socket_error_spares_input(-errno, s->reset_is_end)) return size;
     if (n < 0 && errno != EAGAIN) fail(t, s, REPORT_ERROR, -errno);
     return n > 0 ? (size_t)n : 0;
 }
@@ -178,6 +179,7 @@ static void socket_read(struct io_thread *t, struct io_thread_socket *s)
     size_t head = sizeof(struct io_report);
     uint8_t *data = s->tls ? t->records : buf_reserve(&t->reports, head + s->window) + head;
     ssize_t n = recv(s->fd, data, s->window, MSG_DONTWAIT);
+    if (n < 0 && socket_error_spares_input(-errno, s->reset_is_end)) n = 0;
     s->readable = n > 0 && ((size_t)n == s->window || s->hung_up);
     if (n < 0 && errno != EAGAIN) fail(t, s, REPORT_ERROR, -errno);
     if (n == 0) end_input(t, s);
@@ -235,7 +237,7 @@ static void on_event(struct io_thread *t, struct io_thread_socket *s, uint32_t e
     if (events & EPOLLERR) { /* reported at once, even if the socket has stalled */
         int error = 0;
         (void)getsockopt(s->fd, SOL_SOCKET, SO_ERROR, &error, &(socklen_t){sizeof error});
-        if (!socket_error_spares_input(-error))
+        if (!socket_error_spares_input(-error, s->reset_is_end))
             return fail(t, s, REPORT_ERROR, error ? -error : -EIO);
     }
     if (events & (EPOLLRDHUP | EPOLLHUP)) s->hung_up = true;
@@ -365,10 +367,10 @@ static void order(struct io_thread *t, struct order o)
     buf_append(&t->loop.orders, &o, sizeof o);
 }
 
-struct io_thread_socket *io_thread_adopt(struct io_thread *t, int fd, struct tls *tls, void *owner)
+struct io_thread_socket *io_thread_adopt(struct io_thread *t, int fd, struct tls *tls, bool reset_is_end, void *owner)
 {
     struct io_thread_socket *s = mem_alloc(sizeof *s);
-    *s = (struct io_thread_socket){owner, tls, fd, .window = IO_THREAD_WINDOW_BYTES};
+    *s = (struct io_thread_socket){owner, tls, fd, reset_is_end, .window = IO_THREAD_WINDOW_BYTES};
     list_init(&s->reads);
     list_init(&s->sends);
     order(t, (struct order){ORDER_ADOPT, s});

@@ -9,14 +9,17 @@
 #include <stdbool.h>
 
 /* Returns true if `error`, a negative errno, concerns only the socket's output, which the caller
- * then discards as if it had been sent.
+ * then discards as if it had been sent. `reset_is_end` is true if the connection's handler has an
+ * `ended` callback, and so finishes its input after the remote end has gone.
  *
  * A client may send commands and close without reading, so that the first reply causes a reset.
  * Linux reports a reset that follows the end of the stream as EPIPE, and any other as ECONNRESET.
- * After EPIPE the input is complete and readable, and the connection ends when it is consumed. */
-static inline bool socket_error_spares_input(int error)
+ * The latter is also the result of a close with unread replies. In both cases the input that has
+ * arrived stays readable, and the connection ends when it is consumed. */
+static inline bool socket_error_spares_input(int error, bool reset_is_end)
 {
-    return error == -EPIPE && !MUTANT(reply_to_closed_client_drops_input);
+    return (error == -EPIPE || (error == -ECONNRESET && reset_is_end)) &&
+           !MUTANT(reply_to_closed_client_drops_input);
 }
 
 #endif

@@ -360,7 +360,7 @@ static void uring_on_recv(struct host *h, struct conn *c, const struct io_uring_
     if (n == 0)
         conn_eof(c);
     else if (n < 0 && n != -ENOBUFS && n != -ECANCELED && n != -EINTR && n != -EAGAIN)
-        conn_broken(c, n);
+        conn_read_failed(c, n);
 
     if (cqe->flags & IORING_CQE_F_BUFFER) {
         unsigned id = cqe->flags >> IORING_CQE_BUFFER_SHIFT;
@@ -382,7 +382,7 @@ static void uring_on_send(struct conn *c, int result)
     c->ops_in_flight--;
     c->send_busy = false;
     if (result == -EINTR || result == -EAGAIN) result = 0;
-    if (socket_error_spares_input(result))
+    if (socket_error_spares_input(result, c->io.handler->ended))
         conn_sent(c, c->sending.size - c->sent);
     else if (result < 0)
         conn_broken(c, result);

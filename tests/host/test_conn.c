@@ -395,6 +395,39 @@ BOTH(the_input_of_a_peer_that_closes_without_reading_is_delivered_completely)
     world_end(&w);
 }
 
+static void ignore_end(void *ctx, struct io_conn *c)
+{
+    (void)ctx, (void)c;
+}
+
+static bool has_unread_reply(void *ctx)
+{
+    return recv(*(int *)ctx, &(char){0}, 1, MSG_PEEK | MSG_DONTWAIT) == 1;
+}
+
+/* A close with an unread reply sends a reset instead of the end of the stream. */
+BOTH(the_input_before_a_reset_is_delivered_to_a_handler_that_awaits_the_end)
+{
+    static const struct io_handler handler = {end_opened, take_a_byte_and_pause, NULL, end_closed,
+                                              ignore_end};
+    struct world w = {0};
+    struct end server = {0};
+    char address[32], input[100] = {0};
+    world_start(&w, backend, NULL);
+    world_listen(&w, &handler, &server, address);
+    int fd = world_socket(address);
+    assert_int_equal(send(fd, input, 1, 0), 1);
+    world_run(&w, has_unread_reply, &fd);
+    assert_int_equal(send(fd, input, sizeof input, 0), sizeof input);
+    close(fd);
+
+    world_run(&w, resumes_until_closed, &server);
+
+    assert_int_equal(server.received, 1 + sizeof input);
+    assert_int_equal(server.error, 0);
+    world_end(&w);
+}
+
 BOTH(closing_with_flush_delivers_the_last_bytes_even_when_input_is_left_unread)
 {
     struct world w = {0};

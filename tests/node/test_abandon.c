@@ -79,6 +79,8 @@ TEST(a_write_that_is_sent_just_before_the_close_still_runs)
         }
     }
     assert_true(takes_effect(&c, holder, node[1], "INCR a", 10, CLOSE));
+    assert_true(takes_effect(&c, holder, node[1], "INCR a", 10, RESET));
+    assert_true(takes_effect(&c, holder, node[0], "GET a\r\nINCR b\r\nINCR c", 10, RESET));
     cluster_deinit(&c);
 }
 

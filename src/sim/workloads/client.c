@@ -463,8 +463,7 @@ void client_pools_count_index_read(struct sim *s, const struct io_conn *conn)
 
 /* ---- event loop ---- */
 
-/* A node cannot tell an orderly close from a half-close, so only a reset shows it at once that the
- * client is gone. */
+/* A reset also discards the commands that are still on their way. */
 static void sim_client_close(struct sim_client *c, uint64_t wait, bool reset)
 {
     reset ? world_close_with_reset(c->conn) : io_conn_close(c->conn, false);

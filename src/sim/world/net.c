@@ -277,7 +277,9 @@ static void chunk_arrives(struct pipe *p, const struct chunk *c)
 
     world_hash_event(s->w, 'B', s->id << 1 | p->side,
                      c->size ? hash64((struct bytes){c->data, c->size}, 0) : c->kind);
-    switch (c->kind) {
+    /* As in host/socket_error.h, a reset does not cost a client the commands that have arrived. */
+    bool reset_is_end = to && to->base.handler->ended;
+    switch (c->kind == CHUNK_RESET && reset_is_end ? CHUNK_FIN : c->kind) {
     case CHUNK_DATA:
         if (to) {
             buf_append(&p->arrived, c->data, c->size);
