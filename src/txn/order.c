@@ -173,6 +173,13 @@ static bool strict_order_delays(const struct order *o, uint32_t traits)
     return !(traits & ORDER_PUBLISH && follows_publish);
 }
 
+/* A5 */
+static bool events_would_overtake(const struct order *o)
+{
+    bool leader_sends = o->publishing.sender < ORDER_SENDER_COORDINATOR;
+    return o->first < o->publishing.end && !(leader_sends && o->strict);
+}
+
 bool order_admit(struct order *o, uint32_t traits)
 {
     if (o->holding && !(traits & o->passers)) { /* A1 */
@@ -183,7 +190,7 @@ bool order_admit(struct order *o, uint32_t traits)
     o->awaits_replies =
         (traits & ORDER_AFTER_REQUESTS && order_has_requests(o)) ||
         (traits & ORDER_AFTER_REPLIES && o->first < o->end && !joins_subscriptions) ||
-        strict_order_delays(o, traits);
+        (traits & ORDER_NOTIFIES && events_would_overtake(o)) || strict_order_delays(o, traits);
     return !o->awaits_replies;
 }
 

@@ -16,6 +16,8 @@
  *   whose outcome is unknown, until its reply has been sent. That reply *halts* the pipeline: the
  *   input that has arrived by then is rejected (order_rejects_input), and so are the commands that
  *   have been dispatched and have not started (Q2).
+ * - A5. A command that may cause keyspace events waits for the reply of an earlier one that may
+ *   publish, unless S4 keeps the two in order at their leaders.
  *
  * order_may_send: may it go to its group at once? If not, it is queued.
  * - S1. Commands that take one route arrive in order, and the leader keeps that order
@@ -92,6 +94,7 @@ enum order_trait {
     ORDER_PUBLISHER = 1 << 17, /* order_publish was called for it */
 
     ORDER_ROUTED = 1 << 18, /* for order_admit: S4 applies to it instead of A3 */
+    ORDER_NOTIFIES = 1 << 19, /* for order_admit: A5; S3 does not apply to it */
 };
 
 /* One command whose reply has not been sent yet. */
@@ -254,7 +257,7 @@ static inline bool order_has_requests(const struct order *o)
 /* Returns true if order_admit would accept any command without ORDER_AFTER_REPLIES. */
 static inline bool order_is_clear(const struct order *o)
 {
-    return !order_has_requests(o) && !o->sharded;
+    return !order_has_requests(o) && !o->sharded && o->first >= o->publishing.end;
 }
 /* Returns false, and stops the parser, if the next command with these traits must wait. */
 bool order_admit(struct order *o, uint32_t traits);

@@ -7,6 +7,7 @@
 #include "redis/encoding/object.h"
 
 #define OK  "+OK\r\n"
+#define ABORTED "-EXECABORT Transaction discarded because of previous errors.\r\n"
 #define OOM "-OOM command not allowed when used memory > 'maxmemory'.\r\n"
 /* With a key name of five characters, a key that is set by SET_KEY has KEY_BYTES live bytes. */
 #define SET_KEY   "SET %c%04d %068d%s"
@@ -826,13 +827,33 @@ TEST(a_full_database_rejects_only_commands_that_add_data)
         client_check(k, rejected[i], OOM);
     for (size_t i = 0; i < sizeof accepted / sizeof *accepted; i++)
         client_check(k, accepted[i], ":1\r\n");
-    client_check(k, "MULTI\r\nDEL list\r\nSET a 1\r\nEXEC", OK QUEUED QUEUED OOM);
+    client_check(k, "MULTI\r\nDEL list\r\nSET a 1\r\nEXEC", OK QUEUED OOM ABORTED);
     client_check(k, "LPOP list", "$1\r\na\r\n");
     client_check(client_in(&c, 0, 0), "SET a 1\r\nCOPY a b DB 1\r\nMOVE a 1", OK OOM OOM);
     client_check(k, "MOVE list 0", ":1\r\n");
     client_check(k, "CONFIG SET maxmemory-db1 0", OK);
     client_check(k, "IDEMPOTENT token SET a 1", OK);
     cluster_deinit(&c);
+}
+
+TEST(a_full_database_rejects_a_write_when_multi_queues_it)
+{
+    for (uint32_t groups = 1; groups <= 4; groups += 3) {
+        struct cluster c;
+        cluster_init(&c, 3, groups, 3);
+        for (uint32_t node = 0; node < 3; node++) {
+            struct client *k = client_in(&c, node, 1), *early = client_in(&c, node, 1);
+            client_check(early, "MULTI\r\nSET a 1", OK QUEUED);
+            client_check(k, "CONFIG SET maxmemory-db1 500\r\nSETRANGE large 999 x", OK ":1000\r\n");
+            cluster_run(&c, 100);
+            client_check(early, "EXEC", OOM);
+            client_check(k, "MULTI\r\nGET a\r\nSET a 1\r\nEXEC", OK QUEUED OOM ABORTED);
+            client_check(k, "MULTI\r\nSELECT 2\r\nSET a 1\r\nSELECT 1\r\nSET a 1\r\nDISCARD",
+                         OK QUEUED QUEUED QUEUED OOM OK);
+            client_check(k, "DEL large\r\nMULTI\r\nSET a 1\r\nEXEC", ":1\r\n" OK QUEUED "*1\r\n" OK);
+        }
+        cluster_deinit(&c);
+    }
 }
 
 TEST(a_delete_at_any_leader_makes_room_at_once)

@@ -1,5 +1,6 @@
 /* Publish and subscribe, on a cluster. */
 #include "cluster.h"
+#include "base/array.h"
 #include "base/prng.h"
 
 #include <stdlib.h>
@@ -204,6 +205,49 @@ TEST(a_subscriber_that_never_reads_is_disconnected_without_affecting_others)
     client_check(client_open(&c, 2), "PUBLISH c b", ":1\r\n");
     buf_deinit(&reply);
     cluster_deinit(&c);
+}
+
+#define DELETED "*3\r\n$7\r\nmessage\r\n$18\r\n__keyevent@0__:del\r\n$1\r\na\r\n"
+
+static void expect_messages_before_events(struct client *k, struct client *s)
+{
+    static const char *const publishes[] = {
+        "PUBLISH c 1",
+        "MULTI\r\nPUBLISH c 1\r\nEXEC",
+        "EVAL \"return redis.call('publish','c',1)\" 0",
+        INCR_AND_PUBLISH " 1 b 1",
+        INCR_AND_PUBLISH " 2 b d 1",
+    };
+    static const char *const deletes[] = {
+        "DEL a", "DEL a e", "MULTI\r\nDEL a\r\nEXEC", "TRACE DEL a", "BEGIN\r\nDEL a\r\nCOMMIT",
+        "EVAL \"redis.call('del','a')\" 0",
+    };
+    for (size_t p = 0; p < COUNT_OF(publishes); p++) {
+        for (size_t d = 0; d < COUNT_OF(deletes); d++) {
+            client_sendf(k, "SET a 1\r\n%s\r\n%s", publishes[p], deletes[d]);
+            SCOPED_BUF first = {0};
+            if (!bytes_equal(client_reply(s, &first), BYTES(MESSAGE("1"))))
+                fail_msg("the event of %s has overtaken %s", deletes[d], publishes[p]);
+            client_expect(s, DELETED);
+        }
+    }
+}
+
+TEST(a_keyspace_event_follows_the_earlier_messages_of_its_connection)
+{
+    for (int layout = 0; layout < 4; layout++) {
+        struct cluster c;
+        cluster_init(&c, 3, layout / 2 ? 4 : 1, 3);
+        struct client *s = subscriber(&c, 2), *admin = client_open(&c, 0);
+        client_sendf(admin, "CONFIG SET notify-keyspace-events Eg ordered-pipelines %s",
+                     layout % 2 ? "no" : "yes");
+        client_expect(admin, "+OK\r\n");
+        client_check(s, "SUBSCRIBE __keyevent@0__:del",
+                     "*3\r\n$9\r\nsubscribe\r\n$18\r\n__keyevent@0__:del\r\n:2\r\n");
+        for (uint32_t node = 0; node < 3; node++)
+            expect_messages_before_events(client_open(&c, node), s);
+        cluster_deinit(&c);
+    }
 }
 
 #define EXPIRED "$22\r\n__keyevent@0__:expired\r\n"

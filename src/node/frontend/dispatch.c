@@ -239,6 +239,24 @@ static bool is_routed(const struct client *c, const struct command *cmd)
            cmd->fanout == CMD_FANOUT_NONE && !(cmd->flags & (CMD_LOCAL | CMD_PUBLISH));
 }
 
+/* Returns true for a write whose keyspace events may have a subscriber. A command that may also
+ * publish is left out, because publish_order.c finds its place. */
+static bool may_notify(const struct client *c, const struct command *cmd, const struct cmd_args *a)
+{
+    const struct node *n = c->node;
+    if (!n->pubsub.events || !n->pubsub.has_subscribers) return false;
+    if (cmd->kind == CMD_IS_EXEC) return (multi_flags(c) & (CMD_WRITE | CMD_PUBLISH)) == CMD_WRITE;
+    return multi_count(c) < 0 && cmd->flags & CMD_WRITE && !publish_order_applies(n, cmd, a);
+}
+
+/* Returns true for a queued command that maxmemory rejects. A migration is exempt from the limit. */
+static bool queues_into_full_database(const struct client *c, const struct command *cmd)
+{
+    uint64_t full_dbs = c->node->replicas.db_limits.full_dbs;
+    return full_dbs && multi_count(c) >= 0 && !c->follow_epoch && command_adds_data(cmd) &&
+           full_dbs >> multi_database(c) & 1;
+}
+
 /* Returns the command's traits for order_admit. `inner` and `rest` are without its wrapper. */
 static uint32_t traits_of(struct client *c, const struct command *cmd, struct cmd_args *a,
                           const struct command *inner, const struct cmd_args *rest)
@@ -251,6 +269,7 @@ static uint32_t traits_of(struct client *c, const struct command *cmd, struct cm
     if (in_multi ? admission_runs_when_queued(inner)
                  : inner->blocks_on && blocking_timeout(inner, rest, &ms))
         traits |= ORDER_AFTER_REQUESTS;
+    if (may_notify(c, inner, rest)) traits |= ORDER_NOTIFIES;
     if (!order_needs_route(&c->order)) return traits;
     if (is_routed(c, inner)) traits |= ORDER_ROUTED;
     if (only_prepares_exec(c, cmd, inner->kind == CMD_IS_EXEC))
@@ -264,8 +283,10 @@ static uint32_t traits_of(struct client *c, const struct command *cmd, struct cm
 static bool waits_for_order(struct client *c, const struct command *cmd, struct cmd_args *a,
                             const struct command *inner, const struct cmd_args *rest)
 {
-    if (order_is_clear(&c->order) && !(inner->flags & CMD_FENCE)) return false;
-    if (order_admit(&c->order, traits_of(c, cmd, a, inner, rest))) return false;
+    /* The connection's earlier commands may make room in a full database. */
+    uint32_t for_room = queues_into_full_database(c, cmd) ? ORDER_AFTER_REPLIES : 0;
+    if (order_is_clear(&c->order) && !(inner->flags & CMD_FENCE) && !for_room) return false;
+    if (order_admit(&c->order, traits_of(c, cmd, a, inner, rest) | for_room)) return false;
     c->last_command = client_reply_at(c, c->replies.count - 1)->command;
     return true;
 }
@@ -361,7 +382,10 @@ static void execute(struct client *c, const struct command *cmd, const struct cm
         const struct command *inner = command_unwrap(cmd, a, &rest);
         tracking_on_command(c, inner, &rest);
     }
-    if (queues) {
+    if (queues && queues_into_full_database(c, cmd)) {
+        reply_fail(out, FAILURE_DATA_LIMIT);
+        multi_mark_failed(c);
+    } else if (queues) {
         if (!queue_moved(c, cmd, a)) multi_queue(c, cmd, a, out);
     } else if (cmd->flags & CMD_LOCAL) {
         if (c->session && cmd->kind == CMD_IS_ECHO && txn_session_fails_health_check(c, out))
