@@ -19,7 +19,7 @@ if host_machine.cpu_family() != 'x86_64'
   add_project_arguments('-fsigned-char', '-ffp-contract=off', language: 'c')
 endif
 
-# A hundred test programs contain the whole node, and lld links each in a third of the time.
+# A dozen test programs contain the whole node, and lld links each in a third of the time.
 use_lld = not meson.is_cross_build() and cc.has_link_argument('-fuse-ld=lld')
 if use_lld
   add_project_link_arguments('-fuse-ld=lld', language: ['c', 'cpp'])

@@ -2,8 +2,15 @@
 cmocka_args = ['-Wno-deprecated-declarations']
 # The tests' own code takes longer to optimize than to run.
 cmocka_args += get_option('buildtype') == 'release' ? ['-O1', '-g1'] : []
-cmocka = declare_dependency(dependencies: dependency('cmocka'), compile_args: cmocka_args)
 test_inc = include_directories('.')
+libcmocka = declare_dependency(dependencies: dependency('cmocka'), compile_args: cmocka_args, include_directories: test_inc)
+cmocka = declare_dependency(link_with: static_library('unit_main', 'unit.c', dependencies: [libcmocka, base_dep]),
+  dependencies: libcmocka)
+
+# Each folder links its test files into the program `unit`, which runs one file per process (unit.c).
+# To add a file, list it in the folder's `unit_files`. A file that wraps or replaces a symbol needs a
+# program of its own, `unit_NAME`. The timeout only detects hangs.
+unit_test = {'suite': 'unit', 'timeout': 300}
 
 subdir('base')
 subdir('paxos')

@@ -21,11 +21,12 @@ test-full: all ## Also run the largest explorations, more seeds, heavy scenarios
 test-default-layout: all ## Run the client, application, large-value and job tests with one group
 	@tools/run-tests $(BUILD) default-layout
 
-HOST_TESTS = $(patsubst tests/host/test_%.c,tests/host/test_host_%,$(wildcard tests/host/test_*.c))
 test-threads: all ## Run the host tests under ThreadSanitizer, and the real-process tests, with I/O threads
 	@$(MAKE) --no-print-directory VARIANT=tsan $(BUILD_tsan)/build.ninja
-	ninja -C $(BUILD_tsan) $(HOST_TESTS)
-	set -e; for test in $(HOST_TESTS); do SYNOD_TEST_IO_THREADS=4 $(BUILD_tsan)/$$test; done
+	ninja -C $(BUILD_tsan) tests/host/unit tests/host/unit_dns
+	set -e; for unit in $(BUILD_tsan)/tests/host/unit $(BUILD_tsan)/tests/host/unit_dns; do \
+	    for file in $$($$unit | cut -d ' ' -f 1 | uniq); do SYNOD_TEST_IO_THREADS=4 $$unit $$file; done; \
+	done
 	SYNOD_TEST_IO_THREADS=4 tools/run-tests $(BUILD) real
 
 test-sim: simulator ## Run SEEDS simulator seeds (default: 5000)
@@ -74,7 +75,7 @@ $(BUILD)/kubernetes: | $(BUILD)/build.ninja
 
 BACKUP_TEST = PATH="$$PATH:$(CURDIR)/$(BUILD)/s3-servers/bin" /usr/bin/python3
 test-backup: program $(BUILD)/s3-servers ## Test backups against MinIO and SeaweedFS (needs micromamba)
-	@ninja -C $(BUILD) tests/backup/test_object_store tests/backup/object_drive
+	@ninja -C $(BUILD) tests/backup/unit tests/backup/object_drive
 	$(BACKUP_TEST) tests/real/object_stores.py $(SYNOD) --long --io epoll
 	$(BACKUP_TEST) tests/real/encryption.py $(SYNOD) --long --only backups
 	$(BACKUP_TEST) tests/real/backup_cli.py $(SYNOD) --long --io epoll

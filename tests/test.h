@@ -1,7 +1,6 @@
-/* A thin layer over cmocka. TEST(name_is_a_sentence) { ... } defines and registers a test, and
- * TEST_MAIN at the end of the file runs all tests in file order, or only the test that the
- * program's argument names. Tests use cmocka's checks (assert_int_equal, assert_true, ...) and the
- * EXPECT_* macros that this header adds. */
+/* A thin layer over cmocka. TEST(name_is_a_sentence) { ... } defines and registers a test. The test
+ * files of a folder are linked into one program, and unit.c runs one file per process. Tests use
+ * cmocka's checks (assert_int_equal, assert_true, ...) and the EXPECT_* macros of this header. */
 #ifndef SYNOD_TEST_H
 #define SYNOD_TEST_H
 
@@ -16,38 +15,35 @@
 
 #include "base/bytes.h"
 
-#define TESTS_MAX 512
+struct test_case {
+    const char *file;
+    struct CMUnitTest test;
+    struct test_case *next;
+};
 
-extern struct CMUnitTest test_list[TESTS_MAX];
-extern size_t test_count;
+/* Appends `c`, which must be static, to the program's tests. Runs before main(). */
+void test_register(struct test_case *c);
 
-#define TEST(test_name)                                                                            \
+#define TEST_DECLARE(test_name, set_up, tear_down)                                                 \
     static void test_name(void **state_);                                                          \
     __attribute__((constructor)) static void test_name##_register(void)                            \
     {                                                                                              \
-        if (test_count == TESTS_MAX) abort();                                                      \
-        test_list[test_count++] = (struct CMUnitTest){#test_name, test_name, NULL, NULL, NULL};    \
-    }                                                                                              \
+        static struct test_case case_ = {__FILE__,                                                 \
+                                         {#test_name, test_name, set_up, tear_down, NULL}};        \
+        test_register(&case_);                                                                     \
+    }
+
+#define TEST(test_name)                                                                            \
+    TEST_DECLARE(test_name, NULL, NULL)                                                            \
     static void test_name(void **state_ __attribute__((unused)))
 
-static inline int tests_run(const char *file, const char *only)
-{
-    if (!only) return _cmocka_run_group_tests(file, test_list, test_count, NULL, NULL);
-    for (size_t i = 0; i < test_count; i++)
-        if (strcmp(test_list[i].name, only) == 0)
-            return _cmocka_run_group_tests(file, &test_list[i], 1, NULL, NULL);
-    fprintf(stderr, "%s has no test named '%s'\n", file, only);
-    return 2;
-}
+/* A test with a cmocka fixture. Its body gets the `void **state` that `set_up` has filled. */
+#define TEST_WITH(test_name, set_up, tear_down)                                                    \
+    TEST_DECLARE(test_name, set_up, tear_down)                                                     \
+    static void test_name(void **state __attribute__((unused)))
 
-/* Defines main(). Use it once in each test program. */
-#define TEST_MAIN                                                                                  \
-    struct CMUnitTest test_list[TESTS_MAX];                                                        \
-    size_t test_count;                                                                             \
-    int main(int argc, char **argv)                                                                \
-    {                                                                                              \
-        return tests_run(__FILE__, argc > 1 ? argv[1] : NULL);                                     \
-    }
+/* Has no effect, and new files leave it out. */
+#define TEST_MAIN
 
 #define EXPECT_BYTES(actual, text)                                                                 \
     do {                                                                                           \

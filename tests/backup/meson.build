@@ -1,15 +1,11 @@
-# Tests of src/backup.
-foreach name : ['archive', 'archive_model', 'replay', 'value_check']
-  test(name, executable('test_' + name, 'test_' + name + '.c', include_directories: test_inc,
-    dependencies: [backup_dep, cmocka]), suite: 'unit', timeout: 120)
+unit_files = ['test_archive.c', 'test_archive_model.c', 'test_backup_time.c', 'test_object_store.c', 'test_replay.c',
+  'test_value_check.c']
+unit = executable('unit', unit_files, '../../src/cli/backup/backup_args.c', dependencies: [backup_dep,
+  backup_target_dep, cli_dep, cmocka])
+foreach file : unit_files
+  test('backup/' + file, unit, args: file, kwargs: unit_test)
 endforeach
-
 # tests/real/object_stores.py runs the same contract against S3 servers.
-test_object_store = executable('test_object_store', 'test_object_store.c', include_directories: test_inc,
-  dependencies: [backup_target_dep, cmocka])
-foreach kind : ['memory', 'directory']
-  test('object-store-' + kind, test_object_store, args: kind, suite: 'unit', timeout: 120)
-endforeach
+test('backup/object_store_in_a_directory', unit, args: 'test_object_store.c', env: {'OBJECT_STORE': 'directory'},
+  kwargs: unit_test)
 object_drive = executable('object_drive', 'object_drive.c', dependencies: backup_target_dep)
-test('backup-time', executable('test_backup_time', 'test_backup_time.c', '../../src/cli/backup/backup_args.c',
-  include_directories: test_inc, dependencies: [cli_dep, backup_target_dep, cmocka]), suite: 'unit')

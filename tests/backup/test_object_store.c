@@ -1,6 +1,6 @@
 /* The contract of backup/object_store.h, which every store must keep.
  *
- * Usage: test_object_store memory | directory | s3://BUCKET
+ * The variable OBJECT_STORE selects the store: memory (the default), directory or s3://BUCKET.
  *
  * An S3 server is given by the AWS variables (tests/real/object_stores.py). Each test has a new,
  * empty store. */
@@ -22,7 +22,6 @@ struct fixture {
     struct buf data;
 };
 
-static const char *kind;
 static struct fixture f;
 
 #define EXPECT_STATUS(call, expected)                                                              \
@@ -44,15 +43,15 @@ static int set_up(void **state)
 {
     static int number;
     (void)state;
+    const char *kind = getenv("OBJECT_STORE") ? getenv("OBJECT_STORE") : "memory";
     f = (struct fixture){0};
     if (strcmp(kind, "memory") == 0) {
         f.bucket = object_bucket_new(1);
     } else if (strcmp(kind, "directory") == 0) {
         strcpy(f.target, "/tmp/synod-object-store-XXXXXX");
         assert_non_null(mkdtemp(f.target));
-    } else { /* The prefix t1 must not see the objects of t10. */
-        snprintf(f.target, sizeof f.target, "%s/run%d/t%d", kind, getpid(),
-                 (int)test_count - number++);
+    } else { /* Each prefix is shorter than the last: t0 must not see the objects of t00. */
+        snprintf(f.target, sizeof f.target, "%s/run%d/t%0*d", kind, getpid(), 20 - number++, 0);
     }
     f.store = open_store();
     return 0;
@@ -72,6 +71,8 @@ static int tear_down(void **state)
     buf_deinit(&f.data);
     return *f.target == '/' ? nftw(f.target, remove_entry, 8, FTW_DEPTH | FTW_PHYS) : 0;
 }
+
+#define STORE_TEST(name) TEST_WITH(name, set_up, tear_down)
 
 static void put(const char *name, const char *text)
 {
@@ -128,7 +129,7 @@ static void expect_listing(const char *prefix, const char *after, const char *ex
     expect_listed(prefix, after, (struct listed){0}, expected);
 }
 
-TEST(objects_of_any_size_come_back_unchanged)
+STORE_TEST(objects_of_any_size_come_back_unchanged)
 {
     static const size_t sizes[] = {0, 1, 1 << 20, (9 << 20) + 1};
     struct prng prng;
@@ -144,7 +145,7 @@ TEST(objects_of_any_size_come_back_unchanged)
     buf_deinit(&written);
 }
 
-TEST(a_missing_object_is_named_in_the_error)
+STORE_TEST(a_missing_object_is_named_in_the_error)
 {
     put("a/1", "one");
     expect_object("a/1", "one");
@@ -154,7 +155,7 @@ TEST(a_missing_object_is_named_in_the_error)
     EXPECT_STATUS(get("b/c/1", 0), OBJECT_NOT_FOUND);
 }
 
-TEST(a_get_stops_at_the_size_limit)
+STORE_TEST(a_get_stops_at_the_size_limit)
 {
     put("a", "12345");
     EXPECT_STATUS(get("a", 4), OBJECT_TOO_LARGE);
@@ -162,7 +163,7 @@ TEST(a_get_stops_at_the_size_limit)
     expect_object("a", "12345");
 }
 
-TEST(put_if_absent_keeps_the_first_object_and_can_be_repeated)
+STORE_TEST(put_if_absent_keeps_the_first_object_and_can_be_repeated)
 {
     EXPECT_STATUS(create("a/1", "first"), OBJECT_DONE);
     EXPECT_STATUS(create("a/1", "first"), OBJECT_DONE);
@@ -173,7 +174,7 @@ TEST(put_if_absent_keeps_the_first_object_and_can_be_repeated)
     expect_listing("", NULL, "a/ ");
 }
 
-TEST(a_deleted_name_is_free_and_can_be_deleted_again)
+STORE_TEST(a_deleted_name_is_free_and_can_be_deleted_again)
 {
     put("a/b/1", "one");
     for (int i = 0; i < 2; i++)
@@ -206,7 +207,7 @@ static void *race(void *ctx)
     return NULL;
 }
 
-TEST(exactly_one_of_many_writers_creates_a_name)
+STORE_TEST(exactly_one_of_many_writers_creates_a_name)
 {
     struct racer racers[RACERS];
     struct object_store *stores[] = {f.store, open_store()};
@@ -228,7 +229,7 @@ TEST(exactly_one_of_many_writers_creates_a_name)
     }
 }
 
-TEST(a_listing_covers_one_folder_in_byte_order)
+STORE_TEST(a_listing_covers_one_folder_in_byte_order)
 {
     static const char *const names[] = {"a/2", "a/10", "a/1", "a/B", "a/s/1", "a/s/2", "ab/1", "z"};
     expect_listing("", NULL, "");
@@ -240,7 +241,7 @@ TEST(a_listing_covers_one_folder_in_byte_order)
     expect_listing("missing/", NULL, "");
 }
 
-TEST(a_listing_starts_after_any_name_and_can_end_early)
+STORE_TEST(a_listing_starts_after_any_name_and_can_end_early)
 {
     static const char *const names[] = {"a/10", "a/11", "a/20", "a/21", "a/s/1"};
     for (size_t i = 0; i < sizeof names / sizeof *names; i++) put(names[i], "");
@@ -253,10 +254,10 @@ TEST(a_listing_starts_after_any_name_and_can_end_early)
 }
 
 /* An S3 server sends 1000 names in a page. The sweep deletes objects while it lists them. */
-TEST(a_long_listing_is_complete_while_its_objects_are_deleted)
+STORE_TEST(a_long_listing_is_complete_while_its_objects_are_deleted)
 {
     struct buf expected = {0};
-    for (int i = 0; i < (*kind == 's' ? 1100 : 30); i++) {
+    for (int i = 0; i < (*f.target == 's' ? 1100 : 30); i++) {
         char name[32];
         snprintf(name, sizeof name, "a/%04d", i);
         put(name, "x");
@@ -269,7 +270,7 @@ TEST(a_long_listing_is_complete_while_its_objects_are_deleted)
     buf_deinit(&expected);
 }
 
-TEST(names_cannot_leave_the_target)
+STORE_TEST(names_cannot_leave_the_target)
 {
     static const char *const names[] = {"", "/a", "a/", "a//b", "../a", "a/../b", ".tmp", "a?b"};
     for (size_t i = 0; i < sizeof names / sizeof *names; i++) {
@@ -280,7 +281,7 @@ TEST(names_cannot_leave_the_target)
     expect_listing("", NULL, "");
 }
 
-TEST(a_cancelled_store_changes_nothing)
+STORE_TEST(a_cancelled_store_changes_nothing)
 {
     struct object_store *other = open_store();
     put("a", "old");
@@ -289,17 +290,4 @@ TEST(a_cancelled_store_changes_nothing)
     EXPECT_STATUS(object_store_delete(other, "a", &f.error), OBJECT_CANCELLED);
     object_store_close(other);
     expect_object("a", "old");
-}
-
-struct CMUnitTest test_list[TESTS_MAX];
-size_t test_count;
-
-int main(int argc, char **argv)
-{
-    kind = argc > 1 ? argv[1] : "memory";
-    for (size_t i = 0; i < test_count; i++) {
-        test_list[i].setup_func = set_up;
-        test_list[i].teardown_func = tear_down;
-    }
-    return _cmocka_run_group_tests(__FILE__, test_list, test_count, NULL, NULL);
 }

@@ -700,11 +700,10 @@ static void check_point(struct world *w, int64_t ms, struct coverage *seen)
     buf_deinit(&first), buf_deinit(&rows);
 }
 
-static void every_restore_point_equals_the_model_from_any_base(void **state)
+TEST(every_restore_point_equals_the_model_from_any_base)
 {
     struct coverage seen = {0};
     const char *seeds = getenv("SEEDS");
-    (void)state;
     for (int seed = 1; seed <= (seeds ? atoi(seeds) : 6); seed++) {
         struct world *w = world_new((uint64_t)seed);
         assert_int_equal(catalog_status(w->catalog).restorable_ms, FIRST_MS + MS_MAX - 1);
@@ -787,10 +786,9 @@ static uint64_t check_point_on_nodes(struct world *w, int64_t ms, const struct i
     return skipped;
 }
 
-static void the_groups_of_all_nodes_together_equal_the_model(void **state)
+TEST(the_groups_of_all_nodes_together_equal_the_model)
 {
     uint64_t skipped = 0;
-    (void)state;
     for (uint32_t seed = 1; seed <= 30; seed++) {
         struct world *w = world_new(seed);
         struct initial_layout l = initial_layout_even(4, 2, 4 + seed % 6);
@@ -808,10 +806,9 @@ static void the_groups_of_all_nodes_together_equal_the_model(void **state)
     assert_true(skipped > 0);
 }
 
-static void a_dry_run_decides_the_same_transactions(void **state)
+TEST(a_dry_run_decides_the_same_transactions)
 {
     struct world *w = world_new(1);
-    (void)state;
     for (int64_t ms = FIRST_MS; ms < FIRST_MS + MS_MAX; ms += 7) {
         struct replay_result dry;
         struct restored r = restore(w, (struct replay_options){.to_ms = ms});
@@ -830,13 +827,12 @@ static bool keep_internal(void *ctx, struct bytes key)
     return (void)ctx, key.data[2] == KEYS_SYSTEM;
 }
 
-static void only_the_rows_that_the_caller_keeps_are_stored(void **state)
+TEST(only_the_rows_that_the_caller_keeps_are_stored)
 {
     struct world *w = world_new(2);
     struct buf all = {0};
     struct restored r =
         restore(w, (struct replay_options){.to_ms = FIRST_MS + MS_MAX - 1, .keep = keep_internal});
-    (void)state;
     assert_state(&r, &(struct state){.system = w->now.system}, &all);
     buf_deinit(&all);
     restored_free(&r);
@@ -856,13 +852,12 @@ static bool cancel(void *ctx, uint64_t done_bytes, uint64_t total_bytes)
     return (void)ctx, (void)done_bytes, (void)total_bytes, false;
 }
 
-static void any_failure_of_the_store_or_the_engine_fails_the_replay(void **state)
+TEST(any_failure_of_the_store_or_the_engine_fails_the_replay)
 {
     struct world *w = world_new(3);
     struct replay_options options = {.catalog = w->catalog, .to_ms = FIRST_MS + 10};
     struct object_bucket_stats before = object_bucket_stats(w->bucket);
     struct restored r = restore(w, options);
-    (void)state;
     uint64_t gets = object_bucket_stats(w->bucket).gets - before.gets;
     for (uint64_t call = 1; call <= gets; call++) {
         object_memory_set_faults(w->archive.store,
@@ -906,7 +901,7 @@ static void assert_same_rows(struct restored *a, struct buf *expected)
     restored_free(a);
 }
 
-static void damaged_bases_are_replaced_by_older_full_backups_and_the_log(void **state)
+TEST(damaged_bases_are_replaced_by_older_full_backups_and_the_log)
 {
     struct world *w = world_new(5);
     struct replay_options options = {.to_ms = FIRST_MS + MS_MAX - 1};
@@ -914,7 +909,6 @@ static void damaged_bases_are_replaced_by_older_full_backups_and_the_log(void **
     struct buf expected = {0};
     char newest[OBJECT_NAME_MAX], name[OBJECT_NAME_MAX];
     uint64_t full = plan_choose_full(w->catalog, options.to_ms, 0);
-    (void)state;
     read_all(&r, &expected);
     restored_free(&r);
     for (int lost = 0; lost < 2; lost++) {
@@ -929,13 +923,12 @@ static void damaged_bases_are_replaced_by_older_full_backups_and_the_log(void **
     world_free(w);
 }
 
-static void a_damaged_log_yields_an_earlier_point_only_on_request(void **state)
+TEST(a_damaged_log_yields_an_earlier_point_only_on_request)
 {
     struct world *w = world_new(2);
     struct replay_options options = {.to_ms = FIRST_MS + MS_MAX - 1};
     struct buf expected = {0};
     char name[OBJECT_NAME_MAX];
-    (void)state;
     delete_last_object(w, options.to_ms, 0, PIECE_LOG, name);
     assert_fails(w, options, "the last restore point before the damage");
     options.accepts_earlier = true;
@@ -950,7 +943,7 @@ static void a_damaged_log_yields_an_earlier_point_only_on_request(void **state)
     world_free(w);
 }
 
-static void a_malformed_entry_is_reported_with_its_object(void **state)
+TEST(a_malformed_entry_is_reported_with_its_object)
 {
     const struct bytes malformed[] = {
         BYTES("\x63"),  /* an unknown effect */
@@ -960,7 +953,6 @@ static void a_malformed_entry_is_reported_with_its_object(void **state)
         BYTES("\1\3\0\0\2\1P"),      /* a transaction record */
         BYTES("\1\11\0\0m123456\0"), /* a meta row */
     };
-    (void)state;
     for (size_t i = 0; i < sizeof malformed / sizeof *malformed; i++) {
         struct world *w = world_new(4);
         struct buf effects = buf_copy(malformed[i]);
@@ -972,11 +964,10 @@ static void a_malformed_entry_is_reported_with_its_object(void **state)
     }
 }
 
-static void a_malformed_value_is_reported_with_its_key(void **state)
+TEST(a_malformed_value_is_reported_with_its_key)
 {
     struct world *w = world_new(4);
     struct buf effects = {0};
-    (void)state;
     effects_put(&effects, BYTES("\0\0m\0\0\0\0\0\0list"), BYTES("\3\2\3\0\0\3\177"));
     propose(w, w->group, &effects);
     w->ts = commit_ts_last(FIRST_MS + MS_MAX);
@@ -984,20 +975,4 @@ static void a_malformed_value_is_reported_with_its_key(void **state)
     assert_fails(w, (struct replay_options){.to_ms = FIRST_MS + MS_MAX, .checks_values = true},
                  "the key \"list\" in database 0");
     world_free(w);
-}
-
-int main(void)
-{
-    const struct CMUnitTest tests[] = {
-        cmocka_unit_test(every_restore_point_equals_the_model_from_any_base),
-        cmocka_unit_test(the_groups_of_all_nodes_together_equal_the_model),
-        cmocka_unit_test(a_dry_run_decides_the_same_transactions),
-        cmocka_unit_test(only_the_rows_that_the_caller_keeps_are_stored),
-        cmocka_unit_test(any_failure_of_the_store_or_the_engine_fails_the_replay),
-        cmocka_unit_test(damaged_bases_are_replaced_by_older_full_backups_and_the_log),
-        cmocka_unit_test(a_damaged_log_yields_an_earlier_point_only_on_request),
-        cmocka_unit_test(a_malformed_value_is_reported_with_its_key),
-        cmocka_unit_test(a_malformed_entry_is_reported_with_its_object),
-    };
-    return cmocka_run_group_tests(tests, NULL, NULL);
 }

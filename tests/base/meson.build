@@ -1,2 +1,2 @@
-test('base', executable('test_base', 'test_base.c', include_directories: test_inc, dependencies: [base_dep, cmocka]),
-  suite: 'unit')
+test('base/test_base.c', executable('unit', 'test_base.c', dependencies: [base_dep, cmocka]), args: 'test_base.c',
+  kwargs: unit_test)

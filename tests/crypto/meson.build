@@ -1,2 +1,2 @@
-test('crypto', executable('test_crypto', 'test_crypto.c', include_directories: test_inc,
-  dependencies: [crypto_dep, wal_rig_dep]), suite: 'unit')
+test('crypto/test_crypto.c', executable('unit', 'test_crypto.c', dependencies: [crypto_dep, wal_rig_dep]), args:
+  'test_crypto.c', kwargs: unit_test)

@@ -14,5 +14,5 @@ foreach name, args : {
   test('db_snapshot explorer ' + name, db_snapshot_explorer, args: args, suite: 'explorer', timeout: 300)
 endforeach
 test('db_snapshot mutants', find_program('mutants.sh'), args: db_snapshot_explorer, suite: 'explorer', timeout: 300)
-test('db_snapshot_machine', executable('test_db_snapshot_machine', 'test_machine.c', include_directories: test_inc,
-  dependencies: [txn_dep, base_dep, cmocka]), suite: 'unit')
+test('db_snapshot/test_machine.c', executable('unit', 'test_machine.c', dependencies: [txn_dep, base_dep, cmocka]),
+  args: 'test_machine.c', kwargs: unit_test)

@@ -1,10 +1,10 @@
-foreach name : ['conn', 'loop', 'files', 'psk', 'threads']
-  program = executable('test_host_' + name, 'test_' + name + '.c', include_directories: test_inc, dependencies: [host_dep, cmocka])
-  test('host_' + name, program, suite: 'unit', timeout: 120)
-  if name == 'conn'
-    test('host_conn_on_threads', program, env: ['SYNOD_TEST_IO_THREADS=2'], suite: 'unit', timeout: 120)
-  endif
+unit_files = ['test_conn.c', 'test_files.c', 'test_loop.c', 'test_psk.c', 'test_threads.c']
+unit = executable('unit', unit_files, dependencies: [host_dep, cmocka])
+foreach file : unit_files
+  test('host/' + file, unit, args: file, kwargs: unit_test)
 endforeach
-test('host_dns', executable('test_host_dns', 'test_dns.c', include_directories: test_inc,
-  dependencies: [host_dep, cmocka], link_args: '-Wl,--wrap=getaddrinfo'), suite: 'unit', timeout: 120)
+test('host/conn_on_threads', unit, args: 'test_conn.c', env: {'SYNOD_TEST_IO_THREADS': '2'}, kwargs: unit_test)
+test('host/test_dns.c', executable('unit_dns', 'test_dns.c', dependencies: [host_dep, cmocka],
+  link_args: '-Wl,--wrap=getaddrinfo'),
+  args: 'test_dns.c', kwargs: unit_test)
 executable('host_echo', '../../bench/host_echo.c', dependencies: host_dep, build_by_default: false)

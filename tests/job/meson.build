@@ -1,20 +1,10 @@
-test('job_state', executable('test_job_state', 'test_state.c', 'job_world.c', include_directories: test_inc,
-  dependencies: [job_dep, cmocka]), suite: 'unit', timeout: 120)
-test('job_spec', executable('test_job_spec', 'test_spec.c', include_directories: test_inc,
-  dependencies: [job_dep, cmocka]), suite: 'unit')
-test('job_aggregate', executable('test_job_aggregate', 'test_aggregate.c', include_directories: test_inc,
-  dependencies: [task_dep, cmocka]), suite: 'unit', timeout: 120)
-test('job_values', executable('test_job_values', 'test_values.c', include_directories: test_inc,
-  dependencies: [task_dep, cmocka]), suite: 'unit')
-test('job_spill_file', executable('test_job_spill_file', 'test_spill_file.c', include_directories: test_inc,
-  dependencies: [task_dep, cmocka]), suite: 'unit')
-test('job_sorter', executable('test_job_sorter', 'test_sorter.c', include_directories: test_inc,
-  dependencies: [task_dep, cmocka]), suite: 'unit', timeout: 120)
-
 job_worker = executable('job_worker', 'job_worker.c', dependencies: [worker_dep])
-test('job_worker', executable('test_job_worker', 'test_worker.c', 'worker_rig.c', include_directories: test_inc,
-  dependencies: [worker_dep, cmocka, libm]), suite: 'unit', timeout: 240,
-  env: {'JOB_WORKER': job_worker.full_path(), 'SOURCE_ROOT': meson.project_source_root()}, depends: job_worker)
-test('job_engine', executable('test_job_engine', 'test_engine.c', 'worker_rig.c', include_directories: test_inc,
-  dependencies: [worker_dep, cmocka, libm]), suite: 'unit', timeout: 240,
-  env: {'JOB_WORKER': job_worker.full_path(), 'SOURCE_ROOT': meson.project_source_root()}, depends: job_worker)
+job_worker_env = {'JOB_WORKER': job_worker.full_path(), 'SOURCE_ROOT': meson.project_source_root()}
+
+unit_files = ['test_aggregate.c', 'test_engine.c', 'test_sorter.c', 'test_spec.c', 'test_spill_file.c',
+  'test_state.c', 'test_values.c', 'test_worker.c']
+unit = executable('unit', unit_files, 'job_world.c', 'worker_rig.c', dependencies: [job_dep, task_dep, worker_dep,
+  cmocka, libm])
+foreach file : unit_files
+  test('job/' + file, unit, args: file, env: job_worker_env, depends: job_worker, kwargs: unit_test)
+endforeach

@@ -1,2 +1,2 @@
-test('path', executable('test_path', 'test_path.c', include_directories: test_inc, dependencies: [json_dep, cmocka]),
-  suite: 'unit')
+test('json/test_path.c', executable('unit', 'test_path.c', dependencies: [json_dep, cmocka]), args: 'test_path.c',
+  kwargs: unit_test)

@@ -1,11 +1,3 @@
-# Tests of one part of the node, without a cluster.
-test('read_ahead', executable('test_read_ahead', 'test_read_ahead.c', include_directories: test_inc,
-  dependencies: [node_dep, cmocka], link_args: '-Wl,--wrap=layers_pin_range'), suite: 'unit')
-foreach name : ['console_json', 'console_session', 'identity', 'job_wire', 'topics', 'wire']
-  test('node_' + name, executable('test_' + name, 'test_' + name + '.c', include_directories: test_inc,
-    dependencies: [node_dep, sim_world_dep, cmocka]), suite: 'unit')
-endforeach
-
 # Tests on small simulated clusters (cluster.h).
 cluster_dependencies = [node_dep, sim_world_dep, layers_dep, cmocka]
 cluster_lib = static_library('test_cluster', 'cluster.c', 'internal_requests.c',
@@ -14,149 +6,154 @@ cluster_dep = declare_dependency(link_with: cluster_lib, include_directories: te
   dependencies: cluster_dependencies,
   compile_args: '-DPREVIOUS_VERSION_DIR="@0@"'.format(meson.project_source_root() / 'tests/previous_version'))
 
-foreach name : [
-  'abandon',
-  'addresses',
-  'auth',
-  'backup',
-  'balance',
-  'batch',
-  'begin_rule',
-  'blocked',
-  'catch_up',
-  'erasure',
-  'chunking',
-  'client_bus',
-  'clients',
-  'clock',
-  'search_query',
-  'code_cache',
-  'colocation',
-  'commit_ts',
-  'contain',
-  'databases',
-  'db_snapshot',
-  'db_snapshot_regions',
-  'diagnostics',
-  'disk_rollback',
-  'distance',
-  'eviction',
-  'expiry',
-  'feature_table',
-  'feed',
-  'flush',
-  'follow',
-  'full_disk',
-  'promotion',
-  'health',
-  'history',
-  'idempotency',
-  'in_effect',
-  'incidents',
-  'index',
-  'job_rows',
-  'large_txn',
-  'layout',
-  'leader_hooks',
-  'lookahead',
-  'limits',
-  'lock_order',
-  'membership',
-  'message_order',
-  'migrate',
-  'mixed_limits',
-  'multi',
-  'node_ids',
-  'offload',
-  'offload_queue',
-  'outage',
-  'overload',
-  'partial',
-  'pipeline_order',
-  'prefetch',
-  'pubsub',
-  'ranking',
-  'read_index',
-  'readonly',
-  'rebuild',
-  'requests',
-  'reshape',
-  'restore_layout',
-  'restored',
-  'script_pause',
-  'search_carry',
-  'seeds',
-  'sentinel',
-  'server_commands',
-  'settings',
-  'shutdown',
-  'standby',
-  'standby_batch',
-  'standby_targets',
-  'stays_expired',
-  'stop_check',
-  'subscribe',
-  'trace',
-  'tracking',
-  'txn',
-  'txn_interactive',
-  'users',
-  'value_cache',
-  'versions',
-  'writes',
-  'wrong_clocks',
+unit_files = [
+  'test_abandon.c',
+  'test_addresses.c',
+  'test_auth.c',
+  'test_backup.c',
+  'test_balance.c',
+  'test_batch.c',
+  'test_begin_rule.c',
+  'test_blocked.c',
+  'test_catch_up.c',
+  'test_chunking.c',
+  'test_client_bus.c',
+  'test_clients.c',
+  'test_clock.c',
+  'test_code_cache.c',
+  'test_colocation.c',
+  'test_commit_ts.c',
+  'test_console_json.c',
+  'test_console_session.c',
+  'test_contain.c',
+  'test_databases.c',
+  'test_db_snapshot.c',
+  'test_db_snapshot_regions.c',
+  'test_diagnostics.c',
+  'test_disk_rollback.c',
+  'test_distance.c',
+  'test_erasure.c',
+  'test_eviction.c',
+  'test_expiry.c',
+  'test_feed.c',
+  'test_flush.c',
+  'test_follow.c',
+  'test_full_disk.c',
+  'test_health.c',
+  'test_history.c',
+  'test_idempotency.c',
+  'test_identity.c',
+  'test_in_effect.c',
+  'test_incidents.c',
+  'test_index.c',
+  'test_job.c',
+  'test_job_rows.c',
+  'test_job_wire.c',
+  'test_large_txn.c',
+  'test_layout.c',
+  'test_leader_hooks.c',
+  'test_limits.c',
+  'test_lock_order.c',
+  'test_lookahead.c',
+  'test_membership.c',
+  'test_message_order.c',
+  'test_migrate.c',
+  'test_mixed_limits.c',
+  'test_multi.c',
+  'test_node_ids.c',
+  'test_offload.c',
+  'test_offload_queue.c',
+  'test_outage.c',
+  'test_overload.c',
+  'test_partial.c',
+  'test_pipeline_order.c',
+  'test_prefetch.c',
+  'test_promotion.c',
+  'test_pubsub.c',
+  'test_ranking.c',
+  'test_read_index.c',
+  'test_readonly.c',
+  'test_rebuild.c',
+  'test_requests.c',
+  'test_reshape.c',
+  'test_restore_layout.c',
+  'test_restored.c',
+  'test_script.c',
+  'test_script_pause.c',
+  'test_search_carry.c',
+  'test_search_query.c',
+  'test_seeds.c',
+  'test_sentinel.c',
+  'test_server_commands.c',
+  'test_settings.c',
+  'test_shutdown.c',
+  'test_standby.c',
+  'test_standby_batch.c',
+  'test_standby_targets.c',
+  'test_stays_expired.c',
+  'test_stop_check.c',
+  'test_subscribe.c',
+  'test_topics.c',
+  'test_trace.c',
+  'test_tracking.c',
+  'test_txn.c',
+  'test_txn_interactive.c',
+  'test_users.c',
+  'test_value_cache.c',
+  'test_versions.c',
+  'test_wire.c',
+  'test_writes.c',
+  'test_wrong_clocks.c',
 ]
-  test('node_' + name, executable('test_' + name, 'test_' + name + '.c', dependencies: cluster_dep),
-    suite: 'unit', timeout: 180)
+unit = executable('unit', unit_files, 'test_region_targets.c', 'pop_explorer.c', dependencies: [cluster_dep])
+foreach file : unit_files
+  test('node/' + file, unit, args: file, kwargs: unit_test)
 endforeach
 
-test('node_many_nodes', executable('test_many_nodes', 'test_many_nodes.c', 'cluster.c', 'internal_requests.c', c_args: '-DCLUSTER_MAX=31',
-  include_directories: test_inc, dependencies: cluster_dependencies), suite: 'unit', timeout: 300)
-test('node_wide', executable('test_wide', 'test_wide.c', 'cluster.c', c_args: '-DCLUSTER_MAX=255',
-  include_directories: test_inc, dependencies: cluster_dependencies), suite: 'unit', timeout: 300)
-test('node_lanes', executable('test_lanes', 'test_lanes.c', 'cluster.c', c_args: '-DCLUSTER_MAX=9',
-  include_directories: test_inc, dependencies: cluster_dependencies), suite: 'unit', timeout: 180)
-test('node_zones', executable('test_zones', 'test_zones.c', 'cluster.c', c_args: '-DCLUSTER_MAX=6',
-  include_directories: test_inc, dependencies: cluster_dependencies), suite: 'unit', timeout: 180)
-region_targets = executable('test_region_targets', 'test_region_targets.c', dependencies: cluster_dep)
-test('node_region_targets', region_targets, suite: 'explorer-full', timeout: 600)
+# `make test` runs only some cases of these two files.
+test('node/test_region_targets.c', unit, args: 'test_region_targets.c', suite: 'explorer-full', timeout: 600)
 foreach name, test_case : {
   'failover': 'the_loss_of_the_leaders_zone_loses_no_write_and_delays_writes_briefly',
   'jobs': 'a_job_succeeds_from_every_zone_and_its_result_takes_few_round_trips',
   'distant_query': 'a_query_and_the_changes_of_a_feed_succeed_at_a_round_trip_time_of_600_ms',
 }
-  test('node_region_' + name, region_targets, args: test_case, suite: 'unit', timeout: 180)
+  test('node/region_' + name, unit, args: ['test_region_targets.c', test_case], kwargs: unit_test)
 endforeach
-test('node_script', executable('test_node_script', 'test_script.c', dependencies: cluster_dep),
-  suite: 'unit', timeout: 180)
-test('node_job', executable('test_job_node', 'test_job.c', dependencies: cluster_dep),
-  suite: 'unit', timeout: 180)
-test('node_job_task', executable('test_job_task', 'test_job_task.c', dependencies: [cluster_dep, worker_dep],
-  link_args: ['-Wl,--wrap=job_send', '-Wl,--wrap=router_send']),
-  suite: 'unit', timeout: 180, env: {'JOB_WORKER': job_worker.full_path()}, depends: job_worker)
-# The test counts the calls of these functions.
-test('node_proportion', executable('test_proportion', 'test_proportion.c', link_with: grammar_lib,
-  dependencies: cluster_dep, link_args: '-Wl,--wrap=memtable_next,--wrap=memtable_prev,--wrap=memtable_get'
-    + ',--wrap=keys_database_bit,--wrap=layers_shadow_estimate'), suite: 'unit', timeout: 300)
-test('node_commands', executable('test_commands', 'test_commands.c', link_with: grammar_lib,
-  dependencies: cluster_dep), suite: 'unit', timeout: 300)
-# The test learns the outcome of each reply from this function.
-test('node_ways', executable('test_ways', 'test_ways.c', link_with: grammar_lib,
-  dependencies: cluster_dep, link_args: '-Wl,--wrap=failure_closes_connection'), suite: 'unit', timeout: 300)
-pop_explorer = executable('pop_explorer', 'pop_explorer.c', dependencies: cluster_dep)
-test('node_pops', pop_explorer, suite: 'explorer-full', timeout: 600, priority: 1)
-test('node_pops_sample', pop_explorer, args: 'move_within_a_group_with_the_first_waiter_on_the_leader',
+test('node/pop_explorer.c', unit, args: 'pop_explorer.c', suite: 'explorer-full', timeout: 600, priority: 1)
+test('node/pops_sample', unit, args: ['pop_explorer.c', 'move_within_a_group_with_the_first_waiter_on_the_leader'],
   suite: 'explorer', timeout: 600)
+
+# These files need larger clusters, and thus their own build of the harness.
+foreach name, nodes : {'zones': 6, 'lanes': 9, 'many_nodes': 31, 'wide': 255}
+  file = 'test_@0@.c'.format(name)
+  test('node/' + file, executable('unit_' + name, file, 'cluster.c', 'internal_requests.c',
+    c_args: '-DCLUSTER_MAX=@0@'.format(nodes), dependencies: cluster_dependencies), args: file, kwargs: unit_test)
+endforeach
+
+# These files wrap the listed functions. test_feature_table.c replaces the table of features.
+# test_commands.c is a fuzzer, which the builds with sanitizers need without the other files.
+foreach name, functions : {
+  'commands': [],
+  'feature_table': [],
+  'job_task': ['job_send', 'router_send'],
+  'proportion': ['memtable_next', 'memtable_prev', 'memtable_get', 'keys_database_bit', 'layers_shadow_estimate'],
+  'read_ahead': ['layers_pin_range'],
+  'search_lock': ['page_of', 'txn_may_run', 'group_can_write'],
+  'ways': ['failure_closes_connection'],
+}
+  file = 'test_@0@.c'.format(name)
+  program = executable('unit_' + name, file, link_with: grammar_lib,
+    dependencies: [cluster_dep, name == 'job_task' ? worker_dep : []],
+    link_args: functions.length() > 0 ? ',--wrap='.join(['-Wl'] + functions) : [])
+  test('node/' + file, program, args: file, env: job_worker_env, depends: job_worker, kwargs: unit_test)
+endforeach
+
 test('node_read_index_model', executable('read_index_model', 'read_index_model.c',
   include_directories: test_inc, dependencies: base_dep), suite: 'explorer', timeout: 300)
 
 # These programs print the reference pages for INFO, the metrics and CONFIG; see tools/reference.
 info_reference = executable('info_reference', 'info_reference.c', dependencies: node_dep)
 config_reference = executable('config_reference', 'config_reference.c', dependencies: node_dep)
-
-# The test makes a group's part of a search take long.
-test('node_search_lock', executable('test_search_lock', 'test_search_lock.c', dependencies: cluster_dep,
-  link_args: '-Wl,--wrap=page_of,--wrap=txn_may_run,--wrap=group_can_write'), suite: 'unit', timeout: 120)
 
 executable('bench_simulated_load', '../../bench/simulated_load.c', 'cluster.c', c_args: '-DCLUSTER_MAX=16',
   include_directories: [test_inc, include_directories('.')], dependencies: cluster_dependencies, build_by_default: false)

@@ -72,6 +72,8 @@ static int old_cluster_teardown(void **state)
     return 0;
 }
 
+#define RESTORED_TEST(name) TEST_WITH(name, old_cluster_setup, old_cluster_teardown)
+
 /* ---- the new cluster ---- */
 
 static bool no_rows(void *ctx, struct bytes *key, struct bytes *value, bool *deleted)
@@ -166,7 +168,7 @@ static void expect_complete(struct cluster *c)
     }
 }
 
-static void any_layout_has_everything_before_and_after_a_restart(void **state)
+RESTORED_TEST(any_layout_has_everything_before_and_after_a_restart)
 {
     static const uint32_t layouts[][3] = {{1, 0, 0}, {3, 5, 3}, {5, 7, 3}, {4, 1, 3}};
     for (size_t i = 0; i < sizeof layouts / sizeof *layouts; i++) {
@@ -181,7 +183,7 @@ static void any_layout_has_everything_before_and_after_a_restart(void **state)
     }
 }
 
-static void users_are_in_force_before_the_cluster_forms(void **state)
+RESTORED_TEST(users_are_in_force_before_the_cluster_forms)
 {
     struct cluster c;
     prepare(&c, state, 4, 1, 3);
@@ -193,7 +195,7 @@ static void users_are_in_force_before_the_cluster_forms(void **state)
     cluster_deinit(&c);
 }
 
-static void a_later_change_of_the_users_survives_a_restart(void **state)
+RESTORED_TEST(a_later_change_of_the_users_survives_a_restart)
 {
     struct cluster c;
     prepare(&c, state, 1, 1, 1);
@@ -219,7 +221,7 @@ static uint64_t objid_of(struct cluster *c, const char *name, int number)
     return o.objid;
 }
 
-static void new_object_ids_exceed_the_restored_ones(void **state)
+RESTORED_TEST(new_object_ids_exceed_the_restored_ones)
 {
     struct cluster c;
     prepare(&c, state, 1, 1, 1);
@@ -234,7 +236,7 @@ static void new_object_ids_exceed_the_restored_ones(void **state)
     cluster_deinit(&c);
 }
 
-static void flushdb_keeps_restored_tokens(void **state)
+RESTORED_TEST(flushdb_keeps_restored_tokens)
 {
     struct cluster c;
     prepare(&c, state, 1, 16, 1);
@@ -246,7 +248,7 @@ static void flushdb_keeps_restored_tokens(void **state)
     cluster_deinit(&c);
 }
 
-static void nodes_with_different_rows_form_no_cluster(void **state)
+RESTORED_TEST(nodes_with_different_rows_form_no_cluster)
 {
     enum { EMPTY, OTHER_TIME, OTHER_ROWS, CASES };
     for (int i = 0; i < 2 * CASES; i++) {
@@ -272,7 +274,7 @@ static void nodes_with_different_rows_form_no_cluster(void **state)
     }
 }
 
-static void seeds_form_the_cluster_and_other_nodes_discard_their_rows(void **state)
+RESTORED_TEST(seeds_form_the_cluster_and_other_nodes_discard_their_rows)
 {
     struct cluster c;
     prepare(&c, state, 5, 0, 0);
@@ -292,7 +294,7 @@ static bool one_row(void *ctx, struct bytes *key, struct bytes *value, bool *del
     return key->size > 0;
 }
 
-static void a_backup_of_an_unsupported_cluster_version_is_refused(void **state)
+RESTORED_TEST(a_backup_of_an_unsupported_cluster_version_is_refused)
 {
     for (uint8_t version = CLUSTER_VERSION_MIN - 1; version <= CLUSTER_VERSION_MIN; version++) {
         struct engine_mem_disk *disk = engine_mem_disk_copy(*state);
@@ -316,7 +318,7 @@ static void a_backup_of_an_unsupported_cluster_version_is_refused(void **state)
     }
 }
 
-static void options_that_contradict_the_backup_are_refused(void **state)
+RESTORED_TEST(options_that_contradict_the_backup_are_refused)
 {
     static const char *const messages[] = {"--join", "--colocate", "--hold-cluster-version",
                                            "--databases 6 or more"};
@@ -341,20 +343,4 @@ static void options_that_contradict_the_backup_are_refused(void **state)
         expect_complete(&c);
         cluster_deinit(&c);
     }
-}
-
-int main(void)
-{
-    const struct CMUnitTest tests[] = {
-        cmocka_unit_test(any_layout_has_everything_before_and_after_a_restart),
-        cmocka_unit_test(users_are_in_force_before_the_cluster_forms),
-        cmocka_unit_test(a_later_change_of_the_users_survives_a_restart),
-        cmocka_unit_test(new_object_ids_exceed_the_restored_ones),
-        cmocka_unit_test(flushdb_keeps_restored_tokens),
-        cmocka_unit_test(nodes_with_different_rows_form_no_cluster),
-        cmocka_unit_test(seeds_form_the_cluster_and_other_nodes_discard_their_rows),
-        cmocka_unit_test(options_that_contradict_the_backup_are_refused),
-        cmocka_unit_test(a_backup_of_an_unsupported_cluster_version_is_refused),
-    };
-    return cmocka_run_group_tests(tests, old_cluster_setup, old_cluster_teardown);
 }

@@ -98,10 +98,9 @@ static void check(struct deployment *d, uint32_t i, const char *line, const char
     client_check(client_open(&d->c, i), line, reply);
 }
 
-static void no_cluster_forms_until_every_initial_seed_answers(void **state)
+TEST(no_cluster_forms_until_every_initial_seed_answers)
 {
     struct deployment d;
-    (void)state;
     deployment_init(&d, 2);
     run(&d, 8000);
     assert_int_equal(cluster_of(&d, 0), 0);
@@ -110,9 +109,8 @@ static void no_cluster_forms_until_every_initial_seed_answers(void **state)
     cluster_deinit(&d.c);
 }
 
-static void each_lost_disk_is_replaced_and_the_old_node_removed(void **state)
+TEST(each_lost_disk_is_replaced_and_the_old_node_removed)
 {
-    (void)state;
     for (int witness = 0; witness < 2; witness++) {
         struct deployment d;
         deployment_init(&d, 3);
@@ -129,9 +127,8 @@ static void each_lost_disk_is_replaced_and_the_old_node_removed(void **state)
     }
 }
 
-static void a_disk_that_is_lost_before_the_first_map_is_replaced(void **state)
+TEST(a_disk_that_is_lost_before_the_first_map_is_replaced)
 {
-    (void)state;
     for (uint32_t lost = 0; lost < 3; lost++) {
         struct deployment d;
         deployment_init(&d, 3);
@@ -142,10 +139,9 @@ static void a_disk_that_is_lost_before_the_first_map_is_replaced(void **state)
     }
 }
 
-static void an_empty_first_seed_that_reaches_nobody_waits(void **state)
+TEST(an_empty_first_seed_that_reaches_nobody_waits)
 {
     struct deployment d;
-    (void)state;
     deployment_init(&d, 3);
     await_whole(&d);
     cluster_isolate(&d.c, 0, true);
@@ -156,10 +152,9 @@ static void an_empty_first_seed_that_reaches_nobody_waits(void **state)
     cluster_deinit(&d.c);
 }
 
-static void a_lost_majority_is_not_recovered(void **state)
+TEST(a_lost_majority_is_not_recovered)
 {
     struct deployment d;
-    (void)state;
     deployment_init(&d, 3);
     await_whole(&d);
     lose_disk(&d, 0), lose_disk(&d, 1);
@@ -169,10 +164,9 @@ static void a_lost_majority_is_not_recovered(void **state)
     cluster_deinit(&d.c);
 }
 
-static void survivors_or_the_setting_keep_empty_seeds_from_bootstrapping(void **state)
+TEST(survivors_or_the_setting_keep_empty_seeds_from_bootstrapping)
 {
     struct deployment d;
-    (void)state;
     deployment_init(&d, 5);
     await_whole(&d);
     for (uint32_t i = 0; i < 3; i++) lose_disk(&d, i);
@@ -195,9 +189,8 @@ static void operate(struct deployment *d, const char *verb, uint32_t i, uint32_t
     run(d, 8000);
 }
 
-static void a_removed_node_stays_out_until_its_next_start_whatever_its_clock_shows(void **state)
+TEST(a_removed_node_stays_out_until_its_next_start_whatever_its_clock_shows)
 {
-    (void)state;
     for (int64_t skew_ms = -3600000; skew_ms <= 3600000; skew_ms += 7200000) {
         struct deployment d;
         deployment_init(&d, 4);
@@ -214,9 +207,8 @@ static void a_removed_node_stays_out_until_its_next_start_whatever_its_clock_sho
 }
 
 /* No member dials a removed node, so only the answers to its probes reveal the cluster. */
-static void a_first_seed_that_was_removed_while_it_was_down_joins_again(void **state)
+TEST(a_first_seed_that_was_removed_while_it_was_down_joins_again)
 {
-    (void)state;
     for (int keeps_disk = 0; keeps_disk < 2; keeps_disk++) {
         struct deployment d;
         deployment_init(&d, 4);
@@ -232,10 +224,9 @@ static void a_first_seed_that_was_removed_while_it_was_down_joins_again(void **s
     }
 }
 
-static void a_node_that_was_removed_before_it_finished_joining_joins_again(void **state)
+TEST(a_node_that_was_removed_before_it_finished_joining_joins_again)
 {
     struct deployment d;
-    (void)state;
     deployment_init(&d, 4);
     d.wanted[3] = false;
     cluster_start(&d.c, 3);
@@ -295,9 +286,8 @@ static void repair_network(struct deployment *d)
 }
 
 /* One disk is lost between two repairs, at any moment. */
-static void random_faults_leave_one_cluster_with_every_node(void **state)
+TEST(random_faults_leave_one_cluster_with_every_node)
 {
-    (void)state;
     for (int number = first_schedule(); number < end_of_schedules(); number++) {
         struct deployment d;
         struct prng random;
@@ -332,9 +322,8 @@ static bool another_seed_is_a_member(const struct deployment *d, uint32_t host)
 
 /* Any number of disks is lost, so the cluster may never serve again. Once it has served, one seed
  * keeps its disk, or else every node has --bootstrap no. */
-static void random_losses_of_many_disks_never_start_a_second_cluster(void **state)
+TEST(random_losses_of_many_disks_never_start_a_second_cluster)
 {
-    (void)state;
     for (int number = first_schedule(); number < end_of_schedules(); number++) {
         struct deployment d;
         struct prng random;
@@ -361,23 +350,4 @@ static void random_losses_of_many_disks_never_start_a_second_cluster(void **stat
         assert_true(d.cluster || member_count(&d) == 1);
         cluster_deinit(&d.c);
     }
-}
-
-int main(int argc, char **argv)
-{
-    const struct CMUnitTest tests[] = {
-        cmocka_unit_test(no_cluster_forms_until_every_initial_seed_answers),
-        cmocka_unit_test(each_lost_disk_is_replaced_and_the_old_node_removed),
-        cmocka_unit_test(a_disk_that_is_lost_before_the_first_map_is_replaced),
-        cmocka_unit_test(an_empty_first_seed_that_reaches_nobody_waits),
-        cmocka_unit_test(a_lost_majority_is_not_recovered),
-        cmocka_unit_test(survivors_or_the_setting_keep_empty_seeds_from_bootstrapping),
-        cmocka_unit_test(a_removed_node_stays_out_until_its_next_start_whatever_its_clock_shows),
-        cmocka_unit_test(a_first_seed_that_was_removed_while_it_was_down_joins_again),
-        cmocka_unit_test(a_node_that_was_removed_before_it_finished_joining_joins_again),
-        cmocka_unit_test(random_faults_leave_one_cluster_with_every_node),
-        cmocka_unit_test(random_losses_of_many_disks_never_start_a_second_cluster),
-    };
-    if (argc > 1) cmocka_set_test_filter(argv[1]);
-    return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -1,10 +1,10 @@
 paxos_test_inc = include_directories('.')
 paxos_test_incs = [test_inc, paxos_test_inc]
 
-foreach name, sources : {'trace': ['test_trace.c'], 'reconfig': ['test_reconfig.c'], 'msg': ['test_msg.c'], 'lease': ['test_lease.c', 'duel.c'],
-                         'network': ['test_network.c', 'cluster.c', 'storm.c']}
-  test('paxos ' + name, executable('test_paxos_' + name, sources, include_directories: paxos_test_incs,
-    dependencies: [paxos_dep, cmocka]), suite: 'unit', timeout: 300)
+unit_files = ['test_lease.c', 'test_msg.c', 'test_network.c', 'test_reconfig.c', 'test_trace.c']
+unit = executable('unit', unit_files, 'duel.c', 'cluster.c', 'storm.c', dependencies: [paxos_dep, cmocka])
+foreach file : unit_files
+  test('paxos/' + file, unit, args: file, kwargs: unit_test)
 endforeach
 
 # Randomized network and lease tests that must fail when a mutant is enabled, and the state-space
@@ -17,11 +17,7 @@ paxos_explorer_reconfig = executable('paxos_explorer_reconfig', 'explorer.c', 'e
   c_args: '-DEXPLORER_REPLICAS=4', dependencies: [paxos_mutants_dep])
 
 # The trace tests, built to enable the mutant that SYNOD_MUTANT selects.
-paxos_trace_mutants = executable('paxos_trace_mutants', 'test_trace.c', include_directories: paxos_test_incs,
-  dependencies: [paxos_mutants_dep, cmocka])
-
-paxos_reconfig_mutants = executable('paxos_reconfig_mutants', 'test_reconfig.c', include_directories: paxos_test_incs,
-  dependencies: [paxos_mutants_dep, cmocka])
+paxos_unit_mutants = executable('unit_mutants', 'test_trace.c', 'test_reconfig.c', dependencies: [paxos_mutants_dep, cmocka])
 
 # Exhaustive at the bounds of docs/internals/paxos.md. Only `make test SUITE=full` runs the suite
 # explorer-full, and `make verify` runs the suite slow.
@@ -47,5 +43,5 @@ test('paxos explorer reconfiguration walks', paxos_explorer_reconfig, args: ['--
   '--walks', '200000'], suite: 'explorer', timeout: 300)
 test('paxos explorer reconfiguration lease walks', paxos_explorer_reconfig, args: ['--leases', '--ballots', '3', '--beats', '4',
   '--walks', '100000'], suite: 'explorer', timeout: 300)
-test('paxos mutants', find_program('mutants.sh'), args: [paxos_explorer, paxos_hunt, paxos_trace_mutants, paxos_explorer_reconfig,
-  paxos_reconfig_mutants], suite: 'explorer-full', timeout: 600)
+test('paxos mutants', find_program('mutants.sh'), args: [paxos_explorer, paxos_hunt, paxos_explorer_reconfig, paxos_unit_mutants],
+  suite: 'explorer-full', timeout: 600)

@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """Replaces the expected traces in a test with the actual ones.
 
-    TRACE_REWRITE=1 ./test_trace 2>&1 | tests/paxos/rewrite.py tests/paxos/test_trace.c
+    TRACE_REWRITE=1 build/tests/paxos/unit trace 2>&1 | tests/paxos/rewrite.py tests/paxos/test_trace.c
 
 Review the diff before you commit it. Each changed line is a change of behavior that needs an
 explanation.

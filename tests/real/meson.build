@@ -1,34 +1,17 @@
 # Tests with real processes: the command line, clusters with and without faults, and real client
 # libraries.
-if is_variable('cli_dep')
-  test('cli', executable('test_cli', 'test_cli.c', include_directories: test_inc, dependencies: [demo_dep, node_dep, cmocka]),
-    suite: 'unit')
-  test('cli-redis-conf', executable('test_redis_conf', 'test_redis_conf.c', include_directories: test_inc,
-    dependencies: [cli_dep, node_dep, cmocka]), suite: 'unit')
-  test('cli-migrate-stream', executable('test_migrate_stream', 'test_migrate_stream.c',
-    '../../src/transfer/migrate/stale_keys.c', '../../src/transfer/migrate/stream_parser.c', '../../src/transfer/migrate/translate.c',
-    include_directories: test_inc, dependencies: [node_dep, cmocka]), suite: 'unit')
-  test('cli-link-plan', executable('test_link_plan', 'test_link_plan.c', '../../src/transfer/link/plan.c',
-    '../../src/transfer/link/batch.c', include_directories: test_inc, dependencies: [cli_dep, script_dep, cmocka]), suite: 'unit')
-  test('etcd-wire', executable('test_etcd_wire', 'test_etcd_wire.c', '../../bench/etcd_wire.c',
-    include_directories: test_inc, dependencies: [base_dep, cmocka]), suite: 'unit')
-  test('cli-migrate-spool', executable('test_migrate_spool', 'test_migrate_spool.c',
-    '../../src/transfer/migrate/checkpoint.c', '../../src/transfer/migrate/copy_backoff.c',
-    '../../src/transfer/migrate/spool.c', '../../src/transfer/migrate/stale_keys.c',
-    include_directories: test_inc, dependencies: [base_dep, threads, cmocka]), suite: 'unit')
-  test('cli-doctor', executable('test_doctor', 'test_doctor.c', doctor_checks,
-    include_directories: test_inc, dependencies: [cli_dep, threads, cmocka]), suite: 'unit')
-  test('cli-diagram', executable('test_diagram', 'test_diagram.c', include_directories: test_inc, dependencies: [cli_dep, cmocka]),
-    suite: 'unit')
-  test('cli-job-view', executable('test_job_view', 'test_job_view.c', include_directories: test_inc, dependencies: [cli_dep, cmocka]),
-    suite: 'unit')
-  test('cli-server-start', executable('test_server_start', 'test_server_start.c', '../../src/cli/server/server_cmd.c',
-    include_directories: test_inc, dependencies: [cli_dep, node_dep, cmocka]), suite: 'unit')
-  foreach name : ['cgroup', 'logger', 'retry_client']
-    test('cli-' + name, executable('test_' + name, 'test_' + name + '.c', include_directories: test_inc,
-      dependencies: [cli_dep, cmocka]), suite: 'unit')
-  endforeach
-endif
+unit_sources = doctor_checks + files('../../bench/etcd_wire.c', '../../src/cli/server/server_cmd.c',
+  '../../src/transfer/link/batch.c', '../../src/transfer/link/plan.c', '../../src/transfer/migrate/checkpoint.c',
+  '../../src/transfer/migrate/copy_backoff.c', '../../src/transfer/migrate/spool.c', '../../src/transfer/migrate/stale_keys.c',
+  '../../src/transfer/migrate/stream_parser.c', '../../src/transfer/migrate/translate.c')
+unit_files = ['test_cgroup.c', 'test_cli.c', 'test_diagram.c', 'test_doctor.c', 'test_etcd_wire.c', 'test_job_view.c',
+  'test_link_plan.c', 'test_logger.c', 'test_migrate_spool.c', 'test_migrate_stream.c', 'test_redis_conf.c',
+  'test_retry_client.c', 'test_server_start.c']
+unit = executable('unit', unit_files, unit_sources, dependencies: [demo_dep, cli_dep, node_dep, script_dep, threads,
+  cmocka])
+foreach file : unit_files
+  test('real/' + file, unit, args: file, kwargs: unit_test)
+endforeach
 
 if is_variable('synod')
   # Prefer Debian's python3, because python3-redis is installed for it and not for another python3

@@ -387,7 +387,7 @@ def a_hanging_server_times_out_and_is_retried(env):
 
 
 def keeps_the_contract(env, server):
-    done = run([program(env, "test_object_store"), "s3://backups"], timeout=900, env={**NO_AWS, **server.variables})
+    done = run([program(env, "unit"), "object_store"], timeout=900, env={**NO_AWS, **server.variables, "OBJECT_STORE": "s3://backups"})
     expect(done.returncode == 0, (done.stdout + done.stderr)[-3000:])
 
 

@@ -1,17 +1,13 @@
 /* Tests of a migration's spool, checkpoints and pauses between copies. */
+#include "test.h"
+
 #include "base/prng.h"
 #include "transfer/migrate/copy_backoff.h"
 #include "transfer/migrate/spool.h"
 
 #include <errno.h>
 #include <fcntl.h>
-#include <setjmp.h>
-#include <stdarg.h>
-#include <stdio.h>
-#include <stdlib.h>
 #include <unistd.h>
-
-#include <cmocka.h>
 
 #define ID       "0123456789012345678901234567890123456789"
 #define OTHER_ID "aaaaaaaaaabbbbbbbbbbccccccccccdddddddddd"
@@ -45,6 +41,8 @@ static int tear_down(void **state)
     return !clean;
 }
 
+#define SPOOL_TEST(name) TEST_WITH(name, set_up, tear_down)
+
 static struct spool_state reopen(struct fixture *f)
 {
     spool_close(f->spool);
@@ -60,7 +58,7 @@ static size_t read_some(struct fixture *f, size_t size_max)
     return f->read.size;
 }
 
-static void the_stream_matches_a_model_across_restarts(void **state)
+SPOOL_TEST(the_stream_matches_a_model_across_restarts)
 {
     struct fixture *f = *state;
     struct prng random;
@@ -95,7 +93,7 @@ static void the_stream_matches_a_model_across_restarts(void **state)
     buf_deinit(&model);
 }
 
-static void files_from_another_history_or_boot_are_discarded(void **state)
+SPOOL_TEST(files_from_another_history_or_boot_are_discarded)
 {
     struct fixture *f = *state;
     reopen(f);
@@ -111,7 +109,7 @@ static void files_from_another_history_or_boot_are_discarded(void **state)
     assert_int_equal(reopen(f).end, 0);
 }
 
-static void a_checkpoint_before_the_spool_does_not_read_its_hole(void **state)
+SPOOL_TEST(a_checkpoint_before_the_spool_does_not_read_its_hole)
 {
     struct fixture *f = *state;
     f->checkpoint.position.offset = 100;
@@ -121,7 +119,7 @@ static void a_checkpoint_before_the_spool_does_not_read_its_hole(void **state)
     assert_int_equal(reopen(f).end, 50);
 }
 
-static void only_a_complete_dump_survives_a_restart(void **state)
+SPOOL_TEST(only_a_complete_dump_survives_a_restart)
 {
     struct fixture *f = *state;
     f->checkpoint.phase = CHECKPOINT_COPYING;
@@ -136,7 +134,7 @@ static void only_a_complete_dump_survives_a_restart(void **state)
     close(fd);
 }
 
-static void a_reset_starts_a_new_generation(void **state)
+SPOOL_TEST(a_reset_starts_a_new_generation)
 {
     struct fixture *f = *state;
     struct spool_state before = reopen(f), after;
@@ -150,7 +148,7 @@ static void a_reset_starts_a_new_generation(void **state)
     assert_true(spool_open_dump(f->spool, before.generation) < 0 && errno == ESTALE);
 }
 
-static void clearing_the_directory_spares_other_files(void **state)
+SPOOL_TEST(clearing_the_directory_spares_other_files)
 {
     struct fixture *f = *state;
     close(openat(f->directory, "source.c", O_WRONLY | O_CREAT, 0600));
@@ -158,7 +156,7 @@ static void clearing_the_directory_spares_other_files(void **state)
     assert_int_equal(unlinkat(f->directory, "source.c", 0), 0);
 }
 
-static void a_checkpoint_keeps_its_position_and_stale_keys(void **state)
+SPOOL_TEST(a_checkpoint_keeps_its_position_and_stale_keys)
 {
     struct checkpoint *c = &((struct fixture *)*state)->checkpoint, decoded;
     struct buf stored = {0};
@@ -174,9 +172,8 @@ static void a_checkpoint_keeps_its_position_and_stale_keys(void **state)
     buf_deinit(&stored);
 }
 
-static void a_master_must_prove_that_it_has_every_write(void **state)
+SPOOL_TEST(a_master_must_prove_that_it_has_every_write)
 {
-    (void)state;
     const struct source_info promoted = {
         .replication_id = OTHER_ID, .offset = 900, .previous_id = ID, .previous_end = 101};
     const struct source_info restarted = {.replication_id = OTHER_ID, .offset = 900};
@@ -188,9 +185,8 @@ static void a_master_must_prove_that_it_has_every_write(void **state)
     assert_true(checkpoint_is_kept_by(&restarted, "", 0));
 }
 
-static void the_pause_between_copies_doubles_until_the_source_is_calm(void **state)
+SPOOL_TEST(the_pause_between_copies_doubles_until_the_source_is_calm)
 {
-    (void)state;
     static const uint64_t pause_s[] = {0, 0, 1, 2, 4, 8, 16, 32, 64, 128, 256, 300, 300};
     struct copy_backoff b = {0};
     uint64_t now_ms = 1;
@@ -202,22 +198,4 @@ static void the_pause_between_copies_doubles_until_the_source_is_calm(void **sta
             copy_backoff_begin(&b, now_ms);
             now_ms += 10 * 60 * 1000; /* The time of a copy does not count as a pause. */
         }
-}
-
-#define TEST(name) cmocka_unit_test_setup_teardown(name, set_up, tear_down)
-
-int main(void)
-{
-    const struct CMUnitTest tests[] = {
-        TEST(the_stream_matches_a_model_across_restarts),
-        TEST(files_from_another_history_or_boot_are_discarded),
-        TEST(a_checkpoint_before_the_spool_does_not_read_its_hole),
-        TEST(only_a_complete_dump_survives_a_restart),
-        TEST(a_reset_starts_a_new_generation),
-        TEST(clearing_the_directory_spares_other_files),
-        TEST(a_checkpoint_keeps_its_position_and_stale_keys),
-        TEST(a_master_must_prove_that_it_has_every_write),
-        TEST(the_pause_between_copies_doubles_until_the_source_is_calm),
-    };
-    return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -2,14 +2,15 @@
 world_lib = static_library('world', 'world.c', include_directories: test_inc, dependencies: [redis_dep, cmocka])
 world_dep = declare_dependency(link_with: world_lib, include_directories: test_inc, dependencies: [redis_dep, cmocka])
 
-foreach t : ['resp', 'reply', 'table', 'value_type', 'db_snapshot_walk', 'strings', 'counted_map', 'lists', 'hash', 'keys', 'cluster_map', 'idempotency', 'job', 'bitmaps', 'hll', 'sets', 'zsets', 'streams', 'geo', 'newer', 'feed_stream']
-  test('redis_' + t, executable('test_' + t, 'test_' + t + '.c', dependencies: world_dep), suite: 'unit')
+unit_files = ['test_aggregate.c', 'test_bitmaps.c', 'test_cluster_map.c', 'test_counted_map.c',
+  'test_db_snapshot_walk.c', 'test_feed_stream.c', 'test_geo.c', 'test_hash.c', 'test_hll.c', 'test_idempotency.c',
+  'test_job.c', 'test_json.c', 'test_keys.c', 'test_lists.c', 'test_newer.c', 'test_record.c', 'test_reply.c',
+  'test_resp.c', 'test_sets.c', 'test_streams.c', 'test_strings.c', 'test_table.c', 'test_value_type.c',
+  'test_vector.c', 'test_zsets.c']
+unit = executable('unit', unit_files, dependencies: [world_dep, jansson])
+foreach file : unit_files
+  test('redis/' + file, unit, args: file, kwargs: unit_test)
 endforeach
-test('redis_json', executable('test_json', 'test_json.c', dependencies: [world_dep, jansson]), suite: 'unit')
-
-test('redis_vector', executable('test_vector', 'test_vector.c', dependencies: world_dep), suite: 'unit')
-
-test('redis_record', executable('test_record', 'test_record.c', dependencies: world_dep), suite: 'unit')
 
 # Sends the same random commands to redis-server and to synod. Skipped if redis-server is not
 # installed.
@@ -26,10 +27,11 @@ test('redis_command_info', find_program('python3'), args: [files('command_info.p
 redis_reference = executable('redis_reference', 'reference.c', dependencies: redis_dep)
 test('redis_reference', redis_reference, args: meson.project_source_root() / 'docs/reference/commands.md', suite: 'unit')
 
-# Requests from the grammar of the command table. tools/fuzz runs the same sessions under libFuzzer.
-heap_dep = declare_dependency(sources: files('heap.c'),
+# These files count allocations. test_fuzz.c sends requests from the grammar of the command table, and
+# tools/fuzz runs the same sessions under libFuzzer.
+heap_files = ['test_fuzz.c', 'test_memory.c']
+unit_heap = executable('unit_heap', heap_files, 'heap.c', 'session.c', link_with: grammar_lib, dependencies: [world_dep, script_dep],
   link_args: '-Wl,--wrap=mem_alloc,--wrap=mem_zalloc,--wrap=mem_realloc,--wrap=mem_dup,--wrap=mem_free')
-test('redis_fuzz', executable('test_fuzz', 'test_fuzz.c', 'session.c', link_with: grammar_lib,
-  dependencies: [world_dep, script_dep, heap_dep]), suite: 'unit', timeout: 300)
-test('redis_memory', executable('test_memory', 'test_memory.c', dependencies: [world_dep, script_dep, heap_dep]), suite: 'unit')
-test('redis_aggregate', executable('test_aggregate', 'test_aggregate.c', dependencies: world_dep), suite: 'unit')
+foreach file : heap_files
+  test('redis/' + file, unit_heap, args: file, kwargs: unit_test)
+endforeach

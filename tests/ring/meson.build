@@ -1,12 +1,6 @@
-test('ring', executable('test_ring', 'test_ring.c', include_directories: test_inc, dependencies: [ring_dep, cmocka]),
-  suite: 'unit')
-test('placement', executable('test_placement', 'test_placement.c', include_directories: test_inc,
-  dependencies: [ring_dep, cmocka]), suite: 'unit', timeout: 180)
-test('placement_driver', executable('test_driving', 'test_driving.c', include_directories: test_inc,
-  dependencies: [ring_dep, cmocka]), suite: 'unit')
-test('layout_rules', executable('test_layout_rules', 'test_layout_rules.c', include_directories: test_inc,
-  dependencies: [ring_dep, cmocka]), suite: 'unit')
-test('shares', executable('test_shares', 'test_shares.c', include_directories: test_inc, dependencies: [ring_dep, cmocka]),
-  suite: 'unit')
-test('zone_rules', executable('test_zone_rules', 'test_zone_rules.c', include_directories: test_inc,
-  dependencies: [ring_dep, cmocka]), suite: 'unit', timeout: 120)
+unit_files = ['test_driving.c', 'test_layout_rules.c', 'test_placement.c', 'test_ring.c', 'test_shares.c',
+  'test_zone_rules.c']
+unit = executable('unit', unit_files, dependencies: [ring_dep, cmocka])
+foreach file : unit_files
+  test('ring/' + file, unit, args: file, kwargs: unit_test)
+endforeach

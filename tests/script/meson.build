@@ -1,4 +1,6 @@
 # Scripts against a single group: their semantics, and hostile scripts.
-foreach t : ['script', 'hostile']
-  test('script_' + t, executable('test_' + t, 'test_' + t + '.c', dependencies: [world_dep, script_dep]), suite: 'unit', timeout: 120)
+unit_files = ['test_hostile.c', 'test_script.c']
+unit = executable('unit', unit_files, dependencies: [world_dep, script_dep])
+foreach file : unit_files
+  test('script/' + file, unit, args: file, kwargs: unit_test)
 endforeach

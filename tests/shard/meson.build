@@ -1,4 +1,6 @@
-foreach t : ['view', 'effects_compact', 'wait_table', 'lock_table', 'remote_rows', 'shard', 'metadata', 'snapshot', 'split', 'replicas_model']
-  test('shard_' + t, executable('test_' + t, 'test_' + t + '.c', include_directories: test_inc,
-    dependencies: [shard_dep, redis_dep, cmocka]), suite: 'unit', timeout: 180)
+unit_files = ['test_effects_compact.c', 'test_lock_table.c', 'test_metadata.c', 'test_remote_rows.c',
+  'test_replicas_model.c', 'test_shard.c', 'test_snapshot.c', 'test_split.c', 'test_view.c', 'test_wait_table.c']
+unit = executable('unit', unit_files, dependencies: [shard_dep, redis_dep, cmocka])
+foreach file : unit_files
+  test('shard/' + file, unit, args: file, kwargs: unit_test)
 endforeach

@@ -1,19 +1,14 @@
-test('world', executable('test_world', 'test_world.c', include_directories: test_inc, dependencies: [sim_world_dep, cmocka]),
-  suite: 'unit')
+unit_files = ['test_bank.c', 'test_check.c', 'test_cycles.c', 'test_jobs.c', 'test_serial.c', 'test_world.c']
+unit = executable('unit', unit_files, dependencies: [sim_dep, cmocka])
+foreach file : unit_files
+  test('sim/' + file, unit, args: file, kwargs: unit_test)
+endforeach
+# This file uses the fixture of tests/redis, whose names collide with those of the simulated world.
+test('sim/test_model.c', executable('unit_model', 'test_model.c', 'model.c', dependencies: [world_dep, sim_reply_dep]),
+  args: 'test_model.c', kwargs: unit_test)
 
 # SIM_SEEDS sets the number of seeds (default 25). Some seeds run twice to check that the
 # simulation is deterministic.
 test('sim', find_program('run-seeds'), args: [synod_sim], suite: 'sim', timeout: 1200, priority: 1)
 
-test('check', executable('test_check', 'test_check.c', include_directories: test_inc, dependencies: [check_dep, cmocka]),
-  suite: 'unit')
-test('bank', executable('test_bank', 'test_bank.c', include_directories: test_inc, dependencies: [check_dep, cmocka]),
-  suite: 'unit')
-test('model', executable('test_model', 'test_model.c', 'model.c', include_directories: test_inc, dependencies: [world_dep, sim_reply_dep]), suite: 'unit')
-test('jobs_check', executable('test_jobs_check', 'test_jobs.c', include_directories: test_inc, dependencies: [check_dep, cmocka]),
-  suite: 'unit')
-test('cycles', executable('test_cycles', 'test_cycles.c', include_directories: test_inc, dependencies: [check_dep, cmocka]),
-  suite: 'unit')
-test('serial', executable('test_serial', 'test_serial.c', include_directories: test_inc, dependencies: [sim_dep, cmocka]),
-  suite: 'unit')
 test('synod-check', find_program('test_check_main'), args: [synod_check], suite: 'unit')

@@ -1,10 +1,9 @@
-foreach name : ['memtable', 'cache', 'clear', 'drop', 'fetch', 'layers', 'layers_model', 'rocks', 'rocks_fs']
-  test('store_' + name, executable('test_store_' + name, 'test_' + name + '.c', include_directories: test_inc,
-    dependencies: [layers_dep, cmocka]), suite: 'unit', timeout: 120)
+unit_files = ['test_cache.c', 'test_clear.c', 'test_drop.c', 'test_erase.c', 'test_fetch.c', 'test_layers.c',
+  'test_layers_model.c', 'test_memtable.c', 'test_reclaim.c', 'test_rocks.c', 'test_rocks_crypt.c']
+unit = executable('unit', unit_files, dependencies: [layers_dep, wal_rig_dep])
+foreach file : unit_files
+  test('store/' + file, unit, args: file, kwargs: unit_test)
 endforeach
-test('store_rocks_crypt', executable('test_store_rocks_crypt', 'test_rocks_crypt.c', include_directories: test_inc,
-  dependencies: [layers_dep, wal_rig_dep]), suite: 'unit', timeout: 300)
-test('store_reclaim', executable('test_store_reclaim', 'test_reclaim.c', include_directories: test_inc,
-  dependencies: [layers_dep, cmocka]), suite: 'unit', timeout: 300)
-test('store_erase', executable('test_store_erase', 'test_erase.c', include_directories: test_inc,
-  dependencies: [layers_dep, cmocka]), suite: 'unit', timeout: 300)
+# This file replaces usleep.
+test('store/test_rocks_fs.c', executable('unit_rocks_fs', 'test_rocks_fs.c', dependencies: [layers_dep, cmocka]),
+  args: 'test_rocks_fs.c', kwargs: unit_test)
