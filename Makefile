@@ -56,7 +56,7 @@ run: $(BUILD)/build.ninja ## Build and run the demo; RUN=--help lists its option
 	@$(BUILD)/synod-demo $(RUN)
 
 # The tests' packages come first, because the build uses their linker if it is installed.
-test: ## Run the tests that every change must pass, or another SUITE
+test: ## Run the deterministic tests and one real scenario per feature, or another SUITE
 	@tools/deps --test
 	@$(MAKE) --no-print-directory test-$(SUITE) SUITE=default
 

@@ -6,13 +6,16 @@ SOAK_MINUTES ?= 60
 FUZZ_SECONDS ?= 60
 LARGE_GB     ?= 5
 
-test-default: all ## Run the tests that every change must pass (the default)
+test-default: all ## Run the deterministic tests and one real scenario per feature (the default)
 	@tools/run-tests $(BUILD)
+
+test-scenarios: all ## Run the other real scenarios of CI
+	@tools/run-tests $(BUILD) scenarios
 
 test-quick: all ## Run the unit tests, 20 simulator seeds and one real cluster
 	@tools/run-tests --quick $(BUILD)
 
-test-slow: all ## Run the slow scenarios with real processes, as `make verify` does
+test-slow: all ## Run the slow scenarios with real processes
 	@tools/run-tests $(BUILD) slow
 
 test-full: all ## Also run the largest explorations, more seeds, heavy scenarios and both I/O backends
@@ -27,7 +30,7 @@ test-threads: all ## Run the host tests under ThreadSanitizer, and the real-proc
 	set -e; for unit in $(BUILD_tsan)/tests/host/unit $(BUILD_tsan)/tests/host/unit_dns; do \
 	    for file in $$($$unit | cut -d ' ' -f 1 | uniq); do SYNOD_TEST_IO_THREADS=4 $$unit $$file; done; \
 	done
-	SYNOD_TEST_IO_THREADS=4 tools/run-tests $(BUILD) real
+	SYNOD_TEST_IO_THREADS=4 tools/run-tests $(BUILD) real scenarios
 
 test-sim: simulator ## Run SEEDS simulator seeds (default: 5000)
 	$(BUILD)/synod-sim --seeds $(SEEDS)

@@ -171,10 +171,10 @@ def with_groups(check, groups):
 
 if __name__ == "__main__":
     for each in APPLICATIONS if "--long" in sys.argv else ("bullmq-spread", "sidekiq", "celery"):
-        scenario(limit=400, backends=("epoll",), slow=each == "bullmq-spread", heavy=each == "celery")(does_each_job_once(each))
+        scenario(limit=400, backends=("epoll",), slow=each == "bullmq-spread", heavy=each == "celery", real_timers=True)(does_each_job_once(each))
     for each in APPLICATIONS if "--long" in sys.argv else ("bullmq-spread",):
-        scenario(limit=400, backends=("epoll",), slow=True)(does_each_job_once(each, cores=4))
+        scenario(limit=400, backends=("epoll",), slow=True, real_timers=True)(does_each_job_once(each, cores=4))
     for each in LARGE_CALLS if "--long" in sys.argv else ():
         for count in (1, 16):
-            scenario(limit=200, backends=("epoll",))(with_groups(each, count))
+            scenario(limit=200, backends=("epoll",), real_timers=True)(with_groups(each, count))
     sys.exit(main())

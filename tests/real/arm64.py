@@ -157,7 +157,7 @@ def expect_same_answers(cluster, reference):
         expect(found[question] == expected, f"{question!r:.200} returned {found[question]!r:.600} instead of {expected!r:.600}")
 
 
-@scenario(limit=SLOW_S, backends=("epoll",))
+@scenario(limit=SLOW_S, backends=("epoll",), real_timers=True)
 def the_tarball_starts_three_nodes_on_a_bare_system(env):
     script = """uname -m; cd /data; PATH=/synod:$PATH
         synod cluster up --profile small || { tail synod-data/*.log; false; }
@@ -168,7 +168,7 @@ def the_tarball_starts_three_nodes_on_a_bare_system(env):
     print("".join(f"# {line}\n" for line in output.splitlines() if " up " in line), end="")
 
 
-@scenario(limit=3 * SLOW_S, backends=("epoll",))
+@scenario(limit=3 * SLOW_S, backends=("epoll",), real_timers=True)
 def answers_stay_the_same_while_the_data_moves_to_arm64_and_back(env):
     reference = env.cluster(nodes=1, groups=GROUPS).up()
     cluster = env.cluster(groups=GROUPS, spares=2, addresses=[(HOST, 7001), (GUEST, 7001), (HOST, 7002)]).up()
@@ -194,7 +194,7 @@ def answers_stay_the_same_while_the_data_moves_to_arm64_and_back(env):
         write_and_compare(round_number + 1)
 
 
-@scenario(limit=3 * SLOW_S, backends=("uring",))
+@scenario(limit=3 * SLOW_S, backends=("uring",), real_timers=True)
 def replicas_on_both_processors_agree_after_each_has_failed(env):
     cluster = env.cluster(groups=GROUPS, addresses=[(HOST, 7001), (HOST, 7002), (GUEST, 7001)])
     first, _, arm = cluster.nodes

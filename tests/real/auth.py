@@ -29,7 +29,7 @@ def clients_and_the_cli_need_the_password(env):
     expect("sesame" not in n.log_text(), n.log_text())
 
 
-@scenario(backends=("epoll",))
+@scenario(backends=("epoll",), real_timers=True)
 def other_accounts_can_read_neither_data_nor_exports(env):
     umask = os.umask(0)
     env.cleanup(lambda: os.umask(umask))
@@ -69,7 +69,7 @@ def only_nodes_with_the_secret_can_join(env):
     expect(n.do("SET", "a", 1) == b"OK")
 
 
-@scenario(backends=("epoll",))
+@scenario(backends=("epoll",), real_timers=True)
 def remote_hosts_are_rejected_without_a_password_or_secret(env):
     net = Network(env, 2)
     c = env.cluster(addresses=[(net.address(i), 7001) for i in (1, 2)])

@@ -69,7 +69,7 @@ def check_pruning(env, target, key):
     run(backup(env, "verify", "--from", target, *key), check=True)
 
 
-@scenario(backends=("epoll",))
+@scenario(backends=("epoll",), real_timers=True)
 def backups_are_listed_verified_and_pruned_without_the_cluster(env):
     target, key = os.path.join(env.dir, "backups"), ["--encryption-key-file", os.path.join(env.dir, "key")]
     run([env.synod, "key", "generate", key[1]], check=True)
@@ -130,5 +130,5 @@ def create_reports_a_failing_target_and_survives_the_loss_of_its_node(env):
 
 if __name__ == "__main__":
     if "--long" in sys.argv:
-        scenario(limit=120, backends=("epoll",))(create_reports_a_failing_target_and_survives_the_loss_of_its_node)
+        scenario(limit=120, backends=("epoll",), real_timers=True)(create_reports_a_failing_target_and_survives_the_loss_of_its_node)
     sys.exit(main())

@@ -12,7 +12,7 @@ sys.dont_write_bytecode = True  # keep __pycache__ out of the source tree
 from harness import Closed, Err, expect, free_ports, main, run, scenario, until
 
 
-@scenario(backends=("epoll",))
+@scenario(backends=("epoll",), real_timers=True)
 def sighup_reopens_a_rotated_log_file(env):
     c = env.cluster(nodes=1).up()
     n = c.nodes[0]
@@ -42,7 +42,7 @@ def a_low_descriptor_limit_lowers_maxclients_and_is_logged(env):
         one.close()
 
 
-@scenario(backends=("epoll",))
+@scenario(backends=("epoll",), real_timers=True)
 def io_threads_serve_clients_but_not_peers_and_are_off_on_small_machines(env):
     c = env.cluster(nodes=3, groups=1)
     forced, small, narrow = c.nodes
@@ -61,7 +61,7 @@ def io_threads_serve_clients_but_not_peers_and_are_off_on_small_machines(env):
     c.down()
 
 
-@scenario(backends=("epoll",))
+@scenario(backends=("epoll",), real_timers=True)
 def shutdown_stops_the_node_without_a_reply(env):
     n = env.cluster(nodes=1).up().nodes[0]
     with n.conn() as conn:

@@ -145,12 +145,12 @@ def the_cache_evicts_and_no_job_is_lost(env, groups):
     expect(not lost, "jobs were lost:", lost)
 
 
-@scenario(limit=400, backends=("epoll",))
+@scenario(limit=400, backends=("epoll",), real_timers=True)
 def the_cache_evicts_and_no_job_is_lost_with_the_default_layout(env):
     the_cache_evicts_and_no_job_is_lost(env, "auto")
 
 
-@scenario(limit=400, backends=("epoll",))
+@scenario(limit=400, backends=("epoll",), real_timers=True)
 def the_cache_evicts_and_no_job_is_lost_with_16_groups(env):
     the_cache_evicts_and_no_job_is_lost(env, 16)
 

@@ -147,7 +147,7 @@ def redis_py_works_plain_and_pipelined(env):
             pass
 
 
-@scenario()
+@scenario(real_timers=True)
 def the_cluster_client_of_redis_py_follows_the_leaders(env):
     """The servers redirect instead of forwarding, so the client must find the leaders, and find
     them again after a node dies. The test uses a new client for that, because redis-py 4.3 (Debian
@@ -281,7 +281,7 @@ def valkey_glide_2_works_in_resp2_and_resp3_and_clustered(env):
     npm_client(env, "valkey-glide.js", "@valkey/valkey-glide", node=16)
 
 
-@scenario(limit=270)
+@scenario(limit=270, real_timers=True)
 def node_redis_and_ioredis_see_no_error_during_a_rolling_restart(env):
     where = npm_folder(env)
     if int(run(["node", "--version"]).stdout[1:].split(".")[0]) < 20:

@@ -59,7 +59,7 @@ def readonly_connections_read_from_followers_within_their_lag_bound(env):
         expect(conn.do("GET", "k") == b"y" and stale() == before, "MAXLAG 0 did not read from the leader")
 
 
-@scenario(limit=90)
+@scenario(limit=90, real_timers=True)
 def the_cluster_keeps_serving_while_a_node_is_killed_and_restarted(env):
     """Kills each node in turn under load. A write through one survivor must be visible immediately
     through the other.
@@ -102,7 +102,7 @@ def expect_read_after_write(writer, reader, seconds, tag):
             good, last_good = good + 1, time.monotonic()
 
 
-@scenario(limit=90)
+@scenario(limit=90, real_timers=True)
 def nothing_acknowledged_is_missing_after_all_nodes_are_killed_at_once(env):
     c = env.cluster().up()
     with Load(c.nodes, threads=6) as load:
@@ -114,7 +114,7 @@ def nothing_acknowledged_is_missing_after_all_nodes_are_killed_at_once(env):
     c.expect_equal_digests()
 
 
-@scenario(limit=90)
+@scenario(limit=90, real_timers=True)
 def a_paused_leader_never_serves_stale_reads(env):
     """Pauses a leader for longer than its lease while the others elect a new leader and write. The
     reads queued in its sockets must see the new values when it resumes, because its lease has
@@ -161,7 +161,7 @@ def until_done(node, *command, seconds=15):
     return until(seconds, f"{' '.join(command)} through node {node.number}", attempt)[0]
 
 
-@scenario(limit=90)
+@scenario(limit=90, real_timers=True)
 def a_graceful_stop_under_load_loses_nothing(env):
     """Runs `synod cluster up`, `kill`, `start` and `down` under continuous load."""
     port = free_ports(3)
@@ -195,7 +195,7 @@ class ManagedNode:
         return Conn(self.address, timeout)
 
 
-@scenario(limit=60)
+@scenario(limit=60, real_timers=True)
 def a_graceful_stop_does_not_stall_clients_of_other_nodes(env):
     """Sends SIGTERM to one node while clients use the others. The node transfers its leaderships,
     so no client waits for an election.
@@ -214,7 +214,7 @@ def a_graceful_stop_does_not_stall_clients_of_other_nodes(env):
     c.expect_equal_digests()
 
 
-@scenario(limit=60, slow=True)
+@scenario(limit=60, slow=True, real_timers=True)
 def a_lagging_node_catches_up_from_the_others_logs(env):
     c = env.cluster().up()
     lagging = env.rng.choice(c.nodes)
@@ -227,7 +227,7 @@ def a_lagging_node_catches_up_from_the_others_logs(env):
     load.check(lagging)
 
 
-@scenario(limit=60)
+@scenario(limit=60, real_timers=True)
 def a_minority_returns_errors_instead_of_hanging(env):
     """With two of three nodes down, reads and writes fail within the documented ten seconds, and a
     rejected write never takes effect.

@@ -51,7 +51,7 @@ def the_help_of_a_subcommand_has_only_its_options(env):
     expect({"--into", "--timeout"} < set(options("help", "job")))
 
 
-@scenario()
+@scenario(real_timers=True)
 def tables_are_available_as_json_from_the_node_in_synod_at(env):
     node = env.cluster(nodes=1, groups=2).up().nodes[0]
     at = f"{node.host}:{node.port}"

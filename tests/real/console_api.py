@@ -176,7 +176,7 @@ def reports_cover_all_nodes_and_obey_the_rights_of_the_user(env):
     until(20, "another node shows the drain", lambda: "node 2 is draining" in str(c.nodes[2].do("SYNOD", "EVENTS")))
 
 
-@scenario(backends=ONCE)
+@scenario(backends=ONCE, real_timers=True)
 def the_console_works_without_a_majority_and_after_a_restart(env):
     c, b = start(env, nodes=3)
     for other in c.nodes[1:]:

@@ -57,7 +57,7 @@ def health_reports_each_check_and_nodes_are_found_by_name(env):
     expect(status == 0 and "nothing was changed" in text, status, text)
 
 
-@scenario(limit=90, backends=("epoll",))
+@scenario(limit=90, backends=("epoll",), real_timers=True)
 def health_presents_a_suitable_client_certificate(env):
     ca = Authority(env)
     node, = env.cluster(nodes=1, groups=1).nodes
@@ -90,7 +90,7 @@ def health_reports_a_timeout(env):
     expect(status == 1 and "did not reply within 3 s" in text, status, text)
 
 
-@scenario(limit=60, backends=("epoll",))
+@scenario(limit=60, backends=("epoll",), real_timers=True)
 def a_long_host_name_is_advertised_whole(env):
     c = env.cluster(nodes=1, groups=1)
     node, = c.nodes

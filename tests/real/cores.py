@@ -66,7 +66,7 @@ def connect_to_each_lane(connect, count):
     return [found[node] for node in sorted(found)]
 
 
-@scenario()
+@scenario(real_timers=True)
 def the_lanes_of_a_host_look_like_one_server(env):
     c = env.cluster(nodes=1, groups="auto", cores=3)
     n = c.nodes[0]
@@ -116,7 +116,7 @@ def the_lanes_of_a_host_look_like_one_server(env):
     expect(n.ended() == 0 and not any(map(is_running, pids.values())), n.log_text()[-600:])
 
 
-@scenario()
+@scenario(real_timers=True)
 def a_lane_is_restarted_and_dies_with_its_supervisor(env):
     c = env.cluster(nodes=1, groups=4, cores=2).up()
     n = c.nodes[0]
@@ -133,7 +133,7 @@ def a_lane_is_restarted_and_dies_with_its_supervisor(env):
     until(10, "the lanes have died", lambda: not any(map(is_running, pids)))
 
 
-@scenario(limit=120)
+@scenario(limit=120, real_timers=True)
 def changing_the_number_of_cores_keeps_all_data(env):
     c = env.cluster(nodes=1, groups=6, cores=3)
     n = c.nodes[0]
@@ -155,7 +155,7 @@ def changing_the_number_of_cores_keeps_all_data(env):
     expect_keys(c)
 
 
-@scenario(backends=("epoll",))
+@scenario(backends=("epoll",), real_timers=True)
 def mistakes_get_clear_errors(env):
     c = env.cluster(nodes=1, groups=2, cores=2)
     n = c.nodes[0]
@@ -174,7 +174,7 @@ def mistakes_get_clear_errors(env):
     refused(n.command(), "not the files of lane 0")
 
 
-@scenario(backends=("epoll",))
+@scenario(backends=("epoll",), real_timers=True)
 def a_config_file_with_tls_and_a_password_serves_all_lanes(env):
     ca, c = Authority(env), env.cluster(nodes=1, groups=2, cores=5)
     n, files = c.nodes[0], ca.server_args()
@@ -212,7 +212,7 @@ def a_config_file_with_tls_and_a_password_serves_all_lanes(env):
     expect(not os.path.exists(pid_file))
 
 
-@scenario(limit=120, backends=("epoll",), slow=True)
+@scenario(limit=120, backends=("epoll",), slow=True, real_timers=True)
 def a_rolled_back_lane_0_rejoins_beside_the_other_lanes(env):
     c = env.cluster(groups=2, cores=2).up()
     n, old = c.nodes[2], os.path.join(env.dir, "identity")
@@ -234,7 +234,7 @@ def a_rolled_back_lane_0_rejoins_beside_the_other_lanes(env):
     expect_keys(c)
 
 
-@scenario(limit=240, slow=True)
+@scenario(limit=240, slow=True, real_timers=True)
 def hosts_join_fail_stop_and_leave_under_load(env):
     c = env.cluster(nodes=1, groups=8, cores=2, spares=3).up()
     first, at = c.nodes[0], ["--at", f"127.0.0.1:{c.nodes[0].port}"]

@@ -38,7 +38,7 @@ def try_command(node, *command):
         return None
 
 
-@scenario(backends=("epoll",))
+@scenario(backends=("epoll",), real_timers=True)
 def a_failed_assertion_in_a_command_fails_only_its_request(env):
     n = cluster_with(env, "assert:lcs", prefix=CONTAINED).any()
     expect(n.do("MSET", SECRET, SECRET, "long", LONG_TEXT) == b"OK")
@@ -52,7 +52,7 @@ def a_failed_assertion_in_a_command_fails_only_its_request(env):
     expect(SECRET not in log, log)
 
 
-@scenario(backends=("epoll",))
+@scenario(backends=("epoll",), real_timers=True)
 def a_crash_leaves_a_report_without_user_data(env):
     for fault, signal_name, key, thread in (("assert", "SIGABRT", SECRET, "the event loop"), ("segfault", "SIG(SEGV|ILL|TRAP)", SECRET, "the event loop"),
                                             ("overflow", "SIGSEGV", SECRET, "the event loop"), ("overflow", "SIGSEGV", "long", "a background thread")):
@@ -90,12 +90,12 @@ def expect_one_crash(c):
     until(20, "exactly one node has ended", lambda: sum(n.alive() for n in c.nodes) == 2)
 
 
-@scenario()
+@scenario(real_timers=True)
 def a_read_that_crashes_its_leader_is_not_sent_to_the_next_one(env):
     expect_one_crash(cluster_with(env, "segfault:strlen", nodes=3))
 
 
-@scenario(backends=("epoll",))
+@scenario(backends=("epoll",), real_timers=True)
 def a_read_that_crashes_a_follower_gets_an_error_behind_the_earlier_replies(env):
     c = cluster_with(env, "segfault:strlen", nodes=3)
     follower = stable_follower(c)
@@ -107,7 +107,7 @@ def a_read_that_crashes_a_follower_gets_an_error_behind_the_earlier_replies(env)
     until(20, "one node has ended", lambda: sum(n.alive() for n in c.nodes) == 2)
 
 
-@scenario(backends=("epoll",))
+@scenario(backends=("epoll",), real_timers=True)
 def a_read_that_crashes_its_leader_is_not_resent_over_tls(env):
     expect_one_crash(secured(env, Authority(env), "--command-fault", "segfault:strlen", groups=1))
 

@@ -76,7 +76,7 @@ def a_snapshot_taken_under_load_is_consistent(env):
           f"{sum(pending)} transactions were pending in the snapshots", flush=True)
 
 
-@scenario(limit=180, backends=("epoll",))
+@scenario(limit=180, backends=("epoll",), real_timers=True)
 def snapshots_are_created_and_read_while_nodes_die(env):
     c = create_accounts(env.cluster(groups=8).up())
     with Transfers(c) as t:

@@ -225,7 +225,7 @@ def a_full_copy_gets_the_deletions_that_wait_behind_a_batch_that_does_not_fit(en
     wait_equal(source, copy, "k:*", seconds=0)
 
 
-@scenario(limit=90, slow=True)
+@scenario(limit=90, slow=True, real_timers=True)
 def the_centre_shows_that_a_feed_has_overflowed_until_it_is_created_again(env):
     site, centre = start(env, 2)
     create = "FEED", "CREATE", "f", "MATCH", "k:*", "DB", 0
@@ -285,7 +285,7 @@ def a_copy_has_documents_and_the_expiry_of_fields_and_is_repaired_after_foreign_
     wait_equal(source, copy, "k:*")
 
 
-@scenario(limit=120, slow=True, backends=("epoll",))
+@scenario(limit=120, slow=True, backends=("epoll",), real_timers=True)
 def a_copy_keeps_its_lifetimes_whatever_the_sources_clock_shows(env):
     centre = start(env, 1)[0]
     site = env.cluster(nodes=1, groups=1, log_mib=8).nodes[0]
@@ -317,7 +317,7 @@ def a_copy_keeps_its_lifetimes_whatever_the_sources_clock_shows(env):
     write(), site.kill(), boot(0), deliver(b"2")  # as events from before the correction
 
 
-@scenario(limit=270, backends=("epoll",))
+@scenario(limit=270, backends=("epoll",), real_timers=True)
 def the_centre_reports_a_site_by_its_own_clock_and_a_wrong_clock_does_no_lasting_harm(env):
     centre = start(env, 1, extra=lambda n: ["--http", http_address(n)])[0]
     site = env.cluster(nodes=1, groups=1, log_mib=8).nodes[0]
@@ -348,7 +348,7 @@ def the_centre_reports_a_site_by_its_own_clock_and_a_wrong_clock_does_no_lasting
     expect("2 of 2 links are more than a minute late" in report and "1 of 2 links have stopped" in report, report)
 
 
-@scenario(limit=900, heavy=True)
+@scenario(limit=900, heavy=True, real_timers=True)
 def fifty_sites_survive_outages_power_losses_and_wrong_clocks_without_help(env):
     centre, count = start(env, 1, groups=4, small=False)[0], 50
     nodes = [env.cluster(nodes=1, groups=1, log_mib=8).nodes[0] for _ in range(count)]

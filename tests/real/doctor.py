@@ -41,7 +41,7 @@ def until_report(what, condition, *args, **kwargs):
     return until(40, what, attempt, pause=0.3)
 
 
-@scenario(limit=180)
+@scenario(limit=180, real_timers=True)
 def doctor_follows_a_cluster_from_health_into_an_outage(env):
     c = env.cluster(groups=4, log_mib=8).up()
     a, b, d = c.nodes
@@ -64,7 +64,7 @@ def doctor_follows_a_cluster_from_health_into_an_outage(env):
     expect(report.status == 1 and report.checks("unchecked") == CHECKS - {"tolerance"} and not report.checks("ok"), report.text)
 
 
-@scenario(limit=120, slow=True, backends=("epoll",))
+@scenario(limit=120, slow=True, backends=("epoll",), real_timers=True)
 def doctor_names_a_different_secret_as_the_cause(env):
     c = env.cluster(groups=1, log_mib=8)
     for n in c.nodes:

@@ -242,7 +242,7 @@ def an_export_needs_few_connections_and_requests(env):
     expect(connections <= 17 and commands <= 100, connections, "connections and", commands, "commands")
 
 
-@scenario(limit=120, backends=("epoll",), heavy=True)
+@scenario(limit=120, backends=("epoll",), heavy=True, real_timers=True)
 def an_export_without_a_majority_reports_why_it_has_no_snapshot(env):
     c = env.cluster(groups=4).up()
     c.nodes[1].kill(), c.nodes[2].kill()
@@ -284,7 +284,7 @@ def a_killed_export_leaves_a_snapshot_with_a_short_lease(env):
     kill_export_when(env, c, lambda sent: sent.count(b"RENEW") >= 2, "--lease", "12s", splits_delay_s=2)
 
 
-@scenario(limit=90, backends=("epoll",))
+@scenario(limit=90, backends=("epoll",), real_timers=True)
 def import_and_export_continue_when_a_node_dies(env):
     path, expected = dump_of_redis(env, keys=5000)
     c = env.cluster(groups=4).up()

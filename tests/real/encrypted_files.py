@@ -118,7 +118,7 @@ def write_all_files(env, options):
     return c.dir
 
 
-@scenario(limit=180, backends=("epoll",))
+@scenario(limit=180, backends=("epoll",), real_timers=True)
 def the_secrets_are_found_in_the_files_and_backups_of_a_plain_node_and_not_of_an_encrypted_one(env):
     plain, everything = write_all_files(env, []), {"key", "value", "hash"}
     for pattern, expected in {"node1/log-*": everything, "node1/engine/*.sst": everything, "node1/ring": {"hash"},
@@ -131,7 +131,7 @@ def the_secrets_are_found_in_the_files_and_backups_of_a_plain_node_and_not_of_an
     expect_no_secrets(search(write_all_files(env, key_options(env))))
 
 
-@scenario(limit=120, backends=("epoll",))
+@scenario(limit=120, backends=("epoll",), real_timers=True)
 def the_temporary_files_of_jobs_hold_no_secrets_even_without_a_master_key(env):
     c = env.cluster(nodes=1, groups=1, log_mib=8).up()
     node, jobs = c.any(), Jobs(c)
@@ -145,7 +145,7 @@ def the_temporary_files_of_jobs_hold_no_secrets_even_without_a_master_key(env):
         until(60, "the files are deleted", lambda: not unnamed_files(node))
 
 
-@scenario(limit=240, backends=("epoll",))
+@scenario(limit=240, backends=("epoll",), real_timers=True)
 def snapshots_pass_between_encrypted_and_plain_nodes_and_repair_an_altered_file(env):
     c = env.cluster(nodes=1, groups=1, log_mib=8, spares=2)
     encrypted = c.nodes[0]

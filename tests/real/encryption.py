@@ -74,7 +74,7 @@ def expect_rescue_login(env, node, key):
     expect(password.encode() not in pathlib.Path(node.dir, "rescue").read_bytes(), "the rescue password is on disk")
 
 
-@scenario(backends=("epoll",))
+@scenario(backends=("epoll",), real_timers=True)
 def an_idle_node_encrypts_its_old_files_and_then_refuses_a_wrong_or_missing_key(env):
     (key, key_id), (wrong, _) = new_key(env, "key"), new_key(env, "wrong")
     c = env.cluster(nodes=1, groups=2, log_mib=8).up()
@@ -130,7 +130,7 @@ def an_idle_node_encrypts_its_old_files_and_then_refuses_a_wrong_or_missing_key(
     expect(info(node)["encrypted_ppm"] == "1000000", "an encrypted quarantine counts as plaintext")
 
 
-@scenario(limit=120, backends=("uring",))
+@scenario(limit=120, backends=("uring",), real_timers=True)
 def a_cluster_turns_encryption_on_node_by_node_and_rotates_its_key_under_load(env):
     (key, key_id), (new, new_id) = new_key(env, "key"), new_key(env, "new")
     key_file, new_text = pathlib.Path(key), pathlib.Path(new).read_text(encoding="ascii")
@@ -174,7 +174,7 @@ def write_and_back_up(c, value):
     return datetime.datetime.fromtimestamp(ms // 1000, datetime.timezone.utc).strftime("%Y-%m-%dT%H:%M:%S") + f".{ms % 1000:03}Z"
 
 
-@scenario(limit=240, backends=("epoll",))
+@scenario(limit=240, backends=("epoll",), real_timers=True)
 def backups_stay_restorable_while_encryption_is_turned_on_and_the_key_is_rotated(env):
     if not env.options.long:
         raise Skip("make test SUITE=backup runs this")

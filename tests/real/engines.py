@@ -131,7 +131,7 @@ def dask_matches_a_plain_loop_while_the_data_changes(env):
     expect(names == [name.encode()], "only the snapshot passed with --snapshot should remain:", names)
 
 
-@scenario(limit=90, backends=("epoll",), slow=True)
+@scenario(limit=90, backends=("epoll",), slow=True, real_timers=True)
 def dask_continues_when_a_node_dies(env):
     """The node is paused before the first task and killed after it. Some tasks are then waiting for
     the node, and others have yet to contact it.
@@ -156,7 +156,7 @@ def dask_continues_when_a_node_dies(env):
     expect(execute(c, "SNAPSHOT", "LIST") == [], "the snapshot was not dropped")
 
 
-@scenario(backends=("epoll",))
+@scenario(backends=("epoll",), real_timers=True)
 def a_split_resumes_at_its_cursor_when_its_node_dies(env):
     needs_dask()
     sys.path.insert(0, PACKAGE)

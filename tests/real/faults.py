@@ -113,7 +113,7 @@ def a_client_that_never_reads_costs_bounded_memory(env):
         expect(serves_requests(node), "the node does not serve requests after the client disconnected")
 
 
-@scenario(slow=True)
+@scenario(slow=True, real_timers=True)
 def unread_replies_stay_bounded_during_a_failover(env):
     """Hundreds of reads are in flight to a leader that is paused. The next leader receives all of
     them, and the client reads no reply.
@@ -143,7 +143,7 @@ def unread_replies_stay_bounded_during_a_failover(env):
     leader.resume()
 
 
-@scenario(backends=("epoll",), slow=True)
+@scenario(backends=("epoll",), slow=True, real_timers=True)
 def many_short_commands_do_not_stall_one_loop_iteration(env):
     """Otherwise the leader would lose its leadership before it replies, and the next leader would
     receive all the commands again.
@@ -429,7 +429,7 @@ def damage(path, at, data):
         f.write(data)
 
 
-@scenario()
+@scenario(real_timers=True)
 def a_directory_of_another_format_is_refused(env):
     c = env.cluster(nodes=1).up()
     n = c.nodes[0]
@@ -502,7 +502,7 @@ def has_later_write(directory, path, at):
     return False
 
 
-@scenario()
+@scenario(real_timers=True)
 def a_torn_wal_tail_is_truncated_and_logged(env):
     """Damages a killed node's last write as a power loss could. The node must start, log the
     truncation, and converge to the same data.
@@ -536,7 +536,7 @@ def a_torn_wal_tail_is_truncated_and_logged(env):
     load.check(n)
 
 
-@scenario()
+@scenario(real_timers=True)
 def a_byte_flipped_before_the_tail_keeps_the_node_from_starting(env):
     c = env.cluster().up()
     with Load(c.nodes) as load:
@@ -561,7 +561,7 @@ def a_byte_flipped_before_the_tail_keeps_the_node_from_starting(env):
     load.check(c.others(n)[0])
 
 
-@scenario()
+@scenario(real_timers=True)
 def a_failed_wal_write_stops_the_node_and_the_others_continue(env):
     c = env.cluster()
     n = env.rng.choice(c.nodes)
@@ -580,7 +580,7 @@ def a_failed_wal_write_stops_the_node_and_the_others_continue(env):
     c.expect_equal_digests()
 
 
-@scenario()
+@scenario(real_timers=True)
 def a_node_that_lost_its_disk_is_rejected_and_exits(env):
     """With its old identity and an empty directory, the node could vote twice. It is accepted again
     once its old directory is restored.
@@ -608,7 +608,7 @@ def a_node_that_lost_its_disk_is_rejected_and_exits(env):
     c.expect_equal_digests()
 
 
-@scenario(limit=90)
+@scenario(limit=90, real_timers=True)
 def a_full_disk_rejects_writes_until_space_is_freed(env):
     """Fills a small file system. Writes fail with -OOM while reads and deletes work. Writes succeed
     again after space is freed.
@@ -653,7 +653,7 @@ def a_full_disk_rejects_writes_until_space_is_freed(env):
         expect(conn.do("GET", "again") == value)
 
 
-@scenario(limit=60)
+@scenario(limit=60, real_timers=True)
 def a_node_restarts_while_another_program_takes_all_free_space(env):
     small = f"{env.dir}/small"
     os.mkdir(small)
@@ -735,7 +735,7 @@ def one_full_disk_of_three_loses_no_write_and_hangs_no_client(env):
     expect(set(load.replies) <= {"OOM", "TRYAGAIN", "UNKNOWN"}, "answers", load.replies)
 
 
-@scenario(limit=120, slow=True)
+@scenario(limit=120, slow=True, real_timers=True)
 def a_node_with_a_slow_disk_gives_up_its_leaderships(env):
     c = env.cluster()
     n = env.rng.choice(c.nodes)

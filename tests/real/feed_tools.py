@@ -70,7 +70,7 @@ def imports_long_commands_and_the_output_of_jobs_are_events(env):
     expect(next(e for e in events if e[b"key"] == b"restored")[b"op"] == b"restore")
 
 
-@scenario(limit=120)
+@scenario(limit=120, real_timers=True)
 def a_restored_cluster_has_no_feeds_and_can_create_them(env):
     target = [os.path.join(env.dir, "backup")]
     c = backed_up_cluster(env, target, groups=4).up()
@@ -88,7 +88,7 @@ def a_restored_cluster_has_no_feeds_and_can_create_them(env):
     expect(copy_of(caught_up(c)) == data)
 
 
-@scenario(limit=120)
+@scenario(limit=120, real_timers=True)
 def an_unsafe_recovery_ends_a_feed_with_an_error(env):
     c = env.cluster(groups=2).up()
     create(c)
@@ -100,7 +100,7 @@ def an_unsafe_recovery_ends_a_feed_with_an_error(env):
     until(60, "readers get an error", lambda: str(c.execute("XREAD", "STREAMS", STREAM, "$")).startswith("FEEDGAP"))
 
 
-@scenario(limit=120)
+@scenario(limit=120, real_timers=True)
 def a_start_from_disk_copies_ends_the_old_feeds_with_an_error(env):
     c = env.cluster(groups=2).up()
     create(c)

@@ -139,7 +139,7 @@ def change_membership(env, c, writers):
     c.nodes = c.others(victim)
 
 
-@scenario(limit=60)
+@scenario(limit=60, real_timers=True)
 def a_copy_from_a_feed_equals_the_database_after_the_leader_dies(env):
     c = env.cluster(groups=2).up()
     for i in range(50):
@@ -156,7 +156,7 @@ def a_copy_from_a_feed_equals_the_database_after_the_leader_dies(env):
     expect(expect_equal(c, Mirror(env, c, "small")) > 51, "the random writes left no key")
 
 
-@scenario(limit=200)
+@scenario(limit=200, real_timers=True)
 def copies_survive_kills_and_changes_of_membership(env):
     if not env.long:
         raise Skip("only with --long")

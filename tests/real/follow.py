@@ -23,7 +23,7 @@ def expect_readonly(reply):
     expect(isinstance(reply, Err) and reply.startswith("READONLY") and "--promote" in reply, reply)
 
 
-@scenario(backends=("epoll",))
+@scenario(backends=("epoll",), real_timers=True)
 def expired_data_and_checkpoints_survive_the_death_of_all_nodes(env):
     c, http_port = env.cluster(groups=4), free_ports(1)
     c.nodes[1].extra = ["--http", f"127.0.0.1:{http_port}"]
@@ -68,7 +68,7 @@ def jobs_and_imports_cannot_write(env):
     expect(c.execute("DBSIZE") == 1)
 
 
-@scenario(backends=("epoll",))
+@scenario(backends=("epoll",), real_timers=True)
 def a_restored_cluster_is_writable_and_has_no_checkpoints(env):
     target = [f"{env.dir}/backups"]
     os.mkdir(target[0])

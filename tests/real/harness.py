@@ -5,16 +5,22 @@ A scenario is a function whose name is a sentence. It runs once per I/O backend,
 and its own directory, and prints one line: "ok name (backend)", "not ok name (backend)" or "skip
 name (backend): reason". All processes that it started are stopped when it ends. The exit status is
 0 if no scenario failed, and 77 (Meson's code for skipped) if none ran.
+
+`make test` runs the first scenario of each file, so put the feature's main path first. CI runs the
+others too.
 """
 import argparse
+import collections
 import contextlib
 import ctypes
+import glob
 import hashlib
 import inspect
 import json
 import os
 import random
 import re
+import shlex
 import shutil
 import signal
 import socket
@@ -27,10 +33,7 @@ import traceback
 
 os.environ["SYNOD_FATAL_ASSERTIONS"] = "1"  # every failed assertion must stop a server under test
 
-# SYNOD_TEST_IO_THREADS=N gives every server N I/O threads, and moves its connections at random.
-if IO_THREADS := os.environ.pop("SYNOD_TEST_IO_THREADS", None):
-    os.environ.update(SYNOD_IO_THREADS=IO_THREADS, SYNOD_FAULT="move-one-in=64")
-
+IO_THREADS = os.environ.pop("SYNOD_TEST_IO_THREADS", None)  # overrides the choice of server_variables
 SANITIZED = bool(os.environ.get("SYNOD_TEST_SANITIZED"))  # set by tools/verify
 FULL = bool(os.environ.get("SYNOD_TEST_FULL"))  # set by `make test SUITE=full`
 SKIPPED = 77
@@ -48,6 +51,10 @@ class ScenarioTimeout(BaseException):
     """The scenario exceeded its time limit. This is not an Exception, so that handlers for client
     errors do not catch it.
     """
+
+
+class WaitTimeout(AssertionError):
+    """An awaited condition did not become true in time."""
 
 
 def expect(good, *what):
@@ -69,7 +76,7 @@ def until(seconds, what, check, pause=0.05):
         except (OSError, AssertionError, ValueError, KeyError) as error:
             last = error
         if time.monotonic() > end:
-            raise AssertionError(f"timed out after {seconds} s waiting until {what}" + (f" ({last!r})" if last else ""))
+            raise WaitTimeout(f"timed out after {seconds} s waiting until {what}" + (f" ({last!r})" if last else ""))
         time.sleep(pause)
 
 
@@ -251,7 +258,7 @@ class Node:
         try:
             return self.process.wait(seconds)
         except subprocess.TimeoutExpired:
-            raise AssertionError(f"node {self.number} is still running after {seconds} s; log: {self.log_text()[-400:]}") from None
+            raise WaitTimeout(f"node {self.number} is still running after {seconds} s; log: {self.log_text()[-400:]}") from None
 
     def log_text(self):
         try:
@@ -550,8 +557,8 @@ class Cluster:
                 least <= len(held.get(n, ())) <= most for n, (least, most) in shares.items())
         try:
             until(seconds, f"the nodes have {shares} replicas and no change is in progress", poll, pause=0.2)
-        except AssertionError as error:
-            raise AssertionError(f"{error}; last state: {last}") from None
+        except WaitTimeout as error:
+            raise WaitTimeout(f"{error}; last state: {last}") from None
 
     def down(self):
         """Stops all nodes with SIGTERM and checks that each exits with status 0."""
@@ -724,17 +731,21 @@ class Load(ThreadGroup):
 
 # ---- scenarios ----
 
+Scenario = collections.namedtuple("Scenario", "fn limit backends tier real_timers")
 SCENARIOS = []
 
 
-def scenario(limit=60, backends=BACKENDS, needs_server=True, slow=False, heavy=False):
+def scenario(limit=60, backends=BACKENDS, needs_server=True, slow=False, heavy=False, real_timers=False):
     """Registers a scenario. `limit` is the time in seconds after which it counts as hung, or None.
-    A scenario that needs no server runs only once. `make test` leaves out the `slow` ones, which take
-    over 10 s or check response times and which `make verify` runs, and the `heavy` ones. Both kinds
-    run in `make test SUITE=full`, with --long, or if --only selects them.
+    A scenario that needs no server runs only once. CI leaves out the `slow` ones, which take over
+    10 s or check response times, and the `heavy` ones. Both kinds run in `make test SUITE=full`,
+    with --long, or if --only selects them.
+
+    Nodes start with --slow-timers 5, so that a busy machine causes no election. Set `real_timers` if
+    the scenario stops or cuts off a node, or checks that long commands cause no election (G18).
     """
     def register(fn):
-        SCENARIOS.append((fn, limit, backends if needs_server else ("",), "heavy" if heavy else "slow" if slow else ""))
+        SCENARIOS.append(Scenario(fn, limit, backends if needs_server else ("",), "heavy" if heavy else "slow" if slow else "", real_timers))
         return fn
     return register
 
@@ -756,6 +767,16 @@ class Env:
 
     def cleanup(self, fn):
         self.cleanups.append(fn)
+
+    def has_crash(self):
+        """Returns true if a node has exited with an error, or any log has a crash report."""
+        if any(p.poll() not in (None, 0, -signal.SIGKILL, -signal.SIGTERM) for c in self.clusters for p in c.processes):
+            return True
+        for path in glob.glob(os.path.join(self.dir, "**", "*log"), recursive=True):
+            with contextlib.suppress(OSError), open(path, "rb") as log:
+                if any(b"crash report" in line or b"Sanitizer" in line for line in log):
+                    return True
+        return False
 
     def close(self, keep):
         for c in self.clusters:
@@ -839,11 +860,12 @@ def options_parse(description):
     parser.add_argument("--one-backend", action="store_true", help="run each scenario on one backend, chosen by its name and the seed, "
                         "unless SYNOD_TEST_FULL is set")
     parser.add_argument("--default-layout", action="store_true", help="start all clusters without --groups, so that small ones have one group")
-    parser.add_argument("--slow", action="store_true", help="run only the slow scenarios")
+    parser.add_argument("--part", choices=["all", "first", "rest", "slow"], default="all",
+                        help="run only the first scenario, only the others, or only the slow ones")
     parser.add_argument("--long", action="store_true", help="run the longer variants")
     parser.add_argument("--minutes", type=float, help="the duration of soak.py")
     parser.add_argument("--gb", type=float, default=5, help="the data of each node in large_data.py")
-    parser.add_argument("--only", help="run only the scenarios whose name contains this text")
+    parser.add_argument("--only", help="run only the scenarios whose name contains this text, or the one with this name")
     parser.add_argument("--keep", action="store_true", help="keep the directories of failed scenarios")
     parser.add_argument("--seed", type=int, default=os.environ.get("SYNOD_TEST_SEED"),
                         help="the seed of all random choices (default: SYNOD_TEST_SEED, or 1, or the time with --long and --minutes)")
@@ -858,40 +880,67 @@ def on_timeout(*_):
     raise ScenarioTimeout()
 
 
-def run_scenario(fn, limit, options, io):
+def coin(name, seed, purpose):
+    """Returns 0 or 1. The result varies between scenarios and between seeds, but not between runs."""
+    return hashlib.sha256(f"{name} {seed}".encode()).digest()[("backend", "threads").index(purpose)] % 2
+
+
+def server_variables(s, seed):
+    """Returns the options of all servers of a scenario, as variables, because `synod cluster up`
+    starts servers too. Half of the scenarios get I/O threads, whose connections move at random.
+    """
+    variables = {} if s.real_timers else {"SYNOD_SLOW_TIMERS": "5"}
+    if IO_THREADS or coin(s.fn.__name__, seed, "threads"):
+        variables.update(SYNOD_IO_THREADS=IO_THREADS or "2", SYNOD_FAULT="move-one-in=64")
+    return variables
+
+
+def print_failure(s, env, variables, timed_out):
+    """tools/run-tests looks for the line "repeat after a timeout"."""
+    options = env.options
+    print(f"    seed {options.seed}", *(f"{name}={value}" for name, value in variables.items()), *([f"kept in {env.dir}"] if options.keep else []), sep=", ")
+    for cluster in env.clusters:
+        for n in cluster.nodes:
+            state = "runs" if n.alive() else f"exited with {n.process.returncode}" if n.process else "never ran"
+            print(f"    node {n.number} {state}; log: " + " | ".join(n.log_text().splitlines()[-6:]))
+    command = [sys.executable, *sys.argv, "--part", "all", "--only", s.fn.__name__, "--seed", str(options.seed), *(["--io", env.io] if env.io else [])]
+    print(f"    repeat{' after a timeout' if timed_out and not env.has_crash() else ''}: {shlex.join(command)}")
+
+
+def run_scenario(s, options, io):
     """Runs one scenario, prints its result line, and returns "ok", "not ok" or "skip"."""
-    name = f"{fn.__name__} ({io})" if io else fn.__name__
+    variables = server_variables(s, options.seed) if io else {}
+    name = f"{s.fn.__name__} ({io}{', I/O threads' if 'SYNOD_IO_THREADS' in variables else ''})" if io else s.fn.__name__
     try:
         env = Env(options, io)
     except Skip as reason:
         print(f"skip {name}: {reason}", flush=True)
         return "skip"
-    began, result, why = time.monotonic(), "ok", ""
-    limit = (limit or 0) * BUSY_MACHINE_FACTOR * (5 if options.long else 1)
+    os.environ.update(variables)
+    began, result, why, timed_out = time.monotonic(), "ok", "", False
+    limit = (s.limit or 0) * BUSY_MACHINE_FACTOR * (5 if options.long else 1)
     signal.alarm(limit)
     try:
-        fn(env)
+        s.fn(env)
         for cluster in env.clusters if SANITIZED else ():
             cluster.check_sanitizers()
     except Skip as reason:
         result, why = "skip", f": {reason}"
     except ScenarioTimeout:
-        result = "not ok"
+        result, timed_out = "not ok", True
         why = f"\n    timed out after {limit} s\n" + traceback.format_exc(limit=-6, chain=False)
     except Exception as error:
-        result = "not ok"
+        result, timed_out = "not ok", isinstance(error, (WaitTimeout, TimeoutError, subprocess.TimeoutExpired))
         why = f"\n    {error}\n" + (traceback.format_exc(limit=-6, chain=False) if not isinstance(error, AssertionError) else where(error))
     finally:
         signal.alarm(0)
     print(f"{result} {name}{why}", flush=True)
     print(f"# {time.monotonic() - began:.1f} s", flush=True)
     if result == "not ok":
-        print(f"    seed {options.seed}" + (f", kept in {env.dir}" if options.keep else ""))
-        for cluster in env.clusters:
-            for n in cluster.nodes:
-                state = "runs" if n.alive() else f"exited with {n.process.returncode}" if n.process else "never ran"
-                print(f"    node {n.number} {state}; log: " + " | ".join(n.log_text().splitlines()[-6:]))
+        print_failure(s, env, variables, timed_out)
     env.close(options.keep and result == "not ok")
+    for variable in variables:
+        del os.environ[variable]
     sys.stdout.flush()
     return result
 
@@ -901,16 +950,20 @@ def where(error):
     return "".join(f"      {os.path.basename(f.filename)}:{f.lineno} {f.line}\n" for f in frames[-3:])
 
 
-def backend_for(name, seed):
-    """Returns one backend for a scenario. The choice varies between scenarios and between seeds."""
-    return BACKENDS[hashlib.sha256(f"{name} {seed}".encode()).digest()[0] % len(BACKENDS)]
+def selected(options):
+    """Returns the scenarios that the options select."""
+    named = [s for s in SCENARIOS if s.fn.__name__ == options.only] or [s for s in SCENARIOS if (options.only or "") in s.fn.__name__]
+    if options.part == "slow":
+        return [s for s in named if s.tier == "slow"]
+    allowed = [s for s in named if not s.tier or FULL or options.long or options.only]
+    return {"all": allowed, "first": allowed[:1], "rest": allowed[1:]}[options.part]
 
 
 def main(description=None):
     options = options_parse(description or inspect.getmodule(inspect.stack()[1][0]).__doc__)
     signal.signal(signal.SIGALRM, on_timeout)
     backends = BACKENDS if options.io == "both" else (options.io,)
-    if options.slow and not any(tier == "slow" for *_, tier in SCENARIOS):
+    if not (scenarios := selected(options)):
         return SKIPPED
     forbidden = None
     if "uring" in backends or options.one_backend:
@@ -918,22 +971,16 @@ def main(description=None):
         forbidden = None if good else output
     one_backend = options.one_backend and not forbidden and not FULL
     results = []
-    for fn, limit, supported, tier in SCENARIOS:
-        if options.only and options.only not in fn.__name__ or options.slow and tier != "slow":
-            continue
-        if tier and not (FULL or options.long or options.only or options.slow):
-            print(f"skip {fn.__name__}: make {'verify' if tier == 'slow' else 'test SUITE=full'} runs it", flush=True)
-            continue
-        if one_backend and len(supported) > 1:
-            supported = (backend_for(fn.__name__, options.seed),)
+    for s in scenarios:
+        supported = (BACKENDS[coin(s.fn.__name__, options.seed, "backend")],) if one_backend and len(s.backends) > 1 else s.backends
         for io in supported:
             if io in BACKENDS and io not in backends:
                 continue
             if io == "uring" and forbidden:
-                print(f"skip {fn.__name__} (uring): io_uring does not work here: {forbidden}")
+                print(f"skip {s.fn.__name__} (uring): io_uring does not work here: {forbidden}")
                 results.append("skip")
                 continue
-            results.append(run_scenario(fn, limit, options, io))
+            results.append(run_scenario(s, options, io))
     if "not ok" in results:
         return 1
     return 0 if "ok" in results else SKIPPED

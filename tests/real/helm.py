@@ -227,17 +227,17 @@ def life_cycle(env, tls):
     expect(not any(p.restarts for p in r.kube.history), "restarted:", [p.name for p in r.kube.history if p.restarts])
 
 
-@scenario(limit=400, backends=("epoll",))
+@scenario(limit=400, backends=("epoll",), real_timers=True)
 def no_write_is_lost_in_the_life_cycle(env):
     life_cycle(env, tls=False)
 
 
-@scenario(limit=400, backends=("epoll",))
+@scenario(limit=400, backends=("epoll",), real_timers=True)
 def no_write_is_lost_with_tls(env):
     life_cycle(env, tls=True)
 
 
-@scenario(limit=400, backends=("epoll",))
+@scenario(limit=400, backends=("epoll",), real_timers=True)
 def only_an_upgrade_can_lower_the_number_of_pods(env):
     r = Release(env)
     r.install()
@@ -266,7 +266,7 @@ def only_an_upgrade_can_lower_the_number_of_pods(env):
     expect(r.kubectl("get", "statefulset", NAME, "-o=jsonpath={.spec.replicas}").stdout == "4")
 
 
-@scenario(limit=400, backends=("epoll",))
+@scenario(limit=400, backends=("epoll",), real_timers=True)
 def the_chart_guards_against_accidents(env):
     r = Release(env)
     r.install()
@@ -305,7 +305,7 @@ def the_chart_guards_against_accidents(env):
         expect(r.get(0, "/readyz")[0] == 503)
 
 
-@scenario(limit=400, backends=("epoll",))
+@scenario(limit=400, backends=("epoll",), real_timers=True)
 def an_encrypted_cluster_is_restored_after_all_its_volumes_are_deleted(env):
     """Follows the Kubernetes section of docs/how-to/disaster-recovery.md."""
     r = Release(env)

@@ -209,7 +209,7 @@ class History(ThreadGroup):
 
 # ---- scenarios ----
 
-@scenario(limit=75)
+@scenario(limit=75, real_timers=True)
 def histories_through_kills_and_pauses_are_linearizable(env):
     c = env.cluster().up()
     end = time.monotonic() + env.scale(9, 60)
@@ -231,7 +231,7 @@ def histories_through_kills_and_pauses_are_linearizable(env):
         h.check(c, at_least=2000)
 
 
-@scenario(limit=75)
+@scenario(limit=75, real_timers=True)
 def histories_through_full_cluster_restarts_are_linearizable(env):
     c = env.cluster().up()
     with History(env, c.nodes) as h:
@@ -247,7 +247,7 @@ def histories_through_full_cluster_restarts_are_linearizable(env):
         h.check(c, at_least=900)
 
 
-@scenario(limit=90, slow=True)
+@scenario(limit=90, slow=True, real_timers=True)
 def histories_through_partitions_are_linearizable(env):
     """Applies and heals each kind of partition in turn: an isolated leader, one-way drops, one
     broken link, and all nodes isolated. Clients can always reach every node.

@@ -91,7 +91,7 @@ class RetryingClients(ThreadGroup):
         return f"{sum(self.done)} requests succeeded, {self.retries} retries, {self.unknown} UNKNOWN replies"
 
 
-@scenario(limit=120, slow=True)
+@scenario(limit=120, slow=True, real_timers=True)
 def each_request_is_done_once_while_leaders_die(env):
     c = env.cluster(groups=8).up()
     with RetryingClients(c) as clients:
@@ -114,7 +114,7 @@ def each_request_is_done_once_while_leaders_die(env):
     print(f"# {clients.summary()}", flush=True)
 
 
-@scenario(limit=60, backends=("epoll",))
+@scenario(limit=60, backends=("epoll",), real_timers=True)
 def a_repeated_token_returns_the_first_reply(env):
     c = env.cluster(groups=4).up()
 

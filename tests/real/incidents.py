@@ -31,7 +31,7 @@ def printed(env, node, *args):
     return run([env.synod, "history", "--at", f"{node.host}:{node.port}", *args], check=True).stdout
 
 
-@scenario(backends=ONCE, limit=300, slow=True)
+@scenario(backends=ONCE, limit=300, slow=True, real_timers=True)
 def doctor_and_the_history_name_the_client_behind_each_incident_of_an_application(env):
     c = env.cluster(nodes=3, groups=4, log_mib=8).up()
     full = c.nodes[2]  # it reaches maxclients
@@ -65,7 +65,7 @@ def doctor_and_the_history_name_the_client_behind_each_incident_of_an_applicatio
         expect(re.search(rf"incident {kind} .*name=bad-{kind}", logs), kind, logs)
 
 
-@scenario(backends=ONCE)
+@scenario(backends=ONCE, real_timers=True)
 def a_clean_stop_is_recorded_and_a_damaged_file_does_not_stop_the_node(env):
     c = env.cluster(nodes=1, groups=1).up()
     node = c.nodes[0]
@@ -88,7 +88,7 @@ def a_clean_stop_is_recorded_and_a_damaged_file_does_not_stop_the_node(env):
         expect(os.path.getsize(f"{node.dir}/history") == 8 << 20)
 
 
-@scenario(backends=ONCE)
+@scenario(backends=ONCE, real_timers=True)
 def a_failed_disk_write_is_recorded_once_with_its_cause(env):
     c = env.cluster(nodes=1, groups=1, log_mib=8)
     node = c.nodes[0]
@@ -107,7 +107,7 @@ def a_failed_disk_write_is_recorded_once_with_its_cause(env):
         node.kill()
 
 
-@scenario(backends=ONCE, heavy=True, limit=180)
+@scenario(backends=ONCE, heavy=True, limit=180, real_timers=True)
 def a_full_disk_is_recorded_on_that_disk_and_a_missing_file_waits_for_space(env):
     small = f"{env.dir}/small"
     os.mkdir(small)

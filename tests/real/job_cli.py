@@ -175,7 +175,7 @@ def a_sample_shows_each_call_writes_nothing_and_obeys_permissions(env):
     expect(done.returncode == 1 and "pass a --name" in done.stderr, done.stderr)
 
 
-@scenario(limit=180, slow=True)
+@scenario(limit=180, slow=True, real_timers=True)
 def job_run_continues_when_the_owner_and_the_contacted_node_die(env):
     c = Cluster(env).up()
     records = packages(4000, 4)

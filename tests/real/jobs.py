@@ -48,7 +48,7 @@ def bills(data):
     return {k[6:]: names[v[b"user"]] + b" owes " + v[b"sum"] for k, v in data.items() if k.startswith(b"order:") and v[b"user"] in names}
 
 
-@scenario(limit=90, slow=True)
+@scenario(limit=90, slow=True, real_timers=True)
 def the_example_jobs_match_python_loops(env):
     c = env.cluster(groups=8).up()
     jobs = Jobs(c)
@@ -156,7 +156,7 @@ def check_rows(data, run_query):
     expect(all(r[1] == b"Tag" and b"game" in r[2] for r in got.rows) and got.rows, "GREP shows", got.rows[:2])
 
 
-@scenario(limit=120)
+@scenario(limit=120, real_timers=True)
 def each_query_matches_a_python_loop(env):
     c = env.cluster(groups=8).up()
     jobs = Jobs(c)
@@ -186,7 +186,7 @@ def each_query_matches_a_python_loop(env):
     expect_nothing_left(c)
 
 
-@scenario(limit=90, backends=("epoll",))
+@scenario(limit=90, backends=("epoll",), real_timers=True)
 def queries_over_many_strings_are_exact_or_within_their_error_bound(env):
     c = env.cluster(groups=8).up()
     jobs, choose = Jobs(c), random.Random(11)
@@ -212,7 +212,7 @@ def queries_over_many_strings_are_exact_or_within_their_error_bound(env):
 
 # ---- binary data ----
 
-@scenario(limit=60)
+@scenario(limit=60, real_timers=True)
 def keys_and_values_may_be_any_bytes(env):
     c = env.cluster(groups=4).up()
     jobs, choose = Jobs(c), random.Random(5)
@@ -256,7 +256,7 @@ WRONG = (
     (("FORGET", "none"), "NOJOB"), (("DANCE",), "unknown subcommand"), ((), "wrong number of arguments"))
 
 
-@scenario(limit=60, backends=("uring",))
+@scenario(limit=60, backends=("uring",), real_timers=True)
 def invalid_job_commands_get_specific_errors(env):
     c = env.cluster(groups=4).up()
     jobs = Jobs(c)
@@ -286,7 +286,7 @@ def invalid_job_commands_get_specific_errors(env):
     expect_nothing_left(c)
 
 
-@scenario(limit=60, backends=("epoll",))
+@scenario(limit=60, backends=("epoll",), real_timers=True)
 def repeated_submissions_of_a_name_create_one_job(env):
     c = env.cluster(groups=4).up()
     jobs = Jobs(c)
@@ -316,7 +316,7 @@ def repeated_submissions_of_a_name_create_one_job(env):
     expect_nothing_left(c)
 
 
-@scenario(limit=60, backends=("epoll",))
+@scenario(limit=60, backends=("epoll",), real_timers=True)
 def a_job_reads_a_consistent_snapshot_and_does_not_drop_a_given_one(env):
     c = env.cluster(groups=8).up()
     jobs = Jobs(c)
@@ -349,7 +349,7 @@ def a_job_reads_a_consistent_snapshot_and_does_not_drop_a_given_one(env):
     expect_nothing_left(c)
 
 
-@scenario(limit=60, backends=("uring",))
+@scenario(limit=60, backends=("uring",), real_timers=True)
 def jobs_run_when_no_node_has_all_the_data(env):
     """Each group is on three of four nodes. Map tasks must run where their ranges are, and reduce
     tasks must fetch from other nodes.

@@ -14,7 +14,7 @@ from jobkit import Jobs, pairs, text
 INTO_KEYS = 100_000
 INTO_VALUE_BYTES = 96  # with their feed events, 100,000 keys nearly fill one log entry
 PREFIX = "report:2026:"
-large = scenario(limit=900, backends=("epoll",), heavy=True)
+large = scenario(limit=900, backends=("epoll",), heavy=True, real_timers=True)
 
 
 def rows_source(rows, value_bytes):
@@ -113,7 +113,7 @@ def a_result_larger_than_the_memory_budget_is_read_in_pages(env):
     expect(c.execute("DBSIZE") == 0)
 
 
-@scenario(backends=("epoll",))
+@scenario(backends=("epoll",), real_timers=True)
 def the_cli_prints_all_pages_of_a_result(env):
     c = env.cluster(nodes=1, groups=1).up()
     rows = 10_050  # two pages

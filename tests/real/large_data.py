@@ -405,7 +405,7 @@ def restore(s, point_ms, keys):
     last_client.check(s.c.any())
 
 
-@scenario(limit=None, backends=("epoll",), heavy=True)
+@scenario(limit=None, backends=("epoll",), heavy=True, real_timers=True)
 def routine_operations_cost_what_they_change(env):
     needed, free = (FREE_SPACE_FACTOR * env.options.gb + 8) * 1000 * MB, shutil.disk_usage(env.dir).free
     if free < needed:

@@ -144,7 +144,7 @@ def holders_renew_exclude_others_and_learn_that_the_lock_was_taken(env):
     expect(all(c.execute("HGET", name, "owner") == b"another" for name in processes), "an old holder has released the lock")
 
 
-@scenario(limit=270, backends=EPOLL)
+@scenario(limit=270, backends=EPOLL, real_timers=True)
 def holders_learn_of_a_loss_during_a_pause_without_reaching_a_node(env):
     c = env.cluster(nodes=1, groups=1).up()
     processes = hold(env, holders(env, c, 1))
@@ -196,7 +196,7 @@ def synod_lock_neither_awaits_nor_signals_the_children_that_it_inherits(env):
         expect((process.communicate(timeout=30)[0], process.returncode) == ("end\n", status))
 
 
-@scenario(backends=EPOLL, slow=True)
+@scenario(backends=EPOLL, slow=True, real_timers=True)
 def synod_lock_stops_its_command_before_the_lock_expires_at_a_frozen_node(env):
     c = env.cluster(nodes=1, groups=1).up()
     stubborn = "trap 'echo TERM' TERM; echo 0; while :; do sleep 0.1; done 2>/dev/null"
@@ -209,7 +209,7 @@ def synod_lock_stops_its_command_before_the_lock_expires_at_a_frozen_node(env):
     expect_lost({"l": process})
 
 
-@scenario(limit=270, backends=EPOLL, slow=True)
+@scenario(limit=270, backends=EPOLL, slow=True, real_timers=True)
 def holders_keep_their_locks_through_clock_jumps_and_the_failure_of_their_node(env):
     c = env.cluster(groups=4).up()
     client = types.SimpleNamespace(number="client")
@@ -229,7 +229,7 @@ def holders_keep_their_locks_through_clock_jumps_and_the_failure_of_their_node(e
         expect_renewals(c, processes)
 
 
-@scenario(limit=270, backends=EPOLL, slow=True)
+@scenario(limit=270, backends=EPOLL, slow=True, real_timers=True)
 def a_blocked_client_leaves_a_frozen_node(env):
     c = env.cluster(groups=1).up()
     processes = [start(env, [*program, "pop", url(c)]) for program in (PYTHON, node_js(env))]
@@ -275,12 +275,12 @@ def bank_and_counter_survive(env, rounds, ioredis):
     expect(int(c.execute("GET", "fenced")) == len({*tokens[0], *tokens[1]}) == sum(map(len, tokens)), "the fenced counter has lost an update")
 
 
-@scenario(limit=270, backends=EPOLL)
+@scenario(limit=270, backends=EPOLL, real_timers=True)
 def a_bank_and_a_fenced_counter_survive_the_loss_of_a_node(env):
     bank_and_counter_survive(env, 1, "ioredis-5")
 
 
-@scenario(limit=400, backends=EPOLL, slow=True)
+@scenario(limit=400, backends=EPOLL, slow=True, real_timers=True)
 def a_bank_and_a_fenced_counter_survive_the_loss_of_many_leaders(env):
     bank_and_counter_survive(env, env.scale(6, 40), "ioredis")
 

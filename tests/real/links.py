@@ -192,7 +192,7 @@ def links_continue_with_a_promoted_standby_and_a_restored_source(env):
     Link(env, site, restored, "--stream", "sales").refuses("trimmed or deleted")
 
 
-@scenario(limit=120, heavy=True)
+@scenario(limit=120, heavy=True, real_timers=True)
 def a_feed_without_markers_is_reported_and_the_status_shows_the_lag(env):
     source, copy = env.cluster(nodes=2, groups=4, replicas=1).up(), start(env, 1)[0]
     home = source.leader_of("k:0")
@@ -211,7 +211,7 @@ def a_feed_without_markers_is_reported_and_the_status_shows_the_lag(env):
     expect(shown.returncode == 1 and any(row["state"] == "lagging" and row["lag_ms"] > 1000 for row in json.loads(shown.stdout)), shown)
 
 
-@scenario(limit=120, heavy=True)
+@scenario(limit=120, heavy=True, real_timers=True)
 def three_sites_are_cut_off_and_restarted_and_the_centre_has_each_entry_once(env):
     centre = env.cluster(nodes=3, groups=4).up()
     sites, acknowledged = start(env, 3), [[], [], []]
@@ -257,7 +257,7 @@ def three_sites_are_cut_off_and_restarted_and_the_centre_has_each_entry_once(env
     expect("runs twice" in second.kill().log() + links[0].log())
 
 
-@scenario(limit=120, heavy=True)
+@scenario(limit=120, heavy=True, real_timers=True)
 def the_copies_of_a_bank_always_show_the_exact_total(env):
     centre, sites = start(env, 1, groups=8, small=False)[0], start(env, 2)
     strings, rng, seen = [f"bank:{i}" for i in range(20)], random.Random(1), [set(), set()]
@@ -292,7 +292,7 @@ def the_copies_of_a_bank_always_show_the_exact_total(env):
         wait_equal(centre, site, "bank:*")
 
 
-@scenario(limit=120, heavy=True)
+@scenario(limit=120, heavy=True, real_timers=True)
 def a_stream_link_recovers_from_lost_writes_or_stops_with_a_remedy(env):
     site, centre = start(env, 2)
     link = Link(env, site, centre, "--stream", "s")
@@ -413,7 +413,7 @@ def a_hash_that_expired_or_was_evicted_at_the_site_returns_whole(env):
     wait_equal(centre, site, "p:*", seconds=0)
 
 
-@scenario(limit=120, heavy=True)
+@scenario(limit=120, heavy=True, real_timers=True)
 def a_feed_link_copies_again_when_that_is_safe_and_otherwise_stops(env):
     source, copy = start(env, 2)
     create = ("FEED", "CREATE", "f", "MATCH", "k:*", "DB", 0, "MAXLEN", 50)

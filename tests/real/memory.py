@@ -176,7 +176,7 @@ def expect_within_budget(env, prepare, begin=lambda node: None, nodes=1):
     expect(max(most) < BUDGET * 1.2, request[:40], most, "MiB")
 
 
-@scenario(backends=("epoll",))
+@scenario(backends=("epoll",), real_timers=True)
 def reads_forwarded_in_one_frame_stay_within_the_budget(env):
     def prepare(node):
         node.cluster.forward_reads()
@@ -184,12 +184,12 @@ def reads_forwarded_in_one_frame_stay_within_the_budget(env):
     expect_within_budget(env, prepare, nodes=3)
 
 
-@scenario(backends=("uring",))
+@scenario(backends=("uring",), real_timers=True)
 def reads_at_a_follower_stay_within_the_budget(env):
     expect_within_budget(env, lambda node: ("GET", "a"), nodes=3)
 
 
-@scenario(backends=("epoll",))
+@scenario(backends=("epoll",), real_timers=True)
 def reads_from_disk_stay_within_the_budget(env):
     def prepare(node):
         node.signal(signal.SIGTERM)
@@ -199,7 +199,7 @@ def reads_from_disk_stay_within_the_budget(env):
     expect_within_budget(env, prepare)
 
 
-@scenario(backends=("uring",))
+@scenario(backends=("uring",), real_timers=True)
 def scripts_blocked_after_a_large_partial_reply_stay_within_the_budget(env):
     holder = []
 
@@ -210,12 +210,12 @@ def scripts_blocked_after_a_large_partial_reply_stay_within_the_budget(env):
     expect_within_budget(env, prepare, lambda node: holder[0].do("ROLLBACK"))
 
 
-@scenario(backends=("epoll",))
+@scenario(backends=("epoll",), real_timers=True)
 def cross_group_scripts_that_generate_large_replies_stay_within_the_budget(env):
     expect_within_budget(env, lambda node: ("EVAL_RO", f"return string.rep('v', {VALUE})", 2, "c", "d"))
 
 
-@scenario(backends=("uring",))
+@scenario(backends=("uring",), real_timers=True)
 def function_list_replies_stay_within_the_budget(env):
     def prepare(node):
         for i in range(8):
@@ -225,7 +225,7 @@ def function_list_replies_stay_within_the_budget(env):
     expect_within_budget(env, prepare)
 
 
-@scenario(backends=("uring",))
+@scenario(backends=("uring",), real_timers=True)
 def concurrent_long_reads_stay_within_the_budget(env):
     def prepare(node):
         for _ in range(60):
@@ -234,12 +234,12 @@ def concurrent_long_reads_stay_within_the_budget(env):
     expect_within_budget(env, prepare)
 
 
-@scenario(backends=("uring",))
+@scenario(backends=("uring",), real_timers=True)
 def snapshot_scans_stay_within_the_budget(env):
     expect_within_budget(env, lambda node: ("SNAPSHOT", "SCAN", node.do("SNAPSHOT", "CREATE"), "12288-16383", 0, "WITHVALUES"))
 
 
-@scenario(backends=("epoll",))
+@scenario(backends=("epoll",), real_timers=True)
 def cross_group_transactions_stay_within_the_budget(env):
     def prepare(node):
         keys = range(200)  # values of this size are returned with the lock replies
@@ -248,7 +248,7 @@ def cross_group_transactions_stay_within_the_budget(env):
     expect_within_budget(env, prepare)
 
 
-@scenario(backends=("epoll",))
+@scenario(backends=("epoll",), real_timers=True)
 def reads_released_by_one_lock_stay_within_the_budget(env):
     holder = []
 
@@ -259,7 +259,7 @@ def reads_released_by_one_lock_stay_within_the_budget(env):
     expect_within_budget(env, prepare, lambda node: holder[0].do("ROLLBACK"))
 
 
-@scenario(backends=("epoll",), limit=120)
+@scenario(backends=("epoll",), limit=120, real_timers=True)
 def job_results_stay_within_the_budget(env):
     def prepare(node):
         node.do("JOB", "SUBMIT", "large", "TASKS", 1, "LUA", "function task(i, n, emit) emit('k', string.rep('v', 8000000)) end", "REDUCE", "LUA",

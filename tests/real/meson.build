@@ -25,9 +25,6 @@ if is_variable('synod')
 
   test('cli-jobs', python3, suite: 'real', timeout: 300, args: [files('cli_jobs.py'), synod])
 
-  test('object-stores', python3, suite: 'real', timeout: 600, depends: object_drive,
-    args: [files('object_stores.py'), synod, '--io', 'epoll'])
-
   read_files = executable('read-files', 'read_files.cc', 'read_files_keys.c', '../../src/sim/checkers/wal_contents.c',
     dependencies: [host_dep, layers_dep, wal_dep])
   # The detector for planted bugs that only real processes show (tests/mutants.tsv).
@@ -86,6 +83,7 @@ if is_variable('synod')
     'migrate_once': ['--io', 'epoll', '--only', 'a_one_time_copy'],
     'migrate_rdb': ['--io', 'epoll'],
     'migrate_verify': ['--io', 'epoll', '--clock', clock, '--only', 'verify_names_'],
+    'object_stores': ['--io', 'epoll'],
     'outages': ['--clock', clock],
     'partial_restore': [],
     'partitions': [],
@@ -131,10 +129,11 @@ if is_variable('synod')
   both_backends = ['cluster', 'tls']
   foreach name, more : real_tests
     backends = name in both_backends or '--io' in more ? [] : ['--one-backend']
-    test('real-' + name.replace('_', '-'), python3, suite: 'real', timeout: 2700,
-      priority: (name in longest).to_int(), args: [files(name + '.py'), synod, more, backends])
-    test('slow-' + name.replace('_', '-'), python3, suite: 'slow', timeout: 2700, is_parallel: name not in alone,
-      args: [files(name + '.py'), synod, more, backends, '--slow'])
+    # `make test` runs the suite real, and CI adds the suite scenarios.
+    foreach suite, part : {'real': 'first', 'scenarios': 'rest', 'slow': 'slow'}
+      test(suite + '-' + name.replace('_', '-'), python3, suite: suite, timeout: 2700, priority: (name in longest).to_int(),
+        is_parallel: suite != 'slow' or name not in alone, args: [files(name + '.py'), synod, more, backends, '--part', part])
+    endforeach
     # The long variant, for `tools/run-tests build long`.
     test('long-' + name.replace('_', '-'), python3, suite: 'long', timeout: 3600, is_parallel: false,
       args: [files(name + '.py'), synod, more, '--long'])
@@ -148,9 +147,9 @@ if is_variable('synod')
     test('default-layout-' + name.replace('_', '-'), python3, suite: 'default-layout', timeout: 2700, is_parallel: name not in alone,
       args: [files(name + '.py'), synod, real_tests[name], '--default-layout', '--only=' + only])
   endforeach
-  # `make test` runs this sample of them.
+  # CI runs this sample of them.
   foreach name, only : {'clients': 'redis_py_works', 'jobs': 'reads_a_consistent_snapshot'}
-    test('real-default-layout-' + name, python3, suite: 'real', timeout: 2700,
+    test('scenarios-default-layout-' + name, python3, suite: 'scenarios', timeout: 2700,
       args: [files(name + '.py'), synod, '--default-layout', '--io', 'epoll', '--only', only])
   endforeach
 endif

@@ -134,7 +134,7 @@ def for_each_kind(check, name, limit=60):
         def one(env, kind=kind):
             check(env, kind)
         one.__name__ = f"{name}_with_{kind}"
-        scenario(limit=limit)(one)
+        scenario(limit=limit, real_timers=True)(one)
 
 
 for_each_kind(check_commands, "unusual_commands_are_applied_without_a_fetch")
@@ -274,7 +274,7 @@ def a_large_flush_is_applied_in_its_batch_and_a_large_swap_by_a_new_copy(env):
     expect(node.do("GET", "kept") == b"1" and "SWAPDB" in migration.output(), migration.output())
 
 
-@scenario()
+@scenario(real_timers=True)
 def a_batch_loads_the_cold_keys_of_any_database_at_once(env):
     cluster = env.cluster(nodes=1, groups="auto")
     cluster.nodes[0].extra = ["--memory", "256mb"]
@@ -364,7 +364,7 @@ def fill_cluster(source, count):
             c.pipeline([("RPUSH", f"key{i}", i) for i in range(count)])
 
 
-@scenario()
+@scenario(real_timers=True)
 def a_flush_at_one_shard_deletes_only_its_slots(env):
     source = SourceCluster(env, VALKEY, replicas=0)
     masters = source.masters()

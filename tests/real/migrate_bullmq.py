@@ -31,7 +31,7 @@ def stop_application(process):
     expect(process.wait(60) == 0, "the application failed")
 
 
-@scenario(limit=240)
+@scenario(limit=240, real_timers=True)
 def each_job_of_a_bullmq_application_that_moves_and_returns_runs_once(env):
     folder, log = npm_folder(env, APPS), pathlib.Path(env.dir, "runs")
     source, cluster = Server(env, REDIS_8), env.cluster(groups="auto").up()

@@ -163,5 +163,5 @@ if __name__ == "__main__":
     if "--long" in sys.argv:
         for test in (redis_7_behind_sentinel_is_migrated_exactly, redis_8_with_tls_and_passwords_is_migrated_exactly,
                      valkey_with_a_list_of_servers_is_migrated_exactly, a_redis_cluster_is_migrated_exactly):
-            scenario(limit=120)(test)
+            scenario(limit=120, real_timers=True)(test)
     sys.exit(main())

@@ -108,7 +108,7 @@ def every_source_is_copied_with_both_framings_of_the_dump(env):
             source.kill()
 
 
-@scenario()
+@scenario(real_timers=True)
 def a_key_that_expires_during_the_copy_can_still_be_persisted(env):
     source, cluster = Server(env, REDIS_7), one_node(env)
     follow(env, source, cluster).kill()
@@ -369,7 +369,7 @@ def an_interrupted_copy_restarts_from_the_spooled_dump(env):
     expect(full_syncs(source) == 1 and ("deleting the previous copy" in m.output()) == interrupted, m.output())
 
 
-@scenario(120)
+@scenario(120, real_timers=True)
 def a_node_that_hangs_during_the_copy_cannot_write_old_values_later(env):
     source, cluster = Server(env, REDIS_7), env.cluster(nodes=3, groups=2).up()
     keys = [f"key:{i}" for i in range(40000)]
@@ -410,7 +410,7 @@ def a_second_process_takes_over_from_the_first(env):
 
 # ---- failovers ----
 
-@scenario(120)
+@scenario(120, real_timers=True)
 def sentinel_never_elects_the_migration_and_wait_does_not_count_it(env):
     source, cluster = Replicated(env, REDIS_7), one_node(env)
     (master, replica), sentinel = source.servers, source.sentinel
@@ -438,7 +438,7 @@ def sentinel_never_elects_the_migration_and_wait_does_not_count_it(env):
     wait_output(m, "min-replicas-to-write")
 
 
-@scenario(120)
+@scenario(120, real_timers=True)
 def a_failover_continues_the_stream_under_the_new_replication_id(env):
     source, cluster = Replicated(env, REDIS_8), one_node(env)
     m = Migration(env, cluster, f"{source.sentinel.url}?master={source.NAME}").start()
@@ -522,7 +522,7 @@ def fill(source, count):
     return masters
 
 
-@scenario(120)
+@scenario(120, real_timers=True)
 def a_second_copy_of_one_shard_leaves_the_others_alone(env):
     source, cluster = SourceCluster(env, REDIS_7, SMALL_BACKLOG, replicas=0), one_node(env)
     keys = fill(source, 60)
@@ -535,7 +535,7 @@ def a_second_copy_of_one_shard_leaves_the_others_alone(env):
     expect([full_syncs(s) for s in source.masters()] == [1 + (s is behind) for s in source.masters()], m.output())
 
 
-@scenario(120)
+@scenario(120, real_timers=True)
 def a_slot_move_stops_the_migration_until_a_new_copy_is_requested(env):
     source, cluster = SourceCluster(env, REDIS_7, replicas=0), one_node(env)
     old = fill(source, 60)["k0"]

@@ -155,7 +155,7 @@ def edits_of_large_collections_need_no_copy(env, kind):
 for_kinds(edits_of_large_collections_need_no_copy)
 
 
-@scenario(120)
+@scenario(120, real_timers=True)
 def readers_of_the_mirror_see_whole_transactions(env):
     server, cluster = Server(env, REDIS_7), env.cluster(groups=4).up()
     mirror = promote(env, cluster, server).start()
@@ -331,7 +331,7 @@ def a_worker_that_is_still_blocked_at_the_server_takes_no_job(env):
         expect(isinstance(worker.reply(), Err) and server.do("LLEN", "jobs") == 1)
 
 
-@scenario(240)
+@scenario(240, real_timers=True)
 def the_mirror_follows_a_failover_of_its_server(env):
     servers, cluster = Replicated(env, REDIS_7), small_cluster(env)
     servers.url = f"{servers.sentinel.url}?master={servers.NAME}"
@@ -345,7 +345,7 @@ def the_mirror_follows_a_failover_of_its_server(env):
     expect_equal(contents(node), contents(servers.master()))
 
 
-@scenario(120)
+@scenario(120, real_timers=True)
 def mistakes_change_nothing(env):
     server, cluster, other = Server(env, REDIS_7), small_cluster(env), small_cluster(env)
     sharded = SourceCluster(env, REDIS_7, shards=1, replicas=0)

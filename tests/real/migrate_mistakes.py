@@ -120,7 +120,7 @@ def the_fallback_keeps_the_keys_of_a_source_that_restarts_empty(env):
     expect(not is_read_only(cluster) and contents(cluster.any()) == wanted)
 
 
-@scenario(120)
+@scenario(120, real_timers=True)
 def one_shard_that_restarts_empty_stops_the_migration(env):
     source, cluster = SourceCluster(env, REDIS_7, replicas=0), one_node(env)
     for key in (f"k{i}" for i in range(60)):

@@ -153,7 +153,7 @@ def verify_names_each_difference_and_repairs_it(env):
     tool(m, "--verify", "--timeout", "300ms", status=1, has=["bytes behind", "synod migrate is running"])
 
 
-@scenario(limit=600)
+@scenario(limit=600, real_timers=True)
 def random_states_are_equal_after_either_kind_of_copy(env):
     for kind in installed():
         source = Server(env, kind)
@@ -168,7 +168,7 @@ def random_states_are_equal_after_either_kind_of_copy(env):
             cluster.down()
 
 
-@scenario(limit=300, backends=("epoll",))
+@scenario(limit=300, backends=("epoll",), real_timers=True)
 def verify_names_only_real_differences_after_the_clock_was_ahead(env):
     if not env.options.clock:
         raise Skip("the clock-shifting library was not given (--clock)")
@@ -205,7 +205,7 @@ def a_value_that_exceeds_one_reply_is_compared(env):
     expect(cluster.any().do("SNAPSHOT", "LIST") == [])
 
 
-@scenario(limit=900)
+@scenario(limit=900, real_timers=True)
 def verify_under_load_reports_only_the_real_difference(env):
     for kind, shape in zip(installed(), (Replicated, Replicated, SourceCluster)):
         cluster, source = synod(env), shape(env, kind)
@@ -224,7 +224,7 @@ def verify_under_load_reports_only_the_real_difference(env):
 
 # ---- promotion ----
 
-@scenario(limit=600)
+@scenario(limit=600, real_timers=True)
 def no_write_is_acknowledged_and_lost(env):
     for kind in installed():
         cluster, source = synod(env), Replicated(env, kind)
@@ -365,7 +365,7 @@ def only_force_accepts_a_loss(env):
 
 # ---- the fallback ----
 
-@scenario(limit=900)
+@scenario(limit=900, real_timers=True)
 def the_fallback_survives_restarts_and_failovers(env):
     for kind, shape in [(kind, Replicated) for kind in installed()] + [(installed()[-1], SourceCluster)]:
         cluster, source = env.cluster(groups=2).up(), shape(env, kind)

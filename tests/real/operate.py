@@ -64,7 +64,7 @@ class RunningNode(Node):
         self.host, self.port, self.number = "127.0.0.1", port, number
 
 
-@scenario(backends=("epoll",))
+@scenario(backends=("epoll",), real_timers=True)
 def every_usage_error_is_reported_in_one_line(env):
     c = Local(env, nodes=1, groups=1)
     for args in (["node"], ["node", "nonsense"], ["node", "drain"], ["node", "drain", "0"], ["node", "drain", "1", "2"],
@@ -103,7 +103,7 @@ def a_local_node_finds_another_sentinel_port_if_the_usual_one_is_taken(env):
     expect(int(args[args.index("--sentinel-port") + 1]) > c.port + 20000, args)
 
 
-@scenario(limit=120, slow=True)
+@scenario(limit=120, slow=True, real_timers=True)
 def a_local_cluster_grows_shrinks_and_keeps_its_members_across_restarts(env):
     c = Local(env)
     with Load([c.node(n) for n in (1, 3)], threads=2) as load:
@@ -134,7 +134,7 @@ def a_local_cluster_grows_shrinks_and_keeps_its_members_across_restarts(env):
     load.check(c.node(4))
 
 
-@scenario(limit=120, slow=True)
+@scenario(limit=120, slow=True, real_timers=True)
 def a_lost_disk_is_replaced_at_its_address_and_a_dead_node_by_a_spare(env):
     c = Local(env)
     with Load([c.node(1)], threads=2) as load:

@@ -29,7 +29,7 @@ OUTAGE_ALERTS = {"SynodNodeUnreachable", "SynodGroupWithoutLeader", "SynodCluste
 
 
 def long_scenario(fn):
-    return scenario(backends=ONE)(fn) if "--long" in sys.argv else fn
+    return scenario(backends=ONE, real_timers=True)(fn) if "--long" in sys.argv else fn
 
 
 def http(address, path):
@@ -137,7 +137,7 @@ def terminate(n):
     expect(n.ended() == 0, n.log_text()[-300:])
 
 
-@scenario(limit=120, backends=ONE)
+@scenario(limit=120, backends=ONE, real_timers=True)
 def survivors_report_the_groups_that_two_stopped_nodes_took_down(env):
     lose_two_of_five(env, five(env), 3, terminate, lambda n: n.start())
 
@@ -368,7 +368,7 @@ def the_alert_about_a_clock_that_was_ahead_fires(env):
 
 # ---- the log, and a lost disk ----
 
-@scenario(backends=ONE)
+@scenario(backends=ONE, real_timers=True)
 def the_log_honours_its_level_and_format(env):
     c = env.cluster(nodes=1, log_mib=8)
     n = c.nodes[0]
@@ -415,7 +415,7 @@ def a_node_that_cannot_join_names_the_cause(env):
     expect(status.returncode == 1 and "state joining" in status.stdout and "moves-max" not in status.stdout, status.stdout)
 
 
-@scenario(backends=ONE)
+@scenario(backends=ONE, real_timers=True)
 def a_node_logs_that_it_bootstraps_its_own_cluster(env):
     c = env.cluster(nodes=1, log_mib=8)
     n = c.nodes[0]

@@ -49,7 +49,7 @@ def expect_all_failed(answers):
         expect(isinstance(reply, (Err, OSError)), " ".join(map(str, command)), "on the minority side returned", reply)
 
 
-@scenario(limit=120)
+@scenario(limit=120, real_timers=True)
 def a_node_that_joins_into_a_partition_joins_the_majority(env):
     """Node 1 is isolated and receives reconfiguration requests. Node 4 tries to join through node
     1, then joins through the majority.
@@ -93,7 +93,7 @@ def if_stable(groups):
     return groups if all(g["leader"] and len(g["replicas"]) == 3 for g in groups) else None
 
 
-@scenario(limit=180, slow=True)
+@scenario(limit=180, slow=True, real_timers=True)
 def only_the_majority_finishes_a_move_during_a_partition(env):
     """With four nodes and three replicas per group, one node is isolated while replicas move to and
     from it. It cannot change the configuration. The majority continues, and the cluster converges
@@ -208,20 +208,20 @@ def numbers(nodes):
     return [n.number for n in nodes]
 
 
-@scenario(limit=120, slow=True)
+@scenario(limit=120, slow=True, real_timers=True)
 def transfers_stay_atomic_while_the_main_leader_is_isolated(env):
     def cut(victim, rest):
         return apart([victim.number], numbers(rest)), rest
     run_bank_with_partitions(env, lead, cut, cut)
 
 
-@scenario(limit=120, slow=True)
+@scenario(limit=120, slow=True, real_timers=True)
 def transfers_stay_atomic_while_the_main_leader_cannot_send_or_cannot_receive(env):
     run_bank_with_partitions(env, lead, lambda victim, rest: (one_way([victim.number], numbers(rest)), rest),
                              lambda victim, rest: (one_way(numbers(rest), [victim.number]), rest))
 
 
-@scenario(limit=120, slow=True)
+@scenario(limit=120, slow=True, real_timers=True)
 def transfers_stay_atomic_and_continue_while_the_link_between_two_nodes_is_down(env):
     """Both nodes can reach the third, so leadership moves there and all clients are served."""
     def cut(victim, rest):

@@ -93,7 +93,7 @@ def join_behind_proxy(env, c):
     return n, proxy
 
 
-@scenario()
+@scenario(real_timers=True)
 def the_plaintext_handshake_is_refused_also_after_a_restart_and_without_a_map(env):
     c = with_secret(env, nodes=2)
     n = c.nodes[0].start()
@@ -110,7 +110,7 @@ def the_plaintext_handshake_is_refused_also_after_a_restart_and_without_a_map(en
     expect(not answers_the_plaintext_handshake(n.start()), "accepted without a cluster map")
 
 
-@scenario(backends=("epoll",))
+@scenario(backends=("epoll",), real_timers=True)
 def a_node_does_not_fall_back_to_plaintext_also_after_a_restart(env):
     c = with_secret(env, nodes=1, spares=1).up()
     stopped, n = c.nodes[0], c.joined(c.newcomer().start())
@@ -125,7 +125,7 @@ def a_node_does_not_fall_back_to_plaintext_also_after_a_restart(env):
     until(20, "the node logs the reason", lambda: "does not accept TLS with the cluster secret" in n.log_text())
 
 
-@scenario(limit=120, backends=("epoll",))
+@scenario(limit=120, backends=("epoll",), real_timers=True)
 def a_forwarded_connection_does_not_replace_the_connection_to_another_node(env):
     c = with_secret(env, nodes=1, spares=2).up()
     target, proxy = join_behind_proxy(env, c)
@@ -154,7 +154,7 @@ def another_tls_client_needs_the_documented_key(env):
     expect(not connects(), "a client without a key is accepted")
 
 
-@scenario(backends=("epoll",))
+@scenario(backends=("epoll",), real_timers=True)
 def a_certificate_does_not_replace_the_secret_and_tls_cluster_still_checks_both(env):
     c = with_secret(env, nodes=1, spares=1)
     certificates = [*Authority(env).server_args(), "--tls-cluster", "yes"]

@@ -89,7 +89,7 @@ class Workers(ThreadGroup):
         expect(self.fault is None, self.fault)
 
 
-@scenario(limit=120)
+@scenario(limit=120, real_timers=True)
 def each_job_is_done_once_while_leaders_die(env):
     c = env.cluster(groups=8).up()
     with Workers(c) as workers:
@@ -141,7 +141,7 @@ class BlockedClients:
         expect(not any(t.is_alive() for t in self.threads), "a client is still blocked")
 
 
-@scenario(limit=120)
+@scenario(limit=120, real_timers=True)
 def blocked_clients_see_no_error_when_leaders_die(env):
     c = env.cluster(groups=8).up()
     queues = [f"q{i}" for i in range(4)]
@@ -182,7 +182,7 @@ def snapshots_and_jobs_read_every_type(env):
     expect("b'499512.5'" in repr(summed), summed)
 
 
-@scenario(limit=180, backends=("epoll",), slow=True)
+@scenario(limit=180, backends=("epoll",), slow=True, real_timers=True)
 def concurrent_long_and_short_writes_lose_nothing(env):
     c = env.cluster(groups=1, log_mib=32).up()
     with Load(c.nodes, pause=0.001) as load:
@@ -196,7 +196,7 @@ def concurrent_long_and_short_writes_lose_nothing(env):
     c.expect_equal_digests()
 
 
-@scenario(limit=60, backends=("epoll",))
+@scenario(limit=60, backends=("epoll",), real_timers=True)
 def hash_fields_expire_and_stay_expired_after_a_restart(env):
     c = env.cluster(groups=4).up()
     a, b = c.nodes[0], c.nodes[1]
@@ -211,7 +211,7 @@ def hash_fields_expire_and_stay_expired_after_a_restart(env):
     c.expect_equal_digests(seconds=40)
 
 
-@scenario(limit=60)
+@scenario(limit=60, real_timers=True)
 def a_client_that_has_disconnected_takes_no_item(env):
     """The node is stopped meanwhile, so it finds the push and the end of the stream in one iteration of its loop."""
     n = env.cluster(nodes=1, groups=1).up().any()

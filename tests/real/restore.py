@@ -146,7 +146,7 @@ def full_backup(c):
     until(120, "the full backup completes", lambda: int(backup_info(c.any())["backup_last_full_ms"]) >= asked)
 
 
-@scenario(limit=120, backends=("epoll",))
+@scenario(limit=120, backends=("epoll",), real_timers=True)
 def a_restored_cluster_has_all_keys_scripts_users_and_settings_and_a_new_identity(env):
     target = [f"{env.dir}/backup"]
     old = backed_up_cluster(env, target, nodes=1, groups=2)
@@ -209,7 +209,7 @@ def small_backup(env, *options):
     return target, times
 
 
-@scenario(limit=120, backends=("epoll",))
+@scenario(limit=120, backends=("epoll",), real_timers=True)
 def a_failed_or_killed_restore_is_never_served_and_can_be_repeated(env):
     source, times = small_backup(env)
     c = env.cluster(nodes=1, groups=1, log_mib=8)
@@ -256,7 +256,7 @@ def voters(c):
     return [{r["node"] for r in g["replicas"]} for g in groups_of(c)]
 
 
-@scenario(limit=300, backends=("epoll",), slow=True)
+@scenario(limit=300, backends=("epoll",), slow=True, real_timers=True)
 def a_cluster_with_more_data_than_any_disk_is_restored_onto_the_same_disks(env):
     """Six nodes with 200 MiB each hold two replicas of 240 MiB. Half of that is in the full backup."""
     target, count, disk_mib = [f"{env.dir}/backup"], 3840, 200
@@ -394,7 +394,7 @@ def transfer_and_restore(env, target, faults, layouts):
     print(f"# the restores have {counts} transfers")
 
 
-@scenario(limit=180, backends=("epoll",))
+@scenario(limit=180, backends=("epoll",), real_timers=True)
 def restores_from_a_directory_have_exactly_the_transfers_of_their_time(env):
     transfer_and_restore(env, [f"{env.dir}/backup"], FAULTS[:5], [[(1, 1)], [(3, 2)], [(1, 1)]])
 

@@ -18,7 +18,7 @@ from s3_servers import Minio
 SCENARIOS.clear()  # restore.py has registered its own
 
 
-@scenario(limit=120, backends=("epoll",))
+@scenario(limit=120, backends=("epoll",), real_timers=True)
 def nodes_that_were_restored_to_different_times_form_no_cluster(env):
     source, times = small_backup(env)
     c = env.cluster(nodes=2, groups=1, log_mib=8)
@@ -34,7 +34,7 @@ def nodes_that_were_restored_to_different_times_form_no_cluster(env):
     expect(c.up(seconds=60).execute("GET", "planted-key") == b"first-planted-value")
 
 
-@scenario(limit=120, backends=("epoll",))
+@scenario(limit=120, backends=("epoll",), real_timers=True)
 def an_encrypted_backup_needs_its_key_and_is_restored_encrypted(env):
     keys = {name: ["--encryption-key-file", f"{env.dir}/{name}.key"] for name in ("old", "new", "both")}
     for name in ("old", "new"):
@@ -56,7 +56,7 @@ def an_encrypted_backup_needs_its_key_and_is_restored_encrypted(env):
     expect(c.up().execute("GET", "planted-key") == b"second-planted-value")
 
 
-@scenario(limit=900, backends=("epoll",))
+@scenario(limit=900, backends=("epoll",), real_timers=True)
 def restores_from_minio_to_20_random_times_have_exactly_the_transfers_of_their_time(env):
     minio = Minio(env)
     variables = mock.patch.dict(os.environ, minio.variables)
@@ -80,7 +80,7 @@ def restores_from_minio_to_20_random_times_have_exactly_the_transfers_of_their_t
     transfer_and_restore(env, [minio.target], faults, layouts)
 
 
-@scenario(limit=600, backends=("epoll",))
+@scenario(limit=600, backends=("epoll",), real_timers=True)
 def a_restore_stays_within_its_memory_budget(env):
     """The bases and the log each hold three times the budget, in values that do not compress."""
     budget_mib, value_bytes, batches = 128, 4096, 384

@@ -139,7 +139,7 @@ def without_owner(member):
     return member
 
 
-@scenario(limit=300, backends=("epoll",))
+@scenario(limit=300, backends=("epoll",), real_timers=True)
 def record_the_archive(env):
     if env.options.only != "record":
         raise Skip("runs only with --only record")

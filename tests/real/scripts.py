@@ -36,7 +36,7 @@ def client_of(n):
     return redis_py(host=host, port=int(port), socket_timeout=15, decode_responses=True)
 
 
-@scenario(limit=90)
+@scenario(limit=90, real_timers=True)
 def redis_py_registers_scripts(env):
     c = env.cluster(groups=8).up()
     clients = [client_of(n) for n in c.nodes]
@@ -64,7 +64,7 @@ def redis_py_registers_scripts(env):
     expect(client_of(c.nodes[1]).evalsha(incr.sha, 1, "a", 1) == 7, "a loaded script is missing after a restart")
 
 
-@scenario(limit=90)
+@scenario(limit=90, real_timers=True)
 def functions_are_called_through_any_node_while_leaders_die(env):
     c = env.cluster(groups=8).up()
     code = "#!lua name=bank\nredis.register_function('transfer', function(keys, ARGV)" + TRANSFER + "end)"
@@ -86,7 +86,7 @@ def functions_are_called_through_any_node_while_leaders_die(env):
     expect(c.nodes[2].do("FCALL", "transfer", 0, 1, 2, 1).startswith("ERR Function not found"))
 
 
-@scenario(limit=90)
+@scenario(limit=90, real_timers=True)
 def endless_scripts_are_aborted_and_delay_other_clients_only_briefly(env):
     c = env.cluster(groups=4).up()
     leader = c.leader_of("k")
@@ -149,7 +149,7 @@ def answers(r):
         return False
 
 
-@scenario(backends=("epoll",))
+@scenario(backends=("epoll",), real_timers=True)
 def fencing_tokens_increase_across_node_restarts(env):
     c = env.cluster().up()
     with open(os.path.join(os.path.dirname(__file__), "../../examples/locks.lua"), encoding="utf-8") as code:

@@ -104,7 +104,7 @@ def register(name, check, groups, *arguments):
     def test(env):
         check(env, groups, *arguments)
     test.__name__ = f"{name}_with_{'one_group' if groups == 1 else f'{groups}_groups'}"
-    scenario(limit=900, backends=("epoll",))(test)
+    scenario(limit=900, backends=("epoll",), real_timers=True)(test)
 
 
 if __name__ == "__main__":

@@ -70,7 +70,7 @@ def a_new_cluster_reports_no_crash(env):
         expect(not kinds & {"crash", "crashed", "fatal"}, kinds)
 
 
-@scenario(limit=180, backends=ONE_BACKEND)
+@scenario(limit=180, backends=ONE_BACKEND, real_timers=True)
 def one_command_line_bootstraps_joins_replaces_and_rejoins(env):
     c = seeded(env, 4, 4, "--initial-size", "3")
     a, b, lost, fourth = c.nodes
@@ -110,7 +110,7 @@ def one_command_line_bootstraps_joins_replaces_and_rejoins(env):
     expect((data / "lost+found").exists(), "lost+found stays in place")
 
 
-@scenario(limit=120, backends=ONE_BACKEND)
+@scenario(limit=120, backends=ONE_BACKEND, real_timers=True)
 def a_witness_is_replaced_and_a_running_node_is_not(env):
     c = seeded(env, 4, 3)
     a, b, witness, duplicate = c.nodes
@@ -135,7 +135,7 @@ def a_witness_is_replaced_and_a_running_node_is_not(env):
     until(30, "the new witness completes a majority", lambda: a.do("SET", "k", "v") == b"OK")
 
 
-@scenario(limit=60, backends=ONE_BACKEND)
+@scenario(limit=60, backends=ONE_BACKEND, real_timers=True)
 def a_node_waits_until_its_own_name_resolves_to_this_machine(env):
     if os.system("unshare --map-root-user --mount true 2>/dev/null"):
         raise Skip("needs a mount namespace")

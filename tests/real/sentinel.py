@@ -166,7 +166,7 @@ def drain_master(c, writers):
     return old
 
 
-@scenario(limit=200, backends=("epoll",))
+@scenario(limit=200, backends=("epoll",), real_timers=True)
 def clients_follow_a_master_that_is_killed_and_one_that_is_drained(env, own_port=True):
     c, writers = start(env, own_port)
     kill_master(c, writers)
@@ -206,5 +206,5 @@ def with_sentinel_close_clients_all_clients_leave_a_former_master(env):
 if __name__ == "__main__":
     for each in (the_client_ports_serve_as_sentinels_too, a_drain_causes_no_error_and_loses_no_job,
                  with_sentinel_close_clients_all_clients_leave_a_former_master) if LONG else ():
-        scenario(limit=200, backends=("epoll",))(each)
+        scenario(limit=200, backends=("epoll",), real_timers=True)(each)
     sys.exit(main())

@@ -56,7 +56,7 @@ def expect_error(reply, text):
     expect(isinstance(reply, Err) and text in reply, "expected an error with", text, "but got", repr(reply)[:200])
 
 
-@scenario(backends=BACKENDS[:1])
+@scenario(backends=BACKENDS[:1], real_timers=True)
 def a_small_budget_lowers_the_size_limits_until_it_is_raised(env):
     c = env.cluster(nodes=1, groups=4)
     node = c.nodes[0]
@@ -82,7 +82,7 @@ def a_small_budget_lowers_the_size_limits_until_it_is_raised(env):
         expect(not isinstance(node.do(*command), Err), command[0], "failed with a budget of 256 MiB")
 
 
-@scenario(limit=120, backends=BACKENDS[:1])
+@scenario(limit=120, backends=BACKENDS[:1], real_timers=True)
 def a_data_directory_keeps_its_data_when_the_profile_changes(env):
     c = env.cluster(nodes=1, groups=1, log_mib=12)
     node = c.nodes[0]
@@ -100,7 +100,7 @@ def a_data_directory_keeps_its_data_when_the_profile_changes(env):
         node.kill()
 
 
-@scenario(limit=240, backends=BACKENDS[:1])
+@scenario(limit=240, backends=BACKENDS[:1], real_timers=True)
 def a_small_witness_recovers_an_entry_larger_than_its_segments(env):
     c = env.cluster(nodes=2, groups=1, spares=1, log_mib=32).up()
     witness = c.newcomer()
@@ -126,7 +126,7 @@ def a_small_witness_recovers_an_entry_larger_than_its_segments(env):
     expect(c.execute("HGET", "k", 999, node=c.nodes[1], seconds=60) == fields[-1], "the entry was lost")
 
 
-@scenario(limit=120, backends=BACKENDS[:1])
+@scenario(limit=120, backends=BACKENDS[:1], real_timers=True)
 def a_small_follower_stores_and_recovers_an_entry_larger_than_its_segments(env):
     c = env.cluster(groups=1, log_mib=32)
     small = c.nodes[2]

@@ -86,7 +86,7 @@ def fair(c, ids, groups):
     return {i: (int(whole * 0.6), min(groups, int(whole * 1.4) + 1)) for i in ids}
 
 
-@scenario(limit=150)
+@scenario(limit=150, real_timers=True)
 def snapshot_transfers_complete_when_the_sender_or_receiver_is_killed(env):
     """One new node is killed repeatedly while it receives snapshots. The sender to a second new
     node is killed too. Both new nodes must receive all their replicas.

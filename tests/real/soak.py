@@ -467,7 +467,7 @@ def report(samples):
     return rising
 
 
-@scenario(limit=None, backends=("auto",))
+@scenario(limit=None, backends=("auto",), real_timers=True)
 def resources_level_off_under_a_constant_amount_of_live_data(env):
     if not env.options.minutes:
         raise Skip("make test SUITE=soak-real runs it")

@@ -48,7 +48,7 @@ def for_kinds(test, kinds=KINDS, limit=60):
     for kind in kinds:
         bound = functools.partial(test, kind=kind)
         bound.__name__ = f"{test.__name__}_with_{kind}"
-        scenario(limit)(bound)
+        scenario(limit, real_timers=True)(bound)
 
 
 def info(conn, section):

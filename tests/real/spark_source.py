@@ -28,7 +28,7 @@ from synod.spark import SynodDataSource, SynodWriter
 
 GUIDE = pathlib.Path(__file__).resolve().parents[2] / "docs/how-to/spark.md"
 TASK_ATTEMPTS = 3
-spark_scenario = scenario(limit=180, backends=("epoll",))
+spark_scenario = scenario(limit=180, backends=("epoll",), real_timers=True)
 
 
 @functools.cache

@@ -38,7 +38,7 @@ def expect_rejected(n, connect, why):
     until(10, f"the log contains '{why}'", is_logged, pause=0.3)
 
 
-@scenario(limit=120)
+@scenario(limit=120, real_timers=True)
 def small_and_large_values_pass_over_both_tls_versions_and_between_nodes(env):
     ca = Authority(env)
     c = secured(env, ca)
@@ -56,7 +56,7 @@ def small_and_large_values_pass_over_both_tls_versions_and_between_nodes(env):
     expect(c.wait_ready().execute("GET", "v", node=c.nodes[2]) == value and silent.rest() == b"")
 
 
-@scenario(backends=("epoll",))
+@scenario(backends=("epoll",), real_timers=True)
 def only_the_configured_versions_and_ciphers_are_used(env):
     ca = Authority(env)
     n = secured(env, ca, "--tls-protocols", "TLSv1.3", "--tls-ciphersuites", "TLS_AES_128_GCM_SHA256", nodes=1).nodes[0]
@@ -107,7 +107,7 @@ def unfinished_large_handshakes_use_bounded_memory_and_block_no_client(env):
     until(20, "a large handshake succeeds again", lambda: Conn((n.host, n.port + SHIFT), tls=large).do("PING") == b"PONG")
 
 
-@scenario(backends=("epoll",))
+@scenario(backends=("epoll",), real_timers=True)
 def a_certificate_selects_its_user_and_each_bad_one_logs_its_own_reason(env):
     ca = Authority(env)
     ann, revoked = ca.issue("ann"), ca.issue("revoked")
@@ -129,7 +129,7 @@ def a_certificate_selects_its_user_and_each_bad_one_logs_its_own_reason(env):
         expect(n.log_text().count("has expired or is not valid yet") == count, "the node has not warned at startup")
 
 
-@scenario(backends=("epoll",))
+@scenario(backends=("epoll",), real_timers=True)
 def certificates_are_reloaded_without_a_restart(env):
     ca = Authority(env)
     n = secured(env, ca, nodes=1).nodes[0]
@@ -146,7 +146,7 @@ def certificates_are_reloaded_without_a_restart(env):
     expect(k.do("PING") == b"PONG" and "expires in" not in run(status).stdout)
 
 
-@scenario(backends=("epoll",))
+@scenario(backends=("epoll",), real_timers=True)
 def config_set_changes_tls_settings_atomically(env):
     ca = Authority(env)
     n = secured(env, ca, "--audit-log", env.dir + "/audit", nodes=1).nodes[0]
@@ -168,7 +168,7 @@ def config_set_changes_tls_settings_atomically(env):
     expect_rejected(n, lambda: ca.conn(n), "did not return a certificate")
 
 
-@scenario(limit=120, backends=("epoll",))
+@scenario(limit=120, backends=("epoll",), real_timers=True)
 def the_ca_is_rotated_under_load_and_a_node_with_an_old_certificate_is_rejected(env):
     old, new, c = Authority(env), Authority(env, "new"), env.cluster()
     was, will = old.server_args()[1::2], new.server_args()[1::2]
@@ -234,7 +234,7 @@ def proxy(listener, port, traffic, corrupt_every=0):
             threading.Thread(target=forward, args=way, daemon=True).start()
 
 
-@scenario(backends=("epoll",))
+@scenario(backends=("epoll",), real_timers=True)
 def an_eavesdropper_between_nodes_sees_no_plaintext(env):
     for args in ([], [*Authority(env).server_args(), "--tls-cluster", "yes"], ["--secret-file"]):
         c, traffic = env.cluster(nodes=1, groups=1, spares=1), bytearray()
@@ -285,7 +285,7 @@ def client_and_http_traffic_cannot_be_read_or_modified(env):
     expect(k.do("KEYS", "*") == [b"planted"])
 
 
-@scenario(limit=120, backends=("epoll",))
+@scenario(limit=120, backends=("epoll",), real_timers=True)
 def the_secret_is_rotated_node_by_node(env):
     c = env.cluster()
     old, new = c.secret_file("old"), c.secret_file("new")

@@ -247,7 +247,7 @@ def trace_and_explain_show_the_phases_of_a_transaction(env):
     expect(received[-1] == [2, 2] and received[0].startswith(b"transaction over 2 groups"), received)
 
 
-@scenario(limit=60, backends=("epoll",), slow=True)
+@scenario(limit=60, backends=("epoll",), slow=True, real_timers=True)
 def a_mixed_pipeline_does_not_deadlock_during_failovers(env):
     """Pipelines single-group, cross-group and cluster-wide commands while leaders are paused. Some
     commands are resent and later ones wait for them, which must not deadlock. A deadlock shows as
@@ -369,18 +369,18 @@ def run_watched_counters(env, c, keys):
     print(f"# {done[0]} increments, {aborted[0]} aborted, {unknown[0]} unknown, while {died} nodes died; counters are {values}", flush=True)
 
 
-@scenario(limit=120)
+@scenario(limit=120, real_timers=True)
 def a_watched_counter_loses_no_increment(env):
     run_watched_counters(env, env.cluster(groups=4).up(), ["{t}counter"])
 
 
-@scenario(limit=120)
+@scenario(limit=120, real_timers=True)
 def watched_counters_in_two_groups_stay_equal(env):
     c = env.cluster(groups=4).up()
     run_watched_counters(env, c, spread(c, 2))
 
 
-@scenario(limit=120)
+@scenario(limit=120, real_timers=True)
 def transfers_keep_the_sum_while_leaders_die_and_groups_split(env):
     c = env.cluster(groups=2).up()
     accounts = [f"{{bank}}{i}" for i in range(10)]

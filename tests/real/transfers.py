@@ -11,7 +11,7 @@ from bank import Bank, recovery_seconds
 from harness import expect, main, scenario, until
 
 
-@scenario(limit=120)
+@scenario(limit=120, real_timers=True)
 def transfers_stay_atomic_while_nodes_are_killed_and_paused(env):
     c = env.cluster(groups=8).up()
     with Bank(c) as bank:
@@ -37,7 +37,7 @@ def transfers_stay_atomic_while_nodes_are_killed_and_paused(env):
           f"{stopped:.2f} s after SIGSTOP", flush=True)
 
 
-@scenario(limit=90)
+@scenario(limit=90, real_timers=True)
 def the_locks_of_a_dead_coordinator_are_released_soon(env):
     """The coordinator leads no group, so no election is needed and clients wait only for its locks.
     """
@@ -63,7 +63,7 @@ def the_locks_of_a_dead_coordinator_are_released_soon(env):
     print(f"# {bank.summary()}; service resumed {', '.join(f'{s:.2f}' for s in took)} s after kill -9 of the coordinator", flush=True)
 
 
-@scenario(limit=120, backends=("epoll",), slow=True)
+@scenario(limit=120, backends=("epoll",), slow=True, real_timers=True)
 def transfers_stay_atomic_while_groups_split_merge_and_move(env):
     c = env.cluster(groups=4, spares=1).up()
     with Bank(c) as bank:

@@ -182,7 +182,7 @@ def older(env, **kwargs):
     return c
 
 
-@scenario(backends=("epoll",))
+@scenario(backends=("epoll",), real_timers=True)
 def the_data_files_and_wal_of_the_previous_version_are_readable(env):
     c = env.cluster(nodes=1, groups=2, log_mib=8)
     with tarfile.open(os.path.join(BEFORE, "data.tar.xz")) as data:
@@ -209,7 +209,7 @@ def data_of_an_unsupported_version_is_refused_with_a_remedy(env):
             expect(done.returncode == 1 and "`synod export`" in done.stderr and "`synod import`" in done.stderr, version, done.stderr)
 
 
-@scenario(limit=300, backends=("epoll",), heavy=True)
+@scenario(limit=300, backends=("epoll",), heavy=True, real_timers=True)
 def a_loaded_cluster_is_upgraded_rolled_back_and_upgraded_permanently(env):
     c = older(env)
     c.security_args = ["--secret-file", c.secret_file()]
@@ -300,7 +300,7 @@ def plain(member):
     return None if os.path.basename(member.name).startswith(("LOG", "OPTIONS")) else member
 
 
-@scenario(backends=("epoll",))
+@scenario(backends=("epoll",), real_timers=True)
 def the_files_and_frames_of_the_previous_version_are_recorded(env):
     if env.options.only != "recorded":
         raise Skip("runs only with --only recorded")

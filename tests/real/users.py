@@ -157,7 +157,7 @@ def get(n, path, credentials=None):
         return error.code, ""
 
 
-@scenario(backends=("epoll",))
+@scenario(backends=("epoll",), real_timers=True)
 def an_invalid_acl_file_changes_nothing_and_the_rescue_user_restores_access(env):
     n, users, _ = node_with_acl_file(env)
     k = authenticated(n, "admin", "sesame1")
@@ -176,7 +176,7 @@ def an_invalid_acl_file_changes_nothing_and_the_rescue_user_restores_access(env)
     authenticated(n, "admin", "sesame1")
 
 
-@scenario(backends=("epoll",))
+@scenario(backends=("epoll",), real_timers=True)
 def the_audit_log_records_users_and_commands_and_no_password_is_stored(env):
     n, _, audit = node_with_acl_file(env)
     k, monitor = authenticated(n, "admin", "sesame1"), authenticated(n, "admin", "sesame1")
@@ -263,7 +263,7 @@ def prometheus_finds_no_fault_in_metrics_and_rules(env):
     run(["promtool", "check", "metrics"], input=get(n, "metrics", b"admin:sesame1")[1], check=True)
 
 
-@scenario(backends=("epoll",))
+@scenario(backends=("epoll",), real_timers=True)
 def a_node_without_a_majority_is_live_but_not_ready(env):
     c = env.cluster()
     n = c.nodes[0]
