@@ -28,6 +28,7 @@ SUITE  ?= default
 BEFORE ?=
 PREFIX ?= /usr/local
 RUN    ?=
+VERIFY ?=
 ARM64   = build-arm64
 
 .PHONY: all deps program simulator run test verify verify-full check format bench deb dist dist-arm64 \
@@ -48,7 +49,7 @@ program: $(BUILD)/build.ninja ## Build only the synod program
 simulator: $(BUILD)/build.ninja ## Build only the simulator, synod-sim
 	@ninja -C $(BUILD) synod-sim
 
-# The demo skips Sidekiq and Dask if their packages cannot be installed.
+# The demo skips redis-cli, Sidekiq and Dask if their packages cannot be installed.
 run: $(BUILD)/build.ninja ## Build and run the demo; RUN=--help lists its options
 	@tools/quiet "Building synod (the first build takes a few minutes)" \
 	    ninja -C $(BUILD) synod synod-demo
@@ -60,13 +61,13 @@ test: ## Run the deterministic tests and one real scenario per feature, or anoth
 	@tools/deps --test
 	@$(MAKE) --no-print-directory test-$(SUITE) SUITE=default
 
-verify: ## Run new simulator seeds, sanitizers, slow scenarios and some planted bugs; record it in tests/verified.tsv
+verify: ## The gate: fixed seeds, sanitizers and the changed planted bugs; VERIFY=--again repeats valid steps
 	@tools/deps --test
-	tools/verify
+	tools/verify $(VERIFY)
 
-verify-full: ## Run all planted bugs, 2,000 seeds and the long suites; continues an interrupted run
+verify-full: ## The gate of a release: all planted bugs, more seeds and the long suites
 	@tools/deps --test
-	tools/verify --full
+	tools/verify --full $(VERIFY)
 
 check: all ## Check formatting, source conventions and module layering
 	tools/deps --test

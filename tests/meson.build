@@ -12,6 +12,9 @@ cmocka = declare_dependency(link_with: static_library('unit_main', 'unit.c', dep
 # program of its own, `unit_NAME`. The timeout only detects hangs.
 unit_test = {'suite': 'unit', 'timeout': 300}
 
+# Debian's python3-redis is installed for this interpreter, and not for another python3 on the PATH.
+python3 = find_program('/usr/bin/python3', 'python3')
+
 subdir('base')
 subdir('paxos')
 subdir('txn')
@@ -32,3 +35,4 @@ subdir('host')
 subdir('sim')
 subdir('real')
 subdir('docs')
+subdir('tools')

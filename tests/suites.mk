@@ -70,7 +70,7 @@ test-console: program ## Test the web console in Chromium
 
 test-helm: program $(BUILD)/kubernetes ## Test the Helm chart's life cycle (needs root and micromamba)
 	@tools/deps --helm
-	PATH="$$PATH:$(CURDIR)/$(BUILD)/kubernetes/bin" tests/real/helm.py $(SYNOD) --io epoll
+	PATH="$$PATH:$(CURDIR)/$(BUILD)/kubernetes/bin" /usr/bin/python3 tests/real/helm.py $(SYNOD) --io epoll
 
 $(BUILD)/kubernetes: | $(BUILD)/build.ninja
 	micromamba create -y -q -p $(CURDIR)/$@ -c conda-forge \
@@ -120,7 +120,7 @@ $(BUILD)/spark: | $(BUILD)/build.ninja
 	    python=3.12 pyspark=4.1.2 openjdk=21 redis-py=7.4.0 dask-core pip setuptools
 
 test-upgrade: program ## Test a rolling upgrade, from the program BEFORE if it is set
-	tests/real/upgrade.py $(SYNOD) --long $(if $(BEFORE),--before $(BEFORE))
+	/usr/bin/python3 tests/real/upgrade.py $(SYNOD) --long $(if $(BEFORE),--before $(BEFORE))
 
 test-deb: deb ## Install the Debian package in three containers and test it (needs root)
 	@tools/deps --deb-test
@@ -136,7 +136,7 @@ test-debian-13: $(BUILD)/debian/trixie ## Run `make test` on HEAD in a fresh Deb
 
 test-container: $(BUILD)/debian/bookworm $(BUILD)/compose ## Build the image and run the Compose file (needs root and micromamba)
 	@tools/deps --container-test
-	PATH="$$PATH:$(CURDIR)/$(BUILD)/compose/bin" tests/real/container.py $(BUILD)/debian/bookworm
+	PATH="$$PATH:$(CURDIR)/$(BUILD)/compose/bin" /usr/bin/python3 tests/real/container.py $(BUILD)/debian/bookworm
 
 $(BUILD)/compose: | $(BUILD)/build.ninja
 	micromamba create -y -q -p $(CURDIR)/$@ -c conda-forge docker-compose=5.5.1
@@ -147,7 +147,7 @@ $(DEBIAN_ROOTS):
 
 test-arm64: program dist-arm64 $(ARM64)/machine ## Run the arm64 tarball in QEMU beside x86-64 nodes (needs root)
 	@tools/deps --arm64-test
-	tests/real/arm64.py $(SYNOD) --arm64 $(ARM64)
+	/usr/bin/python3 tests/real/arm64.py $(SYNOD) --arm64 $(ARM64)
 
 $(ARM64)/machine:
 	tools/sysroot $@ linux-image-cloud-arm64 busybox-static libc6

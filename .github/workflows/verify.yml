@@ -1,5 +1,5 @@
-# Runs `make verify` every night. The result is an artifact of the run and is not committed, so the
-# run's number selects new seeds and samples.
+# Runs the gate and then the search every night. The records are artifacts of the run and are not
+# committed, so the run's number selects new seeds.
 name: Verify
 
 on:
@@ -13,7 +13,7 @@ permissions:
 jobs:
   verify:
     runs-on: ubuntu-latest
-    timeout-minutes: 120
+    timeout-minutes: 180
     container:
       image: debian:12
       # The tests use io_uring, and the leak check uses ptrace.
@@ -27,14 +27,20 @@ jobs:
       - uses: actions/checkout@v4
         with:
           persist-credentials: false
+          fetch-depth: 0 # the gate compares the planted bugs with an earlier commit
       - name: Verify
         run: |
           tools/deps --test
-          tools/verify --skip "$GITHUB_RUN_NUMBER"
+          tools/verify
+      - name: Search
+        if: ${{ !cancelled() }}
+        run: tools/seeds --minutes 60 --skip "${GITHUB_RUN_NUMBER}000000"
       - uses: actions/upload-artifact@v4
         if: always()
         with:
           name: verify
           path: |
             tests/verified.tsv
-            build-verify
+            tests/seeds.tsv
+            tests/failed-seeds.tsv
+            build-verify/logs

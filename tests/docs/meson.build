@@ -1,9 +1,8 @@
 # Tests of the documentation: its links, and the commands in the README, the tutorial and some guides.
-docs_python = find_program('/usr/bin/python3', 'python3')
-test('docs-links', docs_python, suite: 'unit', timeout: 120, args: ['-B', files('links.py')])
+test('docs-links', python3, suite: 'unit', timeout: 120, args: ['-B', files('links.py')])
 foreach name, document : {'readme': 'README.md', 'tutorial': 'docs/tutorial.md', 'sentinel': 'docs/how-to/sentinel.md',
     'devices': 'docs/how-to/devices.md', 'edge-sites': 'docs/how-to/edge-sites.md', 'feeds': 'docs/how-to/feeds.md',
     'jobs': 'docs/how-to/jobs.md', 'search': 'docs/how-to/search.md', 'core-ideas': 'docs/concepts/core-ideas.md'}
-  test('docs-' + name, docs_python, suite: name == 'readme' ? 'real' : 'scenarios', timeout: 900, depends: synod_demo,
+  test('docs-' + name, python3, suite: name == 'readme' ? 'real' : 'scenarios', timeout: 900, depends: synod_demo,
     args: ['-B', files('commands.py'), synod, meson.project_source_root() / document])
 endforeach

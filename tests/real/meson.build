@@ -14,9 +14,6 @@ foreach file : unit_files
 endforeach
 
 if is_variable('synod')
-  # Prefer Debian's python3, because python3-redis is installed for it and not for another python3
-  # on the PATH.
-  python3 = find_program('/usr/bin/python3', 'python3')
   test('cli-redis', python3, suite: 'real', timeout: 120, depends: synod_demo,
     args: [files('cli_redis.py'), synod, files('../../examples/data/packages.sample')])
 
