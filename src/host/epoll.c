@@ -133,7 +133,8 @@ static void host_epoll_event(struct host *h, struct conn *c, uint32_t events)
     }
     if (events & EPOLLERR) { /* reported at once, even if reading is paused */
         int error = host_epoll_socket_error(c->fd);
-        if (!socket_error_spares_input(error, c->io.handler->ended)) return conn_broken(c, error ? error : -EIO);
+        if (!socket_error_spares_input(error, c->io.handler->ended))
+            return conn_broken(c, error ? error : -EIO);
     }
     if (events & (EPOLLRDHUP | EPOLLHUP)) c->hung_up = true;
     if (events & (EPOLLIN | EPOLLRDHUP | EPOLLHUP)) {

@@ -367,7 +367,8 @@ static void order(struct io_thread *t, struct order o)
     buf_append(&t->loop.orders, &o, sizeof o);
 }
 
-struct io_thread_socket *io_thread_adopt(struct io_thread *t, int fd, struct tls *tls, bool reset_is_end, void *owner)
+struct io_thread_socket *io_thread_adopt(struct io_thread *t, int fd, struct tls *tls,
+                                         bool reset_is_end, void *owner)
 {
     struct io_thread_socket *s = mem_alloc(sizeof *s);
     *s = (struct io_thread_socket){owner, tls, fd, reset_is_end, .window = IO_THREAD_WINDOW_BYTES};

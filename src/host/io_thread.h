@@ -56,7 +56,8 @@ uint64_t io_thread_cpu_ns(const struct io_thread *t);
 
 /* Lends a connected socket to the thread. `tls` is its established session, or NULL.
  * `reset_is_end` is as in socket_error.h. */
-struct io_thread_socket *io_thread_adopt(struct io_thread *t, int fd, struct tls *tls, bool reset_is_end, void *owner);
+struct io_thread_socket *io_thread_adopt(struct io_thread *t, int fd, struct tls *tls,
+                                         bool reset_is_end, void *owner);
 /* Sends `data`, which must not change until all of it is reported as sent or the socket is
  * released. The previous send must be complete. */
 void io_thread_send(struct io_thread *t, struct io_thread_socket *s, struct bytes data);

@@ -67,7 +67,8 @@ static void lend(struct host *h, struct conn *c)
     list_push(&ts->lent, &c->lent.link);
     c->place = CONN_ON_THREAD;
     c->lent.thread = least->thread;
-    c->lent.socket = io_thread_adopt(least->thread, c->fd, tls_conn_session(c), c->io.handler->ended, c);
+    c->lent.socket =
+        io_thread_adopt(least->thread, c->fd, tls_conn_session(c), c->io.handler->ended, c);
     c->lent.paused = c->lent.stalled = false;
     thread_conn_update_pause(c);
 }

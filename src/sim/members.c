@@ -609,7 +609,8 @@ void members_check_invariants(struct sim *s)
         check_id_is_unique(s, m);
         m->has_participated |= node_is_active(m->node);
         if (m->rejected && node_is_active(m->node))
-            sim_fail(s, SIM_AGREEMENT, "node %u participates although its disk was rejected", i + 1);
+            sim_fail(s, SIM_AGREEMENT, "node %u participates although its disk was rejected",
+                     i + 1);
         for (uint32_t g = 0; g < s->groups; g++) observe_group(s, m, g);
         check_ranges_disjoint(s, m);
         check_slow_heartbeats(s, m);

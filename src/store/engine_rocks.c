@@ -634,7 +634,7 @@ static void rocks_reclaim(struct engine *e)
 struct ingest {
     struct engine_rocks *engine;
     const struct planes *planes;
-    char **file; /* Paths of the finished files, followed by the open one. */
+    char **file;                 /* Paths of the finished files, followed by the open one. */
     struct rocks_extent *extent; /* The keys of each file. */
     size_t count;
     rocksdb_sstfilewriter_t *writer;
@@ -762,10 +762,8 @@ static void ingest_cover(struct ingest *g)
         if (key_is_below(last, g->extent[i].last)) last = g->extent[i].last;
     }
     ingest_open(g);
-    if (!g->error)
-        rocksdb_sstfilewriter_delete(g->writer, first.data, first.size, &g->error);
-    if (!g->error)
-        rocksdb_sstfilewriter_delete(g->writer, last.data, last.size, &g->error);
+    if (!g->error) rocksdb_sstfilewriter_delete(g->writer, first.data, first.size, &g->error);
+    if (!g->error) rocksdb_sstfilewriter_delete(g->writer, last.data, last.size, &g->error);
     ingest_finish(g);
     ingest_verify(g, g->count - 1);
     char *cover = g->file[g->count - 1];

@@ -5,8 +5,8 @@
  * assertions. This module upholds that rule, which RocksDB's choice of levels does not.
  *
  * INV-GATE-1: an ingestion that could enclose a compaction begins with a *cover file*. That file
- * deletes the first and the last key of the batch, and the batch's own files overwrite both. RocksDB
- * places the cover above everything in its range, and the other files above the cover.
+ * deletes the first and the last key of the batch, and the batch's own files overwrite both.
+ * RocksDB places the cover above everything in its range, and the other files above the cover.
  *
  * A cover costs the batch the deep levels that it could have taken, so most ingestions must do
  * without. The *gate* is a lock that lets no compaction start between the check and the ingestion.

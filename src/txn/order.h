@@ -93,7 +93,7 @@ enum order_trait {
     ORDER_HOLDS = 1 << 16,     /* A1 */
     ORDER_PUBLISHER = 1 << 17, /* order_publish was called for it */
 
-    ORDER_ROUTED = 1 << 18, /* for order_admit: S4 applies to it instead of A3 */
+    ORDER_ROUTED = 1 << 18,   /* for order_admit: S4 applies to it instead of A3 */
     ORDER_NOTIFIES = 1 << 19, /* for order_admit: A5; S3 does not apply to it */
 };
 

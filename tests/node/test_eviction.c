@@ -6,9 +6,9 @@
 #include "node/replica/replica.h"
 #include "redis/encoding/object.h"
 
-#define OK  "+OK\r\n"
+#define OK      "+OK\r\n"
 #define ABORTED "-EXECABORT Transaction discarded because of previous errors.\r\n"
-#define OOM "-OOM command not allowed when used memory > 'maxmemory'.\r\n"
+#define OOM     "-OOM command not allowed when used memory > 'maxmemory'.\r\n"
 /* With a key name of five characters, a key that is set by SET_KEY has KEY_BYTES live bytes. */
 #define SET_KEY   "SET %c%04d %068d%s"
 #define KEY_BYTES 100
@@ -850,7 +850,8 @@ TEST(a_full_database_rejects_a_write_when_multi_queues_it)
             client_check(k, "MULTI\r\nGET a\r\nSET a 1\r\nEXEC", OK QUEUED OOM ABORTED);
             client_check(k, "MULTI\r\nSELECT 2\r\nSET a 1\r\nSELECT 1\r\nSET a 1\r\nDISCARD",
                          OK QUEUED QUEUED QUEUED OOM OK);
-            client_check(k, "DEL large\r\nMULTI\r\nSET a 1\r\nEXEC", ":1\r\n" OK QUEUED "*1\r\n" OK);
+            client_check(k, "DEL large\r\nMULTI\r\nSET a 1\r\nEXEC",
+                         ":1\r\n" OK QUEUED "*1\r\n" OK);
         }
         cluster_deinit(&c);
     }

@@ -219,7 +219,11 @@ static void expect_messages_before_events(struct client *k, struct client *s)
         INCR_AND_PUBLISH " 2 b d 1",
     };
     static const char *const deletes[] = {
-        "DEL a", "DEL a e", "MULTI\r\nDEL a\r\nEXEC", "TRACE DEL a", "BEGIN\r\nDEL a\r\nCOMMIT",
+        "DEL a",
+        "DEL a e",
+        "MULTI\r\nDEL a\r\nEXEC",
+        "TRACE DEL a",
+        "BEGIN\r\nDEL a\r\nCOMMIT",
         "EVAL \"redis.call('del','a')\" 0",
     };
     for (size_t p = 0; p < COUNT_OF(publishes); p++) {

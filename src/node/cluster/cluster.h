@@ -244,7 +244,8 @@ bool merge_before_apply(struct group *g, const struct paxos_entry *e);
 bool rollback_detect(const struct node *n, const struct peer *p, const struct wire_hello *h);
 /* Rejects the connection `c` of a node whose disk has reverted to an older state (for example a
  * restored backup): stores the rejection, sends it an error and logs a warning. */
-void rollback_reject_peer(struct node *n, struct io_conn *c, struct peer *p, const struct wire_hello *h);
+void rollback_reject_peer(struct node *n, struct io_conn *c, struct peer *p,
+                          const struct wire_hello *h);
 /* Handles the error message `text` with which another node rejected this node's connection.
  * Arranges a restart and returns true in two cases: this node's disk has reverted to an older
  * state, or this node was rejected as an initial member but can join through --join instead.

@@ -163,7 +163,8 @@ static bool is_replaceable(struct node *n, uint16_t id)
     return n->lifecycle.active && n->ring.epoch;
 }
 
-void rollback_reject_peer(struct node *n, struct io_conn *c, struct peer *p, const struct wire_hello *h)
+void rollback_reject_peer(struct node *n, struct io_conn *c, struct peer *p,
+                          const struct wire_hello *h)
 {
     char text[200];
     struct identity_claim claim = claim_of(h);

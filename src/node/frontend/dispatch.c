@@ -249,7 +249,8 @@ static bool may_notify(const struct client *c, const struct command *cmd, const 
     return multi_count(c) < 0 && cmd->flags & CMD_WRITE && !publish_order_applies(n, cmd, a);
 }
 
-/* Returns true for a queued command that maxmemory rejects. A migration is exempt from the limit. */
+/* Returns true for a queued command that maxmemory rejects. A migration is exempt from the limit.
+ */
 static bool queues_into_full_database(const struct client *c, const struct command *cmd)
 {
     uint64_t full_dbs = c->node->replicas.db_limits.full_dbs;

@@ -1,5 +1,5 @@
-/* The settings of a connection under which one of its commands runs. They are copied from the client
- * once, and travel with the command to wherever it is evaluated. */
+/* The settings of a connection under which one of its commands runs. They are copied from the
+ * client once, and travel with the command to wherever it is evaluated. */
 #ifndef SYNOD_NODE_WIRE_CALLER_H
 #define SYNOD_NODE_WIRE_CALLER_H
 

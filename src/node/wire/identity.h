@@ -91,7 +91,8 @@ int identity_save(struct io *io, struct identity *id);
 /* Records a new start of the node's process (an incarnation) in its identity, under the given
  * random id. The caller must then save the identity to disk. */
 void identity_new_incarnation(struct identity *id, uint64_t random);
-/* Erases the incarnations recorded for other nodes, except for those that this node has rejected. */
+/* Erases the incarnations recorded for other nodes, except for those that this node has rejected.
+ */
 void identity_forget_peers(struct identity *id);
 /* Also erases every rejection of or by this node. Only an unsafe recovery may do that. */
 void identity_forget_rejections(struct identity *id);
