@@ -226,8 +226,7 @@ struct sim {
     /* The latency of a link between nodes and the time of a disk write, in the absence of faults.
      * Timeouts are based on latency_ns, which also covers the routes between zones. */
     uint64_t link_ns, latency_ns, write_ns;
-    /* The least work that index_rows_are_final has found unfinished, and when it first did. */
-    uint64_t index_work_left, index_progress_at;
+    uint64_t work_left;      /* see sim_condition */
     struct regions *regions; /* NULL except in SIM_REGIONS */
     struct member member[SIM_NODES_MAX];
     struct agreement agreement;

@@ -14,6 +14,7 @@
 #include "sim/workloads/overload.h"
 #include "sim/workloads/pubsub.h"
 
+#include "base/array.h"
 #include "node/wire/wire.h"
 #include "ring/layout.h"
 #include "sim/workloads/append.h"
@@ -42,10 +43,6 @@
 /* Longer than LIVENESS_BOUND because a node that has not noticed a client's disconnect keeps
  * retrying that client's transaction for up to 10 s. */
 #define CLIENTS_BOUND (2 * LIVENESS_BOUND)
-/* Between regions, each request of the last pipelines can need a round trip of its own. */
-#define PIPELINES_BOUND (POOL_CLIENTS_MAX * SIM_PIPELINE_MAX * 100 * MILLISECOND)
-/* The part of CLIENTS_BOUND that is for serving the overload workload's backlog. */
-#define BACKLOG_ALLOWANCE (2 * SECOND)
 /* A job may spend five failed snapshot attempts of 10 s each, and an unresponsive node times out
  * only after 30 s. */
 #define JOBS_BOUND (12 * LIVENESS_BOUND)
@@ -62,7 +59,6 @@
 #define FEEDS_BOUND       (9 * LIVENESS_BOUND)
 #define CONVERGENCE_BOUND (60 * SECOND)
 #define GROWTH_BOUND      (60 * SECOND)
-#define MERGE_BOUND       (10 * SECOND)
 #define SMALL_NODES_MAX   7 /* the limit of all modes except SIM_LARGE and SIM_WIDE */
 #define WIDE_NODES        70
 #define LARGE_NODES_MAX   11
@@ -391,12 +387,28 @@ static bool registers_done(struct sim *s, char *missing, size_t size)
     return registers_made_progress(s->registers, missing, size);
 }
 
-static bool clients_done(struct sim *s, char *missing, size_t size)
+static bool lists_done(struct sim *s, char *missing, size_t size)
+{
+    s->work_left = append_backlog(s->append);
+    return append_made_progress(s->append, missing, size);
+}
+
+static bool general_done(struct sim *s, char *missing, size_t size)
+{
+    s->work_left = general_backlog(s->general);
+    return general_made_progress(s->general, missing, size);
+}
+
+static bool overload_done(struct sim *s, char *missing, size_t size)
+{
+    s->work_left = overload_backlog(s->overload);
+    return overload_made_progress(s->overload, missing, size);
+}
+
+static bool others_done(struct sim *s, char *missing, size_t size)
 {
     return bank_made_progress(s->bank, missing, size) &&
-           append_made_progress(s->append, missing, size) &&
            snapshot_workload_made_progress(s->snapshots, missing, size) &&
-           general_made_progress(s->general, missing, size) &&
            queues_made_progress(s->queues, missing, size) &&
            caches_made_progress(s->caches, missing, size) &&
            readers_made_progress(s->readers, missing, size) &&
@@ -428,44 +440,56 @@ static bool jobs_cleaned_up(struct sim *s, char *missing, size_t size)
     return job_workload_is_clean(s->jobs, missing, size);
 }
 
-static uint64_t pipelines_backlog_ns(const struct sim *s)
+/* A condition, and the state of its countdown. */
+struct goal {
+    sim_condition *done;
+    uint64_t bound;
+    uint64_t least, least_at; /* the least work that it has reported, and when it first did */
+};
+
+/* Runs the world until all conditions hold, and returns NULL. If a countdown ends first, returns
+ * its goal, and describes the deficit in `missing`. */
+static const struct goal *pursue(struct sim *s, uint64_t began, struct goal *goals, size_t count,
+                                 char *missing, size_t size)
 {
-    uint64_t general = general_backlog_ns(s->general), lists = append_backlog_ns(s->append);
-    return general > lists ? general : lists;
+    for (bool waits = true; waits && !s->stop;) {
+        waits = false;
+        for (struct goal *g = goals; g < goals + count && !s->stop; g++) {
+            s->work_left = 0;
+            if (g->done(s, missing, size)) continue;
+            uint64_t work = s->work_left + 1, now = world_now(s->w);
+            if (!g->least || work < g->least) g->least_at = g->least ? now : began, g->least = work;
+            if (now >= g->least_at + regions_stretch(s, g->bound)) return g;
+            waits = true;
+        }
+        if (waits) run_for(s, 20 * MILLISECOND);
+    }
+    return NULL;
 }
 
-/* On a slow network, an earlier pipeline of searches or scripts can alone take most of
- * CLIENTS_BOUND, although its requests keep completing. So can the queues of indexes, because a
- * page may have only one key. Only these backlogs extend the bound. */
+static void await_all(struct sim *s, uint64_t began, struct goal *goals, size_t count)
+{
+    char missing[200];
+    const struct goal *late = pursue(s, began, goals, count, missing, sizeof missing);
+    if (late)
+        sim_fail(s, SIM_LIVENESS, "no progress for %u s without faults: %s",
+                 (unsigned)(regions_stretch(s, late->bound) / SECOND), missing);
+}
+
 void sim_await(struct sim *s, uint64_t began, uint64_t bound, sim_condition *done)
 {
-    char missing[200];
-    bound = regions_stretch(s, bound);
-    while (!s->stop && !done(s, missing, sizeof missing)) {
-        uint64_t backlog_ns = done == clients_done ? pipelines_backlog_ns(s) : 0;
-        if (done == index_rows_are_final && s->index_progress_at > began)
-            began = s->index_progress_at;
-        if (world_now(s->w) >= began + bound + (backlog_ns > bound / 2 ? backlog_ns : 0))
-            sim_fail(s, SIM_LIVENESS, "no progress after %u s without faults: %s",
-                     (unsigned)(bound / SECOND), missing);
-        run_for(s, 20 * MILLISECOND);
-    }
+    await_all(s, began, &(struct goal){done, bound}, 1);
 }
 
-/* On a slow network the backlog on the hot keys alone exceeds CLIENTS_BOUND, so requests that
- * complete extend the bound. A run that is fast, or that serves no client, gets no extension. */
-static void await_overload(struct sim *s, uint64_t began)
+/* The backlog of one workload does not excuse the others. */
+static void await_clients(struct sim *s, uint64_t began)
 {
-    char missing[200];
-    while (!s->stop && !overload_made_progress(s->overload, missing, sizeof missing)) {
-        uint64_t service_ns = overload_service_ns(s->overload);
-        uint64_t bound = regions_stretch(s, CLIENTS_BOUND);
-        if (service_ns > BACKLOG_ALLOWANCE) bound += service_ns - BACKLOG_ALLOWANCE;
-        if (world_now(s->w) >= began + bound)
-            sim_fail(s, SIM_LIVENESS, "no progress after %u s without faults: %s",
-                     (unsigned)(bound / SECOND), missing);
-        run_for(s, 20 * MILLISECOND);
-    }
+    struct goal goals[] = {{registers_done, LIVENESS_BOUND},
+                           {others_done, CLIENTS_BOUND},
+                           {lists_done, CLIENTS_BOUND},
+                           {general_done, CLIENTS_BOUND},
+                           {overload_done, CLIENTS_BOUND}};
+    await_all(s, began, goals, COUNT_OF(goals));
 }
 
 /* Returns the number of groups in the newest cluster map, or 0 if no running node has one. */
@@ -480,29 +504,26 @@ static uint32_t count_groups(const struct sim *s)
     return count;
 }
 
-/* Merges run one after the other, and each may need a move first. Each new minimum of the number of
- * groups therefore extends the bound. A cluster that keeps splitting and merging still fails. */
+/* Merges run one after the other, so the groups count as work. A cluster that keeps splitting and
+ * merging reaches no new minimum. */
+static bool has_converged(struct sim *s, char *missing, size_t size)
+{
+    uint32_t groups = count_groups(s);
+    s->work_left = groups ? groups : SIM_GROUPS_MAX;
+    return members_converged(s, missing, size) && lanes_converged(s, missing, size) &&
+           zones_converged(s, missing, size) && members_are_balanced(s, missing, size);
+}
+
 static void await_convergence(struct sim *s)
 {
     char missing[200];
-    uint64_t began = world_now(s->w), bound = regions_stretch(s, CONVERGENCE_BOUND);
-    uint32_t fewest = count_groups(s);
-    while (!s->stop && !(members_converged(s, missing, sizeof missing) &&
-                         lanes_converged(s, missing, sizeof missing) &&
-                         zones_converged(s, missing, sizeof missing) &&
-                         members_are_balanced(s, missing, sizeof missing))) {
-        uint32_t groups = count_groups(s);
-        if (groups && groups < fewest) {
-            fewest = groups;
-            bound += regions_stretch(s, MERGE_BOUND);
-        }
-        /* An idle feed writes all the time, so a distant follower may always be an entry behind. */
-        if (sim_has(s, SIM_WITH_FEEDS) && world_now(s->w) >= began + bound / 2) regions_approach(s);
-        if (world_now(s->w) >= began + bound)
-            sim_fail(s, SIM_LIVENESS, "the cluster has not converged after %u s: %s",
-                     (unsigned)(bound / SECOND), missing);
-        run_for(s, 20 * MILLISECOND);
-    }
+    struct goal goal = {has_converged, CONVERGENCE_BOUND / 2};
+    uint64_t began = world_now(s->w);
+    if (!pursue(s, began, &goal, 1, missing, sizeof missing)) return;
+    /* An idle feed writes all the time, so a distant follower may always be an entry behind. */
+    if (sim_has(s, SIM_WITH_FEEDS)) regions_approach(s);
+    goal.bound = CONVERGENCE_BOUND;
+    await_all(s, began, &goal, 1);
 }
 
 void sim_end_faults(struct sim *s, bool may_isolate)
@@ -553,9 +574,7 @@ static void phase_liveness(struct sim *s)
     job_workload_require_progress(s->jobs);
     backup_workload_require_progress(s->backup);
     uint64_t began = world_now(s->w);
-    sim_await(s, began, LIVENESS_BOUND, registers_done);
-    sim_await(s, began, CLIENTS_BOUND, clients_done);
-    await_overload(s, began);
+    await_clients(s, began);
     sim_await(s, began, JOBS_BOUND, jobs_done);
     sim_await(s, began, BACKUP_BOUND, backup_done);
     sim_await(s, began, LEADERS_BOUND, zones_leaders_follow_load);
@@ -574,7 +593,7 @@ static void phase_liveness(struct sim *s)
     await_convergence(s);
     append_require_final_reads(s->append);
     general_require_final_reads(s->general);
-    sim_await(s, world_now(s->w), CLIENTS_BOUND + (s->regions ? PIPELINES_BOUND : 0), clients_done);
+    await_clients(s, world_now(s->w));
     sim_await(s, world_now(s->w), FEEDS_BOUND, feeds_done);
     job_workload_start_cleanup(s->jobs);
     sim_await(s, world_now(s->w), CLEANUP_BOUND, jobs_cleaned_up);

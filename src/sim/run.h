@@ -5,6 +5,8 @@
 
 #include "sim/members.h"
 
+/* Returns true if it holds. Otherwise describes the deficit in `missing`, and may report the size
+ * of a backlog in s->work_left. */
 typedef bool sim_condition(struct sim *s, char *missing, size_t size);
 
 /* Draws the cluster, and creates its world and its empty disks. `standby` may be NULL. */
@@ -21,8 +23,8 @@ void sim_finish(struct sim *s);
 void sim_finish_read_only(struct sim *s);
 void sim_free(struct sim *s);
 
-/* Runs the world until `done` returns true. Fails the run if that takes longer than `bound` ns from
- * the time `began`. */
+/* Runs the world until `done` returns true. Fails the run once the work that is left has reached no
+ * new minimum for `bound` ns, counted from the time `began` at first. */
 void sim_await(struct sim *s, uint64_t began, uint64_t bound, sim_condition *done);
 
 #endif

@@ -98,7 +98,8 @@ static void audit_index(struct audit *a, struct view *v, const struct catalog_en
                  v->slot_lo, v->slot_hi);
 }
 
-/* Returns what is unfinished, or NULL. Sets *catalog to a nonzero hash of the replica's catalog. */
+/* Returns what is unfinished, or NULL. Sets *catalog to a nonzero hash of the replica's catalog,
+ * and s->work_left to its backlog. */
 static const char *audit_replica(struct member *m, uint32_t group, uint64_t *catalog)
 {
     struct shard *shard = group_find(m->node, group)->shard;
@@ -118,10 +119,7 @@ static const char *audit_replica(struct member *m, uint32_t group, uint64_t *cat
     for (struct reader r = reader_of(a.catalog.entries); catalog_next(&r, &e);)
         audit_index(&a, v, &e);
     *catalog = hash64(a.catalog.entries, 0) | 1;
-    if (a.work_left && (!m->s->index_work_left || a.work_left < m->s->index_work_left)) {
-        m->s->index_work_left = a.work_left;
-        m->s->index_progress_at = world_now(m->s->w);
-    }
+    m->s->work_left = a.work_left;
     map_deinit(&a.digests);
     sequential_free(copy);
     return a.unfinished;
@@ -139,6 +137,8 @@ bool index_rows_are_final(struct sim *s, char *missing, size_t size)
             if (first && catalog != first) unfinished = "has another catalog of indexes";
             first = catalog;
             if (!unfinished) continue;
+            /* The replicas that have not been audited weigh more than any backlog of this one. */
+            s->work_left += (uint64_t)((s->nodes - m->host) * SIM_GROUPS_MAX - g) << 32;
             snprintf(missing, size, "node %u, group %u %s", m->host + 1, s->group_id[g],
                      unfinished);
             return false;

@@ -74,7 +74,7 @@ void append_require_progress(struct append_workload *a)
         a->client[i].multi_required = a->client[i].script_required = true;
     a->percent[FEATURE_KILL] = 0;
     a->required_time = a->time;
-    a->required_at = world_now(a->pool.s->w);
+    a->backlog = client_pool_open_requests(&a->pool);
     client_pool_extend_timeout(&a->pool);
 }
 
@@ -87,13 +87,13 @@ void append_require_final_reads(struct append_workload *a)
 {
     if (!a) return;
     a->final_reads = true;
-    a->required_time = a->backlog_ns = 0;
+    a->required_time = a->backlog = 0;
     io_wake(a->pool.io);
 }
 
-uint64_t append_backlog_ns(const struct append_workload *a)
+uint32_t append_backlog(const struct append_workload *a)
 {
-    return a ? a->backlog_ns : 0;
+    return a ? a->backlog : 0;
 }
 
 bool append_made_progress(const struct append_workload *a, char *missing, size_t size)

@@ -583,6 +583,14 @@ void client_pool_deinit(struct client_pool *pool)
     }
 }
 
+uint32_t client_pool_open_requests(const struct client_pool *pool)
+{
+    uint32_t open = 0;
+    for (const struct sim_client *c = pool->client; c < pool->client + pool->count; c++)
+        if (c->request_name) open += c->requests - c->current;
+    return open;
+}
+
 void client_pool_extend_timeout(struct client_pool *pool)
 {
     pool->timeout_ns = regions_stretch(pool->s, 10 * SECOND);

@@ -149,6 +149,8 @@ void client_pool_start(struct client_pool *pool, struct sim *s);
 /* Frees the buffers of a pool's simulated clients. Call it after the main client workload was freed
  * with registers_free. */
 void client_pool_deinit(struct client_pool *pool);
+/* Returns the number of requests that have no outcome yet. */
+uint32_t client_pool_open_requests(const struct client_pool *pool);
 /* Raises the simulated clients' reply timeout to 10 s, for the final phase of the simulation, in
  * which no more faults are injected. */
 void client_pool_extend_timeout(struct client_pool *pool);

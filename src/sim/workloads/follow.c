@@ -57,6 +57,7 @@ struct follow_workload {
     int64_t applied, run; /* the highest that any reply has shown */
     uint32_t starts_in_flight;
     uint64_t begin_at, end_at; /* of the migration */
+    uint64_t started_at;       /* of the first reply to a START; 0 before it */
     uint64_t start_lost_at;    /* 0 if every START got its reply */
     uint64_t repeat_stop_at;
     int64_t stop_after; /* the last batch that is required; 0 before `end_at` */
@@ -358,6 +359,7 @@ static void on_result(void *ctx, struct sim_client *c, enum request_outcome how,
     if (how != SEEN_DONE) return on_failure(w, c, how, raw);
     struct parsed_reply got = reply_parse(raw);
     if (got.type == REPLY_TYPE_ERROR) return on_error(w, c, got.bytes);
+    if (f->sent == START && !w->started_at) w->started_at = world_now(c->pool->s->w);
     switch (f->sent) {
     case TAKEOVER: SIM_COUNT(c->pool->s, follow_takeovers); /* fall through */
     case START: raise_to(&w->run, got.number), f->must_start = false; break;
@@ -422,6 +424,11 @@ void follow_workload_free(struct follow_workload *w)
 }
 
 /* A node that was paused receives a lost START only now. */
+bool follow_workload_began_since(const struct follow_workload *w, uint64_t time)
+{
+    return w && (w->started_at ? w->started_at >= time : w->starts_in_flight > 0);
+}
+
 void follow_workload_finish(struct follow_workload *w)
 {
     if (w->start_lost_at) w->start_lost_at = world_now(w->tools.s->w);

@@ -27,6 +27,9 @@ struct follow_workload;
 struct follow_workload *follow_workload_new(struct sim *s, uint64_t fault_phase_ns);
 /* Call it after registers_free. `w` may be NULL. */
 void follow_workload_free(struct follow_workload *w);
+/* In a run without faults, returns true if the mode may have been turned on between the world's
+ * time `time` and now. `w` may be NULL. */
+bool follow_workload_began_since(const struct follow_workload *w, uint64_t time);
 /* Call it when the faults end. If the mode is still on, a few more batches follow before it ends.
  */
 void follow_workload_finish(struct follow_workload *w);

@@ -8,6 +8,7 @@
 #include "sim/checkers/serial_history.h"
 #include "sim/workloads/documents.h"
 #include "sim/workloads/feed.h"
+#include "sim/workloads/follow.h"
 #include "sim/workloads/general_copies.h"
 #include "sim/workloads/general_retries.h"
 #include "sim/workloads/grammar.h"
@@ -57,8 +58,8 @@ struct general {
     struct serial_request *with_token[TOKENS_KEPT];
     const char *policy; /* the eviction policy that has yet to be set, or NULL */
     bool quiet, final;
-    uint64_t quiet_at, backlog_ns; /* see general_backlog_ns */
-    uint64_t unread, reading;      /* bit sets of the keys whose final read is due, and is open */
+    uint32_t backlog;         /* see general_backlog */
+    uint64_t unread, reading; /* bit sets of the keys whose final read is due, and is open */
     /* Each run has its own mix. These are the chances in percent. */
     uint32_t pipelines, multis, begins, tokens, documents;
     enum focus focus;
@@ -376,7 +377,8 @@ static void check_healthy(struct general *w, const struct sim_client *c,
         return;
     }
     /* A migration may begin between two steps of a command that visits one group after another. */
-    if (how == SEEN_UNKNOWN &&
+    if (how == SEEN_UNKNOWN && r->kind == SERIAL_KEYSPACE &&
+        follow_workload_began_since(s->follow, p->began_at) &&
         strstr(c->first_error, "A step failed with: READONLY this cluster is following"))
         return;
     SIM_COUNT(s, general_healthy);
@@ -410,8 +412,7 @@ static void on_result(void *ctx, struct sim_client *c, enum request_outcome how,
     p->attempt[c->current]->received_at =
         raw.size ? world_peer_written_at_read(c->conn) : UINT64_MAX;
     if (r->has_token && chance(w, 70)) w->with_token[r->id % TOKENS_KEPT] = r;
-    if (w->quiet && !p->final_read && how == SEEN_DONE)
-        w->backlog_ns = world_now(w->pool.s->w) - w->quiet_at;
+    w->backlog -= w->backlog && !p->final_read && how == SEEN_DONE;
     if (p->final_read) w->reading &= ~(1ull << (p->final_read - 1));
     if (p->final_read && succeeded) w->unread &= ~(1ull << (p->final_read - 1));
     if (succeeded && r->step[0].command == command_named("dump") && raw.size < DUMP_BYTES_MAX) {
@@ -517,7 +518,7 @@ void general_stop_requests(struct general *w)
 {
     if (!w) return;
     w->quiet = true;
-    w->quiet_at = world_now(w->pool.s->w);
+    w->backlog = client_pool_open_requests(&w->pool);
     general_copies_stop_requests(w->copies);
     general_retries_stop_requests(w->retries);
     client_pool_extend_timeout(&w->pool);
@@ -531,9 +532,9 @@ void general_require_final_reads(struct general *w)
     }
 }
 
-uint64_t general_backlog_ns(const struct general *w)
+uint32_t general_backlog(const struct general *w)
 {
-    return w ? w->backlog_ns : 0;
+    return w ? w->backlog : 0;
 }
 
 bool general_made_progress(const struct general *w, char *missing, size_t size)

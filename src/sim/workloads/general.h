@@ -21,8 +21,8 @@ void general_free(struct general *w);
 void general_stop_requests(struct general *w);
 /* Makes the clients read every key. Call it once no other request can change the keys. */
 void general_require_final_reads(struct general *w);
-/* Returns for how long after general_stop_requests the earlier requests have been completing. */
-uint64_t general_backlog_ns(const struct general *w);
+/* Returns how many requests that were open at general_stop_requests have not succeeded. */
+uint32_t general_backlog(const struct general *w);
 /* Returns true if no request is open or still required. Otherwise describes one in `missing`. */
 bool general_made_progress(const struct general *w, char *missing, size_t size);
 

@@ -7,12 +7,6 @@
 #define BURST_EVERY (700 * MILLISECOND)
 #define BURST_LASTS (10 * MILLISECOND)
 
-/* An estimate of one transaction's turn on the hot keys, in multiples of the run's latency_ns and
- * write_ns. Both include jitter. A single client completes one increment per 1.08 s when latency_ns
- * is 39 ms and write_ns is 1 ms. */
-#define TURN_LATENCIES 27
-#define TURN_WRITES    8
-
 struct request_state {
     bool writes;
     int64_t floor; /* the highest value that any client had seen when the request was sent */
@@ -177,11 +171,9 @@ void overload_stop_requests(struct overload_workload *overload)
     if (overload) overload->quiet = true;
 }
 
-uint64_t overload_service_ns(const struct overload_workload *overload)
+uint32_t overload_backlog(const struct overload_workload *overload)
 {
-    if (!overload) return 0;
-    const struct sim *s = overload->burst[0].pool.s;
-    return overload->served * (TURN_LATENCIES * s->latency_ns + TURN_WRITES * s->write_ns);
+    return overload ? POOLS * POOL_CLIENTS_MAX - overload->served : 0;
 }
 
 bool overload_made_progress(const struct overload_workload *overload, char *missing, size_t size)

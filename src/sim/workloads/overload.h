@@ -20,11 +20,9 @@ void overload_free(struct overload_workload *overload);
  * complete one more request. */
 void overload_require_progress(struct overload_workload *overload);
 void overload_stop_requests(struct overload_workload *overload);
-/* Returns extra time, in ns, to allow for the liveness check: an estimate of how long the requests
- * completed since the check began took on this run's network and disks. The hot keys serve one
- * writer at a time, so the remaining clients may have waited that long. The time is bounded,
- * because a client pool stops sending after one success. */
-uint64_t overload_service_ns(const struct overload_workload *overload);
+/* Returns how many clients may still be served after the faults have ended. The hot keys have one
+ * writer at a time, and a pool stops sending after one success. */
+uint32_t overload_backlog(const struct overload_workload *overload);
 /* Returns true if every pool of clients has completed one request since the faults ended (the
  * liveness check). Otherwise names in `missing` a pool that has not. */
 bool overload_made_progress(const struct overload_workload *overload, char *missing, size_t size);
