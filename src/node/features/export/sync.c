@@ -11,7 +11,7 @@
  * Reads travel as notices of the client bus. The node sends a lost read again to the next node.
  *
  *   CLIENT_NOTICE_DUMP_READ   id:8, enum snapshot_walk_step:1, database:1, a blob per argument
- *   CLIENT_NOTICE_DUMP_REPLY  id:8, the reply in RESP2
+ *   CLIENT_NOTICE_DUMP_REPLY  id:8, enum outcome:1, enum failure:1, the reply in RESP2
  *
  * Threading: event loop only. */
 #include "node/features/export/export.h"
