@@ -139,7 +139,7 @@ foreach name, functions : {
   'proportion': ['memtable_next', 'memtable_prev', 'memtable_get', 'keys_database_bit', 'layers_shadow_estimate'],
   'read_ahead': ['layers_pin_range'],
   'search_lock': ['page_of', 'txn_may_run', 'group_can_write'],
-  'ways': ['failure_closes_connection'],
+  'ways': ['failure_closes_connection', 'clock_read', 'group_time_ms', 'queue_growth_check'],
 }
   file = 'test_@0@.c'.format(name)
   program = executable('unit_' + name, file, link_with: grammar_lib,

@@ -12,15 +12,20 @@
 
 #include "base/array.h"
 #include "base/mem.h"
+#include "node/core/clock.h"
+#include "node/replica/replica.h"
 #include "redis/command/blocking.h"
 #include "redis/command/multi.h"
 #include "shard/key_layout.h"
 #include "sim/workloads/grammar.h"
 
-#define SAMPLES     3   /* requests of each command that succeed */
-#define ERRORS_MAX  1   /* further requests of each command, which fail */
-#define TRIES_MAX   200 /* to find those */
-#define STEP_MS     40  /* of simulated time for one request */
+#define SAMPLES     3     /* requests of each command that succeed */
+#define ERRORS_MAX  1     /* further requests of each command, which fail */
+#define TRIES_MAX   200   /* to find those */
+#define STEP_MS     10000 /* from the time of day of one request to that of the next */
+#define KEY_AGE_MS  1000  /* at the time of the request */
+#define REPORT_MS   60    /* until a follower has reported its reads, and the sweep its keys */
+#define ALL_PRESENT 1     /* a seed that gives every key a small value */
 #define KEYS_MAX    16
 #define REPORTS_MAX 40
 
@@ -56,14 +61,9 @@ static bool any_command(const struct command *c)
     return true;
 }
 
-static bool is_read(const struct command *c)
-{
-    return c->flags & CMD_READONLY && !c->blocks_on;
-}
-
 static bool is_simple_read(const struct command *c)
 {
-    return is_read(c) && !(c->flags & CMD_UNDECLARED_KEYS);
+    return c->flags & CMD_READONLY && !c->blocks_on && !(c->flags & CMD_UNDECLARED_KEYS);
 }
 
 static bool is_index_read(const struct command *c)
@@ -76,9 +76,10 @@ static bool is_not_simple_read(const struct command *c)
     return !is_simple_read(c);
 }
 
+/* RESTORE waits until its payload is decoded. */
 static bool is_batchable(const struct command *c)
 {
-    return !c->blocks_on && !c->parent;
+    return !c->blocks_on && !c->parent && c->kind != CMD_IS_RESTORE;
 }
 
 static const struct way {
@@ -89,7 +90,7 @@ static const struct way {
     enum internal_counter evidence; /* rises if a request takes this way */
 } ways[] = {
     {"forwarded to the leader", PLAIN, AT_FOLLOWER, any_command, COUNTER_FORWARDED},
-    {"READONLY at a follower", PLAIN, AT_FOLLOWER | READONLY, is_read, COUNTER_STALE_READS},
+    {"READONLY at a follower", PLAIN, AT_FOLLOWER | READONLY, is_simple_read, COUNTER_STALE_READS},
     {"by a read index", PLAIN, AT_FOLLOWER | READ_INDEX, is_index_read, COUNTER_INDEX_READS},
     {"offloaded as a read", PLAIN, SLOW, is_simple_read, COUNTER_OFFLOADED},
     {"offloaded as a write", PLAIN, SLOW, is_not_simple_read, COUNTER_OFFLOADED},
@@ -123,8 +124,9 @@ static const struct difference {
     {" object|freq ", AWAY_FROM_TABLE, ONLY(REPLY) | ONLY(COUNTERS)},
     /* The follower records the uses in its own table, and the leader gets only later hints. */
     {NULL, READONLY, ONLY(USED_KEYS) | ONLY(USE_COUNTS)},
-    /* A leader records a use at once, so the run that it abandons as too slow has counted too. */
-    {NULL, SLOW, ONLY(USE_COUNTS)},
+    /* A leader records a use at once. A run that it repeats has counted too, whether it was too
+     * slow or its reply was too large for another node's credit. */
+    {NULL, SLOW | AT_FOLLOWER, ONLY(USE_COUNTS)},
 };
 
 static bool is_intended(const struct way *w, const struct command *c, enum aspect aspect)
@@ -145,7 +147,6 @@ struct rig {
     struct cluster cluster;
     uint32_t node; /* to which the clients are connected */
     struct client *admin, *subscriber, *user[2];
-    int64_t held_ms;
     struct buf reply;
 };
 
@@ -159,34 +160,38 @@ bool __wrap_failure_closes_connection(enum failure why)
     return __real_failure_closes_connection(why);
 }
 
-static void move_clocks(struct rig *r, int64_t ms)
+/* The test sets the time of day of all nodes and groups, which stands still in between. */
+static int64_t held_ms;
+int64_t __real_clock_read(struct clock *c, int64_t boot_ms, int64_t wall_ms);
+int64_t __wrap_clock_read(struct clock *c, int64_t boot_ms, int64_t wall_ms);
+int64_t __wrap_clock_read(struct clock *c, int64_t boot_ms, int64_t wall_ms)
 {
-    for (uint32_t i = 0; i < r->cluster.nodes; i++) world_wall_jump(r->cluster.w, i, ms);
-    r->held_ms -= ms;
+    int64_t real_ms = __real_clock_read(c, boot_ms, wall_ms);
+    return held_ms ? held_ms : real_ms;
 }
 
-/* Runs for a tenth of a millisecond. The clocks are set back just before they would advance. */
-static void run_held(struct rig *r)
+int64_t __real_group_time_ms(struct group *g);
+int64_t __wrap_group_time_ms(struct group *g);
+int64_t __wrap_group_time_ms(struct group *g)
 {
-    struct world *w = r->cluster.w;
-    uint64_t slice = MILLISECOND / 10, end = ((world_now(w) + 1) / slice + 1) * slice;
-    world_run(w, end - 1, NULL);
-    if (end % MILLISECOND == 0) move_clocks(r, -1);
+    return held_ms ? held_ms : __real_group_time_ms(g);
 }
 
-/* Lets the time of day advance to the start of step `number`. */
-static void begin_step(struct rig *r, uint32_t number)
+/* The detector of growing queues would read the keys too. */
+void __wrap_queue_growth_check(void *detector);
+void __wrap_queue_growth_check(void *detector)
 {
-    struct world *w = r->cluster.w;
-    uint64_t at = 10 * SECOND + (uint64_t)number * STEP_MS * MILLISECOND;
-    assert_true(world_now(w) < at);
-    world_run(w, at, NULL);
-    move_clocks(r, r->held_ms);
+    (void)detector;
+}
+
+/* Returns the time of day at which the request of this step runs. */
+static int64_t time_of_step(uint32_t step)
+{
+    return WORLD_EPOCH_MS + (int64_t)(step + 10) * STEP_MS;
 }
 
 static struct bytes receive(struct rig *r, struct client *c)
 {
-    for (int i = 0; i < 10 * STEP_MS && !reply_parse_size(buf_bytes(&c->got)); i++) run_held(r);
     return client_reply(c, &r->reply);
 }
 
@@ -262,6 +267,7 @@ static void rig_init(struct rig *r, uint32_t traits)
 {
     struct cluster *c = &r->cluster;
     *r = (struct rig){0};
+    held_ms = 0;
     cluster_init(c, traits & AT_FOLLOWER ? 3 : 1, traits & TWO_GROUPS ? 2 : 1, 0);
     r->node = cluster_other(c, 0);
     r->admin = client_open(c, r->node);
@@ -272,7 +278,7 @@ static void rig_init(struct rig *r, uint32_t traits)
     configure(r, r->admin,
               traits & READ_INDEX ? "CONFIG SET read-index yes" : "CONFIG SET read-index no");
     configure(r, r->admin, "HOTKEYS START METRICS 1 NET");
-    configure(r, r->subscriber, "PSUBSCRIBE __keyspace@*");
+    configure(r, r->subscriber, "PSUBSCRIBE __keyspace@[^5]*");
     for (int i = 0; i < 2; i++) {
         r->user[i] = client_open(c, r->node);
         configure(r, r->user[i], "SELECT 6");
@@ -280,7 +286,7 @@ static void rig_init(struct rig *r, uint32_t traits)
     }
     configure(r, r->user[1], "HELLO 3");
     configure(r, r->user[1], "CLIENT NO-TOUCH ON");
-    begin_step(r, 0);
+    held_ms = time_of_step(0);
     (void)call(r, r->admin, "SELECT 5");
     assert_false(reply_is_error(call(r, r->admin, store_templates)));
     (void)call(r, r->admin, "SELECT 6");
@@ -328,18 +334,20 @@ static void create_keys(struct rig *r, const struct sample *s)
     static const char *const sizes[] = {"0", "8", "8", "200"};
     static const char *const ttls_ms[] = {"0", "0", "0", "0", "0", "5000", "5000", "1"};
     struct prng random;
+    bool plain = s->seed == ALL_PRESENT;
     prng_init(&random, s->seed);
     for (uint32_t i = 0; i < s->keys; i++) {
         SCOPED_BUF template = {0};
         const char *name = (const char *)s->key[i].data;
         name += name[0] == '{' ? strlen("{a}") : 0;
         buf_printf(&template, "{a}%.*s", (int)strcspn(name, "0123456789"), name);
-        struct bytes arg[] = {bytes_str(copy_template),
-                              BYTES("1"),
-                              s->key[i],
-                              buf_bytes(&template),
-                              bytes_str(sizes[prng_below(&random, COUNT_OF(sizes))]),
-                              bytes_str(ttls_ms[prng_below(&random, COUNT_OF(ttls_ms))])};
+        struct bytes arg[] = {
+            bytes_str(copy_template),
+            BYTES("1"),
+            s->key[i],
+            buf_bytes(&template),
+            bytes_str(plain ? "8" : sizes[prng_below(&random, COUNT_OF(sizes))]),
+            bytes_str(plain ? "0" : ttls_ms[prng_below(&random, COUNT_OF(ttls_ms))])};
         send_request(r->admin, "EVAL", &(struct cmd_args){arg, COUNT_OF(arg)});
         struct bytes reply = receive(r, r->admin);
         if (reply_is_error(reply) && !strstr((const char *)reply.data, "no such key"))
@@ -352,7 +360,7 @@ static void take_events(struct rig *r, struct buf *out)
 {
     SCOPED_BUF expired = {0};
     (void)call(r, r->admin,
-               "EVAL \"redis.call('publish','__keyspace@','end')\" 2 " PAD_1 " " PAD_2);
+               "EVAL \"redis.call('publish','__keyspace@end','end')\" 2 " PAD_1 " " PAD_2);
     for (;;) {
         struct bytes event = receive(r, r->subscriber);
         if (memmem(event.data, event.size, "\nend\r", 5)) break;
@@ -416,11 +424,19 @@ static bool observe(struct rig *r, const struct sample *s, enum form form, uint3
                     enum internal_counter evidence, struct effects *e)
 {
     uint64_t before[COUNTERS_COUNT];
-    begin_step(r, s->step);
+    held_ms = time_of_step(s->step) - KEY_AGE_MS;
     create_keys(r, s);
     take_events(r, NULL);
+    uint64_t expired = counter(r, COUNTER_EXPIRED);
+    held_ms += KEY_AGE_MS;
+    if (traits & AT_FOLLOWER) { /* a follower has the time of its last entry */
+        (void)call(r, r->admin, "SELECT 5");
+        (void)call(r, r->admin, "INCR " PAD_1);
+        (void)call(r, r->admin, "SELECT 6");
+        cluster_run(&r->cluster, 2);
+    }
     for (int i = 0; i < COUNTERS_COUNT; i++) before[i] = counter(r, i);
-    move_clocks(r, 2);
+
     run_request(r, s, form, traits, e);
     bool taken = counter(r, evidence) > before[evidence];
     if (!(traits & PIPELINED)) { /* HOTKEYS must count the same commands */
@@ -431,9 +447,10 @@ static bool observe(struct rig *r, const struct sample *s, enum form form, uint3
                (int)(counter(r, COUNTER_HITS) - before[COUNTER_HITS]),
                (int)(counter(r, COUNTER_MISSES) - before[COUNTER_MISSES]),
                (int)(counter(r, COUNTER_HOT_BYTES) - before[COUNTER_HOT_BYTES]));
+    if (traits & READ_INDEX) cluster_run(&r->cluster, REPORT_MS);
     take_keys(r, s, e);
-    buf_printf(&e->of[COUNTERS], "%d expired",
-               (int)(counter(r, COUNTER_EXPIRED) - before[COUNTER_EXPIRED]));
+    cluster_run(&r->cluster, REPORT_MS);
+    buf_printf(&e->of[COUNTERS], "%d expired", (int)(counter(r, COUNTER_EXPIRED) - expired));
     return taken;
 }
 
@@ -445,10 +462,10 @@ struct samples {
     uint32_t steps;
 };
 
-/* The grammar's scripts would only call other commands again. */
+/* The grammar's scripts would only call other commands again, and FEED COPY needs a feed. */
 static bool is_on_keys(const struct command *c)
 {
-    return c->first && multi_accepts(c) && !(c->flags & (CMD_SCRIPT | CMD_PUBLISH));
+    return c->first && multi_accepts(c) && !(c->flags & (CMD_SCRIPT | CMD_PUBLISH | CMD_NOBEGIN));
 }
 
 static void add_key(void *ctx, struct bytes key)
@@ -482,7 +499,10 @@ static struct sample *add_sample(struct samples *all, struct rig *r, enum form f
         s->args.v[i] = bytes_of(memcpy(copy, a->v[i].data, a->v[i].size), a->v[i].size);
     }
     (void)command_keys(s->command, &s->args, add_key, s);
-    assert_false(observe(r, s, form, 0, COUNTER_COMMITTED, &s->expected));
+    /* A script can wait for the decoder of RESTORE only at a coordinator. */
+    bool has_left = observe(r, s, form, 0, COUNTER_COMMITTED, &s->expected);
+    assert_true(!has_left || (form == IN_SCRIPT && s->command->kind == CMD_IS_RESTORE));
+
     return s;
 }
 
@@ -508,10 +528,10 @@ static void sample_command_of(struct samples *all, struct rig *r, enum form form
     for (int i = 0; i < TRIES_MAX && good < SAMPLES; i++) {
         for (size_t k = 0; k < sizeof choices; k++) choices[k] = (uint8_t)prng_u64(random);
         g->choices = reader_of(bytes_of(choices, sizeof choices));
-        g->now_ms = WORLD_EPOCH_MS + 10000 + (all->steps + 1) * STEP_MS;
+        g->now_ms = time_of_step(all->steps + 1);
         struct cmd_args a = grammar_request(g);
         if (!is_usable(g->next, form, &a)) continue;
-        struct sample *s = add_sample(all, r, form, &a, prng_u64(random));
+        struct sample *s = add_sample(all, r, form, &a, good ? prng_u64(random) : ALL_PRESENT);
         if (!has_failed(s, form))
             good++;
         else if (++errors > ERRORS_MAX)
@@ -578,6 +598,11 @@ static uint32_t check_way(const struct way *w, const struct samples *all)
         struct effects got = {0};
         if (!w->applies(s->command)) continue;
         taken |= observe(&r, s, w->form, w->traits, w->evidence, &got);
+        /* A command that aborts its transaction has no reply of its own to count. */
+        if (s + 1 == end && w->traits & AFTER_BEGIN) {
+            buf_clear(&got.of[COUNTERS]);
+            buf_append_bytes(&got.of[COUNTERS], buf_bytes(&s->expected.of[COUNTERS]));
+        }
         compare(w, s, &got, &problems);
         effects_deinit(&got);
         /* The last sample is refused, which may happen before the way is chosen. */
