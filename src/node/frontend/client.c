@@ -309,6 +309,7 @@ static void close_after_error(struct client *c, size_t before)
  * true. `size` is the result of resp_parse for the `left` unparsed bytes. */
 static bool reject_bad_input(struct client *c, int64_t size, size_t left)
 {
+    if (size > 0 && size <= UNAUTHENTICATED_BYTES_MAX && !c->needs_auth) return c->closing;
     struct reply out = client_reply_writer(c);
     size_t before = c->replies.buf.size, bytes = size ? (size_t)size : left;
     if (size < 0)

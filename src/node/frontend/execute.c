@@ -154,7 +154,7 @@ static void evaluate_at_leader(struct client *c, const struct command *cmd,
     if (cmd->flags & CMD_WRITE) client_note_write(c, g->id);
     struct crash_note note = {.on_crash = last_reply_to_client, .ctx = c};
     crash_note_push(&note);
-    enum eval_result ran = replica_evaluate(g, cmd, a, *options, &out, &barrier);
+    enum eval_result ran = replica_evaluate(g, cmd, a, options, &out, &barrier);
     crash_note_pop(&note);
     switch (ran) {
     case EVAL_DONE:
@@ -188,8 +188,6 @@ void dispatch_group(struct client *c, const struct command *cmd, const struct cm
                     struct group *g, int32_t slot)
 {
     struct node *n = c->node;
-    struct reply out = client_reply_writer(c);
-    size_t before = c->replies.buf.size;
     uint64_t ms;
 
     struct eval_options options = options_of(c);
@@ -229,6 +227,8 @@ void dispatch_group(struct client *c, const struct command *cmd, const struct cm
         return;
     }
     if (obstacle == OBSTACLE_DISK_FULL) {
+        struct reply out = client_reply_writer(c);
+        size_t before = c->replies.buf.size;
         n->stats.refused_full++;
         reply_fail(&out, group_disk_full_failure(g));
         client_queue_reply(c, BARRIER_NONE, before);

@@ -55,8 +55,10 @@ static uint64_t assume_subscribers(const struct audience *a, struct view *v, uin
     return 1;
 }
 
-/* These two functions are in this file so that the compiler can inline them for a leader. */
-void evaluation_begin(struct node *n, const struct caller *who, enum site where, struct view *v)
+/* The next two functions are inlined where the site is a constant, which saves a GET at its leader
+ * 2 % of its instructions. */
+__attribute__((always_inline)) static inline void begin_at(struct node *n, const struct caller *who,
+                                                           enum site where, struct view *v)
 {
     static const struct audience unknown = {assume_subscribers};
     node_prepare_view(n, who->user_id, v);
@@ -84,7 +86,7 @@ void evaluation_begin(struct node *n, const struct caller *who, enum site where,
     }
 }
 
-void evaluation_end(struct node *n, const struct evaluated *e)
+__attribute__((always_inline)) static inline void end_at(struct node *n, const struct evaluated *e)
 {
     n->stats.evaluated += e->group != NULL;
     n->stats.expired += e->counts.expired;
@@ -114,10 +116,14 @@ void evaluation_end(struct node *n, const struct evaluated *e)
     }
 }
 
-void replica_apply_uses(struct node *n, struct bytes uses)
+void evaluation_begin(struct node *n, const struct caller *who, enum site where, struct view *v)
 {
-    access_apply_log(n->replicas.key_uses, uses, n->wall_ms);
-    slice_spend(n, 0, uses.size);
+    begin_at(n, who, where, v);
+}
+
+void evaluation_end(struct node *n, const struct evaluated *e)
+{
+    end_at(n, e);
 }
 
 struct evaluation {
@@ -246,7 +252,10 @@ static void run_command(void *ctx, struct view *v)
     size_t limit = replica_reply_max(r->group->node, r->command);
     v->reply_max = before + (r->o->reply_credit < limit ? r->o->reply_credit : limit);
     v->delayed_dbs = node_delayed_dbs(r->group->node, r->o->caller.db, r->o->more_dbs);
-    evaluation_begin(r->group->node, &r->o->caller, r->site, v);
+    if (r->site == SITE_LEADER)
+        begin_at(r->group->node, &r->o->caller, SITE_LEADER, v);
+    else
+        evaluation_begin(r->group->node, &r->o->caller, r->site, v);
     lookahead_enable(v, r->site == SITE_LEADER);
     v->touch = touch;
     v->touch_ctx = r;
@@ -414,7 +423,8 @@ static void notify_watchers(const struct evaluation *run, uint64_t seen_position
 }
 
 /* The reply starts at the offset `reply_at`. */
-static void report_command(const struct evaluation *run, size_t reply_at, uint64_t seed)
+static __attribute__((noinline)) void report_command(const struct evaluation *run, size_t reply_at,
+                                                     uint64_t seed)
 {
     const struct view *v = &run->group->node->view;
     const struct offload_result *offloaded = run->o->offloaded;
@@ -456,8 +466,8 @@ static uint64_t end_command(struct evaluation *run, size_t reply_at, uint64_t se
 
 /* Discards the output of a command that had no effect. Returns EVAL_DONE if it has replaced the
  * reply with an error. */
-static enum eval_result end_failed_command(struct evaluation *run, size_t reply_at,
-                                           enum shard_result result)
+static __attribute__((noinline)) enum eval_result
+end_failed_command(struct evaluation *run, size_t reply_at, enum shard_result result)
 {
     struct group *g = run->group;
     struct node *n = g->node;
@@ -505,47 +515,48 @@ static bool reads_all(const struct evaluation *run)
 }
 
 /* Ends an evaluation on the node's view. `began` is 0 if the run was not timed. */
-static inline void count_run(const struct evaluation *run, bool has_run, uint64_t seed,
-                             uint64_t began, size_t reply_bytes, struct read_usage *usage)
+__attribute__((always_inline)) static inline void
+count_run(const struct evaluation *run, enum site where, bool has_run, uint64_t seed,
+          uint64_t began, size_t reply_bytes, struct read_usage *usage)
 {
     struct node *n = run->group->node;
-    struct evaluated e = {run->site,
+    const struct view *logger = run->o->offloaded ? run->o->offloaded->view
+                                : usage           ? &n->view
+                                                  : NULL;
+    struct evaluated e = {where,
                           run->command,
                           run->args,
                           run->o->caller.db,
                           run->group,
                           usage,
+                          .counts = has_run ? n->view.counts : (struct view_counts){0},
+                          .uses = has_run && logger ? buf_bytes(&logger->uses) : (struct bytes){0},
                           .cpu_ns = began ? io_now(n->io) - began : 0,
                           .reply_bytes = reply_bytes,
                           .sampled = seed % SAMPLE_EVERY == 0};
-    if (has_run) {
-        e.counts = n->view.counts;
-        if (run->o->offloaded) e.uses = buf_bytes(&run->o->offloaded->view->uses);
-        if (usage) e.uses = buf_bytes(&n->view.uses);
-    }
     if (e.sampled && e.where == SITE_LEADER)
         latency_histogram_add(&n->command_stats.evaluate, e.cpu_ns / 1000);
-    evaluation_end(n, &e);
+    end_at(n, &e);
 }
 
 enum eval_result replica_evaluate(struct group *g, const struct command *cmd,
-                                  const struct cmd_args *a, struct eval_options o,
+                                  const struct cmd_args *a, const struct eval_options *o,
                                   struct reply *reply, struct reply_barrier *barrier)
 {
     struct node *n = g->node;
     struct buf *out = reply->out;
-    struct evaluation run = {cmd, a, *reply, g, &o, .site = SITE_LEADER};
+    struct evaluation run = {cmd, a, *reply, g, o, 0, SITE_LEADER, 0, 0};
     struct shard_task task = {.run = run_command,
                               .ctx = &run,
                               .reads_all = reads_all(&run),
-                              .block = o.block,
+                              .block = o->block,
                               .on_sealed = txn_is_group_command(cmd),
-                              .db = o.caller.db,
-                              .first_attempt = o.first_attempt};
+                              .db = o->caller.db,
+                              .first_attempt = o->first_attempt};
     struct reply_barrier watchers = {0};
     size_t before = out->size;
     uint64_t seen_position,
-        random = o.seed ? o.seed : prng_u64(&n->random),
+        random = o->seed ? o->seed : prng_u64(&n->random),
         began = random % SAMPLE_EVERY && !hot_session_is_active(n) ? 0 : io_now(n->io);
 
     io_set_activity(n->io, cmd->name, g->id);
@@ -568,7 +579,7 @@ enum eval_result replica_evaluate(struct group *g, const struct command *cmd,
     /* The router counts declared keys, and cannot know that such a script uses further slots. */
     if (run.slots > 1 && cmd->flags & CMD_SCRIPT && bytes_equal(a->v[2], BYTES("1")))
         n->stats.multi_slot++;
-    count_run(&run, result == SHARD_DONE, random, began, out->size - before, NULL);
+    count_run(&run, SITE_LEADER, result == SHARD_DONE, random, began, out->size - before, NULL);
     return EVAL_DONE;
 }
 
@@ -597,7 +608,7 @@ bool replica_follower_read(struct group *g, const struct command *cmd, const str
     size_t before = out->out->size;
     uint64_t random = prng_u64(&n->random), began = hot_session_is_active(n) ? io_now(n->io) : 0;
     if (read_applied(&run, 0, random) != EVAL_DONE) return false;
-    count_run(&run, true, random, began, out->out->size - before, NULL);
+    count_run(&run, SITE_FOLLOWER, true, random, began, out->out->size - before, NULL);
     return true;
 }
 
@@ -629,7 +640,7 @@ enum eval_result replica_index_read(struct group *g, const struct command *cmd,
         buf_truncate(out, before);
         return result;
     }
-    count_run(&run, true, random, began, out->size - before, usage);
+    count_run(&run, SITE_READ_INDEX, true, random, began, out->size - before, usage);
     if (n->config.callbacks.on_evaluation)
         replica_report(g,
                        &(struct node_evaluation){EVALUATION_AT_FOLLOWER, cmd, a, o->caller.db,

@@ -4,9 +4,10 @@
  * Hot keys are found with the algorithm of Misra and Gries ("Finding repeated elements", 1982),
  * which keeps every key that has more than 1/33 of the samples. Weights are halved every ten
  * seconds. */
-#include "node/replica/replica.h"
+#include "node/replica/site.h"
 #include "redis/internal/participant.h"
 #include "base/hash.h"
+#include "shard/access_table.h"
 #include "redis/internal/lock_args.h"
 
 #include <stdlib.h>
@@ -102,6 +103,12 @@ void sample_put_keys(struct buf *samples, const struct command *cmd, const struc
                      uint8_t db)
 {
     (void)command_keys(cmd, a, put_key, &(struct key_writer){samples, db | FIRST_KEY});
+}
+
+void replica_apply_uses(struct node *n, struct bytes uses)
+{
+    access_apply_log(n->replicas.key_uses, uses, n->wall_ms);
+    slice_spend(n, 0, uses.size);
 }
 
 void sample_remote_keys(struct node *n, struct bytes samples)

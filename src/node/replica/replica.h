@@ -364,10 +364,10 @@ struct eval_options {
 };
 /* Executes a command in a group that this node leads, and appends the reply to `out`. The reply may
  * be sent only once the conditions returned in *barrier hold, for example that the command's writes
- * are committed. The reply has at most o.reply_credit bytes; pass REPLY_MAX for no extra limit.
+ * are committed. The reply has at most o->reply_credit bytes; pass REPLY_MAX for no extra limit.
  * Pub/sub messages that the command published are left in node->view. */
 enum eval_result replica_evaluate(struct group *g, const struct command *cmd,
-                                  const struct cmd_args *a, struct eval_options o,
+                                  const struct cmd_args *a, const struct eval_options *o,
                                   struct reply *out, struct reply_barrier *barrier);
 /* Executes a read on a follower's applied state and appends the reply to `out`. Returns false, with
  * nothing appended, if the read cannot be completed from memory. */

@@ -121,13 +121,6 @@ static uint32_t take_compute_ns(struct client *c)
     return ns < UINT32_MAX ? (uint32_t)ns : UINT32_MAX;
 }
 
-uint32_t client_failure_facts(const struct client *c, const struct command *cmd)
-{
-    if (!cmd) return 0;
-    bool writes = cmd->flags & CMD_WRITE && !c->session;
-    return (writes ? ORDER_WRITES : 0) | (cmd->flags & CMD_ADMIN ? ORDER_ADMIN : 0);
-}
-
 /* The latest error may have been discarded, or may be inside an array. */
 static enum failure take_failure(struct client *c, size_t reply_start)
 {
@@ -146,14 +139,20 @@ static struct queued_reply *reply_add_buffered(struct client *c, struct reply_ba
     if (silent) c->replies.buf.size = reply_start;
     ASSERT(c->replies.buf.size - reply_start <= UINT32_MAX);
     struct queued_reply *a = reply_add(c);
+    /* With every field named, the compiler does not clear the whole entry first. */
     *a = (struct queued_reply){.barrier = barrier,
                                .size = (uint32_t)(c->replies.buf.size - reply_start),
                                .silent = silent,
                                .failure = why,
                                .began = c->node->now,
                                .command = c->last_command,
+                               .args_size = 0,
                                .request_bytes = c->replies.request_bytes,
-                               .compute_ns = take_compute_ns(c)};
+                               .compute_ns = take_compute_ns(c),
+                               .caller = client_caller(c),
+                               .slot = 0,
+                               .evaluated_command = NULL,
+                               .request = NULL};
     return a;
 }
 
@@ -179,7 +178,6 @@ void client_queue_evaluated(struct client *c, struct reply_barrier barrier, size
     for (uint32_t i = 0; i < args->count; i++) buf_blob(&c->replies.args_buf, args->v[i]);
     a->args_size = (uint32_t)(c->replies.args_buf.size - before);
     a->evaluated_command = cmd;
-    a->caller = client_caller(c);
     a->slot = (int16_t)slot;
     order_note_evaluated(&c->order, barrier.group, slot >= 0);
     if (a->failure) report_outcome(c, a, cmd);

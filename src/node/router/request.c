@@ -626,7 +626,7 @@ static enum eval_result run(struct request *r, struct group *g, bool cheap_only)
     struct reply out = request_clear_reply(r);
     struct crash_note note = {.on_crash = last_reply_to_request, .ctx = r};
     crash_note_push(&note);
-    enum eval_result result = replica_evaluate(g, r->command, &r->args, o, &out, &r->barrier);
+    enum eval_result result = replica_evaluate(g, r->command, &r->args, &o, &out, &r->barrier);
     crash_note_pop(&note);
     if (offloaded) offload_free(r);
     return result;

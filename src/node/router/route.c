@@ -137,9 +137,9 @@ int32_t route_slot(struct node *n, const struct command *cmd, const struct cmd_a
 }
 
 /* With `multi_slot`, only reports whether the command uses several slots, and does not count it. */
-static struct group *find_group(struct client *c, const struct command *cmd,
-                                const struct cmd_args *a, int32_t *slot, struct reply *out,
-                                bool *multi_slot)
+__attribute__((always_inline)) static inline struct group *
+find_group(struct client *c, const struct command *cmd, const struct cmd_args *a, int32_t *slot,
+           struct reply *out, bool *multi_slot)
 {
     struct node *n = c->node;
     struct key_locator k = {.n = n, .group = -1, .slot = -1};
