@@ -358,6 +358,20 @@ struct Source {
         *size = pages * PAGE_DATA_BYTES + last - AEAD_TAG_BYTES - HEADER_BYTES;
         return IOStatus::OK();
     }
+
+    /* Adds up the plaintext sizes of a file of records, as far as they are complete. */
+    IOStatus record_bytes(uint64_t *size) const
+    {
+        uint32_t head[2];
+        size_t got;
+        *size = 0;
+        for (uint64_t at = HEADER_BYTES;; *size += le32toh(head[0])) {
+            IOStatus s = read(at, sizeof head, reinterpret_cast<char *>(head), &got);
+            if (got < sizeof head || head[1] != ~head[0]) return s;
+            at += RECORD_HEAD_BYTES + le32toh(head[0]) + AEAD_TAG_BYTES;
+            if (at > disk_bytes) return s;
+        }
+    }
 };
 
 class PageReader : public FSRandomAccessFile
@@ -631,9 +645,12 @@ IOStatus EncryptedFileSystem::GetFileSize(const std::string &f, const IOOptions 
                                           IODebugContext *d)
 {
     IOStatus s = target()->GetFileSize(f, o, size, d);
-    if (!s.ok() || format_for(f) != Format::PAGES) return s;
+    bool is_manifest = name_of(f).starts_with("MANIFEST");
+    if (!s.ok() || (format_for(f) != Format::PAGES && !is_manifest)) return s;
     Source source;
     s = source.open(target(), f, FileOptions());
+    if (s.ok() && source.header.format == Format::RECORDS && is_manifest)
+        return source.record_bytes(size);
     return s.ok() && source.header.format == Format::PAGES ? source.data_bytes(size) : s;
 }
 
@@ -645,7 +662,8 @@ IOStatus EncryptedFileSystem::GetChildrenFileAttributes(const std::string &dir, 
 {
     IOStatus s = target()->GetChildrenFileAttributes(dir, o, r, d);
     for (size_t i = 0; s.ok() && i < r->size(); i++)
-        (void)GetFileSize(dir + "/" + (*r)[i].name, o, &(*r)[i].size_bytes, d);
+        if (format_for((*r)[i].name) == Format::PAGES)
+            (void)GetFileSize(dir + "/" + (*r)[i].name, o, &(*r)[i].size_bytes, d);
     return s;
 }
 

@@ -79,7 +79,8 @@ class EncryptedFileSystem : public rocksdb::FileSystemWrapper
                                IODebugContext *d) override;
     IOStatus NewLogger(const std::string &f, const IOOptions &o,
                        std::shared_ptr<rocksdb::Logger> *r, IODebugContext *d) override;
-    /* Returns the size of an SST's plaintext. Other files have their size on disk. */
+    /* Returns the plaintext size of an SST or a manifest. Other files have their size on disk.
+     * When RocksDB 9.10 closes, it replaces a manifest whose size is not what it has written. */
     IOStatus GetFileSize(const std::string &f, const IOOptions &o, uint64_t *size,
                          IODebugContext *d) override;
     IOStatus GetChildrenFileAttributes(const std::string &dir, const IOOptions &o,
