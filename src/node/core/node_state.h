@@ -167,7 +167,7 @@ struct node_stats {
      * coordinated. */
     uint64_t txn_committed, txn_retried, txn_aborted;
     uint64_t lock_conflicts; /* attempts, in groups led here, that found a key locked */
-    uint64_t txn_stalled; /* attempts that released their locks early (txn_stall.c) */
+    uint64_t txn_stalled;    /* attempts that released their locks early (txn_stall.c) */
     /* Runs of scripts on a stack of their own, their waits for locks or rows, the turns that they
      * used up, and the scripts that SCRIPT KILL aborted (coordinator/eval/txn_script.c). */
     uint64_t scripts_paused, script_waits, script_yields, scripts_killed;
