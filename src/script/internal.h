@@ -138,7 +138,7 @@ struct script_engine {
     /* The latest failure of a redis.call that was not that command's own error. If the script ends
      * with any error afterwards, it fails for the same reason. */
     enum failure refusal;
-    enum failure call_failure; /* Of the reply of the current redis.call(). */
+    enum failure call_failure; /* The reason why the current redis.call() has failed. */
     /* The Lua thread that is executing: the main state `lua` or a coroutine. */
     lua_State *running;
     uint32_t stride; /* The number of instructions between two checks of the limits. */

@@ -10,7 +10,7 @@
  *
  * A cover costs the batch the deep levels that it could have taken, so most ingestions must do
  * without. The *gate* is a lock that lets no compaction start between the check and the ingestion.
- * Nobody holds it while a compaction runs. With RocksDB before 7.10, there is no gate.
+ * A running compaction does not hold the gate. With RocksDB before 7.10, there is no gate.
  *
  * Threading: any thread. A thread holds at most one gate. */
 #ifndef SYNOD_STORE_ROCKS_GATE_H

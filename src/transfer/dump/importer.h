@@ -30,7 +30,7 @@ struct importer_counts {
     uint64_t uncertain; /* Steps that were resent although the first attempt may still succeed. */
     uint64_t bytes;     /* Bytes of completed requests. */
     char error[512];
-    enum error_code code; /* Of the error that has rejected the latest key. */
+    enum error_code code; /* The code of the error that rejected the latest key. */
 };
 
 /* Creates an importer for the cluster of the node at `address`, and sets *databases to its

@@ -20,7 +20,7 @@ struct key_copy {
     int64_t expire_ms;  /* A Unix time, or -1 if the key does not expire. */
     char replication_id[SOURCE_ID_MAX];
     int64_t offset;
-    enum error_code code; /* Of the error that caused KEY_COPY_REFUSED, or ERROR_NONE. */
+    enum error_code code; /* The error code behind KEY_COPY_REFUSED, or ERROR_NONE. */
     char expire_text[24]; /* Storage for key_copy_command(). */
 };
 
