@@ -40,5 +40,5 @@ redis_lib = static_library('synod_redis',
   files('search/vector.c', 'search/vector_bits.c', 'search/code_table.c'),
   files('search/document.c', 'search/record.c', 'search/schema.c', 'search/term.c', 'search/text.c'),
   files('command/key_spec.c', 'command/unsupported.c'),
-  include_directories: inc, dependencies: [base_dep, reply_parse_dep, ring_dep, view_dep, txn_dep, job_dep, rdb_dep, json_dep, crypto, utf8proc, stemmer, libm])
-redis_dep = declare_dependency(link_with: redis_lib, dependencies: [base_dep, reply_parse_dep, ring_dep, view_dep, txn_dep, job_dep, rdb_dep, json_dep, crypto, utf8proc, stemmer, libm])
+  include_directories: inc, dependencies: [base_dep, reply_parse_dep, paxos_dep, ring_dep, view_dep, txn_dep, job_dep, rdb_dep, json_dep, crypto, utf8proc, stemmer, libm])
+redis_dep = declare_dependency(link_with: redis_lib, dependencies: [base_dep, reply_parse_dep, paxos_dep, ring_dep, view_dep, txn_dep, job_dep, rdb_dep, json_dep, crypto, utf8proc, stemmer, libm])

@@ -763,6 +763,39 @@ TEST(a_new_owner_does_not_wait_again_for_a_dead_node)
     cluster_deinit(&c);
 }
 
+/* Regression test (simulator seed 26307082). */
+TEST(a_snapshot_serves_jobs_and_readers_after_all_replicas_have_moved)
+{
+    struct cluster c;
+    SCOPED_BUF reply = {0};
+    char id[17], line[100];
+    cluster_init(&c, 2, 1, 1);
+    uint32_t from = cluster_leader(&c, 0), to = 1 - from;
+    struct client *k = client_open(&c, to), *old = client_open(&c, from);
+    fill(k);
+    request_text(k, &reply, "SNAPSHOT CREATE");
+    assert_int_equal(sscanf((const char *)reply.data, "$16 %16s", id), 1);
+    client_check(k, "DEL p:7", ":1\r\n");
+    world_enter(c.w, from); /* so that the new replica does not replay the snapshot's entry */
+    assert_true(group_flush(c.member[from].node->group[0]));
+    world_leave(c.w, from);
+    cluster_run(&c, 1000);
+    client_sendf(k, "SYNOD GROUP MOVE 0 %u %u", from + 1, to + 1);
+    client_expect(k, "+OK\r\n");
+    cluster_run(&c, 5000);
+    assert_null(c.member[from].node->group[0]->shard);
+
+    (void)snprintf(line, sizeof line, "JOB RUN SUM FIELD size SNAPSHOT %s", id);
+    expect_one(k, line, "sum", SUM);
+    (void)snprintf(line, sizeof line, "SNAPSHOT SPLITS %s 1", id);
+    expect_text(k, line, c.member[from].listen);
+    client_sendf(k, "SNAPSHOT DROP %s", id);
+    client_expect(k, ":1\r\n");
+    cluster_run(&c, 3000);
+    expect_text(old, "INFO everything", "snapshot_pins:0");
+    cluster_deinit(&c);
+}
+
 /* ---- invalid commands ---- */
 
 TEST(invalid_job_commands_get_errors_that_state_the_expected_input)

@@ -327,7 +327,7 @@ void replica_drop(struct group *g)
     log_hooks_replica_stopping(g);
     transfer_end(g);
     group_stop(g);
-    pins_drop(g);
+    if (MUTANT(move_drops_snapshot)) pins_drop(g);
     g->lifecycle.dropping = true;
     group_mark_active(g);
     g->leader_hint = 0;

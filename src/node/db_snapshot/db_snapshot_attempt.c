@@ -17,6 +17,7 @@
 struct group_result { /* one group's replies */
     uint32_t group;
     uint64_t leadership, position, frozen_ns;
+    uint16_t node[PAXOS_MEMBERS_MAX];
     struct buf rows;
 };
 
@@ -112,9 +113,10 @@ static void put_row(const struct snapshot_attempt *c, struct buf *out)
     for (uint32_t i = 0; i < c->count; i++) {
         const struct group_result *p = &c->group[i];
         if (s.freeze_ns < p->frozen_ns) s.freeze_ns = p->frozen_ns;
-        db_snapshot_part_put(&part,
-                             &(struct db_snapshot_meta_part){p->group, c->state[i].slot_lo,
-                                                             c->state[i].slot_hi, p->position});
+        struct db_snapshot_meta_part one = {p->group, c->state[i].slot_lo, c->state[i].slot_hi,
+                                            p->position};
+        memcpy(one.node, p->node, sizeof one.node);
+        db_snapshot_part_put(&part, &one);
     }
     put_included_txns(c, &in);
     s.part = buf_bytes(&part);
@@ -174,6 +176,8 @@ static bool parse_freeze_reply(struct snapshot_attempt *c, uint32_t i, struct re
     c->group[i].leadership = reader_u64(r);
     c->state[i].slot_lo = reader_u16(r);
     c->state[i].slot_hi = reader_u16(r);
+    for (int k = 0; k < PAXOS_MEMBERS_MAX && reader_remaining(r); k++)
+        c->group[i].node[k] = reader_u16(r);
     return !r->bad;
 }
 

@@ -17,10 +17,10 @@
 uint32_t snapshot_range_count(const struct db_snapshot_meta_part *p, int64_t desired);
 void snapshot_range(const struct db_snapshot_meta_part *p, uint32_t ranges, uint32_t k,
                     uint16_t *lo, uint16_t *hi);
-/* Stores in `node` the ids of the nodes that are known to hold a copy of the group's data, and so
- * may serve snapshot reads. Returns their number, which is at most PAXOS_MEMBERS_MAX. The leader
- * comes last, because it is the busiest. */
-uint32_t snapshot_replica_nodes(struct node *n, uint32_t group, uint16_t *node);
+/* Stores in `node` the ids of the nodes that had the part's data when the snapshot was taken. They
+ * keep it even if the group moves or merges. Returns their number, which is at most
+ * PAXOS_MEMBERS_MAX. The group's leader comes last, because it is the busiest. */
+uint32_t snapshot_part_nodes(struct node *n, struct db_snapshot_meta_part part, uint16_t *node);
 
 struct snapshot_stream;
 

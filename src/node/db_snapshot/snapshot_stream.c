@@ -338,22 +338,21 @@ enum snapshot_result snapshot_databases(struct snapshot_stream *s, uint64_t *dbs
 
 /* ---- ranges and their nodes ---- */
 
-uint32_t snapshot_replica_nodes(struct node *n, uint32_t group, uint16_t *node)
+uint32_t snapshot_part_nodes(struct node *n, struct db_snapshot_meta_part part, uint16_t *node)
 {
-    const struct group *g = group_find(n, group);
+    const struct group *g = group_find(n, part.group);
     uint16_t leader = g ? group_leader_node(g) : 0;
     uint32_t count = 0;
-    bool leads = false;
-    for (int i = 0; g && i < g->config.count; i++) {
-        const struct paxos_member *m = &g->config.member[i];
-        /* A new witness is a learner at first. */
-        if (m->role == PAXOS_WITNESS || node_row(n, m->node)->witness ||
-            !node_client_address(n, m->node)[0])
-            continue;
-        if (m->node == leader)
+    bool leads = false, is_recorded = part.node[0] && !MUTANT(snapshot_sought_at_new_members);
+    for (int i = 0; !is_recorded && g && i < g->config.count; i++)
+        part.node[i] = g->config.member[i].node;
+    for (int i = 0; i < PAXOS_MEMBERS_MAX && part.node[i]; i++) {
+        uint16_t id = part.node[i];
+        if (node_row(n, id)->witness || !node_client_address(n, id)[0]) continue;
+        if (id == leader)
             leads = true;
         else
-            node[count++] = m->node;
+            node[count++] = id;
     }
     if (leads) node[count++] = leader;
     return count;

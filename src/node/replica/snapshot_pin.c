@@ -2,8 +2,9 @@
  *
  * A state is pinned when the snapshot's SNAP entry is applied, even if the snapshot is later
  * aborted. A snapshot exists only if group 0 has a row for it, so readers check that row first. A
- * pin ends when it expires, when the snapshot is dropped, when the replica leaves, or when the node
- * stops. A restarted node that replays the SNAP entry pins the state again.
+ * pin ends when it expires, when the snapshot is dropped, or when the node stops. It outlives its
+ * replica, because the group's new members lack it. A restarted node that replays the SNAP entry
+ * pins the state again.
  *
  * The row in group 0 decides how long a
  * state is kept (db_snapshot/snapshot_lease.c). The pin's own deadline then matters only while

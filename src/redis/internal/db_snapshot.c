@@ -1,6 +1,7 @@
 /* The internal commands that create database snapshots and manage their metadata; see
  * db_snapshot.h. */
 #include "redis/internal/db_snapshot.h"
+#include "paxos/msg.h"
 #include "base/array.h"
 #include "base/assert.h"
 #include "base/mutant.h"
@@ -11,9 +12,12 @@
 #include "redis/command/tables.h"
 #include "shard/key_layout.h"
 
-#define ROW_VERSION 2
-#define ROW_HEAD    35 /* bytes before the count of parts */
-#define ERR_BAD     "ERR malformed internal snapshot request from another node; this is a bug in synod"
+#define ROW_VERSION               3
+#define PART_BYTES                (16 + 2 * PAXOS_MEMBERS_MAX)
+#define ROW_VERSION_WITHOUT_NODES 2
+#define PART_BYTES_WITHOUT_NODES  16
+#define ROW_HEAD                  35 /* bytes before the count of parts */
+#define ERR_BAD                   "ERR malformed internal snapshot request from another node; this is a bug in synod"
 
 /* ---- encoding ---- */
 
@@ -56,23 +60,25 @@ void db_snapshot_part_put(struct buf *out, const struct db_snapshot_meta_part *p
     buf_u16(out, p->slot_lo);
     buf_u16(out, p->slot_hi);
     buf_u64(out, p->position);
+    for (int k = 0; k < PAXOS_MEMBERS_MAX; k++) buf_u16(out, p->node[k]);
 }
 
 struct db_snapshot_meta_part db_snapshot_part_get(const struct db_snapshot_meta *s, uint32_t i)
 {
     ASSERT(i < s->parts);
-    struct reader r = reader_of(
-        bytes_of(s->part.data + (size_t)i * DB_SNAPSHOT_PART_BYTES, DB_SNAPSHOT_PART_BYTES));
+    size_t size = s->part.size / s->parts;
+    struct reader r = reader_of(bytes_of(s->part.data + i * size, size));
     struct db_snapshot_meta_part p = {.group = reader_u32(&r)};
     p.slot_lo = reader_u16(&r);
     p.slot_hi = reader_u16(&r);
     p.position = reader_u64(&r);
+    for (int k = 0; k < PAXOS_MEMBERS_MAX && reader_remaining(&r); k++) p.node[k] = reader_u16(&r);
     return p;
 }
 
 void db_snapshot_meta_put(struct buf *out, const struct db_snapshot_meta *s)
 {
-    buf_u8(out, ROW_VERSION);
+    buf_u8(out, s->part.size == s->parts * PART_BYTES ? ROW_VERSION : ROW_VERSION_WITHOUT_NODES);
     buf_u64(out, s->id);
     buf_u64(out, s->created_ms);
     buf_u64(out, s->expires_ms);
@@ -95,9 +101,11 @@ bool db_snapshot_meta_get(struct bytes in, struct db_snapshot_meta *s)
     s->node = reader_u16(&r);
     s->job = reader_u64(&r);
     uint64_t parts = reader_varint(&r);
-    if (r.bad || version != ROW_VERSION || !parts || parts > SLOT_COUNT) return false;
+    bool is_known = version == ROW_VERSION || version == ROW_VERSION_WITHOUT_NODES;
+    if (r.bad || !is_known || !parts || parts > SLOT_COUNT) return false;
     s->parts = (uint32_t)parts;
-    s->part = reader_take(&r, (size_t)parts * DB_SNAPSHOT_PART_BYTES);
+    s->part =
+        reader_take(&r, parts * (version == ROW_VERSION ? PART_BYTES : PART_BYTES_WITHOUT_NODES));
     s->committed_txns = reader_take(&r, reader_remaining(&r));
     return !r.bad && s->committed_txns.size % DB_SNAPSHOT_TXN_ID_BYTES == 0;
 }
@@ -151,6 +159,9 @@ void db_snapshot_cmd_freeze(struct view *v, const struct cmd_args *a, struct rep
     buf_u64(&b, v->leader.leadership);
     buf_u16(&b, v->slot_lo);
     buf_u16(&b, v->slot_hi);
+    struct paxos_config config;
+    if (paxos_config_decode(v->leader.config, &config))
+        for (int i = 0; i < config.count; i++) buf_u16(&b, config.member[i].node);
     reply_bulk(out, buf_bytes(&b));
 }
 

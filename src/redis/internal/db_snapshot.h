@@ -10,7 +10,7 @@
  * - SNAPSHOT-ATTEMPT ttl_ms job: makes the leader's node coordinate one attempt. Replies with the
  *   snapshot's metadata row, which the sender must PUT.
  * - FREEZE id [extra_ms]: reserves the group (txn/freeze.h). Replies with a bulk string:
- *   leadership:8 slot_lo:2 slot_hi:2.
+ *   leadership:8 slot_lo:2 slot_hi:2, and node:2 for each member of the group.
  * - SNAP id leadership ttl_ms: starts the freeze and appends a SNAP entry to the log, if the group
  *   is still reserved. Replies once the entry is proposed. Each replica retains its state at that
  *   entry.
@@ -33,14 +33,15 @@
  *   dropped.
  * - SNAPSHOT-READ LEASES: replies with id:8 remaining_ms:8 for each live snapshot.
  *
- * The metadata row is version:1 (2), id:8, created_ms:8, expires_ms:8, freeze_ns:8 (the longest
+ * The metadata row is version:1 (3), id:8, created_ms:8, expires_ms:8, freeze_ns:8 (the longest
  * freeze of any group), node:2 (the coordinator), job:8 (the owning job, or 0 for a user's
  * snapshot) and the number of parts (LEB128). Each part follows as group:4 slot_lo:2 slot_hi:2
- * position:8. The row ends with who:8 seq:8 of each transaction whose prepared records count as
- * committed in the snapshot. */
+ * position:8 and seven times node:2, which version 2 lacks. The row ends with who:8 seq:8 of each
+ * transaction whose prepared records count as committed in the snapshot. */
 #ifndef SYNOD_REDIS_INTERNAL_DB_SNAPSHOT_H
 #define SYNOD_REDIS_INTERNAL_DB_SNAPSHOT_H
 
+#include "paxos/paxos.h"
 #include "redis/command/command.h"
 #include "txn/db_snapshot.h"
 #include "txn/freeze.h"
@@ -78,13 +79,11 @@ struct db_snapshot_meta {
     uint16_t node;
     uint64_t job; /* the job that created the snapshot for its own use; 0 if none */
     uint32_t parts;
-    /* Each replication group's slots and log index, encoded in DB_SNAPSHOT_PART_BYTES bytes. */
-    struct bytes part;
+    struct bytes part; /* the encoded parts; see db_snapshot_part_get */
     /* The ids of the prepared transactions that count as committed in the snapshot,
      * DB_SNAPSHOT_TXN_ID_BYTES bytes each. */
     struct bytes committed_txns;
 };
-#define DB_SNAPSHOT_PART_BYTES   16
 #define DB_SNAPSHOT_TXN_ID_BYTES 16
 /* One replication group's part of a database snapshot: its hash slots [slot_lo, slot_hi), and the
  * log index at which its state was captured. */
@@ -92,6 +91,8 @@ struct db_snapshot_meta_part {
     uint32_t group;
     uint16_t slot_lo, slot_hi;
     uint64_t position;
+    /* The group's members at that position, followed by zeroes. All are 0 in version 2. */
+    uint16_t node[PAXOS_MEMBERS_MAX];
 };
 void db_snapshot_part_put(struct buf *out, const struct db_snapshot_meta_part *p);
 struct db_snapshot_meta_part db_snapshot_part_get(const struct db_snapshot_meta *s, uint32_t i);

@@ -237,13 +237,14 @@ static int distance_of(struct node *n, uint16_t node)
 
 /* Writes the addresses of the nodes that hold a group's part, the near ones first. Among those, the
  * leader is last. `rotation` selects the first follower, to spread the readers. */
-static void put_nodes(const struct client *c, uint32_t group, uint32_t rotation, struct reply *out)
+static void put_nodes(const struct client *c, struct db_snapshot_meta_part part, uint32_t rotation,
+                      struct reply *out)
 {
     struct node *n = c->node;
     uint16_t node[PAXOS_MEMBERS_MAX];
-    uint32_t count = snapshot_replica_nodes(n, group, node), followers = count;
-    const struct group *g = group_find(n, group);
-    if (count && node[count - 1] == group_leader_node(g)) followers--;
+    uint32_t count = snapshot_part_nodes(n, part, node), followers = count;
+    const struct group *g = group_find(n, part.group);
+    if (g && count && node[count - 1] == group_leader_node(g)) followers--;
     reply_array(out, count);
     for (int distance = 0; distance <= 2; distance++) {
         for (uint32_t i = 0; i < count; i++) {
@@ -279,7 +280,7 @@ static void handle_splits(struct snapshot_lookup *q, const struct db_snapshot_me
             (void)snprintf(text, sizeof text, "%u-%u", lo, hi - 1);
             reply_array(out, 2);
             reply_bulk_str(out, text);
-            put_nodes(q->r->client, p.group, rotation++, out);
+            put_nodes(q->r->client, p, rotation++, out);
         }
     }
 }

@@ -8,6 +8,7 @@
 #include "base/key_table.h"
 #include "node/features/jobs/gather.h"
 #include "node/features/jobs/jobs.h"
+#include "redis/internal/db_snapshot.h"
 #include "redis/internal/job.h"
 
 /* The availability of one node (possibly this one) for running tasks, as reported to the jobs'
@@ -68,7 +69,7 @@ void jobs_meta_calls_free(struct node *n);
 /* ---- a job that this node schedules ---- */
 
 struct job_range {
-    uint32_t group;
+    struct db_snapshot_meta_part part;
     uint16_t slot_lo, slot_hi;
 };
 

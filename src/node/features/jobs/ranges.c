@@ -7,11 +7,12 @@
 
 #define RANGES_TARGET 64 /* The approximate number of map tasks. Each group gets at least one. */
 
-static void range_add(struct owned_job *o, uint32_t group, uint16_t lo, uint16_t hi)
+static void range_add(struct owned_job *o, struct db_snapshot_meta_part part, uint16_t lo,
+                      uint16_t hi)
 {
     if ((o->ranges & (o->ranges - 1)) == 0)
         o->range = mem_realloc(o->range, (2 * (size_t)o->ranges + 1) * sizeof *o->range);
-    o->range[o->ranges++] = (struct job_range){group, lo, hi};
+    o->range[o->ranges++] = (struct job_range){part, lo, hi};
 }
 
 static void divide(struct owned_job *o, const struct db_snapshot_meta *s)
@@ -25,7 +26,7 @@ static void divide(struct owned_job *o, const struct db_snapshot_meta *s)
             snapshot_range(&p, pieces, k, &lo, &hi);
             if (MUTANT(job_ranges_overlap) && o->state.maps && k)
                 lo = (uint16_t)(lo - (hi - lo) / 2);
-            range_add(o, p.group, lo, hi);
+            range_add(o, p, lo, hi);
         }
     }
 }
@@ -50,7 +51,7 @@ void ranges_load(struct owned_job *o, uint64_t snapshot,
                       on_snapshot_row, o);
 }
 
-/* Fallback for a group whose members this node does not know: any node might have a replica. */
+/* Fallback for a part whose nodes are unknown or gone: any node might have it. */
 static uint32_t all_nodes(const struct node *n, uint16_t *node)
 {
     uint32_t count = 0;
@@ -65,7 +66,7 @@ void ranges_set_holders(struct owned_job *o)
     for (uint32_t i = 0; i < o->ranges && i < o->state.maps; i++) {
         uint16_t node[PAXOS_MEMBERS_MAX];
         uint32_t holder[PAXOS_MEMBERS_MAX];
-        uint32_t count = snapshot_replica_nodes(o->node, o->range[i].group, node);
+        uint32_t count = snapshot_part_nodes(o->node, o->range[i].part, node);
         if (!count) count = all_nodes(o->node, node);
         for (uint32_t k = 0; k < count; k++) holder[k] = node[k];
         job_set_holders(&o->state, i, holder, count);
