@@ -14,6 +14,8 @@
 #include "base/mutant.h"
 #include "node/replica/leader_hooks.h"
 #include "node/replica/disk_space.h"
+#include "node/replica/receipts.h"
+#include "node/router/in_doubt.h"
 
 #define TIMERS_PER_ITERATION_MAX 256 /* bounds the work of one iteration */
 #define SCRATCH_BYTES_MAX        (4u << 20)
@@ -113,6 +115,7 @@ void node_on_timer(struct timer *a)
     db_snapshot_creations_tick(n);
     snapshot_leases_tick(n);
     snapshot_opens_tick(n);
+    receipts_tick(n);
     scrub_tick(n);
     groups_flush_tick(n);
     groups_retention_tick(n);
@@ -201,6 +204,7 @@ uint64_t loop_iterate(void *ctx, uint64_t began_at)
 
     peers_tick(n);
     timer_heap_fire(&n->timers, now, TIMERS_PER_ITERATION_MAX);
+    in_doubt_turn(n);
     uint64_t pools_at = txn_begin_pooled(n);
     cluster_config_end_iteration(n);
     slice_run_waiters(n);

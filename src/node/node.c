@@ -21,6 +21,8 @@
 #include "base/mutant.h"
 #include "job/fork_server.h"
 #include "ring/slot.h"
+#include "node/replica/receipts.h"
+#include "node/router/in_doubt.h"
 
 #include <jansson.h>
 #include <stdarg.h>
@@ -63,8 +65,8 @@ static void config_defaults(struct node_config *c)
     default_u32(&c->dead_node_timeout_ms, 300000);
 }
 
-/* A log entry holds a full batch plus the last command's effects, and must fit in one WAL
- * segment. */
+/* A log entry holds a full batch plus the last command's effects and receipts, and must fit in one
+ * WAL segment. */
 static void set_entry_limits(struct node *n)
 {
     size_t segment = (size_t)n->config.wal_segment_bytes;
@@ -257,7 +259,7 @@ static struct node *node_alloc(struct io *io, const struct node_config *config)
     n->config = *config;
     config_defaults(&n->config);
     set_entry_limits(n);
-    n->router.last_id = n->replicas.txn_seq = config->age.counters;
+    n->router.last_id = n->router.last_attempt = n->replicas.txn_seq = config->age.counters;
     n->transport.state_round = (uint32_t)config->age.counters;
     snprintf(n->advertised.client, sizeof n->advertised.client, "%s", config->listen);
     snprintf(n->advertised.peer, sizeof n->advertised.peer, "%s", config->peer);
@@ -270,6 +272,9 @@ static struct node *node_alloc(struct io *io, const struct node_config *config)
     list_init(&n->router.spares);
     list_init(&n->router.evaluated);
     list_init(&n->router.credit_waiters);
+    list_init(&n->router.inquiries);
+    list_init(&n->router.in_doubt);
+    receipts_init(n);
     list_init(&n->memory.waiting[0]);
     list_init(&n->memory.waiting[1]);
     list_init(&n->memory.waiting_with_locks);
@@ -386,6 +391,7 @@ static void free_groups(struct node *n)
         replica_free_creation(n->group[i]);
         group_free(n->group[i]);
     }
+    receipts_free(n);
 }
 
 /* Disconnects all clients, and frees the commands and transactions that are in progress. */
@@ -408,6 +414,7 @@ static void free_client_work(struct node *n)
         if (f->stop) f->stop(n);
     fork_server_free(n->fork_server);
     request_free_all(n);
+    in_doubt_free(n);
     follower_reads_free(n);
 }
 

@@ -75,9 +75,10 @@ struct node_settings {
 
 struct batch_event;     /* node/coordinator/batch/txn_inspect.h */
 struct node_evaluation; /* node/core/evaluation.h */
-struct containment;     /* redis/command/contain.h */
-struct object_error;    /* backup/object_store.h */
-struct object_store;    /* backup/object_store.h */
+struct node_failure;
+struct containment;  /* redis/command/contain.h */
+struct object_error; /* backup/object_store.h */
+struct object_store; /* backup/object_store.h */
 
 /* The timing settings for leader leases, heartbeats and elections. */
 struct node_timing {
@@ -148,6 +149,8 @@ struct node_callbacks {
     void (*on_eviction)(void *ctx, const struct node_eviction *key);
     /* Hook for the simulator's correctness checks: this node has run a command. May be NULL. */
     void (*on_evaluation)(void *ctx, const struct node_evaluation *evaluation);
+    /* Hook for the simulator's correctness checks: a client's command has failed. May be NULL. */
+    void (*on_failure)(void *ctx, const struct node_failure *failure);
     /* Returns the process's resident memory in bytes. If that exceeds `target_bytes`, first returns
      * free memory to the kernel. Any thread may call it. May be NULL. */
     uint64_t (*resident_bytes)(void *ctx, uint64_t target_bytes);

@@ -8,6 +8,9 @@
  * plus a counter. It increases strictly over the valid entries that cover a slot, so a group never
  * returns to version 1. An entry without effects is a *mark*, which only advances the timestamp.
  *
+ * If bit 7 of the version is set, the effects are followed by receipts (node/replica/receipts.h)
+ * and their size:4. Receipts are no part of the group's state.
+ *
  * The functions are pure. */
 #ifndef SYNOD_SHARD_ENTRY_H
 #define SYNOD_SHARD_ENTRY_H
@@ -33,8 +36,9 @@ static inline uint64_t commit_ts_last(int64_t unix_ms)
 
 struct entry_value {
     int64_t now_ms;
-    uint64_t commit_ts;   /* 0 in version 1 */
-    struct bytes effects; /* points into the value; not validated */
+    uint64_t commit_ts;    /* 0 in version 1 */
+    struct bytes effects;  /* points into the value; not validated */
+    struct bytes receipts; /* likewise */
 };
 
 /* Returns false if the header is truncated or has an unknown version. */
@@ -45,5 +49,7 @@ void entry_value_put_header(struct buf *out, int64_t now_ms, uint64_t commit_ts)
  * timestamp, which must not be 0, converts version 1 to version 2. */
 void entry_value_set_now(struct buf *value, int64_t now_ms);
 void entry_value_set_commit_ts(struct buf *value, uint64_t commit_ts);
+/* Ends the value with these receipts, if there are any. Nothing may change it afterwards. */
+void entry_value_put_receipts(struct buf *value, struct bytes receipts);
 
 #endif

@@ -219,6 +219,7 @@ void shard_free(struct shard *s)
     buf_deinit(&o->txn_keys);
     layers_free(s->layers);
     buf_deinit(&s->batch);
+    buf_deinit(&s->receipts);
     buf_deinit(&s->config);
     key_counts_deinit(&s->key_counts);
     sweep_deinit(&s->sweep);
@@ -607,6 +608,8 @@ static void batch_reset(struct shard *s)
         buf_deinit(&s->batch);
     else
         buf_clear(&s->batch);
+    if (s->receipts.capacity > BATCH_KEPT_BYTES) buf_deinit(&s->receipts);
+    buf_clear(&s->receipts);
 }
 
 void shard_end_leading(struct shard *s)

@@ -126,6 +126,7 @@ struct shard {
     /* The contents of the next log entry to propose: a header and the writes of the commands run
      * since the last proposal. Empty if there is nothing to propose. */
     struct buf batch;
+    struct buf receipts; /* Those of the open batch (node/replica/receipts.h). */
     struct sweep sweep;
     /* If set, evaluations take notes (redis/encoding/change.h), and each one that has written ends
      * with this call, which may add further rows. If view.changes.may_refuse is set, it may refuse

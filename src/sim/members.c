@@ -11,6 +11,7 @@
 #include "sim/workloads/cache.h"
 #include "sim/workloads/feed.h"
 #include "sim/workloads/jobs.h"
+#include "sim/checkers/failover.h"
 
 #include <inttypes.h>
 
@@ -82,6 +83,7 @@ static void member_reap(struct member *m, enum world_death how)
     struct sim *s = m->s;
     member_refresh_configs(m);
     batch_cases_on_death(m);
+    failover_on_exit(m);
     backup_workload_on_exit(s->backup, m->node);
     for (uint32_t g = 0; g < SIM_GROUPS_MAX; g++) m->observed[g].serving = false;
     if (m->node) node_free(m->node);
@@ -300,6 +302,7 @@ void members_init(struct sim *s)
         m->config.groups = s->initial_groups;
         m->config.backend_name = "sim";
         m->config.callbacks.fatal = member_fatal;
+        m->config.callbacks.on_failure = failover_on_failure;
         m->config.callbacks.log_line = on_log_line;
         m->config.callbacks.on_applied = on_applied;
         m->config.callbacks.on_replica_event = on_replica;

@@ -118,6 +118,10 @@ struct member {
     /* The total time for which the node was paused or stalled, or its link to the clients was
      * blocked or slow. That time does not count towards the deadline of a reply. */
     uint64_t unresponsive_ns;
+    /* The last time at which the other nodes could not do without this one, and the sum of their
+     * start counts (checkers/failover.h). */
+    uint64_t needed_at;
+    uint32_t other_starts;
     uint64_t fetch_allowance_ns; /* the highest node_fetch_allowance so far */
     char exit_message[200];
     struct replica_observation observed[SIM_GROUPS_MAX];

@@ -9,6 +9,7 @@
 #include "redis/encoding/fields.h"
 #include "redis/protocol/reply_parse.h"
 #include "ring/ring.h"
+#include "node/replica/receipts.h"
 
 static void on_fatal(void *ctx, const char *why)
 {
@@ -384,6 +385,12 @@ void cluster_resign(struct cluster *c, uint32_t node)
     world_enter(c->w, node);
     node_resign(c->member[node].node);
     world_leave(c->w, node);
+}
+
+void cluster_lose_receipts(struct cluster *c)
+{
+    for (uint32_t i = 0; i < c->nodes; i++)
+        if (c->member[i].node) receipts_set_limit(c->member[i].node, 0);
 }
 
 void cluster_skew_clock(struct cluster *c, uint32_t node, int64_t ms)

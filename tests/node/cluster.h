@@ -113,6 +113,9 @@ void cluster_settle(struct cluster *c);
 uint32_t cluster_leader(struct cluster *c, uint32_t group);
 /* Makes the node transfer all its leaderships to other nodes. */
 void cluster_resign(struct cluster *c, uint32_t node);
+/* Makes the running nodes drop all further receipts, as a second fault can. A write that is applied
+ * then has an unknown outcome if its reply is lost. */
+void cluster_lose_receipts(struct cluster *c);
 /* Moves the node's clock by `ms`, at most CLOCK_STEP_MS, and keeps the node from noticing until it
  * reconnects. Real nodes have such an error if their round trips are too slow to reveal it. */
 void cluster_skew_clock(struct cluster *c, uint32_t node, int64_t ms);

@@ -117,3 +117,9 @@ void internal_set_inline_ns(struct node *n, uint64_t ns)
 {
     n->config.inline_read_ns = n->config.inline_write_ns = ns;
 }
+
+void internal_delay_forwarded(struct node *n, uint64_t ms)
+{
+    LIST_FOR_EACH (struct request, r, &n->router.requests, all)
+        if (r->origin.node) r->evaluate_at = n->now + ms * MS;
+}

@@ -65,5 +65,7 @@ enum internal_counter {
 uint64_t internal_counter(const struct node *n, enum internal_counter which);
 /* Sets the time for which a command may run on the event loop (node_config.inline_read_ns). */
 void internal_set_inline_ns(struct node *n, uint64_t ns);
+/* Keeps the node from evaluating the forwarded commands that wait there now, for `ms`. */
+void internal_delay_forwarded(struct node *n, uint64_t ms);
 
 #endif

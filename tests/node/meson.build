@@ -35,6 +35,7 @@ unit_files = [
   'test_erasure.c',
   'test_eviction.c',
   'test_expiry.c',
+  'test_failover.c',
   'test_feed.c',
   'test_flush.c',
   'test_follow.c',

@@ -448,6 +448,7 @@ TEST(b7_no_member_runs_again_after_an_unknown_outcome)
     uint32_t leader = leader_of(&c, "a"), coordinator = (leader + 1) % 3;
     struct client *k = client_open(&c, coordinator);
     const char *script = "EVAL \"return redis.call('INCR','a')\" 2 a b";
+    cluster_lose_receipts(&c);
     set_disk_ms(&c, 50);
     client_sendf(k, "%s\r\n%s\r\n%s", script, script, script);
     cluster_run(&c, 20);

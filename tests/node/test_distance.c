@@ -194,10 +194,8 @@ TEST(commands_that_were_forwarded_to_a_lost_leader_end_with_the_failover)
     cluster_isolate(&c, leader, true);
     uint64_t began = world_now(c.w);
     client_sendf(k, "SET k 2\r\nGET k");
-    assert_true(bytes_starts_with(client_reply(k, &reply), "-UNKNOWN"));
-    assert_true(bytes_starts_with(client_reply(k, &reply), "-TRYAGAIN"));
-    client_check(k, "GET k", "$1\r\n1\r\n");
-    assert_in_range(ms_since(began), 350, 500 + 6 * 30);
+    client_expect(k, "+OK\r\n$1\r\n2\r\n");
+    assert_in_range(ms_since(began), 350, 500 + 8 * 30);
     stop();
 }
 

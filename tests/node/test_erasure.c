@@ -576,4 +576,45 @@ TEST(an_expired_key_that_is_not_deleted_yet_holds_the_time_back)
     fixture_deinit(&t);
 }
 
+TEST(an_erasure_removes_receipts_from_every_log)
+{
+    struct fixture t;
+    fixture_init(&t, 3, 1);
+    must(&t, "SET key " SECRET);
+    request(&t, "SYNOD ERASE");
+    AWAIT(&t, record(&t)->erased_ms >= t.requested_ms);
+    client_check(client_open(&t.c, cluster_other(&t.c, 0)), "GETDEL key", "$12\r\n" SECRET "\r\n");
+    bool is_logged = false;
+    world_each_file(t.c.w, cluster_leader(&t.c, 0), search_file, &is_logged);
+    assert_true(is_logged);
+    request(&t, "SYNOD ERASE");
+    expect_gone(&t);
+    fixture_deinit(&t);
+}
+
+/* Two writes wait throughout the erasure, as under back-pressure. The older one keeps the leader
+ * from freeing the read of the secret, which precedes the other. */
+TEST(a_receipt_does_not_bring_an_erased_value_back_into_the_log)
+{
+    struct fixture t;
+    fixture_init(&t, 3, 1);
+    uint32_t origin = cluster_other(&t.c, 0);
+    struct client *older = client_open(&t.c, origin), *k = client_open(&t.c, origin);
+    must(&t, "SET key " SECRET);
+    client_check(t.client, "BEGIN\r\nDEL a b", OK ":0\r\n");
+    client_sendf(older, "INCR a");
+    cluster_run(&t.c, 20);
+    client_sendf(k, "GETEX key\r\nINCR b");
+    client_expect(k, "$12\r\n" SECRET "\r\n");
+    internal_delay_forwarded(t.c.member[cluster_leader(&t.c, 0)].node, 7000);
+    must(&t, "ROLLBACK");
+    must(&t, "DEL key");
+    request(&t, "SYNOD ERASE");
+    expect_gone(&t);
+    assert_int_equal(k->got.size, 0);
+    client_expect(k, ":1\r\n");
+    expect_gone(&t);
+    fixture_deinit(&t);
+}
+
 TEST_MAIN

@@ -395,6 +395,7 @@ TEST(a_resent_read_does_not_see_a_later_write_with_a_token)
     for (int steps = 0; steps < 60; steps += 2) {
         uint32_t leader = cluster_leader(&c, 0);
         struct client *k = client_open(&c, cluster_other(&c, 0));
+        cluster_lose_receipts(&c);
         client_check(k, "SET a 0", "+OK\r\n");
         client_sendf(k, "IDEMPOTENT first%d INCR a", steps), client_sendf(k, "GET a");
         client_sendf(k, "IDEMPOTENT second%d INCR a", steps);

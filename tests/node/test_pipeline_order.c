@@ -336,6 +336,7 @@ static void lose_leader_of_a(uint32_t count)
     (void)begin(&c, 4, true);
     uint32_t leader = leader_of(&c, "a"), own = (leader + 1) % 3;
     struct client *k = client_open(&c, own);
+    cluster_lose_receipts(&c);
     set_disk_ms(&c, 50);
     for (uint32_t i = 0; i < count; i++) buf_printf(&text, "INCR a\r\n");
     client_send(k, buf_bytes(&text));

@@ -310,6 +310,9 @@ TEST(a_read_waits_for_a_write_of_its_connection_with_an_unknown_outcome)
     cluster_run(&r.c, 10);
     stall_disks(&r, false);
     client_expect(r.reader, BULK(1));
+    cluster_run(&r.c, 5000);
+    client_check(r.reader, "GET k", BULK(1));
+    assert_int_equal(served(&r), 0);
     rig_deinit(&r);
 }
 
@@ -318,11 +321,16 @@ TEST(a_connection_uses_no_rounds_after_the_retry_of_an_idempotent_write_has_fail
 {
     struct rig r;
     rig_init(&r, 3, 1);
+    cluster_lose_receipts(&r.c);
     stall_disks(&r, true);
     client_sendf(r.reader, "IDEMPOTENT token SET k 1");
     cluster_run(&r.c, 5);
     cluster_isolate(&r.c, r.follower, true);
     stall_disks(&r, false);
+    cluster_run(&r.c, 2000);
+    cluster_isolate(&r.c, r.follower, false); /* it learns that the receipt is lost */
+    cluster_run(&r.c, 1500);
+    cluster_isolate(&r.c, r.follower, true);
     assert_true(bytes_starts_with(client_reply(r.reader, &r.reply), "-UNKNOWN"));
     cluster_isolate(&r.c, r.follower, false);
     cluster_run(&r.c, 3000);

@@ -307,13 +307,15 @@ TEST(a_node_stops_while_scripts_are_paused)
     struct rig r;
     rig_init(&r, 1);
     (void)close_gate(&r, r.leader);
-    (void)send_and_pause(&r, gated[0]);
+    struct client *resent = send_and_pause(&r, gated[0]);
     client_sendf(client_open(&r.c, r.leader), FOREVER "b");
     await_running(&r, 2);
     cluster_run(&r.c, 2);
     cluster_kill(&r.c, r.leader);
     cluster_settle(&r.c);
-    client_check(client_open(&r.c, r.other), "EXISTS a b", ":0\r\n");
+    client_await(resent, 1);
+    client_check(client_open(&r.c, r.other), "GET a", "$1\r\n1\r\n");
+    client_check(client_open(&r.c, r.other), "EXISTS b", ":0\r\n");
     rig_deinit(&r);
 }
 

@@ -176,6 +176,8 @@ TEST(an_unknown_outcome_closes_the_connection_for_scripts_and_exec_and_is_an_err
     cluster_run(&c, 10);
     world_block(c.w, leader, node, true);
     cluster_kill(&c, leader);
+    cluster_kill(&c, 3 - leader - node);
+    cluster_run(&c, 1000);
     client_expect(plain, "-UNKNOWN");
     cluster_run(&c, 100);
     assert_false(exec->conn || exec->got.size || script->conn || script->got.size);

@@ -240,6 +240,10 @@ TEST(trace_replies_in_bounded_time_without_a_leader)
     struct path p = read_path(k);
     assert_true(world_now(c.w) - since < 13000000000ull);
     assert_true(contains(&p, "-UNKNOWN"));
+    buf_deinit(&p.reply);
+    client_sendf(k, "TRACE MSET a 1 b 2"); /* its requests now find no leader */
+    cluster_run(&c, 5000);
+    p = read_path(k);
     assert_true(p.open > 0 && contains(&p, "the trace timed out"));
     buf_deinit(&p.reply);
     cluster_deinit(&c);

@@ -235,10 +235,12 @@ TEST(a_coordinator_that_cannot_learn_the_outcome_replies_by_the_deadline)
     SCOPED_BUF reply = {0};
     struct cluster c;
     cluster_init(&c, 3, 4, 3);
-    cluster_run(&c, 5000); /* leaderships have stopped moving */
-    uint32_t node = 0;
-    while (node == cluster_leader(&c, 0) || node == cluster_leader(&c, 3)) node++;
+    uint32_t node = 3; /* it has no replica, so all its requests need the network */
+    client_check(client_open(&c, 0), "SYNOD SET moves-max 0", "+OK\r\n");
+    cluster_join(&c, node, 0);
+    cluster_run(&c, 5000);
     struct client *k = client_open(&c, node);
+    cluster_lose_receipts(&c);
     uint64_t began = world_now(c.w);
     client_sendf(k, "MSET {a} 1 {b} 1");
     run_until_phase(&c, node, TXN_VOTING);

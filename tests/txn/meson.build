@@ -69,3 +69,7 @@ foreach name, args : {
   test('order explorer ' + name, order_explorer, args: args, suite: 'explorer-full', timeout: 600)
 endforeach
 test('order mutants', find_program('order_mutants.sh'), args: order_explorer, suite: 'explorer', timeout: 300)
+
+receipt_explorer = executable('receipt_explorer', 'receipt_explorer.c', c_args: '-DSYNOD_MUTANTS',
+  include_directories: [test_inc, inc], dependencies: [base_dep])
+test('receipt explorer', receipt_explorer, suite: 'explorer', timeout: 300)

@@ -15,6 +15,7 @@
 #include "base/mem.h"
 #include "base/mutant.h"
 #include "paxos/msg.h"
+#include "node/replica/receipts.h"
 
 #include <stdio.h>
 
@@ -337,6 +338,7 @@ void replica_drop(struct group *g)
 void replica_merge_into(struct group *g, struct group *merged_into, uint64_t at)
 {
     group_notify_checker(g, NODE_REPLICA_MERGED);
+    receipts_on_merged(g);
     log_hooks_replica_stopping(g);
     transfer_end(g);
     group_stop(g);

@@ -13,6 +13,8 @@
 #include "base/mem.h"
 #include "base/mutant.h"
 #include "node/replica/disk_space.h"
+#include "node/router/in_doubt.h"
+#include "node/router/leader_receipts.h"
 
 #include <stdio.h>
 
@@ -290,6 +292,7 @@ static void on_state(struct node *n, struct peer *p, struct bytes payload)
     wire_get_report(&r, &p->report);
     if (p->report.wal_space != wal_space) disk_space_peer_changed(n);
     p->report_at = n->now;
+    leader_receipts_trim(p, p->report.settled_attempt);
     if (p->report.complete) p->full_state_at = n->now;
     if (p->report.echo > p->state_valid_at && p->report.echo <= n->now)
         p->state_valid_at = p->report.echo;
@@ -301,6 +304,7 @@ static void on_state(struct node *n, struct peer *p, struct bytes payload)
         struct group *g = group_find(n, s.group);
         if (!g) continue;
         if (s.leads) load_report_on_state(n, p->id, &s);
+        if (s.leads) group_note_ballot(g, s.ballot, s.applied);
         if (s.leads) group_note_leader_claim(g, p->id);
         if (g->px) group_peer_state(g, p->id, &s);
     }
@@ -431,6 +435,9 @@ static bool on_frame(struct node *n, struct peer *p, struct io_conn *c, uint8_t 
         return true;
     case WIRE_REPLY:
         if (!on_replies(p, c, payload)) break;
+        return true;
+    case WIRE_RECEIPTS:
+        if (!in_doubt_on_frame(p, c, payload)) break;
         return true;
     case WIRE_REFUSE: on_refuse(n, p, payload); return false;
     default:
@@ -566,6 +573,7 @@ void peers_on_records_durable(struct node *n)
 static void in_lost(struct peer *p)
 {
     request_conn_lost(p->node, p->in);
+    leader_receipts_trim(p, UINT64_MAX);
     p->node->hooks.cluster->peer_lost(p);
     availability_forget(p);
     buf_clear(&p->replies);
@@ -593,6 +601,8 @@ static struct peer *in_hello(struct node *n, struct io_conn *c, const struct wir
         p->echo_awaited_since = n->now;
     p->in = c;
     p->in_since = n->now;
+    p->boot = h->history.id[0];
+    p->report.settled_attempt = 0;
     handshake_remove(n, c);
     io_conn_set_user(c, p);
     io_conn_set_limit(c, WIRE_HEAD + WIRE_FRAME_MAX);
@@ -838,6 +848,7 @@ static void state_of(struct group *g, struct wire_state *s)
     s->log_first = wal_first_readable(g->node->wal, g->id);
     transfer_describe_incoming(g, &s->transfer);
     s->leads = group_serves(g);
+    s->ballot = s->leads ? g->leadership.ballot : 0;
     s->has_lease = s->leads && paxos_lease_end(g->px) > io_now(g->node->io);
     s->suspect = g->rebuild.suspect != REPLICA_HEALTHY || (!g->shard && paxos_is_voter(g->px));
     if (!g->shard) return;
@@ -897,6 +908,7 @@ static void send_states(struct node *n)
     bool fresh = false;
     NODE_FOR_EACH (n, i) fresh |= node_peer(n, i) && needs_full_state(node_peer(n, i));
     bool full = collect_states(n, fresh ? &all : NULL, &changed);
+    report.settled_attempt = in_doubt_settled_attempt(n);
     report.keys = n->transport.reported_keys;
     report.leads = n->transport.reported_leads;
     NODE_FOR_EACH (n, i) {
@@ -951,13 +963,13 @@ static bool is_deaf(const struct peer *p)
            heartbeats_may_send(p->node) && !MUTANT(deaf_peer_stays_reachable);
 }
 
-/* Returns true if forwarded commands wait for a silent node whose group has a new leader. The loss
- * of a region closes no connection, and its clients would wait much longer than the failover. */
+/* Returns true if forwarded commands wait for a silent node whose group has a new leader. A
+ * freeze or the loss of a region closes no connection, and clients would wait much longer than the
+ * failover. */
 static bool is_replaced_leader(const struct peer *p)
 {
     const struct node *n = p->node;
-    if (list_empty(&p->forwarded) || !node_cluster_allowance(n) || !node_is_silent(n, p->id))
-        return false;
+    if (list_empty(&p->forwarded) || !node_is_silent(n, p->id)) return false;
     const struct group *g = group_find(n, LIST_OF(p->forwarded.next, struct request, link)->group);
     return g && group_leader_is_reachable(g) && !MUTANT(replaced_leader_awaited);
 }
@@ -1056,6 +1068,7 @@ bool peers_changed(struct node *n)
 static void peer_dealloc(struct peer *p)
 {
     list_remove(&p->with_output);
+    leader_receipts_trim(p, UINT64_MAX);
     map_deinit(&p->watch.leads);
     struct buf *of[] = {&p->commands, &p->replies, &p->out_frames, &p->in_frames};
     for (size_t i = 0; i < COUNT_OF(of); i++) buf_deinit(of[i]);
@@ -1087,6 +1100,7 @@ static struct peer *peer_alloc(struct node *n, uint16_t id)
     p->node = n;
     p->id = id;
     list_init(&p->forwarded);
+    list_init(&p->unlogged);
     list_init(&p->with_output);
     n->transport.visit_at = 0;
     chunker_init(&p->out_chunker);

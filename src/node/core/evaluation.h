@@ -41,4 +41,11 @@ struct node_evaluation {
     const struct io_conn *conn;
 };
 
+/* The argument of node_callbacks.on_failure. */
+struct node_failure {
+    enum failure why;
+    const char *command;
+    uint64_t age_ns; /* since the node began the command */
+};
+
 #endif

@@ -146,6 +146,7 @@ struct cache_invalidation {
 struct node_stats {
     uint64_t commands, connections, rejected, forwarded, forwarded_in, evaluated, misses, entries,
         effects_bytes;
+    uint64_t replies_recovered, writes_resent; /* router/in_doubt.c */
     uint64_t offloaded, follower_reads, not_done, unknown, bad_frames, reads_lease, reads_quorum,
         elections, learned, refused_full, refused_memory, expired, evicted, snapshots_sent,
         snapshots_received;

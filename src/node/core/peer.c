@@ -240,6 +240,9 @@ void peer_put_command(struct peer *p, const struct wire_command *c)
 void peer_put_reply(struct peer *p, const struct wire_reply *r)
 {
     if (!MUTANT(reply_waits_for_heartbeat)) peer_note_output(p);
+    /* Later replies overtake a frame that is sent in chunks, so it must hold no small ones. */
+    if (r->reply.size + r->messages.size >= BATCH_BYTES / 2)
+        batch_end(WIRE_REPLY, &p->replies, &p->in_frames);
     wire_put_reply(&p->replies, r);
     if (p->replies.size >= BATCH_BYTES) batch_end(WIRE_REPLY, &p->replies, &p->in_frames);
 }

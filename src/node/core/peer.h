@@ -79,6 +79,7 @@ struct peer {
     /* This node has fetched the peer's cluster map since the two last lost contact. */
     bool map_is_fetched;
     uint64_t incarnation;
+    uint64_t boot;           /* the random id of the incarnation that has dialled `in` */
     uint8_t cluster_version; /* highest version that it supports, from its last HELLO */
     uint64_t wal_synced;     /* last reported durable end of its WAL */
     uint64_t warned_at;
@@ -91,6 +92,7 @@ struct peer {
     struct peer_pace pace;
     struct list with_output; /* in the node's list, if it has buffered frames or chunks */
     struct list forwarded;   /* requests sent on `out`, in order */
+    struct list unlogged;    /* replies to its commands (router/leader_receipts.h) */
     size_t credit_bytes;     /* reply credit granted to it for large replies (flow_control.c) */
     struct buf commands;     /* encoded commands for the next COMMAND frame on `out` */
     struct buf replies;      /* encoded replies for the next REPLY frame on `in` */

@@ -20,6 +20,7 @@
 #include "base/assert.h"
 #include "base/mem.h"
 #include "base/mutant.h"
+#include "node/core/evaluation.h"
 
 #include <stdio.h>
 
@@ -59,6 +60,8 @@ static bool closes_on_failure(struct client *c, const struct queued_reply *a, en
 {
     const struct command *cmd = a->command;
     if (!cmd || !failure_closes_connection(why)) return false;
+    /* Libraries take a close for a changed key, or resend the transaction without its WATCH. */
+    if (c->replies.seq < c->watched_exec_end && !MUTANT(watched_exec_closes)) return false;
     c->in_doubt = cmd->flags & CMD_SCRIPT || cmd->kind == CMD_IS_EXEC || cmd->blocks_on;
     return c->in_doubt;
 }
@@ -68,6 +71,10 @@ static bool closes_on_failure(struct client *c, const struct queued_reply *a, en
 static __attribute__((noinline)) bool note_failure(struct client *c, const struct queued_reply *a,
                                                    enum failure why)
 {
+    const struct node_callbacks *hooks = &c->node->config.callbacks;
+    if (hooks->on_failure && a->command)
+        hooks->on_failure(hooks->ctx,
+                          &(struct node_failure){why, a->command->name, c->node->now - a->began});
     bool has_retried = a->request && a->request->failure.maybe_executed;
     if (failure_outcome(why) == OUTCOME_UNKNOWN &&
         !(has_retried && MUTANT(read_index_after_unknown_retry))) {

@@ -158,11 +158,6 @@ static void evaluate_at_leader(struct client *c, const struct command *cmd,
     crash_note_pop(&note);
     switch (ran) {
     case EVAL_DONE:
-        /* G6: an earlier request with a token is resent if its entry is lost. A write that has
-         * changed nothing must then fail too, like one that has. */
-        if (cmd->flags & CMD_WRITE && c->requests.count &&
-            barrier.position < g->shard->written_high)
-            barrier.position = g->shard->written_high;
         if (n->view.messages.size) {
             enum failure why = c->replies.failure;
             reply_with_messages(make_request(c, cmd, a, g, slot), why, barrier, before);
@@ -193,6 +188,7 @@ void dispatch_group(struct client *c, const struct command *cmd, const struct cm
     struct eval_options options = options_of(c);
     options.cheap_only = slice_is_over(n);
     options.first_attempt = true;
+    options.is_pipelined = c->replies.count;
     options.publisher = publish_order_place(c, c->replies.seq + c->replies.count);
     /* Admission has checked the memory budget, except for EXEC, which is a local command there. */
     struct obstacle_query query = {.command = cmd,

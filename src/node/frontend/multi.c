@@ -480,6 +480,7 @@ void multi_send_exec(struct client *c, bool traced, struct bytes token, struct r
 {
     struct multi *m = c->multi;
     if (!m || !m->active) return reply_error(out, "ERR EXEC without MULTI");
+    if (m->watches.size) c->watched_exec_end = c->replies.seq + c->replies.count + 1;
     c->watch_count = 0;
     if (!may_exec(c, traced || token.size, out)) return multi_reset(m);
     /* a copy, because a local command in the transaction may free the original */

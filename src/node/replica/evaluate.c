@@ -33,6 +33,11 @@ bool replica_is_offloadable_read(const struct command *cmd)
                                                         CMD_UNDECLARED_KEYS | CMD_INTERNAL));
 }
 
+bool replica_is_repeatable(const struct command *cmd)
+{
+    return replica_is_offloadable_read(cmd) && !cmd->blocks_on;
+}
+
 uint64_t replica_inline_ns_max(const struct node *n, const struct command *cmd,
                                const struct cmd_args *a)
 {
@@ -136,6 +141,7 @@ struct evaluation {
     enum site site;
     uint16_t last_slot; /* of the keys that scripts accessed */
     uint8_t slots;      /* how many slots those keys have, counted up to 2 */
+    bool marks;         /* it has no effects, but needs a log entry */
 };
 
 /* Checks the group and the locks of each key that a script accesses. The keys of other commands
@@ -244,6 +250,16 @@ static void run_timed(struct evaluation *r, struct view *v)
     *r->o->compute_ns += took ? took : v->work;
 }
 
+/* A command without a receipt is resent after a failover, and would publish its messages twice. */
+static void check_receipt(struct evaluation *r, struct view *v)
+{
+    struct message m;
+    if (!(r->command->flags & CMD_WRITE) || view_wrote(v) || v->missed || v->refused) return;
+    for (struct reader all = reader_of(buf_bytes(&v->messages)); message_next(&all, &m);)
+        r->marks |= m.kind != MESSAGE_KEY_READ && !MUTANT(resent_command_publishes_twice);
+    if (r->marks && r->group->shard->boundary) view_refuse(v, VIEW_RETRY_LATER);
+}
+
 static void run_command(void *ctx, struct view *v)
 {
     struct evaluation *r = ctx;
@@ -287,6 +303,7 @@ static void run_command(void *ctx, struct view *v)
     if (r->command->flags & CMD_GROUP && txn_log_time_ms(r->command, r->args))
         v->lifetime.kept_expired = true;
     if (v->lifetime.kept_expired && r->site == SITE_LEADER) check_log_time(r, v);
+    if (v->messages.size && r->o->has_receipt) check_receipt(r, v);
     staged_string_close(v);
     r->reply_bytes_needed = replica_reply_bytes_needed(v, before);
 }
@@ -394,7 +411,7 @@ static void notify_watchers(const struct evaluation *run, uint64_t seen_position
     const struct command *cmd = run->command;
     bool wrote = view_wrote(&n->view), blocked = g->waits.count || g->leadership.handoffs.count;
     if (n->view.messages.size) {
-        *waits = group_barrier(g, seen_position, wrote);
+        *waits = group_barrier(g, seen_position, wrote || run->marks);
         /* A read may be resent after it has run, so its messages must travel with its reply.
          * Otherwise they could be delivered twice. */
         if (!wrote && cmd->flags & CMD_WRITE && !MUTANT(messages_from_origin))
@@ -457,6 +474,12 @@ static uint64_t end_command(struct evaluation *run, size_t reply_at, uint64_t se
     struct group *g = run->group;
     const struct command *cmd = run->command;
     if (g->node->config.callbacks.on_evaluation) report_command(run, reply_at, seed);
+    if (run->marks && shard_mark(g->shard)) position = g->shard->next;
+    /* G6: an earlier command is resent if its entry is lost. Only a plain read can then run again
+     * after its reply, so any other command must wait for that entry too. */
+    if (run->o->is_pipelined && position < g->shard->written_high && !replica_is_repeatable(cmd) &&
+        !MUTANT(unchanged_reply_passes_lost_write))
+        position = g->shard->written_high;
     notify_watchers(run, position, watchers);
     if (g->node->view.lifetime.kept_expired) /* succeeds because of check_log_time */
         (void)replica_log_time(g, cmd, run->args, &g->node->view, &position);
@@ -496,7 +519,9 @@ static void set_barrier(const struct evaluation *run, bool has_run, uint64_t see
 {
     struct group *g = run->group;
     uint64_t visible_position = has_run ? g->shard->depends_on : 0;
-    *barrier = group_barrier(g, seen_position, has_run && view_wrote(&g->node->view));
+    *barrier =
+        group_barrier(g, seen_position, has_run && (view_wrote(&g->node->view) || run->marks));
+    if (command_is_from_client(run->command)) barrier->open_position = g->shard->next;
     barrier->visible_position = visible_position;
     barrier->invalidation_round = watchers->invalidation_round;
     barrier->message_ticket = watchers->message_ticket;
@@ -545,7 +570,7 @@ enum eval_result replica_evaluate(struct group *g, const struct command *cmd,
 {
     struct node *n = g->node;
     struct buf *out = reply->out;
-    struct evaluation run = {cmd, a, *reply, g, o, 0, SITE_LEADER, 0, 0};
+    struct evaluation run = {cmd, a, *reply, g, o, 0, SITE_LEADER};
     struct shard_task task = {.run = run_command,
                               .ctx = &run,
                               .reads_all = reads_all(&run),

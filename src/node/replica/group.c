@@ -11,6 +11,7 @@
 #include "node/replica/backpressure.h"
 #include "node/replica/catch_up.h"
 #include "node/replica/disk_space.h"
+#include "node/replica/receipts.h"
 
 #include <errno.h>
 #include <stdio.h>
@@ -199,6 +200,7 @@ static void apply(struct group *g, const struct paxos_entry *e, bool valid)
     if (n->config.callbacks.on_applied)
         n->config.callbacks.on_applied(n->config.callbacks.ctx, g->id, e, valid, e->hash);
     group_record_proposal_result(g, e, valid);
+    receipts_on_applied(g, e, valid);
     g->slot_hi = g->shard->slot_hi;
     /* After a split and a merge, another leader may have written the keys that return. */
     if (g->slot_hi > slot_hi && !MUTANT(watch_survives_merge)) watch_clear(&g->watch);
@@ -250,6 +252,7 @@ static void fx_role(struct group *g)
     if (g->leading && paxos_role(g->px) != PAXOS_LEADER) group_term_end(g);
     uint16_t leader = group_node_of(g, paxos_leader(g->px));
     if (leader) g->leader_hint = leader;
+    if (leader) group_note_ballot(g, paxos_promised(g->px), paxos_chosen(g->px));
     group_signal(g, WAIT_ANY_REASON);
 }
 
@@ -423,8 +426,8 @@ static void propose(struct group *g)
 {
     struct buf *batch = &g->shard->batch;
     list_remove(&g->schedule.batching);
-    size_t stamped_size_max = batch->size + sizeof(uint64_t);
-    if (g->node->lifecycle.dead || !paxos_can_propose(g->px, (uint32_t)stamped_size_max))
+    size_t size_max = batch->size + sizeof(uint64_t) + g->shard->receipts.size + sizeof(uint32_t);
+    if (g->node->lifecycle.dead || !paxos_can_propose(g->px, (uint32_t)size_max))
         return; /* the window is full, so the batch keeps growing */
     /* The batch also keeps growing while the WAL is busy. Larger batches mean fewer entries,
      * messages and wake-ups on all nodes. All groups stay frozen until a SNAP is proposed. */
@@ -437,6 +440,7 @@ static void propose(struct group *g)
     g->leadership.proposed_at = g->node->now;
     shard_compact_batch(g->shard);
     stamp_batch(g);
+    entry_value_put_receipts(batch, buf_bytes(&g->shard->receipts));
     struct shared_buf *v =
         batch->size > WIRE_CHUNK_BYTES ? shared_buf_take(batch) : shared_buf_copy(buf_bytes(batch));
     ASSERT(paxos_next_position(g->px) == g->shard->next);

@@ -27,6 +27,9 @@
 struct reply_barrier {
     uint32_t group, term;
     uint64_t position, read_seq;
+    /* For a client's read: the entry that was open when it ran; otherwise 0. If that entry is
+     * applied, the read was current even though the term ended before it was confirmed. */
+    uint64_t open_position;
     /* The log index that a replica must have applied in order to have all the data that this reply
      * reflects. */
     uint64_t visible_position;
@@ -51,7 +54,9 @@ enum barrier_state { BARRIER_WAIT, BARRIER_READY, BARRIER_NOT_DONE, BARRIER_UNKN
 /* The maximum number of log entries whose outcome can still be unknown when a node stops being the
  * leader. */
 #define GROUP_OPEN_PROPOSALS_MAX      1024
-#define GROUP_PROPOSAL_RESULT_TIMEOUT (5000 * MS)
+#define GROUP_PROPOSAL_RESULT_TIMEOUT (10000 * MS) /* the deadline of a request */
+/* Reads and forwarded commands stop waiting sooner, because they have other ways to go on. */
+#define GROUP_PROPOSAL_RESULT_SOON (1000 * MS)
 
 enum proposal_result { PROPOSAL_PENDING, PROPOSAL_APPLIED, PROPOSAL_DISCARDED };
 
@@ -154,6 +159,7 @@ struct group {
     uint16_t leader_hint;    /* last known leader's node; 0: unknown */
     struct slot_claim claim; /* from its leader's STATE frames; ends when `row` changes */
     uint64_t seen_position;  /* highest position that a reply from a remote leader reflected */
+    struct known_term known_term;
     struct group_queue queue;
     struct group_schedule schedule;
     struct group_availability availability;

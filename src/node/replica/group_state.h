@@ -96,6 +96,18 @@ struct deferred_messages {
     uint32_t head, count, capacity;
 };
 
+/* The last run of receipts in the open batch (receipts.c). */
+struct open_run {
+    size_t at; /* its offset in shard->receipts */
+    uint64_t boot, attempt_max;
+};
+
+/* The newest leadership of a group that this node knows of (receipts.h). */
+struct known_term {
+    paxos_ballot ballot; /* 0: none */
+    uint64_t chosen;     /* a position that is known to be chosen */
+};
+
 /* This node's current term as the group's leader, and its last ended terms (term.c, group.c). */
 struct group_leadership {
     paxos_ballot ballot;
@@ -115,6 +127,7 @@ struct group_leadership {
      * subset of the first. */
     uint16_t observing_features, deriving_features;
     struct past_term *past_terms[GROUP_PAST_TERMS];
+    struct open_run receipt_run;
     struct outbox outbox;
     struct handoffs handoffs;
 };

@@ -173,8 +173,9 @@ void group_hand_over(struct group *g, uint16_t replica)
 
 bool group_can_write(struct group *g)
 {
-    if (g->shard->batch.size >= g->shard->batch_max || g->node->storage.flush.write_stall ||
-        g->reconcile.draining || group_disk_space(g) == WAL_SPACE_NONE)
+    if (g->shard->batch.size + g->shard->receipts.size >= g->shard->batch_max ||
+        g->node->storage.flush.write_stall || g->reconcile.draining ||
+        group_disk_space(g) == WAL_SPACE_NONE)
         return false;
     if (g->leadership.outbox.first &&
         (g->leadership.outbox.bytes > OUTBOX_BYTES_MAX || outbox_delays_hand_over(g)))

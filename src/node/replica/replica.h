@@ -76,6 +76,8 @@ void group_freeze_term_end(struct group *g);
 void group_term_begin(struct group *g);
 void group_term_end(struct group *g);
 void group_past_terms_tick(struct group *g);
+/* Returns true if the barrier's term ended more than GROUP_PROPOSAL_RESULT_SOON ago. */
+bool group_result_is_overdue(const struct group *g, const struct reply_barrier *h);
 /* Resolves writes that were in flight when this node stopped leading. For a newly committed log
  * entry, records whether it is the one that this node had proposed at that index and was applied,
  * so that the waiting clients get the correct reply. */
@@ -347,7 +349,9 @@ struct eval_options {
     uint64_t writer;                   /* replica_writer_id; 0: no client */
     const struct publisher *publisher; /* orders the command's messages; may be NULL */
     bool long_running; /* known to be slow: return EVAL_LONG_RUNNING as early as possible */
-    bool cheap_only;   /* return EVAL_LONG_RUNNING above slice_cheap_ns of work */
+    bool is_pipelined; /* earlier commands of its connection have no reply yet */
+    bool has_receipt; /* a write that only publishes must still open a log entry, for its receipt */
+    bool cheap_only;  /* return EVAL_LONG_RUNNING above slice_cheap_ns of work */
     /* The result of a command that has already run on a background thread. If set, the leader
      * applies this result instead of running the command. */
     const struct offload_result *offloaded;
@@ -406,6 +410,8 @@ size_t replica_reply_bytes_needed(struct view *v, size_t before);
 /* Returns true if the command is a read that can run on a background thread without locking its
  * keys. */
 bool replica_is_offloadable_read(const struct command *cmd);
+/* Returns true for a plain read, which may run again although it has its reply (txn/order.h). */
+bool replica_is_repeatable(const struct command *cmd);
 /* Call if the evaluation `v` has left out expired data without deleting it. Logs a time at which
  * that data has expired, so that no leader shows it again (G9), and raises *position to the log
  * position that the reply depends on. Returns false if the group cannot write now, in which case

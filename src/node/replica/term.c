@@ -129,6 +129,9 @@ void group_record_proposal_result(struct group *g, const struct paxos_entry *e, 
         if (!p || e->position < p->first || e->position >= p->end) continue;
         p->result[e->position - p->first] =
             valid && e->origin == p->ballot ? PROPOSAL_APPLIED : PROPOSAL_DISCARDED;
+        /* The later proposals build on this one (P7), and an idle group never reaches them. */
+        if (e->origin != p->ballot && !MUTANT(lost_proposals_stay_open))
+            memset(&p->result[e->position - p->first], PROPOSAL_DISCARDED, p->end - e->position);
         node_mark_replies_ready(g->node);
     }
 }
@@ -141,7 +144,7 @@ void group_past_terms_tick(struct group *g)
         const struct past_term *p = g->leadership.past_terms[i];
         if (!p || !group_due(g, p->lost_at + GROUP_PROPOSAL_RESULT_TIMEOUT + 1)) continue;
         node_mark_replies_ready(g->node);
-        if (!group_due(g, p->lost_at + 4 * GROUP_PROPOSAL_RESULT_TIMEOUT)) continue;
+        if (!group_due(g, p->lost_at + 2 * GROUP_PROPOSAL_RESULT_TIMEOUT)) continue;
         mem_free(g->leadership.past_terms[i]);
         g->leadership.past_terms[i] = NULL;
     }
@@ -150,17 +153,26 @@ void group_past_terms_tick(struct group *g)
 static enum barrier_state past_term_barrier_state(const struct node *n, const struct past_term *p,
                                                   const struct reply_barrier *h)
 {
-    if (h->read_seq > p->read_confirmed)
-        return BARRIER_NOT_DONE; /* an unconfirmed read must be retried */
-    if (h->position < p->first) return BARRIER_READY;
-    if (h->position < p->end) {
-        uint8_t result = p->result[h->position - p->first];
-        if (result == PROPOSAL_APPLIED) return BARRIER_READY;
-        if (result == PROPOSAL_DISCARDED) return BARRIER_NOT_DONE;
-        if (h->read_seq) return BARRIER_NOT_DONE;
-        return n->now - p->lost_at > GROUP_PROPOSAL_RESULT_TIMEOUT ? BARRIER_UNKNOWN : BARRIER_WAIT;
-    }
-    return BARRIER_NOT_DONE; /* part of the open batch, which was never proposed */
+    /* A read must stand if a later write of its connection does, because it cannot run again. */
+    bool may_stand = h->open_position && !MUTANT(read_lost_before_applied_write);
+    bool is_confirmed = h->read_seq <= p->read_confirmed;
+    if (!is_confirmed && !may_stand) return BARRIER_NOT_DONE;
+    uint64_t position = is_confirmed ? h->position : h->open_position, age = n->now - p->lost_at;
+    if (position < p->first) return BARRIER_READY;
+    if (position >= p->end) return BARRIER_NOT_DONE; /* the open batch was never proposed */
+    uint8_t result = p->result[position - p->first];
+    if (result == PROPOSAL_APPLIED) return BARRIER_READY;
+    if (result == PROPOSAL_DISCARDED) return BARRIER_NOT_DONE;
+    if (h->read_seq)
+        return may_stand && age <= GROUP_PROPOSAL_RESULT_TIMEOUT ? BARRIER_WAIT : BARRIER_NOT_DONE;
+    return age > GROUP_PROPOSAL_RESULT_TIMEOUT ? BARRIER_UNKNOWN : BARRIER_WAIT;
+}
+
+bool group_result_is_overdue(const struct group *g, const struct reply_barrier *h)
+{
+    const struct past_term *last = g->leadership.past_terms[0];
+    return h->term != g->term &&
+           (!last || g->node->now > last->lost_at + GROUP_PROPOSAL_RESULT_SOON);
 }
 
 enum barrier_state group_barrier_state(struct group *g, const struct reply_barrier *h)

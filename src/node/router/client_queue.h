@@ -196,8 +196,9 @@ struct client {
     struct subscriber *subscriber; /* its subscriptions (pubsub_bus.h); NULL: none */
     struct tracker *tracker;       /* CLIENT TRACKING (tracking.c); NULL: off */
     uint64_t pushes_after;
-    struct multi *multi;  /* MULTI and WATCH (multi.c); NULL: neither */
-    uint32_t watch_count; /* of its watched keys; a key counts each time it is named */
+    struct multi *multi;       /* MULTI and WATCH (multi.c); NULL: neither */
+    uint64_t watched_exec_end; /* follows the number of its latest EXEC with watched keys */
+    uint32_t watch_count;      /* of its watched keys; a key counts each time it is named */
     /* the commands that an EXEC runs after its commit (multi_tail.h); NULL: none */
     struct multi_tail *exec_tail;
     struct session *session; /* BEGIN (txn_interactive.c); NULL: none */

@@ -118,12 +118,19 @@ void credit_request(struct request *r)
                                                                       .reply = buf_bytes(&size)});
 }
 
+void credit_await_earlier(struct request *r)
+{
+    r->node->replicas.reply_bytes_needed = r->credit.bytes;
+    credit_request(r);
+}
+
 /* The reply will not be read. A write is still executed, unless it is a blocking pop, which would
  * lose the item. */
 static void discard_reply(struct request *r)
 {
     r->abandoned |= !r->writes || r->command->blocks_on;
     r->credit.bytes = REPLY_MAX;
+    r->receipt.unanswered = 0;
     r->credit.awaited = false;
     key_wait_end(r);
 }
@@ -160,6 +167,7 @@ void credit_received(struct peer *p, const struct wire_command *w)
     if (w->reply_credit) {
         r->credit.bytes = w->reply_credit < REPLY_MAX ? (size_t)w->reply_credit : REPLY_MAX;
         r->credit.awaited = false;
+        r->receipt.unanswered = 0; /* by may_grant */
     } else {
         discard_reply(r);
         for (struct list *l = r->order.followers.next; !w->id && l != &r->order.followers;

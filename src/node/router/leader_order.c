@@ -98,6 +98,11 @@ void leader_order_fence_set(const struct request *r)
     fence_begin(r->node, r->origin.client, key_of(r), 0);
 }
 
+void leader_order_fence_set_behind(const struct request *r)
+{
+    fence_begin(r->node, r->origin.client, key_of(r), r->origin.id);
+}
+
 void leader_order_fence_set_rejected(struct peer *p, const struct wire_command *w)
 {
     if (MUTANT(new_leader_unfenced)) return;

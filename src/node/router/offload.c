@@ -429,6 +429,8 @@ static void finish(struct offload *a, struct group *g)
         return;
     }
     r->barrier = a->barrier;
+    if (a->term == g->term && command_is_from_client(r->command))
+        r->barrier.open_position = g->shard->next;
     count_run(a, g);
     offload_free(r);
     request_evaluated(r);

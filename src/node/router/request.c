@@ -25,6 +25,8 @@
 #include "redis/internal/participant.h"
 #include "redis/command/tables.h"
 #include "shard/key_layout.h"
+#include "node/router/leader_receipts.h"
+#include "redis/internal/erase.h"
 
 #include <stdio.h>
 
@@ -193,6 +195,7 @@ void request_free(struct request *r)
     offload_free(r);
     staged_free(r);
     shared_buf_release(r->shared_args);
+    if (r->receipt.reply) shared_buf_release(r->receipt.reply);
     list_remove(&r->all);
     r->node->router.request_count -= !r->parked;
     list_remove(&r->link);
@@ -303,6 +306,7 @@ void request_done(struct request *r)
     struct node *n = r->node;
     if (r->failure.maybe_executed) keep_outcome_unknown(r);
     if (r->failure.why && r->origin.node) fence_behind_failure(r);
+    if (r->receipt.boot && !r->receipt.has_reply) leader_receipts_note_reply(r, false);
     if (r->trace.enabled && r->state != REQUEST_FORWARDED) wrap_traced(r);
     if (r->offload.state) offload_free(r);
     lock_order_leave(&r->lock.claim);
@@ -366,9 +370,9 @@ static void time_out(struct request *r)
     request_error(r, timeout_failure(cause));
 }
 
-/* Queues the request for a retry. Its client's new commands wait until it is done. */
-static void requeue(struct request *r)
+void request_resend(struct request *r)
 {
+    unmap(r);
     buf_clear(&r->messages);
     r->failure.why = FAILURE_NONE;
     request_wait(r, group_of(r->node, r->group));
@@ -396,7 +400,7 @@ static void end_with_status(struct request *r, enum wire_status status, enum fai
         return;
     }
     if (status == WIRE_UNKNOWN && request_retry_if_idempotent(r)) {
-        requeue(r);
+        request_resend(r);
         return;
     }
     r->node->stats.not_done += status != WIRE_UNKNOWN;
@@ -407,6 +411,11 @@ void request_fail(struct request *r, enum wire_status status)
 {
     end_with_status(r, status,
                     status == WIRE_UNKNOWN ? FAILURE_LEADER_LOST : FAILURE_LEADER_CHANGED);
+}
+
+void request_fail_unknown(struct request *r, enum failure why)
+{
+    end_with_status(r, WIRE_UNKNOWN, why);
 }
 
 /* The requester gets a reply, because it may keep a half-closed connection open until it knows
@@ -521,7 +530,7 @@ void request_become_cross_group(struct request *r)
         request_drop(r);
     } else if (r->client && !order_may_leave_group(&r->client->order, r->seq)) {
         r->forward.cross_group = true;
-        requeue(r);
+        request_resend(r);
     } else {
         r->node->hooks.router->cross_group(r);
     }
@@ -530,6 +539,9 @@ void request_become_cross_group(struct request *r)
 void request_evaluated(struct request *r)
 {
     struct node *n = r->node;
+    if (r->receipt.boot) leader_receipts_note_reply(r, r->writes && !r->barrier.read_seq);
+    if (r->command->fn == erase_survey && !MUTANT(receipt_outlives_erasure))
+        leader_receipts_forget(group_of(n, r->group));
     if (r->trace.timeline)
         trace_evaluated(n, r->trace.timeline, r->barrier.read_seq ? 0 : r->barrier.position);
     leader_order_advance(r);
@@ -617,6 +629,8 @@ static enum eval_result run(struct request *r, struct group *g, bool cheap_only)
         .reply_credit = credit_available(r),
         .writer = replica_writer_id(node, r->client ? r->client->id : r->origin.client),
         .long_running = r->offload.long_running,
+        .is_pipelined = r->client ? r->seq != r->client->replies.seq : r->receipt.unanswered,
+        .has_receipt = r->receipt.boot,
         .cheap_only = cheap_only,
         .offloaded = offloaded,
         .publisher = &r->order.publisher,
@@ -741,14 +755,52 @@ static bool must_announce_step(const struct request *r, struct group *g)
     return true;
 }
 
+static void reject_ballot(struct request *r, const struct group *g)
+{
+    SCOPED_BUF ballot = {0};
+    if (!r->origin.conn) return request_fail(r, WIRE_NOT_DONE);
+    buf_u64(&ballot, g->leadership.ballot);
+    leader_order_fence_set_behind(r);
+    peer_put_reply(node_peer(r->node, r->origin.node),
+                   &(struct wire_reply){.id = r->origin.id,
+                                        .status = WIRE_OTHER_BALLOT,
+                                        .visible_position = g->shard->applied,
+                                        .reply = buf_bytes(&ballot)});
+    request_wake(r);
+    request_free(r);
+}
+
+/* Returns true if it has sent the request back to its origin, without any effect. */
+static bool return_if_misrouted(struct request *r, const struct group *g)
+{
+    bool outgrown = leader_order_is_outgrown(r, g);
+    if (outgrown) leader_order_fence_set(r);
+    if (outgrown || (r->node->router.order_fences.count && leader_order_fence_stops(r)))
+        request_fail(r, WIRE_FENCED);
+    else if (leader_receipts_ballot_differs(r, g) && group_serves(g))
+        reject_ballot(r, g);
+    else
+        return false;
+    return true;
+}
+
+/* Returns true if the request could take effect while an earlier reply of its connection is lost.
+ * The transaction of a long script neither carries those replies nor waits for their entries. */
+static bool needs_earlier_replies(const struct request *r, const struct group *g)
+{
+    if (!r->receipt.unanswered) return false;
+    if (r->offload.long_running && script_runs_in_turns(r->command, &r->args)) return true;
+    return r->writes && !leader_receipts_can_carry(r, g);
+}
+
 static enum attempt attempt(struct request *r, struct group *g)
 {
     struct node *n = r->node;
-    bool outgrown = leader_order_is_outgrown(r, g);
-    if (outgrown) leader_order_fence_set(r);
-    if (outgrown || (n->router.order_fences.count && leader_order_fence_stops(r))) {
-        request_fail(r, WIRE_FENCED);
-        return ATTEMPT_FINISHED;
+    if (return_if_misrouted(r, g)) return ATTEMPT_FINISHED;
+    if (needs_earlier_replies(r, g) && group_serves(g)) {
+        offload_free(r);
+        credit_await_earlier(r);
+        return waits_for(r, g, WAIT_REPLY_CREDIT);
     }
     if (!list_empty(&r->slice.link)) return wait_for_slice(r, g);
     bool locked = r->offload.state && offload_has_locks(r, g);
@@ -844,6 +896,17 @@ uint64_t request_order_id(const struct request *r)
     return r->parent->client ? r->parent->client->id : 1ull << 63 | r->id;
 }
 
+/* A client's read needs a receipt too, because it cannot run again behind a later write. */
+static void begin_attempt(struct request *r, const struct group *g, struct wire_command *w)
+{
+    if (!r->writes && !r->client) return;
+    r->receipt.attempt = w->attempt = ++r->node->router.last_attempt;
+    r->receipt.ballot = w->ballot = g->known_term.ballot;
+    r->receipt.floor = g->known_term.chosen;
+    r->receipt.has_reply = false;
+    w->unanswered = r->client ? (uint32_t)(r->seq - r->client->replies.seq) : 0;
+}
+
 bool request_forward(struct request *r, struct group *g)
 {
     struct node *n = r->node;
@@ -868,6 +931,7 @@ bool request_forward(struct request *r, struct group *g)
                              .reply_credit = r->credit.bytes,
                              .shared_args = r->shared_args,
                              .args = r->args};
+    begin_attempt(r, g, &w);
     if (MUTANT(user_id_lost)) w.caller.user_id = 0;
     if (r->wait.replicas) {
         wait_arguments(r, v, text);
@@ -914,7 +978,7 @@ static bool take_turn(struct request *r, struct group *g)
                                : request_fail(r, WIRE_NOT_DONE);
     } else if (r->client) {
         for (uint64_t read = r->seq; order_next_stale_read(&c->order, r->seq, &read);)
-            requeue(client_request_at(c, read));
+            request_resend(client_request_at(c, read));
     }
     return answer == ORDER_GO;
 }
@@ -1024,7 +1088,7 @@ static void request_try(struct request *r, struct group *g)
         return;
     }
     lock_order_leave(&r->lock.claim);
-    if (r->origin.node) {
+    if (r->origin.node || r->receipt.boot) {
         if (group_may_serve_soon(g)) return (void)waits_for(r, g, WAIT_LEADER);
         request_fail(r, WIRE_NOT_DONE);
         return;
@@ -1135,6 +1199,7 @@ void request_from_peer(struct peer *p, struct io_conn *conn, const struct wire_c
     bool admitted =
         admission_check(&(struct admission){ADMISSION_PEER, .cluster_version = CLUSTER_VERSION},
                         cmd, &w->args, &none);
+    admitted &= p->boot || !w->attempt; /* a node with a rolled-back disk has no boot id */
     bool waits = admitted && cmd->kind == CMD_IS_WAIT;
     if (waits)
         admitted = bytes_to_i64(w->args.v[1], &wait) && bytes_to_i64(w->args.v[2], &timeout) &&
@@ -1149,6 +1214,11 @@ void request_from_peer(struct peer *p, struct io_conn *conn, const struct wire_c
     r->origin.conn = conn;
     r->origin.id = w->id;
     r->origin.client = w->client;
+    r->receipt.attempt = w->attempt;
+    r->receipt.ballot = w->ballot;
+    r->receipt.unanswered = w->unanswered;
+    r->receipt.boot = w->attempt ? p->boot : 0;
+    r->receipt.node = p->id;
     r->group = g->id;
     r->command = cmd;
     r->args = w->args;
@@ -1186,6 +1256,11 @@ void request_from_peer(struct peer *p, struct io_conn *conn, const struct wire_c
     r->deadline = deadline;
 }
 
+static bool has_later_commands(const struct request *r)
+{
+    return r->client && r->seq + 1 < r->client->replies.seq + r->client->replies.count;
+}
+
 static void release_evaluated(struct request *r, enum barrier_state state)
 {
     if (state == BARRIER_READY)
@@ -1195,14 +1270,25 @@ static void release_evaluated(struct request *r, enum barrier_state state)
     else if (state == BARRIER_UNKNOWN)
         request_fail(r, WIRE_UNKNOWN);
     else
-        requeue(r); /* a local request still has its arguments, so retry it */
+        request_resend(r); /* a local request still has its arguments, so retry it */
+}
+
+/* A former leader may be cut off from its group, or removed from it. The origin of a forwarded
+ * command can then query the other replicas, and a read can run again unless commands follow it. */
+static enum barrier_state state_of_evaluated(const struct request *r)
+{
+    enum barrier_state state = barrier_state(r->node, &r->barrier);
+    if (state != BARRIER_WAIT || !r->node->replicas.terms_ended) return state;
+    if (!group_result_is_overdue(group_of(r->node, r->barrier.group), &r->barrier)) return state;
+    if (r->receipt.boot) return BARRIER_UNKNOWN;
+    return !r->writes && !has_later_commands(r) ? BARRIER_NOT_DONE : state;
 }
 
 /* Delivers the replies of locally evaluated requests whose barriers are resolved. */
 void request_release_evaluated(struct node *n)
 {
     LIST_FOR_EACH_SAFE (struct request, r, &n->router.evaluated, link) {
-        enum barrier_state state = barrier_state(n, &r->barrier);
+        enum barrier_state state = state_of_evaluated(r);
         if (state == BARRIER_WAIT) continue;
         if (slice_is_over(n)) {
             node_mark_replies_ready(n);
@@ -1222,7 +1308,45 @@ static void note_seen(struct request *r, uint64_t visible_position)
     struct client *c = r->parent ? r->parent->client : r->client;
     r->barrier.visible_position = visible_position;
     if (g && visible_position > g->seen_position) g->seen_position = visible_position;
+    if (g) group_note_ballot(g, r->receipt.ballot, visible_position);
     if (c) client_raise_read_floor(c, r->group, visible_position);
+}
+
+void request_take_reply(struct request *r, const struct wire_reply *w)
+{
+    r->failure.why = w->failure;
+    note_seen(r, w->visible_position);
+    r->charge.compute_ns += w->compute_us * 1000ull;
+    request_set_messages(r, w->messages);
+    buf_clear(&r->reply);
+    if (r->trace.enabled)
+        trace_reply(r, w->reply);
+    else
+        buf_append_bytes(&r->reply, w->reply);
+}
+
+/* No leader has the ballot 0, and a read matters only to the commands behind it. */
+static void on_reply_lost(struct request *r)
+{
+    if (!r->receipt.ballot || !(r->writes || has_later_commands(r))) return request_resend(r);
+    list_remove(&r->link);
+    list_push(&r->node->router.in_doubt, &r->link);
+    credit_release(r);
+    request_report_order(r);
+    node_note_leader_change(r->node); /* S1 in txn/order.h: later commands must wait */
+    node_schedule_tick(r->node, 0);
+}
+
+/* The leader's own word replaces a higher ballot too, which an unsafe recovery may have ended. */
+static void on_returned(struct request *r, const struct wire_reply *w)
+{
+    struct group *g = group_of(r->node, r->group);
+    struct reader in = reader_of(w->reply);
+    if (w->status == WIRE_OTHER_BALLOT)
+        g->known_term = (struct known_term){reader_u64(&in), w->visible_position};
+    r->forward.moved = w->status == WIRE_MOVED;
+    request_resend(r);
+    if (w->status == WIRE_FENCED || w->status == WIRE_OTHER_BALLOT) group_signal(g, WAIT_LEADER);
 }
 
 void request_on_reply(struct peer *p, const struct wire_reply *w)
@@ -1239,46 +1363,26 @@ void request_on_reply(struct peer *p, const struct wire_reply *w)
         credit_on_request(r, w->reply);
         return;
     }
+    if (w->status == WIRE_UNKNOWN) return on_reply_lost(r);
     unmap(r);
     if (w->status == WIRE_DONE && !wait_should_resend(r, w->reply)) {
-        r->failure.why = w->failure;
-        note_seen(r, w->visible_position);
-        r->charge.compute_ns += w->compute_us * 1000ull;
-        request_set_messages(r, w->messages);
-        buf_clear(&r->reply);
-        if (r->trace.enabled)
-            trace_reply(r, w->reply);
-        else
-            buf_append_bytes(&r->reply, w->reply);
+        request_take_reply(r, w);
         request_done(r);
-    } else if (w->status == WIRE_UNKNOWN && r->writes) {
-        request_fail(r, WIRE_UNKNOWN);
     } else if (w->status == WIRE_CROSS_GROUP) {
         request_become_cross_group(r);
     } else {
-        r->forward.moved = w->status == WIRE_MOVED;
-        requeue(r);
-        if (w->status == WIRE_FENCED) group_signal(group_of(n, r->group), WAIT_LEADER);
+        on_returned(r, w);
     }
 }
 
 void request_peer_lost(struct peer *p)
 {
-    struct list *l;
-    while ((l = list_pop(&p->forwarded))) {
-        struct request *r = LIST_OF(l, struct request, link);
-        unmap(r);
-        request_set_state(r, REQUEST_WAITING);
-        if (r->writes) {
-            request_fail(r, WIRE_UNKNOWN);
-        } else {
-            requeue(r);
-        }
-    }
+    for (struct list *l; (l = list_pop(&p->forwarded));)
+        on_reply_lost(LIST_OF(l, struct request, link));
 }
 
-/* The sender answers a client's write with UNKNOWN and goes on with the pipeline, so such a write
- * must not run later. Some requests are unordered (request_order_id). */
+/* The sender cannot resend a client's write while it may still run here. Some requests are
+ * unordered (request_order_id). */
 static bool survives_its_connection(const struct request *r)
 {
     bool awaits_evaluation = r->state == REQUEST_WAITING || r->state == REQUEST_FETCHING;

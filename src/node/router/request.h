@@ -69,6 +69,7 @@ struct request {
     uint16_t slot_hi; /* a child covers the slots [slot, slot_hi); else 0 */
     uint32_t group;
     struct request_forwarding forward;
+    struct request_receipt receipt;
 
     /* The recipient of the request's reply, which is exactly one of: a local client, the node that
      * forwarded the request, a parent request that spans groups, or a callback. */
@@ -121,8 +122,15 @@ void request_report_order(struct request *r);
 void request_from_peer(struct peer *p, struct io_conn *conn, const struct wire_command *w,
                        struct shared_buf *frame);
 void request_on_reply(struct peer *p, const struct wire_reply *w);
-/* Call when the connection to a peer is lost. Reads that were forwarded to it are retried. Writes
- * fail with UNKNOWN, unless they have an idempotency token. */
+/* Stores a remote leader's reply in the request, without completing it. */
+void request_take_reply(struct request *r, const struct wire_reply *w);
+/* Queues a request again that has had no effect. Its client's new commands wait until it is done.
+ */
+void request_resend(struct request *r);
+/* Ends a request that may have taken effect with `why`, unless its token allows a retry. */
+void request_fail_unknown(struct request *r, enum failure why);
+/* Call when the connection to a peer is lost. The requests that were forwarded to it are resent, or
+ * are in doubt (in_doubt.h). */
 void request_peer_lost(struct peer *p);
 /* Call when a connection on which a peer forwarded commands has closed. Its reads are dropped, and
  * so are the writes of clients that have not been evaluated yet. */
@@ -337,6 +345,8 @@ void credit_refuse(struct peer *p, uint64_t id);
  * reply needs more. */
 size_t credit_available(const struct request *r);
 void credit_request(struct request *r);
+/* Makes the request wait until the forwarding node has all earlier replies of its client. */
+void credit_await_earlier(struct request *r);
 
 /* ---- leader_order.c ---- */
 /* Returns the oldest waiting request of the client and group that `w` names, or NULL. */
@@ -356,6 +366,8 @@ void leader_order_fence_set(const struct request *r);
 /* Like leader_order_fence_set, for a command that is returned because this node does not lead its
  * group. The node may have become the leader by the time that the client's next command arrives. */
 void leader_order_fence_set_rejected(struct peer *p, const struct wire_command *w);
+/* Like leader_order_fence_set, for a request that will be resent to this leader at once. */
+void leader_order_fence_set_behind(const struct request *r);
 bool leader_order_fence_stops(const struct request *r);
 /* Call when `r` is forwarded to `g`. If it may access undeclared keys, and its client has earlier
  * commands in flight, returns the end of the group's slots as this node knows them; otherwise 0.

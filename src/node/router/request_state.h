@@ -72,6 +72,22 @@ struct request_forwarding {
     bool mapped; /* in node->router.by_id */
 };
 
+/* The latest attempt at a forwarded write, or at a client's forwarded read (txn/receipt.h). The
+ * origin's part is in in_doubt.c, and the leader's in leader_receipts.c. */
+struct request_receipt {
+    uint64_t attempt; /* its number among all of the origin's; 0: it needs no receipt */
+    uint64_t ballot;  /* the only one under which it may run */
+    uint64_t floor;   /* at the origin: the receipt is at no position up to this one */
+    uint64_t boot;    /* at the leader: with `node`, the origin's process; otherwise 0 */
+    uint16_t node;
+    bool has_reply; /* the origin has found the receipt, or the leader has recorded the reply */
+    /* At the leader: the origin may lack the replies of this many earlier commands. */
+    uint32_t unanswered;
+    /* For a commit that logs the receipt of a script: that script's result. */
+    struct shared_buf *reply;
+    enum failure failure;
+};
+
 /* Flow control state of a forwarded request. Its credit is the number of reply bytes that the
  * leader may send to the forwarding node; a larger reply waits at the leader for more credit
  * (flow_control.c). */

@@ -34,14 +34,18 @@ static struct request *request_of(struct node *n, const struct router_command *c
     return r;
 }
 
-void router_send(struct node *n, uint32_t group, const struct router_command *c)
+struct request *router_send(struct node *n, uint32_t group, const struct router_command *c)
 {
-    if (group_find(n, group) || group_is_superseded(n, group))
-        request_start(request_of(n, c), group);
-    else if (c->done)
+    if (group_find(n, group) || group_is_superseded(n, group)) {
+        struct request *r = request_of(n, c);
+        request_start(r, group);
+        return r;
+    }
+    if (c->done)
         c->done(c->ctx, reply_of_failure(FAILURE_TRYAGAIN,
                                          BYTES("TRYAGAIN this node does not know the group yet; "
                                                "nothing was changed, send the command again")));
+    return NULL;
 }
 
 bool router_uses_group(const struct node *n, uint32_t group)

@@ -45,8 +45,9 @@ struct router_command {
 };
 
 /* Sends the command to the leader of `group`. The callback runs later, unless this node does not
- * know the group; then it runs at once with a TRYAGAIN error. */
-void router_send(struct node *n, uint32_t group, const struct router_command *c);
+ * know the group; then it runs at once with a TRYAGAIN error, and the result is NULL. The returned
+ * request is valid until its callback has returned. */
+struct request *router_send(struct node *n, uint32_t group, const struct router_command *c);
 /* Sends the command to the leader of the group that owns hash slot `slot`. If the slot moves
  * because groups are split or merged, the command is rerouted to the new owner. The returned
  * request is valid until its callback has returned. */

@@ -275,12 +275,14 @@ bool wire_get_heartbeat_reply(struct bytes payload, struct lease_reply *a)
     return !r.bad;
 }
 
-#define REPORT_HAS_ENCRYPTION 8u /* a flag: two more fields follow */
+#define REPORT_HAS_ENCRYPTION 8u    /* a flag: two more fields follow */
+#define REPORT_HAS_ATTEMPT    1024u /* a flag: one more field follows */
 
 void wire_put_report(struct buf *out, const struct wire_report *r)
 {
     /* cluster version 0 reads either bit as a full disk */
     uint64_t unfit = r->disk_full + 2u * r->stopping + 4u * r->catching_up + 16u * r->stalled;
+    if (r->settled_attempt) unfit += REPORT_HAS_ATTEMPT;
     if (r->master_key_id) unfit += REPORT_HAS_ENCRYPTION;
     const uint64_t v[] = {
         r->leads,        r->keys,      r->disk_bytes, r->wal_bytes, r->disk_free_bytes,
@@ -289,6 +291,7 @@ void wire_put_report(struct buf *out, const struct wire_report *r)
         r->reach,        r->workers,   r->tasks,      r->pins,      r->log_window_ms,
         r->wal_space,    unfit};
     for (size_t i = 0; i < COUNT_OF(v); i++) buf_varint(out, v[i]);
+    if (r->settled_attempt) buf_varint(out, r->settled_attempt);
     if (!r->master_key_id) return;
     buf_u64(out, r->master_key_id);
     buf_varint(out, r->encrypted_ppm);
@@ -317,6 +320,7 @@ void wire_get_report(struct reader *in, struct wire_report *r)
     r->stopping = unfit & 2;
     r->catching_up = unfit & 4;
     r->stalled = unfit & 16;
+    r->settled_attempt = unfit & REPORT_HAS_ATTEMPT ? reader_varint(in) : 0;
     r->master_key_id = unfit & REPORT_HAS_ENCRYPTION ? reader_u64(in) : 0;
     r->encrypted_ppm = r->master_key_id ? reader_bounded(in, 1000000) : 0;
 }
@@ -352,7 +356,8 @@ void wire_put_state(struct buf *out, const struct wire_state *s)
     bool claims = s->claim.slot_hi, weighs = s->live_bytes || s->disk_bytes || s->lasting_load;
     bool receives = s->transfer.from;
     buf_u8(out, (uint8_t)(s->leads | s->has_lease << 1 | s->suspect << 2 | claims << 3 |
-                          weighs << 4 | receives << 5));
+                          weighs << 4 | receives << 5 | (s->ballot != 0) << 6));
+    if (s->ballot) buf_varint(out, s->ballot);
     if (weighs) {
         buf_varint(out, s->live_bytes);
         buf_varint(out, s->disk_bytes);
@@ -382,6 +387,7 @@ bool wire_get_state(struct reader *r, struct wire_state *s)
     s->leads = (flags & 1) != 0;
     s->has_lease = (flags & 2) != 0;
     s->suspect = (flags & 4) != 0;
+    s->ballot = flags & 64 ? reader_varint(r) : 0;
     s->live_bytes = flags & 16 ? reader_varint(r) : 0;
     s->disk_bytes = flags & 16 ? reader_varint(r) : 0;
     s->lasting_load = flags & 16 ? reader_varint(r) : 0;
@@ -551,6 +557,8 @@ bool wire_get_snap(struct bytes payload, struct wire_snap *s)
 /* Flags in the database byte of a command, because its flags byte has no free bit. */
 #define DB_WITH_FOLLOW_EPOCH 0x80
 #define DB_LATE              0x40
+/* This bit is set in both RESP versions. It is cleared in a command that has an attempt. */
+#define VERSION_WITHOUT_ATTEMPT 0x02
 
 void wire_put_command_head(struct buf *rows, const struct wire_command *c)
 {
@@ -559,7 +567,8 @@ void wire_put_command_head(struct buf *rows, const struct wire_command *c)
     buf_varint(rows, c->id);
     buf_varint(rows, c->client);
     buf_varint(rows, c->group);
-    buf_u8(rows, (uint8_t)(c->caller.version | (c->traced ? 0x80 : 0) | (c->slot_hi ? 0x40 : 0) |
+    uint8_t version = c->attempt ? c->caller.version - VERSION_WITHOUT_ATTEMPT : c->caller.version;
+    buf_u8(rows, (uint8_t)(version | (c->traced ? 0x80 : 0) | (c->slot_hi ? 0x40 : 0) |
                            (db ? 0x20 : 0) | (c->caller.user_id ? 0x10 : 0) |
                            (c->publisher.epoch ? 0x08 : 0) | (c->caller.no_touch ? 0x04 : 0)));
     if (db) buf_u8(rows, db);
@@ -572,6 +581,10 @@ void wire_put_command_head(struct buf *rows, const struct wire_command *c)
     if (c->slot_hi) {
         buf_u16(rows, c->slot_lo);
         buf_u16(rows, c->slot_hi);
+    }
+    if (c->attempt) {
+        uint8_t *start = buf_reserve(rows, 3 * 10), *at = varint_write(start, c->attempt);
+        rows->size += (size_t)(varint_write(varint_write(at, c->ballot), c->unanswered) - start);
     }
     buf_varint(rows, c->reply_credit);
     buf_varint(rows, c->args.count);
@@ -605,10 +618,13 @@ bool wire_get_command(struct reader *r, struct wire_command *c, struct buf *stor
         c->publisher.epoch = reader_varint(r);
     }
     c->caller.no_touch = (flags & 0x04) != 0;
-    c->caller.version = flags & 0x03;
+    c->caller.version = (flags & 0x03) | VERSION_WITHOUT_ATTEMPT;
     c->slot_lo = ranged ? reader_u16(r) : 0;
     c->slot_hi = ranged ? reader_u16(r) : 0;
     if (c->slot_hi > SLOT_COUNT || (ranged && c->slot_lo >= c->slot_hi)) return false;
+    c->attempt = flags & VERSION_WITHOUT_ATTEMPT ? 0 : reader_varint(r);
+    c->ballot = c->attempt ? reader_varint(r) : 0;
+    c->unanswered = c->attempt ? (uint32_t)reader_varint(r) : 0;
     c->reply_credit = reader_varint(r);
     uint64_t count = reader_varint(r);
     if (r->bad || count > RESP_ARGS_MAX || count > reader_remaining(r)) return false;
@@ -617,7 +633,7 @@ bool wire_get_command(struct reader *r, struct wire_command *c, struct buf *stor
     struct bytes *v = (struct bytes *)(void *)buf_reserve(storage, (size_t)count * sizeof *v);
     for (uint64_t i = 0; i < count; i++) v[i] = reader_blob(r);
     c->args = (struct cmd_args){v, (uint32_t)count};
-    return !r->bad && (c->caller.version == 2 || c->caller.version == 3);
+    return !r->bad && (c->attempt || flags & VERSION_WITHOUT_ATTEMPT);
 }
 
 void wire_put_reply(struct buf *rows, const struct wire_reply *r)
@@ -645,5 +661,5 @@ bool wire_get_reply(struct reader *r, struct wire_reply *reply)
     uint8_t outcome = reply->status & WITH_FAILURE ? reader_u8(r) : OUTCOME_DONE;
     reply->failure = outcome ? failure_decode(outcome, reader_u8(r)) : FAILURE_NONE;
     reply->status &= WITH_FAILURE - 1;
-    return !r->bad && reply->status <= WIRE_FENCED && outcome <= OUTCOME_UNKNOWN;
+    return !r->bad && reply->status <= WIRE_OTHER_BALLOT && outcome <= OUTCOME_UNKNOWN;
 }

@@ -25,7 +25,7 @@
 /* Nodes with different values reject each other, so raising it needs a stop of the whole cluster.
  * Unlike WIRE_VERSION, it leaves HELLO readable, so both nodes can log the reason. A change that
  * allows a rolling upgrade raises only the cluster version (ring/ring.h). */
-#define WIRE_PROTOCOL 1
+#define WIRE_PROTOCOL 2
 
 #define WIRE_FRAME_MAX                                                                             \
     (96u << 20) /* fits a promise with a window of entries, or the largest command */
@@ -62,7 +62,8 @@ enum wire_type {
     WIRE_TXN,      /* whether a transaction has ended (coordinator/commit/txn_recover.c) */
     WIRE_TIME,     /* requests a reading of the receiver's clock (cluster/clock_sync.c) */
     WIRE_TIME_REPLY,
-    WIRE_ERASURE, /* a poll or its answer (node/features/erasure/erasure.c) */
+    WIRE_ERASURE,  /* a poll or its answer (node/features/erasure/erasure.c) */
+    WIRE_RECEIPTS, /* a query for receipts or its answer (node/router/in_doubt.h) */
 };
 
 #define WIRE_CHUNK_HEAD                                                                            \
@@ -124,6 +125,7 @@ struct wire_report {
     /* Encryption at rest: the id of its master key, or 0 if it does not
      * encrypt, and the encrypted share of its files. */
     uint64_t master_key_id, encrypted_ppm;
+    uint64_t settled_attempt; /* it needs no receipt up to this attempt (txn/receipt.h) */
 };
 
 /* The slots of a group whose split or merge the cluster map does not show yet. */
@@ -153,6 +155,7 @@ struct wire_state {
     /* Only if it leads: the group's size and its lasting load (load_report.c). */
     uint64_t live_bytes, disk_bytes, lasting_load;
     struct slot_claim claim; /* only if it leads */
+    paxos_ballot ballot;     /* only if it leads */
     struct wire_transfer transfer;
     bool leads;     /* the sender serves the group as leader */
     bool has_lease; /* its lease is valid, so no other leader exists */
@@ -169,6 +172,10 @@ struct wire_command {
     uint16_t slot_lo, slot_hi;
     bool traced;
     bool late; /* as in struct request_failure */
+    /* As in struct request_receipt. All are 0 for a command that needs no receipt. */
+    uint64_t attempt;
+    paxos_ballot ballot;
+    uint32_t unanswered;
     struct publisher publisher;
     uint64_t reply_credit; /* bytes that the sender can accept for the reply */
     /* When sending a forwarded command: the reference-counted buffer that holds the command's last
@@ -200,6 +207,9 @@ enum wire_status {
     /* No effect, because an earlier command of the same client was returned. The command may be
      * resent at once. */
     WIRE_FENCED,
+    /* No effect, because the command named another ballot. `reply` is the leader's ballot:8, and
+     * `visible_position` is its applied position. The command may be resent at once. */
+    WIRE_OTHER_BALLOT,
 };
 
 struct wire_reply {

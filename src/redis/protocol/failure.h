@@ -130,6 +130,7 @@ enum __attribute__((packed)) failure {
     /* With this error, a command that is a transaction of its own (view.ends_transaction) commits a
      * part of its work. Its coordinator then runs it again, unless the client has disconnected. */
     FAILURE_PARTLY_DONE,
+    FAILURE_REPLY_LOST, /* its receipt has no reply (node/router/leader_receipts.h) */
 
     FAILURE_COUNT
 };

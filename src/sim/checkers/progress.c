@@ -12,6 +12,7 @@
 #include "sim/standby.h"
 #include "sim/workloads/client.h"
 #include "sim/workloads/reply.h"
+#include "sim/checkers/failover.h"
 
 #define PROBE_INTERVAL (200 * MILLISECOND) /* from the end of a probe to the client's next one */
 #define CANDIDATES_MAX 11      /* the subsets of this many nodes are searched for a majority */
@@ -286,6 +287,7 @@ static void sample(void *ctx)
             m->fetch_allowance_ns = node_fetch_allowance(m->node);
     }
     check_readiness(s);
+    failover_sample(s);
     promptness_sample(&p->promptness, s);
     if (!majority_sees_fault(s)) p->faultless_at = world_now(s->w);
     for (enum probe_kind kind = 0; kind < p->pool.count; kind++) {

@@ -7,6 +7,7 @@
 #include "node/core/rtt.h"
 #include "redis/command/follow.h"
 #include "shard/entry.h"
+#include "node/router/leader_receipts.h"
 
 #define RESEND_AFTER (20 * MS)
 /* Locks per LOCK request; the leader handles them in one loop iteration. */
@@ -181,12 +182,17 @@ static void send_as(struct transaction *t, uint32_t i, uint64_t seq, bool locks,
     uint32_t user_id = locks && t->r && page.traits & PAGE_QUERIES ? t->r->caller.user_id : 0;
     if (t->trace) a->step = txn_trace_request(t, i, name);
     t->in_flight++;
-    router_send(t->node, t->part[i].group,
-                &(struct router_command){name, arg, count, on_reply, a, a->step ? &a->report : NULL,
-                                         &a->read_position, &a->compute_ns, .db = db,
-                                         .timeout_ns = outcome_timeout_ns(t), .user_id = user_id,
-                                         .follow_epoch = t->r ? t->r->caller.follow_epoch : 0,
-                                         .late = locks && t->r && request_is_late(t->r)});
+    struct request *sent = router_send(
+        t->node, t->part[i].group,
+        &(struct router_command){name, arg, count, on_reply, a, a->step ? &a->report : NULL,
+                                 &a->read_position, &a->compute_ns, .db = db,
+                                 .timeout_ns = outcome_timeout_ns(t), .user_id = user_id,
+                                 .follow_epoch = t->r ? t->r->caller.follow_epoch : 0,
+                                 .late = locks && t->r && request_is_late(t->r)});
+    if (!sent || !t->r || !seq || t->kind != TXN_KIND_LEADER_SCRIPT) return;
+    /* The script has one group, so either request commits it. */
+    if (t->part[i].last_effect == TXN_FX_APPLY || t->part[i].last_effect == TXN_FX_PREPARE)
+        leader_receipts_delegate(sent, t->r, buf_bytes(&t->reply), t->failure);
 }
 
 static void send(struct transaction *t, uint32_t i, const char *name, const struct bytes *arg,

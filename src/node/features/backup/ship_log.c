@@ -143,12 +143,17 @@ static bool give_up_diverged(struct log_shipment *s)
     return give_up(s, s->end.entry.position, "its log does not continue the one in the backup");
 }
 
-static void add_record(struct log_shipment *s, uint64_t position, uint64_t ts, struct bytes value)
+/* The record has the entry's value without its receipts. */
+static void add_record(struct log_shipment *s, uint64_t position, const struct entry_value *value)
 {
+    SCOPED_BUF header = {0};
     if (MUTANT(backup_skips_entry) && position % 8 == 0) return;
+    entry_value_put_header(&header, value->now_ms, value->commit_ts);
     buf_u64(&s->records, position);
-    buf_u64(&s->records, ts);
-    buf_blob(&s->records, value);
+    buf_u64(&s->records, value->commit_ts);
+    buf_varint(&s->records, header.size + value->effects.size);
+    buf_append_bytes(&s->records, buf_bytes(&header));
+    buf_append_bytes(&s->records, value->effects);
     s->piece.records++;
 }
 
@@ -172,8 +177,7 @@ static bool take_entry(struct log_shipment *s, const struct wal_record *r)
     bool is_mark = effects_next(&effects, &first) == 0;
     if (first.op == EFFECT_SPLIT && !pass_split(s, &first, to)) return false;
     if (first.op == EFFECT_MERGE && !pass_merge(s, &first, to)) return false;
-    if (!is_mark && !effect_needs_own_entry(&first))
-        add_record(s, to.entry.position, to.ts, r->value);
+    if (!is_mark && !effect_needs_own_entry(&first)) add_record(s, to.entry.position, &value);
     from->entry = to.entry;
     from->ts = to.ts;
     return from->entry.position < s->end.entry.position;

@@ -15,6 +15,7 @@
 #include "node/frontend/server_commands.h"
 #include "redis/command/contain.h"
 #include "shard/key_layout.h"
+#include "node/replica/receipts.h"
 
 #include <stdio.h>
 
@@ -263,6 +264,9 @@ static void info_stats(struct node *n, struct buf *out)
                (unsigned long long)s->learned, (unsigned long long)s->snapshots_sent,
                (unsigned long long)s->snapshots_received, (unsigned long long)s->follower_reads,
                (unsigned long long)s->refused_memory);
+    buf_printf(out, "replies_recovered:%llu\r\nwrites_resent:%llu\r\nreceipt_bytes:%zu\r\n",
+               (unsigned long long)s->replies_recovered, (unsigned long long)s->writes_resent,
+               receipts_bytes(n) + n->router.unlogged_bytes);
     put_catch_up_bytes(s, out);
     buf_printf(out,
                "read_index_reads:%llu\r\nread_index_rounds:%llu\r\nread_index_forwarded:%llu\r\n",

@@ -1,0 +1,270 @@
+#include "node/replica/receipts.h"
+#include "base/assert.h"
+#include "base/mem.h"
+#include "shard/entry.h"
+
+#include <endian.h>
+
+#define RUN_ATTEMPT_AT 10 /* offsets in a run */
+#define RUN_SIZE_AT    18
+#define RUN_HEAD       22
+
+#define KEEP_NS          (30000 * MS) /* three times the deadline of a request */
+#define TRIM_INTERVAL    (500 * MS)
+#define BUDGET_DIVISOR   16
+#define BYTES_MAX        (128u << 20)
+#define ANSWER_BYTES_MAX (1u << 20)
+
+struct kept_run {
+    struct list link;
+    uint64_t position, attempt_max;
+    size_t size;
+    uint8_t receipts[];
+};
+
+/* The receipts of one process in one group. */
+struct origin_receipts {
+    struct list link;
+    struct receipt_origin origin;
+    struct list runs; /* oldest first */
+    size_t bytes;
+    uint64_t dropped;            /* as in struct receipt_answer */
+    uint64_t position, added_at; /* of the newest run, even if that has been dropped */
+};
+
+struct group_receipts {
+    struct list link;
+    uint32_t group;
+    const struct group *replica; /* the struct may have passed to another group */
+    struct receipt_range range;
+    uint64_t used_at; /* when this node last had a replica of the group */
+    struct list origins;
+};
+
+struct receipt_store {
+    struct map by_group;
+    struct list groups;
+    size_t bytes, bytes_max;
+    uint64_t trim_at;
+};
+
+/* ---- the open batch ---- */
+
+static struct receipt_origin read_origin(struct reader *r)
+{
+    struct receipt_origin origin = {.node = reader_u16(r)};
+    origin.boot = reader_u64(r);
+    return origin;
+}
+
+void receipts_log(struct group *g, struct receipt_origin origin, struct bytes earlier,
+                  const struct wire_reply *last)
+{
+    struct buf *out = &g->shard->receipts;
+    struct open_run *run = &g->leadership.receipt_run;
+    ASSERT(g->leading && g->shard->batch.size);
+    if (!out->size || run->boot != origin.boot) {
+        *run = (struct open_run){out->size, origin.boot};
+        buf_u16(out, origin.node);
+        buf_u64(out, origin.boot);
+        buf_u64(out, 0);
+        buf_u32(out, 0);
+    }
+    buf_append_bytes(out, earlier);
+    wire_put_reply(out, last);
+    if (last->id > run->attempt_max) run->attempt_max = last->id;
+    uint64_t attempt_max = htole64(run->attempt_max);
+    uint32_t size = htole32((uint32_t)(out->size - run->at - RUN_HEAD));
+    memcpy(out->data + run->at + RUN_ATTEMPT_AT, &attempt_max, sizeof attempt_max);
+    memcpy(out->data + run->at + RUN_SIZE_AT, &size, sizeof size);
+}
+
+/* ---- dropping ---- */
+
+static struct kept_run *oldest_run(const struct origin_receipts *o)
+{
+    return LIST_OF(o->runs.next, struct kept_run, link);
+}
+
+static void drop_oldest(struct receipt_store *s, struct origin_receipts *o)
+{
+    struct kept_run *run = oldest_run(o);
+    if (run->attempt_max > o->dropped) o->dropped = run->attempt_max;
+    o->bytes -= sizeof *run + run->size;
+    s->bytes -= sizeof *run + run->size;
+    list_remove(&run->link);
+    mem_free(run);
+}
+
+static void drop_origin(struct receipt_store *s, struct group_receipts *k,
+                        struct origin_receipts *o)
+{
+    while (o->bytes) drop_oldest(s, o);
+    if (o->position > k->range.from) k->range.from = o->position;
+    list_remove(&o->link);
+    mem_free(o);
+}
+
+static void drop_group(struct receipt_store *s, struct group_receipts *k)
+{
+    LIST_FOR_EACH_SAFE (struct origin_receipts, o, &k->origins, link) drop_origin(s, k, o);
+    (void)map_remove(&s->by_group, k->group);
+    list_remove(&k->link);
+    mem_free(k);
+}
+
+/* An origin that has lost its leader adds no receipts, so the busy ones lose theirs first. */
+static void shrink_largest(struct receipt_store *s)
+{
+    struct origin_receipts *largest = NULL;
+    LIST_FOR_EACH (struct group_receipts, k, &s->groups, link)
+        LIST_FOR_EACH (struct origin_receipts, o, &k->origins, link)
+            if (!largest || o->bytes > largest->bytes) largest = o;
+    ASSERT(largest && largest->bytes);
+    for (size_t target = largest->bytes / 4 * 3; largest->bytes > target;) drop_oldest(s, largest);
+}
+
+/* Returns the attempt up to which the process is known to need no receipt. */
+static uint64_t settled_attempt(const struct node *n, struct receipt_origin origin)
+{
+    const struct peer *p = node_peer(n, origin.node);
+    if (origin.boot == n->identity.history.id[0]) return n->router.settled_attempt;
+    return p && p->boot == origin.boot ? p->report.settled_attempt : 0;
+}
+
+void receipts_tick(struct node *n)
+{
+    struct receipt_store *s = n->replicas.receipts;
+    if (n->now < s->trim_at) return;
+    s->trim_at = n->now + TRIM_INTERVAL;
+    LIST_FOR_EACH_SAFE (struct group_receipts, k, &s->groups, link) {
+        LIST_FOR_EACH_SAFE (struct origin_receipts, o, &k->origins, link) {
+            uint64_t settled = settled_attempt(n, o->origin);
+            while (o->bytes && oldest_run(o)->attempt_max <= settled) drop_oldest(s, o);
+            if (n->now > o->added_at + KEEP_NS) drop_origin(s, k, o);
+        }
+        if (k->replica->id == k->group && k->replica->px) k->used_at = n->now;
+        if (n->now > k->used_at + KEEP_NS) drop_group(s, k);
+    }
+}
+
+/* ---- keeping ---- */
+
+static struct group_receipts *receipts_of_group(struct group *g)
+{
+    struct receipt_store *s = g->node->replicas.receipts;
+    struct group_receipts *k = map_get(&s->by_group, g->id);
+    if (!k) {
+        k = mem_zalloc(sizeof *k);
+        k->group = g->id;
+        list_init(&k->origins);
+        list_push(&s->groups, &k->link);
+        map_put(&s->by_group, g->id, k);
+    }
+    k->replica = g;
+    k->used_at = g->node->now;
+    return k;
+}
+
+static struct origin_receipts *find_origin(const struct group_receipts *k, uint64_t boot)
+{
+    LIST_FOR_EACH (struct origin_receipts, o, &k->origins, link)
+        if (o->origin.boot == boot) return o;
+    return NULL;
+}
+
+static void keep_run(struct node *n, struct group_receipts *k, struct reader *r)
+{
+    struct receipt_origin origin = read_origin(r);
+    uint64_t attempt_max = reader_u64(r);
+    struct bytes receipts = reader_take(r, reader_u32(r));
+    if (r->bad) return;
+    struct origin_receipts *o = find_origin(k, origin.boot);
+    if (!o) {
+        o = mem_zalloc(sizeof *o);
+        o->origin = origin;
+        list_init(&o->runs);
+        list_push(&k->origins, &o->link);
+    }
+    struct kept_run *run = mem_alloc(sizeof *run + receipts.size);
+    run->position = o->position = k->range.through;
+    run->attempt_max = attempt_max;
+    run->size = receipts.size;
+    memcpy(run->receipts, receipts.data, receipts.size);
+    list_push(&o->runs, &run->link);
+    o->added_at = n->now;
+    o->bytes += sizeof *run + run->size;
+    n->replicas.receipts->bytes += sizeof *run + run->size;
+}
+
+void receipts_on_applied(struct group *g, const struct paxos_entry *e, bool valid)
+{
+    struct node *n = g->node;
+    struct receipt_store *s = n->replicas.receipts;
+    struct group_receipts *k = receipts_of_group(g);
+    struct entry_value value;
+    if (e->position <= k->range.through) { /* a new replica starts behind a former one */
+        drop_group(s, k);
+        k = receipts_of_group(g);
+    }
+    receipt_range_add(&k->range, e->position, e->origin);
+    group_note_ballot(g, e->origin, e->position);
+    if (!valid || e->kind != PAXOS_DATA || !entry_value_decode(shared_buf_bytes(e->value), &value))
+        return;
+    struct reader r = reader_of(value.receipts);
+    while (reader_remaining(&r) && !r.bad) keep_run(n, k, &r);
+    if (r.bad) k->range.from = e->position;
+    size_t share = n->config.budget_bytes / BUDGET_DIVISOR;
+    while (s->bytes > s->bytes_max || (share && s->bytes > share)) shrink_largest(s);
+}
+
+void receipts_on_merged(struct group *g)
+{
+    if (!g->shard || MUTANT(merge_leaves_doubt)) return;
+    receipt_range_add(&receipts_of_group(g)->range, g->shard->applied + 1, UINT64_MAX);
+}
+
+struct receipt_answer receipts_find(const struct node *n, const struct receipt_query *q,
+                                    struct buf *out)
+{
+    const struct group_receipts *k = map_get(&n->replicas.receipts->by_group, q->group);
+    if (!k) return (struct receipt_answer){.end = RECEIPT_NO_END};
+    const struct origin_receipts *o = find_origin(k, q->boot);
+    struct receipt_answer a = {k->range.from > q->floor ? k->range.from : q->floor,
+                               k->range.through, o ? o->dropped : 0,
+                               receipt_range_end(&k->range, q->ballot)};
+    if (!o) return a;
+    LIST_FOR_EACH (const struct kept_run, run, &o->runs, link) {
+        if (run->position > a.through) break;
+        if (run->position <= q->floor || run->attempt_max < q->first) continue;
+        buf_varint(out, run->position);
+        buf_blob(out, bytes_of(run->receipts, run->size));
+        if (out->size >= ANSWER_BYTES_MAX) a.through = run->position;
+    }
+    return a;
+}
+
+size_t receipts_bytes(const struct node *n)
+{
+    return n->replicas.receipts->bytes;
+}
+
+void receipts_set_limit(struct node *n, size_t bytes_max)
+{
+    n->replicas.receipts->bytes_max = bytes_max;
+}
+
+void receipts_init(struct node *n)
+{
+    n->replicas.receipts = mem_zalloc(sizeof *n->replicas.receipts);
+    list_init(&n->replicas.receipts->groups);
+    receipts_set_limit(n, BYTES_MAX);
+}
+
+void receipts_free(struct node *n)
+{
+    struct receipt_store *s = n->replicas.receipts;
+    LIST_FOR_EACH_SAFE (struct group_receipts, k, &s->groups, link) drop_group(s, k);
+    map_deinit(&s->by_group);
+    mem_free(s);
+}

@@ -1,0 +1,419 @@
+/* Guarantee G36: a client of a healthy node gets the true reply of each command, and each write is
+ * applied once, whatever happens to the leader (docs/internals/receipts.md). */
+#include "cluster.h"
+
+#include "base/array.h"
+#include "ring/slot.h"
+
+#define US 1000ull
+
+struct fixture {
+    struct cluster c;
+    uint32_t group, leader, origin;
+    struct client *k;
+};
+
+static bool has_replica(struct fixture *f, uint32_t node)
+{
+    struct node_group_view v;
+    return node_group(f->c.member[node].node, f->group, &v) && v.replica;
+}
+
+/* With five nodes, the client's node has no replica of the group of the hash tag {b}. */
+static void connect_client(struct fixture *f)
+{
+    cluster_settle(&f->c);
+    cluster_run(&f->c, 1500);
+    f->leader = cluster_leader(&f->c, f->group);
+    for (f->origin = 0; f->origin == f->leader || (f->c.nodes == 5 && has_replica(f, f->origin));)
+        f->origin++;
+    f->k = client_open(&f->c, f->origin);
+    client_check(f->k, "FLUSHALL", "+OK\r\n");
+    cluster_run(&f->c, 50);
+}
+
+static void set_up(struct fixture *f, uint32_t nodes, uint32_t groups)
+{
+    cluster_init(&f->c, nodes, groups, 3);
+    f->group = slot_of(BYTES("b")) * groups / SLOT_COUNT;
+    connect_client(f);
+}
+
+static uint64_t info(struct client *k, const char *field)
+{
+    SCOPED_BUF reply = {0};
+    client_sendf(k, "INFO everything");
+    (void)client_reply(k, &reply);
+    buf_u8(&reply, 0);
+    const char *at = strstr((const char *)reply.data, field);
+    assert_non_null(at);
+    return strtoull(at + strlen(field) + 1, NULL, 10);
+}
+
+static void expect_prefix(struct client *k, const char *prefix)
+{
+    SCOPED_BUF storage = {0};
+    struct bytes reply = client_reply(k, &storage);
+    if (!bytes_starts_with(reply, prefix)) fail_msg("%.*s", (int)reply.size, (char *)reply.data);
+}
+
+/* From now on, the leader's replies do not reach the client's node. */
+static void withhold_replies(struct fixture *f)
+{
+    world_block(f->c.w, f->leader, f->origin, true);
+}
+
+static void kill_leader_soon(struct fixture *f)
+{
+    cluster_run(&f->c, 100);
+    cluster_kill(&f->c, f->leader);
+}
+
+/* ---- every fault at every moment ---- */
+
+enum fault { KILL, FREEZE, ISOLATE, DROP_LINK, CUT_FROM_GROUP, RESIGN, FAULTS };
+
+static void inject(struct fixture *f, enum fault fault)
+{
+    if (fault == KILL) cluster_kill(&f->c, f->leader);
+    if (fault == FREEZE) world_pause(f->c.w, f->leader, 1000000 * US);
+    if (fault == DROP_LINK) world_drop_connections(f->c.w, f->origin, f->leader);
+    if (fault == RESIGN) cluster_resign(&f->c, f->leader);
+    if (fault == ISOLATE || fault == CUT_FROM_GROUP) cluster_isolate(&f->c, f->leader, true);
+    if (fault != CUT_FROM_GROUP) return;
+    world_block(f->c.w, f->leader, f->origin, false);
+    world_block(f->c.w, f->origin, f->leader, false);
+}
+
+struct exchange {
+    const char *commands, *replies;
+};
+
+/* Each reply differs if any command before it runs twice, not at all, or out of order. */
+static const struct exchange exchanges[] = {
+    {"INCR {b}n\r\nGET {b}n\r\nDEL {b}x\r\nLPOP {b}n x y\r\nSET {b}x 1\r\nSETNX {b}x 2\r\nINCR "
+     "{b}n",
+     ":1\r\n$1\r\n1\r\n:0\r\n-ERR wrong number of arguments for 'lpop' command\r\n+OK\r\n:0\r\n"
+     ":2\r\n"},
+    {"MULTI\r\nINCR {b}n\r\nEXEC\r\nDEL {b}x\r\nEVAL \"return redis.call('incr',KEYS[1])\" 1 {b}n",
+     "+OK\r\n" QUEUED "*1\r\n:1\r\n:0\r\n:2\r\n"},
+    {"RPUSH {b}q x y\r\nBLPOP {b}q 0\r\nLLEN {b}q\r\nINCRBY {b}n 2",
+     ":2\r\n*2\r\n$4\r\n{b}q\r\n$1\r\nx\r\n:1\r\n:2\r\n"},
+    {"MULTI\r\nINCRBY {b}n 2\r\nINCR a\r\nEXEC", "+OK\r\n" QUEUED QUEUED "*2\r\n:2\r\n:1\r\n"},
+    {"INCR {b}n\r\nGET a\r\nINCR {b}n", ":1\r\n$-1\r\n:2\r\n"},
+};
+
+static void try_all_moments(uint32_t nodes, uint32_t groups)
+{
+    uint64_t recovered = 0, resent = 0;
+    for (enum fault fault = 0; fault < FAULTS; fault++)
+        for (size_t i = 0; i < COUNT_OF(exchanges); i++)
+            for (uint64_t us = 100; us < 3000; us += us / 2) {
+                struct fixture f;
+                set_up(&f, nodes, groups);
+                client_sendf(f.k, "%s", exchanges[i].commands);
+                world_run(f.c.w, world_now(f.c.w) + us * US, &(bool){false});
+                inject(&f, fault);
+                client_expect(f.k, exchanges[i].replies);
+                cluster_isolate(&f.c, f.leader, false);
+                cluster_run(&f.c, 1000);
+                client_check(f.k, "GET {b}n", "$1\r\n2\r\n");
+                recovered += info(f.k, "replies_recovered");
+                resent += info(f.k, "writes_resent");
+                cluster_deinit(&f.c);
+            }
+    assert_true(recovered > 20 && resent > 20);
+}
+
+TEST(a_follower_hides_every_fault_of_its_leader)
+{
+    try_all_moments(3, 1);
+}
+
+TEST(a_node_without_a_replica_hides_every_fault_of_a_leader)
+{
+    try_all_moments(5, 2);
+}
+
+TEST(a_long_pipeline_gets_all_its_replies_through_a_kill)
+{
+    struct fixture f;
+    SCOPED_BUF commands = {0};
+    char reply[64];
+    set_up(&f, 3, 1);
+    for (int i = 0; i < 10000; i++) buf_printf(&commands, "APPEND b x\r\nSTRLEN b\r\n");
+    client_send(f.k, buf_bytes(&commands));
+    for (int i = 1; i <= 10000; i++) {
+        if (i == 2000) cluster_kill(&f.c, f.leader);
+        (void)snprintf(reply, sizeof reply, ":%d\r\n:%d\r\n", i, i);
+        client_expect(f.k, reply);
+    }
+    assert_true(info(f.k, "replies_recovered") + info(f.k, "writes_resent") > 0);
+    cluster_deinit(&f.c);
+}
+
+/* ---- receipts ---- */
+
+TEST(a_receipt_carries_the_reads_and_errors_before_it)
+{
+    struct fixture f;
+    set_up(&f, 5, 1);
+    withhold_replies(&f);
+    client_sendf(f.k, "GET b\r\nRENAME b c\r\nINCR b\r\nGET b");
+    kill_leader_soon(&f);
+    client_expect(f.k, "$-1\r\n-ERR no such key\r\n:1\r\n$1\r\n1\r\n");
+    assert_int_equal(info(f.k, "replies_recovered"), 3);
+    cluster_deinit(&f.c);
+}
+
+TEST(an_exec_after_watch_gets_its_reply_although_the_watch_is_lost)
+{
+    struct fixture f;
+    set_up(&f, 3, 1);
+    client_check(f.k, "WATCH b", "+OK\r\n");
+    withhold_replies(&f);
+    client_sendf(f.k, "MULTI\r\nINCR b\r\nEXEC");
+    kill_leader_soon(&f);
+    client_expect(f.k, "+OK\r\n" QUEUED "*1\r\n:1\r\n");
+    cluster_deinit(&f.c);
+}
+
+TEST(an_exec_after_watch_gets_an_error_and_no_close_without_a_majority)
+{
+    struct fixture f;
+    set_up(&f, 3, 1);
+    client_check(f.k, "WATCH b", "+OK\r\n");
+    cluster_isolate(&f.c, f.origin, true);
+    client_check(f.k, "MULTI\r\nINCR b\r\nEXEC", "+OK\r\n" QUEUED);
+    cluster_run(&f.c, 5000);
+    expect_prefix(f.k, "-UNKNOWN");
+    client_check(f.k, "PING", "+PONG\r\n");
+    cluster_deinit(&f.c);
+}
+
+TEST(a_script_that_pauses_at_its_leader_has_a_receipt)
+{
+    for (int publishes = 0; publishes < 2; publishes++) {
+        struct fixture f;
+        set_up(&f, 3, 1);
+        client_sendf(client_open(&f.c, 3 - f.leader - f.origin), "SUBSCRIBE news");
+        struct client *at_leader = client_open(&f.c, f.leader);
+        uint64_t before = info(at_leader, "transactions_committed");
+        withhold_replies(&f);
+        client_sendf(f.k, "EVAL \"for i=1,5e6 do end %s return redis.call('incr','b')\" 1 b",
+                     publishes ? "redis.call('publish','news','x')" : "");
+        cluster_run(&f.c, 150);
+        assert_int_equal(info(at_leader, "transactions_committed"), before + 1);
+        cluster_kill(&f.c, f.leader);
+        client_expect(f.k, ":1\r\n");
+        client_check(f.k, "GET b", "$1\r\n1\r\n");
+        cluster_deinit(&f.c);
+    }
+}
+
+/* Reads the value once, so that its next reply needs no further credit. */
+static void set_large_value(struct fixture *f, int bytes)
+{
+    client_sendf(f->k, "SETRANGE b %d x\r\nGET b", bytes - 1);
+    expect_prefix(f->k, ":");
+    expect_prefix(f->k, "$");
+}
+
+TEST(a_reply_of_64_kib_is_recovered_and_a_larger_one_is_reported_as_lost)
+{
+    for (int kib = 64; kib <= 66; kib += 2) {
+        struct fixture f;
+        set_up(&f, 5, 1);
+        set_large_value(&f, kib << 10);
+        withhold_replies(&f);
+        client_sendf(f.k, "GETDEL b");
+        kill_leader_soon(&f);
+        expect_prefix(f.k, kib == 64 ? "$65536\r\n" : "-UNKNOWN the command was executed");
+        client_check(f.k, "EXISTS b", ":0\r\n");
+        cluster_deinit(&f.c);
+    }
+}
+
+TEST(a_write_waits_for_an_earlier_reply_that_is_too_large_for_its_receipt)
+{
+    struct fixture f;
+    set_up(&f, 5, 1);
+    set_large_value(&f, 100000);
+    withhold_replies(&f);
+    client_sendf(f.k, "GET b\r\nDEL b");
+    kill_leader_soon(&f);
+    expect_prefix(f.k, "$100000\r\n");
+    client_expect(f.k, ":1\r\n");
+    cluster_deinit(&f.c);
+}
+
+TEST(receipts_leave_the_memory_once_their_origin_has_the_replies)
+{
+    struct fixture f;
+    set_up(&f, 5, 1);
+    struct client *at_leader = client_open(&f.c, f.leader);
+    client_check(f.k, "INCR b\r\nGET b", ":1\r\n$1\r\n1\r\n");
+    assert_true(info(at_leader, "receipt_bytes") > 0);
+    cluster_run(&f.c, 1500);
+    assert_int_equal(info(at_leader, "receipt_bytes"), 0);
+    cluster_deinit(&f.c);
+}
+
+TEST(a_write_is_not_resent_if_restarts_have_destroyed_its_receipt)
+{
+    struct fixture f;
+    cluster_init_small(&f.c, 5, 1, 3);
+    f.group = 0;
+    connect_client(&f);
+    struct client *other = client_open(&f.c, f.leader);
+    withhold_replies(&f);
+    client_sendf(f.k, "INCR b");
+    cluster_run(&f.c, 50);
+    cluster_isolate(&f.c, f.origin, true);
+    for (int i = 0; i < 600; i++) { /* more than the memtable and the WAL can hold */
+        client_sendf(other, "SET more %0900d", i);
+        client_expect(other, "+OK\r\n");
+    }
+    cluster_run(&f.c, 1000);
+    for (uint32_t i = 0; i < 5; i++)
+        if (i != f.origin) cluster_kill(&f.c, i), cluster_start(&f.c, i);
+    cluster_isolate(&f.c, f.origin, false);
+    expect_prefix(f.k, "-UNKNOWN the leader was lost");
+    client_check(f.k, "GET b", "$1\r\n1\r\n");
+    cluster_deinit(&f.c);
+}
+
+/* ---- ballots and the end of an attempt ---- */
+
+static void transfer(struct fixture *f, struct client *admin, uint32_t to)
+{
+    client_sendf(admin, "SYNOD GROUP TRANSFER %u %u", f->group, to + 1);
+    expect_prefix(admin, "+");
+    for (int i = 0; i < 3000 && cluster_leader(&f->c, f->group) != to; i++) cluster_run(&f->c, 1);
+    assert_int_equal(cluster_leader(&f->c, f->group), to);
+}
+
+TEST(a_delayed_write_does_not_run_when_its_leader_is_elected_again)
+{
+    struct fixture f;
+    set_up(&f, 5, 1);
+    uint32_t second = 0;
+    while (second == f.leader || !has_replica(&f, second)) second++;
+    struct client *admin = client_open(&f.c, second);
+    world_link(f.c.w, f.origin, f.leader)->latency_ns = 1400000 * US;
+    withhold_replies(&f);
+    client_sendf(f.k, "INCR b");
+    transfer(&f, admin, second);
+    client_expect(f.k, ":1\r\n");
+    transfer(&f, admin, f.leader);
+    cluster_run(&f.c, 2000);
+    client_check(admin, "GET b", "$1\r\n1\r\n");
+    cluster_deinit(&f.c);
+}
+
+TEST(a_write_is_resolved_after_its_group_has_been_merged_away)
+{
+    struct fixture f;
+    cluster_init(&f.c, 3, 4, 3);
+    f.group = 3;
+    connect_client(&f);
+    struct client *admin = client_open(&f.c, f.leader);
+    client_check(admin, "SYNOD SET moves-max 0", "+OK\r\n");
+    cluster_join(&f.c, 3, 0);
+    cluster_run(&f.c, 2000);
+    f.k = client_open(&f.c, f.origin = 3);
+    client_check(f.k, "INCR a", ":1\r\n");
+    withhold_replies(&f);
+    client_sendf(f.k, "INCR a");
+    cluster_run(&f.c, 20);
+    cluster_isolate(&f.c, f.origin, true);
+    client_check(admin, "SYNOD GROUP MERGE 2", ":3\r\n");
+    cluster_run(&f.c, 3000);
+    assert_int_equal(cluster_leader(&f.c, 3), UINT32_MAX);
+    cluster_isolate(&f.c, f.origin, false);
+    client_expect(f.k, ":2\r\n");
+    cluster_deinit(&f.c);
+}
+
+/* ---- a leader's own clients ---- */
+
+TEST(a_deposed_leader_resends_all_its_lost_proposals_in_an_idle_group)
+{
+    struct fixture f;
+    set_up(&f, 3, 1);
+    struct client *k = client_open(&f.c, f.leader);
+    client_check(k, "PING", "+PONG\r\n");
+    cluster_isolate(&f.c, f.leader, true);
+    for (int i = 0; i < 30; i++) {
+        client_sendf(k, "INCR b\r\nDEL x");
+        cluster_run(&f.c, 5);
+    }
+    cluster_run(&f.c, 2500);
+    transfer(&f, f.k, cluster_leader(&f.c, 0)); /* the former leader would fill the positions */
+    cluster_isolate(&f.c, f.leader, false);
+    for (int i = 1; i <= 30; i++) {
+        char replies[32];
+        (void)snprintf(replies, sizeof replies, ":%d\r\n:0\r\n", i);
+        client_expect(k, replies);
+    }
+    cluster_deinit(&f.c);
+}
+
+TEST(a_deposed_leader_keeps_a_read_if_the_write_behind_it_is_applied)
+{
+    struct fixture f;
+    set_up(&f, 3, 1);
+    struct client *k = client_open(&f.c, f.leader);
+    client_check(k, "PING", "+PONG\r\n");
+    for (uint32_t i = 0; i < 3; i++) world_block(f.c.w, i, f.leader, i != f.leader);
+    client_sendf(k, "INCR b\r\nGET b\r\nINCR b");
+    cluster_run(&f.c, 2500);
+    cluster_isolate(&f.c, f.leader, false);
+    client_expect(k, ":1\r\n$1\r\n1\r\n:2\r\n");
+    cluster_deinit(&f.c);
+}
+
+/* ---- messages and caches ---- */
+
+TEST(a_transaction_that_only_publishes_is_not_repeated)
+{
+    struct fixture f;
+    set_up(&f, 3, 1);
+    struct client *subscriber = client_open(&f.c, 3 - f.leader - f.origin);
+    client_sendf(subscriber, "SUBSCRIBE news");
+    expect_prefix(subscriber, "*3\r\n$9\r\nsubscribe");
+    withhold_replies(&f);
+    client_sendf(f.k, "MULTI\r\nDEL b\r\nPUBLISH news x\r\nEXEC");
+    kill_leader_soon(&f);
+    client_expect(f.k, "+OK\r\n" QUEUED QUEUED "*2\r\n:0\r\n:1\r\n");
+    expect_prefix(subscriber, "*3\r\n$7\r\nmessage");
+    cluster_run(&f.c, 1000);
+    assert_int_equal(subscriber->got.size, 0);
+    cluster_deinit(&f.c);
+}
+
+/* The reader's node still receives the leader's delayed heartbeats, so it suspects nothing. */
+TEST(a_recovered_reply_follows_the_invalidation_that_the_leader_has_not_delivered)
+{
+    struct fixture f;
+    set_up(&f, 5, 1);
+    uint32_t far = 4;
+    while (far == f.origin || has_replica(&f, far)) far--;
+    struct client *reader = client_open(&f.c, far);
+    client_sendf(reader, "HELLO 3");
+    expect_prefix(reader, "%");
+    client_check(reader, "CLIENT TRACKING ON", "+OK\r\n");
+    for (uint64_t ms = 50; ms <= 900; ms += 50) {
+        world_link(f.c.w, f.leader, far)->latency_ns = ms * 1000 * US;
+        cluster_run(&f.c, 200);
+    }
+    client_check(reader, "GET b", "_\r\n");
+    client_sendf(f.k, "INCR b");
+    cluster_run(&f.c, 10);
+    world_pause(f.c.w, f.leader, 5000000 * US);
+    client_expect(f.k, ":1\r\n");
+    assert_true(bytes_starts_with(buf_bytes(&reader->got), ">2\r\n$10\r\ninvalidate"));
+    cluster_deinit(&f.c);
+}
+
+TEST_MAIN
