@@ -18,5 +18,6 @@ const struct feature *const features[FEATURE_COUNT + 1] = {
     [FEATURE_SENTINEL] = &sentinel_feature,
     [FEATURE_SITES] = &sites_feature,
     [FEATURE_STANDBY] = &standby_feature,
+    [FEATURE_TOKENS] = &tokens_feature,
     /* clang-format on */
 };

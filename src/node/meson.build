@@ -223,6 +223,8 @@ node_sources = files(
   'features/erasure/erasure.c',
   'features/erasure/pass.c',
   'features/sites/sites.c',
+  'features/tokens/scan.c',
+  'features/tokens/tokens.c',
   'features/history/history.c',
   'features/history/history_command.c',
   'features/history/history_file.c',

@@ -5,6 +5,7 @@
 #include "node/coordinator/commit/txn_commit.h"
 #include "node/core/feature.h"
 #include "node/db_snapshot/db_snapshot.h"
+#include "redis/command/token_rows.h"
 #include "node/replica/log_hooks.h"
 #include "node/replica/background.h"
 #include "node/replica/catch_up.h"
@@ -53,6 +54,7 @@ static void config_defaults(struct node_config *c)
         c->memtable_bytes = (size_t)(c->budget_bytes / (2 * MEMTABLE_STALL_FACTOR));
     default_u64(&c->inline_read_ns, 2 * MS);
     default_u64(&c->inline_write_ns, 5 * c->inline_read_ns);
+    default_u32(&c->token_reply_kept_ms, TOKEN_REPLY_KEPT_MS);
     default_u32(&c->client_threads, IO_CLIENT_THREADS);
     default_u32(&c->timing.lease_ms, NODE_LEASE_MS);
     default_u32(&c->timing.drift_ppm, 5000);

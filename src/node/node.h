@@ -269,6 +269,7 @@ struct node_config {
     /* Estimated CPU time that a write, or another command that must lock its keys, may use on the
      * event loop before it is moved to another thread; 0: 5 times the limit for reads. */
     uint64_t inline_write_ns;
+    uint32_t token_reply_kept_ms; /* for simulations, which are short; 0: TOKEN_REPLY_KEPT_MS */
     uint32_t client_threads; /* the host's threads for offloaded commands; 0: IO_CLIENT_THREADS */
     uint32_t history_bytes;  /* the size of the file of metrics and events; 0: keep no history */
     struct node_timing timing;

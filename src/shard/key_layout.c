@@ -99,13 +99,6 @@ void keys_idempotency(struct buf *out, uint16_t slot, struct bytes token)
     buf_append_bytes(out, token);
 }
 
-void keys_idempotency_expiry(struct buf *out, uint16_t slot, uint64_t ms, struct bytes token)
-{
-    keys_kind(out, slot, KEYS_IDEMPOTENCY_EXPIRY);
-    put_be(out, ms, 8);
-    buf_append_bytes(out, token);
-}
-
 void keys_staged(struct buf *out, uint16_t slot, uint64_t ms, uint64_t objid)
 {
     keys_kind(out, slot, KEYS_STAGED);

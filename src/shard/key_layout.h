@@ -24,12 +24,13 @@
  *   slot:2 's' objid:8 member        a part of a collection or of a long string
  *   slot:2 'x' ms:8 key              expiry index: the key expires at ms. The row exists exactly
  *                                    while the key's meta row has this expiry time
- *   slot:2 'y' ms:8 token            expiry index for stored replies
+ *   slot:2 'y' ms:8 token            expiry index for the tokens that release 0.12 has stored
  *   slot:2 'z' ms:8 objid:8          expiry index for staged rows that no key refers to yet
  *                                    (redis/encoding/string_value.h)
  *   slot:2 '{' ms:8 key              expiry index for hash fields (redis/encoding/fields.h).
  *                                    The row may outlive the hash
  *   slot:2 '|' ms:8 kind:1 db:1 key  an 'x' or '{' row of a database other than 0
+ *   slot:2 '}' ms:8 user size token  expiry index for tokens (redis/command/token_rows.h)
  *   slot:2 0x80+db h48:6 key         a meta row of a database other than 0
  *   slot:2 0xc0 h48:6 key            the meta row of a hidden object, which is in no database
  *   0xffff 'a' group:4               a replica's applied record (shard/metadata.h)
@@ -67,14 +68,15 @@
 #define KEYS_IDEMPOTENCY   'o'
 #define KEYS_SUB           's'
 #define KEYS_EXPIRY        'x'
-/* The five key type bytes of the expiry index (the on-disk list of items by expiry time) are
+/* The six key type bytes of the expiry index (the on-disk list of items by expiry time) are
  * consecutive, so that one range scan covers them all. */
-#define KEYS_IDEMPOTENCY_EXPIRY 'y'
-#define KEYS_STAGED             'z'
-#define KEYS_FIELD_EXPIRY       '{'
-#define KEYS_DB_EXPIRY          '|'
-#define KEYS_DB_META            0x80
-#define KEYS_APPLIED            'a'
+#define KEYS_OLD_TOKEN_EXPIRY 'y'
+#define KEYS_STAGED           'z'
+#define KEYS_FIELD_EXPIRY     '{'
+#define KEYS_DB_EXPIRY        '|'
+#define KEYS_TOKEN_EXPIRY     '}'
+#define KEYS_DB_META          0x80
+#define KEYS_APPLIED          'a'
 /* A pseudo slot number that begins the storage keys of the replicas' metadata records, so that they
  * sort after the data of all hash slots. */
 #define KEYS_RECORDS 0xffff
@@ -107,7 +109,6 @@ void keys_meta(struct buf *out, uint16_t slot, uint8_t db, struct bytes key);
 void keys_sub(struct buf *out, uint16_t slot, uint64_t objid, struct bytes member);
 void keys_expiry(struct buf *out, uint16_t slot, uint8_t db, uint64_t ms, struct bytes key);
 void keys_idempotency(struct buf *out, uint16_t slot, struct bytes token);
-void keys_idempotency_expiry(struct buf *out, uint16_t slot, uint64_t ms, struct bytes token);
 void keys_staged(struct buf *out, uint16_t slot, uint64_t ms, uint64_t objid);
 void keys_field_expiry(struct buf *out, uint16_t slot, uint8_t db, uint64_t ms, struct bytes key);
 void keys_system(struct buf *out, struct bytes suffix);
@@ -128,7 +129,7 @@ void keys_meta_from(struct buf *out, uint16_t slot, uint8_t db, uint64_t h48);
 /* The item to expire, such as a Redis key, as decoded from an entry of the expiry index (the
  * on-disk list of items by expiry time). */
 struct keys_expiry_target {
-    uint8_t kind, db; /* kind: one of KEYS_EXPIRY to KEYS_FIELD_EXPIRY. */
+    uint8_t kind, db; /* kind: any of the expiry index except KEYS_DB_EXPIRY. */
     struct bytes key;
 };
 struct keys_expiry_target keys_expiry_parse(struct bytes row);

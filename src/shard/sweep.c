@@ -62,6 +62,7 @@ void sweep_reset(struct shard *s)
     } else {
         kept.hint_ms = mem_zalloc(slot_count(s) * sizeof *kept.hint_ms);
     }
+    kept.has_tokens = s->sweep.has_tokens;
     sweep_deinit(&s->sweep);
     s->sweep = kept;
 }
@@ -69,7 +70,8 @@ void sweep_reset(struct shard *s)
 void sweep_note_put(struct shard *s, struct bytes key)
 {
     if (key.size < KEYS_EXPIRY_HEAD) return;
-    if (key.data[2] < KEYS_EXPIRY || key.data[2] > KEYS_DB_EXPIRY) return;
+    if (key.data[2] < KEYS_EXPIRY || key.data[2] > KEYS_TOKEN_EXPIRY) return;
+    s->sweep.has_tokens |= key.data[2] == KEYS_TOKEN_EXPIRY || key.data[2] == KEYS_OLD_TOKEN_EXPIRY;
     uint16_t slot = be16_get(key.data);
     lower(hint_of(s, slot), row_ms(key));
     lower(&s->sweep.first_ms, row_ms(key));
@@ -100,6 +102,7 @@ struct chunk {
     bool repeat; /* Call `fn` again for a partly processed row, instead of stopping there. */
     struct bytes from;
     uint64_t hint_ms;
+    bool has_tokens; /* As in struct sweep. The chunk sets it if it finds one. */
 
     struct buf to;    /* The start of the next chunk; empty if the slot is finished. */
     uint64_t next_ms; /* Expiry time of the earliest row that was seen and remains. */
@@ -130,10 +133,11 @@ static bool chunk_add_row(void *ctx, struct bytes row, struct bytes value)
     struct chunk *c = ctx;
     uint8_t kind = row.data[2];
     (void)value;
+    c->has_tokens |= kind == KEYS_TOKEN_EXPIRY || kind == KEYS_OLD_TOKEN_EXPIRY;
     /* A key is still valid during its expiry millisecond. */
     if (row_ms(row) >= (uint64_t)c->view->now_ms) {
         c->next_ms = row_ms(row);
-        if (kind < KEYS_DB_EXPIRY) index_key(&c->to, be16_get(row.data), kind + 1, c->hint_ms);
+        if (kind < KEYS_TOKEN_EXPIRY) index_key(&c->to, be16_get(row.data), kind + 1, c->hint_ms);
         return false;
     }
     if (c->row_count == CHUNK_ROWS || c->rows.size > c->view->effects_max / 8) {
@@ -172,8 +176,12 @@ static void chunk_run(void *ctx, struct view *v)
     c->view = v;
     c->next_ms = UINT64_MAX;
     c->cost_ns = SEEK_NS;
-    keys_kind(&end, be16_get(c->from.data), KEYS_DB_EXPIRY + 1);
+    /* Tokens leave many tombstones, so their rows get a seek of their own to the hint. */
+    uint16_t slot = be16_get(c->from.data);
+    bool ends_early = c->has_tokens && c->hint_ms && c->from.data[2] < KEYS_TOKEN_EXPIRY;
+    keys_kind(&end, slot, ends_early ? KEYS_TOKEN_EXPIRY : KEYS_TOKEN_EXPIRY + 1);
     (void)view_range(v, c->from, buf_bytes(&end), false, chunk_add_row, c);
+    if (ends_early && !c->to.size) index_key(&c->to, slot, KEYS_TOKEN_EXPIRY, c->hint_ms);
     chunk_delete_rows(c, v);
     c->cost_ns += v->work;
     buf_deinit(&c->rows);
@@ -198,6 +206,7 @@ static void chunk_commit(struct shard *s, const struct chunk *c, const struct vi
         w->pending.keys += v->counts.expired;
     }
     w->swept_ns += c->cost_ns;
+    w->has_tokens |= c->has_tokens && !MUTANT(stored_tokens_not_counted);
     lower(&w->next_ms, c->next_ms);
     w->within_row = c->within_row;
     if (c->to.size) return key_set(&w->from, buf_bytes(&c->to));
@@ -213,7 +222,8 @@ static enum sweep_result step_chunk(struct shard *s, struct view *v, struct swee
                       .ctx = step->ctx,
                       .budget_ns = step->budget_ns - *spent_ns,
                       .from = buf_bytes(&w->from),
-                      .hint_ms = *hint_of(s, w->slot)};
+                      .hint_ms = *hint_of(s, w->slot),
+                      .has_tokens = w->has_tokens};
     struct shard_task task = {.run = chunk_run, .ctx = &c, .block = step->block};
     uint64_t pending_position;
     enum shard_result result =
@@ -293,6 +303,7 @@ struct sweep_prefetch {
     sweep_fn *fn;
     int64_t now_ms;
     size_t effects_max;
+    bool has_tokens;
     struct buf from; /* The starting key in the first slot. */
     struct {
         uint16_t slot;
@@ -327,6 +338,7 @@ struct sweep_prefetch *sweep_prefetch_new(struct shard *s, sweep_fn *fn, int64_t
     p->fn = fn;
     p->now_ms = now_ms;
     p->effects_max = s->effects_max;
+    p->has_tokens = s->sweep.has_tokens;
     p->budget_ns = next_prefetch_ns(&s->sweep);
     view_init(&p->view);
     p->view.colocation = rules;
@@ -379,7 +391,8 @@ static bool prefetch_chunk(struct sweep_prefetch *p, uint64_t hint_ms)
                       .budget_ns = p->budget_ns - p->spent_ns,
                       .repeat = true,
                       .from = buf_bytes(&p->from),
-                      .hint_ms = hint_ms};
+                      .hint_ms = hint_ms,
+                      .has_tokens = p->has_tokens};
     view_begin(&p->view, &source, p->now_ms, 0, 1, 0, SLOT_COUNT);
     p->view.effects_max = p->effects_max;
     chunk_run(&c, &p->view);

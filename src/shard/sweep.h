@@ -1,4 +1,4 @@
-/* Active expiry. The leader sweeps the expiry index (key_layout.h, kinds 'x' to '|') and deletes
+/* Active expiry. The leader sweeps the expiry index (key_layout.h, kinds 'x' to '}') and deletes
  * the expired keys, hash fields, idempotency tokens and staged rows.
  *
  * A pass visits the slots in order, in steps of bounded work. A step reads only from memory. If it
@@ -29,6 +29,10 @@ struct sweep {
     struct buf from;  /* The next index row to read in `slot`; empty if the visit has not begun. */
     uint64_t next_ms; /* The new hint for `slot`, stored when the visit ends. */
     bool within_row;  /* The row at `from` is partly processed. */
+
+    /* An idempotency token was written, or a pass has found one. The first pass reads every slot,
+     * so it finds the tokens that the replica began with. This outlasts the term. */
+    bool has_tokens;
 
     bool has_prefetched; /* In this pass. */
     uint64_t swept_ns;   /* The estimated work of the steps since the last prefetch. */

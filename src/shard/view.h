@@ -66,10 +66,12 @@ enum view_refusal {
     /* A blocking command found no data. Retry when one of its keys is written
      * (redis/command/blocking.h). */
     VIEW_BLOCKS,
-    VIEW_DATA_LIMIT, /* The command may add data to a database that is full (maxmemory). */
-    VIEW_DELAYED,    /* The command may add data to one of view.delayed_dbs. Retry later. */
-    VIEW_LOG_FULL,   /* A read has found expired data, and the disks have no space to log that. */
-    VIEW_MEMORY,     /* The command needs more working memory than memory_max. */
+    VIEW_DATA_LIMIT,  /* The command may add data to a database that is full (maxmemory). */
+    VIEW_DELAYED,     /* The command may add data to one of view.delayed_dbs. Retry later. */
+    VIEW_LOG_FULL,    /* A read has found expired data, and the disks have no space to log that. */
+    VIEW_TOKEN_LIMIT, /* There is no room for another idempotency token. */
+    VIEW_TOKEN_EXPIRED, /* The request has arrived after the end of its token's lifetime. */
+    VIEW_MEMORY,        /* The command needs more working memory than memory_max. */
     /* The command was aborted because it failed an assertion. Discard its buffered writes and other
      * state (redis/command/contain.h). */
     VIEW_INTERNAL_ERROR,
@@ -239,6 +241,9 @@ struct view_objids {
     uint64_t run_id_start;
 };
 
+/* The requests for which a user may store another idempotency token. */
+enum token_room { TOKEN_ROOM_ALL, TOKEN_ROOM_DELETES, TOKEN_ROOM_NONE };
+
 /* The state of data limits and eviction (node/features/eviction/data_limit.c). Zero after
  * view_begin. */
 struct view_eviction {
@@ -246,8 +251,9 @@ struct view_eviction {
     uint64_t lfu_dbs;  /* The bit set of the databases with an LFU policy. */
     /* Records the keys that the command uses. NULL if the table is on another node or thread. */
     struct access_table *access;
-    bool logs_uses; /* Without a table, the uses are appended to view.uses. */
-    bool no_touch;  /* Looking up a key does not count as a use. */
+    bool logs_uses;     /* Without a table, the uses are appended to view.uses. */
+    bool no_touch;      /* Looking up a key does not count as a use. */
+    uint8_t token_room; /* enum token_room */
 };
 
 /* The state of follow mode (redis/command/follow.h). Zero after view_begin. */

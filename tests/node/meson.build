@@ -43,6 +43,7 @@ unit_files = [
   'test_health.c',
   'test_history.c',
   'test_idempotency.c',
+  'test_token_limits.c',
   'test_identity.c',
   'test_in_effect.c',
   'test_incidents.c',

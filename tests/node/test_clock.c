@@ -332,7 +332,8 @@ TEST(a_lock_and_a_token_from_just_after_the_first_setting_of_the_clock_last)
     world_wall_jump(c.w, 0, -TO_1970_MS);
     struct client *k = client_open(&c, 0);
     set_keys(k, 0);
-    client_check(k, "IDEMPOTENT once INCR n", ":1\r\n");
+    /* The jump makes an erasure overdue, which would drop the reply of a token that lasts a day. */
+    client_check(k, "IDEMPOTENT once PX 3600000 INCR n", ":1\r\n");
     cluster_run(&c, CLOCK_JUMP_CONFIRM_MS + 5000);
     keys_are_there(k, 20);
     client_check(k, "IDEMPOTENT once INCR n", ":1\r\n");

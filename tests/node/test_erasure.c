@@ -7,6 +7,7 @@
 #include "node/core/core.h"
 #include "node/features/erasure/erasure.h"
 #include "node/groups/groups.h"
+#include "redis/command/idempotency.h"
 
 #define OK      "+OK\r\n"
 #define SECRET  "kx93mzq7wv1p"
@@ -344,19 +345,68 @@ TEST(data_that_a_node_has_set_aside_withdraws_the_time_until_an_operator_erases_
 
 /* ---- live rows ---- */
 
-TEST(a_token_holds_the_time_back_until_it_expires_but_older_data_goes_at_once)
+TEST(a_token_loses_its_reply_after_a_minute_and_stays)
+{
+    struct fixture t;
+    fixture_init(&t, 3, 4);
+    must(&t, "SET k " SECRET);
+    must(&t, "IDEMPOTENT t1 GETDEL k");
+    must(&t, "IDEMPOTENT t2 SET k new");
+    request(&t, "SYNOD ERASE");
+    cluster_run(&t.c, 55000);
+    assert_non_null(strstr(status_of(&t), "IDEMPOTENT"));
+    assert_non_null(strstr(must(&t, "IDEMPOTENT t1 GETDEL k"), SECRET));
+    expect_gone(&t);
+    client_check(t.client, "IDEMPOTENT t1 GETDEL k", "-" IDEMPOTENCY_APPLIED "\r\n");
+    client_check(t.client, "IDEMPOTENT t2 SET k new", OK);
+    client_check(t.client, "GET k", "$3\r\nnew\r\n");
+    fixture_deinit(&t);
+}
+
+TEST(a_token_with_a_short_lifetime_holds_the_time_back_until_it_expires)
 {
     struct fixture t;
     fixture_init(&t, 1, 2);
     must(&t, "SET k " SECRET);
-    cluster_run(&t.c, 1000);
-    int64_t before_ms = t.c.member[0].node->wall_ms;
-    cluster_run(&t.c, 1000);
-    must(&t, "IDEMPOTENT t1 GETDEL k");
+    must(&t, "IDEMPOTENT t1 PX 3600000 GETDEL k");
     request(&t, "SYNOD ERASE");
+    advance_clocks(&t, HOUR_MS / 2);
     expect_held_back(&t, "IDEMPOTENT");
-    assert_true(record(&t)->erased_ms > before_ms);
-    advance_clocks(&t, 24 * HOUR_MS + 1000);
+    advance_clocks(&t, HOUR_MS / 2);
+    expect_gone(&t);
+    fixture_deinit(&t);
+}
+
+TEST(a_later_token_that_has_read_a_feed_holds_the_time_back)
+{
+    struct fixture t;
+    fixture_init(&t, 1, 2);
+    must(&t, "FEED CREATE f MATCH k*");
+    must(&t, "XGROUP CREATE __feed__:f g 0");
+    must(&t, "SET k " SECRET);
+    must(&t, "DEL k");
+    request(&t, "SYNOD ERASE");
+    cluster_run(&t.c, 10000);
+    const char *read = "IDEMPOTENT t XREADGROUP GROUP g me NOACK STREAMS __feed__:f >";
+    assert_non_null(strstr(must(&t, read), SECRET));
+    expect_gone(&t);
+    fixture_deinit(&t);
+}
+
+TEST(an_erasure_ends_while_new_tokens_keep_arriving)
+{
+    struct fixture t;
+    char line[64];
+    fixture_init(&t, 1, 2);
+    plant_and_delete(&t);
+    must(&t, "IDEMPOTENT first PX 30000 INCR n");
+    request(&t, "SYNOD ERASE");
+    for (int i = 0; record(&t)->erased_ms < t.requested_ms; i++) {
+        assert_true(i < 100);
+        snprintf(line, sizeof line, "IDEMPOTENT t%d PX 30000 INCR n", i);
+        must(&t, line);
+        cluster_run(&t.c, 500);
+    }
     expect_gone(&t);
     fixture_deinit(&t);
 }

@@ -595,7 +595,8 @@ void world_check(struct world *w)
     assert_int_equal(due_rows(w, KEYS_EXPIRY), expiries);
     assert_int_equal(world_rows(w, KEYS_SUB), elements);
     size_t idempotency_rows = world_rows(w, KEYS_IDEMPOTENCY);
-    assert_int_equal(world_rows(w, KEYS_IDEMPOTENCY_EXPIRY), idempotency_rows);
+    assert_int_equal(world_rows(w, KEYS_TOKEN_EXPIRY) + world_rows(w, KEYS_OLD_TOKEN_EXPIRY),
+                     idempotency_rows);
     size_t system = world_rows(w, KEYS_SYSTEM) + world_rows(w, KEYS_SCRIPT) +
                     world_rows(w, KEYS_JOB) + world_rows(w, KEYS_INDEX_CATALOG) +
                     world_rows(w, KEYS_INDEX);

@@ -8,6 +8,7 @@
 #include "redis/command/command.h"
 #include "redis/encoding/object.h"
 #include "redis/command/idempotency.h"
+#include "redis/command/token_rows.h"
 #include "shard/effects.h"
 #include "shard/key_layout.h"
 #include "shard/shard.h"
@@ -252,8 +253,8 @@ static bool touch(void *ctx, struct view *v, struct bytes row)
 {
     struct object o;
     if (ctx && *(bool *)ctx) return false;
-    if (row.data[2] == KEYS_IDEMPOTENCY_EXPIRY)
-        idempotency_expire(v, row);
+    if (row.data[2] == KEYS_TOKEN_EXPIRY)
+        token_expire(v, row);
     else
         (void)object_get(v, keys_suffix(row, KEYS_EXPIRY_HEAD), &o);
     return false;

@@ -389,6 +389,18 @@ static void print_backup(FILE *out, const struct status_backup *b)
     fputc('\n', out);
 }
 
+static void print_tokens(FILE *out, const struct status_tokens *t)
+{
+    char used[16], most[16];
+    if (!t->count) return;
+    fprintf(out, "idempotency tokens: %lld, using %s of %s", (long long)t->count,
+            status_size_text(t->bytes, used), status_size_text(t->bytes_max, most));
+    if (t->user[0])
+        fprintf(out, "; user %s uses %s of %s", t->user, status_size_text(t->user_bytes, used),
+                status_size_text(t->user_bytes_max, most));
+    fputc('\n', out);
+}
+
 static void print_absence_limit(FILE *out, const struct cluster_status *o)
 {
     char limit[24];
@@ -468,6 +480,7 @@ void status_print(FILE *out, const struct cluster_status *o)
     print_encryption(out, o);
     print_backup(out, &o->backup);
     status_print_erasure(out, &o->erasure);
+    print_tokens(out, &o->tokens);
     if (o->standby[0])
         fprintf(out, "standby: %s\n", o->standby);
     else if (o->following)

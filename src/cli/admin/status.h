@@ -66,6 +66,11 @@
  *                  "idle", "running" or "waiting"; the progress
  *     causes       what holds it back, as objects with `text` and `until_ms`
  *     removed_nodes  objects with `id` and `address`
+ *   tokens         an object about idempotency tokens, with:
+ *     count, bytes, bytes_max
+ *                  their number; their size with their replies; its limit
+ *     user, user_bytes, user_bytes_max
+ *                  the restricted user that has the most, or ""; its size; the limit of each user
  *   standby        an object, absent on an ordinary primary (docs/how-to/standby.md), with:
  *     role, point_ms, lag_ms, failing
  *                  as in INFO standby; `failing` is a boolean

@@ -30,6 +30,16 @@ static struct status_backup read_backup(json_t *j)
     return b;
 }
 
+static void read_tokens(struct status_tokens *t, const json_t *j)
+{
+    t->count = json_integer_value(json_object_get(j, "count"));
+    t->bytes = json_integer_value(json_object_get(j, "bytes"));
+    t->bytes_max = json_integer_value(json_object_get(j, "bytes_max"));
+    t->user_bytes = json_integer_value(json_object_get(j, "user_bytes"));
+    t->user_bytes_max = json_integer_value(json_object_get(j, "user_bytes_max"));
+    text_copy(t->user, sizeof t->user, json_string_value(json_object_get(j, "user")));
+}
+
 static void read_erasure(struct status_erasure *e, const json_t *j)
 {
     const json_t *causes = json_object_get(j, "causes"),
@@ -127,6 +137,7 @@ static bool read_cluster(struct cluster_status *o, json_t *j, json_error_t *erro
               json_string_value(json_object_get(json_object_get(j, "standby"), "summary")));
     o->backup = read_backup(json_object_get(j, "backup"));
     read_erasure(&o->erasure, json_object_get(j, "erasure"));
+    read_tokens(&o->tokens, json_object_get(j, "tokens"));
     return true;
 }
 

@@ -123,6 +123,10 @@ struct cluster_status {
         } cause[8];
         char removed[400]; /* The ids and addresses of the removed nodes, as far as they fit. */
     } erasure;
+    struct status_tokens {
+        int64_t count, bytes, bytes_max, user_bytes, user_bytes_max;
+        char user[129];
+    } tokens;
     struct status_node node[STATUS_NODES_MAX];
     size_t node_count;
     struct status_group *group;

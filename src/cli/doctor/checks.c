@@ -512,6 +512,32 @@ static void check_erasure(struct report *r)
     report_add(r, SEVERITY_OK, NULL, NULL, NULL, "no erasure of deleted data is overdue");
 }
 
+/* ---- idempotency tokens ---- */
+
+#define TOKENS_ADVICE_PERCENT  70 /* just below the level from which replies are dropped */
+#define TOKENS_WARNING_PERCENT 90
+
+static void check_token_limit(struct report *r, const char *setting, const char *user,
+                              int64_t bytes, int64_t bytes_max)
+{
+    double percent = bytes_max ? 100.0 * (double)bytes / (double)bytes_max : 0;
+    if (percent < TOKENS_ADVICE_PERCENT) return;
+    report_add(r, percent < TOKENS_WARNING_PERCENT ? SEVERITY_ADVICE : SEVERITY_WARNING, NULL,
+               "Give tokens a shorter lifetime with PXAT, or raise the limit with `CONFIG SET`.",
+               user, "%s tokens use %.0f%% of %s; new ones are refused from 100%%",
+               user ? "one user's" : "idempotency", percent, setting);
+}
+
+static void check_tokens(struct report *r)
+{
+    const struct status_tokens *t = &r->survey->view.tokens;
+    for (size_t i = 0; i < r->survey->count && !r->survey->view.node_count; i++)
+        (void)report_need(r, r->survey->node[i], PART_STATUS);
+    check_token_limit(r, "token-max-bytes", NULL, t->bytes, t->bytes_max);
+    check_token_limit(r, "token-user-max-bytes", t->user, t->user_bytes, t->user_bytes_max);
+    report_add(r, SEVERITY_OK, NULL, NULL, NULL, "idempotency tokens are within their limits");
+}
+
 /* ---- edge sites ---- */
 
 /* Only one node reports the sites, and it may be any. */
@@ -551,7 +577,8 @@ void report_run_checks(struct report *r)
         [CHECK_PASSWORDS] = check_passwords, [CHECK_TLS] = check_tls,
         [CHECK_CLOCKS] = check_clocks,       [CHECK_SYNC] = check_sync,
         [CHECK_ERRORS] = check_errors,       [CHECK_HOT_KEYS] = check_hot_keys,
-        [CHECK_SITES] = check_sites,         [CHECK_CLIENTS] = check_clients};
+        [CHECK_SITES] = check_sites,         [CHECK_CLIENTS] = check_clients,
+        [CHECK_TOKENS] = check_tokens};
     const struct survey *s = r->survey;
     bool any_answered = false;
     for (size_t i = 0; i < s->count; i++) any_answered |= s->node[i]->contact == CONTACT_ANSWERED;

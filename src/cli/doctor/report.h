@@ -16,6 +16,7 @@ enum doctor_check {
     CHECK_DISK,
     CHECK_BACKUP,
     CHECK_ERASURE,
+    CHECK_TOKENS,
     CHECK_PASSWORDS,
     CHECK_TLS,
     CHECK_CLOCKS,

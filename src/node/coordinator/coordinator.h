@@ -32,9 +32,9 @@ size_t txn_session_bytes(const struct client *c);
 void txn_session_command(struct client *c, const struct command *cmd, const struct cmd_args *a,
                          struct reply *out);
 /* Handles COMMIT. Either writes an error to `out` at once, or queues a request that replies with
- * the outcome. `token` is the idempotency token of `IDEMPOTENT token COMMIT`, or empty. */
+ * the outcome. `token` has the idempotency_token_args of `IDEMPOTENT token COMMIT`, or is empty. */
 void txn_session_commit(struct client *c, const struct command *cmd, const struct cmd_args *a,
-                        struct bytes token, struct reply *out);
+                        struct cmd_args token, struct reply *out);
 /* Handles ROLLBACK, which aborts the client's transaction, and ROLLBACK TO, which undoes the writes
  * after a savepoint. Writes OK or an error to `out`. */
 void txn_session_rollback(struct client *c, const struct cmd_args *a, struct reply *out);

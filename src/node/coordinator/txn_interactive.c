@@ -310,14 +310,18 @@ static enum view_result commit_token(struct transaction *t)
     const struct buf *row = t->interactive.token_rows;
     struct reply out = transaction_clear_reply(t);
     enum view_result done = VIEW_ABSENT;
-    int64_t fixed_ms = t->view->now_ms;
+    int64_t fixed_ms = t->view->now_ms, fixed_wall_ms = t->view->wall_ms;
     t->view->now_ms = t->now_ms; /* the token's lifetime starts at the commit */
+    t->view->wall_ms = t->node->wall_ms;
+    if (!t->interactive.stores_token) t->view->eviction.token_room = TOKEN_ROOM_ALL;
     reply_ok(&out);
     for (int i = 0; i < TXN_TOKEN_ROWS_MAX && row[i].size && done == VIEW_ABSENT; i++) {
         buf_clear(&t->reply);
-        done = idempotency_commit(t->view, buf_bytes(&row[i]), &out);
+        done = idempotency_commit(t->view, buf_bytes(&row[i]), t->interactive.token_lifetime,
+                                  !t->allowed_on_full_disk, &out);
     }
     t->view->now_ms = fixed_ms;
+    t->view->wall_ms = fixed_wall_ms;
     return done;
 }
 
@@ -526,7 +530,7 @@ static void place_token(const struct session *s, struct bytes token)
 }
 
 void txn_session_commit(struct client *c, const struct command *cmd, const struct cmd_args *a,
-                        struct bytes token, struct reply *out)
+                        struct cmd_args token, struct reply *out)
 {
     struct session *s = c->session;
     if (reply_if_no_session(c, "COMMIT", out)) return;
@@ -537,9 +541,11 @@ void txn_session_commit(struct client *c, const struct command *cmd, const struc
         struct request *r = session_request(c, cmd, a);
         bool stores = MUTANT(commit_token_needs_write) ? view_wrote(t->view) : s->may_change;
         /* A repetition may only read, because it finds what the first attempt has written. */
-        if (token.size && (stores || !MUTANT(reading_commit_ignores_token))) place_token(s, token);
+        if (token.count && (stores || !MUTANT(reading_commit_ignores_token)))
+            place_token(s, token.v[0]);
+        (void)idempotency_parse_lifetime(token, &t->interactive.token_lifetime);
         t->interactive.stores_token = stores;
-        r->writes = view_wrote(t->view) || (stores && token.size);
+        r->writes = view_wrote(t->view) || (stores && token.count);
         t->deadline = c->node->now + REQUEST_DEADLINE;
         txn_growth_note_commit(t);
     }

@@ -312,6 +312,8 @@ static inline void node_prepare_view(const struct node *n, uint32_t user_id, str
     v->memory_max = node_working_memory(n);
     v->eviction.full_dbs = n->replicas.db_limits.full_dbs;
     v->eviction.lfu_dbs = n->replicas.key_uses->lfu_dbs;
+    const struct token_limits *tokens = &n->replicas.token_limits;
+    v->eviction.token_room = tokens->room ? tokens->room(n, v->user) : TOKEN_ROOM_ALL;
 }
 /* Returns the value for view.delayed_dbs. A request waits before it starts for the database `db` in
  * which it starts, and for `more_dbs` (see struct request), so those do not delay it again. */

@@ -137,6 +137,15 @@ const struct setting setting_table[SETTING_COUNT] = {
                                 .alias = "commandlog-execution-slower-than",
                                 .help = "The duration in microseconds from which a command enters "
                                         "SLOWLOG; -1 disables the log."},
+    [SETTING_TOKEN_BYTES_MAX] = {"token-max-bytes", SETTING_SIZE, "0", .cluster_only = true,
+                                 .help =
+                                     "The limit on the bytes of all idempotency tokens and their "
+                                     "replies. 0 means an eighth of the smallest disk, but at most "
+                                     "the larger of 64 MiB and maxmemory, if that is set."},
+    [SETTING_TOKEN_USER_BYTES_MAX] =
+        {"token-user-max-bytes", SETTING_SIZE, "0", .cluster_only = true,
+         .help = "The same limit for each user whose rights are restricted. 0 means a quarter of "
+                 "the limit on all tokens."},
     [SETTING_TRACKED_KEYS_MAX] = {"tracking-table-max-keys", SETTING_INTEGER, "1000000",
                                   .help = "The most keys that each node tracks for client-side "
                                           "caching; 0 means no limit."},

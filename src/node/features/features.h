@@ -19,6 +19,7 @@ enum feature_id {
     FEATURE_SENTINEL,
     FEATURE_SITES,
     FEATURE_STANDBY,
+    FEATURE_TOKENS,
     FEATURE_COUNT,
 };
 
@@ -34,5 +35,6 @@ extern const struct feature search_feature;
 extern const struct feature sentinel_feature;
 extern const struct feature sites_feature;
 extern const struct feature standby_feature;
+extern const struct feature tokens_feature;
 
 #endif

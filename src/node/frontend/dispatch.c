@@ -605,7 +605,7 @@ void request_trace(struct client *c, const struct cmd_args *a, struct reply *out
     struct cmd_args inner = {a->v + 1, a->count - 1};
     const struct command *cmd = command_find(&inner, NULL);
     if (cmd->kind == CMD_IS_EXEC)
-        multi_send_exec(c, true, (struct bytes){0}, out);
+        multi_send_exec(c, true, (struct cmd_args){0}, out);
     else
         dispatch_keyed(c, cmd, &inner, true, out);
 }

@@ -322,8 +322,8 @@ void multi_abandon(struct client *c);
 bool multi_reject_exec_args(struct client *c, const struct cmd_args *a, struct reply *out);
 void multi_begin(struct client *c, struct reply *out);
 /* Implements EXEC. `traced` is true for TRACE EXEC, which also reports the steps of the execution.
- * `token` is the client's id for detecting a resend, from `IDEMPOTENT token EXEC`, or empty. */
-void multi_send_exec(struct client *c, bool traced, struct bytes token, struct reply *out);
+ * `token` has the idempotency_token_args of `IDEMPOTENT token EXEC`, or is empty. */
+void multi_send_exec(struct client *c, bool traced, struct cmd_args token, struct reply *out);
 void multi_discard(struct client *c, struct reply *out);
 void multi_watch_keys(struct client *c, const struct cmd_args *a, struct reply *out);
 void multi_unwatch(struct client *c, struct reply *out);

@@ -476,30 +476,25 @@ static struct multi_tail *take_tail(struct multi *m)
     return t;
 }
 
-void multi_send_exec(struct client *c, bool traced, struct bytes token, struct reply *out)
+void multi_send_exec(struct client *c, bool traced, struct cmd_args token, struct reply *out)
 {
     struct multi *m = c->multi;
     if (!m || !m->active) return reply_error(out, "ERR EXEC without MULTI");
     if (m->watches.size) c->watched_exec_end = c->replies.seq + c->replies.count + 1;
     c->watch_count = 0;
-    if (!may_exec(c, traced || token.size, out)) return multi_reset(m);
+    if (!may_exec(c, traced || token.count, out)) return multi_reset(m);
     /* a copy, because a local command in the transaction may free the original */
     struct multi whole = *m;
     *m = (struct multi){0};
     c->exec_tail = take_tail(&whole);
     /* arguments for SYNOD ONCE token */
     uint32_t changes = MUTANT(exec_drops_token) ? CMD_WRITE : CMD_WRITE | CMD_PUBLISH;
-    uint32_t head = token.size && whole.flags & changes ? 3 : 0;
+    uint32_t head = token.count && whole.flags & changes ? 2 + token.count : 0;
     struct cmd_args all = {mem_alloc((head + 3 + whole.count) * sizeof(struct bytes)),
                            head + 3 + whole.count};
     struct cmd_args a = {all.v + head, 3 + whole.count};
     struct buf *own = mem_zalloc((whole.count + 1) * sizeof *own);
     struct exec_databases dbs = {false, c->db, c->db, c->db};
-    if (head) {
-        all.v[0] = BYTES("SYNOD");
-        all.v[1] = BYTES("ONCE");
-        all.v[2] = token;
-    }
     a.v[0] = BYTES("SYNOD");
     a.v[1] = BYTES("EXEC");
     a.v[2] = buf_bytes(&whole.watches);
@@ -507,7 +502,7 @@ void multi_send_exec(struct client *c, bool traced, struct bytes token, struct r
     /* Only the leader can check watched keys. The write flag keeps a READONLY client's transaction
      * away from followers. */
     uint32_t flags = whole.watches.size ? whole.flags | CMD_WRITE : whole.flags;
-    const struct command *exec = head ? command_named("synod|once") : exec_named(flags);
+    const struct command *exec = head ? idempotency_wrap(token, flags, all.v) : exec_named(flags);
     /* The leader of a forwarded transaction finds the variant by this name. */
     if (!head && !MUTANT(forwarded_exec_needs_space))
         a.v[1] = bytes_of(exec->name, strlen(exec->name));

@@ -83,7 +83,7 @@ static void local_begin(struct local_context *l)
 
 static void local_commit(struct local_context *l)
 {
-    txn_session_commit(l->c, l->cmd, l->a, (struct bytes){0}, l->out);
+    txn_session_commit(l->c, l->cmd, l->a, (struct cmd_args){0}, l->out);
 }
 
 static void local_rollback(struct local_context *l)
@@ -103,7 +103,7 @@ static void local_multi(struct local_context *l)
 
 static void local_exec(struct local_context *l)
 {
-    multi_send_exec(l->c, false, (struct bytes){0}, l->out);
+    multi_send_exec(l->c, false, (struct cmd_args){0}, l->out);
 }
 
 static void local_idempotent(struct local_context *l)

@@ -332,7 +332,10 @@ void replica_reply_refused(const struct node *n, struct reply *out, const struct
         reply_fail(out, FAILURE_DATA_LIMIT);
     else if (v->refused == VIEW_LOG_FULL)
         reply_fail(out, FAILURE_LOG_FULL);
-
+    else if (v->refused == VIEW_TOKEN_LIMIT)
+        reply_fail(out, FAILURE_TOKEN_LIMIT);
+    else if (v->refused == VIEW_TOKEN_EXPIRED)
+        reply_fail(out, FAILURE_TOKEN_EXPIRED);
     else if (v->refused == VIEW_MEMORY)
         reply_failf(out, FAILURE_LIMIT,
                     "the command needs more than %zu MiB of working memory; nothing was "

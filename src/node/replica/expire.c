@@ -3,7 +3,7 @@
 #include "base/mem.h"
 #include "redis/encoding/string_value.h"
 #include "redis/encoding/fields.h"
-#include "redis/command/idempotency.h"
+#include "redis/command/token_rows.h"
 #include "redis/internal/staged_copy.h"
 #include "shard/key_layout.h"
 #include "node/replica/background.h"
@@ -51,7 +51,8 @@ static bool delete_due(void *ctx, struct view *v, struct bytes row)
     switch (due.kind) {
     case KEYS_FIELD_EXPIRY: return fields_sweep_row(v, row);
     case KEYS_STAGED: staged_string_expire(v, row); break;
-    case KEYS_IDEMPOTENCY_EXPIRY: idempotency_expire(v, row); break;
+    case KEYS_OLD_TOKEN_EXPIRY:
+    case KEYS_TOKEN_EXPIRY: token_expire(v, row); break;
     default: (void)object_get(v, due.key, &o); break;
     }
     return false;
@@ -63,6 +64,7 @@ static bool delete_unless_locked(void *ctx, struct view *v, struct bytes row)
     struct group *g = ctx;
     struct keys_expiry_target due = keys_expiry_parse(row);
     if (due.kind == KEYS_STAGED && staged_copy_in_progress(v, &g->locks, row)) return false;
+    if (token_is_index_row(row) && token_is_locked(&g->locks, row)) return false;
     if (due.kind == KEYS_EXPIRY || due.kind == KEYS_FIELD_EXPIRY) {
         if (locks_skip_key(&g->locks, due.db, due.key)) return false;
         node_prepare_view(g->node, 0, v);

@@ -64,6 +64,7 @@ enum wire_type {
     WIRE_TIME_REPLY,
     WIRE_ERASURE,  /* a poll or its answer (node/features/erasure/erasure.c) */
     WIRE_RECEIPTS, /* a query for receipts or its answer (node/router/in_doubt.h) */
+    WIRE_TOKENS,   /* the space that idempotency tokens use (node/features/tokens/tokens.c) */
 };
 
 #define WIRE_CHUNK_HEAD                                                                            \

@@ -196,12 +196,17 @@ static bool may_trace(const struct command *c, struct reply *out)
                    "has no keys or runs on all groups");
 }
 
-static bool may_have_token(const struct admission *g, struct bytes token, const struct command *c,
-                           const struct cmd_args *a, struct reply *out)
+static bool may_have_token(const struct admission *g, struct cmd_args token,
+                           const struct command *c, const struct cmd_args *a, struct reply *out)
 {
-    if (token.size == 0 || token.size > IDEMPOTENCY_TOKEN_MAX)
+    struct token_lifetime lifetime;
+    if (token.v[0].size == 0 || token.v[0].size > IDEMPOTENCY_TOKEN_MAX)
         return REFUSE(FAILURE_LIMIT, "an IDEMPOTENT token must be 1 to %u bytes long",
                       IDEMPOTENCY_TOKEN_MAX);
+    if (!idempotency_parse_lifetime(token, &lifetime))
+        return INVALID("ERR IDEMPOTENT needs %d to %d milliseconds after PX, or a Unix time in "
+                       "milliseconds after PXAT",
+                       IDEMPOTENCY_TTL_MS_MIN, IDEMPOTENCY_TTL_MS);
     if (c->kind == CMD_IS_EXEC || c->kind == CMD_IS_COMMIT) return true;
     if (g->source == ADMISSION_MULTI)
         return INVALID("ERR IDEMPOTENT is not allowed for a queued command; put the token on the "
@@ -226,6 +231,7 @@ bool admission_check(const struct admission *g, const struct command *c, const s
     if (c->blocks_on && g->source == ADMISSION_CLIENT && !may_block(c, a, out)) return false;
     if (rest.v == a->v) return check_source(g, c, c, out);
     if (!check_common(g, inner, &rest, out) || !check_source(g, c, inner, out)) return false;
-    return c->kind == CMD_IS_TRACE ? may_trace(inner, out)
-                                   : may_have_token(g, a->v[1], inner, &rest, out);
+    return c->kind == CMD_IS_TRACE
+               ? may_trace(inner, out)
+               : may_have_token(g, idempotency_token_args(a, 1), inner, &rest, out);
 }

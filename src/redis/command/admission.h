@@ -8,7 +8,7 @@
 #ifndef SYNOD_REDIS_COMMAND_ADMISSION_H
 #define SYNOD_REDIS_COMMAND_ADMISSION_H
 
-#include "redis/command/command.h"
+#include "redis/command/idempotency.h"
 
 /* The source of a command that is checked before it runs: a client (directly, after MULTI or after
  * BEGIN), a script, or another node. */
@@ -58,7 +58,10 @@ bool admission_runs_after_commit(const struct command *c);
 static inline const struct command *command_unwrap(const struct command *c,
                                                    const struct cmd_args *a, struct cmd_args *inner)
 {
-    uint32_t skip = !c ? 0 : c->kind == CMD_IS_TRACE ? 1 : c->kind == CMD_IS_IDEMPOTENT ? 2 : 0;
+    uint32_t skip = !c                             ? 0
+                    : c->kind == CMD_IS_TRACE      ? 1
+                    : c->kind == CMD_IS_IDEMPOTENT ? 1 + idempotency_token_args(a, 1).count
+                                                   : 0;
     *inner = *a;
     if (!skip || a->count <= skip) return c;
     *inner = (struct cmd_args){a->v + skip, a->count - skip};

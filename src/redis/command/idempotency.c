@@ -1,12 +1,11 @@
 #include "redis/command/idempotency.h"
-#include "redis/acl/user.h"
 #include "redis/command/notify.h"
-#include "base/assert.h"
 #include "base/hash.h"
 #include "base/mutant.h"
 #include "redis/command/database.h"
 #include "redis/command/multi.h"
 #include "redis/command/script.h"
+#include "redis/command/token_rows.h"
 #include "redis/protocol/reply_parse.h"
 #include "ring/slot.h"
 #include "shard/effects.h"
@@ -24,6 +23,32 @@
 
 /* ---- the wrapped request ---- */
 
+struct cmd_args idempotency_token_args(const struct cmd_args *a, uint32_t at)
+{
+    bool has_lifetime = a->count > at + 3 && (bytes_equal_nocase(a->v[at + 1], "pxat") ||
+                                              bytes_equal_nocase(a->v[at + 1], "px"));
+    return (struct cmd_args){a->v + at, has_lifetime ? 3 : 1};
+}
+
+bool idempotency_parse_lifetime(struct cmd_args token, struct token_lifetime *out)
+{
+    *out = (struct token_lifetime){IDEMPOTENCY_TTL_MS};
+    if (token.count < 3) return true;
+    if (!bytes_to_i64(token.v[2], &out->ms)) return false;
+    out->is_deadline = bytes_equal_nocase(token.v[1], "pxat");
+    if (out->is_deadline) return out->ms > 0 && out->ms < INT64_MAX / 2;
+    return out->ms >= IDEMPOTENCY_TTL_MS_MIN && out->ms <= IDEMPOTENCY_TTL_MS;
+}
+
+const struct command *idempotency_wrap(struct cmd_args token, uint32_t flags, struct bytes *head)
+{
+    bool adds_data = flags & CMD_DENYOOM || MUTANT(token_delete_needs_space);
+    head[0] = BYTES("SYNOD");
+    head[1] = adds_data ? BYTES("ONCE") : BYTES("ONCE-FREE");
+    memcpy(head + 2, token.v, token.count * sizeof *head);
+    return command_named(adds_data ? "synod|once" : "synod|once-free");
+}
+
 bool idempotency_accepts(const struct command *c)
 {
     return c->fn == multi_exec || (multi_accepts(c) && c->flags & CMD_WRITE);
@@ -40,7 +65,8 @@ static bool arity_fits(const struct command *c, const struct cmd_args *a)
 static const struct command *request_of(const struct cmd_args *a, struct cmd_args *request)
 {
     if (a->count < 4 || a->v[2].size == 0 || a->v[2].size > IDEMPOTENCY_TOKEN_MAX) return NULL;
-    *request = (struct cmd_args){a->v + 3, a->count - 3};
+    uint32_t head = 2 + idempotency_token_args(a, 2).count;
+    *request = (struct cmd_args){a->v + head, a->count - head};
     const struct command *c = command_find(request, NULL);
     return c && idempotency_accepts(c) && arity_fits(c, request) ? c : NULL;
 }
@@ -145,69 +171,37 @@ static uint64_t fingerprint(const struct command *c, const struct cmd_args *requ
 
 /* ---- completion records ---- */
 
-#define WITH_OWNER 0x80 /* flag in a row's version byte: an owner follows */
-
-/* Returns the user and database of a request as one number. All unrestricted users count as one
- * user, because their requests carry no user id (users_request_id). */
 static uint64_t owner_of(const struct view *v)
 {
-    return (v->user && !v->user->unrestricted ? (uint64_t)v->user->id << 8 : 0) + v->db;
+    return (uint64_t)token_user_id(v->user) << 8 | v->db;
 }
 
-struct completion {
-    uint64_t expire_ms, fingerprint;
-    bool has_owner; /* set by completion_get; completion_put stores the view's owner */
-    uint64_t owner;
-    uint8_t version;
-    struct bytes reply; /* borrowed, like the values of view_get */
-};
-
-static void index_key(struct bytes row, uint64_t ms, struct buf *out)
+/* Begins the record of a new token. Returns false, and refuses the view, if its request may not
+ * run. */
+static bool completion_begin(struct view *v, struct token_lifetime lifetime, bool adds_data,
+                             uint64_t hash, struct completion *k)
 {
-    keys_idempotency_expiry(out, be16_get(row.data), ms, keys_suffix(row, KEYS_IDEMPOTENCY_HEAD));
+    int64_t from_ms = view_ttl_base_ms(v), last_ms = from_ms + IDEMPOTENCY_TTL_MS;
+    int64_t end_ms =
+        lifetime.is_deadline ? view_time_from_unix(v, lifetime.ms) : from_ms + lifetime.ms;
+    enum token_room needed = adds_data ? TOKEN_ROOM_ALL : TOKEN_ROOM_DELETES;
+    if (v->now_ms > end_ms && !MUTANT(late_copy_outlives_token))
+        view_refuse(v, VIEW_TOKEN_EXPIRED);
+    else if (v->eviction.token_room > needed)
+        view_refuse(v, VIEW_TOKEN_LIMIT);
+    /* If the time of the group is ahead, a copy may convert the same deadline to a later time. */
+    if (lifetime.is_deadline && view_unix_ms(v) != v->now_ms) end_ms += VIEW_TIME_AHEAD_MS_MAX;
+    *k = (struct completion){end_ms < last_ms ? end_ms : last_ms, hash, true, owner_of(v)};
+    return !v->refused;
 }
 
-static void completion_delete(struct view *v, struct bytes row, uint64_t expire_ms)
+/* Stores the record with the reply that starts at the offset `reply_at`. */
+static void completion_end(struct view *v, struct bytes row, struct completion *k,
+                           const struct reply *out, size_t reply_at)
 {
-    SCOPED_BUF index = {0};
-    index_key(row, expire_ms, &index);
-    view_del(v, row);
-    view_del(v, buf_bytes(&index));
-}
-
-/* Reads a token's row. An expired row is deleted and reported as absent. */
-static enum view_result completion_get(struct view *v, struct bytes row, struct completion *k)
-{
-    struct bytes value;
-    enum view_result found = view_get(v, row, &value);
-    if (found != VIEW_FOUND) return found;
-    struct reader r = reader_of(value);
-    k->expire_ms = reader_u64(&r);
-    k->fingerprint = reader_u64(&r);
-    uint8_t version = reader_u8(&r);
-    k->version = version & (WITH_OWNER - 1);
-    k->has_owner = version & WITH_OWNER;
-    k->owner = k->has_owner ? reader_varint(&r) : 0;
-    k->reply = reader_take(&r, reader_remaining(&r));
-    ASSERT(!r.bad);
-    if (v->now_ms <= (int64_t)k->expire_ms) return VIEW_FOUND;
-    completion_delete(v, row, k->expire_ms);
-    return VIEW_ABSENT;
-}
-
-static void completion_put(struct view *v, struct bytes row, const struct completion *k)
-{
-    struct buf value = {0}, index = {0};
-    buf_u64(&value, k->expire_ms);
-    buf_u64(&value, k->fingerprint);
-    buf_u8(&value, k->version | WITH_OWNER);
-    buf_varint(&value, owner_of(v));
-    buf_append_bytes(&value, k->reply);
-    index_key(row, k->expire_ms, &index);
-    view_put(v, row, buf_bytes(&value));
-    view_put(v, buf_bytes(&index), (struct bytes){0});
-    buf_deinit(&value);
-    buf_deinit(&index);
+    k->version = out->version;
+    k->reply = bytes_of(out->out->data + reply_at, out->out->size - reply_at);
+    completion_put(v, row, k);
 }
 
 /* Returns true if the row was stored for this request. The fingerprint only detects mistakes: its
@@ -223,6 +217,8 @@ static void completion_reply(const struct completion *k, const struct view *v, u
 {
     if (!completion_matches(k, v, hash))
         reply_error(out, ERR_TOKEN_REUSED);
+    else if (k->version == TOKEN_REPLY_DROPPED)
+        reply_error(out, k->reply.size ? IDEMPOTENCY_FAILED : IDEMPOTENCY_APPLIED);
     else if (k->version != out->version)
         reply_errorf(out, ERR_RESP, k->version);
     else
@@ -234,7 +230,7 @@ static void completion_reply(const struct completion *k, const struct view *v, u
 /* ---- evaluation ---- */
 
 static void run_and_store(struct view *v, struct bytes row, const struct command *c,
-                          const struct cmd_args *request, uint64_t hash, bool watch_failed,
+                          const struct cmd_args *request, struct completion *k, bool watch_failed,
                           struct reply *out)
 {
     size_t before = out->out->size;
@@ -244,7 +240,8 @@ static void run_and_store(struct view *v, struct bytes row, const struct command
     else
         command_run(c, v, request, out);
     if (v->missed || v->refused || MUTANT(idempotency_not_stored)) return;
-    /* The client is told to send the request again, so a stored error would last for a day. */
+    /* The client is told to send the request again, so a stored error would keep it from running.
+     */
     if (out->failure && failure_outcome(*out->failure) == OUTCOME_DROPPED) return;
     /* Clients answer NOSCRIPT by sending the same request with the code. */
     if (lacks_code(c, request) && !MUTANT(token_stores_noscript)) return;
@@ -254,10 +251,7 @@ static void run_and_store(struct view *v, struct bytes row, const struct command
         buf_truncate(out->out, before);
         reply_relay(out, FAILURE_LIMIT, BYTES(IDEMPOTENCY_TOO_LARGE));
     }
-    struct bytes reply = bytes_of(out->out->data + before, out->out->size - before);
-    completion_put(v, row,
-                   &(struct completion){(uint64_t)(view_ttl_base_ms(v) + IDEMPOTENCY_TTL_MS), hash,
-                                        .version = out->version, .reply = reply});
+    completion_end(v, row, k, out, before);
 }
 
 static void run_with_token(struct view *v, const struct cmd_args *a, struct reply *out,
@@ -266,7 +260,9 @@ static void run_with_token(struct view *v, const struct cmd_args *a, struct repl
     struct cmd_args request;
     SCOPED_BUF row = {0};
     struct completion stored;
-    const struct command *c = request_of(a, &request);
+    struct token_lifetime lifetime;
+    bool is_valid = idempotency_parse_lifetime(idempotency_token_args(a, 2), &lifetime);
+    const struct command *c = is_valid ? request_of(a, &request) : NULL;
     if (!c || !row_of(v->colocation, c, &request, a->v[2], &row)) {
         reply_error(out, c ? "ERR a request sent with IDEMPOTENT must have at least one key, "
                              "because its reply is stored in that key's slot"
@@ -274,6 +270,7 @@ static void run_with_token(struct view *v, const struct cmd_args *a, struct repl
         return;
     }
     uint64_t hash = fingerprint(c, &request) + owner_of(v);
+    bool adds_data = bytes_equal_nocase(a->v[1], "once");
 
     bool blind = !v->leader.locks && MUTANT(idempotency_not_checked);
     uint64_t work_max = v->work_max;
@@ -282,8 +279,8 @@ static void run_with_token(struct view *v, const struct cmd_args *a, struct repl
     v->work_max = work_max;
     if (found == VIEW_FOUND)
         completion_reply(&stored, v, hash, out);
-    else if (found == VIEW_ABSENT)
-        run_and_store(v, buf_bytes(&row), c, &request, hash, watch_failed, out);
+    else if (found == VIEW_ABSENT && completion_begin(v, lifetime, adds_data, hash, &stored))
+        run_and_store(v, buf_bytes(&row), c, &request, &stored, watch_failed, out);
 }
 
 void idempotency_run(struct view *v, const struct cmd_args *a, struct reply *out)
@@ -300,31 +297,23 @@ void idempotency_run_watch_failed(struct view *v, const struct cmd_args *a, stru
  * may have read and written different values. */
 #define COMMIT_FINGERPRINT 0x434f4d4d4954ull
 
-enum view_result idempotency_commit(struct view *v, struct bytes row, struct reply *out)
+enum view_result idempotency_commit(struct view *v, struct bytes row,
+                                    struct token_lifetime lifetime, bool adds_data,
+                                    struct reply *out)
 {
     struct completion stored;
     size_t before = out->out->size;
     uint64_t hash = COMMIT_FINGERPRINT + owner_of(v);
     enum view_result found = completion_get(v, row, &stored);
+    if (found == VIEW_ABSENT && !completion_begin(v, lifetime, adds_data, hash, &stored))
+        return VIEW_MISS;
     if (found == VIEW_FOUND && !completion_matches(&stored, v, hash))
         reply_error(out, ERR_TOKEN_REUSED);
     else if (found == VIEW_FOUND && !MUTANT(repeated_commit_replies_ok))
         reply_simple(out, IDEMPOTENCY_REPEATED);
     else if (found != VIEW_MISS)
         reply_ok(out);
-    if (found == VIEW_ABSENT && !MUTANT(idempotency_not_stored)) {
-        struct bytes reply = bytes_of(out->out->data + before, out->out->size - before);
-        uint64_t expire_ms = (uint64_t)(view_ttl_base_ms(v) + IDEMPOTENCY_TTL_MS);
-        completion_put(
-            v, row, &(struct completion){expire_ms, hash, .version = out->version, .reply = reply});
-    }
+    if (found == VIEW_ABSENT && !MUTANT(idempotency_not_stored))
+        completion_end(v, row, &stored, out, before);
     return found;
-}
-
-void idempotency_expire(struct view *v, struct bytes index)
-{
-    SCOPED_BUF row = {0};
-    struct completion stored;
-    keys_idempotency(&row, be16_get(index.data), keys_suffix(index, KEYS_EXPIRY_HEAD));
-    (void)completion_get(v, buf_bytes(&row), &stored);
 }

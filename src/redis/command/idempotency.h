@@ -1,4 +1,4 @@
-/* Exactly-once execution: IDEMPOTENT token command.
+/* Exactly-once execution: IDEMPOTENT token [PX ms | PXAT unix-ms] command.
  *
  * The reply to the first request with a token is stored together with the request's writes, in the
  * same log entry or the same two-phase commit. It is a record in the hash slot of the request's
@@ -6,15 +6,15 @@
  * and changes nothing. The record is the completion record of RIFL (Lee et al., "Implementing
  * Linearizability at Large Scale and Low Latency", 2015).
  *
- * Nodes send such a request to each other as SYNOD ONCE token request..., where the request is a
- * write command with its arguments, or a packed MULTI/EXEC transaction (redis/command/multi.h).
+ * Nodes send such a request to each other as SYNOD ONCE token [PX ms | PXAT ms] request..., where
+ * the request is a write command with its arguments, or a packed MULTI/EXEC transaction
+ * (redis/command/multi.h). A request that adds no data is sent as SYNOD ONCE-FREE, which a full
+ * disk admits, and which may use the reserve above the limit on tokens (docs/internals/tokens.md).
  *
- * The record (kind 'o' in shard/key_layout.h; docs/internals/formats.md) holds an expiry time, a
- * fingerprint, the RESP version, the owner (user and database) and the reply. Only the owner gets
- * the reply. The fingerprint is a hash of the request's arguments, and detects a token that is
- * reused for a different request. For a transaction it covers the commands, but not the watched
- * keys or the commands that the client's node handles itself. A record expires like a key, after
- * IDEMPOTENCY_TTL_MS.
+ * Only the owner (user and database) of the record (token_rows.h) gets the reply. The record's
+ * fingerprint is a hash of the request's arguments, and detects a token that is reused for a
+ * different request. For a transaction it covers the commands, but not the watched keys or the
+ * commands that the client's node handles itself.
  *
  * Every reply that results from running the request is stored, including errors and nil. Otherwise
  * a delayed copy of the request could take effect after the client had learned that it failed. For
@@ -31,10 +31,33 @@
 #define IDEMPOTENCY_TOO_LARGE                                                                      \
     "ERR the reply is larger than the 64 KiB that can be stored for an idempotency token; "        \
     "nothing was changed, request less data with a new token"
-#define IDEMPOTENCY_TTL_MS (24 * 3600 * 1000)
+#define IDEMPOTENCY_TTL_MS (24 * 3600 * 1000) /* the default lifetime, and the longest */
+/* The least value of PX. A node itself resends a request for 10 s after a failover. */
+#define IDEMPOTENCY_TTL_MS_MIN 30000
+/* The replies to a repetition after the first reply, or the first error, was dropped. */
+#define IDEMPOTENCY_APPLIED                                                                        \
+    "APPLIED the request with this token was applied earlier, and its reply is no longer stored; " \
+    "do not send it again"
+#define IDEMPOTENCY_FAILED                                                                         \
+    "ERR this IDEMPOTENT request ran earlier and returned an error, which is no longer stored"
 /* The status reply to a repeated COMMIT. It is not OK, because the commands of the repetition ran
  * again, and their replies describe writes that are discarded. */
 #define IDEMPOTENCY_REPEATED "REPEATED"
+
+struct token_lifetime {
+    int64_t ms;
+    /* PXAT: `ms` is a Unix time, after which the request is refused. No copy of the request can
+     * then outlive its token, however long it is delayed. */
+    bool is_deadline;
+};
+
+/* Returns the slice of `a` that has the token a->v[at] and its lifetime, if one follows. */
+struct cmd_args idempotency_token_args(const struct cmd_args *a, uint32_t at);
+/* Reads the lifetime from such a slice. Returns false if it is invalid. */
+bool idempotency_parse_lifetime(struct cmd_args token, struct token_lifetime *out);
+/* Writes the 2 + token.count arguments that precede a request in its internal form, and returns
+ * that form's command. `flags` are those of the request's commands. The arguments are borrowed. */
+const struct command *idempotency_wrap(struct cmd_args token, uint32_t flags, struct bytes *head);
 
 /* For "SYNOD ONCE token command..." (the internal form of a request with an idempotency token),
  * returns the wrapped command and sets `request` to its arguments, which are a slice of `a`.
@@ -65,10 +88,10 @@ void idempotency_run_watch_failed(struct view *v, const struct cmd_args *a, stru
  * - VIEW_FOUND: the token was used before. The reply is IDEMPOTENCY_REPEATED, or an error if the
  *   token belongs to another request.
  * - VIEW_ABSENT: the token is new. The reply is OK, and is stored.
- * - VIEW_MISS: the record must first be loaded from disk, and there is no reply. */
-enum view_result idempotency_commit(struct view *v, struct bytes row, struct reply *out);
-/* Deletes the reply that is stored for an idempotency token, if it has expired. `index` is the
- * storage key of the token's entry in the index of expiry times (KEYS_IDEMPOTENCY_EXPIRY). */
-void idempotency_expire(struct view *v, struct bytes index);
+ * - VIEW_MISS: the record must first be loaded from disk, or the view is refused. There is no
+ * reply. */
+enum view_result idempotency_commit(struct view *v, struct bytes row,
+                                    struct token_lifetime lifetime, bool adds_data,
+                                    struct reply *out);
 
 #endif

@@ -342,7 +342,8 @@ const struct command local_commands[] = {
      CMD_FANOUT_NONE, NULL, "transactions", "synod 0.1", "That of the wrapped command",
      "Runs a command, EXEC or COMMIT at most once; a retry with the same token returns the first "
      "reply",
-     "token command [arg [arg ...]]", .kind = CMD_IS_IDEMPOTENT},
+     "token [PX milliseconds | PXAT unix-time-milliseconds] command [arg [arg ...]]",
+     .kind = CMD_IS_IDEMPOTENT},
     LOCAL("info", -1, CMD_SCRIPT_OK | CMD_LOADING, "server", "1.0.0", "O(1)",
           "Returns the state and statistics of this node", "[section [section ...]]"),
     LOCAL("job", -2, CMD_CONTAINER, "jobs", "synod 0.1", "Depends on subcommand",

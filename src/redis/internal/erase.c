@@ -2,8 +2,8 @@
 
 #include "base/array.h"
 #include "base/mutant.h"
-#include "redis/command/idempotency.h"
 #include "redis/command/tables.h"
+#include "redis/command/token_rows.h"
 #include "redis/encoding/string_value.h"
 #include "redis/feed/feed_stream.h"
 #include "redis/feed/sink.h"
@@ -14,6 +14,7 @@
 #include "redis/search/anchor.h"
 #include "redis/search/catalog.h"
 #include "ring/slot.h"
+#include "shard/effects.h"
 #include "shard/follow_epoch.h"
 
 #define ERR_BAD "ERR malformed request of an erasure from another node; this is a bug in synod"
@@ -130,8 +131,9 @@ static void add_hold(struct inquiry *q, enum erase_hold_kind kind, int64_t since
                      int64_t until_ms)
 {
     since_ms = hold_time_of_day(q, kind, since_ms);
-    erase_hold_add(&q->hold[kind], (struct erase_hold){since_ms < q->query.began_ms, since_ms,
-                                                       time_of_day(q->view, until_ms)});
+    bool matters = since_ms < q->query.began_ms || kind == HOLD_TOKEN;
+    erase_hold_add(&q->hold[kind],
+                   (struct erase_hold){matters, since_ms, time_of_day(q->view, until_ms)});
 }
 
 /* Like add_hold, for a hold that usually goes within a second. Returns false if the page ends. */
@@ -320,14 +322,28 @@ static bool check_index_row(struct survey *s, struct bytes row, struct bytes val
     return true;
 }
 
+static void check_token(struct inquiry *q, struct bytes row, struct bytes value)
+{
+    struct token_index t = token_index_parse(row, value);
+    if (t.has_data && !MUTANT(erasure_overlooks_token))
+        add_hold(q, HOLD_TOKEN, t.stored_ms, token_reply_kept_until_ms(&t, TOKEN_REPLY_KEPT_MS));
+}
+
+/* A prepared transaction may store its token in a slot that the survey has passed by then. */
+static bool check_transaction(struct inquiry *q, const struct txn_record *txn)
+{
+    struct effect e;
+    for (struct reader r = reader_of(txn->effects); effects_next(&r, &e) == 1;)
+        if (e.op == EFFECT_PUT && token_is_index_row(e.key)) check_token(q, e.key, e.value);
+    return add_brief_hold(q, HOLD_WRITE, (int64_t)(txn->start >> 20));
+}
+
 static bool check_expiry_row(struct survey *s, struct bytes row)
 {
     struct inquiry *q = s->inquiry;
     int64_t ms = (int64_t)be64_get(row.data + 3);
     uint8_t kind = keys_expiry_parse(row).kind;
-    if (kind == KEYS_IDEMPOTENCY_EXPIRY) {
-        if (!MUTANT(erasure_overlooks_token)) add_hold(q, HOLD_TOKEN, ms - IDEMPOTENCY_TTL_MS, ms);
-    } else if (kind == KEYS_STAGED) {
+    if (kind == KEYS_STAGED) {
         if (!add_brief_hold(q, HOLD_WRITE, ms - STAGED_STRING_TTL_MS)) return false;
     } else if (ms < q->view->now_ms && !MUTANT(erasure_overlooks_expired)) {
         if (!add_brief_hold(q, HOLD_EXPIRY, ms)) return false;
@@ -347,11 +363,14 @@ static bool check_row(struct survey *s, struct bytes row, struct bytes value)
     struct txn_record txn;
     struct feed_event event;
     uint8_t kind = row.data[2];
-    if (kind == KEYS_TXN && txn_record_get(value, &txn))
-        return add_brief_hold(s->inquiry, HOLD_WRITE, (int64_t)(txn.start >> 20));
+    if (kind == KEYS_TXN && txn_record_get(value, &txn)) return check_transaction(s->inquiry, &txn);
     if (kind == KEYS_FEED_EVENT && feed_event_decode(value, &event))
         return add_brief_hold(s->inquiry, HOLD_FEED, event.time_ms);
     if (kind == KEYS_INDEX) return check_index_row(s, row, value);
+    if (token_is_index_row(row)) {
+        check_token(s->inquiry, row, value);
+        return true;
+    }
     if (kind >= KEYS_EXPIRY && kind <= KEYS_DB_EXPIRY) return check_expiry_row(s, row);
     if (kind > KEYS_DB_EXPIRY)
         keys_slot(&s->from, be16_get(row.data) + 1);

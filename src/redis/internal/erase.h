@@ -22,7 +22,7 @@ enum erase_hold_kind {
     HOLD_SNAPSHOT,
     HOLD_JOB,
     HOLD_FEED,
-    HOLD_TOKEN,
+    HOLD_TOKEN, /* in an answer, since_ms is when the reply was stored, and its data may be older */
     HOLD_EXPIRY, /* expired data that has not been deleted yet */
     HOLD_WRITE,  /* a transaction or a large write that has not ended */
     HOLD_INDEX,

@@ -57,6 +57,12 @@ static const struct row {
     [FAILURE_LOG_FULL] = REFUSED(OOM,
         "the disks of this command's group are too full to log deletes or expired keys; nothing "
         "was changed; add disk space or run FLUSHALL"),
+    [FAILURE_TOKEN_LIMIT] = REFUSED(OOM,
+        "idempotency tokens have reached token-max-bytes or token-user-max-bytes; nothing was "
+        "changed. Retry later, use shorter lifetimes, or raise the limit"),
+    [FAILURE_TOKEN_EXPIRED] = REFUSED(ERR,
+        "the idempotency token has expired; nothing was changed by this attempt, but check whether "
+        "an earlier one was applied before you use a new token"),
     [FAILURE_MEMORY_BUDGET] = REFUSED(OOM,
         "this node has used up its memory budget (node-memory), usually for replies that clients "
         "do not read; nothing was changed, retry later"),

@@ -14,6 +14,7 @@
 #include "base/mutant.h"
 #include "node/coordinator/state/txn_stage.h"
 #include "node/router/request.h"
+#include "redis/command/idempotency.h"
 #include "redis/internal/participant.h"
 #include "shard/remote_rows.h"
 #include "txn/twopc.h"
@@ -253,6 +254,7 @@ struct txn_interactive {
     int64_t locked_ms;
     /* The storage keys of the token of IDEMPOTENT COMMIT. The unused ones are empty and last. */
     struct buf token_rows[TXN_TOKEN_ROWS_MAX];
+    struct token_lifetime token_lifetime;
     bool stores_token; /* otherwise COMMIT only checks the token, because nothing could write */
 };
 

@@ -49,6 +49,9 @@ struct erasure_coordinator {
     struct erase_hold hold[HOLD_KINDS]; /* of the last complete survey */
     char feed[64 + 1];
     int64_t fence_ms, fence_began_ms; /* of an earlier survey (struct erase_query) */
+    /* The replies that tokens store from replies_from_ms on have no data that was deleted before
+     * replies_horizon_ms (date_replies). */
+    int64_t replies_from_ms, replies_horizon_ms;
 
     uint64_t poll, poll_at;
     uint64_t done_digest; /* of the previous poll, if all nodes were done */
@@ -286,6 +289,31 @@ static bool is_worth_a_partial_round(const struct erasure *x, int64_t horizon_ms
            horizon_ms > later(e->horizon_ms, e->erased_ms);
 }
 
+/* A token's reply can copy any other hold, such as the events of a feed. A survey's horizon
+ * therefore covers only the replies that are stored after that survey, and the earlier ones must
+ * go. Takes the horizon of the other holds, and returns that of all. */
+static int64_t date_replies(struct erasure *x, int64_t horizon_ms)
+{
+    struct node *n = x->node;
+    struct erasure_coordinator *c = x->coordinator;
+    struct erase_hold *h = &c->hold[HOLD_TOKEN];
+    int64_t stored_ms = h->since_ms, wanted_ms = horizon_wanted(n);
+    if (!h->exists) return horizon_ms;
+    if (c->replies_from_ms > n->wall_ms + 2 * CLOCK_SKEW_MS) /* the clock was wrong */
+        c->replies_from_ms = c->replies_horizon_ms = 0;
+    bool are_covered = stored_ms >= c->replies_from_ms;
+    if (!MUTANT(erasure_dates_reply_by_request))
+        h->since_ms = are_covered ? c->replies_horizon_ms : 0;
+    if (c->replies_horizon_ms < wanted_ms && c->replies_horizon_ms < horizon_ms &&
+        (are_covered || horizon_ms >= wanted_ms)) {
+        c->replies_from_ms = n->wall_ms + CLOCK_SKEW_MS;
+        c->replies_horizon_ms = horizon_ms;
+    }
+    h->exists = stored_ms < c->replies_from_ms;
+    h->until_ms += c->replies_from_ms - stored_ms; /* if the last one is kept for as long */
+    return h->since_ms < horizon_ms ? h->since_ms : horizon_ms;
+}
+
 static void survey_end(struct erasure *x)
 {
     struct node *n = x->node;
@@ -296,7 +324,9 @@ static void survey_end(struct erasure *x)
     memcpy(c->hold, c->survey.hold, sizeof c->hold);
     memcpy(c->feed, c->survey.feed, sizeof c->feed);
     for (const struct erase_hold *h = c->hold; h < c->hold + HOLD_KINDS; h++)
-        if (h->exists && h->since_ms < horizon_ms) horizon_ms = h->since_ms;
+        if (h->exists && h->since_ms < horizon_ms && h != &c->hold[HOLD_TOKEN])
+            horizon_ms = h->since_ms;
+    horizon_ms = date_replies(x, horizon_ms);
     /* The answers have raised the clock past every entry that the survey has seen. */
     int64_t fence_ms = commit_clock_now_ms(&n->commit_clock, n->wall_ms, n->now) + 1;
     /* A fence that is late enough stays, so that slow readers of a feed can pass it. */
@@ -400,7 +430,7 @@ static const char *const hold_texts[HOLD_KINDS] = {
                  "JOB FORGET removes a result",
     [HOLD_FEED] = "retains unread events, which go when its consumer groups have acknowledged "
                   "them or newer ones displace them; `synod erase --feeds` removes them now",
-    [HOLD_TOKEN] = "the stored replies of IDEMPOTENT tokens are kept for 24 hours",
+    [HOLD_TOKEN] = "recent IDEMPOTENT tokens keep their replies while clients may retry",
     [HOLD_EXPIRY] = "expired keys have not been deleted yet",
     [HOLD_WRITE] = "a transaction or a large write has not ended; TXN LIST shows transactions",
     [HOLD_INDEX] = "a search index is being built or is behind; FT.INFO shows its progress",
@@ -430,7 +460,6 @@ static bool describe_holds(struct erasure *x, struct erasure_report *r)
     for (int kind = 0; kind < HOLD_KINDS; kind++) {
         struct erase_hold h = c->hold[kind];
         if (!h.exists || h.since_ms >= wanted_ms) continue;
-        if (kind == HOLD_TOKEN && wanted_ms != INT64_MAX) h.until_ms += wanted_ms - h.since_ms;
         if (kind == HOLD_FEED)
             add_cause(r, 0, "%s%s %s", c->feed[0] ? "the feed " : "a feed", c->feed,
                       hold_texts[kind]);
@@ -487,7 +516,8 @@ static void send_poll(struct erasure *x)
     if (e->phase == ERASURE_IDLE)
         r->is_stalled = (lasts && !x->is_proposing && n->now > x->propose_at + RETRY_NS) || fails ||
                         horizon_wanted(n) == INT64_MAX;
-    x->report_at = n->now;
+    r->awaits_replies = c->hold[HOLD_TOKEN].exists && e->phase == ERASURE_IDLE;
+    erasure_note_report(x);
     erasure_send_poll(x, c->poll);
     erasure_coordinator_on_progress(x, n->identity.node, c->poll, erasure_pass_poll(x, e->serial));
 }
@@ -558,6 +588,7 @@ static void reset(struct erasure *x)
     c->since = c->changed_at = n->now;
     c->is_outdated = true;
     c->fence_ms = c->fence_began_ms = 0;
+    c->replies_from_ms = c->replies_horizon_ms = 0;
     c->poll = io_random(n->io);
     c->survey_at = c->poll_at = c->failing_since = c->done_digest = 0;
 }

@@ -1,8 +1,8 @@
 /* The feature's table, its frames and its reports.
  *
  * A poll is 1, poll:8, serial:8, and the report: requested_ms (varint), percent:1, is_stalled:1,
- * and for each cause until_ms (varint) and its text (blob). The answer is 2, poll:8, token:8,
- * wait:1 and percent:1. */
+ * awaits_replies:1, and for each cause until_ms (varint) and its text (blob). The answer is 2,
+ * poll:8, token:8, wait:1 and percent:1. */
 #include "node/features/erasure/erasure.h"
 #include "base/mem.h"
 #include "node/cluster/cluster.h"
@@ -82,11 +82,19 @@ void erasure_send_poll(struct erasure *x, uint64_t poll)
     buf_varint(&payload, (uint64_t)r->requested_ms);
     buf_u8(&payload, r->percent);
     buf_u8(&payload, r->is_stalled);
+    buf_u8(&payload, r->awaits_replies);
     for (const struct erasure_cause *c = r->cause; c < r->cause + r->cause_count; c++) {
         buf_varint(&payload, (uint64_t)c->until_ms);
         buf_blob(&payload, bytes_str(c->text));
     }
     NODE_FOR_EACH (x->node, id) send_frame(x->node, id, buf_bytes(&payload));
+}
+
+void erasure_note_report(struct erasure *x)
+{
+    struct node *n = x->node;
+    x->report_at = n->now;
+    n->replicas.token_limits.erases_until = x->report.awaits_replies ? n->now + REPORT_VALID_NS : 0;
 }
 
 static bool on_poll(struct peer *p, uint64_t poll, struct reader *in)
@@ -98,6 +106,7 @@ static bool on_poll(struct peer *p, uint64_t poll, struct reader *in)
     r.requested_ms = (int64_t)reader_bounded(in, INT64_MAX);
     r.percent = reader_u8(in);
     r.is_stalled = reader_u8(in);
+    r.awaits_replies = reader_u8(in);
     while (reader_remaining(in) && !in->bad && r.cause_count < ERASURE_CAUSES_MAX) {
         struct erasure_cause *c = &r.cause[r.cause_count++];
         c->until_ms = (int64_t)reader_bounded(in, INT64_MAX);
@@ -107,7 +116,7 @@ static bool on_poll(struct peer *p, uint64_t poll, struct reader *in)
     }
     if (in->bad) return false;
     x->report = r;
-    x->report_at = p->node->now;
+    erasure_note_report(x);
     struct erasure_progress progress = erasure_pass_poll(x, serial);
     buf_u8(&payload, FRAME_PROGRESS);
     buf_u64(&payload, poll);

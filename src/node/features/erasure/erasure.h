@@ -42,7 +42,8 @@ struct erasure_progress {
 struct erasure_report {
     int64_t requested_ms; /* as in the row that it describes */
     uint8_t percent;
-    bool is_stalled; /* nothing will happen soon */
+    bool is_stalled;     /* nothing will happen soon */
+    bool awaits_replies; /* leaders should drop the stored replies of tokens */
     uint8_t cause_count;
     struct erasure_cause {
         int64_t until_ms; /* 0 if unknown */
@@ -79,6 +80,8 @@ static inline struct erasure *erasure_of(const struct node *n)
 {
     return n->feature[FEATURE_ERASURE];
 }
+/* Call after x->report has been replaced. */
+void erasure_note_report(struct erasure *x);
 /* Returns the setting deleted-data-max-age-seconds in ms; 0 means no bound. */
 static inline int64_t erasure_age_max_ms(const struct node *n)
 {

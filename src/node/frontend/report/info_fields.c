@@ -654,6 +654,22 @@ const struct info_field info_fields[] = {
      "1 if the nodes may have deleted data that is older than `deleted-data-max-age-seconds`.",
      .metric = "synod_erasure_overdue"},
 
+    {"Tokens", INFO_SECTION, INFO_NO_UNIT,
+     "The [idempotency tokens](../concepts/transactions.md#idempotent) of the whole cluster."},
+    {"tokens", INFO_GAUGE, INFO_NO_UNIT, "Stored tokens.", .metric = "synod_tokens"},
+    {"token_bytes", INFO_GAUGE, INFO_BYTES, "Size of all tokens and their replies.",
+     .metric = "synod_token_bytes"},
+    {"token_bytes_max", INFO_GAUGE, INFO_BYTES, "The limit on the size of all tokens.",
+     .metric = "synod_token_limit_bytes"},
+    {"token_user_bytes", INFO_GAUGE, INFO_BYTES,
+     "Size of the tokens of the restricted user that has the most.",
+     .metric = "synod_token_user_bytes"},
+    {"token_user_bytes_max", INFO_GAUGE, INFO_BYTES,
+     "The limit on the tokens of each restricted user.", .metric = "synod_token_user_limit_bytes"},
+    {"token_replies_dropped", INFO_COUNTER, INFO_NO_UNIT,
+     "Replies that this node has dropped near a limit or for an erasure.",
+     .metric = "synod_token_replies_dropped_total"},
+
     {"Sites", INFO_SECTION, INFO_NO_UNIT,
      "The [links](../how-to/edge-sites.md) that write to this cluster. One node reports them, and "
      "the others show 0."},
