@@ -101,6 +101,11 @@ bool sim_expects_health(const struct sim *s, uint32_t host, uint64_t time)
            time >= started_ms * MILLISECOND;
 }
 
+void sim_shorten_token_replies(struct sim *s)
+{
+    for (uint32_t i = 0; i < s->nodes; i++) s->member[i].config.token_reply_kept_ms = 500;
+}
+
 void sim_add_setting(struct sim *s, const char *name, const char *value)
 {
     struct setting_key key;

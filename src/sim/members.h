@@ -314,6 +314,8 @@ bool sim_expects_health(const struct sim *s, uint32_t host, uint64_t time);
 void features_draw_sizes(struct prng *random, struct node_config *c);
 /* Adds a setting to the configuration of every node. Call it before any node starts. */
 void sim_add_setting(struct sim *s, const char *name, const char *value);
+/* Lets the nodes drop the replies of tokens within a run. Call it before any node starts. */
+void sim_shorten_token_replies(struct sim *s);
 /* Gives the members their profiles and schedules the upgrade. Call it before any node starts. */
 void features_start(struct sim *s, uint64_t fault_phase_ns);
 

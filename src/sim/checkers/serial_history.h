@@ -9,10 +9,11 @@
  *     For a read at a follower, that is any state from the request on, or a state that lacks only
  *     writes which no replica had applied when the request was sent.
  * M2. A write takes effect at most once, and not if it was rejected (guarantee G5).
- * M3. A repeated idempotency token changes nothing, and gets the first reply (G11).
- * M4. An EXEC runs only if its watched keys have not changed, and no data of them has expired (G3).
- * M5. The pipelined requests of a connection to one key run in order (G6). With ordered
- *     pipelines, all its requests do. None writes after a write that the cluster has dropped,
+ * M3. A repeated idempotency token changes nothing, and gets the first reply (G11). That reply may
+ *     have been dropped only if it is old enough, and the run has erasures or a low limit on
+ * tokens. M4. An EXEC runs only if its watched keys have not changed, and no data of them has
+ * expired (G3). M5. The pipelined requests of a connection to one key run in order (G6). With
+ * ordered pipelines, all its requests do. None writes after a write that the cluster has dropped,
  *     unless the node received it after that failure.
  * M6. A leader deletes a key on its own only if the key has expired or is evicted.
  * M7. A command that runs group by group is exact for each key that does not change meanwhile.
@@ -61,10 +62,12 @@ struct serial_request {
     struct serial_step step[SERIAL_STEPS_MAX];
     uint32_t steps;
     bool writes, has_token;
+    int64_t deadline_ms;           /* the token's PXAT, or 0 */
     const struct serial_txn *txn;  /* of its latest evaluation at a coordinator, or NULL */
     struct serial_attempt *latest; /* NULL until it is sent */
     /* Set by the replay: the request has been executed with its token, and got this reply. */
     bool completed;
+    int64_t completed_ms;
     struct buf completion;
 };
 
@@ -149,6 +152,7 @@ struct serial_txn {
 };
 
 struct serial_history {
+    bool limits_tokens;
     struct sim *s;
     uint8_t db; /* the database that the clients select */
     uint64_t clock;

@@ -2,6 +2,7 @@
 #include "sim/checkers/serial_history.h"
 
 #include "redis/command/idempotency.h"
+#include "redis/command/token_rows.h"
 #include "redis/encoding/object.h"
 #include "shard/effects.h"
 #include "shard/key_layout.h"
@@ -271,6 +272,20 @@ static const char *watch_problem(struct replay *p, const struct serial_attempt *
     return NULL;
 }
 
+/* M3. Returns true if the attempt has rightly learnt only the outcome of its token's request. */
+static bool is_dropped_reply(const struct replay *p, const struct serial_attempt *a,
+                             const struct serial_event *e)
+{
+    const struct serial_request *r = a->request;
+    uint32_t kept_ms = p->h->s->member[0].config.token_reply_kept_ms;
+    if (!r->completed || r->deadline_ms || !(p->h->limits_tokens || p->h->s->secrets) ||
+        e->at.now_ms <= r->completed_ms + (kept_ms ? kept_ms : TOKEN_REPLY_KEPT_MS))
+        return false;
+    return bytes_equal(buf_bytes(&a->reply), reply_is_error(buf_bytes(&r->completion))
+                                                 ? BYTES("-" IDEMPOTENCY_FAILED "\r\n")
+                                                 : BYTES("-" IDEMPOTENCY_APPLIED "\r\n"));
+}
+
 /* M4. The evaluation may belong to an earlier attempt with the same token that got no reply. */
 static void check_watch(struct replay *p, const struct serial_attempt *a,
                         const struct serial_event *e)
@@ -289,7 +304,7 @@ static bool is_reply_to(const struct replay *p, const struct serial_attempt *a,
     if (!a || a->outcome == SEEN_UNKNOWN || a->ended < e->moment) return false;
     if (a->request->kind == SERIAL_BEGIN && a->request->completed)
         return bytes_equal(buf_bytes(&a->reply), BYTES("+" IDEMPOTENCY_REPEATED "\r\n"));
-    return bytes_equal(buf_bytes(&a->reply), buf_bytes(&p->reply));
+    return bytes_equal(buf_bytes(&a->reply), buf_bytes(&p->reply)) || is_dropped_reply(p, a, e);
 }
 
 /* M2 and M3, for an evaluation whose writes were committed. A read may delete expired data. */
@@ -404,6 +419,7 @@ static void on_evaluation(struct replay *p, const struct serial_event *e)
     check_watch(p, a, e);
     if (r->has_token && !r->completed) {
         r->completed = true;
+        r->completed_ms = e->at.now_ms;
         r->completion = buf_copy(buf_bytes(&p->reply));
     }
     if (e->wrote || (!r->writes && !deletes_emptied_hash(p, v))) commit(p, v, e);

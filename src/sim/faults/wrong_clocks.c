@@ -1,4 +1,5 @@
 #include "sim/faults/wrong_clocks.h"
+#include "sim/faults/nemesis.h"
 #include "sim/lanes.h"
 
 #include "base/array.h"
@@ -161,6 +162,11 @@ struct wrong_clocks *wrong_clocks_new(struct sim *s)
 void wrong_clocks_free(struct wrong_clocks *c)
 {
     mem_free(c);
+}
+
+bool wrong_clocks_may_occur(const struct sim *s)
+{
+    return sim_has(s, SIM_WITH_WRONG_CLOCKS) || s->nemesis->schedule[FAULT_WALL_CLOCK_JUMP].mean_ns;
 }
 
 bool wrong_clocks_are_outvoted(const struct wrong_clocks *c)

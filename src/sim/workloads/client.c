@@ -138,10 +138,21 @@ static void sim_client_send(struct sim_client *c)
 /* Returns true for errors that guarantee that the request had no effect. */
 static bool is_rejection(struct bytes text)
 {
-    static const char *const prefixes[] = {
-        "TRYAGAIN",         "CLUSTERDOWN",      "OOM",   "LOADING",  "BUSY",
-        "MASTERDOWN",       "READONLY",         "INUSE", "TXNABORT", "NOSNAPSHOT",
-        "ERR there are 32", "ERR there are 16", "IOERR", "ERR RETRY"};
+    static const char *const prefixes[] = {"TRYAGAIN",
+                                           "CLUSTERDOWN",
+                                           "OOM",
+                                           "LOADING",
+                                           "BUSY",
+                                           "MASTERDOWN",
+                                           "READONLY",
+                                           "INUSE",
+                                           "TXNABORT",
+                                           "NOSNAPSHOT",
+                                           "ERR there are 32",
+                                           "ERR there are 16",
+                                           "IOERR",
+                                           "ERR RETRY",
+                                           "ERR the idempotency token has expired"};
     for (size_t i = 0; i < COUNT_OF(prefixes); i++)
         if (bytes_starts_with(text, prefixes[i])) return true;
     return reply_find(text, "is available once all nodes are upgraded").data;

@@ -13,11 +13,13 @@
 #include "sim/workloads/general_retries.h"
 #include "sim/workloads/grammar.h"
 #include "sim/workloads/overload.h"
+#include "sim/faults/wrong_clocks.h"
 #include "sim/workloads/reply.h"
 
 #define CHOICE_BYTES         512 /* random bytes for one command */
 #define SHORT_PIPELINE_MAX   16
-#define TOKENS_KEPT          8 /* recent requests with a token, which may be repeated */
+#define TOKENS_KEPT          8    /* recent requests with a token, which may be repeated */
+#define DEADLINE_MS_MAX      2000 /* so that many repetitions arrive after their token has expired */
 #define DUMP_BYTES_MAX       4096
 #define LIMIT_BYTES          "20000"      /* maxmemory, in runs with eviction */
 #define DOCUMENT_LIMIT_BYTES "4000"       /* the same in runs with search */
@@ -56,12 +58,14 @@ struct general {
     struct grammar grammar;
     struct pipeline pipeline[POOL_CLIENTS_MAX];
     struct serial_request *with_token[TOKENS_KEPT];
+    struct serial_request *aging; /* is repeated once its long reply may have been dropped */
+    uint64_t aging_until;
     const char *policy; /* the eviction policy that has yet to be set, or NULL */
     bool quiet, final;
     uint32_t backlog;         /* see general_backlog */
     uint64_t unread, reading; /* bit sets of the keys whose final read is due, and is open */
     /* Each run has its own mix. These are the chances in percent. */
-    uint32_t pipelines, multis, begins, tokens, documents;
+    uint32_t pipelines, multis, begins, tokens, deadlines, documents;
     enum focus focus;
 };
 
@@ -208,6 +212,9 @@ static struct serial_request *request_generate(struct general *w, enum serial_ki
         if (kind == SERIAL_SINGLE && has_steps(r->step[0].command)) r->kind = SERIAL_KEYSPACE;
         r->has_token =
             r->writes && (kind == SERIAL_BEGIN || declares_key(r)) && chance(w, w->tokens);
+        if (r->has_token && chance(w, w->deadlines))
+            r->deadline_ms = WORLD_EPOCH_MS + (int64_t)(world_now(w->pool.s->w) / MILLISECOND) +
+                             draw(w, 1, DEADLINE_MS_MAX);
         if (serial_request_register(w->history, r)) return r;
     }
 }
@@ -215,7 +222,10 @@ static struct serial_request *request_generate(struct general *w, enum serial_ki
 /* Returns a request with a token that is not in flight, or a new request. */
 static struct serial_request *request_choose(struct general *w, enum serial_kind kind)
 {
-    struct serial_request **kept = &w->with_token[draw(w, 0, TOKENS_KEPT - 1)], *r = *kept;
+    bool has_aged = w->aging && w->aging->kind == kind && world_now(w->pool.s->w) > w->aging_until;
+    struct serial_request **kept =
+        has_aged ? &w->aging : &w->with_token[draw(w, 0, TOKENS_KEPT - 1)];
+    struct serial_request *r = *kept;
     if (!r || r->kind != kind || !chance(w, 50)) return request_generate(w, kind);
     *kept = NULL; /* on_result may keep it again */
     SIM_COUNT(w->pool.s, general_repeats);
@@ -244,10 +254,15 @@ static void put_command(struct sim_client *c, const struct cmd_args *a,
                         const struct serial_request *tokened)
 {
     char token[24];
-    sim_client_put_head(c, a->count + (tokened ? 2 : 0));
+    sim_client_put_head(c, a->count + (!tokened ? 0 : tokened->deadline_ms ? 4 : 2));
     if (tokened) {
         snprintf(token, sizeof token, "general%u", tokened->id);
         sim_client_put_arg(c, "IDEMPOTENT");
+        sim_client_put_arg(c, token);
+    }
+    if (tokened && tokened->deadline_ms) {
+        snprintf(token, sizeof token, "%lld", (long long)tokened->deadline_ms);
+        sim_client_put_arg(c, "PXAT");
         sim_client_put_arg(c, token);
     }
     for (uint32_t i = 0; i < a->count; i++) reply_bulk(&(struct reply){&c->text, 2}, a->v[i]);
@@ -390,6 +405,29 @@ static void check_healthy(struct general *w, const struct sim_client *c,
              (const char *)text.data);
 }
 
+static void on_token_result(struct general *w, struct serial_request *r, struct bytes raw)
+{
+    struct sim *s = w->pool.s;
+    bool is_refused = bytes_starts_with(raw, "OOM idempotency tokens");
+    bool is_late = bytes_starts_with(raw, "ERR the idempotency token has expired");
+    int64_t now_ms = WORLD_EPOCH_MS + (int64_t)(world_now(s->w) / MILLISECOND);
+    if (is_late &&
+        (!r->deadline_ms || now_ms + wrong_clocks_tolerance_ms(s->wrong_clocks) < r->deadline_ms))
+        sim_fail(s, SIM_MODEL, "the token general%u has expired early", r->id);
+    if (is_refused && !w->history->limits_tokens)
+        sim_fail(s, SIM_MODEL, "the token general%u was refused far below the limit", r->id);
+    s->result->cover.tokens_refused += is_refused;
+    s->result->cover.tokens_expired += is_late;
+    s->result->cover.token_replies_dropped += bytes_starts_with(raw, "-APPLIED");
+    if (!w->aging && !r->deadline_ms && r->kind != SERIAL_BEGIN && raw.size > 64 &&
+        (raw.data[0] == '*' || raw.data[0] == '$')) {
+        w->aging = r;
+        w->aging_until = world_now(s->w) + draw(w, 300, 3000) * MILLISECOND;
+    } else if (chance(w, 70)) {
+        w->with_token[r->id % TOKENS_KEPT] = r;
+    }
+}
+
 static void on_result(void *ctx, struct sim_client *c, enum request_outcome how, struct bytes raw)
 {
     struct general *w = ctx;
@@ -411,7 +449,7 @@ static void on_result(void *ctx, struct sim_client *c, enum request_outcome how,
     p->attempt[c->current]->reply_offset = c->reply_offset;
     p->attempt[c->current]->received_at =
         raw.size ? world_peer_written_at_read(c->conn) : UINT64_MAX;
-    if (r->has_token && chance(w, 70)) w->with_token[r->id % TOKENS_KEPT] = r;
+    if (r->has_token) on_token_result(w, r, raw);
     w->backlog -= w->backlog && !p->final_read && how == SEEN_DONE;
     if (p->final_read) w->reading &= ~(1ull << (p->final_read - 1));
     if (p->final_read && succeeded) w->unread &= ~(1ull << (p->final_read - 1));
@@ -460,6 +498,18 @@ bool general_flushes_all(const struct general *w)
     return w && w->flushes_all;
 }
 
+/* Tokens expire like keys, so short lifetimes need good clocks (G15). The other workloads with
+ * tokens expect no refusals and no dropped replies. */
+static void choose_token_rules(struct general *w, struct sim *s)
+{
+    w->deadlines = !wrong_clocks_may_occur(s) ? draw(w, 0, 90) : 0;
+    if (!sim_omits_workloads(s) || s->feeds) return;
+    sim_shorten_token_replies(s);
+    w->history->limits_tokens = chance(w, 25);
+    if (w->history->limits_tokens)
+        sim_add_setting(s, "token-max-bytes", chance(w, 50) ? "20000" : "80000");
+}
+
 struct general *general_new(struct sim *s)
 {
     static const char *const policies[] = {"allkeys-lru", "allkeys-random", "volatile-lfu"};
@@ -473,6 +523,7 @@ struct general *general_new(struct sim *s)
     w->multis = draw(w, 5, 40);
     w->begins = draw(w, 0, 30);
     w->tokens = draw(w, 5, 40);
+    choose_token_rules(w, s);
     w->focus = draw(w, 0, FOCUSES - 1);
     world_log(s->w, s->clients_host, "general workload: focus %d", w->focus);
     if (w->focus == FOCUS_EXPIRY) w->begins += 30;

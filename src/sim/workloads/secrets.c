@@ -300,6 +300,7 @@ struct secrets *secrets_new(struct sim *s)
     w->has_index = w->is_alone && !prng_below(&random, 2);
     w->has_jobs = w->is_alone && !prng_below(&random, 3);
     w->has_token = w->is_alone && !prng_below(&random, 4);
+    if (w->has_token) sim_shorten_token_replies(s);
     if (w->is_alone && !prng_below(&random, 4))
         sim_add_setting(s, "deleted-data-max-age-seconds", "4");
     w->pool = (struct client_pool){.ops = &ops, .ctx = w, .random = random, .count = CLIENTS};
@@ -332,7 +333,7 @@ static bool lacks_a_member(const struct sim *s, const struct node *map)
     return false;
 }
 
-/* Tokens, and the feeds and snapshots of other workloads, hold the time back. */
+/* The tokens, feeds and snapshots of other workloads hold the time back. */
 bool secrets_are_erased(struct sim *s, char *missing, size_t size)
 {
     const struct secrets *w = s->secrets;
@@ -343,6 +344,6 @@ bool secrets_are_erased(struct sim *s, char *missing, size_t size)
     const struct ring_erasure *e = &map->ring.erasure;
     snprintf(missing, size, "the erasure is in phase %d, and %lld ms short of the request",
              (int)e->phase, (long long)(e->requested_ms - e->erased_ms));
-    if (!w->is_alone || w->has_token) return e->phase == ERASURE_IDLE;
+    if (!w->is_alone) return e->phase == ERASURE_IDLE;
     return e->erased_ms >= e->requested_ms && e->erased_ms <= w->checked_ms;
 }
