@@ -147,6 +147,22 @@ def import_leaves_a_key_unchanged_that_appears_after_its_check(env):
 
 
 @scenario(limit=120, backends=("epoll",))
+def import_waits_for_room_for_its_tokens_and_the_reports_show_why(env):
+    c = env.cluster(nodes=1, groups=2).up()
+    c.execute("CONFIG", "SET", "token-max-bytes", 2000)
+    path = write_dump(f"{env.dir}/lists.rdb", *((f"list:{i}", "list", [b"a", b"b"]) for i in range(100)))
+    command = command_line(c, "import", path)
+    process = subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True)
+    env.cleanup(process.kill)
+    expect(any("waiting for idempotency tokens" in line for line in process.stderr))
+    for report, text in ("status", "idempotency tokens: "), ("doctor", "% of token-max-bytes"):
+        expect(text in run([c.synod, report, *command[-2:]]).stdout, report)
+    c.execute("CONFIG", "SET", "token-max-bytes", 0)
+    expect("imported 100 keys" in process.communicate(timeout=60)[0])
+    expect(all(c.execute("LLEN", f"list:{i}") == 2 for i in range(100)))
+
+
+@scenario(limit=120, backends=("epoll",))
 def import_reports_what_a_limited_user_may_not_write(env):
     c, path = env.cluster(nodes=1, groups=2).up(), f"{env.dir}/databases.rdb"
     with open(path, "wb") as f:  # the strings app:a and app:b in the databases 0 to 2, and one set

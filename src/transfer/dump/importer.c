@@ -26,6 +26,8 @@
 #define KEYS_MAX         16384
 #define BYTES_MAX        (128u << 20)
 #define STAGING_TTL_MS   "600000" /* Renewed by each step, and far longer than STUCK_MS. */
+#define TOKEN_TTL_MS     600000   /* A step survives as long an outage as its staging key does. */
+#define ROOM_RETRY_MS    500      /* After the cluster has had no room for a token. */
 #define STAGING_NAME_MAX 64
 #define DATABASES_MAX    64
 
@@ -44,6 +46,9 @@ struct step {
     uint32_t replies; /* The number of replies to expect; the last one has the result. */
     bool may_repeat;  /* The step has no token, and an earlier attempt may have succeeded. */
     bool has_token;
+    size_t deadline_at; /* The offset in `request` at which the token's deadline is inserted. */
+    int64_t deadline_ms;
+    bool is_uncertain; /* An earlier attempt may have run, so the deadline must not change. */
 };
 
 struct key {
@@ -93,6 +98,9 @@ struct importer {
     struct key *ready, **ready_last; /* The queue of keys that have a step to send. */
     struct key *retry;               /* Keys whose step is resent after retry_at_ms. */
     uint64_t retry_at_ms, progress_ms;
+    uint64_t no_room_ms; /* Since when all tokens have been refused, or 0. */
+    bool has_lacked_room;
+    int64_t clock_offset_ms; /* The cluster's Unix time minus this machine's. */
     uint64_t keys;
     size_t bytes;
 
@@ -151,13 +159,16 @@ static void put_arg(struct buf *out, struct bytes arg)
     buf_append(out, "\r\n", 2);
 }
 
-static void put_token(struct importer *i, struct buf *out)
+static void put_token(struct importer *i, struct step *s)
 {
+    struct buf *out = &s->request;
     char token[48];
     int size = snprintf(token, sizeof token, "import-%016llx-%llx", (unsigned long long)i->run,
                         (unsigned long long)i->steps++);
     put_arg(out, BYTES("IDEMPOTENT"));
     put_arg(out, bytes_of(token, (size_t)size));
+    put_arg(out, BYTES("PXAT"));
+    s->deadline_at = out->size;
 }
 
 /* Adds a command to the step. Unless `key_at` is 0, that argument becomes the staging name. */
@@ -195,12 +206,12 @@ static struct step *make_step(struct importer *i, bool token)
         s->replies = i->command_count + 2;
         buf_printf(out, "*1\r\n$5\r\nMULTI\r\n");
         buf_append_bytes(out, commands);
-        buf_printf(out, token ? "*3\r\n" : "*1\r\n");
-        if (token) put_token(i, out);
+        buf_printf(out, token ? "*5\r\n" : "*1\r\n");
+        if (token) put_token(i, s);
         put_arg(out, BYTES("EXEC"));
     } else if (token) {
-        buf_printf(out, "*%u\r\n", i->first_arg_count + 2);
-        put_token(i, out);
+        buf_printf(out, "*%u\r\n", i->first_arg_count + 4);
+        put_token(i, s);
         buf_append(out, commands.data + i->first_body, commands.size - i->first_body);
     } else {
         buf_append_bytes(out, commands);
@@ -432,8 +443,9 @@ void importer_discard(struct importer *i)
 
 /* ---- replies ---- */
 
-static void schedule_retry(struct importer *i, struct key *k, uint64_t now)
+static void schedule_retry(struct importer *i, struct key *k, bool is_uncertain, uint64_t now)
 {
+    k->first->is_uncertain |= is_uncertain;
     k->first->may_repeat = !k->first->has_token;
     k->next = i->retry;
     i->retry = k;
@@ -510,6 +522,20 @@ static void step_apply_result(struct importer *i, struct key *k, const struct cl
         k->exists = r->type == CLIENT_NIL || item_is_zero(r, r->count - 2);
 }
 
+/* Returns true if the cluster has no room for a step's token, and the expiry of the importer's
+ * earlier tokens may still make some. */
+static bool awaits_token_room(struct importer *i, const char *error)
+{
+    bool lacks_room = bytes_starts_with(bytes_str(error), "OOM idempotency tokens");
+    if (!lacks_room) i->no_room_ms = 0;
+    if (lacks_room && !i->no_room_ms) i->no_room_ms = i->progress_ms;
+    if (lacks_room && !i->has_lacked_room)
+        fprintf(stderr, "waiting for idempotency tokens to expire; raise token-max-bytes or "
+                        "token-user-max-bytes to continue at once\n");
+    i->has_lacked_room |= lacks_room;
+    return lacks_room && i->progress_ms - i->no_room_ms < TOKEN_TTL_MS + STUCK_MS;
+}
+
 /* Handles `r`, the last reply of a step. `error` is the step's first error, or "". */
 static void step_finished(struct importer *i, struct key *k, const struct client_reply *r,
                           const char *error)
@@ -519,9 +545,11 @@ static void step_finished(struct importer *i, struct key *k, const struct client
     enum retry_class retry = retry_client_classify(bytes_str(error));
     if (retry != RETRY_NEVER) {
         i->counts.uncertain += retry == RETRY_UNCERTAIN;
-        schedule_retry(i, k, i->progress_ms);
+        schedule_retry(i, k, retry == RETRY_UNCERTAIN, i->progress_ms);
         return;
     }
+    if (k->first->has_token && awaits_token_room(i, error))
+        return schedule_retry(i, k, false, i->progress_ms + ROOM_RETRY_MS);
     if (kind != STEP_CLEAN_UP) step_apply_result(i, k, r, error);
     i->counts.bytes += k->first->request.size;
     step_drop(i, k);
@@ -590,7 +618,7 @@ static void conn_drop(struct importer *i, struct conn *c, uint64_t now)
     c->database = 0;
     i->counts.uncertain += c->count;
     for (; c->count; c->count--, c->first = (c->first + 1) % WINDOW)
-        schedule_retry(i, c->sent[c->first], now);
+        schedule_retry(i, c->sent[c->first], true, now);
     c->replies_received = 0;
     c->error[0] = 0;
     c->address = (c->address + 1) % i->addresses; /* Try another node next. */
@@ -646,6 +674,20 @@ static void conn_select(struct conn *c, uint64_t database)
     c->database = database;
 }
 
+static void conn_append_step(const struct importer *i, struct conn *c, struct step *s)
+{
+    char number[24];
+    SCOPED_BUF deadline = {0};
+    if (!s->has_token) return client_append_raw(c->client, buf_bytes(&s->request));
+    if (!s->is_uncertain) s->deadline_ms = clock_wall_ms() + i->clock_offset_ms + TOKEN_TTL_MS;
+    (void)snprintf(number, sizeof number, "%lld", (long long)s->deadline_ms);
+    put_arg(&deadline, bytes_str(number));
+    client_append_raw(c->client, bytes_of(s->request.data, s->deadline_at));
+    client_append_raw(c->client, buf_bytes(&deadline));
+    client_append_raw(c->client,
+                      bytes_of(s->request.data + s->deadline_at, s->request.size - s->deadline_at));
+}
+
 /* Sends a limited number of ready steps, so that the work spreads over all connections. */
 static void conn_send(struct importer *i, struct conn *c, uint64_t now)
 {
@@ -660,7 +702,7 @@ static void conn_send(struct importer *i, struct conn *c, uint64_t now)
         }
         k->selects = k->database != c->database;
         if (k->selects) conn_select(c, k->database);
-        client_append_raw(c->client, buf_bytes(&k->first->request));
+        conn_append_step(i, c, k->first);
         bytes += k->first->request.size;
         c->sent[(c->first + c->count++) % WINDOW] = k;
     }
@@ -729,6 +771,17 @@ static void read_rules(struct retry_client *l, struct colocation *rules)
         *rules = (struct colocation){0}; /* The value is "none". */
 }
 
+/* Assumes that the clocks agree if the user may not read the cluster's. */
+static int64_t read_clock_offset_ms(struct retry_client *l)
+{
+    const struct client_reply *r = retry_client_call(l, RETRY_CLIENT_TIMEOUT_MS, 1, &BYTES("TIME"));
+    int64_t unix_s;
+    bool valid = r && r->type == CLIENT_ARRAY && r->count &&
+                 bytes_to_i64(r->items[0].text, &unix_s) && unix_s >= 0 &&
+                 unix_s < INT64_MAX / 2000;
+    return valid ? unix_s * 1000 - clock_wall_ms() : 0;
+}
+
 static struct importer *importer_new(const char (*address)[OPTION_ADDRESS_MAX], unsigned addresses,
                                      bool replace)
 {
@@ -752,10 +805,12 @@ struct importer *importer_open(const char *address, bool replace, uint64_t *data
     if (!retry_client_open(&client, address)) return NULL;
     *databases = count_databases(&client);
     if (*databases) read_rules(&client, &rules);
+    int64_t clock_offset_ms = *databases ? read_clock_offset_ms(&client) : 0;
     retry_client_close(&client);
     if (!*databases) return NULL;
     struct importer *i = importer_new(client.address, client.addresses, replace);
     i->rules = rules;
+    i->clock_offset_ms = clock_offset_ms;
     return i;
 }
 
