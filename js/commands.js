@@ -7,6 +7,19 @@ const { SynodError } = require("./pool");
 const STATEFUL = new Set(["AUTH", "HELLO", "SELECT", "RESET", "QUIT", "READONLY", "MULTI", "EXEC",
   "DISCARD", "WATCH", "UNWATCH", "BEGIN", "COMMIT", "ROLLBACK", "SUBSCRIBE", "PSUBSCRIBE",
   "SSUBSCRIBE", "MONITOR", "SYNC", "PSYNC", "CLIENT REPLY", "CLIENT TRACKING"]);
+// These commands need no token, mostly because they only read.
+const REPEATABLE = new Set(`
+  BITCOUNT BITFIELD_RO BITPOS COMMAND DBSIZE DIGEST DUMP ECHO EVALSHA_RO EVAL_RO EXISTS EXPIRETIME
+  FCALL_RO FT.AGGREGATE FT.INFO FT.SEARCH FT._LIST GEODIST GEOHASH GEOPOS GEORADIUSBYMEMBER_RO
+  GEORADIUS_RO GEOSEARCH GET GETBIT GETRANGE HEXISTS HEXPIRETIME HGET HGETALL HKEYS HLEN HMGET
+  HPEXPIRETIME HPTTL HRANDFIELD HSCAN HSTRLEN HTTL HVALS IDEMPOTENT INFO JSON.ARRINDEX JSON.ARRLEN
+  JSON.DEBUG JSON.GET JSON.MGET JSON.OBJKEYS JSON.OBJLEN JSON.RESP JSON.STRLEN JSON.TYPE KEYS LCS
+  LINDEX LLEN LOLWUT LPOS LRANGE MEMORY MGET OBJECT PEXPIRETIME PFCOUNT PING PTTL RANDOMKEY SCAN
+  SCARD SCRIPT SDIFF SDIFFCARD SINTER SINTERCARD SISMEMBER SMEMBERS SMISMEMBER SORT_RO SRANDMEMBER
+  SSCAN STRLEN SUBSTR SUNION SUNIONCARD TIME TOUCH TTL TYPE XINFO XLEN XPENDING XRANGE XREAD
+  XREVRANGE ZCARD ZCOUNT ZDIFF ZINTER ZINTERCARD ZLEXCOUNT ZMSCORE ZRANDMEMBER ZRANGE ZRANGEBYLEX
+  ZRANGEBYSCORE ZRANK ZREVRANGE ZREVRANGEBYLEX ZREVRANGEBYSCORE ZREVRANK ZSCAN ZSCORE ZUNION
+`.trim().split(/\s+/));
 
 const word = (argument) => String(argument).toUpperCase();
 
@@ -14,7 +27,8 @@ const word = (argument) => String(argument).toUpperCase();
 // command in STATEFUL.
 function wordsOf(command) {
   const words = [word(command.name), ...command.args];
-  const [first, second] = words.slice(words[0] === "IDEMPOTENT" ? 2 : 0);
+  const skipped = words[0] !== "IDEMPOTENT" ? 0 : /^PX(AT)?$/.test(word(words[2])) ? 4 : 2;
+  const [first, second] = words.slice(skipped);
   const name = word(first) === "CLIENT" ? `CLIENT ${word(second)}` : word(first);
   if (STATEFUL.has(name) && !(name === "ROLLBACK" && second)) { // ROLLBACK TO is harmless
     throw new SynodError(`${name} is not allowed on a pooled connection; put the database and the `
@@ -41,4 +55,4 @@ for (const name of ["call", ...Redis.prototype.getBuiltinCommands()]) {
   }
 }
 
-module.exports = { Commands, word, wordsOf };
+module.exports = { Commands, REPEATABLE, word, wordsOf };

@@ -1,17 +1,12 @@
 // A client whose writes are retried across failovers and applied exactly once. index.d.ts
 // documents the interface.
 "use strict";
-const { randomUUID } = require("node:crypto");
-const { Commands, word, wordsOf } = require("./commands");
+const { Commands, REPEATABLE, word, wordsOf } = require("./commands");
 const { Lock, LockLost, LockTimeout } = require("./lock");
-const { CONNECT_TIMEOUT_MS, REPLY_TIMEOUT_MS, OutcomeUnknown, Pool, Retries, SynodError,
+const { CONNECT_TIMEOUT_MS, REPLY_TIMEOUT_MS, OutcomeUnknown, Pool, Retries, SynodError, Token,
   Unavailable, codeOf, parseUrl } = require("./pool");
 const transaction = require("./transaction");
 
-// These commands accept no token, and need none.
-const REPEATABLE = new Set(["PING", "ECHO", "TIME", "INFO", "DBSIZE", "SCAN", "KEYS", "RANDOMKEY",
-  "COMMAND", "SCRIPT", "EVAL_RO", "EVALSHA_RO", "FCALL_RO", "FT.SEARCH", "FT.AGGREGATE", "FT.INFO",
-  "IDEMPOTENT"]);
 // These run inside MULTI, where the script's own TRYAGAIN cannot be mistaken for the cluster's.
 const SCRIPTS = new Set(["EVAL", "EVALSHA", "FCALL"]);
 const TOKEN_REJECTED = /IDEMPOTENT (supports only|must (have|declare) at least one key)/;
@@ -57,29 +52,30 @@ class Client extends Commands {
     }
     const blockMs = blockingMs(words);
     return this._runOnce(words[0], (connection, prefix) => connection.send([...prefix, ...words],
-      blockMs), { blocks: blockMs > 0, tokenless: rejectsToken(words) });
+      blockMs), [words], blockMs > 0);
   }
 
   // Applies the commands with MULTI and EXEC, and resolves to their replies.
   async _exec(commands) {
     const replies = await this._runOnce("EXEC", (connection, prefix) => connection.sendAll(
-      [["MULTI"], ...commands, [...prefix, "EXEC"]]), { tokenless: commands.every(rejectsToken) });
+      [["MULTI"], ...commands, [...prefix, "EXEC"]]), commands);
     return replies.at(-1);
   }
 
-  // Resolves to request(connection, prefix). The prefix has a token if the request accepts one.
-  // A blocking command gets none, because a write with a token does not block.
-  async _runOnce(name, request, { blocks = false, tokenless }) {
-    const run = (prefix, repeatable) => this._pool.run(new Retries(name, this._retryMs),
-      (connection) => request(connection, prefix), { repeatable, exclusive: blocks });
-    if (!REPEATABLE.has(name) && !tokenless && !blocks) {
+  // Resolves to request(connection, prefix). The prefix has a token if the commands need and accept
+  // one. A blocking command gets none, because a write with a token does not block.
+  async _runOnce(name, request, commands, blocks = false) {
+    const repeatable = !blocks && commands.every((words) => REPEATABLE.has(words[0]));
+    if (!repeatable && !blocks && !commands.every(rejectsToken)) {
+      const retries = new Retries(name, this._retryMs), token = new Token(this);
       try {
-        return await run(["IDEMPOTENT", randomUUID()], true);
+        return await this._pool.run(retries, (c) => request(c, token.words(retries.uncertain)));
       } catch (error) {
         if (!codeOf(error) || !TOKEN_REJECTED.test(error.message)) throw error;
       }
     }
-    return run([], REPEATABLE.has(name));
+    return this._pool.run(new Retries(name, this._retryMs), (c) => request(c, []),
+      { repeatable, exclusive: blocks });
   }
 
   multi(commands) { return new Pipeline(this, commands); }

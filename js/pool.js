@@ -1,13 +1,17 @@
 // The connections of a Client, and the rules for retrying a request on them. ioredis never
 // reconnects (findings/ioredis-reconnect-forgets-watch.sh) or resends on these connections.
 "use strict";
+const { randomUUID } = require("node:crypto");
 const { setTimeout: sleep } = require("node:timers/promises");
 const { Redis, ReplyError } = require("ioredis");
 
 const REPLY_TIMEOUT_MS = 15000; // longer than the 10 s for which a node waits for a leader
 const CONNECT_TIMEOUT_MS = 3000;
 const TIMER_MS_MAX = 2 ** 31 - 1;
-const TOKEN_AGE_MS_MAX = 12 * 3600 * 1000; // half the time for which synod keeps a token
+const TOKEN_SPARE_MS = 30000; // a token outlives its request's retry period by this much
+const TOKEN_LIFETIME_MS_MAX = 3000000; // synod never drops the reply of a token under an hour
+const CLOCK_AGE_MS_MAX = 60000; // after this time, a pool reads the cluster's clock again
+const FAILOVER_MS_MAX = 5000; // a request that has failed for longer blames its node
 const IDLE_MAX = 32;
 const TRANSIENT_CODES = ["TRYAGAIN", "CLUSTERDOWN", "UNKNOWN", "TXNABORT", "IOERR", "LOADING"];
 const TOO_MANY_CLIENTS = "ERR max number of clients";
@@ -31,26 +35,53 @@ class OutcomeUnknown extends SynodError {}
 const codeOf = (error) => (error instanceof ReplyError ? error.message.split(" ")[0] : null);
 // Returns true if a request that was sent may have been applied despite the error (G5).
 const isUncertain = (error) => [null, "UNKNOWN"].includes(codeOf(error));
+const isTokenExpired = (error) => error.message.includes("the idempotency token has expired");
 const isRetryable = (error) => (codeOf(error)
   ? TRANSIENT_CODES.includes(codeOf(error)) || error.message.startsWith(TOO_MANY_CLIENTS)
+    || isTokenExpired(error)
   : !(error instanceof SynodError || /CERT|_SIGNATURE/.test(error.code)));
-// Returns true if another node may not have this error. A conflict would occur at any node.
-const suggestsFailover = (error) => (isRetryable(error)
-  ? !/conflict|a writer waited/.test(error.message)
-  : /^OOM .*memory budget/.test(error.message));
+
+// Returns true if another node may not have this error. A conflict would occur at any node. So
+// would the errors of a failover, whose failed leader may well be the next address.
+function blamesNode(error, retries) {
+  if (["ETIMEDOUT", "CLUSTERDOWN", "LOADING", "IOERR"].includes(codeOf(error) ?? error.code)) {
+    return true;
+  }
+  return isRetryable(error)
+    ? retries.ageMs > FAILOVER_MS_MAX && !/conflict|a writer waited/.test(error.message)
+    : /^OOM .*memory budget/.test(error.message);
+}
+
+// An idempotency token with a deadline, after which synod rejects every copy of its request.
+class Token {
+  name = randomUUID();
+  #client;
+  #deadlineMs;
+
+  constructor(client) { this.#client = client; }
+
+  // Returns the prefix of a request. The lifetime starts again unless `mayBeUsed`.
+  words(mayBeUsed = true) {
+    if (!(mayBeUsed && this.#deadlineMs)) {
+      const lifetimeMs = Math.min(this.#client._retryMs + TOKEN_SPARE_MS, TOKEN_LIFETIME_MS_MAX);
+      this.#deadlineMs = Math.round(this.#client._pool.timeMs + lifetimeMs);
+    }
+    return ["IDEMPOTENT", this.name, "PXAT", this.#deadlineMs];
+  }
+}
 
 // Paces and ends the retries of one request. `name` describes the request in errors.
 class Retries {
-  uncertain = false;
   #pauseMs = 5;
-  #startedAt = Date.now(); // unlike performance.now(), this clock advances during a suspend
+  #startedAt = performance.now();
 
-  constructor(name, retryMs) {
+  constructor(name, retryMs, { uncertain = false } = {}) {
     this.name = name;
-    this.end = performance.now() + retryMs;
+    this.retryMs = retryMs;
+    this.uncertain = uncertain;
   }
 
-  isTokenOld() { return Date.now() - this.#startedAt > TOKEN_AGE_MS_MAX; }
+  get ageMs() { return performance.now() - this.#startedAt; }
 
   unknown(cause) {
     return new OutcomeUnknown(`${this.name} may or may not have been applied; read its keys before `
@@ -59,10 +90,10 @@ class Retries {
 
   // Resolves when the request should be sent again after `cause`. Otherwise rejects.
   async pause(cause) {
-    if (isRetryable(cause)) {
+    if (isRetryable(cause) && !(this.uncertain && isTokenExpired(cause))) {
       await sleep(Math.random() * this.#pauseMs);
       this.#pauseMs = Math.min(2 * this.#pauseMs, 500);
-      if (performance.now() < this.end && !this.isTokenOld()) return;
+      if (this.ageMs < this.retryMs) return;
     } else if (!this.uncertain || FINAL_ERRORS.test(cause.message)) {
       throw cause;
     }
@@ -87,6 +118,7 @@ function parseUrl(url, { username, password, db, tls }) {
   db ??= Number(parts[5] ?? 0);
   return {
     nodes: nodes.map((node) => ({ host: node[1] ?? node[2], port: Number(node[3]) })),
+    clock: { offsetMs: 0, dueAt: 0 }, // the cluster's time minus Date.now(), and its next reading
     tls: parts[1] ? tls ?? {} : undefined,
     handshake: [password && ["AUTH", username || "default", password], db && ["SELECT", db]]
       .filter(Boolean),
@@ -101,11 +133,12 @@ class Connection {
   #inFlight = 0;
   #timer = null; // restarts with each reply, because a long backlog is not a failure
 
-  constructor(node, cluster, timeoutMs) {
+  // A frozen node's kernel still accepts connections, so the handshake has a shorter timeout.
+  constructor(node, cluster, timeoutMs, handshakeMs = CONNECT_TIMEOUT_MS) {
     const { tls, handshake } = cluster;
     this.node = node;
     this.cluster = cluster;
-    this.timeoutMs = timeoutMs;
+    this.timeoutMs = handshakeMs;
     this.#redis = new Redis({
       ...node, tls, protocol: 2, lazyConnect: true, retryStrategy: null, enableOfflineQueue: false,
       enableReadyCheck: false, disableClientInfo: true, maintNotifications: "disabled",
@@ -117,6 +150,8 @@ class Connection {
       await this.sendAll(handshake);
       // If MULTI were denied later, the commands behind it would run one by one.
       await this.sendAll([["MULTI"], ["DISCARD"]]);
+      await this.readClock();
+      this.timeoutMs = timeoutMs;
     }).catch((error) => {
       this.close(error);
       throw this.#failure;
@@ -147,10 +182,21 @@ class Connection {
     }
   }
 
+  // Reads the cluster's clock. The offset stays if the node rejects TIME.
+  async readClock() {
+    const { clock } = this.cluster;
+    clock.dueAt = performance.now() + CLOCK_AGE_MS_MAX;
+    await this.send(["TIME"]).then(([seconds, micros]) => {
+      clock.offsetMs = Number(seconds) * 1000 + Number(micros) / 1000 - Date.now();
+    }, (error) => {
+      if (!codeOf(error)) throw error;
+    });
+  }
+
   // A frozen node keeps its connections open. While a command blocks, the node must therefore
   // complete a handshake now and then, or reject it.
   #probe() {
-    const probe = new Connection(this.node, this.cluster, this.timeoutMs);
+    const probe = new Connection(this.node, this.cluster, this.timeoutMs, this.timeoutMs);
     probe.ready.then(() => probe.close(), (error) => {
       if (error.code === "ETIMEDOUT") this.close(error);
     });
@@ -184,6 +230,9 @@ class Pool {
     this.timeoutMs = timeoutMs;
   }
 
+  // The cluster's Unix time. Unlike performance.now(), Date.now() advances during a suspend.
+  get timeMs() { return Date.now() + this.cluster.clock.offsetMs; }
+
   // Resolves to a connection, which the caller must pass to giveBack. Unless it is `exclusive`,
   // other requests use the connection at the same time.
   async take(exclusive) {
@@ -200,21 +249,24 @@ class Pool {
     }
     connection.users++;
     await connection.ready.catch((error) => {
-      this.#failOver(connection);
+      this.#leave(connection);
       throw error;
     });
+    if (performance.now() >= this.cluster.clock.dueAt) {
+      const read = connection.readClock().catch(() => {});
+      if (exclusive) await read; // on a shared connection, later requests would pass this one
+    }
     return connection;
   }
 
   // Keeps the connection unless `error`, the failure of its last request, has spoiled it.
-  giveBack(connection, error) {
+  giveBack(connection, error, retries) {
     connection.users--;
+    if (error && isTokenExpired(error)) this.cluster.clock.dueAt = 0;
+    if (error && blamesNode(error, retries)) this.#leave(connection);
     if (error && [null, "UNKNOWN", "CLUSTERDOWN"].includes(codeOf(error))) {
-      this.#failOver(connection);
-      return;
-    }
-    if (error && suggestsFailover(error)) this.#leave(connection);
-    if (connection.exclusive) {
+      connection.close();
+    } else if (connection.exclusive) {
       if (this.#idle.push(connection) > IDLE_MAX) this.#idle.shift().close();
     } else if (connection !== this.#shared && !connection.users) {
       connection.close(); // closing it earlier would lose the replies of its other users
@@ -232,7 +284,7 @@ class Pool {
         this.giveBack(connection);
         return reply;
       } catch (error) {
-        if (connection) this.giveBack(connection, error);
+        if (connection) this.giveBack(connection, error, retries);
         if (retries.uncertain && !connection && !isRetryable(error)) throw retries.unknown(error);
         if (connection && isUncertain(error)) {
           retries.uncertain = true;
@@ -248,11 +300,6 @@ class Pool {
     for (const connection of this.#all) connection.close(new SynodError("the client is closed"));
   }
 
-  #failOver(connection) {
-    connection.close();
-    this.#leave(connection);
-  }
-
   #leave(connection) {
     const { nodes } = this.cluster;
     if (connection.node === nodes[this.#at]) this.#at = (this.#at + 1) % nodes.length;
@@ -261,4 +308,4 @@ class Pool {
 }
 
 module.exports = { CONNECT_TIMEOUT_MS, REPLY_TIMEOUT_MS, OutcomeUnknown, Pool, Retries, SynodError,
-  Unavailable, codeOf, isRetryable, isUncertain, parseUrl };
+  Token, Unavailable, codeOf, isRetryable, isUncertain, parseUrl };

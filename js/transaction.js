@@ -1,8 +1,7 @@
 // Runs a function between BEGIN and COMMIT, exactly once (docs/internals/libraries.md).
 "use strict";
-const { randomUUID } = require("node:crypto");
 const { Commands } = require("./commands");
-const { Retries, SynodError, codeOf, isRetryable, isUncertain } = require("./pool");
+const { Retries, SynodError, Token, codeOf, isRetryable, isUncertain } = require("./pool");
 
 const TOKEN_USED = "token was already used";
 const ABORTING_CODES = ["OOM", "NOPERM", "READONLY", "MASTERDOWN", "MOVED", "NOAUTH", "WRONGPASS",
@@ -63,7 +62,7 @@ class Transaction extends Commands {
 async function attempt(tx, fn, token, begin) {
   let result;
   try {
-    await tx._connection.sendAll([begin, ["SAVEPOINT", token]]).catch((error) => {
+    await tx._connection.sendAll([begin, ["SAVEPOINT", token.name]]).catch((error) => {
       throw (tx._failure = error);
     });
     result = await fn(tx);
@@ -71,14 +70,14 @@ async function attempt(tx, fn, token, begin) {
   } catch (error) {
     // The function may have drawn its conclusion from replies that only a COMMIT confirms.
     if (!tx._failure && !codeOf(error)) {
-      return { error, isFinal: await tx._finish(["ROLLBACK", "TO", token], ["COMMIT"]) };
+      return { error, isFinal: await tx._finish(["ROLLBACK", "TO", token.name], ["COMMIT"]) };
     }
     const isFinal = !tx._failure;
     await rollBack(tx);
     return { error, isFinal };
   }
   if (tx._failure) return rollBack(tx).then(() => ({}));
-  return { result, committing: true, isFinal: await tx._finish(["IDEMPOTENT", token, "COMMIT"]) };
+  return { result, committing: true, isFinal: await tx._finish([...token.words(), "COMMIT"]) };
 }
 
 async function rollBack(tx) {
@@ -89,11 +88,11 @@ async function rollBack(tx) {
 async function run(client, fn, timeoutMs) {
   const retries = new Retries("the transaction", client._retryMs);
   for (let age = []; ;) {
-    const tx = new Transaction(), token = randomUUID();
+    const tx = new Transaction(), token = new Token(client);
     tx._connection = await client._pool.take(true).catch((error) => void (tx._failure = error));
     if (tx._connection) {
       const outcome = await attempt(tx, fn, token, ["BEGIN", "TIMEOUT", timeoutMs, ...age]);
-      client._pool.giveBack(tx._connection, tx._failure);
+      client._pool.giveBack(tx._connection, tx._failure, retries);
       if (outcome.isFinal && !outcome.committing) throw outcome.error;
       if (outcome.isFinal || (outcome.committing && isUncertain(tx._failure)
           && await wasCommitted(client, tx, token, retries))) return outcome.result;
@@ -121,7 +120,7 @@ async function wasCommitted(client, tx, token, retries) {
       const [key] = keys.sort(Buffer.compare);
       if (!key) continue;
       if (await isUsed(client, token, key) && !await sharesSlot(client, key, tried)) return true;
-      if (succeeded && !retries.isTokenOld()) return false;
+      if (succeeded) return false;
       tried.push(key);
     }
   } catch (error) {
@@ -132,9 +131,10 @@ async function wasCommitted(client, tx, token, retries) {
 
 // Uses the token in the key's slot. Resolves to true if another request has used it there.
 function isUsed(client, token, key) {
-  const fence = ["IDEMPOTENT", token, "PEXPIREAT", key, 0, "GT"];
+  const fence = [...token.words(), "PEXPIREAT", key, 0, "GT"];
+  const retries = new Retries("PEXPIREAT", client._retryMs, { uncertain: true });
   // The write may wait for the transaction's locks, so it must not delay other commands.
-  return client._pool.run(new Retries("PEXPIREAT", client._retryMs), (c) => c.send(fence),
+  return client._pool.run(retries, (c) => c.send(fence),
     { exclusive: true }).then(() => false, (error) => {
     if (error.message.includes(TOKEN_USED)) return true;
     throw error;
@@ -143,7 +143,7 @@ function isUsed(client, token, key) {
 
 // Only the cluster knows its colocation rules, so a new token reveals a common slot.
 async function sharesSlot(client, key, others) {
-  const token = randomUUID();
+  const token = new Token(client);
   for (const other of others) await isUsed(client, token, other);
   return others.length > 0 && isUsed(client, token, key);
 }

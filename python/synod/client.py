@@ -2,20 +2,15 @@
 import math
 import re
 import socket
-import uuid
 
 import redis
 
 from .cluster import CONNECT_TIMEOUT_S, RESP2, RETRY_S, Cluster
-from .commands import Commands, split_command, word
+from .commands import REPEATABLE, Commands, split_command, word
 from .lock import TTL_S, acquire, text
-from .pool import Pool, Retries, exchange_all
+from .pool import Pool, Retries, Token, exchange_all
 from .transaction import run_transaction
 
-# These commands accept no token, and need none.
-REPEATABLE = {"PING", "ECHO", "TIME", "INFO", "DBSIZE", "SCAN", "KEYS", "RANDOMKEY", "COMMAND",
-              "SCRIPT", "EVAL_RO", "EVALSHA_RO", "FCALL_RO", "FT.SEARCH", "FT.AGGREGATE", "FT.INFO",
-              "IDEMPOTENT"}
 # These run inside MULTI, where the script's own TRYAGAIN cannot be mistaken for the cluster's.
 SCRIPTS = {"EVAL", "EVALSHA", "FCALL"}
 TOKEN_REJECTED = re.compile("IDEMPOTENT (supports only|must (have|declare) at least one key)")
@@ -77,22 +72,22 @@ class Client(Commands):
             if block_s:
                 self._pool.await_reply(connection, block_s)
             return self._codec.parse_response(connection, args[0], **options)
-        return self._run_once(words[0], request, blocks=block_s > 0)
+        return self._run_once(words[0], request, words[0] in REPEATABLE, blocks=block_s > 0)
 
-    def _run_once(self, name, request, blocks=False):
-        """Returns request(connection, prefix). The prefix has a token if the request accepts one.
-        A blocking command gets none, because a write with a token does not block.
+    def _run_once(self, name, request, repeatable, blocks=False):
+        """Returns request(connection, prefix). The prefix has a token if the request needs and
+        accepts one. A blocking command gets none, because a write with a token does not block.
         """
-        def run(prefix, repeatable):
-            retries = Retries(name, self.retry_s)
-            return self._pool.run(retries, lambda c: request(c, prefix), repeatable)
-        if name not in REPEATABLE and name != "PUBLISH" and not blocks:
+        retries = Retries(name, self.retry_s)
+        if not repeatable and name != "PUBLISH" and not blocks:
+            token = Token(self)
             try:
-                return run(("IDEMPOTENT", uuid.uuid4().hex), True)
+                return self._pool.run(retries, lambda c: request(c, token.words(retries.uncertain)))
             except redis.ResponseError as error:
                 if not TOKEN_REJECTED.search(str(error)):
                     raise
-        return run((), name in REPEATABLE)
+            retries = Retries(name, self.retry_s)
+        return self._pool.run(retries, lambda c: request(c, ()), repeatable and not blocks)
 
     def pipeline(self, transaction=True):
         """Returns a Pipeline. It is atomic even with transaction=False, because one token must
@@ -164,7 +159,8 @@ class Pipeline(Commands):
         def request(connection, prefix):
             commands = [("MULTI",), *(words for words, _, _ in queued), (*prefix, "EXEC")]
             return exchange_all(connection, commands)[-1]
-        replies = self._client._run_once("EXEC", request)
+        reads = all(words[0] in REPEATABLE for words, _, _ in queued)
+        replies = self._client._run_once("EXEC", request, reads)
         for i, (_, name, options) in enumerate(queued):
             if isinstance(replies[i], Exception):
                 if raise_on_error:

@@ -92,6 +92,15 @@ def exchange(connection, *commands):
     return [connection.read_response() for _ in commands]
 
 
+def cluster_time_s(connection):
+    """Returns the cluster's Unix time, or this machine's if the node rejects TIME."""
+    try:
+        seconds, micros = exchange(connection, ("TIME",))[0]
+    except redis.ResponseError:
+        return time.time()
+    return int(seconds) + int(micros) / 1e6
+
+
 class Session:
     """One connection to the first of `addresses` that works, for use by one thread."""
 

@@ -7,12 +7,18 @@ import os
 import random
 import re
 import time
+import uuid
 
 import redis
 
-from .cluster import REPLY_TIMEOUT_S, SynodError, exchange, is_transient
+from .cluster import (CONNECT_TIMEOUT_S, REPLY_TIMEOUT_S, SynodError, cluster_time_s, exchange,
+                      is_transient)
 
-TOKEN_AGE_S_MAX = 12 * 3600  # half the time for which synod keeps an idempotency token
+TOKEN_SPARE_S = 30  # a token outlives its request's retry period by this much
+TOKEN_LIFETIME_S_MAX = 3000  # synod never drops the reply of a token that lives for under an hour
+TOKEN_EXPIRED = "the idempotency token has expired"
+CLOCK_AGE_S_MAX = 60  # after this time, a pool reads the cluster's clock again
+FAILOVER_S_MAX = 5  # a request that has failed for longer blames its node
 # These errors hold for all attempts of a request, because the node stores them under the token, or
 # because the arguments cause them. Any other error may concern only one attempt.
 FINAL_ERRORS = re.compile(
@@ -56,25 +62,45 @@ def is_uncertain(error):
 
 def is_retryable(error):
     kinds = (redis.ConnectionError, redis.TimeoutError, redis.ResponseError)
-    return isinstance(error, kinds) and is_transient(error)
+    return isinstance(error, kinds) and (is_transient(error) or TOKEN_EXPIRED in str(error))
 
 
-def suggests_failover(error):
-    """Returns true if another node may not have this error. A conflict would occur at any node."""
+def blames_node(error, retries):
+    """Returns true if another node may not have this error. A conflict would occur at any node. So
+    would the errors of a failover, whose failed leader may well be the next address.
+    """
+    code = code_of(error)
+    if isinstance(error, redis.TimeoutError) or code in ("CLUSTERDOWN", "LOADING", "IOERR"):
+        return True
     if is_retryable(error):
-        return not re.search("conflict|a writer waited", str(error))
-    return code_of(error) == "OOM" and "memory budget" in str(error)
+        is_conflict = re.search("conflict|a writer waited", str(error))
+        return retries.age_s() > FAILOVER_S_MAX and not is_conflict
+    return code == "OOM" and "memory budget" in str(error)
+
+
+class Token:
+    """An idempotency token with a deadline, after which synod rejects every copy of its request."""
+
+    def __init__(self, client):
+        self.name, self._client, self._deadline_ms = uuid.uuid4().hex, client, None
+
+    def words(self, may_be_used=True):
+        """Returns the prefix of a request. The lifetime starts again unless `may_be_used`."""
+        if not (may_be_used and self._deadline_ms):
+            lifetime_s = min(self._client.retry_s + TOKEN_SPARE_S, TOKEN_LIFETIME_S_MAX)
+            self._deadline_ms = round((self._client._pool.time_s() + lifetime_s) * 1000)
+        return "IDEMPOTENT", self.name, "PXAT", self._deadline_ms
 
 
 class Retries:
     """Paces and ends the retries of one request. `name` describes the request in errors."""
 
-    def __init__(self, name, retry_s):
-        self.name, self.uncertain = name, False
+    def __init__(self, name, retry_s, uncertain=False):
+        self.name, self.uncertain = name, uncertain
         self._started, self._retry_s, self._pause_s = now_s(), retry_s, 0.005
 
-    def is_token_old(self):
-        return now_s() - self._started > TOKEN_AGE_S_MAX
+    def age_s(self):
+        return now_s() - self._started
 
     def unknown(self, error):
         return OutcomeUnknown(f"{self.name} may or may not have been applied; read its keys before "
@@ -82,10 +108,10 @@ class Retries:
 
     def pause(self, error):
         """Returns when the request should be sent again after `error`. Otherwise raises."""
-        if is_retryable(error):
+        if is_retryable(error) and not (self.uncertain and TOKEN_EXPIRED in str(error)):
             time.sleep(random.uniform(0, self._pause_s))
             self._pause_s = min(2 * self._pause_s, 0.5)
-            if now_s() - self._started < self._retry_s and not self.is_token_old():
+            if self.age_s() < self._retry_s:
                 return
         elif not self.uncertain or FINAL_ERRORS.match(str(error)):
             raise error
@@ -102,11 +128,38 @@ class Pool:
 
     def __init__(self, cluster, **settings):
         self._cluster, self._settings = cluster, settings
-        self._address = cluster.addresses[0]
+        self._address = self._probed = cluster.addresses[0]
         self._idle = collections.deque()  # needs no mutex, which a fork could leave locked
+        self._clock_offset_s = self._clock_due_s = 0
+
+    def time_s(self):
+        """Returns the cluster's Unix time. Call take() first."""
+        return now_s() + self._clock_offset_s
 
     def take(self):
         """Returns an open connection, which the caller must pass to give_back."""
+        connection = self._take_idle()
+        try:
+            if not connection:
+                address = self._address
+                connection = self._cluster.connection(address, **self._settings)
+                connection.address = address
+                if address != self._probed:
+                    self._probe(address, CONNECT_TIMEOUT_S)
+                    self._probed = address
+                # If MULTI were denied later, the commands behind it would run one by one.
+                exchange(connection, ("MULTI",), ("DISCARD",))
+            if now_s() >= self._clock_due_s:
+                self._clock_offset_s = cluster_time_s(connection) - now_s()
+                self._clock_due_s = now_s() + CLOCK_AGE_S_MAX
+        except BaseException:
+            if connection:
+                connection.disconnect()
+                self._leave(connection.address)
+            raise
+        return connection
+
+    def _take_idle(self):
         while connection := self._pop():
             try:
                 # An idle connection is readable only if the node has closed it.
@@ -116,26 +169,19 @@ class Pool:
             except (redis.RedisError, OSError):
                 pass
             connection.disconnect()
-        address = self._address
-        connection = self._cluster.connection(address, **self._settings)
-        connection.address = address
-        try:
-            # If MULTI were denied later, the commands behind it would run one by one.
-            exchange(connection, ("MULTI",), ("DISCARD",))
-        except BaseException:
-            self._fail_over(connection)
-            raise
-        return connection
+        return None
 
-    def give_back(self, connection, error=None):
+    def give_back(self, connection, error=None, retries=None):
         """Keeps the connection unless `error`, the failure of its last request, has spoiled it."""
         is_intact = error is None or isinstance(error, (redis.ResponseError, redis.DataError))
         if is_intact and code_of(error) not in ("UNKNOWN", "CLUSTERDOWN"):
             self._idle.append(connection)
-            if suggests_failover(error):
-                self._leave(connection.address)
         else:
-            self._fail_over(connection)
+            connection.disconnect()
+        if error and TOKEN_EXPIRED in str(error):
+            self._clock_due_s = 0
+        if error and blames_node(error, retries):
+            self._leave(connection.address)
 
     def run(self, retries, request, repeatable=True):
         """Returns request(connection), with retries. A request that is not `repeatable` is retried
@@ -148,7 +194,7 @@ class Pool:
                 reply = request(connection)
             except BaseException as error:
                 if connection:
-                    self.give_back(connection, error)
+                    self.give_back(connection, error, retries)
                 if not isinstance(error, redis.RedisError):
                     raise
                 if retries.uncertain and not connection and not is_retryable(error):
@@ -168,29 +214,29 @@ class Pool:
         """
         end = now_s() + block_s
         while not connection.can_read(REPLY_TIMEOUT_S) and now_s() < end:
-            probe = self._cluster.connection(connection.address, socket_timeout=REPLY_TIMEOUT_S)
-            try:
-                exchange(probe, ("PING",))
-            except redis.TimeoutError:
-                raise
-            except redis.RedisError:  # such as a reached maxclients
-                pass
-            finally:
-                probe.disconnect()
+            self._probe(connection.address, REPLY_TIMEOUT_S)
 
     def close(self):
         while connection := self._pop():
             connection.disconnect()
+
+    def _probe(self, address, timeout_s):
+        """Raises redis.TimeoutError if the node is frozen. Its kernel still accepts connections."""
+        probe = self._cluster.connection(address, socket_timeout=timeout_s)
+        try:
+            exchange(probe, ("PING",))
+        except redis.TimeoutError:
+            raise
+        except redis.RedisError:  # such as a reached maxclients
+            pass
+        finally:
+            probe.disconnect()
 
     def _pop(self):
         try:
             return self._idle.pop()
         except IndexError:
             return None
-
-    def _fail_over(self, connection):
-        connection.disconnect()
-        self._leave(connection.address)
 
     def _leave(self, address):
         addresses = self._cluster.addresses

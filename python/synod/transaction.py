@@ -1,11 +1,10 @@
 """Runs a function between BEGIN and COMMIT, exactly once (docs/internals/libraries.md)."""
 import re
-import uuid
 
 import redis
 
 from .commands import Commands, split_command
-from .pool import Retries, code_of, exchange_all, is_retryable, is_uncertain
+from .pool import Retries, Token, code_of, exchange_all, is_retryable, is_uncertain
 
 TOKEN_USED = "token was already used"
 ABORTING_CODES = ("OOM", "NOPERM", "READONLY", "MASTERDOWN", "MOVED")
@@ -64,39 +63,41 @@ class Transaction(Commands):
         self._open = bool(self._failure)
         return self._control(*commands)
 
-    def _close(self):
+    def _close(self, retries):
         failure = self._failure
         if self._open and self._connection and (not failure or code_of(failure)):
             try:
                 exchange_all(self._connection, [("ROLLBACK",)])
-            except redis.RedisError:
-                failure = redis.ConnectionError()  # closing the connection also rolls back
+            except redis.RedisError as error:
+                self._connection.disconnect()  # which also rolls back
+                if not isinstance(error, redis.ResponseError):
+                    failure = error
         self._open = False
         if self._connection:
-            self._pool.give_back(self._connection, failure)
+            self._pool.give_back(self._connection, failure, retries)
 
 
 def run_transaction(client, fn, timeout_s):
     retries, age = Retries("the transaction", client.retry_s), ()
     while True:
-        tx, token, result, committing = Transaction(client), uuid.uuid4().hex, None, False
+        tx, token, result, committing = Transaction(client), Token(client), None, False
         try:
             tx._open = True
             if tx._control(("BEGIN", "TIMEOUT", round(timeout_s * 1000), *age),
-                           ("SAVEPOINT", token)):
+                           ("SAVEPOINT", token.name)):
                 result = fn(tx)
                 for check in tx._before_commit:
                     check()
                 committing = not tx._failure
-                if tx._finish(("IDEMPOTENT", token, "COMMIT")):
+                if tx._finish((*token.words(), "COMMIT")):
                     return result
         except Exception as error:
             # The function may have drawn its conclusion from replies that only a COMMIT confirms.
             if not tx._failure and (isinstance(error, redis.RedisError)
-                                    or tx._finish(("ROLLBACK", "TO", token), ("COMMIT",))):
+                                    or tx._finish(("ROLLBACK", "TO", token.name), ("COMMIT",))):
                 raise
         finally:
-            tx._close()
+            tx._close(retries)
         if committing and is_uncertain(tx._failure) and was_committed(client, tx, token, retries):
             return result
         if found := re.search(r"BEGIN RETRY (\d+)", str(tx._failure)):
@@ -118,7 +119,7 @@ def was_committed(client, tx, token, retries):
             if keys := keys_of(client, words):
                 if is_used(client, token, min(keys)) and not shares_slot(client, min(keys), tried):
                     return True
-                if succeeded and not retries.is_token_old():
+                if succeeded:
                     return False
                 tried.append(min(keys))
     except redis.RedisError as error:
@@ -128,8 +129,10 @@ def was_committed(client, tx, token, retries):
 
 def is_used(client, token, key):
     """Uses the token in the key's slot. Returns true if another request has used it there."""
+    fence = (*token.words(), "PEXPIREAT", key, 0, "GT")
     try:
-        client.execute_command("IDEMPOTENT", token, "PEXPIREAT", key, 0, "GT")
+        client._pool.run(Retries("PEXPIREAT", client.retry_s, uncertain=True),
+                         lambda connection: exchange_all(connection, [fence]))
     except redis.RedisError as error:
         if TOKEN_USED in str(error):
             return True
@@ -139,7 +142,7 @@ def is_used(client, token, key):
 
 def shares_slot(client, key, others):
     """Only the cluster knows its colocation rules, so a new token reveals a common slot."""
-    token = uuid.uuid4().hex
+    token = Token(client)
     for other in others:
         is_used(client, token, other)
     return bool(others) and is_used(client, token, key)

@@ -14,7 +14,7 @@ import uuid
 
 import redis
 
-from .cluster import Retry, Session, SynodError, exchange
+from .cluster import RETRY_S, Retry, Session, SynodError, cluster_time_s, exchange
 from .snapshot import Snapshot
 
 FENCE_PREFIX = b"synod-write:"
@@ -94,7 +94,8 @@ class Write:
             self.addresses = node_addresses(session)
             session.addresses = list(self.addresses)
             # The token keeps a delayed copy of this request from reopening a closed write.
-            command = ("IDEMPOTENT", token, "SET", self.fence, "open", "EX", FENCE_TTL_S)
+            deadline_ms = round((session.run("TIME", cluster_time_s) + 4 * RETRY_S) * 1000)
+            command = ("IDEMPOTENT", token, "PXAT", deadline_ms, "SET", self.fence, "open", "EX", FENCE_TTL_S)
             session.run(f"creating the key {self.fence.decode()}", lambda c: exchange(c, command))
 
     def close(self):

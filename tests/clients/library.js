@@ -96,10 +96,12 @@ const checks = {
   // The second address bypasses the proxy, so only a client that stays gets the second fault.
   async a_client_leaves_its_node_unless_every_node_would_have_the_error() {
     const both = url.replace("/3", `,127.0.0.1:${/tcp_port:(\d+)/.exec(await db.info("server"))[1]}/3`);
+    const stoppedAt = performance.now();
+    performance.now = () => stoppedAt; // a slow request would leave its node in any case
     for (const write of [(c) => c.incr("n"), (c) => c.transaction((tx) => tx.incr("n"))]) {
-      for (const kind of ["no-leader", "loading", "budget", "oom", "conflict"]) {
+      for (const kind of ["down", "no-leader", "lose-request", "loading", "budget", "oom", "conflict"]) {
         await using(new Client(both), async (client) => {
-          const stays = ["oom", "conflict"].includes(kind);
+          const stays = !["down", "loading", "budget"].includes(kind);
           await fault(`${kind}:INCR error:INCR`);
           if (["budget", "oom"].includes(kind)) await rejects(write(client), /OOM/);
           if (!stays) await write(client);
@@ -107,6 +109,7 @@ const checks = {
         });
       }
     }
+    delete performance.now;
     equal(await db.get("n"), "6");
   },
 
@@ -135,15 +138,21 @@ const checks = {
     equal(await db.multi([["get", "k"]]).exec(), [[null, "2"]]);
   },
 
-  async a_token_that_may_have_expired_is_not_trusted() {
-    for (const [faults, write] of [["lose-reply:INCR", () => db.incr("n")],
-      ["lose-request:COMMIT", () => db.transaction((tx) => tx.incr("n"))]]) {
+  async an_expired_token_is_renewed_only_if_it_was_not_used() {
+    for (const [faults, write] of [["lose-reply:INCR expired:INCR", () => db.incr("n")],
+      ["lose-request:COMMIT expired:PEXPIREAT", () => db.transaction((tx) => tx.incr("n"))]]) {
       await fault(faults);
-      const { now } = Date, written = write();
-      Date.now = () => now() + 86400000;
-      await rejects(written, OutcomeUnknown);
-      Date.now = now;
+      await rejects(write(), OutcomeUnknown);
+      db._pool.cluster.clock = { offsetMs: -86400000, dueAt: Infinity }; // as if a clock had jumped
+      await write();
     }
+    equal(await db.get("n"), "3");
+  },
+
+  async only_writes_have_a_token_and_it_has_a_deadline() {
+    await fault("error:PXAT");
+    equal([await db.get("n"), await db.multi().hlen("h").exec()], [null, [[null, 0]]]);
+    await rejects(db.incr("n"), /ERR rejected/);
   },
 
   async a_transaction_is_applied_once_and_returns_that_result() {

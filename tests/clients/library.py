@@ -2,7 +2,6 @@
 
 Usage: library.py check URL | hold URL NAME TTL-SECONDS | pop URL | load URL
 """
-import itertools
 import json
 import os
 import random
@@ -107,19 +106,20 @@ def an_error_that_holds_for_all_attempts_stays_exact_after_a_lost_reply():
 
 
 @check
+@mock.patch("synod.pool.FAILOVER_S_MAX", 1e9)
 def a_client_leaves_its_node_unless_every_node_would_have_the_error():
     """The second address bypasses the proxy, so only a client that stays gets the second fault."""
     both = URL.replace("/3", f",127.0.0.1:{db.info('server')['tcp_port']}/3")
     for write in lambda c: c.incr("n"), lambda c: c.transaction(lambda tx: tx.incr("n")):
-        for kind in "no-leader", "loading", "budget", "oom", "conflict":
+        for kind in "down", "no-leader", "lose-request", "loading", "budget", "oom", "conflict":
             client = synod.Client(both)
             fault(f"{kind}:INCR error:INCR")
             if kind in ("budget", "oom"):
                 raises(redis.ResponseError, "budget|proxy", write, client)
-            if kind not in ("oom", "conflict"):
+            if kind in ("down", "loading", "budget"):
                 write(client)
                 client = db
-            raises(redis.ResponseError, "proxy", write, client)
+            raises(redis.RedisError, "proxy", write, client)
     equal(db.get("n"), "6")
 
 
@@ -147,14 +147,21 @@ def a_denied_pipeline_applies_nothing_and_leaves_the_pool_clean():
 
 
 @check
-def a_token_that_may_have_expired_is_not_trusted():
-    for faults, write in (("lose-reply:INCR", lambda: db.incr("n")),
-                          ("lose-request:COMMIT", lambda: db.transaction(lambda tx: tx.incr("n")))):
+def an_expired_token_is_renewed_only_if_it_was_not_used():
+    for faults, write in (("lose-reply:INCR expired:INCR", lambda: db.incr("n")),
+                          ("lose-request:COMMIT expired:PEXPIREAT", lambda: db.transaction(lambda tx: tx.incr("n")))):
         fault(faults)
-        db.retry_s, clock = 1e9, itertools.chain([0], itertools.repeat(86400))
-        with mock.patch("synod.pool.now_s", clock.__next__):
-            raises(synod.OutcomeUnknown, "may or may not", write)
-        db.retry_s = 30
+        raises(synod.OutcomeUnknown, "may or may not", write)
+        db._pool._clock_offset_s, db._pool._clock_due_s = 1, 1e18  # as if the cluster's clock had jumped
+        write()
+    equal(db.get("n"), "3")
+
+
+@check
+def only_writes_have_a_token_and_it_has_a_deadline():
+    fault("error:PXAT")
+    equal((db.get("n"), db.pipeline().hlen("h").exists("n").execute()), (None, [0, 0]))
+    raises(redis.ResponseError, "proxy", db.incr, "n")
 
 
 @check

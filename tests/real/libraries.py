@@ -118,6 +118,15 @@ def the_npm_client_handles_lost_requests_and_replies_with_ioredis_6(env):
 
 
 @scenario(backends=EPOLL)
+def both_clients_know_every_read_and_take_no_write_for_one(env):
+    rows = re.findall(r"^\| \*\*([^* ]+).*\|([^|]*)\|$", read("docs/reference/commands.md"), re.M)
+    reads, writes = ({name for name, flags in rows if flag in flags.split()} for flag in ("readonly", "write"))
+    for path in "python/synod/commands.py", "js/commands.js":
+        listed = set(re.search(r'REPEATABLE = .*\n([^"`]*)', read(path))[1].split())
+        expect(reads - listed == {"FT.CURSOR"} and listed & writes <= {"IDEMPOTENT", "SCRIPT"}, path, reads - listed, listed & writes)
+
+
+@scenario(backends=EPOLL)
 def all_locks_have_one_script_which_never_shortens_a_lock(env):
     in_c = re.search(r"script\[\] =(.*?);", read("src/cli/lock_cmd.c"), re.S)[1]
     script = "".join(json.loads(line) for line in in_c.split("\n") if line)
@@ -238,6 +247,23 @@ def a_blocked_client_leaves_a_frozen_node(env):
     until(120, "both block at the next node", lambda: b"blocked_clients:2" in c.nodes[1].do("INFO", "clients"))
     c.execute("RPUSH", "list", "a", "b", node=c.nodes[1])
     expect(sorted(process.communicate(timeout=60)[0] for process in processes) == ["a\n", "b\n"])
+
+
+@scenario(limit=270, backends=EPOLL, slow=True, real_timers=True)
+def clients_keep_working_if_their_next_address_is_a_frozen_leader(env):
+    c = env.cluster(groups=1).up()
+    c.execute("MSET", *(word for i in range(8) for word in (f"account:{i}", 100)))
+    programs, leader = (PYTHON, node_js(env)), c.leader_of("lock")
+    own, other = (n for n in c.nodes if n is not leader)
+    for program in programs:
+        start(env, [*program, "load", url(types.SimpleNamespace(nodes=(own, leader, other)))])
+
+    def await_transfers(seconds):
+        before = {key: c.execute("LLEN", key, node=own) for key in ("journal:py", "journal:js")}
+        until(seconds, "both clients commit", lambda: all(c.execute("LLEN", key, node=own) > n + 20 for key, n in before.items()))
+    await_transfers(90)
+    leader.pause()
+    await_transfers(10)  # less than the libraries' timeout for a reply
 
 
 def bank_and_counter_survive(env, rounds, ioredis):

@@ -8,7 +8,7 @@ request that contains its WORD. The first three kinds close the client's connect
   delay         The node receives the request just after the next request with a token.
   oom           The proxy replies -OOM, and the node does not receive the request.
   full, error   The same, with the error at maxclients or with another one.
-  budget, loading, no-leader, conflict
+  budget, loading, no-leader, down, conflict, expired
                 The same, with a node's error for that cause.
   none          The request passes, so that the next fault hits a later one.
 """
@@ -25,6 +25,8 @@ REPLIES = {b"oom": b"-OOM rejected by the proxy\r\n", b"full": b"-ERR max number
            b"budget": b"-OOM this node has used up its memory budget (node-memory)\r\n",
            b"loading": b"-LOADING rejected by the proxy\r\n",
            b"no-leader": b"-TXNABORT one of its commands timed out after 10 s while it waited for a leader\r\n",
+           b"down": b"-CLUSTERDOWN rejected by the proxy\r\n",
+           b"expired": b"-ERR the idempotency token has expired\r\n",
            b"conflict": b"-TXNABORT it lost a lock conflict with an older transaction or command\r\n"}
 
 
