@@ -1,10 +1,11 @@
 /* Runs SETs on a simulated cluster, so that bench/instructions can count the instructions of all
  * its nodes. Real nodes are too slow under callgrind to keep their leaders.
  *
- * Usage: bench_simulated_load NODES GROUPS REPLICAS DEPTH ORDERED COMMANDS
+ * Usage: bench_simulated_load NODES GROUPS REPLICAS DEPTH ORDERED COMMANDS [NODE]
  *
  * Each client sends DEPTH commands, and waits for their replies. With one replica the clients are
- * spread over the nodes, and otherwise they use the first. ORDERED is yes or no. */
+ * spread over the nodes, and otherwise they use NODE. Its default is 0, which leads group 0.
+ * ORDERED is yes or no. */
 #include "cluster.h"
 
 #include "base/prng.h"
@@ -53,12 +54,13 @@ int main(int argc, char **argv)
 {
     static struct cluster c;
     struct client *k[CLIENTS];
-    if (argc != 7) return 2;
+    if (argc != 7 && argc != 8) return 2;
+    uint32_t node = argc == 8 ? (uint32_t)atoi(argv[7]) : 0;
     uint32_t nodes = (uint32_t)atoi(argv[1]);
     uint32_t replicas = (uint32_t)atoi(argv[3]);
     uint32_t depth = (uint32_t)atoi(argv[4]);
     cluster_init_large(&c, nodes, (uint32_t)atoi(argv[2]), replicas);
-    for (uint32_t i = 0; i < CLIENTS; i++) k[i] = client_open(&c, replicas == 1 ? i % nodes : 0);
+    for (uint32_t i = 0; i < CLIENTS; i++) k[i] = client_open(&c, replicas == 1 ? i % nodes : node);
     client_sendf(k[0], "CONFIG SET ordered-pipelines %s", argv[5]);
     client_expect(k[0], "+OK\r\n");
     cluster_run(&c, 5000);
