@@ -75,7 +75,8 @@ void features_draw(struct sim *s)
     uint32_t mode = 1u << s->options.mode;
     prng_init(&random, hash_mix(s->options.seed ^ 0x6665617475726573));
     for (uint32_t f = 0; f < SIM_FEATURES; f++) {
-        bool often = sim_omits_workloads(s) && OFTEN_IN_GENERAL >> f & 1;
+        bool often =
+            (sim_omits_workloads(s) || mode == MODE(FAILOVER)) && OFTEN_IN_GENERAL >> f & 1;
         bool drawn =
             prng_below(&random, features[f].one_in) == 0 || (often && !prng_below(&random, 4));
         if ((features[f].always & mode) || (drawn && !(features[f].never & mode)))

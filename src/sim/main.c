@@ -368,7 +368,8 @@ static int simulate(int argc, char **argv)
          "regions (all kinds, with nodes in distant zones), standby (a primary and a standby "
          "cluster), search (like general, with short runs that all have search indexes), wide "
          "(like elastic, with 70 nodes or --nodes), lanes (all kinds, with several nodes on a "
-         "machine), or erasure (all kinds, with secrets that must leave the disks)",
+         "machine), erasure (all kinds, with secrets that must leave the disks), or failover "
+         "(faults of one leader at a time)",
          NULL},
         {"drift", OPTION_NUMBER, &s.drift, 1, 500000, NULL, "PPM",
          "maximum clock drift in parts per million (default: the bound that the nodes are "

@@ -69,9 +69,9 @@
 #define TICKS_PER_FEATURE 1500
 
 const char *const sim_mode_names[] = {
-    "swarm",   "calm",    "crashes", "network", "disks",   "clocks",  "elastic", "batches",
-    "reshape", "replace", "backup",  "follow",  "feed",    "general", "large",   "regions",
-    "standby", "search",  "wide",    "lanes",   "erasure", NULL};
+    "swarm",   "calm",    "crashes", "network", "disks",   "clocks",   "elastic", "batches",
+    "reshape", "replace", "backup",  "follow",  "feed",    "general",  "large",   "regions",
+    "standby", "search",  "wide",    "lanes",   "erasure", "failover", NULL};
 
 const char *sim_class_name(enum sim_class class)
 {

@@ -77,6 +77,8 @@ enum sim_mode {
     SIM_LANES, /* like SIM_SWARM, and always with SIM_WITH_LANES */
     /* like SIM_ELASTIC, with erasures and few other workloads, which would hold them back */
     SIM_ERASURE,
+    /* like SIM_SWARM, but only one node has faults at a time (checkers/failover.h) */
+    SIM_FAILOVER,
     SIM_MODES
 };
 extern const char *const sim_mode_names[]; /* indexed by enum sim_mode and terminated by NULL */

@@ -1329,6 +1329,7 @@ void request_take_reply(struct request *r, const struct wire_reply *w)
 static void on_reply_lost(struct request *r)
 {
     if (!r->receipt.ballot || !(r->writes || has_later_commands(r))) return request_resend(r);
+    if (r->writes && MUTANT(doubt_reaches_client)) return request_fail(r, WIRE_UNKNOWN);
     list_remove(&r->link);
     list_push(&r->node->router.in_doubt, &r->link);
     credit_release(r);

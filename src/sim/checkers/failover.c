@@ -51,6 +51,11 @@ void failover_sample(struct sim *s)
     }
 }
 
+bool failover_is_covered(const struct member *m, uint64_t age_ns)
+{
+    return m->needed_at + age_ns + RECOVERY_NS <= world_now(m->s->w);
+}
+
 static bool is_caused_by_failover(enum failure why)
 {
     return why == FAILURE_LEADER_LOST || why == FAILURE_LEADER_CHANGED ||
@@ -64,8 +69,7 @@ void failover_on_failure(void *member, const struct node_failure *f)
     struct sim *s = m->s;
     if (!is_caused_by_failover(f->why) || !m->id) return;
     for (uint32_t i = 0; i < s->nodes; i++) {
-        if (i == m->host || s->member[i].needed_at + f->age_ns + RECOVERY_NS > world_now(s->w))
-            continue;
+        if (i == m->host || !failover_is_covered(&s->member[i], f->age_ns)) continue;
         return sim_fail(s, SIM_LIVENESS,
                         "node %u failed a client's %s after %u ms, although at most node %u had "
                         "faults: %s",

@@ -10,6 +10,8 @@
 
 /* Updates member.needed_at of all nodes. Call it every sim_sample_ns. */
 void failover_sample(struct sim *s);
+/* Returns true if the other nodes could have done without `m` for the last `age_ns`. */
+bool failover_is_covered(const struct member *m, uint64_t age_ns);
 /* Implements node_callbacks.on_failure. `member` is a struct member. */
 void failover_on_failure(void *member, const struct node_failure *f);
 /* Adds the node's resolved requests to the coverage counters, before the node is freed. */

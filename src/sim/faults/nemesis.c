@@ -10,6 +10,7 @@
 
 #include "ring/slot.h"
 #include "sim/regions.h"
+#include "sim/checkers/failover.h"
 
 enum fault_family {
     FAMILY_CRASH = 1,
@@ -766,6 +767,25 @@ static void inject_long_outage(struct nemesis *n)
 
 /* ---- fault selection ---- */
 
+/* Strikes a leader only while the clients of all other nodes must not notice it (G36). */
+static void inject_failover(struct nemesis *n)
+{
+    struct member *m = nemesis_leader(n), *other = any_up(n);
+    if (!m || nemesis_has_partition(n) || !failover_is_covered(m, 0)) return;
+    uint64_t time = nemesis_election_time(n);
+    switch (draw(n, 0, 6)) {
+    case 0: return kill(n, m, draw(n, 0, 1) ? WORLD_EXIT : WORLD_POWER);
+    case 1: return nemesis_graceful_restart(n, m);
+    case 2: return world_pause(n->s->w, m->host, time);
+    case 3: return nemesis_partition_for(n, node_set_of(m->host), (uint32_t)draw(n, 0, 2), time);
+    case 4: return nemesis_block_link_for(n, m->host, other->host, 2 * time);
+    case 5:
+        nemesis_block_link_for(n, m->host, other->host, time);
+        return (void)nemesis_after(n, draw_ms(n, 1, 100), crash_now, m->host, m->start_count, 0);
+    default: return inject_reset(n);
+    }
+}
+
 static const struct fault_kind kinds[FAULTS] = {
     [FAULT_CRASH] = {"crash", FAMILY_CRASH, 600000, 3000, 1, inject_crash},
     [FAULT_CRASH_ALL] = {"crash-all", FAMILY_CRASH, 250000, 7000, 1, inject_crash_all},
@@ -819,6 +839,7 @@ static const struct fault_kind kinds[FAULTS] = {
     [FAULT_MACHINE_PAUSE] = {"machine-pause", FAMILY_LANES, 500000, 3000, 1, inject_machine_pause},
     [FAULT_MACHINE_CUT] = {"machine-cut", FAMILY_LANES, 600000, 3000, 1, inject_machine_cut},
     [FAULT_CORES_CHANGE] = {"cores-change", FAMILY_LANES, 400000, 4000, 1, inject_cores_change},
+    [FAULT_FAILOVER] = {"failover", FAMILY_CRASH | FAMILY_NET, 0, 200, 3, inject_failover},
 };
 
 static void schedule_fire(void *ctx)
@@ -842,6 +863,7 @@ static bool run_allows(const struct sim *s, uint8_t family)
     case SIM_NETWORK: return family == FAMILY_NET;
     case SIM_DISKS: return family == FAMILY_DISK || family == FAMILY_CRASH;
     case SIM_CLOCKS: return family == FAMILY_CLOCK || family == FAMILY_NET;
+    case SIM_FAILOVER: return false;
     default: return true;
     }
 }
@@ -871,6 +893,7 @@ struct nemesis *nemesis_new(struct sim *s)
             has &= draw(n, 0, 1), mean = regions_stretch(s, mean);
         /* A join is no fault, and replicas can move only if there are further nodes. */
         if (f != FAULT_JOIN && !run_allows(s, kinds[f].family)) has = false;
+        if (f == FAULT_FAILOVER) has = s->options.mode == SIM_FAILOVER;
         if (kinds[f].family == FAMILY_LANES && s->first_lane == s->nodes) has = false;
         if (s->nodes < kinds[f].nodes_min) has = false;
         if (kinds[f].family == FAMILY_MEMBERSHIP && !sim_has(s, SIM_WITH_ELASTIC)) has = false;

@@ -57,6 +57,7 @@ enum fault {
     FAULT_MACHINE_PAUSE,
     FAULT_MACHINE_CUT,
     FAULT_CORES_CHANGE,
+    FAULT_FAILOVER,
     FAULTS,
 };
 
