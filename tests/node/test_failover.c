@@ -259,6 +259,55 @@ TEST(receipts_leave_the_memory_once_their_origin_has_the_replies)
     cluster_deinit(&f.c);
 }
 
+/* Returns a client whose INCR waits for a lock at the leader, so that no later attempt is settled.
+ * Another client then fills the 2 MiB for receipts twice. Finally, the leader dies with the reply
+ * to an INCR of f->k. */
+static struct client *flood_receipts(struct fixture *f, uint32_t nodes, int reply_bytes)
+{
+    cluster_prepare(&f->c, nodes, 1, 3);
+    for (uint32_t i = 0; i < nodes; i++) {
+        f->c.member[i].config.budget_bytes = 32u << 20;
+        cluster_start(&f->c, i);
+    }
+    f->group = 0;
+    connect_client(f);
+    struct client *holder = client_open(&f->c, f->leader), *waiter = client_open(&f->c, f->origin),
+                  *flooder = client_open(&f->c, f->origin);
+    set_large_value(f, reply_bytes);
+    client_check(holder, "BEGIN\r\nSET locked 7", "+OK\r\n+OK\r\n");
+    client_sendf(waiter, "INCR locked");
+    int count = (4 << 20) / reply_bytes;
+    for (int i = 0; i < count; i++) client_sendf(flooder, "GETEX b EX %d", 1000 + i);
+    for (int i = 0; i < count; i++) expect_prefix(flooder, "$");
+    assert_in_range(info(client_open(&f->c, f->leader), "receipt_bytes"), 1 << 20, 2 << 20);
+    assert_int_equal(waiter->got.size, 0);
+    withhold_replies(f);
+    client_sendf(f->k, "INCR n");
+    kill_leader_soon(f);
+    return waiter;
+}
+
+TEST(a_write_that_cannot_be_resolved_does_not_hide_later_receipts)
+{
+    for (uint32_t nodes = 3; nodes <= 5; nodes += 2) {
+        struct fixture f;
+        struct client *waiter = flood_receipts(&f, nodes, 400);
+        client_expect(f.k, ":1\r\n");
+        expect_prefix(waiter, "-UNKNOWN the leader was lost");
+        cluster_deinit(&f.c);
+    }
+}
+
+TEST(large_replies_do_not_displace_the_outcome_of_another_clients_write)
+{
+    for (uint32_t nodes = 3; nodes <= 5; nodes += 2) {
+        struct fixture f;
+        client_expect(flood_receipts(&f, nodes, 60000), ":1\r\n");
+        client_expect(f.k, ":1\r\n");
+        cluster_deinit(&f.c);
+    }
+}
+
 TEST(a_write_is_not_resent_if_restarts_have_destroyed_its_receipt)
 {
     struct fixture f;

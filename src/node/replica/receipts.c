@@ -9,11 +9,11 @@
 #define RUN_SIZE_AT    18
 #define RUN_HEAD       22
 
-#define KEEP_NS          (30000 * MS) /* three times the deadline of a request */
-#define TRIM_INTERVAL    (500 * MS)
-#define BUDGET_DIVISOR   16
-#define BYTES_MAX        (128u << 20)
-#define ANSWER_BYTES_MAX (1u << 20)
+#define KEEP_NS               (30000 * MS) /* three times the deadline of a request */
+#define TRIM_INTERVAL         (500 * MS)
+#define BUDGET_DIVISOR        16
+#define BYTES_MAX             (128u << 20)
+#define SMALL_REPLY_BYTES_MAX 512
 
 struct kept_run {
     struct list link;
@@ -113,7 +113,35 @@ static void drop_group(struct receipt_store *s, struct group_receipts *k)
     mem_free(k);
 }
 
-/* An origin that has lost its leader adds no receipts, so the busy ones lose theirs first. */
+/* Replaces the run's large replies with receipts that only prove the execution. Returns the memory
+ * that the run then uses, in bytes. The run may move. */
+static size_t omit_large_replies(struct receipt_store *s, struct origin_receipts *o,
+                                 struct kept_run *run)
+{
+    SCOPED_BUF rest = {0};
+    for (struct reader in = reader_of(bytes_of(run->receipts, run->size)); reader_remaining(&in);) {
+        struct wire_reply w;
+        if (!wire_get_reply(&in, &w)) return sizeof *run + run->size;
+        if (w.reply.size + w.messages.size > SMALL_REPLY_BYTES_MAX)
+            w = (struct wire_reply){.id = w.id, .status = WIRE_UNKNOWN};
+        wire_put_reply(&rest, &w);
+    }
+    if (rest.size >= run->size) return sizeof *run + run->size;
+    struct kept_run *smaller = mem_alloc(sizeof *run + rest.size);
+    *smaller = (struct kept_run){
+        .position = run->position, .attempt_max = run->attempt_max, .size = rest.size};
+    memcpy(smaller->receipts, rest.data, rest.size);
+    o->bytes -= run->size - rest.size;
+    s->bytes -= run->size - rest.size;
+    list_push(&run->link, &smaller->link); /* before the run */
+    list_remove(&run->link);
+    mem_free(run);
+    return sizeof *smaller + smaller->size;
+}
+
+/* An origin that has lost its leader adds no receipts, so the busy ones lose theirs first. Old
+ * large replies go before whole runs, because a dropped run leaves all earlier attempts in doubt,
+ * including those of other clients. */
 static void shrink_largest(struct receipt_store *s)
 {
     struct origin_receipts *largest = NULL;
@@ -121,7 +149,12 @@ static void shrink_largest(struct receipt_store *s)
         LIST_FOR_EACH (struct origin_receipts, o, &k->origins, link)
             if (!largest || o->bytes > largest->bytes) largest = o;
     ASSERT(largest && largest->bytes);
-    for (size_t target = largest->bytes / 4 * 3; largest->bytes > target;) drop_oldest(s, largest);
+    size_t target = largest->bytes / 4 * 3, passed = 0;
+    LIST_FOR_EACH_SAFE (struct kept_run, run, &largest->runs, link) {
+        if (largest->bytes <= target || passed > target / 2) break;
+        passed += omit_large_replies(s, largest, run);
+    }
+    while (largest->bytes > target) drop_oldest(s, largest);
 }
 
 /* Returns the attempt up to which the process is known to need no receipt. */
@@ -239,7 +272,7 @@ struct receipt_answer receipts_find(const struct node *n, const struct receipt_q
         if (run->position <= q->floor || run->attempt_max < q->first) continue;
         buf_varint(out, run->position);
         buf_blob(out, bytes_of(run->receipts, run->size));
-        if (out->size >= ANSWER_BYTES_MAX) a.through = run->position;
+        if (out->size >= RECEIPTS_PAGE_BYTES) a.through = run->position;
     }
     return a;
 }

@@ -15,6 +15,8 @@
 #include "node/replica/group.h"
 #include "txn/receipt.h"
 
+#define RECEIPTS_PAGE_BYTES (1u << 20)
+
 /* The process that has forwarded a command. */
 struct receipt_origin {
     uint16_t node;
@@ -44,7 +46,8 @@ void receipts_on_merged(struct group *g);
 void receipts_tick(struct node *n);
 
 /* Appends to `out` the kept runs that may answer the query, each as its entry's position (a varint)
- * and a blob of receipts. Stops after about 1 MiB, and the result then covers fewer positions. */
+ * and a blob of receipts. Stops at RECEIPTS_PAGE_BYTES, and the result then covers fewer positions.
+ */
 struct receipt_answer receipts_find(const struct node *n, const struct receipt_query *q,
                                     struct buf *out);
 /* Returns the memory that the kept receipts use, in bytes. */

@@ -12,6 +12,8 @@
  * transactions then still have the time to learn their outcomes in their own ways. */
 #define SEARCH_TIME_MAX (3000 * MS)
 
+#define OWN_SEARCH 0 /* in place of the id of the node that answers */
+
 enum frame_kind { FRAME_QUERY, FRAME_ANSWER };
 
 /* The search for the receipts of requests that were lost together, and named one group and ballot.
@@ -27,6 +29,9 @@ struct inquiry {
     uint64_t query_at, awaited_until, progress_at;
     paxos_ballot seen_ballot;    /* the group's known ballot at the last query */
     uint64_t invalidation_round; /* see has_invalidated */
+    /* By node position: where that node's last answer was cut off, or 0. The floor cannot serve for
+     * paging, because one attempt whose receipt was dropped holds it down. */
+    uint64_t next_page[NODE_POSITIONS + 1];
 };
 
 static struct inquiry *inquiry_for(const struct request *r)
@@ -95,19 +100,23 @@ static bool take_runs(struct inquiry *q, struct reader runs)
     return !runs.bad;
 }
 
-static bool take_answer(struct node *n, struct inquiry *q, const struct receipt_answer *a,
-                        struct reader runs)
+static bool take_answer(struct node *n, struct inquiry *q, uint16_t from,
+                        const struct receipt_answer *a, struct reader runs)
 {
     uint64_t floor = UINT64_MAX;
     if (reader_remaining(&runs) && !take_runs(q, runs)) return false;
     LIST_FOR_EACH (struct request, r, &q->requests, link) {
         if (r->receipt.has_reply) continue;
-        r->receipt.floor = receipt_raise_floor(a, r->receipt.attempt, r->receipt.floor);
+        uint64_t raised = receipt_raise_floor(a, r->receipt.attempt, r->receipt.floor);
+        if (raised > r->receipt.floor && raised < q->end) q->progress_at = n->now;
+        r->receipt.floor = raised;
         if (r->receipt.floor < floor) floor = r->receipt.floor;
     }
     if (floor != q->query.floor || a->end < q->end) q->progress_at = n->now;
     q->query.floor = floor;
     if (a->end < q->end) q->end = a->end;
+    bool has_more = reader_remaining(&runs) >= RECEIPTS_PAGE_BYTES && a->through < q->end;
+    q->next_page[node_position(from)] = has_more ? a->through : 0;
     return true;
 }
 
@@ -153,7 +162,7 @@ static bool on_answer(struct peer *p, uint64_t id, struct reader *in)
     LIST_FOR_EACH (struct inquiry, q, &p->node->router.inquiries, link) {
         if (q->id != id) continue;
         node_set_remove(&q->awaited, p->id);
-        return take_answer(p->node, q, &a, *in);
+        return take_answer(p->node, q, p->id, &a, *in);
     }
     return true;
 }
@@ -185,9 +194,16 @@ static void add_members(struct inquiry *q, const struct group *g)
     if (group_leader_node(g)) node_set_add(&q->nodes, group_leader_node(g));
 }
 
+static struct receipt_query query_for(const struct inquiry *q, uint16_t node)
+{
+    struct receipt_query w = q->query;
+    uint64_t page = q->next_page[node_position(node)];
+    if (page > w.floor) w.floor = page;
+    return w;
+}
+
 static void query_peers(struct node *n, struct inquiry *q)
 {
-    const struct receipt_query *w = &q->query;
     if (n->now >= q->awaited_until) {
         q->awaited = (struct node_set){0};
         q->awaited_until = n->now + ANSWER_TIMEOUT + node_cluster_allowance(n);
@@ -197,8 +213,9 @@ static void query_peers(struct node *n, struct inquiry *q)
         struct buf *out = peer_out(n, id);
         if (!out) continue;
         node_set_add(&q->awaited, id);
+        struct receipt_query w = query_for(q, id);
         put_frame(out, FRAME_QUERY,
-                  (uint64_t[]){q->id, w->group, w->ballot, w->first, w->last, w->floor}, 6,
+                  (uint64_t[]){q->id, w.group, w.ballot, w.first, w.last, w.floor}, 6,
                   (struct bytes){0});
     }
 }
@@ -211,8 +228,9 @@ static void query_if_due(struct node *n, struct inquiry *q)
     q->seen_ballot = ballot;
     q->query_at = n->now + QUERY_INTERVAL;
     SCOPED_BUF runs = {0};
-    struct receipt_answer own = search(n, &q->query, &runs);
-    (void)take_answer(n, q, &own, reader_of(buf_bytes(&runs)));
+    struct receipt_query w = query_for(q, OWN_SEARCH);
+    struct receipt_answer own = search(n, &w, &runs);
+    (void)take_answer(n, q, OWN_SEARCH, &own, reader_of(buf_bytes(&runs)));
     add_members(q, g);
     if (!is_resolved(q) && !MUTANT(doubt_asks_no_peer)) query_peers(n, q);
 }
