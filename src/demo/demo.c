@@ -330,7 +330,6 @@ int main(int argc, char **argv)
         d->verbose = q.verbose;
         status = demo_run(d, argv[0], &q);
         writer_free(d->writer);
-        client_free(d->probe.client);
         packages_deinit(&d->packages);
         cluster_close(&d->cluster);
         mem_free(d);

@@ -17,20 +17,22 @@
 #include "cli/admin/status_parse.h"
 #include "demo/writer.h"
 
+#include <stdio.h>
+
 #define DEMO_CALL_MS    5000
 #define DEMO_BACKUP_DIR "backup" /* in the cluster's directory */
 
-/* Measures failover time. The probe writes a key whose leader was killed, through a surviving node,
- * until a write succeeds. */
-struct probe {
-    char address[OPTION_ADDRESS_MAX];
-    char key[48];
-    struct client *client;
-    bool waiting;
-    uint64_t killed_ns, accepted_ns, sent_ns, next_ns;
+/* A redis-cli that increments a key through a surviving node while the key's leader is killed. */
+struct counter {
+    char command[112];
+    FILE *output;
+    unsigned replies;
+    unsigned groups_led; /* by the key's leader */
+    uint64_t replied_ms;
+    uint64_t pause_ms; /* the longest time between two replies */
 };
 
-enum stage { STAGE_BEFORE, STAGE_KILLED, STAGE_RECOVERED, STAGE_RESTARTED };
+enum stage { STAGE_BEFORE, STAGE_COUNTING, STAGE_KILLED, STAGE_RECOVERED, STAGE_RESTARTED };
 
 /* The steps of the demonstration, in the order in which they run. */
 enum demo_step {
@@ -57,7 +59,7 @@ struct demo {
     size_t background_writes; /* acknowledged writes of `writer` that were read back */
     enum stage stage;
     unsigned victim; /* number of the node that was killed last */
-    struct probe probe;
+    struct counter counter;
     struct packages packages;
     struct loader loader;
     struct progress_bar bar;
@@ -93,11 +95,10 @@ void demo_update_addresses(struct demo *d);
 
 /* Advances the demo's failover step; call it repeatedly while the sample records are being loaded.
  * Kills the node that leads the most groups once half of the records are loaded (`half`). Restarts
- * that node once its groups accept writes again and three quarters are loaded
- * (`three_quarters`). */
+ * that node once the counter has ended and three quarters are loaded (`three_quarters`). */
 bool demo_failover_tick(struct demo *d, bool half, bool three_quarters);
-/* Completes the demo's failover step after all records are loaded: waits until a test write to a
- * group of the killed leader succeeds, and restarts the killed node. */
+/* Completes the demo's failover step after all records are loaded: waits until the counter has
+ * ended, and restarts the killed node. */
 bool demo_failover_finish(struct demo *d);
 
 /* The demo step that changes the cluster under a steady write load. It adds a node, runs the bank

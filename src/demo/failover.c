@@ -1,13 +1,17 @@
-/* Demo step: kills a leader with SIGKILL during the load, measures the failover time, and restarts
- * the node. */
+/* Demo step: kills a leader with SIGKILL during the load, while an unmodified redis-cli increments
+ * one of that leader's keys through another node. Then restarts the killed node. */
 #include "cli/client.h"
 #include "cli/clock.h"
 #include "demo/demo.h"
 
+#include <fcntl.h>
 #include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/wait.h>
 
-#define PROBE_RETRY_NS 2000000ull
-#define PROBE_MAX_NS   30000000000ull
+#define INCREMENTS        200u
+#define COMMAND_NOT_FOUND 127 /* the exit status of the shell */
 
 /* Returns the number of the node that leads the most slot ranges, and stores that count in *led.
  * Each element of `slots`, a CLUSTER SLOTS reply, is [first, last, [leader host, port, ...],
@@ -39,8 +43,8 @@ static bool slot_led_by(const struct demo *d, const struct client_reply *slots, 
     return false;
 }
 
-/* Chooses the node to kill, and a probe key in a group that this node leads. */
-static bool victim_choose(struct demo *d, unsigned *led)
+/* Chooses the node to kill, and an empty key in a group that this node leads. */
+static bool victim_choose(struct demo *d, char *key, size_t key_size)
 {
     char address[OPTION_ADDRESS_MAX];
     cluster_address(&d->cluster, cluster_running(&d->cluster, 0), address);
@@ -49,16 +53,17 @@ static bool victim_choose(struct demo *d, unsigned *led)
     bool found = false;
 
     if (slots && slots->type == CLIENT_ARRAY && client) {
-        d->victim = slots_victim(d, slots, led);
+        d->victim = slots_victim(d, slots, &d->counter.groups_led);
         for (unsigned i = 0; d->victim && !found && i < 10000; i++) {
-            snprintf(d->probe.key, sizeof d->probe.key, "demo:probe:%u", i);
-            const struct client_reply *slot =
-                client_call(client, "CLUSTER KEYSLOT %s", d->probe.key);
+            snprintf(key, key_size, "demo:counter:%u", i);
+            const struct client_reply *slot = client_call(client, "CLUSTER KEYSLOT %s", key);
             if (!slot || slot->type != CLIENT_INTEGER) break;
             found = slot_led_by(d, slots, slot->integer, d->victim);
         }
     }
-    if (!found)
+    if (found)
+        (void)client_call(client, "DEL %s", key);
+    else
         cli_fail("cannot choose a node to kill: CLUSTER SLOTS at %s lists no leader; check `synod "
                  "status`",
                  address);
@@ -67,67 +72,69 @@ static bool victim_choose(struct demo *d, unsigned *led)
     return found;
 }
 
-static bool victim_kill(struct demo *d)
+static bool counter_start(struct demo *d)
 {
-    unsigned led;
-    if (!victim_choose(d, &led)) return false;
-    cluster_address(&d->cluster, cluster_running(&d->cluster, d->victim), d->probe.address);
-    d->probe.client = demo_connect(d->probe.address);
-
-    demo_print(d, "Killed node %u (kill -9), the leader of %u groups.", d->victim, led);
-    d->probe.killed_ns = clock_ns();
-    d->stage = STAGE_KILLED;
-    return demo_kill(d, d->victim);
+    char key[48], command[128];
+    struct counter *c = &d->counter;
+    if (!victim_choose(d, key, sizeof key)) return false;
+    unsigned port = (unsigned)d->cluster.port + cluster_running(&d->cluster, d->victim) - 1;
+    snprintf(c->command, sizeof c->command, "redis-cli -p %u -r %u INCR %s", port, INCREMENTS, key);
+    snprintf(command, sizeof command, "%s 2>/dev/null", c->command);
+    c->output = popen(command, "re");
+    d->stage = STAGE_COUNTING;
+    if (c->output && fcntl(fileno(c->output), F_SETFL, O_NONBLOCK) == 0) return true;
+    cli_fail("cannot start `%s`; check the limits on processes and files", c->command);
+    return false;
 }
 
-static void probe_reconnect(struct probe *p)
+/* Checks the replies that redis-cli has printed since the last call, without waiting. */
+static bool counter_read(struct counter *c)
 {
-    char error[128];
-    client_free(p->client);
-    p->client = client_connect(p->address, 200, error, sizeof error);
-    p->waiting = false;
-}
-
-/* Sends the probe's write or collects its reply, without waiting for the reply. */
-static void probe_step(struct probe *p)
-{
-    const struct client_reply *r;
-    uint64_t now = clock_ns();
-    if (p->accepted_ns || now < p->next_ns) return;
-    if (!p->client) probe_reconnect(p);
-    if (!p->client) return;
-    if (!p->waiting) {
-        client_appendf(p->client, "SET %s %llu", p->key, (unsigned long long)now);
-        p->sent_ns = now;
-        p->waiting = client_flush(p->client);
+    char line[256];
+    for (clearerr(c->output); fgets(line, sizeof line, c->output);) {
+        uint64_t now = clock_ms();
+        if (c->replies && now - c->replied_ms > c->pause_ms) c->pause_ms = now - c->replied_ms;
+        c->replied_ms = now;
+        if (strtoul(line, NULL, 10) == ++c->replies) continue;
+        cli_fail("`%s` printed '%.*s' instead of %u; see the node logs", c->command,
+                 (int)strcspn(line, "\n"), line, c->replies);
+        return false;
     }
-
-    int got = p->waiting ? client_receive(p->client, 0) : -1;
-    if (got > 0) got = client_next(p->client, &r);
-    if (got < 0 || now - p->sent_ns > 2000000000ull) probe_reconnect(p);
-    if (got <= 0) return;
-    p->waiting = false;
-    p->next_ns = now + PROBE_RETRY_NS;
-    if (r->type == CLIENT_STATUS) p->accepted_ns = clock_ns();
+    return true;
 }
 
-/* Runs the probe after the kill. Restarts the node once the probe has succeeded and `restart` is
- * true. */
+static bool counter_end(struct demo *d)
+{
+    struct counter *c = &d->counter;
+    int status = pclose(c->output);
+    d->stage = STAGE_RECOVERED;
+    if (WIFEXITED(status) && WEXITSTATUS(status) == COMMAND_NOT_FOUND) {
+        demo_print(d, "Skipped `%s`, because redis-cli is not installed.", c->command);
+        return true;
+    }
+    if (status || c->replies != INCREMENTS) {
+        cli_fail("`%s` ended after %u replies; see the node logs", c->command, c->replies);
+        return false;
+    }
+    demo_print(d, "`%s` was writing to one of those groups.", c->command);
+    demo_print(d, "It paused for %u ms, and counted to %u with no error, gap or repeat.",
+               (unsigned)c->pause_ms, c->replies);
+    return true;
+}
+
+/* Kills the node after the counter's first reply. Restarts it once the counter has ended and
+ * `restart` is true. */
 static bool stage_step(struct demo *d, bool restart)
 {
-    if (d->stage == STAGE_KILLED) {
-        probe_step(&d->probe);
-        if (d->probe.accepted_ns) {
-            demo_print(d, "A write to one of those groups succeeded %.0f ms later.",
-                       (double)(d->probe.accepted_ns - d->probe.killed_ns) / 1e6);
-            d->stage = STAGE_RECOVERED;
-        } else if (clock_ns() - d->probe.killed_ns > PROBE_MAX_NS) {
-            cli_fail("failover failed: no write succeeded within %llu s of the kill; see the node "
-                     "logs in the cluster directory",
-                     PROBE_MAX_NS / 1000000000ull);
-            return false;
-        }
+    struct counter *c = &d->counter;
+    if ((d->stage == STAGE_COUNTING || d->stage == STAGE_KILLED) && !counter_read(c)) return false;
+    if (d->stage == STAGE_COUNTING && (c->replies || feof(c->output))) {
+        demo_print(d, "Killed node %u (kill -9), the leader of %u groups.", d->victim,
+                   c->groups_led);
+        d->stage = STAGE_KILLED;
+        return demo_kill(d, d->victim);
     }
+    if (d->stage == STAGE_KILLED && feof(c->output) && !counter_end(d)) return false;
     if (d->stage == STAGE_RECOVERED && restart) {
         demo_print(d, "Restarted node %u.", d->victim);
         d->stage = STAGE_RESTARTED;
@@ -138,7 +145,7 @@ static bool stage_step(struct demo *d, bool restart)
 
 bool demo_failover_tick(struct demo *d, bool half, bool three_quarters)
 {
-    if (d->stage == STAGE_BEFORE && half && !victim_kill(d)) return false;
+    if (d->stage == STAGE_BEFORE && half && !counter_start(d)) return false;
     return stage_step(d, three_quarters);
 }
 
