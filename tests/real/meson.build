@@ -43,6 +43,7 @@ if is_variable('synod')
     'console_api': [],
     'incidents': [],
     'history': is_variable('synod_check') ? ['--check', synod_check] : [],
+    'failover': ['--node-modules', meson.current_build_dir() / 'npm'],
     'faults': ['--clock', clock],
     'cores': [],
     'crashes': [],

@@ -1,0 +1,153 @@
+#!/usr/bin/env python3
+"""A failover of another node is only a pause (G36). Applications with redis-py, ioredis and
+node-redis keep their default settings and handle no error. Each of their calls must take effect once
+and return its true reply.
+
+Usage: failover.py SYNOD [--node-modules DIR] [--long]
+
+--long kills 50 leaders and freezes 50, in each of the two layouts.
+"""
+import json
+import os
+import pathlib
+import re
+import signal
+import subprocess
+import sys
+import time
+
+sys.dont_write_bytecode = True  # keep __pycache__ out of the source tree
+from harness import die_with_parent, expect, main, run, scenario, until
+from programs import NPM, npm_folder
+from zstd import zstd_frames
+
+
+class Applications:
+    """One process of tests/clients/counting.py or counting.js per library, connected to `nodes`."""
+
+    def __init__(self, env, nodes, pipeline_writes=1000):
+        javascript = ["node", os.path.join(npm_folder(env), "counting.js")]
+        programs = {"redis-py": [sys.executable, os.path.join(NPM, "counting.py")], "ioredis": javascript, "node-redis": javascript}
+        self.nodes, self.counters = nodes, {}
+        self.processes = [subprocess.Popen([*program, name, str(nodes[i % len(nodes)].port), str(pipeline_writes)], bufsize=0,
+                                           stdin=subprocess.PIPE, stdout=subprocess.PIPE, preexec_fn=die_with_parent)
+                          for i, (name, program) in enumerate(programs.items())]
+        nodes[0].cluster.processes += self.processes
+
+    def _command(self, line):
+        for p in self.processes:
+            if p.poll() is None:
+                p.stdin.write(line)
+        for p in self.processes:
+            answer = p.stdout.readline().decode()
+            expect(answer.startswith("{"), "an application failed:", answer)
+            self.counters.update(json.loads(answer))
+
+    def run(self):
+        """Returns once every worker has begun and completed a call. The workers continue."""
+        self._command(b"run\n")
+
+    def rest(self):
+        self._command(b"rest\n")
+
+    def total(self, field):
+        return sum(int(re.search(rf"\n{field}:(\d+)", n.do("INFO", "everything").decode())[1]) for n in self.nodes)
+
+    def check(self):
+        self.rest()
+        for (key, calls), value in zip(self.counters.items(), self.nodes[0].do("MGET", *self.counters), strict=True):
+            expect(int(value) == calls, f"{key} is {value} after {calls} calls")
+        expect(self.total("replies_outcome_unknown") == 0, "a library has hidden an unknown outcome")
+        print(f"# {sum(self.counters.values())} calls, {self.total('replies_recovered')} replies recovered, "
+              f"{self.total('writes_resent')} writes resent", flush=True)
+
+
+def leaders(c):
+    return {g["leader"] for g in c.nodes[0].status()["groups"]}
+
+
+def make_leader(c, victim):
+    """Transfers all groups that have a replica on the victim, and waits until it leads half of them."""
+    def leads():
+        groups = [g for g in c.nodes[0].status()["groups"] if any(r["node"] == victim.id for r in g["replicas"])]
+        missing = [g["id"] for g in groups if g["leader"] != victim.id]
+        for group in missing:
+            c.nodes[0].do("SYNOD", "GROUP", "TRANSFER", group, victim.id)
+        return len(missing) <= len(groups) // 2
+    until(60, f"node {victim.number} leads", leads, pause=0.2)
+
+
+def fail_leader(env, apps, victim, number):
+    """Sends the signal to a leader under load, and brings the node back. The applications rest
+    between faults, to save CPU time.
+    """
+    c = victim.cluster
+    make_leader(c, victim)
+    apps.run()
+    time.sleep(env.rng.uniform(0, 0.05))  # varies the progress of the pipelines
+    victim.signal(number)
+    until(60, "other nodes lead all groups", lambda: leaders(c) <= {n.id for n in c.others(victim)})
+    if number == signal.SIGSTOP:
+        if env.rng.random() < 0.5:
+            apps.run()
+        victim.resume()  # it now reads the commands that were sent to it before
+    apps.run()
+    apps.rest()
+    if number != signal.SIGSTOP:
+        victim.ended(60)
+        victim.start()
+    c.wait_ready(seconds=60)
+
+
+def count_through_failovers(env, c, survivors, signals):
+    apps, victims = Applications(env, survivors), c.others(*survivors)
+    for number in signals:
+        fail_leader(env, apps, env.rng.choice(victims), number)
+    apps.check()
+    expect(apps.total("replies_recovered") + apps.total("writes_resent"), "no fault has hit a write")
+    c.expect_equal_digests(60)
+
+
+KILL_AND_FREEZE = [signal.SIGKILL, signal.SIGSTOP]
+
+
+@scenario(limit=270, real_timers=True)
+def stock_clients_count_through_a_kill_and_a_freeze(env):
+    c = env.cluster(groups=4).up()
+    count_through_failovers(env, c, c.nodes[:1], KILL_AND_FREEZE)
+
+
+@scenario(limit=270, backends=("epoll",), slow=True, real_timers=True)
+def stock_clients_count_through_failovers_of_one_group(env):
+    c = env.cluster(groups=1).up()
+    count_through_failovers(env, c, c.nodes[:1], KILL_AND_FREEZE * env.scale(3, 50) + [signal.SIGTERM])
+
+
+@scenario(limit=270, backends=("epoll",), slow=True, real_timers=True)
+def stock_clients_count_through_failovers_of_16_groups_on_five_nodes(env):
+    """The clients' nodes have no replica of some groups, and must query other nodes for receipts."""
+    c = env.cluster(nodes=5, groups=16, replicas=3).up()
+    count_through_failovers(env, c, c.nodes[:2], KILL_AND_FREEZE * env.scale(3, 50) + [signal.SIGTERM])
+
+
+@scenario(backends=("epoll",), slow=True)
+def a_backup_has_the_effects_of_a_write_but_not_its_receipt(env):
+    c, target = env.cluster(groups=1), os.path.join(env.dir, "backup")
+    for n in c.nodes:
+        n.extra = ["--backup-target", target, "--backup-point-interval-ms", "100"]
+    follower = c.others(c.up().leader_of("k"))[0]
+
+    def contains(directory, text):
+        files = (path.read_bytes() for path in pathlib.Path(directory).rglob("*") if path.is_file())
+        return any(text in part for data in files for part in (data, *zstd_frames(data)))
+    run([env.synod, "backup", "create", "--at", f"{follower.host}:{follower.port}"], check=True)
+    script = "redis.call('SET', KEYS[1], ('the effect'):upper()) return ('the reply'):upper()"
+    expect(follower.do("EVAL", script, 1, "k") == b"THE REPLY")
+    until(30, "the WAL has the receipt", lambda: contains(follower.dir, b"THE REPLY"))
+    until(30, "the backup has the effect", lambda: contains(target, b"THE EFFECT"))
+    c.down()
+    expect(not contains(target, b"THE REPLY"), "the backup has the receipt")
+
+
+if __name__ == "__main__":
+    sys.exit(main())
