@@ -11,7 +11,6 @@ thousands of keys in one script or transaction, with 1 and 16 groups.
 """
 import importlib.util
 import os
-import re
 import signal
 import subprocess
 import sys
@@ -22,10 +21,8 @@ sys.dont_write_bytecode = True  # keep __pycache__ out of the source tree
 from harness import Skip, expect, main, run, scenario, until
 from programs import APPLICATIONS, APPS, application, npm_folder
 
-JOBS, PAUSE_MS, TRIES = 200, 25, 4
-# Four lanes on a small machine take five times as long to die as one node. At the usual pace, nearly
-# every run would have a write in flight then, which some libraries cannot survive.
-LANES_JOBS, LANES_PAUSE_MS = 80, 125
+JOBS, PAUSE_MS = 200, 25
+LANES_JOBS, LANES_PAUSE_MS = 80, 125  # a longer run, because a host of four lanes restarts more slowly
 REQUEUED = 16000
 # Returns a dead worker's messages to their queue with two calls per message, as brokers do. No key
 # is declared, and the keys are in different groups if there are 16.
@@ -79,10 +76,7 @@ def kill_leading_host(c, key):
     c.wait_ready([victim.start()])
 
 
-def attempt(env, name, cores):
-    """Runs the library once. Returns (failure text or a false value, number of commands with an
-    unknown outcome).
-    """
+def run_through_faults(env, name, cores):
     c = env.cluster(groups=8, spares=1, cores=cores).up()
     pace = (LANES_JOBS, LANES_PAUSE_MS) if cores > 1 else (JOBS, PAUSE_MS)
     command = [*application(env, name), *map(str, (c.nodes[0].port, *pace, c.nodes[1].port))]
@@ -96,24 +90,14 @@ def attempt(env, name, cores):
             if it.poll() is None:
                 os.killpg(it.pid, signal.SIGKILL)
         output.seek(0)
-        wrong = it.returncode and f"status {it.returncode}: {output.read()[-900:]}"
-    unknown_count = sum(int(re.search(rb"replies_outcome_unknown:(\d+)", n.do("INFO", "everything"))[1]) for n in c.nodes[:2])
+        expect(it.returncode == 0, f"status {it.returncode}: {output.read()[-900:]}")
     c.down()
-    return wrong, unknown_count
 
 
 def does_each_job_once(name, cores=1):
-    """Returns the scenario for one library. A command that is in flight when its leader dies has an
-    unknown outcome (docs/concepts/guarantees.md), and libraries handle that differently. A failed
-    run is therefore repeated if it had such a command.
-    """
+    """Returns the scenario for one library."""
     def test(env):
-        for _ in range(TRIES):
-            wrong, unknown_count = attempt(env, name, cores)
-            if not wrong or not unknown_count:
-                break
-            print(f"# {name}: retrying because {unknown_count} commands had an unknown outcome:", wrong.strip().splitlines()[-1])
-        expect(not wrong, wrong)
+        run_through_faults(env, name, cores)
     test.__name__ = name + "_does_each_job_once" + ("_on_hosts_of_four_lanes" if cores > 1 else "")
     return test
 

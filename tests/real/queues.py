@@ -151,7 +151,8 @@ def blocked_clients_see_no_error_when_leaders_die(env):
         victim = env.rng.choice(others)
         victim.kill()
         for _ in range(100):
-            c.execute("IDEMPOTENT", f"give:{given}", "LPUSH", queues[0] if given % 2 else env.rng.choice(queues), given, node=home)
+            reply = home.do("LPUSH", queues[0] if given % 2 else env.rng.choice(queues), given)
+            expect(isinstance(reply, int), "LPUSH returned", reply)
             given += 1
         victim.start()
         c.wait_ready()
@@ -160,8 +161,8 @@ def blocked_clients_see_no_error_when_leaders_die(env):
     workers.end()
     expect(not workers.errors, "clients received errors:", workers.errors[:3])
     expect(len(set(workers.got)) == len(workers.got), "a job was delivered twice")
-    expect(given - len(workers.got) <= workers.closed, "of", given, "jobs", given - len(workers.got), "were lost, with", workers.closed, "closed connections")
-    print(f"# {given} jobs, {workers.closed} closed connections", flush=True)
+    expect(not workers.closed, workers.closed, "connections were closed")
+    expect(len(workers.got) == given, "of", given, "jobs", given - len(workers.got), "were lost")
 
 
 @scenario(limit=60, backends=("epoll",))

@@ -21,7 +21,6 @@ SOURCE = os.path.join(APPS, "search")
 EXAMPLE = os.path.join(HERE, "../../examples/agent-memory")
 LIBRARIES = ("langgraph-checkpointer", "langgraph-store", "langchain", "mem0", "redis-om", "node-redis", "glide", "redisvl")
 ROUNDS = 3  # before the kill, after it, and after the restart
-FAILURES_MAX = 2
 
 
 def folder(env):
@@ -50,7 +49,6 @@ def lead_first_group(c, node):
 
 
 def runs_its_quick_start(env, groups, library):
-    """A round may fail only because of a write whose outcome is unknown (docs/concepts/guarantees.md)."""
     command = ([redisvl_python(env), "-B", os.path.join(SOURCE, "redisvl_quick_start.py")] if library == "redisvl"
                else ["node", os.path.join(folder(env), "quick_starts.js"), library])
     c = env.cluster(groups=groups).up()
@@ -61,17 +59,14 @@ def runs_its_quick_start(env, groups, library):
             with open(log.name, encoding="utf-8", errors="replace") as file:
                 return file.read()
 
-        def expect_no_other_failure():
-            unknown = int(re.search(rb"replies_outcome_unknown:(\d+)", c.nodes[0].do("INFO", "everything"))[1])
-            failures = re.findall(r"^failed: .*", output(), re.M)
-            expect(len(failures) <= min(unknown, FAILURES_MAX) and not app.poll(), f"{unknown} unknown outcomes, and: {output()[-1500:]}")
-            return failures
+        def expect_no_failure():
+            expect(not re.search(r"^failed: ", output(), re.M) and not app.poll(), output()[-1500:])
 
         def wait_for_rounds():
             goal = output().count("done\n") + ROUNDS
             until(90, "the library makes progress",
-                  lambda: output().count("done\n") >= goal or output().count("failed: ") > FAILURES_MAX or app.poll() is not None)
-            expect_no_other_failure()
+                  lambda: output().count("done\n") >= goal or "failed: " in output() or app.poll() is not None)
+            expect_no_failure()
 
         variables = {**os.environ, "MEM0_TELEMETRY": "false", "MEM0_DIR": env.dir}
         app = subprocess.Popen([*command, str(c.nodes[0].port)], stdin=subprocess.PIPE, stdout=log, stderr=log, env=variables)
@@ -80,8 +75,7 @@ def runs_its_quick_start(env, groups, library):
             wait_for_rounds()
             fault()
         app.wait(120)
-        for failure in expect_no_other_failure():
-            print(f"# {library}: a round with an unknown outcome", failure[:200])
+        expect_no_failure()
 
 
 def the_example_agent_remembers_after_a_failover(env, groups):
