@@ -60,6 +60,7 @@ static void config_defaults(struct node_config *c)
     default_u32(&c->timing.drift_ppm, 5000);
     default_u32(&c->timing.heartbeat_ms, NODE_HEARTBEAT_MS);
     default_u32(&c->timing.election_ms, NODE_ELECTION_MS);
+    default_u32(&c->timing.probation_ms, NODE_PROBATION_MS);
     default_u32(&c->timing.campaigns_max, 128);
     default_u32(&c->txn_queue_ms, 7000);
     default_u32(&c->clients_limit, 1000000);

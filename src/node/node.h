@@ -29,6 +29,7 @@
 #define NODE_LEASE_MS     400
 #define NODE_HEARTBEAT_MS 50
 #define NODE_ELECTION_MS  300
+#define NODE_PROBATION_MS 20000
 /* The number of map-reduce tasks that may run on a node beyond its configured limit (jobs.slots).
  * Only a job that has no task running on the node may use one of these extra places. */
 #define NODE_JOB_EXTRA_SLOTS 8
@@ -86,6 +87,7 @@ struct node_timing {
     uint32_t drift_ppm;     /* clock rate error that leases tolerate; 0: 5000 */
     uint32_t heartbeat_ms;  /* 0: 50 */
     uint32_t election_ms;   /* 0: 300 */
+    uint32_t probation_ms;  /* a sick node's first probation; 0: 20,000 */
     uint32_t campaigns_max; /* most concurrent elections that this node starts; 0: 128 */
 };
 

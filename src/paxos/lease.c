@@ -171,6 +171,7 @@ void lease_excuse_silence(struct lease_table *t, uint16_t peer, uint64_t patienc
     if (p->generation != generation_of(peer) || !p->heartbeat_at || now >= until) return;
     if (now + t->duration > p->granted_until) p->granted_until = now + t->duration;
     if (now < p->contact_until && until > p->contact_until) p->contact_until = until;
+    if (MUTANT(patience_extends_own_lease)) p->supported_until = until;
 }
 
 bool lease_allows(const struct lease_table *t, uint16_t holder, uint64_t now)

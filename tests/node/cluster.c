@@ -128,6 +128,12 @@ void cluster_kill(struct cluster *c, uint32_t node)
     reap_node(m);
 }
 
+void cluster_disable_probation(struct cluster *c)
+{
+    for (uint32_t i = 0; i < c->nodes; i++)
+        if (c->member[i].node) c->member[i].node->config.timing.probation_ms = 0;
+}
+
 void cluster_isolate(struct cluster *c, uint32_t node, bool blocked)
 {
     for (uint32_t n = 0; n < c->nodes; n++)

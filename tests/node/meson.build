@@ -89,6 +89,7 @@ unit_files = [
   'test_server_commands.c',
   'test_settings.c',
   'test_shutdown.c',
+  'test_sickness.c',
   'test_standby.c',
   'test_standby_batch.c',
   'test_standby_targets.c',

@@ -282,6 +282,7 @@ TEST(a_freeze_expires_while_its_coordinator_is_paused)
 {
     struct cluster c;
     cluster_init(&c, 3, 4, 3);
+    cluster_disable_probation(&c);
     struct client *k = client_open(&c, 0), *w = client_open(&c, 1);
     uint64_t longest = 0;
     client_check(k, "MSET a 100 b 100 c 100 d 100", "+OK\r\n");

@@ -38,6 +38,7 @@ static void regions_init(struct cluster *c, uint32_t replicas, uint32_t rtt_ms)
 /* Without zones, the leaders stay spread over all nodes. */
 static void move_away(struct cluster *c, uint32_t node, uint32_t rtt_ms)
 {
+    cluster_disable_probation(c); /* without zones, the jump looks like a queue */
     for (uint32_t i = 0; i < c->nodes; i++)
         if (i != node)
             world_link(c->w, i, node)->latency_ns = world_link(c->w, node, i)->latency_ns =

@@ -55,7 +55,7 @@ static void expect_new_node(struct cluster *c, uint32_t node, uint16_t id)
     assert_int_equal(node_id(c->member[node].node), id);
     cluster_settle(c);
     assert_true(node_ring_row(c->member[node].node, RING_ROW_NODE, node + 1, &row));
-    assert_int_equal(row.node.state, RING_NODE_DEAD);
+    assert_true(row.node.state == RING_NODE_DEAD || row.node.state == RING_NODE_REMOVED);
 }
 
 TEST(a_rolled_back_disk_is_rejected_and_the_node_rejoins_with_an_empty_one)

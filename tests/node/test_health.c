@@ -183,7 +183,8 @@ TEST(a_node_with_a_slow_wal_leads_no_group_until_it_recovers)
         }
         assert_true(slow ? least < 90 : least == 0);
         assert_int_equal(led_by(&c, 0), 0);
-        assert_true(reports_state(k, "slow"));
+        assert_int_equal(reports_state(k, "slow"), slow);
+        assert_true(reply_has(k, "SYNOD STATUS", "\"probation\":\"slow\""));
     }
     assert_true(await_led(&c, 0, 1, GROUPS, 80000));
     assert_false(reports_state(k, "slow"));

@@ -59,9 +59,10 @@ class Network:
     def prefix(self, i):
         return ["ip", "netns", "exec", self.names[i]]
 
-    def cut(self, pairs):
+    def cut(self, pairs, percent=100):
         """Starts dropping packets for each (source, destination) pair of node numbers."""
-        rules = "; ".join(f"add rule ip synod cuts ip saddr {self.address(a)} ip daddr {self.address(b)} drop" for a, b in pairs)
+        some = f"numgen random mod 100 < {percent}" if percent < 100 else ""
+        rules = "; ".join(f"add rule ip synod cuts ip saddr {self.address(a)} ip daddr {self.address(b)} {some} drop" for a, b in pairs)
         run(["nft", rules], check=True)
 
     @staticmethod

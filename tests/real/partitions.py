@@ -5,6 +5,7 @@ soon.
 
 Usage: partitions.py SYNOD [--long]
 """
+import subprocess
 import sys
 import threading
 import time
@@ -227,6 +228,31 @@ def transfers_stay_atomic_and_continue_while_the_link_between_two_nodes_is_down(
     def cut(victim, rest):
         return apart([victim.number], [rest[0].number]), [victim, *rest]
     run_bank_with_partitions(env, lambda c, _: spread(c), cut, cut)
+
+
+@scenario(limit=180, backends=("epoll",), slow=True, real_timers=True)
+def a_leader_with_packet_loss_is_on_probation_until_the_operator_ends_it(env):
+    net, c = namespaced_cluster(env, 3, groups=1)
+    c.up()
+    sick, *healthy = c.nodes
+
+    def synod(*args):
+        at = f"{healthy[0].host}:{healthy[0].port}"
+        return subprocess.run([env.synod, *args, "--at", at], capture_output=True, text=True, check=False).stdout
+
+    def leader():
+        return healthy[0].status()["groups"][0]["leader"]
+
+    until(30, "node 1 leads", lambda: leader() == sick.number)
+    with Load(healthy, pause=0.01) as load:
+        net.cut(apart((1,), (2, 3)), percent=7)
+        until(60, "status names the cause", lambda: " s: lagging" in synod("status"), 0.5)
+        until(30, "another node leads", lambda: leader() not in (0, sick.number))
+        until(30, "doctor names the cause", lambda: "loses or delays packets" in synod("doctor"), 0.5)
+        net.heal()
+        synod("group", "transfer", "0", "1")
+        until(15, "node 1 leads again", lambda: leader() == sick.number)
+    load.check(sick)
 
 
 if __name__ == "__main__":

@@ -225,6 +225,8 @@ TEST(an_outage_is_reported_with_its_cause_and_the_remedy_for_that_cause)
     expect_outage("full", "nodes 1, 2 have full disks, so 1 of 1 groups have no leader", "Free");
     expect_outage("stalled", "nodes 1, 2 have stalled disks, so 1 of 1 groups have lost", "frozen");
     expect_outage("slow", "nodes 1, 2 have slow disks", "iostat");
+    expect_outage("lagging", "nodes 1, 2 lose or delay packets", "retransmissions");
+    expect_outage("starved", "nodes 1, 2 lack CPU time", "vmstat");
     expect_outage("down", "nodes 1, 2 are unreachable", "Bring back");
     expect_outage("partitioned", "nodes 1, 2 reach only some nodes", "network");
     expect_outage("secret", "nodes 1, 2 fail the peer handshake", "secret");

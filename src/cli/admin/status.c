@@ -60,6 +60,8 @@ static void print_node(FILE *out, const struct status_node *n, int address, int 
     if (n->capacity != 100) fprintf(out, "  capacity %lld", (long long)n->capacity);
     if (n->tasks) fprintf(out, "  job tasks: %lld", (long long)n->tasks);
     if (n->pins) fprintf(out, "  pinned snapshot states: %lld", (long long)n->pins);
+    if (n->probation[0])
+        fprintf(out, "  on probation for %lld s: %s", (long long)n->probation_s, n->probation);
     if (n->rejection[0]) fprintf(out, "  handshake fails: %s", n->rejection);
     if (!n->up && n->age_ms >= 1000)
         fprintf(out, "  unreachable for %s", status_time_text(n->age_ms / 1000, t));
@@ -467,7 +469,8 @@ void status_print(FILE *out, const struct cluster_status *o)
 {
     fprintf(out, "cluster %s  state %s  epoch %lld  (reported by node %lld, version %s)\n",
             o->cluster, o->state, (long long)o->epoch, (long long)o->self, o->version);
-    if (o->summary[0] && strcmp(o->state, "ok") != 0) fprintf(out, "%s\n", o->summary);
+    if (o->summary[0] && (strcmp(o->state, "ok") != 0 || o->election_patience_ms))
+        fprintf(out, "%s\n", o->summary);
     fputc('\n', out);
     status_print_nodes(out, o, true);
     fputc('\n', out);

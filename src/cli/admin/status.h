@@ -16,6 +16,8 @@
  *                  "joining": the replying node is not yet a member of a cluster
  *                  "refused": the replying node's disk was rolled back, so it does not serve
  *   summary        the state as a sentence (optional)
+ *   election_patience_ms
+ *                  is added to the election timeout, because most nodes keep pausing (optional)
  *   self           the replying node's id
  *   replicas       the desired number of replicas per group
  *   dead_node_timeout_ms
@@ -95,12 +97,17 @@
  *                  "down": no recent message from the node
  *                  "stalled": its WAL device completes no writes
  *                  "slow": its WAL device is slow
+ *                  "lagging": its network loses or delays packets
+ *                  "starved": it lacks CPU time
  *                  "partitioned": another node can reach more nodes than it can
  *                  "full": its disk is full
  *                  "dead": down for too long, or removed while down; its replicas are rebuilt
  *                  on other nodes
- *   problem        "down", "stalled", "full", "slow" or "partitioned", whatever the status is
- *                  (optional); absent for a dead node without replicas
+ *   problem        "down", "stalled", "full", "slow", "lagging", "starved" or "partitioned",
+ *                  whatever the status is (optional); absent for a dead node without replicas
+ *   probation, probation_s
+ *                  why it leads only if no other node can: "slow", "lagging", "starved" or
+ *                  "flapping"; for how many more seconds at least (both optional)
  *   rejection      why handshakes between it and the replying node fail (optional)
  *   replaced_by    for a dead node, the node that has taken over its address (optional); the
  *                  cluster removes such a node once its replicas are rebuilt

@@ -120,6 +120,7 @@ static bool read_cluster(struct cluster_status *o, json_t *j, json_error_t *erro
     text_copy(o->cluster, sizeof o->cluster, id);
     text_copy(o->version, sizeof o->version, version);
     text_copy(o->state, sizeof o->state, state);
+    o->election_patience_ms = json_integer_value(json_object_get(j, "election_patience_ms"));
     text_copy(o->summary, sizeof o->summary, json_string_value(json_object_get(j, "summary")));
     o->epoch = epoch, o->self = self, o->replicas = replicas;
     o->certificate_expiry_s = json_integer_value(json_object_get(j, "certificate_expiry_s"));
@@ -178,6 +179,9 @@ static bool read_node(struct status_node *n, json_t *j, json_error_t *error)
     text_copy(n->state, sizeof n->state, state);
     text_copy(n->io, sizeof n->io, io);
     text_copy(n->problem, sizeof n->problem, json_string_value(json_object_get(j, "problem")));
+    text_copy(n->probation, sizeof n->probation,
+              json_string_value(json_object_get(j, "probation")));
+    n->probation_s = json_integer_value(json_object_get(j, "probation_s"));
     text_copy(n->rejection, sizeof n->rejection,
               json_string_value(json_object_get(j, "rejection")));
     n->replaced_by = json_integer_value(json_object_get(j, "replaced_by"));

@@ -24,7 +24,9 @@ struct status_node {
     int64_t age_ms, capacity, leads, follows, keys /* -1 if unknown */, disk_bytes, wal_bytes,
         disk_free_bytes, memory_bytes, ops_per_s /* -1 if unknown */, uptime_s,
         tasks /* running job tasks */, pins /* replica states pinned for snapshots */;
-    char problem[16];    /* Empty if the node is healthy, or if nothing depends on it. */
+    char problem[16];   /* Empty if the node is healthy, or if nothing depends on it. */
+    char probation[16]; /* The cause of its probation; otherwise empty. */
+    int64_t probation_s;
     char rejection[320]; /* Why handshakes with it fail; otherwise empty. */
     int64_t replaced_by; /* The node that has taken over this dead node's address; otherwise 0. */
     char master_key_id[17]; /* Empty if the node does not encrypt. */
@@ -90,6 +92,7 @@ struct status_zones {
 
 struct cluster_status {
     char cluster[20], version[20], state[16], summary[400];
+    int64_t election_patience_ms;
     int64_t epoch, self, replicas, dead_node_timeout_ms, moves_max; /* -1 if not reported. */
     int64_t absence_limit_ms;                                       /* Likewise. */
     /* The Unix time at which the replying node's TLS certificate expires; 0 without a

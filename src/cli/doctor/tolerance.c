@@ -16,6 +16,9 @@ enum cause {
     CAUSE_MEMORY,
     CAUSE_PARTITIONED,
     CAUSE_SLOW,
+    CAUSE_LAGGING,
+    CAUSE_STARVED,
+    CAUSE_FLAPPING,
     CAUSE_NONE
 };
 
@@ -42,6 +45,16 @@ static const struct {
                            "shows which nodes it misses."},
     [CAUSE_SLOW] = {"slow", "has a slow disk", "have slow disks",
                     "Look for other I/O, throttling and errors with `iostat -x 1` and `dmesg`."},
+    [CAUSE_LAGGING] =
+        {"lagging", "loses or delays packets", "lose or delay packets",
+         "Look for retransmissions, errors and a saturated link with `ss -ti` and `ip -s link`."},
+    [CAUSE_STARVED] = {"starved", "lacks CPU time", "lack CPU time",
+                       "Look for other processes, CPU limits, steal time and swapping with `top` "
+                       "and `vmstat 1`."},
+    [CAUSE_FLAPPING] = {"flapping", "keeps crashing or losing its network",
+                        "keep crashing or losing their network",
+                        "Read its log and `synod history`. After a repair, `synod group transfer` "
+                        "ends the probation."},
 };
 
 /* A node rejects commands from three quarters of its budget on (core/memory_budget.h). */
@@ -158,6 +171,17 @@ static void report_down(struct report *r, const struct survey_node *n, const str
     }
 }
 
+/* The node has no problem at present. */
+static void report_probation(struct report *r, const struct survey_node *n,
+                             const struct status_node *m)
+{
+    for (enum cause c = CAUSE_SLOW; c < CAUSE_NONE; c++)
+        if (!strcmp(m->probation, causes[c].problem))
+            report_add(r, SEVERITY_WARNING, n, causes[c].fix, NULL,
+                       "the node is on probation for %lld s, because its peers found that it %s",
+                       (long long)m->probation_s, causes[c].one);
+}
+
 /* Returns the number of nodes that are down. */
 static size_t check_nodes(struct report *r, enum severity severity_of_down)
 {
@@ -177,6 +201,8 @@ static size_t check_nodes(struct report *r, enum severity severity_of_down)
         else if (c != CAUSE_NONE && c != CAUSE_FULL && c != CAUSE_SLOW) /* they have own checks */
             report_add(r, can_vote(m) ? SEVERITY_WARNING : severity_of_down, n, causes[c].fix,
                        c == CAUSE_HANDSHAKE ? m->rejection : NULL, "the node %s", causes[c].one);
+        else if (c == CAUSE_NONE && m->probation[0])
+            report_probation(r, n, m);
         else if (n->contact != CONTACT_ANSWERED)
             (void)report_need(r, n, PART_STATUS);
     }
@@ -293,6 +319,10 @@ void check_tolerance(struct report *r)
     size_t down = check_nodes(r, t.without_majority ? SEVERITY_CRITICAL : SEVERITY_WARNING);
     check_dead_nodes(r);
     check_design(r, &t);
+    if (view->election_patience_ms)
+        report_add(r, SEVERITY_WARNING, NULL, causes[CAUSE_STARVED].fix, NULL,
+                   "most nodes lack CPU time or their disks hang, so elections wait %lld ms longer",
+                   (long long)view->election_patience_ms);
     if (t.rebuilding)
         report_add(
             r, SEVERITY_WARNING, NULL,

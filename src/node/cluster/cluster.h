@@ -190,8 +190,8 @@ const char *seeds_join_address(const struct node *n);
 
 /* ---- checking this node's own health (health.c) ---- */
 /* Checks this node's write-ahead log latency, connectivity, free disk space and clock. While the
- * disk is slow, stalled or full or the node is partitioned, hands the leader role of each group
- * that it leads to another node. */
+ * disk is stalled or full or the node is partitioned or on probation, hands the leader role of each
+ * group that it leads to another node. */
 void health_tick(struct node *n);
 /* Balances leaders across nodes: for a few of the replication groups that this node leads, hands
  * the leader role to the group's preferred node, if that node is healthy and up to date. */
@@ -290,6 +290,9 @@ bool colocation_accepts_peer(struct node *n, struct io_conn *c, const struct wir
 
 /* ---- heartbeats (heartbeat.c) ---- */
 #define STATE_INTERVAL (500 * MS) /* between periodic STATE frames */
+/* A loaded round trip waits for several loop iterations, so it takes up to this many times the
+ * lateness of the heartbeat timers. */
+#define HEARTBEAT_LATENESS_FACTOR 12
 /* Sends the heartbeats that are due. `with_state` is true if STATE frames follow at once. */
 void heartbeats_tick(struct node *n, bool with_state);
 /* A node whose WAL is stuck sends none, so that its leases expire and other nodes take over. */

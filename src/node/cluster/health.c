@@ -4,9 +4,9 @@
  *
  * - Its WAL disk has stalled. The node then sends no heartbeats, so its peers no longer forward
  *   commands to it. They elect no other leader either, while it sends entries for its own clients.
- * - Its WAL disk is slow. A disk that still completes writes lets the node keep its leases, so a
- *   half-failed disk would otherwise slow all clients of the node's groups indefinitely. Each node
- *   reports its recent WAL write latency to its peers. A node far above their median is slow.
+ * - Its peers have put it on probation (sickness.h). A node with a slow disk, a bad network or too
+ *   little CPU time keeps its leases, and would otherwise slow all clients of its groups. A disk is
+ *   slow if its WAL write latency is far above the median that the other nodes report.
  * - It is partitioned from a node that others can reach. Its groups would still work. But a
  *   transaction that also involves a leader on the other side could not finish and would keep its
  *   keys locked. Each node reports how many hosts it can reach. A node that reaches fewer than one
@@ -16,6 +16,8 @@
  * Each condition must persist for a while to be raised. Except for a stall, it must also be absent
  * for a while to be cleared, so that leaderships do not flap. */
 #include "node/cluster/cluster.h"
+#include "node/cluster/pauses.h"
+#include "node/cluster/sickness.h"
 #include "node/core/hosts.h"
 #include "node/core/event_log.h"
 #include "node/core/rtt.h"
@@ -29,10 +31,11 @@
 #define MEASURE_EVERY            (1000 * MS)
 #define SLOW_FACTOR              10   /* a slow WAL takes this many times the peers' median */
 #define SLOW_WRITE_US_MIN        4000 /* a write latency up to this is never slow */
-#define SLOW_AFTER               (4000 * MS)  /* how long the WAL must be slow to count */
-#define SLOW_CLEARS_AFTER        (60000 * MS) /* how long it must be normal again */
-#define PARTITIONED_AFTER        (1500 * MS)  /* nodes can notice a peer's failure a second apart */
+#define LATENESS_FACTOR          6
+#define SLOW_AFTER               (4000 * MS) /* how long the WAL must be slow, or normal again */
+#define PARTITIONED_AFTER        (1500 * MS) /* nodes can notice a peer's failure a second apart */
 #define PARTITIONED_CLEARS_AFTER (3000 * MS)
+#define SICK_SILENCE_MAX         (2000 * MS)
 #define FULL_AFTER               (500 * MS)
 #define FULL_CLEARS_AFTER        (10000 * MS)
 #define CLOCK_AFTER              (5000 * MS)
@@ -88,18 +91,18 @@ static void check_wal_latency(struct node *n)
     struct health *h = &n->cluster.health;
     uint64_t us = sample_write_us(n), others = median_of_others(n);
     if (us) h->write_us = us; /* an idle WAL keeps the previous estimate */
-    bool bad = others && h->write_us > SLOW_WRITE_US_MIN && h->write_us > SLOW_FACTOR * others;
-    if (!condition_update(&h->slow_wal, bad, n->now, SLOW_AFTER, SLOW_CLEARS_AFTER)) return;
+    /* A late event loop also notices the end of a write late. */
+    bool bad = others && h->write_us > SLOW_WRITE_US_MIN + LATENESS_FACTOR * h->pauses.late_us &&
+               h->write_us > SLOW_FACTOR * others;
+    if (!condition_update(&h->slow_wal, bad, n->now, SLOW_AFTER, SLOW_AFTER)) return;
     if (h->slow_wal.unhealthy)
         node_log_event(
             n, LOG_LEVEL_WARN, "disk",
             "this node's log device is slow: a WAL write takes %llu us, against %llu us on "
-            "other nodes; transferring leaderships away; check the disk",
+            "other nodes; check the disk",
             (unsigned long long)h->write_us, (unsigned long long)others);
     else
-        node_log_event(
-            n, LOG_LEVEL_INFO, "disk",
-            "this node's WAL write latency has been normal for 60 s; it accepts leaderships again");
+        node_log_event(n, LOG_LEVEL_INFO, "disk", "this node's WAL write latency is normal again");
 }
 
 /* The peers suspect this node one election timeout after its last heartbeat. A write also looks old
@@ -120,17 +123,27 @@ static void check_wal_stall(struct node *n)
         node_log_event(n, LOG_LEVEL_INFO, "disk", "this node's disk completes writes again");
 }
 
+/* Each node loses and regains a sick peer at other times, which is no partition of those nodes. */
+static bool is_barely_reachable(const struct peer *p)
+{
+    return p->report.probation.sick && p->node->now < p->last_received_at + SICK_SILENCE_MAX;
+}
+
 static void check_connectivity(struct node *n)
 {
     struct health *h = &n->cluster.health;
-    uint64_t most = 0;
+    uint64_t most = 0, excused = 0;
     h->reach = hosts_weight(n, n->identity.node);
     NODE_FOR_EACH (n, i) {
-        if (i == n->identity.node || !node_is_reachable(n, i)) continue;
+        if (!node_peer(n, i)) continue;
+        if (!node_is_reachable(n, i)) {
+            if (is_barely_reachable(node_peer(n, i))) excused += hosts_weight(n, i);
+            continue;
+        }
         h->reach += hosts_weight(n, i);
         if (node_peer(n, i)->report.reach > most) most = node_peer(n, i)->report.reach;
     }
-    if (!condition_update(&h->partitioned, h->reach < most, n->now,
+    if (!condition_update(&h->partitioned, h->reach + excused < most, n->now,
                           PARTITIONED_AFTER + node_cluster_allowance(n), PARTITIONED_CLEARS_AFTER))
         return;
     node_send_state_now(n); /* send a STATE frame to the peers at once */
@@ -197,6 +210,25 @@ static void save_unset_clock(struct node *n)
     identity_save_async(n);
 }
 
+static bool has_caught_up(const struct group *g, uint16_t replica)
+{
+    return paxos_match(g->px, replica) + 64 + paxos_transit_entries_max(g->px, replica) >=
+           paxos_chosen(g->px);
+}
+
+/* Returns the replica to which this node should transfer the group because of its health, or 0. */
+static uint16_t healthier_successor(struct group *g)
+{
+    const struct health *h = &g->node->cluster.health;
+    uint16_t best = group_best_successor(g), node = group_node_of(g, best);
+    if (!best || h->partitioned.unhealthy || h->disk_full.unhealthy) return best;
+    if (h->stalled.unhealthy) return others_have_majority(g) ? best : 0;
+    const struct probation *other = &node_peer(g->node, node)->report.probation;
+    bool is_better = !other->cause || (h->probation.sick && !other->sick);
+    /* Writes pause during a transfer, so the successor must not have to catch up first. */
+    return is_better && node_is_reachable(g->node, node) && has_caught_up(g, best) ? best : 0;
+}
+
 void health_tick(struct node *n)
 {
     struct health *h = &n->cluster.health;
@@ -211,11 +243,13 @@ void health_tick(struct node *n)
     check_connectivity(n);
     check_disk_space(n);
     save_unset_clock(n);
-    bool unhealthy = h->slow_wal.unhealthy || h->partitioned.unhealthy || h->disk_full.unhealthy;
-    for (uint32_t i = 0; (unhealthy || h->stalled.unhealthy) && i < n->group_count; i++) {
-        if (!n->group[i]->leading || !(unhealthy || others_have_majority(n->group[i]))) continue;
-        group_hand_over_to_best(n->group[i]);
-        if (!n->group[i]->leading) return;
+    pauses_check(n);
+    sickness_check(n);
+    bool unhealthy = h->probation.cause || h->stalled.unhealthy || h->partitioned.unhealthy ||
+                     h->disk_full.unhealthy;
+    for (uint32_t i = 0; unhealthy && i < n->group_count; i++) {
+        uint16_t to = n->group[i]->leading ? healthier_successor(n->group[i]) : 0;
+        if (to) group_hand_over(n->group[i], to);
     }
 }
 
@@ -238,9 +272,7 @@ void health_rebalance_leaders(struct node *n)
             n->now - p->up_since < REBALANCE_DELAY ||
             n->now - g->leadership.started_at < REBALANCE_DELAY)
             continue;
-        if (paxos_match(g->px, to) + 64 + paxos_transit_entries_max(g->px, to) <
-            paxos_chosen(g->px))
-            continue;
+        if (!has_caught_up(g, to) || sickness_verdict_is_pending(p)) continue;
         if (!MUTANT(rebalance_aborts_transactions) && txn_delays_planned_change(g)) continue;
         group_hand_over(g, to);
         transferred++;

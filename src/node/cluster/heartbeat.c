@@ -9,6 +9,7 @@
  * therefore never have to agree on who is a neighbour. The rate cannot affect safety, because a
  * lease lasts from the heartbeat that granted it. */
 #include "node/cluster/cluster.h"
+#include "node/cluster/pauses.h"
 #include "node/core/long_step.h"
 #include "node/core/rtt.h"
 #include "paxos/lease_patience.h"
@@ -18,7 +19,6 @@
 #define NEED_LASTS_TIMEOUTS 4 /* a need ends after this many election timeouts without renewal */
 #define RELAXED_REPLY_EVERY 4 /* one in this many relaxed heartbeats gets a reply, for the RTT */
 #define LATENESS_MIN        (2 * MS) /* the timers of two idle nodes may add up to this */
-#define LATENESS_FACTOR     12       /* a loaded round trip waits for several loop iterations */
 
 /* The targets of a move count, so that the rate rises before the new replica exists. */
 static struct node_set nodes_of(const struct group *g)
@@ -91,7 +91,7 @@ static void note_lateness(struct peer *p, uint64_t *average, uint64_t late_ns)
     *average = (3 * *average + (late_ns < most ? late_ns : most)) / 4;
     uint64_t both = p->heartbeats.own_lateness + p->heartbeats.peer_lateness;
     bool loaded = both >= LATENESS_MIN && !MUTANT(load_inflates_rtt);
-    lease_set_load_delay(&p->node->leases, p->id, loaded ? LATENESS_FACTOR * both : 0);
+    lease_set_load_delay(&p->node->leases, p->id, loaded ? HEARTBEAT_LATENESS_FACTOR * both : 0);
 }
 
 /* The peer's lateness shows in the send times of two consecutive heartbeats at the full rate. */
@@ -119,6 +119,15 @@ bool heartbeats_may_send(const struct node *n)
     return n->lifecycle.active && wal_write_age(n->wal, n->now) < n->config.timing.lease_ms * MS;
 }
 
+/* A peer whose process has ended has no connection, and is not excused. */
+static void excuse_silence(struct peer *p)
+{
+    struct node *n = p->node;
+    uint32_t ms = n->cluster.health.pauses.patience_ms;
+    if (p->heartbeats.busy_ms > ms) ms = p->heartbeats.busy_ms;
+    if (ms && p->out_ready) lease_excuse_silence(&n->leases, p->id, ms * MS, n->now);
+}
+
 void heartbeats_tick(struct node *n, bool with_state)
 {
     uint16_t busy_ms = long_step_announcement_ms(n);
@@ -129,6 +138,7 @@ void heartbeats_tick(struct node *n, bool with_state)
             if (p) note_lateness(p, &p->heartbeats.own_lateness, late_ns);
         }
         n->transport.heartbeat_at = n->now + n->config.timing.heartbeat_ms * MS;
+        pauses_on_heartbeat_timer(n, late_ns);
         choose_rates(n);
         update_allowance(n);
     }
@@ -136,9 +146,7 @@ void heartbeats_tick(struct node *n, bool with_state)
         struct peer *p = node_peer(n, i);
         if (!p) continue;
         struct peer_heartbeats *h = &p->heartbeats;
-        /* A peer whose process has ended has no connection, and is not excused. */
-        if (h->busy_ms && p->out_ready)
-            lease_excuse_silence(&n->leases, i, h->busy_ms * MS, n->now);
+        excuse_silence(p);
         h->due |= with_state && h->relaxed;
         if (!h->due) continue;
         struct buf *out = heartbeats_may_send(n) ? peer_out(n, p->id) : NULL;

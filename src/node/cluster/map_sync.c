@@ -9,6 +9,7 @@
  * starts. If the file is lost, an initial node falls back on the --initial-cluster addresses, and a
  * node that joined must fetch the map again with --join. */
 #include "node/cluster/cluster.h"
+#include "node/cluster/sickness.h"
 #include "node/core/hosts.h"
 #include "node/core/event_log.h"
 #include "node/core/rtt.h"
@@ -114,6 +115,19 @@ static void apply_settings_row(struct node *n, const struct ring_settings *row)
     node_send_state_now(n); /* announce the new epoch to the peers at once */
 }
 
+/* SYNOD GROUP TRANSFER rewrites the row of its target without a change. That ends the node's
+ * probation. A repeated registration may do the same, which is harmless. */
+static bool is_rewritten(const struct ring_node *before, const struct ring_row *row)
+{
+    SCOPED_BUF a = {0};
+    SCOPED_BUF b = {0};
+    struct ring_row old = {.type = RING_ROW_NODE, .node = *before};
+    old.node.epoch = row->node.epoch;
+    ring_row_encode(&old, &a);
+    ring_row_encode(row, &b);
+    return bytes_equal(buf_bytes(&a), buf_bytes(&b));
+}
+
 void ring_apply_row(struct node *n, const struct ring_row *row)
 {
     switch (row->type) {
@@ -125,6 +139,8 @@ void ring_apply_row(struct node *n, const struct ring_row *row)
         struct ring_node *at = node_row_edit(n, node_position(row->node.id));
         if (at->id && row->node.epoch <= at->epoch) return;
         map_log_node(n, at, &row->node);
+        struct peer *p = node_peer(n, row->node.id);
+        if (p && is_rewritten(at, row)) sickness_pardon(p);
         uint64_t former_host = at->lane.host;
         *at = row->node;
         hosts_update(n, former_host);

@@ -4,6 +4,7 @@
  * differs from the recorded one is rejected, and stops. */
 #include "node/cluster/cluster.h"
 #include "node/cluster/peer_tls.h"
+#include "node/cluster/sickness.h"
 #include "node/coordinator/coordinator.h"
 #include "node/core/feature.h"
 #include "node/core/pace.h"
@@ -293,6 +294,7 @@ static void on_state(struct node *n, struct peer *p, struct bytes payload)
     if (p->report.wal_space != wal_space) disk_space_peer_changed(n);
     p->report_at = n->now;
     leader_receipts_trim(p, p->report.settled_attempt);
+    p->health.stopped |= p->report.stopping;
     if (p->report.complete) p->full_state_at = n->now;
     if (p->report.echo > p->state_valid_at && p->report.echo <= n->now)
         p->state_valid_at = p->report.echo;
@@ -400,6 +402,7 @@ static bool on_frame(struct node *n, struct peer *p, struct io_conn *c, uint8_t 
         if (!n->lifecycle.active || !wire_get_heartbeat_reply(payload, &lease_reply)) return true;
         lease_on_reply(&n->leases, p->id, &lease_reply, io_now(n->io));
         pace_on_echo(p, lease_reply.t_send);
+        sickness_on_echo(p, lease_reply.t_send);
         return true;
     case WIRE_STATE: on_state(n, p, payload); return true;
     case WIRE_PAXOS: on_paxos(n, p, payload, whole); return true;
@@ -920,6 +923,7 @@ static void send_states(struct node *n)
         size_t begun = wire_begin(out, WIRE_STATE);
         bool known = !needs_full_state(p);
         report.echo = p->heartbeat_sent_at;
+        report.verdict = sickness_verdict(p);
         report.complete = full || !known;
         wire_put_report(out, &report);
         buf_append_bytes(out, known ? buf_bytes(&changed) : buf_bytes(&all));

@@ -128,11 +128,16 @@ bool node_disk_is_full(const struct node *n, uint16_t id)
     return p && p->report.disk_full;
 }
 
-bool peer_accepts_leadership(const struct node *n, uint16_t other)
+bool peer_can_lead(const struct node *n, uint16_t other)
 {
     const struct peer *p = node_peer(n, other);
-    return p && !p->report.slow_wal && !p->report.stalled && !p->report.partitioned &&
-           !p->report.disk_full && !p->report.stopping;
+    return p && !p->report.stalled && !p->report.partitioned && !p->report.disk_full &&
+           !p->report.stopping;
+}
+
+bool peer_accepts_leadership(const struct node *n, uint16_t other)
+{
+    return peer_can_lead(n, other) && !node_peer(n, other)->report.probation.cause;
 }
 
 int64_t txn_age_ms(const struct node *n, uint64_t start)

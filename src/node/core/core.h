@@ -362,8 +362,9 @@ static inline bool node_is_member(const struct node *n, uint16_t id)
 {
     return node_row(n, id)->id && node_row(n, id)->state != RING_NODE_REMOVED;
 }
-/* Returns true if another node is fit to become a group's leader. It is unfit while it reports slow
- * WAL writes, a network partition, a full disk or a shutdown. */
+/* Returns true if another node reports no stalled or full disk, partition or shutdown. */
+bool peer_can_lead(const struct node *n, uint16_t other);
+/* Returns true if another node can lead, and is not on probation. */
 bool peer_accepts_leadership(const struct node *n, uint16_t other);
 /* Returns the ms since a transaction was first attempted. `start` is the timestamp that the
  * transaction received then (see txn_clock). */

@@ -16,9 +16,21 @@ struct health_condition {
     bool unhealthy; /* debounced: follows `failing` once that has lasted long enough */
 };
 
+struct pauses {           /* cluster/pauses.c */
+    uint64_t late_us;     /* the mean lateness of the heartbeat timer */
+    uint64_t load_lag_us; /* the delay of a round trip that this node's load can explain */
+    uint64_t starved_us;  /* the time for which it has waited for a core in about the last second */
+    uint32_t pause_ms;    /* the longest of its recent pauses, if they repeat; otherwise 0 */
+    uint32_t patience_ms; /* is added to the election timeout */
+    uint64_t last_at, halve_at;      /* the end of the last pause; the next decay of pause_ms */
+    uint64_t sent_at, cpu_ns, bytes; /* the time and the counters of the last heartbeat */
+};
+
 struct health { /* of the WAL device, network, disk space and clock (health.c) */
     struct health_condition slow_wal, stalled, partitioned, disk_full, clock_skewed;
-    uint64_t check_at, full_check_at;
+    struct probation probation; /* as agreed by the peers (sickness.c) */
+    struct pauses pauses;
+    uint64_t check_at, full_check_at, compare_at;
     uint64_t writes, write_ns; /* WAL counters at the last check */
     uint64_t write_us;         /* recent average duration of a WAL write */
     uint64_t reach;            /* the weight (hosts.h) of this node and of those that it reaches */

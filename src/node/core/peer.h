@@ -47,6 +47,31 @@ struct peer_pace {        /* core/pace.c */
     bool found_limit;     /* the link has been congested, so the rate now changes in small steps */
 };
 
+struct peer_lag {                       /* the round trips of heartbeats, in ns */
+    uint64_t replies, rtt_sum, rtt_min; /* of the current period */
+    uint64_t floor[2], floor_until;     /* the lowest RTT until that time, and in the time before */
+    uint64_t recent[4];                 /* the lag in the last periods with replies, newest first */
+    bool known;                         /* the last period had replies */
+};
+
+struct peer_record {
+    uint8_t score;            /* rises in each period in which the peer lags */
+    uint8_t strikes;          /* its recent failures and sicknesses */
+    uint8_t cause, lag_cause; /* enum sickness: of its probation, and of its score */
+    bool sick;
+    uint64_t struck_at, probation_until, decay_at;
+};
+
+struct peer_health { /* cluster/sickness.c */
+    struct peer_lag lag;
+    struct peer_record record;
+    uint64_t incarnation; /* at the last check */
+    uint64_t absent_at;   /* the last check that found the peer silent; 0: it has returned */
+    bool excused;         /* that absence is not the peer's fault */
+    bool stopped;         /* the peer has announced a shutdown since it last returned */
+    uint64_t pardoned_until;
+};
+
 struct peer {
     struct node *node;
     uint16_t id;
@@ -90,6 +115,7 @@ struct peer {
     struct peer_watch watch;
     struct peer_heartbeats heartbeats;
     struct peer_pace pace;
+    struct peer_health health;
     struct list with_output; /* in the node's list, if it has buffered frames or chunks */
     struct list forwarded;   /* requests sent on `out`, in order */
     struct list unlogged;    /* replies to its commands (router/leader_receipts.h) */

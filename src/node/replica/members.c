@@ -183,7 +183,7 @@ bool group_can_write(struct group *g)
     return g->leadership.dirty || paxos_can_propose(g->px, 0) || g->shard->batch.size > 0;
 }
 
-void group_hand_over_to_best(struct group *g)
+uint16_t group_best_successor(struct group *g)
 {
     uint16_t best = 0;
     int best_merit = -1;
@@ -191,7 +191,7 @@ void group_hand_over_to_best(struct group *g)
         uint16_t replica = g->config.member[i].replica;
         const struct peer *p = node_peer(g->node, g->config.member[i].node);
         const struct group_peer *gp = group_peer(g, g->config.member[i].node);
-        if (!peer_accepts_leadership(g->node, g->config.member[i].node) &&
+        if (!peer_can_lead(g->node, g->config.member[i].node) &&
             !disk_space_favours(g->node, g->config.member[i].node))
             continue;
         if (gp && gp->suspect) continue;
@@ -200,12 +200,20 @@ void group_hand_over_to_best(struct group *g)
             continue;
         uint64_t match = paxos_match(g->px, replica);
         int merit = match + SUCCESSOR_LAG_MAX < paxos_chosen(g->px) ? -1 : zone_merit(g, p->id);
+        if (p->report.probation.cause && MUTANT(probation_forbids_leading)) continue;
+        if (p->report.probation.cause) merit = p->report.probation.sick ? -3 : -2;
         if (!best || merit > best_merit ||
             (merit == best_merit && match > paxos_match(g->px, best))) {
             best = replica;
             best_merit = merit;
         }
     }
+    return best;
+}
+
+void group_hand_over_to_best(struct group *g)
+{
+    uint16_t best = group_best_successor(g);
     if (best) group_hand_over(g, best);
 }
 

@@ -271,6 +271,9 @@ struct group_peer *group_peer(struct group *g, uint16_t node);
 /* Makes the leader transfer its role to `replica`, once all writes that it has already executed are
  * proposed to the log. */
 void group_hand_over(struct group *g, uint16_t replica);
+/* Returns the replica that should take over from this leader, or 0 if none can. A node on probation
+ * is the last choice. */
+uint16_t group_best_successor(struct group *g);
 void group_hand_over_to_best(
     struct group *g); /* to the healthy, connected voter with the longest log */
 uint16_t group_preferred_leader(const struct group *g); /* the node that should lead; 0: any */

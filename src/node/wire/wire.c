@@ -277,6 +277,47 @@ bool wire_get_heartbeat_reply(struct bytes payload, struct lease_reply *a)
 
 #define REPORT_HAS_ENCRYPTION 8u    /* a flag: two more fields follow */
 #define REPORT_HAS_ATTEMPT    1024u /* a flag: one more field follows */
+#define REPORT_HAS_HEALTH     32u   /* a flag: the fields of put_health follow */
+
+static void put_probation(struct buf *out, const struct probation *p)
+{
+    buf_varint(out, p->cause);
+    if (!p->cause) return;
+    buf_varint(out, p->sick);
+    buf_varint(out, p->left_s);
+}
+
+static struct probation get_probation(struct reader *in)
+{
+    struct probation p = {.cause = (uint8_t)reader_bounded(in, SICKNESSES - 1)};
+    if (in->bad || !p.cause) return (struct probation){0};
+    p.sick = reader_bounded(in, 1);
+    p.left_s = (uint32_t)reader_bounded(in, UINT32_MAX);
+    return p;
+}
+
+static bool has_health(const struct wire_report *r)
+{
+    return r->load_lag_us || r->starved_us || r->pause_ms || r->probation.cause || r->verdict.cause;
+}
+
+static void put_health(struct buf *out, const struct wire_report *r)
+{
+    buf_varint(out, r->load_lag_us);
+    buf_varint(out, r->starved_us);
+    buf_varint(out, r->pause_ms);
+    put_probation(out, &r->probation);
+    put_probation(out, &r->verdict);
+}
+
+static void get_health(struct reader *in, struct wire_report *r)
+{
+    r->load_lag_us = reader_varint(in);
+    r->starved_us = reader_varint(in);
+    r->pause_ms = reader_bounded(in, UINT16_MAX);
+    r->probation = get_probation(in);
+    r->verdict = get_probation(in);
+}
 
 void wire_put_report(struct buf *out, const struct wire_report *r)
 {
@@ -284,6 +325,7 @@ void wire_put_report(struct buf *out, const struct wire_report *r)
     uint64_t unfit = r->disk_full + 2u * r->stopping + 4u * r->catching_up + 16u * r->stalled;
     if (r->settled_attempt) unfit += REPORT_HAS_ATTEMPT;
     if (r->master_key_id) unfit += REPORT_HAS_ENCRYPTION;
+    if (has_health(r)) unfit += REPORT_HAS_HEALTH;
     const uint64_t v[] = {
         r->leads,        r->keys,      r->disk_bytes, r->wal_bytes, r->disk_free_bytes,
         r->memory_bytes, r->ops_per_s, r->uptime_s,   r->uring,     r->epoch,
@@ -292,6 +334,7 @@ void wire_put_report(struct buf *out, const struct wire_report *r)
         r->wal_space,    unfit};
     for (size_t i = 0; i < COUNT_OF(v); i++) buf_varint(out, v[i]);
     if (r->settled_attempt) buf_varint(out, r->settled_attempt);
+    if (has_health(r)) put_health(out, r);
     if (!r->master_key_id) return;
     buf_u64(out, r->master_key_id);
     buf_varint(out, r->encrypted_ppm);
@@ -299,6 +342,7 @@ void wire_put_report(struct buf *out, const struct wire_report *r)
 
 void wire_get_report(struct reader *in, struct wire_report *r)
 {
+    *r = (struct wire_report){0};
     uint64_t *v[] = {&r->leads,           &r->keys,         &r->disk_bytes, &r->wal_bytes,
                      &r->disk_free_bytes, &r->memory_bytes, &r->ops_per_s,  &r->uptime_s};
     for (size_t i = 0; i < COUNT_OF(v); i++) *v[i] = reader_varint(in);
@@ -321,6 +365,7 @@ void wire_get_report(struct reader *in, struct wire_report *r)
     r->catching_up = unfit & 4;
     r->stalled = unfit & 16;
     r->settled_attempt = unfit & REPORT_HAS_ATTEMPT ? reader_varint(in) : 0;
+    if (unfit & REPORT_HAS_HEALTH) get_health(in, r);
     r->master_key_id = unfit & REPORT_HAS_ENCRYPTION ? reader_u64(in) : 0;
     r->encrypted_ppm = r->master_key_id ? reader_bounded(in, 1000000) : 0;
 }

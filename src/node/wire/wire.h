@@ -102,15 +102,35 @@ struct wire_heartbeat {
     uint16_t busy_ms; /* the sender may now be silent for this long (core/long_step.h); 0: no */
 };
 
+enum sickness {
+    SICKNESS_NONE,
+    SICKNESS_DISK,
+    SICKNESS_NETWORK,
+    SICKNESS_CPU,
+    SICKNESS_FLAPPING,
+    SICKNESSES
+};
+
+/* A time in which a node leads only if no other can (cluster/sickness.h). All zeros means none. */
+struct probation {
+    uint8_t cause; /* enum sickness */
+    bool sick;     /* the symptoms continue, so the time does not run yet */
+    uint32_t left_s;
+};
+
 /* A node's overall status, which it sends to the other nodes at the start of each periodic status
  * message (STATE frame), before the entries for its replicas. `synod status` and the health checks
  * use it. */
 struct wire_report {
     uint64_t leads, keys, disk_bytes, wal_bytes, disk_free_bytes, memory_bytes, ops_per_s, uptime_s;
     bool uring;
-    /* Reasons why the sending node declines to lead replication groups: its write-ahead log device
-     * is slow, it reaches fewer nodes than others do, its disk is full, or it is shutting down. */
-    bool slow_wal, partitioned, disk_full, stopping;
+    struct probation probation;                 /* of the sender */
+    struct probation verdict;                   /* of the sender on the receiver */
+    uint64_t load_lag_us, starved_us, pause_ms; /* as in struct pauses */
+    bool slow_wal; /* its WAL writes take far longer than those of other nodes */
+    /* Reasons why the sending node declines to lead replication groups: it reaches fewer nodes than
+     * others do, its disk is full, or it is shutting down. */
+    bool partitioned, disk_full, stopping;
     bool stalled;      /* another such reason: a WAL write hangs, so it sends no heartbeats */
     uint8_t wal_space; /* enum wal_space_state; unlike disk_full, it changes without delay */
     bool catching_up;  /* it fails stop_check_caught_up */

@@ -363,6 +363,8 @@ static void map_target(struct view *v, const struct cmd_args *a, struct reply *o
     reply_ok(out);
 }
 
+/* MAP LEADER group node, and the operator's GROUP TRANSFER. The latter also rewrites the node's
+ * row, which ends its probation (node/cluster/map_sync.c). */
 static void map_leader(struct view *v, const struct cmd_args *a, struct reply *out)
 {
     struct map_change c;
@@ -380,7 +382,11 @@ static void map_leader(struct view *v, const struct cmd_args *a, struct reply *o
         return;
     }
     if (!zones_check_leader(&c, &g, (uint16_t)node)) return;
-    if (g.leader != node) {
+    struct ring_node target;
+    bool by_operator = arg_is(a, 2, "transfer");
+    if (by_operator && !map_get_node(&c, node, &target)) return;
+    if (by_operator) map_put_node(&c, &target);
+    if (g.leader != node || by_operator) {
         g.leader = (uint16_t)node;
         map_put_group(&c, &g);
         map_change_end(&c);

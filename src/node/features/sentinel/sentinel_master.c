@@ -15,7 +15,7 @@
 
 enum fitness {
     UNFIT,       /* unreachable, shutting down, a witness, or a lane other than lane 0 */
-    LAST_RESORT, /* serves clients, but is being drained or reaches only some of the nodes */
+    LAST_RESORT, /* serves clients, but is draining, partitioned or sick */
     FIT
 };
 
@@ -25,6 +25,7 @@ static struct wire_report report_of(const struct node *n, uint16_t id)
     if (id != n->identity.node) return node_peer(n, id)->report;
     return (struct wire_report){.leads = n->transport.reported_leads,
                                 .partitioned = n->cluster.health.partitioned.unhealthy,
+                                .probation = n->cluster.health.probation,
                                 .stopping = n->frontend.shutdown.stopping,
                                 .reach = n->cluster.health.reach};
 }
@@ -36,7 +37,8 @@ static enum fitness fitness_of(struct node *n, uint16_t id)
         return UNFIT;
     struct wire_report report = report_of(n, id);
     if (report.stopping) return UNFIT;
-    return row->state == RING_NODE_SERVING && !report.partitioned ? FIT : LAST_RESORT;
+    bool healthy = !report.partitioned && !report.probation.sick;
+    return row->state == RING_NODE_SERVING && healthy ? FIT : LAST_RESORT;
 }
 
 static uint8_t preference_of(const struct node *n, uint16_t id)

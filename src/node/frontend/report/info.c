@@ -403,6 +403,8 @@ static void info_cluster(struct node *n, struct buf *out)
     buf_printf(out, "cluster_nodes_unreachable:%u\r\ncluster_groups_without_leader:%u\r\n",
                unreachable, cluster_leaderless_groups(n));
     buf_printf(out, "cluster_health:%s\r\n", verdict_cluster_state(n));
+    buf_printf(out, "probation_seconds:%u\r\nelection_patience_ms:%u\r\n",
+               n->cluster.health.probation.left_s, n->cluster.health.pauses.patience_ms);
 }
 
 static void info_keyspace(struct node *n, struct buf *out)

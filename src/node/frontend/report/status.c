@@ -3,6 +3,7 @@
 #include "node/core/hosts.h"
 #include "base/mem.h"
 #include "node/core/feature.h"
+#include "node/cluster/sickness.h"
 #include "node/cluster/stop_check.h"
 #include "node/cluster/zones.h"
 #include "node/coordinator/txn_coordinator.h"
@@ -32,6 +33,10 @@ void status_report(struct node *n, struct wire_report *r)
     r->epoch = n->cluster.map.known ? n->ring.epoch : 0;
     r->write_us = n->cluster.health.write_us;
     r->slow_wal = n->cluster.health.slow_wal.unhealthy;
+    r->probation = n->cluster.health.probation;
+    r->load_lag_us = n->cluster.health.pauses.load_lag_us;
+    r->starved_us = n->cluster.health.pauses.starved_us;
+    r->pause_ms = n->cluster.health.pauses.pause_ms;
     r->stalled = n->cluster.health.stalled.unhealthy;
     r->partitioned = n->cluster.health.partitioned.unhealthy;
     r->disk_full = n->cluster.health.disk_full.unhealthy;
@@ -115,6 +120,10 @@ static json_t *node_json(struct node *n, uint16_t id, const char *problem)
         (json_int_t)r->tasks, "snapshot_pins", (json_int_t)r->pins, "io",
         r->uring ? "io_uring" : "epoll");
     if (problem) json_object_set_new(j, "problem", json_string(problem));
+    if (r->probation.cause && node_is_up(n, id)) {
+        json_object_set_new(j, "probation", json_string(sickness_name(r->probation.cause)));
+        json_object_set_new(j, "probation_s", json_integer(r->probation.left_s));
+    }
     if (p && peer_rejection(p)) json_object_set_new(j, "rejection", json_string(peer_rejection(p)));
     if (node_replacement(n, id))
         json_object_set_new(j, "replaced_by", json_integer(node_replacement(n, id)));
@@ -319,6 +328,9 @@ void status_json(struct node *n, struct buf *out)
                         json_integer((json_int_t)retention_absence_limit_ms(n)));
     json_object_set_new(json_object_get(whole, "cluster"), "layout", layout_json(n));
     json_object_set_new(json_object_get(whole, "cluster"), "zones", zones);
+    if (n->cluster.health.pauses.patience_ms)
+        json_object_set_new(json_object_get(whole, "cluster"), "election_patience_ms",
+                            json_integer(n->cluster.health.pauses.patience_ms));
     if (follow_local_epoch(n) % 2)
         json_object_set_new(json_object_get(whole, "cluster"), "following", json_true());
     FEATURE_FOR_EACH (n, f)

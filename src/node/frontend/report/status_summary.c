@@ -66,6 +66,8 @@ json_t *status_summary(const json_t *status)
     put_nodes(nodes, "down", "unreachable", &problems);
     put_nodes(nodes, "stalled", "blocked by a stalled disk", &problems);
     put_nodes(nodes, "slow", "slow to write to disk", &problems);
+    put_nodes(nodes, "lagging", "losing or delaying packets", &problems);
+    put_nodes(nodes, "starved", "short of CPU time", &problems);
     put_nodes(nodes, "full", "out of disk space", &problems);
     put_nodes(nodes, "partitioned", "partitioned", &problems);
     size_t alive = 0;
@@ -90,6 +92,9 @@ json_t *status_summary(const json_t *status)
     put_nodes(nodes, "dead", "dead and no longer needed", &text);
     if (depends_on_a_zone(cluster) && !field_is(cluster, "state", "failing"))
         buf_printf(&text, "; the cluster would not survive the loss of a zone");
+    if (json_object_get(cluster, "election_patience_ms"))
+        buf_printf(&text,
+                   "; elections wait longer, because most nodes lack CPU time or their disks hang");
     buf_u8(&text, '.');
     json_t *sentence = json_stringn((const char *)text.data, text.size);
     buf_deinit(&text), buf_deinit(&problems);

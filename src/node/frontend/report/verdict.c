@@ -1,6 +1,7 @@
 #include "node/frontend/report/verdict.h"
 #include "base/array.h"
 #include "node/cluster/cluster.h"
+#include "node/cluster/sickness.h"
 #include "node/frontend/frontend.h"
 #include "node/frontend/report/zone_status.h"
 
@@ -24,6 +25,8 @@ const char *verdict_node_problem(struct node *n, uint16_t id, struct node_set mi
     if (!node_is_reachable(n, id)) return node_set_has(missing, id) ? "down" : NULL;
     if (node_disk_is_full(n, id)) return "full";
     if (here ? h->slow_wal.unhealthy : p->report.slow_wal) return "slow";
+    const struct probation *probation = here ? &h->probation : &p->report.probation;
+    if (probation->sick) return sickness_name(probation->cause);
     return (here ? h->partitioned.unhealthy : p->report.partitioned) ? "partitioned" : NULL;
 }
 
