@@ -251,6 +251,8 @@ static void draw_knobs(struct sim *s)
     c->timing.heartbeat_ms = (uint32_t)(beat / PICK(s, 4, 8, 10));
     c->timing.drift_ppm = (uint32_t)PICK(s, 5000, 5000, 20000, 100000);
     c->timing.campaigns_max = (uint32_t)PICK(s, 0, 1, 2);
+    /* The longest probation must end while the cluster converges. */
+    c->timing.probation_ms = 100u << hash_mix(s->options.seed ^ 0x7369636b) % 3;
     c->jobs.slots = 2;
     if (sim_has(s, SIM_WITH_SEARCH)) {
         c->search_revival_ms = (uint32_t)PICK(s, 50, 500, 2000);

@@ -160,7 +160,7 @@ struct sim_options {
     X(flushall_with_backup) X(flushall_with_snapshots) X(flushall_with_jobs)                       \
     X(flushall_with_eviction)                                                                      \
     /* bursts of connection resets on one link, and long pauses with a restart of another node */  \
-    X(reset_storm) X(frozen_node)                                                                  \
+    X(reset_storm) X(frozen_node) X(sick_leader) X(sick_leader_noticed)                            \
     /* rolling upgrades that raised the cluster version */                                         \
     X(upgrades)                                                                                    \
     /* starts of nodes with encryption; restarts that turned it on, or changed the master key */   \

@@ -93,24 +93,6 @@ bool majority_lacks_any_group(struct sim *s, struct node_set hosts)
     return false;
 }
 
-/* A leader that is slow but reachable keeps its role, and its group is then as slow as it is. */
-static bool has_degraded_leader(struct sim *s, struct node_set hosts, uint32_t group)
-{
-    struct node_group_view v;
-    for (uint32_t i = 0; i < s->nodes; i++) {
-        if (node_set_has(hosts, i) || !view_on(s, i, group, &v) || !v.is_leader) continue;
-        if (node_is_degraded(s, &s->member[i])) return true;
-        for (uint32_t j = 0; j < s->nodes; j++)
-            if (j != i && (link_is_degraded(s, i, j) || link_is_degraded(s, j, i))) return true;
-    }
-    return false;
-}
-
-static bool group_must_serve(struct sim *s, struct node_set hosts, uint32_t group)
-{
-    return majority_holds_group(s, hosts, group) && !has_degraded_leader(s, hosts, group);
-}
-
 /* Returns true if, for any node, the group is being absorbed by its neighbour. */
 static bool is_merging(struct sim *s, uint32_t group)
 {
@@ -140,8 +122,8 @@ static bool owns_slot(struct sim *s, uint32_t group, uint16_t slot)
 bool majority_must_serve(struct sim *s, struct node_set hosts, uint16_t slot)
 {
     for (uint32_t g = 0; g < s->groups; g++) {
-        if (!owns_slot(s, g, slot) || !group_must_serve(s, hosts, g)) continue;
-        return !is_merging(s, g) || group_must_serve(s, hosts, sim_group_find(s, 0));
+        if (!owns_slot(s, g, slot) || !majority_holds_group(s, hosts, g)) continue;
+        return !is_merging(s, g) || majority_holds_group(s, hosts, sim_group_find(s, 0));
     }
     return false;
 }

@@ -160,7 +160,7 @@ static bool is_paused(const struct group *g)
 }
 
 /* Returns true if one of these nodes extends the lease of a silent peer, which may only be busy
- * with a job's large result (paxos/lease_patience.h). */
+ * with a job's large result, or as slow as most nodes are (paxos/lease_patience.h). */
 static bool excuses_silence(const struct sim *s, struct node_set hosts)
 {
     for (uint32_t i = 0; i < s->nodes; i++) {
@@ -276,6 +276,15 @@ static void check_readiness(struct sim *s)
     }
 }
 
+/* Neither load nor distance is a sickness. */
+static void check_probations(struct sim *s)
+{
+    for (const struct member *m = s->member; m < s->member + s->initial_nodes; m++)
+        if (sim_expects_health(s, m->host, world_now(s->w)) && m->state == MEMBER_UP &&
+            m->node->cluster.health.probation.sick)
+            sim_fail(s, SIM_LIVENESS, "node %u is sick in a run without faults", m->host + 1);
+}
+
 static void sample(void *ctx)
 {
     struct progress *p = ctx;
@@ -288,6 +297,7 @@ static void sample(void *ctx)
     }
     check_readiness(s);
     failover_sample(s);
+    check_probations(s);
     promptness_sample(&p->promptness, s);
     if (!majority_sees_fault(s)) p->faultless_at = world_now(s->w);
     for (enum probe_kind kind = 0; kind < p->pool.count; kind++) {

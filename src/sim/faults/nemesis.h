@@ -98,8 +98,9 @@ struct batch_aim {
 
 /* An outage during which no other fault begins (outage.c). */
 struct lasting_outage {
-    bool armed;  /* it begins when a batch of transactions commits */
-    bool active; /* it is armed or has begun */
+    uint64_t unnoticed_ns; /* for how long a sick leader has escaped probation */
+    bool armed;            /* it begins when a batch of transactions commits */
+    bool active;           /* it is armed or has begun */
 };
 
 struct nemesis {
@@ -184,6 +185,8 @@ void inject_cores_change(struct nemesis *n);
 /* ---- An outage that outlasts the bound of the progress check (outage.c) ---- */
 /* Schedules the outage in some of the seeds. Call it when the fault phase begins. */
 void outage_schedule(struct nemesis *n, uint64_t phase_ns);
+/* Makes a leader sick until the lasting outage ends. Returns false if there is no leader. */
+bool sick_leader_begin(struct nemesis *n);
 /* Call after each event loop iteration of a running node. */
 void outage_after_iteration(struct nemesis *n, uint32_t host);
 

@@ -117,13 +117,23 @@ static void outage_arm(struct task *t)
     nemesis_after(t->n, AIM_TIMEOUT, aim_times_out, 0, 0, 0);
 }
 
-/* The outage is more frequent with five nodes, because groups then have different majorities. */
+static void sickness_begins(struct task *t)
+{
+    struct nemesis *n = t->n;
+    if (n->s->faults_ended || n->s->growing || !sick_leader_begin(n)) return;
+    n->outage = (struct lasting_outage){.active = true};
+    nemesis_after(n, progress_bound_ns(n->s) + OVERTIME, outage_ends, 0, 0, 0);
+}
+
+/* The outage is more frequent with five nodes, because groups then have different majorities.
+ * Some of the other runs get a sick leader instead. */
 void outage_schedule(struct nemesis *n, uint64_t phase_ns)
 {
     const struct sim *s = n->s;
     uint64_t roll = hash_mix(s->options.seed ^ 0x6f7574616765);
     uint64_t needed = AIM_TIMEOUT + progress_bound_ns(s) + OVERTIME;
     uint64_t one_in = s->initial_nodes < 5 ? 6 : s->options.mode == SIM_GENERAL ? 1 : 2;
-    if (s->nodes < 3 || roll % one_in || phase_ns < needed + SECOND) return;
-    nemesis_after(n, phase_ns - needed, outage_arm, 0, 0, 0);
+    bool cuts = roll % one_in == 0, sickens = (roll >> 32) % 6 == 0;
+    if (s->nodes < 3 || !(cuts || sickens) || phase_ns < needed + SECOND) return;
+    nemesis_after(n, phase_ns - needed, cuts ? outage_arm : sickness_begins, 0, 0, 0);
 }

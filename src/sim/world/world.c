@@ -194,7 +194,9 @@ static void io_wake_sim(struct io *io)
 
 static void io_loop_stats_sim(struct io *io, struct io_loop_stats *out)
 {
-    if (out) out->cpu_ns = out->busy_ns = host_of(io)->cpu_ns;
+    if (!out) return;
+    out->cpu_ns = host_of(io)->cpu_ns;
+    out->busy_ns = host_of(io)->busy_ns;
 }
 
 const struct io_ops world_ops = {
@@ -306,7 +308,8 @@ static void host_iteration(void *ctx)
         disk_start(h);
         h->busy_until =
             w->now + h->skew + ITERATION_COST_MIN + prng_below(&w->random, h->cpu.iteration_ns);
-        h->cpu_ns += h->busy_until - w->now;
+        h->busy_ns += h->busy_until - w->now;
+        h->cpu_ns += h->busy_until - w->now - h->skew;
     }
     uint64_t end = w->now + h->skew;
     h->depth--;
