@@ -25,6 +25,57 @@ groups:
           description: >-
             A majority of the group's replicas is down or partitioned. Run `synod status` to find
             those nodes and bring them back. If their disks are lost, see docs/how-to/recover.md.
+      - alert: SynodNodeOnProbation
+        expr: synod_probation_seconds > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: >-
+            {{ $labels.instance }} is clearly worse than the other nodes, and has given up its
+            leaderships.
+          description: >-
+            Its disk, network or CPU is slow, or it keeps failing. Run `synod doctor` for the cause.
+      - alert: SynodNodesStarved
+        expr: max(synod_election_patience_seconds) > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: >-
+            Most nodes keep pausing, so election timeouts have grown.
+          description: >-
+            The hosts lack CPU time, or their disks hang. Look for CPU limits, steal time and
+            swapping.
+      - alert: SynodElectionsFrequent
+        # A rolling restart changes each leader about twice.
+        expr: sum(increase(synod_elections_won_total[10m])) / max(synod_groups) > 5
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: >-
+            The average group has changed its leader more than five times in 10 minutes.
+          description: >-
+            Each change pauses writes. Run `synod doctor` and `synod history` to find the failing
+            node.
+      - alert: SynodLatencyHigh
+        # The durations of whole commands would include the waits of blocking commands.
+        expr: histogram_quantile(0.99, rate(synod_stage_duration_seconds_bucket{stage=~"queue|peers"}[5m])) > 0.25
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: >-
+            On {{ $labels.instance }}, the stage {{ $labels.stage }} takes more than 250 ms for 1%
+            of the commands.
+          description: >-
+            Run `synod doctor`, and `synod explain` with a slow command.
+      - alert: SynodErrorRateHigh
+        expr: rate(synod_error_replies_total[5m]) > 1 and rate(synod_error_replies_total[5m]) > 0.05 * rate(redis_commands_processed_total[5m])
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: >-
+            More than 5% of the commands on {{ $labels.instance }} get an error.
+          description: >-
+            `INFO errorstats` on that node counts the errors by their code.
       - alert: SynodZoneLossNotSurvived
         # max() ignores a single partitioned node. A cluster in one zone never raises this alert.
         expr: max(synod_zone_loss_survived and synod_zones > 1) == 0

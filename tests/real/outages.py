@@ -5,6 +5,7 @@ real Prometheus that evaluates deploy/alerts.yml while the test provokes each ru
 Usage: outages.py SYNOD [--clock LIBRARY] [--long]
 """
 import datetime
+import itertools
 import json
 import os
 import pathlib
@@ -14,6 +15,7 @@ import signal
 import struct
 import subprocess
 import sys
+import time
 import urllib.error
 import urllib.request
 
@@ -208,6 +210,28 @@ def the_alerts_about_disks_fire(env):
     prometheus.expect_fires("SynodDiskFillsUp", lambda: take(20 << 20))
     prometheus.expect_fires("SynodDiskSlow", lambda: restart(n, "--fault", "dsync-delay-ms=100"))
     prometheus.expect_fires("SynodDiskFull", lambda: take(shutil.disk_usage(small).free - (1 << 20)), write)
+
+
+@long_scenario
+def the_alerts_about_sick_nodes_elections_latency_and_errors_fire(env):
+    c = with_http(env.cluster(groups=1, log_mib=8)).up()
+    n, turns = c.nodes[0], itertools.cycle(c.nodes)
+    prometheus = Prometheus(env, c.nodes)
+
+    def pause(node):
+        node.pause()
+        time.sleep(0.6)
+        node.resume()
+
+    def transfer():
+        n.do("SYNOD", "GROUP", "TRANSFER", 0, next(turns).number)
+        time.sleep(1)
+    prometheus.expect_fires("SynodErrorRateHigh", lambda: None, lambda: [n.do("INCRBY", "a", "x") for _ in range(20)])
+    prometheus.expect_fires("SynodElectionsFrequent", lambda: None, transfer)
+    prometheus.expect_fires("SynodNodeOnProbation", lambda: None, lambda: (pause(n), time.sleep(1)))
+    prometheus.expect_fires("SynodNodesStarved", lambda: None, lambda: pause(next(turns)))
+    prometheus.expect_fires("SynodLatencyHigh", lambda: [restart(m, "--fault", "dsync-delay-ms=300") for m in c.nodes],
+                            lambda: [n.do("SET", "a", 1) for _ in range(5)])
 
 
 @long_scenario
