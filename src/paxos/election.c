@@ -138,7 +138,7 @@ static uint64_t retry_delay(struct step_ctx *t)
 static uint64_t campaign_end(const struct paxos *px, uint64_t now)
 {
     uint64_t rtt = px->attempts != 1 ? distance_farthest_rtt(px, now) : paxos_quorum_rtt(px, now);
-    return px->candidate_until + 2 * rtt;
+    return px->candidate_until + 2 * rtt + px->opt.leases->slowness_ns;
 }
 
 /* Sends RESIGNED to all members. Only a leader that is stepping down reports its chosen position.
@@ -521,7 +521,7 @@ void election_on_prepare(struct step_ctx *t, const struct paxos_message *m)
         uint64_t rtt = distance_rtt(px, m->from) + paxos_quorum_rtt(px, t->now);
         if (px->role != PAXOS_FOLLOWER) election_step_down(t, announce);
         election_promise(t, m->ballot);
-        election_leaderless(t, px->opt.election_timeout_ns + rtt +
+        election_leaderless(t, px->opt.election_timeout_ns + rtt + px->opt.leases->slowness_ns +
                                    paxos_random(t, px->opt.election_timeout_ns));
         promise_send(t, m);
     }
@@ -534,7 +534,7 @@ static uint64_t transfer_end(const struct step_ctx *t)
 {
     const struct paxos *px = t->px;
     return t->now + px->opt.election_timeout_ns + 2 * distance_rtt(px, px->transfer.to) +
-           paxos_quorum_rtt(px, t->now);
+           paxos_quorum_rtt(px, t->now) + px->opt.leases->slowness_ns;
 }
 
 /* Starts a leadership transfer. The leader waits until all its entries are chosen and the target

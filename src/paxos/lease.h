@@ -67,6 +67,9 @@ struct lease_table {
     uint64_t duration;         /* lease duration in ns (L in the rules) */
     uint32_t drift_ppm;        /* maximum clock drift in parts per million; 5000 is 0.5 % */
     uint64_t no_promise_until; /* end of the wait after a restart (L4) */
+    /* The caller may set this while a majority is slow. It is added to the timeouts of campaigns
+     * and transfers, and never to a lease. */
+    uint64_t slowness_ns;
     bool released; /* reserved: this node sends no heartbeats (disk or event loop stuck) */
     struct lease_peer peer[NODE_POSITIONS + 1]; /* by position; see lease_peer_of */
 };

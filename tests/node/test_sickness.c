@@ -308,6 +308,20 @@ TEST(election_timeouts_grow_while_all_nodes_pause_and_shrink_afterwards)
     cluster_deinit(&c);
 }
 
+TEST(a_leader_is_elected_although_a_vote_takes_longer_than_the_election_timeout)
+{
+    for (uint32_t slow = 1; slow <= 3; slow++) {
+        struct cluster c;
+        start(&c, 3);
+        for (uint32_t i = 0; i < slow; i++) world_disk(c.w, i)->write_ns = 300 * MILLISECOND;
+        cluster_run(&c, 4000);
+        cluster_kill(&c, 2);
+        cluster_run(&c, 6000);
+        assert_int_equal(led_by(&c, 0) + led_by(&c, 1), GROUPS);
+        cluster_deinit(&c);
+    }
+}
+
 TEST(one_pausing_node_lengthens_no_timeout)
 {
     struct cluster c;

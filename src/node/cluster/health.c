@@ -39,6 +39,7 @@
 #define FULL_AFTER               (500 * MS)
 #define FULL_CLEARS_AFTER        (10000 * MS)
 #define CLOCK_AFTER              (5000 * MS)
+#define ELECTION_WRITES_MAX      (2000 * MS)
 #define CHECK_EVERY              (100 * MS)
 
 /* Returns the mean WAL write latency in microseconds since the last call, or the age of the write
@@ -103,6 +104,27 @@ static void check_wal_latency(struct node *n)
             (unsigned long long)h->write_us, (unsigned long long)others);
     else
         node_log_event(n, LOG_LEVEL_INFO, "disk", "this node's WAL write latency is normal again");
+}
+
+/* Returns the time that slow disks add to an election, or 0 if a reachable majority of the hosts
+ * has fast ones. The candidate and a voter write in turn, and each may wait for an earlier write.
+ */
+static uint64_t election_writes_ns(struct node *n)
+{
+    uint64_t all = 0, fast = 0, slowest_ns = 0;
+    NODE_FOR_EACH (n, i) {
+        if (!node_is_member(n, i)) continue;
+        all += hosts_weight(n, i);
+        if (!node_is_reachable(n, i)) continue;
+        const struct peer *p = node_peer(n, i);
+        uint64_t ns = 4 * 1000 * (p ? p->report.write_us : n->cluster.health.write_us);
+        if (ns < n->config.timing.election_ms * MS / 2)
+            fast += hosts_weight(n, i);
+        else if (ns > slowest_ns)
+            slowest_ns = ns;
+    }
+    if (2 * fast > all || MUTANT(elections_ignore_slow_disks)) return 0;
+    return slowest_ns < ELECTION_WRITES_MAX ? slowest_ns : ELECTION_WRITES_MAX;
 }
 
 /* The peers suspect this node one election timeout after its last heartbeat. A write also looks old
@@ -244,6 +266,7 @@ void health_tick(struct node *n)
     check_disk_space(n);
     save_unset_clock(n);
     pauses_check(n);
+    n->leases.slowness_ns = h->pauses.patience_ms * MS / 2 + election_writes_ns(n);
     sickness_check(n);
     bool unhealthy = h->probation.cause || h->stalled.unhealthy || h->partitioned.unhealthy ||
                      h->disk_full.unhealthy;
