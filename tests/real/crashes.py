@@ -96,6 +96,16 @@ def a_read_that_crashes_its_leader_is_not_sent_to_the_next_one(env):
 
 
 @scenario(backends=("epoll",), real_timers=True)
+def a_pipeline_of_writes_that_crash_their_leader_ends_only_one_node(env):
+    c = cluster_with(env, "segfault:append", nodes=3)
+    with stable_follower(c).conn() as k:
+        replies = k.pipeline([("APPEND", "a", "x")] * 3)
+        expect("the node crashed" in replies[0] and all(r.startswith("TRYAGAIN") for r in replies[1:]), replies)
+        expect(k.do("INCR", "a") == 2)
+    until(20, "exactly one node has ended", lambda: sum(n.alive() for n in c.nodes) == 2)
+
+
+@scenario(backends=("epoll",), real_timers=True)
 def a_read_that_crashes_a_follower_gets_an_error_behind_the_earlier_replies(env):
     c = cluster_with(env, "segfault:strlen", nodes=3)
     follower = stable_follower(c)

@@ -42,9 +42,6 @@ static const struct row {
     [FAILURE_INTERNAL] = REFUSED(ERR,
         "internal error: a command failed an assertion, which is a bug in synod; nothing was "
         "changed; the log of the node that ran it has details"),
-    [FAILURE_CRASHED] = REFUSED(ERR,
-        "internal error: the node crashed while it ran this command, which is a bug in synod; "
-        "nothing was changed; do not send it again"),
     [FAILURE_NOAUTH] = REFUSED(NOAUTH, NULL),
     [FAILURE_NOPERM] = REFUSED(NOPERM, NULL),
     [FAILURE_SCRIPT_NOPERM] = REFUSED(ERR, NULL),
@@ -114,6 +111,9 @@ static const struct row {
         "overloaded: too many transactions are waiting for the same keys" NOT_EXECUTED
         " after a pause"),
     [FAILURE_NO_TURN] = DROPPED(TRYAGAIN, TEXT_TIMEOUT_LONG),
+    [FAILURE_CRASHED] = DROPPED(ERR,
+        "internal error: the node crashed while it ran this command, which is a bug in synod; "
+        "nothing was changed; do not send it again"),
     [FAILURE_NO_LEADER] = DROPPED_IN_WAIT(CLUSTERDOWN,
         "no leader could be reached for the keys of this command within 10 s; nothing was changed"),
     [FAILURE_LEADER_CHANGED] = DROPPED_IN_WAIT(TRYAGAIN,

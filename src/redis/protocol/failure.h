@@ -72,7 +72,6 @@ enum __attribute__((packed)) failure {
     FAILURE_SCRIPTING_DISABLED,
     FAILURE_MAX_CLIENTS,
     FAILURE_INTERNAL,
-    FAILURE_CRASHED,
     FAILURE_NOAUTH,        /* general */
     FAILURE_NOPERM,        /* general */
     FAILURE_SCRIPT_NOPERM, /* general: the same for redis.call, with the code that Redis uses */
@@ -109,6 +108,7 @@ enum __attribute__((packed)) failure {
     FAILURE_OVERTAKEN,
     FAILURE_CONTENDED,
     FAILURE_NO_TURN,
+    FAILURE_CRASHED, /* it halts its pipeline, whose next write might crash the next leader */
     FAILURE_NO_LEADER,
     FAILURE_LEADER_CHANGED,
     FAILURE_POP_ABANDONED,
