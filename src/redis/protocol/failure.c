@@ -150,7 +150,9 @@ static const struct row {
     [FAILURE_TIMEOUT_WRITE] = UNKNOWN_IN_WAIT(TEXT_TIMED_OUT MAY_HAVE_RUN),
     [FAILURE_COMMIT_LEADER_LOST] = UNKNOWN(TEXT_LEADER_LOST),
     [FAILURE_COMMIT_TIMEOUT] = UNKNOWN(TEXT_TIMED_OUT MAY_HAVE_RUN),
-    [FAILURE_REPLY_LOST] = UNKNOWN("the command was executed, but its reply was too large to " "survive the loss of the leader; do not send it again"),
+    [FAILURE_REPLY_LOST] = UNKNOWN(
+        "the command was executed, but its reply was too large to survive the loss of the leader; "
+        "do not send it again"),
     [FAILURE_PARTLY_DONE] = UNKNOWN("the command has done only a part of its work; send it again"),
 };
 
