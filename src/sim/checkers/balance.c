@@ -57,6 +57,17 @@ static bool should_move(const struct balance *b, uint32_t g, uint32_t from, uint
            4 * (b->node_bytes[from] - bytes) >= 5 * (b->node_bytes[to] + bytes);
 }
 
+/* The planner counts no group as heavier than a node's share ("Weight" in ring/placement.h), so it
+ * promises nothing about the bytes of a node that holds such a group. */
+static bool holds_heavy_group(const struct sim *s, const struct balance *b, uint32_t host)
+{
+    for (uint32_t g = 0; g < s->groups; g++)
+        if (node_set_has(b->holders[g], host) &&
+            b->group_bytes[g] * (uint64_t)node_set_count(b->members) > b->sum)
+            return true;
+    return false;
+}
+
 /* Returns true if the machine of `to` has a replica of the group besides that on `from`. */
 static bool crowds_machine(const struct sim *s, uint32_t g, uint32_t from, uint32_t to)
 {
@@ -78,6 +89,7 @@ bool members_are_balanced(struct sim *s, char *why, size_t size)
         HOST_SET_FOR_EACH (from, &b.holders[g])
             for (uint32_t to = 0; to < s->nodes; to++) {
                 if (!should_move(&b, g, from, to) || crowds_machine(s, g, from, to)) continue;
+                if (holds_heavy_group(s, &b, from)) continue;
                 snprintf(why, size,
                          "node %u has %" PRIu64 " bytes and node %u has %" PRIu64
                          ", but group %u with %" PRIu64 " does not move",
