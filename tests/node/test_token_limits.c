@@ -161,6 +161,17 @@ TEST(the_default_limit_follows_the_smallest_disk_and_maxmemory)
     fixture_deinit(&t);
 }
 
+TEST(a_disk_that_is_full_from_the_start_does_not_lower_the_default_limit)
+{
+    struct fixture t;
+    fixture_init(&t, 3, 1);
+    for (uint32_t i = 0; i < 3; i++) world_disk(t.c.w, i)->capacity = 1600u << 20;
+    world_disk(t.c.w, 2)->taken = (uint64_t)io_disk_free_bytes(world_io(t.c.w, 2)) - (8u << 20);
+    restart_all(&t);
+    assert_in_range(info(&t, "token_bytes_max:") >> 20, 195, 205);
+    fixture_deinit(&t);
+}
+
 static void expect_deletes_to_work(struct fixture *t)
 {
     EXPECT(t, "$1\r\nx", "IDEMPOTENT pop LPOP list");

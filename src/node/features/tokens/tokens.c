@@ -15,6 +15,7 @@
 #include <jansson.h>
 
 #define DISK_DIVISOR        8          /* the default limit is this part of the smallest disk */
+#define DISK_SHARE_MIN      (4 << 20)  /* disks do not lower the default below this */
 #define MAXMEMORY_BYTES_MIN (64 << 20) /* maxmemory does not lower the default below this */
 #define USER_DIVISOR        4          /* a user's default limit is this part of the total */
 /* Replies are dropped from this part below a limit, and deletes may exceed it by as much. */
@@ -118,18 +119,22 @@ static void measure_disks(struct tokens *t)
         if (node_peer(n, id)) note_disk(t, id, &node_peer(n, id)->report);
 }
 
+/* A disk that other programs have filled since before the start seems tiny. It does not count,
+ * because one such disk would otherwise stop the tokens of a healthy majority. */
 static int64_t default_bytes_max(const struct tokens *t)
 {
     struct node *n = t->node;
     int64_t most = setting_number(n, SETTING_MAXMEMORY);
     most = !most ? BYTES_MAX : most > MAXMEMORY_BYTES_MIN ? most : MAXMEMORY_BYTES_MIN;
+    bool has_disk = false;
     NODE_FOR_EACH (n, id) {
         const struct disk_size *d = &t->disk[node_position(id)];
         int64_t share = d->node == id ? (int64_t)(d->bytes / DISK_DIVISOR) : 0;
-        if (share && share < most && node_is_member(n, id) && !node_row(n, id)->witness)
-            most = share;
+        if (share < DISK_SHARE_MIN || !node_is_member(n, id) || node_row(n, id)->witness) continue;
+        has_disk = true;
+        if (share < most) most = share;
     }
-    return most;
+    return has_disk ? most : DISK_SHARE_MIN;
 }
 
 static void update_limits(struct tokens *t)
