@@ -422,6 +422,28 @@ TEST(a_deposed_leader_keeps_a_read_if_the_write_behind_it_is_applied)
     cluster_deinit(&f.c);
 }
 
+/* The write spends part of its deadline without a leader, and the rest behind a lock. */
+TEST(a_resent_write_that_waits_until_its_deadline_is_known_not_to_have_run)
+{
+    for (uint32_t outage_ms = 3000; outage_ms <= 9000; outage_ms += 6000) {
+        struct fixture f;
+        set_up(&f, 3, 1);
+        struct client *holder = client_open(&f.c, f.leader);
+        cluster_isolate(&f.c, f.origin, true);
+        client_sendf(f.k, "INCR b");
+        cluster_run(&f.c, outage_ms);
+        client_check(holder, "BEGIN", "+OK\r\n");
+        client_check(holder, "SET b 5", "+OK\r\n");
+        cluster_isolate(&f.c, f.origin, false);
+        for (uint32_t ms = outage_ms; ms < 12000; ms += 500) {
+            cluster_run(&f.c, 500);
+            client_check(holder, "SET b 5", "+OK\r\n");
+        }
+        expect_prefix(f.k, "-TRYAGAIN");
+        cluster_deinit(&f.c);
+    }
+}
+
 /* ---- messages and caches ---- */
 
 TEST(a_transaction_that_only_publishes_is_not_repeated)

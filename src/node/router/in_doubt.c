@@ -4,10 +4,11 @@
 #include "node/core/rtt.h"
 #include "node/router/leader_receipts.h"
 
+#include <inttypes.h>
+
 #define QUERY_INTERVAL (20 * MS)
-#define ANSWER_TIMEOUT                                                                             \
-    (500 * MS) /* a node gets no second query before its answer, or this time                      \
-                */
+/* A node gets no second query before its answer, or before this time. */
+#define ANSWER_TIMEOUT (500 * MS)
 /* Once the end is known, the search goes on for this long without progress. Tokens and
  * transactions then still have the time to learn their outcomes in their own ways. */
 #define SEARCH_TIME_MAX (3000 * MS)
@@ -47,6 +48,7 @@ static struct inquiry *inquiry_for(const struct request *r)
     q->end = RECEIPT_NO_END;
     list_init(&q->requests);
     list_push(&n->router.inquiries, &q->link);
+    trace_line("group %u: attempt %" PRIu64 " is in doubt", r->group, q->id);
     return q;
 }
 
@@ -254,6 +256,8 @@ static bool has_invalidated(struct node *n, struct inquiry *q)
 /* No request is resent before all have their results, so Q3 of txn/order.h sees every receipt. */
 static void end_requests(struct node *n, struct inquiry *q)
 {
+    trace_line("group %u: the doubt about attempt %" PRIu64 " is %s", q->query.group, q->id,
+               is_resolved(q) ? "resolved" : "given up");
     for (struct list *l; (l = list_pop(&q->requests));) {
         struct request *r = LIST_OF(l, struct request, link);
         if (r->receipt.has_reply && r->failure.why != FAILURE_REPLY_LOST) {

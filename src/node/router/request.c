@@ -43,6 +43,7 @@
 #define FETCH_BYTES_MAX         (64u << 20)
 #define FETCH_BUDGET_DIVISOR    16 /* the block cache has at least twice this part of the budget */
 #define EARLY_REJECT_MARGIN     (1000 * MS)
+#define ATTEMPT_TIME_MIN        (1500 * MS) /* for a write that is forwarded just before its deadline */
 #define OLD_LOCK_NS             (REQUEST_DEADLINE / 2) /* a late request does not wait for an older one */
 #define DEADLINE_CHECK_INTERVAL (250 * MS) /* longest interval, because deadlines can be paused */
 #define DEADLINE_CHECK_NS_PER_REQUEST                                                              \
@@ -896,6 +897,14 @@ uint64_t request_order_id(const struct request *r)
     return r->parent->client ? r->parent->client->id : 1ull << 63 | r->id;
 }
 
+/* Returns true if the leader must reject the request before the origin's deadline if it still waits
+ * (is_refused_early), however much of that time a failover has taken. */
+static bool shares_deadline(const struct request *r)
+{
+    return r->writes && is_for_client(r) && !txn_is_group_command(r->command) &&
+           !MUTANT(resent_write_outlasts_its_origin);
+}
+
 /* A client's read needs a receipt too, because it cannot run again behind a later write. */
 static void begin_attempt(struct request *r, const struct group *g, struct wire_command *w)
 {
@@ -904,7 +913,13 @@ static void begin_attempt(struct request *r, const struct group *g, struct wire_
     r->receipt.ballot = w->ballot = g->known_term.ballot;
     r->receipt.floor = g->known_term.chosen;
     r->receipt.has_reply = false;
-    w->unanswered = r->client ? (uint32_t)(r->seq - r->client->replies.seq) : 0;
+    r->receipt.sent_at = r->node->now < r->deadline ? r->node->now : r->deadline;
+    if (r->deadline - r->receipt.sent_at < REQUEST_DEADLINE && shares_deadline(r))
+        w->waited_ms = (uint32_t)((REQUEST_DEADLINE - (r->deadline - r->receipt.sent_at)) / MS);
+    if (!r->client) return;
+    /* Replies such as QUEUED have no request, and a resent request also has later ones. */
+    uint32_t earlier = (uint32_t)(r->seq - r->client->replies.seq);
+    w->unanswered = earlier < r->client->requests.count ? earlier : r->client->requests.count - 1;
 }
 
 bool request_forward(struct request *r, struct group *g)
@@ -1224,7 +1239,9 @@ void request_from_peer(struct peer *p, struct io_conn *conn, const struct wire_c
     r->args = w->args;
     r->caller = w->caller;
     r->writes = (cmd->flags & CMD_WRITE) != 0;
-    request_set_deadline(r, n->now + REQUEST_DEADLINE);
+    bool is_urgent = w->waited_ms * MS > REQUEST_DEADLINE - ATTEMPT_TIME_MIN;
+    request_set_deadline(
+        r, n->now + (is_urgent ? ATTEMPT_TIME_MIN : REQUEST_DEADLINE - w->waited_ms * MS));
     r->trace.enabled = w->traced;
     r->failure.late = w->late;
     r->order.publisher = w->publisher;
@@ -1415,6 +1432,8 @@ static void time_out_in_flight(struct request *r)
 {
     enum wire_status status = r->writes ? WIRE_UNKNOWN : WIRE_NOT_DONE;
     const struct group *g = group_find(r->node, r->group);
+    trace_line("group %u: attempt %llu of %s has timed out", r->group,
+               (unsigned long long)r->receipt.attempt, r->command->name);
     if (g && group_leader_is_reachable(g))
         end_with_status(r, status, r->writes ? FAILURE_TIMEOUT_WRITE : FAILURE_TIMEOUT_READ);
     else
@@ -1446,6 +1465,7 @@ void request_expired(struct request *r)
         r->offload.expired = r->offload.state && !MUTANT(offload_has_no_deadline);
         break;
     case REQUEST_FORWARDED:
+        if (shares_deadline(r) && r->node->now <= r->receipt.sent_at + ATTEMPT_TIME_MIN) break;
         if (r->credit.needed) credit_cancel(r, false);
         time_out_in_flight(r);
         break;

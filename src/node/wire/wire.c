@@ -628,8 +628,9 @@ void wire_put_command_head(struct buf *rows, const struct wire_command *c)
         buf_u16(rows, c->slot_hi);
     }
     if (c->attempt) {
-        uint8_t *start = buf_reserve(rows, 3 * 10), *at = varint_write(start, c->attempt);
-        rows->size += (size_t)(varint_write(varint_write(at, c->ballot), c->unanswered) - start);
+        uint8_t *start = buf_reserve(rows, 4 * 10), *at = varint_write(start, c->attempt);
+        at = varint_write(varint_write(at, c->ballot), c->unanswered);
+        rows->size += (size_t)(varint_write(at, c->waited_ms) - start);
     }
     buf_varint(rows, c->reply_credit);
     buf_varint(rows, c->args.count);
@@ -670,6 +671,7 @@ bool wire_get_command(struct reader *r, struct wire_command *c, struct buf *stor
     c->attempt = flags & VERSION_WITHOUT_ATTEMPT ? 0 : reader_varint(r);
     c->ballot = c->attempt ? reader_varint(r) : 0;
     c->unanswered = c->attempt ? (uint32_t)reader_varint(r) : 0;
+    c->waited_ms = c->attempt ? (uint32_t)reader_varint(r) : 0;
     c->reply_credit = reader_varint(r);
     uint64_t count = reader_varint(r);
     if (r->bad || count > RESP_ARGS_MAX || count > reader_remaining(r)) return false;

@@ -197,6 +197,7 @@ struct wire_command {
     uint64_t attempt;
     paxos_ballot ballot;
     uint32_t unanswered;
+    uint32_t waited_ms; /* with an attempt: the part of its deadline that has passed */
     struct publisher publisher;
     uint64_t reply_credit; /* bytes that the sender can accept for the reply */
     /* When sending a forwarded command: the reference-counted buffer that holds the command's last
