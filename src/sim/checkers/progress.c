@@ -118,12 +118,20 @@ static bool flush_is_in_doubt(struct sim *s, const struct probe *probe)
            majority_awaits_flush(s, hosts, probe_slot(probe, 1));
 }
 
+/* A node that has just started holds writes for up to 10 s, until the backup shows that no standby
+ * has taken over (docs/internals/standby.md). The store may be unreachable for that long. */
+static bool awaits_backup_store(const struct sim *s, const struct probe *probe)
+{
+    const struct node *n = s->member[probe->host].node;
+    return n->clients.writes_held && n->now - n->lifecycle.listening_at <= 10 * SECOND;
+}
+
 static bool probe_must_succeed(struct sim *s, const struct probe *probe, enum probe_kind kind)
 {
     return majority_reaches_clients(s, probe->host) && majority_is_connected(s, probe->hosts) &&
            majority_must_serve(s, probe->hosts, probe_slot(probe, 0)) &&
            (kind != PROBE_TWO || majority_must_serve(s, probe->hosts, probe_slot(probe, 1))) &&
-           !flush_is_in_doubt(s, probe);
+           !flush_is_in_doubt(s, probe) && !awaits_backup_store(s, probe);
 }
 
 static bool lacks_connection(const struct sim *s, struct node_set hosts)
