@@ -5,6 +5,7 @@
 
 #include "node/core/clock.h"
 #include "node/core/core.h"
+#include "node/groups/groups.h"
 
 #include "base/mem.h"
 #include "node/wire/identity.h"
@@ -499,6 +500,8 @@ TEST(a_new_leader_returns_the_commands_behind_one_that_it_rejected)
     for (int i = 0; i < 200 && cluster_leader(&c, 0) != successor; i++) cluster_run(&c, 1);
     world_disk(c.w, leader)->write_ns = 30 * MILLISECOND;
     internal_hand_over(c.member[successor].node, 0, node_id(c.member[leader].node));
+    /* Commands that named the former ballot would be returned for that reason alone. */
+    group_find(c.member[far].node, 0)->known_term.ballot += 2 << 16;
     assert_int_equal(late_of_pairs(&c, a), 0);
     cluster_deinit(&c);
 }

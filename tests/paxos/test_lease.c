@@ -3,6 +3,7 @@
 #include "test.h"
 #include "base/prng.h"
 #include "paxos/lease.h"
+#include "paxos/lease_patience.h"
 #include "duel.h"
 
 #define L 1000000000ull
@@ -147,6 +148,16 @@ TEST(a_node_without_heartbeats_is_suspected_after_the_timeout)
     (void)lease_on_heartbeat(&t, 2, &hb, 2000);
     assert_false(lease_suspects(&t, 2, 100, 0, 2100));
     assert_true(lease_suspects(&t, 2, 100, 0, 2101));
+}
+
+TEST(excusing_a_peers_silence_lengthens_its_lease_but_not_its_support)
+{
+    struct lease_table t;
+    lease_init(&t, 1, 1, L, 5000, 0, true);
+    (void)lease_on_heartbeat(&t, 2, &(struct lease_heartbeat){.incarnation = 1, .seq = 1}, 1000);
+    lease_excuse_silence(&t, 2, 4 * L, 1000 + L / 2);
+    assert_false(lease_allows(&t, 2, 1001 + L));
+    assert_int_equal(lease_peer_of(&t, 2)->supported_until, 0);
 }
 
 TEST(no_lease_outlives_its_grant_while_clocks_stay_within_the_drift_bound)
