@@ -2,6 +2,7 @@
  * simulated. With four groups, the keys a, b, c and d are in four different ones. */
 #include "cluster.h"
 
+#include "node/core/core.h"
 #include "ring/ring.h"
 #include "ring/slot.h"
 
@@ -338,6 +339,23 @@ TEST(a_move_to_a_locked_list_does_not_block_pushes_to_its_source)
         client_expect(mover, ONE);
         client_check(pusher, "DEL {a}to", ":1\r\n");
     }
+    cluster_deinit(&c);
+}
+
+/* The writer's claim has stalled, so a transaction may take the key at the moment of its release.
+ */
+TEST(a_waiting_writer_wakes_although_a_younger_transaction_has_taken_its_key)
+{
+    struct cluster c;
+    struct client *writer = start(&c);
+    uint32_t leader = cluster_leader(&c, c.member[0].node->slot_group[slot_of(BYTES("a"))]);
+    struct client *owner = begin_with(&c, leader, "SET a 2", OK);
+    client_sendf(writer, "MSET a 3 {a}b 3");
+    expect_nothing_for(writer, 1000);
+    client_sendf(owner, "ROLLBACK\r\nBEGIN TIMEOUT 3600000\r\nSET a 4");
+    uint64_t began = now_ms(&c);
+    client_expect(writer, OK);
+    assert_in_range(now_ms(&c) - began, 0, 100);
     cluster_deinit(&c);
 }
 

@@ -149,6 +149,12 @@ void lock_order_add_key(struct group *g, const struct command *cmd, const struct
     lock_queue_extend(*claim, buf_bytes(&v->miss.locked));
 }
 
+void lock_order_date_wait(const struct lock_claim *claim, struct lock_wait *w)
+{
+    if (claim && w->waiter == LOCK_WAITER_WRITE && !MUTANT(writer_sleeps_behind_younger))
+        *w = (struct lock_wait){w->key_hash, claim->request.start, LOCK_WAITER_TXN};
+}
+
 /* Checks only claims of one key that is to be written, because a longer claim may have grown since
  * it began. One younger transaction may take the key if it is free and the claim has stalled. A
  * second one finds the key locked, so it must wait behind the claim. */

@@ -31,6 +31,9 @@ bool lock_order_admits_command(struct group *g, const struct command *cmd, const
  * the lock queue. */
 void lock_order_add_key(struct group *g, const struct command *cmd, const struct cmd_args *a,
                         uint8_t db, const struct view *v, struct lock_claim **claim);
+/* Gives a writer's wait the age of its claim, which may be NULL. The writer must not sleep behind a
+ * younger owner: it may abort that owner, which may in turn wait behind the claim. */
+void lock_order_date_wait(const struct lock_claim *claim, struct lock_wait *w);
 /* These two functions remove a request from the queue for key locks: they free its queue entry
  * (*claim), if it has one, and set the pointer to NULL. Use lock_order_granted if the request
  * obtained its locks. */

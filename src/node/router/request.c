@@ -738,6 +738,7 @@ static enum attempt wait_or_reject(struct request *r, struct group *g, enum obst
     case OBSTACLE_LOCKED:
         r->lock.blocked = !txn_is_group_command(r->command);
         r->lock.wait = txn_blocking_key(&g->locks, r->command, &r->args, r->caller.db);
+        lock_order_date_wait(r->lock.claim, &r->lock.wait);
         return waits_for(r, g, WAIT_LOCK);
     default: ASSERT(obstacle == OBSTACLE_NOT_SERVING); return waits_for(r, g, WAIT_LEADER);
     }
