@@ -292,6 +292,35 @@ TEST(a_removed_replica_forwards_to_a_leader_that_was_elected_without_it)
     cluster_deinit(&c);
 }
 
+TEST(a_removed_replica_leaves_a_former_leader_that_is_still_alive)
+{
+    struct cluster c;
+    struct node_group_view v;
+    cluster_init(&c, 5, 5, 3); /* group i is on the nodes i, i + 1 and i + 2 */
+    await_booted(&c);
+    struct client *k = client_open(&c, 2);
+    client_check(k, "SYNOD SET moves-max 0", "+OK\r\n");
+    cluster_run(&c, 3000);
+    client_check(k, "SYNOD GROUP TRANSFER 2 4", "+OK\r\n");
+    cluster_run(&c, 1000);
+    client_check(k, "SYNOD GROUP MOVE 2 3 1", "+OK\r\n");
+    bool removed = false;
+    for (int i = 0; i < 100000 && !removed; i++) {
+        world_run(c.w, world_now(c.w) + 50 * MICROSECOND, &removed);
+        assert_true(node_group(c.member[2].node, 2, &v));
+        removed = paxos_config_member(&v.config, v.replica) < 0;
+    }
+    cluster_kill(&c, 0), cluster_kill(&c, 1);
+    cluster_run(&c, 1000);
+    internal_hand_over(c.member[3].node, 2, node_id(c.member[4].node));
+    cluster_run(&c, 300);
+    assert_int_equal(cluster_leader(&c, 2), 4);
+    assert_true(removed && node_group(c.member[2].node, 2, &v));
+    assert_int_equal(group_leader_node(group_find(c.member[2].node, 2)), node_id(c.member[4].node));
+    client_check(k, "SET k0 1", "+OK\r\n");
+    cluster_deinit(&c);
+}
+
 /* Starts five nodes. Group 0 is on the nodes 0 to 2, and group 2 on the nodes 2 to 4, led by
  * node 3. The key "k0" is in the upper half of group 2. Returns a client of node 0. */
 static struct client *start_beside_group_2(struct cluster *c)

@@ -104,6 +104,9 @@ uint16_t group_preferred_leader(const struct group *g)
 static uint16_t followed_node(const struct group *g)
 {
     uint16_t node = g->px ? group_node_of(g, paxos_leader(g->px)) : 0;
+    /* A removed replica gets no message of a later ballot, while its last leader may live on. */
+    if (node && g->known_term.ballot > paxos_promised(g->px) && !MUTANT(follows_deposed_leader))
+        return 0;
     return node && node_is_reachable(g->node, node) ? node : 0;
 }
 
