@@ -177,6 +177,24 @@ TEST(a_replica_moves_within_its_host_but_not_to_the_host_of_another)
     cluster_deinit(&c);
 }
 
+/* The leader waits to hand over to the other host, which never returns. */
+TEST(a_move_within_a_host_ends_when_the_only_other_replica_with_data_is_dead)
+{
+    struct cluster c;
+    start(&c, "a", "b", 1);
+    cluster_join_witness(&c, 2, 0);
+    cluster_run(&c, 5000);
+    expect(&c, 0, "SYNOD SET moves-max 0", "+OK*");
+    join(&c, "a");
+    expect_replicas(&c, "1110");
+    cluster_kill(&c, 1);
+    expect(&c, 0, "SYNOD GROUP MOVE 0 1 4", "+OK*");
+    expect(&c, 0, "SYNOD SET moves-max 2", "+OK*");
+    cluster_run(&c, 10000);
+    expect_replicas(&c, "1010");
+    cluster_deinit(&c);
+}
+
 TEST(groups_on_different_lanes_merge)
 {
     struct cluster c;

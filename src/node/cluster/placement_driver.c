@@ -449,6 +449,16 @@ static bool keeps_data(const struct node *n, const struct ring_group *r, const s
     return v->count && MUTANT(cancel_drops_all_data);
 }
 
+static struct voters remaining_voters(const struct node *n, const struct ring_group *r)
+{
+    struct voters v = {0};
+    for (int k = 0; k < r->config.count; k++) {
+        uint16_t node = r->config.member[k].node;
+        if (has_voter_on(r, node) && may_be_target(n, r, node)) voters_add(n, &v, node);
+    }
+    return v;
+}
+
 /* Corrects the target of one move that cannot finish. Returns true if it sent a command. */
 static bool cancel_invalid_move(struct placement_driver *d, const struct plan *p)
 {
@@ -456,6 +466,10 @@ static bool cancel_invalid_move(struct placement_driver *d, const struct plan *p
     for (uint32_t i = 0; i < p->running_count; i++) {
         const struct ring_group *r = &group_of(n, p->running[i].group)->row;
         struct voters v = valid_target(n, r);
+        /* The last voter with data cannot stay beside a learner on its own host. */
+        if (v.count < r->target_count && !keeps_data(n, r, &v) &&
+            !MUTANT(lane_move_awaits_dead_voter))
+            v = remaining_voters(n, r);
         if (n->ring.zones.survive_zone && r->target_count && !r->merge_id &&
             !MUTANT(cancel_ignores_zones))
             keep_zones(n, &p->zones, r, &v);
