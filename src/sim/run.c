@@ -407,10 +407,15 @@ static bool overload_done(struct sim *s, char *missing, size_t size)
     return overload_made_progress(s->overload, missing, size);
 }
 
+static bool bank_done(struct sim *s, char *missing, size_t size)
+{
+    s->work_left = progress_open_transactions(s);
+    return bank_made_progress(s->bank, missing, size);
+}
+
 static bool others_done(struct sim *s, char *missing, size_t size)
 {
-    return bank_made_progress(s->bank, missing, size) &&
-           snapshot_workload_made_progress(s->snapshots, missing, size) &&
+    return snapshot_workload_made_progress(s->snapshots, missing, size) &&
            queues_made_progress(s->queues, missing, size) &&
            caches_made_progress(s->caches, missing, size) &&
            readers_made_progress(s->readers, missing, size) &&
@@ -486,11 +491,9 @@ void sim_await(struct sim *s, uint64_t began, uint64_t bound, sim_condition *don
 /* The backlog of one workload does not excuse the others. */
 static void await_clients(struct sim *s, uint64_t began)
 {
-    struct goal goals[] = {{registers_done, LIVENESS_BOUND},
-                           {others_done, CLIENTS_BOUND},
-                           {lists_done, CLIENTS_BOUND},
-                           {general_done, CLIENTS_BOUND},
-                           {overload_done, CLIENTS_BOUND}};
+    struct goal goals[] = {{registers_done, LIVENESS_BOUND}, {bank_done, CLIENTS_BOUND},
+                           {others_done, CLIENTS_BOUND},     {lists_done, CLIENTS_BOUND},
+                           {general_done, CLIENTS_BOUND},    {overload_done, CLIENTS_BOUND}};
     await_all(s, began, goals, COUNT_OF(goals));
 }
 

@@ -404,6 +404,17 @@ void progress_free(struct progress *p)
     mem_free(p);
 }
 
+uint32_t progress_open_transactions(const struct sim *s)
+{
+    uint32_t count = 0;
+    for (const struct member *m = s->member; m < s->member + s->nodes; m++) {
+        if (m->state != MEMBER_UP) continue;
+        LIST_FOR_EACH (const struct request, r, &m->node->router.requests, all)
+            count += r->client && r->state == REQUEST_RUNNING && r->group == UINT32_MAX;
+    }
+    return count;
+}
+
 void progress_await_replies(struct sim *s)
 {
     uint64_t now = io_now(world_io(s->w, s->clients_host));

@@ -22,5 +22,8 @@ uint64_t progress_bound_ns(const struct sim *s);
 /* Runs the world until each patient client has received the reply that it now awaits, or has failed
  * the run. Otherwise a hang shortly before the end of a run would go unnoticed. */
 void progress_await_replies(struct sim *s);
+/* Returns the number of clients' commands that run in several groups. A client that gives up within
+ * a second leaves its pipeline behind (G5), and new transactions on its keys wait for it. */
+uint32_t progress_open_transactions(const struct sim *s);
 
 #endif
