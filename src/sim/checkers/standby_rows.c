@@ -35,7 +35,7 @@ static bool note_owner(void *ctx, struct bytes key, struct bytes value)
     if (key.data[2] == KEYS_TXN && txn_record_get(value, &record) && record.state == TXN_PREPARED)
         v->in_step = true;
     if (standby_row_of(key) == STANDBY_ROW_STATE) (void)standby_state_decode(value, &v->state);
-    v->in_step |= v->state.loading;
+    v->in_step |= v->state.loading || v->state.reloading;
     return !v->in_step;
 }
 
