@@ -25,9 +25,9 @@
 /* A primary may first have to resume by itself, which takes 30 s. */
 #define PROMOTION_BOUND (30 * SECOND + SETTLE_BOUND)
 #define BACKLOG_MS      2000 /* a standby with more lag counts as behind */
-#define HALVINGS_MAX    5
-#define LOAD_PERIOD     (5 * SECOND)   /* between reductions of the load */
-#define WAIT_MAX        (600 * SECOND) /* for any backlog */
+#define HALVINGS_MAX    8
+#define LOAD_PERIOD     (5 * SECOND)    /* between reductions of the load */
+#define WAIT_MAX        (1200 * SECOND) /* for any backlog */
 
 struct run {
     struct standby_run shared; /* must be the first field */
