@@ -401,6 +401,14 @@ static bool general_done(struct sim *s, char *missing, size_t size)
     return general_made_progress(s->general, missing, size);
 }
 
+/* The rest of a pipeline may still alter or drop indexes. */
+static bool general_is_idle(struct sim *s, char *missing, size_t size)
+{
+    snprintf(missing, size, "a general client still awaits replies");
+    s->work_left = general_open_requests(s->general);
+    return !s->work_left;
+}
+
 static bool overload_done(struct sim *s, char *missing, size_t size)
 {
     s->work_left = overload_backlog(s->overload);
@@ -605,8 +613,10 @@ static void phase_liveness(struct sim *s)
     backup_workload_require_progress(s->backup);
     sim_await(s, world_now(s->w), BACKUP_BOUND, backup_done);
     sim_await(s, world_now(s->w), ERASURE_BOUND, secrets_are_erased);
-    if (sim_has(s, SIM_WITH_SEARCH))
+    if (sim_has(s, SIM_WITH_SEARCH)) {
+        sim_await(s, world_now(s->w), CLIENTS_BOUND, general_is_idle);
         sim_await(s, world_now(s->w), CLIENTS_BOUND, index_rows_are_final);
+    }
     await_convergence(s);
     sim_await(s, world_now(s->w), CLIENTS_BOUND, zones_are_steady);
     if (s->regions) await_convergence(s); /* a repair may have begun meanwhile */

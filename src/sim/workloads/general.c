@@ -565,6 +565,11 @@ void general_free(struct general *w)
     mem_free(w);
 }
 
+uint32_t general_open_requests(const struct general *w)
+{
+    return w ? client_pool_open_requests(&w->pool) : 0;
+}
+
 void general_stop_requests(struct general *w)
 {
     if (!w) return;
