@@ -78,7 +78,8 @@ static bool counter_start(struct demo *d)
     struct counter *c = &d->counter;
     if (!victim_choose(d, key, sizeof key)) return false;
     unsigned port = (unsigned)d->cluster.port + cluster_running(&d->cluster, d->victim) - 1;
-    snprintf(c->command, sizeof c->command, "redis-cli --raw -p %u -r %u INCR %s", port, INCREMENTS, key);
+    snprintf(c->command, sizeof c->command, "redis-cli --raw -p %u -r %u INCR %s", port, INCREMENTS,
+             key);
     snprintf(command, sizeof command, "%s 2>/dev/null", c->command);
     c->output = popen(command, "re");
     d->stage = STAGE_COUNTING;
