@@ -188,7 +188,7 @@ bool order_admit(struct order *o, uint32_t traits)
     }
     bool joins_subscriptions = o->holding && traits & o->passers & ORDER_SUBSCRIPTION;
     o->awaits_replies =
-        (traits & ORDER_AFTER_REQUESTS && order_has_requests(o)) ||
+        (traits & ORDER_AFTER_LEADERS && o->first < o->leaders_end) ||
         (traits & ORDER_AFTER_REPLIES && o->first < o->end && !joins_subscriptions) ||
         (traits & ORDER_NOTIFIES && events_would_overtake(o)) || strict_order_delays(o, traits);
     return !o->awaits_replies;
@@ -222,18 +222,19 @@ bool order_stops_at(const struct order *o, uint64_t seq)
 }
 
 /* Q1 and Q2. After a close, the client would resend the command without knowing that it ran. A
- * transaction survives a failover, in which an earlier write of the only group may be lost. */
+ * transaction survives a failover, in which an earlier write may be lost and must be resent. */
 static bool waits_for_earlier(const struct order *o, uint64_t seq)
 {
     uint32_t group = order_at(o, seq)->group;
-    bool outlives_leader = o->strict && order_at(o, seq)->stage == ORDER_COORDINATED &&
-                           !MUTANT(transaction_passes_lost_write);
+    bool outlives_leader =
+        order_at(o, seq)->stage == ORDER_COORDINATED && !MUTANT(transaction_passes_lost_write);
     for (uint64_t i = o->first; i < seq; i++) {
         const struct order_command *e = order_at(o, i);
         bool is_elsewhere =
             e->stage != ORDER_LOCAL && (e->group != group || group == ORDER_NO_GROUP);
         if (is_unfinished(e) || order_stops_at(o, i) || (o->sharded && is_elsewhere) ||
-            (outlives_leader && e->stage != ORDER_LOCAL))
+            (outlives_leader &&
+             (o->strict ? e->stage != ORDER_LOCAL : e->stage == ORDER_EVALUATED)))
             return true;
     }
     return false;
@@ -259,7 +260,7 @@ static bool has_overtaken(const struct order_command *later, const struct order_
 {
     bool may_have_run = later->traits & ~c->traits & ORDER_MAY_HAVE_RUN &&
                         later->stage != ORDER_FINISHED && !MUTANT(resend_follows_token);
-    may_have_run |= later->stage == ORDER_EVALUATED && !MUTANT(resend_follows_evaluated);
+    may_have_run |= later->stage == ORDER_EVALUATED;
     if (!has_run(later) && later->stage != ORDER_DEFERRED && !may_have_run) return false;
     if (MUTANT(merge_orders_past_commands) && later->tried_group == c->group) return true;
     return later->tried_group == c->tried_group && later->attempt > c->attempt &&
@@ -357,14 +358,4 @@ bool order_next_in_batch(const struct order *o, uint64_t *seq)
     while (++*seq < o->end && order_at(o, *seq)->stage < ORDER_QUEUED) continue;
     return *seq < o->end && *seq >= o->halted_end &&
            order_at(o, *seq)->stage == ORDER_COORDINATED && !waits_for_messages(o, *seq);
-}
-
-uint64_t order_first_resendable(const struct order *o)
-{
-    for (uint64_t seq = o->end; seq > o->first && !MUTANT(resent_late); seq--) {
-        const struct order_command *c = order_at(o, seq - 1);
-        if (c->stage < ORDER_QUEUED || c->traits & ORDER_PUBLISH) continue;
-        if (c->group == ORDER_NO_GROUP || c->traits & ORDER_BLOCKS) return seq;
-    }
-    return o->first;
 }

@@ -32,7 +32,8 @@
  *   other one starts a series of transactions too, or is queued if it cannot share a commit.
  *
  * order_ask: may a queued command, or a transaction, start now?
- * - Q1. It waits until all earlier commands have finished.
+ * - Q1. It waits until all earlier commands have finished. A transaction also waits for those that
+ *   this node has evaluated, so that they can be resent if they are lost.
  * - Q2. It waits for an earlier reply that may close the connection. With ordered-pipelines,
  *   it also waits for those of other groups and for one that halts, and fails behind that.
  * - Q3. A command that has returned from a leader waits until those that were sent behind it have
@@ -67,11 +68,11 @@ enum order_stage {
 
 enum order_trait {
     /* For order_admit. */
-    ORDER_ONLY_QUEUES = 1 << 0,    /* MULTI, or a command that MULTI queues */
-    ORDER_BATCHABLE = 1 << 1,      /* it can share a commit with the transactions before it */
-    ORDER_SUBSCRIPTION = 1 << 2,   /* it changes subscriptions, or is a subscriber's PING */
-    ORDER_AFTER_REQUESTS = 1 << 3, /* A2, but commands that ran at once need not be awaited */
-    ORDER_AFTER_REPLIES = 1 << 4,  /* A2. It is also recorded for a command that S3 delays. */
+    ORDER_ONLY_QUEUES = 1 << 0,   /* MULTI, or a command that MULTI queues */
+    ORDER_BATCHABLE = 1 << 1,     /* it can share a commit with the transactions before it */
+    ORDER_SUBSCRIPTION = 1 << 2,  /* it changes subscriptions, or is a subscriber's PING */
+    ORDER_AFTER_LEADERS = 1 << 3, /* A2, but ORDER_LOCAL commands need not be awaited */
+    ORDER_AFTER_REPLIES = 1 << 4, /* A2. It is also recorded for a command that S3 delays. */
 
     /* Facts that the caller reports with each stage. */
     ORDER_PUBLISH = 1 << 5,       /* a plain PUBLISH; this node sends those in order anyway */
@@ -254,7 +255,7 @@ static inline bool order_has_requests(const struct order *o)
 {
     return o->first < o->requests_end;
 }
-/* Returns true if order_admit would accept any command without ORDER_AFTER_REPLIES. */
+/* Returns true if order_admit would accept any command without a trait of A2. */
 static inline bool order_is_clear(const struct order *o)
 {
     return !order_has_requests(o) && !o->sharded && o->first >= o->publishing.end;
@@ -321,9 +322,6 @@ bool order_was_passed(const struct order *o, uint64_t seq);
 /* Advances *seq to the next command that needs a leader. Returns true if that is a transaction
  * which may run right behind it in one batch. */
 bool order_next_in_batch(const struct order *o, uint64_t *seq);
-/* Returns the oldest command that may be resent if it turns out to be lost. A later transaction or
- * blocking command has not waited for the ORDER_EVALUATED ones before it. */
-uint64_t order_first_resendable(const struct order *o);
 
 /* Returns true if the command must fail instead of waiting for a leader that is unreachable, or for
  * a lock that has been held for long. */

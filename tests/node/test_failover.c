@@ -422,6 +422,40 @@ TEST(a_deposed_leader_keeps_a_read_if_the_write_behind_it_is_applied)
     cluster_deinit(&f.c);
 }
 
+static const struct exchange behind_lost_writes[] = {
+    {"INCR b\r\nGET b\r\nINCR b\r\nINCR a\r\nINCR b", ":1\r\n$1\r\n1\r\n:2\r\n:1\r\n:3\r\n"},
+    {"INCR b\r\nINCR b\r\nMSETNX a 5 b 5", ":1\r\n:2\r\n:0\r\n"},
+    {"IDEMPOTENT t INCR b\r\nGET {b}x\r\nMSETNX a 5 b 5", ":1\r\n$-1\r\n:0\r\n"},
+    {"RPUSH b x\r\nBLPOP b a 0.001", ":1\r\n*2\r\n$1\r\nb\r\n$1\r\nx\r\n"},
+    {"INCR b\r\nBLPOP {b}q 0.001\r\nINCR b", ":1\r\n*-1\r\n:2\r\n"},
+    {"INCR b\r\nXREAD BLOCK 1 STREAMS {b}s 0", ":1\r\n*-1\r\n"},
+    {"INCR b\r\nWATCH {b}x\r\nMULTI\r\nGET b\r\nDISCARD", ":1\r\n+OK\r\n+OK\r\n" QUEUED "+OK\r\n"},
+    {"INCR b\r\nMULTI\r\nGET {b}x\r\nEXEC", ":1\r\n+OK\r\n" QUEUED "*1\r\n$-1\r\n"},
+    {"INCR b\r\nEVAL_RO \"return 7\" 1 {b}x\r\nXREAD STREAMS {b}s 0", ":1\r\n:7\r\n*-1\r\n"},
+    {"XADD b 1 f v\r\nXREAD BLOCK 4000 STREAMS a b $ $", "$3\r\n1-0\r\n*-1\r\n"},
+    {"INCR b\r\nDBSIZE", ":1\r\n:1\r\n"},
+    {"INCR b\r\nWAIT 2 0", ":1\r\n:2\r\n"},
+    {"INCR b\r\nBEGIN\r\nINCR b\r\nCOMMIT", ":1\r\n+OK\r\n:2\r\n+OK\r\n"},
+    {"INCR b\r\nFT.CREATE ix SCHEMA t TAG", ":1\r\n+OK\r\n"},
+};
+
+TEST(a_deposed_leader_resends_lost_writes_before_any_kind_of_command)
+{
+    for (size_t i = 0; i < 4 * COUNT_OF(behind_lost_writes); i++) {
+        struct fixture f;
+        set_up(&f, 3, i & 1 ? 2 : 1);
+        struct client *k = client_open(&f.c, f.leader);
+        client_sendf(k, "CONFIG SET ordered-pipelines %s", i & 2 ? "yes" : "no");
+        client_expect(k, "+OK\r\n");
+        cluster_isolate(&f.c, f.leader, true);
+        client_sendf(k, "%s", behind_lost_writes[i / 4].commands);
+        cluster_run(&f.c, 2500);
+        cluster_isolate(&f.c, f.leader, false);
+        client_expect(k, behind_lost_writes[i / 4].replies);
+        cluster_deinit(&f.c);
+    }
+}
+
 /* The write spends part of its deadline without a leader, and the rest behind a lock. */
 TEST(a_resent_write_that_waits_until_its_deadline_is_known_not_to_have_run)
 {

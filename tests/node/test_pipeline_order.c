@@ -360,25 +360,6 @@ TEST(nothing_runs_after_a_write_with_an_unknown_outcome)
     lose_leader_of_a(3);
 }
 
-/* FT.CREATE is a transaction, which would continue at the next leader. */
-TEST(no_transaction_runs_after_a_write_that_the_only_group_has_lost)
-{
-    struct cluster c;
-    (void)begin(&c, 1, true);
-    uint32_t leader = cluster_leader(&c, 0);
-    struct client *k = client_open(&c, leader);
-    client_check(k, "PING", "+PONG\r\n");
-    cluster_isolate(&c, leader, true);
-    client_sendf(k, "SET a 1\r\nFT.CREATE ix SCHEMA t TAG");
-    cluster_run(&c, 1500);
-    cluster_isolate(&c, leader, false);
-    cluster_run(&c, 3000);
-    assert_true(next_is_like(k, "-*"));
-    assert_true(next_is_like(k, HALTED));
-    client_check(k, "FT._LIST", "*0\r\n");
-    cluster_deinit(&c);
-}
-
 /* ---- late commands ---- */
 
 /* Sends 40 copies of `line` and a PING. All must fail within one deadline and a margin. */

@@ -1518,34 +1518,6 @@ TEST(commands_that_a_deposed_leader_did_not_commit_are_resent_in_order)
     cluster_deinit(&c);
 }
 
-TEST(a_command_is_not_resent_after_a_later_transaction_of_its_connection)
-{
-    struct cluster c;
-    struct buf reply = {0};
-    cluster_init(&c, 3, 2, 3);
-    client_check(client_open(&c, 0), "CONFIG SET ordered-pipelines no", "+OK\r\n");
-    struct client *k = send_to_isolated_leader(&c, 1, "SET a first\r\nMSET a later b later");
-    assert_true(starts(client_reply(k, &reply), "-TRYAGAIN"));
-    client_check(k, "GET a", "+OK\r\n$5\r\nlater\r\n");
-    buf_deinit(&reply);
-    cluster_deinit(&c);
-}
-
-/* The transaction keeps the GET from being resent, and the lease lets its first reply stand. */
-TEST(a_write_with_a_token_is_not_resent_after_a_later_read_of_its_connection)
-{
-    struct cluster c;
-    struct buf reply = {0};
-    cluster_init(&c, 3, 2, 3);
-    client_check(client_open(&c, 0), "CONFIG SET ordered-pipelines no", "+OK\r\n");
-    struct client *k = send_to_isolated_leader(
-        &c, 1, "IDEMPOTENT t SET a first\r\nGET {a}other\r\nMSET {a}x later b later");
-    assert_true(starts(client_reply(k, &reply), "-TRYAGAIN"));
-    client_expect(k, "$-1\r\n+OK\r\n");
-    buf_deinit(&reply);
-    cluster_deinit(&c);
-}
-
 TEST(keys_are_deleted_by_pattern_in_the_order_of_the_connection)
 {
     struct cluster c;

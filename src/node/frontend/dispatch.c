@@ -269,7 +269,7 @@ static uint32_t traits_of(struct client *c, const struct command *cmd, struct cm
         traits |= ORDER_AFTER_REPLIES;
     if (in_multi ? admission_runs_when_queued(inner)
                  : inner->blocks_on && blocking_timeout(inner, rest, &ms))
-        traits |= ORDER_AFTER_REQUESTS;
+        traits |= ORDER_AFTER_LEADERS;
     if (may_notify(c, inner, rest)) traits |= ORDER_NOTIFIES;
     if (!order_needs_route(&c->order)) return traits;
     if (is_routed(c, inner)) traits |= ORDER_ROUTED;
@@ -286,7 +286,8 @@ static bool waits_for_order(struct client *c, const struct command *cmd, struct 
 {
     /* The connection's earlier commands may make room in a full database. */
     uint32_t for_room = queues_into_full_database(c, cmd) ? ORDER_AFTER_REPLIES : 0;
-    if (order_is_clear(&c->order) && !(inner->flags & CMD_FENCE) && !for_room) return false;
+    if (order_is_clear(&c->order) && !(inner->flags & CMD_FENCE) && !inner->blocks_on && !for_room)
+        return false;
     if (order_admit(&c->order, traits_of(c, cmd, a, inner, rest) | for_room)) return false;
     c->last_command = client_reply_at(c, c->replies.count - 1)->command;
     return true;
