@@ -657,21 +657,24 @@ TEST(a_blocked_client_is_served_before_the_next_command_of_the_pusher)
         const char *waits, *pipeline, *replies, *served;
     } cases[] = {
         {"BLPOP q 0", "RPUSH q a\r\nDEL q", ":1\r\n:0\r\n", "*2\r\n$1\r\nq\r\n$1\r\na\r\n"},
-        {"BLPOP other q 0", "LPUSH q a\r\nLPUSH q b\r\nLPOP q", ":1\r\n:1\r\n$1\r\nb\r\n",
-         "*2\r\n$1\r\nq\r\n$1\r\na\r\n"},
+        {"BLPOP other q 0", "LPUSH q a\r\nLPUSH q b\r\nLPOP q", ":1\r\n:2\r\n$1\r\na\r\n",
+         "*2\r\n$1\r\nq\r\n$1\r\nb\r\n"},
+        {"BLMOVE q {q}to LEFT LEFT 0", "RPUSH q a\r\nDEL {q}to", ":1\r\n:1\r\n", "$1\r\na\r\n"},
         {"BLPOP q 0", "RPUSH q a\r\nDEL q other", ":1\r\n:0\r\n", "*2\r\n$1\r\nq\r\n$1\r\na\r\n"},
         {"BLPOP q 0", "RPUSH q a\r\nFLUSHALL", ":1\r\n+OK\r\n", "*2\r\n$1\r\nq\r\n$1\r\na\r\n"},
         {"BLPOP q 0", "MULTI\r\nRPUSH q a\r\nRPUSH to a\r\nEXEC\r\nDEL q\r\nDEL to",
          "+OK\r\n" QUEUED QUEUED "*2\r\n:1\r\n:1\r\n:0\r\n:1\r\n", "*2\r\n$1\r\nq\r\n$1\r\na\r\n"},
         {"BRPOPLPUSH q to 0", "RPUSH q a\r\nDEL q", ":1\r\n:0\r\n", "$1\r\na\r\n"},
-        {"BZPOPMIN q 0", "ZADD q 1 a\r\nEVAL \"return redis.call('del',KEYS[1])\" 1 q",
-         ":1\r\n:0\r\n", "*3\r\n$1\r\nq\r\n$1\r\na\r\n$1\r\n1\r\n"},
+        {"BZPOPMIN q 0", "ZADD q 1 a\r\nZCARD q", ":1\r\n:0\r\n",
+         "*3\r\n$1\r\nq\r\n$1\r\na\r\n$1\r\n1\r\n"},
         {"XREAD BLOCK 0 STREAMS q 0", "XADD q 1-1 f v\r\nDEL q", "$3\r\n1-1\r\n:1\r\n",
          "*1\r\n*2\r\n$1\r\nq\r\n*1\r\n*2\r\n$3\r\n1-1\r\n*2\r\n$1\r\nf\r\n$1\r\nv\r\n"},
     };
     for (uint32_t groups = 1; groups <= 16; groups += 15) {
         struct cluster c;
         cluster_init(&c, 3, groups, 0);
+        /* Otherwise the commands behind a transaction would join its batch. */
+        client_check(client_open(&c, 0), "CONFIG SET ordered-pipelines no", "+OK\r\n");
         set_latency(&c, 2);
         for (uint32_t node = 0; node < 3; node++) {
             struct client *k = client_open(&c, node), *w = client_open(&c, (node + 1) % 3);

@@ -42,12 +42,11 @@ static void count_as_served(struct group *g, struct handoff *h)
 void handoff_wake(struct group *g, uint8_t db, struct bytes key)
 {
     struct handoffs *all = handoffs_of(g);
-    struct handoff h = {.id = ++all->last_id, .chain = all->current};
+    struct handoff h = {.id = ++all->last_id, .db = db, .chain = all->current};
     waits_written(&g->waits, db, key, g->node->hooks.replica->wake, &h);
     if (!h.waiters || !h.chain.id || all->count == HANDOFFS_MAX || MUTANT(waiter_overtaken)) return;
     ARRAY_RESERVE(all->item, all->capacity, all->count + 1);
     h.key_hash = keys_name_hash(db, key);
-    h.db = db;
     all->item[all->count++] = h;
     timer_set(&g->node->timers, &g->schedule.tick_timer, h.chain.until);
 }
@@ -81,6 +80,7 @@ void handoffs_clear(struct handoffs *all)
 struct search {
     struct handoffs *all;
     bool only_from_transactions;
+    uint64_t writer;    /* its own hand-offs match all the same, also by their destinations */
     uint64_t until_max; /* hand-offs with a later deadline are ignored */
     struct handoff *found;
 };
@@ -95,9 +95,11 @@ static void search_item(void *ctx, struct lock_item item)
         bool matches = item.mode == LOCK_CLEAR
                            ? h->db < KEYS_DATABASES && locks_item_dbs(item) >> h->db & 1
                            : h->key_hash == hash;
-        if (matches && h->chain.until <= s->until_max &&
-            !(s->only_from_transactions && h->chain.writer))
-            s->found = h;
+        if (s->writer && h->chain.writer == s->writer)
+            matches |= h->destination_hash == hash;
+        else if (s->only_from_transactions && h->chain.writer)
+            continue;
+        if (matches && h->chain.until <= s->until_max) s->found = h;
     }
 }
 
@@ -154,6 +156,12 @@ static struct handoff_chain serve(struct group *g, const struct command *cmd,
     return chain;
 }
 
+/* A delayed DECIDE would keep the keys of the other groups locked. */
+static bool reply_waits(const struct command *cmd)
+{
+    return !cmd->blocks_on && !txn_is_group_command(cmd) && !blocking_is_internal(cmd);
+}
+
 void handoff_begin_command(struct group *g, const struct command *cmd, const struct cmd_args *a,
                            uint8_t db, uint64_t writer)
 {
@@ -161,7 +169,7 @@ void handoff_begin_command(struct group *g, const struct command *cmd, const str
     if (all->count) all->current = serve(g, cmd, a, db);
     if (all->current.id || cmd->kind == CMD_IS_PASS) return;
     all->current = (struct handoff_chain){++all->last_id, txn_is_group_command(cmd) ? 0 : writer,
-                                          deadline_from_now(g)};
+                                          deadline_from_now(g), reply_waits(cmd)};
 }
 
 uint64_t handoff_end_command(struct group *g, const struct command *cmd)
@@ -169,9 +177,8 @@ uint64_t handoff_end_command(struct group *g, const struct command *cmd)
     struct handoffs *all = handoffs_of(g);
     uint64_t chain = all->current.id;
     all->current = (struct handoff_chain){0};
-    /* A delayed DECIDE would keep the keys of the other groups locked. */
-    bool waits = !cmd->blocks_on && !txn_is_group_command(cmd) && !blocking_is_internal(cmd);
-    return waits && all->count && all->item[all->count - 1].chain.id == chain ? chain : 0;
+    return reply_waits(cmd) && all->count && all->item[all->count - 1].chain.id == chain ? chain
+                                                                                         : 0;
 }
 
 /* ---- delaying the writer ---- */
@@ -184,6 +191,16 @@ bool handoff_chain_is_open(const struct group *g, uint64_t chain)
     return false;
 }
 
+/* Returns true for the commands of producers, which must not wait for each other: a script, a
+ * transaction that adds data, or a write that adds to one key or sets its lifetime. */
+static bool may_produce(const struct command *cmd)
+{
+    if (MUTANT(push_waits_for_handoff)) return false;
+    if (cmd->flags & (CMD_SCRIPT | CMD_WRAPPER)) return cmd->flags & (CMD_SCRIPT | CMD_DENYOOM);
+    return cmd->flags & CMD_WRITE && cmd->first == cmd->last && !cmd->keys &&
+           (cmd->flags & CMD_DENYOOM || strstr(cmd->name, "expire"));
+}
+
 bool handoff_delays(struct group *g, const struct command *cmd, const struct cmd_args *a,
                     uint8_t db, uint64_t writer, uint64_t *until)
 {
@@ -192,9 +209,13 @@ bool handoff_delays(struct group *g, const struct command *cmd, const struct cmd
                        .until_max = until && *until ? *until : UINT64_MAX};
     if (blocking_is_internal(cmd) || (txn_is_group_command(cmd) && cmd->kind != CMD_IS_LOCK))
         return false;
+    bool may_pass = (cmd->first || cmd->flags & CMD_WRAPPER) && !may_serve(cmd, a);
+    if (!may_produce(cmd)) s.writer = writer;
     for (uint32_t i = 0; i < s.all->count && writer && !s.found; i++) {
         struct handoff *h = &s.all->item[i];
-        if (h->chain.writer == writer && h->chain.until <= s.until_max) s.found = h;
+        if (h->chain.writer == writer && h->chain.until <= s.until_max &&
+            !(may_pass && h->chain.delays_reply))
+            s.found = h;
     }
     if (!s.found && !may_serve(cmd, a)) s.found = search_keys(cmd, a, db, s);
     if (s.found && until && !*until) *until = deadline_from_now(g);

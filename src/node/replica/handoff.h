@@ -1,11 +1,13 @@
-/* Hand-offs: a leader lets the blocked clients that a write has woken go before the writer's next
- * command, as Redis does.
+/* Hand-offs: a leader lets the blocked clients that a write has woken go before any command
+ * that the writer sends after its reply (guarantee G20).
  *
  * A woken client's command needs a round trip to its node, which first checks that the client is
  * still connected (frontend/blocked.c). A hand-off lasts from the wake-up until that command has
  * run, or until the client turns out not to need the data. Meanwhile the leader delays:
  *
- * - the writer's reply, and its later commands in this group;
+ * - the writer's reply, and its pipelined commands that read or remove from the key, or from the
+ *   destination of a woken BLMOVE;
+ * - all later commands of a blocking writer, because its reply does not wait;
  * - transactions that lock the key, because a LOCK does not name its client;
  * - all commands on the key, if the writer was a transaction, for the same reason.
  *
@@ -26,12 +28,14 @@ struct handoff_chain {
     uint64_t id;     /* 0: none */
     uint64_t writer; /* replica_writer_id; 0: a transaction */
     uint64_t until;  /* monotonic ns at which the chain ends regardless */
+    bool delays_reply;
 };
 
 /* The clients that one write to one key has woken. */
 struct handoff {
-    uint64_t id, key_hash; /* keys_name_hash */
-    uint8_t db;            /* KEYS_HIDDEN_DB for the stream of a feed */
+    uint64_t id;
+    uint64_t key_hash, destination_hash; /* keys_name_hash; the second is 0 without a BLMOVE */
+    uint8_t db;                          /* KEYS_HIDDEN_DB for the stream of a feed */
     struct handoff_chain chain;
     uint32_t waiters;  /* woken clients that are not served yet */
     struct txn_id txn; /* the transaction of a woken client that has locked the key, or zeroes */

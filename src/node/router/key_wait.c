@@ -3,6 +3,7 @@
 #include "node/router/request.h"
 #include "base/hash.h"
 #include "redis/command/blocking.h"
+#include "shard/key_layout.h"
 
 void key_wait_set_age(struct request *q)
 {
@@ -75,6 +76,13 @@ void key_wait_end(struct request *r)
     group_signal(g, WAIT_ANY_REASON);
 }
 
+static void note_destination(void *ctx, const struct blocking_item *item)
+{
+    struct handoff *h = ctx;
+    if ((item->kind | 0x20) == 'l' && item->arg.size)
+        h->destination_hash = keys_name_hash(h->db, item->arg);
+}
+
 void key_wait_wake(void *ctx, void *request)
 {
     struct handoff *h = ctx; /* NULL if all clients are woken */
@@ -82,6 +90,7 @@ void key_wait_wake(void *ctx, void *request)
     if (h) {
         r->key_wait.handoff = h->id;
         h->waiters++;
+        blocking_await_items(&r->args, note_destination, h);
     }
     key_wait_end(r);
 }

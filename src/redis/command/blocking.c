@@ -34,6 +34,7 @@ struct visit {
     void *ctx;
     uint8_t kind;
     uint32_t left; /* keys still to visit */
+    struct bytes destination;
 };
 
 static void visit_key(void *ctx, struct bytes key)
@@ -41,7 +42,7 @@ static void visit_key(void *ctx, struct bytes key)
     struct visit *v = ctx;
     if (!v->left) return;
     v->left--;
-    v->each(v->ctx, &(struct blocking_item){.key = key, .kind = v->kind});
+    v->each(v->ctx, &(struct blocking_item){.key = key, .kind = v->kind, .arg = v->destination});
 }
 
 void blocking_items(const struct command *c, const struct cmd_args *a, blocking_each *each,
@@ -51,6 +52,7 @@ void blocking_items(const struct command *c, const struct cmd_args *a, blocking_
     struct visit v = {each, ctx, (uint8_t)c->blocks_on, c->last == 2 ? 1 : UINT32_MAX};
     struct stream_read_shape s;
     if (c->timeout) {
+        if (c->last == 2) v.destination = a->v[2];
         (void)command_keys(c, a, visit_key, &v);
         return;
     }

@@ -10,7 +10,7 @@
  * - `kind` is 'l' for a list, 'z' for a sorted set, 's' for a stream entry after the id `arg`, or
  *   'g' for an entry that is new to the consumer group `arg`. 'g' is also ready if that consumer
  *   group does not exist. With an upper-case letter, a key of the wrong type is ready too, so that
- *   the client gets its WRONGTYPE error.
+ *   the client gets its WRONGTYPE error. With 'l', `arg` is the destination of a BLMOVE.
  * - The reply is the first ready key, or nil if none is ready and `waited` is AWAIT_NOW. If an id
  *   is $, the reply is immediate: an array of one string, which holds the current last id of the
  *   stream for each $, preceded by its length.
