@@ -539,6 +539,7 @@ static bool dispatch(struct client *c, const struct command *cmd)
             execute(c, cmd, &a, queues, &out);
     } else {
         script_reset_lookup(c);
+        restore_cancel(c);
         multi_mark_failed(c);
     }
     if (c->replies.buf.size > before && c->replies.buf.data[before] == '-')

@@ -1,7 +1,8 @@
 /* RESTORE, on the node that the client is connected to. The payload is untrusted, so a separate
  * worker process (job/restore_worker.h) converts it into the commands that rebuild the value
  * (redis/types/dump.h). Meanwhile the client's command stays in its input buffer, and is parsed
- * again afterwards, as for scripts.
+ * again afterwards, as for scripts. The RESTOREs that are pipelined behind it are decoded with it,
+ * so that they can share a commit.
  *
  * A RESTORE that a script calls is decoded in the same way, on the node that runs the script. The
  * script sleeps meanwhile (struct view_pause). */
@@ -11,6 +12,10 @@
 #include "rdb/read.h"
 #include "redis/types/dump.h"
 
+/* Limits of the input that is searched for further payloads, and of their decoded form. */
+#define AHEAD_COMMANDS_MAX 1024u
+#define AHEAD_BYTES_MAX    (256u << 10)
+
 struct restore_task {
     struct list link; /* in the node's list of RESTORE payloads being decoded */
     struct node *node;
@@ -18,7 +23,10 @@ struct restore_task {
     struct view_pause *script; /* NULL for a client, or if the script has been abandoned */
     bool finished;
     struct io_work work;
-    struct buf payload, commands;
+    struct buf payload, commands; /* `commands` is empty once the client has taken it */
+    struct buf ahead;             /* the pipelined payloads, as blobs */
+    struct buf decoded; /* for a prefix of those: the payload and its commands, as blobs */
+    size_t decoded_at;  /* the offset of the first pair that is unused */
     struct rdb_options options;
     enum restore_worker_result result;
 };
@@ -28,6 +36,8 @@ static void restore_task_free(struct restore_task *u)
     list_remove(&u->link);
     buf_deinit(&u->payload);
     buf_deinit(&u->commands);
+    buf_deinit(&u->ahead);
+    buf_deinit(&u->decoded);
     mem_free(u);
 }
 
@@ -44,11 +54,30 @@ void restore_free_all(struct node *n)
     restore_worker_free(n->frontend.restore_worker);
 }
 
+/* A payload that fails ends the list, and gets its error when its own turn comes. */
+static void decode_ahead(struct restore_task *u)
+{
+    SCOPED_BUF commands = {0};
+    for (struct reader r = reader_of(buf_bytes(&u->ahead)); reader_remaining(&r);) {
+        struct bytes payload = reader_blob(&r);
+        buf_clear(&commands);
+        buf_u8(&commands, RESTORE_COMMANDS);
+        if (!rdb_payload_check(payload) ||
+            restore_worker_parse(u->node->frontend.restore_worker, payload, u->options,
+                                 &commands) != RESTORE_WORKER_OK ||
+            u->decoded.size + commands.size > AHEAD_BYTES_MAX)
+            return;
+        buf_blob(&u->decoded, payload);
+        buf_blob(&u->decoded, buf_bytes(&commands));
+    }
+}
+
 static void run(void *ctx)
 {
     struct restore_task *u = ctx;
     u->result = restore_worker_parse(u->node->frontend.restore_worker, buf_bytes(&u->payload),
                                      u->options, &u->commands);
+    if (u->result == RESTORE_WORKER_OK) decode_ahead(u);
 }
 
 static void done(void *ctx)
@@ -65,12 +94,16 @@ static void done(void *ctx)
     }
 }
 
-/* Starts to decode a payload. The caller sets the task's client or script. */
-static struct restore_task *begin(struct node *n, struct bytes payload, int64_t now_ms)
+/* Starts to decode a payload, and takes `ahead` over. The caller sets the task's client or script.
+ */
+static struct restore_task *begin(struct node *n, struct bytes payload, struct buf ahead,
+                                  int64_t now_ms)
 {
     struct restore_task *u = mem_zalloc(sizeof *u);
-    *u = (struct restore_task){
-        .node = n, .payload = buf_copy(payload), .options = {now_ms, .exact_streams = true}};
+    *u = (struct restore_task){.node = n,
+                               .payload = buf_copy(payload),
+                               .ahead = ahead,
+                               .options = {now_ms, .exact_streams = true}};
     u->work = (struct io_work){.run = run, .done = done, .ctx = u, .client_waiting = true};
     buf_u8(&u->commands, RESTORE_COMMANDS);
     list_push(&n->frontend.restores, &u->link);
@@ -78,18 +111,19 @@ static struct restore_task *begin(struct node *n, struct bytes payload, int64_t 
     return u;
 }
 
-/* Frees a finished task. Replaces the contents of `out` with the decoded commands, or with a
+/* Replaces the contents of `out` with a finished task's decoded commands, or with a
  * one-byte error code. */
 static void take_result(struct restore_task *u, struct buf *out)
 {
-    struct buf was = *out;
+    buf_deinit(out);
     *out = u->commands;
-    u->commands = was;
+    u->commands = (struct buf){0};
+    buf_deinit(&u->payload);
+    buf_deinit(&u->ahead);
     if (u->result != RESTORE_WORKER_OK) {
         buf_clear(out);
         buf_u8(out, u->result == RESTORE_WORKER_E_FORMAT ? RESTORE_E_FORMAT : RESTORE_E_PROCESS);
     }
-    restore_task_free(u);
 }
 
 void restore_decode_for_script(void *node, struct view *v, struct bytes payload, struct buf *out)
@@ -98,19 +132,58 @@ void restore_decode_for_script(void *node, struct view *v, struct bytes payload,
     if (!pause) return view_refuse(v, VIEW_LONG_RUNNING); /* restarts it so that it can pause */
     if (!view_work(v, payload.size)) return;
     if (!rdb_payload_check(payload)) return buf_u8(out, RESTORE_E_SUM);
-    struct restore_task *u = begin(node, payload, view_expiry_ms(v) ? view_unix_ms(v) : 0);
+    struct restore_task *u =
+        begin(node, payload, (struct buf){0}, view_expiry_ms(v) ? view_unix_ms(v) : 0);
     u->script = pause;
     while (!u->finished && !v->refused) pause->sleep(v);
     u->script = NULL;
-    if (u->finished) take_result(u, out);
+    if (!u->finished) return;
+    take_result(u, out);
+    restore_task_free(u);
+}
+
+/* Returns the payloads in the input behind the current command, as blobs. The caller owns them. */
+static struct buf pipelined_payloads(const struct client *c)
+{
+    const struct client_read_index *x = &c->read_index;
+    struct buf payloads = {0};
+    struct resp_args args = {0};
+    size_t at = x->command_end,
+           end = x->input.size - at < AHEAD_BYTES_MAX ? x->input.size : at + AHEAD_BYTES_MAX;
+    for (uint32_t i = 0; c->more_input && at < end && i < AHEAD_COMMANDS_MAX;
+         i++, resp_reset(&args)) {
+        int64_t size = resp_parse(&args, bytes_of(x->input.data + at, end - at));
+        if (size <= 0 || !args.count) break;
+        at += (size_t)size;
+        struct cmd_args a = {args.v, args.count}, rest;
+        const struct command *cmd = command_unwrap(command_find(&a, NULL), &a, &rest);
+        if (cmd && cmd->kind == CMD_IS_RESTORE && rest.count > 3) buf_blob(&payloads, rest.v[3]);
+    }
+    resp_args_deinit(&args);
+    return payloads;
+}
+
+/* Like take_result. Returns false if the client's task has not decoded this payload. */
+static bool take_decoded(struct client *c, struct bytes payload, struct buf *out)
+{
+    struct restore_task *u = c->restore;
+    if (u->commands.size) return take_result(u, out), true;
+    struct reader r =
+        reader_of(bytes_of(u->decoded.data + u->decoded_at, u->decoded.size - u->decoded_at));
+    if (!bytes_equal(reader_blob(&r), payload) || !u->options.now_ms != !!c->follow_epoch)
+        return false;
+    buf_clear(out);
+    buf_append_bytes(out, reader_blob(&r));
+    u->decoded_at = u->decoded.size - reader_remaining(&r);
+    return true;
 }
 
 enum resolve_result restore_resolve(struct client *c, struct bytes *payload)
 {
     static const uint8_t wrong = RESTORE_E_SUM;
-    if (c->restore) {
-        take_result(c->restore, &c->node->scripts.text);
-        c->restore = NULL;
+    bool is_ready = c->restore && take_decoded(c, *payload, &c->node->scripts.text);
+    if (!is_ready || c->restore->decoded_at == c->restore->decoded.size) restore_cancel(c);
+    if (is_ready) {
         *payload = buf_bytes(&c->node->scripts.text); /* valid until the next command is resolved */
         return RESOLVE_READY;
     }
@@ -118,7 +191,8 @@ enum resolve_result restore_resolve(struct client *c, struct bytes *payload)
         *payload = bytes_of(&wrong, 1);
         return RESOLVE_READY;
     }
-    c->restore = begin(c->node, *payload, c->follow_epoch ? 0 : c->node->wall_ms);
+    c->restore =
+        begin(c->node, *payload, pipelined_payloads(c), c->follow_epoch ? 0 : c->node->wall_ms);
     c->restore->client = c;
     client_stall(c, CLIENT_WAIT_PAYLOAD);
     return RESOLVE_STALLED;

@@ -366,5 +366,4 @@ void script_reset_lookup(struct client *c)
 {
     c->script_wait.since = 0;
     c->script_wait.fetch = SCRIPT_FETCH_UNFINISHED;
-    restore_cancel(c);
 }
