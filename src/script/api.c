@@ -99,6 +99,13 @@ static bool args_fit(const struct script_engine *e, const struct cmd_args *a)
     return size <= e->limits.memory;
 }
 
+/* Returns true if the run only looks for missing rows or keys, and must leave no trace. */
+static bool is_guessing(const struct script_engine *e)
+{
+    return e->key_discovery.active ||
+           (e->view && e->view->miss.ahead.active && !MUTANT(lookahead_leaves_traces));
+}
+
 struct touching {
     struct view *view;
     bool writes;
@@ -219,9 +226,12 @@ static int call(lua_State *L, bool raise)
     engine_charge(e, L, 20);
     buf_clear(&e->reply);
     e->call_failure = FAILURE_NONE;
-    struct admission gate = {ADMISSION_SCRIPT, .read_only = e->read_only,
-                             .cluster_version = e->view->cluster_version, .user = e->view->user,
-                             .db = e->view->db};
+    struct admission gate = {ADMISSION_SCRIPT,
+                             .read_only = e->read_only,
+                             .cluster_version = e->view->cluster_version,
+                             .user = e->view->user,
+                             .db = e->view->db,
+                             .is_guess = is_guessing(e)};
     if (admission_check(&gate, c, &a, &out) && command_check_keys(c, &a, &out)) {
         if (e->host.describe_call)
             e->host.describe_call(e->host.ctx, e->view->db, c, &a, &e->calls);
@@ -327,7 +337,7 @@ static int api_log(lua_State *L)
         buf_append(&e->text, text, size < available ? size : available);
     }
     engine_charge(e, L, 1000);
-    if (e->host.log && !e->key_discovery.active)
+    if (e->host.log && !is_guessing(e))
         e->host.log(e->host.ctx, (enum script_log)level, buf_bytes(&e->text));
     return 0;
 }

@@ -283,11 +283,13 @@ static struct lock *conflict(const struct lock_table *l, const struct item *i,
     return k;
 }
 
+/* An owner may hold both a record and a key with the same bytes. */
 static struct lock *lock_of(const struct lock_table *l, const struct item *i,
                             const struct lock_owner *o)
 {
     struct lock *k = lock_next(l, i, NULL);
-    while (k && k->owner != o) k = lock_next(l, i, k);
+    while (k && (k->owner != o || (k->mode == LOCK_RECORD) != (i->mode == LOCK_RECORD)))
+        k = lock_next(l, i, k);
     return k;
 }
 

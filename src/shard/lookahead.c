@@ -22,6 +22,12 @@ static uint32_t count_miss(struct view_ahead *a, struct bytes row)
     return (uint32_t)times;
 }
 
+/* COPY reads a collection as a range, and so do the commands on a long string. */
+static bool is_object_range(const struct view *v, struct bytes lo, struct bytes hi)
+{
+    return v->at_coordinator && lo.data[2] == KEYS_SUB && bytes_compare(lo, hi) < 0;
+}
+
 void lookahead_note_miss(struct view *v, struct bytes lo, struct bytes hi)
 {
     struct view_ahead *a = &v->miss.ahead;
@@ -30,33 +36,44 @@ void lookahead_note_miss(struct view *v, struct bytes lo, struct bytes hi)
     if (!a->active) {
         a->count = 0;
         buf_clear(&a->rows);
+        buf_clear(&a->ranges);
         map_deinit(&a->misses);
-    } else if (a->missed_kind != LOOKAHEAD_OTHER && !hi.size && a->count < LOOKAHEAD_ROWS_MAX &&
-               (a->repeats = count_miss(a, lo)) == 1) {
+    } else if (a->missed_kind != LOOKAHEAD_OTHER && (!hi.size || is_object_range(v, lo, hi)) &&
+               a->count < LOOKAHEAD_ROWS_MAX && (a->repeats = count_miss(a, lo)) == 1) {
         a->count++;
-        buf_blob(&a->rows, lo);
+        buf_blob(hi.size ? &a->ranges : &a->rows, lo);
+        if (hi.size) buf_blob(&a->ranges, hi);
         v->work += MISS_NS;
     }
 }
 
-bool lookahead_skip_miss(struct view *v, struct lookahead *l)
+void lookahead_begin(struct view *v, struct lookahead *l)
 {
     struct view_ahead *a = &v->miss.ahead;
-    if (!a->enabled || v->refused || v->miss.touch_denied || a->missed_kind == LOOKAHEAD_OTHER ||
-        a->count >= LOOKAHEAD_ROWS_MAX || a->rows.size >= LOOKAHEAD_BYTES_MAX)
+    *l = (struct lookahead){.active = true,
+                            .nested = a->active,
+                            .meters = v->meters,
+                            .dbs_written = v->dbs_written,
+                            .delayed_dbs = v->delayed_dbs,
+                            .objid_next = v->objids.next,
+                            .access = v->eviction.access};
+    if (!a->misses.count) (void)count_miss(a, buf_bytes(&v->miss.lo));
+    a->active = true;
+    v->eviction.access = NULL;
+}
+
+bool lookahead_has_room(const struct view *v)
+{
+    const struct view_ahead *a = &v->miss.ahead;
+    return a->enabled && a->count < LOOKAHEAD_ROWS_MAX && a->rows.size < LOOKAHEAD_BYTES_MAX;
+}
+
+bool lookahead_skip_miss(struct view *v, struct lookahead *l)
+{
+    if (!lookahead_has_room(v) || v->refused || v->miss.touch_denied ||
+        v->miss.ahead.missed_kind == LOOKAHEAD_OTHER)
         return false;
-    if (!l->active) {
-        *l = (struct lookahead){.active = true,
-                                .nested = a->active,
-                                .meters = v->meters,
-                                .dbs_written = v->dbs_written,
-                                .delayed_dbs = v->delayed_dbs,
-                                .objid_next = v->objids.next,
-                                .access = v->eviction.access};
-        if (!a->misses.count) (void)count_miss(a, buf_bytes(&v->miss.lo));
-        a->active = true;
-        v->eviction.access = NULL;
-    }
+    if (!l->active) lookahead_begin(v, l);
     v->missed = false;
     return true;
 }

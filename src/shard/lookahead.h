@@ -56,6 +56,11 @@ enum lookahead_kind lookahead_kind_of(struct bytes row);
 /* Called by the view for each miss of the range [lo, hi), or of the row `lo` if `hi` is empty. */
 void lookahead_note_miss(struct view *v, struct bytes lo, struct bytes hi);
 
+/* For a loop that also goes on after a refusal or an unlocked key, and so clears each miss itself.
+ * Call lookahead_begin after the first miss, and stop when the list has no room. */
+void lookahead_begin(struct view *v, struct lookahead *l);
+bool lookahead_has_room(const struct view *v);
+
 /* The slow paths of the next two functions. */
 bool lookahead_skip_miss(struct view *v, struct lookahead *l);
 void lookahead_restore_miss(struct view *v, const struct lookahead *l);

@@ -41,6 +41,7 @@ void view_deinit(struct view *v)
     buf_deinit(&v->miss.hi);
     buf_deinit(&v->miss.locked);
     buf_deinit(&v->miss.ahead.rows);
+    buf_deinit(&v->miss.ahead.ranges);
     map_deinit(&v->miss.ahead.misses);
     mem_free(v->writes.item);
     mem_free(v->writes.index);
@@ -114,7 +115,6 @@ void view_begin(struct view *v, const struct view_source *source, int64_t now_ms
     v->reservation = (struct view_reservation){0};
     v->leader.watch = NULL;
     v->leader.locks = NULL;
-    v->leader.waits = NULL;
     v->scripts = NULL;
     v->staged.value = NULL;
     v->staged.write_set = NULL;

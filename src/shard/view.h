@@ -147,7 +147,6 @@ struct view_leader {
      * are NULL unless the caller sets them before it runs the command. */
     struct watch *watch;
     struct lock_table *locks;
-    const struct wait_table *waits; /* The blocked clients. */
     struct freeze *freeze; /* This leader's reply freeze for a database snapshot (txn/freeze.h). */
     uint64_t leadership;   /* Uniquely identifies the current leader term. */
     uint32_t group;
@@ -211,7 +210,8 @@ struct view_ahead {
      * which looks ahead first. */
     uint64_t defer_until;
     uint32_t count;
-    struct buf rows;   /* `count` storage keys as blobs. The first miss is not among them. */
+    struct buf rows;   /* Storage keys as blobs. The first miss is not among them. */
+    struct buf ranges; /* Only at a coordinator: two blobs for each. `count` covers both lists. */
     struct map misses; /* Maps the hash of a storage key to the number of its misses. */
 };
 

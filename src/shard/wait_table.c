@@ -104,11 +104,6 @@ void waits_drop(struct wait_table *w, struct waiter *x)
     if (--w->count == 0) map_deinit(&w->queues);
 }
 
-bool waits_has_key(const struct wait_table *w, uint8_t db, struct bytes key)
-{
-    return w->count && map_get(&w->queues, hash_of(db, key));
-}
-
 /* Waking has two phases. The waiters are collected first, because the wake callback changes the
  * queues. */
 

@@ -35,8 +35,6 @@ struct waits_item {
 struct waiter *waits_add(struct wait_table *w, void *owner, uint64_t since,
                          const struct waits_item *item, uint32_t items);
 void waits_drop(struct wait_table *w, struct waiter *x);
-/* Returns true if a write to the key would wake a client. */
-bool waits_has_key(const struct wait_table *w, uint8_t db, struct bytes key);
 
 /* The callback for each blocked client that a write wakes. It may unregister that client or leave
  * it queued, but must not change the table of blocked clients otherwise. */

@@ -199,6 +199,8 @@ struct sim_options {
     X(batches_of_unrelated_writes) X(batch_skipped_member) \
     X(batches) X(batches_of_reads) X(batch_lost_reply) X(batch_lost_reply_commits)                 \
     X(batch_unknown) X(batch_lost_locks) X(batch_lost_to_rival) X(batch_undeclared_keys)           \
+    X(batch_member_tokens) X(batch_member_watches) X(batch_member_failed_watches)                  \
+    X(batch_member_publishers)                                                                     \
     X(batch_fails_first) X(batch_fails_middle) X(batch_fails_last) X(batch_large_first)            \
     X(batch_large_middle) X(batch_large_last) X(batch_long_member) X(batch_hang_up)                \
     X(batch_meets_kill) X(batch_dissolved) X(batch_reads_dissolved) X(batch_expired_key)           \

@@ -67,14 +67,14 @@ static void count(struct order *o, const struct order_command *c, int step)
 
 /* The command is reported for the first time. One that this node has evaluated is reported only if
  * it may be lost, so its route is no longer valid. */
-static void begin(struct order *o, uint64_t seq, uint64_t epoch)
+static void begin(struct order *o, uint64_t seq, struct order_event e)
 {
     struct order_command *c = order_at(o, seq);
     if (c->stage == ORDER_EVALUATED)
         o->epoch = UINT64_MAX;
     else if (!order_has_route(o))
-        o->epoch = epoch;
-    if (o->leaders_end <= seq) o->leaders_end = seq + 1;
+        o->epoch = e.epoch;
+    if (o->leaders_end <= seq && e.stage != ORDER_FINISHED) o->leaders_end = seq + 1;
     if (o->requests_end <= seq) o->requests_end = seq + 1;
     if (o->publishing.end == seq + 1) c->traits |= ORDER_PUBLISHER;
     if (o->publishing.waiter_end == seq + 1) c->traits |= ORDER_AFTER_REPLIES;
@@ -84,7 +84,7 @@ void order_note(struct order *o, uint64_t seq, struct order_event e)
 {
     ASSERT(seq >= o->first && seq < o->end && e.stage >= ORDER_QUEUED);
     struct order_command *c = order_at(o, seq);
-    if (c->stage < ORDER_QUEUED) begin(o, seq, e.epoch);
+    if (c->stage < ORDER_QUEUED) begin(o, seq, e);
     count(o, c, -1);
     c->traits = (c->traits & LASTING) | e.facts;
 
@@ -150,11 +150,12 @@ void order_after_replies(struct order *o, uint64_t seq)
     order_at(o, seq)->traits |= ORDER_AFTER_REPLIES;
 }
 
-/* The client's node sends its messages in the order of the replies, so they never need to wait. */
+/* The client's node sends its messages in the order of the replies, so they never need to wait. A
+ * transaction may yet return to a leader, so each has its own epoch. */
 void order_publish(struct order *o, uint32_t sender)
 {
     bool follows = o->first < o->publishing.end, switches = sender != o->publishing.sender;
-    o->publishing.epoch += switches || !follows;
+    o->publishing.epoch += switches || !follows || sender == ORDER_SENDER_COORDINATOR;
     o->publishing.sender = sender;
     o->publishing.end = o->end + 1;
     if (follows && switches && sender != ORDER_SENDER_CLIENT_NODE)
@@ -166,11 +167,8 @@ void order_publish(struct order *o, uint32_t sender)
 /* A3 */
 static bool strict_order_delays(const struct order *o, uint32_t traits)
 {
-    if (!o->sharded || traits & (ORDER_ONLY_QUEUES | ORDER_ROUTED) || o->holding ||
-        o->first >= o->leaders_end)
-        return false;
-    bool follows_publish = order_at(o, o->leaders_end - 1)->traits & ORDER_PUBLISH;
-    return !(traits & ORDER_PUBLISH && follows_publish);
+    return o->sharded && !(traits & (ORDER_OWN_STATE | ORDER_ROUTED | ORDER_PUBLISH)) &&
+           !o->holding && o->first < o->leaders_end;
 }
 
 /* A5 */
@@ -190,12 +188,15 @@ bool order_admit(struct order *o, uint32_t traits)
     o->awaits_replies =
         (traits & ORDER_AFTER_LEADERS && o->first < o->leaders_end) ||
         (traits & ORDER_AFTER_REPLIES && o->first < o->end && !joins_subscriptions) ||
-        (traits & ORDER_NOTIFIES && events_would_overtake(o)) || strict_order_delays(o, traits);
+        (traits & ORDER_NOTIFIES && !(traits & ORDER_BATCHABLE) && events_would_overtake(o)) ||
+        strict_order_delays(o, traits);
     return !o->awaits_replies;
 }
 
 bool order_prefers_batch(const struct order *o, uint32_t traits, uint32_t group, bool next_differs)
 {
+    if (order_batches_messages(o) || (traits & ORDER_NOTIFIES && order_changes_sender(o, group)))
+        return true;
     if (o->sharded) return o->holding || next_differs || order_changes_group(o, group);
     if (MUTANT(script_stops_pipeline) && !(traits & ORDER_UNDECLARED)) return false;
     if (o->holding) return traits & ORDER_UNDECLARED || o->batches_behind_undeclared;
@@ -209,6 +210,7 @@ bool order_prefers_batch(const struct order *o, uint32_t traits, uint32_t group,
 static bool waits_for_messages(const struct order *o, uint64_t seq)
 {
     const struct order_command *c = order_at(o, seq);
+    if (MUTANT(batch_overtakes_publish)) return false;
     if (c->traits & ORDER_AFTER_REPLIES) return seq > o->first;
     if (c->stage != ORDER_COORDINATED || !(c->traits & ORDER_PUBLISHER)) return false;
     for (uint64_t i = o->first; i < seq; i++)
@@ -277,7 +279,10 @@ enum order_answer order_ask(const struct order *o, uint64_t seq)
     const struct order_command *c = order_at(o, seq);
     if (waits_for_earlier(o, seq) || waits_for_messages(o, seq)) return ORDER_WAIT;
     /* Only a retry can tell whether a command with a token has run. */
-    if (seq < o->halted_end && !(c->traits & ORDER_MAY_HAVE_RUN)) return ORDER_HALTED;
+    bool retries =
+        c->traits & ORDER_MAY_HAVE_RUN &&
+        (c->stage != ORDER_COORDINATED || MUTANT(token_retries_past_unknown_write)); /* Q4 */
+    if (seq < o->halted_end && !retries) return ORDER_HALTED;
     if (c->stage == ORDER_COORDINATED || !c->attempt) return ORDER_GO;
     if (waits_for_later(o, seq)) return ORDER_WAIT;
     for (uint64_t i = seq + 1; i < o->end; i++)
@@ -353,9 +358,14 @@ bool order_was_passed(const struct order *o, uint64_t seq)
     return false;
 }
 
+static bool needs_no_commit(const struct order_command *c)
+{
+    return c->stage < ORDER_QUEUED || (c->stage == ORDER_FINISHED && c->traits & ORDER_PUBLISH);
+}
+
 bool order_next_in_batch(const struct order *o, uint64_t *seq)
 {
-    while (++*seq < o->end && order_at(o, *seq)->stage < ORDER_QUEUED) continue;
+    while (++*seq < o->end && needs_no_commit(order_at(o, *seq))) continue;
     return *seq < o->end && *seq >= o->halted_end &&
            order_at(o, *seq)->stage == ORDER_COORDINATED && !waits_for_messages(o, *seq);
 }

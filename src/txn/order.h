@@ -8,16 +8,17 @@
  * order_admit: may the next command be dispatched? If not, the parser stops.
  * - A1. A command that has had to wait, or that blocks, *holds* the parser until it has finished.
  *   Only commands of its kind may pass it: transactions that can share its commit, or further
- *   subscriptions.
+ *   subscriptions. A PUBLISH, whose message leaves with its reply, also passes such transactions,
+ *   and so does a command that uses only its connection.
  * - A2. A command that sends requests of its own waits for all earlier replies.
- * - A3. With ordered-pipelines and several groups, a command that is not routed by its keys waits
- *   for all earlier replies.
+ * - A3. With ordered-pipelines and several groups, any other command that is not routed by its keys
+ *   waits for all earlier replies.
  * - A4. With ordered-pipelines, nothing is dispatched behind a write that has been dropped, or
  *   whose outcome is unknown, until its reply has been sent. That reply *halts* the pipeline: the
  *   input that has arrived by then is rejected (order_rejects_input), and so are the commands that
  *   have been dispatched and have not started (Q2).
  * - A5. A command that may cause keyspace events waits for the reply of an earlier one that may
- *   publish, unless S4 keeps the two in order at their leaders.
+ *   publish, unless S4 keeps the two in order at their leaders, or it becomes a transaction (S3).
  *
  * order_may_send: may it go to its group at once? If not, it is queued.
  * - S1. Commands that take one route arrive in order, and the leader keeps that order
@@ -27,7 +28,7 @@
  *   own group may follow it, because a leader that returns it returns them too, unexecuted.
  *   Any other one starts a series of transactions that share their commits (order_prefers_batch).
  * - S3. A command whose messages have another sender than those before it waits for earlier
- *   replies.
+ *   replies. If it can, it starts a series of transactions, which all have the same sender.
  * - S4. With ordered-pipelines, a command may follow an unanswered one only to the same group. Any
  *   other one starts a series of transactions too, or is queued if it cannot share a commit.
  *
@@ -39,6 +40,8 @@
  * - Q3. A command that has returned from a leader waits until those that were sent behind it have
  *   returned too. If one of them has run, or may have, the command is overtaken and must fail.
  *   If only reads have overtaken it, it runs and they run again.
+ * - Q4. After a batch has had an unknown outcome, its members with tokens start again, in order.
+ * The first member that keeps that outcome halts them, and their own outcomes stay unknown too.
  *
  * Commands that have arrived behind one that then times out are *late*, because they have waited
  * with it. They still run, but do not wait again for the same kind of obstacle (order_is_late).
@@ -68,14 +71,14 @@ enum order_stage {
 
 enum order_trait {
     /* For order_admit. */
-    ORDER_ONLY_QUEUES = 1 << 0,   /* MULTI, or a command that MULTI queues */
-    ORDER_BATCHABLE = 1 << 1,     /* it can share a commit with the transactions before it */
-    ORDER_SUBSCRIPTION = 1 << 2,  /* it changes subscriptions, or is a subscriber's PING */
+    ORDER_OWN_STATE = 1 << 0,    /* it uses only its connection, as PING or a queued command does */
+    ORDER_BATCHABLE = 1 << 1,    /* it can share a commit with the transactions before it */
+    ORDER_SUBSCRIPTION = 1 << 2, /* it changes subscriptions, or is a subscriber's PING */
     ORDER_AFTER_LEADERS = 1 << 3, /* A2, but ORDER_LOCAL commands need not be awaited */
     ORDER_AFTER_REPLIES = 1 << 4, /* A2. It is also recorded for a command that S3 delays. */
 
     /* Facts that the caller reports with each stage. */
-    ORDER_PUBLISH = 1 << 5,       /* a plain PUBLISH; this node sends those in order anyway */
+    ORDER_PUBLISH = 1 << 5,       /* a PUBLISH outside MULTI and scripts */
     ORDER_UNDECLARED = 1 << 6,    /* it may access keys that it does not name; reported once */
     ORDER_BLOCKS = 1 << 7,        /* it may wait for a key, as BLPOP does */
     ORDER_SEARCHES = 1 << 8,      /* it may return as a transaction at any time, so it holds (A1) */
@@ -95,7 +98,7 @@ enum order_trait {
     ORDER_PUBLISHER = 1 << 17, /* order_publish was called for it */
 
     ORDER_ROUTED = 1 << 18,   /* for order_admit: S4 applies to it instead of A3 */
-    ORDER_NOTIFIES = 1 << 19, /* for order_admit: A5; S3 does not apply to it */
+    ORDER_NOTIFIES = 1 << 19, /* it may cause keyspace events (A5) */
 };
 
 /* One command whose reply has not been sent yet. */
@@ -116,7 +119,7 @@ struct order {
     uint32_t capacity;
     uint64_t first, end; /* the commands [first, end) have not had their replies sent */
     uint64_t attempts;
-    uint64_t leaders_end;  /* follows the latest command that is not ORDER_LOCAL */
+    uint64_t leaders_end;  /* follows the latest command that needs a leader */
     uint64_t requests_end; /* follows the latest command that has been unfinished */
     /* The unfinished commands, and those of them with ORDER_HOLDS and with ORDER_UNDECLARED. */
     uint32_t unfinished, holding, undeclared;
@@ -135,7 +138,7 @@ struct order {
         uint64_t end;        /* follows the latest command that may publish */
         uint64_t waiter_end; /* follows the latest one that S3 has delayed */
         uint32_t sender;     /* of that command's messages */
-        uint32_t epoch;      /* counts the runs of commands with one sender */
+        uint64_t epoch;      /* rises whenever the sender may change */
     } publishing;
 };
 
@@ -189,6 +192,18 @@ static inline void order_let_pass(struct order *o, uint32_t traits)
 #define ORDER_SENDER_CLIENT_NODE UINT32_MAX
 /* S3. Reports that the next command may publish messages through `sender`. */
 void order_publish(struct order *o, uint32_t sender);
+
+/* S3. Returns true if an unanswered command may publish, and has another sender than `sender`. */
+static inline bool order_changes_sender(const struct order *o, uint32_t sender)
+{
+    return o->first < o->publishing.end && o->publishing.sender != sender;
+}
+/* S3. Returns true if the next PUBLISH must join the transactions before it. */
+static inline bool order_batches_messages(const struct order *o)
+{
+    return o->holding && o->first < o->publishing.end &&
+           o->publishing.sender == ORDER_SENDER_COORDINATOR;
+}
 
 /* Reports the outcome of a command that is ORDER_LOCAL or ORDER_EVALUATED, unless that is
  * OUTCOME_DONE. `facts` has ORDER_WRITES and ORDER_ADMIN as they apply. */
@@ -285,7 +300,8 @@ static inline bool order_may_send(const struct order *o, uint32_t group, uint64_
     return !order_has_route(o) || (o->epoch == epoch && !order_follows_undeclared(o, group));
 }
 /* Returns true if the next command, which has one group, should become a transaction all the same.
- * It can then share a commit with its neighbours, instead of waiting for each of them (S2, S4).
+ * It can then share a commit with its neighbours, instead of waiting for each of them (S2 to S4).
+ * `traits` has ORDER_UNDECLARED, and ORDER_NOTIFIES for a write with messages of any kind.
  * `next_differs` is true if the command behind it has arrived, and is for another group. */
 bool order_prefers_batch(const struct order *o, uint32_t traits, uint32_t group, bool next_differs);
 

@@ -5,6 +5,7 @@
 
 #include "node/core/core.h"
 #include "ring/slot.h"
+#include "shard/key_layout.h"
 
 #define OK        "+OK\r\n"
 #define INCR_BOTH "EVAL \"redis.call('INCR',KEYS[1]) return redis.call('INCR',KEYS[2])\" 2 a b"
@@ -440,25 +441,122 @@ TEST(b6_an_exec_with_watched_keys_sees_the_writes_of_the_batch_before_it)
     cluster_deinit(&c);
 }
 
-/* The batch writes to one group, whose leader commits it but cannot reply. */
-TEST(b7_no_member_runs_again_after_an_unknown_outcome)
+/* Two clients have different versions of c, and a third watches a key that the second writes. */
+TEST(b6_a_failed_watch_concerns_only_its_own_member)
 {
     struct cluster c;
     cluster_init(&c, 3, 4, 3);
-    uint32_t leader = leader_of(&c, "a"), coordinator = (leader + 1) % 3;
-    struct client *k = client_open(&c, coordinator);
-    const char *script = "EVAL \"return redis.call('INCR','a')\" 2 a b";
-    cluster_lose_receipts(&c);
-    set_disk_ms(&c, 50);
-    client_sendf(k, "%s\r\n%s\r\n%s", script, script, script);
+    cluster_run(&c, 4000); /* leaderships have stopped moving */
+    struct client *k[] = {client_open(&c, 0), client_open(&c, 0), client_open(&c, 0),
+                          client_open(&c, 0)};
+    client_check(k[0], "WATCH c\r\nSET c 1", OK OK);
+    client_check(k[1], "WATCH c", OK);
+    client_check(k[2], "WATCH a", OK);
+    client_check(k[3], "WATCH d", OK);
+    struct client *holder = queue_up(&c, "b"), *head = send_new(&c, "MSET {a}x 1 b 1");
+    for (int i = 0; i < 4; i++) {
+        client_sendf(k[i], "MULTI\r\nINCR a\r\nINCR b\r\n%sEXEC", i == 2 ? "IDEMPOTENT t " : "");
+        client_expect(k[i], OK QUEUED QUEUED);
+    }
+    client_check(holder, "ROLLBACK", OK);
+    client_expect(head, OK);
+    client_expect(k[0], "*-1\r\n");
+    client_expect(k[1], "*2\r\n:1\r\n:2\r\n");
+    client_expect(k[2], "*-1\r\n");
+    client_expect(k[3], "*2\r\n:2\r\n:3\r\n");
+    expect_batches(&c, 1, 5);
+    client_check(k[2], "MULTI\r\nINCR a\r\nINCR b\r\nIDEMPOTENT t EXEC",
+                 OK QUEUED QUEUED "*-1\r\n");
+    cluster_deinit(&c);
+}
+
+TEST(the_same_token_twice_in_a_batch_runs_once)
+{
+    struct cluster c;
+    cluster_init(&c, 3, 4, 3);
+    client_check(client_open(&c, 0),
+                 "MSET a 1 b 1\r\nIDEMPOTENT t INCR a\r\nINCR a\r\nIDEMPOTENT t INCR a",
+                 OK ":2\r\n:3\r\n:2\r\n");
+    expect_batches(&c, 1, 4);
+    cluster_deinit(&c);
+}
+
+TEST(a_key_with_the_bytes_of_a_tokens_row_has_its_own_lock)
+{
+    struct cluster c;
+    SCOPED_BUF row = {0}, key = {0};
+    cluster_init(&c, 3, 4, 3);
+    keys_idempotency(&row, slot_of(BYTES("a")), BYTES("{b}"));
+    for (size_t i = 0; i < row.size; i++) buf_printf(&key, "%s\\x%02x", i ? "" : "\"", row.data[i]);
+    buf_append(&key, "\"", 2);
+    struct client *holder = hold_key(&c, (const char *)key.data), *k = client_open(&c, 0);
+    client_sendf(k, "MSET c 1 d 1\r\nIDEMPOTENT {b} INCR a\r\nAPPEND %s x", (const char *)key.data);
     cluster_run(&c, 20);
-    world_block(c.w, leader, coordinator, true);
-    cluster_run(&c, 200);
-    cluster_kill(&c, leader);
-    world_block(c.w, leader, coordinator, false);
+    assert_int_equal(k->got.size, 0);
+    client_check(holder, "COMMIT", OK);
+    client_expect(k, OK ":1\r\n:5\r\n");
+    expect_batches(&c, 1, 3);
+    cluster_deinit(&c);
+}
+
+/* The second member misses a key, so the third runs ahead of its turn. */
+TEST(p4_a_lookahead_runs_each_member_as_its_own_user_and_logs_nothing)
+{
+    struct cluster c;
+    cluster_init(&c, 3, 4, 3);
+    struct client *tenant = client_open(&c, 0);
+    client_check(tenant, "ACL SETUSER t on nopass +@all ~a ~b\r\nAUTH t x", OK OK);
+    (void)hold_key(&c, "secret");
+    struct client *holder = queue_up(&c, "b"), *head = send_new(&c, "MSET a 1 b 1");
+    struct client *second = send_new(&c, "EVAL \"return redis.call('INCR','c')\" 2 a b");
+    client_sendf(tenant, "EVAL \"return redis.call('INCR','secret')\" 2 a b");
+    cluster_run(&c, 2);
+    client_check(holder, "ROLLBACK", OK);
+    client_expect(head, OK);
+    client_expect(second, ":1\r\n");
+    expect_like(tenant, "-*ACL failure*");
+    expect_batches(&c, 1, 3);
+    assert_int_equal(info(&c, 0, "acl_access_denied_key"), 1);
+    cluster_deinit(&c);
+}
+
+/* The batch writes to one group, whose leader commits it but cannot reply. */
+static struct client *lose_outcome(struct cluster *c, const char *pipeline)
+{
+    cluster_init(c, 3, 4, 3);
+    uint32_t leader = leader_of(c, "a"), coordinator = (leader + 1) % 3;
+    struct client *k = client_open(c, coordinator);
+    cluster_lose_receipts(c);
+    set_disk_ms(c, 50);
+    client_sendf(k, "%s", pipeline);
+    cluster_run(c, 20);
+    world_block(c->w, leader, coordinator, true);
+    cluster_run(c, 200);
+    cluster_kill(c, leader);
+    world_block(c->w, leader, coordinator, false);
+    return k;
+}
+
+#define INCR_A "EVAL \"return redis.call('INCR','a')\" 2 a b"
+
+TEST(b7_no_member_runs_again_after_an_unknown_outcome)
+{
+    struct cluster c;
+    struct client *k = lose_outcome(&c, INCR_A "\r\n" INCR_A "\r\n" INCR_A);
     for (int i = 0; i < 3; i++) expect_like(k, "-UNKNOWN*");
     cluster_settle(&c);
     client_check(k, "GET a", "$1\r\n3\r\n");
+    cluster_deinit(&c);
+}
+
+TEST(b7_members_with_tokens_are_retried_up_to_the_first_write_without_one)
+{
+    struct cluster c;
+    struct client *k = lose_outcome(
+        &c, "IDEMPOTENT 1 " INCR_A "\r\nIDEMPOTENT 2 INCR a\r\nINCR a\r\nIDEMPOTENT 4 " INCR_A);
+    client_expect(k, ":1\r\n:2\r\n");
+    for (int i = 0; i < 2; i++) expect_like(k, "-UNKNOWN*");
+    client_check(k, "IDEMPOTENT 4 " INCR_A "\r\nGET a", ":4\r\n$1\r\n4\r\n");
     cluster_deinit(&c);
 }
 

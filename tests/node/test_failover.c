@@ -101,6 +101,9 @@ static const struct exchange exchanges[] = {
      ":2\r\n*2\r\n$4\r\n{b}q\r\n$1\r\nx\r\n:1\r\n:2\r\n"},
     {"MULTI\r\nINCRBY {b}n 2\r\nINCR a\r\nEXEC", "+OK\r\n" QUEUED QUEUED "*2\r\n:2\r\n:1\r\n"},
     {"INCR {b}n\r\nGET a\r\nINCR {b}n", ":1\r\n$-1\r\n:2\r\n"},
+    {"INCR a\r\nIDEMPOTENT t INCR {b}n\r\nPUBLISH news x\r\nPING\r\nEVAL \"return "
+     "redis.call('incr','{b}n')\" 1 a",
+     ":1\r\n:1\r\n:0\r\n+PONG\r\n:2\r\n"},
 };
 
 static void try_all_moments(uint32_t nodes, uint32_t groups)

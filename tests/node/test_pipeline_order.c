@@ -153,6 +153,26 @@ TEST(messages_and_keyspace_events_follow_the_order_of_the_commands)
     cluster_deinit(&c);
 }
 
+TEST(a_batch_sends_no_message_before_a_publish_that_has_passed_it)
+{
+    static const char *const expected[] = {"*psubscribe*", "*first*", "*second*", "*third*",
+                                           "*fourth*"};
+    for (uint32_t n = 0; n < 4; n++) {
+        struct cluster c;
+        struct client *k = begin(&c, n & 1 ? 4 : 1, n & 2), *subscriber = client_open(&c, 1);
+        client_sendf(subscriber, "PSUBSCRIBE *");
+        cluster_run(&c, 50);
+        client_sendf(
+            k, "MSET a 1 b 1\r\nPUBLISH first x\r\nMULTI\r\nINCR c\r\nPUBLISH second x\r\nEXEC\r\n"
+               "PUBLISH third x\r\nEVAL \"redis.call('publish','fourth',redis.call('incr','d'))\" "
+               "1 d");
+        drain(k);
+        for (size_t i = 0; i < COUNT_OF(expected); i++)
+            assert_true(next_is_like(subscriber, expected[i]));
+        cluster_deinit(&c);
+    }
+}
+
 TEST(a_pipeline_within_one_group_needs_no_transaction)
 {
     for (uint32_t groups = 1; groups <= 4; groups += 3) {
@@ -195,14 +215,15 @@ static void push_and_pop(struct client *k)
     for (size_t i = 0; i < COUNT_OF(before); i++) {
         client_sendf(worker, "BLPOP b 0");
         cluster_run(k->cluster, 100);
-        client_sendf(k, "%s\r\nRPUSH b item\r\nLPOP b\r\nSET c 1", before[i]);
+        client_sendf(k, "%s\r\nRPUSH b item\r\nSET c 1", before[i]);
         assert_true(next_is_like(k, "+*"));
-        client_expect(k, ":1\r\n$-1\r\n" OK);
+        client_expect(k, ":1\r\n" OK);
+        client_check(k, "LPOP b\r\nSET c 1", "$-1\r\n" OK);
         client_expect(worker, "*2\r\n$1\r\nb\r\n$4\r\nitem\r\n");
     }
 }
 
-TEST(a_blocked_client_is_served_before_the_next_command_of_the_pusher)
+TEST(a_blocked_client_is_served_before_the_commands_that_follow_the_reply_of_a_batch)
 {
     struct cluster c;
     push_and_pop(begin(&c, 4, true));
@@ -288,11 +309,11 @@ TEST(a_halted_pipeline_still_changes_the_state_of_its_connection)
     struct cluster c;
     struct client *holder = begin(&c, 4, true), *k = client_open(&c, 1);
     hold_a(holder);
-    client_sendf(k,
-                 "SET a 1\r\nSELECT 1\r\nMULTI\r\nSET b 1\r\nEXEC\r\nBEGIN\r\nSET c 1\r\nCOMMIT");
+    client_sendf(k, "SET a 1\r\nREADWRITE\r\nSELECT 1\r\nMULTI\r\nSET b 1\r\nEXEC\r\nBEGIN\r\nSET "
+                    "c 1\r\nCOMMIT");
     cluster_run(&c, 15000);
     assert_true(next_is_like(k, "-TRYAGAIN*"));
-    client_expect(k, OK OK);
+    client_expect(k, OK OK OK);
     assert_true(next_is_like(k, HALTED));
     assert_true(next_is_like(k, HALTED));
     client_expect(k, OK);
@@ -464,7 +485,7 @@ static void produce(struct producer *p, struct prng *random)
         bool multi = words[0] == 'M';
         p->sent++;
         p->unanswered += multi ? 3 : 1;
-        if (words[0] == 'S' && !prng_below(random, 4)) /* such a command joins no batch */
+        if (words[0] == 'S' && !prng_below(random, 4))
             buf_printf(&text, "IDEMPOTENT t%u:%u ", p->generation, p->sent);
         buf_printf(&text, "%s %u:%u %u\r\n%s", words, p->generation, p->sent % RING_KEYS, p->sent,
                    multi ? "EXEC\r\n" : "");

@@ -173,13 +173,13 @@ TEST(random_pipelines_do_not_notice_changes_of_the_layout)
  * reach the leader of {a} after `change`. A command is `before`, its number, and `after`. One
  * commit takes 25 ms. Expects no error and the commands' order, and returns the time until the last
  * reply in ms. */
-static uint64_t run_long_pipeline(const char *change, const char *first, const char *before,
-                                  const char *after)
+static uint64_t run_pipeline(bool batches, const char *change, const char *first,
+                             const char *before, const char *after)
 {
     enum { COUNT = 500 };
     struct cluster c;
     struct buf text = {0}, reply = {0};
-    cluster_init(&c, 3, 2, 3);
+    (batches ? cluster_init : cluster_init_unbatched)(&c, 3, 2, 3);
     cluster_run(&c, 4000); /* leaderships have stopped moving */
     uint32_t leader = cluster_leader(&c, 1), own = (leader + 1) % 3;
     struct client *k = client_open(&c, own), *admin = client_open(&c, leader);
@@ -204,10 +204,18 @@ static uint64_t run_long_pipeline(const char *change, const char *first, const c
     return ms;
 }
 
+static uint64_t run_long_pipeline(const char *change, const char *first, const char *before,
+                                  const char *after)
+{
+    return run_pipeline(true, change, first, before, after);
+}
+
 TEST(pipelined_commands_that_return_as_transactions_share_commits)
 {
     assert_in_range(run_long_pipeline(SPLIT, "PING", "MSET {a} 1 {d} ", ""), 250, 2000);
     assert_in_range(run_long_pipeline("PING", "PING", UNDECLARED, ""), 250, 2000);
+    assert_in_range(run_long_pipeline(SPLIT, "PING", "IDEMPOTENT t", " MSET {a} 1 {d} 1"), 250,
+                    2000);
 }
 
 /* About half of the commands span the two groups. */
@@ -264,10 +272,9 @@ TEST(the_unread_part_of_a_pipeline_shares_commits_after_a_change)
     assert_in_range(run_long_pipeline(SPLIT, UNORDERED "DBSIZE", "RPUSH {d} ", ""), 250, 2000);
 }
 
-/* Transactions with tokens commit one by one. */
 TEST(a_returned_pipeline_does_not_time_out_while_it_makes_progress)
 {
-    assert_true(run_long_pipeline(SPLIT, "PING", "IDEMPOTENT t", " MSET {a} 1 {d} 1") > 10000);
+    assert_true(run_pipeline(false, SPLIT, "PING", "IDEMPOTENT t", " MSET {a} 1 {d} 1") > 10000);
 }
 
 /* The database is empty, so each RANDOMKEY visits all groups. */

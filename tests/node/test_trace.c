@@ -288,25 +288,20 @@ TEST(an_abandoned_trace_leaks_no_memory)
     }
 }
 
-/* 300 large hashes are fetched one after the other, which takes more steps than a trace records. */
+/* Each key names the next one, so their locks take more steps than a trace records. */
 TEST(a_long_trace_is_truncated)
 {
     struct cluster c;
     cluster_init(&c, 3, 4, 3);
     struct client *k = client_open(&c, 0);
-    char line[64];
     for (int i = 0; i < 300; i++) {
-        snprintf(line, sizeof line, "HSET {%s}%d f v", i % 2 ? "a" : "b", i);
-        client_check(k, line, ":1\r\n");
-        snprintf(line, sizeof line, "{%s}%d", i % 2 ? "a" : "b", i);
-        client_unpack(k, line);
+        client_sendf(k, "SET k%d k%d", i, i + 1);
+        client_expect(k, "+OK\r\n");
     }
     client_check(k, "MULTI", "+OK\r\n");
-    for (int i = 0; i < 300; i++) {
-        snprintf(line, sizeof line, "COPY {%s}%d {%s}to%d", i % 2 ? "a" : "b", i, i % 2 ? "b" : "a",
-                 i);
-        client_check(k, line, QUEUED);
-    }
+    client_check(k, "EVAL \"local k='k0' while k do k=redis.call('get',k) end return 1\" 1 a",
+                 QUEUED);
+    client_check(k, "INCR b", QUEUED);
     struct path p = trace(k, "EXEC");
     assert_int_equal(p.steps, 256);
     assert_true(contains(&p, " more steps"));

@@ -9,6 +9,7 @@
  * WAYS_SEED in the environment chooses other requests. */
 #include "cluster.h"
 #include "internal_requests.h"
+#include "sample_requests.h"
 
 #include "base/array.h"
 #include "base/mem.h"
@@ -76,10 +77,11 @@ static bool is_not_simple_read(const struct command *c)
     return !is_simple_read(c);
 }
 
-/* RESTORE waits until its payload is decoded. */
+/* RESTORE waits until its payload is decoded. Two subcommands need the leader's table of uses. */
 static bool is_batchable(const struct command *c)
 {
-    return !c->blocks_on && !c->parent && c->kind != CMD_IS_RESTORE;
+    return !c->timeout && c->kind != CMD_IS_RESTORE && strcmp(c->name, "freq") != 0 &&
+           strcmp(c->name, "idletime") != 0;
 }
 
 static const struct way {
@@ -195,24 +197,6 @@ static struct bytes receive(struct rig *r, struct client *c)
     return client_reply(c, &r->reply);
 }
 
-static void put_request(struct buf *out, const char *prefix, const struct cmd_args *a)
-{
-    SCOPED_BUF body = {0};
-    uint32_t count = a->count;
-    for (const char *p = prefix; *p; count++) {
-        int size = (int)strcspn(p, " ");
-        buf_printf(&body, "$%d\r\n%.*s\r\n", size, size, p);
-        p += size + (p[size] == ' ');
-    }
-    for (uint32_t i = 0; i < a->count; i++) {
-        buf_printf(&body, "$%zu\r\n", a->v[i].size);
-        buf_append_bytes(&body, a->v[i]);
-        buf_printf(&body, "\r\n");
-    }
-    buf_printf(out, "*%u\r\n", count);
-    buf_append_bytes(out, buf_bytes(&body));
-}
-
 /* Sends the words of `prefix` and then the arguments as one command. */
 static void send_request(struct client *c, const char *prefix, const struct cmd_args *a)
 {
@@ -239,22 +223,6 @@ static void configure(struct rig *r, struct client *c, const char *line)
     struct bytes reply = client_reply(c, &r->reply);
     if (reply_is_error(reply)) fail_msg("%s: %.*s", line, (int)reply.size, reply.data);
 }
-
-/* Stores a small and a large value of each type, under the names that the grammar gives its keys.
- * A coordinator must fetch a large one in several rounds. */
-static const char store_templates[] =
-    "EVAL \"for _,n in ipairs{8,200} do local function call(c,k,...) "
-    "redis.call(c,'{a}'..k..n,...) end "
-    "call('set','string',n) call('setbit','bits',n*9,1) "
-    "call('json.set','json','$','{\\\"a\\\":[1,[2]],\\\"n\\\":1,\\\"t\\\":true,"
-    "\\\"o\\\":{\\\"n\\\":2,\\\"a\\\":[]},\\\"s\\\":\\\"ab\\\"}') "
-    "for i=0,n do local m='m'..i "
-    "call('pfadd','hll',i) call('hset','hash',m,i) call('rpush','list',i%2==0 and i or 'm'..i%9) "
-    "call('sadd','set',m) call('zadd','zset',i%7,m) call('geoadd','geo',i%9,i/9,m) "
-    "call('xadd','stream',i..'-1','m1',i) end "
-    "redis.call('xgroup','create','{a}stream'..n,'m0',0) "
-    "redis.call('xreadgroup','group','m0','m0','count',n/2,'streams','{a}stream'..n,'>') end\" "
-    "1 {a}";
 
 /* Copies a template to the key, unless ARGV[2] is 0, and uses the key once. */
 static const char *const copy_template =

@@ -299,7 +299,7 @@ static uint16_t effects_of(const struct driver *d, uint32_t g)
 
 bool exclusive(uint32_t t, uint32_t g)
 {
-    if (strchr("uo", access_of(t, g))) return w->txn[t].upgraded >> g & 1;
+    if (strchr("uoc", access_of(t, g))) return w->txn[t].upgraded >> g & 1;
     return strchr("wab", access_of(t, g)) != NULL;
 }
 
@@ -498,7 +498,8 @@ static void coordinator_on_reply(const struct xrequest *a)
     if (a->reply == R_NONE_KNOWN) event = TXN_EV_NO_RECORD;
     if (a->kind == LOCK && a->reply == R_OK) {
         bool runs = a->exclusive || MUTANT(batch_runs_skipped_member);
-        if (access_of(a->txn, a->group) == 'o' && runs) c->upgraded |= (uint8_t)(1 << a->group);
+        if (strchr("oc", access_of(a->txn, a->group)) && runs)
+            c->upgraded |= (uint8_t)(1 << a->group);
         c->part[a->group].session = a->got;
         c->part[a->group].read = a->data;
     }
@@ -859,4 +860,7 @@ uint32_t actions(struct action *out)
 void world_reset(void)
 {
     memset(w, 0, sizeof *w);
+    for (uint32_t t = 0; t < bound.txns; t++)
+        for (uint32_t g = 0; g < bound.groups; g++)
+            w->group[g].is_watched |= access_of(t, g) == 'c';
 }

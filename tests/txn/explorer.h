@@ -6,6 +6,7 @@
 
 #include "base/buf.h"
 #include "redis/internal/participant.h"
+#include "shard/watch.h"
 #include "txn/twopc.h"
 
 enum { GROUPS = 3, TXNS = 3, REQUESTS = 36, PENDING = 10, CELLS = 1 + TXNS };
@@ -59,7 +60,7 @@ struct xrequest {
     uint8_t from; /* 0 for the coordinator, g + 1 for a recovery by group g */
     uint8_t reply_to, commit;
     /* For the LOCK of a search: it is the second one, which reads. For an evaluated optional LOCK:
-     * it was not skipped. */
+     * it was not skipped. For one with a watch: the key is unchanged. */
     uint8_t exclusive;
     uint8_t session; /* the session that the request carries */
     uint8_t got;     /* evaluated LOCK: the session that was granted */
@@ -84,14 +85,16 @@ struct xowner {
 
 struct xgroup {
     uint16_t cell[CELLS]; /* chosen state: the key's meta row, then the transaction records */
-    uint8_t pending, unused;
+    uint8_t pending;
+    uint8_t is_watched; /* the leader still has the version that the members with c have watched */
     struct xentry log[PENDING];
     struct xowner owner[TXNS]; /* the leader's lock table */
 };
 
 struct xcoordinator {
     uint8_t begun, dead, phase, replied, in_doubt, commits, primary, open;
-    /* Bit set of the groups that were sent a second LOCK, for u or s, or that granted it, for o. */
+    /* Bit set of the groups that were sent a second LOCK, for u or s, or that granted it, for o and
+     * c. */
     uint8_t upgraded;
     uint8_t reported; /* the reported outcome + 1, or 0 */
     uint8_t before;   /* bit set of the transactions reported as committed before this one began */
@@ -140,7 +143,9 @@ struct bounds {
     /* Each transaction's access to each group's key: w (write), r (read), u (read, then write) or .
      * (none). With a or g, it is a single-group APPEND or GET instead of a transaction. With s, it
      * searches an index that covers the key. With b, it writes the key, and searches bypass it.
-     * With o, a member of its batch writes the key, unless the optional lock is skipped (P1). */
+     * With o, a member of its batch writes the key, unless the optional lock is skipped (P1).
+     * With c, a member that has watched the key since the start writes it, unless it has changed.
+     */
     char access[TXNS][GROUPS + 1];
 };
 

@@ -38,6 +38,8 @@ static bool serial_with(struct serial *s, uint32_t t, uint8_t all)
         if (reads(t, g) && !bytes_equal(letters(c->part[g].read), buf_bytes(&s->value[g])))
             return false;
     for (uint32_t g = 0; g < bound.groups; g++)
+        if (access_of(t, g) == 'c' && exclusive(t, g) && s->value[g].size) return false;
+    for (uint32_t g = 0; g < bound.groups; g++)
         if (exclusive(t, g)) buf_u8(&s->value[g], letter_of(t));
     s->done |= (uint8_t)(1 << t);
     bool good = serial_from(s, all);

@@ -283,6 +283,19 @@ static void make_lock_optional(struct command_args *c)
     lock_args_encode(&lock, &c->page, c->v + c->args.count - LOCK_ARGS_COUNT);
 }
 
+/* Encodes the first watch of the group's absent key (redis/command/multi.h). */
+static struct bytes watch_of(uint32_t g, struct buf *out)
+{
+    struct watch first = {0};
+    buf_u32(out, 0);
+    buf_u64(out, 0);
+    buf_u64(out, watch_begin(&first, 0, group_key(g), false));
+    buf_u8(out, 0);
+    buf_blob(out, group_key(g));
+    watch_clear(&first);
+    return buf_bytes(out);
+}
+
 static void args_make(struct command_args *c, const struct xrequest *a)
 {
     struct bytes n, data = pool_bytes(a->data);
@@ -295,7 +308,7 @@ static void args_make(struct command_args *c, const struct xrequest *a)
     if (access_of(a->txn, a->group) == 's')
         search_page(a->group, a->txn, a->exclusive, &c->page, &c->items);
     else
-        group_items(a->group, a->exclusive || access_of(a->txn, a->group) == 'o', &c->items);
+        group_items(a->group, a->exclusive || strchr("oc", access_of(a->txn, a->group)), &c->items);
     n = buf_bytes(&c->number);
     c->v[0] = BYTES("SYNOD"), c->v[1] = bytes_str(command_text[a->kind]),
     c->v[2] = buf_bytes(&c->id);
@@ -305,6 +318,7 @@ static void args_make(struct command_args *c, const struct xrequest *a)
         c->v[5] = buf_bytes(&c->page);
         c->v[7] = bytes_of(n.data + 16, 8), c->v[9] = buf_bytes(&c->items);
         if (access_of(a->txn, a->group) == 'o') make_lock_optional(c);
+        if (access_of(a->txn, a->group) == 'c') c->v[8] = watch_of(a->group, &c->page);
     } else if (a->kind == FINISH) {
         c->args.count = 4;
         c->v[3] = bytes_of(n.data + 24, 8);
@@ -329,11 +343,14 @@ static void take_locked(struct xrequest *a, struct bytes reply)
     while (reader_remaining(&r) && reader_u8(&r) != '\n') {
     }
     uint64_t token = reader_u64(&r);
-    bool skipped = reader_u64(&r) & TXN_LOCK_SKIPPED;
+    uint64_t flags = reader_u64(&r);
+    bool skipped = flags & TXN_LOCK_SKIPPED, changed = flags & TXN_LOCK_WATCH_FAILED;
     (void)reader_u64(&r);
+    if (changed) (void)reader_blob(&r);
+    if (changed && w->group[a->group].is_watched) violate("a watch has failed without a cause");
     (void)reader_blob(&r); /* the skipped item, or the start of the range */
     if (!skipped) (void)reader_blob(&r);
-    if (access_of(a->txn, a->group) == 'o') a->exclusive = !skipped;
+    if (strchr("oc", access_of(a->txn, a->group))) a->exclusive = !skipped && !changed;
     a->data = 0;
     if (!skipped && reader_u32(&r)) {
         bool is_page = page_of(reader_blob(&r)).type;
@@ -405,6 +422,7 @@ static void log_add(uint32_t g, uint32_t t)
         del |= f.op == EFFECT_DEL && was.size && was.data[0] == TXN_PREPARED;
         e.count++;
     }
+    x->is_watched &= !put;
     e.kind = put ? E_APPLIES : del ? E_ABORTS : E_OTHER;
     ASSERT(x->pending < PENDING);
     x->log[x->pending++] = e;
@@ -429,7 +447,12 @@ static void evaluate(struct xrequest *a, const struct cmd_args *args)
     buf_clear(&reply_text);
     view_begin(&view, &source, 0, 0, 0, slot_lo(a->group), slot_lo(a->group + 1));
     view.leader.locks = &table;
+    struct watch watch = {0};
+    if (from.group->is_watched) (void)watch_begin(&watch, 0, group_key(a->group), false);
+    view.leader.watch = &watch;
     command[a->kind]->fn(&view, args, &out);
+    view.leader.watch = NULL;
+    watch_clear(&watch);
     ASSERT(!view.missed && !view.refused);
     take_reply(a, buf_bytes(&reply_text));
     if (view_wrote(&view)) {
@@ -522,7 +545,7 @@ void group_change(uint32_t g, uint32_t keep)
 {
     struct xgroup *x = &w->group[g];
     group_choose(g, keep);
-    x->pending = 0;
+    x->pending = x->is_watched = 0;
     memset(x->log, 0, sizeof x->log);
     for (uint32_t t = 0; t < bound.txns; t++) group_session_lost(g, t);
     for (uint32_t i = 0; i < w->request_count; i++) {

@@ -9,11 +9,13 @@
  * - a change: a group gets a new leader, group 0 splits, or the two groups merge;
  * - a loss: a connection breaks with all its commands and replies, or a leader forgets its fence;
  * - an error: a leader or a transaction ends a command with any outcome other than OUTCOME_DONE.
+ *   An unknown outcome concerns a whole batch, which may or may not have committed.
  *
  * Each run is checked for these properties:
  *
  * - G6. Commands on one key take effect in their order. So do commands in one group while the
  *   layout stays, and all commands with --strict 1 (ordered-pipelines).
+ * - G21. Messages leave in the order of their commands, and after the writes before them.
  * - A command that succeeds has taken effect, and one that is refused has not.
  * - Every command gets its reply, although a waiting one is woken only by order_next.
  * - With --strict 1, no command starts after the client was told that an earlier write has failed.
@@ -39,7 +41,7 @@ enum { A = 1 << 0, B = 1 << 1 }; /* sets of keys */
 static const struct kind {
     const char *name;
     uint8_t slot, keys;
-    bool writes, token, undeclared;
+    bool writes, token, undeclared, publishes;
 } kinds[] = {
     {"GET a", 0, A},
     {"GET b", 1, B},
@@ -51,6 +53,8 @@ static const struct kind {
     {"EVAL that names b and also writes a", 1, A | B, .writes = true, .undeclared = true},
     {"MSET a b", 0, A | B, .writes = true},
     {"MSET b a", 1, A | B, .writes = true},
+    {"PUBLISH", .publishes = true},
+    {"MULTI with SET b and PUBLISH", 1, B, .writes = true, .publishes = true},
 };
 
 /* The message of a command in ORDER_SENT. */
@@ -61,8 +65,10 @@ struct command {
     uint8_t message, term, epoch; /* of its latest attempt */
     uint8_t saw;                  /* the writes that a read has observed */
     uint8_t outcome, error; /* enum outcome: of its reply, and of the error that was drawn for it */
-    bool awake, started, spans, may_have_run, may_close, must_fail, follows_dropped;
+    bool awake, started, spans, may_have_run, may_close, must_fail, follows_dropped,
+        follows_unknown;
     bool keeps_layout; /* leader_order_slot_end */
+    uint8_t batch;     /* the set of members, for a transaction that has started as their head */
 };
 
 struct layout {
@@ -77,6 +83,7 @@ struct state {
     struct layout real, known;
     uint8_t fence[GROUPS]; /* as in node/router/leader_order.c */
     uint8_t applied;       /* the set of writes that have taken effect */
+    uint8_t published;     /* the set of commands whose messages have left */
     uint8_t epoch, changes, losses, errors, splits;
     bool known_splits; /* the node knows of a second group, which a merge does not remove */
     bool reshaped, broke, forgot;
@@ -115,6 +122,19 @@ static bool must_keep_order(uint32_t i, uint32_t j)
     return !s.reshaped && !is_split(&s.real);
 }
 
+static void publish(uint32_t i)
+{
+    check(s.published < 1 << i, "a message has left twice, or after a later one");
+    s.published |= 1 << i;
+}
+
+/* A PUBLISH that no batch has sent leaves its message with its reply. */
+static bool has_message(uint32_t i)
+{
+    return !kind_of(i)->keys && s.command[i].stage == ORDER_FINISHED && !s.command[i].outcome &&
+           !(s.published & 1 << i);
+}
+
 static void execute(uint32_t i)
 {
     check(!s.command[i].must_fail, "a command has started after an earlier write had failed");
@@ -124,7 +144,11 @@ static void execute(uint32_t i)
     check(!(s.applied & 1 << i), "a write took effect twice");
     for (uint32_t j = i + 1; j < COMMANDS; j++)
         check(!(s.applied & 1 << j) || !must_keep_order(i, j), "a later write came first");
+    for (uint32_t j = 0; j < i && strict && !s.losses; j++)
+        check(!kind_of(j)->writes || s.command[j].outcome != OUTCOME_UNKNOWN || s.applied & 1 << j,
+              "a write has taken effect without the one before it");
     s.applied |= 1 << i;
+    if (kind_of(i)->publishes) publish(i);
 }
 
 static void check_reply(uint32_t i)
@@ -132,11 +156,14 @@ static void check_reply(uint32_t i)
     const struct command *c = &s.command[i];
     outcomes_replied |= 1u << c->outcome;
     if (c->outcome >= OUTCOME_REFUSED) {
-        check(s.losses || c->error || c->follows_dropped, "a command failed without a cause");
+        check(s.losses || c->error || c->follows_dropped || c->follows_unknown,
+              "a command failed without a cause");
         check(c->outcome == OUTCOME_UNKNOWN || !(s.applied & 1 << i),
               "a refused write has taken effect");
     } else if (kind_of(i)->writes) {
         check(s.applied & 1 << i, "a write succeeded without effect");
+    } else if (!kind_of(i)->keys) {
+        if (has_message(i)) publish(i);
     } else {
         for (uint32_t j = 0; j < COMMANDS; j++)
             check(!must_keep_order(i, j) || (c->saw >> j & 1) == (j < i && s.applied >> j & 1),
@@ -161,10 +188,13 @@ static void set_stage(uint32_t i, enum order_stage stage)
     if (kind_of(i)->writes) facts |= ORDER_WRITES;
     if (c->group != UINT8_MAX) facts |= ORDER_KEYED;
     if (stage == ORDER_SENT && kind_of(i)->undeclared) facts |= ORDER_UNDECLARED;
-    if (stage == ORDER_FINISHED && !kind_of(i)->writes) facts |= ORDER_REPEATABLE;
+    if (!kind_of(i)->keys) facts |= ORDER_PUBLISH;
+    if (stage == ORDER_FINISHED && !kind_of(i)->writes && kind_of(i)->keys)
+        facts |= ORDER_REPEATABLE;
     uint32_t group = c->group == UINT8_MAX ? ORDER_NO_GROUP : c->group;
     c->stage = stage;
     if (stage != ORDER_FINISHED) c->outcome = OUTCOME_DONE;
+    if (has_message(i)) facts |= ORDER_HAS_MESSAGES;
     c->awake = stage == ORDER_QUEUED || stage == ORDER_COORDINATED;
     order_note(&s.order, i, (struct order_event){stage, facts, group, s.epoch, c->outcome});
     wake_next();
@@ -203,6 +233,26 @@ static bool spans_groups(uint32_t i)
     return kind_of(i)->keys == (A | B) && !kind_of(i)->undeclared && is_split(&s.known);
 }
 
+/* txn_begin */
+static void begin_transaction(uint32_t i)
+{
+    if (kind_of(i)->publishes) order_publish(&s.order, ORDER_SENDER_COORDINATOR);
+    order_add(&s.order);
+    coordinate(i);
+    order_let_pass(&s.order, ORDER_BATCHABLE | ORDER_PUBLISH);
+}
+
+/* dispatch_publish */
+static void parse_publish(uint32_t i)
+{
+    if (!order_admit(&s.order, ORDER_PUBLISH)) return;
+    if (order_batches_messages(&s.order)) return begin_transaction(i);
+    order_publish(&s.order, ORDER_SENDER_CLIENT_NODE);
+    order_add(&s.order);
+    s.command[i].group = UINT8_MAX;
+    finish(i, OUTCOME_DONE, false);
+}
+
 /* dispatch_keyed */
 static bool parse(uint32_t next_differs)
 {
@@ -217,20 +267,19 @@ static bool parse(uint32_t next_differs)
         s.command[i].outcome = OUTCOME_REFUSED;
         return true;
     }
+    if (!k->keys) return parse_publish(i), true;
     uint32_t group = s.known.slot_group[k->slot];
-    uint32_t traits = k->undeclared ? ORDER_UNDECLARED : 0;
+    uint32_t traits = (k->undeclared ? ORDER_UNDECLARED : 0) | (k->publishes ? ORDER_NOTIFIES : 0);
     bool batches = spans_groups(i) || order_prefers_batch(&s.order, traits, group, next_differs);
-    batches &= !k->token;
     if (!order_admit(&s.order, ORDER_ROUTED | (batches ? ORDER_BATCHABLE : 0))) return true;
+    if (batches) return begin_transaction(i), true;
+    if (k->publishes) order_publish(&s.order, group);
     bool may_send = order_may_send(&s.order, group, s.epoch);
     check(may_send || s.order.unfinished || order_changes_group(&s.order, group),
           "a command waits although all earlier ones are finished");
     order_add(&s.order);
     s.command[i].group = (uint8_t)group;
-    if (batches) {
-        coordinate(i);
-        order_let_pass(&s.order, ORDER_BATCHABLE);
-    } else if (may_send) {
+    if (may_send) {
         send_to_leader(i);
     } else {
         set_stage(i, ORDER_QUEUED);
@@ -284,21 +333,69 @@ static bool try_queued(uint32_t i)
     return true;
 }
 
-/* A transaction starts in one step, and commits in another. */
-static bool run_transaction(uint32_t i)
+/* gather_related. A request that has been sent before runs alone here. */
+static void start_batch(uint32_t head, bool alone)
 {
+    uint64_t seq = head;
+    do {
+        s.command[head].batch |= 1 << seq;
+        s.command[seq].started = true;
+    } while (!alone && !order_was_sent(&s.order, head) && order_next_in_batch(&s.order, &seq) &&
+             !order_was_sent(&s.order, seq));
+}
+
+/* Only a batch that writes sends its members' messages itself. */
+static void commit_batch(uint32_t members)
+{
+    bool writes = false;
+    for (uint32_t i = 0; i < COMMANDS; i++) writes |= members >> i & 1 && kind_of(i)->writes;
+    for (uint32_t i = 0; i < COMMANDS; i++) {
+        if (!(members >> i & 1)) continue;
+        execute(i);
+        if (writes && !kind_of(i)->keys) publish(i);
+    }
+}
+
+/* txn_batch_finish */
+static void finish_batch(uint32_t head, enum outcome outcome)
+{
+    uint32_t members = s.command[head].batch;
+    s.command[head].batch = 0;
+    for (uint32_t i = head; i < COMMANDS; i++) {
+        struct command *c = &s.command[i];
+        if (!(members >> i & 1)) continue;
+        c->error |= (uint8_t)outcome;
+        if (outcome == OUTCOME_UNKNOWN && kind_of(i)->token) {
+            c->may_have_run = true;
+            c->started = false;
+            set_stage(i, ORDER_COORDINATED);
+        } else {
+            finish(i, outcome, false);
+        }
+    }
+}
+
+static bool is_passed(uint32_t i)
+{
+    return kind_of(i)->undeclared && order_was_passed(&s.order, i);
+}
+
+/* A batch starts in one step, and commits in another. `argument` is 2 * command + alone. */
+static bool run_transaction(uint32_t argument)
+{
+    uint32_t i = argument / 2;
     struct command *c = &s.command[i];
-    if (c->stage != ORDER_COORDINATED || !(c->awake || c->started)) return false;
+    if (c->stage != ORDER_COORDINATED || !(c->started ? c->batch : c->awake)) return false;
     if (!c->started) {
         enum order_answer answer = order_ask(&s.order, i);
-        c->started = answer == ORDER_GO;
         c->awake = false;
+        if (answer == ORDER_GO) start_batch(i, argument % 2);
         if (answer == ORDER_HALTED) finish(i, OUTCOME_REFUSED, false);
-    } else if (kind_of(i)->undeclared && order_was_passed(&s.order, i)) {
+    } else if (is_passed(i)) {
         finish(i, OUTCOME_DROPPED, false);
     } else {
-        execute(i);
-        finish(i, OUTCOME_DONE, false);
+        commit_batch(c->batch);
+        finish_batch(i, OUTCOME_DONE);
     }
     return true;
 }
@@ -344,11 +441,18 @@ static bool reply(uint32_t unused)
     uint32_t i = (uint32_t)s.order.first;
     if (i == s.order.end || s.command[i].stage != ORDER_FINISHED) return false;
     check_reply(i);
-    if (s.command[i].outcome) (void)order_note_error_reply(&s.order, COMMANDS - s.order.end, false);
+    if (s.command[i].outcome && order_note_error_reply(&s.order, COMMANDS - s.order.end, false)) {
+        for (uint32_t j = i + 1; j < COMMANDS; j++) {
+            s.command[j].follows_unknown |= s.command[i].outcome == OUTCOME_UNKNOWN;
+            if (has_message(j))
+                s.command[j].outcome = OUTCOME_REFUSED; /* pipeline_order_note_failure */
+        }
+    }
     if (strict && s.command[i].outcome >= OUTCOME_DROPPED && kind_of(i)->writes) {
         for (uint32_t j = i + 1; j < COMMANDS; j++)
             s.command[j].must_fail |=
-                j >= s.order.end || !(order_was_sent(&s.order, j) || s.command[j].started);
+                j >= s.order.end ||
+                !(order_was_sent(&s.order, j) || s.command[j].started || s.command[j].may_have_run);
     }
     order_note_replied(&s.order);
     wake_next();
@@ -471,25 +575,37 @@ static bool forget_fence(uint32_t group)
     return true;
 }
 
-/* `argument` is 4 * command + outcome - 1. A leader's UNKNOWN is a broken connection instead, and
- * a transaction with a token is retried until it knows its outcome. */
+/* `argument` is 4 * command + outcome - 1. A leader's UNKNOWN is a broken connection instead. A
+ * batch is dissolved before one of its members fails. */
 static bool draw_error(uint32_t argument)
 {
     uint32_t i = argument / 4;
     enum outcome outcome = argument % 4 + 1;
     struct command *c = &s.command[i];
     if (s.errors == errors_max) return false;
-    if (c->stage == ORDER_COORDINATED && c->started) {
-        if (kind_of(i)->undeclared && order_was_passed(&s.order, i)) return false;
-        if (outcome == OUTCOME_UNKNOWN && (!kind_of(i)->writes || kind_of(i)->token)) return false;
+    if (outcome == OUTCOME_UNKNOWN || !kind_of(i)->keys) return false;
+    if (c->stage == ORDER_COORDINATED && c->batch == 1 << i && !is_passed(i)) {
         run_with_outcome(i, outcome);
         finish(i, outcome, false);
-    } else if (is_deliverable(i, true) && outcome != OUTCOME_UNKNOWN) {
+    } else if (is_deliverable(i, true)) {
         c->message = (uint8_t)evaluate(i, outcome);
     } else {
         return false;
     }
     s.errors++;
+    return true;
+}
+
+/* `argument` is 2 * head + committed. */
+static bool lose_outcome(uint32_t argument)
+{
+    const struct command *c = &s.command[argument / 2];
+    if (s.errors == errors_max || c->stage != ORDER_COORDINATED || !c->batch ||
+        is_passed(argument / 2))
+        return false;
+    s.errors++;
+    if (argument % 2) commit_batch(c->batch);
+    finish_batch(argument / 2, OUTCOME_UNKNOWN);
     return true;
 }
 
@@ -504,7 +620,7 @@ static const struct step {
 } steps[] = {
     {"parse the next command; the one behind it has another group:", parse, 2},
     {"try queued command", try_queued, COMMANDS},
-    {"advance the transaction of command", run_transaction, COMMANDS},
+    {"advance a transaction; 2 * command + alone is", run_transaction, 2 * COMMANDS},
     {"a leader receives command", deliver, COMMANDS},
     {"the node receives the result of command", receive, COMMANDS},
     {"reply to the client", reply, 1},
@@ -515,6 +631,7 @@ static const struct step {
     {"break the connection of command", break_connection, COMMANDS, true},
     {"forget the fence of group", forget_fence, GROUPS, true},
     {"end a command with an error; 4 * command + outcome - 1 is", draw_error, 4 * COMMANDS, true},
+    {"lose the outcome of a batch; 2 * head + committed is", lose_outcome, 2 * COMMANDS, true},
 };
 
 static struct seen seen;

@@ -14,8 +14,9 @@ done
 expect_detected resend_follows_token "$explorer" --changes 0 --losses 1
 expect_detected resend_joins_other_pipeline "$explorer" --changes 1 --losses 1
 expect_detected ordered_command_passes "$explorer" --changes 0 --losses 0 --strict 1
+expect_detected batch_overtakes_publish "$explorer" --changes 0 --losses 0 --strict 1
 expect_detected ordered_resend_passes "$explorer" --changes 1 --losses 0 --strict 1
-for mutant in write_passes_dropped_write ordered_continues_after_failure; do
+for mutant in write_passes_dropped_write ordered_continues_after_failure token_retries_past_unknown_write; do
     expect_detected $mutant "$explorer" --changes 0 --losses 0 --errors 1 --strict 1
 done
 

@@ -213,7 +213,7 @@ static void check_scan_backoff(struct transaction *t)
 static struct transaction *start_retry(struct transaction *t)
 {
     struct node *n = t->node;
-    ASSERT(t->kind != TXN_KIND_INTERACTIVE && t->stage == TXN_STAGE_RUNNING);
+    ASSERT(t->kind != TXN_KIND_INTERACTIVE && t->stage >= TXN_STAGE_RUNNING);
     struct transaction *next = transaction_new(n, t->kind, t->r);
     n->stats.txn_retried++;
     uint64_t wait = 1ull << (t->tries < 6 ? t->tries : 6);
@@ -232,7 +232,6 @@ static struct transaction *start_retry(struct transaction *t)
     next->began_at = t->began_at;
     next->deadline = t->deadline;
     next->tries = t->tries + 1;
-    next->nil = t->nil;
     next->growth = t->growth;
     next->following = t->following;
     next->at_leader = t->at_leader;
@@ -271,17 +270,6 @@ static void on_aborted(struct transaction *t)
     if (t->r && t->r->abandoned) {
         n->stats.txn_aborted++;
         return fail_with_error(t, FAILURE_CLIENT_GONE);
-    }
-    /* an earlier copy of this request may have made the write */
-    if (t->watch_failed && t->r->command->kind == CMD_IS_ONCE) {
-        start_retry(t)->nil = true;
-        return;
-    }
-    if (t->watch_failed) { /* a watched key was modified */
-        struct reply out = transaction_clear_reply(t);
-        reply_nil_array(&out);
-        transaction_reply(t);
-        return;
     }
     if (t->kind != TXN_KIND_INTERACTIVE && t->retryable && n->now < t->deadline) {
         start_retry(t);
@@ -332,10 +320,15 @@ static void reply_committed(const struct transaction *head, struct transaction *
     transaction_reply(member);
 }
 
-static void reply_unknown(const struct transaction *head, struct transaction *member)
+/* B7. Only a token lets a request run again. */
+static void retry_or_reply_unknown(const struct transaction *head, struct transaction *member)
 {
+    struct request *r = member->r;
     bool slow = head->node->now > head->deadline && !lacks_leader(head);
-    fail_with_error(member, slow ? FAILURE_COMMIT_TIMEOUT : FAILURE_COMMIT_LEADER_LOST);
+    if (!request_retry_if_idempotent(r))
+        return fail_with_error(member, slow ? FAILURE_COMMIT_TIMEOUT : FAILURE_COMMIT_LEADER_LOST);
+    request_report_order(r);
+    start_retry(member)->batching.pipelined = member->batching.pipelined;
 }
 
 static void on_outcome(struct transaction *t, uint8_t outcome)
@@ -352,10 +345,8 @@ static void on_outcome(struct transaction *t, uint8_t outcome)
     default:
         if (t->kind == TXN_KIND_LEADER_SCRIPT)
             transaction_unknown_at_leader(t);
-        else if (request_retry_if_idempotent(t->r))
-            (void)start_retry(t);
         else
-            txn_batch_finish(t, false, reply_unknown);
+            txn_batch_finish(t, false, retry_or_reply_unknown);
     }
 }
 
@@ -509,7 +500,7 @@ static void return_to_router(struct transaction *t, const struct group *g)
 
 static void begin_if_admitted(struct transaction *t)
 {
-    if (t->kind == TXN_KIND_COMMAND && !t->tries && request_turn(t->r) == ORDER_HALTED) {
+    if (t->kind == TXN_KIND_COMMAND && request_turn(t->r) == ORDER_HALTED) {
         transaction_set_stage(t, TXN_STAGE_OVER);
         return fail_with_error(t, FAILURE_HALTED);
     }
@@ -669,7 +660,7 @@ uint32_t txn_kill_scripts(struct node *n)
         buf_printf(&t->error_text,
                    "%s Error running script: it was killed by SCRIPT KILL; nothing was changed",
                    error_code_name(failure_code(t->error)));
-        t->retryable = t->watch_failed = t->promoted = false;
+        t->retryable = t->promoted = false;
         if (t->stage < TXN_STAGE_RUNNING) {
             txn_init_interactive(&t->machine);
             transaction_set_stage(t, TXN_STAGE_RUNNING);

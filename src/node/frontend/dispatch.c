@@ -19,6 +19,7 @@
 #include "redis/command/scan_txn.h"
 #include "redis/command/blocking.h"
 #include "ring/parameters.h"
+#include "node/frontend/pipeline_order.h"
 
 /* unread reply bytes allowed per client once the memory budget is used up */
 #define UNREAD_MAX (8u << 10)
@@ -203,13 +204,8 @@ static bool is_queued_for_exec(const struct client *c, const struct command *cmd
     return c->multi && multi_count(c) >= 0 && !exec && !(cmd->flags & CMD_UNQUEUED);
 }
 
-static bool only_prepares_exec(const struct client *c, const struct command *cmd, bool exec)
-{
-    return is_queued_for_exec(c, cmd, exec) || !strcmp(cmd->name, "multi");
-}
-
 /* Returns true if the command would become a transaction that can share a commit. */
-static bool is_batchable(struct client *c, const struct command *cmd, struct cmd_args *a)
+static bool is_batchable(struct client *c, const struct command *cmd, const struct cmd_args *a)
 {
     if (cmd->kind == CMD_IS_EXEC) return multi_may_batch(c);
     if (cmd->flags & (CMD_LOCAL | CMD_PUBLISH) || cmd->fanout != CMD_FANOUT_NONE) return false;
@@ -235,8 +231,8 @@ static bool may_join_subscriptions(const struct client *c, const struct command 
 static bool is_routed(const struct client *c, const struct command *cmd)
 {
     if (cmd->kind == CMD_IS_EXEC) return !(multi_flags(c) & CMD_LOCAL);
-    return (cmd->first || cmd->flags & CMD_SCRIPT) && !cmd->blocks_on &&
-           cmd->fanout == CMD_FANOUT_NONE && !(cmd->flags & (CMD_LOCAL | CMD_PUBLISH));
+    return (cmd->first || cmd->flags & CMD_SCRIPT) && cmd->fanout == CMD_FANOUT_NONE &&
+           !(cmd->flags & (CMD_LOCAL | CMD_PUBLISH));
 }
 
 /* Returns true for a write whose keyspace events may have a subscriber. A command that may also
@@ -259,8 +255,8 @@ static bool queues_into_full_database(const struct client *c, const struct comma
 }
 
 /* Returns the command's traits for order_admit. `inner` and `rest` are without its wrapper. */
-static uint32_t traits_of(struct client *c, const struct command *cmd, struct cmd_args *a,
-                          const struct command *inner, const struct cmd_args *rest)
+static uint32_t traits_of(struct client *c, const struct command *cmd, const struct command *inner,
+                          const struct cmd_args *rest)
 {
     bool in_multi = multi_count(c) >= 0;
     uint64_t ms;
@@ -271,24 +267,28 @@ static uint32_t traits_of(struct client *c, const struct command *cmd, struct cm
                  : inner->blocks_on && blocking_timeout(inner, rest, &ms))
         traits |= ORDER_AFTER_LEADERS;
     if (may_notify(c, inner, rest)) traits |= ORDER_NOTIFIES;
-    if (!order_needs_route(&c->order)) return traits;
+    bool may_batch = order_lets_pass(&c->order, ORDER_BATCHABLE) ||
+                     (traits & ORDER_NOTIFIES && !c->session &&
+                      order_changes_sender(&c->order, ORDER_SENDER_COORDINATOR));
+    if (!order_needs_route(&c->order) && !may_batch) return traits;
     if (is_routed(c, inner)) traits |= ORDER_ROUTED;
-    if (only_prepares_exec(c, cmd, inner->kind == CMD_IS_EXEC))
-        traits |= ORDER_ONLY_QUEUES;
-    else if (order_lets_pass(&c->order, ORDER_BATCHABLE) && is_batchable(c, cmd, a))
+    if (is_queued_for_exec(c, cmd, inner->kind == CMD_IS_EXEC) ||
+        pipeline_order_uses_own_state(cmd))
+        traits |= ORDER_OWN_STATE;
+    else if (may_batch && cmd->kind != CMD_IS_TRACE && is_batchable(c, inner, rest))
         traits |= ORDER_BATCHABLE;
     return may_join_subscriptions(c, cmd) ? traits | ORDER_SUBSCRIPTION : traits;
 }
 
 /* Returns true, and stops the parser, if the command must wait for earlier ones. */
-static bool waits_for_order(struct client *c, const struct command *cmd, struct cmd_args *a,
+static bool waits_for_order(struct client *c, const struct command *cmd,
                             const struct command *inner, const struct cmd_args *rest)
 {
     /* The connection's earlier commands may make room in a full database. */
     uint32_t for_room = queues_into_full_database(c, cmd) ? ORDER_AFTER_REPLIES : 0;
     if (order_is_clear(&c->order) && !(inner->flags & CMD_FENCE) && !inner->blocks_on && !for_room)
         return false;
-    if (order_admit(&c->order, traits_of(c, cmd, a, inner, rest) | for_room)) return false;
+    if (order_admit(&c->order, traits_of(c, cmd, inner, rest) | for_room)) return false;
     c->last_command = client_reply_at(c, c->replies.count - 1)->command;
     return true;
 }
@@ -522,7 +522,7 @@ static bool dispatch(struct client *c, const struct command *cmd)
     bool rejected = cmd ? exec && multi_reject_exec_args(c, &rest, &out) : reject_http(c, &a, &out);
     if (!rejected && is_admitted(c, cmd, &a, &out) &&
         !reject_if_held_too_long(c, inner, &rest, &out))
-        how = waits_for_order(c, cmd, &a, inner, &rest) || must_pause(c, inner, &rest)
+        how = waits_for_order(c, cmd, inner, &rest) || must_pause(c, inner, &rest)
                   ? RESOLVE_STALLED
                   : resolve_and_audit(c, inner, &rest);
     if (how == RESOLVE_STALLED) return false;

@@ -69,6 +69,7 @@ static void reply_with_messages(struct request *r, enum failure why, struct repl
 void dispatch_publish(struct client *c, const struct command *cmd, const struct cmd_args *a)
 {
     struct view *v = &c->node->view;
+    if (order_batches_messages(&c->order)) return (void)txn_begin(c, cmd, a, false);
     publish_order_enter(c, cmd, a, ORDER_SENDER_CLIENT_NODE);
     struct request *r = client_queue_request(c);
     r->command = cmd;
@@ -235,7 +236,12 @@ void dispatch_group(struct client *c, const struct command *cmd, const struct cm
 
 bool dispatch_may_batch(struct client *c, const struct command *cmd, const struct cmd_args *a)
 {
-    if (pipeline_order_promotes(c, cmd, a, ORDER_NO_GROUP)) return true;
+    uint16_t slot;
+    if (!order_is_held(&c->order)) {
+        const struct group *g = route_keys(c->node, cmd, a, &slot);
+        return g && pipeline_order_promotes(c, cmd, a, g->id);
+    }
+    if (pipeline_order_promotes(c, cmd, a, ORDER_SENDER_COORDINATOR)) return true;
     return txn_may_batch(cmd, a) && route_is_multi_slot(c, cmd, a);
 }
 

@@ -13,6 +13,7 @@
 #include "redis/command/idempotency.h"
 #include "redis/internal/participant.h"
 #include "redis/command/tables.h"
+#include "node/frontend/pipeline_order.h"
 
 #include <string.h>
 
@@ -159,7 +160,8 @@ void multi_queue(struct client *c, const struct command *cmd, const struct cmd_a
     if (fits) {
         buf_blob(in_tail ? &m->tail_items : &m->items, buf_bytes(&item));
         ++*(in_tail ? &m->tail_count : &m->count);
-        m->flags |= in_tail || admission_runs_when_queued(cmd) ? CMD_LOCAL : cmd->flags;
+        if (in_tail || cmd->kind == CMD_IS_SELECT || !pipeline_order_uses_own_state(cmd))
+            m->flags |= in_tail || admission_runs_when_queued(cmd) ? CMD_LOCAL : cmd->flags;
         if (cmd->kind == CMD_IS_FCALL || dispatch_is_pausable_write(c->node, cmd, a))
             m->flags |= CMD_PAUSED;
         if (cmd->kind == CMD_IS_FCALL && !m->calls_functions) {
@@ -346,7 +348,7 @@ bool multi_may_batch(struct client *c)
     struct reader r = reader_of(buf_bytes(&m->items));
     a.v[2] = buf_bytes(&m->watches);
     for (uint32_t i = 3; i < a.count; i++) a.v[i] = reader_blob(&r);
-    bool may = dispatch_may_batch(c, exec_named(m->flags), &a);
+    bool may = dispatch_may_batch(c, exec_named(m->flags | (m->watches.size ? CMD_WRITE : 0)), &a);
     mem_free(a.v);
     return may;
 }

@@ -2,14 +2,18 @@
 #include "redis/internal/participant.h"
 
 /* Returns true if a transaction would lose what the connection has asked for: a read from a
- * follower, or a MOVED reply. */
+ * follower, or a MOVED reply. A read that waits for a batched write anyway loses nothing. */
 static bool needs_own_route(const struct client *c, const struct command *cmd,
                             const struct cmd_args *a)
 {
     uint16_t slot;
-    if (c->readonly && !(cmd->flags & CMD_WRITE)) return true;
-    const struct group *g = c->node->config.redirect ? route_keys(c->node, cmd, a, &slot) : NULL;
-    return g && !group_serves(g);
+    bool redirects = c->node->config.redirect,
+         may_be_stale = c->readonly && !(cmd->flags & CMD_WRITE);
+    if (!redirects && !may_be_stale) return false;
+    const struct group *g = route_keys(c->node, cmd, a, &slot);
+    if (redirects && g && !group_serves(g)) return true;
+    bool follows_write = c->replies.seq < c->requests.batched_writes_end;
+    return may_be_stale && (!g || !group_leader_is_reachable(g) || (g->px && !follows_write));
 }
 
 /* Without this, the first command of a pipeline over several groups would have a commit of its own,
@@ -32,17 +36,25 @@ static bool next_command_differs(const struct client *c, uint32_t group)
     return g && g->id != group;
 }
 
-/* Subcommands are left out, because some report the state of a leader, as OBJECT FREQ does. A
- * command that may publish is left out, because a return to the router would change its sender. */
+/* Only a leader has the table of uses, which OBJECT FREQ and OBJECT IDLETIME read. */
+static bool may_leave_leader(const struct command *cmd)
+{
+    if (cmd->kind == CMD_IS_BATCH || cmd->kind == CMD_IS_ONCE) return true;
+    return cmd->first &&
+           !(cmd->parent && (!strcmp(cmd->name, "freq") || !strcmp(cmd->name, "idletime")));
+}
+
 bool pipeline_order_promotes(const struct client *c, const struct command *cmd,
                              const struct cmd_args *a, uint32_t group)
 {
+    const struct node *n = c->node;
     uint32_t traits = route_has_undeclared_keys(cmd, a) ? ORDER_UNDECLARED : 0;
-    if (!order_prefers_batch(&c->order, traits, group, next_command_differs(c, group)))
-        return false;
-    bool on_keys = cmd->kind == CMD_IS_BATCH || (cmd->first && !cmd->parent);
-    return on_keys && txn_may_batch(cmd, a) && !c->node->config.no_txn_batching &&
-           !needs_own_route(c, cmd, a) && !publish_order_applies(c->node, cmd, a);
+    if (order_changes_sender(&c->order, group) && cmd->flags & CMD_WRITE &&
+        (publish_order_may_notify(n, cmd) || publish_order_applies(n, cmd, a)))
+        traits |= ORDER_NOTIFIES;
+    return order_prefers_batch(&c->order, traits, group, next_command_differs(c, group)) &&
+           may_leave_leader(cmd) && txn_may_batch(cmd, a) && !n->config.no_txn_batching &&
+           !needs_own_route(c, cmd, a);
 }
 
 /* A PUBLISH has its reply at once, but sends its message only with that reply. */
@@ -55,4 +67,16 @@ void pipeline_order_note_failure(struct client *c, bool timed_out)
         buf_deinit(&r->messages);
         request_set_error(r, FAILURE_HALTED);
     }
+}
+
+bool pipeline_order_uses_own_state(const struct command *cmd)
+{
+    static const char *const plain[] = {"multi", "discard", "unwatch", "asking", NULL};
+    static const char *const client[] = {"caching", "getname", "id", "reply",
+                                         "setinfo", "setname", NULL};
+    if (!(cmd->flags & CMD_LOCAL) || (cmd->parent && strcmp(cmd->parent, "client") != 0))
+        return false;
+    for (const char *const *name = cmd->parent ? client : plain; *name; name++)
+        if (!strcmp(cmd->name, *name)) return true;
+    return cmd->kind == CMD_IS_ECHO || cmd->kind == CMD_IS_TIME || cmd->kind == CMD_IS_SELECT;
 }

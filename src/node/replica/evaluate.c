@@ -285,7 +285,6 @@ static void run_command(void *ctx, struct view *v)
                                 !MUTANT(full_reads_delete_expired);
         v->leader.watch = &r->group->watch;
         v->leader.locks = &r->group->locks;
-        v->leader.waits = &r->group->waits;
         v->leader.freeze = &r->group->freeze;
         v->leader.group = r->group->id;
         v->leader.leadership = r->group->leadership.ballot;

@@ -94,8 +94,9 @@ struct client_requests {
     /* The bytes of the client's output limit that are reserved for replies to its unfinished
      * requests: each reply's maximum size, or its actual size once known. */
     size_t reserved_bytes;
-    size_t reply_expected; /* expected size of their next reply, from earlier ones */
-    uint64_t progress_at;  /* when one of the requests was last executed */
+    size_t reply_expected;       /* expected size of their next reply, from earlier ones */
+    uint64_t progress_at;        /* when one of the requests was last executed */
+    uint64_t batched_writes_end; /* follows the latest write that may share a commit */
     uint64_t held_since; /* when the next command first had to wait for its dispatch; 0: not yet */
     bool abandoned;      /* the client has timed out, so none of its writes may start (abandon.c) */
 };
@@ -313,6 +314,8 @@ bool client_reply_buffer_full(const struct client *c);
 /* Returns true if the command may publish a message that someone receives. */
 bool publish_order_applies(const struct node *n, const struct command *cmd,
                            const struct cmd_args *a);
+/* Returns true if the command may cause a keyspace event that someone receives. */
+bool publish_order_may_notify(const struct node *n, const struct command *cmd);
 /* Call before the client's command starts in `group`, which may also be an ORDER_SENDER constant,
  * and before it is added to the reply queue. */
 void publish_order_enter(struct client *c, const struct command *cmd, const struct cmd_args *a,

@@ -40,15 +40,26 @@ bool publish_order_applies(const struct node *n, const struct command *cmd,
     return may;
 }
 
+bool publish_order_may_notify(const struct node *n, const struct command *cmd)
+{
+    return n->pubsub.events && n->pubsub.has_subscribers && cmd->flags & CMD_WRITE;
+}
+
+/* A transaction has skipped rule A5, so its keyspace events count like messages. A connection that
+ * has used up the epochs of a stamp continues under a new id. */
 void publish_order_enter(struct client *c, const struct command *cmd, const struct cmd_args *a,
                          uint32_t group)
 {
     struct node *n = c->node;
     struct publisher *p = &c->replies.publishing.publisher;
-    if (!publish_order_applies(n, cmd, a)) return;
-    order_publish(&c->order, cmd->flags & CMD_WRITE ? group : ORDER_SENDER_CLIENT_NODE);
-    p->id = hash_mix(n->identity.history.id[0] ^ hash_mix(c->id));
-    p->epoch = c->order.publishing.epoch;
+    bool is_txn = group == ORDER_SENDER_COORDINATOR;
+    bool notifies =
+        is_txn && order_changes_sender(&c->order, group) && publish_order_may_notify(n, cmd);
+    if (!notifies && !publish_order_applies(n, cmd, a)) return;
+    order_publish(&c->order, cmd->flags & CMD_WRITE || is_txn ? group : ORDER_SENDER_CLIENT_NODE);
+    uint64_t epoch = c->order.publishing.epoch;
+    p->id = hash_mix(n->identity.history.id[0] ^ hash_mix(c->id)) + epoch / UINT32_MAX;
+    p->epoch = (uint32_t)(epoch % UINT32_MAX) + 1;
 }
 
 static void publish_for(struct request *r, struct message_receipt *receipt)

@@ -94,7 +94,6 @@ void request_reset_attempt(struct request *r)
 {
     r->lock.blocked = r->offload.long_running = false;
     r->failure.why = FAILURE_NONE;
-    r->failure.maybe_executed = false;
     r->misses = 0;
     r->offload.age = 0;
     r->barrier = BARRIER_NONE;
@@ -1002,14 +1001,13 @@ static bool take_turn(struct request *r, struct group *g)
 /* Returns true if the request's keys may be in other groups than that of its slot. */
 static bool may_span_groups(const struct request *r)
 {
-    struct cmd_args inner;
     uint16_t slot;
     if (!r->keyed || r->forward.cross_group || r->forward.moved ||
         script_known_cross_group(r->node, r->command, &r->args))
         return true;
     /* A split may have separated the keys since the request was routed. */
-    const struct command *cmd = idempotency_unwrap(r->command, &r->args, &inner);
-    return !route_keys(r->node, cmd, &inner, &slot) && !MUTANT(resend_passes_split_command);
+    return !route_keys(r->node, r->command, &r->args, &slot) &&
+           !MUTANT(resend_passes_split_command);
 }
 
 /* Returns true for a request that may be resent in a pipeline. */

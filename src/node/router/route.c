@@ -200,7 +200,9 @@ struct group *route_keys(struct node *n, const struct command *cmd, const struct
                          uint16_t *slot)
 {
     struct key_locator k = {.n = n, .group = -1, .slot = -1};
-    if (!keys_of(cmd, a, &k) || k.group < 0) return NULL;
+    struct cmd_args request;
+    cmd = idempotency_unwrap(cmd, a, &request);
+    if (!keys_of(cmd, &request, &k) || k.group < 0) return NULL;
     *slot = (uint16_t)k.slot;
     return group_of(n, (uint32_t)k.group);
 }

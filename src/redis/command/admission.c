@@ -21,11 +21,12 @@ static bool check_acl(const struct admission *g, const struct command *c, const 
     struct denial d = user_check_command(g->user, c, a, g->db);
     const struct users *all = g->user->owner;
     SCOPED_BUF text = {0};
-    if (!d.kind && g->source == ADMISSION_SCRIPT && g->user->audit && all->on_script_call)
+    if (!d.kind && g->source == ADMISSION_SCRIPT && g->user->audit && all->on_script_call &&
+        !g->is_guess)
         all->on_script_call(all->ctx, g->user, c, a, g->db);
     if (!d.kind && !g->user->audit) user_cache_add(g->user, c, a, g->db);
     if (!d.kind) return true;
-    if (all->on_denied)
+    if (all->on_denied && !g->is_guess)
         all->on_denied(all->ctx, g->user, &d,
                        g->source == ADMISSION_SCRIPT   ? "lua"
                        : g->source == ADMISSION_CLIENT ? "toplevel"

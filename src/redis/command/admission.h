@@ -32,6 +32,7 @@ struct admission {
     const struct user *user; /* the ACL user; NULL allows everything */
     uint8_t db;
     bool scripting_disabled; /* commands that run or load Lua are rejected */
+    bool is_guess; /* the run is discarded, so neither the audit log nor the ACL log records it */
 };
 
 /* Returns true if the command may run on this node, now, for this user. Otherwise writes an error

@@ -218,6 +218,27 @@ void counted_map_read_end(struct counted_map *e, bool last, uint64_t count)
     counted_map_read_ahead(e, last && count < e->count ? e->count - count : 0, count);
 }
 
+static void each_cached_below(const struct counted_map_rows *r, struct bytes run, unsigned levels,
+                              counted_map_row_fn *each, void *ctx)
+{
+    uint8_t scratch[ROW_KEY_MAX];
+    struct buf key = {scratch, 0, sizeof scratch};
+    for (size_t at = 0; levels && at < run.size;) {
+        struct entry x = entry_read(run, at);
+        struct bytes child;
+        at = x.end;
+        counted_map_row_key(&key, r->slot, r->objid, child_ref_read(x.value).id);
+        if (view_peek_source(r->view, buf_bytes(&key), &child) != VIEW_FOUND) return;
+        each(ctx, buf_bytes(&key), child);
+        each_cached_below(r, child, levels - 1, each, ctx);
+    }
+}
+
+void counted_map_each_cached_row(const struct counted_map *e, counted_map_row_fn *each, void *ctx)
+{
+    each_cached_below(e->rows, e->root, e->depth, each, ctx);
+}
+
 /* Call when a cursor could not move on from `rank`. Returns false. */
 static bool cursor_read_ahead(struct counted_map *e, uint64_t rank, bool reverse)
 {

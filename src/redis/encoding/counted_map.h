@@ -117,6 +117,10 @@ bool counted_map_prev(struct counted_map *e, struct counted_map_cursor *p);
 void counted_map_read_ahead(struct counted_map *e, uint64_t from, uint64_t count);
 /* Like counted_map_read_ahead, for the first or last `count` entries. */
 void counted_map_read_end(struct counted_map *e, bool last, uint64_t count);
+/* Calls `each` with the storage key and value of every tree node below the root that is in memory.
+ * Never misses. The command must not have changed the map. */
+typedef void counted_map_row_fn(void *ctx, struct bytes key, struct bytes value);
+void counted_map_each_cached_row(const struct counted_map *e, counted_map_row_fn *each, void *ctx);
 
 /* ---- modification ----
  *

@@ -25,6 +25,7 @@ enum lock_purpose {
     LOCK_FOR_BEGIN_READ = 'r',  /* a command between BEGIN and COMMIT that only reads */
     LOCK_FOR_BEGIN_WRITE = 'w', /* such a command that may write */
     LOCK_FOR_BLOCKING = 'b',    /* a blocking command, such as BLMOVE */
+    LOCK_FOR_BATCH = 'a',       /* a batch, which also gets the rows of small collections */
 };
 
 /* The bytes are borrowed from the arguments. */
@@ -36,7 +37,8 @@ struct lock_args {
     struct bytes lo, hi;
     bool reverse; /* 8 bytes; the range is read from its end */
     /* Further storage keys, which follow `reverse` as blobs. They are hints (shard/lookahead.h), so
-     * their rows are read only while the reply is small. */
+     * their rows are read only while the reply is small. An empty blob precedes the two keys
+     * of a range. */
     struct bytes more_rows;
     struct bytes watches; /* as in redis/command/multi.h */
     struct bytes items;   /* lock items (shard/lock_table.h); see lock_args_each_item */

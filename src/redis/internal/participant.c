@@ -9,7 +9,7 @@
 #include "redis/command/database.h"
 #include "redis/command/follow.h"
 #include "redis/command/multi.h"
-#include "redis/encoding/object.h"
+#include "redis/encoding/collection.h"
 #include "redis/command/idempotency.h"
 #include "redis/command/tables.h"
 #include "ring/slot.h"
@@ -17,12 +17,14 @@
 #include "shard/key_layout.h"
 #include "shard/lookahead.h"
 #include "shard/remote_rows.h"
-#include "shard/wait_table.h"
 
 #define ERR_BAD                                                                                    \
     "ERR malformed internal two-phase commit request from another node; this is a bug in synod"
 #define REPLY_BYTES_MAX (8u << 20) /* stop adding rows at this size; the last one may exceed it */
 #define RECORD_SPARE    4096 /* bytes that a decision writes in addition to the prepared writes */
+/* A batch gets the rows of collections up to this size, until the reply has the second size. */
+#define SMALL_COLLECTION_BYTES (8u << 10)
+#define LEAVES_REPLY_BYTES_MAX (256u << 10)
 
 /* ---- encoding ---- */
 
@@ -192,7 +194,7 @@ static void reply_answer(struct reply *out, int value, int64_t time_ms)
 struct reading {
     struct view *v;
     struct buf *out;
-    bool failed;
+    bool failed, wants_leaves;
     struct buf meta; /* the storage key of the current item */
 };
 
@@ -205,6 +207,28 @@ static bool note_lifetime(struct view *v, struct bytes row)
         object_decode(row, value, &o))
         object_note_lifetime(v, &o);
     return !v->missed;
+}
+
+static void put_row(void *out, struct bytes key, struct bytes value)
+{
+    remote_rows_encode_one(key, value, out);
+}
+
+/* Saves a round trip for each level of the trees. The rows are a guess, so none is read from disk.
+ */
+static void read_small_collection(struct view *v, struct bytes meta, struct buf *out)
+{
+    struct bytes value;
+    struct object o;
+    struct collection c;
+    if (out->size > LEAVES_REPLY_BYTES_MAX || view_get(v, meta, &value) != VIEW_FOUND ||
+        !object_decode(meta, value, &o) || !o.maps || !o.objid || !o.element_bytes ||
+        o.element_bytes + o.count > SMALL_COLLECTION_BYTES)
+        return;
+    collection_open(v, &o, &c);
+    for (unsigned i = 0; i < COLLECTION_MAPS; i++)
+        counted_map_each_cached_row(&c.map[i], put_row, out);
+    collection_end(&c);
 }
 
 static void read_item(void *ctx, struct lock_item item)
@@ -226,6 +250,7 @@ static void read_item(void *ctx, struct lock_item item)
     r->failed =
         !remote_rows_encode(r->v, key, (struct bytes){0}, false, TXN_REPLY_ROWS_BYTES, r->out) ||
         !note_lifetime(r->v, key);
+    if (r->wants_leaves && item.mode != LOCK_RECORD) read_small_collection(r->v, key, r->out);
 }
 
 /* Reads the range or row that a LOCK names, and then its further rows. All that are missing are
@@ -239,10 +264,11 @@ static bool read_rows(struct view *v, const struct lock_args *lock, struct buf *
     if (remote_rows_encode(v, lock->lo, lock->hi, lock->reverse, bytes_max, out))
         (void)note_lifetime(v, lock->lo);
     for (uint32_t i = 0; i < LOOKAHEAD_ROWS_MAX && out->size < bytes_max; i++) {
-        struct bytes row = reader_blob(&more);
+        struct bytes row = reader_blob(&more), end = {0};
+        if (!row.size) row = reader_blob(&more), end = reader_blob(&more);
         if (more.bad || lookahead_kind_of(row) == LOOKAHEAD_OTHER || !lookahead_continue(v, &l))
             break;
-        if (remote_rows_encode(v, row, (struct bytes){0}, false, bytes_max, out))
+        if (remote_rows_encode(v, row, end, false, bytes_max - out->size, out))
             (void)note_lifetime(v, row);
     }
     lookahead_end(v, &l);
@@ -251,17 +277,18 @@ static bool read_rows(struct view *v, const struct lock_args *lock, struct buf *
 
 /* The items of a LOCK, by what its reply says about them. */
 struct lock_outcome {
-    const struct view *v;
+    struct view *v;
     struct txn_id id;
     struct buf taken; /* the optional ones only */
-    struct buf skipped, awaited;
+    struct buf skipped, failed_watches;
 };
 
-static void note_awaited(void *ctx, struct lock_item item)
+static void check_watch(void *ctx, uint8_t db, struct bytes key, struct bytes watch)
 {
     struct lock_outcome *s = ctx;
-    if (item.mode == LOCK_EXCLUSIVE && waits_has_key(s->v->leader.waits, item.db, item.key))
-        locks_put_item(&s->awaited, item.mode, item.db, item.key);
+    (void)db, (void)key;
+    if (!s->v->missed && !multi_watches_unchanged(s->v, watch))
+        buf_append_bytes(&s->failed_watches, watch);
 }
 
 static void note_optional(void *ctx, struct lock_item item)
@@ -272,25 +299,22 @@ static void note_optional(void *ctx, struct lock_item item)
 }
 
 /* Appends everything that precedes the rows. Returns the optional items that were taken. */
-static struct buf put_lock_head(const struct view *v, const struct lock_owner *o,
+static struct buf put_lock_head(struct view *v, const struct lock_owner *o,
                                 const struct lock_args *lock, struct buf *out)
 {
     struct lock_outcome s = {v, o->id};
     locks_items(lock->optional, note_optional, &s);
-    if (v->leader.waits && v->leader.waits->count) {
-        locks_items(lock->items, note_awaited, &s);
-        locks_items(buf_bytes(&s.taken), note_awaited, &s);
-    }
+    if (!MUTANT(lock_hides_failed_watch)) multi_watched_each(lock->watches, check_watch, &s);
     buf_u64(out, o->token);
     buf_u64(out, (uint64_t)v->now_ms | (view_is_following(v) ? TXN_LOCK_FOLLOWING : 0) |
                      (v->follow.epoch & FOLLOW_STANDBY ? TXN_LOCK_STANDBY : 0) |
                      (s.skipped.size ? TXN_LOCK_SKIPPED : 0) |
-                     (s.awaited.size ? TXN_LOCK_AWAITED : 0));
+                     (s.failed_watches.size ? TXN_LOCK_WATCH_FAILED : 0));
     buf_u64(out, v->leader.locks->newest);
     if (s.skipped.size) buf_blob(out, buf_bytes(&s.skipped));
-    if (s.awaited.size) buf_blob(out, buf_bytes(&s.awaited));
+    if (s.failed_watches.size) buf_blob(out, buf_bytes(&s.failed_watches));
     buf_deinit(&s.skipped);
-    buf_deinit(&s.awaited);
+    buf_deinit(&s.failed_watches);
     return s.taken;
 }
 
@@ -339,7 +363,7 @@ void txn_lock(struct view *v, const struct cmd_args *a, struct reply *out)
     struct lock_owner *o = owner_of(v, a);
     struct lock_args lock = lock_args_decode(a);
     SCOPED_BUF payload = {0};
-    struct reading r = {v, &payload, false};
+    struct reading r = {v, &payload, .wants_leaves = lock.purpose == LOCK_FOR_BATCH};
     if (!has_lock_for(o, &lock)) return reply_lost(v, lock.token, out);
     if (!locks_items_valid(lock.items) || !locks_items_valid(lock.optional))
         return reply_error(out, ERR_BAD);
@@ -347,11 +371,8 @@ void txn_lock(struct view *v, const struct cmd_args *a, struct reply *out)
     if (v->refused) return;
     if (!o->since_ms) o->since_ms = v->now_ms;
     v->locking = true;
-    if (lock.watches.size && !multi_watches_unchanged(v, lock.watches)) {
-        if (!v->missed) reply_nil(out);
-        return;
-    }
     SCOPED_BUF taken = put_lock_head(v, o, &lock, &payload);
+    if (v->missed) return;
     if (lock.page.type) {
         r.failed = !lock.page.type->build(v, o, lock.lo, &payload);
     } else if (lock.lo.size) {

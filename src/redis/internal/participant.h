@@ -12,9 +12,9 @@
  *   LOCK txn start token lo hi reverse watches items
  *       Locks the items, waiting if necessary (txn_admits), and reads rows (lock_args.h). Replies
  *       with token:8, now_ms:8, the newest `start` that this leader has seen:8, and the rows
- *       (shard/remote_rows.h). Replies nil if a watched key has changed. now_ms may have the flags
- *       TXN_LOCK_FOLLOWING, TXN_LOCK_STANDBY, TXN_LOCK_SKIPPED and TXN_LOCK_AWAITED. Each of
- *       the last two puts a blob of lock items before the rows, in that order.
+ *       (shard/remote_rows.h). now_ms may have the flags TXN_LOCK_FOLLOWING, TXN_LOCK_STANDBY,
+ *       TXN_LOCK_SKIPPED and TXN_LOCK_WATCH_FAILED. Each of the last two puts a blob before the
+ *       rows, in that order.
  *   HOLDS txn token
  *       Validates the locks. Replies OK if they are all still held; they then block readers too.
  *   RELEASE txn token [time:8]
@@ -76,8 +76,8 @@
 #define TXN_LOCK_STANDBY (1ull << 61)
 /* Set there if some optional locks were not taken. Their items follow. */
 #define TXN_LOCK_SKIPPED (1ull << 60)
-/* Set there if clients are blocked on some of the locked keys. Their items follow. */
-#define TXN_LOCK_AWAITED (1ull << 62)
+/* Set there if watched keys have changed. Their watches follow. */
+#define TXN_LOCK_WATCH_FAILED (1ull << 62)
 /* Approximate limit on the bytes of data in one reply to a transaction's lock-and-read request. */
 #define TXN_REPLY_ROWS_BYTES (1u << 20)
 /* Limits the number of object ids that one transaction allocates for new collections and long

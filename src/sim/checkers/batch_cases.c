@@ -128,12 +128,18 @@ static void count_commit(struct sim_cover *c, const struct batch_notes *notes,
     c->batch_lost_reply_commits += notes->lost_reply;
 }
 
-static void note_member(struct batch_notes *notes, const struct batch_event *event)
+static void note_member(struct sim_cover *c, struct batch_notes *notes,
+                        const struct batch_event *event)
 {
     if (!event->position) notes->head_user_id = event->user_id;
     notes->mixed_users |= event->user_id != notes->head_user_id;
     if (event->failed) notes->failed |= position_bit(event->position);
     notes->found_expired |= event->found_expired && event->position;
+    if (!event->position) return;
+    c->batch_member_tokens += event->has_token;
+    c->batch_member_watches += event->has_watch;
+    c->batch_member_failed_watches += event->watch_failed;
+    c->batch_member_publishers += event->publishes;
 }
 
 void batch_cases_on_event(void *ctx, const struct batch_event *event)
@@ -144,7 +150,7 @@ void batch_cases_on_event(void *ctx, const struct batch_event *event)
     if (world_dead(m->s->w, m->host)) return;
     struct batch_notes *notes = notes_of(m, batch);
     switch (event->type) {
-    case BATCH_MEMBER_RAN: note_member(notes, event); break;
+    case BATCH_MEMBER_RAN: note_member(c, notes, event); break;
     case BATCH_MEMBER_NEEDS_KEY: notes->needs_key = true; break;
     case BATCH_MEMBER_TOO_LARGE: notes->too_large |= position_bit(event->position); break;
     case BATCH_MEMBER_SKIPPED: c->batch_skipped_member++; break;

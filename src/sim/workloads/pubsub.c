@@ -20,17 +20,23 @@ struct subscriber {
     uint32_t connection;
     enum step step;
     int64_t value;
-    int64_t newest; /* the counter's value in the last message on this connection */
+    int64_t newest;              /* the counter's value in the last message on this connection */
+    int64_t last_of[PUBLISHERS]; /* the number of the last message of each publisher */
     uint64_t stale_since;
     uint32_t pings; /* PING replies since the cached value became stale */
     bool progress_required;
+};
+
+struct origin {
+    uint32_t publisher, connection;
 };
 
 struct pubsub_workload {
     struct client_pool pool;
     struct subscriber subscriber[POOL_CLIENTS_MAX];
     struct buf message;         /* a byte of flags for each message number */
-    size_t sending[PUBLISHERS]; /* the message number of each publisher's current request */
+    size_t sending[PUBLISHERS]; /* the first message number of each publisher's pipeline */
+    struct buf origins;         /* a struct origin for each message number */
     int64_t value;              /* the highest acknowledged value of the key */
     bool shares_cache; /* OWNER tracks with BCAST, and FILLER reads for it without tracking */
     bool quiet;
@@ -54,32 +60,40 @@ static void put_script(struct sim_client *c, const char *other, const char *numb
     if (other) sim_client_put_arg(c, other);
     sim_client_put_arg(c, number);
     sim_client_put_end(c);
-    c->request[0].has_script = true;
+    c->request[c->requests - 1].has_script = true;
 }
 
-/* Builds a publisher's script or transaction, in one group or in two. The publishers wait while any
- * cache is stale, because another write would hide a lost invalidation. */
-static bool put_publish(struct pubsub_workload *l, struct sim_client *c)
+/* Builds a script or a transaction, in one group or in two, or a PUBLISH with the counter 0. */
+static void put_message(struct pubsub_workload *l, struct sim_client *c, bool is_plain)
 {
     char number[24];
-    for (uint32_t i = PUBLISHERS; i < l->pool.count; i++)
-        if (is_stale(l, i)) return false;
-    /* So would a concurrent write, so one publisher is alone in every other second. */
-    if (l->shares_cache && c->id && world_now(l->pool.s->w) / SECOND % 2) return false;
-    l->sending[c->id] = l->message.size;
-    snprintf(number, sizeof number, "%zu", l->message.size);
+    snprintf(number, sizeof number, is_plain ? "%zu:0" : "%zu", l->message.size);
     buf_u8(&l->message, 0);
+    buf_append(&l->origins, &(struct origin){c->id, c->connection_count}, sizeof(struct origin));
+    (c->request_name ? sim_client_pipeline
+                     : sim_client_begin)(c, is_plain ? "PUBLISH" : "an increment with PUBLISH");
+    if (is_plain) return sim_client_put(c, "PUBLISH", "news", number);
     const char *other = client_pool_draw(&l->pool, 0, 1) ? "{heard}too" : "elsewhere";
-    sim_client_begin(c, "an increment with PUBLISH");
-    if (client_pool_draw(&l->pool, 0, 1)) {
-        put_script(c, other, number);
-        return true;
-    }
+    if (client_pool_draw(&l->pool, 0, 1)) return put_script(c, other, number);
     sim_client_put(c, "MULTI", NULL, NULL);
     put_script(c, NULL, number);
     /* A transaction that only reads the other group has a shorter commit. */
     sim_client_put(c, client_pool_draw(&l->pool, 0, 1) ? "INCR" : "GET", other, NULL);
     sim_client_put(c, "EXEC", NULL, NULL);
+}
+
+/* The publishers wait while any cache is stale, because another write would hide a lost
+ * invalidation. */
+static bool put_publish(struct pubsub_workload *l, struct sim_client *c)
+{
+    for (uint32_t i = PUBLISHERS; i < l->pool.count; i++)
+        if (is_stale(l, i)) return false;
+    /* So would a concurrent write, so one publisher is alone in every other second. */
+    if (l->shares_cache && c->id && world_now(l->pool.s->w) / SECOND % 2) return false;
+    uint64_t count = c->id == PUBLISHERS - 1 ? client_pool_draw(&l->pool, 1, 6) : 1;
+    l->sending[c->id] = l->message.size;
+    for (uint64_t i = 0; i < count; i++)
+        put_message(l, c, count > 1 && !client_pool_draw(&l->pool, 0, 2));
     return true;
 }
 
@@ -122,6 +136,7 @@ static bool next_request(void *ctx, struct sim_client *c)
         h->connection = c->connection_count;
         h->step = STEP_HELLO;
         h->newest = 0;
+        memset(h->last_of, 0, sizeof h->last_of);
         for (size_t i = 0; i < l->message.size; i++) l->message.data[i] &= (uint8_t) ~(1 << c->id);
     }
     if (l->shares_cache && put_shared(l, c)) return true;
@@ -148,6 +163,19 @@ static bool parse_payload(struct bytes payload, int64_t *number, int64_t *value)
            bytes_to_i64(bytes_of(colon + 1, payload.size - at - 1), value);
 }
 
+static void check_order_of_connection(struct pubsub_workload *l, struct sim_client *c,
+                                      int64_t number)
+{
+    const struct origin *all = (const struct origin *)(const void *)l->origins.data;
+    int64_t *last = &l->subscriber[c->id].last_of[all[number].publisher];
+    if (number < *last && all[number].connection == all[*last].connection)
+        sim_fail(l->pool.s, SIM_LINEARIZABILITY,
+                 "subscriber %u, node %u: message %lld was delivered after message %lld of the "
+                 "same connection",
+                 c->id, c->node + 1, (long long)number, (long long)*last);
+    *last = number;
+}
+
 static bool on_push(void *ctx, struct sim_client *c, struct bytes raw)
 {
     struct pubsub_workload *l = ctx;
@@ -166,6 +194,8 @@ static bool on_push(void *ctx, struct sim_client *c, struct bytes raw)
         (size_t)number >= l->message.size)
         return false;
     mark(l, (size_t)number, (uint8_t)(1 << c->id));
+    check_order_of_connection(l, c, number);
+    if (!value) return true;
     if (value <= h->newest)
         sim_fail(l->pool.s, SIM_LINEARIZABILITY,
                  "subscriber %u, node %u: the message of increment %lld was delivered after that "
@@ -203,8 +233,9 @@ static void on_result(void *ctx, struct sim_client *c, enum request_outcome how,
     struct pubsub_workload *l = ctx;
     struct subscriber *h = &l->subscriber[c->id];
     struct bytes item[3];
-    if (c->id < PUBLISHERS && how == SEEN_REJECTED) mark(l, l->sending[c->id], REJECTED);
-    if (how != SEEN_DONE) return;
+    if (c->id < PUBLISHERS && how == SEEN_REJECTED)
+        mark(l, l->sending[c->id] + c->current, REJECTED);
+    if (how != SEEN_DONE || !strcmp(c->request[c->current].name, "PUBLISH")) return;
     if (c->id < PUBLISHERS) {
         int64_t value = reply_parse(reply_items(raw, item, 2) ? item[0] : raw).number;
         if (value > l->value) l->value = value;
@@ -241,6 +272,7 @@ void pubsub_workload_free(struct pubsub_workload *l)
     if (!l) return;
     client_pool_deinit(&l->pool);
     buf_deinit(&l->message);
+    buf_deinit(&l->origins);
     mem_free(l);
 }
 

@@ -3,6 +3,7 @@
  * subscribe to the channel and cache the key with CLIENT TRACKING. In half of the runs they share
  * one cache: one receives the invalidations, and the other reads. The workload checks that:
  * - a message is delivered at most once per connection, and in the order of the increments;
+ * - a connection's messages keep their order, also in a pipeline with plain PUBLISH commands;
  * - no message of a rejected transaction is delivered;
  * - a stale cached value is eventually invalidated;
  * - every subscriber receives messages again after the faults have ended. */

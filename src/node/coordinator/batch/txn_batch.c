@@ -16,6 +16,9 @@
 #include "redis/internal/staged_copy.h"
 #include "redis/encoding/change.h"
 #include "shard/lookahead.h"
+#include "shard/watch.h"
+#include "shard/key_layout.h"
+#include "redis/command/multi.h"
 
 #define MEMBER_KEYS_MAX   256u
 #define KEYS_MAX          4000u
@@ -23,12 +26,13 @@
 #define EFFECTS_BYTES_MAX (4u << 20)
 #define REPLY_BYTES_MAX   (32u << 20)
 /* P6: change feeds number the members with one byte. */
-#define NUMBERED_MAX    (MUTANT(batch_outgrows_feed_numbers) ? TXN_BATCH_MEMBERS_MAX : 255u)
-#define LOOKAHEADS_MAX  8u
-#define SKIPPED_DIVISOR 10  /* the next batch is halved if over 1/10 of the members are skipped */
-#define MISSES_MAX      16u /* round trips of one member for locks and rows */
-#define RUN_TIME_MAX    (1000 * MS) /* no member starts in an older batch */
-#define HEAD_TIME_MIN   (2000 * MS) /* a head with less time until its deadline commits alone */
+#define NUMBERED_MAX (MUTANT(batch_outgrows_feed_numbers) ? TXN_BATCH_MEMBERS_MAX : 255u)
+/* A lookahead ends after this CPU time, or after a tenth of it without a new row or key. */
+#define LOOKAHEAD_NS_MAX (5 * MS)
+#define SKIPPED_DIVISOR  10  /* the next batch is halved if over 1/10 of the members are skipped */
+#define MISSES_MAX       16u /* round trips of one member for locks and rows */
+#define RUN_TIME_MAX     (1000 * MS) /* no member starts in an older batch */
+#define HEAD_TIME_MIN    (2000 * MS) /* a head with less time until its deadline commits alone */
 /* The batch is dissolved if one round of requests takes longer. Unrelated requests have a short
  * limit (P3), with some time for reading each key from a disk. */
 #define WAIT_MAX           (1000 * MS)
@@ -42,7 +46,6 @@ struct txn_batch {
     uint32_t capacity;
     uint32_t count, next;
     uint32_t misses;     /* round trips of member[next] */
-    uint32_t lookaheads; /* see look_ahead */
     uint32_t head_parts; /* groups of the head's declared keys */
     uint32_t keys;       /* declared by all members; a shared one counts for each */
     uint32_t unrelated;  /* members that the pool has added */
@@ -52,6 +55,7 @@ struct txn_batch {
     bool running; /* the head has been evaluated, and `view` has its writes */
     bool has_failed_member;
     struct view view;
+    struct watch unchanged; /* B6: the watched keys that no member has changed yet */
     struct buf head_reply;
     enum failure head_failure;
 };
@@ -126,11 +130,14 @@ static void report(const struct transaction *t, enum batch_event_type type, uint
 /* Reports the run that has just left its reply in `t`. */
 static void report_run(const struct transaction *t, const struct request *r, uint32_t position)
 {
+    if (!t->node->config.callbacks.on_batch_event) return;
     bool expired = t->batching.batch->view.counts.expired > t->eval.mark.expired;
-    txn_batch_report(t, (struct batch_event){BATCH_MEMBER_RAN, .position = position,
-                                             .user_id = r->caller.user_id,
-                                             .failed = reply_is_error(buf_bytes(&t->reply)),
-                                             .found_expired = expired});
+    txn_batch_report(
+        t, (struct batch_event){
+               BATCH_MEMBER_RAN, .position = position, .user_id = r->caller.user_id,
+               .failed = reply_is_error(buf_bytes(&t->reply)), .found_expired = expired,
+               .has_token = r->command->kind == CMD_IS_ONCE, .has_watch = txn_watches_of(r).size,
+               .watch_failed = t->eval.watch_failed, .publishes = r->order.publisher.epoch});
 }
 
 /* ---- leaving ---- */
@@ -180,6 +187,7 @@ static uint32_t index_of(const struct txn_batch *b, const struct transaction *m)
 static void batch_free(struct txn_batch *b)
 {
     view_deinit(&b->view);
+    watch_clear(&b->unchanged);
     buf_deinit(&b->head_reply);
     mem_free(b->member);
     mem_free(b);
@@ -264,7 +272,8 @@ static bool may_join(const struct transaction *t, struct transaction *m, enum tx
 {
     const struct txn_batch *b = t->batching.batch;
     if (!is_eligible(m, role) || m->stage == TXN_STAGE_MEMBER || m->stall.locks_first ||
-        m->eval.long_running || m->r->caller.db != t->r->caller.db ||
+        m->eval.long_running ||
+        (m->r->caller.db != t->r->caller.db && m->r->client != t->r->client) ||
         m->r->caller.follow_epoch != t->r->caller.follow_epoch || is_full(t))
         return false;
     if ((b ? b->args_bytes : t->r->charge.args_bytes) + m->r->charge.args_bytes > ARGS_BYTES_MAX)
@@ -356,12 +365,10 @@ static void gather_related(struct transaction *t)
     }
 }
 
-/* Adds the member's declared keys to the first round of lock requests. */
-static void plan_member(struct transaction *t, const struct transaction *m)
+static void begin_watch(void *ctx, uint8_t db, struct bytes key, struct bytes watch)
 {
-    for (uint32_t i = 0; i < m->items; i++)
-        transaction_plan_key(t, m->item[i].db, m->item[i].key, (enum lock_mode)m->item[i].mode);
-    if (m->r->command->flags & CMD_DENYOOM) t->allowed_on_full_disk = false;
+    (void)watch;
+    (void)watch_begin(ctx, db, key, false);
 }
 
 static uint64_t round_deadline(const struct transaction *t)
@@ -386,11 +393,13 @@ bool txn_batch_lock(struct transaction *t)
     if (!b) return false;
     uint32_t head_items = t->items;
     b->head_parts = t->parts;
+    t->wants_leaves = true;
     txn_init_interactive(&t->machine);
     txn_grow(&t->machine, t->state, t->parts);
     txn_queue_note_batch(t, 1 + b->count);
     for (uint32_t i = 0; i < b->count; i++) {
-        plan_member(t, b->member[i]);
+        transaction_plan_member(t, b->member[i]);
+        multi_watched_each(txn_watches_of(b->member[i]->r), begin_watch, &b->unchanged);
         txn_queue_note_batch(b->member[i], 1 + b->count);
     }
     for (uint32_t i = head_items; i < t->items; i++) t->item[i].optional = b->unrelated;
@@ -404,7 +413,9 @@ bool txn_batch_lock(struct transaction *t)
 static bool lacks_a_lock(const struct transaction *t, const struct transaction *m)
 {
     for (uint32_t i = 0; i < m->items; i++)
-        if (!transaction_item_of(t, m->item[i].db, m->item[i].key)) return true;
+        if (!transaction_find_lock(
+                t, (struct lock_item){m->item[i].mode, m->item[i].db, m->item[i].key}))
+            return true;
     return false;
 }
 
@@ -440,6 +451,23 @@ static void advance(struct transaction *t)
     transaction_reset_evaluation(t);
 }
 
+/* B6. The leaders have checked the watches before any member ran. Call after each run that is kept.
+ */
+static void note_changed_keys(struct transaction *t)
+{
+    struct txn_batch *b = t->batching.batch;
+    if (!b->view.effects.size || MUTANT(batch_hides_write_from_watch)) return;
+    multi_report_changes(&b->unchanged,
+                         keys_suffix(buf_bytes(&b->view.effects), t->eval.mark.effects), false);
+}
+
+static void check_watch(void *ctx, uint8_t db, struct bytes key, struct bytes watch)
+{
+    struct transaction *t = ctx;
+    (void)watch;
+    t->eval.watch_failed |= !watch_version(&t->batching.batch->unchanged, db, key);
+}
+
 /* Every run of a member starts from the same seed, so that it accesses the same keys. */
 static void evaluate_member(struct transaction *t, const struct transaction *m)
 {
@@ -451,6 +479,7 @@ static void evaluate_member(struct transaction *t, const struct transaction *m)
     /* Waiting for a further key would delay unrelated requests. */
     t->eval.keys_are_fixed = has_unrelated(t);
     transaction_prepare_next_run(t, SITE_COORDINATOR, v);
+    multi_watched_each(txn_watches_of(m->r), check_watch, t);
     v->effects_max = effects_bytes_max(t->node);
     change_note_boundary(v, (uint8_t)(1 + t->batching.batch->next));
     transaction_run_inline(t, v);
@@ -466,6 +495,7 @@ static void keep_result(struct transaction *t, struct transaction *m)
     stats_of(t)->failed += failed;
     report_run(t, m->r, 1 + b->next);
     transaction_note_run(t, m, &b->view);
+    note_changed_keys(t);
     b->has_failed_member |= failed;
     b->reply_bytes += t->reply.size;
     buf_move(&m->reply, &t->reply);
@@ -504,24 +534,58 @@ static bool must_run_alone(const struct transaction *t, const struct view *v)
                           (page_of(missing).type || staged_copy_is_request(missing)));
 }
 
-/* P4. After a member has missed a row, adds the rows that the later members will miss to its fetch.
- * Each of them runs on the state before that member, and is undone. */
+/* Runs a later member only to find what it misses. Returns the CPU time in ns. */
+static uint64_t probe_member(struct transaction *t, const struct transaction *m)
+{
+    struct node *n = t->node;
+    struct view *v = &t->batching.batch->view;
+    struct request *own = t->r;
+    uint64_t began = io_now(n->io);
+    prng_init(&v->random, m->seed);
+    v->work = 0;
+    v->meters = (struct view_meters){0};
+    if (!MUTANT(lookahead_borrows_user)) evaluation_begin(n, &m->r->caller, SITE_COORDINATOR, v);
+    v->work_max = replica_inline_ns_max(n, m->r->command, &m->r->args);
+    t->r = m->r;
+    t->eval.watch_failed = false;
+    buf_clear(&t->reply);
+    transaction_run(t, v, &t->reply);
+    t->r = own;
+    uint64_t took = io_now(n->io) - began;
+    m->r->charge.compute_ns += took;
+    return took > v->work ? took : v->work;
+}
+
+/* P4. After a member has missed a row or a key, adds the rows or keys that the later members will
+ * miss to its round. They run on top of each other, and the caller undoes them. A script that has
+ * stopped at a key keeps its writes meanwhile, because the next key often comes from a counter. */
 static void look_ahead(struct transaction *t)
 {
     struct txn_batch *b = t->batching.batch;
     struct view *v = &b->view;
+    struct view_mark mark = t->eval.mark;
     struct lookahead l = {0};
-    if (t->eval.needs_locks || b->lookaheads == LOOKAHEADS_MAX || MUTANT(batch_fetches_singly))
-        return;
-    b->lookaheads++;
-    for (uint32_t i = b->next + 1; i < b->count && lookahead_continue(v, &l); i++) {
-        const struct request *r = b->member[i] ? b->member[i]->r : NULL;
-        if (!r || r->command->flags & (CMD_WRAPPER | CMD_SCRIPT | CMD_UNDECLARED_KEYS)) continue;
-        view_rewind(v, t->eval.mark);
-        buf_clear(&t->reply);
-        command_run(r->command, v, &r->args, &(struct reply){&t->reply, r->caller.version});
+    uint64_t spent_ns = 0, found_at_ns = 0;
+    bool for_keys = t->eval.needs_locks;
+    if (MUTANT(batch_fetches_singly)) return;
+    t->eval.keys_are_fixed |= !for_keys;
+    lookahead_begin(v, &l);
+    for (uint32_t i = b->next + 1; i < b->count && v->refused != VIEW_INTERNAL_ERROR; i++) {
+        uint32_t found = for_keys ? t->eval.keys_discovered : v->miss.ahead.count;
+        bool has_room =
+            for_keys ? t->items < 2 * node_size_limit(t->node, KEYS_MAX) : lookahead_has_room(v);
+        if (!has_room || spent_ns > LOOKAHEAD_NS_MAX ||
+            spent_ns - found_at_ns > LOOKAHEAD_NS_MAX / 10)
+            break;
+        if (!b->member[i]) continue;
+        view_rewind(v, v->missed && !v->miss.touch_denied ? mark : view_mark(v));
+        mark = view_mark(v);
+        spent_ns += probe_member(t, b->member[i]);
+        if (found != (for_keys ? t->eval.keys_discovered : v->miss.ahead.count))
+            found_at_ns = spent_ns;
     }
     lookahead_end(v, &l);
+    slice_spend(t->node, spent_ns, 0);
 }
 
 /* Runs the next member once. Returns false if the batch now waits for a group, or has ended. */
@@ -573,8 +637,6 @@ static bool enforce_limits(struct transaction *t)
     } else if (b->misses > MISSES_MAX || m->r->abandoned) {
         report(t, m->r->abandoned ? BATCH_MEMBER_HUNG_UP : BATCH_MEMBER_TOO_LONG, 1 + b->next);
         leave(b, b->next, TXN_BATCH_HEAD_ONLY);
-    } else if (transaction_may_wake(t, m)) {
-        leave(b, b->next, TXN_BATCH_ALONE);
     } else if (exceeds_reply_limit(t, m)) {
         leave(b, b->next, TXN_BATCH_ANY);
     }
@@ -655,6 +717,7 @@ bool txn_batch_extend(struct transaction *t, struct view *v)
     view_init(v);
     v->colocation = b->view.colocation; /* the node's view must always have the rules */
     report_run(t, t->r, 0);
+    note_changed_keys(t);
     b->reply_bytes = t->reply.size;
     set_head_reply_aside(t);
     buf_move(&t->publishing.messages, &b->view.messages);
@@ -680,7 +743,6 @@ static void run_late_members(struct transaction *t)
     restore_head_reply(t);
 }
 
-/* B7: after an unknown outcome, every member gets that outcome and none runs again. */
 void txn_batch_finish(struct transaction *t, bool committed, txn_reply_fn *reply)
 {
     struct txn_batch *b = t->batching.batch;

@@ -63,7 +63,8 @@ uint32_t txn_batch_size(const struct transaction *t);
 void txn_batch_each(struct transaction *t, void (*each)(void *ctx, struct transaction *member),
                     void *ctx);
 
-/* Gives the request of `member` the outcome of the transaction `head`, and completes it. */
+/* Gives the request of `member` the outcome of the transaction `head`, and completes it or passes
+ * it to a new attempt. */
 typedef void txn_reply_fn(const struct transaction *head, struct transaction *member);
 /* Call when `t` has committed or its outcome is unknown. Calls `reply` for `t` itself, and then for
  * the other members, if any, in the order of their execution. Frees their transactions. */

@@ -56,6 +56,7 @@ struct batch_event {
      * deleted an expired key. */
     uint32_t user_id;
     bool failed, found_expired;
+    bool has_token, has_watch, watch_failed, publishes; /* also for BATCH_MEMBER_RAN */
 };
 
 /* The node's statistics of scripts that ran on a stack of their own, since it started. */

@@ -15,25 +15,28 @@
 #include "node/coordinator/state/transaction.h"
 #include "node/core/rtt.h"
 #include "redis/command/script.h"
+#include "redis/command/blocking.h"
 
 #define PIPELINED_MAX      (2 * TXN_BATCH_MEMBERS_MAX) /* unfinished requests of one connection */
 #define PROMOTED_BYTES_MAX (256u << 10) /* a leader stores larger arguments at less cost */
 #define PROMOTED_WAIT_MAX  (250 * MS)   /* for the queue and the locks */
 
-/* B6: the leaders check watched keys, and cannot see the writes of earlier members. */
 bool txn_may_batch(const struct command *cmd, const struct cmd_args *a)
 {
-    if (cmd->fanout) return false;
-    if (cmd->kind != CMD_IS_BATCH) return !cmd->blocks_on && cmd->kind != CMD_IS_ONCE;
-    return (!a->v[2].size || MUTANT(batch_watch_joins)) && !script_scans_keyspace(cmd, a);
+    struct cmd_args request;
+    cmd = idempotency_unwrap(cmd, a, &request);
+    if (cmd->kind == CMD_IS_BATCH) return !script_scans_keyspace(cmd, &request);
+    return !cmd->fanout && !blocking_timeout(cmd, &request, &(uint64_t){0});
 }
 
 void txn_pipeline_enter(struct transaction *t, bool behind)
 {
+    struct client *c = t->r->client;
     t->batching.role = TXN_BATCH_ANY;
     t->batching.pipelined = behind;
-    if (t->r->client->requests.count < PIPELINED_MAX)
-        order_let_pass(&t->r->client->order, ORDER_BATCHABLE | ORDER_ONLY_QUEUES);
+    if (t->r->writes) c->requests.batched_writes_end = t->r->seq + 1;
+    if (c->requests.count < PIPELINED_MAX)
+        order_let_pass(&c->order, ORDER_BATCHABLE | ORDER_OWN_STATE | ORDER_PUBLISH);
 }
 
 bool txn_pipeline_is_overdue(struct transaction *t)
@@ -76,10 +79,11 @@ static bool is_returned(const struct request *r)
 {
     const struct command *cmd = r->command;
     const struct transaction *t = transaction_of(r);
-    bool plain = cmd->kind == CMD_IS_BATCH || !(cmd->flags & (CMD_INTERNAL | CMD_GROUP));
+    bool plain = cmd->flags & CMD_WRAPPER || !(cmd->flags & (CMD_INTERNAL | CMD_GROUP));
     if (!plain || !order_was_sent(&r->client->order, r->seq) || !txn_may_batch(cmd, &r->args))
         return false;
-    if (r->order.publisher.epoch) return false; /* it would wait for all earlier replies */
+    if (r->failure.maybe_executed) return false; /* rule Q3 must see it */
+    if (r->order.publisher.epoch) return false;  /* it would wait for all earlier replies */
     if (t)
         return t->batching.role == TXN_BATCH_INELIGIBLE && !t->tries && !t->trace &&
                t->stage != TXN_STAGE_QUEUED;

@@ -415,7 +415,7 @@ enum txn_admission txn_queue_admit(struct transaction *t)
 {
     struct node *n = t->node;
     ASSERT(t->kind == TXN_KIND_COMMAND && t->stage < TXN_STAGE_MEMBER);
-    if (!t->queued && (!t->r->client || t->r->command->blocks_on)) return TXN_ADMIT_START;
+    if (!t->queued && (!t->r->client || transaction_may_block(t))) return TXN_ADMIT_START;
     if (!t->queued) enter(t);
     struct queue_entry *e = t->queued;
     if (e->state == ENTRY_SUSPENDED) {
@@ -524,7 +524,7 @@ bool txn_queue_has_waited(const struct transaction *t)
 bool txn_queue_keys_are_free(const struct transaction *t, const struct transaction *head)
 {
     const struct queue_entry *e = head->queued;
-    for (uint32_t i = 0; e && i < t->items; i++) {
+    for (uint32_t i = 0; e && i < t->items && t->item[i].mode < LOCK_RECORD; i++) {
         struct queue_key k = key_of(t->node, &t->item[i]);
         const struct key_queue *q = queue_of(e, &k);
         if (q ? q->owner != e && q->owner->t->batching.head != head : lacks_leader(e, &k))

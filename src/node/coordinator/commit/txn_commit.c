@@ -55,17 +55,16 @@ static uint8_t event_for_error(struct transaction *t, struct parsed_reply result
     return code == ERROR_TRYAGAIN || code == ERROR_CLUSTERDOWN ? TXN_EV_FAILED : TXN_EV_NO;
 }
 
-/* Marks the items of a list in a LOCK reply as skipped or as awaited. Returns false if the list is
- * malformed. */
-static bool mark_items(struct transaction *t, struct reader *reply, uint64_t flag)
+/* Marks the items that a LOCK reply lists as skipped. Returns false if the list is malformed. */
+static bool mark_skipped(struct transaction *t, struct reader *reply)
 {
     struct bytes list = reader_blob(reply);
     struct reader r = reader_of(list);
     if (reply->bad || !locks_items_valid(list)) return false;
     for (struct lock_item named; locks_next_item(&r, &named);) {
-        struct txn_lock_item *item = transaction_item_of(t, named.db, named.key);
-        if (flag == TXN_LOCK_SKIPPED && !(item && item->optional)) return false;
-        if (item) *(flag == TXN_LOCK_SKIPPED ? &item->skipped : &item->awaited) = true;
+        struct txn_lock_item *item = transaction_find_lock(t, named);
+        if (!item || !item->optional) return false;
+        item->skipped = true;
     }
     return true;
 }
@@ -80,20 +79,20 @@ static bool parse_lock_reply(struct transaction *t, struct txn_participant *p,
     p->token = reader_u64(&r);
     transaction_stall_on_grant(t);
     uint64_t time = reader_u64(&r);
-    p->locked_ms = (int64_t)(time & ~(TXN_LOCK_FOLLOWING | TXN_LOCK_AWAITED | TXN_LOCK_STANDBY |
-                                      TXN_LOCK_SKIPPED));
+    p->locked_ms = (int64_t)(time & ~(TXN_LOCK_FOLLOWING | TXN_LOCK_WATCH_FAILED |
+                                      TXN_LOCK_STANDBY | TXN_LOCK_SKIPPED));
     if (time & TXN_LOCK_FOLLOWING && !MUTANT(follow_txn_unchecked))
         t->following |= time & TXN_LOCK_STANDBY ? FOLLOW_STANDBY | 1 : 1;
     uint64_t newest = reader_u64(&r);
     if (p->locked_ms > t->now_ms && !t->keeps_time) t->now_ms = p->locked_ms;
     if (newest > t->node->replicas.txn_clock) t->node->replicas.txn_clock = newest;
     buf_clear(&p->more_rows);
-    if (time & TXN_LOCK_SKIPPED && !mark_items(t, &r, TXN_LOCK_SKIPPED)) return false;
-    if (time & TXN_LOCK_AWAITED && !mark_items(t, &r, TXN_LOCK_AWAITED)) return false;
-    /* Only the first result can be a range. */
+    if (time & TXN_LOCK_SKIPPED && !mark_skipped(t, &r)) return false;
+    if (time & TXN_LOCK_WATCH_FAILED) transaction_note_failed_watches(t, reader_blob(&r));
+    /* A range that was missed must be stored as one, even if it has only one key. */
     for (bool keys = !p->lo.size || !p->hi.size; reader_remaining(&r); keys = true)
         if (!remote_rows_add(t->rows, &r, keys)) return false;
-    return true;
+    return !r.bad;
 }
 
 /* All groups answer a search at once, so the limit is checked for each reply. */
@@ -121,9 +120,6 @@ static void handle_reply(struct transaction *t, uint32_t i, struct parsed_reply 
     note_scan_reply(t, p, !result.failure);
     if (result.failure) {
         transaction_event(t, event_for_error(t, result), i);
-    } else if (p->last_effect == TXN_FX_LOCK && result.type == REPLY_TYPE_NIL) {
-        t->watch_failed = true;
-        transaction_event(t, TXN_EV_NO, i);
     } else if (p->last_effect == TXN_FX_LOCK && is_search_too_large(t, p, result.bytes.size)) {
         keep_error(t, FAILURE_LIMIT,
                    BYTES("ERR the groups' results of this search are too large to be merged; "
@@ -282,7 +278,8 @@ static enum lock_purpose purpose_of(const struct transaction *t)
     if (!t->r) return LOCK_FOR_ANY;
     if (t->kind == TXN_KIND_INTERACTIVE)
         return command_may_write(t) ? LOCK_FOR_BEGIN_WRITE : LOCK_FOR_BEGIN_READ;
-    return t->r->command->blocks_on ? LOCK_FOR_BLOCKING : LOCK_FOR_ANY;
+    if (t->wants_leaves) return LOCK_FOR_BATCH;
+    return transaction_may_block(t) ? LOCK_FOR_BLOCKING : LOCK_FOR_ANY;
 }
 
 static void send_lock(struct transaction *t, uint32_t i)

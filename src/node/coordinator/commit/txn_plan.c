@@ -22,16 +22,22 @@ static void plan_item(void *ctx, struct lock_item item)
     t->item[t->items++] = (struct txn_lock_item){item.key, (uint8_t)item.mode, item.db};
 }
 
+/* Records are looked up in a database of their own, because a user's key may have their bytes. */
+static uint8_t namespace_of(uint8_t mode, uint8_t db)
+{
+    return mode == LOCK_RECORD && !MUTANT(record_lock_is_user_key) ? UINT8_MAX : db;
+}
+
 static int key_order(const struct txn_lock_item *item, uint8_t db, struct bytes key)
 {
-    return item->db != db ? item->db - db : bytes_compare(item->key, key);
+    uint8_t own = namespace_of(item->mode, item->db);
+    return own != db ? own - db : bytes_compare(item->key, key);
 }
 
 static int item_order(const void *a, const void *b)
 {
     const struct txn_lock_item *x = a, *y = b;
-    int c = (x->mode == LOCK_RECORD) - (y->mode == LOCK_RECORD);
-    if (!c) c = key_order(x, y->db, y->key);
+    int c = key_order(x, namespace_of(y->mode, y->db), y->key);
     return c ? c : (int)y->mode - (int)x->mode;
 }
 
@@ -99,7 +105,7 @@ static uint32_t item_place(const struct transaction *t, uint8_t db, struct bytes
     while (lo < hi) {
         uint32_t mid = lo + (hi - lo) / 2;
         const struct txn_lock_item *item = &t->item[mid];
-        if (item->mode != LOCK_RECORD && key_order(item, db, key) < 0)
+        if (key_order(item, db, key) < 0)
             lo = mid + 1;
         else
             hi = mid;
@@ -110,9 +116,7 @@ static uint32_t item_place(const struct transaction *t, uint8_t db, struct bytes
 struct txn_lock_item *transaction_item_of(const struct transaction *t, uint8_t db, struct bytes key)
 {
     uint32_t i = item_place(t, db, key);
-    if (i < t->item_index.sorted && t->item[i].mode != LOCK_RECORD &&
-        key_order(&t->item[i], db, key) == 0)
-        return &t->item[i];
+    if (i < t->item_index.sorted && key_order(&t->item[i], db, key) == 0) return &t->item[i];
     if (!t->item_index.by_hash.count) return NULL;
     i = (uint32_t)(uintptr_t)map_get(&t->item_index.by_hash, hash64_keyed(key, db));
     while (i && (t->item[i - 1].skipped || key_order(&t->item[i - 1], db, key)))
@@ -120,15 +124,48 @@ struct txn_lock_item *transaction_item_of(const struct transaction *t, uint8_t d
     return i ? &t->item[i - 1] : NULL;
 }
 
-bool transaction_may_wake(const struct transaction *t, const struct transaction *member)
+struct txn_lock_item *transaction_find_lock(const struct transaction *t, struct lock_item lock)
 {
-    if (!member->promoted || MUTANT(ordered_batch_passes_waiter)) return false;
-    for (uint32_t i = 0; i < member->items; i++) {
-        const struct txn_lock_item *held =
-            transaction_item_of(t, member->item[i].db, member->item[i].key);
-        if (member->item[i].mode == LOCK_EXCLUSIVE && held && held->awaited) return true;
-    }
-    return false;
+    return transaction_item_of(t, namespace_of(lock.mode, lock.db), lock.key);
+}
+
+struct bytes txn_watches_of(const struct request *r)
+{
+    struct cmd_args a;
+    bool is_exec = idempotency_unwrap(r->command, &r->args, &a)->kind == CMD_IS_BATCH;
+    return is_exec ? a.v[2] : (struct bytes){0};
+}
+
+/* Two clients may have different versions of one key, so the hash covers the whole watch. */
+static void note_failed_watch(void *ctx, uint8_t db, struct bytes key, struct bytes watch)
+{
+    struct transaction *t = ctx;
+    (void)key;
+    map_put(&t->failed_watches, hash64_keyed(watch, db), t);
+}
+
+void transaction_note_failed_watches(struct transaction *t, struct bytes watches)
+{
+    multi_watched_each(watches, note_failed_watch, t);
+}
+
+struct watch_search {
+    const struct map *failed;
+    bool found;
+};
+
+static void find_failed_watch(void *ctx, uint8_t db, struct bytes key, struct bytes watch)
+{
+    struct watch_search *s = ctx;
+    (void)key;
+    s->found |= map_get(s->failed, hash64_keyed(watch, db)) != NULL;
+}
+
+bool transaction_watch_has_failed(const struct transaction *t, const struct request *r)
+{
+    struct watch_search s = {&t->failed_watches};
+    if (s.failed->count) multi_watched_each(txn_watches_of(r), find_failed_watch, &s);
+    return s.found;
 }
 
 static void plan_watch(void *ctx, uint8_t db, struct bytes key, struct bytes watch)
@@ -142,7 +179,7 @@ void transaction_plan_keys(struct transaction *t)
 {
     const struct request *r = t->r;
     if (t->items) return;
-    if (!t->nil) txn_keys(r->command, &r->args, r->caller.db, plan_item, t);
+    txn_keys(r->command, &r->args, r->caller.db, plan_item, t);
     if (txn_row_key(&t->node->identity.colocation, r->command, &r->args, &t->token))
         plan_item(t, (struct lock_item){LOCK_RECORD, 0, buf_bytes(&t->token)});
     plan_sort(t);
@@ -151,11 +188,9 @@ void transaction_plan_keys(struct transaction *t)
 void transaction_plan(struct transaction *t)
 {
     const struct request *r = t->r;
-    struct cmd_args a;
-    const struct command *c = idempotency_unwrap(r->command, &r->args, &a);
     transaction_plan_keys(t);
     plan_parts(t);
-    if (c->kind == CMD_IS_BATCH && !t->nil) multi_watched_each(a.v[2], plan_watch, t);
+    multi_watched_each(txn_watches_of(r), plan_watch, t);
     t->allowed_on_full_disk = !(r->command->flags & CMD_DENYOOM);
     transaction_put_all_items(t);
 }
@@ -206,12 +241,12 @@ static struct txn_lock_item *item_append(struct transaction *t, uint8_t db, stru
 
 static void add_key(struct transaction *t, uint8_t db, struct bytes key, enum lock_mode mode)
 {
-    struct txn_lock_item *item = transaction_item_of(t, db, key);
+    struct txn_lock_item *item = transaction_item_of(t, namespace_of(mode, db), key);
     if (item) {
         if (item->mode < mode) transaction_raise_item(t, item, mode);
         return;
     }
-    uint64_t hash = hash64_keyed(key, db);
+    uint64_t hash = hash64_keyed(key, namespace_of(mode, db));
     item = item_append(t, db, key, mode);
     item->hash_next = (uint32_t)(uintptr_t)map_get(&t->item_index.by_hash, hash);
     map_put(&t->item_index.by_hash, hash, (void *)(uintptr_t)t->items);
@@ -225,6 +260,7 @@ void transaction_free_items(struct transaction *t)
     mem_free(t->item_index.in_round);
     map_deinit(&t->item_index.by_hash);
     map_deinit(&t->item_index.by_slot);
+    map_deinit(&t->failed_watches);
 }
 
 uint32_t transaction_plan_group(struct transaction *t, uint32_t group)
@@ -265,6 +301,14 @@ void transaction_plan_key(struct transaction *t, uint8_t db, struct bytes key, e
 {
     t->undeclared_keys = true;
     add_key(t, db, key, mode);
+}
+
+void transaction_plan_member(struct transaction *t, const struct transaction *m)
+{
+    for (uint32_t i = 0; i < m->items; i++)
+        transaction_plan_key(t, m->item[i].db, m->item[i].key, (enum lock_mode)m->item[i].mode);
+    if (!MUTANT(batch_drops_watches)) multi_watched_each(txn_watches_of(m->r), plan_watch, t);
+    if (m->r->command->flags & CMD_DENYOOM) t->allowed_on_full_disk = false;
 }
 
 uint32_t transaction_plan_scan(struct transaction *t, struct bytes page)

@@ -55,10 +55,17 @@ void transaction_free_items(struct transaction *t);
 /* Returns the transaction's lock entry for a user key, or NULL if it has none. */
 struct txn_lock_item *transaction_item_of(const struct transaction *t, uint8_t db,
                                           struct bytes key);
+/* The same for a user key or a record, in any mode. */
+struct txn_lock_item *transaction_find_lock(const struct transaction *t, struct lock_item lock);
+/* Adds the keys, the token and the watches of `m`, after transaction_plan_keys(m). */
+void transaction_plan_member(struct transaction *t, const struct transaction *m);
 
-/* Returns true if `member` is promoted and may have written a key that a blocked client waits for.
- * It must then return to the router, because only a leader can delay the connection's next command
- * until that client is served (guarantee G20). `t` holds the locks, and may be `member` itself. */
-bool transaction_may_wake(const struct transaction *t, const struct transaction *member);
+/* Returns the encoded watches of an EXEC (redis/command/multi.h), which are borrowed from its
+ * arguments. They are empty for any other request. */
+struct bytes txn_watches_of(const struct request *r);
+/* Records the watches that a leader has reported as failed. */
+void transaction_note_failed_watches(struct transaction *t, struct bytes watches);
+/* Returns true if `r` has one of those. */
+bool transaction_watch_has_failed(const struct transaction *t, const struct request *r);
 
 #endif

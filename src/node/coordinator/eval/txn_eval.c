@@ -156,6 +156,7 @@ void transaction_prepare_next_run(struct transaction *t, enum site where, struct
     lookahead_enable(v, transaction_may_look_ahead(t));
     v->touch = touch;
     v->watches_unchanged = true;
+    t->eval.watch_failed = transaction_watch_has_failed(t, t->r);
     v->interactive = t->kind == TXN_KIND_INTERACTIVE;
     v->ends_transaction = t->r->command->fanout == CMD_FANOUT_SCATTER;
     v->touch_ctx = t;
@@ -175,8 +176,12 @@ void transaction_run(struct transaction *t, struct view *v, struct buf *reply)
     const struct request *r = t->r;
     struct reply out = {reply, r->caller.version, .failure = &t->failure};
     t->failure = FAILURE_NONE;
-    t->nil ? idempotency_run_watch_failed(v, &r->args, &out)
-           : command_run(r->command, v, &r->args, &out);
+    if (!t->eval.watch_failed)
+        command_run(r->command, v, &r->args, &out);
+    else if (r->command->kind == CMD_IS_ONCE) /* an earlier copy may have made the change */
+        idempotency_run_watch_failed(v, &r->args, &out);
+    else
+        reply_nil_array(&out);
     follow_check_writes(v, r->command, &r->args);
     if (reply->size > replica_reply_max(t->node, r->command) && !v->refused)
         v->refused = VIEW_REPLY_TOO_LARGE;
@@ -201,7 +206,10 @@ static void wait_for_derived_data(struct transaction *t, const struct view *v)
 /* `upgraded` is true if the run has already obtained exclusive locks for all its writes. */
 static void on_evaluated(struct transaction *t, struct view *v, bool upgraded)
 {
-    if (t->trace) txn_trace_eval_end(t, v->missed ? "rows are missing" : "all commands are done");
+    if (t->trace)
+        txn_trace_eval_end(t, v->missed              ? "rows are missing"
+                              : t->eval.watch_failed ? "a watched key was modified"
+                                                     : "all commands are done");
     if (t->kind == TXN_KIND_LEADER_SCRIPT && (v->refused == VIEW_CROSS_GROUP || t->parts > 1))
         return txn_eval_report(t, TXN_EVAL_OTHER_GROUP);
     if (v->refused == VIEW_NOT_READY) return wait_for_derived_data(t, v);
@@ -213,8 +221,7 @@ static void on_evaluated(struct transaction *t, struct view *v, bool upgraded)
         }
         return txn_eval_report(t, TXN_EVAL_REJECTED); /* also aborts an interactive transaction */
     }
-    if (transaction_may_wake(t, t) ||
-        (t->promoted && v->missed && t->fetches >= PROMOTED_FETCHES_MAX))
+    if (t->promoted && v->missed && t->fetches >= PROMOTED_FETCHES_MAX)
         return txn_eval_report(t, TXN_EVAL_REJECTED);
     if (v->missed) {
         undo_command(t);

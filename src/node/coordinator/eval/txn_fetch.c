@@ -97,6 +97,19 @@ static void request_ranges(struct transaction *t)
         if (t->part[i].lo.size) transaction_event(t, TXN_EV_LOCK_MORE, i);
 }
 
+static void add_range(struct txn_participant *p, struct bytes lo, struct bytes hi)
+{
+    if (p->lo.size) {
+        buf_blob(&p->more_rows, BYTES(""));
+        buf_blob(&p->more_rows, lo);
+        buf_blob(&p->more_rows, hi);
+    } else {
+        buf_append_bytes(&p->lo, lo);
+        buf_append_bytes(&p->hi, hi);
+        p->reverse = false;
+    }
+}
+
 /* Sends the request that participant `first` has for the missed rows. The rows that the lookahead
  * has listed are added to it, or are requested from their own groups at the same time. */
 static void request_rows(struct transaction *t, const struct view *v, uint32_t first)
@@ -108,6 +121,11 @@ static void request_rows(struct transaction *t, const struct view *v, uint32_t f
         if (i == t->parts) continue;
         struct txn_participant *p = &t->part[i];
         p->lo.size ? buf_blob(&p->more_rows, row) : buf_append_bytes(&p->lo, row);
+    }
+    for (struct reader r = reader_of(buf_bytes(&v->miss.ahead.ranges)); reader_remaining(&r);) {
+        struct bytes lo = reader_blob(&r), hi = reader_blob(&r);
+        uint32_t i = transaction_part_of_slot(t, be16_get(lo.data));
+        if (i < t->parts) add_range(&t->part[i], lo, hi);
     }
     request_ranges(t);
 }

@@ -4,6 +4,8 @@
 #include "node/coordinator/commit/txn_commit.h"
 #include "node/core/evaluation.h"
 #include "shard/key_layout.h"
+#include "redis/encoding/change.h"
+#include "shard/effects.h"
 
 static void report_run(const struct transaction *t, const struct request *r, const struct view *v)
 {
@@ -11,6 +13,10 @@ static void report_run(const struct transaction *t, const struct request *r, con
     if (!callbacks->on_evaluation) return;
     struct bytes effects = buf_bytes(&v->effects);
     if (effects.size) effects = keys_suffix(effects, t->eval.mark.effects);
+    struct reader rest = reader_of(effects);
+    struct effect first;
+    if (effects_next(&rest, &first) == 1 && change_boundary_member(&first)) /* it is no write */
+        effects = reader_take(&rest, reader_remaining(&rest));
     callbacks->on_evaluation(
         callbacks->ctx,
         &(struct node_evaluation){EVALUATION_AT_COORDINATOR, r->command, &r->args, r->caller.db, v,

@@ -18,6 +18,7 @@
 #include "redis/internal/participant.h"
 #include "shard/remote_rows.h"
 #include "txn/twopc.h"
+#include "redis/command/blocking.h"
 
 #define TXN_ROWS_MAX (128u << 20) /* bytes that a transaction may read */
 
@@ -40,7 +41,6 @@ struct txn_lock_item {
     bool owned;         /* `key` is a private copy, which is freed with the transaction */
     bool optional;      /* its leader may skip it (lock_args.h) */
     bool skipped;       /* it is not held, and transaction_item_of no longer finds it */
-    bool awaited;       /* a client was blocked on the key when it was locked */
 };
 
 /* Finds a transaction's lock items without searching them all (txn_plan.c). */
@@ -170,6 +170,7 @@ struct txn_evaluation {
     struct txn_script *script; /* the stack and Lua state of a script that can pause, or NULL */
     bool has_write_locks;      /* the last run has obtained exclusive locks for all its writes */
     bool keys_are_fixed; /* a run that reaches an unlocked key is refused with VIEW_CROSS_GROUP */
+    bool watch_failed;   /* the next run is an EXEC whose watched keys have changed */
     /* The run whose reply the request gets, until that reply is sent (transaction_count_run). */
     struct txn_kept_run {
         bool exists, sampled;
@@ -280,7 +281,8 @@ struct transaction {
     uint32_t tries, in_flight, fetches;
     uint8_t kind;  /* enum txn_kind */
     uint8_t stage; /* enum txn_stage */
-    bool retryable, watch_failed, allowed_on_full_disk;
+    bool retryable, allowed_on_full_disk;
+    bool wants_leaves; /* its LOCKs have the purpose LOCK_FOR_BATCH */
     /* The request has keys of one group only, so its leader could execute it too. It returns there
      * if it is rejected (txn_begin_promoted). */
     bool promoted;
@@ -288,10 +290,7 @@ struct transaction {
     /* The state machine is suspended while an evaluation runs on a worker thread or waits for a
      * time slice. An abort then only sets `abort_pending`, and is carried out afterwards. */
     bool suspended, abort_pending;
-    /* True if a WATCHed key has changed and this attempt only checks the EXEC's idempotency token
-     * (the client's id for detecting resends). The reply is nil, unless the token shows that the
-     * EXEC has already been executed. */
-    bool nil;
+    struct map failed_watches; /* the hashes of the watches that leaders have reported as failed */
     /* The transaction's entry in this node's queue of transactions that compete for the same keys
      * (txn_queue.h), or NULL if it has none. */
     struct queue_entry *queued;
@@ -358,6 +357,12 @@ static inline bool transaction_idle(const struct transaction *t)
 {
     return t->kind == TXN_KIND_INTERACTIVE && t->stage == TXN_STAGE_RUNNING && !t->r &&
            t->machine.phase == TXN_EVALUATING;
+}
+
+/* Returns true if the request waits for data when it finds none, as BLMOVE does. */
+static inline bool transaction_may_block(const struct transaction *t)
+{
+    return blocking_timeout(t->r->command, &t->r->args, &(uint64_t){0});
 }
 
 /* Ensures that the transaction's timer fires no later than node time `at`, in ns. */

@@ -164,11 +164,10 @@ uint32_t txn_trace_request(struct transaction *t, uint32_t part, const char *nam
 static const char *describe_result(const struct transaction *t, uint32_t part, const char *phase,
                                    struct parsed_reply result)
 {
-    bool nil = result.type == REPLY_TYPE_NIL;
     bool committed = result.type == REPLY_TYPE_INTEGER && txn_answer_of(result.number).value == 1;
     bool wrote = t->machine.commits && t->state[part].writes;
     switch (phase[0]) {
-    case 'L': return nil ? "rejected: a watched key was modified" : "locked";
+    case 'L': return "locked";
     case 'H': return "all is still locked";
     case 'P': return reply_is_integer(result, 0) ? "not prepared" : "prepared";
     case 'R':
