@@ -27,6 +27,6 @@ cli_main += files('backup/restore_cmd.c', 'backup/restore_dir.c', 'backup/restor
 cli_main += files('job/job_sample.c', 'job/job_sample_read.c')
 cli_main += files('backup/partial.c', 'backup/scratch_dir.c')
 doctor_checks = files('doctor/checks.c', 'doctor/clients.c', 'doctor/report.c',
-  'doctor/survey.c', 'doctor/tolerance.c')
+  'doctor/sharding.c', 'doctor/survey.c', 'doctor/tolerance.c')
 cli_main += doctor_checks + files('doctor/bundle.c', 'doctor/doctor_cmd.c')
 cli_main += files('lock_cmd.c')

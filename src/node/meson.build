@@ -21,6 +21,7 @@ node_sources = files(
   'core/setting_table.c',
   'core/settings.c',
   'core/time_slice.c',
+  'core/traffic.c',
   'replica/background.c',
   'replica/backpressure.c',
   'replica/catch_up.c',

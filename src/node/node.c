@@ -24,6 +24,7 @@
 #include "ring/slot.h"
 #include "node/replica/receipts.h"
 #include "node/router/in_doubt.h"
+#include "node/core/traffic.h"
 
 #include <jansson.h>
 #include <stdarg.h>
@@ -312,6 +313,7 @@ static struct node *node_alloc(struct io *io, const struct node_config *config)
     user_memory_init(n);
     incidents_init(n);
     workload_init(n);
+    n->command_stats.traffic = mem_zalloc(sizeof *n->command_stats.traffic);
     if (config->fork_server_program) n->fork_server = fork_server_new(config->fork_server_program);
     restore_init(n);
     list_init(&n->frontend.digests);
@@ -479,6 +481,7 @@ void node_free(struct node *n)
     buf_deinit(&n->scratch2);
     trace_use(NULL);
     workload_free(n);
+    mem_free(n->command_stats.traffic);
     incidents_free(n);
     event_log_free(n);
     node_table_free(n);

@@ -12,7 +12,7 @@
 /* Flags of a node's row. */
 enum { NODE_DRAINED = 1, NODE_WITNESS = 2, NODE_LANE = 4 };
 /* Flags of the settings row. Each announces an optional record. */
-enum { SETTINGS_ZONES = 1, SETTINGS_CODE = 2, SETTINGS_ERASURE = 4 };
+enum { SETTINGS_ZONES = 1, SETTINGS_CODE = 2, SETTINGS_ERASURE = 4, SETTINGS_TRIAL = 8 };
 
 static void put_be(struct buf *out, uint64_t v, int size)
 {
@@ -47,6 +47,28 @@ static void layout_put(const struct ring_layout *l, struct buf *out)
     buf_varint(out, l->busy_percent);
     buf_varint(out, l->period_ms);
     buf_varint(out, l->split_bytes);
+}
+
+void ring_trial_encode(const struct ring_trial *t, struct buf *out)
+{
+    buf_varint(out, t->state);
+    buf_varint(out, t->groups);
+    buf_varint(out, t->cost_ns);
+    buf_varint(out, t->traffic.nodes);
+    buf_varint(out, t->traffic.spread_percent);
+    buf_varint(out, t->traffic.write_percent);
+    buf_varint(out, t->traffic.entry_percent);
+}
+
+void ring_trial_decode(struct reader *r, struct ring_trial *t)
+{
+    t->state = (uint8_t)reader_bounded(r, RING_TRIAL_FAILED);
+    t->groups = (uint32_t)reader_bounded(r, RING_GROUPS_MAX);
+    t->cost_ns = reader_varint(r);
+    t->traffic.nodes = (uint16_t)reader_bounded(r, NODE_POSITIONS);
+    t->traffic.spread_percent = (uint8_t)reader_bounded(r, 100);
+    t->traffic.write_percent = (uint8_t)reader_bounded(r, 100);
+    t->traffic.entry_percent = (uint8_t)reader_bounded(r, 100);
 }
 
 static void zones_put(const struct ring_zones *z, struct buf *out)
@@ -139,7 +161,8 @@ static void settings_put(const struct ring_settings *s, struct buf *out)
     bool has_zones = s->zones.survive_zone || s->zones.survive_node || s->zones.leaders[0][0];
     bool has_code = s->library_changes || s->script_flushes;
     buf_u16(out, (has_zones ? SETTINGS_ZONES : 0) | (has_code ? SETTINGS_CODE : 0) |
-                     (s->erasure.revision ? SETTINGS_ERASURE : 0));
+                     (s->erasure.revision ? SETTINGS_ERASURE : 0) |
+                     (s->layout.trial.state ? SETTINGS_TRIAL : 0));
     layout_put(&s->layout, out);
     if (has_zones) zones_put(&s->zones, out);
     if (has_code) {
@@ -147,6 +170,7 @@ static void settings_put(const struct ring_settings *s, struct buf *out)
         buf_varint(out, s->script_flushes);
     }
     if (s->erasure.revision) ring_erasure_encode(&s->erasure, out);
+    if (s->layout.trial.state) ring_trial_encode(&s->layout.trial, out);
     if (s->sentinel.epoch || s->backup_id || s->has_feeds) {
         buf_varint(out, s->sentinel.master);
         buf_varint(out, s->sentinel.epoch);
@@ -286,6 +310,8 @@ static void settings_get(struct reader *r, struct ring_settings *s)
         s->script_flushes = reader_varint(r);
     }
     if (flags & SETTINGS_ERASURE) ring_erasure_decode(r, &s->erasure);
+    if (flags & SETTINGS_TRIAL) ring_trial_decode(r, &s->layout.trial);
+    r->bad |= flags & SETTINGS_TRIAL && !s->layout.trial.state;
     if (!reader_remaining(r)) return;
     s->sentinel.master = (uint16_t)reader_bounded(r, NODE_ID_MAX);
     s->sentinel.epoch = reader_bounded(r, INT64_MAX);

@@ -1,32 +1,28 @@
 /* The rules by which a cluster splits and merges its groups (layout.h).
  *
  * Three things keep a layout from oscillating. The thresholds for opposite changes are far apart. A
- * load must last before it counts. And a change is not reversed within 60 periods, unless a new
- * node requires it. */
+ * load must last before it counts. And a change is not reversed within 60 periods, unless it has
+ * done harm, or lanes or disks require that. */
 #include "ring/layout.h"
 #include "base/mutant.h"
 
 #define PERIOD_MS_DEFAULT    60000
 #define SPLIT_BYTES_DEFAULT  (16ull << 30)
 #define BUSY_PERCENT_DEFAULT 70
-/* Fractions of split_bytes. They give 1 MiB for group_bytes_min, and 64 MiB for the smallest group
- * that is split to improve the balance. */
-#define GROUP_BYTES_DIVISOR   16384
-#define BALANCE_SPLIT_DIVISOR 256
+#define GROUP_BYTES_DIVISOR  16384 /* of split_bytes; gives 1 MiB for group_bytes_min */
 
+#define TRIAL_PERIODS    5  /* for leaders, caches and clients to adapt to a new layout */
 #define MERGE_PERIODS    10 /* how long the commands must call for a merge */
 #define REVERSAL_PERIODS 60 /* between a split and a merge; also between two LAYOUT_DECLINE */
-#define SPLIT_SPREAD_MAX 10 /* percent of multi-slot commands below which load causes sharding */
-#define MERGE_SPREAD_MIN 25 /* percent of multi-slot commands above which groups are merged */
-#define HOT_PERCENT_MIN  50 /* a hot group has more than this share of its leader's commands */
 /* Load causes no splits beyond this many groups per node, and a cluster that has shrunk merges
  * groups only beyond it. */
 #define GROUPS_PER_NODE 16
-#define SMALL_NODES_MAX 7 /* LAYOUT_GROUPS suffice for this many data nodes */
+#define SMALL_GROUPS    16
+#define SMALL_NODES_MAX 7 /* SMALL_GROUPS suffice for this many data nodes */
 
 uint32_t layout_groups_for_nodes(uint32_t data_nodes, uint32_t replicas)
 {
-    uint32_t groups = LAYOUT_GROUPS;
+    uint32_t groups = SMALL_GROUPS;
     if (data_nodes <= replicas) return 1;
     /* doubles while 4 * data_nodes is at least halfway to the next power of two */
     while (data_nodes > SMALL_NODES_MAX && 4 * data_nodes >= groups + groups / 2) groups *= 2;
@@ -55,23 +51,6 @@ uint32_t layout_data_groups(const struct layout_input *in)
     return in->group_count - (in->group_count > 1 && width(&in->group[0]) == 1);
 }
 
-int layout_spread_percent(const struct layout_input *in)
-{
-    uint64_t keyed = 0, spread = 0;
-    for (int i = 1; i <= NODE_POSITIONS; i++) {
-        if (!in->node[i].reported) continue;
-        keyed += in->node[i].report.keyed_per_minute;
-        spread += in->node[i].report.spread_per_minute;
-    }
-    if (keyed < 60) return -1;
-    return spread < keyed ? (int)(spread * 100 / keyed) : 100;
-}
-
-static bool is_serving(const struct layout_node *n)
-{
-    return n->state == RING_NODE_SERVING && !n->witness;
-}
-
 uint32_t layout_data_nodes(const struct layout_input *in, uint8_t state)
 {
     uint32_t count = 0;
@@ -93,26 +72,65 @@ static uint32_t possible_replicas(const struct layout_input *in)
     return count && count < in->settings->replicas ? count : in->settings->replicas;
 }
 
-/* Half of an average node's data. If every node holds every group, there is nothing to balance. */
-uint64_t layout_split_bytes(const struct layout_input *in)
+uint32_t layout_groups_to_fill(const struct layout_input *in)
 {
-    uint64_t most = layout_limits(&in->settings->layout).split_bytes, sum = 0;
-    uint32_t nodes = layout_data_nodes(in, RING_NODE_SERVING);
-    if (nodes <= possible_replicas(in) || MUTANT(layout_keeps_heavy_group)) return most;
-    for (int i = 1; i <= NODE_POSITIONS; i++) {
-        if (!is_serving(&in->node[i])) continue;
-        if (!in->node[i].reported) return most;
-        sum += in->node[i].report.bytes;
-    }
-    uint64_t half = sum / nodes / 2, least = most / BALANCE_SPLIT_DIVISOR;
-    return half > most ? most : half < least ? least : half;
+    uint32_t groups = layout_data_groups(in), nodes = layout_data_nodes(in, RING_NODE_SERVING);
+    bool lacks = groups && groups * possible_replicas(in) < nodes;
+    return lacks ? layout_groups_to_spread(groups, nodes) : 0;
 }
 
-bool layout_should_warn(const struct layout_input *in)
+static bool has_lanes(const struct layout_input *in)
 {
-    return in->settings->layout.automatic &&
-           layout_data_nodes(in, RING_NODE_SERVING) > possible_replicas(in) &&
-           layout_spread_percent(in) > MERGE_SPREAD_MIN;
+    struct node_set hosts = {0};
+    for (const struct layout_node *n = in->node + 1; n <= in->node + NODE_POSITIONS; n++) {
+        if (!layout_node_is_serving(n) || !n->host) continue;
+        if (node_set_has(hosts, n->host)) return true;
+        node_set_add(&hosts, n->host);
+    }
+    return MUTANT(new_node_starts_sharding);
+}
+
+/* Returns true if every group needs exactly one replica in each zone. */
+static bool replicas_stay_in_zones(const struct layout_input *in)
+{
+    struct node_set zones = {0};
+    for (const struct layout_node *n = in->node + 1; n <= in->node + NODE_POSITIONS; n++)
+        if (layout_node_is_serving(n)) node_set_add(&zones, n->zone + 1u);
+    return (uint32_t)node_set_count(zones) == in->settings->replicas;
+}
+
+/* A node is short of space once its data has taken half of the space that it can use. Returns how
+ * much more data such a node has than the emptiest one that could relieve it, or else 0. */
+static uint64_t excess_bytes(const struct layout_input *in, const struct layout_node *n)
+{
+    uint64_t bytes = n->report.bytes, least = bytes;
+    if (!layout_node_is_serving(n) || !n->reported || bytes <= n->room_bytes ||
+        layout_data_nodes(in, RING_NODE_SERVING) <= possible_replicas(in) ||
+        MUTANT(layout_keeps_heavy_group))
+        return 0;
+    bool same_zone = replicas_stay_in_zones(in);
+    for (const struct layout_node *to = in->node + 1; to <= in->node + NODE_POSITIONS; to++)
+        if (layout_node_is_serving(to) && to->reported && to->room_bytes > n->room_bytes &&
+            (!n->host || to->host != n->host) && (!same_zone || to->zone == n->zone) &&
+            to->report.bytes < least)
+            least = to->report.bytes;
+    return bytes - least > bytes / 4 ? bytes - least : 0;
+}
+
+/* A size limit bounds the data of one move. That alone is not worth the price of cross-group
+ * commands, so the default limit applies only to a cluster that already pays it for good. */
+static uint64_t group_bytes_max(const struct layout_input *in)
+{
+    const struct ring_layout *l = &in->settings->layout;
+    bool is_sharded = layout_data_groups(in) > 1 && l->trial.state != RING_TRIAL_RUNNING;
+    return l->split_bytes || is_sharded ? layout_limits(l).split_bytes : UINT64_MAX;
+}
+
+/* A move of two thirds of the excess leaves a third of it, in the other direction. */
+uint64_t layout_split_bytes(const struct layout_input *in, uint16_t position)
+{
+    uint64_t most = group_bytes_max(in), part = excess_bytes(in, &in->node[position]) / 3 * 2;
+    return part > layout_limits(&in->settings->layout).group_bytes_min && part < most ? part : most;
 }
 
 /* The context of one call of layout_decide. */
@@ -125,7 +143,7 @@ struct decider {
     uint32_t groups, serving, ids_left; /* data groups, serving data nodes, unused group ids */
     uint32_t expected;                  /* data nodes that serve, or probably will soon */
     uint32_t replicas;                  /* the result of possible_replicas */
-    int spread_percent;
+    struct layout_forecast forecast;
     bool any_resizing, any_moving, all_led, all_healthy;
 };
 
@@ -140,7 +158,7 @@ static void survey(struct decider *d)
                   layout_data_nodes(in, RING_NODE_JOINING);
     d->replicas = possible_replicas(in);
     d->ids_left = RING_GROUPS_MAX - in->group_count;
-    d->spread_percent = layout_spread_percent(in);
+    d->forecast = layout_forecast(in);
     d->all_led = d->all_healthy = true;
     for (uint32_t i = 0; i < in->group_count; i++) {
         d->any_resizing |= in->group[i].resizing;
@@ -169,12 +187,12 @@ static const struct layout_group *group_of_peak(const struct decider *d,
 static uint16_t least_busy_node(const struct decider *d, struct node_set among)
 {
     uint16_t best = 0;
-    unsigned least = d->limits.busy_percent + 1u;
+    unsigned least = d->limits.busy_percent * LAYOUT_PPM_PER_PERCENT + 1;
     NODE_SET_FOR_EACH (position, &among) {
         const struct layout_node *n = &d->in->node[position];
-        if (is_serving(n) && n->reported && n->report.busy_percent < least) {
+        if (layout_node_is_serving(n) && n->reported && n->report.busy_ppm < least) {
             best = n->id;
-            least = n->report.busy_percent;
+            least = n->report.busy_ppm;
         }
     }
     return best;
@@ -190,22 +208,35 @@ static bool decide(struct decider *d, uint8_t action, uint8_t reason)
 
 /* ---- conditions that must last ---- */
 
-/* A split moves no load away from a node unless another node can lead the new group. While the
- * cluster has few groups, a split also makes multi-slot commands more expensive. */
-static bool load_calls_for_split(const struct decider *d, uint16_t position)
+/* Returns an estimate of the size of one copy of all data, or UINT64_MAX if a report is missing. */
+static uint64_t data_bytes(const struct decider *d)
 {
-    const struct layout_node *n = &d->in->node[position];
-    if (!n->reported || n->report.busy_percent <= d->limits.busy_percent || d->serving < 2)
-        return false;
-    const struct layout_group *g = group_of_peak(d, &n->report.hottest);
-    if (!g || g->leader != n->id || n->report.hottest.amount <= HOT_PERCENT_MIN) return false;
-    if (d->groups < LAYOUT_GROUPS) return d->spread_percent < SPLIT_SPREAD_MAX;
-    return d->groups < GROUPS_PER_NODE * d->serving && least_busy_node(d, g->voters);
+    uint64_t sum = 0, most = 0;
+    for (int i = 1; i <= NODE_POSITIONS; i++) {
+        const struct layout_node *n = &d->in->node[i];
+        if (!layout_node_is_serving(n)) continue;
+        if (!n->reported) return UINT64_MAX;
+        sum += n->report.bytes / d->replicas;
+        if (n->report.bytes > most) most = n->report.bytes;
+    }
+    return sum > most ? sum : most;
 }
 
+/* Replicas that are moving distort the measurement, and may relieve the node by themselves. */
+static bool load_calls_for_split(const struct decider *d)
+{
+    return (d->forecast.verdict == LAYOUT_SPLIT_PAYS || d->forecast.verdict == LAYOUT_HOT_SLOT) &&
+           !d->any_moving && !d->layout->goal && d->groups < GROUPS_PER_NODE * d->serving;
+}
+
+/* With more nodes than replicas, the one group must be far from a split for space. */
 static bool commands_call_for_merge(const struct decider *d)
 {
-    return d->groups > 1 && d->expected <= d->replicas && d->spread_percent > MERGE_SPREAD_MIN;
+    if (!d->forecast.merge_pays || has_lanes(d->in)) return false;
+    uint64_t bytes = d->expected > d->replicas ? data_bytes(d) : 0;
+    for (const struct layout_node *n = d->in->node + 1; n <= d->in->node + NODE_POSITIONS; n++)
+        if (layout_node_is_serving(n) && n->room_bytes / 4 < bytes) return false;
+    return true;
 }
 
 /* Only multi-slot commands reduce a cluster to one group, because its load may need more. */
@@ -244,22 +275,67 @@ static bool may_turn(const struct decider *d, bool to_merge)
            MUTANT(layout_no_cooldown);
 }
 
+/* ---- trials ---- */
+
+/* The averages cover about half a period. Nodes often join in a series, so each one restarts the
+ * wait for a split. */
+static void observe_load(struct decider *d)
+{
+    struct layout_state *s = d->state;
+    double weight = 2.0 * (double)(d->in->now_ms - s->averaged_at) / (double)d->limits.period_ms;
+    if (weight > 1 || !s->averaged_at) weight = 1;
+    s->busy_ppm += weight * (d->forecast.busy_ppm - s->busy_ppm);
+    s->keyed_per_minute += weight * ((double)d->forecast.keyed_per_minute - s->keyed_per_minute);
+    s->averaged_at = d->in->now_ms;
+    if (s->nodes != d->forecast.traffic.nodes) s->busy_since = s->settled_since = 0;
+    s->nodes = d->forecast.traffic.nodes;
+}
+
+static uint64_t cost_ns(const struct layout_state *s)
+{
+    return (uint64_t)(s->busy_ppm / LAYOUT_PPM_MAX * 60e9 / (s->keyed_per_minute + 1));
+}
+
+/* Always returns true. */
+static bool begin_trial(struct decider *d)
+{
+    d->out->trial =
+        (struct ring_trial){RING_TRIAL_RUNNING, d->groups, cost_ns(d->state), d->forecast.traffic};
+    return true;
+}
+
+/* Commands also cost more after a node has gone, and under a light load, which forms smaller
+ * batches. Neither proves harm. A light load gets the layout with fewer groups. */
+static bool end_trial(struct decider *d)
+{
+    const struct ring_trial *before = &d->layout->trial;
+    struct layout_decision *out = d->out;
+    if (!has_lasted(d, d->state->settled_since, TRIAL_PERIODS)) return false;
+    out->cost_ns = cost_ns(d->state);
+    bool is_light = 2 * d->state->busy_ppm < d->limits.busy_percent * LAYOUT_PPM_PER_PERCENT;
+    bool is_worse = out->cost_ns > before->cost_ns && d->groups != before->groups &&
+                    d->state->nodes >= before->traffic.nodes && !MUTANT(layout_keeps_harm);
+    if (is_worse && (!is_light || before->groups < d->groups)) out->goal = before->groups;
+    out->trial.state = is_worse && !is_light ? RING_TRIAL_FAILED : RING_TRIAL_NONE;
+    return decide(d, LAYOUT_SET_GOAL, LAYOUT_FOR_TRIAL);
+}
+
 /* ---- the rules ---- */
 
-/* This rule also ends a merge that is in progress, and does not wait after one. A new node gets no
- * share of the work until there are groups to give to it. */
-static bool split_for_nodes(struct decider *d)
+/* An operator who sets --cores wants each lane to lead groups. This rule therefore also ends a
+ * merge that is in progress, and does not wait after one. */
+static bool split_for_lanes(struct decider *d)
 {
     uint32_t planned = d->layout->goal ? d->layout->goal : d->groups;
     uint32_t needed = layout_groups_for_nodes(d->serving, d->replicas);
-    if (planned >= needed) return false;
+    if (planned >= needed || !has_lanes(d->in)) return false;
     if (d->layout->goal && MUTANT(layout_merge_ignores_join)) return false;
     d->out->goal = d->groups > needed ? d->groups : needed;
+    d->out->trial.state = RING_TRIAL_NONE;
     return decide(d, LAYOUT_SET_GOAL, LAYOUT_FOR_NODES);
 }
 
-/* Reacts to a group that is too large or too busy. A cluster with two or three groups pays for
- * cross-group commands like one with 16, so a small layout goes to 16 at once. */
+/* Reacts to a group that is too large or too busy. */
 static bool split_peak(struct decider *d, const struct layout_peak *p, uint8_t reason)
 {
     const struct layout_group *g = group_of_peak(d, p);
@@ -271,41 +347,55 @@ static bool split_peak(struct decider *d, const struct layout_peak *p, uint8_t r
         s->declined_at = d->in->now_ms;
         return decide(d, LAYOUT_DECLINE, reason);
     }
-    if (d->groups < LAYOUT_GROUPS) {
-        if (!may_turn(d, false)) return false;
-        d->out->goal = LAYOUT_GROUPS;
-        return decide(d, LAYOUT_SET_GOAL, reason);
-    }
     if (g->moving || !g->leader || !d->ids_left) return false;
     d->out->slot = p->split_at;
     return decide(d, LAYOUT_SPLIT, reason);
 }
 
+/* Such a split must not be reverted, so it ends a trial. */
 static bool split_for_size(struct decider *d)
 {
-    uint64_t limit = d->groups < GROUPS_PER_NODE * d->serving ? layout_split_bytes(d->in)
-                                                              : d->limits.split_bytes;
-    for (int i = 1; i <= NODE_POSITIONS; i++) {
+    for (uint16_t i = 1; i <= NODE_POSITIONS; i++) {
         const struct layout_node *n = &d->in->node[i];
         const struct layout_peak *p = &n->report.largest;
-        if (n->reported && p->amount > limit && group_of_peak(d, p) &&
-            split_peak(d, p, LAYOUT_FOR_SIZE))
-            return true;
+        uint8_t reason = p->amount > group_bytes_max(d->in) ? LAYOUT_FOR_SIZE : LAYOUT_FOR_SPACE;
+        if (!n->reported || !group_of_peak(d, p) || p->amount <= layout_split_bytes(d->in, i) ||
+            !split_peak(d, p, reason))
+            continue;
+        d->out->node = n->id;
+        d->out->trial.state = RING_TRIAL_NONE;
+        return true;
     }
     return false;
 }
 
-static bool split_for_load(struct decider *d)
+/* A goal that waits for disk space would otherwise prevent the splits that provide it. */
+static bool stop_merging_for_space(struct decider *d)
 {
-    for (uint16_t i = 1; i <= NODE_POSITIONS; i++) {
-        if (!has_lasted(d, d->state->busy_since[i], 1) ||
-            !split_peak(d, &d->in->node[i].report.hottest, LAYOUT_FOR_LOAD))
-            continue;
+    for (uint16_t i = 1; i <= NODE_POSITIONS && d->layout->goal && d->layout->goal < d->groups;
+         i++) {
+        if (layout_split_bytes(d->in, i) == group_bytes_max(d->in)) continue;
         d->out->node = d->in->node[i].id;
-        if (d->out->action == LAYOUT_SPLIT) d->state->relieve_slot = d->out->slot;
-        return true;
+        return decide(d, LAYOUT_SET_GOAL, LAYOUT_FOR_SPACE);
     }
     return false;
+}
+
+/* First gives every node an equal share of the slots. Only then is a single hot group split. */
+static bool split_for_load(struct decider *d)
+{
+    const struct layout_node *n = &d->in->node[d->forecast.busiest];
+    const struct layout_peak *p = &n->report.hottest;
+    const struct layout_group *g = group_of_peak(d, p);
+    if (!has_lasted(d, d->state->busy_since, 1) || !may_turn(d, false) || !g || g->leader != n->id)
+        return false;
+    d->out->node = n->id;
+    if (d->forecast.verdict == LAYOUT_HOT_SLOT) return split_peak(d, p, LAYOUT_FOR_LOAD);
+    d->out->goal = d->forecast.goal;
+    if (d->out->goal) return decide(d, LAYOUT_SET_GOAL, LAYOUT_FOR_LOAD) && begin_trial(d);
+    if (!least_busy_node(d, g->voters) || !split_peak(d, p, LAYOUT_FOR_LOAD)) return false;
+    d->state->relieve_slot = d->out->slot;
+    return begin_trial(d);
 }
 
 /* Placement balances leaders by their number. It would leave both halves of a hot group on the
@@ -320,20 +410,6 @@ static bool separate_halves(struct decider *d)
     d->out->group = g->id;
     d->out->node = least_busy_node(d, node_set_minus(g->voters, node_set_of(g->leader)));
     return d->out->node && decide(d, LAYOUT_TRANSFER, LAYOUT_FOR_LOAD);
-}
-
-/* Returns an estimate of the size of one copy of all data, or UINT64_MAX if a report is missing. */
-static uint64_t data_bytes(const struct decider *d)
-{
-    uint64_t sum = 0, most = 0;
-    for (int i = 1; i <= NODE_POSITIONS; i++) {
-        const struct layout_node *n = &d->in->node[i];
-        if (!is_serving(n)) continue;
-        if (!n->reported) return UINT64_MAX;
-        sum += n->report.bytes / d->replicas;
-        if (n->report.bytes > most) most = n->report.bytes;
-    }
-    return sum > most ? sum : most;
 }
 
 /* All data must fit well into one group, or a merged group could be split again for its size. */
@@ -359,12 +435,24 @@ static void split_step(struct decider *d, const struct layout_group *g, uint16_t
     }
 }
 
+/* Cuts the group so that both sides can be divided into parts of the goal's width. */
 static void split_widest(struct decider *d)
 {
     const struct layout_group *g = d->in->group;
     for (uint32_t i = 1; i < d->in->group_count; i++)
         if (width(&d->in->group[i]) > width(g)) g = &d->in->group[i];
-    split_step(d, g, (uint16_t)(g->slot_lo + width(g) / 2));
+    uint32_t parts = (width(g) * d->layout->goal + SLOT_COUNT / 2) / SLOT_COUNT;
+    if (parts < 2 || MUTANT(layout_only_halves)) parts = 2;
+    split_step(d, g, (uint16_t)(g->slot_lo + width(g) * (parts / 2) / parts));
+}
+
+/* Returns the width of a group and the next. A pair that would lie in two of the goal's equal parts
+ * counts as wider than any other, so that merges undo the splits of split_widest. */
+static uint32_t pair_width(const struct decider *d, const struct layout_group *g)
+{
+    uint32_t left = (g[0].slot_lo + width(g) / 2) * d->layout->goal / SLOT_COUNT;
+    uint32_t right = (g[1].slot_lo + width(g + 1) / 2) * d->layout->goal / SLOT_COUNT;
+    return width(g) + width(g + 1) + (left == right ? 0 : SLOT_COUNT);
 }
 
 /* Returns the left one of the two groups to merge next, or NULL if no pair fits on its nodes. That
@@ -372,13 +460,14 @@ static void split_widest(struct decider *d)
 static const struct layout_group *choose_pair(const struct decider *d)
 {
     const struct layout_group *best = NULL, *end = d->in->group + d->in->group_count;
-    uint64_t limit = layout_split_bytes(d->in) / 2, best_bytes = 0;
+    uint64_t all_bytes = 0, best_bytes = 0;
+    for (const struct layout_group *g = d->in->group; g < end; g++) all_bytes += g->disk_bytes;
+    uint64_t limit = 2 * all_bytes / d->layout->goal + d->limits.group_bytes_min;
     for (const struct layout_group *g = d->in->group + 1; g + 1 < end; g++) {
         uint64_t bytes = g[0].disk_bytes + g[1].disk_bytes;
         if (bytes <= limit || MUTANT(merge_ignores_bytes)) bytes = 0;
-        bool is_better =
-            !best || bytes < best_bytes ||
-            (bytes == best_bytes && width(g) + width(g + 1) < width(best) + width(best + 1));
+        bool is_better = !best || bytes < best_bytes ||
+                         (bytes == best_bytes && pair_width(d, g) < pair_width(d, best));
         if (!is_better || g[1].lacks_room) continue;
         best = g;
         best_bytes = bytes;
@@ -421,23 +510,31 @@ static void step_to_goal(struct decider *d)
         decide(d, LAYOUT_SET_GOAL, LAYOUT_FOR_GOAL);
 }
 
+static bool follow_traffic(struct decider *d)
+{
+    if (d->layout->trial.state == RING_TRIAL_RUNNING) return end_trial(d);
+    return split_for_load(d) ||
+           (merge_to(d, 1, d->state->spread_since, LAYOUT_FOR_COMMANDS) && begin_trial(d)) ||
+           merge_to(d, groups_after_shrinking(d), d->state->surplus_since, LAYOUT_FOR_NODES);
+}
+
 struct layout_decision layout_decide(const struct layout_input *in, struct layout_state *state)
 {
-    struct layout_decision out = {0};
+    struct layout_decision out = {.trial = in->settings->layout.trial};
     struct decider d = {.in = in, .state = state, .out = &out};
     survey(&d);
     bool automatic = d.layout->automatic || MUTANT(layout_ignores_pin);
-    for (uint16_t i = 1; i <= NODE_POSITIONS; i++)
-        track(&state->busy_since[i], automatic && load_calls_for_split(&d, i), in->now_ms);
+    bool settled = !d.layout->goal && !d.any_resizing && !d.any_moving && d.all_healthy;
+    observe_load(&d);
+    track(&state->settled_since, settled && out.trial.state == RING_TRIAL_RUNNING, in->now_ms);
+    track(&state->busy_since, automatic && load_calls_for_split(&d), in->now_ms);
     track(&state->spread_since, automatic && commands_call_for_merge(&d), in->now_ms);
     track(&state->surplus_since, automatic && nodes_call_for_merge(&d), in->now_ms);
 
-    if (automatic && split_for_nodes(&d)) return out;
+    if (automatic && (split_for_lanes(&d) || stop_merging_for_space(&d))) return out;
     if (d.layout->goal)
         step_to_goal(&d);
     else if (automatic && !d.any_resizing)
-        (void)(separate_halves(&d) || split_for_size(&d) || split_for_load(&d) ||
-               merge_to(&d, 1, state->spread_since, LAYOUT_FOR_COMMANDS) ||
-               merge_to(&d, groups_after_shrinking(&d), state->surplus_since, LAYOUT_FOR_NODES));
+        (void)(separate_halves(&d) || split_for_size(&d) || follow_traffic(&d));
     return out;
 }

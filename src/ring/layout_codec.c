@@ -45,9 +45,8 @@ bool layout_link_next(struct reader *r, struct layout_link *link)
 
 void layout_report_encode(const struct layout_report *r, struct buf *out)
 {
-    buf_varint(out, r->busy_percent);
-    buf_varint(out, r->keyed_per_minute);
-    buf_varint(out, r->spread_per_minute);
+    buf_varint(out, r->busy_ppm);
+    for (int i = 0; i < LAYOUT_COUNTERS; i++) buf_varint(out, r->per_minute[i]);
     buf_varint(out, r->bytes);
     peak_put(&r->largest, out);
     peak_put(&r->hottest, out);
@@ -58,9 +57,8 @@ void layout_report_encode(const struct layout_report *r, struct buf *out)
 bool layout_report_decode(struct bytes in, struct layout_report *out)
 {
     struct reader r = reader_of(in);
-    out->busy_percent = (uint8_t)reader_bounded(&r, 100);
-    out->keyed_per_minute = reader_bounded(&r, RATE_MAX);
-    out->spread_per_minute = reader_bounded(&r, RATE_MAX);
+    out->busy_ppm = (uint32_t)reader_bounded(&r, LAYOUT_PPM_MAX);
+    for (int i = 0; i < LAYOUT_COUNTERS; i++) out->per_minute[i] = reader_bounded(&r, RATE_MAX);
     out->bytes = reader_bounded(&r, BYTES_MAX);
     peak_get(&r, &out->largest);
     peak_get(&r, &out->hottest);

@@ -131,6 +131,28 @@ struct ring_group {
     uint64_t sealed;
 };
 
+/* A description of a cluster's traffic, by which it is recognized later. */
+struct ring_traffic {
+    uint16_t nodes; /* the data nodes that may lead */
+    /* The shares of the commands that involve several slots, that may write, and that arrive at the
+     * node which receives the most. */
+    uint8_t spread_percent, write_percent, entry_percent;
+};
+
+enum ring_trial_state { RING_TRIAL_NONE, RING_TRIAL_RUNNING, RING_TRIAL_FAILED };
+
+/* The cluster before its last change for load, while that change is checked or after it has been
+ * reverted (layout.h). */
+struct ring_trial {
+    uint8_t state; /* enum ring_trial_state */
+    uint32_t groups;
+    uint64_t cost_ns; /* the busiest node's CPU time for each command of the cluster */
+    struct ring_traffic traffic;
+};
+void ring_trial_encode(const struct ring_trial *t, struct buf *out);
+/* Sets r->bad if the input is malformed. */
+void ring_trial_decode(struct reader *r, struct ring_trial *t);
+
 /* The settings that determine the number of groups (layout.h). With all zeros, the number stays as
  * it is. */
 struct ring_layout {
@@ -144,6 +166,7 @@ struct ring_layout {
     uint8_t busy_percent;
     uint32_t period_ms;
     uint64_t split_bytes;
+    struct ring_trial trial;
 };
 
 /* The node that the SENTINEL commands name as the master (node/features/sentinel). */

@@ -46,9 +46,9 @@ static void survey_load(struct chooser *c, uint32_t z)
     NODE_SET_FOR_EACH (position, &c->t->zone[z].nodes) {
         const struct layout_node *n = &c->in->node[position];
         if (!n->reported) continue;
-        f->commands += n->report.keyed_per_minute;
+        f->commands += n->report.per_minute[LAYOUT_KEYED];
         f->leaders += n->state == RING_NODE_SERVING && !n->witness;
-        f->busy |= n->report.busy_percent >= BUSY_PERCENT_MIN;
+        f->busy |= n->report.busy_ppm >= BUSY_PERCENT_MIN * LAYOUT_PPM_PER_PERCENT;
     }
     c->commands += f->commands;
 }

@@ -16,7 +16,6 @@
 
 #include "base/array.h"
 #include "node/wire/wire.h"
-#include "ring/layout.h"
 #include "sim/workloads/append.h"
 #include "sim/workloads/awaiting.h"
 #include "sim/workloads/backup.h"
@@ -200,8 +199,7 @@ static void draw_colocation(struct sim *s)
 static void draw_layout(struct sim *s)
 {
     s->initial_groups = 0;
-    s->groups =
-        s->knobs.replicas ? layout_groups_for_nodes(s->initial_nodes, s->knobs.replicas) : 1;
+    s->groups = 1;
     s->knobs.layout_period_ms = (uint32_t)PICK(s, 100, 200);
     SIM_COUNT(s, layout_runs);
 }

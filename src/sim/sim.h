@@ -190,7 +190,7 @@ struct sim_options {
     X(machine_configs)                                                                             \
     /* counters of changes of the number of groups */                                              \
     X(layout_runs) X(layouts_sharded) X(layouts_merged) X(layouts_requested)                       \
-    X(layout_merges_reversed) X(layout_drivers_changed)                                            \
+    X(layout_trials) X(layout_drivers_changed)                                                     \
     /* counters of batches of transactions (checkers/batch_cases.h), first those of a              \
      * coordinator's death and of a participant's leader change in each step */                    \
     X(batch_death_lock) X(batch_death_execute) X(batch_death_validate) X(batch_death_commit)       \

@@ -33,8 +33,7 @@ static const char *command(struct fixture *t, const char *line)
         command(t, line_);                                                                         \
     } while (0)
 
-/* With this split-bytes, an empty group counts as 1 KiB, and one of 64 KiB may be split. Moves are
- * stopped. */
+/* With this split-bytes, an empty group counts as 1 KiB. Moves are stopped. */
 static void start(struct fixture *t, uint32_t nodes, uint32_t groups, uint32_t replicas)
 {
     *t = (struct fixture){0};
@@ -189,15 +188,18 @@ TEST(a_restart_moves_nothing_while_the_sizes_are_unknown)
     stop(&t);
 }
 
-TEST(a_group_that_is_too_large_to_balance_is_split_and_its_parts_move)
+TEST(a_group_that_fills_half_of_a_disk_is_split_and_its_parts_move)
 {
     struct fixture t;
     start(&t, 2, 0, 1);
     for (int i = 0, key = 0; i < 40; i++)
-        COMMAND(&t, "SETRANGE %d 20000 x", key = key_in(&t, 3, key));
+        COMMAND(&t, "SETRANGE %d 20000 x", key = key_in(&t, 0, key));
+    allow_moves(&t, 10000);
+    assert_int_equal(map_of(&t)->group_count, 1);
+    limit_disk(&t, 0, 700000);
     allow_moves(&t, 30000);
     uint32_t groups = map_of(&t)->group_count, moved = moves(&t);
-    assert_in_range(groups, 17, 24);
+    assert_int_equal(groups, 2);
     assert_in_range(bytes_on(&t, 0) * 100 / (bytes_on(&t, 0) + bytes_on(&t, 1)), 40, 60);
     cluster_run(&t.c, 30000);
     assert_int_equal(map_of(&t)->group_count, groups);

@@ -6,6 +6,7 @@
 #include "node/core/core.h"
 #include "ring/slot.h"
 #include "shard/key_layout.h"
+#include "node/core/traffic.h"
 
 #define OK        "+OK\r\n"
 #define INCR_BOTH "EVAL \"redis.call('INCR',KEYS[1]) return redis.call('INCR',KEYS[2])\" 2 a b"
@@ -895,11 +896,11 @@ TEST(a_pipelined_request_counts_once_in_the_share_of_multi_slot_commands)
 {
     struct cluster c;
     cluster_init(&c, 3, 4, 3);
-    const struct node_stats *stats = &c.member[0].node->stats;
+    const uint64_t *count = c.member[0].node->command_stats.traffic->count;
     struct client *k = send_new(&c, "DEL a b\r\nDEL a b\r\nMULTI\r\nDEL a b\r\nEXEC\r\nDEL a");
     client_expect(k, ":0\r\n:0\r\n" OK QUEUED "*1\r\n:0\r\n:0\r\n");
-    assert_int_equal(stats->keyed, 4);
-    assert_int_equal(stats->multi_slot, 3);
+    assert_int_equal(count[LAYOUT_KEYED], 4);
+    assert_int_equal(count[LAYOUT_MULTI_KEY], 3);
     cluster_deinit(&c);
 }
 

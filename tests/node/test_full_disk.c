@@ -197,6 +197,33 @@ TEST(a_group_is_split_only_when_all_its_members_have_space)
     cluster_deinit(&c);
 }
 
+TEST(new_nodes_end_an_outage_of_full_disks_even_if_a_split_is_waiting)
+{
+    for (uint32_t groups = 1; groups <= 2; groups++) {
+        struct cluster c;
+        struct ring_row row;
+        cluster_init(&c, 2, 1, 2);
+        load(&c);
+        set_full(&c, 3);
+        struct client *k = client_open(&c, 0);
+        client_check(k, "SYNOD SET replicas 2", OK);
+        if (groups == 2) client_check(k, "SYNOD GROUP SPLIT 0", ":1\r\n");
+        cluster_run(&c, 15000);
+        expect_within(k, 1000, "SET a 1", "-OOM");
+        for (uint32_t i = 2; i < 4; i++) cluster_join(&c, i, 0);
+        cluster_run(&c, 30000);
+        expect_within(k, 1000, "MSET a 1 b 1", OK);
+        client_check(k, "DBSIZE", ":3002\r\n");
+        for (uint32_t g = 0; g < groups; g++) {
+            assert_true(node_ring_row(c.member[3].node, RING_ROW_GROUP, g, &row));
+            assert_false(ring_group_is_changing(&row.group));
+            for (uint16_t id = 1; id <= 4; id++)
+                assert_int_equal(paxos_config_member(&row.group.config, id) >= 0, id > 2);
+        }
+        cluster_deinit(&c);
+    }
+}
+
 /* The first node's disk has a little free space again, but no flush and no snapshot fits there. */
 TEST(a_member_that_cannot_catch_up_does_not_count_towards_a_majority_with_space)
 {

@@ -6,11 +6,11 @@
 
 #include <jansson.h>
 
-TEST(a_new_cluster_has_one_group_unless_it_has_more_nodes_than_replicas)
+TEST(a_new_cluster_has_one_group_even_with_more_nodes_than_replicas)
 {
     static const struct {
         uint32_t nodes, replicas, groups;
-    } row[] = {{1, 0, 1}, {3, 0, 1}, {5, 0, 1}, {4, 3, 16}};
+    } row[] = {{1, 0, 1}, {3, 0, 1}, {5, 0, 1}, {4, 3, 1}};
     for (size_t i = 0; i < sizeof row / sizeof *row; i++) {
         struct cluster c;
         cluster_init(&c, row[i].nodes, 0, row[i].replicas);
@@ -146,20 +146,26 @@ static void await_groups(struct client *k, uint32_t groups, load_fn *load)
     assert_int_equal(s.goal + s.changing, 0);
 }
 
-TEST(a_fourth_node_receives_replicas_only_after_the_split_into_16_groups)
+TEST(a_fourth_node_receives_replicas_only_after_the_split_that_status_suggests)
 {
     struct cluster c;
     struct client *k = start(&c, 3, 0);
     assert_false(status_field(k, "faster_in_one_group"));
     cluster_join(&c, 3, 0);
+    for (int i = 0; i < 200; i++) multi_slot_load(k);
+    assert_int_equal(shape_of(k).groups, 1);
+    assert_false(shape_of(k).nodes >> 4 & 1);
+    client_check(client_open(&c, 3), "GET a", "$1\r\n1\r\n");
+    assert_int_equal(status_field(k, "groups_to_fill"), 4);
+    client_check(k, "SYNOD SET groups 4", "+OK\r\n");
     for (int i = 0; i < 1000 && !shape_of(k).moving; i++) multi_slot_load(k);
-    assert_int_equal(shape_of(k).groups, 16);
-    await_groups(k, 16, multi_slot_load);
+    assert_int_equal(shape_of(k).groups, 4);
+    await_groups(k, 4, multi_slot_load);
     assert_true(shape_of(k).nodes >> 4 & 1);
-    assert_int_equal(times_logged("from 1 to 16, because there are 4 data nodes for 3 replicas"),
-                     1);
-    assert_int_equal(times_logged("splitting group"), 15);
-    assert_int_equal(status_field(k, "multi_slot_percent"), 100);
+    assert_int_equal(status_field(k, "groups_to_fill"), 0);
+    client_check(k, "SYNOD SET groups auto", "+OK\r\n");
+    for (int i = 0; i < 15; i++) multi_slot_load(k);
+    assert_in_range(status_field(k, "multi_slot_percent"), 95, 100);
     assert_true(status_field(k, "faster_in_one_group"));
     stop(&c);
 }
@@ -221,17 +227,6 @@ TEST(a_new_leader_of_group_0_finishes_a_change_although_its_cause_has_gone)
     stop(&c);
 }
 
-TEST(a_node_that_joins_during_a_merge_reverses_it)
-{
-    struct cluster c;
-    struct client *k = start_merging(&c);
-    cluster_join(&c, 3, 0);
-    for (int i = 0; i < 1000 && shape_of(k).goal != 16; i++) multi_slot_load(k);
-    assert_int_equal(times_logged("stays at 1,"), 0);
-    await_groups(k, 17, multi_slot_load);
-    stop(&c);
-}
-
 static int64_t multi_slot_percent_of(struct client *k, const char *command)
 {
     struct buf reply = {0};
@@ -251,6 +246,32 @@ TEST(a_script_involves_several_slots_even_if_it_declares_only_one)
     stop(&c);
 }
 
+static int64_t multi_slot_percent_of_pipeline(struct client *k, const char *a, const char *b)
+{
+    for (int i = 0; i < 80; i++) {
+        client_sendf(k, "DEL %s\r\nMULTI\r\nDEL %s\r\nEXEC\r\nGET %s\r\nGET %s", a, b, b, b);
+        client_expect(k, ":0\r\n+OK\r\n+QUEUED\r\n*1\r\n:0\r\n$-1\r\n$-1\r\n");
+        idle(k);
+    }
+    return status_field(k, "multi_slot_percent");
+}
+
+TEST(a_pipeline_involves_several_slots_while_it_is_ordered)
+{
+    struct cluster c;
+    struct client *k = start(&c, 3, 0);
+    client_check(k, "SYNOD HOT PAIR", "*0\r\n");
+    assert_in_range(multi_slot_percent_of_pipeline(k, "a", "b"), 70, 80);
+    client_check(k, "SYNOD HOT PAIR",
+                 "*2\r\n*3\r\n$1\r\na\r\n:0\r\n:15495\r\n*3\r\n$1\r\nb\r\n:0\r\n:3300\r\n");
+    assert_int_equal(multi_slot_percent_of_pipeline(k, "{a}1", "{a}2"), 0);
+    client_check(k, "CONFIG SET ordered-pipelines no", "+OK\r\n");
+    assert_int_equal(multi_slot_percent_of_pipeline(k, "a", "b"), 0);
+    client_check(k, "ACL SETUSER default resetkeys ~other", "+OK\r\n");
+    client_check(k, "SYNOD HOT PAIR", "*0\r\n");
+    stop(&c);
+}
+
 static void fill(struct client *k, const char *prefix, int count)
 {
     for (int i = 0; i < count; i++) client_sendf(k, "SET %s%d %01000d", prefix, i, 0);
@@ -267,8 +288,9 @@ TEST(size_causes_a_split_unless_it_is_in_one_slot)
     assert_int_equal(shape_of(k).groups, 1);
     assert_int_equal(times_logged("not splitting group 0 although group 0 has"), 1);
     fill(k, "many", 250);
-    await_groups(k, 16, idle);
-    assert_int_equal(times_logged("from 1 to 16, because group 0 has"), 1);
+    cluster_run(&c, 5000);
+    assert_in_range(shape_of(k).groups, 3, 8);
+    assert_true(times_logged("because group 0 has"));
     stop(&c);
 }
 
@@ -278,17 +300,24 @@ static void read_keys(struct client *k, const char *prefix)
     for (int i = 0; i < 100; i++) client_expect(k, "$-1\r\n");
 }
 
-TEST(load_causes_a_split_unless_it_is_on_one_slot)
+TEST(load_causes_a_split_unless_it_is_on_one_slot_or_in_ordered_pipelines_and_harm_reverts_it)
 {
     struct cluster c;
     struct client *k = start(&c, 3, 0);
     world_cpu(c.w, cluster_leader(&c, 0))->iteration_ns = 40000000;
     for (int i = 0; i < 300 && !times_logged("not splitting"); i++) read_keys(k, "{one}");
     assert_int_equal(times_logged("alone causes 100 % of that"), 1);
-    assert_int_equal(shape_of(k).goal, 0);
+    for (int i = 0; i < 200; i++) read_keys(k, "many");
+    assert_int_equal(times_logged("changing the number"), 0);
+    client_check(k, "CONFIG SET ordered-pipelines no", "+OK\r\n");
     for (int i = 0; i < 300 && !shape_of(k).goal; i++) read_keys(k, "many");
-    assert_int_equal(times_logged("busy and group 0 has 100 % of its commands"), 2);
-    assert_int_equal(shape_of(k).goal, 16);
+    assert_int_equal(shape_of(k).goal, 3);
+    assert_true(status_field(k, "on_trial"));
+
+    for (uint32_t i = 0; i < 3; i++) world_cpu(c.w, i)->iteration_ns = 40000000;
+    for (int i = 0; i < 1000 && shape_of(k).goal != 1; i++) read_keys(k, "many");
+    assert_int_equal(times_logged("from 3 to 1, because the busiest node needs"), 1);
+    await_groups(k, 2, idle);
     stop(&c);
 }
 

@@ -10,7 +10,7 @@
 
 #define ELECTION_MS 300
 #define PHASES      5  /* faults are repeated at this many points between two slow heartbeats */
-#define INITIAL_MAX 11 /* one more node doubles the number of groups */
+#define INITIAL_MAX 11 /* further nodes join */
 
 static uint32_t many_nodes(void)
 {
@@ -86,15 +86,17 @@ static uint32_t nodes_that_lead(struct cluster *c)
     return count;
 }
 
-TEST(groups_are_split_until_every_node_leads_one)
+TEST(with_one_group_for_each_node_every_node_leads_one)
 {
     struct cluster c;
     start(&c, many_nodes(), 0);
     struct client *k = client_open(&c, 0);
     client_check(k, "MSET a 1 b 2 c 3", "+OK\r\n");
+    client_sendf(k, "SYNOD SET groups %u", c.nodes);
+    client_expect(k, "+OK\r\n");
     for (int s = 0; s < 180 && nodes_that_lead(&c) < c.nodes; s++) cluster_run(&c, 1000);
     assert_int_equal(nodes_that_lead(&c), c.nodes);
-    assert_int_equal(node_group_count(c.member[0].node), c.nodes < 24 ? 64 : 128);
+    assert_int_equal(node_group_count(c.member[0].node), c.nodes);
     client_check(client_open(&c, c.nodes - 1), "MGET a b c",
                  "*3\r\n$1\r\n1\r\n$1\r\n2\r\n$1\r\n3\r\n");
     cluster_deinit(&c);

@@ -15,7 +15,7 @@ from authority import SHIFT, Authority
 from clock import Clock
 from harness import Err, Skip, expect, free_ports, main, run, scenario, until
 
-CHECKS = {"tolerance", "disk", "backup", "erasure", "tokens", "passwords", "tls", "clocks", "sync", "errors", "hot-keys", "sites", "clients"}
+CHECKS = {"tolerance", "disk", "backup", "erasure", "tokens", "passwords", "tls", "clocks", "sync", "errors", "hot-keys", "sharding", "sites", "clients"}
 MACHINE = ["--skip", "sync", "--skip", "disk"]  # these depend on the machine that runs the test
 
 

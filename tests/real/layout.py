@@ -125,15 +125,18 @@ def grow_and_shrink(env, c):
     first = c.nodes[0]
     expect(c.execute("SYNOD", "SET", "layout-period-ms", 100) == b"OK")
     clients = [start_client(env, first)]
-    for groups in (1, 1, 16, 16):
+    for _ in range(4):
         clients.append(start_client(env, c.joined(c.newcomer(first).start())))
-        await_layout(c, clients, groups)
-    c.settled({n.id: (6, 13) for n in c.nodes}, seconds=120)
+        await_layout(c, clients, 1)
     advice = synod(first, "status")
-    expect("{tags}" in advice and "synod set groups 1" in advice, advice)
+    expect("hold no data" in advice and "synod set groups 5" in advice, advice)
+    synod(first, "set", "groups", 16)
+    await_layout(c, clients, 16)
+    c.settled({n.id: (6, 13) for n in c.nodes}, seconds=120)
 
     for node in c.nodes[:2:-1]:
         remove(c, clients, node)
+    synod(first, "set", "groups", "auto")
     await_layout(c, clients[:3], 1)
     expect("warning" not in synod(first, "status"))
     synod(first, "set", "replicas", 1)
@@ -144,8 +147,7 @@ def grow_and_shrink(env, c):
     expect(clients[0].ended(60) and not clients[0].error, clients[0].error)
     expect([int(v) for v in first.do("MGET", *(k.counter for k in clients))] == [k.transfers for k in clients], "a counter is wrong")
     log = "".join(n.log_text() for n in c.nodes)
-    for decision in ("from 1 to 16, because there are 4 data nodes for 3 replicas", "from 16 to 1, because"):
-        expect(decision in log, "no node has logged:", decision)
+    expect("from 16 to 1, because" in log, "no node has logged the merge")
     print(f"# {sum(k.transfers for k in clients)} transfers, {sum(k.retries for k in clients)} retries of WATCH or BEGIN; "
           f"the slowest operation took {max(k.slowest for k in clients):.2f} s", flush=True)
 
@@ -166,6 +168,25 @@ def one_node_grows_to_five_and_shrinks_back_without_a_client_error(env):
             c.destroy()
 
 
+@scenario(limit=180, backends=("epoll",), slow=True)
+def a_busy_cluster_splits_once_its_keys_have_the_tag_that_doctor_names(env):
+    c = env.cluster(groups="auto", log_mib=8).up()
+    for setting in ("layout-period-ms", 500), ("split-busy-percent", 1):
+        expect(c.execute("SYNOD", "SET", *setting) == b"OK")
+
+    def read(prefix):
+        leader = c.nodes[0].status()["groups"][0]["leader"]
+        with next((n for n in c.nodes if n.id == leader), c.nodes[0]).conn() as conn:
+            for user in range(300):
+                conn.pipeline([("GET", f"{prefix % user}:{field}") for field in range(40)])
+        return True
+
+    doctor = [c.synod, "doctor", "--json", "--at", f"{c.nodes[0].host}:{c.nodes[0].port}"]
+    until(60, "doctor names the rule", lambda: read("user:%d") and "--colocate 'user:*:'" in run(doctor).stdout)
+    expect(layout_of(c.nodes[0])["groups"] == 1)
+    until(60, "the cluster splits", lambda: read("{user:%d}") and any("from 1 to 3" in n.log_text() for n in c.nodes))
+
+
 @scenario(backends=("epoll",), slow=True)
 def rocksdb_reports_the_size_that_causes_a_split(env):
     c = env.cluster(nodes=1, groups="auto")
@@ -177,7 +198,7 @@ def rocksdb_reports_the_size_that_causes_a_split(env):
     with n.conn() as conn:
         def grown():
             conn.pipeline([("SET", env.rng.getrandbits(64), env.rng.randbytes(100_000)) for _ in range(20)])
-            return "layout: changing" in n.log_text()
+            return "layout: splitting" in n.log_text()
         until(60, "a flush makes the group too large", grown)
     until(60, "the groups are being split", lambda: layout_of(n)["groups"] > 2)
     synod(n, "set", "groups", 3)

@@ -183,6 +183,33 @@ TEST(a_key_is_hot_only_with_a_large_share_of_a_real_load)
     expect_hot(1, 1500, 100, SEVERITY_OK);
 }
 
+static void expect_example(const char *a, const char *b, const char *ending)
+{
+    struct patient p;
+    patient_init(&p, GB);
+    p.survey.view.layout =
+        (struct status_layout){.multi_slot_percent = 80, .split_obstacle = "scripts"};
+    p.node.part[PART_PAIR] = json_pack("[[s], [s]]", a, b);
+    p.report.check = CHECK_SHARDING;
+    check_sharding(&p.report);
+    const char *found = strstr(p.report.entry[0].detail, ending);
+    assert_non_null(found);
+    assert_string_equal(found, ending);
+    p.report.count = 0;
+    expect_entry(&p, CHECK_SHARDING, SEVERITY_ADVICE,
+                 "80% of the commands involve several slots, mostly in scripts");
+}
+
+TEST(keys_that_prevent_a_split_get_a_tag_and_a_rule_for_their_common_prefix)
+{
+    expect_example("user:17:cart", "user:17:card",
+                   "{user:17} would join them, as would `--colocate 'user:*:'` in a new cluster");
+    expect_example("queue:a", "queue:b",
+                   "'queue:'` in a new cluster, but all such keys would then have one leader");
+    expect_example("job:{1}", "job:{2}", "and \"job:{2}\"");
+    expect_example("a", "b", "and \"b\"");
+}
+
 TEST(a_node_without_history_does_not_pass_the_disk_check)
 {
     struct patient p;

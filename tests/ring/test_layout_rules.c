@@ -25,7 +25,15 @@ static void set_nodes(struct model *m, uint16_t nodes)
         m->in.node[i].id = (uint16_t)i;
         m->in.node[i].state = i <= nodes ? RING_NODE_SERVING : RING_NODE_FREE;
         m->in.node[i].reported = i <= nodes;
+        m->in.node[i].room_bytes = UINT64_MAX;
     }
+}
+
+/* Like set_nodes, but the nodes are the lanes of three hosts. */
+static void set_lanes(struct model *m, uint16_t lanes)
+{
+    set_nodes(m, lanes);
+    for (uint16_t i = 1; i <= lanes; i++) m->in.node[i].host = (uint16_t)(1 + (i - 1) % 3);
 }
 
 static void model_init(struct model *m, uint16_t nodes, uint32_t groups)
@@ -46,8 +54,8 @@ static void model_init(struct model *m, uint16_t nodes, uint32_t groups)
 
 static void set_spread(struct model *m, uint64_t percent)
 {
-    m->in.node[2].report.keyed_per_minute = 100000;
-    m->in.node[2].report.spread_per_minute = 1000 * percent;
+    m->in.node[2].report.per_minute[LAYOUT_KEYED] = 100000;
+    m->in.node[2].report.per_minute[LAYOUT_PIPELINED] = 1000 * percent;
 }
 
 static struct layout_peak peak_of(const struct model *m, uint32_t index, uint64_t amount,
@@ -61,8 +69,23 @@ static struct layout_peak peak_of(const struct model *m, uint32_t index, uint64_
 /* Lets node 1 spend `busy` percent of its time, nearly all on the group at `index`. */
 static void set_load(struct model *m, uint32_t index, uint8_t busy, uint8_t median_percent)
 {
-    m->in.node[1].report.busy_percent = busy;
+    m->in.node[1].report.busy_ppm = busy * LAYOUT_PPM_PER_PERCENT;
     m->in.node[1].report.hottest = peak_of(m, index, 90, median_percent);
+}
+
+/* Lets every node but the first spend `busy` percent of its time. */
+static void set_others(struct model *m, uint8_t busy)
+{
+    for (int i = 2; i <= NODE_POSITIONS; i++)
+        m->in.node[i].report.busy_ppm = busy * LAYOUT_PPM_PER_PERCENT;
+}
+
+static void expect_equal_widths(const struct model *m)
+{
+    uint32_t groups = layout_data_groups(&m->in);
+    for (uint32_t i = m->in.group_count - groups; i < m->in.group_count; i++)
+        assert_in_range(m->group[i].slot_hi - m->group[i].slot_lo, SLOT_COUNT / groups - 2,
+                        SLOT_COUNT / groups + 2);
 }
 
 static void apply(struct model *m, const struct layout_decision *l)
@@ -70,10 +93,12 @@ static void apply(struct model *m, const struct layout_decision *l)
     struct layout_group *g = m->group, *end = g + m->in.group_count;
     struct ring_layout *layout = &m->settings.layout;
     while (g < end && g->id != l->group) g++;
+    if (l->action == LAYOUT_SET_GOAL || l->action == LAYOUT_SPLIT) layout->trial = l->trial;
     if (l->action == LAYOUT_SET_GOAL) {
         layout->goal = l->goal;
         if (l->goal)
-            layout->merged = l->goal == 1, layout->changed_ms = m->in.wall_ms, m->changes++;
+            layout->merged = l->goal < layout_data_groups(&m->in),
+            layout->changed_ms = m->in.wall_ms, m->changes++;
     } else if (l->action == LAYOUT_SPLIT) {
         assert_true(g < end && g->slot_lo < l->slot && l->slot < g->slot_hi);
         assert_true(m->in.group_count++ < GROUPS_MAX && m->settings.next_group < RING_GROUPS_MAX);
@@ -110,28 +135,28 @@ static uint32_t run(struct model *m, uint32_t seconds)
 
 /* ---- nodes ---- */
 
-TEST(a_fourth_data_node_causes_16_equal_groups)
+TEST(new_nodes_cause_no_split_but_a_second_lane_does)
 {
     struct model m;
-    model_init(&m, 4, 1);
-    m.in.node[4].witness = true;
+    model_init(&m, 9, 1);
+    assert_int_equal(run(&m, 5 * MINUTE), 1);
+    assert_int_equal(layout_groups_to_fill(&m.in), 9);
+    set_lanes(&m, 3);
     assert_int_equal(run(&m, MINUTE), 1);
-    m.in.node[4].witness = false;
-    m.in.node[3].state = RING_NODE_DOWN; /* the new node may be its replacement */
-    assert_int_equal(run(&m, MINUTE), 1);
-    m.in.node[3].state = RING_NODE_SERVING;
+    assert_int_equal(layout_groups_to_fill(&m.in), 0);
+    set_lanes(&m, 4);
     assert_int_equal(run(&m, MINUTE), 16);
     assert_int_equal(m.cause.reason, LAYOUT_FOR_NODES);
     assert_int_equal(m.settings.layout.goal, 0);
     for (int i = 0; i < 16; i++) assert_int_equal(m.group[i].slot_lo, 1024 * i);
 }
 
-TEST(a_growing_cluster_keeps_about_four_groups_per_node)
+TEST(a_growing_cluster_keeps_about_four_groups_per_lane)
 {
     struct model m;
     model_init(&m, 3, 1);
     for (uint16_t nodes = 4; nodes <= NODE_POSITIONS; nodes++) {
-        set_nodes(&m, nodes);
+        set_lanes(&m, nodes);
         uint32_t groups = run(&m, (3 + nodes / 10) * MINUTE);
         if (nodes <= 7)
             assert_int_equal(groups, 16);
@@ -147,6 +172,7 @@ TEST(a_fixed_number_does_not_follow_the_nodes)
 {
     struct model few, many;
     model_init(&few, 31, 16), model_init(&many, 4, 128);
+    set_lanes(&few, 31);
     few.settings.layout.automatic = many.settings.layout.automatic = false;
     assert_int_equal(run(&few, 120 * MINUTE), 16);
     assert_int_equal(run(&many, 120 * MINUTE), 128);
@@ -156,6 +182,7 @@ TEST(a_cluster_that_has_shrunk_to_a_quarter_merges_groups_an_hour_after_its_last
 {
     struct model m;
     model_init(&m, 63, 16);
+    set_lanes(&m, 63);
     assert_int_equal(run(&m, 5 * MINUTE), 256);
     set_nodes(&m, 15);
     assert_int_equal(run(&m, 54 * MINUTE), 256);
@@ -180,23 +207,23 @@ TEST(each_obstacle_keeps_the_groups_of_a_cluster_that_has_shrunk)
     }
 }
 
-TEST(nodes_that_come_and_go_change_the_layout_once)
+TEST(lanes_that_come_and_go_change_the_layout_once)
 {
     struct model m;
     model_init(&m, 7, 16);
     for (int i = 0; i < 6; i++) {
-        set_nodes(&m, i % 2 ? 4 : 12);
+        set_lanes(&m, i % 2 ? 4 : 12);
         assert_int_equal(run(&m, 120 * MINUTE), 64);
     }
     assert_int_equal(m.changes, 1);
 }
 
-TEST(new_nodes_end_the_merges_of_a_cluster_that_had_shrunk)
+TEST(new_lanes_end_the_merges_of_a_cluster_that_had_shrunk)
 {
     struct model m;
     model_init(&m, 5, 128);
     while (run(&m, 1) > 40) continue;
-    set_nodes(&m, 8);
+    set_lanes(&m, 8);
     assert_int_equal(run(&m, 120 * MINUTE), 40);
 }
 
@@ -204,7 +231,8 @@ TEST(moves_wait_for_splits_unless_a_group_is_unavailable)
 {
     struct model m;
     model_init(&m, 4, 1);
-    run(&m, 3);
+    m.settings.layout.goal = 16;
+    run(&m, 2);
     m.group[0].resizing = true;
     struct layout_decision l = decide(&m);
     assert_true(l.action == LAYOUT_NOTHING && l.hold_moves);
@@ -237,13 +265,16 @@ TEST(a_large_group_is_split_unless_one_slot_has_most_of_its_data)
 {
     struct model m;
     model_init(&m, 1, 1);
+    m.in.node[1].report.largest = peak_of(&m, 0, 100 * GIB, 1);
+    assert_int_equal(run(&m, MINUTE), 1); /* the default limit starts no sharding */
+    m.settings.layout.split_bytes = 16 * GIB;
     m.in.node[1].report.largest = peak_of(&m, 0, 16 * GIB, 1);
     assert_int_equal(run(&m, MINUTE), 1);
     m.in.node[1].report.largest = peak_of(&m, 0, 17 * GIB, 80);
     assert_int_equal(run(&m, 90 * MINUTE), 1);
     assert_int_equal(m.count[LAYOUT_DECLINE], 2); /* once an hour */
     m.in.node[1].report.largest = peak_of(&m, 0, 17 * GIB, 1);
-    assert_int_equal(run(&m, MINUTE), 16);
+    assert_int_equal(run(&m, MINUTE), 2);
     assert_int_equal(m.cause.reason, LAYOUT_FOR_SIZE);
 }
 
@@ -256,14 +287,91 @@ TEST(a_large_group_of_a_sharded_cluster_is_split_once_at_its_median)
     assert_int_equal(m.group[4].slot_lo, 3 * 1024 + 100);
 }
 
-TEST(a_busy_leader_causes_a_split_after_a_minute)
+/* Gives the first three nodes 10 GiB of data in the first group, and this much room. */
+static void fill_disks(struct model *m, uint64_t room_bytes)
+{
+    for (int i = 1; i <= 3; i++) {
+        m->in.node[i].report.bytes = 10 * GIB;
+        m->in.node[i].report.largest = peak_of(m, 0, 10 * GIB, 1);
+        m->in.node[i].room_bytes = room_bytes;
+    }
+}
+
+TEST(a_half_full_disk_causes_a_split_only_if_another_disk_can_take_a_part)
+{
+    for (int obstacle = 0; obstacle <= 5; obstacle++) {
+        struct model m;
+        model_init(&m, obstacle == 1 ? 3 : 4, 1);
+        fill_disks(&m, (obstacle == 2 ? 11 : 9) * GIB);
+        if (obstacle == 3) m.in.node[4].room_bytes = GIB;
+        if (obstacle == 4) m.in.node[4].witness = true;
+        if (obstacle == 5) { /* the only zone with a second node has enough space */
+            m.in.node[1].zone = 1, m.in.node[2].zone = 2;
+            m.in.node[3].room_bytes = 11 * GIB;
+        }
+        assert_int_equal(run(&m, MINUTE), obstacle ? 1 : 2);
+        assert_int_equal(m.cause.reason, obstacle ? 0 : LAYOUT_FOR_SPACE);
+    }
+}
+
+TEST(a_lack_of_space_ends_an_automatic_merge)
 {
     struct model m;
-    model_init(&m, 3, 1);
-    set_spread(&m, 9), set_load(&m, 0, 71, 1);
-    assert_int_equal(run(&m, MINUTE), 1);
-    assert_int_equal(run(&m, MINUTE), 16);
-    assert_true(m.cause.reason == LAYOUT_FOR_LOAD && m.cause.node == 1);
+    model_init(&m, 4, 8);
+    m.settings.layout.goal = 1;
+    fill_disks(&m, GIB);
+    assert_int_equal(run(&m, MINUTE), 9);
+}
+
+/* Overloads the first node until the cluster has split into one group for each node. */
+static void split_for_load(struct model *m, uint16_t nodes, uint32_t groups)
+{
+    model_init(m, nodes, groups);
+    set_spread(m, 2), set_load(m, 0, 80, 1), set_others(m, 20);
+    assert_int_equal(run(m, MINUTE), groups);
+    assert_int_equal(run(m, MINUTE), nodes);
+    assert_true(m->cause.reason == LAYOUT_FOR_LOAD && m->cause.node == 1);
+    assert_int_equal(m->settings.layout.trial.state, RING_TRIAL_RUNNING);
+}
+
+TEST(a_busy_leader_causes_one_equal_group_per_node_which_stay_if_they_help)
+{
+    for (uint16_t nodes = 2; nodes <= 12; nodes++) {
+        struct model m;
+        split_for_load(&m, nodes, nodes == 9 ? 3 : 1);
+        set_load(&m, 0, 50, 1), set_others(&m, 50);
+        assert_int_equal(run(&m, 20 * MINUTE), nodes);
+        assert_int_equal(m.settings.layout.trial.state, RING_TRIAL_NONE);
+        expect_equal_widths(&m);
+    }
+}
+
+TEST(a_harmful_split_is_reverted_and_repeated_only_for_other_traffic)
+{
+    for (uint32_t groups = 1; groups <= 3; groups += 2) {
+        struct model m;
+        split_for_load(&m, 9, groups);
+        m.state = (struct layout_state){0}; /* group 0 has a new leader */
+        set_load(&m, 0, 90, 1);
+        assert_int_equal(run(&m, 6 * MINUTE), groups);
+        expect_equal_widths(&m);
+        set_load(&m, 1, 80, 1);
+        assert_int_equal(run(&m, 180 * MINUTE), groups);
+        assert_int_equal(layout_forecast(&m.in).verdict, LAYOUT_DID_HARM);
+        m.in.node[2].report.per_minute[LAYOUT_WRITES] = 50000;
+        assert_int_equal(run(&m, 2 * MINUTE), 9);
+    }
+}
+
+TEST(a_split_whose_load_has_ended_is_reverted_but_may_be_repeated)
+{
+    struct model m;
+    split_for_load(&m, 3, 1);
+    set_load(&m, 0, 1, 1), set_others(&m, 1);
+    m.in.node[2].report.per_minute[LAYOUT_KEYED] = 0;
+    assert_int_equal(run(&m, 70 * MINUTE), 1);
+    set_spread(&m, 2), set_load(&m, 1, 80, 1);
+    assert_int_equal(run(&m, 2 * MINUTE), 3);
 }
 
 TEST(load_causes_no_split_that_would_not_help)
@@ -272,31 +380,50 @@ TEST(load_causes_no_split_that_would_not_help)
         uint16_t nodes;
         uint32_t groups;
         uint8_t busy, others_busy, spread, median_percent, group_percent;
+        const char *obstacle;
     } row[] = {
-        {3, 1, 70, 0, 0, 1, 100},  /* the leader copes */
-        {3, 1, 99, 0, 10, 1, 100}, /* multi-slot commands would become slower */
-        {3, 1, 99, 0, 0, 51, 100}, /* one slot causes the load */
-        {3, 16, 99, 0, 0, 51, 100}, {1, 1, 99, 0, 0, 1, 100}, /* no other node could lead */
-        {3, 16, 99, 99, 0, 1, 90},                            /* the other nodes are just as busy */
-        {3, 16, 99, 0, 0, 1, 20},                             /* no group stands out */
-        {3, 48, 99, 0, 0, 1, 90},                             /* there are plenty of groups */
+        {3, 1, 70, 0, 0, 1, 100, ""}, /* the leader copes */
+        {3, 1, 99, 30, 15, 1, 100, "pipelines"},
+        {9, 1, 99, 20, 15, 1, 100, "pipelines"},
+        {3, 1, 99, 0, 0, 51, 100, "hot-slot"},
+        {3, 16, 99, 0, 0, 51, 100, "hot-slot"},
+        {1, 1, 99, 0, 0, 1, 100, "nodes"},
+        {3, 1, 99, 80, 0, 1, 100, "nodes"},
+        {3, 1, 80, 90, 0, 1, 100, "nodes"},
+        {3, 1, 10, 90, 0, 1, 100, "connections"},
+        {3, 16, 99, 0, 0, 1, 20, ""}, /* no group stands out, so leaders move instead */
+        {3, 48, 99, 0, 0, 1, 90, ""}, /* there are plenty of groups */
     };
     for (size_t i = 0; i < sizeof row / sizeof *row; i++) {
         struct model m;
         model_init(&m, row[i].nodes, row[i].groups);
         set_spread(&m, row[i].spread), set_load(&m, 0, row[i].busy, row[i].median_percent);
+        m.in.node[1].report.per_minute[LAYOUT_KEYED] = 100;
         m.in.node[1].report.hottest.amount = row[i].group_percent;
-        m.in.node[2].report.busy_percent = m.in.node[3].report.busy_percent = row[i].others_busy;
+        set_others(&m, row[i].others_busy);
         assert_int_equal(run(&m, 5 * MINUTE), row[i].groups);
+        struct layout_forecast f = layout_forecast(&m.in);
+        assert_string_equal(layout_obstacle_name(&f), row[i].obstacle);
     }
+}
+
+TEST(only_nodes_in_the_zone_of_the_leaders_can_share_a_load)
+{
+    struct model m;
+    model_init(&m, 6, 1);
+    set_spread(&m, 0), set_load(&m, 0, 99, 1);
+    m.in.node[1].leader_preference = 1;
+    assert_int_equal(run(&m, 3 * MINUTE), 1);
+    m.in.node[4].leader_preference = 1;
+    assert_int_equal(run(&m, 3 * MINUTE), 2);
 }
 
 TEST(half_of_a_hot_group_goes_to_the_least_busy_node)
 {
     struct model m;
-    model_init(&m, 5, 16);
+    model_init(&m, 4, 16);
     set_spread(&m, 50), set_load(&m, 7, 95, 1);
-    m.in.node[2].report.busy_percent = 30, m.in.node[3].report.busy_percent = 20;
+    m.in.node[2].report.busy_ppm = 300000, m.in.node[3].report.busy_ppm = 200000;
     assert_int_equal(run(&m, 5 * MINUTE), 17);
     assert_true(m.group[7].leader == 1 && m.group[8].leader == 3);
     assert_int_equal(m.count[LAYOUT_TRANSFER], 1);
@@ -315,31 +442,45 @@ TEST(multi_slot_commands_cause_a_merge_after_ten_minutes)
     assert_true(m.in.group_count == 2 && m.group[0].slot_hi == 1);
 }
 
+TEST(a_harmful_merge_is_reverted_and_not_repeated)
+{
+    struct model m;
+    model_init(&m, 9, 9);
+    set_spread(&m, 40), set_others(&m, 50);
+    assert_int_equal(run(&m, 11 * MINUTE), 1);
+    set_load(&m, 1, 90, 1);
+    assert_int_equal(run(&m, 6 * MINUTE), 9);
+    set_load(&m, 1, 50, 1);
+    assert_int_equal(run(&m, 180 * MINUTE), 9);
+}
+
 TEST(each_obstacle_prevents_a_merge)
 {
     for (int obstacle = 0; obstacle < 8; obstacle++) {
         struct model m;
         model_init(&m, 3, 16);
         set_spread(&m, obstacle == 0 ? 25 : 90);
-        if (obstacle == 1) set_nodes(&m, 4);
-        if (obstacle == 2) m.in.node[4].state = RING_NODE_DOWN;
+        if (obstacle == 1) set_lanes(&m, 4);
+        if (obstacle == 2) {
+            set_nodes(&m, 4);
+            m.in.node[3].report.bytes = m.in.node[4].room_bytes = GIB;
+        }
         if (obstacle == 3) m.in.node[3].report.bytes = 8 * GIB;
         if (obstacle == 4) m.in.node[3].reported = false;
         if (obstacle == 6) m.group[9].healthy = false;
         if (obstacle == 7) m.settings.layout.automatic = false;
-        if (obstacle == 5) m.in.node[2].report.keyed_per_minute = 59;
+        if (obstacle == 5) m.in.node[2].report.per_minute[LAYOUT_KEYED] = 59;
         assert_int_equal(run(&m, 12 * MINUTE), 16);
-        assert_int_equal(layout_should_warn(&m.in), obstacle == 1);
     }
 }
 
-TEST(a_new_node_ends_a_merge_at_once)
+TEST(a_new_lane_ends_a_merge_at_once)
 {
     struct model m;
     model_init(&m, 3, 16);
     set_spread(&m, 90);
     while (run(&m, 1) > 9) continue;
-    set_nodes(&m, 4);
+    set_lanes(&m, 4);
     assert_int_equal(run(&m, 1), 9);
     assert_int_equal(run(&m, 10), 16);
 }
@@ -361,6 +502,7 @@ TEST(a_load_that_wavers_around_a_threshold_changes_nothing)
 {
     struct model one, many;
     model_init(&one, 3, 1), model_init(&many, 3, 16);
+    set_spread(&one, 0);
     for (int i = 0; i < 200; i++) {
         set_load(&one, 0, i % 2 ? 72 : 68, 1), set_spread(&many, i % 2 ? 27 : 23);
         assert_int_equal(run(&one, 50), 1);
@@ -421,8 +563,7 @@ TEST(a_measurement_finds_a_dominant_slot_or_else_the_best_place_to_split)
 TEST(a_report_survives_a_round_trip_and_a_truncated_one_is_rejected)
 {
     struct layout_report sent = {70,
-                                 1000,
-                                 300,
+                                 {1000, 300, 1, 2, 3, 4},
                                  5 * GIB,
                                  {GIB, 1, 9, 5, 4, 30},
                                  {80, 9, 99, 50, 50, 2}},
@@ -441,14 +582,13 @@ TEST(a_merge_passes_over_large_groups_and_those_that_do_not_fit)
 {
     struct model m;
     model_init(&m, 5, 8);
-    for (int i = 1; i <= 5; i++) m.in.node[i].report.bytes = GIB;
     m.group[0].slot_hi = m.group[1].slot_lo = 1;
-    m.settings.layout = (struct ring_layout){.goal = 6};
+    m.settings.layout = (struct ring_layout){.goal = 4};
     m.group[2].disk_bytes = GIB;
-    m.group[4].lacks_room = true;
+    m.group[5].lacks_room = true;
     struct layout_decision l = layout_decide(&m.in, &m.state);
     assert_int_equal(l.action, LAYOUT_MERGE);
-    assert_int_equal(l.group, 4);
+    assert_int_equal(l.group, 6);
 
     for (uint32_t i = 0; i < 8; i++) m.group[i].lacks_room = true;
     l = layout_decide(&m.in, &m.state);

@@ -471,9 +471,9 @@ static void regions_init(struct regions *r, uint32_t ab_ms, uint32_t ac_ms, uint
 static char run(struct regions *r, unsigned seconds, uint64_t a, uint64_t b, uint64_t c)
 {
     struct zone_choice choice;
-    r->in.node[1].report.keyed_per_minute = a;
-    r->in.node[2].report.keyed_per_minute = b;
-    r->in.node[3].report.keyed_per_minute = c;
+    r->in.node[1].report.per_minute[LAYOUT_KEYED] = a;
+    r->in.node[2].report.per_minute[LAYOUT_KEYED] = b;
+    r->in.node[3].report.per_minute[LAYOUT_KEYED] = c;
     for (unsigned s = 0; s < seconds; s += 2, r->in.now_ms += 2000, r->in.wall_ms += 2000) {
         if (!zone_choose_leaders(&r->in, &r->zones, &r->state, &choice)) continue;
         r->settings.zones = (struct ring_zones){.moved_ms = choice.moves ? r->in.wall_ms : 0};
@@ -511,7 +511,7 @@ TEST(neither_a_busy_node_nor_a_distant_witness_gives_the_leaders_a_zone)
 {
     struct regions r;
     regions_init(&r, 20, 100, 100);
-    r.in.node[1].report.busy_percent = 95;
+    r.in.node[1].report.busy_ppm = 950000;
     r.in.node[3].witness = true;
     node_set_remove(&r.zones.data, 3);
     assert_int_equal(run(&r, 10 * PERIOD_S, 9000, 9000, 0), 0);

@@ -156,11 +156,12 @@ int cmd_set(int argc, char **argv)
         {"split-bytes", OPTION_NUMBER, value, 1024, INT64_MAX, .value = "SIZE",
          .unit = QUANTITY_BYTES,
          .help = "With automatic groups, split a group that is larger than this on disk, and merge "
-                 "groups only below half of it. A group with over 1/256 of it may be split to "
-                 "balance the nodes. Default: 16gb."},
+                 "groups only below half of it. Unless it is set, a cluster with one group is not "
+                 "split for its size. Default: 16gb."},
         {"split-busy-percent", OPTION_NUMBER, value, 1, 100, .value = "N",
-         .help = "With automatic groups, split a group whose leader uses more than this share of a "
-                 "core for its event loop; 100 disables it. Default: 70."},
+         .help =
+             "With automatic groups, split a group whose leader uses more than this share of a "
+             "core for its event loop, if the traffic would gain; 100 disables it. Default: 70."},
         {0},
     };
     return run(settings, &q, argc, argv);

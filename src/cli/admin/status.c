@@ -465,6 +465,23 @@ static void print_encryption(FILE *out, const struct cluster_status *o)
     }
 }
 
+static void print_layout_advice(FILE *out, const struct status_layout *l)
+{
+    if (l->groups_to_fill && !l->goal)
+        fprintf(out,
+                "some nodes serve clients but hold no data, because there %s; with `groups auto`, "
+                "groups are split when load or disk space calls for it, and `synod set groups "
+                "%lld` spreads the data now\n",
+                l->groups == 1 ? "is only one group" : "are too few groups",
+                (long long)l->groups_to_fill);
+    if (l->faster_in_one_group)
+        fprintf(out,
+                "warning: %lld %% of the commands involve several slots, and these cost more since "
+                "the cluster is sharded; give related keys the same {tags}, or run `synod set "
+                "groups 1`\n",
+                (long long)l->multi_slot_percent);
+}
+
 void status_print(FILE *out, const struct cluster_status *o)
 {
     fprintf(out, "cluster %s  state %s  epoch %lld  (reported by node %lld, version %s)\n",
@@ -499,12 +516,7 @@ void status_print(FILE *out, const struct cluster_status *o)
         fprintf(out, "safe to stop a node: no, %s\n", o->safe_to_stop_reason);
     print_summary(out, o);
     print_recovered(out, o);
-    if (o->layout.faster_in_one_group)
-        fprintf(out,
-                "warning: %lld %% of the commands involve several slots, and these cost more since "
-                "the cluster has more nodes than replicas and is sharded; give related keys the "
-                "same {tags}, or run `synod set groups 1`\n",
-                (long long)o->layout.multi_slot_percent);
+    print_layout_advice(out, &o->layout);
     int64_t days = (o->certificate_expiry_s - time(NULL)) / 86400;
     if (o->certificate_expiry_s && days < 30)
         fprintf(

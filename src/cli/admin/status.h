@@ -33,7 +33,12 @@
  *     multi_slot_percent
  *                  the recent share of commands with keys in several slots; -1 if unknown
  *     faster_in_one_group
- *                  true if that share is high, but the number of nodes keeps the cluster sharded
+ *                  true if that share is so high that one group should relieve the busiest node
+ *     on_trial     true while the cluster checks the result of its last change
+ *     groups_to_fill
+ *                  if nodes hold no data for lack of groups, a number that would use them; else 0
+ *     busiest_node, split_obstacle
+ *                  if that node is busy, a word for the cause that prevents a split; else ""
  *     period_ms, split_bytes, split_busy_percent
  *                  the thresholds for automatic changes
  *   zones          an object about the failure zones (docs/reference/status.md), with:

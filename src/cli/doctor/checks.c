@@ -578,7 +578,7 @@ void report_run_checks(struct report *r)
         [CHECK_CLOCKS] = check_clocks,       [CHECK_SYNC] = check_sync,
         [CHECK_ERRORS] = check_errors,       [CHECK_HOT_KEYS] = check_hot_keys,
         [CHECK_SITES] = check_sites,         [CHECK_CLIENTS] = check_clients,
-        [CHECK_TOKENS] = check_tokens};
+        [CHECK_TOKENS] = check_tokens,       [CHECK_SHARDING] = check_sharding};
     const struct survey *s = r->survey;
     bool any_answered = false;
     for (size_t i = 0; i < s->count; i++) any_answered |= s->node[i]->contact == CONTACT_ANSWERED;

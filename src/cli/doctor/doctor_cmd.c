@@ -95,7 +95,7 @@ int cmd_doctor(int argc, char **argv)
         {"skip", OPTION_LIST, &skip, .value = "CHECK",
          .help =
              "Leave out a check: tolerance, disk, backup, passwords, tls, clocks, sync, errors, "
-             "hot-keys, sites or clients. May be repeated. Default: none."},
+             "hot-keys, sharding, sites or clients. May be repeated. Default: none."},
         {"timeout", OPTION_NUMBER, &timeout_ms, 100, 600000, .value = "DURATION",
          .unit = QUANTITY_MILLISECONDS, .help = "How long to wait for each node. Default: 3s."},
         {"json", OPTION_FLAG, &as_json, .help = "Print the findings as JSON."},

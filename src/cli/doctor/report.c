@@ -10,8 +10,8 @@
 #define INDENT       11
 
 const char *const doctor_check_names[DOCTOR_CHECKS + 1] = {
-    "tolerance", "disk", "backup", "erasure",  "tokens", "passwords", "tls",
-    "clocks",    "sync", "errors", "hot-keys", "sites",  "clients"};
+    "tolerance", "disk", "backup", "erasure",  "tokens",   "passwords", "tls",
+    "clocks",    "sync", "errors", "hot-keys", "sharding", "sites",     "clients"};
 
 static const char *const severity_names[SEVERITIES] = {"critical", "warning", "unchecked", "advice",
                                                        "ok"};

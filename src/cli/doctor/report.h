@@ -23,6 +23,7 @@ enum doctor_check {
     CHECK_SYNC,
     CHECK_ERRORS,
     CHECK_HOT_KEYS,
+    CHECK_SHARDING,
     CHECK_SITES,
     CHECK_CLIENTS,
     DOCTOR_CHECKS
@@ -57,11 +58,12 @@ struct report {
     size_t count;
 };
 
-/* ---- checks.c, tolerance.c, clients.c ---- */
+/* ---- checks.c, tolerance.c, clients.c, sharding.c ---- */
 /* Runs the checks that are not skipped on r->survey, and fills the report. */
 void report_run_checks(struct report *r);
 void check_tolerance(struct report *r);
 void check_clients(struct report *r);
+void check_sharding(struct report *r);
 
 /* ---- report.c ---- */
 /* Adds an entry for the running check. `n` is NULL for the whole cluster. `fix` and `detail` may be

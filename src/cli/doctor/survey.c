@@ -89,6 +89,7 @@ static const struct {
     [PART_RECENT] = {"SYNOD HISTORY FROM -600000 STEP 10000", "+synod|history", decode_json},
     [PART_HOURS] = {"SYNOD HISTORY FROM -21600000 STEP 120000", "+synod|history", decode_json},
     [PART_HOT] = {"SYNOD HOT", "+synod|hot", decode_plain},
+    [PART_PAIR] = {"SYNOD HOT PAIR", "+synod|hot", decode_plain},
     [PART_ALL_KEYS] = {"SLOWLOG LEN", "+slowlog|len %R~* alldbs", decode_plain},
     [PART_INCIDENTS] = {"SYNOD INCIDENTS", "+synod|incidents", decode_plain},
     [PART_WEEK] = {"SYNOD HISTORY FROM -604800000 STEP 1800000", "+synod|history", decode_json},

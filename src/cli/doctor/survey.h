@@ -22,6 +22,7 @@ enum survey_part {
     PART_RECENT,    /* SYNOD HISTORY of the last ten minutes */
     PART_HOURS,     /* SYNOD HISTORY of the last six hours */
     PART_HOT,       /* SYNOD HOT: [[key, database, commands]], the busiest first */
+    PART_PAIR,      /* SYNOD HOT PAIR: [[key, database, slot]], with two entries or fewer */
     PART_ALL_KEYS,  /* present if the user may read all keys, so that PART_HOT is complete */
     PART_INCIDENTS, /* SYNOD INCIDENTS: for each, an array of names and values in turn */
     /* Only for a bundle: */

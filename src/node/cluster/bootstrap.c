@@ -126,7 +126,7 @@ static bool choose_shape(struct node *n, char *error, size_t error_size)
     }
     id->replicas = c->replicas ? c->replicas : initial_replicas(id->node_count);
     /* Several initial nodes must agree on the number, but their hosts may differ in size. */
-    uint32_t nodes = id->node_count == 1 && c->lanes.count ? c->lanes.count : id->node_count;
+    uint32_t nodes = id->node_count == 1 && c->lanes.count ? c->lanes.count : 1;
     id->groups = c->groups ? c->groups : layout_groups_for_nodes(nodes, id->replicas);
     if (id->groups > NODE_GROUPS_MAX || id->replicas > id->node_count ||
         id->replicas > PAXOS_MEMBERS_MAX) {

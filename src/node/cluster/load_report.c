@@ -11,6 +11,7 @@
 #include "base/mem.h"
 #include "node/cluster/zones.h"
 #include "node/core/rtt.h"
+#include "node/core/traffic.h"
 
 #include <stdlib.h>
 
@@ -47,8 +48,8 @@ struct node_report {
 struct load_reports {
     struct node *node;
     uint64_t next_at, surveyed_at;
-    uint64_t measured_at, cpu_ns, keyed, spread; /* the time and the counters of the last report */
-    double busy, keyed_per_minute, spread_per_minute; /* moving averages */
+    uint64_t measured_at, cpu_ns, count[LAYOUT_COUNTERS]; /* as of the last report */
+    double busy_ppm, per_minute[LAYOUT_COUNTERS];         /* moving averages */
     bool running, has_sizes;
     struct size_survey sizes;
     struct surveyed_range *measured; /* the ranges of the last survey that has ended */
@@ -176,6 +177,15 @@ static bool needs_sizes(const struct node *n)
     return n->ring.layout.automatic || n->ring.backup_id;
 }
 
+static uint64_t own_split_bytes(struct node *n)
+{
+    struct layout_input in;
+    load_report_describe(n, &in);
+    uint64_t bytes = layout_split_bytes(&in, node_position(n->identity.node));
+    mem_free(in.group);
+    return bytes;
+}
+
 static void sizes_start(struct load_reports *l)
 {
     struct node *n = l->node;
@@ -189,9 +199,7 @@ static void sizes_start(struct load_reports *l)
                 g->slot_lo, g->slot_hi, {live_bytes(g->shard), layers_memory(g->shard->layers)}};
     }
     s->engine = n->config.engine;
-    struct layout_input in;
-    load_report_describe_nodes(n, &in);
-    s->split_bytes = n->ring.layout.automatic ? layout_split_bytes(&in) : UINT64_MAX;
+    s->split_bytes = n->ring.layout.automatic ? own_split_bytes(n) : UINT64_MAX;
     s->work = (struct io_work){.run = sizes_run, .done = sizes_done, .ctx = l};
     l->running = true;
     io_work(n->io, &s->work);
@@ -259,12 +267,13 @@ static void measure_load(struct load_reports *l)
     io_get_loop_stats(n->io, &loop);
     double per_ns = l->measured_at ? 1 / (double)(n->now - l->measured_at) : 0;
     l->measured_at = n->now;
-    average_add(&l->busy, &l->cpu_ns, loop.cpu_ns, 100 * per_ns);
-    average_add(&l->keyed_per_minute, &l->keyed, n->stats.keyed, MINUTE_NS * per_ns);
-    average_add(&l->spread_per_minute, &l->spread, n->stats.multi_slot, MINUTE_NS * per_ns);
-    own->busy_percent = (uint8_t)(l->busy < 100 ? l->busy : 100);
-    own->keyed_per_minute = (uint64_t)l->keyed_per_minute;
-    own->spread_per_minute = (uint64_t)l->spread_per_minute;
+    average_add(&l->busy_ppm, &l->cpu_ns, loop.cpu_ns, LAYOUT_PPM_MAX * per_ns);
+    own->busy_ppm = l->busy_ppm < LAYOUT_PPM_MAX ? (uint32_t)l->busy_ppm : LAYOUT_PPM_MAX;
+    for (int i = 0; i < LAYOUT_COUNTERS; i++) {
+        average_add(&l->per_minute[i], &l->count[i], n->command_stats.traffic->count[i],
+                    MINUTE_NS * per_ns);
+        own->per_minute[i] = (uint64_t)l->per_minute[i];
+    }
     own->hottest = hottest_group(n);
 }
 
@@ -555,7 +564,15 @@ void load_report_describe_nodes(struct node *n, struct layout_input *in)
 
 void load_report_describe(struct node *n, struct layout_input *in)
 {
+    struct zone_table zones;
     load_report_describe_nodes(n, in);
+    node_zones(n, &zones);
+    NODE_SET_FOR_EACH (position, &zones.serving) {
+        struct layout_node *node = &in->node[position];
+        node->zone = (uint16_t)(zone_of_node(&zones, node->id) - zones.zone);
+        node->leader_preference = zone_preference(&n->ring.zones, node_row_at(n, position));
+        node->room_bytes = node_disk_is_full(n, node->id) ? 0 : load_report_room(n, node->id);
+    }
     in->group = mem_alloc((n->group_count + 1) * sizeof *in->group);
     for (uint32_t i = 0; i < n->group_count; i++)
         if (n->group[i]->row.state == RING_GROUP_SERVING)

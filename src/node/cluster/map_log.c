@@ -127,6 +127,7 @@ static void put_reason(const struct layout_input *in, const struct layout_decisi
                        struct buf *out)
 {
     const struct ring_settings *s = in->settings;
+    struct layout_forecast f = layout_forecast(in);
     switch (l->reason) {
     case LAYOUT_FOR_NODES:
         return buf_printf(out, "there are %u data nodes for %u replicas",
@@ -134,15 +135,24 @@ static void put_reason(const struct layout_input *in, const struct layout_decisi
     case LAYOUT_FOR_SIZE:
         return buf_printf(out, "group %u has %llu bytes and the limit is %llu", l->group,
                           (unsigned long long)l->peak.amount,
-                          (unsigned long long)layout_split_bytes(in));
+                          (unsigned long long)layout_limits(&s->layout).split_bytes);
+    case LAYOUT_FOR_SPACE:
+        return buf_printf(out, "node %u has used over half of its disk space and others have more",
+                          l->node);
     case LAYOUT_FOR_LOAD:
-        return buf_printf(out, "node %u is %u %% busy and group %u has %u %% of its commands",
-                          l->node, in->node[node_position(l->node)].report.busy_percent, l->group,
+        buf_printf(out, "node %u is %u %% busy and ", l->node, f.busy_ppm / LAYOUT_PPM_PER_PERCENT);
+        if (l->goal)
+            return buf_printf(out, "should then need %u %% of that time", f.predicted_percent);
+        return buf_printf(out, "group %u has %u %% of its commands", l->group,
                           (unsigned)l->peak.amount);
-    case LAYOUT_FOR_COMMANDS:
+    case LAYOUT_FOR_TRIAL:
         return buf_printf(
-            out, "%d %% of the commands involve several slots and every data node stores all data",
-            layout_spread_percent(in));
+            out,
+            "the busiest node needs %llu ns per command, and needed %llu ns before the last change",
+            (unsigned long long)l->cost_ns, (unsigned long long)l->trial.cost_ns);
+    case LAYOUT_FOR_COMMANDS:
+        return buf_printf(out, "%u %% of the commands involve several slots",
+                          f.traffic.spread_percent);
     case LAYOUT_FOR_GOAL:
         return buf_printf(out, "the target number of groups is %u", s->layout.goal);
     default: return buf_printf(out, "no group id or slot is left for another split");

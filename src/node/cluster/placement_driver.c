@@ -5,12 +5,13 @@
  *
  * The driver keeps no decision outside the map. Only the times for which a node has been
  * unreachable or a load has lasted are in memory, and they restart from zero when group 0 changes
- * its leader. */
+ * its leader. Every node tracks which disks are full. */
 #include "node/cluster/cluster.h"
 #include "node/core/hosts.h"
 #include "base/mem.h"
 #include "node/cluster/zones.h"
 #include "ring/placement.h"
+#include "node/replica/disk_space.h"
 
 #include <stdio.h>
 
@@ -19,6 +20,9 @@
 #define PLAN_IDLE         (2000 * MS)
 #define PLAN_TIME_DIVISOR 50          /* planning uses at most 1/50 of the event loop's time */
 #define DOWN_AFTER        (3000 * MS) /* a node that is unreachable for this long becomes DOWN */
+#define RELIEVE_INTERVALS                                                                          \
+    5 /* of load reports; a node that is full for this long loses a replica                        \
+       */
 /* The cluster runs moves-max moves for each this many hosts, and always twice moves-max. */
 #define HOSTS_PER_MOVE    8
 #define NODES_PER_COMMAND 16 /* a round sends one more command for each this many nodes */
@@ -32,8 +36,12 @@ struct placement_driver {
     uint32_t pending;                           /* the commands that await their replies */
     uint64_t plan_at, plan_soonest, plan_epoch; /* plan_epoch: the map's epoch at the last plan */
     uint64_t seen_at[NODE_POSITIONS + 1];       /* by position: when the node was last reachable */
-    uint64_t remove_at;  /* the earliest time for the next removal of a replaced node */
-    uint32_t next_group; /* see placement_limits.first_group */
+    struct full_disk {
+        uint64_t since;         /* or since its last replica began to leave; 0 while it has space */
+        uint64_t room_bytes;    /* the least load_report_room while it was last full */
+    } full[NODE_POSITIONS + 1]; /* by position */
+    uint64_t remove_at;         /* the earliest time for the next removal of a replaced node */
+    uint32_t next_group;        /* see placement_limits.first_group */
     struct layout_state layout;
     struct zone_choice_state zone_choice;
 };
@@ -72,16 +80,24 @@ static void on_command_reply(void *ctx, struct parsed_reply result)
                    (const char *)result.bytes.data);
 }
 
-static void send_command(struct placement_driver *d, const char *subcommand, const uint64_t *number,
-                         uint32_t count)
+/* The record follows the numbers, unless it is empty. */
+static void send_record(struct placement_driver *d, const char *subcommand, const uint64_t *number,
+                        uint32_t count, struct bytes record)
 {
     char text[COMMAND_ARGS_MAX][24];
     struct bytes arg[COMMAND_ARGS_MAX] = {bytes_str(subcommand)};
     for (uint32_t i = 0; i < count; i++)
         arg[1 + i] =
             bytes_of(text[i], (size_t)snprintf(text[i], 24, "%llu", (unsigned long long)number[i]));
+    if (record.size) arg[++count] = record;
     d->pending++;
     router_send_args(d->node, 0, "synod|map", arg, 1 + count, on_command_reply, d);
+}
+
+static void send_command(struct placement_driver *d, const char *subcommand, const uint64_t *number,
+                         uint32_t count)
+{
+    send_record(d, subcommand, number, count, (struct bytes){0});
 }
 
 /* ---- node liveness ---- */
@@ -267,6 +283,14 @@ static bool awaits_size(const struct node *n, const struct ring_group *r,
            r->merge_id;
 }
 
+/* A split that waits for disk space must not keep its group from moving to nodes that have some. */
+static bool is_occupied(struct node *n, const struct ring_group *r)
+{
+    if (r->split_id && !r->target_count && !MUTANT(waiting_split_blocks_moves))
+        return disk_space_allows_split(n, &r->config);
+    return ring_group_is_changing(r);
+}
+
 static void plan_group(struct plan *p, struct node *n, const struct ring_group *r)
 {
     struct group_report report = load_report_of_group(n, r->id);
@@ -280,7 +304,7 @@ static void plan_group(struct plan *p, struct node *n, const struct ring_group *
         .disk_bytes = report.size.disk_bytes};
     p->lacks_sizes |= awaits_size(n, r, &report) && !MUTANT(placement_moves_unmeasured);
     if (!has_voter_on(r, g->leader)) g->leader = 0;
-    if (ring_group_is_changing(r)) plan_running(p, r, g);
+    if (is_occupied(n, r)) plan_running(p, r, g);
     plan_voters(g, r);
     if (r->target_count && !ring_group_is_target(r, g->leader)) g->leader = 0;
 }
@@ -539,6 +563,15 @@ static bool is_optional(struct node *n, const struct plan *p, const struct place
     return m->add && m->drop && node_row(n, m->drop)->state == RING_NODE_SERVING;
 }
 
+/* A node can be full before its room is used up, because it keeps space for compactions. */
+static bool refills_disk(const struct placement_driver *d, struct plan *p,
+                         const struct placement_move *m)
+{
+    uint64_t full_bytes = m->add ? d->full[node_position(m->add)].room_bytes : 0;
+    return full_bytes && planned_node(p, m->add)->room_bytes <
+                             full_bytes + 2 * planned_group(p, m->group)->disk_bytes;
+}
+
 #define MOVE_CANDIDATES_MAX 64
 
 /* Requests the most urgent permitted moves. */
@@ -558,13 +591,107 @@ static void request_moves(struct placement_driver *d, struct plan *p, bool hold_
                                          p->scratch, move);
     for (const struct placement_move *m = move; m < move + count; m++) {
         if (round_is_full(d) || p->running_count + d->pending >= total) return;
-        if ((hold_optional && is_optional(d->node, p, m)) || !may_move(p, m)) continue;
+        bool holds = hold_optional || refills_disk(d, p, m);
+        if ((holds && is_optional(d->node, p, m)) || !may_move(p, m)) continue;
         reserve_room(p, m->add, planned_group(p, m->group)->disk_bytes);
         reserve_room(p, m->add_too, planned_group(p, m->group)->disk_bytes);
         d->next_group = m->group + 1;
         request_voters(d, m->group, voters_after(p, m));
     }
 }
+
+/* ---- full nodes ---- */
+
+/* Runs on every node, because a repair may move the leader of group 0. */
+static void watch_disks(struct placement_driver *d)
+{
+    struct node *n = d->node;
+    NODE_FOR_EACH (n, id) {
+        struct full_disk *f = &d->full[node_position(id)];
+        if (!node_disk_is_full(n, id) || !node_is_reachable(n, id)) {
+            f->since = 0;
+            continue;
+        }
+        uint64_t room = load_report_room(n, id);
+        if (!f->since) *f = (struct full_disk){n->now, room};
+        if (room < f->room_bytes) f->room_bytes = room;
+    }
+}
+
+/* Returns true if the move leaves the group spread over as many hosts and zones as before. */
+static bool keeps_spread(struct plan *p, const struct placement_group *g,
+                         const struct placement_node *from, const struct placement_node *to)
+{
+    int crowding = 0;
+    for (int i = 0; i < g->count; i++) {
+        const struct placement_node *other = planned_node(p, g->node[i]);
+        if (!other || other == to || hosts_are_same(p->owner, other->id, to->id)) return false;
+        if (other != from) crowding += (other->zone == to->zone) - (other->zone == from->zone);
+    }
+    return crowding <= 0;
+}
+
+/* Returns the permitted node with the most room, or 0. A node that the group would nearly fill is
+ * no relief; the group is then split for space (ring/layout.h). */
+static uint16_t roomiest_node(struct plan *p, const struct placement_group *g,
+                              const struct placement_node *from)
+{
+    uint64_t most = g->disk_bytes + g->disk_bytes / 4 + 1;
+    uint16_t best = 0;
+    for (const struct placement_node *to = p->node; to < p->node + p->in.node_count; to++) {
+        const struct peer *peer = node_peer(p->owner, to->id);
+        if (peer && !peer->report_at) continue; /* its room is unknown */
+        if (to->role != PLACEMENT_ACTIVE || to->witness != from->witness ||
+            to->room_bytes <= most || node_disk_is_full(p->owner, to->id) ||
+            !keeps_spread(p, g, from, to) ||
+            !may_move(p, &(struct placement_move){g->id, .add = to->id, .drop = from->id}))
+            continue;
+        most = to->room_bytes;
+        best = to->id;
+    }
+    return best;
+}
+
+/* Returns the move of the node's largest replica that fits elsewhere. Its `add` is 0 if there is
+ * none, or if a replica is leaving the node already. */
+static struct placement_move relief_for(struct plan *p, const struct placement_node *from)
+{
+    struct placement_move best = {0};
+    uint64_t most = 0;
+    for (uint32_t i = 0; i < p->running_count; i++)
+        if (p->running[i].drop == from->id) return best;
+    for (const struct placement_group *g = p->group; g < p->group + p->in.group_count; g++) {
+        const struct ring_group *r = &group_of(p->owner, g->id)->row;
+        if (g->size <= most || !g->leader || !has_voter_on(r, from->id) || is_occupied(p->owner, r))
+            continue;
+        uint16_t to = roomiest_node(p, g, from);
+        if (!to) continue;
+        best = (struct placement_move){g->id, .add = to, .drop = from->id};
+        most = g->size;
+    }
+    return best;
+}
+
+/* The plan balances bytes by the nodes' capacities, whatever their disks hold. A full node is
+ * therefore repaired here, one replica at a time, until it has space again. */
+static void relieve_full_node(struct placement_driver *d, struct plan *p)
+{
+    struct node *n = d->node;
+    if (p->running_count >= n->ring.moves_max || MUTANT(full_node_keeps_replicas)) return;
+    for (const struct placement_node *from = p->node; from < p->node + p->in.node_count; from++) {
+        struct full_disk *f = &d->full[node_position(from->id)];
+        if (!f->since || n->now - f->since < RELIEVE_INTERVALS * load_report_interval(n)) continue;
+        struct placement_move m = relief_for(p, from);
+        if (!m.add) continue;
+        node_log(n, LOG_LEVEL_WARN,
+                 "group %u: a replica moves to node %u, because the disk of node %u is full",
+                 m.group, m.add, m.drop);
+        f->since = n->now;
+        return request_voters(d, m.group, voters_after(p, &m));
+    }
+}
+
+/* ---- the layout and the zones ---- */
 
 /* A merge moves a group to the nodes of the previous one. If `survive zone` forbids that, a merge
  * would be refused in every round, and would hold back the moves that spread the previous group. */
@@ -583,15 +710,12 @@ static void describe_sizes(struct node *n, struct layout_input *in)
     }
 }
 
-/* A member creates the new group of a split only after a flush. A split that waited for that would
- * keep the group from moving to a node with space, so it is not requested. */
-static bool lacks_space_to_split(struct node *n, uint32_t group)
+static void request_goal(struct placement_driver *d, uint32_t goal, uint32_t groups,
+                         const struct ring_trial *trial)
 {
-    const struct paxos_config *c = &group_of(n, group)->row.config;
-    for (const struct paxos_member *m = c->member; m < c->member + c->count; m++)
-        if (node_disk_is_full(n, m->node) && node_is_reachable(n, m->node))
-            return !MUTANT(split_ignores_full_member);
-    return false;
+    SCOPED_BUF record = {0};
+    ring_trial_encode(trial, &record);
+    send_record(d, "GOAL", (uint64_t[]){d->node->ring.epoch, goal, groups}, 3, buf_bytes(&record));
 }
 
 /* Takes the next step towards the right number of groups (ring/layout.h), and logs its reason.
@@ -604,12 +728,14 @@ static bool change_layout(struct placement_driver *d)
     describe_sizes(n, &in);
     struct layout_decision l =
         in.group_count ? layout_decide(&in, &d->layout) : (struct layout_decision){0};
-    if (l.action == LAYOUT_SPLIT && lacks_space_to_split(n, l.group))
+    if (l.action == LAYOUT_SPLIT && !disk_space_allows_split(n, &group_of(n, l.group)->row.config))
         l = (struct layout_decision){0};
     if (l.action != LAYOUT_NOTHING) map_log_layout(n, &in, &l);
+    if (l.action == LAYOUT_SET_GOAL ||
+        (l.action == LAYOUT_SPLIT && l.trial.state != n->ring.layout.trial.state))
+        request_goal(d, l.goal, layout_data_groups(&in), &l.trial);
     mem_free(in.group);
     switch (l.action) {
-    case LAYOUT_SET_GOAL: send_command(d, "GOAL", (uint64_t[]){n->ring.epoch, l.goal}, 2); break;
     case LAYOUT_SPLIT: send_command(d, "SPLIT", (uint64_t[]){l.group, l.slot}, 2); break;
     case LAYOUT_MERGE: send_command(d, "MERGE", (uint64_t[]){l.group}, 1); break;
     case LAYOUT_TRANSFER: send_command(d, "LEADER", (uint64_t[]){l.group, l.node}, 2); break;
@@ -672,6 +798,7 @@ static void rebalance_groups(struct placement_driver *d)
     if (d->pending) return;
     if (plan_make(&p, d->node) && !cancel_invalid_move(d, &p)) {
         request_moves(d, &p, hold || p.lacks_sizes);
+        if (!d->pending) relieve_full_node(d, &p);
         if (!d->pending && !hold) request_leader_changes(d, &p);
     }
     plan_free(&p);
@@ -688,6 +815,7 @@ void placement_driver_tick(struct node *n)
 {
     if (!node_every(n, &n->cluster.placement_driver_at, TICK_EVERY) || !n->group_count) return;
     struct placement_driver *d = driver_of(n);
+    watch_disks(d);
     if (!n->group[0]->leading || !n->ring.epoch) {
         d->leading = false;
         return;
@@ -697,7 +825,7 @@ void placement_driver_tick(struct node *n)
         d->leading = true;
         d->layout = (struct layout_state){0};
         d->zone_choice = (struct zone_choice_state){0};
-        if (MUTANT(layout_forgets_goal)) send_command(d, "GOAL", (uint64_t[]){n->ring.epoch, 0}, 2);
+        if (MUTANT(layout_forgets_goal)) request_goal(d, 0, 0, &n->ring.layout.trial);
         d->plan_at = n->now + 5 * PLAN_EVERY;
     }
     if (d->pending || update_node_states(d) || raise_cluster_version(d) || remove_replaced_node(d))

@@ -266,8 +266,11 @@ static void hand_over_to_target(struct group *g)
         group_hand_over(g, best);
 }
 
+/* A move may overtake a split that waits for disk space. Once the split is in the log, the members
+ * must stay until the map has recorded them for the new group. */
 static bool may_change(const struct group *g)
 {
+    if (g->row.split_id && g->slot_hi <= g->row.split_at) return false;
     return paxos_can_reconfigure(g->px) && !g->reconcile.desired_config.size &&
            !g->reconcile.draining && !g->shard->sealed;
 }
@@ -381,7 +384,9 @@ static void reconcile_split(struct group *g)
 {
     /* the new group cannot replace a member until group 0 has recorded it */
     if (!group_leader_is_reachable(g->node->group[0])) return;
-    if (group_disk_is_full(g)) return; /* the new group serves only after a flush */
+    if (!disk_space_allows_split(g->node, &g->config)) return;
+    /* the map gives the new group the members that it has recorded for this one */
+    if (g->row.config_position < g->config_id.position) return;
     /* The drain pauses transactions, so it must not begin while a feature delays the split. */
     if (g->reconcile.reshape_position || !leader_hooks_before_split(g, g->row.split_at)) return;
     reconcile_drain_and_propose(g, run_split);

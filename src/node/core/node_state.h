@@ -166,11 +166,8 @@ struct node_stats {
      * that were forwarded after they had waited (frontend/follower_reads.h). */
     uint64_t read_index_reads, read_index_rounds, read_index_forwarded;
     uint64_t keys_found, keys_absent; /* keyspace hits and misses of read-only commands */
-    /* Counts of the commands with keys from this node's clients, and of those that involve more
-     * than one hash slot. */
-    uint64_t keyed, multi_slot;
-    uint64_t net_in, net_out;   /* bytes from and to clients */
-    uint64_t peer_in, peer_out; /* bytes of frames from and to other nodes */
+    uint64_t net_in, net_out;         /* bytes from and to clients */
+    uint64_t peer_in, peer_out;       /* bytes of frames from and to other nodes */
     /* Bytes sent to lagging replicas: entries from the WAL, and chunks of snapshots. */
     uint64_t catch_up_log_bytes, catch_up_snapshot_bytes;
     uint64_t expiry_prefetches;
@@ -269,6 +266,7 @@ struct command_stats {               /* since startup (command_stats.c) */
     } hot[32];
     uint64_t decayed_at;
     struct slot_samples slots;
+    struct traffic *traffic; /* core/traffic.h */
 };
 
 #endif

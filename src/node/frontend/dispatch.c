@@ -557,16 +557,12 @@ static bool dispatch_again(struct client *c, const struct command *cmd)
     struct reply out = client_reply_writer(c);
     size_t before = c->replies.buf.size;
     uint32_t answers = c->replies.count;
-    struct node_stats *stats = &c->node->stats;
-    uint64_t keyed = stats->keyed, multi_slot = stats->multi_slot;
     if (c->user->bytes_max && !user_memory_admit_command(c))
         return client_stall(c, CLIENT_WAIT_USER_LIMIT), false;
     c->read_index.repeats = false;
     c->read_index.attempts++;
     if (MUTANT(read_index_keeps_permission) || is_admitted(c, cmd, &a, &out))
         dispatch_keyed(c, cmd, &a, false, &out);
-    stats->keyed = keyed;
-    stats->multi_slot = multi_slot;
     if (!finish(c, answers, before)) return false;
     c->read_index.attempts = 0;
     return true;

@@ -9,6 +9,7 @@
 #include "node/frontend/client_bus.h"
 #include "node/frontend/incidents/workload.h"
 #include "redis/protocol/reply_parse.h"
+#include "node/core/traffic.h"
 
 #define SLOWLOG_ENTRIES 32 /* per node */
 
@@ -26,6 +27,20 @@ static void put_hot_keys(struct node *n, struct reply *out)
         reply_bulk(out, bytes_of(k->name, k->size));
         reply_i64(out, k->db);
         reply_i64(out, (int64_t)k->weight * SAMPLE_EVERY);
+    }
+}
+
+/* The entries have the form of hot keys, with the slot in place of the count. */
+static void put_key_pair(struct node *n, struct reply *out)
+{
+    const struct traffic_key *pair = n->command_stats.traffic->pair;
+    size_t count = pair[0].slot == pair[1].slot ? 0 : 2;
+    reply_array(out, count);
+    for (const struct traffic_key *k = pair; k < pair + count; k++) {
+        reply_array(out, 3);
+        reply_bulk(out, bytes_of(k->name, k->size));
+        reply_i64(out, k->db);
+        reply_i64(out, k->slot);
     }
 }
 
@@ -143,7 +158,9 @@ static void local_gather(struct local_context *l)
 static void local_hot(struct local_context *l)
 {
     SCOPED_BUF report = {0};
-    put_hot_keys(l->n, &(struct reply){&report, l->out->version});
+    bool pair = l->a->count == 3 && arg_is(l, 2, "pair");
+    if (l->a->count > 2 && !pair) return reply_error(l->out, "ERR syntax: SYNOD HOT [PAIR]");
+    (pair ? put_key_pair : put_hot_keys)(l->n, &(struct reply){&report, l->out->version});
     copy_readable_keys(l->c->user, buf_bytes(&report), l->out);
 }
 

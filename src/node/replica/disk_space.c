@@ -136,6 +136,14 @@ enum wal_space_state disk_space_of_members(const struct group *g)
     return majority > leader ? majority : leader;
 }
 
+bool disk_space_allows_split(struct node *n, const struct paxos_config *c)
+{
+    for (const struct paxos_member *m = c->member; m < c->member + c->count; m++)
+        if (space_of_node(n, m->node) > WAL_SPACE_LOW && node_is_reachable(n, m->node))
+            return MUTANT(split_ignores_full_member);
+    return true;
+}
+
 enum failure group_disk_full_failure(const struct group *g)
 {
     return group_rejects_deletes(g) ? FAILURE_LOG_FULL : FAILURE_DISK_FULL;

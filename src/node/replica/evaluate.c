@@ -20,6 +20,7 @@
 #include "redis/internal/standby.h"
 #include "shard/lookahead.h"
 #include "node/replica/disk_space.h"
+#include "node/core/traffic.h"
 
 /* limit for an offloaded command; equal to the request deadline */
 #define OFFLOAD_NS_MAX (10000 * MS)
@@ -153,6 +154,7 @@ static bool touch(void *ctx, struct view *v, struct bytes key, bool writes)
     const struct lock_table *locks = r->site == SITE_LEADER ? &g->locks : &g->follower.prepared;
     uint16_t slot = view_slot(v, key);
     if (!r->slots || (r->slots == 1 && slot != r->last_slot)) {
+        traffic_note_script_key(g->node->command_stats.traffic, r->slots, v->db, key, slot);
         r->slots++;
         r->last_slot = slot;
     }
@@ -605,7 +607,7 @@ enum eval_result replica_evaluate(struct group *g, const struct command *cmd,
 
     /* The router counts declared keys, and cannot know that such a script uses further slots. */
     if (run.slots > 1 && cmd->flags & CMD_SCRIPT && bytes_equal(a->v[2], BYTES("1")))
-        n->stats.multi_slot++;
+        n->command_stats.traffic->count[LAYOUT_SCRIPTED]++;
     count_run(&run, SITE_LEADER, result == SHARD_DONE, random, began, out->size - before, NULL);
     return EVAL_DONE;
 }

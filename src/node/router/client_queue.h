@@ -204,6 +204,12 @@ struct client {
     struct multi_tail *exec_tail;
     struct session *session; /* BEGIN (txn_interactive.c); NULL: none */
     struct client_written written;
+    struct client_last_keyed { /* its latest command with keys (route.c) */
+        uint64_t end;          /* follows that command's number */
+        int32_t slot;
+        bool more_input;
+        bool mixes_slots; /* its pipeline has used several slots */
+    } last_keyed;
     struct client_labels labels;
     uint64_t created_at, active_at;
     int64_t created_ms;

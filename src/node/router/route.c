@@ -4,6 +4,7 @@
 #include "redis/command/idempotency.h"
 #include "redis/command/scan.h"
 #include "redis/command/script.h"
+#include "node/core/traffic.h"
 
 /* Returns true and sets *code if the command is a standalone script. */
 static bool code_of(const struct command *cmd, const struct cmd_args *a, struct bytes *code)
@@ -136,6 +137,45 @@ int32_t route_slot(struct node *n, const struct command *cmd, const struct cmd_a
     return keys_of(cmd, &request, &k) ? k.slot : -1;
 }
 
+struct key_sampler {
+    const struct client *client;
+    bool continues;
+};
+
+static void sample_key(void *ctx, struct bytes key)
+{
+    struct key_sampler *s = ctx;
+    const struct node *n = s->client->node;
+    traffic_note_key(n->command_stats.traffic, s->client->id, s->continues, s->client->db, key,
+                     node_slot(n, key));
+    s->continues = true;
+}
+
+/* Counts a command once, however often it is routed. It is pipelined if it has arrived before the
+ * previous one's reply was sent. */
+static void count_command(struct client *c, const struct command *cmd, const struct cmd_args *a,
+                          int32_t slot, bool multi_slot)
+{
+    struct traffic *t = c->node->command_stats.traffic;
+    struct client_last_keyed *last = &c->last_keyed;
+    uint64_t end = c->replies.seq + c->replies.count + 1;
+    if (end == last->end) return;
+    bool pipelined = c->order.strict && !MUTANT(traffic_ignores_pipelines) &&
+                     (c->replies.seq < last->end || (last->more_input && end == last->end + 1));
+    bool mixes_slots = pipelined && (last->mixes_slots || slot != last->slot);
+    *last = (struct client_last_keyed){end, slot, c->more_input, mixes_slots};
+    if (traffic_wants_keys(t))
+        (void)keys_visit(cmd, a, sample_key, &(struct key_sampler){c, pipelined && !multi_slot});
+    t->count[LAYOUT_KEYED]++;
+    t->count[LAYOUT_WRITES] += !(cmd->flags & CMD_READONLY);
+    if (!multi_slot)
+        t->count[LAYOUT_PIPELINED] += mixes_slots;
+    else if (command_is_script(cmd))
+        t->count[LAYOUT_SCRIPTED]++;
+    else
+        t->count[cmd->blocks_on ? LAYOUT_BLOCKING : LAYOUT_MULTI_KEY]++;
+}
+
 /* With `multi_slot`, only reports whether the command uses several slots, and does not count it. */
 __attribute__((always_inline)) static inline struct group *
 find_group(struct client *c, const struct command *cmd, const struct cmd_args *a, int32_t *slot,
@@ -173,8 +213,7 @@ find_group(struct client *c, const struct command *cmd, const struct cmd_args *a
     if (multi_slot) {
         *multi_slot = cross_group || (k.multi_slot && !MUTANT(one_group_command_ends_batch));
     } else {
-        n->stats.keyed++;
-        n->stats.multi_slot += k.multi_slot || cross_group || c->session;
+        count_command(c, cmd, &request, k.slot, k.multi_slot || cross_group || c->session);
     }
     if (!cross_group) return group_of(n, (uint32_t)k.group);
     *slot = SLOT_CROSS_GROUP;

@@ -602,10 +602,11 @@ const struct command local_commands[] = {
         "cluster", "synod 0.11", "O(N) where N is the length of the time range",
         "Returns a node's metrics, outages and events of up to a week ago as JSON",
         "[FROM time-ms] [TO time-ms] [STEP milliseconds] [NODE id]"),
-    SUB("hot", "synod", 2, CMD_ADMIN | CMD_NOSCRIPT, "cluster", "synod 0.9", "O(1)",
+    SUB("hot", "synod", -2, CMD_ADMIN | CMD_NOSCRIPT, "cluster", "synod 0.9", "O(1)",
         "Returns the busiest keys of the groups that this node leads, each with its database and "
-        "estimated recent command count",
-        ""),
+        "estimated recent command count; or with PAIR, two keys that were used together, each with "
+        "its database and slot",
+        "[PAIR]"),
     SUB("incidents", "synod", 2, CMD_ADMIN | CMD_LOADING | CMD_NOSCRIPT, "cluster", "synod 0.12",
         "O(1)", "Returns the open incidents that this node's clients cause, each with its client",
         ""),

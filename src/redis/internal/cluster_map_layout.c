@@ -3,21 +3,27 @@
 #include "redis/internal/cluster_map_rows.h"
 #include "ring/layout.h"
 
-/* MAP GOAL epoch groups: the placement driver starts a change to this number of groups, or ends one
- * with 0. It decided on the map of `epoch`, and must not overwrite an operator's newer setting. */
+/* MAP GOAL epoch groups present trial: the placement driver starts a change from the present number
+ * of groups to this one, or ends a change with 0, and replaces the struct ring_trial. It decided on
+ * the map of `epoch`, and must not overwrite an operator's newer setting. */
 void map_goal(struct view *v, const struct cmd_args *a, struct reply *out)
 {
     struct map_change c;
-    int64_t epoch, goal;
-    if (!map_change_begin(&c, v, out) || !arg_i64(&c, a, 3, &epoch) || !arg_i64(&c, a, 4, &goal))
+    struct ring_trial trial;
+    int64_t epoch, goal, present;
+    if (!map_change_begin(&c, v, out) || !arg_i64(&c, a, 3, &epoch) || !arg_i64(&c, a, 4, &goal) ||
+        !arg_i64(&c, a, 5, &present))
         return;
-    if (goal < 0 || goal > RING_GROUPS_MAX) return reply_error(out, ERR_SYNTAX);
+    struct reader in = reader_of(a->count == 7 ? a->v[6] : BYTES(""));
+    ring_trial_decode(&in, &trial);
+    if (in.bad || goal < 0 || goal > RING_GROUPS_MAX) return reply_error(out, ERR_SYNTAX);
     if ((uint64_t)epoch != c.settings.epoch)
         return reply_failf(out, FAILURE_TRYAGAIN,
                            "the cluster map has changed since this decision");
     struct ring_layout *l = &c.settings.layout;
     l->goal = (uint32_t)goal;
-    if (goal) l->merged = goal == 1, l->changed_ms = v->now_ms;
+    l->trial = trial;
+    if (goal) l->merged = goal < present, l->changed_ms = v->now_ms;
     map_settings_changed(&c);
 }
 
@@ -38,6 +44,7 @@ bool map_set_layout(struct map_change *c, const struct cmd_args *a)
         l->busy_percent = (uint8_t)value;
     else
         return false;
+    if (arg_is(a, 2, "groups")) l->trial.state = RING_TRIAL_NONE;
     map_settings_changed(c);
     return true;
 }

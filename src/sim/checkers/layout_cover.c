@@ -27,7 +27,7 @@ void members_observe_layout(struct sim *s)
         if (!now->automatic) SIM_COUNT(s, layouts_requested);
         if (now->automatic && now->merged) SIM_COUNT(s, layouts_merged);
         if (now->automatic && !now->merged) SIM_COUNT(s, layouts_sharded);
-        if (now->automatic && seen->goal == 1) SIM_COUNT(s, layout_merges_reversed);
+        if (now->trial.state == RING_TRIAL_RUNNING) SIM_COUNT(s, layout_trials);
     }
     if (now->goal && seen->goal && driver && driver != seen->driver)
         SIM_COUNT(s, layout_drivers_changed);

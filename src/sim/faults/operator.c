@@ -231,13 +231,16 @@ static void send_setting(struct operator* o)
     }
 }
 
-/* Fixes the number of groups, or lets the cluster choose it again. */
+/* Fixes the number of groups, lets the cluster choose it again, or makes any load count as busy. */
 static void send_layout(struct operator* o)
 {
-    if (draw(o, 0, 2) || o->s->groups >= SIM_GROUPS_MAX / 4)
+    const struct node *map = members_newest_map(o->s);
+    if ((map && !map->ring.layout.automatic) || o->s->groups >= SIM_GROUPS_MAX / 4)
         send_command(o, "SYNOD SET groups auto");
+    else if (draw(o, 0, 1))
+        send_command(o, "SYNOD SET split-busy-percent 1");
     else
-        send_command(o, "SYNOD SET groups %u", (unsigned)draw(o, 1, 6));
+        send_command(o, "SYNOD SET groups %u", draw(o, 0, 3) ? (unsigned)draw(o, 1, 6) : 16);
 }
 
 /* Placement ignores differences below a fraction of split-bytes. This value makes the few bytes of
@@ -276,7 +279,8 @@ static void send_next_command(struct operator* o)
     if (o->s->options.mode == SIM_REPLACE && draw(o, 0, 7))
         return send_node_command(o, draw(o, 0, 3) ? VERB_REMOVE : VERB_DRAIN);
     if (sim_has(o->s, SIM_WITH_RESHAPE) && draw(o, 0, 31)) return send_reshape(o);
-    if (!o->s->initial_groups && draw(o, 0, 3) == 0) return send_layout(o);
+    if (!o->s->initial_groups && draw(o, 0, 3) <= (o->s->groups == 1 ? 2 : 0))
+        return send_layout(o);
     for (int v = 0; v < VERBS; v++) all += o->chance[v];
     roll = draw(o, 0, all - 1);
     for (int v = 0; v < VERBS; v++) {

@@ -245,12 +245,18 @@ static json_t *layout_json(struct node *n)
     struct layout_input in;
     load_report_describe(n, &in);
     struct layout_limits limits = layout_limits(&n->ring.layout);
-    json_t *j = json_pack(
-        "{s:b, s:i, s:i, s:i, s:b, s:I, s:I, s:i}", "automatic", (int)n->ring.layout.automatic,
-        "groups", (int)layout_data_groups(&in), "goal", (int)n->ring.layout.goal,
-        "multi_slot_percent", layout_spread_percent(&in), "faster_in_one_group",
-        (int)layout_should_warn(&in), "period_ms", (json_int_t)limits.period_ms, "split_bytes",
-        (json_int_t)limits.split_bytes, "split_busy_percent", (int)limits.busy_percent);
+    struct layout_forecast f = layout_forecast(&in);
+    json_t *j =
+        json_pack("{s:b, s:i, s:i, s:b, s:i, s:i, s:s, s:i, s:b, s:I, s:I, s:i}", "automatic",
+                  (int)n->ring.layout.automatic, "groups", (int)layout_data_groups(&in), "goal",
+                  (int)n->ring.layout.goal, "on_trial",
+                  n->ring.layout.trial.state == RING_TRIAL_RUNNING, "groups_to_fill",
+                  (int)layout_groups_to_fill(&in), "busiest_node", (int)in.node[f.busiest].id,
+                  "split_obstacle", layout_obstacle_name(&f), "multi_slot_percent",
+                  f.keyed_per_minute < LAYOUT_COMMANDS_MIN ? -1 : f.traffic.spread_percent,
+                  "faster_in_one_group", n->ring.layout.automatic && f.merge_pays, "period_ms",
+                  (json_int_t)limits.period_ms, "split_bytes", (json_int_t)limits.split_bytes,
+                  "split_busy_percent", (int)limits.busy_percent);
     mem_free(in.group);
     return j;
 }
