@@ -12,6 +12,7 @@ bench-default: all ## Run the benchmarks, with comparisons to Redis, Valkey, Kvr
 	bench/jobs --synod $(SYNOD)
 	bench/one_group --synod $(SYNOD)
 	bench/pipeline_order --synod $(SYNOD)
+	bench/growth --synod $(SYNOD)
 	bench/search --synod $(SYNOD) $(if $(BEFORE),--before $(BEFORE))
 	bench/text_search --synod $(SYNOD) $(if $(BEFORE),--before $(BEFORE))
 	bench/multi_key --synod $(SYNOD) --node-modules $(BUILD)/tests/real/apps $(MULTI_KEY)
