@@ -2,7 +2,7 @@
  * directly to the message decoders, so that the frame checksum does not hide them from the
  * fuzzer. */
 #include "base/hash.h"
-#include "node/wire/wire.h"
+#include "node/wire/code_table.h"
 #include "paxos/msg.h"
 #include "node/wire/peer_auth.h"
 #include "ring/ring.h"
@@ -41,6 +41,17 @@ static void check_auth_fails(struct bytes both, bool dials)
     buf_deinit(&out);
 }
 
+static void unpack_any(struct bytes payload)
+{
+    struct code_table table = {.bytes_max = 256};
+    SCOPED_BUF storage = {0};
+    (void)code_table_receive(&table, BYTES("\0\0\0\0return 1"));
+    (void)code_table_receive(&table, payload);
+    (void)code_table_unpack(&table, &(struct cmd_args){(struct bytes[]){BYTES(""), payload}, 2},
+                            &storage);
+    code_table_reset(&table);
+}
+
 static void payload_any(struct bytes payload, struct buf *storage)
 {
     struct wire_hello hello;
@@ -56,6 +67,7 @@ static void payload_any(struct bytes payload, struct buf *storage)
     struct bytes values[64];
 
     (void)wire_get_hello(payload, &hello);
+    unpack_any(payload);
     check_auth_fails(payload, false), check_auth_fails(payload, true);
     (void)ring_row_decode(payload, &(struct ring_row){0});
     struct reader commands = r, replies = r;

@@ -2,6 +2,7 @@
 # tools/layers checks that.
 node_sources = files(
   'wire/chunking.c',
+  'wire/code_table.c',
   'wire/identity.c',
   'wire/peer_auth.c',
   'wire/shared_buf.c',

@@ -17,6 +17,7 @@ unit_files = [
   'test_blocked.c',
   'test_catch_up.c',
   'test_chunking.c',
+  'test_code_table.c',
   'test_client_bus.c',
   'test_clients.c',
   'test_clock.c',

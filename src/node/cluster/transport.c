@@ -348,18 +348,29 @@ static void on_refuse(struct node *n, struct peer *p, struct bytes payload)
         node_fatal(n, "node %u rejected this node: %s", p->id, text);
 }
 
+static bool on_packed_command(struct peer *p, struct wire_command *command)
+{
+    SCOPED_BUF storage = {0};
+    if (!code_table_unpack(&p->in_code, &command->args, &storage)) return false;
+    request_from_peer(p, p->in, command, NULL);
+    return true;
+}
+
 static bool on_commands(struct node *n, struct peer *p, struct io_conn *c, struct bytes payload,
                         struct shared_buf *whole)
 {
     struct reader r = reader_of(payload);
     struct wire_command command;
     peer_need_heartbeats(p); /* its commands may take locks, which its failure must release */
+    if (c == p->in) peer_offer_code_table(p);
     while (reader_remaining(&r) && c == p->in && !n->lifecycle.dead) {
         if (!wire_get_command(&r, &command, &n->scratch)) return false;
-        if (command.args.count)
-            request_from_peer(p, c, &command, whole);
-        else
+        if (!command.args.count)
             credit_received(p, &command);
+        else if (!code_table_is_packed(&command.args))
+            request_from_peer(p, c, &command, whole);
+        else if (!on_packed_command(p, &command))
+            return false;
     }
     return c == p->in;
 }
@@ -435,6 +446,12 @@ static bool on_frame(struct node *n, struct peer *p, struct io_conn *c, uint8_t 
         return true;
     case WIRE_COMMAND:
         if (!on_commands(n, p, c, payload, whole)) break;
+        return true;
+    case WIRE_CODE:
+        if (c != p->in || !code_table_receive(&p->in_code, payload)) break;
+        return true;
+    case WIRE_CODE_LIMIT:
+        if (c != p->out || !peer_accept_code_table(p, payload)) break;
         return true;
     case WIRE_REPLY:
         if (!on_replies(p, c, payload)) break;
@@ -582,6 +599,7 @@ static void in_lost(struct peer *p)
     buf_clear(&p->replies);
     buf_clear(&p->in_frames);
     p->in_clock_ms = 0;
+    code_table_reset(&p->in_code);
     chunker_reset(&p->in_chunker);
 }
 
@@ -682,6 +700,7 @@ static void out_down(struct peer *p)
     buf_clear(&p->out_frames);
     p->lazy_bytes = 0;
     p->out_clock_ms = 0;
+    if (!MUTANT(code_outlives_connection)) code_table_reset(&p->out_code);
     chunker_reset(&p->out_chunker);
     p->backoff = p->backoff ? p->backoff * 2 : BACKOFF_FIRST;
     if (p->backoff > BACKOFF_MAX) p->backoff = BACKOFF_MAX;
@@ -1078,6 +1097,8 @@ static void peer_dealloc(struct peer *p)
     for (size_t i = 0; i < COUNT_OF(of); i++) buf_deinit(of[i]);
     chunker_reset(&p->out_chunker);
     chunker_reset(&p->in_chunker);
+    code_table_reset(&p->out_code);
+    code_table_reset(&p->in_code);
     mem_free(p);
 }
 

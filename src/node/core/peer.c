@@ -223,18 +223,64 @@ static bool add_to_batch(struct peer *p, const struct wire_command *c)
     return true;
 }
 
+static bool add_to_any_batch(struct peer *p, const struct wire_command *c)
+{
+    if (add_to_batch(p, c)) return true;
+    batch_end(WIRE_COMMAND, &p->commands, &p->out_frames);
+    return add_to_batch(p, c);
+}
+
+/* Only batches keep their order with CODE frames, so a command in its own frame is never packed. A
+ * CODE frame may replace code that the open batch uses. */
+static bool add_packed(struct peer *p, const struct wire_command *c)
+{
+    SCOPED_BUF frame = {0}, args = {0};
+    bool is_packed = code_table_pack(&p->out_code, &c->args, &frame, &args);
+    if (frame.size && !MUTANT(code_overtakes_commands))
+        batch_end(WIRE_COMMAND, &p->commands, &p->out_frames);
+    buf_append_bytes(&p->out_frames, buf_bytes(&frame));
+    struct wire_command packed = *c;
+    packed.args = (struct cmd_args){(struct bytes[]){BYTES(""), buf_bytes(&args)}, 2};
+    return is_packed && add_to_any_batch(p, &packed);
+}
+
 void peer_put_command(struct peer *p, const struct wire_command *c)
 {
     size_t size = 0;
     peer_note_output(p);
     for (uint32_t i = 0; i < c->args.count; i++) size += c->args.v[i].size;
-    if (size <= WIRE_CHUNK_BYTES &&
-        !chunker_has_queued(&p->out_chunker, wire_command_order(c->client))) {
-        if (add_to_batch(p, c)) return;
-        batch_end(WIRE_COMMAND, &p->commands, &p->out_frames);
-        if (add_to_batch(p, c)) return;
+    if (!chunker_has_queued(&p->out_chunker, wire_command_order(c->client))) {
+        if (c->may_have_code && add_packed(p, c)) return;
+        if (size <= WIRE_CHUNK_BYTES && add_to_any_batch(p, c)) return;
     }
     put_in_own_frame(p, c, size);
+}
+
+/* The tables for all peers share one buffer's part of the memory budget in each direction. */
+static size_t code_bytes_max(const struct peer *p)
+{
+    size_t peers = 1;
+    NODE_FOR_EACH (p->node, i) peers += i != p->id && node_peer(p->node, i);
+    return node_buffer_limit(p->node, peers * CODE_TABLE_BYTES_MAX) / peers;
+}
+
+void peer_offer_code_table(struct peer *p)
+{
+    if (p->in_code.bytes_max) return;
+    p->in_code.bytes_max = code_bytes_max(p);
+    peer_note_output(p);
+    size_t begun = wire_begin(&p->in_frames, WIRE_CODE_LIMIT);
+    buf_u32(&p->in_frames, (uint32_t)p->in_code.bytes_max);
+    wire_end(&p->in_frames, begun);
+}
+
+bool peer_accept_code_table(struct peer *p, struct bytes payload)
+{
+    struct reader r = reader_of(payload);
+    size_t offered = reader_u32(&r), own = code_bytes_max(p);
+    if (r.bad || p->out_code.bytes_max) return false;
+    p->out_code.bytes_max = offered < own && !MUTANT(code_limit_ignored) ? offered : own;
+    return true;
 }
 
 void peer_put_reply(struct peer *p, const struct wire_reply *r)

@@ -12,6 +12,7 @@
 #include "node/core/clock.h"
 #include "node/node.h"
 #include "node/wire/chunking.h"
+#include "node/wire/code_table.h"
 #include "node/wire/peer_auth.h"
 #include "node/wire/wire.h"
 
@@ -128,6 +129,7 @@ struct peer {
     size_t lazy_bytes;
     uint64_t lazy_deadline;                 /* when those frames must be sent */
     struct chunker out_chunker, in_chunker; /* large frames on each connection */
+    struct code_table out_code, in_code;    /* the scripts that each connection has carried */
     int64_t out_clock_ms, in_clock_ms;      /* the last CLOCK frame's time on each connection */
 };
 
@@ -167,6 +169,10 @@ struct buf *peer_out(struct node *n, uint16_t to);
  * returns a buffer); a reply requires the incoming connection. */
 void peer_put_command(struct peer *p, const struct wire_command *c);
 void peer_put_reply(struct peer *p, const struct wire_reply *r);
+/* Lets the peer pack its commands on `in`, unless it may do so already. */
+void peer_offer_code_table(struct peer *p);
+/* Handles the CODE_LIMIT frame of such an offer. Returns false if it is malformed or repeated. */
+bool peer_accept_code_table(struct peer *p, struct bytes payload);
 /* Requests frequent heartbeats from the peer for the next second or so. Call it when this node
  * begins to wait for the peer. A failure is then detected within one election timeout. */
 void peer_need_heartbeats(struct peer *p);

@@ -942,6 +942,7 @@ bool request_forward(struct request *r, struct group *g)
                              .caller = r->caller,
                              .traced = r->trace.enabled,
                              .late = request_is_late(r),
+                             .may_have_code = command_runs_others(r->command),
                              .publisher = r->order.publisher,
                              .reply_credit = r->credit.bytes,
                              .shared_args = r->shared_args,

@@ -27,8 +27,8 @@
  * allows a rolling upgrade raises only the cluster version (ring/ring.h). */
 #define WIRE_PROTOCOL 2
 
-#define WIRE_FRAME_MAX                                                                             \
-    (96u << 20) /* fits a promise with a window of entries, or the largest command */
+/* Fits a promise with a window of entries, or the largest command. */
+#define WIRE_FRAME_MAX (96u << 20)
 
 enum wire_type {
     WIRE_HELLO = 1,
@@ -62,13 +62,15 @@ enum wire_type {
     WIRE_TXN,      /* whether a transaction has ended (coordinator/commit/txn_recover.c) */
     WIRE_TIME,     /* requests a reading of the receiver's clock (cluster/clock_sync.c) */
     WIRE_TIME_REPLY,
-    WIRE_ERASURE,  /* a poll or its answer (node/features/erasure/erasure.c) */
-    WIRE_RECEIPTS, /* a query for receipts or its answer (node/router/in_doubt.h) */
-    WIRE_TOKENS,   /* the space that idempotency tokens use (node/features/tokens/tokens.c) */
+    WIRE_ERASURE,    /* a poll or its answer (node/features/erasure/erasure.c) */
+    WIRE_RECEIPTS,   /* a query for receipts or its answer (node/router/in_doubt.h) */
+    WIRE_TOKENS,     /* the space that idempotency tokens use (node/features/tokens/tokens.c) */
+    WIRE_CODE,       /* Lua code for later commands (node/wire/code_table.h) */
+    WIRE_CODE_LIMIT, /* bytes:4, the size of the sender's table for such code */
 };
 
-#define WIRE_CHUNK_HEAD                                                                            \
-    8 /* a chunk's checksum covers only this; the data has its frame's checksum */
+/* A chunk's checksum covers only this; the data has its frame's checksum. */
+#define WIRE_CHUNK_HEAD 8
 struct wire_chunk {
     uint32_t total, at, size; /* size of the whole frame; offset and size of this chunk */
 };
@@ -192,7 +194,8 @@ struct wire_command {
      * leader_order_slot_end. Both are 0 if they do not apply. */
     uint16_t slot_lo, slot_hi;
     bool traced;
-    bool late; /* as in struct request_failure */
+    bool late;          /* as in struct request_failure */
+    bool may_have_code; /* when sending: it is a script, or wraps other commands */
     /* As in struct request_receipt. All are 0 for a command that needs no receipt. */
     uint64_t attempt;
     paxos_ballot ballot;
@@ -360,10 +363,9 @@ void wire_put_heartbeat_reply(struct buf *out, const struct lease_reply *a);
 bool wire_get_heartbeat_reply(struct bytes payload, struct lease_reply *a);
 void wire_put_report(struct buf *out, const struct wire_report *r);
 void wire_get_report(struct reader *r, struct wire_report *report);
-void wire_put_state(struct buf *out,
-                    /* Appends the status of one replica to a node's periodic status message (STATE
-                     * frame). Call it between wire_begin and wire_end. */
-                    const struct wire_state *s);
+/* Appends the status of one replica to a node's periodic status message (STATE frame). Call it
+ * between wire_begin and wire_end. */
+void wire_put_state(struct buf *out, const struct wire_state *s);
 bool wire_get_state(struct reader *r, struct wire_state *s);
 void wire_put_join(struct buf *out, const struct wire_join *j);
 bool wire_get_join(struct bytes payload, struct wire_join *j);
