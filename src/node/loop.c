@@ -212,7 +212,7 @@ uint64_t loop_iterate(void *ctx, uint64_t began_at)
     bool more = expiry_turn(n);
     FEATURE_FOR_EACH (n, f)
         if (f->end_iteration) more |= f->end_iteration(n);
-    if (n->frontend.follower_reads) follower_reads_end_iteration(n);
+    uint64_t rounds_at = follower_reads_end_iteration(n);
     groups_end_iteration(n);
     if (n->lifecycle.dead) return UINT64_MAX;
     wal_end_iteration(n->wal);
@@ -235,6 +235,7 @@ uint64_t loop_iterate(void *ctx, uint64_t began_at)
     uint64_t deadline = timer_heap_next(&n->timers), wal_at = wal_deadline(n->wal);
     if (wal_at < deadline) deadline = wal_at;
     if (pools_at < deadline) deadline = pools_at;
+    if (rounds_at < deadline) deadline = rounds_at;
     if (cache_at < deadline) deadline = cache_at;
     if (!node_is_alone(n) && n->transport.heartbeat_at < deadline)
         deadline = n->transport.heartbeat_at;

@@ -152,6 +152,7 @@ node_sources = files(
   'frontend/execute.c',
   'frontend/follow_command.c',
   'frontend/follower_reads.c',
+  'frontend/cut_read.c',
   'frontend/gather.c',
   'frontend/http.c',
   'frontend/http_request.c',

@@ -839,6 +839,78 @@ enum shard_result shard_read(struct shard *s, struct view *v, const struct shard
     return v->missed ? SHARD_MISS : SHARD_DONE;
 }
 
+struct cut_source {
+    const struct shard_cut *cut;
+    uint32_t count, last;
+    struct source source;     /* of cut[last] */
+    enum shard_result result; /* of the first read that has not succeeded */
+};
+
+static bool cut_select(struct cut_source *c, struct bytes key)
+{
+    if (c->result != SHARD_DONE) return false;
+    for (c->last = 0; c->last < c->count; c->last++) {
+        struct shard *s = c->cut[c->last].shard;
+        if (!key_is_ours(s, key)) continue;
+        c->source = (struct source){s, .newest = s->wiped};
+        return true;
+    }
+    c->result = SHARD_REFUSED;
+    return false;
+}
+
+static enum view_result cut_check(struct cut_source *c, enum view_result result)
+{
+    if (c->source.failed)
+        c->result = SHARD_FAILED;
+    else if (c->source.newest > c->cut[c->last].position && !MUTANT(cut_sees_later_write))
+        c->result = SHARD_REFUSED;
+    else if (result == VIEW_MISS)
+        c->result = SHARD_MISS;
+    return c->result == SHARD_DONE ? result : VIEW_MISS;
+}
+
+static enum view_result cut_get(void *ctx, struct bytes key, struct bytes *value)
+{
+    struct cut_source *c = ctx;
+    *value = (struct bytes){0};
+    return cut_select(c, key) ? cut_check(c, source_get(&c->source, key, value)) : VIEW_MISS;
+}
+
+/* A command on keys reads ranges within one slot. `each` may read rows of another replica. */
+static enum view_result cut_range(void *ctx, struct bytes lo, struct bytes hi, bool reverse,
+                                  view_each *each, void *each_ctx)
+{
+    struct cut_source *c = ctx;
+    if (!cut_select(c, lo)) return VIEW_MISS;
+    struct cut_source own = *c;
+    enum view_result result = source_range(&own.source, lo, hi, reverse, each, each_ctx);
+    if (c->result != SHARD_DONE) return VIEW_MISS;
+    *c = own;
+    return cut_check(c, result);
+}
+
+enum shard_result shard_read_cut(const struct shard_cut *cut, uint32_t count, struct view *v,
+                                 const struct shard_task *task, uint64_t random, uint32_t *last)
+{
+    struct cut_source source = {cut, count, .result = SHARD_DONE};
+    int64_t now_ms = task->now_ms;
+    uint16_t slot_lo = UINT16_MAX, slot_hi = 0;
+    for (uint32_t i = 0; i < count; i++) {
+        const struct shard *s = cut[i].shard;
+        ASSERT(s->state == SHARD_LIVE && !s->witness && cut[i].position <= s->applied);
+        if (now_ms < s->now_ms) now_ms = s->now_ms;
+        if (slot_lo > s->slot_lo) slot_lo = s->slot_lo;
+        if (slot_hi < s->slot_hi) slot_hi = s->slot_hi;
+    }
+    view_begin(v, &(struct view_source){cut_get, cut_range, &source}, now_ms, random, 0, slot_lo,
+               slot_hi);
+    task_run(cut[0].shard, v, task);
+    *last = source.last;
+    bool is_refused = v->refused || (v->missed && source.result == SHARD_DONE);
+    return is_refused && source.result != SHARD_FAILED ? SHARD_REFUSED : source.result;
+}
+
 bool shard_mark(struct shard *s)
 {
     ASSERT(s->next > 0);

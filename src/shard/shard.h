@@ -266,6 +266,16 @@ enum shard_result shard_evaluate(struct shard *s, struct view *v, const struct s
  * Sets s->depends_on. */
 enum shard_result shard_read(struct shard *s, struct view *v, const struct shard_task *task,
                              uint64_t random);
+/* A replica's state as of a log position that it has applied. */
+struct shard_cut {
+    struct shard *shard;
+    uint64_t position;
+};
+/* Like shard_read, on the earlier states of `count` > 0 replicas, which may lead their groups. Old
+ * versions are not kept, so the result is SHARD_REFUSED if a row may have changed since. After
+ * SHARD_MISS or SHARD_FAILED, *last is the index of the replica that has caused it. */
+enum shard_result shard_read_cut(const struct shard_cut *cut, uint32_t count, struct view *v,
+                                 const struct shard_task *task, uint64_t random, uint32_t *last);
 /* Makes sure that a batch is open, so that the next proposal advances the commit timestamp even if
  * nothing is written. Returns false while the group is sealed, or a split, seal or merge is not yet
  * applied. */

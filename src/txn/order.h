@@ -270,6 +270,11 @@ static inline bool order_has_requests(const struct order *o)
 {
     return o->first < o->requests_end;
 }
+/* Returns true if every command that has needed a leader has had its reply sent. */
+static inline bool order_is_settled(const struct order *o)
+{
+    return o->first >= o->leaders_end;
+}
 /* Returns true if order_admit would accept any command without a trait of A2. */
 static inline bool order_is_clear(const struct order *o)
 {

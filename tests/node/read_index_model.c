@@ -32,11 +32,14 @@ enum rule {
     R8_APPLY,
     R9_ONE_STATE,
     R9_NO_RETURN,
+    C1_CUT_BEFORE_ROUNDS,
+    C2_UNCHANGED,
 };
 
 enum kind {
     COMMAND,       /* runs at the leader of its group */
     FOLLOWER_READ, /* arrives at B's follower */
+    CUT_READ,      /* the same, and that node also has a replica of A */
     TRANSACTION,   /* two-phase commit over A and B */
     EXPIRY,        /* the clock passes the expiry time of y's first value */
     FAILOVER,      /* B's leader is replaced, and does not know it */
@@ -74,6 +77,9 @@ struct state {
         uint8_t phase, barrier, round_min;
         uint8_t after;      /* the operations that must precede it */
         uint8_t seen[KEYS]; /* a value is the number of its writer plus one */
+        /* For CUT_READ: its cut, and the answer to its round in A. */
+        uint8_t cut_position, cut_x, has_round_a, round_x, x_is_locked;
+        uint8_t gave_up; /* it becomes a transaction, whose reply is not modelled */
     } op[OPS_MAX];
     struct entry {
         uint8_t kind, keys, value;
@@ -100,6 +106,11 @@ static void visit(struct search *m, struct state s);
 static bool has(const struct search *m, enum rule rule)
 {
     return m->without != rule;
+}
+
+static bool is_at_follower(const struct op *op)
+{
+    return op->kind == FOLLOWER_READ || op->kind == CUT_READ;
 }
 
 /* ---- the log of B ---- */
@@ -253,6 +264,41 @@ static void step_follower_read(struct search *m, struct state s, uint32_t i)
     visit(m, s);
 }
 
+/* The round in A serves the whole pipeline. */
+static void step_round_a(struct search *m, struct state s, uint32_t i)
+{
+    for (uint32_t j = i; j == i || (j < m->ops && m->op[j].pipelined); j++) {
+        s.op[j].has_round_a = true;
+        s.op[j].round_x = s.x;
+        s.op[j].x_is_locked = s.committing && s.write_locks >> X & 1;
+        if (!has(m, C1_CUT_BEFORE_ROUNDS)) s.op[j].cut_x = s.x;
+    }
+    visit(m, s);
+}
+
+static void step_cut_read(struct search *m, struct state s, uint32_t i)
+{
+    const struct op_state was = s.op[i];
+    uint8_t keys = m->op[i].reads;
+    if (m->op[i].pipelined && s.op[i - 1].phase == SENT) return;
+    if (!was.has_round_a) return step_round_a(m, s, i);
+    if (s.usable.number < was.round_min) return;
+    bool has_x = keys >> X & 1;
+    bool changed = (has_x && was.round_x != was.cut_x) ||
+                   last(&s, ENTRY_WRITE, keys, s.follower_applied) > was.cut_position;
+    bool served = follower_admits(m, &s, i) && !(has_x && was.x_is_locked) &&
+                  !(changed && has(m, C2_UNCHANGED));
+    s.op[i] = (struct op_state){DONE, .after = was.after, .gave_up = !served};
+    if (served) {
+        s.op[i].seen[X] = has_x ? was.round_x : 0;
+        read_at(&s, i, keys, s.follower_applied, false);
+        m->served++;
+    } else {
+        end_cover(m, &s, i);
+    }
+    visit(m, s);
+}
+
 static void step_send(struct search *m, struct state s, uint32_t i)
 {
     uint8_t done = 0;
@@ -260,9 +306,11 @@ static void step_send(struct search *m, struct state s, uint32_t i)
     for (uint32_t j = i; j == i || (j < m->ops && m->op[j].pipelined); j++) {
         s.op[j] = (struct op_state){SENT, .after = done};
         s.op[j].round_min = has(m, R1_ROUND_AFTER_ARRIVAL) ? s.rounds + 1 : 1;
+        if (m->op[j].kind == CUT_READ)
+            s.op[j].cut_position = s.follower_applied, s.op[j].cut_x = s.x;
         done |= (uint8_t)(1 << j);
     }
-    if (m->op[i].kind != FOLLOWER_READ && has(m, R6_EARLIER_COMMANDS)) end_cover(m, &s, i);
+    if (!is_at_follower(&m->op[i]) && has(m, R6_EARLIER_COMMANDS)) end_cover(m, &s, i);
     if (m->op[i].kind >= EXPIRY) s.op[i].phase = DONE;
     if (m->op[i].kind == EXPIRY) s.expired = true;
     if (m->op[i].kind == SEAL) (void)append(&s, ENTRY_SEAL, 0xff, i);
@@ -307,7 +355,7 @@ static bool is_serial(const struct search *m, const struct state *s, uint32_t pl
         uint8_t next[KEYS];
         bool fits = !(placed >> i & 1) && !(s->op[i].after & ~placed);
         for (enum key k = X; k < KEYS; k++) {
-            fits &= !(m->op[i].reads >> k & 1) || s->op[i].seen[k] == value[k];
+            fits &= !(m->op[i].reads >> k & 1) || s->op[i].gave_up || s->op[i].seen[k] == value[k];
             next[k] = m->op[i].writes >> k & 1 ? (uint8_t)(i + 1) : value[k];
         }
         if (m->op[i].kind == EXPIRY && !next[Y]) next[Y] = EXPIRED;
@@ -329,6 +377,8 @@ static void step_op(struct search *m, struct state s, uint32_t i)
     enum kind kind = m->op[i].kind;
     if (s.op[i].phase == UNSENT) {
         if (!m->op[i].pipelined) step_send(m, s, i);
+    } else if (kind == CUT_READ) {
+        step_cut_read(m, s, i);
     } else if (kind == TRANSACTION) {
         step_transaction(m, s, i);
     } else {
@@ -344,7 +394,7 @@ static bool simplify(const struct search *m, struct state *s)
     bool waits = false, will_wait = false;
     for (uint32_t i = 0; i < m->ops; i++) {
         struct op_state *o = &s->op[i];
-        bool at_follower = m->op[i].kind == FOLLOWER_READ && o->phase <= SENT;
+        bool at_follower = is_at_follower(&m->op[i]) && o->phase <= SENT;
         if (o->phase == EVALUATED && o->barrier <= s->chosen) o->phase = DONE;
         if (o->phase == DONE) o->barrier = 0;
         if (!at_follower) o->round_min = 0;
@@ -364,16 +414,17 @@ static void visit(struct search *m, struct state s)
     bool waits = simplify(m, &s);
     if (m->violated || !seen_add(&m->seen, (struct hash128){hash64(all, 1), hash64(all, 2)}))
         return;
-    bool complete = true;
+    bool complete = true, applies = waits;
     for (uint32_t i = 0; i < m->ops; i++) {
         complete &= s.op[i].phase == DONE;
+        applies |= m->op[i].kind == CUT_READ && s.op[i].phase == UNSENT;
         if (s.op[i].phase < EVALUATED) step_op(m, s, i);
     }
     if (complete) return check(m, &s);
     if (s.unfinished) step_finish(m, s);
     if (waits) step_round(m, s);
     if (s.chosen < s.written) s.chosen++, visit(m, s), s.chosen--;
-    if (waits && s.follower_applied < s.chosen) s.follower_applied++, visit(m, s);
+    if (applies && s.follower_applied < s.chosen) s.follower_applied++, visit(m, s);
 }
 
 /* ---- scenarios ---- */
@@ -386,6 +437,10 @@ enum { x = 1 << X, y = 1 << Y, z = 1 << Z };
 #define GET(keys, ...)                                                                             \
     {                                                                                              \
         "GET " #keys, FOLLOWER_READ, keys, 0, __VA_ARGS__                                          \
+    }
+#define CUT(keys, ...)                                                                             \
+    {                                                                                              \
+        "GET " #keys " at a cut", CUT_READ, keys, 0, __VA_ARGS__                                   \
     }
 #define TXN(from, to)                                                                              \
     {                                                                                              \
@@ -412,6 +467,16 @@ static const struct scenario {
     {R8_EARLIER_WRITES, "R8, HOLDS", {TXN(x, y), SET(x), {"COPY y z", COMMAND, y, z}, GET(z)}},
     {R9_ONE_STATE, "R9, several keys", {TXN(x, y), SET(x), SET(z), GET(y | z)}},
     {R9_NO_RETURN, "R9, a pipeline", {TXN(x, y), SET(x), SET(z), GET(z), GET(y, PIPELINED)}},
+    {C1_CUT_BEFORE_ROUNDS, "C1", {SET(x), SET(y), CUT(x | y), CUT(x | y)}},
+    {C2_UNCHANGED, "C2, several keys", {TXN(0, x | y), SET(z), CUT(x | y | z), GET(z)}},
+    {C2_UNCHANGED, "C2, a pipeline", {SET(x), SET(y), CUT(y), CUT(x, PIPELINED)}},
+    {R4_TIME, "R4 at a cut", {{"expiry", EXPIRY}, SET(x), CUT(x | y)}},
+    {R5_PREPARED, "R5 at a cut", {TXN(0, x | y), SET(x), CUT(x | y)}},
+    {R8_LOCKED_KEYS, "R8 at a cut, locked keys", {TXN(x, y), SET(x), CUT(x | y)}},
+    {R8_LOCKED_ROWS, "R8 at a cut, LOCK", {TXN(x | z, 0), SET(x), SET(z), CUT(x | z)}},
+    {R8_EARLIER_WRITES,
+     "R8 at a cut, HOLDS",
+     {TXN(x, y), SET(x), {"COPY y z", COMMAND, y, z}, CUT(x | z)}},
 };
 
 static struct search explore(const struct scenario *c, enum rule without, bool verbose)

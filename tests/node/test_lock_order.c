@@ -79,6 +79,7 @@ TEST(a_later_reader_waits_behind_a_writer_that_waits_for_an_earlier_one)
 {
     struct cluster c;
     struct client *writer = start(&c);
+    client_check(writer, "CONFIG SET read-index no", OK); /* MGET then takes locks */
     for (uint32_t i = 0; i < WRITES_OF_A; i++) {
         struct client *early = begin_with(&c, i % 3, "GET a", ONE);
         client_sendf(writer, "%s", writes_of_a[i][0]);

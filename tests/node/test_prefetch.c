@@ -133,6 +133,20 @@ TEST(a_pipeline_waits_for_one_read)
     cluster_deinit(&r.c);
 }
 
+TEST(a_read_at_a_cut_loads_the_keys_of_all_its_groups_in_parallel)
+{
+    struct rig r;
+    rig_init(&r, 3, 4);
+    struct client *k = client_open(&r.c, 0);
+    for (uint64_t at_cut = 0; at_cut < 2; at_cut++) {
+        send_keys(k, "MGET", " ", "", 64, "");
+        client_expect(k, "*64\r\n"), expect_many(k, V0, 64);
+        assert_int_equal(r.c.member[0].node->stats.read_index_reads, at_cut);
+        expect_parallel(&r, 64, 1);
+    }
+    cluster_deinit(&r.c);
+}
+
 TEST(pipelines_and_multi_key_commands_are_read_in_parallel_through_any_node)
 {
     for (uint32_t groups = 1; groups <= 4; groups += 3) {

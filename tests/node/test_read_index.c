@@ -668,4 +668,179 @@ TEST(a_read_after_subscribe_sees_an_earlier_write_that_caused_no_event)
     rig_deinit(&r);
 }
 
+/* ---- C1 to C4: reads over groups ---- */
+
+#define READ_BOTH  "MGET {a} {b}"
+#define BOTH(a, b) "*2\r\n" BULK(a) BULK(b)
+
+/* A node's first read over groups only fetches the indexes that C3 needs. */
+static void rig_init_cuts(struct rig *r)
+{
+    rig_init(r, 3, 2);
+    client_check(r->writer, "MSET {a} 0 {b} 0", OK);
+    client_check(r->reader, READ_BOTH, BOTH(0, 0));
+    client_check(r->writer, READ_BOTH, BOTH(0, 0));
+    cluster_run(&r->c, 100);
+}
+
+TEST(reads_over_groups_take_one_round_trip_and_no_transaction)
+{
+    struct rig r;
+    rig_init_cuts(&r);
+    set_latency(&r, r.follower, r.leader, 10), set_latency(&r, r.follower, r.other, 10);
+    uint64_t began = world_now(r.c.w);
+    send_repeated(r.reader, "GET {a}\r\nGET {b}\r\nPING\r\n" READ_BOTH, 20, "");
+    for (int i = 0; i < 20; i++) client_expect(r.reader, BULK(0) BULK(0) "+PONG\r\n" BOTH(0, 0));
+    assert_in_range(world_now(r.c.w) - began, 10 * MILLISECOND, 15 * MILLISECOND);
+    assert_int_equal(served(&r), 60);
+    client_check(r.writer, READ_BOTH, BOTH(0, 0));
+    assert_int_equal(r.c.member[r.leader].node->stats.read_index_reads, 1);
+    rig_deinit(&r);
+}
+
+TEST(the_cuts_of_different_connections_share_their_rounds)
+{
+    struct rig r;
+    struct client *k[12];
+    rig_init_cuts(&r);
+    for (int i = 0; i < 12; i++) k[i] = client_open(&r.c, r.follower);
+    set_latency(&r, r.follower, r.leader, 20);
+    uint64_t rounds = follower(&r)->stats.read_index_rounds;
+    for (int i = 0; i < 12; i++) client_sendf(k[i], READ_BOTH), cluster_run(&r.c, 1);
+    for (int i = 0; i < 12; i++) client_expect(k[i], BOTH(0, 0));
+    assert_int_equal(served(&r), 12);
+    assert_in_range(follower(&r)->stats.read_index_rounds - rounds, 2, 2 * 7);
+    rig_deinit(&r);
+}
+
+TEST(each_leader_learns_of_the_keys_that_a_cut_has_read)
+{
+    struct rig r;
+    rig_init_cuts(&r);
+    cluster_run(&r.c, 3000);
+    client_check(r.reader, READ_BOTH, BOTH(0, 0));
+    assert_int_equal(number_reply(&r, r.reader, "OBJECT IDLETIME {a}"), 0);
+    assert_int_equal(number_reply(&r, r.reader, "OBJECT IDLETIME {b}"), 0);
+    rig_deinit(&r);
+}
+
+/* Writes {a} and then {b} between the two rounds of the read. The follower gets only the latter. */
+static void write_between_rounds(const char *read, const char *reply)
+{
+    struct rig r;
+    rig_init_cuts(&r);
+    set_latency(&r, r.follower, r.other, 50);
+    client_sendf(r.reader, "%s", read);
+    cluster_run(&r.c, 10);
+    drop_log(&r, r.leader, r.follower, true);
+    client_check(r.writer, "SET {a} 1", OK);
+    client_check(r.writer, "SET {b} 1", OK);
+    client_expect(r.reader, reply);
+    rig_deinit(&r);
+}
+
+TEST(a_cut_does_not_show_a_write_without_an_earlier_one)
+{
+    write_between_rounds(READ_BOTH, BOTH(1, 1));
+    write_between_rounds("GET {b}\r\nGET {a}", BULK(1) BULK(1));
+}
+
+TEST(a_cut_does_not_serve_a_read_that_arrives_after_it)
+{
+    struct rig r;
+    rig_init_cuts(&r);
+    client_check(r.reader, READ_BOTH "\r\nPING", BOTH(0, 0) "+PONG\r\n");
+    drop_log(&r, r.leader, r.follower, true);
+    client_check(r.writer, "SET {a} 1", OK);
+    client_check(r.reader, READ_BOTH, BOTH(1, 0));
+    rig_deinit(&r);
+}
+
+TEST(a_cut_needs_the_round_of_each_group)
+{
+    struct rig r;
+    rig_init_cuts(&r);
+    drop_log(&r, r.leader, r.follower, true);
+    client_check(r.writer, "SET {a} 1", OK);
+    set_latency(&r, r.follower, r.other, 50);
+    client_check(r.reader, "MGET {b} {a}", BOTH(0, 1));
+    rig_deinit(&r);
+}
+
+TEST(a_cut_follows_the_earlier_write_of_its_connection)
+{
+    struct rig r;
+    rig_init_cuts(&r);
+    for (uint32_t i = 0; i < 3; i++) world_disk(r.c.w, i)->write_ns = 5 * MILLISECOND;
+    client_check(r.reader, "SET {a} 1\r\n" READ_BOTH, OK BOTH(1, 0));
+    rig_deinit(&r);
+}
+
+TEST(a_cut_does_not_pass_a_transaction_that_is_only_in_the_memory_of_a_leader)
+{
+    struct rig r;
+    rig_init_cuts(&r);
+    overtake_transaction(&r, READS_B_WRITES_A);
+    client_check(r.reader, "MGET {a} {b}2", "*2\r\n" BULK(1) NIL);
+    rig_deinit(&r);
+}
+
+TEST(a_cut_does_not_pass_a_transaction_whose_writes_are_not_chosen_yet)
+{
+    struct rig r;
+    rig_init_cuts(&r);
+    for (uint32_t i = 0; i < 3; i++) world_disk(r.c.w, i)->write_ns = 5 * MILLISECOND;
+    for (int i = 0; i < 26; i++) {
+        struct client *k = client_open(&r.c, i % 2 ? r.leader : r.follower);
+        client_sendf(r.writer, "MSET {a} %c {b} %c", 'a' + i, 'a' + i);
+        client_expect(r.writer, OK);
+        cluster_run(&r.c, (uint64_t)i / 2);
+        client_sendf(k, "MGET {a} {b}2");
+        assert_int_equal(client_reply(k, &r.reply).data[8], 'a' + i);
+        cluster_run(&r.c, 300);
+    }
+    rig_deinit(&r);
+}
+
+TEST(a_cut_reads_at_the_time_of_the_leaders)
+{
+    struct rig r;
+    rig_init_cuts(&r);
+    client_check(r.writer, "PEXPIRE {a} 1000", ":1\r\n");
+    cluster_run(&r.c, 400);
+    assert_in_range(number_reply(&r, r.reader, "PTTL {a}\r\nGET {b}"), 500, 600);
+    client_expect(r.reader, BULK(0));
+    assert_int_equal(served(&r), 2);
+    rig_deinit(&r);
+}
+
+TEST(no_cut_is_taken_until_a_freeze_is_known_to_have_ended)
+{
+    struct rig r;
+    rig_init_cuts(&r);
+    client_sendf(r.writer, "SNAPSHOT CREATE");
+    assert_int_not_equal(client_reply(r.writer, &r.reply).data[0], '-');
+    for (uint64_t i = 0; i < 2; i++) {
+        cluster_run(&r.c, 50);
+        client_check(r.reader, READ_BOTH, BOTH(0, 0));
+        assert_int_equal(served(&r), i);
+    }
+    rig_deinit(&r);
+}
+
+TEST(a_client_whose_keys_keep_changing_rarely_waits_for_a_cut)
+{
+    struct rig r;
+    rig_init_cuts(&r);
+    for (int i = 0; i < 60; i++) {
+        client_check(r.reader, "MSET {a} 1 {b} 1", OK);
+        client_check(r.reader, READ_BOTH, BOTH(1, 1));
+    }
+    assert_in_range(follower(&r)->stats.read_index_forwarded, 1, 10);
+    cluster_run(&r.c, 100);
+    for (int i = 0; i < 100; i++) client_check(r.reader, READ_BOTH, BOTH(1, 1));
+    assert_true(served(&r) > 30);
+    rig_deinit(&r);
+}
+
 TEST_MAIN

@@ -16,6 +16,8 @@ enum evaluation_site {
     EVALUATION_OF_PINNED_STATE,
     /* A follower has answered a read from `conn` by a read index. */
     EVALUATION_AT_FOLLOWER,
+    /* A node has answered a read from `conn` at a cut of several groups. */
+    EVALUATION_AT_CUT,
     /* A leader has answered a command with the error for `view->refused`. */
     EVALUATION_REFUSED,
     /* A coordinator has run a request, or one command after BEGIN, in transaction `txn`. */

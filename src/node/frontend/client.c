@@ -21,6 +21,7 @@
 #include "base/mem.h"
 #include "base/mutant.h"
 #include "node/core/evaluation.h"
+#include "node/frontend/follower_reads.h"
 
 #include <stdio.h>
 
@@ -280,6 +281,7 @@ static void client_destroy(struct client *c)
     list_remove(&c->link);
     list_remove(&c->waiting);
     list_remove(&c->read_index.link);
+    follower_reads_end_cut(c);
     n->clients.count--;
     io_conn_set_user(c->conn, NULL);
     resp_args_deinit(&c->args);

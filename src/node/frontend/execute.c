@@ -250,6 +250,8 @@ void dispatch_keyed(struct client *c, const struct command *cmd, const struct cm
 {
     int32_t slot;
     struct group *g = route_group(c, cmd, a, &slot, out);
+    bool is_sharded = c->node->group_count > 1 && (g || slot == SLOT_CROSS_GROUP);
+    if (is_sharded && !traced && follower_reads_try_cut(c, cmd, a, g)) return;
     if (slot == SLOT_CROSS_GROUP && !traced && blocked_wait_first(c, cmd, a)) return;
     if (g && !traced && !order_is_clear(&c->order) && pipeline_order_promotes(c, cmd, a, g->id))
         return txn_begin_promoted(c, cmd, a);

@@ -1,11 +1,11 @@
 /* The rounds of read indexes, and the clients that wait for them (follower_reads.h). The rules R1
- * to R11 are those of docs/internals/read-index.md. */
+ * to R12 and C1 to C4 are those of docs/internals/read-index.md. */
 #include "node/frontend/follower_reads.h"
 #include "base/assert.h"
 #include "base/crash.h"
 #include "base/mem.h"
 #include "node/core/settings.h"
-#include "node/replica/read_index.h"
+#include "node/frontend/cut_read.h"
 #include "node/router/last_reply.h"
 #include "node/router/prefetch.h"
 #include "node/core/rtt.h"
@@ -24,13 +24,22 @@
 #define FETCH_BYTES  (256u << 10)
 #define ROUND_UNSENT UINT64_MAX
 
+#define CUT_COMMANDS_MAX 1024 /* of a pipeline; the next ones get another cut */
+#define CUT_ARGS_MAX     4096 /* of those commands */
+#define CUT_BYTES_MAX    (256u << 10)
+#define CUT_SAME_MAX     8 /* a pipeline that begins with more reads of one group gets no cut */
+#define CUT_FAILURES_MAX 6 /* a client that always fails tries once in 2^6 times */
+#define CUT_SHARE_NS     (2 * MS) /* see cuts_due_at */
+
 struct round {
     struct list link; /* in follower.rounds, oldest first */
     struct follower *follower;
     uint32_t group;
     uint64_t number; /* rounds are numbered when they are sent */
     uint64_t began_at;
-    uint64_t answered_at; /* 0: not yet */
+    uint64_t answered_at;  /* 0: not yet */
+    bool is_urgent;        /* it is not only for cuts */
+    uint64_t delays_until; /* the rounds of later cuts wait for its answer until then */
     struct list clients;
     struct read_index index;
 };
@@ -47,6 +56,19 @@ struct follower {
     uint64_t paused_until;
     struct read_usage usage;
     uint64_t report_at;
+};
+
+/* The positions that this node's replicas had applied at one instant, after the first `end` bytes
+ * of a connection had arrived. The rounds from client_read_index.round_min on follow that instant.
+ */
+struct read_cut {
+    uint64_t end;
+    uint32_t count, answered; /* the rounds of the first `answered` parts have ended */
+    struct cut_part {
+        struct follower *follower;
+        uint32_t group;
+        uint64_t position;
+    } part[];
 };
 
 struct follower_fetch {
@@ -120,13 +142,35 @@ static void stall(struct client *c, struct list *clients)
     client_stall(c, CLIENT_WAIT_READ_INDEX);
 }
 
+/* Returns the oldest round of the group from `number` on, or NULL. */
+static struct round *round_find(struct follower *f, uint64_t number)
+{
+    LIST_FOR_EACH (struct round, r, &f->rounds, link)
+        if (r->number >= number && r->group == f->group) return r;
+    return NULL;
+}
+
+/* Returns the next round for which a client's cut must wait, or NULL. */
+static struct round *cut_next_round(const struct client_read_index *x)
+{
+    for (struct read_cut *cut = x->cut; cut && cut->answered < cut->count; cut->answered++) {
+        struct follower *f = cut->part[cut->answered].follower;
+        if (f->number < x->round_min) return round_find(f, x->round_min);
+    }
+    return NULL;
+}
+
 /* Unless `usable` is set, the clients' covered commands are forwarded. */
 static void resume_all(struct list *clients, bool usable)
 {
     for (struct list *l; (l = list_pop(clients));) {
         struct client *c = LIST_OF(l, struct client, read_index.link);
         if (!usable) c->read_index.round_min = 0;
-        client_resume(c, CLIENT_WAIT_READ_INDEX);
+        struct round *next = cut_next_round(&c->read_index);
+        if (next)
+            list_push(&next->clients, l);
+        else
+            client_resume(c, CLIENT_WAIT_READ_INDEX);
     }
 }
 
@@ -134,18 +178,25 @@ static void resume_all(struct list *clients, bool usable)
 
 /* Returns the oldest round of the group from `number` on, which may be a new one. Returns NULL if
  * there are too many. */
-static struct round *round_from(struct follower *f, uint64_t number)
+static struct round *round_share(struct follower *f, uint64_t number)
 {
-    LIST_FOR_EACH (struct round, r, &f->rounds, link)
-        if (r->number >= number && r->group == f->group) return r;
-    if (f->round_count == ROUNDS_MAX) return NULL;
-    struct round *r = mem_alloc(sizeof *r);
+    struct round *r = round_find(f, number);
+    if (r || f->round_count == ROUNDS_MAX) return r;
+    r = mem_alloc(sizeof *r);
     *r = (struct round){
         .follower = f, .group = f->group, .number = ROUND_UNSENT, .began_at = f->node->now};
     list_init(&r->clients);
     list_push(&f->rounds, &r->link);
     f->round_count++;
     mark_busy(f);
+    return r;
+}
+
+/* Like round_share, but the round is sent in this iteration at the latest. */
+static struct round *round_from(struct follower *f, uint64_t number)
+{
+    struct round *r = round_share(f, number);
+    if (r) r->is_urgent = true;
     return r;
 }
 
@@ -212,6 +263,7 @@ static void round_send(struct round *r)
     /* A leader without a lease needs up to two round trips to its quorum. */
     uint64_t timeout = ROUND_TIMEOUT_NS + leader_allowance(g) + node_cluster_allowance(n);
     r->number = ++state_of(n)->sent;
+    if (!r->is_urgent) r->delays_until = n->now + CUT_SHARE_NS + leader_allowance(g) / ROUNDS_MAX;
     n->stats.read_index_rounds++;
     read_index_put_request(&f->usage, &head, arg);
     router_send(n, r->group,
@@ -226,22 +278,39 @@ static bool must_report(struct follower *f)
            (f->usage.touches.size >= REPORT_BYTES || node_due(f->node, f->report_at));
 }
 
-void follower_reads_end_iteration(struct node *n)
+/* A cut needs a round in each of its groups. These wait briefly for the answers to earlier cuts, so
+ * that more clients share them as the load grows. */
+static uint64_t cuts_due_at(const struct list *busy)
 {
+    uint64_t at = 0;
+    LIST_FOR_EACH (const struct follower, f, busy, busy) {
+        LIST_FOR_EACH (const struct round, r, &f->rounds, link)
+            if (!r->answered_at && r->delays_until > at) at = r->delays_until;
+    }
+    return MUTANT(cuts_share_no_rounds) ? 0 : at;
+}
+
+uint64_t follower_reads_end_iteration(struct node *n)
+{
+    if (!n->frontend.follower_reads) return UINT64_MAX;
     struct list *busy = &n->frontend.follower_reads->busy;
+    uint64_t due_at = cuts_due_at(busy), next_at = UINT64_MAX;
     LIST_FOR_EACH_SAFE (struct follower, f, busy, busy) {
         if (f->usage.reads && !group_find(n, f->group)) usage_clear(&f->usage);
         if (must_report(f)) (void)round_from(f, ROUND_UNSENT);
         for (struct list *at = f->rounds.next, *after; at != &f->rounds; at = after) {
             struct round *r = LIST_OF(at, struct round, link);
             after = at->next;
-            if (r->number == ROUND_UNSENT)
+            if (r->number == ROUND_UNSENT && !r->is_urgent && n->now < due_at)
+                next_at = due_at;
+            else if (r->number == ROUND_UNSENT)
                 round_send(r);
             else if (r->answered_at)
                 round_check(r);
         }
         if (!f->round_count && !f->usage.reads) list_remove(&f->busy);
     }
+    return next_at;
 }
 
 static bool wait_for_round(struct client *c, struct follower *f, uint64_t number)
@@ -300,6 +369,27 @@ static bool may_follow(const struct group *g)
     return read_index_has_follower(g) && g->node->now >= follower_of(g)->paused_until;
 }
 
+static struct bytes input_behind(const struct client_read_index *x)
+{
+    return bytes_of(x->input.data + x->command_end, x->input.size - x->command_end);
+}
+
+/* Takes the next command from `input`, or returns false if it is incomplete. *cmd is the previous
+ * command, and becomes NULL for an invalid one. The arguments last until the next call. */
+static bool parse_ahead(struct node *n, struct bytes *input, const struct command **cmd,
+                        struct cmd_args *a)
+{
+    struct resp_args *args = &state_of(n)->ahead;
+    resp_reset(args);
+    int64_t size = input->size ? resp_parse(args, *input) : 0;
+    if (size <= 0 || !args->count) return false;
+    *input = bytes_of(input->data + size, input->size - (size_t)size);
+    *a = (struct cmd_args){args->v, args->count};
+    if ((*cmd)->parent || !bytes_equal_nocase(a->v[0], (*cmd)->name)) *cmd = command_find(a, NULL);
+    if (*cmd && !command_arity_fits(*cmd, a)) *cmd = NULL;
+    return true;
+}
+
 /* Returns true if the pipeline behind the current command has only reads that this node can
  * evaluate, and then starts the rounds for their groups, so that they take one round trip together.
  * Any other command would have to be forwarded after the wait, which takes a second one.
@@ -313,19 +403,13 @@ static bool prepare_pipeline(struct client *c, const struct group *own, struct b
     size_t all = input.size;
     *covered = one_group ? 0 : all;
     struct node *n = c->node;
-    struct resp_args *args = &state_of(n)->ahead;
+    struct cmd_args a;
     const struct command *cmd = c->last_command;
     const struct group *other[AHEAD_MAX];
     uint32_t others = 0;
     uint16_t slot;
-    for (uint32_t i = 0; i < AHEAD_MAX && input.size; i++) {
-        resp_reset(args);
-        int64_t size = resp_parse(args, input);
-        if (size <= 0 || !args->count) break;
-        input = bytes_of(input.data + size, input.size - (size_t)size);
-        struct cmd_args a = {args->v, args->count};
-        if (cmd->parent || !bytes_equal_nocase(a.v[0], cmd->name)) cmd = command_find(&a, NULL);
-        if (!cmd || !command_arity_fits(cmd, &a)) return false;
+    for (uint32_t i = 0; i < AHEAD_MAX && parse_ahead(n, &input, &cmd, &a); i++) {
+        if (!cmd) return false;
         if (cmd->flags & CMD_LOCAL && cmd->flags & CMD_FAST) continue;
         if (!read_index_covers(cmd)) return false;
         const struct group *g = n->group_count == 1 ? own : route_keys(n, cmd, &a, &slot);
@@ -343,7 +427,7 @@ static bool prepare_pipeline(struct client *c, const struct group *own, struct b
 static void cover_input(struct client *c, const struct group *g)
 {
     struct client_read_index *x = &c->read_index;
-    struct bytes rest = bytes_of(x->input.data + x->command_end, x->input.size - x->command_end);
+    struct bytes rest = input_behind(x);
     size_t covered;
     x->round_min = prepare_pipeline(c, g, rest, &covered) ? state_of(c->node)->sent + 1 : 0;
     x->covered_end = c->in_bytes + x->command_end + covered;
@@ -391,6 +475,7 @@ static bool try_read(struct client *c, const struct command *cmd, const struct c
 {
     struct client_read_index *x = &c->read_index;
     if (!read_index_has_follower(g)) return false;
+    follower_reads_end_cut(c); /* a merge has left only one group */
     struct follower *f = follower_of(g);
     if (order_changes_group(&c->order, g->id)) return false;
     /* A split may have spread the covered commands over several groups. */
@@ -434,6 +519,165 @@ bool follower_reads_try(struct client *c, const struct command *cmd, const struc
         done = may_wait && f->usage.reads && wait_for_round(c, f, ROUND_UNSENT);
     }
     return done;
+}
+
+/* ---- reads over groups ---- */
+
+struct cut_plan {
+    struct node *node;
+    bool possible;
+    uint32_t count;
+    const struct group *group[READ_CUT_GROUPS_MAX];
+};
+
+static void plan_key(void *ctx, struct bytes key)
+{
+    struct cut_plan *p = ctx;
+    const struct group *g = group_at_slot(p->node, node_slot(p->node, key));
+    for (uint32_t i = 0; i < p->count; i++)
+        if (p->group[i] == g) return;
+    p->possible &= p->count < READ_CUT_GROUPS_MAX && read_index_can_cut(g) &&
+                   p->node->now >= follower_of(g)->paused_until;
+    if (p->possible) p->group[p->count++] = g;
+}
+
+/* Lists the groups of a read and of the pipeline behind it, which it removes from `input`. Returns
+ * false unless that has only reads, because a batch is faster than a cut and then a batch. */
+static bool plan_cut(struct cut_plan *p, const struct command *cmd, struct cmd_args a,
+                     struct bytes *input)
+{
+    uint32_t commands = 0, args = 0;
+    do {
+        if (!cmd || a.count > CUT_ARGS_MAX || (p->count == 1 && commands > CUT_SAME_MAX))
+            return false;
+        if (cmd->kind != CMD_IS_ECHO &&
+            !(read_index_covers(cmd) && command_keys(cmd, &a, plan_key, p) && p->possible))
+            return false;
+        args += a.count;
+    } while (++commands < CUT_COMMANDS_MAX && args < CUT_ARGS_MAX &&
+             parse_ahead(p->node, input, &cmd, &a));
+    return p->count > 1;
+}
+
+/* C3. A leader withholds its answers during a freeze, so an index from after the latest SNAP entry
+ * proves that the freeze has ended. */
+static bool is_thawed(const struct group *g, const struct follower *f)
+{
+    return f->number && (read_index_is_current(g, f->index.applied) || MUTANT(cut_ignores_freeze));
+}
+
+/* C1. Returns true if the client now waits for the rounds of a new cut. */
+static bool begin_cut(struct client *c, const struct command *cmd, const struct cmd_args *a)
+{
+    struct client_read_index *x = &c->read_index;
+    struct cut_plan p = {c->node, .possible = true};
+    struct bytes rest = input_behind(x);
+    if (rest.size > CUT_BYTES_MAX) rest.size = CUT_BYTES_MAX;
+    if (!plan_cut(&p, cmd, *a, &rest)) return false;
+    struct read_cut *cut = x->cut = mem_alloc(sizeof *cut + p.count * sizeof *cut->part);
+    *cut = (struct read_cut){c->in_bytes + (uint64_t)(rest.data - x->input.data), p.count};
+    for (uint32_t i = 0; i < p.count; i++) {
+        struct follower *f = follower_of(p.group[i]);
+        cut->part[i] = (struct cut_part){f, f->group, p.group[i]->shard->applied};
+        p.possible &= round_share(f, ROUND_UNSENT) && is_thawed(p.group[i], f);
+    }
+    x->round_min = state_of(c->node)->sent + 1;
+    x->covered_end = 0;
+    if (p.possible)
+        stall(c, &cut_next_round(x)->clients);
+    else
+        follower_reads_end_cut(c);
+    return p.possible;
+}
+
+void follower_reads_end_cut(struct client *c)
+{
+    mem_free(c->read_index.cut);
+    c->read_index.cut = NULL;
+}
+
+/* Adds a group to the read. Returns false if the cut has no validated position for it. */
+static bool add_group(struct cut_read *read, const struct client_read_index *x, struct group *g)
+{
+    const struct cut_part *part = x->cut->part, *end = part + x->cut->count;
+    while (part < end && part->group != g->id) part++;
+    struct follower *f = follower_of(g);
+    if (part == end || !read_index_can_cut(g) || !read_index_is_current(g, part->position))
+        return false;
+    if (f->number < x->round_min && !MUTANT(cut_ignores_failed_round)) return false;
+    /* A replica that is reopened applies its log again. */
+    if (g->shard->applied < f->index.position || g->shard->applied < part->position) return false;
+    if (read->time_ms < f->index.time_ms && !MUTANT(cut_old_time)) read->time_ms = f->index.time_ms;
+    if (!f->usage.reads) f->report_at = g->node->now + REPORT_DELAY_NS;
+    mark_busy(f);
+    read->group[read->count] = g;
+    read->usage[read->count] = &f->usage;
+    read->state[read->count++] = (struct shard_cut){g->shard, part->position};
+    return true;
+}
+
+struct cut_keys {
+    struct client *client;
+    struct cut_read *read;
+    bool admitted;
+};
+
+static void admit_key(void *ctx, struct bytes key)
+{
+    struct cut_keys *k = ctx;
+    struct client *c = k->client;
+    struct group *g = group_at_slot(c->node, node_slot(c->node, key));
+    uint32_t i = 0;
+    while (i < k->read->count && k->read->group[i] != g) i++;
+    k->admitted = k->admitted && (i < k->read->count || add_group(k->read, &c->read_index, g)) &&
+                  read_index_admits_key(g, &follower_of(g)->index, c->db, key);
+}
+
+/* C2. Returns true if the reply is queued, or if the client will try again. */
+static bool read_at_cut(struct client *c, const struct command *cmd, const struct cmd_args *a)
+{
+    struct cut_read read; /* too large to be cleared for each GET */
+    read.count = 0;
+    read.time_ms = 0;
+    struct cut_keys keys = {c, &read, c->read_index.round_min != 0};
+    if (!command_keys(cmd, a, admit_key, &keys) || !keys.admitted || !read.count) return false;
+    enum eval_result result = cut_read_evaluate(&read, c, cmd, a);
+    return result == EVAL_DONE ||
+           retry_later(c, read.group[result == EVAL_CACHE_MISS ? read.missed : 0], result);
+}
+
+/* C4. A client whose keys keep changing backs off, because each failure costs it a round trip. */
+static bool continue_cut(struct client *c, const struct command *cmd, const struct cmd_args *a)
+{
+    struct client_read_index *x = &c->read_index;
+    bool served = is_enabled_for(c) && read_at_cut(c, cmd, a);
+    if (served && (x->repeats || c->in_bytes + x->command_end < x->cut->end)) return true;
+    follower_reads_end_cut(c);
+    if (served) {
+        if (x->cut_failures) x->cut_failures--;
+    } else {
+        x->cut_skips = (uint8_t)((1u << x->cut_failures) - 1);
+        if (x->cut_failures < CUT_FAILURES_MAX && !MUTANT(cut_never_backs_off)) x->cut_failures++;
+        c->node->stats.read_index_forwarded++;
+    }
+    return served;
+}
+
+bool follower_reads_try_cut(struct client *c, const struct command *cmd, const struct cmd_args *a,
+                            const struct group *g)
+{
+    struct client_read_index *x = &c->read_index;
+    uint64_t end = c->in_bytes + x->command_end;
+    bool is_read = read_index_covers(cmd) && cmd == c->last_command && !c->exec_tail &&
+                   (order_is_settled(&c->order) || MUTANT(cut_passes_write));
+    if (x->cut && is_read && (end <= x->cut->end || MUTANT(cut_serves_later_input)))
+        return continue_cut(c, cmd, a);
+    if (x->cut) follower_reads_end_cut(c);
+    bool may_span = !g || (c->more_input && c->order.sharded && end > x->covered_end);
+    if (!is_read || !may_span || x->attempts || !is_enabled_for(c)) return false;
+    if (!x->cut_skips) return begin_cut(c, cmd, a);
+    x->cut_skips--;
+    return false;
 }
 
 void follower_reads_free(struct node *n)

@@ -5,6 +5,9 @@
  * goes to the leader of each group that has such clients. Once the follower has applied the index,
  * the commands are dispatched again and evaluated here, without a request.
  *
+ * Reads over several groups use the same rounds to validate a *cut*: the positions that this node's
+ * replicas had applied at one instant. They then need no transaction.
+ *
  * Every wait is short and bounded. A read that cannot be served is forwarded to the leader as
  * usual. Threading: event loop only. */
 #ifndef SYNOD_NODE_FRONTEND_FOLLOWER_READS_H
@@ -17,9 +20,16 @@
  * client is stalled with read_index.repeats set. */
 bool follower_reads_try(struct client *c, const struct command *cmd, const struct cmd_args *a,
                         struct group *g, struct eval_options options);
+/* Like follower_reads_try, for a command on keys before it is sent anywhere. `g` is their group, or
+ * NULL if they have several. Serves the command if it belongs to a series of reads over groups. */
+bool follower_reads_try_cut(struct client *c, const struct command *cmd, const struct cmd_args *a,
+                            const struct group *g);
+/* Frees the client's cut, if it has one. */
+void follower_reads_end_cut(struct client *c);
 /* Sends this iteration's rounds, and resumes the clients whose rounds have ended. Call it before
- * the groups end their iteration, if n->frontend.follower_reads exists. */
-void follower_reads_end_iteration(struct node *n);
+ * the groups end their iteration. Returns the time in ns at which a delayed round is due, or
+ * UINT64_MAX. */
+uint64_t follower_reads_end_iteration(struct node *n);
 /* Call it after all clients and requests have been freed. */
 void follower_reads_free(struct node *n);
 

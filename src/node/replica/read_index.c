@@ -103,12 +103,23 @@ bool read_index_get(struct bytes answer, struct read_index *out)
 }
 
 /* R7: a sealed replica keeps its slots, although a neighbour may have taken them over. */
-bool read_index_has_follower(const struct group *g)
+static bool has_healthy_replica(const struct group *g)
 {
     const struct shard *s = g->shard;
-    if (g->leading || !g->px || !s || s->witness || s->state != SHARD_LIVE) return false;
+    if (!g->px || !s || s->witness || s->state != SHARD_LIVE) return false;
     if (g->broken || g->damaged || g->rebuild.suspect || g->lifecycle.dropping) return false;
     return (!s->sealed || MUTANT(read_index_ignores_seal)) && group_leader_is_reachable(g);
+}
+
+bool read_index_has_follower(const struct group *g)
+{
+    return !g->leading && has_healthy_replica(g);
+}
+
+/* The steps of a standby or a migration write rows that have no locks of their own. */
+bool read_index_can_cut(const struct group *g)
+{
+    return has_healthy_replica(g) && !shard_is_following(g->shard);
 }
 
 struct lock_search {
@@ -129,8 +140,19 @@ bool read_index_admits(struct group *g, const struct read_index *index, const st
 {
     struct lock_search locks = {index, false};
     if (g->shard->applied < index->position && !MUTANT(read_index_not_applied)) return false;
-    if (index->applied < g->follower.index_min || index->applied < g->installed) return false;
+    if (!read_index_is_current(g, index->applied)) return false;
     if (index->has_locks) (void)command_keys(cmd, a, search_key, &locks);
     return !locks.found &&
            (MUTANT(read_index_ignores_prepared) || txn_allows_follower_read(g, cmd, a, db));
+}
+
+/* A leader releases the locks when it evaluates the commit, whose writes it then has as pending. */
+bool read_index_admits_key(struct group *g, const struct read_index *index, uint8_t db,
+                           struct bytes key)
+{
+    struct lock_search locks = {index, false};
+    if (index->has_locks && !MUTANT(cut_ignores_locks)) search_key(&locks, key);
+    const struct lock_table *prepared = g->leading ? &g->locks : txn_prepared_at_follower(g);
+    return !locks.found && prepared &&
+           (!locks_conflict(prepared, db, key, LOCK_SHARED) || MUTANT(cut_ignores_prepared));
 }

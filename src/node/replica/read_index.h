@@ -70,4 +70,19 @@ static inline bool read_index_is_exceeded(const struct group *g, const struct re
     return g->shard->depends_on > index->applied;
 }
 
+/* ---- reads over groups ---- */
+
+/* Returns true if this node's replica, which may be the leader, can be part of a cut. */
+bool read_index_can_cut(const struct group *g);
+/* Returns true if the replica has applied no SNAP entry, installed no snapshot and kept its slots
+ * since `position`. */
+static inline bool read_index_is_current(const struct group *g, uint64_t position)
+{
+    return position >= g->follower.index_min && position >= g->installed;
+}
+/* Returns true if no transaction that writes the key may have taken effect by the instant of the
+ * index without being in the replica's data. */
+bool read_index_admits_key(struct group *g, const struct read_index *index, uint8_t db,
+                           struct bytes key);
+
 #endif

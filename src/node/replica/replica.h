@@ -513,6 +513,8 @@ void txn_drain_end(struct group *g);
 void txn_row_applied(void *ctx, struct shard *s, struct bytes key, struct bytes value,
                      bool deleted);
 void txn_prepared_reset(struct group *g);
+/* Returns the locks of a follower's prepared transactions, or NULL if they cannot be read. */
+const struct lock_table *txn_prepared_at_follower(struct group *g);
 /* Returns true if a follower may serve this read. Returns false if a prepared transaction has
  * locked the keys, because its client may already have seen the commit while its writes are not yet
  * applied here. */

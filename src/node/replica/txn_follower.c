@@ -38,15 +38,21 @@ void txn_prepared_reset(struct group *g)
     g->follower.prepared_known = false;
 }
 
+const struct lock_table *txn_prepared_at_follower(struct group *g)
+{
+    if (!g->follower.prepared_known && !shard_txns_each(g->shard, prepared_put, g)) {
+        txn_prepared_reset(g);
+        return NULL;
+    }
+    g->follower.prepared_known = true;
+    return &g->follower.prepared;
+}
+
 bool txn_allows_follower_read(struct group *g, const struct command *cmd, const struct cmd_args *a,
                               uint8_t db)
 {
     if (MUTANT(follower_read_ignores_prepared)) return true;
-    if (!g->follower.prepared_known && !shard_txns_each(g->shard, prepared_put, g)) {
-        txn_prepared_reset(g);
-        return false;
-    }
-    g->follower.prepared_known = true;
+    if (!txn_prepared_at_follower(g)) return false;
     if (cmd->flags & CMD_SCANS_KEYSPACE)
         return !locks_any_committing_by(&g->follower.prepared, 1ull << db, UINT64_MAX);
     return txn_admits(&g->node->identity.colocation, &g->follower.prepared, cmd, a, db,

@@ -131,6 +131,9 @@ struct client_read_index {
     bool repeats;           /* its next command has been dispatched before, and had to wait */
     bool had_unknown;       /* it has received an UNKNOWN error */
     uint8_t attempts;       /* how often that command has been dispatched again */
+    /* After reads over groups have waited in vain, this many become transactions at once. */
+    uint8_t cut_skips, cut_failures;
+    struct read_cut *cut; /* owned; the instant of its current reads over groups, or NULL */
 };
 
 enum script_fetch { SCRIPT_FETCH_UNFINISHED, SCRIPT_FETCH_DONE, SCRIPT_FETCH_FAILED };

@@ -391,7 +391,9 @@ void serial_history_on_evaluation(struct serial_history *h, const struct node_ev
     struct serial_request *r = request_of(h, e);
     if (!r) return on_deletions(h, e);
     struct serial_event *event = evaluation_new(h, r, e);
-    event->at_follower = e->site == EVALUATION_AT_FOLLOWER;
+    event->at_cut = e->site == EVALUATION_AT_CUT;
+    event->at_follower = e->site == EVALUATION_AT_FOLLOWER || event->at_cut;
+    if (event->at_cut) SIM_COUNT(h->s, general_cut_reads);
     if (event->wrote) note_write(h, event->proposal);
     if (event->wrote && e->view->leader.locks) locks_copy(&event->locks, e->view->leader.locks);
     if (e->site != EVALUATION_OF_PINNED_STATE) return;

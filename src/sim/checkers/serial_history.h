@@ -8,6 +8,8 @@
  * M1. A reply equals the model's reply for an evaluation between the request and the reply.
  *     For a read at a follower, that is any state from the request on, or a state that lacks only
  *     writes which no replica had applied when the request was sent.
+ *     The reply of a read over groups is not compared if its keys have concurrent writes that the
+ *     groups may have applied in another order.
  * M2. A write takes effect at most once, and not if it was rejected (guarantee G5).
  * M3. A repeated idempotency token changes nothing, and gets the first reply (G11). That reply may
  *     have been dropped only if it is old enough, and the run has erasures or a low limit on
@@ -115,6 +117,8 @@ struct serial_event {
     bool wrote;
     struct proposal proposal; /* for an evaluation at a leader */
     bool at_follower;         /* a read by a read index; only proposal.group is valid */
+    bool at_cut;              /* such a read at a cut, which may have any groups */
+    bool skips_write;         /* see skips_pending_write in serial_replay.c */
     struct serial_txn *txn;   /* for an evaluation at a coordinator; otherwise NULL */
 
     struct serial_attempt *attempt; /* EVENT_SENT and EVENT_ENDED */

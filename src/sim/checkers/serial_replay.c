@@ -399,7 +399,8 @@ static void on_evaluation(struct replay *p, const struct serial_event *e)
     if (!a || (!e->wrote && (a->outcome == SEEN_UNKNOWN || a->ended < e->moment))) return;
     struct view *v = run_request(p, e);
     if (v->missed) return e->wrote ? fail(p, a, "the model refuses a request") : (void)0;
-    if (a->outcome == SEEN_DONE && !r->completed && may_count_expired_key(p, r)) {
+    if (a->outcome == SEEN_DONE && !r->completed &&
+        (e->skips_write || may_count_expired_key(p, r))) {
         buf_clear(&p->reply);
         buf_append_bytes(&p->reply, buf_bytes(&a->reply));
     }
@@ -657,16 +658,64 @@ static bool place_txn(const struct serial_history *h, struct serial_event *e)
     return committed;
 }
 
-/* Returns true if the event is a write to the group that no replica had applied at `moment`. Only
- * a transaction that writes to one group can be such a write. */
-static bool is_pending(const struct serial_history *h, const struct serial_event *e, uint32_t group,
-                       uint64_t moment)
+/* Returns true if the event is a write to a group of the read that no replica had applied at
+ * `moment`. Only a transaction that writes to one group can be such a write. */
+static bool is_pending(const struct serial_history *h, const struct serial_event *e,
+                       const struct serial_event *read, uint64_t moment)
 {
     const struct serial_txn_step *step = e->txn ? (void *)e->txn->steps.data : NULL;
     bool applies = step && step->type == STEP_VOTE && step->decides;
     if (e->txn ? !applies : !e->wrote) return false;
     struct proposal p = e->txn ? step->proposal : e->proposal;
-    return p.group == group && serial_history_applied_moment(h, p) > moment;
+    return (read->at_cut || p.group == read->proposal.group) &&
+           serial_history_applied_moment(h, p) > moment;
+}
+
+struct written_keys {
+    const struct serial_event *write;
+    uint64_t next_bit, bits;
+};
+
+static void note_written(void *ctx, struct bytes key)
+{
+    struct written_keys *k = ctx;
+    const struct serial_event *e = k->write;
+    if (e->request ? names_key(e->request, key) : bytes_equal(buf_bytes(&e->key), key))
+        k->bits |= k->next_bit;
+    k->next_bit <<= 1;
+}
+
+/* Returns a bit for each key of the read that the event may have written before the read ran. */
+static uint64_t keys_written(const struct serial_event *e, const struct serial_event *read)
+{
+    struct written_keys k = {e, 1};
+    const struct serial_step *s = read->request->step;
+    if (e->wrote && e->moment < read->reported)
+        (void)command_keys(s->command, &s->args, note_written, &k);
+    return k.bits;
+}
+
+/* The replay orders writes by their evaluation, and a cut by their application. Returns true if the
+ * read may lack a pending write and have a later one of another group, unlike any replayed state.
+ */
+static bool skips_pending_write(const struct serial_history *h, const struct serial_event *read,
+                                struct serial_event *const *event, size_t count)
+{
+    const struct serial_attempt *a = attempt_before(read->request, read->reported);
+    for (size_t i = 0; a && i < count; i++) {
+        const struct serial_event *first = event[i];
+        uint64_t lacked = is_pending(h, first, read, a->sent) ? keys_written(first, read) : 0;
+        for (size_t k = 0; lacked && k < count; k++) {
+            const struct serial_event *later = event[k];
+            bool elsewhere =
+                first->txn || later->txn || first->proposal.group != later->proposal.group;
+            if (elsewhere && later->moment > first->moment && keys_written(later, read) &&
+                is_pending(h, first, read, later->moment) &&
+                __builtin_popcountll(lacked | keys_written(later, read)) > 1)
+                return true;
+        }
+    }
+    return false;
 }
 
 /* M1. Appends copies of a follower's read to `copies`, one for each state that it may have seen. */
@@ -676,7 +725,7 @@ static void place_follower_read(const struct serial_history *h, const struct ser
     const struct serial_attempt *a = attempt_before(read->request, read->reported);
     uint64_t from = a ? a->sent : read->reported;
     for (size_t i = 0; a && i < count; i++)
-        if (event[i]->moment < from && is_pending(h, event[i], read->proposal.group, a->sent))
+        if (event[i]->moment < from && is_pending(h, event[i], read, a->sent))
             from = event[i]->moment;
     for (size_t i = 0; i < count; i++) {
         if (!event[i]->wrote || event[i]->moment < from || event[i]->moment > read->reported)
@@ -736,8 +785,11 @@ void serial_history_check(struct serial_history *h)
                         : !all[i]->wrote || serial_history_is_committed(h, all[i]->proposal))
             event[count++] = all[i];
     struct buf copies = {0};
-    for (size_t i = 0; i < count; i++)
+    for (size_t i = 0; i < count; i++) {
+        if (event[i]->at_cut)
+            event[i]->skips_write = skips_pending_write(h, event[i], event, count);
         if (event[i]->at_follower) place_follower_read(h, event[i], event, count, &copies);
+    }
     struct serial_event *copy = (void *)copies.data;
     event = mem_realloc(event, (count + copies.size / sizeof *copy + 1) * sizeof *event);
     for (size_t i = 0; i < copies.size / sizeof *copy; i++) event[count++] = &copy[i];

@@ -62,6 +62,7 @@ struct general {
     uint64_t aging_until;
     const char *policy; /* the eviction policy that has yet to be set, or NULL */
     bool quiet, final;
+    bool only_reads;          /* the current pipeline has only reads, which may share a cut */
     uint32_t backlog;         /* see general_backlog */
     uint64_t unread, reading; /* bit sets of the keys whose final read is due, and is open */
     /* Each run has its own mix. These are the chances in percent. */
@@ -120,6 +121,8 @@ static bool suits(struct general *w, const struct serial_request *r, const struc
     enum serial_kind kind = r->kind;
     const struct command *c = command_find(a, NULL), *inner = w->grammar.command;
     bool any, alone = kind == SERIAL_SINGLE && c == inner;
+    if (w->only_reads && !(alone && c->flags & CMD_READONLY && c->first && !c->parent))
+        return false;
     if (!command_arity_fits(c, a) || (c->first && !command_keys(c, a, note_key, &any)))
         return false;
     for (uint32_t i = 1; c->blocks_on && kind != SERIAL_MULTI && i < a->count; i++)
@@ -150,6 +153,11 @@ static const struct command *draw_focused(struct general *w)
                              {"mset", "mset", "mget", "del", "rename", "incr", "append", "sort"}},
         [FOCUS_SIZE] = {50, {"mset", "mset", "mset", "mset", "set", "rpush", "copy", "del"}},
     };
+    if (w->only_reads) {
+        if (!chance(w, 30)) return NULL;
+        w->grammar.group = "string";
+        return command_named(chance(w, 50) ? "mget" : "exists");
+    }
     if (w->focus == FOCUS_KEYSPACE && w->pool.s->faults_ended) return NULL;
     if (!chance(w, focuses[w->focus].percent)) return NULL;
     w->grammar.group = w->focus == FOCUS_EXPIRY && chance(w, 50) ? "hash" : "string";
@@ -299,6 +307,14 @@ static void put_pipeline(struct general *w, struct sim_client *c)
     if (!w->pool.s->fault_free && chance(w, 1)) sim_client_hang_up_soon(c);
 }
 
+static void put_reads(struct general *w, struct sim_client *c)
+{
+    w->only_reads = true;
+    for (uint32_t left = draw(w, 1, 6); left; left--)
+        put_request(w, c, request_generate(w, SERIAL_SINGLE));
+    w->only_reads = false;
+}
+
 static void put_interactive(struct general *w, struct sim_client *c)
 {
     struct serial_request *r = request_choose(w, SERIAL_BEGIN);
@@ -355,6 +371,8 @@ static bool next_request(void *ctx, struct sim_client *c)
     if (sim_omits_request(w->pool.s)) return false;
     if (w->policy && c->id == 0)
         put_limit(w, c);
+    else if (!w->documents && chance(w, 20))
+        put_reads(w, c);
     else
         chance(w, w->begins) ? put_interactive(w, c) : put_pipeline(w, c);
     return true;

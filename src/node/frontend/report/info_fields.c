@@ -335,7 +335,7 @@ const struct info_field info_fields[] = {
     {"receipt_bytes", INFO_GAUGE, INFO_BYTES,
      "Memory for the recent replies that a failover could lose."},
     {"read_index_reads", INFO_COUNTER, INFO_NO_UNIT,
-     "Linearizable reads that this node evaluated as a follower.",
+     "Linearizable reads that this node evaluated by a read index.",
      .metric = "synod_read_index_reads_total"},
     {"read_index_rounds", INFO_COUNTER, INFO_NO_UNIT,
      "Requests for a read index that this node sent. One serves a batch of reads.",
