@@ -16,6 +16,7 @@
 #include "node/replica/disk_space.h"
 #include "node/replica/receipts.h"
 #include "node/router/in_doubt.h"
+#include "node/frontend/relayed_reads.h"
 
 #define TIMERS_PER_ITERATION_MAX 256 /* bounds the work of one iteration */
 #define SCRATCH_BYTES_MAX        (4u << 20)
@@ -213,6 +214,7 @@ uint64_t loop_iterate(void *ctx, uint64_t began_at)
     FEATURE_FOR_EACH (n, f)
         if (f->end_iteration) more |= f->end_iteration(n);
     uint64_t rounds_at = follower_reads_end_iteration(n);
+    relayed_reads_end_iteration(n);
     groups_end_iteration(n);
     if (n->lifecycle.dead) return UINT64_MAX;
     wal_end_iteration(n->wal);

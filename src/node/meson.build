@@ -153,6 +153,7 @@ node_sources = files(
   'frontend/follow_command.c',
   'frontend/follower_reads.c',
   'frontend/cut_read.c',
+  'frontend/relayed_reads.c',
   'frontend/gather.c',
   'frontend/http.c',
   'frontend/http_request.c',

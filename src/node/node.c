@@ -25,6 +25,7 @@
 #include "node/replica/receipts.h"
 #include "node/router/in_doubt.h"
 #include "node/core/traffic.h"
+#include "node/frontend/relayed_reads.h"
 
 #include <jansson.h>
 #include <stdarg.h>
@@ -204,10 +205,18 @@ static const struct router_hooks router_hooks = {.intercept_reply = frontend_on_
                                                  .snapshot_attempt = db_snapshot_attempt_begin,
                                                  .abandoned = blocked_is_abandoned};
 static void on_joined(struct node *n);
+
+static void on_peer_lost(struct peer *p)
+{
+    pubsub_peer_lost(p);
+    relayed_reads_peer_lost(p);
+}
+
 static const struct cluster_hooks cluster_hooks = {.joined = on_joined,
                                                    .pubsub_frame = pubsub_on_frame,
                                                    .clients_frame = client_frame_receive,
-                                                   .peer_lost = pubsub_peer_lost,
+                                                   .relayed_read = relayed_reads_receive,
+                                                   .peer_lost = on_peer_lost,
                                                    .fill_report = status_report,
                                                    .users_changed = auth_apply_users};
 
@@ -421,6 +430,7 @@ static void free_client_work(struct node *n)
     request_free_all(n);
     in_doubt_free(n);
     follower_reads_free(n);
+    relayed_reads_free(n);
 }
 
 void node_free(struct node *n)

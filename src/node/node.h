@@ -275,7 +275,7 @@ struct node_config {
     uint32_t client_threads; /* the host's threads for offloaded commands; 0: IO_CLIENT_THREADS */
     uint32_t history_bytes;  /* the size of the file of metrics and events; 0: keep no history */
     struct node_timing timing;
-    bool loop_seems_busy;   /* for tests: unrelated writes always share batches */
+    bool loop_seems_busy;   /* for tests: unrelated writes share batches, and reads are relayed */
     bool no_txn_batching;   /* for tests: every cross-group request runs alone */
     uint32_t txn_queue_ms;  /* longest expected wait for a contended key; 0: 7000 */
     uint32_t clients_limit; /* the most clients, whatever maxclients says; 0: 1,000,000 */

@@ -23,7 +23,8 @@
  * order_may_send: may it go to its group at once? If not, it is queued.
  * - S1. Commands that take one route arrive in order, and the leader keeps that order
  *   (node/router/leader_order.c). After a change of any leader or of the cluster map, a command
- *   might take a shorter route, so it is queued if an earlier one is unfinished.
+ *   might take a shorter route, so it is queued if an earlier one is unfinished. The route to a
+ *   follower, which takes only reads, counts as such a change.
  * - S2. An unfinished command with undeclared keys may still need any group. Only commands for its
  *   own group may follow it, because a leader that returns it returns them too, unexecuted.
  *   Any other one starts a series of transactions that share their commits (order_prefers_batch).

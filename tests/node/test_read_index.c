@@ -843,4 +843,59 @@ TEST(a_client_whose_keys_keep_changing_rarely_waits_for_a_cut)
     rig_deinit(&r);
 }
 
+/* ---- nodes without a replica ---- */
+
+static void read_many(struct client *k, const char *reply)
+{
+    SCOPED_BUF text = {0};
+    for (int i = 0; i < 16; i++) buf_printf(&text, "GET k\r\n");
+    client_send(k, buf_bytes(&text));
+    for (int i = 0; i < 16; i++) client_expect(k, reply);
+}
+
+/* Connects the reader to a fourth node, so that its reads are relayed to the follower. */
+static void relay_init(struct rig *r)
+{
+    rig_init(r, 3, 1);
+    client_check(r->writer, "SYNOD SET moves-max 0\r\nSET k 1", OK OK);
+    cluster_join(&r->c, 3, 0);
+    cluster_run(&r->c, 3000);
+    for (int i = 0; i < 3; i++) client_check(client_open(&r->c, 3), "GET k", BULK(1));
+    assert_int_equal(served(r), 0); /* without load, the shorter route is better */
+    read_many(client_open(&r->c, 3), BULK(1));
+    for (int i = 0; i < 3 && !served(r); i++) read_many(r->reader = client_open(&r->c, 3), BULK(1));
+    assert_int_equal(served(r), 16);
+}
+
+TEST(a_relayed_read_sees_a_write_that_its_follower_lacks)
+{
+    struct rig r;
+    relay_init(&r);
+    drop_log(&r, r.leader, r.follower, true);
+    client_check(r.writer, "SET k 2", OK);
+    read_many(r.reader, BULK(2));
+    rig_deinit(&r);
+}
+
+TEST(a_write_waits_for_the_relayed_reads_before_it)
+{
+    struct rig r;
+    relay_init(&r);
+    set_latency(&r, 3, r.follower, 20);
+    client_check(r.reader, "GET k\r\nINCR k\r\nGET k", BULK(1) ":2\r\n" BULK(2));
+    assert_int_equal(served(&r), 17);
+    rig_deinit(&r);
+}
+
+TEST(the_leader_serves_the_relayed_reads_of_a_frozen_follower)
+{
+    struct rig r;
+    relay_init(&r);
+    uint64_t began = world_now(r.c.w);
+    world_pause(r.c.w, r.follower, 5000 * MILLISECOND);
+    read_many(r.reader, BULK(1));
+    assert_in_range(world_now(r.c.w) - began, 0, 1000 * MILLISECOND);
+    rig_deinit(&r);
+}
+
 TEST_MAIN

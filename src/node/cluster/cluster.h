@@ -28,6 +28,8 @@ struct cluster_hooks {
     bool (*pubsub_frame)(struct peer *p, struct bytes payload);
     /* Handles a frame about client connections. Returns false if the frame is malformed. */
     bool (*clients_frame)(struct peer *p, struct bytes payload);
+    /* Handles a command with the client WIRE_CLIENT_RELAYED, whose bytes it only borrows. */
+    void (*relayed_read)(struct peer *p, const struct wire_command *w);
     /* Called when the incoming connection from another node, which carried that node's Pub/Sub
      * messages, has closed. */
     void (*peer_lost)(struct peer *p);

@@ -367,6 +367,8 @@ static bool on_commands(struct node *n, struct peer *p, struct io_conn *c, struc
         if (!wire_get_command(&r, &command, &n->scratch)) return false;
         if (!command.args.count)
             credit_received(p, &command);
+        else if (command.client == WIRE_CLIENT_RELAYED)
+            n->hooks.cluster->relayed_read(p, &command);
         else if (!code_table_is_packed(&command.args))
             request_from_peer(p, c, &command, whole);
         else if (!on_packed_command(p, &command))
@@ -986,7 +988,7 @@ static bool is_deaf(const struct peer *p)
            heartbeats_may_send(p->node) && !MUTANT(deaf_peer_stays_reachable);
 }
 
-/* Returns true if forwarded commands wait for a silent node whose group has a new leader. A
+/* Returns true if forwarded commands wait for a silent node whose group has another leader. A
  * freeze or the loss of a region closes no connection, and clients would wait much longer than the
  * failover. */
 static bool is_replaced_leader(const struct peer *p)

@@ -14,7 +14,7 @@ enum evaluation_site {
     /* A leader starts a read on its state as of `position`, without later pending writes. There
      * is no reply yet. */
     EVALUATION_OF_PINNED_STATE,
-    /* A follower has answered a read from `conn` by a read index. */
+    /* A follower has answered a read from `conn` by a read index. It is NULL for a relay. */
     EVALUATION_AT_FOLLOWER,
     /* A node has answered a read from `conn` at a cut of several groups. */
     EVALUATION_AT_CUT,

@@ -9,6 +9,7 @@
 #include "node/router/obstacle.h"
 #include "redis/command/blocking.h"
 #include "redis/command/notify.h"
+#include "node/frontend/relayed_reads.h"
 
 static struct request *make_request(struct client *c, const struct command *cmd,
                                     const struct cmd_args *a, const struct group *g, int32_t slot)
@@ -39,6 +40,19 @@ static struct request *dispatch_later(struct client *c, const struct command *cm
         group_signal(g, WAIT_ANY_REASON);
     }
     return r;
+}
+
+static bool try_relay(struct client *c, const struct command *cmd, const struct cmd_args *a,
+                      struct group *g, int32_t slot)
+{
+    uint16_t follower = relayed_reads_choose(c, cmd, g);
+    if (!follower) return false;
+    struct request *r = make_request(c, cmd, a, g, slot);
+    r->forward.relay = follower;
+    if (request_forward(r, g)) return true;
+    request_resend(r);
+    group_signal(g, WAIT_ANY_REASON);
+    return true;
 }
 
 /* A command with an idempotency token always gets a request, because it may have to be resent after
@@ -209,6 +223,7 @@ void dispatch_group(struct client *c, const struct command *cmd, const struct cm
     if (!served || overtakes || waits) {
         if (!waits && try_follower_read(c, cmd, a, g, slot)) return;
         if (!waits && !g->leading && follower_reads_try(c, cmd, a, g, options)) return;
+        if (!g->px && try_relay(c, cmd, a, g, slot)) return;
         bool may_move = cmd->first > 0 && slot >= 0 && !group_serves(g);
         if (may_move && dispatch_moved(c, cmd, a, g, (uint16_t)slot)) return;
         if (waits && c->expects_to_block && blocked_wait_first(c, cmd, a)) return;

@@ -51,7 +51,8 @@ struct follower {
     uint32_t group;
     struct list rounds;
     uint32_t round_count;
-    uint64_t number; /* of the latest round whose position was applied; 0: none */
+    uint64_t number;        /* of the latest round whose position was applied; 0: none */
+    uint64_t failed_number; /* of the latest round that was sent in vain */
     struct read_index index;
     uint64_t paused_until;
     struct read_usage usage;
@@ -217,6 +218,8 @@ static void round_end(struct round *r, bool usable)
         adopt(f, r);
     else if (!list_empty(&r->clients) && !MUTANT(read_index_never_pauses))
         f->paused_until = now + PAUSE_FACTOR * (now - r->began_at);
+    if (!usable && r->number != ROUND_UNSENT && r->number > f->failed_number)
+        f->failed_number = r->number;
     resume_all(&r->clients, usable);
     list_remove(&r->link);
     f->round_count--;
@@ -494,7 +497,7 @@ static bool try_read(struct client *c, const struct command *cmd, const struct c
 }
 
 /* A write with an unknown outcome may be pending at the leader, where later reads wait for it. */
-static bool is_enabled_for(const struct client *c)
+bool follower_reads_are_enabled(const struct client *c)
 {
     const struct node *n = c->node;
     return setting_number(n, SETTING_READ_INDEX) && !n->config.redirect &&
@@ -509,7 +512,7 @@ bool follower_reads_try(struct client *c, const struct command *cmd, const struc
     if (!(cmd->flags & CMD_READONLY) || cmd != c->last_command || c->exec_tail) return false;
     bool repeats = c->read_index.attempts, done = false;
     if (read_index_covers(cmd)) {
-        done = is_enabled_for(c) && try_read(c, cmd, a, g, &options);
+        done = follower_reads_are_enabled(c) && try_read(c, cmd, a, g, &options);
         c->node->stats.read_index_forwarded += repeats && !done;
     } else if (cmd->parent && cmd->first && !repeats && g->node->frontend.follower_reads) {
         /* OBJECT IDLETIME and OBJECT FREQ must reflect the reads that this node has served. A
@@ -519,6 +522,25 @@ bool follower_reads_try(struct client *c, const struct command *cmd, const struc
         done = may_wait && f->usage.reads && wait_for_round(c, f, ROUND_UNSENT);
     }
     return done;
+}
+
+uint64_t follower_reads_next_round(const struct group *g)
+{
+    return may_follow(g) && round_from(follower_of(g), ROUND_UNSENT) ? state_of(g->node)->sent + 1
+                                                                     : 0;
+}
+
+/* A later round is not awaited, because new ones may keep failing too. */
+bool follower_reads_round_has_ended(const struct group *g, uint64_t number,
+                                    struct usable_round *out)
+{
+    struct follower *f = follower_of(g);
+    if (f->number < number) return f->failed_number >= number || !round_find(f, number);
+    if (!read_index_has_follower(g)) return true;
+    if (!f->usage.reads) f->report_at = g->node->now + REPORT_DELAY_NS;
+    mark_busy(f);
+    *out = (struct usable_round){&f->index, &f->usage};
+    return true;
 }
 
 /* ---- reads over groups ---- */
@@ -650,7 +672,7 @@ static bool read_at_cut(struct client *c, const struct command *cmd, const struc
 static bool continue_cut(struct client *c, const struct command *cmd, const struct cmd_args *a)
 {
     struct client_read_index *x = &c->read_index;
-    bool served = is_enabled_for(c) && read_at_cut(c, cmd, a);
+    bool served = follower_reads_are_enabled(c) && read_at_cut(c, cmd, a);
     if (served && (x->repeats || c->in_bytes + x->command_end < x->cut->end)) return true;
     follower_reads_end_cut(c);
     if (served) {
@@ -674,7 +696,7 @@ bool follower_reads_try_cut(struct client *c, const struct command *cmd, const s
         return continue_cut(c, cmd, a);
     if (x->cut) follower_reads_end_cut(c);
     bool may_span = !g || (c->more_input && c->order.sharded && end > x->covered_end);
-    if (!is_read || !may_span || x->attempts || !is_enabled_for(c)) return false;
+    if (!is_read || !may_span || x->attempts || !follower_reads_are_enabled(c)) return false;
     if (!x->cut_skips) return begin_cut(c, cmd, a);
     x->cut_skips--;
     return false;

@@ -14,6 +14,7 @@
 #define SYNOD_NODE_FRONTEND_FOLLOWER_READS_H
 
 #include "node/frontend/frontend.h"
+#include "node/replica/read_index.h"
 
 /* Call for the client's current command, whose keys are in a group that this node does not lead.
  * Returns false if the command must be forwarded. Otherwise its reply has been queued, or the
@@ -32,5 +33,19 @@ void follower_reads_end_cut(struct client *c);
 uint64_t follower_reads_end_iteration(struct node *n);
 /* Call it after all clients and requests have been freed. */
 void follower_reads_free(struct node *n);
+
+/* Returns false if the client's reads must go to leaders, because of its state or the settings. */
+bool follower_reads_are_enabled(const struct client *c);
+/* For a read that has just arrived from another node. Returns the number of the first round that
+ * may serve it, or 0 if this node is no usable follower of the group. */
+uint64_t follower_reads_next_round(const struct group *g);
+struct usable_round {
+    const struct read_index *index;
+    struct read_usage *usage;
+};
+/* Returns false while that read must wait. Otherwise sets *out, which is valid until the next
+ * event, or leaves it unchanged if the read cannot be served. */
+bool follower_reads_round_has_ended(const struct group *g, uint64_t number,
+                                    struct usable_round *out);
 
 #endif

@@ -134,6 +134,7 @@ struct client_read_index {
     /* After reads over groups have waited in vain, this many become transactions at once. */
     uint8_t cut_skips, cut_failures;
     struct read_cut *cut; /* owned; the instant of its current reads over groups, or NULL */
+    uint64_t relays_from; /* no read is relayed before client.commands has this value */
 };
 
 enum script_fetch { SCRIPT_FETCH_UNFINISHED, SCRIPT_FETCH_DONE, SCRIPT_FETCH_FAILED };
@@ -318,6 +319,13 @@ struct request *client_holding_request(const struct client *c);
 size_t client_in_flight(const struct client *c);
 /* Returns true if the client's buffered and reserved replies exceed the limit. */
 bool client_reply_buffer_full(const struct client *c);
+
+/* Keeps the client's next reads from being relayed to followers, because a change of route makes a
+ * pipeline wait. */
+static inline void client_pause_relays(struct client *c)
+{
+    c->read_index.relays_from = c->commands + (c->node->config.loop_seems_busy ? 2 : 128);
+}
 
 /* ---- publish_order.c ---- */
 /* Returns true if the command may publish a message that someone receives. */

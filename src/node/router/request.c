@@ -294,9 +294,9 @@ static void fence_behind_failure(const struct request *r)
 }
 
 /* Short times are left out, so that the replies to ordinary commands do not grow. */
-static uint32_t reported_compute_us(const struct request *r)
+uint32_t request_reported_us(uint64_t compute_ns)
 {
-    uint64_t us = r->charge.compute_ns / 1000;
+    uint64_t us = compute_ns / 1000;
     if (us < COMPUTE_US_MIN) return 0;
     return us < UINT32_MAX ? (uint32_t)us : UINT32_MAX;
 }
@@ -326,14 +326,15 @@ void request_done(struct request *r)
         request_free(r);
     } else if (r->origin.node) {
         if (r->origin.conn)
-            peer_put_reply(node_peer(n, r->origin.node),
-                           &(struct wire_reply){.id = r->origin.id,
-                                                .status = WIRE_DONE,
-                                                .failure = r->failure.why,
-                                                .visible_position = r->barrier.visible_position,
-                                                .reply = buf_bytes(&r->reply),
-                                                .messages = buf_bytes(&r->messages),
-                                                .compute_us = reported_compute_us(r)});
+            peer_put_reply(
+                node_peer(n, r->origin.node),
+                &(struct wire_reply){.id = r->origin.id,
+                                     .status = WIRE_DONE,
+                                     .failure = r->failure.why,
+                                     .visible_position = r->barrier.visible_position,
+                                     .reply = buf_bytes(&r->reply),
+                                     .messages = buf_bytes(&r->messages),
+                                     .compute_us = request_reported_us(r->charge.compute_ns)});
         if (r->origin.conn) buf_clear(&r->messages);
         if (r->command->kind == CMD_IS_READ_INDEX)
             read_index_send_commit(group_of(n, r->group), r->origin.node);
@@ -372,6 +373,8 @@ static void time_out(struct request *r)
 
 void request_resend(struct request *r)
 {
+    if (r->forward.relay && r->client) client_pause_relays(r->client);
+    r->forward.relay = 0;
     unmap(r);
     buf_clear(&r->messages);
     r->failure.why = FAILURE_NONE;
@@ -908,7 +911,7 @@ static bool shares_deadline(const struct request *r)
 /* A client's read needs a receipt too, because it cannot run again behind a later write. */
 static void begin_attempt(struct request *r, const struct group *g, struct wire_command *w)
 {
-    if (!r->writes && !r->client) return;
+    if ((!r->writes && !r->client) || r->forward.relay) return;
     r->receipt.attempt = w->attempt = ++r->node->router.last_attempt;
     r->receipt.ballot = w->ballot = g->known_term.ballot;
     r->receipt.floor = g->known_term.chosen;
@@ -927,7 +930,7 @@ bool request_forward(struct request *r, struct group *g)
     struct node *n = r->node;
     struct bytes v[3];
     char text[24];
-    uint16_t leader = group_leader_node(g);
+    uint16_t leader = r->forward.relay ? r->forward.relay : group_leader_node(g);
     if (!leader || leader == n->identity.node || !peer_out_large(n, leader)) return false;
     /* The leader's map may revoke the command's permission (cluster/map_sync.c). */
     if (!node_peer(n, leader)->map_is_fetched && !MUTANT(forwards_before_map)) return false;
@@ -935,7 +938,7 @@ bool request_forward(struct request *r, struct group *g)
 
     uint16_t slot_hi = r->slot_hi ? r->slot_hi : leader_order_slot_end(r, g);
     struct wire_command w = {.id = r->id,
-                             .client = request_order_id(r),
+                             .client = r->forward.relay ? WIRE_CLIENT_RELAYED : request_order_id(r),
                              .group = g->id,
                              .slot_lo = slot_hi ? r->slot : 0,
                              .slot_hi = slot_hi,

@@ -215,6 +215,14 @@ void request_fetch(struct request *r, struct group *g);
 /* Sends the request to the node of the group's leader. Returns false if no other node is known to
  * lead, or if that node is disconnected or its send queue is full. */
 bool request_forward(struct request *r, struct group *g);
+/* Returns the epoch of rule S1 in txn/order.h for the route to the follower `relay`, or to the
+ * leader if that is 0. */
+static inline uint64_t request_route(const struct node *n, uint16_t relay)
+{
+    return n->leader_epoch + (MUTANT(write_overtakes_relayed_read) ? 0 : (uint64_t)relay << 48);
+}
+/* Converts a command's CPU time for wire_reply.compute_us. */
+uint32_t request_reported_us(uint64_t compute_ns);
 /* The result of request_evaluate, which tries to execute a request in a group that this node leads.
  * FINISHED: the request has left the group's queue and may be freed. WAITING: it must be tried
  * again later. */

@@ -62,7 +62,8 @@ struct request_owner {
 /* The state of a request that this node has forwarded to the node that leads its group
  * (request.c). */
 struct request_forwarding {
-    uint16_t to; /* the leader's node */
+    uint16_t to;    /* the leader's node */
+    uint16_t relay; /* the follower that gets the first attempt instead, or 0 */
     /* the leader replied that the slot has moved, but this node's cluster map does not show it
      * yet */
     bool moved;

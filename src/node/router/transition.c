@@ -93,10 +93,10 @@ void request_report_order(struct request *r)
     struct client *c = r->client;
     uint64_t next;
     if (!c) return;
-    order_note(
-        &c->order, r->seq,
-        (struct order_event){stage_of(r), facts_of(r), r->group, r->node->leader_epoch,
-                             r->failure.why ? failure_outcome(r->failure.why) : OUTCOME_DONE});
+    order_note(&c->order, r->seq,
+               (struct order_event){
+                   stage_of(r), facts_of(r), r->group, request_route(r->node, r->forward.relay),
+                   r->failure.why ? failure_outcome(r->failure.why) : OUTCOME_DONE});
     if (order_next(&c->order, &next) && next != r->seq) request_wake(client_request_at(c, next));
 }
 

@@ -25,7 +25,7 @@
 /* Nodes with different values reject each other, so raising it needs a stop of the whole cluster.
  * Unlike WIRE_VERSION, it leaves HELLO readable, so both nodes can log the reason. A change that
  * allows a rolling upgrade raises only the cluster version (ring/ring.h). */
-#define WIRE_PROTOCOL 2
+#define WIRE_PROTOCOL 3
 
 /* Fits a promise with a window of entries, or the largest command. */
 #define WIRE_FRAME_MAX (96u << 20)
@@ -212,6 +212,8 @@ struct wire_command {
      * the client's replies. See also WIRE_CREDIT_ABANDON. */
     struct cmd_args args;
 };
+/* The `client` of a read that is sent to a follower (frontend/relayed_reads.h). */
+#define WIRE_CLIENT_RELAYED (1ull << 62)
 
 /* As the credit of a flow control message: the client has timed out, so the leader returns all its
  * waiting commands for the group with WIRE_NOT_DONE. */

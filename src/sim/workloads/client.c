@@ -465,7 +465,8 @@ bool client_pools_await_reply(const struct sim *s, uint64_t since)
 
 void client_pools_count_index_read(struct sim *s, const struct io_conn *conn)
 {
-    const struct io_conn *end = world_conn_other_end(conn);
+    const struct io_conn *end = conn ? world_conn_other_end(conn) : NULL;
+    if (!conn) SIM_COUNT(s, relayed_reads);
     SIM_COUNT(s, index_reads);
     if (!end || end->handler != &sim_client_handler) return;
     size_t at = ((const struct sim_client *)end->ctx)->pool->ops->index_reads;
