@@ -173,6 +173,23 @@ TEST(a_batch_sends_no_message_before_a_publish_that_has_passed_it)
     }
 }
 
+TEST(messages_keep_their_order_for_a_client_that_subscribes_while_they_wait)
+{
+    struct cluster c;
+    struct client *holder = begin(&c, 4, true), *k = client_open(&c, 0),
+                  *subscriber = client_open(&c, 1);
+    hold_a(holder);
+    client_sendf(k,
+                 "MSET a 1 b 1\r\nPUBLISH first x\r\nMULTI\r\nINCR c\r\nPUBLISH second x\r\nEXEC");
+    cluster_run(&c, 10);
+    client_sendf(subscriber, "PSUBSCRIBE *");
+    assert_true(next_is_like(subscriber, "*psubscribe*"));
+    client_check(holder, "ROLLBACK", OK);
+    assert_true(next_is_like(subscriber, "*first*"));
+    assert_true(next_is_like(subscriber, "*second*"));
+    cluster_deinit(&c);
+}
+
 TEST(a_pipeline_within_one_group_needs_no_transaction)
 {
     for (uint32_t groups = 1; groups <= 4; groups += 3) {

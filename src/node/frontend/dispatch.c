@@ -235,14 +235,14 @@ static bool is_routed(const struct client *c, const struct command *cmd)
            !(cmd->flags & (CMD_LOCAL | CMD_PUBLISH));
 }
 
-/* Returns true for a write whose keyspace events may have a subscriber. A command that may also
+/* Returns true for a write that may cause keyspace events. A command that may also
  * publish is left out, because publish_order.c finds its place. */
 static bool may_notify(const struct client *c, const struct command *cmd, const struct cmd_args *a)
 {
     const struct node *n = c->node;
-    if (!n->pubsub.events || !n->pubsub.has_subscribers) return false;
+    if (!n->pubsub.events) return false;
     if (cmd->kind == CMD_IS_EXEC) return (multi_flags(c) & (CMD_WRITE | CMD_PUBLISH)) == CMD_WRITE;
-    return multi_count(c) < 0 && cmd->flags & CMD_WRITE && !publish_order_applies(n, cmd, a);
+    return multi_count(c) < 0 && cmd->flags & CMD_WRITE && !publish_order_applies(cmd, a);
 }
 
 /* Returns true for a queued command that maxmemory rejects. A migration is exempt from the limit.

@@ -50,7 +50,7 @@ bool pipeline_order_promotes(const struct client *c, const struct command *cmd,
     const struct node *n = c->node;
     uint32_t traits = route_has_undeclared_keys(cmd, a) ? ORDER_UNDECLARED : 0;
     if (order_changes_sender(&c->order, group) && cmd->flags & CMD_WRITE &&
-        (publish_order_may_notify(n, cmd) || publish_order_applies(n, cmd, a)))
+        (publish_order_may_notify(n, cmd) || publish_order_applies(cmd, a)))
         traits |= ORDER_NOTIFIES;
     return order_prefers_batch(&c->order, traits, group, next_command_differs(c, group)) &&
            may_leave_leader(cmd) && txn_may_batch(cmd, a) && !n->config.no_txn_batching &&

@@ -328,10 +328,10 @@ static inline void client_pause_relays(struct client *c)
 }
 
 /* ---- publish_order.c ---- */
-/* Returns true if the command may publish a message that someone receives. */
-bool publish_order_applies(const struct node *n, const struct command *cmd,
-                           const struct cmd_args *a);
-/* Returns true if the command may cause a keyspace event that someone receives. */
+/* Returns true if the command may publish a message. Subscribers do not matter, because this node
+ * may not know them yet. */
+bool publish_order_applies(const struct command *cmd, const struct cmd_args *a);
+/* Returns true if the command may cause a keyspace event. */
 bool publish_order_may_notify(const struct node *n, const struct command *cmd);
 /* Call before the client's command starts in `group`, which may also be an ORDER_SENDER constant,
  * and before it is added to the reply queue. */

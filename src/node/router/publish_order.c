@@ -26,12 +26,10 @@ static void note_publisher(void *ctx, const struct command *cmd, const struct cm
         *may = (i == 1 || a->v[i].size <= strlen("spublish")) && mentions_publish(a->v[i]);
 }
 
-bool publish_order_applies(const struct node *n, const struct command *cmd,
-                           const struct cmd_args *a)
+bool publish_order_applies(const struct command *cmd, const struct cmd_args *a)
 {
     struct cmd_args inner;
     bool may = false;
-    if (!n->pubsub.has_subscribers && !(cmd->flags & CMD_PUBLISH)) return false;
     cmd = idempotency_unwrap(cmd, a, &inner);
     if (cmd->kind == CMD_IS_BATCH)
         multi_commands(&inner, note_publisher, &may);
@@ -42,11 +40,10 @@ bool publish_order_applies(const struct node *n, const struct command *cmd,
 
 bool publish_order_may_notify(const struct node *n, const struct command *cmd)
 {
-    return n->pubsub.events && n->pubsub.has_subscribers && cmd->flags & CMD_WRITE;
+    return n->pubsub.events && cmd->flags & CMD_WRITE;
 }
 
-/* A transaction has skipped rule A5, so its keyspace events count like messages. A connection that
- * has used up the epochs of a stamp continues under a new id. */
+/* A transaction has skipped rule A5, so its keyspace events count like messages. */
 void publish_order_enter(struct client *c, const struct command *cmd, const struct cmd_args *a,
                          uint32_t group)
 {
@@ -55,11 +52,10 @@ void publish_order_enter(struct client *c, const struct command *cmd, const stru
     bool is_txn = group == ORDER_SENDER_COORDINATOR;
     bool notifies =
         is_txn && order_changes_sender(&c->order, group) && publish_order_may_notify(n, cmd);
-    if (!notifies && !publish_order_applies(n, cmd, a)) return;
+    if (!notifies && !publish_order_applies(cmd, a)) return;
     order_publish(&c->order, cmd->flags & CMD_WRITE || is_txn ? group : ORDER_SENDER_CLIENT_NODE);
-    uint64_t epoch = c->order.publishing.epoch;
-    p->id = hash_mix(n->identity.history.id[0] ^ hash_mix(c->id)) + epoch / UINT32_MAX;
-    p->epoch = (uint32_t)(epoch % UINT32_MAX) + 1;
+    p->id = hash_mix(n->identity.history.id[0] ^ hash_mix(c->id));
+    p->epoch = c->order.publishing.epoch;
 }
 
 static void publish_for(struct request *r, struct message_receipt *receipt)
