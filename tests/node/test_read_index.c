@@ -860,10 +860,16 @@ static void relay_init(struct rig *r)
     client_check(r->writer, "SYNOD SET moves-max 0\r\nSET k 1", OK OK);
     cluster_join(&r->c, 3, 0);
     cluster_run(&r->c, 3000);
-    for (int i = 0; i < 3; i++) client_check(client_open(&r->c, 3), "GET k", BULK(1));
+    for (int i = 0; i < 3; i++) {
+        client_check(r->reader = client_open(&r->c, 3), "GET k", BULK(1));
+        client_check(r->reader, "GET k", BULK(1));
+    }
     assert_int_equal(served(r), 0); /* without load, the shorter route is better */
     read_many(client_open(&r->c, 3), BULK(1));
-    for (int i = 0; i < 3 && !served(r); i++) read_many(r->reader = client_open(&r->c, 3), BULK(1));
+    for (int i = 0; i < 3 && !served(r); i++) {
+        client_check(r->reader = client_open(&r->c, 3), "GET k", BULK(1));
+        read_many(r->reader, BULK(1));
+    }
     assert_int_equal(served(r), 16);
 }
 

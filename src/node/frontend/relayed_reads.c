@@ -70,6 +70,7 @@ uint16_t relayed_reads_choose(struct client *c, const struct command *cmd, const
     if (!relieves_leader(g) || MUTANT(reads_are_not_relayed)) return 0;
     if (!read_index_covers(cmd)) return client_pause_relays(c), 0;
     if (c->commands < c->read_index.relays_from || !follower_reads_are_enabled(c)) return 0;
+    if (!c->requests.reply_expected) return 0; /* only a leader can request more reply credit */
     /* R6: an unanswered command may have an unknown outcome. */
     if (order_has_requests(&c->order) && !order_has_route(&c->order)) return 0;
     uint16_t to = follower_for(c, g);
