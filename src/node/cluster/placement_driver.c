@@ -20,9 +20,8 @@
 #define PLAN_IDLE         (2000 * MS)
 #define PLAN_TIME_DIVISOR 50          /* planning uses at most 1/50 of the event loop's time */
 #define DOWN_AFTER        (3000 * MS) /* a node that is unreachable for this long becomes DOWN */
-#define RELIEVE_INTERVALS                                                                          \
-    5 /* of load reports; a node that is full for this long loses a replica                        \
-       */
+/* A node that is full for this many intervals of load reports loses a replica. */
+#define RELIEVE_INTERVALS 5
 /* The cluster runs moves-max moves for each this many hosts, and always twice moves-max. */
 #define HOSTS_PER_MOVE    8
 #define NODES_PER_COMMAND 16 /* a round sends one more command for each this many nodes */

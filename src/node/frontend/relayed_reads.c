@@ -52,16 +52,17 @@ static bool relieves_leader(const struct group *g)
     return n->now < state_of(n)->loaded_until;
 }
 
+/* The leader gets no share, because it has the writes, the rounds and the returned reads. */
 static uint16_t follower_for(const struct client *c, const struct group *g)
 {
     struct node *n = c->node;
     const struct paxos_config *config = &g->row.config;
-    if (!config->count) return 0;
-    const struct paxos_member *m = &config->member[c->id % config->count];
     uint16_t leader = group_leader_node(g);
-    bool is_fit = leader && m->role == PAXOS_VOTER && m->node != leader &&
-                  m->node != n->identity.node && node_is_reachable(n, m->node) &&
-                  peer_accepts_leadership(n, m->node);
+    if (config->count < 2 || !leader) return 0;
+    const struct paxos_member *m = &config->member[c->id % (config->count - 1u)];
+    if (m->node == leader) m = &config->member[config->count - 1];
+    bool is_fit = m->role == PAXOS_VOTER && m->node != n->identity.node &&
+                  node_is_reachable(n, m->node) && peer_accepts_leadership(n, m->node);
     return is_fit && !node_allowance(n, m->node) && !node_allowance(n, leader) ? m->node : 0;
 }
 

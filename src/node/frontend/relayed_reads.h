@@ -1,6 +1,6 @@
 /* Relayed reads (docs/internals/read-index.md). A node without a replica would forward all its
  * reads to the leader, so new nodes would add to the load of a cluster's only group. Under load,
- * such a node spreads its connections' reads over the replicas. A follower serves them by a read
+ * such a node spreads its connections' reads over the followers. A follower serves them by a read
  * index, or returns them, and they then go to the leader.
  *
  * Threading: event loop only. */

@@ -14,4 +14,8 @@ struct caller {
     bool no_touch;         /* CLIENT NO-TOUCH */
 };
 
+/* Stands for the connection (wire_command.client) in a read that is sent to a follower; see
+ * frontend/relayed_reads.h. */
+#define WIRE_CLIENT_RELAYED (1ull << 62)
+
 #endif

@@ -212,8 +212,6 @@ struct wire_command {
      * the client's replies. See also WIRE_CREDIT_ABANDON. */
     struct cmd_args args;
 };
-/* The `client` of a read that is sent to a follower (frontend/relayed_reads.h). */
-#define WIRE_CLIENT_RELAYED (1ull << 62)
 
 /* As the credit of a flow control message: the client has timed out, so the leader returns all its
  * waiting commands for the group with WIRE_NOT_DONE. */
