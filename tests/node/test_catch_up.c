@@ -161,8 +161,9 @@ TEST(a_catch_up_waits_for_flushes_and_receives_each_entry_once)
     }
     assert_true(has_caught_up(&f, f.late));
     assert_in_range(peak, LIMIT, 8 * LIMIT);
-    assert_in_range(node_at(&f, f.leader)->stats.catch_up_log_bytes, 900 * VALUE_BYTES,
-                    1100 * VALUE_BYTES);
+    uint64_t sent = node_at(&f, f.leader)->stats.catch_up_log_bytes +
+                    node_at(&f, f.other)->stats.catch_up_log_bytes;
+    assert_in_range(sent, 900 * VALUE_BYTES, 1100 * VALUE_BYTES);
     cluster_deinit(&f.c);
 }
 

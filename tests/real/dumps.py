@@ -150,7 +150,8 @@ def import_leaves_a_key_unchanged_that_appears_after_its_check(env):
 def import_waits_for_room_for_its_tokens_and_the_reports_show_why(env):
     c = env.cluster(nodes=1, groups=2).up()
     c.execute("CONFIG", "SET", "token-max-bytes", 2000)
-    path = write_dump(f"{env.dir}/lists.rdb", *((f"list:{i}", "list", [b"a", b"b"]) for i in range(100)))
+    keys = 20000  # many more than the requests in flight, which may exceed the limit
+    path = write_dump(f"{env.dir}/lists.rdb", *((f"list:{i}", "list", [b"a", b"b"]) for i in range(keys)))
     command = command_line(c, "import", path)
     process = subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True)
     env.cleanup(process.kill)
@@ -158,8 +159,9 @@ def import_waits_for_room_for_its_tokens_and_the_reports_show_why(env):
     for report, text in ("status", "idempotency tokens: "), ("doctor", "% of token-max-bytes"):
         expect(text in run([c.synod, report, *command[-2:]]).stdout, report)
     c.execute("CONFIG", "SET", "token-max-bytes", 0)
-    expect("imported 100 keys" in process.communicate(timeout=60)[0])
-    expect(all(c.execute("LLEN", f"list:{i}") == 2 for i in range(100)))
+    expect(f"imported {keys} keys" in process.communicate(timeout=60)[0])
+    with c.any().conn() as conn:
+        expect(conn.pipeline([["LLEN", f"list:{i}"] for i in range(keys)]) == [2] * keys)
 
 
 @scenario(limit=120, backends=("epoll",))
