@@ -119,8 +119,9 @@ $(BUILD)/spark: | $(BUILD)/build.ninja
 	micromamba create -y -q -p $(SPARK) -c conda-forge \
 	    python=3.12 pyspark=4.1.2 openjdk=21 redis-py=7.4.0 dask-core pip setuptools
 
-test-upgrade: program ## Test a rolling upgrade, from the program BEFORE if it is set
-	/usr/bin/python3 tests/real/upgrade.py $(SYNOD) --long $(if $(BEFORE),--before $(BEFORE))
+test-upgrade: program ## Test a rolling upgrade from the baseline commit, or from the program BEFORE
+	before=$(or $(BEFORE),$$(tools/baseline $(BUILD)/baseline)) && \
+	    /usr/bin/python3 tests/real/upgrade.py $(SYNOD) --long --before "$$before"
 
 test-deb: deb ## Install the Debian package in three containers and test it (needs root)
 	@tools/deps --deb-test

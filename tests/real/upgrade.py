@@ -9,7 +9,8 @@ The archives named unsupported-N are data directories of older versions.
 
 A loaded cluster is also upgraded node by node, rolled back, and upgraded permanently. The features
 must work throughout, and afterwards on the old data. Without --before, SYNOD with
---hold-cluster-version takes the place of the previous release.
+--hold-cluster-version takes the place of the previous release. `make test SUITE=upgrade` passes the
+program that tools/baseline builds.
 """
 import os
 import re
@@ -67,6 +68,10 @@ def read(node, *tags, samples=SAMPLES):
 
 def is_upgraded(node):
     return node.do("SYNOD", "VERSION-GATE") == b"OK"
+
+
+def version(node, field=b"cluster_version"):
+    return int(re.search(field + rb":(\d+)", node.do("INFO", "server"))[1])
 
 
 def do(node, *args):
@@ -200,13 +205,13 @@ def the_data_files_and_wal_of_the_previous_version_are_readable(env):
 
 @scenario(backends=("epoll",))
 def data_of_an_unsupported_version_is_refused_with_a_remedy(env):
-    for version in (0, 6, 7, 10, 12, 14, 16):
+    for number in (0, 6, 7, 10, 12, 14, 16):
         n = env.cluster(nodes=1, groups=2, log_mib=8).nodes[0]
-        with tarfile.open(os.path.join(BEFORE, f"unsupported-{version}.tar.xz")) as data:
+        with tarfile.open(os.path.join(BEFORE, f"unsupported-{number}.tar.xz")) as data:
             data.extractall(n.dir)
         for options in ([], ["--hold-cluster-version"]):
             done = run([*n.command(), *options], timeout=60)
-            expect(done.returncode == 1 and "`synod export`" in done.stderr and "`synod import`" in done.stderr, version, done.stderr)
+            expect(done.returncode == 1 and "`synod export`" in done.stderr and "`synod import`" in done.stderr, number, done.stderr)
 
 
 @scenario(limit=300, backends=("epoll",), heavy=True, real_timers=True)
@@ -214,7 +219,7 @@ def a_loaded_cluster_is_upgraded_rolled_back_and_upgraded_permanently(env):
     c = older(env)
     c.security_args = ["--secret-file", c.secret_file()]
     c.up()
-    tags = []
+    tags, first_version = [], version(c.any(), b"cluster_version_max")
     for n in c.nodes:
         n.extra = []
 
@@ -231,7 +236,7 @@ def a_loaded_cluster_is_upgraded_rolled_back_and_upgraded_permanently(env):
         for c.synod, args in ((env.synod, ["--hold-cluster-version"]), previous_release(env), (env.synod, [])):
             for n in c.nodes:
                 load.wait_progress(1000)
-                expect(not any(is_upgraded(other) for other in c.nodes), "the cluster version rose too early")
+                expect(all(version(other) == first_version for other in c.nodes), "the cluster version rose too early")
                 restart(n, *args)
                 c.wait_ready()
                 until(30, "the node leads a group again", lambda n=n: has_its_share(n) and c.leaders_stable())
@@ -241,7 +246,8 @@ def a_loaded_cluster_is_upgraded_rolled_back_and_upgraded_permanently(env):
                 expect(do(n, "CONFIG", "GET", "notify-keyspace-events")[1] == b"xE")
                 for other in c.nodes:
                     read(other, *tags)
-        until(10, "the cluster version rises", lambda: all(is_upgraded(n) for n in c.nodes))
+        last_version = version(n, b"cluster_version_max")
+        until(10, "the cluster version rises", lambda: all(version(n) == last_version and is_upgraded(n) for n in c.nodes))
     load.check(c.any())
     expect_messages_between_all_nodes(c, "upgraded")
     expect_follow_mode_works(c)
@@ -251,7 +257,7 @@ def a_loaded_cluster_is_upgraded_rolled_back_and_upgraded_permanently(env):
     print(f"# {load.count()} writes acknowledged; other replies: {load.replies}")
     c.synod, options = previous_release(env)
     restart(n, *options)
-    if env.options.before:
+    if env.options.before and last_version > first_version:
         until(15, "the older version logs why it is rejected", lambda: "needs a higher cluster version" in n.log_text())
     n.kill()
     c.synod = env.synod
