@@ -5,6 +5,7 @@ MULTI_KEY ?=
 
 bench-default: all ## Run the benchmarks, with comparisons to Redis, Valkey, Kvrocks and etcd (needs micromamba)
 	tools/deps --test
+	bench/applications --synod $(SYNOD)
 	bench/peers --synod $(SYNOD)
 	bench/scale --synod $(SYNOD) $(if $(BEFORE),--before $(BEFORE))
 	bench/run --synod $(SYNOD)
