@@ -7,6 +7,7 @@ Usage: failover.py SYNOD [--node-modules DIR] [--long]
 
 --long kills 50 leaders and freezes 50, in each of the two layouts.
 """
+import concurrent.futures
 import json
 import os
 import pathlib
@@ -15,6 +16,8 @@ import signal
 import subprocess
 import sys
 import time
+
+import redis
 
 sys.dont_write_bytecode = True  # keep __pycache__ out of the source tree
 from harness import die_with_parent, expect, main, run, scenario, until
@@ -128,6 +131,80 @@ def stock_clients_count_through_failovers_of_16_groups_on_five_nodes(env):
     """The clients' nodes have no replica of some groups, and must query other nodes for receipts."""
     c = env.cluster(nodes=5, groups=16, replicas=3).up()
     count_through_failovers(env, c, c.nodes[:2], KILL_AND_FREEZE * env.scale(3, 50) + [signal.SIGTERM])
+
+
+class Pipelines:
+    """Like Applications, with redis-py's pipelines. One writer raises counters in a fixed order, with
+    every kind of command that shares a commit. Readers check that order and the age of the values.
+    """
+    KEYS = [f"counter{i}" for i in range(40)]
+
+    def __init__(self, env, node):
+        self.client, *self.readers = (redis.Redis(node.host, node.port, socket_timeout=120) for _ in range(3))
+        self.client.mset(dict.fromkeys(self.KEYS, 0))
+        self.rounds, self.is_running, self.workers = 0, False, []
+        self.pool = concurrent.futures.ThreadPoolExecutor(4)
+        env.cleanup(lambda: setattr(self, "is_running", False))
+
+    def write(self):
+        number, pipeline = self.rounds + 1, self.client.pipeline(transaction=False)
+        popped = self.pool.submit(self.client.brpop, "jobs")
+        for i, key in enumerate(self.KEYS):
+            pipeline.execute_command(*[["INCR"], ["IDEMPOTENT", f"{key}:{number}", "INCR"],
+                                       ["EVAL", "return redis.call('incr', ARGV[1])", 0]][i % 3], key)
+            pipeline.lpush("jobs", number) if i == 20 else pipeline.publish("news", key)
+        replies = pipeline.execute()[::2]
+        expect(replies == [number] * len(self.KEYS), number, replies)
+        expect(int(popped.result()[1]) == number)
+        self.rounds = number
+        time.sleep(0.02)  # followers serve only keys that are not being written
+
+    def read(self, client):
+        acknowledged, pipeline = self.rounds, client.pipeline(transaction=False)
+        for key in reversed(self.KEYS):
+            pipeline.get(key)
+        for replies in pipeline.execute(), client.mget(self.KEYS[::-1]):
+            values = [acknowledged, *map(int, replies)]
+            expect(values == sorted(values), "a read is stale or out of order:", values)
+        expect(values[-1] - values[1] <= 1, "an MGET is not atomic:", values)
+
+    def repeat(self, call, *args):
+        while self.is_running:
+            call(*args)
+
+    def run(self):
+        if not self.is_running:
+            self.is_running = True
+            self.workers = [self.pool.submit(self.repeat, *call) for call in [[self.write], *([self.read, r] for r in self.readers)]]
+        goal = self.rounds + 10
+        until(120, "the writer makes progress", lambda: self.rounds >= goal or any(w.done() for w in self.workers))
+
+    def rest(self):
+        self.is_running = False
+        for worker in self.workers:
+            worker.result()
+
+
+def check_pipelines_through_failovers(env, c, node, victims):
+    apps = Pipelines(env, node)
+    for number in KILL_AND_FREEZE * env.scale(2, 15):
+        fail_leader(env, apps, env.rng.choice(victims), number)
+    served = sum(int(re.search(rb"\nread_index_reads:(\d+)", n.do("INFO", "everything"))[1]) for n in c.nodes)
+    print(f"# {apps.rounds} pipelines of writes, {served} reads by a read index", flush=True)
+    expect(served)
+
+
+@scenario(limit=270, backends=("epoll",), slow=True, real_timers=True)
+def pipelines_over_16_groups_keep_their_order_through_failovers(env):
+    c = env.cluster(groups=16).up()
+    check_pipelines_through_failovers(env, c, c.nodes[0], c.nodes[1:])
+
+
+@scenario(limit=270, backends=("epoll",), slow=True, real_timers=True)
+def pipelines_at_a_node_without_a_replica_keep_their_order_through_failovers(env):
+    c = env.cluster(groups="auto", spares=1).up()
+    node = c.joined(c.newcomer().start())
+    check_pipelines_through_failovers(env, c, node, c.nodes[1:3])
 
 
 @scenario(backends=("epoll",), slow=True)
