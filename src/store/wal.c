@@ -262,6 +262,7 @@ static void write_done(void *ctx, int error)
                  "): %s; check the disk, then restart the node",
                  b->segment->name, b->offset, strerror(-error));
         l->options.fatal(l->options.ctx, why);
+        return wal_callback_end(l); /* a simulated process ends only after this callback */
     }
     uint64_t now = io_now(l->io), took = now - b->started;
     l->last_completion = now;
