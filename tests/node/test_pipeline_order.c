@@ -190,6 +190,28 @@ TEST(messages_keep_their_order_for_a_client_that_subscribes_while_they_wait)
     cluster_deinit(&c);
 }
 
+/* Regression test (simulator, replace seed 26309144). */
+TEST(a_publish_of_a_killed_connection_does_not_overtake_an_earlier_script)
+{
+    for (uint32_t node = 0; node < 3; node++) {
+        struct cluster c;
+        struct client *subscriber = begin(&c, 1, true), *k = client_open(&c, node);
+        client_sendf(subscriber, "PSUBSCRIBE *");
+        assert_true(next_is_like(subscriber, "*psubscribe*"));
+        set_disk_ms(&c, 100);
+        client_sendf(k, "SET a 1\r\nPUBLISH first x");
+        struct client *other = client_open(&c, node);
+        client_sendf(other,
+                     "EVAL \"redis.call('incr',KEYS[1]) redis.call('publish','second','x')\" "
+                     "1 b\r\nPUBLISH third x");
+        cluster_run(&c, 10);
+        client_check(client_open(&c, node), "CLIENT KILL TYPE normal", ":2\r\n");
+        assert_true(next_is_like(subscriber, "*first*"));
+        assert_true(next_is_like(subscriber, "*second*"));
+        cluster_deinit(&c);
+    }
+}
+
 TEST(a_pipeline_within_one_group_needs_no_transaction)
 {
     for (uint32_t groups = 1; groups <= 4; groups += 3) {

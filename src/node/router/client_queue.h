@@ -346,6 +346,9 @@ static inline const struct publisher *publish_order_place(const struct client *c
 /* Publishes the messages that travelled with the client's next replies. Returns true if all
  * messages that this node has published for the client are confirmed. */
 bool publish_order_may_reply(struct client *c);
+/* Publishes the messages of a closed connection's finished commands, up to the first unfinished
+ * command that may publish. */
+void publish_order_client_gone(struct client *c);
 
 /* ---- route.c ---- */
 /* Records whether this script accessed keys of several groups. If it did, its next run starts as a

@@ -93,3 +93,18 @@ bool publish_order_may_reply(struct client *c)
     if (r && r->messages.size) publish_finished(c);
     return c->node->hooks.replica->is_confirmed(c->node, receipt);
 }
+
+void publish_order_client_gone(struct client *c)
+{
+    for (uint32_t i = 0; i < c->replies.count; i++) {
+        const struct queued_reply *a = client_reply_at(c, i);
+        struct request *r = a->request;
+        bool may_publish_later =
+            r ? r->state != REQUEST_DONE && r->order.publisher.epoch
+              : a->barrier.message_ticket && barrier_state(c->node, &a->barrier) != BARRIER_READY;
+        if (may_publish_later) return;
+        if (c->order.strict && order_stops_at(&c->order, c->replies.seq + i)) return;
+        if (r && r->state == REQUEST_DONE && r->messages.size)
+            publish_for(r, &c->replies.publishing.receipt);
+    }
+}

@@ -168,10 +168,11 @@ void request_set_messages(struct request *r, struct bytes messages)
     if (r->client) client_charge_bytes(r->client, r, messages.size);
 }
 
-/* A request still has its messages if its requester has disconnected, or is not a client. */
+/* A request still has its messages if its requester has disconnected, or is not a client. Those
+ * with a place in a connection's order could now overtake others, and belong to no write. */
 static void publish(struct request *r)
 {
-    if (r->state == REQUEST_DONE)
+    if (r->state == REQUEST_DONE && (!r->order.publisher.epoch || MUTANT(reset_reorders_messages)))
         buf_append_bytes(&r->node->pubsub.messages, buf_bytes(&r->messages));
     slice_spend(r->node, 0, r->messages.size);
     buf_deinit(&r->messages);
@@ -1374,9 +1375,7 @@ void request_on_reply(struct peer *p, const struct wire_reply *w)
 {
     struct node *n = p->node;
     struct request *r = map_get(&n->router.by_id, w->id);
-    /* it ran although it was given up here; still publish its messages */
     if (!r || r->state != REQUEST_FORWARDED) {
-        buf_append_bytes(&n->pubsub.messages, w->messages);
         if (w->status == WIRE_NEEDS_CREDIT) credit_refuse(p, w->id);
         return;
     }
@@ -1532,7 +1531,7 @@ void request_check_deadlines(struct timer *timer)
 void request_client_gone(struct node *n, struct client *c)
 {
     uint32_t told_group = UINT32_MAX;
-    (void)n;
+    if (!n->lifecycle.dead) publish_order_client_gone(c);
     for (uint32_t i = 0; i < c->replies.count; i++) {
         struct request *r = client_reply_at(c, i)->request;
         if (!r) continue;
