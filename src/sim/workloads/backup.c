@@ -46,6 +46,7 @@ struct backup_workload {
     int64_t lost_until_ms;
     uint64_t disk_losses, gaps; /* the numbers at the last look */
     uint64_t point_interval_ms;
+    bool is_relaxed; /* relax_settings has succeeded */
     uint64_t inspect_at;
     int64_t required_ms; /* the restore point that W4 requires */
     uint32_t damages_left;
@@ -72,19 +73,25 @@ static struct increment *increments_of(const struct counter_pair *p, size_t *cou
 /* ---- clients ---- */
 
 /* A follower learns that a mark is chosen from the next mark or heartbeat. With a short interval it
- * is therefore always an entry behind, but the final checks need all replicas at one position. */
-static bool lengthen_interval(struct backup_workload *b, struct sim_client *c)
+ * is therefore always an entry behind, but the final checks need all replicas at one position.
+ * Each mark also takes a block of the WAL, so 32 idle groups can exceed a small log limit within
+ * the longer interval. */
+static bool relax_settings(struct backup_workload *b, struct sim_client *c)
 {
     char value[24];
-    if (c->id != 0 || b->point_interval_ms >= QUIET_INTERVAL_MS) return false;
+    bool is_needed =
+        b->point_interval_ms < QUIET_INTERVAL_MS || (b->small_log_limit && !b->pool.s->standby);
+    if (c->id != 0 || b->is_relaxed || !is_needed) return false;
     snprintf(value, sizeof value, "%d", QUIET_INTERVAL_MS);
     b->pair[c->id].sent = SENT_CONFIG;
     sim_client_begin(c, "CONFIG SET");
-    sim_client_put_head(c, 4);
+    sim_client_put_head(c, 6);
     sim_client_put_arg(c, "CONFIG");
     sim_client_put_arg(c, "SET");
     sim_client_put_arg(c, "backup-point-interval-ms");
     sim_client_put_arg(c, value);
+    sim_client_put_arg(c, "backup-log-limit");
+    sim_client_put_arg(c, "4gb");
     sim_client_put_end(c);
     return true;
 }
@@ -93,7 +100,7 @@ static bool next_request(void *ctx, struct sim_client *c)
 {
     struct backup_workload *b = ctx;
     struct counter_pair *p = &b->pair[c->id];
-    if (b->quiet) return lengthen_interval(b, c);
+    if (b->quiet) return relax_settings(b, c);
     p->sent = draw(b, 0, 100) == 0 && !b->only_needed_fulls ? SENT_CREATE : SENT_INCREMENT;
     if (p->sent == SENT_CREATE) {
         sim_client_begin(c, "a request for a full backup");
@@ -117,7 +124,7 @@ static void on_result(void *ctx, struct sim_client *c, enum request_outcome how,
     struct bytes item[2];
     size_t count;
     if (how != SEEN_DONE) return;
-    if (b->pair[c->id].sent == SENT_CONFIG) b->point_interval_ms = QUIET_INTERVAL_MS;
+    if (b->pair[c->id].sent == SENT_CONFIG) b->is_relaxed = true;
     if (b->pair[c->id].sent != SENT_INCREMENT) return;
     if (!reply_items(raw, item, 2)) return sim_client_fail_protocol(c, raw);
     struct increment *all = increments_of(&b->pair[c->id], &count);
