@@ -38,7 +38,8 @@ void sim_client_put_arg(struct sim_client *c, const char *arg)
     static const char *const stepwise[] = {"SCAN",    "KEYS",     "DBSIZE",   "RANDOMKEY",
                                            "FLUSHDB", "FLUSHALL", "DELMATCH", NULL};
     struct sim_request *r = &c->request[c->requests - 1];
-    r->has_script |= bytes_starts_with(bytes_str(arg), "EVAL") || strcmp(arg, "FCALL_RO") == 0;
+    r->has_script |=
+        bytes_starts_with(bytes_str(arg), "EVAL") || bytes_starts_with(bytes_str(arg), "FCALL");
     r->takes_snapshot |= strcmp(arg, "SNAPSHOT") == 0;
     r->may_block |= is_one_of(arg, blocking);
     r->has_steps |= is_one_of(arg, stepwise);
