@@ -1045,6 +1045,26 @@ TEST(over_its_memory_budget_a_node_rejects_local_and_forwarded_commands)
     cluster_deinit(&c);
 }
 
+TEST(a_large_forwarded_reply_does_not_wait_for_memory)
+{
+    struct cluster c;
+    SCOPED_BUF reply = {0};
+    cluster_init(&c, 3, 1, 0);
+    uint32_t full = cluster_other(&c, 0);
+    start_with_budget(&c, full);
+    struct client *k = client_open(&c, full);
+    client_check(k, "SETRANGE large 499999 x", ":500000\r\n");
+    world_pause(c.w, cluster_leader(&c, 0), 50 * MILLISECOND);
+    client_sendf(k, "GETDEL large\r\nINCR a");
+    cluster_run(&c, 10);
+    process_bytes = 1u << 30;
+    for (int i = 0; i < 2; i++) assert_true(starts(client_reply(k, &reply), "-OOM"));
+    process_bytes = 0;
+    cluster_run(&c, 20);
+    client_check(k, "STRLEN large\r\nINCR a", ":500000\r\n:1\r\n");
+    cluster_deinit(&c);
+}
+
 TEST(over_the_memory_budget_unread_error_replies_are_bounded)
 {
     enum { COUNT = 20000 };

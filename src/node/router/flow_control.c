@@ -60,11 +60,24 @@ static bool may_grant(const struct request *r)
            (client_is_next_reply(root->client, root) && !client_is_throttled(root->client));
 }
 
+/* The commands behind `r` may hold the very memory that it lacks, so it must not wait. The leader
+ * returns all that it keeps for the client. They cannot be resent, because later ones may run. */
+static void reject_for_memory(struct request *r)
+{
+    r->client->requests.rejected_end = r->client->order.end;
+    credit_abandon(r);
+    credit_release(r);
+}
+
 void credit_grant_waiting(struct node *n)
 {
     LIST_FOR_EACH_SAFE (struct request, r, &n->router.credit_waiters, credit.link) {
         if (!may_grant(r)) continue;
-        if (!budget_has(n, n->router.credit_bytes)) return;
+        if (!budget_has(n, n->router.credit_bytes)) {
+            if (n->router.credit_bytes || MUTANT(reply_awaits_memory_forever)) return;
+            if (r->client) reject_for_memory(r);
+            continue;
+        }
         list_remove(&r->credit.link);
         r->credit.granted = r->credit.needed;
         node_peer(n, r->forward.to)->credit_bytes += r->credit.granted;

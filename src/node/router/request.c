@@ -1390,6 +1390,10 @@ void request_on_reply(struct peer *p, const struct wire_reply *w)
         request_done(r);
     } else if (w->status == WIRE_CROSS_GROUP) {
         request_become_cross_group(r);
+    } else if (w->status == WIRE_NOT_DONE && r->client &&
+               r->seq < r->client->requests.rejected_end) {
+        n->stats.refused_memory++;
+        request_error(r, FAILURE_MEMORY_BUDGET);
     } else {
         on_returned(r, w);
     }
