@@ -224,6 +224,32 @@ TEST(new_nodes_end_an_outage_of_full_disks_even_if_a_split_is_waiting)
     }
 }
 
+/* Regression test (simulator, seed 26309548). The others learn of it only afterwards. */
+TEST(a_node_that_was_full_for_a_moment_still_receives_replicas)
+{
+    struct cluster c;
+    struct node_group_view view;
+    cluster_init(&c, 3, 8, 3);
+    load(&c);
+    struct client *k = client_open(&c, 0);
+    client_check(k, "SYNOD SET moves-max 0", OK);
+    cluster_join(&c, 3, 0);
+    cluster_run(&c, 5000);
+    cluster_isolate(&c, 3, true);
+    set_full(&c, 8);
+    world_disk(c.w, 3)->taken = 0;
+    engine_mem_set_full(c.member[3].disk, false);
+    cluster_run(&c, 1200);
+    cluster_isolate(&c, 3, false);
+    cluster_run(&c, 15000);
+    client_check(k, "SYNOD SET moves-max 2", OK);
+    cluster_run(&c, 30000);
+    int replicas = 0;
+    for (uint32_t g = 0; g < 8; g++) replicas += node_group(c.member[3].node, g, &view);
+    assert_in_range(replicas, 4, 7);
+    cluster_deinit(&c);
+}
+
 /* The first node's disk has a little free space again, but no flush and no snapshot fits there. */
 TEST(a_member_that_cannot_catch_up_does_not_count_towards_a_majority_with_space)
 {

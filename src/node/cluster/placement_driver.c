@@ -38,6 +38,7 @@ struct placement_driver {
     struct full_disk {
         uint64_t since;         /* or since its last replica began to leave; 0 while it has space */
         uint64_t room_bytes;    /* the least load_report_room while it was last full */
+        bool is_measured;       /* otherwise room_bytes is 0 */
     } full[NODE_POSITIONS + 1]; /* by position */
     uint64_t remove_at;         /* the earliest time for the next removal of a replaced node */
     uint32_t next_group;        /* see placement_limits.first_group */
@@ -611,9 +612,12 @@ static void watch_disks(struct placement_driver *d)
             f->since = 0;
             continue;
         }
+        if (!f->since) *f = (struct full_disk){.since = n->now};
+        /* A node still counts as full for a while after its space has returned. */
+        if (disk_space_of_node(n, id) == WAL_SPACE_OK && !MUTANT(full_node_never_refills)) continue;
         uint64_t room = load_report_room(n, id);
-        if (!f->since) *f = (struct full_disk){n->now, room};
-        if (room < f->room_bytes) f->room_bytes = room;
+        if (!f->is_measured || room < f->room_bytes) f->room_bytes = room;
+        f->is_measured = true;
     }
 }
 
@@ -680,6 +684,7 @@ static void relieve_full_node(struct placement_driver *d, struct plan *p)
     for (const struct placement_node *from = p->node; from < p->node + p->in.node_count; from++) {
         struct full_disk *f = &d->full[node_position(from->id)];
         if (!f->since || n->now - f->since < RELIEVE_INTERVALS * load_report_interval(n)) continue;
+        if (disk_space_of_node(n, from->id) == WAL_SPACE_OK) continue;
         struct placement_move m = relief_for(p, from);
         if (!m.add) continue;
         node_log(n, LOG_LEVEL_WARN,

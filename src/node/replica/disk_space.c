@@ -39,7 +39,7 @@ void disk_space_update(struct node *n)
 
 /* ---- the state of a group ---- */
 
-static enum wal_space_state space_of_node(const struct node *n, uint16_t id)
+enum wal_space_state disk_space_of_node(const struct node *n, uint16_t id)
 {
     if (id == n->identity.node) return n->wal_status.space;
     const struct peer *p = node_peer(n, id);
@@ -92,7 +92,7 @@ static bool majority_space(const struct group *g, uint16_t omitted, enum wal_spa
     for (int i = 0; i < g->config.count; i++) {
         uint16_t node = g->config.member[i].node;
         enum wal_space_state space =
-            is_behind(g, &g->config.member[i]) ? WAL_SPACE_NONE : space_of_node(g->node, node);
+            is_behind(g, &g->config.member[i]) ? WAL_SPACE_NONE : disk_space_of_node(g->node, node);
         bool counts = node != omitted && group_member_is_reachable(g, node);
         merit[i] = counts ? WAL_SPACE_NONE + 1 - space : 0;
     }
@@ -120,7 +120,7 @@ static bool has_full_member(const struct group *g)
 {
     for (int i = 0; i < g->config.count; i++) {
         uint16_t node = g->config.member[i].node;
-        if (space_of_node(g->node, node) != WAL_SPACE_OK && group_member_is_reachable(g, node))
+        if (disk_space_of_node(g->node, node) != WAL_SPACE_OK && group_member_is_reachable(g, node))
             return true;
     }
     return false;
@@ -130,7 +130,7 @@ enum wal_space_state disk_space_of_members(const struct group *g)
 {
     if (!has_full_member(g)) return WAL_SPACE_OK;
     uint16_t leader_node = g->leading ? g->node->identity.node : group_leader_node(g);
-    enum wal_space_state leader = space_of_node(g->node, leader_node), majority;
+    enum wal_space_state leader = disk_space_of_node(g->node, leader_node), majority;
     if (MUTANT(leader_ignores_full_majority) || !majority_space(g, 0, &majority)) return leader;
     if (majority == WAL_SPACE_RESERVE && has_scarce_member(g)) majority = WAL_SPACE_SCARCE;
     return majority > leader ? majority : leader;
@@ -139,7 +139,7 @@ enum wal_space_state disk_space_of_members(const struct group *g)
 bool disk_space_allows_split(struct node *n, const struct paxos_config *c)
 {
     for (const struct paxos_member *m = c->member; m < c->member + c->count; m++)
-        if (space_of_node(n, m->node) > WAL_SPACE_LOW && node_is_reachable(n, m->node))
+        if (disk_space_of_node(n, m->node) > WAL_SPACE_LOW && node_is_reachable(n, m->node))
             return MUTANT(split_ignores_full_member);
     return true;
 }

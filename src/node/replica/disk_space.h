@@ -28,6 +28,8 @@ void disk_space_peer_changed(struct node *n);
 /* Call in each tick of a group that has a local replica. */
 void disk_space_tick(struct group *g);
 
+/* Returns the state that the node has last reported, or WAL_SPACE_OK. */
+enum wal_space_state disk_space_of_node(const struct node *n, uint16_t id);
 /* Returns true if all reachable members have space for a flush, without which they cannot create
  * the new group of a split. */
 bool disk_space_allows_split(struct node *n, const struct paxos_config *c);
