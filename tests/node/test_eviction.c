@@ -304,6 +304,25 @@ TEST(a_locked_key_is_evicted_only_after_its_transaction)
     cluster_deinit(&c);
 }
 
+/* Regression test (simulator, general seed 26310147). */
+TEST(a_write_that_waits_for_eviction_does_not_block_the_transaction_that_holds_the_last_key)
+{
+    struct cluster c;
+    cluster_init(&c, 1, 1, 1);
+    struct client *k = client_in(&c, 0, 0), *txn = client_in(&c, 0, 0),
+                  *writer = client_in(&c, 0, 0);
+    fill(k, 'k', 0, 1, "");
+    client_check(txn, "BEGIN\r\nDEL k0000", OK ":1\r\n");
+    client_sendf(writer, "SET k0000 1");
+    cluster_run(&c, 600);
+    client_check(k, "CONFIG SET maxmemory 50 maxmemory-policy allkeys-lru", OK);
+    cluster_run(&c, 500);
+    client_check(txn, "ROLLBACK\r\nBEGIN\r\nSTRLEN k0000\r\nDEL k0000\r\nCOMMIT",
+                 OK OK ":68\r\n:1\r\n" OK);
+    client_expect(writer, OK);
+    cluster_deinit(&c);
+}
+
 TEST(an_eviction_reaches_subscribers_watchers_and_client_caches)
 {
     struct cluster c;

@@ -200,6 +200,26 @@ TEST(an_offloaded_write_that_loses_its_locks_is_restarted)
     cluster_deinit(&c);
 }
 
+/* Regression test (simulator, general seed 26310154). */
+TEST(an_offloaded_write_that_loses_its_locks_stays_older_than_later_transactions)
+{
+    struct cluster c;
+    cluster_init(&c, 1, 1, 1);
+    slow_disks(&c, 50);
+    struct client *k = client_open(&c, 0), *older = client_open(&c, 0),
+                  *younger = client_open(&c, 0);
+    client_check(older, "BEGIN", OK);
+    client_sendf(client_open(&c, 0), "SET pending 1"); /* the offloaded write waits for this one */
+    send_many(k, "a");
+    cluster_run(&c, 20);
+    client_sendf(younger, "BEGIN\r\nEXISTS b");
+    cluster_run(&c, 2);
+    client_check(older, "SADD a other\r\nROLLBACK", ":1\r\n" OK);
+    client_check(younger, "SADD a other\r\nSCARD a\r\nCOMMIT", OK ":0\r\n:1\r\n:12001\r\n" OK);
+    client_expect(k, ":12000\r\n");
+    cluster_deinit(&c);
+}
+
 TEST(an_offloaded_write_whose_leader_crashes_completes_or_leaves_no_rows)
 {
     struct cluster c;

@@ -159,7 +159,9 @@ struct lock_owner *txn_lock_local(struct group *g, uint64_t age, const struct co
 {
     SCOPED_BUF items = {0};
     if (is_paused(g, age, false)) return NULL;
-    if (*claim) age = (*claim)->request.start;
+    /* A command that has lost its locks waits with a new claim, but keeps its age. */
+    if (*claim && ((*claim)->request.start < age || MUTANT(wounded_command_loses_age)))
+        age = (*claim)->request.start;
     if (*claim && !(*claim)->request.acquires)
         lock_order_leave(claim); /* replaced by a claim that takes locks */
     struct txn_id id = *claim ? (*claim)->request.id : txn_new_id(g->node);

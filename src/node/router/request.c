@@ -734,7 +734,11 @@ static enum attempt wait_or_reject(struct request *r, struct group *g, enum obst
         leader_order_fence_set(r);
         request_fail(r, WIRE_MOVED);
         return ATTEMPT_FINISHED;
-    case OBSTACLE_LOG_FULL: return waits_for(r, g, WAIT_APPLY);
+    case OBSTACLE_LOG_FULL:
+        /* A transaction behind its claim may hold the keys that eviction or a feed needs. */
+        if (group_can_write(g) && !MUTANT(delayed_write_keeps_claim))
+            lock_order_leave(&r->lock.claim);
+        return waits_for(r, g, WAIT_APPLY);
     case OBSTACLE_HANDOFF:
         lock_order_leave(&r->lock.claim); /* the woken client may need the locks */
         return waits_for(r, g, WAIT_APPLY);
