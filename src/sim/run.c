@@ -415,7 +415,7 @@ static bool overload_done(struct sim *s, char *missing, size_t size)
 
 static bool bank_done(struct sim *s, char *missing, size_t size)
 {
-    s->work_left = progress_open_transactions(s);
+    s->work_left = (bank_backlog(s->bank) << 32) + progress_open_transactions(s);
     return bank_made_progress(s->bank, missing, size);
 }
 

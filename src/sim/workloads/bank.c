@@ -416,6 +416,14 @@ bool bank_made_progress(const struct bank *b, char *missing, size_t size)
     return true;
 }
 
+uint64_t bank_backlog(const struct bank *b)
+{
+    uint64_t required = 0;
+    for (uint32_t i = 0; b && i < b->pool.count; i++)
+        required += (uint64_t)b->client[i].transfer_required + b->client[i].audit_required;
+    return required;
+}
+
 void bank_stop_requests(struct bank *b)
 {
     if (b) b->quiet = true;
