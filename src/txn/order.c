@@ -256,12 +256,12 @@ static bool waits_for_later(const struct order *o, uint64_t seq)
 }
 
 /* Commands that went to different groups have no order, even if a merge has since joined those
- * groups. If both commands have tokens and unknown outcomes, the log has kept their order. A
- * command that is still ORDER_EVALUATED cannot be resent, so its reply may stand. */
+ * groups. A token does not make the retry of `c` safe, because its first attempt may have been
+ * rejected. A command that is still ORDER_EVALUATED cannot be resent, so its reply may stand. */
 static bool has_overtaken(const struct order_command *later, const struct order_command *c)
 {
-    bool may_have_run = later->traits & ~c->traits & ORDER_MAY_HAVE_RUN &&
-                        later->stage != ORDER_FINISHED && !MUTANT(resend_follows_token);
+    bool may_have_run = later->traits & ORDER_MAY_HAVE_RUN && later->stage != ORDER_FINISHED &&
+                        !MUTANT(resend_follows_token);
     may_have_run |= later->stage == ORDER_EVALUATED;
     if (!has_run(later) && later->stage != ORDER_DEFERRED && !may_have_run) return false;
     if (MUTANT(merge_orders_past_commands) && later->tried_group == c->group) return true;
@@ -278,11 +278,8 @@ enum order_answer order_ask(const struct order *o, uint64_t seq)
 {
     const struct order_command *c = order_at(o, seq);
     if (waits_for_earlier(o, seq) || waits_for_messages(o, seq)) return ORDER_WAIT;
-    /* Only a retry can tell whether a command with a token has run. */
-    bool retries =
-        c->traits & ORDER_MAY_HAVE_RUN &&
-        (c->stage != ORDER_COORDINATED || MUTANT(token_retries_past_unknown_write)); /* Q4 */
-    if (seq < o->halted_end && !retries) return ORDER_HALTED;
+    bool retries = MUTANT(token_retries_past_unknown_write) && c->traits & ORDER_MAY_HAVE_RUN;
+    if (seq < o->halted_end && !retries) return ORDER_HALTED; /* Q2 and Q4 */
     if (c->stage == ORDER_COORDINATED || !c->attempt) return ORDER_GO;
     if (waits_for_later(o, seq)) return ORDER_WAIT;
     for (uint64_t i = seq + 1; i < o->end; i++)

@@ -41,8 +41,8 @@
  * - Q3. A command that has returned from a leader waits until those that were sent behind it have
  *   returned too. If one of them has run, or may have, the command is overtaken and must fail.
  *   If only reads have overtaken it, it runs and they run again.
- * - Q4. After a batch has had an unknown outcome, its members with tokens start again, in order.
- * The first member that keeps that outcome halts them, and their own outcomes stay unknown too.
+ * - Q4. After an unknown outcome, commands with tokens start again, in order and subject to Q3.
+ *   The first write that keeps that outcome halts them, and their own outcomes stay unknown too.
  *
  * Commands that have arrived behind one that then times out are *late*, because they have waited
  * with it. They still run, but do not wait again for the same kind of obstacle (order_is_late).

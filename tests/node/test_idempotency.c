@@ -395,23 +395,44 @@ TEST(a_resent_read_does_not_see_a_later_write_with_a_token)
     for (int steps = 0; steps < 60; steps += 2) {
         uint32_t leader = cluster_leader(&c, 0);
         struct client *k = client_open(&c, cluster_other(&c, 0));
+        struct client *other = client_open(&c, leader);
         cluster_lose_receipts(&c);
+        client_check(other, "PING", "+PONG\r\n");
         client_check(k, "SET a 0", "+OK\r\n");
-        client_sendf(k, "IDEMPOTENT first%d INCR a", steps), client_sendf(k, "GET a");
-        client_sendf(k, "IDEMPOTENT second%d INCR a", steps);
+        client_sendf(other, "SET a 0"); /* the read's reply waits for this write */
+        client_sendf(k, "GET a\r\nIDEMPOTENT token%d INCR a", steps);
         for (int i = 0; i < steps; i++) world_run(c.w, world_now(c.w) + 100000, NULL);
         cluster_kill(&c, leader);
 
-        client_expect(k, ":1\r\n");
         struct bytes read = client_reply(k, &reply);
-        assert_true(bytes_equal(read, BYTES("$1\r\n1\r\n")) ||
+        assert_true(bytes_equal(read, BYTES("$1\r\n0\r\n")) ||
                     bytes_starts_with(read, "-TRYAGAIN"));
-        client_expect(k, ":2\r\n");
+        client_expect(k, ":1\r\n");
         client_close(k);
         cluster_start(&c, leader);
         cluster_settle(&c);
     }
     buf_deinit(&reply);
+    cluster_deinit(&c);
+}
+
+/* The first write may have been rejected, and a retry would then follow the second one. */
+TEST(without_receipts_two_pipelined_writes_with_tokens_are_left_to_the_client)
+{
+    struct cluster c;
+    SCOPED_BUF reply = {0};
+    const char *pipeline = "IDEMPOTENT first INCR a\r\nIDEMPOTENT second INCR a";
+    cluster_init(&c, 3, 1, 3);
+    uint32_t leader = cluster_leader(&c, 0);
+    struct client *k = client_open(&c, cluster_other(&c, 0));
+    cluster_lose_receipts(&c);
+    client_check(k, "SET a 0", "+OK\r\n");
+    for (uint32_t i = 0; i < 3; i++) world_disk(c.w, i)->write_ns = 20 * MILLISECOND;
+    client_sendf(k, "%s", pipeline);
+    cluster_run(&c, 10);
+    cluster_kill(&c, leader);
+    for (int i = 0; i < 2; i++) assert_true(bytes_starts_with(client_reply(k, &reply), "-UNKNOWN"));
+    client_check(k, pipeline, ":1\r\n:2\r\n");
     cluster_deinit(&c);
 }
 

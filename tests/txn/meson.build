@@ -59,6 +59,7 @@ foreach name, args : {
     'one change': ['--changes', '1', '--losses', '0'],
     'two losses': ['--changes', '0', '--losses', '2'],
     'strict': ['--changes', '1', '--losses', '0', '--strict', '1'],
+    'strict, with a loss and an error': ['--changes', '0', '--losses', '1', '--errors', '1', '--strict', '1'],
     'errors': ['--changes', '0', '--losses', '0', '--errors', '2'],
     'strict, with errors': ['--changes', '0', '--losses', '0', '--errors', '2', '--strict', '1']}
   test('order explorer ' + name, order_explorer, args: args, suite: 'explorer', timeout: 300)
@@ -67,8 +68,7 @@ foreach name, args : {
     'two changes': ['--changes', '2', '--losses', '0'],
     'a change and a loss': ['--changes', '1', '--losses', '1'],
     'strict, with a loss': ['--changes', '1', '--losses', '1', '--strict', '1'],
-    'strict, with a change and an error': ['--changes', '1', '--losses', '0', '--errors', '1', '--strict', '1'],
-    'strict, with a loss and an error': ['--changes', '0', '--losses', '1', '--errors', '1', '--strict', '1']}
+    'strict, with a change and an error': ['--changes', '1', '--losses', '0', '--errors', '1', '--strict', '1']}
   test('order explorer ' + name, order_explorer, args: args, suite: 'explorer-full', timeout: 600)
 endforeach
 test('order mutants', find_program('order_mutants.sh'), args: order_explorer, suite: 'explorer', timeout: 300)
