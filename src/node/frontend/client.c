@@ -266,6 +266,7 @@ static void client_destroy(struct client *c)
         workload_note_rejection(n, NULL);
     }
     reserved_set(c, RESERVED_NO);
+    if (!n->lifecycle.dead) publish_order_client_gone(c);
     request_client_gone(n, c);
     user_memory_forget(c);
     auth_end(c);

@@ -1539,7 +1539,7 @@ void request_check_deadlines(struct timer *timer)
 void request_client_gone(struct node *n, struct client *c)
 {
     uint32_t told_group = UINT32_MAX;
-    if (!n->lifecycle.dead) publish_order_client_gone(c);
+    (void)n;
     for (uint32_t i = 0; i < c->replies.count; i++) {
         struct request *r = client_reply_at(c, i)->request;
         if (!r) continue;
