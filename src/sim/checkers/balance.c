@@ -79,6 +79,18 @@ static bool crowds_machine(const struct sim *s, uint32_t g, uint32_t from, uint3
     return false;
 }
 
+/* A machine holds at most one replica of each group, so its lanes may have less than an equal share
+ * ("Fair share" in ring/placement.h). */
+static bool has_smaller_share(const struct sim *s, const struct balance *b, uint32_t to,
+                              uint32_t from, uint32_t replicas)
+{
+    uint32_t lanes = 0;
+    HOST_SET_FOR_EACH (host, &b->members)
+        lanes += lanes_share_machine(&s->member[host], &s->member[to]);
+    return lanes > 1 && lanes * replicas > (uint32_t)node_set_count(b->members) &&
+           !lanes_share_machine(&s->member[from], &s->member[to]);
+}
+
 bool members_are_balanced(struct sim *s, char *why, size_t size)
 {
     const struct node *map = members_newest_map(s);
@@ -90,6 +102,7 @@ bool members_are_balanced(struct sim *s, char *why, size_t size)
             for (uint32_t to = 0; to < s->nodes; to++) {
                 if (!should_move(&b, g, from, to) || crowds_machine(s, g, from, to)) continue;
                 if (holds_heavy_group(s, &b, from)) continue;
+                if (has_smaller_share(s, &b, to, from, map->ring.replicas)) continue;
                 snprintf(why, size,
                          "node %u has %" PRIu64 " bytes and node %u has %" PRIu64
                          ", but group %u with %" PRIu64 " does not move",
