@@ -425,6 +425,21 @@ TEST(a_migration_replays_idempotent_stream_entries_with_their_ids)
     tear_down(&f);
 }
 
+/* Regression test (simulator, clocks seed 26310680). */
+TEST(a_change_of_the_mode_fails_within_one_deadline)
+{
+    struct cluster c;
+    cluster_init(&c, 3, 1, 3);
+    uint32_t own = cluster_other(&c, 0);
+    struct client *k = client_open(&c, own);
+    client_check(k, "SET a 1", OK);
+    for (uint32_t i = 1; i < 3; i++) world_pause(c.w, (own + i) % 3, 60000 * MILLISECOND);
+    client_sendf(k, "SYNOD FOLLOW START");
+    cluster_run(&c, 11000);
+    assert_true(bytes_starts_with(buf_bytes(&k->got), "-UNKNOWN"));
+    cluster_deinit(&c);
+}
+
 TEST(only_administrators_control_the_mode)
 {
     struct fixture f;

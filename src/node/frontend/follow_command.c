@@ -10,7 +10,8 @@
 #include "base/mem.h"
 #include "redis/internal/standby.h"
 
-#define ATTEMPTS_MAX 3
+#define ATTEMPTS_MAX  3
+#define STEP_TIME_MIN (1000 * MS) /* otherwise, the steps share the deadline of the command */
 
 enum { STEP_CHOOSE, STEP_GROUPS, STEP_SETTLE };
 
@@ -63,6 +64,8 @@ static void lane_send(struct lane *l)
         c.name = "synod|follow-settle";
         arg[0] = follow_lock(0);
     }
+    uint64_t now = r->node->now;
+    c.timeout_ns = r->deadline > now + STEP_TIME_MIN ? r->deadline - now : STEP_TIME_MIN;
     (void)router_send_to_slot(r->node, (uint16_t)l->slot, &c);
 }
 
@@ -120,7 +123,8 @@ static void on_reply(void *ctx, struct parsed_reply got)
     r->failure.partly_done |= !got.failure || reply_is_unknown(got);
     if (got.failure) {
         bool transient = reply_is_unknown(got) || failure_code(got.failure) == ERROR_TRYAGAIN;
-        if (transient && r->client && ++l->failures < ATTEMPTS_MAX) return lane_send(l);
+        if (transient && r->client && r->node->now < r->deadline && ++l->failures < ATTEMPTS_MAX)
+            return lane_send(l);
         if (!r->reply.size) reply_relay(REQUEST_REPLY(r), got.failure, got.bytes);
     } else if (r->task.follow.step == STEP_CHOOSE) {
         r->task.follow.epoch = got.number;
