@@ -170,6 +170,8 @@ TEST(a_replica_moves_within_its_host_but_not_to_the_host_of_another)
     uint32_t leader = cluster_leader(&c, 0) + 1;
     char line[64];
     snprintf(line, sizeof line, "SYNOD GROUP MOVE 0 %u %u", leader, leader + 3);
+    /* Every configuration then lasts until `run` has seen it. */
+    for (uint32_t i = 0; i < c.nodes; i++) world_disk(c.w, i)->write_ns = 25 * MILLISECOND;
     expect(&c, 0, line, "+OK*");
     run(&c, 3000);
     assert_int_equal(replicas_on(&c, (uint16_t)leader), 0);

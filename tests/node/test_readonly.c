@@ -84,7 +84,11 @@ TEST(a_read_after_watch_sees_every_earlier_write)
     for (uint32_t i = 0; i < 3; i++) world_disk(c.w, i)->write_ns = 20 * MILLISECOND;
     client_sendf(writer, "HSET h n 1");
     cluster_run(&c, 2);
-    client_check(k, "WATCH h\r\nHGET h n", "+OK\r\n$1\r\n1\r\n");
+    client_check(k, "WATCH h", "+OK\r\n");
+    client_check(k, "HGET h n", "$1\r\n1\r\n");
+    cluster_run(&c, 1000);
+    client_check(k, "HGET h n", "$1\r\n1\r\n");
+    assert_int_equal(read_at_replicas(k), 1);
     client_check(k, "UNWATCH", "+OK\r\n");
     cluster_run(&c, 1000);
     client_check(k, "HGET h n", "$1\r\n1\r\n");

@@ -27,6 +27,17 @@ static bool contains(struct bytes s, const char *text)
 
 /* ---- one connection ---- */
 
+TEST(the_replies_to_forwarded_commands_leave_at_once)
+{
+    struct cluster c;
+    cluster_init(&c, 3, 1, 1);
+    struct client *k = client_open(&c, cluster_other(&c, 0));
+    uint64_t began = world_now(c.w);
+    for (int i = 0; i < 50; i++) client_check(k, "SET a 1", "+OK\r\n");
+    assert_in_range((world_now(c.w) - began) / MILLISECOND, 0, 200);
+    cluster_deinit(&c);
+}
+
 TEST(ten_thousand_pipelined_commands_get_their_replies_in_order)
 {
     for (uint32_t nodes = 1; nodes <= 3; nodes += 2) {

@@ -229,6 +229,7 @@ TEST(commands_that_return_behind_a_script_share_commits)
 {
     assert_in_range(run_long_pipeline("PING", UNDECLARED, "RPUSH {a} ", ""), 250, 2000);
     assert_in_range(run_long_pipeline("PING", UNDECLARED, "IDEMPOTENT t", " INCR {a}"), 250, 2000);
+    assert_in_range(run_pipeline(false, "PING", UNDECLARED, "RPUSH {a} ", ""), 250, 2000);
 }
 
 /* The MSET is routed by {d}, which stays in its group, but it also writes {a}, which moves. */

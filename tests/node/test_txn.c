@@ -515,7 +515,7 @@ TEST(a_scan_in_a_transaction_is_not_starved_by_transactions_across_regions)
     enum { WRITERS = 6 };
     struct cluster c;
     struct buf reply = {0};
-    cluster_init(&c, 3, 4, 3);
+    cluster_init_unbatched(&c, 3, 4, 3);
     cluster_run(&c, 3000);
     for (uint32_t i = 0; i < 9; i++)
         if (i / 3 != i % 3) world_link(c.w, i / 3, i % 3)->latency_ns = 50 * MILLISECOND;
