@@ -1183,6 +1183,9 @@ void request_retry_group(struct group *g)
 static bool wait_reason_holds(const struct request *r, struct group *g)
 {
     if (r->wait_reason == WAIT_PIPELINE) return request_turn(r) == ORDER_WAIT;
+    if (r->wait_reason == WAIT_LEADER && (r->origin.node || r->receipt.boot) &&
+        group_may_serve_soon(g))
+        return true;
     if (r->wait_reason == WAIT_LEADER)
         return group_serves(g) || !peer_out(g->node, group_leader_node(g));
     if (r->wait_reason == WAIT_LOCK)
