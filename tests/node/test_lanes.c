@@ -167,15 +167,19 @@ TEST(a_replica_moves_within_its_host_but_not_to_the_host_of_another)
     start(&c, "abc", "abc", 1);
     expect(&c, 0, "SYNOD SET moves-max 0", "+OK*");
     expect(&c, 0, "SYNOD GROUP MOVE 0 2 4", "-REFUSED nodes 1 and 4 are lanes of one host*");
-    uint32_t leader = cluster_leader(&c, 0) + 1;
-    char line[64];
-    snprintf(line, sizeof line, "SYNOD GROUP MOVE 0 %u %u", leader, leader + 3);
-    /* Every configuration then lasts until `run` has seen it. */
-    for (uint32_t i = 0; i < c.nodes; i++) world_disk(c.w, i)->write_ns = 25 * MILLISECOND;
-    expect(&c, 0, line, "+OK*");
-    run(&c, 3000);
-    assert_int_equal(replicas_on(&c, (uint16_t)leader), 0);
-    assert_int_equal(replicas_on(&c, (uint16_t)leader + 3), 1);
+    for (uint32_t round = 0; round < 8; round++) { /* the leader may hand over early */
+        uint32_t leader = cluster_leader(&c, 0) + 1, sibling = (leader + 2) % 6 + 1;
+        struct node_group_view v;
+        char line[64];
+        snprintf(line, sizeof line, "SYNOD GROUP MOVE 0 %u %u", leader, sibling);
+        expect(&c, 0, line, "+OK*");
+        for (uint32_t ms = 0; ms < 3000 + 13 * round; ms++) {
+            cluster_run(&c, 1);
+            if (node_group(c.member[leader - 1].node, 0, &v)) check_hosts(&c, &v.config);
+        }
+        assert_int_equal(replicas_on(&c, (uint16_t)leader), 0);
+        assert_int_equal(replicas_on(&c, (uint16_t)sibling), 1);
+    }
     cluster_deinit(&c);
 }
 
