@@ -36,6 +36,7 @@ DEMO_LINES_MAX = 99
 
 BLOCK = re.compile(r"^(?:<!-- (numbers vary|layout varies) -->\n+)?```(\w*)\n(.*?)^```$", re.M | re.S)
 WORD = re.compile(r"[A-Za-z]+")
+ELAPSED = re.compile(r"\(\d+\.\d\ds\)")  # redis-cli prints it after a command that took half a second
 REDIS_PROMPT = re.compile(r"127\.0\.0\.1:\d+(?:\(TX\))?> (.*)")
 
 
@@ -67,7 +68,7 @@ def parse(markdown):
 
 def matches(command, output):
     def normalize(lines):
-        lines = [" ".join(line.split()) for line in lines if line.strip()]
+        lines = [" ".join(line.split()) for line in lines if line.strip() and not ELAPSED.fullmatch(line)]
         return [re.sub(r"\d+(\.\d+)?", "0", line) for line in lines] if command.tolerance == "numbers vary" else lines
 
     if command.shown is None:
@@ -82,6 +83,7 @@ def comparison_detects_differences():
     exact, varying = parse("```console\n$ a\nx  1\n...\nz\n```\n<!-- numbers vary -->\n```console\n$ b\n1.5 s\n```\n")
     [layout] = parse("<!-- layout varies -->\n```console\n$ c\n1 LOCK\n2 OK\n```\n")
     return (matches(exact, "x 1\ny\nz\n") and not matches(exact, "x 2\nz\n") and not matches(exact, "x 1\nz\nmore\n")
+            and matches(exact, "x 1\nz\n(0.54s)\n")
             and matches(varying, "20 s\n") and not matches(varying, "20 ms\n")
             and matches(layout, "OK | LOCK x\n") and not matches(layout, "1 LOCK\n2 ERR\n"))
 
