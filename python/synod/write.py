@@ -79,7 +79,9 @@ def replace_commands(kind, key, value):
 
 def node_addresses(session):
     """Returns the addresses of the nodes that hold data, and those of the URL."""
-    found = [f"{node[0].decode()}:{node[1]}" for row in session.call("CLUSTER", "SLOTS") for node in row[2:]]
+    commands = ("CLIENT", "CAPA", "cluster"), ("CLUSTER", "SLOTS")
+    slots = session.run("CLUSTER SLOTS", lambda connection: exchange(connection, *commands)[1], RETRY_S)
+    found = [f"{node[0].decode()}:{node[1]}" for row in slots for node in row[2:]]
     return list(dict.fromkeys(session.addresses + found))
 
 

@@ -565,3 +565,8 @@ const struct client_reply *client_call(struct client *c, const char *format, ...
     va_end(args);
     return client_wait(c);
 }
+
+const struct client_reply *client_call_cluster(struct client *c, const char *subcommand)
+{
+    return client_call(c, "CLIENT CAPA cluster") ? client_call(c, "CLUSTER %s", subcommand) : NULL;
+}

@@ -101,6 +101,9 @@ const struct client_reply *client_wait(struct client *c);
  * reply. Returns NULL on failure. */
 const struct client_reply *client_call(struct client *c, const char *format, ...)
     __attribute__((format(printf, 2, 3)));
+/* Like client_call for CLUSTER SLOTS or CLUSTER INFO, at a synod node that may present itself as a
+ * single server. From then on, the connection sees a Redis Cluster. */
+const struct client_reply *client_call_cluster(struct client *c, const char *subcommand);
 
 void client_set_timeout(struct client *c, uint32_t timeout_ms);
 int client_fd(const struct client *c); /* Returns the socket, for poll(). */

@@ -31,7 +31,7 @@ static void address_add(struct retry_client *rc, struct bytes host, int64_t port
  * each range. Known addresses are kept, because this node's cluster map may be incomplete. */
 static void discover_nodes(struct retry_client *rc)
 {
-    const struct client_reply *r = client_call(rc->client, "CLUSTER SLOTS");
+    const struct client_reply *r = client_call_cluster(rc->client, "SLOTS");
     if (r) rc->discovered_ms = clock_ms();
     if (!r || r->type != CLIENT_ARRAY) return;
     for (size_t i = 0; i < r->count; i++) {

@@ -49,7 +49,7 @@ static bool victim_choose(struct demo *d, char *key, size_t key_size)
     char address[OPTION_ADDRESS_MAX];
     cluster_address(&d->cluster, cluster_running(&d->cluster, 0), address);
     struct client *map = demo_connect(address), *client = demo_connect(address);
-    const struct client_reply *slots = map ? client_call(map, "CLUSTER SLOTS") : NULL;
+    const struct client_reply *slots = map ? client_call_cluster(map, "SLOTS") : NULL;
     bool found = false;
 
     if (slots && slots->type == CLIENT_ARRAY && client) {

@@ -12,7 +12,13 @@
 /* Flags of a node's row. */
 enum { NODE_DRAINED = 1, NODE_WITNESS = 2, NODE_LANE = 4 };
 /* Flags of the settings row. Each announces an optional record. */
-enum { SETTINGS_ZONES = 1, SETTINGS_CODE = 2, SETTINGS_ERASURE = 4, SETTINGS_TRIAL = 8 };
+enum {
+    SETTINGS_ZONES = 1,
+    SETTINGS_CODE = 2,
+    SETTINGS_ERASURE = 4,
+    SETTINGS_TRIAL = 8,
+    SETTINGS_SLOTS = 16
+};
 
 static void put_be(struct buf *out, uint64_t v, int size)
 {
@@ -160,8 +166,9 @@ static void settings_put(const struct ring_settings *s, struct buf *out)
     buf_u8(out, s->cluster_version);
     bool has_zones = s->zones.survive_zone || s->zones.survive_node || s->zones.leaders[0][0];
     bool has_code = s->library_changes || s->script_flushes;
-    buf_u16(out, (has_zones ? SETTINGS_ZONES : 0) | (has_code ? SETTINGS_CODE : 0) |
-                     (s->erasure.revision ? SETTINGS_ERASURE : 0) |
+    bool shows_slots = s->shows_slots && s->cluster_version >= CLUSTER_VERSION_SINGLE_SERVER;
+    buf_u16(out, (shows_slots ? SETTINGS_SLOTS : 0) | (has_zones ? SETTINGS_ZONES : 0) |
+                     (has_code ? SETTINGS_CODE : 0) | (s->erasure.revision ? SETTINGS_ERASURE : 0) |
                      (s->layout.trial.state ? SETTINGS_TRIAL : 0));
     layout_put(&s->layout, out);
     if (has_zones) zones_put(&s->zones, out);
@@ -303,6 +310,7 @@ static void settings_get(struct reader *r, struct ring_settings *s)
     /* The rest has an unknown format. The caller rejects the version with an error of its own. */
     if (s->cluster_version < CLUSTER_VERSION_MIN) return (void)reader_take(r, reader_remaining(r));
     uint16_t flags = reader_u16(r);
+    s->shows_slots = flags & SETTINGS_SLOTS || s->cluster_version < CLUSTER_VERSION_SINGLE_SERVER;
     layout_get(r, &s->layout);
     if (flags & SETTINGS_ZONES) zones_get(r, &s->zones);
     if (flags & SETTINGS_CODE) {
@@ -410,6 +418,7 @@ void ring_settings_inherit(struct ring_settings *to, const struct ring_settings 
 {
     to->dead_node_timeout_ms = origin->dead_node_timeout_ms;
     to->moves_max = origin->moves_max;
+    to->shows_slots |= origin->shows_slots;
     to->layout.busy_percent = origin->layout.busy_percent;
     to->layout.period_ms = origin->layout.period_ms;
     to->layout.split_bytes = origin->layout.split_bytes;

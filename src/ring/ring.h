@@ -33,11 +33,11 @@
  * the format. The cluster version rises when every node reports support for the higher version, and
  * it never falls.
  *
- * Until a release is published, a format changes without a compatible path: raise both numbers by
- * two. The higher version adds only SYNOD VERSION-GATE, with which tests exercise the mechanism
- * (docs/internals/formats.md). */
-#define CLUSTER_VERSION     24 /* the highest cluster version that this build supports */
+ * docs/internals/formats.md lists what each version adds. */
+#define CLUSTER_VERSION     25 /* the highest cluster version that this build supports */
 #define CLUSTER_VERSION_MIN 22 /* the lowest; older data, peers and backups are rejected */
+/* From this version on, a new cluster presents itself as a single server. */
+#define CLUSTER_VERSION_SINGLE_SERVER 25
 
 enum ring_node_state {
     RING_NODE_FREE, /* no node has this id */
@@ -276,6 +276,9 @@ struct ring_settings {
     struct ring_custody custody;
     struct ring_erasure erasure;
     bool has_feeds; /* A change feed exists. */
+    /* The cluster is older than CLUSTER_VERSION_SINGLE_SERVER, so its applications may rely on
+     * CLUSTER SLOTS without the setting cluster-clients. */
+    bool shows_slots;
     /* The number of changes to the function libraries, and of SCRIPT FLUSH commands. A node
      * discards its copy of that code when the number changes (node/frontend/script.c). */
     uint64_t library_changes, script_flushes;

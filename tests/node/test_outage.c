@@ -96,6 +96,7 @@ static void expect_leaderless(uint32_t node, uint32_t mask)
     buf_deinit(&storage);
     int count = __builtin_popcount(mask);
     expect_in_reply(node, "INFO cluster", "cluster_groups_without_leader", count);
+    client_check(clients[node], "CLIENT CAPA cluster", "+OK\r\n");
     expect_in_reply(node, "CLUSTER INFO", "cluster_slots_fail", count * 16384 / GROUPS);
 }
 

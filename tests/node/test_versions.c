@@ -89,6 +89,62 @@ TEST(a_new_cluster_has_the_newest_version_from_the_start)
     cluster_deinit(&c);
 }
 
+/* ---- the identity of a new and of an upgraded cluster ---- */
+
+static bool reply_has(struct client *k, const char *line, const char *text)
+{
+    SCOPED_BUF storage = {0};
+    client_sendf(k, "%s", line);
+    struct bytes reply = client_reply(k, &storage);
+    return memmem(reply.data, reply.size, text, strlen(text));
+}
+
+static void expect_identity(struct client *k, bool is_cluster, bool has_topology)
+{
+    const char *const probes[] = {"CLUSTER SLOTS", "CLUSTER SHARDS", "CLUSTER NODES",
+                                  "CLUSTER INFO", "CLUSTER LINKS"};
+    assert_true(reply_has(k, "HELLO", is_cluster ? "\ncluster\r" : "\nstandalone\r"));
+    assert_true(reply_has(k, "INFO", is_cluster ? "redis_mode:cluster" : "redis_mode:standalone"));
+    assert_true(reply_has(k, "INFO", is_cluster ? "cluster_enabled:1" : "cluster_enabled:0"));
+    for (size_t i = 0; i < COUNT_OF(probes); i++)
+        assert_int_equal(reply_has(k, probes[i], "CONFIG SET cluster-clients"), !has_topology);
+}
+
+TEST(each_connection_sees_either_a_single_server_or_a_cluster)
+{
+    struct cluster c;
+    cluster_init(&c, 3, 1, 3);
+    cluster_run(&c, 3000);
+    struct client *plain = client_open(&c, 0), *sharded = client_open(&c, 0);
+    client_check(plain, "ACL SETUSER shop on nopass +@all", "+OK\r\n");
+    client_check(sharded, "AUTH shop x", "+OK\r\n");
+    expect_identity(sharded, false, false);
+    client_check(plain, "CONFIG SET cluster-clients \"defaults shop\"", "+OK\r\n");
+    expect_identity(sharded, true, true);
+    expect_identity(plain, false, false);
+    client_check(plain, "CLIENT CAPA cluster", "+OK\r\n");
+    expect_identity(plain, true, true);
+    client_check(plain, "RESET", "+RESET\r\n");
+    expect_identity(plain, false, false);
+    client_check(plain, "CONFIG SET cluster-clients yes", "+OK\r\n");
+    expect_identity(plain, true, true);
+    cluster_deinit(&c);
+}
+
+TEST(an_upgraded_cluster_shows_its_slots_until_the_operator_decides)
+{
+    struct cluster c;
+    cluster_init_held(&c, 3, 1, 3);
+    cluster_run(&c, 3000);
+    for (uint32_t i = 0; i < 4; i++) restart(&c, i % 3, false);
+    assert_int_equal(cluster_version_at(&c, 0), CLUSTER_VERSION);
+    struct client *k = client_open(&c, 0);
+    expect_identity(k, false, true);
+    client_check(k, "CONFIG SET cluster-clients no", "+OK\r\n");
+    expect_identity(k, false, false);
+    cluster_deinit(&c);
+}
+
 /* ---- versions below CLUSTER_VERSION_MIN ---- */
 
 #define REMEDY                                                                                     \

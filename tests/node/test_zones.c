@@ -45,6 +45,7 @@ static bool replies(struct cluster *c, uint32_t node, const char *line, const ch
 {
     struct buf storage = {0};
     struct client *k = client_open(c, node);
+    if (strncmp(line, "CLUSTER ", 8) == 0) client_check(k, "CLIENT CAPA cluster", "+OK\r\n");
     client_sendf(k, "%s", line);
     struct bytes reply = client_reply(k, &storage);
     bool matches = bytes_glob(bytes_str(pattern), reply, false);

@@ -118,6 +118,8 @@ class FakeCluster:
         self.at = self.nodes[0].at
 
     def answer(self, node, args):
+        if args[:2] == ["CLIENT", "CAPA"]:
+            return "OK"
         with self.lock:
             self.requests.append((self.nodes.index(node), args))
             if args[:2] == ["CLUSTER", "SLOTS"]:

@@ -43,12 +43,9 @@ def each_port_shows_the_mode_that_its_clients_need(env):
     one, two, three = c.up().nodes
     admin, login = one.conn(), ("AUTH", "app", "secret")
     admin.do("ACL", "SETUSER", "app", "on", ">secret", "~*", "&*", "+@all", "-@admin", "+role")
-    admin.do("ACL", "SETUSER", "narrow", "on", ">secret", "+@all", "-@admin", "-sentinel")
     expect(admin.do("CONFIG", "SET", "requirepass", "other") == b"OK")
 
     expect(mode_for_dotnet(one.conn(), login) == b"standalone")
-    expect(mode_for_dotnet(one.conn(), ("AUTH", "narrow", "secret"), ("CLIENT", "SETINFO", "lib-name", "SE.Redis-app")) == b"standalone")
-    expect(b"myself" in one.conn().pipeline([login, ("CLIENT", "SETINFO", "lib-name", "Lettuce"), ("CLUSTER", "NODES")])[2])
 
     def sentinels(conn):
         return {int(pairs(row)[b"port"]) for row in conn.do("SENTINEL", "SENTINELS", "mymaster")}
@@ -82,7 +79,7 @@ def each_port_shows_the_mode_that_its_clients_need(env):
 
     def in_cluster_mode():
         with two.conn() as conn:
-            conn.pipeline([("AUTH", "other"), ("CONFIG", "SET", "cluster-enabled", "yes")])
+            conn.pipeline([("AUTH", "other"), ("CONFIG", "SET", "cluster-clients", "app")])
             return mode_for_dotnet(conn, login) == b"cluster"
     until(20, "the setting selects cluster mode", in_cluster_mode)
 

@@ -39,8 +39,7 @@ def redis_cli_runs_basic_commands(env):
     expect(cli(a, "-3", "hello").splitlines()[0] == "server" or "server" in cli(a, "-3", "hello"), "RESP3")
     expect(cli(a, "-3", "hgetall", "h").split() == ["f", "1", "g", "2"])
     expect(cli(a, "-c", "get", "a") == "1", "redis-cli -c")
-    expect("cluster_state:ok" in cli(a, "cluster", "info"))
-    expect(len(cli(b, "cluster", "nodes").splitlines()) == 3)
+    expect("CONFIG SET cluster-clients yes" in cli(a, "cluster", "info"))
     expect("redis_version" in cli(a, "info", "server"))
 
 
@@ -73,7 +72,7 @@ def redis_cli_pipes_scans_and_measures(env):
 @scenario(slow=True)
 def redis_benchmark_runs_its_tests(env):
     tool("redis-benchmark")
-    c = env.cluster().up()
+    c = env.cluster().for_cluster_clients().up()
     port = str(c.nodes[0].port)
     for args in (["-t", "ping,set,get,incr,hset", "-n", "5000"], ["-t", "set,get", "-n", "20000", "-P", "16", "-r", "1000"],
                  ["-t", "set,get", "-n", "5000", "-d", "4096", "--cluster"], ["-t", "get,set", "-n", "5000", "-3"],
@@ -196,34 +195,23 @@ def the_cluster_client_of_redis_py_follows_the_leaders(env):
 
 
 @scenario(backends=("epoll",))
-def a_setting_enables_cluster_clients_that_check_the_mode(env):
-    """redis-py 4.3 (Debian 12) insists on cluster_enabled:1. Later versions, like the npm clients in
-    the other scenarios, only need CLUSTER SLOTS.
-    """
+def plain_and_cluster_clients_share_a_cluster(env):
     c = env.cluster().up()
-
-    def expect_mode(name, flag):
-        for n in c.nodes:
-            info, hello = n.do("INFO"), n.do("HELLO")
-            expect(b"\nredis_mode:%s\r" % name in info and hello[hello.index(b"mode") + 1] == name, hello)
-            expect(all(b"cluster_enabled:%d\r" % flag in text for text in (info, n.do("CLUSTER", "INFO"))), info)
-            expect(n.do("CLUSTER", "SLOTS") and len(n.do("CLUSTER", "SHARDS")) == len(n.do("CLUSTER", "NODES").splitlines()) == 3)
+    expect(c.execute("ACL", "SETUSER", "sharded", "on", ">secret", "~*", "+@all") == b"OK")
 
     def increment():
-        with RedisCluster(startup_nodes=[ClusterNode(*c.nodes[1].address)], socket_timeout=15) as r:
+        with RedisCluster(startup_nodes=[ClusterNode(*c.nodes[1].address)], socket_timeout=15, username="sharded", password="secret") as r:
             return r.incr("n")
-    expect_mode(b"standalone", 0)
-    if redis.VERSION[:2] == (4, 3):
-        logging.disable()  # redis-py logs tracebacks for expected errors, and its destructors raise
-        sys.unraisablehook = lambda _: None
-        try:
-            increment()
-            raise AssertionError("redis-py 4.3 accepted a standalone server")
-        except RedisClusterException as error:
-            expect("Cluster mode is not enabled" in str(error), error)
-    expect(c.execute("CONFIG", "SET", "cluster-enabled", "yes") == b"OK")
-    until(20, "all nodes have the setting", lambda: expect_mode(b"cluster", 1) or True)
-    expect(increment() == 1)
+    logging.disable()  # redis-py logs tracebacks for expected errors, and its destructors raise
+    sys.unraisablehook = lambda _: None
+    try:
+        increment()
+        raise AssertionError("the cluster client accepted a single server")
+    except RedisClusterException as error:
+        expect("Cluster mode is not enabled" in str(error), error)
+    expect(c.execute("CONFIG", "SET", "cluster-clients", "sharded") == b"OK")
+    until(20, "all nodes have the setting", lambda: all(n.do("CONFIG", "GET", "cluster-clients")[1] == b"sharded" for n in c.nodes))
+    expect(increment() == 1 and c.execute("INCR", "n") == 2 and "cluster support disabled" in c.any().do("CLUSTER", "SLOTS"))
 
 
 def program_passes(command, **kwargs):
@@ -252,7 +240,7 @@ def npm_client(env, program, package, node=20):
     version = run(["node", "--version"]).stdout.strip()
     if int(version[1:].split(".")[0]) < node:
         raise Skip(f"{package} needs Node.js {node}, this is {version}")
-    c = env.cluster().up()
+    c = env.cluster().for_cluster_clients().up()
     program_passes(["env", f"CLIENT={package}", "node", program, *ports(c)], cwd=where)
 
 

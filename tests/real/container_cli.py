@@ -98,7 +98,7 @@ def a_long_host_name_is_advertised_whole(env):
     c.bootstrap_args, node.extra = [], ["--announce", address]
     c.up()
     c.restart_all()
-    expect(address.encode() in node.do("CLUSTER", "NODES"), node.do("CLUSTER", "NODES"))
+    expect(address.encode() in node.topology("NODES"), node.topology("NODES"))
     status, text = synod(env, "node", "capacity", "db-0", "7", "--at", f"{node.host}:{node.port}")
     expect(status == 0 and "node 1 now has capacity 7" in text, status, text)
     c.down()

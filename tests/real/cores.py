@@ -74,7 +74,7 @@ def the_lanes_of_a_host_look_like_one_server(env):
     c.up()
     a, b, third = connect_to_each_lane(n.conn, 3)
     write_keys(c)
-    expect({row[2][1] for row in a.do("CLUSTER", "SLOTS")} == {n.port + 1, n.port + 2, n.port + 3})
+    expect({row[2][1] for row in a.topology("SLOTS")} == {n.port + 1, n.port + 2, n.port + 3})
 
     expect(b.do("CONFIG", "RESETSTAT") == b"OK")
     for k in (a, b, third):
@@ -199,7 +199,7 @@ def a_config_file_with_tls_and_a_password_serves_all_lanes(env):
         expect(isinstance(k.do("GET", "x"), Err) and k.do("AUTH", "sesame") == b"OK")
         return k
     lanes = connect_to_each_lane(connect, 2)
-    until(30, "both lanes lead", lambda: {row[2][1] for row in lanes[0].do("CLUSTER", "SLOTS")} == {n.port + 3, n.port + 5})
+    until(30, "both lanes lead", lambda: {row[2][1] for row in lanes[0].topology("SLOTS")} == {n.port + 3, n.port + 5})
     expect(all(k.do("AUTH", "synod-rescue", emergency) == b"OK" for k in lanes))
     os.rename(log, log + ".old")
     n.signal(signal.SIGHUP)

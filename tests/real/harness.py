@@ -122,6 +122,10 @@ class Conn:
         self.send(*args)
         return self.reply()
 
+    def topology(self, *args):
+        """Runs a subcommand of CLUSTER. From then on, the connection sees a Redis Cluster."""
+        return self.pipeline([("CLIENT", "CAPA", "cluster"), ("CLUSTER", *args)])[1]
+
     def pipeline(self, commands):
         self.raw(b"".join(encode(c) for c in commands))
         return [self.reply() for _ in commands]
@@ -274,6 +278,10 @@ class Node:
         with self.conn(timeout) as c:
             return c.do(*args)
 
+    def topology(self, *args):
+        with self.conn() as c:
+            return c.topology(*args)
+
     def status(self):
         return json.loads(self.do("SYNOD", "STATUS", timeout=5))
 
@@ -391,6 +399,12 @@ class Cluster:
             n.start()
         self.wait_ready(seconds=seconds)
         self.await_lanes() if self.cores > 1 else self.await_even_leaders()
+        return self
+
+    def for_cluster_clients(self):
+        """Makes the nodes present themselves as a Redis Cluster. Call it before `up`."""
+        for n in self.nodes:
+            n.extra = [*n.extra, "--cluster-clients", "yes"]
         return self
 
     def await_lanes(self, seconds=90):

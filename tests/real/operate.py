@@ -206,7 +206,7 @@ def redis_cluster_admin_commands_name_their_synod_equivalent(env):
         expect(isinstance(reply, Err) and reply.startswith("ERR ") and names in reply, args, "returned", reply)
     expect(n.do("CLUSTER", "SAVECONFIG") == b"OK" and n.do("CLUSTER", "BUMPEPOCH").startswith(b"STILL "))
     expect(n.do("CLUSTER", "COUNT-FAILURE-REPORTS", mine) == 0 and isinstance(n.do("CLUSTER", "COUNT-FAILURE-REPORTS", "x"), Err))
-    until(30, "node 1 leads a group, so it has replicas", lambda: len(n.do("CLUSTER", "REPLICAS", mine)) == len(n.do("CLUSTER", "SLAVES", mine)) >= 2)
+    until(30, "node 1 leads a group, so it has replicas", lambda: len(n.topology("REPLICAS", mine)) == len(n.topology("SLAVES", mine)) >= 2)
     expect(n.do("CLUSTER", "MYSHARDID").decode() == mine)
     expect(isinstance(n.do("SYNOD", "DIGEST", "x"), Err) and isinstance(n.do("SYNOD", "DIGEST", "99"), Err))
     until(20, "DIGEST of a local group has one line", lambda: len(n.do("SYNOD", "DIGEST", min(n.digests())).splitlines()) == 1)

@@ -93,7 +93,7 @@ def expect_reports(env, n, lost, total=16):
     expect((status["cluster"]["state"] == "failing") == bool(lost), status["cluster"])
     expect(f"{total - len(lost)} of {total} groups have a leader" in text.stdout, text.stdout)
     expect(text.returncode == as_json.returncode == (1 if lost else 0), "exit statuses", text.returncode, as_json.returncode)
-    info = n.do("CLUSTER", "INFO").decode()
+    info = n.topology("INFO").decode()
     expect(f"cluster_state:{'fail' if lost else 'ok'}" in info and f"cluster_groups_without_leader:{len(lost)}\r" in info, info)
     expect(f"\nsynod_groups_without_leader {len(lost)}\n" in http(http_address(n), "metrics")[1], "the metric differs")
     expect(http(http_address(n), "readyz")[0] == (200 if len(lost) < total else 503), "readiness")
@@ -325,7 +325,7 @@ def the_alerts_about_a_feed_fire_when_its_stream_is_unavailable(env):
 
     def owner(key):
         slot = c.execute("CLUSTER", "KEYSLOT", key)
-        port = next(node[1] for low, high, node, *_ in c.execute("CLUSTER", "SLOTS") if low <= slot <= high)
+        port = next(node[1] for low, high, node, *_ in c.any().topology("SLOTS") if low <= slot <= high)
         return next(n for n in c.nodes if n.port == port)
 
     expect(c.execute("FEED", "CREATE", "f", "MATCH", "*", "BACKLOG", 4096) == b"OK")

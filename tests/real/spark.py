@@ -169,7 +169,7 @@ def unsupported_commands_are_rejected_and_documented(env):
 
 @scenario()
 def cluster_clients_start_up(env):
-    c = env.cluster(groups=8).up()
+    c = env.cluster(groups=8).for_cluster_clients().up()
     until(20, "leaders are balanced", c.leaders_balanced)
     for n in c.nodes:
         with n.conn(5) as conn:  # the startup commands of Lettuce, redis-rb, Jedis and go-redis

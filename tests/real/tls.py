@@ -47,7 +47,7 @@ def small_and_large_values_pass_over_both_tls_versions_and_between_nodes(env):
         k = ca.conn(n, version=version)
         wrong = [(i, got) for i, got in enumerate(k.pipeline([("INCR", n.id)] * 5000), 1) if got != i]
         expect(not wrong and k.do("SET", "v", value) == b"OK", wrong[:2])
-        expect({row[2][1] - SHIFT for row in k.do("CLUSTER", "SLOTS")} <= {m.port for m in c.nodes})
+        expect({row[2][1] - SHIFT for row in k.topology("SLOTS")} <= {m.port for m in c.nodes})
         k.raw(encode(("GET", "v")) * 8 + encode(["QUIT"]))
         time.sleep(0.3)
         expect([k.reply() for _ in range(9)] == [value] * 8 + [b"OK"] and k.rest() == b"")

@@ -249,6 +249,7 @@ def a_loaded_cluster_is_upgraded_rolled_back_and_upgraded_permanently(env):
         last_version = version(n, b"cluster_version_max")
         until(10, "the cluster version rises", lambda: all(version(n) == last_version and is_upgraded(n) for n in c.nodes))
     load.check(c.any())
+    expect(all(isinstance(n.do("CLUSTER", "SLOTS"), list) for n in c.nodes), "the upgrade has locked out cluster clients")
     expect_messages_between_all_nodes(c, "upgraded")
     expect_follow_mode_works(c)
     expect_a_feed_reports_old_data(c)

@@ -42,7 +42,7 @@ def grow(env):
 def check_views(env, c):
     """The commands that list or visit all nodes cover the nodes beyond the 64th."""
     last = c.nodes[-1]
-    expect(len(last.do("CLUSTER", "NODES").splitlines()) == NODES, "CLUSTER NODES lacks nodes")
+    expect(len(last.topology("NODES").splitlines()) == NODES, "CLUSTER NODES lacks nodes")
     listed = run([env.synod, "node", "list", "--at", f"{last.host}:{last.port}"], timeout=120, check=True).stdout
     expect(all(f":{n.port}" in listed for n in c.nodes), listed)
     subscribers = [n.conn(60) for n in c.nodes]

@@ -34,9 +34,9 @@ def row_of(n, node_id):
 
 def expect_shown_as_witness(c, w):
     expect([r["id"] for r in c.any().status()["nodes"] if r["witness"]] == [w.id], "the status lists the wrong witnesses")
-    slots = c.nodes[0].do("CLUSTER", "SLOTS")
+    slots = c.nodes[0].topology("SLOTS")
     expect(all(node[1] != w.port for row in slots for node in row[2:]), "clients are sent to the witness:", slots)
-    listing = c.nodes[0].do("CLUSTER", "NODES").decode()
+    listing = c.nodes[0].topology("NODES").decode()
     ports = sorted(int(port) for port in re.findall(r":(\d+)@", listing))
     expect(ports == sorted(n.port for n in c.nodes[:2]), "CLUSTER NODES must list the two data nodes only:", listing)
     expect(w.do("SYNOD", "DIGEST") == b"", "the witness reports data")

@@ -419,7 +419,7 @@ static enum ready node_ready(const struct cluster *c, unsigned n)
     size_t size = (size_t)snprintf(own, sizeof own, "process_id:%ld\r", (long)cluster_pid(c, n));
     const struct client_reply *r = client_call(client, "INFO server");
     bool ours = r && r->type == CLIENT_BULK && memmem(r->text.data, r->text.size, own, size);
-    r = ours ? client_call(client, "CLUSTER INFO") : NULL;
+    r = ours ? client_call_cluster(client, "INFO") : NULL;
     if (r && r->type == CLIENT_BULK) {
         static const char ok[] = "cluster_state:ok";
         ready =

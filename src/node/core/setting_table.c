@@ -47,10 +47,16 @@ const struct setting setting_table[SETTING_COUNT] = {
     [SETTING_CLIENTS_MAX] = {"maxclients", SETTING_INTEGER, "10000", 1, UINT32_MAX,
                              .help = "The most client connections of each node. A node's limit on "
                                      "open files caps it."},
+    [SETTING_CLUSTER_CLIENTS] =
+        {"cluster-clients", SETTING_TEXT, "auto",
+         .help = "The connections that see a Redis Cluster instead of a single server: yes (all), "
+                 "no, or the names of ACL users, separated by spaces. auto is like no, but a "
+                 "cluster that an earlier release created keeps answering CLUSTER SLOTS."},
     [SETTING_CLUSTER_ENABLED] =
         {"cluster-enabled", SETTING_YES_NO, "no",
-         .help = "With yes, INFO and HELLO report cluster mode, which older cluster clients "
-                 "require. Nodes with --redirect moved report it in any case."},
+         .help =
+             "With yes, all connections see a Redis Cluster, whatever cluster-clients is. So do "
+             "those of a node with --redirect moved."},
     [SETTING_DELETED_DATA_AGE_S] =
         {"deleted-data-max-age-seconds", SETTING_INTEGER, "2592000", 0, INT32_MAX,
          .help = "The time after which deleted data must be gone from the disks of all nodes. They "

@@ -65,8 +65,10 @@ static void local_client_setinfo(struct local_context *l)
 /* As in Valkey, unknown capabilities are ignored. */
 static void local_client_capa(struct local_context *l)
 {
-    for (uint32_t i = 2; i < l->a->count; i++)
+    for (uint32_t i = 2; i < l->a->count; i++) {
         l->c->labels.follows_redirects |= arg_is(l, i, "redirect");
+        l->c->labels.wants_cluster |= arg_is(l, i, "cluster");
+    }
     reply_ok(l->out);
 }
 

@@ -8,6 +8,7 @@
 #include "node/cluster/zones.h"
 #include "node/core/settings.h"
 #include "ring/slot.h"
+#include "redis/acl/user.h"
 
 #include <stdio.h>
 #include <stdlib.h>
@@ -107,19 +108,46 @@ bool cluster_has_any_leader(struct node *n)
     return cluster_leaderless_groups(n) < ranges_of(n, false, 0, NULL, NULL);
 }
 
-bool cluster_mode_enabled(const struct node *n)
+/* ---- the server's identity ---- */
+
+bool cluster_mode_enabled(const struct node *n, const struct client *c)
 {
-    return setting_number(n, SETTING_CLUSTER_ENABLED) || (n->config.redirect && node_has_peers(n));
+    struct bytes users = setting_text(n, SETTING_CLUSTER_CLIENTS);
+    if (setting_number(n, SETTING_CLUSTER_ENABLED) || bytes_equal_nocase(users, "yes") ||
+        (n->config.redirect && node_has_peers(n)) || (c && c->labels.wants_cluster))
+        return true;
+    if (!c || !c->user || bytes_equal_nocase(users, "no") || bytes_equal_nocase(users, "auto"))
+        return false;
+    for (struct bytes name; (name = setting_next_word(&users)).size;)
+        if (bytes_equal(name, bytes_str(c->user->name))) return true;
+    return false;
 }
 
 const char *client_server_mode(const struct client *c)
 {
     if (c->labels.on_sentinel_port) return "sentinel";
-    return cluster_mode_enabled(c->node) ? "cluster" : "standalone";
+    return cluster_mode_enabled(c->node, c) ? "cluster" : "standalone";
 }
+
+/* Returns false after writing an error if the connection sees a single server. Many libraries take
+ * any description of the topology as proof of a cluster, whatever INFO reports, and then refuse or
+ * divide commands on several keys. They recognize the first words of the error, which are Redis's.
+ */
+static bool may_see_topology(struct local_context *l)
+{
+    bool is_default = bytes_equal_nocase(setting_text(l->n, SETTING_CLUSTER_CLIENTS), "auto");
+    if (cluster_mode_enabled(l->n, l->c) || (is_default && l->n->ring.shows_slots)) return true;
+    reply_error(l->out, "ERR This instance has cluster support disabled; use a plain client, or "
+                        "CONFIG SET cluster-clients yes (or, instead of yes, the ACL users of the "
+                        "cluster clients)");
+    return false;
+}
+
+/* ---- the topology ---- */
 
 static void cluster_info(struct local_context *l)
 {
+    if (!may_see_topology(l)) return;
     SCOPED_BUF text = {0};
     uint32_t leaderless[2] = {0}, nodes = 0, masters = 0; /* leaderless groups, and their slots */
     size_t groups = ranges_of(l->n, false, 0, count_leaderless, leaderless);
@@ -133,7 +161,7 @@ static void cluster_info(struct local_context *l)
     buf_printf(&text,
                "cluster_enabled:%d\r\ncluster_state:%s\r\ncluster_slots_assigned:%d\r\ncluster_"
                "slots_ok:%u\r\ncluster_slots_pfail:0\r\ncluster_slots_fail:%u\r\n",
-               cluster_mode_enabled(l->n), leaderless[0] || !groups ? "fail" : "ok", assigned,
+               cluster_mode_enabled(l->n, l->c), leaderless[0] || !groups ? "fail" : "ok", assigned,
                (uint32_t)assigned - leaderless[1], leaderless[1]);
     buf_printf(
         &text,
@@ -212,6 +240,7 @@ static void slots_range(void *ctx, struct group *g, int lo, int hi)
 
 static void cluster_slots(struct local_context *l)
 {
+    if (!may_see_topology(l)) return;
     struct slots s = {l->c, .out = {&s.text, l->out->version}};
     if (l->n->config.redirect) {
         s.seen = mem_zalloc(NODE_POSITIONS + 1);
@@ -246,23 +275,10 @@ static void cluster_node_line(const struct client *c, uint16_t id, struct buf *t
     buf_append_bytes(text, BYTES("\n"));
 }
 
-/* StackExchange.Redis sends CLUSTER NODES to every server, and takes a reply as proof of cluster
- * mode, whatever INFO reports. It then rejects commands on several slots by itself. Cluster clients
- * need that reply, so it is withheld from this library alone. Applications can change or omit the
- * library's name, but its handshake also probes for a sentinel, which no cluster client does. */
-static bool is_detecting_mode(const struct client *c)
-{
-    return c->labels.probed_sentinel ||
-           bytes_starts_with(buf_bytes(&c->labels.lib_name), "SE.Redis");
-}
-
 static void cluster_nodes(struct local_context *l)
 {
+    if (!may_see_topology(l)) return;
     SCOPED_BUF text = {0};
-    if (!cluster_mode_enabled(l->n) && is_detecting_mode(l->c))
-        return reply_error(l->out,
-                           "ERR This instance has cluster support disabled for clients that detect "
-                           "the mode; use a new connection, or CONFIG SET cluster-enabled yes");
     NODE_FOR_EACH (l->n, id)
         if (is_shown(l->n, id)) cluster_node_line(l->c, id, &text);
     reply_verbatim(l->out, buf_bytes(&text));
@@ -301,6 +317,7 @@ static void shard_node(const struct client *c, uint16_t id, bool master, struct 
 
 static void cluster_shards(struct local_context *l)
 {
+    if (!may_see_topology(l)) return;
     size_t count = 0;
     NODE_FOR_EACH (l->n, id) count += is_shown(l->n, id);
     reply_array(l->out, count);
@@ -318,6 +335,7 @@ static void cluster_shards(struct local_context *l)
 
 static void cluster_links(struct local_context *l)
 {
+    if (!may_see_topology(l)) return;
     size_t count = 0;
     NODE_FOR_EACH (l->n, id)
         if (node_peer(l->n, id))
@@ -370,6 +388,7 @@ static bool follows(struct node *n, uint16_t id, uint16_t master)
 
 static void cluster_replicas(struct local_context *l)
 {
+    if (!may_see_topology(l)) return;
     SCOPED_BUF text = {0};
     size_t count = 0;
     uint16_t master = node_named(l->c, l->a->v[2], l->out);

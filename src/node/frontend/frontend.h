@@ -247,9 +247,9 @@ void metrics_put(struct node *n, struct buf *out);
 void metrics_head(struct buf *out, const char *name);
 void command_stats_put_metrics(struct node *n, struct buf *out);
 bool cluster_has_any_leader(struct node *n); /* Returns true if at least one group has a leader. */
-/* Returns true if INFO and HELLO present this node as part of a Redis Cluster. A node that forwards
- * commands does so only on request, because tools would add up its whole-database replies. */
-bool cluster_mode_enabled(const struct node *n);
+/* Returns true if the client sees this node as part of a Redis Cluster, or, if `c` is NULL, if all
+ * clients do. Otherwise it sees a single server. */
+bool cluster_mode_enabled(const struct node *n, const struct client *c);
 /* Returns the mode that INFO and HELLO report to the client, such as "standalone". */
 const char *client_server_mode(const struct client *c);
 /* Returns the number of groups for which this node knows of no leader. */
@@ -257,7 +257,8 @@ uint32_t cluster_leaderless_groups(struct node *n);
 
 /* ---- info.c ---- */
 /* Appends the INFO sections that the arguments of the INFO command `a` select. */
-void info_put(struct node *n, uint8_t db, const struct cmd_args *a, struct buf *text);
+void info_put(struct node *n, uint8_t db, bool as_cluster, const struct cmd_args *a,
+              struct buf *text);
 /* Appends the default sections for database 0, with counters that ignore CONFIG RESETSTAT. */
 void info_put_totals(struct node *n, struct buf *text);
 void info_command(struct client *c, const struct cmd_args *a, struct reply *out);

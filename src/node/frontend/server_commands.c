@@ -65,7 +65,7 @@ static void local_reset(struct local_context *l)
     buf_deinit(&c->labels.name);
     auth_begin(c);
     list_remove(&c->monitor);
-    c->readonly = c->no_evict = c->no_touch = false;
+    c->readonly = c->no_evict = c->no_touch = c->labels.wants_cluster = false;
     c->follower_reads.user_lag_max_ms = 0;
     c->follow_epoch = 0;
     c->handoff = CLIENT_HANDOFF_OFF;

@@ -157,9 +157,9 @@ struct client_written {
 struct client_labels {
     struct buf name, lib_name, lib_version; /* printable ASCII; empty if not set */
     bool follows_redirects;                 /* CLIENT CAPA redirect */
+    bool wants_cluster;                     /* CLIENT CAPA cluster */
     bool on_lane_port;                      /* it addresses one lane, and not the host */
     bool on_sentinel_port;                  /* it sees the node as a Redis Sentinel */
-    bool probed_sentinel;                   /* it has sent SENTINEL MASTERS (cluster_command.c) */
     uint8_t feature[FEATURES_MAX];          /* a byte for each feature (core/feature.h) */
 };
 

@@ -80,7 +80,9 @@ const struct command local_commands[] = {
         "O(1)", "Sets whether the keys of the next command are tracked for client-side caching",
         "<YES | NO>"),
     SUB("capa", "client", -3, CMD_NOPAUSE | CMD_NOSCRIPT | CMD_LOADING, "connection", "8.0.0",
-        "O(1)", "Records capabilities of the client, as in Valkey; only CLIENT LIST uses them",
+        "O(1)",
+        "Records capabilities of the client, as in Valkey; with `cluster`, the connection sees a "
+        "Redis Cluster",
         "capability [capability ...]"),
     SUB("getname", "client", 2, CMD_NOPAUSE | CMD_NOSCRIPT | CMD_LOADING, "connection", "2.6.9",
         "O(1)", "Returns the name of the connection", ""),

@@ -253,7 +253,6 @@ static void sentinel_one_master(struct local_context *l)
 static void sentinel_masters(struct local_context *l)
 {
     size_t count = count_names(l->n);
-    l->c->labels.probed_sentinel = true;
     reply_array(l->out, count);
     for (struct bytes rest = master_names(l->n); count--;)
         reply_master(l, setting_next_word(&rest));

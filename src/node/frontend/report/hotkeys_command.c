@@ -55,7 +55,7 @@ static bool parse_metrics(struct local_context *l, uint32_t *at, struct hot_opti
 static bool parse_slots(struct local_context *l, uint32_t *at, struct hot_options *o)
 {
     int64_t count, slot;
-    if (l->c && !cluster_mode_enabled(l->n))
+    if (l->c && !cluster_mode_enabled(l->n, l->c))
         return REFUSE("ERR SLOTS parameter cannot be used in non-cluster mode");
     if (!number_at(l, *at + 1, 1, SLOT_COUNT, &count))
         return REFUSE("ERR SLOTS count must be between 1 and 16384");

@@ -397,9 +397,9 @@ static void info_cluster(struct node *n, struct buf *out)
     for (uint32_t i = 0; i < n->group_count; i++)
         groups += n->group[i]->row.state == RING_GROUP_SERVING;
     buf_printf(out,
-               "cluster_enabled:%d\r\ncluster_nodes:%u\r\ncluster_groups:%u\r\n"
+               "cluster_nodes:%u\r\ncluster_groups:%u\r\n"
                "cluster_map_epoch:%llu\r\n",
-               cluster_mode_enabled(n), nodes, groups, (unsigned long long)n->ring.epoch);
+               nodes, groups, (unsigned long long)n->ring.epoch);
     buf_printf(out, "cluster_nodes_unreachable:%u\r\ncluster_groups_without_leader:%u\r\n",
                unreachable, cluster_leaderless_groups(n));
     buf_printf(out, "cluster_health:%s\r\n", verdict_cluster_state(n));
@@ -563,6 +563,8 @@ static void put_sections(struct node *n, uint8_t db, const char *mode, const str
         if (!is_requested(a, f->name, !core || !core->on_request)) continue;
         buf_printf(text, "%s# %s\r\n", text->size ? "\r\n" : "", f->name);
         if (core && core->fn == info_server) put_version(mode, text);
+        if (core && core->fn == info_cluster)
+            buf_printf(text, "cluster_enabled:%d\r\n", strcmp(mode, "cluster") == 0);
         /* Monitors take the first match of a name, so used_memory must precede used_memory_rss. */
         bool features_first = core && core->fn == info_memory;
         if (features_first) put_feature_fields(n, f->name, db, text);
@@ -571,16 +573,17 @@ static void put_sections(struct node *n, uint8_t db, const char *mode, const str
     }
 }
 
-void info_put(struct node *n, uint8_t db, const struct cmd_args *a, struct buf *text)
+void info_put(struct node *n, uint8_t db, bool as_cluster, const struct cmd_args *a,
+              struct buf *text)
 {
-    put_sections(n, db, cluster_mode_enabled(n) ? "cluster" : "standalone", a, text);
+    put_sections(n, db, as_cluster ? "cluster" : "standalone", a, text);
 }
 
 void info_put_totals(struct node *n, struct buf *text)
 {
     struct stats_baseline *baseline = n->command_stats.baseline;
     n->command_stats.baseline = NULL;
-    info_put(n, 0, &(struct cmd_args){.count = 1}, text);
+    info_put(n, 0, cluster_mode_enabled(n, NULL), &(struct cmd_args){.count = 1}, text);
     n->command_stats.baseline = baseline;
 }
 

@@ -563,8 +563,7 @@ const struct info_field info_fields[] = {
 
     {"Cluster", INFO_SECTION, INFO_NO_UNIT, "The cluster as this node sees it."},
     {"cluster_enabled", INFO_GAUGE, INFO_NO_UNIT,
-     "1 with the setting `cluster-enabled`, or with `--redirect moved` if the node has peers; "
-     "otherwise 0."},
+     "1 if the connection sees a Redis Cluster (setting `cluster-clients`); otherwise 0."},
     {"cluster_nodes", INFO_GAUGE, INFO_NO_UNIT, "Nodes that are members of the cluster.",
      .metric = "synod_nodes"},
     {"cluster_groups", INFO_GAUGE, INFO_NO_UNIT, "Replication groups in the cluster.",

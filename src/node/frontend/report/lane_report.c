@@ -3,8 +3,8 @@
 #include "node/frontend/client_bus.h"
 #include "node/frontend/report/lane_merge.h"
 
-/* The arguments are those of INFO, except that the first is the client's database, as one byte. An
- * empty first argument requests the metrics instead. */
+/* The arguments are those of INFO, except that the first has two bytes: the client's database, and
+ * 1 if it sees a Redis Cluster. An empty first argument requests the metrics instead. */
 static bool report_run(struct local_context *l, uint16_t from, struct client_result *result)
 {
     SCOPED_BUF text = {0};
@@ -13,7 +13,7 @@ static bool report_run(struct local_context *l, uint16_t from, struct client_res
     if (!db.size)
         metrics_put(l->n, &text);
     else if (db.data[0] < node_databases(l->n))
-        info_put(l->n, db.data[0], l->a, &text);
+        info_put(l->n, db.data[0], db.size > 1 && db.data[1], l->a, &text);
     buf_u8(&result->text, l->n->config.lanes.self.index);
     buf_blob(&result->text, buf_bytes(&text));
     return true;
@@ -35,9 +35,9 @@ const struct client_call_type client_call_lane_report = {
 
 void lanes_info(struct local_context *l)
 {
-    uint8_t db = l->c->db;
+    uint8_t db_and_mode[] = {l->c->db, cluster_mode_enabled(l->n, l->c)};
     struct cmd_args a = {mem_dup(l->a->v, l->a->count * sizeof *a.v), l->a->count};
-    a.v[0] = bytes_of(&db, 1);
+    a.v[0] = bytes_of(db_and_mode, sizeof db_and_mode);
     client_bus_call(l, &client_call_lane_report, &a);
     mem_free(a.v);
 }
