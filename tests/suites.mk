@@ -61,6 +61,14 @@ test-apps: program ## Test libraries such as Sidekiq, BullMQ and LangGraph durin
 	/usr/bin/python3 tests/real/cache_and_queue.py $(SYNOD)
 	/usr/bin/python3 tests/real/search_apps.py $(SYNOD) --node-modules $(BUILD)/tests/real/search-apps
 
+VENV = $(BUILD)/tests/venv
+test-pip: program ## Test the Python package in a fresh virtual environment with the newest redis-py
+	@tools/deps --apps
+	/usr/bin/python3 -m venv --clear $(VENV) && cp -r python $(VENV)/package
+	$(VENV)/bin/pip install -q ./$(VENV)/package
+	$(VENV)/bin/python tests/real/python_package.py $(SYNOD) --io epoll
+	$(VENV)/bin/python tests/real/libraries.py $(SYNOD) --io epoll --node-modules $(abspath $(BUILD))/tests/real/npm
+
 test-console: program ## Test the web console in Chromium
 	@tools/deps --console
 	mkdir -p $(BUILD)/tests/console
