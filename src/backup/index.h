@@ -120,13 +120,4 @@ enum archive_result index_find_log_start(const struct archive *a, uint64_t first
                                          struct archive_floor *floor, uint64_t *log_ts,
                                          struct object_error *error);
 
-static inline uint64_t u64_min(uint64_t a, uint64_t b)
-{
-    return a < b ? a : b;
-}
-static inline uint64_t u64_max(uint64_t a, uint64_t b)
-{
-    return a > b ? a : b;
-}
-
 #endif

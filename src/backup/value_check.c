@@ -86,10 +86,10 @@ static bool maps_are_valid(struct walk *w)
 /* ---- values ---- */
 
 /* Returns false if the chunk leaves a gap, which only a string may have, or exceeds the limit. */
-static bool append_chunk(struct buf *whole, struct bytes key, struct bytes chunk)
+static bool append_chunk(struct buf *whole, struct bytes key, struct bytes chunk, size_t each)
 {
     const uint8_t *number = key.data + KEYS_SUB_HEAD;
-    uint64_t at = ((uint64_t)be16_get(number) << 16 | be16_get(number + 2)) * STRING_VALUE_CHUNK;
+    uint64_t at = ((uint64_t)be16_get(number) << 16 | be16_get(number + 2)) * each;
     if (at != whole->size || at >= COMMAND_VALUE_MAX) return false;
     buf_append_bytes(whole, chunk);
     return true;
@@ -102,6 +102,7 @@ static bool chunks_are_valid(struct walk *w)
     struct buf lo = {0}, hi = {0}, whole = {0};
     struct engine_iter *it = NULL;
     struct bytes key, value;
+    size_t each = string_value_chunk_bytes(&w->o);
     bool valid = true;
     keys_sub(&lo, w->o.slot, w->o.objid, (struct bytes){0});
     keys_sub(&hi, w->o.slot, w->o.objid + 1, (struct bytes){0});
@@ -109,8 +110,8 @@ static bool chunks_are_valid(struct walk *w)
         engine_iter_new(w->engine, buf_bytes(&lo), buf_bytes(&hi), false, true, &it);
     while (valid && result == ENGINE_FOUND &&
            (result = engine_iter_next(w->engine, it, &key, &value)) == ENGINE_FOUND) {
-        valid = key.size == KEYS_SUB_HEAD + 4 && value.size <= STRING_VALUE_CHUNK;
-        if (valid && bytes_are_valid) valid = append_chunk(&whole, key, value);
+        valid = key.size == KEYS_SUB_HEAD + 4 && value.size <= each;
+        if (valid && bytes_are_valid) valid = append_chunk(&whole, key, value, each);
     }
     if (it) engine_iter_free(w->engine, it);
     if (valid && bytes_are_valid)

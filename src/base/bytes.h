@@ -32,6 +32,11 @@ static inline bool bytes_equal(struct bytes a, struct bytes b)
     return a.size == b.size && (a.size == 0 || memcmp(a.data, b.data, a.size) == 0);
 }
 
+static inline bool bytes_are_zero(struct bytes s)
+{
+    return !s.size || (!s.data[0] && memcmp(s.data, s.data + 1, s.size - 1) == 0);
+}
+
 /* Compares in memcmp order; a prefix sorts before a longer string. Returns a negative value, 0 or a
  * positive value. */
 static inline int bytes_compare(struct bytes a, struct bytes b)
@@ -103,6 +108,15 @@ static inline uint64_t be64_get(const uint8_t *p)
     uint64_t v;
     memcpy(&v, p, sizeof v);
     return be64toh(v);
+}
+
+static inline uint64_t u64_min(uint64_t a, uint64_t b)
+{
+    return a < b ? a : b;
+}
+static inline uint64_t u64_max(uint64_t a, uint64_t b)
+{
+    return a > b ? a : b;
 }
 
 #endif

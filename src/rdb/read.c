@@ -337,10 +337,31 @@ static bool read_zset_pack(struct rdb_parse *p, enum rdb_pack_kind kind)
 
 /* ---- values ---- */
 
+static bool emit_range(struct rdb_parse *p, struct bytes value, size_t at, size_t size)
+{
+    rdb_begin(p, "SETRANGE");
+    rdb_arg_u64(p, at);
+    rdb_arg(p, bytes_of(value.data + at, size));
+    p->items++;
+    return rdb_end(p);
+}
+
+static bool emit_ranges(struct rdb_parse *p, struct bytes value)
+{
+    size_t last = value.size - 1;
+    bool good = emit_range(p, value, last, 1);
+    for (size_t at = 0; good && at < last; at += RDB_BYTES) {
+        size_t size = u64_min(last - at, RDB_BYTES);
+        good = bytes_are_zero(bytes_of(value.data + at, size)) || emit_range(p, value, at, size);
+    }
+    return good;
+}
+
 static bool read_string(struct rdb_parse *p)
 {
     struct bytes value = get_string(p, 0);
     if (!rdb_check_reader(p, &p->in, "a string")) return false;
+    if (value.size > RDB_SET_BYTES_MAX) return emit_ranges(p, value);
     rdb_begin(p, "SET");
     rdb_arg(p, value);
     if (p->expire_ms >= 0) {

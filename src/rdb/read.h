@@ -17,6 +17,9 @@
 /* Size threshold, in bytes, for splitting a large collection from a dump into several Redis
  * commands. A command ends with the item that takes it past this size. */
 #define RDB_BYTES (256u << 10)
+/* A longer string becomes SETRANGE commands instead of a SET. The first one writes only the last
+ * byte. The others have RDB_BYTES bytes, and are left out where those are all zeros. */
+#define RDB_SET_BYTES_MAX (32u << 20)
 
 enum rdb_kind {
     RDB_KIND_STRING,
@@ -95,7 +98,7 @@ struct rdb_parts {
     int64_t expire_ms; /* -1 if the key does not expire. */
     /* Returns the next part, which is valid until the next call, or empty bytes if there is none.
      * The first part starts with the type. Parts end between two items or stream nodes, as those of
-     * redis/types/dump.h do. */
+     * redis/types/dump.h do. A string must be one part. */
     struct bytes (*next)(void *ctx);
     void *ctx;
 };

@@ -38,6 +38,7 @@
 #define CLUSTER_VERSION_MIN 22 /* the lowest; older data, peers and backups are rejected */
 /* From this version on, a new cluster presents itself as a single server. */
 #define CLUSTER_VERSION_SINGLE_SERVER 25
+#define CLUSTER_VERSION_PAGES         25 /* adds the paged strings of redis/encoding/string_value.h */
 
 enum ring_node_state {
     RING_NODE_FREE, /* no node has this id */

@@ -172,6 +172,7 @@ static void try_command(struct script_engine *e, const struct command *c, const 
 static void run_command(struct script_engine *e, lua_State *L, const struct command *c,
                         const struct cmd_args *a)
 {
+    view_prune(e->view, e->start, &e->kept_bytes);
     struct view_restart start = view_restart_point(e->view);
     for (try_command(e, c, a); e->view->missed; try_command(e, c, a)) {
         uint64_t paused_ns = engine_paused_ns(e);

@@ -486,6 +486,8 @@ static void run_call(struct script_engine *e)
     struct view_mark mark = view_mark(v);
     size_t before = e->out->out->size;
     e->out_max = v->reply ? v->reply_max : before + OUTPUT_MAX;
+    e->start = mark;
+    e->kept_bytes = 0;
     e->read_only = e->call->read_only;
     bool ok = run_bounded(e, run_protected);
     key_discovery_end(e);

@@ -134,6 +134,8 @@ struct script_engine {
     const struct script_call *call;
     struct reply *out;
     size_t out_max;
+    struct view_mark start; /* The arguments of view_prune. */
+    size_t kept_bytes;
     uint8_t stop_reason; /* An enum stop_reason. */
     /* The latest failure of a redis.call that was not that command's own error. If the script ends
      * with any error afterwards, it fails for the same reason. */

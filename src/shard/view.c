@@ -21,8 +21,10 @@
 #define ROW_BYTES     4096 /* ROW_NS covers a row of up to this many bytes. */
 #define BYTES_PER_NS  8    /* Bytes read per nanosecond. */
 /* Cost per written byte, including its later processing in the event loop iteration. */
-#define WRITE_NS       4
-#define CLEAR_WRITE_NS 10 /* Cost of a clear for each earlier write. */
+#define WRITE_NS        4
+#define CLEAR_WRITE_NS  10          /* Cost of a clear for each earlier write. */
+#define PRUNE_BYTES_MIN (64u << 10) /* Of superseded writes. */
+#define COUNTS_MAX      16 /* The slots and databases whose counts are combined at a time. */
 
 void view_init(struct view *v)
 {
@@ -54,6 +56,7 @@ static void writes_clear(struct view *v)
 {
     v->writes.count = v->writes.order_count = 0; /* The index is rebuilt on demand. */
     v->writes.undo.size = 0;
+    v->writes.may_be_trashed = false;
 }
 
 int64_t view_unix_ms_at(int64_t now_ms, int64_t wall_ms)
@@ -94,7 +97,7 @@ void view_begin(struct view *v, const struct view_source *source, int64_t now_ms
     v->cleared_dbs = 0;
     v->structural = v->missed = v->miss.touch_denied = false;
     v->refused = VIEW_ALLOWED;
-    v->effects_max = SIZE_MAX;
+    v->effects_max = v->group_effects_max = SIZE_MAX;
     v->work = 0;
     v->meters = (struct view_meters){0};
     v->eviction = (struct view_eviction){0};
@@ -439,6 +442,7 @@ void view_note(struct view *v, struct bytes row, struct bytes value)
 void view_trash(struct view *v, struct bytes prefix)
 {
     if (may_write(v, prefix, 0)) effects_trash(&v->effects, prefix);
+    v->writes.may_be_trashed |= v->writes.count > 2; /* more than a meta row and an expiry row */
 }
 
 void view_clear(struct view *v, uint16_t slot_lo, uint16_t slot_hi, uint64_t dbs)
@@ -601,28 +605,112 @@ bool view_wait(struct view *v, const struct view_restart *from)
     return !v->missed;
 }
 
-bool view_is_last(const struct view *v, const struct effect *e)
+/* ---- net effects ---- */
+
+struct compaction {
+    const struct view *view;
+    struct buf *out;
+    struct map trashed; /* Maps the hash of an object's prefix to that prefix in the effects. */
+    struct key_count count[COUNTS_MAX];
+    uint32_t counts;
+};
+
+static uint64_t object_hash(struct bytes row)
 {
-    if (!v->overwritten || (e->op != EFFECT_PUT && e->op != EFFECT_DEL)) return true;
-    const struct view_write *w = write_find(v, e->key);
-    return w && e->key.data == v->effects.data + w->key_at;
+    return hash64(bytes_of(row.data, KEYS_SUB_HEAD), 0);
+}
+
+static bool is_superseded(const struct compaction *c, const struct effect *e)
+{
+    if (e->op != EFFECT_PUT && e->op != EFFECT_DEL) return false;
+    if (c->trashed.count && e->key.size >= KEYS_SUB_HEAD) {
+        const uint8_t *prefix = map_get(&c->trashed, object_hash(e->key));
+        if (prefix && prefix > e->key.data && !memcmp(prefix, e->key.data, KEYS_SUB_HEAD))
+            return true;
+    }
+    return e->key.data != c->view->effects.data + write_find(c->view, e->key)->key_at;
+}
+
+static void counts_flush(struct compaction *c)
+{
+    for (uint32_t i = 0; i < c->counts; i++) effects_count_change(c->out, c->count[i]);
+    c->counts = 0;
+}
+
+static void counts_add(struct compaction *c, struct key_count change)
+{
+    for (struct key_count *k = c->count; k < c->count + c->counts; k++) {
+        if (k->slot != change.slot || k->db != change.db) continue;
+        k->keys += change.keys;
+        k->bytes += change.bytes;
+        return;
+    }
+    if (c->counts == COUNTS_MAX) counts_flush(c);
+    c->count[c->counts++] = change;
+}
+
+/* Appends the net effects after the offset `from` to c->out. */
+static void put_net_effects(struct compaction *c, size_t from)
+{
+    struct reader r = reader_of(keys_suffix(buf_bytes(&c->view->effects), from));
+    struct effect e;
+    for (const uint8_t *at = r.at; effects_next(&r, &e) == 1; at = r.at) {
+        if (e.op == EFFECT_COUNT)
+            counts_add(c, effect_count_change(&e));
+        else if (!is_superseded(c, &e))
+            buf_append(c->out, at, (size_t)(r.at - at));
+    }
+    counts_flush(c);
+}
+
+static void writes_reindex(struct view *v, size_t from)
+{
+    struct reader r = reader_of(keys_suffix(buf_bytes(&v->effects), from));
+    for (struct effect e; effects_next(&r, &e) == 1;) write_reindex(v, &e);
+}
+
+struct bytes view_net_effects(const struct view *v, struct buf *scratch)
+{
+    struct compaction c = {v, scratch};
+    struct reader r = reader_of(buf_bytes(&v->effects));
+    bool may_be_trashed = v->writes.may_be_trashed && !v->cleared_dbs;
+    for (struct effect e; may_be_trashed && effects_next(&r, &e) == 1;)
+        if (e.op == EFFECT_TRASH && e.key.size == KEYS_SUB_HEAD && e.key.data[2] == KEYS_SUB)
+            map_put(&c.trashed, object_hash(e.key), (void *)(uintptr_t)e.key.data);
+    if (!v->overwritten && !c.trashed.count) return buf_bytes(&v->effects);
+    put_net_effects(&c, 0);
+    map_deinit(&c.trashed);
+    return buf_bytes(scratch);
 }
 
 void view_compact(struct view *v)
 {
-    struct buf all = {0};
-    struct effect e;
-    struct reader r = reader_of(buf_bytes(&v->effects));
+    struct buf net = {0};
     ASSERT(!v->missed);
-    if (!v->overwritten) return;
-    for (const uint8_t *from = r.at; effects_next(&r, &e) == 1; from = r.at)
-        if (view_is_last(v, &e)) buf_append(&all, from, (size_t)(r.at - from));
+    if (view_net_effects(v, &net).data == v->effects.data) return;
     buf_deinit(&v->effects);
-    v->effects = all;
+    v->effects = net;
     v->overwritten = 0;
     writes_clear(v);
-    r = reader_of(buf_bytes(&v->effects));
-    while (effects_next(&r, &e) == 1) write_reindex(v, &e);
+    writes_reindex(v, 0);
+}
+
+/* The rows of trashed objects stay, so that writes.count never falls
+ * (redis/internal/staged_copy.c). */
+void view_prune(struct view *v, struct view_mark from, size_t *kept_bytes)
+{
+    size_t size = v->effects.size - from.effects;
+    if (v->missed || v->cleared_dbs || size < 2 * *kept_bytes ||
+        v->overwritten < from.overwritten + u64_max(PRUNE_BYTES_MIN, size / 2))
+        return;
+    SCOPED_BUF net = {0};
+    put_net_effects(&(struct compaction){v, &net}, from.effects);
+    writes_undo(v, from.effects);
+    v->overwritten = from.overwritten;
+    v->effects.size = from.effects;
+    buf_append_bytes(&v->effects, buf_bytes(&net));
+    writes_reindex(v, from.effects);
+    *kept_bytes = net.size;
 }
 
 /* ---- reading ---- */
@@ -704,13 +792,31 @@ static int order_compare(const void *a, const void *b, void *ctx)
                          write_key(v, &v->writes.item[*(const uint32_t *)b]));
 }
 
+/* Sorts only the new writes and merges them in, because a script may alternate between writes and
+ * range reads. */
 static void order_make(struct view *v)
 {
-    if (v->writes.order_count == v->writes.count) return;
-    v->writes.order = mem_realloc(v->writes.order, v->writes.count * sizeof *v->writes.order);
-    for (uint32_t i = 0; i < v->writes.count; i++) v->writes.order[i] = i;
-    qsort_r(v->writes.order, v->writes.count, sizeof *v->writes.order, order_compare, v);
-    v->writes.order_count = v->writes.count;
+    struct view_writes *w = &v->writes;
+    uint32_t old = w->order_count, added = w->count - old;
+    if (!added) return;
+    w->order = mem_realloc(w->order, ((size_t)w->count + added) * sizeof *w->order);
+    uint32_t *fresh = w->order + w->count;
+    for (uint32_t i = 0; i < added; i++) fresh[i] = old + i;
+    qsort_r(fresh, added, sizeof *fresh, order_compare, v);
+    for (; added; added--) {
+        uint32_t at = 0;
+        for (uint32_t end = old; at < end;) {
+            uint32_t middle = at + (end - at) / 2;
+            if (order_compare(&w->order[middle], &fresh[added - 1], v) < 0)
+                at = middle + 1;
+            else
+                end = middle;
+        }
+        memmove(w->order + at + added, w->order + at, (old - at) * sizeof *w->order);
+        w->order[at + added - 1] = fresh[added - 1];
+        old = at;
+    }
+    w->order_count = w->count;
 }
 
 /* Merges the view's own writes into the rows that the source yields. `at` moves through order[] in

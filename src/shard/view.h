@@ -184,6 +184,7 @@ struct view_writes {
     uint32_t index_mask;
     uint32_t order_count; /* The number of writes that `order` covers. */
     struct buf undo;      /* The elements of `item` that later writes replaced, for view_rewind. */
+    bool may_be_trashed;  /* A prefix was trashed after rows had been written. */
 };
 
 /* The runner's interface for an evaluation that can pause. A pause may end with the view
@@ -325,8 +326,9 @@ struct view {
     const struct colocation *colocation;
     uint16_t slot_lo, slot_hi; /* The hash slots [slot_lo, slot_hi) that the command may access. */
     struct view_leader leader;
-    size_t effects_max;      /* Limit on the bytes of effects; SIZE_MAX after view_begin. */
-    uint8_t cluster_version; /* The cluster version (ring/ring.h); the maximum after view_begin. */
+    size_t effects_max;       /* Limit on the bytes of effects; SIZE_MAX after view_begin. */
+    size_t group_effects_max; /* Likewise for one group; at a coordinator, it is the lower one. */
+    uint8_t cluster_version;  /* The cluster version (ring/ring.h); the maximum after view_begin. */
     /* The command's reply buffer, whose size is checked against the reply limit on each read of
      * data. NULL, the default, disables the check. */
     const struct buf *reply;
@@ -518,12 +520,17 @@ void view_restart(struct view *v, const struct view_restart *from);
  * the command. Otherwise returns false, and the caller must return as after any miss. */
 bool view_wait(struct view *v, const struct view_restart *from);
 
-/* Returns true if the buffered write `e` is the command's last write to its key. */
-bool view_is_last(const struct view *v, const struct effect *e);
-/* Removes the command's buffered writes that later writes to the same keys supersede, because a
- * loop in a script may write the same keys many times. Call only after the command has ended,
+/* Returns the command's net effects: without the writes that later writes or view_trash supersede,
+ * and with combined counts. The result points into the view or into `scratch`. */
+struct bytes view_net_effects(const struct view *v, struct buf *scratch);
+/* Replaces the command's effects with its net effects. Call only after the command has ended,
  * because it invalidates savepoints from view_mark. */
 void view_compact(struct view *v);
+
+/* Keeps the memory of a loop in proportion to the rows that it writes, however often it writes
+ * each. Call view_prune between the loop's steps, with *kept_bytes starting at 0. Now and then, it
+ * removes the superseded writes after `from`, which invalidates all later savepoints. */
+void view_prune(struct view *v, struct view_mark from, size_t *kept_bytes);
 
 /* Reports that the command is about to use a Redis key that it did not declare in its arguments, so
  * that the node can check or acquire the key's lock. Returns false if the command must return and

@@ -234,7 +234,7 @@ TEST(a_repeated_commit_does_not_confirm_its_replies)
 TEST(a_limit_on_size_aborts_the_transaction)
 {
     static const char *const cases[][2] = {
-        {"SETRANGE c 40000000 x", "string exceeds"},
+        {"SETRANGE c 600000000 x", "string exceeds"},
         {"EVAL \"redis.call('set', ('k'):rep(70000), 1)\" 0", "key is too long"},
         {"EVAL \"redis.call('hset', 'c', ('k'):rep(70000), 1)\" 0", "field is longer"},
         {"EVAL \"redis.call('publish', ('k'):rep(70000), 1)\" 0", "channel name is longer"},
@@ -259,9 +259,9 @@ static const struct limit {
     const char *command, *error;
     bool only_direct; /* scripts cannot call it, or meet another limit first */
 } limits[] = {
-    {"SETRANGE c 40000000 x", "string exceeds"},
-    {"SETBIT c 300000000 1", "at most 32 MiB"},
-    {"BITFIELD c SET u8 300000000 1", "at most 32 MiB"},
+    {"SETRANGE c 600000000 x", "string exceeds"},
+    {"SETBIT c 5000000000 1", "out of range"},
+    {"BITFIELD c SET u8 5000000000 1", "out of range"},
     {"BITFIELD c SET u63 268435450 1", "string exceeds"},
     {"APPEND text 33554000*x", "string exceeds"},
     {"JSON.SET c $ [+3800000*1.5,+1]", "JSON document exceeds"},
@@ -397,7 +397,7 @@ TEST(commit_applies_nothing_after_a_limit_on_the_transaction_or_the_script)
 
 TEST(a_script_that_fails_after_a_refusal_keeps_no_write)
 {
-#define CAUGHT "EVAL \"redis.call('incr', 'a') redis.pcall('setbit', 'a', 3e8, 1) return "
+#define CAUGHT "EVAL \"redis.call('incr', 'a') redis.pcall('setbit', 'a', 5e9, 1) return "
     struct cluster c;
     cluster_init(&c, 3, 4, 3);
     struct client *k = client_open(&c, 0);

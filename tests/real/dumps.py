@@ -215,6 +215,22 @@ def a_large_key_is_imported_whole_or_not_at_all(env):
     expect(c.execute("LRANGE", "queue", 0, -1) == items and c.execute("TTL", "queue") == -1)
 
 
+@scenario(limit=120, backends=("epoll",))
+def a_bitmap_above_the_limit_of_a_reply_is_exported_and_imported(env):
+    c, path, size = env.cluster(nodes=1, groups=2).up(), f"{env.dir}/bits.rdb", 70 << 20
+    pieces = {0: b"first", (4 << 20) - 9: os.urandom(600000), size - 2: b"\xff\xfe"}
+    for offset, piece in pieces.items():
+        c.execute("SETRANGE", "bits", offset, piece)
+    c.execute("EXPIRE", "bits", 1000)
+    ones = c.execute("BITCOUNT", "bits")
+    synod(c, "export", path)
+    c.execute("FLUSHALL")
+    synod(c, "import", path)
+    expect(c.execute("KEYS", "*") == [b"bits"] and c.execute("TTL", "bits") > 700)
+    expect((c.execute("STRLEN", "bits"), c.execute("BITCOUNT", "bits")) == (size, ones))
+    expect(all(c.execute("GETRANGE", "bits", offset, offset + len(piece) - 1) == piece for offset, piece in pieces.items()))
+
+
 @scenario(limit=60, backends=("epoll",))
 def values_move_by_dump_and_restore(env):
     """Moves values between redis-server and synod in both directions, and checks that corrupt

@@ -243,9 +243,7 @@ def keys_and_values_over_the_limits_are_refused_with_a_reason(env):
         with n.conn(30) as b:
             expect(b.do("GET", "big") == value, f"the 32 MiB value is wrong through node {n.number}")
             expect(b.do("STRLEN", "big") == 32 * MIB)
-            grown = b.do("APPEND", "big", "x")
-            expect(isinstance(grown, Err), "APPEND beyond the limit returned", grown)
-            grown = b.do("SETRANGE", "big", 32 * MIB, "x")
+            grown = b.do("SETRANGE", "big", 512 * MIB, "x")
             expect(isinstance(grown, Err), "SETRANGE beyond the limit returned", grown)
     with c.nodes[0].conn(30) as d:
         try:

@@ -349,7 +349,7 @@ def promotion_survives_the_end_of_the_pause_and_notices_a_failover(env):
 def only_force_accepts_a_loss(env):
     cluster, source = synod(env), Server(env, REDIS_7)
     tool(Migration(env, cluster, source.url), "--promote", "--force", status=1, has=["no complete copy"])
-    source.do("SETRANGE", "huge", 33 << 20, 1)
+    source.do("RPUSH", "huge", bytes(33 << 20))
     source.do("SET", "kept", 1)
     m = following(env, cluster, source.url, "--scan")
     tool(m, "--promote", status=1, has=['key "huge"', "could not be migrated", "--force"])

@@ -175,7 +175,7 @@ def bits(w):
 
     def offset():
         return w.one([b"%d" % w.rng.randint(0, 200), b"%d" % w.rng.randint(0, 200), b"%d" % w.rng.randint(0, 200),
-                      w.one([b"-1", b"x", b"", b"268435456", b"9223372036854775807", b"#1", b" 1"])])
+                      w.one([b"-1", b"x", b"", b"4294967296", b"9223372036854775807", b"#1", b" 1"])])
 
     def place():
         return b"%d" % w.rng.randint(-25, 25) if w.rng.random() < 0.9 else w.one([b"x", b"1000", b"-1000", b"9223372036854775807"])

@@ -122,7 +122,7 @@ class Server:
         # A high hz makes blocking commands time out promptly.
         self.process = subprocess.Popen(
             [program, "--port", str(self.port), "--bind", "127.0.0.1", "--save", "", "--appendonly", "no", "--hz", "100",
-             "--proto-max-bulk-len", str(32 << 20), "--dir", self.directory.name],
+             "--dir", self.directory.name],
             stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
         self.wait()
 

@@ -12,7 +12,7 @@ TEST(setting_a_bit_of_a_long_string_writes_only_one_chunk)
     assert_int_equal(world_rows(&w, KEYS_SUB), 1);
     EXPECT_RUN(&w, "strlen a", "10000001");
     EXPECT_RUN(&w, "setbit a 3 1", "0");
-    assert_true(w.effects.size < 2 * STRING_VALUE_CHUNK);
+    assert_true(w.effects.size < 2 * STRING_VALUE_PAGE);
     assert_int_equal(world_rows(&w, KEYS_SUB), 2);
     EXPECT_RUN(&w, "getbit a 80000007", "1");
     EXPECT_RUN(&w, "getbit a 80000006", "0");
@@ -27,25 +27,57 @@ TEST(setting_a_bit_of_a_long_string_writes_only_one_chunk)
     world_deinit(&w);
 }
 
-TEST(bit_offsets_beyond_32_mib_are_rejected)
+TEST(a_bitmap_reaches_512_mib_without_needing_that_memory)
 {
-    static const char *const beyond =
-        "ERR bit offset is not an integer or out of range (strings have at most 32 MiB in synod)";
+    static const char *const beyond = "ERR bit offset is not an integer or out of range";
     WORLD(w);
-    w.unchecked = true;
-    EXPECT_RUN(&w, "setbit a 268435455 1", "0");
-    EXPECT_RUN(&w, "strlen a", "33554432");
-    EXPECT_RUN(&w, "setbit a 268435456 1", beyond);
-    EXPECT_RUN(&w, "getbit a 268435456", beyond);
+    w.limits = (struct world_limits){1 << 20, 1 << 20, 1 << 20};
+    EXPECT_RUN(&w, "setbit a 4294967295 1", "0");
+    EXPECT_RUN(&w, "strlen a", "536870912");
+    EXPECT_RUN(&w, "setbit a 4294967296 1", beyond);
+    EXPECT_RUN(&w, "getbit a 4294967296", beyond);
     EXPECT_RUN(&w, "setbit a 9223372036854775807 1", beyond);
-    EXPECT_RUN(&w, "setbit a 9223372036854775808 1",
-               "ERR bit offset is not an integer or out of range");
-    EXPECT_RUN(&w, "bitfield a get u8 268435452", "[16]"); /* Bits past the end read as zero. */
-    EXPECT_RUN(&w, "bitfield a set u8 268435452 1",
-               "ERR string exceeds maximum allowed size (32 MiB in synod)");
-    EXPECT_RUN(&w, "bitfield a set u4 268435452 6 get u4 #67108863", "[1, 6]");
-    EXPECT_RUN(&w, "bitfield a get u8 #33554432", beyond);
-    EXPECT_RUN(&w, "bitcount a", "2");
+    EXPECT_RUN(&w, "setbit a 9223372036854775808 1", beyond);
+    EXPECT_RUN(&w, "bitfield a get u8 4294967292", "[16]"); /* Bits past the end read as zero. */
+    assert_non_null(strstr(world_run(&w, "bitfield a set u8 4294967292 1"), "string exceeds"));
+    EXPECT_RUN(&w, "bitfield a set u4 4294967292 6 get u4 #1073741823", "[1, 6]");
+    EXPECT_RUN(&w, "bitfield a get u8 #536870912", beyond);
+    EXPECT_RUN(&w, "rename a b", "OK");
+    EXPECT_RUN(&w, "bitcount b", "2");
+    EXPECT_RUN(&w, "bitpos b 1", "4294967293");
+    EXPECT_RUN(&w, "get b", WORLD_REFUSED);
+    EXPECT_RUN(&w, "dump b", WORLD_REFUSED);
+    assert_non_null(strstr(world_run(&w, "bitop not c b"), "at most 32 MiB"));
+    world_deinit(&w);
+}
+
+TEST(bitcount_and_bitpos_agree_with_a_reference_model_on_strings_with_gaps)
+{
+    enum { PAGE_BITS = 8 * STRING_VALUE_PAGE, BITS = 80 * PAGE_BITS };
+    static bool model[BITS];
+    char line[80];
+    struct prng r;
+    prng_init(&r, 5);
+    WORLD(w);
+    snprintf(line, sizeof line, "setbit a %d 0", BITS - 1);
+    EXPECT_RUN(&w, line, "0");
+    for (int step = 0; step < 600; step++) {
+        int from = (int)(1 + prng_below(&r, 78)) * PAGE_BITS - (int)prng_below(&r, 80), ones = 0;
+        int to = from + (int)prng_below(&r, step % 2 ? 100 : (uint64_t)(BITS - from)),
+            first[2] = {-1, -1};
+        if (step % 7 == 0) {
+            snprintf(line, sizeof line, "bitfield a set i64 %d -1", from);
+            (void)world_run(&w, line);
+            memset(model + from, true, 64);
+        }
+        for (int i = to; i >= from; i--) ones += model[i], first[model[i]] = i;
+        snprintf(line, sizeof line, "bitcount a %d %d bit", from, to);
+        assert_int_equal(atoi(world_run(&w, line)), ones);
+        for (int bit = 0; bit < 2; bit++) {
+            snprintf(line, sizeof line, "bitpos a %d %d %d bit", bit, from, to);
+            assert_int_equal(atoi(world_run(&w, line)), first[bit]);
+        }
+    }
     world_deinit(&w);
 }
 
@@ -55,7 +87,7 @@ TEST(a_bitfield_may_span_two_chunks_and_each_is_written_once)
     EXPECT_RUN(&w, "setrange a 300000 x", "300001");
     EXPECT_RUN(&w, "bitfield a set i64 524270 -2 incrby i64 524270 1 get i64 524270",
                "[0, -1, -1]");
-    assert_true(w.effects.size < 3 * STRING_VALUE_CHUNK);
+    assert_true(w.effects.size < 3 * STRING_VALUE_PAGE);
     EXPECT_RUN(&w, "bitcount a 0 200000", "64");
     EXPECT_RUN(&w, "bitpos a 1", "524270");
     EXPECT_RUN(&w, "bitpos a 0 524270 -1 bit", "524334");

@@ -433,10 +433,12 @@ TEST(a_write_at_a_path_stores_only_the_chunks_that_change)
     world_init(&w);
     for (int i = 0; i < 5000; i++) buf_printf(&text, "%c`%0200d`", i ? ',' : '[', i);
     assert_string_equal(run(&w, "JSON.SET k $ %.*s]", (int)text.size, text.data), "OK");
+    CHECK(&w, "JSON.ARRAPPEND k . 7", "5001"); /* converts the document to pages */
+    CHECK(&w, "JSON.ARRPOP k", "'7'");
     CHECK(&w, "JSON.ARRAPPEND k . 7", "5001");
-    assert_in_range(w.effects.size, 1, 3 * STRING_VALUE_CHUNK);
+    assert_in_range(w.effects.size, 1, STRING_VALUE_CHUNK / 2); /* the array's offsets move */
     assert_string_equal(run(&w, "JSON.SET k [2500] `%0200d`", 1), "OK");
-    assert_in_range(w.effects.size, 1, 3 * STRING_VALUE_CHUNK);
+    assert_in_range(w.effects.size, 1, 3 * STRING_VALUE_PAGE);
     memcpy(text.data + 2500 * 203 + 198, "0001", 4);
     CHECK(&w, "JSON.ARRINSERT k . 0 8", "5002");
     CHECK(&w, "JSON.ARRTRIM k . 1 3000", "3000");

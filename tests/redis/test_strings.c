@@ -7,6 +7,8 @@
 #include "redis/encoding/string_value.h"
 #include "ring/slot.h"
 #include "shard/key_layout.h"
+#include "ring/ring.h"
+#include "base/array.h"
 
 TEST(set_and_get_keep_any_bytes)
 {
@@ -305,19 +307,19 @@ TEST(several_keys_are_set_in_order_or_not_at_all)
     world_deinit(&w);
 }
 
-TEST(values_over_32_mib_are_refused_and_change_nothing)
+#define TOO_LONG                                                                                   \
+    "ERR string exceeds maximum allowed size (512 MiB, or 32 MiB until the cluster is upgraded)"
+
+TEST(values_over_512_mib_are_refused_and_change_nothing)
 {
     WORLD(w);
-    w.unchecked = true; /* Two runs of 32 MiB each are slow under a sanitizer. */
-    EXPECT_RUN(&w, "setrange a 33554431 x", "33554432");
-    EXPECT_RUN(&w, "append a x", "ERR string exceeds maximum allowed size (32 MiB in synod)");
-    EXPECT_RUN(&w, "setrange a 33554432 x",
-               "ERR string exceeds maximum allowed size (32 MiB in synod)");
-    EXPECT_RUN(&w, "setrange b 9223372036854775807 x",
-               "ERR string exceeds maximum allowed size (32 MiB in synod)");
+    EXPECT_RUN(&w, "setrange a 536870911 x", "536870912");
+    EXPECT_RUN(&w, "append a x", TOO_LONG);
+    EXPECT_RUN(&w, "setrange a 536870912 x", TOO_LONG);
+    EXPECT_RUN(&w, "setrange b 9223372036854775807 x", TOO_LONG);
     EXPECT_RUN(&w, "setrange b 9223372036854775807 \"\"", "0");
     EXPECT_RUN(&w, "setrange b -1 x", "ERR offset is out of range");
-    EXPECT_RUN(&w, "strlen a", "33554432");
+    EXPECT_RUN(&w, "strlen a", "536870912");
     EXPECT_RUN(&w, "getrange a -2 -1", "'\\x00x'");
     EXPECT_RUN(&w, "exists b", "0");
     world_deinit(&w);
@@ -440,9 +442,9 @@ static const char *const long_key[LONG_KEYS] = {"{a}1", "{a}2", "b"}; /* Two key
 /* Returns a random size up to `most`, usually at or near a chunk boundary. */
 static size_t some_size(struct long_model *t, size_t most)
 {
-    size_t n = prng_below(&t->r, 4)
-                   ? prng_below(&t->r, 4) * STRING_VALUE_CHUNK + prng_below(&t->r, 5)
-                   : prng_below(&t->r, LONG_MAX);
+    size_t unit = prng_below(&t->r, 2) ? STRING_VALUE_CHUNK : STRING_VALUE_PAGE;
+    size_t n = prng_below(&t->r, 4) ? prng_below(&t->r, 4) * unit + prng_below(&t->r, 5)
+                                    : prng_below(&t->r, LONG_MAX);
     n = n > 2 ? n - 2 : n;
     return n < most ? n : most;
 }
@@ -592,6 +594,8 @@ TEST(chunked_strings_agree_with_a_reference_model)
     prng_init(&t.r, 17);
     for (int k = 0; k < LONG_KEYS; k++) t.bytes[k] = mem_zalloc(LONG_MAX);
     for (int step = 0; step < 1500; step++) {
+        /* A node may see pages before it learns of the new cluster version. */
+        w.cluster_version = prng_below(&t.r, 4) ? 0 : CLUSTER_VERSION_PAGES - 1;
         step_long(&t);
         for (int k = 0; k < LONG_KEYS; k++) {
             struct bytes v[] = {bytes_str("get"), bytes_str(long_key[k])};
@@ -624,6 +628,90 @@ TEST(a_change_to_a_long_string_writes_only_the_affected_chunks)
                "WRONGTYPE Operation against a key holding the wrong kind of value");
     EXPECT_RUN(&w, "set a 1", "OK");
     assert_int_equal(world_rows(&w, KEYS_SUB), 0);
+    world_deinit(&w);
+}
+
+static void set_filled(struct world *w, const char *key, char byte, size_t size)
+{
+    SCOPED_BUF text = {0};
+    struct bytes v[] = {
+        BYTES("set"), bytes_str(key), {memset(buf_reserve(&text, size), byte, size), size}};
+    assert_string_equal(world_run_args(w, v, 3), "OK");
+}
+
+TEST(a_small_change_logs_at_most_one_page_after_the_first)
+{
+    static const char *const changes[] = {"setbit a %d00 1", "setrange a %d00 x",
+                                          "append a %d",     "bitfield a incrby u8 #%d00 1",
+                                          "expire a %d00",   "getex a ex %d00"};
+    static const size_t sizes[] = {4000, 30000, 200000, 1100000};
+    char line[64];
+    WORLD(w);
+    w.unchecked = true;
+    for (size_t i = 0; i < 2 * COUNT_OF(sizes) * COUNT_OF(changes); i++) {
+        w.cluster_version = i % 2 ? 0 : CLUSTER_VERSION_PAGES - 1; /* data of an earlier release */
+        set_filled(&w, "a", 1, sizes[i / 2 % COUNT_OF(sizes)]);
+        w.cluster_version = 0;
+        for (int n = 1; n < 30; n += 7) {
+            snprintf(line, sizeof line, changes[i / 2 / COUNT_OF(sizes)], n);
+            (void)world_run(&w, line);
+            if (n > 1) assert_in_range(w.view.effects.size, 1, 1150);
+        }
+        world_check(&w);
+    }
+    world_deinit(&w);
+}
+
+TEST(a_small_change_of_a_hyperloglog_or_a_document_logs_few_pages)
+{
+    SCOPED_BUF line = {0};
+    WORLD(w);
+    world_add(&w, "pfadd h", "visitor", 0, 5000);
+    buf_printf(&line, "json.set j $ '{\"n\":1,\"s\":\"%030000d\"}'%c", 0, 0);
+    EXPECT_RUN(&w, (char *)line.data, "OK");
+    for (int i = 0; i < 20; i++) {
+        world_add(&w, "pfadd h", "new", i, i + 1);
+        if (i > 5) assert_in_range(w.view.effects.size, 0, 1150);
+        (void)world_run(&w, "json.numincrby j $.n 1");
+        if (i) assert_in_range(w.view.effects.size, 1, 1150);
+    }
+    EXPECT_RUN(&w, "json.get j $.n", "'[21]'");
+    world_deinit(&w);
+}
+
+TEST(a_paged_string_can_be_a_number)
+{
+    WORLD(w);
+    set_filled(&w, "a", '0', 2000);
+    EXPECT_RUN(&w, "append a 1.5", "2003");
+    EXPECT_RUN(&w, "incrbyfloat a 1", "'2.5'");
+    world_deinit(&w);
+}
+
+TEST(a_conversion_that_would_exceed_a_limit_is_left_out)
+{
+    WORLD(w);
+    set_filled(&w, "a", 1, 1000000);
+    w.limits = (struct world_limits){.effects = 500000};
+    EXPECT_RUN(&w, "setbit a 0 1", "0");
+    w.limits = (struct world_limits){.memory = 500000};
+    EXPECT_RUN(&w, "setbit a 1 1", "0");
+    world_deinit(&w);
+}
+
+TEST(strings_keep_the_old_formats_until_the_cluster_is_upgraded)
+{
+    WORLD(w);
+    w.cluster_version = CLUSTER_VERSION_PAGES - 1;
+    set_filled(&w, "a", 1, 30000);
+    EXPECT_RUN(&w, "expire a 100", "1");
+    EXPECT_RUN(&w, "append a x", "30001");
+    assert_int_equal(world_rows(&w, KEYS_SUB), 0);
+    set_filled(&w, "a", 1, 20 * STRING_VALUE_CHUNK);
+    EXPECT_RUN(&w, "setbit a 0 1", "0");
+    assert_int_equal(world_rows(&w, KEYS_SUB), 20);
+    EXPECT_RUN(&w, "setbit a 268435456 1", TOO_LONG);
+    EXPECT_RUN(&w, "bitfield a set u8 268435452 1", TOO_LONG);
     world_deinit(&w);
 }
 

@@ -234,6 +234,7 @@ static void evaluate(struct world *w, const struct command *c, const struct cmd_
     source.ctx = w;
     buf_clear(out);
     view_begin(&w->view, &source, w->now_ms, w->seed, w->position << 16, 0, SLOT_COUNT);
+    if (w->cluster_version) w->view.cluster_version = w->cluster_version;
     w->view.keys = w->keys;
     w->view.scripts = w->scripts;
     w->view.user = w->user;
@@ -574,8 +575,8 @@ void world_check(struct world *w)
         if (object_type_is_bytes(o.type)) {
             keys_sub(&key, o.slot, o.objid, (struct bytes){0});
             size_t pieces = rows_below(w, buf_bytes(&key));
-            assert_true(o.count > STRING_VALUE_CHUNK &&
-                        pieces * STRING_VALUE_CHUNK < o.count + STRING_VALUE_CHUNK);
+            assert_true(o.count > STRING_VALUE_PAGE &&
+                        pieces <= (o.count - 1) / string_value_chunk_bytes(&o) + 1);
             elements += pieces;
             continue;
         }

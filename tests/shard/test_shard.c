@@ -441,8 +441,10 @@ TEST(a_leader_keeps_no_large_buffer_after_it_has_proposed_a_batch)
     struct rig *r = rig_new(1, 0);
     uint64_t saw;
     char key[40], line[80];
-    snprintf(line, sizeof line, "SETRANGE %s 20000 v", random_key(r, key));
-    (void)evaluate(r, line, &saw);
+    for (int i = 1; i <= 20; i++) {
+        snprintf(line, sizeof line, "SETRANGE %s %d v", random_key(r, key), i * 1024 - 1);
+        (void)evaluate(r, line, &saw);
+    }
     assert_true(r->leader.shard->batch.capacity > 20000);
     settle(r);
     assert_int_equal(r->leader.shard->batch.capacity, 0);

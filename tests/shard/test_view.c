@@ -5,6 +5,7 @@
 #include "base/prng.h"
 #include "shard/effects.h"
 #include "shard/view.h"
+#include "shard/key_layout.h"
 
 /* ---- reference map: unsorted rows with linear search ---- */
 
@@ -303,6 +304,21 @@ static void rig_mark_or_rewind(struct rig *r)
     }
 }
 
+/* Writes one row often enough for view_prune to act. */
+static void rig_loop(struct rig *r)
+{
+    static uint8_t value[4000];
+    struct bytes key = random_key(r, &r->key);
+    size_t kept_bytes = 0, before = r->view.effects.size;
+    for (int i = 0; i < 100; i++) {
+        value[0]++;
+        view_put(&r->view, key, bytes_of(value, sizeof value));
+        view_prune(&r->view, r->mark, &kept_bytes);
+    }
+    rows_set(&r->expected, key, bytes_of(value, sizeof value));
+    assert_true(r->view.cleared_dbs || r->view.effects.size < 2 * before + 20 * sizeof value);
+}
+
 static void evaluations(uint64_t seed, uint32_t miss_ppm)
 {
     struct rig *r = rig_new(seed, miss_ppm);
@@ -312,7 +328,7 @@ static void evaluations(uint64_t seed, uint32_t miss_ppm)
         uint64_t operations =
             prng_below(&r->random, 4) ? prng_below(&r->random, 12) : prng_below(&r->random, 120);
         for (uint64_t i = 0; i < operations && !r->view.missed; i++) {
-            rig_operate(r);
+            prng_below(&r->random, 30) ? rig_operate(r) : rig_loop(r);
             misses += r->view.missed;
             rig_mark_or_rewind(r);
         }
@@ -425,6 +441,28 @@ TEST(a_reply_that_grows_beyond_its_bound_ends_the_reading)
     }
     buf_deinit(&out);
     rig_free(r);
+}
+
+TEST(the_net_effects_have_one_count_and_no_rows_of_a_deleted_object)
+{
+    struct view v;
+    SCOPED_BUF row = {0};
+    SCOPED_BUF expected = {0};
+    view_init(&v);
+    view_begin(&v, &(struct view_source){0}, 0, 0, 1, 0, 4);
+    for (uint8_t i = 0; i < 100; i++) {
+        keys_sub(&row, i ? 1 : 2, 7, bytes_of(&i, 1));
+        view_put(&v, buf_bytes(&row), BYTES("value"));
+        if (!i) effects_put(&expected, buf_bytes(&row), BYTES("value"));
+        view_count(&v, (struct key_count){1, 0, 0, 5});
+    }
+    keys_sub(&row, 1, 7, BYTES(""));
+    view_trash(&v, buf_bytes(&row));
+    effects_trash(&expected, buf_bytes(&row));
+    effects_count_change(&expected, (struct key_count){1, 0, 0, 500});
+    view_compact(&v);
+    assert_true(bytes_equal(buf_bytes(&v.effects), buf_bytes(&expected)));
+    view_deinit(&v);
 }
 
 TEST(keys_outside_the_slots_are_refused)

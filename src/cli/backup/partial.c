@@ -229,7 +229,8 @@ static bool copy_key(struct partial *p, struct bytes meta_key, struct bytes meta
         return true;
     }
     if (!p->view.db) take_indexes(p, &p->key.key, true);
-    p->part = (struct dump_part){.target = RDB_FOR_REDIS, .bytes_max = PART_BYTES};
+    p->part = (struct dump_part){.target = RDB_FOR_REDIS,
+                                 .bytes_max = p->key.type == OBJECT_STRING ? SIZE_MAX : PART_BYTES};
     p->has_more_parts = true;
     int64_t expire_ms = expiry_time_to_unix(&p->view, p->key.expire_ms);
     return rdb_parts_read(&(struct rdb_parts){p->view.db, p->key.key, expire_ms, next_part, p},

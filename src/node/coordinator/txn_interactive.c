@@ -55,6 +55,7 @@ struct session {
     uint64_t rejected_at;    /* when a command first received that error; 0: never */
     struct savepoint *savepoint;
     uint32_t savepoints;
+    size_t kept_bytes; /* for view_prune */
 };
 
 /* ---- lifecycle ---- */
@@ -355,6 +356,14 @@ void txn_session_evaluate(struct transaction *t)
     t->r->command->fn ? transaction_evaluate(t) : evaluate_commit(t);
 }
 
+static void prune_writes(struct session *s)
+{
+    struct view *v = s->t->view;
+    view_prune(v, s->savepoints ? s->savepoint[s->savepoints - 1].mark : (struct view_mark){0},
+               &s->kept_bytes);
+    s->t->eval.mark = view_mark(v);
+}
+
 /* Takes the command's locks and then evaluates it (txn_eval.c). COMMIT locks the record of its
  * idempotency token. A command also confirms the locks in groups that have not been contacted
  * recently. Those leaders then know that the client is active, and a reader that was aborted while
@@ -364,6 +373,7 @@ static void command_start(struct transaction *t)
     ASSERT(t->machine.phase == TXN_EVALUATING && !t->machine.outstanding);
     uint64_t now = t->node->now;
     bool confirms = t->r->command->fn && now > CONFIRM_AFTER;
+    if (t->r->command->fn && t->interactive.session) prune_writes(t->interactive.session);
     t->round++;
     buf_clear(&t->interactive.cause);
     transaction_reset_evaluation(t);

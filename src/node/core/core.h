@@ -302,6 +302,7 @@ static inline void node_prepare_view(const struct node *n, uint32_t user_id, str
     if (!v->wall_ms || MUTANT(begin_time_of_day_moves)) v->wall_ms = n->wall_ms;
     v->may_lag |= node_doubts_clock(n) && !MUTANT(ttl_counts_from_lagging_time);
     v->cluster_version = node_cluster_version(n);
+    v->group_effects_max = n->replicas.effects_max;
     v->colocation = &n->identity.colocation;
     v->containment = n->config.containment;
     v->objids.run_id_start = n->config.age.counters;

@@ -84,6 +84,7 @@ bool staged_write_step(struct request *r, struct group *g, const struct offload_
         *a = (struct staged_write){
             .group = g->id, .term = g->term, .piece_bytes = g->shard->batch_max};
         a->staged_string.slot = r->slot;
+        a->staged_string.paged = node_cluster_version(n) >= CLUSTER_VERSION_PAGES;
     }
     /* the arguments may have been copied meanwhile */
     a->staged_string.bytes = string, a->effects = effects;

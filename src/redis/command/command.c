@@ -439,7 +439,7 @@ void command_reference(struct buf *out)
                     "*Since* is the Redis version that introduced the command, or the synod "
                     "version if Redis has no\n"
                     "such command.\n\n"
-                    "Keys are limited to 64 KiB, values to 32 MiB, and requests to 64 MiB and "
+                    "Keys are limited to 64 KiB, arguments to 32 MiB, and requests to 64 MiB and "
                     "1048576 arguments.\n\n"
                     "See also [limits](limits.md), [errors](errors.md), [compatibility with "
                     "Redis](compatibility.md) and\n"

@@ -311,10 +311,12 @@ static void run_items(struct view *v, const struct cmd_args *a, struct reply *ou
     SCOPED_BUF storage = {0};
     struct view_mark start = view_mark(v);
     size_t advance_from = 0, advance_to = 0; /* the reply of the first ADVANCE */
+    size_t kept_bytes = 0;
     bool failed = false;
     reply_array(out, a->count - 3);
     for (uint32_t i = 3; i < a->count && !v->missed; i++) {
         size_t from = out->out->size;
+        view_prune(v, start, &kept_bytes);
         const struct command *c = run_item(v, a, i, &storage, out);
         failed |= out->out->size > from && out->out->data[from] == '-';
         if (c && c->fn == follow_advance && !advance_to) {

@@ -225,7 +225,7 @@ static bool read_rows(struct view *v, const struct object *o, struct buf *rows, 
 bool collection_copy(struct view *v, const struct object *from, const struct object *to,
                      struct reply *out)
 {
-    if (!view_work(v, from->count * COPY_NS)) return false;
+    if (from->maps && !view_work(v, from->count * COPY_NS)) return false;
     struct buf rows = {0}, key = {0}, heads = buf_copy(from->string);
     struct object o = *from;
     bool ok = !from->objid || read_rows(v, from, &rows, out);

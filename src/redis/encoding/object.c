@@ -17,7 +17,8 @@
 #define FLAG_LONG    4
 #define FLAG_MAPS    8
 #define FLAG_SIZED   16
-#define FLAGS        31
+#define FLAG_PAGED   32
+#define FLAGS        63
 
 /* The assumed size of an element of a collection that has no element_bytes. */
 #define ELEMENT_BYTES_GUESS 64
@@ -75,6 +76,8 @@ static inline bool decode_fields(struct bytes value, struct object *o)
     o->type = value.data[0];
     if (o->type >= OBJECT_TYPES) return false;
     o->maps = (o->type >= OBJECT_LIST && o->type <= OBJECT_STREAM) || value.data[1] & FLAG_MAPS;
+    o->paged = value.data[1] & FLAG_PAGED;
+    if (o->paged && !(value.data[1] & FLAG_LONG)) return false;
     o->expire_ms = -1;
     o->string = (struct bytes){0};
     o->objid = o->count = o->element_bytes = 0;
@@ -131,8 +134,8 @@ static void encode_value(struct buf *out, const struct object *o)
     bool sized = !is_string && !packed && o->maps && o->element_bytes;
     buf_u8(out, o->type);
     buf_u8(out, (o->expire_ms >= 0 ? FLAG_EXPIRES : 0) | (packed ? FLAG_PACKED : 0) |
-                    (is_string && o->objid ? FLAG_LONG : 0) | (sized ? FLAG_SIZED : 0) |
-                    (o->type == OBJECT_HASH && o->maps ? FLAG_MAPS : 0));
+                    (is_string && o->objid ? FLAG_LONG | (o->paged ? FLAG_PAGED : 0) : 0) |
+                    (sized ? FLAG_SIZED : 0) | (o->type == OBJECT_HASH && o->maps ? FLAG_MAPS : 0));
     if (o->expire_ms >= 0) buf_u64(out, (uint64_t)o->expire_ms);
     if (is_string && !o->objid) {
         buf_append_bytes(out, o->string);
@@ -479,6 +482,12 @@ void object_put_string(struct view *v, const struct object *o, struct bytes valu
     object_put_bytes(v, o, OBJECT_STRING, value, expire_ms);
 }
 
+bool object_is_written(struct view *v, const struct object *o)
+{
+    keys_meta(&v->changes.row, o->slot, database_of(v, o), o->key);
+    return view_has_written(v, buf_bytes(&v->changes.row));
+}
+
 /* A note is cheaper than the meta row, because it stays out of the log. But a write set has either
  * all notes or none (change_describe_write_set), and a script's loop would add notes without end.
  * A standby gets only the log, and must know which documents to index again. */
@@ -489,8 +498,7 @@ void object_note_elements(struct view *v, const struct object *original, struct 
     bool is_document =
         (o->type == OBJECT_HASH || o->type == OBJECT_JSON) && !MUTANT(document_elements_alone);
     if (MUTANT(elements_name_no_key)) return;
-    keys_meta(&v->changes.row, o->slot, database_of(v, o), o->key);
-    bool puts = (is_document || !takes_note) && !view_has_written(v, buf_bytes(&v->changes.row));
+    bool puts = (is_document || !takes_note) && !object_is_written(v, o);
     if (puts) put_meta(v, original, o);
     if (v->changes.notes || (takes_note && !puts))
         change_note_key(v, original, CHANGE_EDITED, (struct bytes){0});
@@ -517,11 +525,23 @@ void object_put_collection(struct view *v, const struct object *original, struct
     change_describe(v, original, in_place ? CHANGE_EDITED : CHANGE_REPLACED);
 }
 
+void object_relocate(struct view *v, struct object *o, bool paged)
+{
+    const struct object original = *o;
+    o->count = string_value_size(o);
+    o->objid = view_new_objid(v);
+    o->paged = paged;
+    o->string = (struct bytes){0};
+    put_meta(v, &original, o);
+    trash_elements(v, &original);
+}
+
 void object_set_expiry(struct view *v, struct object *o, int64_t expire_ms)
 {
     int64_t was_ms = o->expire_ms;
     ASSERT(o->type != OBJECT_NONE);
     notify_record(v, expire_ms < 0 ? EVENT_PERSISTS : EVENT_EXPIRES, o->key);
+    if (object_type_is_bytes(o->type)) string_value_detach(v, o);
     o->expire_ms = expire_ms;
     put_meta(v, o, o);
     index_expiry(v, o, was_ms, expire_ms);

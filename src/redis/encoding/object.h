@@ -7,7 +7,8 @@
  *
  *   type:1
  *   flags:1      bit 0: has an expiry, bit 1: packed, bit 2: long string,
- *                bit 3: hash in counted maps (B+ trees), bit 4: has element_bytes
+ *                bit 3: hash in counted maps (B+ trees), bit 4: has element_bytes,
+ *                bit 5: paged long string
  *   expire_ms:8  little-endian; present only if bit 0 is set
  *
  * The rest depends on the type:
@@ -54,6 +55,7 @@ static inline bool object_type_is_bytes(uint8_t type)
 struct object {
     /* True if the key's elements are stored in B+ trees (redis/encoding/collection.h). */
     bool maps;
+    bool paged;   /* a long string has small chunks (string_value.h) */
     bool hidden;  /* the object came from object_get_hidden */
     uint8_t type; /* OBJECT_NONE if the key is absent or has expired */
     uint16_t slot;
@@ -136,6 +138,11 @@ void object_put_collection(struct view *v, const struct object *original, struct
 /* Call instead if elements have changed but the meta record has not. Adds the key to the list of
  * changes (change.h). */
 void object_note_elements(struct view *v, const struct object *original, struct object *o);
+/* Gives the string `o` a new object id, under which the caller then writes the same bytes as
+ * chunks. Clients see no change, and the caller must go on to make one. */
+void object_relocate(struct view *v, struct object *o, bool paged);
+/* Returns true if the evaluation has written the key's meta record. */
+bool object_is_written(struct view *v, const struct object *o);
 /* Changes only the key's expiry. As in Redis, this counts as a write for WATCH even if the expiry
  * is unchanged. Afterwards the key's inline data (o->string) must not be used. */
 void object_set_expiry(struct view *v, struct object *o, int64_t expire_ms);

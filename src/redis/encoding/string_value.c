@@ -4,7 +4,25 @@
 #include "base/assert.h"
 #include "base/hash.h"
 #include "base/mutant.h"
+#include "ring/ring.h"
 #include "shard/key_layout.h"
+#include "shard/lookahead.h"
+
+#define UNPAGED_BYTES_MAX (1u << 20) /* A longer string is paged from the start. */
+/* A change of the expiry, or an update, logs a string of up to this size whole. */
+#define REWRITTEN_BYTES_MAX 3072
+#define DELETED_CHUNKS_MAX  512 /* A replaced string that would lose more gets a new object id. */
+#define FILL_BYTES_PER_NS   2
+
+static bool has_pages(const struct view *v)
+{
+    return v->cluster_version >= CLUSTER_VERSION_PAGES || MUTANT(pages_before_upgrade);
+}
+
+size_t string_value_size_max(const struct view *v)
+{
+    return has_pages(v) ? STRING_VALUE_MAX : COMMAND_VALUE_MAX;
+}
 
 /* ---- chunks ---- */
 
@@ -31,64 +49,102 @@ static bool chunk_get(struct view *v, const struct object *o, size_t number, str
     return r != VIEW_MISS;
 }
 
-static size_t chunk_count(size_t size)
+static size_t chunk_count(const struct object *o)
 {
-    return (size + STRING_VALUE_CHUNK - 1) / STRING_VALUE_CHUNK;
+    return (o->count + string_value_chunk_bytes(o) - 1) / string_value_chunk_bytes(o);
+}
+
+static struct bytes chunk_of(struct bytes value, size_t number, size_t chunk_bytes)
+{
+    size_t at = number * chunk_bytes, left = at < value.size ? value.size - at : 0;
+    return bytes_of(left ? value.data + at : NULL, u64_min(left, chunk_bytes));
 }
 
 /* ---- reading ---- */
 
-struct read_state {
-    uint8_t *out;
-    size_t from, size, done;
+struct visit {
+    size_t from, to, chunk_bytes;
+    string_piece_fn *each;
+    void *ctx;
 };
 
-static void fill(struct read_state *r, size_t at, struct bytes bytes)
+static bool visit_chunk(const struct visit *w, size_t number, struct bytes chunk)
 {
-    if (at > r->from + r->done) { /* bytes that are not stored read as zeros */
-        size_t gap = at - r->from - r->done;
-        memset(r->out + r->done, 0, gap);
-        r->done += gap;
-    }
-    size_t skip = r->from + r->done - at, left = r->size - r->done;
-    if (skip >= bytes.size) return;
-    size_t n = bytes.size - skip < left ? bytes.size - skip : left;
-    memcpy(r->out + r->done, bytes.data + skip, n);
-    r->done += n;
+    size_t at = number * w->chunk_bytes, from = u64_max(at, w->from),
+           to = u64_min(at + chunk.size, w->to);
+    return from >= to || w->each(w->ctx, from, bytes_of(chunk.data + (from - at), to - from));
 }
 
-static bool read_chunk(void *ctx, struct bytes key, struct bytes value)
+static bool visit_row(void *ctx, struct bytes key, struct bytes value)
 {
     size_t number = 0;
     ASSERT(key.size == KEYS_SUB_HEAD + 4);
     for (int i = 0; i < 4; i++) number = number << 8 | key.data[KEYS_SUB_HEAD + i];
-    fill(ctx, number * STRING_VALUE_CHUNK, value);
+    return visit_chunk(ctx, number, value);
+}
+
+/* Single rows come from the value cache, whereas a range needs an iterator of the storage engine.
+ */
+static void visit_singly(struct view *v, const struct object *o, const struct visit *w)
+{
+    struct lookahead l = {0};
+    struct bytes chunk;
+    for (size_t i = w->from / w->chunk_bytes;
+         i * w->chunk_bytes < w->to && lookahead_continue(v, &l); i++)
+        if (chunk_get(v, o, i, &chunk) && !l.active && !visit_chunk(w, i, chunk)) break;
+    lookahead_end(v, &l);
+}
+
+bool string_value_each(struct view *v, const struct object *o, size_t from, size_t size,
+                       string_piece_fn *each, void *ctx)
+{
+    struct visit w = {from, from + size, string_value_chunk_bytes(o), each, ctx};
+    ASSERT(from <= string_value_size(o) && size <= string_value_size(o) - from);
+    if (!o->objid || !size) return (void)visit_chunk(&w, 0, o->string), true;
+    if (v->missed) return false;
+    size_t first = from / w.chunk_bytes, last = (w.to - 1) / w.chunk_bytes;
+    if (size <= STRING_VALUE_CHUNK) {
+        visit_singly(v, o, &w);
+        if (!v->missed || v->miss.ahead.enabled || first == last) return !v->missed;
+    }
+    SCOPED_BUF lo = {0};
+    SCOPED_BUF hi = {0};
+    chunk_key(&lo, o, first);
+    chunk_key(&hi, o, last + 1);
+    if (v->missed)
+        view_miss_all(v, buf_bytes(&lo), buf_bytes(&hi));
+    else
+        (void)view_range(v, buf_bytes(&lo), buf_bytes(&hi), false, visit_row, &w);
+    return !v->missed;
+}
+
+struct read_state {
+    uint8_t *out;
+    size_t from, done;
+};
+
+static bool fill(void *ctx, size_t at, struct bytes piece)
+{
+    struct read_state *r = ctx;
+    memset(r->out + r->done, 0, at - r->from - r->done);
+    memcpy(r->out + (at - r->from), piece.data, piece.size);
+    r->done = at - r->from + piece.size;
     return true;
 }
 
 bool string_value_read(struct view *v, const struct object *o, size_t from, size_t size,
                        struct buf *out)
 {
-    ASSERT(from <= string_value_size(o) && size <= string_value_size(o) - from);
     if (size == 0) return true;
     /* Short reads are not charged as working memory, because a command may make many, each into a
      * new buffer. */
     bool grows = size > STRING_VALUE_CHUNK && size > out->capacity - out->size;
     if (grows && out != v->reply && !view_allocates(v, size)) return false;
-    struct read_state r = {buf_reserve(out, size), from, size, 0};
-    if (!o->objid) {
-        fill(&r, 0, o->string);
-    } else {
-        struct buf lo = {0}, hi = {0};
-        chunk_key(&lo, o, from / STRING_VALUE_CHUNK);
-        chunk_key(&hi, o, (from + size - 1) / STRING_VALUE_CHUNK + 1);
-        (void)view_range(v, buf_bytes(&lo), buf_bytes(&hi), false, read_chunk, &r);
-        buf_deinit(&lo);
-        buf_deinit(&hi);
-        if (v->missed) return false;
-        fill(&r, from + size, (struct bytes){0});
-    }
-    ASSERT(r.done == size);
+    /* Gaps take time too, although they have no rows. */
+    if (size > COMMAND_VALUE_MAX && !view_work(v, size / FILL_BYTES_PER_NS)) return false;
+    struct read_state r = {buf_reserve(out, size), from, 0};
+    if (!string_value_each(v, o, from, size, fill, &r)) return false;
+    memset(r.out + r.done, 0, size - r.done);
     out->size += size;
     return true;
 }
@@ -113,6 +169,14 @@ bool string_value_equals(struct view *v, const struct object *o, struct bytes ot
     return !v->missed;
 }
 
+bool string_value_to_double(struct view *v, const struct object *o, long double *number)
+{
+    SCOPED_BUF scratch = {0};
+    struct bytes text;
+    return string_value_size(o) <= STRING_VALUE_CHUNK && string_value_get(v, o, &scratch, &text) &&
+           bytes_to_double(text, number);
+}
+
 bool string_value_digest(struct view *v, const struct object *o, uint64_t *digest)
 {
     SCOPED_BUF scratch = {0};
@@ -134,77 +198,118 @@ void string_value_reply(struct view *v, const struct object *o, size_t from, siz
     if (string_value_read(v, o, from, size, out->out)) buf_append(out->out, "\r\n", 2);
 }
 
-/* ---- writing ---- */
+/* ---- conversions ---- */
 
-static struct object long_string_as(const struct object *original, uint8_t type, uint64_t objid,
-                                    size_t size, int64_t expire_ms)
+/* A conversion is optional, so it must not make its command exceed a limit. That of a short string
+ * writes no more than the change itself would. */
+static bool may_convert(const struct view *v, const struct object *o)
+{
+    size_t room = u64_min(v->effects_max, v->group_effects_max),
+           used = v->effects.size - v->overwritten;
+    if (!has_pages(v) || v->objids.exhausted) return false;
+    return !o->objid || (used <= room / 8 && used + o->count <= room / 4 * 3 &&
+                         v->memory + o->count <= v->memory_max / 2);
+}
+
+/* Stores the string `o` again, in chunks. Returns false after a cache miss. */
+static bool convert(struct view *v, struct object *o, bool paged)
+{
+    SCOPED_BUF whole = {0};
+    size_t memory = v->memory;
+    if (!string_value_read(v, o, 0, string_value_size(o), &whole)) return false;
+    object_relocate(v, o, paged);
+    view_reserve_effects(v, whole.size + chunk_count(o) * 64);
+    for (size_t i = 0; i < chunk_count(o); i++) {
+        struct bytes chunk = chunk_of(buf_bytes(&whole), i, string_value_chunk_bytes(o));
+        if (!bytes_are_zero(chunk)) chunk_put(v, o, i, chunk);
+    }
+    view_frees(v, v->memory - memory);
+    return !v->missed;
+}
+
+void string_value_detach(struct view *v, struct object *o)
+{
+    if (o->string.size > REWRITTEN_BYTES_MAX && may_convert(v, o) && !object_is_written(v, o))
+        (void)convert(v, o, false);
+}
+
+/* ---- writing whole values ---- */
+
+/* Returns the object for a long string that replaces `original`, still without an object id. */
+static struct object long_string(const struct object *original, uint8_t type, size_t size,
+                                 bool paged)
 {
     return (struct object){.type = type,
+                           .paged = paged,
                            .slot = original->slot,
                            .key = original->key,
-                           .expire_ms = expire_ms,
-                           .objid = objid,
+                           .expire_ms = original->expire_ms,
                            .count = size};
 }
 
-/* Returns the object for a long string. If the old value was one of the same type, its objid is
- * reused and its chunks are overwritten. */
-static struct object long_string(struct view *v, const struct object *original, uint8_t type,
-                                 size_t size, int64_t expire_ms)
+/* Overwrites the chunks of `original` if they have the same form. `stored` is empty, or has their
+ * contents. */
+static void put_long(struct view *v, const struct object *original, struct object o,
+                     struct bytes stored, struct bytes bytes)
 {
-    bool same = original->type == type && original->objid;
-    return long_string_as(original, type, same ? original->objid : view_new_objid(v), size,
-                          expire_ms);
-}
-
-static struct bytes chunk_of(struct bytes value, size_t number)
-{
-    size_t at = number * STRING_VALUE_CHUNK, left = at < value.size ? value.size - at : 0;
-    return bytes_of(left ? value.data + at : NULL,
-                    left < STRING_VALUE_CHUNK ? left : STRING_VALUE_CHUNK);
-}
-
-/* `stored` is empty, or has the contents of the chunks that the object will reuse. */
-static void put_long(struct view *v, const struct object *original, uint8_t type,
-                     struct bytes stored, struct bytes bytes, int64_t expire_ms)
-{
-    struct staged_string *staged = v->staged.value;
-    if (staged && !staged->used && staged->bytes.data == bytes.data &&
-        staged->slot == original->slot) {
-        struct object o = long_string_as(original, type, staged->objid, bytes.size, expire_ms);
-        staged->used = true;
-        object_put_collection(v, original, &o);
-        return;
-    }
-    struct object o = long_string(v, original, type, bytes.size, expire_ms);
-    size_t count = chunk_count(bytes.size);
+    SCOPED_BUF key = {0};
+    size_t count = chunk_count(&o), each = string_value_chunk_bytes(&o);
+    bool reuses = original->type == o.type && original->objid && original->paged == o.paged &&
+                  chunk_count(original) <= count + DELETED_CHUNKS_MAX;
+    o.objid = reuses ? original->objid : view_new_objid(v);
+    if (!reuses) stored = BYTES("");
+    object_put_collection(v, original, &o);
     if (!stored.size) view_reserve_effects(v, bytes.size + count * 64);
     for (size_t i = 0; i < count; i++)
-        if (!bytes_equal(chunk_of(stored, i), chunk_of(bytes, i)))
-            chunk_put(v, &o, i, chunk_of(bytes, i));
-    SCOPED_BUF key = {0};
-    for (size_t i = count; o.objid == original->objid && i < chunk_count(original->count); i++) {
+        if (!bytes_equal(chunk_of(stored, i, each), chunk_of(bytes, i, each)))
+            chunk_put(v, &o, i, chunk_of(bytes, i, each));
+    for (size_t i = count; reuses && i < chunk_count(original); i++) {
         chunk_key(&key, &o, i);
         view_del(v, buf_bytes(&key));
     }
-    object_put_collection(v, original, &o);
     if (change_needs_redo(v, original)) change_describe_redo(v, original, BYTES(""));
+}
+
+/* A detached string stays so, because SET and EXPIRE often alternate. */
+static bool stays_detached(const struct object *original, uint8_t type, size_t size)
+{
+    return size > REWRITTEN_BYTES_MAX && original->type == type && original->objid &&
+           !original->paged && original->count <= STRING_VALUE_CHUNK;
 }
 
 void string_value_put_as(struct view *v, const struct object *original, uint8_t type,
                          struct bytes bytes, int64_t expire_ms)
 {
-    if (bytes.size <= STRING_VALUE_CHUNK)
-        object_put_bytes(v, original, type, bytes, expire_ms);
-    else
-        put_long(v, original, type, BYTES(""), bytes, expire_ms);
+    if (bytes.size <= STRING_VALUE_CHUNK && !stays_detached(original, type, bytes.size))
+        return object_put_bytes(v, original, type, bytes, expire_ms);
+    struct staged_string *staged = v->staged.value;
+    struct object o =
+        long_string(original, type, bytes.size, bytes.size > UNPAGED_BYTES_MAX && has_pages(v));
+    o.expire_ms = expire_ms;
+    if (!staged || staged->used || staged->bytes.data != bytes.data || staged->slot != o.slot)
+        return put_long(v, original, o, BYTES(""), bytes);
+    staged->used = true;
+    o.objid = staged->objid;
+    o.paged = staged->paged;
+    object_put_collection(v, original, &o);
+}
+
+static bool few_pages_differ(struct bytes old, struct bytes bytes)
+{
+    size_t pages = bytes.size / STRING_VALUE_PAGE + 1, differing = 0;
+    for (size_t i = 0; i < pages; i++)
+        differing += !bytes_equal(chunk_of(old, i, STRING_VALUE_PAGE),
+                                  chunk_of(bytes, i, STRING_VALUE_PAGE));
+    return differing <= pages / 2;
 }
 
 void string_value_update(struct view *v, const struct object *original, struct bytes old,
                          struct bytes bytes)
 {
-    if (original->objid && bytes.size > STRING_VALUE_CHUNK)
-        put_long(v, original, original->type, old, bytes, original->expire_ms);
+    bool paged = bytes.size > REWRITTEN_BYTES_MAX &&
+                 (original->paged || (may_convert(v, original) && few_pages_differ(old, bytes)));
+    if (paged || (original->objid && bytes.size > STRING_VALUE_CHUNK))
+        put_long(v, original, long_string(original, original->type, bytes.size, paged), old, bytes);
     else
         string_value_put_as(v, original, original->type, bytes, original->expire_ms);
 }
@@ -215,60 +320,54 @@ void string_value_put(struct view *v, const struct object *original, struct byte
     string_value_put_as(v, original, OBJECT_STRING, bytes, expire_ms);
 }
 
-/* Sets *left to the old contents of chunk `i`, or to nothing if the write from `offset` to `end`
- * covers them completely. For a short string the old contents are borrowed until the first write.
- * Returns false after a cache miss. */
-static bool chunk_remainder(struct view *v, const struct object *original, size_t i, size_t offset,
-                            size_t end, struct bytes *left)
+/* ---- writing in place ---- */
+
+/* Returns `old` overwritten with `bytes` at `offset`. The result is built in `scratch`. */
+static struct bytes overlay(struct bytes old, size_t offset, struct bytes bytes, uint8_t *scratch)
 {
-    size_t at = i * STRING_VALUE_CHUNK, old_size = string_value_size(original);
-    bool covered = offset <= at && (end >= at + STRING_VALUE_CHUNK || end >= old_size);
-    *left = original->string;
-    if (at < old_size && !covered) return !original->objid || chunk_get(v, original, i, left);
-    *left = (struct bytes){0};
-    return true;
+    if (old.size) memcpy(scratch, old.data, old.size);
+    if (offset > old.size) memset(scratch + old.size, 0, offset - old.size);
+    if (bytes.size) memcpy(scratch + offset, bytes.data, bytes.size);
+    return bytes_of(scratch, u64_max(offset + bytes.size, old.size));
 }
 
-/* Returns the chunk `old`, which starts at string offset `at`, overwritten with `bytes`, which
- * start at string offset `offset`. The result is built in `scratch`, which must hold a full
- * chunk. */
-static struct bytes overlay(struct bytes old, size_t at, size_t offset, struct bytes bytes,
-                            uint8_t *scratch)
+/* Writes into the chunks of `o`, which held `old_size` bytes. Returns false after a cache miss. */
+static bool overwrite_chunks(struct view *v, const struct object *o, size_t old_size, size_t offset,
+                             struct bytes bytes, uint8_t *scratch)
 {
-    size_t begin = offset > at ? offset - at : 0, skip = offset < at ? at - offset : 0;
-    size_t n = bytes.size - skip;
-    if (n > STRING_VALUE_CHUNK - begin) n = STRING_VALUE_CHUNK - begin;
-    if (old.size) memcpy(scratch, old.data, old.size);
-    if (begin > old.size) memset(scratch + old.size, 0, begin - old.size);
-    if (n) memcpy(scratch + begin, bytes.data + skip, n);
-    return bytes_of(scratch, begin + n > old.size ? begin + n : old.size);
+    size_t each = string_value_chunk_bytes(o);
+    for (size_t done = 0, size; done < bytes.size && !v->missed; done += size) {
+        size_t number = (offset + done) / each, skip = (offset + done) % each, at = number * each;
+        struct bytes old = {0};
+        size = u64_min(bytes.size - done, each - skip);
+        bool covers = !skip && (size == each || at + size >= old_size);
+        if (at >= old_size || covers || chunk_get(v, o, number, &old))
+            chunk_put(v, o, number, overlay(old, skip, bytes_of(bytes.data + done, size), scratch));
+    }
+    return !v->missed;
 }
 
 bool string_value_write(struct view *v, const struct object *original, size_t offset,
                         struct bytes bytes)
 {
     uint8_t scratch[STRING_VALUE_CHUNK];
-    size_t end = offset + bytes.size, old_size = string_value_size(original),
-           size = end > old_size ? end : old_size;
-    struct bytes left;
-    ASSERT(original->type == OBJECT_STRING || original->type == OBJECT_NONE);
-    if (size <= STRING_VALUE_CHUNK) {
-        left = overlay(original->string, 0, offset, bytes, scratch);
-        object_put_string(v, original, left, original->expire_ms);
+    struct object was = *original;
+    size_t old_size = string_value_size(&was), size = u64_max(offset + bytes.size, old_size);
+    bool paged = was.paged || (size > STRING_VALUE_PAGE && may_convert(v, &was));
+    ASSERT(was.type == OBJECT_STRING || was.type == OBJECT_NONE);
+    if (!was.objid && !paged && size <= STRING_VALUE_CHUNK) {
+        object_put_string(v, &was, overlay(was.string, offset, bytes, scratch), was.expire_ms);
         return true;
     }
-    struct object o = long_string(v, original, OBJECT_STRING, size, original->expire_ms);
-    size_t i = offset / STRING_VALUE_CHUNK;
-    if (i && original->string.size) chunk_put(v, &o, 0, original->string);
-    for (; i * STRING_VALUE_CHUNK < end; i++) {
-        if (!chunk_remainder(v, original, i, offset, end, &left)) return false;
-        chunk_put(v, &o, i, overlay(left, i * STRING_VALUE_CHUNK, offset, bytes, scratch));
-    }
-    object_put_collection(v, original, &o);
-    if (!change_needs_redo(v, original)) return true;
+    if (old_size && (!was.objid || paged != was.paged) && !convert(v, &was, paged)) return false;
+    struct object o = long_string(&was, OBJECT_STRING, size, paged);
+    o.objid = was.objid ? was.objid : view_new_objid(v);
+    if (!overwrite_chunks(v, &o, old_size, offset, bytes, scratch)) return false;
+    object_put_collection(v, &was, &o);
+    if (!change_needs_redo(v, &was)) return true;
     SCOPED_BUF log = {0};
     redo_add(&log, "SETRANGE", 2, (struct bytes[]){REDO_NUMBER(offset), bytes});
-    change_describe_redo(v, original, buf_bytes(&log));
+    change_describe_redo(v, &was, buf_bytes(&log));
     return true;
 }
 
@@ -288,14 +387,12 @@ void staged_string_write(struct view *v, struct staged_string *a, size_t max)
         staging_row(a, &row);
         view_put(v, buf_bytes(&row), (struct bytes){0});
     }
-    struct object o = {.slot = a->slot, .objid = a->objid};
-    size_t end = a->written + max;
+    struct object o = {.paged = a->paged, .slot = a->slot, .objid = a->objid};
+    size_t end = a->written + max, each = string_value_chunk_bytes(&o);
     while (a->written < a->bytes.size && a->written < end) {
-        size_t left = a->bytes.size - a->written,
-               size = left < STRING_VALUE_CHUNK ? left : STRING_VALUE_CHUNK;
-        chunk_put(v, &o, a->written / STRING_VALUE_CHUNK,
-                  bytes_of(a->bytes.data + a->written, size));
-        a->written += size;
+        struct bytes chunk = chunk_of(a->bytes, a->written / each, each);
+        chunk_put(v, &o, a->written / each, chunk);
+        a->written += chunk.size;
     }
 }
 

@@ -1,12 +1,15 @@
-/* Access to the bytes of a Redis string, independent of its storage format. A string of at most
- * STRING_VALUE_CHUNK bytes is stored inline, in the record that holds the key's type and expiry
- * (o->string, redis/encoding/object.h).
+/* Access to the bytes of a Redis string, independent of its storage format. A *short* string is
+ * stored inline, in the record that holds the key's type and expiry (o->string,
+ * redis/encoding/object.h). It has at most STRING_VALUE_CHUNK bytes.
  *
- * A longer string is split into *chunks* of that size, and o->count is its length. Each chunk is a
- * separate record whose storage key is 's', the string's object id and the 4-byte big-endian chunk
- * number (shard/key_layout.h). A missing chunk, or the missing tail of a chunk, reads as zeros. The
- * cost of changing or replacing a long string therefore depends on the bytes written, not on the
- * string's length.
+ * A *long* string is split into *chunks*, and o->count is its length. Each chunk is a separate
+ * record whose storage key is 's', the string's object id and the 4-byte big-endian chunk number
+ * (shard/key_layout.h). A missing chunk, or the missing tail of a chunk, reads as zeros. Chunks
+ * have STRING_VALUE_CHUNK bytes, or STRING_VALUE_PAGE bytes if the string is *paged*.
+ *
+ * The log holds whole records. Few large records suit a value that is read and replaced whole, and
+ * pages suit one that changes in places. A string therefore becomes paged with its first partial
+ * change. One above 1 MiB is paged from the start, because its conversion would take long.
  *
  * The functions that read also accept the other types for which object_type_is_bytes is true. */
 #ifndef SYNOD_REDIS_ENCODING_STRING_VALUE_H
@@ -15,6 +18,17 @@
 #include "redis/encoding/object.h"
 
 #define STRING_VALUE_CHUNK (64u << 10)
+#define STRING_VALUE_PAGE  1024u
+#define STRING_VALUE_MAX                                                                           \
+    (512u << 20) /* as in Redis; only partial writes can exceed COMMAND_VALUE_MAX */
+
+/* Returns the greatest length that a string may have at the view's cluster version. */
+size_t string_value_size_max(const struct view *v);
+
+static inline size_t string_value_chunk_bytes(const struct object *o)
+{
+    return o->paged ? STRING_VALUE_PAGE : STRING_VALUE_CHUNK;
+}
 
 /* Returns the string's length in bytes. `o` must be a string or OBJECT_NONE, which has length 0. */
 static inline size_t string_value_size(const struct object *o)
@@ -22,6 +36,13 @@ static inline size_t string_value_size(const struct object *o)
     return o->objid ? (size_t)o->count : o->string.size;
 }
 
+/* Receives bytes that start at the string's offset `at`. Returns false to stop the visit. */
+typedef bool string_piece_fn(void *ctx, size_t at, struct bytes piece);
+/* Visits the stored pieces of `size` bytes at offset `from` in order, without copying them. No
+ * piece is empty, and the bytes between them are zeros. Returns false if data must first be loaded.
+ */
+bool string_value_each(struct view *v, const struct object *o, size_t from, size_t size,
+                       string_piece_fn *each, void *ctx);
 /* Appends `size` bytes of the string, starting at offset `from`, to `out`. The range must lie
  * within the string. Returns false if data must first be loaded from disk. */
 bool string_value_read(struct view *v, const struct object *o, size_t from, size_t size,
@@ -34,6 +55,9 @@ bool string_value_get(struct view *v, const struct object *o, struct buf *scratc
 /* Sets *equal to whether the stored string equals `other`. Returns false if data must first be
  * loaded from disk. */
 bool string_value_equals(struct view *v, const struct object *o, struct bytes other, bool *equal);
+/* Parses the string as INCRBYFLOAT does. Returns false if it is no number, or after a cache miss.
+ */
+bool string_value_to_double(struct view *v, const struct object *o, long double *number);
 /* Computes the stored string's 64-bit XXH3 hash, as the DIGEST command returns it. Returns false if
  * data must first be loaded from disk. */
 bool string_value_digest(struct view *v, const struct object *o, uint64_t *digest);
@@ -59,6 +83,9 @@ void string_value_update(struct view *v, const struct object *original, struct b
  * loaded from disk. */
 bool string_value_write(struct view *v, const struct object *original, size_t offset,
                         struct bytes bytes);
+/* Moves a short string of several KiB into a chunk, so that changes of its expiry do not log it
+ * again. Call it before such a change. */
+void string_value_detach(struct view *v, struct object *o);
 
 /* ---- staged strings: long values that are replicated in chunks before their command runs ---- */
 
@@ -74,6 +101,7 @@ bool string_value_write(struct view *v, const struct object *original, size_t of
 struct staged_string {
     struct bytes bytes; /* the command argument that is being staged */
     uint16_t slot;
+    bool paged;
     uint64_t objid; /* 0 until the first chunk is written */
     int64_t until_ms;
     size_t written;

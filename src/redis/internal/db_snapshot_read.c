@@ -69,10 +69,14 @@ struct reading {
     struct buf items; /* of the current value */
 };
 
-/* A whole value is exempt from the size limit, and has no item count. */
+/* A whole value of up to COMMAND_VALUE_MAX is exempt from the size limit. It has no item count. */
 static void put_value(struct reading *r, const struct object *o)
 {
     const struct value_type *type = value_type_of(o->type);
+    if (o->type == OBJECT_STRING && o->count > u64_max(r->options->value_max, COMMAND_VALUE_MAX)) {
+        r->too_large = true;
+        return;
+    }
     if (type->shape == VALUE_WHOLE)
         return type->put_items(r->view, o, &(struct value_items){r->records, SIZE_MAX});
     struct value_items to = {&r->items, r->options->value_max};

@@ -1,11 +1,12 @@
 /* BITFIELD: integers of 1 to 64 bits at any bit offset in a string.
  *
  * The arguments are parsed twice. The first pass validates them and finds the highest offset
- * written, and the second executes them. The chunks of the string that the operations touch are
+ * written, and the second executes them. The pages of the string that the operations touch are
  * cached, so that each is read and written only once. */
 #include "redis/types/bitmaps.h"
 #include "base/assert.h"
 #include "base/mem.h"
+#include "shard/lookahead.h"
 
 /* ---- parsing operations ---- */
 
@@ -101,52 +102,68 @@ static bool check_fields(const struct cmd_args *a, size_t *count, size_t *size, 
         size_t end = (size_t)(f.offset + f.width + 7) / 8;
         if (f.verb != FIELD_GET && end > *size) *size = end;
     }
-    if (bad) return false;
-    if (*size > COMMAND_VALUE_MAX) reply_fail(out, FAILURE_STRING_TOO_LARGE);
-    return *size <= COMMAND_VALUE_MAX;
+    return !bad;
 }
 
-/* ---- chunk cache ---- */
+/* ---- page cache ---- */
 
-#define CHUNKS_MAX                                                                                 \
-    (COMMAND_VALUE_MAX / STRING_VALUE_CHUNK + 1) /* a field may start in the last byte */
-
-struct chunk_cache {
-    struct view *v;
-    struct object o;
-    uint8_t *chunk[CHUNKS_MAX]; /* STRING_VALUE_CHUNK bytes each; NULL until loaded */
-    bool changed[CHUNKS_MAX];
+struct page {
+    struct page *next;
+    size_t at; /* its offset in the string */
+    bool changed;
+    uint8_t bytes[STRING_VALUE_PAGE];
 };
 
-/* Returns a pointer to the cached byte at offset `at`, loading its chunk if needed. Returns NULL
- * after a cache miss of the view. */
-static uint8_t *byte_of(struct chunk_cache *p, size_t at)
+struct page_cache {
+    struct view *v;
+    struct object o;
+    struct page *newest;
+    struct map by_offset;
+};
+
+static bool fill_page(void *ctx, size_t at, struct bytes piece)
 {
-    size_t number = at / STRING_VALUE_CHUNK, from = number * STRING_VALUE_CHUNK,
-           old_size = string_value_size(&p->o);
-    if (!p->chunk[number]) {
-        size_t left = from < old_size ? old_size - from : 0;
-        SCOPED_BUF scratch = {0};
-        if (!string_value_read(p->v, &p->o, left ? from : 0,
-                               left < STRING_VALUE_CHUNK ? left : STRING_VALUE_CHUNK, &scratch))
-            return NULL;
-        p->chunk[number] = mem_zalloc(STRING_VALUE_CHUNK);
-        if (scratch.size) memcpy(p->chunk[number], scratch.data, scratch.size);
+    struct page *page = ctx;
+    memcpy(page->bytes + (at - page->at), piece.data, piece.size);
+    return true;
+}
+
+/* Returns the page with the byte at offset `at`. Returns NULL after a cache miss of the view. */
+static struct page *page_of(struct page_cache *p, size_t at)
+{
+    size_t from = at - at % STRING_VALUE_PAGE, size = string_value_size(&p->o);
+    struct page *page = map_get(&p->by_offset, from + 1);
+    if (page || !view_allocates(p->v, sizeof *page) || !view_work(p->v, sizeof *page / 2))
+        return page;
+    page = mem_alloc(sizeof *page);
+    *page = (struct page){p->newest, from};
+    map_put(&p->by_offset, from + 1, p->newest = page);
+    if (from < size)
+        (void)string_value_each(p->v, &p->o, from, u64_min(size - from, STRING_VALUE_PAGE),
+                                fill_page, page);
+    return p->v->missed ? NULL : page;
+}
+
+static void page_cache_deinit(struct page_cache *p)
+{
+    for (struct page *next; p->newest; p->newest = next) {
+        next = p->newest->next;
+        mem_free(p->newest);
     }
-    return p->chunk[number] + at % STRING_VALUE_CHUNK;
+    map_deinit(&p->by_offset);
 }
 
 /* Reads the field into *bits or, if `set` is true, writes *bits to the field. Returns false after a
  * cache miss. */
-static bool field_bits(struct chunk_cache *p, const struct field *f, uint64_t *bits, bool set)
+static bool field_bits(struct page_cache *p, const struct field *f, uint64_t *bits, bool set)
 {
     size_t first = (size_t)f->offset / 8, last = (size_t)(f->offset + f->width - 1) / 8;
     unsigned trailing_bits = 7 - (unsigned)(f->offset + f->width - 1) % 8;
     unsigned __int128 all = 0, mask = ((unsigned __int128)1 << f->width) - 1;
     for (size_t i = first; i <= last; i++) {
-        const uint8_t *byte = byte_of(p, i);
-        if (!byte) return false;
-        all = all << 8 | *byte;
+        const struct page *page = page_of(p, i);
+        if (!page) return false;
+        all = all << 8 | page->bytes[i - page->at];
     }
     if (!set) {
         *bits = (uint64_t)(all >> trailing_bits & mask);
@@ -154,32 +171,28 @@ static bool field_bits(struct chunk_cache *p, const struct field *f, uint64_t *b
     }
     all = (all & ~(mask << trailing_bits)) | (*bits & mask) << trailing_bits;
     for (size_t i = last + 1; i-- > first; all >>= 8) {
-        uint8_t *byte = byte_of(p, i);
-        p->changed[i / STRING_VALUE_CHUNK] |= *byte != (uint8_t)all;
-        *byte = (uint8_t)all;
+        struct page *page = page_of(p, i);
+        page->changed |= page->bytes[i - page->at] != (uint8_t)all;
+        page->bytes[i - page->at] = (uint8_t)all;
     }
     return true;
 }
 
-/* Writes the changed chunks, and extends the string to at least `size` bytes. */
-static bool write_back(struct chunk_cache *p, size_t size)
+/* Writes the changed pages, and extends the string to at least `size` bytes. A string that is not
+ * paged has many pages in each row. */
+static void write_back(struct page_cache *p, size_t size)
 {
-    size_t old_size = string_value_size(&p->o);
-    if (size > old_size) {
-        if (!byte_of(p, size - 1)) return false;
-        p->changed[(size - 1) / STRING_VALUE_CHUNK] = true;
-    } else {
-        size = old_size;
+    struct view_mark start = view_mark(p->v);
+    size_t old_size = string_value_size(&p->o), kept_bytes = 0;
+    if (size > old_size) page_of(p, size - 1)->changed = true; /* its field was read */
+    size = u64_max(size, old_size);
+    for (struct page *page = p->newest; page; page = page->next) {
+        if (!page->changed) continue;
+        struct bytes bytes = bytes_of(page->bytes, u64_min(size - page->at, STRING_VALUE_PAGE));
+        if (!string_value_write(p->v, &p->o, page->at, bytes)) return;
+        view_prune(p->v, start, &kept_bytes);
+        if (object_get(p->v, p->o.key, &p->o) == OBJECT_MISSED) return;
     }
-    for (size_t i = 0; i * STRING_VALUE_CHUNK < size; i++) {
-        size_t at = i * STRING_VALUE_CHUNK, left = size - at;
-        if (!p->changed[i]) continue;
-        struct bytes chunk =
-            bytes_of(p->chunk[i], left < STRING_VALUE_CHUNK ? left : STRING_VALUE_CHUNK);
-        if (!string_value_write(p->v, &p->o, at, chunk)) return false;
-        if (object_get(p->v, p->o.key, &p->o) == OBJECT_MISSED) return false;
-    }
-    return true;
 }
 
 /* ---- execution ---- */
@@ -203,41 +216,41 @@ static bool apply_overflow(const struct field *f, __int128 result, uint64_t *bit
     return true;
 }
 
-static bool run_field(struct chunk_cache *p, const struct field *f, struct reply *out)
+static void run_field(struct page_cache *p, const struct field *f, struct reply *out)
 {
     uint64_t old, bits;
-    if (!field_bits(p, f, &old, false)) return false;
+    if (!field_bits(p, f, &old, false)) return;
     __int128 result = field_value(f, old);
     if (f->verb == FIELD_INCRBY)
         result += f->value;
     else if (f->verb == FIELD_SET)
         result = f->is_signed ? (__int128)f->value : (__int128)(uint64_t)f->value;
-    if (!apply_overflow(f, result, &bits)) {
-        reply_nil(out);
-        return true;
-    }
+    if (!apply_overflow(f, result, &bits)) return reply_nil(out);
     reply_i64(out, field_value(f, f->verb == FIELD_INCRBY ? bits : old));
-    return f->verb == FIELD_GET || field_bits(p, f, &bits, true);
+    if (f->verb != FIELD_GET) (void)field_bits(p, f, &bits, true);
 }
 
 static void run(struct view *v, const struct cmd_args *a, bool readonly, struct reply *out)
 {
-    struct chunk_cache p = {.v = v};
+    struct page_cache p = {.v = v};
     struct field_parser at = {.a = a, .next = 2};
     struct field f;
     size_t count, size;
-    bool bad, read = true;
+    struct lookahead l = {0};
+    bool bad;
 
     if (!check_fields(a, &count, &size, out)) return;
+    if (size > string_value_size_max(v)) return reply_fail(out, FAILURE_STRING_TOO_LARGE);
     if (size && readonly) {
         reply_error(out, "ERR BITFIELD_RO only supports the GET subcommand");
         return;
     }
     if (object_get_typed(v, a->v[1], OBJECT_STRING, &p.o, out) == OBJECT_MISSED) return;
     reply_array(out, count);
-    while (read && next_field(&at, &f, &bad, out)) read = run_field(&p, &f, out);
-    if (read && size) (void)write_back(&p, size);
-    for (size_t i = 0; i < CHUNKS_MAX; i++) mem_free(p.chunk[i]);
+    while (next_field(&at, &f, &bad, out) && lookahead_continue(v, &l)) run_field(&p, &f, out);
+    lookahead_end(v, &l);
+    if (!v->missed && size) write_back(&p, size);
+    page_cache_deinit(&p);
 }
 
 void bitfield_command(struct view *v, const struct cmd_args *a, struct reply *out)

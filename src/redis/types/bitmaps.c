@@ -15,43 +15,29 @@ bool bits_offset(struct bytes text, unsigned width, int64_t *offset, struct repl
         reply_error(out, ERR_BIT_OFFSET);
         return false;
     }
-    if (n / 8 >= COMMAND_VALUE_MAX) {
-        reply_relay(out, FAILURE_LIMIT,
-                    BYTES(ERR_BIT_OFFSET " (strings have at most 32 MiB in synod)"));
+    if (n / 8 >= STRING_VALUE_MAX) {
+        reply_relay(out, FAILURE_LIMIT, BYTES(ERR_BIT_OFFSET));
         return false;
     }
     *offset = n;
     return true;
 }
 
-/* Reads a byte range of a string. A short string is borrowed, and a long one is copied into
- * `scratch`. Returns false after a cache miss. */
-static bool read_bytes(struct view *v, const struct object *o, size_t from, size_t size,
-                       struct buf *scratch, struct bytes *bytes)
+/* ---- SETBIT and GETBIT ---- */
+
+static bool take_byte(void *ctx, size_t at, struct bytes piece)
 {
-    if (!o->objid) {
-        *bytes = bytes_of(o->string.data + from, size);
-        return true;
-    }
-    buf_clear(scratch);
-    if (!string_value_read(v, o, from, size, scratch)) return false;
-    *bytes = buf_bytes(scratch);
+    (void)at;
+    *(uint8_t *)ctx = piece.data[0];
     return true;
 }
-
-/* ---- SETBIT and GETBIT ---- */
 
 /* Reads the byte at offset `at`, or 0 beyond the end of the string. Returns false after a cache
  * miss. */
 static bool byte_at(struct view *v, const struct object *o, size_t at, uint8_t *byte)
 {
-    SCOPED_BUF scratch = {0};
-    struct bytes one;
     *byte = 0;
-    if (at >= string_value_size(o)) return true;
-    bool read = read_bytes(v, o, at, 1, &scratch, &one);
-    if (read) *byte = one.data[0];
-    return read;
+    return at >= string_value_size(o) || string_value_each(v, o, at, 1, take_byte, byte);
 }
 
 static void bits_setbit(struct view *v, const struct cmd_args *a, struct reply *out)
@@ -67,6 +53,7 @@ static void bits_setbit(struct view *v, const struct cmd_args *a, struct reply *
     }
     if (object_get_typed(v, a->v[1], OBJECT_STRING, &o, out) == OBJECT_MISSED) return;
     size_t at = (size_t)offset / 8;
+    if (at >= string_value_size_max(v)) return reply_fail(out, FAILURE_STRING_TOO_LARGE);
     if (!byte_at(v, &o, at, &old)) return;
     uint8_t mask = (uint8_t)(0x80 >> offset % 8), byte = bit ? old | mask : old & (uint8_t)~mask;
     if ((byte != old || at >= string_value_size(&o)) &&
@@ -149,25 +136,40 @@ static uint64_t count_ones(struct bytes s)
     return ones;
 }
 
+/* A pass over the stored pieces of a span. */
+struct bit_scan {
+    struct span span;
+    bool bit;       /* BITPOS: the value to find */
+    int64_t result; /* BITCOUNT: the ones so far. BITPOS: the first offset that may have the bit. */
+    bool found;
+};
+
+static bool scan_span(struct view *v, const struct object *o, string_piece_fn *each,
+                      struct bit_scan *s)
+{
+    size_t first = (size_t)s->span.from / 8, end = (size_t)(s->span.to + 7) / 8;
+    return s->span.from >= s->span.to || string_value_each(v, o, first, end - first, each, s);
+}
+
+static bool count_piece(void *ctx, size_t at, struct bytes piece)
+{
+    struct bit_scan *s = ctx;
+    int64_t before = s->span.from - (int64_t)at * 8,
+            after = (int64_t)(at + piece.size) * 8 - s->span.to;
+    s->result += (int64_t)count_ones(piece);
+    if (before > 0) s->result -= __builtin_popcount(piece.data[0] >> (8 - before));
+    if (after > 0)
+        s->result -= __builtin_popcount(piece.data[piece.size - 1] & 0xffu >> (8 - after));
+    return true;
+}
+
 static void bits_bitcount(struct view *v, const struct cmd_args *a, struct reply *out)
 {
     struct object o;
-    struct span s;
-    SCOPED_BUF scratch = {0};
-    struct bytes bytes;
-
-    if (!open_span(v, a, 2, &o, &s, out)) return;
-    if (s.from >= s.to || s.crossed) {
-        reply_i64(out, 0);
-        return;
-    }
-    size_t first = (size_t)s.from / 8, last = (size_t)(s.to - 1) / 8;
-    if (read_bytes(v, &o, first, last - first + 1, &scratch, &bytes)) {
-        unsigned before = bytes.data[0] >> (8 - s.from % 8),
-                 after = bytes.data[last - first] & 0xffu >> ((s.to - 1) % 8 + 1);
-        reply_i64(out, (int64_t)count_ones(bytes) - __builtin_popcount(before) -
-                           __builtin_popcount(after));
-    }
+    struct bit_scan s = {0};
+    if (open_span(v, a, 2, &o, &s.span, out) &&
+        (s.span.crossed || scan_span(v, &o, count_piece, &s)))
+        reply_i64(out, s.result);
 }
 
 /* Returns the first offset in [from, to) whose bit equals `bit`, or `to` if there is none. */
@@ -188,24 +190,26 @@ static int64_t find_bit(struct bytes s, int64_t from, int64_t to, bool bit)
     return from < to ? from : to;
 }
 
-/* Searches a string in steps of doubling size, so that an early match does not read the whole
- * string. Returns false after a cache miss. */
-static bool search(struct view *v, const struct object *o, struct span s, bool bit, int64_t *found)
+static bool search_piece(void *ctx, size_t at, struct bytes piece)
 {
-    SCOPED_BUF scratch = {0};
-    size_t step = STRING_VALUE_CHUNK, size = (size_t)(s.to + 7) / 8;
-    *found = s.from;
-    while (*found < s.to) {
-        struct bytes part;
-        size_t first = (size_t)*found / 8, n = size - first < step ? size - first : step;
-        int64_t base = (int64_t)first * 8, end = base + (int64_t)n * 8;
-        if (end > s.to) end = s.to;
-        if (!read_bytes(v, o, first, n, &scratch, &part)) break;
-        *found = base + find_bit(part, *found - base, end - base, bit);
-        if (*found < end) break;
-        step *= 2;
-    }
-    return !v->missed;
+    struct bit_scan *s = ctx;
+    int64_t base = (int64_t)at * 8, end = base + (int64_t)piece.size * 8;
+    if (s->result < base && !s->bit) return false; /* a gap */
+    if (end > s->span.to) end = s->span.to;
+    s->result = base + find_bit(piece, s->result > base ? s->result - base : 0, end - base, s->bit);
+    s->found = s->result < end;
+    return !s->found;
+}
+
+/* Sets *found to the offset of the first such bit, or to at least span.to if there is none. Returns
+ * false after a cache miss. */
+static bool search(struct view *v, const struct object *o, struct span span, bool bit,
+                   int64_t *found)
+{
+    struct bit_scan s = {span, bit, span.from};
+    bool read = scan_span(v, o, search_piece, &s);
+    *found = bit && !s.found ? span.to : s.result;
+    return read;
 }
 
 static void bits_bitpos(struct view *v, const struct cmd_args *a, struct reply *out)
@@ -322,6 +326,12 @@ static bool fold_all(struct view *v, const struct cmd_args *a, enum bitop op, st
         struct buf *into = i == 3 ? &f->all : &f->source;
         if (object_get_typed(v, a->v[i], OBJECT_STRING, &o, out) == OBJECT_MISSED) return false;
         size_t size = string_value_size(&o);
+        if (size > COMMAND_VALUE_MAX) {
+            reply_failf(
+                out, FAILURE_LIMIT,
+                "BITOP accepts strings of at most 32 MiB; divide the bitmap into several keys");
+            return false;
+        }
         buf_clear(into);
         if (!string_value_read(v, &o, 0, size, into)) return false;
         if (size > f->size) f->size = size;

@@ -55,6 +55,9 @@ static void cmd_dump(struct view *v, const struct cmd_args *a, struct reply *out
     if (object_get(v, a->v[1], &o) != OBJECT_OK) return;
     if (!MUTANT(dump_omits_locked_field) && !fields_drop_expired(v, a->v[1], &o)) return;
     if (o.type == OBJECT_NONE) return reply_nil(out);
+    if (o.type == OBJECT_STRING && o.count > COMMAND_VALUE_MAX &&
+        !view_reply_reserve(v, out->out, o.count))
+        return;
     bool read = dump_put(v, &o, &all, &payload);
     if (read && all.next) {
         view_refuse(v, VIEW_MEMORY);
@@ -117,9 +120,9 @@ static bool parse_restore(const struct cmd_args *a, struct restore_args *r, stru
 /* Returns the command if it is one of those that a decoded payload may contain, or else NULL. */
 static const struct command *find_restore_command(const struct cmd_args *a)
 {
-    static const char *const verb[] = {"set",    "rpush",      "sadd",     "zadd",
-                                       "hset",   "xadd",       "xsetid",   "xgroup",
-                                       "xclaim", "hpexpireat", "xrestore", "json.set"};
+    static const char *const verb[] = {"set",      "rpush",    "sadd",    "zadd",   "hset",
+                                       "xadd",     "xsetid",   "xgroup",  "xclaim", "hpexpireat",
+                                       "xrestore", "json.set", "setrange"};
     for (size_t i = 0; i < COUNT_OF(verb); i++)
         if (bytes_equal_nocase(a->v[0], verb[i])) return command_find(a, NULL);
     return NULL;

@@ -10,7 +10,7 @@
 struct dump_part {
     uint8_t target;   /* input: an enum rdb_target, the same for all parts */
     uint64_t from;    /* input: 0 to start, or `next` of the previous part */
-    size_t bytes_max; /* input: approximate size of a part; a string is never split */
+    size_t bytes_max; /* input: approximate size of a part; a string of up to 32 MiB is not split */
     uint64_t next;    /* output: where the next part starts; 0 after the last part */
 };
 

@@ -83,6 +83,16 @@ static void add_dense(struct hll *h, const uint8_t *p)
     }
 }
 
+/* Returns the length of the next run of a sparse value, and sets *value to that of its registers.
+ */
+static inline uint32_t next_run(struct reader *r, uint8_t *value)
+{
+    uint8_t code = reader_u8(r);
+    *value = code & 0x80 ? (code >> 2 & 31) + 1 : 0;
+    if (*value) return (code & 3) + 1u;
+    return (code & 0x40 ? (uint32_t)(code & 63) << 8 | reader_u8(r) : code) + 1;
+}
+
 /* Merges sparse registers into `h`. Returns false if the runs do not cover exactly all
  * registers. */
 static bool add_sparse(struct hll *h, struct bytes runs)
@@ -90,13 +100,8 @@ static bool add_sparse(struct hll *h, struct bytes runs)
     struct reader r = reader_of(runs);
     uint32_t at = 0;
     while (reader_remaining(&r)) {
-        uint8_t code = reader_u8(&r), value = 0;
-        uint32_t run = (code & 63) + 1u;
-        if (code & 0x80) {
-            run = (code & 3) + 1u;
-            value = (code >> 2 & 31) + 1;
-        } else if (code & 0x40)
-            run = ((uint32_t)(code & 63) << 8 | reader_u8(&r)) + 1;
+        uint8_t value;
+        uint32_t run = next_run(&r, &value);
         if (r.bad || run > REGISTERS - at) return false;
         for (uint32_t end = at + run; value && at < end; at++) raise(&h->reg[at], value);
         if (!value) at += run;
@@ -150,6 +155,18 @@ static void put_dense(struct buf *out, const uint8_t *reg)
 
 /* ---- the stored string ---- */
 
+struct stored {
+    struct object o;
+    struct bytes value; /* empty if the key is absent */
+    struct buf scratch;
+};
+
+static void stored_deinit(struct stored *s)
+{
+    buf_deinit(&s->scratch);
+}
+#define SCOPED_STORED __attribute__((cleanup(stored_deinit))) struct stored
+
 static void put_head(struct buf *out, bool dense, bool counted)
 {
     uint8_t head[HEAD] = {'H', 'Y', 'L', 'L', !dense};
@@ -160,7 +177,7 @@ static void put_head(struct buf *out, bool dense, bool counted)
 
 /* `counted` marks the cached count of 0 as valid, which is correct only for an empty
  * HyperLogLog. */
-static void store(struct view *v, const struct object *was, const struct hll *h, bool counted)
+static void store(struct view *v, const struct stored *was, const struct hll *h, bool counted)
 {
     SCOPED_BUF value = {0};
     put_head(&value, h->dense, counted);
@@ -168,34 +185,41 @@ static void store(struct view *v, const struct object *was, const struct hll *h,
         put_head(&value, true, counted);
         put_dense(&value, h->reg);
     }
-    object_put_string(v, was, buf_bytes(&value), was->expire_ms);
+    if (was->o.type == OBJECT_NONE)
+        string_value_put(v, &was->o, buf_bytes(&value), -1);
+    else
+        string_value_update(v, &was->o, was->value, buf_bytes(&value));
 }
 
-/* Looks up a key that must be absent or hold a HyperLogLog. Returns false after a cache miss or an
+/* Reads a key that must be absent or hold a HyperLogLog. Returns false after a cache miss or an
  * error reply. */
-static bool lookup(struct view *v, struct bytes key, struct object *o, struct reply *out)
+static bool lookup(struct view *v, struct bytes key, struct stored *s, struct reply *out)
 {
-    if (object_get_typed(v, key, OBJECT_STRING, o, out) == OBJECT_MISSED) return false;
-    const uint8_t *p = o->string.data;
-    if (o->type == OBJECT_NONE || (o->string.size >= HEAD && memcmp(p, "HYLL", 4) == 0 &&
-                                   (p[4] ? p[4] == 1 : o->string.size == DENSE_SIZE)))
+    s->value = (struct bytes){0};
+    if (object_get_typed(v, key, OBJECT_STRING, &s->o, out) == OBJECT_MISSED) return false;
+    if (string_value_size(&s->o) <= STRING_VALUE_CHUNK &&
+        !string_value_get(v, &s->o, &s->scratch, &s->value))
+        return false;
+    const uint8_t *p = s->value.data;
+    if (s->o.type == OBJECT_NONE || (s->value.size >= HEAD && memcmp(p, "HYLL", 4) == 0 &&
+                                     (p[4] ? p[4] == 1 : s->value.size == DENSE_SIZE)))
         return true;
     reply_error(out, ERR_NOT_HLL);
     return false;
 }
 
-static bool is_dense(const struct object *o)
+static bool is_dense(struct bytes value)
 {
-    return o->type == OBJECT_STRING && o->string.data[4] == 0;
+    return value.size && value.data[4] == 0;
 }
 
 /* Merges the stored value into `h` by taking the maximum of each register. Returns false after an
  * error reply if the value is corrupt. */
-static bool add_value(struct hll *h, const struct object *o, struct reply *out)
+static bool add_value(struct hll *h, struct bytes value, struct reply *out)
 {
-    if (o->type == OBJECT_NONE) return true;
-    struct bytes registers = bytes_of(o->string.data + HEAD, o->string.size - HEAD);
-    if (is_dense(o)) {
+    if (!value.size) return true;
+    struct bytes registers = bytes_of(value.data + HEAD, value.size - HEAD);
+    if (is_dense(value)) {
         h->dense = true;
         add_dense(h, registers.data);
     } else if (!add_sparse(h, registers)) {
@@ -233,11 +257,38 @@ static double tau(double x)
     return sum / 3;
 }
 
-static int64_t estimate(const struct hll *h)
+/* Neighbouring registers are often equal, and increments of one counter wait for each other. */
+struct histograms {
+    uint32_t count[4][64];
+};
+
+static void count_dense(struct histograms *h, const uint8_t *p)
+{
+    for (uint32_t i = 0; i < REGISTERS; i += 4, p += 3) {
+        uint32_t four = p[0] | (uint32_t)p[1] << 8 | (uint32_t)p[2] << 16;
+        h->count[0][four & 63]++, h->count[1][four >> 6 & 63]++;
+        h->count[2][four >> 12 & 63]++, h->count[3][four >> 18]++;
+    }
+}
+
+/* Returns false if the runs do not cover exactly all registers. */
+static bool count_sparse(struct histograms *h, struct bytes runs)
+{
+    struct reader r = reader_of(runs);
+    uint32_t at = 0;
+    for (uint8_t value; reader_remaining(&r);) {
+        uint32_t run = next_run(&r, &value);
+        h->count[0][value] += run;
+        at += run;
+    }
+    return !r.bad && at == REGISTERS;
+}
+
+static int64_t estimate(const struct histograms *h)
 {
     const double m = REGISTERS, alpha = 0.721347520444481703680; /* 1 / (2 ln 2) */
     uint32_t histogram[64] = {0};
-    for (uint32_t i = 0; i < REGISTERS; i++) histogram[h->reg[i] & 63]++;
+    for (uint32_t i = 0; i < 4 * 64; i++) histogram[i % 64] += h->count[i / 64][i % 64];
     double z = m * tau((m - histogram[RANK_MAX]) / m);
     for (int rank = RANK_MAX - 1; rank >= 1; rank--) z = (z + histogram[rank]) * 0.5;
     z += m * sigma(histogram[0] / m);
@@ -246,73 +297,84 @@ static int64_t estimate(const struct hll *h)
 
 /* ---- commands ---- */
 
-/* Returns true if adding `element` would raise a register of the dense value. */
-static bool raises_dense(const struct object *o, struct bytes element)
+/* Adds the elements to a dense value without unpacking it. Returns true if a register has risen. */
+static bool pfadd_dense(struct view *v, const struct stored *s, const struct cmd_args *a)
 {
-    uint8_t rank;
-    uint32_t bit = register_index(element, &rank) * 6;
-    const uint8_t *p = o->string.data + HEAD + bit / 8;
-    uint32_t two = p[0] | (bit % 8 > 2 ? (uint32_t)p[1] << 8 : 0);
-    return (two >> bit % 8 & 63) < rank;
+    SCOPED_BUF copy = {0};
+    for (uint32_t i = 2; i < a->count; i++) {
+        uint8_t rank;
+        uint32_t bit = register_index(a->v[i], &rank) * 6, at = HEAD + bit / 8, shift = bit % 8;
+        const uint8_t *p = copy.size ? copy.data : s->value.data;
+        uint32_t two = p[at] | (shift > 2 ? (uint32_t)p[at + 1] << 8 : 0);
+        if ((two >> shift & 63) >= rank) continue;
+        if (!copy.size) {
+            put_head(&copy, true, false);
+            buf_append(&copy, p + HEAD, DENSE_SIZE - HEAD);
+        }
+        two = (two & ~(63u << shift)) | (uint32_t)rank << shift;
+        copy.data[at] = (uint8_t)two;
+        if (shift > 2) copy.data[at + 1] = (uint8_t)(two >> 8);
+    }
+    if (copy.size) string_value_update(v, &s->o, s->value, buf_bytes(&copy));
+    return copy.size > 0;
 }
 
 static void hll_pfadd(struct view *v, const struct cmd_args *a, struct reply *out)
 {
-    struct object o;
-    struct hll h;
-    uint32_t i = 2;
-
-    if (!lookup(v, a->v[1], &o, out)) return;
-    bool dense = is_dense(&o), is_new = o.type == OBJECT_NONE, raised = false;
-    while (dense && i < a->count && !raises_dense(&o, a->v[i])) i++;
-    if (i == a->count && !is_new) {
-        reply_i64(out, 0);
-        return;
-    }
-    memset(&h, 0, sizeof h);
-    if (!add_value(&h, &o, out)) return;
-    for (; i < a->count; i++) {
+    SCOPED_STORED s = {0};
+    if (!lookup(v, a->v[1], &s, out)) return;
+    bool is_new = s.o.type == OBJECT_NONE, raised = false;
+    if (is_dense(s.value)) return reply_i64(out, pfadd_dense(v, &s, a));
+    if (a->count == 2 && !is_new) return reply_i64(out, 0);
+    struct hll h = {0};
+    if (!add_value(&h, s.value, out)) return;
+    for (uint32_t i = 2; i < a->count; i++) {
         uint8_t rank, *reg = &h.reg[register_index(a->v[i], &rank)];
         raised |= *reg < rank;
         raise(reg, rank);
     }
-    if (raised || is_new) store(v, &o, &h, !raised);
+    if (raised || is_new) store(v, &s, &h, !raised);
     reply_i64(out, raised || is_new);
 }
 
-/* Reads the cached estimate. Returns false if it is stale. */
-static bool cached_count(const struct object *o, int64_t *count)
+/* Uses the cached estimate unless it is stale. Redis would renew it, but that would be a write. */
+static void reply_count(struct bytes value, struct reply *out)
 {
-    uint64_t n = 0;
-    for (int i = 0; i < 8; i++) n |= (uint64_t)o->string.data[8 + i] << 8 * i;
-    *count = (int64_t)n;
-    return *count >= 0;
+    struct histograms counts = {0};
+    if (!value.size) return reply_i64(out, 0);
+    struct reader r = reader_of(bytes_of(value.data + 8, value.size - 8));
+    int64_t cached = (int64_t)reader_u64(&r);
+    if (cached >= 0) return reply_i64(out, cached);
+    if (is_dense(value))
+        count_dense(&counts, r.at);
+    else if (!count_sparse(&counts, bytes_of(r.at, reader_remaining(&r))))
+        return reply_error(out, ERR_HLL_BROKEN);
+    reply_i64(out, estimate(&counts));
 }
 
 static void hll_pfcount(struct view *v, const struct cmd_args *a, struct reply *out)
 {
-    struct hll h = {0};
-    int64_t count = 0;
-    for (uint32_t i = 1; i < a->count; i++) {
-        struct object o;
-        if (!lookup(v, a->v[i], &o, out)) return;
-        if (a->count == 2 && (o.type == OBJECT_NONE || cached_count(&o, &count))) {
-            reply_i64(out, count);
-            return;
-        }
-        if (!add_value(&h, &o, out)) return;
+    SCOPED_STORED s = {0};
+    if (a->count == 2) {
+        if (lookup(v, a->v[1], &s, out)) reply_count(s.value, out);
+        return;
     }
-    reply_i64(out, estimate(&h));
+    struct hll h = {0};
+    struct histograms counts = {0};
+    for (uint32_t i = 1; i < a->count; i++)
+        if (!lookup(v, a->v[i], &s, out) || !add_value(&h, s.value, out)) return;
+    for (uint32_t i = 0; i < REGISTERS; i++) counts.count[i % 4][h.reg[i]]++;
+    reply_i64(out, estimate(&counts));
 }
 
 static void hll_pfmerge(struct view *v, const struct cmd_args *a, struct reply *out)
 {
     struct hll h = {0};
-    struct object o;
+    SCOPED_STORED s = {0};
     for (uint32_t i = 1; i < a->count; i++)
-        if (!lookup(v, a->v[i], &o, out) || !add_value(&h, &o, out)) return;
-    if (object_get(v, a->v[1], &o) == OBJECT_MISSED) return;
-    store(v, &o, &h, false);
+        if (!lookup(v, a->v[i], &s, out) || !add_value(&h, s.value, out)) return;
+    if (!lookup(v, a->v[1], &s, out)) return;
+    store(v, &s, &h, false);
     reply_ok(out);
 }
 
@@ -343,16 +405,16 @@ static void hll_pfdebug(struct view *v, const struct cmd_args *a, struct reply *
     struct bytes subcommand = a->v[1];
     bool registers = bytes_equal_nocase(subcommand, "getreg"),
          dense = bytes_equal_nocase(subcommand, "todense");
-    struct object o;
+    SCOPED_STORED s = {0};
     struct hll h = {0};
 
-    if (!lookup(v, a->v[2], &o, out)) return;
-    if (o.type == OBJECT_NONE) {
+    if (!lookup(v, a->v[2], &s, out)) return;
+    if (s.o.type == OBJECT_NONE) {
         reply_error(out, "ERR The specified key does not exist");
         return;
     }
     if (bytes_equal_nocase(subcommand, "encoding")) {
-        reply_simple(out, is_dense(&o) ? "dense" : "sparse");
+        reply_simple(out, is_dense(s.value) ? "dense" : "sparse");
         return;
     }
     if (!registers && !dense && !bytes_equal_nocase(subcommand, "decode")) {
@@ -361,7 +423,7 @@ static void hll_pfdebug(struct view *v, const struct cmd_args *a, struct reply *
                      (const char *)subcommand.data);
         return;
     }
-    if (!add_value(&h, &o, out)) return;
+    if (!add_value(&h, s.value, out)) return;
     bool was_dense = h.dense;
     if (!registers && !dense) {
         if (was_dense)
@@ -371,7 +433,7 @@ static void hll_pfdebug(struct view *v, const struct cmd_args *a, struct reply *
         return;
     }
     h.dense = true;
-    if (!was_dense) store(v, &o, &h, false);
+    if (!was_dense) store(v, &s, &h, false);
     if (registers)
         reply_registers(&h, out);
     else

@@ -2,6 +2,7 @@
  * leave the bounds changes nothing. With SATURATE, the value is clamped to the bound instead. */
 #include "redis/types/increx.h"
 #include "redis/types/set_options.h"
+#include "redis/encoding/string_value.h"
 
 #include <float.h>
 #include <math.h>
@@ -82,7 +83,7 @@ static void add_float(struct view *v, const struct object *o, const struct set_o
 {
     char text[REPLY_HUMAN_MAX];
     long double old = 0;
-    if (o->type != OBJECT_NONE && !bytes_to_double(o->string, &old)) {
+    if (o->type != OBJECT_NONE && !string_value_to_double(v, o, &old)) {
         reply_error(out, ERR_NOT_FLOAT);
         return;
     }

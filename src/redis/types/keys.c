@@ -243,7 +243,7 @@ static bool copy_contents(struct view *v, const struct object *from, const struc
 {
     struct contents c = {0};
     bool staged = staged_copy_run(v, from, to);
-    if (staged || from->maps) {
+    if (staged || from->maps || string_value_size(from) > COMMAND_VALUE_MAX) {
         if (!staged && !collection_copy(v, from, to, out)) return false;
         fields_index(v, to->key);
         return !v->missed;
@@ -433,7 +433,7 @@ static void cmd_memory_usage(struct view *v, const struct cmd_args *a, struct re
 
     uint64_t bytes = KEYS_META_HEAD + o.key.size + 2 + OBJECT_ROW_OVERHEAD;
     if (o.expire_ms >= 0) bytes += 8 + KEYS_EXPIRY_HEAD + o.key.size + OBJECT_ROW_OVERHEAD;
-    if (object_type_is_bytes(o.type) && o.objid)
+    if (object_type_is_bytes(o.type) && o.count > STRING_VALUE_CHUNK)
         bytes +=
             (o.count / STRING_VALUE_CHUNK + 1) * (KEYS_SUB_HEAD + 4 + OBJECT_ROW_OVERHEAD) + 16;
     if (!o.maps) return reply_i64(out, (int64_t)(bytes + (o.objid ? o.count : o.string.size)));

@@ -290,7 +290,7 @@ static void write_range(struct view *v, const struct object *o, size_t offset, s
                         struct reply *out)
 {
     size_t old_size = string_value_size(o), end = offset + bytes.size;
-    if (end > COMMAND_VALUE_MAX)
+    if (end > string_value_size_max(v))
         reply_fail(out, FAILURE_STRING_TOO_LARGE);
     else if (string_value_write(v, o, offset, bytes))
         reply_i64(out, (int64_t)(end > old_size ? end : old_size));
@@ -319,7 +319,7 @@ static void strings_setrange(struct view *v, const struct cmd_args *a, struct re
     if (object_get_typed(v, a->v[1], OBJECT_STRING, &o, out) == OBJECT_MISSED) return;
     if (a->v[3].size == 0)
         reply_i64(out, (int64_t)string_value_size(&o));
-    else if (offset > COMMAND_VALUE_MAX)
+    else if (offset > STRING_VALUE_MAX)
         reply_fail(out, FAILURE_STRING_TOO_LARGE);
     else
         write_range(v, &o, (size_t)offset, a->v[3], out);
@@ -408,7 +408,7 @@ static void strings_incrbyfloat(struct view *v, const struct cmd_args *a, struct
     long double old = 0, delta;
 
     if (object_get_typed(v, a->v[1], OBJECT_STRING, &o, out) == OBJECT_MISSED) return;
-    if ((o.type != OBJECT_NONE && !bytes_to_double(o.string, &old)) ||
+    if ((o.type != OBJECT_NONE && !string_value_to_double(v, &o, &old)) ||
         !bytes_to_double(a->v[2], &delta)) {
         reply_error(out, ERR_NOT_FLOAT);
         return;
@@ -434,13 +434,24 @@ static const char *string_encoding(struct view *v, const struct object *o)
     return string_value_size(o) <= EMBSTR_BYTES ? "embstr" : "raw";
 }
 
+static bool dump_in_parts(struct view *v, const struct object *o, struct dump_part *part,
+                          struct buf *out)
+{
+    size_t from = u64_min(part->from, o->count), left = o->count - from,
+           size = u64_min(left, u64_max(part->bytes_max, STRING_VALUE_PAGE));
+    if (!from) rdb_put_length(out, o->count);
+    if (size < left) part->next = from + size;
+    return string_value_read(v, o, from, size, out);
+}
+
 static bool string_dump(struct view *v, const struct object *o, struct dump_part *part, size_t end,
                         struct buf *out)
 {
     SCOPED_BUF scratch = {0};
     struct bytes value;
-    (void)end; /* a string is never split */
     if (!part->from) buf_u8(out, RDB_STRING);
+    if (string_value_size(o) > COMMAND_VALUE_MAX) return dump_in_parts(v, o, part, out);
+    (void)end;
     bool found = string_value_get(v, o, &scratch, &value);
     if (found) rdb_put_string(out, value);
     return found;

@@ -113,6 +113,7 @@ static const struct {
     {2, "HDEL % & &"},
     {2, "SET # ~"},
     {1, "APPEND # ~"},
+    {1, "SETRANGE # ^ ~"},
     {1, "SET other ~"},
     {2, "DEL ? ?"},
     {2, "PEXPIRE ? ^"},

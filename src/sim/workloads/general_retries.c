@@ -20,7 +20,7 @@
 #define LONG_NAME   "a-name-of-more-than-64-bytes-exceeds-the-limit-that-savepoints-have"
 #define OWN_TEXT    " says the script"
 #define OWN_ERROR   "return redis.error_reply(ARGV[1] .. '" OWN_TEXT "')"
-#define HIDES_LIMIT "redis.pcall('setbit', KEYS[1], 3e8, 1) return redis.error_reply('ERR hidden')"
+#define HIDES_LIMIT "redis.pcall('setbit', KEYS[1], 5e9, 1) return redis.error_reply('ERR hidden')"
 #define FINAL_READ                                                                                 \
     "local r = {} for _, db in ipairs(ARGV) do redis.call('select', db) for _, k in ipairs(KEYS) " \
     "do r[#r + 1] = table.concat(redis.call('lrange', k, 0, -1)) end end return r"
@@ -157,7 +157,7 @@ static void put_limit_exceeded(struct general_retries *w, struct sim_client *c)
     start_command(w, c, ROLE_REQUIRED, "SETBIT");
     c->request[c->requests - 1].has_script = true;
     if (chance(w, 50))
-        SIM_PUT(c, "SETBIT", w->key[0], "300000000", "1");
+        SIM_PUT(c, "SETBIT", w->key[0], "5000000000", "1");
     else
         SIM_PUT(c, "EVAL", HIDES_LIMIT, "1", w->key[0]);
 }

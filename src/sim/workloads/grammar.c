@@ -155,7 +155,7 @@ static const struct type {
     const char *group, *key, *fill;
 } types[] = {
     {"string", "string", "redis.call('set',KEYS[1],('ab'):rep(ARGV[1]*40))"},
-    {"bitmap", "bits", "redis.call('setbit',KEYS[1],ARGV[1]*900,1)"},
+    {"bitmap", "bits", FILL("'setbit',KEYS[1],i*900,1")},
     {"hyperloglog", "hll",
      "local t={} for i=0,ARGV[1]*9 do t[i+1]=i end redis.call('pfadd',KEYS[1],unpack(t))"},
     {"hash", "hash", FILL("'hset',KEYS[1],'m'..i,i")},

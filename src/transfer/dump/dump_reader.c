@@ -289,10 +289,10 @@ void dump_reader_close(struct dump_reader *d)
  * run any other command. */
 static bool is_known(struct bytes verb)
 {
-    static const char *const known[] = {"SET",        "RPUSH",    "SADD",      "HSET",
-                                        "HPEXPIREAT", "ZADD",     "XADD",      "XSETID",
-                                        "XGROUP",     "XCLAIM",   "PEXPIREAT", "FUNCTION",
-                                        "XRESTORE",   "JSON.SET", "FT.CREATE", "FT.ALIASADD"};
+    static const char *const known[] = {
+        "SET",      "RPUSH",    "SADD",      "HSET",        "HPEXPIREAT", "ZADD",
+        "XADD",     "XSETID",   "XGROUP",    "XCLAIM",      "PEXPIREAT",  "FUNCTION",
+        "XRESTORE", "JSON.SET", "FT.CREATE", "FT.ALIASADD", "SETRANGE"};
     for (size_t i = 0; i < COUNT_OF(known); i++)
         if (bytes_equal(verb, bytes_str(known[i]))) return true;
     return false;

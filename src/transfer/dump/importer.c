@@ -55,6 +55,9 @@ struct key {
     struct key *next; /* The link in the ready queue or the retry list. */
     uint8_t kind;
     uint64_t database;
+    /* For a string that arrives in ranges, the offset and value of its last bit; otherwise 0. */
+    uint32_t last_bit_at;
+    bool last_bit;
     bool selects;  /* A SELECT was sent before the step in flight. */
     bool complete; /* All steps of the key have been created. */
     bool busy;     /* A step is in flight or queued. */
@@ -118,10 +121,15 @@ static bool is_abandoned(const struct key *k)
     return k->exists || k->rejected;
 }
 
+static bool is_one_set(const struct key *k)
+{
+    return k->kind == RDB_KIND_STRING && !k->last_bit_at;
+}
+
 /* Returns true if the key may take several commands, and therefore needs a staging key. */
 static bool takes_commands(const struct key *k)
 {
-    return k->kind != RDB_KIND_STRING && k->kind < RDB_KIND_FUNCTION;
+    return !is_one_set(k) && k->kind < RDB_KIND_FUNCTION;
 }
 
 /* ---- steps ---- */
@@ -264,6 +272,14 @@ static void staging_begin(struct importer *i, struct key *k)
     buf_clear(&i->expire_at);
 }
 
+/* The marker of a string is a 1 in its last bit. */
+static void put_last_bit(struct importer *i, const struct key *k, bool bit)
+{
+    char offset[16];
+    snprintf(offset, sizeof offset, "%u", k->last_bit_at);
+    PUT(i, BYTES("SETBIT"), bytes_str(k->staging), bytes_str(offset), bytes_str(bit ? "1" : "0"));
+}
+
 /* A staging key may be evicted or flushed between two steps, and the next step would then create it
  * again. The first step therefore adds a *marker*, an element or consumer group with the staging
  * name. The key is complete only if the last step still finds the marker. A JSON document
@@ -281,10 +297,10 @@ static void put_marker(struct importer *i, struct key *k)
         return PUT(i, BYTES("XGROUP"), BYTES("CREATE"), name, name, BYTES("0"), BYTES("MKSTREAM"));
     case RDB_KIND_JSON:
         return PUT(i, BYTES("JSON.SET"), name, BYTES("$"), BYTES("null"), BYTES("NX"));
-    case RDB_KIND_STRING:
+    case RDB_KIND_STRING: return put_last_bit(i, k, true);
     case RDB_KIND_FUNCTION:
     case RDB_KIND_INDEX:
-    case RDB_KINDS: ASSERT(!"only a collection has a marker");
+    case RDB_KINDS: ASSERT(!"only a key has a marker");
     }
 }
 
@@ -298,10 +314,10 @@ static void put_marker_removal(struct importer *i, const struct key *k)
     case RDB_KIND_HASH: return PUT(i, BYTES("HDEL"), name, name);
     case RDB_KIND_STREAM: return PUT(i, BYTES("XGROUP"), BYTES("DESTROY"), name, name);
     case RDB_KIND_JSON: return PUT(i, BYTES("EXISTS"), name);
-    case RDB_KIND_STRING:
+    case RDB_KIND_STRING: return put_last_bit(i, k, k->last_bit);
     case RDB_KIND_FUNCTION:
     case RDB_KIND_INDEX:
-    case RDB_KINDS: ASSERT(!"only a collection has a marker");
+    case RDB_KINDS: ASSERT(!"only a key has a marker");
     }
 }
 
@@ -343,12 +359,18 @@ static void key_begin(struct importer *i, const struct rdb_command *c)
 {
     struct key *k = mem_zalloc(sizeof *k);
     *k = (struct key){.kind = c->kind, .database = c->database, .name = buf_copy(c->key)};
+    int64_t last_byte_at;
+    if (c->count == 4 && bytes_equal(c->arg[0], BYTES("SETRANGE")) && c->arg[3].size &&
+        bytes_to_i64(c->arg[2], &last_byte_at)) {
+        k->last_bit_at = (uint32_t)last_byte_at * 8 + 7;
+        k->last_bit = c->arg[3].data[0] & 1;
+    }
     k->last = &k->first;
     i->current_key = k;
     i->keys++;
     if (c->kind >= RDB_KIND_FUNCTION || i->absent) return;
     if (!i->replace) step_add_simple(i, k, STEP_CHECK, BYTES("EXISTS"), c->key);
-    if (c->kind == RDB_KIND_STRING) return;
+    if (is_one_set(k)) return;
     if (i->follow_run)
         PUT(i, BYTES("DEL"), c->key);
     else
@@ -383,9 +405,9 @@ static void key_put(struct importer *i, struct key *k, const struct rdb_command 
     const struct bytes *a = c->arg;
     if (c->kind == RDB_KIND_FUNCTION && i->replace) {
         PUT(i, a[0], a[1], BYTES("REPLACE"), a[2]);
-    } else if (c->kind == RDB_KIND_STRING && !i->replace && c->count == 3) {
+    } else if (is_one_set(k) && !i->replace && c->count == 3) {
         PUT(i, a[0], a[1], a[2], BYTES("NX"));
-    } else if (c->kind == RDB_KIND_STRING && !i->replace) {
+    } else if (is_one_set(k) && !i->replace) {
         PUT(i, a[0], a[1], a[2], a[3], a[4], BYTES("NX"));
     } else if (!*k->staging) {
         put_command(i, a, c->count, 0);
@@ -414,7 +436,7 @@ void importer_take(struct importer *i, const struct rdb_command *c)
     if (!k) return;
     if (!c->count) {
         if (*k->staging) staging_publish(i, k);
-        step_end(i, k->kind == RDB_KIND_STRING ? STEP_PUBLISH : STEP_WRITE);
+        step_end(i, is_one_set(k) ? STEP_PUBLISH : STEP_WRITE);
         return key_complete(i, k);
     }
     size_t bytes = 0;

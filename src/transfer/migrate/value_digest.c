@@ -181,6 +181,8 @@ static bool add_command(void *ctx, const struct rdb_command *c)
         add_stream_state(&t->digest, arg, count);
     else if (bytes_equal(c->arg[0], BYTES("HPEXPIREAT")))
         add_field_expiry(t, arg, count);
+    else if (bytes_equal(c->arg[0], BYTES("SETRANGE")))
+        t->digest.part[DIGEST_CONTENT] += hash_args(arg, count, 0);
     else
         add_items(t, c->kind, arg, count);
     return true;

@@ -26,18 +26,18 @@ static void effect_copy(struct buf *out, const struct effect *e)
  * separately, so they need the superseded writes too. */
 static bool split_effects(struct transaction *t, const struct view *v, bool is_batch)
 {
-    struct reader r = reader_of(buf_bytes(&v->effects));
+    SCOPED_BUF net = {0};
+    bool keeps_all = v->changes.notes && is_batch;
+    struct reader r = reader_of(keeps_all ? buf_bytes(&v->effects) : view_net_effects(v, &net));
     struct effect e;
     uint32_t at = UINT32_MAX, i = 0;
     uint8_t member = 0;
-    bool keeps_all = v->changes.notes && is_batch;
     for (uint32_t p = 0; p < t->parts; p++) t->part[p].last_member = 0;
     while (effects_next(&r, &e) == 1) {
         if (change_boundary_member(&e)) {
             member = change_boundary_member(&e);
             continue;
         }
-        if (!keeps_all && !view_is_last(v, &e)) continue;
         uint16_t slot = e.op <= EFFECT_TRASH || e.op == EFFECT_NOTE ? be16_get(e.key.data) : e.slot;
         if (at != slot) i = transaction_part_of_slot(t, slot);
         at = slot;

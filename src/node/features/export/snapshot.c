@@ -451,7 +451,7 @@ static void scan_done(void *ctx)
         put_records(s, &out);
     else if (s->result == SNAPSHOT_E_TOO_LARGE)
         reply_failf(&out, FAILURE_LIMIT,
-                    "a collection in this split is larger than %u MiB; scan without "
+                    "a value in this split is larger than %u MiB; scan without "
                     "WITHVALUES, and read the value in parts with SNAPSHOT PART",
                     SNAPSHOT_VALUE_MAX >> 21);
     else
