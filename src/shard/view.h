@@ -50,6 +50,7 @@ enum view_refusal {
     VIEW_REPLY_TOO_LARGE,
     VIEW_PATTERN_TOO_COSTLY, /* Glob matching has exhausted view_meters.glob. */
     VIEW_DOCUMENT_TOO_LARGE, /* A search index cannot hold a document that the command wrote. */
+    VIEW_STRING_TOO_LARGE,   /* The command needs the whole of a string above 32 MiB. */
     VIEW_SCRIPTS_TOO_LONG,   /* view_meters.script_ns has exceeded its limit. */
     VIEW_CROSS_GROUP,        /* The command accessed a key outside the slots [slot_lo, slot_hi). */
     /* The command was rejected because its group is being split or merged. Retry once that change

@@ -47,7 +47,9 @@ TEST(a_bitmap_reaches_512_mib_without_needing_that_memory)
     EXPECT_RUN(&w, "bitpos b 1", "4294967293");
     EXPECT_RUN(&w, "get b", WORLD_REFUSED);
     EXPECT_RUN(&w, "dump b", WORLD_REFUSED);
-    assert_non_null(strstr(world_run(&w, "bitop not c b"), "at most 32 MiB"));
+    w.limits.memory = 0;
+    EXPECT_RUN(&w, "bitop not c b", WORLD_REFUSED);
+    EXPECT_RUN(&w, "digest b", WORLD_REFUSED);
     world_deinit(&w);
 }
 

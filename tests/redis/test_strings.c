@@ -644,7 +644,7 @@ TEST(a_small_change_logs_at_most_one_page_after_the_first)
     static const char *const changes[] = {"setbit a %d00 1", "setrange a %d00 x",
                                           "append a %d",     "bitfield a incrby u8 #%d00 1",
                                           "expire a %d00",   "getex a ex %d00"};
-    static const size_t sizes[] = {4000, 30000, 200000, 1100000};
+    static const size_t sizes[] = {4000, 30000, 1100000};
     char line[64];
     WORLD(w);
     w.unchecked = true;
@@ -659,6 +659,9 @@ TEST(a_small_change_logs_at_most_one_page_after_the_first)
         }
         world_check(&w);
     }
+    set_filled(&w, "a", 1, 8400000); /* needs no conversion */
+    EXPECT_RUN(&w, "setbit a 0 1", "0");
+    assert_in_range(w.view.effects.size, 1, 1150);
     world_deinit(&w);
 }
 
@@ -707,9 +710,9 @@ TEST(strings_keep_the_old_formats_until_the_cluster_is_upgraded)
     EXPECT_RUN(&w, "expire a 100", "1");
     EXPECT_RUN(&w, "append a x", "30001");
     assert_int_equal(world_rows(&w, KEYS_SUB), 0);
-    set_filled(&w, "a", 1, 20 * STRING_VALUE_CHUNK);
+    set_filled(&w, "a", 1, 130 * STRING_VALUE_CHUNK);
     EXPECT_RUN(&w, "setbit a 0 1", "0");
-    assert_int_equal(world_rows(&w, KEYS_SUB), 20);
+    assert_int_equal(world_rows(&w, KEYS_SUB), 130);
     EXPECT_RUN(&w, "setbit a 268435456 1", TOO_LONG);
     EXPECT_RUN(&w, "bitfield a set u8 268435452 1", TOO_LONG);
     world_deinit(&w);

@@ -329,6 +329,10 @@ void replica_reply_refused(const struct node *n, struct reply *out, const struct
         reply_failf(out, FAILURE_LIMIT,
                     "a document would be too large for a search index that covers its key; "
                     "nothing was changed. Divide the document, or index fewer of its fields");
+    else if (v->refused == VIEW_STRING_TOO_LARGE)
+        reply_failf(out, FAILURE_LIMIT,
+                    "the command accepts strings of at most 32 MiB; use GETRANGE, or divide the "
+                    "value into several keys");
     else if (v->refused == VIEW_DATA_LIMIT)
         reply_fail(out, FAILURE_DATA_LIMIT);
     else if (v->refused == VIEW_LOG_FULL)

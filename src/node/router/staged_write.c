@@ -14,6 +14,7 @@
 #include "redis/internal/participant.h"
 
 struct staged_write {
+    const struct node *node;
     uint32_t group, term; /* the staged data is valid only in this group and leader term */
     uint64_t position;    /* of the last piece */
     uint64_t sent_at, next_at;
@@ -62,10 +63,9 @@ static bool is_written(const struct staged_write *a)
 static void write_piece(void *ctx, struct view *v)
 {
     struct staged_write *a = ctx;
-    if (a->effects.size)
-        write_set_stage(v, &a->staged_effects, a->effects, a->piece_bytes);
-    else
-        staged_string_write(v, &a->staged_string, SHARD_BATCH_MAX);
+    if (a->effects.size) return write_set_stage(v, &a->staged_effects, a->effects, a->piece_bytes);
+    node_prepare_view(a->node, 0, v); /* for the choice of the format */
+    staged_string_write(v, &a->staged_string, SHARD_BATCH_MAX);
 }
 
 bool staged_write_step(struct request *r, struct group *g, const struct offload_result *offloaded)
@@ -82,9 +82,8 @@ bool staged_write_step(struct request *r, struct group *g, const struct offload_
         staged_free(r);
         a = r->staged = mem_zalloc(sizeof *a);
         *a = (struct staged_write){
-            .group = g->id, .term = g->term, .piece_bytes = g->shard->batch_max};
+            .node = n, .group = g->id, .term = g->term, .piece_bytes = g->shard->batch_max};
         a->staged_string.slot = r->slot;
-        a->staged_string.paged = node_cluster_version(n) >= CLUSTER_VERSION_PAGES;
     }
     /* the arguments may have been copied meanwhile */
     a->staged_string.bytes = string, a->effects = effects;

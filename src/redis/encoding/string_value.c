@@ -8,7 +8,7 @@
 #include "shard/key_layout.h"
 #include "shard/lookahead.h"
 
-#define UNPAGED_BYTES_MAX (1u << 20) /* A longer string is paged from the start. */
+#define UNPAGED_BYTES_MAX (8u << 20) /* A longer string is paged from the start. */
 /* A change of the expiry, or an update, logs a string of up to this size whole. */
 #define REWRITTEN_BYTES_MAX 3072
 #define DELETED_CHUNKS_MAX  512 /* A replaced string that would lose more gets a new object id. */
@@ -154,6 +154,7 @@ bool string_value_get(struct view *v, const struct object *o, struct buf *scratc
 {
     *out = o->string;
     if (!o->objid) return true;
+    if (o->count > COMMAND_VALUE_MAX) return view_refuse(v, VIEW_STRING_TOO_LARGE), false;
     buf_clear(scratch);
     if (!string_value_read(v, o, 0, string_value_size(o), scratch)) return false;
     *out = buf_bytes(scratch);
@@ -209,6 +210,11 @@ static bool may_convert(const struct view *v, const struct object *o)
     if (!has_pages(v) || v->objids.exhausted) return false;
     return !o->objid || (used <= room / 8 && used + o->count <= room / 4 * 3 &&
                          v->memory + o->count <= v->memory_max / 2);
+}
+
+static bool starts_paged(const struct view *v, size_t size)
+{
+    return has_pages(v) && size > u64_min(UNPAGED_BYTES_MAX, v->group_effects_max / 4);
 }
 
 /* Stores the string `o` again, in chunks. Returns false after a cache miss. */
@@ -283,8 +289,7 @@ void string_value_put_as(struct view *v, const struct object *original, uint8_t 
     if (bytes.size <= STRING_VALUE_CHUNK && !stays_detached(original, type, bytes.size))
         return object_put_bytes(v, original, type, bytes, expire_ms);
     struct staged_string *staged = v->staged.value;
-    struct object o =
-        long_string(original, type, bytes.size, bytes.size > UNPAGED_BYTES_MAX && has_pages(v));
+    struct object o = long_string(original, type, bytes.size, starts_paged(v, bytes.size));
     o.expire_ms = expire_ms;
     if (!staged || staged->used || staged->bytes.data != bytes.data || staged->slot != o.slot)
         return put_long(v, original, o, BYTES(""), bytes);
@@ -383,6 +388,7 @@ void staged_string_write(struct view *v, struct staged_string *a, size_t max)
     if (!a->objid) {
         SCOPED_BUF row = {0};
         a->objid = view_new_objid(v);
+        a->paged = starts_paged(v, a->bytes.size);
         a->until_ms = v->now_ms + STAGED_STRING_TTL_MS;
         staging_row(a, &row);
         view_put(v, buf_bytes(&row), (struct bytes){0});

@@ -9,7 +9,7 @@
  *
  * The log holds whole records. Few large records suit a value that is read and replaced whole, and
  * pages suit one that changes in places. A string therefore becomes paged with its first partial
- * change. One above 1 MiB is paged from the start, because its conversion would take long.
+ * change. One above 8 MiB is paged from the start, because its conversion would take long.
  *
  * The functions that read also accept the other types for which object_type_is_bytes is true. */
 #ifndef SYNOD_REDIS_ENCODING_STRING_VALUE_H
@@ -49,7 +49,7 @@ bool string_value_read(struct view *v, const struct object *o, size_t from, size
                        struct buf *out);
 /* Sets *out to the whole string. A short string is not copied, and is valid until the command next
  * writes any data. A long string is assembled in `scratch`, which the caller owns. Returns false if
- * data must first be loaded from disk. */
+ * data must first be loaded from disk, or after refusing a string above COMMAND_VALUE_MAX. */
 bool string_value_get(struct view *v, const struct object *o, struct buf *scratch,
                       struct bytes *out);
 /* Sets *equal to whether the stored string equals `other`. Returns false if data must first be

@@ -136,19 +136,27 @@ static uint64_t count_ones(struct bytes s)
     return ones;
 }
 
+#define RESUMED_BYTES_MIN (4u << 20)
+
 /* A pass over the stored pieces of a span. */
 struct bit_scan {
     struct span span;
     bool bit;       /* BITPOS: the value to find */
     int64_t result; /* BITCOUNT: the ones so far. BITPOS: the first offset that may have the bit. */
     bool found;
+    size_t next; /* the offset after the last piece */
 };
 
+/* A script fetches a large bitmap in many rounds, so the pass resumes instead of starting again. */
 static bool scan_span(struct view *v, const struct object *o, string_piece_fn *each,
                       struct bit_scan *s)
 {
-    size_t first = (size_t)s->span.from / 8, end = (size_t)(s->span.to + 7) / 8;
-    return s->span.from >= s->span.to || string_value_each(v, o, first, end - first, each, s);
+    struct view_restart here = view_restart_point(v);
+    size_t end = (size_t)(s->span.to + 7) / 8;
+    s->next = (size_t)s->span.from / 8;
+    while (s->span.from < s->span.to && !string_value_each(v, o, s->next, end - s->next, each, s))
+        if (o->count <= RESUMED_BYTES_MIN || !view_wait(v, &here)) return false;
+    return true;
 }
 
 static bool count_piece(void *ctx, size_t at, struct bytes piece)
@@ -156,6 +164,7 @@ static bool count_piece(void *ctx, size_t at, struct bytes piece)
     struct bit_scan *s = ctx;
     int64_t before = s->span.from - (int64_t)at * 8,
             after = (int64_t)(at + piece.size) * 8 - s->span.to;
+    s->next = at + piece.size;
     s->result += (int64_t)count_ones(piece);
     if (before > 0) s->result -= __builtin_popcount(piece.data[0] >> (8 - before));
     if (after > 0)
@@ -197,6 +206,7 @@ static bool search_piece(void *ctx, size_t at, struct bytes piece)
     if (s->result < base && !s->bit) return false; /* a gap */
     if (end > s->span.to) end = s->span.to;
     s->result = base + find_bit(piece, s->result > base ? s->result - base : 0, end - base, s->bit);
+    s->next = at + piece.size;
     s->found = s->result < end;
     return !s->found;
 }
@@ -326,12 +336,7 @@ static bool fold_all(struct view *v, const struct cmd_args *a, enum bitop op, st
         struct buf *into = i == 3 ? &f->all : &f->source;
         if (object_get_typed(v, a->v[i], OBJECT_STRING, &o, out) == OBJECT_MISSED) return false;
         size_t size = string_value_size(&o);
-        if (size > COMMAND_VALUE_MAX) {
-            reply_failf(
-                out, FAILURE_LIMIT,
-                "BITOP accepts strings of at most 32 MiB; divide the bitmap into several keys");
-            return false;
-        }
+        if (size > COMMAND_VALUE_MAX) return view_refuse(v, VIEW_STRING_TOO_LARGE), false;
         buf_clear(into);
         if (!string_value_read(v, &o, 0, size, into)) return false;
         if (size > f->size) f->size = size;
