@@ -64,6 +64,11 @@ enum rdb_type {
     RDB_STREAM_4 = 26,
     RDB_STREAM_5 = 27,
     RDB_ARRAY = 28,
+    /* The compact hashes of Redis 8.10 (compact_hash.c). */
+    RDB_COMPACT_LISTPACK = 29,
+    RDB_COMPACT_LISTPACK_BY_ID = 30,
+    RDB_COMPACT = 31,
+    RDB_COMPACT_BY_ID = 32,
     /* In Valkey dumps, type 22 is Valkey's own encoding of a hash with field expiry times. */
     RDB_HASH_VALKEY = 22
 };
@@ -84,6 +89,7 @@ enum rdb_module_code {
 #define RDB_AUX_INDEX "synod-index"
 
 enum rdb_opcode {
+    RDB_OP_TEMPLATE = 242, /* The field names that several compact hashes share. */
     /* In Redis dumps, module metadata about a key. In Valkey dumps, a slot import in progress. */
     RDB_OP_KEY_META = 243,
     RDB_OP_SLOT = 244,

@@ -100,8 +100,11 @@ static struct bytes listpack_item(struct rdb_pack *p)
     const uint8_t *from = p->in.at;
     struct bytes item = listpack_body(p);
     unsigned size = put_backlen(back, (size_t)(p->in.at - from));
-    struct bytes stored = reader_take(&p->in, size);
-    if (!bytes_equal(stored, bytes_of(back, size))) p->in.bad = true;
+    /* A leading zero is optional. */
+    bool is_short = size > 1 && !back[0] && reader_remaining(&p->in) && *p->in.at;
+    back[is_short] &= 0x7f;
+    struct bytes stored = reader_take(&p->in, size - is_short);
+    if (!bytes_equal(stored, bytes_of(back + is_short, size - is_short))) p->in.bad = true;
     return item;
 }
 

@@ -206,7 +206,7 @@ static bool read_quicklist(struct rdb_parse *p, bool second)
 
 /* ---- hashes ---- */
 
-static bool put_field(struct rdb_parse *p, struct bytes name, struct bytes value, int64_t expire_ms)
+bool rdb_put_field(struct rdb_parse *p, struct bytes name, struct bytes value, int64_t expire_ms)
 {
     if (expire_ms > 0 && expire_ms < p->to->options.now_ms) {
         /* Count the expired field, so that the hash is not reported as empty in the dump. */
@@ -246,7 +246,7 @@ static bool read_hash(struct rdb_parse *p, uint8_t type)
         /* -1 means that the field never expires. */
         if (valkey) time = (int64_t)reader_u64(&p->in);
         if (p->in.bad) break;
-        if (!put_field(p, name, value, time)) return false;
+        if (!rdb_put_field(p, name, value, time)) return false;
     }
     return rdb_check_reader(p, &p->in, "a field");
 }
@@ -267,7 +267,7 @@ static bool read_hash_pack(struct rdb_parse *p, enum rdb_pack_kind kind, bool ti
             name = buf_bytes(&keep);
             if (!rdb_pack_number(&pack, &time)) time = 0;
         }
-        bool good = rdb_check_reader(p, &pack.in, "a field") && put_field(p, name, value, time);
+        bool good = rdb_check_reader(p, &pack.in, "a field") && rdb_put_field(p, name, value, time);
         buf_deinit(&keep);
         if (!good) return false;
     }
@@ -461,6 +461,10 @@ static int kind_of(uint8_t type, struct reader value)
     case RDB_HASH_TTL_OLD:
     case RDB_HASH_LISTPACK_TTL_OLD:
     case RDB_HASH_TTL:
+    case RDB_COMPACT_LISTPACK:
+    case RDB_COMPACT_LISTPACK_BY_ID:
+    case RDB_COMPACT:
+    case RDB_COMPACT_BY_ID:
     case RDB_HASH_LISTPACK_TTL: return RDB_KIND_HASH;
     case RDB_STREAM:
     case RDB_STREAM_2:
@@ -502,6 +506,10 @@ static bool read_items(struct rdb_parse *p, uint8_t type)
     case RDB_HASH:
     case RDB_HASH_TTL_OLD:
     case RDB_HASH_TTL: return read_hash(p, type);
+    case RDB_COMPACT_LISTPACK:
+    case RDB_COMPACT_LISTPACK_BY_ID:
+    case RDB_COMPACT:
+    case RDB_COMPACT_BY_ID: return rdb_read_compact_hash(p, type);
     default: return rdb_fail(p, "unsupported value type %u", type);
     }
 }
@@ -642,6 +650,7 @@ static bool read_record(struct rdb_parse *p, uint8_t code)
 {
     struct reader *r = &p->in;
     switch (code) {
+    case RDB_OP_TEMPLATE: return rdb_is_valkey(p) ? read_key(p, code) : rdb_read_template(p);
     case RDB_OP_KEY_META: return read_meta(p);
     case RDB_OP_FUNCTION: return read_function(p);
     case RDB_OP_FUNCTION_OLD:
@@ -673,8 +682,9 @@ static void parse_begin(struct rdb_parse *p, struct bytes in, struct rdb_reading
 
 static void parse_end(struct rdb_parse *p)
 {
-    struct buf *all[] = {&p->args, &p->field_ttls, &p->vector,  &p->name,
-                         &p->pack, p->plain,       p->plain + 1};
+    struct buf *all[] = {&p->args, &p->field_ttls, &p->vector,   &p->name,
+                         &p->pack, p->plain,       p->plain + 1, &p->templates};
+    map_deinit(&p->template_at);
     for (size_t i = 0; i < COUNT_OF(all); i++) buf_deinit(all[i]);
 }
 

@@ -2,6 +2,7 @@
 #ifndef SYNOD_RDB_READ_INTERNAL_H
 #define SYNOD_RDB_READ_INTERNAL_H
 
+#include "base/map.h"
 #include "rdb/format.h"
 #include "rdb/pack.h"
 #include "rdb/read.h"
@@ -34,6 +35,9 @@ struct rdb_parse {
     struct buf vector; /* Storage for the struct bytes array that is passed to the callback. */
 
     struct buf name, plain[2], pack; /* Scratch buffers for decompressed strings. */
+
+    struct buf templates;   /* Each is a blob that has its field names as blobs. */
+    struct map template_at; /* Maps a template's id to its offset in `templates` plus 1. */
 };
 
 static inline bool rdb_is_valkey(const struct rdb_parse *p)
@@ -71,6 +75,14 @@ void rdb_arg_i64(struct rdb_parse *p, int64_t v);
 bool rdb_end(struct rdb_parse *p);
 /* Emits the marker for the end of the current key. Returns false like rdb_end. */
 bool rdb_end_key(struct rdb_parse *p);
+
+/* Adds a field to the current HSET. `expire_ms` is 0 if it never expires. Returns like rdb_end. */
+bool rdb_put_field(struct rdb_parse *p, struct bytes name, struct bytes value, int64_t expire_ms);
+
+/* These functions parse an RDB_OP_TEMPLATE record and a compact hash. They return false on error.
+ */
+bool rdb_read_template(struct rdb_parse *p);
+bool rdb_read_compact_hash(struct rdb_parse *p, uint8_t type);
 
 /* Parses a stream value of RDB type `type` and emits the commands that recreate it. Returns false
  * on error. */

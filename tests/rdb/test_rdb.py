@@ -93,6 +93,18 @@ NEW = {
                      [b"XGROUP", b"CREATE", b"given-back", b"g", b"5-1", b"ENTRIESREAD", b"1"],
                      [b"XCLAIM", b"given-back", b"g", b"", b"0", b"5-1", b"TIME", b"0", b"RETRYCOUNT", b"1", b"FORCE", b"JUSTID"]]),
 }
+NAMES = length(2) + string(b"7") + string(b"name")
+VALUES = b"\xc0\x05" + string(b"x")
+TEMPLATES = b"\xf2" + length(0) + length(1) + string(b"other") + b"\xf2" + length(300) + NAMES
+COMPACT = {key: (kind, value, [[b"HSET", key, b"7", b"5", b"name", b"x"]]) for key, kind, value in (
+    (b"a", 29, b"\0" + listpack(7, b"name") + listpack(0, 5, b"x")),
+    (b"b", 29, b"\1" + NAMES + listpack(9, 5, b"x")),
+    (b"c", 30, listpack(300, 5, b"x")),
+    (b"d", 31, b"\0" + listpack(7, b"name") + VALUES),
+    (b"e", 31, b"\1" + NAMES + VALUES),
+    (b"f", 32, length(300) + VALUES))}
+BAD_COMPACT = (b"\x1e\1k" + listpack(300, 5), b"\x1e\1k" + listpack(300, 5, 6, 7), b"\x1e\1k" + listpack(b"id", 5),
+               b"\x20\1k" + length(1) + VALUES, b"\x1f\1k\2" + NAMES + VALUES, b"\xf2\1\0", TEMPLATES)
 VALKEY = {
     b"hash": (22, length(2) + string(b"f") + string(b"v") + struct.pack("<q", -1) + string(b"g") + string(b"w") + struct.pack("<q", FAR),
               [[b"HSET", b"hash", b"f", b"v", b"g", b"w"], [b"HPEXPIREAT", b"hash", b"%d" % FAR, b"FIELDS", b"1", b"g"]]),
@@ -139,6 +151,14 @@ def check_handmade_dump(tool, directory, head, rows, before=b""):
         print(subprocess.run([tool, "--corrupt", path], capture_output=True, check=True, text=True).stdout.strip())
 
 
+def check_bad_compact_hashes(tool, path):
+    for record in BAD_COMPACT:
+        with open(path, "wb") as f:
+            f.write(b"REDIS0015" + TEMPLATES + record + b"\xff" + bytes(8))
+        done = subprocess.run([tool, path], capture_output=True, check=False)
+        expect(done.returncode == 1 and b" hash" in done.stderr, record, done.stderr)
+
+
 def main(tool):
     with Redis() as source, Redis() as target:
         fill(source.client)
@@ -156,6 +176,8 @@ def main(tool):
         check_handmade_dump(tool, source.directory.name, b"REDIS0013", NEW, MODULE)
         check_handmade_dump(tool, source.directory.name, b"VALKEY080", VALKEY)
         check_handmade_dump(tool, source.directory.name, b"REDIS0014", JSON)
+        check_handmade_dump(tool, source.directory.name, b"REDIS0015", COMPACT, TEMPLATES)
+        check_bad_compact_hashes(tool, f"{source.directory.name}/bad.rdb")
         check_indexes(tool, f"{source.directory.name}/indexes.rdb")
 
 
