@@ -218,6 +218,33 @@ TEST(a_start_warns_about_each_user_that_was_edited_until_acl_load)
     cluster_deinit(&c);
 }
 
+TEST(an_acl_file_may_name_commands_of_a_later_redis)
+{
+    static const char *const invalid[] = {"user u +@all -@later", "user u +@all -select|1",
+                                          "user u +@all -get,set", "user u +@all -config|set|x"};
+    struct cluster c;
+    cluster_prepare(&c, 1, 1, 1);
+    c.member[0].config.callbacks.users_file = read_users;
+    c.member[0].config.callbacks.log_line = keep_warning;
+    restart_with_users(&c,
+                       "\nuser u on nopass ~* +get +@later +config|later (-HIMPORT|set)\n# -no");
+    assert_non_null(strstr(last_warning, "line 2 of the ACL file: the rule '(-HIMPORT|set)'"));
+    struct client *admin = client_open(&c, 0), *k = client_open(&c, 0);
+    client_check(admin, "ACL LOAD\r\nACL SETUSER u +strlen", OK OK);
+    expect_prefix(admin, "ACL SETUSER u -flushal", "-ERR Error in ACL SETUSER modifier '-flushal'");
+    for (size_t i = 0; i < sizeof invalid / sizeof *invalid; i++) {
+        users_text = invalid[i];
+        expect_prefix(admin, "ACL LOAD", "-ERR Error in ACL SETUSER modifier");
+    }
+    client_check(k, "AUTH u any\r\nGET a", OK "$-1\r\n");
+    expect_prefix(k, "SET a 1", "-NOPERM");
+    expect_prefix(k, "CONFIG GET port", "-NOPERM");
+    SCOPED_BUF list = {0};
+    client_sendf(admin, "ACL LIST");
+    assert_true(bytes_glob(BYTES("* -himport|set)*"), client_reply(admin, &list), false));
+    cluster_deinit(&c);
+}
+
 TEST(enable_debug_command_rejects_every_form_of_debug_from_a_remote_client)
 {
     static const char *const modes[] = {"no", "local"}, *const refused = "-ERR DEBUG command not";

@@ -91,6 +91,24 @@ static void deluser(struct local_context *l)
 
 /* ---- the ACL file ---- */
 
+static void warn_of_unknown_rules(struct node *n, struct bytes text)
+{
+    for (size_t from = 0, at = 0, number = 1; from < text.size; at++) {
+        if (at < text.size && text.data[at] != '\n') continue;
+        struct bytes line = bytes_of(text.data + from, at - from), word;
+        bool is_user = user_next_word(&line, &word) && bytes_equal(word, BYTES("user")) &&
+                       user_next_word(&line, &word);
+        while (is_user && user_next_unknown_rule(&line, &word))
+            node_log(
+                n, LOG_LEVEL_WARN,
+                "line %zu of the ACL file: the rule '%.*s' has no effect, because synod does not "
+                "know that name; if it is misspelled, correct it and run ACL LOAD",
+                number, (int)word.size, word.data);
+        from = at + 1;
+        number++;
+    }
+}
+
 int acl_read_file(struct node *n, struct buf *text)
 {
     SCOPED_BUF file = {0};
@@ -100,6 +118,7 @@ int acl_read_file(struct node *n, struct buf *text)
         buf_append(text, at, (size_t)(word.data - at));
         put_rule(word, text);
     }
+    warn_of_unknown_rules(n, buf_bytes(text));
     return result;
 }
 

@@ -10,10 +10,11 @@
 #include <ctype.h>
 #include <stdio.h>
 
-#define SYNTAX        "Syntax error"
-#define UNKNOWN       "Unknown command or category name in ACL"
-#define SELECTORS_MAX 64
-#define is(word)      bytes_equal_nocase(rule, word)
+#define SYNTAX                "Syntax error"
+#define UNKNOWN               "Unknown command or category name in ACL"
+#define SELECTORS_MAX         64
+#define UNKNOWN_RULES_VERSION 25 /* the cluster version from which nodes parse such rules */
+#define is(word)              bytes_equal_nocase(rule, word)
 
 static struct bytes skip_bytes(struct bytes s, size_t size)
 {
@@ -115,6 +116,40 @@ static bool is_unsupported(const char *rule)
            bytes_glob(BYTES("?module|?*"), bytes_str(rule), false);
 }
 
+/* Returns true if a lowercase rule may name a command or category of a later Redis, and so has no
+ * effect here. "-@name" is excluded, because that category may have commands that synod knows. */
+static bool is_unknown(const char *rule)
+{
+    const char *name = rule + 1 + (strncmp(rule, "+@", 2) == 0);
+    if (!bytes_glob(BYTES("[a-z_]*[a-z0-9]"), bytes_str(name), false) ||
+        name[strspn(name, "abcdefghijklmnopqrstuvwxyz0123456789._-|")] ||
+        strchr(name, '|') != strrchr(name, '|') || is_unsupported(rule))
+        return false;
+    if (rule[1] == '@') return strcmp(name, "all") != 0 && acl_category_find(bytes_str(name)) < 0;
+    return !command_named(name) && !has_first_arg(rule);
+}
+
+bool user_next_unknown_rule(struct bytes *rules, struct bytes *word)
+{
+    while (user_next_word(rules, word)) {
+        char text[COMMAND_NAME_MAX] = "";
+        struct bytes rule = skip_bytes(*word, word->data[0] == '(');
+        rule.size -= word->data[word->size - 1] == ')';
+        if (!rule.size || rule.size >= sizeof text || !strchr("+-", rule.data[0])) continue;
+        for (size_t i = 0; i < rule.size; i++) text[i] = (char)tolower(rule.data[i]);
+        if (is_unknown(text)) return true;
+    }
+    return false;
+}
+
+bool user_check_names(struct bytes rules, struct buf *error)
+{
+    struct bytes word;
+    if (!user_next_unknown_rule(&rules, &word)) return true;
+    buf_printf(error, "Error in ACL SETUSER modifier '%.*s': " UNKNOWN, (int)word.size, word.data);
+    return false;
+}
+
 /* Returns the lowest cluster version at which all nodes can parse a valid command rule, or 0 if
  * every supported version can. A rule with a first argument needs the version of its command. */
 static uint8_t rule_cluster_version(const char *rule)
@@ -123,7 +158,7 @@ static uint8_t rule_cluster_version(const char *rule)
     snprintf(name, sizeof name, "%.*s", (int)strcspn(rule + 1, "|"), rule + 1);
     const struct command *c = command_named(rule + 1);
     if (!c) c = command_named(name);
-    return c ? c->cluster_version : 0;
+    return is_unknown(rule) ? UNKNOWN_RULES_VERSION : c ? c->cluster_version : 0;
 }
 
 /* Applies a rule that allows a command only with one first argument, such as +select|0 or
@@ -165,7 +200,7 @@ static const char *apply_commands(struct selector *s, struct users *owner, struc
     } else if (c) {
         mark_command(&g, c);
         grant_rows(&g);
-    } else if (!is_unsupported(text)) {
+    } else if (!is_unsupported(text) && !is_unknown(text)) {
         const char *problem = grant_first_arg(&g, text + 1);
         if (problem) return problem;
     }

@@ -86,6 +86,11 @@ void user_reply(const struct user *u, struct reply *out); /* writes the reply of
 /* Removes the next whitespace-separated word from the front of `text` and stores it in `word`.
  * Returns false if no word is left. */
 bool user_next_word(struct bytes *text, struct bytes *word);
+/* Like user_next_word, but returns only the rules for commands that this release does not
+ * know. user_apply keeps them without effect, so they apply once a release adds the command. */
+bool user_next_unknown_rule(struct bytes *rules, struct bytes *word);
+/* Returns false and appends a message to `error` if there is such a rule. */
+bool user_check_names(struct bytes rules, struct buf *error);
 
 enum denial_kind {
     DENIED_NOTHING,

@@ -148,7 +148,8 @@ bool users_load(struct users *all, struct bytes text, struct buf *error)
 
 static bool apply_change(struct users *all, const struct cmd_args *a, struct buf *error)
 {
-    if (arg_is(a, 4, "set") && a->count == 7) return set_user(all, a->v[5], a->v[6], error);
+    if (arg_is(a, 4, "set") && a->count == 7)
+        return set_user(all, a->v[5], a->v[6], error) && user_check_names(a->v[6], error);
     if (arg_is(a, 4, "load") && a->count == 6) return users_load(all, a->v[5], error);
     for (uint32_t i = 5; i < a->count && arg_is(a, 4, "del"); i++) {
         struct user *u = users_find(all, a->v[i]);
