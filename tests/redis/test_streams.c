@@ -373,4 +373,44 @@ TEST(a_stream_that_has_lost_a_block_stays_below_twice_a_small_approximate_maxlen
     world_deinit(&w);
 }
 
+/* Each of two groups acknowledges few, half or most of the entries. */
+TEST(trimming_with_acked_removes_the_same_entries_as_a_model)
+{
+    enum { ENTRIES = 500 };
+    static const uint64_t percent[] = {1, 50, 99};
+    struct prng random;
+    char line[80];
+    prng_init(&random, 1);
+    for (int round = 0; round < 36; round++) {
+        bool exists[ENTRIES + 1], pending[ENTRIES + 1] = {0};
+        int length = 0, max = round < 18 ? 0 : ENTRIES - 20;
+        WORLD(w);
+        w.unchecked = true;
+#define RUN(...) (snprintf(line, sizeof line, __VA_ARGS__), world_run(&w, line))
+        for (int i = 1; i <= ENTRIES; i++) (void)RUN("xadd s %d f v", i);
+        for (int g = 0; g < 2; g++) {
+            (void)RUN("xgroup create s %d 0", g);
+            (void)RUN("xreadgroup group %d c streams s >", g);
+            for (int i = 1; i <= ENTRIES; i++) {
+                bool acks = prng_below(&random, 100) < percent[(g ? round / 3 : round) % 3];
+                if (acks) (void)RUN("xack s %d %d", g, i);
+                pending[i] |= !acks;
+            }
+        }
+        for (int i = 1; i <= ENTRIES; i++) {
+            length += exists[i] = round % 2 || prng_below(&random, 100);
+            if (!exists[i]) (void)RUN("xdel s %d", i);
+        }
+        w.unchecked = false;
+        (void)RUN("xtrim s maxlen %d acked", max);
+        w.unchecked = true;
+        for (int i = 1; i <= ENTRIES; i++) {
+            bool is_trimmed = exists[i] && !pending[i] && length-- > max;
+            assert_string_equal(RUN("xdel s %d", i), exists[i] && !is_trimmed ? "1" : "0");
+        }
+#undef RUN
+        world_deinit(&w);
+    }
+}
+
 TEST_MAIN

@@ -264,14 +264,18 @@ static void find_claimable(const struct read *r, struct stream *s, const struct 
     struct counted_map_cursor at = {0}, entry;
     struct stream_span all = stream_pending(s, g->number, (struct stream_id){0}, STREAM_ID_MAX);
     size_t declared = 0;
+    const struct stream_pending *worst = NULL; /* of the best r->count entries so far */
     for (uint64_t i = 0; i < all.count && stream_pending_walk(s, all.rank + i, &at, &p); i++) {
-        if (!stream_pending_is_idle(&p, v->now_ms, r->min_idle_ms) || !stream_find(s, p.id, &entry))
+        if (!stream_pending_is_idle(&p, v->now_ms, r->min_idle_ms) ||
+            (worst && longest_idle_first(&p, worst) > 0) || !stream_find(s, p.id, &entry))
             continue;
         if (found->size == declared && !view_allocates(v, sizeof p)) return;
         buf_append(found, &p, sizeof p);
         if (found->size > declared) declared = found->size;
-        if (r->count && found->size / sizeof p / 2 >= (uint64_t)r->count)
-            keep_longest_idle(v, found, (uint64_t)r->count);
+        if (!r->count || found->size / sizeof p / 2 < (uint64_t)r->count) continue;
+        keep_longest_idle(v, found, (uint64_t)r->count);
+        worst = (const struct stream_pending *)(void *)found->data + r->count -
+                1; /* `found` grows no more */
     }
     keep_longest_idle(v, found, (uint64_t)r->count);
 }

@@ -142,16 +142,97 @@ static struct stream_id last_removable(struct stream *s, const struct trim *t)
     return last;
 }
 
+/* Consecutive entries, which are compared with each group's pending entries in one pass. */
+#define WINDOW_ENTRIES 64
+struct window {
+    uint64_t rank, count;
+    struct stream_id id[WINDOW_ENTRIES];
+    bool is_pending[WINDOW_ENTRIES];
+};
+
+/* Reads at most `max` entries from `rank` on, up to the id `last`. Returns false if there is none.
+ */
+static bool read_window(struct stream *s, uint64_t rank, uint64_t max, struct stream_id last,
+                        struct window *w)
+{
+    struct counted_map_cursor p;
+    *w = (struct window){rank};
+    bool more = stream_entry_at(s, rank, &p);
+    while (more && stream_id_compare(stream_entry_id(&p), last) <= 0) {
+        w->id[w->count++] = stream_entry_id(&p);
+        more = w->count < max && w->count < WINDOW_ENTRIES && counted_map_next(&s->c.map[0], &p);
+    }
+    return w->count && !s->c.rows.view->missed;
+}
+
+/* Marks the window's entries that are among `pending`, and returns their number. */
+static uint64_t mark_pending(struct stream *s, struct stream_span pending, struct window *w)
+{
+    struct counted_map_cursor at = {0};
+    struct stream_pending p;
+    uint64_t marked = 0, i = 0;
+    for (uint64_t n = 0; i < w->count && n < pending.count; n++) {
+        if (!stream_pending_walk(s, pending.rank + n, &at, &p)) break;
+        while (i < w->count && stream_id_compare(w->id[i], p.id) < 0) i++;
+        if (i == w->count || stream_id_compare(w->id[i], p.id) != 0) continue;
+        w->is_pending[i++] = true;
+        marked++;
+    }
+    return marked;
+}
+
+/* Returns the number of consecutive entries from `rank` on that are among `pending`, by bisection:
+ * if the nth ids of both lists are equal, so are all before. A pending id whose entry was deleted
+ * breaks that rule, and may hide one acknowledged entry. */
+static uint64_t count_pending_run(struct stream *s, uint64_t rank, struct stream_span pending)
+{
+    struct counted_map_cursor entry;
+    struct stream_pending p;
+    uint64_t lo = 0, hi = stream_length(s) - rank;
+    if (hi > pending.count) hi = pending.count;
+    for (uint64_t n = hi; lo < hi; n = (lo + hi + 1) / 2) {
+        if (!stream_entry_at(s, rank + n - 1, &entry) ||
+            !stream_pending_at(s, pending.rank + n - 1, &p))
+            break;
+        stream_id_compare(stream_entry_id(&entry), p.id) == 0 ? (lo = n) : (hi = n - 1);
+    }
+    return lo;
+}
+
+/* Marks the window's entries that any group has pending. Returns the number of entries after the
+ * window that are known to be pending too. */
+static uint64_t mark_window(struct stream *s, const struct trim *t, struct window *w)
+{
+    struct stream_group g;
+    struct stream_span all = stream_groups(s);
+    bool may_skip = t->approximate || stream_id_compare(w->id[0], s->max_deleted) > 0;
+    for (uint64_t i = 0; i < all.count && stream_group_at(s, all.rank + i, &g); i++) {
+        struct stream_span pending = stream_pending(s, g.number, w->id[0], STREAM_ID_MAX);
+        if (mark_pending(s, pending, w) < w->count) continue;
+        uint64_t run =
+            may_skip && w->count == WINDOW_ENTRIES ? count_pending_run(s, w->rank, pending) : 0;
+        return run > w->count ? run - w->count : 0;
+    }
+    return 0;
+}
+
 /* Removes the oldest `max` entries that the policy allows, and returns their number. ACKED
  * continues past the entries that are still pending. */
 static uint64_t trim_each(struct stream *s, const struct trim *t, uint64_t max)
 {
-    struct counted_map_cursor p;
+    struct window w;
     struct stream_id max_deleted = s->max_deleted, last = last_removable(s, t);
+    bool acked = t->policy == STREAM_ACKED;
     uint64_t removed = 0, kept = 0;
-    while (removed < max && !s->c.rows.view->missed && stream_entry_at(s, kept, &p) &&
-           stream_id_compare(stream_entry_id(&p), last) <= 0)
-        stream_erase(s, stream_entry_id(&p), t->policy) == 1 ? removed++ : kept++;
+    while (removed < max && read_window(s, kept, max - removed + kept, last, &w)) {
+        if (acked) kept += mark_window(s, t, &w);
+        for (uint64_t i = 0; i < w.count && removed < max && !s->c.rows.view->missed; i++) {
+            if (!w.is_pending[i])
+                (void)stream_erase(s, w.id[i], acked ? STREAM_KEEPREF : t->policy);
+            w.is_pending[i] ? kept++ : removed++;
+        }
+        if (s->c.rows.view->missed) break;
+    }
     s->max_deleted = max_deleted; /* every group has read these entries, so no lag is affected */
     return removed;
 }
