@@ -69,10 +69,46 @@ bool bytes_to_double(struct bytes text, long double *out)
     return true;
 }
 
-/* Finds the fewest significant digits that identify the finite, nonzero `v`. Writes `v` with them
- * in the form "-d.ddde+xx", returns their number, and sets *exponent. */
+/* Writes the decimal digits of `number`, and returns their count. */
+static int put_digits(char *text, uint64_t number)
+{
+    char digits[20], *end = digits + sizeof digits, *at = end;
+    do *--at = (char)('0' + number % 10);
+    while (number /= 10);
+    memcpy(text, at, (size_t)(end - at));
+    return (int)(end - at);
+}
+
+/* Like shortest_digits for a positive `v` from 1e-6 on that is no integer, where 128 bits suffice
+ * for exact arithmetic. Adds decimals until the rounding error is below half of the distance to
+ * the next double (Steele and White, "How to Print Floating-Point Numbers Accurately"). */
+static int shortest_fraction(char *text, double v, int *exponent)
+{
+    int power, decimals = 0;
+    __uint128_t rest = (uint64_t)(frexp(v, &power) * 0x1p53), distance = 1;
+    int shift = 53 - power;
+    __uint128_t one = (__uint128_t)1 << shift;
+    uint64_t number = 0;
+    for (;; rest *= 10, distance *= 10, decimals++) {
+        number = 10 * number + (uint64_t)(rest >> shift);
+        rest &= one - 1;
+        if (2 * rest < distance || 2 * (one - rest) < distance) break;
+    }
+    number += 2 * rest + number % 2 > one; /* a tie goes to the even digit */
+    int digits = put_digits(text + 1, number);
+    text[0] = text[1];
+    text[1] = '.';
+    *exponent = digits - 1 - decimals;
+    return digits;
+}
+
+/* Finds the fewest significant digits that identify the finite, nonzero `v`. Writes them in the
+ * form "-d.ddd", returns their number, and sets *exponent. */
 static int shortest_digits(char text[BYTES_DOUBLE_MAX], double v, int *exponent)
 {
+    text[0] = '-';
+    if (fabs(v) >= 1e-6 && v != rint(v))
+        return shortest_fraction(text + (v < 0), fabs(v), exponent);
     /* For a normal number, a shorter form is the one with 15 digits without its final zeros. */
     int digits = isnormal(v) ? 15 : 1;
     do snprintf(text, BYTES_DOUBLE_MAX, "%.*e", digits - 1, v);
@@ -87,13 +123,17 @@ static int format_double(char text[BYTES_DOUBLE_MAX], double v)
 {
     int exponent;
     if (isnan(v)) return snprintf(text, BYTES_DOUBLE_MAX, "nan");
-    if (v == rint(v) && (fabs(v) <= 0x1p62 || isinf(v)))
-        return snprintf(text, BYTES_DOUBLE_MAX, "%.0f", v);
+    if (isinf(v)) return snprintf(text, BYTES_DOUBLE_MAX, v < 0 ? "-inf" : "inf");
+    int sign = signbit(v) != 0;
+    text[0] = '-';
+    if (v == rint(v) && fabs(v) <= 0x1p62) return sign + put_digits(text + sign, (uint64_t)fabs(v));
     int digits = shortest_digits(text, v, &exponent), decimals = digits - 1 - exponent;
-    int sign = v < 0, size = sign + digits;
+    int size = sign + digits;
     if (decimals < -7 || (decimals >= 7 && abs(exponent) >= 4)) {
         size += digits > 1;
-        return size + snprintf(text + size, BYTES_DOUBLE_MAX - (size_t)size, "e%+d", exponent);
+        text[size++] = 'e';
+        text[size++] = exponent < 0 ? '-' : '+';
+        return size + put_digits(text + size, (uint64_t)abs(exponent));
     }
     memmove(text + sign + 1, text + sign + 2, (size_t)digits - 1); /* leaves only the digits */
     char *first = text + sign;

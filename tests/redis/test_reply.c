@@ -259,4 +259,24 @@ TEST(a_code_is_a_whole_first_word)
     assert_int_equal(error_code_of((struct bytes){0}), ERROR_OTHER);
 }
 
+/* A long double distinguishes any two decimal numbers of 17 digits. */
+TEST(a_double_has_the_shortest_digits_that_printf_finds)
+{
+    struct prng random;
+    char text[BYTES_DOUBLE_MAX], expected[400];
+    prng_init(&random, 1);
+    for (int i = 0; i < 200000; i++) {
+        double v = (double)(prng_u64(&random) >> (11 + (i % 3 ? 0 : prng_below(&random, 53))));
+        v /= i % 2 ? pow(-10, (double)prng_below(&random, 24))
+                   : pow(-2, (double)prng_below(&random, 80));
+        int digits = 15;
+        do snprintf(expected, sizeof expected, "%.*g", digits++, v);
+        while (strtod(expected, NULL) != v);
+        size_t size = bytes_put_double(text, v);
+        bool is_padded = text[size - 1] == '0' && strchr(text, '.') && !strchr(text, 'e');
+        if (strtold(text, NULL) != strtold(expected, NULL) || is_padded)
+            fail_msg("%s instead of %s", text, expected);
+    }
+}
+
 TEST_MAIN
