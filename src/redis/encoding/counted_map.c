@@ -422,6 +422,7 @@ static void cursor_at_root(const struct counted_map *e, struct counted_map_curso
     p->level[0].copy = NULL;
     p->level[0].at = 0;
     p->rank = 0;
+    p->earlier_count = 0;
 }
 
 /* A search key, with its first 8 bytes cached as an integer because most comparisons are decided
@@ -574,21 +575,45 @@ bool counted_map_next(struct counted_map *e, struct counted_map_cursor *p)
     unsigned l = e->depth;
     p->level[l].at = entry_read(p->level[l].run, p->level[l].at).end;
     p->rank++;
+    p->earlier_count = 0;
     e->steps++;
     return load_entry(e, p) || next_run(e, p) || cursor_read_ahead(e, p->rank, false);
 }
 
-bool counted_map_prev(struct counted_map *e, struct counted_map_cursor *p)
+/* Moves the cursor from the first entry of a leaf to the end of the previous leaf. */
+static bool previous_run(struct counted_map *e, struct counted_map_cursor *p)
 {
     unsigned l = e->depth;
+    while (p->level[l].at == 0) l--;
+    for (; l < e->depth; l++) {
+        p->level[l].at = entry_before(p->level[l].run, p->level[l].at);
+        if (!descend(e, p, l)) return false;
+        p->level[l + 1].at = p->level[l + 1].run.size;
+    }
+    return true;
+}
+
+/* Entries can be decoded only forwards, so one pass over a leaf lists their offsets. The list stays
+ * empty if they do not fit. */
+static void list_earlier(struct counted_map_cursor *p, struct bytes run, size_t end)
+{
+    unsigned count = 0;
+    for (size_t at = 0; at < end; at = entry_read(run, at).end) {
+        if (at >= COUNTED_MAP_LEAF_BYTES) return;
+        p->earlier[count++] = (uint16_t)at;
+    }
+    p->earlier_count = count;
+}
+
+bool counted_map_prev(struct counted_map *e, struct counted_map_cursor *p)
+{
+    size_t *at = &p->level[e->depth].at;
+    const struct bytes *run = &p->level[e->depth].run;
     if (p->rank == 0) return false;
     e->steps++;
-    while (p->level[l].at == 0) l--;
-    p->level[l].at = entry_before(p->level[l].run, p->level[l].at);
-    for (; l < e->depth; l++) {
-        if (!descend(e, p, l)) return cursor_read_ahead(e, p->rank, true);
-        p->level[l + 1].at = entry_before(p->level[l + 1].run, p->level[l + 1].run.size);
-    }
+    if (!*at && !previous_run(e, p)) return cursor_read_ahead(e, p->rank, true);
+    if (!p->earlier_count) list_earlier(p, *run, *at);
+    *at = p->earlier_count ? p->earlier[--p->earlier_count] : entry_before(*run, *at);
     p->rank--;
     return load_entry(e, p);
 }
