@@ -102,4 +102,36 @@ TEST(zrank_withscore_returns_the_rank_and_the_score)
     world_deinit(&w);
 }
 
+/* Member i has the score i. The sizes differ so that sources are both walked and looked up. */
+TEST(intersections_and_differences_of_multiples_are_exact)
+{
+    static const int step[] = {2, 3, 35, 200};
+    char line[80], expected[20];
+    WORLD(w);
+    w.unchecked = true;
+#define RUN(...) (snprintf(line, sizeof line, __VA_ARGS__), world_run(&w, line))
+    for (int s = 0; s < 4; s++)
+        for (int i = step[s]; i <= 1200; i += step[s])
+            (void)RUN("zadd z%d %d m%d", s, i, i), (void)RUN("sadd s%d m%d", s, i);
+    w.unchecked = false;
+    for (int round = 0; round < 32; round++) {
+        int a = round % 4, b = round / 4 % 4, type = "zs"[round / 16], common = 0;
+        SCOPED_BUF both = {0};
+        SCOPED_BUF only = {0};
+        for (int i = step[a]; i <= 1200; i += step[a]) {
+            struct buf *to = i % step[b] ? &only : &both;
+            int added = to == &only ? 0 : type == 'z' ? i : 1;
+            buf_printf(to, "%s'm%d', '%d'", to->size ? ", " : "", i, i + added);
+            common += to == &both;
+        }
+        buf_append(&both, "]", 2), buf_append(&only, "]", 2);
+        snprintf(expected, sizeof expected, "%d", common);
+        assert_string_equal(RUN("zinter 2 z%d %c%d withscores", a, type, b) + 1, (char *)both.data);
+        assert_string_equal(RUN("zdiff 2 z%d %c%d withscores", a, type, b) + 1, (char *)only.data);
+        assert_string_equal(RUN("zintercard 2 z%d %c%d", a, type, b), expected);
+    }
+#undef RUN
+    world_deinit(&w);
+}
+
 TEST_MAIN

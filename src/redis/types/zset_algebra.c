@@ -10,6 +10,11 @@
 #include <math.h>
 #include <stdlib.h>
 
+/* A lookup costs about as much as this many steps of a cursor. */
+#define STEPS_PER_LOOKUP 8
+#define MEMBER_NS        100 /* for each member and source of an intersection or difference */
+#define WALKS_MAX        8   /* further sources use lookups */
+
 enum op { UNION, INTER, DIFF };
 enum aggregate { SUM, MIN, MAX, COUNT /* like SUM, with all scores taken as 1 */ };
 
@@ -168,16 +173,41 @@ static struct zset_entry entry_of(const struct source *s, const struct counted_m
 {
     if (s->c.o.type == OBJECT_SET)
         return (struct zset_entry){apply_weight(s, 1), collection_member(p->key)};
-    struct zset_entry x = zset_at(p);
+    struct zset_entry x = p->value.size ? zset_at_hash(p) : zset_at(p);
     x.score = apply_weight(s, s->ignores_scores ? 1 : x.score);
     return x;
 }
 
-static bool find(struct source *s, struct bytes member, double *score)
+/* Returns the map that has the members in the order of their hashes. It is empty for a small sorted
+ * set. */
+static struct counted_map *by_hash(struct source *s)
 {
-    bool plain = s->c.o.type == OBJECT_SET;
+    return &s->c.map[s->c.o.type == OBJECT_ZSET];
+}
+
+/* A cursor in the map by_hash of a source, which follows that of the first source. */
+struct walk {
+    struct counted_map_cursor at;
+    bool is_used, more;
+};
+
+static bool walk_to(struct source *s, struct walk *w, struct bytes key, double *score)
+{
+    int order = 1;
+    while (w->more && (order = bytes_compare(w->at.key, key)) < 0)
+        w->more = counted_map_next(by_hash(s), &w->at);
+    if (order == 0 && s->c.o.type == OBJECT_ZSET) *score = zset_at_hash(&w->at).score;
+    return order == 0;
+}
+
+/* Finds the member of `key`, an entry of the first source. `w` may be NULL. */
+static bool find(struct source *s, struct walk *w, struct bytes key, double *score)
+{
     *score = 1;
-    if (!(plain ? zset_find_plain(&s->c, member) : zset_find(&s->c, member, score))) return false;
+    bool exists = w && w->is_used             ? walk_to(s, w, key, score)
+                  : s->c.o.type == OBJECT_SET ? zset_find_plain(&s->c, collection_member(key))
+                                              : zset_find(&s->c, collection_member(key), score);
+    if (!exists) return false;
     if (s->ignores_scores) *score = 1;
     *score *= s->weight; /* 0 * inf is NaN, which MIN and MAX ignore, as in Redis */
     return true;
@@ -198,10 +228,25 @@ static void add(struct merge *m, struct zset_entry x)
     m->entries[m->count++] = x;
 }
 
+/* Starts a walk in each source that is not much larger than the first. Returns the map of the first
+ * source that must be read. */
+static struct counted_map *begin_walks(struct merge *m, struct walk walk[WALKS_MAX])
+{
+    struct counted_map *first = by_hash(m->order[0]);
+    bool any = false;
+    for (uint32_t i = 1; i < m->source_count && i < WALKS_MAX; i++) {
+        struct counted_map *e = by_hash(m->order[i]);
+        any |= walk[i].is_used = e->count && e->count <= STEPS_PER_LOOKUP * first->count;
+        walk[i].more = walk[i].is_used && counted_map_at(e, 0, &walk[i].at);
+    }
+    return any ? first : &m->order[0]->c.map[0];
+}
+
 /* Keeps the members of the first source that are in all other sources (INTER) or in none (DIFF). */
 static void filter(struct view *v, struct merge *m)
 {
-    struct counted_map *first = &m->order[0]->c.map[0];
+    struct walk walk[WALKS_MAX];
+    struct counted_map *first = begin_walks(m, walk);
     struct counted_map_cursor p;
     struct lookahead l = {0};
     double score;
@@ -210,7 +255,7 @@ static void filter(struct view *v, struct merge *m)
         struct zset_entry x = entry_of(m->order[0], &p);
         bool stays = true;
         for (uint32_t i = 1; stays && i < m->source_count; i++) {
-            bool exists = find(m->order[i], x.member, &score);
+            bool exists = find(m->order[i], i < WALKS_MAX ? &walk[i] : NULL, p.key, &score);
             stays = exists == (m->op == INTER);
             if (exists && stays) x.score = aggregated(m->aggregate, x.score, score);
         }
@@ -276,10 +321,13 @@ static bool merge(struct view *v, const struct cmd_args *a, uint32_t at, const c
         zset_prefetch_hint(&m->sources[i].c, walked);
         visited += size_of(m->order[i]) < walked ? size_of(m->order[i]) : walked;
     }
-    if (!view_sorts(v, m->limit < visited ? m->limit : visited)) return false;
+    if (m->op == UNION && !view_sorts(v, visited)) return false;
+    if (m->op != UNION && !view_work(v, (m->limit < visited ? m->limit : visited) * MEMBER_NS))
+        return false;
     if (m->op == UNION && !view_allocates(v, visited * UNION_BYTES)) return false;
     m->op == UNION ? merge_union(m) : filter(v, m);
-    if (m->count) qsort(m->entries, m->count, sizeof *m->entries, zset_compare);
+    if (v->missed || (m->op != UNION && !m->counts && !view_sorts(v, m->count))) return false;
+    if (m->count && !m->counts) qsort(m->entries, m->count, sizeof *m->entries, zset_compare);
     return !v->missed;
 }
 
