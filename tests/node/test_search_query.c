@@ -522,6 +522,27 @@ TEST(large_indexes_give_exact_pages_at_the_cost_of_the_rarest_clause)
     pair_close(p);
 }
 
+TEST(a_sorted_page_of_json_documents_starts_at_its_range)
+{
+    struct pair *p = pair_open();
+    EXPECT("FT.CREATE ix ON JSON SCHEMA $.n AS n NUMERIC $.a AS a NUMERIC", "OK");
+    for (int first = 0; first < 8000; first += 500)
+        (void)run(p,
+                  "EVAL \"for i = %d, %d do redis.call('JSON.SET', 'k' .. i, '$', "
+                  "cjson.encode{n = i, a = {1, 2}}) end\" 0",
+                  first, first + 499);
+    pass_time(p, 3000);
+#define PAGE(query, order) "FT.SEARCH ix '" query "' NOCONTENT LIMIT 0 2 DIALECT 2 SORTBY n " order
+    EXPECT(PAGE("@n:[7600 inf]", "ASC TIMEOUT 1"), "400 k7600 k7601");
+    EXPECT(PAGE("@n:[0 399]", "DESC TIMEOUT 1"), "400 k399 k398");
+    EXPECT(PAGE("@n:[7700 inf] | @n:[7600 7600]", "ASC TIMEOUT 1"), "301 k7600 k7700");
+    /* These documents match with their second number, and sort by their first. */
+    EXPECT("JSON.MSET k5 $.n [5,7990] k7000 $.n [7000,3]", "OK");
+    EXPECT(PAGE("@n:[7600 inf]", "ASC"), "401 k5 k7600");
+    EXPECT(PAGE("@n:[0 399]", "DESC"), "401 k7000 k399");
+    pair_close(p);
+}
+
 /* ---- messages from peers ---- */
 
 static enum view_result get_nothing(void *ctx, struct bytes key, struct bytes *value)

@@ -43,6 +43,7 @@ uint32_t anchor_decode(struct bytes state, struct anchor *a)
     a->phase = reader_u8(&in);
     uint32_t fingerprint = reader_u32(&in);
     for (size_t i = 0; number_at(a, i); i++) *number_at(a, i) = reader_varint(&in);
+    a->counts.arrays = reader_remaining(&in) ? reader_varint(&in) : 0;
     ASSERT(!in.bad);
     return fingerprint;
 }
@@ -93,6 +94,7 @@ void anchor_store(struct index_rows *r, const struct anchor *a)
     buf_u8(&r->row, a->phase);
     buf_u32(&r->row, r->fingerprint);
     for (size_t i = 0; number_at(&copy, i); i++) buf_varint(&r->row, *number_at(&copy, i));
+    if (a->counts.arrays & ROWS_ARRAYS_KNOWN) buf_varint(&r->row, a->counts.arrays);
     view_put(r->view, bytes_of(r->row.data, ROW_HEAD), keys_suffix(buf_bytes(&r->row), ROW_HEAD));
 }
 

@@ -1,6 +1,7 @@
 /* The state of an index in one anchor (rows.h), and the work that changes it: backfills, queues,
  * and the preparation of splits. The state row is end:2, phase:1, fingerprint:4, and then the
- * counts, the queue's numbers and the cursor as varints.
+ * counts, the queue's numbers and the cursor as varints. From cluster version 25, counts.arrays
+ * follows if it is known.
  *
  * In every phase, a write either maintains the rows of its documents, or adds their keys to the
  * anchor's *queue*. A *page* brings the rows of other documents, or of queued keys, up to date. It

@@ -17,6 +17,7 @@ void index_counts_add(struct index_counts *sum, const struct index_counts *c)
     sum->too_large += c->too_large;
     sum->bytes += c->bytes;
     sum->checksum += c->checksum;
+    sum->arrays |= c->arrays;
 }
 
 void index_counts_add_record(struct index_counts *sum, enum record_result result,

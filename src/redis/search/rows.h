@@ -36,10 +36,18 @@ struct index_counts {
     uint64_t too_large;        /* those of them that exceed a limit */
     uint64_t bytes;            /* of the documents' rows */
     uint64_t checksum;         /* the sum of the hashes of their postings */
+    /* The rows_array_bit of each field in which a JSON document has ever had several numbers.
+     * ROWS_ARRAYS_KNOWN is set if that has been recorded since the anchor was empty. */
+    uint64_t arrays;
     /* The rest is set only by rows_open. */
     uint64_t deferred;      /* entries of the queues */
     uint32_t slots_pending; /* slots that the backfill has not finished */
 };
+#define ROWS_ARRAYS_KNOWN 1u
+static inline uint64_t rows_array_bit(uint8_t field)
+{
+    return 2ull << field % 63;
+}
 /* Adds the counts of documents and rows, which may be negative modulo 2^64. */
 void index_counts_add(struct index_counts *sum, const struct index_counts *c);
 /* Adds a document with this result of record_build to `documents`, `words` and `failures`. */

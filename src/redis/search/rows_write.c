@@ -11,6 +11,7 @@
 #define ATTACHED_MAX     2048 /* bytes of a section's terms in the forward row */
 #define CODE_NAME_BYTES  3    /* field:1, number:2 */
 #define CODE_ENTRY_BYTES (CODE_NAME_BYTES + 8)
+#define ARRAYS_VERSION   25 /* the cluster version from which a state row has counts.arrays */
 #define POSTING_BYTES    16 /* the largest value of a posting */
 
 /* ---- lists of writes ---- */
@@ -139,6 +140,13 @@ static bool is_long(const struct record_section *s)
     return s->terms.size > ATTACHED_MAX;
 }
 
+static bool has_several_numbers(const struct schema *schema, const struct record_section *s)
+{
+    struct reader terms = reader_of(s->terms);
+    return record_next_term(&terms, &(struct record_term){0}) && reader_remaining(&terms) &&
+           schema->field[s->field].type == FIELD_NUMERIC;
+}
+
 /* A new section that is detached has not changed, because record_rebuild has copied it. */
 static void plan_section(const struct planner *p, uint8_t field, struct record_section old,
                          const struct record_section *now)
@@ -151,6 +159,8 @@ static void plan_section(const struct planner *p, uint8_t field, struct record_s
     if (old.words == now->words && bytes_equal(old.terms, now->terms)) return;
     plan_row(p, ROW_TERMS, name, old.detached ? old.terms : none, is_long(now) ? now->terms : none);
     plan_postings(p, field, &old, now);
+    if (has_several_numbers(p->rows->schema, now))
+        p->change->counts.arrays |= rows_array_bit(field);
 }
 
 static void plan_sections(const struct planner *p, struct bytes old_record, struct bytes record)
@@ -326,6 +336,8 @@ bool rows_write(struct index_rows *r, const struct rows_change *c, uint64_t writ
     else
         rows_write_list(r, c->anchor, c->key, c->postings);
     struct anchor before = a;
+    if (!a.counts.documents && r->schema->on_json && r->view->cluster_version >= ARRAYS_VERSION)
+        a.counts.arrays = ROWS_ARRAYS_KNOWN;
     index_counts_add(&a.counts, &c->counts);
     if (c->write_ns > write_ns_max || memcmp(&before.counts, &a.counts, sizeof a.counts) != 0)
         anchor_store(r, &a);

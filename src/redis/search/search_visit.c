@@ -239,20 +239,35 @@ static bool finish_in_order(void *ctx, const struct posting *p)
     return number == KEY_TABLE_ABSENT || finish_by_lookup(t, number);
 }
 
-/* A hash has one number in the field, so a range that every match needs limits the walk. */
+struct bounds {
+    struct bytes lo, hi;
+};
+#define ALL_NUMBERS ((struct bounds){BYTES(""), BYTES("\xff\xff")})
+
+/* Returns bounds on the only number that a match of `n` has in the field. */
+static struct bounds bounds_of(const struct query_node *n, int field)
+{
+    if (n->kind == QUERY_TERMS && n->field == field) return (struct bounds){n->lo, n->hi};
+    if ((n->kind != QUERY_AND && n->kind != QUERY_OR) || !n->child || n->tags.size)
+        return ALL_NUMBERS;
+    struct bounds all = bounds_of(n->child, field);
+    for (const struct query_node *c = n->child->next; c; c = c->next) {
+        struct bounds own = bounds_of(c, field);
+        if ((bytes_compare(own.lo, all.lo) > 0) == (n->kind == QUERY_AND)) all.lo = own.lo;
+        if ((bytes_compare(own.hi, all.hi) < 0) == (n->kind == QUERY_AND)) all.hi = own.hi;
+    }
+    return all;
+}
+
+/* The query limits the walk, unless a document may match with one number and sort by another. */
 static void walk_sort_field(struct visit *t, const struct anchor *a)
 {
-    const struct query_node *root = t->g->run.query.root;
-    struct bytes lo = BYTES(""), hi = BYTES("\xff\xff");
-    for (const struct query_node *n = root->kind == QUERY_AND ? root->child : root; n;
-         n = n->next) {
-        if (n->kind != QUERY_TERMS || n->field != t->search->sort_field || t->g->schema->on_json)
-            continue;
-        lo = n->lo;
-        hi = n->hi;
-    }
-    (void)rows_each_posting(&t->g->rows, a, (uint8_t)t->search->sort_field, lo, hi,
-                            t->search->descending, finish_in_order, t);
+    uint8_t field = (uint8_t)t->search->sort_field;
+    uint64_t arrays = a->counts.arrays & (ROWS_ARRAYS_KNOWN | rows_array_bit(field));
+    bool is_single = !t->g->schema->on_json || arrays == ROWS_ARRAYS_KNOWN;
+    struct bounds b = is_single ? bounds_of(t->g->run.query.root, field) : ALL_NUMBERS;
+    (void)rows_each_posting(&t->g->rows, a, field, b.lo, b.hi, t->search->descending,
+                            finish_in_order, t);
 }
 
 static uint64_t settle_all(struct visit *t)
