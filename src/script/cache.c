@@ -21,6 +21,7 @@ static void chunk_drop(struct script_engine *e, struct chunk *c)
     if (map_get(&e->by_hash, c->hash) == c) (void)map_remove(&e->by_hash, c->hash);
     if (map_get(&e->by_sha, sha_hash(c->sha)) == c) (void)map_remove(&e->by_sha, sha_hash(c->sha));
     if (e->lua && c->ref != LUA_NOREF) luaL_unref(e->lua, LUA_REGISTRYINDEX, c->ref);
+    library_state_drop(e, &c->library);
     list_remove(&c->used);
     e->chunk_count--;
     e->chunk_bytes -= c->code.size;
@@ -50,7 +51,7 @@ static struct chunk *chunk_add(struct script_engine *e, enum chunk_kind kind, st
     evict_for(e, code.size);
     c->hash = hash;
     c->kind = (uint8_t)kind;
-    c->ref = LUA_NOREF;
+    c->ref = c->library.ref = LUA_NOREF;
     c->code = bytes_of(mem_dup(code.data, code.size), code.size);
     script_sha1_hex(code, c->sha);
     list_push_front(&e->chunks, &c->used);

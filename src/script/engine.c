@@ -265,13 +265,27 @@ static bool run_bounded(struct script_engine *e, lua_CFunction fn)
     return ok;
 }
 
+/* Loaded libraries stay only while the Lua state is below half of one run's limit. */
+static void collect_garbage(struct script_engine *e)
+{
+    (void)lua_gc(e->lua, LUA_GCCOLLECT, 0);
+    bool dropped = false;
+    LIST_FOR_EACH (struct chunk, c, &e->chunks, used) {
+        if (e->used <= e->limits.memory / 2) break;
+        dropped |= c->library.ref != LUA_NOREF;
+        library_state_drop(e, &c->library);
+    }
+    if (dropped) (void)lua_gc(e->lua, LUA_GCCOLLECT, 0);
+    e->used_after_gc = e->used;
+}
+
 static void run_end(struct script_engine *e)
 {
     lua_settop(e->lua, 0);
-    if (e->used > e->used_after_gc + GARBAGE_MAX) {
-        (void)lua_gc(e->lua, LUA_GCCOLLECT, 0);
-        e->used_after_gc = e->used;
-    }
+    /* A table that has failed to grow may be damaged. */
+    if (e->library && e->codec.out_of_memory) library_state_drop(e, e->library);
+    e->library = NULL;
+    if (e->used > e->used_after_gc + GARBAGE_MAX) collect_garbage(e);
     if (e->reply.capacity > GARBAGE_MAX) buf_deinit(&e->reply);
     if (e->text.capacity > GARBAGE_MAX) buf_deinit(&e->text);
 }

@@ -3,11 +3,11 @@
  * reach the engine through a struct script_runner in their view, the object through which a command
  * reads keys and buffers its writes.
  *
- * A run is a pure function of the view and the arguments, and only compiled code is kept between
- * runs. A script may need a key that is not in memory or not locked (a miss). If the view can pause
- * (struct view_pause), the script waits and repeats one command. Otherwise the run is discarded and
- * later restarted from the beginning. A run's work counts as work of its view, so a long run either
- * yields to the event loop or is refused.
+ * A run is a pure function of the view and the arguments, and only compiled code and loaded
+ * libraries are kept between runs. A script may need a key that is not in memory or not locked (a
+ * miss). If the view can pause (struct view_pause), the script waits and repeats one command.
+ * Otherwise the run is discarded and later restarted from the beginning. A run's work counts as
+ * work of its view, so a long run either yields to the event loop or is refused.
  *
  * Invariants:
  * - INV-SCRIPT-1: Every run starts with the same Lua environment. No earlier run can change it.

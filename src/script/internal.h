@@ -7,6 +7,8 @@
  *   api.c            redis.call and the other redis.* functions
  *   convert.c        conversion between RESP replies and Lua values
  *   library.c        function libraries (FUNCTION LOAD and FCALL)
+ *   library_state.c  undoing a call's changes to the variables of its library
+ *   bytecode.c       finding the functions that cannot make such changes
  *   match.c          string.find and the other pattern functions
  *   key_discovery.c  predicting the undeclared keys that a script will access
  *   json.c, msgpack.c, struct.c, bit.c   cjson, cmsgpack, struct and bit
@@ -47,6 +49,18 @@ enum stop_reason {
 
 enum chunk_kind { CHUNK_SCRIPT, CHUNK_LIBRARY };
 
+/* A library whose top-level code has run (library_state.c). */
+struct library_state {
+    int ref;          /* Lua registry reference, or LUA_NOREF if the library is not loaded. */
+    bool changed;     /* The latest call may have changed the objects that it could reach. */
+    uint32_t reloads; /* The number of calls after each of which the state is still discarded. */
+    int64_t room;     /* The number of values that may still be saved. */
+    /* The engine's settings, as the top-level code has left them. */
+    struct json_options json;
+    uint32_t stride;
+    uint8_t version;
+};
+
 struct chunk { /* A cached script or function library. */
     /* This script's link in the script cache's list (engine->chunks), which is ordered from most to
      * least recently used. */
@@ -62,6 +76,7 @@ struct chunk { /* A cached script or function library. */
     uint8_t flags;
     bool declared;    /* The source has a `#!lua` line, so `flags` declares its behaviour. */
     bool cross_group; /* The script has accessed keys outside its replication group. */
+    struct library_state library;
 };
 
 #define KEY_DISCOVERY_SAMPLES 16
@@ -151,7 +166,8 @@ struct script_engine {
     struct run_time time;
     uint64_t random; /* The 48-bit state of math.random, or RANDOM_UNSEEDED. */
     uint32_t registered;
-    struct codec codec; /* Reset before each run. */
+    struct library_state *library; /* That of the running function, or NULL if it is not kept. */
+    struct codec codec;            /* Reset before each run. */
     struct key_discovery key_discovery;
 
     struct bytes *args; /* The arguments of the current redis.call(). */
@@ -260,11 +276,28 @@ void convert_to_reply(struct script_engine *e, lua_State *L, int at);
 
 /* Function libraries, for FUNCTION LOAD and FCALL (library.c). */
 int library_register(lua_State *L);
-/* Executes the function library of the current FCALL, so that it registers its functions, and
- * pushes the requested function. Raises a Lua error on failure. */
+/* Pushes the function of the current FCALL, and loads its library if necessary. Raises a Lua error
+ * on failure. */
 void library_push(struct script_engine *e, lua_State *L);
 bool library_describe(struct script_runner *r, struct bytes code, struct buf *functions,
                       struct buf *error);
+
+/* Keeping loaded libraries between calls (library_state.c). All but library_state_drop may raise a
+ * Lua error. */
+/* Keeps the library that has just been loaded, whose table of functions is on top of the stack. */
+void library_state_keep(struct script_engine *e, lua_State *L, struct library_state *s);
+/* Undoes the latest call's changes, and pushes the table of functions. Returns false, and pushes
+ * nothing, if the library must be loaded. */
+bool library_state_reuse(struct script_engine *e, lua_State *L, struct library_state *s);
+/* Must precede each call of a library's function, which is on top of the stack. */
+void library_state_begin_call(struct script_engine *e, lua_State *L, struct library_state *s);
+/* Must precede each change that a C function makes to a table, which is its first argument. */
+void library_state_note_write(lua_State *L);
+void library_state_drop(struct script_engine *e, struct library_state *s);
+
+/* Returns false if the Lua function on top of the stack, and those nested in it, assign to no
+ * upvalue, and only to tables that they have just created. Leaves its bytecode in `dump`. */
+bool bytecode_may_write(lua_State *L, struct buf *dump);
 
 /* These two functions each push a new table with one Lua library: struct or bit. */
 void struct_push(lua_State *L);

@@ -1,7 +1,6 @@
-/* Function libraries: Lua code whose top level registers functions. The top level runs again for
- * each FCALL, so a library's local variables do not persist between calls (INV-SCRIPT-1). During a
- * run, Lua's registry holds the table of registered functions, name -> {callback, flags,
- * description}. */
+/* Function libraries: Lua code whose top level registers functions. library_state.c keeps a loaded
+ * library for later calls. While the top level runs, Lua's registry holds the table of registered
+ * functions, name -> {callback, flags, description}. */
 #include "base/assert.h"
 #include "redis/command/script.h"
 #include "script/internal.h"
@@ -131,24 +130,28 @@ int library_register(lua_State *L)
 }
 
 /* Runs the library's top-level code, and pushes the table of the functions that it registered. */
-static void load_library(struct script_engine *e, lua_State *L, struct bytes code)
+static void load_library(struct script_engine *e, lua_State *L, struct chunk *c)
 {
     e->registered = 0;
     lua_newtable(L);
     lua_setfield(L, LUA_REGISTRYINDEX, REGISTRY);
-    sandbox_begin(e, L, NULL, NULL);
-    if (!chunk_push(e, L, chunk_of(e, CHUNK_LIBRARY, code))) (void)lua_error(L);
+    if (!chunk_push(e, L, c)) (void)lua_error(L);
     e->loading = true;
     lua_call(L, 0, 0);
     e->loading = false;
     e->random = RANDOM_UNSEEDED;
     lua_getfield(L, LUA_REGISTRYINDEX, REGISTRY);
+    lua_pushboolean(L, false), lua_setfield(L, LUA_REGISTRYINDEX, REGISTRY);
+    /* The copies of a larger library's objects could exceed the run's memory limit. */
+    if (e->used + e->limits.memory / 4 * 3 < e->used_max) library_state_keep(e, L, &c->library);
 }
 
 void library_push(struct script_engine *e, lua_State *L)
 {
     const struct script_call *call = e->call;
-    load_library(e, L, call->code);
+    struct chunk *c = chunk_of(e, CHUNK_LIBRARY, call->code);
+    sandbox_begin(e, L, NULL, NULL);
+    if (!library_state_reuse(e, L, &c->library)) load_library(e, L, c);
     lua_pushlstring(L, (const char *)call->function.data, call->function.size);
     lua_rawget(L, -2);
     if (!lua_istable(L, -1)) (void)luaL_error(L, "ERR Function not found");
@@ -164,6 +167,7 @@ void library_push(struct script_engine *e, lua_State *L)
     lua_rawgeti(L, -1, 1);
     lua_replace(L, -3);
     lua_pop(L, 1);
+    library_state_begin_call(e, L, &c->library);
 }
 
 /* ---- FUNCTION LOAD ---- */

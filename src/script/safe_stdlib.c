@@ -123,7 +123,21 @@ static int guard_wrap(lua_State *L)
 
 static int guard_write(lua_State *L)
 {
+    library_state_note_write(L);
     return sandbox_push_hidden(L, 1) ? api_error(L, "ERR " SCRIPT_READ_ONLY) : original(L);
+}
+
+/* Call when any variable of the running library may change without further notice. */
+static void assume_writes(lua_State *L)
+{
+    if (engine_of(L)->library) engine_of(L)->library->changed = true;
+}
+
+/* __newindex can pass an assignment to a new table on to any other. */
+static int guard_setmetatable(lua_State *L)
+{
+    assume_writes(L);
+    return guard_write(L);
 }
 
 static int guard_next(lua_State *L)
@@ -166,6 +180,7 @@ static int guard_insert(lua_State *L)
 
 static int guard_remove(lua_State *L)
 {
+    library_state_note_write(L);
     if ((int)lua_tointeger(L, 2) > 0) charge_moves(L);
     return original(L);
 }
@@ -196,6 +211,7 @@ static int guard_each(lua_State *L)
 
 static int guard_sort(lua_State *L)
 {
+    library_state_note_write(L);
     if (!lua_istable(L, 1) || !lua_isnoneornil(L, 2)) return guard_each(L);
     lua_settop(L, 1);
     lua_pushcfunction(L, counted_less);
@@ -239,6 +255,7 @@ static int compile(lua_State *L, const char *name)
 {
     size_t size;
     const char *text = lua_tolstring(L, -1, &size);
+    assume_writes(L);
     if (engine_compile(engine_of(L), L, bytes_of(text, size), name)) return 1;
     lua_pushnil(L);
     lua_insert(L, -2);
@@ -293,7 +310,7 @@ static const struct guard {
     {"_G", "pcall", guard_pcall},
     {"_G", "xpcall", guard_xpcall},
     {"_G", "rawset", guard_write},
-    {"_G", "setmetatable", guard_write},
+    {"_G", "setmetatable", guard_setmetatable},
     {"_G", "pairs", guard_pairs, "next"},
     {"_G", "next", guard_next},
     {"_G", "unpack", guard_unpack},

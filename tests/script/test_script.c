@@ -202,6 +202,105 @@ TEST(functions_keep_no_state_between_calls)
     fixture_deinit(&f);
 }
 
+#define VARIABLES                                                                                  \
+    "#!lua name=l\nlocal n, none, t, key = 0, nil, {3, 1, 2, x = 1, sub = {}}, {} "                \
+    "local set, object = {[key] = 1}, setmetatable({}, {__index = {}}) "                           \
+    "local words = ('a b c d e f g h i'):gmatch('%a') "                                            \
+    "local co = coroutine.wrap(function() for i = 1, 99 do coroutine.yield(i) end end) "           \
+    "local function put(to) to.x = 2 end cjson.encode_number_precision(3) "                        \
+    "local function show() return cjson.encode{n, t, key, 1 / 3, none, object.x, t.y} end "        \
+    "redis.register_function('show', show) "
+
+TEST(no_change_to_a_variable_of_a_library_reaches_the_next_call)
+{
+    static const char *const changes[] = {
+        "n = 1",
+        "n = -n",
+        "none = 1",
+        "t.x = 2",
+        "t.x = nil",
+        "t.y = 1",
+        "t.sub[1] = 1",
+        "put(t)",
+        "t = {}",
+        "next(set).x = 1",
+        "getmetatable(object).__index.x = 1",
+        "rawset(t, 'x', 2)",
+        "table.insert(t, 4)",
+        "table.remove(t)",
+        "table.sort(t)",
+        "pcall(rawset, t, 1, 0)",
+        "setmetatable(t, {__index = {y = 1}})",
+        "loadstring('(...).x = 2')(t)",
+        "local u = {} setmetatable(u, {__newindex = t}) u.x = 2",
+        "local u = {} u = t u.x = 2",
+        "local u = n and t or {} u.x = 2",
+        "local u = t if none then u = {} end u.x = 2",
+        "local u = {} for i = 1, 2 do u.x = 2 u = t end",
+        "local u = {} while not u.sub or u.x == 1 do u.x = 2 u = t end",
+        "local u = {} local function f() u = t end f() u.x = 2",
+        "do local a, b = {}, {} end local a, b = unpack{t, t} b.x = 2",
+        "do local a, b, c, d, e = {}, {}, {}, {}, {} end for _, u in ipairs{t} do u.x = 2 end",
+        "coroutine.wrap(function() t.x = 2 end)()",
+        "for i = 1, 2000 do t[i] = i end",
+        "return words()",
+        "return co()",
+        "cjson.encode_number_precision(9)",
+        "t.x = 2 error('stop')",
+        "t.x = 2 while true do end",
+        "for i = 1, 1e9 do t[i] = i end"};
+    struct fixture f;
+    char code[1000];
+    fixture_init(&f);
+    script_engine_limits(f.e)->steps = 1000000;
+    script_engine_limits(f.e)->memory = 1 << 20;
+    for (size_t i = 0; i < sizeof changes / sizeof *changes; i++) {
+        snprintf(code, sizeof code, "%s redis.register_function('f', function() %s end)", VARIABLES,
+                 changes[i]);
+        char *shown = strdup(call(&f, "show", code)), *first = strdup(call(&f, "f", code));
+        assert_non_null(strstr(shown, ",0.333]"));
+        if (strcmp(call(&f, "show", code), shown) != 0 || strcmp(call(&f, "f", code), first) != 0)
+            fail_msg("a later call sees the effect of: %s", changes[i]);
+        free(shown), free(first);
+    }
+    fixture_deinit(&f);
+}
+
+TEST(a_call_pays_neither_for_other_functions_nor_for_tables_that_it_only_reads)
+{
+    static const char code[] =
+        "#!lua name=l\nlocal n, memo, all = 0, {}, {} for i = 1, 1000 do "
+        "all[i] = function() return i end redis.register_function('f' .. i, all[i]) end "
+        "redis.register_function('reads', function() local r = {} "
+        "for i = 1, 2 do r[i] = all[i]() end table.insert(r, 3) return r end) "
+        "redis.register_function('writes', function(k) n = n + 1 memo[k] = n return n end)";
+    struct fixture f;
+    fixture_init(&f);
+    for (int round = 0; round < 3; round++) {
+        assert_string_equal(call(&f, "f7", code), "7");
+        assert_string_equal(call(&f, "reads", code), "[1, 2, 3]");
+        assert_string_equal(call(&f, "writes", code), "1");
+        script_engine_limits(f.e)->steps = 500;
+    }
+    fixture_deinit(&f);
+}
+
+TEST(loaded_libraries_keep_a_bounded_amount_of_memory)
+{
+    struct fixture f;
+    char code[200];
+    fixture_init(&f);
+    for (int i = 0; i < 40; i++) {
+        snprintf(code, sizeof code,
+                 "#!lua name=l\nlocal s redis.register_function('f', "
+                 "function() s = ('%02d'):rep(2e6) return #s end)",
+                 i);
+        assert_string_equal(call(&f, "f", code), "4000000");
+        assert_true(script_engine_memory(f.e) < SCRIPT_MEMORY);
+    }
+    fixture_deinit(&f);
+}
+
 /* Loads the library `name`, with `count` functions named `prefix` and a number. */
 static const char *load_many(struct fixture *f, const char *name, const char *prefix, int count)
 {

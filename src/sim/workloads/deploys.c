@@ -23,15 +23,18 @@ struct deploys {
     } request[CLIENTS];
 };
 
+/* The function returns too low a version if it sees the variables that an earlier call has left. */
 static void put_change(struct deploys *w, struct sim_client *c, enum subject subject)
 {
-    char text[200];
+    char text[300];
     long long version = ++w->version;
     sim_client_begin(c, subject == FUNCTION ? "FUNCTION LOAD" : "CONFIG SET");
     if (subject == FUNCTION) {
         snprintf(text, sizeof text,
-                 "#!lua name=deploy\nredis.register_function{function_name='version', "
-                 "callback=function() return %lld end, flags={'no-writes'}}",
+                 "#!lua name=deploy\nlocal t, n = {%lld}, 0 "
+                 "redis.register_function{function_name='version', "
+                 "callback=function() local v = t[1] - n t[1], n = 0, 1 return v end, "
+                 "flags={'no-writes'}}",
                  version);
         SIM_PUT(c, "FUNCTION", "LOAD", "REPLACE", text);
     } else {
