@@ -36,6 +36,7 @@
 #define MISSES_MAX                                                                                 \
     12 /* then read synchronously: a value larger than the cache would miss forever */
 /* A script is restarted this often for a cache miss or a locked key, and then pauses instead. */
+#define SEARCH_MISSES_MAX       2
 #define SCRIPT_RESTARTS_MAX     2
 #define COMPUTE_US_MIN          50
 #define FENCED_RESENDS_MAX      64u
@@ -677,6 +678,14 @@ static enum attempt delay(struct request *r, struct group *g)
     return waits_for(r, g, WAIT_APPLY);
 }
 
+/* A search of a cold index misses in each of its anchors, and would start again each time. */
+static uint32_t read_misses_max(const struct request *r)
+{
+    bool searches = r->command->fanout == CMD_FANOUT_SCATTER ||
+                    lock_traits(r->command, &r->args) & PAGE_QUERIES;
+    return searches ? SEARCH_MISSES_MAX : MISSES_MAX;
+}
+
 static enum attempt evaluate(struct request *r, struct group *g)
 {
     struct node *n = r->node;
@@ -686,7 +695,7 @@ static enum attempt evaluate(struct request *r, struct group *g)
         lock_order_leave(&r->lock.claim);
     switch (result) {
     case EVAL_CACHE_MISS:
-        if ((++r->misses >= MISSES_MAX && is_offloaded_as_read(r)) || script_must_pause(r))
+        if ((++r->misses >= read_misses_max(r) && is_offloaded_as_read(r)) || script_must_pause(r))
             return start_offload(r, g);
         request_fetch(r, g);
         return ATTEMPT_WAITING;

@@ -177,16 +177,11 @@ struct queue_entry queue_entry_of(struct bytes value)
     return e;
 }
 
-void queue_put_sequence(struct buf *out, uint64_t sequence)
-{
-    be64_put(buf_reserve(out, 8), sequence);
-    out->size += 8;
-}
-
 static struct bytes entry_row(struct index_rows *r, const struct anchor *a, uint64_t sequence)
 {
     anchor_put_head(&r->row, a->slot, r->id, ROW_QUEUE);
-    queue_put_sequence(&r->row, sequence);
+    be64_put(buf_reserve(&r->row, 8), sequence);
+    r->row.size += 8;
     return buf_bytes(&r->row);
 }
 

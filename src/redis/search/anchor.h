@@ -100,8 +100,6 @@ static inline uint64_t queue_entry_bytes(const struct queue_entry *e)
 {
     return 256 + e->key.size + e->bytes;
 }
-/* Appends the part of an entry's storage key that follows its head. */
-void queue_put_sequence(struct buf *out, uint64_t sequence);
 /* Reads the first entry, which is borrowed from the view. Returns false if there is none. */
 bool queue_peek(struct index_rows *r, const struct anchor *a, struct queue_entry *out);
 /* These change `a`, which the caller must then store. Postings go to the front, and keys to the

@@ -52,8 +52,7 @@ static void count_unindexed(struct listing *l)
     struct view *v = l->rows.view;
     struct record_parts parts = {0};
     struct object o;
-    for (size_t i = 0; i < l->stale.count && rows_discount(&l->rows, l->stale.item[i].key); i++)
-        view_release_rows(v);
+    if (!rows_discount(&l->rows, &l->stale)) return;
     for (size_t i = 0; i < l->unindexed.count; i++, view_release_rows(v)) {
         if (object_get_stored(v, 0, l->unindexed.item[i].key, &o) != OBJECT_OK) break;
         enum record_result result = record_build(v, l->rows.schema, &o, 0, &parts);

@@ -4,6 +4,7 @@
 #include "redis/command/scan.h"
 #include "redis/search/anchor.h"
 #include "shard/key_layout.h"
+#include "shard/lookahead.h"
 
 #define SEEK_NS 4000
 #define STEP_NS 300 /* to the next row of the storage engine, beyond what the view charges */
@@ -130,13 +131,18 @@ bool rows_attach_terms(struct index_rows *r, struct bytes key, const bool *wante
     return !r->view->missed;
 }
 
-bool rows_discount(struct index_rows *r, struct bytes key)
+bool rows_discount(struct index_rows *r, const struct doc_set *keys)
 {
+    struct lookahead l = {0};
     struct bytes row;
-    if (!look_up(r, ROW_FORWARD, BYTES(""), key, &row)) return false;
-    struct forward f = forward_of(row);
-    forward_count(&f, -1, &r->counts);
-    return true;
+    for (size_t i = 0; i < keys->count && lookahead_continue(r->view, &l); i++) {
+        if (!look_up(r, ROW_FORWARD, BYTES(""), keys->item[i].key, &row)) continue;
+        struct forward f = forward_of(row);
+        forward_count(&f, -1, &r->counts);
+        view_release_rows(r->view);
+    }
+    lookahead_end(r->view, &l);
+    return !r->view->missed;
 }
 
 void rows_put_vector_name(struct buf *out, uint16_t number, struct bytes key)
@@ -176,20 +182,17 @@ static bool walk_row(void *ctx, struct bytes row, struct bytes value)
     struct walk *w = ctx;
     struct bytes key = keys_suffix(row, ROW_HEAD + (w->kind == ROW_CODE));
     if (w->kind == ROW_FORWARD && !(value = forward_of(value).record).size) return true;
-    if (w->kind == ROW_QUEUE) key = queue_entry_of(value).key;
     w->stopped = !w->each(w->ctx, key, value);
     return !w->stopped;
 }
 
 static uint64_t rows_expected(const struct anchor *a, enum row_kind kind)
 {
-    return kind == ROW_QUEUE       ? a->queue.end - a->queue.first
-           : kind == ROW_FAILURE   ? a->counts.failures
+    return kind == ROW_FAILURE     ? a->counts.failures
            : kind == ROW_TOO_LARGE ? a->counts.too_large
                                    : a->counts.documents;
 }
 
-/* The scan of a queue starts at its first entry, and so skips the tombstones of earlier ones. */
 static void walk_anchor(struct index_rows *r, const struct anchor *a, struct walk *w)
 {
     SCOPED_BUF lo = {0};
@@ -201,7 +204,6 @@ static void walk_anchor(struct index_rows *r, const struct anchor *a, struct wal
         buf_u8(&lo, w->field);
         buf_u8(&hi, (uint8_t)(w->field + 1));
     }
-    if (w->kind == ROW_QUEUE) queue_put_sequence(&lo, a->queue.first);
     (void)view_range(r->view, buf_bytes(&lo), buf_bytes(&hi), false, walk_row, w);
 }
 
@@ -246,12 +248,23 @@ static bool add_unindexed(void *ctx, struct bytes key, struct bytes value)
             doc_set_add(u->view, u->own, key, 0));
 }
 
+/* The entries are usually in the memtable, where a lookup ends. A scan would also seek on disk. */
+static void add_queued(struct index_rows *r, struct unindexed *u)
+{
+    struct lookahead l = {0};
+    struct queue_entry e;
+    for (const struct anchor *a = NULL; (a = rows_next_anchor(r, a));)
+        for (struct anchor rest = *a;
+             rest.queue.first < a->queue.end && lookahead_continue(r->view, &l); rest.queue.first++)
+            if (queue_peek(r, &rest, &e)) (void)add_unindexed(u, e.key, BYTES(""));
+    lookahead_end(r->view, &l);
+}
+
 bool rows_list_unindexed(struct index_rows *r, const struct doc_set *left_out,
                          struct doc_set *stale, struct doc_set *unindexed)
 {
     struct unindexed u = {r->view, stale, unindexed};
-    if (!MUTANT(search_ignores_deferred))
-        (void)walk_anchors(r, (struct walk){ROW_QUEUE, 0, add_unindexed, &u});
+    if (!MUTANT(search_ignores_deferred)) add_queued(r, &u);
     if (!MUTANT(search_omits_too_large))
         (void)walk_anchors(r, (struct walk){ROW_TOO_LARGE, 0, add_unindexed, &u});
     for (size_t i = 0; i < left_out->count && !MUTANT(search_keeps_overwritten); i++)

@@ -83,8 +83,9 @@ bool rows_get_record(struct index_rows *r, struct bytes key, struct bytes *recor
  * which `wanted` is true, if that is not NULL. The result is valid until the next call. */
 bool rows_attach_terms(struct index_rows *r, struct bytes key, const bool *wanted,
                        struct bytes *record);
-/* Subtracts a document from r->counts, except for `bytes`, if it is in the view's slots. */
-bool rows_discount(struct index_rows *r, struct bytes key);
+/* Subtracts the documents that are in the view's slots from r->counts, except for `bytes`. Calls
+ * view_release_rows. */
+bool rows_discount(struct index_rows *r, const struct doc_set *keys);
 /* Visits the documents of an anchor in ascending order, or of all anchors if `a` is NULL, with
  * their records. */
 bool rows_each_record(struct index_rows *r, const struct anchor *a, rows_each *each, void *ctx);

@@ -51,9 +51,8 @@ bool group_search_get_record(struct group_search *g, struct bytes key, struct by
 
 bool group_search_discount_stale(struct group_search *g)
 {
-    for (size_t i = 0; i < g->stale.count && rows_discount(&g->rows, g->stale.item[i].key); i++)
-        search_forget_documents(&g->run.search);
-    return !g->view->missed;
+    search_forget_documents(&g->run.search);
+    return rows_discount(&g->rows, &g->stale);
 }
 
 /* Returns false if the search must not see the document. If some of its fields have expired,

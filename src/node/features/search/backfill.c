@@ -20,6 +20,8 @@
 #define NOTED_KEYS_MAX 65536
 #define WRITE_NS_MIN   10000 /* of a page */
 #define RETRY_NS       (1000 * MS)
+#define REST_NS        (100 * MS)
+#define REST_BYTES_MAX (256u << 10) /* of the queues */
 
 struct backfill {
     struct search_group *group; /* NULL if the page was discarded while it was being read */
@@ -68,7 +70,9 @@ void backfill_stop(struct search_group *s)
 void backfill_wake(struct search_group *s, struct search_index *x)
 {
     if (x) x->unfinished = x->schema;
-    if (list_empty(&s->busy)) list_push(&search_node_of(s->group->node)->busy, &s->busy);
+    if (!list_empty(&s->busy)) return;
+    s->woken_at = s->group->node->now;
+    list_push(&search_node_of(s->group->node)->busy, &s->busy);
 }
 
 void backfill_restart(struct search_group *s, struct search_index *x)
@@ -255,11 +259,27 @@ static bool begin_next(struct search_group *s)
     return true;
 }
 
+/* A page occupies the event loop for milliseconds, and a command waits for one at each disk read.
+ * Short queues therefore let the commands pass that directly follow their write. */
+static bool rests(const struct search_group *s)
+{
+    struct node *n = s->group->node;
+    uint64_t bytes = 0;
+    if (s->backfill || n->now < s->draining_until || node_due(n, s->woken_at + REST_NS))
+        return false;
+    for (uint32_t i = 0; i < s->count; i++) {
+        if (s->index[i].backfilling) return false;
+        bytes += s->index[i].queue_bytes;
+    }
+    return bytes && bytes <= REST_BYTES_MAX;
+}
+
 /* Returns true if it has used the event loop for a page. */
 static bool step(struct search_group *s)
 {
     struct group *g = s->group;
     if (!g->leading || search_is_loading(g)) return discard(s), false;
+    if (rests(s)) return false;
     bool finished = s->backfill && s->backfill->step == BACKFILL_READ && finish(s);
     if (!search_group_of(g)) return true; /* a read error has ended the term */
     if (!s->backfill && !begin_next(s)) return list_remove(&s->busy), finished;

@@ -12,6 +12,8 @@
 #define WORK_NS_MAX       100000000
 #define SPARE_BYTES       (1u << 20) /* beyond the limit on effects, for a write that must succeed */
 #define SCRATCH_BYTES_MAX (1u << 20)
+/* A write of so many keys is not repeated to read the index rows of deleted ones from the disk. */
+#define PURGE_KEYS_MIN 64
 /* A smaller document is too large only if many JSON paths select the same values. */
 #define CHECKED_BYTES_MIN (8u << 10)
 
@@ -189,7 +191,10 @@ static bool refresh(struct derivation *d, struct index_rows *r, const struct obj
     v->work_max = d->indexing.work;
     enum rows_outcome outcome = rows_refresh(r, o, &search_node_of(d->group->group->node)->parts);
     v->work_max = d->deferring.work;
-    d->defers = v->refused == VIEW_LONG_RUNNING || effects_bytes(v) > d->indexing.bytes;
+    bool is_cold_purge = v->missed && !v->refused && !v->miss.ahead.active &&
+                         o->type == OBJECT_NONE && d->count >= PURGE_KEYS_MIN;
+    d->defers =
+        is_cold_purge || v->refused == VIEW_LONG_RUNNING || effects_bytes(v) > d->indexing.bytes;
     if (d->defers)
         view_rewind(v, before);
     else if (outcome == ROWS_TOO_LARGE && may_refuse)

@@ -50,6 +50,7 @@ struct search_group {
     struct buf prefixes;       /* for derive.c */
     uint64_t row_bytes;        /* of the indexes that have not been dropped */
     uint64_t draining_until;   /* a split waits for empty queues */
+    uint64_t woken_at;         /* when the group last began to have work for pages */
     uint64_t turns;            /* pages that have begun */
     uint32_t next_owner;       /* the next page is for the first owner from this one on */
     struct backfill *backfill; /* the page in progress, or NULL */
