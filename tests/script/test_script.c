@@ -2,6 +2,9 @@
  * cache misses. redis/differential.py compares reply conversions and error texts with
  * redis-server. */
 #include "fixture.h"
+#include "redis/acl/users.h"
+#include "redis/command/script_store.h"
+#include "shard/key_layout.h"
 
 TEST(a_script_reads_and_writes_keys_that_it_declared_and_others)
 {
@@ -148,22 +151,53 @@ TEST(loaded_scripts_are_rows_and_bounded)
 
     struct buf body = {0};
     f.w.unchecked = true;
-    for (int i = 0; i < 9; i++) {
-        buf_clear(&body);
-        buf_printf(&body, "return %d --", i);
-        while (body.size < SCRIPT_CODE_MAX) buf_u8(&body, 'x');
-        load[2] = buf_bytes(&body);
-        const char *reply = world_run_args(&f.w, load, 3);
-        if (i < 8)
-            assert_int_equal(reply[0], '\'');
-        else
-            assert_non_null(strstr(reply, "limited to 8 MiB in total"));
-    }
-    buf_u8(&body, 'x');
+    while (body.size <= SCRIPT_CODE_MAX) buf_u8(&body, ' ');
     load[2] = buf_bytes(&body);
     assert_non_null(strstr(world_run_args(&f.w, load, 3), "limit of 1024 KiB"));
     buf_deinit(&body);
     fixture_deinit(&f);
+}
+
+/* Returns true if the generated script was stored before the call. */
+static bool touch_script(struct fixture *f, int number, int size, bool loads)
+{
+    SCOPED_BUF body = {0};
+    char sha[SHA1_HEX];
+    buf_printf(&body, "return %*d", size - 7, number);
+    script_sha1_hex(buf_bytes(&body), sha);
+    struct bytes exists[] = {BYTES("SCRIPT"), BYTES("EXISTS"), bytes_of(sha, sizeof sha)};
+    struct bytes load[] = {BYTES("SCRIPT"), BYTES("LOAD"), buf_bytes(&body)};
+    bool was_stored = strcmp(world_run_args(&f->w, exists, 3), "[1]") == 0;
+    if (loads) assert_memory_equal(world_run_args(&f->w, load, 3) + 1, sha, sizeof sha);
+    return was_stored;
+}
+
+TEST(a_program_that_generates_scripts_evicts_only_its_own)
+{
+    enum { LARGE = SCRIPT_CODE_MAX, SMALL = 20 };
+    struct fixture f;
+    struct users *users = users_decode(BYTES(""));
+    fixture_init(&f);
+    for (int i = 0; i < 8; i++) (void)touch_script(&f, i, LARGE, true);
+    struct view *old = world_begin(&f.w);
+    old->cluster_version = 24;
+    assert_false(script_store_add(old, BYTES("sha"), BYTES("return")));
+    f.w.user = users->user[0];
+    (void)touch_script(&f, 0, SMALL, true);
+    f.w.user = NULL;
+    assert_true(touch_script(&f, 0, SMALL, true));
+    for (int i = 8; i < 24; i++) {
+        assert_false(touch_script(&f, i, LARGE, true));
+        assert_int_equal(touch_script(&f, 1, SMALL, true), i > 8); /* each load renews it */
+    }
+    for (int i = 0; i < 24; i++)
+        assert_int_equal(touch_script(&f, i, LARGE, false), i < 8 || i > 16);
+    assert_true(touch_script(&f, 0, SMALL, false));
+    assert_int_equal(world_rows(&f.w, KEYS_SCRIPT), 1 + 8 + 2 + 3 * 9);
+    EXPECT_RUN(&f.w, "SCRIPT FLUSH", "OK");
+    assert_int_equal(world_rows(&f.w, KEYS_SCRIPT), 1);
+    fixture_deinit(&f);
+    users_release(users);
 }
 
 static const char *load_library(struct fixture *f, const char *code, bool replace)

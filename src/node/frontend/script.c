@@ -272,14 +272,12 @@ static void on_body_reply(void *ctx, struct parsed_reply got)
 {
     struct client *c = ctx;
     struct scripts *s = &c->node->scripts;
-    bool found = got.type == REPLY_TYPE_STRING;
-    if (found && c->script_wait.since <= s->flushed_at) {
-        /* The reply may be older than the flush, so the script is fetched again. */
-        script_reset_lookup(c);
-        return client_resume(c, CLIENT_WAIT_SCRIPT);
-    }
-    if (found) script_engine_cache_add(s->engine, got.bytes);
-    unstall(c, CLIENT_WAIT_SCRIPT, got.failure);
+    if (got.type != REPLY_TYPE_STRING) return unstall(c, CLIENT_WAIT_SCRIPT, got.failure);
+    /* The script is fetched again if the reply may be older than a flush, or if other scripts
+     * displace it from the cache before the client runs. */
+    if (c->script_wait.since > s->flushed_at) script_engine_cache_add(s->engine, got.bytes);
+    script_reset_lookup(c);
+    client_resume(c, CLIENT_WAIT_SCRIPT);
 }
 
 static void fetch_body(struct client *c, struct bytes sha)

@@ -2,6 +2,7 @@
 #include "base/array.h"
 #include "redis/command/multi.h"
 #include "redis/command/idempotency.h"
+#include "redis/command/script_store.h"
 #include "redis/command/tables.h"
 #include "redis/internal/cluster_map_rows.h"
 #include "shard/key_layout.h"
@@ -216,38 +217,25 @@ bool script_rows_delete(struct view *v, uint8_t kind)
 
 static void load(struct view *v, const struct cmd_args *a, struct reply *out)
 {
-    struct buf key = {0}, error = {0};
-    struct script_counts counts;
-    struct bytes body = a->v[2], value;
+    SCOPED_BUF error = {0};
+    struct bytes body = a->v[2];
     char sha[SHA1_HEX];
     script_sha1_hex(body, sha);
-    script_row_key(&key, 's', bytes_of(sha, sizeof sha));
-    enum view_result found = view_get(v, buf_bytes(&key), &value);
-    if (found == VIEW_MISS || !script_counts_get(v, &counts)) {
-        buf_deinit(&key);
-        return;
-    }
     if (body.size > SCRIPT_CODE_MAX) {
         reply_failf(out, FAILURE_LIMIT, "the script is larger than the limit of %u KiB",
                     SCRIPT_CODE_MAX >> 10);
     } else if (!v->scripts || !v->scripts->compile(v->scripts, body, &error)) {
         buf_u8(&error, 0);
         reply_error(out, (const char *)error.data);
-    } else if (found == VIEW_ABSENT && counts.scripts + body.size > SCRIPT_ROWS_MAX) {
+    } else if (!script_store_add(v, bytes_of(sha, sizeof sha), body)) {
         reply_failf(out, FAILURE_LIMIT,
-                    "loaded scripts are limited to %u MiB in total; remove them with SCRIPT "
+                    "loaded scripts are limited to %u MiB until all nodes are upgraded; remove "
+                    "them with SCRIPT "
                     "FLUSH, or run this script with EVAL",
                     SCRIPT_ROWS_MAX >> 20);
     } else {
-        if (found == VIEW_ABSENT) {
-            counts.scripts += body.size;
-            script_counts_put(v, &counts);
-            view_put(v, buf_bytes(&key), body);
-        }
         reply_bulk(out, bytes_of(sha, sizeof sha));
     }
-    buf_deinit(&key);
-    buf_deinit(&error);
 }
 
 /* SCRIPT EXISTS sha ...: the client's node has replaced each SHA-1 in its own cache with "+". */
@@ -273,14 +261,8 @@ bool script_check_flush_args(const struct cmd_args *a, struct reply *out, const 
 
 static void flush(struct view *v, const struct cmd_args *a, struct reply *out)
 {
-    struct script_counts counts;
     if (!script_check_flush_args(a, out, "ERR SCRIPT FLUSH only support SYNC|ASYNC option")) return;
-    if (!script_counts_get(v, &counts) || !script_rows_delete(v, 's')) return;
-    if (counts.scripts) {
-        counts.scripts = 0;
-        script_counts_put(v, &counts);
-    }
-    if (map_note_code_change(v, MAP_SCRIPTS)) reply_ok(out);
+    if (script_store_clear(v) && map_note_code_change(v, MAP_SCRIPTS)) reply_ok(out);
 }
 
 /* SYNOD SCRIPT sha: replies with the body of the script, or nil. */
