@@ -509,6 +509,46 @@ TEST(the_time_limit_counts_computing_but_not_waiting)
     rig_deinit(&r);
 }
 
+/* The script runs at the leader or on the client's node, and waits for 40 s. */
+TEST(a_higher_time_limit_extends_the_deadline_of_a_script_and_of_its_pipeline)
+{
+    for (int i = 0; i < 6; i++) {
+        struct rig r;
+        rig_init(&r, i % 2 ? 3 : 1);
+        struct client *holder = client_open(&r.c, r.leader), *other = client_open(&r.c, r.other);
+        struct client *k = client_open(&r.c, i / 2 ? r.other : r.leader);
+        client_check(holder, "CONFIG SET lua-time-limit 30000\r\nBEGIN TIMEOUT 90000", OK OK);
+        client_check(holder, "SET {a}gate 10", OK);
+        cluster_run(&r.c, 5);
+        client_sendf(k, GATED "%s\r\nINCR a\r\nINCR b\r\nMGET a b", i / 2 == 2 ? "0" : "1 a");
+        client_sendf(other, "EVAL \"return redis.call('incr', KEYS[1])\" 1 {a}gate");
+        cluster_run(&r.c, 11000);
+        assert_true(other->got.size || !other->conn); /* this script has never started */
+        cluster_run(&r.c, 29000);
+        if (k->got.size) fail_msg("%d: %.*s", i, (int)k->got.size, (const char *)k->got.data);
+        client_check(holder, "COMMIT", OK);
+        client_expect(k, ":11\r\n:2\r\n:1\r\n*2\r\n$1\r\n2\r\n$1\r\n1\r\n");
+        rig_deinit(&r);
+    }
+}
+
+TEST(a_higher_time_limit_also_applies_between_begin_and_commit)
+{
+    struct rig r;
+    rig_init(&r, 1);
+    struct client *k = client_open(&r.c, r.other);
+    client_check(k, CHAIN_FILL, "$-1\r\n");
+    client_check(k, "CONFIG SET lua-time-limit 30000\r\nBEGIN TIMEOUT 90000", OK OK);
+    world_link(r.c.w, r.other, r.leader)->latency_ns = 50 * MILLISECOND;
+    client_sendf(k, CHAIN_WALK "0");
+    cluster_run(&r.c, 15000);
+    assert_int_equal(k->got.size, 0);
+    cluster_run(&r.c, 40000);
+    expect_prefix(&r, k, ":");
+    client_check(k, "COMMIT", OK);
+    rig_deinit(&r);
+}
+
 /* The script needs 400 round trips of more than 50 ms each. */
 TEST(a_script_that_keeps_waiting_fails_at_its_deadline)
 {
@@ -520,7 +560,7 @@ TEST(a_script_that_keeps_waiting_fails_at_its_deadline)
     client_sendf(k, CHAIN_WALK "0");
     cluster_run(&r.c, 9000);
     assert_int_equal(k->got.size, 0);
-    expect_prefix(&r, k, "-ERR the script did not finish within its deadline (10 s, or more");
+    expect_prefix(&r, k, "-ERR the script did not finish within its deadline (twice");
     client_check(k, "DEL n1", ":1\r\n");
     rig_deinit(&r);
 }

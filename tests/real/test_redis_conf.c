@@ -106,7 +106,7 @@ TEST(harmless_values_that_redis_accepts_cause_only_a_warning)
     const struct server_options *o =
         accepted("databases 1025\nlua-time-limit 0\nacllog-max-len 99999", "redis.conf");
     assert_int_equal(o->databases, 64);
-    assert_true(has_setting(o, "busy-reply-threshold", "5000"));
+    assert_true(has_setting(o, "busy-reply-threshold", "600000"));
     assert_true(has_setting(o, "acllog-max-len", "10000"));
     assert_non_null(strstr(o->redis.warning, "databases 1025 is beyond synod's range"));
     assert_null(accepted("databases 1025", "redis.conf --databases 8")->redis.warning);

@@ -614,7 +614,8 @@ void txn_from_request(struct request *r)
     request_set_state(r, REQUEST_RUNNING);
     uint64_t deadline = r->deadline; /* the time that it has already waited counts */
     struct transaction *t = begin_with(r, traced);
-    if (deadline < t->deadline && !MUTANT(returned_script_restarts_deadline))
+    if ((deadline < t->deadline || r->offload.extended) &&
+        !MUTANT(returned_script_restarts_deadline))
         t->deadline = deadline;
 }
 

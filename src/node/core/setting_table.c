@@ -121,10 +121,10 @@ const struct setting setting_table[SETTING_COUNT] = {
     [SETTING_READ_MODE] = {"read-mode", SETTING_CHOICE, "lease", .choices = read_modes,
                            .help = "How a leader confirms its leadership for a read. See "
                                    "--read-mode."},
-    /* A longer script could not finish within the deadline of its request. */
-    [SETTING_SCRIPT_TIME_MS] = {"busy-reply-threshold", SETTING_INTEGER, "5000", 1, 5000,
+    [SETTING_SCRIPT_TIME_MS] = {"busy-reply-threshold", SETTING_INTEGER, "5000", 1, 600000,
                                 .alias = "lua-time-limit",
-                                .help = "The limit on the CPU time of a script, in milliseconds."},
+                                .help = "The limit on the CPU time of a script, in milliseconds. "
+                                        "Its deadline is twice as long, and at least 10 s."},
     [SETTING_SENTINEL_CLOSE_CLIENTS] = {"sentinel-close-clients", SETTING_YES_NO, "no",
                                         .help = "With yes, a node closes its client connections "
                                                 "when it stops being Sentinel's master."},

@@ -1524,6 +1524,37 @@ void request_renew_deadline(struct request *r, const struct client *c)
     if (deadline > r->deadline && !MUTANT(pipeline_tail_times_out)) r->deadline = deadline;
 }
 
+uint64_t request_script_extension_ns(const struct node *n)
+{
+    uint64_t ns = 2 * (uint64_t)setting_number(n, SETTING_SCRIPT_TIME_MS) * MS;
+    return ns > REQUEST_DEADLINE ? ns - REQUEST_DEADLINE : 0;
+}
+
+uint64_t request_extend_for_script(struct request *r)
+{
+    uint64_t ns = request_script_extension_ns(r->node);
+    if (!ns || r->offload.extended || !script_is_contained_in(r->command, &r->args)) return 0;
+    r->offload.extended = true;
+    request_set_deadline(r, r->deadline + ns);
+    return ns;
+}
+
+/* A leader rejects a forwarded script that has not started in time, so its silence means that the
+ * script runs. The deadlines of the client's later commands begin when the script ends. */
+static void allow_for_long_script(struct request *r, const struct client *c)
+{
+    struct node *n = r->node;
+    const struct request *first = c->replies.count ? client_reply_at(c, 0)->request : NULL;
+    if (first && first != r && first->offload.extended && first->state != REQUEST_DONE) {
+        if (r->deadline < n->now + REQUEST_DEADLINE && !r->wait.replicas &&
+            r->frontend.purpose != PURPOSE_SLEEP)
+            r->deadline = n->now + REQUEST_DEADLINE;
+    } else if (r->state == REQUEST_FORWARDED && n->now > r->deadline) {
+        const struct group *g = group_find(n, r->group);
+        if (g && group_leader_is_reachable(g)) (void)request_extend_for_script(r);
+    }
+}
+
 /* All requests share one timer, because nearly all finish long before their deadline. */
 void request_check_deadlines(struct timer *timer)
 {
@@ -1541,6 +1572,7 @@ void request_check_deadlines(struct timer *timer)
             !r->wait.replicas)
             request_renew_deadline(r, c);
         request_set_deadline(r, r->deadline + (paused ? passed : 0));
+        if (c) allow_for_long_script(r, c);
         if (is_refused_early(r))
             time_out(r);
         else if (n->now > r->deadline)

@@ -146,6 +146,11 @@ void request_set_deadline(struct request *r, uint64_t deadline);
 /* For a request that waits for its turn in the pipeline of `c`: counts its deadline from when the
  * client's latest request was executed. A long pipeline then times out only if it stands still. */
 void request_renew_deadline(struct request *r, const struct client *c);
+/* Returns the time by which lua-time-limit extends the deadline of a running script. */
+uint64_t request_script_extension_ns(const struct node *n);
+/* Adds that time to the deadline if the request has a script, but only once. Returns the time
+ * added. A script that cannot start keeps the usual deadline. */
+uint64_t request_extend_for_script(struct request *r);
 void request_check_deadlines(struct timer *timer);
 /* Handles a request whose deadline has passed. May free the request, and also its parent, which
  * precedes it in node->router.requests. */

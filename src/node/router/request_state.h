@@ -158,6 +158,7 @@ struct request_offload {
     uint64_t age;
     bool long_running; /* it must be offloaded from the event loop */
     bool expired;      /* its deadline has passed while it was with the thread pool */
+    bool extended;     /* it runs a script, and request_extend_for_script has moved its deadline */
 };
 
 /* The state of an internal request (SYNOD AWAIT) that waits at a leader for a key to be written, on

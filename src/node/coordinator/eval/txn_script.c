@@ -35,7 +35,7 @@
 #define COMMIT_MARGIN    (250 * MS) /* a run is stopped this long before its deadline */
 
 #define TEXT_DEADLINE                                                                              \
-    "the script did not finish within its deadline (10 s, or more between distant nodes), "        \
+    "the script did not finish within its deadline (twice lua-time-limit, and at least 10 s), "    \
     "which includes waiting for keys and for other scripts; nothing was changed. Declare its "     \
     "keys, or do less work per call"
 
@@ -234,6 +234,8 @@ static void start(struct txn_script *s)
     struct transaction *t = s->t;
     struct node *n = t->node;
     struct view *v = view_of(s);
+    *(t->kind == TXN_KIND_INTERACTIVE ? &t->interactive.wait_until : &t->deadline) +=
+        request_extend_for_script(t->r);
     transaction_prepare_view(t, SITE_COORDINATOR, v);
     script_engine_copy_limits(s->engine, n->scripts.engine);
     s->pause = (struct view_pause){
