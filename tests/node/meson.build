@@ -140,7 +140,7 @@ foreach name, functions : {
   'commands': [],
   'feature_table': [],
   'job_task': ['job_send', 'router_send'],
-  'proportion': ['memtable_next', 'memtable_prev', 'memtable_get', 'keys_database_bit', 'layers_shadow_estimate'],
+  'proportion': ['view_get', 'memtable_next', 'memtable_prev', 'memtable_get', 'keys_database_bit', 'layers_shadow_estimate'],
   'read_ahead': ['layers_pin_range'],
   'round_trips': [],
   'search_lock': ['page_of', 'txn_may_run', 'group_can_write'],

@@ -4,24 +4,29 @@
  *
  * A count may at most double. A command whose complexity in the table has the words "reads all
  * keys" may read more in total, but not in one step. Requests are generated from the commands'
- * syntax (sim/workloads/grammar.h), so a new command needs no change here. */
+ * syntax (sim/workloads/grammar.h), so a new command needs no change here.
+ *
+ * The bytes that the node logs must not grow either. A second part enlarges the values that small
+ * commands name. */
 #include "cluster.h"
 #include "internal_requests.h"
 
 #include "base/array.h"
 #include "base/mem.h"
 #include "base/prng.h"
+#include "node/core/core.h"
 #include "sim/workloads/grammar.h"
 #include "store/layers.h"
 #include "store/memtable.h"
 
 #include <strings.h>
 
-#define OK         "+OK\r\n"
-#define KEYS_SMALL 1024
-#define FACTOR     16
-#define VARIANTS   4  /* requests per command */
-#define ROWS_NOISE 32 /* smaller counts are rounded up to this */
+#define OK            "+OK\r\n"
+#define KEYS_SMALL    1024
+#define FACTOR        16
+#define VARIANTS      4    /* requests per command */
+#define ROWS_NOISE    32   /* smaller counts are rounded up to this */
+#define LOG_BYTES_MAX 5000 /* of a small change */
 /* A command that reads all keys may use the event loop for one time slice. */
 #define SLICE_ROWS_MAX 16384
 #define OTHER_DB       3
@@ -34,7 +39,7 @@
 /* ---- counting rows ---- */
 
 struct cost {
-    uint64_t rows, step_rows;
+    uint64_t rows, step_rows, log_bytes;
 };
 
 /* Global, because the linker's wrappers have no context. */
@@ -72,6 +77,9 @@ COUNT_CALLS(enum memtable_result, memtable_prev,
 COUNT_CALLS(enum memtable_result, memtable_get,
             (const struct memtable *t, struct bytes key, struct bytes *value, uint64_t *position),
             (t, key, value, position))
+/* This includes the rows that a cache serves. */
+COUNT_CALLS(enum view_result, view_get,
+            (struct view *v, struct bytes key, struct bytes *value), (v, key, value))
 /* A flush calls this for each row that it visits. */
 COUNT_CALLS(uint64_t, keys_database_bit, (struct bytes row), (row))
 /* clang-format on */
@@ -379,6 +387,13 @@ static void put_request(struct fixture *f, const struct sample *s, struct buf *o
     buf_append_bytes(out, buf_bytes(&s->request));
 }
 
+static uint64_t logged_bytes(const struct member *m)
+{
+    struct wal_stats stats;
+    wal_stats(m->node->wal, &stats);
+    return stats.bytes;
+}
+
 static struct cost measure(struct fixture *f, struct sample *s)
 {
     SCOPED_BUF request = {0};
@@ -389,10 +404,12 @@ static struct cost measure(struct fixture *f, struct sample *s)
     struct client *k = connect_to(f, s->is_http ? m->config.bind.http : m->listen);
     meter.world = f->c.w;
     meter.cost = (struct cost){0};
+    uint64_t logged = logged_bytes(m);
     client_send(k, buf_bytes(&request));
     for (int ms = 0; ms < REPLY_WAIT_MS && !k->got.size; ms++) run_for(f, 1);
     run_for(f, samples_keys ? 20 * AFTERMATH_MS : AFTERMATH_MS);
     meter.world = NULL;
+    if (m->node) meter.cost.log_bytes = logged_bytes(m) - logged;
     if (!s->request.size) assert_true(bytes_starts_with(buf_bytes(&k->got), "HTTP/1.1 200"));
     s->succeeded = s->is_http ? bytes_starts_with(buf_bytes(&k->got), "HTTP/1.1 ")
                               : k->got.size && k->got.data[0] != '-';
@@ -429,15 +446,17 @@ static bool is_in_proportion(const struct sample *s)
     const struct cost *small = &s->cost[0], *large = &s->cost[1];
     bool step_grows = grows(small->step_rows, large->step_rows);
     if (s->reads_all) return !step_grows || large->step_rows <= SLICE_ROWS_MAX;
-    return !step_grows && !grows(small->rows, large->rows);
+    bool log_grows = large->log_bytes > 2 * small->log_bytes && large->log_bytes > LOG_BYTES_MAX;
+    return !step_grows && !log_grows && !grows(small->rows, large->rows);
 }
 
 static void report(const struct sample *s)
 {
-    print_message("%s: %llu -> %llu rows, %llu -> %llu in one step: ", s->name,
-                  (unsigned long long)s->cost[0].rows, (unsigned long long)s->cost[1].rows,
-                  (unsigned long long)s->cost[0].step_rows,
-                  (unsigned long long)s->cost[1].step_rows);
+    print_message(
+        "%s: %llu -> %llu rows, %llu -> %llu in one step, %llu -> %llu log bytes: ", s->name,
+        (unsigned long long)s->cost[0].rows, (unsigned long long)s->cost[1].rows,
+        (unsigned long long)s->cost[0].step_rows, (unsigned long long)s->cost[1].step_rows,
+        (unsigned long long)s->cost[0].log_bytes, (unsigned long long)s->cost[1].log_bytes);
     for (size_t i = 0; i < s->request.size && i < 200; i++)
         putchar(s->request.data[i] < ' ' ? ' ' : s->request.data[i]);
     putchar('\n');
@@ -494,6 +513,122 @@ TEST(a_flushed_database_makes_no_request_dearer)
 {
     expect_proportion(OTHER_DB, FLUSHED);
 }
+
+/* ---- the command's own value ---- */
+
+/* `fill` is Lua code that adds element `i` to the key v. `lines` has commands that each concern a
+ * few elements, separated by semicolons. They run in order. */
+struct own_value {
+    const char *fill, *lines;
+    bool is_read_whole; /* only the log bytes are checked */
+};
+
+#define EXPIRY_LINES                                                                               \
+    "EXPIRE v 9000;TTL v;PERSIST v;TYPE v;OBJECT ENCODING v;MEMORY USAGE v;RENAME v {v}2;RENAME "  \
+    "{v}2 v;DEL v"
+#define FILL_STREAM                                                                                \
+    "c('xadd', 'v', i + 1, 'f', i) if i == 0 then c('xgroup', 'create', 'v', 'g', 0) end "
+
+static const struct own_value own_values[] = {
+    {"c('hset', 'v', i, i)",
+     "HSET v a 1;HGET v 7;HMGET v 7 8;HDEL v 9;HINCRBY v 7 1;HLEN v;HRANDFIELD v 3;HRANDFIELD v -3;"
+     "HSCAN v 0;HEXPIRE v 9000 FIELDS 1 7;HGETDEL v FIELDS 1 8;HPERSIST v FIELDS 1 7"},
+    {"c('hsetex', 'v', 'ex', 9000 + i, 'fields', 1, i, i)",
+     "HSET v 0 1;HLEN v;HDEL v 1;HTTL v FIELDS 1 7;HGETEX v EX 99 FIELDS 1 7;HPERSIST v FIELDS 1 7;"
+     "HRANDFIELD v 3;HSCAN v 0;HPEXPIRE v 1 FIELDS 1 8;HLEN v"},
+    {"c('rpush', 'v', i)",
+     "LPUSH v a;RPUSH v z;LINDEX v 500;LSET v 500 x;LRANGE v -3 -1;LPOS v z RANK -1;LPOS v y "
+     "MAXLEN 9;"
+     "LREM v -1 z;LREM v 1 a;LINSERT v AFTER 3 x;LPOP v 2;RPOP v;LMOVE v v LEFT RIGHT;LTRIM v 1 -2;"
+     "LMPOP 1 v RIGHT;BLPOP v 1;SORT v BY nosort LIMIT 0 3"},
+    {"c('sadd', 'v', i) c('sadd', '{v}s', i % 3)",
+     "SADD v a;SREM v 9;SMISMEMBER v 7 8;SCARD v;SPOP v 2;SRANDMEMBER v 3;SSCAN v 0;SMOVE v {v}s 7;"
+     "SINTER v {v}s;SDIFF {v}s v;SINTERCARD 2 v v LIMIT 3;SINTERSTORE {v}t v {v}s;"
+     "SUNIONCARD 2 v {v}s LIMIT 3;SDIFFCARD 2 v {v}s LIMIT 3"},
+    {"c('zadd', 'v', i, i) c('zadd', '{v}z', 1, i % 3)",
+     "ZADD v 5 a;ZINCRBY v 500 7;ZREM v 9;ZRANK v 500;ZCOUNT v -inf inf;ZRANGE v 0 3 REV;ZPOPMIN v;"
+     "ZPOPMAX v 2;ZRANGE v 0 inf BYSCORE LIMIT 900 3;ZRANDMEMBER v 3;ZSCAN v 0;ZINTER 2 v {v}z;"
+     "ZDIFF 2 {v}z v;ZINTERCARD 2 v v LIMIT 3;ZREMRANGEBYSCORE v 20 21;ZREMRANGEBYRANK v 0 1;"
+     "ZRANGESTORE {v}t v 0 3;ZLEXCOUNT v - +;SORT v BY nosort LIMIT 0 3"},
+    {"c('geoadd', 'v', i / 100, 0, i)",
+     "GEOADD v 1 1 a;GEODIST v 7 8;GEOSEARCH v FROMMEMBER 7 BYRADIUS 2 km;"
+     "GEOSEARCH v FROMMEMBER 7 BYRADIUS 20000 km COUNT 3 ANY"},
+    {FILL_STREAM "c('xreadgroup', 'group', 'g', 'c', 'streams', 'v', '>')",
+     "XADD v ACKED MAXLEN ~ 9 * f 1;XADD v ACKED MAXLEN 9 * f 1;XTRIM v MINID 99999 ACKED;"
+     "XACK v g 500;XTRIM v MAXLEN 9 ACKED;XTRIM v MINID 2 DELREF;XTRIM v MINID 3;XPENDING v g;"
+     "XPENDING v g - + 3 c;XCLAIM v g d 0 7;XAUTOCLAIM v g d 0 0 COUNT 2;XAUTOCLAIM v g d 9999999 "
+     "0 COUNT 1;"
+     "XREADGROUP GROUP g d STREAMS v >;XREADGROUP GROUP g c COUNT 2 STREAMS v 0;XDEL v 1000;"
+     "XADD v ACKED MAXLEN ~ 9 * f 1;XACKDEL v g ACKED IDS 1 20;XDELEX v DELREF IDS 1 21;"
+     "XNACK v g FAIL IDS 1 22;XINFO STREAM v;XINFO GROUPS v;XINFO CONSUMERS v g;XREVRANGE v + - "
+     "COUNT 2;"
+     "XGROUP DELCONSUMER v g d;XGROUP CREATE v h 0;XTRIM v MAXLEN 9 ACKED;XGROUP DESTROY v h"},
+    {FILL_STREAM "c('xreadgroup', 'group', 'g', i, 'streams', 'v', '>')",
+     "XADD v ACKED MAXLEN ~ 9 * f 1;XREADGROUP GROUP g 7 STREAMS v >;XACK v g 8;XINFO GROUPS v;"
+     "XPENDING v g - + 3;XGROUP DELCONSUMER v g 9"},
+    {"c('xadd', 'v', 'idmp', i, i, '*', 'f', i)", "XADD v IDMP 7 7 * f 1;XADD v IDMPAUTO p * f 1"},
+    {"if i == 0 then c('json.set', 'v', '$', '{}') c('json.set', 'v', '$.a', '[]') c('json.set', "
+     "'v', '$.n', 1) end "
+     "if i % 64 == 0 then c('json.arrappend', 'v', '$.a', cjson.encode(('x'):rep(999))) end",
+     "JSON.NUMINCRBY v $.n 1;JSON.GET v $.n;JSON.ARRAPPEND v $.a 1;JSON.ARRLEN v $.a", true},
+    {"if i == 0 then c('set', 'v', '') end if i % 1024 == 0 then c('set', 'v', ('x'):rep(100 * (i "
+     "+ 1024))) c('setbit', 'v', 0, 1) end",
+     "SETBIT v 70000 1;GETBIT v 9;SETRANGE v 50000 y;GETRANGE v 9 12;APPEND v y;STRLEN v;"
+     "BITFIELD v INCRBY u8 800 1;BITCOUNT v 0 9;BITPOS v 1"},
+};
+
+static void add_lines(struct samples *all, const char *lines)
+{
+    for (int size; *lines; lines += size + (lines[size] == ';')) {
+        size = (int)strcspn(lines, ";");
+        buf_printf(&add_sample(all, "own value")->request, "%.*s\r\n", size, lines);
+    }
+}
+
+static void measure_own_value(const struct own_value *value, struct samples *all, int size)
+{
+    struct fixture f = {.keys = size ? FACTOR * KEYS_SMALL : KEYS_SMALL};
+    char code[300];
+    cluster_init_large(&f.c, 1, 1, 1);
+    count_rows_of(f.c.member[0].engine);
+    snprintf(code, sizeof code, "local c = redis.call %s", value->fill);
+    struct client *k = connect_to(&f, f.c.member[0].listen);
+    for_unrelated_keys(&f, k, code);
+    disconnect(&f, k);
+    run_for(&f, 1000);
+    internal_flush_memtables(f.c.member[0].node);
+    run_for(&f, 1000);
+    for (struct sample *s = all->item; s < all->item + all->count; s++)
+        s->cost[size] = measure(&f, s);
+    cluster_deinit(&f.c);
+}
+
+/* The larger value's trees are deeper, so its rows may grow up to fourfold. */
+TEST(a_larger_value_makes_no_small_command_dearer)
+{
+    size_t failed = 0, writes = 0;
+    for (size_t i = 0; i < COUNT_OF(own_values); i++) {
+        struct samples all = {0};
+        add_lines(&all, own_values[i].lines);
+        add_lines(&all, EXPIRY_LINES);
+        for (int size = 0; size < 2; size++) measure_own_value(&own_values[i], &all, size);
+        for (struct sample *s = all.item; s < all.item + all.count; s++) {
+            bool is_good =
+                s->succeeded &&
+                (own_values[i].is_read_whole || !grows(2 * s->cost[0].rows, s->cost[1].rows)) &&
+                s->cost[0].log_bytes <= LOG_BYTES_MAX && s->cost[1].log_bytes <= LOG_BYTES_MAX;
+            if (!is_good) print_message("value %zu, ", i), report(s);
+            failed += !is_good;
+            writes += s->cost[1].log_bytes > 0;
+            buf_deinit(&s->request);
+        }
+        mem_free(all.item);
+    }
+    assert_int_equal(failed, 0);
+    assert_true(writes > COUNT_OF(own_values));
+}
+
+/* ---- other cases ---- */
 
 /* The leader counts the keys of a slot only when it applies their entry. In an ordered pipeline,
  * the scan waits for that. */
@@ -559,6 +694,30 @@ TEST(a_scan_of_cold_data_loads_little_more_than_it_needs)
     assert_in_range(cold_cost(&f, "RANDOMKEY").rows, 1, all_rows / 8);
     assert_in_range(cold_cost(&f, "KEYS nothing").rows, 1, 2 * all_rows);
     buf_deinit(&f.health);
+    cluster_deinit(&f.c);
+}
+
+TEST(a_bulk_delete_and_the_next_search_seldom_restart_on_a_cold_index)
+{
+    struct fixture f = {.keys = KEYS_SMALL};
+    SCOPED_BUF line = {0};
+    cluster_init_large(&f.c, 1, 1, 1);
+    struct client *k = connect_to(&f, f.c.member[0].listen);
+    must(k, "FT.CREATE ix SCHEMA t TEXT");
+    for_unrelated_keys(&f, k, "redis.call('hset', k, 't', 'word')");
+    run_for(&f, 2000);
+    struct node *n = f.c.member[0].node;
+    internal_flush_memtables(n);
+    run_for(&f, 2000);
+    engine_mem_set_miss(f.c.member[0].engine, 1000000, 1);
+    buf_printf(&line, "DEL");
+    for (int i = 0; i < 200; i++) buf_printf(&line, " other:%d", i);
+    buf_printf(&line, "\r\n");
+    uint64_t misses = n->stats.misses;
+    client_send(k, buf_bytes(&line));
+    client_expect(k, ":200\r\n");
+    client_check(k, "FT.SEARCH ix word LIMIT 0 0", "*1\r\n:824\r\n");
+    assert_in_range(n->stats.misses - misses, 1, 8);
     cluster_deinit(&f.c);
 }
 
