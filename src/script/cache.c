@@ -1,5 +1,5 @@
 /* An LRU cache of script and library sources, with their compiled functions once they have run.
- * Entries are indexed by a hash of the source (for EVAL) and by SHA1 (for EVALSHA). */
+ * Entries are indexed by a hash of the source (for EVAL) and by SHA1 (for EVALSHA and FCALL). */
 #include "base/hash.h"
 #include "base/mem.h"
 #include "script/internal.h"
@@ -11,15 +11,16 @@ void chunks_init(struct script_engine *e)
     list_init(&e->chunks);
 }
 
-static uint64_t sha_hash(const char *sha)
+static uint64_t sha_hash(enum chunk_kind kind, const void *sha)
 {
-    return hash64(bytes_of(sha, SHA1_HEX), 0);
+    return hash64(bytes_of(sha, SHA1_HEX), kind);
 }
 
 static void chunk_drop(struct script_engine *e, struct chunk *c)
 {
     if (map_get(&e->by_hash, c->hash) == c) (void)map_remove(&e->by_hash, c->hash);
-    if (map_get(&e->by_sha, sha_hash(c->sha)) == c) (void)map_remove(&e->by_sha, sha_hash(c->sha));
+    if (map_get(&e->by_sha, sha_hash(c->kind, c->sha)) == c)
+        (void)map_remove(&e->by_sha, sha_hash(c->kind, c->sha));
     if (e->lua && c->ref != LUA_NOREF) luaL_unref(e->lua, LUA_REGISTRYINDEX, c->ref);
     library_state_drop(e, &c->library);
     list_remove(&c->used);
@@ -58,7 +59,7 @@ static struct chunk *chunk_add(struct script_engine *e, enum chunk_kind kind, st
     e->chunk_count++;
     e->chunk_bytes += code.size;
     map_put(&e->by_hash, hash, c);
-    if (kind == CHUNK_SCRIPT) map_put(&e->by_sha, sha_hash(c->sha), c);
+    map_put(&e->by_sha, sha_hash(c->kind, c->sha), c);
     return c;
 }
 
@@ -73,6 +74,15 @@ struct chunk *chunk_of(struct script_engine *e, enum chunk_kind kind, struct byt
     }
     if (c) chunk_drop(e, c);
     return chunk_add(e, kind, code, hash);
+}
+
+struct chunk *chunk_find(struct script_engine *e, enum chunk_kind kind, const void *sha)
+{
+    struct chunk *c = map_get(&e->by_sha, sha_hash(kind, sha));
+    if (!c || c->kind != kind || memcmp(c->sha, sha, SHA1_HEX) != 0) return NULL;
+    list_remove(&c->used);
+    list_push_front(&e->chunks, &c->used);
+    return c;
 }
 
 static bool push_text(lua_State *L, struct buf *text)
@@ -150,10 +160,8 @@ bool script_engine_body(struct script_engine *e, struct bytes sha, struct bytes 
 {
     char name[SHA1_HEX];
     if (!lower_sha(sha, name)) return false;
-    struct chunk *c = map_get(&e->by_sha, sha_hash(name));
-    if (!c || memcmp(c->sha, name, SHA1_HEX) != 0) return false;
-    list_remove(&c->used);
-    list_push_front(&e->chunks, &c->used);
+    const struct chunk *c = chunk_find(e, CHUNK_SCRIPT, name);
+    if (!c) return false;
     *body = c->code;
     return true;
 }

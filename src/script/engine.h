@@ -19,7 +19,7 @@
 #ifndef SYNOD_SCRIPT_ENGINE_H
 #define SYNOD_SCRIPT_ENGINE_H
 
-#include "redis/command/script.h"
+#include "redis/command/function_reference.h"
 
 enum script_log { SCRIPT_LOG_DEBUG, SCRIPT_LOG_VERBOSE, SCRIPT_LOG_NOTICE, SCRIPT_LOG_WARNING };
 
@@ -66,6 +66,10 @@ struct script_host {
     void (*describe_call)(void *ctx, uint8_t db, const struct command *c, const struct cmd_args *a,
                           struct buf *lines);
     void (*report_calls)(void *ctx, struct bytes lines);
+    /* Returns the code of the library that has a function, as of the reference or later. Returns
+     * empty bytes if there is none, or after refusing the view. May be NULL. */
+    struct bytes (*find_library)(void *ctx, struct view *v, struct bytes function,
+                                 struct function_reference reference);
 };
 
 struct script_engine;

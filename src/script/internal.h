@@ -222,6 +222,8 @@ bool engine_open(struct script_engine *e);
 void chunks_init(struct script_engine *e);
 void chunks_clear(struct script_engine *e);
 struct chunk *chunk_of(struct script_engine *e, enum chunk_kind kind, struct bytes code);
+/* `sha` has SHA1_HEX lowercase digits. Returns NULL if the code is not cached. */
+struct chunk *chunk_find(struct script_engine *e, enum chunk_kind kind, const void *sha);
 /* Pushes the compiled function of a cached script, and compiles it on first use. If compilation
  * fails, pushes the error message instead, frees `c` and returns false. May raise a Lua error. */
 bool chunk_push(struct script_engine *e, lua_State *L, struct chunk *c);

@@ -146,10 +146,24 @@ static void load_library(struct script_engine *e, lua_State *L, struct chunk *c)
     if (e->used + e->limits.memory / 4 * 3 < e->used_max) library_state_keep(e, L, &c->library);
 }
 
+static struct chunk *chunk_of_call(struct script_engine *e, lua_State *L)
+{
+    struct function_reference reference;
+    struct bytes code = e->call->code;
+    if (e->host.find_library && function_reference_get(code, &reference)) {
+        struct chunk *cached = chunk_find(e, CHUNK_LIBRARY, reference.sha.data);
+        if (cached) return cached;
+        code = e->host.find_library(e->host.ctx, e->view, e->call->function, reference);
+        if (e->view->missed) (void)engine_stop(e, L, STOP_VIEW);
+        if (!code.size) (void)luaL_error(L, "ERR Function not found");
+    }
+    return chunk_of(e, CHUNK_LIBRARY, code);
+}
+
 void library_push(struct script_engine *e, lua_State *L)
 {
     const struct script_call *call = e->call;
-    struct chunk *c = chunk_of(e, CHUNK_LIBRARY, call->code);
+    struct chunk *c = chunk_of_call(e, L);
     sandbox_begin(e, L, NULL, NULL);
     if (!library_state_reuse(e, L, &c->library)) load_library(e, L, c);
     lua_pushlstring(L, (const char *)call->function.data, call->function.size);

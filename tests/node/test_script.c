@@ -1,6 +1,7 @@
 /* Scripts and functions on a cluster of real nodes: with declared and undeclared keys, through any
  * node, alongside transactions, and during leader crashes. */
 #include "cluster.h"
+#include "node/core/core.h"
 
 #include "base/prng.h"
 
@@ -342,6 +343,47 @@ TEST(a_script_loaded_anywhere_is_known_everywhere)
     client_check(k[1], "EVALSHA ffff3b661081db58bd2341920e0ba7cf5dc77b25 1 a", QUEUED);
     client_check(k[1], "EXEC", "*2\r\n:2\r\n-NOSCRIPT No matching script. Please use EVAL.\r\n");
     cluster_deinit(&c);
+}
+
+#define LOAD_ADDER(n)                                                                              \
+    "FUNCTION LOAD REPLACE \"#!lua name=l\\nredis.register_function('add', "                       \
+    "function(k) return redis.call('incrby', k[1], " n ") end)\""
+#define LOADED "$1\r\nl\r\n"
+
+TEST(a_call_runs_the_current_library_although_its_leader_has_an_older_one)
+{
+    struct cluster c;
+    cluster_init(&c, 3, 1, 3);
+    struct node *leader = c.member[cluster_leader(&c, 0)].node;
+    struct client *k = client_open(&c, cluster_other(&c, 0));
+    client_check(k, LOAD_ADDER("1") "\r\nFCALL add 1 a", LOADED ":1\r\n");
+    cluster_run(&c, 100);
+    leader->scripts.prefetch_at = leader->now + 60000 * MILLISECOND;
+    client_check(k, LOAD_ADDER("10"), LOADED);
+    script_engine_cache_clear(leader->scripts.engine);
+    client_check(k, "MULTI\r\nFCALL add 1 a\r\nEXEC", "+OK\r\n" QUEUED "*1\r\n:11\r\n");
+    client_check(k, "FCALL add 1 a\r\nINCR a\r\nIDEMPOTENT t FCALL add 1 a",
+                 ":21\r\n:22\r\n:32\r\n");
+    assert_int_equal(leader->scripts.version, 1);
+    assert_int_equal(script_engine_count(leader->scripts.engine), 0); /* no call has sent code */
+    cluster_deinit(&c);
+}
+
+TEST(a_waiting_call_does_not_run_the_library_that_its_pipeline_loads_later)
+{
+    for (uint32_t i = 0; i < 12; i++) {
+        struct cluster c;
+        cluster_init(&c, 3, i / 6 ? 4 : 1, 3);
+        struct client *k = client_open(&c, i % 3), *holder = client_open(&c, 0);
+        if (i % 2) client_check(k, "CONFIG SET ordered-pipelines no", "+OK\r\n");
+        client_check(holder, LOAD_ADDER("1") "\r\nBEGIN\r\nINCR a", LOADED "+OK\r\n:1\r\n");
+        client_sendf(k, "FCALL add 1 a\r\n" LOAD_ADDER("10") "\r\nFCALL add 1 a");
+        cluster_run(&c, 1000);
+        for (int n = 0; n < 3; n++) script_engine_cache_clear(c.member[n].node->scripts.engine);
+        client_check(holder, "COMMIT", "+OK\r\n");
+        client_expect(k, ":2\r\n" LOADED ":12\r\n");
+        cluster_deinit(&c);
+    }
 }
 
 TEST(function_names_are_case_insensitive)

@@ -1,9 +1,9 @@
 /* EVALSHA and FCALL, on the node that the client is connected to.
  *
- * The command that is sent to a leader contains the code itself (redis/command/script.h). Code that
- * is not cached here is fetched from group 0, which stores all loaded scripts and libraries.
- * Meanwhile the client's command stays in its input buffer, and is parsed again afterwards
- * (client.c).
+ * The command that is sent to a leader contains the code or a reference to it
+ * (redis/command/script.h). Code that is not cached here is fetched from group 0, which stores all
+ * loaded scripts and libraries. Meanwhile the client's command stays in its input buffer, and is
+ * parsed again afterwards (client.c).
  *
  * The cluster map counts the changes of libraries and the flushes of scripts, and their replies
  * wait until the reachable nodes have that map (cluster_config.c). A node then clears its scripts,
@@ -27,6 +27,7 @@
 struct script_name {
     struct bytes function, code;
     uint8_t flags;
+    char sha[SHA1_HEX]; /* of the code */
 };
 
 /* ---- setup and teardown ---- */
@@ -75,6 +76,23 @@ static void run_local_command(void *ctx, const struct view *v, const struct comm
     local_command(&c, cmd, a, out);
 }
 
+static const struct script_name *function_named(const struct scripts *s, struct bytes name);
+
+/* Later code is valid too, because it was committed while the call was in progress. If this node
+ * has only earlier code, the client's node runs the call as a cross-group transaction. */
+static struct bytes find_library(void *ctx, struct view *v, struct bytes function,
+                                 struct function_reference reference)
+{
+    struct node *n = ctx;
+    const struct script_name *found = function_named(&n->scripts, function);
+    bool is_same = found && bytes_equal(reference.sha, bytes_of(found->sha, SHA1_HEX));
+    if (is_same || n->scripts.version >= reference.version) return found ? found->code : BYTES("");
+    view_refuse(v, VIEW_CROSS_GROUP);
+    /* The map of a restored cluster may count no change, so script_follow_map has not fetched. */
+    if (!n->scripts.requested_at) n->scripts.fetched_changes = n->ring.library_changes - 1;
+    return BYTES("");
+}
+
 void script_init(struct node *n)
 {
     struct script_host host = {now_ns,
@@ -84,7 +102,8 @@ void script_init(struct node *n)
                                .run_local = run_local_command,
                                .decode_payload = restore_decode_for_script,
                                .describe_call = monitor_describe_script_call,
-                               .report_calls = monitor_report_script_calls};
+                               .report_calls = monitor_report_script_calls,
+                               .find_library = find_library};
     n->scripts.engine = script_engine_new(&host);
 }
 
@@ -140,10 +159,14 @@ static void index_library(struct scripts *s, const struct script_library *l, uin
 {
     struct script_function f;
     struct reader functions = reader_of(l->functions);
+    struct script_name name = {.code = l->code};
+    script_sha1_hex(l->code, name.sha);
     for (uint64_t n = reader_varint(&functions); n; n--) {
         if (!script_function_get(&functions, &f)) return;
         ARRAY_RESERVE(s->name, *capacity, s->names + 1);
-        s->name[s->names++] = (struct script_name){f.name, l->code, f.flags};
+        name.function = f.name;
+        name.flags = f.flags;
+        s->name[s->names++] = name;
     }
 }
 
@@ -253,7 +276,11 @@ void script_refresh_function(struct node *n, struct bytes *name)
     const struct script_name *found = function_named(s, *name);
     if (!found) return;
     buf_clear(&s->text);
-    script_put_function(&s->text, found->function, found->code);
+    bool refers = node_cluster_version(n) >= FUNCTION_REFERENCE_CLUSTER_VERSION;
+    script_put_function(&s->text, found->function, refers ? BYTES("") : found->code);
+    if (refers)
+        function_reference_put(
+            &s->text, (struct function_reference){s->version, bytes_of(found->sha, SHA1_HEX)});
     *name = buf_bytes(&s->text);
 }
 

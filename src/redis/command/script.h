@@ -4,8 +4,9 @@
  * engine (src/script) is reached through struct script_runner, which the evaluating node attaches
  * to the view. A command that is sent between nodes contains the code itself, so the leader need
  * not have it cached. The client's node (node/frontend/script.c) turns EVALSHA into EVAL, and
- * replaces the function name of FCALL with the name, a newline and the library's code. The
- * transport sends that code once for each connection (node/wire/code_table.h).
+ * replaces the function name of FCALL with the name, a newline and the library's code or a
+ * reference to it (function_reference.h). The transport sends code once for each connection
+ * (node/wire/code_table.h).
  *
  * SCRIPT LOAD and FUNCTION LOAD store these rows in group 0 (kind 0x03 in shard/key_layout.h).
  * name:N is a little-endian field of N bytes, and a blob is a length followed by that many bytes.
