@@ -255,6 +255,17 @@ def only_a_complete_and_valid_dump_replaces_the_data(env):
 
 
 @scenario()
+def compact_hashes_arrive_in_the_dump_and_in_the_stream(env):
+    """Redis 8.10 replicates HIMPORT as RESTORE without a checksum."""
+    source, cluster = Server(env, REDIS_7), one_node(env)
+    dump = b"REDIS0015\xf2\0\1\1f\xfe\0\x20\1a\0\1x\xff" + bytes(8)
+    stream = encode(["RESTORE", "b", 0, b"\x1f\1\1\1f\1y\x0f\0" + bytes(8), "REPLACE"])
+    answers = [[b"+FULLRESYNC %s 100\r\n$%d\r\n" % (b"a" * 40, len(dump)), dump, stream]]
+    m = Migration(env, cluster, scripted_master(env, source, answers)).start()
+    m.wait("both hashes exist", lambda: [cluster.any().do("HGET", key, "f") for key in "ab"] == [b"x", b"y"])
+
+
+@scenario()
 def keys_that_synod_cannot_store_are_reported_until_they_are_gone(env):
     source, cluster = Server(env, REDIS_8), one_node(env)
     expect(not isinstance(source.do("ARSET", "array", 0, "x"), Err))
