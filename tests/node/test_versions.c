@@ -5,6 +5,7 @@
 #include "node/wire/wire.h"
 #include "paxos/msg.h"
 #include "ring/ring.h"
+#include "base/array.h"
 
 static uint8_t cluster_version_at(struct cluster *c, uint32_t node)
 {

@@ -524,7 +524,7 @@ static void sample_all(struct samples *all, enum form form)
             sample_command_of(all, &r, form, &g, &random);
     }
     /* The grammar's tame requests reach no limit. */
-    struct bytes too_large[] = {BYTES("setrange"), BYTES("{a}string0"), BYTES("500000000"),
+    struct bytes too_large[] = {BYTES("setrange"), BYTES("{a}string0"), BYTES("900000000"),
                                 BYTES("x")};
     struct sample *s = add_sample(all, &r, form, &(struct cmd_args){too_large, 4}, 1);
     assert_true(has_failed(s, form));

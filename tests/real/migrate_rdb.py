@@ -162,10 +162,20 @@ def slow_and_dead_clients_hold_little_memory_and_release_their_snapshots(env):
     expect_released(cluster)
 
 
+def synod_restores_stream_entries_of_every_length_from_redis(env):
+    source, node = Server(env, REDIS_8), env.cluster(nodes=1, groups=1).up().nodes[0]
+    for first in range(0, 20000, 250):
+        for size in range(first, first + 250):
+            source.do("XADD", "s", "*", "f", "x" * size)
+        expect(node.do("RESTORE", "s", 0, source.do("DUMP", "s"), "REPLACE") == b"OK" and node.do("XLEN", "s") == 250, first)
+        source.do("DEL", "s")
+
+
 if __name__ == "__main__":
     for_kinds(redis_cli_fetches_a_dump_and_a_replica_is_refused, KINDS if "--long" in sys.argv else [REDIS_7])
     if "--long" in sys.argv:
         for test in (a_dump_needs_the_right_to_read_everything, a_node_without_the_data_sends_one_consistent_snapshot, a_dump_continues_when_another_node_dies,
-                     a_failed_dump_does_not_look_complete, slow_and_dead_clients_hold_little_memory_and_release_their_snapshots):
+                     a_failed_dump_does_not_look_complete, slow_and_dead_clients_hold_little_memory_and_release_their_snapshots,
+                     synod_restores_stream_entries_of_every_length_from_redis):
             scenario()(test)
     sys.exit(main())

@@ -35,8 +35,8 @@
 #define DELAY_NS_MAX   (200 * MS)
 #define MISSES_MAX                                                                                 \
     12 /* then read synchronously: a value larger than the cache would miss forever */
+#define SEARCH_MISSES_MAX 2
 /* A script is restarted this often for a cache miss or a locked key, and then pauses instead. */
-#define SEARCH_MISSES_MAX       2
 #define SCRIPT_RESTARTS_MAX     2
 #define COMPUTE_US_MIN          50
 #define FENCED_RESENDS_MAX      64u

@@ -274,8 +274,8 @@ static void find_claimable(const struct read *r, struct stream *s, const struct 
         if (found->size > declared) declared = found->size;
         if (!r->count || found->size / sizeof p / 2 < (uint64_t)r->count) continue;
         keep_longest_idle(v, found, (uint64_t)r->count);
-        worst = (const struct stream_pending *)(void *)found->data + r->count -
-                1; /* `found` grows no more */
+        /* The pointer stays valid, because `found` has reached its greatest size. */
+        worst = (const struct stream_pending *)(void *)found->data + r->count - 1;
     }
     keep_longest_idle(v, found, (uint64_t)r->count);
 }
