@@ -54,12 +54,17 @@ test-compat: $(BUILD)/build.ninja ## Compare the data commands with Redis 8.8 an
 	@ninja -C $(BUILD) synod tests/redis/redis_drive
 	@tools/compat $(BUILD)
 
-test-apps: program ## Test libraries such as Sidekiq, BullMQ and LangGraph during a failover
+APPS_TEST = PATH="$(abspath $(BUILD))/toolchains/bin:$$PATH" /usr/bin/python3
+test-apps: program $(BUILD)/toolchains ## Test libraries such as Sidekiq and go-redis during faults (needs micromamba)
 	@tools/deps --apps
 	/usr/bin/python3 tests/real/apps.py $(SYNOD) --long --node-modules $(BUILD)/tests/real/apps
 	/usr/bin/python3 tests/real/sentinel.py $(SYNOD) --long --node-modules $(BUILD)/tests/real/npm
 	/usr/bin/python3 tests/real/cache_and_queue.py $(SYNOD)
 	/usr/bin/python3 tests/real/search_apps.py $(SYNOD) --node-modules $(BUILD)/tests/real/search-apps
+	$(APPS_TEST) tests/real/compiled_apps.py $(SYNOD) --long --node-modules $(BUILD)/tests/real/compiled
+
+$(BUILD)/toolchains: | $(BUILD)/build.ninja
+	micromamba create -y -q -p $(abspath $@) -c conda-forge go-nocgo=1.26 rust=1.95
 
 VENV = $(BUILD)/tests/venv
 test-pip: program ## Test the Python package in a fresh virtual environment with the newest redis-py

@@ -21,6 +21,7 @@ import redis
 
 sys.dont_write_bytecode = True  # keep __pycache__ out of the source tree
 from harness import die_with_parent, expect, main, run, scenario, until
+from leader_faults import KILL_AND_FREEZE, fail_leader
 from programs import NPM, npm_folder
 from zstd import zstd_frames
 
@@ -65,43 +66,6 @@ class Applications:
               f"{self.total('writes_resent')} writes resent", flush=True)
 
 
-def leaders(c):
-    return {g["leader"] for g in c.nodes[0].status()["groups"]}
-
-
-def make_leader(c, victim):
-    """Transfers all groups that have a replica on the victim, and waits until it leads half of them."""
-    def leads():
-        groups = [g for g in c.nodes[0].status()["groups"] if any(r["node"] == victim.id for r in g["replicas"])]
-        missing = [g["id"] for g in groups if g["leader"] != victim.id]
-        for group in missing:
-            c.nodes[0].do("SYNOD", "GROUP", "TRANSFER", group, victim.id)
-        return len(missing) <= len(groups) // 2
-    until(60, f"node {victim.number} leads", leads, pause=0.2)
-
-
-def fail_leader(env, apps, victim, number):
-    """Sends the signal to a leader under load, and brings the node back. The applications rest
-    between faults, to save CPU time.
-    """
-    c = victim.cluster
-    make_leader(c, victim)
-    apps.run()
-    time.sleep(env.rng.uniform(0, 0.05))  # varies the progress of the pipelines
-    victim.signal(number)
-    until(60, "other nodes lead all groups", lambda: leaders(c) <= {n.id for n in c.others(victim)})
-    if number == signal.SIGSTOP:
-        if env.rng.random() < 0.5:
-            apps.run()
-        victim.resume()  # it now reads the commands that were sent to it before
-    apps.run()
-    apps.rest()
-    if number != signal.SIGSTOP:
-        victim.ended(60)
-        victim.start()
-    c.wait_ready(seconds=60)
-
-
 def count_through_failovers(env, c, survivors, signals):
     apps, victims = Applications(env, survivors), c.others(*survivors)
     for number in signals:
@@ -109,9 +73,6 @@ def count_through_failovers(env, c, survivors, signals):
     apps.check()
     expect(apps.total("replies_recovered") + apps.total("writes_resent"), "no fault has hit a write")
     c.expect_equal_digests(60)
-
-
-KILL_AND_FREEZE = [signal.SIGKILL, signal.SIGSTOP]
 
 
 @scenario(limit=270, real_timers=True)
