@@ -173,6 +173,8 @@ static bool begin(struct work *w, struct bytes payload)
     /* When START arrives, the process has been reparented to the node (fork_server.h), so this
      * signal is tied to the node's exit. */
     (void)prctl(PR_SET_PDEATHSIG, SIGKILL);
+    /* Only tasks run at idle priority (host/pool.h), because a client waits for a RESTORE. */
+    (void)sched_setscheduler(0, SCHED_IDLE, &(struct sched_param){0});
     if (!start_heartbeat(w)) _exit(1);
     buf_append_bytes(&w->start, payload);
     if (!decode_start(w))
@@ -275,8 +277,6 @@ int worker_main(void)
     close_others(w.spill_fd);
     /* Otherwise the C library would open a time zone file, which the sandbox forbids. */
     (void)setenv("TZ", "UTC0", 1);
-    /* Run at idle priority; see host/pool.h. */
-    (void)sched_setscheduler(0, SCHED_IDLE, &(struct sched_param){0});
     tzset();
     while (frames(&w) && receive(&w)) continue;
     _exit(w.ended || w.failed ? 0 : 1);

@@ -7,6 +7,7 @@
 #include "base/prng.h"
 #include "job/aggregate.h"
 #include "job/fork_server.h"
+#include "job/restore_worker.h"
 #include "job/task_value.h"
 #include "job/worker_sandbox.h"
 
@@ -742,10 +743,23 @@ TEST(a_worker_runs_at_idle_priority)
     struct worker_options wo = {.fork_server = rig_fork_server(), .spill_fd = -1};
     struct worker *w = worker_spawn(&wo, &s, &(struct worker_task){0}, error);
     if (!w) fail_msg("%s", error);
+    assert_true(worker_write(w));
     for (int i = 0; i < 1000 && sched_getscheduler(worker_pid(w)) != SCHED_IDLE; i++) usleep(10000);
     assert_int_equal(sched_getscheduler(worker_pid(w)), SCHED_IDLE);
     assert_int_equal(sched_getscheduler(child_named("job-nursery")), sched_getscheduler(0));
     worker_free(w);
+}
+
+TEST(the_parser_of_restore_payloads_runs_at_normal_priority)
+{
+    SCOPED_BUF commands = {0};
+    struct restore_worker *u = restore_worker_new(rig_fork_server());
+    assert_int_equal(
+        restore_worker_parse(u, BYTES("not a payload"), (struct rdb_options){0}, &commands),
+        RESTORE_WORKER_E_FORMAT);
+    assert_true(child_named("job-worker") > 0);
+    assert_int_equal(sched_getscheduler(child_named("job-worker")), sched_getscheduler(0));
+    restore_worker_free(u);
 }
 
 TEST(a_fork_server_that_dies_or_hangs_is_replaced)
