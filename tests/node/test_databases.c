@@ -197,6 +197,17 @@ TEST(large_values_and_offloaded_reads_use_the_selected_database)
     cluster_deinit(&c);
 }
 
+TEST(info_lists_a_database_whose_keys_are_all_on_other_nodes)
+{
+    struct cluster c;
+    cluster_init(&c, 4, 2, 3);
+    client_check(client_in(&c, 0, 9), "SET a 1", OK);
+    cluster_run(&c, 500);
+    for (uint32_t node = 0; node < 4; node++)
+        expect_reply_with(client_open(&c, node), "INFO keyspace", "\r\ndb9:keys=");
+    cluster_deinit(&c);
+}
+
 TEST(key_counts_survive_splits_merges_rebuilds_and_restarts)
 {
     static const char *const step[][2] = {{"SYNOD GROUP SPLIT 1", ":2\r\n"},

@@ -536,6 +536,13 @@ TEST(info_fields_are_merged_by_their_kind)
         "\r\n# B\r\ncmdstat_get:calls=4,usec=14,usec_per_call=3.50,failed_calls=1\r\n");
 }
 
+TEST(percentages_of_lanes_are_not_added_up)
+{
+    expect_merged(lane_merge_info, "# A\r\nused_memory_peak_perc:80.00%\r\n",
+                  "# A\r\nused_memory_peak_perc:90.50%\r\n",
+                  "# A\r\nused_memory_peak_perc:90.50%\r\n");
+}
+
 TEST(the_samples_of_a_metric_stay_together)
 {
     expect_merged(lane_merge_metrics, "# HELP a x\n# TYPE a gauge\na 1\n# HELP b y\nb{k=\"v\"} 2\n",

@@ -131,6 +131,8 @@ static void info_memory(struct node *n, struct buf *out)
                (unsigned long long)cache.hits, (unsigned long long)cache.misses);
     buf_printf(out, "used_memory_rss_human:%.2fM\r\nused_memory_peak_human:%.2fM\r\n",
                (double)memory / 1048576.0, (double)peak / 1048576.0);
+    buf_printf(out, "used_memory_peak_perc:%.2f%%\r\n",
+               memory < peak ? 100.0 * (double)memory / (double)peak : 100.0);
     buf_printf(out,
                "used_memory_vm_eval:%zu\r\nnumber_of_cached_scripts:%u\r\n"
                "number_of_functions:%u\r\n",
@@ -407,19 +409,35 @@ static void info_cluster(struct node *n, struct buf *out)
                n->cluster.health.probation.left_s, n->cluster.health.pauses.patience_ms);
 }
 
+/* Returns true if this node, or another lane of its host, stores the group's keys. */
+static bool host_stores(const struct node *n, const struct group *g)
+{
+    for (int i = 0; i < g->row.config.count; i++) {
+        const struct paxos_member *m = &g->row.config.member[i];
+        if (m->role == PAXOS_VOTER && hosts_are_same(n, m->node, n->identity.node)) return true;
+    }
+    return false;
+}
+
+/* Tools that copy a server skip the databases that are absent here. A host that lacks a group
+ * cannot know which ones are empty, so it lists them all. */
 static void info_keyspace(struct node *n, struct buf *out)
 {
     int64_t keys[KEYS_DATABASES] = {0};
+    bool is_partial = false;
     for (uint32_t i = 0; i < n->group_count; i++) {
         const struct shard *s = n->group[i]->shard;
         for (uint8_t db = 0; s && db < s->key_counts.dbs; db++)
             keys[db] += s->key_counts.db[db].keys;
+        is_partial |= n->group[i]->row.state == RING_GROUP_SERVING && !host_stores(n, n->group[i]);
     }
     for (int db = 0; db < KEYS_DATABASES; db++)
         if (keys[db])
             buf_printf(out, "db%d:keys=%lld,expires=%.0f,avg_ttl=%.0f\r\n", db, (long long)keys[db],
                        expiry_stats_get(n, db).share * (double)keys[db],
                        expiry_stats_get(n, db).ttl_ms);
+        else if (is_partial && db < (int)node_databases(n))
+            buf_printf(out, "db%d:keys=0,expires=0,avg_ttl=0\r\n", db);
 }
 
 /* Reports the database snapshots that this node coordinated, how long the groups that it leads were

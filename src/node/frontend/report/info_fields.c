@@ -162,6 +162,8 @@ const struct info_field info_fields[] = {
      "Row lookups that neither a memtable nor the value cache answered."},
     {"used_memory_rss_human", INFO_TEXT, INFO_NO_UNIT, "`used_memory_rss` in MiB."},
     {"used_memory_peak_human", INFO_TEXT, INFO_NO_UNIT, "`used_memory_peak` in MiB."},
+    {"used_memory_peak_perc", INFO_TEXT, INFO_NO_UNIT,
+     "`used_memory_rss` as a percentage of `used_memory_peak`; the highest of a host's lanes."},
     {"used_memory_vm_eval", INFO_GAUGE, INFO_BYTES,
      "Memory of the Lua interpreter for scripts and functions."},
     {"number_of_cached_scripts", INFO_GAUGE, INFO_NO_UNIT,
@@ -863,7 +865,8 @@ const struct info_field info_fields[] = {
      "Keys per database. DBSIZE counts the keys of the whole cluster."},
     {"db<number>", INFO_TEXT, INFO_NO_UNIT,
      "Number of `keys` in the replicas on this node. `expires` (keys with a TTL) and `avg_ttl` (in "
-     "milliseconds) are estimated from a sample. Absent for an empty database."},
+     "milliseconds) are estimated from a sample. An empty database is absent if this node has a "
+     "replica of every group."},
     {NULL, INFO_GAUGE, INFO_NO_UNIT,
      "Keys in the groups that this node leads. The sum over all nodes counts each key once.",
      .metric = "redis_db_keys", .labels = "db"},
