@@ -55,13 +55,19 @@ test-compat: $(BUILD)/build.ninja ## Compare the data commands with Redis 8.8 an
 	@tools/compat $(BUILD)
 
 APPS_TEST = PATH="$(abspath $(BUILD))/toolchains/bin:$$PATH" /usr/bin/python3
-test-apps: program $(BUILD)/toolchains ## Test libraries such as Sidekiq and go-redis during faults (needs micromamba)
+test-apps: program $(BUILD)/toolchains $(BUILD)/juicefs ## Test libraries such as Sidekiq and go-redis during faults (needs micromamba)
 	@tools/deps --apps
 	/usr/bin/python3 tests/real/apps.py $(SYNOD) --long --node-modules $(BUILD)/tests/real/apps
 	/usr/bin/python3 tests/real/sentinel.py $(SYNOD) --long --node-modules $(BUILD)/tests/real/npm
 	/usr/bin/python3 tests/real/cache_and_queue.py $(SYNOD)
 	/usr/bin/python3 tests/real/search_apps.py $(SYNOD) --node-modules $(BUILD)/tests/real/search-apps
 	$(APPS_TEST) tests/real/compiled_apps.py $(SYNOD) --long --node-modules $(BUILD)/tests/real/compiled
+	$(APPS_TEST) tests/real/go_example.py $(SYNOD)
+	PATH="$(abspath $(BUILD))/juicefs/bin:$$PATH" /usr/bin/python3 tests/real/juicefs.py $(SYNOD) --long
+
+$(BUILD)/juicefs: | $(BUILD)/build.ninja
+	@tools/deps --juicefs
+	/usr/bin/python3 -m pip install -q --root-user-action ignore --target $@ -r tests/apps/juicefs.txt
 
 $(BUILD)/toolchains: | $(BUILD)/build.ninja
 	micromamba create -y -q -p $(abspath $@) -c conda-forge go-nocgo=1.26 rust=1.95
