@@ -746,6 +746,15 @@ TEST(keys_that_the_creating_transaction_writes_are_indexed)
     tear_down(&f);
 }
 
+TEST(info_has_all_entries_of_the_cursor_statistics)
+{
+    struct fixture f;
+    set_up(&f, 3, 1, 0);
+    expect_reply(&f, CREATE, "+OK");
+    expect_reply(&f, "FT.INFO ix", "+cursor_stats\r\n*8\r\n+global_idle\r\n");
+    tear_down(&f);
+}
+
 static void forge_fingerprints(void *ctx, struct view *v)
 {
     struct index_rows r = {v, search_group_of(ctx)->index->schema, .id = 1, .fingerprint = 7};

@@ -129,6 +129,19 @@ static void put_absent_statistics(struct reply *out)
     }
 }
 
+/* synod does not count cursors by index, but go-redis reads these entries by their positions. */
+static void put_cursor_statistics(struct reply *out)
+{
+    static const char *const names[] = {"global_idle", "global_total", "index_capacity",
+                                        "index_total"};
+    reply_simple(out, "cursor_stats");
+    reply_map(out, COUNT_OF(names));
+    for (size_t i = 0; i < COUNT_OF(names); i++) {
+        reply_simple(out, names[i]);
+        reply_nil(out);
+    }
+}
+
 /* node-redis 4 reads the entries up to stopwords_list by their positions, and throws an exception
  * unless gc_stats and cursor_stats are arrays. */
 static void put_info(struct reply *out, const struct index_state *state, bool is_valkey)
@@ -153,8 +166,7 @@ static void put_info(struct reply *out, const struct index_state *state, bool is
     reply_double(out, 1 - (double)c->slots_pending / SLOT_COUNT);
     reply_simple(out, "gc_stats");
     reply_map(out, 0);
-    reply_simple(out, "cursor_stats");
-    reply_map(out, 0);
+    put_cursor_statistics(out);
     if (s->own_stop_words) {
         reply_simple(out, "stopwords_list");
         reply_array(out, s->stop_word_count);
