@@ -30,5 +30,12 @@ bench-migrate: program ## Measure the first copy of a live migration, and its la
 	tools/deps --test
 	bench/migrate --synod $(SYNOD)
 
+bench-juicefs: program $(BUILD)/juicefs $(BUILD)/metadata-servers ## Compare JuiceFS on synod, Redis, etcd and PostgreSQL (needs root and micromamba)
+	PATH="$(abspath $(BUILD))/metadata-servers/bin:$(abspath $(BUILD))/juicefs/bin:$$PATH" \
+	    bench/juicefs --synod $(SYNOD) --page docs/internals/benchmarks.md
+
+$(BUILD)/metadata-servers: | $(BUILD)/build.ninja
+	micromamba create -y -q -p $(abspath $@) -c conda-forge etcd=3.4.16 postgresql=18
+
 bench-spark: program $(BUILD)/spark ## Compare the CPU time of a job with PySpark (needs micromamba)
 	JAVA_HOME=$(SPARK)/lib/jvm $(SPARK)/bin/python bench/spark --synod $(SYNOD)
