@@ -38,7 +38,7 @@ PROGRAMS = {
     "asynq": ("go", {}),
     "redis-rs": ("rust", {"plain": ERROR, "script": ERROR, "pipeline": ERROR, "multi": ERROR, "watch": ERROR, "async": ERROR}),
 }
-# These calls have a default timeout that is shorter than a failover, so they may return this error.
+# These calls have a default timeout that a slow failover exceeds, so they may return this error.
 TIMEOUTS = {("redis-rs", "async"): 'error "timed out"'}
 KEYS = 8  # for each kind of call, so that it reaches several groups
 CALL_TIMEOUT_S = 120
