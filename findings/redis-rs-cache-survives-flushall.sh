@@ -19,16 +19,18 @@ LD_LIBRARY_PATH=$libraries root/usr/bin/redis-server --bind 127.0.0.1 --port "$p
 server=$!
 for _ in $(seq 100); do grep -q 'Ready to accept' log && break; sleep 0.1; done
 
-mkdir src
 cat >Cargo.toml <<'END'
 [package]
 name = "finding"
 edition = "2024"
+[[bin]]
+name = "finding"
+path = "main.rs"
 [dependencies]
 redis = { version = "=1.6.0", features = ["cache-aio", "tokio-comp"] }
 tokio = { version = "1", features = ["rt-multi-thread"] }
 END
-cat >src/main.rs <<'END'
+cat >main.rs <<'END'
 use redis::{AsyncConnectionConfig, AsyncTypedCommands, Client, RedisResult};
 
 fn main() -> RedisResult<()> {
