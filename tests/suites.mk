@@ -61,6 +61,7 @@ test-apps: program $(BUILD)/toolchains $(BUILD)/juicefs ## Test libraries such a
 	/usr/bin/python3 tests/real/sentinel.py $(SYNOD) --long --node-modules $(BUILD)/tests/real/npm
 	/usr/bin/python3 tests/real/cache_and_queue.py $(SYNOD)
 	/usr/bin/python3 tests/real/search_apps.py $(SYNOD) --node-modules $(BUILD)/tests/real/search-apps
+	@tools/deps --java
 	$(APPS_TEST) tests/real/compiled_apps.py $(SYNOD) --long --node-modules $(BUILD)/tests/real/compiled
 	$(APPS_TEST) tests/real/go_example.py $(SYNOD)
 	PATH="$(abspath $(BUILD))/juicefs/bin:$$PATH" /usr/bin/python3 tests/real/juicefs.py $(SYNOD) --long

@@ -27,7 +27,7 @@ import time
 sys.dont_write_bytecode = True  # keep __pycache__ out of the source tree
 from harness import Err, die_with_parent, expect, main, run, scenario, until
 from leader_faults import KILL_AND_FREEZE, fail_leader
-from programs import APPS, tool
+from programs import APPS, build_java, tool
 
 # For each library: its language, and the outcome of some kinds of call if the client's own node dies
 # between the effect and the reply. docs/how-to/connect.md reports these outcomes.
@@ -37,9 +37,15 @@ PROGRAMS = {
     "rueidis": ("go", {"plain": ERROR, "script": ERROR, "pipeline": ERROR, "multi": ERROR, "watch": ERROR}),
     "asynq": ("go", {}),
     "redis-rs": ("rust", {"plain": ERROR, "script": ERROR, "pipeline": ERROR, "multi": ERROR, "watch": ERROR, "async": ERROR}),
+    "jedis": ("java", {"plain": ERROR, "script": ERROR, "pipeline": ERROR, "multi": ERROR, "watch": ERROR}),
+    "lettuce": ("java", {"plain": TWICE, "script": TWICE, "pipeline": TWICE, "watch": ERROR}),  # multi varies
+    "redisson": ("java", {"plain": ERROR, "script": TWICE, "pipeline": TWICE}),
+    "spring-session": ("java", {"plain": TWICE}),
 }
 # These calls have a default timeout that a slow failover exceeds, so they may return this error.
 TIMEOUTS = {("redis-rs", "async"): 'error "timed out"'}
+# A leader that fails may lose the keyspace event that these calls wait for (G21).
+TIMEOUTS |= {("spring-session", kind): "error java.util.concurrent.TimeoutException" for kind in ("deleted", "expired")}
 KEYS = 8  # for each kind of call, so that it reaches several groups
 CALL_TIMEOUT_S = 120
 
@@ -54,7 +60,7 @@ def build_rust(source, output):
     return [f"{output}/debug/apps"]
 
 
-BUILDERS = {"go": build_go, "rust": build_rust}
+BUILDERS = {"go": build_go, "java": build_java, "rust": build_rust}
 
 
 @functools.cache

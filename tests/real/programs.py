@@ -1,6 +1,7 @@
 """Finds and installs the third-party programs and libraries that the client tests need."""
 import fcntl
 import filecmp
+import glob
 import os
 import shutil
 import sys
@@ -33,6 +34,15 @@ def tool(name):
     if not shutil.which(name):
         raise Skip(f"{name} is not installed")
     return name
+
+
+def build_java(source, output, main_class="Apps"):
+    """Compiles a folder against the libraries in its pom.xml, and returns the command that runs it."""
+    run([tool("mvn"), "-q", "-B", "dependency:build-classpath", f"-Dmdep.outputFile={output}/jars"], cwd=source, timeout=900, check=True)
+    with open(f"{output}/jars", encoding="utf-8") as jars:
+        path = f"{output}:{jars.read()}"
+    run([tool("javac"), "-cp", path, "-d", output, *glob.glob(f"{source}/*.java")], timeout=900, check=True)
+    return [tool("java"), "-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-cp", path, main_class]
 
 
 def npm_folder(env, source=NPM):
