@@ -64,6 +64,7 @@ test-apps: program $(BUILD)/toolchains $(BUILD)/juicefs ## Test libraries such a
 	@tools/deps --java
 	$(APPS_TEST) tests/real/compiled_apps.py $(SYNOD) --long --node-modules $(BUILD)/tests/real/compiled
 	$(APPS_TEST) tests/real/go_example.py $(SYNOD)
+	/usr/bin/python3 tests/real/java_example.py $(SYNOD)
 	PATH="$(abspath $(BUILD))/juicefs/bin:$$PATH" /usr/bin/python3 tests/real/juicefs.py $(SYNOD) --long
 
 $(BUILD)/juicefs: | $(BUILD)/build.ninja
