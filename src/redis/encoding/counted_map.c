@@ -4,6 +4,7 @@
 #include "base/mutant.h"
 #include "shard/key_layout.h"
 #include "shard/lookahead.h"
+#include "base/array.h"
 
 #include <stdlib.h>
 
@@ -593,13 +594,14 @@ static bool previous_run(struct counted_map *e, struct counted_map_cursor *p)
     return true;
 }
 
-/* Entries can be decoded only forwards, so one pass over a leaf lists their offsets. The list stays
- * empty if they do not fit. */
+/* Entries can be decoded only forwards, so one pass over a leaf lists the last offsets. The list
+ * stays empty if they do not fit. */
 static void list_earlier(struct counted_map_cursor *p, struct bytes run, size_t end)
 {
     unsigned count = 0;
     for (size_t at = 0; at < end; at = entry_read(run, at).end) {
-        if (at >= COUNTED_MAP_LEAF_BYTES) return;
+        if (at > UINT16_MAX) return;
+        if (count == COUNT_OF(p->earlier)) count = 0;
         p->earlier[count++] = (uint16_t)at;
     }
     p->earlier_count = count;

@@ -81,8 +81,8 @@ struct counted_map_cursor {
     /* The key and value of the entry at the cursor. They are valid until the command next writes
      * any data or changes the map. */
     struct bytes key, value;
-    /* The offsets of the leaf's earlier entries, during a series of counted_map_prev. */
-    uint16_t earlier[COUNTED_MAP_LEAF_BYTES / 2];
+    /* The offsets of the entries just before this one, during a series of counted_map_prev. */
+    uint16_t earlier[30];
     unsigned earlier_count;
 };
 
