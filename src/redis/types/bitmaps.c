@@ -125,7 +125,7 @@ static bool open_span(struct view *v, const struct cmd_args *a, uint32_t at, str
            parse_span(a->v + at, a->count - at, string_value_size(o), s, out);
 }
 
-static uint64_t count_ones(struct bytes s)
+__attribute__((always_inline)) static inline uint64_t count_words(struct bytes s)
 {
     uint64_t ones = 0, word;
     for (; s.size >= 8; s.data += 8, s.size -= 8) {
@@ -134,6 +134,22 @@ static uint64_t count_ones(struct bytes s)
     }
     while (s.size) ones += (unsigned)__builtin_popcount(s.data[--s.size]);
     return ones;
+}
+
+/* The baseline of x86-64 lacks the instruction, and its substitute is several times slower. */
+#ifdef __x86_64__
+__attribute__((target("popcnt"))) static uint64_t count_by_popcnt(struct bytes s)
+{
+    return count_words(s);
+}
+#endif
+
+static uint64_t count_ones(struct bytes s)
+{
+#ifdef __x86_64__
+    if (__builtin_cpu_supports("popcnt")) return count_by_popcnt(s);
+#endif
+    return count_words(s);
 }
 
 #define RESUMED_BYTES_MIN (4u << 20)
