@@ -168,4 +168,8 @@ void client_half_close(struct client *c);
 /* Stops or resumes reading from the connection. */
 void client_pause_reads(struct client *c, bool paused);
 
+/* A command that takes a key and a size, writes a string of that size, and replies with the size.
+ * Unlike the gap before a SETRANGE, these bytes are logged and stored. */
+#define FILL_STRING "EVAL \"redis.call('set',KEYS[1],('x'):rep(ARGV[1])) return 0+ARGV[1]\" 1 "
+
 #endif

@@ -135,10 +135,9 @@ static void set_reachable(struct fixture *t, bool reachable)
 /* Writes `count` new keys of about 4 KiB, and records the moment after them. */
 static void write_keys(struct fixture *t, int count)
 {
-    char line[64];
     for (int i = 0; i < count; i++) {
-        snprintf(line, sizeof line, "SETRANGE k%d 3999 x", t->keys++);
-        client_check(t->client, line, ":4000\r\n");
+        client_sendf(t->client, "SET k%d %04000d", t->keys++, 0);
+        client_expect(t->client, "+OK\r\n");
     }
     cluster_run(&t->c, 20);
     assert_true(t->moment_count < MOMENTS_MAX);

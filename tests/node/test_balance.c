@@ -193,7 +193,7 @@ TEST(a_group_that_fills_half_of_a_disk_is_split_and_its_parts_move)
     struct fixture t;
     start(&t, 2, 0, 1);
     for (int i = 0, key = 0; i < 40; i++)
-        COMMAND(&t, "SETRANGE %d 20000 x", key = key_in(&t, 0, key));
+        COMMAND(&t, FILL_STRING "%d 20001", key = key_in(&t, 0, key));
     allow_moves(&t, 10000);
     assert_int_equal(map_of(&t)->group_count, 1);
     limit_disk(&t, 0, 700000);

@@ -262,8 +262,9 @@ static const struct limit {
     {"SETRANGE c 600000000 x", "string exceeds"},
     {"SETBIT c 5000000000 1", "out of range"},
     {"BITFIELD c SET u8 5000000000 1", "out of range"},
-    {"BITFIELD c SET u63 268435450 1", "string exceeds"},
-    {"APPEND text 33554000*x", "string exceeds"},
+    {"BITFIELD c SET u63 4294967290 1", "string exceeds"},
+    {"APPEND huge x", "string exceeds"},
+    {"DIGEST huge", "at most 32 MiB", .only_direct = true},
     {"JSON.SET c $ [+3800000*1.5,+1]", "JSON document exceeds"},
     {"JSON.SET c $ 128*[+128*]", "127 levels"},
     {"JSON.SET json $.a 127*[+127*]", "127 levels"},
@@ -351,6 +352,7 @@ TEST(commit_applies_nothing_after_any_limit_has_rejected_a_command)
     struct client *k = client_open(&c, 0);
     client_check(k, "MSET a 1 b 1\r\nSADD set m\r\nJSON.SET json $ '{\"a\":1}'", OK ":1\r\n" OK);
     client_check(k, "SETRANGE text 500000 x", ":500001\r\n");
+    client_check(k, "SETBIT huge 4294967295 1", ":0\r\n");
     client_check(
         k, "EVAL \"return redis.call('json.set', 'deep', '$', ('['):rep(60) .. (']'):rep(60))\" 0",
         OK);

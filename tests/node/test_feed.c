@@ -633,7 +633,7 @@ TEST(a_cross_group_transaction_that_is_too_large_for_a_feed_is_told_the_limit_th
              limit_kib);
     expect_reply(&f, "EXEC", error);
     expect_reply(&f, "EXISTS {a} {b}", ":0");
-    snprintf(line, sizeof line, LARGE_MULTI, (limit_kib - 1) << 10);
+    snprintf(line, sizeof line, LARGE_MULTI, (limit_kib << 10) / 100 * 97); /* pages have keys */
     run(&f, line);
     expect_reply(&f, "EXEC", "+OK");
     tear_down(&f);

@@ -115,8 +115,7 @@ TEST(nodes_keep_working_when_their_counters_pass_32_bits)
         cluster_kill(&c, leader);
         cluster_settle(&c);
         k = client_open(&c, cluster_leader(&c, 0));
-        for (int i = 0; i < 40; i++)
-            expect_in(request_text(k, "SETRANGE k%d 7999 %d", i, pass), ":8000");
+        for (int i = 0; i < 40; i++) expect_in(request_text(k, FILL_STRING "k%d 8000", i), ":8000");
         cluster_start(&c, leader); /* it catches up from the other nodes' WALs */
         cluster_run(&c, 5000);
         k = client_open(&c, cluster_leader(&c, 0));

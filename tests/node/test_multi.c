@@ -374,7 +374,7 @@ TEST(a_write_that_leaves_the_meta_row_alone_changes_its_key)
         {LARGE_HASH, "BEGIN;HSET a field1 2;COMMIT"},
         {LARGE_HASH, "EVAL \"redis.call('hset', 'a', 'field1', 2)\" 0"},
         /* The evaluation has too many effects to add notes. */
-        {LARGE_HASH, "MULTI;SETRANGE {a}b 40000 x;HSET a field1 2;EXEC"},
+        {LARGE_HASH, "MULTI;" FILL_STRING "{a}b 40001;HSET a field1 2;EXEC"},
     };
     check_changes(cases, sizeof cases / sizeof *cases, true);
 }

@@ -572,7 +572,7 @@ TEST(a_replica_that_needs_a_snapshot_is_no_source_for_a_rebuild)
     cluster_kill(&c, 1);
     cluster_run(&c, 6000);
     struct client *k = client_open(&c, 0);
-    for (int i = 0; i < 200; i++) client_check(k, "SETRANGE large 3000 x", ":3001\r\n");
+    for (int i = 0; i < 200; i++) client_check(k, FILL_STRING "large 3001", ":3001\r\n");
     fill(k, "x");
     cluster_kill(&c, 0), cluster_kill(&c, 2);
     cluster_start(&c, 0);

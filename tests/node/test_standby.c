@@ -315,7 +315,7 @@ TEST(users_parameters_functions_and_tokens_are_copied_and_nothing_is_evicted)
 
     site_command(&t.a, "CONFIG SET maxmemory 100000 maxmemory-policy allkeys-lru");
     for (int i = 0; i < 10; i++) workload_run(&t.a, 1, WORKLOAD_PLAIN - 3);
-    site_command(&t.a, "SETRANGE large 90000 x"), site_command(&t.a, "SETRANGE other 90000 x");
+    site_command(&t.a, FILL_STRING "large 90001"), site_command(&t.a, FILL_STRING "other 90001");
     expect_current(&t.b, &t.a);
     assert_int_equal(site_node(&t.b)->stats.expired, 0);
 
@@ -421,7 +421,7 @@ static uint64_t fetched_with_budget(uint64_t budget_bytes)
     start_primary(&t, 1, 1);
     prepare_standby(&t.b, &t, &t.a, 1, 1, 0);
     set_reachable(t.a.target, false);
-    for (int i = 0; i < 50; i++) site_command(&t.a, "SETRANGE k 3999 x"), cluster_run(&t.a.c, 2);
+    for (int i = 0; i < 50; i++) site_command(&t.a, FILL_STRING "k 4000"), cluster_run(&t.a.c, 2);
     set_reachable(t.a.target, true);
     cluster_start(&t.b.c, 0);
     site_node(&t.b)->config.budget_bytes = budget_bytes;
@@ -791,7 +791,7 @@ TEST(a_standby_stops_at_a_gap)
     await_current(&t.b, &t.a);
     set_reachable(t.a.target, false);
     for (int i = 0; i < 500; i++) {
-        site_command(&t.a, i % 2 ? "SETRANGE lost 3999 x" : "SETRANGE lost{06S} 3999 y");
+        site_command(&t.a, i % 2 ? FILL_STRING "lost 4000" : FILL_STRING "lost{06S} 4000");
         if (i % 50 == 0) cluster_run(&t.a.c, 200);
     }
     set_reachable(t.a.target, true);

@@ -727,7 +727,7 @@ TEST(a_large_lock_request_is_rejected_if_its_last_key_is_in_another_group)
     struct client *k = client_open(&c, 0);
     buf_printf(&line, "EVAL return(1) %d", KEYS + 1);
     for (int i = 0; i < KEYS; i++) {
-        client_sendf(k, "SETRANGE {b}%d 59999 x", i);
+        client_sendf(k, FILL_STRING "{b}%d 60000", i);
         client_expect(k, ":60000\r\n");
         buf_printf(&line, " {b}%d", i);
     }

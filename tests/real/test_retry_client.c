@@ -37,6 +37,7 @@ static void *serve(void *ctx)
         FILE *in = fdopen(fd, "r");
         strcat(s->log, "|");
         for (char last[64]; read_request(in, last);) {
+            if (strcmp(last, "cluster") == 0 && dprintf(fd, "+OK\r\n")) continue; /* CLIENT CAPA */
             const char *reply = *s->script ? *s->script++ : "-ERR the script has ended";
             strcat(strcat(s->log, " "), last);
             if (strcmp(reply, "close") == 0) break;

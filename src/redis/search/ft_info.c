@@ -129,7 +129,7 @@ static void put_absent_statistics(struct reply *out)
     }
 }
 
-/* synod does not count cursors by index, but go-redis reads these entries by their positions. */
+/* synod does not count cursors by index, so these entries have no values. */
 static void put_cursor_statistics(struct reply *out)
 {
     static const char *const names[] = {"global_idle", "global_total", "index_capacity",
