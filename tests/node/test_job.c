@@ -815,4 +815,21 @@ TEST(invalid_job_commands_get_errors_that_state_the_expected_input)
     cluster_deinit(&c);
 }
 
+TEST(the_second_of_two_simultaneous_deletions_finds_no_job)
+{
+    struct cluster c;
+    SCOPED_BUF storage = {0};
+    cluster_init(&c, 3, 1, 3);
+    uint32_t follower = (cluster_leader(&c, 0) + 1) % 3;
+    struct client *k[] = {client_open(&c, follower), client_open(&c, follower)};
+    client_sendf(k[0], "JOB SUBMIT j TASKS 1 LUA x\r\nJOB WAIT j 0");
+    for (int i = 0; i < 2; i++) assert_int_equal(client_reply(k[0], &storage).data[0], '$');
+    int missing = 0;
+    for (int i = 0; i < 2; i++) client_sendf(k[i], "JOB FORGET j");
+    for (int i = 0; i < 2; i++)
+        missing += bytes_starts_with(client_reply(k[i], &storage), "-NOJOB");
+    assert_int_equal(missing, 1);
+    cluster_deinit(&c);
+}
+
 TEST_MAIN

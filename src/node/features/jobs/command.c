@@ -459,6 +459,9 @@ static void put_log(struct reply *out, struct bytes log)
 
 /* ---- replies from group 0 ---- */
 
+#define ERR_NO_JOB                                                                                 \
+    "NOJOB there is no job with that name; JOB LIST and JOB HISTORY show the existing jobs"
+
 static void on_cancel_or_forget_reply(void *ctx, struct parsed_reply got)
 {
     struct job_request *c = ctx;
@@ -471,6 +474,8 @@ static void on_cancel_or_forget_reply(void *ctx, struct parsed_reply got)
     } else if (reply_is_integer(got, 1)) {
         reply_ok(&out);
         finish(c);
+    } else if (got.type == REPLY_TYPE_NIL) { /* another client has just deleted it */
+        finish_with_error(c, ERR_NO_JOB);
     } else {
         finish_with_outcome(c, got);
     }
@@ -541,8 +546,7 @@ static void on_rows_reply(void *ctx, struct parsed_reply got)
     if (exists && job_rows_get(got.bytes, &rows))
         handle_rows(c, &rows);
     else if (got.type == REPLY_TYPE_NIL)
-        finish_with_error(c, "NOJOB there is no job with that name; JOB LIST and JOB HISTORY show "
-                             "the existing jobs");
+        finish_with_error(c, ERR_NO_JOB);
     else if (waits && c->node->now < c->until)
         schedule_poll(c); /* group 0 may be electing a leader */
     else
