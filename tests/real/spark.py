@@ -110,7 +110,7 @@ def the_slot_map_covers_all_slots_and_a_scan_by_range_finds_each_key_once(env):
     """SCAN on any node returns the keys of the whole cluster. The client filters them by slot
     range, so it sees each key once.
     """
-    c = env.cluster(groups=8).up()
+    c = env.cluster(groups=8).for_cluster_clients().up()
     keys = load(c, 3000)
     for n in c.nodes:
         def right(n=n):
@@ -131,7 +131,7 @@ def the_slot_map_covers_all_slots_and_a_scan_by_range_finds_each_key_once(env):
 
 @scenario()
 def open_connections_keep_working_when_leaders_move(env):
-    c = env.cluster(groups=8).up()
+    c = env.cluster(groups=8).for_cluster_clients().up()
     keys = load(c, 1000)
     with c.nodes[0].conn() as conn:
         spans = ranges(conn)

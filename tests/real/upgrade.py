@@ -44,13 +44,15 @@ COMMANDS = [
     ["SWAPDB", 2, 3], ["SENTINEL", "MASTERS"], ["ACL", "SETUSER", "user#", "-xnack", "-@array"],
     ["CONFIG", "SET", "maxmemory", "100gb"], ["CONFIG", "RESET", "maxmemory"],
     ["CLIENT", "LIST"], ["CLIENT", "KILL", "ID", 1 << 52], ["CLIENT", "UNPAUSE"], ["INFO", "everything"],
+    ["FUNCTION", "LOAD", "REPLACE", b"#!lua name=up\nredis.register_function('up', function(k) return redis.call('incr', k[1]) end)"],
     ["RPUSH", "{a}#m", 1], ["BLMOVE", "{a}#m", "{b}#m", "LEFT", "LEFT", 1],
+    ["SETBIT", "#bits", 100000, 1], ["EXPIRE", "#bits", 1000], ["FCALL", "up", 1, "#calls"],
     ["COPY", "#z", "#copy"], ["PEXPIRE", "#copy", 1], ["HSET", "#f", *MANY], ["HPEXPIRE", "#f", 1, "FIELDS", 1, 0],
 ]
 
 
 def tagged(args, tag):
-    return [str(word).replace("#", tag) for word in args]
+    return [word if isinstance(word, bytes) else str(word).replace("#", tag) for word in args]
 
 
 def write(node, tag):
@@ -220,6 +222,7 @@ def a_loaded_cluster_is_upgraded_rolled_back_and_upgraded_permanently(env):
     c.security_args = ["--secret-file", c.secret_file()]
     c.up()
     tags, first_version = [], version(c.any(), b"cluster_version_max")
+    c.execute("SETBIT", "old-bits", 10 ** 7, 1)
     for n in c.nodes:
         n.extra = []
 
@@ -250,6 +253,7 @@ def a_loaded_cluster_is_upgraded_rolled_back_and_upgraded_permanently(env):
         until(10, "the cluster version rises", lambda: all(version(n) == last_version and is_upgraded(n) for n in c.nodes))
     load.check(c.any())
     expect(all(isinstance(n.do("CLUSTER", "SLOTS"), list) for n in c.nodes), "the upgrade has locked out cluster clients")
+    expect(c.execute("SETBIT", "old-bits", 2 ** 32 - 1, 1) == 0 and c.execute("BITCOUNT", "old-bits") == 2)
     expect_messages_between_all_nodes(c, "upgraded")
     expect_follow_mode_works(c)
     expect_a_feed_reports_old_data(c)
