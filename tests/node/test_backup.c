@@ -536,6 +536,24 @@ TEST(beyond_the_log_limit_a_gap_is_recorded_and_a_full_backup_follows)
     stop(&t);
 }
 
+TEST(the_wait_for_the_log_of_an_absent_node_ends_although_the_coordinator_keeps_changing)
+{
+    struct fixture t;
+    SCOPED_BUF reply = {0};
+    start_with_option(&t, 3, 1, "backup-log-limit", "300kb");
+    set_reachable(&t, false);
+    for (int i = 0; i < 10; i++) write_keys(&t, 50), cluster_run(&t.c, 200);
+    cluster_kill(&t.c, 2);
+    set_reachable(&t, true);
+    for (int i = 0; i < 6; i++) { /* the wait takes 6 s */
+        client_sendf(t.client, "SYNOD GROUP TRANSFER 0 %d", 1 + i % 2);
+        (void)client_reply(t.client, &reply);
+        cluster_run(&t.c, 2500);
+    }
+    assert_int_equal(status(&t)->gaps, 1);
+    stop(&t);
+}
+
 static void start_with_quota(struct fixture *t, uint64_t wal_quota_bytes)
 {
     prepare(t, 1, 1, 1);

@@ -39,6 +39,7 @@ struct backup_workload {
     struct counter_pair pair[CLIENTS];
     struct faulty_store *store;
     struct restore_points points;
+    uint64_t replaced_at[NODE_POSITIONS + 1]; /* as last seen on each node */
     bool small_log_limit, released_for_space, quiet;
     /* A lost log can explain a gap only until the archive has passed `lost_until_ms`, the newest
      * commit at the time of the loss. */
@@ -285,6 +286,12 @@ static void check_alert(struct backup_workload *b)
 static void note_released_log(struct backup_workload *b, const struct node *n)
 {
     b->released_for_space |= backup_of(n) && backup_of(n)->logs.released_for_space;
+    /* A known fault: a new replica replaces the unarchived log of the node's former replica. */
+    uint64_t *seen = &b->replaced_at[node_position(n->identity.node)];
+    if (!backup_of(n) || !backup_of(n)->logs.replaced_at || backup_of(n)->logs.replaced_at == *seen)
+        return;
+    *seen = backup_of(n)->logs.replaced_at;
+    note_lost_log(b);
 }
 
 static void load(struct backup_workload *b)

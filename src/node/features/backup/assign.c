@@ -169,21 +169,24 @@ static bool is_stalled(struct backup_coordinator *c, const struct sources *s)
     size_t count = ARRAY_COUNT(c->view.cursors, struct log_cursor);
     uint64_t goal_ts = 0, lag_ms = 0;
     for (size_t i = 0; i < count; i++) {
-        if (waits_for_store(s, &cursor[i])) return c->stall = (struct stall){0}, false;
+        if (waits_for_store(s, &cursor[i])) return c->backup->stall = (struct stall){0}, false;
         if (!cursor[i].ts || !is_missing(s, &cursor[i])) continue;
         uint64_t ts = s->newest[cursor[i].slot_lo]->offer.end.ts;
         if (ts > goal_ts) goal_ts = ts;
     }
-    if (!goal_ts) return c->stall = (struct stall){0}, false;
-    if (!c->stall.since) c->stall = (struct stall){n->now, goal_ts, UINT64_MAX};
+    if (!goal_ts) return c->backup->stall = (struct stall){0}, false;
+    struct stall *stall = &c->backup->stall;
+    if (!stall->since) *stall = (struct stall){n->now, goal_ts, UINT64_MAX};
     for (size_t i = 0; i < count; i++)
-        if (cursor[i].ts < c->stall.goal_ts)
-            lag_ms += (uint64_t)commit_ts_ms(c->stall.goal_ts - cursor[i].ts) *
+        if (cursor[i].ts < stall->goal_ts)
+            lag_ms += (uint64_t)commit_ts_ms(stall->goal_ts - cursor[i].ts) *
                       (uint64_t)(cursor[i].slot_hi - cursor[i].slot_lo);
-    if (lag_ms < c->stall.lag_ms) c->stall.since = n->now;
-    c->stall.lag_ms = lag_ms;
-    return n->now >= c->stall.since +
-                         backup_patience(n, s->is_complete ? GAP_INTERVALS : GAP_INTERVALS_ABSENT);
+    /* An earlier stall has ended, perhaps under another coordinator. */
+    if (!lag_ms && goal_ts != stall->goal_ts) return *stall = (struct stall){0}, false;
+    if (lag_ms < stall->lag_ms) stall->since = n->now;
+    stall->lag_ms = lag_ms;
+    return n->now >=
+           stall->since + backup_patience(n, s->is_complete ? GAP_INTERVALS : GAP_INTERVALS_ABSENT);
 }
 
 /* Moves the cursor's slots to the ends of the newest logs. */
@@ -223,7 +226,7 @@ static bool start_logs(struct backup_coordinator *c, const struct sources *s, st
     size_t count = ARRAY_COUNT(c->view.cursors, struct log_cursor), before = starts->size;
     bool stalled = is_stalled(c, s);
     if (!logs_tile_slots(s) && !MUTANT(backup_start_skips_split)) return false;
-    if (stalled) c->stall = (struct stall){0};
+    if (stalled) c->backup->stall = (struct stall){0};
     for (size_t i = 0; i < count; i++)
         if (!cursor[i].ts || (stalled && is_missing(s, &cursor[i])))
             start_anew(s, &cursor[i], starts);

@@ -288,7 +288,7 @@ static void on_result(struct backup_coordinator *c, struct uploader *u, struct b
     struct backup_result *r = &m->result;
     if (r->error[0]) {
         c->errors++;
-        c->stall = (struct stall){0}; /* the store is the cause */
+        c->backup->stall = (struct stall){0}; /* the store is the cause */
         u->avoid_until = n->now + backup_patience(n, AVOID_INTERVALS);
         memcpy(u->upload_error, r->error, sizeof u->upload_error);
     } else if (r->object.size) {
@@ -424,7 +424,7 @@ static void on_index_job_done(void *ctx)
         return;
     }
     c->round.has_more = false;
-    c->stall = (struct stall){0};
+    c->backup->stall = (struct stall){0};
     c->claimed &= j->result != ARCHIVE_FENCED;
     c->claim_at = n->now + backup_interval(n);
 }

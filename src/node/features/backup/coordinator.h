@@ -103,13 +103,6 @@ struct check {
     char finding[BACKUP_ERROR_BYTES], error[BACKUP_ERROR_BYTES];
 };
 
-/* Measures for how long the archive has made no progress while no node offers a log it needs. */
-struct stall {
-    uint64_t since; /* 0: no log is missing */
-    uint64_t goal_ts,
-        lag_ms; /* the newest timestamp at that time, and the slots' total lag to it */
-};
-
 struct round {
     uint64_t poll_at;         /* the next poll */
     uint64_t poll_number;     /* the last poll */
@@ -140,7 +133,6 @@ struct backup_coordinator {
     uint64_t last_number; /* see struct backup_message */
 
     struct round round;
-    struct stall stall;
     struct catalog_view view;
     struct index_job index;
     struct sweep_job sweep;

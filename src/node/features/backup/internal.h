@@ -42,11 +42,19 @@ struct backup_logs {
     /* For the simulator: a nearly full disk has ended the retention of entries not yet archived. */
     bool released_for_space;
     uint64_t described_lsn; /* for the simulator: of the last entry that describes a former log */
+    uint64_t replaced_at;   /* for the simulator: when a new replica last replaced a former log */
 };
 
 struct log_tails {
     struct map by_group; /* group id -> struct log_tail */
     size_t bytes;
+};
+
+/* Measures for how long the archive has made no progress while no node offers a log it needs. */
+struct stall {
+    uint64_t since; /* 0: no log is missing */
+    uint64_t goal_ts,
+        lag_ms; /* the newest timestamp at that time, and the slots' total lag to it */
 };
 
 struct backup {
@@ -62,6 +70,7 @@ struct backup {
 
     struct backup_logs logs;
     struct log_tails tails;
+    struct stall stall; /* outlasts a coordinator, because the wait for a log may span several */
     struct retention_record retention_record;
     struct log_shipment *log;
     struct base_shipment *base;

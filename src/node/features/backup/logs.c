@@ -228,6 +228,7 @@ static void release_former(struct backup *b, uint32_t group)
 bool backup_drop_log(struct group *g)
 {
     if (!backup_keeps_log(g->node, g->id)) return false;
+    backup_of(g->node)->logs.replaced_at = g->node->now;
     release_former(backup_of(g->node), g->id);
     return true;
 }
