@@ -468,6 +468,8 @@ TEST(the_rows_follow_random_writes_that_are_mostly_deferred)
             f.n->config.inline_write_ns = i % 3 ? ns : 10 * MS;
             write_at_random(&f, 4);
             if (i % 7 == 0) send_batch(f.k, "d:", 3, 5 + i % 60), (void)client_reply(f.k, &f.reply);
+            if (i % 7 == 0)
+                cluster_run(&f.c, 97 + (uint32_t)i % 12); /* a short queue rests first */
             if (i % 30 == 0) check(&f);
         }
         tear_down(&f);
@@ -723,7 +725,7 @@ TEST(a_page_does_not_skip_a_key_that_is_indexed_and_then_deferred)
     check(&f);
     for (uint32_t i = 1; i < 3; i++) world_block(f.c.w, (leader + i) % 3, leader, true);
     send_batch(f.k, "d:", 100, 40);
-    cluster_run(&f.c, 10);
+    cluster_run(&f.c, 115); /* a short queue rests for 100 ms */
     for (int d = 1; d <= 100; d++) client_sendf(second, "DEL d:%d", d);
     cluster_run(&f.c, 10);
     send_batch(third, "d:", 100, 40);

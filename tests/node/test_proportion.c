@@ -640,6 +640,15 @@ TEST(a_scan_finds_a_key_whose_write_is_still_pending)
     client_check(k, "CONFIG SET ordered-pipelines no", OK);
     client_check(k, "SET a 1\r\nKEYS *\r\nDEL a\r\nSET b 1\r\nRANDOMKEY",
                  OK "*1\r\n$1\r\na\r\n:1\r\n" OK "$1\r\nb\r\n");
+    uint32_t leader = cluster_leader(&c, 0);
+    struct client *other = client_open(&c, leader);
+    for (uint32_t i = 1; i < 3; i++) world_block(c.w, (leader + i) % 3, leader, true);
+    client_sendf(k, "RENAME b c");
+    cluster_run(&c, 5);
+    client_sendf(other, "KEYS *");
+    cluster_run(&c, 5);
+    cluster_isolate(&c, leader, false);
+    client_expect(other, "*1\r\n$1\r\nc\r\n");
     cluster_deinit(&c);
 }
 
