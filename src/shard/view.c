@@ -23,7 +23,7 @@
 /* Cost per written byte, including its later processing in the event loop iteration. */
 #define WRITE_NS        4
 #define CLEAR_WRITE_NS  10          /* Cost of a clear for each earlier write. */
-#define PRUNE_BYTES_MIN (64u << 10) /* Of superseded writes. */
+#define PRUNE_BYTES_MIN (64u << 10) /* view_prune waits for this many superseded bytes. */
 #define COUNTS_MAX      16 /* The slots and databases whose counts are combined at a time. */
 
 void view_init(struct view *v)
