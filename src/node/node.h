@@ -370,7 +370,12 @@ int node_unsafe_recover(struct io *io, struct engine *e, const struct node_survi
 
 /* Values that the embedding program fills in for INFO, status and metrics. */
 struct node_host_info {
-    int64_t certificate_expiry_s;   /* Unix time; 0: no TLS certificate */
+    /* When the first of the node's certificate, its issuers and their revocation lists expires, in
+     * Unix time; 0: no TLS certificate. */
+    int64_t certificate_expiry_s;
+    /* Why the node's files would fail at its next start, as one line; empty if they would not. */
+    char start_problem[256];
+    uint32_t tls_loads;             /* how often the TLS files were loaded */
     uint64_t audit_lost_bytes;      /* audit log output that could not be written */
     bool key_reload_failed;         /* the last attempt to read the master keys again failed */
     uint32_t plaintext_quarantines; /* set-aside data directories that are not encrypted */

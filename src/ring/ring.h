@@ -34,7 +34,7 @@
  * it never falls.
  *
  * docs/internals/formats.md lists what each version adds. */
-#define CLUSTER_VERSION     25 /* the highest cluster version that this build supports */
+#define CLUSTER_VERSION     26 /* the highest cluster version that this build supports */
 #define CLUSTER_VERSION_MIN 22 /* the lowest; older data, peers and backups are rejected */
 /* From this version on, a new cluster presents itself as a single server. */
 #define CLUSTER_VERSION_SINGLE_SERVER 25
