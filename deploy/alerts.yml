@@ -1,5 +1,5 @@
-# Prometheus alert rules for one synod cluster. docs/reference/alerts.md has the remedy for each
-# alert, and docs/reference/metrics.md describes the metrics.
+# Prometheus alert rules for one synod cluster. Each description has the remedy. The longer
+# procedures are in docs/how-to/recover.md, and docs/reference/metrics.md describes the metrics.
 groups:
   - name: synod
     rules:
@@ -75,7 +75,8 @@ groups:
           summary: >-
             More than 5% of the commands on {{ $labels.instance }} get an error.
           description: >-
-            `INFO errorstats` on that node counts the errors by their code.
+            `INFO errorstats` on that node counts the errors by their code, and
+            docs/reference/errors.md explains the codes.
       - alert: SynodZoneLossNotSurvived
         # max() ignores a single partitioned node. A cluster in one zone never raises this alert.
         expr: max(synod_zone_loss_survived and synod_zones > 1) == 0
@@ -272,7 +273,8 @@ groups:
             The newest restore point is more than a minute old.
           description: >-
             Later writes are not in the backup. `synod status` shows the backup's last error. Check
-            that every node can reach the backup target, and that the target has free space.
+            that every node can reach the backup target, and that the target has free space. If
+            backup-point-interval-ms is above 20 s, raise this threshold to three intervals.
       - alert: SynodBackupFailing
         expr: max(synod_backup_failing) == 1
         for: 2m

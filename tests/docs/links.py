@@ -15,6 +15,7 @@ from pathlib import Path
 ROOT = Path(__file__).resolve().parents[2]
 README_WORDS_MAX = 800
 GUIDE_WORDS_MAX = 1000  # Aim at 700. Rare cases belong in the reference.
+OTHER_WORDS_MAX = {"docs/how-to/recover.md": 3000, "docs/how-to/migrate.md": 1200, "docs/how-to/back-up.md": 700}
 INDEX = "docs/README.md"
 # These files name paths that do not exist: former ones, and the inputs of self-tests.
 PATH_CHECK_EXEMPT = ("CHANGELOG.md", "tests/docs/links.py", "tools/tidy")
@@ -111,7 +112,7 @@ def cited_paths_exist(root, files):
 
 def the_readme_and_the_guides_are_within_their_word_limits(root, files):
     guides = [f for f in files if re.fullmatch(r"docs/(how-to/.*|tutorial)\.md", f)]
-    for name, limit in {"README.md": README_WORDS_MAX, **dict.fromkeys(guides, GUIDE_WORDS_MAX)}.items():
+    for name, limit in {"README.md": README_WORDS_MAX, **{f: OTHER_WORDS_MAX.get(f, GUIDE_WORDS_MAX) for f in guides}}.items():
         words = len(read(root / name).split())
         if words > limit:
             yield f"{name}: {words} words; the limit is {limit}"

@@ -1,46 +1,20 @@
-/* Prints docs/reference/info.md or docs/reference/metrics.md from the table in info_fields.c.
- * tools/reference writes and checks those pages with this program.
- *
- * Usage: info_reference info|metrics */
+/* Prints docs/reference/metrics.md from the table in info_fields.c. tools/reference writes and
+ * checks that page with this program. */
 #include "node/frontend/report/info_fields.h"
 
 #include <stdio.h>
 
-#define GENERATED                                                                                  \
-    "This page is generated from `src/node/frontend/report/info_fields.c` by `tools/reference`. "  \
-    "Do not\nedit it by hand.\n\n"
-
-static const char info_intro[] =
-    "# INFO fields\n\n" GENERATED "`INFO [section ...]` reports on the node that receives the "
-    "command, not on the whole cluster.\n"
-    "Without an argument it returns all sections except Commandstats and Latencystats; `INFO all`\n"
-    "includes those too. Fields that Redis also has keep their Redis names. Many fields are also\n"
-    "[Prometheus metrics](metrics.md).\n\n"
-    "A **counter** only grows. It starts at 0 when the node starts. `CONFIG RESETSTAT` resets "
-    "most\n"
-    "counters in INFO, but not in the metrics, the history or the console.\n"
-    "A **gauge** can rise and fall. **Text** is a string, an id, a constant or a list of\n"
-    "`name=value` pairs.\n";
-
-static const char metrics_intro[] =
-    "# Metrics\n\n" GENERATED
-    "A node that was started with `--http HOST:PORT` serves these metrics at `/metrics` in the\n"
-    "Prometheus text format. Each node reports its own values, so scrape every node. The names "
-    "that\n"
-    "start with `redis_` are those of redis_exporter, so that its dashboard works with synod. A "
-    "metric\n"
-    "that names an [INFO field](info.md) has the value of that field, converted to the metric's "
-    "unit.\n\n"
-    "[Monitor a cluster](../how-to/monitor.md) explains the [alert rules](../../deploy/alerts.yml) "
-    "and\n"
-    "the [Grafana dashboard](../../deploy/grafana.json).\n";
-
-/* Prints a table cell with a name in code font. NULL gives an empty cell. */
-static void print_name(const char *name)
-{
-    if (name) printf(" `%s`", name);
-    printf(" |");
-}
+static const char *const intro[] = {
+    "# INFO fields and metrics",
+    "This page is generated from `src/node/frontend/report/info_fields.c` by `tools/reference`. "
+    "Do not edit it by hand.",
+    "Each node reports its own figures, through `INFO [section ...]` and, with `--http HOST:PORT`, "
+    "at `/metrics` for [Prometheus](../how-to/monitor.md). A plain `INFO` omits Commandstats and "
+    "Latencystats. Figures that Redis or redis_exporter also has keep their names.",
+    "The tables give the unit of the INFO field. A metric has times in seconds and shares as "
+    "ratios, and its labels are in braces. A **counter** starts at 0 with the node; "
+    "`CONFIG RESETSTAT` resets most counters, but only in INFO. A **gauge** can rise and fall.",
+};
 
 /* Prints a paragraph, wrapped at 100 columns. */
 static void print_paragraph(const char *text)
@@ -50,54 +24,36 @@ static void print_paragraph(const char *text)
         printf("%.*s\n", (int)(space - text), text);
         text = space + 1;
     }
-    printf("%s\n\n", text);
+    printf("%s\n", text);
 }
 
-static void print_info(void)
+static void print_row(const struct info_field *f)
 {
-    fputs(info_intro, stdout);
+    const char *unit = f->name ? info_units[f->unit].in_info : info_units[f->unit].in_metric;
+    printf("|");
+    if (f->name) printf(" `%s`", f->name);
+    printf(" |");
+    if (f->metric && f->labels)
+        printf(" `%s{%s}`", f->metric, f->labels);
+    else if (f->metric)
+        printf(" `%s`", f->metric);
+    printf(" | %s%s%s | %s |\n", info_type_names[f->type], *unit ? ", " : "", unit, f->description);
+}
+
+int main(void)
+{
+    for (size_t i = 0; i < sizeof intro / sizeof *intro; i++) {
+        if (i) putchar('\n');
+        print_paragraph(intro[i]);
+    }
     for (const struct info_field *f = info_fields; f->type != INFO_END; f++) {
         if (f->type == INFO_SECTION) {
             printf("\n## %s\n\n", f->name);
             print_paragraph(f->description);
-            puts("| Field | Type | Unit | Description |\n|---|---|---|---|");
-        } else if (f->name) {
-            printf("| `%s` | %s | %s | %s |\n", f->name, info_type_names[f->type],
-                   info_units[f->unit].in_info, f->description);
+            puts("\n| INFO field | Metric | Type | Description |\n|---|---|---|---|");
+        } else {
+            print_row(f);
         }
-    }
-}
-
-static void print_metrics(void)
-{
-    const char *section = NULL; /* a heading that is not printed yet */
-    fputs(metrics_intro, stdout);
-    for (const struct info_field *f = info_fields; f->type != INFO_END; f++) {
-        if (f->type == INFO_SECTION) section = f->name;
-        if (!f->metric) continue;
-        if (section)
-            printf("\n## %s\n\n| Metric | Type | Unit | Description | INFO field |\n"
-                   "|---|---|---|---|---|\n",
-                   section);
-        section = NULL;
-        printf("| `%s` | %s | %s | %s", f->metric, info_type_names[f->type],
-               info_units[f->unit].in_metric, f->description);
-        if (f->labels) printf(" Labels: %s.", f->labels);
-        printf(" |");
-        print_name(f->name);
-        putchar('\n');
-    }
-}
-
-int main(int argc, char **argv)
-{
-    if (argc == 2 && strcmp(argv[1], "info") == 0) {
-        print_info();
-    } else if (argc == 2 && strcmp(argv[1], "metrics") == 0) {
-        print_metrics();
-    } else {
-        fputs("usage: info_reference info|metrics\n", stderr);
-        return 2;
     }
     return fflush(stdout) != 0;
 }

@@ -307,7 +307,7 @@ def the_chart_guards_against_accidents(env):
 
 @scenario(limit=400, backends=("epoll",), real_timers=True)
 def an_encrypted_cluster_is_restored_after_all_its_volumes_are_deleted(env):
-    """Follows the Kubernetes section of docs/how-to/disaster-recovery.md."""
+    """Follows "Restore a backup" in docs/how-to/kubernetes.md."""
     r = Release(env)
     api(f"{r.kube.core}/persistentvolumeclaims", "POST", {"metadata": {"name": "backups"}, "spec": {
         "accessModes": ["ReadWriteMany"], "resources": {"requests": {"storage": "1Gi"}}}})

@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Moves a running BullMQ application to synod and back, as docs/how-to/migrate-live.md describes.
+"""Moves a running BullMQ application to synod and back, as docs/how-to/migrate.md describes.
 
 Usage: migrate_bullmq.py SYNOD [--node-modules DIR]
 """

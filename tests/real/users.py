@@ -227,14 +227,15 @@ def metrics_need_the_info_permission_and_cover_the_shipped_dashboards(env):
     expect(admin.do("SYNOD", "HOT")[0][:2] == [b"busy", 0] and values['synod_stage_duration_seconds_count{stage="peers"}'] > 0)
 
 
-def check_documented(page, values, optional):
-    """Checks that `values` has exactly the names of a generated reference page, except for the `optional` ones."""
-    rows = re.findall(r"^\| `(\S+)` \| (\w+) \|[^|]*\| \S.*\|$", (REFERENCE / page).read_text(), re.M)
+def check_documented(column, values, optional):
+    """Checks that `values` has exactly the names in a column of metrics.md, except for the `optional` ones."""
+    table = re.finditer(r"^\|(?: `(?P<field>\S+)`)? \|(?: `(?P<metric>\w+)[^`]*`)? \| (?P<kind>\w+)[^|]*\| \S.*\|$", (REFERENCE / "metrics.md").read_text(), re.M)
+    rows = [(row[column], row["kind"]) for row in table if row[column]]
     undocumented = set(values)
     for name, kind in rows:
         pattern = re.sub(r"<\w+>", r"\\S+", name) + ("_(bucket|sum|count)" if kind == "histogram" else "")
         results = {key for key in values if re.fullmatch(pattern, key)}
-        expect(results or name in optional, f"{page} lists {name}, but the node does not report it")
+        expect(results or name in optional, f"metrics.md lists {name}, but the node does not report it")
         undocumented -= results
     expect(not undocumented, "add these to src/node/frontend/report/info_fields.c and run tools/reference:", undocumented)
 
@@ -245,13 +246,13 @@ def every_info_field_and_metric_is_documented(env):
     admin = authenticated(n, "admin", "sesame1")
     expect(admin.do("SET", "a", 1) == b"OK" and "WRONGTYPE" in admin.do("LPOP", "a"))  # fills Keyspace and Errorstats
     lines = admin.do("INFO", "everything").decode().splitlines()
-    check_documented("info.md", dict(line.split(":", 1) for line in lines if line and line[0] != "#"),
+    check_documented("field", dict(line.split(":", 1) for line in lines if line and line[0] != "#"),
                      optional={"tls_certificate_expiry", "engine_gets", "engine_last_error", "master_host", "master_port",
                                "master_link_status", "sentinel_masters", "sentinel_tilt", "master<number>"})
     text = get(n, "metrics", b"admin:sesame1")[1]
     values = dict(re.findall(r"^(\w+)\S* (\S+)$", text, re.M))
     per_link = {"synod_site_" + name for name in ("silent_seconds", "lag_seconds", "pending_entries", "gaps_total", "lost_entries_total")}
-    check_documented("metrics.md", values, optional={"synod_certificate_expiry_timestamp_seconds", "synod_zone_rtt_seconds", *per_link})
+    check_documented("metric", values, optional={"synod_certificate_expiry_timestamp_seconds", "synod_zone_rtt_seconds", *per_link})
     described = set(re.findall(r"^# HELP (\w+) \S", text, re.M))
     expect(all(name in described or name.rpartition("_")[0] in described for name in values), "a metric has no HELP line", text)
 

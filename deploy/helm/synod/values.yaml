@@ -68,7 +68,7 @@ backup:
   # For a directory: a ReadWriteMany claim, which all pods mount at /backup.
   existingClaim: ""
 
-# Fills empty volumes from a backup before their nodes start; see docs/how-to/disaster-recovery.md.
+# Fills empty volumes from a backup before their nodes start; see docs/how-to/kubernetes.md.
 restore:
   to: ""  # the restore point, such as "2026-03-01T14:30:00.250Z"; if this is empty, nothing is restored
   clusterId: ""  # the backup id, from `synod backup list`; required with `to`

@@ -1,5 +1,5 @@
 /* synod restore: writes a restore point into the data directory of a node of a new cluster
- * (docs/how-to/disaster-recovery.md). It needs no running node. With --at, it copies
+ * (docs/how-to/recover.md). It needs no running node. With --at, it copies
  * keys into a running cluster instead (partial.h). */
 #include "backup/clock_shift.h"
 #include "backup/dispute.h"

@@ -140,7 +140,7 @@ static void check_disk(struct report *r)
 
 #define BACKUP_FIX                                                                                 \
     "Check that every node can write to the backup target, and that it has free space "            \
-    "(docs/reference/alerts.md#synodbackupfailing)."
+    "(docs/how-to/recover.md#the-backup-fails)."
 
 static void check_restore_point(struct report *r, const struct survey_node *n)
 {
@@ -350,7 +350,7 @@ static void check_clocks(struct report *r)
     }
     if (data_ahead_ms > CLOCK_AHEAD_MS_MAX)
         report_add(r, SEVERITY_WARNING, NULL,
-                   "Repair NTP on all nodes, and see docs/reference/alerts.md#synodclockwasahead.",
+                   "Repair NTP on all nodes, and see docs/how-to/recover.md#the-clocks-are-wrong.",
                    NULL, "stored times are %s ahead of the clocks, so keys may have expired early",
                    status_time_text(data_ahead_ms / 1000, time));
     if (llabs(clock_ahead_ms(median)) - median->info_error_ms > CLOCK_AHEAD_MS_MAX)

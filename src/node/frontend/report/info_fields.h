@@ -1,6 +1,6 @@
 /* The catalog of INFO fields and Prometheus metrics: names, types, units and descriptions.
  * INFO takes the order of its sections from this table, /metrics its names and HELP lines,
- * and docs/reference/info.md and docs/reference/metrics.md are generated from it.
+ * and docs/reference/metrics.md is generated from it.
  *
  * Every field that INFO prints and every metric needs a row; tests/real/users.py checks that. The
  * table is constant, so any thread may read it. */
