@@ -2,7 +2,15 @@
 
 _synod_lookup() {
     case $1 in
-    'synod' | 'synod help') words_='server cluster job lock explain bench status doctor health history log set node group backup restore standby key erase import export migrate link completion version help ' ;;
+    'synod' | 'synod help') words_='init check server cluster job lock explain bench status doctor health history log set upgrade node group backup restore standby key erase import export migrate link completion version help ' ;;
+    'synod init') words_='' ;;
+    'synod init --') words_='--help --backup-target --backup-s3-endpoint --name --port --add --renew' ;;
+    'synod init --backup-target') words_='' ;;
+    'synod init --backup-s3-endpoint') words_='' ;;
+    'synod init --name') words_='' ;;
+    'synod init --port') words_='' ;;
+    'synod check') words_='' ;;
+    'synod check --') words_='--help' ;;
     'synod server') words_='' ;;
     'synod server --') words_='--help --data --listen --peer --lane-port --sentinel-port --http --http-hosts --announce --zone --seeds --initial-size --bootstrap --initial-cluster --join --witness --hold-cluster-version --no-client-handoff --restored-from-backup --groups --replicas --colocate --capacity --dead-node-timeout --profile --cores --memory --wal-segment-size --databases --scripting --io --io-threads --read-mode --redirect --log-level --log-format --encryption-allow-core-dumps --fault --command-fault --slow-timers --config --backup-target --backup-s3-endpoint --backup-s3-region --backup-s3-profile --dir --bind --port --unixsocket --unixsocketperm --unixsocketgroup --logfile --pidfile --acl-users --enable-debug-command --requirepass --secret-file --other-secret-file --encryption-key-file --encryption-key-command --aclfile --audit-log --user --tls-port --tls-sentinel-port --tls-only --tls-cluster --tls-cert-file --tls-key-file --tls-key-file-pass --tls-ca-cert-file --tls-crl-file --tls-protocols --tls-ciphers --tls-ciphersuites --tls-prefer-server-ciphers --tls-auth-clients --tls-auth-clients-user --protected-mode' ;;
     'synod server --data') words_='' ;;
@@ -186,9 +194,14 @@ _synod_lookup() {
     'synod log check --') words_='--help --encryption-key-file --encryption-key-command' ;;
     'synod log --encryption-key-file') words_='' ;;
     'synod log --encryption-key-command') words_='' ;;
-    'synod set') words_='replicas survive leader-zones dead-node-timeout moves-max groups layout-period split-bytes split-busy-percent ' ;;
+    'synod set') words_='replicas survive leader-zones dead-node-timeout moves-max groups layout-period split-bytes split-busy-percent acllog-max-len agreed-change backup-check-rate backup-full-interval-seconds backup-log-limit backup-point-interval-ms backup-retention-seconds begin-timeout-max maxclients cluster-clients cluster-enabled deleted-data-max-age-seconds notify-keyspace-events timeout commandlog-reply-larger-than commandlog-large-reply-max-len commandlog-request-larger-than commandlog-large-request-max-len lfu-decay-time lfu-log-factor loglevel maxmemory maxmemory-policy maxmemory-samples migrate-targets ordered-pipelines read-index read-mode busy-reply-threshold sentinel-close-clients sentinel-master-names sentinel-replica-role slowlog-max-len slowlog-log-slower-than token-max-bytes token-user-max-bytes tracking-table-max-keys ' ;;
     'synod set --') words_='--help --at --json' ;;
     'synod set --at') words_='' ;;
+    'synod upgrade') words_='status finish' ;;
+    'synod upgrade --') words_='--help --at' ;;
+    'synod upgrade status --') words_='--help --at' ;;
+    'synod upgrade finish --') words_='--help --at' ;;
+    'synod upgrade --at') words_='' ;;
     'synod node') words_='list drain undrain remove capacity' ;;
     'synod node --') words_='--help --at --wait --if-exists --json' ;;
     'synod node list --') words_='--help --at --json' ;;

@@ -16,8 +16,6 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
-#define TEMPORARY_FOLDER ".tmp"
-
 enum {
     LEFTOVER_AGE_S = 3600,
     CHUNK_BYTES = 1 << 20,  /* cancellation is checked after each chunk */
@@ -128,7 +126,8 @@ static void delete_leftovers(struct directory_store *d, int root, int64_t now)
 {
     if (llabs(now - atomic_load(&d->cleaned_at)) < LEFTOVER_AGE_S) return;
     atomic_store(&d->cleaned_at, now);
-    int folder = checked(openat(root, TEMPORARY_FOLDER, O_DIRECTORY | O_NOFOLLOW | O_CLOEXEC));
+    int folder =
+        checked(openat(root, TARGET_TEMPORARY_FOLDER, O_DIRECTORY | O_NOFOLLOW | O_CLOEXEC));
     if (folder < 0) return;
     DIR *dir = fdopendir(folder);
     struct stat st;
@@ -198,7 +197,8 @@ static enum object_status directory_put(struct object_store *store, const char *
     unsigned long long random[2];
     char temporary[64];
     if (getrandom(random, sizeof random, 0) < 0) return result_of(-errno, error);
-    snprintf(temporary, sizeof temporary, TEMPORARY_FOLDER "/%016llx%016llx", random[0], random[1]);
+    snprintf(temporary, sizeof temporary, TARGET_TEMPORARY_FOLDER "/%016llx%016llx", random[0],
+             random[1]);
     int root = open_root(d);
     if (root < 0) return result_of(root, error);
     int status = write_temporary(d, root, temporary, data);

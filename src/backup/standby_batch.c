@@ -200,7 +200,9 @@ static void take_map_row(struct standby_builder *b, const struct effect *e)
         fail_malformed(b, "a cluster map");
     } else if (!is_kept && row.settings.cluster_version > b->limits.cluster_version &&
                !MUTANT(standby_ignores_version)) {
-        fail(b, "the primary has reached cluster version %u; upgrade all nodes of the standby",
+        fail(b,
+             "the primary has reached cluster version %u; upgrade all nodes of the standby, and "
+             "run `synod upgrade finish` there",
              row.settings.cluster_version);
     } else if (is_kept || changes_inherited(b, &row.settings)) {
         standby_row_key(&key, STANDBY_ROW_MAP);

@@ -7,6 +7,8 @@
 
 #include "backup/object_store.h"
 
+#define TARGET_TEMPORARY_FOLDER ".tmp" /* in a directory; the first write creates it */
+
 struct target_options {
     const char *target;
     /* The URL of an S3-compatible server. NULL: AWS_ENDPOINT_URL_S3, AWS_ENDPOINT_URL, or AWS. */

@@ -22,7 +22,10 @@ static int cmd_help(int argc, char **argv);
 static int cmd_version(int argc, char **argv);
 
 static const struct command commands[] = {
-    {"server", cmd_server, "Run a node", "Run a cluster"},
+    {"init", cmd_init, "Prepare the hosts of a production cluster, or renew their certificates",
+     "Run a cluster"},
+    {"check", cmd_check, "Check a node's configuration without starting it"},
+    {"server", cmd_server, "Run a node"},
     {"cluster", cmd_cluster, "Start, stop and disrupt a test cluster on this machine"},
 
     {"job", cmd_job, "Run map-reduce jobs and aggregate queries inside the cluster",
@@ -39,6 +42,7 @@ static const struct command commands[] = {
     {"log", cmd_log, "Print or check the write-ahead log of a stopped node"},
 
     {"set", cmd_set, "Show or change the cluster-wide settings", "Change the cluster"},
+    {"upgrade", cmd_upgrade, "Finish an upgrade, which ends the way back"},
     {"node", cmd_node, "List, drain and remove nodes"},
     {"group", cmd_group,
      "List, move, split, merge and recover groups, or transfer their leadership"},

@@ -30,3 +30,6 @@ doctor_checks = files('doctor/checks.c', 'doctor/clients.c', 'doctor/report.c',
   'doctor/sharding.c', 'doctor/survey.c', 'doctor/tolerance.c')
 cli_main += doctor_checks + files('doctor/bundle.c', 'doctor/doctor_cmd.c')
 cli_main += files('lock_cmd.c')
+cli_main += files('server/check_cmd.c', 'server/start_check.c', 'init/authority.c', 'init/init_cmd.c')
+cli_main += custom_target('deploy_files', input: files('init/install', '../../deploy/synod.service'),
+  output: 'deploy_files.c', command: [find_program('init/embed'), '@OUTPUT@', '@INPUT@'])

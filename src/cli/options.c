@@ -32,6 +32,23 @@ void cli_print_json(json_t *value)
     json_decref(value);
 }
 
+static _Thread_local struct {
+    char *text;
+    size_t size;
+} captured;
+
+void cli_capture_errors(char *out, size_t size)
+{
+    captured.text = out;
+    captured.size = size;
+}
+
+static bool capture(const char *message)
+{
+    if (captured.text && !captured.text[0]) snprintf(captured.text, captured.size, "%s", message);
+    return captured.text;
+}
+
 int cli_fail(const char *format, ...)
 {
     char message[MESSAGE_SIZE];
@@ -39,7 +56,7 @@ int cli_fail(const char *format, ...)
     va_start(args, format);
     format_message(message, format, args);
     va_end(args);
-    fprintf(stderr, "synod: %s\n", message);
+    if (!capture(message)) fprintf(stderr, "synod: %s\n", message);
     return EXIT_FAILED;
 }
 
@@ -50,7 +67,7 @@ int cli_usage(const char *command, const char *format, ...)
     va_start(args, format);
     format_message(message, format, args);
     va_end(args);
-    fprintf(stderr, "%s: %s; see `%s --help`\n", command, message, command);
+    if (!capture(message)) fprintf(stderr, "%s: %s; see `%s --help`\n", command, message, command);
     return EXIT_USAGE;
 }
 
@@ -295,26 +312,29 @@ static void put_wrapped(struct buf *out, size_t column, const char *text)
 
 /* The documentation generator, tools/reference, parses this layout. */
 static void put_option(const struct options *options, struct bytes subcommand,
-                       const struct option *o, const char *dashes, struct buf *out)
+                       const struct option *o, struct buf *out)
 {
     SCOPED_BUF text = {0};
     size_t line_start = out->size;
-    buf_printf(out, "  %s%s", dashes, o->name);
+    buf_printf(out, "  --%s", o->name);
     if (o->value) buf_printf(out, " %s", o->value);
     describe_one(options, subcommand, o, &text);
     put_wrapped(out, out->size - line_start, (const char *)text.data);
 }
 
-static void print_help(const struct options *options, struct bytes subcommand)
+static void print_help(const struct options *options, struct bytes subcommand, bool lists_rare)
 {
+    SCOPED_BUF rare = {0};
     SCOPED_BUF text = buf_copy(bytes_str(options->usage));
-    if (options->settings) buf_printf(&text, "\nSettings:\n");
-    for (const struct option *o = options->settings; o && o->name; o++)
-        put_option(options, subcommand, o, "", &text);
     if (options->table->name) buf_printf(&text, "\nOptions:\n");
     for (const struct option *o = options->table; o->name; o++)
         if (subcommand_accepts(options, subcommand, o))
-            put_option(options, subcommand, o, "--", &text);
+            put_option(options, subcommand, o, o->rare ? &rare : &text);
+    if (rare.size && lists_rare)
+        buf_printf(&text, "\nRare options:\n%.*s", (int)rare.size, (const char *)rare.data);
+    else if (rare.size)
+        buf_printf(&text,
+                   "\n--help-all also lists the options for tuning, tests and compatibility.\n");
     fwrite(text.data, 1, text.size, stdout);
 }
 
@@ -358,8 +378,9 @@ bool options_describe(const struct options *options, const char *command, const 
                       const char *argument)
 {
     bool known = subcommand && has_word(options->subcommands, bytes_str(subcommand));
-    if (strcmp(argument, "--help") == 0 || strcmp(argument, "-h") == 0)
-        print_help(options, bytes_str(known ? subcommand : ""));
+    bool all = strcmp(argument, "--help-all") == 0;
+    if (all || strcmp(argument, "--help") == 0 || strcmp(argument, "-h") == 0)
+        print_help(options, bytes_str(known ? subcommand : ""), all);
     else if (strcmp(argument, OPTIONS_COMPLETION_ARGUMENT) == 0)
         print_completion(options, command);
     else

@@ -56,6 +56,7 @@ struct option {
     const char *variable;    /* The environment variable that supplies a missing value, or NULL. */
     /* For the server's OPTION_TEXT: the value may be several arguments; an empty one means NULL. */
     bool words, may_be_empty;
+    bool rare; /* Only --help-all lists it. */
 };
 
 /* The table entry of every command that prints a table. `flag` is a bool. */
@@ -79,8 +80,7 @@ struct options {
     /* If not NULL, the first positional argument must be one of these space-separated words. */
     const char *subcommands;
     const struct option_rule *rules; /* May be NULL. */
-    /* If not NULL, the names that the first positional argument may have, for help and completion.
-     */
+    /* If not NULL, the names that the first positional argument may have, for completion. */
     const struct option *settings;
 };
 
@@ -93,8 +93,9 @@ struct options {
  *
  * Returns EXIT_DONE, OPTIONS_HELP_SHOWN after --help, or EXIT_USAGE after printing an error. */
 int options_parse(const struct options *options, int argc, char **argv, int *positional_count);
-/* If `argument` is --help, -h or OPTIONS_COMPLETION_ARGUMENT, prints the requested text on standard
- * output and returns true. The help omits the options that `subcommand` rejects; it may be NULL. */
+/* If `argument` is --help, -h, --help-all or OPTIONS_COMPLETION_ARGUMENT, prints the requested text
+ * on standard output and returns true. The help omits the options that `subcommand` rejects; it may
+ * be NULL. */
 bool options_describe(const struct options *options, const char *command, const char *subcommand,
                       const char *argument);
 
@@ -121,6 +122,9 @@ struct json_t;
 /* Prints a JSON value and a newline on standard output, and releases the value. */
 void cli_print_json(struct json_t *value);
 
+/* Makes the following functions, on the calling thread only, store their first message in the empty
+ * string `out` instead of printing. NULL ends that. */
+void cli_capture_errors(char *out, size_t size);
 /* Prints "synod: MESSAGE" on stderr and returns EXIT_FAILED. */
 int cli_fail(const char *format, ...) __attribute__((format(printf, 1, 2)));
 /* Prints "COMMAND: MESSAGE" and a pointer to --help on stderr, and returns EXIT_USAGE. */

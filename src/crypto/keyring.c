@@ -156,6 +156,15 @@ static bool decrypt_file(struct keyring *k, struct bytes file, char *error, size
     return authentic || fail_damaged(error, error_size);
 }
 
+bool keyring_file_check(struct bytes file, struct master_keys *masters, char *error,
+                        size_t error_size)
+{
+    struct keyring k = {.masters = masters};
+    bool good = decrypt_file(&k, file, error, error_size);
+    data_keys_deinit(&k.data);
+    return good;
+}
+
 bool keyring_load(struct io *io, struct master_keys *masters, struct keyring **out, char *error,
                   size_t error_size)
 {

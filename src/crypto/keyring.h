@@ -30,6 +30,10 @@ struct file_key_id {
  * Call keyring_save before creating the key of any file. */
 bool keyring_load(struct io *io, struct master_keys *masters, struct keyring **out, char *error,
                   size_t error_size);
+/* Returns false with the message of keyring_load if `masters`, which may be NULL, cannot open the
+ * contents of a file of keys. */
+bool keyring_file_check(struct bytes file, struct master_keys *masters, char *error,
+                        size_t error_size);
 /* Returns true if the data directory has no file of keys yet. */
 bool keyring_is_new(const struct keyring *k);
 /* Writes the file if it is missing, partly damaged or not wrapped by the current master key.

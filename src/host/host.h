@@ -96,13 +96,15 @@ struct host_tls {
     bool certs_name_users;
     bool prefer_client_ciphers; /* If set, the client's order of preference decides the cipher. */
     bool cluster;               /* If set, all outgoing connections go to nodes and use TLS. */
-    bool ignores_own_dates;     /* If set, cert_file may be expired or not valid yet. */
+    bool skips_verification;    /* If set, cert_file may be out of date or unverifiable. */
 };
-/* Loads the certificate and key files and uses them for new connections. Sets *expiry_s to the
- * certificate's expiry in Unix seconds. On failure, returns false, writes a message to `error` and
- * keeps the previous TLS configuration. */
-bool host_configure_tls(struct host *h, const struct host_tls *options, int64_t *expiry_s,
-                        char *error, size_t error_size);
+/* Loads the certificate and key files and uses them for new connections. With options->cluster, it
+ * verifies the certificate as a peer with the same files would. On failure, returns false, writes a
+ * message to `error` and keeps the previous TLS configuration. */
+bool host_configure_tls(struct host *h, const struct host_tls *options, char *error,
+                        size_t error_size);
+/* Returns tls_context_expiry_s (host/tls.h) for that configuration, or 0 if there is none. */
+int64_t host_tls_expiry_s(const struct host *h);
 
 /* Enables addresses with the prefix IO_PSK (base/io_psk.h). Outgoing connections use `secret`.
  * Listeners also accept `other_secret`, unless it is empty. Neither is borrowed. Call it at most

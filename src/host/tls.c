@@ -24,6 +24,7 @@ struct tls_context {
     bool certs_name_users;
     struct psk psk[2]; /* outgoing connections use the first */
     unsigned psk_count;
+    int64_t expiry_s, crl_expiry_s, crl_due_s; /* the last two are INT64_MAX without a list */
 };
 
 /* Returns the first queued OpenSSL error and clears the queue. The queue is per thread, so a
@@ -70,14 +71,93 @@ static bool is_server_cert(X509 *c)
 
 static const char *cert_problem(X509 *own, const struct host_tls *o)
 {
-    if (!o->ignores_own_dates && X509_cmp_current_time(X509_get0_notAfter(own)) < 0)
+    if (!o->skips_verification && X509_cmp_current_time(X509_get0_notAfter(own)) < 0)
         return "the certificate has expired; renew it, or correct this machine's clock";
-    if (!o->ignores_own_dates && X509_cmp_current_time(X509_get0_notBefore(own)) > 0)
+    if (!o->skips_verification && X509_cmp_current_time(X509_get0_notBefore(own)) > 0)
         return "the certificate is not valid yet; check its start date and this machine's clock";
     return o->cluster && !is_server_cert(own)
                ? "the certificate lacks extendedKeyUsage=serverAuth, which --tls-cluster needs; "
                  "reissue it with that usage"
                : NULL;
+}
+
+static int64_t unix_time(const ASN1_TIME *time)
+{
+    struct tm parts = {0};
+    return time && ASN1_TIME_to_tm(time, &parts) ? timegm(&parts) : INT64_MAX;
+}
+
+static void note_expiry(struct tls_context *x, int64_t expiry_s)
+{
+    if (expiry_s < x->expiry_s) x->expiry_s = expiry_s;
+}
+
+/* Verifies the own certificate with the own CA file, and notes the expiry of its chain. Returns an
+ * X509_V_ code. */
+static int verify_own_chain(struct tls_context *x)
+{
+    X509 *own = SSL_CTX_get0_certificate(x->ctx);
+    STACK_OF(X509) *chain = NULL;
+    X509_STORE_CTX *check = X509_STORE_CTX_new();
+    int verdict = X509_V_ERR_OUT_OF_MEM;
+    SSL_CTX_get0_chain_certs(x->ctx, &chain);
+    if (check && X509_STORE_CTX_init(check, SSL_CTX_get_cert_store(x->ctx), own, chain)) {
+        X509_STORE_CTX_set_purpose(check, X509_PURPOSE_SSL_SERVER);
+        X509_VERIFY_PARAM_set_auth_level(X509_STORE_CTX_get0_param(check),
+                                         SSL_CTX_get_security_level(x->ctx));
+        bool valid = X509_verify_cert(check) == 1;
+        verdict = valid ? X509_V_OK : X509_STORE_CTX_get_error(check);
+        if (valid || verdict == X509_V_ERR_CERT_HAS_EXPIRED)
+            chain = X509_STORE_CTX_get0_chain(check);
+    }
+    note_expiry(x, unix_time(X509_get0_notAfter(own)));
+    for (int i = 0; i < sk_X509_num(chain); i++)
+        note_expiry(x, unix_time(X509_get0_notAfter(sk_X509_value(chain, i))));
+    X509_STORE_CTX_free(check);
+    ERR_clear_error();
+    return verdict;
+}
+
+/* A CA file may list authorities that nobody uses any more, so only the last one to expire counts.
+ */
+static void note_trusted_expiry(struct tls_context *x)
+{
+    STACK_OF(X509_OBJECT) *all = X509_STORE_get0_objects(SSL_CTX_get_cert_store(x->ctx));
+    int64_t last_s = 0;
+    for (int i = 0; i < sk_X509_OBJECT_num(all); i++) {
+        const X509 *ca = X509_OBJECT_get0_X509(sk_X509_OBJECT_value(all, i));
+        const X509_CRL *crl = X509_OBJECT_get0_X509_CRL(sk_X509_OBJECT_value(all, i));
+        int64_t end_s = ca ? unix_time(X509_get0_notAfter(ca))
+                           : unix_time(crl ? X509_CRL_get0_nextUpdate(crl) : NULL);
+        if (ca && end_s > last_s) last_s = end_s;
+        if (ca || end_s >= x->crl_expiry_s) continue;
+        x->crl_expiry_s = end_s;
+        x->crl_due_s = end_s - (end_s - unix_time(X509_CRL_get0_lastUpdate(crl))) / 4;
+    }
+    if (last_s) note_expiry(x, last_s);
+}
+
+static bool check_chain(struct tls_context *x, const struct host_tls *o, char *error,
+                        size_t error_size)
+{
+    x->expiry_s = x->crl_expiry_s = x->crl_due_s = INT64_MAX;
+    int verdict = verify_own_chain(x);
+    if (o->cluster || o->client_certs) note_trusted_expiry(x);
+    if (o->skips_verification) return true;
+    if (o->cluster && verdict != X509_V_OK)
+        snprintf(error, error_size,
+                 "TLS: cannot use %s: no node could verify it with %s (%s); append any "
+                 "intermediate certificates to it, and check the CA file%s",
+                 o->cert_file, o->ca_file, X509_verify_cert_error_string(verdict),
+                 o->crl_file ? " and the revocation list" : "");
+    else if (tls_context_expiry_s(x) < time(NULL))
+        snprintf(error, error_size,
+                 "TLS: cannot use %s: an issuer, the clients' CA or a revocation list has expired; "
+                 "renew it, or correct this machine's clock",
+                 o->cert_file);
+    else
+        return true;
+    return false;
 }
 
 /* Returns the name of the first invalid option, or NULL on success. */
@@ -118,7 +198,9 @@ struct tls_context *tls_context_new(const struct host_tls *o, char *error, size_
     SSL_CTX_set_mode(ctx, SSL_MODE_RELEASE_BUFFERS | SSL_MODE_NO_AUTO_CHAIN);
     struct tls_context *x = mem_alloc(sizeof *x);
     *x = (struct tls_context){ctx, verify[o->client_certs], o->certs_name_users};
-    return x;
+    if (check_chain(x, o, error, error_size)) return x;
+    tls_context_free(x);
+    return NULL;
 }
 
 void tls_context_free(struct tls_context *x)
@@ -131,9 +213,8 @@ void tls_context_free(struct tls_context *x)
 
 int64_t tls_context_expiry_s(const struct tls_context *x)
 {
-    struct tm end = {0};
-    (void)ASN1_TIME_to_tm(X509_get0_notAfter(SSL_CTX_get0_certificate(x->ctx)), &end);
-    return timegm(&end);
+    return x->crl_expiry_s < x->expiry_s && time(NULL) >= x->crl_due_s ? x->crl_expiry_s
+                                                                       : x->expiry_s;
 }
 
 /* ---- pre-shared keys (RFC 8446, section 2.2) ---- */

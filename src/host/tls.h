@@ -47,7 +47,9 @@ struct tls_context *tls_context_new_psk(struct bytes secret, struct bytes other_
 /* Frees a TLS context (the loaded certificates and settings). Sessions created from it stay valid,
  * but a handshake with a pre-shared key must not continue. Accepts NULL. */
 void tls_context_free(struct tls_context *x);
-/* Returns the expiry time of the context's certificate in Unix seconds. */
+/* Returns the Unix time in seconds from which handshakes fail, because the certificate, one of its
+ * issuers or the clients' last CA expires. A revocation list counts in the last quarter of its
+ * validity, because such lists are short-lived by design. */
 int64_t tls_context_expiry_s(const struct tls_context *x);
 
 /* One TLS session. Only one thread may use it at a time, and it must not move in memory after

@@ -39,16 +39,20 @@ struct tls_conn {
     size_t shared;   /* this handshake's part of host.handshake_shared_bytes */
 };
 
-bool host_configure_tls(struct host *h, const struct host_tls *options, int64_t *expiry_s,
-                        char *error, size_t error_size)
+bool host_configure_tls(struct host *h, const struct host_tls *options, char *error,
+                        size_t error_size)
 {
     struct tls_context *x = tls_context_new(options, error, error_size);
     if (!x) return false;
     tls_context_free(h->tls);
     h->tls = x;
     h->connect_role = options->cluster ? TLS_CONNECT_NODE : TLS_NONE;
-    *expiry_s = tls_context_expiry_s(x);
     return true;
+}
+
+int64_t host_tls_expiry_s(const struct host *h)
+{
+    return h->tls ? tls_context_expiry_s(h->tls) : 0;
 }
 
 bool host_configure_psk(struct host *h, struct bytes secret, struct bytes other_secret, char *error,

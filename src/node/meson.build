@@ -131,6 +131,8 @@ node_sources = files(
   'cluster/sickness.c',
   'cluster/snapshot_transfer.c',
   'cluster/stop_check.c',
+  'cluster/agreed_options.c',
+  'cluster/reconnect_check.c',
   'cluster/transport.c',
   'cluster/unsafe_recovery.c',
   'cluster/zones.c',

@@ -1,6 +1,8 @@
 /* Startup and teardown of a node: recovers its state, initializes its modules and connects their
  * hooks. */
 #include "node/loop.h"
+#include "node/cluster/agreed_options.h"
+#include "node/cluster/reconnect_check.h"
 #include "node/core/event_log.h"
 #include "node/coordinator/commit/txn_commit.h"
 #include "node/core/feature.h"
@@ -317,6 +319,8 @@ static struct node *node_alloc(struct io *io, const struct node_config *config)
     script_init(n);
     budget_init(n);
     settings_init(n);
+    agreed_options_init(n);
+    reconnect_check_init(n);
     local_handlers_init(n);
     client_bus_init(n);
     user_memory_init(n);
@@ -451,6 +455,7 @@ void node_free(struct node *n)
     rollback_free(n);
     handshake_free(n);
     seeds_free(n);
+    reconnect_check_free(n);
     join_free(n);
     join_free_requests(n);
     peers_free(n);
@@ -485,6 +490,7 @@ void node_free(struct node *n)
     expiry_stats_free(n);
     digests_free(n);
     auth_deinit(n);
+    agreed_options_free(n);
     settings_free(n);
     timer_heap_deinit(&n->timers);
     buf_deinit(&n->scratch);

@@ -242,6 +242,7 @@ struct node_config {
     struct node_callbacks callbacks;
     const struct node_settings *settings; /* may be NULL */
     int tls_port_offset;                  /* TLS port minus plaintext port; the same on all nodes */
+    bool tls_only;                        /* `bind.client` requires TLS */
     struct bytes other_secret;            /* second secret accepted on incoming connections */
     bool no_client_handoff; /* never send clients another node's address to reconnect to */
     /* Keeps the cluster at its present wire and disk format version after a software upgrade, so
@@ -374,8 +375,8 @@ struct node_host_info {
      * Unix time; 0: no TLS certificate. */
     int64_t certificate_expiry_s;
     /* Why the node's files would fail at its next start, as one line; empty if they would not. */
-    char start_problem[256];
-    uint32_t tls_loads;             /* how often the TLS files were loaded */
+    char start_problem[512];
+    uint32_t tls_loads;             /* how often the TLS files were reloaded */
     uint64_t audit_lost_bytes;      /* audit log output that could not be written */
     bool key_reload_failed;         /* the last attempt to read the master keys again failed */
     uint32_t plaintext_quarantines; /* set-aside data directories that are not encrypted */

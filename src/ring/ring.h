@@ -30,8 +30,7 @@
 
 /* The cluster version lets different releases run together during a rolling upgrade. A new wire,
  * log or disk format is used only once the cluster version has reached the version that introduced
- * the format. The cluster version rises when every node reports support for the higher version, and
- * it never falls.
+ * the format. The cluster version rises when the operator finishes an upgrade, and it never falls.
  *
  * docs/internals/formats.md lists what each version adds. */
 #define CLUSTER_VERSION     26 /* the highest cluster version that this build supports */

@@ -165,6 +165,38 @@ static bool all_nodes_are_active(const struct sim *s)
     return true;
 }
 
+static void finish_opened(void *ctx, struct io_conn *c)
+{
+    (void)ctx;
+    buf_printf(io_conn_out(c), "CONFIG SET cluster-version %d\r\n", CLUSTER_VERSION);
+}
+
+static size_t finish_answered(void *ctx, struct io_conn *c, struct bytes reply)
+{
+    struct sim *s = ctx;
+    world_log(s->w, s->clients_host, "finishing the upgrade: %.*s", (int)reply.size,
+              (const char *)reply.data);
+    io_conn_close(c, false);
+    return reply.size;
+}
+
+static void finish_closed(void *ctx, struct io_conn *c, int error)
+{
+    (void)ctx, (void)c, (void)error;
+}
+
+/* The operator also tries too early. An accepted attempt would then lock the old nodes out. */
+static void try_to_finish_upgrade(struct sim *s)
+{
+    static const struct io_handler handler = {
+        .opened = finish_opened, .data = finish_answered, .closed = finish_closed};
+    const struct member *m = &s->member[prng_below(&s->random, s->nodes)];
+    if (m->state != MEMBER_UP) return;
+    world_enter(s->w, s->clients_host);
+    (void)io_connect(world_io(s->w, s->clients_host), m->config.listen, &handler, s);
+    world_leave(s->w, s->clients_host);
+}
+
 /* Restarts one node that still offers only CLUSTER_VERSION_MIN. A run without faults waits for the
  * previous node to return, as a careful operator does. */
 static void continue_upgrade(void *ctx)
@@ -175,6 +207,7 @@ static void continue_upgrade(void *ctx)
         return (void)SIM_COUNT(s, upgrades);
     if (s->faults_ended) return;
     world_after(s->w, UPGRADE_STEP_INTERVAL, continue_upgrade, s);
+    try_to_finish_upgrade(s);
     for (uint32_t i = 0; i < s->nodes; i++) s->member[i].config.cluster_version_max = 0;
     if (s->fault_free && !all_nodes_are_active(s)) return;
     for (uint32_t i = 0; i < s->nodes; i++) {

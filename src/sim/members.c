@@ -68,6 +68,9 @@ static void on_replica(void *ctx, enum node_replica_event event, uint32_t group,
 {
     struct member *m = ctx;
     if (world_dead(m->s->w, m->host)) return;
+    if (m->config.scripting_disabled)
+        sim_fail(m->s, SIM_UNEXPECTED_EXIT,
+                 "node %u has a replica, although it had to stop for a wrong option", m->host + 1);
     /* A node that lagged far behind may drop a split child that the checkers have forgotten. */
     bool forgotten =
         sim_group_find(m->s, group) == SIM_GROUPS_MAX && sim_group_is_superseded(m->s, group);
@@ -132,6 +135,10 @@ bool member_start(struct member *m)
     faulty_engine_open(m);
     m->config.trace = world_trace(s->w, m->host);
     if (m->config.join && !m->id) choose_join_address(m);
+    /* A new node may first have a wrong option. The cluster must refuse it (on_replica). */
+    m->config.scripting_disabled = m->config.join && m->start_count == 1 && !s->fault_free &&
+                                   !s->faults_ended && !sim_has(s, SIM_WITH_UPGRADE) &&
+                                   hash_mix(s->options.seed + m->host) % 4 == 0;
     world_boot(s->w, m->host);
     world_enter(s->w, m->host);
     world_log(s->w, m->host, "starting (start number %u)", m->start_count);
@@ -170,6 +177,7 @@ static bool exit_is_expected(struct member *m)
         m->state = MEMBER_IDLE;
         return true;
     }
+    if (exit_message_has(m, "correct --")) return m->config.scripting_disabled;
     if (!m->id && m->config.join && exit_message_has(m, "does not let this node join")) {
         SIM_COUNT(s, joins_rejected);
         return true;
@@ -184,7 +192,9 @@ void member_died(void *ctx, uint32_t host)
     /* No fatal error was reported, so the simulator killed the process. */
     m->killed_in_write = m->exit_message[0] == 0;
     member_reap(m, WORLD_EXIT);
-    if (!m->may_exit && !m->damaged && !m->killed_in_write && !exit_is_expected(m))
+    /* The operator follows this advice, which is wrong if the node already has all keys. */
+    bool lacked_key = exit_message_has(m, "--encryption-key-file") && member_encryption_catch_up(m);
+    if (!m->may_exit && !m->damaged && !m->killed_in_write && !lacked_key && !exit_is_expected(m))
         sim_fail(s, SIM_UNEXPECTED_EXIT,
                  "node %u exited although no injected fault explains it: %s", host + 1,
                  m->exit_message);

@@ -16,7 +16,8 @@ ROOT = Path(__file__).resolve().parents[2]
 README_WORDS_MAX = 800
 GUIDE_WORDS_MAX = 1000  # Aim at 700. Rare cases belong in the reference.
 OTHER_WORDS_MAX = {"docs/how-to/recover.md": 3000, "docs/how-to/migrate.md": 1200, "docs/how-to/back-up.md": 700}
-INDEX = "docs/README.md"
+INDEX, INTERNALS_INDEX = "docs/README.md", "docs/internals/README.md"
+OPERATOR_WORDS_MAX = 10000  # in all pages of the index's section "Run a cluster"
 # These files name paths that do not exist: former ones, and the inputs of self-tests.
 PATH_CHECK_EXEMPT = ("CHANGELOG.md", "tests/docs/links.py", "tools/tidy")
 
@@ -92,7 +93,7 @@ def relative_links_and_anchors_resolve(root, files):
 
 
 def every_page_is_in_the_index(root, files):
-    indexed = {target for _, _, target, _ in links(root / INDEX)}
+    indexed = {target for index in (INDEX, INTERNALS_INDEX) if index in files for _, _, target, _ in links(root / index)}
     for name in files:
         if name.startswith("docs/") and name.endswith(".md") and name != INDEX and root / name not in indexed:
             yield f"{name}: not listed in {INDEX}"
@@ -116,6 +117,13 @@ def the_readme_and_the_guides_are_within_their_word_limits(root, files):
         words = len(read(root / name).split())
         if words > limit:
             yield f"{name}: {words} words; the limit is {limit}"
+
+
+def the_required_reading_of_an_operator_is_within_its_word_limit(root, _files):
+    section = read(root / INDEX).split("## Run a cluster")[1].split("\n## ")[0]
+    words = sum(len(read(root / "docs" / name).split()) for name in re.findall(r"\]\((.*?)\)", section))
+    if not 0 < words <= OPERATOR_WORDS_MAX:
+        yield f"{words} words; the limit is {OPERATOR_WORDS_MAX}"
 
 
 CHECKS = (relative_links_and_anchors_resolve, every_page_is_in_the_index, cited_paths_exist,
@@ -155,7 +163,7 @@ def the_checks_find_exactly_the_planted_mistakes(_root, _files):
 
 def main():
     files, failed = project_files(ROOT), False
-    for check in (the_checks_find_exactly_the_planted_mistakes, *CHECKS):
+    for check in (the_checks_find_exactly_the_planted_mistakes, *CHECKS, the_required_reading_of_an_operator_is_within_its_word_limit):
         problems = list(check(ROOT, files))
         print("not ok" if problems else "ok", check.__name__.replace("_", " "))
         for problem in problems:

@@ -105,6 +105,7 @@ unit_files = [
   'test_users.c',
   'test_value_cache.c',
   'test_versions.c',
+  'test_agreed_options.c',
   'test_wire.c',
   'test_writes.c',
   'test_wrong_clocks.c',

@@ -56,6 +56,24 @@ static struct node_group_view view_of(struct cluster *c, uint32_t node, uint32_t
     return v;
 }
 
+TEST(stopping_is_unsafe_while_only_the_open_connections_work)
+{
+    struct cluster c;
+    start_safe(&c, 3, 1);
+    world_link(c.w, 1, 2)->refuse_ppm = 1000000;
+    await_unsafe(&c, 1, "node 2 cannot open a new connection to node 3");
+    await_unsafe(&c, 0, "might not reconnect");
+    write_keys(client_open(&c, 1), 3);
+    world_link(c.w, 1, 2)->refuse_ppm = 0;
+    cluster_run(&c, 2000);
+    assert_true(passes(&c, 0, stop_check_cluster));
+    node_host_info(c.member[0].node)->tls_loads++;
+    assert_false(passes(&c, 0, stop_check_cluster));
+    cluster_run(&c, 200);
+    assert_true(passes(&c, 0, stop_check_cluster));
+    cluster_deinit(&c);
+}
+
 TEST(clusters_of_one_and_two_nodes_catch_up_but_are_never_safe)
 {
     for (uint32_t nodes = 1; nodes <= 2; nodes++) {

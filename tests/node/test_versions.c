@@ -22,17 +22,27 @@ static void restart(struct cluster *c, uint32_t node, bool held)
     cluster_run(c, 3000);
 }
 
-TEST(the_version_rises_only_when_every_node_supports_it)
+static bool finish_upgrade(struct cluster *c)
+{
+    SCOPED_BUF reply = {0};
+    struct client *k = client_open(c, 0);
+    client_sendf(k, "CONFIG SET cluster-version %d", CLUSTER_VERSION);
+    return bytes_starts_with(client_reply(k, &reply), "+OK");
+}
+
+TEST(the_version_rises_only_on_request_and_when_every_node_supports_it)
 {
     struct cluster c;
     cluster_init_held(&c, 3, 2, 3);
     cluster_run(&c, 2000);
     cluster_kill(&c, 2); /* the version with which it will restart is unknown */
     restart(&c, 0, false), restart(&c, 1, false);
-    assert_int_equal(cluster_version_at(&c, 0), CLUSTER_VERSION_MIN);
+    assert_false(finish_upgrade(&c));
     restart(&c, 2, true);
-    assert_int_equal(cluster_version_at(&c, 0), CLUSTER_VERSION_MIN);
+    assert_false(finish_upgrade(&c));
     restart(&c, 2, false);
+    assert_int_equal(cluster_version_at(&c, 0), CLUSTER_VERSION_MIN);
+    assert_true(finish_upgrade(&c));
     assert_int_equal(cluster_version_at(&c, 2), CLUSTER_VERSION);
     cluster_deinit(&c);
 }
@@ -55,6 +65,7 @@ TEST(a_command_and_acl_rules_that_name_it_wait_for_its_cluster_version)
     expect_start(k, rule, "-ERR a rule names a command that needs cluster version");
     client_check(k, "ACL SETUSER u +synod|status", "+OK\r\n");
     for (uint32_t i = 0; i < 3; i++) restart(&c, i, false);
+    assert_true(finish_upgrade(&c));
     k = client_open(&c, 0);
     client_check(k, "SYNOD VERSION-GATE", "+OK\r\n");
     client_check(k, rule, "+OK\r\n");
@@ -137,7 +148,9 @@ TEST(an_upgraded_cluster_shows_its_slots_until_the_operator_decides)
     struct cluster c;
     cluster_init_held(&c, 3, 1, 3);
     cluster_run(&c, 3000);
-    for (uint32_t i = 0; i < 4; i++) restart(&c, i % 3, false);
+    for (uint32_t i = 0; i < 3; i++) restart(&c, i, false);
+    assert_true(finish_upgrade(&c));
+    restart(&c, 0, false);
     assert_int_equal(cluster_version_at(&c, 0), CLUSTER_VERSION);
     struct client *k = client_open(&c, 0);
     expect_identity(k, false, true);

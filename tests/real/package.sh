@@ -1,6 +1,6 @@
 #!/bin/bash
-# Installs the package on three minimal Debian systemd containers, using exactly the commands in the
-# sh blocks of docs/how-to/install.md.
+# Installs the package on minimal Debian systemd containers, using exactly the commands in the sh
+# blocks of docs/how-to/install.md.
 #
 # Usage, as root: package.sh SYNOD.DEB
 # Set BARE to reuse a root directory that debootstrap created earlier.
@@ -26,12 +26,12 @@ fi
 cp "$package" "$top/examples/jobs/top_dependencies.lua" bare/root
 cp /etc/hosts bare/etc
 chroot bare sh -ec 'apt-get update; apt-get install -y --download-only /root/synod.deb' >/dev/null # the containers have no outside network
-(cd bare/root && lines 1 | sh -e 2>/dev/null)
 
 mkdir shared
 ip netns add switch
 ip -n switch link add name lan up type bridge
-for i in 1 2 3; do
+boot() {
+    i=$1
     ip netns add "m$i"
     ip -n switch link add "to$i" up master lan type veth peer eth0 netns "m$i"
     printf '%s\n' "address add 10.0.0.$i/24 dev eth0" "link set eth0 up" "link set lo up" | ip -n "m$i" -batch -
@@ -41,24 +41,47 @@ for i in 1 2 3; do
         exec systemd-nspawn --boot --directory "m$i" --bind "$PWD/shared:/var/backups/synod" --register=no --keep-unit --network-namespace-path "/run/netns/m$i" --console=read-only) >"log$i" 2>&1 &
     echo $! >"pid$i" && disown
     soon on $i "systemctl is-active multi-user.target"
-    on $i "cd 10.0.0.$i; $(lines 2)" >"log$i.install" 2>&1 || { tail "log$i.install"; on $i "journalctl -n 20 -u synod"; exit 1; }
-done
+}
+admin() { on 9 "cd admin; [ ! -e admin.env ] || . ./admin.env; $1"; }
+quietly() { "$@" >log.last 2>&1 || { cat log.last; exit 1; }; }
+deploy() { cp -a "m9/root/admin/10.0.0.$1" "m$1/root" && quietly on "$1" "$(lines 2 | sed "s/10.0.0.1/10.0.0.$1/")"; }
+well() { soon admin "$(lines 3) | grep '^safe.*yes'"; }
+serial() { admin "openssl s_client -connect 10.0.0.2:6379 </dev/null 2>/dev/null | openssl x509 -noout -serial"; }
+cli='REDISCLI_AUTH=$SYNOD_PASSWORD redis-cli --tls --cacert ca.crt --user admin -h 10.0.0.2'
 
-well="$(lines 3) --json | grep -q '\"state\": *\"ok\"'"
-cli='REDISCLI_AUTH=$(cat password) redis-cli --tls --cacert ca.crt --user admin -h 10.0.0.2'
-soon on 1 "$well"
-on 1 "$(lines 3) | tail -n 1"
+for number in 1 2 3 4 9; do boot $number; done # 9 is the operator's machine
+quietly on 9 "apt-get install -y ./synod.deb; mkdir admin"
+quietly admin "$(lines 1)"
+for number in 1 2 3; do deploy $number; done
+well
+admin "$(lines 4) | grep -qx OK"
 echo "ok three machines form a cluster"
 on 1 "test -s /usr/share/bash-completion/completions/synod && test -s /usr/share/zsh/vendor-completions/_synod"
 echo "ok the package installs the completion scripts"
-on 1 "$well; seq -f 'HSET pkg:%g Depends libc6,zlib' 3000 | $cli >/dev/null; synod job run top_dependencies.lua --at 10.0.0.1:6379 | grep 3000 >/dev/null"
+admin "seq -f 'HSET pkg:%g Depends libc6,zlib' 3000 | $cli >/dev/null; synod job run ../top_dependencies.lua | grep 3000 >/dev/null"
 echo "ok a Lua job runs under the systemd unit"
-for i in 1 2 3; do
-    on $i "chown synod: /var/backups/synod; echo SYNOD_BACKUP_TARGET=/var/backups/synod >/etc/synod/environment"
-    on $i "systemctl restart synod"
-    soon on 1 "$well"
+for number in 1 2 3; do
+    quietly on $number "echo 'bootstrap no' >>/etc/synod/synod.conf; synod check; systemctl restart synod"
+    well
 done
-on 2 "logrotate -f /etc/logrotate.d/synod; sleep 1; $cli dbsize | grep -qx 3000; grep -q auth /var/log/synod/audit.log; ! pgrep -u root -x synod"
+on 2 "logrotate -f /etc/logrotate.d/synod; sleep 1"
+admin "$cli dbsize | grep -qx 3001"
+on 2 "grep -q auth /var/log/synod/audit.log; ! pgrep -u root -x synod"
 echo "ok the service restarts, rotates its audit log, and does not run as root"
-on 1 "$well; synod backup create --at 10.0.0.1:6379 --timeout 1m; synod backup verify --from /var/backups/synod" >log.backup 2>&1 || { cat log.backup; exit 1; }
+quietly admin "synod backup create --timeout 1m; synod backup verify --from /var/backups/synod --encryption-key-file master.key"
 echo "ok the sandbox permits backups to /var/backups/synod"
+on 3 "systemctl stop synod"
+quietly admin "$(lines 5)"
+deploy 4
+quietly admin "synod node remove 3 --wait; rm -r 10.0.0.3"
+well
+echo "ok a further host replaces a lost one"
+before=$(serial) && process=$(on 2 "systemctl show -p MainPID synod")
+quietly admin "$(lines 6)"
+for number in 1 2 4; do deploy $number; done
+well
+[ "$(serial)" != "$before" ]
+on 2 "systemctl show -p MainPID synod | grep -qx $process; grep -q '^bootstrap no' /etc/synod/synod.conf"
+echo "ok a renewal changes the certificate, but not the process or its configuration"
+on 2 "mkdir other; cd other; synod init 10.0.0.2 >/dev/null; sh 10.0.0.2/install 2>&1 | grep -q 'nothing was changed'"
+echo "ok the folder of another cluster is refused"

@@ -72,6 +72,12 @@ def is_upgraded(node):
     return node.do("SYNOD", "VERSION-GATE") == b"OK"
 
 
+def finish_upgrade(env, node):
+    command = [env.synod, "upgrade", "--at", f"{node.host}:{node.port}"]
+    expect(not is_upgraded(node) and "can still be rolled back" in run([*command, "status"], check=True).stdout)
+    until(10, "the upgrade is finished", lambda: "is finished" in run([*command, "finish"]).stdout)
+
+
 def version(node, field=b"cluster_version"):
     return int(re.search(field + rb":(\d+)", node.do("INFO", "server"))[1])
 
@@ -199,7 +205,8 @@ def the_data_files_and_wal_of_the_previous_version_are_readable(env):
     done = tuple(c.execute(*tagged(args, tag)) for tag in ("logged", "flushed"))
     expect(set(done) <= {1, 2}, "a token is kept for a day, after which its request runs once more; got", done)
     read(n, "flushed", "logged", samples=lasting)
-    until(10, "the cluster version rises", lambda: is_upgraded(n))
+    finish_upgrade(env, n)
+    expect(is_upgraded(n))
     c.restart_all()
     read(n, "flushed", "logged", samples=lasting)
     expect(done == tuple(c.execute(*tagged(args, tag)) for tag in ("logged", "flushed")))
@@ -236,7 +243,7 @@ def a_loaded_cluster_is_upgraded_rolled_back_and_upgraded_permanently(env):
     fill_database(c.any(), 4), fill_database(c.any(), 6)
     do(c.any(), "CONFIG", "SET", "notify-keyspace-events", "Ex")
     with Load(c.nodes, pause=0.002) as load:
-        for c.synod, args in ((env.synod, ["--hold-cluster-version"]), previous_release(env), (env.synod, [])):
+        for c.synod, args in ((env.synod, []), previous_release(env), (env.synod, [])):
             for n in c.nodes:
                 load.wait_progress(1000)
                 expect(all(version(other) == first_version for other in c.nodes), "the cluster version rose too early")
@@ -249,6 +256,7 @@ def a_loaded_cluster_is_upgraded_rolled_back_and_upgraded_permanently(env):
                 expect(do(n, "CONFIG", "GET", "notify-keyspace-events")[1] == b"xE")
                 for other in c.nodes:
                     read(other, *tags)
+        finish_upgrade(env, n)
         last_version = version(n, b"cluster_version_max")
         until(10, "the cluster version rises", lambda: all(version(n) == last_version and is_upgraded(n) for n in c.nodes))
     load.check(c.any())

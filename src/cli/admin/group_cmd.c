@@ -26,7 +26,7 @@ static const char group_usage[] =
     "replicas. Writes that only the lost replicas had are lost. The node that owns DIR must be\n"
     "stopped. Compare the surviving directories, and recover each group from the one with the\n"
     "highest ballot and last position. Never start the other replicas' nodes with their old data\n"
-    "again. Add them back with an empty directory and --join.\n";
+    "again. Add them back with an empty directory and --seeds.\n";
 
 static int group_list(struct client **c, const char *at)
 {

@@ -1,168 +1,178 @@
-/* synod set: shows or changes the settings that are stored in the cluster map. */
+/* synod set and synod upgrade: fronts for CONFIG GET and CONFIG SET. */
 #include "cli/commands.h"
 #include "cli/options.h"
 #include "cli/request.h"
+#include "node/core/setting_table.h"
+#include "ring/placement_settings.h"
 
 #include <jansson.h>
 #include <stdio.h>
 #include <string.h>
 
-static const char usage[] =
-    "usage: synod set                   Show all settings\n"
+#define SHOWN(b) (int)(b).size, (const char *)(b).data
+
+/* Returns the reply to CONFIG GET, or NULL after printing an error. */
+static const struct client_reply *config_get(struct client *c, const char *pattern)
+{
+    const struct client_reply *r = admin_call(c, "CONFIG GET %s", pattern);
+    if (r && r->type == CLIENT_ERROR) return admin_report_error(r), NULL;
+    if (!r || (r->type == CLIENT_ARRAY && r->count >= 2)) return r;
+    cli_fail(
+        "the node has no value for %s; check that it has joined a cluster, and runs this release",
+        pattern);
+    return NULL;
+}
+
+/* The node retries the change itself. Prints a refusal without the preamble that Redis's has. */
+static int config_set(struct client *c, const char *name, const char *value, const char *operation)
+{
+    client_append(
+        c, 4, (struct bytes[]){BYTES("CONFIG"), BYTES("SET"), bytes_str(name), bytes_str(value)});
+    const struct client_reply *r = client_wait(c);
+    if (!r) return cli_fail("%s", client_error(c));
+    if (r->type != CLIENT_ERROR) return EXIT_DONE;
+    const uint8_t *mark = memmem(r->text.data, r->text.size, "') - ", 5);
+    if (!mark) return admin_report_error(r);
+    return cli_fail("cannot %s: %.*s", operation, (int)(r->text.data + r->text.size - mark - 5),
+                    (const char *)mark + 5);
+}
+
+/* ---- synod set ---- */
+
+static const char set_usage[] =
+    "usage: synod set                   Show the cluster's settings\n"
     "       synod set NAME              Show one setting\n"
     "       synod set NAME VALUE        Change a setting\n\n"
-    "A setting applies to the whole cluster. It is replicated and survives restarts. With\n"
-    "--json, durations are in milliseconds and sizes in bytes.\n";
+    "Runs CONFIG GET or CONFIG SET for a setting of the whole cluster, such as replicas, groups,\n"
+    "dead-node-timeout or maxmemory. A change is replicated and survives restarts. All settings "
+    "are\n"
+    "in docs/reference/configuration.md. With --json, a value with a unit is in milliseconds or "
+    "bytes.\n";
 
-struct set_request {
-    char at[OPTION_ADDRESS_MAX];
-    bool json;
-    /* The new value. Each entry of the table of settings stores into one of these. */
-    uint64_t value;
-    const char *text;
-};
-
-/* ---- showing ---- */
-
-/* Returns a setting's value from the reply to SYNOD STATUS (status.h), or NULL. */
-static json_t *current_value(const json_t *status, const char *name)
+static bool is_cluster_setting(struct bytes name)
 {
-    static const struct {
-        const char *name, *section, *member;
-    } places[] = {
-        {"replicas", NULL, "replicas"},
-        {"survive", "zones", "survive"},
-        {"leader-zones", "zones", "leader_zones"},
-        {"dead-node-timeout", NULL, "dead_node_timeout_ms"},
-        {"moves-max", NULL, "moves_max"},
-        {"groups", "layout", "groups"},
-        {"layout-period", "layout", "period_ms"},
-        {"split-bytes", "layout", "split_bytes"},
-        {"split-busy-percent", "layout", "split_busy_percent"},
-    };
-    size_t i = 0;
-    while (strcmp(places[i].name, name) != 0) i++;
-    const json_t *in = json_object_get(status, "cluster");
-    if (places[i].section) in = json_object_get(in, places[i].section);
-    if (strcmp(name, "groups") == 0) {
-        json_t *goal = json_object_get(in, "goal");
-        if (json_is_true(json_object_get(in, "automatic"))) return json_string("auto");
-        if (json_integer_value(goal)) return json_incref(goal);
-    }
-    return json_incref(json_object_get(in, places[i].member));
+    struct setting_key key;
+    return placement_setting_find(name) || (setting_find(name, &key) && key.row->help);
 }
 
-/* Shows the setting `only`, or all settings if that is NULL. */
-static int show(struct client *c, const struct option *settings, const struct option *only,
-                bool as_json)
+/* Prints a setting, or adds it to `all` if that is not NULL. */
+static void show_one(struct bytes name, struct bytes value, json_t *all)
 {
-    char text[QUANTITY_TEXT_SIZE];
-    json_t *status = admin_status_json(c), *values = json_object();
-    int result = status ? EXIT_DONE : EXIT_FAILED;
-    for (const struct option *s = settings; s->name && result == EXIT_DONE; s++) {
-        if (only && s != only) continue;
-        json_t *value = current_value(status, s->name);
-        if (json_object_set_new(values, s->name, value) != 0)
-            result =
-                cli_fail("the node reports no %s; check that it has joined a cluster", s->name);
-        else if (!as_json)
-            printf("%-18s  %s\n", s->name,
-                   json_is_string(value)
-                       ? json_string_value(value)
-                       : quantity_format((uint64_t)json_integer_value(value), s->unit, text));
-    }
-    if (as_json && result == EXIT_DONE) cli_print_json(json_incref(values));
-    json_decref(values);
-    json_decref(status);
-    return result;
+    char key[SETTING_NAME_SIZE], text[SETTING_TEXT_MAX + 1], error[QUANTITY_ERROR_SIZE];
+    const struct placement_setting *s = placement_setting_find(name);
+    uint64_t number = 0;
+    snprintf(key, sizeof key, "%.*s", SHOWN(name));
+    snprintf(text, sizeof text, "%.*s", SHOWN(value));
+    bool is_number = s ? s->max && quantity_parse(text, s->unit, &number, error)
+                       : bytes_to_i64(value, (int64_t *)&number);
+    if (all)
+        json_object_set_new(all, key,
+                            is_number ? json_integer((json_int_t)number) : json_string(text));
+    else
+        printf("%-32s  %s\n", key, s && is_number ? quantity_format(number, s->unit, text) : text);
 }
 
-/* ---- changing ---- */
-
-/* SYNOD SET takes bare numbers, so the names of its durations end in their unit. */
-static int change(struct client *c, const struct option *s, const struct set_request *q)
+static int show(struct client *c, const char *pattern, bool as_json)
 {
-    char text[QUANTITY_TEXT_SIZE];
-    const char *word = q->text ? q->text : q->value ? NULL : s->zero_word;
-    snprintf(text, sizeof text, "%llu", (unsigned long long)q->value);
-    int status = admin_call_ok(c, "SYNOD SET %s%s %s", s->name,
-                               s->unit == QUANTITY_MILLISECONDS ? "-ms" : "", word ? word : text);
-    if (status == EXIT_DONE)
-        printf("%s is %s now\n", s->name, word ? word : quantity_format(q->value, s->unit, text));
-    return status;
+    const struct client_reply *r = config_get(c, pattern);
+    if (!r) return EXIT_FAILED;
+    json_t *all = as_json ? json_object() : NULL;
+    for (size_t i = 0; i + 1 < r->count; i += 2)
+        if (is_cluster_setting(r->items[i].text))
+            show_one(r->items[i].text, r->items[i + 1].text, all);
+    if (all) cli_print_json(all);
+    return EXIT_DONE;
 }
 
-static int run(const struct option *settings, struct set_request *q, int argc, char **argv)
+static int check_value(const char *command, const char *name, const char *value)
 {
-    const struct option table[] = {ADMIN_OPTION_AT(q->at), OPTION_JSON(q->json), {0}};
-    int count;
-    int status =
-        options_parse(&(struct options){usage, table, .settings = settings}, argc, argv, &count);
-    if (status != EXIT_DONE) return status;
-    if (count > 2) return cli_usage(argv[0], "unexpected argument '%s'", argv[3]);
-    if (count == 2 && q->json) return cli_usage(argv[0], "a change does not accept --json");
-
-    struct suggestion nearest = {.typed = bytes_str(count ? argv[1] : "")};
-    const struct option *setting = option_find(settings, nearest.typed);
-    if (count && !setting) {
-        option_suggest(settings, &nearest);
-        return cli_unknown(argv[0], "setting", &nearest);
-    }
-    if (count == 2 && option_set(argv[0], argv[1], setting, argv[2]) != EXIT_DONE)
-        return EXIT_USAGE;
-    if (q->text && strchr(q->text, ' '))
-        return cli_usage(argv[0], "the value of %s must be one word without spaces", argv[1]);
-
-    struct client *c = admin_connect(q->at);
-    if (!c) return EXIT_FAILED;
-    status = count == 2 ? change(c, setting, q) : show(c, settings, setting, q->json);
-    client_free(c);
-    return status;
+    SCOPED_BUF unused = {0};
+    SCOPED_BUF why = {0};
+    struct setting_key key;
+    const struct placement_setting *s = placement_setting_find(bytes_str(name));
+    bool valid = s ? placement_setting_parse(s, bytes_str(value), &unused, &unused, &why)
+                   : setting_find(bytes_str(name), &key) &&
+                         setting_append(&key, bytes_str(value), &unused, &why);
+    return valid ? EXIT_DONE
+                 : cli_usage(command, "%s cannot be '%s': %.*s", name, value, SHOWN(why));
 }
 
 int cmd_set(int argc, char **argv)
 {
-    struct set_request q = {0};
-    uint64_t *value = &q.value;
-    const struct option settings[] = {
-        {"replicas", OPTION_NUMBER, value, 1, 5, .value = "N",
-         .help = "The number of replicas per group, as far as there are enough nodes. Default: the "
-                 "value of --replicas at bootstrap, or 3 if one or two initial nodes held every "
-                 "group."},
-        {"survive", OPTION_TEXT, &q.text, .value = "node|zone",
-         .help =
-             "With zone, every group keeps a majority of its voters outside of any one zone, and "
-             "changes that would break this are refused. It needs three zones, and 3 or 5 "
-             "replicas. Default: zone as soon as that is possible, and node before."},
-        {"leader-zones", OPTION_TEXT, &q.text, .value = "ZONES",
-         .help = "Up to five zones, separated by commas. Each group is led from the first one that "
-                 "has a healthy replica. With auto, leaders move near the clients if zones are "
-                 "more than 5 ms apart. Default: auto."},
-        {"dead-node-timeout", OPTION_NUMBER, value, 1000, 86400000, .value = "DURATION",
-         .unit = QUANTITY_MILLISECONDS,
-         .help = "How long a node may be down before its replicas are rebuilt on other nodes. "
-                 "Default: the value of --dead-node-timeout at bootstrap, normally 5m."},
-        {"moves-max", OPTION_NUMBER, value, 0, 16384, .value = "N",
-         .help = "The most replicas that one host sends or receives at the same time; 0 stops all "
-                 "moves. "
-                 "Default: 2."},
-        {"groups", OPTION_NUMBER, value, 1, 16384, .value = "N", .zero_word = "auto",
-         .help = "Split or merge groups until there are this many, and keep them. With auto, the "
-                 "cluster chooses the number. Default: the value of --groups at bootstrap."},
-        {"layout-period", OPTION_NUMBER, value, 100, 86400000, .value = "DURATION",
-         .unit = QUANTITY_MILLISECONDS,
-         .help = "With automatic groups, how long a load must last to cause a split. A merge takes "
-                 "10 times as long, and a reversal 60 times. Default: 1m."},
-        {"split-bytes", OPTION_NUMBER, value, 1024, INT64_MAX, .value = "SIZE",
-         .unit = QUANTITY_BYTES,
-         .help = "With automatic groups, split a group that is larger than this on disk, and merge "
-                 "groups only below half of it. Unless it is set, a cluster with one group is not "
-                 "split for its size. Default: 16gb."},
-        {"split-busy-percent", OPTION_NUMBER, value, 1, 100, .value = "N",
-         .help =
-             "With automatic groups, split a group whose leader uses more than this share of a "
-             "core for its event loop, if the traffic would gain; 100 disables it. Default: 70."},
-        {0},
-    };
-    return run(settings, &q, argc, argv);
+    char at[OPTION_ADDRESS_MAX] = "";
+    bool json = false;
+    const struct option table[] = {ADMIN_OPTION_AT(at), OPTION_JSON(json), {0}};
+    struct option names[PLACEMENT_SETTINGS + SETTING_COUNT + 1] = {{0}};
+    for (size_t i = 0; i < PLACEMENT_SETTINGS; i++) names[i].name = placement_settings[i].name;
+    for (size_t i = 0; i < SETTING_COUNT; i++)
+        names[PLACEMENT_SETTINGS + i].name = setting_table[i].name;
+    int count;
+    int status =
+        options_parse(&(struct options){set_usage, table, .settings = names}, argc, argv, &count);
+    if (status != EXIT_DONE) return status;
+    if (count > 2) return cli_usage(argv[0], "unexpected argument '%s'", argv[3]);
+    if (count == 2 && json) return cli_usage(argv[0], "a change does not accept --json");
+    if (count && !is_cluster_setting(bytes_str(argv[1]))) {
+        struct suggestion nearest = {.typed = bytes_str(argv[1])};
+        option_suggest(names, &nearest);
+        return cli_unknown(argv[0], "setting", &nearest);
+    }
+    if (count == 2 && check_value(argv[0], argv[1], argv[2]) != EXIT_DONE) return EXIT_USAGE;
+
+    struct client *c = admin_connect(at);
+    if (!c) return EXIT_FAILED;
+    status = count == 2 ? config_set(c, argv[1], argv[2], "change the setting")
+                        : show(c, count ? argv[1] : "*", json);
+    if (status == EXIT_DONE && count == 2)
+        printf("%s is %s now\n", argv[1], *argv[2] ? argv[2] : "empty");
+    client_free(c);
+    return status;
+}
+
+/* ---- synod upgrade ---- */
+
+static const char upgrade_usage[] =
+    "usage: synod upgrade status    Show whether the upgrade to this release is finished\n"
+    "       synod upgrade finish    Enable this release's formats and features\n\n"
+    "Until an upgrade is finished, each node can go back to the previous release. Finishing "
+    "cannot\n"
+    "be undone. All nodes must run this release, and agree on options such as --backup-target.\n";
+
+static int upgrade(struct client *c, bool finishes)
+{
+    char newest[16];
+    int64_t version = 0;
+    const struct client_reply *r = config_get(c, "cluster-version");
+    if (!r) return EXIT_FAILED;
+    (void)bytes_to_i64(r->items[1].text, &version);
+    snprintf(newest, sizeof newest, "%d", CLUSTER_VERSION);
+    if (version < CLUSTER_VERSION && finishes) {
+        if (config_set(c, "cluster-version", newest, "finish the upgrade") != EXIT_DONE)
+            return EXIT_FAILED;
+        version = CLUSTER_VERSION;
+    }
+    if (version >= CLUSTER_VERSION)
+        printf("The upgrade is finished; the cluster version is %lld.\n", (long long)version);
+    else
+        printf("The upgrade can still be rolled back. `synod upgrade finish` raises the cluster "
+               "version from %lld to %s.\n",
+               (long long)version, newest);
+    return EXIT_DONE;
+}
+
+int cmd_upgrade(int argc, char **argv)
+{
+    char at[OPTION_ADDRESS_MAX] = "";
+    const struct option table[] = {ADMIN_OPTION_AT(at), {0}};
+    int count;
+    int status =
+        options_parse(&(struct options){upgrade_usage, table, .subcommands = "status finish"}, argc,
+                      argv, &count);
+    if (status != EXIT_DONE) return status;
+    if (count > 1) return cli_usage(argv[0], "unexpected argument '%s'", argv[2]);
+    struct client *c = admin_connect(at);
+    if (!c) return EXIT_FAILED;
+    status = upgrade(c, strcmp(argv[1], "finish") == 0);
+    client_free(c);
+    return status;
 }

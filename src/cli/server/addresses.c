@@ -185,11 +185,25 @@ static void own_host(const struct server_options *o, char *out, size_t size)
         host_toward(*o->join ? o->join : "192.0.2.1:9", out, size);
 }
 
+int addresses_check(const struct server_options *o)
+{
+    const char *const bound[] = {o->bind_listen, o->bind_peer, o->bind_http};
+    struct sockaddr_storage a;
+    socklen_t size;
+    for (size_t i = 0; i < 3; i++)
+        if (*bound[i] && !(resolve(bound[i], &a, &size) && is_on_this_machine(a, size)))
+            return cli_fail("%s is not an address of this machine; use this host's own "
+                            "configuration, or listen on 0.0.0.0 and set --announce",
+                            bound[i]);
+    return EXIT_DONE;
+}
+
 int addresses_resolve(struct server_options *o, const char *command, const char *announce)
 {
     char host[256], *const advertised[] = {o->listen, o->peer, o->http};
     uint16_t port;
-    for (size_t i = 0; i < 3 && o->has_seeds; i++) await_own_name(o, advertised[i]);
+    for (size_t i = 0; i < 3 && o->has_seeds && !o->only_checks; i++)
+        await_own_name(o, advertised[i]);
     int status = to_number(command, o->listen, o->bind_listen);
     if (status == EXIT_DONE) status = to_number(command, o->peer, o->bind_peer);
     if (status == EXIT_DONE && *o->bind_http) status = to_number(command, o->http, o->bind_http);

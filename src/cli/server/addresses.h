@@ -21,5 +21,7 @@ int addresses_resolve(struct server_options *o, const char *command, const char 
  * o->listen. The others go into o->redis.more_binds. Returns EXIT_DONE, or EXIT_USAGE after
  * printing an error. */
 int addresses_bind(struct server_options *o, const char *command, const char *hosts);
+/* Returns EXIT_DONE if this machine has the addresses to bind to, and otherwise prints an error. */
+int addresses_check(const struct server_options *o);
 
 #endif

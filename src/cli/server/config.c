@@ -24,9 +24,8 @@ static const char *const redirect_choices[] = {"forward", "moved", NULL};
 static const char usage[] =
     "usage: synod server --data DIR [options]\n"
     "       synod server redis.conf [options]\n\n"
-    "Runs one node. With an empty DIR, the node bootstraps a new cluster together with the\n"
-    "nodes in --initial-cluster, or joins an existing cluster through --join. With neither\n"
-    "option it becomes a single-node cluster. SIGTERM stops the node; SIGHUP reopens its logs\n"
+    "Runs one node. With an empty DIR, the node forms or joins the cluster of --seeds, or else\n"
+    "becomes a single-node cluster. SIGTERM stops the node; SIGHUP reopens its logs\n"
     "and reloads its TLS files and encryption keys. A cluster-wide CONFIG parameter, such as\n"
     "--maxclients or --timeout, is also an option, which counts until CONFIG SET overrides it.\n"
     "Every option is also an environment variable, such as SYNOD_LOG_LEVEL for --log-level.\n";
@@ -84,6 +83,12 @@ static int server_options_finish(struct server_options *o, const char *command,
 {
     if (!o->data_dir)
         return cli_usage(command, "--data DIR is required: the directory for this node's data");
+    if (!o->backup_target && (o->backup_s3_endpoint || o->backup_s3_region || o->backup_s3_profile))
+        return cli_usage(command,
+                         "--backup-s3-%s has no effect without --backup-target s3://BUCKET/PREFIX",
+                         o->backup_s3_endpoint ? "endpoint"
+                         : o->backup_s3_region ? "region"
+                                               : "profile");
     o->has_seeds = seeds != NULL;
     if (seeds && (*o->join || initial_cluster))
         return cli_usage(command, "--seeds replaces --join and --initial-cluster; remove them");
@@ -198,8 +203,10 @@ static void add_backup_options(struct buf *all, struct server_options *o)
          .help = "The S3-compatible server for --backup-target. Default: AWS_ENDPOINT_URL_S3, "
                  "AWS_ENDPOINT_URL, or Amazon S3."},
         {"backup-s3-region", OPTION_TEXT, &o->backup_s3_region, .value = "NAME",
+         .may_be_empty = true,
          .help = "The region of that bucket. Default: AWS_REGION, or us-east-1."},
         {"backup-s3-profile", OPTION_TEXT, &o->backup_s3_profile, .value = "NAME",
+         .may_be_empty = true, .rare = true,
          .help = "Read NAME_AWS_ACCESS_KEY_ID instead of AWS_ACCESS_KEY_ID, and likewise all other "
                  "variables for that bucket. Default: none."},
     };
@@ -236,6 +243,7 @@ static void add_security_options(struct buf *all, struct server_options *o, stru
          .help = "An additional client port that uses TLS. Its offset from the port of --listen "
                  "must be the same on all nodes. Default: none."},
         {"tls-sentinel-port", OPTION_NUMBER, &o->sentinel_port[1], 0, 65535, .value = "PORT",
+         .rare = true,
          .help = "Like --sentinel-port, for the clients of --tls-port. Default: none."},
         {"tls-only", OPTION_CHOICE, &tls->only, .choices = no_yes_choices, .value = "yes|no",
          .help = "Require TLS on the --listen and --http addresses. Default: no."},
@@ -253,14 +261,14 @@ static void add_security_options(struct buf *all, struct server_options *o, stru
          .help = "The CA certificates for verifying other nodes and clients. Default: none."},
         {"tls-crl-file", OPTION_TEXT, &o->tls.crl_file, .value = "FILE",
          .help = "The certificate revocation lists of those CAs. Default: none."},
-        {"tls-protocols", OPTION_TEXT, &o->tls.protocols, .value = "LIST",
+        {"tls-protocols", OPTION_TEXT, &o->tls.protocols, .value = "LIST", .rare = true,
          .help = "The permitted protocol versions: TLSv1.2, TLSv1.3 or both. Default: both."},
-        {"tls-ciphers", OPTION_TEXT, &o->tls.ciphers, .value = "LIST",
+        {"tls-ciphers", OPTION_TEXT, &o->tls.ciphers, .value = "LIST", .rare = true,
          .help = "The TLS 1.2 ciphers, in OpenSSL's syntax. Default: ECDHE+AESGCM:ECDHE+CHACHA20."},
-        {"tls-ciphersuites", OPTION_TEXT, &o->tls.ciphersuites, .value = "LIST",
+        {"tls-ciphersuites", OPTION_TEXT, &o->tls.ciphersuites, .value = "LIST", .rare = true,
          .help = "The TLS 1.3 cipher suites. Default: OpenSSL's list."},
         {"tls-prefer-server-ciphers", OPTION_CHOICE, &tls->prefers, .choices = no_yes_choices,
-         .value = "yes|no",
+         .value = "yes|no", .rare = true,
          .help = "Choose the cipher by the server's order of preference instead of the client's. "
                  "Default: yes."},
         {"tls-auth-clients", OPTION_CHOICE, &tls->certs, .choices = server_certs_choices,
@@ -303,7 +311,7 @@ static void add_tuning_options(struct buf *all, struct server_options *o, struct
          .help = "A set of defaults for other options. For devices with little memory and disk, "
                  "small sets --memory 128mb and --wal-segment-size 8mb, and reads from disk with "
                  "4 threads instead of 32. Default: default."},
-        {"cores", OPTION_NUMBER, &t->cores, 1, RING_LANES_MAX, .value = "N",
+        {"cores", OPTION_NUMBER, &t->cores, 1, RING_LANES_MAX, .value = "N", .rare = true,
          .help = "Run N nodes, the lanes of one host, which share the client ports and divide "
                  "--memory. Changing N adds or drains lanes. Default: 1."},
         {"memory", OPTION_NUMBER, &t->memory, BUDGET_MIN >> 20, 1u << 24, .value = "SIZE",
@@ -312,7 +320,7 @@ static void add_tuning_options(struct buf *all, struct server_options *o, struct
                  "quarters, the node rejects client commands. Default: half of the memory of the "
                  "machine or control group."},
         {"wal-segment-size", OPTION_NUMBER, &t->wal_segment, 8, 1024, .value = "SIZE",
-         .unit = QUANTITY_MIB,
+         .unit = QUANTITY_MIB, .rare = true,
          .help = "The size of each write-ahead log file. One command can write at most three "
                  "quarters of this size. Default: 64mb."},
         {"databases", OPTION_NUMBER, &t->databases, 1, KEYS_DATABASES, .value = "N",
@@ -322,19 +330,20 @@ static void add_tuning_options(struct buf *all, struct server_options *o, struct
          .help = "Allow Lua scripts, functions and jobs. It must be the same on all nodes. "
                  "Default: yes."},
         {"io", OPTION_CHOICE, &t->io, .choices = io_choices, .value = "auto|uring|epoll",
+         .rare = true,
          .help = "The I/O backend. With auto, the node uses io_uring if it is available and epoll "
                  "otherwise. Default: auto."},
-        {"io-threads", OPTION_TEXT, &t->io_threads, .value = "auto|N",
+        {"io-threads", OPTION_TEXT, &t->io_threads, .value = "auto|N", .rare = true,
          .help = "Threads that read, write and encrypt for client connections. With auto, the node "
                  "uses up to 6 while it is busy, and none with two CPUs or a memory budget below "
                  "256mb. With a number, it always uses that many, up to 16; 0 and 1 mean none. "
                  "Default: auto."},
         {"read-mode", OPTION_CHOICE, &t->read_mode, .choices = read_mode_choices,
-         .value = "lease|quorum",
+         .value = "lease|quorum", .rare = true,
          .help = "How a leader confirms its leadership for a read: with a time-based lease, or "
                  "with a round trip to a quorum, which does not depend on clocks. Default: lease."},
         {"redirect", OPTION_CHOICE, &t->redirect, .choices = redirect_choices,
-         .value = "forward|moved",
+         .value = "forward|moved", .rare = true,
          .help = "How to handle a command whose key has its leader on another node: forward the "
                  "command, or reply with MOVED as Redis Cluster does. Default: forward."},
         {"log-level", OPTION_CHOICE, &t->log_level, .choices = log_level_choices, .value = "LEVEL",
@@ -343,15 +352,15 @@ static void add_tuning_options(struct buf *all, struct server_options *o, struct
          .value = "text|json",
          .help = "The format of the log on standard output. With json, each line is one object. "
                  "Default: text."},
-        {"encryption-allow-core-dumps", OPTION_FLAG, &o->keys.allows_core_dumps,
+        {"encryption-allow-core-dumps", OPTION_FLAG, &o->keys.allows_core_dumps, .rare = true,
          .help = "For debugging: let an encrypted node write core dumps, which contain its master "
                  "keys and data."},
-        {"fault", OPTION_TEXT, &o->fault, .value = "SPEC",
+        {"fault", OPTION_TEXT, &o->fault, .value = "SPEC", .rare = true,
          .help = "For tests only: inject a disk or connection fault. Default: none."},
-        {"command-fault", OPTION_TEXT, &o->command_fault, .value = "SPEC",
+        {"command-fault", OPTION_TEXT, &o->command_fault, .value = "SPEC", .rare = true,
          .help = "For tests only: inject a bug into a command (assert:NAME, segfault:NAME or "
                  "overflow:NAME). Default: none."},
-        {"slow-timers", OPTION_NUMBER, &o->slow_timers, 1, 5, .value = "N",
+        {"slow-timers", OPTION_NUMBER, &o->slow_timers, 1, 5, .value = "N", .rare = true,
          .help = "For tests only: multiply the lease, the election timeout and the heartbeat "
                  "interval by N. Reads may be stale unless all nodes have the same N. Default: 1."},
         {"config", OPTION_TEXT, .value = "FILE",
@@ -407,7 +416,7 @@ static void add_address_options(struct buf *all, struct server_options *o, struc
         {"peer", OPTION_ADDRESS, o->peer, .value = "HOST:PORT",
          .help = "The address for connections from other nodes. Default: the --listen address with "
                  "10000 added to the port."},
-        {"lane-port", OPTION_NUMBER, &o->lanes.first_port, 1, 65535, .value = "PORT",
+        {"lane-port", OPTION_NUMBER, &o->lanes.first_port, 1, 65535, .value = "PORT", .rare = true,
          .help = "With --cores: the first of the lanes' own client ports. Their peer and TLS ports "
                  "move by as much. Default: the port after that of --listen."},
         {"sentinel-port", OPTION_NUMBER, &o->sentinel_port[0], 0, 65535, .value = "PORT",
@@ -439,34 +448,36 @@ static void add_cluster_options(struct buf *all, struct server_options *o, struc
          .help = "Peer addresses through which the node bootstraps, joins or rejoins a cluster as "
                  "needed. Give every node the same list. PORT defaults to this node's peer port. "
                  "Default: none."},
-        {"initial-size", OPTION_NUMBER, &o->initial_size, 1, 16, .value = "N",
+        {"initial-size", OPTION_NUMBER, &o->initial_size, 1, 16, .value = "N", .rare = true,
          .help = "With --seeds: the first N seeds form a new cluster, and all of them must answer. "
                  "Default: the number of seeds."},
         {"bootstrap", OPTION_CHOICE, &s->bootstrap, .choices = no_yes_choices, .value = "yes|no",
          .help = "With --seeds: whether a new cluster may be created if no seed knows of one. Set "
                  "it to no after installation. Default: yes."},
         {"initial-cluster", OPTION_TEXT, &s->initial_cluster, .value = "HOST:PORT,...",
+         .rare = true,
          .help = "Bootstrap a new cluster from the nodes with these peer addresses. Give every "
                  "node the same list, including its own address. Default: a single-node cluster."},
-        {"join", OPTION_ADDRESS, o->join, .value = "HOST:PORT",
+        {"join", OPTION_ADDRESS, o->join, .value = "HOST:PORT", .rare = true,
          .help =
              "Join an existing cluster through the member with this peer address. Default: none."},
         {"witness", OPTION_FLAG, &o->witness,
-         .help = "With --join or --seeds: vote and store the replicated log, but store no data and "
+         .help = "With --seeds: vote and store the replicated log, but store no data and "
                  "never lead."},
-        {"hold-cluster-version", OPTION_FLAG, &o->hold_cluster_version,
-         .help = "During a rolling upgrade, keep the cluster from enabling new formats, so that "
-                 "you can still roll back to the previous release."},
+        {"hold-cluster-version", OPTION_FLAG, &o->hold_cluster_version, .rare = true,
+         .help = "For tests: offer only the current cluster version, as an earlier release does."},
         {"no-client-handoff", OPTION_FLAG, &o->no_client_handoff,
          .help = "Do not direct clients to another node before this node stops. Use it if clients "
                  "cannot reach the other nodes' addresses."},
-        {"restored-from-backup", OPTION_FLAG, &o->restored_from_backup,
+        {"restored-from-backup", OPTION_FLAG, &o->restored_from_backup, .rare = true,
          .help = "Start after restoring every node from backup. Writes made after the backup are "
                  "lost."},
         {"groups", OPTION_NUMBER, &s->groups, 1, 16384, .value = "N", .zero_word = "auto",
+         .rare = true,
          .help = "The number of groups (shards) of a new cluster. With auto, the cluster chooses "
                  "and changes the number. Default: auto."},
         {"replicas", OPTION_NUMBER, &s->replicas, 1, SERVER_INITIAL_NODES_MAX, .value = "N",
+         .rare = true,
          .help = "The number of replicas per group in a new cluster. Default: one on each initial "
                  "node, up to 5."},
         {"colocate", OPTION_TEXT, &o->colocate, .value = "RULES",
@@ -478,7 +489,7 @@ static void add_cluster_options(struct buf *all, struct server_options *o, struc
          .help = "The node's relative share of the data, recorded when it joins. A node with 200 "
                  "receives twice as much as a node with 100. Default: 100."},
         {"dead-node-timeout", OPTION_NUMBER, &s->dead_node_timeout_s, 1, 86400, .value = "DURATION",
-         .unit = QUANTITY_SECONDS,
+         .unit = QUANTITY_SECONDS, .rare = true,
          .help = "How long a node may be down before its replicas are rebuilt on other nodes. "
                  "Applies to a new cluster; change it later with `synod set`. Default: 5m."},
     };
@@ -494,9 +505,11 @@ static bool wants_open_peer_port(const struct server_options *o, const struct re
            (!redis->bind || *o->peer || *o->join || shape->initial_cluster || shape->seeds);
 }
 
-int server_options_parse(struct server_options *o, struct options_text *text, int argc, char **argv)
+static int parse(struct server_options *o, struct options_text *text, int argc, char **argv,
+                 bool only_checks)
 {
-    *o = (struct server_options){.listen = "127.0.0.1:6379", .zone = "default"};
+    *o = (struct server_options){
+        text, argc, argv, only_checks, .listen = "127.0.0.1:6379", .zone = "default"};
     int protected_mode = 1;
     struct shape shape = {.bootstrap = 1, .capacity = 100, .dead_node_timeout_s = 300};
     struct tuning tuning = {.cores = 1,
@@ -535,4 +548,14 @@ int server_options_parse(struct server_options *o, struct options_text *text, in
     o->peer_port_unprotected = wants_open_peer_port(o, &redis, &shape);
     return server_options_finish(o, argv[0], shape.initial_cluster, shape.seeds, shape.announce,
                                  shape.replicas);
+}
+
+int server_options_parse(struct server_options *o, struct options_text *text, int argc, char **argv)
+{
+    return parse(o, text, argc, argv, false);
+}
+
+int server_options_check(struct server_options *o, struct options_text *text, int argc, char **argv)
+{
+    return parse(o, text, argc, argv, true);
 }

@@ -53,6 +53,12 @@ struct server_lanes {
 };
 
 struct server_options {
+    /* The arguments of the parser, which are borrowed. */
+    const struct options_text *text;
+    int argc;
+    char **argv;
+    bool only_checks; /* They went to server_options_check. */
+
     const char *data_dir;
     char listen[OPTION_ADDRESS_MAX]; /* The advertised address for clients. */
     char peer[OPTION_ADDRESS_MAX];   /* The advertised address for other nodes. */
@@ -121,6 +127,9 @@ struct server_options {
  * strings and must outlive *options, which points into it. Returns EXIT_DONE on
  * success, or another status from cli/options.h after printing the help or an error. */
 int server_options_parse(struct server_options *options, struct options_text *text, int argc,
+                         char **argv);
+/* The same, but does not wait for the node's name to resolve. Any thread may call it. */
+int server_options_check(struct server_options *options, struct options_text *text, int argc,
                          char **argv);
 
 /* Runs the node until SIGTERM or SIGINT, or until its startup fails, and then exits the process.

@@ -39,6 +39,7 @@ void options_text_free(struct options_text *text)
         mem_free(string);
     }
     buf_deinit(&text->strings);
+    buf_deinit(&text->config_files);
     *text = (struct options_text){0};
 }
 
@@ -203,6 +204,7 @@ static int read_file(struct reading *r, enum directive_source source, const char
         return cli_usage(r->command,
                          "more than %d config files are included; does %s include itself?",
                          FILES_MAX, path);
+    buf_append(&r->reader->text->config_files, path, strlen(path) + 1);
     int status = load_file(path, &text), number = 1;
     for (char *line = (char *)text.data; line && status == EXIT_DONE; number++) {
         char *end = strchr(line, '\n');

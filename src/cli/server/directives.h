@@ -40,7 +40,8 @@ static inline bool directive_is_in_file(const struct directive *d)
 /* Owns the strings into which directives and server options point. Initialize it with {0}, and free
  * it after their last use. */
 struct options_text {
-    struct buf strings; /* an array of char * */
+    struct buf strings;      /* an array of char * */
+    struct buf config_files; /* the paths of those that were read, each ending with a NUL */
 };
 /* Returns a NUL-terminated copy of `bytes`, which `text` owns. */
 char *options_text_keep(struct options_text *text, struct bytes bytes);

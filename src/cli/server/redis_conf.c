@@ -21,33 +21,34 @@ void redis_conf_options(struct redis_conf *r, struct buf *table)
     struct redis_options *o = &r->o->redis;
     r->debug_command = !r->has_file;
     const struct option rows[] = {
-        {"dir", OPTION_TEXT, &o->dir, .value = "DIR",
+        {"dir", OPTION_TEXT, &o->dir, .value = "DIR", .rare = true,
          .help = "As in Redis: the base of relative paths in Redis's directives. Without --data, "
                  "the data goes into `DIR/" DATA_SUBDIRECTORY "`. Default: the working directory "
                  "with a redis.conf."},
-        {"bind", OPTION_TEXT, &r->bind, .value = "HOST...", .words = true,
+        {"bind", OPTION_TEXT, &r->bind, .value = "HOST...", .words = true, .rare = true,
          .help = "The hosts on which to listen for clients, instead of the host of --listen. `*` "
                  "and `::*` mean all addresses. A host with the prefix `-` is skipped if it is "
                  "unavailable. Default: `* -::*` with a redis.conf."},
         {"port", OPTION_NUMBER, &r->port, 0, 65535, .value = "PORT", .given = &r->port_given,
+         .rare = true,
          .help = "The port for clients, instead of the port of --listen. With 0, clients can use "
                  "only --tls-port. Default: 6379."},
         {"unixsocket", OPTION_TEXT, &o->socket, .value = "FILE", .may_be_empty = true,
          .help = "Also listen for clients on this Unix socket. Default: none."},
-        {"unixsocketperm", OPTION_TEXT, &r->socket_mode, .value = "MODE",
+        {"unixsocketperm", OPTION_TEXT, &r->socket_mode, .value = "MODE", .rare = true,
          .help = "The octal permissions of the Unix socket. Default: 700."},
         {"unixsocketgroup", OPTION_TEXT, &o->socket_group, .value = "NAME", .may_be_empty = true,
-         .help = "The group of the Unix socket. Default: the group of the process."},
+         .rare = true, .help = "The group of the Unix socket. Default: the group of the process."},
         {"logfile", OPTION_TEXT, &o->log_file, .value = "FILE", .may_be_empty = true,
          .help = "Append the log to this file. Default: standard output."},
-        {"pidfile", OPTION_TEXT, &o->pid_file, .value = "FILE", .may_be_empty = true,
+        {"pidfile", OPTION_TEXT, &o->pid_file, .value = "FILE", .may_be_empty = true, .rare = true,
          .help = "Write the process id to this file, and remove it at a clean stop. Default: "
                  "none."},
         {"acl-users", OPTION_TEXT, .value = "TEXT",
          .help = "The text of an ACL file, instead of --aclfile. It is meant for the environment "
                  "of a container, because ps shows the command line. Default: none."},
         {"enable-debug-command", OPTION_CHOICE, &r->debug_command, .choices = debug_choices,
-         .value = "yes|no|local",
+         .value = "yes|no|local", .rare = true,
          .help = "Whether clients may run DEBUG. With local, only those on loopback or the Unix "
                  "socket may. Default: yes, but no with a redis.conf."},
     };

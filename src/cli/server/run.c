@@ -12,6 +12,7 @@
 #include "cli/server/lanes.h"
 #include "cli/server/redis_files.h"
 #include "cli/server/security.h"
+#include "cli/server/start_check.h"
 #include "host/host.h"
 #include "node/core/event_log.h"
 #include "node/core/setting_table.h"
@@ -75,6 +76,7 @@ struct server {
     struct io_client inner; /* The node's end-of-iteration callback, which the server wraps. */
     struct security security;
     struct encryption encryption;
+    struct start_watch start_watch;
     struct object_store *backup_store; /* NULL if backup is off. */
     char backup_access[TARGET_ACCESS_MAX];
     char *backup_target;          /* As another cluster must name it. */
@@ -391,6 +393,17 @@ static void report_to_supervisor(struct server *s)
     }
 }
 
+/* Only a reload runs the command that prints the master keys. */
+static uint64_t watch_files(struct server *s, uint64_t now)
+{
+    uint64_t due = start_watch_tick(&s->start_watch, host_io(s->host), s->node, now);
+    const char *problem = s->start_watch.problem;
+    if (!*problem && s->encryption.reload_failed && s->encryption.options->keys.command)
+        problem = "--encryption-key-command has failed; correct it, and send SIGHUP";
+    strcpy(node_host_info(s->node)->start_problem, problem);
+    return due;
+}
+
 static uint64_t server_end_iteration(void *ctx, uint64_t now)
 {
     struct server *s = ctx;
@@ -408,7 +421,8 @@ static uint64_t server_end_iteration(void *ctx, uint64_t now)
     io_threads_report(s);
     enum log_level level = node_log_level(s->node);
     if (level != log_level_least) log_level_least = level;
-    return deadline;
+    uint64_t due = watch_files(s, now);
+    return due < deadline ? due : deadline;
 }
 
 /* Returns how many job tasks may run at once. One CPU is left for clients, and the number is capped
@@ -487,13 +501,6 @@ static int open_backup_store(struct server *s, const struct server_options *o)
     struct target_options target = {o->backup_target, o->backup_s3_endpoint,
                                     .create_directory = true, .s3_region = o->backup_s3_region,
                                     .s3_profile = o->backup_s3_profile};
-    if (!o->backup_target && (target.s3_endpoint || target.s3_region || target.s3_profile))
-        return cli_usage("synod server",
-                         "--backup-s3-%s has no effect without --backup-target "
-                         "s3://BUCKET/PREFIX",
-                         target.s3_endpoint ? "endpoint"
-                         : target.s3_region ? "region"
-                                            : "profile");
     if (!o->backup_target) return EXIT_DONE;
     if (!target_access(&target, s->backup_access))
         return cli_usage("synod server", "--backup-s3-endpoint is too long; use a shorter name");
@@ -673,7 +680,8 @@ static void install_signal_handlers(void)
 void server_run(struct server_options *options)
 {
     struct server s = {.security = {options, log_line},
-                       .encryption = {options, log_line, &s.security}};
+                       .encryption = {options, log_line, &s.security},
+                       .start_watch = {options, log_line}};
     char error[512];
     bool is_lane = supervisor_is_needed(options);
 

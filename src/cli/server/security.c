@@ -1,4 +1,6 @@
 #include "cli/server/security.h"
+#include "host/tls.h"
+#include "node/frontend/users_file.h"
 #include "crypto/keyring.h"
 #include "base/io_psk.h"
 #include "base/mem.h"
@@ -22,7 +24,7 @@
 
 /* ---- files; these functions return 0 or a negative errno ---- */
 
-static int file_read(const char *path, struct buf *text)
+int security_read_file(const char *path, struct buf *text)
 {
     FILE *f = fopen(path, "re");
     if (!f) return -errno;
@@ -57,7 +59,7 @@ static int users_file(void *ctx, bool writes, struct buf *text)
     const struct server_options *o = ((struct security *)ctx)->options;
     const char *path = o->users_file;
     if (!path) return writes ? -ENOENT : (buf_append_bytes(text, bytes_str(o->redis.users)), 0);
-    return writes ? file_replace(path, buf_bytes(text), true) : file_read(path, text);
+    return writes ? file_replace(path, buf_bytes(text), true) : security_read_file(path, text);
 }
 
 /* ---- the audit log ---- */
@@ -81,7 +83,7 @@ static void audit_write(struct security *g)
     /* End a partly written line. */
     if (g->audit_fails) (void)write_all(g->audit_file, BYTES("\n"));
     bool fails = write_all(g->audit_file, buf_bytes(&g->audit_lines)) != 0;
-    if (fails) g->host_info.audit_lost_bytes += g->audit_lines.size;
+    if (fails) g->audit_lost_bytes += g->audit_lines.size;
     if (fails != g->audit_fails)
         g->log(NULL, fails ? LOG_LEVEL_ERROR : LOG_LEVEL_INFO,
                fails ? "cannot write the audit log, so audit records are being lost; check the "
@@ -128,23 +130,25 @@ static bool tls_load(struct security *g, char *const *changes, char *error, size
                                     : "this node was started without TLS; restart it with "
                                       "--tls-cert-file and --tls-key-file";
     if (wrong) snprintf(error, error_size, "%s", wrong);
-    return !wrong &&
-           host_configure_tls(g->host, &t, &g->host_info.certificate_expiry_s, error, error_size);
+    if (wrong || !host_configure_tls(g->host, &t, error, error_size)) return false;
+    g->tls_loads++;
+    return true;
 }
 
-/* The clock may be wrong at startup, and no older certificate is there to keep. The certificate's
- * dates therefore cause only a warning. */
+/* The clock may be wrong at startup, and no older certificate is there to keep. A failed
+ * verification therefore causes only a warning. */
 static bool tls_load_at_startup(struct security *g, char *error, size_t error_size)
 {
+    char line[1024];
     struct host_tls t = g->options->tls;
-    if (tls_load(g, g->tls, error, error_size)) return true;
-    t.ignores_own_dates = true;
-    if (tls_change(&t, g->tls) ||
-        !host_configure_tls(g->host, &t, &g->host_info.certificate_expiry_s, error, error_size))
-        return false;
-    g->log(NULL, LOG_LEVEL_WARN,
-           "this node's TLS certificate has expired or is not valid yet, so clients and nodes may "
-           "reject it; correct this machine's clock, or renew --tls-cert-file and send SIGHUP");
+    if (host_configure_tls(g->host, &t, error, error_size)) return true;
+    snprintf(line, sizeof line,
+             "%s; starting anyway, but clients and nodes may reject this node until you correct "
+             "that and send SIGHUP",
+             error);
+    t.skips_verification = true;
+    if (!host_configure_tls(g->host, &t, error, error_size)) return false;
+    g->log(NULL, LOG_LEVEL_WARN, line);
     return true;
 }
 
@@ -204,7 +208,7 @@ int security_switch_user(const char *name)
 static int secret_read(struct buf *s, const char *path)
 {
     if (!path) return EXIT_DONE;
-    int result = file_read(path, s);
+    int result = security_read_file(path, s);
     if (result) return cli_fail("cannot read the secret file %s: %s", path, strerror(-result));
     while (s->size && (s->data[s->size - 1] == '\n' || s->data[s->size - 1] == '\r')) s->size--;
     if (s->size >= SECRET_MIN && s->size <= SECRET_MAX) return EXIT_DONE;
@@ -268,6 +272,47 @@ int security_init(struct security *g)
     if (status == EXIT_DONE && o->audit_file && !audit_open(g))
         status = cli_fail("cannot write --audit-log %s: %s", o->audit_file, strerror(errno));
     return status == EXIT_DONE ? protect_peer_port(g, o) : status;
+}
+
+static void log_nothing(void *ctx, enum log_level level, const char *message)
+{
+    (void)ctx, (void)level, (void)message;
+}
+
+static int check_users(struct security *g)
+{
+    SCOPED_BUF file = {0};
+    SCOPED_BUF text = {0};
+    SCOPED_BUF row = {0};
+    char error[512];
+    int result = users_file(g, false, &file);
+    if (result)
+        return cli_fail("cannot load --aclfile %s: %s", g->options->users_file, strerror(-result));
+    users_file_hash_passwords(buf_bytes(&file), &text);
+    return users_file_parse(buf_bytes(&text), &row, error, sizeof error) ? EXIT_DONE
+                                                                         : cli_fail("%s", error);
+}
+
+int security_check(const struct server_options *o)
+{
+    struct security g = {o, log_nothing};
+    char error[512];
+    int status = secret_read(&g.secret, o->secret_file);
+    if (status == EXIT_DONE) status = secret_read(&g.other_secret, o->other_secret_file);
+    if (status == EXIT_DONE) status = protect_peer_port(&g, o);
+    if (status == EXIT_DONE && (o->users_file || o->redis.users)) status = check_users(&g);
+    buf_deinit(&g.secret);
+    buf_deinit(&g.other_secret);
+    if (status != EXIT_DONE || !o->tls.cert_file) return status;
+    struct tls_context *x = tls_context_new(&o->tls, error, sizeof error);
+    if (!x) return cli_fail("%s", error);
+    tls_context_free(x);
+    return EXIT_DONE;
+}
+
+int security_tls_port_offset(const struct server_options *o)
+{
+    return o->tls_port ? (int)o->tls_port - atoi(strrchr(o->bind_listen, ':') + 1) : 0;
 }
 
 bool security_save_rescue_password(struct security *g)
@@ -344,7 +389,6 @@ bool security_configure(struct security *g, struct host *h, struct node_config *
                         size_t error_size)
 {
     const struct server_options *o = g->options;
-    const char *port = strrchr(o->bind_listen, ':');
     g->host = h;
     g->master_keys = keyring_master_keys(c->keyring);
     c->callbacks.ctx = g;
@@ -358,10 +402,9 @@ bool security_configure(struct security *g, struct host *h, struct node_config *
     c->bind.client = address_put(g->bind_client, o->tls_only ? HOST_TLS : "", o->bind_listen);
     if (*o->bind_http)
         c->bind.http = address_put(g->bind_http, o->tls_only ? HOST_TLS : "", o->bind_http);
-    if (o->tls_port) {
-        c->bind.tls = port_address_put(g->bind_tls, true, o->bind_listen, o->tls_port);
-        c->tls_port_offset = (int)o->tls_port - atoi(port + 1);
-    }
+    if (o->tls_port) c->bind.tls = port_address_put(g->bind_tls, true, o->bind_listen, o->tls_port);
+    c->tls_port_offset = security_tls_port_offset(o);
+    c->tls_only = o->tls_only;
     add_more_listeners(g, &c->bind);
     add_sentinel_listeners(g, c);
     if (uses_psk(g) && !host_configure_psk(h, c->secret, c->other_secret, error, error_size))
@@ -373,12 +416,13 @@ bool security_configure(struct security *g, struct host *h, struct node_config *
 
 static void warn_if_certificate_expires(struct security *g)
 {
-    char line[128];
-    int64_t now = time(NULL), days = (g->host_info.certificate_expiry_s - now) / DAY_S;
+    char line[192];
+    int64_t now = time(NULL), days = (g->expiry_s - now) / DAY_S;
     if (days >= 30 || llabs(now - g->warned_s) < DAY_S) return;
     g->warned_s = now;
     snprintf(line, sizeof line,
-             "this node's TLS certificate expires in %lld days; replace its files and send SIGHUP",
+             "this node's TLS certificate, its CA or a revocation list expires in %lld days; "
+             "replace the file and send SIGHUP",
              (long long)days);
     g->log(NULL, LOG_LEVEL_WARN, line);
 }
@@ -386,8 +430,11 @@ static void warn_if_certificate_expires(struct security *g)
 void security_end_iteration(struct security *g, struct node *n)
 {
     if (g->audit_lines.size) audit_write(g);
-    if (g->host_info.certificate_expiry_s) warn_if_certificate_expires(g);
-    *node_host_info(n) = g->host_info;
+    struct node_host_info *info = node_host_info(n);
+    info->certificate_expiry_s = g->expiry_s = host_tls_expiry_s(g->host);
+    info->audit_lost_bytes = g->audit_lost_bytes;
+    info->tls_loads = g->tls_loads;
+    if (g->expiry_s) warn_if_certificate_expires(g);
 }
 
 void security_reload(struct security *g)

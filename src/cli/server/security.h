@@ -1,5 +1,5 @@
 /* The process-level part of the server's security (docs/how-to/secure.md): it reads the peer
- * secrets and the ACL file, writes the audit log, loads TLS certificates and drops privileges. All
+ * secrets and the ACL file, writes the audit log, loads TLS certificates and drops privileges. Most
  * functions run on the event loop's thread. */
 #ifndef SYNOD_CLI_SERVER_SECURITY_H
 #define SYNOD_CLI_SERVER_SECURITY_H
@@ -26,9 +26,21 @@ struct security {
     char *tls[NODE_SETTINGS_MAX];
     int audit_file;
     bool audit_fails;
-    struct node_host_info host_info;
     int64_t warned_s;
+    int64_t expiry_s; /* host_tls_expiry_s */
+    uint64_t audit_lost_bytes;
+    uint32_t tls_loads; /* as in struct node_host_info */
 };
+
+/* Any thread may call these three functions. */
+
+/* Appends a file of less than 512 KiB to `text`. Returns 0 or a negative errno. */
+int security_read_file(const char *path, struct buf *text);
+/* Checks the secrets, the users, the TLS files and the protection of the peer port. Returns
+ * EXIT_DONE, or EXIT_FAILED after printing an error. */
+int security_check(const struct server_options *o);
+/* Returns the value for node_config.tls_port_offset. */
+int security_tls_port_offset(const struct server_options *o);
 
 /* Switches to the operating system user `name`, unless it is NULL. Returns EXIT_DONE, or
  * EXIT_FAILED after printing an error. */

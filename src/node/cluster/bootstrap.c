@@ -311,14 +311,14 @@ static bool identity_matches_wal(struct node *n, enum identity_result *result, i
     if (*result == IDENTITY_NONE && wal_files) {
         snprintf(error, error_size,
                  "the data directory has a write-ahead log but no identity file; restore the file, "
-                 "or use an empty directory with --join");
+                 "or use an empty directory with --seeds");
         return false;
     }
     if (*result == IDENTITY_FOUND && !wal_files && n->identity.bootstrapped &&
         n->identity.node_count != 1) {
         snprintf(error, error_size,
                  "the write-ahead log is missing from a data directory that was part of a cluster; "
-                 "restore the log-* files, or use an empty directory with --join");
+                 "restore the log-* files, or use an empty directory with --seeds");
         return false;
     }
     return true;
@@ -347,7 +347,7 @@ bool identity_open(struct node *n, bool *fresh, char *error, size_t error_size)
         snprintf(
             error, error_size,
             "the identity file is damaged (fewer than two of its four copies are valid); start "
-            "with an empty data directory and --join to rebuild the node under a new id");
+            "with an empty data directory and --seeds to rebuild the node under a new id");
         return false;
     case IDENTITY_NONE:
         if (!identity_create(n, error, error_size)) return false;

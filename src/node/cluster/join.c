@@ -3,6 +3,7 @@
  * replies with the node id, the cluster id and the map. The data directory id identifies the new
  * node, so a repeated request gets the same node id. */
 #include "node/cluster/cluster.h"
+#include "node/cluster/agreed_options.h"
 #include "node/cluster/peer_tls.h"
 #include "node/cluster/restored.h"
 #include "base/array.h"
@@ -87,6 +88,12 @@ static const char *on_joined(struct node *n, struct bytes payload)
     while (reader_remaining(&r)) {
         struct bytes one = reader_blob(&r);
         if (!r.bad && ring_row_decode(one, &row)) ring_apply_row(n, &row);
+    }
+    SCOPED_BUF why = {0};
+    if (!agreed_options_permit_join(n, &why)) {
+        node_fatal(n, "the cluster does not let this node join: %.*s", (int)why.size,
+                   (const char *)why.data);
+        return "its options differ from the cluster's";
     }
     /* Save the map before the identity. After a crash in between, a member without a map would know
      * no peer to connect to. */
@@ -274,6 +281,12 @@ void join_on_request(struct node *n, struct io_conn *c, struct bytes payload)
     }
     if (w.cluster_version < node_cluster_version(n)) {
         wire_put_text(io_conn_out(c), WIRE_REFUSE, "ERR " TEXT_VERSION_TOO_OLD);
+        return;
+    }
+    if (!agreed_options_are_recorded(n)) {
+        wire_put_text(io_conn_out(c), WIRE_REFUSE,
+                      "TRYAGAIN the cluster has not agreed on its options yet; if this lasts, run "
+                      "`synod doctor`");
         return;
     }
     struct join_request *a = mem_zalloc(sizeof *a);

@@ -9,6 +9,7 @@
  * starts. If the file is lost, an initial node falls back on the --initial-cluster addresses, and a
  * node that joined must fetch the map again with --join. */
 #include "node/cluster/cluster.h"
+#include "node/cluster/agreed_options.h"
 #include "node/cluster/sickness.h"
 #include "node/core/hosts.h"
 #include "node/core/event_log.h"
@@ -105,7 +106,7 @@ static void apply_settings_row(struct node *n, const struct ring_settings *row)
     if (row->cluster_version > CLUSTER_VERSION) node_fatal(n, TEXT_VERSION_TOO_OLD);
     if (n->lifecycle.started && n->ring.epoch && row->cluster_version > n->ring.cluster_version)
         node_log_event(n, LOG_LEVEL_INFO, "setting",
-                       "all nodes are upgraded; the cluster version is now %u",
+                       "the upgrade is finished; the cluster version is now %u",
                        row->cluster_version);
     if (n->lifecycle.started && n->ring.epoch) note_changed_settings(n, row);
     n->ring = *row;
@@ -295,6 +296,7 @@ void ring_on_rows(struct peer *p, struct bytes payload)
     n->cluster.map.awaited_until = 0;
     if (p->map_is_fetched || !p->out_ready) return;
     p->map_is_fetched = true;
+    agreed_options_enforce(n);
     for (uint32_t i = 0; i < n->group_count; i++) group_signal(n->group[i], WAIT_ANY_REASON);
 }
 
@@ -577,7 +579,7 @@ static bool propose_first_map(struct node *n)
     for (int i = 1; i <= id->node_count; i++)
         if (!is_participating(n, i) && !recovered && !bootstrap_was_seeded(id)) return false;
     for (uint16_t i = 1; i <= id->node_count; i++) node_row_edit(n, i)->disk = id->disks[i];
-    n->ring.cluster_version = node_cluster_version_common(n, false);
+    n->ring.cluster_version = node_cluster_version_common(n);
     n->ring.layout.automatic = !n->config.groups;
     if (!layout.period_ms) n->ring.layout.period_ms = n->config.layout_period_ms;
     ring_put_rows(n, 0, &rows);

@@ -7,6 +7,7 @@
  * unreachable or a load has lasted are in memory, and they restart from zero when group 0 changes
  * its leader. Every node tracks which disks are full. */
 #include "node/cluster/cluster.h"
+#include "node/cluster/agreed_options.h"
 #include "node/core/hosts.h"
 #include "base/mem.h"
 #include "node/cluster/zones.h"
@@ -15,6 +16,7 @@
 
 #include <stdio.h>
 
+#define RECORD_EVERY      (1000 * MS)
 #define TICK_EVERY        (100 * MS)
 #define PLAN_EVERY        (100 * MS) /* while there is work to do */
 #define PLAN_IDLE         (2000 * MS)
@@ -31,6 +33,7 @@
 
 struct placement_driver {
     struct node *node;
+    uint64_t record_at; /* the earliest time for record_options */
     bool leading;
     uint32_t pending;                           /* the commands that await their replies */
     uint64_t plan_at, plan_soonest, plan_epoch; /* plan_epoch: the map's epoch at the last plan */
@@ -808,11 +811,17 @@ static void rebalance_groups(struct placement_driver *d)
     plan_free(&p);
 }
 
-static bool raise_cluster_version(struct placement_driver *d)
+/* The pause lets repairs continue if the map rejects the record, for example because it is full. */
+static void record_options(struct placement_driver *d)
 {
-    uint64_t version = node_cluster_version_common(d->node, !MUTANT(cluster_version_raised_early));
-    if (version > d->node->ring.cluster_version) send_command(d, "LEVEL", &version, 1);
-    return d->pending > 0;
+    SCOPED_BUF set = {0};
+    SCOPED_BUF removed = {0};
+    struct node *n = d->node;
+    if (n->now < d->record_at || !agreed_options_list_changes(n, &set, &removed)) return;
+    struct bytes words[] = {BYTES("config"), buf_bytes(&set), buf_bytes(&removed)};
+    d->record_at = n->now + RECORD_EVERY;
+    d->pending++;
+    router_send_args(n, 0, "synod|map", words, 3, on_command_reply, d);
 }
 
 void placement_driver_tick(struct node *n)
@@ -832,8 +841,8 @@ void placement_driver_tick(struct node *n)
         if (MUTANT(layout_forgets_goal)) request_goal(d, 0, 0, &n->ring.layout.trial);
         d->plan_at = n->now + 5 * PLAN_EVERY;
     }
-    if (d->pending || update_node_states(d) || raise_cluster_version(d) || remove_replaced_node(d))
-        return;
+    if (!d->pending) record_options(d);
+    if (d->pending || update_node_states(d) || remove_replaced_node(d)) return;
     if (n->now < d->plan_at && (n->ring.epoch == d->plan_epoch || n->now < d->plan_soonest)) return;
     uint64_t began = io_now(n->io);
     d->plan_epoch = n->ring.epoch;

@@ -40,7 +40,7 @@ static void open_record(void *ctx, const struct shard_record *r)
     if (r->group > RING_GROUP_ID_MAX) {
         snprintf(o->error, o->error_size,
                  "the store is corrupt: it has a record of group %u, which is not a valid group "
-                 "id; rebuild the node with an empty data directory and --join",
+                 "id; rebuild the node with an empty data directory and --seeds",
                  r->group);
         o->failed = true;
         return;
@@ -129,7 +129,7 @@ static bool open_or_create(struct node *n, char *error, size_t error_size)
     if (wal_files && (n->identity.bootstrapped || !bootstrap_was_seeded(&n->identity))) {
         snprintf(error, error_size,
                  "the data directory has a write-ahead log, but its store is empty or missing; "
-                 "restore the store, or use an empty directory with --join");
+                 "restore the store, or use an empty directory with --seeds");
         return false;
     }
     return create_initial_replicas(n, error, error_size) &&

@@ -1,5 +1,6 @@
 /* Decides whether this node has caught up, and whether a node may be stopped (stop_check.h). */
 #include "node/cluster/stop_check.h"
+#include "node/cluster/reconnect_check.h"
 #include "node/core/hosts.h"
 #include "node/cluster/cluster.h"
 #include "node/cluster/zones.h"
@@ -147,6 +148,21 @@ bool stop_check_caught_up(struct node *n, struct stop_verdict *v)
     return pass(v, "this node has caught up");
 }
 
+bool stop_check_can_return(const struct node *n, struct stop_verdict *v)
+{
+    const struct node_host_info *host = &n->frontend.host_info;
+    struct reconnect_status s = reconnect_check_status(n);
+    uint16_t self = n->identity.node;
+    if (host->start_problem[0])
+        return fail(v, "the files of node %u would fail at its next start; run `synod doctor`",
+                    self);
+    if (s.failed)
+        return fail(v, "node %u cannot open a new connection to node %u: %s", self, s.failed,
+                    s.cause);
+    if (s.is_pending) return fail(v, "node %u is still testing its reloaded TLS files", self);
+    return pass(v, "this node can return after a restart");
+}
+
 /* ---- the cluster ---- */
 
 /* A peer that reaches fewer nodes than this one may depend on this one for its majority. */
@@ -207,7 +223,11 @@ bool stop_check_cluster(struct node *n, struct stop_verdict *v)
     for (uint32_t i = 0; i < n->group_count; i++)
         if (n->group[i]->row.state == RING_GROUP_SERVING && !check_group(n->group[i], v))
             return false;
-    return stop_check_host_caught_up(n, v) &&
+    NODE_FOR_EACH (n, id)
+        if (node_peer(n, id) && node_peer(n, id)->report.may_not_return &&
+            has_recent_report(n, id) && !MUTANT(stop_ignores_peer_files))
+            return fail(v, "node %u might not reconnect after a restart; run `synod doctor`", id);
+    return stop_check_can_return(n, v) && stop_check_host_caught_up(n, v) &&
            pass(v, n->config.lanes.self.host ? "any one host may be stopped"
                                              : "any one node may be stopped");
 }

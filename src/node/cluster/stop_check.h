@@ -22,8 +22,12 @@ struct stop_verdict {
 bool stop_check_caught_up(struct node *n, struct stop_verdict *v);
 /* The same for all lanes of this node's host. */
 bool stop_check_host_caught_up(struct node *n, struct stop_verdict *v);
-/* Returns true if every group would keep serving after the loss of any one host, and every node
- * with a replica has caught up. This is never the case with fewer than three voters per group. */
+/* Returns true if this node's files are fit for its next start, and its recent new handshakes have
+ * succeeded (reconnect_check.h). */
+bool stop_check_can_return(const struct node *n, struct stop_verdict *v);
+/* Returns true if every group would keep serving after the loss of any one host, every node
+ * with a replica has caught up, and every node can return. This is never the case with fewer than
+ * three voters per group. */
 bool stop_check_cluster(struct node *n, struct stop_verdict *v);
 
 #endif

@@ -3,6 +3,7 @@
  * authentication, the first frame in each direction is a HELLO. A node whose data directory id
  * differs from the recorded one is rejected, and stops. */
 #include "node/cluster/cluster.h"
+#include "node/cluster/agreed_options.h"
 #include "node/cluster/peer_tls.h"
 #include "node/cluster/sickness.h"
 #include "node/coordinator/coordinator.h"
@@ -58,6 +59,7 @@ static void send_hello(struct node *n, struct io_conn *c, uint16_t to)
                        .wal_end = n->wal_status.end_at_open,
                        .cluster_version = node_cluster_version_max(n),
                        .protocol = WIRE_PROTOCOL,
+                       .options = agreed_options_own(n),
                        .groups = n->identity.groups,
                        .sentinel_port = {n->config.sentinel_port[0], n->config.sentinel_port[1]},
                        .incarnation = n->identity.incarnation,
@@ -275,6 +277,8 @@ static struct peer *hello_check(struct node *n, struct io_conn *c, const struct 
     if (h->receiver_disk == n->identity.disk) p->knows_my_disk = true;
     p->incarnation = h->incarnation;
     p->cluster_version = h->cluster_version;
+    buf_clear(&p->options);
+    buf_append_bytes(&p->options, h->options);
     if (h->peer.size) copy_text(p->address, sizeof p->address, h->peer);
     copy_text(p->client, sizeof p->client, h->client);
     memcpy(p->sentinel_port, h->sentinel_port, sizeof p->sentinel_port);
@@ -1095,7 +1099,7 @@ static void peer_dealloc(struct peer *p)
     list_remove(&p->with_output);
     leader_receipts_trim(p, UINT64_MAX);
     map_deinit(&p->watch.leads);
-    struct buf *of[] = {&p->commands, &p->replies, &p->out_frames, &p->in_frames};
+    struct buf *of[] = {&p->commands, &p->replies, &p->out_frames, &p->in_frames, &p->options};
     for (size_t i = 0; i < COUNT_OF(of); i++) buf_deinit(of[i]);
     chunker_reset(&p->out_chunker);
     chunker_reset(&p->in_chunker);

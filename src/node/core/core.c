@@ -152,13 +152,12 @@ const char *node_client_address(const struct node *n, uint16_t id)
     return p && p->client[0] ? p->client : p ? node_row(n, id)->client : n->advertised.client;
 }
 
-uint8_t node_cluster_version_common(const struct node *n, bool strict)
+uint8_t node_cluster_version_common(const struct node *n)
 {
     uint8_t version = node_cluster_version_max(n);
     NODE_FOR_EACH (n, i) {
         const struct peer *p = node_peer(n, i);
         if (!p || p->removed || node_replacement(n, i)) continue;
-        if (strict && !p->out_ready) return 0;
         if (p->incarnation && p->cluster_version < version) version = p->cluster_version;
     }
     return version;

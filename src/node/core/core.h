@@ -228,16 +228,14 @@ static inline uint8_t node_cluster_version_max(const struct node *n)
     if (!n->config.hold_cluster_version) return CLUSTER_VERSION;
     return n->ring.epoch ? n->ring.cluster_version : CLUSTER_VERSION_MIN;
 }
-/* Returns the highest cluster version (the level of wire and disk formats) that all nodes support.
- * If `strict` is set, a disconnected node counts as version 0. Otherwise only versions that nodes
- * have announced count. */
-uint8_t node_cluster_version_common(const struct node *n, bool strict);
+/* Returns the highest cluster version that this node and all nodes that have connected support. */
+uint8_t node_cluster_version_common(const struct node *n);
 /* Returns the cluster version, which determines the wire and disk format features that may be used.
  * While a new cluster is still forming, this is the highest version common to the nodes seen so
  * far. */
 static inline uint8_t node_cluster_version(const struct node *n)
 {
-    return n->ring.epoch ? n->ring.cluster_version : node_cluster_version_common(n, false);
+    return n->ring.epoch ? n->ring.cluster_version : node_cluster_version_common(n);
 }
 /* Returns true if new log entries get commit timestamps. A timestamp from elsewhere proves that the
  * cluster has its first map, even if this node has not received it yet. */

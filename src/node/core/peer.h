@@ -100,7 +100,7 @@ struct peer {
     bool removed;       /* removed from the cluster; freed in the next loop iteration */
     char client[RING_ADDRESS_BYTES], http[RING_ADDRESS_BYTES], zone[RING_ZONE_BYTES];
     uint16_t sentinel_port[2]; /* as in struct node_config */
-    uint64_t disk;             /* disk id from its accepted HELLO; 0: none */
+    struct buf options;        /* from its last HELLO (cluster/agreed_options.h) */
     uint64_t epoch;            /* last reported epoch of its cluster map */
     /* This node has fetched the peer's cluster map since the two last lost contact. */
     bool map_is_fetched;

@@ -17,6 +17,10 @@ static const char *const eviction_policies[] = {"noeviction",      "allkeys-lru"
 const struct setting setting_table[SETTING_COUNT] = {
     [SETTING_ACL_LOG_ENTRIES] = {"acllog-max-len", SETTING_INTEGER, "128", 0, 10000,
                                  .help = "The most entries in each node's ACL LOG."},
+    [SETTING_AGREED_CHANGE] =
+        {"agreed-change", SETTING_TEXT, "", .cluster_only = true,
+         .help = "The agreed options, such as backup-target, that may differ between nodes while "
+                 "you change them. An option leaves this list once all nodes have its new value."},
     [SETTING_BACKUP_CHECK_RATE] =
         {"backup-check-rate", SETTING_SIZE, "auto", .has_auto = true,
          .help = "The bytes per second at which the cluster reads its newest restore point again "

@@ -1,6 +1,7 @@
 /* The ACL command. Passwords are hashed here, so a plain-text password never leaves the client's
  * node. */
 #include "node/frontend/server_commands.h"
+#include "node/frontend/users_file.h"
 #include "node/core/settings.h"
 #include "redis/command/unsupported.h"
 #include "base/mem.h"
@@ -109,15 +110,20 @@ static void warn_of_unknown_rules(struct node *n, struct bytes text)
     }
 }
 
+void users_file_hash_passwords(struct bytes file, struct buf *text)
+{
+    const uint8_t *at = file.data;
+    for (struct bytes rest = file, word; user_next_word(&rest, &word); at = rest.data) {
+        buf_append(text, at, (size_t)(word.data - at));
+        put_rule(word, text);
+    }
+}
+
 int acl_read_file(struct node *n, struct buf *text)
 {
     SCOPED_BUF file = {0};
     int result = n->config.callbacks.users_file(n->config.callbacks.ctx, false, &file);
-    const uint8_t *at = file.data;
-    for (struct bytes rest = buf_bytes(&file), word; user_next_word(&rest, &word); at = rest.data) {
-        buf_append(text, at, (size_t)(word.data - at));
-        put_rule(word, text);
-    }
+    users_file_hash_passwords(buf_bytes(&file), text);
     warn_of_unknown_rules(n, buf_bytes(text));
     return result;
 }

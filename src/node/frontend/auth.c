@@ -1,6 +1,7 @@
 /* Authentication: determines the user of a connection. Permissions are checked by
  * redis/command/admission.h. */
 #include "node/frontend/incidents/workload.h"
+#include "node/frontend/users_file.h"
 #include "node/frontend/reserved.h"
 #include "base/array.h"
 #include "base/hash.h"
@@ -385,25 +386,27 @@ void auth_apply_users(struct node *n, struct bytes row)
     users_release(old);
 }
 
-static bool load_file(struct node *n, struct buf *row, char *error, size_t error_size)
+bool users_file_parse(struct bytes text, struct buf *row, char *error, size_t error_size)
 {
-    struct buf text = {0}, why = {0};
+    SCOPED_BUF why = {0};
     struct users *all = users_decode((struct bytes){0});
-    int result = acl_read_file(n, &text);
     /* avoids id clashes with a different file on another node */
-    all->last_id += (uint32_t)(hash64(buf_bytes(&text), 0) >> 34);
-    if (result)
-        buf_printf(&why, "%s", strerror(-result));
-    else if (users_load(all, buf_bytes(&text), &why))
-        users_encode(all, row);
+    all->last_id += (uint32_t)(hash64(text, 0) >> 34);
+    if (users_load(all, text, &why)) users_encode(all, row);
     if (row->size > USERS_BYTES_MAX)
         buf_printf(&why, "%s", "the rules exceed the limit of 256 KiB");
-    bool good = !why.size;
-    if (!good) snprintf(error, error_size, "cannot load --aclfile: %.*s", (int)why.size, why.data);
-    buf_deinit(&text);
-    buf_deinit(&why);
+    if (why.size)
+        snprintf(error, error_size, "cannot load --aclfile: %.*s", (int)why.size, why.data);
     users_release(all);
-    return good;
+    return !why.size;
+}
+
+static bool load_file(struct node *n, struct buf *row, char *error, size_t error_size)
+{
+    SCOPED_BUF text = {0};
+    int result = acl_read_file(n, &text);
+    if (result) snprintf(error, error_size, "cannot load --aclfile: %s", strerror(-result));
+    return !result && users_file_parse(buf_bytes(&text), row, error, error_size);
 }
 
 bool auth_init(struct node *n, char *error, size_t error_size)

@@ -476,7 +476,7 @@ const struct local_handler cluster_handlers[] = {
              "leadership, run `synod group transfer GROUP NODE`"},
     {"cluster|meet", cluster_unsupported,
      .text = "CLUSTER MEET is not supported; to add a node, start it with `synod server --data DIR "
-             "--join HOST:PORT`, giving the peer address of any existing node"},
+             "--seeds HOST:PORT`, giving the peer address of any existing node"},
     {"cluster|replicate", cluster_unsupported,
      .text = "CLUSTER REPLICATE is not supported, because replicas are placed automatically; to "
              "move one, run `synod group move GROUP FROM TO`"},

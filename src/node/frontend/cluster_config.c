@@ -6,7 +6,7 @@
  * meanwhile (cluster_config_admit).
  *
  * A change of code is the client's own command, whose reply has no epoch. SYNOD MAP EPOCH therefore
- * follows it.
+ * follows it, and likewise a change of the placement or of the cluster version.
  *
  * The arguments of a pending request are those of the command for group 0.
  *
@@ -35,7 +35,7 @@ static void on_reply(void *ctx, struct parsed_reply got)
     list_push(&r->node->frontend.setting_changes, &r->link);
     r->failure.partly_done |= got.type == REPLY_TYPE_INTEGER;
     if (done) {
-        if (!r->task.setting.changes_code) buf_append_bytes(&r->reply, got.bytes);
+        if (!r->task.setting.lacks_epoch) buf_append_bytes(&r->reply, got.bytes);
     } else if (got.type == REPLY_TYPE_INTEGER) {
         /* The groups install a feed one after another. */
         if (!r->task.setting.feed)
@@ -50,7 +50,7 @@ static void on_reply(void *ctx, struct parsed_reply got)
     }
 }
 
-static void on_code_reply(void *ctx, struct parsed_reply got)
+static void on_reply_without_epoch(void *ctx, struct parsed_reply got)
 {
     struct request *r = ctx;
     struct reply out = request_reply(r);
@@ -79,16 +79,18 @@ static void send_step(struct request *r)
         step.name = "synod|feed-await";
         step.arg = &id;
         step.count = 1;
-    } else if (r->task.setting.changes_code && r->reply.size) {
+    } else if (r->task.setting.lacks_epoch && r->reply.size) {
         step.name = "synod|map";
         step.arg = &epoch;
         step.count = 1;
-    } else if (r->task.setting.changes_code) {
+    } else if (r->task.setting.lacks_epoch && step.name) {
+        step.done = on_reply_without_epoch;
+    } else if (r->task.setting.lacks_epoch) {
         command_full_name(r->command, name);
         step.name = name;
         step.arg += 2;
         step.count -= 2;
-        step.done = on_code_reply;
+        step.done = on_reply_without_epoch;
         step.follow_epoch = r->caller.follow_epoch;
     }
     if (MUTANT(setting_outlives_deadline)) step.timeout_ns = 0;
@@ -109,17 +111,31 @@ static struct request *begin_change(struct client *c, const struct command *cmd,
 void cluster_config_change_code(struct client *c, const struct command *cmd,
                                 const struct cmd_args *a)
 {
-    begin_change(c, cmd, a)->task.setting.changes_code = true;
+    begin_change(c, cmd, a)->task.setting.lacks_epoch = true;
 }
 
-void cluster_config_send(struct local_context *l, const char *name, struct bytes *args,
-                         uint32_t count)
+static void send_change(struct local_context *l, const char *name, const struct cmd_args *a,
+                        bool lacks_epoch)
 {
     if (!l->n->group_count) return reply_fail(l->out, FAILURE_NOT_JOINED);
     if (l->c->last_command != l->cmd || l->c->session)
         return reply_error(l->out, "ERR a cluster-wide setting cannot be changed inside a "
                                    "transaction; send the command on its own");
-    begin_change(l->c, l->cmd, &(struct cmd_args){args, count})->task.setting.command = name;
+    struct request *r = begin_change(l->c, l->cmd, a);
+    r->task.setting.command = name;
+    r->task.setting.lacks_epoch = lacks_epoch;
+}
+
+void cluster_config_send(struct local_context *l, const char *name, struct bytes *args,
+                         uint32_t count)
+{
+    send_change(l, name, &(struct cmd_args){args, count}, false);
+}
+
+void cluster_config_send_plain(struct local_context *l, const char *name, struct bytes *args,
+                               uint32_t count)
+{
+    send_change(l, name, &(struct cmd_args){args, count}, true);
 }
 
 static bool all_nodes_have_epoch(struct node *n, uint64_t epoch)

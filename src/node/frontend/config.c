@@ -1,19 +1,26 @@
 /* The CONFIG command. A parameter is one of these:
  *
  * - a cluster-wide setting (node/core/setting_table.h), or requirepass, which changes a user;
+ * - a cluster-wide setting that changes alone: cluster-version, or one of
+ * ring/placement_settings.h;
  * - a setting of one machine, in the table below or from the host program (node_config.settings);
- * - a read-only fact, in the table below.
+ * - a read-only fact, in the table below or among the agreed options (cluster/agreed_options.h).
  *
  * CONFIG SET validates all its arguments before it changes anything. It then makes one change to
  * the cluster map, or changes this node. It refuses to do both, which could not be atomic. */
 #include "node/frontend/server_commands.h"
+#include "node/cluster/agreed_options.h"
+#include "node/cluster/cluster.h"
 #include "node/core/hosts.h"
 #include "node/frontend/client_bus.h"
+#include "base/mem.h"
 #include "base/quantity.h"
 #include "node/cluster/zones.h"
 #include "node/core/settings.h"
 #include "redis/command/notify.h"
+#include "ring/layout.h"
 #include "ring/parameters.h"
+#include "ring/placement_settings.h"
 
 #define GET_PATTERNS_MAX 8192u /* bytes; each pattern is matched against every parameter's name */
 #define SET_NAMES_MAX    256u  /* in one CONFIG SET or RESET */
@@ -241,6 +248,15 @@ void config_describe(struct buf *out)
     for (size_t i = 0; setting_at(i); i++) describe_setting(setting_at(i), out);
     for (const struct node_parameter *p = node_parameters; p->name; p++)
         buf_printf(out, "%s\t%s\t%s\n", p->name, p->set ? "node" : "read-only", p->help);
+    for (size_t i = 0; i < PLACEMENT_SETTINGS; i++)
+        buf_printf(out, "%s\tcluster, alone\t%s\n", placement_settings[i].name,
+                   placement_settings[i].help);
+    buf_printf(out, PARAMETER_AGREED_PREFIX
+               "NAME\tread-only\tThe value that all nodes must have for one of these:");
+    for (size_t i = 0; agreed_option_name(i); i++)
+        buf_printf(out, " %s%s", agreed_option_name(i), agreed_option_name(i + 1) ? "," : ".\n");
+    buf_printf(out, "cluster-version\tcluster, alone\tThe version of the formats in use. `synod "
+                    "upgrade finish` raises it.\n");
     buf_printf(out,
                "requirepass\tcluster\tThe password of the default user, at most %d bytes. CONFIG "
                "GET never reveals it. Default: the value of --requirepass.\n",
@@ -290,6 +306,26 @@ static void list_setting(struct node *n, const struct setting *s, struct listing
     if (s->per_database) list_databases(n, s, all);
 }
 
+static void list_map_fields(struct node *n, struct listing *all)
+{
+    SCOPED_BUF text = {0};
+    struct layout_input layout;
+    load_report_describe(n, &layout);
+    uint32_t groups = layout_data_groups(&layout);
+    mem_free(layout.group);
+    for (size_t i = 0; i < PLACEMENT_SETTINGS; i++, buf_clear(&text)) {
+        placement_setting_get(&placement_settings[i], &n->ring, groups, &text);
+        list_if_wanted(all, bytes_str(placement_settings[i].name), buf_bytes(&text));
+    }
+    for (size_t i = 0; agreed_option_name(i); i++, buf_clear(&text)) {
+        buf_printf(&text, PARAMETER_AGREED_PREFIX "%s", agreed_option_name(i));
+        if (n->ring.cluster_version >= AGREED_CLUSTER_VERSION)
+            list_if_wanted(all, buf_bytes(&text), agreed_option_recorded(n, i));
+    }
+    buf_printf(&text, "%u", n->ring.cluster_version);
+    list_if_wanted(all, BYTES("cluster-version"), buf_bytes(&text));
+}
+
 static void list_all(struct node *n, struct listing *all)
 {
     SCOPED_BUF value = {0};
@@ -303,6 +339,7 @@ static void list_all(struct node *n, struct listing *all)
     }
     list_if_wanted(all, BYTES("requirepass"), BYTES(""));
     for (size_t i = 0; setting_at(i); i++) list_setting(n, setting_at(i), all);
+    if (n->ring.epoch && n->group_count) list_map_fields(n, all);
 }
 
 static void local_config_get(struct local_context *l)
@@ -334,6 +371,11 @@ struct change {
     const struct bytes *of_node;  /* the name of a parameter of this node that changes, or NULL */
     const struct bytes *of_host[NODE_SETTINGS_MAX]; /* for node_settings.set */
     bool changes_host;
+    /* For a setting that changes alone: its name, and the command for group 0 with its arguments.
+     */
+    const struct bytes *alone;
+    const char *command;
+    struct buf words[2];
     struct buf why; /* the reason why an argument is refused */
 };
 
@@ -356,6 +398,44 @@ static bool note_name(struct change *c, const char *name)
     return true;
 }
 
+/* Returns the index of the agreed option that follows `prefix` in `name`, or SIZE_MAX. */
+static size_t agreed_option_find(struct bytes name, const char *prefix)
+{
+    SCOPED_BUF full = {0};
+    for (size_t i = 0; agreed_option_name(i); i++, buf_clear(&full)) {
+        buf_printf(&full, "%s%s", prefix, agreed_option_name(i));
+        if (bytes_equal(name, buf_bytes(&full))) return i;
+    }
+    return SIZE_MAX;
+}
+
+static bool check_agreed_names(struct change *c, struct bytes words)
+{
+    for (struct bytes word; (word = setting_next_word(&words)).size;) {
+        if (agreed_option_find(word, "") != SIZE_MAX) continue;
+        buf_printf(&c->why, "list some of these names, separated by spaces:");
+        for (size_t i = 0; agreed_option_name(i); i++)
+            buf_printf(&c->why, " %s", agreed_option_name(i));
+        return false;
+    }
+    return true;
+}
+
+static bool add_cluster_version(struct node *n, struct change *c, const struct bytes *pair)
+{
+    int64_t version;
+    if (!bytes_to_i64(pair[1], &version) ||
+        (version != n->ring.cluster_version && version != CLUSTER_VERSION))
+        return refuse(c, "the cluster version can only rise to that of this node's release; run "
+                         "`synod upgrade finish` of that release");
+    c->alone = pair;
+    c->command = "synod|map";
+    buf_printf(&c->words[0], "level");
+    buf_append_bytes(&c->words[1], pair[1]);
+    return version == n->ring.cluster_version ||
+           agreed_options_permit_upgrade(n, CLUSTER_VERSION, &c->why);
+}
+
 static bool add_setting(struct node *n, struct change *c, const struct setting_key *key,
                         struct bytes value)
 {
@@ -364,6 +444,8 @@ static bool add_setting(struct node *n, struct change *c, const struct setting_k
     if (key->row == &setting_table[SETTING_CLIENTS_MAX] && bytes_to_i64(value, &clients) &&
         clients > setting_clients_limit(n))
         return refuse(c, "this node's limit on open files is too low for that many clients");
+    if (key->row == &setting_table[SETTING_AGREED_CHANGE] && !check_agreed_names(c, value))
+        return false;
     const struct bytes *own = settings_violated_bound(n, bytes_str(key->name), value);
     if (own) {
         buf_printf(&c->why,
@@ -406,6 +488,18 @@ static bool add_argument(struct node *n, struct change *c, const struct bytes *p
     }
     if (p) return add_node_parameter(n, c, p, pair);
     if (setting_find(pair[0], &key)) return add_setting(n, c, &key, pair[1]);
+    if (bytes_equal_nocase(pair[0], "cluster-version")) return add_cluster_version(n, c, pair);
+    const struct placement_setting *placement = placement_setting_find(pair[0]);
+    if (placement) {
+        c->alone = pair;
+        c->command = "synod|set";
+        return placement_setting_parse(placement, pair[1], &c->words[0], &c->words[1], &c->why);
+    }
+    size_t agreed = agreed_option_find(pair[0], PARAMETER_AGREED_PREFIX);
+    if (agreed != SIZE_MAX)
+        return bytes_equal(pair[1], agreed_option_recorded(n, agreed)) ||
+               refuse(c, "can't set immutable config. List the option in agreed-change, and then "
+                         "change it in each node's file.");
     if (!bytes_equal_nocase(pair[0], "requirepass")) return false;
     c->password = &pair[1];
     if (pair[1].size > NODE_PASSWORD_MAX)
@@ -446,6 +540,9 @@ static void change_node(struct local_context *l, const struct change *c)
 static void change_cluster(struct local_context *l, const struct change *c)
 {
     SCOPED_BUF rules = {0};
+    if (c->alone)
+        return cluster_config_send_plain(
+            l, c->command, (struct bytes[]){buf_bytes(&c->words[0]), buf_bytes(&c->words[1])}, 2);
     if (c->password) acl_put_password_rules(*c->password, &rules);
     struct bytes words[] = {BYTES("config"), buf_bytes(&c->settings), BYTES(""),
                             acl_first_row(l->n), buf_bytes(&rules)};
@@ -465,7 +562,11 @@ static void local_config_set(struct local_context *l)
     while (i < a->count && add_argument(l->n, &c, &a->v[i])) i += 2;
     if (i < a->count)
         reply_refusal(l, a->v[i], buf_bytes(&c.why));
-    else if (!c.settings.size && !c.password)
+    else if (c.alone && a->count > 4)
+        reply_refusal(l, *c.alone,
+                      BYTES("this setting cannot change atomically with others; send a separate "
+                            "command for it"));
+    else if (!c.settings.size && !c.password && !c.alone)
         change_node(l, &c);
     else if (c.of_node)
         reply_refusal(l, *c.of_node,
@@ -476,6 +577,7 @@ static void local_config_set(struct local_context *l)
     buf_deinit(&c.names);
     buf_deinit(&c.settings);
     buf_deinit(&c.why);
+    buf_deinit(&c.words[0]), buf_deinit(&c.words[1]);
 }
 
 /* ---- CONFIG RESET and REWRITE ---- */
@@ -493,7 +595,7 @@ static void local_config_reset(struct local_context *l)
     if (i < l->a->count)
         reply_errorf(l->out,
                      "ERR CONFIG RESET failed - '%.*s' is not among the cluster's stored settings; "
-                     "use CONFIG SET for requirepass and for the settings of one node",
+                     "use CONFIG SET for requirepass, the placement and the settings of one node",
                      shown_size(l->a->v[i]), (const char *)l->a->v[i].data);
     else
         cluster_config_change(l, (struct bytes[]){BYTES("config"), BYTES(""), buf_bytes(&removed)},

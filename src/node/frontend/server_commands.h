@@ -93,6 +93,9 @@ static inline void local_command(struct client *c, const struct command *cmd,
  * replies TRYAGAIN, and must end with map_change_end_with_epoch. */
 void cluster_config_send(struct local_context *l, const char *name, struct bytes *args,
                          uint32_t count);
+/* The same for a command that replies only OK. */
+void cluster_config_send_plain(struct local_context *l, const char *name, struct bytes *args,
+                               uint32_t count);
 /* Changes a cluster-wide setting. Sends a copy of `args`, as the internal command SYNOD MAP, to
  * group 0, which stores the settings. The client receives the reply once all reachable nodes have
  * the change (cluster_config.c). */

@@ -134,7 +134,7 @@ struct request_fanout {
 union request_task {
     struct {                 /* a change of a cluster-wide setting (cluster_config.c) */
         const char *command; /* for group 0 */
-        bool changes_code;   /* it is FUNCTION or SCRIPT FLUSH, whose reply has no epoch */
+        bool lacks_epoch;    /* the reply to its command has no epoch */
         uint64_t retry_at;   /* when that command may be sent again */
         uint64_t epoch;      /* of the cluster map that has the change; 0: not made yet */
         int64_t feed;        /* the id of the feed that is being created or dropped, or 0 */

@@ -197,6 +197,7 @@ void wire_put_hello(struct buf *out, const struct wire_hello *h)
         buf_u16(out, h->sentinel_port[1]);
     }
     if (h->protocol) buf_u8(out, h->protocol);
+    if (h->protocol && h->options.size) buf_blob(out, h->options);
     wire_end(out, begun);
 }
 
@@ -221,6 +222,7 @@ bool wire_get_hello(struct bytes payload, struct wire_hello *h)
     h->colocation = reader_remaining(&r) ? reader_blob(&r) : BYTES("");
     for (int i = 0; i < 2; i++) h->sentinel_port[i] = reader_remaining(&r) ? reader_u16(&r) : 0;
     h->protocol = reader_remaining(&r) ? reader_u8(&r) : 0;
+    h->options = reader_remaining(&r) ? reader_blob(&r) : BYTES("");
     return !r.bad;
 }
 
@@ -277,7 +279,8 @@ bool wire_get_heartbeat_reply(struct bytes payload, struct lease_reply *a)
 
 #define REPORT_HAS_ENCRYPTION 8u    /* a flag: two more fields follow */
 #define REPORT_HAS_ATTEMPT    1024u /* a flag: one more field follows */
-#define REPORT_HAS_HEALTH     32u   /* a flag: the fields of put_health follow */
+#define REPORT_MAY_NOT_RETURN 64u
+#define REPORT_HAS_HEALTH     32u /* a flag: the fields of put_health follow */
 
 static void put_probation(struct buf *out, const struct probation *p)
 {
@@ -323,6 +326,7 @@ void wire_put_report(struct buf *out, const struct wire_report *r)
 {
     /* cluster version 0 reads either bit as a full disk */
     uint64_t unfit = r->disk_full + 2u * r->stopping + 4u * r->catching_up + 16u * r->stalled;
+    if (r->may_not_return) unfit += REPORT_MAY_NOT_RETURN;
     if (r->settled_attempt) unfit += REPORT_HAS_ATTEMPT;
     if (r->master_key_id) unfit += REPORT_HAS_ENCRYPTION;
     if (has_health(r)) unfit += REPORT_HAS_HEALTH;
@@ -364,6 +368,7 @@ void wire_get_report(struct reader *in, struct wire_report *r)
     r->stopping = unfit & 2;
     r->catching_up = unfit & 4;
     r->stalled = unfit & 16;
+    r->may_not_return = unfit & REPORT_MAY_NOT_RETURN;
     r->settled_attempt = unfit & REPORT_HAS_ATTEMPT ? reader_varint(in) : 0;
     if (unfit & REPORT_HAS_HEALTH) get_health(in, r);
     r->master_key_id = unfit & REPORT_HAS_ENCRYPTION ? reader_u64(in) : 0;

@@ -94,6 +94,7 @@ struct wire_hello {
     struct bytes colocation;   /* the sender's rules, as in colocation.text (ring/colocation.h) */
     uint16_t sentinel_port[2]; /* as in struct node_config */
     uint8_t protocol;          /* the sender's WIRE_PROTOCOL; 0 in release 0.12 */
+    struct bytes options;      /* a list of node/cluster/agreed_options.h */
 };
 
 struct wire_heartbeat {
@@ -133,9 +134,10 @@ struct wire_report {
     /* Reasons why the sending node declines to lead replication groups: it reaches fewer nodes than
      * others do, its disk is full, or it is shutting down. */
     bool partitioned, disk_full, stopping;
-    bool stalled;      /* another such reason: a WAL write hangs, so it sends no heartbeats */
-    uint8_t wal_space; /* enum wal_space_state; unlike disk_full, it changes without delay */
-    bool catching_up;  /* it fails stop_check_caught_up */
+    bool stalled;        /* another such reason: a WAL write hangs, so it sends no heartbeats */
+    uint8_t wal_space;   /* enum wal_space_state; unlike disk_full, it changes without delay */
+    bool catching_up;    /* it fails stop_check_caught_up */
+    bool may_not_return; /* it fails stop_check_can_return */
     uint64_t reach; /* the weight (core/hosts.h) of the sender and of the nodes that it reaches */
     bool complete;  /* the frame has a row for every replica of the sender */
     uint64_t write_us;      /* recent duration of its WAL writes */

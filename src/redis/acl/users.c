@@ -182,8 +182,8 @@ bool map_change_users(struct map_change *c, const struct cmd_args *a, uint32_t *
     if (apply_change(all, a, &error)) users_encode(all, &list);
     if (!error.size && required_cluster_version(all) > c->settings.cluster_version)
         buf_printf(&error,
-                   "a rule names a command that needs cluster version %u; retry once all nodes are "
-                   "upgraded",
+                   "a rule names a command that needs cluster version %u; retry after "
+                   "`synod upgrade finish`",
                    required_cluster_version(all));
     if (list.size > USERS_BYTES_MAX)
         buf_printf(&error, "The ACL rules of all users together exceed the limit of 256 KiB; "

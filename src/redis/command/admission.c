@@ -76,7 +76,7 @@ static bool check_common(const struct admission *g, const struct command *c,
     if (c->cluster_version > g->cluster_version)
         return REFUSE(FAILURE_UNAVAILABLE,
                       "'%s' is available once all nodes are upgraded: it needs cluster version "
-                      "%u, and the cluster is at version %u (see INFO server)",
+                      "%u, and the cluster is at version %u until `synod upgrade finish`",
                       c->name, c->cluster_version, g->cluster_version);
     if (!g->user || user_cache_allows(g->user, c, a, g->db)) return true;
     return check_acl(g, c, a, out);

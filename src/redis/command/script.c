@@ -229,9 +229,8 @@ static void load(struct view *v, const struct cmd_args *a, struct reply *out)
         reply_error(out, (const char *)error.data);
     } else if (!script_store_add(v, bytes_of(sha, sizeof sha), body)) {
         reply_failf(out, FAILURE_LIMIT,
-                    "loaded scripts are limited to %u MiB until all nodes are upgraded; remove "
-                    "them with SCRIPT "
-                    "FLUSH, or run this script with EVAL",
+                    "loaded scripts are limited to %u MiB until `synod upgrade finish`; remove "
+                    "them with SCRIPT FLUSH, or run this script with EVAL",
                     SCRIPT_ROWS_MAX >> 20);
     } else {
         reply_bulk(out, bytes_of(sha, sizeof sha));

@@ -15,13 +15,14 @@ static bool change_password(struct map_change *c, const struct cmd_args *a)
     return map_change_users(c, &(struct cmd_args){words, 7}, &(uint32_t){0});
 }
 
-/* A node's record of its own option is no client's change, so a standby accepts it. */
-static bool is_node_record(const struct cmd_args *a)
+/* A standby accepts such a change, because it takes only the other entries from its primary. */
+static bool is_about_nodes(const struct cmd_args *a)
 {
-    struct parameter first;
-    struct reader list = reader_of(a->v[3].size ? a->v[3] : a->v[4]);
-    return parameters_next(&list, &first) &&
-           bytes_starts_with(first.name, PARAMETER_RETENTION_PREFIX);
+    struct parameter p;
+    for (uint32_t i = 3; i < 5; i++)
+        for (struct reader list = reader_of(a->v[i]); parameters_next(&list, &p);)
+            if (!parameter_is_about_nodes(p.name)) return false;
+    return a->count == 5;
 }
 
 void map_config(struct view *v, const struct cmd_args *a, struct reply *out)
@@ -31,7 +32,7 @@ void map_config(struct view *v, const struct cmd_args *a, struct reply *out)
     if (!map_change_begin(&c, v, out)) return;
     if ((a->count != 5 && a->count != 7) || a->v[3].size + a->v[4].size > PARAMETERS_BYTES_MAX)
         return reply_error(out, ERR_SYNTAX);
-    if (!is_node_record(a) && !role_admits_map_change(v, out)) return;
+    if (!is_about_nodes(a) && !role_admits_map_change(v, out)) return;
     enum row_found found = map_get_row(v, RING_ROW_PARAMETERS, 0, &row);
     if (found == ROW_MISS) return;
     struct buf list = buf_copy(found == ROW_FOUND ? row.parameters.list : BYTES(""));

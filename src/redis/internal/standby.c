@@ -461,8 +461,7 @@ static void copy_parameters(struct buf *out, struct bytes list, bool of_nodes)
 {
     struct parameter p;
     for (struct reader r = reader_of(list); parameters_next(&r, &p);)
-        if (bytes_starts_with(p.name, PARAMETER_RETENTION_PREFIX) == of_nodes)
-            parameters_append(out, p.name, p.value);
+        if (parameter_is_about_nodes(p.name) == of_nodes) parameters_append(out, p.name, p.value);
 }
 
 /* The entries that nodes have set for themselves stay those of this cluster's nodes. */

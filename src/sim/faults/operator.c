@@ -218,7 +218,7 @@ static void send_setting(struct operator* o)
     switch (draw(o, 0, 2)) {
     case 0: send_command(o, "SYNOD SET moves-max %u", (unsigned)draw(o, 0, 8)); break;
     case 1:
-        send_command(o, "SYNOD SET dead-node-timeout-ms %u",
+        send_command(o, "CONFIG SET dead-node-timeout %ums",
                      (unsigned)draw(o, 1000, SIM_GRACE_SHORT));
         break;
     default:

@@ -57,8 +57,8 @@ const struct info_field info_fields[] = {
      .metric = "synod_lanes"},
     {"lanes_up", INFO_GAUGE, INFO_NO_UNIT, "Lanes whose figures this reply includes."},
     {"cluster_version", INFO_GAUGE, INFO_NO_UNIT,
-     "Version of the wire and disk formats that the cluster uses. It rises once every node "
-     "supports a newer one.",
+     "Version of the wire and disk formats that the cluster uses. `synod upgrade finish` raises "
+     "it.",
      .metric = "synod_cluster_version"},
     {"cluster_version_max", INFO_GAUGE, INFO_NO_UNIT,
      "Highest cluster version that this node offers to its peers."},

@@ -1,5 +1,6 @@
 /* The zones in SYNOD STATUS, INFO and /metrics (zone_status.h). */
 #include "node/frontend/report/zone_status.h"
+#include "ring/placement_settings.h"
 #include "base/mem.h"
 #include "base/mutant.h"
 #include "node/cluster/cluster.h"
@@ -101,13 +102,6 @@ static void put_name(const char *name, struct buf *out)
         buf_u8(out, *c < ' ' || strchr("\"\\,=", *c) ? '_' : *c);
 }
 
-static void put_setting(const struct ring_zones *z, struct buf *out)
-{
-    if (!z->listed) return buf_printf(out, "auto");
-    for (int i = 0; i < RING_LEADER_ZONES_MAX && z->leaders[i][0]; i++)
-        buf_printf(out, i ? ",%s" : "%s", z->leaders[i]);
-}
-
 /* ---- SYNOD STATUS ---- */
 
 static const char *remedy(const struct node *n, const struct zone_survey *s)
@@ -157,7 +151,7 @@ json_t *zone_status_json(struct node *n)
     struct zone_survey *s = survey(n);
     struct buf setting = {0}, reason = {0};
     json_t *order = json_array(), *list = json_array();
-    put_setting(z, &setting), buf_u8(&setting, 0);
+    placement_put_leader_zones(z, &setting), buf_u8(&setting, 0);
     put_reason(n, s, &reason), buf_u8(&reason, 0);
     for (int i = 0; i < RING_LEADER_ZONES_MAX && z->leaders[i][0]; i++)
         json_array_append_new(order, json_string(z->leaders[i]));
@@ -180,7 +174,7 @@ void zone_status_put_info(struct node *n, struct buf *out)
     const struct zone *own = zone_of_node(&s->table, n->identity.node);
     buf_printf(out, "zones:%u\r\nsurvive:%s\r\nleader_zones:", s->table.count,
                n->ring.zones.survive_zone ? "zone" : "node");
-    put_setting(&n->ring.zones, out);
+    placement_put_leader_zones(&n->ring.zones, out);
     buf_printf(out, "\r\nleader_zone:");
     put_name(n->ring.zones.leaders[0], out);
     buf_printf(out, "\r\nzone_loss_survived:%d\r\nzone_groups_at_risk:%u\r\n", survives(s),

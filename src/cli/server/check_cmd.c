@@ -1,0 +1,149 @@
+/* synod check: tests a node's configuration without starting the node. */
+#include "cli/commands.h"
+#include "backup/target.h"
+#include "cli/server/addresses.h"
+#include "cli/server/security.h"
+#include "cli/server/start_check.h"
+
+#include <errno.h>
+#include <inttypes.h>
+#include <libgen.h>
+#include <pwd.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <unistd.h>
+
+/* As in deploy/synod.service. */
+#define SERVICE_CONFIG      "/etc/synod/synod.conf"
+#define SERVICE_ENVIRONMENT "/etc/synod/environment"
+#define SERVICE_USER        "synod"
+
+static const char usage[] =
+    "usage: synod check                        Check the installed service\n"
+    "       synod check --config FILE [...]    Check these options of `synod server`\n\n"
+    "Checks a node's options, addresses, certificates, secrets, users, master keys and\n"
+    "directories. It also writes, reads and deletes a small object in the backup target. The node\n"
+    "may be running or stopped. Without arguments, the command reads " SERVICE_CONFIG
+    " and\n" SERVICE_ENVIRONMENT ", and works as the user " SERVICE_USER ".\n";
+
+/* Reads lines of NAME=value, with optional quotes around the value. */
+static int load_environment(void)
+{
+    SCOPED_BUF text = {0};
+    int result = security_read_file(SERVICE_ENVIRONMENT, &text);
+    if (result && result != -ENOENT)
+        return cli_fail("cannot read " SERVICE_ENVIRONMENT ": %s; run the command as root",
+                        strerror(-result));
+    buf_u8(&text, 0);
+    /* The service does not have the variables of this shell. */
+    clearenv();
+    setenv("PATH", "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin", 1);
+    for (char *rest = (char *)text.data, *line; (line = strsep(&rest, "\r\n"));) {
+        char *value = line + strspn(line, " \t"), *name = strsep(&value, "=");
+        if (!value || *name == '#' || *name == ';') continue;
+        size_t size = strlen(value);
+        if (size >= 2 && strchr("\"'", *value) && value[size - 1] == *value)
+            value[size - 1] = 0, value++;
+        setenv(name, value, 1);
+    }
+    return geteuid() == 0 && getpwnam(SERVICE_USER) ? security_switch_user(SERVICE_USER)
+                                                    : EXIT_DONE;
+}
+
+/* systemd creates the service's two directories at its first start. */
+static int check_writable(const char *option, const char *path, bool creates_parents,
+                          bool is_service)
+{
+    char copy[PATH_MAX], *at = copy;
+    if (!path) return EXIT_DONE;
+    snprintf(copy, sizeof copy, "%s", path);
+    for (int level = 0; access(at, W_OK) != 0; level++, at = dirname(at)) {
+        bool is_missing = errno == ENOENT && strcmp(at, ".") != 0;
+        if (is_missing && is_service &&
+            (!strcmp(at, "/var/lib/synod") || !strcmp(at, "/var/log/synod")))
+            break;
+        if (!is_missing || (level && !creates_parents))
+            return cli_fail("%s: cannot write %s: %s; correct the path or its owner", option, at,
+                            strerror(errno));
+    }
+    return EXIT_DONE;
+}
+
+static bool ignore_entry(void *ctx, const struct object_entry *entry)
+{
+    (void)ctx, (void)entry;
+    return false;
+}
+
+/* Makes each kind of request that a backup needs. */
+static bool try_store(struct object_store *store, struct object_error *error)
+{
+    SCOPED_BUF back = {0};
+    struct crypto_random random = crypto_system_random();
+    struct object_error ignored;
+    char name[32];
+    uint64_t id;
+    random.fill(random.ctx, &id, sizeof id);
+    snprintf(name, sizeof name, "check-%016" PRIx64, id);
+    if (object_store_put_if_absent(store, name, bytes_str(name), error) != OBJECT_DONE)
+        return false;
+    bool good = object_store_get(store, name, sizeof name, &back, error) == OBJECT_DONE &&
+                object_store_list(store, &(struct object_listing){name, .each = ignore_entry},
+                                  error) == OBJECT_DONE;
+    return object_store_delete(store, name, good ? error : &ignored) == OBJECT_DONE && good;
+}
+
+/* Removes the directories that it has created, because the node may run as another user. */
+static int check_backup_target(const struct server_options *o)
+{
+    struct object_error error;
+    char temporary[PATH_MAX];
+    if (!o->backup_target) return EXIT_DONE;
+    snprintf(temporary, sizeof temporary, "%s/" TARGET_TEMPORARY_FOLDER, o->backup_target);
+    bool had_target = access(o->backup_target, F_OK) == 0,
+         had_temporary = access(temporary, F_OK) == 0;
+    struct object_store *store = target_open(
+        &(struct target_options){o->backup_target, o->backup_s3_endpoint, .create_directory = true,
+                                 .s3_region = o->backup_s3_region,
+                                 .s3_profile = o->backup_s3_profile},
+        &error);
+    bool good = store && try_store(store, &error);
+    object_store_close(store);
+    if (!had_temporary) (void)rmdir(temporary);
+    if (!had_target) (void)rmdir(o->backup_target);
+    return good ? EXIT_DONE : cli_fail("--backup-target: %s", error.text);
+}
+
+static int check(const struct server_options *o, bool is_service)
+{
+    if (security_switch_user(o->user) != EXIT_DONE) return EXIT_FAILED;
+    int failures = addresses_check(o) != EXIT_DONE;
+    failures += check_writable("--data", o->data_dir, true, is_service) != EXIT_DONE;
+    failures += check_writable("--audit-log", o->audit_file, false, is_service) != EXIT_DONE;
+    failures += start_check_files(o, true) != EXIT_DONE;
+    failures += check_backup_target(o) != EXIT_DONE;
+    if (o->redis.warning) fprintf(stderr, "synod: %s\n", o->redis.warning);
+    if (failures) return EXIT_FAILED;
+    printf("The configuration of %s works. TLS: %s. Encryption: %s. Backup: %s.\n", o->listen,
+           o->tls.cert_file ? "on" : "off", o->keys.file || o->keys.command ? "on" : "off",
+           o->backup_target ? o->backup_target : "off");
+    return EXIT_DONE;
+}
+
+int cmd_check(int argc, char **argv)
+{
+    char *service[] = {argv[0], "--config", SERVICE_CONFIG};
+    struct server_options options;
+    struct options_text text = {0};
+    bool is_service = argc == 1;
+    if (!is_service &&
+        options_describe(&(struct options){usage, &(struct option){0}}, argv[0], NULL, argv[1]))
+        return OPTIONS_HELP_SHOWN;
+    int status = is_service ? load_environment() : EXIT_DONE;
+    if (status == EXIT_DONE)
+        status = server_options_check(&options, &text, is_service ? 3 : argc,
+                                      is_service ? service : argv);
+    if (status == EXIT_DONE) status = check(&options, is_service);
+    options_text_free(&text);
+    return status;
+}
