@@ -275,6 +275,7 @@ TEST(a_node_with_scripting_disabled_neither_accepts_nor_runs_lua)
                                           "JOB SUBMIT j MAP LUA x"};
     struct cluster c;
     cluster_init(&c, 3, 1, 3);
+    client_check(client_open(&c, 1), "CONFIG SET agreed-change scripting", "+OK\r\n");
     cluster_kill(&c, 0);
     c.member[0].config.scripting_disabled = true;
     cluster_start(&c, 0);
