@@ -84,6 +84,7 @@ node_sources = files(
   'coordinator/state/txn_stage.c',
   'coordinator/state/txn_trace.c',
   'coordinator/commit/txn_commit.c',
+  'coordinator/commit/txn_flush.c',
   'coordinator/commit/txn_gc.c',
   'coordinator/commit/txn_plan.c',
   'coordinator/commit/txn_publish.c',

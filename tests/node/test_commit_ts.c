@@ -2,8 +2,11 @@
  * the steps of transactions, splits and merges (sim/checkers/commit_log.h). */
 #include "cluster.h"
 
+#include "node/core/event_log.h"
 #include "node/groups/groups.h"
 #include "node/replica/replica.h"
+#include "shard/effects.h"
+#include "shard/key_layout.h"
 
 #define HOUR_MS 3600000ll
 
@@ -125,6 +128,87 @@ TEST(one_wrong_clock_moves_timestamps_by_no_more_than_a_round_trip)
         }
         cluster_deinit(&c);
     }
+}
+
+struct observed_cluster {
+    struct cluster c;
+    int64_t written_ms;
+    int flushes;
+};
+
+static void check_flush(void *ctx, uint32_t group, const struct paxos_entry *entry, bool valid,
+                        uint64_t effects_hash)
+{
+    struct observed_cluster *o = (struct observed_cluster *)((struct member *)ctx)->cluster;
+    struct entry_value v;
+    struct effect e;
+    (void)group;
+    (void)effects_hash;
+    if (!valid || entry->kind != PAXOS_DATA) return;
+    assert_true(entry_value_decode(shared_buf_bytes(entry->value), &v));
+    for (struct reader r = reader_of(v.effects); effects_next(&r, &e) == 1;) {
+        if (e.op == EFFECT_PUT && keys_is_meta(e.key)) o->written_ms = commit_ts_ms(v.commit_ts);
+        if (e.op != EFFECT_CLEAR) continue;
+        assert_in_range(commit_ts_ms(v.commit_ts), o->written_ms + 1, true_ms(&o->c));
+        o->flushes++;
+    }
+}
+
+TEST(a_flush_begins_a_new_millisecond_without_driving_the_clock_ahead)
+{
+    struct observed_cluster o = {0};
+    cluster_prepare(&o.c, 1, 1, 1);
+    o.c.member[0].config.callbacks.on_applied = check_flush;
+    cluster_start(&o.c, 0);
+    cluster_settle(&o.c);
+    cluster_run(&o.c, 3000);
+    world_disk(o.c.w, 0)->write_ns = world_disk(o.c.w, 0)->write_jitter_ns = 1000;
+    struct client *k = client_open(&o.c, 0);
+    for (int i = 0; i < 100; i++) client_sendf(k, "SET a 1\r\nFLUSHALL");
+    for (int i = 0; i < 200; i++) client_expect(k, "+OK\r\n");
+    assert_int_equal(o.flushes, 100);
+    cluster_deinit(&o.c);
+}
+
+/* A busy leader with a distant quorum spaces its entries, so writes wait for their timestamp. */
+TEST(a_flush_follows_the_writes_of_the_open_batch_by_a_millisecond)
+{
+    struct observed_cluster o = {0};
+    cluster_init_zones(&o.c, "a,b,c", 1, 3, 200);
+    cluster_run(&o.c, 10000);
+    uint32_t leader = cluster_leader(&o.c, 0);
+    o.c.member[leader].node->config.callbacks.on_applied = check_flush;
+    struct client *k = client_open(&o.c, leader), *other = client_open(&o.c, leader);
+    for (int round = 0; round < 5; round++) {
+        for (int i = 0; i < PAXOS_INFLIGHT_MAX / 2 + 20 + round; i++) {
+            cluster_run(&o.c, 1);
+            client_sendf(other, "SET a %d", i);
+        }
+        client_check(k, "FLUSHALL", "+OK\r\n");
+    }
+    assert_int_equal(o.flushes, 5);
+    cluster_deinit(&o.c);
+}
+
+TEST(a_loop_of_flushes_neither_floods_the_events_nor_hides_other_flushes)
+{
+    struct cluster c;
+    cluster_init(&c, 1, 2, 1);
+    const struct node *n = c.member[0].node;
+    struct client *admin = client_open(&c, 0), *tenant = client_open(&c, 0);
+    client_check(admin, "ACL SETUSER tenant on nopass ~* +select +flushdb", "+OK\r\n");
+    client_check(tenant, "AUTH tenant x", "+OK\r\n");
+    uint64_t before = event_log_last_id(n);
+    for (int i = 0; i < 300; i++) {
+        client_sendf(tenant, "SELECT %d\r\nFLUSHDB", 1 + i % 15);
+        client_expect(tenant, "+OK\r\n+OK\r\n");
+    }
+    assert_in_range(event_log_last_id(n) - before, 20, 25);
+    client_check(admin, "FLUSHDB", "+OK\r\n");
+    assert_non_null(strstr(event_log_get(n, event_log_last_id(n))->text, "of database 0;"));
+    client_check(admin, "FLUSHALL", "+OK\r\n");
+    assert_non_null(strstr(event_log_get(n, event_log_last_id(n))->text, "FLUSHALL;"));
+    cluster_deinit(&c);
 }
 
 TEST_MAIN

@@ -1,20 +1,39 @@
 #include "node/core/event_log.h"
 #include "base/mem.h"
+#include "base/mutant.h"
 #include "node/core/core.h"
+#include "shard/key_layout.h"
 
 #include <stdarg.h>
 #include <stdio.h>
+#include <time.h>
+
+/* A week of one user's flushes takes about 70 kB of the history's 2 MiB for events. */
+#define FLUSH_BURST       10
+#define FLUSH_EVENT_EVERY (3600000 * MS)
+#define FLUSH_LINE_EVERY  (10000 * MS)
+#define FLUSH_USERS       256 /* users whose ids differ by a multiple of this share a limit */
+
+struct flush_limits {
+    struct rate_limit all, db[KEYS_DATABASES], user[FLUSH_USERS];
+};
 
 struct event_log {
     uint64_t count; /* all events so far; this is also the id of the latest */
     struct logged_event entry[EVENT_LOG_ENTRIES];
+    struct flush_limits flush_events, flush_lines;
 };
+
+static struct event_log *log_of(struct node *n)
+{
+    if (!n->frontend.events) n->frontend.events = mem_zalloc(sizeof *n->frontend.events);
+    return n->frontend.events;
+}
 
 void event_log_add(struct node *n, const char *kind, int64_t group, int64_t node,
                    const char *format, ...)
 {
-    if (!n->frontend.events) n->frontend.events = mem_zalloc(sizeof *n->frontend.events);
-    struct event_log *log = n->frontend.events;
+    struct event_log *log = log_of(n);
     struct logged_event *e = &log->entry[log->count++ % EVENT_LOG_ENTRIES];
     *e = (struct logged_event){n->wall_ms, group, node, kind};
     va_list args;
@@ -32,6 +51,48 @@ void node_log_event(struct node *n, enum log_level level, const char *kind, cons
     va_end(args);
     node_log(n, level, "%s", line);
     event_log_add(n, kind, -1, -1, "%s", line);
+}
+
+/* A user's limit is twice that of a database, so a loop on one database does not use it up. */
+static bool admits_flush(struct flush_limits *l, const struct flush_event *f, uint64_t now,
+                         uint64_t every_ns)
+{
+    bool admitted = false;
+    if (f->dbs == UINT64_MAX) return rate_limit_admit(&l->all, now, every_ns, FLUSH_BURST);
+    for (uint64_t dbs = f->dbs; dbs; dbs &= dbs - 1)
+        admitted |= rate_limit_admit(&l->db[__builtin_ctzll(dbs)], now, every_ns, FLUSH_BURST);
+    return admitted &&
+           rate_limit_admit(&l->user[f->user_id % FLUSH_USERS], now, every_ns / 2, 2 * FLUSH_BURST);
+}
+
+static void describe_flush(const struct flush_event *f, struct buf *out)
+{
+    char date[32];
+    struct tm t = {0};
+    if (f->dbs == UINT64_MAX) {
+        buf_printf(out, "FLUSHALL");
+    } else {
+        buf_printf(out, "FLUSHDB of database %d", __builtin_ctzll(f->dbs));
+        for (uint64_t dbs = f->dbs; dbs &= dbs - 1;) buf_printf(out, ",%d", __builtin_ctzll(dbs));
+    }
+    (void)gmtime_r(&(time_t){f->point_ms / 1000}, &t);
+    if (!strftime(date, sizeof date, "%Y-%m-%dT%H:%M:%S", &t)) *date = 0;
+    buf_printf(out, "%s; the restore point before it is %s.%03dZ",
+               f->is_certain ? "" : " (outcome unknown)", date, (int)(f->point_ms % 1000));
+}
+
+void event_log_flush(struct node *n, const struct flush_event *f)
+{
+    struct event_log *log = log_of(n);
+    SCOPED_BUF text = {0};
+    describe_flush(f, &text);
+    if (admits_flush(&log->flush_lines, f, n->now, FLUSH_LINE_EVERY))
+        node_log(n, LOG_LEVEL_INFO, "this node ran %.*s%s%s", (int)text.size,
+                 (const char *)text.data, f->address ? "; client addr=" : "",
+                 f->address ? f->address : "");
+    uint64_t every_ns = FLUSH_EVENT_EVERY * (node_is_small(n) ? 6 : 1);
+    if (admits_flush(&log->flush_events, f, n->now, every_ns) || MUTANT(flushes_flood_history))
+        event_log_add(n, "flush", -1, -1, "%.*s", (int)text.size, (const char *)text.data);
 }
 
 uint64_t event_log_last_id(const struct node *n)

@@ -31,6 +31,18 @@ void event_log_add(struct node *n, const char *kind, int64_t group, int64_t node
 /* Writes a line to the server log, and records it as an event of no single group or node. */
 void node_log_event(struct node *n, enum log_level level, const char *kind, const char *format, ...)
     __attribute__((format(printf, 4, 5)));
+
+struct flush_event {
+    uint64_t dbs;        /* a bit set of the databases; UINT64_MAX for FLUSHALL */
+    int64_t point_ms;    /* the restore point just before the flush */
+    bool is_certain;     /* otherwise the outcome is unknown */
+    uint32_t user_id;    /* as in struct caller */
+    const char *address; /* of the client, or NULL; only the server log gets it */
+};
+
+/* Records a flush as an event and in the server log. Each database and each user has its own rate
+ * limit, so that a tenant can neither displace other events nor hide another database's flush. */
+void event_log_flush(struct node *n, const struct flush_event *f);
 /* Returns the id of the latest event, or 0. */
 uint64_t event_log_last_id(const struct node *n);
 /* Returns one of the latest EVENT_LOG_ENTRIES events. It is valid until the next one is added. */

@@ -279,6 +279,11 @@ uint64_t txn_after_evaluate(struct group *g, const struct command *cmd, const st
     replica_apply_uses(g->node, txn_uses(cmd, a));
     expose_writes(g, cmd, a, read_position);
     uint64_t position = txn_evaluated(&g->locks, cmd, a, read_position, g->node->now);
+    /* Pending writes may have no timestamp yet, and the restore point of a flush must cover them.
+     */
+    if (cmd->kind == CMD_IS_LOCK && lock_args_decode(a).page.cleared_dbs &&
+        position < g->shard->written_high && !MUTANT(flush_point_misses_pending))
+        position = g->shard->written_high;
     bool keeps_locks = cmd->kind == CMD_IS_LOCK || cmd->kind == CMD_IS_HOLDS ||
                        cmd->kind == CMD_IS_STATE || cmd->kind == CMD_IS_FORGET;
     /* An offloaded read that waits for the log must notice that these locks now block it. Its

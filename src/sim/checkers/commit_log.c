@@ -12,6 +12,7 @@
 
 struct logged_group {
     uint64_t commit_ts;
+    int64_t written_ms[KEYS_DATABASES]; /* of the latest entry that has stored a key there */
 };
 
 static void group_add(struct commit_log *l, uint32_t id, struct logged_group g)
@@ -178,6 +179,36 @@ static void check_follows(struct sim *s, uint32_t group, uint64_t commit_ts, uin
              group, commit_ts, previous_ts);
 }
 
+static uint64_t cleared_databases(struct bytes effects)
+{
+    struct effect e;
+    struct txn_id txn;
+    struct txn_record record;
+    uint64_t dbs = 0;
+    for (struct reader r = reader_of(effects); effects_next(&r, &e) == 1;) {
+        if (e.op == EFFECT_CLEAR) dbs |= e.dbs;
+        if (e.op == EFFECT_PUT && txn_row_id(e.key, &txn) && txn_record_get(e.value, &record) &&
+            record.state == TXN_PREPARED)
+            dbs |= cleared_databases(record.effects);
+    }
+    return dbs;
+}
+
+/* C4 */
+static void check_flush(struct sim *s, uint32_t id, struct logged_group *g, struct bytes effects)
+{
+    struct effect e;
+    int64_t ms = commit_ts_ms(g->commit_ts);
+    if (!ms || sim_may_be_standby(s)) return;
+    for (uint64_t dbs = cleared_databases(effects); dbs; dbs &= dbs - 1)
+        if (g->written_ms[__builtin_ctzll(dbs)] >= ms)
+            sim_fail(s, SIM_BACKUP,
+                     "group %u: a flush shares its millisecond with an earlier write", id);
+    for (struct reader r = reader_of(effects); effects_next(&r, &e) == 1;)
+        if (e.op == EFFECT_PUT && keys_is_meta(e.key) && keys_database_bit(e.key))
+            g->written_ms[__builtin_ctzll(keys_database_bit(e.key))] = ms;
+}
+
 /* Notes the row that records a job's end (redis/internal/job.h). */
 static void on_job_row(struct commit_log *l, struct bytes key)
 {
@@ -251,6 +282,7 @@ void commit_log_add(struct sim *s, uint32_t group, struct bytes value)
                  " ms in the future, but no clock was more than %" PRId64 " ms ahead",
                  group, commit_ts_ms(v.commit_ts) - commit_log_true_ms(s), l->ahead_ms);
     g->commit_ts = v.commit_ts;
+    check_flush(s, group, g, v.effects);
     raise_ts(&l->newest_ts, v.commit_ts);
     l->group_time_ms = later(l->group_time_ms, v.now_ms);
     if (l->keeps_entries && v.effects.size) keep(l, &v);

@@ -7,6 +7,8 @@
  * C2. A committed transaction's steps are in causal order: no DECIDE has an earlier millisecond
  *     than a PREPARE, no FINISH than the DECIDE, and no FORGET than a FINISH.
  * C3. No timestamp is ahead of the true time by more than any node's clock has been.
+ * C4. A flush has a later millisecond than the earlier writes to its databases in each group, so
+ *     that a restore point lies between them. A standby's steps are exempt.
  *
  * A violation is reported as SIM_BACKUP. For runs with a backup, the log also keeps the entries, so
  * that cut_model.h can compute the state at any cut. */

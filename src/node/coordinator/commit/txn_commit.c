@@ -334,10 +334,22 @@ static void send_decide(struct transaction *t, uint32_t i, struct bytes id)
     send(t, i, "synod|decide", (struct bytes[]){id, buf_bytes(&time)}, 2);
 }
 
+static void send_part_later(struct transaction *t, uint32_t i, uint64_t delay_ns)
+{
+    t->part[i].resend = true;
+    t->resend_at = t->node->now + delay_ns;
+    transaction_tick_at(t, t->resend_at);
+}
+
 static void send_part(struct transaction *t, uint32_t i)
 {
     struct txn_participant *p = &t->part[i];
     ASSERT(t->stage >= TXN_STAGE_RUNNING && i < t->parts);
+    if (p->last_effect == TXN_FX_PREPARE || p->last_effect == TXN_FX_APPLY) {
+        if (!t->commit_until)
+            t->commit_until = t->node->now + COMMIT_TIME_MIN + node_txn_allowance(t->node);
+        if (!transaction_pass_restore_point(t)) return send_part_later(t, i, MS / 2);
+    }
     SCOPED_BUF id = {0}, number = {0}, record = {0}, time = {0};
     uint32_t has_time = t->log_ms > 0;
     if (has_time) buf_u64(&time, (uint64_t)t->log_ms);
@@ -346,8 +358,6 @@ static void send_part(struct transaction *t, uint32_t i)
     buf_u64(&number, p->token);
     if (p->last_effect != TXN_FX_LOCK && p->last_effect != TXN_FX_FINISH) take_uses(p, &number);
     transaction_stall_on_request(t, i);
-    if ((p->last_effect == TXN_FX_PREPARE || p->last_effect == TXN_FX_APPLY) && !t->commit_until)
-        t->commit_until = t->node->now + COMMIT_TIME_MIN + node_txn_allowance(t->node);
     switch (p->last_effect) {
     case TXN_FX_LOCK: send_lock(t, i); break;
     case TXN_FX_VALIDATE:
@@ -393,17 +403,16 @@ static void on_effect(void *ctx, const struct txn_effect *fx)
     case TXN_FX_EVALUATE:
         if (!transaction_lock_others(t)) t->callbacks->locked(t);
         break;
-    case TXN_FX_REPLY: t->callbacks->decided(t, fx->outcome); break;
+    case TXN_FX_REPLY:
+        transaction_record_flush(t, fx->outcome);
+        t->callbacks->decided(t, fx->outcome);
+        break;
     case TXN_FX_DONE:
         if (t->stage != TXN_STAGE_OVER) transaction_set_stage(t, TXN_STAGE_OVER);
         transaction_tick_at(t, t->node->now);
         break;
     case TXN_FX_FORGET: txn_gc_schedule(t->node, t->part[fx->part].group, t->id); break;
-    case TXN_FX_RETRY:
-        t->part[fx->part].resend = true;
-        t->resend_at = t->node->now + RESEND_AFTER;
-        transaction_tick_at(t, t->resend_at);
-        break;
+    case TXN_FX_RETRY: send_part_later(t, fx->part, RESEND_AFTER); break;
     default:
         t->part[fx->part].last_effect = fx->type;
         t->part[fx->part].resend = false;

@@ -93,4 +93,14 @@ bool transaction_lock_others(struct transaction *t);
 void txn_gc_schedule(struct node *n, uint32_t group, struct txn_id id);
 void txn_gc_free(struct node *n);
 
+/* ---- txn_flush.c ---- */
+
+/* Chooses the restore point if the writes in `v` include a flush. All locks must be held. */
+void transaction_note_flush(struct transaction *t, const struct view *v);
+/* Moves the commit clock beyond that point. Returns false if its millisecond has not ended yet; the
+ * writes must then wait. Returns true for a transaction without a flush. */
+bool transaction_pass_restore_point(struct transaction *t);
+/* Records a flush that has or may have committed. `outcome` is an enum txn_outcome. */
+void transaction_record_flush(const struct transaction *t, uint8_t outcome);
+
 #endif

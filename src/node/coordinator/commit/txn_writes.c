@@ -90,6 +90,7 @@ static bool fits(const struct transaction *t, const struct view *v)
 bool transaction_commit(struct transaction *t, const struct view *v)
 {
     if (!fits(t, v)) return false;
+    transaction_note_flush(t, v);
     transaction_event(t, TXN_EV_EVALUATED, 0);
     return true;
 }

@@ -121,6 +121,12 @@ struct txn_publishing {
     bool overtaken;      /* recovery has committed the transaction and released some of its locks */
 };
 
+/* The flushes that a transaction commits (txn_flush.c). All zeroes mean none. */
+struct txn_flush {
+    uint64_t dbs;     /* a bit set of their databases */
+    int64_t point_ms; /* the restore point just before the transaction */
+};
+
 /* How commit/ reports the progress of an attempt. Each callback may end the attempt. */
 struct txn_commit_callbacks {
     /* All requested locks and rows have arrived. The attempt must now request more, be given its
@@ -330,6 +336,7 @@ struct transaction {
     enum failure error;
     struct buf error_text;
     struct txn_publishing publishing;
+    struct txn_flush flush;
     uint32_t expired; /* number of expired keys that the transaction's writes delete */
     int64_t log_ms;   /* view_lifetime.log_ms of the evaluation that is being committed */
     struct txn_copy copy;
