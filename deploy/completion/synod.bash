@@ -242,7 +242,7 @@ _synod_lookup() {
     'synod backup --keep') words_='' ;;
     'synod backup --keep-for') words_='' ;;
     'synod restore') words_='' ;;
-    'synod restore --') words_='--help --from --backup-id --cluster-id --s3-region --s3-profile --s3-endpoint --trust-unsigned-until --to --dir --nodes --node --zones --capacities --replicas --groups --standby --at --match --db --replace --force --memory --encryption-key-file --encryption-key-command --if-empty' ;;
+    'synod restore --') words_='--help --from --backup-id --cluster-id --s3-region --s3-profile --s3-endpoint --trust-unsigned-until --to --dir --nodes --node --zones --capacities --replicas --groups --standby --at --match --db --replace --into-db --dry-run --skipped-file --force --memory --encryption-key-file --encryption-key-command --if-empty' ;;
     'synod restore --from') words_='' ;;
     'synod restore --backup-id') words_='' ;;
     'synod restore --cluster-id') words_='' ;;
@@ -261,6 +261,8 @@ _synod_lookup() {
     'synod restore --at') words_='' ;;
     'synod restore --match') words_='' ;;
     'synod restore --db') words_='' ;;
+    'synod restore --into-db') words_='' ;;
+    'synod restore --skipped-file') words_='' ;;
     'synod restore --memory') words_='' ;;
     'synod restore --encryption-key-file') words_='' ;;
     'synod restore --encryption-key-command') words_='' ;;

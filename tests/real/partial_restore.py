@@ -8,6 +8,7 @@ import datetime
 import os
 import pathlib
 import random
+import re
 import signal
 import subprocess
 import sys
@@ -15,6 +16,7 @@ import time
 
 sys.dont_write_bytecode = True  # keep __pycache__ out of the source tree
 sys.path += [os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", folder) for folder in ("rdb", "redis")]
+from authority import SHIFT, Authority
 from harness import expect, main, peak_memory_mib, run, scenario, until
 from random_states import describe_all, random_commands
 
@@ -113,6 +115,65 @@ def all_types_come_back_under_other_colocation_rules_and_only_the_chosen_keys_ch
     status = run([env.synod, "status", "--at", f"{source.host}:{source.port}"]).stdout
     expect("backup: the last restore point is " in status, status)
     expect("backup" not in other.status()["cluster"])
+
+
+def recorded_points(env, n, count):
+    def find():
+        points = re.findall(r"restore point before it is (\S+)", run([env.synod, "history", "--at", f"{n.host}:{n.port}"]).stdout)
+        return len(points) == count and sorted(round(datetime.datetime.fromisoformat(p).timestamp() * 1000) for p in points)
+    return until(30, "the history has all flushes", find)
+
+
+@scenario(limit=180, backends=ONE)
+def the_recorded_point_of_any_flush_has_the_writes_just_before_it(env):
+    flushes = [[("FLUSHDB",)], [("MULTI",), ("FLUSHDB",), ("EXEC",)], [("EVAL", "redis.call('flushdb')", 1, "a")], [("FLUSHALL",)]]
+    c = env.cluster(groups=env.rng.choice((1, 16)), log_mib=8)
+    for n in c.nodes:
+        n.extra += ("--backup-target", f"{env.dir}/backup")
+    n = c.up().nodes[0]
+    until(60, "the first restore point exists", lambda: last_point_ms(n))
+    for i, flush in enumerate(flushes * 3):
+        with c.nodes[i % 3].conn() as conn:
+            conn.pipeline([("MSET", "a", i, "b", i), ("SET", "c", i), *flush, ("SET", "a", "later")])
+    with n.conn() as conn:
+        conn.do("SELECT", 1)
+        for i, ms in enumerate(recorded_points(env, n, 12)):
+            restore(env, n, ms, n, "--db", "0", "--into-db", "1", "--replace")
+            expect(conn.do("MGET", "a", "b", "c") == [b"%d" % i] * 3, "flush", i, conn.do("MGET", "a", "b", "c"))
+    expect("would be overwritten" in restore(env, n, ms, n, "--replace", "--dry-run"))
+    expect(n.do("MGET", "a", "b") == [b"later", None])
+
+
+@scenario(limit=180, backends=ONE)
+def the_runbook_undoes_a_flush_with_tls_a_password_and_an_encrypted_backup(env):
+    ca, key, c = Authority(env), pathlib.Path(env.dir, "master.key"), env.cluster(nodes=1, groups=1, log_mib=8)
+    key.touch(0o600)
+    key.write_text(os.urandom(32).hex() + "\n")
+    n = c.nodes[0]
+    n.extra += ("--backup-target", f"{env.dir}/backup", "--encryption-key-file", str(key), "--tls-port", str(n.port + SHIFT), *ca.server_args())
+    c.up()
+    until(60, "the first restore point exists", lambda: last_point_ms(n))
+    conn, busy = n.conn(), [b"busy\n%d" % i for i in range(150)]
+    conn.pipeline([("SET", "next-order", 5000), ("RPUSH", "ledger", *range(2000)), *(("SADD", k, 1) for k in busy), ("FLUSHALL",),
+                   *(("INCR", k) for k in ("next-order", *busy))])
+    [ms] = recorded_points(env, n, 1)
+    until(60, "the backup has reached the restore point", lambda: last_point_ms(n) >= ms)
+    conn.pipeline([("ACL", "SETUSER", "admin", "on", ">sesame", "~*", "+@all"), ("AUTH", "admin", "sesame"), ("ACL", "SETUSER", "default", "off")])
+
+    def shell(line):
+        line = line.replace("s3://backups/synod", "backup").replace("10.0.0.1:6379", f"127.0.0.1:{n.port + SHIFT}")
+        return run(["bash", "-ec", line.replace("synod ", env.synod + " ")], cwd=env.dir, check=True,
+                   env={**os.environ, "SYNOD_CACERT": f"{ca.dir}/ca.crt", "SYNOD_USER": "admin", "SYNOD_PASSWORD": "sesame"}).stdout
+    guide = (pathlib.Path(__file__).parent / "../../docs/how-to/recover.md").read_text().split("## Undo a flush")[1].split("\n## ")[0]
+    find, define, preview, copy, copy_aside = re.findall(r"^ +\$ (.*)", guide, re.M)
+    define = re.sub(r"2026\S+Z", shell(find).split()[-1], define) + ";"
+    expect("151 more keys exist, and would be skipped" in shell(define + preview) and conn.do("DBSIZE") == 151)
+    skipped = pathlib.Path(env.dir, "skipped.txt").read_text().splitlines()
+    expect(sorted(skipped) == sorted(['db 0 "next-order"', *(f'db 0 "busy\\x0a{i}"' for i in range(150))]), skipped)
+    output = shell(define + copy)
+    expect(output.count('  db 0 "') == 100 and "and 51 more" in output and conn.do("LLEN", "ledger") == 2000, output)
+    shell(define + copy_aside)
+    expect(conn.pipeline([("GET", "next-order"), ("SELECT", 9), ("GET", "next-order"), ("DBSIZE",)]) == [b"1", b"OK", b"5000", 1])
 
 
 @long_scenario

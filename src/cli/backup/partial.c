@@ -18,12 +18,15 @@
 #include "shard/key_layout.h"
 #include "shard/row_copies.h"
 
+#include <errno.h>
+#include <fcntl.h>
 #include <time.h>
 
 #define CACHE_BYTES      (8u << 20)
 #define PART_BYTES       (1u << 20)
 #define QUEUE_BYTES      (4u << 20) /* With the cache, fits into the smallest memory budget. */
 #define REJECTED_MAX     100
+#define SKIPPED_SHOWN    100
 #define SHOW_INTERVAL_MS 100
 
 struct unsent_index {
@@ -54,6 +57,8 @@ struct partial {
 
     char malformed[VALUE_NAME_MAX]; /* The key that could not be decoded, or empty. */
     uint64_t matched, expired, other_db_keys;
+    struct buf skipped; /* The lines for the first SKIPPED_SHOWN keys that exist. */
+    FILE *skipped_file; /* Receives all such lines, or is NULL. */
 };
 
 /* ---- choosing the rows ---- */
@@ -119,6 +124,62 @@ static void view_open(struct partial *p, int64_t backup_ms)
     p->view.wall_ms = now_ms;
     if (map_get_row(&p->view, RING_ROW_COLOCATION, 0, &row) == ROW_FOUND) p->rules = row.colocation;
     p->view.colocation = &p->rules;
+}
+
+/* ---- the keys that exist ---- */
+
+/* The name is quoted as redis-cli reads it. */
+static void note_skipped(void *ctx, uint64_t database, struct bytes key)
+{
+    struct partial *p = ctx;
+    SCOPED_BUF line = {0};
+    buf_printf(&line, "db %llu \"", (unsigned long long)database);
+    for (size_t i = 0; i < key.size; i++) {
+        uint8_t c = key.data[i];
+        buf_printf(&line, c < ' ' || c > '~' || c == '"' || c == '\\' ? "\\x%02x" : "%c", c);
+    }
+    buf_printf(&line, "\"\n");
+    if (p->skipped_file) (void)fwrite(line.data, 1, line.size, p->skipped_file);
+    if (importer_counts(p->importer)->existing < SKIPPED_SHOWN)
+        buf_printf(&p->skipped, "  %.*s", (int)line.size, (const char *)line.data);
+}
+
+static void print_skipped(const struct partial *p)
+{
+    const struct partial_options *o = p->options;
+    unsigned long long count = importer_counts(p->importer)->existing;
+    if (!count) return;
+    if (o->dry_run)
+        printf("%llu more keys exist, and would be %s\n", count,
+               o->replace ? "overwritten" : "skipped");
+    (void)fwrite(p->skipped.data, 1, p->skipped.size, stdout);
+    if (count > SKIPPED_SHOWN)
+        printf("  and %llu more; %s\n", count - SKIPPED_SHOWN,
+               o->skipped_file ? "the file lists them all" : "--skipped-file lists them all");
+    if (!o->replace && !o->has_into_db)
+        puts("to get their old values beside the new ones, use --db N --into-db UNUSED");
+}
+
+static bool open_skipped_file(struct partial *p)
+{
+    const char *path = p->options->skipped_file;
+    if (!path) return true;
+    int fd = open(path, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0600);
+    p->skipped_file = fd < 0 ? NULL : fdopen(fd, "w");
+    if (!p->skipped_file)
+        cli_fail("cannot create '%s': %s; choose another --skipped-file", path, strerror(errno));
+    return p->skipped_file;
+}
+
+static bool close_skipped_file(struct partial *p)
+{
+    if (!p->skipped_file) return true;
+    bool good = !ferror(p->skipped_file);
+    good &= fclose(p->skipped_file) == 0;
+    if (!good)
+        cli_fail("cannot write '%s', so its list is incomplete; check the disk",
+                 p->options->skipped_file);
+    return good;
 }
 
 /* ---- copying ---- */
@@ -224,7 +285,8 @@ static bool copy_key(struct partial *p, struct bytes meta_key, struct bytes meta
         p->expired++;
         return true;
     }
-    if (p->view.db >= p->databases) {
+    uint64_t into_db = p->options->has_into_db ? p->options->into_db : p->view.db;
+    if (into_db >= p->databases) {
         p->other_db_keys++;
         return true;
     }
@@ -233,7 +295,7 @@ static bool copy_key(struct partial *p, struct bytes meta_key, struct bytes meta
                                  .bytes_max = p->key.type == OBJECT_STRING ? SIZE_MAX : PART_BYTES};
     p->has_more_parts = true;
     int64_t expire_ms = expiry_time_to_unix(&p->view, p->key.expire_ms);
-    return rdb_parts_read(&(struct rdb_parts){p->view.db, p->key.key, expire_ms, next_part, p},
+    return rdb_parts_read(&(struct rdb_parts){into_db, p->key.key, expire_ms, next_part, p},
                           &reading);
 }
 
@@ -267,7 +329,7 @@ static bool copy_keys(struct partial *p)
     enum engine_result result =
         engine_scan_new(p->engine, NULL, BYTES("\0\0"), BYTES("\xff\xff"), &it);
     if (result != ENGINE_FOUND) return false;
-    load_indexes(p);
+    if (!p->options->has_into_db) load_indexes(p);
     if (!p->options->match && (!p->options->has_db || !p->options->db)) take_indexes(p, NULL, true);
     send_keys(p);
     while (may_continue(p) &&
@@ -308,7 +370,9 @@ static int report_result(const struct partial *p, uint64_t elapsed_ms)
     if (!p->matched && !c->written[RDB_KIND_INDEX])
         return cli_fail("no key matches at this restore point; check --match and --db, or choose "
                         "a time before the keys were deleted");
-    importer_print(p->importer, "restored", elapsed_ms);
+    importer_print(p->importer, p->options->dry_run ? "would have restored" : "restored",
+                   elapsed_ms);
+    print_skipped(p);
     if (p->expired)
         printf("%llu keys have expired since and were skipped\n", (unsigned long long)p->expired);
     (void)fflush(stdout);
@@ -340,7 +404,7 @@ static int replay_and_copy(struct partial *p, struct replay_options replay)
     backup_warn_of_damage(&result, replay.to_ms);
 
     view_open(p, result.now_ms);
-    progress_begin(&p->bar, stderr, "copying");
+    progress_begin(&p->bar, stderr, p->options->dry_run ? "checking" : "copying");
     good = copy_keys(p);
     if (good) show_copy(p, SLOT_COUNT);
     progress_end(&p->bar, good);
@@ -372,12 +436,19 @@ int restore_partial(struct replay_options source, const struct partial_options *
     struct scratch_dir dir;
     struct partial p = {.options = options};
     int status = EXIT_FAILED;
-    p.importer = importer_open(options->address, options->replace, &p.databases);
+    p.importer =
+        importer_open(options->address, options->replace && !options->dry_run, &p.databases);
     if (!p.importer) return status;
-    if (scratch_dir_create(&dir)) {
+    if (options->dry_run) importer_dry_run(p.importer);
+    importer_on_existing(p.importer, note_skipped, &p);
+    if (options->into_db >= p.databases) {
+        cli_fail("the cluster has only %llu databases; choose a lower --into-db",
+                 (unsigned long long)p.databases);
+    } else if (open_skipped_file(&p) && scratch_dir_create(&dir)) {
         status = restore_through(&p, source, dir.path);
         scratch_dir_remove(&dir);
     }
     importer_free(p.importer);
-    return status;
+    buf_deinit(&p.skipped);
+    return close_skipped_file(&p) ? status : EXIT_FAILED;
 }

@@ -14,7 +14,10 @@ struct partial_options {
     char address[OPTION_ADDRESS_MAX]; /* A node of the running cluster. */
     const char *match;                /* A glob pattern for the keys, or NULL for all. */
     uint64_t db;                      /* The only database to restore, if has_db is set. */
-    bool has_db;
+    uint64_t into_db;         /* The database that receives its keys, if has_into_db is set. */
+    const char *skipped_file; /* A new file for the names of the keys that exist, or NULL. */
+    bool has_db, has_into_db;
+    bool dry_run; /* Change nothing. */
     bool replace; /* Overwrite keys that exist. */
 };
 

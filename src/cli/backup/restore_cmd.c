@@ -271,6 +271,14 @@ static int parse_arguments(struct restore_args *a, int argc, char **argv)
          .help = "Restore only this database. Default: all databases."},
         {"replace", OPTION_FLAG, &a->partial.replace,
          .help = "Overwrite keys that exist. By default they are left unchanged."},
+        {"into-db", OPTION_NUMBER, &a->partial.into_db, 0, UINT8_MAX, .value = "N",
+         .given = &a->partial.has_into_db,
+         .help = "Write the keys into this database, without search indexes. Default: their own."},
+        {"dry-run", OPTION_FLAG, &a->partial.dry_run,
+         .help = "Change nothing, but count the keys and list those that exist."},
+        {"skipped-file", OPTION_TEXT, &a->partial.skipped_file, .value = "FILE",
+         .help = "List all keys that exist, and are therefore skipped, in this new file. Default: "
+                 "print the first 100."},
         {"force", OPTION_FLAG, &a->force,
          .help = "Restore even if the result may have less data than expected, or the disk seems "
                  "too small. Without it, such a restore explains the reason and fails."},
@@ -286,7 +294,8 @@ static int parse_arguments(struct restore_args *a, int argc, char **argv)
     static const struct option_rule rules[] = {
         {"--at", .excludes = "--dir"},
         {"--standby --nodes --if-empty", "--dir"},
-        {"--match --db --replace", "--at"},
+        {"--match --db --replace --dry-run --skipped-file", "--at"},
+        {"--into-db", "--db"},
         {0},
     };
     const struct options options = {usage, table, .rules = rules};

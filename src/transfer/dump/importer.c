@@ -88,7 +88,9 @@ struct importer {
     unsigned addresses, conns, rotation;
     struct conn conn[IMPORTER_ADDRESSES_MAX * CONNECTIONS];
     struct importer_counts counts;
-    bool replace;
+    void (*on_existing)(void *ctx, uint64_t database, struct bytes key);
+    void *ctx;
+    bool replace, dry_run;
     bool absent;         /* No key exists, so none needs to be checked or deleted. */
     int64_t follow_run;  /* The migration to which connections attach, or 0. */
     uint64_t run, steps; /* A random id and a counter, which form tokens and staging names. */
@@ -230,7 +232,7 @@ static struct step *make_step(struct importer *i, bool token)
 static void step_end(struct importer *i, enum step_kind kind)
 {
     struct key *k = i->current_key;
-    if (i->command_count && !is_abandoned(k)) {
+    if (i->command_count && !is_abandoned(k) && !i->dry_run) {
         struct step *s = make_step(i, needs_token(i, k));
         s->kind = kind;
         step_add(i, k, s);
@@ -370,7 +372,7 @@ static void key_begin(struct importer *i, const struct rdb_command *c)
     i->keys++;
     if (c->kind >= RDB_KIND_FUNCTION || i->absent) return;
     if (!i->replace) step_add_simple(i, k, STEP_CHECK, BYTES("EXISTS"), c->key);
-    if (is_one_set(k)) return;
+    if (is_one_set(k) || i->dry_run) return;
     if (i->follow_run)
         PUT(i, BYTES("DEL"), c->key);
     else
@@ -380,6 +382,8 @@ static void key_begin(struct importer *i, const struct rdb_command *c)
 /* Counts and frees a key that has no steps left. */
 static void key_end(struct importer *i, struct key *k)
 {
+    if (k->exists && k->kind < RDB_KIND_FUNCTION && i->on_existing)
+        i->on_existing(i->ctx, k->database, buf_bytes(&k->name));
     if (k->kind == RDB_KIND_INDEX && is_abandoned(k))
         i->counts.rejected_indexes += k->rejected;
     else if (k->exists)
@@ -846,6 +850,19 @@ void importer_attach(struct importer *i, int64_t run)
     i->follow_run = run;
 }
 
+void importer_dry_run(struct importer *i)
+{
+    ASSERT(!i->replace);
+    i->dry_run = true;
+}
+
+void importer_on_existing(struct importer *i,
+                          void (*each)(void *ctx, uint64_t database, struct bytes key), void *ctx)
+{
+    i->on_existing = each;
+    i->ctx = ctx;
+}
+
 static void free_all(struct importer *i, struct key *k)
 {
     while (k) {
@@ -917,7 +934,7 @@ void importer_print(const struct importer *i, const char *verb, uint64_t elapsed
         before = ", ";
     }
     putchar('\n');
-    if (c->existing)
+    if (c->existing && !i->dry_run)
         printf("%llu keys already existed and were not changed (use --replace to overwrite them)\n",
                (unsigned long long)c->existing);
 }

@@ -45,6 +45,13 @@ void importer_assume_absent(struct importer *i);
  * ATTACH). No client can write then, so keys grow under their own names. The importer must have
  * `replace`. Call it before importer_take. */
 void importer_attach(struct importer *i, int64_t run);
+/* Makes the importer only check which keys exist, and count the others as written. It must not have
+ * `replace`. Call it before importer_take. */
+void importer_dry_run(struct importer *i);
+/* Makes importer_run and importer_take call `each` for every key that is skipped because it
+ * exists. */
+void importer_on_existing(struct importer *i,
+                          void (*each)(void *ctx, uint64_t database, struct bytes key), void *ctx);
 
 /* Queues the next item read from the dump file for sending to the cluster. An item is a command
  * that recreates data, or a marker for the end of one key's commands (rdb/read.h). The command's
