@@ -42,8 +42,8 @@ struct lua_task {
     struct buf line;     /* A line of the log or the trace. */
     struct buf document; /* The JSON document that map is about to receive. */
     uint8_t record_type; /* The type of the key that map is working on. */
-    bool checks_returns; /* The task has neither emitted nor been warned by call_emitting(). */
-    bool values_ended;   /* A `for` loop has read the last value of the current key. */
+    bool has_emitted[REDUCING + 1], has_returned[REDUCING + 1]; /* By phase; see call_emitting(). */
+    bool values_ended; /* A `for` loop has read the last value of the current key. */
     bool failed;
     char where[48]; /* The end of an error message. */
     char error[LUA_TASK_ERROR_MAX];
@@ -211,7 +211,7 @@ static int emit(lua_State *l)
               "; to emit several values, use a table)");
     lua_settop(l, 2);
     trace(t, l, "  emit(", 2, ")");
-    t->checks_returns = false;
+    t->has_emitted[t->phase] = true;
     keep_all_digits(l, 1);
     struct bytes key = take_key(l, 1), value = take_value(t, l, 2);
     if (t->phase == COMBINING && !bytes_equal(key, t->key))
@@ -268,11 +268,13 @@ static void call_emitting(struct lua_task *t, lua_State *l, int args)
     const struct bytes warning = BYTES("the function returned a value but emitted nothing; to "
                                        "produce output, call emit(key, value)");
     lua_call(l, args, 2);
-    if (!t->checks_returns || !t->o.log) return;
+    if (t->has_emitted[t->phase] || t->has_returned[t->phase]) return;
     bool scalar = t->phase != MAPPING && lua_isstring(l, -2);
     if (!scalar && !lua_istable(l, -2) && (!lua_isstring(l, -2) || lua_isnil(l, -1))) return;
-    t->checks_returns = false;
-    if (!t->o.log(t->o.ctx, warning)) t->o.log = NULL;
+    if (lua_type(l, -1) == LUA_TNUMBER && lua_tonumber(l, -1) == 0)
+        return; /* gsub without a match */
+    t->has_returned[t->phase] = true;
+    if (t->o.log && !t->o.log(t->o.ctx, warning)) t->o.log = NULL;
 }
 
 static int group_protected(lua_State *l)
@@ -454,13 +456,25 @@ static bool walk(struct lua_task *t, struct groups *g)
     return r < 0 ? fail_sorter(t) : true;
 }
 
+/* With REPLACE, a result that is empty by mistake would delete all keys with the prefix. */
+static bool check_returns(struct lua_task *t)
+{
+    for (enum phase p = MAPPING; p <= REDUCING && t->o.spec->replace; p++)
+        if (t->has_returned[p] && !t->has_emitted[p])
+            return fail(t,
+                        "%s returned a value but emitted nothing, so REPLACE could delete the "
+                        "earlier result; call emit(key, value), and return nothing%s",
+                        phase_names[p], t->where);
+    return true;
+}
+
 bool lua_task_end(struct lua_task *t)
 {
     if (t->failed) return false;
     struct groups *g = sorter_groups(t->sorter);
     if (!g) return fail_sorter(t);
     t->phase = t->o.reduces ? REDUCING : COMBINING;
-    bool good = walk(t, g);
+    bool good = walk(t, g) && check_returns(t);
     t->phase = IDLE;
     t->has_key = false;
     return good;
@@ -562,7 +576,6 @@ struct lua_task *lua_task_new(const struct lua_task_options *o)
     t->o = *o;
     if (!o->trace)
         (void)snprintf(t->where, sizeof t->where, " (task %u, attempt %u)", o->task, o->attempt);
-    t->checks_returns = true;
     t->map = t->combine = t->reduce = LUA_NOREF;
     t->heap.max = o->memory_max / 2;
     t->l = lua_sandbox_new(&t->heap);

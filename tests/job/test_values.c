@@ -248,6 +248,18 @@ TEST(returning_a_value_causes_only_one_warning)
     buf_deinit(&in);
 }
 
+TEST(returning_instead_of_emitting_fails_a_job_with_replace)
+{
+#define REPLACING(source) WORDS("LUA", source, "INTO", "out:", "REPLACE")
+    struct buf in = documents();
+    expect_error(&in, REPLACING(MAP("return key, 1")), "map returned a value");
+    expect_error(&in, REPLACING(REDUCE("return 3")), "reduce returned a value");
+    expect_error(&in, REPLACING(MAP("emit(1, 1)") " function combine() return 3 end"),
+                 "combine returned a value");
+    expect(&in, REPLACING(MAP("return key:gsub('none', emit)")), "");
+    buf_deinit(&in);
+}
+
 TEST(a_loop_may_follow_calls_of_values)
 {
     struct buf in = stream();
