@@ -1055,6 +1055,28 @@ TEST(a_node_with_another_store_or_none_is_reported_and_not_used)
     }
 }
 
+TEST(a_full_node_soon_releases_the_rows_of_a_base_that_the_target_rejects)
+{
+    struct fixture t;
+    start_with_quota(&t, 2u << 20);
+    write_keys(&t, 5);
+    const struct backup *b = backup_of(node_of(&t));
+    client_sendf(t.client, "SYNOD BACKUP CREATE");
+    for (int i = 0; i < 1000000 && !ship_base_order(b); i++)
+        world_run(t.c.w, world_now(t.c.w) + MILLISECOND / 100, NULL);
+    uint64_t order = ship_base_order(b);
+    set_reachable(&t, false);
+    cluster_run(&t.c, 1000);
+    assert_true(order && ship_base_order(b) == order);
+    set_disk_full(&t, true);
+    cluster_run(&t.c, 1000);
+    assert_int_not_equal(ship_base_order(b), order);
+    set_disk_full(&t, false);
+    set_reachable(&t, true);
+    AWAIT(&t, status(&t)->fulls == 2);
+    stop(&t);
+}
+
 TEST(followers_upload_the_bases)
 {
     struct fixture t;

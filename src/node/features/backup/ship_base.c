@@ -7,6 +7,8 @@
 
 /* A part is attempted once per interval. Giving up costs all the earlier parts. */
 #define ATTEMPTS_MAX 30
+/* The iterator keeps deleted data on disk, so a node that needs the space gives up sooner. */
+#define FULL_DISK_ATTEMPTS_MAX 3
 /* The intervals for which the order waits until the replica has caught up and flushed. */
 #define FLUSH_INTERVALS_MAX 30
 
@@ -81,8 +83,10 @@ static void on_stored(void *ctx)
     struct backup *b = s->upload.backup;
     enum archive_result result = s->upload.result;
     node_begin_event(b->node);
+    bool needs_space = b->node->wal_status.full && !MUTANT(failing_base_keeps_space);
+    uint32_t attempts_max = needs_space ? FULL_DISK_ATTEMPTS_MAX : ATTEMPTS_MAX;
     bool goes_on = result == ARCHIVE_OK ? !s->piece.last
-                                        : result == ARCHIVE_FAILED && ++s->attempts < ATTEMPTS_MAX;
+                                        : result == ARCHIVE_FAILED && ++s->attempts < attempts_max;
     if (!goes_on) return finish(s);
     upload_report(&s->upload, false, false);
     s->due_at = b->node->now;
