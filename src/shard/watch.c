@@ -2,8 +2,16 @@
 #include "base/hash.h"
 #include "base/mutant.h"
 
-/* An entry of the maps is twice the key's version, plus this flag. */
+/* An entry of the maps has this flag in its lowest bit, then the user who last watched the key, and
+ * then the key's version. */
 #define ENTRY_EXPIRED 1u
+#define USERS         1024u /* Users whose ids differ by a multiple of this count as one. */
+#define VERSION_UNIT  (2 * USERS)
+
+static uint32_t user_of(const void *entry)
+{
+    return (uint32_t)((uintptr_t)entry / 2 % USERS);
+}
 
 static uintptr_t entry_of(const struct watch *w, uint64_t hash)
 {
@@ -17,23 +25,37 @@ static void entry_remove(struct watch *w, uint64_t hash)
     (void)map_remove(&w->old, hash);
 }
 
-uint64_t watch_begin(struct watch *w, uint8_t db, struct bytes key, bool expired)
+/* Discards the old generation, except for the versions of users who are within their share. */
+static void begin_generation(struct watch *w)
+{
+    uint32_t count[USERS] = {0}, users = 0;
+    uint64_t hash;
+    void *entry;
+    for (size_t at = 0; map_next(&w->young, &at, &hash, &entry);) users += !count[user_of(entry)]++;
+    for (size_t at = 0; map_next(&w->old, &at, &hash, &entry);) users += !count[user_of(entry)]++;
+    uint32_t share = MUTANT(tenant_evicts_watches) ? 0 : WATCH_KEYS / 2 / users;
+    for (size_t at = 0; map_next(&w->old, &at, &hash, &entry);)
+        if (count[user_of(entry)] <= share && !map_get(&w->young, hash))
+            map_put(&w->young, hash, entry);
+    map_deinit(&w->old);
+    w->old = w->young;
+    w->young = (struct map){0};
+}
+
+uint64_t watch_begin(struct watch *w, uint32_t user_id, uint8_t db, struct bytes key, bool expired)
 {
     uint64_t hash = hash64_keyed(key, db);
-    uintptr_t version = entry_of(w, hash) / 2;
+    uintptr_t version = entry_of(w, hash) / VERSION_UNIT;
     if (!version) version = ++w->last;
-    if (w->young.count >= WATCH_KEYS) {
-        map_deinit(&w->old);
-        w->old = w->young;
-        w->young = (struct map){0};
-    }
-    map_put(&w->young, hash, (void *)(2 * version + (expired ? ENTRY_EXPIRED : 0)));
+    if (w->young.count >= WATCH_KEYS) begin_generation(w);
+    map_put(&w->young, hash,
+            (void *)(version * VERSION_UNIT + user_id % USERS * 2 + (expired ? ENTRY_EXPIRED : 0)));
     return version;
 }
 
 uint64_t watch_version(const struct watch *w, uint8_t db, struct bytes key)
 {
-    return entry_of(w, hash64_keyed(key, db)) / 2;
+    return entry_of(w, hash64_keyed(key, db)) / VERSION_UNIT;
 }
 
 void watch_written(struct watch *w, uint8_t db, struct bytes key, bool deleted)

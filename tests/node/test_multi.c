@@ -250,14 +250,36 @@ TEST(writes_to_other_keys_abort_no_transaction)
 TEST(abandoned_watches_take_bounded_memory)
 {
     struct watch w = {0};
-    uint64_t version = watch_begin(&w, 0, BYTES("first"), false);
+    uint64_t version = watch_begin(&w, 0, 0, BYTES("first"), false);
     for (uint32_t i = 0; i < 3 * WATCH_KEYS; i++) {
         if (i == WATCH_KEYS) assert_int_equal(watch_version(&w, 0, BYTES("first")), version);
-        (void)watch_begin(&w, 0, bytes_of(&i, sizeof i), false);
+        (void)watch_begin(&w, 0, 0, bytes_of(&i, sizeof i), false);
     }
     assert_true(w.young.count + w.old.count <= 2 * WATCH_KEYS);
-    assert_int_not_equal(watch_begin(&w, 0, BYTES("first"), false), version);
+    assert_int_not_equal(watch_begin(&w, 0, 0, BYTES("first"), false), version);
     watch_clear(&w);
+}
+
+TEST(a_flood_of_watches_aborts_no_transaction_of_another_user)
+{
+    struct cluster c;
+    cluster_init(&c, 3, 1, 3);
+    uint32_t node = cluster_other(&c, 0);
+    struct client *k = client_open(&c, node), *loser = client_open(&c, node),
+                  *tenant = client_open(&c, node);
+    client_check(k, "ACL SETUSER tenant on nopass ~t* +@transaction", "+OK\r\n");
+    client_check(tenant, "AUTH tenant x", "+OK\r\n");
+    client_check(k, "WATCH mine", "+OK\r\n");
+    client_check(loser, "WATCH mine", "+OK\r\n");
+    for (uint32_t key = 0; key < 3 * WATCH_KEYS;) {
+        SCOPED_BUF line = buf_copy(BYTES("WATCH"));
+        for (int i = 0; i < 5000; i++) buf_printf(&line, " t%u", key++);
+        client_send(tenant, buf_bytes(&line));
+        client_check(tenant, "\r\nUNWATCH", "+OK\r\n+OK\r\n");
+    }
+    client_check(k, "MULTI\r\nINCR mine\r\nEXEC", "+OK\r\n" QUEUED "*1\r\n:1\r\n");
+    client_check(loser, "MULTI\r\nINCR mine\r\nEXEC", "+OK\r\n" QUEUED "*-1\r\n");
+    cluster_deinit(&c);
 }
 
 /* The two keys have the same XXH3 hash if the database is the seed. */

@@ -111,7 +111,7 @@ static struct bytes events(struct world *w)
 static struct bytes changed(const struct world *w, struct bytes key)
 {
     struct watch watch = {0};
-    uint64_t version = watch_begin(&watch, 0, key, false);
+    uint64_t version = watch_begin(&watch, 0, 0, key, false);
     if (w->wrote) multi_report_changes(&watch, buf_bytes(&w->effects), false);
     bool same = watch_version(&watch, 0, key) == version;
     watch_clear(&watch);

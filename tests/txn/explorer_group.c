@@ -289,7 +289,7 @@ static struct bytes watch_of(uint32_t g, struct buf *out)
     struct watch first = {0};
     buf_u32(out, 0);
     buf_u64(out, 0);
-    buf_u64(out, watch_begin(&first, 0, group_key(g), false));
+    buf_u64(out, watch_begin(&first, 0, 0, group_key(g), false));
     buf_u8(out, 0);
     buf_blob(out, group_key(g));
     watch_clear(&first);
@@ -448,7 +448,7 @@ static void evaluate(struct xrequest *a, const struct cmd_args *args)
     view_begin(&view, &source, 0, 0, 0, slot_lo(a->group), slot_lo(a->group + 1));
     view.leader.locks = &table;
     struct watch watch = {0};
-    if (from.group->is_watched) (void)watch_begin(&watch, 0, group_key(a->group), false);
+    if (from.group->is_watched) (void)watch_begin(&watch, 0, 0, group_key(a->group), false);
     view.leader.watch = &watch;
     command[a->kind]->fn(&view, args, &out);
     view.leader.watch = NULL;

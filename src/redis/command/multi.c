@@ -1,4 +1,5 @@
 #include "redis/command/multi.h"
+#include "redis/acl/users.h"
 #include "redis/command/scan_txn.h"
 #include "redis/command/database.h"
 #include "redis/encoding/change.h"
@@ -191,7 +192,8 @@ static void begin_watch(struct view *v, struct bytes key, struct buf *out)
     if (object_get_stored(v, v->db, key, &o) == OBJECT_MISSED) return;
     w.existed = is_live(v, &o);
     if (v->leader.watch)
-        w.version = watch_begin(v->leader.watch, v->db, key, o.type != OBJECT_NONE && !w.existed);
+        w.version = watch_begin(v->leader.watch, v->user ? v->user->id : 0, v->db, key,
+                                o.type != OBJECT_NONE && !w.existed);
     if (o.expire_ms >= 0 || fields_may_expire(v, &o)) w.version |= MULTI_VERSION_EXPIRES;
     watched_put(out, &w);
 }

@@ -368,7 +368,7 @@ static void gather_related(struct transaction *t)
 static void begin_watch(void *ctx, uint8_t db, struct bytes key, struct bytes watch)
 {
     (void)watch;
-    (void)watch_begin(ctx, db, key, false);
+    (void)watch_begin(ctx, 0, db, key, false);
 }
 
 static uint64_t round_deadline(const struct transaction *t)
