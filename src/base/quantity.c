@@ -119,3 +119,28 @@ const char *quantity_format(uint64_t value, enum quantity_unit unit, char out[QU
     snprintf(out, QUANTITY_TEXT_SIZE, "%llu", (unsigned long long)value);
     return out;
 }
+
+const char *quantity_size_text(int64_t bytes, char out[16])
+{
+    static const char unit[] = "BkMGTPE";
+    double v = (double)bytes;
+    size_t u = 0;
+    for (; v >= 999.5 && u + 2 < sizeof unit; u++) v /= 1000;
+    if (u == 0)
+        snprintf(out, 16, "%d B", (int)bytes);
+    else
+        snprintf(out, 16, v < 9.95 ? "%.1f %cB" : "%.0f %cB", v, unit[u]);
+    return out;
+}
+
+const char *quantity_time_text(int64_t seconds, char out[24])
+{
+    long long s = (long long)seconds;
+    if (s < 600)
+        snprintf(out, 24, "%llds", s);
+    else if (s < 36000)
+        snprintf(out, 24, "%lldm", s / 60);
+    else
+        snprintf(out, 24, s < 864000 ? "%lldh" : "%lldd", s < 864000 ? s / 3600 : s / 86400);
+    return out;
+}

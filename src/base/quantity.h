@@ -34,4 +34,8 @@ const char *quantity_format(uint64_t value, enum quantity_unit unit, char out[QU
 /* Returns the unit of a size without a suffix, such as "MiB". Returns NULL for other quantities. */
 const char *quantity_bare_unit(enum quantity_unit unit);
 
+/* Round a size or a duration for a report, as in "1.5 GB" and "20m". Both return `out`. */
+const char *quantity_size_text(int64_t bytes, char out[16]);
+const char *quantity_time_text(int64_t seconds, char out[24]);
+
 #endif

@@ -26,9 +26,8 @@ cli_main += files('backup/backup_args.c', 'backup/backup_cmd.c', 'backup/create.
 cli_main += files('backup/restore_cmd.c', 'backup/restore_dir.c', 'backup/restore_layout.c', 'backup/standby_cmd.c')
 cli_main += files('job/job_sample.c', 'job/job_sample_read.c')
 cli_main += files('backup/partial.c', 'backup/scratch_dir.c')
-doctor_checks = files('doctor/checks.c', 'doctor/clients.c', 'doctor/report.c',
-  'doctor/sharding.c', 'doctor/survey.c', 'doctor/tolerance.c')
-cli_main += doctor_checks + files('doctor/bundle.c', 'doctor/doctor_cmd.c')
+cli_main += files('doctor/bundle.c', 'doctor/collect.c', 'doctor/doctor_cmd.c', 'doctor/report.c',
+  'doctor/survey.c')
 cli_main += files('lock_cmd.c')
 cli_main += files('server/check_cmd.c', 'server/start_check.c', 'init/authority.c', 'init/init_cmd.c')
 cli_main += custom_target('deploy_files', input: files('init/install', '../../deploy/synod.service'),

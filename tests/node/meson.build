@@ -115,6 +115,13 @@ foreach file : unit_files
   test('node/' + file, unit, args: file, kwargs: unit_test)
 endforeach
 
+# The findings of `synod doctor`, and their remedies.
+doctor_files = ['test_findings.c', 'test_history_trend.c']
+unit_doctor = executable('unit_doctor', doctor_files, dependencies: [cluster_dep])
+foreach file : doctor_files
+  test('node/' + file, unit_doctor, args: file, kwargs: unit_test)
+endforeach
+
 # `make test` runs only some cases of these two files.
 test('node/test_region_targets.c', unit, args: 'test_region_targets.c', suite: 'explorer-full', timeout: 600)
 foreach name, test_case : {

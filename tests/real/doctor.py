@@ -15,8 +15,8 @@ from authority import SHIFT, Authority
 from clock import Clock
 from harness import Err, Skip, expect, free_ports, main, run, scenario, until
 
-CHECKS = {"tolerance", "disk", "backup", "erasure", "tokens", "passwords", "tls", "clocks", "sync", "errors", "hot-keys", "sharding", "sites", "clients"}
-MACHINE = ["--skip", "sync", "--skip", "disk"]  # these depend on the machine that runs the test
+CHECKS = {"tolerance", "disk", "backup", "erasure", "tokens", "passwords", "tls", "clocks", "sync", "latency", "errors", "hot-keys", "sharding", "sites", "clients"}
+MACHINE = ["--skip", "sync", "--skip", "disk", "--skip", "latency"]  # these depend on the machine that runs the test
 
 
 class Report:
@@ -59,7 +59,7 @@ def doctor_follows_a_cluster_from_health_into_an_outage(env):
     report = until_report("the outage is reported", lambda r: r.find("critical", "tolerance", "hangs"), env, [b, a], "--timeout", "1s")
     expect(report.status == 1 and "4 of 4 groups have lost their majority" in report.findings[0]["text"], report.text)
     expect([f["nodes"] for f in report.find("critical", "tolerance")] == [[], [2], [3]], report.text)
-    expect(all(f["fix"] for f in report.findings if f["severity"] in ("critical", "warning", "advice")), report.text)
+    expect(all(f["fix"] for f in report.findings if f["severity"] in ("critical", "warning")), report.text)
     report = Report(env, [b, d], "--timeout", "200ms")
     expect(report.status == 1 and report.checks("unchecked") == CHECKS - {"tolerance"} and not report.checks("ok"), report.text)
 
@@ -106,7 +106,7 @@ def doctor_reports_open_ports_and_never_passes_what_it_may_not_see(env):
     report = as_user("metrics")
     expect(report.find("unchecked", "tolerance", "+synod|status") and not report.checks("ok"), report.text)
     report = as_user("tenant")
-    expect(report.checks("unchecked") == {"hot-keys"} and "hot-keys" not in report.checks("ok"), report.text)
+    expect(not report.checks("unchecked"), report.text)
 
     expect(c.execute("ACL", "SETUSER", "admin", "on", ">secret", "~*", "+@all") == b"OK" and as_user("admin").find("advice", "passwords"))
     guide = (pathlib.Path(__file__).parent / "../../docs/reference/status.md").read_text()

@@ -1,6 +1,7 @@
 /* synod status: fetches the status from one node and from the group leaders, and prints tables. */
 #include "cli/admin/status.h"
 
+#include "base/quantity.h"
 #include "base/buf.h"
 #include "cli/request.h"
 #include "cli/progress.h"
@@ -13,35 +14,10 @@
 
 #define MOVE_BAR 20
 
-const char *status_size_text(int64_t bytes, char out[16])
-{
-    static const char unit[] = "BkMGTPE";
-    double v = (double)bytes;
-    size_t u = 0;
-    for (; v >= 999.5 && u + 2 < sizeof unit; u++) v /= 1000;
-    if (u == 0)
-        snprintf(out, 16, "%d B", (int)bytes);
-    else
-        snprintf(out, 16, v < 9.95 ? "%.1f %cB" : "%.0f %cB", v, unit[u]);
-    return out;
-}
-
 /* Formats a count, or "-" if it was not reported. */
 static const char *count_text(int64_t count, char out[24])
 {
     snprintf(out, 24, count < 0 ? "-" : "%lld", (long long)count);
-    return out;
-}
-
-const char *status_time_text(int64_t seconds, char out[24])
-{
-    long long s = (long long)seconds;
-    if (s < 600)
-        snprintf(out, 24, "%llds", s);
-    else if (s < 36000)
-        snprintf(out, 24, "%lldm", s / 60);
-    else
-        snprintf(out, 24, s < 864000 ? "%lldh" : "%lldd", s < 864000 ? s / 3600 : s / 86400);
     return out;
 }
 
@@ -53,9 +29,9 @@ static void print_node(FILE *out, const struct status_node *n, int address, int 
     fprintf(out, "%4lld  %-*s  %-*s  %-*s  %5lld  %7lld  %9s  %7s  %7s  %7s  %7s  %6s  %6s  %-8s",
             (long long)n->id, address, n->address, zone, n->zone, state, n->state,
             (long long)n->leads, (long long)n->follows, count_text(n->keys, k),
-            count_text(n->ops_per_s, o), status_size_text(n->disk_bytes, d),
-            status_size_text(n->wal_bytes, l), status_size_text(n->memory_bytes, m),
-            status_size_text(n->disk_free_bytes, r), status_time_text(n->uptime_s, t), n->io);
+            count_text(n->ops_per_s, o), quantity_size_text(n->disk_bytes, d),
+            quantity_size_text(n->wal_bytes, l), quantity_size_text(n->memory_bytes, m),
+            quantity_size_text(n->disk_free_bytes, r), quantity_time_text(n->uptime_s, t), n->io);
     if (n->witness) fputs("  witness", out);
     if (n->capacity != 100) fprintf(out, "  capacity %lld", (long long)n->capacity);
     if (n->tasks) fprintf(out, "  job tasks: %lld", (long long)n->tasks);
@@ -64,7 +40,7 @@ static void print_node(FILE *out, const struct status_node *n, int address, int 
         fprintf(out, "  on probation for %lld s: %s", (long long)n->probation_s, n->probation);
     if (n->rejection[0]) fprintf(out, "  handshake fails: %s", n->rejection);
     if (!n->up && n->age_ms >= 1000)
-        fprintf(out, "  unreachable for %s", status_time_text(n->age_ms / 1000, t));
+        fprintf(out, "  unreachable for %s", quantity_time_text(n->age_ms / 1000, t));
 }
 
 static void add_lane(struct status_node *sum, const struct status_node *n)
@@ -221,7 +197,7 @@ static void print_incoming_replica(FILE *out, const struct status_group *g,
     if (r->snapshot_percent >= 0) {
         progress_format_bar(bar, MOVE_BAR, (size_t)r->snapshot_percent, 100);
         fprintf(out, "  snapshot %s %lld %%, %s sent", bar, (long long)r->snapshot_percent,
-                status_size_text(r->snapshot_bytes, size));
+                quantity_size_text(r->snapshot_bytes, size));
         int64_t left = 100 - r->snapshot_percent;
         if (r->snapshot_percent > 0 && left > 0)
             fprintf(out, ", about %.0f s",
@@ -380,7 +356,7 @@ static void print_backup(FILE *out, const struct status_backup *b)
     if (!b->enabled) return;
     if (b->last_point_ms)
         fprintf(out, "backup: the last restore point is %s old",
-                status_time_text(b->last_point_age_ms / 1000, age));
+                quantity_time_text(b->last_point_age_ms / 1000, age));
     else
         fprintf(out, "backup: no restore point%s", b->error[0] ? "" : " yet");
     if (b->full_percent >= 0)
@@ -396,10 +372,10 @@ static void print_tokens(FILE *out, const struct status_tokens *t)
     char used[16], most[16];
     if (!t->count) return;
     fprintf(out, "idempotency tokens: %lld, using %s of %s", (long long)t->count,
-            status_size_text(t->bytes, used), status_size_text(t->bytes_max, most));
+            quantity_size_text(t->bytes, used), quantity_size_text(t->bytes_max, most));
     if (t->user[0])
-        fprintf(out, "; user %s uses %s of %s", t->user, status_size_text(t->user_bytes, used),
-                status_size_text(t->user_bytes_max, most));
+        fprintf(out, "; user %s uses %s of %s", t->user, quantity_size_text(t->user_bytes, used),
+                quantity_size_text(t->user_bytes_max, most));
     fputc('\n', out);
 }
 
@@ -408,7 +384,7 @@ static void print_absence_limit(FILE *out, const struct cluster_status *o)
     char limit[24];
     if (o->absence_limit_ms < 0 || o->node_count < 2) return;
     fprintf(out, "a node may stay away for %s without a full copy (%s)\n",
-            status_time_text(o->absence_limit_ms / 1000, limit),
+            quantity_time_text(o->absence_limit_ms / 1000, limit),
             o->absence_limit_ms < o->dead_node_timeout_ms ? "free disk space at this write rate"
                                                           : "the dead-node timeout");
 }

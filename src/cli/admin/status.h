@@ -173,10 +173,6 @@
 
 #include <stdio.h>
 
-/* Format a size like "1.5 GB", in decimal units, and a duration like "12m". Both return `out`. */
-const char *status_size_text(int64_t bytes, char out[16]);
-const char *status_time_text(int64_t seconds, char out[24]);
-
 /* Prints the complete output of `synod status`. The functions below each print one part of it. */
 void status_print(FILE *out, const struct cluster_status *o);
 /* With `by_host`, the lanes of a host share one row. */

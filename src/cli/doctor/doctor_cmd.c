@@ -16,8 +16,8 @@ static int parse_skipped(const char *command, const struct option_list *names, u
     for (size_t i = 0; i < names->count; i++) {
         struct suggestion nearest = {.typed = bytes_str(names->value[i])};
         int c = 0;
-        for (; c < DOCTOR_CHECKS && strcmp(doctor_check_names[c], names->value[i]) != 0; c++)
-            suggest_offer(&nearest, doctor_check_names[c]);
+        for (; c < DOCTOR_CHECKS && strcmp(doctor_checks[c].name, names->value[i]) != 0; c++)
+            suggest_offer(&nearest, doctor_checks[c].name);
         if (c == DOCTOR_CHECKS) return cli_unknown(command, "check", &nearest);
         *skipped |= 1u << c;
     }
@@ -66,7 +66,7 @@ static int run(const struct survey_options *o, uint32_t skipped, bool as_json, c
     if (path && !file)
         return cli_usage("synod doctor", "cannot create the bundle %s: %s", path, strerror(errno));
     survey_run(&survey, o);
-    report_run_checks(&report);
+    report_collect(&report);
     as_json ? print_json(&report) : report_print(&report, stdout);
     int status = report_exit_status(&report);
     if (file && !write_bundle(&report, file, path)) status = EXIT_USAGE;
@@ -93,9 +93,9 @@ int cmd_doctor(int argc, char **argv)
          .help = "Also write a JSON file for a bug report, with the findings and each node's "
                  "status, figures and history. It has no keys, values or secrets. Default: none."},
         {"skip", OPTION_LIST, &skip, .value = "CHECK",
-         .help =
-             "Leave out a check: tolerance, disk, backup, passwords, tls, clocks, sync, errors, "
-             "hot-keys, sharding, sites or clients. May be repeated. Default: none."},
+         .help = "Leave out a check: tolerance, disk, backup, erasure, tokens, passwords, tls, "
+                 "clocks, sync, latency, errors, hot-keys, sharding, sites or clients. May be "
+                 "repeated. Default: none."},
         {"timeout", OPTION_NUMBER, &timeout_ms, 100, 600000, .value = "DURATION",
          .unit = QUANTITY_MILLISECONDS, .help = "How long to wait for each node. Default: 3s."},
         {"json", OPTION_FLAG, &as_json, .help = "Print the findings as JSON."},

@@ -4,59 +4,34 @@
 #include "base/mem.h"
 #include "cli/terminal.h"
 
-#include <stdarg.h>
-
 #define LINE_COLUMNS 100
 #define INDENT       11
 
-const char *const doctor_check_names[DOCTOR_CHECKS + 1] = {
-    "tolerance", "disk", "backup", "erasure",  "tokens",   "passwords", "tls",
-    "clocks",    "sync", "errors", "hot-keys", "sharding", "sites",     "clients"};
-
-static const char *const severity_names[SEVERITIES] = {"critical", "warning", "unchecked", "advice",
-                                                       "ok"};
-
 /* ---- collecting ---- */
 
-/* Merges `e` into an entry that differs only in its nodes, or only in its checks. */
-static bool merge(struct report_entry *into, const struct report_entry *e)
+static bool differ_only_in_nodes(const struct report_entry *a, const struct report_entry *b)
 {
-    if (into->severity != e->severity || strcmp(into->text, e->text) != 0 ||
-        strcmp(into->detail, e->detail) != 0 || strcmp(into->fix, e->fix) != 0 ||
-        (into->checks != e->checks && !node_set_equal(into->nodes, e->nodes)))
-        return false;
-    into->checks |= e->checks;
-    into->nodes = node_set_union(into->nodes, e->nodes);
-    return true;
+    return a->severity == b->severity && a->checks == b->checks && !strcmp(a->text, b->text) &&
+           !strcmp(a->detail, b->detail) && !strcmp(a->fix, b->fix);
 }
 
-void report_add(struct report *r, enum severity severity, const struct survey_node *n,
-                const char *fix, const char *detail, const char *format, ...)
+void report_add(struct report *r, struct report_entry e, const struct survey_node *n)
 {
-    struct report_entry e = {severity, 1u << r->check};
-    va_list args;
-    va_start(args, format);
-    vsnprintf(e.text, sizeof e.text, format, args);
-    va_end(args);
-    snprintf(e.fix, sizeof e.fix, "%s", fix ? fix : "");
-    snprintf(e.detail, sizeof e.detail, "%s", detail ? detail : "");
+    e.checks &= ~r->skipped;
+    if (!e.checks) return;
     terminal_clean_line(e.text);
     terminal_clean_line(e.fix);
     terminal_clean_line(e.detail);
     for (size_t i = 0; i < r->survey->count; i++)
         if (r->survey->node[i] == n) node_set_add(&e.nodes, (uint32_t)i);
     for (struct report_entry *old = r->entry; old < r->entry + r->count; old++) {
-        if (severity == SEVERITY_OK && old->checks & e.checks) return;
-        if (old->checks == e.checks && merge(old, &e)) return;
+        if (e.severity == SEVERITY_OK && old->checks & e.checks) return;
+        if (!differ_only_in_nodes(old, &e)) continue;
+        old->nodes = node_set_union(old->nodes, e.nodes);
+        return;
     }
     r->entry = mem_realloc(r->entry, (r->count + 1) * sizeof *r->entry);
     r->entry[r->count++] = e;
-}
-
-json_t *report_need(struct report *r, const struct survey_node *n, enum survey_part part)
-{
-    if (!n->part[part]) report_add(r, SEVERITY_UNCHECKED, n, NULL, n->missing[part], "%s", "");
-    return n->part[part];
 }
 
 void report_free(struct report *r)
@@ -78,18 +53,15 @@ int report_exit_status(const struct report *r)
     return count_of(r, SEVERITY_UNCHECKED) ? DOCTOR_EXIT_UNCHECKED : EXIT_DONE;
 }
 
-/* Returns a copy of the report in the order of output, in which a cause that has stopped several
- * checks appears once. */
+/* Returns a copy of the report in the order of output. */
 static struct report ordered(const struct report *r)
 {
     struct report out = {r->survey, .entry = mem_alloc((r->count + 1) * sizeof *r->entry)};
     for (enum severity severity = 0; severity < SEVERITIES; severity++)
-        for (const struct report_entry *e = r->entry; e < r->entry + r->count; e++) {
-            bool done = e->severity != severity;
-            for (size_t i = 0; i < out.count && !done && severity == SEVERITY_UNCHECKED; i++)
-                done = node_set_equal(out.entry[i].nodes, e->nodes) && merge(&out.entry[i], e);
-            if (!done) out.entry[out.count++] = *e;
-        }
+        for (int c = 0; c < DOCTOR_CHECKS; c++)
+            for (size_t i = 0; i < r->count; i++)
+                if (r->entry[i].severity == severity && __builtin_ctz(r->entry[i].checks) == c)
+                    out.entry[out.count++] = r->entry[i];
     return out;
 }
 
@@ -115,7 +87,7 @@ static void print_wrapped(FILE *out, const char *label, const char *text)
 static void put_subject(const struct report *r, const struct report_entry *e, struct buf *out)
 {
     for (int c = 0; c < DOCTOR_CHECKS; c++)
-        if (e->checks >> c & 1) buf_printf(out, out->size ? ", %s" : "%s", doctor_check_names[c]);
+        if (e->checks >> c & 1) buf_printf(out, out->size ? ", %s" : "%s", doctor_checks[c].name);
     const char *separator = node_set_count(e->nodes) > 1 ? " (nodes " : " (node ";
     for (size_t i = 0; i < r->survey->count; i++) {
         const struct survey_node *n = r->survey->node[i];
@@ -167,12 +139,13 @@ static json_t *entry_json(const struct report *r, const struct report_entry *e, 
 {
     json_t *checks = json_array(), *nodes = json_array();
     for (int c = 0; c < DOCTOR_CHECKS; c++)
-        if (e->checks >> c & 1) json_array_append_new(checks, json_string(doctor_check_names[c]));
+        if (e->checks >> c & 1) json_array_append_new(checks, json_string(doctor_checks[c].name));
     for (size_t i = 0; i < r->survey->count; i++)
         if (node_set_has(e->nodes, (uint32_t)i))
             json_array_append_new(nodes, json_integer(r->survey->node[i]->id));
     json_t *j = json_pack("{s:s, s:o, s:o}", "severity", severity_names[e->severity], "checks",
                           checks, "nodes", nodes);
+    json_object_set_new(j, "id", json_string(e->id.text));
     json_object_set_new(j, "text", json_string(e->text));
     if (details) json_object_set_new(j, "detail", json_string(e->detail));
     if (details) json_object_set_new(j, "fix", json_string(e->fix));

@@ -50,6 +50,15 @@ static json_t *decode_json(const struct client_reply *r)
     return json_loadb((const char *)r->text.data, r->text.size, 0, NULL);
 }
 
+/* An older node ignores the argument FINDINGS, and sends its status. */
+static json_t *decode_findings(const struct client_reply *r)
+{
+    json_t *j = decode_json(r);
+    if (json_object_get(j, "findings")) return j;
+    json_decref(j);
+    return NULL;
+}
+
 static void set_text(json_t *object, struct bytes name, struct bytes value)
 {
     json_object_setn_new(object, (const char *)name.data, name.size, text_json(value));
@@ -84,14 +93,11 @@ static const struct {
     json_t *(*decode)(const struct client_reply *r);
 } parts[SURVEY_PARTS] = {
     [PART_STATUS] = {"SYNOD STATUS", "+synod|status", decode_json},
+    [PART_FINDINGS] = {"SYNOD STATUS FINDINGS", "+synod|status or +info", decode_findings},
     [PART_INFO] = {"INFO all", "+info", decode_info},
     [PART_CONFIG] = {"CONFIG GET *", "+config|get", decode_pairs},
     [PART_RECENT] = {"SYNOD HISTORY FROM -600000 STEP 10000", "+synod|history", decode_json},
     [PART_HOURS] = {"SYNOD HISTORY FROM -21600000 STEP 120000", "+synod|history", decode_json},
-    [PART_HOT] = {"SYNOD HOT", "+synod|hot", decode_plain},
-    [PART_PAIR] = {"SYNOD HOT PAIR", "+synod|hot", decode_plain},
-    [PART_ALL_KEYS] = {"SLOWLOG LEN", "+slowlog|len %R~* alldbs", decode_plain},
-    [PART_INCIDENTS] = {"SYNOD INCIDENTS", "+synod|incidents", decode_plain},
     [PART_WEEK] = {"SYNOD HISTORY FROM -604800000 STEP 1800000", "+synod|history", decode_json},
     [PART_SLOW] = {"SYNOD GATHER SLOW", "+synod|gather +slowlog|get", decode_plain},
 };
@@ -121,9 +127,11 @@ static void store_reply(struct survey_node *n, int p, const struct client_reply 
     if (j) return json_decref(n->part[p]), (void)(n->part[p] = j);
     if (client_reply_code(r) == ERROR_NOPERM)
         snprintf(reason, sizeof reason, "the user lacks the permission %s", parts[p].right);
-    else if (client_reply_failed(r, "ERR unknown"))
-        snprintf(reason, sizeof reason, "the server is too old for %s, or is not synod",
-                 parts[p].right + 1);
+    else if (client_reply_failed(r, "ERR unknown") ||
+             (p == PART_FINDINGS && r->type != CLIENT_ERROR))
+        snprintf(reason, sizeof reason,
+                 "the server is too old for %s, or is not synod; run `synod doctor` of its release",
+                 parts[p].command);
     else if (r->type == CLIENT_ERROR)
         snprintf(reason, sizeof reason, "the node replied: %.*s",
                  (int)(r->text.size < 160 ? r->text.size : 160), (const char *)r->text.data);
@@ -167,7 +175,10 @@ static void *visit_run(void *ctx)
         uint64_t sent_ms = clock_ms();
         client_set_timeout(c, sent_ms < v->deadline_ms ? (uint32_t)(v->deadline_ms - sent_ms) : 1);
         /* INFO travels alone, because its round trip is timed. The rest is pipelined. */
-        for (int end = p <= PART_INFO ? p + 1 : (int)v->end; unsent < end; unsent++)
+        for (int end = p < PART_INFO    ? PART_INFO
+                       : p == PART_INFO ? p + 1
+                                        : (int)v->end;
+             unsent < end; unsent++)
             client_appendf(c, "%s", parts[unsent].command);
         const struct client_reply *r = client_wait(c);
         if (!r) {
@@ -181,7 +192,6 @@ static void *visit_run(void *ctx)
         store_reply(n, p, r);
     }
     client_free(c);
-    /* The INFO of a Sentinel port lacks most fields, which the checks would take for zeros. */
     if (strcmp(survey_text(n->part[PART_INFO], "redis_mode"), "sentinel") == 0)
         node_reject(n, "this is a Sentinel port; give the node's client port to --at");
     return NULL;
@@ -270,6 +280,12 @@ static int64_t view_rank(const struct cluster_status *view)
                : rank;
 }
 
+/* Among equal views, the best is that of a node with findings, and then of one with a backup. */
+static int64_t viewer_rank(const struct survey_node *n, const struct cluster_status *view)
+{
+    return 4 * view_rank(view) + 2 * (n->part[PART_FINDINGS] != NULL) + view->backup.enabled;
+}
+
 /* Stays with the cluster of the first node that has a status. */
 static void choose_viewer(struct survey *s)
 {
@@ -278,7 +294,7 @@ static void choose_viewer(struct survey *s)
     for (size_t i = 0; i < s->count; i++) {
         struct cluster_status view;
         if (!parse_view(s->node[i], &view)) continue;
-        if (s->viewer && (view_rank(&view) <= view_rank(&s->view) ||
+        if (s->viewer && (viewer_rank(s->node[i], &view) <= viewer_rank(s->viewer, &s->view) ||
                           (s->view.node_count && strcmp(view.cluster, s->view.cluster) != 0))) {
             status_free(&view);
             continue;
@@ -360,15 +376,16 @@ static void visit_members(struct survey *s, enum survey_part end, uint32_t timeo
     s->count = count;
 }
 
-/* Fetches one more part from the viewer, or from all nodes that have answered. */
-static void revisit(struct survey *s, bool all, enum survey_part part, uint32_t timeout_ms)
+/* Fetches the parts [first, end) from the viewer, or from all nodes that have answered. */
+static void revisit(struct survey *s, bool all, enum survey_part first, enum survey_part end,
+                    uint32_t timeout_ms)
 {
     struct survey_node *nodes[SURVEY_NODES_MAX];
     size_t index[SURVEY_NODES_MAX], count = 0;
     for (size_t i = 0; i < s->count; i++)
         if (all ? s->node[i]->contact == CONTACT_ANSWERED : s->node[i] == s->viewer)
             nodes[count] = s->node[i], index[count++] = i;
-    visit_all(nodes, count, part, part + 1, timeout_ms);
+    visit_all(nodes, count, first, end, timeout_ms);
     for (size_t i = 0; i < count; i++) s->node[index[i]] = nodes[i];
     choose_viewer(s);
 }
@@ -390,10 +407,9 @@ static void keep_answering_seeds(struct survey *s)
 
 void survey_run(struct survey *s, const struct survey_options *o)
 {
-    enum survey_part end = o->for_bundle ? PART_SLOW : PART_WEEK;
+    enum survey_part end = o->for_bundle ? PART_SLOW : PART_CONFIG;
     *s = (struct survey){0};
     add_seeds(s, &o->at); /* may set the credentials of a local cluster */
-    s->anonymous = !client_variable("SYNOD_PASSWORD") && !client_variable("SYNOD_CERT");
     visit_all(s->node, s->count, 0, end, o->timeout_ms);
     choose_viewer(s);
     if (!s->view.node_count) return keep_answering_seeds(s);
@@ -402,8 +418,8 @@ void survey_run(struct survey *s, const struct survey_options *o)
     /* A node that hangs may have done so only just before the survey. The cluster knows by now. */
     bool outdated = false;
     for (size_t i = 0; i < s->count; i++) outdated |= s->node[i]->contact == CONTACT_SILENT;
-    if (outdated) revisit(s, true, PART_STATUS, o->timeout_ms);
-    if (o->for_bundle) revisit(s, false, PART_SLOW, o->timeout_ms);
+    if (outdated) revisit(s, true, PART_STATUS, PART_INFO, o->timeout_ms);
+    if (o->for_bundle) revisit(s, false, PART_SLOW, SURVEY_PARTS, o->timeout_ms);
 }
 
 void survey_free(struct survey *s)

@@ -16,18 +16,15 @@
 #define SURVEY_NODES_MAX STATUS_NODES_MAX
 
 enum survey_part {
-    PART_STATUS,    /* SYNOD STATUS */
-    PART_INFO,      /* an object of strings */
-    PART_CONFIG,    /* an object of strings */
-    PART_RECENT,    /* SYNOD HISTORY of the last ten minutes */
-    PART_HOURS,     /* SYNOD HISTORY of the last six hours */
-    PART_HOT,       /* SYNOD HOT: [[key, database, commands]], the busiest first */
-    PART_PAIR,      /* SYNOD HOT PAIR: [[key, database, slot]], with two entries or fewer */
-    PART_ALL_KEYS,  /* present if the user may read all keys, so that PART_HOT is complete */
-    PART_INCIDENTS, /* SYNOD INCIDENTS: for each, an array of names and values in turn */
+    PART_STATUS,   /* SYNOD STATUS */
+    PART_FINDINGS, /* SYNOD STATUS FINDINGS */
+    PART_INFO,     /* an object of strings */
     /* Only for a bundle: */
-    PART_WEEK, /* SYNOD HISTORY of the last week */
-    PART_SLOW, /* SYNOD GATHER SLOW, from one node and for all */
+    PART_CONFIG, /* an object of strings */
+    PART_RECENT, /* SYNOD HISTORY of the last ten minutes */
+    PART_HOURS,  /* SYNOD HISTORY of the last six hours */
+    PART_WEEK,   /* SYNOD HISTORY of the last week */
+    PART_SLOW,   /* SYNOD GATHER SLOW, from one node and for all */
     SURVEY_PARTS
 };
 
@@ -59,7 +56,6 @@ struct survey {
      * sent its status. */
     const struct survey_node *viewer;
     struct cluster_status view;
-    bool anonymous; /* the survey presented neither a password nor a certificate */
 };
 
 struct survey_options {

@@ -18,6 +18,7 @@
 
 #include "node/core/core.h"
 
+struct diagnosis;    /* frontend/doctor/doctor.h */
 struct http_service; /* frontend/http_service.h */
 struct json_t;
 struct local_handler; /* frontend/server_commands.h */
@@ -77,6 +78,8 @@ struct feature {
     void (*put_metrics)(struct node *n, struct buf *out);
     /* Adds members to the object "cluster" of SYNOD STATUS. */
     void (*put_status)(struct node *n, struct json_t *cluster);
+    /* Adds findings with doctor_add, from what the node has in memory. */
+    void (*diagnose)(struct node *n, struct diagnosis *d);
 
     const struct leader_hooks *leader;
     const struct log_hooks *log;

@@ -69,6 +69,9 @@ const struct setting setting_table[SETTING_COUNT] = {
     [SETTING_EVENTS] = {"notify-keyspace-events", SETTING_EVENT_CLASSES, "",
                         .help = "The classes of keyspace events to publish, with the same letters "
                                 "as in Redis."},
+    [SETTING_GROWING_KEYS] = {"growing-keys", SETTING_TEXT, "",
+                              .help = "Glob patterns, separated by spaces, of the lists and "
+                                      "streams that are meant to grow. They raise no incident."},
     [SETTING_IDLE_TIMEOUT_S] = {"timeout", SETTING_INTEGER, "0", 0, INT32_MAX,
                                 .help = "The idle time in seconds after which a client is "
                                         "disconnected; 0 means never."},

@@ -3,10 +3,12 @@
  *
  * The call has two arguments: the report's name, and "2" or "3" for the client's RESP version. A
  * node answers with its id (LEB128) and its report in RESP (blob). The caller's node checks the
- * user's rights, so the other nodes need not know the user. */
+ * user's rights, so the other nodes need not know the user. A node that does not know the report
+ * answers without one, and is missing from the reply. */
 #include "node/core/event_log.h"
 #include "base/array.h"
 #include "node/frontend/client_bus.h"
+#include "node/frontend/doctor/doctor.h"
 #include "node/frontend/incidents/workload.h"
 #include "redis/protocol/reply_parse.h"
 #include "node/core/traffic.h"
@@ -72,15 +74,17 @@ static void put_slow_log(struct node *n, struct reply *out)
 
 static const struct report {
     const char *name;
-    const char *command; /* the user must also have the right to run this command */
+    const char *commands[4]; /* the user must also have the right to run these */
     void (*put)(struct node *n, struct reply *out);
-} reports[] = {{"load", "info", command_stats_reply_load},
-               {"hot", "synod|hot", put_hot_keys},
-               {"slow", "slowlog|get", command_log_reply_groups},
-               {"slowlog", "slowlog|get", put_slow_log},
-               {"txns", "txn|list", txn_list},
-               {"users", "client|list", workload_reply_users},
-               {"incidents", "synod|incidents", incidents_reply_without_keys}};
+} reports[] = {
+    {"load", {"info"}, command_stats_reply_load},
+    {"hot", {"synod|hot"}, put_hot_keys},
+    {"slow", {"slowlog|get"}, command_log_reply_groups},
+    {"slowlog", {"slowlog|get"}, put_slow_log},
+    {"txns", {"txn|list"}, txn_list},
+    {"users", {"client|list"}, workload_reply_users},
+    {"incidents", {"synod|incidents"}, incidents_reply_without_keys},
+    {"findings", {"info", "synod|status", "synod|incidents", "synod|hot"}, doctor_reply_own}};
 
 static const struct report *report_named(struct bytes name)
 {
@@ -146,12 +150,14 @@ static void local_gather(struct local_context *l)
     struct bytes args[] = {l->a->v[2], l->out->version == 3 ? BYTES("3") : BYTES("2")};
     if (!report)
         return reply_error(
-            l->out, "ERR unknown report; use LOAD, HOT, SLOW, SLOWLOG, TXNS, USERS or INCIDENTS");
-    if (user_check_command(l->c->user, command_named(report->command), &(struct cmd_args){0},
-                           l->c->db)
-            .kind)
-        return reply_failf(l->out, FAILURE_NOPERM, "this report needs the permission to run '%s'",
-                           report->command);
+            l->out,
+            "ERR unknown report; use LOAD, HOT, SLOW, SLOWLOG, TXNS, USERS, INCIDENTS or FINDINGS");
+    for (size_t i = 0; i < COUNT_OF(report->commands) && report->commands[i]; i++)
+        if (user_check_command(l->c->user, command_named(report->commands[i]),
+                               &(struct cmd_args){0}, l->c->db)
+                .kind)
+            return reply_failf(l->out, FAILURE_NOPERM,
+                               "this report needs the permission to run '%s'", report->commands[i]);
     client_bus_call(l, &client_call_gather, &(struct cmd_args){args, 2});
 }
 

@@ -2,6 +2,7 @@
  * command's full name. Larger families, such as INFO and CLUSTER, have their own files. */
 #include "node/core/feature.h"
 #include "node/frontend/client_bus.h"
+#include "node/frontend/doctor/doctor.h"
 #include "node/frontend/incidents/incidents.h"
 #include "node/core/settings.h"
 #include "node/frontend/server_commands.h"
@@ -467,6 +468,8 @@ static void local_trace(struct local_context *l)
 
 static void local_synod_status(struct local_context *l)
 {
+    /* A subcommand of its own could not appear in ACL rules until an upgrade is finished. */
+    if (l->a->count == 3 && arg_is(l, 2, "findings")) return doctor_command(l);
     SCOPED_BUF text = {0};
     status_json(l->n, &text);
     reply_bulk(l->out, buf_bytes(&text));

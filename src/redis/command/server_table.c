@@ -595,8 +595,8 @@ const struct command local_commands[] = {
         .kind = CMD_IS_FOLLOW),
     SUB("gather", "synod", 3, CMD_LOADING | CMD_NOMULTI | CMD_NOSCRIPT, "cluster", "synod 0.9",
         "O(N) where N is the number of nodes",
-        "Returns the load, hot keys, slow log, transactions, users or incidents of each reachable "
-        "node",
+        "Returns the load, hot keys, slow log, transactions, users, incidents or findings of each "
+        "reachable node",
         "report"),
     SUB("help", "synod", 2, CMD_LOADING, "cluster", "synod 0.1", "O(1)",
         "Returns the syntax and summary of each subcommand", ""),
@@ -632,7 +632,9 @@ const struct command local_commands[] = {
         "revision>"),
     SUB("status", "synod", -2, CMD_LOADING, "cluster", "synod 0.1",
         "O(N) where N is the number of groups",
-        "Returns the nodes, groups, leaders, replication lag and disk use as JSON", "[group]"),
+        "Returns the nodes, groups, leaders, replication lag and disk use as JSON, or the findings "
+        "of `synod doctor`",
+        "[group | FINDINGS]"),
     SUB("version-gate", "synod", 2, CMD_LOADING, "cluster", "synod 0.12", "O(1)",
         "Replies OK if the cluster has the highest version of this release; it exists to test "
         "rolling upgrades",

@@ -8,6 +8,7 @@
 #include "base/mem.h"
 #include "base/mutant.h"
 #include "node/core/event_log.h"
+#include "node/features/history/history_trend.h"
 #include "node/frontend/incidents/incidents.h"
 
 #include <ctype.h>
@@ -33,7 +34,8 @@ struct file_work {
     struct history_context context;
     bool is_open;
     bool is_first, has_exit_file;
-    char exit[512]; /* the contents of EVENT_LOG_EXIT_FILE */
+    char exit[512];             /* the contents of EVENT_LOG_EXIT_FILE */
+    struct history_trend trend; /* of the previous runs; the first work reads it */
 };
 
 struct history {
@@ -48,6 +50,7 @@ struct history {
     uint64_t began_at;
     struct history_reading began;
     struct history_state state;
+    struct history_trend trend; /* of the samples before it */
 
     struct buf records[HISTORY_STREAMS]; /* for the next work */
     uint64_t last_event_id;
@@ -95,13 +98,14 @@ static struct buf *records_of(struct history *h, enum history_stream stream)
 /* ---- samples ---- */
 
 /* Appends the sample from h->began_at until `end_at` to `records`, and sets *reading. */
-static void measure(struct history *h, uint64_t end_at, struct history_reading *reading,
-                    struct buf *records)
+static struct history_sample measure(struct history *h, uint64_t end_at,
+                                     struct history_reading *reading, struct buf *records)
 {
     struct node *n = h->node;
     history_read(n, reading);
     struct history_sample s = history_sample_between(&h->began, reading, &h->state);
     history_sample_put(records, wall_ms_at(n, h->began_at), wall_ms_at(n, end_at), &s);
+    return s;
 }
 
 static void end_sample(struct history *h, uint64_t end_at)
@@ -109,7 +113,9 @@ static void end_sample(struct history *h, uint64_t end_at)
     struct history_reading reading;
     h->sync_due = true;
     if (end_at / MS == h->began_at / MS) return;
-    measure(h, end_at, &reading, records_of(h, HISTORY_SAMPLES));
+    struct history_sample s = measure(h, end_at, &reading, records_of(h, HISTORY_SAMPLES));
+    history_trend_add(&h->trend, wall_ms_at(h->node, h->began_at), wall_ms_at(h->node, end_at), &s);
+    history_trend_add_incidents(&h->trend, h->node);
     h->began = reading;
     h->began_at = end_at;
 }
@@ -118,6 +124,7 @@ static void add_gap(struct history *h, enum history_condition why, int64_t from_
 {
     history_sample_put(records_of(h, HISTORY_SAMPLES), from_ms < to_ms ? from_ms : to_ms, to_ms,
                        &(struct history_sample){1u << why});
+    history_trend_add(&h->trend, from_ms, to_ms, &(struct history_sample){1u << why});
 }
 
 static bool is_same_trouble(const struct history_state *a, const struct history_state *b)
@@ -249,6 +256,7 @@ static void note_previous_exit(struct history *h, struct history_stamp previous,
 static void note_start(struct history *h, struct history_stamp previous)
 {
     int64_t started_ms = wall_ms_at(h->node, h->node->lifecycle.started_at);
+    h->trend = h->work.trend;
     note_previous_exit(h, previous, started_ms);
     history_event_put(records_of(h, HISTORY_EVENTS), started_ms, "start",
                       "this node started, version " SYNOD_VERSION);
@@ -290,6 +298,7 @@ static void work_run(void *ctx)
         w->is_open = !w->context.error;
         if (w->is_open) w->context.error = history_file_sync(h->file, w->stamp);
     }
+    if (w->is_first) history_trend_load(&w->trend, h->file, w->context.now_ms);
     if (w->is_first)
         read_exit_file(h->node->io, w);
     else if (w->has_exit_file && w->syncs && !w->context.error) /* its event is durable now */
@@ -408,6 +417,19 @@ static void tick(struct node *n)
     work_start(h);
 }
 
+static void diagnose(struct node *n, struct diagnosis *d)
+{
+    struct history *h = history_of(n);
+    struct history_trend trend = h->trend;
+    struct history_reading reading;
+    if (!h->poll_at) return;
+    history_read(n, &reading);
+    struct history_sample unfinished = history_sample_between(&h->began, &reading, &h->state);
+    history_trend_add(&trend, wall_ms_at(n, h->began_at), n->wall_ms, &unfinished);
+    history_trend_add_incidents(&trend, n);
+    history_trend_diagnose(&trend, d);
+}
+
 static bool delays_shutdown(struct node *n)
 {
     return history_of(n)->file && !history_of(n)->stop_written;
@@ -435,5 +457,6 @@ const struct feature history_feature = {.init = init,
                                         .free = free_history,
                                         .tick = tick,
                                         .commands = history_handlers,
+                                        .diagnose = diagnose,
                                         .on_notice = history_on_notice,
                                         .delays_shutdown = delays_shutdown};

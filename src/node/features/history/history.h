@@ -10,6 +10,7 @@
  *   history_incident.c  encodes and decodes an incident of an application
  *   history_file.c      the file
  *   history_report.c    computes the reply to a query
+ *   history_trend.c     the findings that need recent samples
  *   history_command.c   SYNOD HISTORY, and its messages between nodes
  *
  * Threading: one io_work at a time uses the file and computes reports. All else runs on the event
@@ -85,6 +86,7 @@ struct history_sample {
     uint32_t conditions;
     uint16_t lost[HISTORY_LOST_IDS];
     uint64_t value[HISTORY_COLUMNS], errors[ERROR_CODES];
+    uint64_t timed_commands, slow_commands; /* for the trend; not stored */
 };
 
 /* The node's counters and gauges at one moment. */

@@ -4,6 +4,7 @@
  *   event  = kind (blob) | text (blob) */
 #include "node/features/history/history.h"
 #include "node/cluster/cluster.h"
+#include "node/frontend/doctor/doctor.h"
 
 #define SLOW_SYNC_US   250000 /* slow even if the other nodes are no faster */
 #define VALUE_MAX      (1ull << 52)
@@ -118,6 +119,10 @@ struct history_sample history_sample_between(const struct history_reading *befor
                                              const struct history_state *state)
 {
     struct history_sample s = {state->conditions};
+    for (int b = 0; b < LATENCY_BUCKETS; b++) {
+        s.timed_commands += after->latency[b] - before->latency[b];
+        if (b > DOCTOR_FAST_BUCKET_MAX) s.slow_commands += after->latency[b] - before->latency[b];
+    }
     memcpy(s.lost, state->lost, sizeof s.lost);
     for (int i = 0; i < HISTORY_COLUMNS; i++)
         s.value[i] = history_columns[i].combine == HISTORY_SUM ? after->value[i] - before->value[i]

@@ -7,6 +7,7 @@
 #include "base/array.h"
 #include "base/hash.h"
 #include "base/mem.h"
+#include "node/core/settings.h"
 #include "node/router/router.h"
 
 #include <inttypes.h>
@@ -90,6 +91,14 @@ static const struct suspect *suspect_of(const struct queue *queue)
     return &queue->all->producers.suspect[queue - queue->all->queue];
 }
 
+static bool is_meant_to_grow(const struct node *n, const struct incident_key *key)
+{
+    struct bytes rest = setting_text(n, SETTING_GROWING_KEYS), pattern;
+    while ((pattern = setting_next_word(&rest)).size)
+        if (bytes_glob(pattern, bytes_of(key->name, key->size), false)) return true;
+    return false;
+}
+
 /* A stream without groups may be a log that its readers follow with XREAD, so it is only advice. */
 static void note_length(struct queue *queue, int64_t length)
 {
@@ -106,6 +115,7 @@ static void note_length(struct queue *queue, int64_t length)
     queue->length = length;
     queue->rises += has_risen;
     if (!has_risen || queue->rises < RISES_MIN || length - queue->first_length < GROWTH_MIN) return;
+    if (is_meant_to_grow(n, &suspect_of(queue)->key)) return;
     struct incident_evidence e =
         suspects_evidence(suspect_of(queue), INCIDENT_GROWING_QUEUE,
                           queue->probe == PROBE_STREAM ? INCIDENT_ADVICE : INCIDENT_WARNING);

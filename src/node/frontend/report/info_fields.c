@@ -590,6 +590,9 @@ const struct info_field info_fields[] = {
      "1 for the state that `synod status` shows at this node, and 0 for the other states.",
      .metric = "synod_cluster_state", .labels = "state"},
     {NULL, INFO_GAUGE, INFO_NO_UNIT,
+     "A present finding of `synod doctor`: 1 advice, 2 warning, 3 critical.",
+     .metric = "synod_finding_level", .labels = "finding,check,scope"},
+    {NULL, INFO_GAUGE, INFO_NO_UNIT,
      "1 if the node takes part in its cluster, 0 while it starts or joins.", .metric = "redis_up"},
 
     {"Zones", INFO_SECTION, INFO_NO_UNIT, "The failure zones as this node sees them."},

@@ -46,4 +46,8 @@ extern const char *const info_type_names[];       /* indexed by enum info_type, 
  * points into `text`. Returns false if the field is absent. */
 bool info_find_value(struct bytes text, const char *name, struct bytes *value);
 
+struct buf;
+/* Appends the HELP and TYPE lines of the row's metric. */
+void info_put_metric_head(const struct info_field *f, struct buf *out);
+
 #endif

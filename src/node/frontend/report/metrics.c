@@ -1,8 +1,8 @@
 /* The /metrics page. Most values are parsed from the output of INFO, so the two cannot disagree. A
  * metric has the same name as in the usual Redis exporter, if that exports it. */
 #include "node/frontend/incidents/incidents.h"
-#include "base/assert.h"
 #include "node/core/feature.h"
+#include "node/frontend/doctor/doctor.h"
 #include "node/frontend/report/info_fields.h"
 #include "node/frontend/report/verdict.h"
 #include "node/frontend/report/zone_status.h"
@@ -10,28 +10,12 @@
 
 #include <stdio.h>
 
-/* Appends the HELP and TYPE lines of the row's metric. */
-static void put_head(const struct info_field *f, struct buf *out)
-{
-    buf_printf(out, "# HELP %s %s", f->metric, f->description);
-    if (f->unit) buf_printf(out, " Unit: %s.", info_units[f->unit].in_metric);
-    buf_printf(out, "\n# TYPE %s %s\n", f->metric, info_type_names[f->type]);
-}
-
-void metrics_head(struct buf *out, const char *name)
-{
-    const struct info_field *f = info_fields;
-    while (f->type != INFO_END && (!f->metric || strcmp(f->metric, name) != 0)) f++;
-    ASSERT(f->type != INFO_END);
-    put_head(f, out);
-}
-
 /* Appends the metric that mirrors an INFO field. An absent field has no metric. */
 static void put_field(const struct info_field *f, struct bytes info, struct buf *out)
 {
     struct bytes value;
     if (!info_find_value(info, f->name, &value)) return;
-    put_head(f, out);
+    info_put_metric_head(f, out);
     buf_printf(out, "%s %.*s%s\n", f->metric, (int)value.size, (const char *)value.data,
                info_units[f->unit].exponent);
 }
@@ -41,7 +25,7 @@ static void put_database_field(const struct info_field *f, struct bytes info, st
 {
     char name[64];
     struct bytes value;
-    put_head(f, out);
+    info_put_metric_head(f, out);
     for (int db = 0; db < KEYS_DATABASES; db++) {
         snprintf(name, sizeof name, "%.*s%d", (int)strcspn(f->name, "<"), f->name, db);
         if (info_find_value(info, name, &value))
@@ -96,6 +80,8 @@ void metrics_put(struct node *n, struct buf *out)
     for (const struct info_field *f = info_fields; f->type != INFO_END; f++)
         if (f->name && f->metric)
             (f->labels ? put_database_field : put_field)(f, buf_bytes(&info), out);
+    metrics_head(out, "synod_finding_level");
+    doctor_put_metric(n, buf_bytes(&info), out);
     buf_deinit(&info);
     put_groups(n, out);
     metrics_head(out, "synod_cluster_state");

@@ -308,10 +308,19 @@ static json_t *security_json(const struct node *n)
                      "open_peer_port", is_remote_plaintext(b->peer));
 }
 
+void status_put_sections(struct node *n, json_t *cluster)
+{
+    json_object_set_new(cluster, "layout", layout_json(n));
+    json_object_set_new(cluster, "zones", zone_status_json(n));
+    json_object_set_new(cluster, "security", security_json(n));
+    FEATURE_FOR_EACH (n, f)
+        if (f->put_status) f->put_status(n, cluster);
+}
+
 void status_json(struct node *n, struct buf *out)
 {
     char id[17];
-    json_t *nodes = json_array(), *groups = json_array(), *zones = zone_status_json(n);
+    json_t *nodes = json_array(), *groups = json_array();
     snprintf(id, sizeof id, "%016llx", (unsigned long long)n->identity.cluster);
     struct node_set missing = availability_missing_nodes(n);
     NODE_FOR_EACH (n, i)
@@ -333,18 +342,14 @@ void status_json(struct node *n, struct buf *out)
                             json_string(colocation_name(&n->identity.colocation)));
     json_object_set_new(json_object_get(whole, "cluster"), "absence_limit_ms",
                         json_integer((json_int_t)retention_absence_limit_ms(n)));
-    json_object_set_new(json_object_get(whole, "cluster"), "layout", layout_json(n));
-    json_object_set_new(json_object_get(whole, "cluster"), "zones", zones);
     if (n->cluster.health.pauses.patience_ms)
         json_object_set_new(json_object_get(whole, "cluster"), "election_patience_ms",
                             json_integer(n->cluster.health.pauses.patience_ms));
     if (follow_local_epoch(n) % 2)
         json_object_set_new(json_object_get(whole, "cluster"), "following", json_true());
-    FEATURE_FOR_EACH (n, f)
-        if (f->put_status) f->put_status(n, json_object_get(whole, "cluster"));
+    status_put_sections(n, json_object_get(whole, "cluster"));
     json_object_set_new(json_object_get(whole, "cluster"), "summary", status_summary(whole));
     json_object_set_new(json_object_get(whole, "cluster"), "safe_to_stop", safe_to_stop_json(n));
-    json_object_set_new(json_object_get(whole, "cluster"), "security", security_json(n));
     if (n->frontend.host_info.certificate_expiry_s)
         json_object_set_new(json_object_get(whole, "cluster"), "certificate_expiry_s",
                             json_integer(n->frontend.host_info.certificate_expiry_s));

@@ -7,4 +7,8 @@
 /* Returns a new JSON string that summarizes `status`, whose format is in cli/admin/status.h. */
 json_t *status_summary(const json_t *status);
 
+struct node;
+/* Adds the objects "layout", "zones" and "security", and those of the features (status.c). */
+void status_put_sections(struct node *n, json_t *cluster);
+
 #endif

@@ -1,0 +1,69 @@
+/* The functions with which checks read figures and add findings (doctor.h). */
+#include "node/frontend/doctor/doctor.h"
+#include "base/array.h"
+#include "base/mem.h"
+#include "node/frontend/report/info_fields.h"
+
+#include <jansson.h>
+#include <stdarg.h>
+
+struct finding *doctor_add(struct diagnosis *d, enum finding_kind kind, enum severity severity,
+                           uint16_t node, const char *format, ...)
+{
+    ARRAY_RESERVE(d->finding, d->capacity, d->count + 1);
+    struct finding *f = &d->finding[d->count++];
+    *f = (struct finding){kind, kind, severity, node};
+    va_list args;
+    va_start(args, format);
+    (void)vsnprintf(f->text, sizeof f->text, format, args);
+    va_end(args);
+    return f;
+}
+
+void doctor_detail(struct diagnosis *d, const char *format, ...)
+{
+    ASSERT(d->count);
+    struct finding *f = &d->finding[d->count - 1];
+    size_t used = strlen(f->detail);
+    va_list args;
+    va_start(args, format);
+    (void)vsnprintf(f->detail + used, sizeof f->detail - used, format, args);
+    va_end(args);
+}
+
+bool doctor_has(const struct diagnosis *d, enum finding_kind kind)
+{
+    for (size_t i = 0; i < d->count; i++)
+        if (d->finding[i].kind == kind && d->finding[i].severity != SEVERITY_UNCHECKED) return true;
+    return false;
+}
+
+int64_t doctor_info(const struct diagnosis *d, const char *field)
+{
+    struct bytes text;
+    int64_t number;
+    return info_find_value(d->info, field, &text) && bytes_to_i64(text, &number) ? number : 0;
+}
+
+int64_t doctor_number(const struct diagnosis *d, const char *section, const char *member)
+{
+    const json_t *value = json_object_get(json_object_get(d->cluster, section), member);
+    return json_is_true(value) ? 1 : json_integer_value(value);
+}
+
+const char *doctor_text(const struct diagnosis *d, const char *section, const char *member)
+{
+    const json_t *value = json_object_get(json_object_get(d->cluster, section), member);
+    return json_is_string(value) ? json_string_value(value) : "";
+}
+
+enum finding_kind doctor_disk_kind(const struct diagnosis *d)
+{
+    return doctor_info(d, "standby_read_only") ? FINDING_STANDBY_DISK : FINDING_DISK_FILLING;
+}
+
+bool doctor_may_run(const struct diagnosis *d, const char *command)
+{
+    return !d->reader ||
+           !user_check_command(d->reader, command_named(command), &(struct cmd_args){0}, 0).kind;
+}
