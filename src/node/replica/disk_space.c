@@ -29,7 +29,7 @@ void disk_space_update(struct node *n)
         node_log_event(
             n, full ? LOG_LEVEL_ERROR : LOG_LEVEL_INFO, "disk",
             full ? "this node's disk is nearly full: writes are rejected until there is free "
-                   "space; delete data or enlarge the disk"
+                   "space; enlarge the disk, or delete data unless this is a standby"
                  : "this node's disk has free space again: writes are accepted");
     n->wal_status.space = (uint8_t)space;
     n->wal_status.full = full;

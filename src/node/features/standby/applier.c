@@ -293,6 +293,9 @@ static void report_failure(struct applier *a, struct parsed_reply error)
         a->status.state.loading || a->pending.batch.effects.size > 2 * step_bytes(a->node);
     bool hit_limit =
         may_be_large && (error.failure == FAILURE_LIMIT || error.failure == FAILURE_MEMORY_BUDGET);
+    /* The errors for clients advise deleting data, which a standby rejects. */
+    if (error.failure == FAILURE_DISK_FULL || error.failure == FAILURE_LOG_FULL)
+        error.bytes = bytes_str("the disks of this standby are full; add disk space");
     SCOPED_BUF text = {0};
     buf_printf(&text, "%s",
                hit_limit
