@@ -116,8 +116,9 @@ foreach file : unit_files
 endforeach
 
 # The findings of `synod doctor`, and their remedies.
-doctor_files = ['test_findings.c', 'test_history_trend.c']
-unit_doctor = executable('unit_doctor', doctor_files, dependencies: [cluster_dep])
+doctor_files = ['test_findings.c', 'test_history_trend.c',
+  'test_remedies_backup.c', 'test_remedies_clients.c', 'test_remedies_nodes.c']
+unit_doctor = executable('unit_doctor', doctor_files, 'remedy.c', dependencies: [cluster_dep])
 foreach file : doctor_files
   test('node/' + file, unit_doctor, args: file, kwargs: unit_test)
 endforeach
