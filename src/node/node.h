@@ -327,8 +327,6 @@ struct node_config {
     const char *backend_name;        /* for INFO: "io_uring", "epoll", "sim" */
 };
 
-struct node;
-
 /* Opens the data directory, recovers and starts listening. On failure returns NULL and writes the
  * cause and the remedy to `error` as one line. */
 struct node *node_new(struct io *io, const struct node_config *config, char *error,
@@ -448,7 +446,6 @@ bool node_is_active(const struct node *n); /* true after bootstrap or join has c
 bool node_knows_incarnation(const struct node *n, const struct node *of);
 /* Copies one record from this node's copy of the cluster map (the table of nodes, groups and
  * settings); ring/ring.h defines the record types. Returns false if there is no such record. */
-struct ring_row;
 bool node_ring_row(const struct node *n, uint8_t type, uint32_t id, struct ring_row *out);
 /* Returns the id in the local cluster map at this position (base/node_id.h), or 0. */
 uint16_t node_ring_id_at(const struct node *n, uint16_t position);
