@@ -178,6 +178,7 @@ node_sources = files(
   'frontend/pubsub/tracking_redirect.c',
   'frontend/doctor/checks.c',
   'frontend/doctor/clients.c',
+  'frontend/doctor/configuration.c',
   'frontend/doctor/diagnosis.c',
   'frontend/doctor/doctor.c',
   'frontend/doctor/finding.c',

@@ -106,6 +106,7 @@ unit_files = [
   'test_value_cache.c',
   'test_versions.c',
   'test_agreed_options.c',
+  'test_remedies_configuration.c',
   'test_wire.c',
   'test_writes.c',
   'test_wrong_clocks.c',

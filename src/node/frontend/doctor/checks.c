@@ -164,11 +164,12 @@ static void check_tls(struct diagnosis *d)
     int64_t left_s = expiry_s - d->node->wall_ms / 1000;
     if (expiry_s && left_s <= 0)
         doctor_add(d, FINDING_CERTIFICATE_EXPIRY, SEVERITY_CRITICAL, d->self,
-                   "the certificate has expired");
+                   "a certificate of the chain, or a revocation list, has expired");
     else if (expiry_s && left_s < 30 * DAY_S)
         doctor_add(d, FINDING_CERTIFICATE_EXPIRY,
                    left_s < 3 * DAY_S ? SEVERITY_CRITICAL : SEVERITY_WARNING, d->self,
-                   "the certificate expires in %s", quantity_time_text(left_s, time));
+                   "a certificate of the chain, or a revocation list, expires in %s",
+                   quantity_time_text(left_s, time));
     if (doctor_number(d, "security", "remote_plaintext"))
         doctor_add(d, FINDING_PLAINTEXT, SEVERITY_WARNING, d->self,
                    "clients on other machines can send passwords and data without TLS");

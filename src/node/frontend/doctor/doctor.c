@@ -16,6 +16,7 @@ static void diagnose(struct diagnosis *d)
     FEATURE_FOR_EACH (n, f)
         if (f->diagnose) f->diagnose(n, d);
     doctor_check_tolerance(d);
+    doctor_check_configuration(d);
     doctor_check_rest(d);
     doctor_check_clients(d);
     json_decref(d->cluster);

@@ -10,6 +10,7 @@
  *   diagnosis.c   the functions that checks call
  *   tolerance.c   nodes, groups and zones
  *   clients.c     the traffic of applications
+ *   configuration.c  files, options and upgrades
  *   checks.c      the rest
  *
  * Threading: event loop only. */
@@ -80,6 +81,7 @@ bool doctor_may_run(const struct diagnosis *d, const char *command);
 /* ---- the checks ---- */
 void doctor_check_tolerance(struct diagnosis *d);
 void doctor_check_clients(struct diagnosis *d);
+void doctor_check_configuration(struct diagnosis *d);
 void doctor_check_rest(struct diagnosis *d);
 
 #endif

@@ -11,6 +11,7 @@ const struct doctor_check_info doctor_checks[DOCTOR_CHECKS] = {
     [CHECK_TOKENS] = {"tokens", "idempotency tokens are within their limits"},
     [CHECK_PASSWORDS] = {"passwords", "clients must log in"},
     [CHECK_TLS] = {"tls", "no client on another machine can connect without TLS"},
+    [CHECK_CONFIGURATION] = {"config", "the nodes agree on their options, and could start again"},
     [CHECK_CLOCKS] = {"clocks", "the clocks agree within 1 s"},
     [CHECK_SYNC] = {"sync", "no node has slow WAL syncs"},
     [CHECK_LATENCY] = {"latency", "few or no commands take over 0.5 s"},

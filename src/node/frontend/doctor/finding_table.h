@@ -120,10 +120,26 @@
       "Start all nodes with the same `--secret-file` (docs/how-to/secure.md).") \
     \
     X(CERTIFICATE_EXPIRY, TLS, OWN, \
-      "Replace the certificate and key files, and send SIGHUP to the node.") \
+      "Run `synod init --renew`, and each host's `install`. With your own CA, replace the file " \
+      "that expires, and send SIGHUP to the node (docs/how-to/secure.md).") \
+    X(BAD_TLS_FILES, TLS, OWN, \
+      "Do not restart the node. Correct its files until `synod check` passes there, and send " \
+      "SIGHUP.") \
     X(PLAINTEXT, TLS, OWN, \
       "Start the node with `--tls-only yes` and a certificate (docs/how-to/secure.md). On a " \
       "trusted network, use `--skip tls`.") \
+    \
+    X(BAD_FILES, CONFIGURATION, OWN, \
+      "Do not restart the node. Correct its files as its log says.") \
+    X(NO_RECONNECT, CONFIGURATION, OWN, \
+      "Restart no node. Undo the last change of certificates, firewall or DNS. Each node's CA " \
+      "file must verify the certificates of all others.") \
+    X(OPTIONS_DIFFER, CONFIGURATION, VIEW, \
+      "Give all nodes the same option in their files, and restart them one at a time.") \
+    X(OPTIONS_UNLOCKED, CONFIGURATION, VIEW, \
+      "Change the option on all nodes, or run `CONFIG RESET agreed-change`.") \
+    X(UPGRADE_UNFINISHED, CONFIGURATION, VIEW, \
+      "Upgrade all nodes. Once you no longer need the way back, run `synod upgrade finish`.") \
     \
     X(CLOCK_SKEW, CLOCKS, OWN, FIX_CLOCK) \
     X(CLOCK_WAS_AHEAD, CLOCKS, OWN, \

@@ -1,0 +1,39 @@
+/* The remedies for findings about options and connections (remedy.h). */
+#include "remedy.h"
+
+static void restart_with_tls(struct remedy *r, uint32_t node)
+{
+    cluster_kill(r->c, node);
+    r->c->member[node].config.tls_only = true;
+    cluster_start(r->c, node);
+    cluster_run(r->c, 3000);
+}
+
+REMEDY(OPTIONS_DIFFER, the_other_nodes_get_the_option_of_the_first)
+{
+    remedy_start(r, 3);
+    restart_with_tls(r, 1);
+    remedy_await(r, 30);
+    assert_non_null(strstr(r->text, "tls-only is 'no' on node 1, but 'yes' on node 2"));
+    remedy_follow(r, "restart them one at a time");
+    restart_with_tls(r, 0), restart_with_tls(r, 2);
+}
+
+REMEDY(OPTIONS_UNLOCKED, an_announced_change_is_called_off)
+{
+    remedy_start(r, 3);
+    remedy_call(r, "CONFIG SET agreed-change encryption");
+    remedy_await(r, 30);
+    remedy_run(r, "CONFIG RESET", NULL);
+}
+
+REMEDY(NO_RECONNECT, a_firewall_admits_new_connections_again)
+{
+    remedy_start(r, 3);
+    world_link(r->c->w, 0, 2)->refuse_ppm = 1000000;
+    remedy_await(r, 60);
+    remedy_follow(r, "firewall");
+    world_link(r->c->w, 0, 2)->refuse_ppm = 0;
+}
+
+TEST_MAIN
