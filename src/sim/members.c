@@ -68,7 +68,7 @@ static void on_replica(void *ctx, enum node_replica_event event, uint32_t group,
 {
     struct member *m = ctx;
     if (world_dead(m->s->w, m->host)) return;
-    if (m->config.scripting_disabled)
+    if (m->has_wrong_option)
         sim_fail(m->s, SIM_UNEXPECTED_EXIT,
                  "node %u has a replica, although it had to stop for a wrong option", m->host + 1);
     /* A node that lagged far behind may drop a split child that the checkers have forgotten. */
@@ -136,15 +136,18 @@ bool member_start(struct member *m)
     m->config.trace = world_trace(s->w, m->host);
     if (m->config.join && !m->id) choose_join_address(m);
     /* A new node may first have a wrong option. The cluster must refuse it (on_replica). */
-    m->config.scripting_disabled = m->config.join && m->start_count == 1 && !s->fault_free &&
-                                   !s->faults_ended && !sim_has(s, SIM_WITH_UPGRADE) &&
-                                   hash_mix(s->options.seed + m->host) % 4 == 0;
+    m->has_wrong_option = m->config.join && m->start_count == 1 && !s->fault_free &&
+                          !s->faults_ended && !sim_has(s, SIM_WITH_UPGRADE) &&
+                          hash_mix(s->options.seed + m->host) % 4 == 0;
     world_boot(s->w, m->host);
     world_enter(s->w, m->host);
     world_log(s->w, m->host, "starting (start number %u)", m->start_count);
     SIM_COUNT(s, starts);
-    if (member_encryption_open(m, error, sizeof error))
-        m->node = node_new(world_io(s->w, m->host), &m->config, error, sizeof error);
+    if (member_encryption_open(m, error, sizeof error)) {
+        struct node_config config = m->config;
+        if (m->has_wrong_option) config.timing.lease_ms += NODE_LEASE_MS + 1;
+        m->node = node_new(world_io(s->w, m->host), &config, error, sizeof error);
+    }
     bool dead = world_dead(s->w, m->host);
     world_leave(s->w, m->host);
     world_hash_event(s->w, 'S', m->host, m->node != NULL);
@@ -177,7 +180,7 @@ static bool exit_is_expected(struct member *m)
         m->state = MEMBER_IDLE;
         return true;
     }
-    if (exit_message_has(m, "correct --")) return m->config.scripting_disabled;
+    if (exit_message_has(m, "correct --")) return m->has_wrong_option;
     if (!m->id && m->config.join && exit_message_has(m, "does not let this node join")) {
         SIM_COUNT(s, joins_rejected);
         return true;

@@ -123,6 +123,7 @@ struct member {
     uint64_t needed_at;
     uint32_t other_starts;
     uint64_t fetch_allowance_ns; /* the highest node_fetch_allowance so far */
+    bool has_wrong_option;       /* in its current or last start */
     char exit_message[200];
     struct replica_observation observed[SIM_GROUPS_MAX];
     struct batch_notes batch_notes[SIM_BATCHES_MAX]; /* a cache, indexed by the batch's id */

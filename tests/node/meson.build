@@ -106,7 +106,6 @@ unit_files = [
   'test_value_cache.c',
   'test_versions.c',
   'test_agreed_options.c',
-  'test_remedies_configuration.c',
   'test_wire.c',
   'test_writes.c',
   'test_wrong_clocks.c',
@@ -118,7 +117,7 @@ endforeach
 
 # The findings of `synod doctor`, and their remedies.
 doctor_files = ['test_findings.c', 'test_history_trend.c',
-  'test_remedies_backup.c', 'test_remedies_clients.c', 'test_remedies_nodes.c']
+  'test_remedies_backup.c', 'test_remedies_clients.c', 'test_remedies_configuration.c', 'test_remedies_nodes.c']
 unit_doctor = executable('unit_doctor', doctor_files, 'remedy.c', dependencies: [cluster_dep])
 foreach file : doctor_files
   test('node/' + file, unit_doctor, args: file, kwargs: unit_test)

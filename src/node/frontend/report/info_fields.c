@@ -63,7 +63,8 @@ const struct info_field info_fields[] = {
     {"cluster_version_max", INFO_GAUGE, INFO_NO_UNIT,
      "Highest cluster version that this node offers to its peers."},
     {"tls_certificate_expiry", INFO_GAUGE, INFO_SECONDS,
-     "Unix time at which this node's TLS certificate expires. Absent without a certificate.",
+     "Unix time at which this node's TLS certificate, an issuer or a revocation list expires. "
+     "Absent without a certificate.",
      .metric = "synod_certificate_expiry_timestamp_seconds"},
     {"audit_enabled", INFO_GAUGE, INFO_NO_UNIT, "1 if the node writes an audit log, otherwise 0.",
      .metric = "synod_audit_enabled"},
