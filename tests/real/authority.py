@@ -17,7 +17,7 @@ class Authority:
         (self.dir / "index").touch()
         (self.dir / "conf").write_text("[ca]\ndefault_ca=c\n[c]\ndatabase=index\nnew_certs_dir=.\nrand_serial=yes\nserial=serial\ncertificate=ca.crt\n"
                                        "private_key=ca.key\ndefault_md=sha256\npolicy=p\ncopy_extensions=copy\nunique_subject=no\n[p]\ncommonName=supplied\n")
-        self.openssl(f"req -x509 {KEY} -subj /CN={name} -keyout ca.key -out ca.crt -addext keyUsage=keyCertSign,cRLSign")
+        self.openssl(f"req -x509 {KEY} -subj /CN={name} -keyout ca.key -out ca.crt -days 1000 -addext keyUsage=keyCertSign,cRLSign")
 
     def openssl(self, args):
         run(["openssl", *args.split()], cwd=self.dir, check=True)

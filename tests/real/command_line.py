@@ -72,10 +72,10 @@ def tables_are_available_as_json_from_the_node_in_synod_at(env):
 
     expect(shown("set", "groups") == {"groups": 2})
     wanted = {"replicas": "2", "survive": "node", "leader-zones": "default", "dead-node-timeout": "7m", "moves-max": "5",
-              "groups": "auto", "layout-period": "90s", "split-bytes": "3gb", "split-busy-percent": "55"}
+              "groups": "auto", "layout-period": "90s", "split-bytes": "3gb", "split-busy-percent": "55", "timeout": "600"}
     for name, value in wanted.items():
         synod("set", name, value)
-    until(20, "all values are shown", lambda: dict(line.split() for line in synod("set").splitlines()) == wanted)
+    until(20, "all values are shown", lambda: {tuple(line.split()) for line in synod("set").splitlines()} > wanted.items())
     expect(shown("set")["dead-node-timeout"] == 420000)
 
     key = f"{env.dir}/key"

@@ -152,6 +152,7 @@ def snapshots_pass_between_encrypted_and_plain_nodes_and_repair_an_altered_file(
     encrypted.extra = [*key_options(env), "--encryption-allow-core-dumps"]  # permits reading /proc/PID/fd
     plant(c.up())
     flush(c)
+    c.execute("CONFIG", "SET", "agreed-change", "encryption")
     plain = [c.joined(c.newcomer(encrypted).start()) for _ in range(2)]
     c.settled({n.id: (2, 2) for n in c.nodes})
     expect(field(encrypted, "all", "snapshots_sent") > 0, "the encrypted node sent no snapshot")

@@ -191,16 +191,16 @@ def new_handshakes_reveal_a_certificate_that_only_its_own_node_trusts(env):
 
 @scenario(backends=("epoll",))
 def the_reported_expiry_covers_the_ca_and_a_revocation_list_near_its_end(env):
-    ca = Authority(env)  # valid for 30 days
+    ca = Authority(env)  # valid for 1,000 days
     n = env.cluster(nodes=1, groups=1).nodes[0]
 
     def days_left():
         return round((n.status()["cluster"]["certificate_expiry_s"] - int(n.do("TIME")[0])) / 86400)
 
     ca.openssl("ca -config conf -gencrl -crldays 7 -out crl")
-    n.extra = [*ca.server_args(when="-days 365"), "--tls-cluster", "yes", "--tls-crl-file", f"{ca.dir}/crl"]
+    n.extra = [*ca.server_args(when="-days 2000"), "--tls-cluster", "yes", "--tls-crl-file", f"{ca.dir}/crl"]
     n.cluster.up()
-    expect(days_left() == 30)
+    expect(days_left() == 1000)
     ca.openssl("ca -config conf -gencrl -crl_lastupdate 20200101000000Z -crldays 2 -out crl")
     n.signal(signal.SIGHUP)
     until(10, "the list counts", lambda: days_left() == 2)

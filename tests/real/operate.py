@@ -197,7 +197,7 @@ def redis_cluster_admin_commands_name_their_synod_equivalent(env):
     c.cluster("add")
     n = c.node(1)
     mine = n.do("CLUSTER", "MYID").decode()
-    for args, names in ((["MEET", "127.0.0.1", "7009"], "--join"), (["FORGET", mine], "node remove 1"), (["ADDSLOTS", "1"], "group move"),
+    for args, names in ((["MEET", "127.0.0.1", "7009"], "--seeds"), (["FORGET", mine], "node remove 1"), (["ADDSLOTS", "1"], "group move"),
                         (["ADDSLOTSRANGE", "1", "2"], "group move"), (["DELSLOTS", "1"], "group move"), (["DELSLOTSRANGE", "1", "2"], "group move"),
                         (["SETSLOT", "1", "STABLE"], "group split"), (["FLUSHSLOTS"], "group split"), (["FAILOVER"], "group transfer"),
                         (["FAILOVER", "FORCE"], "group transfer"), (["REPLICATE", mine], "group move"), (["RESET"], "node drain 1"),

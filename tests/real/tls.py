@@ -126,7 +126,7 @@ def a_certificate_selects_its_user_and_each_bad_one_logs_its_own_reason(env):
         expect("node.crt" in str(reply) and "clock" in str(reply), reply)
         n.kill()
         n.start().cluster.wait_ready()
-        expect(n.log_text().count("has expired or is not valid yet") == count, "the node has not warned at startup")
+        expect(n.log_text().count("clock; starting anyway") == count, "the node has not warned at startup")
 
 
 @scenario(backends=("epoll",), real_timers=True)
