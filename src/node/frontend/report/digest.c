@@ -86,10 +86,12 @@ static void step_done(void *ctx)
 {
     struct digest *d = ctx;
     node_begin_event(d->request->node);
-    if (d->result == ENGINE_E_IO)
+    if (d->result == ENGINE_E_IO) {
+        node_scrub(d->request->node);
         return digest_end(d, FAILURE_IOERR,
                           "this node failed to read from its storage engine; check its "
                           "log and its disk");
+    }
     if (d->result == ENGINE_ABSENT) add_replica(d);
     digest_continue(d);
 }
