@@ -3,7 +3,8 @@
 console_files = files(
   'static/actions.js', 'static/api.js',
   'static/charts.js', 'static/cluster.js',
-  'static/console.css', 'static/dom.js', 'static/format.js', 'static/history.js',
+  'static/console.css', 'static/dom.js', 'static/findings.js',
+  'static/format.js', 'static/history.js',
   'static/history_cards.js', 'static/icon.svg', 'static/incidents.js', 'static/index.html',
   'static/load.js', 'static/main.js', 'static/pages/activity.js', 'static/pages/command.js',
   'static/pages/events.js', 'static/pages/groups.js', 'static/pages/history.js',

@@ -5,7 +5,7 @@
 // The first screenshot, console.png, is the one in the README.
 // CONSOLE_TEST_PORT sets the first client port (default: 7391).
 import assert from "node:assert/strict";
-import { execFileSync } from "node:child_process";
+import { execFileSync, spawnSync } from "node:child_process";
 import { mkdtempSync, rmSync } from "node:fs";
 import { connect } from "node:net";
 import { tmpdir } from "node:os";
@@ -24,6 +24,7 @@ let page;
 const see = (selector, hasText) => page.locator(selector, { hasText }).first().waitFor();
 const press = (name) => page.getByRole("button", { name, exact: true }).click();
 const incident = (kind) => `[aria-label='Incidents'] tr:has(.badge:has-text('${kind}'))`;
+const FINDING = "[aria-label='Findings'] tbody tr";
 const PAGES = ["History", "Nodes", "Groups", "Activity", "Events", "Jobs", "Command", "Overview"];
 
 async function open(name) {
@@ -98,12 +99,60 @@ function startLoad() {
 
 const steps = {
   async "the overview shows health, the ring and both charts"() {
-    await see("#health", "All 3 nodes are up");
+    await see("#health", /Healthy All 3 nodes are up/);
     await see(".ring .total", "16");
     await see("#chart-throughput .u-value", /[1-9]/);
     await see("#chart-latency .u-value", /[1-9]/);
     if (shots) await page.waitForTimeout(60_000); // fills the charts
     await shot("console");
+  },
+  async "the console, the metrics and synod doctor have the same findings"() {
+    const distinct = (ids) => [...new Set(ids.filter(Boolean))].sort().join();
+    redis("SYNOD", "SET", "moves-max", 0);
+    await see(FINDING, /Moves are stopped.*synod set moves-max 2/);
+    await eventually("the three agree", async () => {
+      const { findings } = JSON.parse(spawnSync(synod, ["doctor", "--json", "--at", `127.0.0.1:${port}`]).stdout);
+      const metrics = await Promise.all([0, 1, 2].map(async (i) => (await fetch(`http://127.0.0.1:${port + 1000 + i}/metrics`)).text()));
+      const shown = distinct(await page.locator(FINDING).evaluateAll((rows) => rows.map((row) => row.dataset.key.split(" ")[0])));
+      return shown === distinct(findings.map(({ id }) => id)) && shown === distinct(metrics.join().match(/(?<=finding=")[^"]+/g));
+    });
+    redis("SYNOD", "SET", "moves-max", 2);
+  },
+  async "slow commands end the headline Healthy, and become a finding"() {
+    const holder = client(1), waiters = Array.from({ length: 40 }, () => client(2));
+    let sawSlow = false;
+    await eventually("the p99 and a finding show the slow commands", async () => {
+      holder.write("BEGIN\r\nSET held 1\r\n");
+      await page.waitForTimeout(100);
+      for (const waiter of waiters) waiter.write("SET held 2\r\n");
+      await page.waitForTimeout(1500);
+      holder.write("COMMIT\r\n");
+      await page.waitForTimeout(900);
+      const text = await page.locator("#app").textContent(), isSlow = /p99 latency[\d.]+ s/.test(text);
+      assert(!isSlow || !text.includes("Healthy"), text);
+      sawSlow ||= isSlow;
+      return sawSlow && /Needs attention.*of the commands took over 0.5 s/s.test(text);
+    });
+    await shot("slow");
+    for (const socket of [holder, ...waiters]) socket.destroy();
+  },
+  async "the charts of a new page start with the recorded history"() {
+    await page.route("**/api/commands", (route) => // leaves the page without samples of its own
+      route.request().postData().includes('"LOAD"') ? route.fulfill({ json: { replies: [{ map: [] }] } }) : route.continue());
+    await page.reload();
+    await eventually("both charts have recorded values", () => page.evaluate(async () => {
+      const { throughputChart, latencyChart } = await import(new URL("load.js", document.querySelector("script[type=module]").src));
+      return [throughputChart, latencyChart].every((chart) => {
+        let values = [];
+        chart.plot = (times, lines) => ([{ values }] = lines);
+        chart.draw();
+        return values.some((value) => value > 0);
+      });
+    }));
+    await page.unrouteAll({ behavior: "wait" });
+    await page.reload();
+    await see(".stats div", /Commands\/s\d/);
+    await shot("reloaded");
   },
   async "explain draws a write and a two-phase commit"() {
     await open("Command");
@@ -162,11 +211,12 @@ const steps = {
     await see(`${OPEN}:has-text('KEYS in a loop')`, CLIENT);
     await shot("users");
     await open("Overview");
-    await see(OPEN, CLIENT);
+    await see(FINDING, `name=${HOSTILE} user=reports`);
+    await see("#health", "Needs attention");
     await shot("open-incident");
     clearInterval(loop);
     tenant.destroy();
-    await page.locator(OPEN, { hasText: "KEYS in a loop" }).waitFor({ state: "detached" });
+    await page.locator(FINDING, { hasText: "KEYS in a loop" }).waitFor({ state: "detached" });
     await open("History");
     await see(`${incident("KEYS in a loop")}:not(:has-text('continues'))`, CLIENT);
     await see(incident("Lock holder"), "Client billing");
@@ -191,7 +241,7 @@ const steps = {
     await shot("recover");
     await press("Close");
     cluster("start", 3);
-    await see("#health", "Healthy");
+    await see("#health", "All 3 nodes are up");
     assert.doesNotMatch(redis("SYNOD", "STATUS"), /draining/);
   },
   async "a lost majority is reported, and the pages that need none still work"() {
@@ -212,7 +262,7 @@ const steps = {
     await see(".problem", "No data from node 3");
     await shot("history-during");
     for (const node of [2, 3]) cluster("start", node);
-    await see("#health", "Healthy");
+    await see("#health", "All 3 nodes are up");
   },
   async "the history gives the time and cause of the outage after every node has restarted"() {
     cluster("kill", 1);
@@ -253,6 +303,19 @@ const steps = {
       await see("#chart-network .u-series", new RegExp(`${line}\\s*max [\\d.]*[1-9]`));
     await shot("node");
   },
+  async "repeated outages are one row, and a replaced node is not taken for a network fault"() {
+    const report = JSON.parse(redis("SYNOD", "HISTORY"));
+    report.periods = Array.from({ length: 30 }, (_, i) => report.now_ms - 60_000 * (i + 1)).map((from_ms) =>
+      ({ kind: "outage", from_ms, to_ms: from_ms + 4000, text: "1 group had no leader while node 9 was unreachable" }));
+    await page.route("**/api/commands", (route) => route.request().postData().includes('"HISTORY"')
+      ? route.fulfill({ json: { replies: [JSON.stringify(report)] } }) : route.continue());
+    await open("History");
+    await see(incident("Outage"), /30 times.*2 min.*node 9 was replaced or removed/);
+    assert.equal(await page.locator(incident("Outage")).count(), 1);
+    await shot("repetitions");
+    await page.unrouteAll({ behavior: "wait" });
+    await page.reload();
+  },
   async "a merge and a split change the ring, and a group with a large id can be used"() {
     await open("Overview");
     await changeGroup("MERGE", 1);
@@ -284,7 +347,7 @@ const steps = {
   async "the overview shows the age of the last restore point"() {
     await see(".stats div", /Last restore point.*backup is off/);
     const status = JSON.parse(redis("SYNOD", "STATUS"));
-    await page.route("**/api/commands", (route) => route.request().postData().includes('"STATUS"')
+    await page.route("**/api/commands", (route) => route.request().postData().includes('"STATUS"]')
       ? route.fulfill({ json: { replies: [JSON.stringify(status)] } }) : route.continue());
     status.cluster.backup = { state: "starting", last_point_ms: 0, last_point_age_ms: 0 };
     await see(".stats div", "none yet");
@@ -303,7 +366,7 @@ const steps = {
       list: [zone("east", [200, 70000]), zone(HOSTILE, [70000, -1])] });
     const replies = [JSON.stringify(status)];
     await page.route("**/api/commands", (route) =>
-      route.request().postData().includes('"STATUS"') ? route.fulfill({ json: { replies } }) : route.continue());
+      route.request().postData().includes('"STATUS"]') ? route.fulfill({ json: { replies } }) : route.continue());
     await see("[aria-label='Zones'] .badge", "Survives the loss of a zone");
     await see("tr[data-key='zone east']", /preferred for leaders.*200 µs.*70(\.0)? ms/);
     await see("[aria-label='Zones'] th", `RTT to ${HOSTILE}`);
@@ -314,7 +377,7 @@ const steps = {
   async "thousands of groups, large node ids, a split and a move are drawn"() {
     const replies = [JSON.stringify(enlarge(JSON.parse(redis("SYNOD", "STATUS"))))];
     await page.route("**/api/commands", (route) =>
-      route.request().postData().includes('"STATUS"') ? route.fulfill({ json: { replies } }) : route.continue());
+      route.request().postData().includes('"STATUS"]') ? route.fulfill({ json: { replies } }) : route.continue());
     await see(".ring .total", "4,096");
     await see(".changes li", "Group 17084 Splitting at slot 2802");
     await see(".changes li", "Moving to nodes 65, 129, 4100");
@@ -336,7 +399,7 @@ const steps = {
       `http://127.0.0.1:${port + 1001}/#groups`);
     await shot("disconnected");
     cluster("start", 1);
-    await see("#health", "Healthy");
+    await see("#health", "All 3 nodes are up");
   },
   async "a transfer and a drain run after confirmation"() {
     await open("Groups");
@@ -370,7 +433,7 @@ const steps = {
     await shot("remove");
     redis("SYNOD", "SET", "dead-node-timeout-ms", 1000);
     await eventually("node 4 has no replicas", () => /no longer needed/.test(redis("SYNOD", "STATUS")));
-    await see("#health", /Healthy.*node 4 is dead and no longer needed/);
+    await see("#health", /its replicas are up.*node 4 is dead and no longer needed/);
     await see("tr[data-key='4']", "no replicas");
     await shot("dead");
     await eventually("node 4 is removed", async () => {

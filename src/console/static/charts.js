@@ -2,7 +2,7 @@
 import { h } from "./dom.js";
 import { clock, moment } from "./format.js";
 
-const LIVE_S = 300;
+export const LIVE_S = 300;
 const WINDOW_MIN_S = 60;
 const GAP_S = 6;
 const HEIGHT = 176;
@@ -74,7 +74,7 @@ class Chart {
   }
 }
 
-// The samples of a live chart exist only in this page.
+// A live chart starts with recorded samples, and then collects its own.
 export class LiveChart extends Chart {
   #samples = []; // [time in seconds, {line label: value}]
   #lines = [];
@@ -83,15 +83,25 @@ export class LiveChart extends Chart {
   // null value, and for any time in which no samples arrived.
   add(lines) {
     const now = Date.now() / 1000, last = this.#samples.at(-1)?.[0] ?? -Infinity;
+    this.#lines = lines;
     if (now - last < 0.5) return;
     this.#samples = this.#samples.filter(([time]) => now - time <= LIVE_S);
     if (this.#samples.length && now - last > GAP_S) this.#samples.push([last + 1, {}]);
     this.#samples.push([now, Object.fromEntries(lines.map(({ label, value }) => [label, value]))]);
-    this.#lines = lines;
+  }
+
+  // Inserts those of `samples` that are older than the chart's first measurement.
+  prepend(samples) {
+    const fromFirstValue = (all) => {
+      const first = all.findIndex(([, values]) => Object.values(values).some(Number.isFinite));
+      return first < 0 ? [] : all.slice(first);
+    };
+    const live = fromFirstValue(this.#samples), begins = live[0]?.[0] ?? Date.now() / 1000;
+    this.#samples = [...fromFirstValue(samples).filter(([time]) => time < begins), ...live];
   }
 
   draw() {
-    if (!this.#samples.length) return;
+    if (!this.#samples.length || !this.#lines.length) return;
     this.plot(this.#samples.map(([time]) => time),
       this.#lines.map((line) => ({ ...line, values: this.#samples.map(([, values]) => values[line.label] ?? null) })));
   }

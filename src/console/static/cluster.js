@@ -18,11 +18,11 @@ export function changeOf(group) {
 }
 
 const STATES = {
-  ok: ["good", "Healthy"], degraded: ["warn", "Degraded"], failing: ["bad", "Unavailable"],
+  degraded: ["warn", "Degraded"], failing: ["bad", "Unavailable"],
   joining: ["busy", "Joining"], refused: ["bad", "Not serving"],
 };
 
-// Returns the health of the cluster as [tone, headline, sentence].
+// Returns the health of a cluster whose state is not ok as [tone, headline, sentence].
 export function health({ cluster }) {
   return [...STATES[cluster.state], cluster.summary];
 }

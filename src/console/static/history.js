@@ -24,7 +24,10 @@ export const withRange = (newRange) => address(pageName(), { id: selectedNode(),
 
 async function fetchReport(id, { from, to, last }) {
   // Asking would only add an error to the history.
-  if (status.value?.nodes.some((node) => node.id === id && !node.up))
+  const member = status.value?.nodes.find((node) => node.id === id);
+  if (member?.replaced_by)
+    return { node: id, failure: new ReplyError(`Node ${member.replaced_by} has replaced it, so its history is gone.`) };
+  if (member && !member.up)
     return { node: id, failure: new ReplyError(`Node ${id} is unreachable. Its history returns with it.`) };
   const wanted = (last ?? to - from) / 1000 / STEPS_MAX;
   const step = 1000 * (STEPS_S.find((s) => s >= wanted) ?? Math.ceil(wanted));
@@ -45,7 +48,7 @@ function align(report, base) {
       table[name] = base.series.covered_ms.map((_, i) => values[i + shift] ?? null);
 }
 
-async function fetchReports(ids, wanted) {
+export async function fetchReports(ids, wanted) {
   const all = [];
   for (let at = 0; at < Math.max(ids.length, 1); at += PARALLEL_REQUESTS) {
     const batch = ids.length ? ids.slice(at, at + PARALLEL_REQUESTS) : [null];
@@ -112,4 +115,26 @@ export function incidents(reports) {
     }
   }
   return merged.reverse();
+}
+
+// Merges the repetitions among `periods`, which are ordered newest first, unless more than `gapMs`
+// lies between them. A row has the text of its latest period, and the `times` and `totalMs` of all.
+export function mergeRepetitions(periods, gapMs) {
+  const rows = [], earliest = new Map();
+  for (const period of periods) {
+    const { kind, level, client, cause, nodes, from_ms, to_ms, began_earlier, episodes = 1 } = period;
+    const subject = client ? [client.user, client.name, client.library] : ["outage", "unreachable"].includes(kind) ? period.text : nodes;
+    const key = JSON.stringify([kind, level, cause, subject]), row = earliest.get(key);
+    if (row && row.from_ms - to_ms <= gapMs) {
+      // Periods that overlap are one occurrence, which several nodes have recorded.
+      if (to_ms < row.from_ms) row.times += episodes;
+      row.totalMs += Math.min(to_ms, row.from_ms) - from_ms + Math.max(0, to_ms - row.to_ms);
+      Object.assign(row, { from_ms, began_earlier, to_ms: Math.max(row.to_ms, to_ms), continues: row.continues || period.continues,
+        nodes: [...new Set([...row.nodes, ...nodes])].sort((a, b) => a - b) });
+    } else {
+      rows.push({ ...period, times: episodes, totalMs: to_ms - from_ms });
+      earliest.set(key, rows.at(-1));
+    }
+  }
+  return rows;
 }

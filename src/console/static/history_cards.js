@@ -3,8 +3,9 @@ import { HistoryChart } from "./charts.js";
 import { sum } from "./cluster.js";
 import { h } from "./dom.js";
 import { capitalize, compact, count, duration, list, moment, plural, visible } from "./format.js";
-import { addUp, history, incidents, overlap, perSecond, range, withRange } from "./history.js";
+import { addUp, history, incidents, mergeRepetitions, overlap, perSecond, range, withRange } from "./history.js";
 import { applicationKind, clientLine } from "./incidents.js";
+import { status } from "./poll.js";
 import { badge, card, empty, eventItem, muted, nodeLink, show, table, toast } from "./widgets.js";
 
 const MINUTE = 60_000, HOUR = 60 * MINUTE;
@@ -81,6 +82,9 @@ function causeOf(outage, all, { reports, missing }) {
     return ids.size ? [`${nodesText([...ids].sort((a, b) => a - b))} ${cause}`] : [];
   });
   if (causes.length) return `At that time, ${causes.join(", and ")}.`;
+  const lost = outage.text.match(/while (.*)/)?.[1].replace(/\d+ more/, "").match(/\d+/g)?.map(Number) ?? [];
+  const gone = lost.filter((id) => status.value?.nodes.every((node) => node.id !== id || node.replaced_by));
+  if (gone.length) return `The cause is unknown, because ${nodesText(gone)} ${gone.length === 1 ? "was" : "were"} replaced or removed since.`;
   const allRan = reports.length > 1 && !missing.length && outage.text.includes("unreachable");
   return allRan && "No node recorded a stop at that time, so check the network.";
 }
@@ -92,18 +96,20 @@ function around({ from_ms, to_ms }) {
 }
 
 function incidentTable(value) {
-  const all = incidents(value.reports);
+  const periods = incidents(value.reports), { last, from, to } = range();
+  for (const period of periods) period.cause = period.kind === "outage" && causeOf(period, periods, value);
+  // The gap shrinks with the range, so that zooming separates the repetitions.
+  const all = mergeRepetitions(periods, (last ?? to - from) / 10);
   if (!all.length) return empty("No outage, stopped node, disk trouble or incident of an application was recorded in this time.");
   return [table("Incidents", all.slice(0, INCIDENTS_MAX), (row) => `${row.kind} ${row.nodes[0]} ${row.from_ms}`, {
-    Incident: (row) => badge(kindOf(row).tone, kindOf(row).name),
+    Incident: (row) => [badge(kindOf(row).tone, kindOf(row).name), row.times > 1 && h("div.muted", null, `${count(row.times)} times`)],
     Start: (row) => [row.began_earlier && muted("before "), h("time", null, moment(row.from_ms))],
     End: (row) => (row.continues ? muted("continues") : h("time", null, moment(row.to_ms))),
-    ">Duration": (row) => duration(row.to_ms - row.from_ms),
+    ">Duration": (row) => duration(row.totalMs),
     "Recorded by": (row) => (row.nodes.length > 2 ? plural(row.nodes.length, "node")
       : row.nodes.map((id) => h("div", null, nodeLink(id, range())))),
     Description: (row) => h("span.wrap.wide", null, `${capitalize(visible(row.text, 300))}. `,
-      row.kind === "outage" && h("strong", null, causeOf(row, all, value)),
-      row.episodes > 1 && `This is the worst of ${count(row.episodes)} episodes.`, row.client && clientLine(row.client)),
+      row.cause && h("strong", null, row.cause), row.client && clientLine(row.client)),
     ">Range": (row) => h("a", { href: around(row), "aria-label": `Zoom to the incident at ${moment(row.from_ms)}` }, "Zoom"),
   }), omitted(Math.max(0, all.length - INCIDENTS_MAX) + sum(value.reports, (report) => report.periods_omitted))];
 }

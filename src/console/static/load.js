@@ -1,7 +1,8 @@
 // Derives throughput and latency from the nodes' cumulative counters, and feeds the charts.
-import { LiveChart } from "./charts.js";
+import { LIVE_S, LiveChart } from "./charts.js";
 import { sum } from "./cluster.js";
 import { compact, micros } from "./format.js";
+import { addUp, fetchReports, perSecond } from "./history.js";
 import { Source, ask, status } from "./poll.js";
 import { colourOf } from "./widgets.js";
 
@@ -50,3 +51,20 @@ export const load = new Source(async (previous) => {
     { label: "99th percentile", colour: "--c3", dash: [5, 3], value: p99 }]);
   return { counters, rate, p50, p99 };
 });
+
+// The history has percentiles only for each node, so the charts start with those of the slowest.
+const recorded = new Source(async () => {
+  const askedMs = Date.now();
+  const { reports } = await fetchReports(status.value.nodes.map(({ id }) => id), { last: 1000 * LIVE_S });
+  const [{ from_ms, now_ms, step_ms }] = reports;
+  const rates = reports.map((report) => perSecond(report, report.series.commands)), total = addUp(rates);
+  const time = (i) => (Math.min(from_ms + (i + 1) * step_ms - now_ms, 0) + askedMs) / 1000;
+  const highest = (name, i) => Math.max(...reports.map(({ series }) => series[name][i])) || null;
+  throughputChart.prepend(total.map((Total, i) =>
+    [time(i), { Total, ...Object.fromEntries(reports.map(({ node }, k) => [`Node ${node}`, rates[k][i]])) }]));
+  latencyChart.prepend(total.map((_, i) =>
+    [time(i), { Median: highest("latency_p50_us", i), "99th percentile": highest("latency_p99_us", i) }]));
+});
+
+// The history is read once. Without the right to read it, the charts start empty.
+export const recordedSources = () => (recorded.updatedMs || recorded.error ? [] : [recorded]);

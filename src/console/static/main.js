@@ -6,8 +6,9 @@
 import { Refused, currentUser, login, logout } from "./api.js";
 import { health } from "./cluster.js";
 import { byId, h, patch } from "./dom.js";
+import { findingSources, verdict } from "./findings.js";
 import { clock, visible } from "./format.js";
-import { load } from "./load.js";
+import { load, recordedSources } from "./load.js";
 import activity from "./pages/activity.js";
 import command from "./pages/command.js";
 import events from "./pages/events.js";
@@ -37,7 +38,9 @@ function banner() {
   if (status.denied) return ["plain", "Health unknown", "This user has no right to run SYNOD STATUS."];
   if (status.rejected) return ["warn", "Health unknown", `${visible(status.error)}${age}`];
   if (status.error) return ["bad", "Disconnected", `${visible(status.error)}${age} Reconnecting…`];
-  return status.value ? health(status.value) : ["plain", "Connecting", "Waiting for the node."];
+  if (!status.value) return ["plain", "Connecting", "Waiting for the node."];
+  const { state, summary } = status.value.cluster;
+  return state === "ok" ? verdict(summary, load.error ? null : load.value?.p99) : health(status.value);
 }
 
 // Links to the other nodes' consoles while this one's node does not answer.
@@ -81,10 +84,15 @@ async function leave(reason) {
 function poll() {
   if (paused || document.hidden) return;
   const statusDue = Date.now() - status.updatedMs >= (status.value?.groups.length ?? 0) * POLL_MS_PER_GROUP;
-  for (const source of [...(statusDue ? [status] : []), load, ...(currentPage().sources?.() ?? [])])
+  pollEach([...(statusDue ? [status] : []), load, ...(currentPage().sources?.() ?? [])]);
+}
+
+function pollEach(sources) {
+  for (const source of sources)
     source.poll().then((polled) => {
       if (source.unauthenticated) leave("Your session has ended. Log in again.");
       else if (polled && !paused) render();
+      if (polled && source === status && !status.error) pollEach([...findingSources(), ...recordedSources()]);
     });
 }
 

@@ -1,9 +1,9 @@
 import { changeOf, sum } from "../cluster.js";
 import { h } from "../dom.js";
+import { findingCard, problems } from "../findings.js";
 import { compact, count, duration, micros } from "../format.js";
-import { openIncidentCard } from "../incidents.js";
 import { latencyChart, load, throughputChart } from "../load.js";
-import { events, openIncidents, sites, status } from "../poll.js";
+import { events, sites, status } from "../poll.js";
 import { ring } from "../ring.js";
 import { card, muted, show, table } from "../widgets.js";
 import { eventList } from "./events.js";
@@ -72,10 +72,10 @@ const link = (page, text) => h("a", { href: `#${page}` }, text);
 export default {
   title: "Overview",
   icon: "M4 4h7v9H4zM15 4h5v5h-5zM15 13h5v7h-5zM4 17h7v3H4z",
-  sources: () => [events, openIncidents, sites],
+  sources: () => [events, sites],
   render: () => [
     status.value && stats(status.value),
-    openIncidents.value?.rows.length > 0 && openIncidentCard(),
+    problems().length > 0 && findingCard(),
     h("div.columns", null,
       card("Throughput", "Commands per second", show(load, () => throughputChart.placeholder())),
       card("Latency", "From arrival to reply, all nodes", show(load, () => latencyChart.placeholder()))),
@@ -84,6 +84,7 @@ export default {
       card("Recent events", [link("events", "All events"), " · ", link("history", "Past incidents")], eventList(EVENTS_MAX))),
     card("Nodes", link("nodes", `All ${status.value?.nodes.length ?? ""} nodes`), show(status, someNodes)),
     sites.value?.length > 0 && sitesCard(sites.value),
+    status.value && problems().length === 0 && findingCard(),
   ],
   draw() {
     throughputChart.draw();
