@@ -12,6 +12,7 @@
 #include "sim/workloads/feed.h"
 #include "sim/workloads/jobs.h"
 #include "sim/checkers/failover.h"
+#include "sim/checkers/findings.h"
 
 #include <inttypes.h>
 
@@ -635,7 +636,10 @@ void members_check_invariants(struct sim *s)
                      i + 1);
         world_enter(s->w, i);
         node_check(m->node);
+        bool diagnoses = world_now(s->w) / sim_sample_ns(s) % 128 == i % 128;
+        const char *missing = diagnoses ? findings_missing(m->node) : NULL;
         world_leave(s->w, i);
+        if (missing) sim_fail(s, SIM_MODEL, "node %u lacks the finding %s", i + 1, missing);
     }
 }
 

@@ -30,6 +30,7 @@ sim_lib = static_library('synod_sim',
   files('workloads/documents.c', 'checkers/search_scan.c', 'checkers/index_rows.c'),
   files('standby.c', 'workloads/ledger.c', 'checkers/standby_rows.c', 'faults/promoter.c'),
   files('workloads/feed.c', 'workloads/feed_commands.c', 'checkers/feed_copy.c', 'features.c'),
-  files('checkers/progress.c', 'checkers/promptness.c', 'checkers/failover.c', 'checkers/majority.c', 'faults/outage.c'),
+  files('checkers/progress.c', 'checkers/promptness.c', 'checkers/failover.c',
+  'checkers/findings.c', 'checkers/majority.c', 'faults/outage.c'),
   link_with: grammar_lib, include_directories: inc, dependencies: [sim_world_dep, check_dep, sim_reply_dep, node_dep, layers_dep])
 sim_dep = declare_dependency(link_with: sim_lib, dependencies: [sim_world_dep, check_dep, sim_reply_dep, node_dep, layers_dep])

@@ -1,0 +1,21 @@
+#include "sim/checkers/findings.h"
+#include "base/array.h"
+#include "node/frontend/doctor/doctor.h"
+#include "node/frontend/report/verdict.h"
+
+const char *findings_missing(struct node *n)
+{
+    static const struct {
+        const char *state, *id;
+    } required[] = {
+        {"failing", "\"outage\""}, {"joining", "\"not-joined\""}, {"refused", "\"rolled-back\""}};
+    SCOPED_BUF metric = {0};
+    /* These findings need no INFO, which is slow to produce. */
+    doctor_put_metric(n, BYTES("# Server\r\n"), &metric);
+    buf_u8(&metric, 0);
+    const char *state = verdict_cluster_state(n);
+    for (size_t i = 0; i < COUNT_OF(required); i++)
+        if (!strcmp(state, required[i].state) && !strstr((const char *)metric.data, required[i].id))
+            return required[i].id;
+    return NULL;
+}
