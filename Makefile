@@ -73,6 +73,7 @@ check: all ## Check formatting, source conventions and module layering
 	tools/deps --test
 	tools/format --check
 	tools/tidy
+	tools/remedies
 	tools/purity $(BUILD)
 	tools/layers $(BUILD)
 

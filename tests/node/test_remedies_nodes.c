@@ -382,7 +382,7 @@ REMEDY(SLOW_SYNC, a_slow_disk_is_relieved)
 
 REMEDY(SLOW_COMMANDS, commands_become_fast_when_the_other_finding_is_resolved)
 {
-    have_slow_disk(r, 600, "Resolve the other findings");
+    have_slow_disk(r, 600, "Resolve any other warning");
     assert_non_null(strstr((const char *)r->reply.data, "slow-sync"));
 }
 

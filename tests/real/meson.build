@@ -91,6 +91,7 @@ if is_variable('synod')
     'queues': [],
     'redis_conf': [],
     'regions': [],
+    'remedies': ['--io', 'epoll', '--clock', clock],
     'restore': [],
     'open_release': ['--io', 'epoll'],
     'restore_release': ['--io', 'epoll'],

@@ -94,8 +94,8 @@
     X(BACKUP_OUTAGE, BACKUP, VIEW, \
       "End the outage first, because a restore point needs every group.") \
     X(BACKUP_DAMAGED, BACKUP, VIEW, \
-      "Find out what changes the target, and run `synod backup verify`. A new full backup " \
-      "starts by itself.") \
+      "Find out what changes the target, and run `synod backup verify --from TARGET`. A new " \
+      "full backup starts by itself.") \
     X(BACKUP_UNVERIFIED, BACKUP, VIEW, \
       "Run `CONFIG SET backup-check-rate auto`. If the target is too slow for that, raise " \
       "`backup-full-interval-seconds`.") \
@@ -151,11 +151,12 @@
       "Relieve or replace the disk. Look for other I/O, throttling and errors with " \
       "`iostat -x 1` and `dmesg`.") \
     X(SLOW_COMMANDS, LATENCY, OWN, \
-      "Resolve the other findings first. `SYNOD GATHER SLOW` shows which commands compute, and " \
+      "Resolve any other warning first. `SYNOD GATHER SLOW` shows which commands compute, and " \
       "which wait for locks, disks or the network.") \
     \
     X(FILES_DAMAGED, ERRORS, OWN, \
-      "Check the disk with `dmesg`. The node repairs the files from other replicas.") \
+      "Check the disk with `dmesg`. The node repairs the files from other replicas. If there " \
+      "are none, restore a backup (docs/how-to/recover.md).") \
     X(INTERNAL_ERROR, ERRORS, OWN, \
       "Report the backtrace in the node's log, with the file of `synod doctor --bundle FILE`. " \
       "Then restart the node.") \
@@ -185,10 +186,11 @@
       "`synod set groups auto` allows another attempt.") \
     \
     X(LINK_STOPPED, SITES, OWN, \
-      "`synod link --status` names the links and their errors. Resolve each error, and start " \
-      "the link again.") \
+      "`synod link --status --to HOST:PORT` names the links and their errors. Resolve each " \
+      "error, and start the link again.") \
     X(LINK_LATE, SITES, OWN, \
-      "`synod link --status` names the links. Start each link, or repair its network.") \
+      "`synod link --status --to HOST:PORT` names the links. Start each link, or repair its " \
+      "network.") \
     X(LINK_GAPS, SITES, OWN, NULL) \
     \
     X(CONNECTIONS, CLIENTS, OWN, \
