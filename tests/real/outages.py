@@ -20,14 +20,14 @@ import urllib.error
 import urllib.request
 
 sys.dont_write_bytecode = True  # keep __pycache__ out of the source tree
-from bad_clients import BadClients
+from bad_clients import KINDS, BadClients
 from harness import Skip, die_with_parent, expect, free_ports, main, options_parse, run, scenario, until
 from network import Network, move_into_a_namespace
 from programs import tool
 
 ALERTS = pathlib.Path(__file__).parent / "../../deploy/alerts.yml"
 ONE = ("epoll",)  # nothing here depends on the I/O backend
-OUTAGE_ALERTS = {"SynodNodeUnreachable", "SynodGroupWithoutLeader", "SynodClusterAbsent"}
+OUTAGE_ALERTS = {"node-down", "outage", "SynodClusterAbsent"}
 
 
 def long_scenario(fn):
@@ -71,7 +71,8 @@ class Prometheus:
         return json.loads(http(self.address, f"api/v1/{path}")[1])["data"]
 
     def firing(self):
-        return {a["labels"]["alertname"] for a in self.execute("alerts")["alerts"] if a["state"] == "firing"}
+        """An alert about a finding appears as the finding's id."""
+        return {a["labels"].get("finding", a["labels"]["alertname"]) for a in self.execute("alerts")["alerts"] if a["state"] == "firing"}
 
     def expect_outage_alerts(self, *names):
         until(60, f"the outage alerts are exactly {names}", lambda: self.firing() & OUTAGE_ALERTS == set(names), 0.5)
@@ -119,9 +120,9 @@ def lose_two_of_five(env, c, group, fail, repair):
 
     expect_everywhere(set())
     fail(first)
-    expect_everywhere(set(), "SynodNodeUnreachable")
+    expect_everywhere(set(), "node-down")
     fail(second)
-    expect_everywhere(lost, "SynodNodeUnreachable", "SynodGroupWithoutLeader")
+    expect_everywhere(lost, "node-down", "outage")
     for n in survivors:
         until(30, "the log reports the loss", lambda n=n: all(f"ERROR group {g}: unavailable, no majority" in n.log_text() for g in lost))
     repair(first), repair(second)
@@ -178,7 +179,7 @@ def an_alert_fires_despite_a_node_that_waits_to_join_and_when_no_member_is_left(
     members[1].kill(), members[2].kill()
     newcomer.start()
     prometheus = Prometheus(env, [members[0], newcomer])
-    prometheus.expect_outage_alerts("SynodNodeUnreachable", "SynodGroupWithoutLeader")
+    prometheus.expect_outage_alerts("node-down", "outage")
     expect(run([env.synod, "status", "--at", f"{newcomer.host}:{newcomer.port}"]).returncode == 1)
     members[0].kill()
     prometheus.expect_outage_alerts("SynodClusterAbsent")
@@ -207,9 +208,8 @@ def the_alerts_about_disks_fire(env):
 
     def write():
         n.do("SET", "a", os.urandom(1 << 20))
-    prometheus.expect_fires("SynodDiskFillsUp", lambda: take(20 << 20))
-    prometheus.expect_fires("SynodDiskSlow", lambda: restart(n, "--fault", "dsync-delay-ms=100"))
-    prometheus.expect_fires("SynodDiskFull", lambda: take(shutil.disk_usage(small).free - (1 << 20)), write)
+    prometheus.expect_fires("slow-sync", lambda: restart(n, "--fault", "dsync-delay-ms=100"), lambda: n.do("INCR", "n"))
+    prometheus.expect_fires("disk-full", lambda: take(shutil.disk_usage(small).free - (1 << 20)), write)
 
 
 @long_scenario
@@ -228,9 +228,9 @@ def the_alerts_about_sick_nodes_elections_latency_and_errors_fire(env):
         time.sleep(1)
     prometheus.expect_fires("SynodErrorRateHigh", lambda: None, lambda: [n.do("INCRBY", "a", "x") for _ in range(20)])
     prometheus.expect_fires("SynodElectionsFrequent", lambda: None, transfer)
-    prometheus.expect_fires("SynodNodeOnProbation", lambda: None, lambda: (pause(n), time.sleep(1)))
-    prometheus.expect_fires("SynodNodesStarved", lambda: None, lambda: pause(next(turns)))
-    prometheus.expect_fires("SynodLatencyHigh", lambda: [restart(m, "--fault", "dsync-delay-ms=300") for m in c.nodes],
+    prometheus.expect_fires("node-starved", lambda: None, lambda: (pause(n), time.sleep(1)))
+    prometheus.expect_fires("most-nodes-starved", lambda: None, lambda: pause(next(turns)))
+    prometheus.expect_fires("slow-commands", lambda: [restart(m, "--fault", "dsync-delay-ms=600") for m in c.nodes],
                             lambda: [n.do("SET", "a", 1) for _ in range(5)])
 
 
@@ -246,7 +246,7 @@ def the_alerts_about_security_replicas_and_memory_fire(env):
 
     cert, key = f"{env.dir}/node.crt", f"{env.dir}/node.key"
     run([tool("openssl"), *"req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -noenc -days 20 -subj /CN=node".split(), "-keyout", key, "-out", cert], check=True)
-    prometheus.expect_fires("SynodCertificateExpiring", lambda: restart(
+    prometheus.expect_fires("certificate-expiry", lambda: restart(
         n, "--memory", "256", "--tls-port", str(free_ports(1)), "--tls-cert-file", cert, "--tls-key-file", key, "--tls-ca-cert-file", cert))
 
     unread = []
@@ -258,15 +258,14 @@ def the_alerts_about_security_replicas_and_memory_fire(env):
     prometheus.expect_fires("SynodMemoryUsedUp", lambda: n.do("SET", "large", b"v" * (20 << 20)), request_without_reading)
     for k in unread:
         k.close()
-    prometheus.expect_fires("SynodReplicaDamaged", lambda: n.do("SYNOD", "REBUILD", 1))  # there is no peer to rebuild it from
+    prometheus.expect_fires("rebuilding", lambda: n.do("SYNOD", "REBUILD", 1))  # there is no peer to rebuild it from
 
 
 @scenario(backends=ONE, limit=240, heavy=True)
 def the_alerts_about_applications_fire(env):
     c = with_http(env.cluster(nodes=3, groups=1, log_mib=8)).up()
     prometheus, fired = Prometheus(env, c.nodes), set()
-    wanted = {"SynodConnectionsRunOut", "SynodReconnectStorm", "SynodLockHolder", "SynodMaxmemoryNear", "SynodMaxmemoryReached",
-              "SynodHotKey", "SynodSlowScript", "SynodKeysInLoop", "SynodSlowReader", "SynodQueueGrows"}
+    wanted = KINDS | {"SynodClientIncident"}
     BadClients(env, c).start()
     until(180, "all these alerts have fired", lambda: fired.update(prometheus.firing()) or expect(wanted <= fired, wanted - fired) or True, 0.5)
 
@@ -278,7 +277,7 @@ def the_alert_about_zones_fires_when_the_third_zone_is_lost(env):
         n.extra += ["--zone", zone]
     c.up()
     until(30, "the metrics have a round-trip time", lambda: 'synod_zone_rtt_seconds{from="a",to="c"}' in http(http_address(c.nodes[0]), "metrics")[1])
-    Prometheus(env, c.nodes).expect_fires("SynodZoneLossNotSurvived", c.nodes[2].kill)
+    Prometheus(env, c.nodes).expect_fires("zone-at-risk", c.nodes[2].kill)
 
 
 @long_scenario
@@ -286,7 +285,7 @@ def the_alert_about_a_contained_assertion_fires(env):
     n = with_http(env.cluster(nodes=1, log_mib=8)).nodes[0]
     n.prefix = ["env", "-u", "SYNOD_FATAL_ASSERTIONS"]
     n.start("--command-fault", "assert:strlen").cluster.wait_ready()
-    Prometheus(env, [n]).expect_fires("SynodInternalError", lambda: n.do("STRLEN", "a"))
+    Prometheus(env, [n]).expect_fires("internal-error", lambda: n.do("STRLEN", "a"))
 
 
 @long_scenario
@@ -294,10 +293,9 @@ def the_alert_about_the_backup_fires_when_its_target_is_lost(env):
     n, target = with_http(env.cluster(nodes=1, groups=2, log_mib=8)).nodes[0], pathlib.Path(env.dir, "backup")
     n.start("--backup-target", str(target)).cluster.wait_ready()
     until(60, "a restore point exists", lambda: n.status()["cluster"]["backup"]["last_point_ms"])
-    prometheus = Prometheus(env, [n], lambda rules: rules.replace("enabled == 1) > 60", "enabled == 1) > 10"))
-    prometheus.expect_fires("SynodBackupBehind", lambda: (target.rename(f"{target}.lost"), target.touch()))
+    prometheus = Prometheus(env, [n])
+    prometheus.expect_fires("backup-failing", lambda: (target.rename(f"{target}.lost"), target.touch()))
     expect(n.status()["cluster"]["backup"]["error"], "the status has no error")
-    until(60, "SynodBackupFailing fires", lambda: "SynodBackupFailing" in prometheus.firing(), 0.5)
 
 
 @long_scenario
@@ -316,7 +314,7 @@ def the_alert_about_a_standby_fires_when_it_loses_the_backup_of_its_primary(env)
     n = with_http(env.cluster(nodes=1, groups=2, log_mib=8)).nodes[0]
     run([env.synod, "restore", "--from", str(target), "--dir", n.dir, "--standby"], check=True)
     n.cluster.up()
-    Prometheus(env, [n]).expect_fires("SynodStandbyBehind", lambda: (target.rename(f"{target}.lost"), target.touch()))
+    Prometheus(env, [n]).expect_fires("standby-behind", lambda: (target.rename(f"{target}.lost"), target.touch()))
 
 
 @long_scenario
@@ -349,23 +347,7 @@ def the_alerts_about_sites_fire_for_a_gap_and_for_a_link_that_has_stopped(env):
     until(30, "the site has metrics", lambda: "synod_site_gaps_total{" in http(http_address(centre), "metrics")[1])
     prometheus = Prometheus(env, [centre], lambda rules: rules.replace(":1m]", ":1s]"))
     prometheus.expect_fires("SynodSiteGap", lambda: link("--accept-gap"))
-    prometheus.expect_fires("SynodSiteLate", link)
-
-
-@long_scenario
-def the_alert_about_ids_fires_when_replicas_move(env):
-    """Using up half of the replica ids would take hours, so the threshold is lowered to just above
-    the ids that the three initial nodes use.
-    """
-    c = env.cluster(groups=1, spares=1, log_mib=8)
-    newcomer = c.newcomer(via=c.nodes[0])
-    members = with_http(c).others(newcomer)
-    for n in members:
-        n.start()
-    c.wait_ready(members)
-    prometheus = Prometheus(env, members, lambda rules: rules.replace("ids_used_ratio) > 0.5", f"ids_used_ratio) > {4.5 / 65279}"))
-    c.joined(newcomer.start())
-    prometheus.expect_fires("SynodIdsRunningOut", lambda: until(30, "the move starts", lambda: c.execute("SYNOD", "GROUP", "MOVE", 0, 3, 4) == b"OK"))
+    prometheus.expect_fires("link-stopped", link)
 
 
 @long_scenario
@@ -375,7 +357,7 @@ def the_alert_about_a_wrong_clock_fires(env):
     c, offset = with_http(env.cluster(log_mib=8)).up(), pathlib.Path(env.dir, "clock")
     offset.write_bytes(struct.pack("<q", 30 * 10**9))
     c.nodes[0].prefix = ["env", f"LD_PRELOAD={env.options.clock}", f"SYNOD_TEST_CLOCK={offset}"]
-    Prometheus(env, c.nodes).expect_fires("SynodClockWrong", lambda: restart(c.nodes[0]))
+    Prometheus(env, c.nodes).expect_fires("clock-skew", lambda: restart(c.nodes[0]))
 
 
 @long_scenario
@@ -387,7 +369,7 @@ def the_alert_about_a_clock_that_was_ahead_fires(env):
     c.nodes[0].prefix = ["env", f"LD_PRELOAD={env.options.clock}", f"SYNOD_TEST_CLOCK={offset}"]
     c.up().execute("SET", "key", 1)
     c.nodes[0].prefix = []
-    Prometheus(env, c.nodes).expect_fires("SynodClockWasAhead", lambda: restart(c.nodes[0]))
+    Prometheus(env, c.nodes).expect_fires("clock-was-ahead", lambda: restart(c.nodes[0]))
 
 
 # ---- the log, and a lost disk ----

@@ -10,7 +10,6 @@
 
 #define DAY_S                  86400
 #define BACKUP_AGE_S_MAX       60
-#define BACKUP_AGE_CRITICAL_S  3600
 #define CLOCK_SKEW_MS_MAX      1000
 #define CLOCK_AHEAD_MS_MAX     10000
 #define TOKENS_ADVICE_PERCENT  70 /* just below the level from which replies are dropped */
@@ -32,8 +31,9 @@ static void check_disk(struct diagnosis *d)
     /* Compaction and the WAL need this much space to work in. */
     int64_t needed = doctor_info(d, "engine_disk_bytes") / 10 +
                      doctor_info(d, "wal_reserve_bytes") + doctor_info(d, "wal_segment_bytes");
-    if (free_bytes < needed && !node_disk_is_full(d->node, d->self) &&
-        !doctor_has(d, doctor_disk_kind(d)))
+    bool is_reported = doctor_has(d, doctor_disk_kind(d)) ||
+                       (doctor_has(d, FINDING_DISK_FULL) && node_disk_is_full(d->node, d->self));
+    if (!is_reported && (free_bytes < needed || doctor_info(d, "disk_full")))
         doctor_add(d, doctor_disk_kind(d), SEVERITY_WARNING, d->self, "only %s is free",
                    quantity_size_text(free_bytes, size));
 }
@@ -64,9 +64,7 @@ static void check_restore_point(struct diagnosis *d)
     else if (!exists)
         doctor_add(d, FINDING_BACKUP_PENDING, SEVERITY_WARNING, 0, "there is no restore point yet");
     else if (age_s > age_s_max)
-        doctor_add(d, kind,
-                   age_s > age_s_max + BACKUP_AGE_CRITICAL_S ? SEVERITY_CRITICAL : SEVERITY_WARNING,
-                   0, "the newest restore point is %s old", age);
+        doctor_add(d, kind, SEVERITY_CRITICAL, 0, "the newest restore point is %s old", age);
     else if (failing)
         doctor_add(d, kind, SEVERITY_WARNING, 0, "the backup is failing");
     else
@@ -81,7 +79,9 @@ static void check_standby(struct diagnosis *d)
     snprintf(text, sizeof *d->passed, "this cluster is not the primary, and is %s behind",
              quantity_time_text(lag_s, lag));
     if (lag_s <= BACKUP_AGE_S_MAX && !doctor_info(d, "standby_failing")) return;
-    struct finding *f = doctor_add(d, FINDING_STANDBY_BEHIND, SEVERITY_WARNING, 0, "%s", text);
+    struct finding *f =
+        doctor_add(d, FINDING_STANDBY_BEHIND,
+                   lag_s > BACKUP_AGE_S_MAX ? SEVERITY_CRITICAL : SEVERITY_WARNING, 0, "%s", text);
     if (doctor_has(d, FINDING_DISK_FULL)) f->remedy = FINDING_STANDBY_DISK;
     detail_from_info(d, "standby_last_error");
 }
@@ -232,7 +232,7 @@ static void check_sites(struct diagnosis *d)
                    "%lld of %lld links are more than a minute late", late, sites);
     if (gaps)
         doctor_add(d, FINDING_LINK_GAPS, SEVERITY_ADVICE, 0,
-                   "the links have recorded %lld gaps, which `synod link --status` shows", gaps);
+                   "the links have recorded %lld gaps, which SYNOD SITES shows", gaps);
 }
 
 void doctor_check_rest(struct diagnosis *d)
