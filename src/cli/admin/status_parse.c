@@ -77,13 +77,10 @@ static struct status_layout read_layout(const json_t *j)
 {
     struct status_layout l = {
         .groups_to_fill = json_integer_value(json_object_get(j, "groups_to_fill")),
-        .busiest_node = json_integer_value(json_object_get(j, "busiest_node")),
         .groups = json_integer_value(json_object_get(j, "groups")),
         .goal = json_integer_value(json_object_get(j, "goal")),
         .multi_slot_percent = json_integer_value(json_object_get(j, "multi_slot_percent")),
         .faster_in_one_group = json_is_true(json_object_get(j, "faster_in_one_group"))};
-    text_copy(l.split_obstacle, sizeof l.split_obstacle,
-              json_string_value(json_object_get(j, "split_obstacle")));
     return l;
 }
 

@@ -102,8 +102,7 @@ struct cluster_status {
     char safe_to_stop_reason[160]; /* Empty if the node is too old to report it. */
     /* The "layout" object of the reply. All zeros if the node is too old to report it. */
     struct status_layout {
-        int64_t groups, goal, multi_slot_percent, groups_to_fill, busiest_node;
-        char split_obstacle[16];
+        int64_t groups, goal, multi_slot_percent, groups_to_fill;
         bool faster_in_one_group;
     } layout;
     struct status_zones zones;
