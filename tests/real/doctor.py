@@ -15,7 +15,7 @@ from authority import SHIFT, Authority
 from clock import Clock
 from harness import Err, Skip, expect, free_ports, main, run, scenario, until
 
-CHECKS = {"tolerance", "disk", "backup", "erasure", "tokens", "passwords", "tls", "clocks", "sync", "latency", "errors", "hot-keys", "sharding", "sites", "clients"}
+CHECKS = {"tolerance", "disk", "backup", "erasure", "tokens", "passwords", "tls", "config", "clocks", "sync", "latency", "errors", "hot-keys", "sharding", "sites", "clients"}
 MACHINE = ["--skip", "sync", "--skip", "disk", "--skip", "latency"]  # these depend on the machine that runs the test
 
 

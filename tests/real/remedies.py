@@ -47,6 +47,16 @@ def a_replaced_host_is_removed_with_the_printed_command(env, advice):
     advice.run("synod node remove")
 
 
+@remedy("upgrade-unfinished")
+def an_upgrade_is_finished_with_the_printed_command(env, advice):
+    n = single(env, "--hold-cluster-version")
+    until(30, "the cluster map is written", lambda: n.status()["cluster"]["epoch"])
+    restart(n)
+    n.cluster.wait_ready()
+    advice.expect(n, "Upgrade all nodes")
+    advice.run("synod upgrade finish")
+
+
 @remedy("caller-clock")
 def the_clock_of_the_operators_machine_is_set(env, advice):
     if not env.options.clock:
@@ -63,11 +73,35 @@ def the_clock_of_the_operators_machine_is_set(env, advice):
 @remedy("certificate-expiry")
 def a_certificate_is_renewed_without_a_restart(env, advice):
     ca, n = Authority(env), env.cluster(nodes=1, groups=1, log_mib=8).nodes[0]
-    ca.openssl("req -x509 -key ca.key -subj /CN=ours -days 365 -out ca.crt -addext keyUsage=keyCertSign,cRLSign")
     n.start(*ca.server_args(), "--tls-port", str(n.port + SHIFT))
     advice.expect(n, "SIGHUP")
     ca.server_args(when="-days 90")
     n.signal(signal.SIGHUP)
+
+
+@remedy("bad-tls-files")
+def a_key_that_does_not_match_its_certificate_is_corrected(env, advice):
+    ca, n = Authority(env), env.cluster(nodes=1, groups=1, log_mib=8).nodes[0]
+    n.extra = [*ca.server_args(), "--tls-port", str(n.port + SHIFT)]
+    n.cluster.up()
+    check = [env.synod, "check", *n.command()[2:]]
+    shutil.copy(ca.issue("other")[1], ca.dir / "node.key")
+    advice.expect(n, "until `synod check` passes", "SIGHUP")
+    expect(run(check).returncode != 0)
+    ca.server_args()
+    run(check, check=True)
+    n.signal(signal.SIGHUP)
+
+
+@remedy("bad-files")
+def a_missing_secret_is_put_back(env, advice):
+    c = env.cluster(nodes=1, groups=1, log_mib=8)
+    n, path = c.nodes[0], c.secret_file()
+    n.start("--secret-file", path).cluster.wait_ready()
+    os.rename(path, f"{path}.moved")
+    advice.expect(n, "as its log says")
+    until(30, "the log names the file", lambda: path in n.log_text())
+    os.rename(f"{path}.moved", path)
 
 
 def exposed(env, advice):

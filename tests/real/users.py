@@ -221,7 +221,7 @@ def metrics_need_the_info_permission_and_cover_the_shipped_dashboards(env):
     used = set(re.findall(r"\b(?:redis|synod)_\w+", (DEPLOY / "alerts.yml").read_text() + (DEPLOY / "grafana.json").read_text()))
     used |= {"redis_" + name for name in EXPORTER_DASHBOARD.split()}
     lacking = used - {name.split("{")[0] for name in values}
-    expect(lacking == {"synod_certificate_expiry_timestamp_seconds", "synod_site_gaps_total"}, lacking)
+    expect(lacking == {"synod_site_gaps_total"}, lacking)
     admin = authenticated(n, "admin", "sesame1")
     admin.pipeline([("GET", i if i % 4 else "busy") for i in range(40000)])
     expect(admin.do("SYNOD", "HOT")[0][:2] == [b"busy", 0] and values['synod_stage_duration_seconds_count{stage="peers"}'] > 0)

@@ -93,9 +93,10 @@ int cmd_doctor(int argc, char **argv)
          .help = "Also write a JSON file for a bug report, with the findings and each node's "
                  "status, figures and history. It has no keys, values or secrets. Default: none."},
         {"skip", OPTION_LIST, &skip, .value = "CHECK",
-         .help = "Leave out a check: tolerance, disk, backup, erasure, tokens, passwords, tls, "
-                 "clocks, sync, latency, errors, hot-keys, sharding, sites or clients. May be "
-                 "repeated. Default: none."},
+         .help =
+             "Leave out a check: tolerance, disk, backup, erasure, tokens, passwords, tls, "
+             "config, clocks, sync, latency, errors, hot-keys, sharding, sites or clients. May be "
+             "repeated. Default: none."},
         {"timeout", OPTION_NUMBER, &timeout_ms, 100, 600000, .value = "DURATION",
          .unit = QUANTITY_MILLISECONDS, .help = "How long to wait for each node. Default: 3s."},
         {"json", OPTION_FLAG, &as_json, .help = "Print the findings as JSON."},
