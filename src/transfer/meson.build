@@ -3,7 +3,8 @@ transfer_sources = files(
   'dump/aof.c', 'dump/aof_replay.c', 'dump/dump_file.c', 'dump/dump_reader.c', 'dump/export_cmd.c',
   'dump/exporter.c', 'dump/import_cmd.c', 'dump/importer.c', 'dump/scratch_node.c')
 transfer_sources += files(
-  'link/batch.c', 'link/feed_link.c', 'link/feed_verify.c', 'link/link_cmd.c', 'link/plan.c', 'link/session.c', 'link/stream_link.c')
+  'link/batch.c', 'link/feed_link.c', 'link/feed_verify.c', 'link/link_cmd.c', 'link/plan.c', 'link/registration.c',
+  'link/session.c', 'link/stream_link.c')
 transfer_sources += files(
   'migrate/applier.c', 'migrate/apply_queue.c', 'migrate/batch_sender.c', 'migrate/checkpoint.c',
   'migrate/control.c', 'migrate/copy.c', 'migrate/copy_backoff.c', 'migrate/follow_mode.c',

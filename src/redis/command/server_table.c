@@ -6,6 +6,7 @@
 #include "redis/command/follow.h"
 #include "redis/command/migrate_args.h"
 #include "redis/command/tables.h"
+#include "redis/feed/readers.h"
 #include "ring/ring.h"
 
 #define LOCAL(name, arity, flags, group, since, complexity, summary, syntax, ...)                  \
@@ -296,6 +297,10 @@ const struct command local_commands[] = {
           "Atomically runs the commands queued since MULTI", "", .kind = CMD_IS_EXEC),
     LOCAL("feed", -2, CMD_CONTAINER, "server", "synod 0.10", "Depends on subcommand",
           "Groups the subcommands that manage change feeds", ""),
+    SUB("ack", "feed", -5, CMD_NOSCRIPT | CMD_NOMULTI | CMD_NOBEGIN | CMD_NEEDS_CLUSTER | CMD_FENCE,
+        "server", "synod 0.12", "O(1); O(N) for a new one among N readers",
+        "Registers a reader of a change feed, and records its position",
+        "name reader id [DELAY milliseconds]", .cluster_version = FEED_READERS_CLUSTER_VERSION),
     SUB("create", "feed", -5,
         CMD_ADMIN | CMD_NOSCRIPT | CMD_NOMULTI | CMD_NOBEGIN | CMD_NEEDS_CLUSTER, "server",
         "synod 0.10", "O(N) for N groups; with SNAPSHOT, reads all keys in the background",
@@ -306,12 +311,27 @@ const struct command local_commands[] = {
     SUB("drop", "feed", 3, CMD_ADMIN | CMD_NOSCRIPT | CMD_NOMULTI | CMD_NOBEGIN | CMD_NEEDS_CLUSTER,
         "server", "synod 0.10", "O(N) for N groups", "Deletes a change feed and its stream",
         "name"),
+    SUB("forget", "feed", 4,
+        CMD_ADMIN | CMD_NOSCRIPT | CMD_NOMULTI | CMD_NOBEGIN | CMD_NEEDS_CLUSTER | CMD_FENCE,
+        "server", "synod 0.12", "O(1)", "Removes a registered reader of a change feed",
+        "name reader", .cluster_version = FEED_READERS_CLUSTER_VERSION),
     SUB("help", "feed", 2, CMD_LOADING, "server", "synod 0.10", "O(1)",
         "Returns the syntax and summary of each subcommand", ""),
     SUB("info", "feed", 3,
         CMD_ADMIN | CMD_NOSCRIPT | CMD_NOMULTI | CMD_NOBEGIN | CMD_NEEDS_CLUSTER | CMD_FENCE,
         "server", "synod 0.10", "O(1)", "Returns the options, state and lag of a change feed",
         "name"),
+    SUB("readers", "feed", 3,
+        CMD_ADMIN | CMD_LARGE_REPLY | CMD_NOSCRIPT | CMD_NOMULTI | CMD_NOBEGIN | CMD_NEEDS_CLUSTER |
+            CMD_FENCE,
+        "server", "synod 0.12", "O(N) for N readers",
+        "Returns the name, state, lag, position and user of each reader of a change feed", "name",
+        .cluster_version = FEED_READERS_CLUSTER_VERSION),
+    SUB("trim", "feed", 4,
+        CMD_ADMIN | CMD_NOSCRIPT | CMD_NOMULTI | CMD_NOBEGIN | CMD_NEEDS_CLUSTER | CMD_FENCE,
+        "server", "synod 0.12", "O(N) for N readers and removed entries",
+        "Removes up to 1,000 entries of a change feed that all readers have acknowledged",
+        "name id", .cluster_version = FEED_READERS_CLUSTER_VERSION),
     LOCAL("ft.cursor", -4, CMD_READONLY | CMD_NOSCRIPT | CMD_NOMULTI, "search", "synod 0.12",
           "O(N) where N is the number of rows returned",
           "Returns the next rows of an FT.AGGREGATE with WITHCURSOR, or discards them",

@@ -13,6 +13,7 @@
 #include "base/array.h"
 #include "base/mutant.h"
 #include "redis/command/scan.h"
+#include "redis/feed/readers.h"
 #include "redis/feed/redo.h"
 #include "redis/feed/sink.h"
 #include "redis/internal/participant.h"
@@ -281,20 +282,27 @@ const struct command feed_commands[] = {
     {"list", "feed", 2, CMD_READONLY | CMD_SYSTEM | CMD_ADMIN | CMD_NOSCRIPT, .fn = feed_list,
      .group = "server", .since = "synod 0.10", .complexity = "O(1)",
      .summary = "Returns the names of the change feeds", .syntax = ""},
+    INTERNAL("feed-ack", -5, CMD_WRITE, 2, feed_readers_ack, "Stores the position of a reader",
+             CMD_IS_PLAIN),
     INTERNAL("feed-append", 5, CMD_WRITE, 2, feed_sink_append,
              "Appends a group's events to the stream of a feed", CMD_IS_PLAIN),
     INTERNAL("feed-await", 3, CMD_READONLY | CMD_SYSTEM, 0, feed_await,
              "Checks whether a feed is active or gone", CMD_IS_PLAIN),
     AT_ORIGINAL("feed-create", -5, feed_create, "Adds a feed to the catalog"),
     AT_ORIGINAL("feed-drop", 3, feed_drop, "Begins to drop a feed"),
+    INTERNAL("feed-forget", 4, CMD_WRITE, 2, feed_readers_forget, "Removes a reader", CMD_IS_PLAIN),
     INTERNAL("feed-info", 3, CMD_READONLY, 2, feed_sink_info, "Describes a feed", CMD_IS_PLAIN),
     INTERNAL("feed-install", 4, CMD_WRITE, 0, feed_install, "Gives a group the catalog of feeds",
              CMD_IS_CATALOG),
+    INTERNAL("feed-readers", 3, CMD_READONLY, 2, feed_readers_list, "Lists the readers of a feed",
+             CMD_IS_PLAIN),
     INTERNAL("feed-scan", 5, CMD_WRITE | CMD_DENYOOM, 0, feed_scan,
              "Records events for one page of a feed's initial data", CMD_IS_BACKFILL),
     AT_ORIGINAL("feed-scanned", 7, feed_scanned, "Stores the progress of a feed's initial data"),
     AT_ORIGINAL("feed-settle", 3, feed_settle, "Records that all groups have the catalog"),
     INTERNAL("feed-stream", 3, CMD_WRITE, 2, feed_sink_update,
              "Creates or deletes the stream of a feed", CMD_IS_PLAIN),
+    INTERNAL("feed-trim", 4, CMD_WRITE, 2, feed_readers_trim, "Removes acknowledged entries",
+             CMD_IS_PLAIN),
 };
 const size_t feed_command_count = COUNT_OF(feed_commands);

@@ -7,8 +7,8 @@
  * reach it, and none of them adds or deletes entries.
  *
  * Invariants:
- * - Entries are removed only by retention and by erasures, oldest first. stream.max_deleted is the
- * id of the newest entry that was removed. The newest entry is never removed.
+ * - Entries are removed only by retention, FEED TRIM and erasures, oldest first. stream.max_deleted
+ * is the id of the newest entry that was removed. The newest entry is never removed.
  * - A reader has the right to read every key that the feed can report. Events are not filtered,
  *   because a consumer group would then lose the events that one of its members may not see.
  * - A read continues only from an id that this stream has issued and from which no entry is

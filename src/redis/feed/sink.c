@@ -4,7 +4,7 @@
 #include "base/array.h"
 #include "base/assert.h"
 #include "base/mutant.h"
-#include "redis/feed/feed_stream.h"
+#include "redis/feed/readers.h"
 #include "ring/slot.h"
 
 #define ERR_BAD_BATCH "ERR malformed feed events from another node; this is a bug in synod"
@@ -262,7 +262,9 @@ void feed_sink_update(struct view *v, const struct cmd_args *a, struct reply *ou
     if (!feed_catalog_get(v, &catalog) || !feed_stream_open(v, a->v[2], &f)) return;
     const struct feed *feed = feed_catalog_find_name(&catalog, name_of(a->v[2]));
     bool exists = feed && f.stream.exists && f.spec.id == feed->id;
+    if (exists && feed->state == FEED_DROPPING) feed_readers_drop(&f);
     feed_stream_end(&f);
+    if (v->missed) return;
     if (exists && feed->state == FEED_DROPPING) {
         progress_key(v, a->v[2], feed->id, &row);
         (void)feed_stream_drop(v, a->v[2]);

@@ -5,7 +5,7 @@
 #include "redis/command/tables.h"
 #include "redis/command/token_rows.h"
 #include "redis/encoding/string_value.h"
-#include "redis/feed/feed_stream.h"
+#include "redis/feed/readers.h"
 #include "redis/feed/sink.h"
 #include "redis/internal/cluster_map_rows.h"
 #include "redis/internal/db_snapshot.h"
@@ -200,25 +200,10 @@ static void erase_meta(struct view *v, const struct cmd_args *a, struct reply *o
 /* ---- feeds ---- */
 
 /* Returns the newest id up to which the entries may be removed. */
-static struct stream_id last_removable(const struct inquiry *q, struct stream *s)
+static struct stream_id last_removable(const struct inquiry *q, struct feed_stream *f)
 {
-    struct stream_span groups = stream_groups(s);
-    struct stream_id last = groups.count ? s->last : (struct stream_id){0};
-    struct stream_group g;
-    struct stream_pending first;
-    if (q->query.removes_unread)
-        return (struct stream_id){(uint64_t)q->view->now_ms - UNREAD_GRACE_MS};
-    for (uint64_t i = 0; i < groups.count && stream_group_at(s, groups.rank + i, &g); i++) {
-        struct stream_span pending =
-            stream_pending(s, g.number, (struct stream_id){0}, STREAM_ID_MAX);
-        if (pending.count && stream_pending_at(s, pending.rank, &first) &&
-            stream_id_compare(first.id, g.last) <= 0 && !MUTANT(erasure_removes_pending_events)) {
-            g.last = first.id;
-            (void)stream_id_decrement(&g.last);
-        }
-        if (stream_id_compare(g.last, last) < 0) last = g.last;
-    }
-    return last;
+    if (!q->query.removes_unread) return feed_readers_acknowledged(f);
+    return (struct stream_id){(uint64_t)q->view->now_ms - UNREAD_GRACE_MS};
 }
 
 /* Removes the oldest entries, up to the first marker that follows all events of the query. Returns
@@ -226,10 +211,11 @@ static struct stream_id last_removable(const struct inquiry *q, struct stream *s
 static bool trim_feed(struct inquiry *q, struct feed_stream *f)
 {
     struct stream *s = &f->stream;
-    struct stream_id last = last_removable(q, s);
+    struct stream_id last = last_removable(q, f);
     struct counted_map_cursor p;
     uint64_t count = 0;
     bool is_early = false;
+    if (q->view->missed) return false;
     for (bool has = stream_entry_at(s, 0, &p); has && count < PAGE_EVENTS; count++) {
         struct feed_entry e = feed_entry_of(p.value);
         int64_t end_ms = q->query.remove_before_ms + (e.is_marker ? 0 : DISORDER_MS_MAX);

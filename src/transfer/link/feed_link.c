@@ -8,6 +8,7 @@
 
 #include <inttypes.h>
 #include <stdio.h>
+#include <unistd.h>
 
 #define BLOCK_MS           1000
 #define MARKER_MS          1000 /* The interval of a feed's markers. */
@@ -31,9 +32,44 @@ struct feed_link {
     struct key_copy copy;
     bool has_backlog; /* The feed probably has entries beyond the window. */
     struct link_verifier verifier;
+    bool is_named; /* The checkpoint has the name under which the source knows this link. */
 };
 
 #define PATTERN_ARGS(f) (int)(f)->pattern.size, (const char *)(f)->pattern.data
+
+/* ---- the position at the source ---- */
+
+/* Sites can have equal addresses and host names, so a name has a random part, and the checkpoint
+ * keeps it. */
+static bool load_checkpoint(struct feed_link *f)
+{
+    struct link *l = f->link;
+    char host[65] = "";
+    const struct client_reply *r = link_load(l);
+    if (!r) return false;
+    SCOPED_BUF name = buf_copy(link_field(r, "reader")->text);
+    f->is_named = name.size > 0;
+    if (!name.size) buf_append_bytes(&name, bytes_str(l->registration.name));
+    (void)gethostname(host, sizeof host - 1);
+    if (!name.size) buf_printf(&name, "link:%s:%08" PRIx64, host, l->first_version);
+    registration_set_name(&l->registration, buf_bytes(&name));
+    return true;
+}
+
+/* The source must have no outstanding replies. */
+static bool acknowledge(struct feed_link *f)
+{
+    struct link *l = f->link;
+    while (f->is_named && registration_send(&l->registration, l->from.client,
+                                            l->checkpoint.position, f->has_backlog && !l->done)) {
+        const struct client_reply *r = link_receive(l, &l->from, "record the position");
+        if (!r) return false;
+        if (registration_on_reply(&l->registration, r))
+            link_log(l, LOG_LEVEL_WARN, REGISTRATION_WARNING, (int)r->text.size,
+                     (const char *)r->text.data);
+    }
+    return true;
+}
 
 /* ---- writing ---- */
 
@@ -48,7 +84,13 @@ static bool commit(struct feed_link *f, struct link_batch *b, struct link_checkp
     next.created_ms = f->created_ms;
     b->is_current = next.state >= LINK_CONVERGING && !f->has_backlog &&
                     next.complete_ms > l->checkpoint.complete_ms;
+    if (!f->is_named) {
+        link_batch_begin(b, "HSET", buf_bytes(&l->name), 2);
+        link_batch_arg(b, BYTES("reader"));
+        link_batch_arg(b, bytes_str(l->registration.name));
+    }
     if (!link_commit(l, b, next, &guard)) return false;
+    f->is_named |= !guard;
     l->done = l->once && l->goal_ms && l->checkpoint.complete_ms >= l->goal_ms;
     if (missing) *missing = guard;
     return !guard || (missing && guard->count) ||
@@ -230,7 +272,7 @@ static bool copy_all(struct feed_link *f)
     link_cut_clear(&f->cut);
     while (next.state < LINK_CONVERGING) {
         bool deleting = next.state == LINK_DELETING;
-        if (!scan(f, deleting ? &l->to : &l->from, &next.cursor)) return false;
+        if (!acknowledge(f) || !scan(f, deleting ? &l->to : &l->from, &next.cursor)) return false;
         if (deleting && !delete_vanished(f, b)) return false;
         if (!deleting && (f->page.size || !next.cursor) &&
             !fetch(f, buf_bytes(&f->page), b, &next.ahead_ms))
@@ -423,7 +465,7 @@ static bool resume(struct feed_link *f)
 {
     struct link *l = f->link;
     struct link_feed_view v;
-    if (!read_options(f) || !link_load(l)) return false;
+    if (!read_options(f) || !load_checkpoint(f)) return false;
     if (l->commits && l->written.created_ms == f->created_ms &&
         l->checkpoint.created_ms != f->created_ms && l->checkpoint.batches > l->written.batches)
         return link_fail(l, LINK_STOP,
@@ -595,6 +637,7 @@ static bool follow(struct feed_link *f)
             continue;
         if ((w->full || (has_cut && (has_news || link_heartbeat_is_due(l)))) && !apply_cut(f))
             return false;
+        if (!acknowledge(f)) return false;
         if (more || l->once || l->checkpoint.state < LINK_CONVERGING) continue;
         if (!verify(f)) return false;
         /* Further events are of no use before the next marker, so one read gets them all. */

@@ -52,10 +52,10 @@ struct link_options {
 /* clang-format on */
 
 static const struct option_rule rules[] = {
-    {"--stream --streams --feed --from --db --delay --once --batch-size --from-user "
+    {"--stream --streams --feed --from --db --delay --once --batch-size --trim-after --from-user "
      "--from-password-file --from-cacert --from-cert --from-key",
      .excludes = "--status"},
-    {"--on-gap --accept-gap --trim-after", "--stream --streams"},
+    {"--on-gap --accept-gap", "--stream --streams"},
     {"--replace --verify-every", "--feed"},
     {"--max-lag --json", "--status"},
     {"--on-gap", .excludes = "--accept-gap"},
@@ -78,8 +78,8 @@ static int parse(struct link *l, struct link_options *o, int argc, char **argv)
          .help = "The database, on both sides. Default: 0."},
         {"trim-after", OPTION_NUMBER, &l->trim_after_ms, 1000, 1ull << 40, .value = "DURATION",
          .unit = QUANTITY_MILLISECONDS,
-         .help = "Remove a stream's entries from the source once the destination has had them for "
-                 "this long. Default: never."},
+         .help = "Remove entries from the source once the destination has had them for this long. "
+                 "A feed keeps those that another registered reader lacks. Default: never."},
         {"delay", OPTION_NUMBER, &l->delay_ms, 0, 86400000, .value = "DURATION",
          .unit = QUANTITY_MILLISECONDS,
          .help = "Collect changes for this long, so that fewer and smaller packets cross the "
@@ -150,6 +150,9 @@ static int check(struct link *l, const struct link_options *o, const char *comma
         return cli_usage(command, "give one of --stream, --streams and --feed");
     if (l->stream && bytes_starts_with(bytes_str(l->stream), "__feed__:"))
         return cli_usage(command, "use --feed NAME for a change feed");
+    if (l->feed && l->once && l->trim_after_ms)
+        return cli_usage(command,
+                         "a feed's link trims only while it runs; omit --once or --trim-after");
     if (o->from && strcmp(o->from, o->to) == 0)
         return cli_usage(command, "--from and --to must be different clusters");
     return check_side(command, &l->from, o->from);
@@ -303,6 +306,7 @@ int cmd_link(int argc, char **argv)
         return cli_fail("cannot get random numbers from the kernel");
     l.first_version = l.first_version % (1u << 31) + 1; /* A small number takes fewer bytes. */
     l.batch_bytes = l.batch_bytes_max;
+    l.registration = (struct registration){l.feed, l.delay_ms, l.trim_after_ms};
     l.once |= o.accept_gap;
     l.skips_gaps = o.on_gap || o.accept_gap;
     status = o.status ? print_status(&l, &o) : run(&l);

@@ -8,6 +8,7 @@
 
 #include "base/log_level.h"
 #include "transfer/link/plan.h"
+#include "transfer/link/registration.h"
 #include "transfer/migrate/source.h"
 
 /* An idle link writes its checkpoint this often, to show its lag and to notice lost writes. */
@@ -52,6 +53,7 @@ struct link {
     size_t reply_bytes; /* The size of the last reply. */
     uint64_t goal_ms;   /* For a feed with `once`: the link is done when complete_ms reaches it. */
     bool done;
+    struct registration registration; /* For a feed. */
     int64_t skew_ms; /* For a feed: link_clock_skew_ms at the last link_receive_skew. */
     bool is_full;    /* The destination has had no room, and the link has not advanced since. */
     /* The destination's first and last -OOM. A long time without one starts a new period. */

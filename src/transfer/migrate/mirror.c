@@ -26,6 +26,8 @@
 #define RIVAL_QUIET_MS   5000
 #define REPORT_MS        60000
 #define RETRY_MS         500
+/* A server that restarts from its last dump needs old events. Redis saves hourly by default. */
+#define TRIM_AFTER_MS (2 * 3600 * 1000)
 
 /* The header of an event in the window. Its step follows. */
 struct held_event {
@@ -109,6 +111,23 @@ bool mirror_create_feed(struct mirror *m, uint64_t *created_ms)
             : NULL;
     if (r) *created_ms = (uint64_t)link_field(r, "created")->integer;
     return r != NULL;
+}
+
+bool mirror_acknowledge(struct mirror *m, struct client *synod, bool has_backlog)
+{
+    struct registration *own = &m->registration;
+    if (!own->feed) {
+        *own = (struct registration){MIRROR_FEED, .trim_after_ms = TRIM_AFTER_MS};
+        registration_set_name(own, bytes_str(m->sides->source->name));
+    }
+    while (registration_send(own, synod, m->checkpoint.position, has_backlog)) {
+        const struct client_reply *r = client_wait(synod);
+        if (!r) return reject(m, r, "record the position");
+        if (registration_on_reply(own, r))
+            migrate_log("warning: " REGISTRATION_WARNING, (int)r->text.size,
+                        (const char *)r->text.data);
+    }
+    return true;
 }
 
 static void send_read(struct mirror_reader *f, uint64_t count, bool waits)
@@ -402,7 +421,7 @@ bool mirror_advance(struct mirror *m)
     take_events(f, takes_all, &b, &next);
     good = good && mirror_commit(m, &b, next);
     buf_deinit(&b.steps);
-    return good;
+    return good && (m->is_switching || mirror_acknowledge(m, f->synod, more || takes_all));
 }
 
 /* ---- starting ---- */

@@ -9,7 +9,7 @@
 #ifndef SYNOD_TRANSFER_MIGRATE_MIRROR_H
 #define SYNOD_TRANSFER_MIGRATE_MIRROR_H
 
-#include "redis/encoding/stream_rows.h"
+#include "transfer/link/registration.h"
 #include "transfer/migrate/fence.h"
 #include "transfer/migrate/sides.h"
 
@@ -73,7 +73,9 @@ struct mirror {
     struct buf stale_lines;  /* Lines about some of those, if it is switching. */
     struct buf refusals;     /* Lines about some refused keys. */
 
-    struct mirror_reader *reader; /* mirror.c */
+    /* mirror.c */
+    struct mirror_reader *reader;
+    struct registration registration;
 };
 
 bool mirror_fail(struct mirror *m, enum mirror_failure failure, const char *format, ...)
@@ -110,6 +112,10 @@ bool mirror_drop_feed(struct mirror *m);
 bool mirror_create_feed(struct mirror *m, uint64_t *created_ms);
 /* Reads the time of the feed's clock. */
 bool mirror_read_time(struct mirror *m, uint64_t *ms);
+
+/* Records the checkpoint's position in synod, and trims the feed, if either is due. Fails only if
+ * the connection does. */
+bool mirror_acknowledge(struct mirror *m, struct client *synod, bool has_backlog);
 
 /* Connects to both sides, and takes over from any other process. */
 bool mirror_resume(struct mirror *m);

@@ -264,6 +264,8 @@ static int make_mirror(struct promotion *p)
     first.open = ((const struct fence *)p->fences.data)->open;
     if (!good || !mirror_commit(m, &(struct mirror_batch){0}, first))
         return cli_fail("%s; for a way back, empty the source and run --mirror", p->sides->error);
+    /* synod then warns if --mirror is never started. */
+    if (p->sides->synod.client) (void)mirror_acknowledge(m, p->sides->synod.client, false);
     printf("to keep the source current, run this command with --mirror in place of --promote "
            "--reversible\n");
     return EXIT_DONE;

@@ -428,8 +428,9 @@ static const char *const hold_texts[HOLD_KINDS] = {
     [HOLD_SNAPSHOT] = "a snapshot is open; SNAPSHOT LIST shows it, and SNAPSHOT DROP ends it",
     [HOLD_JOB] = "a job is running or has a recent result; JOB LIST and JOB HISTORY show it, and "
                  "JOB FORGET removes a result",
-    [HOLD_FEED] = "retains unread events, which go when its consumer groups have acknowledged "
-                  "them or newer ones displace them; `synod erase --feeds` removes them now",
+    [HOLD_FEED] = "retains unread events, which go when its readers and consumer groups have "
+                  "acknowledged them; FEED READERS and XINFO GROUPS list those, and `synod erase "
+                  "--feeds` removes them now",
     [HOLD_TOKEN] = "recent IDEMPOTENT tokens keep their replies while clients may retry",
     [HOLD_EXPIRY] = "expired keys have not been deleted yet",
     [HOLD_WRITE] = "a transaction or a large write has not ended; TXN LIST shows transactions",

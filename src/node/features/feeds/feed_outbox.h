@@ -16,6 +16,7 @@
 #include "node/features/features.h"
 #include "node/replica/leader_hooks.h"
 #include "redis/feed/event.h"
+#include "redis/feed/readers.h"
 
 /* The feature's state for the node: the outboxes of its leaders, and counters for INFO. */
 struct feed_totals {
@@ -77,6 +78,19 @@ struct feed_driver {
     uint64_t save_at;
 };
 
+/* The state of node/features/feeds/census.c, in group 0. */
+struct feed_census {
+    struct feed_reader_counts {
+        uint32_t readers, late;
+        int64_t lag_ms;                                         /* of the slowest late reader */
+        char slowest[FEED_NAME_MAX + FEED_READER_NAME_MAX + 2]; /* its feed and its name */
+    } last, next;
+    uint64_t begin_at;
+    uint32_t asked; /* the number of feeds whose readers have been requested */
+    bool is_asking;
+    char feed[FEED_NAME_MAX + 1]; /* of that request */
+};
+
 struct feed_outbox {
     struct list link; /* in feed_totals.outboxes */
     struct node *node;
@@ -98,6 +112,7 @@ struct feed_outbox {
     int64_t next_mark_ms;  /* a mark that waits for prepared transactions; 0: none */
     uint64_t next_mark_at;
     struct feed_driver driver;
+    struct feed_census census;
 };
 
 static inline struct feed_totals *feed_totals_of(const struct node *n)

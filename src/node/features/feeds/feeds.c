@@ -1,10 +1,12 @@
-/* The feature's table, its commands FEED CREATE, DROP and INFO, and the Feeds section of INFO. */
+/* The feature's table, the subcommands of FEED, and the Feeds section of INFO. */
 #include "node/features/feeds/feeds.h"
 #include "base/mem.h"
 #include "node/frontend/server_commands.h"
 #include "redis/feed/sink.h"
 
 #include <inttypes.h>
+
+#define STREAM_ARGS_MAX 5 /* those of FEED ACK */
 
 /* ---- reports and commands ---- */
 
@@ -29,6 +31,7 @@ static void put_info(struct node *n, uint8_t db, struct buf *out)
                "feed_backlog_bytes:%" PRIu64 "\r\nfeed_lag_ms:%" PRId64 "\r\n"
                "feed_overflows:%" PRIu64 "\r\n",
                n->ring.has_feeds, t->recorded, t->relayed, events, bytes, lag_ms, t->overflows);
+    feed_census_put_info(n, out);
 }
 
 /* FEED CREATE and FEED DROP run in group 0, and then wait until all groups are done. */
@@ -54,22 +57,58 @@ static void on_info(void *ctx, struct parsed_reply got)
     request_done(r);
 }
 
-static void local_feed_info(struct local_context *l)
+static void on_reader_reply(void *ctx, struct parsed_reply got)
+{
+    struct request *r = ctx;
+    struct reply out = request_reply(r);
+    if (got.failure) {
+        reply_relay(&out, got.failure, got.bytes);
+    } else if (got.type == REPLY_TYPE_ARRAY) {
+        reply_array(&out, (size_t)got.number);
+        buf_append_bytes(&r->reply, got.bytes);
+    } else {
+        got.type == REPLY_TYPE_INTEGER ? reply_i64(&out, got.number) : reply_ok(&out);
+    }
+    request_release_parent(r);
+    request_done(r);
+}
+
+/* Sends the handler's internal command, with the stream's key in place of the feed's name. */
+static void send_to_stream(struct local_context *l, router_done_fn *done)
 {
     SCOPED_BUF key = {0};
+    struct bytes args[STREAM_ARGS_MAX];
+    uint32_t count = l->a->count - 2;
+    if (count > STREAM_ARGS_MAX) return reply_error(l->out, ERR_SYNTAX);
     if (l->a->v[2].size > FEED_NAME_MAX) return reply_error(l->out, ERR_FEED_UNKNOWN);
     struct request *r = request_new_parent(l->c, l->cmd, l->a);
     request_claim_parent(r);
     feed_stream_key(&key, l->a->v[2]);
-    struct bytes arg = buf_bytes(&key);
-    (void)router_send_to_slot(l->n, node_slot(l->n, arg),
-                              &(struct router_command){"synod|feed-info", &arg, 1, on_info, r});
+    memcpy(args, l->a->v + 2, count * sizeof *args);
+    args[0] = buf_bytes(&key);
+    (void)router_send_to_slot(l->n, node_slot(l->n, args[0]),
+                              &(struct router_command){l->handler->text, args, count, done, r,
+                                                       .db = l->c->db, .user_id = l->c->user_id});
+}
+
+static void local_feed_info(struct local_context *l)
+{
+    send_to_stream(l, on_info);
+}
+
+static void local_feed_reader(struct local_context *l)
+{
+    send_to_stream(l, on_reader_reply);
 }
 
 static const struct local_handler commands[] = {
     {"feed|create", local_feed_change, .text = "synod|feed-create"},
     {"feed|drop", local_feed_change, .text = "synod|feed-drop"},
-    {"feed|info", local_feed_info},
+    {"feed|info", local_feed_info, .text = "synod|feed-info"},
+    {"feed|ack", local_feed_reader, .text = "synod|feed-ack"},
+    {"feed|forget", local_feed_reader, .text = "synod|feed-forget"},
+    {"feed|readers", local_feed_reader, .text = "synod|feed-readers"},
+    {"feed|trim", local_feed_reader, .text = "synod|feed-trim"},
     {0}};
 
 /* ---- the table ---- */
@@ -91,6 +130,7 @@ static void tick(struct group *g)
 {
     feed_driver_tick(feed_outbox_of(g));
     if (feed_outbox_of(g)) feed_relay_tick(feed_outbox_of(g));
+    if (feed_outbox_of(g)) feed_census_tick(feed_outbox_of(g));
 }
 
 static const struct leader_hooks leader = {

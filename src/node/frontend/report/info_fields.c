@@ -649,6 +649,15 @@ const struct info_field info_fields[] = {
     {"feed_overflows", INFO_COUNTER, INFO_NO_UNIT,
      "Times that a group stopped a feed, because it could not store the feed's events.",
      .metric = "synod_feed_overflows_total"},
+    {"feed_readers", INFO_GAUGE, INFO_NO_UNIT,
+     "Registered readers of all feeds, such as links and mirrors. Only the leader of group 0 "
+     "counts them.",
+     .metric = "synod_feed_readers"},
+    {"feed_readers_late", INFO_GAUGE, INFO_NO_UNIT,
+     "Those readers whose lag exceeds their delay by more than a minute.",
+     .metric = "synod_feed_readers_late"},
+    {"feed_slowest_reader", INFO_TEXT, INFO_NO_UNIT,
+     "The feed and the name of the late reader with the highest lag; empty if none is late."},
 
     {"Erasure", INFO_SECTION, INFO_NO_UNIT,
      "The [removal of deleted data](../how-to/erase.md) from the disks of all nodes."},

@@ -1,0 +1,40 @@
+/* Records the position of a link or a mirror at the source of its feed (redis/feed/readers.h), and
+ * trims the feed. Delivery does not depend on either, because the source may be too old for them or
+ * have a full disk, and the user may lack the right.
+ *
+ * The caller sends each request and passes its reply back. One thread uses a struct at a time. */
+#ifndef SYNOD_TRANSFER_LINK_REGISTRATION_H
+#define SYNOD_TRANSFER_LINK_REGISTRATION_H
+
+#include "cli/client.h"
+#include "redis/feed/readers.h"
+
+#define REGISTRATION_WARNING                                                                       \
+    "delivery continues, but the source has rejected FEED ACK or FEED TRIM, so it may neither "    \
+    "monitor this reader nor remove delivered events: %.*s"
+
+/* Set the first three fields and the name, and leave the others 0. */
+struct registration {
+    const char *feed;
+    uint64_t delay_ms;      /* The lag that is normal for this reader. */
+    uint64_t trim_after_ms; /* 0 means never. */
+    char name[FEED_READER_NAME_MAX + 1];
+
+    bool is_recorded, is_trimming, has_warned;
+    struct stream_id position;  /* Of the last FEED ACK. */
+    struct stream_id trim_due;  /* Or zero. */
+    struct stream_id trim_next; /* With trim_next_ms, a struct link_trim (plan.h). */
+    uint64_t trim_next_ms;
+    uint64_t recorded_ms, retry_ms; /* By clock_ms(). */
+};
+
+/* Shortens the name, and replaces the characters that the source would reject. */
+void registration_set_name(struct registration *r, struct bytes name);
+/* Appends a request to the pipeline and returns true, if one is due. The destination must have all
+ * entries up to `position`. A reader with a backlog reports it only once a second. */
+bool registration_send(struct registration *r, struct client *source, struct stream_id position,
+                       bool has_backlog);
+/* Returns true if the caller should log REGISTRATION_WARNING with the reply's text. */
+bool registration_on_reply(struct registration *r, const struct client_reply *reply);
+
+#endif
