@@ -211,6 +211,47 @@ TEST(bgrewriteaof_erases_at_most_once_a_day)
     fixture_deinit(&t);
 }
 
+TEST(bgrewriteaof_removes_nothing_that_a_client_can_read)
+{
+    struct fixture t;
+    fixture_init(&t, 1, 2);
+    plant_and_delete(&t);
+    must(&t, "CONFIG SET slowlog-log-slower-than 0");
+    must(&t, "FEED CREATE f MATCH k");
+    must(&t, "SET k readable");
+    must(&t, "CONFIG SET slowlog-log-slower-than -1");
+    must(&t, "JOB SUBMIT j MAP GREP read");
+    must(&t, "IDEMPOTENT t GETDEL k");
+    cluster_run(&t.c, 70000);
+    must(&t, "XGROUP CREATE __feed__:f g $");
+    must(&t, "BGREWRITEAOF");
+    cluster_run(&t.c, 20000);
+    assert_false(node_has_secret(&t, 0));
+    assert_non_null(strstr(must(&t, "XRANGE __feed__:f - +"), "readable"));
+    assert_non_null(strstr(must(&t, "IDEMPOTENT t GETDEL k"), "readable"));
+    assert_non_null(strstr(must(&t, "SLOWLOG GET"), "readable"));
+    must(&t, "JOB RESULT j");
+    assert_non_null(strstr(status_of(&t), "\"idle\""));
+
+    t.requested_ms = record(&t)->requested_ms;
+    must(&t, "CONFIG SET deleted-data-max-age-seconds 30");
+    expect_gone(&t);
+    assert_null(strstr(must(&t, "SLOWLOG GET"), "readable"));
+    fixture_deinit(&t);
+}
+
+TEST(bgrewriteaof_does_not_extend_the_request_of_an_operator)
+{
+    struct fixture t;
+    fixture_init(&t, 3, 1);
+    cluster_kill(&t.c, 2);
+    cluster_run(&t.c, 3000);
+    request(&t, "SYNOD ERASE FEEDS");
+    advance_clocks(&t, 25 * HOUR_MS);
+    assert_non_null(strstr(must(&t, "BGREWRITEAOF"), "has not finished"));
+    fixture_deinit(&t);
+}
+
 TEST(bgrewriteaof_in_a_transaction_covers_its_deletions)
 {
     struct fixture t;

@@ -476,6 +476,9 @@ static void cmd_bgrewriteaof(struct view *v, const struct cmd_args *a, struct re
     if (last_ms && v->wall_ms < last_ms + DAY_MS && !MUTANT(bgrewriteaof_always_erases))
         return reply_simple(out, "Nothing started, because deleted data is erased at most once a "
                                  "day in this way; use synod erase");
+    /* A later time would extend the operator's request to newer events and results. */
+    if (last_ms > c.settings.erasure.erased_ms && c.settings.erasure.request != ERASURE_BY_CRON)
+        return reply_simple(out, "Nothing started, because synod erase has not finished");
     store_request(&c, ERASURE_BY_CRON);
     reply_simple(out, "Background append only file rewriting started");
 }

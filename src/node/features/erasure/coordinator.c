@@ -116,10 +116,16 @@ static int64_t horizon_wanted(struct node *n)
     const struct ring_erasure *e = &n->ring.erasure;
     int64_t wanted = INT64_MAX;
     if (n->wall_ms >= erasure_due_ms(n)) wanted = covered_ms(e) + erasure_age_max_ms(n) / 4;
-    if (e->requested_ms > later(e->horizon_ms, e->erased_ms) && e->requested_ms < wanted)
+    if (erasure_is_requested(e) && e->requested_ms > e->horizon_ms && e->requested_ms < wanted)
         wanted = e->requested_ms;
     if (e->horizon_ms > e->erased_ms && !is_any_left_out(n)) wanted = e->horizon_ms;
     return wanted;
+}
+
+/* Only an operator and the bound remove data that clients can still read. */
+static bool spares_live_rows(const struct node *n)
+{
+    return erasure_is_by_cron(&n->ring.erasure) && n->wall_ms < erasure_due_ms(n);
 }
 
 /* ---- surveys ---- */
@@ -138,7 +144,7 @@ static void survey_begin(struct erasure *x)
     const struct ring_erasure *e = &n->ring.erasure;
     struct survey *s = &x->coordinator->survey;
     int64_t age_ms = erasure_age_max_ms(n);
-    bool is_requested = erasure_is_requested(e);
+    bool is_requested = erasure_is_requested(e) && !erasure_is_by_cron(e);
     survey_deinit(s);
     s->step = STEP_PRIMARY;
     s->patient_until = n->now + PATIENCE_NS;
@@ -150,7 +156,7 @@ static void survey_begin(struct erasure *x)
         s->query.fence_ms = x->coordinator->fence_ms;
         s->query.fence_began_ms = x->coordinator->fence_began_ms;
     }
-    if (age_ms && !s->query.removes_unread)
+    if (age_ms && !s->query.removes_unread && !spares_live_rows(n))
         s->query.remove_before_ms = later(s->query.remove_before_ms, n->wall_ms - age_ms / 2);
 }
 
@@ -274,7 +280,7 @@ static bool ends_soon(const struct node *n, const struct erase_hold *h)
 }
 
 /* A request first gets a round for all that can go now, unless that round would have to wait for a
- * snapshot, or the complete one can follow shortly. */
+ * snapshot, or the complete one can follow shortly. BGREWRITEAOF gets only this round. */
 static bool is_worth_a_partial_round(const struct erasure *x, int64_t horizon_ms)
 {
     const struct ring_erasure *e = &x->node->ring.erasure;
@@ -285,6 +291,9 @@ static bool is_worth_a_partial_round(const struct erasure *x, int64_t horizon_ms
         if (kind == HOLD_SNAPSHOT) return false;
         has_lasting_hold |= !ends_soon(x->node, &hold[kind]);
     }
+    if (erasure_is_by_cron(e))
+        return e->began_ms < e->requested_ms &&
+               x->coordinator->survey.query.began_ms >= e->requested_ms;
     return e->began_ms < e->requested_ms && has_lasting_hold &&
            horizon_ms > later(e->horizon_ms, e->erased_ms);
 }
@@ -337,7 +346,7 @@ static void survey_end(struct erasure *x)
     if (horizon_ms >= horizon_wanted(n) || is_worth_a_partial_round(x, horizon_ms)) {
         next.fence_ts = (uint64_t)fence_ms << 16;
         next.began_ms = c->survey.query.began_ms;
-        next.horizon_ms = horizon_ms;
+        next.horizon_ms = later(horizon_ms, next.horizon_ms);
         next.phase = ERASURE_LOGS;
         next.serial = next.revision + 1;
         next.is_partial = false;
@@ -517,7 +526,8 @@ static void send_poll(struct erasure *x)
     if (e->phase == ERASURE_IDLE)
         r->is_stalled = (lasts && !x->is_proposing && n->now > x->propose_at + RETRY_NS) || fails ||
                         horizon_wanted(n) == INT64_MAX;
-    r->awaits_replies = c->hold[HOLD_TOKEN].exists && e->phase == ERASURE_IDLE;
+    r->awaits_replies =
+        c->hold[HOLD_TOKEN].exists && e->phase == ERASURE_IDLE && !spares_live_rows(n);
     erasure_note_report(x);
     erasure_send_poll(x, c->poll);
     erasure_coordinator_on_progress(x, n->identity.node, c->poll, erasure_pass_poll(x, e->serial));

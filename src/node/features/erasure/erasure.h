@@ -74,6 +74,7 @@ struct erasure {
     uint64_t report_at; /* 0 if there is none */
     bool is_proposing;
     uint64_t propose_at;
+    uint64_t logs_erased_at; /* the slow log and the ACL log; 0 before the first tick */
 };
 
 static inline struct erasure *erasure_of(const struct node *n)
@@ -87,9 +88,16 @@ static inline int64_t erasure_age_max_ms(const struct node *n)
 {
     return 1000 * setting_number(n, SETTING_DELETED_DATA_AGE_S);
 }
+/* An operator's request lasts until all is erased. That of BGREWRITEAOF ends with one round. */
 static inline bool erasure_is_requested(const struct ring_erasure *e)
 {
-    return e->requested_ms > e->erased_ms;
+    bool has_had_round = e->phase == ERASURE_IDLE && e->began_ms >= e->requested_ms;
+    return e->requested_ms > e->erased_ms && !(e->request == ERASURE_BY_CRON && has_had_round);
+}
+static inline bool erasure_is_by_cron(const struct ring_erasure *e)
+{
+    return e->requested_ms > e->erased_ms && e->request == ERASURE_BY_CRON &&
+           !MUTANT(bgrewriteaof_removes_live_rows);
 }
 
 /* ---- erasure.c ---- */

@@ -130,15 +130,28 @@ static enum erasure_wait delete_set_aside(struct erasure *x)
     return wait;
 }
 
+static void erase_logs(struct erasure *x)
+{
+    command_log_erase(x->node);
+    acl_log_erase(x->node);
+    x->logs_erased_at = x->node->now;
+}
+
+/* The rounds of BGREWRITEAOF spare these logs, and can take the place of all scheduled rounds. */
+static void bound_age_of_logs(struct erasure *x)
+{
+    struct node *n = x->node;
+    uint64_t age_ms = (uint64_t)erasure_age_max_ms(n);
+    if (!x->logs_erased_at) x->logs_erased_at = n->now;
+    if (age_ms && (n->now - x->logs_erased_at) / MS > age_ms / 8 * 7) erase_logs(x);
+}
+
 static enum erasure_wait clean_files(struct erasure *x)
 {
     struct node *n = x->node;
     struct engine *e = n->config.engine;
     bool begins = x->pass.step != PASS_ENGINE;
-    if (begins) {
-        command_log_erase(n);
-        acl_log_erase(n);
-    }
+    if (begins && !erasure_is_by_cron(&n->ring.erasure)) erase_logs(x);
     x->pass.step = PASS_ENGINE;
     struct engine_erasure engine = e->ops->erase(e, begins && !MUTANT(erasure_keeps_garbage));
     x->pass.progress.percent = engine.percent;
@@ -164,6 +177,7 @@ void erasure_pass_tick(struct erasure *x)
 {
     struct node *n = x->node;
     struct erasure_pass *p = &x->pass;
+    bound_age_of_logs(x);
     if (n->ring.erasure.phase == ERASURE_IDLE) return;
     if (must_start_again(x)) {
         p->serial = n->ring.erasure.serial;
