@@ -323,6 +323,19 @@ static int64_t date_replies(struct erasure *x, int64_t horizon_ms)
     return h->since_ms < horizon_ms ? h->since_ms : horizon_ms;
 }
 
+/* While the groups' times are ahead, they stand still when the cluster is down. A hold may then be
+ * older than it seems, unless this node has been running since it began. */
+static void doubt_ages(struct erasure *x)
+{
+    struct node *n = x->node;
+    struct erase_hold *hold = x->coordinator->hold;
+    if (!x->ahead_since || MUTANT(erasure_ignores_downtime)) return;
+    int64_t known_ms = n->wall_ms - (int64_t)((n->now - x->ahead_since) / MS);
+    for (int kind = 0; kind < HOLD_KINDS; kind++)
+        if (kind != HOLD_TOKEN && kind != HOLD_PRIMARY && hold[kind].since_ms < known_ms)
+            hold[kind].since_ms = 0;
+}
+
 static void survey_end(struct erasure *x)
 {
     struct node *n = x->node;
@@ -332,6 +345,7 @@ static void survey_end(struct erasure *x)
     uint64_t pause = backoff(x, RETRY_NS, RESURVEY_NS_MAX);
     memcpy(c->hold, c->survey.hold, sizeof c->hold);
     memcpy(c->feed, c->survey.feed, sizeof c->feed);
+    doubt_ages(x);
     for (const struct erase_hold *h = c->hold; h < c->hold + HOLD_KINDS; h++)
         if (h->exists && h->since_ms < horizon_ms && h != &c->hold[HOLD_TOKEN])
             horizon_ms = h->since_ms;
@@ -608,6 +622,10 @@ void erasure_coordinator_tick(struct erasure *x)
 {
     struct node *n = x->node;
     const struct ring_erasure *e = &n->ring.erasure;
+    if (commit_clock_expiry_ms(&n->commit_clock, n->wall_ms, n->now) <= n->wall_ms + CLOCK_SKEW_MS)
+        x->ahead_since = 0;
+    else if (!x->ahead_since)
+        x->ahead_since = n->now;
     if (!group_serves(n->group[0]) || node_doubts_clock(n)) return;
     struct ring_erasure next = *e;
     if (correct_times(n, &next) || follow_backup(n, &next)) return erasure_propose(x, next);
