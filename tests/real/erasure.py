@@ -214,6 +214,8 @@ def a_standby_has_its_own_time_and_waits_for_the_deletions(env):
     east.execute("DEL", TRACES["key"])
     deleted_ms = time.time_ns() // 10**6
     expect(erase(env, east.any()).returncode == 0)
+    east.execute("HSETEX", "session", "EX", 3600, "FIELDS", 1, "code", 1)
+    east.execute("DEL", "session")  # its row in the expiry index stays at the primary
     held = erase(env, west.any())
     expect(held.returncode == 1 and "this standby is behind" in held.stdout, held.stdout, held.stderr)
     expect(erasure(west.any())["erased_ms"] < deleted_ms and traces_in(env, west.any()))

@@ -2,6 +2,7 @@
 
 #include "base/array.h"
 #include "base/mutant.h"
+#include "redis/command/follow.h"
 #include "redis/command/tables.h"
 #include "redis/command/token_rows.h"
 #include "redis/encoding/string_value.h"
@@ -15,7 +16,6 @@
 #include "redis/search/catalog.h"
 #include "ring/slot.h"
 #include "shard/effects.h"
-#include "shard/follow_epoch.h"
 
 #define ERR_BAD "ERR malformed request of an erasure from another node; this is a bug in synod"
 
@@ -422,15 +422,15 @@ void erase_survey(struct view *v, const struct cmd_args *a, struct reply *out)
     inquiry_end(&q, out);
 }
 
-/* Answers with the rows that it has left for another call. A standby must keep the rows of its
- * primary, which may belong to a hash that it has not loaded yet. */
+/* Answers with the rows that it has left for another call. A standby that is loading must keep the
+ * rows of its primary, which may belong to a hash that it has not loaded yet. */
 static void erase_rows(struct view *v, const struct cmd_args *a, struct reply *out)
 {
     struct inquiry q;
     struct reader r = reader_of(a->v[3]);
     if (!inquiry_begin(&q, v, a, out)) return;
-    if (v->follow.epoch & FOLLOW_STANDBY) add_hold(&q, HOLD_PRIMARY, 0, 0);
-    while (reader_remaining(&r) && !v->missed && !(v->follow.epoch & FOLLOW_STANDBY)) {
+    if (follow_is_loading(v)) add_hold(&q, HOLD_PRIMARY, 0, 0);
+    while (reader_remaining(&r) && !v->missed && !follow_is_loading(v)) {
         struct bytes row = reader_blob(&r);
         if (row.size < KEYS_EXPIRY_HEAD) break;
         uint16_t slot = be16_get(row.data);

@@ -458,7 +458,7 @@ static const char *const hold_texts[HOLD_KINDS] = {
     [HOLD_EXPIRY] = "expired keys have not been deleted yet",
     [HOLD_WRITE] = "a transaction or a large write has not ended; TXN LIST shows transactions",
     [HOLD_INDEX] = "a search index is being built or is behind; FT.INFO shows its progress",
-    [HOLD_PRIMARY] = "this standby is behind its primary, or the primary must be erased first",
+    [HOLD_PRIMARY] = "this standby is behind its primary, or is loading",
 };
 
 static const char *const wait_texts[ERASURE_WAITS] = {
