@@ -65,6 +65,21 @@ def one_link_forwards_all_matching_streams_and_records_each_kind_of_gap(env):
     Link(env, site, centre, "--streams", "d:1*").refuses("another link writes")
 
 
+@scenario(limit=120, slow=True)
+def a_tenants_keys_hide_no_stopped_link(env):
+    centre, = start(env, 1, small=False)
+    fill = "for i = ARGV[1], ARGV[1] + 4999 do redis.call('HSET', i .. ':{synod-link}', unpack(ARGV, 2)) end"
+    for first in range(0, 30000, 5000):
+        do(centre, "EVAL", fill, 0, first, "version", 1, "current-ms", 1, "delay-ms", 10**13)
+    for i in range(10):
+        do(centre, "HSET", f"pump{i}:{{synod-link}}", "version", 1, "error", "a gap", db=i % 2)
+    listed = sites(centre)
+    expect(len(listed) <= 10010 and sum(s.state == b"stopped" for s in listed.values()) == 10, len(listed))
+    for first in range(30000, 205000, 5000):
+        do(centre, "EVAL", fill, 0, first, "other", 1)
+    expect(sites(centre)["(unlisted)"].state == b"stopped")
+
+
 @scenario(limit=90, slow=True)
 def a_busy_link_notices_a_stream_that_was_replaced_by_one_with_lower_ids(env):
     site, centre = start(env, 2)
