@@ -4,7 +4,7 @@ transfer_sources = files(
   'dump/exporter.c', 'dump/import_cmd.c', 'dump/importer.c', 'dump/scratch_node.c')
 transfer_sources += files(
   'link/batch.c', 'link/feed_link.c', 'link/feed_verify.c', 'link/link_cmd.c', 'link/plan.c', 'link/registration.c',
-  'link/session.c', 'link/stream_link.c')
+  'link/session.c', 'link/sightings.c', 'link/stream_link.c')
 transfer_sources += files(
   'migrate/applier.c', 'migrate/apply_queue.c', 'migrate/batch_sender.c', 'migrate/checkpoint.c',
   'migrate/control.c', 'migrate/copy.c', 'migrate/copy_backoff.c', 'migrate/follow_mode.c',

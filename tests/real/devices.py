@@ -80,6 +80,25 @@ def a_tenants_keys_hide_no_stopped_link(env):
     expect(sites(centre)["(unlisted)"].state == b"stopped")
 
 
+@scenario(limit=120)
+def a_stream_that_begins_and_ends_during_an_outage_is_a_gap(env):
+    site, centre = start(env, 2)
+    link = Link(env, site, centre, "--streams", "d:*")
+    link.once()
+    centre.kill()
+    link.start().wait_log("retrying")
+    add(site, "d:gone", range(3)), add(site, "d:again", range(5)), add(site, "d:kept", [1])
+    do(site, "CONFIG", "RESETSTAT")
+    until(40, "the link searches twice", lambda: re.search(rb"cmdstat_scan:calls=(?![01],)", do(site, "INFO", "commandstats")))
+    do(site, "DEL", "d:gone", "d:again"), add(site, "d:again", [9])
+    centre.start().cluster.wait_ready()
+    expect(link.process.wait(60) == 1, link.log())
+    link.refuses("deleted entries", "--accept-gap")
+    link.once("--accept-gap"), link.once()
+    expect(sorted(gaps(centre, "d:*")) == [("d:again", "replaced", 5), ("d:gone", "deleted", 3)], gaps(centre, "d:*"))
+    expect(values(centre, "d:again") == [9] and values(centre, "d:kept") == [1])
+
+
 @scenario(limit=90, slow=True)
 def a_busy_link_notices_a_stream_that_was_replaced_by_one_with_lower_ids(env):
     site, centre = start(env, 2)

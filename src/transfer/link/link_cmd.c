@@ -275,6 +275,7 @@ static int run(struct link *l)
         if (link_connect(l, &l->from) && link_connect(l, &l->to) &&
             (l->feed ? link_run_feed(l) : link_run_stream(l)))
             return EXIT_DONE;
+        bool had_source = l->from.client != NULL;
         disconnect(l);
         uint64_t now = clock_ms();
         if ((l->failure == LINK_STOP && confirm_stop(l)) ||
@@ -285,7 +286,11 @@ static int run(struct link *l)
         if (l->failure == LINK_RIVAL ? now - began_ms > RIVAL_CALM_MS : l->advances != advances)
             pause_ms = 0;
         /* The spread keeps many sites from returning at the same instant. */
-        sleep_ms((long)(pause_ms / 2 + clock_ns() % (pause_ms / 2 + 1)));
+        uint64_t retry_ms = clock_ms() + pause_ms / 2 + clock_ns() % (pause_ms / 2 + 1);
+        if (had_source && l->failure == LINK_WAIT)
+            (void)link_watch_until(l, &(struct key_table){0}, retry_ms);
+        disconnect(l);
+        link_sleep_until(retry_ms);
         pause_ms = pause_ms < PAUSE_MAX_MS / 2 ? 2 * pause_ms + PAUSE_MIN_MS : PAUSE_MAX_MS;
     }
 }
@@ -312,5 +317,6 @@ int cmd_link(int argc, char **argv)
     status = o.status ? print_status(&l, &o) : run(&l);
     disconnect(&l);
     buf_deinit(&l.name);
+    link_sightings_deinit(&l.sightings);
     return status;
 }

@@ -250,6 +250,7 @@ uint64_t link_stream_skip(struct link_mark *m, const struct link_stream_view *v,
     uint64_t passed = v->added - v->after;
     uint64_t lost = verdict == LINK_REWOUND || verdict == LINK_REPLACED ? v->length - v->after
                                                                         : passed - m->entries;
+    if (m->digest == LINK_DIGEST_VANISHED) lost = m->entries + passed;
     if (is_before(v->last, m->position) && !MUTANT(link_waits_for_old_ids)) m->position = v->last;
     m->entries = passed;
     m->digest = v->anchor;

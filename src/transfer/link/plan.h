@@ -81,6 +81,10 @@ struct link_mark {
     uint64_t digest;           /* The hash of the entry at `position`; 0 if it is unknown. */
 };
 
+/* The digest in the mark of a stream that vanished with `entries` entries before its first
+ * delivery. No entry has this digest, so no stream continues that mark. */
+#define LINK_DIGEST_VANISHED 2
+
 /* The entries before `id` were delivered by `ms`, a time of the destination. */
 struct link_trim {
     struct stream_id id;

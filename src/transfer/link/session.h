@@ -1,11 +1,12 @@
 /* A running link: its two connections, its copy of the checkpoint, and its log.
  *
- * A link keeps no state of its own. After any failure it closes both connections, and continues
- * from the destination's checkpoint. A function that returns false or NULL has set `failure` and
- * `error`. All calls block. */
+ * A link keeps no state of its own, except for its sightings. After any failure it closes both
+ * connections, and continues from the destination's checkpoint. A function that returns false or
+ * NULL has set `failure` and `error`. All calls block. */
 #ifndef SYNOD_TRANSFER_LINK_SESSION_H
 #define SYNOD_TRANSFER_LINK_SESSION_H
 
+#include "base/key_table.h"
 #include "base/log_level.h"
 #include "transfer/link/plan.h"
 #include "transfer/link/registration.h"
@@ -15,6 +16,14 @@
 #define LINK_HEARTBEAT_MS 5000
 /* The events between two markers may be as large as this many batches before they are divided. */
 #define LINK_CUT_BATCHES 4
+
+#define LINK_STREAMS_MAX 10000 /* Of one pattern. */
+
+/* The streams that the link has seen at the source, and that may have no mark. {0} is empty. */
+struct link_sightings {
+    struct key_table keys;
+    struct buf entries; /* For each key, its highest entries-added as a uint64_t. */
+};
 
 struct link_side {
     const char *role, *option; /* For messages, such as "source" and "from". */
@@ -53,6 +62,8 @@ struct link {
     size_t reply_bytes; /* The size of the last reply. */
     uint64_t goal_ms;   /* For a feed with `once`: the link is done when complete_ms reaches it. */
     bool done;
+    struct link_sightings sightings;
+    uint64_t discover_at_ms;          /* The next search for the streams of a pattern. */
     struct registration registration; /* For a feed. */
     int64_t skew_ms; /* For a feed: link_clock_skew_ms at the last link_receive_skew. */
     bool is_full;    /* The destination has had no room, and the link has not advanced since. */
@@ -124,6 +135,17 @@ bool link_heartbeat_is_due(const struct link *l);
 /* These run on a connected link until it fails or is done. */
 bool link_run_stream(struct link *l);
 bool link_run_feed(struct link *l);
+
+/* ---- sightings.c ---- */
+
+void link_sight(struct link *l, struct bytes key, uint64_t entries);
+uint64_t link_sighted_entries(const struct link_sightings *s, struct bytes key); /* Or 0. */
+void link_sightings_deinit(struct link_sightings *s);
+/* Replaces `listed` with the source's matching streams, and sights those that are not `known`. */
+bool link_discover(struct link *l, const struct key_table *known, struct key_table *listed);
+/* Runs each link_discover that is due before clock_ms() reaches `end_ms`. Connects if necessary. */
+bool link_watch_until(struct link *l, const struct key_table *known, uint64_t end_ms);
+void link_sleep_until(uint64_t at_ms);
 
 /* ---- feed_verify.c ---- */
 

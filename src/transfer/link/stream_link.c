@@ -1,7 +1,7 @@
 /* A link that appends the entries of streams, with their ids, to the same keys elsewhere. Each
  * round waits for new entries, reads the streams that have some, and commits one batch. */
 #include "base/array.h"
-#include "base/key_table.h"
+#include "base/mutant.h"
 #include "cli/clock.h"
 #include "redis/command/script.h"
 #include "transfer/link/session.h"
@@ -10,11 +10,8 @@
 #include <inttypes.h>
 #include <stdio.h>
 
-#define STREAMS_MAX       10000
 #define BATCH_STREAMS_MAX 500
 #define IDLE_CHECKS_MAX   64 /* Streams without new entries that one check reads. */
-#define DISCOVERY_MS      2000
-#define DISCOVERY_SHARE   20 /* The search for new streams takes at most 1/20 of the time. */
 #define TRIM_COUNT        5000
 #define GAPS_KEPT         "10000"
 #define ACCEPT            "run this command once with --accept-gap, or always with --on-gap skip"
@@ -45,7 +42,7 @@ struct stream_link {
     struct key_table keys;
     struct buf streams; /* A struct forwarded for each key. */
     uint32_t read_turn, check_turn;
-    uint64_t discover_at_ms, check_at_ms;
+    uint64_t check_at_ms;
     /* The link had caught up before it read the checkpoint. Every stream that existed then got a
      * mark, so a stream without one was created later. */
     bool was_current;
@@ -105,36 +102,35 @@ static void forget_deleted(struct stream_link *s)
     s->keys = keys;
 }
 
+/* Forgets the sightings of streams that have marks, which must all be stored. The other streams
+ * must be read, even if they are gone. */
+static void review_sightings(struct stream_link *s)
+{
+    struct link_sightings old = s->link->sightings;
+    s->link->sightings = (struct link_sightings){0};
+    for (uint32_t i = 0; i < old.keys.count; i++) {
+        struct bytes key = key_table_at(&old.keys, i);
+        struct forwarded *f = add_stream(s, key);
+        if (has_mark(f)) continue;
+        f->has_news = true;
+        link_sight(s->link, key, link_sighted_entries(&old, key));
+    }
+    link_sightings_deinit(&old);
+}
+
 /* Adds the new streams. A known stream that is not listed must be read, to record its deletion. */
 static bool discover(struct stream_link *s)
 {
-    struct link *l = s->link;
-    uint64_t began_ms = clock_ms();
-    uint32_t listed = 0;
-    char cursor[24] = "0";
+    struct key_table listed = {0};
     forget_deleted(s);
+    bool good = link_discover(s->link, &s->keys, &listed);
     for (uint32_t i = 0; i < s->keys.count; i++) stream_at(s, i)->is_listed = false;
-    do {
-        LINK_SEND(&l->from, BYTES("SCAN"), bytes_str(cursor), BYTES("MATCH"), bytes_str(l->streams),
-                  BYTES("COUNT"), BYTES("10000"), BYTES("TYPE"), BYTES("stream"));
-        const struct client_reply *r = link_reply(l, &l->from, "list the streams");
-        if (!r) return false;
-        source_copy_text(cursor, sizeof cursor, link_item(r, 0)->text);
-        for (size_t i = 0; i < link_item(r, 1)->count; i++) {
-            struct bytes key = r->items[1].items[i].text;
-            if (link_key_is_checkpoint(key)) continue;
-            struct forwarded *f = add_stream(s, key);
-            listed += !f->is_listed;
-            f->is_listed = true;
-        }
-    } while (strcmp(cursor, "0") != 0 && listed <= STREAMS_MAX);
-    uint64_t pause_ms = (clock_ms() - began_ms) * DISCOVERY_SHARE;
-    s->discover_at_ms = clock_ms() + (pause_ms > DISCOVERY_MS ? pause_ms : DISCOVERY_MS);
+    for (uint32_t i = 0; i < listed.count; i++)
+        add_stream(s, key_table_at(&listed, i))->is_listed = true;
     for (uint32_t i = 0; i < s->keys.count; i++)
         stream_at(s, i)->has_news |= !stream_at(s, i)->is_listed;
-    return listed <= STREAMS_MAX ||
-           link_fail(l, LINK_STOP, "more than %d streams match; divide them among several links",
-                     STREAMS_MAX);
+    key_table_deinit(&listed);
+    return good;
 }
 
 static void send_wait(struct stream_link *s, uint64_t block_ms)
@@ -200,11 +196,18 @@ static bool await_news(struct stream_link *s, bool has_backlog)
 {
     struct link *l = s->link;
     bool waits = !has_backlog && !l->once && l->committed_ms;
-    if (waits) sleep_ms((long)until(l->committed_ms + l->delay_ms));
-    if (l->streams && !until(s->discover_at_ms) && !discover(s)) return false;
+    uint64_t due_ms = l->committed_ms + l->delay_ms;
+    if (waits && until(due_ms)) {
+        bool searches = l->discover_at_ms < due_ms;
+        if (!link_watch_until(l, &s->keys, due_ms)) return false;
+        link_sleep_until(due_ms);
+        review_sightings(s);
+        if (searches) l->discover_at_ms = 0;
+    }
+    if (l->streams && !until(l->discover_at_ms) && !discover(s)) return false;
     uint64_t block_ms = waits ? until(l->committed_ms + LINK_HEARTBEAT_MS) : 0;
     if (block_ms > l->timeout_ms / 2) block_ms = l->timeout_ms / 2;
-    if (l->streams && block_ms > until(s->discover_at_ms)) block_ms = until(s->discover_at_ms);
+    if (l->streams && block_ms > until(l->discover_at_ms)) block_ms = until(l->discover_at_ms);
     for (uint32_t i = 0; i < s->keys.count; i++) block_ms *= !stream_at(s, i)->has_news;
     if (!(l->stream && stream_at(s, 0)->has_news) && !find_news(s, block_ms + 1)) return false;
     check_idle_streams(s);
@@ -334,7 +337,7 @@ static bool stop_at_gap(struct link *l, const struct step *step, enum link_verdi
 {
     char id[LINK_ID_MAX];
     (void)link_id_text(step->stream->mark.position, id);
-    if (verdict == LINK_GAP)
+    if (verdict == LINK_GAP || step->stream->mark.digest == LINK_DIGEST_VANISHED)
         return link_fail(l, LINK_STOP,
                          "the source has trimmed or deleted entries of %s after %s, which the "
                          "destination lacks; to continue without them, " ACCEPT,
@@ -374,7 +377,7 @@ static bool check_source(struct stream_link *s, struct step *step, uint64_t lost
     if (!l->skips_gaps) return stop_at_gap(l, step, verdict);
     uint64_t lost = link_stream_skip(base, &step->view, verdict);
     if (f->is_adopted && step->view.anchor && step->view.anchor == f->adopted_digest) lost = 0;
-    if (f->is_adopted || verdict != LINK_UNPROVEN)
+    if (f->is_adopted || verdict != LINK_UNPROVEN || lost)
         record_gap(s, step, lost,
                    f->is_adopted && !f->is_new ? "destination-changed"
                    : verdict == LINK_GAP       ? "trimmed"
@@ -466,6 +469,24 @@ static void store_mark(struct stream_link *s, const struct step *step, struct st
     f->is_adopted = f->is_new = false;
 }
 
+/* Stores a mark for a stream that has lost its sighted entries, and returns true then. The next
+ * read finds a gap at that mark, even in another process. */
+static bool mark_if_vanished(struct stream_link *s, const struct step *step)
+{
+    struct link *l = s->link;
+    char text[64];
+    if (has_mark(step->stream) || MUTANT(link_forgets_sightings)) return false;
+    link_sight(l, step->key, step->view.added);
+    uint64_t entries = link_sighted_entries(&l->sightings, step->key);
+    if (step->view.added >= entries) return false;
+    step->stream->mark = (struct link_mark){.entries = entries, .digest = LINK_DIGEST_VANISHED};
+    (void)snprintf(text, sizeof text, "0-0 %" PRIu64 " %d", entries, LINK_DIGEST_VANISHED);
+    put_field(s, "HSET", "stream:", step->key, 1);
+    link_batch_arg(&s->batch, bytes_str(text));
+    s->batch_streams++;
+    return true;
+}
+
 static bool read_stream(struct stream_link *s, uint32_t number)
 {
     struct link *l = s->link;
@@ -476,6 +497,7 @@ static bool read_stream(struct stream_link *s, uint32_t number)
     bool skipped;
     (void)key_copy_name(step.key, step.name);
     const struct client_reply *entries = read_source(l, &step);
+    if (entries && mark_if_vanished(s, &step)) return true;
     if (entries && !f->is_adopted && step.view.added &&
         link_stream_check(&old, &step.view) == LINK_REWOUND) {
         if (!count_lost(l, &step, &lost_writes)) return false;
@@ -634,13 +656,14 @@ static bool load(struct stream_link *s)
     const struct client_reply *r = link_load(l);
     key_table_clear(&s->keys, l->first_version);
     buf_clear(&s->streams);
-    s->discover_at_ms = 0;
+    l->discover_at_ms = 0;
     s->was_current = r && link_field_number(r, "current-ms");
     if (l->stream) (void)add_stream(s, bytes_str(l->stream));
     for (size_t i = 0; r && i + 1 < r->count; i += 2)
         if (!load_field(s, r->items[i].text, r->items[i + 1].text))
             return link_fail(l, LINK_STOP, "the checkpoint %.*s is damaged; delete it, and " ACCEPT,
                              (int)l->name.size, (const char *)l->name.data);
+    if (r) review_sightings(s);
     return r &&
            (!l->streams || l->checkpoint.version || link_check_overlap(l, bytes_str(l->streams)));
 }
@@ -762,6 +785,7 @@ static bool forward(struct stream_link *s, bool *has_backlog)
     if (!s->batch.args && !link_heartbeat_is_due(l)) return link_batch_clear(&s->batch), true;
     if (!commit(s, &guard)) return false;
     if (guard) return *has_backlog = true, handle_failed_guard(s, guard);
+    review_sightings(s);
     for (uint32_t i = 0; i < s->keys.count; i++)
         if (!trim_source(s, i)) return false;
     l->done = l->once && !*has_backlog;
