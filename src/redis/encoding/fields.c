@@ -308,10 +308,11 @@ void fields_begin(struct fields_edit *e, struct view *v, const struct object *o)
     e->due_ms = earliest_expiry(&e->maps.map[1]);
 }
 
-/* A change feed reports a new or packed hash whole, so its fields need no note. */
+/* A change feed reports a new hash whole, and so one with inline maps. */
 static void note_field(struct fields_edit *e, struct bytes name)
 {
-    if (e->v->changes.notes && e->original.objid) buf_blob(&e->noted, name);
+    bool stays_packed = e->original.type == OBJECT_HASH && !e->o.maps;
+    if (e->v->changes.notes && (e->original.objid || stays_packed)) buf_blob(&e->noted, name);
 }
 
 static struct bytes due_key(struct buf *out, uint64_t ms, struct bytes field)
@@ -386,6 +387,7 @@ bool fields_put_all(struct fields_edit *e, const struct bytes *pairs, uint32_t n
     for (; i < n && !e->o.maps; i++) {
         struct pack_range p = pack_find(e->o.string, pairs[2 * i]);
         if (!pack_change(e, &p, &pairs[2 * i], pairs[2 * i + 1])) break;
+        note_field(e, pairs[2 * i]);
         e->o.count += !p.found;
         *added += !p.found;
     }
@@ -449,6 +451,7 @@ enum view_result fields_delete(struct fields_edit *e, struct bytes name, struct 
     buf_append_bytes(&e->value, p.value);
     bool fits = pack_change(e, &p, NULL, (struct bytes){0});
     ASSERT(fits);
+    note_field(e, name);
     *value = buf_bytes(&e->value);
     e->changed = true;
     e->o.count--;
@@ -516,6 +519,8 @@ void fields_write(struct view *v, struct bytes blobs, const struct object *from,
     }
     ASSERT(!r.bad);
     if (e.o.maps) e.maps.o.expire_ms = from->expire_ms;
+    if (!to->objid && !MUTANT(feed_merges_copied_hash))
+        buf_clear(&e.noted); /* the old fields go too */
     fields_end(&e);
 }
 

@@ -11,6 +11,10 @@
 
 #define FEED_OF_COPY UINT64_MAX /* in the note of FEED COPY, which names no feed */
 
+/* A packed hash is reported whole if it is this short, or if it may expire at a lagging mirror. */
+#define WHOLE_HASH_BYTES  64
+#define WHOLE_HASH_TTL_MS 60000
+
 /* ---- outbox rows ---- */
 
 void feed_event_key_encode(const struct feed_event_key *k, uint8_t out[FEED_EVENT_KEY_SIZE])
@@ -95,6 +99,7 @@ struct change {
     int64_t now_ms;       /* the group's time for expiry */
     int64_t expire_ms;    /* the key's expiry time as clients know it */
     bool replaced;
+    int64_t unnamed_edits;      /* the edits of a packed hash that have no note with their fields */
     bool undescribed;           /* no redo log describes some change */
     bool fields_expire;         /* the key is a hash in which some field has an expiry time */
     struct feed_hash_rest rest; /* the objid is 0 unless a further event must follow */
@@ -272,6 +277,14 @@ static void report_redo(struct change *c, struct bytes log, bool is_whole, size_
     }
 }
 
+static bool is_edit_of_packed_hash(const struct change *c)
+{
+    const struct object *o = &c->object;
+    return o->type == OBJECT_HASH && !o->maps && !c->unnamed_edits &&
+           o->string.size > WHOLE_HASH_BYTES + c->builder->names.size &&
+           (o->expire_ms < 0 || o->expire_ms - c->now_ms > WHOLE_HASH_TTL_MS);
+}
+
 /* Commands take at most a part of the room for derived rows, so that they cannot make a write fail.
  * A consumer gets an omitted value with FEED COPY. */
 static void report_commands(struct change *c)
@@ -279,7 +292,9 @@ static void report_commands(struct change *c)
     struct feed_builder *b = c->builder;
     struct redo_source source = {c->view, &c->object, c->now_ms, b->wall_ms};
     size_t room = c->bytes_max / 4 > b->rows.size ? c->bytes_max / 4 - b->rows.size : 0;
-    bool is_whole = c->replaced || c->undescribed || !c->object.objid, fits;
+    bool is_whole =
+             c->replaced || c->undescribed || !(c->object.objid || is_edit_of_packed_hash(c)),
+         fits;
     SCOPED_BUF log = {0};
     if (is_whole) {
         size_t most = room < c->feed->value_bytes_max ? room : c->feed->value_bytes_max;
@@ -288,7 +303,7 @@ static void report_commands(struct change *c)
     } else {
         buf_append_bytes(&log, buf_bytes(&b->redo));
         if (b->names.size) redo_put_fields(&source, buf_bytes(&b->names), room, &log);
-        redo_put_expiry(&source, &log);
+        if (c->object.objid) redo_put_expiry(&source, &log);
         fits = true;
     }
     fits = fits && (log.size <= room || !c->object.type);
@@ -423,6 +438,7 @@ static void report_notes(struct change c, const struct feed_note *first,
     buf_clear(&b->redo);
     for (const struct feed_note *n = first; n < end; n++) {
         c.replaced |= n->kind == CHANGE_REPLACED || n->kind == CHANGE_REQUESTED;
+        c.unnamed_edits += (n->kind == CHANGE_EDITED) - (n->kind == CHANGE_FIELDS);
         c.undescribed |= n->kind == CHANGE_REDO && !n->fields.size;
         buf_append_bytes(n->kind == CHANGE_REDO ? &b->redo : &b->names, n->fields);
     }
