@@ -1234,6 +1234,25 @@ static int64_t cursor_of_reply(const struct fixture *f)
     return atoll((const char *)memrchr(f->reply.data, ':', f->reply.size) + 1);
 }
 
+TEST(a_cursor_ends_when_the_permissions_of_its_user_change)
+{
+    struct fixture f;
+    set_up(&f, 3, GROUPS, 0);
+    struct client *admin = f.k;
+    client_check(admin, CREATE, OK);
+    client_check(admin, "ACL SETUSER u on >secret +@all ~d:*", OK);
+    add_documents(&f, "d:", 5);
+    client_check(f.k = client_open(&f.c, 1), "AUTH u secret", OK);
+    (void)call(&f, "FT.AGGREGATE ix * LOAD 1 @n WITHCURSOR COUNT 1");
+    long long id = cursor_of_reply(&f);
+    client_check(admin, "ACL SETUSER u >another", OK);
+    assert_int_equal(call(&f, "FT.CURSOR READ ix %lld", id).type, REPLY_TYPE_ARRAY);
+    client_check(admin, "ACL SETUSER u resetkeys", OK);
+    assert_true(
+        bytes_equal(call(&f, "FT.CURSOR READ ix %lld", id).bytes, BYTES("Cursor not found")));
+    tear_down(&f);
+}
+
 TEST(a_cursor_shows_one_state_on_every_node_and_only_to_its_user)
 {
     static const char aggregate[] =

@@ -103,14 +103,18 @@ static bool read_reply(struct cursor *c, struct bytes reply)
     return true;
 }
 
-/* A user may have at most as much as remains free for the others. */
-static bool has_room(struct node *n, uint32_t user_id, size_t bytes)
+/* A user may have at most as much as remains free for the others, and at most its maxbytes. */
+static bool has_room(struct node *n, uint32_t user_id, const struct buf *reply)
 {
-    uint64_t budget = n->config.budget_bytes, count = 2, used = 2 * bytes;
+    uint64_t budget = n->config.budget_bytes, count = 2, used = 2 * reply->capacity,
+             own = reply->size;
+    const struct user *u = users_by_request_id(n->access.users, user_id);
     LIST_FOR_EACH (const struct cursor, c, &n->frontend.client_bus->cursors, link) {
         count += c->user_id == user_id ? 2 : 1;
         used += (c->user_id == user_id ? 2 : 1) * c->reply.capacity;
+        if (c->user_id == user_id) own += c->reply.size;
     }
+    if (u && u->bytes_max && own > u->bytes_max) return false;
     return count <= CURSORS_MAX && used <= (budget ? budget / BUDGET_DIVISOR : BYTES_MAX_DEFAULT);
 }
 
@@ -124,7 +128,7 @@ void cursors_on_reply(struct request *r)
     if (!r->reply.size || !cursors_are_requested(r->command, &r->args)) return;
     read_options(&c, &r->args);
     if (!read_reply(&c, buf_bytes(&r->reply)) || c.rows_left <= c.page_rows ||
-        !has_room(n, c.user_id, r->reply.capacity))
+        !has_room(n, c.user_id, &r->reply))
         return;
     c.id = (int64_t)(io_random(n->io) >> (64 - ID_BITS) | 1);
     c.reply = r->reply;
@@ -205,6 +209,16 @@ static void local_cursor(struct local_context *l)
 const struct local_handler cursor_handlers[] = {{"ft.cursor", local_cursor}, {0}};
 
 /* ---- lifetimes ---- */
+
+/* The check of the index's prefixes cannot be repeated, because the index may have changed. */
+void cursors_on_users_changed(struct node *n, const struct users *old)
+{
+    if (!n->frontend.client_bus || MUTANT(cursor_outlives_rights)) return;
+    LIST_FOR_EACH_SAFE (struct cursor, c, &n->frontend.client_bus->cursors, link)
+        if (c->user_id && !user_same_permissions(users_by_request_id(old, c->user_id),
+                                                 users_by_request_id(n->access.users, c->user_id)))
+            cursor_free(c);
+}
 
 void cursors_tick(struct node *n)
 {

@@ -13,6 +13,8 @@ bool cursors_are_requested(const struct command *cmd, const struct cmd_args *a);
 /* Replaces the reply of such a command with its first page. If the node has no room for another
  * cursor, the first page has all rows. */
 void cursors_on_reply(struct request *r);
+/* Removes the cursors of the users whose permissions differ from those in `old`. */
+void cursors_on_users_changed(struct node *n, const struct users *old);
 /* Periodic work: removes idle cursors. */
 void cursors_tick(struct node *n);
 void cursors_free(struct node *n);
