@@ -58,6 +58,8 @@ admin "$(lines 4) | grep -qx OK"
 echo "ok three machines form a cluster"
 on 1 "test -s /usr/share/bash-completion/completions/synod && test -s /usr/share/zsh/vendor-completions/_synod"
 echo "ok the package installs the completion scripts"
+on 1 "systemd-analyze verify --man=no synod-mirror.service"
+echo "ok the package installs the unit of the mirror"
 admin "seq -f 'HSET pkg:%g Depends libc6,zlib' 3000 | $cli >/dev/null; synod job run ../top_dependencies.lua | grep 3000 >/dev/null"
 echo "ok a Lua job runs under the systemd unit"
 for number in 1 2 3; do
