@@ -562,6 +562,28 @@ TEST(a_feed_keeps_the_events_that_a_group_has_not_acknowledged)
     fixture_deinit(&t);
 }
 
+TEST(a_feed_keeps_the_events_that_a_registered_reader_lacks)
+{
+    struct fixture t;
+    char id[40], line[100];
+    fixture_init(&t, 3, 2);
+    must(&t, "FEED CREATE f MATCH *");
+    must(&t, "FEED ACK f site 0");
+    plant_and_delete(&t);
+    cluster_run(&t.c, 2000);
+    must(&t, "XGROUP CREATE __feed__:f g $");
+    request(&t, "SYNOD ERASE");
+    expect_held_back(&t, "the feed f retains");
+    assert_non_null(strstr(must(&t, "XREAD STREAMS __feed__:f 0"), SECRET));
+    must(&t, "XGROUP DESTROY __feed__:f g");
+    assert_int_equal(sscanf(must(&t, "XREVRANGE __feed__:f + - COUNT 1"), "*1 *2 $%*d %39s", id),
+                     1);
+    snprintf(line, sizeof line, "FEED ACK f site %s", id);
+    must(&t, line);
+    expect_gone(&t);
+    fixture_deinit(&t);
+}
+
 TEST(a_feed_without_groups_loses_its_events_only_on_request)
 {
     struct fixture t;

@@ -839,4 +839,113 @@ TEST(definitions_are_checked_and_limited)
     tear_down(&f);
 }
 
+#define LONG_VALUE "0123456789012345678901234567890123456789012345678901234567890123456789"
+
+static bool replaces_key(struct fixture *f, const char *lines)
+{
+    run(f, lines);
+    return strstr(events(f), "\r\nDEL\r\n") != NULL;
+}
+
+TEST(commands_have_only_the_changed_fields_of_a_packed_hash)
+{
+    struct fixture f;
+    set_up(&f, 1, GROUPS, "FEED CREATE f MATCH {a} COMMANDS;HSET {b} other " LONG_VALUE LONG_VALUE);
+    assert_true(replaces_key(&f, "HSET {a} n 1 m 1 long " LONG_VALUE));
+    expect_events(&f, "HINCRBY {a} n 1",
+                  "hincrby 0 {a} hash *4\r\n$4\r\nHSET\r\n$3\r\n{a}\r\n$1\r\nn\r\n$1\r\n2\r\n 3;");
+    expect_events(&f, "HDEL {a} m",
+                  "hdel 0 {a} hash *3\r\n$4\r\nHDEL\r\n$3\r\n{a}\r\n$1\r\nm\r\n 2;");
+    assert_true(replaces_key(&f, "MULTI;COPY {b} {a} REPLACE;HSET {a} n 1;EXEC"));
+    assert_true(replaces_key(&f, "MULTI;HSET {a} n 2;EXPIRE {a} 65;EXEC"));
+    assert_false(replaces_key(&f, "HSET {a} n 3"));
+    cluster_run(&f.c, 10000);
+    assert_true(replaces_key(&f, "HSET {a} n 4"));
+    tear_down(&f);
+}
+
+/* ---- registered readers ---- */
+
+static void acknowledge_all(struct fixture *f, const char *reader)
+{
+    (void)events(f);
+    client_sendf(f->k, "FEED ACK f %s %s", reader, f->last_id);
+    client_expect(f->k, OK);
+}
+
+TEST(a_position_survives_splits_merges_and_failovers_and_limits_trimming)
+{
+    struct fixture f;
+    set_up(&f, 3, GROUPS, "FEED CREATE f MATCH *;SET a first");
+    (void)events(&f);
+    client_check(f.k, "FEED TRIM f 99999999999999", ":0\r\n");
+    acknowledge_all(&f, "slow");
+    run(&f, "SET a second;SYNOD GROUP SPLIT 1");
+    cluster_run(&f.c, 3000);
+    acknowledge_all(&f, "fast");
+    run(&f, "SYNOD GROUP MERGE 1");
+    cluster_run(&f.c, 3000);
+    uint32_t leader = cluster_leader(&f.c, 1), other = (leader + 1) % 3;
+    assert_int_equal(group_of_key(&f, leader, "__feed__:f")->id, 1);
+    cluster_kill(&f.c, leader);
+    cluster_run(&f.c, 3000);
+    f.k = client_open(&f.c, other);
+    run(&f, "FEED TRIM f 99999999999999");
+    expect_reply(&f, "XRANGE __feed__:f - +", "second");
+    assert_null(strstr((char *)f.reply.data, "first"));
+    client_check(f.k, "FEED FORGET f slow", ":1\r\n");
+    run(&f, "FEED TRIM f 99999999999999;XRANGE __feed__:f - +");
+    assert_null(strstr((char *)f.reply.data, "second"));
+    tear_down(&f);
+}
+
+TEST(a_silent_reader_is_late_after_its_delay_and_a_minute)
+{
+    struct fixture f;
+    set_up(&f, 1, GROUPS,
+           "FEED CREATE e MATCH x;FEED CREATE f MATCH * MAXLEN 1;FEED ACK f dead 0;FEED ACK f "
+           "alive 0;FEED ACK e hourly 0 DELAY 3600000");
+    cluster_run(&f.c, 55000);
+    expect_reply(&f, "INFO feeds", "feed_readers:3\r\nfeed_readers_late:0\r\n");
+    acknowledge_all(&f, "alive");
+    cluster_run(&f.c, 10000);
+    expect_reply(&f, "INFO feeds", "feed_readers_late:1\r\nfeed_slowest_reader:f dead\r\n");
+    expect_reply(&f, "FEED READERS f", "dead\r\n$4\r\nlate");
+    run(&f, "MSET a 1 b 2");
+    cluster_run(&f.c, 300);
+    expect_reply(&f, "FEED READERS f", "dead\r\n$3\r\ngap");
+    run(&f, "FEED FORGET f dead");
+    cluster_run(&f.c, 4000);
+    expect_reply(&f, "INFO feeds", "feed_readers:2\r\nfeed_readers_late:0\r\n");
+    tear_down(&f);
+}
+
+TEST(a_user_registers_a_bounded_number_of_own_readers_of_feeds_that_it_may_read)
+{
+    struct fixture f;
+    set_up(
+        &f, 3, 1,
+        "FEED CREATE f MATCH a*;FEED CREATE g MATCH b*;FEED CREATE h MATCH a*;FEED ACK f other 0;"
+        "ACL SETUSER u on >p +@all -@admin %R~a* %R~__feed__:[fg]");
+    struct client *admin = f.k;
+    client_check(f.k = client_open(&f.c, cluster_other(&f.c, 0)), "AUTH u p", OK);
+    expect_reply(&f, "FEED ACK g r 0", "-NOPERM");
+    expect_reply(&f, "FEED ACK h r 0", "-NOPERM");
+    expect_reply(&f, "FEED ACK f other 0", "-NOPERM another user");
+    expect_reply(&f, "FEED FORGET f other", "-NOPERM");
+    expect_reply(&f, "FEED ACK f $(r) 0", "-ERR a reader's name");
+    expect_reply(&f, "FEED ACK f r 99999999999999", "no such entry");
+    for (int i = 1; i < FEED_READERS_MAX / 2; i++) {
+        client_sendf(f.k, "FEED ACK f r%d 0", i);
+        client_expect(f.k, OK);
+    }
+    expect_reply(&f, "FEED ACK f r 0", "no room");
+    run(&f, "FEED ACK f r1 0");
+    f.k = admin;
+    run(&f, "FEED ACK f r 0;FEED DROP f;FEED DROP g;FEED DROP h");
+    expect_reply(&f, "FEED READERS f", "-NOFEED");
+    assert_int_equal(feed_rows(group_of_key(&f, cluster_leader(&f.c, 0), "a")), 0);
+    tear_down(&f);
+}
+
 TEST_MAIN

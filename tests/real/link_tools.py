@@ -13,7 +13,7 @@ from harness import Err, die_with_parent, expect, free_ports, run, until
 # The rules of docs/how-to/edge-sites.md.
 WRITER = ("+select +scan +time +eval +evalsha +type +hget +hgetall +hset +hdel +xadd +xinfo +xrange +xrevrange "
           "+set +del +json.set +pexpireat +hpexpireat +persist +restore +dump +pexpiretime +begin +commit").split()
-READER = "+select +time +role +feed|info +xread +xinfo +scan +exists +dump +pexpiretime".split()
+READER = "+select +time +role +feed|info +feed|ack +xread +xinfo +scan +exists +dump +pexpiretime".split()
 
 
 def start(env, count, groups=1, small=True, extra=lambda n: []):

@@ -589,5 +589,40 @@ def a_link_uses_tls_and_explains_wrong_credentials(env):
     expect("secret-" not in link.log())
 
 
+@scenario(limit=150, slow=True)
+def the_source_keeps_what_a_link_lacks_and_erases_or_trims_the_rest(env):
+    centre, site = start(env, 2)
+    do(centre, "FEED", "CREATE", "prices", "MATCH", "price:*", "DB", 0)
+    link = Link(env, centre, site, "--feed", "prices", *login(env, centre, "from", "shop", "%R~price:*", "%R~__feed__:prices", *READER))
+    erase = [env.synod, "erase", "--at", f"{centre.host}:{centre.port}"]
+
+    def retains(text):
+        return text in str(entries(centre, "__feed__:prices"))
+
+    link.once()
+    do(centre, "SET", "price:tea", "first")
+    until(40, "the feed has the event", lambda: retains("first"))
+    do(centre, "XGROUP", "CREATE", "__feed__:prices", "indexer", "$")
+    expect("FEED READERS" in run(erase).stdout and retains("first"))
+    do(centre, "XGROUP", "DESTROY", "__feed__:prices", "indexer")
+    link.start()
+    run([*erase, "--wait"], check=True)
+    expect(not retains("first") and do(site, "GET", "price:tea") == b"first")
+
+    do(centre, "ACL", "SETUSER", "shop", "+feed|trim")
+    link.kill().start("--trim-after", "1s")
+    do(centre, "SET", "price:tea", "second")
+    until(60, "the delivered event is trimmed", lambda: do(site, "GET", "price:tea") == b"second" and not retains("second"))
+    expect([r[4] for r in do(centre, "FEED", "READERS", "prices")] == [b"shop"], "a restart keeps the link's name")
+
+
+@scenario(limit=60)
+def a_link_delivers_from_a_source_that_is_too_old_to_register_it(env):
+    centre, site = start(env, 2, extra=lambda _: ["--hold-cluster-version"])
+    do(centre, "FEED", "CREATE", "prices", "MATCH", "price:*", "DB", 0), do(centre, "SET", "price:tea", 3)
+    log = Link(env, centre, site, "--feed", "prices").once()
+    expect(log.count("needs cluster version 26") == 1 and do(site, "GET", "price:tea") == b"3", log)
+
+
 if __name__ == "__main__":
     sys.exit(main())

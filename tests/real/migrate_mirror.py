@@ -346,6 +346,17 @@ def the_mirror_follows_a_failover_of_its_server(env):
 
 
 @scenario(120, real_timers=True)
+def a_mirror_is_registered_from_its_promotion_on_and_holds_no_erasure_back(env):
+    server, cluster = Server(env, REDIS_7), small_cluster(env)
+    node, mirror = cluster.any(), promote(env, cluster, server)
+    expect([r[3] for r in node.do("FEED", "READERS", "mirror")] == [b"0-0"])
+    mirror.start().wait_current(server)
+    run([env.synod, "erase", "--wait", "--at", f"{node.host}:{node.port}"], check=True)
+    mirror.wait_current(server)
+    expect([r[1] for r in node.do("FEED", "READERS", "mirror")] == [b"current"])
+
+
+@scenario(120, real_timers=True)
 def mistakes_change_nothing(env):
     server, cluster, other = Server(env, REDIS_7), small_cluster(env), small_cluster(env)
     sharded = SourceCluster(env, REDIS_7, shards=1, replicas=0)

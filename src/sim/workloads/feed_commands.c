@@ -47,7 +47,7 @@ static const char read_script[] =
 struct feed_commands {
     struct client_pool writers, reader;
     struct sequential *model;
-    enum { STEP_CREATE, STEP_READ, STEP_COPY, STEP_AUDIT, STEP_FINISHED } step;
+    enum { STEP_CREATE, STEP_READ, STEP_ACK, STEP_COPY, STEP_AUDIT, STEP_FINISHED } step;
     char last_id[48];
     uint32_t stale; /* the bit set of the keys that need a copy */
     uint32_t copied_key, audited;
@@ -82,6 +82,9 @@ static bool next_edit(void *ctx, struct sim_client *c)
     struct feed_commands *w = ctx;
     char a[16], b[16], number[3][16];
     if (w->quiet) return false;
+    /* Only the reader's recorded position keeps this from causing a FEEDGAP. */
+    if (!client_pool_draw(&w->writers, 0, 15))
+        return PUT(c, "FEED TRIM", "FEED", "TRIM", "commands", "99999999999999");
     uint32_t key = (uint32_t)client_pool_draw(&w->writers, 0, KEYS - 1);
     snprintf(number[0], sizeof *number, "%u", key / 2);
     snprintf(number[1], sizeof *number, "%u", (unsigned)client_pool_draw(&w->writers, 0, 25));
@@ -95,10 +98,16 @@ static void on_edited(void *ctx, struct sim_client *c, enum request_outcome how,
     (void)ctx, (void)c, (void)how, (void)raw;
 }
 
-static bool exceeds_limit(void *ctx, const struct sim_client *c, struct bytes text)
+static bool awaits_upgrade(const struct sim_client *c, struct bytes text)
 {
-    (void)ctx, (void)c;
-    return bytes_starts_with(text, "ERR the command would write");
+    return sim_has(c->pool->s, SIM_WITH_UPGRADE) && reply_find(text, "needs cluster version").data;
+}
+
+static bool writer_accepts(void *ctx, const struct sim_client *c, struct bytes text)
+{
+    (void)ctx;
+    return bytes_starts_with(text, "ERR the command would write") ||
+           bytes_starts_with(text, "NOFEED") || awaits_upgrade(c, text);
 }
 
 /* ---- the model ---- */
@@ -191,6 +200,7 @@ static bool next_read(void *ctx, struct sim_client *c)
     case STEP_READ:
         return PUT(c, "a read of a feed", "XREAD", "COUNT", number, "BLOCK", "500", "STREAMS",
                    "__feed__:commands", w->last_id);
+    case STEP_ACK: return PUT(c, "FEED ACK", "FEED", "ACK", "commands", "model", w->last_id);
     case STEP_COPY:
         w->copied_key = (uint32_t)__builtin_ctz(w->stale);
         return PUT(c, "FEED COPY", "FEED", "COPY", key_name(w->copied_key, name), number, "0",
@@ -231,7 +241,7 @@ static void on_read(void *ctx, struct sim_client *c, enum request_outcome how, s
 {
     struct feed_commands *w = ctx;
     struct bytes part[2];
-    if (how != SEEN_DONE) return;
+    if (how != SEEN_DONE && w->step != STEP_ACK) return;
     if (bytes_starts_with(raw, "-FEEDGAP")) return (void)(w->step = STEP_FINISHED);
     if (w->step == STEP_READ && !take_entries(w, raw)) return sim_client_fail_protocol(c, raw);
     if (w->step == STEP_COPY && reply_items(raw, part, 2) && !reply_parse(part[0]).number)
@@ -240,6 +250,8 @@ static void on_read(void *ctx, struct sim_client *c, enum request_outcome how, s
     w->audited += matches;
     if (w->audited == KEYS)
         w->step = STEP_FINISHED;
+    else if (w->step == STEP_READ && !w->quiet && !client_pool_draw(&w->reader, 0, 7))
+        w->step = STEP_ACK;
     else if (w->stale && !w->copy.size)
         w->step = STEP_COPY;
     else
@@ -250,6 +262,7 @@ static void on_read(void *ctx, struct sim_client *c, enum request_outcome how, s
 static bool reader_accepts(void *ctx, const struct sim_client *c, struct bytes text)
 {
     (void)ctx;
+    if (awaits_upgrade(c, text)) return true;
     return c->pool->s->result->cover.disk_full && reply_find(text, "has stopped").data;
 }
 
@@ -257,7 +270,7 @@ static bool reader_accepts(void *ctx, const struct sim_client *c, struct bytes t
 
 struct feed_commands *feed_commands_new(struct sim *s, uint32_t db)
 {
-    static const struct client_ops writer = {"editor", 'D', next_edit, on_edited, exceeds_limit},
+    static const struct client_ops writer = {"editor", 'D', next_edit, on_edited, writer_accepts},
                                    reader = {"reader of commands", 'd', next_read, on_read,
                                              reader_accepts};
     struct feed_commands *w = mem_zalloc(sizeof *w);

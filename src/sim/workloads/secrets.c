@@ -176,6 +176,8 @@ static bool next_task(struct secrets *w, struct sim_client *c)
         SIM_PUT(c, "JOB", "SUBMIT", "secrets", "MAP", "GREP", MARK, "MATCH", "secret:*");
     else if (w->task == TASK_FORGET)
         SIM_PUT(c, "JOB", "FORGET", "secrets");
+    else if (!w->quiet && choice == 2)
+        SIM_PUT(c, "BGREWRITEAOF");
     else if (w->has_feed && (w->quiet || choice % 2))
         SIM_PUT(c, "SYNOD", "ERASE", "FEEDS");
     else

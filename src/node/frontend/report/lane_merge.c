@@ -69,7 +69,7 @@ static const struct {
 } rules[] = {
     {MERGE_FIRST, "backup_*"}, /* every node reports the figures of the cluster */
     {MERGE_PAIRS, "db[0-9]* cmdstat_* errorstat_*"},
-    {MERGE_MAX, "*_perc"},
+    {MERGE_MAX, "*_perc feed_readers*"},
     {MERGE_SUM,
      "lanes_up *_clients maxclients tracking_total_* used_memory_rss* used_memory_peak* "
      "used_memory_vm_eval used_memory_lua node_memory_budget memtable_* value_cache_* wal_segments "
