@@ -660,6 +660,7 @@ static bool is_full(const struct counted_map *e, const struct counted_map_cursor
     if (l < e->depth)
         return run.size > COUNTED_MAP_INNER_BYTES &&
                entries_in(run, 2 * CHILDREN_MIN) == 2 * CHILDREN_MIN;
+    if (l && e->rows->has_wide_leaves && run.size <= COUNTED_MAP_WIDE_BYTES) return false;
     return run.size > COUNTED_MAP_LEAF_BYTES && (l == 0 || entries_in(run, 2) == 2);
 }
 

@@ -23,6 +23,7 @@
 #include "shard/view.h"
 
 #define COUNTED_MAP_LEAF_BYTES  512u /* a leaf node is split above this size */
+#define COUNTED_MAP_WIDE_BYTES  4096u
 #define COUNTED_MAP_INNER_BYTES 256u /* an inner node is split above this size */
 #define COUNTED_MAP_DEPTH_MAX   24   /* tree levels; an inner node has two or more children */
 
@@ -52,6 +53,9 @@ struct counted_map_rows {
     /* Set by a caller that will read most of the collection. If a tree node is not in memory, all
      * of the collection's nodes are then loaded from disk at once. */
     bool prefetch_all;
+    /* Set while many entries are appended that will never change. Their leaves may then have
+     * COUNTED_MAP_WIDE_BYTES, and fail counted_map_is_valid. */
+    bool has_wide_leaves;
     /* Modified tree nodes: node id -> struct buf. An empty buffer is a deleted node. */
     struct map changed;
     size_t memory; /* Bytes counted against the command's memory limit (counted_map_allocates). */
