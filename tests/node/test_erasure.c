@@ -625,21 +625,21 @@ TEST(downtime_after_a_boot_in_the_future_makes_no_hold_seem_younger)
 {
     static const char *const holds[] = {"IDEMPOTENT t GETDEL k", "FEED CREATE f MATCH k SNAPSHOT",
                                         "JOB SUBMIT j MAP GREP kx"};
-    for (size_t i = 0; i < sizeof holds / sizeof *holds; i++) {
+    for (size_t i = 0; i < 2 * sizeof holds / sizeof *holds; i++) {
         struct fixture t;
         fixture_init(&t, 1, 1);
         reboot_with_clock(&t, 24 * HOUR_MS);
         must(&t, "SET k " SECRET);
         reboot_with_clock(&t, -24 * HOUR_MS);
-        must(&t, holds[i]);
+        must(&t, holds[i / 2]);
         cluster_run(&t.c, 2000);
         must(&t, "DEL k");
         int64_t deleted_ms = t.c.member[0].node->wall_ms;
-        reboot_with_clock(&t, HOUR_MS);
+        reboot_with_clock(&t, i % 2 ? 25 * HOUR_MS : HOUR_MS); /* the clock catches up, or not */
         must(&t, "BGREWRITEAOF");
         cluster_run(&t.c, 20000);
-        assert_true(record(&t)->began_ms > deleted_ms && node_has_secret(&t, 0));
-        assert_true(record(&t)->erased_ms <= deleted_ms);
+        assert_true(record(&t)->began_ms > deleted_ms);
+        assert_true(record(&t)->erased_ms <= deleted_ms || !node_has_secret(&t, 0));
         request(&t, "SYNOD ERASE FEEDS");
         expect_gone(&t);
         fixture_deinit(&t);

@@ -37,7 +37,22 @@
 #define ROW_NS          200
 #define SKIPS_PER_SEEK  8 /* to step over this many rows costs less than a seek */
 
+#define SKEW_CLUSTER_VERSION 26
+
 /* ---- queries and answers ---- */
+
+static struct erase_skew skew_decode(struct reader *r)
+{
+    struct erase_skew skew = {(int64_t)reader_bounded(r, INT64_MAX / 2)};
+    skew.until_ms = (int64_t)reader_bounded(r, INT64_MAX / 2);
+    return skew;
+}
+
+static void skew_encode(struct erase_skew skew, struct buf *out)
+{
+    buf_varint(out, (uint64_t)skew.ahead_ms);
+    buf_varint(out, (uint64_t)skew.until_ms);
+}
 
 void erase_query_encode(const struct erase_query *q, struct buf *out)
 {
@@ -60,6 +75,7 @@ bool erase_answer_decode(struct bytes in, struct erase_answer *out)
     out->must_wait = reader_u8(&r);
     out->next = reader_blob(&r);
     out->rest = reader_blob(&r);
+    out->skew = reader_remaining(&r) ? skew_decode(&r) : (struct erase_skew){0};
     return !r.bad;
 }
 
@@ -75,6 +91,7 @@ struct inquiry {
     struct erase_hold hold[HOLD_KINDS];
     bool must_wait;
     struct buf next, rest;
+    struct erase_skew skew;
 };
 
 /* Returns false after an error reply. Otherwise the caller must call inquiry_end. */
@@ -104,6 +121,7 @@ static void inquiry_end(struct inquiry *q, struct reply *out)
     buf_u8(&answer, q->must_wait);
     buf_blob(&answer, buf_bytes(&q->next));
     buf_blob(&answer, buf_bytes(&q->rest));
+    if (q->skew.ahead_ms) skew_encode(q->skew, &answer);
     if (!q->view->missed) reply_bulk(out, buf_bytes(&answer));
     buf_deinit(&q->next);
     buf_deinit(&q->rest);
@@ -178,6 +196,23 @@ static void check_job(struct inquiry *q, const struct job_entry *e)
         add_hold(q, HOLD_JOB, since_ms, may_go ? kept_ms : 0);
 }
 
+/* The row has a kind of the feeds, because restores and standbys must leave it out likewise. */
+static void update_skew(struct view *v, struct erase_skew *skew)
+{
+    SCOPED_BUF key = {0}, value = {0};
+    struct bytes stored;
+    int64_t ahead_ms = v->now_ms - v->wall_ms;
+    keys_kind(&key, 0, KEYS_FEED_PROGRESS);
+    if (view_get(v, buf_bytes(&key), &stored) == VIEW_FOUND)
+        *skew = skew_decode((struct reader[]){reader_of(stored)});
+    if (v->missed || ahead_ms <= CLOCK_AHEAD_MS || v->cluster_version < SKEW_CLUSTER_VERSION)
+        return;
+    if (skew->ahead_ms < ahead_ms) skew->ahead_ms = ahead_ms;
+    skew->until_ms = v->now_ms + 2 * ERASE_SKEW_INTERVAL_MS;
+    skew_encode(*skew, &value);
+    view_put(v, buf_bytes(&key), buf_bytes(&value));
+}
+
 static void erase_meta(struct view *v, const struct cmd_args *a, struct reply *out)
 {
     struct inquiry q;
@@ -185,6 +220,7 @@ static void erase_meta(struct view *v, const struct cmd_args *a, struct reply *o
     struct feed_catalog feeds;
     SCOPED_BUF key = {0};
     if (!inquiry_begin(&q, v, a, out)) return;
+    update_skew(v, &q.skew);
     db_snapshot_each(v, check_snapshot, &q);
     if (job_list(v, &jobs))
         for (uint32_t i = 0; i < jobs.count; i++) check_job(&q, &jobs.entry[i]);

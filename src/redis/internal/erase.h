@@ -48,11 +48,19 @@ struct erase_query {
     int64_t fence_ms, fence_began_ms;
 };
 
+/* The groups' times before until_ms may have been ahead of the time of day by up to ahead_ms. While
+ * they are ahead, ERASE-META stores that, and must run at least this often. */
+#define ERASE_SKEW_INTERVAL_MS 60000
+struct erase_skew {
+    int64_t ahead_ms, until_ms;
+};
+
 struct erase_answer {
     struct erase_hold hold[HOLD_KINDS]; /* the oldest of each kind */
     bool must_wait;                     /* a patient query should pause before its next page */
     struct bytes next;                  /* the start of the next page; empty after the last */
     struct bytes rest;
+    struct erase_skew skew; /* only from ERASE-META */
 };
 
 void erase_query_encode(const struct erase_query *q, struct buf *out);

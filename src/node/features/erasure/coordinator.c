@@ -26,6 +26,7 @@ enum survey_step { STEP_PRIMARY, STEP_META, STEP_FEEDS, STEP_ROWS, STEP_ENDED };
 struct survey {
     enum survey_step step;
     struct erase_query query;
+    struct erase_skew skew;
     uint64_t patient_until;
     struct buf feeds;    /* the keys of their streams, as blobs */
     size_t feed_at;      /* the offset of the current one */
@@ -188,6 +189,7 @@ static void take_answer(struct survey *s, const struct erase_answer *a)
     for (int kind = 0; kind < HOLD_KINDS; kind++) erase_hold_add(&s->hold[kind], a->hold[kind]);
     if (s->step == STEP_META) {
         replace(&s->feeds, a->rest);
+        s->skew = a->skew;
         s->step = STEP_FEEDS;
     } else if (s->step == STEP_FEEDS) {
         take_feed_answer(s, a);
@@ -324,16 +326,20 @@ static int64_t date_replies(struct erasure *x, int64_t horizon_ms)
 }
 
 /* While the groups' times are ahead, they stand still when the cluster is down. A hold may then be
- * older than it seems, unless this node has been running since it began. */
+ * older than it seems, unless this node has been running since it began. Once the clocks have
+ * caught up, the holds of that period still have times that are too late. */
 static void doubt_ages(struct erasure *x)
 {
     struct node *n = x->node;
-    struct erase_hold *hold = x->coordinator->hold;
-    if (!x->ahead_since || MUTANT(erasure_ignores_downtime)) return;
+    struct erase_skew skew = x->coordinator->survey.skew;
     int64_t known_ms = n->wall_ms - (int64_t)((n->now - x->ahead_since) / MS);
-    for (int kind = 0; kind < HOLD_KINDS; kind++)
-        if (kind != HOLD_TOKEN && kind != HOLD_PRIMARY && hold[kind].since_ms < known_ms)
-            hold[kind].since_ms = 0;
+    for (int kind = 0; kind < HOLD_KINDS && !MUTANT(erasure_ignores_downtime); kind++) {
+        struct erase_hold *h = &x->coordinator->hold[kind];
+        if (kind == HOLD_TOKEN || kind == HOLD_PRIMARY) continue;
+        if (x->ahead_since && h->since_ms < known_ms) h->since_ms = 0;
+        if (!x->ahead_since && h->since_ms < skew.until_ms && !MUTANT(erasure_forgets_skew))
+            h->since_ms = later(h->since_ms - skew.ahead_ms, 0);
+    }
 }
 
 static void survey_end(struct erasure *x)
@@ -598,6 +604,31 @@ static bool follow_backup(struct node *n, struct ring_erasure *e)
 
 /* ---- the tick ---- */
 
+static void on_skew_stored(void *ctx, struct parsed_reply got)
+{
+    struct erasure *x = ctx;
+    if (got.failure) x->skew_at = x->node->now + RETRY_NS;
+}
+
+static void watch_skew(struct erasure *x)
+{
+    struct node *n = x->node;
+    SCOPED_BUF query = {0};
+    if (commit_clock_expiry_ms(&n->commit_clock, n->wall_ms, n->now) <=
+        n->wall_ms + CLOCK_SKEW_MS) {
+        x->ahead_since = x->skew_at = 0;
+        return;
+    }
+    if (!x->ahead_since) x->ahead_since = n->now;
+    if (!group_serves(n->group[0]) || !node_due(n, x->skew_at)) return;
+    x->skew_at = n->now + ERASE_SKEW_INTERVAL_MS * MS;
+    erase_query_encode(&(struct erase_query){0}, &query);
+    struct bytes args[] = {buf_bytes(&query), {0}};
+    (void)router_send_to_slot(n, 0,
+                              &(struct router_command){"synod|erase-meta", args, 2, on_skew_stored,
+                                                       x, .unordered = true});
+}
+
 static void reset(struct erasure *x)
 {
     struct node *n = x->node;
@@ -622,10 +653,7 @@ void erasure_coordinator_tick(struct erasure *x)
 {
     struct node *n = x->node;
     const struct ring_erasure *e = &n->ring.erasure;
-    if (commit_clock_expiry_ms(&n->commit_clock, n->wall_ms, n->now) <= n->wall_ms + CLOCK_SKEW_MS)
-        x->ahead_since = 0;
-    else if (!x->ahead_since)
-        x->ahead_since = n->now;
+    watch_skew(x);
     if (!group_serves(n->group[0]) || node_doubts_clock(n)) return;
     struct ring_erasure next = *e;
     if (correct_times(n, &next) || follow_backup(n, &next)) return erasure_propose(x, next);

@@ -74,6 +74,7 @@ struct erasure {
     uint64_t report_at; /* 0 if there is none */
     bool is_proposing;
     uint64_t propose_at;
+    uint64_t skew_at;        /* when to store the struct erase_skew again */
     uint64_t ahead_since;    /* when this node saw that the groups' times are ahead; or 0 */
     uint64_t logs_erased_at; /* the slow log and the ACL log; 0 before the first tick */
 };
