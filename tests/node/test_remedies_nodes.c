@@ -408,6 +408,36 @@ REMEDY(ERASURE_OVERDUE, an_overdue_erasure_ends_when_the_named_node_is_back)
     hold_erasure_back(r, "CONFIG SET deleted-data-max-age-seconds 100");
 }
 
+/* ---- readers of feeds ---- */
+
+static void let_reader_fall_behind(struct remedy *r)
+{
+    remedy_start(r, 3);
+    remedy_call(r, "FEED CREATE mirror MATCH *");
+    remedy_call(r, "FEED ACK mirror redis://old:6379 0");
+    remedy_await(r, 20);
+}
+
+REMEDY(READER_LATE, a_late_reader_is_started_again)
+{
+    char id[40], line[100];
+    let_reader_fall_behind(r);
+    remedy_follow(r, "Start the link or the mirror again");
+    const char *newest = remedy_call(r, "XREVRANGE __feed__:mirror + - COUNT 1");
+    assert_int_equal(sscanf(newest, "*1 *2 $%*d %39s", id), 1);
+    snprintf(line, sizeof line, "FEED ACK mirror redis://old:6379 %s", id);
+    remedy_call(r, line);
+}
+
+REMEDY(READER_LATE, a_reader_that_is_gone_for_good_is_forgotten)
+{
+    let_reader_fall_behind(r);
+    assert_non_null(strstr(r->text, "feed and reader: mirror redis://old:6379"));
+    remedy_run(r, "FEED READERS", "mirror");
+    remedy_follow(r, "`FEED FORGET feed reader`");
+    remedy_call(r, "FEED FORGET mirror redis://old:6379");
+}
+
 /* ---- clocks and passwords ---- */
 
 REMEDY(CLOCK_SKEW, a_wrong_clock_is_set_without_a_restart)

@@ -235,6 +235,19 @@ static void check_sites(struct diagnosis *d)
                    "the links have recorded %lld gaps, which SYNOD SITES shows", gaps);
 }
 
+static void check_readers(struct diagnosis *d)
+{
+    struct bytes slowest;
+    long long late = doctor_info(d, "feed_readers_late");
+    if (!late || !info_find_value(d->info, "feed_slowest_reader", &slowest)) return;
+    doctor_add(
+        d, FINDING_READER_LATE, SEVERITY_WARNING, 0,
+        "%lld of %lld readers of feeds, such as links and mirrors, are more than a minute late",
+        late, (long long)doctor_info(d, "feed_readers"));
+    doctor_detail(d, "the slowest feed and reader: %.*s", (int)slowest.size,
+                  (const char *)slowest.data);
+}
+
 void doctor_check_rest(struct diagnosis *d)
 {
     check_disk(d);
@@ -247,4 +260,5 @@ void doctor_check_rest(struct diagnosis *d)
     check_clocks(d);
     check_errors(d);
     check_sites(d);
+    check_readers(d);
 }

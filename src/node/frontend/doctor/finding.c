@@ -18,7 +18,7 @@ const struct doctor_check_info doctor_checks[DOCTOR_CHECKS] = {
     [CHECK_ERRORS] = {"errors", "no node reports damage or an internal error"},
     [CHECK_HOT_KEYS] = {"hot-keys", "no key dominates a node's load"},
     [CHECK_SHARDING] = {"sharding", "the cluster reports no obstacle to an automatic split"},
-    [CHECK_SITES] = {"sites", "no link is late or stopped"},
+    [CHECK_SITES] = {"sites", "no link or mirror is late or stopped"},
     [CHECK_CLIENTS] = {"clients", "no application causes an incident"},
 };
 

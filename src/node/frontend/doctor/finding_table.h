@@ -191,6 +191,9 @@
     X(LINK_LATE, SITES, OWN, \
       "`synod link --status --to HOST:PORT` names the links. Start each link, or repair its " \
       "network.") \
+    X(READER_LATE, SITES, OWN, \
+      "Start the link or the mirror again, or resolve the error in its log. `FEED READERS feed` " \
+      "lists all readers. Remove one that is gone for good with `FEED FORGET feed reader`.") \
     X(LINK_GAPS, SITES, OWN, NULL) \
     \
     X(CONNECTIONS, CLIENTS, OWN, \
