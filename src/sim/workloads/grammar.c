@@ -56,6 +56,7 @@ static const struct kind {
     {"id last-id lastid max-deleted-id", "stream",
      "#9-#3 #9-1 #9-1 #9-1 #200-1 #200-1 #200-1 0 > $", IDS},
     {"group consumer", "stream", "m0 m0 m0 m1", STRINGS},
+    {"reader", NULL, "m0 m1", STRINGS},
     {"threshold", "stream", "#5 #200", IDS},
     {"min max", "sorted-set", "-inf +inf #9 (#200 - + [m#9 (m#200", RANGES},
     {"start stop", "sorted-set", "0 -1 #9 -#9 #200 -inf +inf - +", INTEGERS " " RANGES},
