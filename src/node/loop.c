@@ -1,7 +1,6 @@
 /* One iteration of the node's event loop: fire the due timers, propose the evaluated writes, write
  * the WAL and release replies. */
 #include "node/coordinator/commit/txn_commit.h"
-#include "node/cluster/agreed_options.h"
 #include "node/cluster/reconnect_check.h"
 #include "node/core/feature.h"
 #include "node/core/event_log.h"
@@ -129,7 +128,6 @@ void node_on_timer(struct timer *a)
     load_report_tick(n);
     placement_driver_tick(n);
     seeds_tick(n);
-    agreed_options_enforce(n);
     reconnect_check_tick(n);
     if (n->lifecycle.dead) return;
     join_tick(n);

@@ -319,7 +319,7 @@ static struct node *node_alloc(struct io *io, const struct node_config *config)
     script_init(n);
     budget_init(n);
     settings_init(n);
-    agreed_options_init(n);
+    agreed_options_encode(&n->config, n->config.keyring, &n->cluster.options);
     reconnect_check_init(n);
     local_handlers_init(n);
     client_bus_init(n);
@@ -490,7 +490,7 @@ void node_free(struct node *n)
     expiry_stats_free(n);
     digests_free(n);
     auth_deinit(n);
-    agreed_options_free(n);
+    buf_deinit(&n->cluster.options);
     settings_free(n);
     timer_heap_deinit(&n->timers);
     buf_deinit(&n->scratch);

@@ -342,31 +342,6 @@ uint64_t node_rolled_back_disk_id(struct io *io);
  * member. Returns 0 or a negative errno. */
 int node_reset_for_rejoin(struct io *io);
 
-/* ---- recovery from quorum loss, on a stopped node (cluster/unsafe_recovery.c) ---- */
-
-/* Describes one replica that was found in a stopped node's data directory. */
-struct node_surviving_replica {
-    uint32_t group;
-    uint16_t replica, slot_lo, slot_hi;
-    struct paxos_config config; /* the membership as this replica knows it */
-    uint64_t applied;           /* last position in the storage engine */
-    uint64_t last;              /* last position in the WAL */
-    paxos_ballot ballot;        /* highest ballot in its WAL records */
-    int64_t at_ms;              /* the group's time at that point, in Unix ms */
-    int64_t recovered_ms;       /* time of an earlier unsafe recovery; 0: none */
-};
-/* Lists all replicas in the data directory, by ascending group id. The caller frees *out with
- * mem_free. On failure returns false and writes the cause to `error`. */
-bool node_surviving_replicas(struct io *io, struct keyring *keyring, struct engine *e,
-                             struct node_surviving_replica **out, uint32_t *count, char *error,
-                             size_t error_size);
-/* Recovers a replication group that has lost its majority, by making this surviving replica its
- * only member. After the next start the group continues with this replica's data, and new replicas
- * are copied from it. Writes that only the other replicas had are lost. Returns 0 or a negative
- * errno. */
-int node_unsafe_recover(struct io *io, struct engine *e, const struct node_surviving_replica *s,
-                        int64_t now_ms);
-
 /* Values that the embedding program fills in for INFO, status and metrics. */
 struct node_host_info {
     /* When the first of the node's certificate, its issuers and their revocation lists expires, in

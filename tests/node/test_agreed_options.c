@@ -122,13 +122,18 @@ TEST(a_node_without_an_agreed_option_cannot_join_until_it_has_it)
 
 TEST(a_node_that_joins_a_forming_cluster_waits_for_the_record)
 {
-    struct cluster c;
-    cluster_prepare(&c, 1, 1, 1);
-    cluster_prepare_join(&c, 1, 0, false);
-    for (uint32_t i = 0; i < 2; i++) set_databases(&c.member[i].config), cluster_start(&c, i);
-    cluster_run(&c, 4000);
-    assert_int_equal(node_id(c.member[1].node), 2);
-    cluster_deinit(&c);
+    for (uint32_t delay_ms = 0; delay_ms < 1200; delay_ms += 25) {
+        struct cluster c;
+        cluster_prepare(&c, 2, 1, 2);
+        cluster_prepare_join(&c, 2, 1, false);
+        for (uint32_t i = 0; i < 3; i++) set_databases(&c.member[i].config);
+        cluster_start(&c, 0), cluster_start(&c, 1);
+        cluster_run(&c, delay_ms);
+        cluster_start(&c, 2);
+        cluster_run(&c, 4000);
+        assert_int_equal(node_id(c.member[2].node), 3);
+        cluster_deinit(&c);
+    }
 }
 
 TEST(a_protection_is_turned_on_node_by_node_and_is_required_after_the_last)

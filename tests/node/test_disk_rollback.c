@@ -1,6 +1,7 @@
 /* Disks that are rolled back to an earlier state. The node's peers detect that it has lost data
  * (docs/internals/paxos.md, P20). */
 #include "cluster.h"
+#include "node/cluster/unsafe_recovery.h"
 
 #include "base/mem.h"
 #include "ring/ring.h"

@@ -1,5 +1,6 @@
 /* The applier of a standby, on two simulated clusters with one bucket. */
 #include "standby_fixture.h"
+#include "node/cluster/unsafe_recovery.h"
 
 #include "backup/data_object.h"
 #include "backup/dispute.h"

@@ -1,6 +1,7 @@
 /* synod group recover: restarts groups that have permanently lost their majority from the replicas
  * in one data directory (node/cluster/unsafe_recovery.c). The directory's node must be stopped. */
 #include "base/mem.h"
+#include "node/cluster/unsafe_recovery.h"
 #include "cli/admin/recover.h"
 #include "cli/options.h"
 #include "cli/server/lanes.h"

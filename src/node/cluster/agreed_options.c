@@ -2,7 +2,6 @@
 #include "node/cluster/cluster.h"
 #include "node/core/settings.h"
 #include "base/hash.h"
-#include "base/mem.h"
 #include "crypto/keyring.h"
 #include "redis/acl/users.h"
 #include "ring/parameters.h"
@@ -10,9 +9,6 @@
 #include <stdio.h>
 
 #define VALUE_BYTES_MAX 200
-/* A node checks its options for this long after it has confirmed its map, because the nodes with
- * the recorded values need not be the first to connect. */
-#define ENFORCE_FOR (3000 * MS)
 
 #define SHOWN(b) (int)(b).size, (const char *)(b).data
 
@@ -32,11 +28,6 @@ static const struct agreed_option {
     [SCRIPTING] = {"scripting", "yes", "--scripting"},
     [TLS_ONLY] = {"tls-only", "no", "--tls-only", true},
     [TLS_PORT] = {"tls-port-offset", "0", "--tls-port", true},
-};
-
-struct agreed_options {
-    struct buf own;
-    uint64_t enforced_until; /* 0 until the map is confirmed */
 };
 
 /* ---- values ---- */
@@ -98,21 +89,9 @@ struct bytes agreed_option_recorded(const struct node *n, size_t i)
     return value;
 }
 
-void agreed_options_init(struct node *n)
-{
-    n->cluster.agreed = mem_zalloc(sizeof *n->cluster.agreed);
-    agreed_options_encode(&n->config, n->config.keyring, &n->cluster.agreed->own);
-}
-
-void agreed_options_free(struct node *n)
-{
-    buf_deinit(&n->cluster.agreed->own);
-    mem_free(n->cluster.agreed);
-}
-
 struct bytes agreed_options_own(const struct node *n)
 {
-    return buf_bytes(&n->cluster.agreed->own);
+    return buf_bytes(&n->cluster.options);
 }
 
 /* ---- comparing nodes ---- */
@@ -250,17 +229,6 @@ bool agreed_options_permit_join(const struct node *n, struct buf *why)
     return false;
 }
 
-void agreed_options_enforce(struct node *n)
-{
-    struct agreed_options *a = n->cluster.agreed;
-    if (!a->enforced_until && n->lifecycle.active && ring_is_confirmed(n))
-        a->enforced_until = n->now + ENFORCE_FOR;
-    if (n->now >= a->enforced_until || n->lifecycle.dead || MUTANT(start_ignores_options)) return;
-    SCOPED_BUF why = {0};
-    if (!agreed_options_permit_start(n, buf_bytes(&a->own), &why))
-        node_fatal(n, "the cluster refuses this node's options: %.*s", SHOWN(why));
-}
-
 /* ---- the record ---- */
 
 /* A node that is down and has sent no options does not count. Its next start checks them. */
@@ -301,6 +269,6 @@ bool agreed_options_list_changes(const struct node *n, struct buf *set, struct b
 bool agreed_options_are_recorded(const struct node *n)
 {
     SCOPED_BUF unused = {0};
-    return !agreed_options_list_changes(n, &unused, &unused) &&
+    return n->ring.epoch && !agreed_options_list_changes(n, &unused, &unused) &&
            complies(n, agreed_options_own(n), true, &unused);
 }

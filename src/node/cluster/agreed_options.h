@@ -27,8 +27,6 @@ const char *agreed_option_name(size_t i);
 /* Returns the cluster's value of option `i`, which is valid until the settings next change. */
 struct bytes agreed_option_recorded(const struct node *n, size_t i);
 
-void agreed_options_init(struct node *n);
-void agreed_options_free(struct node *n);
 /* Returns this node's list. */
 struct bytes agreed_options_own(const struct node *n);
 
@@ -44,8 +42,6 @@ bool agreed_options_differ(const struct node *n, struct buf *why);
  * version, and has the same values. */
 bool agreed_options_permit_upgrade(const struct node *n, uint8_t version, struct buf *why);
 
-/* Stops this node if it has just started, and the cluster refuses its options. */
-void agreed_options_enforce(struct node *n);
 /* Returns true if the record is out of date, and appends the arguments of SYNOD MAP CONFIG that
  * correct it. */
 bool agreed_options_list_changes(const struct node *n, struct buf *set, struct buf *removed);

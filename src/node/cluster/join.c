@@ -251,7 +251,12 @@ static void on_join_result(void *ctx, struct parsed_reply result)
     struct join_request *a = ctx;
     struct node *n = a->node;
     char text[300];
-    if (a->conn && result.type == REPLY_TYPE_INTEGER && result.number > 0) {
+    bool has_id = result.type == REPLY_TYPE_INTEGER && result.number > 0;
+    if (a->conn && has_id && !agreed_options_are_recorded(n)) {
+        wire_put_text(io_conn_out(a->conn), WIRE_REFUSE,
+                      "TRYAGAIN the cluster has not agreed on its options yet; if this lasts, run "
+                      "`synod doctor`");
+    } else if (a->conn && has_id) {
         SCOPED_BUF rows = {0};
         ring_put_rows(n, 0, &rows);
         wire_put_joined(io_conn_out(a->conn), &(struct wire_joined){.node = (uint16_t)result.number,
@@ -281,12 +286,6 @@ void join_on_request(struct node *n, struct io_conn *c, struct bytes payload)
     }
     if (w.cluster_version < node_cluster_version(n)) {
         wire_put_text(io_conn_out(c), WIRE_REFUSE, "ERR " TEXT_VERSION_TOO_OLD);
-        return;
-    }
-    if (!agreed_options_are_recorded(n)) {
-        wire_put_text(io_conn_out(c), WIRE_REFUSE,
-                      "TRYAGAIN the cluster has not agreed on its options yet; if this lasts, run "
-                      "`synod doctor`");
         return;
     }
     struct join_request *a = mem_zalloc(sizeof *a);

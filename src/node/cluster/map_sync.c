@@ -34,6 +34,9 @@
 #define ROWS_WAIT        (100 * MS) /* for a peer's rows, before the request goes to another peer */
 #define LARGE_SAVE_EVERY (1000 * MS) /* the map of many nodes is large, and changes often */
 #define REGISTER_EVERY   (500 * MS)
+/* A node checks its options for this long after it has confirmed its map, because the nodes with
+ * the recorded values need not be the first to connect. */
+#define CHECK_OPTIONS_FOR (3000 * MS)
 
 /* ---- rows ---- */
 
@@ -244,6 +247,18 @@ bool ring_is_confirmed(struct node *n)
     return n->ring.epoch && 2 * fetched > all;
 }
 
+/* Stops this node if it has just started, and the cluster refuses its options. */
+static void check_options(struct node *n)
+{
+    uint64_t *until = &n->cluster.map.checks_options_until;
+    if (!*until && n->lifecycle.active && ring_is_confirmed(n)) *until = n->now + CHECK_OPTIONS_FOR;
+    if (n->now >= *until || n->lifecycle.dead || MUTANT(start_ignores_options)) return;
+    SCOPED_BUF why = {0};
+    if (!agreed_options_permit_start(n, agreed_options_own(n), &why))
+        node_fatal(n, "the cluster refuses this node's options: %.*s", (int)why.size,
+                   (const char *)why.data);
+}
+
 void ring_on_peer_epoch(struct peer *p, uint64_t epoch)
 {
     struct node *n = p->node;
@@ -296,7 +311,7 @@ void ring_on_rows(struct peer *p, struct bytes payload)
     n->cluster.map.awaited_until = 0;
     if (p->map_is_fetched || !p->out_ready) return;
     p->map_is_fetched = true;
-    agreed_options_enforce(n);
+    check_options(n);
     for (uint32_t i = 0; i < n->group_count; i++) group_signal(n->group[i], WAIT_ANY_REASON);
 }
 
@@ -642,6 +657,7 @@ static void register_self(struct node *n)
 void ring_tick(struct node *n)
 {
     struct map_sync_state *map = &n->cluster.map;
+    check_options(n);
     if (map->dirty && !map->saving && map->known &&
         (!node_has_many_peers(n) || node_every(n, &map->save_at, LARGE_SAVE_EVERY)))
         ring_save(n);

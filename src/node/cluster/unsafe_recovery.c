@@ -9,6 +9,7 @@
  * The survivor's first configuration entry supersedes the one in the cluster map (reconcile.c). New
  * replicas are then created, and the old members drop their data if they return. */
 #include "base/mem.h"
+#include "node/cluster/unsafe_recovery.h"
 #include "node/cluster/cluster.h"
 #include "store/wal_scan.h"
 

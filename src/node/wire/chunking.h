@@ -49,4 +49,20 @@ void chunker_flush(struct chunker *b, struct io_conn *c);
 size_t chunker_receive(struct chunker *b, struct bytes in, struct bytes *frame,
                        struct shared_buf **assembled);
 
+/* ---- the encoding of a chunk (wire.c) ---- */
+
+/* A chunk's checksum covers only this; the data has its frame's checksum. */
+#define WIRE_CHUNK_HEAD 8
+struct wire_chunk {
+    uint32_t total, at, size; /* size of the whole frame; offset and size of this chunk */
+};
+
+/* Writes the header of one chunk of a large frame (a message between nodes). The chunk holds `size`
+ * bytes at offset `at` of a frame of `total` bytes. The caller appends the chunk's bytes. */
+void wire_put_chunk(struct buf *out, uint32_t total, uint32_t at, uint32_t size);
+/* Parses the header of a chunk (one piece of a large message between nodes) at the start of `in`.
+ * Returns 1 on success, even if the chunk's data is incomplete; 0 for another frame type or too few
+ * bytes; -1 for a corrupt header. */
+int wire_get_chunk(struct bytes in, struct wire_chunk *p);
+
 #endif

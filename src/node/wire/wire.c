@@ -1,4 +1,5 @@
 #include "node/wire/wire.h"
+#include "node/wire/chunking.h"
 #include "base/array.h"
 #include "base/assert.h"
 #include "base/hash.h"

@@ -69,12 +69,6 @@ enum wire_type {
     WIRE_CODE_LIMIT, /* bytes:4, the size of the sender's table for such code */
 };
 
-/* A chunk's checksum covers only this; the data has its frame's checksum. */
-#define WIRE_CHUNK_HEAD 8
-struct wire_chunk {
-    uint32_t total, at, size; /* size of the whole frame; offset and size of this chunk */
-};
-
 struct wire_hello {
     uint64_t cluster;
     uint16_t node;
@@ -340,13 +334,6 @@ void wire_end_with_tail(struct buf *out, size_t begun, struct bytes tail);
 void wire_put_paxos(struct buf *out, uint32_t group, const struct paxos_message *m,
                     struct bytes (*value_of)(void *handle), bool values);
 bool wire_get_paxos(struct bytes payload, uint32_t *group, struct bytes *message);
-/* Writes the header of one chunk of a large frame (a message between nodes). The chunk holds `size`
- * bytes at offset `at` of a frame of `total` bytes. The caller appends the chunk's bytes. */
-void wire_put_chunk(struct buf *out, uint32_t total, uint32_t at, uint32_t size);
-/* Parses the header of a chunk (one piece of a large message between nodes) at the start of `in`.
- * Returns 1 on success, even if the chunk's data is incomplete; 0 for another frame type or too few
- * bytes; -1 for a corrupt header. */
-int wire_get_chunk(struct bytes in, struct wire_chunk *p);
 /* Returns the frame's ordering key. Frames with the same key must arrive in sending order, and
  * other frames may overtake each other. 0 means unordered. */
 uint64_t wire_frame_order(struct bytes frame);
