@@ -232,7 +232,7 @@ node_sources = files(
   'features/export/migrate.c',
   'features/export/snapshot.c',
   'features/export/sync.c',
-  'features/feeds/census.c',
+  'features/feeds/reader_stats.c',
   'features/feeds/driver.c',
   'features/feeds/feed_outbox.c',
   'features/feeds/feeds.c',

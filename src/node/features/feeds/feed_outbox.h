@@ -78,8 +78,8 @@ struct feed_driver {
     uint64_t save_at;
 };
 
-/* The state of node/features/feeds/census.c, in group 0. */
-struct feed_census {
+/* The state of node/features/feeds/reader_stats.c, in group 0. */
+struct feed_reader_stats {
     struct feed_reader_counts {
         uint32_t readers, late;
         int64_t lag_ms;                                         /* of the slowest late reader */
@@ -112,7 +112,7 @@ struct feed_outbox {
     int64_t next_mark_ms;  /* a mark that waits for prepared transactions; 0: none */
     uint64_t next_mark_at;
     struct feed_driver driver;
-    struct feed_census census;
+    struct feed_reader_stats reader_stats;
 };
 
 static inline struct feed_totals *feed_totals_of(const struct node *n)

@@ -31,7 +31,7 @@ static void put_info(struct node *n, uint8_t db, struct buf *out)
                "feed_backlog_bytes:%" PRIu64 "\r\nfeed_lag_ms:%" PRId64 "\r\n"
                "feed_overflows:%" PRIu64 "\r\n",
                n->ring.has_feeds, t->recorded, t->relayed, events, bytes, lag_ms, t->overflows);
-    feed_census_put_info(n, out);
+    feed_reader_stats_put_info(n, out);
 }
 
 /* FEED CREATE and FEED DROP run in group 0, and then wait until all groups are done. */
@@ -130,7 +130,7 @@ static void tick(struct group *g)
 {
     feed_driver_tick(feed_outbox_of(g));
     if (feed_outbox_of(g)) feed_relay_tick(feed_outbox_of(g));
-    if (feed_outbox_of(g)) feed_census_tick(feed_outbox_of(g));
+    if (feed_outbox_of(g)) feed_reader_stats_tick(feed_outbox_of(g));
 }
 
 static const struct leader_hooks leader = {

@@ -15,9 +15,9 @@
 /* Parts of the tick of a group that has an outbox. */
 void feed_relay_tick(struct feed_outbox *o);
 void feed_driver_tick(struct feed_outbox *o);
-void feed_census_tick(struct feed_outbox *o);
+void feed_reader_stats_tick(struct feed_outbox *o);
 
 /* Appends the INFO fields about readers, which only the leader of group 0 counts. */
-void feed_census_put_info(const struct node *n, struct buf *out);
+void feed_reader_stats_put_info(const struct node *n, struct buf *out);
 
 #endif

@@ -7,7 +7,7 @@
 #define INTERVAL_NS (2000 * MS)
 
 /* `rest` begins with one element of the reply of FEED READERS. */
-static bool count_reader(struct feed_census *c, struct parsed_reply *rest)
+static bool count_reader(struct feed_reader_stats *c, struct parsed_reply *rest)
 {
     enum { HEAD, NAME, STATE, LAG_MS, POSITION, USER, CELLS };
     struct parsed_reply cell[CELLS];
@@ -30,20 +30,20 @@ static void on_listed(void *ctx, struct parsed_reply got)
 {
     struct feed_outbox *o = ctx;
     if (!feed_outbox_release(o)) return;
-    o->census.is_asking = false;
-    while (got.type == REPLY_TYPE_ARRAY && count_reader(&o->census, &got)) continue;
+    o->reader_stats.is_asking = false;
+    while (got.type == REPLY_TYPE_ARRAY && count_reader(&o->reader_stats, &got)) continue;
     group_schedule_tick(o->group, 0);
 }
 
-void feed_census_tick(struct feed_outbox *o)
+void feed_reader_stats_tick(struct feed_outbox *o)
 {
-    struct feed_census *c = &o->census;
+    struct feed_reader_stats *c = &o->reader_stats;
     SCOPED_BUF key = {0};
     if (o->group->shard->slot_lo || node_cluster_version(o->node) < FEED_READERS_CLUSTER_VERSION ||
         c->is_asking || !group_due(o->group, c->begin_at))
         return;
     if (c->asked >= o->catalog.count) {
-        *c = (struct feed_census){.last = c->next, .begin_at = o->node->now + INTERVAL_NS};
+        *c = (struct feed_reader_stats){.last = c->next, .begin_at = o->node->now + INTERVAL_NS};
         return;
     }
     struct bytes name = o->catalog.feed[c->asked++].name;
@@ -57,11 +57,11 @@ void feed_census_tick(struct feed_outbox *o)
         &(struct router_command){"synod|feed-readers", &arg, 1, on_listed, o, .unordered = true});
 }
 
-void feed_census_put_info(const struct node *n, struct buf *out)
+void feed_reader_stats_put_info(const struct node *n, struct buf *out)
 {
     struct feed_reader_counts counts = {0};
     LIST_FOR_EACH (const struct feed_outbox, o, &feed_totals_of(n)->outboxes, link)
-        if (o->group && o->census.last.readers) counts = o->census.last;
+        if (o->group && o->reader_stats.last.readers) counts = o->reader_stats.last;
     buf_printf(out, "feed_readers:%u\r\nfeed_readers_late:%u\r\nfeed_slowest_reader:%s\r\n",
                counts.readers, counts.late, counts.slowest);
 }
