@@ -89,7 +89,7 @@ static bool read_key_file(const char *path, struct secret_text *text, char *erro
                     strerror(-failed));
     if (mode & (S_IWGRP | S_IROTH | S_IWOTH))
         return FAIL("other users can access the encryption key file %s (mode %04o); restrict it "
-                    "with chmod 600",
+                    "with chmod o-rwx",
                     path, mode & 07777);
     return true;
 }

@@ -96,6 +96,7 @@ struct host_tls {
     bool certs_name_users;
     bool prefer_client_ciphers; /* If set, the client's order of preference decides the cipher. */
     bool cluster;               /* If set, all outgoing connections go to nodes and use TLS. */
+    const char *required_name;  /* A DNS name or IP address that cert_file must cover, or NULL. */
     bool skips_verification;    /* If set, cert_file may be out of date or unverifiable. */
 };
 /* Loads the certificate and key files and uses them for new connections. With options->cluster, it

@@ -75,6 +75,10 @@ static const char *cert_problem(X509 *own, const struct host_tls *o)
         return "the certificate has expired; renew it, or correct this machine's clock";
     if (!o->skips_verification && X509_cmp_current_time(X509_get0_notBefore(own)) > 0)
         return "the certificate is not valid yet; check its start date and this machine's clock";
+    if (o->required_name && X509_check_ip_asc(own, o->required_name, 0) != 1 &&
+        X509_check_host(own, o->required_name, 0, 0, NULL) != 1)
+        return "unlike the certificate in use, it is not valid for this node's address, so clients "
+               "would reject it; use this host's own certificate";
     return o->cluster && !is_server_cert(own)
                ? "the certificate lacks extendedKeyUsage=serverAuth, which --tls-cluster needs; "
                  "reissue it with that usage"

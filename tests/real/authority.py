@@ -22,9 +22,9 @@ class Authority:
     def openssl(self, args):
         run(["openssl", *args.split()], cwd=self.dir, check=True)
 
-    def issue(self, name, use="clientAuth", when="-days 20"):
+    def issue(self, name, use="clientAuth", when="-days 20", address="127.0.0.1"):
         use = f"-addext extendedKeyUsage={use}" if use else ""
-        self.openssl(f"req -new {KEY} -subj /CN={name} -keyout {name}.key -out csr {use} -addext subjectAltName=IP:127.0.0.1")
+        self.openssl(f"req -new {KEY} -subj /CN={name} -keyout {name}.key -out csr {use} -addext subjectAltName=IP:{address}")
         self.openssl(f"ca -config conf -batch -notext -in csr -out {name}.crt {when}")
         return f"{self.dir}/{name}.crt", f"{self.dir}/{name}.key"
 

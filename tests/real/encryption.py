@@ -107,7 +107,7 @@ def an_idle_node_encrypts_its_old_files_and_then_refuses_a_wrong_or_missing_key(
         refused(command, "no key was given", key_id)
         refused([*command, "--encryption-key-file", wrong], "wrong encryption key", key_id)
     os.chmod(wrong, 0o644)
-    refused(node.command(["--encryption-key-file", wrong]), "chmod 600")
+    refused(node.command(["--encryption-key-file", wrong]), "chmod o-rwx")
     refused([env.synod, "key", "generate", key], "File exists")
     expect(contents(node) == before, "a refused start changed the data directory")
     run([env.synod, "log", "check", node.dir, "--encryption-key-file", key], check=True)

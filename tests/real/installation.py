@@ -13,7 +13,7 @@ import sys
 
 sys.dont_write_bytecode = True  # keep __pycache__ out of the source tree
 from authority import Authority
-from harness import Conn, Err, expect, free_ports, main, refused, run, scenario, until
+from harness import Conn, expect, free_ports, main, refused, run, scenario, until
 
 HOSTS = [f"127.0.0.{i}" for i in (1, 2, 3, 4)]
 
@@ -95,7 +95,7 @@ def a_prepared_cluster_is_private_and_admits_only_a_host_with_its_key_and_target
     expect("master.key" in s.printed and "ca.key" in s.printed and not list(s.dir.glob("*/ca.key")), s.printed)
     expect(s.conn(s.nodes[0], None).do("GET", "k").startswith("NOAUTH"))
     k = s.conn(s.nodes[1])
-    expect(k.do("SET", "k", "a-private-value") == b"OK" and isinstance(k.do("FLUSHALL"), Err))
+    expect(k.do("SET", "k", "a-private-value") == b"OK" and all(k.do(*args).startswith("NOPERM") for args in (["FLUSHALL"], ["FUNCTION", "FLUSH"])))
     until(30, "the backup works", lambda: "last restore point" in s.synod("status").stdout)
     s.init("--add", HOSTS[3])
     new = s.nodes[3]
@@ -162,11 +162,13 @@ def check_finds_each_mistake_without_starting_the_node(env):
 def stopping_is_unsafe_while_the_files_of_a_node_would_fail_at_its_next_start(env):
     s = Site(env).up()
     n, foreign = s.nodes[2], Authority(env)
-    foreign.issue("node", "serverAuth", "-days 90")
+    foreign.issue("node", "serverAuth", address=n.host)
     serial = s.serial(n)
     for mistake, text in ((lambda: edit(n, "\nseeds", "\nsedes"), "sedes"),
                           (lambda: edit(n, "\nbackup-target", "\n#"), "agreed-change backup-target"),
-                          (lambda: (n.etc / "master.key").write_text("0" * 64), "wrong encryption key"),
+                          (lambda: edit(n, "\nlisten", "\n#"), "could not reach this node"),
+                          (lambda: ((n.etc / "master.key").write_text("0" * 64), n.signal(signal.SIGHUP)), "wrong encryption key"),
+                          (lambda: reload_from(n, s.dir / HOSTS[1], "node.crt", "node.key"), "not valid for this node's address"),
                           (lambda: reload_from(n, foreign.dir, "node.crt", "node.key"), "no node could verify")):
         mistake()
         s.await_finding(text)
@@ -181,7 +183,7 @@ def stopping_is_unsafe_while_the_files_of_a_node_would_fail_at_its_next_start(en
 def new_handshakes_reveal_a_certificate_that_only_its_own_node_trusts(env):
     s = Site(env).up()
     n, foreign = s.nodes[2], Authority(env)
-    foreign.issue("node", "serverAuth")
+    foreign.issue("node", "serverAuth", address=n.host)
     reload_from(n, foreign.dir, "node.crt", "node.key", "ca.crt")
     until(30, "the node warns", lambda: "a new connection to node 1 fails" in n.log_text())
     s.await_safe(False, "node 3")

@@ -221,7 +221,9 @@ static int plan_cluster(struct plan *p)
     buf_u8(&p->master_key, '\n');
     buf_printf(&p->users, "user default off\n");
     plan_user(p, "admin", "+@all");
-    plan_user(p, "app", "+@all -@admin -flushall -flushdb -swapdb");
+    plan_user(
+        p, "app",
+        "+@all -@admin -flushall -flushdb -swapdb -migrate -function +function|list -script|flush");
     buf_printf(&p->common,
                "# These options are the same on all hosts. `synod server --help` explains them.\n"
                "port %u\n"

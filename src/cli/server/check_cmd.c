@@ -124,8 +124,14 @@ static int check(const struct server_options *o, bool is_service)
     failures += check_backup_target(o) != EXIT_DONE;
     if (o->redis.warning) fprintf(stderr, "synod: %s\n", o->redis.warning);
     if (failures) return EXIT_FAILED;
-    printf("The configuration of %s works. TLS: %s. Encryption: %s. Backup: %s.\n", o->listen,
-           o->tls.cert_file ? "on" : "off", o->keys.file || o->keys.command ? "on" : "off",
+    printf("The configuration of %s works on this machine.\n"
+           "TLS for clients: %s. Encryption: %s. Backup: %s.\n"
+           "While the node runs, `synod doctor` also compares its files with the cluster.\n",
+           o->listen,
+           o->tls_only   ? "required"
+           : o->tls_port ? "optional"
+                         : "off",
+           o->keys.file || o->keys.command ? "on" : "off",
            o->backup_target ? o->backup_target : "off");
     return EXIT_DONE;
 }

@@ -23,6 +23,17 @@ bool encryption_open(struct encryption *e, struct io *io, char *error, size_t er
     return true;
 }
 
+/* A file without the key in use is probably the wrong one. If the node rotated to it, putting the
+ * right file back would destroy the only key of its disk. Frees `fresh` if it returns false. */
+static bool keeps_key(struct master_keys *fresh, uint64_t in_use, char *why, size_t why_size)
+{
+    if (master_keys_contain(fresh, in_use)) return true;
+    master_keys_free(fresh);
+    snprintf(why, why_size, "the key in use, %016" PRIx64 ", is missing; list it after the new key",
+             in_use);
+    return false;
+}
+
 static void reload_run(void *ctx) /* on a pool thread */
 {
     struct encryption *e = ctx;
@@ -30,6 +41,7 @@ static void reload_run(void *ctx) /* on a pool thread */
     uint64_t previous = master_keys_current_id(masters);
     char why[512];
     if (!key_source_load(&e->options->keys, &fresh, why, sizeof why) ||
+        !keeps_key(fresh, previous, why, sizeof why) ||
         !keyring_rotate(e->keyring, fresh, why, sizeof why)) {
         e->result_level = LOG_LEVEL_ERROR;
         snprintf(e->result, sizeof e->result,
@@ -38,19 +50,15 @@ static void reload_run(void *ctx) /* on a pool thread */
         return;
     }
     uint64_t current = master_keys_current_id(masters);
-    bool kept = master_keys_contain(masters, previous);
-    e->result_level = kept ? LOG_LEVEL_INFO : LOG_LEVEL_WARN;
+    e->result_level = LOG_LEVEL_INFO;
     if (current == previous)
         snprintf(e->result, sizeof e->result,
                  "SIGHUP: reloaded the encryption keys; the master key is still %016" PRIx64,
                  current);
     else
         snprintf(e->result, sizeof e->result,
-                 "SIGHUP: rotated the master key from %016" PRIx64 " to %016" PRIx64 "%s", previous,
-                 current,
-                 kept ? ""
-                      : "; the previous key is no longer listed, so keep a copy of it for the "
-                        "backups that it encrypts");
+                 "SIGHUP: rotated the master key from %016" PRIx64 " to %016" PRIx64, previous,
+                 current);
 }
 
 static void reload_done(void *ctx)

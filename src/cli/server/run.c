@@ -304,13 +304,12 @@ static void log_reopen(void)
 {
     struct stat out, err;
     reopen_requested = 0;
-    int file = *log_path ? open(log_path, O_WRONLY | O_APPEND | O_CREAT | O_CLOEXEC, 0600) : -1;
+    if (!*log_path) return;
+    int file = open(log_path, O_WRONLY | O_APPEND | O_CREAT | O_CLOEXEC, 0600);
     if (file < 0) {
         log_line(NULL, LOG_LEVEL_WARN,
-                 *log_path ? "SIGHUP: cannot reopen the log file, so logging continues in the old "
-                             "file; check the directory's permissions and free space"
-                           : "SIGHUP: standard output is not a file, so there is no log file to "
-                             "reopen; no action is needed");
+                 "SIGHUP: cannot reopen the log file, so logging continues in the old file; check "
+                 "the directory's permissions and free space");
         return;
     }
     bool both = fstat(STDOUT_FILENO, &out) == 0 && fstat(STDERR_FILENO, &err) == 0 &&
@@ -681,7 +680,7 @@ void server_run(struct server_options *options)
 {
     struct server s = {.security = {options, log_line},
                        .encryption = {options, log_line, &s.security},
-                       .start_watch = {options, log_line}};
+                       .start_watch = {options, log_line, s.security.certified_name}};
     char error[512];
     bool is_lane = supervisor_is_needed(options);
 

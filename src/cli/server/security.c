@@ -129,6 +129,7 @@ static bool tls_load(struct security *g, char *const *changes, char *error, size
     const char *wrong = t.cert_file ? tls_change(&t, changes)
                                     : "this node was started without TLS; restart it with "
                                       "--tls-cert-file and --tls-key-file";
+    if (*g->certified_name) t.required_name = g->certified_name;
     if (wrong) snprintf(error, error_size, "%s", wrong);
     if (wrong || !host_configure_tls(g->host, &t, error, error_size)) return false;
     g->tls_loads++;
@@ -141,6 +142,13 @@ static bool tls_load_at_startup(struct security *g, char *error, size_t error_si
 {
     char line[1024];
     struct host_tls t = g->options->tls;
+    (void)address_split(g->options->listen, g->certified_name, sizeof g->certified_name,
+                        &(uint16_t){0});
+    t.required_name = g->certified_name;
+    if (host_configure_tls(g->host, &t, error, error_size)) return true;
+    /* Clients may use only another name, such as that of a load balancer. */
+    g->certified_name[0] = 0;
+    t.required_name = NULL;
     if (host_configure_tls(g->host, &t, error, error_size)) return true;
     snprintf(line, sizeof line,
              "%s; starting anyway, but clients and nodes may reject this node until you correct "

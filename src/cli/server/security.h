@@ -26,6 +26,8 @@ struct security {
     char *tls[NODE_SETTINGS_MAX];
     int audit_file;
     bool audit_fails;
+    /* The node's advertised host, if its certificate covered that at startup; otherwise empty. */
+    char certified_name[OPTION_ADDRESS_MAX];
     int64_t warned_s;
     int64_t expiry_s; /* host_tls_expiry_s */
     uint64_t audit_lost_bytes;

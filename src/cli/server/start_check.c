@@ -3,9 +3,12 @@
 #include "base/array.h"
 #include "base/hash.h"
 #include "base/mem.h"
+#include "cli/server/addresses.h"
 #include "cli/server/security.h"
 #include "crypto/keyring.h"
 #include "node/cluster/agreed_options.h"
+#include "node/core/hosts.h"
+#include "node/core/core.h"
 
 #include <errno.h>
 #include <stdio.h>
@@ -94,17 +97,23 @@ static void encode_agreed(const struct server_options *o, struct buf *out)
     mem_free(target);
 }
 
-static void check_config(struct start_watch *w)
+static void check_next_start(struct start_watch *w)
 {
-    struct server_options *next = mem_alloc(sizeof *next);
+    const struct server_options *now = w->options;
+    struct server_options *next = mem_dup(now, sizeof *now);
     struct options_text text = {0};
-    w->has_agreed =
-        server_options_check(next, &text, w->options->argc, w->options->argv) == EXIT_DONE;
+    char host[OPTION_ADDRESS_MAX] = "";
+    bool parses = may_read_config(now);
+    w->has_agreed = parses && server_options_check(next, &text, now->argc, now->argv) == EXIT_DONE;
     if (w->has_agreed) {
         encode_agreed(next, &w->agreed);
+        strcpy(w->peer, next->peer);
         list_paths(next, &w->paths);
-        if (fingerprint_of(&w->paths)) (void)start_check_files(next, false);
     }
+    (void)address_split(next->listen, host, sizeof host, &(uint16_t){0});
+    if (strcmp(host, w->certified_name) == 0) next->tls.required_name = host;
+    if (parses == w->has_agreed && fingerprint_of(&w->paths) && addresses_check(next) == EXIT_DONE)
+        (void)start_check_files(next, false);
     options_text_free(&text);
     mem_free(next);
 }
@@ -119,11 +128,29 @@ static void watch_run(void *ctx)
     w->rounds = 0;
     w->error[0] = 0;
     cli_capture_errors(w->error, sizeof w->error);
-    may_read_config(w->options) ? check_config(w) : (void)start_check_files(w->options, false);
+    check_next_start(w);
     cli_capture_errors(NULL, 0);
 }
 
 /* ---- on the event loop ---- */
+
+/* A node may change its address, but not to one at which its peers cannot find it. */
+static bool check_peer_address(const struct node *n, const char *next, struct buf *why)
+{
+    bool turns_local = io_is_loopback(next) && !io_is_loopback(n->advertised.peer);
+    NODE_FOR_EACH (n, id) {
+        const struct peer *p = node_peer(n, id);
+        if (!p || !p->out_ready || hosts_is_own(n, id) ||
+            !(turns_local || !strcmp(p->address, next)))
+            continue;
+        buf_printf(why,
+                   "node %u could not reach this node at its new address %s; correct --listen or "
+                   "--announce",
+                   id, next);
+        return false;
+    }
+    return true;
+}
 
 static void watch_done(void *ctx)
 {
@@ -131,7 +158,7 @@ static void watch_done(void *ctx)
     SCOPED_BUF why = buf_copy(bytes_str(w->error));
     char line[sizeof w->problem + 64];
     w->is_running = false;
-    if (!why.size && w->has_agreed)
+    if (!why.size && w->has_agreed && check_peer_address(w->node, w->peer, &why))
         (void)agreed_options_permit_start(w->node, buf_bytes(&w->agreed), &why);
     if (why.size >= sizeof w->problem) why.size = sizeof w->problem - 1;
     for (size_t i = 0; i < why.size; i++)

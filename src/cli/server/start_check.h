@@ -11,10 +11,11 @@
  * any thread may call it. Returns EXIT_DONE, or another status after printing an error. */
 int start_check_files(const struct server_options *o, bool runs_commands);
 
-/* The repeated check. Set `options` and `log`, and zero the rest. */
+/* The repeated check. Set the first three fields, and zero the rest. */
 struct start_watch {
     const struct server_options *options;
     log_line_fn *log;
+    const char *certified_name; /* as in struct security */
     struct node *node;
     struct io_work work;
     bool is_running;
@@ -25,7 +26,8 @@ struct start_watch {
     uint64_t fingerprint; /* of their sizes, inodes and times of change before that check */
     uint32_t rounds;      /* since that check */
     struct buf agreed;    /* the options for the next start (node/cluster/agreed_options.h) */
-    bool has_agreed;
+    char peer[OPTION_ADDRESS_MAX]; /* the peer address after the next start */
+    bool has_agreed;               /* the last two are set */
     char error[sizeof((struct node_host_info *)0)->start_problem];
 };
 
