@@ -20,6 +20,7 @@ node_sources = files(
   'core/peer.c',
   'core/setting_inert.c',
   'core/setting_table.c',
+  'core/placement_settings.c',
   'core/settings.c',
   'core/time_slice.c',
   'core/traffic.c',

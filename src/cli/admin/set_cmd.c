@@ -3,7 +3,7 @@
 #include "cli/options.h"
 #include "cli/request.h"
 #include "node/core/setting_table.h"
-#include "ring/placement_settings.h"
+#include "node/core/placement_settings.h"
 
 #include <jansson.h>
 #include <stdio.h>

@@ -2,7 +2,7 @@
  *
  * - a cluster-wide setting (node/core/setting_table.h), or requirepass, which changes a user;
  * - a cluster-wide setting that changes alone: cluster-version, or one of
- * ring/placement_settings.h;
+ * node/core/placement_settings.h;
  * - a setting of one machine, in the table below or from the host program (node_config.settings);
  * - a read-only fact, in the table below or among the agreed options (cluster/agreed_options.h).
  *
@@ -20,7 +20,7 @@
 #include "redis/command/notify.h"
 #include "ring/layout.h"
 #include "ring/parameters.h"
-#include "ring/placement_settings.h"
+#include "node/core/placement_settings.h"
 
 #define GET_PATTERNS_MAX 8192u /* bytes; each pattern is matched against every parameter's name */
 #define SET_NAMES_MAX    256u  /* in one CONFIG SET or RESET */

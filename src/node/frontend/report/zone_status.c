@@ -1,6 +1,6 @@
 /* The zones in SYNOD STATUS, INFO and /metrics (zone_status.h). */
 #include "node/frontend/report/zone_status.h"
-#include "ring/placement_settings.h"
+#include "node/core/placement_settings.h"
 #include "base/mem.h"
 #include "base/mutant.h"
 #include "node/cluster/cluster.h"

@@ -1,4 +1,4 @@
-#include "ring/placement_settings.h"
+#include "node/core/placement_settings.h"
 #include "ring/layout.h"
 
 #include <string.h>

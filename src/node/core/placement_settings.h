@@ -1,8 +1,8 @@
 /* The CONFIG parameters that control the placement of data. Unlike the others
  * (node/core/setting_table.h), they are fields of struct ring_settings, and group 0 checks each
  * change against the nodes that the cluster has. The functions are pure. */
-#ifndef SYNOD_RING_PLACEMENT_SETTINGS_H
-#define SYNOD_RING_PLACEMENT_SETTINGS_H
+#ifndef SYNOD_NODE_CORE_PLACEMENT_SETTINGS_H
+#define SYNOD_NODE_CORE_PLACEMENT_SETTINGS_H
 
 #include "base/quantity.h"
 #include "ring/ring.h"
