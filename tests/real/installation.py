@@ -97,6 +97,8 @@ def a_prepared_cluster_is_private_and_admits_only_a_host_with_its_key_and_target
     k = s.conn(s.nodes[1])
     expect(k.do("SET", "k", "a-private-value") == b"OK" and all(k.do(*args).startswith("NOPERM") for args in (["FLUSHALL"], ["FUNCTION", "FLUSH"])))
     until(30, "the backup works", lambda: "last restore point" in s.synod("status").stdout)
+    links = s.synod("link", "--status", "--to", f"{HOSTS[0]}:{s.port}")
+    expect("no link" in (links.stdout + links.stderr).lower(), links)
     s.init("--add", HOSTS[3])
     new = s.nodes[3]
     run([env.synod, "key", "generate", f"{env.dir}/other.key"], check=True)
@@ -110,7 +112,8 @@ def a_prepared_cluster_is_private_and_admits_only_a_host_with_its_key_and_target
     s.install(new)
     new.start()
     until(30, "the new host serves", lambda: s.conn(new).do("GET", "k") == b"a-private-value")
-    expect(run(["grep", "-rl", "a-private-value", env.dir]).returncode == 1)
+    found = run(["grep", "-rl", "a-private-value", env.dir])  # it may also report files that have just been renamed
+    expect(not found.stdout, found)
     before = s.serial(new)
     s.init("--renew")
     for n in s.nodes:

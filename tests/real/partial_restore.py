@@ -118,10 +118,9 @@ def all_types_come_back_under_other_colocation_rules_and_only_the_chosen_keys_ch
 
 
 def recorded_points(env, n, count):
-    def find():
-        points = re.findall(r"restore point before it is (\S+)", run([env.synod, "history", "--at", f"{n.host}:{n.port}"]).stdout)
-        return len(points) == count and sorted(round(datetime.datetime.fromisoformat(p).timestamp() * 1000) for p in points)
-    return until(30, "the history has all flushes", find)
+    points = re.findall(r"restore point before it is (\S+)", run([env.synod, "history", "--at", f"{n.host}:{n.port}"]).stdout)
+    expect(len(points) == count, "the history must have each flush at once:", points)
+    return sorted(round(datetime.datetime.fromisoformat(p).timestamp() * 1000) for p in points)
 
 
 @scenario(limit=180, backends=ONE)

@@ -142,9 +142,20 @@ static int check_side(const char *command, struct link_side *s, const char *list
     return EXIT_DONE;
 }
 
+/* --status logs in like the other administration commands, unless an option says otherwise. */
+static void use_variables(struct link_side *s)
+{
+    if (s->password_file || s->cacert) return;
+    s->user = client_variable("SYNOD_USER");
+    s->password = client_variable("SYNOD_PASSWORD");
+    s->cacert = client_variable("SYNOD_CACERT");
+    s->cert = client_variable("SYNOD_CERT");
+}
+
 static int check(struct link *l, const struct link_options *o, const char *command)
 {
     int status = check_side(command, &l->to, o->to);
+    if (o->status) use_variables(&l->to);
     if (status != EXIT_DONE || o->status) return status;
     if (!!l->stream + !!l->streams + !!l->feed != 1)
         return cli_usage(command, "give one of --stream, --streams and --feed");

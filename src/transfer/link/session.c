@@ -106,7 +106,7 @@ bool link_connect(struct link *l, struct link_side *s)
                    "this port",
                    o, o);
     struct client_login login = {s->user,
-                                 s->password_file ? password : NULL,
+                                 s->password_file ? password : s->password,
                                  s->cacert != NULL,
                                  s->cacert,
                                  s->cert,

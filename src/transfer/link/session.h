@@ -28,6 +28,7 @@ struct link_sightings {
 struct link_side {
     const char *role, *option; /* For messages, such as "source" and "from". */
     const char *user, *password_file, *cacert, *cert, *key;
+    const char *password; /* used without a password_file; may be NULL */
     char address[SOURCE_HOSTS_MAX][OPTION_ADDRESS_MAX];
     unsigned addresses, current;
     char password_advice[80], tls_advice[160];

@@ -459,7 +459,7 @@ static const char *const hold_texts[HOLD_KINDS] = {
                  "JOB FORGET removes a result",
     [HOLD_FEED] = "retains unread events, which go when its readers and consumer groups have "
                   "acknowledged them; FEED READERS and XINFO GROUPS list those, and `synod erase "
-                  "--feeds` removes them now",
+                  "--feeds` removes them unread",
     [HOLD_TOKEN] = "recent IDEMPOTENT tokens keep their replies while clients may retry",
     [HOLD_EXPIRY] = "expired keys have not been deleted yet",
     [HOLD_WRITE] = "a transaction or a large write has not ended; TXN LIST shows transactions",

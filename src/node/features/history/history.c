@@ -412,6 +412,7 @@ static void tick(struct node *n)
         copy_events(h);
         h->polled_at = n->now, h->polled_ms = n->wall_ms;
     }
+    if (h->queries) copy_events(h); /* an operator looks for an event right after it */
     copy_incidents(h, incidents_take_due(n));
     if (n->frontend.shutdown.stopping && !h->stop_noted) note_stop(h);
     work_start(h);
