@@ -56,11 +56,12 @@ static bool group_record(struct aggregate *a, const struct record *r)
 {
     struct bytes key;
     char text[40];
+    struct record named = {.type = r->type, .rest = r->by_item.size ? r->by_item : r->rest};
     if (a->group) {
         key = *a->group;
     } else if (a->query.by == JOB_BY_PART ? !key_part(r->key, a->query.n, &key)
-                                          : !agg_field(r, a->query.by_field, text, &key)) {
-        a->skipped++;
+                                          : !agg_field(&named, a->query.by_field, text, &key)) {
+        a->skipped += !r->continuation;
         return true;
     }
     struct numbers *n = group_of(a->state, key);

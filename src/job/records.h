@@ -50,6 +50,8 @@ struct record {
     uint32_t count;    /* The number of items; 1 for a string. */
     struct bytes key;  /* `key` and `rest` point into the stream's buffer. */
     struct bytes rest; /* The value of a string, or the encoded items of a collection. */
+    /* For a query with BY on a part of a collection: the encoded item of that name; else empty. */
+    struct bytes by_item;
 };
 
 struct record_item {

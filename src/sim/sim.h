@@ -226,7 +226,7 @@ struct sim_options {
     X(tokens_refused) X(tokens_expired) X(token_replies_dropped)                                   \
     X(general_done) X(general_rejected) X(general_unknown) X(general_repeats) X(general_replayed)  \
     X(general_cut_reads) X(relayed_reads)                                                          \
-    X(general_copied_expiring) X(general_copied_fields) \
+    X(general_copied_expiring) X(general_copied_fields) X(general_column_rows) \
     X(general_restored_keys) X(general_snapshot_keys) X(general_feed_events)                       \
     X(general_feeds_complete) X(general_ordered_pairs) X(general_dump_bytes)                       \
     X(general_deletions) X(general_healthy)                           \

@@ -28,6 +28,7 @@ unit_files = [
   'test_console_session.c',
   'test_contain.c',
   'test_databases.c',
+  'test_columns.c',
   'test_db_snapshot.c',
   'test_db_snapshot_regions.c',
   'test_diagnostics.c',

@@ -1,5 +1,5 @@
 /* The checks behind /caught-up and /safe-to-stop. */
-#include "cluster.h"
+#include "snapshot_reader.h"
 
 #include "node/cluster/stop_check.h"
 #include "node/core/core.h"
@@ -71,6 +71,26 @@ TEST(stopping_is_unsafe_while_only_the_open_connections_work)
     assert_false(passes(&c, 0, stop_check_cluster));
     cluster_run(&c, 200);
     assert_true(passes(&c, 0, stop_check_cluster));
+    cluster_deinit(&c);
+}
+
+TEST(a_rolling_restart_waits_for_the_reader_of_a_snapshot_but_not_for_an_idle_one)
+{
+    struct cluster c;
+    start_safe(&c, 3, GROUPS);
+    struct client *k = client_open(&c, 2);
+    client_check(k, "SET a 1", "+OK\r\n");
+    struct snapshot s = create(k);
+    for (uint32_t i = 0; i < 2; i++) {
+        expect_all(&c, &s, 2, 1, "a:string:1 ");
+        cluster_run(&c, 3000);
+        assert_true(passes(&c, 0, stop_check_cluster));
+        cluster_kill(&c, i), cluster_start(&c, i);
+    }
+    await_unsafe(&c, 0, "node 3 has the last copy of a snapshot");
+    await_unsafe(&c, 2, "node 3 has the last copy of a snapshot");
+    await_pass(&c, 0, stop_check_cluster);
+    expect_all(&c, &s, 2, 1, "a:string:1 ");
     cluster_deinit(&c);
 }
 

@@ -85,6 +85,7 @@ if is_variable('synod')
     'outages': ['--clock', clock],
     'partial_restore': [],
     'partitions': [],
+    'columns': [],
     'installation': [],
     'peer_tls': [],
     'python_package': ['--io', 'epoll'],

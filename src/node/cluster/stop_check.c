@@ -1,5 +1,6 @@
 /* Decides whether this node has caught up, and whether a node may be stopped (stop_check.h). */
 #include "node/cluster/stop_check.h"
+#include "base/hash.h"
 #include "node/cluster/reconnect_check.h"
 #include "node/core/hosts.h"
 #include "node/cluster/cluster.h"
@@ -11,7 +12,8 @@
 
 /* Under load a follower is always a few entries behind the position that its leader reports. */
 #define LAG_ENTRIES_MAX 64
-#define REPORT_AGE_MAX  (2000 * MS) /* nodes send a STATE frame at least every 500 ms */
+#define READ_PAUSE_MAX  (60000 * MS) /* an idle snapshot must not delay an upgrade */
+#define REPORT_AGE_MAX  (2000 * MS)  /* nodes send a STATE frame at least every 500 ms */
 
 __attribute__((format(printf, 2, 3))) static bool fail(struct stop_verdict *v, const char *format,
                                                        ...)
@@ -163,6 +165,29 @@ bool stop_check_can_return(const struct node *n, struct stop_verdict *v)
     return pass(v, "this node can return after a restart");
 }
 
+static bool has_other_holder(const struct node *n, const struct pin *p)
+{
+    for (const struct pin_holder *h = p->others; h < p->others + PAXOS_MEMBERS_MAX; h++)
+        if (h->node && node_peer(n, h->node) &&
+            node_peer(n, h->node)->incarnation == h->incarnation)
+            return true;
+    return false;
+}
+
+/* A reader takes the groups one after another, so the read may concern another pin. The bits are
+ * hashes of snapshot ids; a collision only delays the stop. */
+bool stop_check_has_last_copy(const struct node *n)
+{
+    uint64_t read = 0, last = 0;
+    for (uint32_t i = 0; i < n->group_count && n->replicas.pin_count; i++)
+        LIST_FOR_EACH (const struct pin, p, &n->group[i]->pins, link) {
+            uint64_t bit = p->dropped ? 0 : 1ull << hash_mix(p->snapshot_id) % 64;
+            if (p->readers || (p->read_at && n->now < p->read_at + READ_PAUSE_MAX)) read |= bit;
+            if (!has_other_holder(n, p)) last |= bit;
+        }
+    return read & last;
+}
+
 /* ---- the cluster ---- */
 
 /* A peer that reaches fewer nodes than this one may depend on this one for its majority. */
@@ -223,10 +248,18 @@ bool stop_check_cluster(struct node *n, struct stop_verdict *v)
     for (uint32_t i = 0; i < n->group_count; i++)
         if (n->group[i]->row.state == RING_GROUP_SERVING && !check_group(n->group[i], v))
             return false;
-    NODE_FOR_EACH (n, id)
-        if (node_peer(n, id) && node_peer(n, id)->report.may_not_return &&
-            has_recent_report(n, id) && !MUTANT(stop_ignores_peer_files))
+    uint16_t holder = stop_check_has_last_copy(n) ? n->identity.node : 0;
+    NODE_FOR_EACH (n, id) {
+        if (!node_peer(n, id) || !has_recent_report(n, id)) continue;
+        if (node_peer(n, id)->report.may_not_return && !MUTANT(stop_ignores_peer_files))
             return fail(v, "node %u might not reconnect after a restart; run `synod doctor`", id);
+        if (node_peer(n, id)->report.has_last_copy) holder = id;
+    }
+    if (holder)
+        return fail(v,
+                    "node %u has the last copy of a snapshot that is being read; wait, or end the "
+                    "read with SNAPSHOT LIST and SNAPSHOT DROP",
+                    holder);
     return stop_check_can_return(n, v) && stop_check_host_caught_up(n, v) &&
            pass(v, n->config.lanes.self.host ? "any one host may be stopped"
                                              : "any one node may be stopped");

@@ -25,9 +25,13 @@ bool stop_check_host_caught_up(struct node *n, struct stop_verdict *v);
 /* Returns true if this node's files are fit for its next start, and its recent new handshakes have
  * succeeded (reconnect_check.h). */
 bool stop_check_can_return(const struct node *n, struct stop_verdict *v);
+/* Returns true if stopping this node would probably end a read of a database snapshot: the node has
+ * served a snapshot in the last minute, and the other nodes with one of its parts have restarted.
+ */
+bool stop_check_has_last_copy(const struct node *n);
 /* Returns true if every group would keep serving after the loss of any one host, every node
- * with a replica has caught up, and every node can return. This is never the case with fewer than
- * three voters per group. */
+ * with a replica has caught up, every node can return, and none has such a last copy. This is never
+ * the case with fewer than three voters per group. */
 bool stop_check_cluster(struct node *n, struct stop_verdict *v);
 
 #endif

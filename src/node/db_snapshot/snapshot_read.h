@@ -44,6 +44,9 @@ void snapshot_close(struct snapshot_stream *s);
 /* Selects the logical database (as in SELECT) for later reads from the stream. The default is 0. */
 void snapshot_select(struct snapshot_stream *s, uint8_t db);
 
+/* Returns the view through which the stream reads, so that its reading thread can limit it. */
+struct view *snapshot_view(struct snapshot_stream *s);
+
 enum snapshot_result {
     SNAPSHOT_MORE,        /* a batch was returned, and more may follow */
     SNAPSHOT_END,         /* the last batch was returned */

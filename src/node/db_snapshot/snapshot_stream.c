@@ -180,6 +180,7 @@ void snapshot_open(struct node *n, uint64_t snapshot_id, uint16_t slot_lo, uint1
                                   .done = done,
                                   .ctx = ctx};
     p->readers++;
+    p->read_at = n->now;
     list_push(&n->coordinator.snapshot_opens, &s->link);
     open_tick(s);
 }
@@ -274,6 +275,12 @@ static bool stream_begin(struct snapshot_stream *s)
     return !s->failed;
 }
 
+struct view *snapshot_view(struct snapshot_stream *s)
+{
+    (void)stream_begin(s);
+    return &s->view;
+}
+
 void snapshot_select(struct snapshot_stream *s, uint8_t db)
 {
     s->db = db;
@@ -302,6 +309,7 @@ enum snapshot_result snapshot_read_batch(struct snapshot_stream *s, uint64_t *cu
     s->keys_only = options->no_values;
     s->options = options;
     struct db_snapshot_read_options counting = *options;
+    counting.held_bytes = &s->lent.bytes;
     if (options->filter) {
         counting.filter = filter_and_count;
         counting.ctx = s;

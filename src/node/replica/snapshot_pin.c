@@ -98,6 +98,11 @@ static void pin_add(struct group *g, const struct effect *e)
                       .wall_ms = n->wall_ms,
                       .state = layers_pin_new(s->layers),
                       .small_dbs = find_small_dbs(&s->key_counts)};
+    for (int i = 0; i < g->config.count; i++) {
+        const struct peer *other = node_peer(n, g->config.member[i].node);
+        if (other && g->config.member[i].role == PAXOS_VOTER)
+            p->others[i] = (struct pin_holder){other->id, other->incarnation};
+    }
     occupancy_copy(&p->occupancy, &s->key_counts, UINT64_MAX);
     uint64_t ttl_ms = e->ttl_ms < DB_SNAPSHOT_TTL_MAX_MS ? e->ttl_ms : DB_SNAPSHOT_TTL_MAX_MS;
     /* The TTL starts when the row is written, up to six round trips later. */

@@ -20,6 +20,13 @@ struct pin {
     bool dropped; /* freed when its last reader finishes */
     bool has_row; /* the snapshot's row was read; `transactions` is its transaction list */
     struct buf transactions;
+    /* The group's other data nodes, as they were running then. A node id of 0 marks an unused one.
+     */
+    struct pin_holder {
+        uint16_t node;
+        uint64_t incarnation;
+    } others[PAXOS_MEMBERS_MAX];
+    uint64_t read_at; /* when a stream over it was last opened; 0: never */
 };
 
 /* Called when a replica applies the log entry (SNAP) that marks a database snapshot. Retains (pins)

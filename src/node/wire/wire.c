@@ -281,6 +281,7 @@ bool wire_get_heartbeat_reply(struct bytes payload, struct lease_reply *a)
 #define REPORT_HAS_ENCRYPTION 8u    /* a flag: two more fields follow */
 #define REPORT_HAS_ATTEMPT    1024u /* a flag: one more field follows */
 #define REPORT_MAY_NOT_RETURN 64u
+#define REPORT_HAS_LAST_COPY  128u
 #define REPORT_HAS_HEALTH     32u /* a flag: the fields of put_health follow */
 
 static void put_probation(struct buf *out, const struct probation *p)
@@ -328,6 +329,7 @@ void wire_put_report(struct buf *out, const struct wire_report *r)
     /* cluster version 0 reads either bit as a full disk */
     uint64_t unfit = r->disk_full + 2u * r->stopping + 4u * r->catching_up + 16u * r->stalled;
     if (r->may_not_return) unfit += REPORT_MAY_NOT_RETURN;
+    if (r->has_last_copy) unfit += REPORT_HAS_LAST_COPY;
     if (r->settled_attempt) unfit += REPORT_HAS_ATTEMPT;
     if (r->master_key_id) unfit += REPORT_HAS_ENCRYPTION;
     if (has_health(r)) unfit += REPORT_HAS_HEALTH;
@@ -369,6 +371,7 @@ void wire_get_report(struct reader *in, struct wire_report *r)
     r->stopping = unfit & 2;
     r->catching_up = unfit & 4;
     r->stalled = unfit & 16;
+    r->has_last_copy = unfit & REPORT_HAS_LAST_COPY;
     r->may_not_return = unfit & REPORT_MAY_NOT_RETURN;
     r->settled_attempt = unfit & REPORT_HAS_ATTEMPT ? reader_varint(in) : 0;
     if (unfit & REPORT_HAS_HEALTH) get_health(in, r);

@@ -132,6 +132,7 @@ struct wire_report {
     uint8_t wal_space;   /* enum wal_space_state; unlike disk_full, it changes without delay */
     bool catching_up;    /* it fails stop_check_caught_up */
     bool may_not_return; /* it fails stop_check_can_return */
+    bool has_last_copy;  /* stop_check_has_last_copy */
     uint64_t reach; /* the weight (core/hosts.h) of the sender and of the nodes that it reaches */
     bool complete;  /* the frame has a row for every replica of the sender */
     uint64_t write_us;      /* recent duration of its WAL writes */

@@ -582,7 +582,7 @@ const struct command local_commands[] = {
         "O(1) for every call. O(N) for a complete iteration, where N is the number of keys",
         "Iterates over the keys in a split of a snapshot; send it to a node that holds the split",
         "id split cursor [MATCH pattern] [COUNT count] [TYPE type] [WITHVALUES|WITHDUMPS "
-        "[FOR redis|redis-7.0|valkey]]"),
+        "[FOR redis|redis-7.0|valkey]|[ELEMENTS] COLUMNS count [column ...]]"),
     SUB("splits", "snapshot", 4, CMD_NOMULTI | CMD_NEEDS_CLUSTER | CMD_NOSCRIPT, "snapshots",
         "synod 0.1", "O(N) where N is the number of splits",
         "Divides a snapshot into about the given number of slot ranges (splits), and returns each "

@@ -120,6 +120,17 @@ bool db_snapshot_apply_prepared(struct view *v, struct bytes committed_txns);
 
 /* ---- reading the keys of a snapshot ---- */
 
+/* Refines a cursor, for a read that may stop inside a value. All zeros is the cursor itself. */
+struct db_snapshot_place {
+    uint64_t skipped; /* the keys with that cursor that are complete */
+    uint64_t from;    /* the position in the next key's value */
+};
+
+struct object;
+/* Reads the part of a value that starts at *from, and sets *from to the start of the next part, or
+ * to 0 after the last. Returns false to end the batch. */
+typedef bool db_snapshot_visit(void *ctx, struct view *v, const struct object *o, uint64_t *from);
+
 struct db_snapshot_read_options {
     uint64_t count;   /* number of keys to visit */
     size_t bytes_max; /* stop once the records reach this size; the last one may exceed it */
@@ -131,6 +142,11 @@ struct db_snapshot_read_options {
     /* Returns true for the keys to include. NULL includes all keys. */
     bool (*filter)(void *ctx, struct bytes key, uint8_t type);
     void *ctx;
+    /* If not NULL, it receives the keys instead of `records`, and the read advances *place too. */
+    db_snapshot_visit *visit;
+    void *visit_ctx;
+    struct db_snapshot_place *place;
+    const size_t *held_bytes; /* with `visit`: the view's memory, which bytes_max then limits */
 };
 enum db_snapshot_read_result {
     DB_SNAPSHOT_READ_OK,
@@ -140,7 +156,7 @@ enum db_snapshot_read_result {
 /* Reads a batch of keys from a database snapshot. Appends one record per key, from *cursor to the
  * end of hash slot `slot_end` - 1 or until a limit in `options` is reached. Sets *cursor to the
  * continuation, or to DB_SNAPSHOT_CURSOR_END. Keys with the same cursor (redis/command/scan.h) are
- * always returned by the same call.
+ * returned by the same call, unless there is a `place`.
  *
  * A record is the type (1 byte), the key as a blob (a length followed by the bytes), and the value
  * unless no_values is set. The value is its number of items (LEB128), followed by one blob per item

@@ -66,6 +66,8 @@ struct reading {
     struct buf *records;
     uint64_t visited, cursor, next;
     bool too_large;
+    uint64_t same_cursor; /* with a visitor: the keys so far that have `cursor` */
+    bool is_full;
     struct buf items; /* of the current value */
 };
 
@@ -115,6 +117,37 @@ static bool exists(struct view *v, const struct object *o)
     return fields_count(v, o, &count) && count > 0;
 }
 
+/* The filter comes first, because exists() may have to read the fields of a hash. */
+static bool is_selected(const struct reading *r, const struct object *o)
+{
+    const struct db_snapshot_read_options *options = r->options;
+    return o->type != OBJECT_NONE &&
+           (!options->filter || options->filter(options->ctx, o->key, o->type)) &&
+           exists(r->view, o);
+}
+
+static bool visit_key(void *ctx, uint64_t cursor, const struct object *o)
+{
+    struct reading *r = ctx;
+    const struct db_snapshot_read_options *options = r->options;
+    struct db_snapshot_place *at = options->place;
+    if (cursor != r->cursor) *at = (struct db_snapshot_place){0}, r->same_cursor = 0;
+    r->cursor = cursor;
+    if (r->same_cursor++ < at->skipped) return true;
+    /* Each batch makes progress, even if the view holds much from the start. */
+    r->is_full |=
+        r->visited++ && (r->visited > options->count || *options->held_bytes >= options->bytes_max);
+    bool is_complete = !r->is_full && !is_selected(r, o);
+    while (!is_complete && !r->is_full && !r->view->missed) {
+        r->is_full = !options->visit(options->visit_ctx, r->view, o, &at->from) ||
+                     *options->held_bytes >= options->bytes_max;
+        is_complete = !at->from || MUTANT(snapshot_reads_first_part);
+    }
+    if (is_complete) *at = (struct db_snapshot_place){r->same_cursor};
+    if (!is_complete) r->next = cursor;
+    return is_complete && !r->view->missed;
+}
+
 static bool read_key(void *ctx, uint64_t cursor, const struct object *o)
 {
     struct reading *r = ctx;
@@ -126,10 +159,7 @@ static bool read_key(void *ctx, uint64_t cursor, const struct object *o)
     }
     r->visited++;
     r->cursor = cursor;
-    /* The filter comes first, because exists() may have to read the fields of a hash. */
-    bool selected = o->type != OBJECT_NONE &&
-                    (!options->filter || options->filter(options->ctx, o->key, o->type));
-    if (selected && exists(r->view, o)) put_record(r, o);
+    if (is_selected(r, o)) put_record(r, o);
     return !r->too_large && !r->view->missed;
 }
 
@@ -137,11 +167,14 @@ enum db_snapshot_read_result db_snapshot_read(struct view *v, uint64_t *cursor, 
                                               const struct db_snapshot_read_options *options,
                                               struct buf *records)
 {
-    struct reading r = {
-        .view = v, .options = options, .records = records, .next = DB_SNAPSHOT_CURSOR_END};
-    bool whole = scan_slots(v, *cursor, slot_end, read_key, &r);
+    struct reading r = {.view = v,
+                        .options = options,
+                        .records = records,
+                        .cursor = *cursor,
+                        .next = DB_SNAPSHOT_CURSOR_END};
+    bool whole = scan_slots(v, *cursor, slot_end, options->visit ? visit_key : read_key, &r);
     buf_deinit(&r.items);
-    if (!whole) return DB_SNAPSHOT_READ_MISSED;
+    if (!whole || v->missed) return DB_SNAPSHOT_READ_MISSED;
     if (r.too_large) return DB_SNAPSHOT_READ_TOO_LARGE;
     *cursor = r.next;
     return DB_SNAPSHOT_READ_OK;

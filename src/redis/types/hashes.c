@@ -604,14 +604,27 @@ static bool hash_dump(struct view *v, const struct object *o, struct dump_part *
     return fields_each(v, o, from ? from - 1 : 0, dump_field, &f);
 }
 
-static bool put_field_items(void *to, struct bytes name, struct bytes value)
+struct field_items {
+    const struct object *o;
+    struct value_items *to;
+};
+
+/* A part ends only between two scan positions, because the next one starts at a position. */
+static bool put_field_items(void *ctx, struct bytes name, struct bytes value)
 {
-    return value_items_put(to, name) && value_items_put(to, value);
+    struct field_items *f = ctx;
+    struct value_items *to = f->to;
+    if (to->too_large && fields_scan_position(f->o, name) >= to->next) return false;
+    if (!value_items_put_pair(to, name, value))
+        to->next = fields_scan_position(f->o, name) + !MUTANT(hash_part_repeats_field);
+    return true;
 }
 
 static void hash_put_items(struct view *v, const struct object *o, struct value_items *to)
 {
-    if (!fields_packed(o)) return (void)fields_each(v, o, 0, put_field_items, to);
+    if (to->from >> SCAN_CURSOR_BITS) return;
+    if (!fields_packed(o))
+        return (void)fields_each(v, o, to->from, put_field_items, &(struct field_items){o, to});
     buf_append_bytes(to->out, o->string); /* a packed hash already consists of blobs */
     to->count += 2 * o->count;
     to->too_large = to->out->size > to->end;

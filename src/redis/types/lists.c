@@ -592,7 +592,7 @@ static bool put_element_items(void *to, const struct counted_map_cursor *p)
 
 static void list_put_items(struct view *v, const struct object *o, struct value_items *to)
 {
-    collection_each(v, o, 0, put_element_items, to);
+    collection_each(v, o, to->from, put_element_items, to);
 }
 
 static bool list_entry_is_valid(unsigned map, struct bytes key, struct bytes value)

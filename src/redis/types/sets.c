@@ -713,7 +713,7 @@ static bool put_element_items(void *to, const struct counted_map_cursor *p)
 
 static void set_put_items(struct view *v, const struct object *o, struct value_items *to)
 {
-    collection_each(v, o, 0, put_element_items, to);
+    collection_each(v, o, to->from, put_element_items, to);
 }
 
 static bool set_entry_is_valid(unsigned map, struct bytes key, struct bytes value)

@@ -648,12 +648,12 @@ static bool put_entry_items(void *to, const struct counted_map_cursor *p)
     struct stream_id at = stream_entry_id(p);
     (void)snprintf(id, sizeof id, "%llu-%llu", (unsigned long long)at.ms,
                    (unsigned long long)at.seq);
-    return value_items_put(to, bytes_str(id)) && value_items_put(to, p->value);
+    return value_items_put_pair(to, bytes_str(id), p->value);
 }
 
 static void stream_put_items(struct view *v, const struct object *o, struct value_items *to)
 {
-    collection_each(v, o, 0, put_entry_items, to);
+    collection_each(v, o, to->from, put_entry_items, to);
 }
 
 static bool begins_with_varints(struct bytes value, unsigned count)

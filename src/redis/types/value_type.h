@@ -25,15 +25,27 @@ struct value_items {
     size_t end;      /* the value is too large if `out` grows beyond this size */
     uint64_t count;
     bool too_large; /* the items are incomplete */
+    /* For a part of a collection (value_put_part): its start, and its most elements unless 0. */
+    uint64_t from, elements_max;
+    uint64_t elements, next; /* for the type's function */
 };
 
-/* Appends an item. Returns false once the value is too large. */
+/* Appends the only or last item of an element. Returns false once the value is too large. */
 static inline bool value_items_put(struct value_items *to, struct bytes item)
 {
     buf_blob(to->out, item);
     to->count++;
-    to->too_large |= to->out->size > to->end;
+    to->next = to->from + ++to->elements;
+    to->too_large |= to->out->size > to->end || to->elements == to->elements_max;
     return !to->too_large;
+}
+
+static inline bool value_items_put_pair(struct value_items *to, struct bytes first,
+                                        struct bytes second)
+{
+    buf_blob(to->out, first);
+    to->count++;
+    return value_items_put(to, second);
 }
 
 struct dump_part;
@@ -52,7 +64,8 @@ struct value_type {
     /* Implements dump_put (dump.h). The part is complete once `out` holds `end` bytes. */
     bool (*dump)(struct view *v, const struct object *o, struct dump_part *part, size_t end,
                  struct buf *out);
-    /* Appends the value's items, until they are too large. */
+    /* Appends the value's items, until they are too large. A collection starts at to->from, and
+     * leaves the position of its next element in to->next. */
     void (*put_items)(struct view *v, const struct object *o, struct value_items *to);
     /* Returns true if the type's commands can safely read this entry of the map with the number
      * `map`. The entry comes from a backup and is not trusted. NULL if the type has no maps. */
@@ -68,6 +81,15 @@ extern const struct value_type string_type, hash_type, list_type, set_type, zset
 const struct value_type *value_type_of(uint8_t type);
 /* Returns the enum object_type with this name, ignoring case, or OBJECT_NONE if there is none. */
 uint8_t value_type_named(struct bytes name);
+
+/* Appends the items of a collection from to->from, which is 0 or an earlier result, until a limit
+ * of `to` is reached. Returns the start of the next part, which may be empty, or 0 at the end. */
+static inline uint64_t value_put_part(struct view *v, const struct object *o,
+                                      struct value_items *to)
+{
+    value_type_of(o->type)->put_items(v, o, to);
+    return to->too_large ? to->next : 0;
+}
 
 /* Returns the number of pairs of blobs in `blobs`, or UINT64_MAX if it contains anything else. */
 uint64_t value_count_pairs(struct bytes blobs);

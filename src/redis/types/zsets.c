@@ -481,12 +481,12 @@ static bool zset_dump(struct view *v, const struct object *o, struct dump_part *
 static bool put_element_items(void *to, const struct counted_map_cursor *p)
 {
     struct zset_entry e = zset_at(p);
-    return value_items_put(to, e.member) && value_items_put(to, bytes_of(&e.score, sizeof e.score));
+    return value_items_put_pair(to, e.member, bytes_of(&e.score, sizeof e.score));
 }
 
 static void zset_put_items(struct view *v, const struct object *o, struct value_items *to)
 {
-    collection_each(v, o, 0, put_element_items, to);
+    collection_each(v, o, to->from, put_element_items, to);
 }
 
 static bool zset_entry_is_valid(unsigned map, struct bytes key, struct bytes value)

@@ -1,7 +1,9 @@
 #include "sim/workloads/general_copies.h"
 
+#include "redis/encoding/object.h"
 #include "sim/checkers/commit_log.h"
 #include "sim/checkers/serial_copies.h"
+#include "sim/workloads/column_check.h"
 #include "sim/workloads/reply.h"
 
 #define READS_MAX       20 /* attempts to read one split of a snapshot */
@@ -12,12 +14,14 @@
 enum copier { SNAPSHOT_CLIENT, FEED_CLIENT, CATALOG_CLIENT, GUEST_CLIENT, COPIERS };
 
 struct snapshot_reader {
-    enum { SNAPSHOT_CREATE, SNAPSHOT_SPLITS, SNAPSHOT_SCAN, SNAPSHOT_DROP } step;
+    enum { SNAPSHOT_CREATE, SNAPSHOT_SPLITS, SNAPSHOT_SCAN, SNAPSHOT_COLUMNS, SNAPSHOT_DROP } step;
     uint64_t sent;    /* the moment of SNAPSHOT CREATE */
     uint64_t wake_at; /* the time of the next one */
     char id[20], cursor[24];
     struct reply_split split[REPLY_SPLITS_MAX];
     uint32_t splits, at, tries;
+    uint32_t filled; /* the last split that had a key */
+    struct column_check columns;
 };
 
 struct feed_reader {
@@ -120,6 +124,12 @@ static bool next_snapshot_request(void *ctx, struct sim_client *c)
         return PUT(c, "SNAPSHOT SCAN", "SNAPSHOT", "SCAN", r->id,
                    sim_client_aim(c, &r->split[r->at]), r->cursor, "COUNT", "1000", "WITHDUMPS",
                    "FOR", "redis");
+    case SNAPSHOT_COLUMNS: {
+        const char *word[4 + COLUMN_CHECK_WORDS_MAX] = {"SNAPSHOT", "SCAN", r->id,
+                                                        sim_client_aim(c, &r->split[r->at])};
+        column_check_words(&r->columns, word + 4);
+        return put_words(c, "SNAPSHOT SCAN", word);
+    }
     default: return PUT(c, "SNAPSHOT DROP", "SNAPSHOT", "DROP", r->id);
     }
 }
@@ -133,13 +143,29 @@ static bool take_scan(struct general_copies *w, struct bytes raw)
     while (reply_parse_next(&list, &key)) {
         if (!reply_parse_next(&list, &expiry) || !reply_parse_next(&list, &dump)) return false;
         serial_copies_add_snapshot_key(w->h->copies, key.bytes, expiry.number, dump.bytes);
+        r->filled = r->at;
     }
     copy_text(r->cursor, sizeof r->cursor, cursor.bytes);
     if (is(cursor.bytes, "0")) r->at++, r->tries = 0;
     if (r->at < r->splits) return true;
     serial_copies_end_snapshot(w->h->copies);
-    r->step = SNAPSHOT_DROP;
+    r->step = SNAPSHOT_COLUMNS;
+    r->at = r->filled;
+    column_check_begin(&r->columns, OBJECT_NONE + 1, r->sent);
     return true;
+}
+
+static void take_columns(struct general_copies *w, struct bytes raw)
+{
+    struct snapshot_reader *r = &w->snapshot;
+    enum column_verdict verdict = column_check_take(&r->columns, raw);
+    if (verdict == COLUMNS_PENDING) return;
+    if (verdict == COLUMNS_WRONG)
+        sim_fail(w->h->s, SIM_MODEL, "the columns of type %u in snapshot %s differ from its values",
+                 r->columns.type, r->id);
+    w->h->s->result->cover.general_column_rows += r->columns.rows;
+    column_check_begin(&r->columns, r->columns.type + 1, r->sent);
+    if (r->columns.type == OBJECT_TYPES) r->step = SNAPSHOT_DROP;
 }
 
 /* The pause leaves room for the snapshots of other workloads, because freezes are rationed. */
@@ -160,6 +186,8 @@ static void on_snapshot_result(void *ctx, struct sim_client *c, enum request_out
         c->switch_node = true; /* another node may have the split */
         if (r->step == SNAPSHOT_CREATE) return start_over(w, c);
         if (++r->tries == READS_MAX) r->step = SNAPSHOT_DROP;
+    } else if (r->step == SNAPSHOT_COLUMNS) {
+        take_columns(w, raw);
     } else if (r->step == SNAPSHOT_CREATE) {
         copy_text(r->id, sizeof r->id, reply_parse(raw).bytes);
         copy_text(r->cursor, sizeof r->cursor, BYTES("0"));

@@ -10,6 +10,7 @@
 #include "redis/types/dump.h"
 #include "redis/types/value_type.h"
 #include "redis/command/scan.h"
+#include "redis/internal/columns.h"
 
 #include <stdio.h>
 
@@ -311,6 +312,11 @@ struct scan {
     uint64_t cursor;
     enum snapshot_result result;
     struct buf records;
+    struct columns_request columns; /* its names are NULL without COLUMNS */
+    struct db_snapshot_place place;
+    struct buf text; /* the reply, which the pool thread builds */
+    struct reply reply;
+    enum failure failure;
 };
 
 static void scan_free(struct scan *s)
@@ -318,6 +324,7 @@ static void scan_free(struct scan *s)
     list_remove(&s->link);
     if (s->stream) snapshot_close(s->stream);
     buf_deinit(&s->records);
+    buf_deinit(&s->text);
     mem_free(s);
 }
 
@@ -334,9 +341,30 @@ static bool scan_filter(void *ctx, struct bytes key, uint8_t type)
     return !s->options.has_pattern || glob_metered(&s->meter, s->options.pattern, key, false);
 }
 
-static void scan_run(void *ctx)
+static void read_columns(struct scan *s)
 {
-    struct scan *s = ctx;
+    SCOPED_BUF cursor = {0};
+    struct columns *c = columns_new(&s->columns, &s->reply);
+    if (!c) return;
+    struct db_snapshot_read_options options = {.count = s->options.count,
+                                               .bytes_max = 2 * s->columns.bytes_max,
+                                               .filter = scan_filter,
+                                               .ctx = s,
+                                               .visit = columns_add,
+                                               .visit_ctx = c,
+                                               .place = &s->place};
+    budget_work_watch(&s->job, snapshot_view(s->stream));
+    s->result = snapshot_read_batch(s->stream, &s->cursor, &options, NULL);
+    if (s->result == SNAPSHOT_MORE)
+        buf_printf(&cursor, "%llu-%llu-%llu", (unsigned long long)s->cursor,
+                   (unsigned long long)s->place.skipped, (unsigned long long)s->place.from);
+    if (s->result <= SNAPSHOT_END)
+        columns_reply(c, cursor.size ? buf_bytes(&cursor) : BYTES("0"), &s->reply);
+    columns_free(c);
+}
+
+static void read_records(struct scan *s)
+{
     if (s->lists_databases) {
         s->result = snapshot_databases(s->stream, &s->dbs);
         return;
@@ -437,6 +465,23 @@ static void put_records(const struct scan *s, struct reply *out)
     scan_reply(out, s->cursor == DB_SNAPSHOT_CURSOR_END ? 0 : s->cursor, count, &items);
 }
 
+static void scan_run(void *ctx)
+{
+    struct scan *s = ctx;
+    if (s->columns.names) return read_columns(s);
+    read_records(s);
+    if (s->result <= SNAPSHOT_END) put_records(s, &s->reply);
+    buf_deinit(&s->records);
+}
+
+static void take_reply(struct scan *s)
+{
+    struct buf unused = s->r->reply;
+    s->r->reply = s->text;
+    s->r->failure.why = s->failure;
+    s->text = unused;
+}
+
 static void scan_done(void *ctx)
 {
     struct scan *s = ctx;
@@ -448,11 +493,11 @@ static void scan_done(void *ctx)
     else if (s->meter.exhausted)
         reply_fail(&out, FAILURE_PATTERN_TOO_COSTLY);
     else if (s->result == SNAPSHOT_MORE || s->result == SNAPSHOT_END)
-        put_records(s, &out);
+        take_reply(s);
     else if (s->result == SNAPSHOT_E_TOO_LARGE)
         reply_failf(&out, FAILURE_LIMIT,
-                    "a value in this split is larger than %u MiB; scan without "
-                    "WITHVALUES, and read the value in parts with SNAPSHOT PART",
+                    "a value in this split is larger than %u MiB; read it in parts, with COLUMNS "
+                    "or with SNAPSHOT PART",
                     SNAPSHOT_VALUE_MAX >> 21);
     else
         reply_failf(&out, FAILURE_IOERR,
@@ -474,6 +519,7 @@ static void scan_opened(void *ctx, struct snapshot_stream *stream, enum failure 
     }
     s->stream = stream;
     snapshot_select(stream, s->r->caller.db);
+    s->reply = (struct reply){&s->text, s->r->caller.version, .failure = &s->failure};
     s->job.work = (struct io_work){.run = scan_run, .done = scan_done, .ctx = s};
     budget_work_submit(s->node, &s->job);
 }
@@ -490,7 +536,34 @@ static bool get_target(const struct cmd_args *a, uint32_t i, uint8_t *target)
     return false;
 }
 
-/* Parses WITHVALUES, WITHDUMPS and FOR, and passes the other options to scan_options_parse. */
+/* Parses "COLUMNS count column...", if those are the arguments from `i` on. */
+static bool get_columns(const struct cmd_args *a, uint32_t i, struct columns_request *q)
+{
+    int64_t count;
+    if (i + 1 >= a->count || !bytes_equal_nocase(a->v[i], "columns") ||
+        !bytes_to_i64(a->v[i + 1], &count) || count != a->count - i - 2)
+        return false;
+    q->names = a->v + i + 2;
+    q->count = (uint32_t)count;
+    return true;
+}
+
+/* With COLUMNS, a cursor other than 0 has the form POSITION-SKIPPED-FROM. */
+static bool get_cursor(struct bytes text, struct scan *s, struct reply *out)
+{
+    uint64_t *const place[] = {&s->place.from, &s->place.skipped};
+    for (size_t i = 0; i < COUNT_OF(place) && s->columns.names && text.size; i++) {
+        const uint8_t *dash = memrchr(text.data, '-', text.size);
+        size_t size = dash ? (size_t)(dash - text.data) : 0;
+        if (!dash || !bytes_to_i64(bytes_of(dash + 1, text.size - size - 1), (int64_t *)place[i]))
+            break;
+        text.size = size;
+    }
+    return scan_cursor_parse(text, &s->cursor, out);
+}
+
+/* Parses the options for the form of the reply, and passes the other options to scan_options_parse.
+ */
 static bool get_options(const struct cmd_args *a, struct scan *s, struct reply *out)
 {
     struct cmd_args rest = {mem_alloc(a->count * sizeof *rest.v), 0};
@@ -502,12 +575,20 @@ static bool get_options(const struct cmd_args *a, struct scan *s, struct reply *
             s->dumps = true;
         else if (!value && s->dumps && get_target(a, i, &s->of_value.target))
             i++;
+        else if (!value && bytes_equal_nocase(a->v[i], "elements"))
+            s->columns.of_elements = true;
+        else if (!value && get_columns(a, i, &s->columns))
+            break;
         else
             rest.v[rest.count++] = a->v[i];
     }
     bool good = scan_options_parse(&s->options, &rest, 0, OBJECT_NONE, out);
     mem_free(rest.v);
-    if (good && s->values && s->dumps) {
+    s->columns.type = s->options.has_type ? s->options.type : OBJECT_NONE;
+    s->columns.rows_max = s->options.count;
+    s->columns.bytes_max = node_is_small(s->node) ? SCAN_BYTES / 4 : SCAN_BYTES;
+    if (good && (s->values + s->dumps + !!s->columns.names > 1 ||
+                 (s->columns.of_elements && !s->columns.names))) {
         reply_error(out, ERR_SYNTAX);
         return false;
     }
@@ -538,7 +619,7 @@ static bool get_read(const struct cmd_args *a, struct scan *s, uint16_t lo, uint
     s->lists_databases = bytes_equal_nocase(a->v[1], "databases");
     s->part = bytes_equal_nocase(a->v[1], "part");
     if (s->lists_databases) return true;
-    if (!s->part) return scan_cursor_parse(a->v[4], &s->cursor, out) && get_options(a, s, out);
+    if (!s->part) return get_options(a, s, out) && get_cursor(a->v[4], s, out);
     const char *error = get_part(a, s, lo, hi);
     if (error) reply_error(out, error);
     return !error;

@@ -3,6 +3,8 @@
  * In-process steps are bounded by bytes instead of time, because simulated time does not advance
  * during a computation. */
 #include "node/features/jobs/task.h"
+#include "redis/encoding/zset.h"
+#include "redis/encoding/fields.h"
 #include "base/assert.h"
 #include "redis/types/value_type.h"
 
@@ -123,8 +125,6 @@ static void end_input(struct task_attempt *a)
 static bool key_selected(void *ctx, struct bytes key, uint8_t type)
 {
     struct task_attempt *a = ctx;
-    buf_clear(&a->step.key);
-    buf_append_bytes(&a->step.key, key);
     return job_spec_matches(&a->spec, key, (uint8_t)value_type_of(type)->record_type);
 }
 
@@ -148,58 +148,89 @@ static struct bytes scored_items(struct bytes items, struct buf *out)
     return buf_bytes(out);
 }
 
-/* Converts the records read from the snapshot into map input. Apart from scores, collection items
- * have the same encoding in both. */
-static void feed_records(struct task_attempt *a, bool values)
+/* The field that names the group of a large hash or sorted set is in only one of its parts. */
+static void put_by_item(struct view *v, const struct object *o, struct bytes name, struct buf *out)
 {
-    struct reader r = reader_of(buf_bytes(&a->step.records_read));
-    struct db_snapshot_record rec;
-    struct buf scored = {0};
-    while (!a->step.failed && db_snapshot_record_next(&r, !values, &rec)) {
-        const struct value_type *type = value_type_of(rec.type);
-        struct record to = {.type = (uint8_t)type->record_type, .count = 1, .key = rec.key};
-        if (type->shape == VALUE_WHOLE) {
-            to.rest = rec.value;
-        } else if (values) {
-            to.count = (uint32_t)(type->shape == VALUE_ELEMENTS ? rec.items : rec.items / 2);
-            to.rest = bytes_of(rec.item.at, (size_t)(r.at - rec.item.at));
-            if (type->shape == VALUE_SCORED) to.rest = scored_items(to.rest, &scored);
-        }
-        task_engine_record(a->step.engine, &to);
-    }
-    buf_deinit(&scored);
-    a->step.bytes_done += a->step.records_read.size;
-    if (a->step.records_read.capacity > 4 * PIECE_BYTES)
-        buf_deinit(&a->step.records_read);
+    struct bytes value;
+    struct collection set;
+    double score;
+    if (o->type == OBJECT_HASH && fields_get(v, o, name, &value) == VIEW_FOUND)
+        buf_blob(out, name), buf_blob(out, value);
+    if (o->type != OBJECT_ZSET) return;
+    collection_open(v, o, &set);
+    if (zset_find(&set, name, &score)) buf_blob(out, name), buf_append(out, &score, sizeof score);
+    collection_end(&set);
+}
+
+/* Apart from scores, the items of a collection have the same encoding in a record. */
+static void feed_part(struct task_attempt *a, struct view *v, const struct object *o,
+                      struct record r, uint64_t *from)
+{
+    SCOPED_BUF scored = {0};
+    SCOPED_BUF by_item = {0};
+    enum value_shape shape = value_type_of(o->type)->shape;
+    struct value_items items = {&a->step.items, RECORD_PART_BYTES, .from = *from};
+    *from = value_put_part(v, o, &items);
+    r.continuation = items.from;
+    r.count = (uint32_t)(shape == VALUE_ELEMENTS ? items.count : items.count / 2);
+    r.rest =
+        shape == VALUE_SCORED ? scored_items(buf_bytes(items.out), &scored) : buf_bytes(items.out);
+    if ((r.continuation || *from) && a->spec.kind == JOB_KIND_QUERY &&
+        a->spec.query.by == JOB_BY_FIELD)
+        put_by_item(v, o, a->spec.query.by_field, &by_item);
+    r.by_item = buf_bytes(&by_item);
+    if (!v->missed && (r.count || !r.continuation)) task_engine_record(a->step.engine, &r);
+}
+
+static void feed_whole(struct task_attempt *a, struct view *v, const struct object *o,
+                       struct record r)
+{
+    struct value_items items = {&a->step.items,
+                                o->type == OBJECT_STRING ? SNAPSHOT_VALUE_MAX : SIZE_MAX};
+    value_type_of(o->type)->put_items(v, o, &items);
+    if (items.too_large)
+        return step_fail(a,
+                         "the value of key '%.*s' is larger than %u MiB, the limit for jobs; "
+                         "exclude it with MATCH",
+                         (int)(o->key.size < 100 ? o->key.size : 100), (const char *)o->key.data,
+                         SNAPSHOT_VALUE_MAX >> 20);
+    struct reader blob = reader_of(buf_bytes(items.out));
+    r.rest = reader_blob(&blob);
+    if (!v->missed) task_engine_record(a->step.engine, &r);
+}
+
+static bool feed_key(void *ctx, struct view *v, const struct object *o, uint64_t *from)
+{
+    struct task_attempt *a = ctx;
+    const struct value_type *type = value_type_of(o->type);
+    struct record r = {.type = (uint8_t)type->record_type, .count = 1, .key = o->key};
+    buf_clear(&a->step.items);
+    if (!needs_values(&a->spec))
+        task_engine_record(a->step.engine, &r);
     else
-        buf_clear(&a->step.records_read);
+        type->shape == VALUE_WHOLE ? feed_whole(a, v, o, r) : feed_part(a, v, o, r, from);
+    a->step.bytes_done += o->key.size + a->step.items.size;
+    return !a->step.failed && a->step.bytes_done < a->step.piece_end;
 }
 
 static void read_piece(struct task_attempt *a)
 {
-    bool values = needs_values(&a->spec);
     struct db_snapshot_read_options options = {.count = PIECE_KEYS,
-                                               .bytes_max = PIECE_BYTES,
-                                               .value_max = SNAPSHOT_VALUE_MAX,
-                                               .no_values = !values,
+                                               .bytes_max = 4 * PIECE_BYTES,
+                                               .no_values = !needs_values(&a->spec),
                                                .filter = key_selected,
-                                               .ctx = a};
-    switch (snapshot_read_batch(a->step.stream, &a->step.cursor, &options, &a->step.records_read)) {
-    case SNAPSHOT_END: a->step.all_read = true; break;
-    case SNAPSHOT_MORE: break;
-    case SNAPSHOT_E_TOO_LARGE:
-        step_fail(a,
-                  "the value of key '%.*s' is larger than %u MiB, the limit for jobs; exclude it "
-                  "with MATCH",
-                  (int)(a->step.key.size < 100 ? a->step.key.size : 100),
-                  (const char *)a->step.key.data, SNAPSHOT_VALUE_MAX >> 20);
-        return;
-    default:
+                                               .ctx = a,
+                                               .visit = feed_key,
+                                               .visit_ctx = a,
+                                               .place = &a->step.place};
+    a->step.piece_end = a->step.bytes_done + PIECE_BYTES;
+    enum snapshot_result result =
+        snapshot_read_batch(a->step.stream, &a->step.cursor, &options, NULL);
+    a->step.all_read = result == SNAPSHOT_END;
+    if (result == SNAPSHOT_E_IO)
         step_fail(a,
                   "the storage engine failed to read the snapshot; check the node's log and disk");
-        return;
-    }
-    feed_records(a, values);
+    if (a->step.items.capacity > 4 * RECORD_PART_BYTES) buf_deinit(&a->step.items);
 }
 
 void attempt_run_map(struct task_attempt *a)

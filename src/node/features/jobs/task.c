@@ -97,8 +97,7 @@ static void release_inputs(struct task_attempt *a)
     if (a->step.stream) snapshot_close(a->step.stream);
     a->step.stream = NULL;
     fetch_free(a);
-    buf_deinit(&a->step.records_read);
-    buf_deinit(&a->step.key);
+    buf_deinit(&a->step.items);
     buf_deinit(&a->step.log);
     buf_deinit(&a->step.pairs);
     tasks_of(a->node)->held_bytes -= a->inputs.size + a->spec_bytes.size;

@@ -108,8 +108,9 @@ struct task_step {
     struct task_engine *engine;
     struct snapshot_stream *stream;
     uint64_t cursor;
-    struct buf records_read;
-    struct buf key; /* The key most recently read from the snapshot, for error messages. */
+    struct db_snapshot_place place;
+    uint64_t piece_end; /* the value of bytes_done that ends the current read */
+    struct buf items;   /* of the value, or the part of it, that is being read */
     uint64_t records_done, bytes_done;
     struct buf log; /* The lines that the Lua code has logged. */
     struct job_output *output;

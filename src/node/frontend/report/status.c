@@ -43,6 +43,7 @@ void status_report(struct node *n, struct wire_report *r)
     r->wal_space = n->wal_status.space;
     r->stopping = n->frontend.shutdown.stopping;
     r->may_not_return = !stop_check_can_return(n, &(struct stop_verdict){0});
+    r->has_last_copy = stop_check_has_last_copy(n);
     r->catching_up = !stop_check_caught_up(n, &(struct stop_verdict){0});
     r->reach = n->cluster.health.reach;
     FEATURE_FOR_EACH (n, f)
