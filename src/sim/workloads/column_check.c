@@ -1,4 +1,5 @@
 #include "sim/workloads/column_check.h"
+#include "base/assert.h"
 #include "base/hash.h"
 #include "redis/protocol/reply_parse.h"
 #include "redis/types/value_type.h"
@@ -43,19 +44,30 @@ static void add(struct column_check *k, struct bytes key, struct bytes text)
     for (size_t i = 0; i < text.size; i++) *digest = (*digest + text.data[i] + 1) * factor;
 }
 
-static void add_nested(struct column_check *k, struct bytes key, struct parsed_reply value)
+/* Consumes one element of *rest, without the items of an array. */
+static struct parsed_reply take_element(struct bytes *rest)
 {
-    if (value.type != REPLY_TYPE_ARRAY) return add(k, key, value.bytes);
-    for (struct parsed_reply item; reply_parse_next(&value, &item);) add_nested(k, key, item);
+    struct parsed_reply element;
+    int64_t size = reply_parse_element(*rest, &element);
+    ASSERT(size > 0); /* the client has validated the whole reply */
+    *rest = bytes_of(rest->data + size, rest->size - (size_t)size);
+    return element;
 }
 
 static bool take_values(struct column_check *k, struct parsed_reply all)
 {
-    struct parsed_reply list, key, type, value;
-    if (!reply_parse_next(&all, &list)) return false;
-    while (reply_parse_next(&list, &key)) {
-        if (!reply_parse_next(&list, &type) || !reply_parse_next(&list, &value)) return false;
-        add_nested(k, key.bytes, value);
+    struct parsed_reply list;
+    if (!reply_parse_next(&all, &list) || list.number % 3) return false;
+    for (int64_t keys = list.number / 3; keys; keys--) {
+        struct bytes key = take_element(&list.bytes).bytes;
+        (void)take_element(&list.bytes); /* the type */
+        for (int64_t left = 1; left; left--) {
+            struct parsed_reply item = take_element(&list.bytes);
+            if (item.type == REPLY_TYPE_ARRAY)
+                left += item.number;
+            else
+                add(k, key, item.bytes);
+        }
     }
     return true;
 }
