@@ -131,7 +131,7 @@ static enum aggregate_result select_all(struct aggregate *a, struct documents *d
     buf_clear(&d->value), buf_clear(&d->error);
     if (counts && !d->field.name.size && !d->by.name.size) return AGGREGATE_OK;
     if (!jv_parse(text, NULL, &d->value, &d->error)) {
-        a->skipped += a->query.by != JOB_BY_FIELD && a->query.op != JOB_OP_JOIN;
+        a->skipped += a->query.by != JOB_BY_FIELD;
         return AGGREGATE_OK;
     }
     struct bytes root = buf_bytes(&d->value);
@@ -144,7 +144,7 @@ static enum aggregate_result select_all(struct aggregate *a, struct documents *d
     return d->field.count > 1 && d->by.count > 1 ? AGGREGATE_E_PATH : AGGREGATE_OK;
 }
 
-/* JOIN and GROUP COUNT look only at the first item with the field's name, so each match of FIELD is
+/* GROUP COUNT looks only at the first item with the field's name, so each match of FIELD is
  * fed as a hash of its own. */
 static void feed_matches(struct aggregate *a, struct bytes key, const struct selection *field)
 {

@@ -2,6 +2,7 @@
  * emitting rows. A partial result is version:1, op:1, the counts of records and of skipped values
  * (varints), and then the query's own state. */
 #include "job/aggregate_impl.h"
+#include "base/array.h"
 #include "base/assert.h"
 #include "base/hash.h"
 
@@ -11,13 +12,17 @@
 
 #define PARTIAL_VERSION 1
 
-static const struct agg_kind *const kinds[JOB_OPS] = {
-    [JOB_OP_COUNT] = &agg_numbers,       [JOB_OP_SUM] = &agg_numbers,
-    [JOB_OP_MIN] = &agg_numbers,         [JOB_OP_MAX] = &agg_numbers,
-    [JOB_OP_AVG] = &agg_numbers,         [JOB_OP_TOP] = &agg_top,
-    [JOB_OP_DISTINCT] = &agg_distinct,   [JOB_OP_QUANTILES] = &agg_quantiles,
-    [JOB_OP_HISTOGRAM] = &agg_histogram, [JOB_OP_GROUP] = &agg_group,
-    [JOB_OP_JOIN] = &agg_join,           [JOB_OP_GREP] = &agg_grep};
+static const struct agg_kind *const kinds[JOB_OPS] = {[JOB_OP_COUNT] = &agg_numbers,
+                                                      [JOB_OP_SUM] = &agg_numbers,
+                                                      [JOB_OP_MIN] = &agg_numbers,
+                                                      [JOB_OP_MAX] = &agg_numbers,
+                                                      [JOB_OP_AVG] = &agg_numbers,
+                                                      [JOB_OP_TOP] = &agg_top,
+                                                      [JOB_OP_DISTINCT] = &agg_distinct,
+                                                      [JOB_OP_QUANTILES] = &agg_quantiles,
+                                                      [JOB_OP_HISTOGRAM] = &agg_histogram,
+                                                      [JOB_OP_GROUP] = &agg_group,
+                                                      [JOB_OP_GREP] = &agg_grep};
 
 struct aggregate *aggregate_new(const struct job_spec *spec, size_t memory_max)
 {
@@ -25,15 +30,14 @@ struct aggregate *aggregate_new(const struct job_spec *spec, size_t memory_max)
     ASSERT(spec->kind == JOB_KIND_QUERY && kinds[spec->query.op]);
     a->kind = kinds[spec->query.op];
     a->query = spec->query;
-    a->match = spec->match;
     a->memory_max = memory_max;
     a->reads_strings_as_json =
         job_field_is_path(spec->query.field) || job_field_is_path(spec->query.by_field);
-    struct bytes *keep[] = {&a->query.field, &a->query.by_field, &a->query.argument, &a->match};
+    struct bytes *keep[] = {&a->query.field, &a->query.by_field, &a->query.argument};
     size_t size = 1;
-    for (size_t i = 0; i < 4; i++) size += keep[i]->size;
+    for (size_t i = 0; i < COUNT_OF(keep); i++) size += keep[i]->size;
     (void)buf_reserve(&a->query_bytes, size);
-    for (size_t i = 0; i < 4; i++) {
+    for (size_t i = 0; i < COUNT_OF(keep); i++) {
         buf_append_bytes(&a->query_bytes, *keep[i]);
         *keep[i] =
             bytes_of(a->query_bytes.data + a->query_bytes.size - keep[i]->size, keep[i]->size);

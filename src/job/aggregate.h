@@ -14,12 +14,11 @@
  *   HISTOGRAM  at most 1024 equally wide buckets   exact counts; the width is STEP, doubled
  *                                                  until 1024 buckets are enough
  *   GROUP      count, sum, min and max per group   as COUNT to AVG
- *   JOIN       both sides' keys per joined value   exact
  *   GREP       the matches                         exact
  *
  * COUNT counts keys, or values if the query has FIELD. Numeric queries skip values that are not
  * numbers and report their count as `skipped`. Merging is associative and commutative, except for
- * QUANTILES (within its error bound) and floating-point rounding. JOIN, GREP, GROUP and TOP return
+ * QUANTILES (within its error bound) and floating-point rounding. GREP, GROUP and TOP return
  * an error instead of a result if their state exceeds `memory_max`.
  *
  * Sources: Karnin, Lang and Liberty, "Optimal Quantile Approximation in Streams", 2016 (KLL);
@@ -62,7 +61,7 @@ const char *aggregate_path_error(const struct aggregate *a);
 bool aggregate_check_paths(const struct job_query *q, struct buf *error);
 
 /* Serializes a map task's partial query result for one reduce task, number `partition` of
- * `partitions`, and appends it to `out`. GROUP and JOIN queries spread their state over the reduce
+ * `partitions`, and appends it to `out`. GROUP spreads its state over the reduce
  * tasks by hash. All other queries send everything to reduce task 0 and append nothing for the
  * others. */
 void aggregate_encode(const struct aggregate *a, uint32_t partition, uint32_t partitions,

@@ -52,12 +52,11 @@ struct agg_kind {
 };
 
 extern const struct agg_kind agg_numbers, agg_top, agg_distinct, agg_quantiles, agg_histogram,
-    agg_group, agg_join, agg_grep;
+    agg_group, agg_grep;
 
 struct aggregate {
     const struct agg_kind *kind;
     struct job_query query; /* The query's strings point into `query_bytes`. */
-    struct bytes match;
     struct buf query_bytes;
     size_t memory_max;
     uint64_t records, skipped;

@@ -508,6 +508,7 @@ static void handle(struct job_step_ctx *t, const struct job_event *ev)
         back_off(j);
         break;
     case JOB_EV_CANCEL: cancel(t); break;
+    case JOB_EV_REJECT: fail(t, ev->text); break;
     case JOB_EV_TICK: tick(t); break;
     }
 }

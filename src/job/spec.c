@@ -171,12 +171,12 @@ static bool query_head(struct parse *p, struct job_query *q)
         return parse_error(
             p, more(p) ? "unknown query" : "a query is missing", more(p) ? &p->arg[p->at] : NULL,
             "expected COUNT, SUM, MIN, MAX, AVG, TOP n, DISTINCT, QUANTILES, HISTOGRAM, "
-            "GROUP, JOIN pattern or GREP text");
+            "GROUP or GREP text");
     case JOB_OP_TOP:
         if (!number(p, "TOP takes a number from 1 to 100000", 1, JOB_TOP_MAX, &n)) return false;
         q->n = (uint32_t)n;
         return true;
-    case JOB_OP_JOIN: return text(p, "JOIN", JOB_PATTERN_MAX, &q->argument);
+    case JOB_OP_REMOVED_JOIN: return parse_error(p, JOB_JOIN_REMOVED, NULL, JOB_JOIN_REMEDY);
     case JOB_OP_GREP: return text(p, "GREP", JOB_PATTERN_MAX, &q->argument);
     case JOB_OP_GROUP:
         for (uint8_t op = JOB_OP_COUNT; op <= JOB_OP_AVG && !q->group_op; op++)
@@ -208,9 +208,6 @@ static bool query_end(struct parse *p, struct job_query *q)
     if (q->op != JOB_OP_GROUP && q->by)
         return parse_error(p, "BY cannot be used with", &name,
                            "use it with GROUP, COUNT, SUM, MIN, MAX or AVG");
-    if (q->op == JOB_OP_JOIN && !q->field.size)
-        return parse_error(p, "JOIN requires a FIELD clause", NULL,
-                           "add FIELD f to join the keys that have equal values in field f");
     return true;
 }
 
@@ -461,6 +458,5 @@ bool job_field_is_path(struct bytes field)
 bool job_spec_matches(const struct job_spec *s, struct bytes key, uint8_t type)
 {
     if (s->type && s->type != type + 1) return false;
-    return bytes_glob(s->match, key, false) ||
-           (s->query.op == JOB_OP_JOIN && bytes_glob(s->query.argument, key, false));
+    return bytes_glob(s->match, key, false);
 }

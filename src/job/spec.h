@@ -13,7 +13,7 @@
  *
  *   query: COUNT | SUM | MIN | MAX | AVG | TOP n | DISTINCT | QUANTILES
  *          | HISTOGRAM [STEP width] | GROUP [COUNT|SUM|MIN|MAX|AVG]
- *          | JOIN pattern | GREP text
+ *          | GREP text
  *          [FIELD f] [BY PART n | BY field]
  *
  * FIELD selects one field of a hash or one member's score in a sorted set; without it, a query
@@ -49,6 +49,10 @@ static inline bool job_log_is_from_lua(struct bytes line)
                                      "s  " JOB_LOG_MARK);
 }
 
+#define JOB_JOIN_REMOVED "the built-in JOIN was removed"
+#define JOB_JOIN_REMEDY  "join in DuckDB (docs/how-to/analytics.md) or in a Lua job"
+
+/* The numbers are stored. */
 enum job_op {
     JOB_OP_NONE,
     JOB_OP_COUNT,
@@ -61,7 +65,7 @@ enum job_op {
     JOB_OP_QUANTILES,
     JOB_OP_HISTOGRAM,
     JOB_OP_GROUP,
-    JOB_OP_JOIN,
+    JOB_OP_REMOVED_JOIN, /* Occurs only in jobs of earlier releases, and never runs. */
     JOB_OP_GREP,
     JOB_OPS
 };
@@ -78,7 +82,7 @@ struct job_query {
     double step;        /* The initial bucket width of HISTOGRAM; 1 by default. */
     struct bytes field; /* The FIELD argument. If empty, the query reads all values. */
     struct bytes by_field;
-    struct bytes argument; /* JOIN's second key pattern, or GREP's search text. */
+    struct bytes argument; /* GREP's search text, or the second key pattern of a removed JOIN. */
 };
 
 enum job_kind { JOB_KIND_LUA, JOB_KIND_QUERY, JOB_KIND_TASKS };
@@ -147,7 +151,7 @@ bool job_spec_decode(struct bytes data, struct job_spec *out);
 bool job_field_is_path(struct bytes field);
 
 /* Returns true if the key is part of the job's input, according to the job's filters on data type
- * (TYPE) and key pattern (MATCH, and a JOIN query's second pattern). `type` is the key's enum
+ * (TYPE) and key pattern (MATCH). `type` is the key's enum
  * record_type. */
 bool job_spec_matches(const struct job_spec *s, struct bytes key, uint8_t type);
 

@@ -181,8 +181,7 @@ static struct rows distributed(struct world *w, const struct job_spec *s, uint32
             if (partial.size)
                 assert_int_equal(aggregate_merge(into, buf_bytes(&partial)), AGGREGATE_OK);
         }
-        if (p == 0 || s->query.op == JOB_OP_GROUP || s->query.op == JOB_OP_JOIN)
-            aggregate_finish(half[0], take_row, &rows);
+        if (p == 0 || s->query.op == JOB_OP_GROUP) aggregate_finish(half[0], take_row, &rows);
         aggregate_free(half[0]);
         aggregate_free(half[1]);
     }
@@ -619,25 +618,6 @@ TEST(group_by_matches_the_reference_model)
         }
 }
 
-TEST(a_join_has_every_pair_with_equal_fields_once)
-{
-    for (uint64_t seed = 1; seed <= 5; seed++) {
-        struct world w;
-        world_init(&w, seed, KEYS);
-        struct job_spec s = query("JOIN order:* FIELD id MATCH user:*");
-        struct rows got = distributed(&w, &s, 3), expected = rows_new();
-        for (size_t i = 0; i < w.n; i++)
-            for (size_t j = 0; j < w.n; j++)
-                if (has_field(&w.v[i], "id") && has_field(&w.v[j], "id") && w.v[i].key[0] == 'u' &&
-                    w.v[j].key[0] == 'o' && strtod(w.v[i].text, NULL) == strtod(w.v[j].text, NULL))
-                    row_add(&expected, "%.15g|%s|%s", strtod(w.v[i].text, NULL), w.v[i].key,
-                            w.v[j].key);
-        assert_true(expected.n > 10);
-        expect_same_rows(&got, &expected, false);
-        world_free(&w);
-    }
-}
-
 TEST(grep_finds_every_value_that_contains_the_text)
 {
     struct world w;
@@ -798,9 +778,8 @@ TEST(an_impossible_hyperloglog_register_is_rejected)
 
 TEST(a_corrupt_partial_result_is_rejected_or_harmless)
 {
-    static const char *const line[] = {"COUNT",           "TOP 5",           "DISTINCT",
-                                       "QUANTILES",       "GREP e",          "HISTOGRAM",
-                                       "GROUP BY PART 2", "JOIN o* FIELD id"};
+    static const char *const line[] = {"COUNT",  "TOP 5",     "DISTINCT",       "QUANTILES",
+                                       "GREP e", "HISTOGRAM", "GROUP BY PART 2"};
     struct prng r;
     prng_init(&r, 11);
     struct world w;

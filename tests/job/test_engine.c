@@ -207,7 +207,6 @@ TEST(queries_give_the_same_results_in_process_and_in_a_worker)
                                            {"HISTOGRAM", "FIELD", "n"},
                                            {"GROUP", "SUM", "FIELD", "n", "BY", "city"},
                                            {"COUNT", "BY", "PART", "2"},
-                                           {"JOIN", "user:1:*", "FIELD", "n"},
                                            {"GREP", "77"}};
     struct buf in = some_records(3000);
     for (size_t q = 0; q < sizeof query / sizeof *query; q++) {

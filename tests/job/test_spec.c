@@ -72,7 +72,6 @@ TEST(built_in_queries_are_parsed)
         {"RUN GROUP AVG FIELD x BY part", JOB_OP_GROUP, JOB_OP_AVG, JOB_BY_FIELD, 0, "x", "part",
          ""},
         {"RUN TOP 10 FIELD size TYPE hash", JOB_OP_TOP, 0, 0, 10, "size", "", ""},
-        {"RUN JOIN user:* FIELD id MATCH order:*", JOB_OP_JOIN, 0, 0, 0, "id", "", "user:*"},
         {"RUN GREP needle", JOB_OP_GREP, 0, 0, 0, "", "", "needle"},
         {"RUN QUANTILES FIELD ms", JOB_OP_QUANTILES, 0, 0, 0, "ms", "", ""},
         {"RUN HISTOGRAM FIELD ms STEP 0.5", JOB_OP_HISTOGRAM, 0, 0, 0, "ms", "", ""},
@@ -122,7 +121,7 @@ TEST(parse_errors_name_the_problem_and_the_expected_syntax)
         {"RUN GROUP", "GROUP requires a BY clause; add BY"},
         {"RUN TOP 3 BY f", "BY cannot be used with 'TOP'"},
         {"RUN GREP x BY PART 65", "out of range: '65'; BY PART"},
-        {"RUN JOIN b:*", "JOIN requires a FIELD clause"},
+        {"RUN JOIN b:*", "the built-in JOIN was removed; join in DuckDB"},
         {"RUN HISTOGRAM STEP 0", "invalid bucket width '0'"},
         {"RUN HISTOGRAM STEP nan", "invalid bucket width 'nan'"},
         {"SUBMIT", "missing argument for 'JOB SUBMIT'"},
@@ -161,9 +160,6 @@ TEST(keys_are_filtered_by_pattern_and_type)
     assert_false(job_spec_matches(&s, BYTES("order:1"), RECORD_STRING));
     /* GREP's argument is text, not a key pattern. */
     assert_false(job_spec_matches(&s, BYTES("user:1"), RECORD_HASH));
-    assert_true(parse("RUN JOIN user:* FIELD id MATCH order:*", &s, &e));
-    assert_true(job_spec_matches(&s, BYTES("user:1"), RECORD_HASH));
-    assert_false(job_spec_matches(&s, BYTES("item:1"), RECORD_HASH));
 }
 
 TEST(a_spec_survives_a_round_trip_and_a_truncated_one_is_rejected)

@@ -666,7 +666,6 @@ TEST(every_query_works_in_the_sandbox)
                                            {"QUANTILES", "FIELD", "n"},
                                            {"HISTOGRAM", "FIELD", "n"},
                                            {"GROUP", "BY", "n"},
-                                           {"JOIN", "k1*", "FIELD", "n"},
                                            {"GREP", "7"}};
     struct buf in = {0};
     for (int i = 0; i < 20000; i++) {

@@ -596,6 +596,31 @@ TEST(tasks_need_no_keys)
     cluster_deinit(&c);
 }
 
+TEST(a_join_from_an_earlier_release_fails_and_keeps_its_permissions)
+{
+    struct cluster c;
+    struct job_spec spec;
+    SCOPED_BUF encoded = {0};
+    cluster_init_held(&c, 3, 1, 3);
+    struct client *k = client_open(&c, 0);
+    struct bytes word[] = {BYTES("j"),  BYTES("MAP"),   BYTES("GREP"),
+                           BYTES("b*"), BYTES("MATCH"), BYTES("a*")};
+    assert_true(job_spec_submit(word, 6, &spec, &(struct job_spec_error){{0}}));
+    spec.query.op = JOB_OP_REMOVED_JOIN;
+    job_spec_encode(&spec, &encoded);
+    struct bytes arg[] = {BYTES("NEW"), spec.name, buf_bytes(&encoded),
+                          bytes_of(&(uint64_t){0}, 8)};
+    jobs_call(c.member[0].node, "synod|job", arg, 4, NULL, NULL);
+    cluster_run(&c, 2000);
+
+    expect_text(k, "JOB RESULT j", "-JOBFAILED the built-in JOIN was removed; join in DuckDB");
+    expect_text(k, "JOB STATUS j", "maps\r\n:0\r\n");
+    client_check(k, "ACL SETUSER u on nopass ~j ~a* +job", "+OK\r\n");
+    client_check(k, "AUTH u x", "+OK\r\n");
+    expect_text(k, "JOB RESULT j", "-NOPERM");
+    cluster_deinit(&c);
+}
+
 /* ---- crashes ---- */
 
 /* Crashes a node `ms` after the job is submitted: the job's owner if `owner` is true, and otherwise

@@ -793,6 +793,13 @@ TEST(a_node_rejects_attempts_that_it_cannot_track_or_run)
     m.slot_lo = 5, m.slot_hi = 3;
     deliver(&o, 1, m);
     assert_non_null(strstr(report_of(1, 2)->text, "corrupt task"));
+    SCOPED_BUF join = {0};
+    job_spec_encode(&(struct job_spec){.kind = JOB_KIND_QUERY, .query.op = JOB_OP_REMOVED_JOIN},
+                    &join);
+    m = start_of(&o, 1, 4);
+    m.spec = buf_bytes(&join), m.slot_lo = 0, m.slot_hi = 1;
+    deliver(&o, 1, m);
+    assert_non_null(strstr(report_of(1, 4)->text, "JOIN was removed"));
     node_of(&o, 1)->config.jobs.slots = 0;
     deliver(&o, 1, start_of(&o, 1, 3));
     assert_non_null(strstr(report_of(1, 3)->text, "cannot run job tasks"));

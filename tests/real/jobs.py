@@ -171,10 +171,6 @@ def each_query_matches_a_python_loop(env):
     check_numbers(jobs, data, run_query)
     check_groups(data, run_query)
     check_rows(data, run_query)
-    joined = jobs.run("JOIN", "order:*", "FIELD", "user", "MATCH", "order:1*")
-    orders = sorted((v[b"user"], k) for k, v in sales.items() if k.startswith(b"order:"))
-    expected = sorted((u, a, b) for u, a in orders if a.startswith(b"order:1") for w, b in orders if w == u)
-    expect(joined.rows == expected, "JOIN", joined.rows[:3], expected[:3])
     expect_nothing_left(c)
     expect(jobs.do("HISTORY") == [], "JOB RUN left entries in the history:", jobs.do("HISTORY"))
     jobs.submit("q", "MAP", "SUM", "FIELD", "Size", "BY", "Section", "MATCH", "pkg:*", "TYPE", "hash", "PARTITIONS", 5, "INTO", "sum:")
@@ -246,7 +242,7 @@ WRONG = (
     (("SUBMIT", "x", "MAP", "COUNT", "INTO"), "INTO"), (("SUBMIT", "x", "MAP", "COUNT", "SNAPSHOT", "abc"), "invalid snapshot id"),
     (("RUN",), "wrong number of arguments"), (("RUN", "MEDIAN"), "unknown query 'MEDIAN'"), (("RUN", "TOP", 0), "out of range"),
     (("RUN", "COUNT", "INTO", "x"), "unknown option 'INTO'"), (("RUN", "COUNT", "TYPE", "table"), "unknown type"),
-    (("RUN", "GROUP"), "requires a BY clause"), (("RUN", "TOP", 5, "BY", "f"), "BY cannot be used with"), (("RUN", "JOIN", "a*"), "requires a FIELD clause"),
+    (("RUN", "GROUP"), "requires a BY clause"), (("RUN", "TOP", 5, "BY", "f"), "BY cannot be used with"), (("RUN", "JOIN", "a*"), "JOIN was removed"),
     (("STATUS",), "wrong number of arguments"), (("STATUS", "a", "b"), "wrong number of arguments"), (("STATUS", "none"), "NOJOB"),
     (("LIST", "x"), "wrong number of arguments"), (("HISTORY", "x"), "wrong number of arguments"),
     (("CANCEL",), "wrong number of arguments"), (("CANCEL", "none"), "NOJOB"), (("CANCEL", "a", "b"), "wrong number of arguments"),

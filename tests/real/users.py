@@ -120,7 +120,7 @@ def a_job_accesses_only_the_keys_of_its_user(env):
     expect([admin.do("JOB", "WAIT", name) for name in ("b:all", "r:some", "x:other")] == [b"failed", b"done", b"done"])
 
     refused = [("RUN", "COUNT", "MATCH", p) for p in ("*", "r*", "r?*", "w:*", "x:*", "d:*", "[rx]:*", "g?:*")]
-    refused += [("RUN", "COUNT"), ("RUN", "JOIN", "x:*", "FIELD", "f", "MATCH", "r:*"), ("SUBMIT", "r:new", "MAP", "COUNT", "MATCH", "r:*")]
+    refused += [("RUN", "COUNT"), ("SUBMIT", "r:new", "MAP", "COUNT", "MATCH", "r:*")]
     refused += [("SUBMIT", "b:new", "MAP", "LUA", copies, "MATCH", "r:*", "INTO", prefix) for prefix in ("w", "r:", "x:", "g?:[ab]*")]
     refused += [(what, name) for what in ("STATUS", "RESULT", "LOG", "WAIT", "CANCEL", "FORGET") for name in ("b:all", "x:other", "x:none")]
     for args in (*refused, ("FORGET", "r:some")):

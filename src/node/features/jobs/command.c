@@ -161,7 +161,8 @@ static const struct bytes *forbidden_part(const struct user *u, const struct com
     if (s->kind != JOB_KIND_TASKS &&
         !user_may_use(u, cmd, db, ACL_ACCESS_READ, s->match, USER_KEYS_MATCHING))
         return &s->match;
-    if (s->query.op == JOB_OP_JOIN &&
+    /* The result of a JOIN that an earlier release completed stays readable. */
+    if (s->query.op == JOB_OP_REMOVED_JOIN &&
         !user_may_use(u, cmd, db, ACL_ACCESS_READ, s->query.argument, USER_KEYS_MATCHING))
         return &s->query.argument;
     if (s->into && changes &&

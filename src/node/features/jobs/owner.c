@@ -311,6 +311,9 @@ static void owned_begin(struct owned_job *o)
     o->begun = true;
     owned_log(o, "node %u owns the job (epoch %" PRIu64 ")", o->node->identity.node,
               o->state.epoch);
+    if (o->spec.query.op == JOB_OP_REMOVED_JOIN)
+        owned_step(o, (struct job_event){.type = JOB_EV_REJECT,
+                                         .text = BYTES(JOB_JOIN_REMOVED "; " JOB_JOIN_REMEDY)});
     owned_step(o, (struct job_event){.type = JOB_EV_BEGIN});
 }
 

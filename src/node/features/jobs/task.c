@@ -287,7 +287,7 @@ static uint16_t slot_of_pattern(const struct node *n, struct bytes pattern)
 static void narrow_slots(struct task_attempt *a)
 {
     uint16_t slot = slot_of_pattern(a->node, a->spec.match);
-    if (slot == SLOT_COUNT || a->spec.query.op == JOB_OP_JOIN) return;
+    if (slot == SLOT_COUNT) return;
     bool is_here = slot >= a->slot_lo && slot < a->slot_hi;
     a->slot_lo = is_here ? slot : 0;
     a->slot_hi = is_here ? slot + 1 : 0;
@@ -491,6 +491,8 @@ static void start(struct node *n, uint16_t from, const struct job_msg *m)
         reject_start(n, from, m,
                      "the node received a corrupt task, or one from another synod version; finish "
                      "any upgrade and submit the job again");
+    } else if (spec.query.op == JOB_OP_REMOVED_JOIN) {
+        reject_start(n, from, m, JOB_JOIN_REMOVED "; " JOB_JOIN_REMEDY);
     } else if (n->config.scripting_disabled && spec.kind != JOB_KIND_QUERY) {
         reject_start(n, from, m, "scripting is disabled on this node (--scripting no)");
     } else {
