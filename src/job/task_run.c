@@ -200,7 +200,10 @@ bool task_run_end(struct task_run *t)
         return fail(t, "%s", lua_task_error(t->lua));
     if (t->lua && !lua_task_end(t->lua)) return fail(t, "%s", lua_task_error(t->lua));
     if (t->query && !t->o.task.reduces && !query_partials(t)) return false;
-    if (t->query && t->o.task.reduces) aggregate_finish(t->query, query_row, t);
+    /* Only GROUP sends input to the other reduce tasks, which would add rows such as a count of 0.
+     */
+    bool has_rows = t->o.task.task == 0 || t->o.spec->query.op == JOB_OP_GROUP;
+    if (t->query && t->o.task.reduces && has_rows) aggregate_finish(t->query, query_row, t);
     if (t->failed) return false;
     return flush_out(t, error) || fail(t, "%s", error);
 }

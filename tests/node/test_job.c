@@ -596,6 +596,59 @@ TEST(tasks_need_no_keys)
     cluster_deinit(&c);
 }
 
+/* Only the first and the last of 20 rows have the same key. */
+static void submit_repeated_key(struct client *k, const char *partitions, const char *replace)
+{
+    submit_lua(k,
+               (const char *[]){"JOB", "SUBMIT", "j", "TASKS", "2", "LUA",
+                                "function task(i, n, emit) for k = i, 19, 2 do emit(k, 1) end end "
+                                "function reduce(k, _, emit) emit(k % 19 .. ';\\0', 'v' .. k) end",
+                                "PARTITIONS", partitions, "INTO", "out:", replace, NULL});
+}
+
+static void expect_repeated_key(struct client *k)
+{
+    client_check(k, "JOB WAIT j 20000", "$6\r\nfailed\r\n");
+    expect_text(k, "JOB STATUS j", "several rows have the key '0\\x3b\\x00'; no key was written");
+    expect_text(k, "JOB RESULT j", "rows\r\n*20\r\n");
+    client_check(k, "KEYS *", "*1\r\n$7\r\nout:old\r\n");
+}
+
+TEST(into_fails_with_a_repeated_key_and_writes_nothing)
+{
+    struct cluster c;
+    cluster_init(&c, 3, 4, 3);
+    lower_limits(&c, 100);
+    struct client *k = client_open(&c, 0);
+    client_check(k, "SET out:old 1", "+OK\r\n");
+    assert_true(hash64(BYTES("0"), 0) % 16 != hash64(BYTES("19"), 0) % 16);
+    for (int i = 0; i < 4; i++) {
+        submit_repeated_key(k, i % 2 ? "16" : "1", i / 2 ? "REPLACE" : NULL);
+        expect_repeated_key(k);
+        client_check(k, "JOB FORGET j", "+OK\r\n");
+    }
+
+    /* The rows of TOP are not in key order, and their key exists under the prefix. */
+    client_check(k, "HSET old a 9 b 7\r\nSET between 8", ":2\r\n+OK\r\n");
+    expect_text(k, "JOB SUBMIT top MAP TOP 3 INTO out: REPLACE", "$16");
+    client_check(k, "JOB WAIT top", "$6\r\nfailed\r\n");
+    expect_text(k, "JOB STATUS top", "several rows have the key 'old'");
+    client_check(k, "MGET out:old out:between", "*2\r\n$1\r\n1\r\n$-1\r\n");
+    cluster_deinit(&c);
+}
+
+TEST(a_query_without_groups_has_its_row_once_despite_partitions)
+{
+    struct cluster c;
+    cluster_init(&c, 3, 1, 3);
+    struct client *k = client_open(&c, 0);
+    client_check(k, "MSET a 1 b 2", "+OK\r\n");
+    expect_text(k, "JOB SUBMIT j MAP SUM PARTITIONS 3 INTO out:", "$16");
+    client_check(k, "JOB WAIT j", "$4\r\ndone\r\n");
+    client_check(k, "GET out:sum", "$1\r\n3\r\n");
+    cluster_deinit(&c);
+}
+
 TEST(a_join_from_an_earlier_release_fails_and_keeps_its_permissions)
 {
     struct cluster c;
@@ -673,6 +726,24 @@ TEST(replace_deletes_the_stale_keys_whenever_the_owner_crashes)
         client_check(k, "JOB WAIT j 20000", "$4\r\ndone\r\n");
         client_check(k, "EXISTS out:0 out:1 out:2", ":3\r\n");
         client_check(k, "DBSIZE", ":3\r\n");
+        cluster_deinit(&c);
+    }
+}
+
+TEST(a_repeated_key_fails_into_whenever_the_owner_crashes)
+{
+    bool ended = false;
+    for (uint64_t ms = 0; !ended; ms += 2) {
+        struct cluster c;
+        cluster_init(&c, 3, 2, 3);
+        uint32_t owner = cluster_leader(&c, 0);
+        struct client *k = client_open(&c, (owner + 1) % 3);
+        client_check(k, "SET out:old 1", "+OK\r\n");
+        submit_repeated_key(k, "3", "REPLACE");
+        cluster_run(&c, ms);
+        ended = ms && list_empty(&jobs_of(c.member[owner].node)->owned);
+        cluster_kill(&c, owner);
+        expect_repeated_key(k);
         cluster_deinit(&c);
     }
 }

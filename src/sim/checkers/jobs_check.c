@@ -12,6 +12,9 @@
 #define SUMS                                                                                       \
     "local function sum(key, values, emit) local s = 0 for v in values do s = s + v end "          \
     "emit(key, s) end combine = sum reduce = sum "
+#define REPEATS                                                                                    \
+    "function reduce(key, values, emit) sum(key, values, emit) "                                   \
+    "emit('" JOBS_REPEATED_KEY "', 1) end"
 #define TABLES                                                                                     \
     "function map(key, value, emit, kind) "                                                        \
     "if kind == 'stream' and value[1] then assert(value[1].id and next(value[1].fields)) end "     \
@@ -37,7 +40,8 @@ static void plan_source(struct jobs_plan *p)
     case JOBS_TABLES: snprintf(p->source, sizeof p->source, "%s", TABLES); break;
     case JOBS_TASKS:
         snprintf(p->source, sizeof p->source,
-                 "function task(i, n, emit) emit('rest' .. i %% 3, i) emit('n', 1) end");
+                 "function task(i, n, emit) emit('rest' .. i %% 3, i) emit('n', 1) end%s",
+                 p->repeats_key ? " " SUMS REPEATS : "");
         break;
     default:
         snprintf(p->source, sizeof p->source,
@@ -81,7 +85,7 @@ uint32_t jobs_plan_args(struct jobs_plan *p, const char *word[JOBS_ARGS_MAX])
         word[count++] = "DB";
         word[count++] = p->number;
     }
-    if (p->kind == JOBS_TASKS) {
+    if (p->kind == JOBS_TASKS && !p->repeats_key) {
         word[count++] = "REDUCE";
         word[count++] = "SUM";
     }
@@ -248,6 +252,8 @@ bool jobs_expected(const struct jobs_plan *p, const struct jobs_records *r, stru
         count_in(rows, bytes_str(rest), i);
         count_in(rows, BYTES("n"), 1);
     }
+    for (uint32_t calls = p->repeats_key ? rows->count : 0; calls; calls--)
+        (void)jobs_rows_add(rows, BYTES(JOBS_REPEATED_KEY), BYTES("1"));
     while (p->kind != JOBS_TASKS && record_next(&all, &record)) {
         if (is_skipped(p, &record)) continue;
         if (p->kind == JOBS_FAILING && record.key.data[0] == (uint8_t)p->failing_letter)
@@ -260,16 +266,24 @@ bool jobs_expected(const struct jobs_plan *p, const struct jobs_records *r, stru
     return true;
 }
 
+static uint32_t rows_with_key(const struct jobs_rows *rows, const char *key)
+{
+    uint32_t count = 0;
+    for (uint32_t i = 0; i < rows->count; i++) count += strcmp(rows->row[i].key, key) == 0;
+    return count;
+}
+
 bool jobs_rows_equal(const struct jobs_rows *got, const struct jobs_rows *expected, char *why,
                      size_t size)
 {
     for (uint32_t i = 0; i < got->count; i++) {
         const struct jobs_row *row = &got->row[i];
         const struct jobs_row *is = jobs_rows_find(expected, bytes_str(row->key));
-        bool first = jobs_rows_find(got, bytes_str(row->key)) == row;
-        if (is && first && strcmp(row->value, is->value) == 0) continue;
+        uint32_t times = rows_with_key(got, row->key);
+        if (is && times == rows_with_key(expected, row->key) && strcmp(row->value, is->value) == 0)
+            continue;
         snprintf(why, size, "the result for %s is %s%s, but the reference model expects %s",
-                 row->key, row->value, first ? "" : " (again)", is ? is->value : "nothing");
+                 row->key, row->value, times == 1 ? "" : " (again)", is ? is->value : "nothing");
         return false;
     }
     for (uint32_t i = 0; i < expected->count; i++) {
@@ -310,6 +324,7 @@ bool jobs_may_fail(uint32_t conditions, struct bytes reason)
         {JOBS_FAULTS, "OOM"},
         {JOBS_FAULTS, "group 0 kept losing its leader"},
         {JOBS_TOO_MANY_KEYS, "the limit for INTO"},
+        {JOBS_REPEATS_KEY, "several rows have the key '" JOBS_REPEATED_KEY "'"},
         {JOBS_FOLLOWING, "READONLY this cluster is following"},
     };
     for (size_t i = 0; i < COUNT_OF(may); i++)

@@ -8,8 +8,9 @@
 #include "base/buf.h"
 
 /* Buffer size for one key or value of a MapReduce job's result, including the terminating NUL. */
-#define JOBS_TEXT_MAX 40
-#define JOBS_ARGS_MAX 12
+#define JOBS_TEXT_MAX     40
+#define JOBS_ARGS_MAX     12
+#define JOBS_REPEATED_KEY "same"
 
 enum jobs_kind {
     JOBS_COUNT, /* the built-in query MAP COUNT */
@@ -33,6 +34,7 @@ enum jobs_kind {
 struct jobs_plan {
     enum jobs_kind kind;
     uint32_t tasks;      /* number of tasks, for JOBS_TASKS */
+    bool repeats_key;    /* for JOBS_TASKS: each reduce call also emits JOBS_REPEATED_KEY */
     char failing_letter; /* first letter of the keys that raise an error, for JOBS_FAILING */
     uint8_t db;          /* the database, for JOBS_PATH and JOBS_TABLES */
     char number[12];     /* buffer for the task count or database that jobs_plan_args formats */
@@ -79,7 +81,7 @@ const struct jobs_row *jobs_rows_find(const struct jobs_rows *rows, struct bytes
  * raises an error. */
 bool jobs_expected(const struct jobs_plan *p, const struct jobs_records *r, struct jobs_rows *rows);
 /* Returns true if a job's actual result, `got`, has exactly the expected key-value pairs, in any
- * order and without duplicates. Otherwise describes a difference in `why`. */
+ * order and equally often. Otherwise describes a difference in `why`. */
 bool jobs_rows_equal(const struct jobs_rows *got, const struct jobs_rows *expected, char *why,
                      size_t size);
 
@@ -94,6 +96,7 @@ bool jobs_rows_equal(const struct jobs_rows *got, const struct jobs_rows *expect
 #define JOBS_HIT_FAILING_KEY 4u
 #define JOBS_FOLLOWING       8u  /* the job writes keys, and follow mode may have been on */
 #define JOBS_TOO_MANY_KEYS   16u /* the job's result has more keys than INTO stores */
+#define JOBS_REPEATS_KEY     32u /* several rows for INTO have the same key */
 /* Returns true if a job's failure with the error message `reason` is acceptable under the given
  * `conditions`, such as injected faults or a dropped snapshot. */
 bool jobs_may_fail(uint32_t conditions, struct bytes reason);

@@ -111,6 +111,7 @@ static void draw_plan(struct job_workload *k, uint8_t db, struct tracked_job *e)
         e->type = (enum job_into)job_workload_draw(
             k, JOB_INTO_STRING, e->uses_client_snapshot ? JOB_INTO_HASH : JOB_INTO_JSON);
         if (e->type == JOB_INTO_HASH) p->kind = JOBS_TABLES;
+        p->repeats_key = p->kind == JOBS_TASKS && p->tasks % 3 == 1;
         e->replace = job_workload_draw(k, 0, 2);
         e->stale = job_workload_draw(k, 0, 3) ? STALE_PLANNED : STALE_NONE;
     }

@@ -137,6 +137,8 @@ static bool take_waited(struct job_workload *k, struct job_client *w, struct byt
     if (e->state == TRACKED_DONE && e->fails)
         job_workload_fail(k, e->name,
                           "it succeeded although its input has a key that raises an error");
+    if (e->state == TRACKED_DONE && e->plan.repeats_key)
+        job_workload_fail(k, e->name, "INTO succeeded although several rows have the same key");
     bool keys = e->into && e->known && e->expected.count;
     w->next = !(e->state == TRACKED_DONE && e->into) ? REQ_RESULT : REQ_KEYS;
     if (w->next == REQ_KEYS && !keys) after_job(w);
@@ -212,6 +214,7 @@ static void check_failure(struct job_workload *k, const struct job_client *w, st
         world |= JOBS_TOO_MANY_KEYS;
     if (e->uses_client_snapshot && w->dropped) world |= JOBS_DROPPED;
     if (e->plan.kind == JOBS_FAILING && (!e->known || e->fails)) world |= JOBS_HIT_FAILING_KEY;
+    if (e->plan.repeats_key) world |= JOBS_REPEATS_KEY;
     SIM_COUNT(k->pool.s, jobs_failed);
     world_log(s->w, s->clients_host, "%s failed: %.*s", e->name, (int)reason.size,
               (const char *)reason.data);

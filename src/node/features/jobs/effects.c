@@ -22,6 +22,7 @@
 #define PUBLISH_OWNERS_MAX 5
 #define TEXT_PUBLISH_TOO_SLOW                                                                      \
     "group 0 kept losing its leader while INTO stored the keys, as happens on overloaded nodes"
+#define KEY_SHOWN_MAX 100 /* bytes of a key in an error */
 
 static void step_event(struct owned_job *o, enum job_event_type type)
 {
@@ -254,30 +255,50 @@ static void put_key(const struct owned_job *o, struct bytes key, uint8_t type, s
     buf_append_bytes(texts, text);
 }
 
-/* Appends the result's pairs, and a deletion for each existing key that the result lacks. Returns
- * the number of deletions, and adds the size of their keys to *bytes. */
-static uint32_t put_keys(const struct owned_job *o, struct bytes pairs, struct buf *texts,
-                         size_t *bytes)
+/* The semicolon is escaped too, because publish_failed ends the cause there. */
+static void publish_repeats_key(struct owned_job *o, struct bytes key)
 {
-    bool *in_result = mem_zalloc(o->existing.count + 1);
+    SCOPED_BUF text = {0};
+    buf_printf(&text, "INTO needs one row per key, but several rows have the key '");
+    for (size_t i = 0; i < key.size && i < KEY_SHOWN_MAX; i++) {
+        uint8_t c = key.data[i];
+        c<' ' || c> '~' || c == ';' ? buf_printf(&text, "\\x%02x", c) : buf_u8(&text, c);
+    }
+    buf_printf(&text, "%s'", key.size > KEY_SHOWN_MAX ? "..." : "");
+    publish_failed(o, buf_bytes(&text), false);
+}
+
+/* Appends the result's rows, adds their keys to o->keys, and marks those in `in_result`. If two
+ * rows have the same key, fails the job and returns false. */
+static bool put_rows(struct owned_job *o, struct bytes pairs, bool *in_result, struct buf *texts)
+{
     struct gather_pair pair;
     char number[40];
-    uint32_t stale = 0;
     for (struct reader r = reader_of(pairs); reader_remaining(&r) && gather_next(&r, &pair);) {
         if (pair.note) continue;
-        uint32_t i = key_table_find(&o->existing, pair.key);
-        if (i != KEY_TABLE_ABSENT) in_result[i] = true;
+        uint32_t i = key_table_add(&o->keys, pair.key);
+        if (in_result[i] && !MUTANT(job_into_drops_rows)) {
+            publish_repeats_key(o, pair.key);
+            return false;
+        }
+        in_result[i] = true;
         put_key(o, pair.key, o->spec.into, task_value_text(&pair.value, number), texts);
     }
-    for (uint32_t i = 0; i < o->existing.count; i++) {
+    return true;
+}
+
+/* Appends a deletion for each existing key that the result lacks. Returns the size of those keys.
+ */
+static size_t put_deletions(const struct owned_job *o, const bool *in_result, struct buf *texts)
+{
+    size_t bytes = 0;
+    for (uint32_t i = 0; i < o->keys.count; i++) {
         if (in_result[i] || MUTANT(job_replace_keeps_stale_keys)) continue;
-        struct bytes key = key_table_at(&o->existing, i);
+        struct bytes key = key_table_at(&o->keys, i);
         put_key(o, key, JOB_INTO_NOTHING, BYTES(""), texts);
-        *bytes += o->spec.prefix.size + key.size;
-        stale++;
+        bytes += o->spec.prefix.size + key.size;
     }
-    mem_free(in_result);
-    return stale;
+    return bytes;
 }
 
 static void send_publication(struct owned_job *o, struct bytes texts)
@@ -332,9 +353,14 @@ static void gathered(void *ctx, struct gathered *result)
         return publish_failed(o, BYTES("the result is larger than the database's maxmemory"),
                               false);
     (void)buf_reserve(&texts, bytes + 1);
-    uint64_t keys = result->rows + put_keys(o, buf_bytes(&result->pairs), &texts, &bytes);
+    bool *in_result = mem_zalloc(o->keys.count + result->rows + 1);
+    bool distinct = put_rows(o, buf_bytes(&result->pairs), in_result, &texts);
+    if (distinct) bytes += put_deletions(o, in_result, &texts);
+    uint32_t keys = o->keys.count;
+    mem_free(in_result);
     buf_deinit(&result->pairs);
-    key_table_deinit(&o->existing);
+    key_table_deinit(&o->keys);
+    if (!distinct) return;
     if (keys > keys_max || bytes > bytes_max) return replace_too_large(o);
     bool is_large = keys > keys_max / 10 || bytes > bytes_max / 8;
     if (is_large && owners_since_reduce(&o->state) > PUBLISH_OWNERS_MAX)
@@ -383,11 +409,10 @@ static void on_existing_keys(void *ctx, struct parsed_reply got)
         !reply_parse_next(&got, &examined) || !reply_parse_next(&got, &keys))
         return publish_failed(o, got.bytes, true);
     while (reply_parse_next(&keys, &key)) {
-        (void)key_table_add(&o->existing,
-                            bytes_of(key.bytes.data + prefix, key.bytes.size - prefix));
+        (void)key_table_add(&o->keys, bytes_of(key.bytes.data + prefix, key.bytes.size - prefix));
         o->existing_bytes += key.bytes.size;
     }
-    if (o->existing.count > jobs_state_of(o->node)->into_keys_max ||
+    if (o->keys.count > jobs_state_of(o->node)->into_keys_max ||
         o->existing_bytes > node_size_limit(o->node, JOB_PUBLISH_BYTES))
         return replace_too_large(o);
     if (!cursor.number) return gather_result(o);
@@ -400,8 +425,8 @@ static void on_existing_keys(void *ctx, struct parsed_reply got)
 static void publish(struct owned_job *o)
 {
     if (!o->spec.into) return send_publication(o, (struct bytes){0});
+    key_table_clear(&o->keys, prng_u64(&o->node->random));
     if (!o->spec.replace) return gather_result(o);
-    key_table_clear(&o->existing, prng_u64(&o->node->random));
     o->existing_bytes = 0;
     list_existing_keys(o, 0);
 }

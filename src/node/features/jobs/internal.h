@@ -99,8 +99,9 @@ struct owned_job {
     uint32_t fx_count, fx_at, fx_capacity;
     struct buf record; /* The encoded job record that is being written or published. */
     struct gather *gather;
-    /* For REPLACE: the keys that exist under the prefix, without it, and their total size. */
-    struct key_table existing;
+    /* For INTO: the keys to write or delete, without the prefix. With REPLACE, the existing keys
+     * come first, and `existing_bytes` is their total size. */
+    struct key_table keys;
     size_t existing_bytes;
     struct buf log; /* Lines of the job's log that have not been sent to the meta group yet. */
     /* The bytes of the job's log that lines from Lua code have used, in the map phase and after it.

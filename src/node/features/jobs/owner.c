@@ -45,7 +45,7 @@ static void owned_free(struct owned_job *o)
     list_remove(&o->link);
     buf_deinit(&o->spec_bytes);
     buf_deinit(&o->record);
-    key_table_deinit(&o->existing);
+    key_table_deinit(&o->keys);
     buf_deinit(&o->log);
     mem_free(o->task);
     mem_free(o->range);
