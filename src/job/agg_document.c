@@ -74,9 +74,15 @@ static void add_scalars(struct selection *s, struct bytes name, struct bytes val
                     jv_at(value, i));
 }
 
+static bool charge(void *ctx, uint64_t ns, size_t bytes)
+{
+    (void)bytes;
+    return agg_charge(ctx, ns);
+}
+
 /* A name without $ is a member of the root, or else a legacy path such as address.city. Returns
- * false if the path is too costly. */
-static bool select_in(struct selection *s, struct bytes root)
+ * false if the path is too costly or the meter stops it. */
+static bool select_in(struct selection *s, struct bytes root, const struct jv_meter *meter)
 {
     struct bytes member;
     if (!job_field_is_path(s->name) && jv_type_of(root) == JV_OBJECT &&
@@ -84,7 +90,7 @@ static bool select_in(struct selection *s, struct bytes root)
         (void)add_match(s, member);
         return true;
     }
-    return !s->path || jpath_select(s->path, root, NULL, add_match, s) || is_full(s);
+    return !s->path || jpath_select(s->path, root, meter, add_match, s) || is_full(s);
 }
 
 static void selection_clear(struct selection *s)
@@ -130,15 +136,16 @@ static enum aggregate_result select_all(struct aggregate *a, struct documents *d
     selection_clear(&d->field), selection_clear(&d->by);
     buf_clear(&d->value), buf_clear(&d->error);
     if (counts && !d->field.name.size && !d->by.name.size) return AGGREGATE_OK;
-    if (!jv_parse(text, NULL, &d->value, &d->error)) {
+    struct jv_meter meter = {charge, a};
+    if (!jv_parse(text, &meter, &d->value, &d->error)) {
         a->skipped += a->query.by != JOB_BY_FIELD;
         return AGGREGATE_OK;
     }
     struct bytes root = buf_bytes(&d->value);
     if (!counts && !d->field.name.size) add_scalars(&d->field, (struct bytes){0}, root);
     d->path_error = JPATH_TOO_COSTLY;
-    if (d->field.name.size && !select_in(&d->field, root)) return AGGREGATE_E_PATH;
-    if (d->by.name.size && !select_in(&d->by, root)) return AGGREGATE_E_PATH;
+    if (d->field.name.size && !select_in(&d->field, root, &meter)) return AGGREGATE_E_PATH;
+    if (d->by.name.size && !select_in(&d->by, root, &meter)) return AGGREGATE_E_PATH;
     if (is_full(&d->field) || is_full(&d->by)) return AGGREGATE_E_FULL;
     d->path_error = AMBIGUOUS;
     return d->field.count > 1 && d->by.count > 1 ? AGGREGATE_E_PATH : AGGREGATE_OK;

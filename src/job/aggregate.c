@@ -56,6 +56,16 @@ void aggregate_free(struct aggregate *a)
     mem_free(a);
 }
 
+void aggregate_set_host(struct aggregate *a, const struct aggregate_host *host)
+{
+    a->host = *host;
+}
+
+enum aggregate_result aggregate_status(const struct aggregate *a)
+{
+    return a->status;
+}
+
 /* Fast path for the most common input, an integer of up to 18 digits, which cannot overflow. */
 static bool parse_short_integer(struct bytes t, int64_t *out)
 {
@@ -106,6 +116,7 @@ bool agg_numbers_of(struct aggregate *a, const struct record *r, agg_number_fn *
     struct reader at = record_items(r);
     while (record_item(r, &at, &item)) {
         if (!agg_item_selected(a, r, &item)) continue;
+        if (!agg_charge(a, AGG_ITEM_NS + r->key.size)) break;
         if (!number_of(r, &item, &v))
             a->skipped++;
         else if (fn)
@@ -120,8 +131,11 @@ static bool values_of(struct aggregate *a, const struct record *r)
 {
     struct record_item item;
     struct reader at = record_items(r);
-    while (record_item(r, &at, &item))
-        if (agg_item_selected(a, r, &item)) a->kind->value(a, r, &item);
+    while (record_item(r, &at, &item)) {
+        if (!agg_item_selected(a, r, &item)) continue;
+        if (!agg_charge(a, AGG_ITEM_NS + r->key.size + item.value.size)) break;
+        a->kind->value(a, r, &item);
+    }
     return !at.bad;
 }
 
@@ -143,8 +157,19 @@ static bool too_large(const struct aggregate *a)
     return a->kind->memory && a->kind->memory(a) > a->memory_max;
 }
 
+void agg_check_limits(struct aggregate *a)
+{
+    a->unchecked_ns = 0;
+    if (a->status != AGGREGATE_OK) return;
+    if (too_large(a))
+        a->status = AGGREGATE_E_FULL;
+    else if (a->host.may_continue && !a->host.may_continue(a->host.ctx))
+        a->status = AGGREGATE_E_STOPPED;
+}
+
 bool agg_feed_plain(struct aggregate *a, const struct record *r)
 {
+    if (!agg_charge(a, AGG_ITEM_NS + r->key.size)) return true;
     return a->kind->record   ? a->kind->record(a, r)
            : a->kind->number ? agg_numbers_of(a, r, NULL, NULL)
                              : values_of(a, r);
@@ -160,6 +185,7 @@ enum aggregate_result aggregate_feed(struct aggregate *a, const struct record *r
         result = agg_feed_stream(a, r);
     else
         result = agg_feed_plain(a, r) ? AGGREGATE_OK : AGGREGATE_E_CORRUPT;
+    if (a->status != AGGREGATE_OK) return a->status;
     return result == AGGREGATE_OK && too_large(a) ? AGGREGATE_E_FULL : result;
 }
 
@@ -184,6 +210,7 @@ enum aggregate_result aggregate_merge(struct aggregate *a, struct bytes partial)
     a->records += reader_varint(&r);
     a->skipped += reader_varint(&r);
     a->kind->merge(a, &r);
+    if (a->status != AGGREGATE_OK) return a->status;
     if (r.bad || reader_remaining(&r)) return AGGREGATE_E_CORRUPT;
     return too_large(a) ? AGGREGATE_E_FULL : AGGREGATE_OK;
 }

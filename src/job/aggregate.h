@@ -42,6 +42,7 @@ enum aggregate_result {
     AGGREGATE_OK,
     AGGREGATE_E_CORRUPT, /* A record or a partial result is malformed. */
     AGGREGATE_E_FULL,    /* The query's state exceeds `memory_max`. */
+    AGGREGATE_E_STOPPED, /* The host's `may_continue` returned false. */
     AGGREGATE_E_PATH     /* The query's JSON paths failed on a document (aggregate_path_error()). */
 };
 
@@ -50,6 +51,18 @@ enum aggregate_result {
  * limits the state, in bytes. Free the result with aggregate_free(). */
 struct aggregate *aggregate_new(const struct job_spec *spec, size_t memory_max);
 void aggregate_free(struct aggregate *a);
+
+/* The services of the task that runs a query. */
+struct aggregate_host {
+    /* Called after about each millisecond of work. The query stops if it returns false. */
+    bool (*may_continue)(void *ctx);
+    void *ctx;
+};
+/* Optional; call it before the first input. Copies `host`. */
+void aggregate_set_host(struct aggregate *a, const struct aggregate_host *host);
+/* Returns the error that has interrupted the query, or AGGREGATE_OK. After an error, the output of
+ * aggregate_encode() and aggregate_finish() is incomplete. */
+enum aggregate_result aggregate_status(const struct aggregate *a);
 
 /* Adds one input record (a Redis key with its value) to the running state of a built-in query. The
  * caller must filter out keys that the job does not select (job_spec_matches()). After an error,

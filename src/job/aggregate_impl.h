@@ -59,6 +59,9 @@ struct aggregate {
     struct job_query query; /* The query's strings point into `query_bytes`. */
     struct buf query_bytes;
     size_t memory_max;
+    struct aggregate_host host;
+    enum aggregate_result status;
+    uint64_t unchecked_ns; /* Estimated work since the last agg_check_limits(). */
     uint64_t records, skipped;
     struct documents *documents; /* NULL until the first document (agg_document.c). */
     /* While a JSON document is fed: the group that BY selects in it, or NULL. */
@@ -68,6 +71,19 @@ struct aggregate {
     aggregate_sink *sink; /* Set only during aggregate_finish(). */
     void *sink_ctx;
 };
+
+#define AGG_ITEM_NS  100 /* The estimated cost of one value or group, besides 1 ns per byte. */
+#define AGG_CHECK_NS 1000000
+
+/* Sets a->status if the state is too large or the host stops the query. */
+void agg_check_limits(struct aggregate *a);
+/* Accounts for estimated work, and returns false if the query must stop. Loops over values or
+ * groups call it, because one record can take far more time and memory than its size suggests. */
+static inline bool agg_charge(struct aggregate *a, uint64_t ns)
+{
+    if ((a->unchecked_ns += ns) >= AGG_CHECK_NS) agg_check_limits(a);
+    return a->status == AGGREGATE_OK;
+}
 
 /* Passes a record other than a stream or a JSON document to the query. Returns false if the record
  * is malformed. */

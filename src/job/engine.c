@@ -78,7 +78,8 @@ struct task_engine *task_engine_new(const struct task_engine_options *o)
                                                      .out = o->out,
                                                      .ctx = o->ctx,
                                                      .log = add_log,
-                                                     .log_ctx = e});
+                                                     .log_ctx = e,
+                                                     .guard = o->guard});
     check_run(e);
     return e;
 }

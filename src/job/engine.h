@@ -27,6 +27,7 @@ struct task_engine_options {
     const char *dir; /* Directory for the spill file. If NULL, the task cannot spill to disk. */
     task_out *out;
     void *ctx;
+    struct task_guard guard;
 };
 
 /* Creates an engine (the executor of one map or reduce task) and starts the task. Never returns

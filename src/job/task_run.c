@@ -80,9 +80,16 @@ static bool put_log(void *ctx, struct bytes text)
 
 /* ---- queries ---- */
 
+static bool query_may_continue(void *ctx)
+{
+    const struct task_run *t = ctx;
+    return !t->failed && (!t->o.guard.may_continue || t->o.guard.may_continue(t->o.guard.ctx));
+}
+
 static bool query_result(struct task_run *t, enum aggregate_result result, const char *what)
 {
     if (result == AGGREGATE_OK) return true;
+    if (result == AGGREGATE_E_STOPPED) return fail(t, "the query was stopped");
     if (result == AGGREGATE_E_CORRUPT)
         return fail(t, "the query received %s that is corrupt (task %u); submit the job again",
                     what, t->o.task.task);
@@ -204,6 +211,7 @@ bool task_run_end(struct task_run *t)
      */
     bool has_rows = t->o.task.task == 0 || t->o.spec->query.op == JOB_OP_GROUP;
     if (t->query && t->o.task.reduces && has_rows) aggregate_finish(t->query, query_row, t);
+    if (t->query && !query_result(t, aggregate_status(t->query), "a partial")) return false;
     if (t->failed) return false;
     return flush_out(t, error) || fail(t, "%s", error);
 }
@@ -218,6 +226,8 @@ struct task_run *task_run_new(const struct task_run_options *o)
     if (o->spec->kind == JOB_KIND_QUERY) {
         /* Use half of the limit, because buffers double when they grow. */
         t->query = aggregate_new(o->spec, l->memory / 2);
+        aggregate_set_host(t->query,
+                           &(struct aggregate_host){.may_continue = query_may_continue, .ctx = t});
         return t;
     }
     t->lua = lua_task_new(&(struct lua_task_options){.spec = o->spec,

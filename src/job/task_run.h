@@ -40,6 +40,13 @@ struct worker_task {
  * false. */
 typedef bool task_out(void *ctx, uint32_t partition, struct bytes pairs, char *error);
 
+/* Lets the caller interrupt a built-in query, which has no process that could be killed. The query
+ * calls `may_continue`, unless that is NULL, and fails if it returns false. */
+struct task_guard {
+    bool (*may_continue)(void *ctx);
+    void *ctx;
+};
+
 struct task_run_options {
     const struct job_spec *spec; /* Borrowed until task_run_free(). */
     struct worker_task task;
@@ -50,6 +57,7 @@ struct task_run_options {
      * characters. Their total is at most TASK_LOG_MAX bytes. May be NULL. */
     void (*log)(void *ctx, struct bytes line);
     void *log_ctx;
+    struct task_guard guard;
 };
 
 struct task_counts {

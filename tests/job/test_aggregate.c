@@ -761,6 +761,35 @@ TEST(unbounded_queries_report_the_memory_limit_and_bounded_ones_stay_below_it)
     }
 }
 
+static bool never(void *ctx)
+{
+    (void)ctx;
+    return false;
+}
+
+TEST(the_host_stops_every_query_within_one_large_value)
+{
+    static const char *const line[] = {
+        "SUM",       "TOP 5",  "DISTINCT",      "QUANTILES",
+        "HISTOGRAM", "GREP 1", "MAX BY PART 1", "COUNT FIELD $[?@>1]"};
+    SCOPED_BUF items = {0}, json = {0};
+    for (int i = 0; i < 200000; i++)
+        buf_blob(&items, BYTES("1")), buf_printf(&json, "%c1", i ? ',' : '[');
+    buf_u8(&json, ']');
+    struct record list = {
+        .type = RECORD_LIST, .count = 200000, .key = BYTES("k"), .rest = buf_bytes(&items)};
+    struct record document = {
+        .type = RECORD_JSON, .count = 1, .key = BYTES("k"), .rest = buf_bytes(&json)};
+    for (size_t q = 0; q < sizeof line / sizeof *line; q++) {
+        struct job_spec s = query(line[q]);
+        struct aggregate *a = aggregate_new(&s, 64 << 20);
+        aggregate_set_host(a, &(struct aggregate_host){.may_continue = never});
+        assert_int_equal(aggregate_feed(a, s.query.field.size ? &document : &list),
+                         AGGREGATE_E_STOPPED);
+        aggregate_free(a);
+    }
+}
+
 TEST(an_impossible_hyperloglog_register_is_rejected)
 {
     struct job_spec s = query("DISTINCT");

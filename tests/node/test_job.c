@@ -649,6 +649,33 @@ TEST(a_query_without_groups_has_its_row_once_despite_partitions)
     cluster_deinit(&c);
 }
 
+static uint64_t two_seconds_later(void *ctx)
+{
+    static uint64_t ns;
+    (void)ctx;
+    return ns += 2000000000;
+}
+
+TEST(every_query_fails_at_its_cpu_limit)
+{
+    static const char *const query[] = {
+        "COUNT",          "SUM",      "MIN",       "MAX",       "AVG",
+        "TOP 1",          "DISTINCT", "QUANTILES", "HISTOGRAM", "GREP 1",
+        "COUNT BY PART 1"};
+    struct cluster c;
+    char line[100];
+    cluster_init(&c, 1, 1, 1);
+    struct client *k = client_open(&c, 0);
+    client_check(k, "SET a 1", "+OK\r\n");
+    c.member[0].node->config.callbacks.thread_cpu_ns = two_seconds_later;
+    for (size_t i = 0; i < sizeof query / sizeof *query; i++) {
+        (void)snprintf(line, sizeof line, "JOB RUN %s LIMITS CPU 1000", query[i]);
+        expect_text(k, line, "-JOBFAILED the task used more than 1000 ms of CPU time");
+    }
+    expect_one(k, "JOB RUN SUM LIMITS CPU 9000000", "sum", 1);
+    cluster_deinit(&c);
+}
+
 TEST(a_join_from_an_earlier_release_fails_and_keeps_its_permissions)
 {
     struct cluster c;

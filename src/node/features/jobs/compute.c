@@ -6,6 +6,7 @@
 #include "redis/encoding/zset.h"
 #include "redis/encoding/fields.h"
 #include "base/assert.h"
+#include "base/mutant.h"
 #include "redis/types/value_type.h"
 
 #include <stdarg.h>
@@ -23,10 +24,18 @@
 
 /* ---- steps ---- */
 
+static uint64_t thread_cpu_ns(const struct task_attempt *a)
+{
+    const struct node_callbacks *c = &a->node->config.callbacks;
+    return c->thread_cpu_ns ? c->thread_cpu_ns(c->ctx) : 0;
+}
+
 static void step_run(void *ctx)
 {
     struct task_attempt *a = ctx;
+    a->step.began_cpu_ns = thread_cpu_ns(a);
     a->run(a);
+    a->step.cpu_ns += thread_cpu_ns(a) - a->step.began_cpu_ns;
 }
 
 /* Appends the bytes that `log` lacks of the longer log `whole`. */
@@ -67,6 +76,20 @@ static void step_fail(struct task_attempt *a, const char *format, ...)
     va_end(args);
 }
 
+/* Fails the step if the attempt was discarded or has reached its CPU limit in this process. The
+ * kernel limits a worker process. */
+static bool step_may_continue(void *ctx)
+{
+    struct task_attempt *a = ctx;
+    uint64_t used_ms = (a->step.cpu_ns + thread_cpu_ns(a) - a->step.began_cpu_ns) / MS;
+    if (atomic_load(&a->discarded))
+        step_fail(a, "the task was stopped");
+    else if (used_ms > a->spec.limits.cpu_ms && !MUTANT(job_query_ignores_cpu_limit))
+        step_fail(a, "the task used more than %llu ms of CPU time; raise LIMITS CPU",
+                  (unsigned long long)a->spec.limits.cpu_ms);
+    return !a->step.failed;
+}
+
 void attempt_close(struct task_attempt *a)
 {
     task_engine_free(a->step.engine);
@@ -87,7 +110,8 @@ static void begin(struct task_attempt *a)
                                       .fork_server = a->node->fork_server,
                                       .dir = a->node->config.jobs.dir,
                                       .out = job_output_put,
-                                      .ctx = a->step.output});
+                                      .ctx = a->step.output,
+                                      .guard = {step_may_continue, a}});
 }
 
 /* The rows of a Lua job are in key order, although reduce may emit any keys. */
@@ -100,6 +124,7 @@ static bool sort_result(struct task_attempt *a, char *error)
 static void pump(struct task_attempt *a, int wait_ms)
 {
     char why[TASK_ERROR_MAX];
+    if (!step_may_continue(a)) return;
     a->step.engine_state = task_engine_pump(a->step.engine, wait_ms);
     struct task_counts counts = task_engine_counts(a->step.engine);
     a->step.records_done = counts.records;

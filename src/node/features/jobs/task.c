@@ -151,6 +151,7 @@ static void detach(struct task_attempt *a)
     else
         count_attempts(a, -1);
     enter(a, TASK_DETACHED);
+    atomic_store(&a->discarded, true);
     a->job = NULL;
     list_remove(&a->link);
     list_push(&t->detached, &a->link);

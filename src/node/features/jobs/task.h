@@ -22,6 +22,8 @@
 #include "job/engine.h"
 #include "job/output.h"
 
+#include <stdatomic.h>
+
 /* Maximum number of task executions that this node tracks. The same limit applies separately to
  * tombstones (ids of ended executions, kept to ignore delayed start messages). */
 #define TASK_ATTEMPTS_MAX 4096
@@ -120,6 +122,8 @@ struct task_step {
     struct buf pairs;
     bool all_read, no_more_maps, end_fed;
     bool more; /* For a reduce: input is available, so another step can make progress. */
+    /* The CPU time of earlier steps, and the thread's CPU clock at the start of this one. */
+    uint64_t cpu_ns, began_cpu_ns;
     enum task_engine_state engine_state;
     bool failed;
     char error[TASK_ERROR_MAX];
@@ -139,6 +143,7 @@ struct task_attempt {
     uint8_t state, status;
     bool working, opening, acked;
     bool ending; /* The attempt must end with `status` as soon as the running step completes. */
+    atomic_bool discarded; /* The event loop sets this to interrupt the running step. */
     struct buf spec_bytes, inputs;
     struct job_spec spec;
     char *text;     /* The error message if the status is FAILED or UNFIT, otherwise NULL. */
