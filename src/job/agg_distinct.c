@@ -77,11 +77,9 @@ static void value(struct aggregate *a, const struct record *r, const struct reco
 }
 
 /* Encoding: number of values, exact:1, then either a count and the hashes, or the registers. */
-static void encode(const struct aggregate *a, uint32_t partition, uint32_t partitions,
-                   struct buf *out)
+static void encode(const struct aggregate *a, struct buf *out)
 {
     const struct distinct *d = a->state;
-    (void)partition, (void)partitions;
     buf_varint(out, d->values);
     buf_u8(out, d->rank == NULL);
     if (d->rank) {

@@ -22,7 +22,6 @@ struct selection {
 struct documents {
     struct selection field, by;
     struct buf value, error;
-    const char *path_error;
 };
 
 enum aggregate_result agg_feed_stream(struct aggregate *a, const struct record *r)
@@ -143,11 +142,11 @@ static enum aggregate_result select_all(struct aggregate *a, struct documents *d
     }
     struct bytes root = buf_bytes(&d->value);
     if (!counts && !d->field.name.size) add_scalars(&d->field, (struct bytes){0}, root);
-    d->path_error = JPATH_TOO_COSTLY;
+    a->error = JPATH_TOO_COSTLY;
     if (d->field.name.size && !select_in(&d->field, root, &meter)) return AGGREGATE_E_PATH;
     if (d->by.name.size && !select_in(&d->by, root, &meter)) return AGGREGATE_E_PATH;
     if (is_full(&d->field) || is_full(&d->by)) return AGGREGATE_E_FULL;
-    d->path_error = AMBIGUOUS;
+    a->error = AMBIGUOUS;
     return d->field.count > 1 && d->by.count > 1 ? AGGREGATE_E_PATH : AGGREGATE_OK;
 }
 
@@ -183,11 +182,6 @@ enum aggregate_result agg_feed_document(struct aggregate *a, const struct record
         a->group = NULL;
     }
     return AGGREGATE_OK;
-}
-
-const char *aggregate_path_error(const struct aggregate *a)
-{
-    return a->documents->path_error;
 }
 
 static bool check_path(struct bytes field, struct buf *error)

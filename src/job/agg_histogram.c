@@ -74,11 +74,9 @@ static void number(struct aggregate *a, const struct record *r, const struct rec
 }
 
 /* Encoding: doublings, number of buckets, then (index:8, count) for each bucket. */
-static void encode(const struct aggregate *a, uint32_t partition, uint32_t partitions,
-                   struct buf *out)
+static void encode(const struct aggregate *a, struct buf *out)
 {
     const struct histogram *h = a->state;
-    (void)partition, (void)partitions;
     buf_varint(out, h->doublings);
     buf_varint(out, h->count);
     for (uint32_t i = 0; i < h->count; i++) {

@@ -102,10 +102,8 @@ static bool feed_record(struct aggregate *a, const struct record *r)
     return !at.bad;
 }
 
-static void encode(const struct aggregate *a, uint32_t partition, uint32_t partitions,
-                   struct buf *out)
+static void encode(const struct aggregate *a, struct buf *out)
 {
-    (void)partition, (void)partitions;
     numbers_put(a->state, out);
 }
 

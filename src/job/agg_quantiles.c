@@ -93,12 +93,9 @@ static void number(struct aggregate *a, const struct record *r, const struct rec
 }
 
 /* Encoding: count, min, max, number of levels, then each level's count and values. */
-static void encode(const struct aggregate *a, uint32_t partition, uint32_t partitions,
-                   struct buf *out)
+static void encode(const struct aggregate *a, struct buf *out)
 {
     const struct kll *s = a->state;
-    (void)partition;
-    (void)partitions;
     buf_varint(out, s->count);
     agg_put_double(out, s->min);
     agg_put_double(out, s->max);

@@ -137,12 +137,9 @@ static void top_number(struct aggregate *a, const struct record *r, const struct
 }
 
 /* Encoding: a sequence of (value:8, key, field name). */
-static void top_encode(const struct aggregate *a, uint32_t partition, uint32_t partitions,
-                       struct buf *out)
+static void top_encode(const struct aggregate *a, struct buf *out)
 {
     const struct rows *t = a->state;
-    (void)partition;
-    (void)partitions;
     for (uint32_t i = 0; i < t->count; i++) {
         agg_put_double(out, t->row[i].v);
         buf_blob(out, key_of(&t->row[i]));
@@ -197,12 +194,9 @@ static void grep_value(struct aggregate *a, const struct record *r, const struct
 }
 
 /* Encoding: a sequence of (key, field name, excerpt). */
-static void grep_encode(const struct aggregate *a, uint32_t partition, uint32_t partitions,
-                        struct buf *out)
+static void grep_encode(const struct aggregate *a, struct buf *out)
 {
     const struct rows *t = a->state;
-    (void)partition;
-    (void)partitions;
     for (uint32_t i = 0; i < t->count; i++) {
         buf_blob(out, key_of(&t->row[i]));
         buf_blob(out, name_of(&t->row[i]));

@@ -66,6 +66,11 @@ enum aggregate_result aggregate_status(const struct aggregate *a)
     return a->status;
 }
 
+const char *aggregate_error(const struct aggregate *a)
+{
+    return a->error;
+}
+
 /* Fast path for the most common input, an integer of up to 18 digits, which cannot overflow. */
 static bool parse_short_integer(struct bytes t, int64_t *out)
 {
@@ -189,17 +194,21 @@ enum aggregate_result aggregate_feed(struct aggregate *a, const struct record *r
     return result == AGGREGATE_OK && too_large(a) ? AGGREGATE_E_FULL : result;
 }
 
-/* The counts of records and of skipped values belong to no key, so only partition 0 carries
- * them. */
-void aggregate_encode(const struct aggregate *a, uint32_t partition, uint32_t partitions,
-                      struct buf *out)
+/* The counts of records and of skipped values belong to no key, so only the first partial result of
+ * partition 0 carries them. */
+bool aggregate_encode(struct aggregate *a, uint32_t partition, uint32_t partitions, struct buf *out)
 {
-    if (partition && !a->kind->partitioned) return;
+    if (partition && a->kind->encode) return false;
+    bool is_first = !partition && !a->has_more_parts;
     buf_u8(out, PARTIAL_VERSION);
     buf_u8(out, a->query.op);
-    buf_varint(out, partition ? 0 : a->records);
-    buf_varint(out, partition ? 0 : a->skipped);
-    a->kind->encode(a, partition, partitions, out);
+    buf_varint(out, is_first ? a->records : 0);
+    buf_varint(out, is_first ? a->skipped : 0);
+    if (a->kind->encode)
+        a->kind->encode(a, out);
+    else
+        a->has_more_parts = a->kind->encode_part(a, partition, partitions, out);
+    return a->has_more_parts;
 }
 
 enum aggregate_result aggregate_merge(struct aggregate *a, struct bytes partial)

@@ -18,8 +18,8 @@
  *
  * COUNT counts keys, or values if the query has FIELD. Numeric queries skip values that are not
  * numbers and report their count as `skipped`. Merging is associative and commutative, except for
- * QUANTILES (within its error bound) and floating-point rounding. GREP, GROUP and TOP return
- * an error instead of a result if their state exceeds `memory_max`.
+ * QUANTILES (within its error bound) and floating-point rounding. GREP and TOP return
+ * an error instead of a result if their state exceeds `memory_max`. GROUP continues on disk.
  *
  * Sources: Karnin, Lang and Liberty, "Optimal Quantile Approximation in Streams", 2016 (KLL);
  * Flajolet et al., 2007 (HyperLogLog), with the estimator of Ertl, arXiv:1702.01284, section
@@ -42,8 +42,9 @@ enum aggregate_result {
     AGGREGATE_OK,
     AGGREGATE_E_CORRUPT, /* A record or a partial result is malformed. */
     AGGREGATE_E_FULL,    /* The query's state exceeds `memory_max`. */
+    AGGREGATE_E_SPILL,   /* GROUP cannot use its spill file (aggregate_error()). */
     AGGREGATE_E_STOPPED, /* The host's `may_continue` returned false. */
-    AGGREGATE_E_PATH     /* The query's JSON paths failed on a document (aggregate_path_error()). */
+    AGGREGATE_E_PATH     /* The query's JSON paths failed on a document (aggregate_error()). */
 };
 
 /* Creates the running state of a job's built-in query (COUNT, SUM, TOP and so on). `spec` is the
@@ -57,6 +58,11 @@ struct aggregate_host {
     /* Called after about each millisecond of work. The query stops if it returns false. */
     bool (*may_continue)(void *ctx);
     void *ctx;
+    /* GROUP writes up to `spill_max` bytes to the file `spill_fd`, which the host owns. If
+     * `spill_max` is 0, all groups must fit in memory. */
+    int spill_fd;
+    uint64_t spill_max;
+    uint32_t partitions; /* As later passed to aggregate_encode(); 1 in a reduce task. */
 };
 /* Optional; call it before the first input. Copies `host`. */
 void aggregate_set_host(struct aggregate *a, const struct aggregate_host *host);
@@ -68,16 +74,17 @@ enum aggregate_result aggregate_status(const struct aggregate *a);
  * caller must filter out keys that the job does not select (job_spec_matches()). After an error,
  * the only valid call is aggregate_free(). */
 enum aggregate_result aggregate_feed(struct aggregate *a, const struct record *r);
-/* Returns the cause and the remedy of AGGREGATE_E_PATH, as a constant string. */
-const char *aggregate_path_error(const struct aggregate *a);
+/* Returns the cause and the remedy of AGGREGATE_E_PATH or AGGREGATE_E_SPILL. `a` owns the text. */
+const char *aggregate_error(const struct aggregate *a);
 /* Returns false, and appends the cause to `error`, if FIELD or BY is an invalid JSON path. */
 bool aggregate_check_paths(const struct job_query *q, struct buf *error);
 
 /* Serializes a map task's partial query result for one reduce task, number `partition` of
  * `partitions`, and appends it to `out`. GROUP spreads its state over the reduce
  * tasks by hash. All other queries send everything to reduce task 0 and append nothing for the
- * others. */
-void aggregate_encode(const struct aggregate *a, uint32_t partition, uint32_t partitions,
+ * others. Encode the partitions in ascending order. Returns true if the partition has a further
+ * partial result, for which the caller must repeat the call. */
+bool aggregate_encode(struct aggregate *a, uint32_t partition, uint32_t partitions,
                       struct buf *out);
 /* Merges a map task's partial query result into the query state `a`. The partial result must come
  * from aggregate_encode() for the same query. */

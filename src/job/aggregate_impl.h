@@ -29,7 +29,6 @@ void numbers_put(const struct numbers *n, struct buf *out);
 void numbers_get(struct numbers *n, struct reader *r);
 
 struct agg_kind {
-    bool partitioned;
     size_t state_size;
     void (*deinit)(struct aggregate *a);
     /* Each built-in query implements one of three input callbacks: `record` receives each Redis key
@@ -40,8 +39,11 @@ struct agg_kind {
     void (*number)(struct aggregate *a, const struct record *r, const struct record_item *item,
                    const struct number *v);
     void (*value)(struct aggregate *a, const struct record *r, const struct record_item *item);
-    void (*encode)(const struct aggregate *a, uint32_t partition, uint32_t partitions,
-                   struct buf *out);
+    /* A query implements one of these two. `encode` appends its whole state, for partition 0.
+     * `encode_part` appends the next part of one partition, and returns true if more remains. */
+    void (*encode)(const struct aggregate *a, struct buf *out);
+    bool (*encode_part)(struct aggregate *a, uint32_t partition, uint32_t partitions,
+                        struct buf *out);
     /* Callback that reads a map task's partial query result from `r` and merges it into the query's
      * state. Sets r->bad if the input is malformed. */
     void (*merge)(struct aggregate *a, struct reader *r);
@@ -61,6 +63,8 @@ struct aggregate {
     size_t memory_max;
     struct aggregate_host host;
     enum aggregate_result status;
+    const char *error;     /* See aggregate_error(). */
+    bool has_more_parts;   /* The result of the last aggregate_encode(). */
     uint64_t unchecked_ns; /* Estimated work since the last agg_check_limits(). */
     uint64_t records, skipped;
     struct documents *documents; /* NULL until the first document (agg_document.c). */

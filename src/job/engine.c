@@ -58,7 +58,7 @@ struct task_engine *task_engine_new(const struct task_engine_options *o)
     struct task_engine *e = mem_zalloc(sizeof *e);
     bool query = o->spec->kind == JOB_KIND_QUERY;
     *e = (struct task_engine){.o = *o, .spill_fd = -1, .direct = query};
-    if (!query && o->dir) {
+    if (o->dir && (!query || o->spec->query.op == JOB_OP_GROUP)) {
         char text[TASK_ERROR_MAX];
         e->spill_fd = worker_spill_open(o->dir);
         (void)snprintf(

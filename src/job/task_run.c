@@ -90,6 +90,7 @@ static bool query_result(struct task_run *t, enum aggregate_result result, const
 {
     if (result == AGGREGATE_OK) return true;
     if (result == AGGREGATE_E_STOPPED) return fail(t, "the query was stopped");
+    if (result == AGGREGATE_E_SPILL) return fail(t, "%s", aggregate_error(t->query));
     if (result == AGGREGATE_E_CORRUPT)
         return fail(t, "the query received %s that is corrupt (task %u); submit the job again",
                     what, t->o.task.task);
@@ -104,14 +105,15 @@ static bool query_partials(struct task_run *t)
     SCOPED_BUF value = {0};
     char error[TASK_ERROR_MAX];
     bool good = true;
-    for (uint32_t p = 0; good && p < t->o.task.partitions; p++) {
+    for (uint32_t p = 0; good && p < t->o.task.partitions;) {
         buf_clear(&value);
         buf_u8(&value, TASK_PARTIAL);
-        aggregate_encode(t->query, p, t->o.task.partitions, &value);
+        bool has_more = aggregate_encode(t->query, p, t->o.task.partitions, &value);
         if (value.size > SORTER_VALUE_MAX)
-            good = fail(t, "a partial result exceeds 64 MiB; raise PARTITIONS or narrow MATCH");
+            good = fail(t, "a partial result exceeds 64 MiB; narrow MATCH");
         else if (value.size > 1 && !put_pair(t, p, (struct bytes){0}, buf_bytes(&value), error))
             good = fail(t, "%s", error);
+        if (!has_more) p++;
     }
     return good;
 }
@@ -139,7 +141,7 @@ bool task_run_record(struct task_run *t, const struct record *r)
     if (result == AGGREGATE_E_PATH)
         return fail(t, "the query failed at key '%.*s': %s",
                     (int)(r->key.size < 40 ? r->key.size : 40), (const char *)r->key.data,
-                    aggregate_path_error(t->query));
+                    aggregate_error(t->query));
     return query_result(t, result, "a record");
 }
 
@@ -226,8 +228,12 @@ struct task_run *task_run_new(const struct task_run_options *o)
     if (o->spec->kind == JOB_KIND_QUERY) {
         /* Use half of the limit, because buffers double when they grow. */
         t->query = aggregate_new(o->spec, l->memory / 2);
-        aggregate_set_host(t->query,
-                           &(struct aggregate_host){.may_continue = query_may_continue, .ctx = t});
+        aggregate_set_host(t->query, &(struct aggregate_host){
+                                         .may_continue = query_may_continue,
+                                         .ctx = t,
+                                         .spill_fd = o->spill_fd,
+                                         .spill_max = o->spill_fd < 0 ? 0 : l->spill,
+                                         .partitions = o->task.reduces ? 1 : o->task.partitions});
         return t;
     }
     t->lua = lua_task_new(&(struct lua_task_options){.spec = o->spec,

@@ -2,7 +2,7 @@
  * map and key-value pairs for a reduce; the output is key-value pairs. Worker processes (worker.h)
  * use this module for Lua jobs, and the node uses it directly for built-in queries (engine.h).
  *
- * A query's map task emits one pair per non-empty partition, with an empty key and the partial
+ * A query's map task emits pairs that have an empty key and a partial
  * result as the value. A query's reduce task merges those pairs and emits the result rows.
  *
  * Only one thread at a time may use a task. Each call does work proportional to its input, except

@@ -219,6 +219,61 @@ TEST(queries_give_the_same_results_in_process_and_in_a_worker)
     buf_deinit(&in);
 }
 
+/* Each group has two keys, which are far apart. */
+static struct buf many_groups(int groups)
+{
+    struct buf in = {0};
+    char key[40], value[20];
+    for (int i = 0; i < 2 * groups; i++) {
+        (void)snprintf(key, sizeof key, "%d:%d", i % groups, i);
+        (void)snprintf(value, sizeof value, i % 7 ? "%d.5" : "x%d", i);
+        assert_true(record_put_string(&in, bytes_str(key), bytes_str(value)));
+    }
+    return in;
+}
+
+#define GROUP_SPEC(...) RIG_SPEC("q", "MAP", "AVG", "BY", "PART", "1", "LIMITS", __VA_ARGS__)
+
+TEST(groups_beyond_the_memory_limit_give_the_same_result)
+{
+    SCOPED_BUF in = many_groups(150000);
+    struct job_spec spec[] = {GROUP_SPEC("MEMORY", "16m"), GROUP_SPEC("SPILL", "0")};
+    struct result map[2], reduce[2];
+    uint64_t pairs = 0;
+    for (int i = 0; i < 2; i++)
+        map[i] = run(&spec[i], &(struct rig_options){.partitions = 2}, false, buf_bytes(&in));
+    for (uint32_t p = 0; p < 2; p++) {
+        for (int i = 0; i < 2; i++) {
+            reduce[i] = run(&spec[i], &(struct rig_options){.task = p, .reduces = true}, false,
+                            buf_bytes(&map[i].pairs[p]));
+            assert_true(map[i].done && reduce[i].done);
+        }
+        assert_true(bytes_equal(buf_bytes(&reduce[0].pairs[0]), buf_bytes(&reduce[1].pairs[0])));
+        assert_true(p || memmem(reduce[0].pairs[0].data, reduce[0].pairs[0].size,
+                                "\006300000\007skipped", 15));
+        pairs += reduce[0].counts.pairs_out;
+        result_free(&reduce[0]), result_free(&reduce[1]);
+    }
+    assert_int_equal(pairs, 150000 + 5); /* with the notes */
+    result_free(&map[0]), result_free(&map[1]);
+}
+
+static void expect_map_error(struct job_spec spec, const struct buf *in, const char *error)
+{
+    struct result map = run(&spec, &(struct rig_options){0}, false, buf_bytes(in));
+    if (map.done || !strstr(map.error, error)) fail_msg("got '%s'", map.error);
+    result_free(&map);
+}
+
+TEST(groups_that_cannot_spill_fail_with_the_limit_to_raise)
+{
+    static const uint8_t long_name[70000];
+    SCOPED_BUF in = many_groups(70000);
+    expect_map_error(GROUP_SPEC("MEMORY", "16m", "SPILL", "1m"), &in, "raise LIMITS SPILL");
+    assert_true(record_put_string(&in, bytes_of(long_name, sizeof long_name), BYTES("1")));
+    expect_map_error(GROUP_SPEC("MEMORY", "16m"), &in, "raise LIMITS MEMORY");
+}
+
 TEST(errors_are_the_same_in_process_and_in_a_worker)
 {
     static const char *const source[] = {

@@ -549,7 +549,7 @@ TEST(a_full_disk_fails_the_task_with_a_clear_error)
     rig_free(&r);
 }
 
-TEST(a_query_with_too_many_groups_fails_before_it_runs_out_of_memory)
+TEST(a_query_with_many_groups_stays_within_its_memory_limit)
 {
     struct job_spec s = RIG_SPEC("q", "MAP", "COUNT", "BY", "PART", "1", "LIMITS", "MEMORY", "16m");
     struct buf in = {0};
@@ -559,8 +559,7 @@ TEST(a_query_with_too_many_groups_fails_before_it_runs_out_of_memory)
         put_string(&in, key, "");
     }
     struct rig_result r = rig_run(&s, &(struct rig_options){0}, buf_bytes(&in));
-    assert_false(r.done);
-    assert_non_null(strstr(r.error, "the query needs more memory"));
+    if (!r.done) fail_msg("%s", r.error);
     rig_free(&r);
     buf_deinit(&in);
 }

@@ -676,6 +676,53 @@ TEST(every_query_fails_at_its_cpu_limit)
     cluster_deinit(&c);
 }
 
+TEST(several_reduce_tasks_give_the_groups_in_order_and_each_note_once)
+{
+    struct cluster c;
+    SCOPED_BUF one = {0};
+    cluster_init(&c, 3, 4, 3);
+    lower_limits(&c, 100);
+    struct client *k = client_open(&c, 0);
+    fill(k);
+    client_check(k, "SET plain 1\r\nHSET last size zzz", "+OK\r\n:1\r\n");
+    expect_text(k, "JOB SUBMIT one MAP COUNT BY size PARTITIONS 1", "$16");
+    expect_text(k, "JOB SUBMIT j MAP COUNT BY size", "$16");
+    client_check(k, "JOB WAIT one\r\nJOB WAIT j", "$4\r\ndone\r\n$4\r\ndone\r\n");
+    expect_text(k, "JOB STATUS j", "reduces\r\n:4\r\n");
+    request_text(k, &one, "JOB RESULT one");
+    client_check(k, "JOB RESULT j", (const char *)one.data);
+    expect_text(k, "JOB RESULT j COUNT 300", "$2\r\n99\r\n$1\r\n1\r\n$5\r\nnotes\r\n*0\r\n");
+    expect_text(k, "JOB RESULT j COUNT 301",
+                "notes\r\n*6\r\n$6\r\ngroups\r\n$3\r\n301\r\n$7\r\nrecords\r\n$3\r\n302\r\n"
+                "$7\r\nskipped\r\n$1\r\n1\r\n$6\r\ncursor\r\n$1\r\n0\r\n");
+    cluster_deinit(&c);
+}
+
+TEST(a_group_query_keeps_its_one_reduce_task_when_the_cluster_version_rises)
+{
+    struct cluster c;
+    cluster_init_held(&c, 1, 1, 1);
+    struct client *k = client_open(&c, 0);
+    struct node *n = c.member[0].node;
+    fill(k);
+    n->config.jobs.slots = 0; /* so that the job waits */
+    cluster_run(&c, 1000);
+    expect_text(k, "JOB SUBMIT j MAP SUM FIELD size BY section", "$16");
+    cluster_run(&c, 1000);
+    n->config.hold_cluster_version = false;
+    client_sendf(k, "CONFIG SET cluster-version %d", CLUSTER_VERSION);
+    expect_reply(k, "+OK");
+    jobs_of(n)->term--; /* the node takes over all jobs again, as in a new term */
+    cluster_run(&c, 1000);
+    n->config.jobs.slots = 1;
+
+    client_check(k, "JOB WAIT j 9000", "$4\r\ndone\r\n");
+    expect_text(k, "JOB LOG j", "(epoch 2)");
+    expect_text(k, "JOB STATUS j", "reduces\r\n:1\r\n");
+    expect_sections(k, "JOB RESULT j");
+    cluster_deinit(&c);
+}
+
 TEST(a_join_from_an_earlier_release_fails_and_keeps_its_permissions)
 {
     struct cluster c;

@@ -195,6 +195,9 @@ static bool take_rows(struct job_workload *k, struct job_client *w, struct track
         job_workload_fail(k, e->name, why);
     if (good && !e->uses_client_snapshot && !check_bank(k, e, &e->rows, why, sizeof why))
         job_workload_fail(k, e->name, why);
+    for (uint32_t i = 1; good && i < e->rows.count; i++)
+        if (strcmp(e->rows.row[i - 1].key, e->rows.row[i].key) > 0)
+            job_workload_fail(k, e->name, "its rows are not sorted by key");
     buf_clear(&e->result);
     buf_append_bytes(&e->result, raw);
     if (e->known || !e->uses_client_snapshot) SIM_COUNT(k->pool.s, jobs_checked);

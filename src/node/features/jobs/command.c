@@ -1,5 +1,6 @@
 /* The JOB command, on the node that the client is connected to. All state of jobs is in group 0, so
  * each subcommand sends requests there. Waiting for a job to end is implemented by polling. */
+#include "base/array.h"
 #include "base/mem.h"
 #include "job/aggregate.h"
 #include "node/features/jobs/internal.h"
@@ -40,8 +41,9 @@ struct job_request {
     uint8_t op;
     uint64_t id;
     struct buf name;
-    bool query; /* the job is a built-in query, whose result rows have several cells */
-    bool polls; /* polls group 0 again at poll_at */
+    bool query;   /* the job is a built-in query, whose result rows have several cells */
+    bool grouped; /* the query is GROUP, whose rows and notes come from several reduce tasks */
+    bool polls;   /* polls group 0 again at poll_at */
     uint64_t poll_at, began;
     uint64_t until; /* the deadline of JOB WAIT */
     /* State for fetching a result. */
@@ -232,6 +234,36 @@ static void put_cells(struct bytes pairs, bool notes, size_t extra, struct reply
     }
 }
 
+/* Like put_cells for the notes of GROUP, which are sums over its reduce tasks. */
+static void put_group_notes(struct bytes pairs, size_t extra, struct reply *out)
+{
+    struct {
+        const char *name;
+        bool found;
+        uint64_t sum;
+    } note[] = {{"groups"}, {"records"}, {"skipped"}};
+    struct gather_pair pair;
+    size_t count = extra;
+    char text[40];
+    int64_t value;
+    for (struct reader r = reader_of(pairs); reader_remaining(&r) && gather_next(&r, &pair);) {
+        if (!pair.note || !bytes_to_i64(task_value_text(&pair.value, text), &value)) continue;
+        for (size_t i = 0; i < COUNT_OF(note); i++) {
+            if (!bytes_equal(pair.key, bytes_str(note[i].name))) continue;
+            count += !note[i].found;
+            note[i].found = true;
+            note[i].sum += (uint64_t)value;
+        }
+    }
+    reply_map(out, count);
+    for (size_t i = 0; i < COUNT_OF(note); i++) {
+        if (!note[i].found) continue;
+        (void)snprintf(text, sizeof text, "%" PRIu64, note[i].sum);
+        reply_bulk_str(out, note[i].name);
+        reply_bulk_str(out, text);
+    }
+}
+
 /* Writes the result pairs of a Lua job, sorted by key. A whole result arrives as the outputs of
  * the reduce tasks, one after another. */
 static void put_pairs(struct bytes pairs, struct reply *out)
@@ -266,7 +298,10 @@ static void format_result(void *ctx) /* runs on a worker thread */
     reply_bulk_str(&out, "rows");
     c->query ? put_cells(pairs, false, 0, &out) : put_pairs(pairs, &out);
     reply_bulk_str(&out, "notes");
-    put_cells(c->query ? pairs : (struct bytes){0}, true, c->error.size > 0, &out);
+    if (c->grouped)
+        put_group_notes(pairs, c->error.size > 0, &out);
+    else
+        put_cells(c->query ? pairs : (struct bytes){0}, true, c->error.size > 0, &out);
     if (c->error.size) {
         reply_bulk_str(&out, "error");
         reply_bulk(&out, buf_bytes(&c->error));
@@ -316,8 +351,8 @@ static void fetch_next_result(struct node *n)
     first->fetching = true;
     struct gather_options options = {
         .rows_max = UINT64_MAX, .bytes_max = SIZE_MAX, .done = on_result_fetched, .ctx = first};
+    options.by_key = first->grouped || (first->page_rows && !first->query);
     if (first->page_rows) {
-        options.by_key = !first->query;
         options.rows_max = first->page_rows;
         options.bytes_max = node_size_limit(n, PAGE_BYTES_MAX);
     }
@@ -368,6 +403,7 @@ static void handle_result(struct job_request *c, const struct job_rows *rows,
 {
     struct reply out = reply_of(c);
     c->query = spec->kind == JOB_KIND_QUERY;
+    c->grouped = spec->query.op == JOB_OP_GROUP;
     if (job_keeps_result(spec, h->phase, h->reduces_done == h->reduces)) {
         if (!c->page_rows || bytes_equal(buf_bytes(&c->cursor), BYTES("0")))
             buf_append_bytes(&c->error, h->error);

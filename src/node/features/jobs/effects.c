@@ -377,8 +377,9 @@ static void gather_result(struct owned_job *o)
         return publish_too_large(o, bytes_max >> 20, "MiB");
     }
     o->gather = g;
-    /* The coordinator then finds the keys of a Lua job already sorted. */
-    gather_start(g, &(struct gather_options){.by_key = o->spec.kind != JOB_KIND_QUERY,
+    /* The coordinator then finds the keys already sorted. */
+    bool by_key = o->spec.kind != JOB_KIND_QUERY || o->spec.query.op == JOB_OP_GROUP;
+    gather_start(g, &(struct gather_options){.by_key = by_key,
                                              .rows_max = jobs_state_of(o->node)->into_keys_max,
                                              .bytes_max = SIZE_MAX,
                                              .done = gathered,

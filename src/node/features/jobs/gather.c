@@ -181,7 +181,8 @@ static void lane_read(struct lane *l)
 
 static bool lane_precedes(const struct lane *a, const struct lane *b)
 {
-    int order = a->gather->options.by_key ? bytes_compare(a->key, b->key) : 0;
+    if (!a->gather->options.by_key) return a < b;
+    int order = a->is_note || b->is_note ? a->is_note - b->is_note : bytes_compare(a->key, b->key);
     return order ? order < 0 : a < b;
 }
 

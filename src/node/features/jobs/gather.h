@@ -26,7 +26,8 @@ struct gathered {
 };
 
 struct gather_options {
-    /* Merge the tasks' outputs by key. Otherwise they follow each other in task order. */
+    /* Merge the tasks' outputs by key, with all notes after the last row. Otherwise they follow
+     * each other in task order. */
     bool by_key;
     uint64_t rows_max;
     size_t bytes_max; /* The last pair may exceed this size. */

@@ -20,8 +20,8 @@
 #define RESEND_AFTER       2000 /* Milliseconds without a report before START is resent. */
 /* A node that is unreachable for this long counts as lost, and its tasks run again elsewhere. */
 #define NODE_TIMEOUT (2000 * MS)
-/* The number of reduce tasks of a Lua job without a PARTITIONS clause. */
-#define LUA_REDUCES 4
+/* The number of reduce tasks of a Lua job or a GROUP query without a PARTITIONS clause. */
+#define DEFAULT_REDUCES 4
 /* The share of the job's log for the lines that maps log, and again for those of reduces. A failed
  * attempt may exceed it, because its lines matter most. The rest is for the owner's own lines. */
 #define TASK_LOG_SHARE        (5u << 10)
@@ -281,10 +281,15 @@ static void owned_sync_nodes(struct owned_job *o)
 
 /* ---- taking over a job ---- */
 
-static uint32_t reduces_of(const struct job_spec *s)
+/* A job keeps the number in its record, because the cluster version may have risen since. */
+static uint32_t reduces_of(const struct owned_job *o, struct bytes record)
 {
-    if (s->partitions) return s->partitions;
-    return s->kind == JOB_KIND_QUERY ? 1 : LUA_REDUCES;
+    struct job_record_head head;
+    if (job_record_peek(record, &head) && !MUTANT(job_reduces_change)) return head.reduces;
+    if (o->spec.partitions) return o->spec.partitions;
+    bool spreads = o->spec.query.op == JOB_OP_GROUP &&
+                   node_cluster_version(o->node) >= JOB_GROUP_REDUCES_CLUSTER_VERSION;
+    return o->spec.kind != JOB_KIND_QUERY || spreads ? DEFAULT_REDUCES : 1;
 }
 
 /* A dead node counts too. Each new owner would otherwise wait for it again, and a job whose owners
@@ -346,7 +351,7 @@ static bool owned_load(struct owned_job *o, const struct job_owned *row)
                  .epoch = row->epoch,
                  .submitted_ms = (int64_t)row->submitted_ms,
                  .limit_ms = (int64_t)o->spec.limits.time_ms,
-                 .reduces = reduces_of(&o->spec),
+                 .reduces = reduces_of(o, row->record),
                  .task_count = o->spec.kind == JOB_KIND_TASKS ? o->spec.tasks : 0,
              },
              o->task, JOB_TASKS_MAX, o->nodes, NODE_POSITIONS + 1);
