@@ -5,11 +5,12 @@ Usage: jobs_large.py SYNOD [--long]
 """
 import json
 import os
+import pathlib
 import sys
 
 sys.dont_write_bytecode = True  # keep __pycache__ out of the source tree
 from harness import Err, expect, main, run, scenario, until
-from jobkit import Jobs, pairs, text
+from jobkit import Jobs, expect_nothing_left, load, pairs, text
 
 INTO_KEYS = 100_000
 INTO_VALUE_BYTES = 96  # with their feed events, 100,000 keys nearly fill one log entry
@@ -111,6 +112,50 @@ def a_result_larger_than_the_memory_budget_is_read_in_pages(env):
         expect(isinstance(whole, Err) and f"JOB RESULT {name} CURSOR 0" in whole, str(whole)[:200])
         expect_pages(jobs, name, rows, value_bytes)
     expect(c.execute("DBSIZE") == 0)
+
+
+@large
+def three_million_groups_need_only_16_mib_per_task(env):
+    """The hash tag gives half of the groups to one map task."""
+    c, groups = env.cluster(nodes=1, groups=1).up(), 3_000_000
+    jobs = Jobs(c)
+    load(c, (("SET", f"{'{a}' * (i % 2)}{i}", str(list(range(10 ** 7 + i, 10 ** 7 + groups, 600)))) for i in range(600)))
+    jobs.submit("j", "MAP", "COUNT", "BY", "$[*]", "LIMITS", "MEMORY", "16m")
+    jobs.done("j", 600)
+    cursor, at = None, 0
+    while cursor != b"0":
+        page = pairs(jobs.do("RESULT", "j", "CURSOR", cursor or 0, "COUNT", 10000))
+        cursor, got = page[b"cursor"], page[b"rows"]
+        expect(got == [[b"%d" % (10 ** 7 + i), b"1"] for i in range(at, at + len(got))], f"the page from row {at} is wrong")
+        at += len(got)
+    expect(at == groups and page[b"notes"] == [b"groups", b"%d" % groups, b"records", b"600"], at, page[b"notes"])
+    expect_nothing_left(c)
+
+
+def computes(node):
+    """Returns true if one of the threads for jobs, which are SCHED_IDLE, is runnable."""
+    threads = pathlib.Path(f"/proc/{node.process.pid}/task").iterdir()
+    return any(os.sched_getscheduler(int(t.name)) == os.SCHED_IDLE and ") R " in (t / "stat").read_text() for t in threads)
+
+
+@large
+def a_query_stops_within_one_value_when_cancelled_or_at_its_cpu_limit(env):
+    """TOP copies and compares the long key for each of three million equal values."""
+    c = env.cluster(nodes=1, groups=1, log_mib=64).up()
+    jobs, query = Jobs(c), ("MAP", "TOP", 1, "FIELD", "$[*]")
+    c.execute("SET", "k" * 65000, str([1] * 3_000_000))
+
+    def cpu_seconds():
+        return float(info(c.any(), "cpu")["used_cpu_user"])
+    before = cpu_seconds()
+    jobs.submit("cancelled", *query)
+    until(300, "the query computes", lambda: cpu_seconds() > before + 1, pause=0.1)
+    expect(jobs.do("CANCEL", "cancelled") == b"OK" and jobs.ended("cancelled") == "cancelled")
+    before = cpu_seconds()
+    until(300, "no job thread computes", lambda: not computes(c.any()), pause=0.1)
+    expect(cpu_seconds() < before + 1, "the query continued for", cpu_seconds() - before)
+    jobs.submit("limited", *query, "LIMITS", "CPU", 1000)
+    jobs.failed("limited", "more than 1000 ms of CPU time", seconds=600)
 
 
 @scenario(backends=("epoll",), real_timers=True)

@@ -22,6 +22,7 @@ import threading
 
 sys.dont_write_bytecode = True  # keep __pycache__ out of the source tree
 from harness import Err, Load, Skip, expect, main, run, scenario, until
+from jobkit import Jobs
 
 BEFORE = os.path.join(os.path.dirname(os.path.abspath(__file__)), "../previous_version")
 MANY = [str(i) for i in range(300)]
@@ -290,6 +291,71 @@ def new_nodes_join_a_cluster_of_the_previous_version_with_a_secret(env):
         n = c.newcomer()
         n.start_args = [option, old.peer]
         read(c.joined(n.start()), "old")
+
+
+def replace_program(program, *nodes):
+    for n in nodes:
+        n.kill()
+    for n in nodes:
+        n.cluster.synod, n.extra = program, []
+        n.start()
+    nodes[0].cluster.wait_ready()
+
+
+def expect_groups(c, name, groups, reduces):
+    jobs = Jobs(c)
+    for n in c.nodes:  # so that either release may get the reduce task
+        jobs.submit(f"{name}{n.number}", "MAP", "COUNT", "BY", "$[*]", "MATCH", "ids:*", node=n)
+    rows = sorted([b"%d" % i, b"2"] for i in range(groups))
+    for n in c.nodes:
+        job = f"{name}{n.number}"
+        expect(jobs.done(job).status(job)["reduces"] == reduces, jobs.explain(job))
+        expect(jobs.do("RESULT", job, node=n) == [b"rows", rows, b"notes", [b"groups", b"%d" % groups, b"records", b"2"]], job)
+
+
+@scenario(limit=120, backends=("epoll",), real_timers=True)
+def a_group_query_has_the_same_result_throughout_an_upgrade(env):
+    c, groups = older(env, groups=1).up(), 10000  # several partial results per map
+    reduces = 1 if version(c.any()) < 26 else 4
+    for key in ("ids:a", "ids:b"):
+        do(c.any(), "SET", key, str(list(range(groups))))
+    for n in c.nodes:
+        replace_program(env.synod, n)
+        expect_groups(c, f"mixed{n.number}", groups, reduces)
+    finish_upgrade(env, n)
+    until(10, "the cluster version rises", lambda: all(map(is_upgraded, c.nodes)))
+    expect_groups(c, "upgraded", groups, 4)
+
+
+@scenario(limit=120, backends=("epoll",), real_timers=True)
+def a_join_of_the_previous_release_fails_with_a_remedy(env):
+    def join(key):
+        return "JOIN", key, "FIELD", "$[*]", "MATCH", key, "LIMITS", "SPILL", "8m"
+    if not env.options.before:
+        raise Skip("needs --before")
+    c = older(env, groups=1).up()
+    jobs, removed, rows = Jobs(c), "the built-in JOIN was removed; join in DuckDB", [(b"1", b"one", b"one")]
+    do(c.any(), "MSET", "one", "[1]", "many", str([1] * 300000))
+    if removed in str(jobs.do("SUBMIT", "complete", "MAP", *join("one"))):
+        raise Skip("the previous release has no JOIN")
+    jobs.done("complete")
+    jobs.submit("endless", "MAP", *join("many"), "INTO", "out:")
+    expect(jobs.wait_state("endless", "reduce"), jobs.explain("endless"))
+    replace_program(env.synod, *c.nodes)
+    jobs.failed("endless", removed)
+    expect(jobs.result("complete").rows == rows and do(c.any(), "KEYS", "out:*") == [])
+    expect(removed in jobs.do("RUN", *join("one")))
+    until(30, "the job's snapshot is deleted", lambda: do(c.any(), "SNAPSHOT", "LIST") == [])
+
+    # An old owner retries the tasks that a new node rejects, so it may still complete a JOIN.
+    for old in (c.nodes[2], c.nodes[0]):
+        replace_program(previous_release(env)[0], old)
+        until(30, "the leader is stable", c.leaders_stable)
+        jobs.submit("mixed", "MAP", *join("one"), node=old)
+        state = jobs.ended("mixed")
+        print(f"# under node {jobs.owner().number}, a JOIN through the old node {old.number} is {state}")
+        expect(jobs.result("mixed").rows == rows if state == "done" else jobs.failed("mixed", removed))
+        jobs.forget("mixed")
 
 
 def proxy(port, frames):
