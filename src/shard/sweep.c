@@ -37,17 +37,38 @@ static uint64_t row_ms(struct bytes row)
     return be64_get(row.data + 3);
 }
 
+static bool is_index_row(struct bytes key)
+{
+    return key.size >= KEYS_EXPIRY_HEAD && key.data[2] >= KEYS_EXPIRY &&
+           key.data[2] <= KEYS_TOKEN_EXPIRY;
+}
+
+static bool is_token_row(struct bytes row)
+{
+    return row.data[2] == KEYS_TOKEN_EXPIRY || row.data[2] == KEYS_OLD_TOKEN_EXPIRY;
+}
+
+static void written_widen(struct shard *s, size_t slots_before)
+{
+    struct sweep *w = &s->sweep;
+    w->written_ms = mem_realloc(w->written_ms, slot_count(s) * sizeof *w->written_ms);
+    for (size_t i = slots_before; i < slot_count(s); i++) w->written_ms[i] = UINT64_MAX;
+}
+
 void sweep_widen(struct shard *s, size_t slots_before)
 {
     struct sweep *w = &s->sweep;
     w->hint_ms = mem_realloc(w->hint_ms, slot_count(s) * sizeof *w->hint_ms);
     memset(w->hint_ms + slots_before, 0, (slot_count(s) - slots_before) * sizeof *w->hint_ms);
     w->first_ms = 0;
+    w->is_surveyed = false;
+    written_widen(s, slots_before);
 }
 
 void sweep_deinit(struct sweep *w)
 {
     mem_free(w->hint_ms);
+    mem_free(w->written_ms);
     buf_deinit(&w->from);
     *w = (struct sweep){0};
 }
@@ -58,21 +79,25 @@ void sweep_reset(struct shard *s)
     struct sweep kept = {0};
     if (s->sweep.hint_ms && (s->written_high <= s->applied || MUTANT(sweep_keeps_lost_hints))) {
         kept = (struct sweep){.hint_ms = s->sweep.hint_ms, .first_ms = sweep_due_ms(s)};
+        kept.is_surveyed = s->sweep.is_surveyed;
         s->sweep.hint_ms = NULL;
     } else {
         kept.hint_ms = mem_zalloc(slot_count(s) * sizeof *kept.hint_ms);
     }
     kept.has_tokens = s->sweep.has_tokens;
+    if (!s->sweep.written_ms) written_widen(s, 0);
+    kept.written_ms = s->sweep.written_ms;
+    s->sweep.written_ms = NULL;
     sweep_deinit(&s->sweep);
     s->sweep = kept;
 }
 
 void sweep_note_put(struct shard *s, struct bytes key)
 {
-    if (key.size < KEYS_EXPIRY_HEAD) return;
-    if (key.data[2] < KEYS_EXPIRY || key.data[2] > KEYS_TOKEN_EXPIRY) return;
-    s->sweep.has_tokens |= key.data[2] == KEYS_TOKEN_EXPIRY || key.data[2] == KEYS_OLD_TOKEN_EXPIRY;
+    if (!is_index_row(key)) return;
+    s->sweep.has_tokens |= is_token_row(key);
     uint16_t slot = be16_get(key.data);
+    lower(&s->sweep.written_ms[slot - s->slot_lo], row_ms(key));
     lower(hint_of(s, slot), row_ms(key));
     lower(&s->sweep.first_ms, row_ms(key));
     if (slot == s->sweep.slot && !MUTANT(sweep_forgets_new_row))
@@ -91,6 +116,46 @@ static uint16_t next_due_slot(const struct shard *s, uint16_t slot, int64_t now_
     if (slot < s->slot_lo) slot = s->slot_lo;
     while (slot < s->slot_hi && *hint_of(s, slot) >= (uint64_t)now_ms) slot++;
     return slot;
+}
+
+/* ---- surveys ---- */
+
+struct sweep_survey {
+    uint16_t slot_lo, slot_hi;
+    bool known;
+    uint64_t due_ms[];
+};
+
+/* A token is due at once, so that the first pass sets `has_tokens`. */
+uint64_t sweep_row_due_ms(struct bytes key)
+{
+    return !is_index_row(key) ? UINT64_MAX : is_token_row(key) ? 0 : row_ms(key);
+}
+
+struct sweep_survey *sweep_survey_new(const struct shard *s)
+{
+    struct sweep_survey *survey = mem_alloc(sizeof *survey + slot_count(s) * sizeof(uint64_t));
+    *survey = (struct sweep_survey){.slot_lo = s->slot_lo, .slot_hi = s->slot_hi};
+    for (size_t i = 0; i < slot_count(s); i++) survey->due_ms[i] = UINT64_MAX;
+    return survey;
+}
+
+void sweep_survey_run(struct sweep_survey *survey, struct engine *e)
+{
+    survey->known =
+        e->ops->due_times(e, survey->slot_lo, survey->slot_hi, sweep_row_due_ms, survey->due_ms);
+}
+
+void sweep_survey_apply(struct shard *s, const struct sweep_survey *survey)
+{
+    struct sweep *w = &s->sweep;
+    if (s->slot_lo != survey->slot_lo || s->slot_hi != survey->slot_hi) return;
+    w->is_surveyed = true;
+    for (size_t i = 0; survey->known && i < slot_count(s); i++) {
+        uint64_t due_ms = survey->due_ms[i];
+        if (!MUTANT(survey_ignores_memtable)) lower(&due_ms, w->written_ms[i]);
+        if (due_ms > w->hint_ms[i]) w->hint_ms[i] = due_ms;
+    }
 }
 
 /* ---- chunks: the due rows of one kind in one slot, in one evaluation ---- */
@@ -133,7 +198,7 @@ static bool chunk_add_row(void *ctx, struct bytes row, struct bytes value)
     struct chunk *c = ctx;
     uint8_t kind = row.data[2];
     (void)value;
-    c->has_tokens |= kind == KEYS_TOKEN_EXPIRY || kind == KEYS_OLD_TOKEN_EXPIRY;
+    c->has_tokens |= is_token_row(row);
     /* A key is still valid during its expiry millisecond. */
     if (row_ms(row) >= (uint64_t)c->view->now_ms) {
         c->next_ms = row_ms(row);

@@ -10,12 +10,17 @@
  * slot is due before the slot's hint. A visit therefore starts at the hint, and does not have to
  * skip the tombstones of earlier visits.
  *
- * Threading: event loop only, except for sweep_prefetch_run. */
+ * A replica starts without hints. Before its first prefetch, a *survey* derives them from the times
+ * that the engine's files record, because a seek in every slot would read gigabytes.
+ *
+ * Threading: event loop only, except for sweep_prefetch_run, sweep_survey_run and sweep_row_due_ms.
+ */
 #ifndef SYNOD_SHARD_SWEEP_H
 #define SYNOD_SHARD_SWEEP_H
 
 #include "shard/view.h"
 
+struct engine;
 struct layers_pin;
 struct shard;
 
@@ -24,14 +29,18 @@ struct shard;
 struct sweep {
     uint64_t *hint_ms; /* Per slot, a lower bound on the earliest expiry time; 0 if unknown. */
     uint64_t first_ms; /* Between passes, a lower bound on all hints. */
+    /* Per slot, the earliest time in any index row that was written since the replica was opened.
+     * All other rows are in the engine. This outlasts the term. */
+    uint64_t *written_ms;
+    bool is_surveyed; /* No hints have been discarded or added since the last survey. */
 
     uint16_t slot;    /* The slot at which the pass continues; 0 between passes. */
     struct buf from;  /* The next index row to read in `slot`; empty if the visit has not begun. */
     uint64_t next_ms; /* The new hint for `slot`, stored when the visit ends. */
     bool within_row;  /* The row at `from` is partly processed. */
 
-    /* An idempotency token was written, or a pass has found one. The first pass reads every slot,
-     * so it finds the tokens that the replica began with. This outlasts the term. */
+    /* An idempotency token was written, or a pass has found one. The first pass finds the tokens
+     * that the replica began with. This outlasts the term. */
     bool has_tokens;
 
     bool has_prefetched; /* In this pass. */
@@ -91,6 +100,20 @@ struct sweep_prefetch *sweep_prefetch_new(struct shard *s, sweep_fn *fn, int64_t
  * on any thread, and blocks on the disk. Returns false if the storage engine failed to read. */
 bool sweep_prefetch_run(struct sweep_prefetch *p, const struct layers_pin *pin);
 void sweep_prefetch_free(struct sweep_prefetch *p); /* NULL is allowed */
+
+/* The engine's files record due times only from this cluster version on. */
+#define SWEEP_SURVEY_CLUSTER_VERSION 26
+/* Returns the time after which the sweep must read the row with this key (an engine_due_fn). Files
+ * store the results, so they must never become smaller in a later release. */
+uint64_t sweep_row_due_ms(struct bytes key);
+
+/* A survey may outlive the shard. Free it with mem_free. */
+struct sweep_survey;
+struct sweep_survey *sweep_survey_new(const struct shard *s);
+/* May run on any thread, and blocks on the disk. */
+void sweep_survey_run(struct sweep_survey *survey, struct engine *e);
+/* Raises the hints, if the engine knew the times and the shard's slots have not changed. */
+void sweep_survey_apply(struct shard *s, const struct sweep_survey *survey);
 
 /* ---- for shard.c ---- */
 

@@ -72,6 +72,9 @@ struct engine_erasure {
 /* Returns a set of classes for a row's key, as clear_scheme.class_of does (clear.h). */
 typedef uint64_t engine_class_fn(struct bytes key);
 
+/* Returns the time at which the row with this key is due, or UINT64_MAX if it never is. */
+typedef uint64_t engine_due_fn(struct bytes key);
+
 /* A bit set of slots. A key's slot is its first two bytes, as a big-endian number. */
 struct engine_slots {
     uint8_t bits[(UINT16_MAX + 1) / 8];
@@ -134,6 +137,14 @@ struct engine_ops {
      * reading rows from disk. Returns false if they are unknown. Blocks; any thread may call it. */
     bool (*class_slots)(struct engine *e, struct engine_range range, engine_class_fn *class_of,
                         uint64_t classes, struct engine_slots *slots);
+    /* From now on, each new file records the earliest due time of each slot. NULL in an engine that
+     * has no files. */
+    void (*record_due_times)(struct engine *e);
+    /* Lowers due[slot - slot_lo] to at most the earliest due time of that slot's rows, for the
+     * slots [slot_lo, slot_hi), without reading rows from disk. Returns false if the times are
+     * unknown. Blocks; any thread may call it. */
+    bool (*due_times)(struct engine *e, uint16_t slot_lo, uint16_t slot_hi, engine_due_fn *due_of,
+                      uint64_t *due);
     /* Starts a background search for garbage, which compacts even small amounts of it. Call it
      * repeatedly while the disk is nearly full. Any thread may call it. NULL in an engine that
      * frees deleted data immediately. */
@@ -175,7 +186,8 @@ struct engine_rocks_options {
     /* Each new file records the slots of these classes, for engine_ops.class_slots. May be NULL.
      * A store must never be opened with two different functions. */
     engine_class_fn *class_of;
-    bool small_reserve; /* Makes the file smaller that reserves space for a full disk. */
+    engine_due_fn *due_of; /* The same for engine_ops.due_times. */
+    bool small_reserve;    /* Makes the file smaller that reserves space for a full disk. */
     /* Minimum time between background searches for deleted or overwritten data to compact
      * (rocks_reclaim.h). 0 disables these searches, the merges of rocks_merge.h, erasures and the
      * rewriting of unencrypted files, and leaves compaction entirely to RocksDB. */

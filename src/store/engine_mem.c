@@ -482,6 +482,23 @@ static bool mem_class_slots(struct engine *e, struct engine_range range, engine_
     return true;
 }
 
+static bool mem_due_times(struct engine *e, uint16_t slot_lo, uint16_t slot_hi,
+                          engine_due_fn *due_of, uint64_t *due)
+{
+    struct engine_mem_disk *d = mem_of(e)->disk;
+    uint8_t lo[2], hi[2];
+    be16_put(lo, slot_lo), be16_put(hi, slot_hi);
+    pthread_mutex_lock(&d->lock);
+    size_t end = array_lower(d->array, bytes_of(hi, 2));
+    for (size_t i = array_lower(d->array, bytes_of(lo, 2)); i < end; i++) {
+        struct bytes key = item_key(d->array->item[i]);
+        uint64_t *earliest = &due[be16_get(key.data) - slot_lo];
+        if (due_of(key) < *earliest) *earliest = due_of(key);
+    }
+    pthread_mutex_unlock(&d->lock);
+    return true;
+}
+
 /* Treats each run of SCRUB_ITEMS consecutive items as one file. */
 static uint64_t mem_scrub(struct engine *e, uint64_t *cursor, uint64_t rate,
                           struct engine_damage *damage)
@@ -530,6 +547,7 @@ struct engine *engine_mem_open(struct engine_mem_disk *d)
         .disk_bytes = mem_disk_bytes,
         .range_bytes = mem_range_bytes,
         .class_slots = mem_class_slots,
+        .due_times = mem_due_times,
         .erase = mem_erase,
         .scrub = mem_scrub,
         .repair = mem_ingest, /* The batch's wiped ranges cover the damaged rows. */

@@ -21,6 +21,7 @@
  * space, the manifest grows into the reserve (rocks_fs.h). */
 #include "store/engine.h"
 #include "store/rocks_classes.h"
+#include "store/rocks_due.h"
 #include "store/rocks_erase.h"
 #include "store/rocks_fs.h"
 #include "store/rocks_gate.h"
@@ -40,6 +41,7 @@
 #include <pthread.h>
 #include <rocksdb/c.h>
 #include <sched.h>
+#include <stdatomic.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <sys/resource.h>
@@ -90,6 +92,8 @@ struct engine_rocks {
     struct rocks_fs *fs;
     bool encrypts;
     engine_class_fn *class_of;
+    engine_due_fn *due_of;
+    atomic_bool records_due_times;
     struct rocks_reclaim *reclaim; /* NULL if disabled. */
     struct rocks_erase *erase;
     struct rocks_dead *dead;
@@ -462,6 +466,31 @@ static bool rocks_class_slots(struct engine *e, struct engine_range range,
     for (size_t i = planes_find(p, range.lo); known && i <= planes_find_last(p, range); i++) {
         planes_store_range(p, i, range, &lo, &hi);
         known = rocks_classes_find(r->db, lo.data, lo.size, hi.data, hi.size, classes, slots->bits);
+    }
+    view_release(r, view);
+    return known;
+}
+
+static void rocks_record_due_times(struct engine *e)
+{
+    atomic_store(&rocks_of(e)->records_due_times, true);
+}
+
+static bool rocks_due_times(struct engine *e, uint16_t slot_lo, uint16_t slot_hi,
+                            engine_due_fn *due_of, uint64_t *due)
+{
+    struct engine_rocks *r = rocks_of(e);
+    SCOPED_BUF lo = {0}, hi = {0};
+    uint8_t first[2], end[2];
+    if (due_of != r->due_of || slot_lo >= slot_hi) return false;
+    be16_put(first, slot_lo), be16_put(end, slot_hi);
+    struct engine_range range = {bytes_of(first, 2), bytes_of(end, 2)};
+    struct rocks_view *view = rocks_views_hold(r->views, NULL);
+    const struct planes *p = &view->planes;
+    bool known = true;
+    for (size_t i = planes_find(p, range.lo); known && i <= planes_find_last(p, range); i++) {
+        planes_store_range(p, i, range, &lo, &hi);
+        known = rocks_due_find(r->db, lo.data, lo.size, hi.data, hi.size, slot_lo, slot_hi, due);
     }
     view_release(r, view);
     return known;
@@ -1198,6 +1227,18 @@ static uint64_t classes_of_key(void *ctx, const uint8_t *key, size_t size)
     return r->class_of(bytes_of(key, size));
 }
 
+static uint64_t due_of_key(void *ctx, const uint8_t *key, size_t size)
+{
+    const struct engine_rocks *r = ctx;
+    return r->due_of(bytes_of(key, size));
+}
+
+static bool records_due_times(void *ctx)
+{
+    struct engine_rocks *r = ctx;
+    return atomic_load(&r->records_due_times);
+}
+
 static void rocks_options(struct engine_rocks *r, size_t cache_bytes)
 {
     rocksdb_options_t *o = r->options = rocksdb_options_create();
@@ -1205,6 +1246,7 @@ static void rocks_options(struct engine_rocks *r, size_t cache_bytes)
     rocks_table_options(r, cache_bytes);
     r->dead = rocks_dead_new(o);
     if (r->class_of) rocks_classes_record(o, classes_of_key, r);
+    if (r->due_of) rocks_due_record(o, (struct rocks_due_source){due_of_key, records_due_times, r});
     rocksdb_options_set_create_if_missing(o, 1);
     rocksdb_options_set_paranoid_checks(o, 1);
     r->files_max = open_files_max(cache_bytes);
@@ -1470,6 +1512,8 @@ struct engine *engine_rocks_open(const struct engine_rocks_options *options, cha
         .plain_bytes = rocks_plain_bytes,
         .range_bytes = rocks_bytes_between,
         .class_slots = rocks_class_slots,
+        .record_due_times = rocks_record_due_times,
+        .due_times = rocks_due_times,
         .scrub = rocks_scrub,
         .repair = rocks_repair,
         .reclaim = rocks_reclaim,
@@ -1485,6 +1529,7 @@ struct engine *engine_rocks_open(const struct engine_rocks_options *options, cha
     r->drop_bytes_min = options->drop_bytes_min ? options->drop_bytes_min : DROP_BYTES_MIN;
     r->encrypts = options->keyring != NULL;
     r->class_of = options->class_of;
+    r->due_of = options->due_of;
     r->fs = rocks_fs_new(r->path, options->keyring, rocks_fatal, r, options->plan);
     r->reserve_bytes = options->small_reserve ? RESERVE_SMALL_BYTES : RESERVE_BYTES;
     rocks_options(r, options->cache_bytes);

@@ -99,6 +99,23 @@ TEST(cold_keys_expire_at_5000_a_second_with_few_prefetches)
     cluster_deinit(&c);
 }
 
+TEST(a_new_leader_reads_no_slot_before_its_keys_are_due)
+{
+    struct cluster c;
+    struct client *k = one_group(&c);
+    send_each(k, "SET lasting# v", 2000);
+    send_each(k, "SET flushed# v EX 20", 2000);
+    k = make_cold(&c, 0);
+    send_each(k, "SET logged# v EX 20", 20);
+    k = restart(&c, MEMORY_BYTES, 1000000);
+    cluster_run(&c, 3000);
+    assert_in_range(info_of(k, "expiry_prefetches:"), 0, 1);
+    assert_int_equal(number_of(k, "DBSIZE"), 4020);
+    cluster_run(&c, 20000);
+    assert_int_equal(number_of(k, "DBSIZE"), 2000);
+    cluster_deinit(&c);
+}
+
 TEST(cold_fields_of_one_hash_expire_at_5000_a_second)
 {
     struct cluster c;

@@ -73,6 +73,51 @@ static enum engine_result walk(struct engine *e, bool reverse, bool block, unsig
     return result;
 }
 
+/* A key is a slot and then a time of one byte, where '-' means never. */
+static uint64_t third_byte(struct bytes key)
+{
+    return key.size == 3 && key.data[2] != '-' ? key.data[2] : UINT64_MAX;
+}
+
+static bool word_next(void *ctx, struct bytes *key, struct bytes *value, bool *deleted)
+{
+    const char **rest = ctx;
+    if (!**rest) return false;
+    *key = *value = bytes_of(*rest, 3);
+    *deleted = false;
+    *rest += 4;
+    return true;
+}
+
+static void ingest_words(struct engine *e, const char *words)
+{
+    assert_int_equal(engine_ingest(e, &(struct engine_source){.next = word_next, .ctx = &words}),
+                     0);
+}
+
+TEST(files_record_the_earliest_due_time_of_each_slot_only_on_request)
+{
+    char dir[64], error[256];
+    uint64_t due[] = {UINT64_MAX, UINT64_MAX, UINT64_MAX};
+    uint16_t first = 'k' << 8 | 'b';
+    make_dir(dir);
+    struct engine_rocks_options options = {
+        .path = dir, .cache_bytes = 8u << 20, .due_of = third_byte};
+    struct engine *e = engine_rocks_open(&options, error, sizeof error);
+    e->ops->record_due_times(e);
+    ingest_words(e, "ka1 kb3 kb5 kc- kd7 ke1 ");
+    ingest_words(e, "kb4 kd6 ");
+    engine_close(e);
+    e = engine_rocks_open(&options, error, sizeof error);
+
+    assert_true(e->ops->due_times(e, first, first + 3, third_byte, due));
+    assert_true(due[0] == '3' && due[1] == UINT64_MAX && due[2] == '6');
+    ingest_words(e, "kc1 ");
+    assert_false(e->ops->due_times(e, first, first + 3, third_byte, due));
+    engine_close(e);
+    world_remove_dir(dir);
+}
+
 /* RocksDB before 8.6 loses a read error at the start of any file of a level but the first
  * (INV-ROCKS-1). The scan would then end as if no keys followed. */
 TEST(a_scan_that_reaches_an_uncached_file_reports_a_cache_miss_and_not_the_end)

@@ -20,6 +20,7 @@
 #include "ring/parameters.h"
 #include "store/engine.h"
 #include "shard/key_layout.h"
+#include "shard/sweep.h"
 
 #include <errno.h>
 #include <fcntl.h>
@@ -480,6 +481,7 @@ static bool open_host_and_engine(struct server *s, const struct server_options *
                                        .cache_bytes = (size_t)(memory / BLOCK_CACHE_DIVISOR),
                                        .keyring = s->encryption.keyring,
                                        .class_of = keys_database_bit,
+                                       .due_of = sweep_row_due_ms,
                                        .small_reserve = memory < NODE_SMALL_BUDGET,
                                        .reclaim_pause_ms = 2000,
                                        .fatal = fatal},

@@ -22,8 +22,11 @@ struct expiry {
     struct list ready, needs_prefetch; /* groups that wait for a step, and for a prefetch */
     uint64_t evaluated;                /* stats.evaluated at the end of the previous iteration */
 
-    struct sweep_prefetch *prefetch; /* NULL: none is running */
-    struct group *prefetch_group;
+    /* The group whose prefetch or survey is running, or NULL. */
+    struct group *reading;
+    struct sweep_prefetch *prefetch;
+    struct sweep_survey *survey;
+    bool records_due_times;
 };
 
 void expiry_init(struct node *n)
@@ -103,7 +106,7 @@ void group_expire(struct group *g)
     if (!is_leading(g)) return;
     collect(g);
     if (shard_is_following(g->shard)) return; /* the entry that ends the mode causes a tick */
-    if (!list_empty(&g->expiry.link) || (x->prefetch && x->prefetch_group == g)) return;
+    if (!list_empty(&g->expiry.link) || x->reading == g) return;
     uint64_t now_ms = (uint64_t)group_time_ms(g), due_ms = sweep_due_ms(g->shard);
     uint64_t wait_ms = due_ms < now_ms                  ? 0
                        : due_ms - now_ms < SLEEP_MS_MAX ? due_ms - now_ms + 1
@@ -122,10 +125,11 @@ static bool prefetch_run(void *ctx, const struct layers_pin *pin) /* on a pool t
 static void prefetch_done(void *ctx, enum read_result result)
 {
     struct expiry *x = ctx;
+    struct group *g = x->reading;
     sweep_prefetch_free(x->prefetch);
-    x->prefetch = NULL;
-    if (result == READ_FAILED) pause_for(x->prefetch_group, RETRY_MS);
-    group_expire(x->prefetch_group);
+    x->reading = NULL;
+    if (result == READ_FAILED) pause_for(g, RETRY_MS);
+    group_expire(g);
 }
 
 static void prefetch_start(struct expiry *x, struct group *g)
@@ -133,9 +137,44 @@ static void prefetch_start(struct expiry *x, struct group *g)
     g->expiry.prefetches++;
     x->prefetch =
         sweep_prefetch_new(g->shard, delete_due, group_time_ms(g), &g->node->identity.colocation);
-    x->prefetch_group = g;
+    x->reading = g;
     x->node->stats.expiry_prefetches++;
     replica_read(g, prefetch_run, prefetch_done, x);
+}
+
+static bool survey_run(void *ctx, const struct layers_pin *pin) /* on a pool thread */
+{
+    struct expiry *x = ctx;
+    (void)pin;
+    sweep_survey_run(x->survey, x->node->config.engine);
+    return true;
+}
+
+static void survey_done(void *ctx, enum read_result result)
+{
+    struct expiry *x = ctx;
+    struct group *g = x->reading;
+    if (result == READ_DONE) sweep_survey_apply(g->shard, x->survey);
+    mem_free(x->survey);
+    x->reading = NULL;
+    group_expire(g);
+}
+
+static void survey_start(struct expiry *x, struct group *g)
+{
+    x->survey = sweep_survey_new(g->shard);
+    x->reading = g;
+    replica_read(g, survey_run, survey_done, x);
+}
+
+static void record_due_times_if_allowed(struct expiry *x)
+{
+    struct engine *e = x->node->config.engine;
+    if (x->records_due_times || !x->node->ring.epoch ||
+        node_cluster_version(x->node) < SWEEP_SURVEY_CLUSTER_VERSION)
+        return;
+    x->records_due_times = true;
+    if (e->ops->record_due_times) e->ops->record_due_times(e);
 }
 
 static void run_step(struct expiry *x, struct group *g, uint64_t budget_ns)
@@ -183,10 +222,12 @@ bool expiry_turn(struct node *n)
     uint64_t budget_ns =
         commands < STEP_NS_MAX / COMMAND_NS ? STEP_NS + commands * COMMAND_NS : STEP_NS_MAX;
     x->evaluated = n->stats.evaluated;
+    record_due_times_if_allowed(x);
 
     /* A group that cannot write now is queued again by group_expire when that changes. */
     struct group *g = queue_pop(&x->ready);
     if (g && replica_may_write(g, true)) run_step(x, g, budget_ns);
-    if (!x->prefetch && (g = queue_pop(&x->needs_prefetch))) prefetch_start(x, g);
+    if (!x->reading && (g = queue_pop(&x->needs_prefetch)))
+        g->shard->sweep.is_surveyed ? prefetch_start(x, g) : survey_start(x, g);
     return !list_empty(&x->ready);
 }

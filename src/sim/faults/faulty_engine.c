@@ -176,6 +176,13 @@ static bool faulty_engine_class_slots(struct engine *e, struct engine_range rang
     return inner->ops->class_slots(inner, range, class_of, classes, slots);
 }
 
+static bool faulty_engine_due_times(struct engine *e, uint16_t slot_lo, uint16_t slot_hi,
+                                    engine_due_fn *due_of, uint64_t *due)
+{
+    struct engine *inner = faulty_engine_of(e)->inner;
+    return inner->ops->due_times(inner, slot_lo, slot_hi, due_of, due);
+}
+
 static const struct engine_ops faulty_engine_ops = {
     .get = faulty_engine_get,
     .get_at = faulty_engine_get_at,
@@ -191,6 +198,7 @@ static const struct engine_ops faulty_engine_ops = {
     .disk_bytes = faulty_engine_disk_bytes,
     .range_bytes = faulty_engine_range_bytes,
     .class_slots = faulty_engine_class_slots,
+    .due_times = faulty_engine_due_times,
     .erase = faulty_engine_erase,
     .scrub = faulty_engine_scrub,
     .repair = faulty_engine_repair,
