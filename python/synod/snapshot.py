@@ -5,7 +5,9 @@ here replaces a lost snapshot, so a reader gets the data of one point in time or
 """
 import contextlib
 import itertools
+import os
 import threading
+import weakref
 
 import redis
 
@@ -14,6 +16,7 @@ from .cluster import Cluster, Rejected, Retry, Session, SynodError, exchange
 LEASE_S = 60  # a snapshot outlives a killed program by this long
 FIXED_TTL_S = 3600  # used instead if the cluster cannot renew snapshots, or the user may not
 RENEWALS_PER_LEASE = 6
+DROP_WAIT_S = 2  # how long an unreachable cluster delays the exit, per snapshot
 SCAN_COUNT = 1000
 
 
@@ -60,9 +63,10 @@ class Renewal:
     """A thread that renews a snapshot's lease, at once and then periodically, until stop()."""
 
     def __init__(self, cluster, addresses, snapshot_id, lease_s):
-        self._stopped = threading.Event()
-        threading.Thread(target=self._run, args=(Session(cluster, addresses), snapshot_id, lease_s),
-                         daemon=True).start()
+        self._stopped, self._drops, self._pid = threading.Event(), False, os.getpid()
+        self._thread = threading.Thread(target=self._run, daemon=True,
+                                        args=(Session(cluster, addresses), snapshot_id, lease_s))
+        self._thread.start()
 
     def _run(self, session, snapshot_id, lease_s):
         while True:
@@ -70,10 +74,21 @@ class Renewal:
             with session, contextlib.suppress(SynodError):
                 session.call("SNAPSHOT", "RENEW", snapshot_id, lease_s, retry_s=0)
             if self._stopped.wait(lease_s / RENEWALS_PER_LEASE):
-                return
+                break
+        if self._drops:
+            with session, contextlib.suppress(SynodError):
+                session.call("SNAPSHOT", "DROP", snapshot_id, retry_s=0)
 
     def stop(self):
         self._stopped.set()
+
+    def drop(self):
+        """Stops, and tries briefly to drop the snapshot. Does nothing in a forked process."""
+        if os.getpid() == self._pid and not self._stopped.is_set():
+            self._drops = True
+            self.stop()
+            if threading.current_thread() is not self._thread:  # any thread may collect garbage
+                self._thread.join(DROP_WAIT_S)
 
 
 class Snapshot:
@@ -86,6 +101,7 @@ class Snapshot:
     def __init__(self, cluster, snapshot_id=None, lease_s=LEASE_S):
         self.cluster = Cluster(cluster) if isinstance(cluster, str) else cluster
         self.id, self._session, self._renewal = snapshot_id, Session(self.cluster), None
+        self._lock = threading.Lock()  # for the session, because threads may share a snapshot
         if snapshot_id is None:
             self.id = snapshot_create(self._session, lease_s)
             self.splits(1)  # finds the other nodes, so that renewals survive the loss of this one
@@ -104,14 +120,25 @@ class Snapshot:
     def close(self):
         """Drops the snapshot if this object created it."""
         renewal, self._renewal = self._renewal, None
-        with self._session:
+        with self._lock, self._session:
             if renewal:
                 renewal.stop()
                 self._session.call("SNAPSHOT", "DROP", self.id)
 
+    def abandon(self):
+        """Like close(), but lets the lease lapse if the cluster does not reply soon."""
+        if self._renewal:
+            self._renewal.drop()
+
+    def close_when_unused(self):
+        """Abandons the snapshot when this object is collected or the program exits. Returns self."""
+        weakref.finalize(self, self._renewal.drop)
+        return self
+
     def splits(self, count):
         """Returns about `count` Splits, and at least one per group."""
-        return snapshot_splits(self._session, self.id, count)
+        with self._lock, self._session:
+            return snapshot_splits(self._session, self.id, count)
 
 
 class Split:
@@ -131,24 +158,32 @@ class Split:
         empty. `kind` selects one type. If a node fails, the scan continues at the next one with the
         same cursor, so no key is returned twice.
         """
-        options = ["MATCH", match, "COUNT", count]
-        options += ["TYPE", "ReJSON-RL" if kind == "json" else kind] if kind else []
-        options += ["WITHVALUES"] if values else []
-        cursor = b"0"
+        for (flat,), address in self.replies(match, kind, count, ["WITHVALUES"] if values else []):
+            yield list(zip(flat[::3], flat[1::3], flat[2::3])) if values else flat, address
+
+    def replies(self, match, kind, count, options):
+        """Yields (a reply of SNAPSHOT SCAN without its cursor, serving address)."""
+        of_type = ["TYPE", "ReJSON-RL" if kind == "json" else kind] if kind else []
+        options = ["MATCH", match, "COUNT", count, *of_type, *options]
+        cursor, outdated = b"0", set()
         with Session(self.cluster, self.addresses) as session:
             while True:
-                cursor, flat = session.run(f"reading slots {self.slots} of snapshot {self.snapshot_id}",
-                                           lambda connection: self._scan(connection, cursor, options))
-                batch = list(zip(flat[::3], flat[1::3], flat[2::3])) if values else flat
-                yield batch, session.addresses[0]
+                cursor, *reply = session.run(f"reading slots {self.slots} of snapshot {self.snapshot_id}",
+                                             lambda connection: self._scan(connection, cursor, options, outdated))
+                yield reply, session.addresses[0]
                 if cursor == b"0":
                     return
 
-    def _scan(self, connection, cursor, options):
+    def _scan(self, connection, cursor, options, outdated):
+        """`outdated` collects the nodes that lack one of the options."""
         command = ("SNAPSHOT", "SCAN", self.snapshot_id, self.slots, cursor, *options)
         try:
             return exchange(connection, command)[0]
         except redis.ResponseError as error:
+            if str(error) == "syntax error":
+                outdated.add((connection.host, connection.port))
+                failure = Retry if len(outdated) < len(set(self.addresses)) else redis.ResponseError
+                raise failure("the node's release cannot return columns; upgrade the cluster") from None
             if not str(error).startswith("NOSNAPSHOT"):
                 raise
         # The same error code covers an expired snapshot and a node that has lost its copy.

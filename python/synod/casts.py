@@ -1,0 +1,211 @@
+"""Converts stored text to Arrow's types, and infers types that lose nothing.
+
+Arrow's "safe" casts accept some text that does not fit, and return another value
+(findings/pyarrow-safe-cast-changes-values.sh). The functions here reject that text first.
+docs/reference/arrow.md lists the text that each type accepts.
+"""
+import decimal
+import json
+import re
+
+import pyarrow as pa
+import pyarrow.compute as pc
+
+from .cluster import SynodError
+
+# The kinds of JSON values in a reply of SNAPSHOT SCAN.
+MISSING, NULL, BOOLEAN, INTEGER, DOUBLE, STRING = range(6)
+JSON_METADATA = {b"synod": b"json"}  # marks a string column in which JSON strings keep their quotes
+DECIMAL_DIGITS_MAX = 38
+DECIMAL_TYPE = re.compile(r"decimal(?:128)?\((\d+), *(\d+)\)")
+DECIMAL_TEXT = r"[+-]?(\d+\.?\d*|\.\d+)([eE][+-]?\d{1,4})?"
+
+
+def all_true(flags):
+    return pc.all(flags, min_count=0).as_py()
+
+
+def all_match(text, pattern):
+    return all_true(pc.match_substring_regex(text, f"^(?:{pattern})$"))
+
+
+def has_only(text, alphabet):
+    """Returns true if all bytes of the array are in `alphabet`. Much faster than all_match."""
+    _, offsets, data = text.buffers()
+    ends = memoryview(offsets).cast("i")
+    return not data[ends[text.offset]:ends[text.offset + len(text)]].to_pybytes().translate(None, alphabet)
+
+
+def longest(text):
+    return pc.max(pc.binary_length(text)).as_py() or 0
+
+
+def require(fits):
+    if not fits:
+        raise ValueError
+
+
+# ---- casts: each takes a binary array, and raises ValueError unless all of its values fit ----
+
+def to_integer(text, target):
+    require(has_only(text, b"-0123456789"))
+    return text.cast(target)
+
+
+def to_float(text, target):
+    """Rejects overflow and underflow. Also rejects NaN, as Redis does, because a filter that
+    DuckDB pushes down would compare it differently from DuckDB itself.
+    """
+    values = text.cast(target)
+    if longest(text) > 30 or not has_only(text, b"-.0123456789"):
+        require(all_match(text.filter(pc.invert(pc.is_finite(values))), r"(?i)[+-]?inf(inity)?"))
+        require(all_match(text.filter(pc.equal(values, 0)), r"[+-]?[0.]+([eE].*)?"))
+    return values
+
+
+def to_decimal(text, target):
+    if has_only(text, b"-.0123456789") and longest(text) + target.scale <= DECIMAL_DIGITS_MAX:
+        values = text.cast(pa.decimal128(DECIMAL_DIGITS_MAX, target.scale)).view(target)
+        values.validate(full=True)  # checks the precision
+        return values
+    require(all_match(text, DECIMAL_TEXT))
+    exact = decimal.Context(prec=target.precision, traps=[decimal.Inexact, decimal.InvalidOperation])
+    unit = decimal.Decimal(f"1e-{target.scale}")
+    try:
+        return pa.array([cell and exact.quantize(decimal.Decimal(cell.decode()), unit)
+                         for cell in text.to_pylist()], target)
+    except decimal.DecimalException:
+        raise ValueError from None
+
+
+def to_date(text, target):
+    return text.cast(pa.string()).cast(target)
+
+
+def to_timestamp(text, target):
+    if target.unit == "ns":
+        require(all_true(pc.greater(text, b"1678")) and all_true(pc.less(text, b"2262")))
+    return to_date(text, target)
+
+
+def to_time(text, target):
+    stamps = pc.binary_join_element_wise(b"1970-01-01", text, b"T")
+    return to_date(stamps, pa.timestamp(target.unit)).cast(target)
+
+
+def cast_function(target):
+    """Returns the cast to an Arrow type, or None."""
+    if target in (pa.string(), pa.large_string(), pa.binary(), pa.large_binary(), pa.bool_()):
+        return pc.cast
+    if target in (pa.float32(), pa.float64()):
+        return to_float
+    if pa.types.is_decimal128(target) and 0 <= target.scale <= target.precision:
+        return to_decimal
+    others = ((pa.types.is_integer, to_integer), (pa.types.is_date, to_date),
+              (pa.types.is_timestamp, to_timestamp), (pa.types.is_time, to_time))
+    return next((function for applies, function in others if applies(target)), None)
+
+
+def cast_all(text, target):
+    """Returns the binary array `text` as the type `target`, or None if a value does not fit."""
+    if text.null_count == len(text):
+        return pa.nulls(len(text), target)
+    try:
+        return cast_function(target)(text, target)
+    except ValueError:
+        return None
+
+
+def cast_or_null(text, target):
+    """Returns the binary array `text` as the type `target`, with null for each misfit."""
+    def parts(cells):
+        if (values := cast_all(cells, target)) is not None:
+            return [values]
+        half = len(cells) // 2
+        return parts(cells[:half]) + parts(cells[half:]) if half else [pa.nulls(1, target)]
+
+    if (values := cast_all(text, target)) is not None:
+        return values
+    distinct = text.dictionary_encode()
+    return pa.concat_arrays(parts(distinct.dictionary)).take(distinct.indices)
+
+
+def json_text(text, kinds):
+    """Restores the quotes and escapes of the cells that are JSON strings."""
+    if STRING not in kinds:
+        return text
+    return pa.array([json.dumps(cell.decode("latin-1"), ensure_ascii=False).encode("latin-1")
+                     if kind == STRING else cell for cell, kind in zip(text.to_pylist(), kinds)], pa.binary())
+
+
+# ---- schemas ----
+
+def field_of(name, declared):
+    """Returns the field for a type that is given as an Arrow field, an Arrow type or a name."""
+    if isinstance(declared, pa.Field):
+        declared = "json" if declared.metadata == JSON_METADATA else declared.type
+    if isinstance(declared, str) and declared == "json":
+        return pa.field(name, pa.string(), metadata=JSON_METADATA)
+    try:
+        digits = isinstance(declared, str) and DECIMAL_TYPE.fullmatch(declared)
+        field = pa.field(name, pa.decimal128(*map(int, digits.groups())) if digits else declared)
+        require(cast_function(field.type))
+    except (TypeError, ValueError):
+        raise SynodError(f"cannot read the column '{name}' as {declared}; use a type such as 'string', "
+                         "'binary', 'bool', 'int64', 'float64', 'decimal(15,2)', 'date32', "
+                         "'timestamp[us]' or 'json'") from None
+    return field
+
+
+class Inference:
+    """Finds a type that holds every value of one column exactly, in constant memory."""
+
+    TESTS = {
+        "bool": lambda text: all_match(text, "true|false"),
+        "number": lambda text: all_match(text, r"-?[1-9]\d*(\.\d+)?|0(\.\d+)?|-0\.0*[1-9]\d*"),
+        "int64": lambda text: cast_all(text, pa.int64()) is not None,
+        "date32": lambda text: all_match(text, r"[1-9].*") and cast_all(text, pa.date32()) is not None,
+        "string": lambda text: cast_all(text, pa.string()) is not None,
+    }
+
+    def __init__(self):
+        self._passed, self._empty = set(self.TESTS), True
+        self._kinds, self._long_integers = set(), False
+        self._whole_digits, self._scales, self._padded = 0, set(), False
+
+    def add(self, text, kinds):
+        self._kinds |= set(kinds) - {MISSING, NULL}
+        text = text.drop_null().unique()
+        if len(text) == 0:
+            return
+        self._empty = False
+        self._passed = {name for name in self._passed if self.TESTS[name](text)}
+        if INTEGER in kinds:  # a double holds every integer of 15 digits
+            self._long_integers |= pc.any(pc.match_substring_regex(text, r"^-?\d{16,}$")).as_py()
+        if "number" in self._passed:
+            whole, fraction = pc.extract_regex(text, r"(?P<whole>\d+)\.?(?P<fraction>\d*)").flatten()
+            self._whole_digits = max(self._whole_digits, longest(whole))
+            self._scales.update(pc.binary_length(fraction).unique().to_pylist())
+            self._padded |= not all_match(fraction, r"0?|\d*[1-9]")
+
+    def result(self):
+        """Returns the type's name."""
+        if self._empty:
+            return "string"
+        if "string" not in self._passed:
+            return "binary"
+        if self._kinds == {STRING}:
+            return "string"
+        if self._kinds in ({DOUBLE}, {INTEGER, DOUBLE}) and not self._long_integers:
+            return "float64"
+        if self._kinds != {BOOLEAN} and not self._kinds <= {INTEGER, DOUBLE}:
+            return "json"
+        if {"number", "int64"} <= self._passed:
+            return "int64"
+        # A column with both 1.1 and 1.10 may hold versions, which a number would merge.
+        if "number" in self._passed and not (self._padded and len(self._scales) > 1):
+            scale = max(self._scales)
+            for precision in (18, DECIMAL_DIGITS_MAX):  # engines compute with 18 digits in 64 bits
+                if self._whole_digits + scale <= precision:
+                    return f"decimal({precision},{scale})"
+        return next(name for name in ("bool", "date32", "string") if name in self._passed)
