@@ -53,7 +53,11 @@ def read_arrow(source, match="*", schema=None, *, type="hash", elements=False, k
 # ---- schemas ----
 
 def types_of(schema):
-    return {field.name: field for field in schema} if isinstance(schema, pa.Schema) else dict(schema)
+    if isinstance(schema, pa.Schema):
+        return {field.name: field for field in schema}
+    if not isinstance(schema, dict):
+        raise SynodError("the schema must be a pyarrow.Schema, or a dict such as {'amount': 'int64'}")
+    return schema
 
 
 def named_sources(rows, key, chosen, schema):
@@ -230,8 +234,6 @@ def first_rows(batches, limit):
 
 def columns_with_filter(schema, columns, expression):
     """Returns `columns` and those that the expression needs. pyarrow cannot list the latter."""
-    empty = schema.empty_table()
-
     def suffice(names):
         try:
             ds.Scanner.from_batches(iter(()), schema=schema_select(schema, names), filter=expression)
@@ -239,15 +241,19 @@ def columns_with_filter(schema, columns, expression):
             return False
         return True
 
+    if "FieldPath(" in str(expression):  # refers to a column by its position
+        return schema.names
     if suffice(columns):
         return columns
-    empty.filter(expression)  # reports an invalid expression
+    schema.empty_table().filter(expression)  # reports an invalid expression
     return [name for name in schema.names
             if name in columns or not suffice([other for other in schema.names if other != name])]
 
 
 class Scanner:
-    """Chosen columns and rows of a Table. pyarrow's own Scanner would read ahead without a bound."""
+    """Chosen columns and rows of a Table. pyarrow's own Scanner would read ahead without a bound
+    (findings/pyarrow-scanner-drains-its-source.sh).
+    """
 
     def __init__(self, table, schema, expression):
         self._table, self.projected_schema, self._filter = table, schema, expression

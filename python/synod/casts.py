@@ -54,7 +54,7 @@ def to_integer(text, target):
 
 def to_float(text, target):
     """Rejects overflow and underflow. Also rejects NaN, as Redis does, because a filter that
-    DuckDB pushes down would compare it differently from DuckDB itself.
+    DuckDB 1.4 pushes down would lose it (findings/duckdb-arrow-filter-loses-nan.sh).
     """
     values = text.cast(target)
     if longest(text) > 30 or not has_only(text, b"-.0123456789"):
@@ -83,7 +83,7 @@ def to_date(text, target):
 
 
 def to_timestamp(text, target):
-    if target.unit == "ns":
+    if target.unit == "ns":  # pyarrow 21 lets other years overflow
         require(all_true(pc.greater(text, b"1678")) and all_true(pc.less(text, b"2262")))
     return to_date(text, target)
 

@@ -170,6 +170,7 @@ class Split:
             while True:
                 cursor, *reply = session.run(f"reading slots {self.slots} of snapshot {self.snapshot_id}",
                                              lambda connection: self._scan(connection, cursor, options, outdated))
+                self.addresses = list(session.addresses)  # the next scan does not wait for a failed node
                 yield reply, session.addresses[0]
                 if cursor == b"0":
                     return
