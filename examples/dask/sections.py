@@ -56,7 +56,7 @@ class Tally:
 
 def tally(split, match, fields):
     """The Dask task: reads one split and returns its Tally."""
-    done = Tally()
+    done, preferred = Tally(), split.addresses[0]
     for batch, source in split.batches(match, count=100):
         for _, kind, flat in batch:
             if kind != b"hash":
@@ -64,7 +64,7 @@ def tally(split, match, fields):
                 continue
             items = [w.decode("utf-8", "replace") for w in flat]
             done.add(dict(zip(items[::2], items[1::2])), fields)
-        done.odd["elsewhere"] += source != split.addresses[0]
+        done.odd["elsewhere"] += source != preferred
     return done
 
 
