@@ -129,16 +129,20 @@ test-migrate: program ## Test live migration from Redis 7.0 and 8.8, Valkey 9.1 
 
 SPARK = $(abspath $(BUILD))/spark
 # pip builds inside the folder that it installs, so it gets a copy.
-test-spark: program $(BUILD)/spark ## Test the Python package with PySpark (needs micromamba)
+test-spark: program $(BUILD)/spark/engines.txt ## Test the Python package with DuckDB, Polars, Dask and Spark (needs micromamba)
 	rm -rf $(SPARK)/package && cp -r python $(SPARK)/package
 	$(SPARK)/bin/pip install -q --root-user-action ignore --no-index --no-deps \
 	    --no-build-isolation --force-reinstall $(SPARK)/package
-	$(SPARK)/bin/python tests/real/python_package.py $(SYNOD) --io epoll
-	JAVA_HOME=$(SPARK)/lib/jvm $(SPARK)/bin/python tests/real/spark_source.py $(SYNOD) --io epoll
+	set -e; for test in python_package arrow_reader frames spark_source tpch; do \
+	    JAVA_HOME=$(SPARK)/lib/jvm $(SPARK)/bin/python tests/real/$$test.py $(SYNOD) --io epoll; \
+	done
+
+$(BUILD)/spark/engines.txt: tests/apps/engines.txt | $(BUILD)/spark
+	$(SPARK)/bin/pip install -q --root-user-action ignore -r $< && cp $< $@
 
 $(BUILD)/spark: | $(BUILD)/build.ninja
-	micromamba create -y -q -p $(SPARK) -c conda-forge \
-	    python=3.12 pyspark=4.1.2 openjdk=21 redis-py=7.4.0 dask-core pip setuptools
+	micromamba create -y -q -p $(SPARK) -c conda-forge python=3.12 pyspark=4.1.2 openjdk=21 \
+	    pyarrow=25.0.0 pandas=3.0.6 redis-py=7.4.0 pip setuptools
 
 test-upgrade: program ## Test a rolling upgrade from the baseline commit, or from the program BEFORE
 	before=$(or $(BEFORE),$$(tools/baseline $(BUILD)/baseline)) && \

@@ -4,26 +4,33 @@ Spark plans, runs tasks and commits in different processes, so the objects here 
 hold no connections. The reader has no pushFilters, because PySpark 4.1 keeps a pushed filter for
 later queries on the same DataFrame, which then lose rows (findings/pyspark-pushed-filter-sticks.sh).
 """
-import time
+import contextlib
+import json
 
 import pyarrow
+import pyarrow.compute
 from pyspark import TaskContext
 from pyspark.sql import types
 from pyspark.sql.datasource import (DataSource, DataSourceArrowWriter, DataSourceReader,
                                     InputPartition, WriterCommitMessage)
-from pyspark.sql.pandas.types import to_arrow_schema
+from pyspark.sql.pandas.types import from_arrow_schema, to_arrow_schema
 
+from .arrow import declared_columns, named_sources, names_of, read_arrow
 from .cluster import Cluster, Session, SynodError
-from .snapshot import Renewal, snapshot_create, snapshot_splits
-from .write import FENCE_PREFIX, Write, delete_matching
+from .columns import Misfit, Piece, Rows
+from .snapshot import Renewal, Snapshot, snapshot_create, snapshot_splits
+from .write import Write, delete_matching
 
 KINDS = ("string", "hash", "list", "set", "zset", "stream", "json")
 CONNECTION_OPTIONS = ("user", "password", "tls_ca_cert", "tls_cert", "tls_key")
 COMMON_OPTIONS = ("url", "db", "type", "match", *CONNECTION_OPTIONS)
-READ_OPTIONS = (*COMMON_OPTIONS, "binary", "splits", "snapshot", "lease")
+READ_OPTIONS = (*COMMON_OPTIONS, "splits", "snapshot", "lease")
+COLUMN_OPTIONS = (*READ_OPTIONS, "schema", "sources", "elements", "errors")
+VALUE_OPTIONS = (*READ_OPTIONS, "binary")
 WRITE_OPTIONS = (*COMMON_OPTIONS, "expire")
 DEFAULT_SPLITS = 32
 DEFAULT_LEASE_S = 600
+NOT_TEXT = "it is not valid UTF-8; set the option 'binary' to true"
 NUMBERS = (types.IntegralType, types.DoubleType, types.DecimalType)
 SCALARS = (types.StringType, types.BinaryType, *NUMBERS)
 VALUE_SHAPES = {
@@ -50,6 +57,18 @@ def option_choice(options, name, choices, default=None):
     return value
 
 
+def option_flag(options, name):
+    return option_choice(options, name, ("true", "false"), "false") == "true"
+
+
+def option_sources(options):
+    try:
+        return dict(json.loads(options.get("sources", "{}")))
+    except (TypeError, ValueError):
+        raise SynodError("the option 'sources' must be JSON text, such as "
+                         '{"city": "$.address.city"}') from None
+
+
 def option_number(options, name, default, minimum=1):
     text = options.get(name)
     if text is None:
@@ -68,88 +87,156 @@ def option_cluster(options):
 
 # ---- reading ----
 
-def struct(**fields):
-    return types.StructType([types.StructField(name, kind) for name, kind in fields.items()])
+class SnapshotReader(DataSourceReader):
+    """Reads one snapshot, which the constructor creates unless the options name one.
 
-
-def read_schema(options):
-    binary = option_choice(options, "binary", ("true", "false"), "false") == "true"
-    item = types.BinaryType() if binary else types.StringType()
-    fields = types.ArrayType(struct(field=item, value=item))  # not a map: a field may repeat
-    values = {
-        "string": item,
-        "json": item,
-        "hash": types.MapType(item, item),
-        "list": types.ArrayType(item),
-        "set": types.ArrayType(item),
-        "zset": types.ArrayType(struct(member=item, score=types.DoubleType())),
-        "stream": types.ArrayType(struct(id=types.StringType(), fields=fields)),
-    }
-    return struct(key=item, value=values[option_choice(options, "type", KINDS)])
-
-
-def pairs(flat):
-    return list(zip(flat[::2], flat[1::2]))
-
-
-def value_from_reply(kind, value):
-    if kind == "hash":
-        return pairs(value)
-    if kind == "zset":
-        return [(member, float(score)) for member, score in pairs(value)]
-    if kind == "stream":
-        return [(entry_id, pairs(fields)) for entry_id, fields in value]
-    return value
-
-
-def arrow_batch(kind, records, schema):
-    """Converts (key, type, value) records. Arrow rejects invalid UTF-8 in a string column."""
-    columns = [r[0] for r in records], [value_from_reply(kind, r[2]) for r in records]
-    try:
-        return pyarrow.record_batch([pyarrow.array(column, field.type)
-                                     for column, field in zip(columns, schema)], schema=schema)
-    except pyarrow.ArrowInvalid:
-        if len(records) > 1:
-            for record in records:  # finds the key for the message
-                arrow_batch(kind, [record], schema)
-            raise
-    raise SynodError(f"key {records[0][0][:100]!r} or its value is not valid UTF-8; "
-                     "set the option 'binary' to true")
-
-
-class SynodReader(DataSourceReader):
-    """Reads one snapshot, which the constructor creates unless the options name one."""
+    A subclass has schema() for Spark, and batches(split) with the columns of `arrow_schema`.
+    """
 
     def __init__(self, options):
-        options_check(options, READ_OPTIONS)
-        self.schema, cluster = read_schema(options), option_cluster(options)
-        self.kind, self.match = option_choice(options, "type", KINDS), options.get("match", "*")
+        self.cluster, self.arrow_schema = option_cluster(options), None
         self.lease_s = option_number(options, "lease", DEFAULT_LEASE_S)
         self.renews = "snapshot" not in options
         count = option_number(options, "splits", DEFAULT_SPLITS)
-        with Session(cluster) as session:
-            snapshot_id = snapshot_create(session, self.lease_s) if self.renews else options["snapshot"]
-            self.splits = snapshot_splits(session, snapshot_id, count)
+        with Session(self.cluster) as session:
+            self.snapshot_id = snapshot_create(session, self.lease_s) if self.renews else options["snapshot"]
+            self.splits = snapshot_splits(session, self.snapshot_id, count)
+
+    @contextlib.contextmanager
+    def renewing(self, split):
+        # Spark does not report the end of a DataFrame's life. The tasks therefore renew the lease,
+        # and the cluster releases the snapshot once it has been unused for that long.
+        renewal = self.renews and Renewal(self.cluster, split.addresses, self.snapshot_id, self.lease_s)
+        try:
+            yield
+        finally:
+            if renewal:
+                renewal.stop()
 
     def partitions(self):
         return [InputPartition(split) for split in self.splits]
 
     def read(self, partition):
-        # Spark does not report the end of a DataFrame's life. The tasks therefore renew the lease,
-        # and the cluster releases the snapshot once it has been unused for that long.
-        split, schema, renewal = partition.value, to_arrow_schema(self.schema), None
-        if self.renews:
-            renewal = Renewal(split.cluster, split.addresses, split.snapshot_id, self.lease_s)
+        with self.renewing(partition.value):
+            yield from self.batches(partition.value)
+
+
+class ColumnReader(SnapshotReader):
+    """Reads the rows of synod.read_arrow. Spark does not pass a query's columns to a Python source,
+    so this reads all columns of the schema.
+    """
+
+    def __init__(self, options):
+        options_check(options, COLUMN_OPTIONS)
+        self.rows = Rows(options.get("match", "*"), option_choice(options, "type", KINDS), option_flag(options, "elements"))
+        self.errors = option_choice(options, "errors", ("raise", "null"), "raise")
+        self.declared, self.sources, self.inferred = options.get("schema"), option_sources(options), None
+        super().__init__(options)
+
+    def schema(self):
+        if self.declared != "infer":
+            return self.declared
+        with self.renewing(self.splits[0]):
+            self.inferred = read_arrow(Snapshot(self.cluster, self.snapshot_id), self.rows.match, type=self.rows.kind,
+                                       elements=self.rows.elements, sources=self.sources).schema
+        return from_arrow_schema(self.inferred)
+
+    def batches(self, split):
+        schema = self.inferred or self.arrow_schema  # Spark's schema lacks the marks of JSON columns
+        columns = declared_columns(self.rows, schema, named_sources(self.rows, "key", self.sources, schema))
+        return Piece(split, self.rows, *columns, self.errors).batches(schema.names)
+
+
+class ValueReader(SnapshotReader):
+    """Reads each key as one row with the columns key and value, which SynodWriter accepts."""
+
+    def __init__(self, options):
+        options_check(options, VALUE_OPTIONS)
+        kind = option_choice(options, "type", KINDS)
+        self.rows = Rows(options.get("match", "*"), kind, elements=kind == "hash")
+        self.item = types.BinaryType() if option_flag(options, "binary") else types.StringType()
+        super().__init__(options)
+
+    def schema(self):
+        item = self.item
+        fields = types.ArrayType(struct(field=item, value=item))  # not a map: a field may repeat
+        collections = {
+            "hash": types.MapType(item, item),
+            "list": types.ArrayType(item),
+            "set": types.ArrayType(item),
+            "zset": types.ArrayType(struct(member=item, score=types.DoubleType())),
+            "stream": types.ArrayType(struct(id=types.StringType(), fields=fields)),
+        }
+        return struct(key=item, value=collections.get(self.rows.kind, item))
+
+    def batches(self, split):
+        kind, item = self.rows.kind, self.arrow_schema.field("key").type
+        columns = {"hash": {"id": item, "value": item}, "zset": {"id": item, "value": "float64"},
+                   "stream": {"id": "string", "value": "binary"}}.get(kind, {"value": item})
+        schema = pyarrow.schema({"key": item, **columns})
+        batches = Piece(split, self.rows, schema, {name: "@" + name for name in schema.names}).batches()
         try:
-            for batch, _ in split.batches(self.match, self.kind):
-                if records := [r for r in batch if not r[0].startswith(FENCE_PREFIX)]:
-                    yield arrow_batch(self.kind, records, schema)
-        finally:
-            if renewal:
-                renewal.stop()
+            if kind in ("string", "json"):
+                yield from batches
+            else:
+                yield from (collections_of(kind, batch, self.arrow_schema) for batch in whole_keys(batches))
+        except Misfit as error:
+            raise SynodError(f"{str(error).rpartition('; ')[0]}; {NOT_TEXT}") from None
+
+
+def struct(**fields):
+    return types.StructType([types.StructField(name, kind) for name, kind in fields.items()])
+
+
+def key_offsets(batch):
+    """Returns the first row of each key, followed by the number of rows."""
+    return [0, *pyarrow.compute.run_end_encode(batch["key"]).run_ends.to_pylist()]
+
+
+def whole_keys(batches):
+    """Regroups batches of elements, so that all elements of a key are in one batch."""
+    last_key = []
+    for batch in batches:
+        start = key_offsets(batch)[-2]
+        if start or last_key and last_key[0]["key"][0] != batch["key"][0]:
+            yield pyarrow.concat_batches([*last_key, batch[:start]])
+            last_key = []
+        last_key.append(batch[start:])
+    if last_key:
+        yield pyarrow.concat_batches(last_key)
+
+
+def entry_fields(batch, target):
+    """Returns the fields of stream entries. Arrow rejects invalid UTF-8 in a string column."""
+    entries = [list(zip(flat, flat)) for flat in map(names_of, batch["value"].to_pylist())]
+    try:
+        return pyarrow.array(entries, target)
+    except pyarrow.ArrowInvalid:
+        for row in range(len(entries)) if len(entries) > 1 else ():  # finds the key for the message
+            entry_fields(batch[row:row + 1], target)
+        raise SynodError(f"cannot read the entry {batch['id'][0]} of key '{batch['key'][0]}'; {NOT_TEXT}") from None
+
+
+def collections_of(kind, batch, schema):
+    """Converts a batch with one row per element to one with a row per key."""
+    offsets, values, target = key_offsets(batch), batch["value"], schema.field("value").type
+    if kind == "stream":
+        values = entry_fields(batch, target.value_type.field("fields").type)
+    if kind in ("zset", "stream"):
+        values = pyarrow.StructArray.from_arrays([batch["id"], values], fields=list(target.value_type))
+    nested = (pyarrow.MapArray.from_arrays(offsets, batch["id"], values, target) if kind == "hash"
+              else pyarrow.ListArray.from_arrays(offsets, values, target))
+    return pyarrow.record_batch([batch["key"].take(offsets[:-1]), nested], schema=schema)
 
 
 # ---- writing ----
+
+def write_partitions(writer, frame):
+    """Serves synod.write_arrow. Returns the number of rows, and a duplicate key or None."""
+    keys = frame.mapInArrow(lambda batches: writer.task(batches, TaskContext.get().partitionId()), "key binary")
+    counts = keys.groupBy("key").count()
+    return counts.selectExpr("coalesce(sum(count), 0)", "min(key) FILTER (WHERE count > 1)").collect()[0]
+
 
 def is_scalar(column):
     return isinstance(column, SCALARS)
@@ -178,7 +265,8 @@ def value_type_fits(kind, column):
 
 def write_schema_check(kind, schema):
     if sorted(schema.names) != ["key", "value"]:
-        raise SynodError(f"a write needs exactly the columns key and value, not {', '.join(schema.names)}")
+        raise SynodError(f"a write needs exactly the columns key and value, not {', '.join(schema.names)}; "
+                         "use synod.write_arrow to store columns as fields")
     if not is_scalar(schema["key"].dataType) or not value_type_fits(kind, schema["value"].dataType):
         raise SynodError(f"cannot write {schema.simpleString()} as type {kind}; key must be a scalar "
                          f"(string, binary, integer, double or decimal), and value {VALUE_SHAPES[kind]}")
@@ -213,8 +301,8 @@ class SynodWriter(DataSourceArrowWriter):
         expire_s = option_number(options, "expire", None)
         if overwrite:  # never in a task, whose retry would delete the rows of other tasks
             delete_matching(cluster, options["match"])
-        self.expire_at_ms = expire_s and int((time.time() + expire_s) * 1000)
         self.open_write = Write(cluster)
+        self.expire_at_ms = expire_s and int((self.open_write.start_s + expire_s) * 1000)
 
     def write(self, iterator):
         rows = ((row["key"], value_from_arrow(self.kind, row["value"]))
@@ -240,12 +328,16 @@ class SynodDataSource(DataSource):
         # Spark calls this method once per load() and then pickles this object. reader() and
         # partitions() may run once per query, so a snapshot created there could differ between two
         # actions on one DataFrame (findings/pyspark-pushed-filter-sticks.sh).
-        self._reader = SynodReader(self.options)
-        return self._reader.schema
+        self._reader = (ColumnReader if "schema" in self.options else ValueReader)(self.options)
+        return self._reader.schema()
 
     def reader(self, schema):
-        if self._reader is None:
-            raise SynodError("the schema is fixed; remove the call of schema() and cast the columns instead")
+        if self._reader is None:  # Spark skips schema() if the caller has given one
+            if "snapshot" not in self.options:
+                raise SynodError("declare the columns with .option('schema', 'name type, ...') instead of "
+                                 ".schema(), or set the option 'snapshot', so that all queries read the same data")
+            self._reader = ColumnReader(self.options)
+        self._reader.arrow_schema = to_arrow_schema(schema)
         return self._reader
 
     def writer(self, schema, overwrite):

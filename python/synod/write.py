@@ -95,8 +95,9 @@ class Write:
             session.call("PING", retry_s=0)  # reports a wrong address without delay
             self.addresses = node_addresses(session)
             session.addresses = list(self.addresses)
+            self.start_s = session.run("TIME", cluster_time_s)
             # The token keeps a delayed copy of this request from reopening a closed write.
-            deadline_ms = round((session.run("TIME", cluster_time_s) + 4 * RETRY_S) * 1000)
+            deadline_ms = round((self.start_s + 4 * RETRY_S) * 1000)
             command = ("IDEMPOTENT", token, "PXAT", deadline_ms, "SET", self.fence, "open", "EX", FENCE_TTL_S)
             session.run(f"creating the key {self.fence.decode()}", lambda c: exchange(c, command))
 

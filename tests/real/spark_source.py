@@ -23,7 +23,7 @@ from harness import ThreadGroup, expect, main, scenario, until
 from pyspark import TaskContext
 from pyspark.sql import SparkSession
 from python_package import expect_error
-from synod import Snapshot
+from synod import Snapshot, write_arrow
 from synod.spark import SynodDataSource, SynodWriter
 
 GUIDE = pathlib.Path(__file__).resolve().parents[2] / "docs/how-to/spark.md"
@@ -233,6 +233,40 @@ def every_type_is_copied_between_databases_with_binary_data_tls_and_a_password(e
 
 
 @spark_scenario
+def typed_columns_are_written_by_retried_tasks_and_read_back_exactly(env):
+    c = env.cluster(groups=1, nodes=1).up()
+    url, frame = url_of(c), session().range(0, 3000, 1, 2).selectExpr(
+        "id", "9007199254740993 + id AS big", "id / 7 AS ratio", "CAST(id / 8 AS decimal(15,3)) AS price", "id % 2 = 0 AS even",
+        "date_add(DATE '1999-12-31', int(id)) AS day", "timestamp_micros(id) AS moment", "IF(id % 3 = 0, NULL, 'é') AS note")
+
+    def fail_once(batches):
+        yield from batches
+        assert TaskContext.get().attemptNumber() > 0, "forced failure at the end"
+    for kind in ("hash", "json"):
+        expect(write_arrow(url, frame.mapInArrow(fail_once, frame.schema), kind + ":{id}", type=kind) == 3000)
+        expect(sorted(load(url, kind, schema=frame.schema.toDDL()).collect()) == frame.collect(), kind)
+    expect(c.execute("DBSIZE") == 6000)
+    expect_error(lambda: write_arrow(url, frame.selectExpr("id % 2999 AS id"), "twice:{id}"), "several rows have the key 'twice:0'")
+
+    c.execute("JSON.SET", "doc", "$", '{"n": 1, "at": {"city": "Oslo"}}')
+    documents = functools.partial(load, url, "json", match="doc", sources='{"city": "$.at.city"}')
+    inferred, lenient = documents(schema="infer"), documents(schema="city int, key string, n int", errors="null")
+    c.execute("JSON.SET", "doc", "$.n", 2)
+    expect(inferred.first().asDict() == {"key": "doc", "city": "Oslo", "at": '{"city":"Oslo"}', "n": 1})
+    expect(lenient.where("n = 1").collect() == [(None, "doc", 1)])
+    expect_failure(documents(schema="city int").collect, "cannot read key 'doc'")
+
+
+@spark_scenario
+def a_collection_that_spans_replies_is_one_row(env):
+    c = env.cluster(groups=1, nodes=1).up()
+    lists = {f"{{t}}{i}": list(map(str, range(length))) for i, length in enumerate([10000, 10000, 1, 25000, 2])}
+    for key, elements in lists.items():
+        c.execute("RPUSH", key, *elements)
+    expect(as_dict(load(url_of(c), "list")) == lists)
+
+
+@spark_scenario
 def mistakes_are_reported_before_any_key_is_deleted(env):
     c = env.cluster(groups=1, nodes=1).up()
     c.execute("MSET", "a", 1, "b", 2)
@@ -242,7 +276,7 @@ def mistakes_are_reported_before_any_key_is_deleted(env):
     expect_failure(lambda: save(frame.toDF("k", "value"), url, "string", "overwrite", match="*"), "exactly the columns")
     expect_failure(lambda: load(url, "string", macth="a*"), "unknown option 'macth'")
     reader = session().read.format("synod").options(url=url, type="string")
-    expect_failure(lambda: reader.schema("value string, key string").load().collect(), "the schema is fixed")
+    expect_failure(lambda: reader.schema("value string, key string").load().collect(), "instead of .schema()")
     expect(c.execute("MGET", "a", "b") == [b"1", b"2"])
 
     expect_failure(lambda: save(frame.selectExpr("key", "array(value, NULL) AS value"), url, "list"), "cannot write key b'a'")
@@ -267,7 +301,7 @@ def the_guide_runs_as_written(env):
             output = printed.getvalue()
         elif language == "text":
             expect(output.split() == code.split(), "the guide shows", code, "but the output is", output)
-    expect(c.execute("GET", "total:ada") == b"42" and c.execute("HGET", "order:1", "customer") == b"ada")
+    expect(c.execute("HGET", "total:ada", "amount") == b"42" and c.execute("HGET", "order:1", "customer") == b"ada")
 
 
 if __name__ == "__main__":
