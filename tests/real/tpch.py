@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Runs the 22 queries of TPC-H in DuckDB on a snapshot, and on the generator's files.
+"""Runs the 22 queries of TPC-H in DuckDB on a snapshot, and on the generator's files. Spark runs three.
 
 Needs the packages of `make test SUITE=spark`, and pip to fetch the queries' text.
 
@@ -12,6 +12,7 @@ import random
 import sys
 import tempfile
 import threading
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from unittest import mock
 
@@ -125,6 +126,62 @@ def duckdb_answers_all_queries_as_on_the_files_despite_a_writer_and_a_killed_nod
     expect(interrupted, "no node was killed in the middle of a split")
     with synod.Snapshot(f"127.0.0.1:{survivor.port}") as snapshot:
         expect(database(snapshot, files).sql(queries()[1]).fetchall() != answers[1], "the writer changed nothing")
+
+
+def spark_cluster(folder):
+    """Starts two executor processes. Spark retries no task, so the reader itself must fail over."""
+    from pyspark.sql import SparkSession
+    os.environ.update(PYSPARK_PYTHON=sys.executable, SPARK_LOCAL_IP="127.0.0.1")
+    java = "-XX:TieredStopAtLevel=1 -XX:+UseSerialGC"
+    return SparkSession.builder.master("local-cluster[2,1,1024]").config(map={
+        "spark.ui.enabled": False, "spark.ui.showConsoleProgress": False, "spark.log.level": "OFF",
+        "spark.task.maxFailures": 1, "spark.sql.shuffle.partitions": 2, "spark.sql.warehouse.dir": folder,
+        "spark.driver.extraJavaOptions": java, "spark.executor.extraJavaOptions": java}).getOrCreate()
+
+
+def tasks_per_executor(spark):
+    executors = spark.sparkContext._jsc.sc().statusStore().executorList(True)
+    return [e.completedTasks() for e in map(executors.apply, range(executors.size())) if e.id() != "driver"]
+
+
+def spark_query(spark, snapshot, node, files, sql):
+    """Returns a DataFrame whose tables have the columns that the query names."""
+    from pyspark.sql.pandas.types import from_arrow_schema
+    for table, path in files.items():
+        if columns := [field for field in schema(path) if field.name in sql]:
+            spark.read.format("synod").load(url=f"127.0.0.1:{node.port}", snapshot=snapshot.id, type="hash", match=f"{table}:*", splits=4,
+                                            schema=from_arrow_schema(pyarrow.schema(columns)).toDDL()).createOrReplaceTempView(table)
+    return spark.sql(sql)
+
+
+@scenario(limit=900, backends=("epoll",), real_timers=True)
+def two_spark_executors_answer_as_on_the_files_despite_a_writer_and_a_killed_node(env):
+    files, c = generate(env.dir, tables=("customer", "lineitem", "orders")), env.cluster(groups="auto").up()
+    load(c, files)
+    spark = spark_cluster(env.dir)
+    env.cleanup(spark.stop)
+    for table, path in files.items():
+        spark.read.parquet(path).createOrReplaceTempView(table)
+    answers = {number: spark.sql(queries()[number]).collect() for number in (1, 3, 6)}
+    expect([len(rows) for rows in answers.values()] == [4, 10, 1] and answers[6][0][0], answers)
+    until(120, "both executors run", lambda: len(tasks_per_executor(spark)) == 2)
+    survivor, tasks = c.leader_of("any"), tasks_per_executor(spark)
+    victim = c.others(survivor)[0]  # readers prefer followers
+    with (synod.Snapshot(f"127.0.0.1:{victim.port}") as snapshot, Writer(c, survivor, files) as writer,
+          ThreadPoolExecutor(1) as pool):
+        writer.wait_progress()
+        for number, answer in answers.items():
+            rows = pool.submit(spark_query(spark, snapshot, survivor, files, queries()[number]).collect)
+            if victim.alive():
+                until(300, "a task reads from the victim", lambda: rows.done() or b"snapshot|scan" in victim.do("INFO", "commandstats"))
+                victim.kill()
+                expect(not rows.done() or rows.exception(), "the query ended before the node was killed")
+            expect(rows.result() == answer, f"Q{number} returns", rows.result()[:3], "instead of", answer[:3])
+            print(f"# Q{number}: {len(answer)} equal rows after {writer.changes} changes", flush=True)
+        writer.wait_progress(1)
+    expect(all(now > before for now, before in zip(tasks_per_executor(spark), tasks, strict=True)), "an executor ran no task")
+    with synod.Snapshot(f"127.0.0.1:{survivor.port}") as snapshot:
+        expect(spark_query(spark, snapshot, survivor, files, queries()[1]).collect() != answers[1], "the writer changed nothing")
 
 
 if __name__ == "__main__":
