@@ -723,6 +723,23 @@ TEST(a_group_query_keeps_its_one_reduce_task_when_the_cluster_version_rises)
     cluster_deinit(&c);
 }
 
+TEST(a_costly_pattern_that_rejects_all_keys_counts_towards_the_cpu_limit)
+{
+    struct cluster c;
+    char line[200];
+    cluster_init(&c, 1, 1, 1);
+    struct client *k = client_open(&c, 0);
+    for (int i = 0; i < 200; i++) {
+        (void)snprintf(line, sizeof line, "SET {t}%0100d 1", i);
+        client_check(k, line, "+OK\r\n");
+    }
+    c.member[0].node->config.callbacks.thread_cpu_ns = two_seconds_later;
+    expect_one(k, "JOB RUN COUNT MATCH *x LIMITS CPU 200000", "count", 0);
+    (void)snprintf(line, sizeof line, "JOB RUN COUNT MATCH *%050dx LIMITS CPU 200000", 0);
+    expect_text(k, line, "-JOBFAILED the task used more than 200000 ms of CPU time");
+    cluster_deinit(&c);
+}
+
 TEST(a_join_from_an_earlier_release_fails_and_keeps_its_permissions)
 {
     struct cluster c;

@@ -150,6 +150,8 @@ static void end_input(struct task_attempt *a)
 static bool key_selected(void *ctx, struct bytes key, uint8_t type)
 {
     struct task_attempt *a = ctx;
+    /* Matching can take as many steps as the product of the two sizes. */
+    if (key.size * a->spec.match.size > 4096 && !step_may_continue(a)) return false;
     return job_spec_matches(&a->spec, key, (uint8_t)value_type_of(type)->record_type);
 }
 

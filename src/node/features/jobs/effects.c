@@ -262,7 +262,8 @@ static void publish_repeats_key(struct owned_job *o, struct bytes key)
     buf_printf(&text, "INTO needs one row per key, but several rows have the key '");
     for (size_t i = 0; i < key.size && i < KEY_SHOWN_MAX; i++) {
         uint8_t c = key.data[i];
-        c<' ' || c> '~' || c == ';' ? buf_printf(&text, "\\x%02x", c) : buf_u8(&text, c);
+        bool is_plain = c >= ' ' && c <= '~' && c != ';';
+        is_plain ? buf_u8(&text, c) : buf_printf(&text, "\\x%02x", c);
     }
     buf_printf(&text, "%s'", key.size > KEY_SHOWN_MAX ? "..." : "");
     publish_failed(o, buf_bytes(&text), false);
