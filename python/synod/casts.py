@@ -140,10 +140,20 @@ def json_text(text, kinds):
 
 # ---- schemas ----
 
+def readable_type(written):
+    """Returns the type that a column of this Arrow type is read as."""
+    if pa.types.is_dictionary(written):
+        return readable_type(written.value_type)
+    plain = {pa.string_view(): pa.string(), pa.binary_view(): pa.binary(), pa.null(): pa.string()}
+    return "json" if pa.types.is_nested(written) else plain.get(written, written)
+
+
 def field_of(name, declared):
     """Returns the field for a type that is given as an Arrow field, an Arrow type or a name."""
     if isinstance(declared, pa.Field):
         declared = "json" if declared.metadata == JSON_METADATA else declared.type
+    if isinstance(declared, pa.DataType):
+        declared = readable_type(declared)
     if isinstance(declared, str) and declared == "json":
         return pa.field(name, pa.string(), metadata=JSON_METADATA)
     try:

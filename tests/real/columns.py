@@ -5,6 +5,7 @@ Usage: columns.py SYNOD
 """
 import itertools
 import random
+import socket
 import struct
 import sys
 
@@ -141,6 +142,20 @@ def bad_and_excessive_requests_get_clear_errors(env):
         cursor = reader.call("COUNT 1 TYPE set", cursor=cursor)[0]
     next(reader.conns).do("AUTH", "tenant", "")
     expect(reader.call("TYPE hash", ".f").startswith("NOPERM"))
+
+
+@scenario(limit=120, backends=ONE)
+def a_small_node_limits_rows_and_stops_the_scans_of_closed_connections(env):
+    c = env.cluster(nodes=1, groups=1)
+    c.nodes[0].extra = ["--memory", "128mb"]
+    c.up()
+    load(c, [("JSON.SET", "long", "$", '"' + "x" * (1 << 20) + '"'), ("JSON.SET", "wide", "$", str([[1]] * 50000))])
+    reader = Reader(c)
+    expect("6 MiB on a small node" in reader.call("MATCH long TYPE ReJSON-RL", *["$"] * 7))
+    for _ in range(200):  # if these ran to the end, they would take minutes
+        with socket.create_connection(("127.0.0.1", c.nodes[0].port)) as gone:
+            gone.sendall(b"SNAPSHOT SCAN %s 0-16383 0 MATCH wide TYPE ReJSON-RL COLUMNS 1024%s\r\n" % (reader.id, b" $..z" * 1024))
+    expect(reader.rows("MATCH long TYPE ReJSON-RL COUNT 1", "@key") == [(b"long",)])
 
 
 if __name__ == "__main__":

@@ -63,6 +63,18 @@ def every_value_is_read_back_exactly(env):
 
 
 @frame_scenario
+def the_schema_of_a_written_frame_can_read_it(env):
+    _, cluster = started(env, nodes=1)
+    table = pa.table({"key": ["k"], "category": pa.array(["a"]).dictionary_encode(), "view": pa.array(["b"], pa.string_view()),
+                      "nothing": [None], "list": [[1, 2]], "struct": [{"x": "y"}]})
+    for kind in ("json", "hash"):
+        write_arrow(cluster, table, type=kind)
+        with read_arrow(cluster, "*", table.schema, type=kind) as stored:
+            row, = stored.to_table().to_pylist()
+        expect(list(row.values()) == ["k", "a", "b", None, "[1,2]", '{"x":"y"}'], row)
+
+
+@frame_scenario
 def nested_values_become_json_and_documents_can_be_copied(env):
     c, cluster = started(env, nodes=1)
     rows = [{"id": i, "tags": tags, "place": place, "counts": counts} for i, (tags, place, counts) in enumerate([

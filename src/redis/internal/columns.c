@@ -15,6 +15,7 @@
 #define ROW_WORK_NS_MAX   5000000000ull /* the same for all paths of one document */
 #define LINEAR_FIELDS_MAX 8             /* comparing more names costs more than a hash */
 #define CELL_OVERHEAD     6             /* bytes in the offsets, the kinds and the bitmap */
+#define TEXT_TOO_LARGE    "it is larger than 32 MiB, or 6 MiB on a small node"
 #define NAME_SHOWN_MAX    100
 #define SHOWN(b)                                                                                   \
     (int)((b).size < NAME_SHOWN_MAX ? (b).size : NAME_SHOWN_MAX), (const char *)(b).data
@@ -181,8 +182,8 @@ static void put(struct columns *c, struct column *k, struct bytes text)
 {
     if (!k) return;
     c->row_bytes += text.size;
-    if (c->row_bytes > COLUMNS_ROW_BYTES_MAX)
-        c->problem = "it is larger than 32 MiB; request fewer or smaller columns";
+    if (c->row_bytes > c->request.row_bytes_max)
+        c->problem = TEXT_TOO_LARGE "; request fewer or smaller columns";
     if (c->problem || !view_allocates(c->view, 2 * text.size)) return;
     buf_append_bytes(&k->buffer[DATA], text);
     k->has_cell = true;
@@ -242,8 +243,8 @@ static bool add_stored_field(void *ctx, struct bytes name, struct bytes value)
 {
     struct columns *c = ctx;
     if (!find_field(c, name)) c->row_bytes += value.size;
-    if (c->row_bytes <= COLUMNS_ROW_BYTES_MAX) return add_field(c, name, value);
-    c->problem = "it is larger than 32 MiB; name its fields instead of @names, or use ELEMENTS";
+    if (c->row_bytes <= c->request.row_bytes_max) return add_field(c, name, value);
+    c->problem = TEXT_TOO_LARGE "; name its fields instead of @names, or use ELEMENTS";
     return false;
 }
 
@@ -320,7 +321,7 @@ static bool charge(void *ctx, uint64_t ns, size_t bytes)
     c->row_work_ns += ns;
     if (c->row_work_ns > ROW_WORK_NS_MAX) c->problem = JPATH_TOO_COSTLY;
     s->charged_bytes += bytes;
-    return (!bytes || view_allocates(c->view, bytes)) && may_continue(c);
+    return view_work(c->view, ns) && (!bytes || view_allocates(c->view, bytes)) && may_continue(c);
 }
 
 static void put_json(struct selection *s, struct bytes value)

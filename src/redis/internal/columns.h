@@ -7,9 +7,10 @@
 
 #include "redis/internal/db_snapshot.h"
 
-#define COLUMNS_MAX           1024
-#define COLUMNS_NAMES_MAX     (64u << 10) /* bytes of all their names */
-#define COLUMNS_ROW_BYTES_MAX (33u << 20) /* the largest element, and room for its key */
+#define COLUMNS_MAX                 1024
+#define COLUMNS_NAMES_MAX           (64u << 10) /* bytes of all their names */
+#define COLUMNS_ROW_BYTES_MAX       (33u << 20) /* the largest element, and room for its key */
+#define COLUMNS_SMALL_ROW_BYTES_MAX (6u << 20)  /* the largest write of a small node */
 
 struct columns;
 
@@ -20,6 +21,7 @@ struct columns_request {
     bool of_elements; /* each field of a hash is a row */
     uint64_t rows_max;
     size_t bytes_max; /* the batch is full at this size or number of rows */
+    size_t row_bytes_max;
 };
 
 /* Returns a builder, or NULL after an error reply. Compiling the paths can take milliseconds. */

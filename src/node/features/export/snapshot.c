@@ -303,6 +303,7 @@ struct scan {
     struct request *r;
     struct snapshot_stream *stream;
     struct budget_work job;
+    uint64_t submitted_at;
     struct scan_options options;
     struct glob_meter meter;
     bool values, dumps, part; /* `part` reads a part of one key's value (SNAPSHOT PART) */
@@ -490,6 +491,8 @@ static void scan_done(void *ctx)
     s->node->stats.refused_memory += s->job.over_budget;
     if (s->job.over_budget)
         reply_fail(&out, FAILURE_MEMORY_BUDGET);
+    else if (s->job.cancelled)
+        reply_error(&out, "ERR the scan was stopped, because its connection has ended");
     else if (s->meter.exhausted)
         reply_fail(&out, FAILURE_PATTERN_TOO_COSTLY);
     else if (s->result == SNAPSHOT_MORE || s->result == SNAPSHOT_END)
@@ -507,6 +510,14 @@ static void scan_done(void *ctx)
     scan_free(s);
 }
 
+/* A client that has closed only its sending side still gets the reply of an ordinary scan. */
+static bool scan_is_unwanted(const void *ctx)
+{
+    const struct scan *s = ctx;
+    const struct client *c = s->r->client;
+    return s->r->abandoned || (c && c->conn->ended && s->node->now - s->submitted_at > 1000 * MS);
+}
+
 static void scan_opened(void *ctx, struct snapshot_stream *stream, enum failure why,
                         const char *error)
 {
@@ -521,6 +532,12 @@ static void scan_opened(void *ctx, struct snapshot_stream *stream, enum failure 
     snapshot_select(stream, s->r->caller.db);
     s->reply = (struct reply){&s->text, s->r->caller.version, .failure = &s->failure};
     s->job.work = (struct io_work){.run = scan_run, .done = scan_done, .ctx = s};
+    if (s->columns.names) { /* the paths of one document can take seconds */
+        s->job.work.client_waiting = true;
+        s->job.user_id = s->r->caller.user_id;
+        s->submitted_at = s->node->now;
+        s->job.is_unwanted = scan_is_unwanted;
+    }
     budget_work_submit(s->node, &s->job);
 }
 
@@ -586,6 +603,8 @@ static bool get_options(const struct cmd_args *a, struct scan *s, struct reply *
     mem_free(rest.v);
     s->columns.type = s->options.has_type ? s->options.type : OBJECT_NONE;
     s->columns.rows_max = s->options.count;
+    s->columns.row_bytes_max =
+        node_is_small(s->node) ? COLUMNS_SMALL_ROW_BYTES_MAX : COLUMNS_ROW_BYTES_MAX;
     s->columns.bytes_max = node_is_small(s->node) ? SCAN_BYTES / 4 : SCAN_BYTES;
     if (good && (s->values + s->dumps + !!s->columns.names > 1 ||
                  (s->columns.of_elements && !s->columns.names))) {
