@@ -63,7 +63,7 @@ def the_clock_of_the_operators_machine_is_set(env, advice):
         raise Skip("the clock-shifting library was not given (--clock)")
     offset = pathlib.Path(env.dir, "clock")
     offset.write_bytes(struct.pack("<q", 60 * 10**9))
-    advice.variables = {"LD_PRELOAD": env.options.clock, "SYNOD_TEST_CLOCK": str(offset)}
+    advice.variables = {"LD_PRELOAD": str(pathlib.Path(env.options.clock).resolve()), "SYNOD_TEST_CLOCK": str(offset)}
     advice.expect(single(env), "repair the NTP synchronization")
     offset.write_bytes(struct.pack("<q", 0))
 

@@ -143,6 +143,7 @@ static const struct kind tame_kinds[] = {
 
 static const struct kind narrow_kinds[] = {
     {"field", NULL, "m#2"},
+    {"column", NULL, "@key"},
     {"milliseconds", NULL, "#50 #200 #200"},
 };
 
