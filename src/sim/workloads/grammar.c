@@ -74,6 +74,7 @@ static const struct kind {
     {"type", "search", "TAG NUMERIC TEXT", STRINGS},
     {"language", "search", "english", STRINGS},
     {"dialect", "search", "1 2", INTEGERS},
+    {"column", NULL, "@key @value .m#2 $.a", STRINGS},
     {"source", "jobs", "return(1)", STRINGS},
     {"increment decrement lowerbound upperbound", NULL, "#9 -#9 #200", INTEGERS " " FLOATS},
     {"score weight longitude latitude", NULL, "#9 #80 -#9 0.5 1", FLOATS},
@@ -143,7 +144,6 @@ static const struct kind tame_kinds[] = {
 
 static const struct kind narrow_kinds[] = {
     {"field", NULL, "m#2"},
-    {"column", NULL, "@key"},
     {"milliseconds", NULL, "#50 #200 #200"},
 };
 
