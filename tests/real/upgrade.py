@@ -294,6 +294,8 @@ def new_nodes_join_a_cluster_of_the_previous_version_with_a_secret(env):
 
 
 def replace_program(program, *nodes):
+    for n in nodes:  # the release that writes the first map decides the cluster's version
+        until(30, "the cluster has a map", lambda: re.search(rb"cluster_map_epoch:[1-9]", n.do("INFO", "everything")))
     for n in nodes:
         n.kill()
     for n in nodes:
