@@ -1,4 +1,4 @@
-/* Who sees which findings, what they cost, and their thresholds. The files test_remedies_*.c cause
+/* Tests the visibility, cost and thresholds of findings. The files test_remedies_*.c cause
  * and cure each finding. */
 #include "cluster.h"
 

@@ -21,8 +21,8 @@ struct registration {
     char name[FEED_READER_NAME_MAX + 1];
 
     bool is_recorded, is_trimming, has_warned;
-    struct stream_id position;  /* Of the last FEED ACK. */
-    struct stream_id trim_due;  /* Or zero. */
+    struct stream_id position;  /* The id that the last FEED ACK sent. */
+    struct stream_id trim_due;  /* The id for the next trim, or zero. */
     struct stream_id trim_next; /* With trim_next_ms, a struct link_trim (plan.h). */
     uint64_t trim_next_ms;
     uint64_t recorded_ms, retry_ms; /* By clock_ms(). */

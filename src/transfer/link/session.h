@@ -17,7 +17,7 @@
 /* The events between two markers may be as large as this many batches before they are divided. */
 #define LINK_CUT_BATCHES 4
 
-#define LINK_STREAMS_MAX 10000 /* Of one pattern. */
+#define LINK_STREAMS_MAX 10000 /* The most streams that one pattern may match. */
 
 /* The streams that the link has seen at the source, and that may have no mark. {0} is empty. */
 struct link_sightings {
