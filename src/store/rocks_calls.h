@@ -92,5 +92,25 @@ struct rocksdb_t {
 struct rocksdb_options_t {
     rocksdb::Options rep;
 };
+
+/* Calls `visit` with the property `name` of each file that overlaps [lo, hi). Returns false if a
+ * file lacks it or cannot be read, or if `visit` returns false. Blocks on the disk. */
+template <typename Visit>
+bool rocks_each_property(rocksdb_t *db, const uint8_t *lo, size_t lo_size, const uint8_t *hi,
+                         size_t hi_size, const char *name, Visit visit)
+{
+    rocksdb::Range range(rocksdb::Slice(reinterpret_cast<const char *>(lo), lo_size),
+                         rocksdb::Slice(reinterpret_cast<const char *>(hi), hi_size));
+    rocksdb::TablePropertiesCollection files;
+    if (!db->rep->GetPropertiesOfTablesInRange(db->rep->DefaultColumnFamily(), &range, 1, &files)
+             .ok())
+        return false;
+    for (const auto &file : files) {
+        const rocksdb::UserCollectedProperties &all = file.second->user_collected_properties;
+        auto record = all.find(name);
+        if (record == all.end() || !visit(record->second)) return false;
+    }
+    return true;
+}
 #endif
 #endif

@@ -113,16 +113,6 @@ void rocks_classes_record(rocksdb_options_t *options, rocks_classes_fn *classes_
 bool rocks_classes_find(rocksdb_t *db, const uint8_t *lo, size_t lo_size, const uint8_t *hi,
                         size_t hi_size, uint64_t classes, uint8_t *slots)
 {
-    rocksdb::Range range(Slice(reinterpret_cast<const char *>(lo), lo_size),
-                         Slice(reinterpret_cast<const char *>(hi), hi_size));
-    rocksdb::TablePropertiesCollection files;
-    if (!db->rep->GetPropertiesOfTablesInRange(db->rep->DefaultColumnFamily(), &range, 1, &files)
-             .ok())
-        return false;
-    for (const auto &file : files) {
-        const rocksdb::UserCollectedProperties &all = file.second->user_collected_properties;
-        auto record = all.find(PROPERTY);
-        if (record == all.end() || !add_slots(record->second, classes, slots)) return false;
-    }
-    return true;
+    return rocks_each_property(db, lo, lo_size, hi, hi_size, PROPERTY,
+        [&](const std::string &record) { return add_slots(record, classes, slots); });
 }

@@ -95,21 +95,13 @@ void rocks_due_record(rocksdb_options_t *options, rocks_due_source source)
 bool rocks_due_find(rocksdb_t *db, const uint8_t *lo, size_t lo_size, const uint8_t *hi,
                     size_t hi_size, uint16_t slot_lo, uint16_t slot_hi, uint64_t *due)
 {
-    rocksdb::Range range(Slice(reinterpret_cast<const char *>(lo), lo_size),
-                         Slice(reinterpret_cast<const char *>(hi), hi_size));
-    rocksdb::TablePropertiesCollection files;
-    if (!db->rep->GetPropertiesOfTablesInRange(db->rep->DefaultColumnFamily(), &range, 1, &files)
-             .ok())
-        return false;
-    for (const auto &file : files) {
-        const rocksdb::UserCollectedProperties &all = file.second->user_collected_properties;
-        auto record = all.find(PROPERTY);
-        if (record == all.end() || record->second.size() % ENTRY_BYTES) return false;
-        for (Slice rest = record->second; !rest.empty(); rest.remove_prefix(ENTRY_BYTES)) {
+    return rocks_each_property(db, lo, lo_size, hi, hi_size, PROPERTY, [&](Slice rest) {
+        if (rest.size() % ENTRY_BYTES) return false;
+        for (; !rest.empty(); rest.remove_prefix(ENTRY_BYTES)) {
             uint64_t slot = big_endian(rest.data(), 2), time = big_endian(rest.data() + 2, 6);
             if (slot >= slot_lo && slot < slot_hi)
                 due[slot - slot_lo] = std::min(due[slot - slot_lo], time);
         }
-    }
-    return true;
+        return true;
+    });
 }
