@@ -1,5 +1,5 @@
 /* Prints docs/reference/commands.md, which is generated from the command table. Given a path,
- * checks instead that the file is up to date and lists every command. */
+ * checks instead that the file is up to date and lists every command except HELP. */
 #include "redis/command/command.h"
 
 #include <ctype.h>
@@ -18,7 +18,8 @@ static void check_listed(void *ctx, const struct command *c)
     command_full_name(c, name);
     for (char *at = name; *at; at++) *at = *at == '|' ? ' ' : (char)toupper((unsigned char)*at);
     (void)snprintf(cell, sizeof cell, "| **%s**", name);
-    if ((!(c->flags & CMD_CONTAINER) || c->arity == -1) && !strstr(s->page, cell)) {
+    if ((!(c->flags & CMD_CONTAINER) || c->arity == -1) && strcmp(c->name, "help") != 0 &&
+        !strstr(s->page, cell)) {
         printf("not ok %s is listed on the page\n", name);
         s->missing++;
     }

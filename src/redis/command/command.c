@@ -399,60 +399,88 @@ static void put_cell(struct buf *out, const char *text)
     for (; *text; text++) buf_printf(out, *text == '|' ? "\\|" : "%c", *text);
 }
 
+/* One table of the page. */
 struct page {
     struct buf *out;
     const char *group;
+    bool standard;       /* selects the commands by is_standard */
+    const char *heading; /* NULL once it is written */
 };
+
+static bool is_addition(const struct command *c)
+{
+    return bytes_starts_with(bytes_str(c->since), "synod");
+}
+
+/* Returns true for a command on data that the documentation of Redis or Valkey describes. */
+static bool is_standard(const struct command *c)
+{
+    if (strcmp(c->group, "json") == 0) return true;
+    return (c->flags & (CMD_WRITE | CMD_READONLY)) && !is_addition(c);
+}
+
+static void put_row(struct buf *out, const struct command *c)
+{
+    struct names flags = flag_names(c);
+
+    buf_printf(out, "| **");
+    if (c->parent) {
+        put_upper(out, c->parent);
+        buf_printf(out, " ");
+    }
+    put_upper(out, c->name);
+    buf_printf(out, "**%s", c->syntax[0] ? " " : "");
+    put_cell(out, c->syntax);
+    buf_printf(out, " | ");
+    if (!is_standard(c)) {
+        put_cell(out, c->summary);
+        buf_printf(out, "%s | ", is_addition(c) ? " &dagger;" : "");
+    }
+    put_cell(out, c->complexity);
+    buf_printf(out, " |");
+    for (size_t i = 0; i < flags.count; i++) buf_printf(out, " %s", flags.name[i]);
+    buf_printf(out, " |\n");
+}
 
 static void page_row(void *ctx, const struct command *c)
 {
-    const struct page *p = ctx;
-    struct names flags = flag_names(c);
+    struct page *p = ctx;
+    bool listed = (!(c->flags & CMD_CONTAINER) || c->arity == -1) && strcmp(c->name, "help") != 0;
 
-    if (!(c->flags & CMD_CONTAINER) || c->arity == -1) {
-        if (strcmp(c->group, p->group) == 0) {
-            buf_printf(p->out, "| **");
-            if (c->parent) {
-                put_upper(p->out, c->parent);
-                buf_printf(p->out, " ");
-            }
-            put_upper(p->out, c->name);
-            buf_printf(p->out, "**%s", c->syntax[0] ? " " : "");
-            put_cell(p->out, c->syntax);
-            buf_printf(p->out, " | ");
-            put_cell(p->out, c->summary);
-            buf_printf(p->out, " | ");
-            put_cell(p->out, c->complexity);
-            buf_printf(p->out, " | %s |", c->since);
-            for (size_t i = 0; i < flags.count; i++) buf_printf(p->out, " %s", flags.name[i]);
-            buf_printf(p->out, " |\n");
-        }
+    if (listed && strcmp(c->group, p->group) == 0 && is_standard(c) == p->standard) {
+        if (p->heading) buf_printf(p->out, "\n%s\n", p->heading);
+        p->heading = NULL;
+        put_row(p->out, c);
     }
     (void)command_children(c, page_row, ctx);
 }
 
 void command_reference(struct buf *out)
 {
-    buf_printf(out, "# Commands\n\n"
-                    "This page is generated from the command table. Do not edit it; run\n"
-                    "`build/tests/redis/redis_reference > docs/reference/commands.md`.\n\n"
-                    "*Since* is the Redis version that introduced the command, or the synod "
-                    "version if Redis has no\n"
-                    "such command.\n\n"
-                    "Keys are limited to 64 KiB, arguments to 32 MiB, and requests to 64 MiB and "
-                    "1048576 arguments.\n\n"
-                    "See also [limits](limits.md), [errors](errors.md), [compatibility with "
-                    "Redis](compatibility.md) and\n"
-                    "[guarantees](../concepts/guarantees.md). For background, read about\n"
-                    "[transactions](../concepts/transactions.md), "
-                    "[scripts](../concepts/scripts.md),\n"
-                    "[snapshots](../concepts/snapshots.md) and [jobs](../concepts/jobs.md).\n");
+    buf_printf(
+        out,
+        "# Commands\n\n"
+        "This page is generated from the command table. Do not edit it; run\n"
+        "`build/tests/redis/redis_reference > docs/reference/commands.md`.\n\n"
+        "Redis's own commands on data are listed without a summary. `COMMAND DOCS name` returns "
+        "it, and the\n"
+        "version that introduced the command. Most commands with subcommands also have `HELP`.\n"
+        "A dagger (&dagger;) marks the commands of search, and those that only synod has.\n\n"
+        "Keys are limited to 64 KiB, arguments to 32 MiB, and requests to 64 MiB and "
+        "1048576 arguments.\n\n"
+        "See also [limits](limits.md), [errors](errors.md), [compatibility with "
+        "Redis](compatibility.md) and\n"
+        "[guarantees](../concepts/guarantees.md). For background, read about\n"
+        "[transactions](../concepts/transactions.md), "
+        "[scripts](../concepts/scripts.md),\n"
+        "[snapshots](../concepts/snapshots.md) and [jobs](../concepts/jobs.md).\n");
     for (size_t i = 0; i < COUNT_OF(sections); i++) {
-        struct page p = {out, sections[i].group};
-        buf_printf(out,
-                   "\n## %s\n\n| Command | Summary | Complexity | Since | Flags |\n"
-                   "|---|---|---|---|---|\n",
-                   sections[i].title);
-        (void)each_below(NULL, page_row, &p);
+        struct page standard = {out, sections[i].group, true,
+                                "| Command | Complexity | Flags |\n|---|---|---|"};
+        struct page others = {out, sections[i].group, false,
+                              "| Command | Summary | Complexity | Flags |\n|---|---|---|---|"};
+        buf_printf(out, "\n## %s\n", sections[i].title);
+        (void)each_below(NULL, page_row, &standard);
+        (void)each_below(NULL, page_row, &others);
     }
 }
