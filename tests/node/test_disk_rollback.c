@@ -305,7 +305,7 @@ TEST(a_single_survivor_serves_after_unsafe_recovery)
 /* ---- diverged replicas ---- */
 
 /* Makes the replica look as if it had applied a different entry. The state checksum is the 8 bytes
- * at offset 72 of the applied record (docs/internals/formats.md). */
+ * at offset 72 of the applied record (src/shard/metadata.c). */
 static void corrupt_checksum(struct cluster *c, uint32_t node, uint32_t group)
 {
     struct engine *e = engine_mem_open(c->member[node].disk);
