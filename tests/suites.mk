@@ -39,7 +39,21 @@ test-soak: simulator ## Run the simulator for SOAK_HOURS hours (default: 8)
 	$(BUILD)/synod-sim --soak-hours $(SOAK_HOURS)
 
 test-soak-real: program ## Look for leaks in a real cluster for SOAK_MINUTES minutes (default: 60)
-	/usr/bin/python3 tests/real/soak.py $(SYNOD) --minutes $(SOAK_MINUTES)
+	/usr/bin/python3 tests/real/soak.py $(SYNOD) --only level_off --minutes $(SOAK_MINUTES)
+
+FAULTS_TEST = /usr/bin/python3 tests/real/soak.py --only random_faults --output $(BUILD) \
+    --history $(BUILD)/history --clock $(abspath $(BUILD))/tests/real/clock.so
+test-faults: program fault-tools ## Inject random faults into a real cluster for SOAK_MINUTES minutes (needs root and micromamba)
+	before=$(or $(BEFORE),$$(tools/baseline $(BUILD)/baseline)) && \
+	    $(FAULTS_TEST) $(SYNOD) --before "$$before" --minutes $(SOAK_MINUTES) --keep \
+	        --record $$(git describe --always --dirty --abbrev=12 --exclude '*'); \
+	status=$$?; tools/evidence; exit $$status
+
+fault-tools: $(BUILD)/toolchains
+	@tools/deps --faults
+	@ninja -C $(BUILD) tests/real/clock.so
+	$(BUILD)/toolchains/bin/go test -C tests/apps/go ./history
+	$(BUILD)/toolchains/bin/go build -C tests/apps/go -o $(abspath $(BUILD))/history ./history
 
 test-large: program ## Measure routine operations on nodes with LARGE_GB of data (default: 5; needs ten times that of disk)
 	/usr/bin/python3 tests/real/large_data.py $(SYNOD) --long --gb $(LARGE_GB)

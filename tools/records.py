@@ -11,13 +11,15 @@ import sys
 
 ROOT = pathlib.Path(__file__).resolve().parents[1]
 RUNS, SEARCHES, FAILURES = "tests/verified.tsv", "tests/seeds.tsv", "tests/failed-seeds.tsv"
+FAULT_RUNS = "tests/fault-runs.tsv"
 PAGE = "docs/internals/evidence.md"
 UNEXPLAINED = "?"
 
 Run = collections.namedtuple("Run", "date commit counts result")
 Search = collections.namedtuple("Search", "date commit mode first last")
 Failure = collections.namedtuple("Failure", "commit mode seed kind fault fix")
-ROWS = {RUNS: Run, SEARCHES: Search, FAILURES: Failure}
+FaultRun = collections.namedtuple("FaultRun", "date commit seed minutes power_cuts upgrades result fix")
+ROWS = {RUNS: Run, SEARCHES: Search, FAILURES: Failure, FAULT_RUNS: FaultRun}
 
 
 def read(table):

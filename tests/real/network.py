@@ -3,6 +3,7 @@ namespace and routes between the nodes, so its changes are invisible outside and
 exits.
 """
 import os
+import re
 import shutil
 import subprocess
 import sys
@@ -57,13 +58,18 @@ class Network:
         return f"10.77.{i}.2"
 
     def prefix(self, i):
-        return ["ip", "netns", "exec", self.names[i]]
+        """`ip netns exec` would also copy the mounts, so that no disk could be unmounted."""
+        return ["nsenter", f"--net=/run/netns/{self.names[i]}"]
 
     def cut(self, pairs, percent=100):
         """Starts dropping packets for each (source, destination) pair of node numbers."""
         some = f"numgen random mod 100 < {percent}" if percent < 100 else ""
-        rules = "; ".join(f"add rule ip synod cuts ip saddr {self.address(a)} ip daddr {self.address(b)} {some} drop" for a, b in pairs)
+        rules = "; ".join(f"add rule ip synod cuts ip saddr {self.address(a)} ip daddr {self.address(b)} {some} counter drop" for a, b in pairs)
         run(["nft", rules], check=True)
+
+    @staticmethod
+    def dropped_packets():
+        return sum(map(int, re.findall(r"packets (\d+)", run(["nft", "list chain ip synod cuts"], check=True).stdout)))
 
     @staticmethod
     def heal():

@@ -1,20 +1,27 @@
 #!/usr/bin/env python3
-"""A soak test of long uptime with real processes.
+"""Soak tests with real processes.
 
-Usage: soak.py SYNOD [--minutes N]
+Usage: soak.py SYNOD --only level_off --minutes N                                  (make test SUITE=soak-real)
+       soak.py SYNOD --only random_faults --minutes N --history PROGRAM --clock LIBRARY
+               [--before OLDER] [--seed N] [--output DIR]                           (make test SUITE=faults)
 
-Three nodes serve a mixed workload at a fixed rate. The workload creates and deletes data all the time, but the amount of live data is
-constant, so every resource must level off. Clients connect and vanish, and nodes 2 and 3 are killed and restarted now and then. Node 1 is never
-restarted, because a restart would hide a leak. Encryption, backup, a standby, a link, a change feed, a search index, eviction and
-erasure are on throughout.
+A cluster serves a mixed workload at a fixed rate, with encryption, backup, a change feed, a search index, eviction and erasure. A run fails if
+an acknowledged write is lost, or if one of those features fails its check.
 
-The run fails if memory, disk space, open files, CPU per operation or latency trend upward, if an acknowledged write is lost, or if one of
-those features fails its check. Without --minutes only the trend detector is tested, which is what `make test` does; `make test SUITE=soak-real` runs the soak."""
+The first scenario looks for leaks, and also has a standby and a link. The amount of live data is constant, so memory, disk space, open files,
+CPU per operation and latency must level off. Nodes 2 and 3 are killed now and then. Node 1 is never restarted, because that would hide a leak.
+
+The second one injects the faults of nemesis.py, while Porcupine judges the transactions of published libraries. After each episode, their
+rate must return to 80% of its first level.
+
+Without --minutes only the trend detector is tested, which is what `make test` does."""
+import collections
 import itertools
 import math
 import os
 import pathlib
 import random
+import re
 import statistics
 import struct
 import subprocess
@@ -24,6 +31,8 @@ import time
 
 sys.dont_write_bytecode = True  # keep __pycache__ out of the source tree
 from harness import SCENARIOS, Err, Skip, ThreadGroup, die_with_parent, encode, expect, main, run, scenario, until
+from nemesis import BALLAST_DB, BALLAST_KEYS, Ballast, Nemesis, choose_layout
+from network import move_into_a_namespace
 from standby import catch_up, create_standby
 
 SCENARIOS.clear()  # those of the imported modules
@@ -43,6 +52,9 @@ FEED_EVENTS = 5000  # eight minutes of changes, so that the feed is trimmed duri
 FULL_BACKUPS = 16
 ERASURES = 12
 RETRYABLE = ("TRYAGAIN", "UNKNOWN", "CLUSTERDOWN", "TXNABORT", "TXNLOST", "NOSNAPSHOT")
+FAULT_ERRORS = (*RETRYABLE, "OOM")
+ALARM = re.compile(r" ERROR (?!.*(No space left|disk is nearly full|: unavailable))|damaged|corrupt|diverge|rolled back")
+RATE_WINDOW_S = 2
 TRANSFER = "redis.call('DECRBY', KEYS[1], ARGV[1]) return redis.call('INCRBY', KEYS[2], ARGV[1])"
 
 # The growth that counts as a trend, by unit: (share of the early level, absolute amount). The two are added.
@@ -164,10 +176,10 @@ STEPS_PER_SECOND = {overwrite: 10, sessions: 5, capped_collections: 8, transacti
 class Workload(ThreadGroup):
     """One paced thread for each kind of step, and one that counts acknowledged increments."""
 
-    def __init__(self, nodes, tokens_from):
+    def __init__(self, nodes, tokens_from, retryable=RETRYABLE):
         """Increments have tokens from the monotonic time `tokens_from` on, because a token holds the erasure time back for a day."""
         self.nodes, self.stopping, self.lock = nodes, threading.Event(), threading.Lock()
-        self.tokens_from, self.readings = tokens_from, set()
+        self.tokens_from, self.retryable, self.readings = tokens_from, retryable, set()
         self.operations, self.latencies_ms, self.errors, self.faults = 0, [], {}, []
         self.increments_sent = self.increments_acknowledged = 0
         rates = {**STEPS_PER_SECOND, self.increment: 5}
@@ -194,7 +206,7 @@ class Workload(ThreadGroup):
             for error in errors:
                 word = error.split(" ")[0]
                 self.errors[word] = self.errors.get(word, 0) + 1
-                if word not in RETRYABLE:
+                if word not in self.retryable:
                     self.faults.append(f"{step.__name__}: {error}")
 
     def _step(self, step, conn, commands):
@@ -289,6 +301,11 @@ class Mirror(ThreadGroup):
         elif reply:
             for self.position, words in reply[0][1]:
                 self._apply(pairs(words))
+            node.do("XGROUP", "SETID", "__feed__:products", "mirror", self.position, timeout=60)  # an erasure waits for unread events
+
+    def catch_up(self):
+        now_ms = time.time() * 1000
+        until(120, "the feed has all changes", lambda: self.faults or self.marker_ms > now_ms + 2000)
 
     def _run(self):
         while not self.stopping.wait(0.2):
@@ -301,23 +318,21 @@ class Mirror(ThreadGroup):
                 return
 
 
-def start_cluster(env, key, target):
+def start_cluster(env, cluster, hosts, key, target):
+    """`hosts` includes the nodes that join later."""
     run([env.synod, "key", "generate", key], check=True)
-    os.mkdir(target)
-    backup_seconds = max(int(env.options.minutes * 60 / FULL_BACKUPS), 20)
-    cluster = env.cluster(groups=4)
-    for n in cluster.nodes:
-        n.extra = ["--memory", str(MEMORY_BUDGET_MIB), "--encryption-key-file", key, "--backup-target", target,
-                   "--backup-full-interval-seconds", str(backup_seconds), "--backup-retention-seconds", str(backup_seconds)]
+    backup_seconds = max(int(env.options.minutes * 60 / FULL_BACKUPS), 60)
+    for n in hosts:
+        n.extra += ["--memory", str(MEMORY_BUDGET_MIB), "--encryption-key-file", key, "--backup-target", target,
+                    "--backup-full-interval-seconds", str(backup_seconds), "--backup-retention-seconds", str(backup_seconds)]
     cluster.up()
     for command in [("CONFIG", "SET", f"maxmemory-db{CACHE_DB}", CACHE_BYTES, f"maxmemory-policy-db{CACHE_DB}", "allkeys-lru"),
-                    ("CONFIG", "SET", "deleted-data-max-age-seconds", max(int(env.options.minutes * 60 / ERASURES), 20)),
                     ("FEED", "CREATE", "products", "MATCH", "product:*", "DB", 0, "MAXLEN", FEED_EVENTS),
+                    ("XGROUP", "CREATE", "__feed__:products", "mirror", 0),
                     ("FT.CREATE", "products", "PREFIX", 1, "product:", "SCHEMA", "title", "TEXT", "colour", "TAG", "price", "NUMERIC",
                      "v", "VECTOR", "FLAT", 6, "TYPE", "FLOAT32", "DIM", DIMENSIONS, "DISTANCE_METRIC", "L2")]:
         reply = cluster.execute(*command)
         expect(reply == b"OK", command, reply)
-    return cluster
 
 
 def addresses(cluster):
@@ -381,6 +396,26 @@ def check_encryption(cluster, target):
                 expect(b"product:" not in path.read_bytes(), path, "has a key name in plaintext")
             except (IsADirectoryError, FileNotFoundError):
                 pass
+
+
+def check_data(env, cluster, workload, mirror):
+    """Checks the data after the workload has stopped. Returns {number: data} and the products."""
+    expect(not workload.faults, "clients received unexpected errors:", workload.faults[:3])
+    print(f"# {workload.operations} operations; errors that clients may retry: {workload.errors}")
+    counter = int(cluster.execute("GET", "counter"))
+    expect(workload.increments_acknowledged <= counter <= workload.increments_sent,
+           f"the counter is {counter} after {workload.increments_acknowledged} acknowledged increments of {workload.increments_sent}")
+    balances = cluster.execute("MGET", *(f"account:{n}" for n in range(ACCOUNTS)))
+    expect(sum(int(b or 0) for b in balances) == 0, "a transfer was applied in part:", balances)
+    cluster.expect_equal_digests(seconds=90)
+
+    databases = {db: read_database(cluster.nodes[0], db) for db in (0, CACHE_DB, BALLAST_DB)}
+    stored = {name: value for name, value in databases[0].items() if name.startswith(b"product:")}
+    print(f"# the feed had {mirror.events} events for {len(stored)} products")
+    expect(len(stored) > PRODUCTS / 10, "too few products were written")
+    expect_same(mirror.products, stored, "the feed's copy")
+    check_index(cluster, stored, env.rng)
+    return databases, stored
 
 
 def check_backup(env, cluster, key, target, databases):
@@ -472,32 +507,19 @@ def resources_level_off_under_a_constant_amount_of_live_data(env):
     if not env.options.minutes:
         raise Skip("make test SUITE=soak-real runs it")
     key, target = os.path.join(env.dir, "master.key"), os.path.join(env.dir, "backup")
-    cluster = start_cluster(env, key, target)
+    cluster = env.cluster(groups=4)
+    os.mkdir(target)
+    start_cluster(env, cluster, cluster.nodes, key, target)
+    expect(cluster.execute("CONFIG", "SET", "deleted-data-max-age-seconds", max(int(env.options.minutes * 60 / ERASURES), 20)) == b"OK")
     standby = create_standby(env, cluster, target, os.path.join(env.dir, "standby-backup"), "--encryption-key-file", key, nodes=1, groups=2)
     centre, began_ms = start_link(env, cluster), time.time() * 1000
     workload = Workload(cluster.nodes, tokens_from=time.monotonic() + env.options.minutes * 30)
     with Mirror(cluster.nodes, workload.faults) as mirror:
         with workload:
             samples = soak(cluster, target, workload, env.options.minutes, env.rng)
-        stopped_ms = time.time() * 1000
-        until(120, "the feed has all changes", lambda: workload.faults or mirror.marker_ms > stopped_ms + 2000)
-    expect(not workload.faults, "clients received unexpected errors:", workload.faults[:3])
-    print(f"# {workload.operations} operations, {KILLS} kills; errors that clients may retry: {workload.errors}")
+        mirror.catch_up()
     rising = report(samples)
-
-    counter = int(cluster.execute("GET", "counter"))
-    expect(workload.increments_acknowledged <= counter <= workload.increments_sent,
-           f"the counter is {counter} after {workload.increments_acknowledged} acknowledged increments of {workload.increments_sent}")
-    balances = cluster.execute("MGET", *(f"account:{n}" for n in range(ACCOUNTS)))
-    expect(sum(int(b or 0) for b in balances) == 0, "a transfer was applied in part:", balances)
-    cluster.expect_equal_digests(seconds=90)
-
-    databases = {db: read_database(cluster.nodes[0], db) for db in (0, CACHE_DB)}
-    stored = {name: value for name, value in databases[0].items() if name.startswith(b"product:")}
-    print(f"# the feed had {mirror.events} events for {len(stored)} products")
-    expect(len(stored) > PRODUCTS / 10, "too few products were written")
-    expect_same(mirror.products, stored, "the feed's copy")
-    check_index(cluster, stored, env.rng)
+    databases, stored = check_data(env, cluster, workload, mirror)
     check_cache(cluster, samples)
     check_encryption(cluster, target)
     check_link(cluster, centre, workload.readings)
@@ -510,5 +532,134 @@ def resources_level_off_under_a_constant_amount_of_live_data(env):
     expect(not rising, "these trend upward:", "; ".join(rising))
 
 
+# ---- random faults ----
+
+Call = collections.namedtuple("Call", "ended host access ms outcome")
+
+
+class History:
+    """The clients and the checker in tests/apps/go/history."""
+
+    def __init__(self, env, hosts, report_path):
+        self.calls, self.writes = [], 0
+        self.process = subprocess.Popen([env.options.history, str(env.options.seed), report_path, *(f"{n.host}:{n.port}" for n in hosts)],
+                                        stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True, preexec_fn=die_with_parent)
+        env.cleanup(self.process.kill)
+        threading.Thread(target=self._read, daemon=True).start()
+
+    def _read(self):
+        for host, access, ms, outcome in map(str.split, self.process.stdout):
+            self.calls.append(Call(time.monotonic(), host, access, float(ms), outcome))
+            self.writes += (access, outcome) == ("write", "ok")
+
+    def rate(self, seconds):
+        """Returns the successful calls per second in the last `seconds`."""
+        since = time.monotonic() - seconds
+        return sum(call.outcome == "ok" for call in itertools.takewhile(lambda call: call.ended > since, reversed(self.calls))) / seconds
+
+    def await_rate(self, least):
+        time.sleep(RATE_WINDOW_S)
+        until(90, f"the rate returns to {least:.0f} calls per second", lambda: expect(self.rate(RATE_WINDOW_S) >= least, self.rate(RATE_WINDOW_S)) or True, 0.25)
+
+    def await_writes(self):
+        goal = self.writes + 30
+        until(30, "the majority accepts writes", lambda: self.writes >= goal)
+
+    def check(self):
+        self.process.stdin.close()
+        verdict = self.process.stderr.read().strip()
+        expect(self.process.wait() == 0, verdict)
+        outcomes = collections.Counter(call.outcome for call in self.calls)
+        print(f"# {verdict}\n# the application saw:", dict(outcomes))
+        expect(outcomes.keys() <= {"ok", "closed", "timeout", *FAULT_ERRORS}, "the libraries received unexpected errors")
+
+
+def draw(path, title, calls, spans):
+    """Draws the latency of each call at its start, above a timeline of the faults and operations."""
+    from matplotlib.figure import Figure  # `make test` does not install it
+    names, began = sorted({name for name, _, _ in spans}), calls[0].ended
+    chart = Figure(figsize=(16, 9), layout="constrained")
+    latency, timeline = chart.subplots(2, sharex=True, height_ratios=(3, 2))
+    for label, colour, size in ("write", "tab:blue", 2), ("read", "tab:green", 2), ("failed", "tab:red", 8):
+        part = [call for call in calls if label == (call.access if call.outcome == "ok" else "failed")]
+        latency.scatter([call.ended - call.ms / 1000 - began for call in part], [call.ms for call in part], size, colour, linewidths=0, label=label)
+    for name, start, end in spans:
+        latency.axvspan(start - began, end - began, color="black", alpha=0.06, linewidth=0)
+        timeline.barh(names.index(name), end - start, left=start - began, color="tab:orange", edgecolor="tab:orange")
+    latency.set(title=title, yscale="log", ylabel="latency in ms")
+    latency.legend(loc="upper left", markerscale=4)
+    timeline.set(xlabel="seconds", yticks=range(len(names)), yticklabels=names)
+    chart.savefig(path)
+    print("# the chart is", path)
+
+
+def check_logs(hosts):
+    """The cluster repairs a damaged replica or backup by itself, which would hide the bug."""
+    for n in hosts:
+        alarms = [line for line in n.log_text().splitlines() if ALARM.search(line)]
+        expect(not alarms, f"node {n.number} logged:", *alarms[:3])
+
+
+def inject_faults(nemesis, history, workload, minutes):
+    end = time.monotonic() + minutes * 60
+    nemesis.await_health()
+    time.sleep(8)
+    first_rate = history.rate(6)
+    history.await_writes()
+    print(f"# {first_rate:.0f} calls per second without faults")
+    for may_end in nemesis.episodes():
+        nemesis.await_health()
+        history.await_rate(0.8 * first_rate)
+        expect(not workload.faults, "clients received unexpected errors:", workload.faults[:3])
+        if may_end and time.monotonic() > end:
+            return
+
+
+def soak_with_faults(env, nemesis):
+    title, output = f"seed {env.options.seed}, {nemesis.layout}", os.path.join(env.options.output, f"faults-{env.options.seed}")
+    print("#", title, flush=True)
+    cluster, key, target = nemesis.cluster, os.path.join(env.dir, "master.key"), str(nemesis.backup_disk.path / "backup")
+    os.mkdir(target)
+    nemesis.backup_disk.sync()
+    start_cluster(env, cluster, nemesis.hosts, key, target)
+    for first in range(0, BALLAST_KEYS, 20):
+        Ballast.write(cluster.nodes[0], first)
+    history = nemesis.clients = History(env, nemesis.hosts, output + ".html")
+    workload = Workload(cluster.nodes, tokens_from=math.inf, retryable=FAULT_ERRORS)
+    with Mirror(cluster.nodes, workload.faults) as mirror:
+        with workload:
+            try:
+                inject_faults(nemesis, history, workload, env.options.minutes)
+            finally:
+                print(f"# {nemesis.minutes():.1f} minutes:", dict(sorted(nemesis.counts.items())))
+                draw(output + ".png", title, list(history.calls), nemesis.spans)
+        history.check()
+        mirror.catch_up()
+    databases, stored = check_data(env, cluster, workload, mirror)
+    check_encryption(cluster, target)
+    check_index(check_backup(env, cluster, key, target, databases), stored, env.rng)
+    check_logs(nemesis.hosts)
+
+
+@scenario(limit=None, backends=("auto",), real_timers=True)
+def the_guarantees_hold_under_random_faults(env):
+    if not (env.options.minutes and env.options.history):
+        raise Skip("make test SUITE=faults runs it")
+    nemesis = Nemesis(env, choose_layout(env.rng))
+
+    def record(*result):
+        if env.options.record:
+            with open(pathlib.Path(__file__).resolve().parents[1] / "fault-runs.tsv", "a", encoding="ascii") as table:
+                print(time.strftime("%F"), env.options.record, env.options.seed, f"{nemesis.minutes():.1f}", nemesis.counts["power cut"],
+                      nemesis.counts["finished upgrade"], *result, sep="\t", file=table)
+    try:
+        soak_with_faults(env, nemesis)
+    except Exception:
+        record("?", "?")
+        raise
+    record("passed", "-")
+
+
 if __name__ == "__main__":
+    move_into_a_namespace()
     sys.exit(main())

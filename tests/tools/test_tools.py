@@ -104,6 +104,17 @@ def a_killed_search_keeps_its_finished_batches_and_their_failures_block_a_releas
 
 
 @TESTS.append
+def a_failed_run_with_real_faults_blocks_a_release_until_it_names_its_fix():
+    for explanation, status in ("?\t?", 1), ("server\t?", 1), ("server\t12345678", 0):
+        results = "passed\t-", explanation, "passed\t-"
+        pathlib.Path("tests/fault-runs.tsv").write_text("".join(f"2027-01-02\tabc\t1\t10.5\t20\t1\t{result}\n" for result in results))
+        assert run("tools/evidence", "--release").returncode == status, explanation
+    run("tools/evidence")
+    page = pathlib.Path("docs/internals/evidence.md").read_text()
+    assert "| All | 3 | 31 | 60 | 3 | 1 | 0 | 0 |\n| Since the last failure | 1 | 10 | 20 | 1 | 0 | 0 | 0 |" in page
+
+
+@TESTS.append
 def the_gate_checks_the_planted_bugs_that_changed_since_they_last_passed():
     verify = load_verify()
     source = "src/{}.c".format
@@ -158,7 +169,7 @@ def main():
             shutil.copytree(ROOT / "tools", "tools")
             run("git", "init")
             commit({".gitignore": "build*\n__pycache__\n", "docs/internals/evidence.md": "",
-                    **{f"tests/{name}.tsv": "" for name in ("verified", "seeds", "failed-seeds")}})
+                    **{f"tests/{name}.tsv": "" for name in ("verified", "seeds", "failed-seeds", "fault-runs")}})
             try:
                 with contextlib.redirect_stdout(io.StringIO()):  # its lines would count as cases
                     test()

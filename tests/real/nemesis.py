@@ -1,0 +1,342 @@
+"""The faults and operations of the soak's random scenario (soak.py).
+
+An episode is one operation, such as a flush or a join, with faults in the middle of it. Each fault is
+a context manager that fails unless it has evidence that the fault occurred. The seed determines the
+choices, but not the timing.
+"""
+import collections
+import contextlib
+import itertools
+import os
+import re
+import shutil
+import signal
+import stat
+import subprocess
+import threading
+import time
+
+from clock import Clock
+from disk import Disk
+from harness import Err, ThreadGroup, die_with_parent, expect, run, until
+from network import Network
+
+Layout = collections.namedtuple("Layout", "nodes replicas groups witness io read_mode")
+DISK_MIB, BACKUP_DISK_MIB = 1024, 8192
+BALLAST_DB, BALLAST_KEYS, BALLAST_BYTES = 3, 1500, 8000
+PATIENCE_S = 180  # for anything that only a hang delays this long
+
+
+def choose_layout(rng):
+    nodes, replicas, witness = rng.choice([(3, 3, False)] * 4 + [(3, 3, True), (4, 3, False), (5, 3, False), (5, 5, False)])
+    return Layout(nodes, replicas, rng.choice([1, 2, 4, 16]) if nodes == replicas else rng.choice([4, 16]), witness,
+                  rng.choice(["auto", "epoll"]), rng.choice(["lease", "lease", "quorum"]))
+
+
+def figure(node, name):
+    """Returns a numeric field of INFO."""
+    found = re.search(rf"\\n{name}:(-?\d+)", repr(node.do("INFO", "everything")))
+    expect(found, f"node {node.number} reports no {name}")
+    return int(found[1])
+
+
+def table_writes(node):
+    """Returns which of "flush" and "compaction" have a table file open for writing."""
+    kinds = set()
+    for entry in os.scandir(f"/proc/{node.process.pid}/fd"):
+        with contextlib.suppress(FileNotFoundError):
+            if (path := os.readlink(entry)).endswith(".sst") and entry.stat(follow_symlinks=False).st_mode & stat.S_IWUSR:
+                kinds.add("flush" if "/ingest/" in path else "compaction")
+    return kinds
+
+
+class Ballast(ThreadGroup):
+    """Overwrites large values without a pause, to cause flushes and compactions."""
+
+    def __init__(self, node):
+        self.stopping, self.threads = threading.Event(), [threading.Thread(target=self._run, args=(node,), daemon=True)]
+
+    @staticmethod
+    def write(node, first):
+        with node.conn(60) as conn:
+            conn.pipeline([("SELECT", BALLAST_DB), *(("SET", f"ballast:{{{first % BALLAST_KEYS}}}{i}", os.urandom(BALLAST_BYTES)) for i in range(20))])
+
+    def _run(self, node):
+        with contextlib.suppress(ConnectionError):
+            for first in itertools.takewhile(lambda _: not self.stopping.is_set(), itertools.count(0, 20)):
+                self.write(node, first)
+
+
+class Nemesis:
+    """Owns the hosts, each with a network namespace, a disk and a clock. All but one are members."""
+
+    def __init__(self, env, layout):
+        self.env, self.rng, self.layout, env.io = env, env.rng, layout, layout.io
+        self.network = Network(env, layout.nodes + 1)
+        self.cluster = env.cluster(groups=layout.groups, replicas=None if layout.witness else layout.replicas, spares=1 + layout.witness,
+                                   addresses=[(self.network.address(i), 7000) for i in range(1, layout.nodes + 2)])
+        self.members = self.cluster.nodes
+        self.witness = self.cluster.newcomer(via=self.members[0]) if layout.witness else None
+        self.cluster.newcomer(via=self.members[0])
+        self.hosts, self.spare = list(self.members), self.members.pop()
+        self.backup_disk = Disk(env, "backup-disk", BACKUP_DISK_MIB)
+        self.disks, self.clocks = {}, {}
+        self.programs = dict.fromkeys(self.hosts, os.path.abspath(env.options.before or env.synod))
+        self.cluster.synod = self.programs[self.spare]
+        for n in self.hosts:
+            self.disks[n], self.clocks[n] = Disk(env, f"disk{n.number}", DISK_MIB), Clock(env, n)
+            n.dir, n.prefix = str(self.disks[n].path / "data"), self.network.prefix(n.number) + n.prefix
+            n.extra = ["--io-threads", "2", "--read-mode", layout.read_mode, *(["--witness"] if n is self.witness else [])]
+        self.clients = None  # a soak.History, set by the caller
+        self.spans = []  # (name, start, end) in monotonic seconds
+        self.counts = collections.Counter()
+
+    @contextlib.contextmanager
+    def span(self, name, nodes=()):
+        began = time.monotonic()
+        print(f"# {time.strftime('%H:%M:%S', time.gmtime())} {name}", *(n.number for n in nodes), flush=True)
+        try:
+            yield
+            self.counts[name] += 1
+        finally:
+            self.spans.append((name, began, time.monotonic()))
+
+    def minutes(self):
+        """Returns the time from the first fault to the end of the last."""
+        return (self.spans[-1][2] - self.spans[0][1]) / 60 if self.spans else 0
+
+    def start(self, nodes):
+        for n in nodes:
+            self.cluster.synod = self.programs[n]
+            n.start()
+        for n in nodes:
+            self.wait(f"node {n.number} answers", lambda n=n: n.do("PING"))
+
+    @staticmethod
+    def stop(node):
+        node.signal(signal.SIGTERM)
+        expect(node.ended(60) == 0, f"node {node.number} did not stop cleanly")
+
+    def wait(self, what, check, pause=0.2):
+        """Like `until`, but fails at once if a node has exited by itself."""
+        def dead():
+            return [n.number for n in self.members if n.process.poll() not in (None, -signal.SIGKILL)]
+        result = until(PATIENCE_S, what, lambda: dead() or check(), pause)
+        expect(not dead(), "these nodes exited:", dead())
+        return result
+
+    def tool(self, *words):
+        n = self.members[0]
+        return [self.programs[n], *map(str, words), "--at", f"{n.host}:{n.port}"]
+
+    def administer(self, *words):
+        self.wait(f"`synod {' '.join(map(str, words))}` succeeds", lambda: run(self.tool(*words), PATIENCE_S, check=True), pause=1)
+
+    def await_health(self):
+        def healthy():
+            for n in self.members:
+                state = n.status()["cluster"]
+                expect(state["safe_to_stop"]["safe"] and not figure(n, "disk_full"), n.number, state["summary"], state["safe_to_stop"])
+            return True
+        self.wait("the cluster is healthy", healthy, pause=0.5)
+
+    # ---- faults of processes ----
+
+    @contextlib.contextmanager
+    def killed(self, nodes, disks=()):
+        expect(all(n.alive() for n in self.members), "a node has exited by itself")
+        for n in nodes:
+            n.signal(signal.SIGKILL)
+        for disk in disks:
+            disk.cut_power()
+        expect(all(n.ended(60) == -signal.SIGKILL for n in nodes), "a node has exited by itself")
+        yield
+        for disk in disks:
+            disk.restore_power()
+        self.start(nodes)
+
+    def kill(self, nodes):
+        return self.killed(nodes)
+
+    def power_cut(self, nodes):
+        """The backup's disk loses power if all nodes do."""
+        return self.killed(nodes, [self.disks[n] for n in nodes] + [self.backup_disk] * (len(nodes) == len(self.members)))
+
+    @contextlib.contextmanager
+    def freeze(self, nodes):
+        for n in nodes:
+            n.pause()
+        yield
+        for n in nodes:
+            n.resume()
+
+    # ---- faults of their surroundings ----
+
+    @contextlib.contextmanager
+    def dropped(self, pairs, percent=100):
+        self.network.cut([(a.number, b.number) for a, b in pairs], percent)
+        self.wait("packets are dropped", self.network.dropped_packets, pause=0.05)
+        yield
+        self.network.heal()
+
+    def links(self, nodes):
+        """Returns the links from `nodes` to the other members, or to each other if there are none."""
+        return [(a, b) for a in nodes for b in self.cluster.others(*nodes) or nodes if a is not b]
+
+    def partition(self, nodes):
+        links = self.links(nodes)
+        links = self.rng.choice([links, links, [self.rng.choice(links)]])
+        return self.dropped(links + [(b, a) for a, b in links])
+
+    def one_way_link(self, nodes):
+        return self.dropped(self.rng.choice([self.links(nodes), [(b, a) for a, b in self.links(nodes)]]))
+
+    def lossy_link(self, nodes):
+        return self.dropped(self.links(nodes) + [(b, a) for a, b in self.links(nodes)], self.rng.choice([2, 10, 30]))
+
+    @contextlib.contextmanager
+    def full_disk(self, nodes):
+        free_bytes = self.rng.choice([0, 4 << 20])
+        self.wait("the nodes report full disks", lambda: all([self.disks[n].fill(free_bytes) or figure(n, "disk_full") for n in nodes]))
+        yield
+        for n in nodes:
+            self.disks[n].free()
+
+    @contextlib.contextmanager
+    def wrong_clock(self, nodes):
+        (n,), seconds = nodes, self.rng.choice([-1, 1]) * self.rng.choice([5, 600, 86400])
+        expect(self.cluster.execute("SET", "session:clock", 1, "EX", 590) == b"OK")
+        self.clocks[n].jump(seconds)
+        if self.rng.random() < 0.75:  # a running node ignores the jump for a minute
+            self.stop(n)
+            self.start([n])
+        self.wait("the node reports its wrong clock", lambda: abs(figure(n, "clock_offset_ms") / 1000 - seconds) < 2)
+        yield
+        expect(self.cluster.execute("GET", "session:clock", node=n) == b"1", "a wrong clock has expired a key")
+        self.clocks[n].jump(0)
+
+    # ---- mixing faults ----
+
+    def victims(self, first):
+        others = self.cluster.others(first)
+        return [first, *self.rng.sample(others, self.rng.choice([0, 0, self.rng.randint(1, len(others)), len(others)]))]
+
+    def inject(self, *faults):
+        """Starts each (fault, nodes) in turn, and ends them in reverse order. If they all concern
+        one node, the others must keep accepting writes (G4).
+        """
+        with contextlib.ExitStack() as stack:
+            for fault, nodes in faults:
+                stack.enter_context(self.span(fault.__name__.replace("_", " "), nodes))
+                stack.enter_context(fault(nodes))
+                time.sleep(self.rng.choice([0, 0.3, 1, 2, 4, 12]) * self.rng.uniform(0.5, 1))
+            if len({n for _, nodes in faults for n in nodes}) == 1:
+                self.clients.await_writes()
+
+    def disturb(self):
+        """Injects a fault of the processes, one of their surroundings, or both."""
+        leader = self.cluster.leader_of(self.rng.random())
+        first, second = (self.rng.choice([leader, self.rng.choice(self.members)]) for _ in range(2))
+        outer = self.rng.choice([self.partition, self.partition, self.one_way_link, self.lossy_link, self.full_disk, self.wrong_clock])
+        inner = self.rng.choice([self.kill, self.freeze, self.power_cut])
+        faults = [(outer, self.victims(first)), (inner, self.victims(second))]
+        if outer == self.wrong_clock:  # G15 assumes that a majority have good clocks and reach each other
+            faults = [(outer, [first]), (inner, [first])]
+        self.inject(*self.rng.choice([faults, faults[:1], faults[1:]]))
+
+    def cut_power_during(self, work, is_working):
+        """Cuts the power of the first node that is seen at that work, and perhaps of others."""
+        nodes = self.rng.sample(self.members, len(self.members))
+        first = self.wait(f"a node is in a {work}", lambda: next(filter(is_working, nodes), None), pause=0.005)
+        self.inject((self.power_cut, self.victims(first)))
+        self.counts[f"power cut during {work}"] += 1
+
+    # ---- episodes ----
+
+    def storage_work(self):
+        work = self.rng.choice(["flush", "compaction"])
+        with self.span(work), Ballast(self.members[0]) as ballast:
+            self.cut_power_during(work, lambda n: work in table_writes(n) and not ballast.stopping.set())
+
+    def erasure(self):
+        with self.span("erasure"):
+            with subprocess.Popen(self.tool("erase"), stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL, preexec_fn=die_with_parent) as tool:
+                try:
+                    self.wait("the erasure starts", lambda: figure(self.members[0], "erasure_active"), pause=0.02)
+                    self.cut_power_during("erasure", lambda n: "compaction" in table_writes(n))
+                finally:
+                    tool.kill()
+            self.wait("the erasure ends", lambda: not any(figure(n, "erasure_active") for n in self.members), pause=1)
+
+    def split_and_merge(self):
+        def groups():
+            return {n.status()["cluster"]["layout"]["groups"] for n in self.members}
+        for name, count in ("split", self.layout.groups + self.rng.randint(1, 3)), ("merge", self.layout.groups):
+            with self.span(name):
+                self.administer("set", "groups", count)
+                time.sleep(self.rng.random())
+                self.disturb()
+                self.wait(f"there are {count} groups", lambda count=count: groups() == {count}, pause=0.5)
+            self.await_health()
+
+    def replace_node(self):
+        new, old = self.spare, self.rng.choice(self.cluster.others(self.witness))
+        self.set_transfer_rate("2mb")
+        with self.span("join", [new]):
+            new.start_args, self.programs[new] = ["--join", self.cluster.others(old)[0].peer], self.programs[old]
+            self.start([new])
+            self.cluster.joined(new, PATIENCE_S)
+            self.members.append(new)
+        with self.span("drain", [old]):
+            self.administer("node", "drain", old.id)
+            self.await_transfer()
+            first = self.rng.choice([new, self.rng.choice(self.members)])
+            self.cut_power_during("transfer", lambda n: n is first)
+            self.set_transfer_rate("0")
+            self.administer("node", "drain", old.id, "--wait")
+            self.members.remove(old)
+            self.stop(old)
+            self.administer("node", "remove", old.id, "--wait", "--if-exists")
+        shutil.rmtree(old.dir)
+        self.disks[old].sync()
+        self.spare = old
+
+    def set_transfer_rate(self, rate):
+        for n in self.members:
+            expect(not isinstance(reply := self.cluster.execute("CONFIG", "SET", "snapshot-rate", rate, node=n), Err), reply)
+
+    def await_transfer(self):
+        def sent():
+            return sum(figure(n, "catchup_snapshot_bytes") for n in self.members)
+        before = sent()
+        self.wait("a replica is being sent", lambda: sent() > before, pause=0.05)
+
+    def episode(self):
+        self.rng.choice([self.disturb] * 9 + [self.storage_work] * 3 + [self.erasure, self.split_and_merge, self.replace_node])()
+
+    def episodes(self):
+        """Yields after each episode whether the run may end there. With --before, they begin with a
+        rolling upgrade, the way back, and a second upgrade, which is finished.
+        """
+        new, old = self.env.synod, self.programs[self.spare]
+        for name, program in (("upgrade", new), ("rollback", old), ("upgrade", new)) if new != old else ():
+            while waiting := [n for n in self.members if self.programs[n] != program]:
+                n = self.rng.choice(waiting)
+                with self.span(name + " of a node", [n]):
+                    self.stop(n)
+                    self.programs[n] = program
+                    self.start([n])
+                    expect(os.path.samefile(f"/proc/{n.process.pid}/exe", program))
+                self.await_health()
+                self.episode()
+                yield False
+        if new != old:
+            before = figure(self.members[0], "cluster_version")
+            with self.span("finished upgrade"):
+                self.administer("upgrade", "finish")
+                self.disturb()
+                self.wait("all nodes use the new formats", lambda: all(before < figure(n, "cluster_version") for n in self.members))
+            yield False
+        while True:
+            self.episode()
+            yield True
