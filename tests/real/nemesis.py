@@ -21,7 +21,7 @@ from disk import Disk
 from harness import Err, ThreadGroup, die_with_parent, expect, run, until
 from network import Network
 
-Layout = collections.namedtuple("Layout", "nodes replicas groups witness io read_mode")
+Layout = collections.namedtuple("Layout", "nodes replicas groups witness io read_mode zones")
 DISK_MIB, BACKUP_DISK_MIB = 1024, 8192
 BALLAST_DB, BALLAST_KEYS, BALLAST_BYTES = 3, 1500, 8000
 PATIENCE_S = 180  # for anything that only a hang delays this long
@@ -30,7 +30,7 @@ PATIENCE_S = 180  # for anything that only a hang delays this long
 def choose_layout(rng):
     nodes, replicas, witness = rng.choice([(3, 3, False)] * 4 + [(3, 3, True), (4, 3, False), (5, 3, False), (5, 5, False)])
     return Layout(nodes, replicas, rng.choice([1, 2, 4, 16]) if nodes == replicas else rng.choice([4, 16]), witness,
-                  rng.choice(["auto", "epoll"]), rng.choice(["lease", "lease", "quorum"]))
+                  rng.choice(["auto", "epoll"]), rng.choice(["lease", "lease", "quorum"]), rng.choice([1, 3]))
 
 
 def figure(node, name):
@@ -86,7 +86,8 @@ class Nemesis:
         for n in self.hosts:
             self.disks[n], self.clocks[n] = Disk(env, f"disk{n.number}", DISK_MIB), Clock(env, n)
             n.dir, n.prefix = str(self.disks[n].path / "data"), self.network.prefix(n.number) + n.prefix
-            n.extra = ["--io-threads", "2", "--read-mode", layout.read_mode, *(["--witness"] if n is self.witness else [])]
+            n.extra = ["--io-threads", "2", "--read-mode", layout.read_mode, "--zone", f"zone{n.number % layout.zones}",
+                       *(["--witness"] if n is self.witness else [])]
         self.clients = None  # a soak.History, set by the caller
         self.spans = []  # (name, start, end) in monotonic seconds
         self.counts = collections.Counter()
@@ -284,6 +285,7 @@ class Nemesis:
         self.set_transfer_rate("2mb")
         with self.span("join", [new]):
             new.start_args, self.programs[new] = ["--join", self.cluster.others(old)[0].peer], self.programs[old]
+            new.extra = old.extra
             self.start([new])
             self.cluster.joined(new, PATIENCE_S)
             self.members.append(new)

@@ -53,7 +53,7 @@ FULL_BACKUPS = 16
 ERASURES = 12
 RETRYABLE = ("TRYAGAIN", "UNKNOWN", "CLUSTERDOWN", "TXNABORT", "TXNLOST", "NOSNAPSHOT")
 FAULT_ERRORS = (*RETRYABLE, "OOM")
-ALARM = re.compile(r" ERROR (?!.*(No space left|disk is nearly full|: unavailable))|damaged|corrupt|diverge|rolled back")
+BAD_LOG_LINE = re.compile(r" ERROR (?!.*(No space left|disk is nearly full|: unavailable))|damaged|corrupt|diverge|rolled back")
 RATE_WINDOW_S = 2
 TRANSFER = "redis.call('DECRBY', KEYS[1], ARGV[1]) return redis.call('INCRBY', KEYS[2], ARGV[1])"
 
@@ -596,8 +596,8 @@ def draw(path, title, calls, spans):
 def check_logs(hosts):
     """The cluster repairs a damaged replica or backup by itself, which would hide the bug."""
     for n in hosts:
-        alarms = [line for line in n.log_text().splitlines() if ALARM.search(line)]
-        expect(not alarms, f"node {n.number} logged:", *alarms[:3])
+        lines = [line for line in n.log_text().splitlines() if BAD_LOG_LINE.search(line)]
+        expect(not lines, f"node {n.number} logged:", *lines[:3])
 
 
 def inject_faults(nemesis, history, workload, minutes):
