@@ -12,6 +12,7 @@ bench-default: all ## Run the benchmarks, with comparisons to Redis, Valkey, Kvr
 	bench/ring --synod $(SYNOD)
 	bench/jobs --synod $(SYNOD)
 	bench/one_group --synod $(SYNOD)
+	bench/tail --synod $(SYNOD) $(if $(BEFORE),--before $(BEFORE))
 	bench/pipeline_order --synod $(SYNOD)
 	bench/growth --synod $(SYNOD)
 	bench/search --synod $(SYNOD) $(if $(BEFORE),--before $(BEFORE))
