@@ -113,6 +113,7 @@ void rocks_classes_record(rocksdb_options_t *options, rocks_classes_fn *classes_
 bool rocks_classes_find(rocksdb_t *db, const uint8_t *lo, size_t lo_size, const uint8_t *hi,
                         size_t hi_size, uint64_t classes, uint8_t *slots)
 {
-    return rocks_each_property(db, lo, lo_size, hi, hi_size, PROPERTY,
+    return rocks_each_property(
+        db, lo, lo_size, hi, hi_size, PROPERTY,
         [&](const std::string &record) { return add_slots(record, classes, slots); });
 }
