@@ -543,7 +543,8 @@ class History:
     def __init__(self, env, hosts, report_path):
         self.calls, self.writes = [], 0
         self.process = subprocess.Popen([env.options.history, str(env.options.seed), report_path, *(f"{n.host}:{n.port}" for n in hosts)],
-                                        stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True, preexec_fn=die_with_parent)
+                                        stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True, preexec_fn=die_with_parent,
+                                        env={**os.environ, "HISTORY_OLD_CLUSTER": env.options.before or ""})
         env.cleanup(self.process.kill)
         threading.Thread(target=self._read, daemon=True).start()
 
@@ -563,7 +564,9 @@ class History:
 
     def await_writes(self):
         goal = self.writes + 30
-        until(30, "the majority accepts writes", lambda: self.writes >= goal)
+        until(30, "the majority accepts writes", lambda: self.writes >= goal or self.process.poll())
+        if self.process.returncode:
+            self.check()
 
     def check(self):
         self.process.stdin.close()
@@ -605,7 +608,6 @@ def inject_faults(nemesis, history, workload, minutes):
     nemesis.await_health()
     time.sleep(8)
     first_rate = history.rate(6)
-    history.await_writes()
     print(f"# {first_rate:.0f} calls per second without faults")
     for may_end in nemesis.episodes():
         nemesis.await_health()
@@ -625,6 +627,7 @@ def soak_with_faults(env, nemesis):
     for first in range(0, BALLAST_KEYS, 20):
         Ballast.write(cluster.nodes[0], first)
     history = nemesis.clients = History(env, nemesis.hosts, output + ".html")
+    history.await_writes()
     workload = Workload(cluster.nodes, tokens_from=math.inf, retryable=FAULT_ERRORS)
     with Mirror(cluster.nodes, workload.faults) as mirror:
         with workload:

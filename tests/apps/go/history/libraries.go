@@ -6,6 +6,7 @@ import (
 	"crypto/tls"
 	"errors"
 	"net"
+	"os"
 	"regexp"
 	"sync"
 
@@ -190,7 +191,9 @@ func openRueidis(address string, tap *tap) library {
 	dial := func(ctx context.Context, address string, dialer *net.Dialer, _ *tls.Config) (net.Conn, error) {
 		return tap.wrap(dialer.DialContext(ctx, "tcp", address))
 	}
-	return &rueidisClient{options: rueidis.ClientOption{InitAddress: []string{address}, DialCtxFn: dial}}
+	// A cluster from before the setting cluster-clients presents itself as a Redis Cluster.
+	single := os.Getenv("HISTORY_OLD_CLUSTER") != ""
+	return &rueidisClient{options: rueidis.ClientOption{InitAddress: []string{address}, DialCtxFn: dial, ForceSingleClient: single}}
 }
 
 func rueidisStep(db rueidis.CommandClient, c *call, s step) rueidis.Completed {
