@@ -104,7 +104,7 @@ class Nemesis:
 
     def minutes(self):
         """Returns the time from the first fault to the end of the last."""
-        return (self.spans[-1][2] - self.spans[0][1]) / 60 if self.spans else 0
+        return (self.spans[-1][2] - min(start for _, start, _ in self.spans)) / 60 if self.spans else 0
 
     def start(self, nodes):
         for n in nodes:
@@ -121,7 +121,7 @@ class Nemesis:
     def wait(self, what, check, pause=0.2):
         """Like `until`, but fails at once if a node has exited by itself."""
         def dead():
-            return [n.number for n in self.members if n.process.poll() not in (None, -signal.SIGKILL)]
+            return [f"node {n.number}: {n.log_text()[-300:]}" for n in self.members if n.process.poll() not in (None, -signal.SIGKILL)]
         result = until(PATIENCE_S, what, lambda: dead() or check(), pause)
         expect(not dead(), "these nodes exited:", dead())
         return result

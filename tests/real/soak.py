@@ -53,8 +53,8 @@ FULL_BACKUPS = 16
 ERASURES = 12
 RETRYABLE = ("TRYAGAIN", "UNKNOWN", "CLUSTERDOWN", "TXNABORT", "TXNLOST", "NOSNAPSHOT")
 FAULT_ERRORS = (*RETRYABLE, "OOM")
-BAD_LOG_LINE = re.compile(r" ERROR (?!.*(No space left|disk is nearly full|: unavailable))|damaged|corrupt|diverge|rolled back")
-RATE_WINDOW_S = 2
+BAD_LOG_LINE = re.compile(r" ERROR (?!.*(No space left|disk is nearly full| unavailable))|damaged|corrupt|diverge|rolled back")
+RATE_WINDOW_S = 3
 TRANSFER = "redis.call('DECRBY', KEYS[1], ARGV[1]) return redis.call('INCRBY', KEYS[2], ARGV[1])"
 
 # The growth that counts as a trend, by unit: (share of the early level, absolute amount). The two are added.

@@ -27,6 +27,7 @@ import (
 const (
 	callsPerSecond = 200 // of all clients together, if calls take no time
 	callsPerSet    = 200 // after these, the clients move to new keys, so that values stay short
+	callsPerBurst  = 4
 	callTimeout    = 30 * time.Second
 )
 
@@ -90,7 +91,7 @@ func perform(db library, tap *tap, c *call) error {
 func runClient(ctx context.Context, open opener, address string, rng *rand.Rand, pause time.Duration) (calls []*call) {
 	tap := &tap{}
 	db := open(address, tap)
-	for ctx.Err() == nil {
+	for i := 1; ctx.Err() == nil; i++ {
 		c := randomCall(rng)
 		err := perform(db, tap, c)
 		if c.sent {
@@ -101,7 +102,10 @@ func runClient(ctx context.Context, open opener, address string, rng *rand.Rand,
 		if outcome(err) != "ok" {
 			time.Sleep(100 * time.Millisecond)
 		}
-		time.Sleep(time.Duration(rng.Int64N(int64(2 * pause))))
+		if i%callsPerBurst == 0 { // rounding makes the bursts of several clients overlap
+			wake := time.Now().Add(time.Duration(rng.Int64N(int64(2 * callsPerBurst * pause))))
+			time.Sleep(time.Until(wake.Round(50 * time.Millisecond)))
+		}
 	}
 	return calls
 }
