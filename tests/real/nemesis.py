@@ -224,8 +224,10 @@ class Nemesis:
 
     def inject(self, *faults):
         """Starts each (fault, nodes) in turn, and ends them in reverse order. If they all concern
-        one node, the others must keep accepting writes (G4).
+        one node, the others must keep accepting writes (G4). A single failover must also cause no
+        error reply from them (G36).
         """
+        began = time.monotonic()
         with contextlib.ExitStack() as stack:
             for fault, nodes in faults:
                 stack.enter_context(self.span(fault.__name__.replace("_", " "), nodes))
@@ -233,6 +235,8 @@ class Nemesis:
                 time.sleep(self.rng.choice([0, 0.3, 1, 2, 4, 12]) * self.rng.uniform(0.5, 1))
             if len({n for _, nodes in faults for n in nodes}) == 1:
                 self.clients.await_writes()
+                if faults[0][0] in (self.kill, self.freeze, self.power_cut):
+                    self.clients.expect_no_error_reply(self.cluster.others(*nodes), began)
 
     def disturb(self):
         """Injects a fault of the processes, one of their surroundings, or both."""

@@ -553,10 +553,12 @@ class History:
             self.calls.append(Call(time.monotonic(), host, access, float(ms), outcome))
             self.writes += (access, outcome) == ("write", "ok")
 
+    def _since(self, moment):
+        return itertools.takewhile(lambda call: call.ended > moment, reversed(self.calls))
+
     def rate(self, seconds):
         """Returns the successful calls per second in the last `seconds`."""
-        since = time.monotonic() - seconds
-        return sum(call.outcome == "ok" for call in itertools.takewhile(lambda call: call.ended > since, reversed(self.calls))) / seconds
+        return sum(call.outcome == "ok" for call in self._since(time.monotonic() - seconds)) / seconds
 
     def await_rate(self, least):
         time.sleep(RATE_WINDOW_S)
@@ -567,6 +569,12 @@ class History:
         until(30, "the majority accepts writes", lambda: self.writes >= goal or self.process.poll())
         if self.process.returncode:
             self.check()
+
+    def expect_no_error_reply(self, nodes, since):
+        """A closed connection does not count, because a pool may still have one from an earlier fault."""
+        hosts = {f"{n.host}:{n.port}" for n in nodes}
+        errors = [call for call in self._since(since) if call.host in hosts and call.outcome.isupper()]
+        expect(not errors, "clients noticed the failover of another node:", errors[:3])
 
     def check(self):
         self.process.stdin.close()
