@@ -1,5 +1,5 @@
 /* The two rows of an idempotency token (idempotency.h): its completion record, and its row in the
- * expiry index. docs/internals/formats.md has their formats.
+ * expiry index. token_rows.c defines their formats.
  *
  * The key of the index row has the token's user and size, so the effects of a write suffice to
  * account for the space of tokens. That needs one invariant: an index row is put only while it is

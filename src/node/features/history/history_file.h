@@ -1,5 +1,5 @@
 /* The file that holds a node's history: two streams of records, of which each overwrites its own
- * oldest block when it is full. docs/internals/formats.md has the format.
+ * oldest block when it is full. history_file.c defines the format.
  *
  * A write never goes to the only copy of a record that is still kept. The growing last block of a
  * stream alternates between two places, so a torn write loses only the records that it added. A
