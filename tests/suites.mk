@@ -49,6 +49,15 @@ test-faults: program fault-tools ## Inject random faults into a real cluster for
 	        --record $$(git describe --always --dirty --abbrev=12 --exclude '*'); \
 	status=$$?; tools/evidence; exit $$status
 
+# The run without a bug must pass, or the other failures would prove nothing.
+FAULT_BUGS ?= wal_in_page_cache majority_minus_one txn_read_ignores_prepared feed_forgets_outbox backup_skips_entry
+test-faults-canary: $(BUILD)/build.ninja fault-tools ## Check that random faults reveal five planted bugs (needs root and micromamba)
+	@$(MAKE) --no-print-directory VARIANT=edit program
+	$(FAULTS_TEST) $(BUILD_edit)/synod --seed 4 --minutes 2
+	set -e; for bug in $(FAULT_BUGS); do echo "$$bug:"; \
+	    SYNOD_MUTANT=$$bug $(FAULTS_TEST) $(BUILD_edit)/synod --seed 4 --minutes 2 | grep -A 1 '^not ok'; \
+	done
+
 fault-tools: $(BUILD)/toolchains
 	@tools/deps --faults
 	@ninja -C $(BUILD) tests/real/clock.so

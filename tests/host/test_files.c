@@ -592,8 +592,8 @@ ALL(files_are_open_for_synchronous_writes)
     int found = 0;
     world_make_dir(&w);
     world_start(&w, backend, NULL);
-    assert_int_equal(io_file_open(w.io, "f", FILE_BYTES, &f), 0);
-    snprintf(path, sizeof path, "%s/f", w.dir);
+    assert_int_equal(io_file_open(w.io, "log-1", FILE_BYTES, &f), 0);
+    snprintf(path, sizeof path, "%s/log-1", w.dir);
     assert_int_equal(stat(path, &st), 0);
     for (int fd = 3; fd < 256; fd++) {
         if (fstat(fd, &other) != 0 || other.st_ino != st.st_ino || other.st_dev != st.st_dev)
