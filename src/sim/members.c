@@ -551,7 +551,7 @@ static void observe_node_states(struct sim *s)
     struct ring_row row;
     for (uint16_t position = 1; map && position <= NODE_POSITIONS; position++) {
         uint16_t i = node_ring_id_at(map, position);
-        if (!node_ring_row(map, RING_ROW_NODE, i, &row)) continue;
+        if (!i || !node_ring_row(map, RING_ROW_NODE, i, &row)) continue;
         uint8_t was = s->id[i].state, is = row.node.state;
         s->id[i].state = is;
         if (was == is) continue;

@@ -147,7 +147,12 @@ bool group_has_unflushed_merge(const struct group *g)
 
 struct slot_range slot_range_at(const struct node *n, uint16_t lo, uint16_t end)
 {
+    const uint16_t block = 128;
     struct slot_range range = {lo, lo, lo < end ? n->slot_group[lo] : UINT32_MAX};
+    /* A block that equals itself, shifted by one slot, belongs to one group. */
+    while (range.hi + block < end && memcmp(&n->slot_group[range.hi], &n->slot_group[range.hi + 1],
+                                            block * sizeof *n->slot_group) == 0)
+        range.hi += block;
     while (range.hi < end && n->slot_group[range.hi] == range.group) range.hi++;
     return range;
 }

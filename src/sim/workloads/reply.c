@@ -21,10 +21,9 @@ bool reply_items(struct bytes raw, struct bytes *item, uint32_t count)
 struct bytes reply_find(struct bytes text, const char *words)
 {
     size_t size = strlen(words);
-    for (size_t at = 0; at + size <= text.size; at++)
-        if (memcmp(text.data + at, words, size) == 0)
-            return (struct bytes){text.data + at + size, text.size - at - size};
-    return (struct bytes){0};
+    const uint8_t *at = text.data ? memmem(text.data, text.size, words, size) : NULL;
+    if (!at) return (struct bytes){0};
+    return (struct bytes){at + size, text.size - (size_t)(at - text.data) - size};
 }
 
 uint32_t reply_splits(struct bytes raw, struct reply_split split[REPLY_SPLITS_MAX])

@@ -182,8 +182,10 @@ static bool is_process_memory(const struct items *all, struct bytes name)
 static void put_field(const struct items *all, const struct item *field, struct buf *out)
 {
     struct reader values = reader_of(buf_bytes(&field->text));
-    enum merge how = is_process_memory(all, field->name) ? MERGE_SUM : rule_for(field->name);
     SCOPED_BUF merged = buf_copy(reader_blob(&values));
+    enum merge how = MERGE_FIRST;
+    if (reader_remaining(&values)) /* the search for a rule is slow */
+        how = is_process_memory(all, field->name) ? MERGE_SUM : rule_for(field->name);
     while (how != MERGE_FIRST && reader_remaining(&values)) {
         struct buf next = {0};
         if (how == MERGE_PAIRS)
