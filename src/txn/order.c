@@ -340,6 +340,14 @@ enum order_answer order_may_follow(const struct order *o, const struct order_com
     return may ? ORDER_GO : ORDER_WAIT;
 }
 
+bool order_trails_later(const struct order *o, uint64_t seq)
+{
+    for (uint64_t i = seq + 1; i < o->end; i++)
+        if (is_at_leader(order_at(o, i)) && order_at(o, i)->group == order_at(o, seq)->group)
+            return !MUTANT(resend_queues_behind_later);
+    return false;
+}
+
 bool order_may_leave_group(const struct order *o, uint64_t seq)
 {
     for (uint64_t i = seq + 1; i < o->end; i++)

@@ -43,6 +43,8 @@
  *   If only reads have overtaken it, it runs and they run again.
  * - Q4. After an unknown outcome, commands with tokens start again, in order and subject to Q3.
  *   The first write that keeps that outcome halts them, and their own outcomes stay unknown too.
+ * - Q5. After a merge, a returned command may go to a group whose leader has later commands. It is
+ *   sent outside the connection's queue there, because those may be deferred until it has replied.
  *
  * Commands that have arrived behind one that then times out are *late*, because they have waited
  * with it. They still run, but do not wait again for the same kind of obstacle (order_is_late).
@@ -335,6 +337,8 @@ bool order_newest_holder(const struct order *o, uint64_t *seq);
  * caller examines the unfinished commands in order, and stops at ORDER_WAIT. */
 enum order_answer order_may_follow(const struct order *o, const struct order_command *first,
                                    uint64_t seq, uint32_t group);
+/* Q5. Returns true if a later command is at the leader of this queued command's group. */
+bool order_trails_later(const struct order *o, uint64_t seq);
 /* Returns true if a command that needs other groups may become a transaction at once. Otherwise it
  * is queued, because later commands have started in its group. */
 bool order_may_leave_group(const struct order *o, uint64_t seq);

@@ -266,6 +266,30 @@ TEST(a_merge_does_not_let_a_script_pass_an_earlier_write_of_its_undeclared_key)
     }
 }
 
+/* The first INCR goes to group 2, which returns it if the merge has begun. The leader of group 1
+ * defers the large reply until the INCR has replied, and then receives the INCR too. */
+TEST(a_merge_does_not_queue_a_command_behind_a_later_one_that_awaits_its_reply)
+{
+    for (uint64_t wait_ms = 0; wait_ms < 200; wait_ms += 20) {
+        struct cluster c;
+        cluster_init(&c, 3, 3, 3);
+        cluster_run(&c, 4000);
+        uint32_t own = cluster_leader(&c, 0);
+        struct client *k = client_open(&c, own);
+        client_check(k, "CONFIG SET ordered-pipelines no", "+OK\r\n");
+        client_check(k, FILL_STRING "c 300000", ":300000\r\n");
+        for (uint32_t i = 0; i < 3; i++) world_disk(c.w, i)->write_ns = 25 * MILLISECOND;
+        client_sendf(client_open(&c, own), "SYNOD GROUP MERGE 1");
+        cluster_run(&c, wait_ms);
+        client_sendf(k, "INCR a\r\nGET c\r\nINCR a");
+        client_expect(k, ":1\r\n");
+        SCOPED_BUF value = {0};
+        assert_true(client_reply(k, &value).size > 300000);
+        client_expect(k, ":2\r\n");
+        cluster_deinit(&c);
+    }
+}
+
 /* DBSIZE stops the parser, so the other commands are read after the leaders have changed. */
 TEST(the_unread_part_of_a_pipeline_shares_commits_after_a_change)
 {

@@ -328,7 +328,8 @@ static bool try_queued(uint32_t i)
         }
         struct order_command before = *order_at(&s.order, i);
         send_to_leader(i);
-        if (resends && !spans_groups(i)) resend_followers(i, &before);
+        if (resends && !spans_groups(i) && !order_trails_later(&s.order, i))
+            resend_followers(i, &before);
     }
     return true;
 }

@@ -157,7 +157,7 @@ static void unmap(struct request *r)
 {
     if (!r->forward.mapped) return;
     map_remove(&r->node->router.by_id, r->id);
-    r->forward.mapped = false;
+    r->forward.mapped = r->forward.alone = false;
     credit_release(r);
 }
 
@@ -906,8 +906,8 @@ static void request_fetched(void *ctx, struct layers_fetch *f)
  */
 uint64_t request_order_id(const struct request *r)
 {
-    if (r->client) return r->client->id;
-    bool alone = txn_is_group_command(r->command) || r->callback.unordered ||
+    if (r->client && !r->forward.alone) return r->client->id;
+    bool alone = r->forward.alone || txn_is_group_command(r->command) || r->callback.unordered ||
                  blocking_is_internal(r->command);
     if (alone) return 1ull << 63 | r->id;
     if (!r->parent) return 0;
@@ -1125,10 +1125,12 @@ static void request_try(struct request *r, struct group *g)
         request_fail(r, WIRE_NOT_DONE);
         return;
     }
+    r->forward.alone = r->client && order_trails_later(&r->client->order, r->seq);
     if (request_forward(r, g)) {
-        if (resends) resend_pipeline(r, &before, g);
+        if (resends && !r->forward.alone) resend_pipeline(r, &before, g);
         return;
     }
+    r->forward.alone = false;
     if (request_is_late(r) && !r->wait.replicas && !group_leader_is_reachable(g))
         return time_out(r);
     (void)waits_for(r, g, WAIT_LEADER);
@@ -1591,7 +1593,7 @@ void request_client_gone(struct node *n, struct client *c)
         bool unread = r->state == REQUEST_FORWARDED && !r->writes;
         bool may_be_long = unread && !(r->command->flags & CMD_FAST) && r->group != told_group;
         if (r->credit.needed || pops || may_be_long) credit_cancel(r, !pops);
-        if (may_be_long && !pops) told_group = r->group;
+        if (may_be_long && !pops && !r->forward.alone) told_group = r->group;
         r->client = NULL;
         r->abandoned = true;
         bool idle = r->state == REQUEST_DONE || r->state == REQUEST_WAITING ||

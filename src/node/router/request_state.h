@@ -71,6 +71,7 @@ struct request_forwarding {
      * client's later commands have returned */
     bool cross_group;
     bool mapped; /* in node->router.by_id */
+    bool alone;  /* it bypasses its client's queue at the leader (Q5 in txn/order.h) */
 };
 
 /* The latest attempt at a forwarded write, or at a client's forwarded read (txn/receipt.h). The
