@@ -2,6 +2,7 @@
  * the WAL and release replies. */
 #include "node/coordinator/commit/txn_commit.h"
 #include "node/cluster/reconnect_check.h"
+#include "node/cluster/invariants.h"
 #include "node/core/feature.h"
 #include "node/core/event_log.h"
 #include "node/core/memory_budget.h"
@@ -254,4 +255,5 @@ void node_check(struct node *n)
     groups_check(n);
     requests_check(n);
     peers_check(n);
+    cluster_check_invariants(n);
 }

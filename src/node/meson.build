@@ -114,7 +114,7 @@ node_sources = files(
   'cluster/cluster_id.c',
   'cluster/colocation_rules.c',
   'cluster/disk_rollback.c',
-  'cluster/handshake.c',
+  'cluster/handshake.c', 'cluster/invariants.c',
   'cluster/health.c',
   'cluster/clock_sync.c',
   'cluster/heartbeat.c',

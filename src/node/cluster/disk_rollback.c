@@ -6,6 +6,7 @@
  * stops participating. If its groups can continue without it, its data is set aside and it rejoins
  * as a new, empty node. Both sides store the rejection, so that no restart ends it. */
 #include "node/cluster/cluster.h"
+#include "base/assert.h"
 #include "base/mem.h"
 #include "base/mutant.h"
 
@@ -80,6 +81,7 @@ static void identity_write_done(void *ctx)
 
 static void identity_write_start(struct node *n)
 {
+    ASSERT(!n->cluster.identity_write);
     struct identity_write *w = n->cluster.identity_write = mem_alloc(sizeof *w);
     *w = (struct identity_write){
         .work = {.run = identity_write_run, .done = identity_write_done, .ctx = w},

@@ -3,6 +3,7 @@
  * (peer_tls.h, wire/peer_auth.h). */
 #include "node/cluster/cluster.h"
 #include "node/cluster/peer_tls.h"
+#include "base/assert.h"
 #include "base/mem.h"
 
 /* Above this limit, plus one for each peer, the oldest connection is closed. A real node needs only
@@ -31,6 +32,7 @@ void handshake_remove(struct node *n, const struct io_conn *c)
     struct pending_conn *v = pending_conn_of(n, c);
     if (!v) return;
     list_remove(&v->link);
+    ASSERT(n->cluster.handshake.count > 0);
     n->cluster.handshake.count--;
     mem_free(v);
 }

@@ -415,6 +415,7 @@ static void ring_save(struct node *n)
     struct ring_save *s = save_new(n, file_contents(n));
     s->work = (struct io_work){.run = save_run, .done = save_done, .ctx = s};
     n->cluster.map.dirty = false;
+    ASSERT(!n->cluster.map.saving);
     n->cluster.map.saving = s;
     io_work(n->io, &s->work);
 }

@@ -9,6 +9,7 @@
 #include "node/cluster/cluster.h"
 #include "node/cluster/agreed_options.h"
 #include "node/core/hosts.h"
+#include "base/assert.h"
 #include "base/mem.h"
 #include "node/cluster/zones.h"
 #include "ring/placement.h"
@@ -77,6 +78,7 @@ static bool round_is_full(const struct placement_driver *d)
 static void on_command_reply(void *ctx, struct parsed_reply result)
 {
     struct placement_driver *d = ctx;
+    ASSERT(d->pending > 0);
     d->pending--;
     if (result.failure)
         trace_line("placement driver: command rejected: %.*s", (int)result.bytes.size,
@@ -89,6 +91,7 @@ static void send_record(struct placement_driver *d, const char *subcommand, cons
 {
     char text[COMMAND_ARGS_MAX][24];
     struct bytes arg[COMMAND_ARGS_MAX] = {bytes_str(subcommand)};
+    ASSERT(count + (record.size > 0) < COMMAND_ARGS_MAX);
     for (uint32_t i = 0; i < count; i++)
         arg[1 + i] =
             bytes_of(text[i], (size_t)snprintf(text[i], 24, "%llu", (unsigned long long)number[i]));
@@ -800,6 +803,7 @@ static bool choose_survive_zone(struct placement_driver *d)
 static void rebalance_groups(struct placement_driver *d)
 {
     struct plan p;
+    ASSERT(d->leading && !d->pending);
     if (choose_survive_zone(d) || !d->node->ring.moves_max || choose_leader_zones(d)) return;
     bool hold = change_layout(d);
     if (d->pending) return;

@@ -41,7 +41,7 @@ void reconcile_send(struct group *g, const char *subcommand, const uint64_t *num
 {
     char text[2][24];
     struct bytes arg[3] = {bytes_str(subcommand)};
-    ASSERT(count <= 2);
+    ASSERT(count <= 2 && !g->reconcile.meta_request_pending);
     for (uint32_t i = 0; i < count; i++)
         arg[1 + i] =
             bytes_of(text[i], (size_t)snprintf(text[i], 24, "%llu", (unsigned long long)number[i]));
@@ -103,6 +103,7 @@ static int live_voters(const struct group *g, const struct paxos_config *c, int 
 
 static void request_config(struct group *g, const struct paxos_config *c)
 {
+    ASSERT(g->leading && !g->reconcile.draining && !g->shard->sealed);
     buf_clear(&g->reconcile.desired_config);
     paxos_config_encode(c, &g->reconcile.desired_config);
     g->reconcile.draining = true;

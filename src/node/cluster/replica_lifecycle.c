@@ -170,6 +170,7 @@ static void on_created(void *ctx, int error)
     struct replica_creation *b = ctx;
     struct group *g = b->group;
     struct node *n = g->node;
+    ASSERT(g->lifecycle.creation == b);
     g->lifecycle.writing = NULL;
     char why[200] = "";
     node_begin_event(n);
@@ -337,6 +338,7 @@ void replica_drop(struct group *g)
 
 void replica_merge_into(struct group *g, struct group *merged_into, uint64_t at)
 {
+    ASSERT(g->px && !g->lifecycle.dropping);
     group_notify_checker(g, NODE_REPLICA_MERGED);
     receipts_on_merged(g);
     log_hooks_replica_stopping(g);
@@ -352,6 +354,7 @@ void replica_merge_into(struct group *g, struct group *merged_into, uint64_t at)
 static void finish_removal(struct group *g)
 {
     struct node *n = g->node;
+    ASSERT(g->lifecycle.dropping && !g->px && !g->shard);
     group_notify_checker(g, NODE_REPLICA_DROPPED);
     g->lifecycle.tombstone = g->replica;
     g->replica = 0;

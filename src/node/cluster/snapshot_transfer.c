@@ -21,6 +21,7 @@
  * The shard layer marks, wipes and ingests on the receiver (shard/snapshot.h). The receiver's
  * acceptor keeps voting meanwhile. A witness needs only the header. */
 #include "node/cluster/cluster.h"
+#include "node/cluster/invariants.h"
 #include "node/core/pace.h"
 #include "node/core/rtt.h"
 #include "base/assert.h"
@@ -84,6 +85,7 @@ void transfer_stop(struct group *g, struct group_peer *gp)
         snapshot_out_abandon(s->out);
     else
         snapshot_out_free(s->out);
+    ASSERT(g->node->cluster.sending_count > 0);
     g->node->cluster.sending_count--;
     gp->sending = NULL;
     mem_free(s);
@@ -160,6 +162,7 @@ static void chunk_read(void *ctx, struct bytes chunk, int error)
     struct group *g = s->group;
     struct node *n = g->node;
     node_begin_event(n);
+    ASSERT(s->reading);
     s->reading = false;
     struct buf *out = error ? NULL : peer_out_large(n, s->node);
     if (error) {
@@ -195,6 +198,7 @@ static void chunk_read(void *ctx, struct bytes chunk, int error)
 static bool window_is_full(const struct sending *s)
 {
     const struct node *n = s->group->node;
+    ASSERT(s->acked <= s->sent);
     uint64_t chunks = s->sent - s->acked;
     return chunks >= WINDOW && (chunks >= WINDOW + node_allowance(n, s->node) / 2 / TICK ||
                                 chunks * s->chunk_bytes >= pace_window_bytes(n));
@@ -303,6 +307,7 @@ static void send_start(struct group *g, struct group_peer *gp)
     s->id = io_random(n->io) | 1;
     s->position = snapshot_out_position(out);
     s->progress_at = s->advanced_at = s->began_at = s->logged_at = n->now;
+    ASSERT(!gp->sending);
     gp->sending = s;
     gp->needs_snapshot = false;
     n->cluster.sending_count++;
@@ -505,6 +510,7 @@ static void install_end(struct group *g)
         snapshot_in_free(i->in);
     queue_clear(i);
     buf_deinit(&i->header);
+    ASSERT(g->node->cluster.installing_count > 0);
     g->node->cluster.installing_count--;
     g->transfer.installing = NULL;
     mem_free(i);
@@ -557,11 +563,17 @@ static void install_complete(struct installing *i)
     install_end(g);
 }
 
+static void install_end_step(struct installing *i)
+{
+    ASSERT(i->busy && i->group->transfer.installing == i);
+    node_begin_event(i->group->node);
+    i->busy = false;
+}
+
 static void install_finished(void *ctx, int error)
 {
     struct installing *i = ctx;
-    node_begin_event(i->group->node);
-    i->busy = false;
+    install_end_step(i);
     if (error)
         install_failed(i, error);
     else
@@ -581,8 +593,7 @@ static void install_next(struct installing *i);
 static void on_chunk_ingested(void *ctx, int error)
 {
     struct installing *i = ctx;
-    node_begin_event(i->group->node);
-    i->busy = false;
+    install_end_step(i);
     if (error) {
         install_failed(i, error);
         return;
@@ -597,12 +608,14 @@ static void on_chunk_ingested(void *ctx, int error)
 static void install_next(struct installing *i)
 {
     struct list *l;
+    ASSERT(i->begun);
     if (i->busy) return;
     if (snapshot_in_complete(i->in)) {
         i->busy = true;
         snapshot_in_finish(i->in, install_finished, i);
     } else if ((l = list_pop(&i->queue))) {
         struct chunk *c = LIST_OF(l, struct chunk, link);
+        ASSERT(i->queued > 0 && i->queued_bytes >= c->bytes.size);
         i->queued--;
         i->queued_bytes -= c->bytes.size;
         i->bytes += c->bytes.size;
@@ -615,8 +628,7 @@ static void install_next(struct installing *i)
 static void install_begun(void *ctx, int error)
 {
     struct installing *i = ctx;
-    node_begin_event(i->group->node);
-    i->busy = false;
+    install_end_step(i);
     if (error) {
         install_failed(i, error);
         return;
@@ -711,6 +723,7 @@ void transfer_on_begin(struct peer *p, struct bytes payload)
     i->received_at = i->began_at = n->now;
     buf_append_bytes(&i->header, w.bytes);
     list_init(&i->queue);
+    ASSERT(!g->transfer.installing);
     g->transfer.installing = i;
     n->cluster.installing_count++;
     group_mark_active(g);
@@ -861,4 +874,33 @@ void transfer_tick(struct group *g)
         if (gp->catch_up_check_at) catch_up_tick(g, gp);
         g->transfer.active |= gp->needs_snapshot || gp->sending || gp->catch_up_check_at;
     }
+}
+
+/* ---- invariants ---- */
+
+static void check_installing(const struct installing *i)
+{
+    const struct group *g = i->group;
+    ASSERT(g->px && paxos_installing(g->px));
+    ASSERT(i->in ? !g->shard : !i->begun && !i->busy);
+    ASSERT(!i->queued == list_empty(&i->queue));
+    ASSERT(i->queued ? i->busy : !i->queued_bytes);
+}
+
+/* A slot that is counted but unused would be lost until the node restarts. */
+void transfer_check_invariants(const struct node *n)
+{
+    uint32_t sending = 0, installing = 0;
+    for (uint32_t i = 0; i < n->group_count; i++) {
+        const struct group *g = n->group[i];
+        if (g->transfer.installing) check_installing(g->transfer.installing);
+        installing += g->transfer.installing != NULL;
+        for (int k = 0; k < GROUP_PEERS && g->transfer.active; k++) {
+            const struct sending *s = g->peer[k].sending;
+            ASSERT(!s || (g->px && s->group == g && s->node == g->peer[k].node));
+            sending += s != NULL;
+        }
+    }
+    ASSERT(sending == n->cluster.sending_count && sending <= TRANSFERS_MAX);
+    ASSERT(installing == n->cluster.installing_count && installing <= TRANSFERS_MAX);
 }

@@ -769,6 +769,7 @@ static const struct io_handler peer_out_handler = {
 static void dial(struct peer *p, const char *address)
 {
     struct node *n = p->node;
+    ASSERT(!p->out && !p->out_ready);
     p->out = peer_tls_connect(n, address, &peer_out_handler, p, &p->auth);
     if (!p->out) {
         out_down(p);
@@ -1110,6 +1111,7 @@ static void peer_dealloc(struct peer *p)
 
 static void peer_release(struct peer *p)
 {
+    ASSERT(p->node->nodes.peer[node_position(p->id)] == p);
     p->node->nodes.peer[node_position(p->id)] = NULL;
     node_table_link(p->node);
     peer_dealloc(p);
