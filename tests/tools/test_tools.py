@@ -104,6 +104,16 @@ def a_killed_search_keeps_its_finished_batches_and_their_failures_block_a_releas
 
 
 @TESTS.append
+def the_latest_seeds_follow_the_order_of_the_records_and_may_begin_within_a_search():
+    ranges, failures = [(20001, 20500), (5001, 9000), (1, 1000)], {20001: "server", 6000: "server", 6001: "server", 1: "simulator"}
+    pathlib.Path("tests/seeds.tsv").write_text("".join(f"2027-01-01\tc\tmixed\t{first}\t{last}\n" for first, last in ranges))
+    pathlib.Path("tests/failed-seeds.tsv").write_text("".join(f"c\tcalm\t{seed}\tmodel\t{fault}\t12345678\n" for seed, fault in failures.items()))
+    run("tools/evidence")
+    page = pathlib.Path("docs/internals/evidence.md").read_text()
+    assert "| All | 5,500 | 3 | 0.5 | 1 | 0.2 | 0 | 0 |\n| Latest seeds | 4,000 | 1 | 0.2 | 1 | 0.2 | 0 | 0 |" in page
+
+
+@TESTS.append
 def a_failed_run_with_real_faults_blocks_a_release_until_it_names_its_fix():
     for explanation, status in ("?\t?", 1), ("server\t?", 1), ("server\t12345678", 0):
         results = "passed\t-", explanation, "passed\t-"
