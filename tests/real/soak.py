@@ -53,7 +53,7 @@ FULL_BACKUPS = 16
 ERASURES = 12
 RETRYABLE = ("TRYAGAIN", "UNKNOWN", "CLUSTERDOWN", "TXNABORT", "TXNLOST", "NOSNAPSHOT")
 FAULT_ERRORS = (*RETRYABLE, "OOM")
-ALARM = re.compile(r" ERROR (?!.*(No space left|disk is nearly full|: unavailable))|damaged|corrupt|diverge|rolled back")
+BAD_LOG_LINE = re.compile(r" ERROR (?!.*(No space left|disk is nearly full|: unavailable))|damaged|corrupt|diverge|rolled back")
 RATE_WINDOW_S = 2
 TRANSFER = "redis.call('DECRBY', KEYS[1], ARGV[1]) return redis.call('INCRBY', KEYS[2], ARGV[1])"
 
@@ -543,7 +543,8 @@ class History:
     def __init__(self, env, hosts, report_path):
         self.calls, self.writes = [], 0
         self.process = subprocess.Popen([env.options.history, str(env.options.seed), report_path, *(f"{n.host}:{n.port}" for n in hosts)],
-                                        stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True, preexec_fn=die_with_parent)
+                                        stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True, preexec_fn=die_with_parent,
+                                        env={**os.environ, "HISTORY_OLD_CLUSTER": env.options.before or ""})
         env.cleanup(self.process.kill)
         threading.Thread(target=self._read, daemon=True).start()
 
@@ -563,7 +564,9 @@ class History:
 
     def await_writes(self):
         goal = self.writes + 30
-        until(30, "the majority accepts writes", lambda: self.writes >= goal)
+        until(30, "the majority accepts writes", lambda: self.writes >= goal or self.process.poll())
+        if self.process.returncode:
+            self.check()
 
     def check(self):
         self.process.stdin.close()
@@ -596,8 +599,8 @@ def draw(path, title, calls, spans):
 def check_logs(hosts):
     """The cluster repairs a damaged replica or backup by itself, which would hide the bug."""
     for n in hosts:
-        alarms = [line for line in n.log_text().splitlines() if ALARM.search(line)]
-        expect(not alarms, f"node {n.number} logged:", *alarms[:3])
+        lines = [line for line in n.log_text().splitlines() if BAD_LOG_LINE.search(line)]
+        expect(not lines, f"node {n.number} logged:", *lines[:3])
 
 
 def inject_faults(nemesis, history, workload, minutes):
@@ -605,7 +608,6 @@ def inject_faults(nemesis, history, workload, minutes):
     nemesis.await_health()
     time.sleep(8)
     first_rate = history.rate(6)
-    history.await_writes()
     print(f"# {first_rate:.0f} calls per second without faults")
     for may_end in nemesis.episodes():
         nemesis.await_health()
@@ -625,6 +627,7 @@ def soak_with_faults(env, nemesis):
     for first in range(0, BALLAST_KEYS, 20):
         Ballast.write(cluster.nodes[0], first)
     history = nemesis.clients = History(env, nemesis.hosts, output + ".html")
+    history.await_writes()
     workload = Workload(cluster.nodes, tokens_from=math.inf, retryable=FAULT_ERRORS)
     with Mirror(cluster.nodes, workload.faults) as mirror:
         with workload:
