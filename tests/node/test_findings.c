@@ -3,6 +3,7 @@
 #include "cluster.h"
 
 #include "node/core/core.h"
+#include "node/groups/groups.h"
 
 /* Expects a reply that matches the glob `pattern`, and that lacks `absent` unless that is NULL. */
 static void expect_reply(struct client *k, const char *line, const char *pattern,
@@ -77,6 +78,24 @@ TEST(findings_and_metrics_need_no_majority_and_no_finished_upgrade)
     assert_true(
         bytes_glob(BYTES("*{finding=\"outage\",check=\"tolerance\",scope=\"cluster\"} 3\n*"),
                    buf_bytes(&http->got), false));
+    cluster_deinit(&c);
+}
+
+/* The child's leader has claimed its slots once, and then no longer serves. */
+TEST(a_leaderless_child_of_a_split_is_an_outage_before_the_map_has_it)
+{
+    struct cluster c;
+    start(&c, 3);
+    struct client *k = client_open(&c, 0);
+    struct node *n = c.member[0].node;
+    expect_reply(k, LOCAL, "*", "\"outage\"");
+
+    world_enter(c.w, 0);
+    groups_note_slot_claim(n, 1, (struct slot_claim){.slot_lo = 8192, .slot_hi = SLOT_COUNT});
+    world_leave(c.w, 0);
+    cluster_run(&c, 2000);
+
+    expect_reply(k, LOCAL, "*\"outage\"*1 of 2 groups have no leader*", NULL);
     cluster_deinit(&c);
 }
 

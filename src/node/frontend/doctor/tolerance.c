@@ -102,6 +102,18 @@ static void tally_group(struct group *g, struct tally *t)
     if (count < t->voters_min) t->voters_min = count;
 }
 
+/* The child of a split has its slots before the map shows it as serving, which takes a leader of
+ * its parent. This node may not know its members yet. */
+static void tally_unmapped_groups(struct node *n, struct tally *t)
+{
+    SLOT_RANGE_FOR_EACH (range, n, 0, n->group_count ? SLOT_COUNT : 0) {
+        const struct group *g = group_of(n, range.group);
+        if (g->row.state == RING_GROUP_SERVING || !verdict_group_fails(g)) continue;
+        t->groups++;
+        t->leaderless += !MUTANT(doctor_misses_split_child);
+    }
+}
+
 /* ---- groups ---- */
 
 /* Appends a clause such as "nodes 1, 2 have full disks" for each cause among the involved nodes.
@@ -258,6 +270,7 @@ static void check_cluster(struct diagnosis *d)
     tally_nodes(n, &t);
     for (uint32_t i = 0; i < n->group_count; i++)
         if (n->group[i]->row.state == RING_GROUP_SERVING) tally_group(n->group[i], &t);
+    tally_unmapped_groups(n, &t);
     check_groups(d, &t);
     NODE_FOR_EACH (n, id)
         if (node_is_member(n, id)) check_node(d, &t, id);

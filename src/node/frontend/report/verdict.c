@@ -52,6 +52,11 @@ static bool has_stalled_majority(const struct group *g)
     return stalled && margin <= 0;
 }
 
+bool verdict_group_fails(const struct group *g)
+{
+    return availability_is_outage(g) || has_stalled_majority(g);
+}
+
 static bool is_degraded(struct node *n)
 {
     struct node_set missing = availability_missing_nodes(n);
@@ -69,9 +74,8 @@ const char *verdict_cluster_state(struct node *n)
 {
     if (n->identity.rolled_back) return "refused"; /* see disk_rollback.c */
     if (!n->lifecycle.active) return "joining";
-    if (cluster_leaderless_groups(n)) return "failing";
-    for (uint32_t i = 0; i < n->group_count; i++)
-        if (verdict_covers(n->group[i]) && has_stalled_majority(n->group[i])) return "failing";
+    SLOT_RANGE_FOR_EACH (range, n, 0, n->group_count ? SLOT_COUNT : 0)
+        if (verdict_group_fails(group_of(n, range.group))) return "failing";
     return is_degraded(n) ? "degraded" : "ok";
 }
 

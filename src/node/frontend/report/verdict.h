@@ -12,6 +12,8 @@ const char *verdict_cluster_state(struct node *n);
 const char *verdict_node_problem(struct node *n, uint16_t id, struct node_set missing);
 /* Returns true if the group serves or has a local replica, so that the status includes it. */
 bool verdict_covers(const struct group *g);
+/* Returns true if a group to which slots are routed makes the state "failing". */
+bool verdict_group_fails(const struct group *g);
 /* Appends the samples of the metric synod_cluster_state. */
 void verdict_put_metric(struct node *n, struct buf *out);
 
