@@ -104,7 +104,7 @@ class Nemesis:
 
     def minutes(self):
         """Returns the time from the first fault to the end of the last."""
-        return (self.spans[-1][2] - self.spans[0][1]) / 60 if self.spans else 0
+        return (self.spans[-1][2] - min(start for _, start, _ in self.spans)) / 60 if self.spans else 0
 
     def start(self, nodes):
         for n in nodes:
@@ -121,7 +121,7 @@ class Nemesis:
     def wait(self, what, check, pause=0.2):
         """Like `until`, but fails at once if a node has exited by itself."""
         def dead():
-            return [n.number for n in self.members if n.process.poll() not in (None, -signal.SIGKILL)]
+            return [f"node {n.number}: {n.log_text()[-300:]}" for n in self.members if n.process.poll() not in (None, -signal.SIGKILL)]
         result = until(PATIENCE_S, what, lambda: dead() or check(), pause)
         expect(not dead(), "these nodes exited:", dead())
         return result
@@ -224,8 +224,10 @@ class Nemesis:
 
     def inject(self, *faults):
         """Starts each (fault, nodes) in turn, and ends them in reverse order. If they all concern
-        one node, the others must keep accepting writes (G4).
+        one node, the others must keep accepting writes (G4). A single failover must also cause no
+        error reply from them (G36).
         """
+        began = time.monotonic()
         with contextlib.ExitStack() as stack:
             for fault, nodes in faults:
                 stack.enter_context(self.span(fault.__name__.replace("_", " "), nodes))
@@ -233,6 +235,8 @@ class Nemesis:
                 time.sleep(self.rng.choice([0, 0.3, 1, 2, 4, 12]) * self.rng.uniform(0.5, 1))
             if len({n for _, nodes in faults for n in nodes}) == 1:
                 self.clients.await_writes()
+                if faults[0][0] in (self.kill, self.freeze, self.power_cut):
+                    self.clients.expect_no_error_reply(self.cluster.others(*nodes), began)
 
     def disturb(self):
         """Injects a fault of the processes, one of their surroundings, or both."""
