@@ -258,10 +258,11 @@ TEST(a_merge_does_not_let_a_script_pass_an_earlier_write_of_its_undeclared_key)
         cluster_run(&c, wait_ms);
         client_sendf(holder, "BEGIN\r\nSET c 1");
         cluster_run(&c, 5);
+        client_sendf(k, "SET c 2"); /* the returned SET is not resent before this one has run */
         client_sendf(k, "SET a new\r\nEVAL \"return redis.call('MGET', 'c', 'a')[2]\" 1 c");
         cluster_run(&c, 1000);
         client_sendf(holder, "ROLLBACK");
-        client_expect(k, "+OK\r\n$3\r\nnew\r\n");
+        client_expect(k, "+OK\r\n+OK\r\n$3\r\nnew\r\n");
         cluster_deinit(&c);
     }
 }
