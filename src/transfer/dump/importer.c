@@ -138,6 +138,7 @@ static bool takes_commands(const struct key *k)
 
 static void enqueue_ready(struct importer *i, struct key *k)
 {
+    ASSERT(k->first && !k->busy); /* A key has one step in flight, which keeps their order. */
     k->busy = true;
     k->next = NULL;
     *i->ready_last = k;
@@ -155,6 +156,7 @@ static void step_add(struct importer *i, struct key *k, struct step *s)
 static void step_drop(struct importer *i, struct key *k)
 {
     struct step *s = k->first;
+    ASSERT(s && i->bytes >= s->request.size);
     k->first = s->next;
     if (!k->first) k->last = &k->first;
     i->bytes -= s->request.size;
@@ -210,6 +212,7 @@ static struct step *make_step(struct importer *i, bool token)
     struct step *s = mem_zalloc(sizeof *s);
     struct buf *out = &s->request;
     struct bytes commands = buf_bytes(&i->commands);
+    ASSERT(i->command_count && !i->dry_run);
     s->replies = 1;
     s->has_token = token;
     if (i->command_count > 1) {
@@ -289,6 +292,7 @@ static void put_last_bit(struct importer *i, const struct key *k, bool bit)
 static void put_marker(struct importer *i, struct key *k)
 {
     struct bytes name = bytes_str(k->staging);
+    ASSERT(name.size && !k->has_marker);
     k->has_marker = true;
     switch ((enum rdb_kind)k->kind) {
     case RDB_KIND_LIST: return PUT(i, BYTES("LPUSH"), name, name);
@@ -368,6 +372,7 @@ static void key_begin(struct importer *i, const struct rdb_command *c)
         k->last_bit = c->arg[3].data[0] & 1;
     }
     k->last = &k->first;
+    ASSERT(!i->current_key && !i->command_count);
     i->current_key = k;
     i->keys++;
     if (c->kind >= RDB_KIND_FUNCTION || i->absent) return;
@@ -382,6 +387,7 @@ static void key_begin(struct importer *i, const struct rdb_command *c)
 /* Counts and frees a key that has no steps left. */
 static void key_end(struct importer *i, struct key *k)
 {
+    ASSERT(k->complete && !k->busy && !k->first);
     if (k->exists && k->kind < RDB_KIND_FUNCTION && i->on_existing)
         i->on_existing(i->ctx, k->database, buf_bytes(&k->name));
     if (k->kind == RDB_KIND_INDEX && is_abandoned(k))
@@ -428,6 +434,7 @@ static void key_put(struct importer *i, struct key *k, const struct rdb_command 
 /* Declares that the current key gets no further steps. */
 static void key_complete(struct importer *i, struct key *k)
 {
+    ASSERT(k == i->current_key && !i->command_count);
     k->complete = true;
     i->current_key = NULL;
     if (!k->first && !k->busy) key_end(i, k);
@@ -471,6 +478,7 @@ void importer_discard(struct importer *i)
 
 static void schedule_retry(struct importer *i, struct key *k, bool is_uncertain, uint64_t now)
 {
+    ASSERT(k->busy && k->first);
     k->first->is_uncertain |= is_uncertain;
     k->first->may_repeat = !k->first->has_token;
     k->next = i->retry;
@@ -620,6 +628,7 @@ static void note_error(struct conn *c, const struct client_reply *r)
 static bool reply_take(struct importer *i, struct conn *c, const struct client_reply *r)
 {
     struct key *k = c->sent[c->first];
+    ASSERT(k->busy && c->replies_received < k->first->replies + k->selects);
     note_error(c, r);
     if (k->selects && !c->replies_received && c->error[0]) {
         if (!retry_client_is_transient(r)) i->refused_databases |= database_bit(k->database);
@@ -667,6 +676,7 @@ static void conn_attach(struct importer *i, struct conn *c, char *error, size_t 
 static void conn_connect(struct importer *i, struct conn *c, uint64_t now)
 {
     char error[256];
+    ASSERT(!c->count && !c->replies_received && c->database == 0);
     if (now < c->connect_at_ms) return;
     c->client = client_connect(i->address[c->address], CONNECT_MS, error, sizeof error);
     if (c->client && i->follow_run) conn_attach(i, c, error, sizeof error);
@@ -881,6 +891,7 @@ void importer_free(struct importer *i)
     if (i->current_key && !i->current_key->busy) key_free(i, i->current_key);
     free_all(i, i->retry);
     free_all(i, i->ready);
+    ASSERT(!i->keys && !i->bytes); /* Every key was in exactly one of these places. */
     buf_deinit(&i->commands), buf_deinit(&i->expire_at);
     mem_free(i);
 }

@@ -1,5 +1,6 @@
 #include "transfer/link/batch.h"
 
+#include "base/assert.h"
 #include "base/key_table.h"
 #include "base/mutant.h"
 #include "redis/command/script.h"
@@ -80,6 +81,7 @@ void link_batch_begin(struct link_batch *b, const char *name, struct bytes key, 
 
 void link_batch_command(struct link_batch *b, size_t argc, const struct bytes *argv)
 {
+    ASSERT(argc >= 2);
     link_batch_number(b, argc);
     for (size_t i = 0; i < argc; i++) link_batch_arg(b, argv[i]);
     b->items++;
@@ -164,6 +166,7 @@ static void put_with_key(struct encoder *e, struct reader *in, int64_t count)
 {
     for (int64_t i = 0; i < count; i++) {
         struct bytes arg = reader_blob(in);
+        ASSERT(!in->bad); /* A command has as many arguments as it has declared. */
         i == 1 ? put_number(e, key_table_add(&e->keys, arg) + 1) : put(e, arg);
     }
 }
@@ -174,13 +177,15 @@ static void put_batch(struct encoder *e, const struct link_batch *b)
     int64_t count = 0;
     for (struct reader r = reader_of(buf_bytes(&b->guards)); reader_remaining(&r); guards++)
         (void)reader_blob(&r);
+    ASSERT(guards % 3 == 0);
     put_number(e, b->pending);
     put_number(e, b->is_current);
     put_number(e, guards / 3);
     for (struct reader r = reader_of(buf_bytes(&b->guards)); reader_remaining(&r);)
         put_with_key(e, &r, 3);
     for (struct reader r = reader_of(buf_bytes(&b->commands)); reader_remaining(&r);) {
-        (void)bytes_to_i64(reader_blob(&r), &count);
+        bool is_count = bytes_to_i64(reader_blob(&r), &count);
+        ASSERT(is_count && count >= 2);
         put_number(e, (uint64_t)count);
         put_with_key(e, &r, count);
     }

@@ -1,6 +1,7 @@
 #include "transfer/link/plan.h"
 
 #include "base/array.h"
+#include "base/assert.h"
 #include "base/hash.h"
 #include "base/mutant.h"
 #include "rdb/format.h"
@@ -342,6 +343,7 @@ static size_t event_size(const struct event *e)
 
 static struct event *event_at(const struct link_window *w, size_t offset)
 {
+    ASSERT(offset % 8 == 0 && offset + sizeof(struct event) <= w->events.size);
     return (struct event *)(void *)(w->events.data + offset);
 }
 
@@ -447,6 +449,7 @@ static int event_compare(const void *x, const void *y)
  * removes an expiry time, and the field's own follows it. */
 static void put_fields(struct link_batch *b, const struct event *e, int64_t skew_ms)
 {
+    ASSERT(e->kind == EVENT_HASH || e->kind == EVENT_MERGE);
     for (struct reader r = reader_of(event_data(e)); reader_remaining(&r);) {
         struct reader ahead = r, first = r;
         uint8_t sign = reader_blob(&first).data[0];
@@ -456,6 +459,7 @@ static void put_fields(struct link_batch *b, const struct event *e, int64_t skew
             (void)reader_blob(&ahead);
             count++;
         }
+        ASSERT(count && (sign == '+' || sign == '-' || sign == '@'));
         if (sign != '@')
             link_batch_begin(b, sign == '+' ? "HSET" : "HDEL", event_key(e),
                              sign == '+' ? 2 * count : count);
@@ -484,6 +488,7 @@ static void plan_key(struct link_cut *cut, struct event **first, struct event **
     struct bytes key = event_key(last);
     while (base > first && (*base)->kind == EVENT_MERGE) base--;
     uint8_t kind = (*base)->kind;
+    ASSERT(kind != EVENT_FLUSH && bytes_equal(event_key(*base), key));
     if (kind == EVENT_FETCH || (kind < EVENT_HASH && *base != last))
         return buf_blob(&cut->fetch, key);
     b->items++;

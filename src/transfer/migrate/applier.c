@@ -6,6 +6,7 @@
  * fetched value, and the key is fetched once more. */
 #include "transfer/migrate/applier.h"
 
+#include "base/assert.h"
 #include "base/mem.h"
 #include "cli/clock.h"
 #include "transfer/migrate/apply_queue.h"
@@ -137,6 +138,7 @@ static bool fetch_key(struct applier *a, struct stale_key stale, size_t *bytes)
     f->failures = result == KEY_COPY_BROKEN ? f->failures + 1 : 0;
     if (result == KEY_COPY_OK && !strcmp(k.copy.replication_id, f->replication_id)) {
         *bytes += k.copy.payload.size;
+        ASSERT(f->next == 0 && f->count < FETCH_KEYS_MAX);
         f->key[f->count++] = k;
         return f->count < FETCH_KEYS_MAX && *bytes < FETCH_BYTES;
     }
@@ -159,6 +161,7 @@ static void fetch_stale_keys(struct applier *a)
     struct stale_keys *list = mem_dup(&applier_position(a)->stale, sizeof *list);
     struct stale_key key;
     size_t bytes = 0;
+    ASSERT(f->next == f->count && !f->client);
     f->next = f->count = 0;
     for (size_t at = 0; stale_keys_next(list, &at, &key);)
         if (!key.refused && !fetch_key(a, key, &bytes)) break;

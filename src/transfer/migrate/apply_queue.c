@@ -42,11 +42,13 @@ static size_t item_count(const struct apply_queue *q)
 
 static struct apply_item *item_at(const struct apply_queue *q, size_t index)
 {
+    ASSERT(index < item_count(q));
     return (struct apply_item *)(void *)q->items.data + index;
 }
 
 static struct bytes request_of(const struct apply_queue *q, const struct apply_item *item)
 {
+    ASSERT(item->at + item->size <= q->requests.size);
     return bytes_of(q->requests.data + item->at, item->size);
 }
 
@@ -243,6 +245,7 @@ static bool track(struct apply_queue *q, const struct apply_item *item, struct s
         stale_keys_add(stale, (struct stale_key){item->database, true, a.v[1]});
         q->refused = true;
     } else {
+        ASSERT(action == APPLY_INSTALL || action == APPLY_INSTALLED);
         stale_keys_remove(stale, item->database, a.v[1]);
     }
     return action == APPLY_FLUSH || action == APPLY_SWAPDB || action == APPLY_INSTALL;
@@ -284,6 +287,7 @@ static void build(struct attempt *t, size_t first, size_t end)
 static void on_command_failed(void *ctx, uint32_t index, struct bytes error)
 {
     struct attempt *t = ctx;
+    ASSERT(index < t->count);
     struct apply_item *item = ((struct apply_item **)(void *)t->origins.data)[index];
     if (item)
         fail_item(t->queue, item, error);
@@ -295,6 +299,7 @@ static void on_command_failed(void *ctx, uint32_t index, struct bytes error)
 
 static enum batch_outcome try_commit(struct apply_queue *q, size_t first, size_t end)
 {
+    ASSERT(first < end && end <= q->complete);
     struct attempt *t = mem_zalloc(sizeof *t);
     t->queue = q;
     build(t, first, end);
@@ -382,6 +387,7 @@ static size_t commit_prefix(struct apply_queue *q, size_t first, size_t end)
 static void drop_front(struct apply_queue *q, size_t count)
 {
     size_t bytes = item_at(q, count - 1)->at + item_at(q, count - 1)->size;
+    ASSERT(count == q->complete || q->sender.result != APPLIER_OK);
     if (bytes) buf_drop_front(&q->requests, bytes);
     buf_drop_front(&q->items, count * sizeof(struct apply_item));
     for (size_t i = 0; i < item_count(q); i++) item_at(q, i)->at -= bytes;
@@ -399,6 +405,7 @@ bool apply_queue_commit(struct apply_queue *q)
 
 void apply_queue_add(struct apply_queue *q, struct apply_item item, const struct cmd_args *a)
 {
+    ASSERT(a || item.action == APPLY_NOTHING);
     item.at = q->requests.size;
     if (a) put_request(&q->requests, a->count, a->v);
     item.size = q->requests.size - item.at;

@@ -1,5 +1,6 @@
 #include "transfer/migrate/batch_sender.h"
 
+#include "base/assert.h"
 #include "cli/clock.h"
 #include "transfer/migrate/control.h"
 
@@ -32,6 +33,7 @@ void batch_sender_deinit(struct batch_sender *s)
 
 void batch_sender_end(struct batch_sender *s, enum applier_result result, const char *format, ...)
 {
+    ASSERT(result != APPLIER_OK);
     if (s->result != APPLIER_OK) return;
     s->result = result;
     va_list args;
@@ -171,6 +173,7 @@ uint64_t batch_sender_databases(struct batch_sender *s)
 
 static void append_advance(struct batch_sender *s, struct bytes checkpoint)
 {
+    ASSERT(s->nodes.client);
     control_append_advance(s->nodes.client, s->options.name, buf_bytes(&s->checkpoint), checkpoint);
 }
 
@@ -250,6 +253,7 @@ enum batch_outcome batch_sender_commit(struct batch_sender *s, const struct batc
     if (!attach_to(s, 0)) return BATCH_ENDED;
     SCOPED_BUF sent = {0};
     s->options.encode(s->options.ctx, b->position, &sent);
+    ASSERT(s->database == 0 && !b->count == !b->commands.size);
     client_appendf(s->nodes.client, "MULTI");
     append_advance(s, buf_bytes(&sent));
     client_append_raw(s->nodes.client, b->commands);
@@ -257,6 +261,7 @@ enum batch_outcome batch_sender_commit(struct batch_sender *s, const struct batc
 
     enum batch_outcome outcome = read_replies(s, b);
     if (outcome == BATCH_LOST) outcome = settle(s, buf_bytes(&sent));
+    ASSERT(outcome != BATCH_ENDED || s->result != APPLIER_OK);
     if (outcome == BATCH_BUSY) back_off(s);
     if (outcome == BATCH_COMMITTED) {
         buf_clear(&s->checkpoint);

@@ -282,6 +282,7 @@ bool spool_append_dump(struct spool *s, struct bytes data)
 bool spool_finish_dump(struct spool *s, const char *replication_id, int64_t offset)
 {
     pthread_mutex_lock(&s->lock);
+    ASSERT(!s->state.has_position);
     close_writer(s);
     s->state.has_dump = set_position(s, replication_id, offset);
     return unlock_with(s, s->state.has_dump);

@@ -1,5 +1,7 @@
 #include "transfer/migrate/stale_keys.h"
 
+#include "base/assert.h"
+
 static struct stale_key read_entry(struct reader *r)
 {
     struct stale_key key = {.database = reader_varint(r)};
@@ -13,6 +15,7 @@ bool stale_keys_next(const struct stale_keys *s, size_t *at, struct stale_key *k
     if (*at >= s->size) return false;
     struct reader r = reader_of(bytes_of(s->entries + *at, s->size - *at));
     *key = read_entry(&r);
+    ASSERT(!r.bad); /* Only stale_keys_add writes entries. */
     *at = (size_t)(r.at - s->entries);
     return true;
 }
@@ -40,6 +43,7 @@ void stale_keys_remove(struct stale_keys *s, uint64_t database, struct bytes nam
     memmove(s->entries + begin, s->entries + end, s->size - end);
     s->size -= (uint32_t)(end - begin);
     s->count--;
+    ASSERT(!s->count == !s->size);
 }
 
 void stale_keys_add(struct stale_keys *s, struct stale_key key)
@@ -53,6 +57,7 @@ void stale_keys_add(struct stale_keys *s, struct stale_key key)
     uint8_t *at = varint_write(s->entries + s->size, key.database);
     at = varint_write(varint_write(at, key.refused), key.name.size);
     if (key.name.size) memcpy(at, key.name.data, key.name.size);
+    ASSERT(at + key.name.size == s->entries + s->size + size);
     s->size += (uint32_t)size;
     s->count++;
 }

@@ -1,5 +1,7 @@
 #include "transfer/migrate/stream_parser.h"
 
+#include "base/assert.h"
+
 enum { AT_COMMAND, AT_LENGTH, AT_DATA, AT_DATA_END, AT_ERROR };
 
 static struct bytes take(struct bytes *in, uint64_t size_max)
@@ -51,6 +53,7 @@ static void begin_command(struct stream_parser *p, struct bytes line)
 
 static void begin_argument(struct stream_parser *p, struct bytes line)
 {
+    ASSERT(p->args_left && !p->keep_left && !p->skip_left);
     int64_t length = header_number(line, '$');
     p->state = length >= 0 ? AT_DATA : AT_ERROR;
     if (length < 0) return;
@@ -80,6 +83,7 @@ static void read_data(struct stream_parser *p, struct bytes *in)
 /* Points the arguments into `data`, which can no longer move. */
 static void end_command(struct stream_parser *p)
 {
+    ASSERT(p->args.count && p->slices.size == p->args.count * sizeof(struct bytes));
     (void)buf_reserve(&p->data, 1); /* Empty arguments also get an address. */
     const uint8_t *at = p->data.data;
     p->args.v = (struct bytes *)(void *)p->slices.data;
@@ -87,6 +91,7 @@ static void end_command(struct stream_parser *p)
         p->args.v[i].data = at;
         at += p->args.v[i].size;
     }
+    ASSERT(at == p->data.data + p->data.size);
     p->state = AT_COMMAND;
 }
 
