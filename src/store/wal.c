@@ -546,7 +546,8 @@ static void adopt_retired(struct wal *l, struct scan *s)
 static int adopt_scan(struct wal *l, struct scan *s)
 {
     l->wal_id = s->wal_id;
-    retained_open(l);
+    int error = retained_open(l);
+    if (error) return error;
     adopt_retired(l, s);
     retained_finish_open(l);
     for (uint32_t i = 0; i < s->count; i++) {
@@ -559,7 +560,7 @@ static int adopt_scan(struct wal *l, struct scan *s)
             f->file = NULL;
             f->cipher = NULL;
         } else if (f->file) {
-            int error = adopt_spare(l, s, f);
+            error = adopt_spare(l, s, f);
             if (error) return error;
         }
     }
@@ -657,6 +658,7 @@ static void destroy(struct wal *l, bool close)
     for (uint32_t i = 0; i < l->spare_count && close; i++) io_file_close(l->io, l->spare[i].file);
     mem_free(l->segment);
     mem_free(l->spare);
+    buf_deinit(&l->undeleted);
     mem_free(l);
 }
 

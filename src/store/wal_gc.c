@@ -123,6 +123,10 @@ static void job_done(void *ctx)
         l->create_failed = true;
         l->lacks_space = j->error == -ENOSPC || j->error == -EDQUOT;
         l->retry_at = io_now(l->io) + WAL_RETRY_NS;
+    } else if (j->error && j->error != -ENOENT && !MUTANT(wal_forgets_undeleted_spare)) {
+        /* The file cannot be a spare again, because it may have lost its name all the same. */
+        buf_append(&l->undeleted, j->name, sizeof j->name);
+        l->erase_retry_at = io_now(l->io) + WAL_RETRY_NS;
     }
     wal_callback_end(l);
 }
@@ -195,6 +199,14 @@ static void spare_delete(struct wal *l, struct wal_spare *spare)
     io_file_close(l->io, spare->file);
     memcpy(l->job.name, spare->name, sizeof l->job.name);
     *spare = l->spare[--l->spare_count];
+    job_start(l, 0);
+}
+
+static void retry_deletion(struct wal *l)
+{
+    if (!l->undeleted.size || l->job.busy || l->erase_retry_at) return;
+    memcpy(l->job.name, l->undeleted.data, sizeof l->job.name);
+    buf_drop_front(&l->undeleted, sizeof l->job.name);
     job_start(l, 0);
 }
 
@@ -618,7 +630,7 @@ bool wal_is_erasing(const struct wal *l)
         if (l->spare[i].is_stale) return true;
     LIST_FOR_EACH (const struct wal_segment, s, &l->retired, link)
         if (s->sequence < l->stale_below) return true;
-    bool is_deleting = l->job.busy && !l->job.create_bytes;
+    bool is_deleting = (l->job.busy && !l->job.create_bytes) || l->undeleted.size;
     return l->segment[0]->sequence < l->stale_below || is_deleting ||
            (retained_oldest(l) < l->stale_below && !MUTANT(erasure_keeps_retained_log));
 }
@@ -640,6 +652,7 @@ void wal_gc(struct wal *l, uint64_t now)
     retire_obsolete_segments(l);
     recycle_retired_segments(l, now);
     adjust_spares(l, now);
+    retry_deletion(l);
     l->space_state = current_space_state(l);
     retained_gc(l, retained_bytes_max(l), now);
     relieve_pressure(l);

@@ -182,7 +182,8 @@ struct wal {
     bool create_failed; /* The last attempt to create a segment failed. */
     bool lacks_space;   /* The cause of that failure was a full disk. */
     uint64_t retry_at;
-    uint64_t erase_retry_at; /* 0 unless erasing a segment has failed recently. */
+    struct buf undeleted;    /* Spares whose deletion has failed: names of WAL_NAME_MAX bytes. */
+    uint64_t erase_retry_at; /* 0 unless erasing or deleting a file has failed recently. */
     uint64_t reserve;        /* Bytes that the engine has yet to flush (wal_set_reserve). */
     uint64_t room_bytes;     /* See wal_room_bytes; 0 while the free space is unknown. */
     bool space_low;          /* The free disk space is less than flushes and compactions need. */

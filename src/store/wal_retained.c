@@ -520,26 +520,27 @@ static void load_index(struct wal *l, uint64_t sequence)
 }
 
 /* Files are listed in the order of their names, so the segments are adopted oldest first. */
-void retained_open(struct wal *l)
+int retained_open(struct wal *l)
 {
     SCOPED_BUF files = {0};
     char name[NAME_BYTES];
-    (void)io_file_list(l->io, FILE_PREFIX, list_file, &files);
+    int error = io_file_list(l->io, FILE_PREFIX, list_file, &files);
     const struct listed_file *first = (const void *)files.data;
     size_t count = files.size / sizeof *first;
     for (size_t i = 0; i < count; i++)
         if (first[i].is_index && first[i].sequence < l->segment[0]->sequence)
             load_index(l, first[i].sequence);
-    for (size_t i = 0; i < count; i++) {
+    for (size_t i = 0; i < count && !error; i++) {
         uint64_t sequence = first[i].sequence;
         struct retained_segment *s = segment_of(l, sequence);
         if (s && !first[i].is_index)
             mark_taken(l, s);
         else if (!s && first[i].is_index)
-            (void)delete_file(l->io, index_name(sequence, name), false);
+            error = delete_file(l->io, index_name(sequence, name), false);
         else if (!s)
-            (void)delete_file(l->io, segment_name(sequence, name), l->options.keyring);
+            error = delete_file(l->io, segment_name(sequence, name), l->options.keyring);
     }
+    return MUTANT(wal_overlooks_retained_files) ? 0 : error;
 }
 
 void retained_finish_open(struct wal *l)

@@ -69,8 +69,10 @@ struct wal_retained {
     struct retained_job job;
 };
 
-/* Loads the index files. Call it after the replay, and before the spare files are adopted. */
-void retained_open(struct wal *l);
+/* Loads the index files. Call it after the replay, and before the spare files are adopted.
+ * Returns a negative errno if it cannot list the files or delete an unusable one, because no
+ * erasure would cover such a file. */
+int retained_open(struct wal *l);
 /* Call it once the WAL has its list of retired segments. */
 void retained_finish_open(struct wal *l);
 void retained_deinit(struct wal *l);

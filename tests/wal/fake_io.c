@@ -25,6 +25,14 @@ static struct fake_io *fake_of(struct io *io)
     return (struct fake_io *)(void *)io;
 }
 
+/* Counts a file operation, and returns its injected error or 0. */
+static int injected_error(struct io *io)
+{
+    struct fake_io *f = fake_of(io);
+    uint32_t number = f->operations++;
+    return number >= f->fail_from && number < f->fail_end ? -f->failure : 0;
+}
+
 struct fake_file *fake_find(struct fake_io *f, const char *name)
 {
     for (uint32_t i = 0; i < f->file_count; i++)
@@ -51,6 +59,8 @@ static int fake_open(struct io *io, const char *name, uint64_t create_size, stru
 {
     struct fake_io *f = fake_of(io);
     struct fake_file *file = fake_find(f, name);
+    int error = injected_error(io);
+    if (error) return error;
     if (!file && !create_size) return -ENOENT;
     if (!file) {
         if (f->free_bytes < (int64_t)create_size) return -ENOSPC;
@@ -120,6 +130,8 @@ static int64_t read_at(const struct fake_file *file, void *data, size_t size, ui
 static int64_t fake_read_now(struct io *io, struct io_file *file, void *data, size_t size,
                              uint64_t offset)
 {
+    int error = injected_error(io);
+    if (error) return error;
     if (fake_of(io)->failing_read && !--fake_of(io)->failing_read) return -EIO;
     return read_at(&fake_of(io)->file[file->index], data, size, offset);
 }
@@ -128,24 +140,28 @@ static int fake_write_now(struct io *io, struct io_file *file, const void *data,
                           uint64_t offset)
 {
     struct fake_file *f = &fake_of(io)->file[file->index];
+    int error = injected_error(io);
+    if (error) return error;
     if (fake_of(io)->fail_writes) return -fake_of(io)->fail_writes;
     ASSERT(offset + size <= f->size);
     memcpy(f->data + offset, data, size);
     return 0;
 }
 
-static int fake_remove(struct io *io, const char *name);
+static int remove_file(struct io *io, const char *name);
 
 static int fake_rename(struct io *io, const char *from, const char *to)
 {
     struct fake_file *f = fake_find(fake_of(io), from);
+    int error = injected_error(io);
+    if (error) return error;
     if (!f) return -ENOENT;
-    (void)fake_remove(io, to);
+    (void)remove_file(io, to);
     snprintf(f->name, sizeof f->name, "%s", to);
     return 0;
 }
 
-static int fake_remove(struct io *io, const char *name)
+static int remove_file(struct io *io, const char *name)
 {
     struct fake_io *f = fake_of(io);
     struct fake_file *file = fake_find(f, name);
@@ -154,6 +170,12 @@ static int fake_remove(struct io *io, const char *name)
     mem_free(file->data);
     file->data = NULL;
     return 0;
+}
+
+static int fake_remove(struct io *io, const char *name)
+{
+    int error = injected_error(io);
+    return error ? error : remove_file(io, name);
 }
 
 static int by_name(const void *a, const void *b)
@@ -166,6 +188,8 @@ static int fake_list(struct io *io, const char *prefix, void (*each)(void *ctx, 
 {
     struct fake_io *f = fake_of(io);
     const char *name[FAKE_FILES_MAX];
+    int error = injected_error(io);
+    if (error) return error;
     size_t count = 0;
     for (uint32_t i = 0; i < f->file_count; i++)
         if (f->file[i].data && !strncmp(f->file[i].name, prefix, strlen(prefix)))
@@ -226,7 +250,8 @@ static void complete(struct fake_io *f, struct fake_op *op)
             memcpy(file->data + op->write->offset, op->write->data, op->write->size);
         op->write->done(op->write->ctx, error);
     } else if (op->read) {
-        int64_t got = read_at(file, op->read->data, op->read->size, op->read->offset);
+        int64_t got = injected_error(&f->io);
+        if (!got) got = read_at(file, op->read->data, op->read->size, op->read->offset);
         op->read->done(op->read->ctx, got);
     } else {
         op->work->run(op->work->ctx);

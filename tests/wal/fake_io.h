@@ -30,6 +30,10 @@ struct fake_io {
     int fail_writes;    /* If nonzero, writes fail with this errno. */
     uint32_t
         failing_read; /* If nonzero, the blocking read with this number fails, counting from 1. */
+    /* The file operations with the numbers in [fail_from, fail_end) fail with this errno and have
+     * no effect. Appends to the log are not counted, because their failure is fatal. */
+    uint32_t operations, fail_from, fail_end;
+    int failure;
     bool discard_writes; /* Skips copying the data, for benchmarks. */
     uint32_t opened;     /* Number of open handles. */
     uint64_t writes, write_bytes;

@@ -137,7 +137,7 @@ TEST(damage_is_a_torn_write_in_the_last_block_and_corruption_before_it)
     }
 }
 
-enum forgery { FLIP_BIT, DROP_RECORD, SWAP_RECORDS, FORGERIES };
+enum forgery { FLIP_BIT, DROP_RECORD, CUT_SEAL, SWAP_RECORDS, FORGERIES };
 
 TEST(an_altered_block_with_a_correct_checksum_is_corruption_even_at_the_tail)
 {
@@ -150,6 +150,7 @@ TEST(an_altered_block_with_a_correct_checksum_is_corruption_even_at_the_tail)
         uint32_t size = (h.payload - (uint32_t)sizeof(struct wal_block_seal)) / 2;
         if (forgery == FLIP_BIT) records[size - AEAD_TAG_BYTES - 1] ^= 1;
         if (forgery == DROP_RECORD) h.count--, h.payload -= size;
+        if (forgery == CUT_SEAL) h.payload = 1;
         if (forgery == SWAP_RECORDS) {
             memcpy(first, records, size);
             memcpy(records, records + size, size);
@@ -160,6 +161,40 @@ TEST(an_altered_block_with_a_correct_checksum_is_corruption_even_at_the_tail)
         assert_non_null(strstr(g.error, "fails authentication"));
         rig_deinit(&g);
     }
+}
+
+TEST(a_change_of_any_byte_of_a_block_is_corruption_despite_a_correct_checksum)
+{
+    struct rig g;
+    struct wal_block_header h;
+    uint8_t *block = write_block(&g, false);
+    memcpy(&h, block, sizeof h);
+    for (size_t at = sizeof h; at < sizeof h + h.payload; at++) {
+        block[at] ^= 0x40;
+        wal_block_encode(&h, block);
+        assert_int_equal(rig_open(&g), WAL_E_CORRUPT);
+        block[at] ^= 0x40;
+    }
+    wal_block_encode(&h, block);
+    rig_start(&g);
+    rig_deinit(&g);
+}
+
+TEST(an_encrypted_wal_opens_neither_without_keys_nor_with_other_keys)
+{
+    struct rig g;
+    struct keyring *k;
+    write_block(&g, true);
+    keyring_free(g.options.keyring);
+    g.options.keyring = NULL;
+    assert_int_equal(rig_open(&g), WAL_E_FORMAT);
+    assert_non_null(strstr(g.error, "a key that is not in the file"));
+    assert_false(
+        wal_load_keyring(&g.f.io, keys_parse(KEY_B, &g.f.random), &k, g.error, sizeof g.error));
+    assert_int_equal(io_file_remove(&g.f.io, KEYRING_FILE), 0);
+    turn_on(&g);
+    assert_int_not_equal(rig_open(&g), WAL_OPENED);
+    rig_deinit(&g);
 }
 
 TEST(a_missing_file_of_keys_is_not_replaced_by_a_new_one)

@@ -4,6 +4,8 @@
 #include "base/array.h"
 #include "rig.h"
 
+#include <errno.h>
+
 #define SEGMENT        (16 * IO_BLOCK)
 #define QUOTA_SEGMENTS 3
 #define SECRET         "secret"
@@ -158,6 +160,159 @@ TEST(damage_to_a_retained_file_is_a_gap_and_never_a_wrong_entry)
         }
         rig_deinit(&g);
     }
+}
+
+#define FIRST_SEGMENT "retained-00000000000000000001"
+#define FIRST_INDEX   FIRST_SEGMENT ".index"
+
+/* The 120 bytes are the header, one run and the first location. */
+TEST(an_index_that_is_cut_or_altered_at_any_byte_yields_no_wrong_entry)
+{
+    for (uint64_t at = 0; at < 2 * 120; at++) {
+        struct rig g;
+        start(&g, 1, false);
+        fill(&g, 1, 240, UINT64_MAX);
+        if (at % 2)
+            fake_flip(&g.f, FIRST_INDEX, at / 2);
+        else
+            fake_find(&g.f, FIRST_INDEX)->size = at / 2;
+        restart(&g);
+        for (uint64_t p = 1; p <= 80; p++) {
+            const char *got = rig_read(&g, 1, p);
+            if (strcmp(got, "-") != 0 || p > 60) assert_string_equal(got, value_of(1, p, 1));
+        }
+        rig_deinit(&g);
+    }
+}
+
+TEST(an_index_without_its_segment_is_a_gap_and_is_deleted_later)
+{
+    struct rig g;
+    start(&g, 1, false);
+    fill(&g, 1, 400, UINT64_MAX);
+    assert_int_equal(io_file_remove(&g.f.io, FIRST_SEGMENT), 0);
+    restart(&g);
+    assert_string_equal(rig_read(&g, 1, 1), "-");
+    wal_set_floor(g.l, 1, 100);
+    rig_settle(&g);
+    assert_null(fake_find(&g.f, FIRST_INDEX));
+    expect_entries(&g, 100, 400);
+    rig_deinit(&g);
+}
+
+static void count_records(void *ctx, struct wal_read *r, const struct wal_record *records,
+                          uint32_t count)
+{
+    for (uint32_t i = 0; i < count; i++)
+        EXPECT_BYTES(records[i].value, value_of(1, r->position + i, 1));
+    *(uint32_t *)ctx = count;
+}
+
+/* Starts to read the first entries of group 1. *count is UINT32_MAX until the read ends. */
+static void begin_read(struct rig *g, struct wal_read *r, uint32_t *count)
+{
+    *count = UINT32_MAX;
+    *r = (struct wal_read){.group = 1,
+                           .position = 1,
+                           .last = 50,
+                           .bytes_max = 1000,
+                           .done = count_records,
+                           .ctx = count};
+    wal_read(g->l, r);
+    wal_start_reads(g->l);
+}
+
+TEST(a_failed_read_may_be_retried_only_if_descriptors_or_memory_were_lacking)
+{
+    static const int errors[] = {EIO, EMFILE, ENFILE, ENOMEM};
+    struct rig g;
+    struct wal_read r;
+    uint32_t count;
+    start(&g, 1, false);
+    fill(&g, 1, 400, UINT64_MAX);
+    for (size_t i = 0; i < COUNT_OF(errors); i++) {
+        g.f.failure = errors[i];
+        g.f.fail_end = g.f.operations + 1;
+        begin_read(&g, &r, &count);
+        rig_settle(&g);
+        assert_int_equal(count, 0);
+        assert_int_equal(r.may_retry, errors[i] != EIO);
+    }
+    begin_read(&g, &r, &count);
+    rig_settle(&g);
+    assert_in_range(count, 3, 5);
+    rig_deinit(&g);
+}
+
+TEST(a_read_of_a_segment_that_is_released_meanwhile_is_empty_and_no_error)
+{
+    for (int drops = 0; drops < 2; drops++) {
+        struct rig g;
+        struct wal_read r;
+        uint32_t count;
+        start(&g, 1, false);
+        fill(&g, 1, 400, UINT64_MAX);
+        begin_read(&g, &r, &count);
+        drops ? (void)wal_drop_group(g.l, 1) : wal_set_floor(g.l, 1, 100);
+        wal_end_iteration(g.l);
+        while (count == UINT32_MAX) fake_run_one(&g.f, g.f.op_count - 1);
+        assert_null(fake_find(&g.f, FIRST_INDEX));
+        assert_int_equal(count, 0);
+        assert_int_equal(stats_of(&g).read_errors, 0);
+        rig_deinit(&g);
+    }
+}
+
+TEST(the_wal_can_be_freed_while_retained_segments_are_read_and_deleted)
+{
+    struct rig g;
+    struct wal_read r;
+    uint32_t count;
+    start(&g, 1, false);
+    fill(&g, 1, 400, UINT64_MAX);
+    begin_read(&g, &r, &count);
+    wal_set_floor(g.l, 1, 100);
+    wal_end_iteration(g.l);
+    wal_free(g.l);
+    g.l = NULL;
+    assert_int_equal(fake_run(&g.f, UINT32_MAX, false), 2);
+    assert_int_equal(count, UINT32_MAX);
+    assert_int_equal(g.f.opened, 0);
+    rig_deinit(&g);
+}
+
+TEST(a_disk_that_fills_unnoticed_costs_only_the_optional_segments)
+{
+    struct rig g;
+    start(&g, 1, false);
+    fill(&g, 1, 1000, UINT64_MAX);
+    wal_set_needs(g.l, 1, 500, 1001); /* A replica has returned. */
+    g.f.free_bytes = 0;
+    for (uint64_t p = 1001; p <= 1200; p += 4, g.f.now += WAL_RETRY_NS) fill(&g, p, p + 3, 500);
+    assert_int_equal(wal_synced(g.l), wal_appended(g.l));
+    assert_in_range(wal_first_readable(g.l, 1), 2, 500);
+    expect_entries(&g, wal_first_readable(g.l, 1), 1200);
+    rig_deinit(&g);
+}
+
+TEST(an_unencrypted_retained_segment_is_discarded_once_plaintext_is_forbidden)
+{
+    struct rig g;
+    start(&g, 1, false);
+    fill(&g, 1, 300, 1);
+    g.options.keyring = keys_open(&g.f.io, KEY_A, &g.f.random);
+    restart(&g);
+    for (uint64_t p = 301; !g.l->segment[0]->cipher || p < 500; p += 4) {
+        wal_set_needs(g.l, 1, 1, 1);
+        if (!g.l->segment[0]->cipher) wal_copy_oldest(g.l, 1);
+        fill(&g, p, p + 3, 1);
+    }
+    assert_string_equal(rig_read(&g, 1, 1), value_of(1, 1, 1));
+    assert_true(keyring_forbid_plaintext(g.options.keyring, g.error, sizeof g.error));
+    restart(&g);
+    assert_string_equal(rig_read(&g, 1, 1), "-");
+    assert_null(fake_find(&g.f, FIRST_SEGMENT));
+    rig_deinit(&g);
 }
 
 TEST(retained_plaintext_is_erased_once_it_is_optional)
