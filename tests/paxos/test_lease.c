@@ -21,6 +21,36 @@ TEST(a_lease_grant_blocks_promises_until_it_expires)
     assert_true(lease_allows(&t, 2, 200 + L));
 }
 
+TEST(a_replaced_node_keeps_its_grant_but_cannot_renew_it)
+{
+    struct lease_table t;
+    struct lease_heartbeat hb = {.incarnation = 1, .seq = 1, .t_send = 5};
+    lease_init(&t, 1, 1, L, 5000, 100, true);
+    (void)lease_on_heartbeat(&t, 2, &hb, 200);
+    assert_true(lease_assign(&t, 2 + NODE_POSITIONS));
+    hb.seq++;
+    assert_int_equal(lease_on_heartbeat(&t, 2, &hb, 300).seq, 0);
+    assert_int_equal(lease_send(&t, 2, 300).seq, 0);
+    lease_excuse_silence(&t, 2, L, 300);
+    lease_excuse_silence(&t, 2 + NODE_POSITIONS, L, 300);
+    assert_true(lease_allows(&t, 2 + NODE_POSITIONS, 300));
+    assert_false(lease_allows(&t, 2, 200 + L - 1));
+    assert_true(lease_allows(&t, 2, 200 + L));
+}
+
+TEST(a_node_ignores_heartbeats_and_replies_with_its_own_id)
+{
+    struct lease_table t, before;
+    lease_init(&t, 1, 1, L, 5000, 100, true);
+    struct lease_heartbeat hb = lease_send(&t, 2, 200);
+    struct lease_reply a = {.incarnation = 1, .seq = hb.seq - 1, .t_send = hb.t_send, .mark = 9};
+    memcpy(&before, &t, sizeof t);
+    assert_int_equal(lease_on_heartbeat(&t, 1, &hb, 300).seq, 0);
+    lease_on_reply(&t, 1, &a, 300);
+    assert_memory_equal(&before, &t, sizeof t);
+    assert_true(lease_allows(&t, 1, 300));
+}
+
 TEST(a_restarted_node_waits_and_a_fresh_one_does_not)
 {
     struct lease_table t;

@@ -36,6 +36,11 @@ TEST(a_configuration_survives_a_round_trip_and_invalid_ones_are_rejected)
                     read.member[i].role == (i == 3 ? PAXOS_LEARNER : PAXOS_VOTER));
     for (size_t cut = 0; cut < b.size; cut++)
         assert_false(paxos_config_decode(bytes_of(b.data, cut), &read));
+    for (size_t at = 0; at < 2; at++) { /* the version and the number of members */
+        b.data[at] ^= 0x80;
+        assert_false(paxos_config_decode(buf_bytes(&b), &read));
+        b.data[at] ^= 0x80;
+    }
     buf_u8(&b, 0);
     assert_false(paxos_config_decode(buf_bytes(&b), &read));
 

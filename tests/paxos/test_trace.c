@@ -995,6 +995,9 @@ TEST(malformed_messages_are_counted_and_change_nothing)
         NACK(.from = 2, .ballot = B(1, 1), .position = 99, .flags = PAXOS_F_GAP),
         CONFIRM(.from = 2, .ballot = B(9, 3), .seq = 1),
         RESIGNED(.from = 2, .ballot = B(9, 3)),
+        COMMIT(.from = 2, .ballot = b, .chosen = UINT64_MAX),
+        COMMIT(.from = 2, .ballot = b, .config = UINT64_MAX),
+        NACK(.from = 2, .ballot = B(1, 1), .promised = B(1ull << 47, 2)),
     };
     for (size_t i = 0; i < sizeof bad / sizeof *bad; i++) {
         uint64_t count = paxos_stats(&n.px)->malformed;
@@ -1011,6 +1014,71 @@ TEST(malformed_messages_are_counted_and_change_nothing)
                            .position = 99)); /* A position that was never proposed is ignored. */
     assert_int_equal(paxos_match(&n.px, 2), 1);
     node_end(&n);
+}
+
+TEST(a_follower_learns_no_malformed_entry_and_none_that_is_not_chosen)
+{
+    NODE(n, .id = 1, .replicas = 3, .quiet = true);
+    paxos_ballot b = B(9, 2);
+    struct paxos_entry bad[] = {
+        NOOP(UINT64_MAX, b),
+        NOOP(3, b),
+        NOOP(1, 0),
+        NOOP(1, B(1ull << 47, 2)),
+        E(1, b, 'A', 0, B(10, 2)),
+        {.position = 1, .ballot = b, .kind = PAXOS_NOOP},
+        {.position = 1, .ballot = b, .origin = b, .kind = PAXOS_DATA, .size = 1},
+        {.position = 1, .ballot = b, .origin = b, .kind = PAXOS_CONFIG},
+        {.position = 1,
+         .ballot = b,
+         .origin = b,
+         .kind = PAXOS_NOOP,
+         .size = 1,
+         .value = (void *)'A'},
+        {.position = 2, .ballot = b, .origin = b, .kind = PAXOS_NOOP, .base.position = 1},
+        {.position = 1, .ballot = b, .origin = b, .kind = PAXOS_NOOP, .base.origin = b},
+    };
+    for (size_t i = 0; i < sizeof bad / sizeof *bad; i++) {
+        node_recv(&n, LEARN(.from = 2, .chosen = 2, .entries = &bad[i], .entry_count = 1));
+        assert_int_equal(paxos_stats(&n.px)->malformed, i + 1);
+        assert_int_equal(n.px.lsn, 0);
+    }
+    node_recv(&n, LEARN(.from = 2, .chosen = 2, ENTRIES(NOOP(1, b))));
+    assert_int_equal(n.px.chosen, 1);
+    node_end(&n);
+}
+
+/* A leader that counted such a promise could overwrite the entry, which may be chosen. */
+TEST(a_promise_counts_only_if_all_its_entries_fit_into_the_window)
+{
+    NODE(n, .id = 2, .replicas = 3, .quiet = true);
+    node_step(&n, (struct paxos_event){.type = PAXOS_EV_CAMPAIGN});
+    node_recv(&n, PREVOTE_OK(.from = 3, .ballot = B(1, 2)));
+    node_sync(&n);
+    node_recv(&n, PROMISE(.from = 3, .ballot = B(1, 2), ENTRIES(NOOP(9, B(1, 1)))));
+    assert_int_equal(n.px.role, PAXOS_CANDIDATE);
+    node_recv(&n, PROMISE(.from = 1, .ballot = B(1, 2)));
+    assert_int_equal(n.px.role, PAXOS_LEADER);
+    node_end(&n);
+}
+
+TEST(a_snapshot_changes_neither_a_leader_nor_a_replica_that_is_ahead_of_it)
+{
+    NODE(leader, .id = 1, .replicas = 3);
+    NODE(ahead, .id = 2, .replicas = 3);
+    struct paxos_id none = {0};
+    node_lead(&leader);
+    node_recv(&ahead, LEARN(.from = 1, .chosen = 2, ENTRIES(NOOP(1, B(1, 1)), NOOP(2, B(1, 1)))));
+    struct paxos_sink sink = node_sink(&leader);
+    paxos_install_begin(&leader.px, &sink);
+    paxos_installed(&leader.px, 9, none, &leader.px.opt.config, none, &sink);
+    assert_true(paxos_serving(&leader.px) && leader.px.chosen == 1);
+    sink = node_sink(&ahead);
+    paxos_install_begin(&ahead.px, &sink);
+    paxos_installed(&ahead.px, 1, none, &ahead.px.opt.config, none, &sink);
+    assert_true(!ahead.px.installing && ahead.px.chosen == 2);
+    node_end(&leader);
+    node_end(&ahead);
 }
 
 static uint16_t below(struct prng *r, uint16_t bound)
