@@ -106,7 +106,8 @@ void member_kill(struct member *m, enum world_death how)
 }
 
 /* Picks the address through which a new node joins. During the fault phase any other node in use
- * will do. Afterwards the target must be a healthy, reachable member. */
+ * will do. Before and after it, the target must be a healthy, reachable member, or new nodes could
+ * wait for each other in a cycle. */
 static void choose_join_address(struct member *m)
 {
     struct sim *s = m->s;
@@ -114,7 +115,7 @@ static void choose_join_address(struct member *m)
     for (uint32_t i = 0; i < s->nodes; i++) {
         const struct member *to = &s->member[(from + i) % s->nodes];
         bool helps = to->state == MEMBER_UP && to->id && !to->isolated && !to->damaged;
-        bool may = to != m && (s->faults_ended ? helps : to->state != MEMBER_IDLE);
+        bool may = to != m && (s->faults_ended || s->growing ? helps : to->state != MEMBER_IDLE);
         if (may || (to != m && !m->join[0])) snprintf(m->join, sizeof m->join, "%s", to->peer);
         if (may) return;
     }
