@@ -34,12 +34,6 @@ uint8_t standby_row_of(struct bytes key)
     return key.size >= STANDBY_ROW_HEAD && key.data[2] == KEYS_FOLLOW ? key.data[3] : 0;
 }
 
-const char *standby_phase_name(uint8_t phase)
-{
-    static const char *const names[] = {"none", "following", "ending", "pausing", "paused"};
-    return names[phase];
-}
-
 uint32_t standby_plain_epoch(uint32_t epoch)
 {
     return epoch & FOLLOW_STANDBY ? epoch & ~(STANDBY_STEP_BITS | FOLLOW_UNCHECKED) : epoch;

@@ -108,7 +108,6 @@ bool standby_state_decode(struct bytes in, struct standby_state *s);
 bool standby_state_read(struct view *v, struct standby_state *s, struct reply *out);
 /* Returns the time as of which a cluster that rejects writes has all writes, or 0 for a primary. */
 int64_t standby_state_fresh_ms(const struct standby_state *s);
-const char *standby_phase_name(uint8_t phase);
 
 /* Replaces `out` with the start of a row's key. */
 void standby_row_key(struct buf *out, enum standby_row row);

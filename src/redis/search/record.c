@@ -108,26 +108,6 @@ bool record_next_term(struct reader *terms, struct record_term *out)
     return !terms->bad;
 }
 
-/* Reads the first of the remaining terms that is not below `lo`. */
-static bool seek_term(struct reader *terms, struct bytes lo, struct record_term *out)
-{
-    while (record_next_term(terms, out))
-        if (bytes_compare(out->term, lo) >= 0) return true;
-    return false;
-}
-
-bool record_next_in(struct reader *terms, const struct term_range *range, struct record_term *out)
-{
-    return seek_term(terms, term_bytes(&range->lo), out) &&
-           bytes_compare(out->term, term_bytes(&range->hi)) < 0;
-}
-
-bool record_find(struct bytes record, uint8_t field, struct bytes term, struct record_term *out)
-{
-    struct reader terms = record_terms(record, field);
-    return seek_term(&terms, term, out) && bytes_equal(out->term, term);
-}
-
 uint32_t record_position_count(const struct record_term *t)
 {
     uint32_t count = 0;

@@ -116,10 +116,6 @@ struct record_term {
  * and returns false at the end. */
 struct reader record_terms(struct bytes record, uint8_t field);
 bool record_next_term(struct reader *terms, struct record_term *out);
-/* Like record_next_term, but skips the terms outside a range. */
-bool record_next_in(struct reader *terms, const struct term_range *range, struct record_term *out);
-/* Looks up one term. Like the functions above, it takes time in proportion to the field's size. */
-bool record_find(struct bytes record, uint8_t field, struct bytes term, struct record_term *out);
 /* Returns the number of positions, which is the frequency of the unstemmed word. */
 uint32_t record_position_count(const struct record_term *t);
 
