@@ -459,8 +459,7 @@ static void propose(struct group *g)
  * already assigned to the next position. */
 static void reconfigure(struct group *g)
 {
-    if (!g->reconcile.desired_config.size || g->shard->batch.size || !paxos_can_reconfigure(g->px))
-        return;
+    if (g->shard->batch.size || !paxos_can_reconfigure(g->px)) return;
     struct shared_buf *v = shared_buf_copy(buf_bytes(&g->reconcile.desired_config));
     ASSERT(paxos_next_position(g->px) == g->shard->next);
     buf_clear(&g->reconcile.desired_config);

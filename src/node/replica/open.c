@@ -174,8 +174,8 @@ void group_start(struct group *g)
 static void drop_effect(void *ctx, const struct paxos_effect *fx)
 {
     (void)ctx;
-    if (fx->type == PAXOS_FX_RELEASE) shared_buf_release(fx->value);
-    if (fx->type == PAXOS_FX_CHOSEN && fx->take_value) shared_buf_release(fx->entry->value);
+    ASSERT(fx->type == PAXOS_FX_RELEASE);
+    shared_buf_release(fx->value);
 }
 
 void group_stop(struct group *g)
