@@ -61,7 +61,6 @@ static void rewrite(struct buf *b, struct bytes s)
 static void finish(struct transaction *t)
 {
     SCOPED_BUF row = {0};
-    if (t->copy.staged.size != KEYS_EXPIRY_HEAD + 8) return txn_eval_report(t, TXN_EVAL_RETRY);
     remote_rows_encode_one(buf_bytes(&t->copy.row), buf_bytes(&t->copy.staged), &row);
     struct reader r = reader_of(buf_bytes(&row));
     (void)remote_rows_add(t->rows, &r, true);
@@ -73,7 +72,13 @@ static void on_rows_staged(void *ctx, struct parsed_reply result)
     struct transaction *t = ctx;
     if (may_continue(t, result)) {
         rewrite(&t->copy.staged, result.bytes);
-        bytes_equal(buf_bytes(&t->copy.lo), buf_bytes(&t->copy.hi)) ? finish(t) : read_next(t);
+        /* Without its marker, the next batch would begin another copy. */
+        if (result.bytes.size != KEYS_EXPIRY_HEAD + 8)
+            txn_eval_report(t, TXN_EVAL_RETRY);
+        else if (bytes_equal(buf_bytes(&t->copy.lo), buf_bytes(&t->copy.hi)))
+            finish(t);
+        else
+            read_next(t);
     }
     on_reply(t, result);
 }
