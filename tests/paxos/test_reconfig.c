@@ -909,4 +909,15 @@ TEST(random_messages_with_configurations_never_break_an_invariant)
     }
 }
 
+TEST(a_witness_does_not_campaign_when_the_leader_hands_over_to_it)
+{
+    NODE(n, .id = 3, .config = 'f');
+    node_recv(&n, ACCEPT(.from = 1, .ballot = B(1, 1), ENTRIES(NOOP(1, B(1, 1)))));
+    node_recv(&n, TIMEOUT_NOW(.from = 1, .ballot = B(1, 1), .chosen = 1));
+    assert_int_equal(n.px.role, PAXOS_FOLLOWER);
+    node_step(&n, (struct paxos_event){.type = PAXOS_EV_TRANSFER, .to = 2});
+    assert_false(paxos_transferring(&n.px) || n.px.transfer.to);
+    node_end(&n);
+}
+
 TEST_MAIN

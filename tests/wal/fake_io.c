@@ -154,11 +154,11 @@ static int fake_rename(struct io *io, const char *from, const char *to)
 {
     struct fake_file *f = fake_find(fake_of(io), from);
     int error = injected_error(io);
-    if (error) return error;
+    if (error && !fake_of(io)->fails_late) return error;
     if (!f) return -ENOENT;
     (void)remove_file(io, to);
     snprintf(f->name, sizeof f->name, "%s", to);
-    return 0;
+    return error;
 }
 
 static int remove_file(struct io *io, const char *name)
@@ -175,6 +175,7 @@ static int remove_file(struct io *io, const char *name)
 static int fake_remove(struct io *io, const char *name)
 {
     int error = injected_error(io);
+    if (error && fake_of(io)->fails_late) (void)remove_file(io, name);
     return error ? error : remove_file(io, name);
 }
 

@@ -34,6 +34,7 @@ struct fake_io {
      * no effect. Appends to the log are not counted, because their failure is fatal. */
     uint32_t operations, fail_from, fail_end;
     int failure;
+    bool fails_late; /* A failed rename or deletion does take effect, as when its fsync fails. */
     bool discard_writes; /* Skips copying the data, for benchmarks. */
     uint32_t opened;     /* Number of open handles. */
     uint64_t writes, write_bytes;

@@ -300,4 +300,28 @@ TEST(a_crash_at_any_step_of_the_conversion_leaves_no_plaintext_behind)
     }
 }
 
+static void append_line(void *text, const char *line)
+{
+    buf_printf(text, "%s\n", line);
+}
+
+TEST(a_dump_shows_every_kind_of_record_of_an_encrypted_wal)
+{
+    struct rig g;
+    SCOPED_BUF text = {0};
+    rig_init(&g, 1, SEGMENT);
+    turn_on(&g);
+    assert_int_equal(wal_print(&g.f.io, g.options.keyring, true, append_line, &text), 2);
+    rig_start(&g);
+    rig_append_promise(&g, 4, 9);
+    wal_drop_group(g.l, 4);
+    idle(&g);
+    assert_int_equal(wal_print(&g.f.io, g.options.keyring, true, append_line, &text), 0);
+    assert_true(bytes_glob(
+        BYTES(
+            "*no write-ahead log* encrypted\n*promise group=4 replica=7 ballot=9.3*drop group=4*"),
+        buf_bytes(&text), false));
+    rig_deinit(&g);
+}
+
 TEST_MAIN

@@ -32,12 +32,20 @@ static void start(struct rig *g)
     }
 }
 
+static const char *file_with_secret(const struct rig *g)
+{
+    for (const struct fake_file *f = g->f.file; f < g->f.file + g->f.file_count; f++)
+        if (f->data && memmem(f->data, f->size, SECRET, strlen(SECRET))) return f->name;
+    return NULL;
+}
+
 /* Time advances only to the WAL's own deadlines, so a retry without a deadline never happens. */
 static void settle(struct rig *g)
 {
     rig_settle(g);
     for (int waits = 0; wal_deadline(g->l) != UINT64_MAX; waits++) {
         assert_true(waits < 100);
+        assert_true(!g->l->stale_below || wal_is_erasing(g->l) || !file_with_secret(g));
         if (g->f.now < wal_deadline(g->l)) g->f.now = wal_deadline(g->l);
         rig_settle(g);
     }
@@ -85,6 +93,7 @@ static uint32_t live(uint32_t fail_from, uint32_t failures, int error, bool encr
     struct keyring *keyring = encrypts ? keys_open(&g->f.io, KEY_A, &g->f.random) : NULL;
     g->options.quota_bytes = 3 * SEGMENT;
     g->f.fail_from = fail_from, g->f.fail_end = fail_from + failures, g->f.failure = error;
+    g->f.fails_late = error == ENOSPC;
     start(g);
     rig_append_promise(g, 2, 5);
     rig_append_entry(g, 2, 1, 4, "cold");
@@ -99,9 +108,9 @@ static uint32_t live(uint32_t fail_from, uint32_t failures, int error, bool encr
         append(&t, 4, "public");
     }
     assert_false(wal_is_erasing(g->l));
-    for (const struct fake_file *f = g->f.file; f < g->f.file + g->f.file_count; f++)
-        if (f->data && memmem(f->data, f->size, SECRET, strlen(SECRET)))
-            fail_msg("%s keeps erased data after operation %u has failed", f->name, fail_from);
+    if (file_with_secret(g))
+        fail_msg("%s keeps erased data after operation %u has failed", file_with_secret(g),
+                 fail_from);
     wal_free(g->l);
     g->l = NULL;
     assert_int_equal(g->f.opened, 0);
@@ -115,6 +124,7 @@ static void fail_each_operation(bool encrypts)
     assert_true(operations > 50);
     for (uint32_t n = 0; n < operations; n++) {
         live(n, 1, EIO, encrypts);
+        live(n, 1, ENOSPC, encrypts);
         live(n, 4, EDQUOT, encrypts);
     }
 }
@@ -149,4 +159,33 @@ TEST(an_incomplete_new_segment_is_replaced_and_foreign_files_are_left_alone)
     assert_int_equal(fake_find(&g.f, "log-000002")->size, SEGMENT);
     for (int i = 0; i < 4; i++) assert_non_null(fake_find(&g.f, foreign[i]));
     rig_deinit(&g);
+}
+
+TEST(an_erasure_that_begins_on_a_full_disk_ends_once_there_is_space)
+{
+    struct life t = {0};
+    struct rig *g = &t.g;
+    rig_init(g, 1, SEGMENT);
+    rig_start(g);
+    rig_append_entry(g, 2, 1, 1, SECRET);
+    append(&t, 16, SECRET);
+    g->f.free_bytes = 0;
+    wal_set_reserve(g->l, SEGMENT, SEGMENT);
+    wal_set_floor(g->l, 1, t.last + 1);
+    wal_begin_erasure(g->l);
+    rig_settle(g);
+    g->f.free_bytes = -EIO; /* An unknown amount changes nothing. */
+    wal_set_reserve(g->l, SEGMENT, SEGMENT);
+    rig_settle(g);
+    assert_true(wal_is_erasing(g->l) && wal_space_state(g->l) != WAL_SPACE_OK);
+    assert_string_equal(rig_read(g, 2, 1), SECRET);
+    g->f.free_bytes = 100 * SEGMENT;
+    wal_set_reserve(g->l, SEGMENT, SEGMENT);
+    wal_set_floor(g->l, 2, 2);
+    for (int round = 0; round < 6; round++) {
+        wal_set_floor(g->l, 1, t.last + 1);
+        append(&t, 4, "public");
+    }
+    assert_false(wal_is_erasing(g->l) || file_with_secret(g));
+    rig_deinit(g);
 }

@@ -134,6 +134,12 @@ TEST(a_block_is_accepted_only_if_intact_at_its_offset_and_from_the_same_wal)
         page[at] ^= 1;
     }
     assert_true(wal_block_decode(in, ID, 5 * IO_BLOCK, &back));
+    assert_false(wal_block_decode(bytes_of(page, sizeof h - 1), ID, 5 * IO_BLOCK, &back));
+    for (int overflows = 0; overflows < 2; overflows++) {
+        h.lsn = overflows ? UINT64_MAX : 0;
+        wal_block_encode(&h, page);
+        assert_false(wal_block_decode(in, ID, 5 * IO_BLOCK, &back));
+    }
 }
 
 TEST(a_segment_header_covers_its_whole_block)

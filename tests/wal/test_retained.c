@@ -486,4 +486,24 @@ TEST(every_needed_entry_is_readable_after_a_crash_at_any_point)
     }
 }
 
+/* A misdirected write puts a valid location, with its record's checksum, into another place. */
+TEST(a_location_of_another_entry_or_of_none_yields_no_entry)
+{
+    struct rig g;
+    start(&g, 1, false);
+    for (uint64_t p = 1; p <= 20; p++) rig_append_entry(&g, 2, p, 1, value_of(2, p, 1));
+    rig_settle(&g);
+    wal_set_needs(g.l, 2, 1, 21);
+    fill(&g, 1, 400, 1);
+    struct wal_location *all =
+        (void *)(fake_find(&g.f, FIRST_INDEX)->data + retained_file_of(g.l, 1)->locations_offset);
+    struct wal_location *own = all + retained_find(index_group(g.l, 1), 1)->slot;
+    own[0] = all[retained_find(index_group(g.l, 2), 1)->slot];
+    own[1] = own[3];
+    own[2] = (struct wal_location){0};
+    for (uint64_t p = 1; p <= 3; p++) assert_string_equal(rig_read(&g, 1, p), "-");
+    assert_string_equal(rig_read(&g, 1, 4), value_of(1, 4, 1));
+    rig_deinit(&g);
+}
+
 TEST_MAIN
