@@ -1,5 +1,6 @@
 /* Implements internal_requests.h. */
 #include "internal_requests.h"
+#include "node/coordinator/commit/txn_recover.h"
 #include "node/coordinator/txn_coordinator.h"
 #include "node/cluster/cluster.h"
 #include "node/features/jobs/internal.h"
@@ -85,6 +86,11 @@ bool internal_has_replica(const struct node *n, uint32_t group)
 {
     const struct group *g = group_find(n, group);
     return g && g->replica;
+}
+
+bool internal_receive_txn_frame(struct node *n, uint16_t from, struct bytes payload)
+{
+    return txn_recover_on_frame(node_peer(n, from), payload);
 }
 
 bool internal_coordinates_in_phase(struct node *n, uint8_t phase)

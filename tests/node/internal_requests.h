@@ -44,6 +44,8 @@ void internal_apply_row(struct node *n, const struct ring_row *row);
 /* Saves the node's copy of the map with another cluster version. Returns 0 or -errno. */
 int internal_save_map_as(struct node *n, uint8_t cluster_version);
 
+/* Gives the node the payload of a TXN frame from a peer. Returns false if it is malformed. */
+bool internal_receive_txn_frame(struct node *n, uint16_t from, struct bytes payload);
 /* Returns true if the node coordinates a transaction that is in this enum txn_phase. */
 bool internal_coordinates_in_phase(struct node *n, uint8_t phase);
 

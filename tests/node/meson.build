@@ -78,6 +78,7 @@ unit_files = [
   'test_read_index.c',
   'test_readonly.c',
   'test_rebuild.c',
+  'test_replica_errors.c',
   'test_requests.c',
   'test_reshape.c',
   'test_restore_layout.c',
@@ -154,6 +155,7 @@ foreach name, functions : {
   'read_ahead': ['layers_pin_range'],
   'round_trips': [],
   'search_lock': ['page_of', 'txn_may_run', 'group_can_write'],
+  'txn_errors': ['router_send', 'budget_has', 'fiber_new'],
   'ways': ['failure_closes_connection', 'clock_read', 'group_time_ms', 'queue_growth_check'],
 }
   file = 'test_@0@.c'.format(name)

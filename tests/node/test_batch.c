@@ -973,4 +973,53 @@ TEST(a_stopping_node_replies_to_every_pipelined_request_that_it_executed)
     cluster_deinit(&c);
 }
 
+/* Each key of the chain names the next, so the script cannot lock them ahead. */
+TEST(a_member_that_needs_many_round_trips_leaves_its_batch_and_runs_once)
+{
+    struct cluster c;
+    cluster_init(&c, 3, 4, 3);
+    client_check(client_open(&c, 0), "EVAL \"for i = 1, 30 do redis.call('set', i, i + 1) end\" 0",
+                 "$-1\r\n");
+    struct client *holder = queue_up(&c, "a"), *head = send_new(&c, INCR_BOTH);
+    struct client *slow = send_new(&c, "EVAL \"local k = 1 while k do k = redis.call('get', k) end "
+                                       "return redis.call('incr', 'a')\" 2 a b");
+    struct client *last = send_new(&c, INCR_BOTH);
+    client_check(holder, "ROLLBACK", OK);
+    expect_number(head, 1), expect_number(last, 2), expect_number(slow, 3);
+    cluster_deinit(&c);
+}
+
+TEST(a_staged_copy_runs_alone_whether_it_is_first_in_a_pipeline_or_not)
+{
+    struct cluster c;
+    cluster_init_large(&c, 3, 4, 3);
+    struct client *k = client_open(&c, 0);
+    client_check(k, FILL_STRING "a 3000000", ":3000000\r\n");
+    client_check(k, "COPY a b\r\nEXISTS a b\r\nCOPY b c\r\nDEL a b", ":1\r\n:2\r\n:1\r\n:2\r\n");
+    client_check(k, "BITCOUNT c", ":12000000\r\n");
+    cluster_deinit(&c);
+}
+
+/* The reset arrives at each moment from before the batch forms until after its commit. */
+TEST(a_client_that_hangs_up_at_any_time_does_not_harm_its_batch)
+{
+    for (uint64_t step = 0; step < 60; step++) {
+        struct cluster c;
+        struct client *k[3];
+        cluster_init(&c, 3, 4, 3);
+        struct client *holder = queue_up(&c, "a"), **gone = &k[step % 2];
+        for (int i = 0; i < 3; i++) k[i] = send_new(&c, INCR_BOTH);
+        client_sendf(holder, "ROLLBACK");
+        world_run(c.w, world_now(c.w) + step * 25 * MICROSECOND, NULL);
+        world_enter(c.w, CLIENT_HOST);
+        world_close_with_reset((*gone)->conn);
+        world_leave(c.w, CLIENT_HOST);
+        expect_like(k[1 - step % 2], ":[123]\r\n"), expect_like(k[2], ":[123]\r\n");
+        expect_like(send_new(&c, "EVAL \"local a, b = unpack(redis.call('mget', 'a', 'b')) return "
+                                 "a == b and a + 0\" 2 a b"),
+                    ":[23]\r\n");
+        cluster_deinit(&c);
+    }
+}
+
 TEST_MAIN

@@ -229,4 +229,14 @@ TEST(assertions_outside_of_a_data_command_stay_fatal)
     assert_true(is_fatal(AT_END, "eval", true));
 }
 
+TEST(a_failed_assertion_in_a_member_of_a_batch_fails_only_that_member)
+{
+    struct rig r;
+    rig_start(&r, "msetnx", false);
+    struct client *k = client_open(&r.c, 0);
+    client_check(k, "MSET a 1 b 1\r\nMSETNX {a}2 1 {b}2 1\r\nMSET {a}3 1 {b}3 1", OK INTERNAL OK);
+    client_check(k, "DBSIZE", ":4\r\n");
+    cluster_deinit(&r.c);
+}
+
 TEST_MAIN

@@ -1,6 +1,7 @@
 /* Transactions that scan all keys (redis/command/scan_txn.h), or copy more data than fits in a log
  * entry (redis/internal/staged_copy.h). Keys a, b, c and d are in four different groups. */
 #include "cluster.h"
+#include "node/core/core.h"
 #include "internal_requests.h"
 
 #define OK "+OK\r\n"
@@ -202,6 +203,36 @@ TEST(a_large_copy_is_complete_or_cleaned_up_after_any_crash)
     }
     assert_in_range(copies, 15, 20);
     buf_deinit(&reply);
+    cluster_deinit(&c);
+}
+
+/* The limits are those on a small node's reads and replies, on writes, and on new large values. */
+TEST(a_transaction_beyond_a_limit_of_its_coordinator_changes_nothing)
+{
+    static const char *const cases[][2] = {
+        {"for i = 1, 20 do redis.call('get', 'k' .. i) end", "reads more than 16 MiB"},
+        {"local v, t = redis.call('get', 'k1'), {} for i = 1, 9 do t[i] = v end return t", "reply"},
+        {"for i = 1, 20 do redis.call('get', '{a}' .. i) end for i = 1, 70 do redis.call('set', "
+         "'{a}' .. i, ('x'):rep(1000000)) end",
+         "nothing was changed"},
+        {"for i = 1, 33000 do redis.call('setrange', 'b', 99999, 'x') redis.call('del', 'b') end",
+         "too much data"}};
+    struct cluster c;
+    SCOPED_BUF reply = {0};
+    cluster_init_large(&c, 1, 4, 1);
+    struct client *k = client_open(&c, 0);
+    for (int i = 1; i <= 20; i++) {
+        client_sendf(k, FILL_STRING "k%d 1000000", i);
+        client_expect(k, ":1000000\r\n");
+    }
+    for (int i = 0; i < 4; i++) {
+        c.member[0].node->config.budget_bytes = i > 1 ? 0 : NODE_SMALL_BUDGET - 1;
+        client_sendf(k, "EVAL \"redis.call('set', 'a', 1) %s\" 2 a b", cases[i][0]);
+        struct bytes got = client_reply(k, &reply);
+        if (!memmem(got.data, got.size, cases[i][1], strlen(cases[i][1])))
+            fail_msg("case %d: %.*s", i, (int)got.size, (const char *)got.data);
+        client_check(k, "EXISTS a", ":0\r\n");
+    }
     cluster_deinit(&c);
 }
 

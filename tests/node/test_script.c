@@ -496,4 +496,18 @@ TEST(scripts_with_undeclared_keys_preserve_the_total_balance)
     }
 }
 
+TEST(a_script_can_check_the_permissions_of_its_user)
+{
+    struct cluster c;
+    cluster_init(&c, 1, 1, 1);
+    struct client *k = client_open(&c, 0);
+    client_check(k, "ACL SETUSER u on >p ~mine +eval +get", "+OK\r\n");
+    client_check(k, "AUTH u p", "+OK\r\n");
+    const char *check = "EVAL \"return redis.acl_check_cmd(unpack(ARGV))\" 0";
+    client_sendf(k, "%s get mine\r\n%s get other\r\n%s del mine\r\n%s nosuch", check, check, check,
+                 check);
+    client_expect(k, ":1\r\n$-1\r\n$-1\r\n-ERR Invalid command passed to redis.acl_check_cmd()");
+    cluster_deinit(&c);
+}
+
 TEST_MAIN

@@ -606,4 +606,69 @@ TEST(scripts_beyond_the_bound_wait_for_a_stack)
     rig_deinit(&r);
 }
 
+/* Occupies every stack of the leader with a script that waits for the gate. */
+static struct client *take_all_stacks(struct rig *r)
+{
+    struct client *holder = close_gate(r, r->leader);
+    for (int i = 0; i < 64; i++)
+        client_sendf(client_open(&r->c, r->other),
+                     "EVAL \"" SPIN "return redis.call('exists', '{a}gate')\" 1 {a}%d", i);
+    await_running(r, 64);
+    return holder;
+}
+
+TEST(a_long_script_aborts_its_interactive_transaction_if_no_stack_is_free)
+{
+    struct rig r;
+    rig_init(&r, 4);
+    struct client *holder = take_all_stacks(&r), *k = client_open(&r.c, r.leader);
+    client_check(k, "BEGIN\r\nSET b 1", OK OK);
+    client_sendf(k, "EVAL \"" SPIN "return 1\" 1 b");
+    expect_prefix(&r, k, "-TXNABORT this node runs too many long scripts");
+    client_check(holder, "COMMIT\r\nEXISTS b", OK ":0\r\n");
+    rig_deinit(&r);
+}
+
+TEST(a_script_that_waits_for_a_stack_is_listed_and_can_be_killed)
+{
+    struct rig r;
+    rig_init(&r, 4);
+    struct client *holder = take_all_stacks(&r), *k = client_open(&r.c, r.leader),
+                  *admin = client_open(&r.c, r.leader);
+    client_sendf(k, "EVAL \"" SPIN "return redis.call('incr', 'b')\" 2 b c");
+    cluster_run(&r.c, 30);
+    client_sendf(admin, "TXN LIST");
+    assert_true(bytes_glob(BYTES("*\nwaiting\r*"), client_reply(admin, &r.reply), false));
+    client_check(admin, "SCRIPT KILL", OK);
+    client_expect(k, KILLED);
+    client_check(holder, "COMMIT\r\nEXISTS b", OK ":0\r\n");
+    rig_deinit(&r);
+}
+
+/* The scripts take turns on two keys, so the kills find them in every stage. */
+TEST(long_scripts_in_the_queue_of_a_key_can_be_killed_at_any_time)
+{
+    struct rig r;
+    struct client *k[8];
+    int succeeded = 0, killed = 0;
+    rig_init(&r, 4);
+    struct client *admin = client_open(&r.c, r.leader);
+    for (int i = 0; i < 8; i++) k[i] = client_open(&r.c, r.leader);
+    for (uint64_t ms = 1; ms < 30; ms++) {
+        for (int i = 0; i < 8; i++)
+            client_sendf(
+                k[i], "EVAL \"" SPIN "redis.call('incr', 'c') return redis.call('incr', 'b')\" %s",
+                ms % 2 ? "2 b c" : "0");
+        cluster_run(&r.c, ms);
+        client_sendf(admin, "SCRIPT KILL");
+        (void)client_reply(admin, &r.reply);
+        for (int i = 0; i < 8; i++)
+            bytes_equal(client_reply(k[i], &r.reply), BYTES(KILLED)) ? killed++ : succeeded++;
+    }
+    assert_true(killed && succeeded);
+    client_sendf(admin, "DECRBY b %d\r\nDECRBY c %d", succeeded, succeeded);
+    client_expect(admin, ":0\r\n:0\r\n");
+    rig_deinit(&r);
+}
+
 TEST_MAIN

@@ -644,4 +644,54 @@ TEST(a_group_rejects_malformed_requests)
     buf_deinit(&request);
 }
 
+TEST(a_summary_has_the_fragments_with_the_most_matches_in_their_order)
+{
+    struct pair *p = pair_open();
+    add_trees(p);
+    EXPECT("HSET c body 'w1 elm w2 w3 w4 w5 w6 elm w7 w8 w9 w10 w11 elm elm w12 w13'", "0");
+    EXPECT("FT.SEARCH ix elm RETURN 1 body SUMMARIZE FRAGS 2 LEN 3 SEPARATOR |",
+           "1 c body w1 elm w2|elm elm|");
+    pair_close(p);
+}
+
+TEST(ismissing_finds_the_documents_that_lack_a_field)
+{
+    struct pair *p = pair_open();
+    EXPECT("FT.CREATE ix SCHEMA t TAG INDEXMISSING n NUMERIC", "OK");
+    EXPECT("HSET a t x n 1", "2");
+    EXPECT("HSET b n 2", "1");
+    FINDS(2, "ismissing(@t)", "1 b");
+    FINDS(2, "-ismissing(@t)", "1 a");
+    EXPECT("HDEL a t", "1");
+    FINDS(2, "ismissing(@t)", "2 a b");
+    FAILS("FT.SEARCH ix ismissing(@n) DIALECT 2", "INDEXMISSING");
+    pair_close(p);
+}
+
+TEST(the_score_field_of_a_json_document_is_its_first_value_that_is_not_null)
+{
+    struct pair *p = pair_open();
+    EXPECT("FT.CREATE ix ON JSON SCORE_FIELD $.s[*] SCHEMA $.t AS t TEXT", "OK");
+    EXPECT("JSON.SET a $ '{\"t\":\"oak\",\"s\":[null,0.5,0.25]}'", "OK");
+    EXPECT("FT.SEARCH ix oak NOCONTENT WITHSCORES SCORER DOCSCORE", "1 a 0.5");
+    pair_close(p);
+}
+
+/* 1700000000 is Tuesday, 14 November 2023, 22:13:20 UTC. */
+TEST(expressions_take_times_apart_and_change_case)
+{
+    static const char *const cases[][2] = {
+        {"year(1700000000)", "2023"},       {"monthofyear(1700000000)", "10"},
+        {"dayofyear(1700000000)", "317"},   {"dayofweek(1700000000)", "2"},
+        {"hour(1700000000)", "1699999200"}, {"minute(1700000000)", "1699999980"},
+        {"lower(\"Oak-Z\")", "oak-z"},      {"lower(1)", "-1"}};
+    struct pair *p = pair_open();
+    add_trees(p);
+    for (size_t i = 0; i < sizeof cases / sizeof *cases; i++)
+        assert_string_equal(run(p, "FT.AGGREGATE ix pine APPLY '%s' AS x", cases[i][0]) +
+                                strlen("1 x "),
+                            cases[i][1]);
+    pair_close(p);
+}
+
 TEST_MAIN

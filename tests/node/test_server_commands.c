@@ -414,4 +414,33 @@ TEST(info_counts_clients_that_subscribe_or_watch)
     cluster_deinit(&c);
 }
 
+TEST(protected_mode_can_be_changed_at_run_time)
+{
+    struct cluster c;
+    cluster_init(&c, 1, 1, 1);
+    struct client *k = client_open(&c, 0);
+    client_check(k, "CONFIG SET protected-mode yes", "+OK\r\n");
+    client_check(client_open(&c, 0), "PING", "-DENIED");
+    client_check(k, "CONFIG SET protected-mode no", "+OK\r\n");
+    client_check(client_open(&c, 0), "PING", "+PONG\r\n");
+    client_check(k, "CONFIG SET protected-mode maybe", "-ERR");
+    cluster_deinit(&c);
+}
+
+TEST(debug_protocol_has_samples_of_the_rare_resp3_types)
+{
+    struct cluster c;
+    SCOPED_BUF hello = {0};
+    cluster_init(&c, 1, 1, 1);
+    struct client *k = client_open(&c, 0);
+    client_sendf(k, "HELLO 3");
+    (void)client_reply(k, &hello);
+    client_check(k, "DEBUG PROTOCOL bignum", "(1234567999999999999999999999999999999\r\n");
+    client_check(k,
+                 "EVAL \"redis.setresp(3) return redis.call('debug', 'protocol', 'verbatim')\" 0",
+                 "=29\r\ntxt:This is a verbatim\nstring\r\n");
+    client_check(k, "DEBUG PROTOCOL attrib", "|1\r\n");
+    cluster_deinit(&c);
+}
+
 TEST_MAIN

@@ -447,4 +447,50 @@ TEST(txn_status_lists_groups_without_a_leader)
     cluster_deinit(&c);
 }
 
+TEST(txn_status_rejects_every_malformed_id)
+{
+    static const char *const ids[] = {
+        "1..3", "1.2.", "1.2.3.4", "65536.2.3", "1.281474976710656.3", "1.2.99999999999999999999"};
+    struct cluster c;
+    char line[60];
+    cluster_init(&c, 1, 1, 1);
+    struct client *k = client_open(&c, 0);
+    for (size_t i = 0; i < sizeof ids / sizeof *ids; i++) {
+        snprintf(line, sizeof line, "TXN STATUS %s", ids[i]);
+        assert_true(reply_contains(k, line, "-ERR invalid transaction id"));
+    }
+    cluster_deinit(&c);
+}
+
+TEST(txn_list_names_what_each_transaction_waits_for)
+{
+    struct cluster c;
+    char id[40];
+    cluster_init_unbatched(&c, 1, 4, 1);
+    struct client *holder = client_open(&c, 0), *list = client_open(&c, 0);
+    client_check(holder, "BEGIN", "+OK\r\n");
+    id_of(list, id);
+    expect_status(list, id, "open", "$6\r\ngroups\r\n*0\r\n");
+    client_sendf(holder, "SET {a}%0200d 1", 0);
+    client_expect(holder, "+OK\r\n");
+    cluster_run(&c, 5);
+    for (int i = 0; i < 2; i++) client_sendf(client_open(&c, 0), "MSET {a}%0200d 1 b 2", 0);
+    cluster_run(&c, 5);
+    assert_true(reply_contains(list, "TXN LIST", "\nqueued\r"));
+    assert_true(reply_contains(list, "TXN LIST", "its turn after transaction 1."));
+    assert_true(reply_contains(list, "TXN LIST", "000...\r\n"));
+    expect_status(list, "1.2.3", "not known", "$6\r\ngroups\r\n*0\r\n");
+    cluster_deinit(&c);
+}
+
+TEST(the_trace_of_an_exec_names_a_failed_watch)
+{
+    struct cluster c;
+    cluster_init(&c, 3, 4, 3);
+    struct client *k = client_open(&c, 0);
+    client_check(k, "WATCH a\r\nSET a 1\r\nMULTI\r\nMSET a 2 b 2", "+OK\r\n+OK\r\n+OK\r\n" QUEUED);
+    assert_true(reply_contains(k, "TRACE EXEC", "a watched key was modified"));
+    cluster_deinit(&c);
+}
+
 TEST_MAIN

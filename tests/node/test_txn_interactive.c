@@ -98,6 +98,10 @@ TEST(misused_transaction_commands_get_specific_errors)
         {"ROLLBACK", "-ERR ROLLBACK without BEGIN\r\n"},
         {"SAVEPOINT s", "-ERR SAVEPOINT without BEGIN\r\n"},
         {"BEGIN now", "-ERR syntax: BEGIN [READ ONLY] [TIMEOUT ms] [RETRY number]\r\n"},
+        {"BEGIN READ MORE", "-ERR syntax: BEGIN [READ ONLY] [TIMEOUT ms] [RETRY number]\r\n"},
+        {"BEGIN TIMEOUT x", "-ERR BEGIN TIMEOUT must be an integer from 1 to 3600000 ms\r\n"},
+        {"BEGIN RETRY x", "-ERR RETRY needs the number from a TXNABORT error of the last two "
+                          "hours; omit RETRY to start a new transaction\r\n"},
         {"BEGIN TIMEOUT 0", "-ERR BEGIN TIMEOUT must be an integer from 1 to 3600000 ms\r\n"},
         {"BEGIN RETRY 1", "-ERR RETRY needs the number from a TXNABORT error of the last two "
                           "hours; omit RETRY to start a new transaction\r\n"},
@@ -108,6 +112,7 @@ TEST(misused_transaction_commands_get_specific_errors)
         {"FLUSHALL", "-ERR 'flushall' is not allowed inside a transaction, because it has no key; "
                      "send it outside the transaction\r\n"},
         {"ROLLBACK TO", "-ERR syntax: ROLLBACK [TO savepoint]\r\n"},
+        {"ROLLBACK AT s", "-ERR syntax: ROLLBACK [TO savepoint]\r\n"},
         {"ROLLBACK TO s", "-ERR no such savepoint in this transaction\r\n"},
         {"GET", "-ERR wrong number of arguments for 'get' command\r\n"},
         {"GET a", NIL},
@@ -352,6 +357,21 @@ TEST(an_idle_transaction_is_listed_with_its_client_and_times_out)
     client_check(oper, "GET a", NIL);
     client_check(oper, "TXN LIST", "*0\r\n");
     buf_deinit(&reply);
+    cluster_deinit(&c);
+}
+
+TEST(an_abort_is_still_reported_to_a_client_that_had_turned_replies_off)
+{
+    struct cluster c;
+    cluster_init(&c, 3, 4, 3);
+    struct client *k = client_open(&c, 0);
+    client_sendf(k, "CLIENT REPLY OFF\r\nBEGIN TIMEOUT 100\r\nSET a 1");
+    cluster_run(&c, 500);
+    client_sendf(k, "SET b 1");
+    cluster_run(&c, 31000);
+    client_check(k, "SET c 1\r\nCLIENT REPLY ON\r\nCOMMIT", "+OK\r\n");
+    (void)aborted(k);
+    client_check(k, "DBSIZE", ":0\r\n");
     cluster_deinit(&c);
 }
 

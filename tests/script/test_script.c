@@ -471,4 +471,28 @@ TEST(numbers_become_arguments_in_their_shortest_form)
     fixture_deinit(&f);
 }
 
+TEST(resp3_replies_become_tables_that_name_their_type)
+{
+    struct fixture f;
+    fixture_init(&f);
+    EXPECT_RUN(&f.w, "HSET h f v", "1");
+    EXPECT_RUN(&f.w, "SADD s m", "1");
+    EXPECT_EVAL(&f, "redis.setresp(3) return redis.call('hgetall', 'h').map.f", "'v'");
+    EXPECT_EVAL(&f, "redis.setresp(3) return tostring(redis.call('smembers', 's').set.m)",
+                "'true'");
+    EXPECT_EVAL(&f, "return {big_number = '12\\r\\n3'}", "'12  3'");
+    fixture_deinit(&f);
+}
+
+TEST(the_options_of_cjson_take_effect)
+{
+    struct fixture f;
+    fixture_init(&f);
+    expect_error(&f, "cjson.decode_max_depth(1) return cjson.decode('[[1]]')", "nested");
+    expect_error(&f, "cjson.decode_invalid_numbers(false) return cjson.decode('0x10')", "invalid");
+    EXPECT_EVAL(&f, "cjson.encode_invalid_numbers('null') return cjson.encode(1 / 0)", "'null'");
+    EXPECT_EVAL(&f, "return cjson.new().encode({cjson.encode_keep_buffer()})", "'[true]'");
+    fixture_deinit(&f);
+}
+
 TEST_MAIN

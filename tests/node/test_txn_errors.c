@@ -1,0 +1,367 @@
+/* Repeats a transaction, and each time disturbs another of the requests between its coordinator and
+ * the groups, or another of its checks for memory. The transaction must stay atomic, its reply must
+ * be true, and it must leave no locks or records behind. */
+#include "cluster.h"
+#include "internal_requests.h"
+
+#include "base/array.h"
+#include "base/fiber.h"
+#include "base/mem.h"
+#include "node/core/core.h"
+#include "node/router/router.h"
+#include "redis/internal/participant.h"
+
+#define OK     "+OK\r\n"
+#define SPIN   "for i = 1, 100000 do end " /* gives a script its own stack */
+#define GROUPS 4
+
+struct fault {
+    enum {
+        NOT_RUN,
+        REPLY_LOST,
+        REPLY_CUT,
+        REPLY_FLAGGED,
+        REPLY_NIL,
+        NEW_ROUTES,
+        HANG_UP,
+        NO_MEMORY
+    } kind;
+    enum failure failure;
+    uint64_t lasts_ms; /* 0: it strikes once */
+    bool only_reads;   /* only requests that lock or copy rows can fail like this */
+    size_t cut_bytes;
+};
+
+static const struct fault faults[] = {
+    {NOT_RUN, FAILURE_READ_ERROR, .only_reads = true},
+    {HANG_UP},
+    {NEW_ROUTES},
+    {REPLY_CUT, .only_reads = true, .cut_bytes = SIZE_MAX},
+    {NOT_RUN, FAILURE_TIMEOUT_LOCKED},
+    {REPLY_LOST, FAILURE_LEADER_LOST},
+    {REPLY_CUT, .only_reads = true, .cut_bytes = 1},
+    {NOT_RUN, FAILURE_LEADER_LOST},
+    {NOT_RUN, FAILURE_OWN, .only_reads = true},
+    {REPLY_FLAGGED, .only_reads = true},
+    {REPLY_NIL, .only_reads = true},
+    {NO_MEMORY},
+    {REPLY_LOST, FAILURE_LEADER_LOST, .lasts_ms = 30},
+    {NOT_RUN, FAILURE_NO_LEADER, .lasts_ms = 25000},
+    {REPLY_LOST, FAILURE_TIMEOUT_WRITE, .lasts_ms = 11000},
+};
+/* A costly transaction meets only the first faults. */
+enum { TWO_FAULTS = 2, FEW_FAULTS = 6, BRIEF_FAULTS = 13, ALL_FAULTS = COUNT_OF(faults) };
+
+static struct {
+    struct cluster c;
+    const struct fault *fault;
+    int countdown; /* negative once the fault has struck */
+    uint64_t ends_at;
+    bool hangs_up, lacks_stacks;
+    const char *only; /* if set, only this request is disturbed */
+} rig;
+
+static bool strikes(void)
+{
+    uint64_t now = world_now(rig.c.w);
+    if (rig.countdown-- != 0) return now < rig.ends_at;
+    rig.ends_at = now + rig.fault->lasts_ms * MILLISECOND;
+    return true;
+}
+
+struct relay {
+    struct router_command command;
+    const struct fault *fault;
+    struct node *node;
+};
+
+/* Routes every slot to another group, as if the cluster map had changed. */
+static void rotate_routes(struct node *n, uint32_t by)
+{
+    for (uint32_t slot = 0; slot < SLOT_COUNT; slot++)
+        n->slot_group[slot] = (n->slot_group[slot] + by) % GROUPS;
+}
+
+static void relay_reply(void *ctx, struct parsed_reply result)
+{
+    struct relay r = *(struct relay *)ctx;
+    enum failure why = r.fault->failure;
+    SCOPED_BUF text = {0};
+    mem_free(ctx);
+    if (why) {
+        buf_printf(&text, "%s %s", error_code_name(failure_code(why)),
+                   why == FAILURE_OWN ? "planted" : failure_text(why));
+        result = reply_of_failure(why, buf_bytes(&text));
+    } else if (r.fault->kind == REPLY_NIL) {
+        result = (struct parsed_reply){.type = REPLY_TYPE_NIL};
+    } else if (r.fault->kind == REPLY_FLAGGED && !result.failure) {
+        buf_append_bytes(&text, result.bytes);
+        text.data[15] |= TXN_LOCK_SKIPPED >> 56; /* announces a list that is not there */
+        result.bytes = buf_bytes(&text);
+    } else if (!result.failure) {
+        result.bytes.size -= u64_min(result.bytes.size, r.fault->cut_bytes);
+    }
+    if (r.fault->kind == NEW_ROUTES) rotate_routes(r.node, 2);
+    r.command.done(r.command.ctx, result);
+    if (r.fault->kind == NEW_ROUTES) rotate_routes(r.node, GROUPS - 2);
+}
+
+static bool is_exposed(const struct router_command *c)
+{
+    static const char *const names[] = {"synod|lock",    "synod|stage",   "synod|holds",
+                                        "synod|release", "synod|prepare", "synod|apply",
+                                        "synod|resolve", "synod|decide",  "synod|finish"};
+    if (!rig.fault || rig.fault->kind == NO_MEMORY || !c->done) return false;
+    if (rig.only) return strcmp(c->name, rig.only) == 0;
+    for (size_t i = 0; i < (rig.fault->only_reads ? 2 : COUNT_OF(names)); i++)
+        if (bytes_starts_with(bytes_str(c->name), names[i])) return true;
+    return false;
+}
+
+__typeof__(router_send) __real_router_send, __wrap_router_send;
+struct request *__wrap_router_send(struct node *n, uint32_t group, const struct router_command *c)
+{
+    if (!is_exposed(c) || !strikes()) return __real_router_send(n, group, c);
+    rig.hangs_up = rig.fault->kind == HANG_UP;
+    struct router_command sent = *c;
+    sent.done = relay_reply;
+    sent.ctx = mem_dup(&(struct relay){*c, rig.fault, n}, sizeof(struct relay));
+    if (rig.fault->kind != NOT_RUN) return __real_router_send(n, group, &sent);
+    sent.name = "synod|state", sent.count = 1; /* takes a round trip, and changes nothing */
+    (void)__real_router_send(n, group, &sent);
+    return NULL;
+}
+
+bool __real_budget_has(struct node *n, uint64_t bytes);
+__typeof__(__real_budget_has) __wrap_budget_has;
+bool __wrap_budget_has(struct node *n, uint64_t bytes)
+{
+    return !(rig.fault && rig.fault->kind == NO_MEMORY && strikes()) && __real_budget_has(n, bytes);
+}
+
+__typeof__(fiber_new) __real_fiber_new, __wrap_fiber_new;
+struct fiber *__wrap_fiber_new(void)
+{
+    return rig.lacks_stacks ? NULL : __real_fiber_new();
+}
+
+/* `probe` has the reply `before` after `reset`, and `after` once all `steps` have taken effect. */
+struct workload {
+    const char *reset, *probe, *before, *after, *steps[6];
+    bool is_partial; /* an unknown outcome may leave a state between the two */
+};
+
+static enum outcome run_steps(const struct workload *w, struct client *k)
+{
+    SCOPED_BUF reply = {0};
+    for (const char *const *step = w->steps; *step; step++) {
+        client_sendf(k, "%s", *step);
+        for (int ms = 0; k->conn && !k->got.size; ms += 5) {
+            assert_true(ms < 40000);
+            world_run(rig.c.w, world_now(rig.c.w) + 5 * MILLISECOND, &rig.hangs_up);
+            if (rig.hangs_up) return OUTCOME_UNKNOWN;
+        }
+        if (!k->got.size) return OUTCOME_UNKNOWN;
+        struct bytes got = client_reply(k, &reply);
+        if (bytes_starts_with(got, "-UNKNOWN")) return OUTCOME_UNKNOWN;
+        if (reply_is_error(got)) return OUTCOME_DROPPED;
+    }
+    return bytes_starts_with(bytes_str(w->steps[0]), "TRACE") ? OUTCOME_UNKNOWN : OUTCOME_DONE;
+}
+
+static void await_no_transactions(void)
+{
+    for (uint32_t group = 0, ms = 0; group < GROUPS; group++)
+        while (internal_txn_count(rig.c.member[cluster_leader(&rig.c, group)].node, group)) {
+            assert_true((ms += 100) < 60000);
+            cluster_run(&rig.c, 100);
+        }
+}
+
+/* Returns false if the transaction has ended before the fault. */
+static bool run_once(const struct workload *w, struct client *observer, const struct fault *f,
+                     int nth)
+{
+    SCOPED_BUF reply = {0};
+    client_sendf(observer, "%s", w->reset);
+    assert_false(reply_is_error(client_reply(observer, &reply)));
+    cluster_run(&rig.c, 20);
+    struct client *k = client_open(&rig.c, (uint32_t)nth % 3);
+    rig.fault = f, rig.countdown = nth, rig.ends_at = 0, rig.hangs_up = false;
+    enum outcome outcome = run_steps(w, k);
+    world_enter(rig.c.w, CLIENT_HOST);
+    if (k->conn) world_close_with_reset(k->conn);
+    world_leave(rig.c.w, CLIENT_HOST);
+    cluster_run(&rig.c, 100);
+    await_no_transactions();
+    rig.fault = NULL;
+    buf_deinit(&k->got);
+    rig.c.clients--;
+
+    client_sendf(observer, "%s", w->probe);
+    struct bytes got = client_reply(observer, &reply);
+    bool before = bytes_equal(got, bytes_str(w->before)),
+         after = bytes_equal(got, bytes_str(w->after));
+    bool is_true = outcome == OUTCOME_DONE || rig.countdown >= 0 ? after
+                   : outcome == OUTCOME_DROPPED                  ? before
+                                                                 : before || after || w->is_partial;
+    if (!is_true)
+        fail_msg("fault %td at %d has the outcome %d, but leaves %.*s", f - faults, nth, outcome,
+                 (int)got.size, (const char *)got.data);
+    return rig.countdown < 0;
+}
+
+static struct client *rig_init(void)
+{
+    memset(&rig, 0, sizeof rig);
+    cluster_init_large(&rig.c, 3, GROUPS, 3);
+    for (uint32_t i = 0; i < 3; i++) rig.c.member[i].node->config.inline_write_ns = 100000;
+    return client_open(&rig.c, 0);
+}
+
+static void disturb_each_step(int fault_count, struct workload w)
+{
+    struct client *observer = rig_init();
+    for (const struct fault *f = faults; f < faults + fault_count; f++) {
+        int nth = 0;
+        while (run_once(&w, observer, f, nth)) nth++;
+        assert_true(nth > 0);
+    }
+    cluster_deinit(&rig.c);
+}
+
+/* The keys a, b and c are in three groups. */
+#define INCREMENTS(x, y)                                                                           \
+    "MSET " x " 0 " y " 0", "MGET " x " " y, "*2\r\n$1\r\n0\r\n$1\r\n0\r\n",                       \
+        "*2\r\n$1\r\n1\r\n$1\r\n1\r\n"
+#define SCRIPT(x, y) "redis.call('incr', '" x "') return redis.call('incr', '" y "')\" "
+
+TEST(a_command_over_two_groups_is_atomic)
+{
+    disturb_each_step(ALL_FAULTS, (struct workload){INCREMENTS("a", "b"), {"MSET a 1 b 1"}});
+}
+
+TEST(a_traced_command_is_atomic)
+{
+    disturb_each_step(ALL_FAULTS - 1,
+                      (struct workload){INCREMENTS("a", "b"), {"TRACE MSET a 1 b 1"}});
+}
+
+TEST(a_script_that_discovers_its_keys_is_atomic)
+{
+    disturb_each_step(
+        BRIEF_FAULTS,
+        (struct workload){INCREMENTS("a", "b"),
+                          {"EVAL \"" SPIN "redis.call('get', 'c') " SCRIPT("a", "b") "0"}});
+}
+
+TEST(a_long_script_at_its_leader_is_atomic)
+{
+    disturb_each_step(BRIEF_FAULTS, (struct workload){INCREMENTS("a", "{a}2"),
+                                                      {"EVAL \"" SPIN SCRIPT("a", "{a}2") "1 a"}});
+}
+
+TEST(an_interactive_transaction_is_atomic)
+{
+    disturb_each_step(
+        ALL_FAULTS, (struct workload){INCREMENTS("a", "b"),
+                                      {"BEGIN", "INCR a",
+                                       "EVAL \"return redis.call('incr', 'b')\" 2 b c", "COMMIT"}});
+}
+
+TEST(a_transaction_that_scans_the_keyspace_is_atomic)
+{
+    disturb_each_step(
+        BRIEF_FAULTS,
+        (struct workload){INCREMENTS("a", "b"),
+                          {"EVAL \"redis.call('keys', '*') " SCRIPT("a", "b") "2 a b"}});
+}
+
+TEST(a_transaction_that_publishes_is_atomic)
+{
+    disturb_each_step(
+        BRIEF_FAULTS,
+        (struct workload){INCREMENTS("a", "b"),
+                          {"EVAL \"redis.call('publish', 'news', 'x') " SCRIPT("a", "b") "2 a b"}});
+}
+
+TEST(a_flush_is_atomic)
+{
+    disturb_each_step(
+        BRIEF_FAULTS,
+        (struct workload){"MSET a 1 b 1", "EXISTS a b", ":2\r\n", ":0\r\n", {"FLUSHALL"}});
+}
+
+/* The hash is larger than STAGED_COPY_BYTES_MIN. */
+#define COPIES                                                                                     \
+    "EVAL \"for i = redis.call('hlen', 'a') + 1, 34 do redis.call('hset', 'a', i, "                \
+    "('x'):rep(64000)) end redis.call('del', 'b')\" 2 a b",                                        \
+        "EVAL \"local n = 0 for i = 1, 34 do n = n + redis.call('hstrlen', 'b', i) end return "    \
+        "n\" 1 b",                                                                                 \
+        ":0\r\n", ":2176000\r\n"
+
+TEST(a_staged_copy_is_atomic)
+{
+    disturb_each_step(FEW_FAULTS, (struct workload){COPIES, {"COPY a b"}});
+}
+
+TEST(a_staged_copy_in_an_interactive_transaction_is_atomic)
+{
+    disturb_each_step(FEW_FAULTS, (struct workload){COPIES, {"BEGIN", "COPY a b", "COMMIT"}});
+}
+
+TEST(a_command_of_several_transactions_does_not_deny_the_work_of_the_first)
+{
+    disturb_each_step(
+        TWO_FAULTS,
+        (struct workload){"EVAL \"redis.pcall('ft.create', 'ix', 'schema', 'n', 'numeric') for i = "
+                          "1, 1100 do redis.call('hset', '{a}' .. i, 'n', i) end\" 0",
+                          "DBSIZE",
+                          ":1100\r\n",
+                          ":0\r\n",
+                          {"FT.DROPINDEX ix DD"},
+                          .is_partial = true});
+}
+
+static void expect_like(struct client *k, const char *line, const char *pattern)
+{
+    SCOPED_BUF reply = {0};
+    client_sendf(k, "%s", line);
+    if (!bytes_glob(bytes_str(pattern), client_reply(k, &reply), false))
+        fail_msg("%s: %.*s", line, (int)reply.size, (const char *)reply.data);
+}
+
+TEST(a_script_that_gets_no_stack_fails_without_effect)
+{
+    struct client *k = rig_init();
+    rig.lacks_stacks = true;
+    client_sendf(k, "EVAL \"redis.call('set', 'a', 1) for i = 1, 200 do if redis.call('incr', 'k' "
+                    ".. i) ~= 1 then return end end " SPIN "\" 2 a b");
+    cluster_run(&rig.c, 10500);
+    assert_true(!k->conn || bytes_starts_with(buf_bytes(&k->got), "-TRYAGAIN"));
+    client_check(client_open(&rig.c, 1), "DBSIZE", ":0\r\n");
+    await_no_transactions();
+    cluster_deinit(&rig.c);
+}
+
+/* Only the second FINISH and all later ones fail. */
+TEST(the_status_of_a_partly_finished_transaction_names_the_finished_group)
+{
+    static const struct fault outage = {NOT_RUN, FAILURE_NO_LEADER, .lasts_ms = 6000};
+    SCOPED_BUF reply = {0};
+    char status[60] = "TXN STATUS ";
+    struct client *k = rig_init();
+    rig.fault = &outage, rig.only = "synod|finish", rig.countdown = 1;
+    client_check(k, "MSET a 1 b 1 c 1", OK);
+    cluster_run(&rig.c, 4000);
+    client_sendf(k, "TXN LIST");
+    (void)client_reply(k, &reply);
+    buf_u8(&reply, 0);
+    assert_int_equal(sscanf(strstr((char *)reply.data, "\nid\r"), "\nid\r\n$%*u\r\n%39[0-9.]",
+                            status + strlen(status)),
+                     1);
+    expect_like(k, status, "*committed*finished*");
+    await_no_transactions();
+    client_check(k, "EXISTS a b c", ":3\r\n");
+    cluster_deinit(&rig.c);
+}
