@@ -33,7 +33,7 @@ struct fault {
 };
 
 static const struct fault faults[] = {
-    {NOT_RUN, FAILURE_READ_ERROR, .only_reads = true},
+    {NOT_RUN, FAILURE_READ_ERROR},
     {HANG_UP},
     {NEW_ROUTES},
     {REPLY_CUT, .only_reads = true, .cut_bytes = SIZE_MAX},
@@ -45,19 +45,20 @@ static const struct fault faults[] = {
     {REPLY_FLAGGED, .only_reads = true},
     {REPLY_NIL, .only_reads = true},
     {NO_MEMORY},
+    {NOT_RUN, FAILURE_READ_ERROR, .lasts_ms = 30},
     {REPLY_LOST, FAILURE_LEADER_LOST, .lasts_ms = 30},
     {NOT_RUN, FAILURE_NO_LEADER, .lasts_ms = 25000},
     {REPLY_LOST, FAILURE_TIMEOUT_WRITE, .lasts_ms = 11000},
 };
 /* A costly transaction meets only the first faults. */
-enum { TWO_FAULTS = 2, FEW_FAULTS = 6, BRIEF_FAULTS = 13, ALL_FAULTS = COUNT_OF(faults) };
+enum { TWO_FAULTS = 2, FEW_FAULTS = 6, BRIEF_FAULTS = 14, ALL_FAULTS = COUNT_OF(faults) };
 
 static struct {
     struct cluster c;
     const struct fault *fault;
     int countdown; /* negative once the fault has struck */
     uint64_t ends_at;
-    bool hangs_up, lacks_stacks;
+    bool hangs_up, lacks_stacks, spares_recovery;
     const char *only; /* if set, only this request is disturbed */
 } rig;
 
@@ -112,6 +113,7 @@ static bool is_exposed(const struct router_command *c)
                                         "synod|release", "synod|prepare", "synod|apply",
                                         "synod|resolve", "synod|decide",  "synod|finish"};
     if (!rig.fault || rig.fault->kind == NO_MEMORY || !c->done) return false;
+    if (rig.spares_recovery && !c->visible_position) return false; /* only coordinators set it */
     if (rig.only) return strcmp(c->name, rig.only) == 0;
     for (size_t i = 0; i < (rig.fault->only_reads ? 2 : COUNT_OF(names)); i++)
         if (bytes_starts_with(bytes_str(c->name), names[i])) return true;
@@ -363,5 +365,22 @@ TEST(the_status_of_a_partly_finished_transaction_names_the_finished_group)
     expect_like(k, status, "*committed*finished*");
     await_no_transactions();
     client_check(k, "EXISTS a b c", ":3\r\n");
+    cluster_deinit(&rig.c);
+}
+
+/* The coordinator loses both votes, and recovery commits the transaction meanwhile. */
+TEST(an_error_in_reply_to_a_query_for_the_outcome_is_no_abort)
+{
+    static const struct fault silence = {REPLY_LOST, FAILURE_LEADER_LOST, .lasts_ms = 9000};
+    static const struct fault unreadable = {NOT_RUN, FAILURE_READ_ERROR};
+    struct client *k = rig_init(), *observer = client_open(&rig.c, 1);
+    rig.fault = &silence, rig.spares_recovery = true, rig.countdown = 2; /* after the locks */
+    client_sendf(k, "MSET a 1 b 1");
+    cluster_run(&rig.c, 7000);
+    client_check(observer, "GET a", "$1\r\n1\r\n");
+    assert_int_equal(k->got.size, 0);
+    rig.fault = &unreadable;
+    client_expect(k, "-UNKNOWN");
+    client_check(observer, "GET b", "$1\r\n1\r\n");
     cluster_deinit(&rig.c);
 }

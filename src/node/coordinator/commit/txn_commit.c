@@ -39,7 +39,7 @@ static void keep_error(struct transaction *t, enum failure why, struct bytes tex
 }
 
 /* Maps a participant's error reply to an event for the state machine. */
-static uint8_t event_for_error(struct transaction *t, struct parsed_reply result)
+static uint8_t event_for_error(struct transaction *t, uint8_t request, struct parsed_reply result)
 {
     enum error_code code = failure_code(result.failure);
     bool lost = reply_is_unknown(result);
@@ -48,6 +48,9 @@ static uint8_t event_for_error(struct transaction *t, struct parsed_reply result
     t->retryable = lost || code == ERROR_TXNLOST || (code == ERROR_TRYAGAIN && !stops_waiting);
     t->callbacks->request_failed(t, result);
     if (lost) return TXN_EV_LOST;
+    /* A leader that cannot read the transaction's record has not denied that it is committed. */
+    bool queries = request == TXN_FX_QUERY_PREPARED || request == TXN_FX_RESOLVE;
+    if (queries && !t->retryable && !MUTANT(txn_failed_query_aborts)) return TXN_EV_FAILED;
     /* A command that has merely carried the transaction cannot fail by the client's fault. */
     if (!t->retryable)
         keep_error(t, result.failure == FAILURE_OWN ? FAILURE_UNAVAILABLE : result.failure,
@@ -119,7 +122,7 @@ static void handle_reply(struct transaction *t, uint32_t i, struct parsed_reply 
     struct txn_participant *p = &t->part[i];
     note_scan_reply(t, p, !result.failure);
     if (result.failure) {
-        transaction_event(t, event_for_error(t, result), i);
+        transaction_event(t, event_for_error(t, p->last_effect, result), i);
     } else if (p->last_effect == TXN_FX_LOCK && is_search_too_large(t, p, result.bytes.size)) {
         keep_error(t, FAILURE_LIMIT,
                    BYTES("ERR the groups' results of this search are too large to be merged; "
