@@ -56,6 +56,7 @@ struct mirror_reader {
     struct copy *open; /* Some of its parts have been seen. */
     uint64_t first_token, requested_ms;
     uint64_t large_took_ms, large_after_ms; /* A key that changes between its parts must wait. */
+    size_t large_next; /* Large keys take turns, because such a key would starve those behind it. */
 };
 
 /* ---- synod ---- */
@@ -371,10 +372,12 @@ static bool copy_stale_keys(struct mirror *m)
         if (!receive_part(m, &f->copy[i], &cursor)) return false;
         is_large[i] = cursor != 0;
     }
-    for (size_t i = 0; i < count; i++) {
+    for (size_t first = f->large_next, turn = 0; turn < count; turn++) {
+        size_t i = (first + turn) % count;
         if (!is_large[i]) continue;
         bool is_due = bytes < PART_BYTES && (m->applies_at_once || clock_ms() >= f->large_after_ms);
         if (is_due && !copy_large(m, &f->copy[i], &bytes)) return false;
+        if (is_due) f->large_next = i + 1;
         release_copy(f, &f->copy[i]);
     }
     f->requested_ms = clock_ms();
