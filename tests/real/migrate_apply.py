@@ -221,7 +221,7 @@ def values_and_transactions_beyond_the_limits(env):
         c.do("RPUSH", "list", "last")
         c.do("MSET", "too large", mebibyte * 33, "small", "value")
         migration.wait("the small value arrives", lambda: node.do("GET", "small") == b"value")
-        expect(b"too large" in checkpoints(node)[0] and not node.do("EXISTS", "too large"))
+        migration.wait("the large value arrives in ranges", lambda: node.do("GETRANGE", "too large", 31 << 20, -1) == mebibyte * 2)
         c.do("SET", "too large", "no longer")
         c.pipeline([("MULTI",), *(command for i in range(45) for command in [("SET", f"k{i}", mebibyte), ("INCR", "n")]), ("EXEC",)])
         # The next transaction is short, but writes more than one log entry can hold.
