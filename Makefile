@@ -2,23 +2,30 @@
 # with the descriptions that follow "##" below.
 #
 # VARIANT selects the build: release (the default, in build/), edit (quick to compile, with the
-# planted bugs, in build-edit/), debug (ASan and UBSan, in build-debug/) or tsan (ThreadSanitizer,
-# in build-tsan/). CC and WERROR take effect at the first build of a variant. WERROR=true turns
-# warnings into errors, as in CI. It is off by default, because a newer compiler may have new
-# warnings.
+# planted bugs, in build-edit/), debug (ASan and UBSan, in build-debug/), tsan (ThreadSanitizer,
+# in build-tsan/) or coverage (for tools/coverage, in build-coverage/). CC and WERROR take effect at
+# the first build of a variant. WERROR=true turns warnings into errors, as in CI. It is off by
+# default, because a newer compiler may have new warnings.
 
 VARIANT ?= release
 BUILD_release = build
 BUILD_edit    = build-edit
 BUILD_debug   = build-debug
 BUILD_tsan    = build-tsan
+BUILD_coverage = build-coverage
 SETUP_release = --buildtype=release -Ddebug=true
 SETUP_edit    = --buildtype=plain -Ddebug=false -Dc_args='-O1 -g1 -DSYNOD_MUTANTS' -Dcpp_args='-O1 -g1'
 SETUP_debug   = --buildtype=debug -Db_sanitize=address,undefined -Db_lundef=false
 SETUP_tsan    = --buildtype=debug -Db_sanitize=thread -Db_lundef=false
+SETUP_coverage = --buildtype=plain -Ddebug=false --native-file tools/clang.ini \
+    $(foreach option,c cpp,-D$(option)_args='$(COUNTERS)' -D$(option)_link_args=-fprofile-instr-generate)
+# Each process (%p) maps its counters into a file (%c), so they survive SIGKILL and need no system
+# call in a sandbox. The path is compiled in, because job workers have no environment.
+COUNTERS = -O1 -fcoverage-mapping -mllvm -runtime-counter-relocation \
+    -fprofile-instr-generate=$(CURDIR)/$(BUILD_coverage)/counts/%p-%m%c.profraw
 BUILD = $(BUILD_$(VARIANT))
 ifeq ($(BUILD),)
-$(error VARIANT is one of release, edit, debug, tsan)
+$(error VARIANT is one of release, edit, debug, tsan, coverage)
 endif
 
 WERROR ?= false

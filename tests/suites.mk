@@ -70,6 +70,12 @@ test-large: program ## Measure routine operations on nodes with LARGE_GB of data
 test-canary: deps ## Check that the tests detect each deliberately planted bug
 	tools/canary
 
+test-coverage: ## Measure the branch coverage of CI's tests, and write docs/internals/coverage.md
+	@tools/deps --coverage
+	@$(MAKE) --no-print-directory VARIANT=coverage all
+	tools/coverage run
+	tools/coverage page
+
 test-fuzz: all ## Run each fuzzer for FUZZ_SECONDS seconds (default: 60)
 	tools/fuzz $(FUZZ_SECONDS)
 
