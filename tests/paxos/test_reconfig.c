@@ -36,6 +36,11 @@ TEST(a_configuration_survives_a_round_trip_and_invalid_ones_are_rejected)
                     read.member[i].role == (i == 3 ? PAXOS_LEARNER : PAXOS_VOTER));
     for (size_t cut = 0; cut < b.size; cut++)
         assert_false(paxos_config_decode(bytes_of(b.data, cut), &read));
+    for (size_t at = 0; at < 2; at++) { /* the version and the number of members */
+        b.data[at] ^= 0x80;
+        assert_false(paxos_config_decode(buf_bytes(&b), &read));
+        b.data[at] ^= 0x80;
+    }
     buf_u8(&b, 0);
     assert_false(paxos_config_decode(buf_bytes(&b), &read));
 
@@ -902,6 +907,17 @@ TEST(random_messages_with_configurations_never_break_an_invariant)
         }
         node_end(&n);
     }
+}
+
+TEST(a_witness_does_not_campaign_when_the_leader_hands_over_to_it)
+{
+    NODE(n, .id = 3, .config = 'f');
+    node_recv(&n, ACCEPT(.from = 1, .ballot = B(1, 1), ENTRIES(NOOP(1, B(1, 1)))));
+    node_recv(&n, TIMEOUT_NOW(.from = 1, .ballot = B(1, 1), .chosen = 1));
+    assert_int_equal(n.px.role, PAXOS_FOLLOWER);
+    node_step(&n, (struct paxos_event){.type = PAXOS_EV_TRANSFER, .to = 2});
+    assert_false(paxos_transferring(&n.px) || n.px.transfer.to);
+    node_end(&n);
 }
 
 TEST_MAIN
