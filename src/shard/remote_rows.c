@@ -4,6 +4,7 @@
 #include "base/hash.h"
 #include "base/map.h"
 #include "base/mem.h"
+#include "shard/key_layout.h"
 
 /* A key that was fetched individually, as most are. It is found by hash and serves only point
  * reads, so a range read fetches it again. Fetched keys are locked, so both fetches return the same
@@ -409,6 +410,14 @@ void remote_rows_encode_one(struct bytes key, struct bytes value, struct buf *ou
 
 /* ---- the view source ---- */
 
+/* An object that the transaction has created has a temporary id, whose top bit is set
+ * (redis/internal/write_set.h). No group has its rows. Fetching them might never end, because a
+ * command that runs again in the same view gives the object another id. */
+static bool is_row_of_new_object(struct bytes key)
+{
+    return key.size >= KEYS_SUB_HEAD && key.data[2] == KEYS_SUB && be64_get(key.data + 3) >> 63;
+}
+
 static enum view_result source_get(void *ctx, struct bytes key, struct bytes *value)
 {
     const struct remote_rows *r = ctx;
@@ -416,7 +425,7 @@ static enum view_result source_get(void *ctx, struct bytes key, struct bytes *va
     *value = (struct bytes){0};
     if (p && p->found) *value = bytes_of(p->data + p->key_size, p->value_size);
     if (p) return p->found ? VIEW_FOUND : VIEW_ABSENT;
-    if (!known_from(r, key)) return VIEW_MISS;
+    if (!known_from(r, key)) return is_row_of_new_object(key) ? VIEW_ABSENT : VIEW_MISS;
     size_t at = row_find(r, key);
     if (at == r->row_count || !bytes_equal(row_key(&r->row[at]), key)) return VIEW_ABSENT;
     *value = row_value(&r->row[at]);
@@ -451,6 +460,9 @@ static enum view_result source_range(void *ctx, struct bytes lo, struct bytes hi
                                      view_each *each, void *each_ctx)
 {
     if (bytes_compare(lo, hi) >= 0) return VIEW_ABSENT;
+    if (is_row_of_new_object(lo) && is_row_of_new_object(hi) &&
+        be16_get(lo.data) == be16_get(hi.data))
+        return VIEW_ABSENT;
     return (reverse ? range_descending : range_ascending)(ctx, lo, hi, each, each_ctx);
 }
 

@@ -454,3 +454,16 @@ TEST(dump_and_follower_reads_wait_for_a_transaction_that_extends_an_expiry)
     }
     cluster_deinit(&c);
 }
+
+/* The conversion to pages stores no page of zeros, and the command then reads such a page. */
+TEST(a_command_reads_a_gap_in_the_string_that_it_has_converted)
+{
+    struct cluster c;
+    cluster_init(&c, 3, 4, 3);
+    struct client *k = client_open(&c, 0);
+    client_check(k, "SETBIT a 31999 0\r\nBITOP OR b a", ":0\r\n:4000\r\n");
+    client_check(k, "BEGIN TIMEOUT 1000", "+OK\r\n");
+    client_check(k, "SETBIT b 9 1", ":0\r\n");
+    client_check(k, "COMMIT\r\nBITPOS b 1\r\nSTRLEN b", "+OK\r\n:9\r\n:4000\r\n");
+    cluster_deinit(&c);
+}
