@@ -619,3 +619,15 @@ TEST(a_leader_may_be_silent_for_longer_only_during_a_large_write)
     assert_false(leader_survives_pause("a", 0, 2000));
     assert_false(leader_survives_pause("a", 50, 800));
 }
+
+TEST(reading_the_gaps_of_a_sparse_string_counts_as_work)
+{
+    struct cluster c;
+    cluster_init(&c, 3, 4, 3);
+    struct client *k = client_open(&c, 0);
+    client_check(k, "SETBIT a 268435455 1", ":0\r\n");
+    assert_int_equal(offloaded_count(&c), 0);
+    client_check(k, "DELEX a IFDNE 0000000000000000", ":1\r\n");
+    assert_int_equal(offloaded_count(&c), 1);
+    cluster_deinit(&c);
+}

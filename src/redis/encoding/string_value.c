@@ -119,14 +119,24 @@ bool string_value_each(struct view *v, const struct object *o, size_t from, size
 }
 
 struct read_state {
+    struct view *view;
     uint8_t *out;
     size_t from, done;
 };
 
+/* Writes zeros up to the string's offset `at`. A gap takes time too, although it has no rows. */
+static bool fill_gap(struct read_state *r, size_t at)
+{
+    size_t size = at - r->from - r->done;
+    if (size && !view_work(r->view, size / FILL_BYTES_PER_NS)) return false;
+    memset(r->out + r->done, 0, size);
+    return true;
+}
+
 static bool fill(void *ctx, size_t at, struct bytes piece)
 {
     struct read_state *r = ctx;
-    memset(r->out + r->done, 0, at - r->from - r->done);
+    if (!fill_gap(r, at)) return false;
     memcpy(r->out + (at - r->from), piece.data, piece.size);
     r->done = at - r->from + piece.size;
     return true;
@@ -140,11 +150,8 @@ bool string_value_read(struct view *v, const struct object *o, size_t from, size
      * new buffer. */
     bool grows = size > STRING_VALUE_CHUNK && size > out->capacity - out->size;
     if (grows && out != v->reply && !view_allocates(v, size)) return false;
-    /* Gaps take time too, although they have no rows. */
-    if (size > COMMAND_VALUE_MAX && !view_work(v, size / FILL_BYTES_PER_NS)) return false;
-    struct read_state r = {buf_reserve(out, size), from, 0};
-    if (!string_value_each(v, o, from, size, fill, &r)) return false;
-    memset(r.out + r.done, 0, size - r.done);
+    struct read_state r = {v, buf_reserve(out, size), from, 0};
+    if (!string_value_each(v, o, from, size, fill, &r) || !fill_gap(&r, from + size)) return false;
     out->size += size;
     return true;
 }
