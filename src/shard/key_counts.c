@@ -130,24 +130,13 @@ void key_counts_encode(const struct key_counts *t, uint16_t lo, uint16_t hi, str
     }
 }
 
-/* Skips the blocks of slots that `occupied` shows as empty, because it is 16 times smaller. */
-static int64_t db_sum(const struct key_counts_db *d, size_t at, size_t end)
-{
-    static const uint8_t empty[32];
-    int64_t sum = 0;
-    for (; at + sizeof empty <= end; at += sizeof empty) {
-        if (memcmp(d->occupied + at, empty, sizeof empty) == 0) continue;
-        for (size_t i = 0; i < sizeof empty; i++) sum += d->slot[at + i].keys;
-    }
-    for (; at < end; at++) sum += d->slot[at].keys;
-    return sum;
-}
-
 int64_t key_counts_sum(const struct key_counts *t, uint16_t lo, uint16_t hi)
 {
     int64_t sum = 0;
-    for (uint8_t db = 0; db < t->dbs; db++)
-        if (t->db[db].slot) sum += db_sum(&t->db[db], lo - t->slot_lo, hi - t->slot_lo);
+    for (uint8_t db = 0; db < t->dbs; db++) {
+        const struct key_counts_slot *s = t->db[db].slot;
+        for (int slot = lo; s && slot < hi; slot++) sum += s[slot - t->slot_lo].keys;
+    }
     return sum;
 }
 
