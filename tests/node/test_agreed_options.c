@@ -120,6 +120,28 @@ TEST(a_node_without_an_agreed_option_cannot_join_until_it_has_it)
     }
 }
 
+TEST(a_refused_node_is_declared_dead_and_can_still_join)
+{
+    struct cluster c;
+    start_with(&c, set_databases);
+    expect_reply(&c, 0, "SYNOD SET dead-node-timeout-ms 10000", "+OK");
+    cluster_run(&c, 20000); /* the time before the join must not count */
+    cluster_prepare_join(&c, 3, 1, false);
+    clear_options(&c.member[3].config);
+    restart(&c, 3, "does not let this node join");
+    expect_reply(&c, 0, "SYNOD STATUS", "\"joining\"");
+    expect_reply(&c, 0, "CLIENT PAUSE 1", "node 4 did not confirm");
+    cluster_run(&c, 10000);
+    expect_reply(&c, 0, "CLIENT PAUSE 1", "+OK");
+    expect_reply(&c, 0, "SYNOD STATUS FINDINGS", "node 4 is dead");
+
+    set_databases(&c.member[3].config);
+    restart(&c, 3, NULL);
+    expect_reply(&c, 3, "SET a 1", "+OK");
+    expect_reply(&c, 0, "SYNOD NODE DRAIN 4", "+OK"); /* a dead node cannot be drained */
+    cluster_deinit(&c);
+}
+
 TEST(a_node_that_joins_a_forming_cluster_waits_for_the_record)
 {
     for (uint32_t delay_ms = 0; delay_ms < 1200; delay_ms += 25) {

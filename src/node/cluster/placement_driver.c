@@ -108,6 +108,17 @@ static void send_command(struct placement_driver *d, const char *subcommand, con
 
 /* ---- node liveness ---- */
 
+/* A node that was refused after it got its id never makes contact. Until it is dead, client-side
+ * caching, CLIENT PAUSE and a change of the backup's key wait for it. `unreachable_ns` may include
+ * time before the join. */
+static bool has_failed_to_join(const struct node *n, const struct ring_node *r,
+                               uint64_t unreachable_ns)
+{
+    uint64_t timeout_ms = n->ring.dead_node_timeout_ms + DOWN_AFTER / MS;
+    return unreachable_ns > timeout_ms * MS && n->wall_ms - r->since_ms > (int64_t)timeout_ms &&
+           !MUTANT(refused_node_stays_joining);
+}
+
 static uint8_t next_node_state(struct placement_driver *d, const struct ring_node *r)
 {
     struct node *n = d->node;
@@ -116,6 +127,8 @@ static uint8_t next_node_state(struct placement_driver *d, const struct ring_nod
     uint64_t unreachable_ns = n->now - d->seen_at[node_position(r->id)];
     switch (r->state) {
     case RING_NODE_JOINING:
+        if (reachable) return RING_NODE_SERVING;
+        return has_failed_to_join(n, r, unreachable_ns) ? RING_NODE_DEAD : r->state;
     case RING_NODE_DEAD: return reachable ? RING_NODE_SERVING : r->state;
     case RING_NODE_SERVING:
     case RING_NODE_DRAINING: return unreachable_ns > DOWN_AFTER ? RING_NODE_DOWN : r->state;
