@@ -365,6 +365,46 @@ REMEDY(DISK_FILLING, a_disk_that_fills_up_is_enlarged_and_a_restart_does_not_hid
     world_disk(r->c->w, 0)->capacity += 100000 * MB;
 }
 
+static uint64_t two_gigabytes(struct engine *e)
+{
+    (void)e;
+    return 2000ull * MB;
+}
+
+/* Such a node reserves 500 MB for compactions. */
+static void start_with_two_gigabytes(struct remedy *r)
+{
+    static struct engine_ops ops;
+    remedy_start(r, 1);
+    world_disk(r->c->w, 0)->capacity += 2000ull * MB;
+    struct engine *e = r->c->member[0].config.engine;
+    ops = *e->ops;
+    ops.disk_bytes = two_gigabytes;
+    e->ops = &ops;
+}
+
+REMEDY(DISK_FILLING, a_warning_precedes_the_rejection_of_writes)
+{
+    start_with_two_gigabytes(r);
+    leave_free(r, 0, 600 * MB);
+    remedy_await(r, 30);
+    assert_non_null(strstr(r->text, "writes stop below 5"));
+    remedy_call(r, "SET a 1");
+    remedy_follow(r, "Enlarge the disk");
+    world_disk(r->c->w, 0)->capacity += 200 * MB;
+}
+
+REMEDY(DISK_FILLING, the_forecast_ends_where_writes_are_rejected)
+{
+    start_with_two_gigabytes(r);
+    leave_free(r, 0, 800 * MB);
+    r->load = fill_disk; /* 360 MB per hour */
+    remedy_await(r, 30);
+    assert_non_null(strstr(r->text, "will be full in about"));
+    remedy_follow(r, "Enlarge the disk");
+    world_disk(r->c->w, 0)->capacity += 100000 * MB;
+}
+
 static void have_slow_disk(struct remedy *r, uint64_t ms, const char *advice)
 {
     remedy_start(r, 1);

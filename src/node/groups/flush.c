@@ -1,6 +1,7 @@
 /* Decides which group's memtable is flushed to the storage engine next. It starts a flush only
  * while no other one is running. Splits, jobs and backups may add one (groups_have_room_for_flush).
  */
+#include "node/groups/flush.h"
 #include "node/core/memory_budget.h"
 #include "node/groups/groups.h"
 #include "node/replica/backpressure.h"
@@ -23,6 +24,13 @@
 #define SMALL_FLUSH_BURST 16
 #define SMALL_FLUSH_EVERY (10000 * MS)
 
+uint64_t flush_compaction_reserve_bytes(const struct node *n, uint64_t memtable_bytes)
+{
+    uint64_t bytes = (n->storage.flush.engine_bytes + memtable_bytes) / COMPACTION_RESERVE_DIVISOR;
+    bytes += n->storage.flush.wipe_bytes;
+    return bytes < COMPACTION_RESERVE_MAX ? bytes : COMPACTION_RESERVE_MAX;
+}
+
 /* Reserves the disk space that the engine needs regardless of client load: all memtables, plus one
  * compaction. A compaction writes its output before it deletes its input, and without compaction
  * deleted data is never freed. The deletion of all keys must fit beside it, because some rows,
@@ -35,10 +43,7 @@ static void reserve_disk_space(struct node *n, size_t memory)
         n->storage.flush.engine_bytes = e->ops->disk_bytes(e);
         n->storage.flush.wipe_bytes = e->ops->wipe_bytes ? e->ops->wipe_bytes(e) : 0;
     }
-    uint64_t compaction = (n->storage.flush.engine_bytes + memory) / COMPACTION_RESERVE_DIVISOR;
-    compaction += n->storage.flush.wipe_bytes;
-    wal_set_reserve(n->wal, memory,
-                    compaction < COMPACTION_RESERVE_MAX ? compaction : COMPACTION_RESERVE_MAX);
+    wal_set_reserve(n->wal, memory, flush_compaction_reserve_bytes(n, memory));
 }
 
 static void reclaim_run(void *ctx) /* on a pool thread */

@@ -122,10 +122,11 @@ double history_trend_fill_rate(const struct history_trend *t, int64_t now_ms, bo
 static bool report_growth(struct diagnosis *d, enum severity severity, double rate, int horizon_s)
 {
     char time[24], size[16], left[16];
-    int64_t free_bytes = doctor_info(d, "disk_free_bytes");
+    int64_t free_bytes = doctor_info(d, "disk_free_bytes") - doctor_disk_reserve_bytes(d);
+    if (free_bytes < 0) free_bytes = 0;
     if (rate <= 0 || (double)free_bytes >= rate * horizon_s) return false;
     doctor_add(d, doctor_disk_kind(d), severity, d->self,
-               "the disk will be full in about %s: %s is free, and it loses %s per hour",
+               "the disk will be full in about %s: %s is left for data, and it loses %s per hour",
                quantity_time_text((int64_t)((double)free_bytes / rate), time),
                quantity_size_text(free_bytes, left),
                quantity_size_text((int64_t)(rate * HOUR_S), size));

@@ -26,16 +26,17 @@ static void detail_from_info(struct diagnosis *d, const char *field)
 
 static void check_disk(struct diagnosis *d)
 {
-    char size[16];
+    char size[16], reserved[16];
     int64_t free_bytes = doctor_info(d, "disk_free_bytes");
-    /* Compaction and the WAL need this much space to work in. */
-    int64_t needed = doctor_info(d, "engine_disk_bytes") / 10 +
-                     doctor_info(d, "wal_reserve_bytes") + doctor_info(d, "wal_segment_bytes");
+    int64_t reserve = doctor_disk_reserve_bytes(d);
+    int64_t needed = reserve + (int64_t)d->node->storage.flush.engine_bytes / 10 +
+                     doctor_info(d, "wal_segment_bytes") / 2;
     bool is_reported = doctor_has(d, doctor_disk_kind(d)) ||
                        (doctor_has(d, FINDING_DISK_FULL) && node_disk_is_full(d->node, d->self));
     if (!is_reported && (free_bytes < needed || doctor_info(d, "disk_full")))
-        doctor_add(d, doctor_disk_kind(d), SEVERITY_WARNING, d->self, "only %s is free",
-                   quantity_size_text(free_bytes, size));
+        doctor_add(d, doctor_disk_kind(d), SEVERITY_WARNING, d->self,
+                   "only %s is free, and writes stop below %s",
+                   quantity_size_text(free_bytes, size), quantity_size_text(reserve, reserved));
 }
 
 /* ---- backup ---- */

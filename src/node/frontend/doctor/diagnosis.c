@@ -3,6 +3,7 @@
 #include "base/array.h"
 #include "base/mem.h"
 #include "node/frontend/report/info_fields.h"
+#include "node/groups/flush.h"
 
 #include <jansson.h>
 #include <stdarg.h>
@@ -55,6 +56,17 @@ const char *doctor_text(const struct diagnosis *d, const char *section, const ch
 {
     const json_t *value = json_object_get(json_object_get(d->cluster, section), member);
     return json_is_string(value) ? json_string_value(value) : "";
+}
+
+/* Each lane has an equal share of the free space. */
+int64_t doctor_disk_reserve_bytes(const struct diagnosis *d)
+{
+    const struct node *n = d->node;
+    uint64_t unflushed = (uint64_t)doctor_info(d, "wal_reserve_bytes");
+    uint64_t bytes = unflushed + (uint64_t)doctor_info(d, "wal_segment_bytes") / 2;
+    if (!MUTANT(doctor_ignores_compaction_reserve))
+        bytes += flush_compaction_reserve_bytes(n, unflushed);
+    return (int64_t)(n->config.lanes.count ? n->config.lanes.count * bytes : bytes);
 }
 
 enum finding_kind doctor_disk_kind(const struct diagnosis *d)

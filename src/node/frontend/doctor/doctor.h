@@ -73,6 +73,8 @@ int64_t doctor_info(const struct diagnosis *d, const char *field);
  * `true` is 1. */
 int64_t doctor_number(const struct diagnosis *d, const char *section, const char *member);
 const char *doctor_text(const struct diagnosis *d, const char *section, const char *member);
+/* Returns the free space below which this node's disk is full (docs/reference/limits.md). */
+int64_t doctor_disk_reserve_bytes(const struct diagnosis *d);
 /* Returns the kind for a disk that is filling up, which depends on the cluster's role. */
 enum finding_kind doctor_disk_kind(const struct diagnosis *d);
 /* Returns true if the reader may run a command such as "synod|hot", or if there is no reader. */
