@@ -500,6 +500,63 @@ TEST(an_absorbed_replica_is_kept_until_the_merge_is_flushed)
     cluster_deinit(&c);
 }
 
+/* Merges group 2 into group 1, and delays the removal of its replica on node 1 by a minute, as
+ * slow flushes would. */
+static struct client *merge_with_late_removal(struct cluster *c)
+{
+    struct node_group_view v;
+    cluster_init(c, 3, 3, 3);
+    await_booted(c);
+    struct client *k = client_open(c, 0);
+    struct node *n = c->member[0].node;
+    fill(k, 0, 100);
+    merge(k);
+    for (int i = 0; i < 100000 && node_group(n, 2, &v); i++)
+        world_run(c->w, world_now(c->w) + 50000, NULL);
+    group_of(n, 2)->retention.flush_retry_at = n->now + 60000 * MS;
+    await_merged(c);
+    return k;
+}
+
+static void expect_removal_to_spare(struct cluster *c, uint32_t group)
+{
+    char why[160];
+    struct node *n = c->member[0].node;
+    await_replica(c, 0, 1, false);
+    assert_true(internal_has_replica(n, 2));
+    cluster_run(c, 60000);
+    assert_false(internal_has_replica(n, 1));
+    assert_true(internal_has_replica(n, group));
+    world_enter(c->w, 0);
+    if (!node_counts_match_data(n, group, why, sizeof why)) fail_msg("%s", why);
+    world_leave(c->w, 0);
+    expect_all(client_open(c, 0), 100);
+}
+
+TEST(the_late_removal_of_an_absorbed_replica_keeps_the_keys_after_a_second_merge)
+{
+    struct cluster c;
+    struct client *k = merge_with_late_removal(&c);
+    client_check(k, "SYNOD GROUP SPLIT 0", ":16386\r\n"); /* group 0 absorbs no group */
+    cluster_run(&c, 3000);
+    client_check(k, "SYNOD GROUP MERGE 16386", ":1\r\n");
+    expect_removal_to_spare(&c, 16386);
+    cluster_deinit(&c);
+}
+
+TEST(the_late_removal_of_an_absorbed_replica_keeps_the_keys_after_a_split_and_a_move)
+{
+    struct cluster c;
+    struct client *k = merge_with_late_removal(&c);
+    client_check(k, "SYNOD SET moves-max 0", "+OK\r\n");
+    client_check(k, "SYNOD GROUP SPLIT 1", ":16386\r\n");
+    await_replica(&c, 0, 16386, true);
+    join(&c, 3);
+    client_check(k, "SYNOD GROUP MOVE 1 1 4", "+OK\r\n");
+    expect_removal_to_spare(&c, 16386);
+    cluster_deinit(&c);
+}
+
 /* A lagging peer or replica can deliver a row after its successor. */
 TEST(an_older_row_of_the_cluster_map_is_ignored)
 {

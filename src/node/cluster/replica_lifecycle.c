@@ -380,6 +380,12 @@ static void on_tombstone_written(void *ctx, int error)
     if (!error) finish_removal(g); /* after an error, remove_replica retries */
 }
 
+static bool is_merge_flushed(const struct group *g)
+{
+    const struct group *left = g->lifecycle.merged_into;
+    return left && left->shard && left->shard->flushed >= g->lifecycle.merged_at;
+}
+
 /* The data now belongs to the merged group, and this replica's tombstone is written together with
  * that group's record. The replica's log is kept until then, so that a restart finds it
  * unchanged. */
@@ -387,9 +393,7 @@ static void remove_merged(struct group *g)
 {
     shard_free(g->shard);
     g->shard = NULL;
-    if (g->lifecycle.merged_into->shard->flushed >= g->lifecycle.merged_at ||
-        MUTANT(merged_dropped_early))
-        finish_removal(g);
+    if (is_merge_flushed(g) || MUTANT(merged_dropped_early)) finish_removal(g);
 }
 
 static bool is_flushing(const struct group *g)
@@ -406,7 +410,10 @@ static void remove_replica(struct group *g)
     if (used || g->lifecycle.pending || n->now < g->retention.flush_retry_at ||
         group_has_unflushed_merge(g))
         return;
-    if (merged_into && !merged_into->lifecycle.dropping) {
+    /* After a flushed merge, this replica must not wipe its former slots even if the merged group
+     * is leaving too. A further merge or a split may have passed them on to a live replica. */
+    if ((merged_into && !merged_into->lifecycle.dropping) ||
+        (is_merge_flushed(g) && !MUTANT(absorbed_replica_wipes_slots))) {
         remove_merged(g);
         return;
     }
