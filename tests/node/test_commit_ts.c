@@ -171,7 +171,7 @@ TEST(a_flush_begins_a_new_millisecond_without_driving_the_clock_ahead)
 }
 
 /* A busy leader with a distant quorum spaces its entries, so writes wait for their timestamp. */
-TEST(a_flush_follows_the_writes_of_the_open_batch_by_a_millisecond)
+static void flush_behind_open_batch(const char *command, int further_writes)
 {
     struct observed_cluster o = {0};
     cluster_init_zones(&o.c, "a,b,c", 1, 3, 200);
@@ -184,10 +184,28 @@ TEST(a_flush_follows_the_writes_of_the_open_batch_by_a_millisecond)
             cluster_run(&o.c, 1);
             client_sendf(other, "SET a %d", i);
         }
-        client_check(k, "FLUSHALL", "+OK\r\n");
+        client_sendf(k, "%s", command);
+        for (int i = 0; i < further_writes; i++) {
+            cluster_run(&o.c, 1);
+            client_sendf(other, "SET a %d", i);
+        }
+        client_expect(k, "+OK\r\n");
     }
     assert_int_equal(o.flushes, 5);
     cluster_deinit(&o.c);
+}
+
+TEST(a_flush_follows_the_writes_of_the_open_batch_by_a_millisecond)
+{
+    flush_behind_open_batch("FLUSHALL", 0);
+}
+
+/* A script with many undeclared keys pauses for each lock, instead of restarting. */
+TEST(the_flush_of_a_paused_script_follows_the_writes_of_the_open_batch)
+{
+    flush_behind_open_batch(
+        "EVAL \"for i = 1, 30 do redis.call('get', i) end return redis.call('flushall')\" 1 b",
+        2000);
 }
 
 TEST(a_loop_of_flushes_neither_floods_the_events_nor_hides_other_flushes)

@@ -1152,6 +1152,8 @@ void request_try_newest_lock(struct node *n)
     uint64_t id = n->router.last_id;
     struct request *r = newest_request(n, id);
     if (!r || r->command->kind != CMD_IS_LOCK || !group_serves(group_of(n, r->group))) return;
+    /* The restore point of a flush relies on the wait for the pending writes. */
+    if (lock_args_decode(&r->args).page.cleared_dbs && !MUTANT(script_flush_misses_pending)) return;
     request_try(r, group_of(n, r->group));
     r = newest_request(n, id); /* a request that failed has been freed */
     if (r && r->state == REQUEST_RUNNING) request_done(r);
