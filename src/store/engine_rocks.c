@@ -1322,6 +1322,25 @@ static int dir_clear(const char *path)
     return error;
 }
 
+/* RocksDB creates a WAL file each time it opens the store, and never deletes an empty one
+ * (findings/rocksdb-empty-wal-files-stay.sh). Keeps only the newest. The next start repeats a
+ * failed deletion. */
+static void delete_old_wal_files(const char *path)
+{
+    DIR *dir = opendir(path);
+    if (!dir) return;
+    unsigned long long newest = 0;
+    for (struct dirent *entry; (entry = readdir(dir));) {
+        char *suffix, older[32];
+        unsigned long long number = strtoull(entry->d_name, &suffix, 10);
+        if (strcmp(suffix, ".log") != 0) continue;
+        (void)snprintf(older, sizeof older, "%06llu.log", number < newest ? number : newest);
+        if (newest) (void)unlinkat(dirfd(dir), older, 0);
+        if (number > newest) newest = number;
+    }
+    (void)closedir(dir);
+}
+
 /* Formats a failure to open the store as one line with the cause and the remedy. */
 static void open_error(const char *path, const char *text, char *error, size_t error_size)
 {
@@ -1443,6 +1462,7 @@ static bool rocks_open_db(struct engine_rocks *r, char *error, size_t error_size
         open_error(r->path, why, error, error_size);
         failed = -EIO;
     }
+    if (r->db && !failed) delete_old_wal_files(r->path);
     rocksdb_free(text);
     rocks_repair_free(repair);
     return r->db && !failed;

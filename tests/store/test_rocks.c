@@ -700,11 +700,11 @@ static void expect_keys(struct engine *e, const char *const *keys, const char *v
     }
 }
 
-static size_t count_tables(const char *dir)
+static size_t count_files(const char *dir, const char *suffix)
 {
     char pattern[80];
     glob_t found;
-    (void)snprintf(pattern, sizeof pattern, "%s/*.sst", dir);
+    (void)snprintf(pattern, sizeof pattern, "%s/*%s", dir, suffix);
     assert_int_equal(glob(pattern, 0, NULL, &found), 0);
     size_t count = found.gl_pathc;
     globfree(&found);
@@ -724,11 +724,11 @@ TEST(a_cover_file_deletes_no_key_of_its_ingestion)
     put_keys(e, outer, "old");
     for (int file = 0; file < 6 + 4; file++) put_keys(e, inner, "inner");
     while (!compaction_began) usleep(1000);
-    size_t tables = count_tables(dir);
+    size_t tables = count_files(dir, ".sst");
 
     put_keys(e, outer, "new");
 
-    assert_int_equal(count_tables(dir) - tables, rocks_gate_is_needed() ? 3 : 2);
+    assert_int_equal(count_files(dir, ".sst") - tables, rocks_gate_is_needed() ? 3 : 2);
     expect_keys(e, outer, "new");
     compaction_released = true;
     for (int file = 0; file < 8; file++) put_keys(e, inner, "inner");
@@ -737,6 +737,22 @@ TEST(a_cover_file_deletes_no_key_of_its_ingestion)
     expect_keys(e, outer, "new");
     expect_keys(e, inner, "inner");
     engine_close(e);
+    world_remove_dir(dir);
+}
+
+TEST(restarts_do_not_accumulate_wal_files)
+{
+    char dir[64];
+    unsigned keys;
+    make_dir(dir);
+    for (unsigned start = 0; start < 5; start++) {
+        struct engine *e = must_open(dir);
+        assert_int_equal(ingest(e, start, 1, 10), 0);
+        (void)walk(e, false, true, &keys);
+        engine_close(e);
+    }
+    assert_int_equal(keys, 5);
+    assert_int_equal(count_files(dir, ".log"), 1);
     world_remove_dir(dir);
 }
 

@@ -1,0 +1,54 @@
+#!/bin/sh
+# RocksDB 7.8.3 (Debian 12): each Open creates a WAL file, and empty ones are never deleted, not even by Flush or CompactRange.
+# A database that only ingests files therefore gains one file per restart, and each Open reads them all. One flushed Put removes them.
+#
+# Output seen on 2027-01-02:
+#   WAL files after 20 opens with an ingestion: 20
+#   WAL files after one more with a Put: 1
+#
+# Needs a C++ compiler and Debian 12's package archive; changes nothing outside a temporary folder.
+set -eu
+here=$(mktemp -d)
+trap 'rm -rf "$here"' EXIT
+cd "$here"
+apt-get -q download librocksdb-dev=7.8.3-2 librocksdb7.8=7.8.3-2 libgflags2.2=2.2.2-2 libsnappy1v5=1.1.9-3 >/dev/null
+for package in *.deb; do dpkg -x "$package" root; done
+lib=$(dirname "$(find "$here/root" -name 'librocksdb.so.7.8' | head -1)")
+
+cat >main.cc <<'CODE'
+#include <rocksdb/db.h>
+
+using namespace rocksdb;
+
+static void check(const Status &s)
+{
+    if (s.ok()) return;
+    fprintf(stderr, "%s\n", s.ToString().c_str());
+    exit(2);
+}
+
+int main(int argc, char **)
+{
+    DB *db;
+    Options options;
+    options.create_if_missing = true;
+    check(DB::Open(options, "db", &db));
+    SstFileWriter writer(EnvOptions(), options);
+    check(writer.Open("new.sst"));
+    check(writer.Put("key", "value"));
+    check(writer.Finish());
+    check(db->IngestExternalFile({"new.sst"}, IngestExternalFileOptions()));
+    if (argc > 1) check(db->Put(WriteOptions(), "key", "value"));
+    check(db->Flush(FlushOptions()));
+    check(db->CompactRange(CompactRangeOptions(), nullptr, nullptr));
+    delete db;
+}
+CODE
+c++ -std=c++17 -fno-rtti -pthread -I "$here/root/usr/include" main.cc -o main -L "$lib" -l:librocksdb.so.7.8 -Wl,-rpath,"$lib" -Wl,--allow-shlib-undefined
+for _ in $(seq 20); do LD_LIBRARY_PATH=$lib ./main; done
+ingested=$(find db -name '*.log' | wc -l)
+LD_LIBRARY_PATH=$lib ./main put
+put=$(find db -name '*.log' | wc -l)
+echo "WAL files after 20 opens with an ingestion: $ingested"
+echo "WAL files after one more with a Put: $put"
+[ "$ingested $put" = "20 1" ] || { echo "the behaviour has changed"; exit 1; }
