@@ -1,13 +1,15 @@
 #!/usr/bin/env python3
 """Links of devices that nobody attends: patterns, gaps, traffic, wrong clocks, and the centre's reports."""
 import collections
+import os
 import re
+import shutil
 import sys
 import time
 
 sys.dont_write_bytecode = True  # keep __pycache__ out of the source tree
 from clock import Clock
-from harness import SCENARIOS, Err, expect, main, run, scenario, until
+from harness import SCENARIOS, Err, Skip, expect, main, run, scenario, until
 from link_tools import WRITER, Link, Wire, do, entries, login, start, wait_equal
 from outages import http, http_address
 
@@ -157,6 +159,37 @@ def large_entries_are_delivered_and_trimmed_beside_streams_of_small_ones(env):
         do(site, "XADD", key, "*", "photo", env.rng.randbytes(5 << 20))
     link.start("--trim-after", "1s")
     until(60, "the entries are delivered and trimmed", lambda: all(do(centre, "XLEN", k) == 304 > 2 * do(site, "XLEN", k) for k in ("s:a", "s:c")))
+
+
+@scenario(limit=120)
+def a_source_with_a_full_disk_is_trimmed_unless_its_stream_has_been_replaced(env):
+    def leave_free(mib):
+        run(["mount", "-o", f"remount,size={shutil.disk_usage(site.dir).used + (mib << 20)}", site.dir], check=True)
+        until(40, "the source notices", lambda: isinstance(site.do("SET", "probe", 1), Err) == (mib < 100))
+
+    class Replacing(Wire):
+        def _pass(self, data, to, first):
+            if f"\r\n{key}\r\n".upper().encode() in data[:32]:
+                leave_free(100), do(site, "DEL", key), add(site, key, range(1000), id_="1-*"), leave_free(2)
+            super()._pass(data, to, first)
+
+    centre, site = start(env, 1)[0], env.cluster(nodes=1, groups=1, log_mib=8).nodes[0]
+    os.mkdir(site.dir)
+    if run(["mount", "-t", "tmpfs", "-o", "size=100m", "synod-test", site.dir]).returncode:
+        raise Skip("cannot mount a tmpfs")
+    env.cleanup(lambda: run(["umount", "--lazy", site.dir]))
+    site.start("--profile", "small").cluster.wait_ready()
+    user = login(env, site, "from", "u", "~*", *"+role +multi +exec +xinfo +xread +xrange +xrevrange +xtrim +eval +watch".split())
+    keys = "watch", "xtrim", "plain"  # a stream is replaced just before the command that has its name
+    for key in keys:
+        add(site, key, range(1000), id_="5-*")
+        Link(env, site, centre, "--stream", key, "--trim-after", "1h").once()
+        do(centre, "HSET", key + ":{synod-link}", "trim:" + key, "5-999 1")  # delivered in 1970
+    leave_free(2)
+    for key in keys:
+        log = Link(env, Replacing(env, site.address), centre, "--stream", key, "--trim-after", "1h", *user).once()
+        left = entries(site, key)
+        expect(len(left) < 200 if key == "plain" else left and left[0][0] == b"1-0", key, len(left), log)
 
 
 @scenario(limit=60)
