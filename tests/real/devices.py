@@ -192,6 +192,18 @@ def a_source_with_a_full_disk_is_trimmed_unless_its_stream_has_been_replaced(env
         expect(len(left) < 200 if key == "plain" else left and left[0][0] == b"1-0", key, len(left), log)
 
 
+@scenario(limit=120, slow=True)
+def a_backlog_that_exceeds_the_memory_of_one_command_is_trimmed(env):
+    site, centre = start(env, 2)
+    for _ in range(60):
+        add(site, "s", ["x" * 30000] * 20, id_="5-*")
+    link = Link(env, site, centre, "--stream", "s", "--trim-after", "1s")
+    link.once("--trim-after", "1h")
+    link.start()
+    until(40, "the entries are trimmed", lambda: site.do("XLEN", "s") == 1)
+    expect(do(centre, "XLEN", "s") == 1200)
+
+
 @scenario(limit=60)
 def a_rejected_trim_does_not_stop_delivery(env):
     site, centre = start(env, 2)

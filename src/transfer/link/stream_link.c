@@ -12,7 +12,7 @@
 
 #define BATCH_STREAMS_MAX 500
 #define IDLE_CHECKS_MAX   64 /* Streams without new entries that one check reads. */
-#define TRIM_COUNT        5000
+#define TRIM_COUNT_MAX    5000
 #define GAPS_KEPT         "10000"
 #define ACCEPT            "run this command once with --accept-gap, or always with --on-gap skip"
 
@@ -22,6 +22,9 @@ struct forwarded {
     struct link_trim trim;
     struct stream_id trimmed; /* The source has nothing to trim before this id. */
     struct stream_id trim_due;
+    /* The LIMIT of the next trim, or 0 before the first. It shrinks after an error and then grows
+     * slowly, because the removed entries must fit into the source's memory. */
+    int trim_count;
     uint64_t pending; /* The source's entries that followed the mark at the last read. */
     /* The COUNT of the next read, or 0 for the link's. That one only shrinks, so that small entries
      * of one stream cannot keep the reply of another too large. */
@@ -648,8 +651,9 @@ static bool trim_source(struct stream_link *s, uint32_t number)
     if (stream_id_is_zero(f->trim_due)) return true;
     if (!read_anchor_sha(l, key, &f->mark, sha)) return false;
     (void)snprintf(entries, sizeof entries, "%" PRIu64, f->mark.entries);
-    (void)snprintf(count, sizeof count, "%d", TRIM_COUNT);
     while (!stream_id_is_zero(f->trim_due)) {
+        if (!f->trim_count || f->trim_count > TRIM_COUNT_MAX) f->trim_count = TRIM_COUNT_MAX;
+        (void)snprintf(count, sizeof count, "%d", f->trim_count);
         LINK_SEND(&l->from, BYTES("EVAL"), bytes_str(trim_script), BYTES("1"), key,
                   bytes_str(link_id_text(f->mark.position, at)), bytes_str(entries),
                   bytes_of(sha, sizeof sha), bytes_str(link_id_text(f->trim_due, due)),
@@ -657,6 +661,10 @@ static bool trim_source(struct stream_link *s, uint32_t number)
         const struct client_reply *r = link_receive(l, &l->from, "trim the stream");
         if (client_reply_code(r) == ERROR_OOM) r = trim_watched(l, key, f, count);
         if (!r) return false;
+        if (r->type == CLIENT_ERROR && f->trim_count > 1) {
+            f->trim_count = (f->trim_count + 7) / 8;
+            continue;
+        }
         if (r->type == CLIENT_ERROR) {
             log_failed_trim(l, key, r);
             f->trim_due = (struct stream_id){0}; /* plan_trims sets it again. */
@@ -665,7 +673,10 @@ static bool trim_source(struct stream_link *s, uint32_t number)
         int64_t removed = r->type == CLIENT_INTEGER ? r->integer : -1;
         if (removed < 0) f->has_news = true;
         if (!removed) f->trimmed = f->trim_due;
-        if (removed < TRIM_COUNT) f->trim_due = (struct stream_id){0};
+        if (removed < f->trim_count)
+            f->trim_due = (struct stream_id){0};
+        else
+            f->trim_count += f->trim_count / 8 + 1;
     }
     return true;
 }
