@@ -28,12 +28,13 @@ static void address_add(struct retry_client *rc, struct bytes host, int64_t port
 }
 
 /* Adds the addresses from CLUSTER SLOTS, which returns [first, last, [host, port, ...], ...] for
- * each range. Known addresses are kept, because this node's cluster map may be incomplete. */
-static void discover_nodes(struct retry_client *rc)
+ * each range. Known addresses are kept, because this node's cluster map may be incomplete.
+ * Returns false if the node did not reply. */
+static bool discover_nodes(struct retry_client *rc)
 {
     const struct client_reply *r = client_call_cluster(rc->client, "SLOTS");
     if (r) rc->discovered_ms = clock_ms();
-    if (!r || r->type != CLIENT_ARRAY) return;
+    if (!r || r->type != CLIENT_ARRAY) return r != NULL;
     for (size_t i = 0; i < r->count; i++) {
         const struct client_reply *range = &r->items[i];
         for (size_t n = 2; range->type == CLIENT_ARRAY && n < range->count; n++) {
@@ -44,6 +45,7 @@ static void discover_nodes(struct retry_client *rc)
                 address_add(rc, node->items[0].text, node->items[1].integer);
         }
     }
+    return true;
 }
 
 bool retry_client_open(struct retry_client *rc, const char *at)
@@ -51,7 +53,7 @@ bool retry_client_open(struct retry_client *rc, const char *at)
     *rc = (struct retry_client){.stop_fd = -1};
     if (at && *at) snprintf(rc->address[rc->addresses++], OPTION_ADDRESS_MAX, "%s", at);
     rc->client = admin_connect(at);
-    if (rc->client) discover_nodes(rc);
+    if (rc->client) (void)discover_nodes(rc);
     rc->next = rc->addresses > 1; /* after a failure, another node is more likely to reply */
     return rc->client != NULL;
 }
@@ -78,14 +80,16 @@ void retry_client_try_connect(struct retry_client *rc, char *error, size_t error
     if (rc->addresses == 0) return sleep_ms(RETRY_DELAY_MS);
     const char *address = rc->address[rc->next];
     rc->next = (rc->next + 1) % rc->addresses;
+    uint32_t pause_ms = rc->next ? POLL_INTERVAL_MS : RETRY_DELAY_MS;
     rc->client = client_connect(address, CONNECT_MS, why, sizeof why);
     if (!rc->client) {
         snprintf(error, error_size, "%s", why);
-        return sleep_ms(rc->next ? POLL_INTERVAL_MS : RETRY_DELAY_MS);
+        return sleep_ms(pause_ms);
     }
     snprintf(line, sizeof line, "continuing with the node at %s", address);
     if (rc->report) rc->report(rc->ctx, line);
-    discover_nodes(rc);
+    /* A node at maxclients, or a proxy without a backend, accepts connections and closes them. */
+    if (!discover_nodes(rc)) sleep_ms(pause_ms);
 }
 
 static void connection_lost(struct retry_client *rc, const char *why, char *error,

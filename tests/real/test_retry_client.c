@@ -1,6 +1,7 @@
 /* Tests of the client that the command-line tools share, against a scripted server. */
 #include "test.h"
 
+#include "cli/clock.h"
 #include "cli/retry_client.h"
 
 #include <arpa/inet.h>
@@ -86,6 +87,17 @@ TEST(a_resent_command_runs_on_an_attached_connection)
     assert_true(client_reply_is(retry_client_call_attached(&rc, 7, 0, WRITE), CLIENT_STATUS, "OK"));
     assert_int_equal(rc.resends, 1);
     finish(&s, &rc, "| SLOTS 7 write| SLOTS 7 7 write");
+}
+
+TEST(a_client_pauses_after_a_connection_that_is_closed_at_once)
+{
+    struct server s;
+    struct retry_client rc;
+    start(&s, &rc, SCRIPT("close", "close", "*0", "+OK"));
+    uint64_t began_ms = clock_ms();
+    assert_true(client_reply_is(retry_client_call(&rc, 0, WRITE), CLIENT_STATUS, "OK"));
+    assert_true(clock_ms() - began_ms >= 200);
+    finish(&s, &rc, "| SLOTS| SLOTS| SLOTS write");
 }
 
 TEST(a_command_is_not_sent_if_the_connection_cannot_attach)
