@@ -191,6 +191,26 @@ def verify_names_only_real_differences_after_the_clock_was_ahead(env):
     tool(m, "--verify", status=1, has=['"7" has a different expiry time', '"late" has a different expiry time', "2 differ"])
 
 
+@scenario(limit=120)
+def verify_reports_a_key_that_it_may_not_read(env):
+    cluster, source = synod(env), Server(env, REDIS_7)
+    source.do("MSET", "open", 1, "secret", 2)
+    m = following(env, cluster, source.url)
+    source.do("ACL", "SETUSER", "default", "resetkeys", "~open")
+    output = tool(m, "--verify", status=1)
+    expect([("secret" in line, "cannot be compared" in line) for line in findings(output)] == [(True, True)], output)
+
+
+@scenario(limit=120)
+def a_migration_finds_existing_keys_although_it_gets_few_connections(env):
+    cluster, source = synod(env), Server(env, REDIS_7)
+    with cluster.any().conn() as c:
+        do_all(c, "SELECT 15; MSET a 1 b 2 c 3; CONFIG SET maxclients 6")
+        for _ in range(10):  # its connections race for the last place
+            until(10, "the earlier connections have ended", lambda: b"connected_clients:1\r" in c.do("INFO", "clients"))
+            tool(Migration(env, cluster, source.url), status=1, has=["already has keys"])
+
+
 @scenario(limit=600)
 def a_value_that_exceeds_one_reply_is_compared(env):
     cluster, source = synod(env), Server(env, REDIS_7)

@@ -77,13 +77,16 @@ static int64_t count_keys(struct control *c)
         if (parallel) parallel = (counter[count] = send_count(address, count)) != NULL;
     }
     int64_t sum = 0;
-    for (unsigned database = 0; database < count && sum >= 0; database++) {
-        int64_t keys = parallel ? receive_count(counter[database]) : -1;
-        parallel = keys >= 0;
-        if (!parallel) keys = count_database(c, database);
+    unsigned database = 0;
+    for (int64_t keys; database < count && (keys = receive_count(counter[database])) >= 0;
+         database++)
+        sum += keys;
+    /* The main connection may have to reconnect, and these could keep the node at maxclients. */
+    for (unsigned i = 0; i < count; i++) client_free(counter[i]);
+    for (; database < count && sum >= 0; database++) {
+        int64_t keys = count_database(c, database);
         sum = keys < 0 ? -1 : sum + keys;
     }
-    while (count) client_free(counter[--count]);
     return sum >= 0 && select_database(c, 0) ? sum : -1;
 }
 
