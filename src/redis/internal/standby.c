@@ -193,14 +193,6 @@ static const char *request_end(const struct standby_request *r, struct standby_s
     return NULL;
 }
 
-static const char *request_cancel(struct standby_state *s)
-{
-    if (s->phase != STANDBY_FOLLOWING) return "ERR this cluster no longer follows a backup";
-    s->end_requested = false;
-    s->end_ms = 0;
-    return NULL;
-}
-
 /* The new stamp makes a step fail that was computed before the request. */
 bool standby_request_apply(struct view *v, const struct standby_request *r, struct reply *out)
 {
@@ -212,8 +204,7 @@ bool standby_request_apply(struct view *v, const struct standby_request *r, stru
     const char *error = r->action == STANDBY_PAUSE ? request_pause(v, &s)
                         : r->action == STANDBY_FOLLOW
                             ? request_follow(r, map.settings.has_feeds, &s)
-                        : r->action == STANDBY_END ? request_end(r, &s)
-                                                   : request_cancel(&s);
+                            : request_end(r, &s);
     standby_state_encode(&s, &after);
     s.stamp++;
     if (error)
@@ -231,8 +222,6 @@ static bool parse_request(const struct cmd_args *a, struct standby_request *r)
     bool numbers = a->count >= 6 && bytes_to_i64(a->v[4], &first) && bytes_to_i64(a->v[5], &second);
     if (a->count == 4 && arg_is(a, 3, "pause"))
         *r = (struct standby_request){STANDBY_PAUSE};
-    else if (a->count == 4 && arg_is(a, 3, "cancel"))
-        *r = (struct standby_request){STANDBY_CANCEL};
     else if (a->count == 6 && numbers && arg_is(a, 3, "end"))
         *r = (struct standby_request){STANDBY_END, first, .objid_max = (uint64_t)second};
     else if (a->count == 8 && numbers && second > 0 && arg_is(a, 3, "follow"))

@@ -15,8 +15,7 @@
  * the last three reply with the encoded state.
  *
  *   STANDBY-STATE lock
- *   STANDBY-REQUEST lock PAUSE | FOLLOW archive point_ms source endpoint | END min_ms objid_max |
- *                        CANCEL
+ *   STANDBY-REQUEST lock PAUSE | FOLLOW archive point_ms source endpoint | END min_ms objid_max
  *   STANDBY-STEP[-FREE] lock stamp state effects now_ms
  *       Must run at a coordinator, with the follow epoch FOLLOW_STANDBY. Unless now_ms is empty,
  *       it locks all groups and sets their mode. If the new state has a higher next_part, it also
@@ -125,7 +124,6 @@ struct standby_request {
         /* Makes the cluster an ordinary one, once it has applied the restore point `ms`. If the
          * primary will follow this cluster, objid_max must be that of the paused primary. */
         STANDBY_END,
-        STANDBY_CANCEL, /* withdraws a STANDBY_END that still waits for its restore point */
     } action;
     int64_t ms;
     uint64_t archive, objid_max;
