@@ -45,7 +45,7 @@ struct txn_recovery { /* one group's recovery of one transaction */
     uint32_t group, primary;
     struct txn_id id;
     uint32_t in_flight;
-    bool failed, forgets;
+    bool failed;
     bool conclusive; /* a reply to PREPARED has already settled the outcome */
     int64_t time_ms; /* the commit time if it is known, or else the latest time of a PREPARE */
 };
@@ -210,7 +210,7 @@ static void on_finish_reply(void *ctx, struct parsed_reply result)
     struct txn_recovery *e = ctx;
     e->failed |= result.failure;
     if (--e->in_flight) return;
-    if (e->failed || !e->forgets)
+    if (e->failed)
         mem_free(e);
     else
         send_step(e, e->group, "synod|forget", on_last_reply);
@@ -228,7 +228,6 @@ static void finish_participants(struct txn_recovery *e)
         return;
     }
     struct reader groups = reader_of(r.groups);
-    e->forgets = true;
     e->in_flight = r.count + 1;
     for (uint32_t i = 0; i < r.count; i++) {
         uint32_t group = reader_u32(&groups);
