@@ -1022,4 +1022,57 @@ TEST(a_client_that_hangs_up_at_any_time_does_not_harm_its_batch)
     }
 }
 
+/* None of the waits is long enough to dissolve the batch. */
+TEST(no_member_starts_in_a_batch_that_has_run_for_a_second)
+{
+    struct cluster c;
+    cluster_init(&c, 3, 4, 3);
+    struct client *owner[9];
+    for (int i = 0; i < 9; i++) owner[i] = hold_key(&c, (char[]){(char)('0' + i), 0});
+    struct client *holder = queue_up(&c, "a"), *head = send_new(&c, INCR_BOTH);
+    struct client *early = send_new(&c, INCR_BOTH);
+    struct client *slow = send_new(&c, "EVAL \"for i = 0, 8 do redis.call('get', i):len() end "
+                                       "return redis.call('incr', 'b')\" 2 a b");
+    client_check(holder, "ROLLBACK", OK);
+    for (int i = 0; i < 9; i++) cluster_run(&c, 130), client_check(owner[i], "COMMIT", OK);
+    expect_number(head, 1), expect_number(early, 2), expect_number(slow, 3);
+    expect_batches(&c, 1, 2);
+    cluster_deinit(&c);
+}
+
+/* A batch of a small node has at most 128 members. */
+TEST(the_waiters_that_do_not_fit_into_a_batch_form_the_next_one)
+{
+    enum { CLIENTS = 140 };
+    struct cluster c;
+    struct client *k[CLIENTS];
+    cluster_init(&c, 3, 4, 3);
+    c.member[0].node->config.budget_bytes = NODE_SMALL_BUDGET / 2;
+    struct client *holder = queue_up(&c, "a");
+    for (uint32_t i = 0; i < CLIENTS; i++) client_sendf(k[i] = client_open(&c, 0), INCR_BOTH);
+    cluster_run(&c, 10);
+    client_check(holder, "ROLLBACK", OK);
+    for (uint32_t i = 0; i < CLIENTS; i++) expect_like(k[i], ":*");
+    expect_batches(&c, 2, CLIENTS);
+    client_check(holder, "GET a", "$3\r\n140\r\n");
+    cluster_deinit(&c);
+}
+
+TEST(a_pipeline_that_waits_for_a_locked_key_times_out_as_a_whole)
+{
+    for (int has_rival = 0; has_rival < 2; has_rival++) {
+        struct cluster c;
+        cluster_init(&c, 3, 4, 3);
+        struct client *holder = hold_key(&c, "a");
+        struct client *k = send_new(&c, "MGET a b\r\nMSET a 1 b 1\r\nMSET a 2 b 2");
+        cluster_run(&c, 5000);
+        if (has_rival) (void)send_new(&c, "EVAL \"return 1\" 2 a c");
+        uint64_t began = world_now(c.w);
+        for (int i = 0; i < 3; i++) expect_like(k, "-T*");
+        assert_in_range((world_now(c.w) - began) / MILLISECOND, 0, 9000);
+        client_check(holder, "COMMIT\r\nEXISTS b", OK ":0\r\n");
+        cluster_deinit(&c);
+    }
+}
+
 TEST_MAIN

@@ -6,6 +6,7 @@
 #include "node/groups/groups.h"
 #include "node/replica/catch_up.h"
 
+#include <errno.h>
 #include <stdlib.h>
 
 #define SEGMENT_BYTES  (64u << 10)
@@ -521,6 +522,181 @@ TEST(a_replica_that_waits_for_a_snapshot_does_not_pin_the_wal_of_other_groups)
     assert_true(paxos_installing(group_at(&f, f.late)->px));
     assert_in_range(wal_at(&f, f.late).segments, 1, 12);
     await_caught_up(&f, 80);
+    cluster_deinit(&f.c);
+}
+
+/* ---- events during a read of the WAL ---- */
+
+static struct {
+    struct io_ops ops;
+    const struct io_ops *real;
+    struct io_file *file;
+    struct io_read *read;
+} held;
+
+static void hold_read(struct io *io, struct io_file *file, struct io_read *read)
+{
+    held.file = file, held.read = read;
+    io->ops = held.real;
+}
+
+/* Restarts the late node, and holds the leader's first read for it until resume_read. */
+static void begin_held_read(struct fixture *f)
+{
+    set_up(f);
+    write_values(f, "cold", 300, 300);
+    cluster_run(&f->c, 2000);
+    cluster_kill(&f->c, f->late);
+    write_values(f, "hot", 20, 5);
+    cluster_run(&f->c, 2000);
+    struct io *io = world_io(f->c.w, f->leader);
+    held.real = io->ops, held.ops = *io->ops, held.read = NULL;
+    held.ops.file_read = hold_read;
+    io->ops = &held.ops;
+    cluster_start(&f->c, f->late);
+    for (int i = 0; i < 5000 && !held.read; i++) cluster_run(&f->c, 1);
+    assert_int_equal(group_at(f, f->leader)->wal.learns, 1);
+}
+
+static void resume_read(struct fixture *f)
+{
+    world_enter(f->c.w, f->leader);
+    io_file_read(world_io(f->c.w, f->leader), held.file, held.read);
+    world_leave(f->c.w, f->leader);
+}
+
+TEST(a_catch_up_continues_from_another_log_if_its_source_crashes_during_a_read)
+{
+    struct fixture f;
+    begin_held_read(&f);
+    resume_read(&f);
+    cluster_kill(&f.c, f.leader);
+    await_caught_up(&f, 20);
+    assert_int_equal(f.c.member[f.late].installs, 0);
+    cluster_deinit(&f.c);
+}
+
+TEST(entries_that_move_to_a_retained_segment_during_their_read_cause_no_snapshot)
+{
+    struct fixture f;
+    begin_held_read(&f);
+    write_values(&f, "hot", 150, 5);
+    resume_read(&f);
+    await_caught_up(&f, 20);
+    assert_int_equal(f.c.member[f.late].installs, 0);
+    cluster_deinit(&f.c);
+}
+
+TEST(a_replica_that_is_moved_away_during_a_read_sends_nothing_and_is_then_removed)
+{
+    struct fixture f;
+    begin_held_read(&f);
+    cluster_resign(&f.c, f.leader);
+    client_check(f.k, "SYNOD SET moves-max 0", "+OK\r\n");
+    cluster_join(&f.c, 3, f.other);
+    cluster_run(&f.c, 8000);
+    client_sendf(f.k, "SYNOD GROUP MOVE 0 %u 4", f.leader + 1);
+    client_expect(f.k, "+OK\r\n");
+    cluster_run(&f.c, 20000);
+    assert_null(group_at(&f, f.leader)->px);
+    uint64_t sent = node_at(&f, f.leader)->stats.catch_up_log_bytes;
+    resume_read(&f);
+    cluster_run(&f.c, 5000);
+    assert_int_equal(node_at(&f, f.leader)->stats.catch_up_log_bytes, sent);
+    assert_false(internal_has_replica(node_at(&f, f.leader), 0));
+    await_caught_up(&f, 1);
+    cluster_deinit(&f.c);
+}
+
+static int fail_open(struct io *io, const char *name, uint64_t bytes, struct io_file **file)
+{
+    if (!strstr(name, "retained")) return held.real->file_open(io, name, bytes, file);
+    return -EMFILE;
+}
+
+TEST(a_passing_lack_of_descriptors_for_the_retained_log_causes_no_snapshot)
+{
+    struct fixture f;
+    set_up(&f);
+    miss_much_log(&f);
+    struct io *leader = world_io(f.c.w, f.leader), *other = world_io(f.c.w, f.other);
+    held.real = leader->ops, held.ops = *leader->ops;
+    held.ops.file_open = fail_open;
+    leader->ops = other->ops = &held.ops;
+    cluster_start(&f.c, f.late);
+    cluster_run(&f.c, 5000);
+    assert_false(has_caught_up(&f, f.late));
+    leader->ops = other->ops = held.real;
+    await_caught_up(&f, 20);
+    assert_int_equal(f.c.member[f.late].installs, 0);
+    cluster_deinit(&f.c);
+}
+
+TEST(nothing_is_read_for_an_unknown_replica_or_for_the_local_one)
+{
+    struct fixture f;
+    set_up(&f);
+    write_values(&f, "key", 1, 1);
+    struct group *g = group_at(&f, f.leader);
+    catch_up_serve(g, 99, paxos_chosen(g->px));
+    catch_up_serve(g, g->replica, paxos_chosen(g->px));
+    assert_int_equal(g->wal.learns, 0);
+    cluster_deinit(&f.c);
+}
+
+/* ---- slow networks ---- */
+
+/* Each entry takes seconds to arrive, and the follower repeats its request meanwhile. */
+TEST(a_catch_up_over_a_thin_link_queues_one_message_and_survives_a_reset)
+{
+    enum { BYTES = 700000, VALUES = 4 };
+    for (uint32_t rtt_ms = 0; rtt_ms <= 60; rtt_ms += 60) {
+        struct fixture f;
+        cluster_prepare(&f.c, 3, 1, 3);
+        cluster_set_zones(&f.c, "a,b,c");
+        cluster_set_rtt(&f.c, NULL, NULL, rtt_ms);
+        start(&f);
+        cluster_kill(&f.c, f.late);
+        for (int i = 0; i < VALUES; i++) {
+            client_sendf(f.k, FILL_STRING "key%d %d", i, BYTES);
+            client_expect(f.k, ":700000\r\n");
+        }
+        cluster_run(&f.c, 2000);
+        cluster_set_bandwidth(&f.c, f.c.zone[f.late], NULL, BYTES / 10);
+        cluster_start(&f.c, f.late);
+        for (int step = 0; !has_caught_up(&f, f.late); step++) {
+            assert_true(step < 3000);
+            world_link(f.c.w, f.leader, f.late)->reset_ppm = step / 2 == 75 ? 1000000 : 0;
+            cluster_run(&f.c, 100);
+            const struct peer *p = node_peer(node_at(&f, f.leader), (uint16_t)(f.late + 1));
+            assert_in_range(p->out_chunker.queued_bytes, 0, BYTES * 3 / 2);
+        }
+        assert_int_equal(f.c.member[f.late].installs, 0);
+        cluster_deinit(&f.c);
+    }
+}
+
+TEST(nothing_more_is_read_for_a_replica_while_a_message_to_it_is_queued)
+{
+    struct fixture f;
+    cluster_prepare(&f.c, 3, 1, 3);
+    start(&f);
+    struct group *g = group_at(&f, f.leader);
+    uint64_t position[2];
+    for (int i = 0; i < 2; i++) {
+        client_check(f.k, FILL_STRING "key 700000", ":700000\r\n");
+        position[i] = paxos_chosen(g->px);
+    }
+    cluster_run(&f.c, 100);
+    cluster_isolate(&f.c, f.late, true);
+    for (int i = 0; i < 20; i++) {
+        world_enter(f.c.w, f.leader);
+        catch_up_serve(g, group_at(&f, f.late)->replica, position[i % 2]);
+        world_leave(f.c.w, f.leader);
+        cluster_run(&f.c, 5);
+    }
+    assert_in_range(node_peer(g->node, (uint16_t)(f.late + 1))->out_chunker.queued_bytes, 1,
+                    1u << 20);
     cluster_deinit(&f.c);
 }
 

@@ -239,4 +239,16 @@ TEST(a_failed_assertion_in_a_member_of_a_batch_fails_only_that_member)
     cluster_deinit(&r.c);
 }
 
+/* The second request misses a key, so its batch runs the third one in advance. */
+TEST(a_command_that_fails_in_the_lookahead_of_a_batch_harms_no_earlier_member)
+{
+    struct rig r;
+    rig_start(&r, "msetnx", false);
+    client_check(client_open(&r.c, 0),
+                 "MSET a 1 b 1\r\nEVAL \"return redis.call('incr', 'c')\" 2 a b\r\n"
+                 "MSETNX {a}2 1 {b}2 1\r\nEXISTS a b c {a}2 {b}2",
+                 OK ":1\r\n" INTERNAL ":3\r\n");
+    cluster_deinit(&r.c);
+}
+
 TEST_MAIN

@@ -2,6 +2,8 @@
  * flush succeeds and the WAL has only its preallocated segments, of 1 MiB each. */
 #include "cluster.h"
 
+#include "node/groups/groups.h"
+#include "node/replica/disk_space.h"
 #include "ring/ring.h"
 
 #define OK   "+OK\r\n"
@@ -564,6 +566,74 @@ TEST(a_transaction_through_a_full_node_commits_if_its_group_has_space)
     cluster_init(&c, 3, 1, 3);
     set_full(&c, 1);
     client_check(client_open(&c, 0), "BEGIN\r\nSET a 1\r\nCOMMIT", OK OK OK);
+    cluster_deinit(&c);
+}
+
+TEST(a_full_member_that_is_down_prevents_no_split)
+{
+    struct cluster c;
+    cluster_init(&c, 3, 1, 3);
+    struct node *n = c.member[1].node;
+    set_full(&c, 1);
+    assert_false(disk_space_allows_split(n, &group_find(n, 0)->config));
+    cluster_isolate(&c, 0, true);
+    cluster_run(&c, 3000);
+    assert_true(disk_space_allows_split(n, &group_find(n, 0)->config));
+    cluster_deinit(&c);
+}
+
+/* The tests below plant the reports of peers, and run no events afterwards. */
+TEST(a_node_with_scarce_space_favours_no_peer_that_is_partitioned_or_stopping)
+{
+    struct cluster c;
+    cluster_init(&c, 3, 1, 3);
+    cluster_run(&c, 3000);
+    struct node *n = c.member[0].node;
+    n->wal_status.space = WAL_SPACE_SCARCE;
+    assert_true(disk_space_favours(n, 2) && disk_space_favours(n, 3));
+    node_peer(n, 2)->report.partitioned = node_peer(n, 3)->report.stopping = true;
+    assert_false(disk_space_favours(n, 2) || disk_space_favours(n, 3));
+    cluster_deinit(&c);
+}
+
+TEST(a_full_follower_spends_its_reserve_for_a_leader_that_is_partitioned_or_low_on_space)
+{
+    struct cluster c;
+    cluster_init(&c, 3, 1, 3);
+    set_full(&c, 1);
+    struct group *g = group_find(c.member[0].node, 0);
+    struct peer *leader = node_peer(g->node, group_leader_node(g));
+    struct paxos_entry e = {.position = paxos_chosen(g->px) + 1, .kind = PAXOS_DATA, .size = 10};
+    struct paxos_message m = {.type = PAXOS_ACCEPT, .entries = &e, .entry_count = 1};
+    assert_false(group_has_space_for(g, &m, leader->id));
+    leader->report.partitioned = true;
+    assert_true(group_has_space_for(g, &m, leader->id));
+    leader->report.partitioned = false, leader->report.wal_space = WAL_SPACE_LOW;
+    assert_true(group_has_space_for(g, &m, leader->id));
+    cluster_deinit(&c);
+}
+
+/* The keys have long names. The WAL has room for all their deletions. */
+TEST(deletes_fail_with_oom_once_they_have_filled_memtables_that_cannot_be_flushed)
+{
+    enum { STEPS = 600 };
+    struct cluster c;
+    SCOPED_BUF reply = {0};
+    cluster_prepare(&c, 1, 1, 1);
+    c.member[0].config.memtable_bytes = 256u << 10;
+    c.member[0].config.wal_segment_bytes = 16u << 20;
+    cluster_start(&c, 0);
+    cluster_settle(&c);
+    struct client *k = client_open(&c, 0);
+    for (int i = 0; i < STEPS; i++) client_sendf(k, "SET %04000d v", i), client_expect(k, OK);
+    set_full(&c, 1);
+    int steps = 0;
+    do client_sendf(k, "DEL %04000d", steps++), cluster_run(&c, 5);
+    while (steps < STEPS && bytes_starts_with(client_reply(k, &reply), ":1"));
+    assert_in_range(steps, 200, STEPS - 1);
+    assert_true(bytes_starts_with(buf_bytes(&reply), "-OOM"));
+    assert_true(c.member[0].node->storage.flush.delete_stall);
+    check_flush_and_recovery(&c);
     cluster_deinit(&c);
 }
 

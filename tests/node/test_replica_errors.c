@@ -5,6 +5,7 @@
 
 #include "base/hash.h"
 #include "node/groups/groups.h"
+#include "node/replica/background.h"
 #include "node/replica/read_index.h"
 #include "node/replica/receipts.h"
 #include "node/replica/replica.h"
@@ -192,6 +193,57 @@ TEST(a_node_does_not_start_with_a_replica_whose_membership_is_corrupt)
     shard_record_encode(&record, &changed);
     cluster_put_row(&c, 0, buf_bytes(&key), buf_bytes(&changed));
     cluster_expect_refusal(&c, 0, "the membership in this replica's stored record is corrupt");
+    cluster_deinit(&c);
+}
+
+static void delete_row(void *key, struct view *v)
+{
+    struct bytes value;
+    if (view_get(v, *(struct bytes *)key, &value) == VIEW_FOUND) view_del(v, *(struct bytes *)key);
+}
+
+TEST(a_background_write_that_cannot_read_fails_and_has_its_replica_rebuilt)
+{
+    struct cluster c;
+    cluster_init(&c, 3, 1, 3);
+    client_check(client_open(&c, 0), "SET a 1", OK);
+    flush_and_stop(&c);
+    reads.countdown = -1;
+    for (uint32_t i = 0; i < 3; i++) start_failing(&c, i);
+    cluster_settle(&c);
+    cluster_run(&c, 2000);
+    uint32_t leader = cluster_leader(&c, 0);
+    struct bytes row = BYTES("\x3c\x87row");
+    struct leader_write w = {delete_row, &row, .block = true};
+    reads.countdown = 0;
+    world_enter(c.w, leader);
+    assert_int_equal(replica_write(group_find(c.member[leader].node, 0), &w, NULL), SHARD_FAILED);
+    world_leave(c.w, leader);
+    expect_equal_replicas(&c, 0);
+    assert_int_equal(c.member[leader].installs, 1);
+    cluster_deinit(&c);
+}
+
+static int hidden_key_warnings;
+
+static void count_hidden_keys(void *ctx, enum log_level level, const char *line)
+{
+    (void)ctx;
+    hidden_key_warnings += level == LOG_LEVEL_WARN && strstr(line, "--databases 6 or more");
+}
+
+TEST(a_node_warns_of_keys_in_a_database_that_its_clients_cannot_select)
+{
+    struct cluster c;
+    cluster_init(&c, 1, 1, 1);
+    client_check(client_open(&c, 0), "SELECT 9\r\nSET a 1\r\nMOVE a 5", OK OK ":1\r\n");
+    c.member[0].config.callbacks.log_line = count_hidden_keys;
+    for (uint8_t databases = 6; databases >= 5; databases--) {
+        flush_and_stop(&c);
+        c.member[0].config.databases = databases;
+        cluster_start(&c, 0);
+        assert_int_equal(hidden_key_warnings, databases == 5);
+    }
     cluster_deinit(&c);
 }
 

@@ -1,6 +1,9 @@
 /* Repeats a transaction, and each time disturbs another of the requests between its coordinator and
  * the groups, or another of its checks for memory. The transaction must stay atomic, its reply must
  * be true, and it must leave no locks or records behind. */
+#define client node_client /* cluster.h also defines a struct client */
+#include "node/coordinator/state/transaction.h"
+#undef client
 #include "cluster.h"
 #include "internal_requests.h"
 
@@ -24,12 +27,16 @@ struct fault {
         REPLY_NIL,
         NEW_ROUTES,
         HANG_UP,
+        OVERDUE,
+        ABANDONED,
+        OUT_OF_FETCHES,
         NO_MEMORY
     } kind;
     enum failure failure;
     uint64_t lasts_ms; /* 0: it strikes once */
     bool only_reads;   /* only requests that lock or copy rows can fail like this */
     size_t cut_bytes;
+    const char *skipped; /* the list that follows the flag, with its size */
 };
 
 static const struct fault faults[] = {
@@ -43,15 +50,20 @@ static const struct fault faults[] = {
     {NOT_RUN, FAILURE_LEADER_LOST},
     {NOT_RUN, FAILURE_OWN, .only_reads = true},
     {REPLY_FLAGGED, .only_reads = true},
+    {REPLY_FLAGGED, .only_reads = true, .skipped = "\x7f"},
+    {REPLY_FLAGGED, .only_reads = true, .skipped = "\4\1\1\1z"}, /* a key in database 1 */
     {REPLY_NIL, .only_reads = true},
     {NO_MEMORY},
+    {OVERDUE},
+    {ABANDONED},
+    {OUT_OF_FETCHES, .only_reads = true},
     {NOT_RUN, FAILURE_READ_ERROR, .lasts_ms = 30},
     {REPLY_LOST, FAILURE_LEADER_LOST, .lasts_ms = 30},
     {NOT_RUN, FAILURE_NO_LEADER, .lasts_ms = 25000},
     {REPLY_LOST, FAILURE_TIMEOUT_WRITE, .lasts_ms = 11000},
 };
 /* A costly transaction meets only the first faults. */
-enum { TWO_FAULTS = 2, FEW_FAULTS = 6, BRIEF_FAULTS = 14, ALL_FAULTS = COUNT_OF(faults) };
+enum { TWO_FAULTS = 2, FEW_FAULTS = 6, BRIEF_FAULTS = 19, ALL_FAULTS = COUNT_OF(faults) };
 
 static struct {
     struct cluster c;
@@ -98,9 +110,16 @@ static void relay_reply(void *ctx, struct parsed_reply result)
     } else if (r.fault->kind == REPLY_FLAGGED && !result.failure) {
         buf_append_bytes(&text, result.bytes);
         text.data[15] |= TXN_LOCK_SKIPPED >> 56; /* announces a list that is not there */
+        if (r.fault->skipped) text.size = 24, buf_append_bytes(&text, bytes_str(r.fault->skipped));
         result.bytes = buf_bytes(&text);
     } else if (!result.failure) {
         result.bytes.size -= u64_min(result.bytes.size, r.fault->cut_bytes);
+    }
+    LIST_FOR_EACH (struct transaction, t, &r.node->coordinator.txns, link) {
+        if (r.fault->kind == OVERDUE)
+            t->deadline = r.node->now - 1, transaction_tick_at(t, r.node->now);
+        if (r.fault->kind == ABANDONED && t->r && t->r->node_client) t->r->abandoned = true;
+        if (r.fault->kind == OUT_OF_FETCHES) t->fetches = 1000000;
     }
     if (r.fault->kind == NEW_ROUTES) rotate_routes(r.node, 2);
     r.command.done(r.command.ctx, result);
@@ -287,6 +306,19 @@ TEST(a_transaction_that_publishes_is_atomic)
                           {"EVAL \"redis.call('publish', 'news', 'x') " SCRIPT("a", "b") "2 a b"}});
 }
 
+TEST(a_command_that_fetches_the_rows_of_a_large_collection_is_atomic)
+{
+    disturb_each_step(
+        BRIEF_FAULTS,
+        (struct workload){
+            "EVAL \"for i = redis.call('llen', 'a') + 1, 300 do redis.call('rpush', "
+            "'a', ('x'):rep(500)) end redis.call('del', 'b')\" 2 a b",
+            "EVAL \"return {redis.call('llen', 'a'), redis.call('llen', 'b')}\" 2 a b",
+            "*2\r\n:300\r\n:0\r\n",
+            "*2\r\n:299\r\n:1\r\n",
+            {"LMOVE a b RIGHT LEFT"}});
+}
+
 TEST(a_flush_is_atomic)
 {
     disturb_each_step(
@@ -346,22 +378,29 @@ TEST(a_script_that_gets_no_stack_fails_without_effect)
     cluster_deinit(&rig.c);
 }
 
-/* Only the second FINISH and all later ones fail. */
-TEST(the_status_of_a_partly_finished_transaction_names_the_finished_group)
+/* Writes the command that shows the only transaction. */
+static void put_status_command(struct client *k, char status[60])
 {
-    static const struct fault outage = {NOT_RUN, FAILURE_NO_LEADER, .lasts_ms = 6000};
     SCOPED_BUF reply = {0};
-    char status[60] = "TXN STATUS ";
-    struct client *k = rig_init();
-    rig.fault = &outage, rig.only = "synod|finish", rig.countdown = 1;
-    client_check(k, "MSET a 1 b 1 c 1", OK);
-    cluster_run(&rig.c, 4000);
+    strcpy(status, "TXN STATUS ");
     client_sendf(k, "TXN LIST");
     (void)client_reply(k, &reply);
     buf_u8(&reply, 0);
     assert_int_equal(sscanf(strstr((char *)reply.data, "\nid\r"), "\nid\r\n$%*u\r\n%39[0-9.]",
                             status + strlen(status)),
                      1);
+}
+
+/* Only the second FINISH and all later ones fail. */
+TEST(the_status_of_a_partly_finished_transaction_names_the_finished_group)
+{
+    static const struct fault outage = {NOT_RUN, FAILURE_NO_LEADER, .lasts_ms = 6000};
+    char status[60];
+    struct client *k = rig_init();
+    rig.fault = &outage, rig.only = "synod|finish", rig.countdown = 1;
+    client_check(k, "MSET a 1 b 1 c 1", OK);
+    cluster_run(&rig.c, 4000);
+    put_status_command(k, status);
     expect_like(k, status, "*committed*finished*");
     await_no_transactions();
     client_check(k, "EXISTS a b c", ":3\r\n");
@@ -382,5 +421,141 @@ TEST(an_error_in_reply_to_a_query_for_the_outcome_is_no_abort)
     rig.fault = &unreadable;
     client_expect(k, "-UNKNOWN");
     client_check(observer, "GET b", "$1\r\n1\r\n");
+    cluster_deinit(&rig.c);
+}
+
+/* A small node's limits are 8 MiB for a reply, and 16 MiB for the rows of a transaction. */
+TEST(a_transaction_whose_reply_or_search_is_too_large_fails_without_effect)
+{
+    struct client *k = rig_init();
+    client_check(k, "FT.CREATE ix SCHEMA n NUMERIC", OK);
+    for (const char *key = "abcd"; *key; key++) {
+        client_sendf(
+            k, "EVAL \"return redis.call('hset', KEYS[1], 'n', 1, 'v', ('x'):rep(45e5))\" 1 %c",
+            *key);
+        client_expect(k, ":2\r\n");
+    }
+    rig.c.member[0].node->config.budget_bytes = NODE_SMALL_BUDGET - 1;
+    client_check(k, "MULTI\r\nDEL c\r\nHGET a v\r\nHGET b v", OK QUEUED QUEUED QUEUED);
+    expect_like(k, "EXEC", "-*reply*");
+    expect_like(k, "FT.AGGREGATE ix * LOAD 1 @v", "-*too large to be merged*");
+    await_no_transactions();
+    client_check(k, "DBSIZE", ":4\r\n");
+    cluster_deinit(&rig.c);
+}
+
+/* ---- batches ---- */
+
+/* Sends four requests on one connection or on four. The third needs a further round of locks.
+ * Returns false if all have ended before the fault. */
+static bool run_batch(struct client *observer, int connections, const struct fault *f, int nth)
+{
+    SCOPED_BUF reply = {0};
+    struct client *k[4];
+    int done = 0, dropped = 0;
+    client_check(observer, "MSET a 0 b 0", OK);
+    for (int i = 0; i < 4; i++) k[i] = i < connections ? client_open(&rig.c, 1) : k[0];
+    cluster_run(&rig.c, 20);
+    rig.fault = f, rig.countdown = nth, rig.ends_at = 0;
+    for (int i = 0; i < 4; i++)
+        client_sendf(k[i], "EVAL \"redis.call('get', '%c') " SCRIPT("a", "b") "2 a b", "aaca"[i]);
+    cluster_run(&rig.c, 1000);
+    await_no_transactions();
+    rig.fault = NULL;
+    for (int i = 0; i < 4; i++) {
+        if (!k[i]->conn && !k[i]->got.size) continue;
+        struct bytes got = client_reply(k[i], &reply);
+        done += !reply_is_error(got);
+        dropped += reply_is_error(got) && !bytes_starts_with(got, "-UNKNOWN");
+    }
+    for (int i = 0; i < connections; i++) client_close(k[i]), buf_deinit(&k[i]->got);
+    rig.c.clients -= (uint32_t)connections;
+    client_sendf(observer, "EVAL \"local a, b = unpack(redis.call('mget', 'a', 'b')) "
+                           "return a == b and a + 0 or 99\" 2 a b");
+    assert_in_range(reply_parse(client_reply(observer, &reply)).number, done, 4 - dropped);
+    assert_true(done == 4 || rig.countdown < 0);
+    return rig.countdown < 0;
+}
+
+TEST(each_member_of_a_batch_runs_at_most_once_and_gets_a_true_reply)
+{
+    struct client *observer = rig_init();
+    for (const struct fault *f = faults; f < faults + BRIEF_FAULTS; f++)
+        for (int connections = 1; connections <= 4 && f->kind != HANG_UP; connections += 3)
+            for (int nth = 0; run_batch(observer, connections, f, nth);) nth++;
+    assert_true(rig.c.member[1].node->coordinator.batches.committed > 0);
+    cluster_deinit(&rig.c);
+}
+
+/* ---- recovery ---- */
+
+/* The coordinator's requests from the one with the number `nth` on do not reach their groups. */
+static void strand_transaction(uint32_t coordinator, int nth)
+{
+    static const struct fault mute = {NOT_RUN, FAILURE_LEADER_LOST, .lasts_ms = 60000};
+    rig.fault = &mute, rig.countdown = nth, rig.ends_at = 0;
+    client_sendf(client_open(&rig.c, coordinator), "MSET a 1 b 1");
+    cluster_run(&rig.c, 20);
+}
+
+/* The requests are two LOCKs, two PREPAREs, a DECIDE and a FINISH. */
+TEST(recovery_commits_exactly_the_fully_prepared_transactions_whichever_request_fails)
+{
+    static const struct fault lost[] = {{NOT_RUN, FAILURE_READ_ERROR},
+                                        {REPLY_LOST, FAILURE_LEADER_LOST}};
+    for (int sent = 3; sent <= 5; sent++)
+        for (int round = 0; round == 0 || rig.countdown < 0; round++) {
+            memset(&rig, 0, sizeof rig);
+            cluster_init(&rig.c, 3, GROUPS, 3);
+            strand_transaction(1, sent);
+            cluster_kill(&rig.c, 1);
+            rig.fault = &lost[round % 2], rig.countdown = round / 2, rig.ends_at = 0;
+            cluster_settle(&rig.c);
+            await_no_transactions();
+            rig.fault = NULL;
+            client_check(client_open(&rig.c, 0), "EXISTS a b", sent > 3 ? ":2\r\n" : ":0\r\n");
+            assert_true(round > 0 || rig.countdown < 0);
+            cluster_deinit(&rig.c);
+        }
+}
+
+TEST(the_status_of_a_transaction_reports_its_lost_coordinator)
+{
+    static const char *const notes[] = {"*is lost; the locks are being released*", "*in doubt*",
+                                        "*in doubt*", "*committed; the coordinator is lost*"};
+    for (int sent = 2; sent <= 5; sent++) {
+        char status[60];
+        struct client *k = rig_init();
+        cluster_resign(&rig.c, 1);
+        cluster_run(&rig.c, 200);
+        strand_transaction(1, sent);
+        put_status_command(k, status);
+        cluster_kill(&rig.c, 1);
+        cluster_run(&rig.c, 20);
+        expect_like(k, status, notes[sent - 2]);
+        cluster_deinit(&rig.c);
+    }
+}
+
+TEST(a_transaction_that_stays_prepared_is_in_doubt_although_its_coordinator_is_up)
+{
+    (void)rig_init();
+    strand_transaction(1, 4);
+    cluster_run(&rig.c, 4000);
+    expect_like(client_open(&rig.c, cluster_leader(&rig.c, 0)), "SYNOD STATUS", "*in doubt*");
+    cluster_deinit(&rig.c);
+}
+
+TEST(a_leader_releases_the_locks_of_a_coordinator_that_is_up_but_silent_for_too_long)
+{
+    struct client *observer = rig_init(), *k = client_open(&rig.c, 1);
+    cluster_run(&rig.c, 100000);
+    client_check(k, "BEGIN\r\nSET b 1", OK OK);
+    struct group *g = group_find(rig.c.member[cluster_leader(&rig.c, 0)].node, 0);
+    g->locks.first->at -= 100000 * MS;
+    cluster_run(&rig.c, 500);
+    assert_int_equal(internal_txn_count(g->node, 0), 0);
+    expect_like(k, "COMMIT", "-TXNABORT*");
+    client_check(observer, "EXISTS b", ":0\r\n");
     cluster_deinit(&rig.c);
 }

@@ -1143,4 +1143,19 @@ TEST(repeated_resigned_messages_do_not_postpone_a_campaign)
     node_end(&n);
 }
 
+TEST(a_message_with_too_many_entries_is_malformed)
+{
+    static struct paxos_entry entries[PAXOS_ENTRIES_MAX + 1];
+    NODE(n, .id = 1, .replicas = 3, .quiet = true);
+    for (uint32_t i = 0; i <= PAXOS_ENTRIES_MAX; i++)
+        entries[i] = (struct paxos_entry)NOOP(i + 1, B(1, 2));
+    for (uint32_t count = PAXOS_ENTRIES_MAX + 1; count >= PAXOS_ENTRIES_MAX; count--) {
+        assert_int_equal(n.px.chosen, 0);
+        node_recv(&n, LEARN(.from = 2, .chosen = count, .entries = entries, .entry_count = count));
+        assert_int_equal(paxos_stats(&n.px)->malformed, 1);
+    }
+    assert_int_equal(n.px.chosen, PAXOS_ENTRIES_MAX);
+    node_end(&n);
+}
+
 TEST_MAIN

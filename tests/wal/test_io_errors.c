@@ -189,3 +189,50 @@ TEST(an_erasure_that_begins_on_a_full_disk_ends_once_there_is_space)
     assert_false(wal_is_erasing(g->l) || file_with_secret(g));
     rig_deinit(g);
 }
+
+TEST(the_erasure_of_a_large_file_fails_if_an_early_part_cannot_be_overwritten)
+{
+    enum { BYTES = 4 << 20 };
+    struct rig g;
+    struct io_file *file;
+    rig_init(&g, 1, SEGMENT);
+    assert_int_equal(io_file_open(&g.f.io, "large", BYTES, &file), 0);
+    for (size_t at = 0; at < BYTES; at += IO_BLOCK)
+        memcpy(fake_find(&g.f, "large")->data + at, SECRET, strlen(SECRET));
+    g.f.fail_from = g.f.operations, g.f.fail_end = g.f.operations + 2, g.f.failure = EIO;
+    assert_int_equal(wal_erase_file(&g.f.io, file, BYTES), -EIO);
+    assert_int_equal(wal_erase_file(&g.f.io, file, BYTES), 0);
+    assert_null(file_with_secret(&g));
+    io_file_close(&g.f.io, file);
+    rig_deinit(&g);
+}
+
+/* Only the later of two writes reaches the disk. It begins a segment, which recovery discards. */
+TEST(a_segment_beyond_a_torn_tail_stays_discarded_whichever_operation_of_the_start_fails)
+{
+    char large[3 * IO_BLOCK] = "";
+    memset(large, 'x', sizeof large - 1000);
+    for (uint32_t nth = 0, has_failed = true; has_failed; nth++) {
+        struct rig g;
+        rig_init(&g, 1, SEGMENT);
+        rig_start(&g);
+        rig_append_entry(&g, 1, 1, 1, "kept");
+        settle(&g);
+        for (uint64_t position = 2; position <= 3; position++) {
+            rig_append_entry(&g, 1, position, 1, large);
+            wal_end_iteration(g.l);
+        }
+        assert_int_equal(g.l->in_flight_count, 2);
+        rig_crash(&g, 2);
+        g.f.fail_from = g.f.operations + nth, g.f.fail_end = g.f.fail_from + 1, g.f.failure = EIO;
+        start(&g);
+        has_failed = g.f.operations > g.f.fail_from;
+        rig_append_entry(&g, 1, 2, 2, "new");
+        settle(&g);
+        rig_crash(&g, 0);
+        start(&g);
+        assert_string_equal(rig_read(&g, 1, 2), "new");
+        assert_null(rig_replayed_entry(&g, 1, 3));
+        rig_deinit(&g);
+    }
+}
