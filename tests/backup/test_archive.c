@@ -794,4 +794,39 @@ TEST(a_prune_keeps_what_the_coordinator_appended_after_the_pruner_loaded)
     }
 }
 
+/* A rival's larger object takes each name, and is pruned right after the writer has seen it. */
+static const struct object_store_ops *real_ops;
+static bool has_rival;
+
+static enum object_status get_rival(struct object_store *s, const char *name, size_t size_max,
+                                    struct buf *out, struct object_error *error)
+{
+    if (!has_rival) return real_ops->get(s, name, size_max, out, error);
+    has_rival = false;
+    return OBJECT_TOO_LARGE;
+}
+
+static enum object_status put_too_late(struct object_store *s, const char *name, struct bytes data,
+                                       bool if_absent, struct object_error *error)
+{
+    (void)s, (void)name, (void)data, (void)if_absent, (void)error;
+    has_rival = true;
+    return OBJECT_EXISTS;
+}
+
+TEST(a_writer_that_loses_every_race_for_an_index_gives_up_and_can_try_again)
+{
+    struct fixture f;
+    fixture_init(&f, 1, false);
+    real_ops = f.coordinators.store->ops;
+    struct object_store_ops losing = *real_ops;
+    losing.put = put_too_late, losing.get = get_rival;
+    f.coordinators.store->ops = &losing;
+    EXPECT_RESULT(&f, catalog_claim(f.catalog, 7, 0, &f.error), ARCHIVE_FAILED);
+    assert_non_null(strstr(f.error.text, "other writers keep changing"));
+    f.coordinators.store->ops = real_ops;
+    EXPECT_OK(&f, catalog_claim(f.catalog, 7, 0, &f.error));
+    fixture_deinit(&f);
+}
+
 TEST_MAIN

@@ -475,6 +475,8 @@ static int forbid_io_uring(void)
 {
     struct sock_filter code[] = {
         BPF_STMT(BPF_LD | BPF_W | BPF_ABS, offsetof(struct seccomp_data, nr)),
+        /* Old container runtimes forbid this call too. The loop then sleeps with a timer. */
+        BPF_JUMP(BPF_JMP | BPF_JEQ | BPF_K, __NR_epoll_pwait2, 1, 0),
         BPF_JUMP(BPF_JMP | BPF_JEQ | BPF_K, __NR_io_uring_setup, 0, 1),
         BPF_STMT(BPF_RET | BPF_K, SECCOMP_RET_ERRNO | EPERM),
         BPF_STMT(BPF_RET | BPF_K, SECCOMP_RET_ALLOW),
@@ -495,10 +497,11 @@ static int forbidden_child(void)
     if (!end || end[1] != 0 || !strstr(logged, "Operation not permitted") ||
         !strstr(logged, "using epoll"))
         return 2;
-    struct deadline_client c = {.host = h, .deadline = io_now(host_io(h)) + 1000000};
+    struct deadline_client c = {.host = h, .deadline = io_now(host_io(h)) + 30000000};
     host_io(h)->client = (struct io_client){deadline_iteration, &c};
     host_run(h);
     host_free(h);
+    if (c.early > 5) return 4;
 
     options.backend = HOST_URING;
     h = host_new(&options, error, sizeof error);

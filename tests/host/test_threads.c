@@ -451,4 +451,21 @@ BOTH(connections_move_to_threads_under_load_and_back_when_idle)
     finish(&f);
 }
 
+static bool is_in_handshake_step(void *conn)
+{
+    return conn_of(conn)->on_pool_thread || conn_of(conn)->io.tls; /* a step may go unseen */
+}
+
+BOTH(a_host_that_is_freed_during_a_step_of_a_handshake_closes_the_socket)
+{
+    struct fixture f;
+    begin(&f, backend, (struct host_thread_options){0}, NULL);
+    struct io_conn *conn = io_connect(f.w.io, f.address, &client_handler, &f);
+    io_conn_set_user(conn, &f.client[0]);
+    world_run(&f.w, is_in_handshake_step, conn);
+    int fd = conn_of(conn)->fd;
+    finish(&f);
+    assert_int_equal(close(fd), -1);
+}
+
 TEST_MAIN

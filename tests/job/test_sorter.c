@@ -3,6 +3,7 @@
 #include "test.h"
 #include "base/mem.h"
 #include "base/prng.h"
+#include "job/output.h"
 #include "job/sorter.h"
 
 #include <sys/mman.h>
@@ -206,6 +207,24 @@ TEST(a_truncated_spill_file_is_detected)
     sorter_free(s);
     mem_free(p);
     (void)close(fd);
+}
+
+/* The pairs fit into the limit, but the sorter's records of them are larger. */
+TEST(an_output_whose_sort_exceeds_the_disk_limit_is_unchanged)
+{
+    SCOPED_BUF pairs = {0}, read = {0};
+    char error[TASK_ERROR_MAX] = "";
+    bool end;
+    for (uint32_t i = 50000; i > 0; i--)
+        buf_blob(&pairs, bytes_of(&i, sizeof i)), buf_blob(&pairs, BYTES("v"));
+    struct job_output *o =
+        job_output_new(&(struct job_output_options){"/tmp", 1, 1u << 20, pairs.size});
+    assert_true(job_output_put(o, 0, buf_bytes(&pairs), error) && job_output_end(o, error));
+    assert_false(job_output_sort(o, 256u << 10, error));
+    assert_true(*error);
+    assert_true(job_output_read(o, 0, 0, pairs.size, &read, &end));
+    assert_true(bytes_equal(buf_bytes(&read), buf_bytes(&pairs)));
+    job_output_release(o);
 }
 
 TEST_MAIN

@@ -1894,4 +1894,24 @@ TEST(damaged_messages_are_rejected_or_decoded_within_bounds)
     buf_deinit(&in), buf_deinit(&again);
 }
 
+TEST(a_full_backup_with_unreadable_rows_is_reported_and_completes_once_they_are_readable)
+{
+    struct fixture t;
+    start(&t, 1, 1, 1);
+    write_keys(&t, 5);
+    command(&t, "SET a 1"); /* in slot 0x3c87 */
+    int64_t ms = request_full(&t);
+    AWAIT(&t, status(&t)->last_full_ms >= ms);
+    assert_true(engine_mem_corrupt(t.c.member[0].disk, BYTES("\x3c\x87"), BYTES("\x3c\x88")));
+    ms = request_full(&t);
+    AWAIT(&t, strstr(status(&t)->error, "cannot be read for a full backup"));
+    assert_true(status(&t)->last_full_ms < ms);
+    engine_mem_heal(t.c.member[0].disk);
+    AWAIT(&t, status(&t)->last_full_ms >= ms);
+    command(&t, "DEL a");
+    write_keys(&t, 1);
+    expect_moments(&t, 0);
+    stop(&t);
+}
+
 TEST_MAIN

@@ -262,22 +262,16 @@ TEST(a_cluster_restarts_from_backups_of_all_disks_with_the_restore_option)
     cluster_deinit(&c);
 }
 
-/* Two of three nodes are lost permanently. The third keeps every entry that it had accepted,
- * whether acknowledged or not, and new nodes receive that data. */
-TEST(a_single_survivor_serves_after_unsafe_recovery)
+static void recover_second_node(struct cluster *c)
 {
-    struct cluster c;
     struct node_surviving_replica *list;
     uint32_t count;
     char error[200];
-    cluster_init_small(&c, 3, 4, 3);
-    write_some(&c, 0, "a");
-    for (uint32_t i = 0; i < 3; i++) cluster_kill(&c, i);
-    struct member *m = &c.member[1];
+    struct member *m = &c->member[1];
     struct engine *e = engine_mem_open(m->disk);
-    world_boot(c.w, 1);
-    world_enter(c.w, 1);
-    struct io *io = world_io(c.w, 1);
+    world_boot(c->w, 1);
+    world_enter(c->w, 1);
+    struct io *io = world_io(c->w, 1);
     assert_true(node_surviving_replicas(io, NULL, e, &list, &count, error, sizeof error));
     assert_int_equal(count, 4);
     for (uint32_t i = 0; i < count; i++) {
@@ -285,10 +279,21 @@ TEST(a_single_survivor_serves_after_unsafe_recovery)
         assert_int_equal(node_unsafe_recover(io, e, &list[i], 1234567), 0);
     }
     mem_free(list);
-    world_leave(c.w, 1);
-    world_die(c.w, 1);
-    world_reap(c.w, 1, WORLD_EXIT);
+    world_leave(c->w, 1);
+    world_die(c->w, 1);
+    world_reap(c->w, 1, WORLD_EXIT);
     engine_close(e);
+}
+
+/* Two of three nodes are lost permanently. The third keeps every entry that it had accepted,
+ * whether acknowledged or not, and new nodes receive that data. */
+TEST(a_single_survivor_serves_after_unsafe_recovery)
+{
+    struct cluster c;
+    cluster_init_small(&c, 3, 4, 3);
+    write_some(&c, 0, "a");
+    for (uint32_t i = 0; i < 3; i++) cluster_kill(&c, i);
+    recover_second_node(&c);
     cluster_start(&c, 1);
     cluster_settle(&c);
     expect_all(&c, 1, "a");
@@ -299,6 +304,30 @@ TEST(a_single_survivor_serves_after_unsafe_recovery)
     assert_int_equal(c.member[3].installs, 4);
     restart(&c, 1);
     expect_all(&c, 3, "b");
+    cluster_deinit(&c);
+}
+
+TEST(a_survivor_that_was_rejected_as_rolled_back_serves_its_old_data_after_unsafe_recovery)
+{
+    struct cluster c;
+    cluster_init_small(&c, 3, 4, 3);
+    write_some(&c, 0, "old");
+    cluster_run(&c, 100);
+    cluster_copy_disk(&c, 1);
+    restart(&c, 1);
+    write_some(&c, 0, "new");
+    cluster_kill(&c, 1), cluster_kill(&c, 2);
+    cluster_restore_disk(&c, 1);
+    cluster_run(&c, 5000);
+    c.member[1].may_exit = true;
+    cluster_start(&c, 1);
+    expect_exit(&c, 1, "waits without voting");
+    cluster_kill(&c, 0);
+    recover_second_node(&c);
+    cluster_start(&c, 1);
+    cluster_settle(&c);
+    expect_all(&c, 1, "old");
+    write_some(&c, 1, "newer");
     cluster_deinit(&c);
 }
 

@@ -948,4 +948,35 @@ TEST(a_user_registers_a_bounded_number_of_own_readers_of_feeds_that_it_may_read)
     tear_down(&f);
 }
 
+/* The events are flushed and uncached. In the second round, the first reads of them fail. */
+TEST(the_relay_reads_events_from_disk_and_delivers_each_once)
+{
+    for (int fails = 0; fails < 2; fails++) {
+        struct fixture f;
+        SCOPED_BUF lo = {0}, hi = {0};
+        set_up_apart(&f, "FEED CREATE f MATCH *");
+        uint32_t writer = cluster_leader(&f.c, group_of_key(&f, 0, "{a}")->id);
+        struct member *m = &f.c.member[writer];
+        cluster_isolate(&f.c, 0, true);
+        cluster_run(&f.c, 1100); /* a batch with only a mark is on its way */
+        write_many(&f, 100);
+        assert_true(group_flush(group_of_key(&f, writer, "{a}")));
+        engine_mem_set_miss(m->engine, 1000000, 1);
+        cluster_run(&f.c, 100);
+        keys_kind(&lo, node_slot(m->node, BYTES("{a}")), KEYS_FEED_EVENT);
+        keys_kind(&hi, node_slot(m->node, BYTES("{a}")), KEYS_FEED_EVENT + 1);
+        value_cache_invalidate(m->node->cache, buf_bytes(&lo), buf_bytes(&hi));
+        if (fails) assert_true(engine_mem_corrupt(m->disk, buf_bytes(&lo), buf_bytes(&hi)));
+        cluster_isolate(&f.c, 0, false);
+        cluster_run(&f.c, 12000);
+        size_t delivered = occurrences(events(&f), "set 0 ");
+        assert_int_equal(delivered < 100, fails);
+        engine_mem_heal(m->disk);
+        cluster_run(&f.c, 5000);
+        assert_int_equal(delivered + occurrences(events(&f), "set 0 "), 100);
+        expect_reply(&f, "INFO feeds", "feed_backlog_events:0\r");
+        tear_down(&f);
+    }
+}
+
 TEST_MAIN

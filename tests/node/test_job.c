@@ -1019,4 +1019,50 @@ TEST(the_second_of_two_simultaneous_deletions_finds_no_job)
     cluster_deinit(&c);
 }
 
+/* A small node returns at most 8 MiB at once, and holds at most 2 MiB while it merges. */
+TEST(a_result_that_is_too_large_for_one_reply_is_read_in_pages_in_order)
+{
+    struct cluster c;
+    SCOPED_BUF reply = {0};
+    char line[300] = "JOB RESULT j CURSOR 0";
+    int rows = 0;
+    cluster_init_large(&c, 1, 1, 1);
+    struct client *k = client_open(&c, 0);
+    submit_lua(k, (const char *[]){"JOB", "SUBMIT", "j", "TASKS", "1", "LUA",
+                                   "function task() for i = 10, 21 do emit('row' .. i, 1) end end "
+                                   "function reduce(k, _, emit) emit(k, ('x'):rep(800000)) end",
+                                   "PARTITIONS", "8", NULL});
+    client_check(k, "JOB WAIT j", "$4\r\ndone\r\n");
+    c.member[0].node->config.budget_bytes = NODE_SMALL_BUDGET / 2;
+    expect_text(k, "JOB RESULT j", "more than 8 MiB");
+    char *cursor = strrchr(line, '0');
+    do {
+        request_text(k, &reply, line);
+        for (char *at = (char *)reply.data; (at = strstr(at, "$5\r\nrow")); at++)
+            assert_int_equal(atoi(at + 7), 10 + rows++);
+        const char *field = strstr((char *)reply.data, "cursor\r\n");
+        assert_non_null(field);
+        assert_int_equal(sscanf(field, "cursor $%*u %250s", cursor), 1);
+    } while (strcmp(cursor, "0") != 0);
+    assert_int_equal(rows, 12);
+    cluster_deinit(&c);
+}
+
+TEST(any_data_node_may_hold_the_snapshot_of_an_unknown_group)
+{
+    struct cluster c;
+    struct job_task task[2];
+    struct job_range range = {.part.group = 99};
+    cluster_init(&c, 2, 1, 0);
+    cluster_run(&c, 2000);
+    cluster_join_witness(&c, 2, 0);
+    cluster_run(&c, 5000);
+    struct owned_job o = {.node = c.member[0].node, .range = &range, .ranges = 1};
+    job_init(&o.state, &(struct job_options){.epoch = 1, .reduces = 1, .task_count = 1}, task, 2,
+             NULL, 0);
+    ranges_set_holders(&o);
+    assert_true(task[0].holder_count == 2 && task[0].holder[0] == 1 && task[0].holder[1] == 2);
+    cluster_deinit(&c);
+}
+
 TEST_MAIN

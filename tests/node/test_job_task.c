@@ -47,6 +47,7 @@ static struct {
     struct job_msg last;
     struct buf last_piece;
     uint32_t fetches;
+    bool hides_snapshots; /* group 0 does not reply to requests for their rows */
 } rig;
 
 bool __real_job_send(struct node *n, uint16_t to, const struct job_msg *m);
@@ -115,6 +116,8 @@ static void stage(const struct bytes *arg)
 
 void __wrap_router_send(struct node *n, uint32_t group, const struct router_command *q)
 {
+    if (rig.hides_snapshots && strcmp(q->name, "synod|snapshot-read") == 0)
+        return q->done(q->ctx, reply_of_failure(FAILURE_NO_LEADER, BYTES("CLUSTERDOWN")));
     if (strcmp(q->name, "synod|job") != 0) {
         __real_router_send(n, group, q);
         return;
@@ -804,6 +807,23 @@ TEST(a_node_rejects_attempts_that_it_cannot_track_or_run)
     deliver(&o, 1, start_of(&o, 1, 3));
     assert_non_null(strstr(report_of(1, 3)->text, "cannot run job tasks"));
     assert_int_equal(attempts(&o, 1), 0);
+    owner_deinit(&o);
+}
+
+TEST(a_map_tries_to_open_its_snapshot_again_until_a_timeout)
+{
+    struct owner o;
+    owner_init(&o, 10);
+    BEGIN(&o, "MAP", "LUA", BY_THREE, "REDUCE", "SUM");
+    rig.hides_snapshots = true;
+    snapshot(&o, client_open(&o.c, 0));
+    start_map(&o, 1, 1);
+    await(&o, 1, 1, JOB_REPORT_FAILED);
+    assert_non_null(strstr(report_of(1, 1)->text, "the snapshot cannot be read"));
+    start_map(&o, 1, 2);
+    cluster_run(&o.c, 2000);
+    rig.hides_snapshots = false;
+    await(&o, 1, 2, JOB_REPORT_DONE);
     owner_deinit(&o);
 }
 

@@ -203,6 +203,7 @@ TEST(hashes_need_few_rounds)
     check_in("BEGIN", "HSET @", " g# new", 8);
     check_in("MULTI", "HEXPIRE @ 100000 FIELDS #", " f#", 10);
     check_in("BEGIN", "HRANDFIELD @ #", "", 10);
+    check_in("BEGIN", "HRANDFIELD @ 100\r\nHRANDFIELD @ 100", "", 20); /* some rows are known */
     check_in("MULTI", "HSCAN @ 0 COUNT 2000", "", 20);
     check_script("r[i] = redis.call('hset', k, 'f' .. e, i)", 40);
     rigs_deinit();

@@ -1003,6 +1003,29 @@ TEST(a_standby_whose_group_has_lost_steps_rejects_reads_until_it_is_promoted)
     }
 }
 
+/* The recovered group has its documents, but has missed the creation of the index. */
+TEST(a_standby_that_is_promoted_after_lost_steps_builds_its_indexes_again)
+{
+    struct pair t;
+    start_primary(&t, 1, 1);
+    start_standby(&t, 3, 2, 0);
+    site_command(&t.a, "HSET a n 1"), site_command(&t.a, "HSET b n 1");
+    await_current(&t.b, &t.a);
+    cluster_run(&t.b.c, 300);
+    cluster_kill(&t.b.c, 2);
+    site_command(&t.a, "FT.CREATE i SCHEMA n NUMERIC");
+    await_current(&t.b, &t.a);
+    set_reachable(t.b.source, false);
+    recover_unsafely(&t.b.c, 2, 1);
+    cluster_start(&t.b.c, 2);
+    await_stuck(&t.b, "data is incomplete");
+    request(&t.b, NULL, "END 0 0");
+    await_phase(&t.b, STANDBY_NONE);
+    cluster_run(&t.b.c, 2000);
+    client_check(t.b.client, "FT.SEARCH i @n:[1,1] LIMIT 0 0", "*1\r\n:2\r\n");
+    stop(&t);
+}
+
 TEST(a_standby_continues_after_an_unsafe_recovery_that_lost_nothing)
 {
     struct pair t;

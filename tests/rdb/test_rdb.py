@@ -177,6 +177,8 @@ def main(tool):
         check_handmade_dump(tool, source.directory.name, b"VALKEY080", VALKEY)
         check_handmade_dump(tool, source.directory.name, b"REDIS0014", JSON)
         check_handmade_dump(tool, source.directory.name, b"REDIS0015", COMPACT, TEMPLATES)
+        expired = b"".join(b"\xfc" + struct.pack("<Q", 1) + bytes([kind]) + string(b"expired") + value for kind, value, _ in OLD.values())
+        check_handmade_dump(tool, source.directory.name, b"REDIS0003", OLD, expired)
         check_bad_compact_hashes(tool, f"{source.directory.name}/bad.rdb")
         check_indexes(tool, f"{source.directory.name}/indexes.rdb")
 

@@ -7,6 +7,7 @@ import json
 import os
 import pathlib
 import shutil
+import socket
 import subprocess
 import sys
 
@@ -55,6 +56,14 @@ def check_damage_is_named(env, target, key):
         expect(str(path.relative_to(copy)) in done.stdout, path, "is not named in", done.stdout)
 
 
+def check_dispute(env, target, backup_id):
+    dispute = pathlib.Path(target, backup_id, "dispute", f"{1:016x}")
+    dispute.parent.mkdir(exist_ok=True)
+    dispute.write_text("disputed")
+    for text in "can be pruned again", "is not disputed":
+        expect(text in run(backup(env, "resolve", "--from", target), check=True).stdout and not dispute.exists())
+
+
 def check_pruning(env, target, key):
     fulls, before = clusters(env, target)[0]["fulls"], files(target)
     refused(backup(env, "prune", "--from", target, "--keep", "1"), "signed with master key")
@@ -90,6 +99,7 @@ def backups_are_listed_verified_and_pruned_without_the_cluster(env):
     done = run(backup(env, "verify", "--from", target))
     expect(done.returncode == 1 and "incomplete" in done.stderr and "key" in done.stderr, done.stderr)
     check_damage_is_named(env, target, key)
+    check_dispute(env, target, cluster["id"])
     check_pruning(env, target, key)
 
     os.makedirs(os.path.join(target, "0" * 16, "data"))  # a cluster that never completed a backup
@@ -105,6 +115,35 @@ def create_fails_if_backup_is_off(env):
     c = env.cluster(nodes=1, groups=1, log_mib=8)
     c.up()
     refused(create(env, c.nodes[0]), "--backup-target")
+
+
+@scenario(needs_server=False)
+def a_bucket_without_an_endpoint_is_sought_at_aws(env):
+    """A proxy on the loopback interface sees the host's name, and forwards nothing."""
+    for bucket, region, host in (("plain", "eu-west-1", b"plain.s3.eu-west-1.amazonaws.com"),
+                                 ("with.dot", "cn-north-1", b"s3.cn-north-1.amazonaws.com.cn")):
+        with socket.create_server(("127.0.0.1", 0)) as proxy:
+            proxy.settimeout(30)
+            variables = {"https_proxy": f"http://127.0.0.1:{proxy.getsockname()[1]}", "AWS_REGION": region,
+                         "AWS_ACCESS_KEY_ID": "id", "AWS_SECRET_ACCESS_KEY": "secret"}
+            tool = subprocess.Popen(backup(env, "list", "--from", f"s3://{bucket}"), env=variables, stderr=subprocess.DEVNULL,
+                                    preexec_fn=die_with_parent)
+            env.cleanup(lambda tool=tool: (tool.kill(), tool.wait()))
+            with proxy.accept()[0] as conn, conn.makefile("rb") as request:
+                expect((line := request.readline()).startswith(b"CONNECT " + host + b":443 "), line)
+
+
+@scenario(limit=120, backends=("epoll",), slow=True, real_timers=True)
+def create_gives_up_once_no_node_replies(env):
+    c = start(env, target := os.path.join(env.dir, "backups"))
+    run(create(env, c.nodes[0]), check=True)
+    os.rename(target, target + "-away")
+    with subprocess.Popen(create(env, c.nodes[0]), stderr=subprocess.PIPE, text=True, preexec_fn=die_with_parent) as waiting:
+        env.cleanup(waiting.kill)
+        expect("retrying" in waiting.stderr.readline(), "the error was not shown")
+        c.kill_all()
+        errors = waiting.communicate()[1]
+    expect(waiting.returncode == 1 and "no node of the cluster replies" in errors, errors)
 
 
 def create_reports_a_failing_target_and_survives_the_loss_of_its_node(env):

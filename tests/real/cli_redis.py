@@ -5,6 +5,7 @@ Usage: cli_redis.py SYNOD SAMPLE
 
 Prints "ok name" or "not ok name" for each case.
 """
+import concurrent.futures
 import json
 import os
 import shutil
@@ -80,6 +81,26 @@ def check_hints():
             case(f"synod {' '.join(line.split()[:2])} prints: {hint}", done.returncode == 2 and hint in done.stderr, done)
 
 
+def check_lost_connections(port, pid):
+    def interrupted(program, *args):
+        """Closes the program's connections while its first writes wait."""
+        redis(port, "client", "pause", "60000", "write")
+        with concurrent.futures.ThreadPoolExecutor() as pool:
+            done = pool.submit(program, *args, "--at", f"127.0.0.1:{port}")
+            while "blocked_clients:0" in redis(port, "info", "clients") and not done.done():
+                time.sleep(0.02)
+            redis(port, "client", "kill", "type", "normal"), redis(port, "client", "unpause")
+            return done.result()
+
+    done = interrupted(demo, "--file", SAMPLE)
+    case("the demo repeats the writes of a lost connection", done.returncode == 0 and "0 missing, 0 different" in done.stdout, done)
+    done = interrupted(synod, "bench", "--json", "--clients", "1", "--requests", "100", "--mix", "set", "--pids", str(pid))
+    report = json.loads(done.stdout)
+    case("the load generator counts a lost connection and continues", report["errors"] == {"CONNECTION": 1} and report["ops"] >= 99, done)
+    case("the load generator measures the server's process", report["memory_bytes"] > 2**20, done)
+    redis(port, "flushall")
+
+
 def check_against_redis(port):
     at = f"127.0.0.1:{port}"
     done = demo("--at", at, "--file", SAMPLE)
@@ -120,6 +141,7 @@ def main():
             end = time.monotonic() + 20
             while redis(port, "ping") != "PONG" and time.monotonic() < end:
                 time.sleep(0.02)
+            check_lost_connections(port, server.pid)
             check_against_redis(port)
         finally:
             server.kill()

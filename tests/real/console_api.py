@@ -4,6 +4,7 @@
 Usage: console_api.py SYNOD
 """
 import base64
+import concurrent.futures
 import http.client
 import json
 import pathlib
@@ -145,6 +146,13 @@ def commands_keep_their_bytes_and_types_within_bounds(env):
                     f"Content-Type: application/json\r\nContent-Length: {len(body)}\r\n\r\n{body}".encode())
         until(10, "the command blocks", lambda: b"cmd=blpop" in n.do("CLIENT", "LIST"))
     until(10, "closing the request ends the command", lambda: b"name=console" not in n.do("CLIENT", "LIST"))
+
+    with concurrent.futures.ThreadPoolExecutor() as pool:
+        for end, reply in (("RPUSH", "queue", "job"), "job"), (("CLIENT", "KILL", "TYPE", "normal"), "closed the connection"):
+            replies = pool.submit(b.run, ["BLPOP", "queue", "0"])
+            until(10, "the command blocks", lambda: b"blocked_clients:1" in n.do("INFO", "clients"))
+            n.do(*end)
+            expect(reply in str(replies.result()), replies.result())
 
 
 def gather(b, report):

@@ -143,6 +143,16 @@ def errors_in_user_code_are_reported_and_a_cancelled_job_writes_nothing(env):
     expect(c.any().do("GET", "out:k") is None, "a cancelled job wrote a key")
 
 
+@scenario(limit=120, backends=("epoll",), heavy=True)
+def a_sample_with_an_endless_loop_ends_at_its_cpu_limit(env):
+    c = Cluster(env, nodes=1, groups=1).up()
+    c.execute("SET", "k", "v")
+    with open(source := os.path.join(env.dir, "loop.lua"), "w", encoding="ascii") as out:
+        out.write("function map() while true do end end")
+    done = job(c, "run", source, "--reduce", "sum", "--sample", "1", status=1)
+    expect('map("k"' in done.stdout and "more than 10 s of CPU time" in done.stderr, done)
+
+
 @scenario(limit=120)
 def a_sample_shows_each_call_writes_nothing_and_obeys_permissions(env):
     c = Cluster(env, groups=1).up()

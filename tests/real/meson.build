@@ -1,12 +1,14 @@
 # Tests with real processes: the command line, clusters with and without faults, and real client
 # libraries.
 unit_sources = files('../../bench/etcd_wire.c', '../../src/cli/server/server_cmd.c',
+  '../../src/cli/doctor/collect.c', '../../src/cli/doctor/report.c', '../../src/cli/doctor/survey.c',
   '../../src/transfer/link/batch.c', '../../src/transfer/link/plan.c', '../../src/transfer/migrate/checkpoint.c',
   '../../src/transfer/migrate/copy_backoff.c', '../../src/transfer/migrate/spool.c', '../../src/transfer/migrate/stale_keys.c',
-  '../../src/transfer/migrate/stream_parser.c', '../../src/transfer/migrate/translate.c')
+  '../../src/transfer/migrate/stream_parser.c', '../../src/transfer/migrate/translate.c',
+  '../../src/transfer/dump/dump_reader.c', '../../src/transfer/migrate/source.c', '../../src/transfer/migrate/value_digest.c')
 unit_files = ['test_cgroup.c', 'test_cli.c', 'test_diagram.c', 'test_etcd_wire.c', 'test_job_view.c',
   'test_link_plan.c', 'test_logger.c', 'test_migrate_spool.c', 'test_migrate_stream.c', 'test_redis_conf.c',
-  'test_retry_client.c', 'test_server_start.c']
+  'test_parser_exit.c', 'test_retry_client.c', 'test_server_start.c']
 unit = executable('unit', unit_files, unit_sources, dependencies: [demo_dep, cli_dep, node_dep, script_dep, threads,
   cmocka])
 foreach file : unit_files

@@ -117,6 +117,16 @@ def all_types_come_back_under_other_colocation_rules_and_only_the_chosen_keys_ch
     expect("backup" not in other.status()["cluster"])
 
 
+@scenario(backends=ONE)
+def a_restore_stops_if_the_cluster_rejects_its_keys(env):
+    n = start_with_backup(env)
+    n.do("EVAL", "for i = 1, 20000 do redis.call('SET', i, i) end", 0)
+    ms = moment()
+    n.do("FLUSHALL"), n.do("ACL", "SETUSER", "default", "-set", "-restore")
+    expect("stopped after the cluster rejected" in (output := restore(env, n, ms, n, status=1)), output)
+    expect(n.do("DBSIZE") == 0)
+
+
 def recorded_points(env, n, count):
     points = re.findall(r"restore point before it is (\S+)", run([env.synod, "history", "--at", f"{n.host}:{n.port}"]).stdout)
     expect(len(points) == count, "the history must have each flush at once:", points)

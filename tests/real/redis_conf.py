@@ -45,6 +45,13 @@ def debians_default_file_starts_a_node_with_one_warning(env):
     expect(len(warnings) == 1 and "daemonize" in warnings[0] and "appendfsync" in warnings[0], warnings)
 
 
+@scenario(backends=("epoll",))
+def a_pid_file_that_cannot_be_written_is_a_warning(env):
+    _, k = start(env, free_ports(1), "--dir", env.dir, "--logfile", "log", "--pidfile", f"{env.dir}/missing/pid")
+    expect(k.do("SET", "a", 1) == b"OK")
+    until(10, "the log has the warning", lambda: "cannot write the pidfile" in read(f"{env.dir}/log"))
+
+
 @scenario()
 def directives_for_addresses_users_and_files_take_effect(env):
     port, path = free_ports(1), f"{env.dir}/s"

@@ -14,6 +14,7 @@
 #include "cli/server/config.h"
 #include "cli/admin/status_parse.h"
 #include "cli/admin/status.h"
+#include "cli/doctor/report.h"
 
 #include <math.h>
 #include <signal.h>
@@ -609,6 +610,41 @@ TEST(a_move_shows_its_source_target_and_progress)
     assert_non_null(strstr(text, "2 of 3 nodes up (not counting dead nodes), 2 of 2 groups "
                                  "have a leader, largest lag 57, 2 moves in progress\n"));
     free(text);
+}
+
+TEST(the_zones_of_a_status_are_a_table_with_their_round_trip_times)
+{
+    char *text = status_text(
+        "{'cluster':{'id':'x','version':'1','epoch':1,'state':'degraded','self':1,'zones':{"
+        "'survive':'zone','leader_zones':'auto','leader_order':['east'],'list':["
+        "{'name':'east','nodes':2,'nodes_up':2,'leads':4,'groups_at_risk':3,'rtt_us':[200,70000]},"
+        "{'name':'europe-west','nodes':1,'nodes_up':0,'rtt_us':[70000,0]}]}},"
+        "'nodes':[],'groups':[]}");
+    assert_non_null(
+        strstr(text, "zone         nodes up  leads  groups at risk  rtt:      east europe-west\n"
+                     "east           2 of 2      4               3          0.2 ms     70.0 ms\n"
+                     "europe-west    0 of 1      0               0         70.0 ms           -\n"
+                     "settings: survive zone, leader-zones auto (now east)\n"));
+    free(text);
+}
+
+TEST(the_doctor_takes_the_detail_of_an_obstacle_to_a_split_from_any_node)
+{
+    struct survey_node node[2] = {{.id = 1}, {.id = 2}};
+    struct survey s = {.node = {&node[0], &node[1]}, .count = 2, .viewer = &node[0]};
+    struct report r = {&s};
+    for (int i = 0; i < 2; i++) {
+        node[i].contact = CONTACT_ANSWERED;
+        node[i].part[PART_FINDINGS] =
+            json_pack("{s[{ssssssss}]}", "findings", "id", "split-keys", "check", "sharding",
+                      "severity", "warning", "detail", i ? "MSET a b" : "");
+    }
+    report_collect(&r);
+    size_t found = 0;
+    for (size_t i = 0; i < r.count; i++) found += strcmp(r.entry[i].detail, "MSET a b") == 0;
+    assert_int_equal(found, 1);
+    report_free(&r);
+    for (int i = 0; i < 2; i++) json_decref(node[i].part[PART_FINDINGS]);
 }
 
 TEST(status_advises_no_removal_of_a_replaced_node)

@@ -8,6 +8,8 @@
 
 #include <dirent.h>
 #include <errno.h>
+#include <sys/stat.h>
+#include <sys/statvfs.h>
 
 #define MB        1000000u
 #define ROWS      1000
@@ -511,6 +513,45 @@ TEST(deleted_rows_are_freed_although_level_0_does_not_fit_on_the_disk)
         assert_int_equal(engine_get(s.engine, bytes_str(key), true, &value),
                          i % 8 || i == 8 ? ENGINE_FOUND : ENGINE_ABSENT);
     }
+    store_deinit(&s);
+}
+
+static _Atomic bool reports_full_disk;
+
+__typeof__(statvfs64) __real_statvfs64, __wrap_statvfs64;
+int __wrap_statvfs64(const char *path, struct statvfs64 *st)
+{
+    int result = __real_statvfs64(path, st);
+    if (reports_full_disk) st->f_bavail = 0;
+    return result;
+}
+
+static uint64_t reserve_bytes(const struct store *s)
+{
+    char path[100];
+    struct stat st;
+    (void)snprintf(path, sizeof path, "%s/reserve", s->dir);
+    assert_int_equal(stat(path, &st), 0);
+    return (uint64_t)st.st_size;
+}
+
+TEST(a_store_without_free_space_prunes_files_with_its_reserve_and_restores_that)
+{
+    struct store s;
+    SCOPED_BUF value = {0};
+    store_init(&s);
+    delete_behind_wide_files(&s);
+    uint64_t reserved = reserve_bytes(&s);
+    reports_full_disk = true;
+    store_reopen(&s, 1);
+    for (int i = 0; i < POLLS_MAX && stat_of(&s, "engine_disk_bytes") > 6 * MB; i++, usleep(10000))
+        s.engine->ops->reclaim(s.engine);
+    store_reopen(&s, 0);
+    reports_full_disk = false;
+    assert_in_range(stat_of(&s, "engine_disk_bytes"), 4 * MB, 6 * MB);
+    assert_int_equal(reserve_bytes(&s), reserved);
+    assert_int_equal(engine_get(s.engine, BYTES("k0000004"), true, &value), ENGINE_FOUND);
+    assert_int_equal(engine_get(s.engine, BYTES("k0000016"), true, &value), ENGINE_ABSENT);
     store_deinit(&s);
 }
 
