@@ -380,12 +380,6 @@ static void on_tombstone_written(void *ctx, int error)
     if (!error) finish_removal(g); /* after an error, remove_replica retries */
 }
 
-static bool is_merge_flushed(const struct group *g)
-{
-    const struct group *left = g->lifecycle.merged_into;
-    return left && left->shard && left->shard->flushed >= g->lifecycle.merged_at;
-}
-
 /* The data now belongs to the merged group, and this replica's tombstone is written together with
  * that group's record. The replica's log is kept until then, so that a restart finds it
  * unchanged. */
@@ -393,12 +387,21 @@ static void remove_merged(struct group *g)
 {
     shard_free(g->shard);
     g->shard = NULL;
-    if (is_merge_flushed(g) || MUTANT(merged_dropped_early)) finish_removal(g);
+    if (group_is_absorbed(g) || MUTANT(merged_dropped_early)) finish_removal(g);
 }
 
 static bool is_flushing(const struct group *g)
 {
     return g->shard && layers_flushing(g->shard->layers);
+}
+
+static bool overlaps_live_replica(const struct group *g)
+{
+    for (uint32_t i = 0; i < g->node->group_count; i++) {
+        const struct shard *s = g->node->group[i]->px ? g->node->group[i]->shard : NULL;
+        if (s && s->slot_lo < g->slot_hi && g->slot_lo < s->slot_hi) return true;
+    }
+    return false;
 }
 
 static void remove_replica(struct group *g)
@@ -413,10 +416,11 @@ static void remove_replica(struct group *g)
     /* After a flushed merge, this replica must not wipe its former slots even if the merged group
      * is leaving too. A further merge or a split may have passed them on to a live replica. */
     if ((merged_into && !merged_into->lifecycle.dropping) ||
-        (is_merge_flushed(g) && !MUTANT(absorbed_replica_wipes_slots))) {
+        (group_is_absorbed(g) && !MUTANT(absorbed_replica_wipes_slots))) {
         remove_merged(g);
         return;
     }
+    ASSERT(!overlaps_live_replica(g)); /* the tombstone wipes these slots */
     /* the merged group is being removed too, before it has persisted the merge */
     g->lifecycle.merged_into = NULL;
     shard_free(g->shard);

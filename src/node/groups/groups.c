@@ -138,6 +138,12 @@ bool group_forget(struct group *g)
 
 /* ---- routes, pins and outboxes ---- */
 
+bool group_is_absorbed(const struct group *g)
+{
+    const struct group *left = g->lifecycle.merged_into;
+    return left && left->shard && left->shard->flushed >= g->lifecycle.merged_at;
+}
+
 bool group_has_unflushed_merge(const struct group *g)
 {
     for (uint32_t i = 0; i < g->node->group_count; i++)

@@ -102,6 +102,8 @@ void groups_note_slot_claim(struct node *n, uint32_t id, struct slot_claim claim
 /* Returns true if this replication group has taken over a neighboring group's slots and data in a
  * merge, and the result is not yet flushed to disk. */
 bool group_has_unflushed_merge(const struct group *g);
+/* Returns true if a merge has written the replica's tombstone, and its removal is still due. */
+bool group_is_absorbed(const struct group *g);
 /* Returns how many of this node's replicas retain (pin) a point-in-time version of their data for
  * this database snapshot. */
 uint32_t groups_count_pins(const struct node *n, uint64_t snapshot_id);

@@ -150,18 +150,11 @@ static bool may_discard(const struct group *g)
     return !g->shard || !layers_flushing(g->shard->layers);
 }
 
-/* Returns true if a merge has written the replica's tombstone. Its next tick removes it. */
-static bool is_absorbed(const struct group *g)
-{
-    const struct group *left = g->lifecycle.merged_into;
-    return left && left->shard && left->shard->flushed >= g->lifecycle.merged_at;
-}
-
 static bool may_repair(const struct node *n)
 {
     for (uint32_t i = 0; i < n->group_count; i++) {
         const struct group *g = n->group[i];
-        if (is_absorbed(g) || (g->damaged && has_record(g) && !may_discard(g))) return false;
+        if (group_is_absorbed(g) || (g->damaged && has_record(g) && !may_discard(g))) return false;
     }
     return true;
 }
