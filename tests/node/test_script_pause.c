@@ -565,6 +565,21 @@ TEST(a_script_that_keeps_waiting_fails_at_its_deadline)
     rig_deinit(&r);
 }
 
+TEST(a_paused_script_that_loses_its_leader_for_good_halts_its_pipeline)
+{
+    struct rig r;
+    rig_init(&r, 4);
+    (void)close_gate(&r, r.other);
+    struct client *k = send_and_pause(&r, gated[1]);
+    client_sendf(k, "SET b 1");
+    for (uint32_t i = 0; i < 3; i++)
+        if (i != r.other) cluster_kill(&r.c, i);
+    cluster_run(&r.c, 9000);
+    expect_prefix(&r, k, "-CLUSTERDOWN");
+    expect_prefix(&r, k, "-TRYAGAIN this command was pipelined behind a write that failed");
+    rig_deinit(&r);
+}
+
 static uint64_t all_memory(void *ctx, uint64_t target_bytes)
 {
     (void)ctx, (void)target_bytes;

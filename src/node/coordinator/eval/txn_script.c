@@ -271,8 +271,10 @@ void transaction_script_end(struct transaction *t)
     struct txn_script *s = t->eval.script;
     if (!s) return;
     s->cancelled = true;
+    enum failure why = t->failure; /* belongs to t->reply, but the ending run overwrites it */
     bool returned = s->state == RUN_IDLE || fiber_resume(s->fiber);
     ASSERT(returned);
+    if (!MUTANT(cancelled_script_loses_failure)) t->failure = why;
     detach(s);
     script_release(t->node, s);
 }
