@@ -978,6 +978,8 @@ def selected(options):
 
 def main(description=None):
     options = options_parse(description or inspect.getmodule(inspect.stack()[1][0]).__doc__)
+    for variable in ("SYNOD_TEST_FULL", "SYNOD_TEST_SEED", "SYNOD_TEST_SANITIZED"):
+        os.environ.pop(variable, None)  # A server would report it as an ignored directive.
     signal.signal(signal.SIGALRM, on_timeout)
     backends = BACKENDS if options.io == "both" else (options.io,)
     if not (scenarios := selected(options)):

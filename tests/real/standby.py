@@ -185,7 +185,9 @@ def hosts_of_lanes_are_restored_promoted_and_recovered_with_one_replica_each(env
     west.wait_ready([survivor.start()])
     ledger.check(survivor, now_ms())
     for _ in range(2):
-        west.joined(west.newcomer(survivor).start())
+        new = west.newcomer(survivor)
+        new.extra = survivor.extra
+        west.joined(new.start())
     for n in lost:
         west.nodes.remove(n)
         run([env.synod, "node", "remove", f"{n.host}:{n.port}", "--wait", "--if-exists", "--at", address(west)], timeout=120, check=True)
