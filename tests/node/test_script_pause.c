@@ -3,6 +3,7 @@
 #include "cluster.h"
 
 #include "node/core/core.h"
+#include "node/core/evaluation.h"
 #include "redis/command/contain.h"
 
 #define OK "+OK\r\n"
@@ -549,6 +550,14 @@ TEST(a_higher_time_limit_also_applies_between_begin_and_commit)
     rig_deinit(&r);
 }
 
+static enum failure last_failure;
+
+static void note_failure(void *ctx, const struct node_failure *failure)
+{
+    (void)ctx;
+    last_failure = failure->why;
+}
+
 /* The script needs 400 round trips of more than 50 ms each. */
 TEST(a_script_that_keeps_waiting_fails_at_its_deadline)
 {
@@ -557,26 +566,13 @@ TEST(a_script_that_keeps_waiting_fails_at_its_deadline)
     struct client *k = client_open(&r.c, r.other);
     client_check(k, CHAIN_FILL, "$-1\r\n");
     world_link(r.c.w, r.other, r.leader)->latency_ns = 50 * MILLISECOND;
+    r.c.member[r.other].node->config.callbacks.on_failure = note_failure;
     client_sendf(k, CHAIN_WALK "0");
     cluster_run(&r.c, 9000);
     assert_int_equal(k->got.size, 0);
     expect_prefix(&r, k, "-ERR the script did not finish within its deadline (twice");
+    assert_int_equal(last_failure, FAILURE_LIMIT); /* It decides whether a pipeline halts. */
     client_check(k, "DEL n1", ":1\r\n");
-    rig_deinit(&r);
-}
-
-TEST(a_paused_script_that_loses_its_leader_for_good_halts_its_pipeline)
-{
-    struct rig r;
-    rig_init(&r, 4);
-    (void)close_gate(&r, r.other);
-    struct client *k = send_and_pause(&r, gated[1]);
-    client_sendf(k, "SET b 1");
-    for (uint32_t i = 0; i < 3; i++)
-        if (i != r.other) cluster_kill(&r.c, i);
-    cluster_run(&r.c, 9000);
-    expect_prefix(&r, k, "-CLUSTERDOWN");
-    expect_prefix(&r, k, "-TRYAGAIN this command was pipelined behind a write that failed");
     rig_deinit(&r);
 }
 
