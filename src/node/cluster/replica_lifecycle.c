@@ -387,14 +387,21 @@ static void remove_merged(struct group *g)
 {
     shard_free(g->shard);
     g->shard = NULL;
-    if (g->lifecycle.merged_into->shard->flushed >= g->lifecycle.merged_at ||
-        MUTANT(merged_dropped_early))
-        finish_removal(g);
+    if (group_is_absorbed(g) || MUTANT(merged_dropped_early)) finish_removal(g);
 }
 
 static bool is_flushing(const struct group *g)
 {
     return g->shard && layers_flushing(g->shard->layers);
+}
+
+static bool overlaps_live_replica(const struct group *g)
+{
+    for (uint32_t i = 0; i < g->node->group_count; i++) {
+        const struct shard *s = g->node->group[i]->px ? g->node->group[i]->shard : NULL;
+        if (s && s->slot_lo < g->slot_hi && g->slot_lo < s->slot_hi) return true;
+    }
+    return false;
 }
 
 static void remove_replica(struct group *g)
@@ -406,10 +413,14 @@ static void remove_replica(struct group *g)
     if (used || g->lifecycle.pending || n->now < g->retention.flush_retry_at ||
         group_has_unflushed_merge(g))
         return;
-    if (merged_into && !merged_into->lifecycle.dropping) {
+    /* After a flushed merge, this replica must not wipe its former slots even if the merged group
+     * is leaving too. A further merge or a split may have passed them on to a live replica. */
+    if ((merged_into && !merged_into->lifecycle.dropping) ||
+        (group_is_absorbed(g) && !MUTANT(absorbed_replica_wipes_slots))) {
         remove_merged(g);
         return;
     }
+    ASSERT(!overlaps_live_replica(g)); /* the tombstone wipes these slots */
     /* the merged group is being removed too, before it has persisted the merge */
     g->lifecycle.merged_into = NULL;
     shard_free(g->shard);

@@ -12,7 +12,7 @@
 
 #define BATCH_STREAMS_MAX 500
 #define IDLE_CHECKS_MAX   64 /* Streams without new entries that one check reads. */
-#define TRIM_COUNT        5000
+#define TRIM_COUNT_MAX    5000
 #define GAPS_KEPT         "10000"
 #define ACCEPT            "run this command once with --accept-gap, or always with --on-gap skip"
 
@@ -22,6 +22,9 @@ struct forwarded {
     struct link_trim trim;
     struct stream_id trimmed; /* The source has nothing to trim before this id. */
     struct stream_id trim_due;
+    /* The LIMIT of the next trim, or 0 before the first. It shrinks after an error and then grows
+     * slowly, because the removed entries must fit into the source's memory. */
+    int trim_count;
     uint64_t pending; /* The source's entries that followed the mark at the last read. */
     /* The COUNT of the next read, or 0 for the link's. That one only shrinks, so that small entries
      * of one stream cannot keep the reply of another too large. */
@@ -606,6 +609,37 @@ static bool read_anchor_sha(struct link *l, struct bytes key, const struct link_
     return true;
 }
 
+/* Does the work of trim_script at a source whose full disk rejects scripts. WATCH makes the check
+ * and the trim atomic, and seldom fails because that source rejects XADD too. Returns the reply of
+ * XTRIM, an error, nil if the stream has changed, or NULL if the connection must end. */
+static const struct client_reply *trim_watched(struct link *l, struct bytes key,
+                                               const struct forwarded *f, const char *count)
+{
+    static const char action[] = "trim the stream";
+    char id[LINK_ID_MAX];
+    struct link_stream_view v;
+    struct stream_id at = f->mark.position;
+    LINK_SEND(&l->from, BYTES("WATCH"), key);
+    const struct client_reply *r = link_receive(l, &l->from, action);
+    if (!r || r->type == CLIENT_ERROR) return r;
+    send_info(&l->from, key, bytes_str(link_id_text(at, id)));
+    send_newest(&l->from, key, at);
+    LINK_SEND(&l->from, BYTES("MULTI"));
+    if (!(r = link_receive(l, &l->from, action)) || !parse_info(l, &l->from, r, &v) ||
+        !receive_newest(l, &l->from, &at, &v.anchor) || !link_reply(l, &l->from, action))
+        return NULL;
+    bool trims = (v.anchor == f->mark.digest && v.added - v.after == f->mark.entries) ||
+                 MUTANT(link_trims_full_source_unchecked);
+    if (trims)
+        LINK_SEND(&l->from, BYTES("XTRIM"), key, BYTES("MINID"), BYTES("~"),
+                  bytes_str(link_id_text(f->trim_due, id)), BYTES("LIMIT"), bytes_str(count),
+                  BYTES("ACKED"));
+    LINK_SEND(&l->from, BYTES("EXEC")); /* An empty transaction only ends the WATCH. */
+    if (trims && !link_receive(l, &l->from, action)) return NULL;
+    r = link_receive(l, &l->from, action);
+    return !r || r->type == CLIENT_ERROR ? r : link_item(r, 0);
+}
+
 /* Removes the delivered entries. The check and the trim are atomic, because a new stream may have
  * lower ids. They are one request, so that no lock is held during a round trip. */
 static bool trim_source(struct stream_link *s, uint32_t number)
@@ -617,22 +651,32 @@ static bool trim_source(struct stream_link *s, uint32_t number)
     if (stream_id_is_zero(f->trim_due)) return true;
     if (!read_anchor_sha(l, key, &f->mark, sha)) return false;
     (void)snprintf(entries, sizeof entries, "%" PRIu64, f->mark.entries);
-    (void)snprintf(count, sizeof count, "%d", TRIM_COUNT);
     while (!stream_id_is_zero(f->trim_due)) {
+        if (!f->trim_count || f->trim_count > TRIM_COUNT_MAX) f->trim_count = TRIM_COUNT_MAX;
+        (void)snprintf(count, sizeof count, "%d", f->trim_count);
         LINK_SEND(&l->from, BYTES("EVAL"), bytes_str(trim_script), BYTES("1"), key,
                   bytes_str(link_id_text(f->mark.position, at)), bytes_str(entries),
                   bytes_of(sha, sizeof sha), bytes_str(link_id_text(f->trim_due, due)),
                   bytes_str(count));
         const struct client_reply *r = link_receive(l, &l->from, "trim the stream");
+        if (client_reply_code(r) == ERROR_OOM) r = trim_watched(l, key, f, count);
         if (!r) return false;
+        if (r->type == CLIENT_ERROR && f->trim_count > 1) {
+            f->trim_count = (f->trim_count + 7) / 8;
+            continue;
+        }
         if (r->type == CLIENT_ERROR) {
             log_failed_trim(l, key, r);
             f->trim_due = (struct stream_id){0}; /* plan_trims sets it again. */
             break;
         }
-        if (r->integer < 0) f->has_news = true;
-        if (!r->integer) f->trimmed = f->trim_due;
-        if (r->integer < TRIM_COUNT) f->trim_due = (struct stream_id){0};
+        int64_t removed = r->type == CLIENT_INTEGER ? r->integer : -1;
+        if (removed < 0) f->has_news = true;
+        if (!removed) f->trimmed = f->trim_due;
+        if (removed < f->trim_count)
+            f->trim_due = (struct stream_id){0};
+        else
+            f->trim_count += f->trim_count / 8 + 1;
     }
     return true;
 }
