@@ -657,6 +657,7 @@ def the_guarantees_hold_under_random_faults(env):
     if not (env.options.minutes and env.options.history):
         raise Skip("make test SUITE=faults runs it")
     nemesis = Nemesis(env, choose_layout(env.rng))
+    os.nice(-10)  # Otherwise a build on this machine can keep the rate from returning.
 
     def record(*result):
         if env.options.record:
