@@ -66,7 +66,7 @@ REMEDY(LOCK_HOLDER, the_named_holder_of_a_lock_is_disconnected)
     remedy_await(r, 30);
     assert_int_equal(sscanf(strstr(r->text, "addr="), "addr=%63s", address), 1);
     remedy_run(r, "CLIENT KILL ADDR", address);
-    assert_string_equal(r->reply.data, ":1\r\n");
+    assert_string_equal((const char *)r->reply.data, ":1\r\n");
 }
 
 REMEDY(MAXMEMORY, a_full_database_gets_an_eviction_policy)

@@ -42,7 +42,7 @@ TEST(a_suspended_search_survives_the_removal_of_any_pattern)
         }
         buf_u8(&seen, 0);
         assert_true(was_removed);
-        assert_string_equal(seen.data, matched_without[removed]);
+        assert_string_equal((const char *)seen.data, matched_without[removed]);
         for (size_t i = 0; i < 4; i++) remove_pattern(&bus, patterns[i], &links[i]);
         map_deinit(&bus.by_name), buf_deinit(&seen);
     }
