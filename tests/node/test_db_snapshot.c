@@ -4,6 +4,7 @@
 #include "base/hash.h"
 
 #include "base/prng.h"
+#include "node/core/core.h"
 #include "ring/ring.h"
 #include "ring/slot.h"
 
@@ -244,6 +245,27 @@ TEST(a_leader_crash_aborts_the_attempt_and_the_snapshot_is_retried)
     aborted = info(k, "snapshots_aborted");
     assert_true(aborted > 5);
     assert_true(info(k, "snapshots_created") > 10);
+    cluster_deinit(&c);
+}
+
+TEST(the_attempts_and_the_recording_of_a_snapshot_share_one_deadline)
+{
+    struct cluster c;
+    cluster_init(&c, 3, 2, 3);
+    uint32_t node = cluster_other(&c, 0);
+    struct client *k = client_open(&c, node);
+    cluster_isolate(&c, node, true);
+    client_sendf(k, "SNAPSHOT CREATE");
+    uint64_t due = world_now(c.w) + 11000 * MILLISECOND;
+    cluster_run(&c, 4000);
+    cluster_isolate(&c, node, false);
+    while (!c.member[node].node->stats.db_snapshots_created) {
+        assert_true(world_now(c.w) < due);
+        world_run(c.w, world_now(c.w) + 10000, NULL);
+    }
+    cluster_isolate(&c, node, true);
+    world_run(c.w, due, NULL);
+    assert_true(bytes_starts_with(buf_bytes(&k->got), "-UNKNOWN"));
     cluster_deinit(&c);
 }
 

@@ -72,12 +72,24 @@ static void on_recorded(void *ctx, struct parsed_reply result)
     free_if_over(c);
 }
 
+static uint64_t retry_deadline(const struct snapshot_creation *c)
+{
+    return c->began_at + RETRY_FOR + RETRY_ALLOWANCES * node_cluster_allowance(c->node);
+}
+
+/* The time that the attempts have used counts toward the client's deadline. */
 static void record_snapshot(struct snapshot_creation *c, struct bytes row)
 {
-    c->node->stats.db_snapshots_created++;
+    struct node *n = c->node;
+    struct bytes arg[] = {BYTES("PUT"), row};
+    struct router_command put = {"synod|snapshot", arg, 2, on_recorded, c};
+    put.timeout_ns = REQUEST_DEADLINE - RETRY_FOR + node_cluster_allowance(n);
+    if (n->now < retry_deadline(c)) put.timeout_ns += retry_deadline(c) - n->now;
+    if (put.timeout_ns > REQUEST_DEADLINE || MUTANT(snapshot_record_restarts_deadline))
+        put.timeout_ns = REQUEST_DEADLINE;
+    n->stats.db_snapshots_created++;
     c->in_flight++;
-    router_send_args(c->node, 0, "synod|snapshot", (struct bytes[]){BYTES("PUT"), row}, 2,
-                     on_recorded, c);
+    router_send(n, 0, &put);
 }
 
 /* ---- attempts ---- */
@@ -150,9 +162,9 @@ static void creation_tick(struct snapshot_creation *c)
 {
     struct node *n = c->node;
     if (c->over || !c->retry_at || !node_due(n, c->retry_at)) return;
-    uint64_t deadline = c->began_at + RETRY_FOR + RETRY_ALLOWANCES * node_cluster_allowance(n);
     c->retry_at = 0;
-    if (n->now >= deadline || c->r->abandoned || (c->r->client && c->r->client->conn->ended))
+    if (n->now >= retry_deadline(c) || c->r->abandoned ||
+        (c->r->client && c->r->client->conn->ended))
         give_up(c);
     else
         start_attempt(c);
