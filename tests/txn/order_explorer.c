@@ -65,6 +65,7 @@ struct command {
     uint8_t message, term, epoch; /* of its latest attempt */
     uint8_t saw;                  /* the writes that a read has observed */
     uint8_t outcome, error; /* enum outcome: of its reply, and of the error that was drawn for it */
+    bool refused_read;      /* the data that its current attempt saw has exceeded a limit */
     bool awake, started, spans, may_have_run, may_close, must_fail, follows_dropped,
         follows_unknown;
     bool keeps_layout; /* leader_order_slot_end */
@@ -155,7 +156,7 @@ static void check_reply(uint32_t i)
 {
     const struct command *c = &s.command[i];
     outcomes_replied |= 1u << c->outcome;
-    if (c->outcome >= OUTCOME_REFUSED) {
+    if (c->outcome > OUTCOME_REFUSED || (c->outcome == OUTCOME_REFUSED && !c->refused_read)) {
         check(s.losses || c->error || c->follows_dropped || c->follows_unknown,
               "a command failed without a cause");
         check(c->outcome == OUTCOME_UNKNOWN || !(s.applied & 1 << i),
@@ -193,6 +194,7 @@ static void set_stage(uint32_t i, enum order_stage stage)
         facts |= ORDER_REPEATABLE;
     uint32_t group = c->group == UINT8_MAX ? ORDER_NO_GROUP : c->group;
     c->stage = stage;
+    if (stage == ORDER_QUEUED) c->refused_read = false;
     if (stage != ORDER_FINISHED) c->outcome = OUTCOME_DONE;
     if (has_message(i)) facts |= ORDER_HAS_MESSAGES;
     c->awake = stage == ORDER_QUEUED || stage == ORDER_COORDINATED;
@@ -484,7 +486,9 @@ static bool learn_leader(uint32_t group)
 static void run_with_outcome(uint32_t i, enum outcome outcome)
 {
     s.command[i].error |= (uint8_t)outcome;
-    if (outcome != OUTCOME_REFUSED && outcome != OUTCOME_DROPPED) execute(i);
+    s.command[i].refused_read = outcome == OUTCOME_REFUSED && !kind_of(i)->writes;
+    if (s.command[i].refused_read || (outcome != OUTCOME_REFUSED && outcome != OUTCOME_DROPPED))
+        execute(i);
     if (!strict || outcome < OUTCOME_DROPPED || !kind_of(i)->writes) return;
     for (uint32_t j = i + 1; j < COMMANDS; j++) s.command[j].follows_dropped = true;
 }
