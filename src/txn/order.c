@@ -14,13 +14,12 @@ static bool is_at_leader(const struct order_command *c)
     return c->stage == ORDER_SENT || c->stage == ORDER_DEFERRED;
 }
 
-/* Returns true if the command has its reply, and has or may have taken effect. A refused read
- * counts, because the data that it saw may have caused the refusal. */
+/* Returns true if the command has its reply, and has or may have taken effect. A leader's refusal
+ * counts, because the data that the command saw may have caused it. */
 static bool has_run(const struct order_command *c)
 {
     if (c->stage != ORDER_FINISHED || c->outcome == OUTCOME_DROPPED) return false;
-    return c->outcome != OUTCOME_REFUSED ||
-           (c->traits & ORDER_REPEATABLE && !MUTANT(refused_read_overtakes));
+    return c->outcome != OUTCOME_REFUSED || (c->attempt && !MUTANT(refusal_overtakes));
 }
 
 static bool has_started(const struct order_command *c)

@@ -65,7 +65,7 @@ struct command {
     uint8_t message, term, epoch; /* of its latest attempt */
     uint8_t saw;                  /* the writes that a read has observed */
     uint8_t outcome, error; /* enum outcome: of its reply, and of the error that was drawn for it */
-    bool refused_read;      /* the data that its current attempt saw has exceeded a limit */
+    bool over_limit;        /* the data that its current attempt saw has exceeded a limit */
     bool awake, started, spans, may_have_run, may_close, must_fail, follows_dropped,
         follows_unknown;
     bool keeps_layout; /* leader_order_slot_end */
@@ -156,19 +156,19 @@ static void check_reply(uint32_t i)
 {
     const struct command *c = &s.command[i];
     outcomes_replied |= 1u << c->outcome;
-    if (c->outcome > OUTCOME_REFUSED || (c->outcome == OUTCOME_REFUSED && !c->refused_read)) {
+    if (c->outcome > OUTCOME_REFUSED || (c->outcome == OUTCOME_REFUSED && !c->over_limit)) {
         check(s.losses || c->error || c->follows_dropped || c->follows_unknown,
               "a command failed without a cause");
         check(c->outcome == OUTCOME_UNKNOWN || !(s.applied & 1 << i),
               "a refused write has taken effect");
-    } else if (kind_of(i)->writes) {
+    } else if (kind_of(i)->writes && !c->over_limit) {
         check(s.applied & 1 << i, "a write succeeded without effect");
     } else if (!kind_of(i)->keys) {
         if (has_message(i)) publish(i);
     } else {
         for (uint32_t j = 0; j < COMMANDS; j++)
             check(!must_keep_order(i, j) || (c->saw >> j & 1) == (j < i && s.applied >> j & 1),
-                  "a read has missed an earlier write or seen a later one");
+                  "a command has missed an earlier write or seen a later one");
     }
 }
 
@@ -194,7 +194,7 @@ static void set_stage(uint32_t i, enum order_stage stage)
         facts |= ORDER_REPEATABLE;
     uint32_t group = c->group == UINT8_MAX ? ORDER_NO_GROUP : c->group;
     c->stage = stage;
-    if (stage == ORDER_QUEUED) c->refused_read = false;
+    if (stage == ORDER_QUEUED) c->over_limit = false;
     if (stage != ORDER_FINISHED) c->outcome = OUTCOME_DONE;
     if (has_message(i)) facts |= ORDER_HAS_MESSAGES;
     c->awake = stage == ORDER_QUEUED || stage == ORDER_COORDINATED;
@@ -486,8 +486,10 @@ static bool learn_leader(uint32_t group)
 static void run_with_outcome(uint32_t i, enum outcome outcome)
 {
     s.command[i].error |= (uint8_t)outcome;
-    s.command[i].refused_read = outcome == OUTCOME_REFUSED && !kind_of(i)->writes;
-    if (s.command[i].refused_read || (outcome != OUTCOME_REFUSED && outcome != OUTCOME_DROPPED))
+    s.command[i].over_limit = outcome == OUTCOME_REFUSED;
+    if (outcome == OUTCOME_REFUSED && kind_of(i)->writes)
+        s.command[i].saw = s.applied;
+    else if (outcome != OUTCOME_DROPPED)
         execute(i);
     if (!strict || outcome < OUTCOME_DROPPED || !kind_of(i)->writes) return;
     for (uint32_t j = i + 1; j < COMMANDS; j++) s.command[j].follows_dropped = true;
