@@ -315,6 +315,23 @@ TEST(transactions_that_commit_as_one_batch_have_their_own_events)
     tear_down(&f);
 }
 
+TEST(a_batch_that_began_before_the_feed_reports_each_of_its_commands)
+{
+    struct fixture f;
+    set_up(&f, 1, GROUPS, "SET {c} 0");
+    struct client *holder = client_open(&f.c, 0), *early = client_open(&f.c, 0);
+    client_check(holder, "BEGIN", OK);
+    client_check(holder, "SET {c} 1", OK);
+    client_sendf(early, "MSET {a} 1 {b} 1\r\nMSET {a} 2 {b} 2\r\n"
+                        "EVAL \"return redis.call('incr', '{c}')\" 1 {b}");
+    cluster_run(&f.c, 5);
+    run(&f, "FEED CREATE f MATCH {a}");
+    client_check(holder, "ROLLBACK", OK);
+    cluster_run(&f.c, 500);
+    expect_events(&f, "", "mset 0 {a} string 1;mset 0 {a} string 2;");
+    tear_down(&f);
+}
+
 TEST(a_transaction_that_began_before_the_feed_is_reported)
 {
     struct fixture f;

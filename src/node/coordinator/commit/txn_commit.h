@@ -42,7 +42,8 @@ void txn_publish_turn(struct node *n);
 
 /* ---- txn_writes.c ---- */
 /* Gives each write in `v` to the participant that has its slot. `is_batch` is true if several
- * requests have written. Returns false, and aborts the attempt, if a slot has moved. */
+ * requests have written. Returns false, and aborts the attempt, if a slot has moved or a
+ * batch has missed the first feed. */
 bool transaction_set_writes(struct transaction *t, const struct view *v, bool is_batch);
 /* Divides a log of uses (shard/access_table.h) among the participants. Each receives its part with
  * the request that commits or aborts the attempt. */

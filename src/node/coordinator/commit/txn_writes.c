@@ -52,10 +52,17 @@ static bool split_effects(struct transaction *t, const struct view *v, bool is_b
     return true;
 }
 
+/* Returns true if the first feed was created during the batch's evaluation. It would report only
+ * the last of the members that wrote a key (G29). */
+static bool lacks_notes(const struct transaction *t, const struct view *v)
+{
+    return !v->changes.notes && ring_derives_data(&t->node->ring) && !MUTANT(batch_misses_new_feed);
+}
+
 bool transaction_set_writes(struct transaction *t, const struct view *v, bool is_batch)
 {
     if (t->kind == TXN_KIND_INTERACTIVE || t->undeclared_keys) transaction_put_all_items(t);
-    if (!split_effects(t, v, is_batch)) {
+    if ((is_batch && lacks_notes(t, v)) || !split_effects(t, v, is_batch)) {
         t->retryable = true;
         transaction_note_cause(t, CAUSE_ROUTE);
         transaction_event(t, TXN_EV_GIVE_UP, 0);
