@@ -448,6 +448,39 @@ TEST(a_resent_command_does_not_wait_for_a_later_one_that_lacks_reply_credit)
     cluster_deinit(&c);
 }
 
+/* The first command's group loses its majority, so that command uses its whole deadline. The second
+ * one gets its reply credit only after that. */
+TEST(writes_that_wait_for_reply_credit_do_not_time_out_in_doubt)
+{
+    enum { GROUPS = 6, VALUE = 1500 };
+    for (uint32_t is_locked = 0; is_locked < 2; is_locked++) {
+        struct cluster c;
+        SCOPED_BUF reply = {0};
+        char key[2][16];
+        cluster_init(&c, 3, GROUPS, 1);
+        cluster_run(&c, 5000);
+        struct client *holder = client_open(&c, 0);
+        client_check(holder, "CONFIG SET ordered-pipelines no", "+OK\r\n");
+        for (uint32_t i = 0; i < 2; i++) key_led_by(&c, 1 + i, GROUPS, key[i]);
+        client_sendf(holder, "SET %s %0*u\r\nBEGIN TIMEOUT 30000", key[1], VALUE, 0);
+        client_expect(holder, "+OK\r\n+OK\r\n");
+        struct client *k = client_open(&c, 0);
+        world_pause(c.w, 1, 20000 * MILLISECOND);
+        client_sendf(k, "GET %s\r\nGETSET %s 1\r\nINCR %s", key[0], key[1], key[1]);
+        for (uint32_t ms = 0; ms < 11000; ms += 500) {
+            cluster_run(&c, 500);
+            if (!is_locked) continue;
+            client_sendf(holder, "SET %s 1", key[1]);
+            client_expect(holder, "+OK\r\n");
+        }
+        client_sendf(holder, "ROLLBACK");
+        assert_true(bytes_starts_with(client_reply(k, &reply), "-CLUSTERDOWN"));
+        assert_true(bytes_starts_with(client_reply(k, &reply), is_locked ? "-TRYAGAIN" : "$1500"));
+        assert_true(bytes_starts_with(client_reply(k, &reply), is_locked ? "-TRYAGAIN" : ":2"));
+        cluster_deinit(&c);
+    }
+}
+
 enum { PAIRS = 150 };
 
 /* Each client sends two requests 30 ms apart, starting 5 ms after the previous client. The second

@@ -94,8 +94,9 @@ struct client_requests {
     /* The bytes of the client's output limit that are reserved for replies to its unfinished
      * requests: each reply's maximum size, or its actual size once known. */
     size_t reserved_bytes;
-    size_t reply_expected;       /* expected size of their next reply, from earlier ones */
-    uint64_t progress_at;        /* when one of the requests was last executed */
+    size_t reply_expected;              /* expected size of their next reply, from earlier ones */
+    uint64_t progress_at;               /* when one of the requests was last executed */
+    uint64_t deferred_at, deferred_seq; /* credit_note_deferred */
     uint64_t rejected_end;       /* earlier commands fail with OOM if a leader returns them */
     uint64_t batched_writes_end; /* follows the latest write that may share a commit */
     uint64_t held_since; /* when the next command first had to wait for its dispatch; 0: not yet */

@@ -25,6 +25,7 @@ static void send_credit(const struct request *r, uint64_t id, uint64_t credit)
                                                .client = request_order_id(r),
                                                .group = r->group,
                                                .caller.version = r->caller.version,
+                                               .late = request_is_late(r),
                                                .reply_credit = credit});
 }
 
@@ -58,6 +59,24 @@ static bool may_grant(const struct request *r)
     if (p->credit_bytes && p->credit_bytes + r->credit.needed > PEER_CREDIT_MAX) return false;
     return !root->client ||
            (client_is_next_reply(root->client, root) && !client_is_throttled(root->client));
+}
+
+void credit_note_deferred(struct node *n)
+{
+    LIST_FOR_EACH (struct request, r, &n->router.credit_waiters, credit.link) {
+        struct client *c = r->client;
+        if (!c || client_is_next_reply(c, r)) continue;
+        if (c->requests.deferred_at != n->now || r->seq < c->requests.deferred_seq)
+            c->requests.deferred_seq = r->seq;
+        c->requests.deferred_at = n->now;
+    }
+}
+
+bool credit_awaits_earlier_reply(const struct request *r)
+{
+    const struct client *c = r->client;
+    return c && r->state == REQUEST_FORWARDED && c->requests.deferred_at == r->node->now &&
+           r->seq >= c->requests.deferred_seq && !MUTANT(deferred_write_times_out);
 }
 
 /* The commands behind `r` may hold the very memory that it lacks, so it must not wait. The leader
@@ -181,6 +200,10 @@ void credit_received(struct peer *p, const struct wire_command *w)
         r->credit.bytes = w->reply_credit < REPLY_MAX ? (size_t)w->reply_credit : REPLY_MAX;
         r->credit.awaited = false;
         r->receipt.unanswered = 0; /* by may_grant */
+        r->failure.late |= w->late;
+        if (w->late)
+            LIST_FOR_EACH (struct request, next, &r->order.followers, link)
+                next->failure.late = true;
     } else {
         discard_reply(r);
         for (struct list *l = r->order.followers.next; !w->id && l != &r->order.followers;

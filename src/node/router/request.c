@@ -1517,9 +1517,10 @@ static bool is_refused_early(const struct request *r)
 static bool deadline_is_paused(const struct request *r)
 {
     const struct client *c = r->parent ? r->parent->client : r->client;
-    return r->origin.node ? r->credit.awaited || (r->order.role == LEADER_ORDER_FOLLOWER &&
-                                                  !leader_order_head_is_lock_blocked(r))
-                          : c && client_is_slow_reader(c);
+    if (r->origin.node)
+        return r->credit.awaited ||
+               (r->order.role == LEADER_ORDER_FOLLOWER && !leader_order_head_is_lock_blocked(r));
+    return c && (client_is_slow_reader(c) || credit_awaits_earlier_reply(r));
 }
 
 void request_renew_deadline(struct request *r, const struct client *c)
@@ -1567,6 +1568,7 @@ void request_check_deadlines(struct timer *timer)
              soonest = before + n->router.request_count * DEADLINE_CHECK_NS_PER_REQUEST;
     if (n->now < soonest) return timer_set(&n->timers, &n->router.deadline_timer, soonest);
     n->router.deadlines_checked_at = n->now;
+    credit_note_deferred(n);
     LIST_FOR_EACH_SAFE (struct request, r, &n->router.requests, all) {
         uint64_t passed =
             n->now - (r->arrived_at > before && r->arrived_at <= n->now ? r->arrived_at : before);

@@ -344,6 +344,11 @@ void credit_received(struct peer *p, const struct wire_command *w);
  * at the leader. */
 void credit_on_request(struct request *r, struct bytes size);
 void credit_release(struct request *r);
+/* Finds each client's first command that a leader keeps until an earlier reply has been sent. */
+void credit_note_deferred(struct node *n);
+/* Returns true if the request is such a command, or was forwarded behind one. Call it after
+ * credit_note_deferred, in the same event. */
+bool credit_awaits_earlier_reply(const struct request *r);
 /* Notifies the leader to which the request was forwarded that its reply is no longer wanted. With
  * `all`, that also applies to the same client's later requests in the group. */
 void credit_cancel(struct request *r, bool all);
