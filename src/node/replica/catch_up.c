@@ -43,10 +43,13 @@ static bool may_use_detour(struct group *g, struct group_peer *gp, uint64_t posi
 {
     struct unserved_fetch *u = &gp->unserved;
     uint64_t now = g->node->now, allowance = node_allowance(g->node, gp->node);
-    /* Paxos passes on a repeated request only once in up to two election timeouts. */
-    uint64_t pause = MUTANT(detour_never_ends) ? 0 : 2 * g->node->config.timing.election_ms * MS;
-    if (position != u->position || now > u->requested_at + LOST_AFTER + pause + allowance)
+    /* A long pause counts only in part, because the member may have been away. It must not restart
+     * the wait, because Paxos may pass on repeated requests at any interval. */
+    uint64_t pause = now - u->requested_at, pause_max = LOST_AFTER + allowance;
+    if (position != u->position)
         u->since = now;
+    else if (pause > pause_max)
+        u->since += MUTANT(detour_never_ends) ? pause : pause - pause_max;
     u->position = position;
     u->requested_at = now;
     return find_source(g, position) && now < u->since + DETOUR_TIMEOUT + 2 * allowance &&
