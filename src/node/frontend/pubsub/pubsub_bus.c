@@ -650,7 +650,10 @@ void pubsub_free(struct node *n)
     if (!bus) return;
     for (struct list *l; (l = list_pop(&bus->changed));)
         topic_free_if_unused(bus, LIST_OF(l, struct topic, changed));
-    for (uint16_t i = 1; i <= NODE_POSITIONS; i++) forget_node(bus, i);
+    for (uint16_t i = 1; i <= NODE_POSITIONS; i++) {
+        forget_node(bus, i);
+        buf_deinit(&bus->peer[i].records);
+    }
     map_deinit(&bus->by_name);
     map_deinit(&bus->bytes_by_user);
     mem_free(bus->key_stamps);
