@@ -394,6 +394,7 @@ def a_copy_keeps_its_lifetimes_whatever_the_sources_clock_shows(env):
     expect("evicted or changed" not in link.kill().log(), link.log())
     write(), deliver(b"1")  # as events
     write(), site.kill(), boot(0), deliver(b"2")  # as events from before the correction
+    write(), site.kill(), boot(-2 * YEAR), deliver(b"3")  # as events from before the error
 
 
 @scenario(limit=270, backends=("epoll",), real_timers=True)

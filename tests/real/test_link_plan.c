@@ -226,17 +226,19 @@ TEST(expiry_times_are_shifted_and_those_from_a_clock_that_was_set_since_are_fetc
     window.source_ms = 500, window.skew_ms = 7000;
     add(&window, 1, "key a type hash time 9000 expire 600 fields all +f 1 @f 550", SIZE_MAX);
     add(&window, 2, "key b type string time 9000 expire 400 value 1", SIZE_MAX);
-    add(&window, 3, "op marker time 9001 snapshot done", SIZE_MAX);
+    add(&window, 3, "key c type string time 9000 expire 9100 value 1", SIZE_MAX);
+    add(&window, 4, "op marker time 9001 snapshot done", SIZE_MAX);
     link_window_plan(&window, &start, &cut);
     assert_string_equal(words(&cut.batch.commands),
                         "2 DEL a 4 HSET a f 1 6 HPEXPIREAT a 7550 FIELDS 1 f 3 PEXPIREAT a 7600 ");
-    EXPECT_BYTES(buf_bytes(&cut.fetch), "\1b");
+    EXPECT_BYTES(buf_bytes(&cut.fetch), "\1b\1c");
 }
 
 TEST(waiting_events_with_expiry_times_are_fetched_after_a_clock_was_set)
 {
     const struct link_checkpoint start = {0};
     link_window_reset(&window, &start, 0);
+    window.source_ms = 9000;
     add(&window, 1, "key a type hash time 9000 fields all +f 1 @f 9550", SIZE_MAX);
     add(&window, 2, "key b type string time 9000 expire 9400 value 1", SIZE_MAX);
     add(&window, 3, "key c type string time 9000 value 1", SIZE_MAX);

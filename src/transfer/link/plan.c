@@ -376,8 +376,9 @@ static uint8_t put_data(struct buf *out, const struct client_reply *f)
     return field_is(f, "fields", "all") ? EVENT_HASH : EVENT_MERGE;
 }
 
-/* Returns true if the event has an expiry time that had passed before its commit, and has passed by
- * the source's present clock too. The source's clock was then behind, and has been set since. */
+/* Returns true if the event has an expiry time that may go by a clock that has since been set.
+ * - Forward: that time had passed before the commit, and has passed by the present clock too.
+ * - Back: the commit is still to come by the present clock, and that time is later still. */
 static bool has_stale_expiry(const struct link_window *w, const struct client_reply *f,
                              uint64_t time_ms)
 {
@@ -385,8 +386,9 @@ static bool has_stale_expiry(const struct link_window *w, const struct client_re
         struct bytes name = f->items[i].text;
         uint64_t ms;
         if ((bytes_equal(name, BYTES("expire")) || bytes_starts_with(name, "@")) &&
-            link_number_parse(f->items[i + 1].text, &ms) && ms && ms < w->source_ms &&
-            ms + LINK_SKEW_MS_MIN < time_ms)
+            link_number_parse(f->items[i + 1].text, &ms) && ms &&
+            (ms + LINK_SKEW_MS_MIN < time_ms ? ms < w->source_ms
+                                             : w->source_ms + LINK_SKEW_MS_MIN < time_ms))
             return true;
     }
     return false;
