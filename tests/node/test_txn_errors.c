@@ -28,6 +28,7 @@ struct fault {
         NEW_ROUTES,
         HANG_UP,
         OVERDUE,
+        NEARLY_DUE,
         ABANDONED,
         OUT_OF_FETCHES,
         NO_MEMORY
@@ -72,6 +73,7 @@ static struct {
     uint64_t ends_at;
     bool hangs_up, lacks_stacks, spares_recovery;
     const char *only; /* if set, only this request is disturbed */
+    char commit[60];  /* a COMMIT with a token that no earlier run has used */
 } rig;
 
 static bool strikes(void)
@@ -118,6 +120,7 @@ static void relay_reply(void *ctx, struct parsed_reply result)
     LIST_FOR_EACH (struct transaction, t, &r.node->coordinator.txns, link) {
         if (r.fault->kind == OVERDUE)
             t->deadline = r.node->now - 1, transaction_tick_at(t, r.node->now);
+        if (r.fault->kind == NEARLY_DUE) t->deadline = r.node->now + 500 * MS;
         if (r.fault->kind == ABANDONED && t->r && t->r->node_client) t->r->abandoned = true;
         if (r.fault->kind == OUT_OF_FETCHES) t->fetches = 1000000;
     }
@@ -209,6 +212,7 @@ static bool run_once(const struct workload *w, struct client *observer, const st
     cluster_run(&rig.c, 20);
     struct client *k = client_open(&rig.c, (uint32_t)nth % 3);
     rig.fault = f, rig.countdown = nth, rig.ends_at = 0, rig.hangs_up = false;
+    (void)snprintf(rig.commit, sizeof rig.commit, "IDEMPOTENT %td.%d COMMIT", f - faults, nth);
     enum outcome outcome = run_steps(w, k);
     world_enter(rig.c.w, CLIENT_HOST);
     if (k->conn) world_close_with_reset(k->conn);
@@ -288,6 +292,24 @@ TEST(an_interactive_transaction_is_atomic)
         ALL_FAULTS, (struct workload){INCREMENTS("a", "b"),
                                       {"BEGIN", "INCR a",
                                        "EVAL \"return redis.call('incr', 'b')\" 2 b c", "COMMIT"}});
+}
+
+TEST(a_commit_with_a_token_is_atomic)
+{
+    disturb_each_step(BRIEF_FAULTS, (struct workload){INCREMENTS("a", "b"),
+                                                      {"BEGIN", "MSET a 1 b 1", rig.commit}});
+}
+
+TEST(an_offloaded_transaction_is_atomic)
+{
+    disturb_each_step(BRIEF_FAULTS,
+                      (struct workload){"EVAL \"for i = redis.call('scard', 'a') + 1, 1000 do "
+                                        "redis.call('sadd', 'a', 'm' .. i) end "
+                                        "redis.call('del', 'b')\" 2 a b",
+                                        "SINTERCARD 2 b b",
+                                        ":0\r\n",
+                                        ":1000\r\n",
+                                        {"SUNIONSTORE b a"}});
 }
 
 TEST(a_transaction_that_scans_the_keyspace_is_atomic)
@@ -441,6 +463,65 @@ TEST(a_transaction_whose_reply_or_search_is_too_large_fails_without_effect)
     expect_like(k, "FT.AGGREGATE ix * LOAD 1 @v", "-*too large to be merged*");
     await_no_transactions();
     client_check(k, "DBSIZE", ":4\r\n");
+    cluster_deinit(&rig.c);
+}
+
+/* Memory is short only while an offloaded command has reserved some. */
+static uint64_t resident_bytes(void *member, uint64_t bytes_max)
+{
+    return ((struct member *)member)->node->memory.reserved_bytes ? bytes_max + 1 : 0;
+}
+
+TEST(an_offloaded_transaction_that_gets_no_working_memory_fails_without_effect)
+{
+    struct client *k = rig_init();
+    struct node_config *config = &rig.c.member[0].node->config;
+    client_check(k, FILL_STRING "a 2000\r\n" FILL_STRING "b 2000", ":2000\r\n:2000\r\n");
+    config->budget_bytes = 1 << 30, config->callbacks.resident_bytes = resident_bytes;
+    client_check(k, "MULTI\r\nSET c 1\r\nLCS a b IDX", OK QUEUED QUEUED);
+    expect_like(k, "EXEC", "-*OOM*");
+    await_no_transactions();
+    client_check(k, "EXISTS c", ":0\r\n");
+    cluster_deinit(&rig.c);
+}
+
+#define DOCUMENTS                                                                                  \
+    "EVAL \"for i = 1, 3000 do redis.call('hset', '{a}' .. i, 'n', i) end return 1\" 1 a"
+
+TEST(a_search_whose_index_is_not_ready_by_its_deadline_names_that_cause)
+{
+    static const struct fault late = {NEARLY_DUE, .lasts_ms = 1000};
+    struct client *k = rig_init();
+    client_check(k, DOCUMENTS "\r\nFT.CREATE ix SCHEMA n NUMERIC", ":1\r\n" OK);
+    rig.fault = &late;
+    expect_like(k, "FT.SEARCH ix * LIMIT 0 0", "-TRYAGAIN the index 'ix' is still being built*");
+    rig.fault = NULL;
+    client_check(k, "FT.SEARCH ix * LIMIT 0 0", "*1\r\n:3000\r\n");
+    cluster_deinit(&rig.c);
+}
+
+TEST(an_abandoned_command_of_several_transactions_stops_and_can_be_repeated)
+{
+    static const struct fault gone = {ABANDONED};
+    struct client *k = rig_init();
+    client_check(k, "FT.CREATE ix SCHEMA n NUMERIC\r\n" DOCUMENTS, OK ":1\r\n");
+    cluster_run(&rig.c, 1000);
+    rig.fault = &gone, rig.only = "synod|apply-free";
+    expect_like(client_open(&rig.c, 0), "FT.DROPINDEX ix DD", "-UNKNOWN*only a part*");
+    await_no_transactions();
+    client_check(k, "FT.DROPINDEX ix DD\r\nDBSIZE", OK ":0\r\n");
+    cluster_deinit(&rig.c);
+}
+
+TEST(a_command_that_would_compute_for_too_long_is_rejected)
+{
+    struct client *k = rig_init();
+    client_check(k, "EVAL \"return redis.call('sadd', 'a', ('x'):rep(60000))\" 1 a", ":1\r\n");
+    SCOPED_BUF scan = {0};
+    buf_printf(&scan,
+               "*5\r\n$5\r\nSSCAN\r\n$1\r\na\r\n$1\r\n0\r\n$5\r\nMATCH\r\n$200000\r\n%0200000d", 0);
+    client_send(k, buf_bytes(&scan));
+    expect_like(k, "", "-ERR the command would compute for more than 10 s*");
     cluster_deinit(&rig.c);
 }
 

@@ -766,6 +766,60 @@ TEST(an_idle_group_is_quiescent_until_a_node_becomes_unreachable)
     node_end(&n);
 }
 
+/* ---- A log window that is smaller than paxos_window_needed ---- */
+
+TEST(a_full_window_accepts_a_resent_entry_once_an_earlier_one_is_chosen)
+{
+    struct paxos_cell two[2];
+    NODE(n, .id = 2, .replicas = 3, .quiet = true);
+    (void)paxos_window_replace(&n.px, two, 2);
+    node_recv(&n, ACCEPT(.from = 1, .ballot = B(1, 1),
+                         ENTRIES(NOOP(1, B(1, 1)), NOOP(2, B(1, 1)), E(3, B(1, 1), 'A', 0, 0))));
+    assert_int_equal(n.px.last, 2);
+    assert_int_equal(n.held['A'], 0);
+    node_sync(&n);
+    node_recv(&n, COMMIT(.from = 1, .ballot = B(1, 1), .chosen = 1));
+    node_recv(&n, ACCEPT(.from = 1, .ballot = B(1, 1), .position = 2, .chosen = 1,
+                         ENTRIES(E(3, B(1, 1), 'A', 0, 0))));
+    assert_int_equal(n.px.last, 3);
+    node_end(&n);
+}
+
+TEST(a_leader_with_a_full_window_drops_the_chosen_entries_that_a_follower_lacks)
+{
+    struct paxos_cell two[2];
+    NODE(n, .id = 1, .replicas = 3);
+    node_lead(&n);
+    n.quiet = true;
+    (void)paxos_window_replace(&n.px, two, 2);
+    for (char value = 'A'; value <= 'C'; value++) {
+        node_propose(&n, value);
+        node_sync(&n);
+        node_recv(&n, ACCEPTED(.from = 2, .ballot = B(1, 1), .position = n.px.last, .mark = 7));
+    }
+    assert_int_equal(paxos_chosen(&n.px), 4);
+    assert_int_equal(n.held['A'], 0);
+    assert_int_equal(n.held['B'], 1);
+    node_end(&n);
+}
+
+TEST(a_promise_does_not_count_until_all_its_entries_fit_into_the_window)
+{
+    struct paxos_cell one[1];
+    NODE(n, .id = 2, .replicas = 3, .promised = B(1, 1), .quiet = true);
+    node_step(&n, (struct paxos_event){.type = PAXOS_EV_CAMPAIGN});
+    node_recv(&n, PREVOTE_OK(.from = 1, .ballot = n.px.prevote_ballot));
+    node_sync(&n);
+    for (int fits = 0; fits < 2; fits++) {
+        (void)paxos_window_replace(&n.px, fits ? n.cells : one, fits ? 64 : 1);
+        node_recv(&n, PROMISE(.from = 1, .ballot = n.px.ballot,
+                              ENTRIES(NOOP(1, B(1, 1)), E(2, B(1, 1), 'A', 0, 0))));
+        assert_int_equal(paxos_role(&n.px), fits ? PAXOS_LEADER : PAXOS_CANDIDATE);
+        assert_int_equal(n.held['A'], fits);
+    }
+    node_end(&n);
+}
+
 /* ---- Recovery ---- */
 
 static void restore(struct node *n, struct paxos_entry e, uint64_t chosen)

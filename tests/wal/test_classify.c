@@ -19,6 +19,9 @@
  *   eN   the epoch is N (default 1)
  *   oN   the oldest live segment is N (default 1)
  *   mN   a misdirected write: the block claims to belong at page N
+ *   wN   the block belongs to the WAL with the id N
+ *   s    the block's size is damaged, and exceeds the file
+ *   r    a record is malformed, although the block's checksum is right
  *   x    one bit is flipped */
 struct row {
     const char *description;
@@ -112,6 +115,18 @@ static const struct row rows[] = {
     {"a discarded segment's header appears to continue a later epoch",
      "H1:1 B1@1:1+10<0e2 H2:11<10 B2@1:11+1<10", WAL_OPENED, 10, 0},
 
+    {"a segment's first block does not start at its header's LSN",
+     "H1:1 B1@1:1+10<0 H2:11<10 B2@1:12+1<10", WAL_OPENED, 10, 1},
+    {"two files have the same sequence, and the second was discarded",
+     "H1:1 B1@1:1+10<0 H2:11<10e2 B2@1:11+4<10e2 H3q2:11<10 B3q2@1:11+1<10", WAL_OPENED, 14, 0},
+    {"blocks of another WAL neither continue the log nor prove durability",
+     "H1:1 B1@1:1+10<0 B1@2:11+5<10w7 B1@3:16+1<15w7", WAL_OPENED, 10, 0},
+    {"the size of the last block is torn", "H1:1 B1@1:1+10<0 B1@2:11+5<10s", WAL_OPENED, 10, 1},
+    {"the size of a durable block is damaged", "H1:1 B1@1:1+10<0s B1@2:11+5<10", WAL_E_CORRUPT, 0,
+     2},
+    {"a malformed record in an intact last block", "H1:1 B1@1:1+10<0 B1@2:11+5<10r", WAL_E_CORRUPT,
+     0, 2},
+
     {"an empty block ends a segment", "H1:1 B1@1:1+10<0 B1@2:11+0<10 H2:11<10 B2@1:11+1<10",
      WAL_OPENED, 11, 0},
     {"a damaged empty block is harmless", "H1:1 B1@1:1+10<0 B1@2:11+0<10x H2:11<10 B2@1:11+1<10",
@@ -131,7 +146,7 @@ static uint64_t number(const char **p)
     return v;
 }
 
-static void put_block(struct wal_block_header *h, uint8_t *page)
+static void put_block(struct wal_block_header *h, bool is_malformed, uint8_t *page)
 {
     uint8_t *at = page + sizeof *h;
     for (uint32_t i = 0; i < h->count; i++) {
@@ -139,14 +154,14 @@ static void put_block(struct wal_block_header *h, uint8_t *page)
         struct wal_record r = {.type = WAL_CHOSEN, .group = 1, .replica = 1, .chosen = h->lsn + i};
         at += wal_record_encode(&r, WAL_ID, at, &check);
     }
-    h->payload = (uint32_t)(at - page - (long)sizeof *h);
+    h->payload = (uint32_t)(at - page - (long)sizeof *h) - is_malformed;
     wal_block_encode(h, page);
 }
 
 /* Writes one token of a disk description. */
 static void put_word(struct fake_io *f, const char *p, const char *end)
 {
-    bool block = *p == 'B', zeros = *p == 'Z', flip = false;
+    bool block = *p == 'B', zeros = *p == 'Z', flip = false, oversized = false, malformed = false;
     uint64_t file = number(&p), page = 0;
     struct wal_block_header h = {.wal_id = WAL_ID, .sequence = file, .epoch = 1, .oldest = 1};
     h.page_index = UINT32_MAX;
@@ -160,6 +175,9 @@ static void put_word(struct fake_io *f, const char *p, const char *end)
         case 'e': h.epoch = number(&p); break;
         case 'o': h.oldest = number(&p); break;
         case 'm': h.page_index = (uint32_t)number(&p); break;
+        case 'w': h.wal_id = number(&p); break;
+        case 's': oversized = true, p++; break;
+        case 'r': malformed = true, p++; break;
         case 'x': flip = true, p++; break;
         default: fail_msg("invalid disk description at '%s'", p);
         }
@@ -178,11 +196,12 @@ static void put_word(struct fake_io *f, const char *p, const char *end)
                                    .synced = h.synced,
                                    .oldest = h.oldest};
     if (block)
-        put_block(&h, data);
+        put_block(&h, malformed, data);
     else if (!zeros)
         wal_segment_header_encode(&s, data);
     /* Either byte is covered by the header's checksum. */
     if (flip) data[block ? 70 : 18] ^= 4;
+    if (oversized) data[offsetof(struct wal_block_header, payload) + 2] = 1;
 }
 
 static void put_disk(struct fake_io *f, const char *disk)
