@@ -507,7 +507,8 @@ TEST(an_abandoned_command_of_several_transactions_stops_and_can_be_repeated)
     client_check(k, "FT.CREATE ix SCHEMA n NUMERIC\r\n" DOCUMENTS, OK ":1\r\n");
     cluster_run(&rig.c, 1000);
     rig.fault = &gone, rig.only = "synod|apply-free";
-    expect_like(client_open(&rig.c, 0), "FT.DROPINDEX ix DD", "-UNKNOWN*only a part*");
+    client_check(client_open(&rig.c, 0), "FT.DROPINDEX ix DD",
+                 "-UNKNOWN the command has done only a part of its work; send it again\r\n");
     await_no_transactions();
     client_check(k, "FT.DROPINDEX ix DD\r\nDBSIZE", OK ":0\r\n");
     cluster_deinit(&rig.c);
@@ -520,7 +521,7 @@ TEST(a_command_that_would_compute_for_too_long_is_rejected)
     SCOPED_BUF scan = {0};
     buf_printf(&scan,
                "*5\r\n$5\r\nSSCAN\r\n$1\r\na\r\n$1\r\n0\r\n$5\r\nMATCH\r\n$200000\r\n%0200000d", 0);
-    client_send(k, buf_bytes(&scan));
+    client_send(k, buf_bytes(&scan)); /* expect_like adds the final CRLF */
     expect_like(k, "", "-ERR the command would compute for more than 10 s*");
     cluster_deinit(&rig.c);
 }
