@@ -590,6 +590,28 @@ TEST(a_merge_is_cancelled_while_a_member_is_down)
     cluster_deinit(&c);
 }
 
+/* The slow disks lengthen the time without a leader. The leader of group 2 begins its part of the
+ * merge before, during or after that time. */
+TEST(a_merge_outlasts_a_handover_in_any_group)
+{
+    for (uint32_t group = 0; group < 3; group++) {
+        for (uint64_t after_ms = 0; after_ms < 200; after_ms += 20) {
+            struct cluster c;
+            cluster_init(&c, 3, 3, 3);
+            await_booted(&c);
+            cluster_run(&c, 2000);
+            for (uint32_t i = 0; i < 3; i++) world_disk(c.w, i)->write_ns = 30 * MILLISECOND;
+            struct group *right = group_of(c.member[cluster_leader(&c, 2)].node, 2);
+            right->reconcile.next_at = right->node->now + (100 + after_ms) * MILLISECOND;
+            client_check(client_open(&c, 0), "SYNOD GROUP MERGE 1", ":2\r\n");
+            group_hand_over_to_best(group_of(c.member[cluster_leader(&c, group)].node, group));
+            cluster_run(&c, 5000);
+            assert_int_equal(row_of(&c, 0, 1).slot_hi, SLOT_COUNT);
+            cluster_deinit(&c);
+        }
+    }
+}
+
 /* Returns a bit set of the groups that are to be absorbed. */
 static unsigned merging_groups(struct cluster *c)
 {

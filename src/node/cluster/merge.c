@@ -80,13 +80,16 @@ static void reconcile_seal(struct group *g)
     const struct group *left = NULL;
     for (uint32_t i = 0; i < g->node->group_count && !left; i++)
         if (g->node->group[i]->row.merge_id == g->id) left = g->node->group[i];
-    /* a sealed group serves again only with the help of group 0 */
-    bool may = left && group_members_can_merge(g->node, &g->config) && group_leader_node(left) &&
-               group_leader_is_reachable(g->node->group[0]) &&
-               ring_same_nodes(&left->row.config, &g->config);
-    if (may)
+    if (!left) return;
+    bool is_possible = group_members_can_merge(g->node, &g->config) &&
+                       ring_same_nodes(&left->row.config, &g->config);
+    /* A sealed group serves again only with the help of both leaders. An election is no reason to
+     * cancel the merge, because this group serves while it waits. */
+    bool has_leaders = group_leader_node(left) && group_leader_is_reachable(g->node->group[0]);
+    if (is_possible && !has_leaders && !MUTANT(election_cancels_merge)) return;
+    if (is_possible && has_leaders)
         reconcile_drain_and_propose(g, run_seal);
-    else if (!g->reconcile.meta_request_pending && left)
+    else if (!g->reconcile.meta_request_pending)
         reconcile_send(g, "OPEN", (uint64_t[]){g->id}, 1, reconcile_on_reply);
 }
 
