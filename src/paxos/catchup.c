@@ -154,7 +154,8 @@ void catchup_on_learn(struct step_ctx *t, const struct paxos_message *m)
     for (uint32_t k = 0; k < m->entry_count && !px->installing; k++) {
         struct paxos_entry *e = &m->entries[k];
         if (e->position != px->chosen + 1) continue;
-        if (!log_window_reserve(t, e->position)) break;
+        bool has_room = log_window_reserve(t, e->position);
+        ASSERT(has_room); /* all earlier entries are chosen, so they can leave the window */
         log_window_accept(t, e, e->position);
         log_window_choose(t);
         px->stats.learned += 1;
