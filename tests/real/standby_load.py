@@ -89,7 +89,11 @@ def a_row_that_is_too_large_for_a_small_standby_arrives_after_the_remedy_in_the_
     for mib, log_mib in ((7, 8), (20, 64)):
         use_profile(west, ["--profile", "small"], log_mib)
         west.restart_all()
-        expect(east.execute("HSET", f"hash{mib}", "field", os.urandom(mib << 20)) == 1)
+        row = os.urandom(mib << 20)
+        # Such rows take the primary close to its memory budget, where it asks for a retry.
+        [reply] = until(30, "the primary has memory for the row",
+                        lambda: not (isinstance(r := east.execute("HSET", f"hash{mib}", "field", row), Err) and r.startswith("OOM")) and [r], 0.5)
+        expect(reply == 1, "HSET returned", reply)
         until(60, "the row or the remedy appears", lambda: "--memory and a larger --wal-segment-size" in info(west.any())["standby_last_error"]
               or west.any().do("EXISTS", f"hash{mib}") == 1)
         print(f"# {mib} MiB:", info(west.any())["standby_last_error"])
