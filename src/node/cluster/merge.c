@@ -83,8 +83,8 @@ static void reconcile_seal(struct group *g)
     if (!left) return;
     bool is_possible = group_members_can_merge(g->node, &g->config) &&
                        ring_same_nodes(&left->row.config, &g->config);
-    /* A sealed group serves again only with the help of both leaders. An election is no reason to
-     * cancel the merge, because this group serves while it waits. */
+    /* A sealed group serves again only with the help of group 0 and the left group. An election
+     * there is no reason to cancel the merge, because this group serves while it waits. */
     bool has_leaders = group_leader_node(left) && group_leader_is_reachable(g->node->group[0]);
     if (is_possible && !has_leaders && !MUTANT(election_cancels_merge)) return;
     if (is_possible && has_leaders)
