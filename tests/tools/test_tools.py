@@ -19,13 +19,14 @@ import traceback
 ROOT = pathlib.Path(__file__).resolve().parents[2]
 TESTS = []
 
-# Seed 10000025 fails, and the third batch never ends.
+# Seed 10000025 fails. Only two batches end before the file `hangs` is deleted, and with several
+# cores, the second one ends first.
 SIMULATOR = """#!/bin/sh
 case $2:$4 in
 '?:') echo "--mode must be one of swarm, calm, not '?'" >&2 ;;
 *:10000020) echo "FAILED seed 10000025: liveness: no reply"; echo "19 seeds passed, 1 failed" ;;
-*:10000040) touch hangs; while [ -e hangs ]; do sleep 0.1; done ;;
-*) echo "$6 seeds passed, 0 failed" ;;
+*:10000000) while [ "$(nproc)" != 1 ] && [ ! -s tests/seeds.tsv ]; do sleep 0.1; done; echo "20 seeds passed, 0 failed" ;;
+*) while [ -e hangs ]; do sleep 0.1; done ;;
 esac
 """
 
@@ -88,8 +89,9 @@ def load_verify():
 def a_killed_search_keeps_its_finished_batches_and_their_failures_block_a_release():
     head = commit({"Makefile": "simulator:\n\tmkdir -p build && install simulator.sh build/synod-sim\n", "simulator.sh": SIMULATOR})
     pathlib.Path("tools/idle").write_text('#!/bin/sh\nexec "$@"\n')  # a busy machine has no idle time
+    pathlib.Path("hangs").touch()
     with subprocess.Popen(["tools/seeds"], stdout=subprocess.DEVNULL) as search:
-        while not os.path.exists("hangs") and search.poll() is None:
+        while sum(int(row[4]) - int(row[3]) + 1 for row in rows("tests/seeds.tsv")) < 40 and search.poll() is None:
             time.sleep(0.05)
         search.kill()
     os.unlink("hangs")
