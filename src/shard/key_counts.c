@@ -14,10 +14,21 @@ static size_t slot_count(const struct key_counts *t)
     return (size_t)(t->slot_hi - t->slot_lo);
 }
 
+static size_t page_count(size_t slots)
+{
+    return (slots + KEY_COUNTS_PAGE_SLOTS - 1) / KEY_COUNTS_PAGE_SLOTS;
+}
+
+static void free_pages(const struct key_counts *t, struct key_counts_db *d)
+{
+    for (size_t i = 0; d->page && i < page_count(slot_count(t)); i++) mem_free(d->page[i]);
+    mem_free(d->page);
+}
+
 void key_counts_deinit(struct key_counts *t)
 {
     for (uint8_t db = 0; db < t->dbs; db++) {
-        mem_free(t->db[db].slot);
+        free_pages(t, &t->db[db]);
         mem_free(t->db[db].occupied);
     }
     mem_free(t->db);
@@ -37,6 +48,38 @@ static uint8_t *occupied_at(const struct key_counts *t, struct key_counts_db *d,
     return &d->occupied[slot - t->slot_lo];
 }
 
+static struct key_counts_slot *slot_at(const struct key_counts *t, struct key_counts_db *d,
+                                       uint16_t slot)
+{
+    size_t at = (size_t)(slot - t->slot_lo);
+    if (!d->page) d->page = mem_zalloc(page_count(slot_count(t)) * sizeof *d->page);
+    struct key_counts_slot **page = &d->page[at / KEY_COUNTS_PAGE_SLOTS];
+    if (!*page) *page = mem_zalloc(KEY_COUNTS_PAGE_SLOTS * sizeof **page);
+    return &(*page)[at % KEY_COUNTS_PAGE_SLOTS];
+}
+
+/* The slots [lo, hi) of one page. `count` points at the counts of `lo`. */
+struct slot_run {
+    size_t lo, hi;
+    struct key_counts_slot *count;
+};
+
+/* Moves `run` to the next slots from run->hi up to `end` that have a page. Returns false if there
+ * are none. */
+static inline bool next_run(const struct key_counts *t, const struct key_counts_db *d, size_t end,
+                            struct slot_run *run)
+{
+    if (!d->page || run->hi >= end) return false;
+    size_t i = (run->hi - t->slot_lo) / KEY_COUNTS_PAGE_SLOTS, pages = page_count(end - t->slot_lo);
+    while (i < pages && !d->page[i]) i++;
+    if (i == pages) return false;
+    size_t first = t->slot_lo + i * KEY_COUNTS_PAGE_SLOTS;
+    run->lo = first > run->hi ? first : run->hi;
+    run->hi = first + KEY_COUNTS_PAGE_SLOTS < end ? first + KEY_COUNTS_PAGE_SLOTS : end;
+    run->count = &d->page[i][run->lo - first];
+    return true;
+}
+
 static void mask_occupied(const struct key_counts *t, struct key_counts_db *d, uint8_t mask)
 {
     for (size_t i = 0; d->occupied && i < slot_count(t); i++) d->occupied[i] &= mask;
@@ -46,8 +89,7 @@ void key_counts_add(struct key_counts *t, struct key_count change, bool was_pend
 {
     struct key_counts_db *d = db_at(t, change.db);
     uint8_t *occupied = occupied_at(t, d, change.slot);
-    if (!d->slot) d->slot = mem_zalloc(slot_count(t) * sizeof *d->slot);
-    struct key_counts_slot *s = &d->slot[change.slot - t->slot_lo];
+    struct key_counts_slot *s = slot_at(t, d, change.slot);
     uint8_t creations = *occupied & PENDING_CREATIONS;
     s->keys += change.keys;
     s->bytes += change.bytes;
@@ -66,7 +108,7 @@ void key_counts_wipe(struct key_counts *t, uint64_t dbs, bool was_pending)
     for (uint8_t db = 0; db < t->dbs; db++) {
         struct key_counts_db *d = &t->db[db];
         if (!(dbs >> db & 1)) continue;
-        mem_free(d->slot);
+        free_pages(t, d);
         mask_occupied(t, d, PENDING_CREATIONS);
         *d =
             (struct key_counts_db){.pending = d->pending + (was_pending ? d->keys : 0),
@@ -103,6 +145,21 @@ void key_counts_drop_pending(struct key_counts *t)
     }
 }
 
+static void resize_pages(const struct key_counts *t, struct key_counts_db *d, uint16_t slot_hi)
+{
+    size_t had = page_count(slot_count(t)), pages = page_count((size_t)(slot_hi - t->slot_lo));
+    for (struct slot_run run = {.hi = slot_hi}; next_run(t, d, t->slot_hi, &run);) {
+        for (struct key_counts_slot *s = run.count; s < run.count + (run.hi - run.lo); s++) {
+            d->keys -= s->keys;
+            d->bytes -= s->bytes;
+            *s = (struct key_counts_slot){0};
+        }
+    }
+    for (size_t i = pages; i < had; i++) mem_free(d->page[i]);
+    d->page = mem_realloc(d->page, pages * sizeof *d->page);
+    for (size_t i = had; i < pages; i++) d->page[i] = NULL;
+}
+
 void key_counts_resize(struct key_counts *t, uint16_t slot_hi)
 {
     size_t had = (size_t)(t->slot_hi - t->slot_lo), slots = (size_t)(slot_hi - t->slot_lo);
@@ -110,11 +167,7 @@ void key_counts_resize(struct key_counts *t, uint16_t slot_hi)
         struct key_counts_db *d = &t->db[db];
         if (d->occupied) d->occupied = mem_realloc(d->occupied, slots);
         if (d->occupied && slots > had) memset(d->occupied + had, 0, slots - had);
-        if (!d->slot) continue;
-        for (size_t i = slots; i < had; i++)
-            d->keys -= d->slot[i].keys, d->bytes -= d->slot[i].bytes;
-        d->slot = mem_realloc(d->slot, slots * sizeof *d->slot);
-        for (size_t i = had; i < slots; i++) d->slot[i] = (struct key_counts_slot){0};
+        if (d->page) resize_pages(t, d, slot_hi);
     }
     t->slot_hi = slot_hi;
 }
@@ -122,10 +175,13 @@ void key_counts_resize(struct key_counts *t, uint16_t slot_hi)
 void key_counts_encode(const struct key_counts *t, uint16_t lo, uint16_t hi, struct buf *out)
 {
     for (uint8_t db = 0; db < t->dbs; db++) {
-        for (uint16_t slot = lo; t->db[db].slot && slot < hi; slot++) {
-            struct key_counts_slot s = t->db[db].slot[slot - t->slot_lo];
-            if (s.keys > 0 || (!s.keys && s.bytes))
-                shard_record_encode_count(out, (struct key_count){slot, db, s.keys, s.bytes});
+        for (struct slot_run run = {.hi = lo}; next_run(t, &t->db[db], hi, &run);) {
+            for (size_t slot = run.lo; slot < run.hi; slot++) {
+                struct key_counts_slot s = run.count[slot - run.lo];
+                if (s.keys > 0 || (!s.keys && s.bytes))
+                    shard_record_encode_count(
+                        out, (struct key_count){(uint16_t)slot, db, s.keys, s.bytes});
+            }
         }
     }
 }
@@ -133,10 +189,9 @@ void key_counts_encode(const struct key_counts *t, uint16_t lo, uint16_t hi, str
 int64_t key_counts_sum(const struct key_counts *t, uint16_t lo, uint16_t hi)
 {
     int64_t sum = 0;
-    for (uint8_t db = 0; db < t->dbs; db++) {
-        const struct key_counts_slot *s = t->db[db].slot;
-        for (int slot = lo; s && slot < hi; slot++) sum += s[slot - t->slot_lo].keys;
-    }
+    for (uint8_t db = 0; db < t->dbs; db++)
+        for (struct slot_run run = {.hi = lo}; next_run(t, &t->db[db], hi, &run);)
+            for (size_t i = 0; i < run.hi - run.lo; i++) sum += run.count[i].keys;
     return sum;
 }
 

@@ -1,6 +1,6 @@
 /* The number of keys and of live bytes that a replication group holds, per Redis database and per
  * hash slot. DBSIZE and maxmemory use the totals per database, and dividing a group in two uses the
- * counts per slot. A database uses memory only once it has had a key.
+ * counts per slot. Those are in pages, each of which uses memory only once it has had a key.
  *
  * The live bytes of a key are a function of its meta row (redis/encoding/object.h), and every write
  * logs their change.
@@ -22,14 +22,17 @@ struct key_counts_slot {
     int64_t keys, bytes;
 };
 
+#define KEY_COUNTS_PAGE_SLOTS 16
+
 struct key_counts_db {
     int64_t keys, bytes; /* The totals at the applied position. */
     /* At the leader: the changes from writes that are not applied yet. */
     int64_t pending, pending_bytes;
-    struct key_counts_slot
-        *slot; /* Applied counts, indexed by slot - slot_lo. NULL if all are 0. */
-    /* One byte per slot, likewise. It is not zero if the slot has a key, or a pending write creates
-     * one there. Scans use it to skip the other slots. */
+    /* The applied counts, in pages that start at slot_lo. NULL, for the array or for a page, means
+     * that all its counts are 0. */
+    struct key_counts_slot **page;
+    /* One byte per slot, indexed by slot - slot_lo. It is not zero if the slot has a key, or a
+     * pending write creates one there. Scans use it to skip the other slots. May be NULL. */
     uint8_t *occupied;
 };
 
@@ -86,8 +89,10 @@ static inline struct key_counts_db key_counts_get(const struct key_counts *t, ui
 static inline struct key_counts_slot key_counts_at(const struct key_counts *t, uint8_t db,
                                                    uint16_t slot)
 {
-    return db < t->dbs && t->db[db].slot ? t->db[db].slot[slot - t->slot_lo]
-                                         : (struct key_counts_slot){0};
+    size_t at = (size_t)(slot - t->slot_lo);
+    const struct key_counts_slot *page =
+        db < t->dbs && t->db[db].page ? t->db[db].page[at / KEY_COUNTS_PAGE_SLOTS] : NULL;
+    return page ? page[at % KEY_COUNTS_PAGE_SLOTS] : (struct key_counts_slot){0};
 }
 /* Returns the live bytes of a database, including a leader's uncommitted writes. */
 static inline int64_t key_counts_bytes(const struct key_counts *t, uint8_t db)
