@@ -50,8 +50,11 @@ static void items_deinit(struct items *all)
 /* Removes and returns the start of *rest, up to the first of `stops`, which is removed too. */
 static struct bytes take_until(struct bytes *rest, const char *stops)
 {
-    size_t size = 0;
-    while (size < rest->size && !strchr(stops, rest->data[size])) size++;
+    size_t size = rest->size;
+    for (const char *stop = stops; *stop && size; stop++) {
+        const uint8_t *found = memchr(rest->data, *stop, size);
+        if (found) size = (size_t)(found - rest->data);
+    }
     struct bytes taken = bytes_of(rest->data, size);
     if (size < rest->size) size++;
     if (size) *rest = bytes_of(rest->data + size, rest->size - size);
