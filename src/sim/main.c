@@ -22,6 +22,10 @@
 #define SEED_SECONDS        600 /* seconds of CPU time after which a seed counts as hung */
 #define UNDECIDED_ALLOWANCE 2   /* seeds per batch; see total_is_decided */
 
+/* Simulated nodes start and stop all the time. jemalloc keeps their memory, in huge pages, because
+ * the page faults would otherwise take a tenth of the CPU time. */
+const char *malloc_conf = "thp:always,dirty_decay_ms:-1,oversize_threshold:0";
+
 struct settings {
     struct sim_options run;
     uint64_t seed, seeds, ticks, nodes, jobs, soak_hours, drift;
