@@ -86,6 +86,39 @@ TEST(a_spuriously_woken_client_keeps_its_place_in_the_queue)
     cluster_deinit(&c);
 }
 
+/* Returns how many items a distant client misses after it has lost one to a direct pop. A nearer
+ * consumer is always waiting, and an item arrives every `period_ms`. */
+static uint32_t items_missed_by_a_distant_client(uint32_t period_ms)
+{
+    static const char *const zones[] = {"a", "b", "c"};
+    struct cluster c;
+    cluster_init_zones(&c, "a,b,c", 1, 0, 40);
+    cluster_run(&c, 4000);
+    uint32_t leader = cluster_leader(&c, 0), near = (leader + 1) % 3, far = (leader + 2) % 3;
+    cluster_set_rtt(&c, zones[leader], zones[far], 50);
+    struct client *distant = wait_for(&c, far, "BLPOP q 0");
+    cluster_run(&c, 200);
+    for (int i = 0; i < 20; i++) client_sendf(client_open(&c, near), "BLPOP q 0");
+    cluster_run(&c, 200);
+    client_sendf(client_open(&c, leader), "RPUSH q x");
+    cluster_run(&c, 5);
+    client_sendf(client_open(&c, leader), "LPOP q");
+    uint32_t pushes = 0;
+    for (; !distant->got.size && pushes < 20; pushes++) {
+        cluster_run(&c, period_ms);
+        client_sendf(client_open(&c, leader), "RPUSH q x");
+    }
+    cluster_deinit(&c);
+    return pushes;
+}
+
+/* The period decides whether the client's retries meet the items of the others every time. */
+TEST(a_distant_client_that_has_lost_an_item_returns_to_the_head_of_the_queue)
+{
+    for (uint32_t period_ms = 50; period_ms <= 150; period_ms += 10)
+        assert_in_range(items_missed_by_a_distant_client(period_ms), 1, 10);
+}
+
 /* The client is woken by an item that is gone again when its command is retried. */
 TEST(client_unblock_works_at_any_moment_of_a_wake_up)
 {

@@ -201,23 +201,45 @@ static bool may_produce(const struct command *cmd)
            (cmd->flags & CMD_DENYOOM || strstr(cmd->name, "expire"));
 }
 
+static void search_command(const struct command *cmd, const struct cmd_args *a, uint8_t db,
+                           uint64_t writer, struct search *s)
+{
+    bool may_pass = (cmd->first || cmd->flags & CMD_WRAPPER) && !may_serve(cmd, a);
+    s->only_from_transactions = cmd->kind != CMD_IS_LOCK;
+    if (!may_produce(cmd)) s->writer = writer;
+    for (uint32_t i = 0; i < s->all->count && writer && !s->found; i++) {
+        struct handoff *h = &s->all->item[i];
+        if (h->chain.writer == writer && h->chain.until <= s->until_max &&
+            !(may_pass && h->chain.delays_reply))
+            s->found = h;
+    }
+    if (!s->found && !may_serve(cmd, a)) s->found = search_keys(cmd, a, db, *s);
+}
+
+struct await_search {
+    struct search *search;
+    uint8_t db;
+};
+
+/* The lower-case kinds come from a client that has already waited, or lost an item to another. */
+static void search_awaited(void *ctx, const struct blocking_item *item)
+{
+    const struct await_search *s = ctx;
+    if ((item->kind == 'l' || item->kind == 'z' || item->kind == 'g') &&
+        !MUTANT(loser_never_queues))
+        search_item(s->search, (struct lock_item){.key = item->key, .db = s->db});
+}
+
 bool handoff_delays(struct group *g, const struct command *cmd, const struct cmd_args *a,
                     uint8_t db, uint64_t writer, uint64_t *until)
 {
-    struct search s = {.all = handoffs_of(g),
-                       .only_from_transactions = cmd->kind != CMD_IS_LOCK,
-                       .until_max = until && *until ? *until : UINT64_MAX};
-    if (blocking_is_internal(cmd) || (txn_is_group_command(cmd) && cmd->kind != CMD_IS_LOCK))
+    struct search s = {.all = handoffs_of(g), .until_max = until && *until ? *until : UINT64_MAX};
+    if (cmd->kind == CMD_IS_PASS || (txn_is_group_command(cmd) && cmd->kind != CMD_IS_LOCK))
         return false;
-    bool may_pass = (cmd->first || cmd->flags & CMD_WRAPPER) && !may_serve(cmd, a);
-    if (!may_produce(cmd)) s.writer = writer;
-    for (uint32_t i = 0; i < s.all->count && writer && !s.found; i++) {
-        struct handoff *h = &s.all->item[i];
-        if (h->chain.writer == writer && h->chain.until <= s.until_max &&
-            !(may_pass && h->chain.delays_reply))
-            s.found = h;
-    }
-    if (!s.found && !may_serve(cmd, a)) s.found = search_keys(cmd, a, db, s);
+    if (blocking_is_internal(cmd))
+        blocking_await_items(a, search_awaited, &(struct await_search){&s, db});
+    else
+        search_command(cmd, a, db, writer, &s);
     if (s.found && until && !*until) *until = deadline_from_now(g);
     return s.found;
 }

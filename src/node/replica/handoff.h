@@ -9,7 +9,9 @@
  *   destination of a woken BLMOVE;
  * - all later commands of a blocking writer, because its reply does not wait;
  * - transactions that lock the key, because a LOCK does not name its client;
- * - all commands on the key, if the writer was a transaction, for the same reason.
+ * - all commands on the key, if the writer was a transaction, for the same reason;
+ * - a SYNOD AWAIT that is not its client's first try. It would report the woken client's data, so a
+ *   distant client could lose one race after another without ever entering the wait table.
  *
  * A served client may wake the next one. These hand-offs form a chain, which has the writer and the
  * deadline of the first. Hand-offs only delay commands, so no safety property depends on them.
@@ -62,7 +64,8 @@ void handoff_wake(struct group *g, uint8_t db, struct bytes key);
 void handoff_decline(struct group *g, uint64_t id);
 /* Returns true if the command of `writer` must wait. *until is 0 at first and belongs to the
  * request. It records the deadline of the first delay, so that later ones cannot extend it. `until`
- * may be NULL. */
+ * may be NULL, and HANDOFF_EXEMPT prevents any delay. */
+#define HANDOFF_EXEMPT 1
 bool handoff_delays(struct group *g, const struct command *cmd, const struct cmd_args *a,
                     uint8_t db, uint64_t writer, uint64_t *until);
 bool handoff_chain_is_open(const struct group *g, uint64_t chain);

@@ -87,6 +87,7 @@ void key_wait_wake(void *ctx, void *request)
 {
     struct handoff *h = ctx; /* NULL if all clients are woken */
     struct request *r = request;
+    r->key_wait.delayed_until = HANDOFF_EXEMPT;
     if (h) {
         r->key_wait.handoff = h->id;
         h->waiters++;

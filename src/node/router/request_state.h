@@ -168,7 +168,7 @@ struct request_key_wait {
     struct waiter *waiter;  /* at the leader: it is in group->waits instead of the group's queue */
     uint64_t blocked_since; /* SYNOD AWAIT: when its client began to block; 0: it does not */
     uint64_t handoff; /* SYNOD AWAIT: id of the hand-off that woke it (replica/handoff.h), or 0 */
-    uint64_t delayed_until; /* any other command: the end of its wait for woken clients, or 0 */
+    uint64_t delayed_until; /* any command: the end of its wait for woken clients, or 0 */
 };
 
 /* The state of a WAIT or WAITAOF command, which waits until enough replicas have the client's
