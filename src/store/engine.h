@@ -5,7 +5,7 @@
  * The engine accepts only whole sorted batches, and applies each atomically ("ingestion"). Each
  * batch includes its group's applied log position, so the engine holds exactly the state of each
  * group up to that position. The engine has no write-ahead log of its own, because the Paxos log
- * serves as one.
+ * serves as one. Keys that start with 0xfffd or 0xfffe are reserved for the engine itself.
  *
  * Threading: the event loop reads with block = false, and any thread may read with block = true. An
  * iterator may move between threads, but only one may use it at a time. Ingestion runs on pool
@@ -145,6 +145,10 @@ struct engine_ops {
      * unknown. Blocks; any thread may call it. */
     bool (*due_times)(struct engine *e, uint16_t slot_lo, uint16_t slot_hi, engine_due_fn *due_of,
                       uint64_t *due);
+    /* From now on, large rows are written in pieces (rocks_pieces.h), which a build from before
+     * ENGINE_PIECES_CLUSTER_VERSION cannot read. Does not block. NULL in an engine that has no
+     * files. */
+    void (*divide_rows)(struct engine *e);
     /* Starts a background search for garbage, which compacts even small amounts of it. Call it
      * repeatedly while the disk is nearly full. Any thread may call it. NULL in an engine that
      * frees deleted data immediately. */
@@ -174,6 +178,8 @@ struct engine {
     const struct engine_ops *ops;
 };
 
+#define ENGINE_PIECES_CLUSTER_VERSION 26
+
 /* RocksDB keeps at most this part of the process's limit on descriptors open. */
 #define ENGINE_FILES_DIVISOR 8
 
@@ -195,6 +201,9 @@ struct engine_rocks_options {
     /* The least size on disk of a wiped range that is dropped without reading it (rocks_planes.h).
      * 0 selects the default, and 1 drops even an empty range. */
     uint32_t drop_bytes_min;
+    /* If not 0, rows above this size are divided from the start, as after engine_ops.divide_rows.
+     * For tests. */
+    uint32_t row_bytes_max;
     /* Called once, on any thread, with a one-line reason, when the storage engine fails to write an
      * essential file, such as its manifest, or to read a file that is not damaged. The engine then
      * stops changing its files and must be reopened; all data stored so far will still be there.
@@ -249,6 +258,12 @@ static inline void engine_iter_free(struct engine *e, struct engine_iter *it)
 static inline int engine_ingest(struct engine *e, struct engine_source *source)
 {
     return e->ops->ingest(e, source);
+}
+/* Lets the engine use the formats of a cluster version. */
+static inline void engine_allow_version(struct engine *e, uint8_t cluster_version)
+{
+    if (e->ops->divide_rows && cluster_version >= ENGINE_PIECES_CLUSTER_VERSION)
+        e->ops->divide_rows(e);
 }
 static inline void engine_close(struct engine *e)
 {

@@ -4,7 +4,7 @@
  * A batch is written as SST files under PATH/ingest, with a new file every ROCKS_FILE_BYTES and for
  * each plane (rocks_planes.h). The system keys (the applied records) thus get a separate file. One
  * call ingests all the files. It adds one record to RocksDB's manifest, so it is atomic even across
- * a crash.
+ * a crash. Large rows are divided (rocks_pieces.h), and their pieces get separate files too.
  *
  * A large wiped range moves to another plane, and the changed map is a part of the batch. A small
  * one becomes one deletion per existing key, found by iterating over the range while the file is
@@ -26,6 +26,7 @@
 #include "store/rocks_fs.h"
 #include "store/rocks_gate.h"
 #include "store/rocks_merge.h"
+#include "store/rocks_pieces.h"
 #include "store/rocks_repair.h"
 #include "store/rocks_reclaim.h"
 #include "store/rocks_views.h"
@@ -93,7 +94,9 @@ struct engine_rocks {
     bool encrypts;
     engine_class_fn *class_of;
     engine_due_fn *due_of;
-    atomic_bool records_due_times;
+    atomic_bool records_due_times, divides_rows;
+    atomic_bool has_pieces; /* Set before the first divided row is visible, and never cleared. */
+    uint32_t row_bytes_max;
     struct rocks_reclaim *reclaim; /* NULL if disabled. */
     struct rocks_erase *erase;
     struct rocks_dead *dead;
@@ -113,6 +116,8 @@ struct engine_rocks {
     uint64_t key_bytes;            /* The uncompressed size of all stored keys (store_measure). */
     uint64_t damaged[DAMAGED_MAX]; /* Numbers of the damaged SST files. */
     uint32_t damaged_count;
+    size_t joining_bytes; /* The divided rows that blocking reads are putting together. */
+    pthread_cond_t has_joined;
     char last_error[400];
 };
 
@@ -124,7 +129,12 @@ struct engine_iter {
     struct buf lo, hi;               /* A seek replaces `lo`. */
     size_t span, last_span;          /* The span that is being read, and the one to end with. */
     struct buf stored_lo, stored_hi; /* The part of the range that lies in `span`. */
-    bool reverse, started;
+    bool reverse, started, block, fills_cache;
+    /* The state from which divided rows are read. It is NULL if the iterator can meet none, or if
+     * only its keys are used. */
+    const struct engine_snapshot *at;
+    struct engine_snapshot *own_snapshot;
+    struct buf joined;  /* The value of the current row, if that is divided. */
     bool from_snapshot; /* Reads an engine snapshot, typically for a background computation. */
     unsigned steps;     /* May wrap around. */
 };
@@ -202,13 +212,13 @@ static void view_release(struct engine_rocks *r, struct rocks_view *view)
     if (rocks_views_release(r->views, view)) rocks_reclaim_note_garbage(r->reclaim);
 }
 
+/* Appends the value to `value`. */
 static enum engine_result get_with(struct engine_rocks *r, const rocksdb_readoptions_t *options,
                                    struct bytes stored, struct buf *value)
 {
     char *error = NULL;
     rocksdb_pinnableslice_t *slice =
         rocksdb_get_pinned(r->db, options, (const char *)stored.data, stored.size, &error);
-    buf_clear(value);
     if (error) return rocks_read_error(r, "get", error);
     if (!slice) return ENGINE_ABSENT;
     size_t size;
@@ -218,10 +228,12 @@ static enum engine_result get_with(struct engine_rocks *r, const rocksdb_readopt
     return ENGINE_FOUND;
 }
 
+/* Reads the stored value, which is only the marker if the row is divided. */
 static enum engine_result get_in(struct engine_rocks *r, const struct engine_snapshot *at,
                                  struct bytes key, bool block, struct buf *value)
 {
     SCOPED_BUF stored = {0};
+    buf_clear(value);
     planes_store_key(&at->view->planes, key, &stored);
     if (!at->snapshot)
         return get_with(r, block ? r->read_blocking : r->read_cached, buf_bytes(&stored), value);
@@ -232,10 +244,136 @@ static enum engine_result get_in(struct engine_rocks *r, const struct engine_sna
     return result;
 }
 
+/* ---- reading divided rows ---- */
+
+struct join {
+    struct engine_rocks *engine;
+    const struct engine_snapshot *at;
+    bool block, fills_cache;
+    rocksdb_readoptions_t *options;
+};
+
+static bool is_marker(struct engine_rocks *r, struct bytes value)
+{
+    return bytes_equal(value, PIECES_MARKER) && atomic_load(&r->has_pieces);
+}
+
+/* Appends a directory entry or a piece to `out`. Neither is ever empty, but a cache-only read may
+ * return that instead of a miss (confirm_empty_value). */
+static enum engine_result join_get(struct join *j, struct bytes key, struct buf *out)
+{
+    SCOPED_BUF stored = {0};
+    size_t had = out->size;
+    planes_store_key(&j->at->view->planes, key, &stored);
+    enum engine_result result = get_with(j->engine, j->options, buf_bytes(&stored), out);
+    return result == ENGINE_FOUND && !j->block && out->size == had ? ENGINE_MISS : result;
+}
+
+/* Any number of threads may read, so they wait while their rows together exceed the size of the
+ * block cache. A read that must not block copies only from that cache. */
+static void join_begin(struct join *j, size_t bytes)
+{
+    struct engine_rocks *r = j->engine;
+    pthread_mutex_lock(&r->lock);
+    while (j->block && r->joining_bytes >= r->cache_max)
+        pthread_cond_wait(&r->has_joined, &r->lock);
+    r->joining_bytes += bytes;
+    pthread_mutex_unlock(&r->lock);
+}
+
+static void join_end(struct join *j, size_t bytes)
+{
+    struct engine_rocks *r = j->engine;
+    pthread_mutex_lock(&r->lock);
+    r->joining_bytes -= bytes;
+    pthread_cond_broadcast(&r->has_joined);
+    pthread_mutex_unlock(&r->lock);
+}
+
+static enum engine_result join_damaged(struct join *j)
+{
+    rocks_note_error(j->engine, "get",
+                     "the pieces of a large row do not match its directory entry");
+    return ENGINE_E_IO;
+}
+
+static enum engine_result join_pieces(struct join *j, struct bytes key, struct pieces_entry entry,
+                                      struct buf *value)
+{
+    SCOPED_BUF piece = {0};
+    enum engine_result result = ENGINE_FOUND;
+    join_begin(j, entry.value_bytes);
+    (void)buf_reserve(value, entry.value_bytes);
+    for (uint32_t i = 0; i < entry.count && result == ENGINE_FOUND; i++) {
+        pieces_key(&piece, key, i);
+        result = join_get(j, buf_bytes(&piece), value);
+    }
+    join_end(j, entry.value_bytes);
+    bool is_short = result == ENGINE_FOUND && value->size != entry.value_bytes;
+    return is_short || result == ENGINE_ABSENT ? join_damaged(j) : result;
+}
+
+/* Replaces the contents of `value` by the row `key`, whose stored value is the marker. */
+static enum engine_result join_row(struct join *j, struct bytes key, struct buf *value)
+{
+    SCOPED_BUF entry_key = {0};
+    struct pieces_entry entry;
+    j->options = read_options_new(j->block);
+    rocksdb_readoptions_set_snapshot(j->options, j->at->snapshot);
+    rocksdb_readoptions_set_fill_cache(j->options, j->fills_cache);
+    pieces_append_bound(&entry_key, REGION_DIRECTORY, key);
+    buf_clear(value);
+    enum engine_result result = join_get(j, buf_bytes(&entry_key), value);
+    bool decoded = pieces_decode_entry(buf_bytes(value), &entry);
+    buf_clear(value);
+    if (result == ENGINE_FOUND) {
+        result = decoded ? join_pieces(j, key, entry, value) : join_damaged(j);
+    } else if (result == ENGINE_ABSENT) { /* INV-PIECES-1 */
+        buf_append_bytes(value, PIECES_MARKER);
+        result = ENGINE_FOUND;
+    }
+    if (result != ENGINE_FOUND) buf_clear(value);
+    rocksdb_readoptions_destroy(j->options);
+    return result;
+}
+
+/* `at` must have a RocksDB snapshot. */
+static enum engine_result get_joined(struct engine_rocks *r, const struct engine_snapshot *at,
+                                     struct bytes key, bool block, struct buf *value)
+{
+    enum engine_result result = get_in(r, at, key, block, value);
+    if (result != ENGINE_FOUND || !is_marker(r, buf_bytes(value))) return result;
+    return join_row(&(struct join){r, at, block, .fills_cache = true}, key, value);
+}
+
 static enum engine_result rocks_get_at(struct engine *e, const struct engine_snapshot *at,
                                        struct bytes key, struct buf *value)
 {
-    return get_in(rocks_of(e), at, key, true, value);
+    return get_joined(rocks_of(e), at, key, true, value);
+}
+
+/* ---- snapshots and iterators ---- */
+
+static void rocks_snapshot_free(struct engine *e, struct engine_snapshot *s)
+{
+    struct engine_rocks *r = rocks_of(e);
+    if (s->snapshot != s->view->snapshot) rocksdb_release_snapshot(r->db, s->snapshot);
+    view_release(r, s->view);
+    rocks_reclaim_note_snapshot_released(r->reclaim);
+    mem_free(s);
+}
+
+static struct engine_snapshot *rocks_snapshot_new(struct engine *e)
+{
+    struct engine_rocks *r = rocks_of(e);
+    for (;;) {
+        struct engine_snapshot *s = mem_alloc(sizeof *s);
+        s->view = rocks_views_hold(r->views, NULL);
+        s->snapshot = s->view->snapshot ? s->view->snapshot : rocksdb_create_snapshot(r->db);
+        /* Otherwise the snapshot may have a newer state than its map describes. */
+        if (s->view->snapshot || rocks_views_is_current(r->views, s->view)) return s;
+        rocks_snapshot_free(e, s);
+    }
 }
 
 static struct engine_range iter_range(const struct engine_iter *it)
@@ -286,12 +424,45 @@ static struct engine_iter *iter_make(struct engine_rocks *r, const struct engine
     }
 }
 
+static void rocks_iter_free(struct engine_iter *it)
+{
+    iter_close(it);
+    if (it->own_snapshot) rocks_snapshot_free(&it->engine->engine, it->own_snapshot);
+    rocksdb_readoptions_destroy(it->options);
+    buf_deinit(&it->lo);
+    buf_deinit(&it->hi);
+    buf_deinit(&it->stored_lo);
+    buf_deinit(&it->stored_hi);
+    buf_deinit(&it->joined);
+    mem_free(it);
+}
+
+/* Like iter_make, for an iterator whose values are used. The pieces of a row are separate reads,
+ * which see the iterator's state only if it has a snapshot. The store may get its first pieces
+ * while the iterator is being created. */
+static struct engine_iter *iter_make_joining(struct engine_rocks *r,
+                                             const struct engine_snapshot *at,
+                                             struct engine_range range,
+                                             rocksdb_readoptions_t *take_options)
+{
+    struct engine_iter *it = iter_make(r, at, range, take_options);
+    it->at = at;
+    if (at || !atomic_load(&r->has_pieces)) return it;
+    iter_close(it);
+    it->at = it->own_snapshot = rocks_snapshot_new(&r->engine);
+    iter_open(it, rocks_views_hold(r->views, it->at->view), it->at->snapshot);
+    return it;
+}
+
 static enum engine_result rocks_iter_new(struct engine *e, const struct engine_snapshot *at,
                                          struct bytes lo, struct bytes hi, bool reverse, bool block,
                                          struct engine_iter **out)
 {
-    *out = iter_make(rocks_of(e), at, (struct engine_range){lo, hi}, read_options_new(block));
+    *out =
+        iter_make_joining(rocks_of(e), at, (struct engine_range){lo, hi}, read_options_new(block));
     (*out)->reverse = reverse;
+    (*out)->block = block;
+    (*out)->fills_cache = true;
     return ENGINE_FOUND;
 }
 
@@ -302,31 +473,10 @@ static enum engine_result rocks_scan_new(struct engine *e, const struct engine_s
     rocksdb_readoptions_t *options = read_options_new(true);
     rocksdb_readoptions_set_fill_cache(options, 0);
     if (!at) rocksdb_readoptions_set_readahead_size(options, SCAN_READAHEAD_BYTES);
-    *out = iter_make(rocks_of(e), at, (struct engine_range){lo, hi}, options);
+    *out = iter_make_joining(rocks_of(e), at, (struct engine_range){lo, hi}, options);
+    (*out)->block = true;
     (*out)->from_snapshot = at != NULL;
     return ENGINE_FOUND;
-}
-
-static void rocks_snapshot_free(struct engine *e, struct engine_snapshot *s)
-{
-    struct engine_rocks *r = rocks_of(e);
-    if (s->snapshot != s->view->snapshot) rocksdb_release_snapshot(r->db, s->snapshot);
-    view_release(r, s->view);
-    rocks_reclaim_note_snapshot_released(r->reclaim);
-    mem_free(s);
-}
-
-static struct engine_snapshot *rocks_snapshot_new(struct engine *e)
-{
-    struct engine_rocks *r = rocks_of(e);
-    for (;;) {
-        struct engine_snapshot *s = mem_alloc(sizeof *s);
-        s->view = rocks_views_hold(r->views, NULL);
-        s->snapshot = s->view->snapshot ? s->view->snapshot : rocksdb_create_snapshot(r->db);
-        /* Otherwise the snapshot may have a newer state than its map describes. */
-        if (s->view->snapshot || rocks_views_is_current(r->views, s->view)) return s;
-        rocks_snapshot_free(e, s);
-    }
 }
 
 /* Yields the CPU regularly while scanning a snapshot. Some kernels preempt a busy thread for one of
@@ -356,8 +506,8 @@ static void iter_start(struct engine_iter *it)
     iter_enter_span(it, it->reverse ? last : first);
 }
 
-static enum engine_result rocks_iter_next(struct engine_iter *it, struct bytes *key,
-                                          struct bytes *value)
+/* Yields the next key of any region, with its stored value. */
+static enum engine_result iter_step(struct engine_iter *it, struct bytes *key, struct bytes *value)
 {
     iter_yield(it);
     if (!it->started && bytes_compare(buf_bytes(&it->lo), buf_bytes(&it->hi)) >= 0)
@@ -381,23 +531,33 @@ static enum engine_result rocks_iter_next(struct engine_iter *it, struct bytes *
     return ENGINE_FOUND;
 }
 
+static enum engine_result iter_step_in(struct engine_iter *it, enum region region,
+                                       struct bytes *key, struct bytes *value)
+{
+    enum engine_result result;
+    do result = iter_step(it, key, value);
+    while (result == ENGINE_FOUND && pieces_region(*key) != region);
+    return result;
+}
+
+static enum engine_result rocks_iter_next(struct engine_iter *it, struct bytes *key,
+                                          struct bytes *value)
+{
+    if (it->joined.capacity) buf_deinit(&it->joined);
+    enum engine_result result = iter_step_in(it, REGION_ROWS, key, value);
+    if (result != ENGINE_FOUND || !it->at || !is_marker(it->engine, *value)) return result;
+    result =
+        join_row(&(struct join){it->engine, it->at, it->block, it->fills_cache}, *key, &it->joined);
+    *value = buf_bytes(&it->joined);
+    return result;
+}
+
 static void rocks_iter_seek(struct engine_iter *it, struct bytes key)
 {
     ASSERT(!it->reverse);
     buf_clear(&it->lo);
     buf_append_bytes(&it->lo, key);
     it->started = false;
-}
-
-static void rocks_iter_free(struct engine_iter *it)
-{
-    iter_close(it);
-    rocksdb_readoptions_destroy(it->options);
-    buf_deinit(&it->lo);
-    buf_deinit(&it->hi);
-    buf_deinit(&it->stored_lo);
-    buf_deinit(&it->stored_hi);
-    mem_free(it);
 }
 
 /* If a cache-only read needs a file that is closed, RocksDB 7.8 returns an empty value instead of
@@ -409,8 +569,8 @@ static enum engine_result confirm_empty_value(struct engine_rocks *r, struct byt
     struct bytes found, stored;
     buf_append_bytes(&end, key);
     buf_u8(&end, 0);
-    struct engine_iter *it =
-        iter_make(r, NULL, (struct engine_range){key, buf_bytes(&end)}, read_options_new(false));
+    struct engine_iter *it;
+    (void)rocks_iter_new(&r->engine, NULL, key, buf_bytes(&end), false, false, &it);
     enum engine_result result = rocks_iter_next(it, &found, &stored);
     if (result == ENGINE_FOUND) buf_append_bytes(value, stored);
     rocks_iter_free(it);
@@ -425,6 +585,11 @@ static enum engine_result rocks_get(struct engine *e, struct bytes key, bool blo
     enum engine_result result =
         get_in(r, &(struct engine_snapshot){view, view->snapshot}, key, block, value);
     view_release(r, view);
+    if (result == ENGINE_FOUND && is_marker(r, buf_bytes(value))) {
+        struct engine_snapshot *at = rocks_snapshot_new(e);
+        result = get_joined(r, at, key, block, value);
+        rocks_snapshot_free(e, at);
+    }
     bool doubtful = result == ENGINE_FOUND && !block && !value->size;
     return doubtful && !MUTANT(closed_file_yields_empty_value) ? confirm_empty_value(r, key, value)
                                                                : result;
@@ -448,6 +613,13 @@ static uint64_t rocks_bytes_between(struct engine *e, struct bytes lo, struct by
     struct engine_rocks *r = rocks_of(e);
     struct rocks_view *view = rocks_views_hold(r->views, NULL);
     uint64_t bytes = bytes_in(r, &view->planes, (struct engine_range){lo, hi});
+    if (atomic_load(&r->has_pieces)) {
+        SCOPED_BUF first = {0}, end = {0};
+        pieces_append_bound(&first, REGION_PIECES, lo);
+        pieces_append_bound(&end, REGION_PIECES, hi);
+        bytes +=
+            bytes_in(r, &view->planes, (struct engine_range){buf_bytes(&first), buf_bytes(&end)});
+    }
     view_release(r, view);
     return bytes;
 }
@@ -476,6 +648,11 @@ static void rocks_record_due_times(struct engine *e)
     atomic_store(&rocks_of(e)->records_due_times, true);
 }
 
+static void rocks_divide_rows(struct engine *e)
+{
+    atomic_store(&rocks_of(e)->divides_rows, true);
+}
+
 static bool rocks_due_times(struct engine *e, uint16_t slot_lo, uint16_t slot_hi,
                             engine_due_fn *due_of, uint64_t *due)
 {
@@ -501,6 +678,7 @@ static bool rocks_due_times(struct engine *e, uint16_t slot_lo, uint16_t slot_hi
 struct wipe {
     struct engine_rocks *engine;
     const struct engine_source *source;
+    enum region region;
     struct engine_range *range; /* Sorted and disjoint. */
     size_t count, at;
     struct rocks_view *view;  /* The ranges that have been dropped are empty in this view. */
@@ -515,14 +693,16 @@ static int range_compare(const void *a, const void *b)
                          ((const struct engine_range *)b)->lo);
 }
 
+/* Takes the ranges of `source` that start in the region. */
 static void wipe_init(struct wipe *w, struct engine_rocks *r, const struct engine_source *source,
-                      struct rocks_view *view)
+                      enum region region, struct rocks_view *view)
 {
-    *w = (struct wipe){.engine = r, .source = source, .view = view};
+    *w = (struct wipe){.engine = r, .source = source, .region = region, .view = view};
     if (source->wipe_count == 0) return;
     w->range = mem_dup(source->wipe, source->wipe_count * sizeof *w->range);
     qsort(w->range, source->wipe_count, sizeof *w->range, range_compare);
     for (size_t i = 0; i < source->wipe_count; i++) { /* Merge overlapping ranges. */
+        if (pieces_region(w->range[i].lo) != region) continue;
         struct engine_range *last = w->count ? &w->range[w->count - 1] : NULL;
         if (!last || bytes_compare(w->range[i].lo, last->hi) > 0)
             w->range[w->count++] = w->range[i];
@@ -557,7 +737,7 @@ static void wipe_find_next(struct wipe *w)
     w->found = false;
     for (; w->at < w->count && !w->failed; w->at++) {
         if (!w->iter) wipe_begin_range(w);
-        enum engine_result result = rocks_iter_next(w->iter, &w->key, &value);
+        enum engine_result result = iter_step_in(w->iter, w->region, &w->key, &value);
         w->found = result == ENGINE_FOUND;
         if (w->found) return;
         w->failed = result != ENGINE_ABSENT;
@@ -568,8 +748,9 @@ static void wipe_find_next(struct wipe *w)
 /* Finds the next key to delete. */
 static void wipe_step(struct wipe *w)
 {
+    bool may_spare = w->source->spares && w->region == REGION_ROWS;
     do wipe_find_next(w);
-    while (w->found && w->source->spares && w->source->spares(w->source->ctx, w->key));
+    while (w->found && may_spare && w->source->spares(w->source->ctx, w->key));
 }
 
 /* ---- disk space ---- */
@@ -660,23 +841,34 @@ static void rocks_reclaim(struct engine *e)
 
 /* ---- ingesting ---- */
 
-struct ingest {
-    struct engine_rocks *engine;
-    const struct planes *planes;
-    char **file;                 /* Paths of the finished files, followed by the open one. */
-    struct rocks_extent *extent; /* The keys of each file. */
-    size_t count;
-    rocksdb_sstfilewriter_t *writer;
+/* Writes the keys of one region, in ascending order. */
+struct writer {
+    rocksdb_sstfilewriter_t *sst;
+    size_t file;       /* The index of the open file. */
     size_t open_bytes; /* 0 if no file is open. */
     uint8_t open_plane;
-    struct buf stored;    /* Scratch space for a stored key. */
-    uint64_t keys, bytes; /* Totals over all files. */
+    struct wipe wipe;
+};
+
+struct ingest {
+    struct engine_rocks *engine;
+    struct rocks_view *view;
+    char **file;                 /* Paths of the files. */
+    struct rocks_extent *extent; /* The keys of each file. */
+    size_t count;
+    struct writer writer[REGIONS];
+    /* Finds the divided rows that the batch replaces. NULL if the store has none. */
+    struct engine_iter *directory;
+    enum engine_result directory_result; /* ENGINE_MISS before the first seek. */
+    struct bytes entry_key, entry;       /* The iterator's position. */
+    struct buf stored, scratch;          /* Scratch space for a stored key, and for another. */
+    uint64_t keys, bytes;                /* Totals over all files. */
     char *error;
 };
 
-static void ingest_open(struct ingest *g)
+static void ingest_open(struct ingest *g, struct writer *w)
 {
-    ASSERT(g->open_bytes == 0);
+    ASSERT(w->open_bytes == 0);
     struct engine_rocks *r = g->engine;
     pthread_mutex_lock(&r->lock);
     uint64_t number = ++r->file_number;
@@ -686,20 +878,21 @@ static void ingest_open(struct ingest *g)
     buf_u8(&name, 0);
     g->file = mem_realloc(g->file, (g->count + 1) * sizeof *g->file);
     g->extent = mem_realloc(g->extent, (g->count + 1) * sizeof *g->extent);
-    g->extent[g->count] = (struct rocks_extent){0};
-    g->file[g->count++] = (char *)name.data;
-    g->writer = rocksdb_sstfilewriter_create(r->env_options, r->options);
-    rocksdb_sstfilewriter_open(g->writer, (const char *)name.data, &g->error);
-    g->open_bytes = 1;
+    w->file = g->count++;
+    g->extent[w->file] = (struct rocks_extent){0};
+    g->file[w->file] = (char *)name.data;
+    w->sst = rocksdb_sstfilewriter_create(r->env_options, r->options);
+    rocksdb_sstfilewriter_open(w->sst, (const char *)name.data, &g->error);
+    w->open_bytes = 1;
 }
 
-static void ingest_finish(struct ingest *g)
+static void ingest_finish(struct ingest *g, struct writer *w)
 {
-    if (g->open_bytes == 0) return;
-    if (!g->error) rocksdb_sstfilewriter_finish(g->writer, &g->error); /* Also syncs the file. */
-    rocksdb_sstfilewriter_destroy(g->writer);
-    g->writer = NULL;
-    g->open_bytes = 0;
+    if (w->open_bytes == 0) return;
+    if (!g->error) rocksdb_sstfilewriter_finish(w->sst, &g->error); /* Also syncs the file. */
+    rocksdb_sstfilewriter_destroy(w->sst);
+    w->sst = NULL;
+    w->open_bytes = 0;
 }
 
 static void key_set(struct rocks_key *to, struct bytes key)
@@ -713,60 +906,147 @@ static bool key_is_below(struct rocks_key a, struct rocks_key b)
     return bytes_compare(bytes_of(a.data, a.size), bytes_of(b.data, b.size)) < 0;
 }
 
-static void ingest_stored(struct ingest *g, struct bytes key, struct bytes value, bool deleted)
+static void ingest_stored(struct ingest *g, struct writer *w, struct bytes key, struct bytes value,
+                          bool deleted)
 {
-    if (g->open_bytes >= ROCKS_FILE_BYTES || (g->open_bytes && g->open_plane != key.data[0]))
-        ingest_finish(g);
-    if (g->open_bytes == 0 && !g->error) ingest_open(g);
-    if (g->error) return; /* No file is open: finishing or opening one failed. */
-    struct rocks_extent *extent = &g->extent[g->count - 1];
+    if (w->open_bytes >= ROCKS_FILE_BYTES || (w->open_bytes && w->open_plane != key.data[0]))
+        ingest_finish(g, w);
+    if (w->open_bytes == 0 && !g->error) ingest_open(g, w);
+    if (g->error) return;
+    struct rocks_extent *extent = &g->extent[w->file];
     if (!extent->first.size) key_set(&extent->first, key);
     key_set(&extent->last, key);
-    g->open_plane = key.data[0];
-    g->open_bytes += key.size + value.size;
+    w->open_plane = key.data[0];
+    w->open_bytes += key.size + value.size;
     g->keys++;
     g->bytes += value.size;
     if (deleted)
-        rocksdb_sstfilewriter_delete(g->writer, (const char *)key.data, key.size, &g->error);
+        rocksdb_sstfilewriter_delete(w->sst, (const char *)key.data, key.size, &g->error);
     else
-        rocksdb_sstfilewriter_put(g->writer, (const char *)key.data, key.size,
+        rocksdb_sstfilewriter_put(w->sst, (const char *)key.data, key.size,
                                   (const char *)value.data, value.size, &g->error);
-}
-
-static void ingest_key(struct ingest *g, struct bytes key, struct bytes value, bool deleted)
-{
-    planes_store_key(g->planes, key, &g->stored);
-    ingest_stored(g, buf_bytes(&g->stored), value, deleted);
 }
 
 static void ingest_planes(struct ingest *g)
 {
     SCOPED_BUF value = {0};
-    planes_encode(g->planes, &value);
-    ingest_stored(g, BYTES(PLANES_KEY), buf_bytes(&value), false);
-    ingest_finish(g);
+    planes_encode(&g->view->planes, &value);
+    ingest_stored(g, &g->writer[REGION_ROWS], BYTES(PLANES_KEY), buf_bytes(&value), false);
+    ingest_finish(g, &g->writer[REGION_ROWS]);
 }
 
-/* Writes the batch and the deletions of the wiped ranges, merged in key order. A key of the batch
- * replaces the wipe's deletion of that key. */
-static void ingest_keys(struct ingest *g, struct engine_source *source, struct wipe *w)
+static bool ingest_read_failed(const struct ingest *g)
+{
+    return g->directory_result == ENGINE_E_IO || g->writer[REGION_ROWS].wipe.failed ||
+           g->writer[REGION_DIRECTORY].wipe.failed || g->writer[REGION_PIECES].wipe.failed;
+}
+
+static bool ingest_may_continue(const struct ingest *g)
+{
+    return !g->error && !ingest_read_failed(g);
+}
+
+/* Returns the number of pieces that the store has for the row. The keys must ascend. */
+static uint32_t stored_piece_count(struct ingest *g, struct bytes key)
+{
+    struct pieces_entry entry = {0};
+    if (!g->directory || bytes_starts_with(key, "\xff") || MUTANT(overwrite_keeps_pieces)) return 0;
+    buf_clear(&g->scratch);
+    pieces_append_bound(&g->scratch, REGION_DIRECTORY, key);
+    struct bytes wanted = buf_bytes(&g->scratch);
+    if (g->directory_result == ENGINE_MISS ||
+        (g->directory_result == ENGINE_FOUND && bytes_compare(g->entry_key, wanted) < 0)) {
+        rocks_iter_seek(g->directory, wanted);
+        g->directory_result = iter_step(g->directory, &g->entry_key, &g->entry);
+    }
+    if (g->directory_result != ENGINE_FOUND || !bytes_equal(g->entry_key, wanted)) return 0;
+    if (pieces_decode_entry(g->entry, &entry)) return entry.count;
+    rocks_note_error(g->engine, "ingest", "the directory entry of a large row is malformed");
+    g->directory_result = ENGINE_E_IO;
+    return 0;
+}
+
+static void ingest_merged(struct ingest *g, enum region region, struct bytes key,
+                          struct bytes value, bool deleted);
+
+/* Writes the pieces of a large row, and deletes those of its predecessor that remain. Returns the
+ * value to store under the row's own key. */
+static struct bytes ingest_pieces(struct ingest *g, struct bytes key, struct bytes value)
+{
+    struct engine_rocks *r = g->engine;
+    struct pieces_entry plan = {0};
+    uint32_t old_count = stored_piece_count(g, key);
+    if (value.size > r->row_bytes_max && atomic_load(&r->divides_rows) &&
+        !MUTANT(large_row_is_one_block))
+        plan = pieces_plan(key, value, r->row_bytes_max);
+    if (!plan.count && !old_count) return value;
+    SCOPED_BUF reserved = {0}, entry = {0};
+    atomic_store(&r->has_pieces, true);
+    pieces_append_bound(&reserved, REGION_DIRECTORY, key);
+    if (plan.count) pieces_encode_entry(plan, &entry);
+    ingest_merged(g, REGION_DIRECTORY, buf_bytes(&reserved), buf_bytes(&entry), !plan.count);
+    for (uint32_t i = 0; i < plan.count || i < old_count; i++) {
+        struct bytes piece = i < plan.count ? pieces_slice(plan, value, i) : (struct bytes){0};
+        pieces_key(&reserved, key, i);
+        ingest_merged(g, REGION_PIECES, buf_bytes(&reserved), piece, i >= plan.count);
+    }
+    return plan.count ? PIECES_MARKER : value;
+}
+
+/* `value` must be empty for a deletion. */
+static void ingest_key(struct ingest *g, enum region region, struct bytes key, struct bytes value,
+                       bool deleted)
+{
+    if (region == REGION_ROWS) value = ingest_pieces(g, key, value);
+    planes_store_key(&g->view->planes, key, &g->stored);
+    ingest_stored(g, &g->writer[region], buf_bytes(&g->stored), value, deleted);
+}
+
+/* Writes the deletions of the region's wiped keys below `key`, or all that remain if it is NULL. */
+static void ingest_wiped(struct ingest *g, enum region region, const struct bytes *key)
+{
+    struct wipe *w = &g->writer[region].wipe;
+    for (; w->found && ingest_may_continue(g); wipe_step(w)) {
+        int order = key ? bytes_compare(w->key, *key) : -1;
+        if (order > 0) return;
+        if (order < 0) ingest_key(g, region, w->key, (struct bytes){0}, true);
+    }
+}
+
+/* Writes a key in order with the region's wipe. It replaces the wipe's deletion of that key. */
+static void ingest_merged(struct ingest *g, enum region region, struct bytes key,
+                          struct bytes value, bool deleted)
+{
+    ingest_wiped(g, region, &key);
+    if (ingest_may_continue(g)) ingest_key(g, region, key, value, deleted);
+}
+
+/* Writes the batch and the deletions of the wiped ranges. Returns 0, or a negative errno if a read
+ * failed. */
+static int ingest_keys(struct ingest *g, struct engine_source *source)
 {
     struct bytes key, value;
     bool deleted;
-    wipe_step(w);
-    while (!g->error && !w->failed && source->next(source->ctx, &key, &value, &deleted)) {
-        int order = -1;
-        while (w->found && !g->error && (order = bytes_compare(w->key, key)) < 0) {
-            ingest_key(g, w->key, (struct bytes){0}, true);
-            wipe_step(w);
-        }
-        if (w->found && order == 0) wipe_step(w);
-        if (!g->error && !w->failed)
-            ingest_key(g, key, deleted ? (struct bytes){0} : value, deleted);
+    if (atomic_load(&g->engine->has_pieces))
+        g->directory = iter_make(g->engine, &(struct engine_snapshot){g->view},
+                                 (struct engine_range){DIRECTORY_PREFIX, PIECES_PREFIX},
+                                 read_options_new(true));
+    g->directory_result = ENGINE_MISS;
+    for (enum region region = REGION_ROWS; region < REGIONS; region++) {
+        wipe_init(&g->writer[region].wipe, g->engine, source, region, g->view);
+        wipe_step(&g->writer[region].wipe);
     }
-    for (; w->found && !g->error && !w->failed; wipe_step(w))
-        ingest_key(g, w->key, (struct bytes){0}, true);
-    ingest_finish(g);
+    while (ingest_may_continue(g) && source->next(source->ctx, &key, &value, &deleted)) {
+        ASSERT(pieces_region(key) == REGION_ROWS);
+        ingest_merged(g, REGION_ROWS, key, deleted ? (struct bytes){0} : value, deleted);
+    }
+    for (enum region region = REGION_ROWS; region < REGIONS; region++) {
+        ingest_wiped(g, region, NULL);
+        ingest_finish(g, &g->writer[region]);
+        wipe_deinit(&g->writer[region].wipe);
+    }
+    if (g->directory) rocks_iter_free(g->directory);
+    return ingest_read_failed(g) ? -EIO : source->error;
 }
 
 /* Reads the new files back and verifies them, because the WAL will soon discard the only other copy
@@ -790,10 +1070,11 @@ static void ingest_cover(struct ingest *g)
         if (key_is_below(g->extent[i].first, first)) first = g->extent[i].first;
         if (key_is_below(last, g->extent[i].last)) last = g->extent[i].last;
     }
-    ingest_open(g);
-    if (!g->error) rocksdb_sstfilewriter_delete(g->writer, first.data, first.size, &g->error);
-    if (!g->error) rocksdb_sstfilewriter_delete(g->writer, last.data, last.size, &g->error);
-    ingest_finish(g);
+    struct writer w = {0};
+    ingest_open(g, &w);
+    if (!g->error) rocksdb_sstfilewriter_delete(w.sst, first.data, first.size, &g->error);
+    if (!g->error) rocksdb_sstfilewriter_delete(w.sst, last.data, last.size, &g->error);
+    ingest_finish(g, &w);
     ingest_verify(g, g->count - 1);
     char *cover = g->file[g->count - 1];
     memmove(g->file + 1, g->file, (g->count - 1) * sizeof *g->file);
@@ -837,6 +1118,7 @@ static int ingest_end(struct ingest *g, struct rocks_view *next, int error)
     mem_free(g->extent);
     mem_free(g->file);
     buf_deinit(&g->stored);
+    buf_deinit(&g->scratch);
     return error;
 }
 
@@ -846,14 +1128,9 @@ static int ingest_batch(struct engine_rocks *r, struct engine_source *source,
 {
     if (r->needs_reopen) return -EAGAIN;
     struct rocks_view *view = rocks_views_hold(r->views, next);
-    struct ingest g = {.engine = r, .planes = &view->planes};
-    struct wipe wipe;
-    wipe_init(&wipe, r, source, view);
+    struct ingest g = {.engine = r, .view = view};
     if (next) ingest_planes(&g);
-    ingest_keys(&g, source, &wipe);
-    int error = wipe.failed ? -EIO : source->error;
-    wipe_deinit(&wipe);
-    error = ingest_end(&g, next, error);
+    int error = ingest_end(&g, next, ingest_keys(&g, source));
     (void)rocks_views_release(r->views, view);
     return error;
 }
@@ -878,6 +1155,15 @@ static bool has_large_wipe(struct engine_rocks *r, const struct engine_source *s
     return large;
 }
 
+/* A range of rows must not take the pieces of other rows with it. */
+static struct engine_range droppable_part(struct engine_range range)
+{
+    if (bytes_compare(range.lo, DIRECTORY_PREFIX) < 0 &&
+        bytes_compare(range.hi, DIRECTORY_PREFIX) > 0)
+        range.hi = DIRECTORY_PREFIX;
+    return range;
+}
+
 /* Stores the map with the batch, even if no range has been dropped. */
 static int ingest_dropping(struct engine_rocks *r, struct engine_source *source)
 {
@@ -885,7 +1171,7 @@ static int ingest_dropping(struct engine_rocks *r, struct engine_source *source)
     struct rocks_view *next = rocks_views_fork(r->views);
     for (size_t i = 0; i < source->wipe_count - source->spared_count; i++)
         if (is_worth_dropping(r, &next->planes, source->wipe[i]))
-            (void)planes_drop(&next->planes, source->wipe[i]);
+            (void)planes_drop(&next->planes, droppable_part(source->wipe[i]));
     int error = ingest_batch(r, source, next);
     (void)rocks_views_release(r->views, next);
     pthread_rwlock_unlock(&r->ingest_lock);
@@ -919,17 +1205,34 @@ static void purge(void *ctx)
     pthread_mutex_unlock(&r->purge_lock);
 }
 
-static int rocks_ingest(struct engine *e, struct engine_source *source)
+/* The source has the wiped ranges of all regions for the duration of the call. */
+static int ingest_source(struct engine_rocks *r, struct engine_source *source, bool stores_map)
 {
-    struct engine_rocks *r = rocks_of(e);
+    const struct engine_source given = *source;
+    struct pieces_wipes wipes = {0};
     int error;
-    if (has_large_wipe(r, source)) {
+    if (atomic_load(&r->has_pieces)) {
+        pieces_wipes_init(&wipes, source);
+        source->wipe = wipes.range;
+        source->wipe_count = wipes.count;
+    }
+    if (stores_map || has_large_wipe(r, source)) {
         error = ingest_dropping(r, source);
     } else {
         pthread_rwlock_rdlock(&r->ingest_lock);
         error = ingest_batch(r, source, NULL);
         pthread_rwlock_unlock(&r->ingest_lock);
     }
+    source->wipe = given.wipe;
+    source->wipe_count = given.wipe_count;
+    pieces_wipes_deinit(&wipes);
+    return error;
+}
+
+static int rocks_ingest(struct engine *e, struct engine_source *source)
+{
+    struct engine_rocks *r = rocks_of(e);
+    int error = ingest_source(r, source, false);
     /* The next attempt may succeed with this space, unless another program takes it. */
     uint64_t kept = MUTANT(flush_frees_whole_reserve) ? 0 : r->reserve_bytes / RESERVE_KEPT_DIVISOR;
     if (error == -ENOSPC) rocks_fs_shrink_reserve(r->fs, kept);
@@ -959,8 +1262,8 @@ static bool ingest_deletion(void *ctx, struct bytes key)
 {
     struct ingest g = {.engine = ctx};
     pthread_rwlock_rdlock(&g.engine->ingest_lock);
-    ingest_stored(&g, key, (struct bytes){0}, true);
-    ingest_finish(&g);
+    ingest_stored(&g, &g.writer[REGION_ROWS], key, (struct bytes){0}, true);
+    ingest_finish(&g, &g.writer[REGION_ROWS]);
     int error = ingest_end(&g, NULL, g.engine->needs_reopen ? -EAGAIN : 0);
     pthread_rwlock_unlock(&g.engine->ingest_lock);
     return !error;
@@ -1006,10 +1309,12 @@ static void damage_note(struct engine_rocks *r, const rocksdb_livefiles_t *files
     size_t lo_size, hi_size;
     const char *lo = rocksdb_livefiles_smallestkey(files, i, &lo_size),
                *hi = rocksdb_livefiles_largestkey(files, i, &hi_size);
-    /* A file has keys of only one plane. */
+    /* A file has keys of only one plane and region. */
     bool system = (uint8_t)lo[0] == PLANE_SYSTEM;
-    buf_append_bytes(&damage->lo, system ? BYTES("\xff\xff") : planes_strip(bytes_of(lo, lo_size)));
-    buf_append_bytes(&damage->hi, system ? BYTES("\xff\xff") : planes_strip(bytes_of(hi, hi_size)));
+    pieces_append_row_key(&damage->lo,
+                          system ? BYTES("\xff\xff") : planes_strip(bytes_of(lo, lo_size)));
+    pieces_append_row_key(&damage->hi,
+                          system ? BYTES("\xff\xff") : planes_strip(bytes_of(hi, hi_size)));
     (void)snprintf(damage->description, sizeof damage->description,
                    "SST file %06llu of the storage engine is damaged", (unsigned long long)number);
     rocks_note_error(r, damage->description, why);
@@ -1179,6 +1484,7 @@ static void rocks_close(struct engine *e)
     rocks_fs_free(r->fs);
     pthread_mutex_destroy(&r->purge_lock);
     pthread_rwlock_destroy(&r->ingest_lock);
+    pthread_cond_destroy(&r->has_joined);
     pthread_mutex_destroy(&r->lock);
     mem_free(r->path);
     mem_free(r);
@@ -1394,7 +1700,7 @@ static bool repair_finish(struct engine_rocks *r, struct rocks_repair *m, char *
     const uint64_t *file = rocks_repair_files(m, &count);
     while (i < count && !file_is_live(r, file[i])) i++;
     struct engine_source source = *rocks_repair_source(m);
-    int failed = i < count ? -EIO : ingest_dropping(r, &source);
+    int failed = i < count ? -EIO : ingest_source(r, &source, true);
     if (!failed) failed = rocks_repair_end(r->path);
     if (failed)
         (void)snprintf(error, error_size,
@@ -1420,11 +1726,24 @@ static bool check_key(struct engine_rocks *r, char *error, size_t error_size)
     return false;
 }
 
+/* A store that has pieces may get more, even before its node knows the cluster version. */
+static void find_pieces(struct engine_rocks *r)
+{
+    const rocksdb_livefiles_t *files = rocksdb_livefiles(r->db);
+    for (int i = 0; i < rocksdb_livefiles_count(files); i++) {
+        struct bytes key; /* INV-PIECES-2 */
+        key.data = (const uint8_t *)rocksdb_livefiles_smallestkey(files, i, &key.size);
+        if (pieces_region(planes_strip(key)) != REGION_ROWS) r->has_pieces = r->divides_rows = true;
+    }
+    rocksdb_livefiles_destroy(files);
+}
+
 /* A repair has its own copy of the map, because a damaged file may have held the stored one. */
 static bool views_start(struct engine_rocks *r, const struct rocks_repair *repair)
 {
     SCOPED_BUF stored = {0};
     struct planes planes;
+    find_pieces(r);
     if (repair && !MUTANT(repair_loses_planes))
         buf_append_bytes(&stored, rocks_repair_planes(repair));
     else if (get_with(r, r->read_blocking, BYTES(PLANES_KEY), &stored) == ENGINE_E_IO)
@@ -1510,6 +1829,7 @@ static void locks_init(struct engine_rocks *r)
     pthread_rwlockattr_destroy(&fair);
     pthread_mutex_init(&r->purge_lock, NULL);
     pthread_mutex_init(&r->lock, NULL);
+    pthread_cond_init(&r->has_joined, NULL);
 }
 
 struct engine *engine_rocks_open(const struct engine_rocks_options *options, char *error,
@@ -1534,6 +1854,7 @@ struct engine *engine_rocks_open(const struct engine_rocks_options *options, cha
         .class_slots = rocks_class_slots,
         .record_due_times = rocks_record_due_times,
         .due_times = rocks_due_times,
+        .divide_rows = rocks_divide_rows,
         .scrub = rocks_scrub,
         .repair = rocks_repair,
         .reclaim = rocks_reclaim,
@@ -1547,6 +1868,8 @@ struct engine *engine_rocks_open(const struct engine_rocks_options *options, cha
     r->path = mem_strdup(options->path);
     locks_init(r);
     r->drop_bytes_min = options->drop_bytes_min ? options->drop_bytes_min : DROP_BYTES_MIN;
+    r->divides_rows = options->row_bytes_max != 0;
+    r->row_bytes_max = options->row_bytes_max ? options->row_bytes_max : PIECES_ROW_BYTES;
     r->encrypts = options->keyring != NULL;
     r->class_of = options->class_of;
     r->due_of = options->due_of;

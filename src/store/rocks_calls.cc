@@ -156,7 +156,9 @@ class Partitioner : public rocksdb::SstPartitioner
             return first.compare(slice_of(bound)) < 0 && last.compare(slice_of(bound)) >= 0;
         };
         if (first.empty()) return true; /* No key has been written yet. */
-        return first[0] == last[0] && !(cut && (crosses(cut->lo) || crosses(cut->hi)));
+        return rocks_key_partition(first.data(), first.size()) ==
+                   rocks_key_partition(last.data(), last.size()) &&
+               !(cut && (crosses(cut->lo) || crosses(cut->hi)));
     }
 };
 

@@ -23,6 +23,15 @@ struct rocks_range {
     struct rocks_bound lo, hi; /* `hi` is exclusive. */
 };
 
+/* Returns a number for the plane of a key and for its region (rocks_pieces.h). All values of a file
+ * have the same number. */
+static inline unsigned rocks_key_partition(const void *key, size_t size)
+{
+    const uint8_t *byte = (const uint8_t *)key;
+    bool is_reserved = size >= 3 && byte[1] == 0xff && (byte[2] == 0xfd || byte[2] == 0xfe);
+    return (unsigned)byte[0] << 8 | (is_reserved ? byte[2] : 0u);
+}
+
 /* Keeps RocksDB 7.8's values of the options that its C API lacks and whose defaults have changed
  * since. Call it after the table factory is set. */
 void rocks_pin_defaults(rocksdb_options_t *options);
@@ -31,7 +40,7 @@ void rocks_pin_defaults(rocksdb_options_t *options);
  * their rows without reading them. */
 struct rocks_dead;
 /* Creates an empty set for the store that will be opened with `options`. Also makes its compactions
- * start a new file for each plane. Free the set after the store is closed. */
+ * start a new file for each partition. Free the set after the store is closed. */
 struct rocks_dead *rocks_dead_new(rocksdb_options_t *options);
 void rocks_dead_free(struct rocks_dead *dead);
 /* Replaces the set by these ranges, which must be sorted and disjoint. A running compaction keeps

@@ -170,6 +170,12 @@ static bool is_small(const rocksdb_livefiles_t *files, int file)
            rocksdb_livefiles_size(files, file) <= ROCKS_FILE_BYTES / SMALL_FILES_MIN;
 }
 
+static unsigned partition_of(const rocksdb_livefiles_t *files, int file)
+{
+    struct bytes key = first_key(files, file);
+    return rocks_key_partition(key.data, key.size);
+}
+
 /* Returns how many small files from `first` on can become one. RocksDB lists the files of each
  * level in key order. */
 static int small_run(const rocksdb_livefiles_t *files, int first, uint64_t bytes_max)
@@ -178,7 +184,7 @@ static int small_run(const rocksdb_livefiles_t *files, int first, uint64_t bytes
     int end = first;
     for (; end < file_count(files) && is_small(files, end); end++) {
         bytes += rocksdb_livefiles_size(files, end);
-        if (bytes > bytes_max || first_key(files, end).data[0] != first_key(files, first).data[0] ||
+        if (bytes > bytes_max || partition_of(files, end) != partition_of(files, first) ||
             rocksdb_livefiles_level(files, end) != rocksdb_livefiles_level(files, first))
             break;
     }

@@ -5,6 +5,7 @@ other clients.
 
 Usage: memory.py SYNOD
 """
+import os
 import re
 import select
 import signal
@@ -12,7 +13,7 @@ import socket
 import sys
 
 sys.dont_write_bytecode = True  # keep __pycache__ out of the source tree
-from harness import encode, expect, main, scenario, until
+from harness import Err, encode, expect, main, scenario, until
 
 MIB = 1 << 20
 BUDGET = 512  # MiB
@@ -134,6 +135,43 @@ def a_full_value_cache_returns_its_memory_before_commands_are_rejected(env):
     for s in sockets:
         s.close()
     until(60, "the cache may grow again", lambda: node.do("GET", "0:0") and info(node, "value_cache_limit_bytes") > BUDGET // 5 * MIB)
+
+
+def store_and_read_large_elements(env, key_of):
+    """Stores 24 hash values of 20 MiB on a node with 256 MiB, restarts it, and reads them at once."""
+    budget, size, count = 256, 20 * MIB, 24
+    c = env.cluster(nodes=1, groups=1, log_mib=64)
+    node = c.nodes[0]
+    node.extra = ["--memory", str(budget)]
+    c.up()
+    value = os.urandom(size)
+
+    def eventually(*command):
+        """Retries while the node lacks memory or time."""
+        return until(120, command[0], lambda: not (isinstance(r := c.execute(*command), Err) and r.startswith(("OOM", "TRYAGAIN"))) and [r], 0.2)[0]
+
+    for i in range(count):
+        expect(eventually("HSET", key_of(i), i, value) == 1)
+    peaks = [peak(node)]
+    node.signal(signal.SIGTERM)
+    node.ended()
+    node.start().cluster.wait_ready()
+    sockets = [non_reading_client(node, encode(("HSTRLEN", key_of(i), i))) for i in range(count)]
+    until(60, "every client has a reply", lambda: all(map(first_reply, sockets)))
+    expect(eventually("HGET", key_of(0), 0) == value)
+    peaks.append(peak(node))
+    print(f"# peak {peaks} MiB", flush=True)
+    expect(max(peaks) < budget * 1.2, "the peaks before and after the restart are", peaks, "MiB")
+
+
+@scenario(backends=("epoll",), limit=400, slow=True)
+def many_hashes_with_a_large_value_stay_within_the_budget(env):
+    store_and_read_large_elements(env, lambda i: f"hash{i}")
+
+
+@scenario(backends=("epoll",), limit=400, slow=True)
+def one_hash_with_many_large_values_stays_within_the_budget(env):
+    store_and_read_large_elements(env, lambda i: "hash")
 
 
 def first_reply(s):

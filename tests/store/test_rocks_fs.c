@@ -77,7 +77,7 @@ static unsigned stored_step(struct engine *e)
     return n;
 }
 
-static uint32_t drop_bytes_min; /* As in engine_rocks_options. */
+static uint32_t drop_bytes_min, row_bytes_max; /* As in engine_rocks_options. */
 
 static void count_fatal(void *ctx, const char *why)
 {
@@ -92,6 +92,7 @@ static struct engine *open_with(const char *dir, struct rocks_fs_plan *plan, uns
         engine_rocks_open(&(struct engine_rocks_options){.path = dir,
                                                          .cache_bytes = 1u << 20,
                                                          .drop_bytes_min = drop_bytes_min,
+                                                         .row_bytes_max = row_bytes_max,
                                                          .fatal = count_fatal,
                                                          .ctx = ends,
                                                          .plan = plan},
@@ -187,6 +188,14 @@ TEST(a_dropped_range_and_its_batch_survive_any_failed_fsync_together)
     drop_bytes_min = 1;
     unsigned ends = fail_each(ROCKS_FS_SYNC, "MANIFEST", 0, EIO);
     drop_bytes_min = 0;
+    assert_true(ends > 0);
+}
+
+TEST(divided_rows_survive_any_failed_fsync_whole)
+{
+    row_bytes_max = 300;
+    unsigned ends = fail_each(ROCKS_FS_SYNC, "", 0, EIO);
+    row_bytes_max = 0;
     assert_true(ends > 0);
 }
 

@@ -25,7 +25,7 @@ struct world {
     struct layers *layers;
     const struct clear_scheme *scheme; /* Takes effect when the layers are next opened. */
     uint32_t miss_ppm;
-    uint32_t drop_bytes_min; /* As in engine_rocks_options. */
+    uint32_t drop_bytes_min, row_bytes_max; /* As in engine_rocks_options. */
     uint64_t seed;
     /* Results reported by the flush callback. */
     uint64_t flushed, reports;
@@ -69,7 +69,8 @@ static inline void world_open(struct world *w)
             &(struct engine_rocks_options){.path = w->dir,
                                            .cache_bytes = 8u << 20,
                                            .class_of = w->scheme ? w->scheme->class_of : NULL,
-                                           .drop_bytes_min = w->drop_bytes_min},
+                                           .drop_bytes_min = w->drop_bytes_min,
+                                           .row_bytes_max = w->row_bytes_max},
             error, sizeof error);
         if (!w->engine) fail_msg("%s", error);
     } else {
@@ -106,7 +107,8 @@ static inline void world_crash(struct world *w)
 static inline void world_init(struct world *w, bool rocks, uint32_t miss_ppm, uint64_t seed)
 {
     *w = (struct world){.rocks = rocks, .miss_ppm = miss_ppm, .seed = seed * 1000};
-    w->drop_bytes_min = seed % 2; /* With an odd seed, every wipe drops its range. */
+    w->drop_bytes_min = seed % 2;              /* With an odd seed, every wipe drops its range. */
+    w->row_bytes_max = seed % 4 >= 2 ? 40 : 0; /* With 2 or 3, many rows are divided. */
     pool_init(&w->pool);
     if (rocks) {
         strcpy(w->dir, "/tmp/synod-test-XXXXXX");

@@ -326,8 +326,7 @@ static bool copy_keys(struct partial *p)
 {
     struct engine_iter *it;
     struct bytes key, value;
-    enum engine_result result =
-        engine_scan_new(p->engine, NULL, BYTES("\0\0"), BYTES("\xff\xff"), &it);
+    enum engine_result result = engine_scan_new(p->engine, NULL, BYTES("\0\0"), BYTES("\xff"), &it);
     if (result != ENGINE_FOUND) return false;
     if (!p->options->has_into_db) load_indexes(p);
     if (!p->options->match && (!p->options->has_db || !p->options->db)) take_indexes(p, NULL, true);

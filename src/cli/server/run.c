@@ -548,11 +548,14 @@ static struct engine *open_scratch_engine(void *ctx, struct object_error *error)
 {
     struct server *s = ctx;
     close_scratch_engine(s, NULL);
-    return engine_rocks_open(&(struct engine_rocks_options){.path = s->scratch_path,
-                                                            .cache_bytes = 1u << 20,
-                                                            .keyring = s->encryption.keyring,
-                                                            .small_reserve = true},
-                             error->text, sizeof error->text);
+    struct engine *e =
+        engine_rocks_open(&(struct engine_rocks_options){.path = s->scratch_path,
+                                                         .cache_bytes = 1u << 20,
+                                                         .keyring = s->encryption.keyring,
+                                                         .small_reserve = true},
+                          error->text, sizeof error->text);
+    if (e) e->ops->divide_rows(e); /* No other build opens this store. */
+    return e;
 }
 
 static bool server_open(struct server *s, struct server_options *o, char *error, size_t error_size)

@@ -114,6 +114,7 @@ static void apply_settings_row(struct node *n, const struct ring_settings *row)
     if (n->lifecycle.started && n->ring.epoch) note_changed_settings(n, row);
     n->ring = *row;
     n->cluster.map.known = true;
+    if (n->config.engine) engine_allow_version(n->config.engine, row->cluster_version);
     /* Before the WAL is open, newer rows may follow, and the startup makes this check. */
     if (n->wal && !ring_check_version(n, error, sizeof error)) node_fatal(n, "%s", error);
     node_send_state_now(n); /* announce the new epoch to the peers at once */
