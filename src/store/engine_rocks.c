@@ -95,8 +95,9 @@ struct engine_rocks {
     engine_class_fn *class_of;
     engine_due_fn *due_of;
     atomic_bool records_due_times, divides_rows;
-    atomic_bool has_pieces; /* Set before the first divided row is visible, and never cleared. */
+    atomic_bool has_pieces; /* If it is false, a batch has no pieces to replace or wipe. */
     uint32_t row_bytes_max;
+    pthread_t opener;              /* In a server, this thread runs the event loop. */
     struct rocks_reclaim *reclaim; /* NULL if disabled. */
     struct rocks_erase *erase;
     struct rocks_dead *dead;
@@ -129,12 +130,8 @@ struct engine_iter {
     struct buf lo, hi;               /* A seek replaces `lo`. */
     size_t span, last_span;          /* The span that is being read, and the one to end with. */
     struct buf stored_lo, stored_hi; /* The part of the range that lies in `span`. */
-    bool reverse, started, block, fills_cache;
-    /* The state from which divided rows are read. It is NULL if the iterator can meet none, or if
-     * only its keys are used. */
-    const struct engine_snapshot *at;
-    struct engine_snapshot *own_snapshot;
-    struct buf joined;  /* The value of the current row, if that is divided. */
+    bool reverse, started, block;
+    struct buf joined_key, joined; /* The current row, if it is divided. */
     bool from_snapshot; /* Reads an engine snapshot, typically for a background computation. */
     unsigned steps;     /* May wrap around. */
 };
@@ -212,13 +209,13 @@ static void view_release(struct engine_rocks *r, struct rocks_view *view)
     if (rocks_views_release(r->views, view)) rocks_reclaim_note_garbage(r->reclaim);
 }
 
-/* Appends the value to `value`. */
 static enum engine_result get_with(struct engine_rocks *r, const rocksdb_readoptions_t *options,
                                    struct bytes stored, struct buf *value)
 {
     char *error = NULL;
     rocksdb_pinnableslice_t *slice =
         rocksdb_get_pinned(r->db, options, (const char *)stored.data, stored.size, &error);
+    buf_clear(value);
     if (error) return rocks_read_error(r, "get", error);
     if (!slice) return ENGINE_ABSENT;
     size_t size;
@@ -233,7 +230,6 @@ static enum engine_result get_in(struct engine_rocks *r, const struct engine_sna
                                  struct bytes key, bool block, struct buf *value)
 {
     SCOPED_BUF stored = {0};
-    buf_clear(value);
     planes_store_key(&at->view->planes, key, &stored);
     if (!at->snapshot)
         return get_with(r, block ? r->read_blocking : r->read_cached, buf_bytes(&stored), value);
@@ -242,138 +238,6 @@ static enum engine_result get_in(struct engine_rocks *r, const struct engine_sna
     enum engine_result result = get_with(r, options, buf_bytes(&stored), value);
     rocksdb_readoptions_destroy(options);
     return result;
-}
-
-/* ---- reading divided rows ---- */
-
-struct join {
-    struct engine_rocks *engine;
-    const struct engine_snapshot *at;
-    bool block, fills_cache;
-    rocksdb_readoptions_t *options;
-};
-
-static bool is_marker(struct engine_rocks *r, struct bytes value)
-{
-    return bytes_equal(value, PIECES_MARKER) && atomic_load(&r->has_pieces);
-}
-
-/* Appends a directory entry or a piece to `out`. Neither is ever empty, but a cache-only read may
- * return that instead of a miss (confirm_empty_value). */
-static enum engine_result join_get(struct join *j, struct bytes key, struct buf *out)
-{
-    SCOPED_BUF stored = {0};
-    size_t had = out->size;
-    planes_store_key(&j->at->view->planes, key, &stored);
-    enum engine_result result = get_with(j->engine, j->options, buf_bytes(&stored), out);
-    return result == ENGINE_FOUND && !j->block && out->size == had ? ENGINE_MISS : result;
-}
-
-/* Any number of threads may read, so they wait while their rows together exceed the size of the
- * block cache. A read that must not block copies only from that cache. */
-static void join_begin(struct join *j, size_t bytes)
-{
-    struct engine_rocks *r = j->engine;
-    pthread_mutex_lock(&r->lock);
-    while (j->block && r->joining_bytes >= r->cache_max)
-        pthread_cond_wait(&r->has_joined, &r->lock);
-    r->joining_bytes += bytes;
-    pthread_mutex_unlock(&r->lock);
-}
-
-static void join_end(struct join *j, size_t bytes)
-{
-    struct engine_rocks *r = j->engine;
-    pthread_mutex_lock(&r->lock);
-    r->joining_bytes -= bytes;
-    pthread_cond_broadcast(&r->has_joined);
-    pthread_mutex_unlock(&r->lock);
-}
-
-static enum engine_result join_damaged(struct join *j)
-{
-    rocks_note_error(j->engine, "get",
-                     "the pieces of a large row do not match its directory entry");
-    return ENGINE_E_IO;
-}
-
-static enum engine_result join_pieces(struct join *j, struct bytes key, struct pieces_entry entry,
-                                      struct buf *value)
-{
-    SCOPED_BUF piece = {0};
-    enum engine_result result = ENGINE_FOUND;
-    join_begin(j, entry.value_bytes);
-    (void)buf_reserve(value, entry.value_bytes);
-    for (uint32_t i = 0; i < entry.count && result == ENGINE_FOUND; i++) {
-        pieces_key(&piece, key, i);
-        result = join_get(j, buf_bytes(&piece), value);
-    }
-    join_end(j, entry.value_bytes);
-    bool is_short = result == ENGINE_FOUND && value->size != entry.value_bytes;
-    return is_short || result == ENGINE_ABSENT ? join_damaged(j) : result;
-}
-
-/* Replaces the contents of `value` by the row `key`, whose stored value is the marker. */
-static enum engine_result join_row(struct join *j, struct bytes key, struct buf *value)
-{
-    SCOPED_BUF entry_key = {0};
-    struct pieces_entry entry;
-    j->options = read_options_new(j->block);
-    rocksdb_readoptions_set_snapshot(j->options, j->at->snapshot);
-    rocksdb_readoptions_set_fill_cache(j->options, j->fills_cache);
-    pieces_append_bound(&entry_key, REGION_DIRECTORY, key);
-    buf_clear(value);
-    enum engine_result result = join_get(j, buf_bytes(&entry_key), value);
-    bool decoded = pieces_decode_entry(buf_bytes(value), &entry);
-    buf_clear(value);
-    if (result == ENGINE_FOUND) {
-        result = decoded ? join_pieces(j, key, entry, value) : join_damaged(j);
-    } else if (result == ENGINE_ABSENT) { /* INV-PIECES-1 */
-        buf_append_bytes(value, PIECES_MARKER);
-        result = ENGINE_FOUND;
-    }
-    if (result != ENGINE_FOUND) buf_clear(value);
-    rocksdb_readoptions_destroy(j->options);
-    return result;
-}
-
-/* `at` must have a RocksDB snapshot. */
-static enum engine_result get_joined(struct engine_rocks *r, const struct engine_snapshot *at,
-                                     struct bytes key, bool block, struct buf *value)
-{
-    enum engine_result result = get_in(r, at, key, block, value);
-    if (result != ENGINE_FOUND || !is_marker(r, buf_bytes(value))) return result;
-    return join_row(&(struct join){r, at, block, .fills_cache = true}, key, value);
-}
-
-static enum engine_result rocks_get_at(struct engine *e, const struct engine_snapshot *at,
-                                       struct bytes key, struct buf *value)
-{
-    return get_joined(rocks_of(e), at, key, true, value);
-}
-
-/* ---- snapshots and iterators ---- */
-
-static void rocks_snapshot_free(struct engine *e, struct engine_snapshot *s)
-{
-    struct engine_rocks *r = rocks_of(e);
-    if (s->snapshot != s->view->snapshot) rocksdb_release_snapshot(r->db, s->snapshot);
-    view_release(r, s->view);
-    rocks_reclaim_note_snapshot_released(r->reclaim);
-    mem_free(s);
-}
-
-static struct engine_snapshot *rocks_snapshot_new(struct engine *e)
-{
-    struct engine_rocks *r = rocks_of(e);
-    for (;;) {
-        struct engine_snapshot *s = mem_alloc(sizeof *s);
-        s->view = rocks_views_hold(r->views, NULL);
-        s->snapshot = s->view->snapshot ? s->view->snapshot : rocksdb_create_snapshot(r->db);
-        /* Otherwise the snapshot may have a newer state than its map describes. */
-        if (s->view->snapshot || rocks_views_is_current(r->views, s->view)) return s;
-        rocks_snapshot_free(e, s);
-    }
 }
 
 static struct engine_range iter_range(const struct engine_iter *it)
@@ -424,59 +288,52 @@ static struct engine_iter *iter_make(struct engine_rocks *r, const struct engine
     }
 }
 
-static void rocks_iter_free(struct engine_iter *it)
-{
-    iter_close(it);
-    if (it->own_snapshot) rocks_snapshot_free(&it->engine->engine, it->own_snapshot);
-    rocksdb_readoptions_destroy(it->options);
-    buf_deinit(&it->lo);
-    buf_deinit(&it->hi);
-    buf_deinit(&it->stored_lo);
-    buf_deinit(&it->stored_hi);
-    buf_deinit(&it->joined);
-    mem_free(it);
-}
-
-/* Like iter_make, for an iterator whose values are used. The pieces of a row are separate reads,
- * which see the iterator's state only if it has a snapshot. The store may get its first pieces
- * while the iterator is being created. */
-static struct engine_iter *iter_make_joining(struct engine_rocks *r,
-                                             const struct engine_snapshot *at,
-                                             struct engine_range range,
-                                             rocksdb_readoptions_t *take_options)
-{
-    struct engine_iter *it = iter_make(r, at, range, take_options);
-    it->at = at;
-    if (at || !atomic_load(&r->has_pieces)) return it;
-    iter_close(it);
-    it->at = it->own_snapshot = rocks_snapshot_new(&r->engine);
-    iter_open(it, rocks_views_hold(r->views, it->at->view), it->at->snapshot);
-    return it;
-}
-
 static enum engine_result rocks_iter_new(struct engine *e, const struct engine_snapshot *at,
                                          struct bytes lo, struct bytes hi, bool reverse, bool block,
                                          struct engine_iter **out)
 {
-    *out =
-        iter_make_joining(rocks_of(e), at, (struct engine_range){lo, hi}, read_options_new(block));
+    *out = iter_make(rocks_of(e), at, (struct engine_range){lo, hi}, read_options_new(block));
     (*out)->reverse = reverse;
     (*out)->block = block;
-    (*out)->fills_cache = true;
     return ENGINE_FOUND;
 }
 
-/* Snapshots are also read in small ranges, so RocksDB chooses the readahead for them. */
+/* Snapshots are also read in small ranges, and each divided row needs two seeks, so RocksDB chooses
+ * the readahead for them. */
 static enum engine_result rocks_scan_new(struct engine *e, const struct engine_snapshot *at,
                                          struct bytes lo, struct bytes hi, struct engine_iter **out)
 {
+    struct engine_rocks *r = rocks_of(e);
     rocksdb_readoptions_t *options = read_options_new(true);
     rocksdb_readoptions_set_fill_cache(options, 0);
-    if (!at) rocksdb_readoptions_set_readahead_size(options, SCAN_READAHEAD_BYTES);
-    *out = iter_make_joining(rocks_of(e), at, (struct engine_range){lo, hi}, options);
+    if (!at && !atomic_load(&r->has_pieces))
+        rocksdb_readoptions_set_readahead_size(options, SCAN_READAHEAD_BYTES);
+    *out = iter_make(r, at, (struct engine_range){lo, hi}, options);
     (*out)->block = true;
     (*out)->from_snapshot = at != NULL;
     return ENGINE_FOUND;
+}
+
+static void rocks_snapshot_free(struct engine *e, struct engine_snapshot *s)
+{
+    struct engine_rocks *r = rocks_of(e);
+    if (s->snapshot != s->view->snapshot) rocksdb_release_snapshot(r->db, s->snapshot);
+    view_release(r, s->view);
+    rocks_reclaim_note_snapshot_released(r->reclaim);
+    mem_free(s);
+}
+
+static struct engine_snapshot *rocks_snapshot_new(struct engine *e)
+{
+    struct engine_rocks *r = rocks_of(e);
+    for (;;) {
+        struct engine_snapshot *s = mem_alloc(sizeof *s);
+        s->view = rocks_views_hold(r->views, NULL);
+        s->snapshot = s->view->snapshot ? s->view->snapshot : rocksdb_create_snapshot(r->db);
+        /* Otherwise the snapshot may have a newer state than its map describes. */
+        if (s->view->snapshot || rocks_views_is_current(r->views, s->view)) return s;
+        rocks_snapshot_free(e, s);
+    }
 }
 
 /* Yields the CPU regularly while scanning a snapshot. Some kernels preempt a busy thread for one of
@@ -540,18 +397,6 @@ static enum engine_result iter_step_in(struct engine_iter *it, enum region regio
     return result;
 }
 
-static enum engine_result rocks_iter_next(struct engine_iter *it, struct bytes *key,
-                                          struct bytes *value)
-{
-    if (it->joined.capacity) buf_deinit(&it->joined);
-    enum engine_result result = iter_step_in(it, REGION_ROWS, key, value);
-    if (result != ENGINE_FOUND || !it->at || !is_marker(it->engine, *value)) return result;
-    result =
-        join_row(&(struct join){it->engine, it->at, it->block, it->fills_cache}, *key, &it->joined);
-    *value = buf_bytes(&it->joined);
-    return result;
-}
-
 static void rocks_iter_seek(struct engine_iter *it, struct bytes key)
 {
     ASSERT(!it->reverse);
@@ -560,21 +405,138 @@ static void rocks_iter_seek(struct engine_iter *it, struct bytes key)
     it->started = false;
 }
 
-/* If a cache-only read needs a file that is closed, RocksDB 7.8 returns an empty value instead of
- * an error (findings/rocksdb-cache-only-get-invents-key.sh). An iterator reports the miss. */
-static enum engine_result confirm_empty_value(struct engine_rocks *r, struct bytes key,
-                                              struct buf *value)
+static void rocks_iter_free(struct engine_iter *it)
+{
+    iter_close(it);
+    rocksdb_readoptions_destroy(it->options);
+    buf_deinit(&it->lo);
+    buf_deinit(&it->hi);
+    buf_deinit(&it->stored_lo);
+    buf_deinit(&it->stored_hi);
+    buf_deinit(&it->joined_key);
+    buf_deinit(&it->joined);
+    mem_free(it);
+}
+
+/* ---- reading divided rows ---- */
+
+/* Bounds the memory of the read threads: they wait while the rows that are being joined exceed the
+ * size of the block cache. The event loop never waits. */
+static void join_begin(const struct engine_iter *it, size_t bytes)
+{
+    struct engine_rocks *r = it->engine;
+    bool may_wait = it->block && !pthread_equal(pthread_self(), r->opener);
+    pthread_mutex_lock(&r->lock);
+    while (may_wait && r->joining_bytes >= r->cache_max)
+        pthread_cond_wait(&r->has_joined, &r->lock);
+    r->joining_bytes += bytes;
+    pthread_mutex_unlock(&r->lock);
+}
+
+static void join_end(struct engine_rocks *r, size_t bytes)
+{
+    pthread_mutex_lock(&r->lock);
+    r->joining_bytes -= bytes;
+    pthread_cond_broadcast(&r->has_joined);
+    pthread_mutex_unlock(&r->lock);
+}
+
+/* Reads the pieces in the iterator's range into it->joined, which must then have `bytes`. Returns
+ * ENGINE_ABSENT if there are none. */
+static enum engine_result join_pieces(struct engine_iter *it, size_t bytes)
+{
+    struct bytes key, piece;
+    enum engine_result result = iter_step(it, &key, &piece);
+    if (result != ENGINE_FOUND) return result;
+    join_begin(it, bytes);
+    (void)buf_reserve(&it->joined, bytes);
+    do buf_append_bytes(&it->joined, piece);
+    while (it->joined.size < bytes && (result = iter_step(it, &key, &piece)) == ENGINE_FOUND);
+    join_end(it->engine, bytes);
+    if (result == ENGINE_MISS || result == ENGINE_E_IO || it->joined.size == bytes) return result;
+    rocks_note_error(it->engine, "iterate", "the pieces of a large row have the wrong size");
+    return ENGINE_E_IO;
+}
+
+/* Replaces a marker by its row. The iterator itself visits the pieces, because no other reader sees
+ * the same state. Its next step seeks the following row. */
+static enum engine_result join_row(struct engine_iter *it, size_t bytes, struct bytes *key,
+                                   struct bytes *value)
+{
+    struct buf lo = it->lo, hi = it->hi;
+    bool reverse = it->reverse;
+    buf_clear(&it->joined_key);
+    buf_append_bytes(&it->joined_key, *key);
+    *key = buf_bytes(&it->joined_key);
+    it->lo = it->hi = (struct buf){0};
+    it->reverse = it->started = false;
+    pieces_key(&it->lo, *key, 0);
+    pieces_key(&it->hi, *key, PIECES_MAX);
+    enum engine_result result = join_pieces(it, bytes);
+    buf_deinit(&it->lo);
+    buf_deinit(&it->hi);
+
+    struct buf *passed = reverse ? &hi : &lo;
+    buf_clear(passed);
+    buf_append_bytes(passed, *key);
+    if (!reverse) buf_u8(passed, 0);
+    it->lo = lo;
+    it->hi = hi;
+    it->reverse = reverse;
+    it->started = false;
+    if (result == ENGINE_ABSENT) pieces_encode_marker(bytes, &it->joined); /* INV-PIECES-1 */
+    *value = buf_bytes(&it->joined);
+    return result == ENGINE_ABSENT ? ENGINE_FOUND : result;
+}
+
+static enum engine_result rocks_iter_next(struct engine_iter *it, struct bytes *key,
+                                          struct bytes *value)
+{
+    size_t bytes;
+    if (it->joined.capacity) buf_deinit(&it->joined);
+    enum engine_result result = iter_step_in(it, REGION_ROWS, key, value);
+    bool is_marker = result == ENGINE_FOUND && pieces_decode_marker(*value, &bytes);
+    return is_marker ? join_row(it, bytes, key, value) : result;
+}
+
+/* ---- point reads ---- */
+
+static enum engine_result get_by_iterator(struct engine *e, const struct engine_snapshot *at,
+                                          struct bytes key, bool block, struct buf *value)
 {
     SCOPED_BUF end = {0};
+    struct engine_iter *it;
     struct bytes found, stored;
     buf_append_bytes(&end, key);
     buf_u8(&end, 0);
-    struct engine_iter *it;
-    (void)rocks_iter_new(&r->engine, NULL, key, buf_bytes(&end), false, false, &it);
+    buf_clear(value);
+    (void)rocks_iter_new(e, at, key, buf_bytes(&end), false, block, &it);
     enum engine_result result = rocks_iter_next(it, &found, &stored);
-    if (result == ENGINE_FOUND) buf_append_bytes(value, stored);
+    if (result == ENGINE_FOUND && it->joined.size)
+        buf_move(value, &it->joined);
+    else if (result == ENGINE_FOUND)
+        buf_append_bytes(value, stored);
     rocks_iter_free(it);
     return result;
+}
+
+/* Only an iterator can read a divided row. Also, if a cache-only read needs a file that is closed,
+ * RocksDB 7.8 returns an empty value instead of an error
+ * (findings/rocksdb-cache-only-get-invents-key.sh). An iterator reports the miss. */
+static bool needs_iterator(const struct buf *value, bool block)
+{
+    size_t bytes;
+    return (!block && !value->size && !MUTANT(closed_file_yields_empty_value)) ||
+           pieces_decode_marker(buf_bytes(value), &bytes);
+}
+
+static enum engine_result rocks_get_at(struct engine *e, const struct engine_snapshot *at,
+                                       struct bytes key, struct buf *value)
+{
+    enum engine_result result = get_in(rocks_of(e), at, key, true, value);
+    return result == ENGINE_FOUND && needs_iterator(value, true)
+               ? get_by_iterator(e, at, key, true, value)
+               : result;
 }
 
 static enum engine_result rocks_get(struct engine *e, struct bytes key, bool block,
@@ -585,15 +547,12 @@ static enum engine_result rocks_get(struct engine *e, struct bytes key, bool blo
     enum engine_result result =
         get_in(r, &(struct engine_snapshot){view, view->snapshot}, key, block, value);
     view_release(r, view);
-    if (result == ENGINE_FOUND && is_marker(r, buf_bytes(value))) {
-        struct engine_snapshot *at = rocks_snapshot_new(e);
-        result = get_joined(r, at, key, block, value);
-        rocks_snapshot_free(e, at);
-    }
-    bool doubtful = result == ENGINE_FOUND && !block && !value->size;
-    return doubtful && !MUTANT(closed_file_yields_empty_value) ? confirm_empty_value(r, key, value)
-                                                               : result;
+    return result == ENGINE_FOUND && needs_iterator(value, block)
+               ? get_by_iterator(e, NULL, key, block, value)
+               : result;
 }
+
+/* ---- sizes and properties of files ---- */
 
 static uint64_t bytes_in(struct engine_rocks *r, const struct planes *p, struct engine_range range)
 {
@@ -860,9 +819,10 @@ struct ingest {
     /* Finds the divided rows that the batch replaces. NULL if the store has none. */
     struct engine_iter *directory;
     enum engine_result directory_result; /* ENGINE_MISS before the first seek. */
-    struct bytes entry_key, entry;       /* The iterator's position. */
-    struct buf stored, scratch;          /* Scratch space for a stored key, and for another. */
-    uint64_t keys, bytes;                /* Totals over all files. */
+    bool lookup_failed;
+    struct bytes entry_key, entry; /* The iterator's position. */
+    struct buf stored, scratch;    /* For a stored key, and for ingest_pieces. */
+    uint64_t keys, bytes;          /* Totals over all files. */
     char *error;
 };
 
@@ -937,7 +897,7 @@ static void ingest_planes(struct ingest *g)
 
 static bool ingest_read_failed(const struct ingest *g)
 {
-    return g->directory_result == ENGINE_E_IO || g->writer[REGION_ROWS].wipe.failed ||
+    return g->lookup_failed || g->writer[REGION_ROWS].wipe.failed ||
            g->writer[REGION_DIRECTORY].wipe.failed || g->writer[REGION_PIECES].wipe.failed;
 }
 
@@ -946,23 +906,41 @@ static bool ingest_may_continue(const struct ingest *g)
     return !g->error && !ingest_read_failed(g);
 }
 
-/* Returns the number of pieces that the store has for the row. The keys must ascend. */
-static uint32_t stored_piece_count(struct ingest *g, struct bytes key)
+static struct engine_iter *directory_open(struct engine_rocks *r, const struct engine_snapshot *at)
 {
-    struct pieces_entry entry = {0};
-    if (!g->directory || bytes_starts_with(key, "\xff") || MUTANT(overwrite_keeps_pieces)) return 0;
-    buf_clear(&g->scratch);
-    pieces_append_bound(&g->scratch, REGION_DIRECTORY, key);
-    struct bytes wanted = buf_bytes(&g->scratch);
+    return iter_make(r, at, (struct engine_range){DIRECTORY_PREFIX, PIECES_PREFIX},
+                     read_options_new(true));
+}
+
+/* Moves the iterator to a directory entry, or past its place. The keys must ascend. */
+static enum engine_result directory_seek(struct ingest *g, struct bytes wanted)
+{
     if (g->directory_result == ENGINE_MISS ||
         (g->directory_result == ENGINE_FOUND && bytes_compare(g->entry_key, wanted) < 0)) {
         rocks_iter_seek(g->directory, wanted);
         g->directory_result = iter_step(g->directory, &g->entry_key, &g->entry);
     }
-    if (g->directory_result != ENGINE_FOUND || !bytes_equal(g->entry_key, wanted)) return 0;
-    if (pieces_decode_entry(g->entry, &entry)) return entry.count;
-    rocks_note_error(g->engine, "ingest", "the directory entry of a large row is malformed");
-    g->directory_result = ENGINE_E_IO;
+    bool is_past = g->directory_result == ENGINE_FOUND && !bytes_equal(g->entry_key, wanted);
+    return is_past ? ENGINE_ABSENT : g->directory_result;
+}
+
+/* Returns the number of pieces that the store has for the row. A seek may meet a damaged block of
+ * other rows, which must not stop this batch. Point reads then take over. */
+static uint32_t stored_piece_count(struct ingest *g, struct bytes key)
+{
+    if (!g->directory || bytes_starts_with(key, "\xff") || MUTANT(overwrite_keeps_pieces)) return 0;
+    SCOPED_BUF read = {0};
+    buf_clear(&g->scratch);
+    pieces_append_bound(&g->scratch, REGION_DIRECTORY, key);
+    enum engine_result result = directory_seek(g, buf_bytes(&g->scratch));
+    struct bytes entry = g->entry;
+    if (result == ENGINE_E_IO && !MUTANT(damaged_neighbour_stops_flush)) {
+        result = get_in(g->engine, &(struct engine_snapshot){g->view}, buf_bytes(&g->scratch), true,
+                        &read);
+        entry = buf_bytes(&read);
+    }
+    if (result == ENGINE_FOUND && entry.size == 2) return be16_get(entry.data);
+    g->lookup_failed |= result != ENGINE_ABSENT;
     return 0;
 }
 
@@ -970,27 +948,31 @@ static void ingest_merged(struct ingest *g, enum region region, struct bytes key
                           struct bytes value, bool deleted);
 
 /* Writes the pieces of a large row, and deletes those of its predecessor that remain. Returns the
- * value to store under the row's own key. */
+ * value to store under the row's own key, which is valid until the next call. */
 static struct bytes ingest_pieces(struct ingest *g, struct bytes key, struct bytes value)
 {
     struct engine_rocks *r = g->engine;
-    struct pieces_entry plan = {0};
-    uint32_t old_count = stored_piece_count(g, key);
+    uint32_t old_count = stored_piece_count(g, key), count = 0;
     if (value.size > r->row_bytes_max && atomic_load(&r->divides_rows) &&
         !MUTANT(large_row_is_one_block))
-        plan = pieces_plan(key, value, r->row_bytes_max);
-    if (!plan.count && !old_count) return value;
-    SCOPED_BUF reserved = {0}, entry = {0};
+        count = pieces_count(key, value, r->row_bytes_max);
+    if (!count && !old_count) return value;
+    uint8_t entry[2];
+    be16_put(entry, (uint16_t)count);
     atomic_store(&r->has_pieces, true);
-    pieces_append_bound(&reserved, REGION_DIRECTORY, key);
-    if (plan.count) pieces_encode_entry(plan, &entry);
-    ingest_merged(g, REGION_DIRECTORY, buf_bytes(&reserved), buf_bytes(&entry), !plan.count);
-    for (uint32_t i = 0; i < plan.count || i < old_count; i++) {
-        struct bytes piece = i < plan.count ? pieces_slice(plan, value, i) : (struct bytes){0};
-        pieces_key(&reserved, key, i);
-        ingest_merged(g, REGION_PIECES, buf_bytes(&reserved), piece, i >= plan.count);
+    buf_clear(&g->scratch);
+    pieces_append_bound(&g->scratch, REGION_DIRECTORY, key);
+    ingest_merged(g, REGION_DIRECTORY, buf_bytes(&g->scratch), bytes_of(entry, count ? 2 : 0),
+                  !count);
+    for (uint32_t i = 0; i < count || i < old_count; i++) {
+        struct bytes piece = i < count ? pieces_slice(value, i, count) : (struct bytes){0};
+        pieces_key(&g->scratch, key, i);
+        ingest_merged(g, REGION_PIECES, buf_bytes(&g->scratch), piece, i >= count);
     }
-    return plan.count ? PIECES_MARKER : value;
+    if (!count) return value;
+    buf_clear(&g->scratch);
+    pieces_encode_marker(value.size, &g->scratch);
+    return buf_bytes(&g->scratch);
 }
 
 /* `value` must be empty for a deletion. */
@@ -1028,9 +1010,7 @@ static int ingest_keys(struct ingest *g, struct engine_source *source)
     struct bytes key, value;
     bool deleted;
     if (atomic_load(&g->engine->has_pieces))
-        g->directory = iter_make(g->engine, &(struct engine_snapshot){g->view},
-                                 (struct engine_range){DIRECTORY_PREFIX, PIECES_PREFIX},
-                                 read_options_new(true));
+        g->directory = directory_open(g->engine, &(struct engine_snapshot){g->view});
     g->directory_result = ENGINE_MISS;
     for (enum region region = REGION_ROWS; region < REGIONS; region++) {
         wipe_init(&g->writer[region].wipe, g->engine, source, region, g->view);
@@ -1205,7 +1185,7 @@ static void purge(void *ctx)
     pthread_mutex_unlock(&r->purge_lock);
 }
 
-/* The source has the wiped ranges of all regions for the duration of the call. */
+/* Temporarily replaces the source's wiped ranges by those of all regions. */
 static int ingest_source(struct engine_rocks *r, struct engine_source *source, bool stores_map)
 {
     const struct engine_source given = *source;
@@ -1309,12 +1289,17 @@ static void damage_note(struct engine_rocks *r, const rocksdb_livefiles_t *files
     size_t lo_size, hi_size;
     const char *lo = rocksdb_livefiles_smallestkey(files, i, &lo_size),
                *hi = rocksdb_livefiles_largestkey(files, i, &hi_size);
-    /* A file has keys of only one plane and region. */
-    bool system = (uint8_t)lo[0] == PLANE_SYSTEM;
-    pieces_append_row_key(&damage->lo,
-                          system ? BYTES("\xff\xff") : planes_strip(bytes_of(lo, lo_size)));
-    pieces_append_row_key(&damage->hi,
-                          system ? BYTES("\xff\xff") : planes_strip(bytes_of(hi, hi_size)));
+    struct bytes first = planes_strip(bytes_of(lo, lo_size)),
+                 last = planes_strip(bytes_of(hi, hi_size));
+    if ((uint8_t)lo[0] == PLANE_SYSTEM) {
+        first = last = BYTES("\xff\xff");
+    } else if (rocks_key_partition(lo, lo_size) != rocks_key_partition(hi, hi_size) &&
+               !MUTANT(damage_misses_inner_partition)) {
+        first = BYTES("\0\0"); /* The keys between the two may belong to any row. */
+        last = BYTES("\xff\xff");
+    }
+    pieces_append_row_key(&damage->lo, first);
+    pieces_append_row_key(&damage->hi, last);
     (void)snprintf(damage->description, sizeof damage->description,
                    "SST file %06llu of the storage engine is damaged", (unsigned long long)number);
     rocks_note_error(r, damage->description, why);
@@ -1726,16 +1711,16 @@ static bool check_key(struct engine_rocks *r, char *error, size_t error_size)
     return false;
 }
 
-/* A store that has pieces may get more, even before its node knows the cluster version. */
-static void find_pieces(struct engine_rocks *r)
+/* A store that has pieces may get more, even before its node knows the cluster version. A damaged
+ * directory does not show whether pieces exist. */
+static void find_pieces(struct engine_rocks *r, bool is_repairing)
 {
-    const rocksdb_livefiles_t *files = rocksdb_livefiles(r->db);
-    for (int i = 0; i < rocksdb_livefiles_count(files); i++) {
-        struct bytes key; /* INV-PIECES-2 */
-        key.data = (const uint8_t *)rocksdb_livefiles_smallestkey(files, i, &key.size);
-        if (pieces_region(planes_strip(key)) != REGION_ROWS) r->has_pieces = r->divides_rows = true;
-    }
-    rocksdb_livefiles_destroy(files);
+    struct bytes key, entry;
+    struct engine_iter *it = directory_open(r, NULL);
+    enum engine_result result = iter_step(it, &key, &entry);
+    rocks_iter_free(it);
+    if (result == ENGINE_FOUND) r->divides_rows = true;
+    r->has_pieces = result != ENGINE_ABSENT || is_repairing;
 }
 
 /* A repair has its own copy of the map, because a damaged file may have held the stored one. */
@@ -1743,7 +1728,6 @@ static bool views_start(struct engine_rocks *r, const struct rocks_repair *repai
 {
     SCOPED_BUF stored = {0};
     struct planes planes;
-    find_pieces(r);
     if (repair && !MUTANT(repair_loses_planes))
         buf_append_bytes(&stored, rocks_repair_planes(repair));
     else if (get_with(r, r->read_blocking, BYTES(PLANES_KEY), &stored) == ENGINE_E_IO)
@@ -1751,6 +1735,7 @@ static bool views_start(struct engine_rocks *r, const struct rocks_repair *repai
     if (planes_decode(&planes, buf_bytes(&stored)))
         r->views = rocks_views_new(r->db, r->dead, &planes);
     planes_deinit(&planes);
+    if (r->views) find_pieces(r, repair);
     return r->views;
 }
 
@@ -1870,6 +1855,7 @@ struct engine *engine_rocks_open(const struct engine_rocks_options *options, cha
     r->drop_bytes_min = options->drop_bytes_min ? options->drop_bytes_min : DROP_BYTES_MIN;
     r->divides_rows = options->row_bytes_max != 0;
     r->row_bytes_max = options->row_bytes_max ? options->row_bytes_max : PIECES_ROW_BYTES;
+    r->opener = pthread_self();
     r->encrypts = options->keyring != NULL;
     r->class_of = options->class_of;
     r->due_of = options->due_of;

@@ -23,8 +23,8 @@ struct rocks_range {
     struct rocks_bound lo, hi; /* `hi` is exclusive. */
 };
 
-/* Returns a number for the plane of a key and for its region (rocks_pieces.h). All values of a file
- * have the same number. */
+/* Returns a number for the plane of a key and for its region (rocks_pieces.h). A file has keys with
+ * different numbers only if it is a cover file, or if RocksDB has merged it into level 0. */
 static inline unsigned rocks_key_partition(const void *key, size_t size)
 {
     const uint8_t *byte = (const uint8_t *)key;

@@ -23,8 +23,8 @@
 
 #define ROCKS_LEVELS     7           /* Existing stores have this many. */
 #define ROCKS_FILE_BYTES (64u << 20) /* Target size of an SST. */
-/* A merge starts at this many files in level 0. A flush adds two: its data and its applied record.
- * A higher number saves writes, but every read searches more files. */
+/* A merge starts at this many files in level 0. Most flushes add two: their data and their applied
+ * record. A higher number saves writes, but every read searches more files. */
 #define ROCKS_MERGE_FILES     10
 #define ROCKS_MERGE_BYTES_MAX (1ull << 30)
 

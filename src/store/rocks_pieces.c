@@ -4,6 +4,7 @@
 #include "base/mem.h"
 #include "base/mutant.h"
 
+#define MAGIC        BYTES("\xff\x00synod.divided\x00")
 #define PREFIX_BYTES 2
 #define ESCAPE       0xff
 #define ROW_PIECES   4 /* The number of pieces of the smallest divided row. */
@@ -26,7 +27,7 @@ void pieces_append_bound(struct buf *out, enum region region, struct bytes key)
 void pieces_key(struct buf *out, struct bytes key, uint32_t index)
 {
     uint8_t suffix[4] = {0};
-    ASSERT(index <= UINT16_MAX);
+    ASSERT(index <= PIECES_MAX);
     be16_put(suffix + 2, (uint16_t)index);
     buf_clear(out);
     pieces_append_bound(out, REGION_PIECES, key);
@@ -45,34 +46,34 @@ void pieces_append_row_key(struct buf *out, struct bytes key)
 
 /* ---- dividing ---- */
 
-struct pieces_entry pieces_plan(struct bytes key, struct bytes value, uint32_t row_bytes)
+uint32_t pieces_count(struct bytes key, struct bytes value, uint32_t row_bytes)
 {
-    if (value.size <= row_bytes || bytes_starts_with(key, "\xff")) return (struct pieces_entry){0};
-    ASSERT(value.size <= UINT32_MAX);
     uint64_t piece_bytes = u64_max(row_bytes / ROW_PIECES, KEY_SIZES_MIN * key.size);
     uint64_t count = (value.size + piece_bytes - 1) / piece_bytes;
-    return (struct pieces_entry){(uint32_t)value.size, (uint32_t)u64_min(count, UINT16_MAX)};
+    return bytes_starts_with(key, "\xff") ? 0 : (uint32_t)u64_min(count, PIECES_MAX);
 }
 
-struct bytes pieces_slice(struct pieces_entry plan, struct bytes value, uint32_t index)
+struct bytes pieces_slice(struct bytes value, uint32_t index, uint32_t count)
 {
-    uint64_t from = (uint64_t)value.size * index / plan.count;
-    uint64_t to = (uint64_t)value.size * (index + 1) / plan.count;
+    uint64_t from = (uint64_t)value.size * index / count;
+    uint64_t to = (uint64_t)value.size * (index + 1) / count;
     return bytes_of(value.data + from, to - from);
 }
 
-void pieces_encode_entry(struct pieces_entry entry, struct buf *out)
+void pieces_encode_marker(size_t value_bytes, struct buf *out)
 {
-    buf_u32(out, entry.value_bytes);
-    buf_u32(out, entry.count);
+    uint8_t size[8];
+    be64_put(size, value_bytes);
+    buf_append_bytes(out, MAGIC);
+    buf_append(out, size, sizeof size);
 }
 
-bool pieces_decode_entry(struct bytes encoded, struct pieces_entry *entry)
+bool pieces_decode_marker(struct bytes stored, size_t *value_bytes)
 {
-    struct reader r = reader_of(encoded);
-    entry->value_bytes = reader_u32(&r);
-    entry->count = reader_u32(&r);
-    return !r.bad && !reader_remaining(&r) && entry->count && entry->count <= UINT16_MAX;
+    if (stored.size != MAGIC.size + 8 || memcmp(stored.data, MAGIC.data, MAGIC.size) != 0)
+        return false;
+    *value_bytes = be64_get(stored.data + MAGIC.size);
+    return true;
 }
 
 /* ---- wiping ---- */

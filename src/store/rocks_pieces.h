@@ -2,19 +2,19 @@
  *
  * RocksDB puts a whole row into one block. An iterator, and so a compaction, holds a block from
  * each sorted run, even if it only passes by. Rows of many MiB would therefore need dozens of times
- * their size in memory. A row above PIECES_ROW_BYTES is instead stored under three kinds of keys:
+ * their size in memory (findings/rocksdb-empty-range-loads-large-rows.sh). A row above
+ * PIECES_ROW_BYTES is instead stored under three kinds of keys:
  *
- *   key                                  PIECES_MARKER
- *   0xfffd key                           size:4 count:4, the row's *directory entry*
- *   0xfffe escaped(key) 0x0000 index:2   a piece; `index` is big-endian
+ *   key                                  the *marker*: 16 fixed bytes, and size:8 of the value
+ *   0xfffd key                           the row's *directory entry*: count:2 of its pieces
+ *   0xfffe escaped(key) 0x0000 index:2   a piece
  *
- * escaped() appends 0xff to each zero byte. Both reserved *regions* thus have the order of the
- * rows, and a range of rows is a range in each of them. The directory entries are tiny, so a batch
- * finds the pieces that it replaces without reading any.
+ * The numbers are big-endian. escaped() appends 0xff to each zero byte. Both reserved *regions*
+ * thus have the order of the rows, and a range of rows is a range in each of them. The directory
+ * entries are tiny, so a batch finds the pieces that it replaces without reading any.
  *
  * INV-PIECES-1: a row has a directory entry and pieces exactly while it is divided. One ingestion
- * changes all three. A value that only equals the marker has no directory entry.
- * INV-PIECES-2: no file has values from two regions (rocks_key_partition).
+ * changes all three. A value that only looks like a marker has neither.
  *
  * All keys here are the engine's keys, without a plane (rocks_planes.h).
  *
@@ -25,7 +25,7 @@
 #include "store/engine.h"
 
 #define PIECES_ROW_BYTES (256u << 10)
-#define PIECES_MARKER    BYTES("\xff\x00synod.divided\x00")
+#define PIECES_MAX       UINT16_MAX /* per row */
 
 enum region { REGION_ROWS, REGION_DIRECTORY, REGION_PIECES, REGIONS };
 
@@ -49,18 +49,14 @@ void pieces_key(struct buf *out, struct bytes key, uint32_t index);
 /* Appends the key of the row to which a key of any region belongs. */
 void pieces_append_row_key(struct buf *out, struct bytes key);
 
-/* The value of a directory entry. */
-struct pieces_entry {
-    uint32_t value_bytes, count;
-};
-/* Returns how to divide a row. The count is 0 if the value has at most `row_bytes`, and for keys
- * that start with 0xff. */
-struct pieces_entry pieces_plan(struct bytes key, struct bytes value, uint32_t row_bytes);
-/* Returns the part of `value` that is piece number `index` of the plan. */
-struct bytes pieces_slice(struct pieces_entry plan, struct bytes value, uint32_t index);
-void pieces_encode_entry(struct pieces_entry entry, struct buf *out);
-/* Returns false if the value is malformed. */
-bool pieces_decode_entry(struct bytes encoded, struct pieces_entry *entry);
+/* Returns the number of pieces for a value above `row_bytes`, or 0 if the key starts with 0xff. */
+uint32_t pieces_count(struct bytes key, struct bytes value, uint32_t row_bytes);
+/* Returns the part of `value` that is piece number `index` of `count`. */
+struct bytes pieces_slice(struct bytes value, uint32_t index, uint32_t count);
+/* Appends the marker for a value of this size. */
+void pieces_encode_marker(size_t value_bytes, struct buf *out);
+/* Returns true, and sets *value_bytes, if a stored value has the form of a marker. */
+bool pieces_decode_marker(struct bytes stored, size_t *value_bytes);
 
 /* The wiped ranges of a batch, preceded by the ranges that have their directory entries and pieces.
  * The spared ranges have no such counterpart, because only some of their rows are deleted. */

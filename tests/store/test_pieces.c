@@ -41,7 +41,7 @@ static void store_deinit(struct store *s)
     world_remove_dir(s->dir);
 }
 
-/* A value is determined by its seed and its size. The seed 0 stands for the marker. */
+/* A value is determined by its seed and its size. The seed 0 stands for a marker. */
 struct value {
     uint64_t seed;
     size_t size;
@@ -50,9 +50,9 @@ struct value {
 static struct bytes value_bytes(struct value v, struct buf *out)
 {
     struct prng random;
-    if (!v.seed) return PIECES_MARKER;
-    prng_init(&random, v.seed);
     buf_clear(out);
+    if (!v.seed) return pieces_encode_marker(v.size << 50, out), buf_bytes(out);
+    prng_init(&random, v.seed);
     while (out->size < v.size) buf_u64(out, prng_u64(&random));
     return bytes_of(out->data, v.size);
 }
@@ -185,6 +185,13 @@ static void damage_if_two_rows(void *ctx, const char *path, struct bytes content
     close(fd);
 }
 
+static void scrub_all(struct engine *e, struct engine_damage *damage)
+{
+    uint64_t cursor = 0;
+    do (void)e->ops->scrub(e, &cursor, 0, damage);
+    while (cursor);
+}
+
 TEST(damaged_pieces_fail_their_reads_and_are_reported_and_repaired_as_their_rows)
 {
     struct store s;
@@ -196,10 +203,10 @@ TEST(damaged_pieces_fail_their_reads_and_are_reported_and_repaired_as_their_rows
     put_large(s.engine, "other", 3);
     each_file(&s, damage_if_two_rows, NULL);
     store_reopen(&s);
+    /* The seek for this key passes the end of the directory, and meets the damaged block. */
+    ingest(s.engine, &(struct row){BYTES("small"), {4, 10}}, 1, (struct engine_source){0});
     assert_int_equal(engine_get(s.engine, rows[0].key, true, &got), ENGINE_E_IO);
-    uint64_t cursor = 0;
-    do (void)s.engine->ops->scrub(s.engine, &cursor, 0, &damage);
-    while (cursor);
+    scrub_all(s.engine, &damage);
     assert_true(bytes_equal(buf_bytes(&damage.lo), rows[0].key));
     assert_true(bytes_equal(buf_bytes(&damage.hi), rows[1].key));
 
@@ -208,11 +215,57 @@ TEST(damaged_pieces_fail_their_reads_and_are_reported_and_repaired_as_their_rows
     assert_int_equal(s.engine->ops->repair(s.engine, &repair), 1);
     store_reopen(&s);
     assert_int_equal(engine_get(s.engine, rows[0].key, true, &got), ENGINE_ABSENT);
-    /* An entry that had stayed in the directory would make this a divided row. */
+    /* A piece that had stayed would make this marker a divided row. */
     ingest(s.engine, &(struct row){rows[1].key}, 1, (struct engine_source){0});
     assert_int_equal(engine_get(s.engine, rows[1].key, true, &got), ENGINE_FOUND);
     assert_int_equal(engine_get(s.engine, BYTES("other"), true, &got), ENGINE_FOUND);
     assert_int_equal(got.size, LARGE_BYTES);
+    buf_deinit(&damage.lo);
+    buf_deinit(&damage.hi);
+    store_deinit(&s);
+}
+
+/* RocksDB does not cut the files that it merges within level 0, so one file then has the rows, the
+ * directory and the pieces. A compaction without synod's options writes such a file too. */
+static void merge_into_one_file(struct store *s)
+{
+    char *error = NULL;
+    engine_close(s->engine);
+    s->engine = NULL;
+    rocksdb_options_t *options = world_rocks_options();
+    rocksdb_compactoptions_t *whole = rocksdb_compactoptions_create();
+    rocksdb_compactoptions_set_bottommost_level_compaction(whole, 2); /* kForce */
+    rocksdb_t *db = rocksdb_open(options, s->dir, &error);
+    assert_null(error);
+    rocksdb_compact_range_opt(db, whole, NULL, 0, NULL, 0);
+    const rocksdb_livefiles_t *files = rocksdb_livefiles(db);
+    assert_int_equal(rocksdb_livefiles_count(files), 1);
+    rocksdb_livefiles_destroy(files);
+    rocksdb_close(db);
+    rocksdb_compactoptions_destroy(whole);
+    rocksdb_options_destroy(options);
+    store_reopen(s);
+}
+
+TEST(a_file_with_rows_and_pieces_is_read_replaced_and_scrubbed_correctly)
+{
+    struct store s;
+    struct engine_damage damage = {0};
+    SCOPED_BUF got = {0};
+    store_init(&s, (struct engine_rocks_options){.row_bytes_max = PIECES_ROW_BYTES});
+    struct row rows[] = {
+        {BYTES("a"), {1, LARGE_BYTES}}, {BYTES("b"), {2, LARGE_BYTES}}, {BYTES("c"), {3, 10}}};
+    ingest(s.engine, rows, COUNT_OF(rows), (struct engine_source){0});
+    merge_into_one_file(&s);
+    assert_int_equal(engine_get(s.engine, BYTES("a"), true, &got), ENGINE_FOUND);
+    assert_int_equal(got.size, LARGE_BYTES);
+    ingest(s.engine, &(struct row){BYTES("a")}, 1, (struct engine_source){0}); /* A marker. */
+    assert_int_equal(engine_get(s.engine, BYTES("a"), true, &got), ENGINE_FOUND);
+    assert_true(got.size < 100);
+
+    each_file(&s, damage_if_two_rows, NULL);
+    scrub_all(s.engine, &damage);
+    assert_true(bytes_compare(buf_bytes(&damage.hi), BYTES("c")) >= 0);
     buf_deinit(&damage.lo);
     buf_deinit(&damage.hi);
     store_deinit(&s);
