@@ -221,7 +221,7 @@ struct await_search {
     uint8_t db;
 };
 
-/* The lower-case kinds come from a client that has already waited, or lost an item to another. */
+/* The lower-case kinds come from a client whose command has already found its keys empty. */
 static void search_awaited(void *ctx, const struct blocking_item *item)
 {
     const struct await_search *s = ctx;

@@ -10,8 +10,8 @@
  * - all later commands of a blocking writer, because its reply does not wait;
  * - transactions that lock the key, because a LOCK does not name its client;
  * - all commands on the key, if the writer was a transaction, for the same reason;
- * - a SYNOD AWAIT that is not its client's first try. It would report the woken client's data, so a
- *   distant client could lose one race after another without ever entering the wait table.
+ * - the SYNOD AWAIT of a client that has found the key empty. It would report the woken client's
+ *   data, so a distant client could lose one race after another and never enter the wait table.
  *
  * A served client may wake the next one. These hand-offs form a chain, which has the writer and the
  * deadline of the first. Hand-offs only delay commands, so no safety property depends on them.
