@@ -40,6 +40,8 @@ void sim_client_put_arg(struct sim_client *c, const char *arg)
     struct sim_request *r = &c->request[c->requests - 1];
     r->has_script |=
         bytes_starts_with(bytes_str(arg), "EVAL") || bytes_starts_with(bytes_str(arg), "FCALL");
+    r->fetches_code |=
+        bytes_starts_with(bytes_str(arg), "EVALSHA") || bytes_starts_with(bytes_str(arg), "FCALL");
     r->takes_snapshot |= strcmp(arg, "SNAPSHOT") == 0;
     r->may_block |= is_one_of(arg, blocking);
     r->has_steps |= is_one_of(arg, stepwise);
@@ -437,6 +439,7 @@ static void sim_client_check_deadline(struct sim_client *c, uint64_t now)
     struct sim *s = c->pool->s;
     uint64_t excused = s->member[c->node].unresponsive_ns - c->node_unresponsive_ns;
     uint64_t steps = c->request[c->current].has_steps ? 1 + s->groups : 1;
+    steps += c->request[c->current].fetches_code;
     /* the node's clock may run slow */
     uint64_t deadline = steps * REPLY_DEADLINE / (uint64_t)(1000000 - s->drift_ppm) * 1000000;
     /* A transaction fetches, and a snapshot retries, for up to 24 round trips more. A commit then

@@ -36,6 +36,7 @@ struct sim_request {
     bool has_script, takes_snapshot;
     bool may_block; /* it has a blocking command, to which no deadline applies */
     bool has_steps; /* it has a command that visits the groups in turn, each with a new deadline */
+    bool fetches_code; /* its deadline begins once the node has the code from group 0 */
     /* If not NULL, an error that ends with this text is a script's own, whatever its code is. */
     const char *own_error_end;
     uint64_t gap_ns; /* delay after the previous request of the pipeline was sent; usually 0 */
