@@ -116,6 +116,35 @@ TEST(a_new_leader_reads_no_slot_before_its_keys_are_due)
     cluster_deinit(&c);
 }
 
+static const struct engine_ops *real_ops;
+static unsigned seeks;
+
+static enum engine_result count_seek(struct engine *e, const struct engine_snapshot *at,
+                                     struct bytes lo, struct bytes hi, bool reverse, bool block,
+                                     struct engine_iter **out)
+{
+    seeks++;
+    return real_ops->iter_new(e, at, lo, hi, reverse, block, out);
+}
+
+TEST(a_new_leader_with_a_warm_cache_does_not_seek_every_slot)
+{
+    struct cluster c;
+    struct client *k = one_group(&c);
+    send_each(k, "SET key# v EX 20", 100);
+    (void)make_cold(&c, 0);
+    cluster_kill(&c, 0);
+    cluster_start(&c, 0);
+    struct engine_ops counting = *(real_ops = c.member[0].engine->ops);
+    counting.iter_new = count_seek;
+    c.member[0].engine->ops = &counting;
+    cluster_settle(&c);
+    cluster_run(&c, 25000);
+    assert_int_equal(number_of(client_open(&c, 0), "DBSIZE"), 0);
+    assert_in_range(seeks, 100, 1000);
+    cluster_deinit(&c);
+}
+
 TEST(cold_fields_of_one_hash_expire_at_5000_a_second)
 {
     struct cluster c;

@@ -10,12 +10,13 @@
 
 #define STEP_NS 500000u /* of estimated work: about 100 keys */
 /* added per command; the cost of expiring a key that is alone in its slot */
-#define COMMAND_NS     12000u
-#define STEP_NS_MAX    (10 * MS)
-#define PASS_PAUSE_MS  100
-#define RETRY_MS       1000  /* after a failed read */
-#define SLEEP_MS_MAX   60000 /* because the wall clock may jump */
-#define PREFETCHES_MAX 3     /* without progress; then a step blocks on the disk */
+#define COMMAND_NS       12000u
+#define STEP_NS_MAX      (10 * MS)
+#define PASS_PAUSE_MS    100
+#define RETRY_MS         1000  /* after a failed read */
+#define SLEEP_MS_MAX     60000 /* because the wall clock may jump */
+#define SURVEY_SLOTS_MIN 64    /* in a smaller group, seeking every slot costs less than a survey */
+#define PREFETCHES_MAX   3     /* without progress; then a step blocks on the disk */
 
 struct expiry {
     struct node *node;
@@ -215,6 +216,14 @@ static struct group *queue_pop(struct list *queue)
     return NULL;
 }
 
+/* Without a survey, a new leader seeks every slot. That takes about 100 ms of the event loop's time
+ * for all slots, even if the data is cached. */
+static bool needs_survey(const struct group *g)
+{
+    return !g->shard->sweep.is_surveyed &&
+           g->shard->slot_hi - g->shard->slot_lo >= SURVEY_SLOTS_MIN && !MUTANT(survey_awaits_miss);
+}
+
 bool expiry_turn(struct node *n)
 {
     struct expiry *x = n->replicas.expiry;
@@ -226,7 +235,10 @@ bool expiry_turn(struct node *n)
 
     /* A group that cannot write now is queued again by group_expire when that changes. */
     struct group *g = queue_pop(&x->ready);
-    if (g && replica_may_write(g, true)) run_step(x, g, budget_ns);
+    if (g && needs_survey(g))
+        list_push(&x->needs_prefetch, &g->expiry.link);
+    else if (g && replica_may_write(g, true))
+        run_step(x, g, budget_ns);
     if (!x->reading && (g = queue_pop(&x->needs_prefetch)))
         g->shard->sweep.is_surveyed ? prefetch_start(x, g) : survey_start(x, g);
     return !list_empty(&x->ready);
