@@ -20,7 +20,7 @@ paxos_explorer_reconfig = executable('paxos_explorer_reconfig', 'explorer.c', 'e
 paxos_unit_mutants = executable('unit_mutants', 'test_trace.c', 'test_reconfig.c', dependencies: [paxos_mutants_dep, cmocka])
 
 # Exhaustive at the bounds of docs/internals/paxos.md. Only `make test SUITE=full` runs the suite
-# explorer-full, and `make verify` runs the suite slow.
+# explorer-full.
 test('paxos explorer', paxos_explorer, args: ['--fetches', '0'], suite: 'explorer-full', timeout: 900)
 test('paxos explorer crash', paxos_explorer, args: ['--dups', '0', '--fetches', '0'], suite: ['slow', 'explorer-full'], timeout: 1800)
 test('paxos explorer catch-up', paxos_explorer, args: ['--crashes', '0', '--dups', '0'], suite: 'explorer', timeout: 300)
@@ -36,9 +36,9 @@ test('paxos explorer reconfiguration', paxos_explorer_reconfig, args: ['--learne
 test('paxos explorer two reconfigurations', paxos_explorer_reconfig, args: ['--ballots', '1', '--configs', '2', '--data', '0',
   '--crashes', '0', '--dups', '0', '--fetches', '0'], suite: 'explorer', timeout: 300)
 test('paxos explorer reconfiguration crash', paxos_explorer_reconfig, args: ['--ballots', '1', '--data', '0', '--dups', '0',
-  '--fetches', '0'], suite: 'explorer', timeout: 300)
+  '--fetches', '0'], suite: 'explorer-full', timeout: 300)
 test('paxos explorer reconfiguration catch-up', paxos_explorer_reconfig, args: ['--learners', '0', '--ballots', '1', '--crashes',
-  '0', '--dups', '0'], suite: 'explorer', timeout: 300)
+  '0', '--dups', '0'], suite: 'explorer-full', timeout: 300)
 test('paxos explorer reconfiguration walks', paxos_explorer_reconfig, args: ['--ballots', '3', '--configs', '2', '--data', '2',
   '--walks', '200000'], suite: 'explorer', timeout: 300)
 test('paxos explorer reconfiguration lease walks', paxos_explorer_reconfig, args: ['--leases', '--ballots', '3', '--beats', '4',

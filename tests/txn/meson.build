@@ -4,8 +4,8 @@ txn_explorer = executable('txn_explorer', 'explorer.c', 'explorer_group.c', 'exp
   dependencies: [redis_dep, view_dep, base_dep])
 
 # Only `make test SUITE=full` runs the largest searches.
-txn_largest = ['one', 'read and written', 'two interactive', 'search and transaction', 'search passes BEGIN',
-  'search and commands with faults', 'two batches']
+txn_largest = ['one', 'one, recovered early', 'upgrade', 'read and written', 'two interactive', 'search and transaction',
+  'search passes BEGIN', 'search and commands with faults', 'two batches']
 
 # Exhaustive within these bounds. The random walks cover larger bounds.
 foreach name, args : {
