@@ -287,6 +287,29 @@ static void reboot_with_clock(struct fixture *t, int64_t jump_ms)
     start(t);
 }
 
+/* Once the clock has caught up, the recent events count as up to an hour older. */
+TEST(a_later_event_of_unknown_age_does_not_block_an_erasure_once_it_is_read)
+{
+    struct fixture t;
+    fixture_init(&t, 1, 1);
+    advance_clocks(&t, HOUR_MS);
+    must(&t, "FEED CREATE f MATCH *");
+    must(&t, "XGROUP CREATE __feed__:f g 0");
+    advance_clocks(&t, -HOUR_MS);
+    plant_and_delete(&t);
+    advance_clocks(&t, HOUR_MS);
+    request(&t, "SYNOD ERASE");
+    expect_held_back(&t, "the feed f retains");
+    cluster_run(&t.c, 30000);
+    must(&t, "SET later 1");
+    for (int i = 0; i < 300 && record(&t)->erased_ms < t.requested_ms; i++) {
+        must(&t, "XREADGROUP GROUP g me NOACK STREAMS __feed__:f >");
+        cluster_run(&t.c, 1000);
+    }
+    expect_gone(&t);
+    fixture_deinit(&t);
+}
+
 TEST(a_boot_in_1970_keeps_the_time_and_starts_no_round)
 {
     struct fixture t;

@@ -26,7 +26,6 @@ enum survey_step { STEP_PRIMARY, STEP_META, STEP_FEEDS, STEP_ROWS, STEP_ENDED };
 struct survey {
     enum survey_step step;
     struct erase_query query;
-    struct erase_skew skew;
     uint64_t patient_until;
     struct buf feeds;    /* the keys of their streams, as blobs */
     size_t feed_at;      /* the offset of the current one */
@@ -49,6 +48,7 @@ struct erasure_coordinator {
     uint64_t failing_since;             /* 0 unless the last request has failed */
     struct erase_hold hold[HOLD_KINDS]; /* of the last complete survey */
     char feed[64 + 1];
+    struct erase_skew skew;           /* the latest that a survey has read */
     int64_t fence_ms, fence_began_ms; /* of an earlier survey (struct erase_query) */
     /* The replies that tokens store from replies_from_ms on have no data that was deleted before
      * replies_horizon_ms (date_replies). */
@@ -139,6 +139,15 @@ static void survey_deinit(struct survey *s)
     *s = (struct survey){STEP_ENDED};
 }
 
+/* Returns the time below which the stored skew makes a hold older than `ms` (doubt_ages). Such
+ * holds must be removed too, or they would block the erasure for good. */
+static int64_t doubted_before_ms(const struct erasure *x, int64_t ms)
+{
+    struct erase_skew skew = x->coordinator->skew;
+    if (!ms || x->ahead_since || MUTANT(erasure_keeps_doubted_holds)) return ms;
+    return ms + skew.ahead_ms < skew.until_ms ? ms + skew.ahead_ms : later(ms, skew.until_ms);
+}
+
 static void survey_begin(struct erasure *x)
 {
     struct node *n = x->node;
@@ -159,6 +168,7 @@ static void survey_begin(struct erasure *x)
     }
     if (age_ms && !s->query.removes_unread && !spares_live_rows(n))
         s->query.remove_before_ms = later(s->query.remove_before_ms, n->wall_ms - age_ms / 2);
+    s->query.remove_before_ms = doubted_before_ms(x, s->query.remove_before_ms);
 }
 
 static struct bytes current_feed(const struct survey *s)
@@ -189,7 +199,6 @@ static void take_answer(struct survey *s, const struct erase_answer *a)
     for (int kind = 0; kind < HOLD_KINDS; kind++) erase_hold_add(&s->hold[kind], a->hold[kind]);
     if (s->step == STEP_META) {
         replace(&s->feeds, a->rest);
-        s->skew = a->skew;
         s->step = STEP_FEEDS;
     } else if (s->step == STEP_FEEDS) {
         take_feed_answer(s, a);
@@ -218,6 +227,7 @@ static void on_answer(void *ctx, struct parsed_reply got)
         return;
     }
     c->failing_since = 0;
+    if (c->survey.step == STEP_META) c->skew = a.skew;
     take_answer(&c->survey, &a);
     c->survey_at = a.must_wait ? n->now + PATIENT_PAUSE : 0;
 }
@@ -331,7 +341,7 @@ static int64_t date_replies(struct erasure *x, int64_t horizon_ms)
 static void doubt_ages(struct erasure *x)
 {
     struct node *n = x->node;
-    struct erase_skew skew = x->coordinator->survey.skew;
+    struct erase_skew skew = x->coordinator->skew;
     int64_t known_ms = n->wall_ms - (int64_t)((n->now - x->ahead_since) / MS);
     for (int kind = 0; kind < HOLD_KINDS && !MUTANT(erasure_ignores_downtime); kind++) {
         struct erase_hold *h = &x->coordinator->hold[kind];
