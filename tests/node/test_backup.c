@@ -1655,6 +1655,7 @@ TEST(a_deposed_coordinator_does_not_mistake_pruning_for_damage)
     const struct backup_coordinator *c = backup_of(deposed)->coordinator;
     connect_to(&t, (old + 1) % 3);
     struct catalog *outdated = load(&t);
+    cluster_run(&t.c, 100);
     cluster_isolate(&t.c, old, true);
     cluster_run(&t.c, 300); /* its last round ends, so no append tells it of the successor */
     world_pause(t.c.w, old, 10 * SECOND);

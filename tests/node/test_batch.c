@@ -527,6 +527,7 @@ static struct client *lose_outcome(struct cluster *c, const char *pipeline)
     cluster_init(c, 3, 4, 3);
     uint32_t leader = leader_of(c, "a"), coordinator = (leader + 1) % 3;
     struct client *k = client_open(c, coordinator);
+    cluster_run(c, 100); /* no other entry may be on its way to a slow disk */
     cluster_lose_receipts(c);
     set_disk_ms(c, 50);
     client_sendf(k, "%s", pipeline);

@@ -141,6 +141,7 @@ TEST(an_offloaded_read_sees_a_transaction_if_it_sees_a_later_write)
         struct client *k = client_open(&c, leader), *near = client_open(&c, leader);
         struct client *writer = client_open(&c, far);
         client_check(near, "MSET {a}1 0 {a}2 0", OK);
+        cluster_run(&c, 100); /* no other entry may be on its way to a slow disk */
         slow_disks(&c, write_ms);
         client_sendf(near, "SET {a}3 x");
         cluster_run(&c, 2);

@@ -150,7 +150,10 @@ TEST(the_status_of_a_replica_that_lacks_released_log_does_not_refer_to_its_log)
         client_check(k, "SETRANGE long 100000 x\r\nDEL long", ":100001\r\n:1\r\n");
     for (int i = 0; i < 100; i++) fill(k, "long-enough-for-some-flushes-of-the-small-memory-");
     cluster_run(&c, 10000);
+    /* The transfer must outlast the interval between the reports of a node's state. */
     world_disk(c.w, node)->write_ns = 200 * MILLISECOND;
+    world_link(c.w, node, (node + 1) % 3)->latency_ns =
+        world_link(c.w, node, (node + 2) % 3)->latency_ns = 150 * MILLISECOND;
     cluster_start(&c, node);
     for (int i = 0; i < 3000 && !c.member[node].installs; i++) {
         assert_false(status_contains(k, "log for the reason"));

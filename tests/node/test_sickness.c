@@ -316,7 +316,8 @@ TEST(a_leader_is_elected_although_a_vote_takes_longer_than_the_election_timeout)
         for (uint32_t i = 0; i < slow; i++) world_disk(c.w, i)->write_ns = 300 * MILLISECOND;
         cluster_run(&c, 4000);
         cluster_kill(&c, 2);
-        cluster_run(&c, 6000);
+        for (uint32_t ms = 0; ms < 6000 && led_by(&c, 0) + led_by(&c, 1) < GROUPS; ms += 50)
+            cluster_run(&c, 50);
         assert_int_equal(led_by(&c, 0) + led_by(&c, 1), GROUPS);
         cluster_deinit(&c);
     }
