@@ -24,7 +24,7 @@ SCENARIOS.clear()  # standby.py has registered its own
 
 # They are regular, so that only a search of the decompressed files is sure to find them.
 TRACES = {name: f"trace{name}of{name}person".encode() for name in
-          ("key", "value", "overwritten", "term", "member", "field", "json", "expired", "entry", "chunk", "flushed", "evicted")}
+          ("key", "value", "overwritten", "term", "member", "field", "json", "expired", "entry", "chunk", "piece", "flushed", "evicted")}
 
 
 def traces_in(env, node, key_file=None):
@@ -65,6 +65,7 @@ def plant(c):
     c.execute("SET", "replaced", t["overwritten"])
     c.execute("ZADD", "ranks", *(word for i in range(600) for word in (0, (b"a", t["member"], b"z")[i % 3] + b"%d" % i)))
     c.execute("HSET", "large", t["field"], 1, *(word for i in range(300) for word in (i, "x" * 20)))
+    c.execute("HSET", "large", "divided", b"x" * 600000 + t["piece"])
     c.execute("JSON.SET", "document", "$", b'{"pad":"%s","name":"%s"}' % (b"x" * 200000, t["json"]))
     c.execute("XADD", "stream", "1-1", "f", t["entry"])
     c.execute("XADD", "stream", "1-2", "f", "kept")
@@ -79,7 +80,7 @@ def delete(c):
     c.execute("DEL", b"person:" + t["key"])
     c.execute("SET", "replaced", "other")
     c.execute("ZREMRANGEBYLEX", "ranks", "[b", "(y")
-    c.execute("HDEL", "large", t["field"])
+    c.execute("HDEL", "large", t["field"], "divided")
     c.execute("JSON.DEL", "document", "$.name")
     c.execute("XDEL", "stream", "1-1")
     c.execute("SETRANGE", "long", 100000, "y" * 100)

@@ -399,5 +399,51 @@ def restores_from_a_directory_have_exactly_the_transfers_of_their_time(env):
     transfer_and_restore(env, [f"{env.dir}/backup"], FAULTS[:5], [[(1, 1)], [(3, 2)], [(1, 1)]])
 
 
+def change_large_elements(c, hashes, rng):
+    """Changes the hashes in the cluster and in `hashes`, which is {key: {field: value}}. The storage
+    engine divides most of the values into pieces.
+    """
+    for _ in range(12):
+        key, field, choice = b"hash%d" % rng.randrange(6), b"%d" % rng.randrange(4), rng.random()
+        if choice < 0.1:
+            command, _ = ("DEL", key), hashes.pop(key, None)
+        elif choice < 0.25:
+            command, _ = ("HDEL", key, field), hashes.get(key, {}).pop(field, None)
+        else:
+            value = hashes.setdefault(key, {})[field] = rng.randbytes(rng.choice([10, 262_000, 263_000, 600_000, 3_000_000]))
+            command = ("HSET", key, field, value)
+        until(60, command[0], lambda command=command: not isinstance(c.execute(*command), Err))
+
+
+def expect_hashes(c, hashes):
+    for key, fields in hashes.items():
+        words = c.execute("HGETALL", key)
+        expect(dict(zip(words[::2], words[1::2])) == fields, key, "differs")
+    expect(c.execute("DBSIZE") == sum(map(bool, hashes.values())), "the key count differs")
+    c.expect_equal_digests(60)
+
+
+@scenario(limit=400, backends=("epoll",), real_timers=True, slow=True)
+def large_elements_survive_changes_of_the_layout_kills_and_a_restore(env):
+    key = ["--encryption-key-file", f"{env.dir}/master.key"]
+    run([env.synod, "key", "generate", key[1]], check=True)
+    target, hashes = f"{env.dir}/backup", {}
+    c = backed_up_cluster(env, [target], *key, nodes=4, groups=3, replicas=3).up(seconds=60)
+    for fault in [*FAULTS, move_a_replica]:
+        change_large_elements(c, hashes, env.rng)
+        fault(c, env.rng)
+        expect_hashes(c, hashes)
+    to_ms = wait_point(c)
+    delete(c)
+
+    c = env.cluster(nodes=1, groups=2, log_mib=8)
+    c.nodes[0].extra = key
+    restore(c, [target, *key], to_ms)
+    expect_hashes(c, hashes)
+    change_large_elements(c, hashes, env.rng)
+    restart(c, c.nodes[0])
+    expect_hashes(c, hashes)
+
+
 if __name__ == "__main__":
     sys.exit(main())
