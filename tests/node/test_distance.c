@@ -383,6 +383,46 @@ TEST(a_blocking_pop_prefers_the_first_key_although_its_leader_is_distant)
 /* ---- commands of many steps ---- */
 
 /* Each key holds the name of the next, so the script needs a round trip for each. */
+static void expect_known_outcome(struct client *k)
+{
+    struct bytes got = client_reply(k, &reply);
+    if (!got.size || bytes_starts_with(got, "-UNKNOWN"))
+        fail_msg("got %.*s", (int)got.size, got.data);
+}
+
+TEST(a_write_that_gets_its_lock_just_before_its_deadline_has_time_to_commit)
+{
+    start("a,b,c", 1, 3, 1000);
+    uint32_t leader = cluster_leader(&c, 0);
+    struct client *holder = client_open(&c, leader), *k = client_open(&c, leader);
+    for (uint32_t held_ms = 8800; held_ms < 9300; held_ms += 40) {
+        client_check(holder, "BEGIN TIMEOUT 60000", "+OK\r\n");
+        client_check(holder, "SET k 0", "+OK\r\n");
+        client_sendf(k, "INCR k");
+        cluster_run(&c, held_ms);
+        client_check(holder, "ROLLBACK", "+OK\r\n");
+        expect_known_outcome(k);
+    }
+    stop();
+}
+
+TEST(a_write_that_is_forwarded_just_before_its_deadline_has_time_for_its_round_trips)
+{
+    start("a,b,c", 1, 3, 900);
+    for (uint32_t outage_ms = 4000; outage_ms < 10000; outage_ms += 400) {
+        uint32_t origin = cluster_other(&c, 0);
+        struct client *k = client_open(&c, origin);
+        cluster_isolate(&c, origin, true);
+        cluster_run(&c, 15000);
+        client_sendf(k, "INCR k");
+        cluster_run(&c, outage_ms);
+        cluster_isolate(&c, origin, false);
+        expect_known_outcome(k);
+        cluster_run(&c, 10000);
+    }
+    stop();
+}
+
 TEST(round_trips_for_undeclared_keys_extend_the_deadline_up_to_a_limit)
 {
     const char *walk = "EVAL \"local k = 'k0' for i = 1, ARGV[1] do k = redis.call('GET', k) end "

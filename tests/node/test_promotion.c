@@ -544,6 +544,28 @@ TEST(writes_time_out_on_a_node_with_a_backup_target_that_has_not_joined)
     object_bucket_free(bucket);
 }
 
+/* The node holds the writes back until its backup target responds, and then finds no leader. */
+TEST(the_time_for_which_a_write_was_held_back_counts_toward_its_deadline)
+{
+    struct fixture t;
+    set_up(&t);
+    for (uint32_t i = 0; i < 3; i++) cluster_kill(&t.a.c, i);
+    set_reachable(t.a.own, false);
+    cluster_start(&t.a.c, 0);
+    struct client *single = client_open(&t.a.c, 0), *cross_group = client_open(&t.a.c, 0);
+    client_sendf(single, "SET k v");
+    client_sendf(cross_group, "MSET a 1 b 2 c 3");
+    cluster_run(&t.a.c, 5000);
+    set_reachable(t.a.own, true);
+    cluster_run(&t.a.c, 4000);
+    assert_false(t.a.c.member[0].node->clients.writes_held || single->got.size ||
+                 cross_group->got.size);
+    cluster_run(&t.a.c, 3000);
+    assert_true(bytes_starts_with(buf_bytes(&single->got), "-CLUSTERDOWN") &&
+                cross_group->got.size);
+    tear_down(&t);
+}
+
 TEST(a_node_that_has_read_a_mark_holds_writes_back_until_the_others_have_started)
 {
     struct fixture t;

@@ -587,6 +587,7 @@ struct request *txn_begin(struct client *c, const struct command *cmd, const str
     bool behind = order_is_held(&c->order);
     publish_order_enter(c, cmd, a, ORDER_SENDER_COORDINATOR);
     struct transaction *t = begin_with(request_new_parent(c, cmd, a), traced);
+    t->deadline = client_command_deadline(c);
     if (!traced && txn_may_batch(cmd, a) && !c->node->config.no_txn_batching)
         txn_pipeline_enter(t, behind);
     return t->r;

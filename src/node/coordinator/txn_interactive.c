@@ -414,7 +414,7 @@ static struct request *session_request(struct client *c, const struct command *c
     request_claim_parent(r); /* the transaction completes the request */
     transaction_attach_request(t, r);
     t->interactive.command_waiting = true;
-    t->interactive.wait_until = c->node->now + REQUEST_DEADLINE;
+    t->interactive.wait_until = client_command_deadline(c);
     return r;
 }
 

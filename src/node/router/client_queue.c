@@ -272,6 +272,18 @@ void client_restart_timing(struct client *c, const struct request *r)
     c->replies.item[at & (c->replies.capacity - 1)].began = c->node->now;
 }
 
+/* Leaves a write that is released at the last moment the time for a two-phase commit. */
+#define HELD_COUNTED_MAX (REQUEST_DEADLINE - 2000 * MS)
+
+uint64_t client_command_deadline(const struct client *c)
+{
+    const struct node *n = c->node;
+    uint64_t since = c->requests.held_since, until = n->clients.writes_released_at;
+    uint64_t waited =
+        since && since < until && !MUTANT(held_write_restarts_deadline) ? until - since : 0;
+    return n->now + REQUEST_DEADLINE - (waited < HELD_COUNTED_MAX ? waited : HELD_COUNTED_MAX);
+}
+
 void client_charge_bytes(struct client *c, struct request *r, size_t bytes)
 {
     c->requests.bytes += bytes;

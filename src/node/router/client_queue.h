@@ -307,6 +307,9 @@ bool client_may_follower_read(struct client *c, const struct group *g);
 /* Restarts the SLOWLOG timer of a blocking command, such as BLPOP, so that the time it spent
  * waiting for data does not count as execution time. */
 void client_restart_timing(struct client *c, const struct request *r);
+/* Returns the deadline of the command that is being dispatched, in monotonic ns. The time for which
+ * a starting node has held it back counts as a wait for a leader. */
+uint64_t client_command_deadline(const struct client *c);
 /* Returns the request that will supply the client's next reply, or NULL if no reply is queued or
  * the next one does not depend on a request. */
 const struct request *client_first_request(const struct client *c);

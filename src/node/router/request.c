@@ -44,7 +44,7 @@
 #define FETCH_BYTES_MAX         (64u << 20)
 #define FETCH_BUDGET_DIVISOR    16 /* the block cache has at least twice this part of the budget */
 #define EARLY_REJECT_MARGIN     (1000 * MS)
-#define ATTEMPT_TIME_MIN        (1500 * MS) /* for a write that is forwarded just before its deadline */
+#define ATTEMPT_TIME_MIN        (1500 * MS) /* for a write that starts just before its deadline */
 #define OLD_LOCK_NS             (REQUEST_DEADLINE / 2) /* a late request does not wait for an older one */
 #define DEADLINE_CHECK_INTERVAL (250 * MS) /* longest interval, because deadlines can be paused */
 #define DEADLINE_CHECK_NS_PER_REQUEST                                                              \
@@ -138,7 +138,8 @@ void request_set_command(struct request *r, const struct command *cmd, const str
     r->command = cmd;
     r->caller.version = version;
     r->writes = (cmd->flags & CMD_WRITE) != 0;
-    request_set_deadline(r, r->node->now + REQUEST_DEADLINE);
+    request_set_deadline(r, r->client ? client_command_deadline(r->client)
+                                      : r->node->now + REQUEST_DEADLINE);
     if (r->client) client_charge_bytes(r->client, r, array + size);
 }
 
@@ -384,6 +385,11 @@ void request_resend(struct request *r)
     r->wait_reason = WAIT_LEADER; /* retry on a leader change, or after a tick */
 }
 
+static void note_attempt_start(struct request *r)
+{
+    r->receipt.sent_at = r->node->now < r->deadline ? r->node->now : r->deadline;
+}
+
 bool request_retry_if_idempotent(struct request *r)
 {
     if (r->command->kind != CMD_IS_ONCE || r->abandoned || r->node->now >= r->deadline)
@@ -544,6 +550,7 @@ void request_become_cross_group(struct request *r)
 void request_evaluated(struct request *r)
 {
     struct node *n = r->node;
+    note_attempt_start(r);
     if (r->receipt.boot) leader_receipts_note_reply(r, r->writes && !r->barrier.read_seq);
     if (r->command->fn == erase_survey && !MUTANT(receipt_outlives_erasure))
         leader_receipts_forget(group_of(n, r->group));
@@ -930,7 +937,7 @@ static void begin_attempt(struct request *r, const struct group *g, struct wire_
     r->receipt.ballot = w->ballot = g->known_term.ballot;
     r->receipt.floor = g->known_term.chosen;
     r->receipt.has_reply = false;
-    r->receipt.sent_at = r->node->now < r->deadline ? r->node->now : r->deadline;
+    note_attempt_start(r);
     if (r->deadline - r->receipt.sent_at < REQUEST_DEADLINE && shares_deadline(r))
         w->waited_ms = (uint32_t)((REQUEST_DEADLINE - (r->deadline - r->receipt.sent_at)) / MS);
     if (!r->client) return;
@@ -1466,6 +1473,16 @@ static void time_out_in_flight(struct request *r)
         end_with_status(r, status, r->writes ? FAILURE_LEADER_LOST : FAILURE_NO_LEADER);
 }
 
+/* A write that waited for most of its time still gets the round trips of its commit, because a
+ * timeout would leave its outcome unknown although nothing has failed. */
+static bool may_still_commit(const struct request *r)
+{
+    uint64_t until = r->receipt.sent_at + ATTEMPT_TIME_MIN;
+    if (until < r->deadline) until = r->deadline;
+    if (!MUTANT(late_write_ignores_distance)) until += node_cluster_allowance(r->node);
+    return shares_deadline(r) && r->node->now <= until;
+}
+
 void request_expired(struct request *r)
 {
     if (r->wait.replicas && r->state != REQUEST_DONE) {
@@ -1485,13 +1502,13 @@ void request_expired(struct request *r)
             request_done(r);
             break;
         }
-        time_out_in_flight(r);
+        if (!may_still_commit(r) || MUTANT(late_write_times_out_in_commit)) time_out_in_flight(r);
         break;
     case REQUEST_FETCHING:
         r->offload.expired = r->offload.state && !MUTANT(offload_has_no_deadline);
         break;
     case REQUEST_FORWARDED:
-        if (shares_deadline(r) && r->node->now <= r->receipt.sent_at + ATTEMPT_TIME_MIN) break;
+        if (may_still_commit(r)) break;
         if (r->credit.needed) credit_cancel(r, false);
         time_out_in_flight(r);
         break;
