@@ -8,6 +8,9 @@
 #include "node/features/erasure/erasure.h"
 #include "node/groups/groups.h"
 #include "redis/command/idempotency.h"
+#include "redis/internal/erase.h"
+#include "ring/slot.h"
+#include "shard/key_layout.h"
 
 #define OK      "+OK\r\n"
 #define SECRET  "kx93mzq7wv1p"
@@ -686,6 +689,34 @@ TEST(an_index_that_is_behind_holds_the_time_back)
     cluster_run(&t.c, 20000);
     must(&t, "EVAL \"for i = 1, 3000 do redis.call('del', i) end\" 0");
     erase(&t);
+    fixture_deinit(&t);
+}
+
+static void note_answer(void *ctx, struct parsed_reply got)
+{
+    *(bool *)ctx = got.type == REPLY_TYPE_STRING;
+}
+
+TEST(a_delayed_request_of_a_survey_does_not_log_an_erased_name_again)
+{
+    struct fixture t;
+    SCOPED_BUF query = {0}, row = {0}, rows = {0};
+    bool is_answered = false;
+    fixture_init(&t, 1, 1);
+    must(&t, "HSETEX " SECRET " PXAT 1800000000000 FIELDS 1 f v");
+    must(&t, "DEL " SECRET);
+    erase(&t);
+
+    erase_query_encode(&(struct erase_query){0}, &query);
+    keys_field_expiry(&row, slot_of(bytes_str(SECRET)), 0, 1800000000000, bytes_str(SECRET));
+    buf_blob(&rows, buf_bytes(&row));
+    struct bytes args[] = {buf_bytes(&query), buf_bytes(&rows)};
+    world_enter(t.c.w, 0);
+    internal_send(t.c.member[0].node, "synod|erase-rows", &(struct cmd_args){args, 2}, note_answer,
+                  &is_answered);
+    world_leave(t.c.w, 0);
+    AWAIT(&t, is_answered);
+    assert_false(node_has_secret(&t, 0));
     fixture_deinit(&t);
 }
 

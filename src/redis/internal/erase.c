@@ -458,6 +458,14 @@ void erase_survey(struct view *v, const struct cmd_args *a, struct reply *out)
     inquiry_end(&q, out);
 }
 
+/* A request of a former coordinator may arrive after a later round has erased the row. Its deletion
+ * would bring the key's name back into the log. */
+static bool is_stored(struct view *v, struct bytes row)
+{
+    struct bytes value;
+    return view_get(v, row, &value) == VIEW_FOUND || MUTANT(late_erasure_logs_name);
+}
+
 /* Answers with the rows that it has left for another call. A standby that is loading must keep the
  * rows of its primary, which may belong to a hash that it has not loaded yet. */
 static void erase_rows(struct view *v, const struct cmd_args *a, struct reply *out)
@@ -472,7 +480,7 @@ static void erase_rows(struct view *v, const struct cmd_args *a, struct reply *o
         uint16_t slot = be16_get(row.data);
         if (slot < v->slot_lo || slot >= v->slot_hi || v->effects.size > v->effects_max / 4)
             buf_blob(&q.rest, row);
-        else if (is_obsolete(v, row))
+        else if (is_obsolete(v, row) && is_stored(v, row))
             view_del(v, row);
     }
     inquiry_end(&q, out);
