@@ -440,6 +440,21 @@ TEST(sentinel_shows_hosts_at_their_shared_ports)
     cluster_deinit(&c);
 }
 
+TEST(another_lane_becomes_the_master_for_sentinel_if_the_only_lane_0_is_removed)
+{
+    struct cluster c;
+    start(&c, "a", "a", 1);
+    expect(&c, 1, "SYNOD SET moves-max 0", "+OK*");
+    expect(&c, 1, "SYNOD GROUP MOVE 0 1 2", "+OK*");
+    run(&c, 5000);
+    cluster_kill(&c, 0);
+    run(&c, 12000);
+    expect(&c, 1, "SYNOD NODE REMOVE 1", "+OK*");
+    run(&c, 1000);
+    expect(&c, 1, "SENTINEL GET-MASTER-ADDR-BY-NAME mymaster", "*10.0.0.2*");
+    cluster_deinit(&c);
+}
+
 /* ---- L3: stopping ---- */
 
 TEST(a_stopping_lane_sends_its_clients_to_other_hosts)

@@ -14,7 +14,7 @@
 #define FOLLOW_AFTER (10000 * MS) /* how long the leaders must have been elsewhere */
 
 enum fitness {
-    UNFIT,       /* unreachable, shutting down, a witness, or a lane other than lane 0 */
+    UNFIT,       /* unreachable, shutting down, a witness, or a lane beside its host's lane 0 */
     LAST_RESORT, /* serves clients, but is draining, partitioned or sick */
     FIT
 };
@@ -30,10 +30,22 @@ static struct wire_report report_of(const struct node *n, uint16_t id)
                                 .reach = n->cluster.health.reach};
 }
 
+/* Lane 0 stands for its host, unless it has failed and was removed. */
+static bool is_beside_first_lane(struct node *n, const struct ring_node *row)
+{
+    if (!row->lane.index) return false;
+    NODE_FOR_EACH (n, id) {
+        const struct ring_node *other = node_row(n, id);
+        if (node_is_member(n, id) && !other->lane.index && ring_same_host(other, row)) return true;
+    }
+    return MUTANT(sentinel_needs_first_lane);
+}
+
 static enum fitness fitness_of(struct node *n, uint16_t id)
 {
     const struct ring_node *row = node_row(n, id);
-    if (!node_is_member(n, id) || row->witness || row->lane.index || !node_is_reachable(n, id))
+    if (!node_is_member(n, id) || row->witness || !node_is_reachable(n, id) ||
+        is_beside_first_lane(n, row))
         return UNFIT;
     struct wire_report report = report_of(n, id);
     if (report.stopping) return UNFIT;
