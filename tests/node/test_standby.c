@@ -1208,15 +1208,19 @@ TEST(the_roles_are_reversed_twice_without_a_copy)
 
 TEST(the_first_write_after_a_promotion_follows_its_own_restore_point)
 {
-    struct pair t;
-    start_primary(&t, 1, 1);
-    start_standby(&t, 1, 1, 0);
-    request(&t.b, NULL, "END 0 0");
-    await_phase(&t.b, STANDBY_NONE);
-    cluster_run(&t.b.c, 20);
-    assert_true(commit_ts_ms(group_of(site_node(&t.b), 0)->shard->commit_ts) >
-                status(&t.b)->state.own_ms);
-    stop(&t);
+    /* In some runs, the next millisecond begins during the promotion anyway. */
+    for (uint32_t delay_ms = 0; delay_ms < 60; delay_ms += 7) {
+        struct pair t;
+        start_primary(&t, 1, 1);
+        start_standby(&t, 1, 1, 0);
+        cluster_run(&t.b.c, delay_ms);
+        request(&t.b, NULL, "END 0 0");
+        await_phase(&t.b, STANDBY_NONE);
+        cluster_run(&t.b.c, 20);
+        assert_true(commit_ts_ms(group_of(site_node(&t.b), 0)->shard->commit_ts) >
+                    status(&t.b)->state.own_ms);
+        stop(&t);
+    }
 }
 
 TEST(a_promotion_with_transactions_in_doubt_leaves_ordinary_object_ids)
