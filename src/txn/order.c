@@ -19,6 +19,7 @@ static bool is_at_leader(const struct order_command *c)
 static bool has_run(const struct order_command *c)
 {
     if (c->stage != ORDER_FINISHED || c->outcome == OUTCOME_DROPPED) return false;
+    if (c->traits & ORDER_CANCELLED && !MUTANT(cancelled_command_overtakes)) return false;
     return c->outcome != OUTCOME_REFUSED || (c->attempt && !MUTANT(refusal_overtakes));
 }
 

@@ -100,8 +100,9 @@ enum order_trait {
     ORDER_HOLDS = 1 << 16,     /* A1 */
     ORDER_PUBLISHER = 1 << 17, /* order_publish was called for it */
 
-    ORDER_ROUTED = 1 << 18,   /* for order_admit: S4 applies to it instead of A3 */
-    ORDER_NOTIFIES = 1 << 19, /* it may cause keyspace events (A5) */
+    ORDER_ROUTED = 1 << 18,    /* for order_admit: S4 applies to it instead of A3 */
+    ORDER_NOTIFIES = 1 << 19,  /* it may cause keyspace events (A5) */
+    ORDER_CANCELLED = 1 << 20, /* a fact: this node has refused it because its client has gone */
 };
 
 /* One command whose reply has not been sent yet. */

@@ -65,6 +65,27 @@ TEST(a_write_that_has_waited_a_second_for_a_lock_ends_with_its_connection)
     cluster_deinit(&c);
 }
 
+/* The reader's node has no replica, so it forwards the read too. */
+TEST(a_dropped_command_does_not_fail_the_read_before_it_in_a_failover)
+{
+    struct cluster c;
+    struct node_group_view v;
+    cluster_init(&c, 4, 1, 3);
+    uint32_t leader = cluster_leader(&c, 0), origin = 0;
+    while (node_group(c.member[origin].node, 0, &v) && v.replica) origin++;
+    struct client *k = client_open(&c, origin);
+    client_check(k, "SET a 1", OK);
+    cluster_isolate(&c, origin, true);
+    cluster_kill(&c, leader);
+    client_sendf(k, "INCR a\r\nGET a\r\nMULTI\r\nGET a\r\nEVAL_RO \"return 1\" 1 a\r\nEXEC");
+    cluster_run(&c, 1100);
+    client_half_close(k);
+    cluster_run(&c, 100);
+    cluster_isolate(&c, origin, false);
+    client_expect(k, GONE "$1\r\n1\r\n" OK "+QUEUED\r\n+QUEUED\r\n" GONE);
+    cluster_deinit(&c);
+}
+
 TEST(a_write_that_is_sent_just_before_the_close_still_runs)
 {
     struct cluster c;

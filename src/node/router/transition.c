@@ -65,6 +65,7 @@ static uint32_t facts_of(const struct request *r)
     if (r->state != REQUEST_DONE) return facts;
     if (r->failure.why) facts |= client_failure_facts(r->client, cmd);
     if (r->failure.why && failure_closes_connection(r->failure.why)) facts |= ORDER_MAY_CLOSE;
+    if (r->failure.why == FAILURE_CLIENT_GONE) facts |= ORDER_CANCELLED;
     if (r->messages.size) facts |= ORDER_HAS_MESSAGES;
     if (r->keyed && replica_is_repeatable(cmd) && !r->trace.enabled) facts |= ORDER_REPEATABLE;
     return facts;
