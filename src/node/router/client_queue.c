@@ -272,7 +272,7 @@ void client_restart_timing(struct client *c, const struct request *r)
     c->replies.item[at & (c->replies.capacity - 1)].began = c->node->now;
 }
 
-/* Leaves a write that is released at the last moment the time for a two-phase commit. */
+/* A write that was held back for its whole deadline keeps 2 s, enough for a two-phase commit. */
 #define HELD_COUNTED_MAX (REQUEST_DEADLINE - 2000 * MS)
 
 uint64_t client_command_deadline(const struct client *c)
