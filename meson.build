@@ -42,6 +42,7 @@ if (get_option('buildtype') == 'release' and get_option('b_sanitize') == 'none' 
 endif
 
 inc = include_directories('src')
+root_inc = include_directories('.') # for "ext/..." and "bench/...", which src cannot include
 xxhash = dependency('libxxhash')
 threads = dependency('threads')
 uring = dependency('liburing')
@@ -81,18 +82,34 @@ subdir('src/console')
 subdir('src/backup')
 subdir('src/node')
 subdir('src/host')
-subdir('src/sim')
 subdir('src/cli')
 subdir('src/transfer')
 subdir('src/demo')
+subdir('bench')
+
+# The extensions add themselves to these lists (docs/internals/extensions.md).
+fs = import('fs')
+extensions = []      # their folders
+node_extensions = [] # dependencies of every program that runs a node
+cli_extensions = []  # dependencies of the synod program alone
+if fs.is_dir('ext')
+  subdir('ext')
+endif
 
 synod = executable('synod', cli_main, transfer_sources,
-  dependencies: [cli_dep, node_dep, layers_dep, host_dep, backup_target_dep, jemalloc],
+  dependencies: [node_extensions, cli_extensions, load_dep, cli_dep, node_dep, layers_dep, host_dep, backup_target_dep, jemalloc],
   link_args: lto_link_args, install: true)
-synod_sim = executable('synod-sim', 'src/sim/main.c', dependencies: [sim_dep, cli_dep, jemalloc])
 synod_demo = executable('synod-demo', 'src/demo/demo.c', dependencies: demo_dep)
 
+sim_extensions = []  # the extensions' parts of the simulator
 subdir('tests')
-subdir('bench')
+foreach name : extensions
+  if fs.is_dir('ext' / name / 'tests')
+    subdir('ext' / name / 'tests')
+  endif
+endforeach
+synod_sim = executable('synod-sim', 'tests/sim/main.c', include_directories: test_inc,
+  dependencies: [sim_extensions, node_extensions, sim_dep, cli_dep, jemalloc])
+subdir('tests/sim/unit')
 subdir('fuzz')
 subdir('examples')

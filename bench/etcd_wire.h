@@ -3,7 +3,7 @@
 #ifndef SYNOD_BENCH_ETCD_WIRE_H
 #define SYNOD_BENCH_ETCD_WIRE_H
 
-#include "cli/bench/bench.h"
+#include "bench/load/bench.h"
 
 extern const struct bench_protocol bench_etcd;
 

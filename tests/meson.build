@@ -2,7 +2,7 @@
 cmocka_args = ['-Wno-deprecated-declarations']
 # The tests' own code takes longer to optimize than to run.
 cmocka_args += get_option('buildtype') == 'release' ? ['-O1', '-g1'] : []
-test_inc = include_directories('.')
+test_inc = include_directories('.', '..')
 libcmocka = declare_dependency(dependencies: dependency('cmocka'), compile_args: cmocka_args, include_directories: test_inc)
 cmocka = declare_dependency(link_with: static_library('unit_main', 'unit.c', dependencies: [libcmocka, base_dep]),
   dependencies: libcmocka)
@@ -12,9 +12,13 @@ cmocka = declare_dependency(link_with: static_library('unit_main', 'unit.c', dep
 # program of its own, `unit_NAME`. The timeout only detects hangs.
 unit_test = {'suite': 'unit', 'timeout': 300}
 
+# A file of scenarios with real processes (real/harness.py).
+real_test = {'suite': 'real', 'timeout': 2700, 'env': {'PYTHONPATH': meson.current_source_dir() / 'real'}}
+
 # Debian's python3-redis is installed for this interpreter, and not for another python3 on the PATH.
 python3 = find_program('/usr/bin/python3', 'python3')
 
+subdir('sim')
 subdir('base')
 subdir('paxos')
 subdir('txn')
@@ -32,7 +36,6 @@ subdir('script')
 subdir('backup')
 subdir('node')
 subdir('host')
-subdir('sim')
 subdir('real')
 subdir('docs')
 subdir('tools')

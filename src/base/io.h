@@ -1,6 +1,6 @@
 /* The asynchronous I/O interface. A node reaches clocks, randomness, sockets, files and worker
  * threads only through a struct io. Three backends implement it: io_uring and epoll (src/host), and
- * the simulator (src/sim).
+ * the simulator (tests/sim).
  *
  * Threading: one thread runs the event loop of a struct io, and only that thread may call these
  * functions, except those marked "any thread". A function passed to io_work may call only the

@@ -3,6 +3,30 @@
 #ifndef SYNOD_CLI_COMMANDS_H
 #define SYNOD_CLI_COMMANDS_H
 
+#include "base/extension.h"
+
+/* The sections of `synod help`, in their order. */
+enum help_section {
+    HELP_RUN,
+    HELP_DATA,
+    HELP_MONITOR,
+    HELP_CHANGE,
+    HELP_PROTECT,
+    HELP_TRANSFER,
+    HELP_HELP,
+    HELP_SECTIONS,
+};
+
+struct subcommand {
+    const char *name;
+    int (*run)(int argc, char **argv);
+    enum help_section section;
+    const char *help;
+};
+
+/* The subcommands of extensions. Each follows the built-in ones of its section. */
+EXTENSION_LIST(subcommands, struct subcommand);
+
 int cmd_server(int argc, char **argv);
 int cmd_init(int argc, char **argv);
 int cmd_check(int argc, char **argv);
@@ -25,7 +49,6 @@ int cmd_migrate(int argc, char **argv);
 int cmd_link(int argc, char **argv);
 int cmd_lock(int argc, char **argv);
 int cmd_restore(int argc, char **argv);
-int cmd_bench(int argc, char **argv);
 int cmd_key(int argc, char **argv);
 int cmd_log(int argc, char **argv);
 int cmd_explain(int argc, char **argv);

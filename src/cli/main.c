@@ -10,61 +10,74 @@
 #include <string.h>
 #include <sys/stat.h>
 
-struct command {
-    const char *name;
-    int (*run)(int argc, char **argv);
-    const char *help;
-    const char *heading; /* If not NULL, a section of the help starts with this command. */
-};
-
 static int cmd_completion(int argc, char **argv);
 static int cmd_help(int argc, char **argv);
 static int cmd_version(int argc, char **argv);
 
-static const struct command commands[] = {
-    {"init", cmd_init, "Prepare the hosts of a production cluster, or renew their certificates",
-     "Run a cluster"},
-    {"check", cmd_check, "Check a node's configuration without starting it"},
-    {"server", cmd_server, "Run a node"},
-    {"cluster", cmd_cluster, "Start, stop and disrupt a test cluster on this machine"},
-
-    {"job", cmd_job, "Run map-reduce jobs and aggregate queries inside the cluster",
-     "Work with data"},
-    {"lock", cmd_lock, "Run a command while holding a lock with a fencing token"},
-    {"explain", cmd_explain, "Run one command and show its path through the cluster"},
-    {"bench", cmd_bench, "Generate load and measure throughput and latency"},
-
-    {"status", cmd_status, "Show nodes, groups, leaders, replication lag and replica moves",
-     "Monitor and diagnose"},
-    {"doctor", cmd_doctor, "Check a running cluster and print what to fix, most urgent first"},
-    {"health", cmd_health, "Check a node's health, for container probes and rolling updates"},
-    {"history", cmd_history, "Show the outages, errors, events and metrics of the last week"},
-    {"log", cmd_log, "Print or check the write-ahead log of a stopped node"},
-
-    {"set", cmd_set, "Show or change the cluster-wide settings", "Change the cluster"},
-    {"upgrade", cmd_upgrade, "Finish an upgrade, which ends the way back"},
-    {"node", cmd_node, "List, drain and remove nodes"},
-    {"group", cmd_group,
-     "List, move, split, merge and recover groups, or transfer their leadership"},
-
-    {"backup", cmd_backup, "Create, list, verify and prune backups", "Protect data"},
-    {"restore", cmd_restore, "Restore a backup to a point in time"},
-    {"standby", cmd_standby, "Show the lag of a standby cluster, or promote it"},
-    {"key", cmd_key, "Create or use a master key for encryption at rest"},
-    {"erase", cmd_erase, "Remove deleted data from the disks of all nodes"},
-
-    {"import", cmd_import, "Load a Redis or Valkey dump (RDB) file or append-only files (AOF)",
-     "Move data in and out"},
-    {"export", cmd_export, "Write a consistent copy of the database to a Redis dump (RDB) file"},
-    {"migrate", cmd_migrate, "Copy a running Redis or Valkey, and follow it until you switch over"},
-    {"link", cmd_link, "Forward a stream or a change feed to another cluster, exactly once"},
-
-    {"completion", cmd_completion, "Print the completion script for bash or zsh", "Get help"},
-    {"version", cmd_version, "Print the version"},
-    {"help", cmd_help, "Print this list, or the help of one command"},
+static const char *const headings[HELP_SECTIONS] = {
+    [HELP_RUN] = "Run a cluster",
+    [HELP_DATA] = "Work with data",
+    [HELP_MONITOR] = "Monitor and diagnose",
+    [HELP_CHANGE] = "Change the cluster",
+    [HELP_PROTECT] = "Protect data",
+    [HELP_TRANSFER] = "Move data in and out",
+    [HELP_HELP] = "Get help",
 };
 
-#define COMMANDS (COUNT_OF(commands))
+static const struct subcommand built_in[] = {
+    {"init", cmd_init, HELP_RUN,
+     "Prepare the hosts of a production cluster, or renew their certificates"},
+    {"check", cmd_check, HELP_RUN, "Check a node's configuration without starting it"},
+    {"server", cmd_server, HELP_RUN, "Run a node"},
+    {"cluster", cmd_cluster, HELP_RUN, "Start, stop and disrupt a test cluster on this machine"},
+
+    {"job", cmd_job, HELP_DATA, "Run map-reduce jobs and aggregate queries inside the cluster"},
+    {"lock", cmd_lock, HELP_DATA, "Run a command while holding a lock with a fencing token"},
+    {"explain", cmd_explain, HELP_DATA, "Run one command and show its path through the cluster"},
+
+    {"status", cmd_status, HELP_MONITOR,
+     "Show nodes, groups, leaders, replication lag and replica moves"},
+    {"doctor", cmd_doctor, HELP_MONITOR,
+     "Check a running cluster and print what to fix, most urgent first"},
+    {"health", cmd_health, HELP_MONITOR,
+     "Check a node's health, for container probes and rolling updates"},
+    {"history", cmd_history, HELP_MONITOR,
+     "Show the outages, errors, events and metrics of the last week"},
+    {"log", cmd_log, HELP_MONITOR, "Print or check the write-ahead log of a stopped node"},
+
+    {"set", cmd_set, HELP_CHANGE, "Show or change the cluster-wide settings"},
+    {"upgrade", cmd_upgrade, HELP_CHANGE, "Finish an upgrade, which ends the way back"},
+    {"node", cmd_node, HELP_CHANGE, "List, drain and remove nodes"},
+    {"group", cmd_group, HELP_CHANGE,
+     "List, move, split, merge and recover groups, or transfer their leadership"},
+
+    {"backup", cmd_backup, HELP_PROTECT, "Create, list, verify and prune backups"},
+    {"restore", cmd_restore, HELP_PROTECT, "Restore a backup to a point in time"},
+    {"standby", cmd_standby, HELP_PROTECT, "Show the lag of a standby cluster, or promote it"},
+    {"key", cmd_key, HELP_PROTECT, "Create or use a master key for encryption at rest"},
+    {"erase", cmd_erase, HELP_PROTECT, "Remove deleted data from the disks of all nodes"},
+
+    {"import", cmd_import, HELP_TRANSFER,
+     "Load a Redis or Valkey dump (RDB) file or append-only files (AOF)"},
+    {"export", cmd_export, HELP_TRANSFER,
+     "Write a consistent copy of the database to a Redis dump (RDB) file"},
+    {"migrate", cmd_migrate, HELP_TRANSFER,
+     "Copy a running Redis or Valkey, and follow it until you switch over"},
+    {"link", cmd_link, HELP_TRANSFER,
+     "Forward a stream or a change feed to another cluster, exactly once"},
+
+    {"completion", cmd_completion, HELP_HELP, "Print the completion script for bash or zsh"},
+    {"version", cmd_version, HELP_HELP, "Print the version"},
+    {"help", cmd_help, HELP_HELP, "Print this list, or the help of one command"},
+};
+
+#define COMMANDS (COUNT_OF(built_in) + EXTENSION_COUNT(subcommands))
+
+static const struct subcommand *command_at(size_t i)
+{
+    return i < COUNT_OF(built_in) ? &built_in[i]
+                                  : EXTENSION_AT(subcommands, i - COUNT_OF(built_in));
+}
 
 static const struct option no_options[] = {{0}};
 
@@ -73,12 +86,12 @@ static int run(const char *name, int argc, char **argv)
 {
     struct suggestion nearest = {.typed = bytes_str(name + strspn(name, "-"))};
     for (size_t i = 0; i < COMMANDS; i++) {
-        suggest_offer(&nearest, commands[i].name);
-        if (strcmp(commands[i].name, name) != 0) continue;
+        suggest_offer(&nearest, command_at(i)->name);
+        if (strcmp(command_at(i)->name, name) != 0) continue;
         char typed[64];
         snprintf(typed, sizeof typed, "synod %s", name);
         argv[0] = typed;
-        return commands[i].run(argc, argv);
+        return command_at(i)->run(argc, argv);
     }
     if (strcmp(name, "sim") == 0 || strcmp(name, "demo") == 0) {
         fprintf(stderr, "synod: '%s' is the separate program synod-%s; `make` builds it\n", name,
@@ -97,9 +110,14 @@ static int cmd_help(int argc, char **argv)
     if (count > 1) return cli_usage(argv[0], "unexpected argument '%s'", argv[2]);
     if (count) return run(argv[1], 2, (char *[]){NULL, "--help", NULL});
     puts("usage: synod COMMAND [options]");
-    for (size_t i = 0; i < COMMANDS; i++) {
-        if (commands[i].heading) printf("\n%s:\n", commands[i].heading);
-        printf("  %-10s  %s\n", commands[i].name, commands[i].help);
+    for (enum help_section section = 0; section < HELP_SECTIONS; section++) {
+        const char *heading = headings[section];
+        for (size_t i = 0; i < COMMANDS; i++) {
+            if (command_at(i)->section != section) continue;
+            if (heading) printf("\n%s:\n", heading);
+            heading = NULL;
+            printf("  %-10s  %s\n", command_at(i)->name, command_at(i)->help);
+        }
     }
     puts("\nRun `synod COMMAND --help` for the options of a command.");
     return EXIT_DONE;
@@ -129,10 +147,10 @@ static int cmd_completion(int argc, char **argv)
     bool zsh = strcmp(argv[1], "zsh") == 0;
     completion_print_head(zsh);
     printf("    'synod' | 'synod help') words_='");
-    for (size_t i = 0; i < COMMANDS; i++) printf("%s ", commands[i].name);
+    for (size_t i = 0; i < COMMANDS; i++) printf("%s ", command_at(i)->name);
     puts("' ;;");
     for (size_t i = 0; i < COMMANDS; i++)
-        (void)run(commands[i].name, 2, (char *[]){NULL, OPTIONS_COMPLETION_ARGUMENT, NULL});
+        (void)run(command_at(i)->name, 2, (char *[]){NULL, OPTIONS_COMPLETION_ARGUMENT, NULL});
     completion_print_tail(zsh);
     return EXIT_DONE;
 }

@@ -1,8 +1,7 @@
 # The code that does not run a node. synod, synod-demo, synod-sim and the tests link it.
 cli_sources = files(
   'admin/diagram.c', 'admin/status.c', 'admin/status_erasure.c', 'admin/status_parse.c', 'admin/trace_diagram.c',
-  'bench/bench.c',
-  'bench/bench_keys.c', 'bench/bench_wire.c', 'bench/histogram.c', 'client.c', 'job/job_args.c',
+  'client.c', 'job/job_args.c',
   'job/job_print.c', 'job/job_progress.c', 'job/job_result.c', 'job/job_run.c', 'job/job_view.c',
   'local/cluster.c', 'local/cluster_secure.c', 'local/process.c', 'options.c', 'progress.c',
   'request.c', 'retry_client.c', 'server/addresses.c', 'server/cgroup.c',

@@ -1,10 +1,9 @@
 /* The only file outside src/node/features that names a feature. */
 #include "node/features/features.h"
+#include "base/assert.h"
 #include "node/loop.h"
 
-_Static_assert(FEATURE_COUNT <= FEATURES_MAX, "raise FEATURES_MAX");
-
-const struct feature *const features[FEATURE_COUNT + 1] = {
+static const struct feature *const built_in[FEATURE_COUNT] = {
     /* clang-format off */
     [FEATURE_BACKUP] = &backup_feature,
     [FEATURE_CONSOLE] = &console_feature,
@@ -15,9 +14,16 @@ const struct feature *const features[FEATURE_COUNT + 1] = {
     [FEATURE_HISTORY] = &history_feature,
     [FEATURE_JOBS] = &jobs_feature,
     [FEATURE_SEARCH] = &search_feature,
-    [FEATURE_SENTINEL] = &sentinel_feature,
     [FEATURE_SITES] = &sites_feature,
     [FEATURE_STANDBY] = &standby_feature,
     [FEATURE_TOKENS] = &tokens_feature,
     /* clang-format on */
 };
+
+void features_list(const struct feature **out)
+{
+    ASSERT(FEATURE_COUNT + EXTENSION_COUNT(features) <= FEATURES_MAX);
+    for (size_t id = 0; id < FEATURE_COUNT; id++) *out++ = built_in[id];
+    EXTENSION_FOR_EACH (features, f) *out++ = f;
+    *out = NULL;
+}

@@ -270,7 +270,7 @@ static struct node *node_alloc(struct io *io, const struct node_config *config)
     n->hooks.replica = &replica_hooks;
     n->hooks.router = &router_hooks;
     n->hooks.cluster = &cluster_hooks;
-    n->hooks.features = features;
+    features_list(n->hooks.features);
     n->config = *config;
     config_defaults(&n->config);
     set_entry_limits(n);

@@ -3,7 +3,7 @@ cluster_dependencies = [node_dep, sim_world_dep, layers_dep, cmocka]
 cluster_lib = static_library('test_cluster', 'cluster.c', 'internal_requests.c',
   include_directories: test_inc, dependencies: cluster_dependencies)
 cluster_dep = declare_dependency(link_with: cluster_lib, include_directories: test_inc,
-  dependencies: cluster_dependencies,
+  dependencies: [node_extensions, cluster_dependencies],
   compile_args: '-DPREVIOUS_VERSION_DIR="@0@"'.format(meson.project_source_root() / 'tests/previous_version'))
 
 unit_files = [
@@ -142,7 +142,7 @@ test('node/pops_sample', unit, args: ['pop_explorer.c', 'move_within_a_group_wit
 foreach name, nodes : {'zones': 6, 'lanes': 9, 'many_nodes': 31, 'wide': 255}
   file = 'test_@0@.c'.format(name)
   test('node/' + file, executable('unit_' + name, file, 'cluster.c', 'internal_requests.c',
-    c_args: '-DCLUSTER_MAX=@0@'.format(nodes), dependencies: cluster_dependencies), args: file, kwargs: unit_test)
+    c_args: '-DCLUSTER_MAX=@0@'.format(nodes), dependencies: [node_extensions, cluster_dependencies]), args: file, kwargs: unit_test)
 endforeach
 
 # These files wrap the listed functions. test_feature_table.c replaces the table of features.
@@ -169,8 +169,8 @@ test('node_read_index_model', executable('read_index_model', 'read_index_model.c
   include_directories: test_inc, dependencies: base_dep), suite: 'explorer', timeout: 300)
 
 # These programs print the reference pages for INFO, the metrics and CONFIG; see tools/reference.
-info_reference = executable('info_reference', 'info_reference.c', dependencies: node_dep)
-config_reference = executable('config_reference', 'config_reference.c', dependencies: node_dep)
+info_reference = executable('info_reference', 'info_reference.c', dependencies: [node_extensions, node_dep])
+config_reference = executable('config_reference', 'config_reference.c', dependencies: [node_extensions, node_dep])
 
 executable('bench_simulated_load', '../../bench/simulated_load.c', 'cluster.c', c_args: '-DCLUSTER_MAX=16',
   include_directories: [test_inc, include_directories('.')], dependencies: cluster_dependencies, build_by_default: false)

@@ -99,7 +99,11 @@ static const struct feature tally_feature = {
     .log = &log_hooks,
 };
 
-const struct feature *const features[] = {[FEATURE_TALLY] = &tally_feature, NULL};
+void features_list(const struct feature **out)
+{
+    out[FEATURE_TALLY] = &tally_feature;
+    out[FEATURE_TALLY + 1] = NULL;
+}
 
 /* ---- the tests ---- */
 

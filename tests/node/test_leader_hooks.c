@@ -13,14 +13,13 @@
 
 #define OK         "+OK\r\n"
 #define GROUPS     4
-#define INDEX_ID   FEATURE_COUNT
+#define INDEX_ID   (FEATURE_COUNT + (uint32_t)EXTENSION_COUNT(features))
 #define INDEX_KIND 'i'
 
 struct fixture {
     struct cluster c;
     struct client *k;
     struct node *n;
-    const struct feature *features[FEATURE_COUNT + 2];
     struct buf reply;
 
     size_t row_bytes;    /* input: the size of each index row */
@@ -99,9 +98,8 @@ static void start(struct fixture *f)
 {
     cluster_start(&f->c, 0);
     f->n = f->c.member[0].node;
-    memcpy(f->features, features, FEATURE_COUNT * sizeof *features);
-    f->features[INDEX_ID] = &index_feature;
-    f->n->hooks.features = f->features;
+    assert_null(f->n->hooks.features[INDEX_ID]);
+    f->n->hooks.features[INDEX_ID] = &index_feature;
     f->n->feature[INDEX_ID] = f;
     for (uint32_t i = 0; i < f->n->group_count; i++)
         if (f->n->group[i]->leading) (void)index_begin(f->n->group[i]);

@@ -1,7 +1,7 @@
 /* A small simulator for the consensus core alone. Its replicas have logs that lose unsynced records
  * in a crash, drifting clocks, and a network that drops, duplicates, delays and reorders messages.
- * The seed determines the whole run. The simulator in src/sim runs whole nodes; this one runs only
- * paxos_step, so it can inject thousands of faults per second. */
+ * The seed determines the whole run. The simulator in tests/sim runs whole nodes; this one runs
+ * only paxos_step, so it can inject thousands of faults per second. */
 #ifndef SYNOD_TEST_PAXOS_CLUSTER_H
 #define SYNOD_TEST_PAXOS_CLUSTER_H
 

@@ -4,7 +4,7 @@
 Usage: history.py SYNOD --check SYNOD_CHECK [--long]
 
 redis-py threads operate on a few registers, counters and hash fields. Each request and reply is
-recorded with its times, in the text format of src/sim/checkers/check_linear.h, and synod-check
+recorded with its times, in the text format of tests/sim/checkers/check_linear.h, and synod-check
 checks the result. An operation with an unknown outcome (a lost connection, a timeout, -UNKNOWN) may
 take effect at any time or never. A rejected operation (-TRYAGAIN, -CLUSTERDOWN, -OOM) must have no
 effect and is omitted; if it did take effect, the checker finds a value that no operation wrote.

@@ -9,7 +9,7 @@ unit_sources = files('../../bench/etcd_wire.c', '../../src/cli/server/server_cmd
 unit_files = ['test_cgroup.c', 'test_cli.c', 'test_diagram.c', 'test_etcd_wire.c', 'test_job_view.c',
   'test_link_plan.c', 'test_logger.c', 'test_migrate_spool.c', 'test_migrate_stream.c', 'test_redis_conf.c',
   'test_parser_exit.c', 'test_retry_client.c', 'test_server_start.c']
-unit = executable('unit', unit_files, unit_sources, dependencies: [demo_dep, cli_dep, node_dep, script_dep, threads,
+unit = executable('unit', unit_files, unit_sources, dependencies: [demo_dep, load_dep, cli_dep, node_dep, script_dep, threads,
   cmocka])
 foreach file : unit_files
   test('real/' + file, unit, args: file, kwargs: unit_test)
@@ -24,8 +24,8 @@ if is_variable('synod')
 
   test('cli-jobs', python3, suite: 'real', timeout: 300, args: [files('cli_jobs.py'), synod])
 
-  read_files = executable('read-files', 'read_files.cc', 'read_files_keys.c', '../../src/sim/checkers/wal_contents.c',
-    dependencies: [host_dep, layers_dep, wal_dep])
+  read_files = executable('read-files', 'read_files.cc', 'read_files_keys.c', '../sim/checkers/wal_contents.c',
+    include_directories: test_inc, dependencies: [host_dep, layers_dep, wal_dep])
   # The detector for planted bugs that only real processes show (tests/mutants.tsv).
   custom_target('scenario', input: 'scenario.sh', output: 'scenario', command: ['cp', '@INPUT@', '@OUTPUT@'],
     depends: [synod, read_files])
@@ -123,36 +123,7 @@ if is_variable('synod')
     hiredis_client = executable('hiredis-client', '../clients/hiredis_client.c', dependencies: [hiredis])
     real_tests += {'clients': real_tests['clients'] + ['--hiredis', hiredis_client]}
   endif
-  # The tests mostly wait, so several run in parallel. The slow scenarios of those in `alone` check
-  # response times that a busy machine may miss.
-  alone = ['faults', 'memory', 'partitions', 'wide']
-  longest = ['elastic', 'transactions', 'cluster', 'elastic_clients', 'history', 'operate', 'jobs_failover', 'jobs_faults', 'job_cli', 'clients',
-    'tls', 'witness', 'apps', 'jobs_hostile'] # started first
-  # These run on both I/O backends. The others do so only in `make test SUITE=full`.
-  both_backends = ['cluster', 'tls']
   foreach name, more : real_tests
-    backends = name in both_backends or '--io' in more ? [] : ['--one-backend']
-    # `make test` runs the suite real, and CI adds the suite scenarios.
-    foreach suite, part : {'real': 'first', 'scenarios': 'rest', 'slow': 'slow'}
-      test(suite + '-' + name.replace('_', '-'), python3, suite: suite, timeout: 2700, priority: (name in longest).to_int(),
-        is_parallel: suite != 'slow' or name not in alone, args: [files(name + '.py'), synod, more, backends, '--part', part])
-    endforeach
-    # The long variant, for `tools/run-tests build long`.
-    test('long-' + name.replace('_', '-'), python3, suite: 'long', timeout: 3600, is_parallel: false,
-      args: [files(name + '.py'), synod, more, '--long'])
-  endforeach
-
-  # The tests above fix their number of groups. `make test SUITE=default-layout` repeats these on the
-  # default layout, which has one group. A text selects scenarios by name.
-  default_layout = {'clients': '', 'apps': '', 'engines': '', 'queues': '', 'scripts': '', 'dumps': '', 'jobs': '', 'job_cli': '',
-    'jobs_hostile': '', 'tls': 'large_values', 'transactions': 'large_and_expired', 'memory': 'a_node_stays'}
-  foreach name, only : default_layout
-    test('default-layout-' + name.replace('_', '-'), python3, suite: 'default-layout', timeout: 2700, is_parallel: name not in alone,
-      args: [files(name + '.py'), synod, real_tests[name], '--default-layout', '--only=' + only])
-  endforeach
-  # CI runs this sample of them.
-  foreach name, only : {'clients': 'redis_py_works', 'jobs': 'reads_a_consistent_snapshot'}
-    test('scenarios-default-layout-' + name, python3, suite: 'scenarios', timeout: 2700,
-      args: [files(name + '.py'), synod, '--default-layout', '--io', 'epoll', '--only', only])
+    test('real/' + name, python3, args: [files(name + '.py'), synod, more], kwargs: real_test)
   endforeach
 endif

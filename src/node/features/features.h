@@ -1,7 +1,9 @@
-/* The list of features (node/core/feature.h). Only the features and features.c include it. */
+/* The list of features (node/core/feature.h). Only the features, the extensions and features.c
+ * include it. */
 #ifndef SYNOD_NODE_FEATURES_FEATURES_H
 #define SYNOD_NODE_FEATURES_FEATURES_H
 
+#include "base/extension.h"
 #include "node/core/feature.h"
 
 /* A feature's index in n->feature[] and g->feature[], and its place in the order of the calls. Ids
@@ -16,12 +18,15 @@ enum feature_id {
     FEATURE_HISTORY,
     FEATURE_JOBS,
     FEATURE_SEARCH,
-    FEATURE_SENTINEL,
     FEATURE_SITES,
     FEATURE_STANDBY,
     FEATURE_TOKENS,
     FEATURE_COUNT,
 };
+
+/* The tables of the extensions. Their ids follow those above. */
+EXTENSION_LIST(features, struct feature);
+#define FEATURE_ID(table) (FEATURE_COUNT + EXTENSION_INDEX(features, table))
 
 extern const struct feature backup_feature;
 extern const struct feature console_feature;
@@ -32,7 +37,6 @@ extern const struct feature feeds_feature;
 extern const struct feature history_feature;
 extern const struct feature jobs_feature;
 extern const struct feature search_feature;
-extern const struct feature sentinel_feature;
 extern const struct feature sites_feature;
 extern const struct feature standby_feature;
 extern const struct feature tokens_feature;

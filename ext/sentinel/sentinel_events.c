@@ -2,7 +2,7 @@
  *
  * Like a real sentinel, each node reports what it observes to its own subscribers. The events do
  * not travel to other nodes, where they would arrive once for each node. */
-#include "node/features/sentinel/sentinel.h"
+#include "ext/sentinel/sentinel.h"
 #include "node/core/hosts.h"
 #include "node/core/settings.h"
 

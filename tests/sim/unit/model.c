@@ -1,4 +1,4 @@
-#include "sim/model.h"
+#include "sim/unit/model.h"
 
 #include "base/mem.h"
 #include "redis/protocol/reply.h"

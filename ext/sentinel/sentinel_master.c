@@ -5,7 +5,7 @@
  * answer, also after a restart. The leader of group 0 changes it only if another node is fitter
  * than the named one, or if the leaders have settled elsewhere: in a better zone, or on another
  * node if there is only one group. A brief change of leader therefore changes nothing. */
-#include "node/features/sentinel/sentinel.h"
+#include "ext/sentinel/sentinel.h"
 #include "ring/zones.h"
 
 #include <stdio.h>

@@ -1,6 +1,6 @@
 /* The Zipf generator follows Gray, Sundaresan, Englert, Baclawski and Weinberger, "Quickly
  * Generating Billion-Record Synthetic Databases", 1994, section 3. */
-#include "cli/bench/bench_keys.h"
+#include "bench/load/bench_keys.h"
 
 #include "base/assert.h"
 

@@ -3,7 +3,7 @@
 #ifndef SYNOD_CLI_BENCH_BENCH_WIRE_H
 #define SYNOD_CLI_BENCH_BENCH_WIRE_H
 
-#include "cli/bench/bench.h"
+#include "bench/load/bench.h"
 
 extern const struct bench_protocol bench_resp;
 

@@ -4,7 +4,7 @@
  * A node that is cut off must make each library continue with its next sentinel. That takes a nil
  * from GET-MASTER-ADDR-BY-NAME (ioredis, redis-rb), the flag s_down from MASTERS (redis-py, which
  * gives up on an error), and an error from MASTER (node-redis, which retries on s_down). */
-#include "node/features/sentinel/sentinel.h"
+#include "ext/sentinel/sentinel.h"
 #include "node/core/hosts.h"
 #include "base/mem.h"
 #include "node/core/settings.h"
@@ -405,7 +405,7 @@ static void sentinel_tick(struct node *n)
     sentinel_events_tick(n);
 }
 
-const struct feature sentinel_feature = {
+static const struct feature sentinel_feature = {
     .init = sentinel_init,
     .free = sentinel_free,
     .tick = sentinel_tick,
@@ -414,3 +414,4 @@ const struct feature sentinel_feature = {
     .reports_replica = reports_replica,
     .delays_shutdown = awaits_switch,
 };
+EXTENSION_ADD(features, sentinel_feature);

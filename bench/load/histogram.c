@@ -1,5 +1,5 @@
 /* A histogram whose buckets divide each power of two into equal steps. */
-#include "cli/bench/histogram.h"
+#include "bench/load/histogram.h"
 
 #include "base/assert.h"
 

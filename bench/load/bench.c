@@ -2,16 +2,16 @@
  * a batch of P operations, waits for all replies, and sends the next batch. The server therefore
  * has up to N * P operations in flight, and the generator's overhead is the same for every server.
  * Latency is measured from writing a batch to the socket until reading the operation's reply. */
-#include "cli/bench/bench.h"
+#include "bench/load/bench.h"
 
 #include "base/assert.h"
 #include "base/mem.h"
 #include "base/prng.h"
-#include "cli/bench/bench_keys.h"
-#include "cli/bench/bench_wire.h"
+#include "bench/load/bench_keys.h"
+#include "bench/load/bench_wire.h"
 #include "cli/clock.h"
 #include "cli/commands.h"
-#include "cli/bench/histogram.h"
+#include "bench/load/histogram.h"
 #include "cli/options.h"
 #include "cli/local/process.h"
 
@@ -599,7 +599,11 @@ int bench_main(int argc, char **argv, const struct bench_protocol *protocol, con
     return status;
 }
 
-int cmd_bench(int argc, char **argv)
+static int cmd_bench(int argc, char **argv)
 {
     return bench_main(argc, argv, &bench_resp, resp_usage);
 }
+
+static const struct subcommand bench_subcommand = {
+    "bench", cmd_bench, HELP_DATA, "Generate load and measure throughput and latency"};
+EXTENSION_ADD(subcommands, bench_subcommand);

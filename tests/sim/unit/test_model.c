@@ -1,7 +1,7 @@
 /* Compares the simulator's reference models with the real commands. For collections of many sizes,
  * each reply must equal the model's expectation. */
 #include "redis/world.h"
-#include "sim/model.h"
+#include "sim/unit/model.h"
 
 /* Runs the RESP request and returns its reply. */
 static struct bytes run(struct world *w, const struct buf *request)

@@ -1,5 +1,5 @@
 /* The load generator's RESP2 requests and replies. */
-#include "cli/bench/bench_wire.h"
+#include "bench/load/bench_wire.h"
 
 #include "base/assert.h"
 #include "redis/protocol/reply_parse.h"

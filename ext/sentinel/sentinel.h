@@ -11,6 +11,9 @@
 #define SYNOD_NODE_FEATURES_SENTINEL_H
 
 #include "node/features/features.h"
+
+EXTENSION_DECLARE(features, sentinel_feature);
+#define FEATURE_SENTINEL FEATURE_ID(sentinel_feature)
 #include "node/frontend/server_commands.h"
 
 #define SENTINEL_DOWN_AFTER_MS 1000 /* an unreachable master is replaced after this time */
