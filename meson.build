@@ -104,7 +104,7 @@ synod_demo = executable('synod-demo', 'src/demo/demo.c', dependencies: demo_dep)
 sim_extensions = []  # the extensions' parts of the simulator
 subdir('tests')
 foreach name : extensions
-  if fs.is_dir('ext' / name / 'tests')
+  if fs.exists('ext' / name / 'tests/meson.build')
     subdir('ext' / name / 'tests')
   endif
 endforeach

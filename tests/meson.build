@@ -18,6 +18,13 @@ real_test = {'suite': 'real', 'timeout': 2700, 'env': {'PYTHONPATH': meson.curre
 # Debian's python3-redis is installed for this interpreter, and not for another python3 on the PATH.
 python3 = find_program('/usr/bin/python3', 'python3')
 
+# The explorers compile these files with their planted bugs (tools/mutants).
+planted = {}
+foreach file, table : {'redis/internal/participant.c': 'redis', 'redis/internal/db_snapshot.c': 'redis', 'shard/lock_table.c': 'shard'}
+  planted += {file: custom_target('planted_' + fs.stem(file), input: '../src' / file, output: 'planted_' + fs.name(file),
+    depend_files: 'mutants' / table + '.txt', command: [python3, '-B', files('../tools/mutants'), 'plant', 'src' / file, '@OUTPUT@'])}
+endforeach
+
 subdir('sim')
 subdir('base')
 subdir('paxos')

@@ -22,7 +22,7 @@ const char *sentinel_role_name(enum sentinel_role role)
 /* Lane 0 stands for its host. */
 static bool is_counted(const struct node *n, uint16_t id)
 {
-    if (node_row(n, id)->lane.index && !MUTANT(sentinel_counts_lanes)) return false;
+    if (node_row(n, id)->lane.index) return false;
     return node_is_member(n, id) && node_row(n, id)->state != RING_NODE_DEAD;
 }
 

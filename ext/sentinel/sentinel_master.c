@@ -38,7 +38,7 @@ static bool is_beside_first_lane(struct node *n, const struct ring_node *row)
         const struct ring_node *other = node_row(n, id);
         if (node_is_member(n, id) && !other->lane.index && ring_same_host(other, row)) return true;
     }
-    return MUTANT(sentinel_needs_first_lane);
+    return false;
 }
 
 static enum fitness fitness_of(struct node *n, uint16_t id)

@@ -12,7 +12,6 @@
 #include "base/array.h"
 #include "base/assert.h"
 #include "base/mem.h"
-#include "base/mutant.h"
 
 #include <inttypes.h>
 #include <stdlib.h>
@@ -90,7 +89,7 @@ static enum archive_result read_forward(const struct archive *a, struct summary 
         struct index x;
         enum archive_result result = index_read(a, s->last_index + 1, &x, error);
         if (result != ARCHIVE_OK) return result;
-        bool forged = s->signature.since && !x.signature.since && !MUTANT(backup_applies_unsigned);
+        bool forged = s->signature.since && !x.signature.since;
         if (!forged) summary_apply(s, &x);
         index_deinit(&x);
         if (forged) {
@@ -320,7 +319,7 @@ enum archive_result catalog_check_end(const struct catalog *c, struct object_err
         char name[OBJECT_NAME_MAX];
         uint64_t stray;
         if (find_stray(c, folders[i], &stray, error) == ARCHIVE_FAILED) return ARCHIVE_FAILED;
-        if (!stray || MUTANT(backup_overlooks_stray)) continue;
+        if (!stray) continue;
         /* After a new checkpoint, the next index may only have been pruned. */
         bool same;
         if (compare_checkpoint(c, &same, error) != ARCHIVE_OK) return ARCHIVE_FAILED;
@@ -342,7 +341,6 @@ enum archive_result catalog_check_newest(const struct catalog *c, struct object_
     bool is_superseded = false; /* by a later full backup */
     for (uint32_t i = 0; i < s->full_count; i++)
         is_superseded |= s->fulls[i].id > c->lost_index && full_is_restorable(&s->fulls[i]);
-    if (MUTANT(restore_hides_lost_index)) return ARCHIVE_OK;
     if (c->lost_index && !is_superseded) return report_lost(c, c->lost_index, error);
     if (newest_ms && summary_needs_full(s) && log_ms > newest_ms)
         return archive_error(error, ARCHIVE_DAMAGED,
@@ -476,7 +474,7 @@ static enum archive_result append_index(struct catalog *c, struct index *x, enum
         enum archive_result result = create_at_end(c, &s, x, role, error);
         bool created = result == ARCHIVE_OK, confirmed = false;
         if (created) result = compare_checkpoint(c, &confirmed, error);
-        if (result == ARCHIVE_OK && (confirmed || MUTANT(backup_reuses_pruned_index))) {
+        if (result == ARCHIVE_OK && confirmed) {
             summary_deinit(&c->summary);
             c->summary = s;
             return ARCHIVE_OK;
@@ -594,7 +592,6 @@ static enum archive_result choose_floor(const struct catalog *c, uint32_t expire
 {
     const struct catalog_full *kept = &c->summary.fulls[expired];
     *prune = (struct index_prune){.full = kept->id, .floor = {kept->id, kept->ticket_min}};
-    if (MUTANT(backup_prunes_needed_log)) return ARCHIVE_OK;
     return index_find_log_start(&c->archive, c->summary.floor.index,
                                 summary_base_ts_min(&c->summary, expired), &prune->floor,
                                 &prune->log_ts, error);
@@ -635,8 +632,6 @@ enum archive_result catalog_prune(struct catalog *c, struct retention retention,
 struct archive_floor catalog_floor(const struct catalog *c)
 {
     struct archive_floor floor = c->floor;
-    if (MUTANT(backup_prunes_needed_base) && c->summary.full_count && floor.index > 1)
-        floor.ticket = c->summary.fulls[0].completed_index + 1;
     return floor;
 }
 

@@ -4,7 +4,6 @@
 #include "backup/clock_shift.h"
 
 #include "backup/index.h"
-#include "base/mutant.h"
 
 #define FOLDER_CLOCK      "clock"
 #define PRUNE_RECORDS_MAX 256 /* per call */
@@ -61,7 +60,6 @@ enum archive_result clock_shift_record(const struct catalog *c, struct clock_shi
     const struct archive *a = catalog_archive(c);
     char name[OBJECT_NAME_MAX];
     SCOPED_BUF record = {0};
-    if (MUTANT(clock_shift_not_recorded)) return ARCHIVE_OK;
     if (find_trusted(c, &shift, error) != ARCHIVE_OK) return ARCHIVE_FAILED;
     uint64_t end_ms = (uint64_t)clock_shift_end_ms(&shift);
     envelope_begin(&record, FOLDER_CLOCK, a->cluster, end_ms);

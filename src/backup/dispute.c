@@ -2,7 +2,6 @@
 #include "backup/dispute.h"
 
 #include "backup/index.h"
-#include "base/mutant.h"
 
 #define FOLDER_DISPUTE "dispute"
 #define DISPUTE_NUMBER 1
@@ -35,6 +34,6 @@ enum archive_result dispute_check(const struct archive *a, struct object_error *
     bool disputed = false;
     enum archive_result result =
         archive_list(a, FOLDER_DISPUTE, DISPUTE_NUMBER, note_dispute, &disputed, error);
-    if (result != ARCHIVE_OK || !disputed || MUTANT(backup_ignores_dispute)) return result;
+    if (result != ARCHIVE_OK || !disputed) return result;
     return archive_error(error, ARCHIVE_REFUSED, DISPUTE_TEXT);
 }

@@ -2,7 +2,6 @@
 #include "backup/index.h"
 
 #include "base/mem.h"
-#include "base/mutant.h"
 #include "crypto/master_keys.h"
 
 #include <inttypes.h>
@@ -76,8 +75,7 @@ static bool take_signature(const struct archive *a, struct bytes covered, struct
     covered.size -= sizeof mac;
     signature->checked = compute_mac(a, signature->key, covered, &mac);
     return signature->since && signature->key &&
-           (!signature->checked || CRYPTO_memcmp(&mac, r.at, sizeof mac) == 0 ||
-            MUTANT(backup_ignores_signature));
+           (!signature->checked || CRYPTO_memcmp(&mac, r.at, sizeof mac) == 0);
 }
 
 enum archive_result envelope_check_trust(const struct archive *a, const char *name,
@@ -85,7 +83,7 @@ enum archive_result envelope_check_trust(const struct archive *a, const char *na
                                          int64_t newest_ms, struct object_error *error)
 {
     char time[ARCHIVE_TIME_MAX];
-    if (!a->keys || signature.checked || MUTANT(backup_trusts_unsigned)) return ARCHIVE_OK;
+    if (!a->keys || signature.checked) return ARCHIVE_OK;
     if (signature.since)
         return archive_error(
             error, ARCHIVE_NO_KEY,

@@ -1,7 +1,6 @@
 #include "backup/initial_layout.h"
 
 #include "base/mem.h"
-#include "base/mutant.h"
 #include "ring/layout.h"
 #include "ring/slot.h"
 
@@ -88,7 +87,7 @@ static struct placement_node describe_node(const struct initial_layout *l, uint1
     while (strcmp(l->node[zone].zone, node->zone) != 0) zone++;
     return (struct placement_node){.id = id,
                                    .role = PLACEMENT_ACTIVE,
-                                   .zone = MUTANT(restore_ignores_zones) ? 0 : zone,
+                                   .zone = zone,
                                    .capacity = node->capacity ? node->capacity : 100};
 }
 
@@ -105,7 +104,7 @@ static void place(struct initial_layout *l)
     for (uint16_t id = 1; id <= l->node_count; id++) nodes[id - 1] = describe_node(l, id);
     for (uint32_t i = 0; i < l->group_count; i++) {
         groups[i].id = i;
-        groups[i].size = MUTANT(restore_ignores_sizes) ? 0 : l->group[i].live_bytes;
+        groups[i].size = l->group[i].live_bytes;
         groups[i].size += group_bytes_min();
     }
     for (int round = 0; round < PLAN_ROUNDS_MAX && summary.groups_changed; round++) {

@@ -4,7 +4,6 @@
 #include "backup/index.h"
 #include "backup/prefetch.h"
 #include "base/mem.h"
-#include "base/mutant.h"
 #include "shard/entry.h"
 
 #include <inttypes.h>
@@ -95,8 +94,7 @@ static struct held_entry *heap_pop(struct log_reader *r)
 static int64_t complete_ms(const struct log_reader *r)
 {
     uint64_t ts = plan_done_ts(r->plan);
-    if (r->wanted.size && !MUTANT(standby_skips_downloads))
-        ts = u64_min(ts, ITEMS(struct wanted, r->wanted)->from_ts);
+    if (r->wanted.size) ts = u64_min(ts, ITEMS(struct wanted, r->wanted)->from_ts);
     return archive_ms_ended_by(ts);
 }
 
@@ -118,9 +116,7 @@ static size_t find_mark(const struct log_reader *r, int64_t point_ms)
 {
     const struct mark *mark = ITEMS(const struct mark, r->marks);
     size_t at = 0, count = COUNT(struct mark, r->marks);
-    while (at + 1 < count &&
-           (mark[at + 1].ts <= archive_ts_of_ms(point_ms) || MUTANT(standby_resumes_too_late)))
-        at++;
+    while (at + 1 < count && mark[at + 1].ts <= archive_ts_of_ms(point_ms)) at++;
     return at;
 }
 
@@ -251,7 +247,7 @@ static enum archive_result read_object(struct log_reader *r, struct object_error
     struct data_reader *in;
     char name[OBJECT_NAME_MAX];
     data_object_name(r->archive.cluster, &w->step.object, name);
-    if (r->archive.keys && !w->step.object.encrypted && !MUTANT(standby_accepts_plain_object))
+    if (r->archive.keys && !w->step.object.encrypted)
         return archive_error(error, ARCHIVE_REFUSED,
                              "backup object %s is not encrypted, but this standby has a master "
                              "key; give the primary that key, and then " REMEDY,
@@ -310,7 +306,7 @@ static enum archive_result read_authentic(const struct log_reader *r, const stru
 {
     char name[OBJECT_NAME_MAX];
     enum archive_result result = index_read(a, r->next_index, x, error);
-    if (result != ARCHIVE_OK || !a->keys || MUTANT(standby_accepts_unsigned)) return result;
+    if (result != ARCHIVE_OK || !a->keys) return result;
     archive_name(a->cluster, FOLDER_INDEX, r->next_index, name);
     if (x->signature.since) return envelope_check_trust(a, name, x->signature, true, 0, error);
     return archive_error(error, ARCHIVE_DAMAGED,

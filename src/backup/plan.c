@@ -6,7 +6,6 @@
 #include "backup/summary.h"
 #include "base/assert.h"
 #include "base/mem.h"
-#include "base/mutant.h"
 
 #include <inttypes.h>
 #include <stdlib.h>
@@ -50,8 +49,7 @@ static enum archive_result read_index(struct plan *p, uint64_t number, uint64_t 
                                       struct object_error *error)
 {
     uint8_t previous[ARCHIVE_SHA256_BYTES] = {0};
-    if (number == p->index.number + 1 && !MUTANT(backup_ignores_order))
-        memcpy(previous, p->index.sha256, sizeof previous);
+    if (number == p->index.number + 1) memcpy(previous, p->index.sha256, sizeof previous);
     index_deinit(&p->index);
     p->next_object = 0;
     prefetch_indexes(&p->archive, number, last, &p->queued_index);
@@ -146,8 +144,7 @@ static void cut_piece(struct plan *p, const struct piece *piece, uint32_t number
         struct span *span = &p->spans.at[i];
         uint64_t from_ts = span->state.shipped_ts;
         if (to_ts <= from_ts) continue;
-        span->state.since_ts =
-            (piece->kind == PIECE_GAP || piece->from_ts > from_ts) && !MUTANT(plan_passes_gap);
+        span->state.since_ts = (piece->kind == PIECE_GAP || piece->from_ts > from_ts);
         if (span->state.since_ts) continue;
         span->state.shipped_ts = to_ts;
         if (piece->records == 0) continue;

@@ -3,7 +3,6 @@
 
 #include "backup/index.h"
 #include "base/array.h"
-#include "base/mutant.h"
 #include "redis/protocol/info_text.h"
 #include "redis/protocol/failure.h"
 
@@ -74,9 +73,7 @@ static const struct read {
 static struct read next_read(const struct promotion *p)
 {
     if (p->kind == PROMOTION_ABANDON) return reads[1];
-    return reads[p->kind == PROMOTION_PLANNED && MUTANT(promotion_reads_primary_first)
-                     ? p->reads ^ 1
-                     : p->reads];
+    return reads[p->reads];
 }
 
 static void read_status(struct promotion *p, uint32_t delay_ms)
@@ -187,9 +184,9 @@ static void release(struct promotion *p, const struct promotion_status *s,
 {
     p->saw_yielding = true;
     if (!old->settled) return end_round(p, WAIT, "the primary is finishing its transactions");
-    if (old->backup.point_ms < old->last_ms && !MUTANT(promotion_trusts_other_writer))
+    if (old->backup.point_ms < old->last_ms)
         return end_round(p, WAIT, "the primary is backing up its last writes");
-    if (s->point_ms < old->last_ms && !MUTANT(promotion_skips_catch_up))
+    if (s->point_ms < old->last_ms)
         return end_round(p, WAIT, "the standby is applying the primary's last writes");
     change(p, PROMOTION_PRIMARY, "RELEASE");
 }
@@ -200,7 +197,7 @@ static void reverse(struct promotion *p, const struct promotion_status *s,
 {
     bool follows = has_role(old, "standby") && names(old, s);
     bool awaits = has_role(old, "released") && names(old, s) && names(s, old) && !s->forced &&
-                  (s->last_ms == old->last_ms || MUTANT(promotion_follows_old_attempt));
+                  s->last_ms == old->last_ms;
     if (awaits) {
         change(p, PROMOTION_PRIMARY, "FOLLOW");
         return add_number(p, s->first_ms);
@@ -226,13 +223,13 @@ static void decide_planned(struct promotion *p, const struct promotion_status *s
     if (!has_role(s, "standby"))
         return end_round(p, FAIL, "the cluster to promote is not a standby, but %s; check --at",
                          s->role);
-    if (!names(s, old) && !MUTANT(promotion_any_primary))
+    if (!names(s, old))
         return end_round(p, FAIL,
                          "the standby follows the backup %s, but the cluster at --primary has %s; "
                          "give a node of the cluster that it follows",
                          s->peer, *old->id ? old->id : "none");
     if (has_role(old, "primary")) return begin(p, s, old);
-    if (hands_over && !names(old, s) && !MUTANT(promotion_takes_other_release))
+    if (hands_over && !names(old, s))
         return end_round(p, FAIL,
                          "the primary is handing over to another standby, whose backup is %s; "
                          "finish or abandon that promotion",

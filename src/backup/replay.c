@@ -7,7 +7,6 @@
 #include "backup/replay_txns.h"
 #include "backup/standby_batch.h"
 #include "backup/value_check.h"
-#include "base/mutant.h"
 #include "redis/internal/write_set.h"
 #include "redis/search/catalog_row.h"
 #include "backup/initial_layout.h"
@@ -95,7 +94,7 @@ static bool is_kept(const struct replay *r, struct bytes key)
 {
     const struct replay_options *o = r->options;
     if (key.data[2] == KEYS_FOLLOW || key.data[2] == KEYS_INDEX_CATALOG) return false;
-    if (key.data[2] == KEYS_INDEX && !MUTANT(restore_keeps_index_rows)) return false;
+    if (key.data[2] == KEYS_INDEX) return false;
     if (!r->stores[be16_get(key.data)] && !archive_row_is_shared(key)) return false;
     return o->engine && (!o->keep || o->keep(o->ctx, key));
 }
@@ -122,7 +121,7 @@ static bool check_value(struct replay *r, struct engine *engine, struct bytes ke
                         struct bytes value)
 {
     char name[VALUE_NAME_MAX];
-    if (!keys_is_meta(key) || MUTANT(replay_keeps_bad_value)) return true;
+    if (!keys_is_meta(key)) return true;
     enum value_verdict verdict = value_check(engine, key, value);
     if (verdict == VALUE_UNREADABLE) return check_ingest(r, -EIO);
     return verdict == VALUE_VALID ||
@@ -188,7 +187,7 @@ static void write_row(struct replay *r, const struct effect *e)
 static void clear_slots(struct replay *r, uint16_t lo, uint16_t hi, uint64_t dbs)
 {
     replay_batch_clear(r->batch, lo, hi, dbs);
-    if (lo || !(dbs & 1) || !r->indexes.size || MUTANT(restore_keeps_flushed_indexes)) return;
+    if (lo || !(dbs & 1) || !r->indexes.size) return;
     struct buf before = r->indexes;
     r->indexes = (struct buf){0};
     catalog_drop_all(buf_bytes(&before), &r->indexes);
@@ -356,8 +355,8 @@ static uint64_t skip_foreign_part(const struct replay *r, struct data_object *o)
 {
     const struct piece *p = o->pieces;
     uint64_t size = o->size;
-    if (p->kind != PIECE_BASE || MUTANT(restore_reads_all_bases)) return 0;
-    if (p->has_shared_rows && !MUTANT(restore_skips_foreign_txns)) return 0;
+    if (p->kind != PIECE_BASE) return 0;
+    if (p->has_shared_rows) return 0;
     for (uint16_t slot = p->rows_lo; slot < p->rows_hi; slot++)
         if (r->stores[slot]) return 0;
     o->size = 0;
@@ -453,7 +452,7 @@ static bool commit(struct replay *r, const struct initial_group *g, struct bytes
     *objid_max = view.objids.next - 1;
     for (struct reader in = reader_of(buf_bytes(&view.effects)); effects_next(&in, &e) == 1;) {
         if (e.op <= EFFECT_TRASH && in_group(g, e.key)) write_row(r, &e);
-        if (e.op != EFFECT_CLEAR || !r->batch || MUTANT(replay_drops_prepared_flush)) continue;
+        if (e.op != EFFECT_CLEAR || !r->batch) continue;
         uint16_t lo = g->slot_lo > e.slot ? g->slot_lo : e.slot;
         uint16_t hi = g->slot_hi < e.slot_hi ? g->slot_hi : e.slot_hi;
         if (lo < hi) clear_slots(r, lo, hi, e.dbs);
@@ -478,7 +477,7 @@ static bool commit_in_group(struct replay *r, const struct initial_group *g,
  * shared rows. */
 static bool resolve_txns(struct replay *r)
 {
-    const struct initial_layout *l = MUTANT(restore_objids_per_node) ? NULL : r->options->layout;
+    const struct initial_layout *l = r->options->layout;
     struct replay_decisions decisions;
     replay_txns_resolve(&r->txns, &decisions);
     r->result->txns_committed = decisions.committed;
@@ -549,7 +548,6 @@ static bool begin_standby(struct replay *r)
 static bool check_not_loading(struct replay *r)
 {
     return !r->standby.loading || r->options->checks_versions ||
-           MUTANT(restore_of_loading_standby) ||
            fail(r, "the cluster was a standby in the middle of a large change at that time; choose "
                    "another time, or restore the backup of its primary");
 }
@@ -571,7 +569,7 @@ static bool check_stored_values(struct replay *r)
     struct bytes key, value;
     if (!engine || !r->options->checks_values) return true;
     /* Between the parts of a standby's batch, an object may lack its elements. */
-    if (r->standby.loading && !MUTANT(verify_checks_loading_standby)) return true;
+    if (r->standby.loading) return true;
     enum engine_result result = engine_scan_new(engine, NULL, BYTES("\0\0"), BYTES("\xff"), &it);
     if (result != ENGINE_FOUND) return check_ingest(r, -EIO);
     while ((result = engine_iter_next(engine, it, &key, &value)) == ENGINE_FOUND)
@@ -586,7 +584,7 @@ static void select_slots(struct replay *r)
 {
     const struct initial_layout *l = r->options->layout;
     memset(r->stores, true, sizeof r->stores);
-    for (uint32_t i = 0; l && i < l->group_count && !MUTANT(restore_stores_all_groups); i++)
+    for (uint32_t i = 0; l && i < l->group_count; i++)
         if (!initial_layout_holds(l, i, r->options->node))
             memset(r->stores + l->group[i].slot_lo, false,
                    (size_t)(l->group[i].slot_hi - l->group[i].slot_lo));
@@ -627,7 +625,7 @@ static bool empty_engine(const struct replay_options *options, struct replay_res
 static bool avoid_damage(struct replay_options *next, int64_t intact_ms)
 {
     const struct catalog *c = next->catalog;
-    if (intact_ms < 0 || MUTANT(restore_without_fallback)) return false;
+    if (intact_ms < 0) return false;
     if (intact_ms == 0) return (next->full = plan_choose_full(c, next->to_ms, next->full)) != 0;
     if (!next->accepts_earlier || intact_ms >= next->to_ms) return false;
     next->to_ms = intact_ms;

@@ -2,7 +2,6 @@
 
 #include "base/hash.h"
 #include "base/mem.h"
-#include "base/mutant.h"
 #include "redis/encoding/object.h"
 #include "redis/internal/standby.h"
 
@@ -108,9 +107,8 @@ static int by_id_and_slot(const void *x, const void *y)
 static bool commits(struct replay_txn *const *row, size_t count)
 {
     for (size_t i = 0; i < count; i++)
-        if (row[i]->record.state == TXN_DECIDED) return !MUTANT(replay_drops_unfinished);
-    if (MUTANT(replay_only_decided)) return false;
-    return count == row[0]->record.count || MUTANT(replay_half_transaction);
+        if (row[i]->record.state == TXN_DECIDED) return true;
+    return count == row[0]->record.count;
 }
 
 /* Returns the end of the rows that belong to the same transaction as row[at]. */

@@ -4,7 +4,6 @@
 
 #include "backup/index.h"
 #include "base/hash.h"
-#include "base/mutant.h"
 
 #include <inttypes.h>
 
@@ -74,8 +73,7 @@ static enum archive_result read_record(const struct archive *a, uint64_t number,
     enum archive_result result =
         envelope_read(a, FOLDER_RETIRED, number, &raw, &body, &signature, error);
     *mark = (struct retirement){0};
-    if (result == ARCHIVE_OK && reader_remaining(&body) == 16 &&
-        (!a->keys || signature.checked || MUTANT(retirement_trusts_unsigned))) {
+    if (result == ARCHIVE_OK && reader_remaining(&body) == 16 && (!a->keys || signature.checked)) {
         mark->successor = reader_u64(&body);
         mark->serial = reader_u64(&body);
     }
@@ -115,9 +113,7 @@ enum archive_result retirement_claim(const struct archive *a, struct retirement 
         result = write_record(a, number, mark, error);
         if (result == ARCHIVE_OK) result = read_record(a, number, &last, error);
     }
-    if (result == ARCHIVE_OK && is_rival(last, mark, overridden) &&
-        !MUTANT(promotion_ignores_rival))
-        *rival = last;
+    if (result == ARCHIVE_OK && is_rival(last, mark, overridden)) *rival = last;
     return result;
 }
 

@@ -3,7 +3,6 @@
 
 #include "backup/index.h"
 #include "base/array.h"
-#include "base/mutant.h"
 
 /* The most indexes that are read on each side of the restore point. Each round of the backup has a
  * piece for every group that is available. */
@@ -102,7 +101,6 @@ enum archive_result backup_find_sizes(const struct catalog *c, int64_t to_ms,
     uint64_t at = find_index(&s, status.first_index, status.last_index, archive_ts_of_ms(to_ms));
     uint64_t before = u64_min(at - status.first_index, NEARBY_INDEXES_MAX);
     uint64_t after = u64_min(status.last_index - at, NEARBY_INDEXES_MAX);
-    if (MUTANT(restore_sizes_after_point)) before = 0;
     for (uint64_t i = 1; i <= before && s.known_slots < ARCHIVE_SLOTS; i++) take_index(&s, at - i);
     for (uint64_t i = 0; i <= after && s.known_slots < ARCHIVE_SLOTS; i++) take_index(&s, at + i);
     if (!s.failed) list_groups(&s, layout);

@@ -136,7 +136,7 @@ static void add_segment(struct standby_builder *b)
 static void clear_slot(struct standby_builder *b, uint16_t slot, uint64_t dbs)
 {
     uint32_t at = b->segment_of[slot];
-    for (; at + 1 < b->segments && !MUTANT(standby_orders_all_flushes); at++)
+    for (; at + 1 < b->segments; at++)
         if (!has_cleared(&b->segment[at], slot) && b->segment[at].cleared_dbs & dbs) break;
     if (at + 1 == b->segments) {
         b->segment[at].cleared_dbs = dbs;
@@ -157,8 +157,7 @@ static void put_clear(struct standby_builder *b, uint16_t lo, uint16_t hi, uint6
 static bool take_batch(struct standby_builder *b, struct standby_batch *out)
 {
     for (uint16_t slot = 0; b->segments > 1 && slot < SLOT_COUNT; slot++) {
-        if (b->segment_of[slot] + 1 != b->segments && !MUTANT(standby_widens_flush))
-            fail_partial_flush(b);
+        if (b->segment_of[slot] + 1 != b->segments) fail_partial_flush(b);
         b->segment_of[slot] = b->segment_after[slot] = 0;
     }
     *out = b->batch;
@@ -183,7 +182,7 @@ static bool changes_inherited(struct standby_builder *b, const struct ring_setti
     struct ring_settings before;
     memcpy(&before, &b->inherited, sizeof before);
     ring_settings_inherit(&b->inherited, s);
-    return memcmp(&before, &b->inherited, sizeof before) != 0 && !MUTANT(standby_drops_settings);
+    return memcmp(&before, &b->inherited, sizeof before) != 0;
 }
 
 static void take_map_row(struct standby_builder *b, const struct effect *e)
@@ -198,8 +197,7 @@ static void take_map_row(struct standby_builder *b, const struct effect *e)
         /* The standby has its own nodes, groups and snapshots. */
     } else if (!ring_row_decode(e->value, &row) || row.type != type) {
         fail_malformed(b, "a cluster map");
-    } else if (!is_kept && row.settings.cluster_version > b->limits.cluster_version &&
-               !MUTANT(standby_ignores_version)) {
+    } else if (!is_kept && row.settings.cluster_version > b->limits.cluster_version) {
         fail(b,
              "the primary has reached cluster version %u; upgrade all nodes of the standby, and "
              "run `synod upgrade finish` there",
@@ -218,7 +216,7 @@ static void check_key(struct standby_builder *b, const struct effect *e)
     if (value_check(NULL, e->key, e->value) != VALUE_VALID)
         fail(b, "the backup has a malformed value for %s; make a new standby from a later time",
              value_name(e->key, name));
-    else if (keys_meta_db(e->key) >= b->limits.databases && !MUTANT(standby_hides_databases))
+    else if (keys_meta_db(e->key) >= b->limits.databases)
         fail(b, "the primary has keys in database %u; restart the standby with --databases %u",
              keys_meta_db(e->key), keys_meta_db(e->key) + 1u);
 }
@@ -264,14 +262,14 @@ static void take_row(struct standby_builder *b, const struct effect *e, const st
     }
     if (kind < KEYS_FEED_CATALOG && kind != KEYS_SCRIPT) return;
     if (kind == KEYS_SCRIPT) b->batch.changes_map = true;
-    if (kind == KEYS_INDEX && !MUTANT(standby_keeps_index_rows)) return;
+    if (kind == KEYS_INDEX) return;
     if (kind == KEYS_INDEX_CATALOG && !bytes_equal(e->key, CATALOG_FIRST_KEY)) return;
     if (kind == KEYS_INDEX_CATALOG && !catalog_row_is_valid(e->value))
         return fail_malformed(b, "a catalog of indexes");
     if ((puts || !keys_is_meta(e->key)) &&
         !replay_note_objid(e->key, e->value, &b->batch.objid_max))
         return fail_malformed(b, "a key");
-    if (is_feed_row(e->key, streams) && !MUTANT(standby_keeps_feeds)) return;
+    if (is_feed_row(e->key, streams)) return;
     if (puts && keys_is_meta(e->key)) check_key(b, e);
     put_effect(b, be16_get(e->key.data), e);
 }
@@ -376,8 +374,7 @@ static void undo(struct standby_builder *b, const struct replay_txn *t)
     s.repeated_bytes = s.effects.size;
     find_repeated_clears(&s, cleared_until);
     for (struct reader r = reader_of(s.effects); effects_next(&r, &e) == 1;) {
-        if (e.op == EFFECT_COUNT && (size_t)(r.at - s.effects.data) > cleared_until[e.db] &&
-            !MUTANT(standby_counts_twice)) {
+        if (e.op == EFFECT_COUNT && (size_t)(r.at - s.effects.data) > cleared_until[e.db]) {
             e.delta = -e.delta;
             e.bytes = -e.bytes;
             put_effect(b, e.slot, &e);
@@ -385,7 +382,7 @@ static void undo(struct standby_builder *b, const struct replay_txn *t)
         if (e.op != EFFECT_PUT || e.key.size < KEYS_SUB_HEAD || e.key.data[2] != KEYS_SUB) continue;
         uint64_t id = be64_get(e.key.data + 3), number = id - t->objid_first;
         uint16_t slot = be16_get(e.key.data);
-        if (id < t->objid_first || id >= b->view.objids.next || MUTANT(standby_leaks_objects) ||
+        if (id < t->objid_first || id >= b->view.objids.next ||
             map_get(&trashed, number << 16 | slot))
             continue;
         map_put(&trashed, number << 16 | slot, b);
@@ -433,7 +430,7 @@ static void take_txn_rows(struct standby_builder *b, struct source *s)
         const struct replay_txn *old = replay_txns_find(&b->txns, e.key);
         if (old && old->stored) store(b, old, true);
         if (old && old->applied) undo(b, old);
-        if (old && old->applied && has_clear(old->record.effects) && !MUTANT(standby_flushes_twice))
+        if (old && old->applied && has_clear(old->record.effects))
             s->repeated_bytes = (size_t)(r.at - s->effects.data);
         if (e.op == EFFECT_DEL)
             replay_txns_del(&b->txns, e.key);
@@ -487,10 +484,10 @@ bool standby_builder_end(struct standby_builder *b, int64_t point_ms, struct sta
         if (!t->stored) {
             (void)bind_write_set(b, t, t->objid_first = *next);
             *next = b->view.objids.next;
-            if (!MUTANT(standby_forgets_doubt)) store(b, t, false);
+            store(b, t, false);
             t->stored = true;
         }
-        if (t->applied || !is_due(t) || MUTANT(standby_ignores_doubt)) continue;
+        if (t->applied || !is_due(t)) continue;
         struct source s = bind_write_set(b, t, t->objid_first);
         take_effects(b, &s);
         t->applied = true;
@@ -507,9 +504,7 @@ bool standby_builder_settle(struct standby_builder *b, uint64_t objid_max,
     for (size_t i = 0; i < count; i++) {
         const struct replay_txn *t = txn[i];
         store(b, t, true);
-        if (!t->applied || !write_set_needs_objids(t->record.effects) ||
-            MUTANT(standby_keeps_reserved_ids))
-            continue;
+        if (!t->applied || !write_set_needs_objids(t->record.effects)) continue;
         undo(b, t);
         struct source s = bind_write_set(b, t, objid_max + 1);
         s.repeated_bytes = s.effects.size;
@@ -569,7 +564,7 @@ size_t standby_builder_bytes(const struct standby_builder *b)
 
 bool standby_builder_may_end(const struct standby_builder *b)
 {
-    return !b->primary_is_loading || MUTANT(standby_follows_loading);
+    return !b->primary_is_loading;
 }
 
 struct standby_builder *standby_builder_new(struct standby_limits limits,

@@ -1,12 +1,12 @@
-/* Mutants: planted bugs that verify that the tests can detect bugs (`make test SUITE=canary`).
+/* Mutants: planted bugs that verify that the tests can detect bugs (tools/mutants).
  *
  * MUTANT(name) wraps a single decision, as in `if (MUTANT(skip_sync_wait) || rule)`. In normal
  * builds it is the constant 0 and costs nothing. In builds with SYNOD_MUTANTS it is true if the
  * program was started with the environment variable SYNOD_MUTANT=name. A test suite that still
  * passes then has a gap.
  *
- * tests/mutants.tsv describes each name, and tools/tidy checks that the file and the code agree.
- * The names are not declared here, so a new mutant recompiles only the file that it is in. */
+ * Only src/paxos and src/txn use the macro, because their explorers need it in every run. The
+ * tables in tests/mutants describe those bugs, and add all others to a copy of the sources. */
 #ifndef SYNOD_BASE_MUTANT_H
 #define SYNOD_BASE_MUTANT_H
 

@@ -1,8 +1,7 @@
 #include "cli/terminal.h"
 
-#include "base/mutant.h"
-
 #include <stdint.h>
+#include <string.h>
 
 /* Returns the size of the printable UTF-8 character at `at`, or 0 if there is none. Terminals also
  * obey the controls U+0080 to U+009F, and some decode overlong forms. */
@@ -32,7 +31,6 @@ static void hide_credentials(char *text)
 
 static void clean(char *text, const char *kept)
 {
-    if (MUTANT(terminal_prints_anything)) return;
     hide_credentials(text);
     while (*text) {
         size_t size = printable_size((const uint8_t *)text);

@@ -8,7 +8,6 @@
  * on open, so that data which a crashed process left in the page cache is durable before it is
  * read. */
 #include "base/array.h"
-#include "base/mutant.h"
 #include "base/assert.h"
 #include "base/mem.h"
 #include "host/internal.h"
@@ -258,7 +257,7 @@ static int files_create(struct host *h, const char *name, uint64_t size)
 
 static int files_open_fd(struct host *h, const char *name, bool *direct)
 {
-    int durable = MUTANT(wal_in_page_cache) && strstr(name, "log-") ? 0 : O_DIRECT | O_DSYNC;
+    int durable = O_DIRECT | O_DSYNC;
     int fd = openat(h->dir_fd, name, O_RDWR | durable | O_CLOEXEC);
     *direct = fd >= 0;
     if (fd < 0 && errno == EINVAL) fd = openat(h->dir_fd, name, O_RDWR | O_DSYNC | O_CLOEXEC);

@@ -6,7 +6,6 @@
 #include "base/crash.h"
 #include "base/list.h"
 #include "base/mem.h"
-#include "base/mutant.h"
 #include "host/pool.h"
 #include "host/socket_error.h"
 
@@ -172,7 +171,7 @@ static void socket_read(struct io_thread *t, struct io_thread_socket *s)
 {
     if (s->stalled || s->ended || s->failed) return;
     bool paused = atomic_load_explicit(&s->paused, memory_order_relaxed);
-    if (!s->window || (paused && !MUTANT(thread_ignores_pause))) {
+    if (!s->window || paused) {
         s->stalled = true;
         return report(t, s, REPORT_STALLED, 0);
     }
@@ -194,8 +193,7 @@ static void socket_read(struct io_thread *t, struct io_thread_socket *s)
 
 static bool may_read(const struct io_thread *t)
 {
-    return !list_empty(&t->reads) && (t->queued_bytes + t->reports.size < IO_THREAD_QUEUE_BYTES ||
-                                      MUTANT(thread_queue_unbounded));
+    return !list_empty(&t->reads) && t->queued_bytes + t->reports.size < IO_THREAD_QUEUE_BYTES;
 }
 
 /* ---- the thread's loop ---- */
@@ -206,7 +204,7 @@ static void socket_release(struct io_thread *t, struct io_thread_socket *s)
     list_remove(&s->reads);
     list_remove(&s->sends);
     if (s->records_sent) buf_drop_front(&s->tls->out, s->records_sent);
-    report(t, s, REPORT_RELEASED, MUTANT(thread_encrypts_twice) ? 0 : s->encrypted);
+    report(t, s, REPORT_RELEASED, s->encrypted);
     mem_free(s);
 }
 

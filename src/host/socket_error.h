@@ -3,8 +3,6 @@
 #ifndef SYNOD_HOST_SOCKET_ERROR_H
 #define SYNOD_HOST_SOCKET_ERROR_H
 
-#include "base/mutant.h"
-
 #include <errno.h>
 #include <stdbool.h>
 
@@ -18,8 +16,7 @@
  * arrived stays readable, and the connection ends when it is consumed. */
 static inline bool socket_error_spares_input(int error, bool reset_is_end)
 {
-    return (error == -EPIPE || (error == -ECONNRESET && reset_is_end)) &&
-           !MUTANT(reply_to_closed_client_drops_input);
+    return (error == -EPIPE || (error == -ECONNRESET && reset_is_end));
 }
 
 #endif

@@ -12,7 +12,6 @@
  * flushes and closes it like any other. Outside host_run, all connections are on the event loop. */
 #include "base/assert.h"
 #include "base/mem.h"
-#include "base/mutant.h"
 #include "host/internal.h"
 #include "host/io_thread.h"
 
@@ -176,7 +175,6 @@ static void on_input(struct host *h, struct conn *c, struct bytes in)
     h->stats.reads++;
     h->stats.thread_reads++;
     if (c->state != CONN_OPEN || c->error) return;
-    if (c->place == CONN_RETURNING && MUTANT(recall_drops_input)) return;
     h->threads->stopping ? conn_deliver_later(c, in) : conn_deliver(c, in);
     thread_conn_update_pause(c);
 }
@@ -257,7 +255,7 @@ void threads_recall_and_flush(struct host *h)
     threads_submit(h);
     for (unsigned i = 0; i < ts->options.count; i++)
         while (ts->slot[i].conns) collect(h, &ts->slot[i], true);
-    if (!MUTANT(thread_output_lost_at_stop)) conn_flush_all(h);
+    conn_flush_all(h);
     ts->stopping = false;
 }
 

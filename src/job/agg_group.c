@@ -4,7 +4,6 @@
  * The groups are in a hash table. Whenever that is full, they move to an external sort, which adds
  * up the statistics of equal names. The table and the sorter each get half of the memory. */
 #include "base/key_table.h"
-#include "base/mutant.h"
 #include "job/aggregate_impl.h"
 #include "job/sorter.h"
 
@@ -135,7 +134,7 @@ static void sorted_open(struct aggregate *a)
     if (g->sorted || a->status != AGGREGATE_OK) return;
     if (g->has_long_name)
         a->status = AGGREGATE_E_FULL;
-    else if (!MUTANT(job_group_forgets_table))
+    else
         spill(a);
     if (a->status == AGGREGATE_OK) g->sorted = sorter_groups(g->sorter);
     g->sorted ? sorted_advance(a) : sorter_failed(a);

@@ -1,7 +1,6 @@
 /* The task scheduler. It places each task on the least busy node that has the task's data, and
  * starts a speculative second attempt for a straggler. */
 #include "base/assert.h"
-#include "base/mutant.h"
 #include "job/job_internal.h"
 
 struct job_node *job_node_find(struct job *j, uint32_t id)
@@ -192,6 +191,5 @@ void job_schedule(struct job_step_ctx *t)
     if (j->written_phase < JOB_MAP) return;
     if (j->maps_done < j->maps) schedule_range(t, 0, j->maps, j->maps_done);
     bool known = j->written_phase == JOB_REDUCE && j->maps_done == j->maps;
-    if (j->phase == JOB_REDUCE && (known || MUTANT(job_reduce_early)))
-        schedule_range(t, j->maps, j->reduces, j->reduces_done);
+    if (j->phase == JOB_REDUCE && known) schedule_range(t, j->maps, j->reduces, j->reduces_done);
 }

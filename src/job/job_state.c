@@ -1,6 +1,5 @@
 #include "job/job_internal.h"
 #include "base/assert.h"
-#include "base/mutant.h"
 
 void job_emit(struct job_step_ctx *t, struct job_effect fx)
 {
@@ -165,9 +164,8 @@ static void advance(struct job_step_ctx *t)
 static void act_on_written_state(struct job_step_ctx *t)
 {
     struct job *j = t->j;
-    bool early = MUTANT(job_drop_early) && job_ended(j);
     bool behind = j->writing || j->dirty || j->written_revision != j->revision;
-    if ((behind && !early) || j->creating_snapshot) return;
+    if (behind || j->creating_snapshot) return;
     if (j->phase == JOB_SNAPSHOT) {
         j->creating_snapshot = true;
         job_emit(t, (struct job_effect){.type = JOB_FX_SNAPSHOT});
@@ -202,7 +200,6 @@ static void begin(struct job_step_ctx *t)
         finish(t);
         return;
     }
-    if (MUTANT(job_new_db_snapshot) && j->phase == JOB_MAP && j->snapshot) j->phase = JOB_SNAPSHOT;
     if (j->phase == JOB_SUBMITTED) j->phase = j->needs_snapshot ? JOB_SNAPSHOT : JOB_MAP;
     j->dirty = true;
     job_emit(t, (struct job_effect){.type = JOB_FX_FENCE});
@@ -244,7 +241,7 @@ static void written(struct job *j, uint64_t revision, uint8_t phase)
  * stale (J1). */
 static int run_of(const struct job *j, const struct job_event *ev)
 {
-    bool other = ev->attempt.epoch != j->epoch && !MUTANT(job_any_attempt);
+    bool other = ev->attempt.epoch != j->epoch;
     if (ev->task >= tasks(j) || other) return -1;
     for (int r = 0; r < JOB_RUNS_MAX; r++)
         if (j->task[ev->task].run[r].live && j->task[ev->task].run[r].number == ev->attempt.number)
@@ -280,7 +277,7 @@ static void task_done(struct job_step_ctx *t, const struct job_event *ev, int r)
     task->in_revision = j->revision + 1;
     job_add_duration(j, j->now_ms - task->run[r].started_ms);
     job_run_end(j, task, r);
-    if (!MUTANT(job_winner_replaced)) kill_runs(t, ev->task);
+    kill_runs(t, ev->task);
     j->dirty = true;
 }
 
@@ -404,7 +401,6 @@ static void check_stranded(struct job_step_ctx *t)
         hopeless |= all_holders_unfit(&j->task[i]);
     }
     if (!before) j->stranded_ms = j->now_ms;
-    if (MUTANT(job_waits_for_dead_nodes)) return;
     if (hopeless || (j->stranded && j->now_ms - j->stranded_ms > JOB_STRANDED_MS))
         fail(t, BYTES(TEXT_NO_SNAPSHOT));
 }

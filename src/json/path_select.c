@@ -1,7 +1,6 @@
 /* Evaluates a JSONPath depth first, which gives the order of RFC 9535 without storing node lists.
  * Each segment descends in the document, so JSON_DEPTH_MAX bounds the recursion of one query, and
  * JPATH_NESTING_MAX bounds the number of queries in progress. */
-#include "base/mutant.h"
 #include "json/path_tree.h"
 #include "json/regex.h"
 
@@ -38,8 +37,7 @@ static bool bill(struct evaluation *e, size_t bytes)
 {
     uint64_t ns = e->unbilled_ns;
     e->unbilled_ns = 0;
-    e->failed = e->failed || (ns > e->remaining_ns && !MUTANT(path_has_no_work_limit)) ||
-                !jv_charge(e->meter, ns, bytes);
+    e->failed = e->failed || ns > e->remaining_ns || !jv_charge(e->meter, ns, bytes);
     e->remaining_ns -= ns;
     return !e->failed;
 }

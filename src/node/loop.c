@@ -13,7 +13,6 @@
 #include "node/frontend/report/encryption_status.h"
 #include "node/loop.h"
 #include "base/array.h"
-#include "base/mutant.h"
 #include "node/replica/leader_hooks.h"
 #include "node/replica/disk_space.h"
 #include "node/replica/receipts.h"
@@ -33,8 +32,7 @@ static bool needs_flush(const struct group *g)
 {
     const struct shard *s = g->shard;
     bool prepares = !g->leading && (g->row.split_id || g->row.merging) &&
-                    layers_has_wipe(s->layers) && groups_have_room_for_flush(g->node) &&
-                    !MUTANT(split_waits_for_clear);
+                    layers_has_wipe(s->layers) && groups_have_room_for_flush(g->node);
     return shard_has_unflushed_child(s) || s->sealed > s->flushed ||
            (g->row.merge_id && s->wiped > s->flushed) || prepares;
 }
@@ -54,7 +52,7 @@ void group_on_timer(struct timer *a)
     handoffs_tick(g);
     if (!g->px || g->broken) return;
     /* A node with a rolled-back disk replays its logs, but starts no replica. */
-    if (!g->node->lifecycle.active && !MUTANT(unstarted_replica_ticks)) return;
+    if (!g->node->lifecycle.active) return;
     group_paxos_tick(g);
     disk_space_tick(g);
     rebuild_tick(g);
@@ -202,7 +200,6 @@ uint64_t loop_iterate(void *ctx, uint64_t began_at)
     uint64_t cache_at = value_cache_step(n->cache, began_at); /* the end of a flush is an event */
     if (n->loop.had_event) timer_set(&n->timers, &n->loop.tick_timer, n->loop.ticked_at + TICK);
     node_begin_event(n);
-    if (MUTANT(iteration_keeps_earlier_time)) n->now = began_at;
     uint64_t now = n->now;
     n->clients.iteration_commands = 0;
 

@@ -21,7 +21,6 @@
 #include "base/assert.h"
 #include "base/hash.h"
 #include "base/mem.h"
-#include "base/mutant.h"
 #include "job/fork_server.h"
 #include "ring/slot.h"
 #include "node/replica/receipts.h"

@@ -4,7 +4,6 @@
  * load must last before it counts. And a change is not reversed within 60 periods, unless it has
  * done harm, or lanes or disks require that. */
 #include "ring/layout.h"
-#include "base/mutant.h"
 
 #define PERIOD_MS_DEFAULT    60000
 #define SPLIT_BYTES_DEFAULT  (16ull << 30)
@@ -66,7 +65,7 @@ static uint32_t possible_replicas(const struct layout_input *in)
     for (uint16_t i = 1; i <= NODE_POSITIONS; i++) {
         const struct layout_node *n = &in->node[i];
         if (n->state != RING_NODE_FREE && n->state < RING_NODE_DEAD && !n->witness)
-            node_set_add(&hosts, n->host && !MUTANT(layout_counts_lanes) ? n->host : i);
+            node_set_add(&hosts, n->host ? n->host : i);
     }
     uint32_t count = (uint32_t)node_set_count(hosts);
     return count && count < in->settings->replicas ? count : in->settings->replicas;
@@ -87,7 +86,7 @@ static bool has_lanes(const struct layout_input *in)
         if (node_set_has(hosts, n->host)) return true;
         node_set_add(&hosts, n->host);
     }
-    return MUTANT(new_node_starts_sharding);
+    return false;
 }
 
 /* Returns true if every group needs exactly one replica in each zone. */
@@ -105,8 +104,7 @@ static uint64_t excess_bytes(const struct layout_input *in, const struct layout_
 {
     uint64_t bytes = n->report.bytes, least = bytes;
     if (!layout_node_is_serving(n) || !n->reported || bytes <= n->room_bytes ||
-        layout_data_nodes(in, RING_NODE_SERVING) <= possible_replicas(in) ||
-        MUTANT(layout_keeps_heavy_group))
+        layout_data_nodes(in, RING_NODE_SERVING) <= possible_replicas(in))
         return 0;
     bool same_zone = replicas_stay_in_zones(in);
     for (const struct layout_node *to = in->node + 1; to <= in->node + NODE_POSITIONS; to++)
@@ -247,8 +245,7 @@ static uint32_t groups_after_shrinking(const struct decider *d)
 
 static bool nodes_call_for_merge(const struct decider *d)
 {
-    return (d->groups > GROUPS_PER_NODE * d->expected || MUTANT(layout_merges_load_splits)) &&
-           d->groups >= 2 * groups_after_shrinking(d);
+    return d->groups > GROUPS_PER_NODE * d->expected && d->groups >= 2 * groups_after_shrinking(d);
 }
 
 static void track(uint64_t *since, bool holds, uint64_t now_ms)
@@ -261,7 +258,6 @@ static void track(uint64_t *since, bool holds, uint64_t now_ms)
 
 static bool has_lasted(const struct decider *d, uint64_t since, uint64_t periods)
 {
-    if (MUTANT(layout_acts_at_once)) periods = 0;
     return since && d->in->now_ms - since >= periods * d->limits.period_ms;
 }
 
@@ -271,8 +267,7 @@ static bool may_turn(const struct decider *d, bool to_merge)
 {
     int64_t age_ms = d->in->wall_ms - d->layout->changed_ms;
     return !d->layout->changed_ms || d->layout->merged == to_merge ||
-           (uint64_t)(age_ms < 0 ? -age_ms : age_ms) >= REVERSAL_PERIODS * d->limits.period_ms ||
-           MUTANT(layout_no_cooldown);
+           (uint64_t)(age_ms < 0 ? -age_ms : age_ms) >= REVERSAL_PERIODS * d->limits.period_ms;
 }
 
 /* ---- trials ---- */
@@ -314,7 +309,7 @@ static bool end_trial(struct decider *d)
     out->cost_ns = cost_ns(d->state);
     bool is_light = 2 * d->state->busy_ppm < d->limits.busy_percent * LAYOUT_PPM_PER_PERCENT;
     bool is_worse = out->cost_ns > before->cost_ns && d->groups != before->groups &&
-                    d->state->nodes >= before->traffic.nodes && !MUTANT(layout_keeps_harm);
+                    d->state->nodes >= before->traffic.nodes;
     if (is_worse && (!is_light || before->groups < d->groups)) out->goal = before->groups;
     out->trial.state = is_worse && !is_light ? RING_TRIAL_FAILED : RING_TRIAL_NONE;
     return decide(d, LAYOUT_SET_GOAL, LAYOUT_FOR_TRIAL);
@@ -329,7 +324,6 @@ static bool split_for_lanes(struct decider *d)
     uint32_t planned = d->layout->goal ? d->layout->goal : d->groups;
     uint32_t needed = layout_groups_for_nodes(d->serving, d->replicas);
     if (planned >= needed || !has_lanes(d->in)) return false;
-    if (d->layout->goal && MUTANT(layout_merge_ignores_join)) return false;
     d->out->goal = d->groups > needed ? d->groups : needed;
     d->out->trial.state = RING_TRIAL_NONE;
     return decide(d, LAYOUT_SET_GOAL, LAYOUT_FOR_NODES);
@@ -442,7 +436,7 @@ static void split_widest(struct decider *d)
     for (uint32_t i = 1; i < d->in->group_count; i++)
         if (width(&d->in->group[i]) > width(g)) g = &d->in->group[i];
     uint32_t parts = (width(g) * d->layout->goal + SLOT_COUNT / 2) / SLOT_COUNT;
-    if (parts < 2 || MUTANT(layout_only_halves)) parts = 2;
+    if (parts < 2) parts = 2;
     split_step(d, g, (uint16_t)(g->slot_lo + width(g) * (parts / 2) / parts));
 }
 
@@ -465,7 +459,7 @@ static const struct layout_group *choose_pair(const struct decider *d)
     uint64_t limit = 2 * all_bytes / d->layout->goal + d->limits.group_bytes_min;
     for (const struct layout_group *g = d->in->group + 1; g + 1 < end; g++) {
         uint64_t bytes = g[0].disk_bytes + g[1].disk_bytes;
-        if (bytes <= limit || MUTANT(merge_ignores_bytes)) bytes = 0;
+        if (bytes <= limit) bytes = 0;
         bool is_better = !best || bytes < best_bytes ||
                          (bytes == best_bytes && pair_width(d, g) < pair_width(d, best));
         if (!is_better || g[1].lacks_room) continue;
@@ -488,7 +482,7 @@ static void merge_step(struct decider *d)
     }
     if (g[0].moving || g[1].moving || !g[0].healthy || !g[1].healthy || !d->all_led) return;
     bool is_retry = d->state->merge_absorbs == g[1].id;
-    if (is_retry && !has_lasted(d, d->state->merge_at, 1) && !MUTANT(merge_retried_at_once)) return;
+    if (is_retry && !has_lasted(d, d->state->merge_at, 1)) return;
     d->state->merge_absorbs = g[1].id;
     d->state->merge_at = d->in->now_ms;
     d->out->group = g->id;
@@ -499,8 +493,7 @@ static void merge_step(struct decider *d)
 static void step_to_goal(struct decider *d)
 {
     uint32_t goal = d->layout->goal;
-    d->out->hold_moves =
-        d->all_led && (d->groups <= goal || d->all_healthy) && !MUTANT(layout_moves_first);
+    d->out->hold_moves = d->all_led && (d->groups <= goal || d->all_healthy);
     if (d->any_resizing) return;
     if (d->groups < goal)
         split_widest(d);
@@ -523,7 +516,7 @@ struct layout_decision layout_decide(const struct layout_input *in, struct layou
     struct layout_decision out = {.trial = in->settings->layout.trial};
     struct decider d = {.in = in, .state = state, .out = &out};
     survey(&d);
-    bool automatic = d.layout->automatic || MUTANT(layout_ignores_pin);
+    bool automatic = d.layout->automatic;
     bool settled = !d.layout->goal && !d.any_resizing && !d.any_moving && d.all_healthy;
     observe_load(&d);
     track(&state->settled_since, settled && out.trial.state == RING_TRIAL_RUNNING, in->now_ms);

@@ -5,7 +5,6 @@
  * commands that involve several slots change their cost. layout.c therefore measures the result of
  * each change that it makes on this advice. */
 #include "ring/layout.h"
-#include "base/mutant.h"
 
 #define PREDICTED_PERCENT_MAX 80 /* of the busiest node's present CPU time, for a split */
 #define MERGE_SPREAD_MIN      25 /* percent of multi-slot commands above which groups are merged */
@@ -61,7 +60,7 @@ static uint64_t add_reports(const struct layout_input *in, struct layout_forecas
 static uint64_t work_percent(const struct ring_traffic *t, uint32_t groups)
 {
     uint64_t participants = groups < PARTICIPANTS_MAX ? groups : PARTICIPANTS_MAX;
-    if (groups == 1 || MUTANT(forecast_ignores_spread)) return 100;
+    if (groups == 1) return 100;
     return 100 + t->spread_percent * (2 * participants - 1);
 }
 
@@ -76,7 +75,7 @@ static bool has_failed(const struct ring_trial *trial, const struct ring_traffic
     return trial->state == RING_TRIAL_FAILED && then->nodes == now->nodes &&
            is_close(then->spread_percent, now->spread_percent) &&
            is_close(then->write_percent, now->write_percent) &&
-           is_close(then->entry_percent, now->entry_percent) && !MUTANT(layout_repeats_harm);
+           is_close(then->entry_percent, now->entry_percent);
 }
 
 static enum layout_verdict check_split(const struct layout_input *in,

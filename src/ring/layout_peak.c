@@ -1,6 +1,5 @@
 /* Finds how the size or the load of a group is distributed over its hash slots (layout.h). */
 #include "ring/layout.h"
-#include "base/mutant.h"
 
 struct layout_peak layout_peak_measure(uint16_t lo, uint16_t hi, layout_weigh_fn *weigh, void *ctx)
 {
@@ -26,6 +25,5 @@ struct layout_peak layout_peak_measure(uint16_t lo, uint16_t hi, layout_weigh_fn
 
 bool layout_peak_is_divisible(const struct layout_peak *p)
 {
-    return p->slot_lo < p->split_at && p->split_at < p->slot_hi &&
-           (p->median_percent <= 50 || MUTANT(layout_splits_one_slot));
+    return p->slot_lo < p->split_at && p->split_at < p->slot_hi && p->median_percent <= 50;
 }

@@ -22,7 +22,6 @@
  * larger deviation of the two nodes that it touches, so the list decreases, and it cannot decrease
  * forever. A step limit (work_exhausted) also bounds the time. */
 #include "ring/placement_impl.h"
-#include "base/mutant.h"
 #include "ring/zones.h"
 
 #include <string.h>
@@ -176,7 +175,7 @@ static uint32_t replica_on_host(const struct plan *pl, uint32_t g, uint16_t plac
 int plan_lanes_apart(const struct plan *pl, uint32_t g, uint16_t place, uint32_t leaving)
 {
     int apart = 0;
-    for (uint32_t i = 0; i < pl->group[g].count && !MUTANT(placement_mixes_lanes); i++)
+    for (uint32_t i = 0; i < pl->group[g].count; i++)
         apart += i != leaving && node_at(pl, pl->replica_place[plan_replica_of(g, i)])->lane !=
                                      node_at(pl, place)->lane;
     return apart;
@@ -210,7 +209,7 @@ bool plan_has_room(const struct plan *pl, uint32_t g, uint16_t place)
 {
     const struct placement_node *node = node_at(pl, place);
     return !node->room_bytes || pl->in->groups[g].disk_bytes <= node->room_bytes ||
-           is_voter(&pl->in->groups[g], node->id) || MUTANT(plan_ignores_room);
+           is_voter(&pl->in->groups[g], node->id);
 }
 
 void plan_link(struct plan *pl, uint32_t replica, uint16_t place)
@@ -239,8 +238,7 @@ void plan_unlink(struct plan *pl, uint32_t replica)
 static void index_host(struct plan *pl, uint16_t place)
 {
     const struct placement_node *node = node_at(pl, place);
-    bool joins = place && node->host && node->host == node_at(pl, place - 1)->host &&
-                 !MUTANT(placement_ignores_hosts);
+    bool joins = place && node->host && node->host == node_at(pl, place - 1)->host;
     ASSERT(!joins || pl->zone_of[place] == pl->zone_of[place - 1]);
     if (!joins) pl->host[pl->host_count++] = (struct plan_host){.first = place};
     struct plan_host *host = &pl->host[pl->host_count - 1];
@@ -714,7 +712,7 @@ static bool host_has_room(const struct plan *pl, uint32_t g, unsigned staying, u
 static bool may_be_witness(const struct plan *pl, uint32_t g, unsigned staying, uint16_t place)
 {
     return place != SHARES_NONE && node_at(pl, place)->witness &&
-           (zone_has_room(pl, g, staying, place) || MUTANT(witness_ignores_zones));
+           zone_has_room(pl, g, staying, place);
 }
 
 /* Returns the node id for the group's witness, in case it needs one, or 0 if no node is
@@ -925,9 +923,8 @@ static struct plan plan_begin(const struct placement_input *in, void *scratch,
                       .tolerance = in->options.tolerance_permille * SHARES_FILL_ONE / 1000,
                       .work = WORK_PER_REPLICA * (in->group_count * in->options.replicas + 64)};
     pl.goal = pl.tolerance / 2;
-    pl.zone_voters_max = in->options.survive_zone && !MUTANT(plan_ignores_survive_zone)
-                             ? (uint8_t)zone_voters_max(in->options.replicas)
-                             : PLACEMENT_REPLICAS_MAX;
+    pl.zone_voters_max = in->options.survive_zone ? (uint8_t)zone_voters_max(in->options.replicas)
+                                                  : PLACEMENT_REPLICAS_MAX;
     lay_out(&pl, scratch);
     index_nodes(&pl);
     pl.home = home_zone(&pl);
@@ -941,7 +938,7 @@ uint32_t placement_size_imbalance(const struct placement_input *in, void *scratc
     by_size.options.size_part = 1;
     by_size.options.load_part = by_size.options.count_part = 0;
     struct plan pl = plan_begin(&by_size, scratch, &summary);
-    keep(&pl, MUTANT(imbalance_hides_heavy_group));
+    keep(&pl, false);
     return summary.imbalance_before;
 }
 

@@ -14,8 +14,6 @@
  * unequal weight, which copies both in order to shift their difference. */
 #include "ring/placement_impl.h"
 
-#include "base/mutant.h"
-
 /* Maximum number of partners examined per step: once in the whole cluster, and once more in the
  * node's own zone and on its own host. */
 #define PARTNERS_MAX 16
@@ -142,7 +140,7 @@ static bool is_worth_copying(const struct plan *pl, uint16_t subject, uint16_t p
 {
     const struct plan_outcome *o = &step->outcome;
     uint64_t target = pl->shares.target[subject];
-    if (!target || MUTANT(placement_moves_for_any_gain)) return true;
+    if (!target) return true;
     uint64_t before = deviation(pl, subject), after = larger(o->subject, o->partner);
     if (o->verdict == PLAN_GOOD) {
         uint64_t partner_was = deviation(pl, partner);
@@ -155,8 +153,7 @@ static bool is_worth_copying(const struct plan *pl, uint16_t subject, uint16_t p
 static bool limits_neighbours(const struct plan *pl)
 {
     return pl->active > NEIGHBOURS_ENOUGH + 1 &&
-           pl->group_count <= NEIGHBOURS_GROUPS_PER_NODE_MAX * pl->active &&
-           !MUTANT(placement_ignores_neighbours);
+           pl->group_count <= NEIGHBOURS_GROUPS_PER_NODE_MAX * pl->active;
 }
 
 /* For each group on `place`, adds `amount` to the element of `shared` for each of its other nodes.

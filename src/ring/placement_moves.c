@@ -1,6 +1,5 @@
 /* Selects the replica moves to start now from a placement plan, most urgent first. */
 #include "ring/placement_impl.h"
-#include "base/mutant.h"
 #include "ring/zones.h"
 
 #include <string.h>
@@ -82,7 +81,7 @@ static bool share_host(const struct placement_input *in, uint16_t a, uint16_t b)
 static bool crowds_host(const struct placement_input *in, const struct placement_group *g,
                         const struct placement_move *move)
 {
-    for (size_t i = 0; i < g->count && !MUTANT(move_ignores_hosts); i++)
+    for (size_t i = 0; i < g->count; i++)
         if (g->node[i] != move->drop &&
             (share_host(in, g->node[i], move->add) || share_host(in, g->node[i], move->add_too)))
             return true;
@@ -129,7 +128,7 @@ static uint16_t source_of(const struct placement_input *in, const struct placeme
 static size_t host_index(const struct placement_input *in, uint16_t id)
 {
     size_t i = node_index(in, id), first = 0;
-    if (i == in->node_count || !in->nodes[i].host || MUTANT(moves_max_of_lanes)) return i;
+    if (i == in->node_count || !in->nodes[i].host) return i;
     while (in->nodes[first].host != in->nodes[i].host) first++;
     return first;
 }
@@ -175,7 +174,7 @@ struct search {
 static void consider(struct search *s, struct placement_move move)
 {
     int value = 1 + drop_value(s->in, s->g, move.drop) + drop_value(s->in, s->g, move.drop_too);
-    if (s->in->options.survive_zone && !MUTANT(move_ignores_zones)) {
+    if (s->in->options.survive_zone) {
         int after = margin_after(s->in, s->g, &move);
         if (!zone_margin_permits(margin_after(s->in, s->g, &(struct placement_move){0}), after))
             return;
@@ -256,9 +255,7 @@ size_t placement_first_moves(const struct placement_input *in,
     memset(m.busy, 0, in->node_count * sizeof *m.busy);
     for (size_t i = 0; i < running_count; i++) occupy(&m, &running[i]);
     size_t first = 0;
-    while (first < in->group_count && in->groups[first].id < limits.first_group &&
-           !MUTANT(balance_starts_at_one_group))
-        first++;
+    while (first < in->group_count && in->groups[first].id < limits.first_group) first++;
     for (unsigned rank = 0; rank < RANKS; rank++)
         for (size_t i = 0; i < in->group_count; i++) {
             size_t g = rank == RANK_REST ? (first + i) % in->group_count : i;

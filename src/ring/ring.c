@@ -1,6 +1,5 @@
 #include "ring/ring.h"
 #include "base/array.h"
-#include "base/mutant.h"
 
 const char *ring_node_state_name(uint8_t state)
 {
@@ -18,7 +17,7 @@ bool ring_group_is_target(const struct ring_group *g, uint16_t node)
 
 bool ring_can_add_replica(const struct paxos_config *c)
 {
-    return c->next_replica < RING_REPLICA_ID_END || MUTANT(replica_id_unchecked);
+    return c->next_replica < RING_REPLICA_ID_END;
 }
 
 bool ring_group_is_changing(const struct ring_group *g)

@@ -1,6 +1,5 @@
 /* Groups nodes by zone, and checks whether sets of voters survive the loss of a zone (zones.h). */
 #include "ring/zones.h"
-#include "base/mutant.h"
 
 #include <string.h>
 
@@ -41,7 +40,7 @@ uint32_t zone_count_hosts(const struct zone_table *t, struct node_set nodes)
     uint64_t seen[NODE_POSITIONS];
     uint32_t count = 0;
     NODE_SET_FOR_EACH (position, &nodes) {
-        uint32_t i = t->host[position] && !MUTANT(lanes_count_as_hosts) ? 0 : count;
+        uint32_t i = t->host[position] ? 0 : count;
         while (i < count && seen[i] != t->host[position]) i++;
         if (i == count) seen[count++] = t->host[position];
     }
@@ -97,7 +96,6 @@ uint32_t zone_room(const struct zone_table *t, struct node_set usable, uint32_t 
 
 uint8_t zone_preference(const struct ring_zones *z, const struct ring_node *n)
 {
-    if (MUTANT(leader_zones_ignored)) return 0;
     for (uint8_t i = 0; i < RING_LEADER_ZONES_MAX && z->leaders[i][0]; i++)
         if (strcmp(z->leaders[i], name_or_default(n->zone)) == 0) return RING_LEADER_ZONES_MAX - i;
     return 0;

@@ -8,7 +8,6 @@
  * Three things keep the leaders from oscillating. Another zone must be much cheaper. It must stay
  * so for several periods without a break. And it must stay so for longer after a recent move. */
 #include "ring/zones.h"
-#include "base/mutant.h"
 
 #define APART_US 5000 /* zones with a longer round trip are apart */
 /* A busy event loop delays every heartbeat, so that a node next door can seem to be distant. */
@@ -56,7 +55,7 @@ static void survey_load(struct chooser *c, uint32_t z)
 static void survey_distance(struct chooser *c, uint32_t a, uint32_t b, uint32_t rtt_us)
 {
     if (!c->zone[a].has_data || !c->zone[b].has_data) return;
-    bool busy = (c->zone[a].busy || c->zone[b].busy) && !MUTANT(zones_mistake_load_for_distance);
+    bool busy = (c->zone[a].busy || c->zone[b].busy);
     c->apart |= rtt_us > (busy ? APART_BUSY_US : APART_US);
     c->close &= rtt_us && rtt_us <= APART_US;
 }
@@ -101,7 +100,6 @@ static uint64_t move_after_ms(const struct chooser *c)
     int64_t moved_ms = c->in->settings->zones.moved_ms, age_ms = c->in->wall_ms - moved_ms;
     bool recent =
         moved_ms && (uint64_t)(age_ms < 0 ? -age_ms : age_ms) < RECENT_PERIODS * c->period_ms;
-    if (MUTANT(leader_zone_moves_at_once)) return 0;
     return (recent ? MOVE_AGAIN_PERIODS : MOVE_PERIODS) * c->period_ms;
 }
 
@@ -109,8 +107,7 @@ static uint64_t move_after_ms(const struct chooser *c)
  * which a near node was missing, and would otherwise never be corrected. */
 static bool is_provisional(const struct chooser *c, const struct zone_choice_state *state)
 {
-    return !state->had_clients && !c->in->settings->zones.moved_ms &&
-           !MUTANT(idle_leaders_stay_far);
+    return !state->had_clients && !c->in->settings->zones.moved_ms;
 }
 
 /* Returns the cheapest zone that has been better than the leaders' zone for long enough, or -1. */

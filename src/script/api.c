@@ -102,8 +102,7 @@ static bool args_fit(const struct script_engine *e, const struct cmd_args *a)
 /* Returns true if the run only looks for missing rows or keys, and must leave no trace. */
 static bool is_guessing(const struct script_engine *e)
 {
-    return e->key_discovery.active ||
-           (e->view && e->view->miss.ahead.active && !MUTANT(lookahead_leaves_traces));
+    return e->key_discovery.active || (e->view && e->view->miss.ahead.active);
 }
 
 struct touching {

@@ -1,6 +1,5 @@
 #include "base/assert.h"
 #include "base/mem.h"
-#include "base/mutant.h"
 #include "redis/encoding/object.h"
 #include "redis/protocol/reply_parse.h"
 #include "script/internal.h"
@@ -75,7 +74,6 @@ static uint64_t running_ns(const struct script_engine *e)
 static uint64_t limit_clock(const struct script_engine *e, uint64_t now)
 {
     const struct view_pause *p = pause_of(e);
-    if (p && MUTANT(script_waiting_counts)) return now + p->paused_ns;
     return p ? p->cpu_ns + e->view->work - p->cpu_at_work : now;
 }
 
@@ -476,7 +474,6 @@ static void run_failed(struct script_engine *e, struct view_mark mark, size_t be
 /* Returns why a script has failed, whatever the text of its error is. */
 static enum failure failure_of(const struct script_engine *e)
 {
-    if (MUTANT(script_hides_refusal)) return FAILURE_OWN;
     if (e->stop_reason) return FAILURE_LIMIT;
     return e->refusal ? e->refusal : e->codec.out_of_memory ? FAILURE_LIMIT : FAILURE_OWN;
 }
@@ -489,8 +486,7 @@ static void report_outcome(struct script_engine *e, bool returned, struct view_m
     const struct buf *reply = e->out->out;
     bool failed = reply_is_error(bytes_of(reply->data + before, reply->size - before));
     enum failure why = failed ? failure_of(e) : FAILURE_NONE;
-    if (returned && failed && why != FAILURE_OWN && !MUTANT(refused_script_keeps_writes))
-        object_rewind_except_expiry(e->view, mark);
+    if (returned && failed && why != FAILURE_OWN) object_rewind_except_expiry(e->view, mark);
     if (e->out->failure) *e->out->failure = why;
 }
 

@@ -97,7 +97,7 @@ bool key_discovery_skip_rows(struct script_engine *e, const struct command *c,
     struct key_discovery *s = &e->key_discovery;
     struct view *v = e->view;
     uint32_t i = sample_of(s, c);
-    if (i == s->samples || MUTANT(lookahead_skips_scripts)) return false;
+    if (i == s->samples) return false;
     if (!s->active && !s->found_many_rows && !restart_pays_off(e)) return false;
     if (!lookahead_continue(v, &s->lookahead)) return false;
     view_rewind(v, start);

@@ -3,7 +3,6 @@
 #include "base/hash.h"
 #include "base/map.h"
 #include "base/mem.h"
-#include "base/mutant.h"
 #include "shard/effects.h"
 #include "shard/key_layout.h"
 
@@ -51,7 +50,7 @@ void effects_compact(struct bytes effects, struct buf *out)
     for (const uint8_t *from = r.at; effects_next(&r, &e) == 1; from = r.at) {
         struct kept effect = {bytes_of(from, (size_t)(r.at - from)), e.key};
         bool barrier = e.op == EFFECT_CLEAR || e.op == EFFECT_TRASH;
-        if (barrier && !MUTANT(compaction_across_wipe)) {
+        if (barrier) {
             map_deinit(&c.by_key);
             c.by_key = (struct map){0};
         }

@@ -1,7 +1,6 @@
 #include "shard/key_counts.h"
 #include "base/assert.h"
 #include "base/mem.h"
-#include "base/mutant.h"
 #include "shard/metadata.h"
 
 /* The parts of a byte of `occupied`. A count that has reached its maximum stays there until the
@@ -124,8 +123,7 @@ void key_counts_add_pending(struct key_counts *t, struct key_count change)
     d->pending_bytes += change.bytes;
     if (change.keys <= 0 || change.slot < t->slot_lo || change.slot >= t->slot_hi) return;
     uint8_t *occupied = occupied_at(t, d, change.slot);
-    if ((*occupied & PENDING_CREATIONS) < PENDING_CREATIONS && !MUTANT(scan_misses_pending_key))
-        ++*occupied;
+    if ((*occupied & PENDING_CREATIONS) < PENDING_CREATIONS) ++*occupied;
 }
 
 void key_counts_wipe_pending(struct key_counts *t, uint64_t dbs)

@@ -1,6 +1,5 @@
 #include "shard/key_layout.h"
 #include "base/hash.h"
-#include "base/mutant.h"
 
 static void put_be(struct buf *out, uint64_t v, int size)
 {
@@ -67,8 +66,7 @@ struct keys_expiry_target keys_expiry_parse(struct bytes row)
 
 uint8_t keys_name_db(uint8_t db, struct bytes key)
 {
-    if (MUTANT(lock_crosses_databases)) return 0;
-    bool is_shared = bytes_starts_with(key, KEYS_HIDDEN_PREFIX) && !MUTANT(feed_lock_per_database);
+    bool is_shared = bytes_starts_with(key, KEYS_HIDDEN_PREFIX);
     return is_shared ? KEYS_HIDDEN_DB : db;
 }
 
@@ -81,8 +79,6 @@ uint64_t keys_database_bit(struct bytes row)
 {
     uint8_t kind = row.size >= 3 ? row.data[2] : 0;
     if (kind == KEYS_META || kind == KEYS_EXPIRY || kind == KEYS_FIELD_EXPIRY) return 1;
-    if (kind == KEYS_IDEMPOTENCY && MUTANT(idempotency_flushed)) return 1;
-    if (kind == KEYS_FOLLOW && MUTANT(follow_wiped)) return 1;
     if (kind == KEYS_DB_EXPIRY && row.size < KEYS_DB_EXPIRY_HEAD) return ~1ull;
     int db = kind == KEYS_DB_EXPIRY ? keys_expiry_parse(row).db : kind - KEYS_DB_META;
     return db > 0 && db < KEYS_DATABASES ? 1ull << db : 0;

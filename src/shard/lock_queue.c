@@ -1,7 +1,6 @@
 #include "shard/lock_queue.h"
 #include "base/list.h"
 #include "base/mem.h"
-#include "base/mutant.h"
 #include "shard/key_layout.h"
 
 /* The claims for locks on many keys are queued as shared claims on a key with this hash. */
@@ -104,8 +103,7 @@ static void search_list(struct search *s, const struct list *head, struct lock_i
                         enum lock_mode mode)
 {
     if (s->found || list_empty(head)) return;
-    bool covers_all =
-        locks_conflict(s->locks, item.db, item.key, mode) || MUTANT(lock_stalled_claims);
+    bool covers_all = locks_conflict(s->locks, item.db, item.key, mode);
     for (const struct list *l = head->next; l != head && !s->found; l = l->next) {
         struct lock_claim *claim = claim_at(l);
         if (!locks_older(&claim->request, s->request)) return;
@@ -153,7 +151,7 @@ static void search_writers(struct search *s)
 static void search_item(void *ctx, struct lock_item item)
 {
     struct search *s = ctx;
-    if (item.mode == LOCK_PREFIX && !MUTANT(search_starves_writers)) search_writers(s);
+    if (item.mode == LOCK_PREFIX) search_writers(s);
     if (s->found || item.mode >= LOCK_GROUP) return;
     const struct key_queue *key_queue = map_get(&s->queue->keys, keys_name_hash(item.db, item.key));
     if (!key_queue || locks_has(s->locks, s->request->id, item)) return;
@@ -166,9 +164,9 @@ struct lock_claim *lock_queue_find_blocker(const struct lock_queue *q,
                                            const struct lock_request *request, uint64_t now)
 {
     struct search s = {q, locks, request, now, NULL};
-    if (q->claims && !MUTANT(lock_overtakes)) locks_items(request->items, search_item, &s);
+    if (q->claims) locks_items(request->items, search_item, &s);
     const struct key_queue *wide = q->claims ? map_get(&q->keys, WIDE_HASH) : NULL;
-    if (wide && !MUTANT(writers_starve_search)) search_wide(&s, &wide->shared);
+    if (wide) search_wide(&s, &wide->shared);
     return s.found;
 }
 

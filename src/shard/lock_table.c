@@ -2,7 +2,6 @@
 #include "base/assert.h"
 #include "base/hash.h"
 #include "base/mem.h"
-#include "base/mutant.h"
 #include "shard/key_layout.h"
 
 #define BUCKETS_MIN     16u
@@ -100,7 +99,6 @@ static struct group_use group_use_of(struct bytes items)
 
 static bool uses_any(struct group_use use, uint64_t dbs)
 {
-    if (dbs && MUTANT(flush_locks_all_databases)) return true;
     return dbs == LOCK_ALL_DBS || dbs & (use.dbs.used | (use.searches ? 1 : 0));
 }
 
@@ -108,8 +106,7 @@ static bool uses_any(struct group_use use, uint64_t dbs)
  * overlapping scans would otherwise starve the writers. */
 static bool scan_covers(struct lock_dbs scanner, struct lock_dbs other)
 {
-    if (MUTANT(scan_locks_all_databases)) return scanner.scanned && other.written | other.scanned;
-    return scanner.scanned & (other.written | other.scanned) && !MUTANT(scan_phantom_by_txn);
+    return scanner.scanned & (other.written | other.scanned);
 }
 
 /* ---- lists of items ---- */
@@ -124,7 +121,7 @@ static bool are_blobs(struct bytes list)
 /* Returns true if a prefix lock conflicts with a lock on `key` in this mode. */
 static bool prefixes_cover(struct bytes prefixes, enum lock_mode mode, uint8_t db, struct bytes key)
 {
-    if (mode == LOCK_RECORD) return is_catalog(mode, key) && !MUTANT(search_ignores_catalog);
+    if (mode == LOCK_RECORD) return is_catalog(mode, key);
     if (keys_name_db(db, key) != keys_name_db(0, key)) return false;
     for (struct reader r = reader_of(prefixes); mode == LOCK_EXCLUSIVE && reader_remaining(&r);) {
         struct bytes prefix = reader_blob(&r);
@@ -270,7 +267,7 @@ static inline struct lock *lock_next(const struct lock_table *l, const struct it
 
 static bool modes_compatible(uint8_t held, enum lock_mode requested)
 {
-    return held == LOCK_SHARED && (requested == LOCK_SHARED || MUTANT(txn_shared_lock_ignored));
+    return held == LOCK_SHARED && requested == LOCK_SHARED;
 }
 
 /* Like lock_next, but returns only locks that prevent `o` from acquiring the item. `o` is NULL for
@@ -452,10 +449,8 @@ static bool prefixes_cover_owner(struct bytes prefixes, const struct lock_owner 
  */
 static bool prefix_conflict(const struct lock_owner *o, struct group_use use, struct bytes items)
 {
-    if (o->searches && prefixes_cover_items(buf_bytes(&o->prefixes), items))
-        return !MUTANT(search_phantom_by_txn);
+    if (o->searches && prefixes_cover_items(buf_bytes(&o->prefixes), items)) return true;
     if (!use.searches || (o->bypassed && !o->committing)) return false;
-    if (o->state == LOCK_PREPARED && MUTANT(search_ignores_prepared)) return false;
     struct reader r = reader_of(items);
     for (struct lock_item i; locks_next_item(&r, &i);)
         if (i.mode == LOCK_PREFIX && prefixes_cover_owner(item_prefixes(i), o)) return true;
@@ -476,8 +471,8 @@ static bool group_conflict(const struct lock_owner *o, struct group_use use,
     if (txn_equal(o->id, request->id)) return false;
     bool flush = locks_owner_uses(o, use.dbs.cleared) ||
                  (uses_any(use, o->dbs.cleared) && (o->committing || !only_reads(use, request)));
-    return scan_covers(use.dbs, o->dbs) || scan_covers(o->dbs, use.dbs) ||
-           (flush && !MUTANT(flush_ignores_reading_txn)) || prefix_conflict(o, use, request->items);
+    return scan_covers(use.dbs, o->dbs) || scan_covers(o->dbs, use.dbs) || flush ||
+           prefix_conflict(o, use, request->items);
 }
 
 static bool group_blocks(const struct lock_owner *o, struct group_use use,
@@ -555,10 +550,7 @@ uint32_t locks_wound(struct lock_table *l, const struct lock_request *request)
             bool reader = has_priority(k->owner, request);
             ASSERT(k->owner->state == LOCK_OPEN);
             readers += reader;
-            if (reader && MUTANT(lock_reader_not_aborted))
-                release_all(l, k->owner);
-            else
-                locks_abort(l, k->owner, reader ? LOCK_LOSS_IDLE_READER : LOCK_LOSS_CONFLICT);
+            locks_abort(l, k->owner, reader ? LOCK_LOSS_IDLE_READER : LOCK_LOSS_CONFLICT);
         }
     }
     for (struct lock_owner *o = l->first, *next; o && involves_many(l, use); o = next) {
@@ -663,7 +655,7 @@ void locks_advance(struct lock_table *l, struct lock_owner *o, enum lock_state s
     o->state = (uint8_t)state;
     locks_mark_committing(o, now);
     o->committing = state == LOCK_PREPARED;
-    if (state == LOCK_DECIDED || MUTANT(txn_prepare_drops_locks)) release_all(l, o);
+    if (state == LOCK_DECIDED) release_all(l, o);
 }
 
 void locks_drop(struct lock_table *l, struct lock_owner *o)
@@ -690,7 +682,7 @@ struct lock_losses { /* a ring buffer */
 
 void locks_abort(struct lock_table *l, struct lock_owner *o, enum lock_loss why)
 {
-    if (o->active_at && !MUTANT(abort_cause_forgotten)) {
+    if (o->active_at) {
         if (!l->losses) l->losses = mem_zalloc(sizeof *l->losses);
         uint32_t i = l->losses->next++ % LOSSES_MAX;
         l->losses->token[i] = o->token;
@@ -716,7 +708,7 @@ static bool has_bypassed(const struct lock_owner *searcher, const struct lock_ow
 /* The other side is still open, because it would have aborted `o` when it began to commit. */
 void locks_abort_bypassing(struct lock_table *l, const struct lock_owner *o)
 {
-    if (!l->searchers || !(o->bypassed || o->searches) || MUTANT(search_bypass_unchecked)) return;
+    if (!l->searchers || !(o->bypassed || o->searches)) return;
     for (struct lock_owner *other = l->first, *next; other; other = next) {
         next = other->next;
         if (!has_bypassed(o, other) && !has_bypassed(other, o)) continue;
@@ -728,10 +720,8 @@ void locks_abort_bypassing(struct lock_table *l, const struct lock_owner *o)
 /* Returns true if the owner's locks on many keys conflict with a lock on this key. */
 static bool many_cover(const struct lock_owner *o, struct lock_item i)
 {
-    if (i.mode == LOCK_EXCLUSIVE && group_locked_dbs(o) >> i.db & 1)
-        return !MUTANT(scan_phantom_by_command);
-    return o->searches && prefixes_cover(buf_bytes(&o->prefixes), i.mode, i.db, i.key) &&
-           !MUTANT(search_phantom_by_command);
+    if (i.mode == LOCK_EXCLUSIVE && group_locked_dbs(o) >> i.db & 1) return true;
+    return o->searches && prefixes_cover(buf_bytes(&o->prefixes), i.mode, i.db, i.key);
 }
 
 static bool any_covers(const struct lock_table *l, struct lock_item i)
@@ -745,7 +735,7 @@ static bool is_clearing(const struct lock_table *l, uint8_t db)
 {
     const struct lock_owner *o = l->first;
     while (o && !(o->dbs.cleared >> db & 1 && o->committing)) o = o->next;
-    return o && !MUTANT(read_ignores_prepared_flush);
+    return o;
 }
 
 bool locks_conflict(const struct lock_table *l, uint8_t db, struct bytes key, enum lock_mode mode)
@@ -793,7 +783,7 @@ bool locks_read_by(const struct lock_table *l, uint8_t db, struct bytes key, int
 /* Compares hashes only: after a collision the waiter sleeps until the other key is released. */
 bool locks_still_block(const struct lock_table *l, const struct lock_wait *w)
 {
-    if (w->waiter == LOCK_WAITER_NONE || !l->held || MUTANT(wake_all)) return false;
+    if (w->waiter == LOCK_WAITER_NONE || !l->held) return false;
     const struct lock *k = *bucket_of(l, w->key_hash);
     while (k && k->hash != w->key_hash) k = k->chain;
     if (!k || k->mode == LOCK_SHARED || k->revocable) return false;

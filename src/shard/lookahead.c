@@ -88,7 +88,7 @@ void lookahead_restore_miss(struct view *v, const struct lookahead *l)
     v->delayed_dbs = l->delayed_dbs;
     v->objids.next = l->objid_next;
     v->eviction.access = l->access;
-    v->missed = !MUTANT(lookahead_keeps_result) || v->missed;
+    v->missed = true;
     v->miss.touch_denied = false;
     if (v->refused != VIEW_INTERNAL_ERROR) v->refused = VIEW_ALLOWED;
 }

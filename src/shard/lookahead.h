@@ -47,7 +47,7 @@ struct lookahead {
 /* A runner calls this before each evaluation, if it fetches the rows in v->miss.ahead. */
 static inline void lookahead_enable(struct view *v, bool enabled)
 {
-    v->miss.ahead.enabled = enabled && !MUTANT(lookahead_disabled);
+    v->miss.ahead.enabled = enabled;
     v->miss.ahead.active = false;
     v->miss.ahead.defer_until = 0;
 }

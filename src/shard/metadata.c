@@ -18,7 +18,6 @@
 #include "base/array.h"
 #include "base/assert.h"
 #include "base/mem.h"
-#include "base/mutant.h"
 #include "ring/slot.h"
 #include "shard/effects.h"
 #include "shard/follow_epoch.h"
@@ -229,9 +228,8 @@ static void check_each(void *ctx, const struct shard_record *old)
     for (uint32_t i = 0; i < c->record_count; i++) {
         const struct shard_record *new = &c->record[i];
         if (new->group != old->group) continue;
-        bool used = old->state == SHARD_DEAD &&
-                    new->state != SHARD_DEAD &&new->replica == old->replica &&
-                    !MUTANT(tombstone_ignored);
+        bool used =
+            old->state == SHARD_DEAD && new->state != SHARD_DEAD &&new->replica == old->replica;
         if (new->replica < old->replica || used) c->error = -ESTALE;
         return; /* This record is being replaced, so its range does not count. */
     }
@@ -292,8 +290,6 @@ void shard_write_abandon(struct shard_write *w)
 static bool write_next(void *ctx, struct bytes *key, struct bytes *value, bool *deleted)
 {
     struct shard_write *w = ctx;
-    while (w->at < w->count && MUTANT(no_tombstone) && w->item[w->at].record.state == SHARD_DEAD)
-        w->at++;
     if (w->at == w->count) return false;
     *key = buf_bytes(&w->item[w->at].key);
     *value = buf_bytes(&w->item[w->at].value);
@@ -479,7 +475,7 @@ int shard_recover(struct engine *e, uint32_t group, struct paxos_id config_id, s
         r.config_id = config_id;
         r.config = config;
         r.recovered_ms = now_ms;
-        r.follow_epoch = follow_with_unchecked(r.follow_epoch, !MUTANT(standby_trusts_recovery));
+        r.follow_epoch = follow_with_unchecked(r.follow_epoch, true);
         shard_record_encode(&r, &one.value);
         buf_append(&one.value, counts.at, reader_remaining(&counts));
         error = engine_ingest(e, &source);

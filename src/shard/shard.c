@@ -2,7 +2,6 @@
 #include "base/assert.h"
 #include "base/hash.h"
 #include "base/mem.h"
-#include "base/mutant.h"
 #include "shard/effects.h"
 #include "shard/effects_compact.h"
 #include "shard/follow_epoch.h"
@@ -93,7 +92,7 @@ void shard_set_step_check(struct shard *s, enum shard_step_check check)
 static bool may_have_lost_steps(const struct shard_record *r)
 {
     if (r->follow_epoch & FOLLOW_STANDBY) return follow_is_unchecked(r->follow_epoch);
-    return r->recovered_ms && !MUTANT(standby_trusts_recovered_primary);
+    return r->recovered_ms;
 }
 
 /* Initializes the shard from its applied record, and allocates the per-slot state. */
@@ -110,7 +109,7 @@ static bool record_decode(struct shard *s, struct bytes in)
     s->last_valid = r.last_valid;
     s->now_ms = r.now_ms;
     s->commit_ts = r.commit_ts;
-    s->follow_epoch.applied = MUTANT(follow_lost_in_restart) ? 0 : r.follow_epoch;
+    s->follow_epoch.applied = r.follow_epoch;
     shard_set_step_check(s, may_have_lost_steps(&r) ? SHARD_UNCHECKED : SHARD_CHECKED);
     s->sealed = r.sealed;
     s->objid_base = r.objid_base;
@@ -268,10 +267,10 @@ static void raise_epoch(uint32_t *epoch, uint32_t to)
 
 static void apply_mode(struct shard *s, uint64_t position, struct group_mode mode)
 {
-    uint64_t used = MUTANT(standby_keeps_objid_base) ? 0 : mode.objid_max >> 16;
+    uint64_t used = mode.objid_max >> 16;
     s->follow_epoch.applied = follow_with_unchecked(mode.follow_epoch, s->follow_epoch.check);
     if (s->objid_base + position < used) s->objid_base = used - position;
-    if (s->now_ms < mode.now_ms && !MUTANT(standby_keeps_time)) s->now_ms = mode.now_ms;
+    if (s->now_ms < mode.now_ms) s->now_ms = mode.now_ms;
 }
 
 static bool structural_effect_valid(const struct shard *s, const struct effect *e)
@@ -393,7 +392,6 @@ static void child_add(struct shard *s, const struct shard_record *r)
     layers_narrow(s->layers, buf_bytes(&at), buf_bytes(&key), buf_bytes(&n->record));
     buf_deinit(&at);
     buf_deinit(&key);
-    if (MUTANT(split_child_opened_early)) report_children(o, r->applied);
 }
 
 /* No writes are pending, because the leader evaluates none after a split. */
@@ -417,7 +415,6 @@ static void shard_split(struct shard *s, const struct paxos_entry *e, const stru
                              .config_id = id,
                              .config = split->value};
     ASSERT(s->applied == e->position && s->written_high <= s->applied);
-    if (MUTANT(follow_lost_in_split)) r.follow_epoch = 0;
     child_add(s, &r);
     s->keys -= key_counts_sum(&s->key_counts, r.slot_lo, r.slot_hi);
     key_counts_resize(&s->key_counts, split->slot);
@@ -476,7 +473,7 @@ static void slots_grow(struct shard *s, uint16_t slot_hi)
 static void objids_merge(struct shard *s, const struct shard_record *right)
 {
     uint64_t used = right->objid_base + right->sealed;
-    uint64_t position = MUTANT(merge_skips_ids) ? 0 : s->applied;
+    uint64_t position = s->applied;
     if (s->objid_base + position < used) s->objid_base = used - position;
 }
 
@@ -487,8 +484,7 @@ static void epochs_merge(struct shard *s, const struct shard_record *right)
     uint32_t other = follow_with_unchecked(right->follow_epoch, false);
     s->follow_epoch.applied = own > other ? own : other;
     s->follow_epoch.written = 0;
-    if (own & other & FOLLOW_STANDBY && own != other && !MUTANT(standby_merge_hides_lost_steps))
-        s->follow_epoch.applied |= FOLLOW_LOADING;
+    if (own & other & FOLLOW_STANDBY && own != other) s->follow_epoch.applied |= FOLLOW_LOADING;
     shard_set_step_check(s, may_have_lost_steps(right) ? SHARD_UNCHECKED : s->follow_epoch.check);
 }
 
@@ -614,7 +610,7 @@ static void batch_reset(struct shard *s)
 
 void shard_end_leading(struct shard *s)
 {
-    if (!MUTANT(keep_pending)) layers_drop_pending(s->layers);
+    layers_drop_pending(s->layers);
     batch_reset(s);
     sweep_reset(s);
     s->written_high = s->applied;
@@ -636,10 +632,7 @@ static enum view_result view_result_of(struct source *c, enum engine_result r)
     switch (r) {
     case ENGINE_FOUND: return VIEW_FOUND;
     case ENGINE_ABSENT: return VIEW_ABSENT;
-    case ENGINE_E_IO:
-        if (MUTANT(read_error_as_absent)) return VIEW_ABSENT;
-        c->failed = true;
-        return VIEW_MISS;
+    case ENGINE_E_IO: c->failed = true; return VIEW_MISS;
     case ENGINE_MISS: break;
     }
     return VIEW_MISS;
@@ -746,7 +739,7 @@ static void evaluation_begin(struct shard *s, struct view *v, struct source *sou
     ASSERT(s->next > 0);
     view_begin(v, &src, next_time_ms(s, wall_ms), random, objid_first(s) | s->objects, s->slot_lo,
                s->slot_hi);
-    v->may_lag = v->now_ms < wall_ms && !MUTANT(ttl_counts_from_pinned_time);
+    v->may_lag = v->now_ms < wall_ms;
     v->objids.exhausted = s->objid_base + s->next > SHARD_OBJID_POSITION_MAX;
     v->changes.notes = s->derive;
     v->effects_max = s->effects_max;
@@ -773,7 +766,7 @@ static bool must_wait(const struct shard *s, const struct view *v)
 /* The command has ended, so the limits on its work no longer apply. */
 static void derive_rows(struct shard *s, struct view *v, struct source *source)
 {
-    source->block |= !v->changes.may_refuse || MUTANT(derive_blocks_on_disk);
+    source->block |= !v->changes.may_refuse;
     v->work_max = UINT64_MAX;
     v->memory_max = SIZE_MAX;
     v->reply = NULL;
@@ -787,7 +780,7 @@ enum shard_result shard_evaluate(struct shard *s, struct view *v, const struct s
 
     evaluation_begin(s, v, &source, wall_ms, random);
     *pending_position = 0;
-    if (s->sealed && !task->on_sealed && !MUTANT(sealed_serves)) {
+    if (s->sealed && !task->on_sealed) {
         v->refused = VIEW_SEALED;
         return SHARD_REFUSED;
     }
@@ -863,7 +856,7 @@ static enum view_result cut_check(struct cut_source *c, enum view_result result)
 {
     if (c->source.failed)
         c->result = SHARD_FAILED;
-    else if (c->source.newest > c->cut[c->last].position && !MUTANT(cut_sees_later_write))
+    else if (c->source.newest > c->cut[c->last].position)
         c->result = SHARD_REFUSED;
     else if (result == VIEW_MISS)
         c->result = SHARD_MISS;
@@ -1021,7 +1014,7 @@ bool shard_txns_each(struct shard *s, void (*each)(void *ctx, struct bytes key, 
 {
     struct shard_owner *o = owner_of(s);
     struct row_walk walk = {each, ctx};
-    if (!o->txn_keys_known || MUTANT(txn_records_searched_again)) {
+    if (!o->txn_keys_known) {
         buf_clear(&o->txn_keys);
         o->txn_keys_known =
             rows_of_kind(s, s->slot_lo, KEYS_TXN, &(struct row_walk){add_txn_key, &o->txn_keys});

@@ -13,7 +13,6 @@
 #include "base/assert.h"
 #include "base/hash.h"
 #include "base/mem.h"
-#include "base/mutant.h"
 #include "shard/key_layout.h"
 
 #include <errno.h>
@@ -403,8 +402,6 @@ static int write_marker(struct snapshot_in *in, const struct shard_record *own)
                                    {buf_bytes(&in->lo), buf_bytes(&in->hi)}};
     struct engine_source source = {
         .next = pairs_next, .ctx = &pairs, .wipe = wipe, .wipe_count = 2};
-    if (MUTANT(install_no_marker)) pairs.record.size = 0;
-    if (MUTANT(install_no_wipe)) source.wipe_count = 0;
     int error = shard_records_check(in->engine, &marker, 1);
     if (!error) error = engine_ingest(in->engine, &source);
     return error;

@@ -1,7 +1,6 @@
 #include "shard/sweep.h"
 #include "base/array.h"
 #include "base/mem.h"
-#include "base/mutant.h"
 #include "shard/key_layout.h"
 #include "shard/shard.h"
 
@@ -77,7 +76,7 @@ void sweep_reset(struct shard *s)
 {
     /* A group that leads again need not read its index, unless deletions were lost. */
     struct sweep kept = {0};
-    if (s->sweep.hint_ms && (s->written_high <= s->applied || MUTANT(sweep_keeps_lost_hints))) {
+    if (s->sweep.hint_ms && s->written_high <= s->applied) {
         kept = (struct sweep){.hint_ms = s->sweep.hint_ms, .first_ms = sweep_due_ms(s)};
         kept.is_surveyed = s->sweep.is_surveyed;
         s->sweep.hint_ms = NULL;
@@ -100,8 +99,7 @@ void sweep_note_put(struct shard *s, struct bytes key)
     lower(&s->sweep.written_ms[slot - s->slot_lo], row_ms(key));
     lower(hint_of(s, slot), row_ms(key));
     lower(&s->sweep.first_ms, row_ms(key));
-    if (slot == s->sweep.slot && !MUTANT(sweep_forgets_new_row))
-        lower(&s->sweep.next_ms, row_ms(key));
+    if (slot == s->sweep.slot) lower(&s->sweep.next_ms, row_ms(key));
 }
 
 uint64_t sweep_due_ms(const struct shard *s)
@@ -153,7 +151,7 @@ void sweep_survey_apply(struct shard *s, const struct sweep_survey *survey)
     w->is_surveyed = true;
     for (size_t i = 0; survey->known && i < slot_count(s); i++) {
         uint64_t due_ms = survey->due_ms[i];
-        if (!MUTANT(survey_ignores_memtable)) lower(&due_ms, w->written_ms[i]);
+        lower(&due_ms, w->written_ms[i]);
         if (due_ms > w->hint_ms[i]) w->hint_ms[i] = due_ms;
     }
 }
@@ -229,8 +227,7 @@ static void chunk_delete_rows(struct chunk *c, struct view *v)
         while (c->within_row && c->repeat && !v->missed && !chunk_is_spent(c, v));
         c->cost_ns += ROW_NS;
         if (c->within_row) return key_set(&c->to, row);
-        if (!view_has_written(v, row) && !MUTANT(sweep_forgets_locked))
-            lower(&c->next_ms, row_ms(row));
+        if (!view_has_written(v, row)) lower(&c->next_ms, row_ms(row));
     }
 }
 
@@ -271,7 +268,7 @@ static void chunk_commit(struct shard *s, const struct chunk *c, const struct vi
         w->pending.keys += v->counts.expired;
     }
     w->swept_ns += c->cost_ns;
-    w->has_tokens |= c->has_tokens && !MUTANT(stored_tokens_not_counted);
+    w->has_tokens |= c->has_tokens;
     lower(&w->next_ms, c->next_ms);
     w->within_row = c->within_row;
     if (c->to.size) return key_set(&w->from, buf_bytes(&c->to));
@@ -301,7 +298,6 @@ static enum sweep_result step_chunk(struct shard *s, struct view *v, struct swee
     if (result == SHARD_DONE && view_wrote(v) && step->deleted) step->deleted(step->ctx);
     buf_deinit(&c.to);
     if (result == SHARD_MISS) {
-        if (MUTANT(sweep_counts_missed)) w->pending.keys += v->counts.expired;
         /* A prefetch reads the applied state, in which the same hash fields would be next. */
         return w->within_row && w->pending.position > s->applied ? SWEEP_WAIT : SWEEP_MISS;
     }
@@ -389,8 +385,7 @@ struct sweep_prefetch {
 static uint64_t next_prefetch_ns(struct sweep *w)
 {
     uint64_t budget_ns = PREFETCH_NS;
-    if (w->has_prefetched && !MUTANT(sweep_prefetch_thrashes))
-        lower(&budget_ns, PREFETCH_NS_MIN + 2 * w->swept_ns);
+    if (w->has_prefetched) lower(&budget_ns, PREFETCH_NS_MIN + 2 * w->swept_ns);
     w->has_prefetched = true;
     w->swept_ns = 0;
     return budget_ns;
@@ -413,7 +408,6 @@ struct sweep_prefetch *sweep_prefetch_new(struct shard *s, sweep_fn *fn, int64_t
          slot = next_due_slot(s, slot + 1, now_ms)) {
         p->due[p->due_count].slot = slot;
         p->due[p->due_count++].hint_ms = *hint_of(s, slot);
-        if (MUTANT(sweep_prefetches_one)) break;
     }
     return p;
 }

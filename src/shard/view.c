@@ -4,7 +4,6 @@
 #include "base/assert_scope.h"
 #include "base/hash.h"
 #include "base/mem.h"
-#include "base/mutant.h"
 #include "shard/effects.h"
 #include "shard/key_layout.h"
 #include "shard/lock_table.h"
@@ -62,7 +61,7 @@ static void writes_clear(struct view *v)
 int64_t view_unix_ms_at(int64_t now_ms, int64_t wall_ms)
 {
     bool is_ahead = wall_ms > 0 && now_ms - wall_ms > VIEW_TIME_AHEAD_MS_MAX;
-    return is_ahead && !MUTANT(expiry_ignores_time_ahead) ? wall_ms : now_ms;
+    return is_ahead ? wall_ms : now_ms;
 }
 
 int64_t view_time_from_unix(const struct view *v, int64_t unix_ms)
@@ -166,7 +165,6 @@ void view_refuse_locked(struct view *v, struct bytes key, bool writes)
 static bool is_outside_group(const struct view *v, struct bytes key)
 {
     uint16_t slot = key.size >= 2 ? be16_get(key.data) : UINT16_MAX;
-    if (MUTANT(serve_split_off_slots)) return false;
     return slot < v->slot_lo || slot >= v->slot_hi;
 }
 
@@ -204,8 +202,7 @@ bool view_work(struct view *v, uint64_t ns)
     v->work = ns < UINT64_MAX - v->work ? v->work + ns : UINT64_MAX;
     if (v->work > v->work_max || (v->reservation.cancelled && *v->reservation.cancelled))
         view_refuse(v, VIEW_LONG_RUNNING);
-    if (v->miss.pause && v->work > v->miss.pause->yield_at && !MUTANT(script_never_yields))
-        v->miss.pause->yield(v);
+    if (v->miss.pause && v->work > v->miss.pause->yield_at) v->miss.pause->yield(v);
     return !v->missed;
 }
 
@@ -240,7 +237,6 @@ static void note_growth(struct view *v, size_t size, size_t pending)
 bool view_allocates(struct view *v, size_t size)
 {
     v->memory += size;
-    if (MUTANT(memory_unchecked)) return !v->missed;
     /* After a cache miss, a command may compute meaningless sizes, and it runs again anyway. After
      * a denied key, it continues to announce more keys, and that must be bounded too. */
     if (v->memory > v->memory_max && (!v->missed || v->miss.touch_denied)) {
@@ -254,7 +250,7 @@ bool view_allocates(struct view *v, size_t size)
 bool view_reply_grows(struct view *v, const struct buf *out, size_t size)
 {
     if (out != v->reply) return view_allocates(v, size);
-    size_t end = MUTANT(reply_unchecked) ? 0 : out->size + size;
+    size_t end = out->size + size;
     if (end <= VIEW_REPLY_SLACK) return true;
     if (end <= v->reply_max) {
         note_growth(v, size, size);
@@ -364,8 +360,7 @@ static void write_add(struct view *v, const struct view_write *w)
     struct view_write *old = write_find(v, write_key(v, w));
     if (old) {
         write_save(v, old, w->key_at);
-        if (!v->cleared_dbs || MUTANT(clear_drops_earlier_writes))
-            v->overwritten += old->key_size + old->value_size;
+        if (!v->cleared_dbs) v->overwritten += old->key_size + old->value_size;
         *old = *w;
         return;
     }
@@ -402,8 +397,7 @@ void view_reserve_effects(struct view *v, size_t bytes)
 
 void view_lift_effects_max(struct view *v)
 {
-    if (v->effects_max < SHARD_EFFECTS_MAX && !MUTANT(small_leader_refuses_accepted))
-        v->effects_max = SHARD_EFFECTS_MAX;
+    if (v->effects_max < SHARD_EFFECTS_MAX) v->effects_max = SHARD_EFFECTS_MAX;
 }
 
 void view_put(struct view *v, struct bytes key, struct bytes value)
@@ -588,7 +582,7 @@ void view_rewind(struct view *v, struct view_mark to)
 
 void view_restart(struct view *v, const struct view_restart *from)
 {
-    view_rewind(v, MUTANT(script_repeats_writes) ? view_mark(v) : from->mark);
+    view_rewind(v, from->mark);
     v->counts = from->counts;
     v->uses.size = from->uses;
     v->random = from->random;

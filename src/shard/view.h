@@ -37,7 +37,6 @@
 #include "base/buf.h"
 #include "base/glob.h"
 #include "base/map.h"
-#include "base/mutant.h"
 #include "base/prng.h"
 #include "ring/colocation.h"
 #include "shard/key_counts.h"
@@ -614,7 +613,7 @@ static inline uint16_t view_slot(const struct view *v, struct bytes key)
  * because only its source decides when data expires. */
 static inline int64_t view_expiry_ms(const struct view *v)
 {
-    return v->follow.attached && !MUTANT(follow_hides_expired) ? 0 : v->now_ms;
+    return v->follow.attached ? 0 : v->now_ms;
 }
 /* A group's time, now_ms, never goes back, because expired keys must stay expired. After the clocks
  * were ahead, it loses one part in this many until the time of day has caught up. */

@@ -2,7 +2,6 @@
 #include "base/assert.h"
 #include "base/list.h"
 #include "base/mem.h"
-#include "base/mutant.h"
 #include "shard/key_layout.h"
 
 struct wait_queue {          /* The waiters for one key and class. */
@@ -29,7 +28,7 @@ struct waiter {
 
 static uint64_t hash_of(uint8_t db, struct bytes key)
 {
-    return keys_name_hash(MUTANT(db_shared_wait_queue) ? 0 : db, key);
+    return keys_name_hash(db, key);
 }
 
 static struct wait_queue *queue_get_or_add(struct wait_table *w, uint64_t key, uint64_t class)

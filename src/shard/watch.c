@@ -1,6 +1,5 @@
 #include "shard/watch.h"
 #include "base/hash.h"
-#include "base/mutant.h"
 
 /* An entry of the maps has this flag in its lowest bit, then the user who last watched the key, and
  * then the key's version. */
@@ -33,7 +32,7 @@ static void begin_generation(struct watch *w)
     void *entry;
     for (size_t at = 0; map_next(&w->young, &at, &hash, &entry);) users += !count[user_of(entry)]++;
     for (size_t at = 0; map_next(&w->old, &at, &hash, &entry);) users += !count[user_of(entry)]++;
-    uint32_t share = MUTANT(tenant_evicts_watches) ? 0 : WATCH_KEYS / 2 / users;
+    uint32_t share = WATCH_KEYS / 2 / users;
     for (size_t at = 0; map_next(&w->old, &at, &hash, &entry);)
         if (count[user_of(entry)] <= share && !map_get(&w->young, hash))
             map_put(&w->young, hash, entry);
@@ -64,8 +63,7 @@ void watch_written(struct watch *w, uint8_t db, struct bytes key, bool deleted)
     uintptr_t entry = entry_of(w, hash);
     if (!entry) return;
     entry_remove(w, hash);
-    if (deleted && entry & ENTRY_EXPIRED && !MUTANT(watch_sees_old_expiry))
-        map_put(&w->young, hash, (void *)(entry - ENTRY_EXPIRED));
+    if (deleted && entry & ENTRY_EXPIRED) map_put(&w->young, hash, (void *)(entry - ENTRY_EXPIRED));
 }
 
 void watch_clear(struct watch *w)

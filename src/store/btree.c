@@ -1,7 +1,6 @@
 #include "store/btree.h"
 
 #include "base/assert.h"
-#include "base/mutant.h"
 
 #define HINT_BITS 9
 #define HINTS     (1u << HINT_BITS) /* Also the number of keys at which a tree gets its hints. */
@@ -214,8 +213,7 @@ static struct btree_record *leaf_split(struct btree *t, struct btree_leaf *l, st
     bool appending = !l->next && bytes_compare(key, btree_record_key(l->node.record[last])) > 0;
     struct btree_leaf *r = leaf_new(t);
     node_take_upper(&r->node, &l->node, appending ? last : BTREE_FANOUT / 2);
-    if (!MUTANT(hint_survives_split))
-        memset(l->node.record + l->node.count, 0, r->node.count * sizeof *l->node.record);
+    memset(l->node.record + l->node.count, 0, r->node.count * sizeof *l->node.record);
     r->next = l->next;
     r->prev = l;
     if (r->next) r->next->prev = r;
@@ -275,8 +273,7 @@ static inline struct btree_hint *hint_of(const struct btree *t, uint64_t hash)
 
 static inline bool hint_matches(const struct btree_hint *h, uint64_t hash, struct bytes key)
 {
-    return h->hash == hash && h->slot && *h->slot &&
-           (bytes_equal(btree_record_key(*h->slot), key) || MUTANT(hint_unchecked));
+    return h->hash == hash && h->slot && *h->slot && bytes_equal(btree_record_key(*h->slot), key);
 }
 
 /* ---- the tree ---- */
@@ -373,7 +370,7 @@ void btree_remove(struct btree *t, struct bytes key)
     n->count--;
     memmove(n->head + at, n->head + at + 1, (n->count - at) * sizeof *n->head);
     memmove(n->record + at, n->record + at + 1, (n->count - at) * sizeof *n->record);
-    if (!MUTANT(hint_survives_removal)) n->record[n->count] = NULL;
+    n->record[n->count] = NULL;
     t->keys--;
 }
 

@@ -3,7 +3,6 @@
 #include "base/assert.h"
 #include "base/hash.h"
 #include "base/mem.h"
-#include "base/mutant.h"
 #include "store/fetch.h"
 
 #define SEGMENT_BYTES_MAX (256u << 10)
@@ -127,7 +126,7 @@ static bool is_valid(const struct value_cache *c, const struct entry *e)
  * commands for one key. An epoch ends after EPOCH_NS, or when 1/16 of the cache was filled. */
 static bool is_settled(const struct value_cache *c, const struct entry *e)
 {
-    return e->serial <= c->settled_serial || e->in_main || MUTANT(cache_promotes_scans);
+    return e->serial <= c->settled_serial || e->in_main;
 }
 
 static void epoch_end(struct value_cache *c)
@@ -426,7 +425,7 @@ static void stamp_begin(struct value_cache *c)
 
 void cache_invalidate_range(struct value_cache *c, struct bytes lo, struct bytes hi)
 {
-    if (c->count == 0 || MUTANT(cache_keeps_range)) return;
+    if (c->count == 0) return;
     if (!c->slot_stamp) c->slot_stamp = mem_zalloc(STAMP_SLOTS * sizeof *c->slot_stamp);
     size_t end = slot_of(hi) + (hi.size > 2); /* A longer bound lies inside its slot. */
     for (size_t slot = slot_of(lo); slot < end; slot++)

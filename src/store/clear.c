@@ -2,7 +2,6 @@
 
 #include "base/assert.h"
 #include "base/mem.h"
-#include "base/mutant.h"
 #include "store/ranges.h"
 
 #include <errno.h>
@@ -120,12 +119,12 @@ static void add_owned(const struct clear_plan *p, struct buf *prefixes, struct b
 
 void clear_plan_drop(struct clear_plan *p, struct bytes key, struct bytes value)
 {
-    if (!MUTANT(clear_leaks_elements)) add_owned(p, &p->garbage, key, value);
+    add_owned(p, &p->garbage, key, value);
 }
 
 void clear_plan_keep(struct clear_plan *p, struct bytes key, struct bytes value)
 {
-    if (!MUTANT(clear_deletes_moved_elements)) add_owned(p, &p->kept, key, value);
+    add_owned(p, &p->kept, key, value);
 }
 
 static void add_run(struct clear_plan *p, struct bytes key, uint64_t classes)
@@ -177,8 +176,7 @@ bool clear_plan_scan(struct clear_plan *p, struct engine *e, struct engine_range
     struct cursor c;
     if (!classes) return true;
     struct engine_slots slots = {0};
-    if (MUTANT(clear_visits_every_slot) ||
-        !e->ops->class_slots(e, range, p->scheme->class_of, classes, &slots))
+    if (!e->ops->class_slots(e, range, p->scheme->class_of, classes, &slots))
         memset(&slots, 0xff, sizeof slots);
     cursor_open(&c, e, range);
     while (cursor_find_slot(&c, &slots)) scan_slot(p, &c, classes);
@@ -240,8 +238,7 @@ static bool admit(struct search *s, uint64_t bytes)
     if (s->bytes > s->bytes_max)
         s->bytes_max = s->slack_bytes +
                        bytes_between(s, s->first, s->next, CLEAR_SLOT_BYTES) / SURVIVORS_DIVISOR;
-    return (s->bytes <= s->bytes_max && s->earlier_bytes + s->bytes <= SURVIVORS_BYTES_MAX) ||
-           MUTANT(clear_copies_other_databases);
+    return (s->bytes <= s->bytes_max && s->earlier_bytes + s->bytes <= SURVIVORS_BYTES_MAX);
 }
 
 static void add_survivors(struct search *s, const uint8_t *prefix, uint8_t size)
@@ -267,8 +264,7 @@ static bool search_run(struct search *s)
     for (; cursor_is_in(c, run, sizeof run); cursor_next(c)) {
         if (clear_covers(scheme, s->classes, c->key)) continue;
         if (!admit(s, c->key.size + c->value.size)) return false;
-        if (!MUTANT(clear_deletes_surviving_elements))
-            add_owned(s->plan, &s->owned, c->key, c->value);
+        add_owned(s->plan, &s->owned, c->key, c->value);
     }
     return true;
 }
@@ -331,7 +327,7 @@ static bool scan_crowded(struct search *s, const uint8_t *end)
 bool clear_plan_replace(struct clear_plan *p, struct engine *e, struct engine_range range,
                         uint64_t classes)
 {
-    if (!classes || MUTANT(clear_reads_all_rows)) return clear_plan_scan(p, e, range, classes);
+    if (!classes) return clear_plan_scan(p, e, range, classes);
     struct search s = {p, classes};
     uint8_t hi[CLEAR_SLOT_BYTES] = {0};
     ASSERT(range.lo.size <= sizeof s.first && range.hi.size <= sizeof hi);
@@ -454,8 +450,7 @@ static void read_copied(struct ingestion *g)
     r->key = g->cursor.key;
     r->value = g->cursor.value;
     /* The snapshot ends before the ingestion, so that it does not delay the removal of files. */
-    if (!r->exists && !cursor_close(&g->cursor) && !MUTANT(clear_ignores_read_error))
-        g->merged.error = -EIO;
+    if (!r->exists && !cursor_close(&g->cursor)) g->merged.error = -EIO;
 }
 
 /* Merges the source's rows with the survivors, which are older. */

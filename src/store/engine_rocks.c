@@ -34,7 +34,6 @@
 #include "base/array.h"
 #include "base/assert.h"
 #include "base/mem.h"
-#include "base/mutant.h"
 
 #include <dirent.h>
 #include <errno.h>
@@ -526,8 +525,7 @@ static enum engine_result get_by_iterator(struct engine *e, const struct engine_
 static bool needs_iterator(const struct buf *value, bool block)
 {
     size_t bytes;
-    return (!block && !value->size && !MUTANT(closed_file_yields_empty_value)) ||
-           pieces_decode_marker(buf_bytes(value), &bytes);
+    return (!block && !value->size) || pieces_decode_marker(buf_bytes(value), &bytes);
 }
 
 static enum engine_result rocks_get_at(struct engine *e, const struct engine_snapshot *at,
@@ -928,13 +926,13 @@ static enum engine_result directory_seek(struct ingest *g, struct bytes wanted)
  * other rows, which must not stop this batch. Point reads then take over. */
 static uint32_t stored_piece_count(struct ingest *g, struct bytes key)
 {
-    if (!g->directory || bytes_starts_with(key, "\xff") || MUTANT(overwrite_keeps_pieces)) return 0;
+    if (!g->directory || bytes_starts_with(key, "\xff")) return 0;
     SCOPED_BUF read = {0};
     buf_clear(&g->scratch);
     pieces_append_bound(&g->scratch, REGION_DIRECTORY, key);
     enum engine_result result = directory_seek(g, buf_bytes(&g->scratch));
     struct bytes entry = g->entry;
-    if (result == ENGINE_E_IO && !MUTANT(damaged_neighbour_stops_flush)) {
+    if (result == ENGINE_E_IO) {
         result = get_in(g->engine, &(struct engine_snapshot){g->view}, buf_bytes(&g->scratch), true,
                         &read);
         entry = buf_bytes(&read);
@@ -953,8 +951,7 @@ static struct bytes ingest_pieces(struct ingest *g, struct bytes key, struct byt
 {
     struct engine_rocks *r = g->engine;
     uint32_t old_count = stored_piece_count(g, key), count = 0;
-    if (value.size > r->row_bytes_max && atomic_load(&r->divides_rows) &&
-        !MUTANT(large_row_is_one_block))
+    if (value.size > r->row_bytes_max && atomic_load(&r->divides_rows))
         count = pieces_count(key, value, r->row_bytes_max);
     if (!count && !old_count) return value;
     uint8_t entry[2];
@@ -1121,8 +1118,7 @@ static bool is_worth_dropping(struct engine_rocks *r, const struct planes *p,
                               struct engine_range range)
 {
     size_t doublings = (p->garbage_count + p->span_count / 8) / DROP_DOUBLING_ENTRIES;
-    return doublings < 32 && !MUTANT(wipe_reads_large_range) &&
-           bytes_in(r, p, range) + 1 >= (uint64_t)r->drop_bytes_min << doublings;
+    return doublings < 32 && bytes_in(r, p, range) + 1 >= (uint64_t)r->drop_bytes_min << doublings;
 }
 
 static bool has_large_wipe(struct engine_rocks *r, const struct engine_source *source)
@@ -1214,7 +1210,7 @@ static int rocks_ingest(struct engine *e, struct engine_source *source)
     struct engine_rocks *r = rocks_of(e);
     int error = ingest_source(r, source, false);
     /* The next attempt may succeed with this space, unless another program takes it. */
-    uint64_t kept = MUTANT(flush_frees_whole_reserve) ? 0 : r->reserve_bytes / RESERVE_KEPT_DIVISOR;
+    uint64_t kept = r->reserve_bytes / RESERVE_KEPT_DIVISOR;
     if (error == -ENOSPC) rocks_fs_shrink_reserve(r->fs, kept);
     if (error) return error;
     if (!r->reclaim) purge(r);
@@ -1293,8 +1289,7 @@ static void damage_note(struct engine_rocks *r, const rocksdb_livefiles_t *files
                  last = planes_strip(bytes_of(hi, hi_size));
     if ((uint8_t)lo[0] == PLANE_SYSTEM) {
         first = last = BYTES("\xff\xff");
-    } else if (rocks_key_partition(lo, lo_size) != rocks_key_partition(hi, hi_size) &&
-               !MUTANT(damage_misses_inner_partition)) {
+    } else if (rocks_key_partition(lo, lo_size) != rocks_key_partition(hi, hi_size)) {
         first = BYTES("\0\0"); /* The keys between the two may belong to any row. */
         last = BYTES("\xff\xff");
     }
@@ -1327,8 +1322,6 @@ static uint64_t rocks_scrub(struct engine *e, uint64_t *cursor, uint64_t rate,
         struct rocks_check check = {(char *)name.data, .direct = true, .rate = rate, .db = r->db};
         check.first_key = rocksdb_livefiles_smallestkey(files, i, &check.first_key_size);
         enum rocks_verdict verdict = rocks_fs_verify(r->fs, &check, why, sizeof why);
-        if (verdict == ROCKS_FILE_UNKNOWN && MUTANT(any_read_error_is_damage))
-            verdict = ROCKS_FILE_DAMAGED;
         if (verdict == ROCKS_FILE_UNKNOWN) rocks_note_error(r, "verifying a file", why);
         /* A compaction may have deleted the file meanwhile. */
         if (verdict == ROCKS_FILE_DAMAGED && file_is_live(r, number))
@@ -1541,8 +1534,7 @@ static void rocks_options(struct engine_rocks *r, size_t cache_bytes)
     rocksdb_options_set_create_if_missing(o, 1);
     rocksdb_options_set_paranoid_checks(o, 1);
     r->files_max = open_files_max(cache_bytes);
-    if (!MUTANT(engine_keeps_all_files_open))
-        rocksdb_options_set_max_open_files(o, (int)r->files_max);
+    rocksdb_options_set_max_open_files(o, (int)r->files_max);
     /* Each shard of the table cache has a limit of its own, which is rounded up. */
     rocksdb_options_set_table_cache_numshardbits(o, 2);
     rocksdb_options_set_compression(o, rocksdb_lz4_compression);
@@ -1728,7 +1720,7 @@ static bool views_start(struct engine_rocks *r, const struct rocks_repair *repai
 {
     SCOPED_BUF stored = {0};
     struct planes planes;
-    if (repair && !MUTANT(repair_loses_planes))
+    if (repair)
         buf_append_bytes(&stored, rocks_repair_planes(repair));
     else if (get_with(r, r->read_blocking, BYTES(PLANES_KEY), &stored) == ENGINE_E_IO)
         return false;

@@ -4,7 +4,6 @@
 #include "base/list.h"
 #include "base/map.h"
 #include "base/mem.h"
-#include "base/mutant.h"
 #include "store/cache.h"
 
 #define JOB_ROWS_MAX      8
@@ -101,7 +100,7 @@ void fetch_batch_free(struct fetch_batch *b)
 
 static bool has_room_for_values(const struct fetch_batch *b)
 {
-    return atomic_load(&b->state->value_bytes) < b->value_bytes_max || MUTANT(prefetch_unbounded);
+    return atomic_load(&b->state->value_bytes) < b->value_bytes_max;
 }
 
 bool fetch_batch_add(struct fetch_batch *b, struct bytes key, bool hint)
@@ -147,11 +146,9 @@ static void job_done(void *ctx)
     struct job *j = ctx;
     struct fetch_batch *b = j->batch;
     for (const struct row *r = j->row; r < j->row + j->count; r++) {
-        if (!r->reservation || (r->result == ENGINE_E_IO && !MUTANT(prefetch_error_as_absent)))
-            continue;
+        if (!r->reservation || r->result == ENGINE_E_IO) continue;
         struct bytes key = buf_bytes(&r->key);
-        uint64_t reservation =
-            MUTANT(prefetch_fills_stale) ? cache_reserve(b->cache, key) : r->reservation;
+        uint64_t reservation = r->reservation;
         cache_fill_reserved(b->cache, reservation, key, buf_bytes(&r->value),
                             r->result != ENGINE_FOUND);
     }

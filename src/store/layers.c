@@ -3,7 +3,6 @@
 #include "base/assert.h"
 #include "base/hash.h"
 #include "base/mem.h"
-#include "base/mutant.h"
 #include "store/cache.h"
 #include "store/fetch.h"
 #include "store/merge_iter.h"
@@ -479,8 +478,7 @@ static uint64_t shadow_of_keys(const struct layers_pin *p, struct bytes lo, uint
     memtable_seek_pinned(p->memtable, lo, p->upto, &c);
     for (enum memtable_result found; (found = memtable_next(&c, &key, &value)) != MEMTABLE_NONE;) {
         if (hash64(key, 2) % stride != 0) continue;
-        if (found == MEMTABLE_DELETED && !MUTANT(shadow_ignores_tombstones))
-            bytes += TOMBSTONE_BYTES;
+        if (found == MEMTABLE_DELETED) bytes += TOMBSTONE_BYTES;
         if (engine_get(p->engine, key, true, &stored) != ENGINE_FOUND) continue;
         if (found == MEMTABLE_DELETED)
             bytes += key.size + stored.size;
@@ -562,9 +560,7 @@ static bool fetch_add(struct layers *s, struct layers_fetch *f, struct bytes key
     uint64_t position;
     if (!f->cache || !in_range(s, key) || (!f->hi.size && bytes_equal(key, buf_bytes(&f->lo))))
         return true;
-    if (layers_lookup(s, key, &value, &position) != MEMTABLE_NONE &&
-        !MUTANT(prefetch_ignores_memtable))
-        return true;
+    if (layers_lookup(s, key, &value, &position) != MEMTABLE_NONE) return true;
     if (!f->batch)
         f->batch = fetch_batch_new(s->io, s->engine, s->cache, fetch_finish_if_complete, f);
     return fetch_batch_add(f->batch, key, hint);
@@ -646,7 +642,7 @@ void layers_clear(struct layers *s, uint64_t position, uint64_t classes)
     struct engine_range range = {buf_bytes(&s->lo), buf_bytes(&s->hi)};
     ASSERT(s->scheme);
     memtable_clear(s->memtable, position, s->scheme, range, classes);
-    if (!MUTANT(clear_keeps_cache)) cache_clear(s->cache, s->scheme, classes);
+    cache_clear(s->cache, s->scheme, classes);
     end_borrowing(s);
 }
 
@@ -747,7 +743,6 @@ static void flush_run(void *ctx)
     s->flush.error = memtable_cleared(s->immutable, ALL_VERSIONS, NULL)
                          ? flush_ingest_clearing(s)
                          : engine_ingest(s->engine, &s->flush.source);
-    if (MUTANT(flush_failure_ignored)) s->flush.error = 0;
 }
 
 /* Drops the immutable memtable after the engine has ingested it and its records. */
@@ -783,9 +778,8 @@ static bool is_superseded(const struct layers *s, struct bytes key)
 {
     struct bytes value;
     uint64_t position;
-    if (memtable_get(s->memtable, key, &value, NULL) != MEMTABLE_NONE)
-        return !MUTANT(warm_ignores_write);
-    return is_hidden_by(s, s->memtable, key, &position) && !MUTANT(warm_ignores_wipe);
+    if (memtable_get(s->memtable, key, &value, NULL) != MEMTABLE_NONE) return true;
+    return is_hidden_by(s, s->memtable, key, &position);
 }
 
 /* Copies some rows of the ingested memtable into the value cache. Each KiB counts as another row.
@@ -924,8 +918,7 @@ static void flush_start(struct layers *s)
  * failed. On a full disk that memtable might never fit, and no space could then be freed. */
 static bool supersedes_failed_flush(const struct layers *s)
 {
-    return !layers_has_unflushed_split(s) && hides_older_layers(s->memtable, s->applied) &&
-           !MUTANT(wipe_waits_for_failed_flush);
+    return !layers_has_unflushed_split(s) && hides_older_layers(s->memtable, s->applied);
 }
 
 bool layers_flush(struct layers *s, uint64_t applied, struct bytes record)

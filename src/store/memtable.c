@@ -3,7 +3,6 @@
 #include "base/array.h"
 #include "base/assert.h"
 #include "base/mem.h"
-#include "base/mutant.h"
 #include "store/btree.h"
 
 #include <pthread.h>
@@ -264,7 +263,7 @@ static bool record_fits(const struct btree_record *r, uint64_t position, struct 
  * finds the keys that exist again by their new pending versions. */
 static bool keeps_tombstone(const struct memtable *t, const struct btree_record *r)
 {
-    return r->deleted && t->clears.count && !MUTANT(clear_misses_rewritten_key);
+    return r->deleted && t->clears.count;
 }
 
 /* Adds a new version to the front of the chain at `slot`. */
@@ -399,7 +398,7 @@ static void clear_range(struct memtable *t, uint64_t position, const struct clea
 static const struct mark *find_repeated_clear(const struct memtable *t, uint64_t position,
                                               uint64_t classes)
 {
-    if (position <= t->applied || MUTANT(clear_repeats_walk)) return NULL;
+    if (position <= t->applied) return NULL;
     for (size_t i = t->clears.count; i-- && t->clears.list[i].position == position;)
         if (!(classes &= ~t->clears.list[i].classes)) return &t->clears.list[i];
     return NULL;

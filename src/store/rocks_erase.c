@@ -1,7 +1,6 @@
 #include "store/rocks_erase.h"
 
 #include "base/mem.h"
-#include "base/mutant.h"
 #include "store/rocks_merge.h"
 #include "store/rocks_reclaim.h"
 
@@ -100,7 +99,6 @@ static bool list_directory(const struct rocks_erase *x, struct listing *out)
         uint64_t number = strtoull(e->d_name + is_manifest * strlen(MANIFEST_PREFIX), NULL, 10);
         if (number >= out->next_file) out->next_file = number + 1;
         if (is_manifest && number > out->newest_manifest) out->newest_manifest = number;
-        if (is_manifest && MUTANT(erasure_keeps_manifest)) continue;
         out->has_old_files |= number < x->first_clean_file &&
                               !bsearch(&number, live, count, sizeof *live, compare_numbers);
     }
@@ -189,7 +187,7 @@ static bool pad_manifest(struct rocks_erase *x)
     struct listing l;
     uint64_t budget = x->options.budget(x->options.ctx);
     if (!budget || !list_directory(x, &l)) return false;
-    if (l.newest_manifest >= x->first_clean_file || MUTANT(erasure_keeps_manifest)) {
+    if (l.newest_manifest >= x->first_clean_file) {
         x->stage = STAGE_FILES;
         return true;
     }
@@ -204,7 +202,7 @@ static bool old_files_are_gone(struct rocks_erase *x)
 {
     struct listing l;
     rocks_delete_orphans(x->options.db);
-    return list_directory(x, &l) && (!l.has_old_files || MUTANT(erasure_ignores_iterators));
+    return list_directory(x, &l) && !l.has_old_files;
 }
 
 /* ---- steps ---- */
@@ -220,7 +218,7 @@ static void advance(struct rocks_erase *x, struct engine_erasure *p)
         x->stage = STAGE_READERS;
         break;
     case STAGE_READERS:
-        if (rocks_views_oldest(o->views) < x->view && !MUTANT(erasure_ignores_snapshots)) {
+        if (rocks_views_oldest(o->views) < x->view) {
             p->state = ENGINE_ERASURE_AWAITS_READER;
             break;
         }

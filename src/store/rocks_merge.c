@@ -1,6 +1,5 @@
 #include "store/rocks_merge.h"
 #include "base/mem.h"
-#include "base/mutant.h"
 #include "store/rocks_planes.h"
 
 /* A level joins a merge if it is at most this many times as large as the levels above it. */
@@ -278,7 +277,7 @@ static bool merge_inside(rocksdb_t *db, const struct rocks_range *range)
     size_t count = 0;
     for (int i = 0; i < file_count(files); i++) {
         int level = rocksdb_livefiles_level(files, i);
-        bool may_cross = level == ROCKS_LEVELS - 1 || MUTANT(merge_takes_wide_files);
+        bool may_cross = level == ROCKS_LEVELS - 1;
         if (level >= top && (may_cross ? rocks_merge_overlaps : is_inside)(files, i, range))
             names[count++] = rocksdb_livefiles_name(files, i);
     }
@@ -304,8 +303,8 @@ uint64_t rocks_merge_range_excess(rocksdb_t *db, const struct rocks_range *range
 bool rocks_merge_range(rocksdb_t *db, const struct rocks_range *range, uint64_t budget_bytes)
 {
     rocks_pause_compactions(db, true);
-    bool cut = MUTANT(merge_takes_wide_files) || (cut_level0(db, range, 2 * budget_bytes) &&
-                                                  cut_middle_levels(db, range, 2 * budget_bytes));
+    bool cut =
+        (cut_level0(db, range, 2 * budget_bytes) && cut_middle_levels(db, range, 2 * budget_bytes));
     bool merged = cut && merge_inside(db, range);
     rocks_pause_compactions(db, false);
     return merged;

@@ -2,7 +2,6 @@
 
 #include "base/assert.h"
 #include "base/mem.h"
-#include "base/mutant.h"
 
 #define MAGIC        BYTES("\xff\x00synod.divided\x00")
 #define PREFIX_BYTES 2
@@ -87,7 +86,7 @@ static void append_blob_of_bound(struct buf *out, enum region region, struct byt
 
 void pieces_wipes_init(struct pieces_wipes *w, const struct engine_source *source)
 {
-    size_t whole = MUTANT(wipe_keeps_pieces) ? 0 : source->wipe_count - source->spared_count;
+    size_t whole = source->wipe_count - source->spared_count;
     *w = (struct pieces_wipes){mem_alloc((2 * whole + source->wipe_count + 1) * sizeof *w->range)};
     for (size_t i = 0; i < whole; i++) {
         for (enum region region = REGION_DIRECTORY; region < REGIONS; region++) {

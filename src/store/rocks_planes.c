@@ -2,7 +2,6 @@
 
 #include "base/array.h"
 #include "base/assert.h"
-#include "base/mutant.h"
 
 #include <stdlib.h>
 
@@ -74,7 +73,7 @@ void planes_encode(const struct planes *p, struct buf *out)
 {
     buf_u32(out, (uint32_t)p->span_count);
     for (size_t i = 0; i < p->span_count; i++) buf_blob(out, rocks_bound_bytes(&p->span[i]));
-    for (size_t i = 0; i < p->garbage_count && !MUTANT(garbage_forgotten_at_restart); i++) {
+    for (size_t i = 0; i < p->garbage_count; i++) {
         buf_blob(out, rocks_bound_bytes(&p->garbage[i].range.lo));
         buf_blob(out, rocks_bound_bytes(&p->garbage[i].range.hi));
     }
@@ -155,7 +154,7 @@ struct rocks_range planes_span_range(const struct planes *p, size_t span)
 
 static bool has_garbage(const struct planes *p, uint8_t plane, struct engine_range range)
 {
-    for (size_t i = 0; i < p->garbage_count && !MUTANT(plane_reused_with_garbage); i++) {
+    for (size_t i = 0; i < p->garbage_count; i++) {
         const struct rocks_range *g = &p->garbage[i].range;
         if (plane_of(&g->lo) == plane && bytes_compare(key_of(&g->lo), range.hi) < 0 &&
             bytes_compare(range.lo, key_of(&g->hi)) < 0)

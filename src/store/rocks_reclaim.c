@@ -1,6 +1,5 @@
 #include "store/rocks_reclaim.h"
 #include "base/mem.h"
-#include "base/mutant.h"
 #include "base/prng.h"
 #include "store/rocks_erase.h"
 #include "store/rocks_merge.h"
@@ -220,7 +219,7 @@ static void survey_region(struct rocks_reclaim *r, const struct span *region, st
 
     double bytes = (double)region->bytes, scale = sample.windows ? bytes / sample.windows : 0;
     double live = sample.windows ? scale * sample.live : bytes;
-    double pinned = MUTANT(reclaim_ignores_snapshots) ? 0 : scale * sample.pinned;
+    double pinned = scale * sample.pinned;
     double garbage = bytes - live + scale * sample.tombstones * (double)s->tombstone_bytes;
     double rewritten = bytes > (double)s->least_rewritten ? bytes : (double)s->least_rewritten;
     s->live_bytes += (uint64_t)live;
@@ -302,7 +301,7 @@ static struct survey survey_run(struct rocks_reclaim *r, bool quiet, bool disk_f
         s.least_garbage = GARBAGE_FULL_MIN;
     }
     survey_span(r, &all, &s);
-    bool may_prune = disk_full && r->options.borrow && !MUTANT(full_disk_needs_room_for_level0);
+    bool may_prune = disk_full && r->options.borrow;
     if (may_prune && s.stuck_count && !s.failed && run_urgent_work(r)) prune_stuck_region(r, &s);
     return s;
 }
@@ -354,7 +353,7 @@ static void rewrite_step(struct rocks_reclaim *r)
     pthread_mutex_unlock(&r->lock);
     if (o->fs && rocks_fs_plain_bytes(o->fs))
         result = rocks_merge_encrypt_file(o->db, o->fs, o->budget(o->ctx));
-    if (result == ROCKS_MERGE_NOT_NEEDED && o->files_max && !MUTANT(small_files_stay) &&
+    if (result == ROCKS_MERGE_NOT_NEEDED && o->files_max &&
         rocks_merge_small_files(o->db, o->files_max, o->budget(o->ctx)))
         result = ROCKS_MERGE_DONE;
     pthread_mutex_lock(&r->lock);

@@ -2,7 +2,6 @@
 
 #include "base/assert.h"
 #include "base/mem.h"
-#include "base/mutant.h"
 
 #include <pthread.h>
 
@@ -103,7 +102,7 @@ struct rocks_view *rocks_views_fork(struct rocks_views *v)
 void rocks_views_freeze(struct rocks_views *v)
 {
     struct rocks_view *frozen = copy_current(v);
-    if (!MUTANT(drop_is_not_atomic)) frozen->snapshot = rocksdb_create_snapshot(v->db);
+    frozen->snapshot = rocksdb_create_snapshot(v->db);
     replace_current(v, frozen);
 }
 
@@ -135,7 +134,7 @@ static bool is_needed(struct rocks_views *v, const struct planes_garbage *garbag
     LIST_FOR_EACH (struct rocks_view, view, &v->all, link)
         needed |= view->planes.version < garbage->since;
     pthread_mutex_unlock(&v->lock);
-    return needed && !MUTANT(purge_ignores_snapshots);
+    return needed;
 }
 
 static void declare_dead(struct rocks_views *v, const struct planes *p)
@@ -174,7 +173,7 @@ static void join_empty_spans(struct rocks_views *v, struct planes *p, struct roc
     for (size_t span = planes_find_last(p, keys) + 1; span-- > planes_find(p, keys.lo);) {
         if (!planes_may_join(p, span)) continue;
         struct rocks_range range = planes_span_range(p, span);
-        if (rocks_is_vacant(v->db, &range) || MUTANT(join_loses_rows)) planes_join(p, span);
+        if (rocks_is_vacant(v->db, &range)) planes_join(p, span);
     }
 }
 
@@ -188,5 +187,5 @@ void rocks_views_shrink(struct rocks_views *v, struct rocks_view *next)
         join_empty_spans(v, p, garbage.range);
     }
     /* The forgotten ranges can get new rows, which compactions must keep. */
-    if (!MUTANT(reused_plane_stays_dead)) declare_dead(v, p);
+    declare_dead(v, p);
 }

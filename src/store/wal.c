@@ -103,8 +103,7 @@ static struct wal_block *block_begin(struct wal *l, struct wal_segment *s, uint6
     b->size = 0;
     block_grow(b, b->header_offset + block_prefix_size(s->cipher));
     b->size = b->header_offset + block_prefix_size(s->cipher);
-    if (s->cipher && !MUTANT(wal_nonce_reused))
-        keyring_random(l->options.keyring, &b->salt, sizeof b->salt);
+    if (s->cipher) keyring_random(l->options.keyring, &b->salt, sizeof b->salt);
     return b;
 }
 
@@ -331,7 +330,6 @@ static void start_write(struct wal *l, struct wal_block *b)
     l->stats.writes++;
     l->stats.disk_bytes += b->op.size;
     io_file_write(l->io, b->segment->file, &b->op);
-    if (MUTANT(skip_wal_sync) && b->count) report_synced(l, b->lsn + b->count - 1);
 }
 
 /* Breaks a deadlock on a full disk. The block `waiting` needs a new segment, but a retired segment
@@ -531,11 +529,10 @@ static void adopt_as_retired(struct wal *l, struct scan_file *f)
  * too if a crash has prevented its renaming (R2). */
 static void adopt_retired(struct wal *l, struct scan *s)
 {
-    l->oldest_durable = MUTANT(wal_trusts_torn_retirement) ? s->oldest : s->oldest_recorded;
+    l->oldest_durable = s->oldest_recorded;
     for (struct scan_file *f = s->file; f < s->file + s->count; f++)
         if (f->header_state == WAL_DECODE_OK && f->h.sequence < l->oldest_durable &&
-            retained_has(l, f->h.sequence) && f == scan_find_segment(s, f->h.sequence) &&
-            !MUTANT(retained_segment_recycled_at_open))
+            retained_has(l, f->h.sequence) && f == scan_find_segment(s, f->h.sequence))
             adopt_as_retired(l, f);
     for (uint64_t sequence = l->oldest_durable; sequence < s->oldest; sequence++) {
         struct scan_file *f = scan_find_segment(s, sequence);

@@ -16,7 +16,6 @@
 #include "base/array.h"
 #include "base/assert.h"
 #include "base/mem.h"
-#include "base/mutant.h"
 #include "store/wal_internal.h"
 
 #define ERASE_BYTES (1u << 20) /* per write */
@@ -61,7 +60,7 @@ bool wal_take_spare(struct wal *l, struct wal_segment *s)
     ASSERT(!s->file);
     struct wal_spare *spare = spare_find(l, s->bytes);
     if (!spare) return false;
-    if (spare->is_stale && !MUTANT(erasure_reuses_stale_spare)) make_stale(l, s);
+    if (spare->is_stale) make_stale(l, s);
     s->file = spare->file;
     memcpy(s->name, spare->name, sizeof s->name);
     *spare = l->spare[--l->spare_count];
@@ -123,7 +122,7 @@ static void job_done(void *ctx)
         l->create_failed = true;
         l->lacks_space = j->error == -ENOSPC || j->error == -EDQUOT;
         l->retry_at = io_now(l->io) + WAL_RETRY_NS;
-    } else if (j->error && j->error != -ENOENT && !MUTANT(wal_forgets_undeleted_spare)) {
+    } else if (j->error && j->error != -ENOENT) {
         /* The file cannot be a spare again, because it may have lost its name all the same. */
         buf_append(&l->undeleted, j->name, sizeof j->name);
         l->erase_retry_at = io_now(l->io) + WAL_RETRY_NS;
@@ -164,7 +163,7 @@ static uint64_t margin(const struct wal *l)
 static int64_t own_free_bytes(const struct wal *l)
 {
     int64_t bytes = io_disk_free_bytes(l->io);
-    bool is_shared = l->options.disk_sharers && !MUTANT(lanes_share_one_reserve);
+    bool is_shared = l->options.disk_sharers;
     return bytes > 0 && is_shared ? bytes / l->options.disk_sharers : bytes;
 }
 
@@ -180,7 +179,6 @@ static uint64_t space_needed_for_segment(const struct wal *l, uint64_t segment)
 
 static uint32_t spares_kept(const struct wal *l)
 {
-    if (l->space_critical && MUTANT(full_disk_frees_spare)) return 0;
     return l->options.spare_segments + !l->space_low;
 }
 
@@ -289,7 +287,7 @@ static uint64_t room_for_segments(const struct wal *l, uint64_t unreserved_bytes
 
 uint64_t wal_room_bytes(const struct wal *l)
 {
-    return l->room_bytes && !MUTANT(wal_fills_disk) ? l->room_bytes : UINT64_MAX;
+    return l->room_bytes ? l->room_bytes : UINT64_MAX;
 }
 
 void wal_set_reserve(struct wal *l, uint64_t flush_bytes, uint64_t compaction_bytes)
@@ -298,7 +296,7 @@ void wal_set_reserve(struct wal *l, uint64_t flush_bytes, uint64_t compaction_by
     /* The free space is unknown; a full disk will show up as a failed write. */
     if (free_bytes < 0) return;
     /* Optional segments are deleted as soon as their space is needed, so they reject no write. */
-    if (!MUTANT(retained_log_rejects_writes)) free_bytes += (int64_t)l->retained.optional_bytes;
+    free_bytes += (int64_t)l->retained.optional_bytes;
     uint64_t enough = flush_bytes + compaction_bytes + margin(l);
     if (l->space_low) enough += margin(l) / 2;
     l->reserve = flush_bytes;
@@ -411,13 +409,12 @@ static void recycle_retired_segments(struct wal *l, uint64_t now)
             wal_segment_free(s);
             continue;
         }
-        if (s->needs_erasing && !MUTANT(wal_plaintext_kept)) {
+        if (s->needs_erasing) {
             start_erasing(l, s);
             continue;
         }
         list_remove(&s->link);
-        wal_add_spare(l, s->file, s->name)->is_stale =
-            s->sequence < l->stale_below && !MUTANT(erasure_keeps_recycled_segment);
+        wal_add_spare(l, s->file, s->name)->is_stale = s->sequence < l->stale_below;
         wal_segment_free(s);
     }
 }
@@ -446,7 +443,7 @@ static bool has_entries_in_oldest(const struct wal *l, const struct wal_group *g
  * with needed entries. */
 static bool should_compact_oldest(const struct wal *l)
 {
-    if (!has_no_next_segment(l) || MUTANT(full_wal_not_compacted)) return false;
+    if (!has_no_next_segment(l)) return false;
     uint64_t id, bytes = 0;
     void *value;
     for (size_t at = 0; map_next(&l->groups, &at, &id, &value);) {
@@ -474,7 +471,7 @@ static void rewrite_done(void *ctx, struct wal_read *r, const struct wal_record 
         struct wal_record copy = records[i];
         if (g->chosen > copy.chosen) copy.chosen = g->chosen;
         wal_put(l, &copy);
-        if (l->segment[0]->sequence < l->stale_below && !MUTANT(erasure_ignores_copies))
+        if (l->segment[0]->sequence < l->stale_below)
             make_stale(l, l->segment[l->segment_count - 1]);
         moved++;
     }
@@ -534,9 +531,7 @@ static bool should_copy(const struct wal *l, const struct wal_group *g)
     bool requested = g->copy_sequence == l->segment[0]->sequence && recovery_needs_oldest(l, g);
     if (requested && l->space_state == WAL_SPACE_OK) return true;
     /* A copy would make the tail stale too, and the erasure might never end. */
-    if (l->segment[0]->sequence < l->stale_below && l->space_state == WAL_SPACE_OK &&
-        !MUTANT(erasure_copies_cold_entries))
-        return false;
+    if (l->segment[0]->sequence < l->stale_below && l->space_state == WAL_SPACE_OK) return false;
     return l->space_state != WAL_SPACE_NONE && group_is_cold(l, g);
 }
 
@@ -632,7 +627,7 @@ bool wal_is_erasing(const struct wal *l)
         if (s->sequence < l->stale_below) return true;
     bool is_deleting = (l->job.busy && !l->job.create_bytes) || l->undeleted.size;
     return l->segment[0]->sequence < l->stale_below || is_deleting ||
-           (retained_oldest(l) < l->stale_below && !MUTANT(erasure_keeps_retained_log));
+           retained_oldest(l) < l->stale_below;
 }
 
 uint64_t wal_last_stale(const struct wal *l, uint32_t group)

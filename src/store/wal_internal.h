@@ -26,7 +26,6 @@
 
 #include "base/list.h"
 #include "base/map.h"
-#include "base/mutant.h"
 #include "store/wal_retained.h"
 
 #define WAL_IN_FLIGHT_MAX 2u /* Maximum number of concurrent writes. */
@@ -222,7 +221,6 @@ struct wal {
  * because the segments in use have consecutive numbers (L1) and are fewer than 2^32. */
 static inline uint64_t wal_location_sequence(const struct wal *l, const struct wal_location *p)
 {
-    if (MUTANT(wal_sequence_32)) return p->segment_tag;
     uint64_t oldest = l->segment[0]->sequence;
     return oldest + (uint32_t)(p->segment_tag - (uint32_t)oldest);
 }

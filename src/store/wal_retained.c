@@ -253,8 +253,7 @@ static struct retained_segment *adopt_index(struct wal *l, const uint8_t *index,
         memcpy(&e, index + locations_offset(i), sizeof e);
         e.run.sequence = h.sequence;
         struct wal_group *g = index_group(l, e.run.group);
-        if (g && (g->replica == e.replica || MUTANT(retained_log_outlives_replica)))
-            run_insert(l, g, &e.run);
+        if (g && g->replica == e.replica) run_insert(l, g, &e.run);
     }
     l->retained.has_work = true;
     return s;
@@ -447,7 +446,7 @@ void retained_gc(struct wal *l, uint64_t bytes_max, uint64_t now)
     struct wal_retained *r = &l->retained;
     if (now >= r->retry_at) r->retry_at = 0;
     uint64_t memory_max = l->options.index_bytes_max;
-    bool is_short = (r->bytes > bytes_max && !MUTANT(retained_log_fills_disk)) ||
+    bool is_short = r->bytes > bytes_max ||
                     (memory_max && r->run_count * sizeof(struct retained_run) > memory_max);
     if (r->job.busy || r->retry_at || !(r->has_work || (is_short && r->optional_bytes))) return;
     struct retained_segment *s = find_work(l, is_short);
@@ -540,7 +539,7 @@ int retained_open(struct wal *l)
         else if (!s)
             error = delete_file(l->io, segment_name(sequence, name), l->options.keyring);
     }
-    return MUTANT(wal_overlooks_retained_files) ? 0 : error;
+    return error;
 }
 
 void retained_finish_open(struct wal *l)

@@ -310,8 +310,7 @@ static enum wal_open_result scan_beyond_end(struct scan *s)
 static enum wal_open_result classify_tail(struct scan *s)
 {
     enum wal_open_result e = scan_beyond_end(s);
-    if (e || wal_classify_tail(s->end, s->proven) == WAL_TAIL_TORN || MUTANT(wal_truncate_corrupt))
-        return e;
+    if (e || wal_classify_tail(s->end, s->proven) == WAL_TAIL_TORN) return e;
     uint32_t i = find_sequence(s, s->sequence);
     return FAIL(s, WAL_E_CORRUPT,
                 "write-ahead log segment %s is damaged at offset %llu, or the next segment is "

@@ -7,7 +7,6 @@
 #ifndef SYNOD_STORE_WAL_SCAN_H
 #define SYNOD_STORE_WAL_SCAN_H
 
-#include "base/mutant.h"
 #include "store/wal_cipher.h"
 
 #define WAL_FILE_PREFIX "log-"

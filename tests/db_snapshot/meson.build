@@ -1,6 +1,6 @@
 # The state-space explorer for database snapshots. It is built with the mutants that it must detect.
-db_snapshot_explorer = executable('db_snapshot_explorer', 'explorer.c', files('../../src/txn/twopc.c', '../../src/txn/db_snapshot.c', '../../src/txn/freeze.c',
-  '../../src/redis/internal/db_snapshot.c'), c_args: '-DSYNOD_MUTANTS', include_directories: [test_inc, inc],
+db_snapshot_explorer = executable('db_snapshot_explorer', 'explorer.c', files('../../src/txn/twopc.c', '../../src/txn/db_snapshot.c', '../../src/txn/freeze.c'),
+  planted['redis/internal/db_snapshot.c'], c_args: '-DSYNOD_MUTANTS', include_directories: [test_inc, inc],
   dependencies: [redis_dep, view_dep, base_dep])
 
 # Exhaustive within these bounds.

@@ -26,9 +26,6 @@ if is_variable('synod')
 
   read_files = executable('read-files', 'read_files.cc', 'read_files_keys.c', '../sim/checkers/wal_contents.c',
     include_directories: test_inc, dependencies: [host_dep, layers_dep, wal_dep])
-  # The detector for planted bugs that only real processes show (tests/mutants.tsv).
-  custom_target('scenario', input: 'scenario.sh', output: 'scenario', command: ['cp', '@INPUT@', '@OUTPUT@'],
-    depends: [synod, read_files])
 
   # The timeouts detect hangs, not slowness; each scenario also has its own.
   shared_module('stand_in_module', 'stand_in_module.c', name_prefix: '', override_options: ['b_sanitize=none'])

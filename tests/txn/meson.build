@@ -1,6 +1,7 @@
 # The state-space explorer, built with the mutants that it must detect (docs/internals/testing.md).
 txn_explorer = executable('txn_explorer', 'explorer.c', 'explorer_group.c', 'explorer_end.c', 'explorer_search.c',
-  files('../../src/txn/twopc.c', '../../src/redis/internal/participant.c', '../../src/shard/lock_table.c'), c_args: '-DSYNOD_MUTANTS', include_directories: [test_inc, inc],
+  files('../../src/txn/twopc.c'), planted['redis/internal/participant.c'], planted['shard/lock_table.c'],
+  c_args: '-DSYNOD_MUTANTS', include_directories: [test_inc, inc],
   dependencies: [redis_dep, view_dep, base_dep])
 
 # Only `make test SUITE=full` runs the largest searches.

@@ -4,7 +4,7 @@
 # Checks that the explorer detects each deliberate bug (mutant) in cross-group transactions, and
 # finds no violation without one. Prints one line per mutant, and fails if any survives. The mutants
 # txn_split_ignores_prepared, txn_shared_lock_ignored and txn_prepare_drops_locks are outside the
-# explorer's model; tests/mutants.tsv names their detectors.
+# explorer's model; tests/mutants names their tests.
 explorer=$1 survivors=0
 
 . "$(dirname "$0")/../expect_detected.sh"

@@ -1,6 +1,5 @@
 #include "cli/server/quarantine.h"
 #include "base/buf.h"
-#include "base/mutant.h"
 #include "cli/server/lanes.h"
 #include "crypto/keyring.h"
 #include "node/core/event_log.h"
@@ -29,8 +28,7 @@ static bool stays_in_place(const char *name)
            strcmp(name, "lost+found") == 0 || strcmp(name, KEYRING_FILE) == 0 ||
            strcmp(name, NODE_HISTORY_FILE) == 0 || strcmp(name, EVENT_LOG_EXIT_FILE) == 0 ||
            strcmp(name, LANES_HOST_FILE) == 0 ||
-           (bytes_starts_with(bytes_str(name), LANES_DIR_PREFIX) &&
-            !MUTANT(quarantine_takes_lanes)) ||
+           bytes_starts_with(bytes_str(name), LANES_DIR_PREFIX) ||
            strncmp(name, QUARANTINE_PREFIX, strlen(QUARANTINE_PREFIX)) == 0;
 }
 

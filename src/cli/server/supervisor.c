@@ -2,7 +2,6 @@
  * supervisor receives synchronously. */
 #include "cli/server/lanes.h"
 #include "base/array.h"
-#include "base/mutant.h"
 #include "cli/clock.h"
 #include "cli/server/redis_files.h"
 #include "cli/server/security.h"
@@ -63,7 +62,7 @@ __attribute__((format(printf, 3, 4))) static void say(const struct supervisor *s
 
 bool supervisor_is_needed(const struct server_options *o)
 {
-    return o->cores > 1 || (lanes_exist(o->data_dir) && !MUTANT(surplus_lanes_forgotten));
+    return o->cores > 1 || lanes_exist(o->data_dir);
 }
 
 static bool sync_directory(const char *path)
@@ -216,7 +215,7 @@ static void stop_host(struct supervisor *s, int status)
 static void become_lane(struct supervisor *s, unsigned index, pid_t supervisor)
 {
     struct server_options *o = s->options;
-    if (!MUTANT(lanes_outlive_supervisor)) (void)prctl(PR_SET_PDEATHSIG, SIGKILL);
+    (void)prctl(PR_SET_PDEATHSIG, SIGKILL);
     if (getppid() != supervisor) _exit(EXIT_FAILED); /* it died before the call */
     sigprocmask(SIG_SETMASK, &s->mask_before, NULL);
     o->lanes.self.index = (uint8_t)index;

@@ -150,7 +150,7 @@ bool agreed_options_permit_upgrade(const struct node *n, uint8_t version, struct
     NODE_FOR_EACH (n, id) {
         const struct peer *p = node_peer(n, id);
         if (!p || p->removed || node_replacement(n, id)) continue;
-        if (!p->out_ready && !MUTANT(cluster_version_raised_early)) {
+        if (!p->out_ready) {
             buf_printf(why, "node %u is unreachable; start it, or run `synod node remove %u`", id,
                        id);
             return false;
@@ -165,7 +165,7 @@ bool agreed_options_permit_upgrade(const struct node *n, uint8_t version, struct
     else if (n->identity.witness)
         buf_printf(why, "a witness cannot compare the backup targets; use a data node");
     else
-        return MUTANT(upgrade_ignores_options) || !agreed_options_differ(n, why);
+        return !agreed_options_differ(n, why);
     return false;
 }
 
@@ -217,7 +217,6 @@ bool agreed_options_permit_join(const struct node *n, struct buf *why)
 {
     struct master_keys *keys = keyring_master_keys(n->config.keyring);
     uint64_t needed = n->ring.custody.key;
-    if (MUTANT(join_ignores_options)) return true;
     if (!complies(n, agreed_options_own(n), true, why)) return false;
     if (!keys || !needed || !n->config.backup_store || n->identity.witness ||
         is_changing(n, ENCRYPTION) || master_keys_contain(keys, needed))
@@ -237,7 +236,7 @@ static bool all_nodes_have(const struct node *n, size_t i, struct bytes value)
     NODE_FOR_EACH (n, id) {
         const struct peer *p = peer_for(n, id, i);
         bool counts = p && (has_sent_options(p) || ring_node_is_live(node_row(n, id)));
-        if (counts && !has_value(p, i, value) && !MUTANT(options_recorded_early)) return false;
+        if (counts && !has_value(p, i, value)) return false;
     }
     return true;
 }

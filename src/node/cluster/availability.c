@@ -37,7 +37,6 @@ static unsigned long long ms_since(const struct node *n, uint64_t at)
 void availability_record(struct peer *p, uint32_t group, bool leads)
 {
     if ((map_get(&p->watch.leads, group) != NULL) == leads) return;
-    if (!leads && MUTANT(leader_never_retracts)) return;
     if (!leads)
         (void)map_remove(&p->watch.leads, group);
     else if (p->watch.leads.count < NODE_GROUPS_MAX)
@@ -87,7 +86,6 @@ bool availability_is_outage(const struct group *g)
 {
     const struct group_availability *a = &g->availability;
     uint64_t first_served_at = g->node->cluster.availability.first_served_at;
-    if (MUTANT(short_gap_is_outage)) return !availability_leader(g);
     if (availability_serving_node(g)) return false;
     if (!a->lost_at) return !first_served_at || !has_slots(g); /* the next scan notices the gap */
     bool split_off = first_served_at && a->lost_at > first_served_at;
@@ -184,7 +182,7 @@ static uint64_t scan_group(struct group *g)
         struct availability *all = &g->node->cluster.availability;
         if (!all->first_served_at) all->first_served_at = g->node->now;
         log_new_leader(g, leader);
-        if (!MUTANT(leader_report_forgotten)) group_note_leader_claim(g, leader);
+        group_note_leader_claim(g, leader);
         *a = (struct group_availability){.leader = leader};
         return UINT64_MAX;
     }

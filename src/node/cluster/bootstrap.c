@@ -92,7 +92,7 @@ static bool adopt_shape(struct node *n, const struct initial_layout *l, uint16_t
 {
     struct identity *id = &n->identity;
     const struct node_config *c = &n->config;
-    if ((planned != id->node || l->node_count != id->node_count) && !MUTANT(restore_any_position)) {
+    if ((planned != id->node || l->node_count != id->node_count)) {
         snprintf(error, error_size,
                  "this data directory was restored for node %u of %u, but this is node %u of %u; "
                  "list the nodes in --initial-cluster or --seeds as in `synod restore --nodes`",
@@ -422,7 +422,7 @@ void node_start_participating(struct node *n)
     /* A node in its first incarnation has granted no leases, so it need not wait for forgotten
      * leases to expire. */
     uint64_t start = n->config.age.counters;
-    bool fresh = n->identity.incarnation == start + 1 || MUTANT(no_restart_wait);
+    bool fresh = n->identity.incarnation == start + 1;
     lease_init(&n->leases, n->identity.node, n->identity.incarnation,
                n->config.timing.lease_ms * MS, n->config.timing.drift_ppm, io_now(n->io), fresh);
     for (int i = 0; start && i <= NODE_POSITIONS; i++)

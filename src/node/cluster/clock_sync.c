@@ -27,9 +27,8 @@ static void compare_clocks(struct node *n)
     uint16_t count = 0;
     NODE_FOR_EACH (n, i) {
         const struct peer *p = node_peer(n, i);
-        bool by_host = !MUTANT(clock_median_of_lanes);
-        if (!p || p->removed || node_replacement(n, i) || (by_host && hosts_is_own(n, i))) continue;
-        uint16_t *at = &of_host[by_host ? hosts_number(n, i) : node_position(i)];
+        if (!p || p->removed || node_replacement(n, i) || hosts_is_own(n, i)) continue;
+        uint16_t *at = &of_host[hosts_number(n, i)];
         if (*at && !is_newer(&p->clock, clocks[*at - 1])) continue;
         if (!*at) *at = ++count;
         clocks[*at - 1] = &p->clock;

@@ -57,7 +57,7 @@ bool colocation_adopt(struct node *n, struct bytes rows)
         node_fatal(n, "cannot join: %s", error);
         return false;
     }
-    if (!MUTANT(colocation_join_ignores)) n->identity.colocation = rules;
+    n->identity.colocation = rules;
     return true;
 }
 
@@ -65,9 +65,7 @@ bool colocation_accepts_peer(struct node *n, struct io_conn *c, const struct wir
 {
     const struct colocation *rules = &n->identity.colocation;
     char text[512];
-    if (bytes_equal(h->colocation, bytes_str(rules->text)) || MUTANT(colocation_unchecked) ||
-        MUTANT(colocation_join_ignores))
-        return true;
+    if (bytes_equal(h->colocation, bytes_str(rules->text))) return true;
     snprintf(text, sizeof text,
              "nodes %u and %u have different colocation rules; start all initial nodes with the "
              "same --colocate option. Node %u has: %s",

@@ -8,7 +8,6 @@
 #include "node/cluster/cluster.h"
 #include "base/assert.h"
 #include "base/mem.h"
-#include "base/mutant.h"
 
 #include <stdio.h>
 
@@ -28,7 +27,7 @@ bool rollback_detect(const struct node *n, const struct peer *p, const struct wi
 {
     if (!h->history.id[0]) return true;
     struct identity_claim claim = claim_of(h);
-    return !identity_admits(&n->identity, &claim, p->wal_synced) && !MUTANT(lost_disk_rejoin);
+    return !identity_admits(&n->identity, &claim, p->wal_synced);
 }
 
 /* ---- recording peers ---- */

@@ -70,8 +70,7 @@ bool handshake_on_receiver(struct node *n, const struct io_conn *c, struct bytes
 
 bool handshake_is_misdirected(const struct node *n, const struct io_conn *c)
 {
-    return peer_tls_protects(n, c) && pending_conn_of(n, c)->receiver != n->identity.node &&
-           !MUTANT(peer_ignores_receiver);
+    return peer_tls_protects(n, c) && pending_conn_of(n, c)->receiver != n->identity.node;
 }
 
 bool handshake_may_warn(struct node *n)

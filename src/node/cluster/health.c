@@ -65,8 +65,7 @@ static uint64_t median_of_others(const struct node *n)
     NODE_FOR_EACH (n, i) {
         const struct peer *p = node_peer(n, i);
         if (!p || !p->out_ready || !p->report.write_us) continue;
-        if (node_set_has(counted, hosts_number(n, i)) && !MUTANT(slow_disk_median_of_lanes))
-            continue;
+        if (node_set_has(counted, hosts_number(n, i))) continue;
         node_set_add(&counted, hosts_number(n, i));
         uint32_t at = count++;
         for (; at && v[at - 1] > p->report.write_us; at--) v[at] = v[at - 1];
@@ -123,7 +122,7 @@ static uint64_t election_writes_ns(struct node *n)
         else if (ns > slowest_ns)
             slowest_ns = ns;
     }
-    if (2 * fast > all || MUTANT(elections_ignore_slow_disks)) return 0;
+    if (2 * fast > all) return 0;
     return slowest_ns < ELECTION_WRITES_MAX ? slowest_ns : ELECTION_WRITES_MAX;
 }
 
@@ -296,7 +295,7 @@ void health_rebalance_leaders(struct node *n)
             n->now - g->leadership.started_at < REBALANCE_DELAY)
             continue;
         if (!has_caught_up(g, to) || sickness_verdict_is_pending(p)) continue;
-        if (!MUTANT(rebalance_aborts_transactions) && txn_delays_planned_change(g)) continue;
+        if (txn_delays_planned_change(g)) continue;
         group_hand_over(g, to);
         transferred++;
     }

@@ -13,7 +13,6 @@
 #include "node/core/long_step.h"
 #include "node/core/rtt.h"
 #include "paxos/lease_patience.h"
-#include "base/mutant.h"
 
 #define SMALL_PEERS_MAX     6 /* a node with at most this many peers never relaxes */
 #define NEED_LASTS_TIMEOUTS 4 /* a need ends after this many election timeouts without renewal */
@@ -37,7 +36,7 @@ static struct node_set neighbours(const struct node *n)
 {
     struct node_set set = {0};
     if (n->nodes.peer_count <= SMALL_PEERS_MAX || !n->ring.epoch) return node_set_all();
-    for (uint32_t i = 0; i < n->group_count && !MUTANT(neighbours_relax); i++) {
+    for (uint32_t i = 0; i < n->group_count; i++) {
         struct node_set nodes = nodes_of(n->group[i]);
         if (node_set_has(nodes, n->identity.node)) set = node_set_union(set, nodes);
     }
@@ -49,7 +48,6 @@ static void allow_slow_heartbeats(struct peer *p)
 {
     const struct node *n = p->node;
     uint64_t drift_ns = STATE_INTERVAL / 1000000 * 2 * n->config.timing.drift_ppm;
-    if (MUTANT(relaxed_timeout_short)) return;
     p->heartbeats.reachable_until = lease_peer_of(&n->leases, p->id)->heartbeat_at +
                                     STATE_INTERVAL + drift_ns + n->config.timing.election_ms * MS +
                                     lease_distant_rtt(&n->leases, p->id);
@@ -90,7 +88,7 @@ static void note_lateness(struct peer *p, uint64_t *average, uint64_t late_ns)
     uint64_t most = 4 * *average + 2 * MS;
     *average = (3 * *average + (late_ns < most ? late_ns : most)) / 4;
     uint64_t both = p->heartbeats.own_lateness + p->heartbeats.peer_lateness;
-    bool loaded = both >= LATENESS_MIN && !MUTANT(load_inflates_rtt);
+    bool loaded = both >= LATENESS_MIN;
     lease_set_load_delay(&p->node->leases, p->id, loaded ? HEARTBEAT_LATENESS_FACTOR * both : 0);
 }
 
@@ -107,8 +105,8 @@ static void note_peer_lateness(struct peer *p, const struct wire_heartbeat *hb)
 
 static void update_allowance(struct node *n)
 {
-    uint64_t reported = MUTANT(allowance_of_own_links) ? 0 : load_report_rtt_max(n);
-    uint64_t most = reported < LEASE_DISTANT_NS || MUTANT(rtt_ignored) ? 0 : 2 * reported;
+    uint64_t reported = load_report_rtt_max(n);
+    uint64_t most = reported < LEASE_DISTANT_NS ? 0 : 2 * reported;
     NODE_FOR_EACH (n, i)
         if (node_allowance(n, i) > most && node_is_reachable(n, i)) most = node_allowance(n, i);
     n->transport.allowance_max = most;
@@ -172,7 +170,7 @@ void heartbeat_on_frame(struct peer *p, struct bytes payload)
     h->busy_ms = hb.busy_ms < LONG_STEP_MS_MAX ? hb.busy_ms : LONG_STEP_MS_MAX;
     if (p->report.stopping) node_send_state_now(n); /* the peer exits after the echo */
     struct lease_reply reply = lease_on_heartbeat(&n->leases, p->id, &hb.lease, io_now(n->io));
-    bool peer_needs = !hb.relaxed && !MUTANT(heartbeat_need_ignored);
+    bool peer_needs = !hb.relaxed;
     h->due |= h->relaxed && h->peer_relaxed && peer_needs; /* its timeout is running already */
     if (h->due || h->busy_ms) n->transport.visit_at = 0;
     h->peer_relaxed = !peer_needs;

@@ -370,7 +370,6 @@ struct group_report load_report_of_group(const struct node *n, uint32_t group)
 static uint64_t next_lasting_load(uint64_t lasting, uint64_t rate)
 {
     uint64_t difference = rate > lasting ? rate - lasting : lasting - rate;
-    if (MUTANT(placement_follows_bursts)) return rate;
     if (difference <= (lasting + GROUP_LOAD_MIN) / 8) return lasting;
     return rate > lasting ? lasting + difference / 4 : lasting - difference / 4;
 }
@@ -406,14 +405,14 @@ uint64_t load_report_room(const struct node *n, uint16_t node)
         r.disk_bytes = n->config.engine->ops->disk_bytes(n->config.engine);
     }
     if (r.disk_free_bytes > INT64_MAX || node_row(n, node)->witness) return UINT64_MAX;
-    if (!MUTANT(lanes_share_one_reserve)) r.disk_free_bytes /= hosts_lanes(n, node);
+    r.disk_free_bytes /= hosts_lanes(n, node);
     uint64_t reserve = (r.disk_free_bytes + r.disk_bytes) / 16 + 2 * n->config.wal_segment_bytes;
     return r.disk_free_bytes > reserve ? r.disk_free_bytes - reserve : 0;
 }
 
 bool load_report_has_room(const struct node *n, uint16_t node, uint64_t disk_bytes)
 {
-    return disk_bytes <= load_report_room(n, node) || MUTANT(move_ignores_room);
+    return disk_bytes <= load_report_room(n, node);
 }
 
 /* ---- frames ---- */

@@ -20,7 +20,6 @@
 #include "base/assert.h"
 #include "base/hash.h"
 #include "base/mem.h"
-#include "base/mutant.h"
 #include "crypto/keyring.h"
 #include "shard/key_layout.h"
 
@@ -62,7 +61,7 @@ static void apply_group_row(struct node *n, const struct ring_group *row)
 {
     if (group_is_superseded(n, row->id)) return;
     struct group *g = group_get_or_create(n, row->id);
-    if (row->epoch <= g->row.epoch && !MUTANT(map_accepts_older_row)) return;
+    if (row->epoch <= g->row.epoch) return;
     map_log_group(n, &g->row, row);
     set_group_row(g, row);
     /* This node may have missed the rows that reported the end of the position's earlier groups. */
@@ -75,9 +74,7 @@ static void apply_group_row(struct node *n, const struct ring_group *row)
 
 bool ring_check_version(const struct node *n, char *error, size_t error_size)
 {
-    if (!n->ring.epoch || n->ring.cluster_version >= CLUSTER_VERSION_MIN ||
-        MUTANT(old_cluster_version_accepted))
-        return true;
+    if (!n->ring.epoch || n->ring.cluster_version >= CLUSTER_VERSION_MIN) return true;
     snprintf(error, error_size,
              "the cluster has version %u, but this release needs version %d or later; nothing was "
              "changed; start the earlier release again, run `synod export` with it, and load the "
@@ -253,7 +250,7 @@ static void check_options(struct node *n)
 {
     uint64_t *until = &n->cluster.map.checks_options_until;
     if (!*until && n->lifecycle.active && ring_is_confirmed(n)) *until = n->now + CHECK_OPTIONS_FOR;
-    if (n->now >= *until || n->lifecycle.dead || MUTANT(start_ignores_options)) return;
+    if (n->now >= *until || n->lifecycle.dead) return;
     SCOPED_BUF why = {0};
     if (!agreed_options_permit_start(n, agreed_options_own(n), &why))
         node_fatal(n, "the cluster refuses this node's options: %.*s", (int)why.size,
@@ -269,7 +266,7 @@ void ring_on_peer_epoch(struct peer *p, uint64_t epoch)
         return;
     }
     /* All peers soon report the new epoch, and one reply is enough. */
-    bool is_awaited = n->now < n->cluster.map.awaited_until && !MUTANT(map_requested_from_all);
+    bool is_awaited = n->now < n->cluster.map.awaited_until;
     struct buf *out = epoch && !is_awaited ? peer_out(n, p->id) : NULL;
     if (!out) return;
     ring_put_request(n, out);

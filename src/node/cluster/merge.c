@@ -13,7 +13,6 @@
 #include "node/core/rtt.h"
 #include "node/replica/leader_hooks.h"
 #include "base/assert.h"
-#include "base/mutant.h"
 #include "redis/internal/participant.h"
 #include "shard/effects.h"
 #include "shard/key_layout.h"
@@ -51,7 +50,7 @@ static bool flushed_by_all(struct group *g, uint64_t position, bool every_member
 {
     for (int i = 0; i < g->config.count; i++) {
         const struct paxos_member *m = &g->config.member[i];
-        bool has_data = m->role != PAXOS_WITNESS || MUTANT(merge_waits_for_witness);
+        bool has_data = m->role != PAXOS_WITNESS;
         bool counts = every_member || (has_data && group_member_is_reachable(g, m->node));
         if (counts && flushed_by(g, m) < position) return false;
     }
@@ -86,7 +85,7 @@ static void reconcile_seal(struct group *g)
     /* A sealed group serves again only with the help of group 0 and the left group. An election
      * there is no reason to cancel the merge, because this group serves while it waits. */
     bool has_leaders = group_leader_node(left) && group_leader_is_reachable(g->node->group[0]);
-    if (is_possible && !has_leaders && !MUTANT(election_cancels_merge)) return;
+    if (is_possible && !has_leaders) return;
     if (is_possible && has_leaders)
         reconcile_drain_and_propose(g, run_seal);
     else if (!g->reconcile.meta_request_pending)
@@ -145,9 +144,8 @@ static bool has_prepared_group_change(const struct group *g)
     for (const struct lock_owner *o = g->locks.first; o; o = o->next) {
         if (o->state != LOCK_PREPARED || !txn_record_get(o->record, &record)) continue;
         for (struct reader r = reader_of(record.effects); effects_next(&r, &e) == 1;) {
-            if (e.op == EFFECT_CLEAR && !MUTANT(merge_during_flush)) return true;
-            if (e.op == EFFECT_PUT && e.key.size > 2 && e.key.data[2] == KEYS_INDEX_CATALOG &&
-                !MUTANT(merge_during_catalog_change))
+            if (e.op == EFFECT_CLEAR) return true;
+            if (e.op == EFFECT_PUT && e.key.size > 2 && e.key.data[2] == KEYS_INDEX_CATALOG)
                 return true;
         }
     }
@@ -163,7 +161,7 @@ static void reconcile_merge(struct group *g)
         return;
     /* The right group does not serve until the merge, so another replica must lead it. */
     if (!has_sealed_replica(g, right->id, right->row.sealed)) {
-        if (!MUTANT(merge_waits_for_rebuild)) group_hand_over_to_best(g);
+        group_hand_over_to_best(g);
         return;
     }
     if (flushed_by_all(g, g->shard->wiped, false) && leader_hooks_before_merge(g))

@@ -1,5 +1,4 @@
 #include "node/cluster/pauses.h"
-#include "base/mutant.h"
 #include "node/cluster/cluster.h"
 #include "node/core/event_log.h"
 #include "node/core/hosts.h"
@@ -42,7 +41,7 @@ static void note_gap(struct node *n, uint64_t gap_ms)
         if (repeats && gap_ms > p->pause_ms) p->pause_ms = (uint32_t)gap_ms;
         if (2 * gap_ms > p->pause_ms) p->halve_at = n->now + PAUSE_HALF_LIFE;
         p->last_at = n->now;
-    } else if (p->pause_ms && n->now >= p->halve_at && !MUTANT(patience_never_shrinks)) {
+    } else if (p->pause_ms && n->now >= p->halve_at) {
         p->pause_ms = p->pause_ms / 2 < pause_ms_min ? 0 : p->pause_ms / 2;
         p->halve_at = n->now + PAUSE_HALF_LIFE;
     }
@@ -77,7 +76,6 @@ static uint32_t needed_patience_ms(const struct node *n)
         if (ms) pausing += hosts_weight(n, i);
         sum_ms += ms * hosts_weight(n, i);
     }
-    if (MUTANT(one_slow_node_delays_elections)) all = pausing;
     return 2 * pausing > all ? (uint32_t)(2 * sum_ms / pausing) : 0;
 }
 

@@ -1,5 +1,4 @@
 #include "node/cluster/peer_tls.h"
-#include "base/mutant.h"
 
 #include <stdio.h>
 
@@ -46,7 +45,7 @@ bool peer_tls_protects(const struct node *n, const struct io_conn *c)
 
 bool peer_tls_forbids(const struct node *n, const struct io_conn *c)
 {
-    return !c->tls && is_enabled(n) && !MUTANT(peer_accepts_plaintext);
+    return !c->tls && is_enabled(n);
 }
 
 void peer_tls_put_receiver(const struct node *n, struct io_conn *c, uint16_t receiver)

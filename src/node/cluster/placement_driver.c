@@ -71,7 +71,7 @@ void placement_driver_free(struct node *n)
  * different nodes or groups. */
 static bool round_is_full(const struct placement_driver *d)
 {
-    uint32_t more = MUTANT(driver_one_command) ? 0 : d->node->nodes.peer_count / NODES_PER_COMMAND;
+    uint32_t more = d->node->nodes.peer_count / NODES_PER_COMMAND;
     return d->pending > more;
 }
 
@@ -115,8 +115,7 @@ static bool has_failed_to_join(const struct node *n, const struct ring_node *r,
                                uint64_t unreachable_ns)
 {
     uint64_t timeout_ms = n->ring.dead_node_timeout_ms + DOWN_AFTER / MS;
-    return unreachable_ns > timeout_ms * MS && n->wall_ms - r->since_ms > (int64_t)timeout_ms &&
-           !MUTANT(refused_node_stays_joining);
+    return unreachable_ns > timeout_ms * MS && n->wall_ms - r->since_ms > (int64_t)timeout_ms;
 }
 
 static uint8_t next_node_state(struct placement_driver *d, const struct ring_node *r)
@@ -305,8 +304,7 @@ static bool awaits_size(const struct node *n, const struct ring_group *r,
 /* A split that waits for disk space must not keep its group from moving to nodes that have some. */
 static bool is_occupied(struct node *n, const struct ring_group *r)
 {
-    if (r->split_id && !r->target_count && !MUTANT(waiting_split_blocks_moves))
-        return disk_space_allows_split(n, &r->config);
+    if (r->split_id && !r->target_count) return disk_space_allows_split(n, &r->config);
     return ring_group_is_changing(r);
 }
 
@@ -314,14 +312,13 @@ static void plan_group(struct plan *p, struct node *n, const struct ring_group *
 {
     struct group_report report = load_report_of_group(n, r->id);
     struct placement_group *g = &p->group[p->in.group_count++];
-    *g = (struct placement_group){
-        .id = r->id,
-        .size = (MUTANT(placement_counts_keys) ? report.keys : report.size.live_bytes) +
-                layout_limits(&n->ring.layout).group_bytes_min,
-        .load = (MUTANT(placement_ignores_load) ? 0 : report.lasting_load) + GROUP_LOAD_MIN,
-        .leader = report.leader,
-        .disk_bytes = report.size.disk_bytes};
-    p->lacks_sizes |= awaits_size(n, r, &report) && !MUTANT(placement_moves_unmeasured);
+    *g = (struct placement_group){.id = r->id,
+                                  .size = report.size.live_bytes +
+                                          layout_limits(&n->ring.layout).group_bytes_min,
+                                  .load = report.lasting_load + GROUP_LOAD_MIN,
+                                  .leader = report.leader,
+                                  .disk_bytes = report.size.disk_bytes};
+    p->lacks_sizes |= awaits_size(n, r, &report);
     if (!has_voter_on(r, g->leader)) g->leader = 0;
     if (is_occupied(n, r)) plan_running(p, r, g);
     plan_voters(g, r);
@@ -391,7 +388,7 @@ struct voters {
 static void voters_add(const struct node *n, struct voters *v, uint16_t node)
 {
     if (!node || v->count == PAXOS_MEMBERS_MAX) return;
-    for (uint32_t i = 0; i < v->count && !MUTANT(cancel_ignores_hosts); i++)
+    for (uint32_t i = 0; i < v->count; i++)
         if (hosts_are_same(n, v->node[i], node)) return;
     v->node[v->count++] = node;
     node_set_add(&v->set, node);
@@ -489,7 +486,7 @@ static bool keeps_data(const struct node *n, const struct ring_group *r, const s
 {
     for (uint32_t i = 0; i < v->count; i++)
         if (has_voter_on(r, v->node[i]) && !node_row(n, v->node[i])->witness) return true;
-    return v->count && MUTANT(cancel_drops_all_data);
+    return false;
 }
 
 static struct voters remaining_voters(const struct node *n, const struct ring_group *r)
@@ -510,11 +507,8 @@ static bool cancel_invalid_move(struct placement_driver *d, const struct plan *p
         const struct ring_group *r = &group_of(n, p->running[i].group)->row;
         struct voters v = valid_target(n, r);
         /* The last voter with data cannot stay beside a learner on its own host. */
-        if (v.count < r->target_count && !keeps_data(n, r, &v) &&
-            !MUTANT(lane_move_awaits_dead_voter))
-            v = remaining_voters(n, r);
-        if (n->ring.zones.survive_zone && r->target_count && !r->merge_id &&
-            !MUTANT(cancel_ignores_zones))
+        if (v.count < r->target_count && !keeps_data(n, r, &v)) v = remaining_voters(n, r);
+        if (n->ring.zones.survive_zone && r->target_count && !r->merge_id)
             keep_zones(n, &p->zones, r, &v);
         if (!keeps_data(n, r, &v) || node_set_equal(v.set, zone_targets(r))) continue;
         for (int k = 0; k < r->target_count; k++)
@@ -546,7 +540,7 @@ static void request_leader_changes(struct placement_driver *d, const struct plan
 static bool fits(struct plan *p, const struct placement_group *g, uint16_t node)
 {
     const struct placement_node *planned = planned_node(p, node);
-    return !planned || g->disk_bytes <= planned->room_bytes || MUTANT(move_ignores_room);
+    return !planned || g->disk_bytes <= planned->room_bytes;
 }
 
 /* Only an interrupted move within a host can leave two voters there (reconcile.c). */
@@ -601,10 +595,9 @@ static void request_moves(struct placement_driver *d, struct plan *p, bool hold_
     for (size_t i = 0; i < p->in.node_count; i++) weight += hosts_weight(d->node, p->node[i].id);
     uint32_t per_host = d->node->ring.moves_max;
     uint32_t shares = (uint32_t)(weight / HOST_WEIGHT / HOSTS_PER_MOVE);
-    uint32_t total = per_host * (shares > 2 && !MUTANT(moves_max_of_cluster) ? shares : 2);
+    uint32_t total = per_host * (shares > 2 ? shares : 2);
     struct placement_limits limits = {(uint16_t)(p->running_count + MOVE_CANDIDATES_MAX),
-                                      (uint16_t)per_host, d->next_group,
-                                      MUTANT(refused_move_blocks_others) ? NULL : may_move, p};
+                                      (uint16_t)per_host, d->next_group, may_move, p};
     if (p->running_count >= total) return;
     size_t count = placement_first_moves(&p->in, p->target, p->running, p->running_count, limits,
                                          p->scratch, move);
@@ -633,7 +626,7 @@ static void watch_disks(struct placement_driver *d)
         }
         if (!f->since) *f = (struct full_disk){.since = n->now};
         /* A node still counts as full for a while after its space has returned. */
-        if (disk_space_of_node(n, id) == WAL_SPACE_OK && !MUTANT(full_node_never_refills)) continue;
+        if (disk_space_of_node(n, id) == WAL_SPACE_OK) continue;
         uint64_t room = load_report_room(n, id);
         if (!f->is_measured || room < f->room_bytes) f->room_bytes = room;
         f->is_measured = true;
@@ -699,7 +692,7 @@ static struct placement_move relief_for(struct plan *p, const struct placement_n
 static void relieve_full_node(struct placement_driver *d, struct plan *p)
 {
     struct node *n = d->node;
-    if (p->running_count >= n->ring.moves_max || MUTANT(full_node_keeps_replicas)) return;
+    if (p->running_count >= n->ring.moves_max) return;
     for (const struct placement_node *from = p->node; from < p->node + p->in.node_count; from++) {
         struct full_disk *f = &d->full[node_position(from->id)];
         if (!f->since || n->now - f->since < RELIEVE_INTERVALS * load_report_interval(n)) continue;
@@ -728,7 +721,7 @@ static void describe_sizes(struct node *n, struct layout_input *in)
         g->disk_bytes = load_report_of_group(n, g->id).size.disk_bytes;
         for (int i = 0; left && in->settings->layout.goal && i < left->count; i++)
             g->lacks_room |= lacks_room(n, own, left->member[i].node);
-        if (left && n->ring.zones.survive_zone && !MUTANT(merge_ignores_zones))
+        if (left && n->ring.zones.survive_zone)
             g->lacks_room |= !zone_permits(&zones, zone_voters(&own->config), zone_voters(left));
     }
 }
@@ -800,8 +793,7 @@ static bool choose_survive_zone(struct placement_driver *d)
 {
     struct node *n = d->node;
     struct zone_table t;
-    if (n->ring.zones.survive_zone || n->ring.zones.survive_node || n->ring.replicas < 3 ||
-        MUTANT(survive_zone_is_no_default))
+    if (n->ring.zones.survive_zone || n->ring.zones.survive_node || n->ring.replicas < 3)
         return false;
     NODE_FOR_EACH (n, id)
         if (node_is_member(n, id) &&
@@ -855,7 +847,6 @@ void placement_driver_tick(struct node *n)
         d->leading = true;
         d->layout = (struct layout_state){0};
         d->zone_choice = (struct zone_choice_state){0};
-        if (MUTANT(layout_forgets_goal)) request_goal(d, 0, 0, &n->ring.layout.trial);
         d->plan_at = n->now + 5 * PLAN_EVERY;
     }
     if (!d->pending) record_options(d);

@@ -9,7 +9,6 @@
 #include "node/groups/groups.h"
 #include "base/assert.h"
 #include "base/mem.h"
-#include "base/mutant.h"
 #include "paxos/msg.h"
 #include "node/cluster/zones.h"
 #include "node/replica/leader_hooks.h"
@@ -83,7 +82,6 @@ static bool is_target(const struct group *g, uint16_t node)
 static bool caught_up(const struct group *g, const struct paxos_member *m)
 {
     uint64_t match = paxos_match(g->px, m->replica);
-    if (MUTANT(promote_lagging_learner)) return true;
     return group_member_is_reachable(g, m->node) && match >= g->config_id.position &&
            match + LEARNER_LAG_MAX + paxos_transit_entries_max(g->px, m->replica) >=
                paxos_chosen(g->px);
@@ -175,7 +173,7 @@ static struct paxos_config next_config(const struct group *g, bool *ready)
         m.role = node_row(g->node, m.node)->witness ? PAXOS_WITNESS : PAXOS_VOTER;
         c.member[c.count++] = m;
     }
-    bool is_full = g->config.count == PAXOS_MEMBERS_MAX && !MUTANT(wide_move_needs_one_step);
+    bool is_full = g->config.count == PAXOS_MEMBERS_MAX;
     if (is_full) keep_old_voters(g, &c);
     for (int i = 0; i < g->row.target_count && !is_full; i++)
         *ready &= paxos_config_member(&c, g->row.target[i]) >= 0;
@@ -214,8 +212,7 @@ static void keep_hosts(const struct group *g, struct paxos_config *next)
         else if (!node_set_has(zone_voters(&g->config), m->node))
             sibling = m;
     }
-    if (sibling && has_successor && !MUTANT(leaving_leader_ignores_hosts))
-        sibling->role = PAXOS_LEARNER;
+    if (sibling && has_successor) sibling->role = PAXOS_LEARNER;
 }
 
 /* Adapts `next` to the setting `survive zone`. Returns false if the target itself breaks the
@@ -232,8 +229,7 @@ static bool keep_zones(const struct group *g, struct paxos_config *next)
     if (!g->node->ring.zones.survive_zone || g->row.merge_id) return true;
     node_zones(g->node, &t);
     if (!zone_permits(&t, now, zone_targets(&g->row))) return false;
-    if (zone_permits(&t, now, zone_voters(next)) || MUTANT(leaving_leader_ignores_zones))
-        return true;
+    if (zone_permits(&t, now, zone_voters(next))) return true;
     for (int i = 0; i < next->count; i++) {
         struct paxos_config c = *next;
         if (node_set_has(now, c.member[i].node)) continue;
@@ -263,8 +259,7 @@ static void hand_over_to_target(struct group *g)
             best_zone = zone;
         }
     }
-    if (best && (MUTANT(move_aborts_transactions) || !txn_delays_planned_change(g)))
-        group_hand_over(g, best);
+    if (best && !txn_delays_planned_change(g)) group_hand_over(g, best);
 }
 
 /* A move may overtake a split that waits for disk space. Once the split is in the log, the members
@@ -293,7 +288,7 @@ static bool drop_learners(struct group *g)
 /* Removing a member would restart the snapshot that it is sending to a member that stays. */
 static bool removes_sender(struct group *g, const struct paxos_config *next)
 {
-    for (int i = 0; i < g->config.count && !MUTANT(drain_restarts_transfer); i++) {
+    for (int i = 0; i < g->config.count; i++) {
         uint16_t node = g->config.member[i].node;
         if (paxos_config_member(next, node) < 0 && group_member_is_reachable(g, node) &&
             transfer_is_sender(g, node))
@@ -338,8 +333,8 @@ static bool flush_before_exclusive(struct group *g)
     const struct layers *layers = g->shard->layers;
     if (g->reconcile.draining) return true;
     if (layers_flushing(layers)) return false;
-    bool is_slow = layers_memtable_bytes(layers) > EXCLUSIVE_MEMTABLE_BYTES_MAX ||
-                   (layers_has_wipe(layers) && !MUTANT(split_waits_for_clear));
+    bool is_slow =
+        layers_memtable_bytes(layers) > EXCLUSIVE_MEMTABLE_BYTES_MAX || layers_has_wipe(layers);
     if (!is_slow || g->reconcile.flushes >= EXCLUSIVE_FLUSHES_MAX) return true;
     if (!groups_have_room_for_flush(g->node)) return false;
     if (!group_flush(g)) return true;
@@ -369,8 +364,7 @@ void reconcile_propose_exclusive(struct group *g, void (*run)(void *ctx, struct 
 void reconcile_drain_and_propose(struct group *g, void (*run)(void *ctx, struct view *v))
 {
     if (g->reconcile.reshape_position || !txn_may_drain(g)) return;
-    if ((MUTANT(drain_precedes_flush) || flush_before_exclusive(g)) && txn_drain(g))
-        reconcile_propose_exclusive(g, run);
+    if (flush_before_exclusive(g) && txn_drain(g)) reconcile_propose_exclusive(g, run);
 }
 
 static void run_split(void *ctx, struct view *v)
@@ -440,7 +434,7 @@ static void rebuild_if_shrunk(struct group *g)
         report.leader != g->rebuild.ahead_leader_node || group_disk_is_full(g))
         return;
     uint64_t worth_bytes = 2 * report.size.live_bytes + n->config.wal_segment_bytes / 4;
-    if (load_report_group_size(g).live_bytes > worth_bytes && !MUTANT(full_follower_keeps_data))
+    if (load_report_group_size(g).live_bytes > worth_bytes)
         group_rebuild(g, "the disk is full, and most of this replica's data has been deleted");
 }
 

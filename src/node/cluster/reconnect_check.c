@@ -34,7 +34,6 @@ static void end_handshake(struct node *n, const char *cause)
     struct reconnect_check *r = n->cluster.reconnect;
     struct reconnect_status *s = &r->status;
     close_conn(r);
-    if (MUTANT(failed_handshake_ignored)) cause = NULL;
     s->failures = !cause ? 0 : s->failed == r->peer ? s->failures + 1 : 1;
     s->failed = cause ? r->peer : 0;
     s->cause = cause;

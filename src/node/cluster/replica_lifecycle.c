@@ -13,7 +13,6 @@
 #include "node/cluster/restored.h"
 #include "base/assert.h"
 #include "base/mem.h"
-#include "base/mutant.h"
 #include "paxos/msg.h"
 #include "node/replica/receipts.h"
 
@@ -50,7 +49,7 @@ static void open_record(void *ctx, const struct shard_record *r)
         g->lifecycle.tombstone = r->replica;
     else
         o->failed = !group_open(g, r, o->error, o->error_size);
-    if (g->shard && o->n->config.restored_from_backup && !MUTANT(standby_trusts_disk_copies))
+    if (g->shard && o->n->config.restored_from_backup)
         shard_set_step_check(g->shard, SHARD_UNCHECKED);
     if (g->px && !o->failed) group_notify_checker(g, NODE_REPLICA_OPENED);
 }
@@ -224,7 +223,7 @@ void replica_on_create(struct peer *p, struct bytes payload)
     }
     if (group_newest_successor(n, w.group)) return;
     struct group *g = group_get_or_create(n, w.group);
-    bool tombstoned = w.replica <= g->lifecycle.tombstone && !MUTANT(tombstone_ignored);
+    bool tombstoned = w.replica <= g->lifecycle.tombstone;
     if (!n->lifecycle.active || g->lifecycle.pending || g->lifecycle.dropping || tombstoned ||
         w.replica <= g->replica)
         return;
@@ -237,14 +236,13 @@ void replica_on_create(struct peer *p, struct bytes payload)
     struct replica_creation *b = mem_zalloc(sizeof *b);
     b->group = g;
     buf_append_bytes(&b->config, w.config);
-    b->record = (struct shard_record){
-        .group = w.group,
-        .state = MUTANT(new_replica_skips_snapshot) ? SHARD_LIVE : SHARD_INSTALLING,
-        .replica = w.replica,
-        .slot_lo = w.slot_lo,
-        .slot_hi = w.slot_hi,
-        .config_id = w.config_id,
-        .config = buf_bytes(&b->config)};
+    b->record = (struct shard_record){.group = w.group,
+                                      .state = SHARD_INSTALLING,
+                                      .replica = w.replica,
+                                      .slot_lo = w.slot_lo,
+                                      .slot_hi = w.slot_hi,
+                                      .config_id = w.config_id,
+                                      .config = buf_bytes(&b->config)};
     g->lifecycle.pending = true;
     g->slot_lo = w.slot_lo;
     g->slot_hi = w.slot_hi;
@@ -313,7 +311,7 @@ void replica_on_split_child(void *ctx, struct shard *s, const struct shard_recor
     /* the child has the same suspect data */
     if (parent->rebuild.suspect) group_rebuild(g, parent->rebuild.reason);
     bool proposed = paxos_ballot_replica(child->config_id.origin) == child->replica;
-    if (parent->leading || (proposed && !MUTANT(split_child_awaits_timeout)))
+    if (parent->leading || proposed)
         group_step(g, &(struct paxos_event){.type = PAXOS_EV_CAMPAIGN});
     node_send_state_now(n);
     groups_update_routes(n);
@@ -329,7 +327,6 @@ void replica_drop(struct group *g)
     log_hooks_replica_stopping(g);
     transfer_end(g);
     group_stop(g);
-    if (MUTANT(move_drops_snapshot)) pins_drop(g);
     g->lifecycle.dropping = true;
     group_mark_active(g);
     g->leader_hint = 0;
@@ -387,7 +384,7 @@ static void remove_merged(struct group *g)
 {
     shard_free(g->shard);
     g->shard = NULL;
-    if (group_is_absorbed(g) || MUTANT(merged_dropped_early)) finish_removal(g);
+    if (group_is_absorbed(g)) finish_removal(g);
 }
 
 static bool is_flushing(const struct group *g)
@@ -415,8 +412,7 @@ static void remove_replica(struct group *g)
         return;
     /* After a flushed merge, this replica must not wipe its former slots even if the merged group
      * is leaving too. A further merge or a split may have passed them on to a live replica. */
-    if ((merged_into && !merged_into->lifecycle.dropping) ||
-        (group_is_absorbed(g) && !MUTANT(absorbed_replica_wipes_slots))) {
+    if ((merged_into && !merged_into->lifecycle.dropping) || group_is_absorbed(g)) {
         remove_merged(g);
         return;
     }
@@ -448,7 +444,7 @@ static bool is_merge_pending(struct group *g)
     for (uint32_t i = 0; i < g->node->group_count; i++) {
         struct group *left = g->node->group[i];
         if (left->px && left->shard && left->slot_hi == g->slot_lo && !paxos_installing(left->px))
-            return group_staleness(left) >= now - *seen_at || MUTANT(merged_replica_stays);
+            return group_staleness(left) >= now - *seen_at;
     }
     return false;
 }
@@ -457,11 +453,6 @@ static bool is_merge_pending(struct group *g)
  * lag, so it counts only if it is not behind this replica. */
 static bool is_removed(struct group *g)
 {
-    if (MUTANT(drop_before_map)) {
-        for (int i = 0; i < g->config.count; i++)
-            if (g->config.member[i].replica == g->replica) return false;
-        return true;
-    }
     if (ring_is_merged_away(&g->row)) return !is_merge_pending(g);
     if (g->row.state != RING_GROUP_SERVING || g->row.config_position < g->config_id.position)
         return false;
@@ -504,7 +495,7 @@ static void erase_tombstone(struct group *g)
 
 static void forget_superseded(struct group *g)
 {
-    if (g->lifecycle.pending || MUTANT(group_never_forgotten)) return;
+    if (g->lifecycle.pending) return;
     if (g->lifecycle.tombstone) {
         if (successor_has_record(g)) erase_tombstone(g);
     } else if (router_uses_group(g->node, g->id) || !group_forget(g)) {

@@ -9,7 +9,6 @@
 #include "backup/archive.h"
 #include "base/hash.h"
 #include "base/mem.h"
-#include "base/mutant.h"
 #include "node/cluster/cluster.h"
 #include "node/core/settings.h"
 #include "redis/command/follow.h"
@@ -237,8 +236,7 @@ bool restored_prepare(struct engine *e, const struct restored_point *point,
         .counts = {.slot_hi = SLOT_COUNT},
         .fingerprint = hash_mix(point->cluster) ^ (uint64_t)point->time_ms};
     if (point->layout) initial_layout_encode(point->layout, &layout);
-    if (point->layout && !MUTANT(restore_mixes_layouts))
-        s.fingerprint = hash64(buf_bytes(&layout), s.fingerprint);
+    if (point->layout) s.fingerprint = hash64(buf_bytes(&layout), s.fingerprint);
     bool good = survey_run(&s, e, point, error, error_size) && check_map(&s, error, error_size);
     s.fingerprint |= 1;
     int failed = good ? write_origin(e, point, buf_bytes(&layout), &s) : 0;
@@ -328,7 +326,7 @@ static bool check_databases(struct node *n, char *error, size_t error_size)
         for (struct key_count c; shard_record_next_count(&v.all, &v.counts, &c) == 1;)
             if (c.keys > 0 && c.db >= needed) needed = c.db + 1u;
     buf_deinit(&v.record);
-    if (needed <= node_databases(n) || MUTANT(restore_hides_databases)) return true;
+    if (needed <= node_databases(n)) return true;
     snprintf(error, error_size,
              "cannot start with %u databases: the restored backup has keys in database %u; start "
              "all nodes with --databases %u or more",
@@ -427,7 +425,7 @@ static void complete_record(const struct inventory *v, struct shard_record *r)
     if (!v->groups.size) return;
     (void)reader_take(&own, r->group * 2 * sizeof(uint64_t));
     r->objid_base = reader_u64(&own);
-    r->checksum.sum = MUTANT(restore_hides_other_rows) ? 0 : reader_u64(&own);
+    r->checksum.sum = reader_u64(&own);
 }
 
 static int write_records(struct engine *e, struct inventory *v, struct shard_record_update *updates,
@@ -458,9 +456,7 @@ static int copy_indexes(struct engine *e, const struct shard_record_update *upda
     int error = found == ENGINE_FOUND || found == ENGINE_ABSENT ? 0 : -EIO;
     for (uint32_t i = 0; found == ENGINE_FOUND && !error && i < count; i++) {
         keys_kind(&key, updates[i].record.slot_lo, KEYS_INDEX_CATALOG);
-        if (!MUTANT(restore_indexes_one_group))
-            error =
-                batch_ingest(e, &(struct record_batch){{buf_bytes(&key)}, {buf_bytes(&row)}, 1});
+        error = batch_ingest(e, &(struct record_batch){{buf_bytes(&key)}, {buf_bytes(&row)}, 1});
     }
     buf_deinit(&row);
     buf_deinit(&key);

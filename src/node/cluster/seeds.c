@@ -9,7 +9,6 @@
 #include "node/cluster/peer_tls.h"
 #include "node/cluster/restored.h"
 #include "base/mem.h"
-#include "base/mutant.h"
 
 #include <stdio.h>
 
@@ -70,7 +69,7 @@ static bool knows_of_cluster(const struct node *n)
 void seeds_on_contact(struct node *n, struct bytes address)
 {
     struct seeds *s = n->cluster.seeds;
-    if (!s || MUTANT(seeds_ignore_survivors)) return;
+    if (!s) return;
     s->contact_at = n->now;
     snprintf(s->contact, sizeof s->contact, "%.*s", (int)address.size, (const char *)address.data);
 }
@@ -129,7 +128,7 @@ static void on_answer(struct probe *p, const struct wire_seed *answer)
     p->disk = answer->disk;
     p->witness = answer->witness;
     p->restored_node = answer->restored_node;
-    p->member = answer->cluster && !MUTANT(seeds_ignore_member);
+    p->member = answer->cluster;
     if (p->member)
         seeds_on_contact(n, bytes_str(p->address));
     else if (answer->knows_of_cluster)
@@ -236,7 +235,7 @@ static const struct probe *find_obstacle(const struct seeds *s)
 {
     for (uint32_t i = 0; i < s->count; i++) {
         const struct probe *p = &s->probe[i];
-        bool required = i < s->initial_count && !MUTANT(seeds_skip_silent);
+        bool required = i < s->initial_count;
         if (p->obstacle[0] && (required || p->disk)) return p;
     }
     return NULL;
@@ -250,7 +249,7 @@ static const struct probe *find_misplaced(const struct seeds *s)
     for (const struct probe *p = s->probe; p < s->probe + s->initial_count; p++) {
         if (!p->disk || p->witness) continue;
         id++;
-        if (p->restored_node && p->restored_node != id && !MUTANT(restore_any_position)) return p;
+        if (p->restored_node && p->restored_node != id) return p;
     }
     return NULL;
 }
@@ -263,7 +262,7 @@ static bool must_wait(const struct seeds *s, char *why, size_t size)
     const struct probe *p = find_obstacle(s), *misplaced = find_misplaced(s);
     if (n->identity.node || knows_of_cluster(n))
         snprintf(why, size, "this node knows of a cluster, but no seed answers as its member");
-    else if (n->config.seeds.never_bootstrap && !MUTANT(seeds_always_bootstrap))
+    else if (n->config.seeds.never_bootstrap)
         snprintf(why, size,
                  "no seed answers as a member, and --bootstrap no forbids a new cluster; start the "
                  "existing nodes, or use --bootstrap yes if there are none");

@@ -1,6 +1,5 @@
 #include "node/cluster/sickness.h"
 #include "base/array.h"
-#include "base/mutant.h"
 #include "node/cluster/cluster.h"
 #include "node/cluster/zones.h"
 #include "node/core/event_log.h"
@@ -129,11 +128,11 @@ static void watch_failures(struct peer *p, bool doubts)
     struct peer_health *h = &p->health;
     if (node_is_silent(n, p->id) || h->incarnation != p->incarnation) {
         if (!h->absent_at) h->excused = !h->incarnation;
-        h->excused |= doubts && !MUTANT(isolated_node_blames_peers);
+        h->excused |= doubts;
         h->incarnation = p->incarnation;
         h->absent_at = n->now;
     } else if (h->absent_at && p->report_at > h->absent_at) {
-        bool stopped = h->stopped && !MUTANT(clean_restart_is_relapse);
+        bool stopped = h->stopped;
         h->absent_at = 0;
         h->stopped = false;
         if (h->excused || stopped) return;
@@ -176,7 +175,7 @@ static uint64_t take_lag(struct peer *p)
                    !strcmp(node_zone(n, p->id), node_zone(n, n->identity.node));
     uint64_t mean = l->rtt_sum / l->replies;
     l->rtt_sum = l->replies = 0;
-    return mean - (is_near || MUTANT(distance_is_sickness) ? rtt_floor(l) : l->rtt_min);
+    return mean - (is_near ? rtt_floor(l) : l->rtt_min);
 }
 
 /* Only neighbours exchange enough heartbeats, and the lanes of a host share its faults. */
@@ -224,7 +223,7 @@ static void score_lag(struct peer *p)
     uint64_t excused = lag_min(p->node) + rtt_floor(&p->health.lag) / 4 +
                        (own->load_lag_us + p->report.load_lag_us) * 1000;
     if (!p->health.lag.known && p->out_ready) return; /* the replies may still arrive */
-    if (lag > excused && others_lag_less(p, lag / LAG_FACTOR) && !MUTANT(lag_ignored)) {
+    if (lag > excused && others_lag_less(p, lag / LAG_FACTOR)) {
         int score = r->score + (lag - excused > LAG_SEVERE ? SCORE_SEVERE : SCORE_LAGGING);
         r->score = (uint8_t)(score < SCORE_SICK ? score : SCORE_SICK);
         r->lag_cause = cpu_or(p, SICKNESS_NETWORK);
@@ -266,7 +265,7 @@ static struct probation agreed_verdict(const struct node *n)
         if (!agreed.cause || v->left_s < agreed.left_s) agreed = *v;
     }
     agreed.sick = 2 * sick > all;
-    return 2 * against > all || MUTANT(one_peer_condemns) ? agreed : (struct probation){0};
+    return 2 * against > all ? agreed : (struct probation){0};
 }
 
 static void adopt_verdict(struct node *n)

@@ -26,7 +26,6 @@
 #include "node/core/rtt.h"
 #include "base/assert.h"
 #include "base/mem.h"
-#include "base/mutant.h"
 #include "paxos/msg.h"
 #include "shard/snapshot.h"
 
@@ -72,7 +71,6 @@ struct sending {
  * accept the leader's barrier entry, and the leader may need that member's vote. */
 static bool may_send(const struct group *g)
 {
-    if (MUTANT(snapshot_only_when_serving)) return g->leading;
     return g->px && g->shard && paxos_role(g->px) == PAXOS_LEADER;
 }
 
@@ -95,8 +93,7 @@ void transfer_stop(struct group *g, struct group_peer *gp)
 static bool may_continue(const struct sending *s)
 {
     const struct group *g = s->group;
-    return may_send(g) || (s->accepted && g->shard && !g->rebuild.suspect &&
-                           !MUTANT(transfer_ends_with_leadership));
+    return may_send(g) || (s->accepted && g->shard && !g->rebuild.suspect);
 }
 
 static void send_cancel(struct group *g, struct group_peer *gp, const char *cause)
@@ -247,7 +244,7 @@ static bool witness_may_begin_earlier(struct group *g, const struct group_peer *
 static bool witness_is_needed(struct group *g, const struct group_peer *gp)
 {
     uint64_t present[PAXOS_MEMBERS_MAX];
-    if (!votes_as_witness(g, gp->node) || MUTANT(witness_waits_for_data_replica)) return false;
+    if (!votes_as_witness(g, gp->node)) return false;
     for (int i = 0; i < g->config.count; i++) {
         uint16_t node = g->config.member[i].node;
         const struct peer *p = node_peer(g->node, node);
@@ -278,8 +275,7 @@ static void send_start(struct group *g, struct group_peer *gp)
     struct node *n = g->node;
     uint16_t replica = group_replica_on(g, gp->node);
     if (gp->replica != replica || n->now < gp->snapshot_retry_at || !peer_out(n, gp->node)) return;
-    if (n->cluster.sending_count >= TRANSFERS_MAX && node_is_reachable(n, gp->node) &&
-        !MUTANT(dead_receiver_keeps_slots))
+    if (n->cluster.sending_count >= TRANSFERS_MAX && node_is_reachable(n, gp->node))
         free_abandoned_slot(n);
     if (n->cluster.sending_count >= TRANSFERS_MAX) return;
     uint64_t least = gp->suspect && gp->snapshot_position_min > gp->chosen
@@ -684,7 +680,7 @@ static bool handle_repeated_begin(struct group *g, uint16_t from, uint64_t id)
             send_ack(g, from, id, i->sequence, WIRE_SNAP_BEGUN, snapshot_in_last_key(i->in));
         return true;
     }
-    if (i->from != from && !MUTANT(new_leader_restarts_transfer)) {
+    if (i->from != from) {
         send_ack(g, from, id, 0, WIRE_SNAP_REFUSED, (struct bytes){0});
         return true;
     }
@@ -818,7 +814,7 @@ static void send_signal(struct installing *i)
     struct node *n = i->group->node;
     bool stalled =
         !i->busy && n->now >= i->received_at + STALLED_AFTER + node_allowance(n, i->from);
-    bool working = (i->busy || !i->begun) && !MUTANT(busy_receiver_is_silent);
+    bool working = (i->busy || !i->begun);
     if (n->now < i->signal_at || !(stalled || working)) return;
     i->signal_at = n->now + RETRY_AFTER;
     send_ack(i->group, i->from, i->id, 0, stalled ? WIRE_SNAP_STALLED : WIRE_SNAP_BUSY,

@@ -58,7 +58,7 @@ static bool check_membership(struct node *n, struct stop_verdict *v)
     if (!ring_node_is_live(node_row(n, self)))
         return fail(v, "node %u is %s in the cluster map", self,
                     ring_node_state_name(node_row(n, self)->state));
-    if (n->now < n->leases.no_promise_until && !MUTANT(stop_ignores_lease_wait))
+    if (n->now < n->leases.no_promise_until)
         return fail(v, "node %u has just restarted and does not vote yet", self);
     return true;
 }
@@ -77,7 +77,7 @@ static bool check_replica(struct group *g, struct stop_verdict *v)
     const struct group_peer *gp = group_peer(g, leader);
     if (!gp || !gp->leads || !has_recent_report(n, leader))
         return fail(v, "node %u has no recent report from the leader of group %u", self, g->id);
-    if (g->shard->applied + LAG_ENTRIES_MAX < gp->applied && !MUTANT(stop_ignores_lag))
+    if (g->shard->applied + LAG_ENTRIES_MAX < gp->applied)
         return fail(v, "node %u is %llu log entries behind in group %u", self,
                     (unsigned long long)(gp->applied - g->shard->applied), g->id);
     return true;
@@ -103,7 +103,7 @@ static bool is_needed_by(const struct group *g, const struct ring_node *node)
     uint32_t copies = count_role(c, PAXOS_VOTER);
     if (node->state != RING_NODE_SERVING || copies >= g->node->ring.replicas) return false;
     if (zone_is_full(g, node)) return false;
-    for (int i = 0; i < c->count && !MUTANT(stop_awaits_second_replica); i++)
+    for (int i = 0; i < c->count; i++)
         if (c->member[i].role != PAXOS_LEARNER &&
             hosts_are_same(g->node, c->member[i].node, node->id))
             return false;
@@ -123,7 +123,7 @@ static uint16_t lost_member(const struct group *g)
 static bool check_own_part(struct group *g, struct stop_verdict *v)
 {
     uint16_t self = g->node->identity.node, lost = lost_member(g);
-    if (lost && !MUTANT(stop_ignores_replaced))
+    if (lost)
         return fail(v, "node %u replaces node %u, whose replica of group %u is not rebuilt yet",
                     self, lost, g->id);
     if (paxos_config_member(&g->row.config, self) >= 0) return check_replica(g, v);
@@ -197,9 +197,9 @@ static bool check_peer(struct node *n, uint16_t id, struct stop_verdict *v)
     const struct wire_report *r = &node_peer(n, id)->report;
     if (r->stopping) return fail(v, "node %u is shutting down", id);
     if (r->disk_full) return fail(v, "the disk of node %u is full", id);
-    if (r->reach < n->cluster.health.reach && !MUTANT(stop_ignores_partition))
+    if (r->reach < n->cluster.health.reach)
         return fail(v, "node %u cannot reach all other nodes", id);
-    if (r->catching_up && !MUTANT(stop_ignores_peers))
+    if (r->catching_up)
         return fail(v, "node %u has not caught up; its /caught-up gives the reason", id);
     return true;
 }
@@ -209,7 +209,7 @@ bool stop_check_host_caught_up(struct node *n, struct stop_verdict *v)
 {
     uint32_t lanes = 1;
     if (!stop_check_caught_up(n, v)) return false;
-    if (!n->config.lanes.self.host || MUTANT(stop_ignores_lanes)) return true;
+    if (!n->config.lanes.self.host) return true;
     NODE_FOR_EACH (n, id) {
         const struct ring_node *row = node_row(n, id);
         if (id == n->identity.node || !hosts_is_own(n, id) || row->state >= RING_NODE_DEAD ||
@@ -251,7 +251,7 @@ bool stop_check_cluster(struct node *n, struct stop_verdict *v)
     uint16_t holder = stop_check_has_last_copy(n) ? n->identity.node : 0;
     NODE_FOR_EACH (n, id) {
         if (!node_peer(n, id) || !has_recent_report(n, id)) continue;
-        if (node_peer(n, id)->report.may_not_return && !MUTANT(stop_ignores_peer_files))
+        if (node_peer(n, id)->report.may_not_return)
             return fail(v, "node %u might not reconnect after a restart; run `synod doctor`", id);
         if (node_peer(n, id)->report.has_last_copy) holder = id;
     }

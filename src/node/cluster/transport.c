@@ -13,7 +13,6 @@
 #include "base/array.h"
 #include "base/assert.h"
 #include "base/mem.h"
-#include "base/mutant.h"
 #include "node/replica/disk_space.h"
 #include "node/router/in_doubt.h"
 #include "node/router/leader_receipts.h"
@@ -32,7 +31,7 @@
 /* Returns the data directory id that is recorded for node `id`, or 0 if there is none yet. */
 static uint64_t disk_of(const struct node *n, uint16_t id)
 {
-    bool mapped = node_row(n, id)->disk && !MUTANT(lost_disk_rejoin);
+    bool mapped = node_row(n, id)->disk;
     if (mapped) return node_row(n, id)->disk;
     return id <= n->identity.node_count ? n->identity.disks[id] : 0;
 }
@@ -84,7 +83,7 @@ static void copy_text(char *to, size_t size, struct bytes from)
 static bool disk_is_known(const struct node *n, const struct wire_hello *h)
 {
     uint64_t known = disk_of(n, h->node);
-    return known == h->disk || !known || MUTANT(lost_disk_rejoin);
+    return known == h->disk || !known;
 }
 
 /* A new disk participates only once a majority of the other initial nodes (both others, in a
@@ -624,8 +623,7 @@ static struct peer *in_hello(struct node *n, struct io_conn *c, const struct wir
         io_conn_set_user(p->in, NULL);
         io_conn_close(p->in, false);
     }
-    if (p->state_valid_at >= p->echo_awaited_since && !MUTANT(dropped_connection_kept))
-        p->echo_awaited_since = n->now;
+    if (p->state_valid_at >= p->echo_awaited_since) p->echo_awaited_since = n->now;
     p->in = c;
     p->in_since = n->now;
     p->boot = h->history.id[0];
@@ -706,7 +704,7 @@ static void out_down(struct peer *p)
     buf_clear(&p->out_frames);
     p->lazy_bytes = 0;
     p->out_clock_ms = 0;
-    if (!MUTANT(code_outlives_connection)) code_table_reset(&p->out_code);
+    code_table_reset(&p->out_code);
     chunker_reset(&p->out_chunker);
     p->backoff = p->backoff ? p->backoff * 2 : BACKOFF_FIRST;
     if (p->backoff > BACKOFF_MAX) p->backoff = BACKOFF_MAX;
@@ -783,13 +781,12 @@ static void dial(struct peer *p, const char *address)
 
 static void close_if_overdue(struct peer *p)
 {
-    bool extends = peer_is_in_handshake(p) && !MUTANT(handshake_timeout_short);
+    bool extends = peer_is_in_handshake(p);
     uint64_t deadline = p->dial_at + (extends ? PEER_HANDSHAKE_NS : node_allowance(p->node, p->id));
     /* A peer that has connected since the dial began may have restarted, and then never answers. */
     uint64_t sooner = p->in_since + PEER_CONNECT_NS + node_allowance(p->node, p->id);
     bool is_outlived = p->in && p->in_since + PEER_CONNECT_NS > p->dial_at;
-    if (is_outlived && sooner < deadline && !MUTANT(handshake_with_dead_process_kept))
-        deadline = sooner;
+    if (is_outlived && sooner < deadline) deadline = sooner;
     if (!p->out || p->out_ready || !node_due(p->node, deadline)) return;
     io_conn_close(p->out, false);
     out_down(p);
@@ -839,11 +836,11 @@ static struct peer *pick_peer_if_isolated(struct node *n)
 
 static const char *address_to_dial(const struct peer *p)
 {
-    const struct peer *other = MUTANT(dial_detours) ? pick_peer_if_isolated(p->node) : NULL;
+    const struct peer *other = NULL;
     const struct node_lanes *own = &p->node->config.lanes;
     const struct ring_lane *lane = &node_row(p->node, p->id)->lane;
-    bool is_local = lane->host == own->self.host && lane->index != own->self.index &&
-                    own->peer[lane->index] && !MUTANT(lanes_dial_advertised);
+    bool is_local =
+        lane->host == own->self.host && lane->index != own->self.index && own->peer[lane->index];
     return other ? other->address : is_local ? own->peer[lane->index] : p->address;
 }
 
@@ -990,7 +987,7 @@ static bool is_deaf(const struct peer *p)
 {
     return p->state_valid_at < p->echo_awaited_since &&
            p->report_at > p->echo_awaited_since + PEER_TIMEOUT + node_allowance(p->node, p->id) &&
-           heartbeats_may_send(p->node) && !MUTANT(deaf_peer_stays_reachable);
+           heartbeats_may_send(p->node);
 }
 
 /* Returns true if forwarded commands wait for a silent node whose group has another leader. A
@@ -1001,7 +998,7 @@ static bool is_replaced_leader(const struct peer *p)
     const struct node *n = p->node;
     if (list_empty(&p->forwarded) || !node_is_silent(n, p->id)) return false;
     const struct group *g = group_find(n, LIST_OF(p->forwarded.next, struct request, link)->group);
-    return g && group_leader_is_reachable(g) && !MUTANT(replaced_leader_awaited);
+    return g && group_leader_is_reachable(g);
 }
 
 /* Returns true if another node now has this peer's address. Each HELLO sent there would close that
@@ -1058,8 +1055,7 @@ void peers_tick(struct node *n)
     send_states(n);
     t->state_at = n->now + STATE_INTERVAL;
     /* Each change of the map makes all nodes send a report to all others. */
-    if (node_has_many_peers(n) && !MUTANT(state_rounds_unlimited))
-        t->state_soonest = n->now + n->nodes.peer_count * MS;
+    if (node_has_many_peers(n)) t->state_soonest = n->now + n->nodes.peer_count * MS;
 }
 
 /* Iterates over positions instead of peers, because a removed node has no peer but becomes

@@ -187,8 +187,7 @@ static bool scan_is_obstructed(const struct transaction *t)
 {
     if (!t->stall.scanning_since) return false;
     bool waited = t->stall.stalled || t->stall.scan_rejected;
-    bool is_first_of_step =
-        t->r->caller.follow_epoch == FOLLOW_STANDBY && !t->tries && !MUTANT(standby_step_backs_off);
+    bool is_first_of_step = t->r->caller.follow_epoch == FOLLOW_STANDBY && !t->tries;
     return (waited && t->tried_epoch == t->node->leader_epoch && !is_first_of_step) ||
            lacks_leader(t);
 }
@@ -198,8 +197,7 @@ static bool scan_is_obstructed(const struct transaction *t)
 static void check_scan_backoff(struct transaction *t)
 {
     struct node *n = t->node;
-    if (!t->stall.obstructed_epoch || n->now >= t->begin_at || MUTANT(scan_backoff_outlasts_cause))
-        return;
+    if (!t->stall.obstructed_epoch || n->now >= t->begin_at) return;
     bool is_over = t->stall.obstructed_epoch != n->leader_epoch;
     for (uint32_t i = 0; i < n->group_count && is_over; i++)
         is_over =
@@ -378,8 +376,7 @@ void transaction_start_commit(struct transaction *t, const struct view *v)
     txn_report_end(t, buf_bytes(&v->effects));
     if (t->undeclared_keys && t->r->client && order_was_passed(&t->r->client->order, t->r->seq))
         return txn_eval_reject(t, FAILURE_OVERTAKEN);
-    if (t->node->hooks.router->abandoned(t->r) && !MUTANT(block_in_txn))
-        return txn_eval_reject(t, FAILURE_CLIENT_GONE);
+    if (t->node->hooks.router->abandoned(t->r)) return txn_eval_reject(t, FAILURE_CLIENT_GONE);
     /* The successor's LOCK travels while this transaction commits. The successor of a batch waits
      * for its reply instead, and so takes more requests with it. */
     if (!t->batching.batch) txn_queue_leave(t);
@@ -558,7 +555,7 @@ static void transaction_tick(struct timer *a)
     transaction_stall_tick(t);
     if (t->deadline > deadline)
         deadline = t->deadline; /* it starts when the request's turn comes */
-    if (t->stage < TXN_STAGE_RUNNING && n->now > deadline && !MUTANT(pipeline_forgets_transaction))
+    if (t->stage < TXN_STAGE_RUNNING && n->now > deadline)
         transaction_tick_at(t, n->now + TURN_CHECK_INTERVAL);
     const uint64_t times[] = {t->begin_at, t->resend_at, deadline + 1,
                               t->interactive.wait_until + 1, t->interactive.keepalive_at};
@@ -615,9 +612,7 @@ void txn_from_request(struct request *r)
     request_set_state(r, REQUEST_RUNNING);
     uint64_t deadline = r->deadline; /* the time that it has already waited counts */
     struct transaction *t = begin_with(r, traced);
-    if ((deadline < t->deadline || r->offload.extended) &&
-        !MUTANT(returned_script_restarts_deadline))
-        t->deadline = deadline;
+    if ((deadline < t->deadline || r->offload.extended)) t->deadline = deadline;
 }
 
 bool txn_is_queued(const struct request *r)

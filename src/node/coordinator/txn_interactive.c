@@ -172,18 +172,17 @@ void txn_session_on_error(struct client *c, const struct command *cmd, const str
     if (!s && !begins) return;
 
     if (begins && !(s && s->t)) {
-        if (MUTANT(rejected_begin_autocommits)) return;
         buf_printf(&session_new(c)->abort_error,
                    "TXNABORT the transaction did not start because BEGIN was rejected (%.*s); "
                    "nothing was changed",
                    quoted_size(error.bytes), (const char *)error.bytes.data);
     } else if (is_named(cmd, "commit") || (is_named(cmd, "rollback") && a->count == 1)) {
         /* The client's next commands do not belong to this transaction. */
-        if (!MUTANT(rejected_commit_stays_open)) txn_session_free(c);
+        txn_session_free(c);
     } else if (begins || is_named(cmd, "multi")) {
         /* The client is unaware of the open transaction, which a pool's previous user may have
          * left half done. The client's COMMIT must not apply it. */
-        if (!MUTANT(nested_begin_continues)) session_abort(s, error);
+        session_abort(s, error);
     } else if (failure_aborts_begin(error.failure)) {
         session_abort(s, error);
     }
@@ -200,7 +199,7 @@ static void reply_aborted(const struct session *s, const char *advice, struct re
 
 bool txn_session_fails_health_check(const struct client *c, struct reply *out)
 {
-    if (c->session->t || MUTANT(aborted_begin_passes_ping)) return false;
+    if (c->session->t) return false;
     reply_aborted(c->session, ADVICE_ROLLBACK, out);
     return true;
 }
@@ -214,8 +213,7 @@ static bool reply_if_aborted(struct client *c, struct reply *out)
     uint64_t now = c->node->now;
     if (s->t) return false;
     if (!s->rejected_at && c->reply_mode == CLIENT_REPLY_ON) s->rejected_at = now;
-    bool closes =
-        s->rejected_at && now - s->rejected_at > IGNORED_MAX && !MUTANT(aborted_begin_stays_open);
+    bool closes = s->rejected_at && now - s->rejected_at > IGNORED_MAX;
     reply_aborted(
         s, closes ? "; closing the connection, because no ROLLBACK came for 30 s" : ADVICE_ROLLBACK,
         out);
@@ -244,7 +242,7 @@ static uint64_t age_of_retry(struct node *n, int64_t number)
     uint64_t now = txn_age(n);
     if (number <= 0 || txn_age_ms(n, (uint64_t)number) > 2 * TXN_SESSION_TIMEOUT_MS_MAX) return 0;
     if ((uint64_t)number <= now) return (uint64_t)number;
-    return MUTANT(retry_rejects_later_clock) ? 0 : now;
+    return now;
 }
 
 static bool parse_begin(struct node *n, const struct cmd_args *a, struct options *o,
@@ -335,7 +333,7 @@ static void evaluate_commit(struct transaction *t)
     v->work_max = UINT64_MAX;
     evaluation_begin(t->node, &t->r->caller, SITE_COORDINATOR, v);
     enum view_result done = commit_token(t);
-    if (v->refused || (done == VIEW_FOUND && MUTANT(repeated_commit_trusts_token))) {
+    if (v->refused) {
         if (v->refused) transaction_put_refusal(t, v);
         transaction_reply(t);
         transaction_event(t, TXN_EV_REJECTED, 0);
@@ -394,8 +392,8 @@ void txn_session_reply(struct transaction *t)
     if (failure_aborts_begin(t->failure)) return transaction_reject(t);
     if (x->items_locked != t->items) x->locked_ms = t->now_ms;
     x->items_locked = t->items;
-    x->time_fixed = t->now_ms && !MUTANT(begin_sees_expiry);
-    if (t->view->lifetime.until_ms >= x->locked_ms || MUTANT(begin_revives_expired)) {
+    x->time_fixed = t->now_ms;
+    if (t->view->lifetime.until_ms >= x->locked_ms) {
         transaction_count_run(t);
         return transaction_reply(t);
     }
@@ -533,10 +531,9 @@ static void add_token_row(struct transaction *t, uint16_t slot, struct bytes tok
 static void place_token(const struct session *s, struct bytes token)
 {
     if (s->keyed) add_token_row(s->t, s->first_slot, token);
-    if (s->keyed && !MUTANT(commit_token_follows_first_command))
+    if (s->keyed)
         add_token_row(s->t, node_slot(s->client->node, buf_bytes(&s->smallest_key)), token);
-    if (s->begins_keyless && !MUTANT(commit_drops_token))
-        add_token_row(s->t, colocation_slot(NULL, token), token);
+    if (s->begins_keyless) add_token_row(s->t, colocation_slot(NULL, token), token);
 }
 
 void txn_session_commit(struct client *c, const struct command *cmd, const struct cmd_args *a,
@@ -549,10 +546,9 @@ void txn_session_commit(struct client *c, const struct command *cmd, const struc
     } else {
         struct transaction *t = s->t;
         struct request *r = session_request(c, cmd, a);
-        bool stores = MUTANT(commit_token_needs_write) ? view_wrote(t->view) : s->may_change;
+        bool stores = s->may_change;
         /* A repetition may only read, because it finds what the first attempt has written. */
-        if (token.count && (stores || !MUTANT(reading_commit_ignores_token)))
-            place_token(s, token.v[0]);
+        if (token.count) place_token(s, token.v[0]);
         (void)idempotency_parse_lifetime(token, &t->interactive.token_lifetime);
         t->interactive.stores_token = stores;
         r->writes = view_wrote(t->view) || (stores && token.count);
@@ -599,10 +595,7 @@ static void rollback_to(struct session *s, struct bytes name, struct reply *out)
     v->reply = NULL;
     v->work_max = UINT64_MAX; /* the last command's limit would stop the deletion of expired data */
     node_prepare_view(s->t->node, s->client->user_id, v);
-    if (MUTANT(rollback_revives_expired))
-        view_rewind(v, s->savepoint[i - 1].mark);
-    else
-        object_rewind_except_expiry(v, s->savepoint[i - 1].mark);
+    object_rewind_except_expiry(v, s->savepoint[i - 1].mark);
     savepoints_truncate(s, i);
     reply_ok(out);
 }

@@ -17,7 +17,6 @@ void txn_from_leader(struct request *r)
     struct group *g = group_of(n, r->group);
     if (!r->offload.age) r->offload.age = r->lock.claim ? r->lock.claim->request.start : txn_age(n);
     lock_order_leave(&r->lock.claim);
-    if (MUTANT(script_overtaken)) leader_order_advance(r);
     list_remove(&r->link);
     request_set_state(r, REQUEST_RUNNING);
     request_claim_parent(r);

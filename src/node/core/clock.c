@@ -1,6 +1,5 @@
 #include "node/core/clock.h"
 #include "base/assert.h"
-#include "base/mutant.h"
 #include "base/node_id.h"
 
 #include <stdlib.h>
@@ -30,8 +29,7 @@ static bool near(int64_t a, int64_t b)
  * because the old offset could form a majority with the next clock that goes wrong. */
 static bool is_repair(const struct clock *c, int64_t boot_ms, int64_t offset_ms)
 {
-    return near(offset_ms, c->offset_ms - clock_correction_ms(c, boot_ms)) &&
-           !MUTANT(repaired_clock_stays_wrong);
+    return near(offset_ms, c->offset_ms - clock_correction_ms(c, boot_ms));
 }
 
 /* An unset clock is certainly wrong. A wait would only move the jump to a moment when applications
@@ -48,7 +46,7 @@ static bool is_first_setting(const struct clock *c, int64_t boot_ms, int64_t off
 static void update_offset(struct clock *c, int64_t boot_ms, int64_t offset_ms)
 {
     if (near(offset_ms, c->offset_ms) || is_repair(c, boot_ms, offset_ms) ||
-        is_first_setting(c, boot_ms, offset_ms) || MUTANT(wall_clock)) {
+        is_first_setting(c, boot_ms, offset_ms)) {
         c->offset_ms = offset_ms;
         c->jumped = false;
         return;
@@ -82,9 +80,7 @@ static int64_t excess_ms(int64_t offset_ms, struct clock_range r)
 int64_t clock_correction_ms(const struct clock *c, int64_t boot_ms)
 {
     int64_t proven_ms = excess_ms(c->offset_ms, widen(c, c->allowed, boot_ms));
-    if (!proven_ms || MUTANT(wall_clock)) return 0;
-    if (MUTANT(clock_tolerates_seconds))
-        return excess_ms(proven_ms, (struct clock_range){-3000, 3000});
+    if (!proven_ms) return 0;
     int64_t likely_ms = excess_ms(c->offset_ms, c->likely);
     return llabs(likely_ms) < llabs(2 * proven_ms) ? likely_ms : 2 * proven_ms;
 }
@@ -124,7 +120,7 @@ void clock_note_logged(struct clock *c, int64_t boot_ms, int64_t logged_ms)
 
 bool clock_is_in_doubt(const struct clock *c, int64_t boot_ms)
 {
-    if (c->knows_good_clock || !c->has_logged_time || MUTANT(lone_clock_trusted)) return false;
+    if (c->knows_good_clock || !c->has_logged_time) return false;
     int64_t offset_ms = c->offset_ms - clock_correction_ms(c, boot_ms);
     return offset_ms - c->logged_offset_ms > CLOCK_JUMP_CONFIRM_MS;
 }
@@ -182,7 +178,7 @@ static uint32_t position_to_use(uint32_t known, uint32_t nodes)
 {
     uint32_t median = (known - 1) / 2, wrong_max = (nodes - 1) / 2;
     uint32_t safe = known > wrong_max ? known - 1 - wrong_max : 0;
-    return median < safe || MUTANT(clock_trusts_known_median) ? median : safe;
+    return median < safe ? median : safe;
 }
 
 /* The clock at position `at` among the peers' clocks and one more is that clock, limited to two
@@ -207,7 +203,7 @@ static void adopt_confirmed(struct clock *c, const struct peer_clock *const *pee
     for (uint32_t i = 0; i < count; i++)
         if (peers[i]->latest.confirmed && (!newest || peers[i]->range.at_ms > newest->range.at_ms))
             newest = peers[i];
-    if (!newest || MUTANT(clock_not_adopted)) return;
+    if (!newest) return;
     c->trust = CLOCK_ADOPTED;
     c->allowed = newest->range;
     c->allowed.low_ms -= newest->latest.correction_ms;

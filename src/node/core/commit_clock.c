@@ -1,5 +1,4 @@
 #include "node/core/commit_clock.h"
-#include "base/mutant.h"
 #include "shard/entry.h"
 #include "shard/view.h"
 
@@ -31,7 +30,7 @@ void commit_clock_observe_expiry(struct commit_clock *c, int64_t ms, uint64_t no
 int64_t commit_clock_expiry_ms(const struct commit_clock *c, int64_t wall_ms, uint64_t now_ns)
 {
     int64_t ms = extrapolated_expiry_ms(c, now_ns);
-    return ms > wall_ms && !MUTANT(group_time_lags_others) ? ms : wall_ms;
+    return ms > wall_ms ? ms : wall_ms;
 }
 
 void commit_clock_observe(struct commit_clock *c, uint64_t commit_ts, uint64_t now_ns)

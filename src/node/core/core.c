@@ -1,6 +1,5 @@
 /* Services for all node modules: operator logging, time, and facts about other nodes. */
 #include "node/core/core.h"
-#include "base/mutant.h"
 
 #include <stdarg.h>
 #include <stdio.h>
@@ -73,8 +72,7 @@ void node_begin_event(struct node *n)
 {
     n->now = io_now(n->io);
     int64_t wall_ms = io_wall_ms(n->io);
-    if (clock_has_stepped(&n->clock, (int64_t)(n->now / MS), wall_ms) &&
-        !MUTANT(clocks_read_once)) {
+    if (clock_has_stepped(&n->clock, (int64_t)(n->now / MS), wall_ms)) {
         n->now = io_now(n->io);
         wall_ms = io_wall_ms(n->io);
     }

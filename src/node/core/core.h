@@ -10,7 +10,6 @@
 #include "shard/entry.h"
 #include "shard/key_layout.h"
 #include "base/map.h"
-#include "base/mutant.h"
 #include "base/prng.h"
 #include "node/core/clock.h"
 #include "node/core/commit_clock.h"
@@ -297,8 +296,8 @@ static inline int64_t node_trusted_ms(const struct node *n)
 static inline void node_prepare_view(const struct node *n, uint32_t user_id, struct view *v)
 {
     v->user = users_by_request_id(n->access.users, user_id);
-    if (!v->wall_ms || MUTANT(begin_time_of_day_moves)) v->wall_ms = n->wall_ms;
-    v->may_lag |= node_doubts_clock(n) && !MUTANT(ttl_counts_from_lagging_time);
+    if (!v->wall_ms) v->wall_ms = n->wall_ms;
+    v->may_lag |= node_doubts_clock(n);
     v->cluster_version = node_cluster_version(n);
     v->group_effects_max = n->replicas.effects_max;
     v->colocation = &n->identity.colocation;
@@ -319,7 +318,7 @@ static inline void node_prepare_view(const struct node *n, uint32_t user_id, str
 static inline uint64_t node_delayed_dbs(const struct node *n, uint8_t db, uint64_t more_dbs)
 {
     uint64_t dbs = n->replicas.db_limits.delayed_dbs;
-    return dbs && !MUTANT(select_evades_throttle) ? dbs & ~(more_dbs | 1ull << db) : 0;
+    return dbs ? dbs & ~(more_dbs | 1ull << db) : 0;
 }
 void node_log(struct node *n, enum log_level level, const char *format, ...)
     __attribute__((format(printf, 3, 4)));

@@ -1,6 +1,5 @@
 #include "node/core/event_log.h"
 #include "base/mem.h"
-#include "base/mutant.h"
 #include "node/core/core.h"
 #include "shard/key_layout.h"
 
@@ -91,7 +90,7 @@ void event_log_flush(struct node *n, const struct flush_event *f)
                  (const char *)text.data, f->address ? "; client addr=" : "",
                  f->address ? f->address : "");
     uint64_t every_ns = FLUSH_EVENT_EVERY * (node_is_small(n) ? 6 : 1);
-    if (admits_flush(&log->flush_events, f, n->now, every_ns) || MUTANT(flushes_flood_history))
+    if (admits_flush(&log->flush_events, f, n->now, every_ns))
         event_log_add(n, "flush", -1, -1, "%.*s", (int)text.size, (const char *)text.data);
 }
 

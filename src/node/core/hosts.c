@@ -1,6 +1,5 @@
 /* Groups the nodes of the cluster map by host (hosts.h). */
 #include "node/core/hosts.h"
-#include "base/mutant.h"
 
 #include <stdio.h>
 
@@ -43,7 +42,7 @@ uint32_t hosts_lanes(const struct node *n, uint16_t id)
 
 uint64_t hosts_weight(const struct node *n, uint16_t id)
 {
-    return MUTANT(lanes_weigh_as_hosts) ? HOST_WEIGHT : HOST_WEIGHT / host_of(n, id).lanes;
+    return HOST_WEIGHT / host_of(n, id).lanes;
 }
 
 struct hosts_address hosts_address(const struct node *n, uint16_t id)

@@ -1,5 +1,4 @@
 #include "node/core/long_step.h"
-#include "base/mutant.h"
 #include "node/core/peer.h"
 #include "paxos/lease_patience.h"
 #include "shard/effects.h"
@@ -39,14 +38,14 @@ bool long_step_admits(struct node *n, struct bytes effects)
 {
     struct long_step *s = &n->transport.long_step;
     uint16_t ms = silence_ms(n, effects);
-    if (!ms || node_is_alone(n) || MUTANT(long_step_unannounced)) return true;
+    if (!ms || node_is_alone(n)) return true;
     if (ms > s->ms) announce(n, ms);
     /* The heartbeats leave at the end of the iteration that has buffered them. */
     if (!s->sent_at || n->now == s->sent_at) return false;
     /* The node receives no heartbeat during the step, and must not step down because of that. */
     NODE_FOR_EACH (n, id)
         if (node_peer(n, id)) lease_excuse_silence(&n->leases, id, s->ms * MS, n->now);
-    if (!MUTANT(long_step_never_ends)) announce(n, 0);
+    announce(n, 0);
     return true;
 }
 

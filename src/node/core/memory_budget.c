@@ -73,7 +73,7 @@ static uint64_t admission_limit(const struct node *n)
 
 static bool is_enforced(const struct node *n)
 {
-    return n->config.budget_bytes && n->config.callbacks.resident_bytes && !MUTANT(budget_ignored);
+    return n->config.budget_bytes && n->config.callbacks.resident_bytes;
 }
 
 /* Measures the resident memory, and gives the value cache what the rest leaves of its target.
@@ -93,8 +93,7 @@ static uint64_t measure_and_fit_cache(struct node *n, uint64_t purge_above)
     /* The cache stops short of the target, so that not every measurement has to return pages. */
     uint64_t room = target - budget / 32 + cache.bytes;
     uint64_t limit = smaller(cache_ceiling(n), room > resident + least ? room - resident : least);
-    if (MUTANT(cache_ignores_budget) || (limit < cache.bytes_max && resident <= target))
-        limit = cache.bytes_max;
+    if ((limit < cache.bytes_max && resident <= target)) limit = cache.bytes_max;
     value_cache_set_limit(n->cache, (size_t)limit);
     uint64_t excess = cache.bytes > limit ? cache.bytes - limit : 0;
     return resident - smaller(resident, smaller(excess, budget / CACHE_CREDIT_DIVISOR));
@@ -141,7 +140,7 @@ bool budget_has(struct node *n, uint64_t bytes)
     if (!is_enforced(n)) return true;
     budget_refresh(n);
     /* The allocator keeps freed pages for a few seconds. They are no reason to reject anything. */
-    if (!fits(n, bytes) && !n->memory.is_purged && !MUTANT(freed_pages_count)) measure(n, 0);
+    if (!fits(n, bytes) && !n->memory.is_purged) measure(n, 0);
     return fits(n, bytes);
 }
 
@@ -161,11 +160,10 @@ static struct budget_work *take_turn(struct node *n, struct list *waiting)
     list_init(&later);
     LIST_FOR_EACH_SAFE (struct budget_work, w, waiting, link) {
         if (!chosen && w->must_wait && w->must_wait(w->work.ctx)) continue;
-        if (!chosen && (count_running(n, true, &w->user_id) + 1 < n->config.client_threads ||
-                        MUTANT(user_takes_all_threads))) {
+        if (!chosen && count_running(n, true, &w->user_id) + 1 < n->config.client_threads) {
             chosen = w;
             list_remove(&w->link);
-        } else if (chosen && w->user_id == chosen->user_id && !MUTANT(users_take_no_turns)) {
+        } else if (chosen && w->user_id == chosen->user_id) {
             list_remove(&w->link);
             list_push(&later, &w->link);
         }
@@ -205,8 +203,7 @@ static void start_waiting(struct node *n, bool for_client)
 
 static bool cancel_if_unwanted(struct budget_work *w)
 {
-    if (w->is_unwanted && w->is_unwanted(w->work.ctx) && !MUTANT(offload_never_cancelled))
-        w->cancelled = true;
+    if (w->is_unwanted && w->is_unwanted(w->work.ctx)) w->cancelled = true;
     return w->cancelled;
 }
 
@@ -244,7 +241,7 @@ static bool work_reserve(void *ctx, size_t bytes) /* on a pool thread */
 {
     struct budget_work *w = ctx;
     const struct node_callbacks *c = &w->node->config.callbacks;
-    if (!w->limit_bytes || MUTANT(working_memory_not_reserved)) return true;
+    if (!w->limit_bytes) return true;
     uint64_t reserved = set_reservation(w, bytes);
     uint64_t resident_max = w->limit_bytes - smaller(reserved, w->limit_bytes);
     if (c->resident_bytes(c->ctx, resident_max) <= resident_max) return true;

@@ -1,7 +1,6 @@
 /* Looks up what this node knows about another node by its id (struct node_table). */
 #include "node/core/core.h"
 #include "base/mem.h"
-#include "base/mutant.h"
 
 static const struct ring_node unknown = {0}, removed = {.state = RING_NODE_REMOVED};
 
@@ -46,7 +45,7 @@ static uint16_t newest_at(const struct node *n, uint16_t position)
 uint16_t node_successor(const struct node *n, uint16_t id)
 {
     uint16_t newest = newest_at(n, node_position(id));
-    return newest > id && !MUTANT(node_successor_ignored) ? newest : 0;
+    return newest > id ? newest : 0;
 }
 
 uint32_t node_id_floor(const struct node *n)

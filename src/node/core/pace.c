@@ -28,7 +28,7 @@ static bool is_congested(const struct peer *p)
 size_t pace_take(struct node *n, uint16_t to, size_t bytes_max)
 {
     struct peer *p = node_peer(n, to);
-    if (!p || !node_allowance(n, to) || MUTANT(bulk_not_paced)) return bytes_max;
+    if (!p || !node_allowance(n, to)) return bytes_max;
     struct peer_pace *pace = &p->pace;
     if (!node_is_reachable(n, to) || is_congested(p)) return 0;
     if (!pace->bytes_per_s || n->now > pace->free_at + FORGET_AFTER) {

@@ -2,7 +2,6 @@
 #include "node/core/rtt.h"
 #include "node/core/hosts.h"
 #include "base/assert.h"
-#include "base/mutant.h"
 
 #include <stdio.h>
 
@@ -42,7 +41,7 @@ bool peer_may_connect_soon(const struct peer *p)
     if (n->now < connected_by) return true;
     bool answers = p->out && p->out->connected && !p->heartbeat_sent_at;
     if (!answers || n->now >= connected_by + PEER_HANDSHAKE_NS) return false;
-    return p->out_ready || !reaches_all_live_nodes(n) || MUTANT(start_waits_for_frozen_node);
+    return p->out_ready || !reaches_all_live_nodes(n);
 }
 
 void peer_note_output(struct peer *p)
@@ -107,7 +106,7 @@ static void frames_send(struct node *n, struct io_conn *c, struct chunker *b, st
 static void clock_send(const struct node *n, struct io_conn *c, int64_t *sent_ms)
 {
     uint64_t commit_ts = n->commit_clock.latest;
-    if (commit_ts_ms(commit_ts) <= *sent_ms || MUTANT(commit_clock_not_sent)) return;
+    if (commit_ts_ms(commit_ts) <= *sent_ms) return;
     *sent_ms = commit_ts_ms(commit_ts);
     struct buf *out = io_conn_out(c);
     size_t begun = wire_begin(out, WIRE_CLOCK);
@@ -215,7 +214,7 @@ static bool add_to_batch(struct peer *p, const struct wire_command *c)
 {
     size_t before = p->commands.size;
     wire_put_command(&p->commands, c);
-    if (WIRE_HEAD + p->commands.size > WIRE_CHUNK_BYTES && !MUTANT(command_batch_overtaken)) {
+    if (WIRE_HEAD + p->commands.size > WIRE_CHUNK_BYTES) {
         buf_truncate(&p->commands, before);
         return false;
     }
@@ -236,8 +235,7 @@ static bool add_packed(struct peer *p, const struct wire_command *c)
 {
     SCOPED_BUF frame = {0}, args = {0};
     bool is_packed = code_table_pack(&p->out_code, &c->args, &frame, &args);
-    if (frame.size && !MUTANT(code_overtakes_commands))
-        batch_end(WIRE_COMMAND, &p->commands, &p->out_frames);
+    if (frame.size) batch_end(WIRE_COMMAND, &p->commands, &p->out_frames);
     buf_append_bytes(&p->out_frames, buf_bytes(&frame));
     struct wire_command packed = *c;
     packed.args = (struct cmd_args){(struct bytes[]){BYTES(""), buf_bytes(&args)}, 2};
@@ -279,13 +277,13 @@ bool peer_accept_code_table(struct peer *p, struct bytes payload)
     struct reader r = reader_of(payload);
     size_t offered = reader_u32(&r), own = code_bytes_max(p);
     if (r.bad || p->out_code.bytes_max) return false;
-    p->out_code.bytes_max = offered < own && !MUTANT(code_limit_ignored) ? offered : own;
+    p->out_code.bytes_max = offered < own ? offered : own;
     return true;
 }
 
 void peer_put_reply(struct peer *p, const struct wire_reply *r)
 {
-    if (!MUTANT(reply_waits_for_heartbeat)) peer_note_output(p);
+    peer_note_output(p);
     /* Later replies overtake a frame that is sent in chunks, so it must hold no small ones. */
     if (r->reply.size + r->messages.size >= BATCH_BYTES / 2)
         batch_end(WIRE_REPLY, &p->replies, &p->in_frames);
@@ -300,7 +298,7 @@ void peer_need_heartbeats(struct peer *p)
     h->needed_at = n->now;
     if (!h->relaxed) return;
     uint64_t until = n->now + n->config.timing.election_ms * MS + node_allowance(n, p->id);
-    if (until < h->reachable_until && !MUTANT(needed_timeout_long)) h->reachable_until = until;
+    if (until < h->reachable_until) h->reachable_until = until;
     h->relaxed = false;
     h->due = true;
     node_set_add(&n->transport.frequent, p->id);

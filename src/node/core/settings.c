@@ -27,7 +27,7 @@ static void take_values(struct settings *all, struct bytes list)
 /* CONFIG SET checks only the bounds of the client's node, whose options may differ or change. */
 static void enforce_bounds(struct settings *all)
 {
-    for (size_t id = 0; id < SETTING_COUNT && !MUTANT(cluster_setting_crosses_bound); id++) {
+    for (size_t id = 0; id < SETTING_COUNT; id++) {
         struct setting_value *v = &all->value[id];
         if (setting_crosses_bound(&setting_table[id], v->number, v->own_number))
             v->number = v->own_number, v->text = v->own_text;

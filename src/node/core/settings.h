@@ -62,9 +62,8 @@ static inline uint64_t settings_generation(const struct node *n)
 static inline uint32_t setting_clients_limit(const struct node *n)
 {
     uint32_t limit = n->config.clients_limit, least = limit < 16 ? limit : 16;
-    uint32_t peers = n->nodes.peer_count > NODE_RESERVED_PEERS && !MUTANT(clients_displace_peers)
-                         ? n->nodes.peer_count - NODE_RESERVED_PEERS
-                         : 0;
+    uint32_t peers =
+        n->nodes.peer_count > NODE_RESERVED_PEERS ? n->nodes.peer_count - NODE_RESERVED_PEERS : 0;
     return limit > least + 2 * peers ? limit - 2 * peers : least;
 }
 /* Returns the most clients that this node accepts: maxclients, or fewer if it lacks descriptors. */

@@ -3,7 +3,6 @@
 #include "node/db_snapshot/snapshot_read.h"
 #include "base/assert.h"
 #include "base/mem.h"
-#include "base/mutant.h"
 #include "node/db_snapshot/read_ahead.h"
 #include "node/db_snapshot/db_snapshot.h"
 #include "node/groups/groups.h"
@@ -351,7 +350,7 @@ uint32_t snapshot_part_nodes(struct node *n, struct db_snapshot_meta_part part, 
     const struct group *g = group_find(n, part.group);
     uint16_t leader = g ? group_leader_node(g) : 0;
     uint32_t count = 0;
-    bool leads = false, is_recorded = part.node[0] && !MUTANT(snapshot_sought_at_new_members);
+    bool leads = false, is_recorded = part.node[0];
     for (int i = 0; !is_recorded && g && i < g->config.count; i++)
         part.node[i] = g->config.member[i].node;
     for (int i = 0; i < PAXOS_MEMBERS_MAX && part.node[i]; i++) {

@@ -232,7 +232,7 @@ static void recheck_command(void *ctx, const struct command *cmd, const struct c
 static bool may_keep_pipeline(const struct client *c)
 {
     struct recheck check = {c->user};
-    bool was_cut_off = !ring_is_confirmed(c->node) && !MUTANT(cut_off_command_keeps_rights);
+    bool was_cut_off = !ring_is_confirmed(c->node);
     for (uint32_t i = io_conn_backlog(c->conn) || was_cut_off ? 0 : 1; i < c->replies.count; i++) {
         const struct request *r = client_reply_at(c, i)->request;
         struct cmd_args a;
@@ -266,8 +266,7 @@ static bool may_stay_attached(const struct client *c)
 {
     struct bytes words[] = {BYTES("synod"), BYTES("follow"), BYTES("attach")};
     struct cmd_args a = {words, 3};
-    return !c->needs_auth && !MUTANT(follow_detached_by_acl) &&
-           !user_check_command(c->user, command_find(&a, NULL), &a, c->db).kind;
+    return !c->needs_auth && !user_check_command(c->user, command_find(&a, NULL), &a, c->db).kind;
 }
 
 static void on_denied(void *ctx, const struct user *u, const struct denial *d, const char *context)
@@ -355,7 +354,7 @@ static void report_ignored_file(struct node *n, struct bytes cluster_row)
 void auth_apply_users(struct node *n, struct bytes row)
 {
     struct access *a = &n->access;
-    if (a->row_is_own && !MUTANT(edited_users_not_reported)) report_ignored_file(n, row);
+    if (a->row_is_own) report_ignored_file(n, row);
     a->row_is_own = !a->epoch;
     struct users *old = a->users, *all = a->users = users_decode(row);
     buf_deinit(&a->row);

@@ -28,7 +28,6 @@
 #include "base/assert.h"
 #include "base/hash.h"
 #include "base/mem.h"
-#include "base/mutant.h"
 #include "redis/command/blocking.h"
 #include "redis/command/notify.h"
 
@@ -116,7 +115,6 @@ bool blocked_is_abandoned(const struct request *r)
  * client.c). */
 static void close_without_reply(struct request *r)
 {
-    if (MUTANT(block_pipeline)) return;
     request_set_error(r, FAILURE_POP_ABANDONED);
     r->client->closing = true;
 }
@@ -276,8 +274,7 @@ static void cancel_await(struct request *q)
 
 static void pass_wakeup(struct request *r, uint32_t group)
 {
-    if (!MUTANT(wakeup_not_passed_on))
-        (void)send_to_group(r, group, "synod|pass", (struct bytes){0});
+    (void)send_to_group(r, group, "synod|pass", (struct bytes){0});
 }
 
 /* Cancels all SYNOD AWAITs of the request. A group may already have sent a wake-up, so each one is
@@ -422,7 +419,7 @@ static void end_probe(struct blocked *b)
         b->first_try &= !all_probes_replied(b);
         stop_waiting(b);
         send_awaits(b);
-    } else if (all_probes_replied(b) || MUTANT(block_timeout_early) ||
+    } else if (all_probes_replied(b) ||
                (b->found_empty && now > b->r->arrived_at + REQUEST_DEADLINE)) {
         finish(b);
     } else if (is_overdue(b->r, b->deadline)) {
@@ -676,8 +673,7 @@ static void on_timer(struct timer *a)
     struct blocked *b = LIST_OF(a, struct blocked, timer);
     bool is_due = b->r->node->now >= b->deadline;
     if (!b->wait_count) { /* set by cancel_if_ended while the command itself is in flight */
-        if (b->r->state == REQUEST_FORWARDED && !MUTANT(block_at_leader))
-            credit_cancel(b->r, false);
+        if (b->r->state == REQUEST_FORWARDED) credit_cancel(b->r, false);
     } else if (b->probing) {
         end_probe(b);
     } else if ((is_due && b->found_empty) || b->r->client->conn->ended) {

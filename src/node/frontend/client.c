@@ -19,7 +19,6 @@
 #include "node/router/prefetch.h"
 #include "base/assert.h"
 #include "base/mem.h"
-#include "base/mutant.h"
 #include "node/core/evaluation.h"
 #include "node/frontend/follower_reads.h"
 
@@ -62,7 +61,7 @@ static bool closes_on_failure(struct client *c, const struct queued_reply *a, en
     const struct command *cmd = a->command;
     if (!cmd || !failure_closes_connection(why)) return false;
     /* Libraries take a close for a changed key, or resend the transaction without its WATCH. */
-    if (c->replies.seq < c->watched_exec_end && !MUTANT(watched_exec_closes)) return false;
+    if (c->replies.seq < c->watched_exec_end) return false;
     c->in_doubt = cmd->flags & CMD_SCRIPT || cmd->kind == CMD_IS_EXEC || cmd->blocks_on;
     return c->in_doubt;
 }
@@ -76,9 +75,7 @@ static __attribute__((noinline)) bool note_failure(struct client *c, const struc
     if (hooks->on_failure && a->command)
         hooks->on_failure(hooks->ctx,
                           &(struct node_failure){why, a->command->name, c->node->now - a->began});
-    bool has_retried = a->request && a->request->failure.maybe_executed;
-    if (failure_outcome(why) == OUTCOME_UNKNOWN &&
-        !(has_retried && MUTANT(read_index_after_unknown_retry))) {
+    if (failure_outcome(why) == OUTCOME_UNKNOWN) {
         c->node->stats.unknown++;
         c->read_index.had_unknown = true;
     }
@@ -401,7 +398,7 @@ static size_t client_data(void *ctx, struct io_conn *conn, struct bytes in)
         bool taken = !c->args.count || dispatch_command(c);
         if (taken)
             c->requests.held_since = 0;
-        else if (!c->requests.held_since || MUTANT(write_outlives_client_at_rate_limit))
+        else if (!c->requests.held_since)
             c->requests.held_since = n->now;
         if (taken)
             done += (size_t)size;
@@ -450,7 +447,7 @@ static void client_ended(void *ctx, struct io_conn *conn)
     node_begin_event(ctx);
     if (!c) return;
     abandon_if_timed_out(c);
-    if (!MUTANT(pop_for_closed_client)) blocked_client_ended(c);
+    blocked_client_ended(c);
     client_update_pause(c);
 }
 

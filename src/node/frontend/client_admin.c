@@ -171,7 +171,7 @@ static bool kill_run(struct local_context *l, uint16_t from, struct client_resul
 /* Replies UNKNOWN and returns true unless `node` is 0. */
 static bool reply_unconfirmed(struct local_context *l, uint16_t node)
 {
-    if (!node || MUTANT(client_call_hides_silent_node)) return false;
+    if (!node) return false;
     reply_failf(l->out, FAILURE_UNKNOWN,
                 "node %u did not confirm the command; the nodes that replied have applied "
                 "it. Repeat it when `synod status` shows that node as up",

@@ -150,7 +150,7 @@ bool client_frame_receive(struct peer *p, struct bytes payload);
 static inline bool lanes_are_addressed(const struct local_context *l)
 {
     return l->c && l->n->config.lanes.self.host && !l->c->labels.on_lane_port &&
-           !l->c->labels.on_sentinel_port && !MUTANT(commands_reach_one_lane);
+           !l->c->labels.on_sentinel_port;
 }
 /* Replies to INFO with the figures of all lanes. */
 void lanes_info(struct local_context *l);

@@ -93,7 +93,6 @@ static void send_step(struct request *r)
         step.done = on_reply_without_epoch;
         step.follow_epoch = r->caller.follow_epoch;
     }
-    if (MUTANT(setting_outlives_deadline)) step.timeout_ns = 0;
     router_send(r->node, 0, &step);
 }
 
@@ -141,7 +140,6 @@ void cluster_config_send_plain(struct local_context *l, const char *name, struct
 static bool all_nodes_have_epoch(struct node *n, uint64_t epoch)
 {
     bool all = n->ring.epoch >= epoch;
-    if (MUTANT(cluster_setting_early_reply)) return true;
     NODE_FOR_EACH (n, i) {
         struct peer *p = node_peer(n, i);
         if (!p || p->epoch >= epoch) continue;
@@ -158,7 +156,7 @@ static void note_stall(struct node *n)
 {
     struct map_sync_state *map = &n->cluster.map;
     uint64_t since = n->loop.last_iteration_at;
-    uint64_t margin_ms = MUTANT(short_stall_unnoticed) ? 0 : 2 * n->config.timing.heartbeat_ms;
+    uint64_t margin_ms = 2 * n->config.timing.heartbeat_ms;
     if (n->now + margin_ms * MS <= since + n->config.timing.election_ms * MS) return;
     if (map->stall_noted_at > since) return;
     map->stall_noted_at = map->returned_at = n->now;
@@ -172,7 +170,7 @@ void cluster_config_admit(struct client *c)
     struct node *n = c->node;
     note_stall(n);
     uint64_t until = n->cluster.map.returned_at + HOLD_NS;
-    if (n->now >= until || c->wait || !n->ring.epoch || MUTANT(returning_node_uses_old_map)) return;
+    if (n->now >= until || c->wait || !n->ring.epoch) return;
     if (ring_is_confirmed(n)) return;
     client_stall(c, CLIENT_WAIT_SETTINGS);
     node_schedule_tick(n, until);

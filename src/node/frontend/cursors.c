@@ -150,7 +150,7 @@ static bool cursor_run(struct local_context *l, uint16_t from, struct client_res
     uint64_t rows = reader_u64(&in);
     (void)from;
     LIST_FOR_EACH (struct cursor, c, &l->n->frontend.client_bus->cursors, link) {
-        if (c->id != id || (c->user_id != user_id && !MUTANT(cursor_serves_any_user))) continue;
+        if (c->id != id || c->user_id != user_id) continue;
         struct reply out = {&result->text, version};
         result->count = 1;
         if (deletes) {
@@ -213,7 +213,7 @@ const struct local_handler cursor_handlers[] = {{"ft.cursor", local_cursor}, {0}
 /* The check of the index's prefixes cannot be repeated, because the index may have changed. */
 void cursors_on_users_changed(struct node *n, const struct users *old)
 {
-    if (!n->frontend.client_bus || MUTANT(cursor_outlives_rights)) return;
+    if (!n->frontend.client_bus) return;
     LIST_FOR_EACH_SAFE (struct cursor, c, &n->frontend.client_bus->cursors, link)
         if (c->user_id && !user_same_permissions(users_by_request_id(old, c->user_id),
                                                  users_by_request_id(n->access.users, c->user_id)))

@@ -46,7 +46,7 @@ static void share_usage(const struct cut_read *read, struct bytes uses)
     struct reader log = reader_of(uses);
     uint16_t slot;
     for (struct bytes entry; access_log_next(&log, &entry, &slot);) {
-        uint32_t i = MUTANT(cut_hides_usage) ? 0 : read->count - 1;
+        uint32_t i = read->count - 1;
         while (i && !group_has_slot(read->group[i], slot)) i--;
         access_log_append(&read->usage[i]->touches, entry);
     }

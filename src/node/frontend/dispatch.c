@@ -127,7 +127,7 @@ static __attribute__((noinline)) bool is_fresh(struct client *c, const struct co
     uint32_t age_ms;
     if (!c->follower_reads.has_maxlag || cmd->flags & (CMD_LOCAL | CMD_PUBLISH) ||
         follow_restricts(cmd) || !node_is_copy(c->node, &age_ms) ||
-        age_ms <= c->follower_reads.lag_max_ms || MUTANT(standby_ignores_maxlag))
+        age_ms <= c->follower_reads.lag_max_ms)
         return true;
     reply_failf(out, FAILURE_MASTERDOWN,
                 "this cluster is not the primary, and its data may be more than the "
@@ -166,13 +166,11 @@ static bool is_admitted(struct client *c, const struct command *cmd, const struc
     if (c->db && !client_may_select(c, c->db, out)) return false;
     if (c->user->lag_max_ms != c->follower_reads.user_lag_max_ms) apply_user_maxlag(c);
     if (c->readonly && !is_fresh(c, cmd, out)) return false;
-    if (cmd->flags & CMD_PUBLISH && !(cmd->flags & CMD_SCRIPT) &&
-        !MUTANT(standby_keeps_subscribers) && node_is_copy(n, &(uint32_t){0}))
+    if (cmd->flags & CMD_PUBLISH && !(cmd->flags & CMD_SCRIPT) && node_is_copy(n, &(uint32_t){0}))
         return reply_fail(out, FAILURE_STANDBY), false;
     if (order_rejects_input(&c->order) && reject_if_halted(c, cmd, a, out)) return false;
     /* The reads of a client that has timed out still run, and must use the right database. */
-    if (c->requests.abandoned && !(cmd->flags & CMD_READONLY) &&
-        (cmd->kind != CMD_IS_SELECT || MUTANT(timed_out_client_loses_select))) {
+    if (c->requests.abandoned && !(cmd->flags & CMD_READONLY) && cmd->kind != CMD_IS_SELECT) {
         reply_fail(out, FAILURE_CLIENT_GONE);
         return false;
     }
@@ -222,7 +220,7 @@ static bool is_batchable(struct client *c, const struct command *cmd, const stru
  * must not follow the reply to an UNSUBSCRIBE. */
 static bool may_join_subscriptions(const struct client *c, const struct command *cmd)
 {
-    if (c->replies.seq < c->pushes_after && !MUTANT(unsubscribe_passes_messages)) return false;
+    if (c->replies.seq < c->pushes_after) return false;
     return pubsub_changes_subscriptions(cmd) ||
            (cmd->kind == CMD_IS_ECHO && subscriber_is_active(c));
 }
@@ -316,9 +314,7 @@ static bool reject_if_held_too_long(struct client *c, const struct command *cmd,
                                     const struct cmd_args *a, struct reply *out)
 {
     struct node *n = c->node;
-    if (!n->clients.writes_held || !runs_pausable_write(c, cmd, a) ||
-        MUTANT(held_write_has_no_deadline))
-        return false;
+    if (!n->clients.writes_held || !runs_pausable_write(c, cmd, a)) return false;
     uint64_t since = c->requests.held_since ? c->requests.held_since : n->now;
     bool is_late = order_is_late(&c->order, c->replies.seq + c->replies.count);
     if (!is_late && !node_due(n, since + REQUEST_DEADLINE + HELD_WRITE_MARGIN)) return false;
@@ -561,8 +557,7 @@ static bool dispatch_again(struct client *c, const struct command *cmd)
         return client_stall(c, CLIENT_WAIT_USER_LIMIT), false;
     c->read_index.repeats = false;
     c->read_index.attempts++;
-    if (MUTANT(read_index_keeps_permission) || is_admitted(c, cmd, &a, &out))
-        dispatch_keyed(c, cmd, &a, false, &out);
+    if (is_admitted(c, cmd, &a, &out)) dispatch_keyed(c, cmd, &a, false, &out);
     if (!finish(c, answers, before)) return false;
     c->read_index.attempts = 0;
     return true;

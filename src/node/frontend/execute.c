@@ -133,7 +133,7 @@ static bool try_follower_read(struct client *c, const struct command *cmd, const
     bool may = c->readonly && !c->tracker && cmd->flags & CMD_READONLY && !group_serves(g) &&
                group_has_slot(g, slot);
     /* EXEC detects only the writes after WATCH, so a read must see all earlier ones. */
-    if (may && c->watch_count && !MUTANT(readonly_ignores_watch)) return false;
+    if (may && c->watch_count) return false;
     uint32_t lag_max_ms = c->follower_reads.lag_max_ms, age_ms;
     if (may && c->follower_reads.has_maxlag && node_is_copy(c->node, &age_ms))
         lag_max_ms = age_ms < lag_max_ms ? lag_max_ms - age_ms : 0;
@@ -143,8 +143,7 @@ static bool try_follower_read(struct client *c, const struct command *cmd, const
         return false;
     /* During a snapshot freeze, the leader may be withholding writes that this replica already
      * has. */
-    if (c->node->now < g->follower.reads_after && !MUTANT(freeze_allows_follower_reads))
-        return false;
+    if (c->node->now < g->follower.reads_after) return false;
     struct crash_note note = {.on_crash = last_reply_to_client, .ctx = c};
     crash_note_push(&note);
     struct reply out = client_reply_writer(c);

@@ -82,9 +82,7 @@ static void on_lane_done(struct request *r);
 static void start_group_lanes(struct request *r)
 {
     r->task.follow.lanes++; /* a lane may end at once, which must not end the step */
-    SLOT_RANGE_FOR_EACH (range, r->node, 0, SLOT_COUNT)
-        if (range.hi < SLOT_COUNT || !range.lo || !MUTANT(follow_skips_group))
-            lane_start(r, range.lo, range.hi);
+    SLOT_RANGE_FOR_EACH (range, r->node, 0, SLOT_COUNT) lane_start(r, range.lo, range.hi);
     on_lane_done(r);
 }
 

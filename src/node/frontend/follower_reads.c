@@ -83,8 +83,7 @@ struct follower_fetch {
 struct follower_reads {
     struct follower **by_index; /* by group.index; an element may be NULL */
     uint32_t count;
-    uint64_t sent;  /* the number of the latest round */
-    uint64_t ended; /* used only by a mutant */
+    uint64_t sent; /* the number of the latest round */
     struct list busy, fetches;
     struct resp_args ahead;
 };
@@ -206,7 +205,7 @@ static void adopt(struct follower *f, const struct round *r)
 {
     if (r->number < f->number) return;
     if (!f->number || r->index.applied >= f->index.applied) f->index = r->index;
-    f->number = state_of(f->node)->ended = r->number;
+    f->number = r->number;
 }
 
 static void round_end(struct round *r, bool usable)
@@ -216,7 +215,7 @@ static void round_end(struct round *r, bool usable)
     usable &= r->group == f->group;
     if (usable)
         adopt(f, r);
-    else if (!list_empty(&r->clients) && !MUTANT(read_index_never_pauses))
+    else if (!list_empty(&r->clients))
         f->paused_until = now + PAUSE_FACTOR * (now - r->began_at);
     if (!usable && r->number != ROUND_UNSENT && r->number > f->failed_number)
         f->failed_number = r->number;
@@ -239,10 +238,9 @@ static void round_check(struct round *r)
     const struct group *g = group_find(n, r->group);
     if (!g || !g->shard)
         round_end(r, false);
-    else if (g->shard->applied >= r->index.position || MUTANT(read_index_not_applied))
+    else if (g->shard->applied >= r->index.position)
         round_end(r, true);
-    else if (node_due(n, r->answered_at + LAG_NS_MAX + leader_allowance(g) / 2) &&
-             !MUTANT(read_index_waits_for_ever))
+    else if (node_due(n, r->answered_at + LAG_NS_MAX + leader_allowance(g) / 2))
         round_end(r, false);
 }
 
@@ -290,7 +288,7 @@ static uint64_t cuts_due_at(const struct list *busy)
         LIST_FOR_EACH (const struct round, r, &f->rounds, link)
             if (!r->answered_at && r->delays_until > at) at = r->delays_until;
     }
-    return MUTANT(cuts_share_no_rounds) ? 0 : at;
+    return at;
 }
 
 uint64_t follower_reads_end_iteration(struct node *n)
@@ -402,7 +400,7 @@ static bool parse_ahead(struct node *n, struct bytes *input, const struct comman
 static bool prepare_pipeline(struct client *c, const struct group *own, struct bytes input,
                              size_t *covered)
 {
-    bool one_group = c->order.sharded && !MUTANT(read_index_unordered);
+    bool one_group = c->order.sharded;
     size_t all = input.size;
     *covered = one_group ? 0 : all;
     struct node *n = c->node;
@@ -435,7 +433,6 @@ static void cover_input(struct client *c, const struct group *g)
     x->round_min = prepare_pipeline(c, g, rest, &covered) ? state_of(c->node)->sent + 1 : 0;
     x->covered_end = c->in_bytes + x->command_end + covered;
     x->covered_epoch = c->node->leader_epoch;
-    if (x->round_min && MUTANT(read_index_old_round)) x->round_min = 1;
 }
 
 /* Returns true if the client now waits until it can try again. */
@@ -465,8 +462,7 @@ static bool evaluate(struct client *c, const struct command *cmd, const struct c
     crash_note_pop(&note);
     if (result != EVAL_DONE) return retry_later(c, g, result);
     /* R9: this read took effect after the instant of the index, so later ones must too. */
-    if (read_index_is_exceeded(g, &f->index) && !MUTANT(read_index_goes_back))
-        c->read_index.round_min = 0;
+    if (read_index_is_exceeded(g, &f->index)) c->read_index.round_min = 0;
     mark_busy(f);
     n->stats.read_index_reads++;
     client_queue_reply(c, BARRIER_NONE, before);
@@ -485,13 +481,11 @@ static bool try_read(struct client *c, const struct command *cmd, const struct c
     if (c->order.strict && x->covered_epoch != c->node->leader_epoch) x->covered_end = 0;
     if (c->in_bytes + x->command_end > x->covered_end) {
         /* R6. A request that is created later resets round_min. */
-        bool follows = order_has_requests(&c->order) && !MUTANT(read_index_passes_write);
+        bool follows = order_has_requests(&c->order);
         if (follows || c->node->now < f->paused_until) return false;
         cover_input(c, g);
     }
     if (!x->round_min) return false;
-    if (MUTANT(read_index_of_other_group) && f->number && state_of(c->node)->ended >= x->round_min)
-        return evaluate(c, cmd, a, g, f, o);
     return f->number < x->round_min ? wait_for_round(c, f, x->round_min)
                                     : evaluate(c, cmd, a, g, f, o);
 }
@@ -502,7 +496,7 @@ bool follower_reads_are_enabled(const struct client *c)
     const struct node *n = c->node;
     return setting_number(n, SETTING_READ_INDEX) && !n->config.redirect &&
            !n->frontend.shutdown.stopping && !c->readonly && !c->tracker && !c->follow_epoch &&
-           (!c->read_index.had_unknown || MUTANT(read_index_after_unknown));
+           !c->read_index.had_unknown;
 }
 
 bool follower_reads_try(struct client *c, const struct command *cmd, const struct cmd_args *a,
@@ -518,7 +512,7 @@ bool follower_reads_try(struct client *c, const struct command *cmd, const struc
         /* OBJECT IDLETIME and OBJECT FREQ must reflect the reads that this node has served. A
          * tracked read must not wait, because its only invalidation could precede its reply. */
         struct follower *f = follower_of(g);
-        bool may_wait = !c->tracker || MUTANT(read_index_stalls_tracker);
+        bool may_wait = !c->tracker;
         done = may_wait && f->usage.reads && wait_for_round(c, f, ROUND_UNSENT);
     }
     return done;
@@ -585,7 +579,7 @@ static bool plan_cut(struct cut_plan *p, const struct command *cmd, struct cmd_a
  * proves that the freeze has ended. */
 static bool is_thawed(const struct group *g, const struct follower *f)
 {
-    return f->number && (read_index_is_current(g, f->index.applied) || MUTANT(cut_ignores_freeze));
+    return f->number && read_index_is_current(g, f->index.applied);
 }
 
 /* C1. Returns true if the client now waits for the rounds of a new cut. */
@@ -626,10 +620,10 @@ static bool add_group(struct cut_read *read, const struct client_read_index *x, 
     struct follower *f = follower_of(g);
     if (part == end || !read_index_can_cut(g) || !read_index_is_current(g, part->position))
         return false;
-    if (f->number < x->round_min && !MUTANT(cut_ignores_failed_round)) return false;
+    if (f->number < x->round_min) return false;
     /* A replica that is reopened applies its log again. */
     if (g->shard->applied < f->index.position || g->shard->applied < part->position) return false;
-    if (read->time_ms < f->index.time_ms && !MUTANT(cut_old_time)) read->time_ms = f->index.time_ms;
+    if (read->time_ms < f->index.time_ms) read->time_ms = f->index.time_ms;
     if (!f->usage.reads) f->report_at = g->node->now + REPORT_DELAY_NS;
     mark_busy(f);
     read->group[read->count] = g;
@@ -679,7 +673,7 @@ static bool continue_cut(struct client *c, const struct command *cmd, const stru
         if (x->cut_failures) x->cut_failures--;
     } else {
         x->cut_skips = (uint8_t)((1u << x->cut_failures) - 1);
-        if (x->cut_failures < CUT_FAILURES_MAX && !MUTANT(cut_never_backs_off)) x->cut_failures++;
+        if (x->cut_failures < CUT_FAILURES_MAX) x->cut_failures++;
         c->node->stats.read_index_forwarded++;
     }
     return served;
@@ -691,9 +685,8 @@ bool follower_reads_try_cut(struct client *c, const struct command *cmd, const s
     struct client_read_index *x = &c->read_index;
     uint64_t end = c->in_bytes + x->command_end;
     bool is_read = read_index_covers(cmd) && cmd == c->last_command && !c->exec_tail &&
-                   (order_is_settled(&c->order) || MUTANT(cut_passes_write));
-    if (x->cut && is_read && (end <= x->cut->end || MUTANT(cut_serves_later_input)))
-        return continue_cut(c, cmd, a);
+                   order_is_settled(&c->order);
+    if (x->cut && is_read && end <= x->cut->end) return continue_cut(c, cmd, a);
     if (x->cut) follower_reads_end_cut(c);
     bool may_span = !g || (c->more_input && c->order.sharded && end > x->covered_end);
     if (!is_read || !may_span || x->attempts || !follower_reads_are_enabled(c)) return false;

@@ -428,9 +428,7 @@ static bool refresh_functions(struct client *c, struct reply *out)
     SCOPED_BUF item = {0};
     struct buf items = {0};
     struct cmd_args a;
-    if (!m->calls_functions || m->library_version == c->node->scripts.version ||
-        MUTANT(exec_calls_old_function))
-        return true;
+    if (!m->calls_functions || m->library_version == c->node->scripts.version) return true;
     size_t bytes_max = node_size_limit(c->node, ITEMS_MAX);
     struct reader r = reader_of(buf_bytes(&m->items));
     while (items.size <= bytes_max && reader_remaining(&r) &&
@@ -464,7 +462,7 @@ static bool may_exec(struct client *c, bool wrapped, struct reply *out)
                     "EXECABORT Transaction discarded because TRACE and IDEMPOTENT cannot cover "
                     "commands that run after the commit; send those outside MULTI");
     else if (refresh_functions(c, out))
-        return !c->user_id || MUTANT(exec_skips_acl_check) || is_still_allowed(c, out);
+        return !c->user_id || is_still_allowed(c, out);
     return false;
 }
 
@@ -490,7 +488,7 @@ void multi_send_exec(struct client *c, bool traced, struct cmd_args token, struc
     *m = (struct multi){0};
     c->exec_tail = take_tail(&whole);
     /* arguments for SYNOD ONCE token */
-    uint32_t changes = MUTANT(exec_drops_token) ? CMD_WRITE : CMD_WRITE | CMD_PUBLISH;
+    uint32_t changes = CMD_WRITE | CMD_PUBLISH;
     uint32_t head = token.count && whole.flags & changes ? 2 + token.count : 0;
     struct cmd_args all = {mem_alloc((head + 3 + whole.count) * sizeof(struct bytes)),
                            head + 3 + whole.count};
@@ -506,8 +504,7 @@ void multi_send_exec(struct client *c, bool traced, struct cmd_args token, struc
     uint32_t flags = whole.watches.size ? whole.flags | CMD_WRITE : whole.flags;
     const struct command *exec = head ? idempotency_wrap(token, flags, all.v) : exec_named(flags);
     /* The leader of a forwarded transaction finds the variant by this name. */
-    if (!head && !MUTANT(forwarded_exec_needs_space))
-        a.v[1] = bytes_of(exec->name, strlen(exec->name));
+    if (!head) a.v[1] = bytes_of(exec->name, strlen(exec->name));
     if (fits && c->tracker) multi_commands(&a, track_item, c);
     if (fits && is_all_local(&a))
         reply_local_exec(c->exec_tail, &a, traced, out);

@@ -61,7 +61,7 @@ bool pipeline_order_promotes(const struct client *c, const struct command *cmd,
 void pipeline_order_note_failure(struct client *c, bool timed_out)
 {
     if (!order_note_error_reply(&c->order, c->conn->input_bytes, timed_out)) return;
-    for (uint32_t i = 1; i < c->replies.count && !MUTANT(ordered_publish_passes); i++) {
+    for (uint32_t i = 1; i < c->replies.count; i++) {
         struct request *r = client_reply_at(c, i)->request;
         if (!r || !(r->command->flags & CMD_PUBLISH) || !r->messages.size) continue;
         buf_deinit(&r->messages);

@@ -68,7 +68,7 @@ static uint16_t follower_for(const struct client *c, const struct group *g)
 
 uint16_t relayed_reads_choose(struct client *c, const struct command *cmd, const struct group *g)
 {
-    if (!relieves_leader(g) || MUTANT(reads_are_not_relayed)) return 0;
+    if (!relieves_leader(g)) return 0;
     if (!read_index_covers(cmd)) return client_pause_relays(c), 0;
     if (c->commands < c->read_index.relays_from || !follower_reads_are_enabled(c)) return 0;
     if (!c->requests.reply_expected) return 0; /* only a leader can request more reply credit */
@@ -96,7 +96,6 @@ void relayed_reads_receive(struct peer *p, const struct wire_command *w)
     struct queued_read read = {g && fits ? follower_reads_next_round(g) : 0, w->group,
                                .origin = p->id};
     if (!read.round_min) return return_read(p, w->id);
-    if (MUTANT(relay_uses_old_round)) read.round_min = 1;
     buf_append(&s->queue, &read, sizeof read);
     wire_put_command(&s->queue, w);
     read.size = (uint32_t)(s->queue.size - at - sizeof read);

@@ -222,8 +222,7 @@ static void on_functions_reply(void *ctx, struct parsed_reply got)
     }
     s->pending_since = 0;
     LIST_FOR_EACH (struct client, c, &n->clients.all, link)
-        if (c->wait == CLIENT_WAIT_FUNCTIONS || (c->wait && MUTANT(library_fetch_wakes_reader)))
-            unstall(c, CLIENT_WAIT_FUNCTIONS, !good);
+        if (c->wait == CLIENT_WAIT_FUNCTIONS) unstall(c, CLIENT_WAIT_FUNCTIONS, !good);
 }
 
 static void fetch_functions(struct node *n)
@@ -240,12 +239,12 @@ static void fetch_functions(struct node *n)
 void script_follow_map(struct node *n)
 {
     struct scripts *s = &n->scripts;
-    if (s->script_flushes != n->ring.script_flushes && !MUTANT(script_flush_keeps_caches)) {
+    if (s->script_flushes != n->ring.script_flushes) {
         s->script_flushes = n->ring.script_flushes;
         s->flushed_at = n->now;
         script_engine_cache_clear(s->engine);
     }
-    if (s->fetched_changes == n->ring.library_changes || MUTANT(libraries_not_prefetched)) return;
+    if (s->fetched_changes == n->ring.library_changes) return;
     if (n->group_count && n->lifecycle.active && node_due(n, s->prefetch_at)) fetch_functions(n);
 }
 
@@ -257,7 +256,7 @@ static enum resolve_result await_libraries(struct client *c, bool must_fetch)
     struct node *n = c->node;
     const struct scripts *s = &n->scripts;
     bool unchanged = s->fetched_changes == n->ring.library_changes;
-    bool trusted = ring_is_confirmed(n) || MUTANT(cut_off_node_trusts_libraries);
+    bool trusted = ring_is_confirmed(n);
     if (c->script_wait.fetch == SCRIPT_FETCH_FAILED) return RESOLVE_REJECTED;
     if (c->script_wait.since && s->requested_at >= c->script_wait.since) return RESOLVE_READY;
     if (s->requested_at && unchanged && trusted && !must_fetch) return RESOLVE_READY;

@@ -42,7 +42,7 @@ static uint16_t pick_target_node(struct node *n, const struct client *c)
     uint16_t fit[NODE_POSITIONS], count = 0;
     NODE_FOR_EACH (n, id) {
         const struct ring_node *row = node_row(n, id);
-        if (hosts_is_own(n, id) && !MUTANT(clients_move_within_host)) continue;
+        if (hosts_is_own(n, id)) continue;
         if (row->state == RING_NODE_SERVING && !row->witness && node_is_reachable(n, id) &&
             peer_accepts_leadership(n, id))
             fit[count++] = id;

@@ -63,7 +63,7 @@ bool groups_have_room_for_flush(const struct node *n)
     uint32_t running = 0;
     for (uint32_t i = 0; i < n->group_count; i++)
         running += n->group[i]->shard && layers_flushing(n->group[i]->shard->layers);
-    return running < FLUSHES_MAX || MUTANT(flushes_fill_pool);
+    return running < FLUSHES_MAX;
 }
 
 static struct group *find_unflushed_wipe(const struct node *n)
@@ -85,7 +85,7 @@ static void flush_to_reclaim(struct node *n, struct group *largest)
     struct group *wiped = find_unflushed_wipe(n);
     if (wiped && group_flush(wiped)) return;
     bool is_small = layers_memory(largest->shard->layers) < SMALL_FLUSH_BYTES &&
-                    !largest->retention.flush_retry_at && !MUTANT(full_disk_flushes_every_delete);
+                    !largest->retention.flush_retry_at;
     if (*until < n->now) *until = n->now;
     if (is_small && *until - n->now > (n->group_count + SMALL_FLUSH_BURST) * SMALL_FLUSH_EVERY)
         return;
@@ -111,7 +111,7 @@ static void reclaim_disk_space(struct node *n, struct group *largest)
 static bool must_stall(struct node *n, size_t total)
 {
     if (total > MEMTABLE_STALL_FACTOR * n->config.memtable_bytes) return true;
-    return total > n->config.memtable_bytes && !MUTANT(stall_ignores_budget) &&
+    return total > n->config.memtable_bytes &&
            !budget_has(n, n->config.budget_bytes / STALL_MARGIN_DIVISOR);
 }
 
@@ -145,7 +145,7 @@ static bool has_failing_flush(const struct group *g)
 static bool flushes_find_disk_full(const struct node *n)
 {
     for (uint32_t i = 0; n->wal_status.full && i < n->group_count; i++)
-        if (has_failing_flush(n->group[i])) return !MUTANT(failed_flush_stalls_deletes);
+        if (has_failing_flush(n->group[i])) return true;
     return false;
 }
 
@@ -190,8 +190,7 @@ static bool may_flush_for_wal(const struct group *g)
  * writes back. No flush can free that, so a catch-up that waited for it would never go on. */
 static bool has_unflushed_writes(const struct shard *s)
 {
-    return s->written_high > s->flushed || s->applied > s->flushed || layers_flushing(s->layers) ||
-           MUTANT(empty_memtables_stall_catch_up);
+    return s->written_high > s->flushed || s->applied > s->flushed || layers_flushing(s->layers);
 }
 
 /* Flushes the largest memtable if all memtables together are too large. If the WAL is too long,

@@ -95,7 +95,7 @@ struct group *group_newest_successor(const struct node *n, uint32_t id)
 bool group_is_superseded(const struct node *n, uint32_t id)
 {
     for (const struct group *g = group_newest_successor(n, id); g && g->id > id; g = g->older)
-        if (g->row.epoch) return !MUTANT(group_outlives_successor);
+        if (g->row.epoch) return true;
     return false;
 }
 
@@ -203,7 +203,6 @@ void groups_note_slot_claim(struct node *n, uint32_t id, struct slot_claim claim
     if (!n->ring.epoch || id > RING_GROUP_ID_MAX || group_is_superseded(n, id)) return;
     struct group *g = group_get_or_create(n, id);
     if (claim.row_epoch != g->row.epoch || claim.slot_hi == g->claim.slot_hi) return;
-    if (MUTANT(slot_claim_ignored)) return;
     g->claim = claim;
     if (!g->px && !g->shard && !g->lifecycle.dropping && !g->lifecycle.pending) {
         g->slot_lo = claim.slot_lo;

@@ -19,7 +19,7 @@ static inline struct group *group_find(const struct node *n, uint32_t id)
     uint32_t position = ring_group_position(id);
     if (position >= n->group_table.positions) return NULL;
     struct group *g = n->group_table.by_position[position];
-    while (g && g->id != id && !MUTANT(group_found_by_position)) g = g->older;
+    while (g && g->id != id) g = g->older;
     return g;
 }
 
@@ -28,7 +28,7 @@ static inline struct group *group_find(const struct node *n, uint32_t id)
 static inline struct group *group_of(const struct node *n, uint32_t id)
 {
     struct group *g = n->group_table.by_position[ring_group_position(id)];
-    while (g->id != id && !MUTANT(group_found_by_position)) g = g->older;
+    while (g->id != id) g = g->older;
     return g;
 }
 

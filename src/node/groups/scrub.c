@@ -16,7 +16,6 @@
 #include "node/groups/groups.h"
 #include "node/core/event_log.h"
 #include "base/mem.h"
-#include "base/mutant.h"
 
 #define PASS_DURATION (86400ull * 1000 * MS) /* target duration of a scan of all files */
 #define PAUSE_MAX     (600ull * 1000 * MS)
@@ -85,8 +84,7 @@ static bool has_record(const struct group *g)
  * changes, and records never overlap, so the next replica is a bound in both cases. */
 static uint16_t stored_slot_hi(const struct group *g)
 {
-    if ((g->shard && !shard_has_unflushed_child(g->shard)) || MUTANT(scrub_misses_split_child))
-        return g->slot_hi;
+    if ((g->shard && !shard_has_unflushed_child(g->shard))) return g->slot_hi;
     uint16_t hi = SLOT_COUNT;
     for (uint32_t i = 0; i < g->node->group_count; i++) {
         const struct group *next = g->node->group[i];
@@ -205,7 +203,7 @@ static void repair(struct scrub *s)
 {
     struct node *n = s->node;
     s->repair_at = n->now + REPAIR_RETRY / 20;
-    if (!MUTANT(scrub_marks_once)) mark_damaged(s);
+    mark_damaged(s);
     if (!may_repair(n)) return;
     s->loss = mem_realloc(s->loss, (n->group_count + 1) * sizeof *s->loss);
     s->loss_count = 0;

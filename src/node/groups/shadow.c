@@ -152,7 +152,7 @@ static void flush_most_shadowing(struct shadows *s)
         total += s->of[i].bytes;
         if (!most || s->of[i].bytes > s->of[most->index].bytes) most = g;
     }
-    s->flush_due = most && (total >= threshold_bytes(n) || MUTANT(shadow_always_flushed));
+    s->flush_due = most && total >= threshold_bytes(n);
     if (s->flush_due && n->now >= most->retention.flush_retry_at) (void)group_flush(most);
 }
 
@@ -177,7 +177,7 @@ static void round_due(struct shadows *s)
 void shadows_tick(struct node *n)
 {
     struct shadows *s = n->storage.shadows;
-    if (s->estimate || MUTANT(shadow_never_flushed)) return;
+    if (s->estimate) return;
     if ((s->flush_due || s->trim_left) && !is_any_flushing(n)) /* one flush at a time */
         s->trim_left ? flush_next_for_wal(s) : flush_most_shadowing(s);
     if (s->flush_due || s->trim_left) node_schedule_tick(n, 0);

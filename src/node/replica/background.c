@@ -19,7 +19,6 @@ struct reply_barrier replica_end_write(struct group *g, bool changes_keys)
     struct reply_barrier barrier = group_barrier(g, g->shard->next, true);
     barrier.visible_position = g->shard->depends_on;
     if (changes_keys) replica_report_deletions(g, &g->node->view);
-    if (changes_keys && MUTANT(expired_early)) barrier.position = g->shard->applied;
     replica_wrote(g, &(struct write_origin){0}, &barrier);
     return barrier;
 }
@@ -113,8 +112,7 @@ void replica_read(struct group *g, bool (*run)(void *ctx, const struct layers_pi
 void replica_reads_invalidate(const struct group *g)
 {
     const struct list *all = &g->node->replicas.reads;
-    LIST_FOR_EACH (struct background_read, r, all, link)
-        r->stale |= r->group == g && !MUTANT(read_never_stale);
+    LIST_FOR_EACH (struct background_read, r, all, link) r->stale |= r->group == g;
 }
 
 void replica_reads_free(struct node *n)

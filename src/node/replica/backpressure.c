@@ -1,5 +1,4 @@
 #include "node/replica/backpressure.h"
-#include "base/mutant.h"
 #include "node/replica/replica.h"
 
 /* Shares of the WAL's segment size and of the budget that may wait for the disk. */
@@ -11,14 +10,12 @@
 static bool is_exhausted(const struct node *n)
 {
     uint64_t budget = n->config.budget_bytes;
-    if (MUTANT(follower_accepts_without_memory)) return false;
     return n->storage.flush.entry_stall ||
            (budget && wal_queued_bytes(n->wal) > budget / ENTRY_QUEUE_DIVISOR);
 }
 
 static bool is_strained(const struct node *n)
 {
-    if (MUTANT(catch_up_not_delayed)) return false;
     return n->storage.flush.catch_up_stall ||
            wal_queued_bytes(n->wal) > n->config.wal_segment_bytes / CATCH_UP_QUEUE_DIVISOR;
 }
@@ -55,8 +52,7 @@ static bool has_data(const struct paxos_message *m)
 static bool is_installing_and_full(const struct group *g, const struct paxos_message *m)
 {
     return paxos_installing(g->px) && m->chosen > paxos_chosen(g->px) &&
-           paxos_unchosen_bytes(g->px) > node_size_limit(g->node, INSTALLING_BYTES_MAX) &&
-           !MUTANT(installing_replica_hoards_entries);
+           paxos_unchosen_bytes(g->px) > node_size_limit(g->node, INSTALLING_BYTES_MAX);
 }
 
 bool backpressure_rejects(struct group *g, const struct paxos_message *m)

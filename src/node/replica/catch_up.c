@@ -49,11 +49,10 @@ static bool may_use_detour(struct group *g, struct group_peer *gp, uint64_t posi
     if (position != u->position)
         u->since = now;
     else if (pause > pause_max)
-        u->since += MUTANT(detour_never_ends) ? pause : pause - pause_max;
+        u->since += pause - pause_max;
     u->position = position;
     u->requested_at = now;
-    return find_source(g, position) && now < u->since + DETOUR_TIMEOUT + 2 * allowance &&
-           !MUTANT(new_leader_loses_log);
+    return find_source(g, position) && now < u->since + DETOUR_TIMEOUT + 2 * allowance;
 }
 
 /* Makes a follower fetch from another replica if its leader has not got the entries. Paxos then
@@ -229,7 +228,7 @@ static bool is_on_its_way(const struct group *g, const struct group_peer *gp, ui
 {
     const struct last_learn *last = &gp->last_learn;
     if (gp->reading) return true;
-    return position >= last->first && position < last->end && !MUTANT(catch_up_sent_twice) &&
+    return position >= last->first && position < last->end &&
            g->node->now < last->sent_at + g->node->config.timing.election_ms * MS / 2;
 }
 
@@ -253,7 +252,7 @@ void catch_up_serve(struct group *g, uint16_t to, uint64_t position)
     uint16_t node = group_node_of(g, to);
     struct group_peer *gp = group_peer(g, node);
     if (!node || node == n->identity.node) return;
-    if (gp && (gp->catch_up.next || node_allowance(n, node)) && !MUTANT(catch_up_not_streamed)) {
+    if (gp && (gp->catch_up.next || node_allowance(n, node))) {
         struct catch_up *s = &gp->catch_up;
         if (position > s->next || position < s->acked)
             *s = (struct catch_up){.acked = position, .next = position, .progress_at = n->now};

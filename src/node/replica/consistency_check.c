@@ -3,7 +3,6 @@
  * have the same checksum. A mismatch means a bug, faulty memory, or a replica that voted after
  * losing data. The diverged replica is rebuilt from a peer. */
 #include "node/replica/replica.h"
-#include "base/mutant.h"
 
 /* Also works for a recent position that this replica has already passed. */
 static void compare(const struct group *g, struct group_peer *gp, uint64_t position, uint64_t sum)
@@ -58,9 +57,7 @@ void consistency_check(struct group *g, struct group_peer *gp, const struct wire
     gp->checkpoint_checksum = s->checkpoint_checksum;
     compare(g, gp, gp->checkpoint_position, gp->checkpoint_checksum);
     compare(g, gp, s->applied, s->checksum);
-    if (gp->consistency != CONSISTENCY_DIFFERENT || !is_outlier(g) ||
-        MUTANT(checksum_mismatch_ignored))
-        return;
+    if (gp->consistency != CONSISTENCY_DIFFERENT || !is_outlier(g)) return;
     group_notify_checker(g, NODE_REPLICA_DIVERGED);
     group_rebuild(g, "this replica's state checksum differs from the other replicas'");
 }

@@ -1,5 +1,4 @@
 #include "node/replica/disk_space.h"
-#include "base/mutant.h"
 #include "node/core/event_log.h"
 #include "node/replica/replica.h"
 
@@ -70,8 +69,7 @@ static bool is_behind(const struct group *g, const struct paxos_member *m)
     const struct group_progress *p = &g->progress;
     const struct group_peer *gp = g->peer;
     while (gp < g->peer + GROUP_PEERS && gp->node != m->node) gp++;
-    if (!g->px || gp == g->peer + GROUP_PEERS || MUTANT(lagging_member_counts_as_space))
-        return false;
+    if (!g->px || gp == g->peer + GROUP_PEERS) return false;
     uint64_t has = gp->applied;
     if (g->leading) {
         if (paxos_match(g->px, m->replica) > has) has = paxos_match(g->px, m->replica);
@@ -105,7 +103,7 @@ static bool majority_space(const struct group *g, uint16_t omitted, enum wal_spa
  * could then not survive the failure of another one. */
 static bool has_scarce_member(const struct group *g)
 {
-    for (int i = 0; i < g->config.count && !MUTANT(deletes_strand_member); i++) {
+    for (int i = 0; i < g->config.count; i++) {
         const struct paxos_member *m = &g->config.member[i];
         const struct peer *p = node_peer(g->node, m->node);
         if (p && m->role != PAXOS_LEARNER && node_is_reachable(g->node, m->node) &&
@@ -131,7 +129,7 @@ enum wal_space_state disk_space_of_members(const struct group *g)
     if (!has_full_member(g)) return WAL_SPACE_OK;
     uint16_t leader_node = g->leading ? g->node->identity.node : group_leader_node(g);
     enum wal_space_state leader = disk_space_of_node(g->node, leader_node), majority;
-    if (MUTANT(leader_ignores_full_majority) || !majority_space(g, 0, &majority)) return leader;
+    if (!majority_space(g, 0, &majority)) return leader;
     if (majority == WAL_SPACE_RESERVE && has_scarce_member(g)) majority = WAL_SPACE_SCARCE;
     return majority > leader ? majority : leader;
 }
@@ -140,7 +138,7 @@ bool disk_space_allows_split(struct node *n, const struct paxos_config *c)
 {
     for (const struct paxos_member *m = c->member; m < c->member + c->count; m++)
         if (disk_space_of_node(n, m->node) > WAL_SPACE_LOW && node_is_reachable(n, m->node))
-            return MUTANT(split_ignores_full_member);
+            return false;
     return true;
 }
 
@@ -166,8 +164,7 @@ static bool is_dispensable(const struct group *g, const struct paxos_message *m,
     const struct node *n = g->node;
     enum wal_space_state own = n->wal_status.space, others;
     /* A partitioned leader may not reach the members that this node reaches. */
-    if (!majority_space(g, n->identity.node, &others) || node_peer(n, leader)->report.partitioned ||
-        MUTANT(full_follower_spends_reserve))
+    if (!majority_space(g, n->identity.node, &others) || node_peer(n, leader)->report.partitioned)
         return false;
     if (others == WAL_SPACE_LOW) others = WAL_SPACE_RESERVE; /* few entries arrive in that state */
     if (others != own) return others < own;
@@ -178,7 +175,6 @@ bool group_has_space_for(const struct group *g, const struct paxos_message *m, u
 {
     const struct node *n = g->node;
     if (n->wal_status.space < WAL_SPACE_RESERVE || !m->entry_count) return true;
-    if (MUTANT(full_disk_stops_elections)) return false;
     if (m->type == PAXOS_PROMISE) return true; /* it only informs a candidate */
     uint64_t bytes = 0;
     bool has_data = false;

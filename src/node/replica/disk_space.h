@@ -49,20 +49,19 @@ static inline bool group_disk_is_full(const struct group *g)
  * FLUSHALL and FEED DROP. */
 static inline bool group_delays_deletes(const struct group *g)
 {
-    return g->node->storage.flush.delete_stall ||
-           (group_disk_space(g) >= WAL_SPACE_SCARCE && !MUTANT(deletes_use_up_wal));
+    return g->node->storage.flush.delete_stall || group_disk_space(g) >= WAL_SPACE_SCARCE;
 }
 /* Returns true if the delay has lasted so long that such deletes fail at once with -OOM. */
 static inline bool group_rejects_deletes(const struct group *g)
 {
     uint64_t at = g->progress.deletes_fail_at;
-    return at && g->node->now >= at && group_delays_deletes(g) && !MUTANT(full_deletes_time_out);
+    return at && g->node->now >= at && group_delays_deletes(g);
 }
 /* Returns true if a read may not append to the log, not even the time at which a key has expired.
  */
 static inline bool group_delays_time(const struct group *g)
 {
-    return group_disk_space(g) >= WAL_SPACE_LAST && !MUTANT(reads_use_up_wal);
+    return group_disk_space(g) >= WAL_SPACE_LAST;
 }
 /* Returns true if a read that must append to the log fails at once with -OOM. */
 static inline bool group_rejects_time(const struct group *g)

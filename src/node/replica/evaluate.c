@@ -81,7 +81,7 @@ __attribute__((always_inline)) static inline void begin_at(struct node *n, const
     }
     if (where == SITE_FOLLOWER || where == SITE_READ_INDEX) {
         v->reports_reads = false;
-        v->at_follower = !MUTANT(follower_expires_locked);
+        v->at_follower = true;
     }
     if (where == SITE_LEADER_THREAD || where == SITE_COORDINATOR_THREAD) {
         v->audience = &unknown;
@@ -207,7 +207,6 @@ static int64_t time_to_log_ms(const struct command *cmd, const struct cmd_args *
     bool is_page = lock_traits(cmd, a) & PAGE_QUERIES;
     if (!is_page && cmd->fanout != CMD_FANOUT_SCATTER)
         return txn_is_group_command(cmd) ? txn_log_time_ms(cmd, a) : v->lifetime.log_ms;
-    if (MUTANT(search_time_not_kept)) return 0;
     return is_page ? lock_args_decode(a).page.time_ms : v->now_ms;
 }
 
@@ -222,7 +221,7 @@ bool replica_log_time(struct group *g, const struct command *cmd, const struct c
 {
     int64_t time_ms = time_to_log_ms(cmd, a, v);
     if (time_ms <= g->shard->entry_ms) return true;
-    if (!can_log_time(g, cmd, time_ms)) return MUTANT(search_time_skipped);
+    if (!can_log_time(g, cmd, time_ms)) return false;
     /* The present time covers all keys that have expired so far, which saves further entries. */
     if (v->lifetime.must_keep && v->now_ms > time_ms && shard_can_mark_time(g->shard, v->now_ms))
         time_ms = v->now_ms;
@@ -235,7 +234,7 @@ bool replica_log_time(struct group *g, const struct command *cmd, const struct c
 static void check_log_time(const struct evaluation *r, struct view *v)
 {
     int64_t time_ms = time_to_log_ms(r->command, r->args, v);
-    if (time_ms <= r->group->shard->entry_ms || v->missed || MUTANT(search_time_skipped)) return;
+    if (time_ms <= r->group->shard->entry_ms || v->missed) return;
     if (can_log_time(r->group, r->command, time_ms)) return;
     view_refuse(v, group_rejects_time(r->group) ? VIEW_LOG_FULL : VIEW_RETRY_LATER);
 }
@@ -258,7 +257,7 @@ static void check_receipt(struct evaluation *r, struct view *v)
     struct message m;
     if (!(r->command->flags & CMD_WRITE) || view_wrote(v) || v->missed || v->refused) return;
     for (struct reader all = reader_of(buf_bytes(&v->messages)); message_next(&all, &m);)
-        r->marks |= m.kind != MESSAGE_KEY_READ && !MUTANT(resent_command_publishes_twice);
+        r->marks |= m.kind != MESSAGE_KEY_READ;
     if (r->marks && r->group->shard->boundary) view_refuse(v, VIEW_RETRY_LATER);
 }
 
@@ -282,9 +281,7 @@ static void run_command(void *ctx, struct view *v)
             r->o->long_running ? 0 : replica_inline_ns_max(r->group->node, r->command, r->args);
     if (r->o->cheap_only) v->work_max = slice_cheap_ns(r->group->node);
     if (r->site == SITE_LEADER) {
-        v->lifetime.must_keep = group_delays_deletes(r->group) &&
-                                !(r->command->flags & CMD_WRITE) &&
-                                !MUTANT(full_reads_delete_expired);
+        v->lifetime.must_keep = group_delays_deletes(r->group) && !(r->command->flags & CMD_WRITE);
         v->leader.watch = &r->group->watch;
         v->leader.locks = &r->group->locks;
         v->leader.freeze = &r->group->freeze;
@@ -422,19 +419,17 @@ static void notify_watchers(const struct evaluation *run, uint64_t seen_position
         *waits = group_barrier(g, seen_position, wrote || run->marks);
         /* A read may be resent after it has run, so its messages must travel with its reply.
          * Otherwise they could be delivered twice. */
-        if (!wrote && cmd->flags & CMD_WRITE && !MUTANT(messages_from_origin))
+        if (!wrote && cmd->flags & CMD_WRITE)
             replica_publish(g, (struct bytes){0}, run->o->publisher, waits);
     } else if (cmd->fn == txn_prepare || cmd->fn == txn_prepared) {
         /* the coordinator may publish once it has this vote */
         waits->message_ticket = g->leadership.outbox.added;
     }
     /* The writer that woke a client must see what that client has taken. */
-    if (g->leadership.handoffs.count && !MUTANT(read_index_omits_pop))
-        read_index_expose(g, seen_position);
+    if (g->leadership.handoffs.count) read_index_expose(g, seen_position);
     /* R11 of the read index: EXEC detects only later writes, so reads must see the earlier ones.
      * WATCH itself waits only for those that have changed the key's meta row. */
-    if (n->view.begins_watch && !MUTANT(read_index_ignores_watch))
-        read_index_expose(g, g->shard->written_high);
+    if (n->view.begins_watch) read_index_expose(g, g->shard->written_high);
     if (blocked) handoff_begin_command(g, cmd, run->args, run->o->caller.db, run->o->writer);
     if (wrote)
         replica_wrote(g, &(struct write_origin){cmd, run->args, run->o->writer, run->o->publisher},
@@ -485,8 +480,7 @@ static uint64_t end_command(struct evaluation *run, size_t reply_at, uint64_t se
     if (run->marks && shard_mark(g->shard)) position = g->shard->next;
     /* G6: an earlier command is resent if its entry is lost. Only a plain read can then run again
      * after its reply, so any other command must wait for that entry too. */
-    if (run->o->is_pipelined && position < g->shard->written_high && !replica_is_repeatable(cmd) &&
-        !MUTANT(unchanged_reply_passes_lost_write))
+    if (run->o->is_pipelined && position < g->shard->written_high && !replica_is_repeatable(cmd))
         position = g->shard->written_high;
     notify_watchers(run, position, watchers);
     if (g->node->view.lifetime.kept_expired) /* succeeds because of check_log_time */
@@ -534,8 +528,6 @@ static void set_barrier(const struct evaluation *run, bool has_run, uint64_t see
     barrier->invalidation_round = watchers->invalidation_round;
     barrier->message_ticket = watchers->message_ticket;
     barrier->handoff_chain = watchers->handoff_chain;
-    if (MUTANT(read_index_unconfirmed) && run->command->kind == CMD_IS_READ_INDEX)
-        barrier->read_seq = 0;
 }
 
 /* Returns true if the reply depends on all pending writes, and not only on those of its keys. */
@@ -651,7 +643,7 @@ static bool fits_index(const struct group *g, const struct command *cmd,
                        const struct read_index *index)
 {
     bool one_key = cmd->first == cmd->last && !cmd->keys && !(cmd->flags & CMD_NUMKEYS);
-    return one_key || !read_index_is_exceeded(g, index) || MUTANT(read_index_mixes_states);
+    return one_key || !read_index_is_exceeded(g, index);
 }
 
 enum eval_result replica_index_read(struct group *g, const struct command *cmd,
@@ -665,8 +657,7 @@ enum eval_result replica_index_read(struct group *g, const struct command *cmd,
     size_t before = out->size;
     uint64_t random = prng_u64(&n->random), began = hot_session_is_active(n) ? io_now(n->io) : 0;
     io_set_activity(n->io, cmd->name, g->id);
-    enum eval_result result =
-        read_applied(&run, MUTANT(read_index_old_time) ? 0 : index->time_ms, random); /* R4 */
+    enum eval_result result = read_applied(&run, index->time_ms, random); /* R4 */
     if (result == EVAL_DONE && (view_wrote(&n->view) || !fits_index(g, cmd, index)))
         result = EVAL_RETRY_LATER;
     if (result != EVAL_DONE) {

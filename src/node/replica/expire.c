@@ -221,7 +221,7 @@ static struct group *queue_pop(struct list *queue)
 static bool needs_survey(const struct group *g)
 {
     return !g->shard->sweep.is_surveyed &&
-           g->shard->slot_hi - g->shard->slot_lo >= SURVEY_SLOTS_MIN && !MUTANT(survey_awaits_miss);
+           g->shard->slot_hi - g->shard->slot_lo >= SURVEY_SLOTS_MIN;
 }
 
 bool expiry_turn(struct node *n)

@@ -5,7 +5,6 @@
 #include "base/assert.h"
 #include "base/hash.h"
 #include "base/mem.h"
-#include "base/mutant.h"
 #include "node/replica/leader_hooks.h"
 #include "node/replica/background.h"
 #include "node/replica/backpressure.h"
@@ -106,7 +105,7 @@ static void fx_send(struct group *g, const struct paxos_effect *fx)
     if (backpressure_withholds(g, fx->message)) return;
     if (tracing(g) && fx->message->type == PAXOS_ACCEPT && fx->message->entry_count)
         trace_sent(g, fx->message->entries[fx->message->entry_count - 1].position, node);
-    if (fx->after_lsn <= g->wal.lsn_synced || MUTANT(skip_sync_wait)) {
+    if (fx->after_lsn <= g->wal.lsn_synced) {
         (may_send_lazily(g, fx->message) ? peer_put_paxos_lazy
                                          : peer_put_paxos)(g->node, node, g->id, fx->message);
         return;
@@ -157,7 +156,6 @@ static void fx_append(struct group *g, const struct paxos_effect *fx)
     case PAXOS_FX_APPEND_PROMISE:
         r.type = WAL_PROMISE;
         r.promised = fx->promised;
-        if (MUTANT(forget_promise)) r.promised = 0;
         break;
     case PAXOS_FX_APPEND_ENTRY:
         r.type = WAL_ENTRY;
@@ -193,8 +191,7 @@ static void apply(struct group *g, const struct paxos_entry *e, bool valid)
                    "corrupt memory; the node stops. Restart it, and report a bug if this repeats",
                    g->id, (unsigned long long)e->position);
     }
-    if (!MUTANT(commit_clock_ignores_log))
-        commit_clock_observe(&n->commit_clock, g->shard->commit_ts, n->now);
+    commit_clock_observe(&n->commit_clock, g->shard->commit_ts, n->now);
     commit_clock_observe_expiry(&n->commit_clock, g->shard->now_ms, n->now);
     clock_note_logged(&n->clock, (int64_t)(n->now / MS), g->shard->now_ms);
     if (n->config.callbacks.on_applied)
@@ -203,7 +200,7 @@ static void apply(struct group *g, const struct paxos_entry *e, bool valid)
     receipts_on_applied(g, e, valid);
     g->slot_hi = g->shard->slot_hi;
     /* After a split and a merge, another leader may have written the keys that return. */
-    if (g->slot_hi > slot_hi && !MUTANT(watch_survives_merge)) watch_clear(&g->watch);
+    if (g->slot_hi > slot_hi) watch_clear(&g->watch);
     if (g->slot_hi != slot_hi) {
         g->follower.index_min = e->position;
         replica_reads_invalidate(g);
@@ -419,7 +416,7 @@ static bool must_space_entries(struct group *g)
     enum { HALF = PAXOS_INFLIGHT_MAX / 2 };
     if (paxos_next_position(g->px) - paxos_chosen(g->px) <= HALF) return false;
     uint64_t interval = paxos_quorum_rtt(g->px, g->node->now) / HALF;
-    return !group_due(g, g->leadership.proposed_at + interval) && !MUTANT(entries_not_spaced);
+    return !group_due(g, g->leadership.proposed_at + interval);
 }
 
 static void propose(struct group *g)
@@ -476,7 +473,7 @@ static void reconfigure(struct group *g)
 static void confirm_reads(struct group *g)
 {
     struct node *n = g->node;
-    uint64_t now = MUTANT(lease_before_read) ? n->loop.last_iteration_at : io_now(n->io);
+    uint64_t now = io_now(n->io);
     g->leadership.has_unconfirmed_reads = false;
     if (setting_number(n, SETTING_READ_MODE) == NODE_READ_LEASE && now < paxos_lease_end(g->px)) {
         g->leadership.read_confirmed = g->leadership.read_open;
@@ -512,11 +509,11 @@ void group_end_iteration(struct group *g)
  * trip for that. */
 static bool awaits_clocks(const struct node *n)
 {
-    if (n->clock.trust != CLOCK_UNCONFIRMED || MUTANT(leads_with_unchecked_clock)) return false;
+    if (n->clock.trust != CLOCK_UNCONFIRMED) return false;
     NODE_FOR_EACH (n, i) {
         const struct peer *p = node_peer(n, i);
         if (!p || p->clock.known) continue;
-        bool is_measuring = p->out_ready && !MUTANT(leads_before_clock_reply);
+        bool is_measuring = p->out_ready;
         if (is_measuring || peer_may_connect_soon(p)) return true;
     }
     return false;

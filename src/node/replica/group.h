@@ -283,7 +283,6 @@ static inline void group_notify_checker(const struct group *g, enum node_replica
 /* Returns true if the slot is in the group's range. A negative slot matches every group. */
 static inline bool group_has_slot(const struct group *g, int32_t slot)
 {
-    if (MUTANT(serve_split_off_slots)) return true;
     return slot < 0 || (slot >= g->slot_lo && slot < g->slot_hi);
 }
 static inline uint64_t group_flushed(const struct group *g)

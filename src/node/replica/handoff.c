@@ -3,7 +3,6 @@
 #include "node/core/rtt.h"
 #include "base/array.h"
 #include "base/mem.h"
-#include "base/mutant.h"
 #include "redis/command/blocking.h"
 #include "redis/internal/participant.h"
 #include "shard/key_layout.h"
@@ -44,7 +43,7 @@ void handoff_wake(struct group *g, uint8_t db, struct bytes key)
     struct handoffs *all = handoffs_of(g);
     struct handoff h = {.id = ++all->last_id, .db = db, .chain = all->current};
     waits_written(&g->waits, db, key, g->node->hooks.replica->wake, &h);
-    if (!h.waiters || !h.chain.id || all->count == HANDOFFS_MAX || MUTANT(waiter_overtaken)) return;
+    if (!h.waiters || !h.chain.id || all->count == HANDOFFS_MAX) return;
     ARRAY_RESERVE(all->item, all->capacity, all->count + 1);
     h.key_hash = keys_name_hash(db, key);
     all->item[all->count++] = h;
@@ -195,7 +194,6 @@ bool handoff_chain_is_open(const struct group *g, uint64_t chain)
  * transaction that adds data, or a write that adds to one key or sets its lifetime. */
 static bool may_produce(const struct command *cmd)
 {
-    if (MUTANT(push_waits_for_handoff)) return false;
     if (cmd->flags & (CMD_SCRIPT | CMD_WRAPPER)) return cmd->flags & (CMD_SCRIPT | CMD_DENYOOM);
     return cmd->flags & CMD_WRITE && cmd->first == cmd->last && !cmd->keys &&
            (cmd->flags & CMD_DENYOOM || strstr(cmd->name, "expire"));
@@ -225,8 +223,7 @@ struct await_search {
 static void search_awaited(void *ctx, const struct blocking_item *item)
 {
     const struct await_search *s = ctx;
-    if ((item->kind == 'l' || item->kind == 'z' || item->kind == 'g') &&
-        !MUTANT(loser_never_queues))
+    if ((item->kind == 'l' || item->kind == 'z' || item->kind == 'g'))
         search_item(s->search, (struct lock_item){.key = item->key, .db = s->db});
 }
 

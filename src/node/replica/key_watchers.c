@@ -25,8 +25,7 @@ void replica_wake_all(struct group *g)
 
 static bool merges_commands(const struct command *cmd)
 {
-    return cmd && !MUTANT(watch_misses_short_life) &&
-           (command_runs_others(cmd) || txn_is_group_command(cmd));
+    return cmd && (command_runs_others(cmd) || txn_is_group_command(cmd));
 }
 
 /* A deletion wakes clients too, because XREADGROUP fails when its stream is deleted. */
@@ -67,7 +66,7 @@ static uint64_t invalidate(struct group *g, struct bytes effects, uint64_t write
         buf_u64(keys, c.kind == CHANGE_WIPED ? INVALIDATE_ALL : writer);
         if (c.kind != CHANGE_WIPED) buf_blob(keys, c.key);
     }
-    return keys->size > before && !MUTANT(invalidation_late) ? n->pubsub.round + 1 : 0;
+    return keys->size > before ? n->pubsub.round + 1 : 0;
 }
 
 /* ---- the end of every write ---- */
@@ -79,14 +78,11 @@ void replica_wrote(struct group *g, const struct write_origin *o, struct reply_b
     const struct command *cmd = o->command;
     struct bytes effects = buf_bytes(&v->effects);
     if (leader_hooks_any(g)) leader_hooks_written(g, effects);
-    if (!(MUTANT(watch_misses_exec) && cmd && cmd->kind == CMD_IS_BATCH) &&
-        !(MUTANT(commit_wakes_nobody) && cmd && txn_is_group_command(cmd)))
-        notify_waiters(g, cmd, v);
+    notify_waiters(g, cmd, v);
     if (!v->messages.size && !n->invalidation.enabled) return;
 
     if (cmd) effects = txn_announced_effects(cmd, o->args, effects);
-    if (v->messages.size && !(MUTANT(messages_from_origin) && cmd))
-        replica_publish(g, effects, o->publisher, barrier);
+    if (v->messages.size) replica_publish(g, effects, o->publisher, barrier);
     /* An expiry is not the client's own change, so NOLOOP must not hide it. */
     bool own = cmd && cmd->flags & CMD_WRITE && !v->counts.expired;
     if (n->invalidation.enabled)

@@ -35,7 +35,7 @@ static void derive_rows(struct group *g, struct view *v, enum derive_mode mode, 
 static void check_prepared(struct group *g, struct view *v)
 {
     struct view commit;
-    if (MUTANT(prepare_skips_preview) || !txn_preview_commit(v, &commit)) return;
+    if (!txn_preview_commit(v, &commit)) return;
     derive_rows(g, &commit, DERIVE_PREVIEW, v->effects_max - v->effects_max / 8);
     view_adopt_miss(v, &commit);
     view_deinit(&commit);

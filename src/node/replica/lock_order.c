@@ -2,7 +2,6 @@
  * (docs/internals/two-phase-commit.md): their order, when their claims stall, and when they abort a
  * reader. The data structures are in shard/lock_table.h and shard/lock_queue.h. */
 #include "base/assert.h"
-#include "base/mutant.h"
 #include "node/replica/replica.h"
 #include "node/core/rtt.h"
 #include "redis/internal/participant.h"
@@ -40,7 +39,6 @@ static uint64_t slow_holder_ns(const struct group *g)
 static uint64_t reader_cutoff(const struct node *n, uint64_t since)
 {
     uint64_t now = n->now, idle = READER_IDLE + node_cluster_allowance(n);
-    if (MUTANT(lock_reader_stays)) return 0;
     if (now - since >= ACTIVE_READER_WAIT + node_txn_allowance(n)) return UINT64_MAX;
     return now - since >= IDLE_READER_WAIT && now > idle ? now - idle : 0;
 }
@@ -104,9 +102,7 @@ static bool take_if_free(struct group *g, struct lock_request request, struct by
 {
     request.items = items;
     if (locks_any_conflict(&g->locks, &request)) return false;
-    if (lock_queue_find_blocker(&g->lock_queue, &g->locks, &request, g->node->now) &&
-        !MUTANT(optional_lock_passes_claim))
-        return false;
+    if (lock_queue_find_blocker(&g->lock_queue, &g->locks, &request, g->node->now)) return false;
     return locks_take(&g->locks, request.id, request.start, items, g->node->now) == LOCKS_TAKEN;
 }
 
@@ -128,7 +124,6 @@ static struct lock_claim *command_claim(struct group *g, const struct command *c
     SCOPED_BUF items = {0};
     txn_items(&g->node->identity.colocation, cmd, a, db, txn_mode(cmd), &items);
     struct lock_request request = {.start = ++g->locks.newest, .items = buf_bytes(&items)};
-    if (MUTANT(lock_writer_oldest)) request.start = 0;
     return claim_begin(g, &request, cmd->blocks_on == 'l' || cmd->blocks_on == 'z');
 }
 
@@ -151,7 +146,7 @@ void lock_order_add_key(struct group *g, const struct command *cmd, const struct
 
 void lock_order_date_wait(const struct lock_claim *claim, struct lock_wait *w)
 {
-    if (claim && w->waiter == LOCK_WAITER_WRITE && !MUTANT(writer_sleeps_behind_younger))
+    if (claim && w->waiter == LOCK_WAITER_WRITE)
         *w = (struct lock_wait){w->key_hash, claim->request.start, LOCK_WAITER_TXN};
 }
 
@@ -182,7 +177,7 @@ void lock_order_check(const struct group *g, const struct lock_claim *claim)
 static void pop_defer(void *ctx, struct lock_claim *claim)
 {
     struct group *g = ctx;
-    if (claim->deferred_until || MUTANT(lock_pop_overtakes)) return;
+    if (claim->deferred_until) return;
     claim->deferred_until = g->node->now + POP_DEFER_MAX + node_cluster_allowance(g->node);
     claim->deferred_by = g->load.total;
     claim->stalls_at = 0; /* the woken client may need a lock itself: BLMOVE across groups */

@@ -105,8 +105,7 @@ static uint16_t followed_node(const struct group *g)
 {
     uint16_t node = g->px ? group_node_of(g, paxos_leader(g->px)) : 0;
     /* A removed replica gets no message of a later ballot, while its last leader may live on. */
-    if (node && g->known_term.ballot > paxos_promised(g->px) && !MUTANT(follows_deposed_leader))
-        return 0;
+    if (node && g->known_term.ballot > paxos_promised(g->px)) return 0;
     return node && node_is_reachable(g->node, node) ? node : 0;
 }
 
@@ -121,7 +120,6 @@ uint16_t group_leader_node(const struct group *g)
 void group_note_leader_claim(struct group *g, uint16_t node)
 {
     if (g->leader_hint == node || followed_node(g)) return;
-    if (g->px && !paxos_installing(g->px) && MUTANT(removed_replica_misroutes)) return;
     g->leader_hint = node;
     node_note_leader_change(g->node);
     group_signal(g, WAIT_ANY_REASON);
@@ -163,7 +161,7 @@ bool group_may_serve_soon(const struct group *g)
 
 bool group_accepts_commands(const struct group *g)
 {
-    bool sealed = group_serves(g) && g->shard->sealed && !MUTANT(sealed_serves);
+    bool sealed = group_serves(g) && g->shard->sealed;
     return group_serves(g) && !paxos_transferring(g->px) && !sealed && !group_should_step_down(g);
 }
 
@@ -203,7 +201,6 @@ uint16_t group_best_successor(struct group *g)
             continue;
         uint64_t match = paxos_match(g->px, replica);
         int merit = match + SUCCESSOR_LAG_MAX < paxos_chosen(g->px) ? -1 : zone_merit(g, p->id);
-        if (p->report.probation.cause && MUTANT(probation_forbids_leading)) continue;
         if (p->report.probation.cause) merit = p->report.probation.sick ? -3 : -2;
         if (!best || merit > best_merit ||
             (merit == best_merit && match > paxos_match(g->px, best))) {
@@ -229,7 +226,7 @@ bool group_members_can_merge(struct node *n, const struct paxos_config *config)
 {
     for (const struct paxos_member *m = config->member; m < config->member + config->count; m++) {
         if (m->role == PAXOS_LEARNER || !node_is_reachable(n, m->node)) return false;
-        if (node_disk_is_full(n, m->node) && !MUTANT(merge_ignores_full_disk)) return false;
+        if (node_disk_is_full(n, m->node)) return false;
     }
     return true;
 }

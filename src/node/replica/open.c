@@ -3,7 +3,6 @@
 #include "node/replica/replica.h"
 #include "base/assert.h"
 #include "base/mem.h"
-#include "base/mutant.h"
 #include "paxos/msg.h"
 #include "redis/encoding/object.h"
 
@@ -113,7 +112,7 @@ bool group_open(struct group *g, const struct shard_record *r, char *error, size
  * They must not be served to followers as chosen (docs/internals/paxos.md). */
 void group_skip_wal_before_snapshot(struct group *g)
 {
-    if (!MUTANT(serve_log_below_snapshot)) wal_set_floor(g->node->wal, g->id, g->installed + 1);
+    wal_set_floor(g->node->wal, g->id, g->installed + 1);
 }
 
 void group_install_begin(struct group *g)

@@ -2,7 +2,6 @@
 #include "node/replica/replica.h"
 #include "node/core/rtt.h"
 #include "base/mem.h"
-#include "base/mutant.h"
 #include "redis/command/message.h"
 
 #define DRAIN_NS (100 * MS) /* a hand-over does not wait longer for a slow or dead node */
@@ -53,7 +52,7 @@ void outbox_resolve_next(struct group *g, bool chosen)
 {
     struct outbox_entry *e = g->leadership.outbox.unsent;
     g->leadership.outbox.unsent = e->next;
-    if (chosen || MUTANT(publish_uncommitted))
+    if (chosen)
         (void)g->node->hooks.replica->publish(g->node, buf_bytes(&e->messages),
                                               buf_bytes(&e->stamps), &e->receipt);
     buf_deinit(&e->messages), buf_deinit(&e->stamps);

@@ -22,7 +22,6 @@ static void note_usage(struct group *g, const struct cmd_args *a)
     struct node *n = g->node;
     struct reader head = reader_of(a->v[2]);
     uint32_t reads = reader_u32(&head);
-    if (MUTANT(read_index_hides_usage)) return;
     g->load.total += reads < READS_MAX ? reads : READS_MAX;
     sample_remote_keys(n, a->v[3]);
     replica_apply_uses(n, a->v[4]);
@@ -32,8 +31,7 @@ static void note_usage(struct group *g, const struct cmd_args *a)
  * seen. For a pending write, that notification has been sent or omitted already. */
 static bool notifies_clients(const struct node *n)
 {
-    return (n->invalidation.enabled && !MUTANT(read_index_ignores_tracking)) ||
-           (n->pubsub.events && n->pubsub.has_subscribers && !MUTANT(read_index_ignores_events));
+    return n->invalidation.enabled || (n->pubsub.events && n->pubsub.has_subscribers);
 }
 
 /* Returns true if node `from` gets a forwarded read's reply sooner than an entry is chosen. */
@@ -54,9 +52,8 @@ uint64_t read_index_answer(struct group *g, uint16_t from, const struct cmd_args
     buf_u64(&answer, applied);
     buf_u64(&answer, exposed > applied ? exposed : applied);
     buf_u64(&answer, (uint64_t)g->node->view.now_ms);
-    bool usable = MUTANT(read_index_ignores_locks) ||
-                  locks_each_committing(&g->locks, LOCKED_KEYS_MAX, put_locked_key, &answer);
-    if (g->leadership.handoffs.count && !MUTANT(read_index_ignores_handoff)) usable = false;
+    bool usable = locks_each_committing(&g->locks, LOCKED_KEYS_MAX, put_locked_key, &answer);
+    if (g->leadership.handoffs.count) usable = false;
     if (exposed > applied && is_nearer_than_majority(g, from)) usable = false;
     reply_bulk(out, usable ? buf_bytes(&answer) : BYTES(""));
     return usable && exposed > applied ? exposed : 0;
@@ -67,7 +64,6 @@ void read_index_send_commit(struct group *g, uint16_t node)
 {
     const struct group_peer *gp = group_peer(g, node);
     if (!gp || !group_serves(g) || gp->applied >= g->shard->applied) return;
-    if (MUTANT(read_index_delays_commit)) return;
     peer_put_paxos(g->node, node, g->id,
                    &(struct paxos_message){.type = PAXOS_COMMIT,
                                            .from = g->replica,
@@ -108,7 +104,7 @@ static bool has_healthy_replica(const struct group *g)
     const struct shard *s = g->shard;
     if (!g->px || !s || s->witness || s->state != SHARD_LIVE) return false;
     if (g->broken || g->damaged || g->rebuild.suspect || g->lifecycle.dropping) return false;
-    return (!s->sealed || MUTANT(read_index_ignores_seal)) && group_leader_is_reachable(g);
+    return !s->sealed && group_leader_is_reachable(g);
 }
 
 bool read_index_has_follower(const struct group *g)
@@ -139,11 +135,10 @@ bool read_index_admits(struct group *g, const struct read_index *index, const st
                        const struct cmd_args *a, uint8_t db)
 {
     struct lock_search locks = {index, false};
-    if (g->shard->applied < index->position && !MUTANT(read_index_not_applied)) return false;
+    if (g->shard->applied < index->position) return false;
     if (!read_index_is_current(g, index->applied)) return false;
     if (index->has_locks) (void)command_keys(cmd, a, search_key, &locks);
-    return !locks.found &&
-           (MUTANT(read_index_ignores_prepared) || txn_allows_follower_read(g, cmd, a, db));
+    return !locks.found && txn_allows_follower_read(g, cmd, a, db);
 }
 
 /* A leader releases the locks when it evaluates the commit, whose writes it then has as pending. */
@@ -151,8 +146,7 @@ bool read_index_admits_key(struct group *g, const struct read_index *index, uint
                            struct bytes key)
 {
     struct lock_search locks = {index, false};
-    if (index->has_locks && !MUTANT(cut_ignores_locks)) search_key(&locks, key);
+    if (index->has_locks) search_key(&locks, key);
     const struct lock_table *prepared = g->leading ? &g->locks : txn_prepared_at_follower(g);
-    return !locks.found && prepared &&
-           (!locks_conflict(prepared, db, key, LOCK_SHARED) || MUTANT(cut_ignores_prepared));
+    return !locks.found && prepared && !locks_conflict(prepared, db, key, LOCK_SHARED);
 }

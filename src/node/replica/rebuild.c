@@ -13,7 +13,6 @@
 #include "node/core/event_log.h"
 #include "node/core/rtt.h"
 #include "base/mem.h"
-#include "base/mutant.h"
 
 #define HANDOVER_TIMEOUT (1000 * MS) /* resign if no replica has taken over by then */
 /* then the rebuild is cancelled and the local data is used */
@@ -33,13 +32,12 @@ static bool can_catch_up(const struct group *g, const struct group_peer *gp)
 {
     uint64_t first = wal_first_readable(g->node->wal, g->id);
     if (!first && g->shard) first = g->shard->applied + 1;
-    return gp->applied && (gp->applied + 1 >= first || MUTANT(stale_replica_counts_as_copy));
+    return gp->applied && gp->applied + 1 >= first;
 }
 
 /* Returns true if another replica has healthy data and could lead. */
 static bool has_successor(struct group *g)
 {
-    if (MUTANT(last_copy_rebuilt)) return true;
     if (g->rebuild.ahead_leader_node && node_is_reachable(g->node, g->rebuild.ahead_leader_node))
         return true;
     for (int i = 0; i < g->config.count; i++) {

@@ -253,7 +253,7 @@ void receipts_on_applied(struct group *g, const struct paxos_entry *e, bool vali
 
 void receipts_on_merged(struct group *g)
 {
-    if (!g->shard || MUTANT(merge_leaves_doubt)) return;
+    if (!g->shard) return;
     receipt_range_add(&receipts_of_group(g)->range, g->shard->applied + 1, UINT64_MAX);
 }
 

@@ -194,7 +194,7 @@ static inline uint64_t replica_writer_id(uint16_t node, uint64_t client)
 static inline uint16_t replica_writer_position(uint64_t writer)
 {
     /* A client id has 53 bits, and an unordered request sets the highest bit of `client`. */
-    return MUTANT(writer_position_cut) ? writer >> 55 & 0x7f : writer >> 55 & 0xff;
+    return writer >> 55 & 0xff;
 }
 
 /* Moves the messages of node->view to the group's outbox, which orders them by the keys that the

@@ -5,7 +5,6 @@
 #include "node/replica/log_hooks.h"
 #include "base/assert.h"
 #include "base/mem.h"
-#include "base/mutant.h"
 
 #include <errno.h>
 
@@ -192,9 +191,8 @@ static uint64_t wanted_by(struct group *g, const struct group_peer *gp)
     if (n->ring.erasure.phase == ERASURE_LOGS && is_dead_or_removed(n, gp->node)) return UINT64_MAX;
     struct wal_backlog backlog = wal_backlog(n->wal, g->id, has + 1);
     if (!backlog.retained_bytes) return has + 1;
-    if (MUTANT(log_not_retained)) return UINT64_MAX;
-    if (is_dead_or_removed(n, gp->node) && !MUTANT(log_retained_for_dead_node)) return UINT64_MAX;
-    bool is_cheaper = backlog.bytes <= copy_bytes(g) || MUTANT(log_outgrows_copy);
+    if (is_dead_or_removed(n, gp->node)) return UINT64_MAX;
+    bool is_cheaper = backlog.bytes <= copy_bytes(g);
     return is_cheaper ? has + 1 : UINT64_MAX;
 }
 
@@ -212,11 +210,11 @@ static uint64_t first_required(struct group *g, uint64_t first)
 {
     struct node *n = g->node;
     uint64_t has = group_majority_durable(g);
-    if (has_witness(g) && !n->identity.witness && !MUTANT(witness_has_no_start))
+    if (has_witness(g) && !n->identity.witness)
         has = smaller(has, update_witness_start(g));
     else
         group_forget_witness_starts(g);
-    if (has_witness(g) && !MUTANT(witness_forgets)) has = smaller(has, group_all_durable(g, true));
+    if (has_witness(g)) has = smaller(has, group_all_durable(g, true));
     return smaller(smaller(first, has + 1), n->hooks.replica->transfer_floor(g));
 }
 
@@ -242,7 +240,7 @@ void group_relieve_wal(struct group *g)
     bool is_stuck = !g->shard || (g->shard->flushed == paxos_chosen(g->px) &&
                                   log_hooks_needed(g) > g->shard->flushed);
     group_update_wal_floor(g);
-    if (is_stuck && !MUTANT(waiting_replica_pins_wal)) wal_copy_oldest(n->wal, g->id);
+    if (is_stuck) wal_copy_oldest(n->wal, g->id);
 }
 
 void group_release_before_snapshot(struct group *g)
@@ -338,7 +336,7 @@ void group_flush_done(void *ctx, struct shard *s, int error)
             g->id, strerror(-error));
         g->retention.flush_retry_at = n->now + 1000 * MS;
         /* The flush of a clear reads rows that no client will read again. */
-        if (error == -EIO && !MUTANT(failed_flush_starts_no_scrub)) n->hooks.replica->unreadable(n);
+        if (error == -EIO) n->hooks.replica->unreadable(n);
         return;
     }
     g->retention.flush_retry_at = 0;

@@ -2,7 +2,6 @@
  * taken, and records for how long (txn/freeze.h, redis/internal/db_snapshot.h,
  * docs/internals/snapshots.md). */
 #include "node/replica/replica.h"
-#include "base/mutant.h"
 #include "node/replica/read_index.h"
 #include "redis/internal/db_snapshot.h"
 
@@ -38,8 +37,7 @@ static void send_commits(struct group *g)
 void group_freeze_after_command(struct group *g, const struct command *cmd)
 {
     if (g->freeze.snapshot_id) group_mark_active(g);
-    if (cmd->fn == db_snapshot_cmd_snap && !MUTANT(read_index_omits_snapshot))
-        read_index_expose(g, g->shard->written_high);
+    if (cmd->fn == db_snapshot_cmd_snap) read_index_expose(g, g->shard->written_high);
     if (cmd->fn == db_snapshot_cmd_resume || cmd->fn == db_snapshot_cmd_letgo) note_end(g);
     if (cmd->fn == db_snapshot_cmd_resume && !g->freeze.snapshot_id) send_commits(g);
 }

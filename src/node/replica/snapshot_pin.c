@@ -61,8 +61,8 @@ static void note_snapped(struct group *g, uint64_t snapshot_id, bool pinned)
 /* A follower suspends READONLY reads for as long as its leader may be frozen. */
 static void suspend_follower_reads(struct group *g, uint16_t extra_ms)
 {
-    uint64_t until = g->node->now + freeze_limit_ns(MUTANT(freeze_limit_unsent) ? 0 : extra_ms);
-    if (!MUTANT(read_index_ignores_freeze)) g->follower.index_min = g->shard->applied;
+    uint64_t until = g->node->now + freeze_limit_ns(extra_ms);
+    g->follower.index_min = g->shard->applied;
     if (!g->leading && g->follower.reads_after < until) g->follower.reads_after = until;
 }
 
@@ -155,9 +155,9 @@ void pins_apply_leases(struct group *g, struct bytes leases, uint64_t requested_
         if (lease_find(leases, p->snapshot_id, &remaining_ms)) {
             if (remaining_ms > DB_SNAPSHOT_TTL_MAX_MS) remaining_ms = DB_SNAPSHOT_TTL_MAX_MS;
             uint64_t until = g->node->now + (remaining_ms + PIN_GRACE_MS) * MS;
-            if (p->expires_at < until && !MUTANT(pin_not_renewed)) p->expires_at = until;
+            if (p->expires_at < until) p->expires_at = until;
             p->listed_by = 0;
-        } else if (requested_at >= p->listed_by && !MUTANT(pin_orphaned)) {
+        } else if (requested_at >= p->listed_by) {
             pin_release(p);
         }
     }

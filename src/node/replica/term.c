@@ -4,7 +4,6 @@
 #include "node/replica/replica.h"
 #include "base/assert.h"
 #include "base/mem.h"
-#include "base/mutant.h"
 #include "redis/internal/participant.h"
 #include "shard/access_table.h"
 #include "shard/entry.h"
@@ -130,7 +129,7 @@ void group_record_proposal_result(struct group *g, const struct paxos_entry *e, 
         p->result[e->position - p->first] =
             valid && e->origin == p->ballot ? PROPOSAL_APPLIED : PROPOSAL_DISCARDED;
         /* The later proposals build on this one (P7), and an idle group never reaches them. */
-        if (e->origin != p->ballot && !MUTANT(lost_proposals_stay_open))
+        if (e->origin != p->ballot)
             memset(&p->result[e->position - p->first], PROPOSAL_DISCARDED, p->end - e->position);
         node_mark_replies_ready(g->node);
     }
@@ -154,7 +153,7 @@ static enum barrier_state past_term_barrier_state(const struct node *n, const st
                                                   const struct reply_barrier *h)
 {
     /* A read must stand if a later write of its connection does, because it cannot run again. */
-    bool may_stand = h->open_position && !MUTANT(read_lost_before_applied_write);
+    bool may_stand = h->open_position;
     bool is_confirmed = h->read_seq <= p->read_confirmed;
     if (!is_confirmed && !may_stand) return BARRIER_NOT_DONE;
     uint64_t position = is_confirmed ? h->position : h->open_position, age = n->now - p->lost_at;
@@ -177,7 +176,6 @@ bool group_result_is_overdue(const struct group *g, const struct reply_barrier *
 
 enum barrier_state group_barrier_state(struct group *g, const struct reply_barrier *h)
 {
-    if (MUTANT(reply_before_chosen)) return BARRIER_READY;
     if (h->term == g->term && g->freeze.snapshot_id) {
         if (group_freeze_delays(g, h)) return BARRIER_WAIT;
         if (h->acknowledges_snap && freeze_may_acknowledge(h->position, g->shard->next))

@@ -1,7 +1,6 @@
 /* Tracks a group's prepared transactions on a follower. A transaction may be reported as committed
  * before its writes are applied here, and a follower read (READONLY) must not miss them. The set is
  * maintained from the first follower read until the replica becomes leader or is reopened. */
-#include "base/mutant.h"
 #include "node/replica/replica.h"
 #include "redis/internal/participant.h"
 
@@ -51,7 +50,6 @@ const struct lock_table *txn_prepared_at_follower(struct group *g)
 bool txn_allows_follower_read(struct group *g, const struct command *cmd, const struct cmd_args *a,
                               uint8_t db)
 {
-    if (MUTANT(follower_read_ignores_prepared)) return true;
     if (!txn_prepared_at_follower(g)) return false;
     if (cmd->flags & CMD_SCANS_KEYSPACE)
         return !locks_any_committing_by(&g->follower.prepared, 1ull << db, UINT64_MAX);

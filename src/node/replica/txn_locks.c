@@ -3,7 +3,6 @@
 #include "base/assert.h"
 #include "base/hash.h"
 #include "base/mem.h"
-#include "base/mutant.h"
 #include "node/replica/read_index.h"
 #include "node/core/rtt.h"
 #include "node/replica/site.h"
@@ -62,8 +61,7 @@ static bool items_are_here(const struct group *g, struct bytes items)
  * when it arrived. It does not wait for later ones, and it blocks none. */
 static bool may_scan(struct group *g, uint8_t db, uint64_t arrived_at)
 {
-    return MUTANT(scan_ignores_prepared) ||
-           !locks_any_committing_by(&g->locks, 1ull << db, arrived_at);
+    return !locks_any_committing_by(&g->locks, 1ull << db, arrived_at);
 }
 
 /* Returns the time by which a transaction that makes progress has moved on. */
@@ -85,7 +83,7 @@ static bool abort_interactive(struct group *g, uint64_t dbs)
     uint32_t owners = g->locks.owners;
     for (struct lock_owner *o = g->locks.first, *next; o; o = next) {
         next = o->next;
-        if (is_interactive(o) && locks_owner_uses(o, dbs) && !MUTANT(flush_waits_for_idle_client))
+        if (is_interactive(o) && locks_owner_uses(o, dbs))
             locks_abort(&g->locks, o, LOCK_LOSS_FLUSH);
     }
     if (g->locks.owners == owners) return false;
@@ -105,8 +103,7 @@ static bool scan_is_late(struct group *g, const struct lock_args *lock, uint64_t
         uint64_t due = is_interactive(o) ? 0 : overdue_at(g, o);
         if (!txn_equal(o->id, lock->id) && locks_owner_uses(o, dbs) && due < until) until = due;
     }
-    if (until < arrived_at + TXN_SCAN_WAIT_MIN || MUTANT(scan_gives_up_early))
-        until = arrived_at + TXN_SCAN_WAIT_MIN;
+    if (until < arrived_at + TXN_SCAN_WAIT_MIN) until = arrived_at + TXN_SCAN_WAIT_MIN;
     return group_due(g, until);
 }
 
@@ -118,8 +115,7 @@ static void bypass_interactive(struct group *g, uint64_t age)
     uint64_t old_ns = BYPASS_AGE + node_txn_allowance(n);
     bool is_young = (int64_t)(age >> AGE_SHIFT) + (int64_t)(old_ns / MS) > n->wall_ms;
     for (struct lock_owner *o = g->locks.first; o; o = o->next)
-        o->bypassed |= is_interactive(o) && (is_young || n->now - o->began_at >= old_ns) &&
-                       !MUTANT(search_waits_for_idle_client);
+        o->bypassed |= is_interactive(o) && (is_young || n->now - o->began_at >= old_ns);
 }
 
 /* Searches that overlap without a gap must not keep expiry and eviction from their keys. */
@@ -127,9 +123,7 @@ static void before_search(struct group *g, uint64_t age)
 {
     struct node *n = g->node;
     bypass_interactive(g, age);
-    if (!g->locks.skipped_key || !g->locks.searchers || n->now < g->txn_pause.until ||
-        MUTANT(search_starves_expiry))
-        return;
+    if (!g->locks.skipped_key || !g->locks.searchers || n->now < g->txn_pause.until) return;
     g->locks.skipped_key = false;
     g->txn_pause = (struct txn_pause){n->now + SEARCH_PAUSE + node_cluster_allowance(n), age,
                                       .only_searches = true};
@@ -160,8 +154,7 @@ struct lock_owner *txn_lock_local(struct group *g, uint64_t age, const struct co
     SCOPED_BUF items = {0};
     if (is_paused(g, age, false)) return NULL;
     /* A command that has lost its locks waits with a new claim, but keeps its age. */
-    if (*claim && ((*claim)->request.start < age || MUTANT(wounded_command_loses_age)))
-        age = (*claim)->request.start;
+    if (*claim && (*claim)->request.start < age) age = (*claim)->request.start;
     if (*claim && !(*claim)->request.acquires)
         lock_order_leave(claim); /* replaced by a claim that takes locks */
     struct txn_id id = *claim ? (*claim)->request.id : txn_new_id(g->node);
@@ -199,7 +192,7 @@ static void observe_ages(struct group *g)
 static bool is_queued_scan(const struct lock_args *lock, const struct lock_owner *o)
 {
     bool has_scanned = o && (o->dbs.scanned || o->dbs.cleared);
-    return lock->page.traits & PAGE_STARTS_SCAN && !has_scanned && !MUTANT(scans_do_not_queue);
+    return lock->page.traits & PAGE_STARTS_SCAN && !has_scanned;
 }
 
 static bool lock_may_run(struct group *g, const struct command *cmd, const struct cmd_args *a,
@@ -233,7 +226,7 @@ bool txn_may_run(struct group *g, const struct command *cmd, const struct cmd_ar
 {
     if (cmd->kind == CMD_IS_LOCK) return lock_may_run(g, cmd, a, arrived_at, claim);
     if (claim && *claim && !lock_order_retry(g, *claim)) return false;
-    if (!g->locks.owners || MUTANT(txn_command_ignores_locks)) return true;
+    if (!g->locks.owners) return true;
     observe_ages(g);
     if (cmd->flags & CMD_SCANS_KEYSPACE) return may_scan(g, db, arrived_at);
     bool may = claim && cmd->fanout == CMD_FANOUT_NONE
@@ -251,10 +244,8 @@ static void expose_writes(struct group *g, const struct command *cmd, const stru
     struct txn_id id;
     bool applies = cmd->fn == txn_apply && txn_get_id(a->v[2], &id);
     const struct lock_owner *o = applies ? locks_find(&g->locks, id) : NULL;
-    if (cmd->kind == CMD_IS_LOCK && !MUTANT(read_index_omits_locked_rows))
-        read_index_expose(g, read_position);
-    if ((cmd->kind == CMD_IS_HOLDS && !MUTANT(read_index_omits_earlier_writes)) ||
-        (o && o->committing && !MUTANT(read_index_omits_apply)))
+    if (cmd->kind == CMD_IS_LOCK) read_index_expose(g, read_position);
+    if (cmd->kind == CMD_IS_HOLDS || (o && o->committing))
         read_index_expose(g, g->shard->written_high);
 }
 
@@ -282,7 +273,7 @@ uint64_t txn_after_evaluate(struct group *g, const struct command *cmd, const st
     /* Pending writes may have no timestamp yet, and the restore point of a flush must cover them.
      */
     if (cmd->kind == CMD_IS_LOCK && lock_args_decode(a).page.cleared_dbs &&
-        position < g->shard->written_high && !MUTANT(flush_point_misses_pending))
+        position < g->shard->written_high)
         position = g->shard->written_high;
     bool keeps_locks = cmd->kind == CMD_IS_LOCK || cmd->kind == CMD_IS_HOLDS ||
                        cmd->kind == CMD_IS_STATE || cmd->kind == CMD_IS_FORGET;
@@ -303,8 +294,7 @@ uint64_t txn_after_evaluate(struct group *g, const struct command *cmd, const st
 static bool has_stuck_commit(const struct group *g)
 {
     for (const struct lock_owner *o = g->locks.first; o; o = o->next)
-        if (o->state != LOCK_OPEN && g->node->now >= overdue_at(g, o))
-            return !MUTANT(drain_pauses_behind_stuck_commit);
+        if (o->state != LOCK_OPEN && g->node->now >= overdue_at(g, o)) return true;
     return false;
 }
 
@@ -319,7 +309,7 @@ bool txn_drain(struct group *g)
         next = o->next;
         if (o->state == LOCK_OPEN) locks_abort(&g->locks, o, LOCK_LOSS_RESHAPE);
     }
-    return !g->locks.owners || MUTANT(txn_split_ignores_prepared);
+    return !g->locks.owners;
 }
 
 /* A transaction that one change aborts keeps its age, so every later change waits for it. */
@@ -332,7 +322,7 @@ bool txn_delays_planned_change(struct group *g)
         *w = (struct reshape_wait){.age = txn_age(n), .since = n->now};
     }
     w->requested_at = n->now;
-    bool waits = n->now - w->since < RESHAPE_WAIT_MAX && !MUTANT(lock_split_first);
+    bool waits = n->now - w->since < RESHAPE_WAIT_MAX;
     for (const struct lock_owner *o = g->locks.first; o && waits; o = o->next)
         if (o->state == LOCK_OPEN && o->start < w->age) return true;
     return false;
@@ -345,7 +335,6 @@ bool txn_may_drain(struct group *g)
 
 void txn_drain_end(struct group *g)
 {
-    if (MUTANT(lock_split_first)) return;
     g->reshape.age = 0;
     g->txn_pause.until = 0;
     group_signal(g, WAIT_LOCK);
@@ -366,7 +355,6 @@ static void restore(void *ctx, struct bytes key, struct bytes value)
     struct group *g = ctx;
     struct txn_record r;
     struct txn_id id;
-    if (MUTANT(txn_locks_not_restored)) return;
     bool valid = txn_row_id(key, &id) && txn_record_get(value, &r);
     ASSERT(valid);
     enum lock_state state = r.state == TXN_PREPARED ? LOCK_PREPARED : LOCK_DECIDED;
@@ -379,7 +367,7 @@ bool txn_term_begin(struct group *g)
 {
     locks_clear(&g->locks);
     txn_prepared_reset(g);
-    if (!MUTANT(txn_token_unchecked)) g->locks.tokens = hash_mix(g->leadership.ballot) >> 1;
+    g->locks.tokens = hash_mix(g->leadership.ballot) >> 1;
     txn_drain_end(g);
     return shard_txns_each(g->shard, restore, g);
 }

@@ -29,7 +29,7 @@ static uint64_t waiting_since(struct client *c, const struct queued_reply *entry
             entry->evaluated_command && barrier_state(c->node, &entry->barrier) != BARRIER_READY;
         return waits ? entry->began : UINT64_MAX;
     }
-    bool has_steps = r->command->fanout && r->fanout.children && !MUTANT(write_outlives_fanout);
+    bool has_steps = r->command->fanout && r->fanout.children;
     return is_cancellable(r) || has_steps ? entry->began : UINT64_MAX;
 }
 
@@ -43,10 +43,8 @@ static bool has_timed_out(struct client *c)
         uint64_t own = waiting_since(c, client_reply_at(c, i));
         if (own < since) since = own;
     }
-    if (MUTANT(close_cancels_fresh_write)) return since != UINT64_MAX;
     /* The wait for a turn in a pipeline does not count, whichever node holds the pipeline. */
-    if (since < c->replies.advanced_at && !MUTANT(close_cancels_slow_pipeline))
-        since = c->replies.advanced_at;
+    if (since < c->replies.advanced_at) since = c->replies.advanced_at;
     return since < n->now && n->now - since >= TIMED_OUT_AFTER + node_txn_allowance(n);
 }
 
@@ -59,7 +57,7 @@ static bool may_compute_long(const struct request *r)
 
 void abandon_if_timed_out(struct client *c)
 {
-    if (c->requests.abandoned || !has_timed_out(c) || MUTANT(write_outlives_client)) return;
+    if (c->requests.abandoned || !has_timed_out(c)) return;
     c->requests.abandoned = true;
     for (uint32_t i = 0; i < c->replies.count; i++) {
         struct request *r = client_reply_at(c, i)->request;

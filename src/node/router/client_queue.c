@@ -211,7 +211,7 @@ static struct request *request_for(struct client *c, uint32_t i)
     if (publish_order_place(c, r->seq)) r->order.publisher = c->replies.publishing.publisher;
     c->requests.count++;
     /* A later read must see what this command sees or writes, which an earlier round may lack. */
-    if (!MUTANT(read_index_outlives_request)) c->read_index.round_min = 0;
+    c->read_index.round_min = 0;
     r->credit.bytes = initial_credit(c);
     client_reserve_reply(r, r->credit.bytes);
     return r;
@@ -252,7 +252,6 @@ void client_requeue_lost(struct client *c)
             r->failure.why = a->failure;
             request_set_deadline(r, a->began + REQUEST_DEADLINE);
             r->caller = a->caller;
-            if (MUTANT(db_resent)) r->caller.db = c->db;
             r->group = a->barrier.group;
             r->barrier = a->barrier;
             r->keyed = a->slot >= 0;
@@ -279,8 +278,7 @@ uint64_t client_command_deadline(const struct client *c)
 {
     const struct node *n = c->node;
     uint64_t since = c->requests.held_since, until = n->clients.writes_released_at;
-    uint64_t waited =
-        since && since < until && !MUTANT(held_write_restarts_deadline) ? until - since : 0;
+    uint64_t waited = since && since < until ? until - since : 0;
     return n->now + REQUEST_DEADLINE - (waited < HELD_COUNTED_MAX ? waited : HELD_COUNTED_MAX);
 }
 
@@ -382,6 +380,5 @@ void client_note_pending_group(struct client *c, uint32_t group)
 bool client_may_follower_read(struct client *c, const struct group *g)
 {
     const struct read_floor *s = read_floor_of(c, g);
-    return MUTANT(follower_read_ignores_session) ||
-           (s->after_reply_seq <= c->replies.seq && s->position <= g->shard->applied);
+    return (s->after_reply_seq <= c->replies.seq && s->position <= g->shard->applied);
 }

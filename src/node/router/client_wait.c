@@ -69,7 +69,7 @@ enum client_wait client_wait_reason(const struct client *c)
 void client_update_pause(struct client *c)
 {
     /* Pausing keeps a half-closed connection open until its outstanding replies are sent. */
-    bool lingers = c->conn->ended && c->replies.count && !MUTANT(block_half_close);
+    bool lingers = c->conn->ended && c->replies.count;
     bool pause = lingers || client_wait_reason(c);
     if (pause == c->paused) return;
     c->paused = pause;

@@ -217,10 +217,7 @@ static void fanout_next_group(struct request *parent)
         uint16_t lo = (uint16_t)f->cursor, hi = slot_range_at(parent->node, lo, SLOT_COUNT).hi;
         f->items += hi - lo;
         f->cursor = hi % SLOT_COUNT;
-        if (MUTANT(randomkey_names_group))
-            (void)fanout_child(parent, parent->node->slot_group[lo], 0, 0);
-        else
-            fanout_slots(parent, lo, hi);
+        fanout_slots(parent, lo, hi);
     }
     if (!f->children) parent_finish(parent);
 }
@@ -246,7 +243,7 @@ void fanout_report_partial(struct request *r, const char *state)
     static const char claim[] = "; nothing was changed";
     struct buf unknown = {0};
     struct parsed_reply got = request_result(r);
-    if (!r->failure.partly_done || !got.failure || MUTANT(partial_change_denied)) return;
+    if (!r->failure.partly_done || !got.failure) return;
     const uint8_t *end = memmem(got.bytes.data, got.bytes.size, claim, sizeof claim - 1);
     reply_failf(&(struct reply){&unknown, r->caller.version, .failure = &r->failure.why},
                 FAILURE_UNKNOWN, "%s. A step failed with: %.*s", state,

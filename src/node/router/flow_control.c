@@ -76,7 +76,7 @@ bool credit_awaits_earlier_reply(const struct request *r)
 {
     const struct client *c = r->client;
     return c && r->state == REQUEST_FORWARDED && c->requests.deferred_at == r->node->now &&
-           r->seq >= c->requests.deferred_seq && !MUTANT(deferred_write_times_out);
+           r->seq >= c->requests.deferred_seq;
 }
 
 /* The commands behind `r` may hold the very memory that it lacks, so it must not wait. The leader
@@ -93,7 +93,7 @@ void credit_grant_waiting(struct node *n)
     LIST_FOR_EACH_SAFE (struct request, r, &n->router.credit_waiters, credit.link) {
         if (!may_grant(r)) continue;
         if (!budget_has(n, n->router.credit_bytes)) {
-            if (n->router.credit_bytes || MUTANT(reply_awaits_memory_forever)) return;
+            if (n->router.credit_bytes) return;
             if (r->client) reject_for_memory(r);
             continue;
         }
@@ -127,7 +127,6 @@ void credit_refuse(struct peer *p, uint64_t id)
 size_t credit_available(const struct request *r)
 {
     if (!r->origin.node) return REPLY_MAX; /* the requester is on this node */
-    if (MUTANT(reply_credit_ignored)) return REPLY_MAX;
     if (!r->origin.conn || r->credit.needed || r->credit.bytes == REPLY_MAX) return r->credit.bytes;
     bool busy = io_conn_backlog(r->origin.conn) > IO_OUT_HIGH;
     return busy && r->credit.bytes > BUSY_PEER_CREDIT ? BUSY_PEER_CREDIT : r->credit.bytes;
@@ -182,7 +181,7 @@ static struct request *awaiting_credit(struct peer *p, uint64_t id)
 /* The forwarding node may repeat the message for each command, so a repetition must be cheap. */
 static void abandon_queue(struct request *head)
 {
-    if (head->abandoned || MUTANT(write_outlives_client_at_leader)) return;
+    if (head->abandoned) return;
     head->abandoned = true;
     LIST_FOR_EACH (struct request, r, &head->order.followers, link) r->abandoned = true;
     request_wake(head);

@@ -234,7 +234,7 @@ static void query_if_due(struct node *n, struct inquiry *q)
     struct receipt_answer own = search(n, &w, &runs);
     (void)take_answer(n, q, OWN_SEARCH, &own, reader_of(buf_bytes(&runs)));
     add_members(q, g);
-    if (!is_resolved(q) && !MUTANT(doubt_asks_no_peer)) query_peers(n, q);
+    if (!is_resolved(q)) query_peers(n, q);
 }
 
 /* ---- the end of an inquiry ---- */
@@ -243,7 +243,7 @@ static void query_if_due(struct node *n, struct inquiry *q)
  * Returns true once all client-side caches have been invalidated, if there is a receipt. */
 static bool has_invalidated(struct node *n, struct inquiry *q)
 {
-    if (!n->invalidation.enabled || MUTANT(recovered_reply_passes_invalidation)) return true;
+    if (!n->invalidation.enabled) return true;
     LIST_FOR_EACH (const struct request, r, &q->requests, link) {
         if (q->invalidation_round) break;
         if (!r->receipt.has_reply) continue;

@@ -7,7 +7,7 @@
 
 void key_wait_set_age(struct request *q)
 {
-    if (!q->key_wait.blocked_since || MUTANT(waiter_age_lost)) return;
+    if (!q->key_wait.blocked_since) return;
     SCOPED_BUF waited = {0};
     buf_u64(&waited, q->node->now - q->key_wait.blocked_since);
     memcpy((void *)q->args.v[2].data, waited.data, waited.size); /* the request's own copy */
@@ -34,8 +34,7 @@ struct key_wait_items {
 static void add_item(void *ctx, const struct blocking_item *item)
 {
     struct key_wait_items *p = ctx;
-    struct waits_item i = {item->key, class_of(item, MUTANT(db_shared_wait_queue) ? 0 : p->db),
-                           p->db};
+    struct waits_item i = {item->key, class_of(item, p->db), p->db};
     buf_append(&p->items, &i, sizeof i);
 }
 

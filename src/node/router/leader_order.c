@@ -105,7 +105,6 @@ void leader_order_fence_set_behind(const struct request *r)
 
 void leader_order_fence_set_rejected(struct peer *p, const struct wire_command *w)
 {
-    if (MUTANT(new_leader_unfenced)) return;
     fence_begin(p->node, w->client, order_key(p->id, w->client, w->group), w->id);
 }
 
@@ -136,5 +135,5 @@ uint16_t leader_order_slot_end(const struct request *r, const struct group *g)
 
 bool leader_order_is_outgrown(const struct request *r, const struct group *g)
 {
-    return r->order.slot_end && g->slot_hi > r->order.slot_end && !MUTANT(merge_lets_script_pass);
+    return r->order.slot_end && g->slot_hi > r->order.slot_end;
 }

@@ -43,8 +43,7 @@ static void clear(struct node *n, struct unlogged *u, bool leaves_gap)
 /* Returns the replies that the origin may lack, which are the newest ones. */
 static struct bytes carried_replies(const struct unlogged *u, const struct request *r)
 {
-    if (!u || !u->count || u->ballot != r->receipt.ballot || MUTANT(receipt_omits_reads))
-        return (struct bytes){0};
+    if (!u || !u->count || u->ballot != r->receipt.ballot) return (struct bytes){0};
     struct reader in = reader_of(buf_bytes(&u->replies));
     struct wire_reply skipped;
     for (uint32_t i = u->count; i > r->receipt.unanswered; i--) (void)wire_get_reply(&in, &skipped);
@@ -54,7 +53,7 @@ static struct bytes carried_replies(const struct unlogged *u, const struct reque
 bool leader_receipts_can_carry(const struct request *r, const struct group *g)
 {
     const struct unlogged *u = unlogged_of(r);
-    if (!u || u->ballot != r->receipt.ballot || MUTANT(write_passes_dropped_replies)) return true;
+    if (!u || u->ballot != r->receipt.ballot) return true;
     if (u->has_gap && r->receipt.unanswered > u->count) return false;
     return !group_disk_is_full(g) || carried_replies(u, r).size <= FULL_DISK_BYTES_MAX;
 }
@@ -83,9 +82,8 @@ static void log_receipt(struct request *r)
     struct wire_reply own = receipt_of(r);
     if (own.reply.size > reply_bytes_max(g))
         own = (struct wire_reply){.id = own.id, .status = WIRE_UNKNOWN};
-    if (!MUTANT(write_has_no_receipt))
-        receipts_log(g, (struct receipt_origin){r->receipt.node, r->receipt.boot},
-                     carried_replies(u, r), &own);
+    receipts_log(g, (struct receipt_origin){r->receipt.node, r->receipt.boot},
+                 carried_replies(u, r), &own);
     if (u) clear(r->node, u, false);
 }
 
@@ -131,7 +129,7 @@ void leader_receipts_note_reply(struct request *r, bool logged)
 void leader_receipts_delegate(struct request *commit, const struct request *script,
                               struct bytes reply, enum failure why)
 {
-    if (!script->receipt.boot || MUTANT(long_script_has_no_receipt)) return;
+    if (!script->receipt.boot) return;
     if (reply.size > RECEIPT_REPLY_BYTES_MAX)
         reply.size = RECEIPT_REPLY_BYTES_MAX + 1; /* omitted */
     commit->receipt = script->receipt;
@@ -147,7 +145,7 @@ uint64_t leader_receipts_end(const struct node *n, const struct receipt_query *q
     if (!g || !group_serves(g) || g->leadership.ballot != q->ballot) return RECEIPT_NO_END;
     LIST_FOR_EACH (const struct request, r, &n->router.requests, all)
         if (r->receipt.boot == q->boot && r->group == q->group && r->receipt.attempt >= q->first &&
-            r->receipt.attempt <= q->last && !MUTANT(end_ignores_old_commands))
+            r->receipt.attempt <= q->last)
             return RECEIPT_NO_END;
     return g->shard->written_high;
 }

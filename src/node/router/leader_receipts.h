@@ -14,8 +14,7 @@
  * this node leads. */
 static inline bool leader_receipts_ballot_differs(const struct request *r, const struct group *g)
 {
-    return r->receipt.boot && r->receipt.ballot != g->leadership.ballot &&
-           !MUTANT(write_runs_under_any_ballot);
+    return r->receipt.boot && r->receipt.ballot != g->leadership.ballot;
 }
 /* Returns false if a receipt could not carry all unlogged replies that the request's origin may
  * lack. The request must then wait until the origin has them (credit_await_earlier). */

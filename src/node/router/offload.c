@@ -30,7 +30,6 @@
 #include "node/core/evaluation.h"
 #include "node/replica/leader_hooks.h"
 #include "node/replica/site.h"
-#include "base/mutant.h"
 #include "redis/command/multi.h"
 #include "redis/command/notify.h"
 #include "redis/encoding/fields.h"
@@ -208,7 +207,7 @@ static enum view_result source_get(void *ctx, struct bytes key, struct bytes *va
     /* The copies live until the whole request ends, even an EXEC, so they are counted
      * separately. */
     size_t needed = a->copies.bytes + found.size + a->view.memory;
-    if (needed > a->view.memory_max && !MUTANT(offload_rows_unchecked)) {
+    if (needed > a->view.memory_max) {
         view_refuse(&a->view, VIEW_MEMORY);
         return VIEW_MISS;
     }
@@ -242,10 +241,8 @@ static bool is_lock_blocked(struct offload *a)
 {
     const struct request *r = a->r;
     struct lock_table prepared = {0};
-    bool searches =
-        r->command->fanout == CMD_FANOUT_SCATTER && !MUTANT(local_search_ignores_prepared);
-    if (a->id.seq || (r->command->flags & (CMD_SCANS_KEYSPACE | CMD_GROUP) && !searches) ||
-        MUTANT(offload_ignores_prepared))
+    bool searches = r->command->fanout == CMD_FANOUT_SCATTER;
+    if (a->id.seq || (r->command->flags & (CMD_SCANS_KEYSPACE | CMD_GROUP) && !searches))
         return false;
     for (size_t at = 0; at < a->txn_keys.size; at += KEYS_TXN_BYTES) {
         struct bytes key = bytes_of(a->txn_keys.data + at, KEYS_TXN_BYTES);
@@ -268,8 +265,7 @@ static bool touch(void *ctx, struct view *v, struct bytes key, bool writes)
     (void)writes;
     uint16_t slot = view_slot(v, key);
     if (slot < v->slot_lo || slot >= v->slot_hi) v->refused = VIEW_CROSS_GROUP;
-    if (locks_conflict(&a->locks, v->db, key, LOCK_EXCLUSIVE) || MUTANT(write_set_undeclared_keys))
-        return !v->refused;
+    if (locks_conflict(&a->locks, v->db, key, LOCK_EXCLUSIVE)) return !v->refused;
     locks_put_item(&a->missing_locks, LOCK_EXCLUSIVE, v->db, key);
     return false;
 }
@@ -464,7 +460,7 @@ static void done(void *ctx)
         offload_free(r);
         return group_mark_active(g); /* retry at the next tick: the lock may already be released */
     }
-    bool revives = a->view.lifetime.until_ms < a->live_until_ms && !MUTANT(offload_revives_expired);
+    bool revives = a->view.lifetime.until_ms < a->live_until_ms;
     if (a->lock_blocked || revives) {
         offload_free(r);
         group_signal(g, WAIT_ANY_REASON); /* retry */
@@ -519,7 +515,6 @@ bool offload_lock(struct request *r, struct group *g)
     a->now_ms = o->since_ms = g->node->view.now_ms;
     a->may_lag = g->node->view.may_lag;
     a->watches_valid = g->node->view.watches_unchanged;
-    if (MUTANT(write_set_early)) a->after_position = 0;
     return true;
 }
 
@@ -527,15 +522,14 @@ bool offload_lock(struct request *r, struct group *g)
  * expired meanwhile. Its writes could revive that data (G9). */
 static bool is_outdated(const struct offload *a, const struct lock_owner *o)
 {
-    return a->result.view && a->view.lifetime.until_ms < o->snapshot_ms &&
-           !MUTANT(db_snapshot_omits_extended);
+    return a->result.view && a->view.lifetime.until_ms < o->snapshot_ms;
 }
 
 bool offload_has_locks(struct request *r, struct group *g)
 {
     const struct offload *a = r->offload.state;
     const struct lock_owner *o = owner_of(a);
-    bool locks = o ? !is_outdated(a, o) : MUTANT(write_set_unlocked);
+    bool locks = (o && !is_outdated(a, o));
     if (a->group != g || a->term != g->term || (a->id.seq && !locks)) offload_free(r);
     return r->offload.state && a->id.seq;
 }
@@ -555,13 +549,7 @@ static void pin_search(struct offload *a, struct group *g)
     a->live_until_ms = 0;
     if (!o) return;
     if (o->attachment) {
-        struct search_pin *p = (struct search_pin *)o->attachment;
-        struct layers_pin *latest = a->state;
-        search_pin_swap(p, a);
-        if (MUTANT(search_pins_again)) {
-            p->state = a->state;
-            a->state = latest;
-        }
+        search_pin_swap((struct search_pin *)o->attachment, a);
         search_pin_free(o->attachment);
         o->attachment = NULL;
     }
@@ -633,7 +621,6 @@ static bool catch_up_with_search(const struct offload *a, struct group *g)
     const struct request *r = a->r;
     uint64_t position;
     return !searcher_of(r, g) || group_time_ms(g) >= lock_args_decode(&r->args).page.time_ms ||
-           MUTANT(search_unlocks_behind) ||
            replica_log_time(g, r->command, &r->args, &a->view, &position);
 }
 

@@ -1,6 +1,5 @@
 #include "node/router/prefetch.h"
 #include "node/replica/read_index.h"
-#include "base/mutant.h"
 #include "node/core/settings.h"
 #include "redis/acl/user.h"
 #include "redis/command/admission.h"
@@ -57,8 +56,7 @@ static void add_command(void *ctx, const struct command *c, const struct cmd_arg
     uint32_t before = p->keys;
     if (!command_arity_fits(c, a)) return;
     int64_t db = c->kind == CMD_IS_SELECT ? database_of_select(a) : -1;
-    if (db >= 0 && db < node_databases(p->node) && !MUTANT(prefetch_ignores_select))
-        p->db = (uint8_t)db;
+    if (db >= 0 && db < node_databases(p->node)) p->db = (uint8_t)db;
     if (c->first) (void)command_keys(c, a, add_key, p);
     p->keys += p->keys == before;
 }
@@ -120,8 +118,7 @@ static bool add_pipelined(struct prefetch *p, const struct client *c, const stru
     if (!cmd || cmd->flags & (CMD_NOAUTH | CMD_ADMIN | CMD_INTERNAL) ||
         !command_arity_fits(cmd, &a))
         return false;
-    if (!c->user_id || !user_check_command(c->user, cmd, &a, p->db).kind ||
-        MUTANT(prefetch_ignores_acl))
+    if (!c->user_id || !user_check_command(c->user, cmd, &a, p->db).kind)
         add_command(p, cmd, &a);
     else
         p->keys++;

@@ -174,7 +174,7 @@ void request_set_messages(struct request *r, struct bytes messages)
  * with a place in a connection's order could now overtake others, and belong to no write. */
 static void publish(struct request *r)
 {
-    if (r->state == REQUEST_DONE && (!r->order.publisher.epoch || MUTANT(reset_reorders_messages)))
+    if (r->state == REQUEST_DONE && !r->order.publisher.epoch)
         buf_append_bytes(&r->node->pubsub.messages, buf_bytes(&r->messages));
     slice_spend(r->node, 0, r->messages.size);
     buf_deinit(&r->messages);
@@ -292,8 +292,7 @@ static void fence_behind_failure(const struct request *r)
     bool strict = setting_number(r->node, SETTING_ORDERED_PIPELINES) && !r->caller.follow_epoch;
     bool halts = order_outcome_halts(failure_outcome(r->failure.why), r->writes ? ORDER_WRITES : 0);
     bool closes = failure_closes_connection(r->failure.why) && command_runs_others(r->command);
-    if (((strict && halts) || closes) && !MUTANT(write_passes_dropped_write))
-        leader_order_fence_set(r);
+    if (((strict && halts) || closes)) leader_order_fence_set(r);
 }
 
 /* Short times are left out, so that the replies to ordinary commands do not grow. */
@@ -461,8 +460,8 @@ static size_t next_fetch_bytes(const struct request *r, const struct view_miss *
     size_t share = r->node->config.budget_bytes / FETCH_BUDGET_DIVISOR;
     size_t bytes_max = share && share < FETCH_BYTES_MAX ? share : FETCH_BYTES_MAX;
     size_t last = r->misses > 1 ? r->fetch.bytes_max : 0;
-    bool grows = !is_offloaded_as_read(r) || MUTANT(fetch_always_grows) ||
-                 bytes_equal(buf_bytes(&miss->lo), buf_bytes(&r->fetch.lo));
+    bool grows =
+        !is_offloaded_as_read(r) || bytes_equal(buf_bytes(&miss->lo), buf_bytes(&r->fetch.lo));
     if (!miss->hi.size) return last;
     if (!last || !grows) return FETCH_BYTES_MIN;
     return 4 * last < bytes_max ? 4 * last : bytes_max;
@@ -552,8 +551,7 @@ void request_evaluated(struct request *r)
     struct node *n = r->node;
     note_attempt_start(r);
     if (r->receipt.boot) leader_receipts_note_reply(r, r->writes && !r->barrier.read_seq);
-    if (r->command->fn == erase_survey && !MUTANT(receipt_outlives_erasure))
-        leader_receipts_forget(group_of(n, r->group));
+    if (r->command->fn == erase_survey) leader_receipts_forget(group_of(n, r->group));
     if (r->trace.timeline)
         trace_evaluated(n, r->trace.timeline, r->barrier.read_seq ? 0 : r->barrier.position);
     leader_order_advance(r);
@@ -637,7 +635,7 @@ static enum eval_result run(struct request *r, struct group *g, bool cheap_only)
         .more_dbs = r->more_dbs,
         .block = r->misses >= MISSES_MAX || offloaded,
         .first_attempt = r->misses == 0,
-        .seed = r->misses && !MUTANT(retry_draws_again) ? retry_seed(r) : 0,
+        .seed = r->misses ? retry_seed(r) : 0,
         .reply_credit = credit_available(r),
         .writer = replica_writer_id(node, r->client ? r->client->id : r->origin.client),
         .long_running = r->offload.long_running,
@@ -660,8 +658,7 @@ static enum eval_result run(struct request *r, struct group *g, bool cheap_only)
 
 static bool script_must_pause(const struct request *r)
 {
-    return r->misses > SCRIPT_RESTARTS_MAX && script_runs_in_turns(r->command, &r->args) &&
-           !MUTANT(script_restarts);
+    return r->misses > SCRIPT_RESTARTS_MAX && script_runs_in_turns(r->command, &r->args);
 }
 
 /* The trace of a transaction has another format, and is made on the client's node. */
@@ -752,8 +749,7 @@ static enum attempt wait_or_reject(struct request *r, struct group *g, enum obst
         return ATTEMPT_FINISHED;
     case OBSTACLE_LOG_FULL:
         /* A transaction behind its claim may hold the keys that eviction or a feed needs. */
-        if (group_can_write(g) && !MUTANT(delayed_write_keeps_claim))
-            lock_order_leave(&r->lock.claim);
+        if (group_can_write(g)) lock_order_leave(&r->lock.claim);
         return waits_for(r, g, WAIT_APPLY);
     case OBSTACLE_HANDOFF:
         lock_order_leave(&r->lock.claim); /* the woken client may need the locks */
@@ -847,8 +843,7 @@ static enum attempt attempt(struct request *r, struct group *g)
     r->lock.blocked = false;
     r->lock.wait = (struct lock_wait){0};
     /* An offloaded read starts again, because its state must also include this lock's end. */
-    if (obstacle == OBSTACLE_LOCKED && r->offload.state && !MUTANT(offload_ignores_prepared))
-        offload_free(r);
+    if (obstacle == OBSTACLE_LOCKED && r->offload.state) offload_free(r);
     if (obstacle != OBSTACLE_NONE) return wait_or_reject(r, g, obstacle);
     (void)waits_for(r, g, r->wait.replicas ? WAIT_REPLICAS : WAIT_APPLY);
     if (n->now < r->evaluate_at) {
@@ -925,8 +920,7 @@ uint64_t request_order_id(const struct request *r)
  * (is_refused_early), however much of that time a failover has taken. */
 static bool shares_deadline(const struct request *r)
 {
-    return r->writes && is_for_client(r) && !txn_is_group_command(r->command) &&
-           !MUTANT(resent_write_outlasts_its_origin);
+    return r->writes && is_for_client(r) && !txn_is_group_command(r->command);
 }
 
 /* A client's read needs a receipt too, because it cannot run again behind a later write. */
@@ -954,7 +948,7 @@ bool request_forward(struct request *r, struct group *g)
     uint16_t leader = r->forward.relay ? r->forward.relay : group_leader_node(g);
     if (!leader || leader == n->identity.node || !peer_out_large(n, leader)) return false;
     /* The leader's map may revoke the command's permission (cluster/map_sync.c). */
-    if (!node_peer(n, leader)->map_is_fetched && !MUTANT(forwards_before_map)) return false;
+    if (!node_peer(n, leader)->map_is_fetched) return false;
     key_wait_set_age(r);
 
     uint16_t slot_hi = r->slot_hi ? r->slot_hi : leader_order_slot_end(r, g);
@@ -972,7 +966,6 @@ bool request_forward(struct request *r, struct group *g)
                              .shared_args = r->shared_args,
                              .args = r->args};
     begin_attempt(r, g, &w);
-    if (MUTANT(user_id_lost)) w.caller.user_id = 0;
     if (r->wait.replicas) {
         wait_arguments(r, v, text);
         w.args = (struct cmd_args){v, 3};
@@ -1031,8 +1024,7 @@ static bool may_span_groups(const struct request *r)
         script_known_cross_group(r->node, r->command, &r->args))
         return true;
     /* A split may have separated the keys since the request was routed. */
-    return !route_keys(r->node, r->command, &r->args, &slot) &&
-           !MUTANT(resend_passes_split_command);
+    return !route_keys(r->node, r->command, &r->args, &slot);
 }
 
 /* Returns true for a request that may be resent in a pipeline. */
@@ -1059,8 +1051,7 @@ static void resend_pipeline(const struct request *first, const struct order_comm
     const struct client *c = first->client;
     /* Without a leader change, a fence has returned the requests, and the next may follow soon. */
     uint32_t left = c->order.epoch == g->node->leader_epoch ? FENCED_RESENDS_MAX : UINT32_MAX;
-    if (left < UINT32_MAX && MUTANT(fenced_pipeline_resent_singly)) return;
-    if (!is_under_way(first) || MUTANT(pipeline_resent_singly)) return;
+    if (!is_under_way(first)) return;
     for (uint64_t seq = first->seq; order_next_unfinished(&c->order, &seq);) {
         struct request *r = client_request_at(c, seq);
         if (may_span_groups(r)) return;
@@ -1085,7 +1076,7 @@ static void request_try(struct request *r, struct group *g)
         request_drop(r);
         return;
     }
-    if (r->command->blocks_on && g->node->hooks.router->abandoned(r) && !MUTANT(block_unprobed)) {
+    if (r->command->blocks_on && g->node->hooks.router->abandoned(r)) {
         request_error(r, FAILURE_CLIENT_GONE);
         return;
     }
@@ -1160,7 +1151,7 @@ void request_try_newest_lock(struct node *n)
     struct request *r = newest_request(n, id);
     if (!r || r->command->kind != CMD_IS_LOCK || !group_serves(group_of(n, r->group))) return;
     /* The restore point of a flush relies on the wait for the pending writes. */
-    if (lock_args_decode(&r->args).page.cleared_dbs && !MUTANT(script_flush_misses_pending)) return;
+    if (lock_args_decode(&r->args).page.cleared_dbs) return;
     request_try(r, group_of(n, r->group));
     r = newest_request(n, id); /* a request that failed has been freed */
     if (r && r->state == REQUEST_RUNNING) request_done(r);
@@ -1377,7 +1368,6 @@ void request_take_reply(struct request *r, const struct wire_reply *w)
 static void on_reply_lost(struct request *r)
 {
     if (!r->receipt.ballot || !(r->writes || has_later_commands(r))) return request_resend(r);
-    if (r->writes && MUTANT(doubt_reaches_client)) return request_fail(r, WIRE_UNKNOWN);
     list_remove(&r->link);
     list_push(&r->node->router.in_doubt, &r->link);
     credit_release(r);
@@ -1479,7 +1469,7 @@ static bool may_still_commit(const struct request *r)
 {
     uint64_t until = r->receipt.sent_at + ATTEMPT_TIME_MIN;
     if (until < r->deadline) until = r->deadline;
-    if (!MUTANT(late_write_ignores_distance)) until += node_cluster_allowance(r->node);
+    until += node_cluster_allowance(r->node);
     return shares_deadline(r) && r->node->now <= until;
 }
 
@@ -1502,11 +1492,9 @@ void request_expired(struct request *r)
             request_done(r);
             break;
         }
-        if (!may_still_commit(r) || MUTANT(late_write_times_out_in_commit)) time_out_in_flight(r);
+        if (!may_still_commit(r)) time_out_in_flight(r);
         break;
-    case REQUEST_FETCHING:
-        r->offload.expired = r->offload.state && !MUTANT(offload_has_no_deadline);
-        break;
+    case REQUEST_FETCHING: r->offload.expired = r->offload.state; break;
     case REQUEST_FORWARDED:
         if (may_still_commit(r)) break;
         if (r->credit.needed) credit_cancel(r, false);
@@ -1543,7 +1531,7 @@ static bool deadline_is_paused(const struct request *r)
 void request_renew_deadline(struct request *r, const struct client *c)
 {
     uint64_t deadline = c->requests.progress_at + REQUEST_DEADLINE;
-    if (deadline > r->deadline && !MUTANT(pipeline_tail_times_out)) r->deadline = deadline;
+    if (deadline > r->deadline) r->deadline = deadline;
 }
 
 uint64_t request_script_extension_ns(const struct node *n)

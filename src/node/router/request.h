@@ -224,7 +224,7 @@ bool request_forward(struct request *r, struct group *g);
  * leader if that is 0. */
 static inline uint64_t request_route(const struct node *n, uint16_t relay)
 {
-    return n->leader_epoch + (MUTANT(write_overtakes_relayed_read) ? 0 : (uint64_t)relay << 48);
+    return n->leader_epoch + ((uint64_t)relay << 48);
 }
 /* Converts a command's CPU time for wire_reply.compute_us. */
 uint32_t request_reported_us(uint64_t compute_ns);

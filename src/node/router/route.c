@@ -109,7 +109,7 @@ bool route_has_colocated_key(const struct node *n, const struct command *cmd,
 static void note_undeclared(void *ctx, const struct command *cmd, const struct cmd_args *a)
 {
     *(bool *)ctx |= (cmd->flags & CMD_SCRIPT) != 0;
-    if (cmd->flags & CMD_SCRIPT || MUTANT(sort_is_overtaken)) return;
+    if (cmd->flags & CMD_SCRIPT) return;
     for (uint32_t i = 2; cmd->flags & CMD_UNDECLARED_KEYS && i < a->count; i++)
         *(bool *)ctx |= a->v[i].size && memchr(a->v[i].data, '*', a->v[i].size);
 }
@@ -160,7 +160,7 @@ static void count_command(struct client *c, const struct command *cmd, const str
     struct client_last_keyed *last = &c->last_keyed;
     uint64_t end = c->replies.seq + c->replies.count + 1;
     if (end == last->end) return;
-    bool pipelined = c->order.strict && !MUTANT(traffic_ignores_pipelines) &&
+    bool pipelined = c->order.strict &&
                      (c->replies.seq < last->end || (last->more_input && end == last->end + 1));
     bool mixes_slots = pipelined && (last->mixes_slots || slot != last->slot);
     *last = (struct client_last_keyed){end, slot, c->more_input, mixes_slots};
@@ -211,7 +211,7 @@ find_group(struct client *c, const struct command *cmd, const struct cmd_args *a
                        (cmd->kind == CMD_IS_BATCH && script_scans_keyspace(cmd, &request)) ||
                        script_known_cross_group(n, cmd, &request);
     if (multi_slot) {
-        *multi_slot = cross_group || (k.multi_slot && !MUTANT(one_group_command_ends_batch));
+        *multi_slot = cross_group || k.multi_slot;
     } else {
         count_command(c, cmd, &request, k.slot, k.multi_slot || cross_group || c->session);
     }

@@ -22,7 +22,7 @@ static enum timeout_cause cause_with_leader(const struct request *r, struct grou
 enum timeout_cause request_timeout_cause(const struct request *r)
 {
     struct group *g = group_of(r->node, r->group);
-    if (!group_leader_is_reachable(g) || MUTANT(timeout_clusterdown)) return TIMEOUT_NO_LEADER;
+    if (!group_leader_is_reachable(g)) return TIMEOUT_NO_LEADER;
     if (r->lock.blocked && g->locks.owners) return TIMEOUT_LOCKED;
     if (r->order.role == LEADER_ORDER_FOLLOWER) return TIMEOUT_PIPELINE;
     switch (r->wait_reason) {

@@ -1,7 +1,6 @@
 #include "node/wire/chunking.h"
 #include "base/assert.h"
 #include "base/mem.h"
-#include "base/mutant.h"
 #include "node/wire/wire.h"
 
 struct queued_frame {
@@ -111,8 +110,7 @@ static void lane_send(struct chunker *b, struct lane *lane, struct buf *out)
 void chunker_flush(struct chunker *b, struct io_conn *c)
 {
     if (list_empty(&b->lanes)) return;
-    while (!list_empty(&b->lanes) &&
-           (io_conn_backlog(c) < CHUNKER_BACKLOG_MAX || MUTANT(large_frame_first)))
+    while (!list_empty(&b->lanes) && io_conn_backlog(c) < CHUNKER_BACKLOG_MAX)
         lane_send(b, LIST_OF(b->lanes.next, struct lane, link), io_conn_out(c));
     if (!list_empty(&b->lanes)) io_conn_request_drained(c);
 }

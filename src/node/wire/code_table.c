@@ -2,7 +2,6 @@
  * that is 0, offset of the code (varint) and tail (blob). */
 #include "node/wire/code_table.h"
 #include "base/hash.h"
-#include "base/mutant.h"
 #include "node/wire/chunking.h"
 #include "redis/command/idempotency.h"
 #include "redis/command/multi.h"
@@ -57,7 +56,7 @@ static bool place_code(struct code_table *t, struct bytes code, size_t *offset)
     if (t->code.size + code.size > t->bytes_max) {
         buf_clear(&t->code);
         map_deinit(&t->offsets);
-        if (!MUTANT(code_table_keeps_old_code)) t->sent = 0;
+        t->sent = 0;
         return false;
     }
     *offset = t->code.size;
@@ -105,7 +104,7 @@ bool code_table_pack(struct code_table *t, const struct cmd_args *a, struct buf 
         put_arg(packed, a->v[i], code, offset);
     }
     if (end > t->sent) put_code_frame(t, frame);
-    return end && (end <= t->sent || MUTANT(code_used_before_sent));
+    return end && end <= t->sent;
 }
 
 /* ---- the receiver ---- */
@@ -115,7 +114,7 @@ bool code_table_receive(struct code_table *t, struct bytes payload)
     struct reader r = reader_of(payload);
     size_t offset = reader_u32(&r), size = reader_remaining(&r);
     if (r.bad || (offset && offset != t->code.size)) return false;
-    if (offset + size > t->bytes_max && !MUTANT(code_table_unbounded)) return false;
+    if (offset + size > t->bytes_max) return false;
     buf_truncate(&t->code, offset);
     buf_append_bytes(&t->code, reader_take(&r, size));
     return true;

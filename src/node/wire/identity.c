@@ -2,7 +2,6 @@
 #include "base/assert.h"
 #include "base/hash.h"
 #include "base/mem.h"
-#include "base/mutant.h"
 
 #define IDENTITY_FILE   "identity"
 #define IDENTITY_COPIES 4
@@ -222,7 +221,6 @@ static int rejection_find(const struct identity *id, uint16_t node)
 
 void identity_forget_peers(struct identity *id)
 {
-    if (MUTANT(restore_option_ends_rejection)) identity_forget_rejections(id);
     for (int i = 1; i <= NODE_POSITIONS; i++)
         if (rejection_find(id, id->known[i].node) < 0) id->known[i] = (struct incarnation){0};
 }
@@ -243,15 +241,14 @@ enum identity_verdict identity_compare(struct incarnation known, uint64_t incarn
     if (!known.id) return IDENTITY_LATER;
     if (known.number > incarnation) return IDENTITY_ROLLED_BACK;
     uint64_t ago = incarnation - known.number;
-    if (ago < IDENTITY_INCARNATIONS && history[ago] != known.id && !MUTANT(incarnation_id_ignored))
-        return IDENTITY_ROLLED_BACK;
+    if (ago < IDENTITY_INCARNATIONS && history[ago] != known.id) return IDENTITY_ROLLED_BACK;
     return ago ? IDENTITY_LATER : IDENTITY_SAME;
 }
 
 static struct incarnation known_of(const struct identity *id, uint16_t node)
 {
     struct incarnation known = id->known[node_position(node)];
-    return known.node == node || MUTANT(node_inherits_history) ? known : (struct incarnation){0};
+    return known.node == node ? known : (struct incarnation){0};
 }
 
 static bool history_has(const struct identity_claim *peer, uint64_t run_id)
@@ -270,7 +267,7 @@ bool identity_admits(const struct identity *id, const struct identity_claim *pee
     enum identity_verdict verdict = identity_compare(known, peer->incarnation, peer->history);
     if (verdict != IDENTITY_LATER) return verdict == IDENTITY_SAME;
     if (peer->wal_end < wal_synced) return false;
-    int at = MUTANT(rejection_expires) ? -1 : rejection_find(id, peer->node);
+    int at = rejection_find(id, peer->node);
     if (at < 0) return true;
     /* A rejected disk raises its number with each restart, and may extend its WAL with the help of
      * nodes that know less. It needs proof. */

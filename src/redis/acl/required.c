@@ -1,6 +1,5 @@
 #include "redis/acl/required.h"
 #include "base/array.h"
-#include "base/mutant.h"
 #include "redis/command/key_spec.h"
 #include "shard/key_layout.h"
 
@@ -181,7 +180,6 @@ static bool names_password(struct bytes name)
 /* Without a name for each value, CONFIG SET fails, and any argument may be part of a password. */
 static bool is_loggable_in_config_set(const struct cmd_args *a, uint32_t i)
 {
-    if (MUTANT(config_set_logs_password)) return !bytes_glob(BYTES("*pass"), a->v[i - 1], true);
     return a->count % 2 == 0 && !(i % 2 && names_password(a->v[i - 1]));
 }
 

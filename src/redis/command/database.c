@@ -1,5 +1,4 @@
 #include "redis/command/database.h"
-#include "base/mutant.h"
 #include "shard/key_layout.h"
 
 bool database_parse(struct bytes text, uint8_t count, uint8_t *db, struct reply *out)
@@ -32,14 +31,13 @@ static uint8_t number_or(struct bytes text, uint8_t otherwise)
 
 uint8_t database_after(const struct command *c, const struct cmd_args *a, uint8_t db)
 {
-    bool selects = c->kind == CMD_IS_SELECT && a->count == 2 && !MUTANT(lock_ignores_select);
+    bool selects = c->kind == CMD_IS_SELECT && a->count == 2;
     return selects ? number_or(a->v[1], db) : db;
 }
 
 /* Returns the database to which a MOVE or COPY writes, and `db` for any other command. */
 static uint8_t target_of(const struct command *c, const struct cmd_args *a, uint8_t db)
 {
-    if (MUTANT(lock_ignores_target_database)) return db;
     if (c->kind == CMD_IS_MOVE) return a->count == 3 ? number_or(a->v[2], db) : db;
     for (uint32_t i = 3; c->kind == CMD_IS_COPY && i + 1 < a->count; i++)
         if (bytes_equal_nocase(a->v[i], "db")) db = number_or(a->v[++i], db);

@@ -79,7 +79,7 @@ void elements_look_ahead(const struct command *c, struct view *v, const struct c
 {
     const struct syntax *s = v->miss.ahead.missed_kind == LOOKAHEAD_ELEMENTS ? syntax_of(c) : NULL;
     uint32_t head = s ? first_element(s, a) : UINT32_MAX;
-    if (head >= a->count || head > HEAD_ARGS_MAX || MUTANT(lookahead_skips_elements)) return;
+    if (head >= a->count || head > HEAD_ARGS_MAX) return;
 
     struct bytes arg[HEAD_ARGS_MAX + ELEMENT_ARGS_MAX];
     struct cmd_args one = {arg, head + s->step};

@@ -57,7 +57,7 @@ bool follow_admits_reader(struct view *v, const struct command *c, const struct 
         follow_refuse(v);
         return false;
     }
-    if (!follow_is_loading(v) || !reads_keys(c) || MUTANT(standby_reads_while_loading)) return true;
+    if (!follow_is_loading(v) || !reads_keys(c)) return true;
     view_refuse(v, VIEW_LOADING);
     return false;
 }
@@ -253,8 +253,7 @@ void follow_advance(struct view *v, const struct cmd_args *a, struct reply *out)
 {
     struct source s;
     if (!source_open(v, a->v[3], &s)) return;
-    if (!bytes_equal(s.checkpoint, a->v[4]) && !MUTANT(follow_advance_unchecked))
-        return view_refuse(v, VIEW_CHECKPOINT_DIFFERS);
+    if (!bytes_equal(s.checkpoint, a->v[4])) return view_refuse(v, VIEW_CHECKPOINT_DIFFERS);
     source_put(v, a->v[3], a->v[5].size ? (struct source){a->v[5], s.note} : (struct source){0});
     reply_ok(out);
 }
@@ -282,7 +281,7 @@ static bool check_not_standby(struct view *v, struct reply *out)
 {
     struct standby_state state;
     if (!standby_state_read(v, &state, out)) return false;
-    if (state.phase == STANDBY_NONE || MUTANT(standby_allows_migration)) return true;
+    if (state.phase == STANDBY_NONE) return true;
     reply_error(out, "ERR this cluster is a standby, so no migration can use it; promote it first");
     return false;
 }

@@ -64,8 +64,7 @@ static inline void follow_prepare_view(struct view *v, uint32_t epoch, uint32_t 
 static inline bool follow_may_write(const struct view *v)
 {
     if (!v->follow.attached) return !view_is_following(v);
-    return v->follow.attached == v->follow.epoch || v->follow.attached == FOLLOW_STANDBY ||
-           MUTANT(follow_stale_writes);
+    return v->follow.attached == v->follow.epoch || v->follow.attached == FOLLOW_STANDBY;
 }
 
 /* Returns true if the requester must not read keys now. */

@@ -1,7 +1,6 @@
 #include "redis/command/idempotency.h"
 #include "redis/command/notify.h"
 #include "base/hash.h"
-#include "base/mutant.h"
 #include "redis/command/database.h"
 #include "redis/command/multi.h"
 #include "redis/command/script.h"
@@ -42,7 +41,7 @@ bool idempotency_parse_lifetime(struct cmd_args token, struct token_lifetime *ou
 
 const struct command *idempotency_wrap(struct cmd_args token, uint32_t flags, struct bytes *head)
 {
-    bool adds_data = flags & CMD_DENYOOM || MUTANT(token_delete_needs_space);
+    bool adds_data = flags & CMD_DENYOOM;
     head[0] = BYTES("SYNOD");
     head[1] = adds_data ? BYTES("ONCE") : BYTES("ONCE-FREE");
     memcpy(head + 2, token.v, token.count * sizeof *head);
@@ -89,7 +88,7 @@ struct smallest_key {
 static void note_key(void *ctx, struct bytes key)
 {
     struct smallest_key *s = ctx;
-    if (s->found && (bytes_compare(key, s->key) >= 0 || MUTANT(token_follows_first_key))) return;
+    if (s->found && bytes_compare(key, s->key) >= 0) return;
     *s = (struct smallest_key){key, true};
 }
 
@@ -146,7 +145,7 @@ static uint64_t hash_of_code(const struct command *c, struct bytes code, uint64_
 static void fold_command(void *ctx, const struct command *c, const struct cmd_args *a)
 {
     uint64_t *hash = ctx;
-    bool has_code = c->flags & CMD_SCRIPT && a->count > 1 && !MUTANT(token_depends_on_code);
+    bool has_code = c->flags & CMD_SCRIPT && a->count > 1;
     *hash = hash_mix(*hash + a->count);
     if (has_code) *hash = hash_of_code(c, a->v[1], *hash);
     for (uint32_t i = has_code ? 2 : 0; i < a->count; i++) *hash = hash64(a->v[i], *hash);
@@ -185,7 +184,7 @@ static bool completion_begin(struct view *v, struct token_lifetime lifetime, boo
     int64_t end_ms =
         lifetime.is_deadline ? view_time_from_unix(v, lifetime.ms) : from_ms + lifetime.ms;
     enum token_room needed = adds_data ? TOKEN_ROOM_ALL : TOKEN_ROOM_DELETES;
-    if (v->now_ms > end_ms && !MUTANT(late_copy_outlives_token))
+    if (v->now_ms > end_ms)
         view_refuse(v, VIEW_TOKEN_EXPIRED);
     else if (v->eviction.token_room > needed)
         view_refuse(v, VIEW_TOKEN_LIMIT);
@@ -208,7 +207,7 @@ static void completion_end(struct view *v, struct bytes row, struct completion *
  * hash has no key, so a client can construct a request for any fingerprint. */
 static bool completion_matches(const struct completion *k, const struct view *v, uint64_t hash)
 {
-    bool other_owner = k->has_owner && k->owner != owner_of(v) && !MUTANT(idempotency_any_user);
+    bool other_owner = k->has_owner && k->owner != owner_of(v);
     return !other_owner && k->fingerprint == hash;
 }
 
@@ -239,12 +238,12 @@ static void run_and_store(struct view *v, struct bytes row, const struct command
         reply_nil_array(out);
     else
         command_run(c, v, request, out);
-    if (v->missed || v->refused || MUTANT(idempotency_not_stored)) return;
+    if (v->missed || v->refused) return;
     /* The client is told to send the request again, so a stored error would keep it from running.
      */
     if (out->failure && failure_outcome(*out->failure) == OUTCOME_DROPPED) return;
     /* Clients answer NOSCRIPT by sending the same request with the code. */
-    if (lacks_code(c, request) && !MUTANT(token_stores_noscript)) return;
+    if (lacks_code(c, request)) return;
     if (out->out->size - before > IDEMPOTENCY_REPLY_MAX) {
         /* The error is stored, because a delayed copy of the request may have a smaller reply. */
         view_rewind(v, start);
@@ -272,10 +271,9 @@ static void run_with_token(struct view *v, const struct cmd_args *a, struct repl
     uint64_t hash = fingerprint(c, &request) + owner_of(v);
     bool adds_data = bytes_equal_nocase(a->v[1], "once");
 
-    bool blind = !v->leader.locks && MUTANT(idempotency_not_checked);
     uint64_t work_max = v->work_max;
     v->work_max = UINT64_MAX; /* do not offload before multi_exec has checked the watched keys */
-    enum view_result found = blind ? VIEW_ABSENT : completion_get(v, buf_bytes(&row), &stored);
+    enum view_result found = completion_get(v, buf_bytes(&row), &stored);
     v->work_max = work_max;
     if (found == VIEW_FOUND)
         completion_reply(&stored, v, hash, out);
@@ -309,11 +307,10 @@ enum view_result idempotency_commit(struct view *v, struct bytes row,
         return VIEW_MISS;
     if (found == VIEW_FOUND && !completion_matches(&stored, v, hash))
         reply_error(out, ERR_TOKEN_REUSED);
-    else if (found == VIEW_FOUND && !MUTANT(repeated_commit_replies_ok))
+    else if (found == VIEW_FOUND)
         reply_simple(out, IDEMPOTENCY_REPEATED);
     else if (found != VIEW_MISS)
         reply_ok(out);
-    if (found == VIEW_ABSENT && !MUTANT(idempotency_not_stored))
-        completion_end(v, row, &stored, out, before);
+    if (found == VIEW_ABSENT) completion_end(v, row, &stored, out, before);
     return found;
 }

@@ -3,7 +3,6 @@
 #include "redis/command/message.h"
 #include "shard/follow_epoch.h"
 #include "base/hash.h"
-#include "base/mutant.h"
 #include "shard/key_layout.h"
 #include "base/array.h"
 #include "redis/command/script.h"
@@ -43,7 +42,6 @@ void messages_take_deliverable(struct buf *messages, struct buf *out)
 void message_stamp_add_key(struct buf *keys, uint8_t db, struct bytes key)
 {
     char digest[SHA1_HEX];
-    if (MUTANT(stamp_ignores_database)) db = 0;
     if (keys->size >= 8 * MESSAGE_STAMP_KEYS_MAX) return;
     script_sha1_hex(key, digest);
     buf_u64(keys, hash64_numbered(bytes_of(digest, sizeof digest), keys_name_db(db, key)));

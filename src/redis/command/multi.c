@@ -142,7 +142,7 @@ static bool has_lost_nothing(struct view *v, const struct watched *w)
     if (!w->existed) return true;
     if (object_get_stored(v, w->db, w->key, &o) == OBJECT_MISSED || !is_live(v, &o)) return false;
     if (v->lifetime.tracked) object_note_lifetime(v, &o);
-    if (o.type != OBJECT_HASH || MUTANT(watch_misses_field_expiry)) return !v->missed;
+    if (o.type != OBJECT_HASH) return !v->missed;
     return fields_count(v, &o, &live_fields) && live_fields == o.count;
 }
 
@@ -165,7 +165,6 @@ bool multi_watches_unchanged(struct view *v, struct bytes watches)
 static bool watches_still_live(struct view *v, struct bytes watches)
 {
     struct watched w;
-    if (MUTANT(watch_expires_under_lock)) return true;
     for (struct reader r = reader_of(watches); watched_next(&r, &w) == 1;)
         if (w.version & MULTI_VERSION_EXPIRES && !has_lost_nothing(v, &w)) return false;
     return true;
@@ -262,7 +261,7 @@ static void look_ahead(struct view *v, const struct cmd_args *a, uint32_t missed
         if (undo) view_rewind(v, mark);
         mark = view_mark(v);
         uint64_t item_max = v->work + ITEM_ROUND_TRIPS * patience;
-        if (item_max < work_max && !MUTANT(lookahead_runs_long_items)) v->work_max = item_max;
+        if (item_max < work_max) v->work_max = item_max;
         (void)run_encoded(v, a->v[i], storage, &(struct reply){&reply, 2});
         v->work_max = work_max;
         buf_clear(&reply);
@@ -290,7 +289,7 @@ static const struct command *run_item(struct view *v, const struct cmd_args *a, 
         const struct command *c = run_encoded(v, a->v[i], storage, out);
         v->miss.ahead.defer_until = 0;
         if (!v->missed) return c;
-        if (!MUTANT(lookahead_skips_exec)) look_ahead(v, a, i, &start, storage);
+        look_ahead(v, a, i, &start, storage);
         defers &= v->miss.ahead.count >= LOOKAHEAD_GAIN_MIN;
         if (!view_wait(v, &start)) return c;
     }
@@ -326,7 +325,7 @@ static void run_items(struct view *v, const struct cmd_args *a, struct reply *ou
             advance_to = out->out->size;
         }
     }
-    if (!failed || !advance_to || v->missed || MUTANT(follow_no_rollback)) return;
+    if (!failed || !advance_to || v->missed) return;
     view_rewind(v, start);
     replace_reply(out, advance_from, advance_to, ERR_ROLLED_BACK);
 }

@@ -49,9 +49,7 @@ void notify_format_flags(uint32_t events, struct buf *out)
  * and read the old value. Its events are therefore recorded without subscribers too. */
 static bool is_wanted(struct view *v, struct bytes channel)
 {
-    if (v->at_coordinator && v->messages.size < MESSAGES_BYTES_MAX &&
-        !MUTANT(events_need_early_subscriber))
-        return true;
+    if (v->at_coordinator && v->messages.size < MESSAGES_BYTES_MAX) return true;
     return v->messages.size < messages_bytes_max(v) &&
            v->audience->count(v->audience, v, TOPIC_CHANNEL, channel);
 }
@@ -504,8 +502,7 @@ void notify_run(const struct command *c, struct view *v, const struct cmd_args *
     size_t before = out->out->size;
     buf_clear(&v->event_facts);
     c->fn(v, a, out);
-    bool for_client =
-        !(c->flags & CMD_INTERNAL) || (c->fn == job_publish && !MUTANT(job_output_is_silent));
+    bool for_client = !(c->flags & CMD_INTERNAL) || c->fn == job_publish;
     bool emits = v->event_facts.size && !v->missed && !v->refused && for_client;
     if (emits && !reply_is_error(bytes_of(out->out->data + before, out->out->size - before)))
         emit_events(c, v, a);

@@ -144,7 +144,7 @@ static uint16_t next_run(const struct view *v, uint64_t *from, uint16_t slot_end
 {
     const struct view_source *source = &v->source;
     const uint8_t *slots;
-    if (!source->occupied || v->dbs_written >> v->db & 1 || MUTANT(scan_reads_empty_slots) ||
+    if (!source->occupied || v->dbs_written >> v->db & 1 ||
         !source->occupied(source->ctx, v->db, &slots))
         return slot_end;
     uint16_t first = slots ? (uint16_t)(*from >> SCAN_HASH_BITS) : slot_end;
@@ -240,7 +240,7 @@ static bool slot_is_here(const struct view *v, uint64_t slot, struct reply *out)
 static bool is_listed(struct view *v, const struct object *o)
 {
     bool expired = o->type == OBJECT_NONE && o->key.data;
-    if (expired && !MUTANT(scan_time_not_logged)) view_note_kept(v, o->expire_ms);
+    if (expired) view_note_kept(v, o->expire_ms);
     return o->type != OBJECT_NONE;
 }
 

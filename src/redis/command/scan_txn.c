@@ -139,7 +139,7 @@ static bool page_build(struct view *v, struct lock_owner *o, struct bytes key, s
     f.options = (struct scan_options){.pattern = reader_blob(&r), .has_pattern = true};
     f.records = reader_remaining(&r) > 0;
     v->work_max = WORK_MAX;
-    uint64_t page_ns = MUTANT(page_ends_only_at_key) ? UINT64_MAX : PAGE_NS_MAX;
+    uint64_t page_ns = PAGE_NS_MAX;
     /* A count covers the whole group, so the group must start where the previous page ended. */
     uint64_t first = scan_slot_cursor(v->slot_lo);
     if (counts ? cursor != first : cursor < first || cursor >= f.next) {
@@ -276,7 +276,7 @@ static size_t reply_visible(const struct found *f, size_t from, size_t to, struc
     struct reader r = reader_of(buf_bytes(&f->keys));
     for (struct object o; !v->missed && found_next(v, &r, &o);) {
         if (!is_live(v, &o)) {
-            if (!MUTANT(txn_scan_time_not_logged)) view_note_kept(v, o.expire_ms);
+            view_note_kept(v, o.expire_ms);
             continue;
         }
         if (f->options.has_type && o.type != f->options.type) continue;
@@ -351,7 +351,7 @@ static void lock_found(const struct found *f, const uint8_t db[2])
     struct reader r = reader_of(buf_bytes(&f->keys));
     for (struct object o; found_next(f->view, &r, &o);) {
         (void)view_touch_in(f->view, db[0], o.key, true);
-        if (!MUTANT(swap_locks_one_database)) (void)view_touch_in(f->view, db[1], o.key, true);
+        (void)view_touch_in(f->view, db[1], o.key, true);
     }
 }
 
@@ -372,7 +372,7 @@ static void flush(struct found *f, bool all, struct reply *out)
     for (uint64_t from = 0; !v->missed && open_page(f, &none); from = f->next)
         view_clear(v, (uint16_t)(from >> SCAN_HASH_BITS), (uint16_t)(f->next >> SCAN_HASH_BITS),
                    flushed_databases(v, all));
-    if (flushed_databases(v, all) & 1 && !MUTANT(flush_keeps_new_index)) catalog_flush_written(v);
+    if (flushed_databases(v, all) & 1) catalog_flush_written(v);
     reply_ok(out);
 }
 

@@ -57,8 +57,7 @@ bool script_needs_no_keys(const struct command *c, const struct cmd_args *a)
 
 bool script_runs_in_turns(const struct command *c, const struct cmd_args *a)
 {
-    if (c->flags & CMD_WRAPPER && !MUTANT(publishing_exec_runs_at_once))
-        return script_needs_no_keys(c, a);
+    if (c->flags & CMD_WRAPPER) return script_needs_no_keys(c, a);
     return script_is_contained_in(c, a);
 }
 

@@ -104,7 +104,6 @@ struct token_index token_index_parse(struct bytes index, struct bytes value)
 
 int64_t token_reply_kept_until_ms(const struct token_index *t, uint32_t kept_ms)
 {
-    if (MUTANT(token_reply_dropped_early)) return t->stored_ms;
     bool is_short = t->expire_ms - t->stored_ms <= TOKEN_SHORT_TTL_MS;
     return is_short ? t->expire_ms : t->stored_ms + kept_ms;
 }
@@ -147,7 +146,6 @@ void token_drop_reply(struct view *v, struct bytes index)
     }
     k.reply = buf_bytes(&reply);
     k.has_old_index = false;
-    if (MUTANT(token_dropped_with_reply)) k.expire_ms = v->now_ms;
     view_del(v, index);
     completion_put(v, buf_bytes(&row), &k);
 }

@@ -1,5 +1,4 @@
 #include "redis/encoding/change.h"
-#include "base/mutant.h"
 #include "shard/effects.h"
 #include "shard/key_layout.h"
 
@@ -69,7 +68,6 @@ void change_describe_write_set(struct view *v, struct bytes write_set)
 {
     struct effect e;
     struct key_change c;
-    if (MUTANT(write_set_lacks_notes)) return;
     for (struct reader r = reader_of(write_set); effects_next(&r, &e) == 1;)
         if (e.op == EFFECT_NOTE) return;
     for (struct changes list = changes_of(write_set); changes_next(&list, &c);)

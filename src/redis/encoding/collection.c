@@ -91,8 +91,7 @@ static void write_heads(struct collection *c)
     c->o.element_bytes = element_bytes_of(c);
     /* A standby recognizes the elements of a hidden object by its meta row in the same entry. */
     if (!bytes_equal(c->o.string, buf_bytes(&c->heads)) ||
-        c->o.element_bytes != c->original.element_bytes ||
-        (c->o.hidden && !MUTANT(hidden_elements_alone)))
+        c->o.element_bytes != c->original.element_bytes || c->o.hidden)
         object_put_collection(c->rows.view, &c->original, &c->o);
     else
         object_note_elements(c->rows.view, &c->original, &c->o);

@@ -1,7 +1,6 @@
 #include "redis/encoding/counted_map.h"
 #include "base/assert.h"
 #include "base/mem.h"
-#include "base/mutant.h"
 #include "shard/key_layout.h"
 #include "shard/lookahead.h"
 #include "base/array.h"
@@ -78,7 +77,6 @@ static inline struct child_ref child_ref_read(struct bytes value)
 {
     size_t at = 0;
     struct child_ref b = {.id = varint_read(value, &at)};
-    if (MUTANT(run_id_32)) b.id = (uint32_t)b.id;
     b.count = varint_read(value, &at);
     ASSERT(b.id != ROOT && b.count);
     return b;
@@ -130,7 +128,7 @@ static void prefetch_all_rows(struct counted_map *e)
 {
     struct counted_map_rows *r = e->rows;
     if (r->view->miss.ahead.active) {
-        r->prefetch_all = MUTANT(lookahead_repeats_walk);
+        r->prefetch_all = false;
         return counted_map_read_ahead(e, 0, e->count);
     }
     uint8_t scratch[2][KEYS_SUB_HEAD];
@@ -202,7 +200,7 @@ static bool read_below(struct counted_map *e, struct bytes run, uint64_t rank,
 static void read_ahead(struct counted_map *e, struct rank_range range)
 {
     struct lookahead l = {0};
-    if (!e->rows->view->missed || !range.levels || MUTANT(lookahead_skips_ranges)) return;
+    if (!e->rows->view->missed || !range.levels) return;
     /* With prefetch_all, a first miss already covers the whole collection. */
     if (e->rows->prefetch_all && !e->rows->view->miss.ahead.active) return;
     (void)read_below(e, e->root, 0, range, &l);
@@ -567,7 +565,6 @@ bool counted_map_seek(struct counted_map *e, struct bytes key, struct counted_ma
 {
     if (!search(e, key, p)) return false;
     if (load_entry(e, p)) return true;
-    p->rank += MUTANT(run_rank);
     return next_run(e, p);
 }
 
@@ -848,7 +845,7 @@ static int separator_level(const struct counted_map *e, const struct counted_map
 static bool renew_separator(struct counted_map *e, uint64_t rank)
 {
     struct counted_map_cursor p;
-    if (rank == e->count || MUTANT(separator_outlives_member)) return true;
+    if (rank == e->count) return true;
     if (!counted_map_at(e, rank, &p)) return false;
     int l = separator_level(e, &p);
     if (l < 0) return true;
@@ -887,7 +884,7 @@ static bool merge_with_sibling(struct counted_map *e, struct counted_map_cursor 
     /* The first key of an inner run is empty. Use the parent's key instead. */
     if (l < e->depth) {
         struct entry first = entry_read(run, 0);
-        child_ref_put(&one, MUTANT(run_key) ? first.key : right.key, child_ref_read(first.value));
+        child_ref_put(&one, right.key, child_ref_read(first.value));
         run = bytes_of(run.data + first.end, run.size - first.end);
     }
     buf_append_bytes(&one, run);
@@ -895,7 +892,6 @@ static bool merge_with_sibling(struct counted_map *e, struct counted_map_cursor 
     buf_deinit(copy);
     *copy = one;
     run_drop(e, b.id);
-    if (MUTANT(run_uncounted)) b.count = 0;
     child_ref_put(&entry, left.key, (struct child_ref){a.id, a.count + b.count});
     p->level[l - 1].at = at;
     splice(e, p, l - 1, right.end - at, buf_bytes(&entry));

@@ -2,7 +2,6 @@
 #include "base/assert.h"
 #include "base/hash.h"
 #include "base/mem.h"
-#include "base/mutant.h"
 #include "ring/slot.h"
 #include "shard/key_layout.h"
 #include "redis/encoding/change.h"
@@ -208,7 +207,7 @@ bool fields_drop_expired(struct view *v, struct bytes key, struct object *o)
     maps_of(v, o, &m);
     bool expired = is_expired(v, earliest_expiry(&m.due));
     if (v->missed) return false;
-    if (!expired || MUTANT(expired_field_reappears)) return true;
+    if (!expired) return true;
     fields_sweep(v, key);
     return !v->missed && object_get(v, key, o) == OBJECT_OK;
 }
@@ -332,7 +331,7 @@ static void due_move(struct fields_edit *e, uint64_t from_ms, uint64_t to_ms, st
     struct counted_map *due = &e->maps.map[1];
     struct counted_map_cursor p;
     SCOPED_BUF key = {0};
-    if (from_ms == to_ms || (!to_ms && MUTANT(field_keeps_old_expiry))) return;
+    if (from_ms == to_ms) return;
     if (from_ms && counted_map_find(due, due_key(&key, from_ms, field), &p))
         (void)counted_map_remove_at(due, &p);
     if (to_ms && !counted_map_find(due, due_key(&key, to_ms, field), &p))
@@ -519,8 +518,7 @@ void fields_write(struct view *v, struct bytes blobs, const struct object *from,
     }
     ASSERT(!r.bad);
     if (e.o.maps) e.maps.o.expire_ms = from->expire_ms;
-    if (!to->objid && !MUTANT(feed_merges_copied_hash))
-        buf_clear(&e.noted); /* the old fields go too */
+    if (!to->objid) buf_clear(&e.noted); /* the old fields go too */
     fields_end(&e);
 }
 

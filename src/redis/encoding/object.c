@@ -1,7 +1,6 @@
 #include "redis/encoding/object.h"
 #include "redis/encoding/fields.h"
 #include "redis/encoding/string_value.h"
-#include "base/mutant.h"
 #include "base/assert.h"
 #include "base/assert_scope.h"
 #include "ring/slot.h"
@@ -170,7 +169,7 @@ static bool owns_elements(struct bytes key, struct bytes value, uint8_t prefix[C
     _Static_assert(CLEAR_PREFIX_BYTES == KEYS_SUB_HEAD, "an owned prefix is that of an object");
     struct object o;
     bool staged = key.size == KEYS_EXPIRY_HEAD + 8 && key.data[2] == KEYS_STAGED;
-    if (staged && !MUTANT(clear_deletes_staged_rows))
+    if (staged)
         o.objid = be64_get(key.data + KEYS_EXPIRY_HEAD);
     else if (!object_decode(key, value, &o) || !o.objid)
         return false;
@@ -206,10 +205,10 @@ bool object_may_expire(struct view *v, struct bytes key, int64_t ms)
     bool locked = v->leader.locks && locks_conflict(v->leader.locks, v->db, key, LOCK_EXCLUSIVE);
     bool read_while_live = locked && !v->locking && locks_read_by(v->leader.locks, v->db, key, ms);
     assert_resume(scope);
-    if (read_while_live && !MUTANT(expired_locked)) view_refuse_locked(v, key, true);
+    if (read_while_live) view_refuse_locked(v, key, true);
     bool kept = locked || v->lifetime.must_keep;
     if (kept) view_note_kept(v, ms < v->now_ms ? ms : v->now_ms - 1);
-    return !kept && (!view_is_following(v) || MUTANT(follow_read_expires));
+    return !kept && !view_is_following(v);
 }
 
 void object_note_lifetime(struct view *v, const struct object *o)
@@ -330,8 +329,7 @@ static void expire_again(struct view *v, struct bytes row)
     struct bytes key = keys_suffix(row, KEYS_META_HEAD);
     struct object o;
     v->db = keys_meta_db(row);
-    if (object_get(v, key, &o) == OBJECT_OK && !MUTANT(rollback_revives_field))
-        (void)fields_drop_expired(v, key, &o);
+    if (object_get(v, key, &o) == OBJECT_OK) (void)fields_drop_expired(v, key, &o);
     if (v->missed) view_rewind(v, before);
 }
 
@@ -418,7 +416,6 @@ static void count_change(struct view *v, const struct object *was, uint64_t live
     bool existed = was->type != OBJECT_NONE;
     int64_t keys = (live_bytes > 0) - existed;
     int64_t bytes = (int64_t)(live_bytes - (existed ? was->live_bytes : 0));
-    if (MUTANT(live_bytes_drift) && !keys && bytes < 0) return;
     if ((keys || bytes) && !was->hidden)
         view_count(v, (struct key_count){was->slot, v->db, keys, bytes});
 }
@@ -495,9 +492,7 @@ void object_note_elements(struct view *v, const struct object *original, struct 
 {
     bool is_write_set = v->objids.next >= WRITE_SET_TEMP_ID_MIN;
     bool takes_note = v->changes.notes || (!is_write_set && v->effects.size <= NOTED_EFFECTS_MAX);
-    bool is_document =
-        (o->type == OBJECT_HASH || o->type == OBJECT_JSON) && !MUTANT(document_elements_alone);
-    if (MUTANT(elements_name_no_key)) return;
+    bool is_document = (o->type == OBJECT_HASH || o->type == OBJECT_JSON);
     bool puts = (is_document || !takes_note) && !object_is_written(v, o);
     if (puts) put_meta(v, original, o);
     if (v->changes.notes || (takes_note && !puts))

@@ -1,7 +1,6 @@
 #include "redis/encoding/stream_rows.h"
 #include "base/array.h"
 #include "base/assert.h"
-#include "base/mutant.h"
 
 #include <inttypes.h>
 #include <stdio.h>
@@ -654,7 +653,7 @@ void stream_pending_drop(struct stream *s, const struct stream_group *g,
     REDO(s->c.redo, "XACK", g->name, REDO_STREAM_ID(p->id));
     key_pending(s, g->number, p->id);
     drop(s);
-    if (!p->consumer || MUTANT(stream_acked)) return;
+    if (!p->consumer) return;
     key_pending(s, p->consumer, p->id);
     drop(s);
 }

@@ -3,7 +3,6 @@
 #include "redis/encoding/redo_log.h"
 #include "base/assert.h"
 #include "base/hash.h"
-#include "base/mutant.h"
 #include "ring/ring.h"
 #include "shard/key_layout.h"
 #include "shard/lookahead.h"
@@ -16,7 +15,7 @@
 
 static bool has_pages(const struct view *v)
 {
-    return v->cluster_version >= CLUSTER_VERSION_PAGES || MUTANT(pages_before_upgrade);
+    return v->cluster_version >= CLUSTER_VERSION_PAGES;
 }
 
 size_t string_value_size_max(const struct view *v)
@@ -415,8 +414,7 @@ void staged_string_open(struct view *v, struct staged_string *a)
     struct bytes none;
     staging_row(a, &row);
     a->used = false;
-    if (view_get(v, buf_bytes(&row), &none) == VIEW_FOUND || MUTANT(staged_string_unchecked))
-        v->staged.value = a;
+    if (view_get(v, buf_bytes(&row), &none) == VIEW_FOUND) v->staged.value = a;
 }
 
 static void trash(struct view *v, uint16_t slot, uint64_t objid)

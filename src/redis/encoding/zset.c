@@ -2,7 +2,6 @@
 #include "base/assert.h"
 #include "base/hash.h"
 #include "base/mem.h"
-#include "base/mutant.h"
 #include "shard/lookahead.h"
 
 #include <ctype.h>
@@ -325,7 +324,7 @@ bool zset_remove_ranks(struct collection *c, uint64_t from, uint64_t count)
     zset_prefetch_hint(c, count);
     if (count > e->count / 2) return remove_most(c, from, count);
     REDO(c->redo, "ZREMRANGEBYRANK", REDO_NUMBER(from), REDO_NUMBER(from + count - 1));
-    bool more = c->map[1].count && !MUTANT(zset_index) && counted_map_at(e, from, &p);
+    bool more = c->map[1].count && counted_map_at(e, from, &p);
     for (uint64_t n = count; more && n; more = counted_map_next(e, &p), n--)
         if (view_allocates(e->rows->view, p.key.size)) buf_blob(&members, collection_member(p.key));
     struct reader r = reader_of(buf_bytes(&members));

@@ -11,7 +11,6 @@
  *                                       bit set of its databases that have keys
  *   SYNOD FEED-SCANNED feed db cursor ms dbs   group 0; stores the progress of the scan */
 #include "base/array.h"
-#include "base/mutant.h"
 #include "redis/command/scan.h"
 #include "redis/feed/readers.h"
 #include "redis/feed/redo.h"
@@ -66,10 +65,7 @@ static void reply_done(struct edit *e)
  * command of another client. */
 static void reply_in_progress(struct edit *e, uint64_t id)
 {
-    if (!MUTANT(feed_change_repeated))
-        reply_i64(e->map.out, (int64_t)id);
-    else
-        reply_failf(e->map.out, FAILURE_TRYAGAIN, TEXT_IN_PROGRESS);
+    reply_i64(e->map.out, (int64_t)id);
 }
 
 static void feed_create(struct view *v, const struct cmd_args *a, struct reply *out)
@@ -228,7 +224,6 @@ static void feed_scan(struct view *v, const struct cmd_args *a, struct reply *ou
     if (scan_slots(v, from, v->slot_hi, page_add, &p)) {
         for (struct reader r = reader_of(buf_bytes(&p.rows)); reader_remaining(&r) && !v->missed;)
             request_event(v, reader_blob(&r), id);
-        if (p.full && MUTANT(feed_scan_skips_key)) p.cursor++;
         reply_array(out, 3);
         reply_i64(out, (int64_t)(p.full ? p.cursor : scan_slot_cursor(v->slot_hi)));
         reply_i64(out, feed_time_ms(v));

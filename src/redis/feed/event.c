@@ -1,6 +1,5 @@
 #include "redis/feed/event.h"
 #include "base/assert.h"
-#include "base/mutant.h"
 #include "redis/encoding/fields.h"
 #include "redis/feed/redo.h"
 #include "redis/types/expiry_time.h"
@@ -220,8 +219,7 @@ static bool walk_field(void *ctx, struct bytes name, struct bytes value)
     struct change *c = w->change;
     uint64_t position = fields_scan_position(&c->object, name);
     if (c->object.objid && w->any && position != w->last_position && event_is_full(c)) {
-        if (!MUTANT(feed_truncates_hash))
-            c->rest = (struct feed_hash_rest){c->object.objid, position};
+        c->rest = (struct feed_hash_rest){c->object.objid, position};
         return false;
     }
     w->any = true;
@@ -494,7 +492,7 @@ static void report_flush(struct feed_builder *b, const struct view *v, uint64_t 
 static void report_flushes(struct feed_builder *b, const struct view *v)
 {
     bool all = b->cleared_dbs == UINT64_MAX;
-    for (uint32_t i = 0; b->cleared_dbs && i < b->feeds && !MUTANT(feed_omits_flush); i++) {
+    for (uint32_t i = 0; b->cleared_dbs && i < b->feeds; i++) {
         if (all) report_flush(b, v, b->feed[i]->id, -1);
         for (uint64_t dbs = all ? 0 : b->cleared_dbs & b->feed[i]->databases; dbs; dbs &= dbs - 1)
             report_flush(b, v, b->feed[i]->id, __builtin_ctzll(dbs));

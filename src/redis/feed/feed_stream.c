@@ -4,7 +4,6 @@
  */
 #include "redis/feed/feed_stream.h"
 #include "base/assert.h"
-#include "base/mutant.h"
 #include "redis/acl/user.h"
 #include "shard/key_layout.h"
 
@@ -222,9 +221,7 @@ bool feed_stream_check_position(struct stream *s, struct stream_id after, struct
     struct counted_map_cursor p;
     int order = stream_id_compare(after, s->max_deleted);
     if (!s->c.o.hidden || order == 0) return true;
-    if (order < 0)
-        return MUTANT(feed_reads_past_gap) ||
-               reply_trimmed(s, "the events that follow this reader's position", out);
+    if (order < 0) return reply_trimmed(s, "the events that follow this reader's position", out);
     /* A replica that serves READONLY clients may lag behind the reader. A later id is therefore
      * checked only once the stream has passed it, which the next marker brings about. */
     bool at_end = stream_id_compare(after, s->last) >= 0;
@@ -256,7 +253,7 @@ bool feed_stream_check_group(struct stream *s, const struct stream_group *g, str
     if (!s->c.o.hidden) return true;
     if (!feed_stream_check_position(s, g->last, out)) return false;
     uint64_t lost = stream_pending(s, g->number, (struct stream_id){0}, s->max_deleted).count;
-    if (!lost || MUTANT(feed_forgets_pending)) return !s->c.rows.view->missed;
+    if (!lost) return !s->c.rows.view->missed;
     reply_errorf(out,
                  "FEEDGAP the feed '%.*s' no longer retains %llu events that this group has not "
                  "acknowledged; " REMEDY

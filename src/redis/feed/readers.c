@@ -1,7 +1,6 @@
 /* A reader's row has the key of the feed's progress row, followed by the reader's name. Its value
  * is the two parts of the position and delay_ms as varints, and the name of its user as a blob. */
 #include "redis/feed/readers.h"
-#include "base/mutant.h"
 #include "redis/acl/user.h"
 #include "redis/command/sites.h"
 
@@ -87,9 +86,7 @@ static struct stream_id acknowledged_by_group(struct stream *s, const struct str
 {
     struct stream_span pending = stream_pending(s, g->number, (struct stream_id){0}, g->last);
     struct stream_pending first;
-    if (!pending.count || !stream_pending_at(s, pending.rank, &first) ||
-        MUTANT(erasure_removes_pending_events))
-        return g->last;
+    if (!pending.count || !stream_pending_at(s, pending.rank, &first)) return g->last;
     (void)stream_id_decrement(&first.id);
     return first.id;
 }
@@ -110,7 +107,7 @@ struct stream_id feed_readers_acknowledged(struct feed_stream *f)
     for (uint64_t i = 0; i < groups.count && stream_group_at(s, groups.rank + i, &g); i++)
         last = earlier(last, acknowledged_by_group(s, &g));
     for (struct reader list = read_all(f, &rows); next_reader(&list, &r);)
-        if (!MUTANT(feed_trims_past_reader)) last = earlier(last, r.position);
+        last = earlier(last, r.position);
     return groups.count || rows.size ? last : (struct stream_id){0};
 }
 
@@ -163,8 +160,7 @@ static void acknowledge(struct feed_stream *f, const struct feed_reader *r, stru
         return reply_error(out, "ERR the feed has no such entry yet; acknowledge only ids that "
                                 "it has returned");
     enum view_result found = view_get(v, key, &old);
-    if (found == VIEW_FOUND && r->user.size && !bytes_equal(decode(key, old).user, r->user) &&
-        !MUTANT(feed_reader_has_no_owner))
+    if (found == VIEW_FOUND && r->user.size && !bytes_equal(decode(key, old).user, r->user))
         return reply_failf(out, FAILURE_NOPERM,
                            "another user has registered this reader; remove it with FEED FORGET");
     if (found == VIEW_ABSENT && !has_room(f, r->user))

@@ -3,7 +3,6 @@
 #include "redis/feed/sink.h"
 #include "base/array.h"
 #include "base/assert.h"
-#include "base/mutant.h"
 #include "redis/feed/readers.h"
 #include "ring/slot.h"
 
@@ -173,7 +172,7 @@ static struct feed_position append_events(struct feed_stream *f, struct progress
     struct feed_event e;
     for (struct reader r = reader_of(rows); reader_remaining(&r) && next_event(&r, &k, &e);) {
         bool is_new = feed_position_compare(k.position, range_of(p, k.slot)->appended) > 0;
-        if (!is_new && !MUTANT(feed_keeps_duplicates)) continue;
+        if (!is_new) continue;
         if (e.kind == FEED_EVENT_OVERFLOW)
             feed_stream_fail(f);
         else if (e.kind != FEED_EVENT_NO_CUT)
@@ -196,8 +195,7 @@ static void append_marker(struct feed_stream *f, struct progress *p, struct feed
     int64_t ms = INT64_MAX;
     for (const struct range *r = ranges_begin(p); r < ranges_end(p); r++)
         if (r->complete_ms < ms) ms = r->complete_ms;
-    if (MUTANT(feed_marker_of_one_group)) ms = ranges_begin(p)->complete_ms;
-    if (ms <= p->marker_ms || (ms <= p->no_cut_ms && !MUTANT(feed_marker_inside_hash))) return;
+    if (ms <= p->marker_ms || ms <= p->no_cut_ms) return;
     p->marker_ms = ms;
     const struct bytes words[] = {
         BYTES("op"),       BYTES("marker"),
@@ -240,7 +238,7 @@ void feed_sink_append(struct view *v, const struct cmd_args *a, struct reply *ou
 
 bool feed_sink_needs_disk_space(const struct command *cmd, const struct cmd_args *a)
 {
-    return cmd->fn == feed_sink_append && a->v[4].size && !MUTANT(feed_appends_on_full_disk);
+    return cmd->fn == feed_sink_append && a->v[4].size;
 }
 
 /* ---- creating, deleting and inspecting ---- */

@@ -7,7 +7,6 @@
  * members, and by the placement driver (node/cluster/placement_driver.c). The other commands are
  * for operators. */
 #include "base/array.h"
-#include "base/mutant.h"
 #include "redis/acl/users.h"
 #include "redis/command/multi.h"
 #include "redis/command/idempotency.h"
@@ -75,7 +74,7 @@ static void join_visit(void *ctx, const struct ring_node *n)
     if (n->state != RING_NODE_REMOVED) node_set_add(&j->occupied, n->id);
     if (n->state != RING_NODE_REMOVED) j->host[node_position(n->id)] = n->lane.host;
     bool claimed = n->disk || strcmp(n->peer, j->joining->peer) != 0;
-    if ((n->disk == j->joining->disk && !MUTANT(disk_two_ids)) || !claimed)
+    if (n->disk == j->joining->disk || !claimed)
         j->same_disk = *n;
     else if (n->state != RING_NODE_REMOVED && strcmp(n->peer, j->joining->peer) == 0)
         j->same_address = *n;
@@ -87,9 +86,7 @@ static bool join_choose_id(struct map_change *c, const struct join_search *j, st
     int64_t first = j->id_floor > c->settings.next_node ? j->id_floor : c->settings.next_node;
     for (int64_t id = first; id <= NODE_ID_MAX && id < first + NODE_POSITIONS; id++) {
         n->id = (uint16_t)id;
-        uint16_t former = j->holder[node_position(n->id)];
-        if (node_set_has(j->occupied, n->id) && !MUTANT(node_position_stolen)) continue;
-        if (MUTANT(node_id_reused) && former) n->id = former;
+        if (node_set_has(j->occupied, n->id)) continue;
         return true;
     }
     if (first + NODE_POSITIONS - 1 <= NODE_ID_MAX)
@@ -120,10 +117,10 @@ static bool join_check_host(struct map_change *c, const struct join_search *j, s
     const struct ring_node *old = &j->same_disk;
     if (!n->lane.host) n->lane.host = old->lane.host;
     bool is_known = join_has_lanes(j, n->lane.host);
-    if (!old->id && n->lane.index && !is_known && !MUTANT(lane_joins_before_host))
+    if (!old->id && n->lane.index && !is_known)
         reply_failf(c->out, FAILURE_TRYAGAIN,
                     "lane 0 of this host is not a member of the cluster yet");
-    else if (old->id && old->lane.host != n->lane.host && !MUTANT(lane_changes_host) &&
+    else if (old->id && old->lane.host != n->lane.host &&
              (is_known || join_has_lanes(j, old->lane.host)))
         reply_failf(c->out, FAILURE_UNSAFE_CHANGE,
                     "node %u belongs to another host; put its data directory back, with "
@@ -150,8 +147,7 @@ static void join_rows(struct map_change *c, struct join_search *j, struct ring_n
         n->state = RING_NODE_JOINING;
         n->since_ms = c->v->now_ms;
     }
-    if (n->lane.surplus != j->same_disk.lane.surplus && !MUTANT(surplus_lane_stays))
-        map_set_drained(c, n, n->lane.surplus);
+    if (n->lane.surplus != j->same_disk.lane.surplus) map_set_drained(c, n, n->lane.surplus);
     bool again = j->same_disk.id && j->same_address.state == RING_NODE_DEAD &&
                  !strcmp(j->same_disk.peer, n->peer);
     if (j->same_disk.id && j->same_address.id &&
@@ -319,7 +315,7 @@ static void map_split_done(struct view *v, const struct cmd_args *a, struct repl
 static bool check_target_hosts(struct map_change *c, const struct ring_group *g)
 {
     struct ring_node node[PAXOS_MEMBERS_MAX];
-    for (int i = 0; i < g->target_count && !MUTANT(target_ignores_hosts); i++) {
+    for (int i = 0; i < g->target_count; i++) {
         if (!map_get_node(c, g->target[i], &node[i])) return false;
         for (int k = 0; k < i; k++) {
             if (!ring_same_host(&node[k], &node[i])) continue;

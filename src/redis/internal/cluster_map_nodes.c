@@ -2,7 +2,6 @@
  * all lanes of the named node's host, in one change of the cluster map. */
 #include "redis/internal/cluster_map_rows.h"
 #include "base/mem.h"
-#include "base/mutant.h"
 #include "ring/zones.h"
 
 /* The nodes that a command addresses, and the consequences of draining or removing them. */
@@ -32,7 +31,7 @@ static void leaving_node(void *ctx, const struct ring_node *n)
 {
     struct leaving *l = ctx;
     bool is_sibling = !l->alone && n->state != RING_NODE_REMOVED && ring_same_host(n, &l->named);
-    if (n->id == l->named.id || (is_sibling && !MUTANT(node_command_ignores_lanes))) {
+    if (n->id == l->named.id || is_sibling) {
         buf_append(&l->rows, n, sizeof *n);
         node_set_add(&l->nodes, n->id);
         l->states |= 1u << n->state;

@@ -1,5 +1,4 @@
 #include "redis/internal/cluster_map_rows.h"
-#include "base/mutant.h"
 #include "shard/key_layout.h"
 
 #define TEXT_NO_MAP                                                                                \
@@ -92,10 +91,7 @@ bool map_note_code_change(struct view *v, enum map_code code)
     struct ring_row row;
     enum row_found found = map_get_row(v, RING_ROW_SETTINGS, 0, &row);
     if (found != ROW_FOUND) return found == ROW_ABSENT;
-    if (code == MAP_LIBRARIES)
-        row.settings.library_changes += !MUTANT(library_change_not_announced);
-    else
-        row.settings.script_flushes++;
+    if (code == MAP_LIBRARIES) row.settings.library_changes++;
     row.settings.epoch++;
     map_put_row(&(struct map_change){.v = v, .changed = true}, &row);
     return true;

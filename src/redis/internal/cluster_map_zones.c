@@ -1,7 +1,6 @@
 /* The commands that change the settings about zones, and the checks that keep other changes of the
  * cluster map from breaking those settings (ring/zones.h). */
 #include "redis/internal/cluster_map_rows.h"
-#include "base/mutant.h"
 #include "ring/zones.h"
 
 #include <string.h>
@@ -62,7 +61,7 @@ bool zones_check_leaving(struct map_change *c, uint16_t node, struct node_set la
     struct zone_rows rows;
     const struct zone_table *t = &rows.table;
     uint32_t replicas = c->settings.replicas;
-    if (!c->settings.zones.survive_zone || MUTANT(drain_ignores_zones)) return true;
+    if (!c->settings.zones.survive_zone) return true;
     if (!read_zones(c, &rows)) return false;
     if (zone_room(t, node_set_minus(t->serving, lanes), replicas) ==
         zone_room(t, node_set_union(t->serving, lanes), replicas))

@@ -4,7 +4,6 @@
 #include "paxos/msg.h"
 #include "base/array.h"
 #include "base/assert.h"
-#include "base/mutant.h"
 #include "redis/internal/job_rows.h"
 #include "redis/internal/cluster_map_rows.h"
 #include "redis/internal/participant.h"
@@ -173,7 +172,7 @@ void db_snapshot_cmd_freeze(struct view *v, const struct cmd_args *a, struct rep
  * The transaction may extend its life, so it must not commit after the snapshot. */
 static bool may_revive(const struct lock_owner *o, int64_t now_ms)
 {
-    return o->live_until_ms < now_ms && !MUTANT(db_snapshot_omits_extended);
+    return o->live_until_ms < now_ms;
 }
 
 /* Like any reader, the snapshot must not be ordered before a validated transaction (G8), nor before
@@ -184,7 +183,7 @@ static bool order_transactions(struct lock_table *l, int64_t now_ms)
     for (const struct lock_owner *o = l->first; o; o = o->next)
         if (o->state == LOCK_PREPARED && may_revive(o, now_ms)) return false;
     for (struct lock_owner *o = l->first, *next; o; o = next) {
-        bool validated = o->committing && !MUTANT(db_snapshot_ignores_validated);
+        bool validated = o->committing;
         next = o->next;
         o->snapshot_ms = now_ms;
         if (o->state == LOCK_OPEN && (validated || may_revive(o, now_ms)))
@@ -195,7 +194,7 @@ static bool order_transactions(struct lock_table *l, int64_t now_ms)
 
 static bool is_same_term(const struct view *v, const struct cmd_args *a)
 {
-    return v->leader.leadership == number_of(a->v[3]) || MUTANT(freeze_survives_leadership);
+    return v->leader.leadership == number_of(a->v[3]);
 }
 
 void db_snapshot_cmd_snap(struct view *v, const struct cmd_args *a, struct reply *out)
@@ -207,8 +206,7 @@ void db_snapshot_cmd_snap(struct view *v, const struct cmd_args *a, struct reply
         reply_failf(out, FAILURE_CUTLOST, TEXT_LOST);
         return;
     }
-    if (follow_is_loading(v) && !MUTANT(standby_snapshot_while_loading))
-        return view_refuse(v, VIEW_LOADING);
+    if (follow_is_loading(v)) return view_refuse(v, VIEW_LOADING);
     if (v->leader.locks && !order_transactions(v->leader.locks, v->now_ms)) {
         reply_failf(out, FAILURE_TRYAGAIN,
                     "a prepared transaction may extend the life of a key that has "
@@ -370,7 +368,7 @@ static void snapshot_orphans(struct view *v, struct reply *out)
     if (list_rows(v, &l)) {
         struct reader r = reader_of(buf_bytes(&l.rows));
         struct db_snapshot_meta s;
-        while (reader_remaining(&r) && !MUTANT(job_orphans))
+        while (reader_remaining(&r))
             if (db_snapshot_meta_get(reader_blob(&r), &s) && s.job &&
                 !job_uses_snapshot(v, s.job, s.id))
                 buf_u64(&cuts, s.id);

@@ -1,6 +1,5 @@
 /* Reads the keys and values of a database snapshot, in the formats that jobs, SNAPSHOT SCAN and
  * exports need. */
-#include "base/mutant.h"
 #include "redis/internal/db_snapshot.h"
 #include "redis/types/dump.h"
 #include "redis/types/expiry_time.h"
@@ -46,7 +45,7 @@ bool db_snapshot_apply_prepared(struct view *v, struct bytes committed_txns)
 {
     struct prepared p = {.committed_txns = committed_txns};
     struct buf lo = {0}, hi = {0};
-    if (!committed_txns.size || MUTANT(db_snapshot_no_overlay)) return true;
+    if (!committed_txns.size) return true;
     keys_kind(&lo, v->slot_lo, KEYS_TXN);
     keys_kind(&hi, v->slot_lo, KEYS_TXN + 1);
     (void)view_range(v, buf_bytes(&lo), buf_bytes(&hi), false, prepared_row, &p);
@@ -112,8 +111,7 @@ static void put_record(struct reading *r, const struct object *o)
 static bool exists(struct view *v, const struct object *o)
 {
     uint64_t count;
-    if (MUTANT(db_snapshot_omits_expiring) && o->expire_ms >= 0) return false;
-    if (o->type != OBJECT_HASH || MUTANT(db_snapshot_lists_empty_hash)) return true;
+    if (o->type != OBJECT_HASH) return true;
     return fields_count(v, o, &count) && count > 0;
 }
 
@@ -141,7 +139,7 @@ static bool visit_key(void *ctx, uint64_t cursor, const struct object *o)
     while (!is_complete && !r->is_full && !r->view->missed) {
         r->is_full = !options->visit(options->visit_ctx, r->view, o, &at->from) ||
                      *options->held_bytes >= options->bytes_max;
-        is_complete = !at->from || MUTANT(snapshot_reads_first_part);
+        is_complete = !at->from;
     }
     if (is_complete) *at = (struct db_snapshot_place){r->same_cursor};
     if (!is_complete) r->next = cursor;

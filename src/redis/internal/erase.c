@@ -1,7 +1,6 @@
 #include "redis/internal/erase.h"
 
 #include "base/array.h"
-#include "base/mutant.h"
 #include "redis/command/follow.h"
 #include "redis/command/tables.h"
 #include "redis/command/token_rows.h"
@@ -166,7 +165,6 @@ static bool add_brief_hold(struct inquiry *q, enum erase_hold_kind kind, int64_t
 
 static void check_snapshot(void *ctx, const struct db_snapshot_meta *s)
 {
-    if (MUTANT(erasure_overlooks_snapshot)) return;
     add_hold(ctx, HOLD_SNAPSHOT, (int64_t)s->created_ms - SNAPSHOT_DELAY_MS_MAX,
              (int64_t)s->expires_ms);
 }
@@ -183,7 +181,6 @@ static int64_t job_time_ms(struct view *v, uint8_t kind, uint64_t job, int64_t o
 static void check_job(struct inquiry *q, const struct job_entry *e)
 {
     struct view *v = q->view;
-    if (MUTANT(erasure_overlooks_job)) return;
     int64_t snapshot_ms = job_time_ms(v, 'a', e->job, -1);
     int64_t kept_ms = job_time_ms(v, 'z', e->job, v->now_ms) + ERASE_JOB_GRACE_MS;
     if (v->missed) return;
@@ -280,8 +277,7 @@ static void scan_feed(struct inquiry *q, struct feed_stream *f, struct stream_id
         if (e.is_marker && hold_time_of_day(q, HOLD_FEED, e.time_ms) >=
                                (h->exists ? h->since_ms : q->query.began_ms))
             return;
-        if (!e.is_marker && e.time_ms && !MUTANT(erasure_overlooks_feed))
-            add_hold(q, HOLD_FEED, e.time_ms, 0);
+        if (!e.is_marker && e.time_ms) add_hold(q, HOLD_FEED, e.time_ms, 0);
     }
     if (has) from = stream_entry_id(&p);
     /* Earlier events may still arrive from other groups. */
@@ -334,9 +330,7 @@ static bool check_index_row(struct survey *s, struct bytes row, struct bytes val
     if (is_state && catalog_find_id(&s->indexes, id, &index)) {
         (void)anchor_decode(value, &a);
         bool is_behind = a.queue.first != a.queue.end || a.phase >= ANCHOR_BUILDING;
-        if (is_behind && !MUTANT(erasure_overlooks_index) &&
-            !add_brief_hold(s->inquiry, HOLD_INDEX, 0))
-            return false;
+        if (is_behind && !add_brief_hold(s->inquiry, HOLD_INDEX, 0)) return false;
     }
     buf_clear(&s->from);
     buf_append(&s->from, row.data, ROW_HEAD - 1);
@@ -347,7 +341,7 @@ static bool check_index_row(struct survey *s, struct bytes row, struct bytes val
 static void check_token(struct inquiry *q, struct bytes row, struct bytes value)
 {
     struct token_index t = token_index_parse(row, value);
-    if (t.has_data && !MUTANT(erasure_overlooks_token))
+    if (t.has_data)
         add_hold(q, HOLD_TOKEN, t.stored_ms, token_reply_kept_until_ms(&t, TOKEN_REPLY_KEPT_MS));
 }
 
@@ -367,7 +361,7 @@ static bool check_expiry_row(struct survey *s, struct bytes row)
     uint8_t kind = keys_expiry_parse(row).kind;
     if (kind == KEYS_STAGED) {
         if (!add_brief_hold(q, HOLD_WRITE, ms - STAGED_STRING_TTL_MS)) return false;
-    } else if (ms < q->view->now_ms && !MUTANT(erasure_overlooks_expired)) {
+    } else if (ms < q->view->now_ms) {
         if (!add_brief_hold(q, HOLD_EXPIRY, ms)) return false;
     }
     if (kind == KEYS_FIELD_EXPIRY) {
@@ -423,7 +417,7 @@ static bool is_obsolete(struct view *v, struct bytes row)
     struct keys_expiry_target target = keys_expiry_parse(row);
     struct object o;
     return object_get_stored(v, target.db, target.key, &o) == OBJECT_OK &&
-           (o.type != OBJECT_HASH || !o.maps) && !MUTANT(erasure_overlooks_field_expiry);
+           (o.type != OBJECT_HASH || !o.maps);
 }
 
 void erase_survey(struct view *v, const struct cmd_args *a, struct reply *out)
@@ -463,7 +457,7 @@ void erase_survey(struct view *v, const struct cmd_args *a, struct reply *out)
 static bool is_stored(struct view *v, struct bytes row)
 {
     struct bytes value;
-    return view_get(v, row, &value) == VIEW_FOUND || MUTANT(late_erasure_logs_name);
+    return view_get(v, row, &value) == VIEW_FOUND;
 }
 
 /* Answers with the rows that it has left for another call. A standby that is loading must keep the
@@ -517,7 +511,7 @@ static void cmd_bgrewriteaof(struct view *v, const struct cmd_args *a, struct re
     (void)a;
     if (!map_change_begin(&c, v, out)) return;
     int64_t last_ms = c.settings.erasure.requested_ms;
-    if (last_ms && v->wall_ms < last_ms + DAY_MS && !MUTANT(bgrewriteaof_always_erases))
+    if (last_ms && v->wall_ms < last_ms + DAY_MS)
         return reply_simple(out, "Nothing started, because deleted data is erased at most once a "
                                  "day in this way; use synod erase");
     /* A later time would extend the operator's request to newer events and results. */

@@ -3,7 +3,6 @@
 #include "redis/internal/job_rows.h"
 #include "base/array.h"
 #include "base/assert.h"
-#include "base/mutant.h"
 #include "redis/encoding/fields.h"
 #include "redis/encoding/string_value.h"
 #include "redis/internal/cluster_map_rows.h"
@@ -224,7 +223,7 @@ static void cmd_new(struct view *v, const struct cmd_args *a, struct reply *out)
     job_key_named(&key, a->v[3]);
     enum view_result found = view_get(v, buf_bytes(&key), &row);
     buf_deinit(&key);
-    if (found == VIEW_FOUND && !MUTANT(job_name_twice)) {
+    if (found == VIEW_FOUND) {
         struct reader r = reader_of(row);
         reply_name_taken(v, reader_u64(&r), a, out);
     } else if (found != VIEW_MISS) {
@@ -273,8 +272,7 @@ static void reply_rows(struct view *v, bool exists, struct buf *rows, struct rep
 
 static void cmd_own(struct view *v, const struct cmd_args *a, struct reply *out)
 {
-    uint64_t job = number_at(a, 3), last = last_epoch(v, job),
-             epoch = last + !(MUTANT(job_epoch_reused) && last);
+    uint64_t job = number_at(a, 3), last = last_epoch(v, job), epoch = last + 1;
     struct buf rows = {0}, row = {0};
     buf_u64(&rows, epoch);
     bool exists = put_rows(v, job, "dr", &rows);
@@ -297,10 +295,9 @@ static bool is_later(const struct job_head *a, const struct job_head *b)
 static bool follows(const struct job_head *next, const struct job_head *current,
                     uint64_t base_epoch, uint64_t base_revision)
 {
-    bool base = MUTANT(job_base_ignored) ||
-                (current->epoch == base_epoch && current->revision == base_revision);
+    bool base = (current->epoch == base_epoch && current->revision == base_revision);
     if (!is_later(next, current) || !(base || current->epoch == next->epoch)) return false;
-    return MUTANT(job_record_after_end) || !job_head_ended(current) ||
+    return !job_head_ended(current) ||
            (next->phase == current->phase && next->dropped >= current->dropped);
 }
 
@@ -406,9 +403,7 @@ static void cmd_clean(struct view *v, const struct cmd_args *a, struct reply *ou
     }
     bool valid = job_spec_decode(row, &spec);
     ASSERT(valid);
-    bool keeps = (job_keeps_result(&spec, head.phase, head.reduces_done == head.reduces) &&
-                  !MUTANT(job_cleanup_drops_result)) ||
-                 MUTANT(job_staging_stays);
+    bool keeps = job_keeps_result(&spec, head.phase, head.reduces_done == head.reduces);
     if (keeps || job_unstage_all(v, job)) reply_i64(out, 1);
 }
 
@@ -467,8 +462,7 @@ static void cmd_stage(struct view *v, const struct cmd_args *a, struct reply *ou
     enum view_result found = job_head(v, s.job, &head);
     uint32_t pieces = pieces_of(v, &s);
     if (v->missed) return;
-    bool wanted = found == VIEW_FOUND && head.phase == JOB_REDUCE &&
-                  (head.epoch == s.epoch || MUTANT(job_stage_any));
+    bool wanted = found == VIEW_FOUND && head.phase == JOB_REDUCE && head.epoch == s.epoch;
     if (wanted) put_piece(v, &s, (uint32_t)number_at(a, 7), pieces, a->v[8]);
     reply_i64(out, wanted);
 }
@@ -754,8 +748,7 @@ void job_publish(struct view *v, const struct cmd_args *a, struct reply *out)
     }
     uint64_t job = number_at(a, 2);
     if (!publish_fits(a, out) || job_head(v, job, &current) == VIEW_MISS) return;
-    bool due = MUTANT(job_publish_unchecked) ||
-               (current.epoch == next.epoch && current.revision + 1 == next.revision &&
+    bool due = (current.epoch == next.epoch && current.revision + 1 == next.revision &&
                 current.phase == JOB_COMMITTING);
     if (due && a->count > PUBLISH_FIRST && !follow_may_write(v)) return follow_refuse(v);
     if (due && a->count > PUBLISH_FIRST && v->eviction.full_dbs >> v->db & 1)

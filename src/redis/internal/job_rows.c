@@ -3,7 +3,6 @@
 #include "base/array.h"
 #include "base/assert.h"
 #include "base/mem.h"
-#include "base/mutant.h"
 #include "shard/key_layout.h"
 
 #include <stdlib.h>
@@ -329,7 +328,7 @@ bool job_delete(struct view *v, uint64_t job)
         (void)reader_u64(&r);
         job_key_named(&key, reader_take(&r, reader_remaining(&r)));
     }
-    if (!v->missed && (MUTANT(job_forget_part) || job_unstage_all(v, job))) {
+    if (!v->missed && job_unstage_all(v, job)) {
         if (key.size) view_del(v, buf_bytes(&key));
         for (const char *kind = kinds; *kind; kind++) job_del(v, (uint8_t)*kind, job);
     }

@@ -4,7 +4,6 @@
 #include "redis/internal/staged_copy.h"
 #include "base/array.h"
 #include "base/assert.h"
-#include "base/mutant.h"
 #include "redis/internal/job.h"
 #include "redis/command/database.h"
 #include "redis/command/follow.h"
@@ -117,7 +116,6 @@ static struct lock_owner *owner_of(struct view *v, const struct cmd_args *a)
 static struct lock_owner *open_owner(const struct lock_table *l, struct txn_id id, uint64_t token)
 {
     struct lock_owner *o = l ? locks_find(l, id) : NULL;
-    if (MUTANT(txn_token_unchecked)) return o && o->state == LOCK_OPEN ? o : NULL;
     return o && o->state == LOCK_OPEN && o->token == token ? o : NULL;
 }
 
@@ -180,7 +178,7 @@ int64_t txn_time_of_value(struct view *v, struct bytes row, int64_t now_ms)
 {
     const struct lock_owner *o =
         locks_prepared_owner(v->leader.locks, keys_meta_db(row), keys_suffix(row, KEYS_META_HEAD));
-    int64_t prepared_ms = o && !MUTANT(feed_scan_ignores_prepared) ? depend_on_row(v, o->id) : 0;
+    int64_t prepared_ms = o ? depend_on_row(v, o->id) : 0;
     return prepared_ms ? prepared_ms : now_ms;
 }
 
@@ -304,7 +302,7 @@ static struct buf put_lock_head(struct view *v, const struct lock_owner *o,
 {
     struct lock_outcome s = {v, o->id};
     locks_items(lock->optional, note_optional, &s);
-    if (!MUTANT(lock_hides_failed_watch)) multi_watched_each(lock->watches, check_watch, &s);
+    multi_watched_each(lock->watches, check_watch, &s);
     buf_u64(out, o->token);
     buf_u64(out, (uint64_t)v->now_ms | (view_is_following(v) ? TXN_LOCK_FOLLOWING : 0) |
                      (v->follow.epoch & FOLLOW_STANDBY ? TXN_LOCK_STANDBY : 0) |
@@ -320,8 +318,7 @@ static struct buf put_lock_head(struct view *v, const struct lock_owner *o,
 
 static void refuse_key_lock(void *view, struct lock_item item)
 {
-    if (item.mode != LOCK_RECORD && !MUTANT(standby_locks_while_loading))
-        view_refuse(view, VIEW_LOADING);
+    if (item.mode != LOCK_RECORD) view_refuse(view, VIEW_LOADING);
 }
 
 static void reply_lost(const struct view *v, uint64_t token, struct reply *out)
@@ -346,7 +343,6 @@ static void reply_lost(const struct view *v, uint64_t token, struct reply *out)
 
 static void reply_other_slots(struct reply *out)
 {
-    if (MUTANT(flush_fails_after_merge)) return reply_error(out, ERR_BAD);
     reply_failf(out, FAILURE_TXNLOST, "a group of its keys was merged; retry the transaction");
 }
 
@@ -354,8 +350,7 @@ static void reply_other_slots(struct reply *out)
 static bool has_lock_for(const struct lock_owner *o, const struct lock_args *lock)
 {
     if (!o || o->state != LOCK_OPEN || (lock->token && o->token != lock->token)) return false;
-    return !(lock->page.traits & PAGE_NEEDS_LOCK) || (lock->token && o->searches) ||
-           MUTANT(search_after_release);
+    return !(lock->page.traits & PAGE_NEEDS_LOCK) || (lock->token && o->searches);
 }
 
 void txn_lock(struct view *v, const struct cmd_args *a, struct reply *out)
@@ -398,10 +393,7 @@ void txn_validate(struct view *v, const struct cmd_args *a, struct reply *out)
  * lost its locks. The two cannot be distinguished, so the transaction must abort. */
 void txn_release(struct view *v, const struct cmd_args *a, struct reply *out)
 {
-    if (MUTANT(txn_release_unchecked))
-        reply_ok(out);
-    else
-        txn_validate(v, a, out);
+    txn_validate(v, a, out);
 }
 
 static void txn_stage(struct view *v, const struct cmd_args *a, struct reply *out)
@@ -442,8 +434,7 @@ static bool slots_fit(const struct view *v, struct bytes effects)
  * retried, because it may have only deleted expired keys that it read. */
 static bool follow_permits_commit(struct view *v, struct bytes effects)
 {
-    if (follow_may_write(v) || writes_only_job_rows(effects) || MUTANT(follow_txn_unchecked))
-        return true;
+    if (follow_may_write(v) || writes_only_job_rows(effects)) return true;
     view_refuse(v, v->follow.attached ? VIEW_NOT_FOLLOWING : VIEW_FOLLOW_BEGAN);
     return false;
 }
@@ -488,7 +479,7 @@ void txn_prepare(struct view *v, const struct cmd_args *a, struct reply *out)
     /* The commit cannot be refused, and also writes derived rows. The leader measures them
      * (txn_preview_commit), but a further change feed, for example, may begin meanwhile. A
      * standby derives no rows, and has to accept whatever its primary has written. */
-    bool is_standby = v->follow.attached == FOLLOW_STANDBY && !MUTANT(standby_keeps_room_for_index);
+    bool is_standby = v->follow.attached == FOLLOW_STANDBY;
     bool derives = v->changes.notes && !is_standby;
     size_t room = v->effects_max > RECORD_SPARE ? v->effects_max - RECORD_SPARE : 0;
     size_t record_max = derives ? room / 3 : room;
@@ -545,7 +536,7 @@ bool txn_preview_commit(const struct view *v, struct view *commit)
 static void commit_prepared(struct view *v, const struct lock_owner *o, int64_t prepared_ms,
                             int64_t commit_ms)
 {
-    v->changes.txn_ms = prepared_ms && !MUTANT(feed_times_differ_by_group) ? commit_ms : 0;
+    v->changes.txn_ms = prepared_ms ? commit_ms : 0;
     commit_effects(v, o->id, record_of(o).effects);
 }
 
@@ -719,8 +710,7 @@ static void visit_watch(void *ctx, uint8_t db, struct bytes key, struct bytes wa
 {
     const struct key_visit *v = ctx;
     (void)watch;
-    v->each(v->ctx,
-            (struct lock_item){LOCK_SHARED, MUTANT(watch_locks_last_database) ? v->db : db, key});
+    v->each(v->ctx, (struct lock_item){LOCK_SHARED, db, key});
 }
 
 void txn_keys(const struct command *c, const struct cmd_args *a, uint8_t db, lock_item_fn *each,
@@ -756,7 +746,6 @@ void txn_items(const struct colocation *rules, const struct command *c, const st
 static void check_key(void *ctx, struct lock_item item)
 {
     struct lock_check *b = ctx;
-    if (MUTANT(txn_read_ignores_prepared) && b->mode == LOCK_SHARED) return;
     b->blocked |= locks_conflict(b->locks, item.db, item.key, b->mode);
 }
 
@@ -834,8 +823,7 @@ static void abort_revivers(struct lock_table *l, const struct lock_owner *scanne
     for (struct lock_owner *o = l->first, *next; o; o = next) {
         next = o->next;
         bool interactive = o != scanner && o->state == LOCK_OPEN && !o->committing && o->active_at;
-        if (interactive && o->live_until_ms < time_ms &&
-            locks_owner_uses(o, scanner->dbs.scanned) && !MUTANT(txn_scan_omits_extended))
+        if (interactive && o->live_until_ms < time_ms && locks_owner_uses(o, scanner->dbs.scanned))
             locks_abort(l, o, LOCK_LOSS_SCAN);
     }
 }
@@ -870,7 +858,7 @@ static void update_owner(struct lock_table *l, struct lock_owner *o, const struc
     } else if (c->fn == txn_apply || c->fn == txn_release) {
         if (o->state == LOCK_OPEN && o->token == number_of(a->v[3])) locks_drop(l, o);
     } else if (c->fn == txn_prepared) {
-        if (o->state == LOCK_OPEN && !MUTANT(txn_prepare_after_denial)) locks_drop(l, o);
+        if (o->state == LOCK_OPEN) locks_drop(l, o);
     } else if (c->fn == txn_finish || c->fn == txn_resolve) {
         if (o->state != LOCK_DECIDED) locks_drop(l, o);
     }
@@ -881,7 +869,7 @@ static uint64_t reply_position(struct lock_owner *o, const struct command *c, ui
 {
     if (c->fn != txn_lock && c->fn != txn_validate && c->fn != txn_release) return position;
     if (position > o->read_position) o->read_position = position;
-    return c->fn == txn_lock || MUTANT(txn_dirty_read) ? 0 : o->read_position;
+    return c->fn == txn_lock ? 0 : o->read_position;
 }
 
 uint64_t txn_evaluated(struct lock_table *l, const struct command *c, const struct cmd_args *a,

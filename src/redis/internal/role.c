@@ -147,7 +147,7 @@ bool role_admits_map_change(struct view *v, struct reply *out)
 {
     struct standby_state s;
     if (!standby_state_read(v, &s, out)) return false;
-    if (s.phase == STANDBY_NONE || MUTANT(role_accepts_map_changes)) return true;
+    if (s.phase == STANDBY_NONE) return true;
     reply_fail(out, FAILURE_STANDBY);
     return false;
 }
@@ -196,7 +196,7 @@ static bool end(struct change *c)
 
 static bool resume(struct change *c)
 {
-    bool may = role_of(&c->rows) == ROLE_YIELDING || MUTANT(role_resumes_after_release);
+    bool may = role_of(&c->rows) == ROLE_YIELDING;
     return may ? end(c) : reject(c, ERR_CHANGED);
 }
 
@@ -260,7 +260,7 @@ static bool refuse(struct change *c)
 bool role_forwards_mark(const struct role_rows *r)
 {
     return role_of(r) == ROLE_STANDBY && r->row.mark_successor &&
-           r->row.mark_successor != r->state.archive && !MUTANT(promotion_stops_at_standby);
+           r->row.mark_successor != r->state.archive;
 }
 
 static bool marked(struct change *c)
@@ -315,8 +315,7 @@ static const struct verb {
 static void change_role(struct change *c, const struct verb *verb, uint64_t revision)
 {
     if (!read_rows(c->v, &c->rows, c->out)) return;
-    if ((c->row->revision != revision && !MUTANT(role_ignores_revision)) ||
-        !(verb->roles >> role_of(&c->rows) & 1) ||
+    if (c->row->revision != revision || !(verb->roles >> role_of(&c->rows) & 1) ||
         !(verb->even_unsettled || role_is_settled(&c->rows)))
         return reply_error(c->out, ERR_CHANGED);
     c->row->revision++;

@@ -1,5 +1,4 @@
 #include "redis/internal/staged_copy.h"
-#include "base/mutant.h"
 #include "redis/internal/participant.h"
 
 /* a coordinator stages values with at least this many bytes of rows */
@@ -82,8 +81,7 @@ bool staged_copy_write_rows(struct view *v, struct bytes key, struct bytes marke
 bool staged_copy_in_progress(struct view *v, const struct lock_table *l, struct bytes marker)
 {
     struct bytes value;
-    if (view_get(v, marker, &value) != VIEW_FOUND || !value.size || MUTANT(staged_copy_swept))
-        return false;
+    if (view_get(v, marker, &value) != VIEW_FOUND || !value.size) return false;
     struct reader r = reader_of(value);
     struct bytes key = reader_blob(&r);
     for (uint8_t db = 0; db < KEYS_DATABASES; db++) /* the marker names no database */

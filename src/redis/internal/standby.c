@@ -162,7 +162,7 @@ static const char *request_follow(const struct standby_request *r, bool has_feed
     if (s->phase != STANDBY_PAUSED) return "ERR only a paused primary can begin to follow a backup";
     if (s->archive == r->archive && r->ms < s->point_ms)
         return "ERR this cluster has already applied that backup beyond the given time";
-    if (has_feeds && !MUTANT(standby_follows_with_feeds))
+    if (has_feeds)
         return "ERR a standby cannot have change feeds; drop them with FEED DROP, and try again";
     *s = (struct standby_state){.phase = STANDBY_FOLLOWING,
                                 .archive = r->archive,
@@ -181,10 +181,9 @@ static const char *request_end(const struct standby_request *r, struct standby_s
 {
     if (r->objid_max >= STANDBY_OBJID_MIN) return ERR_BAD;
     if (s->phase == STANDBY_NONE || s->phase == STANDBY_ENDING) return NULL;
-    if (s->reloading && !r->ms && !MUTANT(standby_ends_half_reloaded))
+    if (s->reloading && !r->ms)
         return "ERR this standby is reloading its data; wait until that has ended";
-    if (s->objid_max < r->objid_max && !MUTANT(standby_ignores_primary_objids))
-        s->objid_max = r->objid_max;
+    if (s->objid_max < r->objid_max) s->objid_max = r->objid_max;
     if (s->phase == STANDBY_FOLLOWING) {
         s->end_requested = true;
         s->end_ms = r->ms;
@@ -248,7 +247,7 @@ struct groups {
 static void put_indexes(struct view *v, struct bytes row, struct groups groups)
 {
     SCOPED_BUF key = {0};
-    for (size_t i = 0; i < groups.count && !(i && MUTANT(standby_indexes_one_group)); i++) {
+    for (size_t i = 0; i < groups.count; i++) {
         keys_kind(&key, groups.at[i].slot_lo, KEYS_INDEX_CATALOG);
         view_put(v, buf_bytes(&key), row);
     }
@@ -279,8 +278,7 @@ static void apply_batch(struct view *v, struct bytes effects, struct groups grou
         for (size_t i = 0; e.op == EFFECT_CLEAR && i < groups.count; i++)
             view_clear(v, groups.at[i].slot_lo, groups.at[i].slot_hi, e.dbs);
         /* The primary drops its indexes only when it commits the flush, which may be later. */
-        if (e.op == EFFECT_CLEAR && e.dbs & 1 && !MUTANT(standby_keeps_flushed_indexes))
-            change_indexes(v, catalog_drop_all, groups);
+        if (e.op == EFFECT_CLEAR && e.dbs & 1) change_indexes(v, catalog_drop_all, groups);
     }
 }
 
@@ -349,7 +347,7 @@ static void standby_compare(struct view *v, const struct cmd_args *a, struct rep
     SCOPED_BUF locked = {0};
     (void)a;
     if (view_require_coordinator(v) && scan_txn_lock_groups(v, &locked))
-        reply_i64(out, have_same_steps(groups_of(&locked)) || MUTANT(standby_compares_nothing));
+        reply_i64(out, have_same_steps(groups_of(&locked)));
 }
 
 static void standby_step(struct view *v, const struct cmd_args *a, struct reply *out)
@@ -363,12 +361,11 @@ static void standby_step(struct view *v, const struct cmd_args *a, struct reply 
         (locks_groups && !bytes_to_i64(a->v[6], &now_ms)))
         return reply_error(out, ERR_BAD);
     /* An earlier attempt of this step has committed, but its reply was lost. */
-    if (old.stamp == s.stamp && !MUTANT(standby_step_unchecked)) return reply_state(out, &old);
-    if (old.stamp != (uint64_t)stamp && !MUTANT(standby_step_unchecked))
-        return reply_fail(out, FAILURE_STALE_STEP);
+    if (old.stamp == s.stamp) return reply_state(out, &old);
+    if (old.stamp != (uint64_t)stamp) return reply_fail(out, FAILURE_STALE_STEP);
     if (!locks_groups || scan_txn_lock_groups(v, &locked)) {
         struct groups groups = groups_of(&locked);
-        if (finds_lost_steps(&old, groups) && !MUTANT(standby_ignores_lost_steps)) {
+        if (finds_lost_steps(&old, groups)) {
             old.stamp = s.stamp;
             old.point_ms = old.fresh_ms = 0;
             s = old;
@@ -456,8 +453,7 @@ static void adopt_parameters(struct map_change *map, struct bytes primary)
     if (map_get_row(map->v, RING_ROW_PARAMETERS, 0, &row) == ROW_FOUND)
         copy_parameters(&list, row.parameters.list, true);
     row = (struct ring_row){RING_ROW_PARAMETERS, .parameters.list = buf_bytes(&list)};
-    if (list.size > PARAMETERS_BYTES_MAX || MUTANT(standby_adopts_node_records))
-        row.parameters.list = primary;
+    if (list.size > PARAMETERS_BYTES_MAX) row.parameters.list = primary;
     map_put_row(map, &row);
 }
 
@@ -487,7 +483,7 @@ static void standby_adopt(struct view *v, const struct cmd_args *a, struct reply
     }
     map_change_end(&map);
     /* The steps have written the libraries and scripts as plain rows. */
-    if (!MUTANT(standby_keeps_old_functions) && !map_note_code_change(v, MAP_LIBRARIES)) return;
+    if (!map_note_code_change(v, MAP_LIBRARIES)) return;
     if (map_note_code_change(v, MAP_SCRIPTS)) reply_ok(out);
 }
 

@@ -1,5 +1,4 @@
 #include "redis/internal/write_set.h"
-#include "base/mutant.h"
 #include "redis/encoding/string_value.h"
 #include "shard/access_table.h"
 #include "shard/effects.h"
@@ -162,8 +161,7 @@ static bool staging_claim(struct view *v, const struct write_set_staging *a)
 {
     struct bytes none;
     for (struct reader r = reader_of(buf_bytes(&a->markers)); reader_remaining(&r);)
-        if (view_get(v, reader_blob(&r), &none) != VIEW_FOUND && !MUTANT(write_set_swept))
-            return false;
+        if (view_get(v, reader_blob(&r), &none) != VIEW_FOUND) return false;
     for (struct reader r = reader_of(buf_bytes(&a->markers)); reader_remaining(&r);)
         view_del(v, reader_blob(&r));
     return true;

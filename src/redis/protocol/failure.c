@@ -1,5 +1,4 @@
 #include "redis/protocol/failure.h"
-#include "base/mutant.h"
 
 #define NOT_EXECUTED "; nothing was changed, send it again"
 #define MAY_HAVE_RUN "; the write may or may not have taken effect, check before you send it again"
@@ -204,9 +203,8 @@ bool failure_aborts_begin(enum failure why)
     case OUTCOME_DONE:
     case OUTCOME_OWN_ERROR: return false;
     case OUTCOME_REFUSED:
-        if (why == FAILURE_LIMIT || why == FAILURE_STRING_TOO_LARGE)
-            return !MUTANT(begin_survives_size_limit);
-        return !MUTANT(begin_survives_refusal);
+        if (why == FAILURE_LIMIT || why == FAILURE_STRING_TOO_LARGE) return true;
+        return true;
     case OUTCOME_DROPPED:
     case OUTCOME_UNKNOWN: break;
     }

@@ -9,7 +9,6 @@
 #include "redis/search/aggregate.h"
 
 #include "base/mem.h"
-#include "base/mutant.h"
 
 #include <math.h>
 #include <stdlib.h>
@@ -118,7 +117,7 @@ static bool sort_row(struct aggregate_plan *p, struct stage *stage, struct bytes
         cell_put_order(v, &p->order, stage->shape->row[stage->key[i].column],
                        stage->key[i].descending);
     if (!cell_reserve(v, &p->order, rank.size)) return false;
-    if (!MUTANT(aggregate_ties_by_arrival)) buf_append_bytes(&p->order, rank);
+    buf_append_bytes(&p->order, rank);
     if (!can_be_kept(stage, buf_bytes(&p->order))) return true;
     return encode_row(p, stage->shape) &&
            keep(v, stage, buf_bytes(&p->order), key, buf_bytes(&p->encoded));

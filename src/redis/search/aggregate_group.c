@@ -6,7 +6,6 @@
 #include "redis/search/aggregate_group.h"
 
 #include "base/hash.h"
-#include "base/mutant.h"
 #include "redis/search/aggregate_sum.h"
 
 #include <math.h>
@@ -126,9 +125,7 @@ static void add_to_sketch(struct partial *p, struct bytes cell)
 static void add_first(struct grouping *g, struct partial *p, struct bytes data, size_t order_size)
 {
     struct first *f = p->first;
-    if (f &&
-        (MUTANT(aggregate_first_by_arrival) ||
-         bytes_compare(bytes_of(data.data, order_size), bytes_of(f->data, f->order_size)) >= 0))
+    if (f && bytes_compare(bytes_of(data.data, order_size), bytes_of(f->data, f->order_size)) >= 0)
         return;
     if (!f || f->capacity < data.size) {
         size_t capacity = f ? 2 * data.size : data.size;

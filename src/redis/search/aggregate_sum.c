@@ -1,7 +1,5 @@
 #include "redis/search/aggregate_sum.h"
 
-#include "base/mutant.h"
-
 #include <math.h>
 
 /* The digit at position p counts units of 2^(32 p + EXPONENT_MIN). */
@@ -36,7 +34,7 @@ void sum_add_product(struct sum *s, double a, double b)
 {
     double rounded = a * b;
     sum_add(s, rounded);
-    if (isfinite(rounded) && !MUTANT(aggregate_rounds_squares)) sum_add(s, fma(a, b, -rounded));
+    if (isfinite(rounded)) sum_add(s, fma(a, b, -rounded));
 }
 
 double sum_value(const struct sum *s)

@@ -50,7 +50,7 @@ uint32_t anchor_decode(struct bytes state, struct anchor *a)
 
 static void restart(struct anchor *a)
 {
-    bool has_rows = (a->counts.documents || a->counts.failures) && !MUTANT(backfill_keeps_deleted);
+    bool has_rows = (a->counts.documents || a->counts.failures);
     a->phase = has_rows ? ANCHOR_CLEANING : ANCHOR_BUILDING;
     a->cursor = scan_slot_cursor(a->slot);
 }
@@ -65,7 +65,7 @@ bool anchor_next(struct index_rows *r, struct anchor *a)
     anchor_put_head(&r->row, a->slot, r->id, ROW_STATE);
     if (view_get(v, buf_bytes(&r->row), &row) == VIEW_MISS) return false;
     if (row.size) {
-        a->stored = anchor_decode(row, a) == r->fingerprint || MUTANT(index_ignores_fingerprint);
+        a->stored = anchor_decode(row, a) == r->fingerprint;
         ASSERT(a->end > a->slot && a->end <= v->slot_hi);
     } else {
         a->end = (uint16_t)((a->slot / ROWS_ANCHOR_SLOTS + 1) * ROWS_ANCHOR_SLOTS);
@@ -143,14 +143,13 @@ enum split_readiness anchors_prepare_split(struct index_rows *r, uint16_t slot, 
 {
     struct anchor a;
     if (!anchors_begin(r, ANCHOR_NO_BLOCKS) || !anchor_find(r, slot, &a)) return SPLIT_AWAITS_PAGES;
-    if (a.slot == slot && (a.phase != ANCHOR_MOVING || MUTANT(split_before_move)))
-        return SPLIT_READY;
+    if (a.slot == slot && a.phase != ANCHOR_MOVING) return SPLIT_READY;
     if (may_wait && a.slot == slot && a.cursor == scan_slot_cursor(a.end))
         return SPLIT_AWAITS_EMPTY_QUEUE;
     if (may_wait ? !are_ready(r)
                  : !anchors_begin(r, ANCHOR_ALL_BLOCKS) || !anchor_find(r, slot, &a))
         return SPLIT_AWAITS_PAGES;
-    if (may_wait && a.queue.bytes && !MUTANT(split_divides_queue)) return SPLIT_AWAITS_EMPTY_QUEUE;
+    if (may_wait && a.queue.bytes) return SPLIT_AWAITS_EMPTY_QUEUE;
     if (a.slot < slot) divide(r, &a, slot);
     return SPLIT_AWAITS_PAGES;
 }

@@ -104,7 +104,7 @@ void catalog_list_definitions(struct bytes row, struct buf *out)
 
 void catalog_drop_all(struct bytes row, struct buf *out)
 {
-    catalog_put_head(out, MUTANT(flush_reuses_index_ids) ? 1 : catalog_of(row).next_id);
+    catalog_put_head(out, catalog_of(row).next_id);
 }
 
 void catalog_renumber(struct bytes row, struct buf *out)
@@ -159,7 +159,7 @@ bool catalog_read(struct view *v, struct catalog *out)
     if (!scatter_get_catalog(v, &row) || !view_work(v, row.size / 8)) return false;
     *out = catalog_of(row);
     bool flushed = v->cleared_dbs & 1 && !view_has_written(v, bytes_of(key, sizeof key));
-    if (v->db || (flushed && !MUTANT(catalog_ignores_own_flush))) out->entries.size = 0;
+    if (v->db || flushed) out->entries.size = 0;
     return true;
 }
 
@@ -197,20 +197,19 @@ static bool may_delete(const struct user *u, struct bytes key)
 {
     const struct cmd_args a = {(struct bytes[]){BYTES("del"), key}, 2};
     return !user_check_command(u, command_named("del"), &a, 0).kind ||
-           !user_check_command(u, command_named("unlink"), &a, 0).kind ||
-           MUTANT(drop_deletes_without_permission);
+           !user_check_command(u, command_named("unlink"), &a, 0).kind;
 }
 
 bool catalog_permits(struct view *v, const struct cmd_args *a, const struct schema *s,
                      enum catalog_access access, struct reply *out)
 {
-    if (!v->user || MUTANT(index_ignores_acl)) return true;
+    if (!v->user) return true;
     const struct command *c = command_find(a, NULL);
     struct bytes prefix = BYTES("");
     bool covered = false;
     for (uint32_t i = 0; i < v->user->selectors; i++) {
         struct user one = {.selector = &v->user->selector[i], .selectors = 1};
-        if (user_check_command(&one, c, a, 0).kind && !MUTANT(index_mixes_selectors)) continue;
+        if (user_check_command(&one, c, a, 0).kind) continue;
         if (!covers_prefixes(&one, s, access ? ACL_ACCESS_READ_WRITE : ACL_ACCESS_READ, &prefix))
             continue;
         if (access != CATALOG_DELETES || may_delete(&one, prefix)) return true;

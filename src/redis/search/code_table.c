@@ -194,11 +194,9 @@ void code_table_write(struct code_table *t, struct code_key key, struct bytes co
                       uint64_t position)
 {
     struct entry *e = *bucket_of(t, key.key);
-    while (e && !((e->anchor == key.anchor || MUTANT(codes_ignore_anchor)) &&
-                  bytes_equal(key_of(e), key.key)))
-        e = e->older;
+    while (e && !(e->anchor == key.anchor && bytes_equal(key_of(e), key.key))) e = e->older;
     if (e && e->deleted == UINT64_MAX) {
-        e->deleted = MUTANT(codes_deleted_for_all) ? 0 : position;
+        e->deleted = position;
         t->live--;
         t->deleted++;
     }

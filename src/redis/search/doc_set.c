@@ -43,7 +43,7 @@ bool doc_set_seal(struct view *v, struct doc_set *s)
     }
     qsort(s->item, added, sizeof *s->item, compare_keys);
     for (size_t i = 0; i < added; i++)
-        if (!i || compare_keys(&s->item[i], &s->item[s->count - 1]) || MUTANT(search_repeats_key))
+        if (!i || compare_keys(&s->item[i], &s->item[s->count - 1]))
             s->item[s->count++] = s->item[i];
     return true;
 }

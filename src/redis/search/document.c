@@ -42,8 +42,7 @@ bool document_each(struct document *d, struct bytes source, const struct jpath *
     int64_t ms;
     if (fields_get_stored(v, &d->object, source, &value, &ms) != VIEW_FOUND) return !v->missed;
     if (ms >= 0 && ms < d->now_ms) return true;
-    if (ms >= 0 && (d->expire_ms < 0 || ms < d->expire_ms) && !MUTANT(record_outlives_field))
-        d->expire_ms = ms;
+    if (ms >= 0 && (d->expire_ms < 0 || ms < d->expire_ms)) d->expire_ms = ms;
     (void)each(ctx, value);
     return !v->missed;
 }

@@ -184,7 +184,7 @@ static bool count_own_writes(struct view *v, struct index_state *s)
 {
     struct record_parts parts = {0};
     struct object o;
-    for (size_t i = 0; i < s->changed.count && !MUTANT(info_ignores_own_writes); i++) {
+    for (size_t i = 0; i < s->changed.count; i++) {
         if (object_get_stored(v, 0, s->changed.item[i].key, &o) == OBJECT_MISSED) break;
         enum record_result result = record_build(v, s->schema, &o, 0, &parts);
         index_counts_add_record(&s->counts, result, buf_bytes(&parts.record));

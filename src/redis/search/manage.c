@@ -72,7 +72,7 @@ static bool is_within_limits(const struct edit *edit, uint32_t owner)
 {
     size_t count = 0, bytes = 0;
     EDIT_FOR_EACH (edit, e) {
-        size_t times = !e->id ? 0 : 1u + (e->owner == owner && !MUTANT(tenant_takes_all_indexes));
+        size_t times = !e->id ? 0 : 1u + (e->owner == owner);
         count += times;
         bytes += times * (32 + e->definition.size + e->aliases.size);
     }
@@ -113,8 +113,7 @@ static void edit_add(struct edit *edit, const struct schema *s, struct catalog_e
         edit->next_id++, 0, s->name, s->definition, edit->view->now_ms, added.aliases, added.owner};
     EDIT_FOR_EACH (edit, e) {
         if (!e->id || e->replaced || !bytes_equal(e->name, s->name)) continue;
-        if (revived ||
-            !(bytes_equal(e->definition, s->definition) || MUTANT(revives_other_schema))) {
+        if (revived || !bytes_equal(e->definition, s->definition)) {
             e->id = 0;
             continue;
         }
@@ -183,7 +182,7 @@ static void replace(struct view *v, struct index_state *old, const struct schema
     if (!locked || !index_state_read(v, old, STATE_PROGRESS, false) || !edit_begin(v, &edit))
         return;
     struct catalog_entry *present = edit_find(&edit, s->name), before = *present;
-    bool serves = !old->counts.slots_pending || MUTANT(second_alter_stops_searches);
+    bool serves = !old->counts.slots_pending;
     EDIT_FOR_EACH (&edit, e)
         if (serves && bytes_equal(e->name, s->name)) e->replaced = false;
     mark_dropped(v, present, serves);
@@ -238,7 +237,7 @@ static void move_alias(struct edit *edit, const struct cmd_args *a, struct catal
         struct bytes alias = reader_blob(&r);
         if (!bytes_equal(alias, a->v[1])) buf_blob(&kept, alias);
     }
-    if (from && !MUTANT(alias_keeps_old_index)) from->aliases = buf_bytes(&kept);
+    if (from) from->aliases = buf_bytes(&kept);
     if (!to) return edit_store(edit, out);
     buf_append_bytes(&grown, to->aliases);
     buf_blob(&grown, a->v[1]);
@@ -307,7 +306,7 @@ static void reply_dump(struct view *v, const struct cmd_args *a, const struct ca
 
 static bool may_list(struct view *v, const struct cmd_args *a, const struct catalog_entry *e)
 {
-    if (!v->user || MUTANT(list_shows_all_indexes)) return true;
+    if (!v->user) return true;
     struct schema *s = catalog_schema(v, e);
     bool permitted = s && catalog_permits(v, a, s, CATALOG_READS, NULL);
     schema_free(s);
@@ -339,7 +338,7 @@ void ft_list(struct view *v, const struct cmd_args *a, struct reply *out)
 static bool still_serves(struct edit *edit, const struct catalog_entry *e, uint32_t *reads)
 {
     const struct catalog_entry *successor = e->replaced ? edit_find(edit, e->name) : NULL;
-    if (!successor || MUTANT(purge_removes_serving_index)) return false;
+    if (!successor) return false;
     struct index_state s = {*successor};
     bool serves = ++*reads > PROGRESS_READS_MAX ||
                   !index_state_read(edit->view, &s, STATE_PROGRESS, false) ||
@@ -396,13 +395,13 @@ static bool list_documents(struct view *v, struct index_state *s, bool locks, st
                                    "is still being built; see percent_indexed in FT.INFO";
     uint64_t count = 0;
     if (!view_require_coordinator(v) || !index_state_read(v, s, STATE_KEYS, locks)) return false;
-    if (s->counts.slots_pending && !MUTANT(drop_ignores_backfill)) {
+    if (s->counts.slots_pending) {
         s->is_new ? reply_failf(out, FAILURE_TRYAGAIN, "%s", building)
                   : scatter_retry(v, out, building);
         return false;
     }
     for (struct reader r = reader_of(buf_bytes(&s->blobs)); reader_blob(&r), !r.bad;) count++;
-    if (count == s->counts.documents || MUTANT(drop_deletes_one_page)) return true;
+    if (count == s->counts.documents) return true;
     if (v->ends_transaction) {
         delete_keys(v, s);
         reply_fail(out, FAILURE_PARTLY_DONE);
@@ -418,7 +417,7 @@ static bool list_documents(struct view *v, struct index_state *s, bool locks, st
  * series of such locks would stop all writers. */
 static bool delete_documents(struct view *v, struct index_state *s, struct reply *out)
 {
-    if (v->ends_transaction && !list_documents(v, s, MUTANT(drop_stops_writers), out)) return false;
+    if (v->ends_transaction && !list_documents(v, s, false, out)) return false;
     if (!list_documents(v, s, true, out)) return false;
     delete_keys(v, s);
     return !v->missed;

@@ -92,8 +92,7 @@ static bool assume(struct matcher *m)
 
 static uint32_t posted_frequency(struct matcher *m, const struct query_node *leaf)
 {
-    return leaf->plan.complete || MUTANT(postings_trust_partial_leaf) ? leaf->plan.frequency
-                                                                      : assume(m);
+    return leaf->plan.complete ? leaf->plan.frequency : assume(m);
 }
 
 /* Returns the number of the document's values that a QUERY_TERMS node matches. */
@@ -229,7 +228,7 @@ static int compare_places(const void *a, const void *b)
 
 static bool are_near(uint64_t first, uint64_t last, size_t words, uint32_t slop)
 {
-    bool same_field = first >> 32 == last >> 32 || MUTANT(phrase_crosses_fields);
+    bool same_field = first >> 32 == last >> 32;
     return same_field && (uint32_t)last - (uint64_t)(uint32_t)first < words + slop;
 }
 

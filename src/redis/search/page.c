@@ -81,7 +81,7 @@ static bool build_key(void *ctx, uint64_t cursor, const struct object *o)
 {
     struct pager *p = ctx;
     if (is_full(p) && cursor != p->last_cursor) {
-        p->advance.cursor = cursor + MUTANT(backfill_skips_key);
+        p->advance.cursor = cursor;
         p->stopped = true;
         return false;
     }
@@ -117,7 +117,6 @@ static bool clean_row(void *ctx, struct bytes row, struct bytes value)
     }
     p->keys++;
     bool foreign = slot >= p->anchor.end;
-    if (foreign && MUTANT(cleaning_keeps_foreign_rows)) return true;
     keys_meta(&p->row, slot, 0, key);
     if ((foreign || view_get(p->rows->view, buf_bytes(&p->row), &meta) == VIEW_ABSENT) &&
         rows_plan_removal(p->rows, p->anchor.slot, key, value, &c))
@@ -146,9 +145,7 @@ static void refresh_entry(struct pager *p, const struct queue_entry *e)
     struct object o = {.slot = e->slot, .key = e->key};
     struct bytes meta;
     uint32_t known = p->planned.count;
-    if (e->slot >= p->anchor.end ||
-        (key_table_add(&p->planned, e->key) < known && !MUTANT(page_repeats_key)))
-        return;
+    if (e->slot >= p->anchor.end || key_table_add(&p->planned, e->key) < known) return;
     keys_meta(&p->row, e->slot, 0, e->key);
     if (view_get(p->rows->view, buf_bytes(&p->row), &meta) == VIEW_FOUND &&
         !object_decode(buf_bytes(&p->row), meta, &o))
@@ -191,8 +188,7 @@ static void backfill(struct pager *p)
 static bool is_complete(const struct anchor *a, const struct advance *done)
 {
     bool is_drained = done->entries == a->queue.end - a->queue.first;
-    return done->cursor == scan_slot_cursor(a->end) &&
-           (a->phase != ANCHOR_MOVING || is_drained || MUTANT(move_ends_before_queue));
+    return done->cursor == scan_slot_cursor(a->end) && (a->phase != ANCHOR_MOVING || is_drained);
 }
 
 /* Gives each anchor a turn until the page is full. Returns true if there was work. */

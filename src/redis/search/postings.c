@@ -304,7 +304,7 @@ static bool mark_expired(void *ctx, const struct posting *posting)
 bool postings_add_expired(struct postings *p)
 {
     uint8_t never[8] = {0}, now[8];
-    if (!p->anchor->counts.expiring || MUTANT(postings_show_expired)) return true;
+    if (!p->anchor->counts.expiring) return true;
     be64_put(now, (uint64_t)view_expiry_ms(view_of(p)));
     return rows_each_posting(p->rows, p->anchor, RECORD_EXPIRY_FIELD, bytes_of(never, 8),
                              bytes_of(now, 8), false, mark_expired, p);
@@ -328,8 +328,7 @@ bool postings_check_candidates(struct postings *p)
     for (uint32_t i = 0; i < p->keys.count && !view_of(p)->missed; i++) {
         struct posted_document *d = postings_document(p, i);
         if (d->verdict != MATCH_UNKNOWN || !d->hit) continue;
-        d->verdict =
-            (uint8_t)check_document(p, d, d->length + MUTANT(score_bound_too_low), p->matcher->idf);
+        d->verdict = (uint8_t)check_document(p, d, d->length, p->matcher->idf);
         d->score_max = p->matcher->idf ? p->matcher->score : 0;
     }
     return !view_of(p)->missed;

@@ -79,7 +79,7 @@ static bool charge_scan(void *ctx, uint64_t ns, size_t bytes)
 {
     struct builder *b = ctx;
     if (b->result != RECORD_BUILT) return false;
-    if ((b->scan_ns += ns) > RECORD_SCAN_NS_MAX && !MUTANT(record_scan_unbounded))
+    if ((b->scan_ns += ns) > RECORD_SCAN_NS_MAX)
         return reject(b, RECORD_TOO_LARGE, "exceeds the limit of 60 ms for a document's paths");
     return view_work(b->v, ns) && (!bytes || view_allocates(b->v, bytes));
 }
@@ -236,8 +236,7 @@ static bool add_words(struct builder *b, struct bytes text)
     while (text_next_word(&text, word))
         if (!schema_is_stop_word(b->s, buf_bytes(word)) && !add_word(b, buf_bytes(word)))
             return false;
-    if (b->position != before && !MUTANT(phrase_crosses_elements))
-        b->position += RECORD_POSITION_GAP - 1;
+    if (b->position != before) b->position += RECORD_POSITION_GAP - 1;
     return true;
 }
 
@@ -340,8 +339,7 @@ static bool build_section(struct builder *b, const struct value *value, size_t c
     b->f = &b->s->field[value->field];
     uint64_t hash = hash_values(b, value, count);
     if (hash && b->old.size && record_find_section(b->old, value->field, &b->section) &&
-        (b->section.source_hash == hash || MUTANT(index_keeps_changed_field)) &&
-        !MUTANT(index_splits_unchanged_field))
+        b->section.source_hash == hash)
         return true;
     b->section = (struct record_section){value->field, .source_hash = hash};
     b->has_value = false;

@@ -36,7 +36,7 @@ bool rows_open(struct index_rows *r, struct view *v, const struct schema *s, uin
         buf_append(&r->anchors, &a, sizeof a);
         index_counts_add(&r->counts, &a.counts);
         r->counts.deferred += a.queue.end - a.queue.first;
-        if (a.phase >= ANCHOR_BUILDING && !MUTANT(search_ignores_backfill))
+        if (a.phase >= ANCHOR_BUILDING)
             r->counts.slots_pending += a.end - (uint32_t)(a.cursor >> SCAN_HASH_BITS);
     }
     return !v->missed;
@@ -99,8 +99,7 @@ static bool look_up(struct index_rows *r, enum row_kind kind, struct bytes name,
     *value = (struct bytes){0};
     while ((a = rows_next_anchor(r, a)) && (slot < a->slot || slot >= a->end)) {
     }
-    if (a && !anchor_get_row(r, a->slot, kind, name, key, value) && a->phase == ANCHOR_MOVING &&
-        !MUTANT(lookup_ignores_move))
+    if (a && !anchor_get_row(r, a->slot, kind, name, key, value) && a->phase == ANCHOR_MOVING)
         (void)anchor_get_row(r, a->previous, kind, name, key, value);
     return !r->view->missed;
 }
@@ -264,10 +263,9 @@ bool rows_list_unindexed(struct index_rows *r, const struct doc_set *left_out,
                          struct doc_set *stale, struct doc_set *unindexed)
 {
     struct unindexed u = {r->view, stale, unindexed};
-    if (!MUTANT(search_ignores_deferred)) add_queued(r, &u);
-    if (!MUTANT(search_omits_too_large))
-        (void)walk_anchors(r, (struct walk){ROW_TOO_LARGE, 0, add_unindexed, &u});
-    for (size_t i = 0; i < left_out->count && !MUTANT(search_keeps_overwritten); i++)
+    add_queued(r, &u);
+    (void)walk_anchors(r, (struct walk){ROW_TOO_LARGE, 0, add_unindexed, &u});
+    for (size_t i = 0; i < left_out->count; i++)
         (void)doc_set_add(r->view, stale, left_out->item[i].key, 0);
     if (!doc_set_seal(r->view, stale) || !doc_set_seal(r->view, unindexed)) return false;
     doc_set_remove(unindexed, left_out);
@@ -320,11 +318,11 @@ static void walk_cached(const struct posting_walk *w)
 static void walk_postings(struct posting_walk *w, const struct anchor *a, struct bytes lo,
                           struct bytes hi, bool reverse)
 {
-    bool is_settled = !a->queue.bytes || MUTANT(cache_keeps_partial_postings);
+    bool is_settled = !a->queue.bytes;
     struct posting_cache *cache = is_settled && !reverse ? w->view->postings : NULL;
     SCOPED_BUF name = {0};
     if (cache) {
-        buf_u64(&name, MUTANT(cache_keeps_old_postings) ? 0 : a->counts.checksum);
+        buf_u64(&name, a->counts.checksum);
         buf_blob(&name, lo);
         buf_blob(&name, hi);
         if (cache->get(cache, buf_bytes(&name), &w->entry)) return walk_cached(w);

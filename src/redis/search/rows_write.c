@@ -84,7 +84,7 @@ static void plan_posting(const struct planner *p, uint8_t field, struct bytes te
     ASSERT(term.size <= TERM_SIZE_MAX);
     name[0] = field;
     memcpy(name + 1, term.data, term.size);
-    if (bytes_equal(old, value) || (!value.size && MUTANT(index_keeps_old_postings))) return;
+    if (bytes_equal(old, value)) return;
     plan_row(p, ROW_POSTING, bytes_of(name, 1 + term.size), old, value);
     uint64_t seed = hash64(bytes_of(name, 1 + term.size), hash64(p->change->key, 0));
     p->change->counts.checksum += value.size ? hash64(value, seed) : 0;
@@ -279,7 +279,7 @@ static struct forward find_forward(struct index_rows *r, const struct anchor *a,
     struct bytes row;
     *found_in = a->slot;
     if (!anchor_get_row(r, a->slot, ROW_FORWARD, BYTES(""), key, &row) &&
-        a->phase == ANCHOR_MOVING && !MUTANT(lookup_ignores_move) &&
+        a->phase == ANCHOR_MOVING &&
         anchor_get_row(r, a->previous, ROW_FORWARD, BYTES(""), key, &row))
         *found_in = a->previous;
     return forward_of(row);
@@ -357,8 +357,7 @@ enum rows_outcome rows_refresh(struct index_rows *r, const struct object *o,
     struct queue_entry first;
     struct anchor a;
     if (!anchor_find(r, o->slot, &a)) return ROWS_MISSED;
-    if (queue_peek(r, &a, &first) && first.postings.size && bytes_equal(first.key, o->key) &&
-        !MUTANT(write_passes_queued_postings))
+    if (queue_peek(r, &a, &first) && first.postings.size && bytes_equal(first.key, o->key))
         return ROWS_BUSY;
     if (!rows_plan(r, &a, o, scratch, c) || !store_anchors(r, &a) ||
         !rows_write(r, &c[0], UINT64_MAX) || !rows_write(r, &c[1], UINT64_MAX))

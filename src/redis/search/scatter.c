@@ -88,7 +88,6 @@ static void answer_at(struct view *v, struct lock_owner *o, struct bytes page, s
         (void)reader_blob(&r);
     else
         v->now_ms = (int64_t)reader_u64(&r);
-    if (MUTANT(search_uses_group_time)) v->now_ms = now_ms;
     o->since_ms = INT64_MAX;
     scatter_answers[page.data[4]](v, reader_take(&r, reader_remaining(&r)), answer);
     o->since_ms = since_ms;
@@ -166,8 +165,7 @@ static bool read_pages(struct view *v, struct buf *page, struct scatter_parts *o
 static bool can_answer_here(const struct view *v)
 {
     if (v->at_coordinator || v->slot_lo != 0 || v->slot_hi != SLOT_COUNT) return false;
-    return !v->leader.locks || !locks_any_committing_by(v->leader.locks, 1, UINT64_MAX) ||
-           MUTANT(local_search_ignores_prepared);
+    return !v->leader.locks || !locks_any_committing_by(v->leader.locks, 1, UINT64_MAX);
 }
 
 static bool answer_here(struct view *v, const struct scatter *s, struct scatter_parts *out)
@@ -188,9 +186,9 @@ bool scatter_read(struct view *v, const struct scatter *s, struct scatter_parts 
     if (!view_require_coordinator(v)) return false;
     if (s->kind < SCATTER_SEARCH) {
         page_begin(&page, SCATTER_LOCKS, s->kind);
-        buf_blob(&page, MUTANT(search_locks_nothing) ? (struct bytes){0} : s->prefixes);
+        buf_blob(&page, s->prefixes);
     } else {
-        bool unlocks = v->ends_transaction || MUTANT(search_unlocks_in_transaction);
+        bool unlocks = v->ends_transaction;
         page_begin(&page,
                    !unlocks  ? SCATTER_KEEPS_LOCK
                    : s->last ? SCATTER_UNLOCKS

@@ -86,7 +86,7 @@ static bool run_round(struct coordinator *c, enum scatter_kind kind, bool last, 
     if (c->changed.size && (kind != SCATTER_COUNTS || c->run.request.args.size))
         search_answer_overlay(s->view, kind, scatter.request, &out->overlay);
     /* After a flush in this transaction, the groups have no document that it has not written. */
-    if (!s->view->missed && !(s->view->cleared_dbs & 1 && !MUTANT(search_ignores_flush)))
+    if (!s->view->missed && !(s->view->cleared_dbs & 1))
         (void)scatter_read(s->view, &scatter, &out->parts);
     for (uint32_t i = 0; i < answer_count(out) && !s->view->missed; i++)
         if (!check_status(s, whole_answer_at(out, i))) return false;
@@ -99,8 +99,7 @@ static bool list_changed_keys(struct coordinator *c)
 {
     struct search *s = &c->run.search;
     struct doc_set keys = {0};
-    if (doc_set_add_changes(s->view, &keys, s->schema) && !MUTANT(search_ignores_own_writes))
-        doc_set_write(&keys, &c->changed);
+    if (doc_set_add_changes(s->view, &keys, s->schema)) doc_set_write(&keys, &c->changed);
     doc_set_deinit(s->view, &keys);
     c->run.request.changed = buf_bytes(&c->changed);
     return view_allocates(s->view, 3 * c->changed.size);
@@ -132,7 +131,6 @@ static bool sum_counts(struct coordinator *c, enum scatter_kind kind, uint32_t w
         t->skipped += reader_bounded(&in, 1);
         for (uint32_t w = 0; w < word_count; w++) t->having[w] += reader_varint(&in);
         if (in.bad || reader_remaining(&in)) return search_fail_malformed(&c->run.search);
-        if (MUTANT(scores_use_one_group) && t->documents) break;
     }
     return true;
 }
@@ -163,8 +161,7 @@ static bool count_documents(struct coordinator *c)
     bool done = sum_counts(c, SCATTER_COUNTS, word_count, &t);
     r->request.flags = unweighted;
     c->slots_pending = done ? t.slots_pending : 0;
-    if (done && !t.slots_pending && t.skipped && t.hits >= SEARCH_SEVERAL &&
-        !MUTANT(scores_skip_words))
+    if (done && !t.slots_pending && t.skipped && t.hits >= SEARCH_SEVERAL)
         done = sum_counts(c, SCATTER_WORDS, word_count, &t);
 
     if (word_count)
@@ -276,8 +273,7 @@ static bool may_use_replaced(struct coordinator *c, const struct catalog_entry *
     struct view *v = c->run.search.view;
     struct catalog catalog;
     if (e->replaced || !catalog_read(v, &catalog) ||
-        !catalog_find_replaced(&catalog, c->run.search.schema->name, replaced) ||
-        MUTANT(alter_stops_searches))
+        !catalog_find_replaced(&catalog, c->run.search.schema->name, replaced))
         return false;
     struct schema *old = catalog_schema(v, replaced);
     uint32_t fields = old ? old->field_count : 0;
@@ -285,7 +281,7 @@ static bool may_use_replaced(struct coordinator *c, const struct catalog_entry *
     bool is_young = llabs(v->now_ms - e->created_ms) < ALTER_WAIT_MS;
     for (const struct query_node *n = q->allocated; n && is_young; n = n->allocated_before)
         if (n->kind == QUERY_TERMS && n->field >= fields) return false;
-    return !v->missed && (q->named_fields <= fields || MUTANT(alter_hides_new_field));
+    return !v->missed && q->named_fields <= fields;
 }
 
 /* `e` is borrowed from the view, so only its numbers remain valid. */

@@ -154,8 +154,7 @@ static void count_words(struct group_search *g, uint64_t *having)
          n = n->allocated_before)
         if (n->kind == QUERY_WORD && n->index != QUERY_UNSCORED)
             (void)postings_count_word(&g->postings, n, &having[n->index]);
-    if (MUTANT(scores_count_changed_twice) || group_search_discount_stale(g))
-        count_unindexed(g, having);
+    if (group_search_discount_stale(g)) count_unindexed(g, having);
 }
 
 /* Returns an upper bound on the hits at any time, or SEARCH_SEVERAL if there may be more than one.

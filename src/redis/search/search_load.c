@@ -83,7 +83,7 @@ static void close_document(struct search *s)
 void search_forget_documents(struct search *s)
 {
     close_document(s);
-    if (!MUTANT(search_keeps_documents)) view_release_rows(s->view);
+    view_release_rows(s->view);
 }
 
 /* Returns the time as of which a hash has its fields. A lock that has kept the document's record
@@ -92,7 +92,7 @@ static int64_t time_of_fields(struct search *s, struct document *d)
 {
     int64_t now_ms = view_expiry_ms(s->view);
     struct bytes value;
-    if (!fields_may_expire(s->view, &d->object) || MUTANT(hit_lacks_matched_field)) return now_ms;
+    if (!fields_may_expire(s->view, &d->object)) return now_ms;
     for (uint32_t i = 0; i < s->schema->field_count; i++)
         (void)document_get(d, s->schema->field[i].source, NULL, &value);
     if (s->schema->score_source.size) (void)document_get(d, s->schema->score_source, NULL, &value);

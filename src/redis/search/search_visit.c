@@ -62,8 +62,7 @@ static bool is_visible(struct group_search *g, struct bytes key, struct bytes *r
     struct view *v = g->view;
     struct object o;
     uint64_t fields;
-    if (!scatter_is_expired(v, key, record_expire_ms(*record)) || MUTANT(search_shows_expired))
-        return !v->missed;
+    if (!scatter_is_expired(v, key, record_expire_ms(*record))) return !v->missed;
     if (object_get_stored(v, 0, key, &o) != OBJECT_OK || scatter_is_expired(v, key, o.expire_ms) ||
         o.type != OBJECT_HASH || !fields_count(v, &o, &fields) || !fields ||
         !build_record(g, key, view_expiry_ms(v), record) || !record->size)
@@ -229,7 +228,7 @@ static bool finish_scanned(void *ctx, struct bytes key, struct bytes record)
 static bool finish_in_order(void *ctx, const struct posting *p)
 {
     struct visit *t = ctx;
-    bool descends = t->search->descending && !MUTANT(sort_skips_ties);
+    bool descends = t->search->descending;
     t->page_is_full = !may_keep(t, descends ? BYTES("") : p->key, 0, p->term);
     if (t->page_is_full) return false;
     if (!may_keep(t, p->key, 0, p->term)) return true;

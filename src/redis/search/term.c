@@ -32,7 +32,6 @@ void term_of_text(struct bytes text, struct term *out)
     }
     uint8_t digest[SHA256_DIGEST_LENGTH];
     (void)SHA256(text.data, text.size, digest);
-    if (MUTANT(long_terms_collide)) memset(digest, 0, sizeof digest);
     memcpy(out->data + TERM_TEXT_MAX, digest, TERM_SIZE_MAX - TERM_TEXT_MAX);
     out->size = TERM_SIZE_MAX;
 }

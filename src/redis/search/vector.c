@@ -38,7 +38,7 @@ static struct ranked *items_of(const struct ranking *r)
 
 static bool precedes(struct ranked a, struct ranked b)
 {
-    if (a.score != b.score || MUTANT(vector_ties_unordered)) return a.score < b.score;
+    if (a.score != b.score) return a.score < b.score;
     return bytes_compare(a.key, b.key) < 0;
 }
 
@@ -224,7 +224,7 @@ static bool compare_vector(void *ctx, struct bytes value)
         !(s->field->path ? vector_from_json : vector_from_blob)(spec, value, s->vector))
         return false;
     double distance = vector_distance(spec, s->query->vector, s->vector);
-    if (!n->count || (distance < n->distance && !MUTANT(vector_uses_first_of_several))) {
+    if (!n->count || distance < n->distance) {
         n->distance = distance;
         n->number = n->count;
     }
@@ -312,7 +312,7 @@ static void search_exactly(struct knn *s, const struct doc_set *keys)
     for (bool more = true; more; capacity = at_least(0, capacity, PASS_GROWTH)) {
         s->candidates = (struct ranking){s->view, capacity, .limit = s->results.limit};
         more = scan(s, keys) && ranking_sort(&s->candidates) && !refine(s) && !has_stopped(s) &&
-               s->candidates.count == capacity && !MUTANT(vector_single_pass);
+               s->candidates.count == capacity;
         if (more) {
             s->done = items_of(&s->candidates)[capacity - 1];
             buf_deinit(&s->done_key);

@@ -257,7 +257,7 @@ static double lower_bound(const struct vector_probe *p, const uint8_t *code, int
 {
     double unit = code_unit(code);
     if (unit == 0 || (p->unit == 0 && p->spec.metric != VECTOR_L2)) return p->zero_distance;
-    double error = MUTANT(vector_ignores_error) ? 0 : unit * float_of_bits(le32_get(code + 4));
+    double error = unit * float_of_bits(le32_get(code + 4));
     double squares = unit * unit * le32_get(code + 8), both = unit * p->unit * product;
     double probe_error = p->unit * p->error, probe_squares = p->unit * p->unit * p->squares;
     if (p->spec.metric == VECTOR_IP) {

@@ -1,7 +1,6 @@
 #include "redis/types/dump.h"
 
 #include "base/array.h"
-#include "base/mutant.h"
 #include "redis/encoding/fields.h"
 #include "rdb/read.h"
 #include "redis/types/stream_restore.h"
@@ -53,7 +52,7 @@ static void cmd_dump(struct view *v, const struct cmd_args *a, struct reply *out
     SCOPED_BUF payload = {0};
     struct dump_part all = {.target = RDB_FOR_REDIS, .bytes_max = v->memory_max};
     if (object_get(v, a->v[1], &o) != OBJECT_OK) return;
-    if (!MUTANT(dump_omits_locked_field) && !fields_drop_expired(v, a->v[1], &o)) return;
+    if (!fields_drop_expired(v, a->v[1], &o)) return;
     if (o.type == OBJECT_NONE) return reply_nil(out);
     if (o.type == OBJECT_STRING && o.count > COMMAND_VALUE_MAX &&
         !view_reply_reserve(v, out->out, o.count))

@@ -5,7 +5,6 @@
 #ifndef SYNOD_REDIS_TYPES_EXPIRY_TIME_H
 #define SYNOD_REDIS_TYPES_EXPIRY_TIME_H
 
-#include "base/mutant.h"
 #include "shard/view.h"
 
 /* Returns the Unix time at which the group's time reaches `stored_ms`, if that time is `now_ms`
@@ -15,7 +14,7 @@
 static inline int64_t expiry_time_to_unix_at(int64_t now_ms, int64_t wall_ms, int64_t stored_ms)
 {
     int64_t today_ms = view_unix_ms_at(now_ms, wall_ms);
-    if (stored_ms <= today_ms || MUTANT(expiry_shown_in_group_time)) return stored_ms;
+    if (stored_ms <= today_ms) return stored_ms;
     if (stored_ms <= now_ms) return today_ms;
     int64_t ahead_ms = now_ms - today_ms - (stored_ms - now_ms) / (VIEW_CATCH_UP_DIVISOR - 1);
     return ahead_ms > 0 ? stored_ms - ahead_ms : stored_ms;

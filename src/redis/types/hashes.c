@@ -615,8 +615,7 @@ static bool put_field_items(void *ctx, struct bytes name, struct bytes value)
     struct field_items *f = ctx;
     struct value_items *to = f->to;
     if (to->too_large && fields_scan_position(f->o, name) >= to->next) return false;
-    if (!value_items_put_pair(to, name, value))
-        to->next = fields_scan_position(f->o, name) + !MUTANT(hash_part_repeats_field);
+    if (!value_items_put_pair(to, name, value)) to->next = fields_scan_position(f->o, name) + 1;
     return true;
 }
 

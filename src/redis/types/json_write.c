@@ -4,7 +4,6 @@
  * All matches refer to the old document. A node that a path selects twice is changed once. If one
  * match contains another, the inner one is changed first. */
 #include "base/array.h"
-#include "base/mutant.h"
 #include "redis/command/tables.h"
 #include "redis/encoding/string_value.h"
 #include "redis/types/json_call.h"
@@ -125,7 +124,7 @@ static bool has_target(const struct edit *e, struct bytes node)
 static bool change(struct edit *e, struct target *t, struct bytes value, uint32_t depth)
 {
     size_t before = e->results.out.size;
-    if (depth + e->op->nests + e->operand_depth > JSON_DEPTH_MAX && !MUTANT(json_depth_unchecked))
+    if (depth + e->op->nests + e->operand_depth > JSON_DEPTH_MAX)
         return json_call_refuse(e->c, TEXT_TOO_DEEP);
     if (!json_call_reserve(e->c, &e->document, JV_SCALAR_MAX)) return false;
     if (!json_call_reserve(e->c, &e->results, JV_SCALAR_MAX)) return false;
@@ -433,7 +432,7 @@ static void cmd_mset(struct view *v, const struct cmd_args *a, struct reply *out
         done = assign_one(v, a->v + i, &path_ns, out);
     if (done)
         reply_ok(out);
-    else if (!v->missed && !MUTANT(json_mset_partly_applied))
+    else if (!v->missed)
         object_rewind_except_expiry(v, before);
 }
 

@@ -11,7 +11,6 @@
 #include "redis/command/tables.h"
 #include "base/array.h"
 #include "base/mem.h"
-#include "base/mutant.h"
 
 #include <ctype.h>
 #include <errno.h>
@@ -347,7 +346,6 @@ static void sort(struct sort *s, struct collection *c, struct reply *out)
 
 static bool is_sortable(uint8_t type)
 {
-    if (MUTANT(sort_hash) && type == OBJECT_HASH) return true;
     return type == OBJECT_NONE || type == OBJECT_LIST || type == OBJECT_SET || type == OBJECT_ZSET;
 }
 

@@ -1,7 +1,6 @@
 /* XREAD returns the entries after given ids in one or more streams. XREADGROUP returns entries that
  * are new to a consumer group, or a consumer's unacknowledged entries. */
 #include "base/array.h"
-#include "base/mutant.h"
 #include "redis/command/args.h"
 #include "redis/command/blocking.h"
 #include "redis/feed/feed_stream.h"
@@ -307,7 +306,7 @@ static void deliver_new(const struct read *r, struct stream *s, struct stream_gr
             stream_pending_put(s, g,
                                &(struct stream_pending){id, consumer, s->c.rows.view->now_ms, 1});
     }
-    if (span.count && !MUTANT(stream_last)) stream_group_put(s, g);
+    if (span.count) stream_group_put(s, g);
 }
 
 /* Serves the id ">": first the idle entries if CLAIM is given, and then new entries. Returns false

@@ -2,7 +2,6 @@
 
 #include "base/assert.h"
 #include "base/key_table.h"
-#include "base/mutant.h"
 #include "redis/command/script.h"
 
 #include <zstd.h>
@@ -205,9 +204,7 @@ static void put_packed(struct buf *out, struct bytes packed)
 void link_batch_send(const struct link_batch *b, struct bytes checkpoint, int64_t expected,
                      uint64_t next, bool sends_script, struct client *to)
 {
-    struct bytes script =
-        bytes_str(MUTANT(link_ignores_version) ? SCRIPT_HEAD SCRIPT_BODY
-                                               : SCRIPT_HEAD SCRIPT_CHECK SCRIPT_BODY);
+    struct bytes script = bytes_str(SCRIPT_HEAD SCRIPT_CHECK SCRIPT_BODY);
     struct encoder e = {.packs = link_batch_bytes(b) <= PACKED_BYTES_MAX};
     SCOPED_BUF head = {0};
     char sha[SHA1_HEX], count[REPLY_I64_MAX];

@@ -1,5 +1,4 @@
 /* A link that keeps the destination's keys that match a feed's pattern equal to the source's. */
-#include "base/mutant.h"
 #include "cli/clock.h"
 #include "transfer/link/session.h"
 #include "transfer/migrate/key_copy.h"
@@ -204,9 +203,8 @@ static bool check_at_source(void *ctx, struct bytes name, const struct client_re
 static bool check_other_links(struct feed_link *f)
 {
     struct link *l = f->link;
-    return l->checkpoint.batches > 1 || MUTANT(link_ignores_other_links) ||
-           (link_check_overlap(l, buf_bytes(&f->pattern)) &&
-            link_each_checkpoint(l, &l->from, check_at_source, f));
+    return l->checkpoint.batches > 1 || (link_check_overlap(l, buf_bytes(&f->pattern)) &&
+                                         link_each_checkpoint(l, &l->from, check_at_source, f));
 }
 
 /* ---- the first copy ---- */

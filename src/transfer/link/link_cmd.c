@@ -1,5 +1,4 @@
 /* synod link: the command line, the loop that reconnects, and --status. */
-#include "base/mutant.h"
 #include "cli/clock.h"
 #include "cli/commands.h"
 #include "transfer/link/session.h"
@@ -257,7 +256,7 @@ static bool confirm_stop(struct link *l)
     strcpy(error, l->error);
     if (l->loaded && link_connect(l, &l->to)) r = link_store_error(l, error);
     bool changed = client_reply_is(r, CLIENT_BULK, "changed");
-    if (client_reply_code(r) == ERROR_READONLY && !MUTANT(link_stops_at_retired_checkpoint))
+    if (client_reply_code(r) == ERROR_READONLY)
         (void)link_reject(l, &l->to, r, "write the checkpoint");
     else
         (void)link_fail(l, changed ? LINK_RIVAL : LINK_STOP, "%s", error);

@@ -3,7 +3,6 @@
 #include "base/array.h"
 #include "base/assert.h"
 #include "base/hash.h"
-#include "base/mutant.h"
 #include "rdb/format.h"
 #include "ring/slot.h"
 
@@ -196,15 +195,14 @@ static bool is_before(struct stream_id a, struct stream_id b)
 /* Trimming leaves no trace in a stream except in its counters, so the check counts entries. */
 enum link_verdict link_stream_check(const struct link_mark *c, const struct link_stream_view *v)
 {
-    if (c->digest && v->anchor && v->anchor != c->digest && !MUTANT(link_ignores_digest))
-        return LINK_REPLACED;
+    if (c->digest && v->anchor && v->anchor != c->digest) return LINK_REPLACED;
     bool unproven = c->digest && !v->anchor, has_older = v->after < v->length;
-    if (unproven && !MUTANT(link_ignores_rewind) &&
+    if (unproven &&
         (is_before(v->last, c->position) || (has_older && is_before(v->deleted, c->position))))
         return LINK_REWOUND;
     if (v->added < c->entries || v->added - c->entries < v->after) return LINK_REPLACED;
-    if (v->added - c->entries > v->after && !MUTANT(link_skips_trimmed)) return LINK_GAP;
-    return unproven && !MUTANT(link_trusts_counters) ? LINK_UNPROVEN : LINK_CONTINUES;
+    if (v->added - c->entries > v->after) return LINK_GAP;
+    return unproven ? LINK_UNPROVEN : LINK_CONTINUES;
 }
 
 uint64_t link_entry_digest(const struct client_reply *entry)
@@ -252,7 +250,7 @@ uint64_t link_stream_skip(struct link_mark *m, const struct link_stream_view *v,
     uint64_t lost = verdict == LINK_REWOUND || verdict == LINK_REPLACED ? v->length - v->after
                                                                         : passed - m->entries;
     if (m->digest == LINK_DIGEST_VANISHED) lost = m->entries + passed;
-    if (is_before(v->last, m->position) && !MUTANT(link_waits_for_old_ids)) m->position = v->last;
+    if (is_before(v->last, m->position)) m->position = v->last;
     m->entries = passed;
     m->digest = v->anchor;
     return lost;
@@ -261,7 +259,7 @@ uint64_t link_stream_skip(struct link_mark *m, const struct link_stream_view *v,
 struct stream_id link_stream_plan_trim(struct link_trim *t, struct stream_id position,
                                        uint64_t now_ms, uint64_t delay_ms)
 {
-    struct stream_id due = MUTANT(link_trims_at_once) ? position : t->id;
+    struct stream_id due = t->id;
     if (!delay_ms) return (struct stream_id){0};
     if (t->ms > now_ms) t->ms = now_ms; /* The clock was ahead. */
     if (t->ms && now_ms < t->ms + delay_ms) return (struct stream_id){0};
@@ -425,7 +423,7 @@ bool link_window_add(struct link_window *w, const struct client_reply *entry, si
         if (time_ms > w->marker_ms) w->marker_ms = time_ms;
         if (!field_is(f, "snapshot", "done")) w->ahead_ms = time_ms;
     } else if (!other_db && !link_key_is_checkpoint(link_field(f, "key")->text) &&
-               (time_ms >= w->applied_ms || MUTANT(link_repeats_events))) {
+               time_ms >= w->applied_ms) {
         add_event(w, f, time_ms, bytes_max);
     }
     if (!w->full) w->last = id;
@@ -436,7 +434,7 @@ bool link_window_add(struct link_window *w, const struct client_reply *entry, si
 
 static bool is_due(const struct link_cut *cut, const struct event *e)
 {
-    return cut->divided || e->time_ms < cut->next.complete_ms || MUTANT(link_ignores_event_times);
+    return cut->divided || e->time_ms < cut->next.complete_ms;
 }
 
 /* Sorts by key. The events of one key keep their order, which is that of their addresses. */
@@ -499,7 +497,7 @@ static void plan_key(struct link_cut *cut, struct event **first, struct event **
         link_batch_arg(b, event_data(last));
     } else if (kind != EVENT_MERGE) {
         link_batch_begin(b, "DEL", key, 0);
-    } else if (!MUTANT(link_merges_into_nothing)) {
+    } else {
         /* The hash may have expired or been evicted at the destination. */
         link_batch_guard(b, LINK_GUARD_HASH, key, BYTES(""));
     }
@@ -543,12 +541,12 @@ void link_window_plan(const struct link_window *w, const struct link_checkpoint 
     for (size_t at = 0; at < w->events.size; at += event_size(event_at(w, at))) {
         struct event *e = event_at(w, at);
         if (!is_due(cut, e)) {
-            if (!holds && !MUTANT(link_forgets_held_events)) cut->next.position = e->previous;
+            if (!holds) cut->next.position = e->previous;
             holds = true;
             continue;
         }
         if (cut->divided && cut->next.ahead_ms < e->time_ms) cut->next.ahead_ms = e->time_ms;
-        cut->flushed |= e->kind == EVENT_FLUSH && !MUTANT(link_ignores_flush);
+        cut->flushed |= e->kind == EVENT_FLUSH;
         if (e->kind == EVENT_FLUSH) {
             drop_flushed(&due, e);
             flushed_slots += e->last_slot + 1u - e->slot;
@@ -564,9 +562,8 @@ void link_window_plan(const struct link_window *w, const struct link_checkpoint 
     }
     buf_deinit(&due);
     /* The cut must have every group's entry of the flush, and all later values. */
-    cut->needs_copy = cut->flushed && !MUTANT(link_trusts_part_of_flush) &&
-                      (c->state != LINK_FOLLOWING || cut->divided || cut->fetch.size ||
-                       flushed_slots % SLOT_COUNT);
+    cut->needs_copy = cut->flushed && (c->state != LINK_FOLLOWING || cut->divided ||
+                                       cut->fetch.size || flushed_slots % SLOT_COUNT);
 }
 
 static int reply_compare(const void *key, const void *reply)
@@ -632,10 +629,7 @@ void link_cut_clear(struct link_cut *cut)
 enum link_verdict link_feed_check(const struct link_checkpoint *c, const struct link_feed_view *v)
 {
     bool known = c->created_ms && v->created_ms;
-    if (known && c->created_ms != v->created_ms && !MUTANT(link_trusts_any_feed))
-        return LINK_REPLACED;
-    if (is_before(c->position, v->trimmed))
-        return known && (v->witnessed || MUTANT(link_trusts_trimmed_feed)) ? LINK_GAP
-                                                                           : LINK_UNPROVEN;
+    if (known && c->created_ms != v->created_ms) return LINK_REPLACED;
+    if (is_before(c->position, v->trimmed)) return known && v->witnessed ? LINK_GAP : LINK_UNPROVEN;
     return v->readable && !is_before(v->last, c->position) ? LINK_CONTINUES : LINK_REPLACED;
 }

@@ -1,7 +1,6 @@
 /* A link that appends the entries of streams, with their ids, to the same keys elsewhere. Each
  * round waits for new entries, reads the streams that have some, and commits one batch. */
 #include "base/array.h"
-#include "base/mutant.h"
 #include "cli/clock.h"
 #include "redis/command/script.h"
 #include "transfer/link/session.h"
@@ -478,7 +477,7 @@ static bool mark_if_vanished(struct stream_link *s, const struct step *step)
 {
     struct link *l = s->link;
     char text[64];
-    if (has_mark(step->stream) || MUTANT(link_forgets_sightings)) return false;
+    if (has_mark(step->stream)) return false;
     link_sight(l, step->key, step->view.added);
     uint64_t entries = link_sighted_entries(&l->sightings, step->key);
     if (step->view.added >= entries) return false;
@@ -628,8 +627,7 @@ static const struct client_reply *trim_watched(struct link *l, struct bytes key,
     if (!(r = link_receive(l, &l->from, action)) || !parse_info(l, &l->from, r, &v) ||
         !receive_newest(l, &l->from, &at, &v.anchor) || !link_reply(l, &l->from, action))
         return NULL;
-    bool trims = (v.anchor == f->mark.digest && v.added - v.after == f->mark.entries) ||
-                 MUTANT(link_trims_full_source_unchecked);
+    bool trims = (v.anchor == f->mark.digest && v.added - v.after == f->mark.entries);
     if (trims)
         LINK_SEND(&l->from, BYTES("XTRIM"), key, BYTES("MINID"), BYTES("~"),
                   bytes_str(link_id_text(f->trim_due, id)), BYTES("LIMIT"), bytes_str(count),

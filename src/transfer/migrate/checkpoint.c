@@ -1,7 +1,5 @@
 #include "transfer/migrate/checkpoint.h"
 
-#include "base/mutant.h"
-
 #include <ctype.h>
 #include <inttypes.h>
 #include <stdio.h>
@@ -24,7 +22,7 @@ bool checkpoint_is_replication_id(struct bytes text)
 bool checkpoint_is_kept_by(const struct source_info *master, const char *replication_id,
                            int64_t offset)
 {
-    if (!*replication_id || MUTANT(migrate_trusts_any_master)) return true;
+    if (!*replication_id) return true;
     if (strcmp(replication_id, master->replication_id) == 0) return offset <= master->offset;
     return strcmp(replication_id, master->previous_id) == 0 && offset < master->previous_end;
 }

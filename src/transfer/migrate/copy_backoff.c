@@ -1,7 +1,5 @@
 #include "transfer/migrate/copy_backoff.h"
 
-#include "base/mutant.h"
-
 #define PAUSE_MS_MIN 1000
 #define PAUSE_MS_MAX (5 * 60 * 1000)
 #define CALM_MS      (15 * 60 * 1000)
@@ -9,8 +7,7 @@
 uint64_t copy_backoff_wait_ms(struct copy_backoff *b, uint64_t now_ms)
 {
     if (!b->due_ms) {
-        if (now_ms - b->began_ms >= CALM_MS || MUTANT(migrate_copies_without_pause))
-            *b = (struct copy_backoff){0};
+        if (now_ms - b->began_ms >= CALM_MS) *b = (struct copy_backoff){0};
         b->due_ms = now_ms + b->next_pause_ms;
     }
     return b->due_ms > now_ms ? b->due_ms - now_ms : 0;

@@ -6,7 +6,6 @@
 #include "transfer/migrate/mirror.h"
 
 #include "base/mem.h"
-#include "base/mutant.h"
 #include "cli/clock.h"
 #include "redis/encoding/redo_log.h"
 #include "transfer/link/plan.h"
@@ -417,7 +416,7 @@ bool mirror_advance(struct mirror *m)
     if (f->awaited && more) f->requested_ms = clock_ms();
     /* An incomplete copy has no consistent state to keep. */
     bool takes_all = m->applies_at_once || next.scan_dbs || m->stale > MIRROR_KEYS_MAX ||
-                     f->window.size > WINDOW_BYTES_MAX || MUTANT(mirror_ignores_markers);
+                     f->window.size > WINDOW_BYTES_MAX;
     bool is_due = f->marker_ms > next.complete_ms || (takes_all && f->window.size) || scans;
     if (!is_due || (more && f->window.size < BATCH_BYTES)) return true;
     bool good = !scans || scan(m, &b, &next);

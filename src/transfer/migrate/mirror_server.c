@@ -2,7 +2,6 @@
  * fence before the script and restores it afterwards, so no other client can write in between. */
 #include "transfer/migrate/mirror.h"
 
-#include "base/mutant.h"
 #include "redis/encoding/redo_log.h"
 #include "transfer/link/plan.h"
 #include "transfer/migrate/key_copy.h"
@@ -231,7 +230,7 @@ bool mirror_fence(struct mirror *m, struct fence_settings *before)
                            "cannot stop the writes of %s with CONFIG SET %s",
                            m->sides->master[0].address, client_error(m->server));
     if (before->replicas == FENCE_REPLICAS) before->replicas = 0;
-    return MUTANT(mirror_serves_blocked_clients) || unblock_clients(m);
+    return unblock_clients(m);
 }
 
 /* Fails unless the server has run no command that writes since it started. */
@@ -241,7 +240,7 @@ static bool check_unwritten(struct mirror *m)
     if (!r) return false;
     SCOPED_BUF stats = buf_copy(r->text);
     if (!(r = mirror_call(m, "COMMAND LIST FILTERBY ACLCAT write"))) return false;
-    for (size_t i = 0; i < r->count && !MUTANT(mirror_trusts_open_server); i++) {
+    for (size_t i = 0; i < r->count; i++) {
         char field[80];
         (void)snprintf(field, sizeof field, "cmdstat_%.*s", (int)r->items[i].text.size,
                        (const char *)r->items[i].text.data);

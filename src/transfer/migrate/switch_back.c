@@ -6,7 +6,6 @@
 
 #include "backup/index.h"
 #include "base/array.h"
-#include "base/mutant.h"
 #include "cli/clock.h"
 #include "transfer/link/plan.h"
 #include "transfer/migrate/indexes.h"
@@ -265,8 +264,7 @@ static bool stop_synod(struct switch_back *b)
     struct sides *s = b->mirror.sides;
     b->mirror.applies_at_once = true;
     b->has_stopped_synod = !sides_is_following(s);
-    if (!MUTANT(switch_back_leaves_synod_open) &&
-        !(sides_call(s, "SYNOD FOLLOW START") && sides_read_status(s) && sides_attach(s, 0) &&
+    if (!(sides_call(s, "SYNOD FOLLOW START") && sides_read_status(s) && sides_attach(s, 0) &&
           sides_call(s, "SYNOD FOLLOW NOTE " SIDES_SWITCH_NAME " begun")))
         return false;
     return catch_up(b) && (b->force || check_complete(b)) && check_key_counts(b);

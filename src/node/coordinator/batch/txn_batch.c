@@ -26,7 +26,7 @@
 #define EFFECTS_BYTES_MAX (4u << 20)
 #define REPLY_BYTES_MAX   (32u << 20)
 /* P6: change feeds number the members with one byte. */
-#define NUMBERED_MAX (MUTANT(batch_outgrows_feed_numbers) ? TXN_BATCH_MEMBERS_MAX : 255u)
+#define NUMBERED_MAX (255u)
 /* A lookahead ends after this CPU time, or after a tenth of it without a new row or key. */
 #define LOOKAHEAD_NS_MAX (5 * MS)
 #define SKIPPED_DIVISOR  10  /* the next batch is halved if over 1/10 of the members are skipped */
@@ -45,15 +45,13 @@ struct txn_batch {
     struct transaction **member;
     uint32_t capacity;
     uint32_t count, next;
-    uint32_t misses;     /* round trips of member[next] */
-    uint32_t head_parts; /* groups of the head's declared keys */
-    uint32_t keys;       /* declared by all members; a shared one counts for each */
-    uint32_t unrelated;  /* members that the pool has added */
+    uint32_t misses;    /* round trips of member[next] */
+    uint32_t keys;      /* declared by all members; a shared one counts for each */
+    uint32_t unrelated; /* members that the pool has added */
     size_t args_bytes, reply_bytes;
     uint64_t formed_at, waiting_since;
     bool locked;  /* the first round of locks has ended */
     bool running; /* the head has been evaluated, and `view` has its writes */
-    bool has_failed_member;
     struct view view;
     struct watch unchanged; /* B6: the watched keys that no member has changed yet */
     struct buf head_reply;
@@ -173,7 +171,7 @@ static void leave(struct txn_batch *b, uint32_t i, enum txn_batch_role role)
     stats_of(m)->left++;
     limit_role(m, role);
     release(b, i);
-    while (++i < b->count && !MUTANT(batch_reorders))
+    while (++i < b->count)
         if (b->member[i] && b->member[i]->r->client == c) release(b, i);
 }
 
@@ -257,7 +255,7 @@ static bool may_lead(struct transaction *t)
         return false;
     transaction_plan_keys(t);
     return t->items <= MEMBER_KEYS_MAX && t->node->now + HEAD_TIME_MIN < t->deadline &&
-           (!txn_queue_is_blocked(t) || MUTANT(batch_takes_blocked_request)); /* P2 */
+           !txn_queue_is_blocked(t); /* P2 */
 }
 
 static bool is_full(const struct transaction *t)
@@ -392,7 +390,6 @@ bool txn_batch_lock(struct transaction *t)
     struct txn_batch *b = t->batching.batch;
     if (!b) return false;
     uint32_t head_items = t->items;
-    b->head_parts = t->parts;
     t->wants_leaves = true;
     txn_init_interactive(&t->machine);
     txn_grow(&t->machine, t->state, t->parts);
@@ -432,7 +429,7 @@ void txn_batch_locked(struct transaction *t)
         any |= t->item[i].skipped;
         t->item[i].optional = false;
     }
-    for (uint32_t i = 0; any && i < b->count && !MUTANT(batch_runs_skipped_member); i++) {
+    for (uint32_t i = 0; any && i < b->count; i++) {
         if (!b->member[i] || !lacks_a_lock(t, b->member[i])) continue;
         report(t, BATCH_MEMBER_SKIPPED, 1 + i);
         leave(b, i, TXN_BATCH_RELATED);
@@ -456,7 +453,7 @@ static void advance(struct transaction *t)
 static void note_changed_keys(struct transaction *t)
 {
     struct txn_batch *b = t->batching.batch;
-    if (!b->view.effects.size || MUTANT(batch_hides_write_from_watch)) return;
+    if (!b->view.effects.size) return;
     multi_report_changes(&b->unchanged,
                          keys_suffix(buf_bytes(&b->view.effects), t->eval.mark.effects), false);
 }
@@ -496,22 +493,10 @@ static void keep_result(struct transaction *t, struct transaction *m)
     report_run(t, m->r, 1 + b->next);
     transaction_note_run(t, m, &b->view);
     note_changed_keys(t);
-    b->has_failed_member |= failed;
     b->reply_bytes += t->reply.size;
     buf_move(&m->reply, &t->reply);
     m->failure = t->failure;
     buf_move(&m->publishing.messages, &b->view.messages);
-    if (MUTANT(batch_early_reply) && !m->r->writes) {
-        b->member[b->next] = m->batching.head = NULL;
-        transaction_set_stage(m, TXN_STAGE_OVER);
-        txn_queue_leave(m);
-        struct request *r = transaction_take_request(m);
-        buf_clear(&r->reply);
-        buf_move(&r->reply, &m->reply);
-        request_release_parent(r);
-        request_done(r);
-        transaction_free_if_over(m);
-    }
 }
 
 /* Returns true if the members before `m` have produced enough replies for its connection. */
@@ -519,7 +504,7 @@ static bool exceeds_reply_limit(const struct transaction *t, const struct transa
 {
     const struct txn_batch *b = t->batching.batch;
     size_t bytes = t->r->client == m->r->client ? b->head_reply.size : 0;
-    if (b->reply_bytes <= IO_OUT_HIGH || MUTANT(batch_ignores_slow_reader)) return false;
+    if (b->reply_bytes <= IO_OUT_HIGH) return false;
     for (uint32_t i = 0; i < b->next; i++)
         if (b->member[i] && b->member[i]->r->client == m->r->client)
             bytes += b->member[i]->reply.size;
@@ -544,7 +529,7 @@ static uint64_t probe_member(struct transaction *t, const struct transaction *m)
     prng_init(&v->random, m->seed);
     v->work = 0;
     v->meters = (struct view_meters){0};
-    if (!MUTANT(lookahead_borrows_user)) evaluation_begin(n, &m->r->caller, SITE_COORDINATOR, v);
+    evaluation_begin(n, &m->r->caller, SITE_COORDINATOR, v);
     v->work_max = replica_inline_ns_max(n, m->r->command, &m->r->args);
     t->r = m->r;
     t->eval.watch_failed = false;
@@ -567,7 +552,6 @@ static void look_ahead(struct transaction *t)
     struct lookahead l = {0};
     uint64_t spent_ns = 0, found_at_ns = 0;
     bool for_keys = t->eval.needs_locks;
-    if (MUTANT(batch_fetches_singly)) return;
     t->eval.keys_are_fixed |= !for_keys;
     lookahead_begin(v, &l);
     for (uint32_t i = b->next + 1; i < b->count && v->refused != VIEW_INTERNAL_ERROR; i++) {
@@ -604,7 +588,7 @@ static bool run_member(struct transaction *t)
         bool large = v->refused == VIEW_EFFECTS_TOO_LARGE;
         bool needs_key = v->refused == VIEW_CROSS_GROUP; /* see keys_are_fixed */
         report(t, large ? BATCH_MEMBER_TOO_LARGE : BATCH_MEMBER_TOO_LONG, 1 + b->next);
-        view_rewind(v, MUTANT(batch_no_undo) ? view_mark(v) : t->eval.mark); /* B3 */
+        view_rewind(v, t->eval.mark); /* B3 */
         leave(b, b->next, needs_key && b->unrelated ? TXN_BATCH_RELATED : TXN_BATCH_HEAD_ONLY);
         return true;
     }
@@ -662,10 +646,6 @@ static void end_members(struct transaction *t)
 {
     struct txn_batch *b = t->batching.batch;
     restore_head_reply(t);
-    if (MUTANT(batch_drops_reads) && b->has_failed_member) {
-        t->machine.count = b->head_parts;
-        t->machine.primary = 0;
-    }
     start_waiting(t);
     t->eval.report(t, TXN_EVAL_BATCH_RAN, &b->view);
 }
@@ -728,27 +708,10 @@ bool txn_batch_extend(struct transaction *t, struct view *v)
 
 /* ---- ending ---- */
 
-/* Has an effect only with the planted bug for B2. */
-static void run_late_members(struct transaction *t)
-{
-    struct txn_batch *b = t->batching.batch;
-    struct transaction *last = b->member[b->count - 1];
-    struct transaction *late = last ? txn_pipeline_next(last) : NULL;
-    if (!MUTANT(batch_late_join) || !late || late->r->writes || !may_join_as_related(t, late))
-        return;
-    set_head_reply_aside(t);
-    join(t, late);
-    evaluate_member(t, late);
-    b->view.missed ? release(b, b->next) : keep_result(t, late);
-    restore_head_reply(t);
-}
-
 void txn_batch_finish(struct transaction *t, bool committed, txn_reply_fn *reply)
 {
     struct txn_batch *b = t->batching.batch;
     if (!b) return reply(t, t);
-    if (MUTANT(batch_late_join) && committed) run_late_members(t);
-    if (MUTANT(batch_reruns) && !committed) release_from(b, 0);
     uint32_t size = txn_batch_size(t);
     if (size > 1 && committed) {
         stats_of(t)->committed++;
@@ -794,7 +757,7 @@ static void head_tick(struct transaction *t)
     const struct txn_batch *b = t->batching.batch;
     uint64_t due = round_deadline(t);
     bool evaluating = t->machine.phase == TXN_EVALUATING;
-    if (!is_undecided(t) || (evaluating && b->running) || MUTANT(batch_never_dissolves)) return;
+    if (!is_undecided(t) || (evaluating && b->running)) return;
     if (t->node->now < due) return transaction_tick_at(t, due);
     (void)txn_batch_dissolve(t, evaluating ? TXN_BLAME_HEAD : TXN_BLAME_WAIT);
     /* A head that is still being evaluated has all its locks, and no other member has run. */

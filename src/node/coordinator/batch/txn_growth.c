@@ -31,7 +31,7 @@ bool txn_growth_admit(struct transaction *t)
     if (!g->measured && is_new(t) && may_grow(r))
         *g = (struct txn_growth){.dbs = 1ull << r->caller.db, .bytes = r->charge.args_bytes};
     if (!(g->dbs & t->node->replicas.db_limits.limited_dbs) || r->caller.follow_epoch) return true;
-    bool has_locks = t->kind == TXN_KIND_INTERACTIVE && !MUTANT(commit_blocks_eviction_for_long);
+    bool has_locks = t->kind == TXN_KIND_INTERACTIVE;
     uint64_t wait_max = has_locks ? COMMIT_WAIT_MAX : REQUEST_DEADLINE / 2;
     /* The time of a pipelined request starts only when its turn comes. */
     bool overdue =
@@ -67,7 +67,7 @@ bool txn_growth_admit_run(struct transaction *t, const struct view *v, size_t ef
 {
     const struct request *r = t->r;
     if (!t->node->replicas.db_limits.limited_dbs || t->kind == TXN_KIND_INTERACTIVE ||
-        t->growth.measured || !may_grow(r) || MUTANT(coordinator_trusts_arguments))
+        t->growth.measured || !may_grow(r))
         return true;
     struct txn_growth g = measure(t->node, v, effects_from);
     if (!(g.dbs & ~(1ull << r->caller.db)) && g.bytes <= ESTIMATE_FACTOR * r->charge.args_bytes)
@@ -78,6 +78,5 @@ bool txn_growth_admit_run(struct transaction *t, const struct view *v, size_t ef
 
 void txn_growth_note_commit(struct transaction *t)
 {
-    if (t->node->replicas.db_limits.limited_dbs && !MUTANT(commit_evades_throttle))
-        t->growth = measure(t->node, t->view, 0);
+    if (t->node->replicas.db_limits.limited_dbs) t->growth = measure(t->node, t->view, 0);
 }

@@ -41,7 +41,7 @@ void txn_pipeline_enter(struct transaction *t, bool behind)
 
 bool txn_pipeline_is_overdue(struct transaction *t)
 {
-    if (!t->promoted || MUTANT(promoted_keeps_waiting)) return false;
+    if (!t->promoted) return false;
     uint64_t due = t->began_at + PROMOTED_WAIT_MAX + node_txn_allowance(t->node);
     if (t->node->now < due) transaction_tick_at(t, due);
     return t->node->now >= due;
@@ -97,7 +97,7 @@ static void adopt_returned(struct transaction *head)
 {
     const struct client *c = head->r->client;
     if (!is_returned(head->r) || head->node->config.no_txn_batching ||
-        order_was_passed(&c->order, head->r->seq) || MUTANT(returned_pipeline_not_batched))
+        order_was_passed(&c->order, head->r->seq))
         return;
     uint64_t seq = head->r->seq;
     for (uint32_t i = 0; i < PIPELINED_MAX && order_next_unfinished(&c->order, &seq); i++) {
@@ -121,7 +121,7 @@ bool txn_pipeline_admit(struct transaction *t)
     }
     if (!t->batching.pipelined || !c) return true;
     if (n->coordinator.stopping) return false;
-    if (!client_can_take_reply(c, t->r) && !MUTANT(batch_ignores_slow_reader)) {
+    if (!client_can_take_reply(c, t->r)) {
         if (io_conn_backlog(c->conn) > IO_OUT_HIGH) io_conn_request_drained(c->conn);
         return false;
     }

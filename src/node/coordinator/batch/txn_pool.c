@@ -33,7 +33,7 @@ static bool loop_is_busy(struct node *n)
         p->busy_ns = loop.busy_ns;
         p->measured_at = n->now;
     }
-    return p->is_busy || n->config.loop_seems_busy || MUTANT(idle_loop_merges_writes);
+    return p->is_busy || n->config.loop_seems_busy;
 }
 
 static bool pipeline_writes(const struct transaction *t)
@@ -46,7 +46,7 @@ static bool pipeline_writes(const struct transaction *t)
 struct txn_pool *txn_pool_for(const struct transaction *t)
 {
     struct txn_pools *pools = &t->node->coordinator.pools;
-    bool goes_first = t->tries ? !MUTANT(retry_returns_to_pool) : txn_queue_has_waited(t);
+    bool goes_first = (t->tries || txn_queue_has_waited(t));
     if (t->batching.role != TXN_BATCH_ANY || goes_first) return NULL;
     if (!pipeline_writes(t)) return &pools->reads;
     return loop_is_busy(t->node) ? &pools->writes : NULL;
@@ -85,7 +85,7 @@ void txn_pool_leave(struct transaction *t)
 void txn_pool_note_batch(const struct transaction *t, uint32_t unrelated, bool had_conflicts)
 {
     struct txn_pool *pool = t->batching.pool;
-    if (had_conflicts && !MUTANT(pool_ignores_conflicts))
+    if (had_conflicts)
         pool->unrelated_max = (unrelated + 1) / 2;
     else if (pool->unrelated_max < TXN_BATCH_MEMBERS_MAX)
         pool->unrelated_max += 1 + pool->unrelated_max / 8;

@@ -117,7 +117,7 @@ static bool is_blocked(const struct queue_entry *e, const struct queue_key *k)
  * group or one idle BEGIN would fill the FIFOs of keys that are available. */
 static bool has_blocked_key(const struct queue_entry *e)
 {
-    for (uint32_t i = 0; i < e->keys && !MUTANT(admission_blocks_free_keys); i++)
+    for (uint32_t i = 0; i < e->keys; i++)
         if (is_blocked(e, &e->key[i])) return true;
     return false;
 }
@@ -148,7 +148,7 @@ static void start(struct queue_entry *e)
     e->state = ENTRY_READY;
     e->started_at = e->t->node->now;
     own_free_keys(e);
-    if (e->arrival && !MUTANT(admission_no_wake)) transaction_tick_at(e->t, e->t->node->now);
+    if (e->arrival) transaction_tick_at(e->t, e->t->node->now);
 }
 
 static void unlink_waiter(struct queue_entry *e)
@@ -169,8 +169,7 @@ static void refuse(struct queue_entry *e)
 /* Rejects the newest waiters while the FIFO holds more work than the configured wait. */
 static void trim(struct key_queue *q, const struct node *n)
 {
-    while (q->writers * q->request_ns > n->config.txn_queue_ms * MS &&
-           !MUTANT(admission_unbounded)) {
+    while (q->writers * q->request_ns > n->config.txn_queue_ms * MS) {
         struct queue_entry *last = LIST_OF(q->waiting.prev, struct queue_entry, link);
         unlink_waiter(last);
         refuse(last);
@@ -376,7 +375,7 @@ static uint64_t blocked_after_ns(const struct queue_entry *e)
 void txn_queue_check_blocked(struct transaction *t)
 {
     struct queue_entry *e = t->queued;
-    if (!e || e->state != ENTRY_RUNNING || MUTANT(admission_blocks_free_keys)) return;
+    if (!e || e->state != ENTRY_RUNNING) return;
     bool due = t->node->now >= e->check_at, writes = false;
     if (due) e->check_at = t->node->now + BLOCKED_AFTER;
     transaction_tick_at(t, e->check_at);
@@ -399,7 +398,7 @@ static void enter(struct transaction *t)
     transaction_plan_keys(t);
     for (uint32_t i = 0; i < t->items && e->keys < KEYS_MAX; i++)
         if (t->item[i].mode < LOCK_RECORD) (void)key_append(e, key_of(t->node, &t->item[i]));
-    MUTANT(admission_none) ? start(e) : place(e, false);
+    place(e, false);
 }
 
 static enum txn_admission refusal_of(const struct queue_entry *e)
@@ -457,7 +456,7 @@ bool txn_queue_defer(struct transaction *t)
     struct queue_entry *e = t->queued;
     struct queue_key best = {0};
     bool contended = false;
-    if (!e || MUTANT(admission_declared_only)) return false;
+    if (!e) return false;
     if (e->keys == KEYS_MAX) return false;
     for (uint32_t i = 0; i < transaction_round_count(t) && e->keys < KEYS_MAX; i++) {
         const struct txn_lock_item *item = transaction_round_item(t, i);

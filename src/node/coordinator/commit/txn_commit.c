@@ -50,7 +50,7 @@ static uint8_t event_for_error(struct transaction *t, uint8_t request, struct pa
     if (lost) return TXN_EV_LOST;
     /* A leader that cannot read the transaction's record has not denied that it is committed. */
     bool queries = request == TXN_FX_QUERY_PREPARED || request == TXN_FX_RESOLVE;
-    if (queries && !t->retryable && !MUTANT(txn_failed_query_aborts)) return TXN_EV_FAILED;
+    if (queries && !t->retryable) return TXN_EV_FAILED;
     /* A command that has merely carried the transaction cannot fail by the client's fault. */
     if (!t->retryable)
         keep_error(t, result.failure == FAILURE_OWN ? FAILURE_UNAVAILABLE : result.failure,
@@ -84,8 +84,7 @@ static bool parse_lock_reply(struct transaction *t, struct txn_participant *p,
     uint64_t time = reader_u64(&r);
     p->locked_ms = (int64_t)(time & ~(TXN_LOCK_FOLLOWING | TXN_LOCK_WATCH_FAILED |
                                       TXN_LOCK_STANDBY | TXN_LOCK_SKIPPED));
-    if (time & TXN_LOCK_FOLLOWING && !MUTANT(follow_txn_unchecked))
-        t->following |= time & TXN_LOCK_STANDBY ? FOLLOW_STANDBY | 1 : 1;
+    if (time & TXN_LOCK_FOLLOWING) t->following |= time & TXN_LOCK_STANDBY ? FOLLOW_STANDBY | 1 : 1;
     uint64_t newest = reader_u64(&r);
     if (p->locked_ms > t->now_ms && !t->keeps_time) t->now_ms = p->locked_ms;
     if (newest > t->node->replicas.txn_clock) t->node->replicas.txn_clock = newest;
@@ -163,7 +162,7 @@ static uint64_t outcome_timeout_ns(const struct transaction *t)
 {
     uint8_t phase = t->machine.phase;
     bool awaited = phase == TXN_RESOLVING || phase == TXN_CONFIRMING_ABORT || phase == TXN_APPLYING;
-    if (!awaited || !t->r || MUTANT(outcome_outlasts_deadline)) return 0;
+    if (!awaited || !t->r) return 0;
     uint64_t until = t->deadline > t->r->deadline ? t->deadline : t->r->deadline;
     if (until < t->commit_until) until = t->commit_until;
     uint64_t left = until > t->node->now ? until - t->node->now : 1;

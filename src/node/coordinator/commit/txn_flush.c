@@ -15,7 +15,7 @@ void transaction_note_flush(struct transaction *t, const struct view *v)
 bool transaction_pass_restore_point(struct transaction *t)
 {
     struct node *n = t->node;
-    if (!t->flush.point_ms || MUTANT(flush_shares_millisecond)) return true;
+    if (!t->flush.point_ms) return true;
     if (commit_clock_now_ms(&n->commit_clock, node_trusted_ms(n), n->now) <= t->flush.point_ms)
         return false;
     commit_clock_observe(&n->commit_clock, commit_ts_first(t->flush.point_ms + 1), n->now);

@@ -25,7 +25,7 @@ static void plan_item(void *ctx, struct lock_item item)
 /* Records are looked up in a database of their own, because a user's key may have their bytes. */
 static uint8_t namespace_of(uint8_t mode, uint8_t db)
 {
-    return mode == LOCK_RECORD && !MUTANT(record_lock_is_user_key) ? UINT8_MAX : db;
+    return mode == LOCK_RECORD ? UINT8_MAX : db;
 }
 
 static int key_order(const struct txn_lock_item *item, uint8_t db, struct bytes key)
@@ -65,7 +65,7 @@ static uint32_t part_of_group(const struct transaction *t, uint32_t group)
 uint32_t transaction_part_of_slot(const struct transaction *t, uint16_t slot)
 {
     uintptr_t i = (uintptr_t)map_get(&t->item_index.by_slot, slot);
-    if (i && !MUTANT(txn_drops_moved_write)) return (uint32_t)i - 1;
+    if (i) return (uint32_t)i - 1;
     return part_of_group(t, t->node->slot_group[slot]);
 }
 
@@ -307,7 +307,7 @@ void transaction_plan_member(struct transaction *t, const struct transaction *m)
 {
     for (uint32_t i = 0; i < m->items; i++)
         transaction_plan_key(t, m->item[i].db, m->item[i].key, (enum lock_mode)m->item[i].mode);
-    if (!MUTANT(batch_drops_watches)) multi_watched_each(txn_watches_of(m->r), plan_watch, t);
+    multi_watched_each(txn_watches_of(m->r), plan_watch, t);
     if (m->r->command->flags & CMD_DENYOOM) t->allowed_on_full_disk = false;
 }
 
@@ -354,7 +354,7 @@ void transaction_plan_tokens(struct transaction *t)
 static void put_item(struct transaction *t, const struct txn_lock_item *item)
 {
     struct txn_participant *p = &t->part[item->part];
-    if (item->skipped && !MUTANT(prepare_lists_skipped_key)) return; /* P1 */
+    if (item->skipped) return; /* P1 */
     locks_put_item(item->optional ? &p->optional : &p->items, (enum lock_mode)item->mode, item->db,
                    item->key);
 }

@@ -6,7 +6,6 @@
  * confirmed. The coordinator in turn delays the last vote until its own messages are confirmed, so
  * neither the reply nor DECIDE can cause a message that overtakes them. */
 #include "node/coordinator/commit/txn_commit.h"
-#include "base/mutant.h"
 #include "redis/command/message.h"
 
 static bool writes(const struct transaction *t)
@@ -21,7 +20,7 @@ void transaction_collect_messages(void *head, struct transaction *member)
     struct transaction *t = head;
     struct txn_publishing *p = &t->publishing;
     size_t before = p->ordered.size;
-    if (!member->publishing.messages.size || !writes(t) || MUTANT(messages_from_origin)) return;
+    if (!member->publishing.messages.size || !writes(t)) return;
     messages_take_deliverable(&member->publishing.messages, &p->ordered);
     if (p->ordered.size > before)
         message_stamp_put_publisher(&p->stamps, member->r->order.publisher);

@@ -15,7 +15,6 @@
 #include "node/core/rtt.h"
 #include "base/assert.h"
 #include "base/mem.h"
-#include "base/mutant.h"
 #include "node/core/peer.h"
 #include "redis/internal/participant.h"
 
@@ -84,7 +83,7 @@ static void send_finish(struct txn_recovery *e, uint32_t group, bool commit, rou
 {
     SCOPED_BUF outcome = {0};
     buf_u64(&outcome, commit);
-    buf_u64(&outcome, MUTANT(txn_recovery_loses_time) ? 0 : (uint64_t)e->time_ms);
+    buf_u64(&outcome, (uint64_t)e->time_ms);
     send_with(e, group, "synod|finish", buf_bytes(&outcome), done);
 }
 
@@ -196,12 +195,7 @@ static void recover_prepared(struct group *g, struct lock_owner *o)
     o->at = n->now;
     e->primary = r.primary;
     e->in_flight = 1;
-    if (MUTANT(txn_commit_without_primary))
-        on_prepared_reply(e, local_result(1));
-    else if (MUTANT(txn_unilateral_abort))
-        on_prepared_reply(e, local_result(0));
-    else
-        poll_participants(e, &groups);
+    poll_participants(e, &groups);
     mem_free(copy);
 }
 
@@ -254,10 +248,7 @@ static void recover_decided(struct group *g, struct lock_owner *o)
 {
     struct txn_recovery *e = recovery_new(g, o->id);
     o->at = g->node->now;
-    if (MUTANT(txn_decision_before_chosen))
-        finish_participants(e);
-    else
-        send_step(e, g->id, "synod|prepared", on_decision_confirmed);
+    send_step(e, g->id, "synod|prepared", on_decision_confirmed);
 }
 
 static uint64_t in_doubt_after(const struct node *n)
@@ -297,8 +288,7 @@ bool txn_recover_on_frame(struct peer *p, struct bytes payload)
 static void query_coordinator(struct group *g, struct lock_owner *o)
 {
     struct node *n = g->node;
-    if (o->is_local || o->has_ended || n->now < o->query_at || MUTANT(ended_txn_keeps_locks))
-        return;
+    if (o->is_local || o->has_ended || n->now < o->query_at) return;
     o->query_at = n->now + QUERY_EVERY;
     if (txn_node(o->id) == n->identity.node)
         o->has_ended = !txn_is_running(n, o->id);

@@ -11,7 +11,6 @@
  *
  * The node cannot repeat a transaction opened by BEGIN, so such a transaction may wait for locked
  * keys. It is aborted only if a group does not reply to a probe either. */
-#include "base/mutant.h"
 #include "node/coordinator/commit/txn_commit.h"
 #include "node/coordinator/commit/txn_plan.h"
 #include "node/core/rtt.h"
@@ -28,8 +27,7 @@ static bool may_stall(const struct transaction *t)
     uint8_t phase = t->machine.phase;
     bool waits =
         phase == TXN_LOCKING || phase == TXN_VALIDATING_WRITERS || phase == TXN_VALIDATING_READERS;
-    return waits && t->stall.locked_since && t->stage != TXN_STAGE_OVER &&
-           !MUTANT(lock_stalled_keeps_locks);
+    return waits && t->stall.locked_since && t->stage != TXN_STAGE_OVER;
 }
 
 /* A live leader may have to finish another transaction first. A dead one gets no extra time. */
@@ -46,7 +44,7 @@ static bool is_searching(const struct transaction *t, const struct txn_participa
     if (p->last_effect != TXN_FX_LOCK || !(page_of(buf_bytes(&p->lo)).traits & PAGE_NEEDS_LOCK))
         return false;
     const struct group *g = group_find(t->node, p->group);
-    return g && group_leader_is_reachable(g) && !MUTANT(long_search_stalls);
+    return g && group_leader_is_reachable(g);
 }
 
 /* A large transaction also waits for as long as it has worked, because an abort loses that work. */
@@ -156,8 +154,7 @@ void transaction_stall_tick(struct transaction *t)
 void transaction_stall_carry_over(struct transaction *t, struct transaction *next)
 {
     next->stall.count = t->stall.count;
-    if (!MUTANT(retried_scan_locks_keys_first))
-        buf_move(&next->stall.first_page, &t->stall.first_page);
+    buf_move(&next->stall.first_page, &t->stall.first_page);
     if (!t->stall.stalled) return;
     next->stall.locks_first = true;
     next->stall.group = t->stall.group;
@@ -180,8 +177,7 @@ static void find_unreachable(struct transaction *t)
     struct node *n = t->node;
     for (uint32_t i = 0; i < t->parts && t->parts > 1 && !t->stall.locks_first; i++) {
         const struct group *g = group_find(n, t->part[i].group);
-        if (!g || node_is_reachable(n, group_leader_node(g)) || MUTANT(lock_stalled_keeps_locks))
-            continue;
+        if (!g || node_is_reachable(n, group_leader_node(g))) continue;
         t->stall.locks_first = true;
         t->stall.group = g->id;
     }

@@ -41,7 +41,6 @@ static bool split_effects(struct transaction *t, const struct view *v, bool is_b
         uint16_t slot = e.op <= EFFECT_TRASH || e.op == EFFECT_NOTE ? be16_get(e.key.data) : e.slot;
         if (at != slot) i = transaction_part_of_slot(t, slot);
         at = slot;
-        if (i == t->parts && MUTANT(txn_drops_moved_write)) continue;
         if (i == t->parts) return false;
         if (t->part[i].last_member != member)
             effects_note(&t->part[i].effects, BYTES(""), bytes_of(&member, 1));
@@ -56,7 +55,7 @@ static bool split_effects(struct transaction *t, const struct view *v, bool is_b
  * the last of the members that wrote a key (G29). */
 static bool lacks_notes(const struct transaction *t, const struct view *v)
 {
-    return !v->changes.notes && ring_derives_data(&t->node->ring) && !MUTANT(batch_misses_new_feed);
+    return !v->changes.notes && ring_derives_data(&t->node->ring);
 }
 
 bool transaction_set_writes(struct transaction *t, const struct view *v, bool is_batch)

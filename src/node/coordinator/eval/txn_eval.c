@@ -215,10 +215,6 @@ static void on_evaluated(struct transaction *t, struct view *v, bool upgraded)
     if (v->refused == VIEW_NOT_READY) return wait_for_derived_data(t, v);
     if (v->refused) {
         transaction_put_refusal(t, v);
-        if (t->kind == TXN_KIND_INTERACTIVE && MUTANT(begin_survives_refusal)) {
-            undo_command(t);
-            return t->eval.report(t, TXN_EVAL_RAN, v);
-        }
         return txn_eval_report(t, TXN_EVAL_REJECTED); /* also aborts an interactive transaction */
     }
     if (t->promoted && v->missed && t->fetches >= PROMOTED_FETCHES_MAX)
@@ -274,8 +270,7 @@ static void evaluate_script(struct transaction *t)
 
 static bool script_must_pause(struct transaction *t)
 {
-    if (!t->eval.long_running && (t->fetches < SCRIPT_RESTARTS || MUTANT(script_restarts)))
-        return false;
+    if (!t->eval.long_running && t->fetches < SCRIPT_RESTARTS) return false;
     return script_runs_in_turns(t->r->command, &t->r->args) &&
            (t->eval.long_running || t->fetches >= SCRIPT_RESTARTS_MAX ||
             transaction_script_reserve(t));
@@ -310,7 +305,7 @@ void transaction_run_inline(struct transaction *t, struct view *v)
 static bool lookahead_needs_thread(const struct transaction *t, const struct view *v)
 {
     return v->missed && !v->refused && v->work > v->work_max && !t->promoted &&
-           !script_runs_in_turns(t->r->command, &t->r->args) && !MUTANT(lookahead_stays_inline);
+           !script_runs_in_turns(t->r->command, &t->r->args);
 }
 
 /* Evaluates the command, or EXEC with all its commands. An interactive transaction sees the writes
@@ -340,7 +335,7 @@ void transaction_advance_time(struct transaction *t)
 {
     const struct node *n = t->node;
     io_set_activity(n->io, t->r->command->name, UINT32_MAX);
-    bool trusted = n->clock.trust != CLOCK_UNCONFIRMED || MUTANT(txn_uses_unchecked_clock);
+    bool trusted = n->clock.trust != CLOCK_UNCONFIRMED;
     if (trusted && n->wall_ms > t->now_ms && !t->keeps_time) t->now_ms = n->wall_ms;
 }
 

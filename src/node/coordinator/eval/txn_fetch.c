@@ -46,8 +46,7 @@ static void put_row(struct buf *out, struct bytes like, uint64_t id)
 /* A script that pauses for a row of this node needs neither a round trip nor a new evaluation. */
 static bool is_local_to_script(const struct transaction *t, struct bytes row)
 {
-    return t->eval.script && group_serves(group_at_slot(t->node, be16_get(row.data))) &&
-           !MUTANT(local_fetch_widens);
+    return t->eval.script && group_serves(group_at_slot(t->node, be16_get(row.data)));
 }
 
 /* Widens the fetch of a missing collection row. Each miss costs a round trip and a new evaluation,
@@ -168,8 +167,7 @@ static bool has_passed_queue(const struct transaction *t, struct bytes page)
     const uint32_t *group = t->node->slot_group;
     SCOPED_BUF start = {0};
     uint16_t slot = be16_get(page.data);
-    if (page_of(page).traits & PAGE_STARTS_SCAN)
-        return t->stall.scanning_since || MUTANT(scans_do_not_queue);
+    if (page_of(page).traits & PAGE_STARTS_SCAN) return t->stall.scanning_since;
     if (!slot || group[slot - 1] != group[0] || group[slot] == group[0]) return false;
     page_of(page).type->key_at(&start, page, slot);
     return bytes_equal(buf_bytes(&start), page); /* the first page of the second group */
@@ -215,7 +213,7 @@ static void fetch_search_pages(struct transaction *t, struct bytes page)
     uint16_t first = be16_get(page.data), end = SLOT_COUNT, alone = SLOT_COUNT;
     uint32_t traits = page_of(page).traits;
     if (traits & PAGE_ONE_GROUP) end = 1;
-    bool locks = traits & PAGE_BLOCKS_WRITERS && !MUTANT(search_locks_during_outage);
+    bool locks = traits & PAGE_BLOCKS_WRITERS;
     SLOT_RANGE_FOR_EACH (range, t->node, first, end)
         if (locks && alone == SLOT_COUNT && is_unreachable(t->node, range.lo)) alone = range.lo;
     clear_ranges(t, t->parts);
@@ -240,7 +238,7 @@ static void reject_large_read(struct transaction *t)
  * deadline of its client's node, and BEGIN has its own timeout. */
 static void allow_for_fetch(struct transaction *t)
 {
-    if (t->kind != TXN_KIND_COMMAND || MUTANT(fetches_use_up_deadline)) return;
+    if (t->kind != TXN_KIND_COMMAND) return;
     uint64_t wanted = t->deadline + node_cluster_allowance(t->node);
     uint64_t latest = t->began_at + REQUEST_DEADLINE + node_fetch_allowance(t->node);
     if (t->deadline < latest) t->deadline = wanted < latest ? wanted : latest;

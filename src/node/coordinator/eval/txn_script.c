@@ -94,7 +94,7 @@ bool transaction_script_reserve(struct transaction *t)
 {
     struct script_pool *pool = &t->node->coordinator.scripts;
     if (t->eval.script) return true;
-    if (pool->running >= TXN_SCRIPTS_MAX && !MUTANT(scripts_unbounded)) return false;
+    if (pool->running >= TXN_SCRIPTS_MAX) return false;
     struct list *spare = list_pop(&pool->spares);
     struct txn_script *s = spare ? LIST_OF(spare, struct txn_script, link) : script_new(t->node);
     if (!s) return false;
@@ -195,8 +195,7 @@ static void run_once(struct txn_script *s, struct view *v)
  * transaction whose time is fixed cannot run again at a later time, and is aborted instead. */
 static bool must_run_later(const struct transaction *t, const struct view *v)
 {
-    return v->lifetime.until_ms < t->now_ms && !t->interactive.time_fixed &&
-           !MUTANT(script_sees_expired);
+    return v->lifetime.until_ms < t->now_ms && !t->interactive.time_fixed;
 }
 
 /* A repeated run finds its locks and rows present, so the time does not move again. */
@@ -274,7 +273,7 @@ void transaction_script_end(struct transaction *t)
     enum failure why = t->failure; /* belongs to t->reply, but the ending run overwrites it */
     bool returned = s->state == RUN_IDLE || fiber_resume(s->fiber);
     ASSERT(returned);
-    if (!MUTANT(cancelled_script_loses_failure)) t->failure = why;
+    t->failure = why;
     detach(s);
     script_release(t->node, s);
 }

@@ -11,7 +11,6 @@
 #define SYNOD_NODE_COORDINATOR_STATE_TRANSACTION_H
 
 #include "base/assert.h"
-#include "base/mutant.h"
 #include "node/coordinator/state/txn_stage.h"
 #include "node/router/request.h"
 #include "redis/command/idempotency.h"
@@ -353,8 +352,6 @@ struct transaction {
 static inline struct transaction *transaction_of(const struct request *r)
 {
     struct transaction *t = r->owner.transaction;
-    if (MUTANT(sync_read_as_transaction) && r->owner.timer)
-        t = LIST_OF(r->owner.timer, struct transaction, timer);
     ASSERT(!t || t->r == r);
     return t;
 }

@@ -225,12 +225,12 @@ static bool start_logs(struct backup_coordinator *c, const struct sources *s, st
     const struct log_cursor *cursor = ARRAY_AT(c->view.cursors, struct log_cursor);
     size_t count = ARRAY_COUNT(c->view.cursors, struct log_cursor), before = starts->size;
     bool stalled = is_stalled(c, s);
-    if (!logs_tile_slots(s) && !MUTANT(backup_start_skips_split)) return false;
+    if (!logs_tile_slots(s)) return false;
     if (stalled) c->backup->stall = (struct stall){0};
     for (size_t i = 0; i < count; i++)
         if (!cursor[i].ts || (stalled && is_missing(s, &cursor[i])))
             start_anew(s, &cursor[i], starts);
-    if (starts->size == before || MUTANT(backup_start_skips_merge)) return starts->size > before;
+    if (starts->size == before) return starts->size > before;
     starts->size = before;
     for (size_t i = 0; i < count; i++) start_anew(s, &cursor[i], starts);
     return true;

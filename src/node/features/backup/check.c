@@ -32,7 +32,7 @@
 
 static int64_t backoff_ms(const struct node *n, uint64_t streak)
 {
-    if (streak <= 1 || MUTANT(backup_repairs_without_pause)) return 0;
+    if (streak <= 1) return 0;
     uint64_t doublings = streak - 1 < BACKOFF_DOUBLINGS_MAX ? streak - 1 : BACKOFF_DOUBLINGS_MAX;
     return (int64_t)(backup_patience(n, BACKOFF_INTERVALS) / MS) << doublings;
 }
@@ -104,7 +104,7 @@ static uint64_t patrol_rate(const struct backup_coordinator *c)
     uint64_t cost =
         f->base_bytes + f->log_bytes + indexes * requests_per_index * SCRUB_REQUEST_BYTES;
     uint64_t rate = 2 * cost / (uint64_t)(period_ms(n) / 1000);
-    return rate > AUTO_RATE_MIN && !MUTANT(backup_check_never_ends) ? rate : AUTO_RATE_MIN;
+    return rate > AUTO_RATE_MIN ? rate : AUTO_RATE_MIN;
 }
 
 /* A fixed rate may be too low from the start. A slow target shows only in time. At the intended
@@ -115,7 +115,7 @@ bool check_is_behind(const struct backup_coordinator *c)
     const struct node *n = c->backup->node;
     const struct check *k = &c->check;
     const struct catalog_full *f = &c->view.restorable;
-    if (!k->has_progress || !k->rate || MUTANT(backup_hides_slow_check)) return false;
+    if (!k->has_progress || !k->rate) return false;
     if (k->rate != SETTING_AUTO &&
         (f->base_bytes + f->log_bytes) / (uint64_t)k->rate > (uint64_t)period_ms(n) / 1000)
         return true;
@@ -134,8 +134,7 @@ static void resume(struct backup_coordinator *c)
         k->progress = k->saved = c->backup->node->ring.custody.patrol;
         k->has_progress = true;
     }
-    if (!p->full || p->full != c->view.restorable.id || p->last_index > c->view.status.last_index ||
-        MUTANT(backup_check_restarts))
+    if (!p->full || p->full != c->view.restorable.id || p->last_index > c->view.status.last_index)
         return;
     k->job.full = c->view.restorable;
     k->job.patrol = (struct scrub){
@@ -200,7 +199,7 @@ static void run_check(void *ctx) /* on a pool thread */
 {
     struct check_job *j = &((struct backup_coordinator *)ctx)->check.job;
     run_scrubs(j);
-    if (j->result == ARCHIVE_DAMAGED && !MUTANT(backup_mistakes_prune)) look_for_prune(j);
+    if (j->result == ARCHIVE_DAMAGED) look_for_prune(j);
 }
 
 /* The time that the step took counts towards its pause. */
@@ -260,7 +259,7 @@ static void on_checked(void *ctx)
 static void check_keys(struct backup_coordinator *c)
 {
     struct node *n = c->backup->node;
-    for (int i = 0; i < RING_CUSTODY_KEYS && !MUTANT(backup_overlooks_removed_key); i++) {
+    for (int i = 0; i < RING_CUSTODY_KEYS; i++) {
         const struct ring_used_key *k = &n->ring.custody.used[i];
         if (!k->until_ms || k->until_ms <= c->view.restorable.began_ms ||
             backup_has_key(n, k->id, NULL) || !custody_keys_agree(n))
@@ -306,9 +305,8 @@ void check_tick(struct backup_coordinator *c)
     struct check *k = &c->check;
     struct check_job *j = &k->job;
     struct node *n = c->backup->node;
-    if (coordinator_is_future(c, k->damage.found_ms) && !MUTANT(backup_keeps_future_finding))
-        k->damage.found_ms = finding_ms(c);
-    if (j->running || MUTANT(backup_never_checked)) return;
+    if (coordinator_is_future(c, k->damage.found_ms)) k->damage.found_ms = finding_ms(c);
+    if (j->running) return;
     if (k->is_outdated) { /* earlier appends are left to the patrol */
         *j = (struct check_job){.fresh.index = c->view.status.last_index};
         k->is_outdated = false;

@@ -86,8 +86,7 @@ static void view_fulls(struct backup_coordinator *c, const struct catalog *catal
     v->oldest_ms = v->full_count ? commit_ts_ms(fulls[0].base_ts_min) : 0;
     for (uint32_t i = 0; i < v->full_count; i++) {
         struct catalog_full f = fulls[i];
-        if (coordinator_is_future(c, f.began_ms) && !MUTANT(backup_waits_for_future_full))
-            f.began_ms = f.from_ms;
+        if (coordinator_is_future(c, f.began_ms)) f.began_ms = f.from_ms;
         v->last_began_ms = f.began_ms;
         v->last_full_bytes = f.base_bytes;
         if (full_is_restorable(&f) && f.to_ms == v->status.restorable_ms) v->restorable = f;
@@ -262,7 +261,7 @@ static void on_report(struct backup_coordinator *c, struct uploader *u, struct b
     u->reported_at = c->backup->node->now;
     /* Every report repeats its request, so a request that is merely early is taken later. */
     if (u->report.requested_ms > c->requested_ms &&
-        (!coordinator_is_future(c, u->report.requested_ms) || MUTANT(backup_takes_future_request)))
+        !coordinator_is_future(c, u->report.requested_ms))
         c->requested_ms = u->report.requested_ms;
     if (u->log_order < m->number && u->log_order != u->report.log_order) u->log_order = 0;
     if (u->base_order < m->number && u->base_order != u->report.base_order) end_base_order(c, u);
@@ -648,8 +647,7 @@ static void order_bases(struct backup_coordinator *c)
 static void run_rounds(struct backup_coordinator *c)
 {
     struct round *r = &c->round;
-    if (coordinator_is_future(c, c->requested_ms) && !MUTANT(backup_takes_future_request))
-        c->requested_ms = 0;
+    if (coordinator_is_future(c, c->requested_ms)) c->requested_ms = 0;
     if (!c->index.running && !r->orders_deadline && round_is_due(c)) begin_round(c);
     if (r->orders_deadline && orders_have_ended(c)) {
         r->orders_deadline = 0;

@@ -104,8 +104,7 @@ static void end_terms(struct ring_custody *r, const struct group *g, struct elec
 {
     if (g->shard->last_valid.origin != e.ballot) return;
     for (struct ring_writer *w = r->writer; w < r->writer + RING_CUSTODY_WRITERS; w++)
-        if (w->id && w->ballot < e.ballot && (!w->end_position || MUTANT(backup_moves_term_end)))
-            w->end_position = e.position;
+        if (w->id && w->ballot < e.ballot && !w->end_position) w->end_position = e.position;
 }
 
 /* Returns true if the archive has an entry of group 0 from the writer's term that this cluster
@@ -116,7 +115,7 @@ static bool archive_is_ahead(const struct backup_coordinator *c, const struct ri
     struct catalog_span first = catalog_span_at(c->index.catalog, 0);
     uint64_t end_position = w->end_position ? w->end_position : c->election.position;
     return w->ballot < c->election.ballot && first.group == 0 && first.position > end_position &&
-           first.origin <= w->ballot && !MUTANT(backup_ignores_longer_log);
+           first.origin <= w->ballot;
 }
 
 /* A deposed leader's map lacks its successor, which would look like a foreign writer. The record is
@@ -124,8 +123,7 @@ static bool archive_is_ahead(const struct backup_coordinator *c, const struct ri
 static enum custody_verdict confirm_foreign(struct backup_coordinator *c)
 {
     struct node *n = c->backup->node;
-    if (c->fenced || c->record == RECORD_CURRENT || MUTANT(backup_fenced_by_successor))
-        return CUSTODY_FOREIGN;
+    if (c->fenced || c->record == RECORD_CURRENT) return CUSTODY_FOREIGN;
     if (propose(c->backup, n->ring.backup_id, n->ring.custody)) c->record = RECORD_CONFIRMING;
     return CUSTODY_WAIT;
 }
@@ -137,7 +135,6 @@ enum custody_verdict custody_decide(struct backup_coordinator *c)
     struct node *n = c->backup->node;
     struct ring_custody next = n->ring.custody;
     uint64_t newest = catalog_status(c->index.catalog).owner;
-    if (MUTANT(backup_any_writer)) return CUSTODY_OURS;
     if (!find_writer(&next, c->owner)) {
         add_writer(&next, c, newest);
         propose(c->backup, n->ring.backup_id, next);
@@ -153,7 +150,7 @@ void custody_bystander_tick(struct backup *b)
 {
     struct node *n = b->node;
     if (n->config.backup_store || !n->ring.custody.revision || !n->group_count ||
-        !n->group[0]->leading || MUTANT(backup_forgets_idle_copy))
+        !n->group[0]->leading)
         return;
     const struct group *g = n->group[0];
     struct ring_custody next = n->ring.custody;

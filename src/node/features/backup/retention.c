@@ -86,7 +86,6 @@ static int64_t longest_retention_s(const struct node *n)
 {
     int64_t longest = setting_number(n, SETTING_BACKUP_RETENTION_S), node, seconds;
     struct parameter p;
-    if (MUTANT(retention_of_coordinator_only)) return longest;
     for (struct reader r = cluster_parameters(n); parameters_next(&r, &p);)
         if (parse_record(p, &node, &seconds) &&
             setting_crosses_bound(&setting_table[SETTING_BACKUP_RETENTION_S], longest, seconds))

@@ -83,7 +83,7 @@ static void on_stored(void *ctx)
     struct backup *b = s->upload.backup;
     enum archive_result result = s->upload.result;
     node_begin_event(b->node);
-    bool needs_space = b->node->wal_status.full && !MUTANT(failing_base_keeps_space);
+    bool needs_space = b->node->wal_status.full;
     uint32_t attempts_max = needs_space ? FULL_DISK_ATTEMPTS_MAX : ATTEMPTS_MAX;
     bool goes_on = result == ARCHIVE_OK ? !s->piece.last
                                         : result == ARCHIVE_FAILED && ++s->attempts < attempts_max;

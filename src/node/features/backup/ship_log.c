@@ -147,7 +147,6 @@ static bool give_up_diverged(struct log_shipment *s)
 static void add_record(struct log_shipment *s, uint64_t position, const struct entry_value *value)
 {
     SCOPED_BUF header = {0};
-    if (MUTANT(backup_skips_entry) && position % 8 == 0) return;
     entry_value_put_header(&header, value->now_ms, value->commit_ts);
     buf_u64(&s->records, position);
     buf_u64(&s->records, value->commit_ts);

@@ -63,7 +63,7 @@ struct archive backup_archive(const struct node *n, uint64_t cluster)
 bool backup_has_key(const struct node *n, uint64_t key, char *why)
 {
     struct master_keys *keys = keyring_master_keys(n->config.keyring);
-    if (!key || (keys && master_keys_contain(keys, key)) || MUTANT(backup_any_key)) return true;
+    if (!key || (keys && master_keys_contain(keys, key))) return true;
     if (why)
         backup_set_error(
             why,

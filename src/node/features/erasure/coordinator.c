@@ -144,7 +144,7 @@ static void survey_deinit(struct survey *s)
 static int64_t doubted_before_ms(const struct erasure *x, int64_t ms)
 {
     struct erase_skew skew = x->coordinator->skew;
-    if (!ms || x->ahead_since || MUTANT(erasure_keeps_doubted_holds)) return ms;
+    if (!ms || x->ahead_since) return ms;
     return ms + skew.ahead_ms < skew.until_ms ? ms + skew.ahead_ms : later(ms, skew.until_ms);
 }
 
@@ -251,7 +251,7 @@ static void check_primary(struct erasure *x)
     struct node *n = x->node;
     struct survey *s = &x->coordinator->survey;
     uint32_t age_ms;
-    bool is_copy = node_is_copy(n, &age_ms) && !MUTANT(erasure_overlooks_primary);
+    bool is_copy = node_is_copy(n, &age_ms);
     int64_t since_ms = age_ms == UINT32_MAX ? 0 : later(n->wall_ms - age_ms, 0);
     if (is_copy && since_ms < s->query.began_ms && s->query.is_patient) {
         x->coordinator->survey_at = n->now + PATIENT_PAUSE;
@@ -323,8 +323,7 @@ static int64_t date_replies(struct erasure *x, int64_t horizon_ms)
     if (c->replies_from_ms > n->wall_ms + 2 * CLOCK_SKEW_MS) /* the clock was wrong */
         c->replies_from_ms = c->replies_horizon_ms = 0;
     bool are_covered = stored_ms >= c->replies_from_ms;
-    if (!MUTANT(erasure_dates_reply_by_request))
-        h->since_ms = are_covered ? c->replies_horizon_ms : 0;
+    h->since_ms = are_covered ? c->replies_horizon_ms : 0;
     if (c->replies_horizon_ms < wanted_ms && c->replies_horizon_ms < horizon_ms &&
         (are_covered || horizon_ms >= wanted_ms)) {
         c->replies_from_ms = n->wall_ms + CLOCK_SKEW_MS;
@@ -343,11 +342,11 @@ static void doubt_ages(struct erasure *x)
     struct node *n = x->node;
     struct erase_skew skew = x->coordinator->skew;
     int64_t known_ms = n->wall_ms - (int64_t)((n->now - x->ahead_since) / MS);
-    for (int kind = 0; kind < HOLD_KINDS && !MUTANT(erasure_ignores_downtime); kind++) {
+    for (int kind = 0; kind < HOLD_KINDS; kind++) {
         struct erase_hold *h = &x->coordinator->hold[kind];
         if (kind == HOLD_TOKEN || kind == HOLD_PRIMARY) continue;
         if (x->ahead_since && h->since_ms < known_ms) h->since_ms = 0;
-        if (!x->ahead_since && h->since_ms < skew.until_ms && !MUTANT(erasure_forgets_skew))
+        if (!x->ahead_since && h->since_ms < skew.until_ms)
             h->since_ms = later(h->since_ms - skew.ahead_ms, 0);
     }
 }
@@ -418,7 +417,7 @@ static struct erasure_progress progress_of(struct erasure *x, uint16_t id)
 static void end_phase(struct erasure *x)
 {
     struct ring_erasure next = x->node->ring.erasure;
-    next.is_partial |= is_any_left_out(x->node) && !MUTANT(erasure_forgets_dead_node);
+    next.is_partial |= is_any_left_out(x->node);
     next.phase = next.phase == ERASURE_LOGS ? ERASURE_FILES : ERASURE_IDLE;
     next.serial = next.revision + 1;
     if (next.phase == ERASURE_IDLE && !next.is_partial)
@@ -438,7 +437,6 @@ static void evaluate_poll(struct erasure *x)
         const struct answer *a = &c->answer[node_position(id)];
         if (!may_have_data(n, id) || is_left_out(n, id)) continue;
         if (a->node != id || a->poll != c->poll) {
-            if (MUTANT(erasure_skips_absent_node) && !node_is_reachable(n, id)) continue;
             return;
         }
         are_done &= a->progress.wait == ERASURE_DONE;
@@ -570,7 +568,7 @@ static bool correct_times(const struct node *n, struct ring_erasure *e)
 {
     int64_t limit_ms = n->wall_ms + CLOCK_SKEW_MS;
     bool has_future = later(e->began_ms, later(e->since_ms, e->requested_ms)) > limit_ms;
-    if (!has_future || MUTANT(erasure_trusts_future)) return false;
+    if (!has_future) return false;
     int64_t since_ms = e->erased_ms ? e->erased_ms : e->since_ms;
     *e = (struct ring_erasure){.revision = e->revision,
                                .serial = e->revision + 1,
@@ -596,7 +594,7 @@ static bool follow_backup(struct node *n, struct ring_erasure *e)
     }
     FEATURE_FOR_EACH (n, f)
         if (f->archive_tickets) t = f->archive_tickets(n);
-    if (step->erased_ms && (step->ticket <= t.lowest_stored || MUTANT(erasure_ignores_backup))) {
+    if (step->erased_ms && step->ticket <= t.lowest_stored) {
         e->backup_ms = step->erased_ms;
         memmove(step, step + 1, (size_t)(last - step) * sizeof *step);
         *last = (struct ring_erasure_step){0};

@@ -55,8 +55,7 @@ static void erasure_tick(struct node *n)
 {
     struct erasure *x = erasure_of(n);
     if (!n->lifecycle.active || !n->ring.epoch || !n->group_count) return;
-    if (n->config.has_set_aside && n->ring.erasure.erased_ms && !MUTANT(erasure_ignores_set_aside))
-        withdraw_time(x);
+    if (n->config.has_set_aside && n->ring.erasure.erased_ms) withdraw_time(x);
     erasure_pass_tick(x);
     erasure_coordinator_tick(x);
 }

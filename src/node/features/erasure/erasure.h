@@ -98,8 +98,7 @@ static inline bool erasure_is_requested(const struct ring_erasure *e)
 }
 static inline bool erasure_is_by_cron(const struct ring_erasure *e)
 {
-    return e->requested_ms > e->erased_ms && e->request == ERASURE_BY_CRON &&
-           !MUTANT(bgrewriteaof_removes_live_rows);
+    return e->requested_ms > e->erased_ms && e->request == ERASURE_BY_CRON;
 }
 
 /* ---- erasure.c ---- */

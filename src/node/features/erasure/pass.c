@@ -79,14 +79,13 @@ static enum erasure_wait clean_log(struct erasure *x)
     struct node *n = x->node;
     struct erasure_pass *p = &x->pass;
     if (p->step == PASS_FENCE) {
-        if (!replicas_have_reached(n, n->ring.erasure.fence_ts) && !MUTANT(erasure_has_no_fence))
-            return ERASURE_AWAITS_REPLICA;
+        if (!replicas_have_reached(n, n->ring.erasure.fence_ts)) return ERASURE_AWAITS_REPLICA;
         note_tails(n);
         p->step = PASS_TAILS;
     }
     if (p->step == PASS_TAILS) {
-        if (!tails_are_applied(n) && !MUTANT(erasure_has_no_fence)) return ERASURE_AWAITS_REPLICA;
-        if (!MUTANT(erasure_keeps_wal)) wal_begin_erasure(n->wal);
+        if (!tails_are_applied(n)) return ERASURE_AWAITS_REPLICA;
+        wal_begin_erasure(n->wal);
         p->step = PASS_WAL;
     }
     return wal_is_erasing(n->wal) ? release_log(n) : ERASURE_DONE;
@@ -153,7 +152,7 @@ static enum erasure_wait clean_files(struct erasure *x)
     bool begins = x->pass.step != PASS_ENGINE;
     if (begins && !erasure_is_by_cron(&n->ring.erasure)) erase_logs(x);
     x->pass.step = PASS_ENGINE;
-    struct engine_erasure engine = e->ops->erase(e, begins && !MUTANT(erasure_keeps_garbage));
+    struct engine_erasure engine = e->ops->erase(e, begins);
     x->pass.progress.percent = engine.percent;
     switch (engine.state) {
     case ENGINE_ERASURE_AWAITS_READER: return ERASURE_AWAITS_READER;

@@ -128,7 +128,6 @@ static void load_database(struct node *n, struct data_limits *l, uint8_t db)
     int64_t policy = setting_number(n, SETTING_MAXMEMORY_POLICY);
     l->pool_of[db] = setting_of_database(n, SETTING_MAXMEMORY, db, &limit) ? db : SHARED_POOL;
     (void)setting_of_database(n, SETTING_MAXMEMORY_POLICY, db, &policy);
-    if (MUTANT(evicts_without_policy) && limit && !policy) policy = EVICT_ALLKEYS_LRU;
     l->policy[db] = (uint8_t)policy;
     l->pool[l->pool_of[db]].dbs |= 1ull << db;
     l->pool[l->pool_of[db]].limit = limit < (1ll << 62) ? limit : 1ll << 62;
@@ -235,7 +234,7 @@ static uint64_t flushing_dbs(const struct group *g)
 {
     uint64_t dbs = 0;
     for (const struct lock_owner *o = g->locks.first; o && g->locks.scanners; o = o->next)
-        if (o->committing && !MUTANT(flush_makes_room_late)) dbs |= o->dbs.cleared;
+        if (o->committing) dbs |= o->dbs.cleared;
     return dbs;
 }
 
@@ -245,8 +244,7 @@ static struct usage local_usage(const struct group *g, int64_t bytes[KEYS_DATABA
     uint64_t flushing = flushing_dbs(g);
     for (uint8_t db = 0; db < s->key_counts.dbs; db++)
         bytes[db] = flushing >> db & 1 ? 0 : key_counts_bytes(&s->key_counts, db);
-    if (s->key_counts.dbs && bytes[0] && !MUTANT(maxmemory_omits_indexes))
-        bytes[0] += (int64_t)leader_hooks_derived_bytes(g);
+    if (s->key_counts.dbs && bytes[0]) bytes[0] += (int64_t)leader_hooks_derived_bytes(g);
     return (struct usage){
         s->slot_lo, s->slot_hi, s->key_counts.dbs, evict_exhausted(g), g->node->now, bytes, g->id};
 }
@@ -296,8 +294,7 @@ static void send_report(struct node *n, struct data_limits *l)
         if (!out) continue;
         size_t begun = wire_begin(out, WIRE_USAGE);
         buf_blob(out, buf_bytes(&rows));
-        if (!MUTANT(access_not_shared))
-            buf_append_bytes(out, buf_bytes(&n->replicas.key_uses->hints));
+        buf_append_bytes(out, buf_bytes(&n->replicas.key_uses->hints));
         wire_end(out, begun);
     }
     buf_clear(&n->replicas.key_uses->hints);
@@ -406,8 +403,7 @@ static void add_up(struct node *n, struct data_limits *l, struct totals *t)
  * The totals may then be too low. Every leader reports within REPORT_INTERVAL. */
 static bool awaits_reports(struct node *n, struct data_limits *l)
 {
-    if (n->now > l->loaded_at + REPORT_INTERVAL || MUTANT(new_limit_ignores_other_groups))
-        return false;
+    if (n->now > l->loaded_at + REPORT_INTERVAL) return false;
     for (uint32_t i = 0; i < n->group_count; i++) {
         const struct group *g = n->group[i];
         if (g->slot_lo < g->slot_hi && !g->leading && !usage_of(l, g)->at &&
@@ -421,7 +417,7 @@ static void update_flags(struct node *n, const struct pool *p)
 {
     struct db_limits *flags = &n->replicas.db_limits;
     bool full = p->used > p->limit && !p->evictable;
-    bool throttled = !full && p->allowance <= 0 && !MUTANT(eviction_no_throttle);
+    bool throttled = !full && p->allowance <= 0;
     flags->full_dbs = full ? flags->full_dbs | p->dbs : flags->full_dbs & ~p->dbs;
     flags->delayed_dbs = throttled ? flags->delayed_dbs | p->dbs : flags->delayed_dbs & ~p->dbs;
 }
@@ -504,8 +500,8 @@ static struct contender contender_of(struct data_limits *l, const struct group *
     c.stalled |= *silent_rounds == EVICT_STALL_ROUNDS;
     /* Without rankings, each group evicts in proportion to its size. */
     const struct pool *p = &l->pool[l->pool_of[__builtin_ctzll(order->dbs)]];
-    bool is_stuck = p->stuck_rounds >= STUCK_ROUNDS && !MUTANT(eviction_stays_stuck);
-    if (is_stuck || MUTANT(evicts_by_size)) c.ranking.eligible = 0;
+    bool is_stuck = p->stuck_rounds >= STUCK_ROUNDS;
+    if (is_stuck) c.ranking.eligible = 0;
     return c;
 }
 
@@ -634,7 +630,7 @@ static void charge(struct group *g, struct bytes effects)
 {
     struct data_limits *l = limits_of(g->node);
     struct effect e;
-    if (evict_is_deleting(l->eviction) && !MUTANT(evictions_raise_allowance)) return;
+    if (evict_is_deleting(l->eviction)) return;
     if (g->node->replicas.db_limits.full_dbs && g->locks.scanners) l->recheck_full = true;
     for (struct reader r = reader_of(effects); effects_next(&r, &e) == 1;) {
         if (g->node->replicas.db_limits.full_dbs && (e.op == EFFECT_CLEAR || e.bytes < 0))
@@ -670,7 +666,7 @@ static bool admit(struct node *n, uint64_t dbs, size_t bytes)
     for (uint64_t left = dbs & n->replicas.db_limits.delayed_dbs; left; left &= left - 1) {
         struct pool *p = &l->pool[l->pool_of[__builtin_ctzll(left)]];
         if (p->set_aside) continue;
-        p->coordinator_waits = !MUTANT(throttle_starves_coordinators);
+        p->coordinator_waits = true;
         return false;
     }
     while (dbs) {

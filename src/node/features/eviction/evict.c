@@ -129,7 +129,7 @@ void evict_free(struct eviction *x)
 
 static bool is_volatile(enum eviction_policy p)
 {
-    return p >= EVICT_VOLATILE_LRU && !MUTANT(evicts_persistent);
+    return p >= EVICT_VOLATILE_LRU;
 }
 
 static bool is_random(enum eviction_policy p)
@@ -185,7 +185,7 @@ double evict_cold_fraction(const struct node *n, enum eviction_policy policy)
 static void age_estimate(struct estimate *s, const struct evict_order *order)
 {
     s->turnover_left -= order->turnover;
-    if (s->known && order->threshold && !MUTANT(ranking_never_renewed))
+    if (s->known && order->threshold)
         s->outdated |= s->turnover_left < 0 || order->bytes > s->bytes * GROWTH_MAX;
 }
 
@@ -245,8 +245,7 @@ uint64_t evict_note_put(struct group *g, struct bytes row)
 static bool is_locked(const struct evictor *e, struct bytes meta_key)
 {
     return locks_skip_key(&e->group->locks, keys_meta_db(meta_key),
-                          keys_suffix(meta_key, KEYS_META_HEAD)) &&
-           !MUTANT(evicts_locked);
+                          keys_suffix(meta_key, KEYS_META_HEAD));
 }
 
 /* After a restart, most keys have no entry in the access table. They count as keys that were new
@@ -255,14 +254,13 @@ static uint64_t rank_by_use(struct node *n, enum eviction_policy policy, struct 
 {
     const struct access_table *t = n->replicas.key_uses;
     if (!used.known) {
-        if (access_table_has_overflowed(t) || MUTANT(restart_makes_keys_cold)) return RANK_COLDEST;
+        if (access_table_has_overflowed(t)) return RANK_COLDEST;
         used.idle_ms = n->wall_ms > t->created_ms ? n->wall_ms - t->created_ms : 0;
         int64_t decay = t->decay_minutes ? used.idle_ms / 60000 / t->decay_minutes : 0;
         used.frequency = (uint8_t)(decay < ACCESS_FREQUENCY_NEW ? ACCESS_FREQUENCY_NEW - decay : 0);
     }
     uint64_t rarity = eviction_uses_frequency(policy) ? UINT8_MAX - used.frequency : 0;
     int64_t used_ms = used.known ? access_stamp_ms(used.stamp, n->wall_ms) : t->created_ms;
-    if (MUTANT(rank_moves_with_clock)) used_ms = n->wall_ms - used.idle_ms;
     return (rarity << 48) + (uint64_t)(USED_MS_MAX - used_ms);
 }
 
@@ -349,7 +347,7 @@ static void update_estimate(struct evictor *e, int64_t represented)
     if (slot != s->slot && s->mixed < MIXED_MAX) s->mixed++;
     double part = part_of_group(e, keys_in_slots(e, slot, slot + 1));
     if (part < 1.0 / s->mixed) part = 1.0 / s->mixed;
-    if (whole || MUTANT(ranking_from_one_sample)) part = 1;
+    if (whole) part = 1;
     s->ranking = ranking_mix(&s->earlier, &sample, part);
     s->slot = slot;
 }

@@ -1,6 +1,5 @@
 #include "node/features/eviction/ranking.h"
 #include "base/mem.h"
-#include "base/mutant.h"
 
 #define BAND_UNITS     128.0
 #define ELIGIBLE_UNITS 1000000u
@@ -109,7 +108,7 @@ static double cold_bytes(const struct contender *c, uint64_t threshold)
 
 static bool takes_part(const struct contender *c)
 {
-    return !c->stalled || MUTANT(eviction_waits_for_stalled);
+    return !c->stalled;
 }
 
 /* A ranking is coarse, so a debt counts only half when it raises the fraction. The next rounds

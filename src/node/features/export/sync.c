@@ -443,7 +443,7 @@ static void on_timer(struct timer *timer)
     if (c && !d->failed) check_progress(d, io_conn_backlog(c->conn));
     /* Output to a closed connection is discarded without an error. As in Redis, a half-close
      * therefore ends the dump too. */
-    if (c && c->conn->ended && d->step != STEP_CLOSE && !MUTANT(dump_outlives_client))
+    if (c && c->conn->ended && d->step != STEP_CLOSE)
         fail(d, FAILURE_OWN, BYTES("ERR the client has closed its connection"));
     if (!c || d->failed) return finish(d);
     if (d->snapshot_id && n->now >= d->renew_at) {

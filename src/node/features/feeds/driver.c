@@ -26,8 +26,7 @@ static void on_installed(void *ctx, struct parsed_reply got)
     struct feed_driver *d = on_reply(o, got);
     if (!d) return;
     if (got.number == d->slot) d->retry_at = o->node->now + TICK;
-    d->slot = MUTANT(feed_created_early) && got.number > SLOT_COUNT / 2 ? SLOT_COUNT
-                                                                        : (uint32_t)got.number;
+    d->slot = (uint32_t)got.number;
 }
 
 static void on_stream_updated(void *ctx, struct parsed_reply got)

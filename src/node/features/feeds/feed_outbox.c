@@ -44,7 +44,7 @@ static bool exceeds_full_disk_allowance(const struct node *n, uint64_t divisor)
 {
     const struct list *all = &feed_totals_of(n)->outboxes;
     uint64_t bytes = 0;
-    if (!n->wal_status.any_full || MUTANT(feed_fills_full_disk)) return false;
+    if (!n->wal_status.any_full) return false;
     LIST_FOR_EACH (struct feed_outbox, outbox, all, link) bytes += outbox->full_disk_bytes;
     return bytes > n->config.wal_segment_bytes / FULL_DISK_SEGMENT_DIVISOR / divisor;
 }
@@ -59,7 +59,6 @@ static bool is_behind(const struct feed_queue *q)
 /* Returns true if the next change would end the feed. */
 static bool is_full(const struct feed_queue *q)
 {
-    if (MUTANT(full_disk_ends_feed) && q->outbox->node->wal_status.any_full) return is_recording(q);
     return is_recording(q) && (q->bytes > q->feed->backlog_bytes_max ||
                                exceeds_full_disk_allowance(q->outbox->node, 1));
 }
@@ -168,8 +167,7 @@ static bool delays_admitted(struct group *g)
 {
     const struct feed_outbox *o = feed_outbox_of(g);
     for (const struct feed_queue *q = o->queue; q < o->queue + FEEDS_MAX; q++)
-        if (q->bytes && is_full(q) && !group_due(g, stalls_at(q)))
-            return !MUTANT(feed_commit_never_waits);
+        if (q->bytes && is_full(q) && !group_due(g, stalls_at(q))) return true;
     return false;
 }
 
@@ -216,7 +214,7 @@ static uint32_t put_rows(struct feed_outbox *o, struct view *v, uint32_t skipped
 
 static void overflow(struct feed_outbox *o, struct view *v, uint32_t feeds, const char *cause)
 {
-    if (!feeds || MUTANT(feed_overflows_silently)) return;
+    if (!feeds) return;
     buf_clear(&o->builder.rows);
     for (const struct feed_queue *q = o->queue; q < o->queue + FEEDS_MAX; q++)
         if (feeds & bit_of(q)) feed_builder_overflow(&o->builder, v, q->id);
@@ -231,7 +229,6 @@ static void derive_events(struct feed_outbox *o, struct view *v, enum derive_mod
     b->feeds = 0;
     b->wall_ms = o->node->wall_ms;
     b->time_ms = v->changes.txn_ms ? v->changes.txn_ms : group_commit_ms(o->group);
-    if (MUTANT(feed_uses_group_time)) b->time_ms = v->now_ms;
     for (const struct feed_queue *q = o->queue; q < o->queue + FEEDS_MAX; q++) {
         if (!is_recording(q)) continue;
         b->feed[b->feeds++] = q->feed;
@@ -367,8 +364,7 @@ static void queue_prepend(struct feed_queue *q, const struct buf *loaded)
     q->items = (struct buf){0};
     for (size_t at = 0; at < loaded->size; at += sizeof(struct loaded_item)) {
         const struct loaded_item *l = (const void *)(loaded->data + at);
-        if (l->feed == q->id && (feed_position_compare(feed_item_position(&l->item), end) < 0 ||
-                                 MUTANT(feed_reload_repeats)))
+        if (l->feed == q->id && feed_position_compare(feed_item_position(&l->item), end) < 0)
             queue_push(q, &l->item);
     }
     buf_append_bytes(&q->items, buf_bytes(&newer));
@@ -385,7 +381,7 @@ static void load_done(void *ctx, enum read_result result)
         return;
     }
     for (struct feed_queue *q = o->queue; q < o->queue + FEEDS_MAX; q++)
-        if (q->feed && !MUTANT(feed_forgets_outbox)) queue_prepend(q, &o->load->items);
+        if (q->feed) queue_prepend(q, &o->load->items);
     load_free(o);
 }
 
@@ -506,7 +502,7 @@ void feed_outbox_note_catalog(struct group *g, const struct command *cmd, const 
 static void copy_catalog(void *ctx, struct view *v)
 {
     uint16_t at = *(const uint16_t *)ctx;
-    if (at > v->slot_lo && at < v->slot_hi && !MUTANT(feed_lost_in_split)) feed_catalog_copy(v, at);
+    if (at > v->slot_lo && at < v->slot_hi) feed_catalog_copy(v, at);
 }
 
 /* Returns true if the group may have the row of a FEED_EVENT_FLUSH. */
@@ -521,6 +517,6 @@ bool feed_outbox_prepare_split(struct group *g, uint16_t at)
 {
     struct leader_write w = {copy_catalog, &at, .block = true, .admitted = true};
     const struct feed_outbox *o = feed_outbox_of(g);
-    if (o && has_flush(o) && !MUTANT(feed_flush_crosses_split)) return false;
+    if (o && has_flush(o)) return false;
     return replica_write(g, &w, NULL) == SHARD_DONE && !view_wrote(&g->node->view);
 }

@@ -46,9 +46,8 @@ static void mark_tick(struct feed_outbox *o)
         o->next_mark_at = o->node->now;
     }
     if (!o->next_mark_ms) return;
-    bool waits = locks_any_committing_by(&g->locks, LOCK_ALL_DBS, o->next_mark_at) &&
-                 !MUTANT(feed_mark_ignores_prepared);
-    waits |= group_delays_deletes(g) && !MUTANT(feed_marks_use_up_wal);
+    bool waits = locks_any_committing_by(&g->locks, LOCK_ALL_DBS, o->next_mark_at);
+    waits |= group_delays_deletes(g);
     if (waits || !replica_may_write(g, false) || !shard_mark_time(s, group_ms)) return;
     o->mark = (struct feed_mark){o->next_mark_ms, now_ms, s->objid_base + s->next};
     o->next_mark_ms = 0;
@@ -80,8 +79,7 @@ static int64_t written_since(const struct feed_queue *q, size_t i)
     int64_t ms = 0;
     while (++i < feed_queue_count(q)) {
         const struct feed_item *item = feed_queue_at(q, i);
-        bool changes = item->key_hash == part->key_hash ||
-                       (item->kind == FEED_EVENT_FLUSH && !MUTANT(feed_part_ignores_flush));
+        bool changes = item->key_hash == part->key_hash || item->kind == FEED_EVENT_FLUSH;
         if (changes && item->time_ms > ms) ms = item->time_ms;
     }
     return ms / MARK_INTERVAL_MS > part->time_ms / MARK_INTERVAL_MS ? ms : 0;
@@ -129,7 +127,7 @@ static size_t batch_count(const struct feed_queue *q)
 {
     const struct shard *s = q->outbox->group->shard;
     size_t bytes_max = s->effects_max / 8 < BATCH_BYTES_MAX ? s->effects_max / 8 : BATCH_BYTES_MAX;
-    uint64_t committed = MUTANT(feed_relays_pending) ? UINT64_MAX : applied_entry(s);
+    uint64_t committed = applied_entry(s);
     size_t i = 0, bytes = 0, partial = 0;
     for (; i < feed_queue_count(q) && feed_queue_at(q, i)->entry <= committed; i++) {
         bytes += feed_queue_at(q, i)->bytes;

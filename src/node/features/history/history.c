@@ -6,7 +6,6 @@
  * shortens the week. */
 #include "node/features/history/history.h"
 #include "base/mem.h"
-#include "base/mutant.h"
 #include "node/core/event_log.h"
 #include "node/features/history/history_trend.h"
 #include "node/frontend/incidents/incidents.h"
@@ -235,7 +234,7 @@ static void note_previous_exit(struct history *h, struct history_stamp previous,
     struct buf *events = records_of(h, HISTORY_EVENTS);
     int64_t at_ms;
     const char *reason = exit_reason(h, EVENT_LOG_RESTART, &at_ms);
-    if (reason && !MUTANT(restart_counts_as_crash)) {
+    if (reason) {
         snprintf(text, sizeof text, "this node restarted itself:%s", reason);
         history_event_put(events, at_ms, "stop", text);
         return add_gap(h, HISTORY_STOPPED, at_ms, started_ms);

@@ -6,7 +6,6 @@
 #include "redis/encoding/zset.h"
 #include "redis/encoding/fields.h"
 #include "base/assert.h"
-#include "base/mutant.h"
 #include "redis/types/value_type.h"
 
 #include <stdarg.h>
@@ -84,7 +83,7 @@ static bool step_may_continue(void *ctx)
     uint64_t used_ms = (a->step.cpu_ns + thread_cpu_ns(a) - a->step.began_cpu_ns) / MS;
     if (atomic_load(&a->discarded))
         step_fail(a, "the task was stopped");
-    else if (used_ms > a->spec.limits.cpu_ms && !MUTANT(job_query_ignores_cpu_limit))
+    else if (used_ms > a->spec.limits.cpu_ms)
         step_fail(a, "the task used more than %llu ms of CPU time; raise LIMITS CPU",
                   (unsigned long long)a->spec.limits.cpu_ms);
     return !a->step.failed;

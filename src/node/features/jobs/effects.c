@@ -2,7 +2,6 @@
  * back to it as events. */
 #include "base/array.h"
 #include "base/mem.h"
-#include "base/mutant.h"
 #include "node/features/jobs/internal.h"
 #include "node/coordinator/coordinator.h"
 #include "node/core/settings.h"
@@ -112,8 +111,7 @@ static void on_snapshot_ranges(struct owned_job *o, int32_t count)
     uint64_t snapshot = o->new_snapshot;
     bool own = !o->spec.snapshot;
     o->new_snapshot = 0;
-    bool kept = MUTANT(job_new_db_snapshot) && (uint32_t)count == o->state.maps;
-    if (count > 0 && (kept || job_set_maps(&o->state, (uint32_t)count))) {
+    if (count > 0 && job_set_maps(&o->state, (uint32_t)count)) {
         ranges_set_holders(o);
         owned_step(o, (struct job_event){.type = JOB_EV_SNAPSHOT_CREATED, .snapshot = snapshot});
         return;
@@ -278,7 +276,7 @@ static bool put_rows(struct owned_job *o, struct bytes pairs, bool *in_result, s
     for (struct reader r = reader_of(pairs); reader_remaining(&r) && gather_next(&r, &pair);) {
         if (pair.note) continue;
         uint32_t i = key_table_add(&o->keys, pair.key);
-        if (in_result[i] && !MUTANT(job_into_drops_rows)) {
+        if (in_result[i]) {
             publish_repeats_key(o, pair.key);
             return false;
         }
@@ -294,7 +292,7 @@ static size_t put_deletions(const struct owned_job *o, const bool *in_result, st
 {
     size_t bytes = 0;
     for (uint32_t i = 0; i < o->keys.count; i++) {
-        if (in_result[i] || MUTANT(job_replace_keeps_stale_keys)) continue;
+        if (in_result[i]) continue;
         struct bytes key = key_table_at(&o->keys, i);
         put_key(o, key, JOB_INTO_NOTHING, BYTES(""), texts);
         bytes += o->spec.prefix.size + key.size;
@@ -346,8 +344,7 @@ static void gathered(void *ctx, struct gathered *result)
         const char *error = result->error ? result->error : failure_text(result->failure);
         return publish_failed(o, bytes_str(error), result->failure != FAILURE_OWN);
     }
-    if (result->more && !MUTANT(job_into_stores_first_page))
-        return publish_too_large(o, keys_max, "keys");
+    if (result->more) return publish_too_large(o, keys_max, "keys");
     size_t bytes = result->pairs.size + result->rows * o->spec.prefix.size;
     if (bytes > bytes_max) return publish_too_large(o, bytes_max >> 20, "MiB");
     if (exceeds_maxmemory(o, result->rows, bytes))

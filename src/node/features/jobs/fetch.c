@@ -3,7 +3,6 @@
  * after a timeout. */
 #include "node/features/jobs/task.h"
 #include "base/assert.h"
-#include "base/mutant.h"
 #include "node/core/rtt.h"
 
 static uint32_t partition_of(const struct task_attempt *a)
@@ -104,11 +103,10 @@ void fetch_on_piece(struct task_attempt *a, uint16_t from, const struct job_msg 
         const struct job_attempt *winner = &f->input.attempt;
         bool same = f->open && f->in_flight && f->input.node == from && f->map == m->task &&
                     winner->epoch == m->epoch && winner->number == m->number &&
-                    partition_of(a) == m->partition &&
-                    (f->offset == m->offset || MUTANT(job_piece_twice));
+                    partition_of(a) == m->partition && f->offset == m->offset;
         if (!same) continue;
         bool gone = m->status == JOB_PIECE_LOST;
-        if (gone && !MUTANT(job_lost_output_as_empty)) {
+        if (gone) {
             lost(a, f);
             return;
         }

@@ -3,7 +3,6 @@
 #include "node/features/jobs/gather.h"
 #include "base/hash.h"
 #include "base/mem.h"
-#include "base/mutant.h"
 #include "node/core/rtt.h"
 #include "node/features/jobs/internal.h"
 
@@ -63,7 +62,7 @@ static void cursor_put(const struct gather *g, struct buf *out)
     SCOPED_BUF raw = {0};
     for (const struct lane *l = g->lane; l < g->lane + g->lanes; l++) {
         buf_varint(&raw, l->piece);
-        buf_varint(&raw, MUTANT(job_page_restarts_piece) ? 0 : l->at);
+        buf_varint(&raw, l->at);
         buf_varint(&raw, l->taken);
     }
     buf_u32(&raw, (uint32_t)hash64(buf_bytes(&raw), g->job));
@@ -242,7 +241,7 @@ static void lane_evict(struct lane *l)
 
 static uint32_t reads_max(struct node *n)
 {
-    if (MUTANT(job_result_read_in_turn) || node_is_small(n)) return 1;
+    if (node_is_small(n)) return 1;
     return node_cluster_allowance(n) ? READS_DISTANT_MAX : READS_MAX;
 }
 

@@ -4,7 +4,6 @@
  * of the owner that wrote it. */
 #include "base/array.h"
 #include "base/mem.h"
-#include "base/mutant.h"
 #include "node/features/jobs/internal.h"
 #include "node/coordinator/coordinator.h"
 
@@ -285,7 +284,7 @@ static void owned_sync_nodes(struct owned_job *o)
 static uint32_t reduces_of(const struct owned_job *o, struct bytes record)
 {
     struct job_record_head head;
-    if (job_record_peek(record, &head) && !MUTANT(job_reduces_change)) return head.reduces;
+    if (job_record_peek(record, &head)) return head.reduces;
     if (o->spec.partitions) return o->spec.partitions;
     bool spreads = o->spec.query.op == JOB_OP_GROUP &&
                    node_cluster_version(o->node) >= JOB_GROUP_REDUCES_CLUSTER_VERSION;
@@ -333,7 +332,7 @@ static void on_ranges_loaded(struct owned_job *o, int32_t count)
     o->ranges_at = 0;
     if (count == RANGES_NO_SNAPSHOT || (uint32_t)count != o->state.maps) {
         o->ranges = 0;
-        for (uint32_t i = 0; i < o->state.maps && !MUTANT(job_awaits_expired_snapshot); i++)
+        for (uint32_t i = 0; i < o->state.maps; i++)
             o->task[i].unfit = (uint8_t)((1u << o->task[i].holder_count) - 1);
         owned_log(
             o, "the job's snapshot no longer exists; the job fails if a map task still has to run");
@@ -522,7 +521,7 @@ void jobs_on_report(struct node *n, uint16_t from, const struct job_msg *m)
                                          .epoch = m->epoch,
                                          .task = m->task,
                                          .number = m->number});
-    if (m->epoch == o->state.epoch || MUTANT(job_any_attempt)) report_event(o, from, m);
+    if (m->epoch == o->state.epoch) report_event(o, from, m);
 }
 
 /* ---- periodic work ---- */

@@ -1,7 +1,6 @@
 /* Divides a job's database snapshot into slot ranges, one per map task. The division depends only
  * on the snapshot's metadata, so every owner of the job numbers the tasks identically. */
 #include "base/mem.h"
-#include "base/mutant.h"
 #include "node/features/jobs/internal.h"
 #include "node/db_snapshot/snapshot_read.h"
 
@@ -24,8 +23,6 @@ static void divide(struct owned_job *o, const struct db_snapshot_meta *s)
         for (uint32_t k = 0; k < pieces; k++) {
             uint16_t lo, hi;
             snapshot_range(&p, pieces, k, &lo, &hi);
-            if (MUTANT(job_ranges_overlap) && o->state.maps && k)
-                lo = (uint16_t)(lo - (hi - lo) / 2);
             range_add(o, p, lo, hi);
         }
     }

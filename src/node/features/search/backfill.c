@@ -126,7 +126,7 @@ void backfill_written(struct search_group *s, struct bytes effects)
     struct key_change c;
     struct map deferred = {0};
     bool is_lost = false;
-    if (!b || MUTANT(backfill_overwrites_change)) return;
+    if (!b) return;
     find_deferred(b, effects, &deferred);
     for (struct changes list = changes_of(effects); changes_next(&list, &c);) {
         if (c.kind == CHANGE_WIPED || c.db || !schema_covers(b->index->schema, c.key)) continue;
@@ -137,8 +137,7 @@ void backfill_written(struct search_group *s, struct bytes effects)
             is_lost |= map_get(&b->noted, hash) != NULL;
     }
     map_deinit(&deferred);
-    if ((is_lost && !MUTANT(page_skips_deferred_key)) || b->noted.count > NOTED_KEYS_MAX)
-        discard(s);
+    if (is_lost || b->noted.count > NOTED_KEYS_MAX) discard(s);
 }
 
 /* ---- step 2, on a pool thread ---- */
@@ -285,8 +284,7 @@ static bool step(struct search_group *s)
     if (!s->backfill && !begin_next(s)) return list_remove(&s->busy), finished;
     struct backfill *b = s->backfill;
     if (b->step == BACKFILL_WAITING && b->totals->reads < READS_MAX &&
-        (g->shard->applied >= b->position || MUTANT(backfill_misses_pending)) &&
-        node_due(g->node, b->retry_at)) {
+        g->shard->applied >= b->position && node_due(g->node, b->retry_at)) {
         b->step = BACKFILL_READING;
         b->totals->reads++;
         replica_read(g, read_page, on_read, b);

@@ -178,7 +178,7 @@ static struct totals totals_of(const struct code_caches *all)
 static size_t bytes_max(const struct code_caches *all)
 {
     uint64_t budget = all->node->config.budget_bytes;
-    return budget && !MUTANT(codes_ignore_budget) ? budget / BUDGET_DIVISOR : SIZE_MAX;
+    return budget ? budget / BUDGET_DIVISOR : SIZE_MAX;
 }
 
 /* ---- filling ---- */
@@ -260,7 +260,7 @@ static void fill_done(void *ctx, enum read_result result)
         fill->reads++;
         return replica_read(f->cache->group, fill_run, fill_done, fill);
     } else {
-        if (!MUTANT(codes_skip_backlog)) replay(fill, &fill->backlog);
+        replay(fill, &fill->backlog);
         table_release(f->shared);
         f->shared = mem_dup(&(struct shared_table){fill->table, 1}, sizeof *f->shared);
         fill->table = NULL;
@@ -291,7 +291,7 @@ static void fill_start(struct code_caches *all, struct cached_field *f)
     all->fill = mem_alloc(sizeof *all->fill);
     *all->fill = (struct fill){.all = all,
                                .field = f,
-                               .after_position = MUTANT(codes_miss_pending) ? 0 : s->written_high,
+                               .after_position = s->written_high,
                                .id = f->id,
                                .slot_lo = s->slot_lo,
                                .slot_hi = s->slot_hi,
@@ -416,7 +416,7 @@ static void hold_release(struct leader_hold *base)
 
 struct leader_hold *code_cache_pin_view(struct code_cache *c, struct view *v)
 {
-    uint64_t position = MUTANT(codes_unpinned) ? CODE_POSITION_LATEST : c->group->shard->applied;
+    uint64_t position = c->group->shard->applied;
     size_t fields = 0;
     FIELD_FOR_EACH (c, f) fields++;
     struct hold *h = mem_alloc(sizeof *h + fields * sizeof *h->table);

@@ -124,7 +124,7 @@ static bool is_other_type(struct view *v, struct bytes row)
 {
     struct bytes value = {0};
     enum view_result old = view_peek_source(v, row, &value);
-    if (may_be_document(old, value) && !MUTANT(index_ignores_old_type)) return false;
+    if (may_be_document(old, value)) return false;
     if (!view_has_written(v, row)) return true;
     enum view_result now = view_get(v, row, &value);
     return !may_be_document(now, value);
@@ -137,7 +137,7 @@ static bool concerns_an_index(const struct derivation *d, const struct key_chang
     const struct search_group *s = d->group;
     const struct prefix *p = (const void *)s->prefixes.data;
     int32_t longest = longest_prefix(s, c->key);
-    bool concerns = MUTANT(index_reads_all_types);
+    bool concerns = false;
     if (longest < 0) return false;
     for (int32_t i = longest; i >= 0; i = p[i].shorter)
         concerns |= !s->index[p[i].index].schema || s->index[p[i].index].unfinished;
@@ -209,7 +209,7 @@ static void defer(struct derivation *d, struct index_rows *r, const struct objec
     struct record_parts *parts = &search_node_of(d->group->group->node)->parts;
     if (may_refuse && o->live_bytes >= CHECKED_BYTES_MIN && rows_becomes_too_large(r, o, parts))
         view_refuse(d->view, VIEW_DOCUMENT_TOO_LARGE);
-    else if (!d->view->missed && !MUTANT(write_forgets_deferred_key))
+    else if (!d->view->missed)
         (void)rows_defer(r, o);
 }
 
@@ -229,7 +229,7 @@ static bool update_key(struct derivation *d, struct index_rows *r, struct bytes 
 static uint32_t changed_blocks(const struct derivation *d, const struct search_index *x)
 {
     uint32_t blocks = ANCHOR_NO_BLOCKS;
-    for (size_t i = 0; i < d->count && !(blocks && MUTANT(index_defers_one_block)); i++)
+    for (size_t i = 0; i < d->count; i++)
         if (covers(x, keys_suffix(d->row[i], KEYS_META_HEAD)))
             blocks |= anchor_block_of(be16_get(d->row[i].data));
     return blocks;
@@ -240,7 +240,7 @@ static void restart(const struct derivation *d, struct search_index *x, struct v
 {
     struct group *g = d->group->group;
     view_rewind(d->view, before);
-    if (d->mode == DERIVE_PREVIEW || MUTANT(index_overflows_silently) ||
+    if (d->mode == DERIVE_PREVIEW ||
         !anchors_begin(search_rows(g->node, x, d->view), changed_blocks(d, x)))
         return;
     bool was_ready = x->schema && !x->backfilling;
@@ -289,7 +289,7 @@ static bool change_catalog(struct view *v, struct buf *row)
     struct bytes key = bytes_of(key_bytes, sizeof key_bytes), value;
     be16_put(key_bytes, v->slot_lo);
     bool written = view_has_written(v, key);
-    if (!written && (!(v->cleared_dbs & 1) || MUTANT(flush_keeps_indexes))) return false;
+    if (!written && !(v->cleared_dbs & 1)) return false;
     if (view_get(v, key, &value) == VIEW_MISS) return false;
     if (written) {
         buf_append_bytes(row, value);
@@ -342,9 +342,8 @@ void search_derive(struct group *g, struct view *v, enum derive_mode mode, size_
         struct search_index *x = &s->index[i];
         while (e.id < x->id && catalog_next(&kept, &e)) continue;
         if (changed && e.id != x->id)
-            (void)(MUTANT(drop_keeps_rows) || anchors_trash(search_rows(g->node, x, v)));
-        else if (d.count && concerned[i] &&
-                 !(x->dropped_ms && MUTANT(dropped_index_not_maintained)))
+            (void)(anchors_trash(search_rows(g->node, x, v)));
+        else if (d.count && concerned[i])
             update_index(&d, x);
     }
     trim_scratch(search_node_of(g->node));

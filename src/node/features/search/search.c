@@ -166,7 +166,7 @@ static void prepare_reshape(void *ctx, struct view *v)
     struct search_group *s = r->group;
     if (r->at && (r->at <= v->slot_lo || r->at >= v->slot_hi)) return;
     view_lift_effects_max(v);
-    if (r->at && !MUTANT(catalog_lost_in_split)) copy_catalog(v, r->at);
+    if (r->at) copy_catalog(v, r->at);
     for (uint32_t i = 0; s && i < s->count && !v->missed; i++) {
         struct search_index *x = &s->index[i];
         struct index_rows *rows = search_rows(s->group->node, x, v);
@@ -192,13 +192,13 @@ static bool before_split(struct group *g, uint16_t at)
 
 static bool before_merge(struct group *g)
 {
-    return !search_group_of(g) || MUTANT(merge_without_anchors) || before_split(g, 0);
+    return !search_group_of(g) || before_split(g, 0);
 }
 
 static void reshaped(struct group *g)
 {
     struct search_group *s = search_group_of(g);
-    if (!MUTANT(codes_survive_reshape)) code_cache_clear(s->codes);
+    code_cache_clear(s->codes);
     usage_recount(s, true);
     for (uint32_t i = 0; i < s->count; i++) backfill_restart(s, &s->index[i]);
 }

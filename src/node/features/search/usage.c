@@ -78,6 +78,5 @@ void usage_recount(struct search_group *s, bool forgets)
 bool usage_is_congested(const struct search_group *s, const struct search_index *x)
 {
     uint64_t bytes_max = s->group->node->now < s->draining_until ? 0 : QUEUE_BYTES_MAX;
-    return x->queue_bytes > bytes_max && x->schema && !group_disk_is_full(s->group) &&
-           !MUTANT(queue_grows_without_bound);
+    return x->queue_bytes > bytes_max && x->schema && !group_disk_is_full(s->group);
 }

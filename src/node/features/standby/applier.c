@@ -127,8 +127,7 @@ static size_t step_bytes(const struct node *n)
 static size_t reader_bytes(const struct node *n)
 {
     uint64_t share = n->config.budget_bytes / BUDGET_DIVISOR;
-    return share && share < READER_BYTES && !MUTANT(standby_ignores_budget) ? (size_t)share
-                                                                            : READER_BYTES;
+    return share && share < READER_BYTES ? (size_t)share : READER_BYTES;
 }
 
 /* ---- errors ---- */
@@ -400,7 +399,7 @@ static void store_part(struct applier *a)
     for (p->storing_bytes = 0;
          p->storing_bytes < step_bytes(a->node) && effects_next(&r, &e) == 1;) {
         bool is_large = (size_t)(r.at - from) - p->storing_bytes > step_bytes(a->node);
-        if (is_large && p->storing_bytes && !MUTANT(standby_part_too_large)) break;
+        if (is_large && p->storing_bytes) break;
         p->storing_bytes = (size_t)(r.at - from);
     }
     standby_part_key(&key, next.part_end++);
@@ -535,7 +534,7 @@ static void restart_fetch(struct applier *a)
 static bool follows(const struct applier *a)
 {
     const struct standby_state *s = &a->status.state;
-    bool has_arrived = s->point_ms >= s->end_ms || MUTANT(standby_ends_early);
+    bool has_arrived = s->point_ms >= s->end_ms;
     return a->leading && s->phase == STANDBY_FOLLOWING && !(s->end_requested && has_arrived);
 }
 
@@ -663,8 +662,7 @@ static void reload_tick(struct applier *a)
     else if (r->phase == RELOAD_FILLS && !r->has_batch)
         start_reload_job(a, RELOAD_READ);
     else if (!r->phase && is_wanted && !a->must_load && !a->pending.exists &&
-             a->node->config.standby.open_scratch && !MUTANT(standby_never_reloads) &&
-             node_due(a->node, r->try_at))
+             a->node->config.standby.open_scratch && node_due(a->node, r->try_at))
         start_restore(a);
 }
 
@@ -703,8 +701,7 @@ static void on_wiped(void *ctx, struct parsed_reply reply)
     } else if (r->phase == RELOAD_WIPES) {
         buf_clear(&r->wipe_from);
         buf_append_bytes(&r->wipe_from, reply.bytes);
-        if (be16_get(reply.bytes.data) == SLOT_COUNT || MUTANT(standby_reload_keeps_rows))
-            r->phase = RELOAD_FILLS;
+        if (be16_get(reply.bytes.data) == SLOT_COUNT) r->phase = RELOAD_FILLS;
     }
 }
 
@@ -772,8 +769,7 @@ static void finish_change(struct applier *a)
     struct node *n = a->node;
     struct standby_state next = a->status.state;
     next.own_ms = commit_clock_now_ms(&n->commit_clock, n->wall_ms, n->now);
-    if (!MUTANT(standby_writes_in_own_point))
-        commit_clock_observe(&n->commit_clock, commit_ts_first(next.own_ms + 1), n->now);
+    commit_clock_observe(&n->commit_clock, commit_ts_first(next.own_ms + 1), n->now);
     next.end_requested = false;
     next.phase = next.phase == STANDBY_PAUSING ? STANDBY_PAUSED : STANDBY_NONE;
     if (next.phase == STANDBY_PAUSED) next.objid_max += OBJID_MARGIN;
@@ -788,7 +784,7 @@ static void change_role(struct applier *a)
         send_step(a, STEP_OTHER, next, (struct bytes){0}, 0);
     } else if (a->builder) {
         settle(a);
-    } else if (a->barriers < BARRIERS && !MUTANT(standby_skips_barriers)) {
+    } else if (a->barriers < BARRIERS) {
         send_step(a, STEP_BARRIER, next, (struct bytes){0}, 0);
     } else {
         finish_change(a);
@@ -802,7 +798,7 @@ static void change_role(struct applier *a)
 static bool must_check(const struct applier *a)
 {
     return follows(a) && a->checked_epoch != a->node->ring.epoch &&
-           (!a->pending.batch.effects.size || a->status.error[0]) && !MUTANT(standby_never_checks);
+           (!a->pending.batch.effects.size || a->status.error[0]);
 }
 
 static void send_next(struct applier *a)

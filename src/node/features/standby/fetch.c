@@ -1,6 +1,5 @@
 #include "node/features/standby/fetch.h"
 
-#include "base/mutant.h"
 #include "shard/entry.h"
 
 /* Ends a batch that stays small, so that the restore point also advances over an idle log. */
@@ -38,7 +37,6 @@ static bool is_full(const struct standby_fetch *f, int64_t added_ms)
     if (!standby_builder_may_end(f->builder) || (!is_large && f->start.until_ms == INT64_MAX))
         return false;
     int64_t point_ms = log_reader_position(f->reader).point_ms;
-    if (MUTANT(standby_splits_millisecond) && point_ms > f->position.point_ms) added_ms = 0;
     return point_ms >= added_ms && (is_large || point_ms >= f->start.until_ms);
 }
 

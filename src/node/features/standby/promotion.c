@@ -182,14 +182,11 @@ static bool force_may_end(struct node *n)
         l->force.is_surveyed = true;
         promotion_start_job(n, &l->survey, STORE_SURVEY, &source, ignore_job);
     }
-    if (!l->force.point_ms && knows_newest_point(l) && !MUTANT(promotion_chases_primary))
-        l->force.point_ms = l->survey.newest_ms;
+    if (!l->force.point_ms && knows_newest_point(l)) l->force.point_ms = l->survey.newest_ms;
     if (!l->force.drains) l->force.drains = s->drains + 2; /* the next may have polled earlier */
-    if (s->drains >= l->force.drains && (!l->force.point_ms || MUTANT(promotion_chases_primary)))
-        l->force.point_ms = s->drained_ms;
+    if (s->drains >= l->force.drains && !l->force.point_ms) l->force.point_ms = s->drained_ms;
     return s->stuck || (l->force.point_ms && s->state.point_ms >= l->force.point_ms) ||
-           n->now >= l->progress_at + (*s->error ? FORCE_FAILING_NS : FORCE_SILENT_NS) ||
-           MUTANT(promotion_forced_early);
+           n->now >= l->progress_at + (*s->error ? FORCE_FAILING_NS : FORCE_SILENT_NS);
 }
 
 /* If the applier has given up, the archive may still have a newer restore point. */
@@ -198,12 +195,10 @@ static void end_force(struct node *n)
     struct role_leader *l = leader_of(n);
     const struct applier_status *s = applier_status(n);
     const struct role_row *row = &rows_of(n)->row;
-    bool lacks_known = s->state.point_ms < row->refused_ms && !MUTANT(promotion_forgets_refusal);
+    bool lacks_known = s->state.point_ms < row->refused_ms;
     bool has_all =
         !s->stuck && !lacks_known && l->force.point_ms && s->state.point_ms >= l->force.point_ms;
-    if (!s->state.reloading && (has_all || row->accepts_loss || MUTANT(promotion_forced_early) ||
-                                MUTANT(promotion_hides_loss)))
-        return change(n, "end", 0, NULL);
+    if (!s->state.reloading && (has_all || row->accepts_loss)) return change(n, "end", 0, NULL);
     /* A store that hangs must not block the promotion of a standby that has applied all it got. */
     if (l->survey.running && !node_due(n, l->survey.due_at + (s->stuck ? SURVEY_STUCK_NS : 0)))
         return;
@@ -307,11 +302,9 @@ static void decide(struct node *n)
     start_jobs(n);
     bool may_retire = role != ROLE_PROMOTING && role_is_settled(r);
     bool is_marked = r->row.owed.id && role != ROLE_PROMOTING && has_written_owed_mark(n);
-    if (may_retire && l->found.successor && !knows_mark(&r->row, l->found) &&
-        !MUTANT(promotion_ignores_mark))
+    if (may_retire && l->found.successor && !knows_mark(&r->row, l->found))
         retire(n, l->found, 0);
-    else if (may_retire && l->knows_hold && l->hold.serial > r->row.revision &&
-             !MUTANT(promotion_forgets_hold))
+    else if (may_retire && l->knows_hold && l->hold.serial > r->row.revision)
         retire(n, l->hold, l->hold.serial);
     else if (role == ROLE_YIELDING && r->row.hold == ROLE_YIELDING && yield_has_expired(n))
         change(n, "resume", 0, NULL);
@@ -360,11 +353,10 @@ static void on_startup_read(struct store_job *j)
 static void release_writes(struct node *n)
 {
     struct store_job *j = &promotion_of(n)->startup;
-    uint64_t since =
-        MUTANT(recovery_shortens_mark_wait) ? n->lifecycle.started_at : n->lifecycle.listening_at;
+    uint64_t since = n->lifecycle.listening_at;
     bool is_late =
         !promotion_of(n)->was_replaced && node_due(n, since + STARTUP_WAIT_S * 1000 * MS);
-    if (n->ring.backup_id && !knows_role(n) && !MUTANT(promotion_writes_before_reading)) {
+    if (n->ring.backup_id && !knows_role(n)) {
         if (!is_late && job_is_due(n, j))
             promotion_start_job(n, j, STORE_FIND_ALL, NULL, on_startup_read);
         if (!is_late) return;
@@ -405,7 +397,7 @@ static bool awaits_messages(const struct client *c)
 /* A subscriber sends nothing, so no error could tell it to look for the primary. */
 static void close_subscribers(struct node *n)
 {
-    if (!n->pubsub.has_subscribers || MUTANT(standby_keeps_subscribers) ||
+    if (!n->pubsub.has_subscribers ||
         !node_every(n, &promotion_of(n)->close_at, CLOSE_SUBSCRIBERS_NS))
         return;
     LIST_FOR_EACH (struct client, c, &n->clients.all, link)
@@ -419,7 +411,7 @@ void promotion_update_copy(struct node *n)
     bool was_copy = p->is_copy;
     p->has_ticked = true;
     p->is_copy = role_of(&p->report.rows) != ROLE_PRIMARY || follow_local_epoch(n) & FOLLOW_STANDBY;
-    if (!p->is_copy || was_copy || MUTANT(standby_keeps_trackers)) return;
+    if (!p->is_copy || was_copy) return;
     LIST_FOR_EACH (struct client, c, &n->clients.all, link)
         if (c->tracker)
             client_close_async(c, "it uses tracking, and the cluster is not the primary");

@@ -210,7 +210,7 @@ static void on_checked(struct store_job *j)
 {
     struct request *r = promotion_of(j->node)->checked;
     SCOPED_BUF text = {0};
-    if (j->result == ARCHIVE_OK || MUTANT(promotion_skips_check)) return send_change(r);
+    if (j->result == ARCHIVE_OK) return send_change(r);
     buf_printf(&text,
                "ERR this cluster could not follow the standby's backup: %s; nothing was changed. "
                "Give both clusters the same master keys, and access to each other's target",

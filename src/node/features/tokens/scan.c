@@ -89,8 +89,7 @@ static void count_page(struct scan *s, const struct page *p)
         uint64_t position = reader_varint(&r);
         bool is_put = reader_u8(&r);
         struct bytes index = reader_blob(&r);
-        if (position > p->position && !MUTANT(token_count_misses_writes))
-            count_change(s, position, is_put, index);
+        if (position > p->position) count_change(s, position, is_put, index);
     }
     if (s->is_counted) tokens_replace(p->group, &s->count);
 }

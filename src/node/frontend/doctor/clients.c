@@ -15,8 +15,7 @@
 
 static bool may_name(const struct diagnosis *d, uint8_t db, const uint8_t *key, size_t size)
 {
-    return size && d->reader &&
-           (user_may_read(d->reader, db, bytes_of(key, size)) || MUTANT(finding_names_any_key));
+    return size && d->reader && user_may_read(d->reader, db, bytes_of(key, size));
 }
 
 static bool need_permission(struct diagnosis *d, enum finding_kind kind, const char *command)

@@ -64,8 +64,7 @@ int64_t doctor_disk_reserve_bytes(const struct diagnosis *d)
     const struct node *n = d->node;
     uint64_t unflushed = (uint64_t)doctor_info(d, "wal_reserve_bytes");
     uint64_t bytes = unflushed + (uint64_t)doctor_info(d, "wal_segment_bytes") / 2;
-    if (!MUTANT(doctor_ignores_compaction_reserve))
-        bytes += flush_compaction_reserve_bytes(n, unflushed);
+    bytes += flush_compaction_reserve_bytes(n, unflushed);
     return (int64_t)(n->config.lanes.count ? n->config.lanes.count * bytes : bytes);
 }
 

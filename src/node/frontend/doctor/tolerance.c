@@ -110,7 +110,7 @@ static void tally_unmapped_groups(struct node *n, struct tally *t)
         const struct group *g = group_of(n, range.group);
         if (g->row.state == RING_GROUP_SERVING || !verdict_group_fails(g)) continue;
         t->groups++;
-        t->leaderless += !MUTANT(doctor_misses_split_child);
+        t->leaderless++;
     }
 }
 

@@ -6,7 +6,6 @@
  * is forgotten when another key takes its cell. */
 #include "node/frontend/pubsub/pubsub_bus.h"
 #include "base/mem.h"
-#include "base/mutant.h"
 
 #define CELLS 32768u /* 1 MiB, allocated when the first stamp arrives */
 
@@ -41,7 +40,7 @@ bool message_order_admit(struct pubsub_bus *bus, struct bytes stamps)
     struct message_stamp s;
     if (!stamps.size) return true;
     if (!bus->key_stamps) bus->key_stamps = mem_zalloc(CELLS * sizeof *bus->key_stamps);
-    if (is_late(bus->key_stamps, stamps) && !MUTANT(messages_late)) return false;
+    if (is_late(bus->key_stamps, stamps)) return false;
     for (struct reader all = reader_of(stamps); message_stamp_next(&all, &s);)
         for (struct reader keys = reader_of(s.keys); reader_remaining(&keys);) {
             uint64_t hash = reader_u64(&keys);

@@ -27,8 +27,7 @@ static struct request *confirmation_request(struct local_context *l)
 {
     struct request *r = pubsub_reply_after_sync(l->c, l->cmd);
     client_reply_at(l->c, l->c->replies.count - 1)->silent = false;
-    if (l->c->requests.count < PIPELINED_MAX && !MUTANT(subscribe_blocks_pipeline))
-        order_let_pass(&l->c->order, ORDER_SUBSCRIPTION);
+    if (l->c->requests.count < PIPELINED_MAX) order_let_pass(&l->c->order, ORDER_SUBSCRIPTION);
     return r;
 }
 
@@ -94,7 +93,6 @@ static void unsubscribe(struct local_context *l)
     }
     if (!r->reply.size) confirm(l, r, NULL);
     client_charge_bytes(l->c, r, r->reply.size);
-    if (MUTANT(messages_unsubscribed_early)) subscriber_finish_leaving(l->c, r->seq);
 }
 
 /* Returns the number of subscribers of a topic, or 0 if the user may not see it. With --redirect

@@ -99,7 +99,7 @@ static void send_changes(struct pubsub_bus *bus, struct peer *p)
     struct pubsub_peer *pp = &bus->peer[node_position(p->id)];
     bool fresh = pp->up_since != p->up_since;
     pp->up_since = p->up_since;
-    for (int kind = 0; fresh && kind < TOPIC_KINDS && !MUTANT(subscriptions_not_resent); kind++)
+    for (int kind = 0; fresh && kind < TOPIC_KINDS; kind++)
         LIST_FOR_EACH (struct topic, t, &bus->topics[kind], link)
             if (t->local_count) send_count(p, t);
     LIST_FOR_EACH (struct topic, topic, &bus->changed, changed) send_count(p, topic);
@@ -233,7 +233,7 @@ int64_t pubsub_publish(struct node *n, struct bytes messages, struct bytes stamp
     enqueue_in_order(bus, stamps, buf_bytes(&bus->peer[0].messages));
     buf_deinit(&bus->peer[0].messages);
     NODE_SET_FOR_EACH (position, &sent) send_stamped(n->nodes.peer[position], stamps);
-    if (!node_set_is_empty(sent) && !MUTANT(messages_unconfirmed))
+    if (!node_set_is_empty(sent))
         *receipt =
             (struct message_receipt){node_set_union(receipt->nodes, sent), ++n->pubsub.round,
                                      n->now + CONFIRM_TIMEOUT_NS + node_cluster_allowance(n)};
@@ -440,7 +440,6 @@ struct request *pubsub_reply_after_sync(struct client *c, const struct command *
 
 void pubsub_kill_scripts(struct node *n, const struct request *r)
 {
-    if (MUTANT(script_kill_local)) return;
     NODE_FOR_EACH (n, i)
         if (connected_peer(n, i))
             buf_u64(record_begin(node_peer(n, i), 'k'), r ? r->task.pubsub.round : 0);
@@ -450,7 +449,6 @@ void pubsub_kill_scripts(struct node *n, const struct request *r)
  * counts when it reconnects. */
 static bool all_acked(struct node *n, uint64_t round)
 {
-    if (MUTANT(subscribed_early)) return true;
     NODE_FOR_EACH (n, i) {
         bool counts = connected_peer(n, i)
                           ? node_is_reachable(n, i)
@@ -495,7 +493,7 @@ static void finish_synced_requests(struct node *n)
 /* A node that the map calls dead may only be cut off, together with the majority of a group. */
 static bool may_lead_unseen(const struct node *n, uint16_t id)
 {
-    for (uint32_t i = 0; i < n->group_count && !MUTANT(dead_leader_is_not_tracked); i++) {
+    for (uint32_t i = 0; i < n->group_count; i++) {
         const struct group *g = n->group[i];
         if (paxos_config_member(&g->row.config, id) >= 0 && g->row.slot_lo < g->row.slot_hi &&
             n->slot_group[g->row.slot_lo] == g->id && !group_leader_is_reachable(g))
@@ -518,7 +516,7 @@ static bool receives_all_invalidations(struct node *n)
             (state == RING_NODE_REMOVED || (state == RING_NODE_DEAD && !may_lead_unseen(n, i))))
             continue;
         /* This node must notice a partition no later than the writers, which then stop waiting. */
-        if (p && !MUTANT(tracker_relaxes)) peer_need_heartbeats(p);
+        if (p) peer_need_heartbeats(p);
         bus->tracking_resync |= p && bus->peer[node_position(i)].up_since != p->up_since;
         all &= node_is_reachable(n, i) &&
                bus->peer[node_position(i)].acked_round >= bus->tracking_since_round;

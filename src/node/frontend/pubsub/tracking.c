@@ -184,7 +184,6 @@ void tracking_end_iteration(struct node *n, bool complete)
 {
     struct tracking *all = n->frontend.tracking;
     complete &= node_due(n, all->lossy_until);
-    complete |= MUTANT(invalidation_ignores_partition);
     if (complete == all->degraded || (!complete && node_due(n, all->flush_at))) {
         all->degraded = !complete;
         all->flush_at = n->now + FLUSH_INTERVAL_NS;
@@ -228,7 +227,7 @@ void tracking_on_command(struct client *c, const struct command *cmd, const stru
     bool reads = cmd->flags & CMD_READONLY && !(cmd->flags & CMD_SCRIPT);
     /* pushes must not queue behind a command that may block forever */
     if (!cmd->fn || (cmd->blocks_on && !reads)) return;
-    if (!MUTANT(invalidation_before_reply)) c->pushes_after = c->replies.seq + c->replies.count + 1;
+    c->pushes_after = c->replies.seq + c->replies.count + 1;
     if (t->bcast || t->optin != t->caching) return;
     if (cmd->flags & CMD_SCRIPT) t->scripts_until = c->session ? UINT64_MAX : c->pushes_after;
     if (reads && cmd->first) (void)command_keys(cmd, a, track_key, c);

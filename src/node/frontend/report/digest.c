@@ -134,10 +134,6 @@ static void digest_continue(struct digest *d)
         d->position = g->shard->applied;
         d->replica = layers_digest_new(g->shard->layers);
     }
-    if (MUTANT(digest_on_event_loop)) {
-        step_run(d);
-        return step_done(d);
-    }
     io_work(n->io, &d->work);
 }
 

@@ -7,7 +7,6 @@
  * hashes, so these are a random sample. One group of one database is read at a time. */
 #include "node/frontend/frontend.h"
 #include "base/mem.h"
-#include "base/mutant.h"
 #include "redis/encoding/object.h"
 #include "shard/key_layout.h"
 
@@ -111,7 +110,7 @@ static void choose_shares(struct sample *s, const struct key_counts *counts)
             uint64_t before = sampled_below(s, s->rank);
             s->rank += (uint64_t)keys;
             share.keys = (uint32_t)(sampled_below(s, s->rank) - before);
-        } else if (!MUTANT(info_reads_every_slot)) {
+        } else {
             continue;
         }
         if (share.keys) buf_append(&s->shares, &share, sizeof share);
@@ -142,7 +141,7 @@ static void sample_end(struct expiry_sampler *x)
     x->due &= ~(1ull << s->db);
     uint64_t pause = PAUSE_FACTOR * (x->node->now - s->began_at);
     uint64_t at = x->node->now + (pause < PAUSE_MAX_NS ? pause : PAUSE_MAX_NS);
-    if (at > x->next_at[s->db] && !MUTANT(info_repeats_slow_sample)) x->next_at[s->db] = at;
+    if (at > x->next_at[s->db]) x->next_at[s->db] = at;
 }
 
 /* Starts reading the next group that has a share of the sample. Returns false if there is none. */
@@ -155,10 +154,6 @@ static bool read_next_group(struct expiry_sampler *x)
         if (keys_in(g, s->db)) choose_shares(s, &g->shard->key_counts);
         if (!s->shares.size) continue;
         s->pin = layers_pin_new(g->shard->layers);
-        if (MUTANT(info_samples_on_event_loop)) {
-            read_shares(x);
-            buf_clear(&s->shares);
-        }
         io_work(n->io, &x->work);
         return true;
     }

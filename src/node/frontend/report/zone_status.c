@@ -2,7 +2,6 @@
 #include "node/frontend/report/zone_status.h"
 #include "node/core/placement_settings.h"
 #include "base/mem.h"
-#include "base/mutant.h"
 #include "node/cluster/cluster.h"
 #include "node/cluster/zones.h"
 
@@ -62,12 +61,9 @@ static struct zone_survey *survey(struct node *n)
     node_zones(n, &s->table);
     load_report_describe_nodes(n, &s->reports);
     NODE_FOR_EACH (n, i)
-        if (node_is_reachable(n, i) || MUTANT(zone_status_counts_lost_nodes))
-            node_set_add(&s->reachable, i);
+        if (node_is_reachable(n, i)) node_set_add(&s->reachable, i);
     NODE_FOR_EACH (n, i)
-        if (node_is_reachable(n, i) && node_disk_is_full(n, i) &&
-            !MUTANT(zone_status_counts_full_disks))
-            node_set_add(&s->full, i);
+        if (node_is_reachable(n, i) && node_disk_is_full(n, i)) node_set_add(&s->full, i);
     for (uint32_t i = 0; i < n->group_count; i++)
         if (n->group[i]->row.state == RING_GROUP_SERVING) survey_group(s, n->group[i]);
     return s;
