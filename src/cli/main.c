@@ -73,7 +73,7 @@ static const struct subcommand built_in[] = {
 
 #define COMMANDS (COUNT_OF(built_in) + EXTENSION_COUNT(subcommands))
 
-static const struct subcommand *command_at(size_t i)
+static const struct subcommand *subcommand_at(size_t i)
 {
     return i < COUNT_OF(built_in) ? &built_in[i]
                                   : EXTENSION_AT(subcommands, i - COUNT_OF(built_in));
@@ -86,12 +86,12 @@ static int run(const char *name, int argc, char **argv)
 {
     struct suggestion nearest = {.typed = bytes_str(name + strspn(name, "-"))};
     for (size_t i = 0; i < COMMANDS; i++) {
-        suggest_offer(&nearest, command_at(i)->name);
-        if (strcmp(command_at(i)->name, name) != 0) continue;
+        suggest_offer(&nearest, subcommand_at(i)->name);
+        if (strcmp(subcommand_at(i)->name, name) != 0) continue;
         char typed[64];
         snprintf(typed, sizeof typed, "synod %s", name);
         argv[0] = typed;
-        return command_at(i)->run(argc, argv);
+        return subcommand_at(i)->run(argc, argv);
     }
     if (strcmp(name, "sim") == 0 || strcmp(name, "demo") == 0) {
         fprintf(stderr, "synod: '%s' is the separate program synod-%s; `make` builds it\n", name,
@@ -113,10 +113,10 @@ static int cmd_help(int argc, char **argv)
     for (enum help_section section = 0; section < HELP_SECTIONS; section++) {
         const char *heading = headings[section];
         for (size_t i = 0; i < COMMANDS; i++) {
-            if (command_at(i)->section != section) continue;
+            if (subcommand_at(i)->section != section) continue;
             if (heading) printf("\n%s:\n", heading);
             heading = NULL;
-            printf("  %-10s  %s\n", command_at(i)->name, command_at(i)->help);
+            printf("  %-10s  %s\n", subcommand_at(i)->name, subcommand_at(i)->help);
         }
     }
     puts("\nRun `synod COMMAND --help` for the options of a command.");
@@ -147,10 +147,10 @@ static int cmd_completion(int argc, char **argv)
     bool zsh = strcmp(argv[1], "zsh") == 0;
     completion_print_head(zsh);
     printf("    'synod' | 'synod help') words_='");
-    for (size_t i = 0; i < COMMANDS; i++) printf("%s ", command_at(i)->name);
+    for (size_t i = 0; i < COMMANDS; i++) printf("%s ", subcommand_at(i)->name);
     puts("' ;;");
     for (size_t i = 0; i < COMMANDS; i++)
-        (void)run(command_at(i)->name, 2, (char *[]){NULL, OPTIONS_COMPLETION_ARGUMENT, NULL});
+        (void)run(subcommand_at(i)->name, 2, (char *[]){NULL, OPTIONS_COMPLETION_ARGUMENT, NULL});
     completion_print_tail(zsh);
     return EXIT_DONE;
 }

@@ -257,12 +257,11 @@ TEST(each_request_has_one_reply_however_it_is_sent)
     uint32_t tried = 0;
     cluster_init(&c, 3, 4, 0);
     struct client *k = client_open(&c, 0);
-    for (size_t t = 0; t < command_table_count; t++)
-        for (size_t i = 0; i < *command_table[t].count; i++) {
-            if (is_excluded(&command_table[t].row[i])) continue;
-            try_wrappers(k, &command_table[t].row[i]);
-            tried++;
-        }
+    for (size_t i = 0; i < command_rows(); i++) {
+        if (is_excluded(command_at(i))) continue;
+        try_wrappers(k, command_at(i));
+        tried++;
+    }
     assert_true(tried > 150);
     cluster_deinit(&c);
 }

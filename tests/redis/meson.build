@@ -7,14 +7,14 @@ unit_files = ['test_aggregate.c', 'test_bitmaps.c', 'test_cluster_map.c', 'test_
   'test_job.c', 'test_json.c', 'test_keys.c', 'test_lists.c', 'test_newer.c', 'test_record.c', 'test_reply.c',
   'test_resp.c', 'test_sets.c', 'test_streams.c', 'test_strings.c', 'test_table.c', 'test_value_type.c',
   'test_vector.c', 'test_zsets.c']
-unit = executable('unit', unit_files, dependencies: [world_dep, jansson])
+unit = executable('unit', unit_files, dependencies: [node_extensions, world_dep, jansson])
 foreach file : unit_files
   test('redis/' + file, unit, args: file, kwargs: unit_test)
 endforeach
 
 # Sends the same random commands to redis-server and to synod. Skipped if redis-server is not
 # installed.
-redis_drive = executable('redis_drive', 'drive.c', dependencies: [world_dep, script_dep])
+redis_drive = executable('redis_drive', 'drive.c', dependencies: [node_extensions, world_dep, script_dep])
 test('redis_differential', python3, args: [files('differential.py'), redis_drive], suite: 'unit', timeout: 180)
 # Every option in COMMAND DOCS of the installed servers: replies, events and resulting contents.
 test('redis_options', python3, args: [files('options.py'), redis_drive], suite: 'unit', timeout: 300)
@@ -24,8 +24,10 @@ test('redis_matrix', python3, args: [files('matrix.py'), redis_drive], suite: 'u
 test('redis_command_info', python3, args: [files('command_info.py'), redis_drive], suite: 'unit')
 
 # Prints docs/reference/commands.md; with its path as argument, checks that it is up to date.
-redis_reference = executable('redis_reference', 'reference.c', dependencies: redis_dep)
-test('redis_reference', redis_reference, args: meson.project_source_root() / 'docs/reference/commands.md', suite: 'unit')
+redis_reference = executable('redis_reference', 'reference.c', dependencies: [node_extensions, redis_dep])
+if extensions.length() > 0
+  test('redis_reference', redis_reference, args: meson.project_source_root() / 'docs/reference/commands.md', suite: 'unit')
+endif
 
 # These files count allocations. test_fuzz.c sends requests from the grammar of the command table, and
 # tools/fuzz runs the same sessions under libFuzzer.

@@ -8,8 +8,10 @@ typedef void row_each(const struct command *c);
 
 static void each_row(row_each *each)
 {
-    for (size_t t = 0; t < command_table_count; t++)
-        for (size_t i = 0; i < *command_table[t].count; i++) each(&command_table[t].row[i]);
+    for (size_t i = 0; i < command_rows(); i++) {
+        assert_int_equal(command_index(command_at(i)), i);
+        each(command_at(i));
+    }
 }
 
 static const struct command *find(const char *name, const char *sub, bool *container)
@@ -20,10 +22,10 @@ static const struct command *find(const char *name, const char *sub, bool *conta
 
 TEST(rows_are_sorted_by_name)
 {
-    for (size_t t = 0; t < command_table_count; t++) {
+    for (size_t t = 0; command_section(t); t++) {
         char before[COMMAND_NAME_MAX] = "", name[COMMAND_NAME_MAX];
-        for (size_t i = 0; i < *command_table[t].count; i++) {
-            command_full_name(&command_table[t].row[i], name);
+        for (size_t i = 0; i < *command_section(t)->count; i++) {
+            command_full_name(&command_section(t)->row[i], name);
             if (strcmp(before, name) >= 0) fail_msg("'%s' must not precede '%s'", before, name);
             strcpy(before, name);
         }

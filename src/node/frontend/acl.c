@@ -195,8 +195,8 @@ static void cat(struct local_context *l)
     if (l->a->count == 3 && acl_category_find(name) < 0 && !unsupported_category(name))
         return reply_errorf(l->out, "ERR Unknown category '%.*s'", shown_size(name), name.data);
     if (l->a->count == 3) return command_command(&(struct cmd_args){v, 5}, l->out);
-    reply_array(l->out, ACL_CATEGORY_COUNT);
-    for (unsigned i = 0; i < ACL_CATEGORY_COUNT; i++)
+    reply_array(l->out, acl_category_count());
+    for (unsigned i = 0; i < acl_category_count(); i++)
         reply_bulk_str(l->out, acl_category_name(i) + 1);
 }
 

@@ -1,5 +1,6 @@
 #include "redis/acl/required.h"
 #include "base/array.h"
+#include "base/assert.h"
 #include "redis/command/key_spec.h"
 #include "shard/key_layout.h"
 
@@ -17,7 +18,7 @@ static const struct category {
     const char *name, *group;
     uint32_t flag;
     const char *extra_commands;
-} categories[ACL_CATEGORY_COUNT] = {
+} core_categories[] = {
     {"@blocking"}, /* acl_command_categories computes the first two specially */
     {"@slow"},
     {"@keyspace", "generic", 0, " dbsize flushall flushdb swapdb "},
@@ -47,15 +48,33 @@ static const struct category {
     {"@search", "search"},
 };
 
+/* Returns a category without a name after the last one. */
+static struct category category_at(size_t index)
+{
+    if (index < COUNT_OF(core_categories)) return core_categories[index];
+    index -= COUNT_OF(core_categories);
+    EXTENSION_FOR_EACH (commands, rows)
+        if (rows->category && index-- == 0) return (struct category){rows->category, rows->group};
+    return (struct category){0};
+}
+
+unsigned acl_category_count(void)
+{
+    unsigned count = COUNT_OF(core_categories);
+    while (category_at(count).name) count++;
+    ASSERT(count <= 32);
+    return count;
+}
+
 const char *acl_category_name(unsigned category)
 {
-    return categories[category].name;
+    return category_at(category).name;
 }
 
 int acl_category_find(struct bytes name)
 {
-    for (int i = 0; i < ACL_CATEGORY_COUNT; i++)
-        if (bytes_equal_nocase(name, categories[i].name + 1)) return i;
+    for (unsigned i = 0, count = acl_category_count(); i < count; i++)
+        if (bytes_equal_nocase(name, acl_category_name(i) + 1)) return (int)i;
     return -1;
 }
 
@@ -75,10 +94,10 @@ uint32_t acl_command_categories(const struct command *c)
     if (c == command_named("feed|copy")) flags &= ~(uint32_t)CMD_WRITE; /* it returns a value */
     bool grouped =
         !is_named_in(c, " sort sort_ro wait waitaof txn ") && c != command_named("pubsub|help");
-    for (unsigned i = 0; i < ACL_CATEGORY_COUNT; i++) {
-        const struct category *it = &categories[i];
-        if (flags & it->flag || is_named_in(c, it->extra_commands) ||
-            (grouped && it->group && strcmp(it->group, c->group) == 0))
+    for (unsigned i = 0, count = acl_category_count(); i < count; i++) {
+        struct category it = category_at(i);
+        if (flags & it.flag || is_named_in(c, it.extra_commands) ||
+            (grouped && it.group && strcmp(it.group, c->group) == 0))
             in |= 1u << i;
     }
     return in;

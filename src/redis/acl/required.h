@@ -9,7 +9,9 @@
 
 #include "redis/command/command.h"
 
-#define ACL_CATEGORY_COUNT 25
+/* Returns the number of categories, at most 32. Those of extensions (struct command_rows) come
+ * last. Rules name a category, so its index is never stored. */
+unsigned acl_category_count(void);
 const char *acl_category_name(unsigned category); /* for example "@read" */
 /* Returns the index of the ACL category `name`, given without the @, or -1 if it is unknown. */
 int acl_category_find(struct bytes name);

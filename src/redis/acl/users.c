@@ -9,8 +9,7 @@ const uint32_t *users_categories(struct users *all)
 {
     if (all->categories) return all->categories;
     uint32_t *in = all->categories = mem_alloc(command_rows() * sizeof *in);
-    for (const struct command_rows *t = command_table; t < command_table + command_table_count; t++)
-        for (size_t i = 0; i < *t->count; i++) *in++ = acl_command_categories(&t->row[i]);
+    for (size_t i = 0; i < command_rows(); i++) in[i] = acl_command_categories(command_at(i));
     return all->categories;
 }
 

@@ -22,13 +22,11 @@ static bool visible(const struct command *c, const char *parent)
 static size_t each_below(const char *parent, command_each *each, void *ctx)
 {
     size_t count = 0;
-    for (size_t t = 0; t < command_table_count; t++) {
-        const struct command *row = command_table[t].row, *end = row + *command_table[t].count;
-        for (; row < end; row++) {
-            if (!visible(row, parent)) continue;
-            count++;
-            if (each) each(ctx, row);
-        }
+    for (size_t i = 0, rows = command_rows(); i < rows; i++) {
+        const struct command *row = command_at(i);
+        if (!visible(row, parent)) continue;
+        count++;
+        if (each) each(ctx, row);
     }
     return count;
 }
@@ -110,8 +108,8 @@ static struct names category_names(const struct command *c)
     struct names n = {0};
     uint32_t in = acl_command_categories(c);
     if (is_bare_container(c)) in &= 1u << acl_category_find(BYTES("slow"));
-    for (unsigned i = 2; i < ACL_CATEGORY_COUNT + 2; i++) /* @slow comes last */
-        name_if(&n, in >> i % ACL_CATEGORY_COUNT & 1, acl_category_name(i % ACL_CATEGORY_COUNT));
+    for (unsigned count = acl_category_count(), i = 2; i < count + 2; i++) /* @slow comes last */
+        name_if(&n, in >> i % count & 1, acl_category_name(i % count));
     return n;
 }
 
@@ -455,6 +453,16 @@ static void page_row(void *ctx, const struct command *c)
     (void)command_children(c, page_row, ctx);
 }
 
+static void put_section(struct buf *out, const char *group, const char *title)
+{
+    struct page standard = {out, group, true, "| Command | Complexity | Flags |\n|---|---|---|"};
+    struct page others = {out, group, false,
+                          "| Command | Summary | Complexity | Flags |\n|---|---|---|---|"};
+    buf_printf(out, "\n## %s\n", title);
+    (void)each_below(NULL, page_row, &standard);
+    (void)each_below(NULL, page_row, &others);
+}
+
 void command_reference(struct buf *out)
 {
     buf_printf(
@@ -474,13 +482,8 @@ void command_reference(struct buf *out)
         "[transactions](../concepts/transactions.md), "
         "[scripts](../concepts/scripts.md),\n"
         "[snapshots](../concepts/snapshots.md) and [jobs](../concepts/jobs.md).\n");
-    for (size_t i = 0; i < COUNT_OF(sections); i++) {
-        struct page standard = {out, sections[i].group, true,
-                                "| Command | Complexity | Flags |\n|---|---|---|"};
-        struct page others = {out, sections[i].group, false,
-                              "| Command | Summary | Complexity | Flags |\n|---|---|---|---|"};
-        buf_printf(out, "\n## %s\n", sections[i].title);
-        (void)each_below(NULL, page_row, &standard);
-        (void)each_below(NULL, page_row, &others);
-    }
+    for (size_t i = 0; i < COUNT_OF(sections); i++)
+        put_section(out, sections[i].group, sections[i].title);
+    EXTENSION_FOR_EACH (commands, rows)
+        if (rows->title) put_section(out, rows->group, rows->title);
 }

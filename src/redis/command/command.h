@@ -12,6 +12,7 @@
 #define SYNOD_REDIS_COMMAND_COMMAND_H
 
 #include "base/buf.h"
+#include "base/extension.h"
 #include "redis/protocol/reply.h"
 #include "shard/view.h"
 
@@ -206,9 +207,14 @@ struct command {
 struct command_rows {
     const struct command *row;
     const size_t *count;
+    /* Only for an extension whose commands form a new `group` (see struct command): the group's
+     * heading in the reference, and its ACL category, such as "@bloom", if it has one. */
+    const char *group, *title, *category;
 };
-extern const struct command_rows command_table[];
-extern const size_t command_table_count;
+/* The sections that extensions add. They may include subcommands of the core's containers. */
+EXTENSION_LIST(commands, struct command_rows);
+/* Returns a section of the table, or NULL after the last. Those of extensions come last. */
+const struct command_rows *command_section(size_t index);
 
 /* Looks a command up by name, ignoring case. For a container (a command with subcommands, such as
  * CLIENT), returns the subcommand's table entry. If no subcommand is given, returns the container's
@@ -219,8 +225,10 @@ extern const size_t command_table_count;
  * unknown. `container` may be NULL. */
 const struct command *command_find(const struct cmd_args *a, bool *container);
 size_t command_rows(void); /* Returns the number of entries in the command table. */
-/* Returns a command's index in the command table, from 0 to command_rows() - 1. */
+/* Returns a command's index in the command table, from 0 to command_rows() - 1. It depends on the
+ * program's version and extensions, so never store or send it. */
 size_t command_index(const struct command *c);
+const struct command *command_at(size_t index); /* The inverse of command_index. */
 /* Returns the command with this full name in lower case, such as "get" or "client|id", or NULL if
  * there is none. */
 const struct command *command_named(const char *full_name);

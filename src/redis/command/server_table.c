@@ -9,16 +9,8 @@
 #include "redis/feed/readers.h"
 #include "ring/ring.h"
 
-#define LOCAL(name, arity, flags, group, since, complexity, summary, syntax, ...)                  \
-    {                                                                                              \
-        name, NULL, arity, CMD_LOCAL | (flags), 0, 0, 0, CMD_FANOUT_NONE, NULL, group, since,      \
-            complexity, summary, syntax, __VA_ARGS__                                               \
-    }
-#define SUB(name, parent, arity, flags, group, since, complexity, summary, syntax, ...)            \
-    {                                                                                              \
-        name, parent, arity, CMD_LOCAL | (flags), 0, 0, 0, CMD_FANOUT_NONE, NULL, group, since,    \
-            complexity, summary, syntax, __VA_ARGS__                                               \
-    }
+#define LOCAL LOCAL_COMMAND
+#define SUB   LOCAL_SUBCOMMAND
 /* A command that reconfigures a Redis Cluster manually. Its reply is an error that names the synod
  * equivalent. */
 #define REFUSED(name, arity, since, syntax)                                                        \

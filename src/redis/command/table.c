@@ -1,5 +1,5 @@
-/* The command table: joins the rows of all data types, looks commands up by name, and checks
- * arguments before a command runs. */
+/* The command table: joins the rows of all data types and extensions, looks commands up by name,
+ * and checks arguments before a command runs. */
 #include "redis/command/tables.h"
 #include "redis/acl/required.h"
 #include "redis/command/unsupported.h"
@@ -12,7 +12,7 @@
 /* Bounds every full name, including "parent|name"; a test checks this. */
 #define NAME_MAX_BYTES 40
 
-const struct command_rows command_table[] = {
+static const struct command_rows core_sections[] = {
     {strings_commands, &strings_command_count},
     {hashes_commands, &hashes_command_count},
     {keys_commands, &keys_command_count},
@@ -48,7 +48,13 @@ const struct command_rows command_table[] = {
     {blocking_commands, &blocking_command_count},
     {message_commands, &message_command_count},
 };
-const size_t command_table_count = COUNT_OF(command_table);
+
+const struct command_rows *command_section(size_t index)
+{
+    if (index < COUNT_OF(core_sections)) return &core_sections[index];
+    index -= COUNT_OF(core_sections);
+    return index < EXTENSION_COUNT(commands) ? EXTENSION_AT(commands, index) : NULL;
+}
 
 /* ---- lookup ---- */
 
@@ -69,10 +75,11 @@ static inline int compare_full(const char *name, const struct command *c)
     return (uint8_t)*name - (uint8_t)*full;
 }
 
-/* A hash table of rows by full name, with linear probing. It is filled before main and never
- * changes afterwards. */
+/* A hash table of rows by full name, with linear probing. It and the list of rows are filled before
+ * main and never change afterwards. */
 #define INDEX_SLOTS 2048u
-static const struct command *by_name[INDEX_SLOTS];
+static const struct command *by_name[INDEX_SLOTS], *by_index[INDEX_SLOTS / 2];
+static size_t row_count;
 
 static const struct command **slot_named(const char *full_name)
 {
@@ -86,12 +93,12 @@ static const struct command **slot_named(const char *full_name)
 __attribute__((constructor)) static void index_rows(void)
 {
     char name[COMMAND_NAME_MAX];
-    ASSERT(command_rows() < INDEX_SLOTS / 2);
-    for (size_t t = 0; t < command_table_count; t++)
-        for (size_t i = 0; i < *command_table[t].count; i++) {
-            command_full_name(&command_table[t].row[i], name);
-            ASSERT(!*slot_named(name));
-            *slot_named(name) = &command_table[t].row[i];
+    const struct command_rows *section;
+    for (size_t t = 0; (section = command_section(t)); t++)
+        for (const struct command *c = section->row; c < section->row + *section->count; c++) {
+            command_full_name(c, name);
+            ASSERT(row_count < COUNT_OF(by_index) && !*slot_named(name));
+            *slot_named(name) = by_index[row_count++] = c;
         }
 }
 
@@ -130,18 +137,24 @@ const struct command *command_find(const struct cmd_args *a, bool *container)
 
 size_t command_rows(void)
 {
-    size_t count = 0;
-    for (size_t t = 0; t < command_table_count; t++) count += *command_table[t].count;
-    return count;
+    return row_count;
 }
 
 size_t command_index(const struct command *c)
 {
     size_t before = 0;
-    for (const struct command_rows *t = command_table;; before += *t++->count) {
-        ASSERT(t < command_table + command_table_count);
+    for (size_t i = 0;; i++) {
+        const struct command_rows *t = command_section(i);
+        ASSERT(t);
         if (c >= t->row && c < t->row + *t->count) return before + (size_t)(c - t->row);
+        before += *t->count;
     }
+}
+
+const struct command *command_at(size_t index)
+{
+    ASSERT(index < row_count);
+    return by_index[index];
 }
 
 void command_full_name(const struct command *c, char out[COMMAND_NAME_MAX])

@@ -1,5 +1,6 @@
 /* Declares the arrays that make up the command table. Each source file that implements commands
- * also defines their table entries, and table.c joins the arrays.
+ * also defines their table entries, and table.c joins the arrays. An extension adds its array to
+ * the list `commands` (command.h) instead.
  *
  * Within an array, entries are sorted bytewise by full name, which is "name", or "parent|name" for
  * a subcommand: "client" < "client|id" < "command". HELP and the reference list them in this order,
@@ -51,5 +52,19 @@ COMMANDS(script);        /* script.c: running and storing scripts */
 COMMANDS(function);      /* function.c: libraries, in group 0 */
 
 #undef COMMANDS
+
+/* The row of a command or subcommand that the client's node runs itself (CMD_LOCAL). An extension
+ * names its handler in the `commands` of its feature (node/core/feature.h). */
+#define LOCAL_COMMAND(name, arity, flags, group, since, complexity, summary, syntax, ...)          \
+    {                                                                                              \
+        name, NULL, arity, CMD_LOCAL | (flags), 0, 0, 0, CMD_FANOUT_NONE, NULL, group, since,      \
+            complexity, summary, syntax, __VA_ARGS__                                               \
+    }
+#define LOCAL_SUBCOMMAND(name, parent, arity, flags, group, since, complexity, summary, syntax,    \
+                         ...)                                                                      \
+    {                                                                                              \
+        name, parent, arity, CMD_LOCAL | (flags), 0, 0, 0, CMD_FANOUT_NONE, NULL, group, since,    \
+            complexity, summary, syntax, __VA_ARGS__                                               \
+    }
 
 #endif

@@ -492,9 +492,10 @@ void grammar_init(struct grammar *g, struct bytes choices, bool (*takes)(const s
     /* A dump of "10". */
     buf_append_bytes(&g->dump, BYTES("\x00\xc0\n\n\x00n\x9fWE\x0e\xae\x63\xbb"));
     ASSERT(command_rows() <= GRAMMAR_ROWS_MAX);
-    for (const struct command_rows *t = command_table; t < command_table + command_table_count; t++)
-        for (const struct command *c = t->row; c < t->row + *t->count; c++)
-            if (!(c->flags & CMD_INTERNAL) && takes(c)) g->row[g->rows++] = c;
+    for (size_t i = 0; i < command_rows(); i++) {
+        const struct command *c = command_at(i);
+        if (!(c->flags & CMD_INTERNAL) && takes(c)) g->row[g->rows++] = c;
+    }
 }
 
 void grammar_deinit(struct grammar *g)

@@ -136,13 +136,12 @@ static void each_used(struct node *n, const struct stats_baseline *since, stats_
                       void *ctx)
 {
     const struct command_stat *all = n->command_stats.command;
-    for (size_t t = 0, index = 0; t < command_table_count && all; t++)
-        for (size_t i = 0; i < *command_table[t].count; i++, index++) {
-            if (!all[index].latency.count) continue;
-            struct command_stat u = all[index];
-            if (since) subtract_counters(&u, &since->command[index], sizeof u);
-            if (u.latency.count) each(&command_table[t].row[i], &u, ctx);
-        }
+    for (size_t i = 0, rows = all ? command_rows() : 0; i < rows; i++) {
+        if (!all[i].latency.count) continue;
+        struct command_stat u = all[i];
+        if (since) subtract_counters(&u, &since->command[i], sizeof u);
+        if (u.latency.count) each(command_at(i), &u, ctx);
+    }
 }
 
 /* Leaves out the commands that a node answers by itself, because monitoring consists of those. */
