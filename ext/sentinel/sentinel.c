@@ -349,20 +349,22 @@ static const struct local_handler commands[] = {
 
 /* ---- the feature's table ---- */
 
-static void put_info(struct node *n, uint8_t db, struct buf *out)
+static void put_info(struct node *n, uint8_t db, struct fields *out)
 {
     (void)db;
     uint16_t master = sentinel_master(n);
     size_t count = count_names(n);
     struct bytes names = master_names(n);
-    buf_printf(out, "sentinel_masters:%zu\r\nsentinel_tilt:0\r\n", count);
+    fields_u64(out, "sentinel_masters", count);
+    fields_u64(out, "sentinel_tilt", 0);
     for (size_t i = 0; i < count; i++) {
         struct bytes name = setting_next_word(&names);
-        buf_printf(out, "master%zu:name=%.*s,status=%s,address=%s,slaves=%u,sentinels=%u\r\n", i,
-                   (int)name.size, (const char *)name.data,
-                   sentinel_is_down(n, master) || hides_master(n) ? "sdown" : "ok",
-                   hosts_address(n, master).text, count_listed(n, NULL, SENTINEL_REPLICA),
-                   count_listed(n, NULL, SENTINEL_PEER) + 1);
+        fields_printf(out, field_name("master%zu", i).text,
+                      "name=%.*s,status=%s,address=%s,slaves=%u,sentinels=%u", (int)name.size,
+                      (const char *)name.data,
+                      sentinel_is_down(n, master) || hides_master(n) ? "sdown" : "ok",
+                      hosts_address(n, master).text, count_listed(n, NULL, SENTINEL_REPLICA),
+                      count_listed(n, NULL, SENTINEL_PEER) + 1);
     }
 }
 

@@ -10,7 +10,7 @@
 #include "node/frontend/cursors.h"
 #include "node/frontend/follower_reads.h"
 #include "node/frontend/incidents/workload.h"
-#include "node/frontend/report/encryption_status.h"
+#include "node/report/encryption_status.h"
 #include "node/loop.h"
 #include "base/array.h"
 #include "node/replica/leader_hooks.h"

@@ -27,6 +27,7 @@
 #include "node/router/in_doubt.h"
 #include "node/core/traffic.h"
 #include "node/frontend/relayed_reads.h"
+#include "node/report/report.h"
 
 #include <jansson.h>
 #include <stdarg.h>
@@ -269,6 +270,7 @@ static struct node *node_alloc(struct io *io, const struct node_config *config)
     n->hooks.replica = &replica_hooks;
     n->hooks.router = &router_hooks;
     n->hooks.cluster = &cluster_hooks;
+    n->hooks.report = &report_hooks;
     features_list(n->hooks.features);
     n->config = *config;
     config_defaults(&n->config);

@@ -15,6 +15,8 @@
 
 #include "base/buf.h"
 
+struct fields; /* base/fields.h */
+
 enum engine_result {
     ENGINE_FOUND,
     ENGINE_ABSENT,
@@ -119,9 +121,9 @@ struct engine_ops {
      * negative errno: -ENOSPC if the disk is full (nothing has changed; retry later), or -EBADMSG
      * if a checksum failed. */
     int (*ingest)(struct engine *e, struct engine_source *source);
-    /* Appends the storage engine's statistics as "name:value\r\n" lines for INFO. After any
-     * failure, they include the last error message (engine_last_error). */
-    void (*stats)(struct engine *e, struct buf *text);
+    /* Appends the storage engine's statistics for INFO. After any failure, they include the last
+     * error message (engine_last_error). */
+    void (*stats)(struct engine *e, struct fields *out);
     uint64_t (*disk_bytes)(struct engine *e);
     /* Estimates the free disk space that the deletion of all keys needs before it frees any. Does
      * not block. May be NULL. */

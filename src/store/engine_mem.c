@@ -10,6 +10,7 @@
 #include "base/map.h"
 #include "base/mem.h"
 #include "base/prng.h"
+#include "base/fields.h"
 
 #include <errno.h>
 #include <pthread.h>
@@ -439,12 +440,13 @@ static struct engine_erasure mem_erase(struct engine *e, bool restart)
     return (struct engine_erasure){removed ? ENGINE_ERASING : ENGINE_ERASURE_AWAITS_READER};
 }
 
-static void mem_stats(struct engine *e, struct buf *text)
+static void mem_stats(struct engine *e, struct fields *out)
 {
     const struct engine_mem *m = mem_of(e);
-    buf_printf(
-        text, "engine:mem\r\nengine_gets:%llu\r\nengine_misses:%llu\r\nengine_ingests:%llu\r\n",
-        (unsigned long long)m->gets, (unsigned long long)m->misses, (unsigned long long)m->ingests);
+    fields_text(out, "engine", "mem");
+    fields_u64(out, "engine_gets", m->gets);
+    fields_u64(out, "engine_misses", m->misses);
+    fields_u64(out, "engine_ingests", m->ingests);
 }
 
 static uint64_t mem_disk_bytes(struct engine *e)

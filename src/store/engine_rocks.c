@@ -34,6 +34,7 @@
 #include "base/array.h"
 #include "base/assert.h"
 #include "base/mem.h"
+#include "base/fields.h"
 
 #include <dirent.h>
 #include <errno.h>
@@ -1386,21 +1387,20 @@ static uint64_t rocks_plain_bytes(struct engine *e)
 
 /* Reports the live data size from the garbage survey. RocksDB's own estimate-live-data-size counts
  * only one of several files whose key ranges overlap. */
-static void reclaim_stats(struct engine_rocks *r, struct buf *text)
+static void reclaim_stats(struct engine_rocks *r, struct fields *out)
 {
     struct rocks_reclaim_stats s = rocks_reclaim_stats(r->reclaim);
     uint64_t files = rocks_property(r, "rocksdb.live-sst-files-size");
-    buf_printf(text, "engine_live_data_bytes:%llu\r\n",
-               (unsigned long long)(s.live_bytes < files ? s.live_bytes : files));
-    buf_printf(text, "engine_garbage_surveys:%llu\r\nengine_garbage_compactions:%llu\r\n",
-               (unsigned long long)s.surveys, (unsigned long long)s.compactions);
-    buf_printf(text, "engine_merges:%llu\r\n", (unsigned long long)s.merges);
+    fields_u64(out, "engine_live_data_bytes", (s.live_bytes < files ? s.live_bytes : files));
+    fields_u64(out, "engine_garbage_surveys", s.surveys);
+    fields_u64(out, "engine_garbage_compactions", s.compactions);
+    fields_u64(out, "engine_merges", s.merges);
     struct rocks_view *view = rocks_views_hold(r->views, NULL);
-    buf_printf(text, "engine_dropped_ranges:%zu\r\n", view->planes.garbage_count);
+    fields_u64(out, "engine_dropped_ranges", view->planes.garbage_count);
     view_release(r, view);
 }
 
-static void rocks_stats(struct engine *e, struct buf *text)
+static void rocks_stats(struct engine *e, struct fields *out)
 {
     struct engine_rocks *r = rocks_of(e);
     static const struct {
@@ -1415,26 +1415,25 @@ static void rocks_stats(struct engine *e, struct buf *text)
         {"engine_compaction_pending_bytes", "rocksdb.estimate-pending-compaction-bytes"},
         {"engine_background_errors", "rocksdb.background-errors"},
     };
-    buf_printf(text, "engine:rocksdb\r\n");
+    fields_text(out, "engine", "rocksdb");
     for (size_t i = 0; i < COUNT_OF(row); i++) {
         uint64_t value = rocks_property(r, row[i].property);
         /* This property is available only as a string. */
         if (strcmp(row[i].name, "engine_files_level0") == 0) {
             char *files = rocksdb_property_value(r->db, row[i].property);
-            buf_printf(text, "%s:%s\r\n", row[i].name, files ? files : "0");
+            value = files ? strtoull(files, NULL, 10) : 0;
             rocksdb_free(files);
-            continue;
         }
-        buf_printf(text, "%s:%llu\r\n", row[i].name, (unsigned long long)value);
+        fields_u64(out, row[i].name, value);
     }
-    reclaim_stats(r, text);
+    reclaim_stats(r, out);
     pthread_mutex_lock(&r->lock);
-    buf_printf(text, "engine_ingests:%llu\r\nengine_misses:%llu\r\nengine_errors:%llu\r\n",
-               (unsigned long long)r->ingests, (unsigned long long)r->misses,
-               (unsigned long long)r->errors);
-    buf_printf(text, "engine_files_scrubbed:%llu\r\nengine_files_damaged:%u\r\n",
-               (unsigned long long)r->scrubbed, r->damaged_count);
-    if (r->errors) buf_printf(text, "engine_last_error:%s\r\n", r->last_error);
+    fields_u64(out, "engine_ingests", r->ingests);
+    fields_u64(out, "engine_misses", r->misses);
+    fields_u64(out, "engine_errors", r->errors);
+    fields_u64(out, "engine_files_scrubbed", r->scrubbed);
+    fields_u64(out, "engine_files_damaged", r->damaged_count);
+    if (r->errors) fields_text(out, "engine_last_error", r->last_error);
     pthread_mutex_unlock(&r->lock);
 }
 

@@ -1,12 +1,13 @@
 /* Prints docs/reference/metrics.md from the table in info_fields.c. tools/reference writes and
  * checks that page with this program. */
-#include "node/frontend/report/info_fields.h"
+#include "node/report/info_fields.h"
 
 #include <stdio.h>
 
 static const char *const intro[] = {
     "# INFO fields and metrics",
-    "This page is generated from `src/node/frontend/report/info_fields.c` by `tools/reference`. "
+    "This page is generated from `src/node/report/info_fields.c` and the extensions' tables by "
+    "`tools/reference`. "
     "Do not edit it by hand.",
     "Each node reports its own figures, through `INFO [section ...]` and, with `--http HOST:PORT`, "
     "at `/metrics` for [Prometheus](../how-to/monitor.md). A plain `INFO` omits Commandstats and "
@@ -46,7 +47,7 @@ int main(void)
         if (i) putchar('\n');
         print_paragraph(intro[i]);
     }
-    for (const struct info_field *f = info_fields; f->type != INFO_END; f++) {
+    INFO_FIELD_FOR_EACH (f) {
         if (f->type == INFO_SECTION) {
             printf("\n## %s\n\n", f->name);
             print_paragraph(f->description);

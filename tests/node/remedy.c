@@ -116,8 +116,11 @@ void remedy_await_clear(struct remedy *r)
     r->is_cleared = true;
 }
 
-void remedy_test(enum finding_kind kind, void (*steps)(struct remedy *r))
+void remedy_test(const char *finding, void (*steps)(struct remedy *r))
 {
+    enum finding_kind kind = 0;
+    while (finding_info(kind) && strcmp(finding_info(kind)->name, finding) != 0) kind++;
+    assert_non_null(finding_info(kind));
     struct remedy r = {kind, &r.own};
     steps(&r);
     if (!r.is_cleared) remedy_await_clear(&r);

@@ -14,7 +14,7 @@
 #define SYNOD_TESTS_NODE_REMEDY_H
 
 #include "cluster.h"
-#include "node/frontend/doctor/finding.h"
+#include "node/report/doctor/finding.h"
 
 struct remedy {
     enum finding_kind kind;
@@ -33,10 +33,10 @@ struct remedy {
     static void name##_steps(struct remedy *r);                                                    \
     TEST(name)                                                                                     \
     {                                                                                              \
-        remedy_test(FINDING_##finding, name##_steps);                                              \
+        remedy_test(#finding, name##_steps);                                                       \
     }                                                                                              \
     static void name##_steps(struct remedy *r)
-void remedy_test(enum finding_kind kind, void (*steps)(struct remedy *r));
+void remedy_test(const char *finding, void (*steps)(struct remedy *r));
 
 /* remedy_start starts nodes that keep a history, with one group. To change their configuration,
  * call its two halves instead. */

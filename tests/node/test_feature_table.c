@@ -69,12 +69,12 @@ static bool on_frame(struct peer *p, struct bytes payload)
     return !r.bad;
 }
 
-static void put_info(struct node *n, uint8_t db, struct buf *out)
+static void put_info(struct node *n, uint8_t db, struct fields *out)
 {
     uint64_t sum = tally_of(n)->own_entries;
     (void)db;
     for (int i = 1; i <= NODE_POSITIONS; i++) sum += tally_of(n)->entries[i];
-    buf_printf(out, "tally_entries:%" PRIu64 "\r\n", sum);
+    fields_u64(out, "tally_entries", sum);
 }
 
 static void keep_command(struct local_context *l)

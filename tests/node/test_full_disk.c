@@ -5,6 +5,7 @@
 #include "node/groups/groups.h"
 #include "node/replica/disk_space.h"
 #include "ring/ring.h"
+#include "base/fields.h"
 
 #define OK   "+OK\r\n"
 #define KEYS 3000
@@ -318,10 +319,9 @@ TEST(deletes_work_although_the_memtables_were_over_their_limit_when_the_disk_fil
 
 static unsigned long count_ingests(struct engine *e)
 {
-    SCOPED_BUF text = {0};
-    e->ops->stats(e, &text);
-    buf_u8(&text, 0);
-    return strtoul(strstr((char *)text.data, "ingests:") + strlen("ingests:"), NULL, 10);
+    SCOPED_FIELDS stats = {0};
+    e->ops->stats(e, &stats);
+    return (unsigned long)fields_integer(&stats, "engine_ingests");
 }
 
 /* The engine has space for small files, which it could not merge. */

@@ -7,7 +7,7 @@
 
 #include "node/cluster/stop_check.h"
 #include "node/core/hosts.h"
-#include "node/frontend/report/lane_merge.h"
+#include "node/report/lane_merge.h"
 
 #include <stdio.h>
 
@@ -525,8 +525,10 @@ static void expect_merged(void (*merge)(struct bytes, struct buf *), const char 
 {
     SCOPED_BUF parts = {0};
     SCOPED_BUF out = {0};
+    SCOPED_FIELDS own = {0};
+    lane_parse_info(bytes_str(first), &own);
     buf_u8(&parts, 2);
-    buf_blob(&parts, bytes_str(first));
+    buf_blob(&parts, merge == lane_merge_info ? buf_bytes(&own.encoded) : bytes_str(first));
     buf_u8(&parts, 0);
     buf_blob(&parts, bytes_str(second));
     merge(buf_bytes(&parts), &out);

@@ -2,7 +2,7 @@
  * in ACL rules and in MONITOR. */
 #include "cluster.h"
 #include "node/features/features.h"
-#include "node/frontend/report/info_fields.h"
+#include "node/report/info_fields.h"
 #include "node/loop.h"
 #include "node/replica/log_hooks.h"
 #include "redis/acl/user.h"
@@ -29,7 +29,7 @@ static void expect_with(struct client *k, const char *line, const char *text)
 
 static bool is_info_section(const char *name)
 {
-    for (const struct info_field *f = info_fields; f->type != INFO_END; f++)
+    INFO_FIELD_FOR_EACH (f)
         if (f->type == INFO_SECTION && strcmp(f->name, name) == 0) return true;
     return false;
 }
@@ -39,7 +39,9 @@ TEST(the_tables_of_the_features_are_complete_and_do_not_conflict)
 {
     bool has_frame[UINT8_MAX + 1] = {0};
     int log_owners = 0;
-    for (int id = 0; id < FEATURE_COUNT; id++) {
+    const struct feature *features[FEATURES_MAX + 1];
+    features_list(features);
+    for (size_t id = 0; id < FEATURE_COUNT + EXTENSION_COUNT(features); id++) {
         const struct feature *f = features[id];
         assert_non_null(f);
         assert_int_equal(!f->frame, !f->on_frame);

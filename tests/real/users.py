@@ -237,7 +237,7 @@ def check_documented(column, values, optional):
         results = {key for key in values if re.fullmatch(pattern, key)}
         expect(results or name in optional, f"metrics.md lists {name}, but the node does not report it")
         undocumented -= results
-    expect(not undocumented, "add these to src/node/frontend/report/info_fields.c and run tools/reference:", undocumented)
+    expect(not undocumented, "add these to src/node/report/info_fields.c and run tools/reference:", undocumented)
 
 
 @scenario(backends=("epoll",))

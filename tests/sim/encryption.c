@@ -1,5 +1,5 @@
 #include "crypto/keyring.h"
-#include "node/frontend/report/encryption_status.h"
+#include "node/report/encryption_status.h"
 #include "sim/standby.h"
 #include "store/wal.h"
 

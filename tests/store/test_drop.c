@@ -5,6 +5,7 @@
 #include "base/prng.h"
 #include "store/rocks_fs.h"
 #include "store/rocks_views.h"
+#include "base/fields.h"
 
 #include <pthread.h>
 
@@ -117,11 +118,11 @@ static unsigned count_rows(struct engine *e, const struct engine_snapshot *at)
 
 static unsigned dropped_ranges(struct engine *e)
 {
-    static const char name[] = "engine_dropped_ranges:";
-    SCOPED_BUF text = {0};
-    e->ops->stats(e, &text);
-    buf_u8(&text, 0);
-    return (unsigned)atoi(strstr((char *)text.data, name) + strlen(name));
+    SCOPED_FIELDS stats = {0};
+    e->ops->stats(e, &stats);
+    struct field found;
+    assert_true(fields_find(&stats, "engine_dropped_ranges", &found));
+    return (unsigned)found.number;
 }
 
 static void await_removal(struct engine *e, uint64_t disk_bytes_max)

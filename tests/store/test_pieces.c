@@ -4,6 +4,7 @@
 #include "base/array.h"
 #include "base/prng.h"
 #include "store/rocks_pieces.h"
+#include "base/fields.h"
 
 #include <dirent.h>
 #include <fcntl.h>
@@ -97,10 +98,11 @@ static void put_large(struct engine *e, const char *key, uint64_t seed)
 
 static uint64_t statistic(struct engine *e, const char *name)
 {
-    SCOPED_BUF text = {0};
-    e->ops->stats(e, &text);
-    buf_u8(&text, 0);
-    return strtoull(strstr((char *)text.data, name) + strlen(name) + 1, NULL, 10);
+    SCOPED_FIELDS stats = {0};
+    e->ops->stats(e, &stats);
+    struct field found;
+    assert_true(fields_find(&stats, name, &found));
+    return found.number;
 }
 
 /* Returns the memory that a read of the empty range [lo, hi) takes from the block cache. */

@@ -5,6 +5,7 @@
 #include "store/rocks_fs.h"
 #include "store/rocks_merge.h"
 #include "store/rocks_reclaim.h"
+#include "base/fields.h"
 
 #include <dirent.h>
 #include <errno.h>
@@ -84,14 +85,11 @@ static void ingest(struct store *s, unsigned first, unsigned end, unsigned step,
 
 static uint64_t stat_of(struct store *s, const char *name)
 {
-    struct buf text = {0};
-    s->engine->ops->stats(s->engine, &text);
-    buf_u8(&text, 0);
-    const char *at = strstr((char *)text.data, name);
-    assert_non_null(at);
-    uint64_t value = strtoull(at + strlen(name) + 1, NULL, 10);
-    buf_deinit(&text);
-    return value;
+    SCOPED_FIELDS stats = {0};
+    s->engine->ops->stats(s->engine, &stats);
+    struct field found;
+    assert_true(fields_find(&stats, name, &found));
+    return found.number;
 }
 
 static void await_survey(struct store *s)

@@ -5,6 +5,7 @@
 #include "base/prng.h"
 #include "store/rocks_gate.h"
 #include "store/rocks_fs.h"
+#include "base/fields.h"
 
 #include <dirent.h>
 #include <errno.h>
@@ -187,11 +188,9 @@ TEST(a_flipped_byte_causes_an_error_and_never_a_missing_key)
     assert_int_equal(engine_get(e, BYTES("k002000"), true, &value), ENGINE_E_IO);
     assert_int_equal(walk(e, false, true, &keys), ENGINE_E_IO);
     assert_int_equal(keys, 200);
-    struct buf text = {0};
-    e->ops->stats(e, &text);
-    buf_u8(&text, 0);
-    assert_non_null(strstr((char *)text.data, "engine_last_error:"));
-    buf_deinit(&text);
+    SCOPED_FIELDS stats = {0};
+    e->ops->stats(e, &stats);
+    assert_true(fields_find(&stats, "engine_last_error", &(struct field){0}));
     buf_deinit(&value);
     engine_close(e);
     world_remove_dir(dir);

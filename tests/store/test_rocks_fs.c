@@ -3,6 +3,7 @@
 #include "world.h"
 #include "base/prng.h"
 #include "store/rocks_fs.h"
+#include "base/fields.h"
 
 #include <errno.h>
 #include <sys/wait.h>
@@ -105,13 +106,10 @@ static struct engine *open_with(const char *dir, struct rocks_fs_plan *plan, uns
 static void await_compaction(struct engine *e)
 {
     for (int i = 0; i < 8; i++) {
-        struct buf text = {0};
-        e->ops->stats(e, &text);
-        buf_u8(&text, 0);
-        const char *files = strstr((const char *)text.data, "engine_files_level0:");
-        bool merged = files && atoi(files + strlen("engine_files_level0:")) < 4;
-        buf_deinit(&text);
-        if (merged) return;
+        SCOPED_FIELDS stats = {0};
+        e->ops->stats(e, &stats);
+        struct field files;
+        if (fields_find(&stats, "engine_files_level0", &files) && files.number < 4) return;
         usleep(1000);
     }
 }

@@ -4,6 +4,7 @@
 #include "cli/request.h"
 #include "node/core/setting_table.h"
 #include "node/core/placement_settings.h"
+#include "base/mem.h"
 
 #include <jansson.h>
 #include <stdio.h>
@@ -97,15 +98,12 @@ static int check_value(const char *command, const char *name, const char *value)
                  : cli_usage(command, "%s cannot be '%s': %.*s", name, value, SHOWN(why));
 }
 
-int cmd_set(int argc, char **argv)
+/* `names` lists all settings, and ends with {0}. */
+static int run_set(int argc, char **argv, const struct option *names)
 {
     char at[OPTION_ADDRESS_MAX] = "";
     bool json = false;
     const struct option table[] = {ADMIN_OPTION_AT(at), OPTION_JSON(json), {0}};
-    struct option names[PLACEMENT_SETTINGS + SETTING_COUNT + 1] = {{0}};
-    for (size_t i = 0; i < PLACEMENT_SETTINGS; i++) names[i].name = placement_settings[i].name;
-    for (size_t i = 0; i < SETTING_COUNT; i++)
-        names[PLACEMENT_SETTINGS + i].name = setting_table[i].name;
     int count;
     int status =
         options_parse(&(struct options){set_usage, table, .settings = names}, argc, argv, &count);
@@ -126,6 +124,18 @@ int cmd_set(int argc, char **argv)
     if (status == EXIT_DONE && count == 2)
         printf("%s is %s now\n", argv[1], *argv[2] ? argv[2] : "empty");
     client_free(c);
+    return status;
+}
+
+int cmd_set(int argc, char **argv)
+{
+    struct option *names =
+        mem_zalloc((PLACEMENT_SETTINGS + setting_id_count() + 1) * sizeof *names);
+    for (size_t i = 0; i < PLACEMENT_SETTINGS; i++) names[i].name = placement_settings[i].name;
+    for (size_t i = 0; i < setting_id_count(); i++)
+        names[PLACEMENT_SETTINGS + i].name = setting_at(i)->name;
+    int status = run_set(argc, argv, names);
+    mem_free(names);
     return status;
 }
 

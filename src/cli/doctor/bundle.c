@@ -6,7 +6,7 @@
 #include "cli/clock.h"
 #include "base/array.h"
 #include "cli/doctor/report.h"
-#include "node/frontend/report/info_fields.h"
+#include "node/report/info_fields.h"
 #include "redis/command/command.h"
 
 /* Each list has a space on both sides of every word. */
@@ -107,10 +107,8 @@ static bool is_error_count(const char *value)
 
 static bool info_admits(const char *name, const char *value)
 {
-    for (const struct info_field *f = info_fields; f->type != INFO_END; f++)
-        if (f->name && strcmp(f->name, name) == 0 &&
-            (f->type == INFO_COUNTER || f->type == INFO_GAUGE))
-            return true;
+    const struct info_field *f = info_field_named(bytes_str(name));
+    if (f && (f->type == INFO_COUNTER || f->type == INFO_GAUGE)) return true;
     for (size_t i = 0; i < COUNT_OF(info_prefixes); i++) {
         if (!bytes_starts_with(bytes_str(name), info_prefixes[i])) continue;
         const char *rest = name + strlen(info_prefixes[i]);

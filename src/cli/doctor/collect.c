@@ -9,8 +9,8 @@
 
 static struct report_entry entry_of(enum finding_kind kind, enum severity severity)
 {
-    struct report_entry e = {severity, 1u << finding_kinds[kind].check, .id = finding_id(kind)};
-    SET_TEXT(e.fix, "%s", finding_kinds[kind].fix ? finding_kinds[kind].fix : "");
+    struct report_entry e = {severity, 1u << finding_info(kind)->check, .id = finding_id(kind)};
+    SET_TEXT(e.fix, "%s", finding_info(kind)->fix ? finding_info(kind)->fix : "");
     return e;
 }
 
@@ -79,8 +79,8 @@ static void add_findings(struct report *r, const struct survey_node *n, bool own
 static uint32_t checks_of_each_node(void)
 {
     uint32_t checks = 0;
-    for (enum finding_kind k = 0; k < FINDING_KINDS; k++)
-        if (finding_kinds[k].scope == SCOPE_OWN) checks |= 1u << finding_kinds[k].check;
+    for (enum finding_kind k = 0; finding_info(k); k++)
+        if (finding_info(k)->scope == SCOPE_OWN) checks |= 1u << finding_info(k)->check;
     return checks;
 }
 

@@ -7,7 +7,7 @@
 
 #include "base/node_set.h"
 #include "cli/doctor/survey.h"
-#include "node/frontend/doctor/finding.h"
+#include "node/report/doctor/finding.h"
 
 #include <stdio.h>
 

@@ -247,7 +247,7 @@ static int unknown(struct redis_conf *r, const struct directive *d)
     bool flag = d->source == DIRECTIVE_FLAG;
     option_suggest(r->table, &nearest);
     if (flag) suggest_offer(&nearest, "help");
-    for (size_t i = 0; i < SETTING_COUNT; i++) suggest_offer(&nearest, setting_table[i].name);
+    for (size_t i = 0; i < setting_id_count(); i++) suggest_offer(&nearest, setting_at(i)->name);
     if (d->source == DIRECTIVE_ENVIRONMENT) return unknown_variable(r, d, &nearest);
     size_t place = flag ? 0 : strlen(d->label) - strlen(d->name); /* the size of "FILE:LINE: " */
     return cli_usage(r->command, "%.*sunknown option '%s%s'%s", (int)place, d->label,

@@ -1,6 +1,7 @@
 /* The table through which the core calls a feature, such as backup or jobs. A feature is a folder
  * in src/node/features. It uses the core and no other feature, and the core knows it only as a row
- * of node/features.c. "Adding a feature" in CONTRIBUTING.md lists the steps.
+ * of node/features.c. An extension, in ext/, has the same table. docs/internals/extensions.md lists
+ * the steps.
  *
  * Every field of a table is optional. The core calls the features in the order of their ids
  * (node/features/features.h).
@@ -16,20 +17,26 @@
 #ifndef SYNOD_NODE_CORE_FEATURE_H
 #define SYNOD_NODE_CORE_FEATURE_H
 
+#include "base/fields.h"
 #include "node/core/core.h"
 
-struct diagnosis;    /* frontend/doctor/doctor.h */
-struct http_service; /* frontend/http_service.h */
+struct diagnosis;     /* report/doctor/doctor.h */
+struct gather_report; /* frontend/client_bus.h */
+struct http_service;  /* frontend/http_service.h */
 struct json_t;
 struct local_handler; /* frontend/server_commands.h */
 struct leader_hooks;  /* replica/leader_hooks.h */
 struct log_hooks;     /* replica/log_hooks.h */
 
-/* A feature's fields in one section of INFO. An array of these ends with {0}. */
+/* A feature's part of one section of INFO. An array of these ends with {0}. Each field and each
+ * metric needs a row in the catalog (report/info_fields.h). */
 struct feature_info {
-    const char *section; /* the name of a heading in frontend/report/info_fields.c */
-    /* Appends "name:value\r\n" lines after the core's. `db` is the client's database. */
-    void (*put)(struct node *n, uint8_t db, struct buf *out);
+    const char *section; /* the name of a heading in the catalog */
+    /* Appends fields after the core's. `db` is the client's database. It may be NULL. */
+    void (*put)(struct node *n, uint8_t db, struct fields *out);
+    /* Appends the metrics with labels, which INFO cannot express, and calls metrics_head
+     * (report/report.h) for each. It may be NULL. */
+    void (*put_metrics)(struct node *n, struct buf *out);
 };
 
 /* The server of which a node claims to be a replica. */
@@ -74,8 +81,7 @@ struct feature {
     /* The commands that the client's node runs itself. The array ends with {0}. */
     const struct local_handler *commands;
     const struct feature_info *info;
-    /* Appends metrics with labels, which INFO cannot express. Call metrics_head for each. */
-    void (*put_metrics)(struct node *n, struct buf *out);
+    const struct gather_report *gather; /* reports for SYNOD GATHER; ends with {0} */
     /* Adds members to the object "cluster" of SYNOD STATUS. */
     void (*put_status)(struct node *n, struct json_t *cluster);
     /* Adds findings with doctor_add, from what the node has in memory. */
@@ -115,6 +121,14 @@ struct feature {
 /* Iterates `f` over the tables of all features. The index in n->hooks.features is the id. */
 #define FEATURE_FOR_EACH(n, f)                                                                     \
     for (const struct feature *const *f##_at = (n)->hooks.features, *f; (f = *f##_at); f##_at++)
+
+/* Calls the hook `reports_replica`. */
+static inline bool node_reports_replica(struct node *n, struct reported_master *out)
+{
+    FEATURE_FOR_EACH (n, f)
+        if (f->reports_replica && f->reports_replica(n, out)) return true;
+    return false;
+}
 
 /* Calls the hook `is_copy`. Sets *age_ms to 0 if it returns false. */
 static inline bool node_is_copy(struct node *n, uint32_t *age_ms)

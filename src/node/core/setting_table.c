@@ -164,10 +164,29 @@ const struct setting setting_table[SETTING_COUNT] = {
                                           "caching; 0 means no limit."},
 };
 
+size_t setting_id_count(void)
+{
+    size_t count = SETTING_COUNT;
+    EXTENSION_FOR_EACH (setting_rows, more) count += more->count;
+    return count;
+}
+
 const struct setting *setting_at(size_t i)
 {
     if (i < SETTING_COUNT) return &setting_table[i];
-    return i - SETTING_COUNT < inert_setting_count ? &inert_settings[i - SETTING_COUNT] : NULL;
+    i -= SETTING_COUNT;
+    EXTENSION_FOR_EACH (setting_rows, more) {
+        if (i < more->count) return &more->row[i];
+        i -= more->count;
+    }
+    return i < inert_setting_count ? &inert_settings[i] : NULL;
+}
+
+enum setting_id setting_id_of(const struct setting *row)
+{
+    size_t id = 0, count = setting_id_count();
+    while (id < count && setting_at(id) != row) id++;
+    return (enum setting_id)id;
 }
 
 /* Removes a suffix such as "-db3" from *name, and returns its database, or -1 if there is none. */

@@ -2,13 +2,15 @@
  *
  * To add a setting, add an enumerator here and a row in setting_table.c. CONFIG GET, SET and RESET,
  * the config file, the command line and the reference page all read this table. The cluster map
- * stores names and text, so the order of the enumerators does not matter.
+ * stores names and text, so the order of the enumerators does not matter. An extension has a table
+ * of its own (struct setting_rows).
  *
  * The functions are pure. */
 #ifndef SYNOD_NODE_CORE_SETTING_TABLE_H
 #define SYNOD_NODE_CORE_SETTING_TABLE_H
 
 #include "base/buf.h"
+#include "base/extension.h"
 #include "base/log_level.h"
 
 enum setting_id {
@@ -50,7 +52,7 @@ enum setting_id {
     SETTING_TOKEN_BYTES_MAX,
     SETTING_TOKEN_USER_BYTES_MAX,
     SETTING_TRACKED_KEYS_MAX,
-    SETTING_COUNT
+    SETTING_COUNT /* the ids of the extensions' settings start here */
 };
 
 enum eviction_policy {
@@ -115,8 +117,20 @@ extern const struct setting setting_table[SETTING_COUNT];
 extern const struct setting inert_settings[];
 extern const size_t inert_setting_count;
 
-/* Returns row `i` of both tables together, or NULL past the last one. */
+/* The settings of an extension. */
+struct setting_rows {
+    const struct setting *row;
+    size_t count;
+};
+EXTENSION_LIST(setting_rows, struct setting_rows);
+
+/* Returns the number of ids: the settings of the core and of all extensions. */
+size_t setting_id_count(void);
+/* Returns the row with id `i`. The inert settings follow the last id, and then NULL. */
 const struct setting *setting_at(size_t i);
+/* Returns the id of a row, or setting_id_count() for an inert one. The id of an extension's row
+ * differs between programs, so never store or send it. */
+enum setting_id setting_id_of(const struct setting *row);
 
 /* One value of the catalog: a row and, for a name such as maxmemory-db1, a database. */
 struct setting_key {

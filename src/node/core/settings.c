@@ -13,23 +13,22 @@ static void take_values(struct settings *all, struct bytes list)
     for (struct reader r = reader_of(list); parameters_next(&r, &p);) {
         if (!setting_find(p.name, &key) || !setting_parse(key.row, p.value, &number, NULL))
             continue;
-        for (size_t id = 0; id < SETTING_COUNT; id++) {
-            struct setting_value *v = &all->value[id];
-            if (key.row != &setting_table[id]) continue;
-            if (key.db < 0)
-                v->number = number, v->text = p.value;
-            else
-                v->databases |= 1ull << key.db, v->of_database[key.db] = number;
-        }
+        size_t id = setting_id_of(key.row);
+        if (id == setting_id_count()) continue;
+        struct setting_value *v = &all->value[id];
+        if (key.db < 0)
+            v->number = number, v->text = p.value;
+        else
+            v->databases |= 1ull << key.db, v->of_database[key.db] = number;
     }
 }
 
 /* CONFIG SET checks only the bounds of the client's node, whose options may differ or change. */
 static void enforce_bounds(struct settings *all)
 {
-    for (size_t id = 0; id < SETTING_COUNT; id++) {
+    for (size_t id = 0; id < setting_id_count(); id++) {
         struct setting_value *v = &all->value[id];
-        if (setting_crosses_bound(&setting_table[id], v->number, v->own_number))
+        if (setting_crosses_bound(setting_at(id), v->number, v->own_number))
             v->number = v->own_number, v->text = v->own_text;
     }
 }
@@ -42,21 +41,21 @@ const struct bytes *settings_violated_bound(const struct node *n, struct bytes n
     if (!setting_find(name, &key) || key.row->bound == SETTING_UNBOUNDED ||
         !setting_parse(key.row, text, &number, NULL))
         return NULL;
-    const struct setting_value *v = &n->cluster.settings->value[key.row - setting_table];
+    const struct setting_value *v = &n->cluster.settings->value[setting_id_of(key.row)];
     return setting_crosses_bound(key.row, number, v->own_number) ? &v->own_text : NULL;
 }
 
 void settings_refresh(struct node *n)
 {
     struct settings *all = n->cluster.settings;
-    for (size_t id = 0; id < SETTING_COUNT; id++) {
+    for (size_t id = 0; id < setting_id_count(); id++) {
         struct setting_value *v = &all->value[id];
-        v->text = bytes_str(setting_table[id].initial);
+        v->text = bytes_str(setting_at(id)->initial);
         v->databases = 0;
-        (void)setting_parse(&setting_table[id], v->text, &v->number, NULL);
+        (void)setting_parse(setting_at(id), v->text, &v->number, NULL);
     }
     take_values(all, buf_bytes(&all->startup));
-    for (struct setting_value *v = all->value; v < all->value + SETTING_COUNT; v++)
+    for (struct setting_value *v = all->value; v < all->value + setting_id_count(); v++)
         v->own_number = v->number, v->own_text = v->text;
     take_values(all, buf_bytes(&all->cluster));
     enforce_bounds(all);
@@ -72,7 +71,8 @@ void settings_refresh(struct node *n)
 
 void settings_init(struct node *n)
 {
-    struct settings *all = n->cluster.settings = mem_zalloc(sizeof *all);
+    struct settings *all = n->cluster.settings =
+        mem_zalloc(sizeof *all + setting_id_count() * sizeof *all->value);
     if (n->config.read_mode == NODE_READ_QUORUM)
         parameters_append(&all->startup, BYTES("read-mode"), BYTES("quorum"));
     parameters_update(&all->startup, n->config.startup_settings, BYTES(""));
@@ -155,8 +155,8 @@ struct bytes settings_lookup(const struct node *n, const struct setting *row, st
     const struct settings *all = n->cluster.settings;
     bool plain = bytes_equal(name, bytes_str(row->name));
     struct bytes text = bytes_str(plain ? row->initial : "");
-    for (size_t id = 0; id < SETTING_COUNT && plain; id++)
-        if (row == &setting_table[id]) return all->value[id].text;
+    size_t id = setting_id_of(row);
+    if (plain && id < setting_id_count()) return all->value[id].text;
     if (!parameters_find(buf_bytes(&all->cluster), name, &text))
         (void)parameters_find(buf_bytes(&all->startup), name, &text);
     return text;

@@ -30,7 +30,7 @@ struct settings {
         struct bytes own_text;
         uint64_t databases; /* the bit set of the databases that have a value of their own */
         int64_t of_database[KEYS_DATABASES];
-    } value[SETTING_COUNT];
+    } value[]; /* by id */
 };
 
 /* Returns a setting's value as the number that enum setting_kind describes. */

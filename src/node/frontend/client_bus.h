@@ -15,8 +15,7 @@
  *   hotkeys_command.c     HOTKEYS
  *   gather.c              SYNOD GATHER
  *   cursors.c             FT.CURSOR
- *   lane_report.c         INFO and metrics of a host with several lanes
- *   lane_repeat.c         CONFIG SET and the like on such a host
+ *   lane_repeat.c         CONFIG SET and the like on a host with several lanes
  *
  * A feature receives its own notices through its table (core/feature.h).
  *
@@ -93,8 +92,7 @@ struct client_call_type {
 };
 extern const struct client_call_type client_call_list, client_call_kill, client_call_unblock,
     client_call_pause, client_call_unpause, client_call_redirect, client_call_monitor,
-    client_call_hotkeys, client_call_gather, client_call_lane_report, client_call_lane_repeat,
-    client_call_cursor;
+    client_call_hotkeys, client_call_gather, client_call_lane_repeat, client_call_cursor;
 
 struct client_bus {
     struct list calls; /* calls that wait for answers, oldest first */
@@ -144,7 +142,15 @@ void client_bus_tick(struct node *n);
 /* Handles a WIRE_CLIENTS frame. Returns false if the frame is malformed. */
 bool client_frame_receive(struct peer *p, struct bytes payload);
 
-/* ---- lane_report.c and lane_repeat.c ---- */
+/* ---- gather.c ---- */
+/* A report that SYNOD GATHER collects from all nodes. An array of these ends with {0}. */
+struct gather_report {
+    const char *name;
+    const char *commands[4]; /* the user must also have the right to run these */
+    void (*put)(struct node *n, struct reply *out);
+};
+
+/* ---- lane_repeat.c ---- */
 /* Returns true if the command addresses all lanes of this host. On a lane's own port it addresses
  * only that lane, because cluster clients send such a command to every node. */
 static inline bool lanes_are_addressed(const struct local_context *l)
@@ -152,10 +158,6 @@ static inline bool lanes_are_addressed(const struct local_context *l)
     return l->c && l->n->config.lanes.self.host && !l->c->labels.on_lane_port &&
            !l->c->labels.on_sentinel_port;
 }
-/* Replies to INFO with the figures of all lanes. */
-void lanes_info(struct local_context *l);
-/* Requests the metrics of all lanes. The result's text is the input of lane_merge_metrics. */
-struct client_call *lanes_ask_for_metrics(struct node *n);
 /* Replies OK to a command that has changed this node, such as CONFIG RESETSTAT. If it addresses all
  * lanes, first runs it on the others, where l->c is NULL. */
 void lanes_repeat(struct local_context *l);

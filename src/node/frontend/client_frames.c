@@ -1,15 +1,16 @@
 /* Passes each WIRE_CLIENTS frame from another node to the module that handles it (client_bus.h). */
-#include "node/frontend/client_bus.h"
+#include "node/frontend/report_hooks.h"
 #include "base/array.h"
 #include "node/frontend/incidents/incidents.h"
 
 static const struct client_call_type *const call_types[] = {
-    &client_call_list,    &client_call_kill,        &client_call_unblock,     &client_call_pause,
-    &client_call_unpause, &client_call_redirect,    &client_call_monitor,     &client_call_hotkeys,
-    &client_call_gather,  &client_call_lane_report, &client_call_lane_repeat, &client_call_cursor};
+    &client_call_list,    &client_call_kill,        &client_call_unblock, &client_call_pause,
+    &client_call_unpause, &client_call_redirect,    &client_call_monitor, &client_call_hotkeys,
+    &client_call_gather,  &client_call_lane_repeat, &client_call_cursor};
 
-static const struct client_call_type *call_type_of(uint8_t message)
+static const struct client_call_type *call_type_of(const struct node *n, uint8_t message)
 {
+    if (n->hooks.report->lane_call->message == message) return n->hooks.report->lane_call;
     for (size_t i = 0; i < COUNT_OF(call_types); i++)
         if (call_types[i]->message == message) return call_types[i];
     return NULL;
@@ -36,8 +37,8 @@ bool client_frame_receive(struct peer *p, struct bytes payload)
         monitor_on_line(p->node, reader_take(&r, reader_remaining(&r)));
         break;
     default:
-        if (call_type_of(message))
-            client_bus_on_call(p, call_type_of(message), &r);
+        if (call_type_of(p->node, message))
+            client_bus_on_call(p, call_type_of(p->node, message), &r);
         else if (!on_feature_notice(p, message, &r))
             return false;
     }

@@ -131,16 +131,8 @@ void blocked_client_ended(struct client *c);
  * This is the `abandoned` callback of struct router_hooks. */
 bool blocked_is_abandoned(const struct request *r);
 
-/* ---- expiry_stats.c ---- */
-struct expiry_stats {
-    double share, ttl_ms; /* the fraction of keys with a TTL, and their mean TTL */
-};
-/* Returns the latest estimate of the share of keys in database `db` that have an expiry, and of
- * their mean TTL. If the estimate is old, starts a new sample, whose result a later call
- * returns. */
-struct expiry_stats expiry_stats_get(struct node *n, int db);
-void digests_free(struct node *n);      /* Call it after the pool has stopped. */
-void expiry_stats_free(struct node *n); /* Call it after the pool has stopped. */
+/* ---- digest.c ---- */
+void digests_free(struct node *n); /* Call it after the pool has stopped. */
 
 /* ---- client.c, connection.c ---- */
 struct address {
@@ -235,17 +227,11 @@ void request_trace(struct client *c, const struct cmd_args *a, struct reply *out
  * blocking command that found no data and keeps waiting. */
 bool frontend_on_reply(struct request *r);
 
-/* ---- http.c, metrics.c ---- */
+/* ---- http.c ---- */
 extern const struct io_handler http_handler;
 /* Polls pending responses, and closes connections that have sent no request in time. */
 void http_tick(struct node *n);
 void http_free(struct node *n);
-/* Appends all metrics in the Prometheus text format. */
-void metrics_put(struct node *n, struct buf *out);
-/* Appends the Prometheus HELP and TYPE lines of the named metric, which must be listed in the
- * catalog in info_fields.h. */
-void metrics_head(struct buf *out, const char *name);
-void command_stats_put_metrics(struct node *n, struct buf *out);
 bool cluster_has_any_leader(struct node *n); /* Returns true if at least one group has a leader. */
 /* Returns true if the client sees this node as part of a Redis Cluster, or, if `c` is NULL, if all
  * clients do. Otherwise it sees a single server. */
@@ -254,24 +240,6 @@ bool cluster_mode_enabled(const struct node *n, const struct client *c);
 const char *client_server_mode(const struct client *c);
 /* Returns the number of groups for which this node knows of no leader. */
 uint32_t cluster_leaderless_groups(struct node *n);
-
-/* ---- info.c ---- */
-/* Appends the INFO sections that the arguments of the INFO command `a` select. */
-void info_put(struct node *n, uint8_t db, bool as_cluster, const struct cmd_args *a,
-              struct buf *text);
-/* Appends the default sections for database 0, with counters that ignore CONFIG RESETSTAT. */
-void info_put_totals(struct node *n, struct buf *text);
-void info_command(struct client *c, const struct cmd_args *a, struct reply *out);
-/* Returns true, and sets *out, if a feature shows this node as a replica of another one. */
-bool info_reports_replica(struct node *n, struct reported_master *out);
-struct info_module {
-    const char *name;
-    int version;
-};
-/* Returns the *count modules of Redis that are built in, for MODULE LIST and INFO. */
-const struct info_module *info_modules(size_t *count);
-/* Returns the resident memory of the process in bytes, or 0 if it is unknown. */
-uint64_t info_memory_bytes(struct node *n);
 
 /* ---- shutdown.c ---- */
 /* Before this node shuts down, sends a MOVING push message, with the address of another node to
@@ -289,6 +257,12 @@ uint64_t shutdown_close_consumers(struct node *n);
 void shutdown_close_listeners(struct node *n);
 
 /* ---- server_commands.c ---- */
+struct info_module {
+    const char *name;
+    int version;
+};
+/* Returns the *count modules of Redis that are built in, for MODULE LIST and INFO. */
+const struct info_module *info_modules(size_t *count);
 /* Builds the table that finds the handler function for each command that a node handles itself,
  * such as CLIENT or CONFIG (flag CMD_LOCAL). */
 void local_handlers_init(struct node *n);
@@ -434,13 +408,6 @@ bool dispatch_moved(struct client *c, const struct command *cmd, const struct cm
  * node, read-only or ignored), and its description or, if it is ignored, its initial value. */
 void config_describe(struct buf *out);
 
-/* ---- status.c ---- */
-/* Fills in the status that this node reports to other nodes, except for two totals: its number of
- * keys and the number of groups that it leads. */
-void status_report(struct node *n, struct wire_report *r);
-/* Appends the JSON reply of SYNOD STATUS (see cli/admin/status.h). */
-void status_json(struct node *n, struct buf *out);
-
 /* ---- command_stats.c ---- */
 struct client_flags {
     char text[16];
@@ -457,9 +424,10 @@ void command_stats_reset(struct node *n);
 void command_stats_free(struct node *n);
 /* Returns n->stats as INFO shows it, which is without the counts before CONFIG RESETSTAT. */
 struct node_stats command_stats_since_reset(const struct node *n);
-void command_stats_put_commands(struct node *n, struct buf *out);
-void command_stats_put_latencies(struct node *n, struct buf *out);
-void command_stats_put_errors(struct node *n, struct buf *out);
+typedef void command_stats_fn(const struct command *c, const struct command_stat *u, void *ctx);
+/* Visits the commands that were used since `since`, or since startup if it is NULL. */
+void command_stats_each(struct node *n, const struct stats_baseline *since, command_stats_fn *each,
+                        void *ctx);
 void command_stats_reply_histograms(struct node *n, const struct cmd_args *a, struct reply *out);
 
 /* ---- command_log.c ---- */

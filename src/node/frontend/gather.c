@@ -8,10 +8,12 @@
 #include "node/core/event_log.h"
 #include "base/array.h"
 #include "node/frontend/client_bus.h"
-#include "node/frontend/doctor/doctor.h"
+#include "node/frontend/report_hooks.h"
 #include "node/frontend/incidents/workload.h"
 #include "redis/protocol/reply_parse.h"
 #include "node/core/traffic.h"
+
+#include <ctype.h>
 
 #define SLOWLOG_ENTRIES 32 /* per node */
 
@@ -72,11 +74,7 @@ static void put_slow_log(struct node *n, struct reply *out)
     command_log_reply(n, COMMAND_LOG_SLOW, SLOWLOG_ENTRIES, out);
 }
 
-static const struct report {
-    const char *name;
-    const char *commands[4]; /* the user must also have the right to run these */
-    void (*put)(struct node *n, struct reply *out);
-} reports[] = {
+static const struct gather_report reports[] = {
     {"load", {"info"}, command_stats_reply_load},
     {"hot", {"synod|hot"}, put_hot_keys},
     {"slow", {"slowlog|get"}, command_log_reply_groups},
@@ -84,20 +82,38 @@ static const struct report {
     {"txns", {"txn|list"}, txn_list},
     {"users", {"client|list"}, workload_reply_users},
     {"incidents", {"synod|incidents"}, incidents_reply_without_keys},
-    {"findings", {"info", "synod|status", "synod|incidents", "synod|hot"}, doctor_reply_own}};
+    {0}};
 
-static const struct report *report_named(struct bytes name)
+/* Returns report `index` of `table`. If it has too few, deducts their number from *index. */
+static const struct gather_report *report_in(const struct gather_report *table, size_t *index)
 {
-    for (size_t i = 0; i < COUNT_OF(reports); i++)
-        if (bytes_equal_nocase(name, reports[i].name)) return &reports[i];
+    for (; table && table->name; table++, --*index)
+        if (!*index) return table;
     return NULL;
+}
+
+/* Returns NULL past the last report. */
+static const struct gather_report *report_at(const struct node *n, size_t index)
+{
+    const struct gather_report *found = report_in(reports, &index);
+    FEATURE_FOR_EACH (n, f)
+        if (!found) found = report_in(f->gather, &index);
+    return found ? found : report_in(n->hooks.report->gather, &index);
+}
+
+static const struct gather_report *report_named(const struct node *n, struct bytes name)
+{
+    const struct gather_report *report;
+    for (size_t i = 0; (report = report_at(n, i)); i++)
+        if (bytes_equal_nocase(name, report->name)) break;
+    return report;
 }
 
 /* ---- the call ---- */
 
 static bool run_on_node(struct local_context *l, uint16_t from, struct client_result *result)
 {
-    const struct report *report = report_named(l->a->v[0]);
+    const struct gather_report *report = report_named(l->n, l->a->v[0]);
     SCOPED_BUF text = {0};
     (void)from;
     if (!report) return false;
@@ -144,14 +160,22 @@ const struct client_call_type client_call_gather = {
 
 /* ---- commands ---- */
 
+static void reply_unknown_report(struct local_context *l)
+{
+    SCOPED_BUF names = {0};
+    for (size_t i = 0; report_at(l->n, i); i++) {
+        if (i) buf_printf(&names, "%s", report_at(l->n, i + 1) ? ", " : " or ");
+        for (const char *c = report_at(l->n, i)->name; *c; c++)
+            buf_u8(&names, (uint8_t)toupper(*c));
+    }
+    reply_errorf(l->out, "ERR unknown report; use %.*s", (int)names.size, (const char *)names.data);
+}
+
 static void local_gather(struct local_context *l)
 {
-    const struct report *report = report_named(l->a->v[2]);
+    const struct gather_report *report = report_named(l->n, l->a->v[2]);
     struct bytes args[] = {l->a->v[2], l->out->version == 3 ? BYTES("3") : BYTES("2")};
-    if (!report)
-        return reply_error(
-            l->out,
-            "ERR unknown report; use LOAD, HOT, SLOW, SLOWLOG, TXNS, USERS, INCIDENTS or FINDINGS");
+    if (!report) return reply_unknown_report(l);
     for (size_t i = 0; i < COUNT_OF(report->commands) && report->commands[i]; i++)
         if (user_check_command(l->c->user, command_named(report->commands[i]),
                                &(struct cmd_args){0}, l->c->db)

@@ -2,8 +2,7 @@
  * requires a user that may run INFO. Each connection serves one request. This subset of HTTP needs
  * no library, and running it over io.h gives it the node's TLS. */
 #include "node/frontend/frontend.h"
-#include "node/frontend/report/lane_merge.h"
-#include "node/frontend/client_bus.h"
+#include "node/frontend/report_hooks.h"
 #include "node/frontend/http_service.h"
 #include "node/core/feature.h"
 #include "base/mem.h"
@@ -126,9 +125,9 @@ static const char *handle_request(struct node *n, struct exchange *s, const stru
     if (user_check_command(u, command_named("info"), &(struct cmd_args){0}, 0).kind)
         return "403 Forbidden";
     if (n->config.lanes.self.host)
-        s->metrics = lanes_ask_for_metrics(n);
+        s->metrics = n->hooks.report->ask_lanes_for_metrics(n);
     else
-        metrics_put(n, body);
+        n->hooks.report->put_metrics(n, body);
     return "200 OK";
 }
 
@@ -168,12 +167,12 @@ static void respond(struct io_conn *conn, const char *status, struct buf *body)
     close_connection(conn, true);
 }
 
-static void poll_metrics(struct exchange *s)
+static void poll_metrics(const struct node *n, struct exchange *s)
 {
     const struct client_result *all = client_bus_result(s->metrics);
     SCOPED_BUF body = {0};
     if (!all) return;
-    lane_merge_metrics(buf_bytes(&all->text), &body);
+    n->hooks.report->put_lane_metrics(buf_bytes(&all->text), &body);
     respond(s->conn, "200 OK", &body);
 }
 
@@ -205,7 +204,7 @@ void http_tick(struct node *n)
     struct list *all = &n->frontend.http_clients;
     LIST_FOR_EACH_SAFE (struct exchange, s, all, link)
         if (s->metrics)
-            poll_metrics(s);
+            poll_metrics(n, s);
         else if (s->pending ? s->service->poll(s->pending, &bytes_left)
                             : node_due(n, s->connected_at + REQUEST_TIMEOUT_NS))
             close_connection(s->conn, s->pending != NULL);

@@ -2,7 +2,7 @@
  * command's full name. Larger families, such as INFO and CLUSTER, have their own files. */
 #include "node/core/feature.h"
 #include "node/frontend/client_bus.h"
-#include "node/frontend/doctor/doctor.h"
+#include "node/frontend/report_hooks.h"
 #include "node/frontend/incidents/incidents.h"
 #include "node/core/settings.h"
 #include "node/frontend/server_commands.h"
@@ -147,6 +147,15 @@ static void local_auth(struct local_context *l)
         reply_ok(l->out);
 }
 
+/* Clients test for these modules before they use JSON or search. The versions are those of Redis
+ * Stack 7.4, which matches REDIS_VERSION. */
+const struct info_module *info_modules(size_t *count)
+{
+    static const struct info_module modules[] = {{"ReJSON", 20809}, {"search", 21020}};
+    *count = COUNT_OF(modules);
+    return modules;
+}
+
 static void local_module_list(struct local_context *l)
 {
     size_t count;
@@ -226,7 +235,7 @@ static void local_hello(struct local_context *l)
     reply_bulk_str(l->out, "mode");
     reply_bulk_str(l->out, client_server_mode(c));
     if (has_role) {
-        bool replica = info_reports_replica(l->n, &(struct reported_master){0});
+        bool replica = node_reports_replica(l->n, &(struct reported_master){0});
         reply_bulk_str(l->out, "role");
         reply_bulk_str(l->out, replica ? "replica" : "master");
     }
@@ -276,14 +285,6 @@ static void local_command_family(struct local_context *l)
 static void local_help(struct local_context *l)
 {
     command_help(l->cmd->parent, l->out);
-}
-
-static void local_info(struct local_context *l)
-{
-    if (lanes_are_addressed(l) && local_may_wait(l))
-        lanes_info(l);
-    else
-        info_command(l->c, l->a, l->out);
 }
 
 static void local_time(struct local_context *l)
@@ -336,7 +337,7 @@ static void local_role(struct local_context *l)
 {
     struct reported_master master;
     if (l->c->labels.on_sentinel_port) return reply_sentinel_role(l);
-    if (info_reports_replica(l->n, &master)) return reply_replica_role(l, &master);
+    if (node_reports_replica(l->n, &master)) return reply_replica_role(l, &master);
     reply_array(l->out, 3);
     reply_bulk_str(l->out, "master");
     reply_i64(l->out, 0);
@@ -466,15 +467,6 @@ static void local_trace(struct local_context *l)
     request_trace(l->c, l->a, l->out);
 }
 
-static void local_synod_status(struct local_context *l)
-{
-    /* A subcommand of its own could not appear in ACL rules until an upgrade is finished. */
-    if (l->a->count == 3 && arg_is(l, 2, "findings")) return doctor_command(l);
-    SCOPED_BUF text = {0};
-    status_json(l->n, &text);
-    reply_bulk(l->out, buf_bytes(&text));
-}
-
 static void local_synod_rebuild(struct local_context *l)
 {
     int64_t id;
@@ -600,7 +592,6 @@ static const struct local_handler server_handlers[] = {
     {"exec", local_exec},
     {"hello", local_hello},
     {"idempotent", local_idempotent},
-    {"info", local_info},
     {"lolwut", local_lolwut},
     {"multi", local_multi},
     {"quit", local_quit},
@@ -647,7 +638,6 @@ static const struct local_handler server_handlers[] = {
     {"script|kill", local_script_kill},
     {"synod|rebuild", local_synod_rebuild},
     {"synod|plan", local_synod_plan},
-    {"synod|status", local_synod_status},
     {"synod|version-gate", local_ok},
     {"txn|list", local_txn_list},
     {"txn|status", local_txn_status},
@@ -680,10 +670,11 @@ static void bind_help(void *ctx, const struct command *cmd)
 void local_handlers_init(struct node *n)
 {
     const struct local_handler *all[] = {
-        server_handlers,   acl_handlers,     monitor_handlers,     client_handlers,
-        cluster_handlers,  config_handlers,  shutdown_handlers,    pubsub_handlers,
-        tracking_handlers, hotkeys_handlers, command_log_handlers, gather_handlers,
-        follow_handlers,   digest_handlers,  cursor_handlers,      incident_handlers};
+        server_handlers,          acl_handlers,     monitor_handlers,     client_handlers,
+        cluster_handlers,         config_handlers,  shutdown_handlers,    pubsub_handlers,
+        tracking_handlers,        hotkeys_handlers, command_log_handlers, gather_handlers,
+        follow_handlers,          digest_handlers,  cursor_handlers,      incident_handlers,
+        n->hooks.report->commands};
     n->frontend.server_commands = mem_zalloc(command_rows() * sizeof *n->frontend.server_commands);
     for (size_t i = 0; i < COUNT_OF(all); i++)
         for (const struct local_handler *row = all[i]; row->name; row++)

@@ -153,9 +153,9 @@ static int faulty_engine_repair(struct engine *e, struct engine_source *source)
     return 1;
 }
 
-static void faulty_engine_stats(struct engine *e, struct buf *text)
+static void faulty_engine_stats(struct engine *e, struct fields *out)
 {
-    faulty_engine_of(e)->inner->ops->stats(faulty_engine_of(e)->inner, text);
+    faulty_engine_of(e)->inner->ops->stats(faulty_engine_of(e)->inner, out);
 }
 
 static uint64_t faulty_engine_disk_bytes(struct engine *e)

@@ -8,37 +8,40 @@
 #include <inttypes.h>
 #include <jansson.h>
 
-static void put_info(struct node *n, uint8_t db, struct buf *out)
+static void put_info(struct node *n, uint8_t db, struct fields *out)
 {
     const struct backup_status *s = backup_status(n);
     (void)db;
-    buf_printf(out,
-               "backup_enabled:%d\r\nbackup_state:%s\r\nbackup_cluster_id:%016" PRIx64 "\r\n"
-               "backup_coordinator:%u\r\nbackup_last_point_ms:%" PRId64 "\r\n"
-               "backup_last_point_age_seconds:%" PRId64 "\r\nbackup_last_full_ms:%" PRId64 "\r\n",
-               s->state != BACKUP_OFF, backup_state_name(s->state), s->cluster, s->coordinator,
-               s->point_ms, backup_point_age_ms(n) / 1000, s->last_full_ms);
-    buf_printf(out,
-               "backup_fulls:%" PRIu64 "\r\nbackup_full_in_progress:%d\r\n"
-               "backup_full_percent:%u\r\nbackup_full_bytes:%" PRIu64 "\r\n"
-               "backup_gaps:%" PRIu64 "\r\nbackup_uploaded_bytes:%" PRIu64 "\r\n"
-               "backup_errors:%" PRIu64 "\r\nbackup_last_error:%s\r\n",
-               s->fulls, s->full_in_progress, s->full_percent, s->full_bytes, s->gaps,
-               s->uploaded_bytes, s->errors, s->error);
-    buf_printf(out,
-               "backup_failing:%d\r\nbackup_fenced:%d\r\nbackup_damaged:%d\r\n"
-               "backup_check_failures:%" PRIu64 "\r\nbackup_last_check_ms:%" PRId64 "\r\n"
-               "backup_check_behind:%d\r\nbackup_key_ids:",
-               s->state == BACKUP_FAILING, s->fenced, s->damaged, s->damages, s->checked_ms,
-               s->check_is_behind);
-    backup_put_keys(n, out);
-    buf_printf(out, "\r\n");
+    fields_i64(out, "backup_enabled", s->state != BACKUP_OFF);
+    fields_text(out, "backup_state", backup_state_name(s->state));
+    fields_printf(out, "backup_cluster_id", "%016" PRIx64, s->cluster);
+    fields_u64(out, "backup_coordinator", s->coordinator);
+    fields_i64(out, "backup_last_point_ms", s->point_ms);
+    fields_i64(out, "backup_last_point_age_seconds", backup_point_age_ms(n) / 1000);
+    fields_i64(out, "backup_last_full_ms", s->last_full_ms);
+    fields_u64(out, "backup_fulls", s->fulls);
+    fields_i64(out, "backup_full_in_progress", s->full_in_progress);
+    fields_u64(out, "backup_full_percent", s->full_percent);
+    fields_u64(out, "backup_full_bytes", s->full_bytes);
+    fields_u64(out, "backup_gaps", s->gaps);
+    fields_u64(out, "backup_uploaded_bytes", s->uploaded_bytes);
+    fields_u64(out, "backup_errors", s->errors);
+    fields_text(out, "backup_last_error", s->error);
+    fields_i64(out, "backup_failing", s->state == BACKUP_FAILING);
+    fields_i64(out, "backup_fenced", s->fenced);
+    fields_i64(out, "backup_damaged", s->damaged);
+    fields_u64(out, "backup_check_failures", s->damages);
+    fields_i64(out, "backup_last_check_ms", s->checked_ms);
+    fields_i64(out, "backup_check_behind", s->check_is_behind);
+    SCOPED_BUF keys = {0};
+    backup_put_keys(n, &keys);
+    fields_bytes(out, "backup_key_ids", buf_bytes(&keys));
 }
 
-static void put_last_save(struct node *n, uint8_t db, struct buf *out)
+static void put_last_save(struct node *n, uint8_t db, struct fields *out)
 {
     (void)db;
-    buf_printf(out, "rdb_last_save_time:%" PRId64 "\r\n", backup_status(n)->point_ms / 1000);
+    fields_i64(out, "rdb_last_save_time", backup_status(n)->point_ms / 1000);
 }
 
 static void put_status(struct node *n, json_t *cluster)
@@ -89,7 +92,9 @@ static void local_backup(struct local_context *l)
     if (!arg_is(l, 2, "status"))
         return reply_error(l->out, "ERR syntax: SYNOD BACKUP CREATE | FORK | STATUS");
     SCOPED_BUF text = {0};
-    put_info(l->n, 0, &text);
+    SCOPED_FIELDS fields = {0};
+    put_info(l->n, 0, &fields);
+    fields_put_text(&fields, &text);
     reply_bulk(l->out, buf_bytes(&text));
 }
 

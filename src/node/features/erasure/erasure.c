@@ -235,13 +235,14 @@ static void put_status(struct node *n, json_t *cluster)
     json_object_set_new(cluster, "erasure", o);
 }
 
-static void put_info(struct node *n, uint8_t db, struct buf *out)
+static void put_info(struct node *n, uint8_t db, struct fields *out)
 {
     (void)db;
-    buf_printf(out,
-               "erasure_time_ms:%" PRId64 "\r\nerasure_backup_time_ms:%" PRId64 "\r\n"
-               "erasure_age_ms:%" PRId64 "\r\nerasure_active:%d\r\nerasure_overdue:%d\r\n",
-               erased_ms(n), backup_erased_ms(n), age_ms(n), is_active(n), is_overdue(n));
+    fields_i64(out, "erasure_time_ms", erased_ms(n));
+    fields_i64(out, "erasure_backup_time_ms", backup_erased_ms(n));
+    fields_i64(out, "erasure_age_ms", age_ms(n));
+    fields_i64(out, "erasure_active", is_active(n));
+    fields_i64(out, "erasure_overdue", is_overdue(n));
 }
 
 /* ---- the table ---- */

@@ -34,6 +34,7 @@
 #include "node/replica/replica.h"
 #include "shard/access_table.h"
 #include "shard/effects.h"
+#include "node/report/report.h"
 
 #define ROW_HAS_RANKINGS 0x80
 
@@ -680,30 +681,32 @@ static bool admit(struct node *n, uint64_t dbs, size_t bytes)
 /* ---- the feature ---- */
 
 /* Appends a field, and its form for people as Redis writes it. */
-static void put_size(const char *name, uint64_t bytes, struct buf *out)
+static void put_size(const char *name, uint64_t bytes, struct fields *out)
 {
     const char *unit = "BKMGTP";
     double number = (double)bytes;
     for (; number >= 1024 && unit[1]; unit++) number /= 1024;
-    buf_printf(out, "%s:%llu\r\n%s_human:%.*f%c\r\n", name, (unsigned long long)bytes, name,
-               *unit == 'B' ? 0 : 2, number, *unit);
+    fields_u64(out, name, bytes);
+    fields_printf(out, field_name("%s_human", name).text, "%.*f%c", *unit == 'B' ? 0 : 2, number,
+                  *unit);
 }
 
 /* Reports each database that has data or a limit of its own, and always database 0. */
-static void put_databases(struct node *n, struct data_limits *l, struct buf *out)
+static void put_databases(struct node *n, struct data_limits *l, struct fields *out)
 {
     int64_t bytes[KEYS_DATABASES] = {0}, scratch[KEYS_DATABASES];
     for (uint32_t i = 0; i < n->group_count; i++) {
         struct usage u = known_usage(l, n->group[i], scratch);
         for (uint8_t db = 0; db < u.dbs; db++) add_saturating(&bytes[db], u.bytes[db]);
     }
-    for (int db = 0; db < KEYS_DATABASES; db++)
-        if (!db || bytes[db] || l->pool_of[db] != SHARED_POOL)
-            buf_printf(out, "used_memory_database%d:%lld\r\nmaxmemory_database%d:%lld\r\n", db,
-                       (long long)bytes[db], db, (long long)l->pool[l->pool_of[db]].limit);
+    for (int db = 0; db < KEYS_DATABASES; db++) {
+        if (db && !bytes[db] && l->pool_of[db] == SHARED_POOL) continue;
+        fields_i64(out, field_name("used_memory_database%d", db).text, bytes[db]);
+        fields_i64(out, field_name("maxmemory_database%d", db).text, l->pool[l->pool_of[db]].limit);
+    }
 }
 
-static void put_memory_info(struct node *n, uint8_t db, struct buf *out)
+static void put_memory_info(struct node *n, uint8_t db, struct fields *out)
 {
     struct data_limits *l = limits_of(n);
     struct totals t;
@@ -713,13 +716,13 @@ static void put_memory_info(struct node *n, uint8_t db, struct buf *out)
     /* Alerts divide used_memory by maxmemory, so it must measure what the limit applies to. */
     uint64_t used = limit ? (uint64_t)t.used[l->pool_of[db]] : info_memory_bytes(n);
     put_size("used_memory", used, out);
-    buf_printf(out, "used_memory_dataset:%llu\r\n", (unsigned long long)t.used[l->pool_of[db]]);
+    fields_u64(out, "used_memory_dataset", t.used[l->pool_of[db]]);
     /* Other alerts divide it by the system's memory, which does not limit the data on disk. */
     if (n->config.system_memory_bytes && (uint64_t)limit <= n->config.system_memory_bytes)
         put_size("total_system_memory", n->config.system_memory_bytes, out);
     put_size("maxmemory", (uint64_t)limit, out);
-    buf_printf(out, "maxmemory_policy:%s\r\n",
-               setting_table[SETTING_MAXMEMORY_POLICY].choices[l->policy[db]]);
+    fields_text(out, "maxmemory_policy",
+                setting_table[SETTING_MAXMEMORY_POLICY].choices[l->policy[db]]);
     put_databases(n, l, out);
 }
 

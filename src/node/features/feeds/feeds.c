@@ -10,7 +10,7 @@
 
 /* ---- reports and commands ---- */
 
-static void put_info(struct node *n, uint8_t db, struct buf *out)
+static void put_info(struct node *n, uint8_t db, struct fields *out)
 {
     const struct feed_totals *t = feed_totals_of(n);
     (void)db;
@@ -25,12 +25,13 @@ static void put_info(struct node *n, uint8_t db, struct buf *out)
             if (age_ms > lag_ms) lag_ms = age_ms;
         }
     }
-    buf_printf(out,
-               "feeds_enabled:%d\r\nfeed_events_recorded:%" PRIu64 "\r\n"
-               "feed_events_relayed:%" PRIu64 "\r\nfeed_backlog_events:%" PRIu64 "\r\n"
-               "feed_backlog_bytes:%" PRIu64 "\r\nfeed_lag_ms:%" PRId64 "\r\n"
-               "feed_overflows:%" PRIu64 "\r\n",
-               n->ring.has_feeds, t->recorded, t->relayed, events, bytes, lag_ms, t->overflows);
+    fields_i64(out, "feeds_enabled", n->ring.has_feeds);
+    fields_u64(out, "feed_events_recorded", t->recorded);
+    fields_u64(out, "feed_events_relayed", t->relayed);
+    fields_u64(out, "feed_backlog_events", events);
+    fields_u64(out, "feed_backlog_bytes", bytes);
+    fields_i64(out, "feed_lag_ms", lag_ms);
+    fields_u64(out, "feed_overflows", t->overflows);
     feed_reader_stats_put_info(n, out);
 }
 

@@ -11,6 +11,7 @@
 #define SYNOD_NODE_FEEDS_FEEDS_H
 
 #include "node/features/feeds/feed_outbox.h"
+#include "base/fields.h"
 
 /* Parts of the tick of a group that has an outbox. */
 void feed_relay_tick(struct feed_outbox *o);
@@ -18,6 +19,6 @@ void feed_driver_tick(struct feed_outbox *o);
 void feed_reader_stats_tick(struct feed_outbox *o);
 
 /* Appends the INFO fields about readers, which only the leader of group 0 counts. */
-void feed_reader_stats_put_info(const struct node *n, struct buf *out);
+void feed_reader_stats_put_info(const struct node *n, struct fields *out);
 
 #endif

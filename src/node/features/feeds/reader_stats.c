@@ -57,11 +57,12 @@ void feed_reader_stats_tick(struct feed_outbox *o)
         &(struct router_command){"synod|feed-readers", &arg, 1, on_listed, o, .unordered = true});
 }
 
-void feed_reader_stats_put_info(const struct node *n, struct buf *out)
+void feed_reader_stats_put_info(const struct node *n, struct fields *out)
 {
     struct feed_reader_counts counts = {0};
     LIST_FOR_EACH (const struct feed_outbox, o, &feed_totals_of(n)->outboxes, link)
         if (o->group && o->reader_stats.last.readers) counts = o->reader_stats.last;
-    buf_printf(out, "feed_readers:%u\r\nfeed_readers_late:%u\r\nfeed_slowest_reader:%s\r\n",
-               counts.readers, counts.late, counts.slowest);
+    fields_u64(out, "feed_readers", counts.readers);
+    fields_u64(out, "feed_readers_late", counts.late);
+    fields_text(out, "feed_slowest_reader", counts.slowest);
 }

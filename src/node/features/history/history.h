@@ -20,7 +20,7 @@
 
 #include "node/features/features.h"
 #include "node/features/history/history_file.h"
-#include "node/frontend/report/error_codes.h"
+#include "node/frontend/error_codes.h"
 #include "node/frontend/server_commands.h"
 
 #define HISTORY_STEPS_MAX   1000

@@ -4,7 +4,8 @@
  *   event  = kind (blob) | text (blob) */
 #include "node/features/history/history.h"
 #include "node/cluster/cluster.h"
-#include "node/frontend/doctor/doctor.h"
+#include "node/report/doctor/doctor.h"
+#include "node/report/report.h"
 
 #define SLOW_SYNC_US   250000 /* slow even if the other nodes are no faster */
 #define VALUE_MAX      (1ull << 52)

@@ -1,6 +1,6 @@
 #include "node/features/history/history_trend.h"
 #include "base/quantity.h"
-#include "node/frontend/doctor/doctor.h"
+#include "node/report/doctor/doctor.h"
 #include "node/frontend/incidents/incidents.h"
 
 #include <math.h>

@@ -1,5 +1,5 @@
 /* A summary of the last six hours of a node's history, in memory, and the findings that follow from
- * it (frontend/doctor/doctor.h). Threading: plain data. */
+ * it (report/doctor/doctor.h). Threading: plain data. */
 #ifndef SYNOD_NODE_FEATURES_HISTORY_TREND_H
 #define SYNOD_NODE_FEATURES_HISTORY_TREND_H
 

@@ -41,14 +41,14 @@ static void fill_report(struct node *n, struct wire_report *r)
 }
 
 /* Reports the job tasks on this node, and the size of their map output. */
-static void put_info(struct node *n, uint8_t db, struct buf *out)
+static void put_info(struct node *n, uint8_t db, struct fields *out)
 {
     struct tasks_load load = tasks_load(n);
     (void)db;
-    buf_printf(out,
-               "job_tasks_max:%u\r\njob_tasks_running:%u\r\njob_tasks_waiting:%u\r\n"
-               "job_output_bytes:%llu\r\n",
-               tasks_slots(n), load.running, load.waiting, (unsigned long long)load.output_bytes);
+    fields_u64(out, "job_tasks_max", tasks_slots(n));
+    fields_u64(out, "job_tasks_running", load.running);
+    fields_u64(out, "job_tasks_waiting", load.waiting);
+    fields_u64(out, "job_output_bytes", load.output_bytes);
 }
 
 static const struct feature_info info[] = {{"Jobs", put_info}, {0}};

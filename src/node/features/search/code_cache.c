@@ -469,12 +469,12 @@ void code_caches_free(struct code_caches *all)
     mem_free(all);
 }
 
-void code_caches_put_info(const struct code_caches *all, struct buf *out)
+void code_caches_put_info(const struct code_caches *all, struct fields *out)
 {
     struct totals t = totals_of(all);
-    buf_printf(out,
-               "vector_cache_fields:%llu\r\nvector_cache_vectors:%llu\r\nvector_cache_bytes:%zu\r\n"
-               "vector_cache_fills:%llu\r\nvector_cache_refusals:%llu\r\n",
-               (unsigned long long)t.tables, (unsigned long long)t.vectors, t.bytes,
-               (unsigned long long)all->fills, (unsigned long long)all->refusals);
+    fields_u64(out, "vector_cache_fields", t.tables);
+    fields_u64(out, "vector_cache_vectors", t.vectors);
+    fields_u64(out, "vector_cache_bytes", t.bytes);
+    fields_u64(out, "vector_cache_fills", all->fills);
+    fields_u64(out, "vector_cache_refusals", all->refusals);
 }

@@ -7,6 +7,7 @@
 #define SYNOD_NODE_FEATURES_SEARCH_CODE_CACHE_H
 
 #include "node/replica/leader_hooks.h"
+#include "base/fields.h"
 
 /* The caches of all groups that a node leads. */
 struct code_caches;
@@ -15,7 +16,7 @@ struct code_caches *code_caches_new(struct node *n);
 void code_caches_free(struct code_caches *all);
 /* Starts the filling of tables, and drops tables when memory is short. */
 void code_caches_tick(struct code_caches *all);
-void code_caches_put_info(const struct code_caches *all, struct buf *out);
+void code_caches_put_info(const struct code_caches *all, struct fields *out);
 
 /* The cache of one group in one leader term. It must receive all writes until it is closed. */
 struct code_cache;

@@ -260,7 +260,7 @@ static void node_tick(struct node *n)
 
 /* ---- the table ---- */
 
-static void put_info(struct node *n, uint8_t db, struct buf *out)
+static void put_info(struct node *n, uint8_t db, struct fields *out)
 {
     const struct search_node *t = search_node_of(n);
     uint32_t indexes = 0, backfills = 0;
@@ -272,15 +272,13 @@ static void put_info(struct node *n, uint8_t db, struct buf *out)
         row_bytes += s->row_bytes;
         for (uint32_t i = 0; i < s->count; i++) queue_bytes += s->index[i].queue_bytes;
     }
-    buf_printf(out,
-               "search_indexes:%u\r\nsearch_backfills:%u\r\n"
-               "search_documents_backfilled:%" PRIu64 "\r\nsearch_backfill_restarts:%" PRIu64
-               "\r\n",
-               indexes, backfills, t->documents_backfilled, t->restarts);
-    buf_printf(out,
-               "search_documents_deferred:%" PRIu64 "\r\nsearch_queue_bytes:%" PRIu64
-               "\r\nsearch_index_bytes:%" PRIu64 "\r\n",
-               t->documents_deferred, queue_bytes, row_bytes);
+    fields_u64(out, "search_indexes", indexes);
+    fields_u64(out, "search_backfills", backfills);
+    fields_u64(out, "search_documents_backfilled", t->documents_backfilled);
+    fields_u64(out, "search_backfill_restarts", t->restarts);
+    fields_u64(out, "search_documents_deferred", t->documents_deferred);
+    fields_u64(out, "search_queue_bytes", queue_bytes);
+    fields_u64(out, "search_index_bytes", row_bytes);
     code_caches_put_info(t->codes, out);
 }
 

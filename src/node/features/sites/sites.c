@@ -4,6 +4,7 @@
 #include "base/mem.h"
 #include "node/features/features.h"
 #include "node/frontend/server_commands.h"
+#include "node/report/report.h"
 
 #include <inttypes.h>
 
@@ -110,7 +111,7 @@ static bool is_late(const struct site *s)
     return site_is_late(s->number[SITE_LAG_MS], s->number[SITE_DELAY_MS], SITE_LAG_MS_MAX);
 }
 
-static void put_info(struct node *n, uint8_t db, struct buf *out)
+static void put_info(struct node *n, uint8_t db, struct fields *out)
 {
     int64_t sites = 0, late = 0, stopped = 0, sum[SITE_COLUMNS] = {0};
     struct site s = {0};
@@ -120,11 +121,12 @@ static void put_info(struct node *n, uint8_t db, struct buf *out)
         stopped += s.text[SITE_ERROR].size > 0;
         for (int i = SITE_PENDING; i < SITE_COLUMNS; i++) sum[i] += s.number[i];
     }
-    buf_printf(out,
-               "sites:%" PRId64 "\r\nsites_late:%" PRId64 "\r\nsites_stopped:%" PRId64 "\r\n"
-               "sites_pending_entries:%" PRId64 "\r\nsites_gaps:%" PRId64 "\r\n"
-               "sites_lost_entries:%" PRId64 "\r\n",
-               sites, late, stopped, sum[SITE_PENDING], sum[SITE_GAPS], sum[SITE_LOST]);
+    fields_i64(out, "sites", sites);
+    fields_i64(out, "sites_late", late);
+    fields_i64(out, "sites_stopped", stopped);
+    fields_i64(out, "sites_pending_entries", sum[SITE_PENDING]);
+    fields_i64(out, "sites_gaps", sum[SITE_GAPS]);
+    fields_i64(out, "sites_lost_entries", sum[SITE_LOST]);
 }
 
 /* Different names must give different labels, or Prometheus drops samples. */
@@ -172,7 +174,7 @@ static void sites_free(struct node *n)
 }
 
 static const struct local_handler commands[] = {{"synod|sites", local_sites}, {0}};
-static const struct feature_info info[] = {{"Sites", put_info}, {0}};
+static const struct feature_info info[] = {{"Sites", put_info, put_metrics}, {0}};
 
 const struct feature sites_feature = {
     .init = sites_init,
@@ -180,5 +182,4 @@ const struct feature sites_feature = {
     .tick = sites_tick,
     .commands = commands,
     .info = info,
-    .put_metrics = put_metrics,
 };

@@ -96,9 +96,9 @@ static void summarize(const struct node *n, const struct role_report *r, struct 
     if (*r->error) buf_printf(out, " Last error: %s", r->error);
 }
 
-static void put_id(struct buf *out, const char *name, uint64_t id)
+static void put_id(struct fields *out, const char *name, uint64_t id)
 {
-    id ? buf_printf(out, "%s:%016" PRIx64 "\r\n", name, id) : buf_printf(out, "%s:\r\n", name);
+    id ? fields_printf(out, name, "%016" PRIx64, id) : fields_text(out, name, "");
 }
 
 static bool is_failing(const struct node *n, const struct role_report *r)
@@ -106,20 +106,20 @@ static bool is_failing(const struct node *n, const struct role_report *r)
     return shown_role(n, r) != ROLE_PRIMARY && (*r->error || successor_of(r));
 }
 
-static void put_report(const struct node *n, const struct role_report *r, struct buf *out)
+static void put_report(const struct node *n, const struct role_report *r, struct fields *out)
 {
     enum role role = shown_role(n, r);
-    buf_printf(out, "standby_role:%s\r\nstandby_read_only:%d\r\n", role_name(role),
-               role != ROLE_PRIMARY);
+    fields_text(out, "standby_role", role_name(role));
+    fields_i64(out, "standby_read_only", role != ROLE_PRIMARY);
     put_id(out, "standby_peer_id", role_peer(&r->rows).id);
     put_id(out, "standby_successor_id", successor_of(r));
-    buf_printf(out,
-               "standby_point_ms:%" PRId64 "\r\nstandby_lag_ms:%" PRId64 "\r\n"
-               "standby_failing:%d\r\nstandby_last_error:%s\r\n",
-               r->rows.state.point_ms, lag_ms_of(n, r), is_failing(n, r), r->error);
+    fields_i64(out, "standby_point_ms", r->rows.state.point_ms);
+    fields_i64(out, "standby_lag_ms", lag_ms_of(n, r));
+    fields_i64(out, "standby_failing", is_failing(n, r));
+    fields_text(out, "standby_last_error", r->error);
 }
 
-static void put_info(struct node *n, uint8_t db, struct buf *out)
+static void put_info(struct node *n, uint8_t db, struct fields *out)
 {
     (void)db;
     put_report(n, &promotion_of(n)->report, out);
@@ -155,23 +155,22 @@ static void on_reply(void *ctx, struct parsed_reply got)
 }
 
 /* Appends the fields that only a promotion needs (backup/promotion.h). */
-static void put_protocol(const struct node *n, const struct role_rows *r, struct buf *out)
+static void put_protocol(const struct node *n, const struct role_rows *r, struct fields *out)
 {
     bool is_paused = r->state.phase == STANDBY_PAUSED;
     const char *target = n->config.backup_target, *endpoint = n->config.backup_endpoint;
-    buf_printf(out,
-               "standby_revision:%" PRIu64 "\r\nstandby_settled:%d\r\nstandby_forced:%d\r\n"
-               "standby_owes_mark:%d\r\nstandby_last_ms:%" PRId64 "\r\n"
-               "standby_first_ms:%" PRId64 "\r\nstandby_objid_max:%" PRId64 "\r\n",
-               r->row.revision, role_is_settled(r), r->row.forced, r->row.owed.id != 0,
-               is_paused ? r->state.own_ms : r->row.last_ms, is_paused ? 0 : r->state.own_ms,
-               (int64_t)r->state.objid_max);
-    buf_printf(out, "standby_refused_ms:%" PRId64 "\r\n", r->row.refused_ms);
+    fields_u64(out, "standby_revision", r->row.revision);
+    fields_i64(out, "standby_settled", role_is_settled(r));
+    fields_i64(out, "standby_forced", r->row.forced);
+    fields_i64(out, "standby_owes_mark", r->row.owed.id != 0);
+    fields_i64(out, "standby_last_ms", is_paused ? r->state.own_ms : r->row.last_ms);
+    fields_i64(out, "standby_first_ms", is_paused ? 0 : r->state.own_ms);
+    fields_i64(out, "standby_objid_max", (int64_t)r->state.objid_max);
+    fields_i64(out, "standby_refused_ms", r->row.refused_ms);
     put_id(out, "standby_backup_id", n->ring.backup_id);
-    buf_printf(out,
-               "standby_backup_target:%s\r\nstandby_backup_endpoint:%s\r\n"
-               "standby_cluster_version:%u\r\n",
-               target ? target : "", endpoint ? endpoint : "", node_cluster_version(n));
+    fields_text(out, "standby_backup_target", target ? target : "");
+    fields_text(out, "standby_backup_endpoint", endpoint ? endpoint : "");
+    fields_u64(out, "standby_cluster_version", node_cluster_version(n));
 }
 
 /* The rows are linearizable, and the error is that of the last report. */
@@ -188,8 +187,10 @@ static void on_status(void *ctx, struct parsed_reply got)
         report.successor = 0;
     }
     report.fresh_ms = promotion_fresh_ms(r->node, &report.rows);
-    put_report(r->node, &report, &text);
-    put_protocol(r->node, &report.rows, &text);
+    SCOPED_FIELDS fields = {0};
+    put_report(r->node, &report, &fields);
+    put_protocol(r->node, &report.rows, &fields);
+    fields_put_text(&fields, &text);
     buf_printf(&text, "standby_summary:");
     summarize(r->node, &report, &text);
     buf_printf(&text, "\r\n");

@@ -10,6 +10,7 @@
 #include "node/frontend/frontend.h"
 #include "node/groups/groups.h"
 #include "redis/command/token_rows.h"
+#include "node/report/report.h"
 
 #include <inttypes.h>
 #include <jansson.h>
@@ -343,18 +344,18 @@ static int64_t largest_user(const struct tokens *t, const char **name)
     return bytes;
 }
 
-static void put_info(struct node *n, uint8_t db, struct buf *out)
+static void put_info(struct node *n, uint8_t db, struct fields *out)
 {
     struct tokens *t = tokens_of(n);
     const char *user;
     (void)db;
     update_limits(t);
-    buf_printf(out,
-               "tokens:%" PRId64 "\r\ntoken_bytes:%" PRId64 "\r\ntoken_bytes_max:%" PRId64 "\r\n",
-               not_negative(t->total.all.count), not_negative(t->total.all.bytes), t->bytes_max);
-    buf_printf(out, "token_user_bytes:%" PRId64 "\r\ntoken_user_bytes_max:%" PRId64 "\r\n",
-               largest_user(t, &user), t->user_bytes_max);
-    buf_printf(out, "token_replies_dropped:%" PRIu64 "\r\n", t->replies_dropped);
+    fields_i64(out, "tokens", not_negative(t->total.all.count));
+    fields_i64(out, "token_bytes", not_negative(t->total.all.bytes));
+    fields_i64(out, "token_bytes_max", t->bytes_max);
+    fields_i64(out, "token_user_bytes", largest_user(t, &user));
+    fields_i64(out, "token_user_bytes_max", t->user_bytes_max);
+    fields_u64(out, "token_replies_dropped", t->replies_dropped);
 }
 
 static void put_status(struct node *n, json_t *cluster)

@@ -1,0 +1,224 @@
+/* The table of all findings (finding.h). Each row has:
+ *
+ * - The name. In lower case and with hyphens it is the finding's id, which alert rules and scripts
+ *   use, and which therefore must not change.
+ * - The check to which the finding belongs.
+ * - VIEW if every node computes it from its view of the cluster, so that the report of one node is
+ *   enough. OWN if only the reporting node knows it.
+ * - The remedy, in which {node} stands for the id of the finding's node; or NULL. A remedy needs a
+ *   test that follows it (tests/node/remedy.h), which tools/remedies checks. */
+#ifndef SYNOD_NODE_REPORT_DOCTOR_FINDING_TABLE_H
+#define SYNOD_NODE_REPORT_DOCTOR_FINDING_TABLE_H
+
+#define FIX_DISK                                                                                   \
+    "Enlarge the disk, delete keys or add nodes. `df` shows other users of the disk, and "         \
+    "`SNAPSHOT LIST` "                                                                             \
+    "shows snapshots that retain old data."
+#define FIX_CPU                                                                                    \
+    "Give the node more CPU time. Look for other processes, CPU limits, steal time and swapping "  \
+    "with `top` and `vmstat 1`."
+#define FIX_CLOCK "Check `timedatectl`, and repair the NTP synchronization. No restart is needed."
+#define FIX_HOT_KEY                                                                                \
+    "Spread the data over several keys, or cache it in the clients with `CLIENT TRACKING`. More "  \
+    "nodes do not help one key."
+#define FIX_TAG "Give keys that are used together the same {tag}."
+
+/* clang-format off */
+#define FINDING_TABLE(X) \
+    X(NO_ANSWER, TOLERANCE, OWN, \
+      "Check that this is a client port, and start the node. Name other nodes with " \
+      "`--at HOST:PORT`, which may be repeated.") \
+    X(STATE, TOLERANCE, VIEW, NULL) \
+    X(NOT_JOINED, TOLERANCE, OWN, \
+      "Start the other nodes, because a new cluster waits for its initial nodes. The node's log " \
+      "names any other cause.") \
+    X(ROLLED_BACK, TOLERANCE, OWN, \
+      "Bring back the other nodes. This node then rejoins by itself, and copies their data " \
+      "(docs/how-to/recover.md).") \
+    X(OUTAGE, TOLERANCE, VIEW, \
+      "Bring back the nodes that are down, and allow a few seconds for the election. Only if " \
+      "their disks are lost for good, use `synod group recover` (docs/how-to/recover.md).") \
+    X(NO_SPARE, TOLERANCE, VIEW, \
+      "Bring back or replace the nodes that have failed, and stop no other node until then.") \
+    X(NODE_DOWN, TOLERANCE, VIEW, \
+      "Read its log, and run `systemctl restart synod` there. If it runs, open the network to " \
+      "its peer port. If the host is gone, add another one unless you have, and run " \
+      "`synod node remove {node} --wait`.") \
+    X(NODE_REJECTED, TOLERANCE, VIEW, \
+      "Give all nodes the same secret and cluster options and a compatible version, and restart " \
+      "the node that differs.") \
+    X(NODE_STALLED, TOLERANCE, VIEW, \
+      "Look for a frozen file system, a detached volume or I/O errors with `dmesg` and " \
+      "`iostat -x 1`. A node resumes as soon as its disk does.") \
+    X(NODE_PARTITIONED, TOLERANCE, VIEW, \
+      "Open the network between all peer ports. `synod status` at a node shows which nodes it " \
+      "misses.") \
+    X(NODE_LAGGING, TOLERANCE, VIEW, \
+      "Repair the node's network. Look for retransmissions, errors and a saturated link with " \
+      "`ss -ti` and `ip -s link`.") \
+    X(NODE_STARVED, TOLERANCE, VIEW, FIX_CPU) \
+    X(NODE_FLAPPING, TOLERANCE, VIEW, \
+      "Read its log and `synod history`, and repair the cause. The probation then ends by " \
+      "itself.") \
+    X(NODE_DEAD, TOLERANCE, VIEW, "Run `synod node remove {node}`.") \
+    X(NODE_REPLACED, TOLERANCE, VIEW, \
+      "Wait for the moves that `synod status` shows. If moves are stopped, run " \
+      "`synod set moves-max 2`.") \
+    X(NODE_MEMORY, TOLERANCE, OWN, \
+      "Disconnect clients with a large `omem` in `CLIENT LIST`, or run " \
+      "`CONFIG SET node-memory SIZE` on the node.") \
+    X(MOST_NODES_STARVED, TOLERANCE, VIEW, FIX_CPU) \
+    X(FEW_HOSTS, TOLERANCE, VIEW, \
+      "Add hosts until there are three, of which one may be a witness (docs/how-to/scale.md), " \
+      "and run `synod set replicas 3`.") \
+    X(FEW_REPLICAS, TOLERANCE, VIEW, \
+      "Run `synod set replicas 3`, and wait for the moves that `synod status --plan` shows.") \
+    X(REBUILDING, TOLERANCE, OWN, \
+      "Wait for the copies, which `synod status` shows. They need another replica that is up. " \
+      "Check the node's log and disk.") \
+    X(ZONE_AT_RISK, TOLERANCE, VIEW, \
+      "Run nodes in three zones, and run `synod set survive zone`.") \
+    X(MOVES_STOPPED, TOLERANCE, VIEW, "Run `synod set moves-max 2`.") \
+    \
+    X(DISK_FULL, DISK, VIEW, FIX_DISK) \
+    X(DISK_FILLING, DISK, OWN, FIX_DISK) \
+    X(STANDBY_DISK, DISK, OWN, \
+      "Enlarge the disk, or remove other files from it. A standby rejects deletes, and must " \
+      "store the primary's earlier writes before it can apply the primary's deletes.") \
+    \
+    X(BACKUP_OFF, BACKUP, VIEW, \
+      "Start every node with `--backup-target` (docs/how-to/back-up.md).") \
+    X(BACKUP_PENDING, BACKUP, VIEW, "Wait for the full backup, which `synod status` shows.") \
+    X(BACKUP_FAILING, BACKUP, VIEW, \
+      "Check that every node can write to the backup target, and that it has free space.") \
+    X(BACKUP_OUTAGE, BACKUP, VIEW, \
+      "End the outage first, because a restore point needs every group.") \
+    X(BACKUP_DAMAGED, BACKUP, VIEW, \
+      "Find out what changes the target, and run `synod backup verify --from TARGET`. A new " \
+      "full backup starts by itself.") \
+    X(BACKUP_UNVERIFIED, BACKUP, VIEW, \
+      "Run `CONFIG SET backup-check-rate auto`. If the target is too slow for that, raise " \
+      "`backup-full-interval-seconds`.") \
+    X(STANDBY_BEHIND, BACKUP, VIEW, \
+      "Check that the primary's backup works, and that every node here can read it. " \
+      "`synod standby status` has the details.") \
+    \
+    X(ERASURE_WAITING, ERASURE, VIEW, \
+      "Remove what holds the erasure back. `synod status` names all of it.") \
+    X(ERASURE_OVERDUE, ERASURE, VIEW, \
+      "Remove what holds the erasure back. `synod status` names all of it.") \
+    \
+    X(TOKEN_LIMIT, TOKENS, VIEW, \
+      "Give tokens a shorter lifetime with PXAT, or run `CONFIG SET token-max-bytes SIZE`.") \
+    X(TOKEN_USER_LIMIT, TOKENS, VIEW, \
+      "Give tokens a shorter lifetime with PXAT, or run `CONFIG SET token-user-max-bytes SIZE`.") \
+    \
+    X(NO_PASSWORD, PASSWORDS, OWN, \
+      "Run `CONFIG SET requirepass PASSWORD`, or replace the default user " \
+      "(docs/how-to/secure.md).") \
+    X(OPEN_PEER_PORT, PASSWORDS, OWN, \
+      "Start all nodes with the same `--secret-file` (docs/how-to/secure.md).") \
+    \
+    X(CERTIFICATE_EXPIRY, TLS, OWN, \
+      "Run `synod init --renew`, and each host's `install`. With your own CA, replace the file " \
+      "that expires, and send SIGHUP to the node (docs/how-to/secure.md).") \
+    X(BAD_TLS_FILES, TLS, OWN, \
+      "Do not restart the node. Correct its files until `synod check` passes there, and send " \
+      "SIGHUP.") \
+    X(PLAINTEXT, TLS, OWN, \
+      "Start the node with `--tls-only yes` and a certificate (docs/how-to/secure.md). On a " \
+      "trusted network, use `--skip tls`.") \
+    \
+    X(BAD_FILES, CONFIGURATION, OWN, \
+      "Do not restart the node. Correct its files as its log says.") \
+    X(NO_RECONNECT, CONFIGURATION, OWN, \
+      "Restart no node. Undo the last change of certificates, firewall or DNS. Each node's CA " \
+      "file must verify the certificates of all others.") \
+    X(OPTIONS_DIFFER, CONFIGURATION, VIEW, \
+      "Give all nodes the same option in their files, and restart them one at a time.") \
+    X(OPTIONS_UNLOCKED, CONFIGURATION, VIEW, \
+      "Change the option on all nodes, or run `CONFIG RESET agreed-change`.") \
+    X(UPGRADE_UNFINISHED, CONFIGURATION, VIEW, \
+      "Upgrade all nodes. Once you no longer need the way back, run `synod upgrade finish`.") \
+    \
+    X(CLOCK_SKEW, CLOCKS, OWN, FIX_CLOCK) \
+    X(CLOCK_WAS_AHEAD, CLOCKS, OWN, \
+      "Repair NTP on all nodes. If the clocks are right, wait: the difference ends after 16 " \
+      "times its length.") \
+    X(CALLER_CLOCK, CLOCKS, OWN, FIX_CLOCK) \
+    \
+    X(SLOW_SYNC, SYNC, OWN, \
+      "Relieve or replace the disk. Look for other I/O, throttling and errors with " \
+      "`iostat -x 1` and `dmesg`.") \
+    X(SLOW_COMMANDS, LATENCY, OWN, \
+      "Resolve any other warning first. `SYNOD GATHER SLOW` shows which commands compute, and " \
+      "which wait for locks, disks or the network.") \
+    \
+    X(FILES_DAMAGED, ERRORS, OWN, \
+      "Check the disk with `dmesg`. The node repairs the files from other replicas. If there " \
+      "are none, restore a backup (docs/how-to/recover.md).") \
+    X(INTERNAL_ERROR, ERRORS, OWN, \
+      "Report the backtrace in the node's log, with the file of `synod doctor --bundle FILE`. " \
+      "Then restart the node.") \
+    X(AUDIT_LOST, ERRORS, OWN, \
+      "Fix the free space or the permissions of its file, and restart the node.") \
+    X(KEY_RELOAD_FAILED, ERRORS, OWN, \
+      "Correct the key file as the node's log says, and send SIGHUP to the node.") \
+    X(IDS_USED, ERRORS, OWN, \
+      "Before they run out, move the data to a new cluster with `synod export` and " \
+      "`synod import` (docs/reference/limits.md).") \
+    X(PAST_CRASH, ERRORS, OWN, NULL) \
+    X(PAST_OUTAGE, ERRORS, OWN, NULL) \
+    \
+    X(BUSIEST_KEY, HOT_KEYS, OWN, FIX_HOT_KEY) \
+    \
+    X(SPLIT_KEYS, SHARDING, VIEW, FIX_TAG) \
+    X(SPLIT_PIPELINES, SHARDING, VIEW, \
+      FIX_TAG " If no application relies on the order of different keys, run " \
+      "`CONFIG SET ordered-pipelines no`.") \
+    X(SPLIT_HOT_SLOT, SHARDING, VIEW, \
+      "Divide the keys that `SYNOD HOT` lists among more keys or hash tags.") \
+    X(SPLIT_CONNECTIONS, SHARDING, VIEW, "Spread the clients' connections over more nodes.") \
+    X(SPLIT_NODES, SHARDING, VIEW, \
+      "Add nodes or lanes, and spread the clients' connections over them.") \
+    X(SPLIT_REVERTED, SHARDING, VIEW, \
+      "Spread the clients' connections over all nodes, or use clients that route by slot. " \
+      "`synod set groups auto` allows another attempt.") \
+    \
+    X(LINK_STOPPED, SITES, OWN, \
+      "`synod link --status --to HOST:PORT` names the links and their errors. Resolve each " \
+      "error, and start the link again.") \
+    X(LINK_LATE, SITES, OWN, \
+      "`synod link --status --to HOST:PORT` names the links. Start each link, or repair its " \
+      "network.") \
+    X(READER_LATE, SITES, OWN, \
+      "Start the link or the mirror again, or resolve the error in its log. `FEED READERS feed` " \
+      "lists all readers. Remove one that is gone for good with `FEED FORGET feed reader`.") \
+    X(LINK_GAPS, SITES, OWN, NULL) \
+    \
+    X(CONNECTIONS, CLIENTS, OWN, \
+      "Make the application close or pool its connections. Free them now with " \
+      "`CLIENT KILL USER NAME`. To bound a leak, set `timeout`, or the user's `maxclients=N`.") \
+    X(RECONNECTS, CLIENTS, OWN, \
+      "Give the application a connection pool, and a pause before it reconnects after an error.") \
+    X(LOCK_HOLDER, CLIENTS, OWN, \
+      "End the transaction with `CLIENT KILL ADDR ADDRESS`. Make the application commit or roll " \
+      "back before it does other work, or lower `begin-timeout-max`.") \
+    X(MAXMEMORY, CLIENTS, OWN, \
+      "Delete keys, raise `maxmemory`, or choose an eviction policy (docs/how-to/cache.md).") \
+    X(HOT_KEY, CLIENTS, OWN, FIX_HOT_KEY) \
+    X(SLOW_SCRIPT, CLIENTS, OWN, \
+      "Find the script with `SYNOD GATHER SLOW`, and divide its work into short calls. " \
+      "`SCRIPT KILL` stops a running one.") \
+    X(KEYS_LOOP, CLIENTS, OWN, \
+      "Use SCAN, or keep the names in a set. `ACL SETUSER NAME -keys` forbids the command.") \
+    X(SLOW_READER, CLIENTS, OWN, \
+      "Make the client read in a thread of its own, or use a stream, which keeps its entries for " \
+      "a slow consumer.") \
+    X(GROWING_QUEUE, CLIENTS, OWN, \
+      "Start, repair or add consumers, or cap the key with LTRIM or XADD MAXLEN. If it is meant " \
+      "to grow, list it in `CONFIG SET growing-keys PATTERNS`.") \
+    X(PAST_INCIDENT, CLIENTS, OWN, NULL)
+/* clang-format on */
+
+#endif
