@@ -59,9 +59,9 @@ simulator: $(BUILD)/build.ninja ## Build only the simulator, synod-sim
 # The demo skips redis-cli, Sidekiq and Dask if their packages cannot be installed.
 run: $(BUILD)/build.ninja ## Build and run the demo; RUN=--help lists its options
 	@tools/quiet "Building synod (the first build takes a few minutes)" \
-	    ninja -C $(BUILD) synod synod-demo
+	    ninja -C $(BUILD) synod
 	@tools/deps --demo || true
-	@$(BUILD)/synod-demo $(RUN)
+	@python3 examples/demo/demo.py --synod $(SYNOD) $(RUN)
 
 # The tests' packages come first, because the build uses their linker if it is installed.
 test: ## Run the deterministic tests and one real scenario per feature, or another SUITE

@@ -84,7 +84,6 @@ subdir('src/node')
 subdir('src/host')
 subdir('src/cli')
 subdir('src/transfer')
-subdir('src/demo')
 subdir('bench')
 
 # The extensions add themselves to these lists (docs/internals/extensions.md).
@@ -99,7 +98,6 @@ endif
 synod = executable('synod', cli_main, transfer_sources,
   dependencies: [node_extensions, cli_extensions, load_dep, cli_dep, node_dep, layers_dep, host_dep, backup_target_dep, jemalloc],
   link_args: lto_link_args, install: true)
-synod_demo = executable('synod-demo', 'src/demo/demo.c', dependencies: demo_dep)
 
 sim_extensions = []  # the extensions' parts of the simulator
 subdir('tests')

@@ -1,5 +1,5 @@
 #!/usr/bin/python3
-"""Summarizes the package index that synod-demo loads as hashes named pkg:NAME.
+"""Summarizes the package index that the demo loads as hashes named pkg:NAME.
 
 Prints the number and size of the packages in each section, and the most common dependencies.
 Dask's worker processes read a database snapshot in parallel, each split from a node that has it.

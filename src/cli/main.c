@@ -93,9 +93,12 @@ static int run(const char *name, int argc, char **argv)
         argv[0] = typed;
         return subcommand_at(i)->run(argc, argv);
     }
-    if (strcmp(name, "sim") == 0 || strcmp(name, "demo") == 0) {
-        fprintf(stderr, "synod: '%s' is the separate program synod-%s; `make` builds it\n", name,
-                name);
+    if (strcmp(name, "sim") == 0) {
+        fputs("synod: 'sim' is the separate program synod-sim; `make` builds it\n", stderr);
+        return EXIT_USAGE;
+    }
+    if (strcmp(name, "demo") == 0) {
+        fputs("synod: the demo is part of the source tree; run `make run` there\n", stderr);
         return EXIT_USAGE;
     }
     return cli_usage("synod", "unknown command '%s'%s", name, suggest_hint(&nearest, ""));

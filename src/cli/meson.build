@@ -1,4 +1,4 @@
-# The code that does not run a node. synod, synod-demo, synod-sim and the tests link it.
+# The code that does not run a node. synod, synod-sim and the tests link it.
 cli_sources = files(
   'admin/diagram.c', 'admin/status.c', 'admin/status_erasure.c', 'admin/status_parse.c', 'admin/trace_diagram.c',
   'client.c', 'job/job_args.c',

@@ -94,9 +94,8 @@ def prepare_tree(tree, synod):
         (tree / directory).mkdir()
     for name in ("Makefile", "bench", "tests", "examples", "tools/quiet"):
         (tree / name).symlink_to(ROOT / name)
-    for name in ("synod", "synod-demo"):
-        (tree / "build" / name).symlink_to(synod.with_name(name))
-    (tree / "build/build.ninja").write_text("build synod: phony\nbuild synod-demo: phony\n")
+    (tree / "build/synod").symlink_to(synod)
+    (tree / "build/build.ninja").write_text("build synod: phony\n")
     # These stubs keep the test from installing packages, and make the demo use its sample data.
     for name in ("tools/deps", "bin/apt-cache"):
         (tree / name).write_text("#!/bin/sh\n")

@@ -3,6 +3,6 @@ test('docs-links', python3, suite: 'unit', timeout: 120, args: ['-B', files('lin
 foreach name, document : {'readme': 'README.md', 'tutorial': 'docs/tutorial.md', 'sentinel': 'docs/how-to/sentinel.md',
     'devices': 'docs/how-to/devices.md', 'edge-sites': 'docs/how-to/edge-sites.md', 'feeds': 'docs/how-to/feeds.md',
     'jobs': 'docs/how-to/jobs.md', 'search': 'docs/how-to/search.md', 'core-ideas': 'docs/concepts/core-ideas.md'}
-  test('docs-' + name, python3, suite: name == 'readme' ? 'real' : 'scenarios', timeout: 900, depends: synod_demo,
+  test('docs-' + name, python3, suite: name == 'readme' ? 'real' : 'scenarios', timeout: 900,
     args: ['-B', files('commands.py'), synod, meson.project_source_root() / document])
 endforeach

@@ -33,8 +33,8 @@ def synod(*args, timeout=60):
 
 
 def demo(*args):
-    program = os.path.join(os.path.dirname(os.path.abspath(SYNOD)), "synod-demo")
-    return subprocess.run([program, *args], capture_output=True, text=True, timeout=60, check=False)
+    program = os.path.join(os.path.dirname(os.path.abspath(__file__)), "../../examples/demo/demo.py")
+    return subprocess.run([sys.executable, program, *args], capture_output=True, text=True, timeout=60, check=False)
 
 
 def free_port():
@@ -101,6 +101,20 @@ def check_lost_connections(port, pid):
     redis(port, "flushall")
 
 
+def check_package_parser(port):
+    with tempfile.NamedTemporaryFile("w") as index:
+        index.write("\nPackage: a\nVersion: 1\nOld: x\n\n\n"
+                    "Package: b\nDescription: short\n long line\n .\n\tend\nTag:\n one,\n two\n\n"
+                    "Nameless: y\n\n"
+                    "Package: a\nVersion: 2\nVersion: 3\nstray\n Colon: in a stray line")
+        index.flush()
+        done = demo("--at", f"127.0.0.1:{port}", "--file", index.name)
+    got = [redis(port, "dbsize"), redis(port, "hgetall", "pkg:a"), redis(port, "hmget", "pkg:b", "Description", "Tag")]
+    case("the last version of a package wins, and long values stay whole",
+         got == ["2", "Package\na\nVersion\n3", "short\n long line\n .\n\tend\n\n one,\n two"], (got, done))
+    redis(port, "flushall")
+
+
 def check_against_redis(port):
     at = f"127.0.0.1:{port}"
     done = demo("--at", at, "--file", SAMPLE)
@@ -142,6 +156,7 @@ def main():
             while redis(port, "ping") != "PONG" and time.monotonic() < end:
                 time.sleep(0.02)
             check_lost_connections(port, server.pid)
+            check_package_parser(port)
             check_against_redis(port)
         finally:
             server.kill()

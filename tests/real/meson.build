@@ -9,14 +9,14 @@ unit_sources = files('../../bench/etcd_wire.c', '../../src/cli/server/server_cmd
 unit_files = ['test_cgroup.c', 'test_cli.c', 'test_diagram.c', 'test_etcd_wire.c', 'test_job_view.c',
   'test_link_plan.c', 'test_logger.c', 'test_migrate_spool.c', 'test_migrate_stream.c', 'test_redis_conf.c',
   'test_parser_exit.c', 'test_retry_client.c', 'test_server_start.c']
-unit = executable('unit', unit_files, unit_sources, dependencies: [demo_dep, load_dep, cli_dep, node_dep, script_dep, threads,
+unit = executable('unit', unit_files, unit_sources, dependencies: [load_dep, cli_dep, node_dep, script_dep, threads,
   cmocka])
 foreach file : unit_files
   test('real/' + file, unit, args: file, kwargs: unit_test)
 endforeach
 
 if is_variable('synod')
-  test('cli-redis', python3, suite: 'real', timeout: 120, depends: synod_demo,
+  test('cli-redis', python3, suite: 'real', timeout: 120,
     args: [files('cli_redis.py'), synod, files('../../examples/data/packages.sample')])
 
   test('reference', python3, suite: 'unit', timeout: 120, depends: [synod, config_reference, info_reference],

@@ -1,4 +1,4 @@
-/* Tests of the command line code: options, the RESP client's parser, the package index, process
+/* Tests of the command line code: options, the RESP client's parser, process
  * identity, status output and the load generator. */
 #include "test.h"
 #include "base/buf.h"
@@ -9,7 +9,6 @@
 #include "bench/load/histogram.h"
 #include "cli/options.h"
 #include "cli/terminal.h"
-#include "demo/packages.h"
 #include "cli/local/process.h"
 #include "cli/server/config.h"
 #include "cli/admin/status_parse.h"
@@ -380,40 +379,6 @@ TEST(garbage_and_hostile_lengths_are_refused)
         assert_in_range(used + 1, 0, size + 1);
         client_arrays_free(&arrays);
     }
-}
-
-/* ---- the package index ---- */
-
-TEST(the_last_version_of_a_package_wins_and_long_values_stay_whole)
-{
-    struct packages p = {0};
-    buf_append_bytes(
-        &p.text,
-        BYTES("\nPackage: a\nVersion: 1\nOld: x\n\n\n"
-              "Package: b\nDescription: short\n long line\n .\n\tend\nTag:\n one,\n two\n\n"
-              "Nameless: y\n\n"
-              "Package: a\nVersion: 2\nVersion: 3\nstray\n Colon: in a stray line"));
-    packages_index(&p);
-    assert_int_equal(p.count, 2);
-
-    struct package_field f[PACKAGE_FIELDS_MAX];
-    assert_int_equal(package_fields(p.list[0].record, f), 2);
-    EXPECT_BYTES(f[0].value, "a");
-    EXPECT_BYTES(f[1].name, "Version");
-    EXPECT_BYTES(f[1].value, "3");
-
-    assert_int_equal(package_fields(p.list[1].record, f), 3);
-    EXPECT_BYTES(f[1].value, "short\n long line\n .\n\tend");
-    EXPECT_BYTES(f[2].value, "\n one,\n two");
-    packages_deinit(&p);
-}
-
-TEST(a_field_digest_distinguishes_the_name_from_the_value)
-{
-    assert_true(package_field_digest(BYTES("a"), BYTES("b")) !=
-                package_field_digest(BYTES("b"), BYTES("a")));
-    assert_true(package_field_digest(BYTES("ab"), BYTES("")) !=
-                package_field_digest(BYTES("a"), BYTES("b")));
 }
 
 /* ---- processes ---- */

@@ -1,4 +1,4 @@
-/* Tests of the sequence diagrams that `synod explain` and the demo draw from TRACE replies. */
+/* Tests of the sequence diagrams that `synod explain` draws from TRACE replies. */
 #include "test.h"
 
 #include "cli/admin/trace_diagram.h"

@@ -160,12 +160,14 @@ static void expect_table(const char *wire, size_t rows, const char *expected)
     struct client_arrays *arrays = NULL;
     struct client_reply r = reply_of(wire, &arrays);
     struct job_result result;
-    struct buf out = {0};
+    char out[4096] = "";
+    struct job_result_printer printer = {fmemopen(out, sizeof out, "w"), false, rows};
+    FILE *stream = printer.out;
     assert_true(job_result_read(&r, &result));
-    job_result_table(&result, rows, &out);
-    buf_u8(&out, 0);
-    assert_string_equal((const char *)out.data, expected);
-    buf_deinit(&out);
+    job_result_print_page(&printer, &result);
+    job_result_print_end(&printer, false);
+    fclose(stream);
+    assert_string_equal(out, expected);
     client_arrays_free(&arrays);
 }
 

@@ -425,7 +425,7 @@ const struct status_group *status_find_group(const struct cluster_status *o, int
     return NULL;
 }
 
-bool status_has_replica_on(const struct status_group *g, int64_t node)
+static bool has_replica_on(const struct status_group *g, int64_t node)
 {
     for (size_t i = 0; i < g->replica_count; i++)
         if (g->replica[i].node == node) return true;
@@ -442,7 +442,7 @@ bool status_is_target(const struct status_group *g, int64_t node)
 size_t status_replica_count(const struct cluster_status *o, int64_t node)
 {
     size_t count = 0;
-    for (size_t i = 0; i < o->group_count; i++) count += status_has_replica_on(&o->group[i], node);
+    for (size_t i = 0; i < o->group_count; i++) count += has_replica_on(&o->group[i], node);
     return count;
 }
 

@@ -157,7 +157,6 @@ bool status_fetch(struct cluster_status *o, struct client *c, char *error, size_
 const struct status_node *status_find_node(const struct cluster_status *o, int64_t id);
 const struct status_node *status_find_node_at(const struct cluster_status *o, const char *address);
 const struct status_group *status_find_group(const struct cluster_status *o, int64_t id);
-bool status_has_replica_on(const struct status_group *g, int64_t node);
 /* Returns the number of replicas on the node. */
 size_t status_replica_count(const struct cluster_status *o, int64_t node);
 /* Returns true if `a` and `b` are one node, or lanes of one host. Either may be NULL. */

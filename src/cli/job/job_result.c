@@ -189,14 +189,6 @@ static void put_table_end(size_t rows, size_t rows_max, bool more, struct bytes 
     if (notes.size) buf_printf(out, "(%.*s)\n", (int)notes.size, (const char *)notes.data);
 }
 
-void job_result_table(const struct job_result *r, size_t rows_max, struct buf *out)
-{
-    SCOPED_BUF notes = {0};
-    put_rows(r->rows, rows_max, out);
-    put_notes(r->notes, &notes);
-    put_table_end(r->rows->count, rows_max, false, buf_bytes(&notes), out);
-}
-
 /* ---- JSON ---- */
 
 json_t *job_result_json_text(struct bytes text)

@@ -23,14 +23,14 @@ struct job_result {
  * server's reply. Returns false if the reply is not a job result. */
 bool job_result_read(const struct client_reply *r, struct job_result *out);
 
-/* Formats a job's result as text and appends it to `out`: a table of at most rows_max rows, the
- * number of omitted rows, and any notes that accompany the result. Numeric columns are
- * right-aligned. Control characters and invalid UTF-8 are escaped like \x1b. */
-void job_result_table(const struct job_result *r, size_t rows_max, struct buf *out);
-
-/* Prints a result page by page, in constant memory. The format is that of job_result_table, or one
- * line of JSON with all rows: {"rows": [["a", "1"], ...], "notes": {...}}. In JSON, a cell that is
- * not valid UTF-8 is written as {"hex": "00ff"}. Set the first three fields and zero the others. */
+/* Prints a result page by page, in constant memory. Set the first three fields and zero the others.
+ *
+ * The text format is a table of at most rows_max rows, the number of omitted rows, and any notes
+ * that accompany the result. Numeric columns are right-aligned. Control characters and invalid
+ * UTF-8 are escaped like \x1b.
+ *
+ * The JSON format is one line with all rows: {"rows": [["a", "1"], ...], "notes": {...}}. A cell
+ * that is not valid UTF-8 is written as {"hex": "00ff"}. */
 struct job_result_printer {
     FILE *out;
     bool json;

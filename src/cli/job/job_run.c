@@ -1,6 +1,7 @@
 /* Submits a job, watches it and prints its result. */
 #include "cli/job/job_run.h"
 
+#include "base/array.h"
 #include "cli/request.h"
 #include "cli/clock.h"
 #include "cli/job/job_progress.h"
@@ -101,7 +102,7 @@ static int watch_poll(struct retry_client *client, struct job_watch *w, struct j
     if (client->stopped) return interrupted(w);
     if (!r || !job_view_read(r, &w->view)) return job_run_report_error(r, w->name);
     job_progress_show(b, &w->view, clock_ms());
-    return w->on_poll && !w->on_poll(w->ctx, &w->view) ? EXIT_FAILED : EXIT_DONE;
+    return EXIT_DONE;
 }
 
 static void print_summary(const struct job_watch *w)
@@ -158,7 +159,7 @@ int job_run_watch(struct retry_client *client, struct job_watch *w)
 
 /* ---- the result ---- */
 
-/* Requests the page at `cursor`, or the whole result if that is empty. Retries on JOBRUNS, because
+/* Requests the page at `cursor`. Retries on JOBRUNS, because
  * the connected node may lag behind the node that reported the job as done. */
 static const struct client_reply *request_result(struct retry_client *client, const char *name,
                                                  struct bytes cursor)
@@ -167,17 +168,9 @@ static const struct client_reply *request_result(struct retry_client *client, co
                                 cursor,       BYTES("COUNT"),  BYTES("10000")};
     for (uint64_t until = clock_ms() + RESULT_RETRY_MS;; sleep_ms(POLL_INTERVAL_MS)) {
         const struct client_reply *r =
-            retry_client_call(client, RETRY_CLIENT_TIMEOUT_MS, cursor.size ? 7 : 3, arg);
+            retry_client_call(client, RETRY_CLIENT_TIMEOUT_MS, COUNT_OF(arg), arg);
         if (client_reply_code(r) != ERROR_JOBRUNS || clock_ms() >= until) return r;
     }
-}
-
-const struct client_reply *job_run_result(struct retry_client *client, const char *name)
-{
-    const struct client_reply *r = request_result(client, name, BYTES(""));
-    if (r && r->type == CLIENT_ARRAY) return r;
-    (void)job_run_report_error(r, name);
-    return NULL;
 }
 
 /* Prints the page at `cursor`, and sets `cursor` to the next one, or empties it after the last. */

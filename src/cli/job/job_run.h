@@ -1,6 +1,5 @@
 /* Runs a map-reduce job from the command line: submits it, shows its progress and fetches its
- * result. `synod job` and the demo use these functions. Those that return int return EXIT_DONE, or
- * EXIT_FAILED after printing an error. */
+ * result. Functions that return int return EXIT_DONE, or EXIT_FAILED after printing an error. */
 #ifndef SYNOD_CLI_JOB_JOB_RUN_H
 #define SYNOD_CLI_JOB_JOB_RUN_H
 
@@ -21,14 +20,11 @@ int job_run_submit(struct retry_client *client, const struct job_args *w);
 int job_run_print_log(struct retry_client *client, const char *name, bool only_lua, FILE *out);
 
 /* The parameters for watching a map-reduce job until it ends (job_run_watch). Progress is written
- * to `progress_out`. If `on_poll` is not NULL, it is called with each new status; if it returns
- * false, the watch ends with EXIT_FAILED and no message. A timeout_ms of 0 waits forever. */
+ * to `progress_out`. A timeout_ms of 0 waits forever. */
 struct job_watch {
     const char *name;
     FILE *progress_out;
     uint64_t timeout_ms;
-    bool (*on_poll)(void *ctx, const struct job_view *v);
-    void *ctx;
     struct job_view view; /* Output: the last status received. */
 };
 /* Polls the job and shows its progress until it ends. Returns EXIT_DONE only if the job succeeded,
@@ -38,9 +34,6 @@ int job_run_watch(struct retry_client *client, struct job_watch *w);
 /* Prints the job's result on stdout, as JSON or as a table of at most rows_max rows. A job that
  * stores its output in keys (the INTO option) has no result to print. */
 int job_run_show(struct retry_client *client, const char *name, size_t rows_max, bool json);
-/* Fetches the result of the named map-reduce job with the JOB RESULT command. Returns the reply,
- * which is valid until the next call on `client`, or NULL after printing an error. */
-const struct client_reply *job_run_result(struct retry_client *client, const char *name);
 /* Removes the named job from the cluster's history of finished jobs. Also succeeds if the job was
  * already removed. */
 int job_run_forget(struct retry_client *client, const char *name);

@@ -304,7 +304,7 @@ static void args_of_node(const struct cluster *c, unsigned n, unsigned via, stru
 
 /* Runs in the child: detaches from the parent's session, descriptors and signal handlers, and
  * executes the server. */
-static _Noreturn void node_exec(const char *program, struct args *a, int log)
+static _Noreturn void node_exec(struct args *a, int log)
 {
     setsid();
     int null = open("/dev/null", O_RDONLY);
@@ -320,8 +320,8 @@ static _Noreturn void node_exec(const char *program, struct args *a, int log)
 
     char *argv[ARGS_MAX + 2] = {"synod", "server"};
     memcpy(argv + 2, a->v + 1, (size_t)a->count * sizeof *argv); /* Includes the final NULL. */
-    execv(program, argv);
-    dprintf(STDERR_FILENO, "synod: cannot run %s: %s\n", program, strerror(errno));
+    execv("/proc/self/exe", argv);
+    dprintf(STDERR_FILENO, "synod: cannot run /proc/self/exe: %s\n", strerror(errno));
     _exit(EXIT_FAILED);
 }
 
@@ -335,14 +335,14 @@ pid_t cluster_pid(const struct cluster *c, unsigned n)
 
 /* Forks and executes the server. Returns its pid, or -1. Waits until the child has called execv or
  * exited, so that /proc shows the server's arguments afterwards. */
-static pid_t node_spawn(const char *program, struct args *a, int log)
+static pid_t node_spawn(struct args *a, int log)
 {
     int exec_pipe[2];
     char nothing;
     if (pipe2(exec_pipe, O_CLOEXEC) < 0) return -1;
     fflush(NULL);
     pid_t pid = fork();
-    if (pid == 0) node_exec(program, a, log);
+    if (pid == 0) node_exec(a, log);
     close(exec_pipe[1]);
     while (pid > 0 && read(exec_pipe[0], &nothing, 1) < 0 && errno == EINTR) continue;
     close(exec_pipe[0]);
@@ -372,7 +372,7 @@ int cluster_start(const struct cluster *c, unsigned n)
     if (log < 0) return cli_fail("cannot write %s: %s", path, strerror(errno));
     struct args a;
     args_of_node(c, n, via, &a);
-    pid_t pid = node_spawn(c->program ? c->program : "/proc/self/exe", &a, log);
+    pid_t pid = node_spawn(&a, log);
     args_free(&a);
     close(log);
     if (pid < 0) return cli_fail("cannot start a server process: %s", strerror(errno));

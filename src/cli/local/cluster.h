@@ -37,9 +37,8 @@ struct cluster {
     unsigned groups; /* 0: the cluster chooses the number. */
     /* Names that commas separate, or empty. The nodes take them in turn, and then repeat them. */
     char zones[CLUSTER_ZONES_MAX];
-    unsigned rtt_ms;     /* Added to each round trip between nodes of different zones. */
-    const char *program; /* The server's path (borrowed), or NULL for this program. */
-    struct buf extra;    /* "name value" lines of options for every server, without a NUL. */
+    unsigned rtt_ms;  /* Added to each round trip between nodes of different zones. */
+    struct buf extra; /* "name value" lines of options for every server, without a NUL. */
 };
 
 /* Loads the description of a local test cluster from DIR/cluster.conf into *c. If `found` is not
