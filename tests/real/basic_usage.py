@@ -104,6 +104,33 @@ def a_local_cluster_starts_with_the_options_in_its_cluster_conf(env):
 
 
 @scenario(backends=("epoll",))
+def a_local_cluster_keeps_the_options_that_up_does_not_name(env):
+    port, home = free_ports(1), env.dir + "/local"
+
+    def up(*options):
+        run([env.synod, "cluster", "down", "--dir", home])
+        return run([env.synod, "cluster", "up", "--dir", home, *options])
+
+    def expect_options(done, *wanted):
+        with open(home + "/node1.pid") as pid, open(f"/proc/{pid.read().split()[0]}/cmdline") as line:
+            words = line.read().split("\0")
+        names = {"--read-mode", "--log-level", "--ordered-pipelines", "--wal-segment-size", "--colocate", "--tls-only"}
+        got = sorted(f"{name} {value}" for name, value in zip(words, words[1:]) if name in names)
+        expect(done.returncode == 0 and got == sorted(["--tls-only yes", *wanted]), got, done)
+
+    env.cleanup(lambda: run([env.synod, "cluster", "down", "--dir", home]))
+    expect_options(up("--nodes", "1", "--port", str(port), "--secure", "--read-mode", "quorum", "--ordered-pipelines", "no"),
+                   "--read-mode quorum", "--ordered-pipelines no")
+    with open(home + "/cluster.conf", "a") as conf:
+        conf.write("wal-segment-size 64mb\nlog-level warn\nlog-level warn\n")
+    wanted = ("--read-mode quorum", "--ordered-pipelines yes", "--log-level info", "--wal-segment-size 64mb")
+    expect_options(up("--log-level", "info", "--ordered-pipelines", "yes"), *wanted)
+    done = up("--colocate", "none")
+    expect(done.returncode == 1 and "has exited" in done.stderr, done)
+    expect_options(up(), *wanted)
+
+
+@scenario(backends=("epoll",))
 def a_wrong_port_or_password_gets_true_advice(env):
     def expect_advice(port, advice, **variables):
         done = run([env.synod, "status", "--at", f"127.0.0.1:{port}"], env={**os.environ, **variables})

@@ -38,7 +38,7 @@ struct cluster {
     /* Names that commas separate, or empty. The nodes take them in turn, and then repeat them. */
     char zones[CLUSTER_ZONES_MAX];
     unsigned rtt_ms;  /* Added to each round trip between nodes of different zones. */
-    struct buf extra; /* "name value" lines of options for every server, without a NUL. */
+    struct buf extra; /* Options for every server, as lines "name value\n" without a NUL. */
 };
 
 /* Loads the description of a local test cluster from DIR/cluster.conf into *c. If `found` is not

@@ -20,7 +20,8 @@ static const char usage[] =
     "       synod cluster pause N           Freeze node N (SIGSTOP)\n"
     "       synod cluster resume N          Unfreeze node N (SIGCONT)\n"
     "       synod cluster start N           Start node N again\n\n"
-    "Manages a test cluster on this machine.\n";
+    "Manages a test cluster on this machine. The cluster keeps the options of `up`, and a later\n"
+    "`up` changes only those that it names.\n";
 
 /* The server options that `up` passes to every node. */
 static const struct {
@@ -52,10 +53,28 @@ struct cluster_request {
     const char *passed[PASSED];
 };
 
-static void extra_put(struct cluster *c, const struct cluster_request *q)
+/* Returns true if the request has a value for this line of cluster.conf. */
+static bool is_replaced(const struct cluster_request *q, struct bytes line)
 {
-    if (!q->passed_given) return;
+    for (size_t i = 0; i < PASSED; i++) {
+        size_t size = strlen(passed_options[i].name);
+        if (q->passed[i] && line.size > size && line.data[size] == ' ' &&
+            bytes_starts_with(line, passed_options[i].name))
+            return true;
+    }
+    return false;
+}
+
+/* Sets the server options to the `stored` ones, with the changes of the request. */
+static void extra_put(struct cluster *c, struct bytes stored, const struct cluster_request *q)
+{
     buf_clear(&c->extra);
+    for (size_t at = 0; at < stored.size;) {
+        const uint8_t *start = stored.data + at, *end = memchr(start, '\n', stored.size - at);
+        struct bytes line = bytes_of(start, (size_t)(end + 1 - start));
+        if (!is_replaced(q, line)) buf_append_bytes(&c->extra, line);
+        at += line.size;
+    }
     for (size_t i = 0; i < PASSED; i++)
         if (q->passed[i]) buf_printf(&c->extra, "%s %s\n", passed_options[i].name, q->passed[i]);
 }
@@ -152,9 +171,10 @@ static int mark_bootstrapped(struct cluster *c)
     return cluster_save(c);
 }
 
-/* Creates the cluster's directory, or updates the options of the existing cluster. */
+/* Creates the cluster's directory, or updates the options of the existing cluster. Copies the
+ * previous server options to `stored`. */
 static int cluster_configure(const char *command, struct cluster *c,
-                             const struct cluster_request *q)
+                             const struct cluster_request *q, struct buf *stored)
 {
     bool found;
     int status = cluster_open(c, q->dir, &found);
@@ -170,18 +190,31 @@ static int cluster_configure(const char *command, struct cluster *c,
         c->port = (unsigned)q->port;
         c->groups = (unsigned)q->groups;
     }
-    extra_put(c, q);
+    buf_append_bytes(stored, buf_bytes(&c->extra));
+    extra_put(c, buf_bytes(stored), q);
     if (status == EXIT_DONE) status = links_put(command, c, q);
     if (status == EXIT_DONE && (!found || q->passed_given || q->rtt_given))
         status = cluster_create(c);
-    if (status == EXIT_DONE && (found ? q->passed_given && cluster_use_credentials(c) : q->secure))
-        status = cluster_secure(c);
+    if (status == EXIT_DONE && !found && q->secure) status = cluster_secure(c);
     return status;
+}
+
+/* Stops the nodes that a failed `up` has started. The nodes may have refused a new option, so an
+ * existing cluster gets its previous options back. */
+static void undo_up(struct cluster *c, const bool *started, struct bytes stored)
+{
+    for (unsigned n = 1; n <= c->nodes; n++)
+        if (started[n] && cluster_pid(c, n)) (void)cluster_signal(c, n, SIGTERM);
+    if (!c->bootstrapped || bytes_equal(stored, buf_bytes(&c->extra))) return;
+    buf_clear(&c->extra);
+    buf_append_bytes(&c->extra, stored);
+    (void)cluster_save(c);
 }
 
 static int cluster_up(const char *command, struct cluster_request *q)
 {
     struct cluster c;
+    SCOPED_BUF stored = {0};
     bool started[CLUSTER_NODES_MAX + 1] = {0};
     int status = zones_check(command, q);
     if (status == EXIT_DONE && q->port + q->nodes - 1 + 10000 > 65535)
@@ -191,7 +224,9 @@ static int cluster_up(const char *command, struct cluster_request *q)
             (unsigned long long)q->port);
     if (status == EXIT_DONE) status = passed_check(command, q);
     if (status != EXIT_DONE) return status;
-    status = cluster_configure(command, &c, q);
+    status = cluster_configure(command, &c, q, &stored);
+    if (status != EXIT_DONE) return cluster_close(&c), status;
+    bool needs_restart = q->passed_given && cluster_running(&c, 0);
     for (unsigned n = 1; n <= c.nodes && status == EXIT_DONE; n++) {
         if (c.removed[n]) continue;
         started[n] = cluster_pid(&c, n) == 0;
@@ -204,9 +239,10 @@ static int cluster_up(const char *command, struct cluster_request *q)
             if (!c.removed[n]) address_print(&c, n);
         cluster_print_console(&c);
         if (cluster_use_credentials(&c)) cluster_print_credentials(&c);
+        if (needs_restart)
+            puts("Nodes that were running get changed options with `synod cluster restart`.");
     } else {
-        for (unsigned n = 1; n <= CLUSTER_NODES_MAX; n++)
-            if (started[n] && cluster_pid(&c, n)) (void)cluster_signal(&c, n, SIGTERM);
+        undo_up(&c, started, buf_bytes(&stored));
     }
     cluster_close(&c);
     return status;
