@@ -5,10 +5,13 @@
 #include "cli/options.h"
 #include "job/fork_server.h"
 
+#include <errno.h>
+#include <poll.h>
 #include <signal.h>
 #include <stdio.h>
 #include <string.h>
 #include <sys/stat.h>
+#include <unistd.h>
 
 static int cmd_completion(int argc, char **argv);
 static int cmd_help(int argc, char **argv);
@@ -158,6 +161,21 @@ static int cmd_completion(int argc, char **argv)
     return EXIT_DONE;
 }
 
+/* Returns the exit status of a command that has succeeded, which depends on whether all of its
+ * output was written. A reader that has closed the pipe, such as `head`, needs no message. The
+ * status is then the one that shells report for SIGPIPE. */
+static int finish_output(void)
+{
+    /* The errno of an earlier failed write is no longer known. */
+    int error = fflush(stdout) != 0 ? errno : 0;
+    struct pollfd out = {.fd = STDOUT_FILENO};
+    if (!ferror(stdout)) return EXIT_DONE;
+    if (error == EPIPE || (poll(&out, 1, 0) > 0 && out.revents & (POLLERR | POLLHUP)))
+        return 128 + SIGPIPE;
+    if (error) return cli_fail("cannot write to standard output: %s", strerror(error));
+    return cli_fail("cannot write to standard output; check that its disk is not full");
+}
+
 int main(int argc, char **argv)
 {
     if (argc < 2) {
@@ -175,7 +193,8 @@ int main(int argc, char **argv)
     signal(SIGPIPE, SIG_IGN); /* Report a closed connection as EPIPE instead of dying. */
 
     int status = run(name, argc - 1, argv + 1);
-    if (fflush(stdout) != 0 && status == EXIT_DONE)
-        status = cli_fail("cannot write to standard output; check that the disk is not full");
-    return status == OPTIONS_HELP_SHOWN ? EXIT_DONE : status;
+    /* A node's output is its log. A line that was lost long ago does not make its shutdown fail. */
+    bool is_log = strcmp(name, "server") == 0 && status == EXIT_DONE;
+    return (status == EXIT_DONE || status == OPTIONS_HELP_SHOWN) && !is_log ? finish_output()
+                                                                            : status;
 }

@@ -51,6 +51,29 @@ def the_help_of_a_subcommand_has_only_its_options(env):
     expect({"--into", "--timeout"} < set(options("help", "job")))
 
 
+@scenario(backends=("epoll",))
+def a_closed_pipe_is_not_reported_as_a_full_disk(env):
+    node = env.cluster(nodes=1).up().nodes[0]
+    at = f"--at {node.host}:{node.port}"
+    reader, closed = os.pipe()
+    os.close(reader)
+
+    def synod(line, output):
+        done = subprocess.run([env.synod, *line.split()], stdout=output, stderr=subprocess.PIPE, text=True, timeout=60, check=False)
+        return done.returncode, done.stderr
+
+    with open("/dev/full", "w") as full:
+        # The first writes fail at the exit, or earlier if the output exceeds the buffer.
+        for line in ("version", "server --help", "completion bash", f"status {at}", f"status --json {at}", f"group list {at}"):
+            expect(synod(line, closed) == (141, ""), line, synod(line, closed))
+            status, message = synod(line, full)
+            expect(status == 1 and re.search("No space left|disk is not full", message), line, status, message)
+        for output, cause in ((closed, "Broken pipe"), (full, "No space left")):
+            status, message = synod(f"export - {at}", output)
+            expect(status == 1 and cause in message and "exported" not in message, status, message)
+    os.close(closed)
+
+
 @scenario(real_timers=True)
 def tables_are_available_as_json_from_the_node_in_synod_at(env):
     node = env.cluster(nodes=1, groups=2).up().nodes[0]
