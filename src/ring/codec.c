@@ -222,6 +222,11 @@ static void node_put(const struct ring_node *n, struct buf *out)
     if (n->lane.host) ring_lane_encode(&n->lane, out);
 }
 
+static bool has_hold(const struct ring_group *g)
+{
+    return g->hold.moving_to || g->hold.replicas_until_ms || g->hold.leader_until_ms;
+}
+
 static void group_put(const struct ring_group *g, struct buf *out)
 {
     buf_varint(out, g->id);
@@ -245,6 +250,10 @@ static void group_put(const struct ring_group *g, struct buf *out)
     buf_varint(out, g->merge_id);
     buf_u8(out, g->merging);
     buf_varint(out, g->sealed);
+    if (!has_hold(g)) return;
+    buf_varint(out, g->hold.moving_to);
+    buf_varint(out, (uint64_t)g->hold.replicas_until_ms);
+    buf_varint(out, (uint64_t)g->hold.leader_until_ms);
 }
 
 void ring_row_encode(const struct ring_row *row, struct buf *out)
@@ -384,6 +393,11 @@ static void group_get(struct reader *r, struct ring_group *g)
     g->merging = reader_u8(r) != 0;
     g->sealed = reader_varint(r);
     if (g->state > RING_GROUP_SERVING || g->slot_lo > g->slot_hi) r->bad = true;
+    if (!reader_remaining(r)) return;
+    g->hold.moving_to = (uint16_t)reader_bounded(r, NODE_ID_MAX);
+    g->hold.replicas_until_ms = (int64_t)reader_bounded(r, INT64_MAX / 2);
+    g->hold.leader_until_ms = (int64_t)reader_bounded(r, INT64_MAX / 2);
+    r->bad |= !has_hold(g);
 }
 
 bool ring_row_decode(struct bytes in, struct ring_row *row)

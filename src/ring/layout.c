@@ -142,7 +142,7 @@ struct decider {
     uint32_t expected;                  /* data nodes that serve, or probably will soon */
     uint32_t replicas;                  /* the result of possible_replicas */
     struct layout_forecast forecast;
-    bool any_resizing, any_moving, all_led, all_healthy;
+    bool any_resizing, any_moving, any_held, all_led, all_healthy;
 };
 
 static void survey(struct decider *d)
@@ -161,6 +161,7 @@ static void survey(struct decider *d)
     for (uint32_t i = 0; i < in->group_count; i++) {
         d->any_resizing |= in->group[i].resizing;
         d->any_moving |= in->group[i].moving;
+        d->any_held |= in->group[i].held;
         d->all_led &= in->group[i].leader != 0;
         d->all_healthy &= in->group[i].healthy;
     }
@@ -400,7 +401,7 @@ static bool separate_halves(struct decider *d)
         d->state->relieve_slot ? group_at(d, d->state->relieve_slot) : NULL;
     if (g && !g->leader) return false;
     d->state->relieve_slot = 0;
-    if (!g || g == d->in->group || g->leader != g[-1].leader) return false;
+    if (!g || g == d->in->group || g->held || g->leader != g[-1].leader) return false;
     d->out->group = g->id;
     d->out->node = least_busy_node(d, node_set_minus(g->voters, node_set_of(g->leader)));
     return d->out->node && decide(d, LAYOUT_TRANSFER, LAYOUT_FOR_LOAD);
@@ -410,7 +411,7 @@ static bool separate_halves(struct decider *d)
 static bool merge_to(struct decider *d, uint32_t goal, uint64_t since, uint8_t reason)
 {
     if (!has_lasted(d, since, MERGE_PERIODS) || !may_turn(d, true) || !d->all_healthy ||
-        d->any_moving || data_bytes(d) >= d->limits.split_bytes / 2)
+        d->any_moving || d->any_held || data_bytes(d) >= d->limits.split_bytes / 2)
         return false;
     d->out->goal = goal;
     return decide(d, LAYOUT_SET_GOAL, reason);
@@ -450,7 +451,8 @@ static uint32_t pair_width(const struct decider *d, const struct layout_group *g
 }
 
 /* Returns the left one of the two groups to merge next, or NULL if no pair fits on its nodes. That
- * is the narrowest pair that is not too large, or else the smallest pair. */
+ * is the narrowest pair that is not too large, or else the smallest pair. A held group is absorbed
+ * only for an operator's goal. */
 static const struct layout_group *choose_pair(const struct decider *d)
 {
     const struct layout_group *best = NULL, *end = d->in->group + d->in->group_count;
@@ -463,6 +465,7 @@ static const struct layout_group *choose_pair(const struct decider *d)
         bool is_better = !best || bytes < best_bytes ||
                          (bytes == best_bytes && pair_width(d, g) < pair_width(d, best));
         if (!is_better || g[1].lacks_room) continue;
+        if (g[1].held && d->layout->automatic) continue;
         best = g;
         best_bytes = bytes;
     }

@@ -125,6 +125,7 @@ struct layout_group {
     bool healthy; /* all its members are on nodes that are reachable, not draining and not full */
     bool lacks_room;     /* the previous group's nodes lack the space or the zones for it */
     uint64_t disk_bytes; /* of one replica; 0 if unknown */
+    bool held;           /* an operator has placed its replicas or its leader (struct ring_hold) */
 };
 
 struct layout_input {

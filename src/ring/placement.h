@@ -51,6 +51,9 @@
  * R10. A node receives no replica for which it lacks room, unless R2 to R4 require a replica and no
  *     permitted node has room. The caller must not start such a move. Each replica is compared with
  *     the present room alone, because the caller plans again before every move.
+ * R11. An operator's choice overrides balance. R6 moves no voter of a group with `replicas_held`,
+ *     and none from its `held_leader`. That node leads if R7 lets it. Other groups make up for the
+ *     imbalance where they can.
  *
  * Weight. A group's weight combines its fraction of the total size, its fraction of the total load,
  * and an equal amount per group, in the ratio that the options give. All weights sum to
@@ -112,6 +115,8 @@ struct placement_group {
     uint16_t node[PLACEMENT_REPLICAS_MAX]; /* distinct ids of the nodes that hold a voter now */
     uint16_t leader;                       /* node id of the current leader; 0 if unknown */
     uint64_t disk_bytes;                   /* the space that a new replica needs (R10) */
+    bool replicas_held;                    /* see R11 */
+    uint16_t held_leader;                  /* node id, or 0 */
 };
 
 struct placement_options {

@@ -105,10 +105,15 @@ static bool step_is_better(const struct plan *pl, const struct step *a, const st
     return a->leads != b->leads ? b->leads : a->copied < b->copied;
 }
 
-/* R6: existing voters do not move while their group has a voter on a down node. */
+/* Existing voters do not move while their group has a voter on a down node (R6), or while they are
+ * held (R11). */
 static bool may_move(const struct plan *pl, uint32_t replica)
 {
-    return pl->group[plan_replica_group(replica)].down == 0 || plan_replica_is_new(pl, replica);
+    uint32_t g = plan_replica_group(replica);
+    const struct placement_group *now = &pl->in->groups[g];
+    uint16_t node = pl->in->nodes[pl->node_of[pl->replica_place[replica]]].id;
+    bool stays = pl->group[g].down || now->replicas_held || node == now->held_leader;
+    return !stays || plan_replica_is_new(pl, replica);
 }
 
 static bool may_go(const struct plan *pl, uint32_t replica, uint16_t to)

@@ -1,5 +1,5 @@
 /* The internal state of the replica placement planner, for use by placement*.c only. placement.c
- * describes the algorithm, and placement.h states the rules R1 to R10. A "place" is a node's index
+ * describes the algorithm, and placement.h states the rules R1 to R11. A "place" is a node's index
  * when the nodes are sorted by zone, then by host and then by id. */
 #ifndef SYNOD_RING_PLACEMENT_IMPL_H
 #define SYNOD_RING_PLACEMENT_IMPL_H
@@ -35,6 +35,7 @@ struct plan_group {
     uint8_t draining; /* number of its current voters on draining nodes */
     uint8_t leader;   /* index of the replica planned as leader; equals `count` if there is none */
     uint8_t leader_preference; /* the highest among its replicas on active nodes (R7) */
+    bool has_held_leader;      /* its held_leader has a replica that may lead (R11) */
     bool lost, heavy;
 };
 

@@ -27,10 +27,18 @@ static uint8_t preference_of(const struct plan *pl, uint32_t g, uint32_t index)
     return pl->in->nodes[pl->node_of[place]].leader_preference;
 }
 
-/* Returns true if the replica is on an active node, in the best zone that the group has. */
+static bool is_held_leader(const struct plan *pl, uint32_t g, uint32_t index)
+{
+    return node_id(pl, pl->replica_place[plan_replica_of(g, index)]) ==
+           pl->in->groups[g].held_leader;
+}
+
+/* Returns true if the replica is on an active node, in the best zone that the group has, and no
+ * other such replica is held as the leader. */
 static bool may_lead(const struct plan *pl, uint32_t g, uint32_t index)
 {
     const struct plan_group *group = &pl->group[g];
+    if (group->has_held_leader) return is_held_leader(pl, g, index);
     return index >= group->down && preference_of(pl, g, index) == group->leader_preference;
 }
 
@@ -42,6 +50,13 @@ static void find_best_zones(struct plan *pl)
             if (preference_of(pl, g, i) > group->leader_preference)
                 group->leader_preference = preference_of(pl, g, i);
     }
+}
+
+static void find_held_leaders(struct plan *pl)
+{
+    for (uint32_t g = 0; g < pl->group_count; g++)
+        for (uint32_t i = 0; pl->in->groups[g].held_leader && i < pl->group[g].count; i++)
+            pl->group[g].has_held_leader |= is_held_leader(pl, g, i) && may_lead(pl, g, i);
 }
 
 /* Returns true if leading from `place` would replace the group's known current leader. */
@@ -299,6 +314,7 @@ void plan_leaders(struct plan *pl)
 {
     size_t stuck;
     find_best_zones(pl);
+    find_held_leaders(pl);
     plan_compute_shares_and_clip(pl, compute_shares, clip);
     keep_leaders(pl);
     pl->sum->leader_imbalance_before = plan_imbalance(pl);

@@ -26,6 +26,28 @@ bool ring_group_is_changing(const struct ring_group *g)
            g->merging;
 }
 
+/* A time far in the future comes from a wrong clock, and must not stop the balancer until then. */
+static int64_t time_left_ms(int64_t until_ms, int64_t now_ms)
+{
+    int64_t left_ms = until_ms - now_ms;
+    return until_ms && left_ms > 0 && left_ms <= 2 * RING_HOLD_MS ? left_ms : 0;
+}
+
+int64_t ring_replicas_held_ms(const struct ring_group *g, int64_t now_ms)
+{
+    return g->hold.moving_to ? RING_HOLD_MS : time_left_ms(g->hold.replicas_until_ms, now_ms);
+}
+
+int64_t ring_leader_held_ms(const struct ring_group *g, int64_t now_ms)
+{
+    return time_left_ms(g->hold.leader_until_ms, now_ms);
+}
+
+bool ring_group_is_held(const struct ring_group *g, int64_t now_ms)
+{
+    return ring_replicas_held_ms(g, now_ms) || ring_leader_held_ms(g, now_ms);
+}
+
 bool ring_same_nodes(const struct paxos_config *a, const struct paxos_config *b)
 {
     if (a->count != b->count) return false;

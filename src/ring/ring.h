@@ -33,11 +33,12 @@
  * the format. The cluster version rises when the operator finishes an upgrade, and it never falls.
  *
  * docs/internals/formats.md lists what each version adds. */
-#define CLUSTER_VERSION     26 /* the highest cluster version that this build supports */
+#define CLUSTER_VERSION     27 /* the highest cluster version that this build supports */
 #define CLUSTER_VERSION_MIN 22 /* the lowest; older data, peers and backups are rejected */
 /* From this version on, a new cluster presents itself as a single server. */
 #define CLUSTER_VERSION_SINGLE_SERVER 25
 #define CLUSTER_VERSION_PAGES         25 /* adds the paged strings of redis/encoding/string_value.h */
+#define CLUSTER_VERSION_HOLDS         27 /* adds struct ring_hold */
 
 enum ring_node_state {
     RING_NODE_FREE, /* no node has this id */
@@ -103,6 +104,16 @@ enum ring_group_state {
     RING_GROUP_SERVING,
 };
 
+#define RING_HOLD_MS (15 * 60 * 1000)
+
+/* A *hold* keeps the balancer from undoing an operator's move or transfer. It does not delay
+ * repairs, drains or the rules for zones. The times are Unix ms; all zeros mean no hold. */
+struct ring_hold {
+    uint16_t moving_to;        /* the destination of an operator's move, until that has ended */
+    int64_t replicas_until_ms; /* no replica of the group moves for balance */
+    int64_t leader_until_ms;   /* ring_group.leader keeps its replica and its leadership */
+};
+
 /* The record that describes one replication group in the cluster map: its hash slots, its members,
  * and any requested change (moving replicas to other nodes, splitting its slot range, or merging
  * with a neighbour). */
@@ -129,6 +140,7 @@ struct ring_group {
      * it, that is, stopped all its reads and writes. The index is set once every member has that
      * entry on disk. Until then it is 0, and the merge can be cancelled. */
     uint64_t sealed;
+    struct ring_hold hold;
 };
 
 /* A description of a cluster's traffic, by which it is recognized later. */
@@ -385,6 +397,11 @@ static inline bool ring_is_merged_away(const struct ring_group *g)
  * other nodes, splitting its hash slot range, or merging with a neighbour. A group undergoes only
  * one such change at a time. */
 bool ring_group_is_changing(const struct ring_group *g);
+/* These functions return the milliseconds for which the group's replicas, or its preferred leader,
+ * are still held at the Unix time `now_ms`, or 0. ring_group_is_held is true if either is. */
+int64_t ring_replicas_held_ms(const struct ring_group *g, int64_t now_ms);
+int64_t ring_leader_held_ms(const struct ring_group *g, int64_t now_ms);
+bool ring_group_is_held(const struct ring_group *g, int64_t now_ms);
 /* Returns true if two membership configurations of a group have their members on the same nodes
  * with the same roles, and neither has a learner (a non-voting member). */
 bool ring_same_nodes(const struct paxos_config *a, const struct paxos_config *b);

@@ -281,4 +281,143 @@ TEST(with_one_replica_a_lasting_load_moves_groups)
     stop(&t);
 }
 
+/* ---- holds ---- */
+
+static const struct ring_group *row_of(struct fixture *t, uint32_t group)
+{
+    return &group_of(map_of(t), group)->row;
+}
+
+/* Restarts each node, and thus also the leader of group 0. Each is down, but not dead. */
+static void restart_all(struct fixture *t)
+{
+    command(t, "SYNOD SET dead-node-timeout-ms 60000");
+    for (uint32_t node = 0; node < t->c.nodes; node++) {
+        cluster_kill(&t->c, node);
+        cluster_run(&t->c, 8000);
+        cluster_start(&t->c, node);
+        cluster_run(&t->c, 130000); /* A node that crashes twice in two minutes leads nothing. */
+    }
+    t->k = client_open(&t->c, 0);
+}
+
+static void run_until(struct fixture *t, int64_t unix_ms)
+{
+    assert_true(unix_ms > map_of(t)->wall_ms);
+    cluster_run(&t->c, (uint64_t)(unix_ms - map_of(t)->wall_ms));
+}
+
+static uint32_t replicas_on(struct fixture *t, uint32_t node)
+{
+    uint32_t count = 0;
+    for (uint32_t g = 0; g < map_of(t)->group_count; g++) count += holds(t, node, g);
+    return count;
+}
+
+TEST(moves_by_an_operator_outlast_restarts_and_are_balanced_when_their_holds_end)
+{
+    struct fixture t;
+    start(&t, 2, 4, 1);
+    int64_t began_ms = map_of(&t)->wall_ms;
+    command(&t, "SYNOD GROUP MOVE 1 2 1");
+    allow_moves(&t, 10000);
+    assert_true(holds(&t, 0, 1));
+    assert_int_equal(replicas_on(&t, 0), 2); /* Another group has made room. */
+    for (uint32_t g = 0; g < 4; g++) {
+        command(&t, "SYNOD SET moves-max 0");
+        for (int turn = holds(&t, 0, g) ? 0 : 1; turn < 2; turn++) {
+            COMMAND(&t, "SYNOD GROUP MOVE %u %d %d", g, 1 + turn, 2 - turn);
+            cluster_run(&t.c, 3000);
+        }
+    }
+    allow_moves(&t, 0);
+    uint32_t moved = moves(&t);
+    assert_non_null(strstr(command(&t, "SYNOD STATUS"), "replicas_held_ms"));
+    restart_all(&t);
+    run_until(&t, began_ms + RING_HOLD_MS);
+    assert_int_equal(replicas_on(&t, 0), 4);
+    assert_int_equal(moves(&t), moved);
+    cluster_run(&t.c, 60000);
+    assert_int_equal(replicas_on(&t, 0), 2);
+    assert_null(strstr(command(&t, "SYNOD STATUS"), "held"));
+    stop(&t);
+}
+
+static uint32_t led_by(struct fixture *t, uint32_t node)
+{
+    uint32_t count = 0;
+    for (uint32_t g = 0; g < map_of(t)->group_count; g++) count += cluster_leader(&t->c, g) == node;
+    return count;
+}
+
+TEST(transfers_by_an_operator_outlast_restarts_and_are_balanced_when_their_holds_end)
+{
+    struct fixture t;
+    start(&t, 3, 3, 3);
+    allow_moves(&t, 0);
+    int64_t began_ms = map_of(&t)->wall_ms;
+    for (uint32_t g = 0; g < 3; g++) COMMAND(&t, "SYNOD GROUP TRANSFER %u 2", g);
+    cluster_run(&t.c, 10000);
+    assert_int_equal(led_by(&t, 1), 3);
+    assert_non_null(strstr(command(&t, "SYNOD STATUS"), "leader_held_ms"));
+    restart_all(&t);
+    run_until(&t, began_ms + RING_HOLD_MS - 1000);
+    assert_int_equal(led_by(&t, 1), 3);
+    cluster_run(&t.c, 20000);
+    assert_int_equal(led_by(&t, 1), 1);
+    stop(&t);
+}
+
+TEST(a_held_leader_keeps_its_replica_when_a_node_joins)
+{
+    struct fixture t;
+    start(&t, 1, 4, 1);
+    command(&t, "SYNOD SET replicas 1");
+    for (uint32_t g = 0; g < 3; g++) COMMAND(&t, "SYNOD GROUP TRANSFER %u 1", g);
+    cluster_join(&t.c, 1, 0);
+    allow_moves(&t, 20000);
+    assert_true(holds(&t, 1, 3));
+    assert_int_equal(replicas_on(&t, 0), 3);
+    stop(&t);
+}
+
+TEST(a_drain_and_a_dead_node_override_holds)
+{
+    for (int dies = 0; dies < 2; dies++) {
+        struct fixture t;
+        start(&t, 4, 1, 3);
+        command(&t, "SYNOD GROUP MOVE 0 3 4");
+        allow_moves(&t, 5000);
+        command(&t, "SYNOD GROUP TRANSFER 0 4");
+        cluster_run(&t.c, 5000);
+        assert_int_equal(cluster_leader(&t.c, 0), 3);
+        if (dies)
+            cluster_kill(&t.c, 3);
+        else
+            command(&t, "SYNOD NODE DRAIN 4");
+        cluster_run(&t.c, 20000);
+        assert_true(holds(&t, 2, 0) && !holds(&t, 3, 0));
+        assert_null(strstr(command(&t, "SYNOD STATUS"), "held_leader"));
+        stop(&t);
+    }
+}
+
+/* An earlier release cannot read a row that has a hold. */
+TEST(nothing_is_held_until_the_upgrade_is_finished)
+{
+    struct fixture t = {0};
+    cluster_init_held(&t.c, 4, 1, 3);
+    cluster_run(&t.c, 5000);
+    t.k = client_open(&t.c, 0);
+    command(&t, "SYNOD GROUP TRANSFER 0 2");
+    command(&t, "SYNOD GROUP MOVE 0 3 4");
+    assert_int_equal(row_of(&t, 0)->hold.moving_to, 0);
+    cluster_run(&t.c, 5000);
+    assert_true(holds(&t, 3, 0));
+    assert_int_equal(row_of(&t, 0)->hold.replicas_until_ms | row_of(&t, 0)->hold.leader_until_ms,
+                     0);
+    assert_null(strstr(command(&t, "SYNOD STATUS"), "hold_ms"));
+    stop(&t);
+}
+
 TEST_MAIN

@@ -123,7 +123,7 @@ def only_the_majority_finishes_a_move_during_a_partition(env):
             for command in (("SYNOD", "SET", "dead-node-timeout-ms", 60000), ("SYNOD", "GROUP", "TRANSFER", 1, next(
                     r["node"] for r in groups[1]["replicas"] if r["node"] != victim.id))):
                 reply = c.execute(*command, node=rest[0])
-                expect(reply == b"OK" or "no voting replica" in reply, *command, "on the majority side returned", reply)
+                expect(reply == b"OK" or "no voting replica" in reply or "is moving away" in reply, *command, "on the majority side returned", reply)
             c.wait_ready(rest)
             load.wait_progress(50)
             for t in threads:

@@ -334,6 +334,42 @@ TEST(a_target_lasts_until_a_report_shows_exactly_its_voters)
     world_deinit(&w);
 }
 
+TEST(a_plan_from_before_a_request_of_an_operator_cannot_undo_it)
+{
+    struct world w;
+    char line[64];
+    boot(&w);
+    EXPECT_RUN(&w, JOIN_4, "4");
+    EXPECT_RUN(&w, "synod map state 4 2", "OK");
+    unsigned planned = (unsigned)epoch(&w);
+    EXPECT_RUN(&w, "synod group transfer 0 3", "OK");
+    EXPECT_RUN(&w, "synod group move 1 1 4", "OK");
+    EXPECT_BEGINS(&w, "synod group transfer 1 1", "REFUSED the replica of group 1 is moving away");
+    snprintf(line, sizeof line, "synod map leader 0 1 %u", planned);
+    EXPECT_BEGINS(&w, line, "REFUSED group 0 is held");
+    snprintf(line, sizeof line, "synod map retarget 1 %u 1 2 3", planned);
+    EXPECT_BEGINS(&w, line, "REFUSED group 1 is held");
+
+    /* With the current map, the driver has a reason, such as a failure. */
+    planned = (unsigned)epoch(&w);
+    snprintf(line, sizeof line, "synod map leader 0 1 %u", planned);
+    EXPECT_RUN(&w, line, "OK");
+    snprintf(line, sizeof line, "synod map retarget 1 %u 1 2 3", planned);
+    EXPECT_RUN(&w, line, "OK");
+    for (uint32_t id = 0; id < GROUPS; id++) {
+        struct ring_group g = group_of(&w, id);
+        assert_false(ring_group_is_held(&g, 0));
+    }
+    world_deinit(&w);
+}
+
+TEST(a_hold_that_a_wrong_clock_dated_in_the_future_has_no_effect)
+{
+    struct ring_group g = {.hold = {.replicas_until_ms = 100 * RING_HOLD_MS}};
+    assert_true(ring_group_is_held(&g, 99 * RING_HOLD_MS));
+    assert_false(ring_group_is_held(&g, 90 * RING_HOLD_MS));
+}
+
 TEST(invalid_moves_and_leader_transfers_report_the_cause)
 {
     struct world w;

@@ -596,4 +596,19 @@ TEST(a_merge_passes_over_large_groups_and_those_that_do_not_fit)
     assert_false(l.hold_moves);
 }
 
+TEST(a_held_group_delays_automatic_merges_but_not_those_of_an_operator)
+{
+    struct model m;
+    model_init(&m, 3, 16);
+    set_spread(&m, 26);
+    m.group[9].held = true;
+    assert_int_equal(run(&m, 20 * MINUTE), 16);
+
+    m.settings.layout.goal = 1; /* as if the hold had begun after the first merge */
+    assert_int_equal(run(&m, MINUTE), 2);
+    assert_int_equal(m.group[2].id, 9);
+    m.settings.layout.automatic = false;
+    assert_int_equal(run(&m, MINUTE), 1);
+}
+
 TEST_MAIN

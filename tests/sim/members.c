@@ -615,6 +615,7 @@ void members_check_invariants(struct sim *s)
     observe_behind(s);
     sim_observe_groups(s);
     members_observe_layout(s);
+    members_check_holds(s);
     count_rival_leaders(s);
     batch_cases_poll(s);
     for (uint32_t i = 0; i < s->nodes && !s->stop; i++) {

@@ -187,6 +187,12 @@ struct layout_observation {
     uint16_t driver; /* the last node that led group 0 */
 };
 
+/* The rows of the groups, as last seen by members_check_holds. */
+struct hold_observation {
+    uint64_t epoch; /* of the cluster map */
+    struct ring_group group[SIM_GROUPS_MAX];
+};
+
 struct id_observation {
     uint8_t state; /* in the newest cluster map */
     bool lost;     /* the node's disk was lost or damaged */
@@ -220,6 +226,7 @@ struct sim {
      * (checkers/group_index.c). */
     uint32_t group_id[SIM_GROUPS_MAX];
     struct layout_observation layout;
+    struct hold_observation holds;
     struct id_observation id[NODE_ID_MAX + 1]; /* by node id */
     bool skips_ids; /* joining nodes get the positions of removed nodes as soon as possible */
     uint32_t disks_made;
@@ -378,6 +385,8 @@ bool members_converged(struct sim *s, char *why, size_t size);
 /* Returns false, with the reason in `why`, if a converged cluster has an obvious way to balance the
  * bytes of its nodes. */
 bool members_are_balanced(struct sim *s, char *why, size_t size);
+/* Fails the run if the balancer has undone an operator's move or transfer (struct ring_hold). */
+void members_check_holds(struct sim *s);
 /* Fails the run if two replicas of a group are at the same log position but hold different data. */
 void members_check_digests(struct sim *s);
 

@@ -215,7 +215,7 @@ struct sim_options {
     X(restored_commits) X(restored_aborts)                                                         \
     /* counters of the mode standby */                                                             \
     X(standby_runs) X(standby_reads) X(standby_comparisons) X(standby_flushes) X(standby_loading)  \
-    X(standby_own_groups) X(byte_balances) \
+    X(standby_own_groups) X(byte_balances) X(held_group_changes) \
     X(standby_stranded) X(standby_planned) X(standby_failbacks) X(standby_abandoned)               \
     X(standby_forced) X(standby_promotion_crashes) X(standby_backlogs) X(standby_enlarged)         \
     /* times that the disks were searched after an erasure, and the secrets that had to be gone */ \

@@ -21,7 +21,7 @@ static const char group_usage[] =
     "       synod group recover DIR all     Do so for every replica in the directory\n\n"
     "A group is a set of replicas that stores a range of hash slots. The cluster places\n"
     "replicas and leaders automatically; these commands request a change by hand and do not\n"
-    "wait for it.\n\n"
+    "wait for it. The balancer does not undo a move or a transfer for 15 minutes.\n\n"
     "`recover` is a last resort for groups that have permanently lost a majority of their\n"
     "replicas. Writes that only the lost replicas had are lost. The node that owns DIR must be\n"
     "stopped. Compare the surviving directories, and recover each group from the one with the\n"
@@ -61,6 +61,22 @@ static int group_merge(struct client *c, int64_t group)
     return EXIT_DONE;
 }
 
+/* Prints how long a requested move or transfer lasts. The request has succeeded, so a failure to
+ * read the status is no error. */
+static void print_hold(struct client *c)
+{
+    struct cluster_status o;
+    char error[256];
+    if (!status_fetch(&o, c, error, sizeof error)) return;
+    if (o.hold_ms)
+        printf("this lasts for %lld minutes, unless a failure, a drain or a rule for zones forbids "
+               "it\n",
+               (long long)o.hold_ms / 60000);
+    else
+        puts("the balancer may undo this at any time, until you run `synod upgrade finish`");
+    status_free(&o);
+}
+
 static int group_run(struct client **c, const char *at, const char *verb, int count,
                      const int64_t *n)
 {
@@ -75,12 +91,14 @@ static int group_run(struct client **c, const char *at, const char *verb, int co
             printf("the replica of group %lld will move from node %lld to node %lld; follow it "
                    "with `synod group list`\n",
                    (long long)n[0], (long long)n[1], (long long)n[2]);
+        if (status == EXIT_DONE) print_hold(*c);
         return status;
     }
     status = admin_call_ok(*c, "SYNOD GROUP TRANSFER %lld %lld", (long long)n[0], (long long)n[1]);
     if (status == EXIT_DONE)
         printf("node %lld will become the leader of group %lld\n", (long long)n[1],
                (long long)n[0]);
+    if (status == EXIT_DONE) print_hold(*c);
     return status;
 }
 

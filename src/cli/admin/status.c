@@ -252,6 +252,19 @@ static void print_move(FILE *out, const struct status_group *g)
     fprintf(out, started ? "\n" : "  not started yet\n");
 }
 
+static void print_holds(FILE *out, const struct status_group *g)
+{
+    if (g->replicas_held_ms)
+        fprintf(out, "group %lld: its replicas are held for %lld min after an operator's move\n",
+                (long long)g->id, (long long)(g->replicas_held_ms + 30000) / 60000);
+    if (g->leader_held_ms)
+        fprintf(out,
+                "group %lld: node %lld is held as its leader for %lld min after an operator's "
+                "transfer\n",
+                (long long)g->id, (long long)g->held_leader,
+                (long long)(g->leader_held_ms + 30000) / 60000);
+}
+
 void status_print_moves(FILE *out, const struct cluster_status *o)
 {
     if (o->layout.goal)
@@ -266,6 +279,7 @@ void status_print_moves(FILE *out, const struct cluster_status *o)
         if (g->merges_with)
             fprintf(out, "group %lld: takes over group %lld\n", (long long)g->id,
                     (long long)g->merges_with);
+        print_holds(out, g);
     }
     for (size_t i = 0; i < o->node_count; i++) {
         const struct status_node *n = &o->node[i];

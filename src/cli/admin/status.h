@@ -24,6 +24,8 @@
  *                  a node that is down for longer is replaced
  *   absence_limit_ms
  *                  a node that returns sooner catches up from the log, at the recent write rate
+ *   hold_ms        how long an operator's move or transfer lasts; absent until the upgrade from
+ *                  0.13 is finished
  *   moves_max      the most replicas that one host sends or receives at once
  *   colocate       the colocation rules, separated by commas, or "none" (optional)
  *   layout         an object about the number of groups (docs/how-to/scale.md), with:
@@ -150,6 +152,10 @@
  *   target         during a move, the ids of the nodes that will hold the group
  *   splits_at      during a split, the first slot of the new group
  *   merges_with    during a merge, the group that this one absorbs
+ *   replicas_held_ms
+ *                  after an operator's move, the time left until replicas may move for balance
+ *   held_leader, leader_held_ms
+ *                  after an operator's transfer, the node and the time left for which it leads
  *   transactions   up to 64 cross-group transactions with locks or writes in the group
  *                  (optional; reported only by the leader), each with:
  *     id           such as "1.7.42"
@@ -178,8 +184,8 @@ void status_print(FILE *out, const struct cluster_status *o);
 /* With `by_host`, the lanes of a host share one row. */
 void status_print_nodes(FILE *out, const struct cluster_status *o, bool by_host);
 void status_print_groups(FILE *out, const struct cluster_status *o);
-/* Prints the part of `synod status` about replicas that are moving between nodes. Prints nothing if
- * no move is in progress. */
+/* Prints the part of `synod status` about replicas that are moving between nodes, and about held
+ * groups. Prints nothing if there are none. */
 void status_print_moves(FILE *out, const struct cluster_status *o);
 /* Prints the times before which deleted data is gone, and what holds an erasure back. */
 void status_print_erasure(FILE *out, const struct status_erasure *e);

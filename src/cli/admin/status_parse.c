@@ -123,6 +123,7 @@ static bool read_cluster(struct cluster_status *o, json_t *j, json_error_t *erro
     text_copy(o->version, sizeof o->version, version);
     text_copy(o->state, sizeof o->state, state);
     o->election_patience_ms = json_integer_value(json_object_get(j, "election_patience_ms"));
+    o->hold_ms = json_integer_value(json_object_get(j, "hold_ms"));
     text_copy(o->summary, sizeof o->summary, json_string_value(json_object_get(j, "summary")));
     o->epoch = epoch, o->self = self, o->replicas = replicas;
     o->certificate_expiry_s = json_integer_value(json_object_get(j, "certificate_expiry_s"));
@@ -301,6 +302,9 @@ static bool read_group(struct status_group *g, json_t *j, json_error_t *error)
     g->id = id, g->leader = leader, g->chosen = chosen;
     g->keys = keys, g->ops_per_s = ops, g->splits_at = splits_at, g->merges_with = merges_with;
     g->recovered_ms = recovered;
+    g->replicas_held_ms = json_integer_value(json_object_get(j, "replicas_held_ms"));
+    g->held_leader = json_integer_value(json_object_get(j, "held_leader"));
+    g->leader_held_ms = json_integer_value(json_object_get(j, "leader_held_ms"));
     return read_arrays(g, slots, replicas, target, error);
 }
 

@@ -76,6 +76,7 @@ struct status_group {
      * lost majority (`synod group recover`); 0 if that never happened. */
     int64_t recovered_ms;
     int64_t merges_with; /* The group that this one absorbs during a merge; otherwise 0. */
+    int64_t replicas_held_ms, held_leader, leader_held_ms; /* 0 without such a hold. */
 };
 
 /* The "zones" object of the reply. All zeros if the node is too old to report it. */
@@ -93,6 +94,7 @@ struct status_zones {
 struct cluster_status {
     char cluster[20], version[20], state[16], summary[400];
     int64_t election_patience_ms;
+    int64_t hold_ms; /* 0 if the cluster version has no holds. */
     int64_t epoch, self, replicas, dead_node_timeout_ms, moves_max; /* -1 if not reported. */
     int64_t absence_limit_ms;                                       /* Likewise. */
     /* The Unix time at which the replying node's TLS certificate expires; 0 without a

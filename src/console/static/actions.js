@@ -87,7 +87,7 @@ export function transfer(group) {
   const options = successors(group).map(({ node }) => h("option", { value: node }, `Node ${node}`));
   confirmChange({
     title: `Transfer the leadership of group ${group.id}?`,
-    text: `Node ${group.leader} leads this group. Its commands wait briefly during the transfer. The cluster may move the leadership again to balance the nodes.`,
+    text: `Node ${group.leader} leads this group. Its commands wait briefly during the transfer. After 15 minutes, the cluster may move the leadership again to balance the nodes.`,
     fields: h("label", null, "New leader", h("select", { name: "node" }, options)),
     verb: "Transfer leadership",
     action: (form) => change(["SYNOD", "GROUP", "TRANSFER", group.id, form.get("node")],

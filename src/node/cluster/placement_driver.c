@@ -30,7 +30,7 @@
 #define NODES_PER_COMMAND 16 /* a round sends one more command for each this many nodes */
 /* The most that the load adds to the weights of groups that have one replica, in thousandths. */
 #define LOAD_PART_MAX    250
-#define COMMAND_ARGS_MAX (3 + PAXOS_MEMBERS_MAX)
+#define COMMAND_ARGS_MAX (4 + PAXOS_MEMBERS_MAX)
 
 struct placement_driver {
     struct node *node;
@@ -318,6 +318,8 @@ static void plan_group(struct plan *p, struct node *n, const struct ring_group *
                                   .load = report.lasting_load + GROUP_LOAD_MIN,
                                   .leader = report.leader,
                                   .disk_bytes = report.size.disk_bytes};
+    g->replicas_held = ring_replicas_held_ms(r, n->wall_ms) > 0;
+    g->held_leader = ring_leader_held_ms(r, n->wall_ms) ? r->leader : 0;
     p->lacks_sizes |= awaits_size(n, r, &report);
     if (!has_voter_on(r, g->leader)) g->leader = 0;
     if (is_occupied(n, r)) plan_running(p, r, g);
@@ -408,9 +410,11 @@ static struct voters voters_after(const struct plan *p, const struct placement_m
 
 static void request_voters(struct placement_driver *d, uint32_t group, struct voters v)
 {
-    uint64_t number[1 + PAXOS_MEMBERS_MAX] = {group};
-    for (uint32_t i = 0; i < v.count; i++) number[1 + i] = v.node[i];
-    if (v.count) send_command(d, "TARGET", number, 1 + v.count);
+    bool has_holds = d->node->ring.cluster_version >= CLUSTER_VERSION_HOLDS;
+    uint64_t number[2 + PAXOS_MEMBERS_MAX] = {group, d->node->ring.epoch};
+    uint32_t count = 1 + has_holds;
+    for (uint32_t i = 0; i < v.count; i++) number[count++] = v.node[i];
+    if (v.count) send_command(d, has_holds ? "RETARGET" : "TARGET", number, count);
 }
 
 /* With `survive zone`, a target may keep dead voters. Returns true if the reconciler can reach it
@@ -533,7 +537,9 @@ static void request_leader_changes(struct placement_driver *d, const struct plan
         bool known =
             g->leader && to && to != g->leader && to != row->leader && !p->target[i].changed;
         if (!known || row->target_count || paxos_config_member(&row->config, to) < 0) continue;
-        send_command(d, "LEADER", (uint64_t[]){g->id, to}, 2);
+        /* A held leader gets its group back after a restart. */
+        if (g->held_leader && node_row(n, g->held_leader)->state == RING_NODE_DOWN) continue;
+        send_command(d, "LEADER", (uint64_t[]){g->id, to, n->ring.epoch}, 3);
     }
 }
 
@@ -751,10 +757,11 @@ static bool change_layout(struct placement_driver *d)
         (l.action == LAYOUT_SPLIT && l.trial.state != n->ring.layout.trial.state))
         request_goal(d, l.goal, layout_data_groups(&in), &l.trial);
     mem_free(in.group);
+    uint64_t epoch = n->ring.epoch;
     switch (l.action) {
     case LAYOUT_SPLIT: send_command(d, "SPLIT", (uint64_t[]){l.group, l.slot}, 2); break;
-    case LAYOUT_MERGE: send_command(d, "MERGE", (uint64_t[]){l.group}, 1); break;
-    case LAYOUT_TRANSFER: send_command(d, "LEADER", (uint64_t[]){l.group, l.node}, 2); break;
+    case LAYOUT_MERGE: send_command(d, "MERGE", (uint64_t[]){l.group, epoch}, 2); break;
+    case LAYOUT_TRANSFER: send_command(d, "LEADER", (uint64_t[]){l.group, l.node, epoch}, 3); break;
     default: break;
     }
     return l.hold_moves;
@@ -907,6 +914,11 @@ static void describe_obstacles(const struct plan *p, size_t waiting, struct buf 
 {
     const struct node *n = p->owner;
     const struct placement_summary *s = &p->summary;
+    size_t held = 0;
+    for (size_t i = 0; i < p->in.group_count; i++) held += p->group[i].replicas_held;
+    if (held)
+        buf_printf(out, "%zu groups do not move for balance, because an operator has moved them\n",
+                   held);
     if (waiting)
         buf_printf(out,
                    "%zu groups cannot move because no permitted node has enough free disk space; "

@@ -202,6 +202,16 @@ static json_t *transactions_json(struct group *g)
 
 /* Describes a group. The members come from this node's replica, or from the cluster map if there is
  * none. */
+static void put_hold(const struct group *g, json_t *j)
+{
+    int64_t replicas_ms = ring_replicas_held_ms(&g->row, g->node->wall_ms);
+    int64_t leader_ms = ring_leader_held_ms(&g->row, g->node->wall_ms);
+    if (replicas_ms) json_object_set_new(j, "replicas_held_ms", json_integer(replicas_ms));
+    if (!leader_ms) return;
+    json_object_set_new(j, "held_leader", json_integer(g->row.leader));
+    json_object_set_new(j, "leader_held_ms", json_integer(leader_ms));
+}
+
 static json_t *group_json(struct group *g)
 {
     char ballot[48] = "";
@@ -240,6 +250,7 @@ static json_t *group_json(struct group *g)
         json_object_set_new(j, "recovered_ms", json_integer((json_int_t)g->shard->recovered_ms));
     if (g->row.split_id) json_object_set_new(j, "splits_at", json_integer(g->row.split_at));
     if (g->row.merge_id) json_object_set_new(j, "merges_with", json_integer(g->row.merge_id));
+    put_hold(g, j);
     return j;
 }
 
@@ -344,6 +355,9 @@ void status_json(struct node *n, struct buf *out)
                             json_string(colocation_name(&n->identity.colocation)));
     json_object_set_new(json_object_get(whole, "cluster"), "absence_limit_ms",
                         json_integer((json_int_t)retention_absence_limit_ms(n)));
+    if (n->ring.cluster_version >= CLUSTER_VERSION_HOLDS)
+        json_object_set_new(json_object_get(whole, "cluster"), "hold_ms",
+                            json_integer(RING_HOLD_MS));
     if (n->cluster.health.pauses.patience_ms)
         json_object_set_new(json_object_get(whole, "cluster"), "election_patience_ms",
                             json_integer(n->cluster.health.pauses.patience_ms));

@@ -25,6 +25,18 @@ static bool text_arg(struct bytes from, char *to, size_t size)
     return true;
 }
 
+static bool supports_holds(const struct map_change *c)
+{
+    return c->settings.cluster_version >= CLUSTER_VERSION_HOLDS;
+}
+
+/* Ends the holds that the group's new target contradicts. */
+static void fit_hold_to_target(struct ring_group *g)
+{
+    if (!ring_group_is_target(g, g->hold.moving_to)) g->hold.moving_to = 0;
+    if (!ring_group_is_target(g, g->leader)) g->hold.leader_until_ms = 0;
+}
+
 /* ---- commands sent by nodes ---- */
 
 /* MAP BOOT row...: writes the first map of a cluster. The node and group rows are written only if
@@ -274,7 +286,8 @@ static void map_report(struct view *v, const struct cmd_args *a, struct reply *o
         if (!merge_keep_colocated(&c, &g)) return;
     }
     bool reached = g.target_count && ring_group_target_reached(&g, &g.config);
-    if (reached) g.target_count = 0;
+    if (reached && g.hold.moving_to) g.hold.replicas_until_ms = v->wall_ms + RING_HOLD_MS;
+    if (reached) g.target_count = 0, g.hold.moving_to = 0;
     if (newer || reached) {
         map_put_group(&c, &g);
         map_change_end(&c);
@@ -329,7 +342,8 @@ static bool check_target_hosts(struct map_change *c, const struct ring_group *g)
     return true;
 }
 
-/* MAP TARGET group node...: sets the nodes that should hold the group's voters. */
+/* MAP RETARGET group epoch node...: sets the nodes that should hold the group's voters. Before
+ * CLUSTER_VERSION_HOLDS, the command is MAP TARGET and has no epoch. */
 static void map_target(struct view *v, const struct cmd_args *a, struct reply *out)
 {
     struct map_change c;
@@ -338,12 +352,15 @@ static void map_target(struct view *v, const struct cmd_args *a, struct reply *o
     int64_t id, node;
     if (!map_change_begin(&c, v, out) || !arg_i64(&c, a, 3, &id) || !map_get_group(&c, id, &g))
         return;
-    if (a->count < 5 || a->count > 4 + PAXOS_MEMBERS_MAX) {
+    bool has_epoch = arg_is(a, 2, "retarget");
+    uint32_t first = 4 + has_epoch;
+    if (a->count <= first || a->count > first + PAXOS_MEMBERS_MAX) {
         reply_error(out, ERR_SYNTAX);
         return;
     }
+    if (has_epoch && !map_check_hold_is_known(&c, &g, a, 4)) return;
     g.target_count = 0;
-    for (uint32_t i = 4; i < a->count; i++) {
+    for (uint32_t i = first; i < a->count; i++) {
         if (!arg_i64(&c, a, i, &node) || !map_get_node(&c, node, &n)) return;
         if (ring_group_is_target(&g, (uint16_t)node)) {
             reply_errorf(
@@ -354,13 +371,14 @@ static void map_target(struct view *v, const struct cmd_args *a, struct reply *o
         g.target[g.target_count++] = (uint16_t)node;
     }
     if (!check_target_hosts(&c, &g)) return;
+    fit_hold_to_target(&g);
     map_put_group(&c, &g); /* only the group's leader knows whether the target has been reached */
     map_change_end(&c);
     reply_ok(out);
 }
 
-/* MAP LEADER group node, and the operator's GROUP TRANSFER. The latter also rewrites the node's
- * row, which ends its probation (node/cluster/map_sync.c). */
+/* MAP LEADER group node [epoch], and the operator's GROUP TRANSFER. The latter holds the leader,
+ * and also rewrites the node's row, which ends its probation (node/cluster/map_sync.c). */
 static void map_leader(struct view *v, const struct cmd_args *a, struct reply *out)
 {
     struct map_change c;
@@ -377,13 +395,20 @@ static void map_leader(struct view *v, const struct cmd_args *a, struct reply *o
                      (long long)node, (long long)id);
         return;
     }
-    if (!zones_check_leader(&c, &g, (uint16_t)node)) return;
+    if (!zones_check_leader(&c, &g, (uint16_t)node) || !map_check_hold_is_known(&c, &g, a, 5))
+        return;
     struct ring_node target;
     bool by_operator = arg_is(a, 2, "transfer");
     if (by_operator && !map_get_node(&c, node, &target)) return;
+    if (by_operator && g.target_count && !ring_group_is_target(&g, target.id))
+        return reply_failf(
+            out, FAILURE_UNSAFE_CHANGE,
+            "the replica of group %u is moving away from node %u; choose another node", g.id,
+            target.id);
     if (by_operator) map_put_node(&c, &target);
     if (g.leader != node || by_operator) {
         g.leader = (uint16_t)node;
+        g.hold.leader_until_ms = by_operator && supports_holds(&c) ? v->wall_ms + RING_HOLD_MS : 0;
         map_put_group(&c, &g);
         map_change_end(&c);
     }
@@ -410,6 +435,7 @@ static void map_master(struct view *v, const struct cmd_args *a, struct reply *o
         c.settings.sentinel = (struct ring_sentinel){n.id, c.settings.sentinel.epoch + 1};
         c.settings.epoch++;
         c.changed = true;
+        if (g.leader != n.id) g.hold.leader_until_ms = 0;
         g.leader = n.id;
         if (paxos_config_member(&g.config, n.id) >= 0) map_put_group(&c, &g);
     }
@@ -516,7 +542,7 @@ static void cmd_map(struct view *v, const struct cmd_args *a, struct reply *out)
                 {"config", map_config},      {"backup", map_backup},
                 {"custody", map_custody},    {"erasure", map_erasure},
                 {"zones", map_leader_zones}, {"survive", map_survive_zone},
-                {"epoch", map_epoch}};
+                {"epoch", map_epoch},        {"retarget", map_target}};
     for (size_t i = 0; i < COUNT_OF(part); i++) {
         if (!arg_is(a, 2, part[i].name)) continue;
         part[i].fn(v, a, out);
@@ -567,6 +593,8 @@ static void group_move(struct map_change *c, struct ring_group *g, const struct 
         g->target[g->target_count++] = i == at ? n.id : g->config.member[i].node;
     if (!check_target_hosts(c, g) || !zones_check_target(c, g, "choose a node in another zone"))
         return;
+    if (supports_holds(c)) g->hold.moving_to = n.id;
+    fit_hold_to_target(g);
     map_put_group(c, g);
     map_change_end(c);
     reply_ok(c->out);

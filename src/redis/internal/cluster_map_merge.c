@@ -47,8 +47,8 @@ static void target_put(struct ring_group *g, const struct paxos_config *at)
         if (at->member[i].role != PAXOS_LEARNER) g->target[g->target_count++] = at->member[i].node;
 }
 
-/* MAP MERGE id, GROUP MERGE id: starts to merge the right neighbour into this group. Replies with
- * the neighbour's id. */
+/* MAP MERGE id [epoch], GROUP MERGE id: starts to merge the right neighbour into this group.
+ * Replies with the neighbour's id. */
 void map_merge(struct view *v, const struct cmd_args *a, struct reply *out)
 {
     struct map_change c;
@@ -77,7 +77,9 @@ void map_merge(struct view *v, const struct cmd_args *a, struct reply *out)
                     g.slot_hi);
         return;
     }
-    if (!map_check_group_idle(&c, &right.found)) return;
+    if (!map_check_group_idle(&c, &right.found) || !map_check_hold_is_known(&c, &right.found, a, 4))
+        return;
+    right.found.hold = (struct ring_hold){0};
     g.merge_id = right.found.id;
     right.found.merging = true;
     right.found.sealed = 0;

@@ -77,6 +77,12 @@ bool arg_i64(struct map_change *c, const struct cmd_args *a, uint32_t i, int64_t
  * one such change at a time. */
 bool map_check_group_idle(struct map_change *c, const struct ring_group *g);
 
+/* Argument `i`, if it exists, is the epoch of the map on which the placement driver has based a
+ * change of the group. Returns false after an error reply if the group is held (struct ring_hold)
+ * and has changed since, because the driver may then not know of the operator's request. */
+bool map_check_hold_is_known(struct map_change *c, const struct ring_group *g,
+                             const struct cmd_args *a, uint32_t i);
+
 /* The operator's command SYNOD NODE. See cluster_map_nodes.c. */
 void map_node_command(struct view *v, const struct cmd_args *a, struct reply *out);
 /* Starts or cancels a drain in *n, which the caller must write. For a node that is not live, the

@@ -1,5 +1,7 @@
 /* Checks at the end of a run that placement has balanced bytes. The rule is much weaker than the
- * planner's, so that it needs no model of fair shares. It applies only to nodes that are alike. */
+ * planner's, so that it needs no model of fair shares. It applies only to nodes that are alike.
+ *
+ * Also checks throughout a run that the balancer does not undo an operator's request. */
 #include "node/cluster/cluster.h"
 #include "sim/lanes.h"
 #include "sim/members.h"
@@ -91,6 +93,15 @@ static bool has_smaller_share(const struct sim *s, const struct balance *b, uint
            !lanes_share_machine(&s->member[from], &s->member[to]);
 }
 
+static bool is_held_on(const struct sim *s, const struct node *map, uint32_t g, uint32_t host)
+{
+    struct ring_row row;
+    if (!node_ring_row(map, RING_ROW_GROUP, s->group_id[g], &row)) return false;
+    return ring_replicas_held_ms(&row.group, map->wall_ms) ||
+           (ring_leader_held_ms(&row.group, map->wall_ms) &&
+            row.group.leader == s->member[host].id);
+}
+
 bool members_are_balanced(struct sim *s, char *why, size_t size)
 {
     const struct node *map = members_newest_map(s);
@@ -101,7 +112,7 @@ bool members_are_balanced(struct sim *s, char *why, size_t size)
         HOST_SET_FOR_EACH (from, &b.holders[g])
             for (uint32_t to = 0; to < s->nodes; to++) {
                 if (!should_move(&b, g, from, to) || crowds_machine(s, g, from, to)) continue;
-                if (holds_heavy_group(s, &b, from)) continue;
+                if (holds_heavy_group(s, &b, from) || is_held_on(s, map, g, from)) continue;
                 if (has_smaller_share(s, &b, to, from, map->ring.replicas)) continue;
                 snprintf(why, size,
                          "node %u has %" PRIu64 " bytes and node %u has %" PRIu64
@@ -113,4 +124,65 @@ bool members_are_balanced(struct sim *s, char *why, size_t size)
     if (map->ring.layout.split_bytes && (uint32_t)node_set_count(b.members) > map->ring.replicas)
         SIM_COUNT(s, byte_balances);
     return true;
+}
+
+/* ---- holds ---- */
+
+/* Returns true if every running node has cause to leave the group's replica on `id` alone, or also
+ * its leadership. A node's row that is not newer than the group's was known to the driver. */
+static bool must_stay(const struct sim *s, const struct node *map, const struct ring_group *g,
+                      uint16_t id, bool as_leader)
+{
+    const struct ring_node *row = node_row(map, id);
+    if (row->id != id || row->state != RING_NODE_SERVING || row->epoch > g->epoch || row->witness)
+        return false;
+    for (const struct member *m = s->member; m < s->member + s->nodes; m++) {
+        if (m->state != MEMBER_UP) continue;
+        bool leads = g->leader == id && ring_leader_held_ms(g, m->node->wall_ms);
+        bool held = leads || (!as_leader && ring_replicas_held_ms(g, m->node->wall_ms));
+        if (!held || node_disk_is_full(m->node, id)) return false;
+    }
+    return true;
+}
+
+/* `before` and `after` differ by one change of the map. */
+static void check_change(struct sim *s, const struct node *map, const struct ring_group *before,
+                         const struct ring_group *after)
+{
+    if (before->state != RING_GROUP_SERVING || before->id != after->id ||
+        !ring_group_is_held(before, map->wall_ms))
+        return;
+    SIM_COUNT(s, held_group_changes);
+    if (after->state != RING_GROUP_SERVING || after->merging || after->merge_id) return;
+    if (after->leader != before->leader && !after->hold.leader_until_ms &&
+        must_stay(s, map, before, before->leader, true))
+        sim_fail(s, SIM_LIVENESS, "group %u: the balancer replaced the held leader, node id %u",
+                 before->id, before->leader);
+    if (before->target_count || after->target_count != before->config.count ||
+        after->hold.moving_to)
+        return;
+    for (int i = 0; i < before->config.count; i++) {
+        const struct paxos_member *m = &before->config.member[i];
+        if (m->role == PAXOS_VOTER && !ring_group_is_target(after, m->node) &&
+            must_stay(s, map, before, m->node, false))
+            sim_fail(s, SIM_LIVENESS,
+                     "group %u: the balancer moves the held replica from node id %u", before->id,
+                     m->node);
+    }
+}
+
+void members_check_holds(struct sim *s)
+{
+    struct hold_observation *seen = &s->holds;
+    const struct node *map = members_newest_map(s);
+    struct ring_row row;
+    /* The rules for zones and for hosts override a hold. */
+    if (!map || map->ring.epoch <= seen->epoch || s->regions || sim_has(s, SIM_WITH_LANES)) return;
+    for (uint32_t g = 0; g < s->groups; g++) {
+        if (!node_ring_row(map, RING_ROW_GROUP, s->group_id[g], &row))
+            row.group = (struct ring_group){0};
+        if (row.group.epoch == seen->epoch + 1) check_change(s, map, &seen->group[g], &row.group);
+        seen->group[g] = row.group;
+    }
+    seen->epoch = map->ring.epoch;
 }

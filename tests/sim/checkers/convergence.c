@@ -456,6 +456,21 @@ static bool sentinel_converged(struct convergence *t)
                          is_witness(t, master) ? "a witness" : ring_node_state_name(state));
 }
 
+/* An automatic merge waits for a group that an operator has placed. */
+static bool merge_waits_for_hold(const struct convergence *t)
+{
+    struct ring_row row;
+    uint32_t groups = 0, held = 0;
+    for (uint32_t g = 0; g < t->s->groups; g++) {
+        if (!node_ring_row(t->map, RING_ROW_GROUP, t->s->group_id[g], &row) ||
+            row.group.state != RING_GROUP_SERVING)
+            continue;
+        groups++;
+        held += ring_group_is_held(&row.group, t->map->wall_ms);
+    }
+    return held && t->settings.layout.automatic && groups > t->settings.layout.goal;
+}
+
 bool members_converged(struct sim *s, char *why, size_t size)
 {
     struct convergence t = {.s = s, .map = members_newest_map(s), .why = why, .size = size};
@@ -470,7 +485,7 @@ bool members_converged(struct sim *s, char *why, size_t size)
     for (uint32_t i = 0; i < s->nodes; i++)
         if (s->member[i].state == MEMBER_UP && !member_converged(&t, &s->member[i])) return false;
     if (!sentinel_converged(&t)) return false;
-    if (t.settings.layout.goal && !t.degraded)
+    if (t.settings.layout.goal && !t.degraded && !merge_waits_for_hold(&t))
         return NOT_CONVERGED(&t, "the number of groups has not reached %u", t.settings.layout.goal);
     return t.slots == SLOT_COUNT
                ? true
