@@ -60,8 +60,6 @@ zstd = dependency('libzstd')
 crypto = dependency('libcrypto')
 ssl = dependency('libssl', version: '>= 3.0')
 pcre2 = dependency('libpcre2-8')
-utf8proc = dependency('libutf8proc').partial_dependency(link_args: true, links: true)
-stemmer = cc.find_library('stemmer')
 libm = cc.find_library('m')
 
 # Each module is a static library and may use only the modules listed before it
@@ -91,6 +89,7 @@ fs = import('fs')
 extensions = []      # their folders
 node_extensions = [] # dependencies of every program that runs a node
 cli_extensions = []  # dependencies of the synod program alone
+session_extensions = [] # sources of the fuzzer of commands (tests/redis/session.h)
 if fs.is_dir('ext')
   subdir('ext')
 endif

@@ -89,7 +89,7 @@ test-apps: program $(BUILD)/toolchains $(BUILD)/juicefs ## Test libraries such a
 	/usr/bin/python3 tests/real/apps.py $(SYNOD) --long --node-modules $(BUILD)/tests/real/apps
 	/usr/bin/python3 tests/real/sentinel.py $(SYNOD) --long --node-modules $(BUILD)/tests/real/npm
 	/usr/bin/python3 tests/real/cache_and_queue.py $(SYNOD)
-	/usr/bin/python3 tests/real/search_apps.py $(SYNOD) --node-modules $(BUILD)/tests/real/search-apps
+	PYTHONPATH=tests/real /usr/bin/python3 ext/search/tests/search_apps.py $(SYNOD) --node-modules $(BUILD)/tests/real/search-apps
 	@tools/deps --java
 	$(APPS_TEST) tests/real/compiled_apps.py $(SYNOD) --long --node-modules $(BUILD)/tests/real/compiled
 	$(APPS_TEST) tests/real/go_example.py $(SYNOD)

@@ -8,7 +8,7 @@
 #include "backup/standby_batch.h"
 #include "backup/value_check.h"
 #include "redis/internal/write_set.h"
-#include "redis/search/catalog_row.h"
+#include "redis/index/catalog_row.h"
 #include "backup/initial_layout.h"
 #include "ring/ring.h"
 #include "shard/effects.h"

@@ -3,7 +3,7 @@
 #include "backup/value_check.h"
 #include "base/mem.h"
 #include "redis/encoding/object.h"
-#include "redis/search/catalog_row.h"
+#include "redis/index/catalog_row.h"
 #include "ring/ring.h"
 #include "shard/effects.h"
 #include "shard/entry.h"

@@ -2,6 +2,7 @@
 #include "node/features/features.h"
 #include "base/assert.h"
 #include "node/loop.h"
+#include "redis/index/indexer.h"
 
 static const struct feature *const built_in[FEATURE_COUNT] = {
     /* clang-format off */
@@ -13,7 +14,6 @@ static const struct feature *const built_in[FEATURE_COUNT] = {
     [FEATURE_FEEDS] = &feeds_feature,
     [FEATURE_HISTORY] = &history_feature,
     [FEATURE_JOBS] = &jobs_feature,
-    [FEATURE_SEARCH] = &search_feature,
     [FEATURE_SITES] = &sites_feature,
     [FEATURE_STANDBY] = &standby_feature,
     [FEATURE_TOKENS] = &tokens_feature,
@@ -22,8 +22,9 @@ static const struct feature *const built_in[FEATURE_COUNT] = {
 
 void features_list(const struct feature **out)
 {
-    ASSERT(FEATURE_COUNT + EXTENSION_COUNT(features) <= FEATURES_MAX);
+    ASSERT(FEATURE_COUNT + EXTENSION_COUNT(features) + !indexer_get() <= FEATURES_MAX);
     for (size_t id = 0; id < FEATURE_COUNT; id++) *out++ = built_in[id];
     EXTENSION_FOR_EACH (features, f) *out++ = f;
+    if (!indexer_get()) *out++ = &no_indexer_feature;
     *out = NULL;
 }

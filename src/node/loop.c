@@ -7,7 +7,7 @@
 #include "node/core/event_log.h"
 #include "node/core/memory_budget.h"
 #include "node/db_snapshot/db_snapshot.h"
-#include "node/frontend/cursors.h"
+#include "node/frontend/client_bus.h"
 #include "node/frontend/follower_reads.h"
 #include "node/frontend/incidents/workload.h"
 #include "node/report/encryption_status.h"
@@ -108,7 +108,6 @@ void node_on_timer(struct timer *a)
         incidents_end_check(n);
     }
     client_bus_tick(n);
-    cursors_tick(n);
     budget_work_tick(n);
     redirect_tick(n);
     monitor_tick(n);

@@ -13,7 +13,7 @@
 #include "node/replica/catch_up.h"
 #include "node/replica/hot_session.h"
 #include "node/core/settings.h"
-#include "node/frontend/cursors.h"
+#include "node/frontend/client_bus.h"
 #include "node/frontend/user_memory.h"
 #include "node/frontend/follower_reads.h"
 #include "node/frontend/incidents/workload.h"
@@ -422,7 +422,6 @@ static void free_client_work(struct node *n)
     }
     map_deinit(&n->clients.by_id);
     user_memory_free(n);
-    cursors_free(n);
     client_bus_free(n);
     txn_free_all(n);
     db_snapshot_creations_free(n);

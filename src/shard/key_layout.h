@@ -14,9 +14,9 @@
  *   slot:2 'f' feed:8 position:12    an event that awaits relaying (redis/feed/event.h)
  *   slot:2 'g' feed                  the progress of a feed's stream (redis/feed/sink.h)
  *   slot:2 'h'                       the catalog of search indexes, in the group's first slot
- *                                    (redis/search/catalog.h)
+ *                                    (redis/index/catalog.h)
  *   slot:2 'i' index:4 suffix        a row of a search index, in an anchor slot
- *                                    (redis/search/rows.h)
+ *                                    (redis/index/anchor_row.h)
  *   slot:2 'm' h48:6 key             the meta row of a user key: type, expiry time, and a string
  *                                    value or a collection header (redis/encoding/object.h)
  *   slot:2 'o' token                 the stored reply for an idempotency token
@@ -55,7 +55,7 @@
 #define KEYS_FOLLOW 0x07
 /* Key type bytes for pseudo-records that are never stored on disk. A transaction reads them to
  * request a page of a key scan (redis/command/scan_txn.h), a copy of a large value
- * (redis/internal/staged_copy.h) or a group's part of a search (redis/search/scatter.h). */
+ * (redis/internal/staged_copy.h) or a group's part of a search (redis/index/scatter.h). */
 #define KEYS_PAGE          0x05
 #define KEYS_COPY          0x06
 #define KEYS_SCATTER       0x08

@@ -105,8 +105,8 @@ void view_begin(struct view *v, const struct view_source *source, int64_t now_ms
     v->changes.txn[0] = v->changes.txn[1] = 0;
     v->changes.txn_ms = 0;
     v->feed = (struct view_feed){0};
-    v->codes = NULL;
-    v->postings = NULL;
+    v->index_state_cache = NULL;
+    v->index_cache = NULL;
     v->follow = (struct view_follow){0};
     v->counts.hits = v->counts.keys_absent = v->counts.expired = 0;
     v->work_max = UINT64_MAX;

@@ -346,10 +346,9 @@ struct view {
     struct buf uses; /* A log (shard/access_table.h). The runner that sets logs_uses empties it. */
     struct view_changes changes;
     struct view_feed feed;
-    /* The leader's cache of vector codes, for the state that this view reads
-     * (redis/search/vector.h). NULL after view_begin. */
-    struct code_cache_state *codes;
-    struct posting_cache *postings; /* Likewise (redis/search/rows.h). */
+    /* The indexer's caches (redis/index/indexer.h), or NULL, as after view_begin. The first is
+     * valid only for the state that this view reads, and the second for any state. */
+    void *index_state_cache, *index_cache;
     struct view_follow follow;
     /* The command's estimated CPU time so far, and the limit beyond which it is restarted on
      * another thread, in nanoseconds. There is no limit by default. */

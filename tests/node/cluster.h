@@ -12,6 +12,7 @@
 #include "base/buf.h"
 #include "node/cluster/restored.h"
 #include "node/node.h"
+#include "redis/index/indexer.h"
 #include "sim/world/world.h"
 
 #ifndef CLUSTER_MAX /* a test with more nodes has its own build of the harness */
@@ -19,6 +20,9 @@
 #endif
 #define CLIENT_HOST CLUSTER_MAX
 #define CLIENTS_MAX 160
+
+/* Whether the program has ext/search. Cases and steps that need an index are skipped without it. */
+#define HAS_SEARCH (indexer_get() != NULL)
 
 struct archive;
 struct cluster;

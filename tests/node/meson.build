@@ -21,7 +21,6 @@ unit_files = [
   'test_client_bus.c',
   'test_clients.c',
   'test_clock.c',
-  'test_code_cache.c',
   'test_colocation.c',
   'test_commit_ts.c',
   'test_console_json.c',
@@ -49,7 +48,6 @@ unit_files = [
   'test_identity.c',
   'test_in_effect.c',
   'test_incidents.c',
-  'test_index.c',
   'test_job.c',
   'test_job_rows.c',
   'test_job_wire.c',
@@ -85,8 +83,6 @@ unit_files = [
   'test_restored.c',
   'test_script.c',
   'test_script_pause.c',
-  'test_search_carry.c',
-  'test_search_query.c',
   'test_seeds.c',
   'test_sentinel.c',
   'test_server_commands.c',
@@ -145,6 +141,10 @@ foreach name, nodes : {'zones': 6, 'lanes': 9, 'many_nodes': 31, 'wide': 255}
     c_args: '-DCLUSTER_MAX=@0@'.format(nodes), dependencies: [node_extensions, cluster_dependencies]), args: file, kwargs: unit_test)
 endforeach
 
+# This file needs a node without extensions.
+test('node/test_no_indexer.c', executable('unit_no_indexer', 'test_no_indexer.c', link_with: cluster_lib,
+  include_directories: test_inc, dependencies: cluster_dependencies), args: 'test_no_indexer.c', kwargs: unit_test)
+
 # These files wrap the listed functions. test_feature_table.c replaces the table of features.
 # test_commands.c is a fuzzer, which the builds with sanitizers need without the other files.
 foreach name, functions : {
@@ -154,7 +154,6 @@ foreach name, functions : {
   'proportion': ['view_get', 'memtable_next', 'memtable_prev', 'memtable_get', 'keys_database_bit', 'layers_shadow_estimate'],
   'read_ahead': ['layers_pin_range'],
   'round_trips': [],
-  'search_lock': ['page_of', 'txn_may_run', 'group_can_write'],
   'txn_errors': ['router_send', 'budget_has', 'fiber_new'],
   'ways': ['failure_closes_connection', 'clock_read', 'group_time_ms', 'queue_growth_check'],
 }

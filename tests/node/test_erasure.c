@@ -674,6 +674,7 @@ TEST(downtime_after_a_boot_in_the_future_makes_no_hold_seem_younger)
 
 TEST(an_index_that_is_behind_holds_the_time_back)
 {
+    if (!HAS_SEARCH) skip();
     struct fixture t;
     prepare(&t, 3, 1, 3);
     for (uint32_t i = 0; i < 3; i++) {

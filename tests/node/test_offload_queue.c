@@ -22,10 +22,11 @@ static struct node *set_up(struct cluster *c, uint32_t groups)
     cluster_settle(c);
     cluster_run(c, 5000);
     struct client *k = client_open(c, 0);
-    client_check(k, "FT.CREATE ix SCHEMA t TAG", OK);
+    if (HAS_SEARCH) client_check(k, "FT.CREATE ix SCHEMA t TAG", OK);
     client_check(k, "HSET a t x", ":1\r\n");
     for (char user = 'a'; user <= 'e'; user++) {
-        client_sendf(k, "ACL SETUSER %c on >secret +@read +@search ~*", user);
+        client_sendf(k, "ACL SETUSER %c on >secret +@read %s ~*", user,
+                     HAS_SEARCH ? "+@search" : "");
         client_expect(k, OK);
     }
     cluster_run(c, 100);
@@ -72,6 +73,7 @@ TEST(one_user_leaves_a_thread_free_and_several_take_turns)
 
 TEST(the_searches_of_a_user_take_its_turn_in_every_group)
 {
+    if (!HAS_SEARCH) skip();
     struct cluster c;
     (void)set_up(&c, 2);
     for (int i = 0; i < 20; i++) (void)send_as(&c, 0, 'a', "FT.SEARCH ix @t:{x} LIMIT 0 0");
@@ -97,7 +99,7 @@ TEST(a_command_that_waits_for_a_thread_fails_at_its_deadline)
 /* The clients time out and close their connections, at the leader and at the other nodes. */
 TEST(the_reads_of_clients_that_have_left_are_dropped)
 {
-    for (uint32_t round = 0; round < 4; round++) {
+    for (uint32_t round = 0; round < 4; round += HAS_SEARCH ? 1 : 2) {
         struct cluster c;
         struct node *leader = set_up(&c, 1 + round / 2);
         struct client *k[30];

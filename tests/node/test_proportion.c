@@ -231,7 +231,7 @@ static void fixture_init(struct fixture *f)
     cluster_start(&f->c, 0);
     cluster_settle(&f->c);
     struct client *k = connect_to(f, f->c.member[0].listen);
-    must(k, "FT.CREATE m0 PREFIX 1 {a}hash SCHEMA m0 TAG m1 TEXT");
+    if (HAS_SEARCH) must(k, "FT.CREATE m0 PREFIX 1 {a}hash SCHEMA m0 TAG m1 TEXT");
     must(k, "FEED CREATE m1 MATCH {a}string* DB 0");
     must(k, "FUNCTION LOAD \"#!lua name=lib\\nredis.register_function{function_name='f',"
             "callback=function() return 1 end,flags={'no-writes'}}\"");
@@ -708,6 +708,7 @@ TEST(a_scan_of_cold_data_loads_little_more_than_it_needs)
 
 TEST(a_bulk_delete_and_the_next_search_seldom_restart_on_a_cold_index)
 {
+    if (!HAS_SEARCH) skip();
     struct fixture f = {.keys = KEYS_SMALL};
     SCOPED_BUF line = {0};
     cluster_init_large(&f.c, 1, 1, 1);

@@ -123,7 +123,7 @@ static void use_cold_data(struct cluster *c)
                  ":3\r\n");
     client_check(k, "KEYS li*", "*1\r\n$4\r\nlist\r\n");
     await_reply(k, "SNAPSHOT CREATE", "[^-]*");
-    await_reply(k, "FT.SEARCH ix @n:[7,7] NOCONTENT", "?2\r\n:1\r\n*doc*");
+    if (HAS_SEARCH) await_reply(k, "FT.SEARCH ix @n:[7,7] NOCONTENT", "?2\r\n:1\r\n*doc*");
     await_reply(k, "DBSIZE", ":4\r\n"); /* without the key that expires */
 }
 
@@ -131,10 +131,10 @@ static bool run_with_failed_read(int nth)
 {
     struct cluster c;
     cluster_init(&c, 3, 2, 3);
-    client_check(client_open(&c, 0),
-                 "FT.CREATE ix SCHEMA n NUMERIC\r\nHSET doc n 7\r\nSET a 1\r\nRPUSH list x "
-                 "y\r\nSET brief 1 PX 2000",
-                 OK ":1\r\n" OK ":2\r\n" OK);
+    struct client *k = client_open(&c, 0);
+    if (HAS_SEARCH) client_check(k, "FT.CREATE ix SCHEMA n NUMERIC", OK);
+    client_check(k, "HSET doc n 7\r\nSET a 1\r\nRPUSH list x y\r\nSET brief 1 PX 2000",
+                 ":1\r\n" OK ":2\r\n" OK);
     flush_and_stop(&c);
     reads.countdown = nth;
     for (uint32_t i = 0; i < 3; i++) start_failing(&c, i);

@@ -467,6 +467,7 @@ TEST(a_row_that_nearly_fills_a_log_entry_is_applied_beside_many_small_ones)
 
 TEST(a_search_index_does_not_lower_the_size_of_a_row_that_a_standby_accepts)
 {
+    if (!HAS_SEARCH) skip();
     struct pair t;
     start_primary(&t, 1, 1);
     site_command(&t.a, "FT.CREATE index PREFIX 1 doc: SCHEMA title TEXT");
@@ -735,7 +736,7 @@ static void lose_log(struct pair *t, struct scratch scratch[3])
     }
     site_boot(&t->b);
     site_command(&t->a, "MSET deleted 1 {06S}deleted 2");
-    site_command(&t->a, "FT.CREATE i PREFIX 1 d SCHEMA t TAG");
+    if (HAS_SEARCH) site_command(&t->a, "FT.CREATE i PREFIX 1 d SCHEMA t TAG");
     site_command(&t->a, "HSET d1 t old");
     workload_run(&t->a, 5, WORKLOAD_PLAIN);
     await_current(&t->b, &t->a);
@@ -769,7 +770,8 @@ TEST(a_standby_behind_lost_log_reloads_a_newer_full_backup_despite_failovers)
         t.b.client = client_open(&t.b.c, (leader + 1) % 3);
         (void)run_with_readers(&t, 5);
         await_current(&t.b, &t.a);
-        client_check(t.b.client, "FT.SEARCH i * NOCONTENT", "*2\r\n:1\r\n$2\r\nd2\r\n");
+        if (HAS_SEARCH)
+            client_check(t.b.client, "FT.SEARCH i * NOCONTENT", "*2\r\n:1\r\n$2\r\nd2\r\n");
         client_check(client_open(&t.b.c, 1), "AUTH late any", "+OK\r\n");
         expect_current(&t.b, &t.a);
         assert_false(scratch[0].disk || scratch[1].disk || scratch[2].disk);
@@ -1006,6 +1008,7 @@ TEST(a_standby_whose_group_has_lost_steps_rejects_reads_until_it_is_promoted)
 /* The recovered group has its documents, but has missed the creation of the index. */
 TEST(a_standby_that_is_promoted_after_lost_steps_builds_its_indexes_again)
 {
+    if (!HAS_SEARCH) skip();
     struct pair t;
     start_primary(&t, 1, 1);
     start_standby(&t, 3, 2, 0);

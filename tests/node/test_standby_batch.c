@@ -4,7 +4,7 @@
 
 #include "backup/replay_batch.h"
 #include "node/features/standby/fetch.h"
-#include "redis/search/anchor.h"
+#include "redis/index/anchor_row.h"
 #include "shard/effects.h"
 #include "shard/entry.h"
 

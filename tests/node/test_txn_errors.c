@@ -368,6 +368,7 @@ TEST(a_staged_copy_in_an_interactive_transaction_is_atomic)
 
 TEST(a_command_of_several_transactions_does_not_deny_the_work_of_the_first)
 {
+    if (!HAS_SEARCH) skip();
     disturb_each_step(
         TWO_FAULTS,
         (struct workload){"EVAL \"redis.pcall('ft.create', 'ix', 'schema', 'n', 'numeric') for i = "
@@ -450,7 +451,7 @@ TEST(an_error_in_reply_to_a_query_for_the_outcome_is_no_abort)
 TEST(a_transaction_whose_reply_or_search_is_too_large_fails_without_effect)
 {
     struct client *k = rig_init();
-    client_check(k, "FT.CREATE ix SCHEMA n NUMERIC", OK);
+    if (HAS_SEARCH) client_check(k, "FT.CREATE ix SCHEMA n NUMERIC", OK);
     for (const char *key = "abcd"; *key; key++) {
         client_sendf(
             k, "EVAL \"return redis.call('hset', KEYS[1], 'n', 1, 'v', ('x'):rep(45e5))\" 1 %c",
@@ -460,7 +461,7 @@ TEST(a_transaction_whose_reply_or_search_is_too_large_fails_without_effect)
     rig.c.member[0].node->config.budget_bytes = NODE_SMALL_BUDGET - 1;
     client_check(k, "MULTI\r\nDEL c\r\nHGET a v\r\nHGET b v", OK QUEUED QUEUED QUEUED);
     expect_like(k, "EXEC", "-*reply*");
-    expect_like(k, "FT.AGGREGATE ix * LOAD 1 @v", "-*too large to be merged*");
+    if (HAS_SEARCH) expect_like(k, "FT.AGGREGATE ix * LOAD 1 @v", "-*too large to be merged*");
     await_no_transactions();
     client_check(k, "DBSIZE", ":4\r\n");
     cluster_deinit(&rig.c);
@@ -490,6 +491,7 @@ TEST(an_offloaded_transaction_that_gets_no_working_memory_fails_without_effect)
 
 TEST(a_search_whose_index_is_not_ready_by_its_deadline_names_that_cause)
 {
+    if (!HAS_SEARCH) skip();
     static const struct fault late = {NEARLY_DUE, .lasts_ms = 1000};
     struct client *k = rig_init();
     client_check(k, DOCUMENTS "\r\nFT.CREATE ix SCHEMA n NUMERIC", ":1\r\n" OK);
@@ -502,6 +504,7 @@ TEST(a_search_whose_index_is_not_ready_by_its_deadline_names_that_cause)
 
 TEST(an_abandoned_command_of_several_transactions_stops_and_can_be_repeated)
 {
+    if (!HAS_SEARCH) skip();
     static const struct fault gone = {ABANDONED};
     struct client *k = rig_init();
     client_check(k, "FT.CREATE ix SCHEMA n NUMERIC\r\n" DOCUMENTS, OK ":1\r\n");

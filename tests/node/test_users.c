@@ -384,6 +384,7 @@ static void keep_audit_line(void *ctx, struct bytes line)
 
 TEST(the_audit_log_names_a_searched_index_and_records_every_drop)
 {
+    if (!HAS_SEARCH) skip();
     struct cluster c;
     struct client *admin = with_ann(&c, "~* +@all audit=reads"), *k = ann(&c, 0);
     c.member[0].node->config.callbacks.audit = keep_audit_line;

@@ -13,7 +13,7 @@ import sys
 sys.dont_write_bytecode = True  # keep __pycache__ out of the source tree
 from authority import SHIFT, Authority
 from clock import Clock
-from harness import Err, Skip, expect, free_ports, main, run, scenario, until
+from harness import Err, Skip, expect, free_ports, has_extension, main, run, scenario, until
 
 CHECKS = {"tolerance", "disk", "backup", "erasure", "tokens", "passwords", "tls", "config", "clocks", "sync", "latency", "errors", "hot-keys", "sharding", "sites", "clients"}
 MACHINE = ["--skip", "sync", "--skip", "disk", "--skip", "latency"]  # these depend on the machine that runs the test
@@ -175,7 +175,7 @@ def plant_markers(k, mark):
             ("SCRIPT", "LOAD", f"return '{mark}script'"), ("EVAL", f"redis.log(redis.LOG_WARNING, '{mark}log')", 0),
             ("FUNCTION", "LOAD", f"#!lua name={mark}lib\nredis.register_function('{mark}fn', function() return 1 end)"),
             ("FCALL", f"{mark}fn", 0), ("PUBLISH", f"{mark}channel", f"{mark}message"),
-            ("FT.CREATE", f"{mark}index", "PREFIX", 1, f"{mark}:", "SCHEMA", f"{mark}field", "TAG"),
+            *([("FT.CREATE", f"{mark}index", "PREFIX", 1, f"{mark}:", "SCHEMA", f"{mark}field", "TAG")] if has_extension("search") else []),
             ("JOB", "SUBMIT", f"{mark}job", "MAP", "COUNT", "MATCH", f"{mark}*")):
         reply = k.do(*command)
         expect(not isinstance(reply, Err), command, reply)

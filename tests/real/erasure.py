@@ -15,7 +15,7 @@ import sys
 import time
 
 sys.dont_write_bytecode = True  # keep __pycache__ out of the source tree
-from harness import SCENARIOS, Err, Load, Skip, expect, main, run, scenario, until
+from harness import SCENARIOS, Err, Load, Skip, expect, has_extension, main, run, scenario, until
 from restore import backed_up_cluster
 from standby import catch_up, create_standby, cut_off, reconnect
 from zstd import zstd_frames
@@ -104,7 +104,8 @@ def everything_goes(env, nodes, groups, encrypts):
         node.extra = ["--backup-target", target, "--backup-point-interval-ms", "100", "--backup-retention-seconds", "1",
                       *(["--encryption-key-file", key_file] if encrypts else [])]
     c.up()
-    c.execute("FT.CREATE", "people", "PREFIX", 1, "person:", "SCHEMA", "name", "TEXT", "NOSTEM")
+    if has_extension("search"):
+        c.execute("FT.CREATE", "people", "PREFIX", 1, "person:", "SCHEMA", "name", "TEXT", "NOSTEM")
     c.execute("FEED", "CREATE", "changes", "MATCH", "*")
     plant(c)
     flush_by_erasing(env, c)

@@ -57,6 +57,16 @@ class WaitTimeout(AssertionError):
     """An awaited condition did not become true in time."""
 
 
+def has_extension(name):
+    """Returns true if the tree has ext/NAME, and so the programs that are built from it have it too."""
+    return os.path.isdir(os.path.join(os.path.dirname(os.path.abspath(__file__)), "../../ext", name))
+
+
+def require_extension(name):
+    if not has_extension(name):
+        raise Skip(f"ext/{name} is absent")
+
+
 def expect(good, *what):
     if not good:
         raise AssertionError(" ".join(str(w) for w in what))

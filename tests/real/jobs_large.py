@@ -9,7 +9,7 @@ import pathlib
 import sys
 
 sys.dont_write_bytecode = True  # keep __pycache__ out of the source tree
-from harness import Err, expect, main, run, scenario, until
+from harness import Err, expect, has_extension, main, run, scenario, until
 from jobkit import Jobs, expect_nothing_left, load, pairs, text
 
 INTO_KEYS = 100_000
@@ -47,7 +47,8 @@ def store_with_all_features(env, groups, kills):
         n.extra = ["--backup-target", os.path.join(c.dir, "backup")]
     jobs = Jobs(c.up(60))
     c.execute("FEED", "CREATE", "reports", "MATCH", PREFIX + "*", "DB", 0, seconds=90)
-    c.execute("FT.CREATE", "reports", "PREFIX", 1, PREFIX, "SCHEMA", "name", "TAG", seconds=90)
+    if has_extension("search"):
+        c.execute("FT.CREATE", "reports", "PREFIX", 1, PREFIX, "SCHEMA", "name", "TAG", seconds=90)
     c.execute("HSET", PREFIX + "customer:00000001", "name", "old")
     jobs.submit("j", "TASKS", 1, "LUA", rows_source(INTO_KEYS, INTO_VALUE_BYTES), "INTO", PREFIX)
     if kills:
@@ -62,7 +63,8 @@ def store_with_all_features(env, groups, kills):
     until(600, "the result appears", lambda: expect_all_or_nothing(c) or jobs.state("j") == "failed", pause=0.3)
     jobs.done("j", 120)
     expect(c.execute("DBSIZE") == INTO_KEYS and expect_all_or_nothing(c))
-    expect(c.execute("FT.SEARCH", "reports", "*") == [0], "the index has a hash that INTO replaced")
+    if has_extension("search"):
+        expect(c.execute("FT.SEARCH", "reports", "*") == [0], "the index has a hash that INTO replaced")
     until(300, "the feed has every key", lambda: c.execute("XLEN", "__feed__:reports") > INTO_KEYS, pause=1)
     for n in [n for n in c.nodes if n.alive()]:
         loop = info(n, "eventloop")

@@ -96,7 +96,6 @@ if is_variable('synod')
     'open_release': ['--io', 'epoll'],
     'restore_release': ['--io', 'epoll'],
     'scripts': [],
-    'search_large': [],
     'sentinel': ['--node-modules', meson.current_build_dir() / 'npm'],
     'standby': [],
     'standby_load': [],

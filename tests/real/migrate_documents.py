@@ -14,7 +14,7 @@ import time
 
 sys.dont_write_bytecode = True  # keep __pycache__ out of the source tree
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "rdb"))
-from harness import Err, Skip, expect, main, run, scenario, until
+from harness import Err, Skip, expect, main, require_extension, run, scenario, until
 from migration import Migration
 from module_data import JSON, SHOP, items, module_id, string
 from sources import REDIS_7, VALKEY, Server, program
@@ -57,6 +57,7 @@ def expect_filled(node):
 
 @scenario()
 def exports_and_imports_keep_documents_and_indexes(env):
+    require_extension("search")
     node, path = env.cluster(nodes=1, groups=2).up().nodes[0], pathlib.Path(env.dir, "dump.rdb")
     fill(node)
     done = synod(env, node, "export", path)
@@ -90,6 +91,7 @@ def exports_and_imports_keep_documents_and_indexes(env):
 
 @scenario(heavy=True)
 def a_restore_into_a_running_cluster_recreates_the_indexes_of_its_keys(env):
+    require_extension("search")
     target = pathlib.Path(env.dir, "backup")
     target.mkdir()
     cluster = env.cluster(nodes=1, groups=2)
@@ -131,6 +133,7 @@ def define(source, **infos):
 
 
 def follow(env, kind, *options):
+    require_extension("search")
     module = pathlib.Path(env.synod).resolve().parent / "tests/real/stand_in_module.so"
     if not module.exists():
         raise Skip(f"{module} is not built")

@@ -8,7 +8,7 @@ import threading
 import time
 
 sys.dont_write_bytecode = True  # keep __pycache__ out of the source tree
-from harness import Err, expect, main, run, scenario, until
+from harness import Err, expect, has_extension, main, run, scenario, until
 from migration import Auditor, Migration, Workload, expect_same_data, lines
 from sources import REDIS_7, REDIS_8, Replicated, Server, SourceCluster, contents, expect_equal, for_kinds
 
@@ -245,7 +245,8 @@ def the_switch_refuses_what_the_server_cannot_store(env):
     node.do("SET", "synod:mirror", "mine")
     mirror.expect_refusal(server, "rename them")
     node.do("DEL", "synod:mirror")
-    mirror.expect_refusal(server, "search indexes")
+    if has_extension("search"):
+        mirror.expect_refusal(server, "search indexes")
     with node.conn() as c:
         c.pipeline([("ACL", "SETUSER", "writer", "on", "nopass", "~*", "+@write"), ("AUTH", "writer", "any")])
         expect(str(c.do("FEED", "COPY", "h", 1, 0, 1000)).startswith("NOPERM"))

@@ -18,7 +18,7 @@ import sys
 import tarfile
 
 sys.dont_write_bytecode = True  # keep __pycache__ out of the source tree
-from harness import SCENARIOS, Err, Skip, expect, main, reserve_ports, run, scenario, until
+from harness import SCENARIOS, Err, Skip, expect, main, require_extension, reserve_ports, run, scenario, until
 from restore_release import contents, replies_to, without_owner, write
 
 SCENARIOS.clear()  # restore_release.py has registered its own
@@ -52,6 +52,7 @@ def expect_derived_data_is_maintained(c):
 
 @scenario(limit=120, backends=("epoll",))
 def the_data_directories_of_the_first_supported_release_are_opened(env):
+    require_extension("search")
     c = cluster_at_recorded_addresses(env)
     with tarfile.open(ARCHIVE) as archive:
         archive.extractall(c.dir)

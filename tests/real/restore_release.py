@@ -17,7 +17,7 @@ import sys
 import tarfile
 
 sys.dont_write_bytecode = True  # keep __pycache__ out of the source tree
-from harness import SCENARIOS, Err, Skip, expect, main, run, scenario, until
+from harness import SCENARIOS, Err, Skip, expect, main, require_extension, run, scenario, until
 from restore import SMALL, backed_up_cluster, full_backup, restore, wait_point
 
 SCENARIOS.clear()  # restore.py has registered its own
@@ -40,6 +40,7 @@ def replies_to(node, commands):
 
 
 def restore_and_compare(env, name):
+    require_extension("search")
     with tarfile.open(ARCHIVE) as archive:
         archive.extractall(env.dir)
     recorded = json.loads(pathlib.Path(env.dir, f"{name}.json").read_text())

@@ -19,7 +19,7 @@ import urllib.request
 from unittest import mock
 
 sys.dont_write_bytecode = True  # keep __pycache__ out of the source tree
-from harness import SCENARIOS, Err, ThreadGroup, expect, free_ports, main, refused, run, scenario, until
+from harness import SCENARIOS, Err, ThreadGroup, expect, free_ports, main, refused, require_extension, run, scenario, until
 from ledger import ACCOUNTS, OPENING_BALANCE, Ledger, now_ms
 from restore import backed_up_cluster, restore, restore_command, wait_point
 from s3_servers import Minio
@@ -371,6 +371,7 @@ def the_commands_of_the_guide_work_as_written(env):
 
 @scenario(180, heavy=True, real_timers=True)
 def indexes_are_built_again_after_each_promotion_and_restore(env):
+    require_extension("search")
     def write(c, tag):
         with c.any().conn(60) as conn:
             replies = conn.pipeline([("JSON.SET", f"doc:{i}", "$", f'{{"t":"{tag}"}}') for i in range(3000)])

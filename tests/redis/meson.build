@@ -2,11 +2,11 @@
 world_lib = static_library('world', 'world.c', include_directories: test_inc, dependencies: [redis_dep, cmocka])
 world_dep = declare_dependency(link_with: world_lib, include_directories: test_inc, dependencies: [redis_dep, cmocka])
 
-unit_files = ['test_aggregate.c', 'test_bitmaps.c', 'test_cluster_map.c', 'test_counted_map.c',
+unit_files = ['test_bitmaps.c', 'test_cluster_map.c', 'test_counted_map.c',
   'test_db_snapshot_walk.c', 'test_feed_stream.c', 'test_geo.c', 'test_hash.c', 'test_hll.c', 'test_idempotency.c',
-  'test_job.c', 'test_json.c', 'test_keys.c', 'test_lists.c', 'test_newer.c', 'test_record.c', 'test_reply.c',
+  'test_job.c', 'test_json.c', 'test_keys.c', 'test_lists.c', 'test_newer.c', 'test_reply.c',
   'test_resp.c', 'test_sets.c', 'test_streams.c', 'test_strings.c', 'test_table.c', 'test_value_type.c',
-  'test_vector.c', 'test_zsets.c']
+  'test_zsets.c']
 unit = executable('unit', unit_files, dependencies: [node_extensions, world_dep, jansson])
 foreach file : unit_files
   test('redis/' + file, unit, args: file, kwargs: unit_test)
@@ -32,7 +32,8 @@ endif
 # These files count allocations. test_fuzz.c sends requests from the grammar of the command table, and
 # tools/fuzz runs the same sessions under libFuzzer.
 heap_files = ['test_fuzz.c', 'test_memory.c']
-unit_heap = executable('unit_heap', heap_files, 'heap.c', 'session.c', link_with: grammar_lib, dependencies: [world_dep, script_dep],
+unit_heap = executable('unit_heap', heap_files, 'heap.c', 'session.c', session_extensions, link_with: grammar_lib,
+  dependencies: [node_extensions, world_dep, script_dep],
   link_args: '-Wl,--wrap=mem_alloc,--wrap=mem_zalloc,--wrap=mem_realloc,--wrap=mem_dup,--wrap=mem_free')
 foreach file : heap_files
   test('redis/' + file, unit_heap, args: file, kwargs: unit_test)

@@ -4,8 +4,6 @@
 #include "redis/heap.h"
 #include "redis/command/multi.h"
 #include "redis/command/scan_txn.h"
-#include "redis/search/anchor.h"
-#include "redis/search/catalog.h"
 #include "redis/world.h"
 #include "script/engine.h"
 #include "shard/key_layout.h"
@@ -127,34 +125,6 @@ static void step(struct session *s)
     grammar_note_reply(g, run(s, &a));
 }
 
-/* Only a node can create and maintain an index, so this one has keys that no request names. */
-static void add_index(struct world *w)
-{
-    static const char *const words[] = {"m0", "PREFIX", "1",  "d",  "SCHEMA",
-                                        "m0", "TEXT",   "m1", "TAG"};
-    struct buf definition = {0}, key = {0}, row = {0};
-    struct record_parts parts = {0};
-    struct index_rows rows;
-    struct object o;
-    EXPECT_RUN(w, "hset d0 m0 'm0 m1' m1 m1", "2");
-    EXPECT_RUN(w, "hset d1 m0 m1 m2 7", "2");
-    for (size_t i = 0; i < sizeof words / sizeof *words; i++)
-        buf_blob(&definition, bytes_str(words[i]));
-    struct schema *schema = schema_parse(buf_bytes(&definition), &row);
-    struct view *v = world_begin(w);
-    catalog_put_head(&row, 2);
-    catalog_put_entry(&row, &(struct catalog_entry){1, 0, schema->name, schema->definition});
-    keys_kind(&key, 0, KEYS_INDEX_CATALOG);
-    view_put(v, buf_bytes(&key), buf_bytes(&row));
-    assert_true(rows_open(&rows, v, schema, 1) && anchors_mark_ready(&rows));
-    for (int i = 0; i < 2; i++)
-        assert_true(object_get_stored(v, 0, i ? BYTES("d1") : BYTES("d0"), &o) == OBJECT_OK &&
-                    rows_refresh(&rows, &o, &parts) == ROWS_REFRESHED);
-    world_commit(w);
-    rows_close(&rows), record_parts_deinit(&parts), schema_free(schema);
-    buf_deinit(&definition), buf_deinit(&key), buf_deinit(&row);
-}
-
 void session_run(struct bytes choices, struct session_stats *stats)
 {
     struct session s = {.stats = stats, .trace = getenv("FUZZ_TRACE")};
@@ -163,7 +133,8 @@ void session_run(struct bytes choices, struct session_stats *stats)
     grammar_init(&s.grammar, choices, session_takes);
     world_init(&s.world);
     s.world.scripts = script_engine_runner(engine);
-    if (choices.size && choices.data[0] % 3 == 0) add_index(&s.world);
+    if (choices.size && choices.data[0] % 3 == 0)
+        EXTENSION_FOR_EACH (session_setups, setup) setup->add_data(&s.world);
     s.world.limits = usual;
     if (grammar_one_in(&s.grammar, 4))
         assert_true(notify_parse_flags(BYTES("KEA"), &s.world.events));

@@ -10,6 +10,13 @@
 
 #include "sim/workloads/grammar.h"
 
+struct world;
+/* An extension adds one of these if its commands need data that no request can create. */
+struct session_setup {
+    void (*add_data)(struct world *w);
+};
+EXTENSION_LIST(session_setups, struct session_setup);
+
 /* Totals over all sessions. The arrays are indexed by command_index. */
 struct session_stats {
     uint64_t requests, interrupted;

@@ -2,6 +2,7 @@
  * profiles per node, ordered pipelines and the rolling upgrade. */
 #include "node/core/core.h"
 #include "node/core/setting_table.h"
+#include "sim/extension.h"
 #include "sim/members.h"
 #include "sim/regions.h"
 #include "sim/standby.h"
@@ -15,7 +16,7 @@
 #define FOCUSED (MODE(BATCHES) | MODE(FOLLOW) | MODE(FEEDS))
 /* Modes that promise to inject only some kinds of faults, or none. */
 #define RESTRICTED (MODE(CALM) | MODE(CRASHES) | MODE(NETWORK) | MODE(DISKS) | MODE(CLOCKS))
-/* The modes general and search add these features to a further quarter of its runs. */
+/* SIM_GENERAL and SIM_EXTENSION add these features to a further quarter of their runs. */
 #define OFTEN_IN_GENERAL                                                                           \
     (1u << SIM_WITH_RESHAPE | 1u << SIM_WITH_NO_FAULTS | 1u << SIM_WITH_PROFILES |                 \
      1u << SIM_WITH_FEEDS)
@@ -40,10 +41,9 @@ static const struct {
     [SIM_WITH_UPGRADE] = {"upgrade", 6, 0, RESTRICTED | MODE(WIDE)},
     [SIM_WITH_PROFILES] = {"profiles", 3, 0, 0},
     [SIM_WITH_NO_FAULTS] = {"no-faults", 5, MODE(CALM),
-                            ~(MODE(SWARM) | MODE(GENERAL) | MODE(SEARCH) | MODE(LARGE) |
+                            ~(MODE(SWARM) | MODE(GENERAL) | MODE(EXTENSION) | MODE(LARGE) |
                               MODE(LANES) | MODE(REGIONS))},
     [SIM_WITH_NO_ORDER] = {"unordered-pipelines", 5, 0, 0},
-    [SIM_WITH_SEARCH] = {"search", 3, MODE(SEARCH), FOCUSED | MODE(ERASURE)},
     [SIM_WITH_EVENTS] = {"events", 4, 0, FOCUSED | MODE(STANDBY) | MODE(ERASURE)},
     [SIM_WITH_WRONG_CLOCKS] = {"wrong-clocks", 4, MODE(CLOCKS), RESTRICTED | MODE(STANDBY)},
     [SIM_WITH_LANES] = {"lanes", 4, MODE(LANES),
@@ -51,10 +51,77 @@ static const struct {
     [SIM_WITH_ERASURE] = {"erasure", 6, MODE(ERASURE), FOCUSED | MODE(STANDBY) | MODE(WIDE)},
 };
 
-const char *sim_feature_name(enum sim_feature feature)
+const char *sim_feature_name(uint32_t feature)
 {
-    return features[feature].name;
+    if (feature < SIM_FEATURES) return features[feature].name;
+    feature -= SIM_FEATURES;
+    return feature < EXTENSION_COUNT(sim_extensions) ? EXTENSION_AT(sim_extensions, feature)->name
+                                                     : NULL;
 }
+
+/* ---- extensions ---- */
+
+#define EXTENSION_FEATURES (UINT32_MAX << SIM_FEATURES)
+
+static uint32_t extension_bit(const struct sim_extension *x)
+{
+    uint32_t feature = SIM_FEATURES;
+    while (EXTENSION_AT(sim_extensions, feature - SIM_FEATURES) != x) feature++;
+    ASSERT(feature < SIM_FEATURES_MAX);
+    return 1u << feature;
+}
+
+bool sim_has_extension(const struct sim *s, const struct sim_extension *x)
+{
+    return s->result->features & extension_bit(x);
+}
+
+const char *sim_extension_counter_name(size_t index)
+{
+    EXTENSION_FOR_EACH (sim_extensions, x)
+        for (const char *const *name = x->counters; name && *name; name++)
+            if (index-- == 0) return *name;
+    return NULL;
+}
+
+uint64_t *sim_extension_counters(struct sim *s, const struct sim_extension *x)
+{
+    size_t first = 0;
+    ASSERT(x->counters && !sim_extension_counter_name(SIM_EXTENSION_COUNTERS_MAX));
+    while (sim_extension_counter_name(first) != x->counters[0]) first++;
+    return &s->result->cover.extension[first];
+}
+
+static void draw_extensions(struct sim *s, struct prng *random, enum sim_feature before)
+{
+    bool is_excluded = (FOCUSED | MODE(ERASURE)) >> s->options.mode & 1;
+    EXTENSION_FOR_EACH (sim_extensions, x) {
+        if ((x->drawn_before ? x->drawn_before : SIM_FEATURES) != before) continue;
+        bool drawn = prng_below(random, x->one_in) == 0;
+        if (x == s->options.extension || (drawn && !is_excluded))
+            s->result->features |= extension_bit(x);
+    }
+}
+
+/* Jobs need database 0, and so does the general workload with an extension's commands. The mode's
+ * extension has priority, then jobs, and then the first extension. */
+static void assign_database_0(struct sim *s)
+{
+    const struct sim_extension *forced = s->options.extension;
+    if (forced && forced->add_command) {
+        s->general_extension = forced;
+        s->result->features &= ~(1u << SIM_WITH_JOBS);
+    }
+    EXTENSION_FOR_EACH (sim_extensions, x) {
+        if (!x->add_command || x == forced || !sim_has_extension(s, x)) continue;
+        if (s->general_extension || sim_has(s, SIM_WITH_JOBS))
+            s->result->features &= ~extension_bit(x);
+        else
+            s->general_extension = x;
+    }
+}
+
+/* ---- the draw ---- */
 
 /* A standby takes its data from the primary. The workloads of some features cannot handle a primary
  * that stops writing for good, or that another cluster changes. */
@@ -63,7 +130,7 @@ static uint32_t features_of_site(const struct sim *s)
     uint32_t all = 1u << SIM_WITH_LAYOUT | 1u << SIM_WITH_RESHAPE | 1u << SIM_WITH_ELASTIC |
                    1u << SIM_WITH_PROFILES | 1u << SIM_WITH_NO_ORDER;
     if (s->site) return all;
-    all |= 1u << SIM_WITH_BACKUP | 1u << SIM_WITH_SNAPSHOTS | 1u << SIM_WITH_SEARCH;
+    all |= 1u << SIM_WITH_BACKUP | 1u << SIM_WITH_SNAPSHOTS | EXTENSION_FEATURES;
     if (s->standby->plan == PLAN_PLANNED) return all;
     all |= 1u << SIM_WITH_FEEDS | 1u << SIM_WITH_EVICTION;
     return s->standby->plan == PLAN_FORCED ? all : UINT32_MAX;
@@ -75,6 +142,7 @@ void features_draw(struct sim *s)
     uint32_t mode = 1u << s->options.mode;
     prng_init(&random, hash_mix(s->options.seed ^ 0x6665617475726573));
     for (uint32_t f = 0; f < SIM_FEATURES; f++) {
+        draw_extensions(s, &random, f);
         bool often =
             (sim_omits_workloads(s) || mode == MODE(FAILOVER)) && OFTEN_IN_GENERAL >> f & 1;
         bool drawn =
@@ -82,14 +150,11 @@ void features_draw(struct sim *s)
         if ((features[f].always & mode) || (drawn && !(features[f].never & mode)))
             s->result->features |= 1u << f;
     }
+    draw_extensions(s, &random, SIM_FEATURES);
     if (sim_has(s, SIM_WITH_LANES)) s->result->features |= 1u << SIM_WITH_ELASTIC;
     if (s->standby) s->result->features &= features_of_site(s);
-    if (s->site)
-        s->result->features |= s->standby->site[0]->result->features & 1u << SIM_WITH_SEARCH;
-    /* Jobs need database 0, which a run with search gives to the general workload. */
-    if (sim_has(s, SIM_WITH_JOBS) && mode != MODE(SEARCH))
-        s->result->features &= ~(1u << SIM_WITH_SEARCH);
-    if (sim_has(s, SIM_WITH_SEARCH)) s->result->features &= ~(1u << SIM_WITH_JOBS);
+    if (s->site) s->result->features |= s->standby->site[0]->result->features & EXTENSION_FEATURES;
+    assign_database_0(s);
     s->fault_free = sim_has(s, SIM_WITH_NO_FAULTS);
 }
 
@@ -220,8 +285,8 @@ static void continue_upgrade(void *ctx)
 void features_start(struct sim *s, uint64_t fault_phase_ns)
 {
     struct buf names = {0};
-    for (enum sim_feature f = 0; f < SIM_FEATURES; f++)
-        if (sim_has(s, f)) buf_printf(&names, " %s", features[f].name);
+    for (uint32_t f = 0; sim_feature_name(f); f++)
+        if (sim_has(s, f)) buf_printf(&names, " %s", sim_feature_name(f));
     if (names.size)
         world_log(s->w, s->clients_host, "features:%.*s", (int)names.size, (char *)names.data);
     buf_deinit(&names);

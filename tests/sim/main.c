@@ -6,7 +6,7 @@
 #include "base/node_id.h"
 #include "base/array.h"
 #include "cli/options.h"
-#include "sim/sim.h"
+#include "sim/extension.h"
 
 #include <errno.h>
 #include <fnmatch.h>
@@ -29,7 +29,8 @@ const char *malloc_conf = "thp:always,dirty_decay_ms:-1,oversize_threshold:0";
 struct settings {
     struct sim_options run;
     uint64_t seed, seeds, ticks, nodes, jobs, soak_hours, drift;
-    int mode;
+    int mode; /* an index in mode_names */
+    const char *mode_names[SIM_EXTENSION + SIM_FEATURES_MAX + 1];
     bool verbose, twice, first, quiet;
     const char *require;
 };
@@ -60,7 +61,7 @@ static void failure_print(const struct settings *s, uint64_t seed, const struct 
     printf("  repeat: synod-sim --seed %llu", (unsigned long long)seed);
     if (s->ticks) printf(" --ticks %llu", (unsigned long long)s->ticks);
     if (s->nodes) printf(" --nodes %llu", (unsigned long long)s->nodes);
-    if (s->mode) printf(" --mode %s", sim_mode_names[s->mode]);
+    if (s->mode) printf(" --mode %s", s->mode_names[s->mode]);
     if (s->drift) printf(" --drift %llu", (unsigned long long)s->drift);
     if (r->class == SIM_NONDETERMINISM) printf(" --twice");
     printf("\n");
@@ -73,8 +74,8 @@ struct total {
     uint64_t passed, failed, events, virtual_ms;
     uint64_t by_class[SIM_CLASSES];
     struct sim_cover sum;
-    struct sim_cover seeds;          /* number of seeds in which each counter was nonzero */
-    uint32_t together[SIM_FEATURES]; /* for each feature, the set of those that shared a run */
+    struct sim_cover seeds;              /* number of seeds in which each counter was nonzero */
+    uint32_t together[SIM_FEATURES_MAX]; /* for each feature, the set of those that shared a run */
 };
 
 static void total_add(struct total *t, const struct sim_result *r)
@@ -86,24 +87,39 @@ static void total_add(struct total *t, const struct sim_result *r)
     t->by_class[r->class]++;
     t->events += r->events;
     t->virtual_ms += r->virtual_ms;
-    for (uint32_t f = 0; f < SIM_FEATURES; f++)
+    for (uint32_t f = 0; f < SIM_FEATURES_MAX; f++)
         if (r->features >> f & 1) t->together[f] |= r->features;
-#define ADD(name)                                                                                  \
-    t->sum.name += r->cover.name;                                                                  \
-    t->seeds.name += r->cover.name > 0;
+#define ADD(name) t->sum.name += r->cover.name, t->seeds.name += r->cover.name > 0;
     SIM_COVER(ADD)
+    for (size_t i = 0; i < SIM_EXTENSION_COUNTERS_MAX; i++) ADD(extension[i])
 #undef ADD
+}
+
+struct counter {
+    const char *name;
+    uint64_t sum, seeds;
+};
+
+/* Returns a counter without a name after the last. */
+static struct counter counter_at(const struct total *t, size_t index)
+{
+#define COUNTER(name) {#name, t->sum.name, t->seeds.name},
+    const struct counter core[] = {SIM_COVER(COUNTER)};
+#undef COUNTER
+    if (index < COUNT_OF(core)) return core[index];
+    index -= COUNT_OF(core);
+    const char *name = sim_extension_counter_name(index);
+    if (!name) return (struct counter){0};
+    return (struct counter){name, t->sum.extension[index], t->seeds.extension[index]};
 }
 
 static void total_print(const struct total *t, double seconds)
 {
     int column = 0;
     printf("Coverage (occurrences, then number of seeds; 0 means that the case was not tested):\n");
-#define PRINT(name)                                                                                \
-    printf("  %-24s%10llu %6llu%s", #name, (unsigned long long)t->sum.name,                        \
-           (unsigned long long)t->seeds.name, ++column % 2 ? " " : "\n");
-    SIM_COVER(PRINT)
-#undef PRINT
+    for (struct counter c; (c = counter_at(t, (size_t)column)).name;)
+        printf("  %-24s%10llu %6llu%s", c.name, (unsigned long long)c.sum,
+               (unsigned long long)c.seeds, ++column % 2 ? " " : "\n");
     printf("%s%llu events, %.0f s of virtual time in %.1f s: %.1f seeds per second\n",
            column % 2 ? "\n" : "", (unsigned long long)t->events, (double)t->virtual_ms / 1000,
            seconds, (double)(t->passed + t->failed) / seconds);
@@ -120,9 +136,9 @@ static void total_print(const struct total *t, double seconds)
 static void total_print_missing_pairs(const struct total *t)
 {
     uint32_t missing = 0;
-    for (enum sim_feature a = 0; a < SIM_FEATURES; a++) {
+    for (uint32_t a = 0; sim_feature_name(a); a++) {
         if (!t->together[a]) printf("no seed had %s\n", sim_feature_name(a));
-        for (enum sim_feature b = a + 1; b < SIM_FEATURES; b++) {
+        for (uint32_t b = a + 1; sim_feature_name(b); b++) {
             if (t->together[a] >> b & 1) continue;
             missing++;
             if (t->together[a] && t->together[b])
@@ -149,18 +165,13 @@ static bool total_is_decided(const struct total *t, bool quiet)
  * reason. */
 static bool pattern_is_covered(const struct total *t, const char *pattern)
 {
-#define COUNTER(name) {#name, t->sum.name},
-    const struct {
-        const char *name;
-        uint64_t count;
-    } counters[] = {SIM_COVER(COUNTER)};
-#undef COUNTER
     bool known = false, covered = true;
-    for (size_t i = 0; i < COUNT_OF(counters); i++) {
-        if (fnmatch(pattern, counters[i].name, 0) != 0) continue;
+    struct counter c;
+    for (size_t i = 0; (c = counter_at(t, i)).name; i++) {
+        if (fnmatch(pattern, c.name, 0) != 0) continue;
         known = true;
-        covered &= counters[i].count > 0;
-        if (!counters[i].count) printf("FAILED coverage: no seed reached %s\n", counters[i].name);
+        covered &= c.sum > 0;
+        if (!c.sum) printf("FAILED coverage: no seed reached %s\n", c.name);
     }
     if (!known) printf("FAILED coverage: no counter matches %s\n", pattern);
     return known && covered;
@@ -349,9 +360,35 @@ static int run_many(const struct settings *s)
     return t.failed || !covered ? EXIT_FAILED : EXIT_DONE;
 }
 
+/* Fills s->mode_names, and appends their description to `help` as a C string. */
+static void list_modes(struct settings *s, struct buf *help)
+{
+    const char **name = s->mode_names;
+    for (enum sim_mode mode = 0; mode < SIM_EXTENSION; mode++) *name++ = sim_mode_names[mode];
+    buf_printf(help,
+               "kinds of faults to inject: swarm (default), calm, crashes, network, disks, clocks, "
+               "elastic, batches (all kinds, with a load of cross-group transactions), reshape "
+               "(all kinds, with constant splits and merges), replace (all kinds, with constant "
+               "replacements of nodes), backup (all kinds, with continuous backup), follow (all "
+               "kinds, with a live migration), feed (all kinds, with change feeds), general (all "
+               "kinds, with only the general and register workloads), large (all kinds, with 8 to "
+               "11 nodes), regions (all kinds, with nodes in distant zones), standby (a primary "
+               "and a standby cluster), wide (like elastic, with 70 nodes or --nodes), lanes (all "
+               "kinds, with several nodes on a machine), erasure (all kinds, with secrets that "
+               "must leave the disks), failover (faults of one leader at a time)");
+    EXTENSION_FOR_EACH (sim_extensions, x) {
+        *name++ = x->name;
+        buf_printf(help, ", %s (like general, with short runs that all have %s)", x->name,
+                   x->mode_help);
+    }
+    buf_u8(help, 0);
+}
+
 static int simulate(int argc, char **argv)
 {
     struct settings s = {.seed = 1, .jobs = 2};
+    SCOPED_BUF mode_help = {0};
+    list_modes(&s, &mode_help);
     const struct option table[] = {
         {"seed", OPTION_NUMBER, &s.seed, 0, UINT64_MAX / 2, NULL, "S",
          "seed to run, or the first seed of --seeds (default 1)", NULL},
@@ -362,18 +399,7 @@ static int simulate(int argc, char **argv)
         {"nodes", OPTION_NUMBER, &s.nodes, 1, NODE_POSITIONS, NULL, "N",
          "initial number of nodes (default: chosen by the seed); more than 5 only in the mode wide",
          NULL},
-        {"mode", OPTION_CHOICE, &s.mode, 0, 0, sim_mode_names, "MODE",
-         "kinds of faults to inject: swarm (default), calm, crashes, network, disks, clocks, "
-         "elastic, batches (all kinds, with a load of cross-group transactions), reshape (all "
-         "kinds, with constant splits and merges), replace (all kinds, with constant "
-         "replacements of nodes), backup (all kinds, with continuous backup), follow (all kinds, "
-         "with a live migration), feed (all kinds, with change feeds), general (all kinds, with "
-         "only the general and register workloads), large (all kinds, with 8 to 11 nodes), "
-         "regions (all kinds, with nodes in distant zones), standby (a primary and a standby "
-         "cluster), search (like general, with short runs that all have search indexes), wide "
-         "(like elastic, with 70 nodes or --nodes), lanes (all kinds, with several nodes on a "
-         "machine), erasure (all kinds, with secrets that must leave the disks), or failover "
-         "(faults of one leader at a time)",
+        {"mode", OPTION_CHOICE, &s.mode, 0, 0, s.mode_names, "MODE", (const char *)mode_help.data,
          NULL},
         {"drift", OPTION_NUMBER, &s.drift, 1, 500000, NULL, "PPM",
          "maximum clock drift in parts per million (default: the bound that the nodes are "
@@ -410,6 +436,10 @@ static int simulate(int argc, char **argv)
                                  .mode = (enum sim_mode)s.mode,
                                  .drift_ppm = (int32_t)s.drift,
                                  .verbose = s.verbose};
+    if (s.mode >= SIM_EXTENSION) {
+        s.run.mode = SIM_EXTENSION;
+        s.run.extension = EXTENSION_AT(sim_extensions, s.mode - SIM_EXTENSION);
+    }
     /* Line buffering is needed because a failed assertion does not flush stdout. */
     if (s.verbose) (void)setvbuf(stdout, NULL, _IOLBF, BUFSIZ);
     return s.seeds || s.soak_hours ? run_many(&s) : run_one(&s);

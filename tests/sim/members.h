@@ -206,6 +206,8 @@ struct sim {
     struct sim_result *result;
     struct world *w;
     struct prng random;
+    /* The extension that adds commands to the general workload (extension.h), or NULL. */
+    const struct sim_extension *general_extension;
     struct standby_run *standby; /* NULL except in SIM_STANDBY */
     uint32_t site;               /* 1 for the cluster that begins as the standby; otherwise 0 */
     bool stop;                   /* a check has failed, so the run ends */
@@ -304,14 +306,14 @@ static inline bool sim_has(const struct sim *s, enum sim_feature feature)
  */
 static inline bool sim_omits_workloads(const struct sim *s)
 {
-    return s->options.mode == SIM_GENERAL || s->options.mode == SIM_SEARCH;
+    return s->options.mode == SIM_GENERAL || s->options.mode == SIM_EXTENSION;
 }
 #define SIM_GENERAL_DB 6
-/* Returns the database that a workload uses in place of `db`. Indexes exist only in database 0, so
- * a run with search swaps it with that of the general workload. */
+/* Returns the database that a workload uses in place of `db`. An extension's commands may work
+ * only in database 0, so a run with them swaps it with that of the general workload. */
 static inline uint8_t sim_database(const struct sim *s, uint32_t db)
 {
-    bool swapped = sim_has(s, SIM_WITH_SEARCH) && (db == 0 || db == SIM_GENERAL_DB);
+    bool swapped = s->general_extension && (db == 0 || db == SIM_GENERAL_DB);
     return (uint8_t)(swapped ? SIM_GENERAL_DB - db : db);
 }
 /* Draws the run's features from the seed and the mode. */

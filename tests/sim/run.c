@@ -1,10 +1,10 @@
 /* Drives one simulated run: derives the configuration from the seed, runs the fault phase and the
  * liveness phase, and then checks the recorded histories. */
 #include "sim/run.h"
+#include "sim/extension.h"
 #include "sim/lanes.h"
 
 #include "sim/checkers/commit_log.h"
-#include "sim/checkers/index_rows.h"
 #include "sim/checkers/serial_history.h"
 #include "sim/checkers/progress.h"
 #include "sim/faults/wrong_clocks.h"
@@ -64,13 +64,13 @@
 #define TICKS_DEFAULT     20000
 #define TICKS_STANDBY     7500
 #define TICKS_WIDE        6000
-#define TICKS_SEARCH      6000
+#define TICKS_EXTENSION   6000
 #define TICKS_PER_FEATURE 1500
 
-const char *const sim_mode_names[] = {
-    "swarm",   "calm",    "crashes", "network", "disks",   "clocks",   "elastic", "batches",
-    "reshape", "replace", "backup",  "follow",  "feed",    "general",  "large",   "regions",
-    "standby", "search",  "wide",    "lanes",   "erasure", "failover", NULL};
+const char *const sim_mode_names[SIM_EXTENSION] = {
+    "swarm",   "calm",    "crashes", "network", "disks",  "clocks",  "elastic",
+    "batches", "reshape", "replace", "backup",  "follow", "feed",    "general",
+    "large",   "regions", "standby", "wide",    "lanes",  "erasure", "failover"};
 
 const char *sim_class_name(enum sim_class class)
 {
@@ -252,10 +252,8 @@ static void draw_knobs(struct sim *s)
     /* The longest probation must end while the cluster converges. */
     c->timing.probation_ms = 100u << hash_mix(s->options.seed ^ 0x7369636b) % 3;
     c->jobs.slots = 2;
-    if (sim_has(s, SIM_WITH_SEARCH)) {
-        c->search_revival_ms = (uint32_t)PICK(s, 50, 500, 2000);
-        c->search_page_keys = (uint32_t)PICK(s, 0, 1, 3);
-    }
+    EXTENSION_FOR_EACH (sim_extensions, x)
+        if (x->configure && sim_has_extension(s, x)) x->configure(s, c);
     c->txn_queue_ms = overload_queue_ms(s);
     if (s->groups == 2) c->secret = BYTES("what the nodes of this run share");
     s->drift_ppm = s->options.drift_ppm ? s->options.drift_ppm : (int32_t)c->timing.drift_ppm;
@@ -284,7 +282,7 @@ static uint64_t fault_phase_ms(const struct sim *s)
     enum sim_mode mode = s->options.mode;
     if (mode == SIM_WIDE) return TICKS_WIDE;
     if (mode == SIM_ERASURE) return TICKS_DEFAULT * 3 / 4;
-    if (mode == SIM_SEARCH) return s->fault_free ? TICKS_SEARCH / 2 : TICKS_SEARCH;
+    if (mode == SIM_EXTENSION) return s->fault_free ? TICKS_EXTENSION / 2 : TICKS_EXTENSION;
     if (mode != SIM_SWARM && mode != SIM_LANES && mode != SIM_LARGE && mode != SIM_REGIONS)
         return TICKS_DEFAULT;
     int ms = TICKS_DEFAULT - TICKS_PER_FEATURE * __builtin_popcount(s->result->features);
@@ -611,9 +609,10 @@ static void phase_liveness(struct sim *s)
     backup_workload_require_progress(s->backup);
     sim_await(s, world_now(s->w), BACKUP_BOUND, backup_done);
     sim_await(s, world_now(s->w), ERASURE_BOUND, secrets_are_erased);
-    if (sim_has(s, SIM_WITH_SEARCH)) {
+    EXTENSION_FOR_EACH (sim_extensions, x) {
+        if (!x->is_final || !sim_has_extension(s, x)) continue;
         sim_await(s, world_now(s->w), CLIENTS_BOUND, general_is_idle);
-        sim_await(s, world_now(s->w), CLIENTS_BOUND, index_rows_are_final);
+        sim_await(s, world_now(s->w), CLIENTS_BOUND, x->is_final);
     }
     await_convergence(s);
     sim_await(s, world_now(s->w), CLIENTS_BOUND, zones_are_steady);

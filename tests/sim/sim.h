@@ -71,7 +71,6 @@ enum sim_mode {
     SIM_LARGE,   /* like SIM_SWARM, with enough nodes for slow heartbeats between some of them */
     SIM_REGIONS, /* like SIM_SWARM, with nodes in distant zones (regions.h) */
     SIM_STANDBY, /* a primary and a standby cluster (standby.h) */
-    SIM_SEARCH,  /* like SIM_GENERAL, but every run is short and has SIM_WITH_SEARCH */
     /* like SIM_ELASTIC, after the cluster has grown to 70 nodes, or to sim_options.nodes */
     SIM_WIDE,
     SIM_LANES, /* like SIM_SWARM, and always with SIM_WITH_LANES */
@@ -79,9 +78,10 @@ enum sim_mode {
     SIM_ERASURE,
     /* like SIM_SWARM, but only one node has faults at a time (checkers/failover.h) */
     SIM_FAILOVER,
-    SIM_MODES
+    /* like SIM_GENERAL, but every run is short and has the feature of sim_options.extension */
+    SIM_EXTENSION,
 };
-extern const char *const sim_mode_names[]; /* indexed by enum sim_mode and terminated by NULL */
+extern const char *const sim_mode_names[SIM_EXTENSION]; /* an extension's mode has its name */
 
 /* The optional features of a run. In SIM_SWARM, a seed draws each one independently of the others.
  * The other modes force or exclude some (features.c). */
@@ -99,20 +99,22 @@ enum sim_feature {
     SIM_WITH_PROFILES,     /* the nodes have different sizes and limits */
     SIM_WITH_NO_FAULTS,    /* see sim.fault_free */
     SIM_WITH_NO_ORDER,     /* the setting ordered-pipelines no */
-    SIM_WITH_SEARCH,       /* the general workload has search indexes (workloads/documents.h) */
     SIM_WITH_EVENTS,       /* keyspace notifications (workloads/awaiting.h) */
     SIM_WITH_WRONG_CLOCKS, /* a minority has them from the start (faults/wrong_clocks.h) */
     SIM_WITH_LANES,        /* some nodes share a machine (lanes.h); implies SIM_WITH_ELASTIC */
     SIM_WITH_ERASURE,      /* deleted data is erased (workloads/secrets.h) */
-    SIM_FEATURES
+    SIM_FEATURES           /* those of the extensions follow (extension.h) */
 };
-const char *sim_feature_name(enum sim_feature feature);
+#define SIM_FEATURES_MAX 32
+/* Returns NULL after the last feature of the extensions. */
+const char *sim_feature_name(uint32_t feature);
 
 struct sim_options {
     uint64_t seed;
     uint32_t ticks; /* length of the fault phase in virtual milliseconds; 0 selects up to 20000 */
     uint32_t nodes; /* number of nodes before the faults; 0 lets the seed choose, usually 3 */
     enum sim_mode mode;
+    const struct sim_extension *extension; /* in SIM_EXTENSION; otherwise NULL */
     /* Maximum deviation of a simulated clock's rate from true time, in parts per million. 0 selects
      * the drift bound that the nodes are configured to expect. */
     int32_t drift_ppm;
@@ -233,11 +235,8 @@ struct sim_options {
     /* counters of its clients that give up and resend (workloads/general_retries.h) */            \
     X(retries_runs) X(retries_committed) X(retries_repeated) X(retries_unknown)                    \
     X(retries_refused) X(retries_oom) X(retries_timed_out) X(retries_own_errors)                   \
-    /* counters of searches that the model has confirmed, and of the ways in which searches ran */ \
-    X(search_checked) X(search_matches) X(search_neighbours) X(search_own_writes)                  \
-    X(search_inexact) X(search_scattered) X(search_offloaded) X(search_cache_misses)               \
-    X(search_allowed) X(search_denied) X(search_rows_compared) X(search_deferred) \
-    X(search_altered) X(search_by_alias)                                     \
+    /* counters of the ways in which the core ran searches; 0 without an indexer */                \
+    X(search_offloaded) X(search_cache_misses) X(search_deferred)                                  \
     /* counters of the follow mode workload */                                                     \
     X(follow_batches) X(follow_late_writes) X(follow_lost_replies) X(follow_conflicts)             \
     X(follow_rollbacks) X(follow_takeovers) X(follow_stale_writes) X(follow_reads)                 \
@@ -264,10 +263,12 @@ struct sim_options {
     X(jobs_into) X(jobs_into_json) X(jobs_into_hash) X(jobs_replaced)                              \
     X(jobs_failed) X(jobs_cancelled) X(jobs_duplicated) X(jobs_unread)
 /* clang-format on */
+#define SIM_EXTENSION_COUNTERS_MAX 64
 struct sim_cover {
 #define SIM_COVER_FIELD(name) uint64_t name;
     SIM_COVER(SIM_COVER_FIELD)
 #undef SIM_COVER_FIELD
+    uint64_t extension[SIM_EXTENSION_COUNTERS_MAX]; /* extension.h */
 };
 
 struct sim_result {

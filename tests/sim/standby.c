@@ -406,6 +406,7 @@ static void add_second_result(struct sim_result *to, const struct sim_result *se
 {
 #define ADD(name) to->cover.name += second->cover.name;
     SIM_COVER(ADD)
+    for (size_t i = 0; i < SIM_EXTENSION_COUNTERS_MAX; i++) ADD(extension[i])
 #undef ADD
     to->hash = hash_mix(to->hash) ^ second->hash;
     to->events += second->events;

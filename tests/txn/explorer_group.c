@@ -7,7 +7,7 @@
 #include "base/assert.h"
 #include "base/mutant.h"
 #include "redis/command/command.h"
-#include "redis/search/scatter_page.h"
+#include "redis/index/scatter_page.h"
 #include "ring/slot.h"
 #include "shard/effects.h"
 #include "shard/key_layout.h"
@@ -120,9 +120,10 @@ static void answer_row(struct view *v, struct bytes request, struct buf *answer)
     if (view_get(v, request, &value) == VIEW_FOUND) buf_append_bytes(answer, value);
 }
 
-/* Replaces the server's table. */
-scatter_answer_fn *const scatter_answers[SCATTER_KINDS] = {
-    [SCATTER_COUNTS] = answer_nothing, [SCATTER_SEARCH] = answer_row};
+static const struct scatter_answer counts_answer = {SCATTER_COUNTS, answer_nothing},
+                                   search_answer = {SCATTER_SEARCH, answer_row};
+EXTENSION_ADD(scatter_answers, counts_answer);
+EXTENSION_ADD(scatter_answers, search_answer);
 
 /* Appends the page of the first or second LOCK of t's search, and the lock that it takes. */
 static void search_page(uint32_t g, uint32_t t, bool second, struct buf *page, struct buf *items)
@@ -134,7 +135,7 @@ static void search_page(uint32_t g, uint32_t t, bool second, struct buf *page, s
     buf_blob(&prefixes, BYTES("key"));
     second ? buf_u64(page, 0) : buf_blob(page, buf_bytes(&prefixes));
     buf_append_bytes(page, group_meta(g));
-    search_page_type.put_lock(items, buf_bytes(page));
+    scatter_page_type.put_lock(items, buf_bytes(page));
     buf_deinit(&prefixes);
 }
 

@@ -11,8 +11,8 @@
 #include "crypto/keyring.h"
 #include "redis/encoding/fields.h"
 #include "redis/internal/cluster_map_rows.h"
-#include "redis/search/catalog_row.h"
-#include "redis/search/schema.h"
+#include "redis/index/catalog_row.h"
+#include "redis/index/indexer.h"
 #include "redis/types/dump.h"
 #include "redis/types/expiry_time.h"
 #include "shard/key_layout.h"
@@ -30,8 +30,8 @@
 #define SHOW_INTERVAL_MS 100
 
 struct unsent_index {
-    struct schema *schema;
-    struct buf encoded; /* for rdb_index_read */
+    struct buf prefixes; /* of its keys, as blobs */
+    struct buf encoded;  /* for rdb_index_read */
 };
 
 struct partial {
@@ -229,25 +229,35 @@ static struct bytes next_part(void *ctx)
 
 static void load_indexes(struct partial *p)
 {
-    struct buf definitions = {0}, error = {0};
+    const struct indexer *indexer = indexer_get();
+    SCOPED_BUF definitions = {0};
     struct bytes row;
     if (view_get(&p->view, CATALOG_FIRST_KEY, &row) == VIEW_FOUND)
         catalog_list_definitions(row, &definitions);
     for (struct reader r = reader_of(buf_bytes(&definitions)); reader_remaining(&r);) {
         const uint8_t *start = r.at;
         struct reader name = reader_of(reader_blob(&r));
-        struct schema *s = schema_parse(bytes_of(name.at, reader_remaining(&name)), &error);
+        struct unsent_index index = {0};
         (void)reader_blob(&r);
-        if (s)
-            buf_append(&p->indexes,
-                       &(struct unsent_index){s, buf_copy(bytes_of(start, (size_t)(r.at - start)))},
-                       sizeof(struct unsent_index));
-        else
+        if (indexer &&
+            indexer->put_prefixes(bytes_of(name.at, reader_remaining(&name)), &index.prefixes)) {
+            index.encoded = buf_copy(bytes_of(start, (size_t)(r.at - start)));
+            buf_append(&p->indexes, &index, sizeof index);
+        } else {
             importer_report_index(reader_blob(&name),
                                   "not created, because this release cannot parse its definition");
+        }
     }
-    buf_deinit(&definitions);
-    buf_deinit(&error);
+}
+
+static bool covers(const struct unsent_index *index, struct bytes key)
+{
+    for (struct reader r = reader_of(buf_bytes(&index->prefixes)); reader_remaining(&r);) {
+        struct bytes prefix = reader_blob(&r);
+        if (key.size >= prefix.size && bytes_equal(bytes_of(key.data, prefix.size), prefix))
+            return true;
+    }
+    return false;
 }
 
 /* Removes the indexes that cover a key of database 0, or with NULL all, from the list. */
@@ -256,9 +266,9 @@ static void take_indexes(struct partial *p, const struct bytes *key, bool create
     struct unsent_index *index = (struct unsent_index *)(void *)p->indexes.data;
     struct rdb_reading reading = {.on_command = take_command, .ctx = p};
     for (size_t i = p->indexes.size / sizeof *index; i--;) {
-        if (key && !schema_covers(index[i].schema, *key)) continue;
+        if (key && !covers(&index[i], *key)) continue;
         if (creates) (void)rdb_index_read(buf_bytes(&index[i].encoded), &reading);
-        schema_free(index[i].schema);
+        buf_deinit(&index[i].prefixes);
         buf_deinit(&index[i].encoded);
         p->indexes.size -= sizeof *index;
         index[i] = index[p->indexes.size / sizeof *index];

@@ -14,7 +14,7 @@
 #include "redis/command/follow.h"
 #include "redis/encoding/object.h"
 #include "redis/internal/standby.h"
-#include "redis/search/catalog_row.h"
+#include "redis/index/catalog_row.h"
 #include "shard/key_layout.h"
 
 #include <errno.h>

@@ -27,6 +27,8 @@ struct json_t;
 struct local_handler; /* frontend/server_commands.h */
 struct leader_hooks;  /* replica/leader_hooks.h */
 struct log_hooks;     /* replica/log_hooks.h */
+struct request;       /* router/router.h */
+struct users;         /* redis/acl/users.h */
 
 /* A feature's part of one section of INFO. An array of these ends with {0}. Each field and each
  * metric needs a row in the catalog (report/info_fields.h). */
@@ -50,6 +52,19 @@ struct reported_master {
 struct archive_tickets {
     uint64_t unissued;      /* no upload that has begun has this one or a higher one */
     uint64_t lowest_stored; /* all objects with lower ones have been deleted */
+};
+
+/* The calls on the client's node for each command with CMD_FANOUT_SCATTER, whichever feature it
+ * belongs to. All are required. */
+struct scatter_hooks {
+    /* Returns true to replace the admitted command's arguments with *out, whose array `v` the
+     * caller frees with mem_free. */
+    bool (*rewrite)(const struct client *c, const struct command *cmd, const struct cmd_args *a,
+                    struct cmd_args *out);
+    /* Returns true if on_reply must see the command's reply. It then gets a request of its own. */
+    bool (*needs_reply)(const struct command *cmd, const struct cmd_args *a);
+    /* May change r->reply before the client receives it. */
+    void (*on_reply)(struct request *r);
 };
 
 struct feature {
@@ -90,6 +105,7 @@ struct feature {
     const struct leader_hooks *leader;
     const struct log_hooks *log;
     const struct http_service *http;
+    const struct scatter_hooks *scatter;
 
     /* Few features need the hooks below. */
 
@@ -99,9 +115,11 @@ struct feature {
                                  const struct cmd_args *a);
     /* Returns true if a nearly full disk must reject the command although it lacks CMD_DENYOOM. */
     bool (*needs_disk_space)(const struct command *cmd, const struct cmd_args *a);
-    /* Handles a notice of the client bus (frontend/client_bus.h). Returns false, without reading
-     * from `r`, if the notice is not the feature's. Sets r->bad if it is malformed. */
+    /* Handles a notice or a call of the client bus (frontend/client_bus.h). Returns false, without
+     * reading from `r`, if the notice is not the feature's. Sets r->bad if it is malformed. */
     bool (*on_notice)(struct peer *p, uint8_t message, struct reader *r);
+    /* The node's users have changed from `old`. This may also be called before `init`. */
+    void (*users_changed)(struct node *n, const struct users *old);
     /* Adds to the status that this node sends to the other nodes. */
     void (*fill_report)(struct node *n, struct wire_report *r);
     /* Returns true, and sets *out, if HELLO, INFO and ROLE must show this node as a replica. */

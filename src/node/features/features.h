@@ -17,7 +17,6 @@ enum feature_id {
     FEATURE_FEEDS,
     FEATURE_HISTORY,
     FEATURE_JOBS,
-    FEATURE_SEARCH,
     FEATURE_SITES,
     FEATURE_STANDBY,
     FEATURE_TOKENS,
@@ -36,7 +35,7 @@ extern const struct feature export_feature;
 extern const struct feature feeds_feature;
 extern const struct feature history_feature;
 extern const struct feature jobs_feature;
-extern const struct feature search_feature;
+extern const struct feature no_indexer_feature; /* has no state, and so no id */
 extern const struct feature sites_feature;
 extern const struct feature standby_feature;
 extern const struct feature tokens_feature;

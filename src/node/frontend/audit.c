@@ -3,7 +3,6 @@
 #include "base/array.h"
 #include "base/assert.h"
 #include "node/frontend/frontend.h"
-#include "redis/search/manage.h"
 
 #include <jansson.h>
 
@@ -92,8 +91,7 @@ static bool is_administrative(const struct command *cmd)
     bool is_job = cmd->parent && strcmp(cmd->parent, "job") == 0;
     for (size_t i = 0; is_job && i < COUNT_OF(job_commands); i++)
         if (strcmp(cmd->name, job_commands[i]) == 0) return true;
-    /* Like a flush, these may delete keys in all groups. */
-    if (cmd->fn == ft_drop || cmd->fn == ft_dropindex) return true;
+    if (cmd->always_audited) return true;
     return cmd->flags & CMD_ADMIN || (cmd->flags & CMD_WRITE && cmd->flags & CMD_LIBRARY) ||
            cmd->kind == CMD_IS_SCRIPT_FLUSH || acl_required_global_access(cmd);
 }

@@ -1,6 +1,5 @@
 /* Authentication: determines the user of a connection. Permissions are checked by
  * redis/command/admission.h. */
-#include "node/frontend/cursors.h"
 #include "node/frontend/incidents/workload.h"
 #include "node/frontend/users_file.h"
 #include "node/frontend/reserved.h"
@@ -383,7 +382,8 @@ void auth_apply_users(struct node *n, struct bytes row)
                 c,
                 "its user was deleted or disabled, or lost a permission that the connection needs");
     }
-    if (old) cursors_on_users_changed(n, old);
+    FEATURE_FOR_EACH (n, f)
+        if (old && f->users_changed) f->users_changed(n, old);
     users_release(old);
 }
 

@@ -293,7 +293,6 @@ void client_bus_init(struct node *n)
 {
     struct client_bus *bus = n->frontend.client_bus = mem_zalloc(sizeof *bus);
     list_init(&bus->calls);
-    list_init(&bus->cursors);
 }
 
 void client_bus_free(struct node *n)

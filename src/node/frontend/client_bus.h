@@ -14,10 +14,9 @@
  *   monitor.c             MONITOR
  *   hotkeys_command.c     HOTKEYS
  *   gather.c              SYNOD GATHER
- *   cursors.c             FT.CURSOR
  *   lane_repeat.c         CONFIG SET and the like on a host with several lanes
  *
- * A feature receives its own notices through its table (core/feature.h).
+ * A feature receives its own notices and calls through its table (core/feature.h).
  *
  * Threading: everything runs on the event loop. */
 #ifndef SYNOD_NODE_FRONTEND_CLIENT_BUS_H
@@ -55,7 +54,7 @@ enum client_message {
     /* Calls among the lanes of a host. */
     CLIENT_CALL_LANE_REPORT,
     CLIENT_CALL_LANE_REPEAT,
-    CLIENT_CALL_CURSOR,
+    CLIENT_CALL_CURSOR,        /* of an extension */
     CLIENT_NOTICE_LOCK_HOLDER, /* incidents/lock_holders.c */
 };
 
@@ -92,12 +91,11 @@ struct client_call_type {
 };
 extern const struct client_call_type client_call_list, client_call_kill, client_call_unblock,
     client_call_pause, client_call_unpause, client_call_redirect, client_call_monitor,
-    client_call_hotkeys, client_call_gather, client_call_lane_repeat, client_call_cursor;
+    client_call_hotkeys, client_call_gather, client_call_lane_repeat;
 
 struct client_bus {
     struct list calls; /* calls that wait for answers, oldest first */
     uint64_t last_call_id;
-    struct list cursors; /* of FT.AGGREGATE (cursors.h) */
     /* This node's clients that receive invalidations from other nodes, by id. */
     struct map listeners;
     uint64_t listeners_flush_at;

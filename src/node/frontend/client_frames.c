@@ -4,9 +4,9 @@
 #include "node/frontend/incidents/incidents.h"
 
 static const struct client_call_type *const call_types[] = {
-    &client_call_list,    &client_call_kill,        &client_call_unblock, &client_call_pause,
-    &client_call_unpause, &client_call_redirect,    &client_call_monitor, &client_call_hotkeys,
-    &client_call_gather,  &client_call_lane_repeat, &client_call_cursor};
+    &client_call_list,    &client_call_kill,       &client_call_unblock, &client_call_pause,
+    &client_call_unpause, &client_call_redirect,   &client_call_monitor, &client_call_hotkeys,
+    &client_call_gather,  &client_call_lane_repeat};
 
 static const struct client_call_type *call_type_of(const struct node *n, uint8_t message)
 {

@@ -1,10 +1,7 @@
 /* Dispatches a client's command. The command is looked up and checked (redis/command/admission.h).
  * It is then queued for EXEC, handled by the node itself (server_commands.c), or sent to its groups
  * (execute.c). */
-#include "node/frontend/cursors.h"
 #include "redis/command/follow.h"
-#include "redis/search/manage.h"
-#include "redis/search/search.h"
 #include "node/frontend/incidents/workload.h"
 #include "node/frontend/multi_tail.h"
 #include "node/frontend/reserved.h"
@@ -343,13 +340,21 @@ static bool must_pause(struct client *c, const struct command *cmd, const struct
     return c->wait;
 }
 
+static bool feature_needs_reply(const struct node *n, const struct command *cmd,
+                                const struct cmd_args *a)
+{
+    FEATURE_FOR_EACH (n, f)
+        if (f->scatter && f->scatter->needs_reply(cmd, a)) return true;
+    return false;
+}
+
 /* A search of a single group is a plain read. It becomes a transaction after a split, or while it
  * waits for a backfill, so the client's later commands wait for it. */
-static void dispatch_search(struct client *c, const struct command *cmd, const struct cmd_args *a)
+static void dispatch_scatter(struct client *c, const struct command *cmd, const struct cmd_args *a)
 {
     struct group *g = group_at_slot(c->node, 0);
     if (cmd->flags & CMD_WRITE || g != group_at_slot(c->node, SLOT_COUNT - 1) ||
-        cursors_are_requested(cmd, a))
+        feature_needs_reply(c->node, cmd, a))
         txn_begin(c, cmd, a, false);
     else
         dispatch_group(c, cmd, a, g, 0);
@@ -396,7 +401,7 @@ static void execute(struct client *c, const struct command *cmd, const struct cm
     } else if (cmd->flags & CMD_PUBLISH) {
         dispatch_publish(c, cmd, a);
     } else if (cmd->fanout == CMD_FANOUT_SCATTER) {
-        dispatch_search(c, cmd, a);
+        dispatch_scatter(c, cmd, a);
     } else if (scan_txn_is_required(cmd)) {
         txn_begin(c, cmd, a, false);
     } else if (cmd->fanout != CMD_FANOUT_NONE) {
@@ -406,19 +411,14 @@ static void execute(struct client *c, const struct command *cmd, const struct cm
     }
 }
 
-/* valkey-glide parses only the replies of valkey-search, and relies on its default dialect. The
- * option that selects both goes before all others. */
-static void execute_search(struct client *c, const struct command *cmd, const struct cmd_args *a,
-                           bool queues, struct reply *out)
+static void execute_scatter(struct client *c, const struct command *cmd, const struct cmd_args *a,
+                            bool queues, struct reply *out)
 {
-    uint32_t at = cmd->fn == ft_info ? 2 : cmd->fn == ft_search || cmd->fn == ft_aggregate ? 3 : 0;
-    if (!at || !bytes_starts_with(buf_bytes(&c->labels.lib_name), "Glide"))
-        return execute(c, cmd, a, queues, out);
-    struct cmd_args marked = {mem_alloc((a->count + 1) * sizeof *a->v), a->count + 1};
-    for (uint32_t i = 0; i < a->count; i++) marked.v[i + (i >= at)] = a->v[i];
-    marked.v[at] = BYTES(SEARCH_VALKEY_OPTION);
-    execute(c, cmd, &marked, queues, out);
-    mem_free(marked.v);
+    struct cmd_args changed = {0};
+    FEATURE_FOR_EACH (c->node, f)
+        if (f->scatter && f->scatter->rewrite(c, cmd, a, &changed)) break;
+    execute(c, cmd, changed.v ? &changed : a, queues, out);
+    mem_free(changed.v);
 }
 
 /* Any web page can make a browser send an HTTP request to this port, and the lines of its body
@@ -530,7 +530,7 @@ static bool dispatch(struct client *c, const struct command *cmd)
         bool queues = is_queued_for_exec(c, cmd, exec);
         workload_note_command(c, inner, &rest);
         if (cmd->fanout == CMD_FANOUT_SCATTER)
-            execute_search(c, cmd, &a, queues, &out);
+            execute_scatter(c, cmd, &a, queues, &out);
         else
             execute(c, cmd, &a, queues, &out);
     } else {
@@ -610,6 +610,8 @@ bool frontend_on_reply(struct request *r)
     if (r->client->tracker) tracking_on_reply(r);
     if (r->frontend.purpose == PURPOSE_WATCH) multi_on_watch_reply(r);
     if (r->frontend.purpose == PURPOSE_SELECT) multi_on_exec_reply(r);
-    if (r->command->fanout == CMD_FANOUT_SCATTER) cursors_on_reply(r);
+    if (r->command->fanout == CMD_FANOUT_SCATTER)
+        FEATURE_FOR_EACH (r->node, f)
+            if (f->scatter) f->scatter->on_reply(r);
     return blocked_on_reply(r);
 }

@@ -670,11 +670,10 @@ static void bind_help(void *ctx, const struct command *cmd)
 void local_handlers_init(struct node *n)
 {
     const struct local_handler *all[] = {
-        server_handlers,          acl_handlers,     monitor_handlers,     client_handlers,
-        cluster_handlers,         config_handlers,  shutdown_handlers,    pubsub_handlers,
-        tracking_handlers,        hotkeys_handlers, command_log_handlers, gather_handlers,
-        follow_handlers,          digest_handlers,  cursor_handlers,      incident_handlers,
-        n->hooks.report->commands};
+        server_handlers,   acl_handlers,     monitor_handlers,     client_handlers,
+        cluster_handlers,  config_handlers,  shutdown_handlers,    pubsub_handlers,
+        tracking_handlers, hotkeys_handlers, command_log_handlers, gather_handlers,
+        follow_handlers,   digest_handlers,  incident_handlers,    n->hooks.report->commands};
     n->frontend.server_commands = mem_zalloc(command_rows() * sizeof *n->frontend.server_commands);
     for (size_t i = 0; i < COUNT_OF(all); i++)
         for (const struct local_handler *row = all[i]; row->name; row++)

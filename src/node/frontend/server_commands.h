@@ -54,7 +54,7 @@ struct local_handler {
 extern const struct local_handler acl_handlers[], monitor_handlers[], client_handlers[],
     cluster_handlers[], config_handlers[], shutdown_handlers[], pubsub_handlers[],
     hotkeys_handlers[], command_log_handlers[], tracking_handlers[], gather_handlers[],
-    follow_handlers[], digest_handlers[], cursor_handlers[];
+    follow_handlers[], digest_handlers[];
 
 /* Returns the highest follow epoch (redis/command/follow.h) of this node's replicas. The result may
  * be out of date, so it serves only for reports and early errors. */

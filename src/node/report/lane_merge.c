@@ -81,7 +81,7 @@ static const struct {
      "wal_reserve_bytes wal_retained_bytes engine_*_bytes engine_keys_estimate "
      "engine_files_* engine_compactions_running instantaneous_ops_per_sec "
      "scripts_running transaction_queue_length master_repl_offset local_replicas "
-     "groups_led replicas_* snapshot_pins search_backfills vector_cache_* job_*"},
+     "groups_led replicas_* snapshot_pins job_*"},
     {MERGE_MAX, "disk_full encryption_reload_failed encryption_plaintext_dirs wal_write_us_* "
                 "connected_slaves snapshot_freeze_* object_ids_used_ppm data_time_ahead_ms"},
     {MERGE_MIN, "encrypted_ppm absence_limit_ms"},

@@ -82,7 +82,7 @@ struct search_pin {
     struct lock_attachment attachment; /* first, so that its address can be converted */
     struct layers_pin *state;
     struct leader_hold *holds;
-    struct code_cache_state *codes;
+    void *index_state_cache;
     struct lock_table locks;
 };
 
@@ -98,10 +98,11 @@ static void search_pin_free(struct lock_attachment *attachment)
 static void search_pin_swap(struct search_pin *p, struct offload *a)
 {
     struct search_pin was = *p;
-    *p = (struct search_pin){was.attachment, a->state, a->holds, a->view.codes, a->locks};
+    *p = (struct search_pin){was.attachment, a->state, a->holds, a->view.index_state_cache,
+                             a->locks};
     a->state = was.state;
     a->holds = was.holds;
-    a->view.codes = was.codes;
+    a->view.index_state_cache = was.index_state_cache;
     a->locks = was.locks;
 }
 

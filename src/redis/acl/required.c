@@ -45,7 +45,6 @@ static const struct category {
     {"@job", "jobs"},
     {"@snapshot", "snapshots"},
     {"@json", "json"},
-    {"@search", "search"},
 };
 
 /* Returns a category without a name after the last one. */
@@ -137,7 +136,7 @@ unsigned acl_required_global_access(const struct command *c)
     /* A swap could move keys into a database that another selector lets the user read. */
     if (c->fanout == CMD_FANOUT_SWAP) return ACL_ACCESS_READ_WRITE | ACL_ACCESS_ALL_DATABASES;
     if (is_named_in(c, " job ")) return 0;         /* user_may_use checks the job's spec */
-    if (c->fanout == CMD_FANOUT_SCATTER) return 0; /* catalog_permits checks the prefixes */
+    if (c->fanout == CMD_FANOUT_SCATTER) return 0; /* the command checks its own access */
     if (c->fanout == CMD_FANOUT_FLUSH || c->fanout == CMD_FANOUT_DELETE) return ACL_ACCESS_WRITE;
     return c->flags & CMD_WRITE && !(c->flags & CMD_SYSTEM)
                ? ACL_ACCESS_WRITE | ACL_ACCESS_ALL_DATABASES

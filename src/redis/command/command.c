@@ -376,7 +376,6 @@ static const struct {
     {"geo", "Geospatial indexes"},
     {"stream", "Streams"},
     {"json", "JSON documents"},
-    {"search", "Search"},
     {"generic", "Keys"},
     {"pubsub", "Publish and subscribe"},
     {"transactions", "Transactions"},

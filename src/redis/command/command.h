@@ -158,7 +158,7 @@ enum cmd_fanout {
     CMD_FANOUT_DELETE,  /* DELMATCH: runs a SCAN page by page, and deletes the keys of each page. */
     CMD_FANOUT_FLUSH,   /* FLUSHDB: always runs as one transaction. */
     CMD_FANOUT_SWAP,    /* SWAPDB: always runs as one transaction (redis/command/scan_txn.h). */
-    CMD_FANOUT_SCATTER, /* FT.*: the command itself queries the groups (redis/search/scatter.h). */
+    CMD_FANOUT_SCATTER, /* The command itself queries the groups (redis/index/scatter.h). */
 };
 
 /* Calls `each` for every key in the arguments of a command. Returns false if the arguments are
@@ -200,6 +200,9 @@ struct command {
     /* The lowest cluster version (the feature level that all nodes support, ring/ring.h) at which
      * the command may be used; 0 if every supported version has it. */
     uint8_t cluster_version;
+    /* The audit log records it for every user, because like a flush it may delete keys that it does
+     * not name. */
+    bool always_audited;
 };
 
 /* One section of the command table: the array of commands that one data type or source file defines

@@ -4,7 +4,7 @@
 #include "redis/acl/user.h"
 #include "redis/encoding/fields.h"
 #include "redis/internal/page.h"
-#include "redis/search/catalog.h"
+#include "redis/index/catalog.h"
 #include "shard/effects.h"
 #include "shard/remote_rows.h"
 

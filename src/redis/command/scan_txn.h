@@ -31,7 +31,8 @@
 #define SCAN_TXN_PAGE_CLEARS 0x80
 #define SCAN_TXN_PAGE_ALL    0x40 /* the flush concerns all databases */
 
-/* Returns true for KEYS, SCAN, DBSIZE, RANDOMKEY, FLUSHDB, FLUSHALL, SWAPDB and FT.*. */
+/* Returns true for KEYS, SCAN, DBSIZE, RANDOMKEY, FLUSHDB, FLUSHALL, SWAPDB and CMD_FANOUT_SCATTER.
+ */
 static inline bool scan_txn_accepts(const struct command *c)
 {
     return c->fanout && c->fn && !(c->flags & CMD_INTERNAL);

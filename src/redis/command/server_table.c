@@ -324,10 +324,6 @@ const struct command local_commands[] = {
         "server", "synod 0.13", "O(N) for N readers and removed entries",
         "Removes up to 1,000 entries of a change feed that all readers have acknowledged",
         "name id", .cluster_version = FEED_READERS_CLUSTER_VERSION),
-    LOCAL("ft.cursor", -4, CMD_READONLY | CMD_NOSCRIPT | CMD_NOMULTI, "search", "synod 0.12",
-          "O(N) where N is the number of rows returned",
-          "Returns the next rows of an FT.AGGREGATE with WITHCURSOR, or discards them",
-          "<READ | DEL> index cursor [COUNT count]"),
     LOCAL(
         "hello", -1, CMD_NOAUTH | CMD_SECRET | CMD_NOSCRIPT | CMD_LOADING | CMD_FAST, "connection",
         "6.0.0", "O(1)",

@@ -28,7 +28,6 @@ static const struct command_rows core_sections[] = {
     {feed_commands, &feed_command_count},
     {sites_commands, &sites_command_count},
     {erase_commands, &erase_command_count},
-    {search_commands, &search_command_count},
     {lists_commands, &lists_command_count},
     {fields_ttl_commands, &fields_ttl_command_count},
     {bits_commands, &bits_command_count},

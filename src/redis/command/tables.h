@@ -46,7 +46,6 @@ COMMANDS(job);           /* job.c: the stored state of jobs, in group 0 */
 COMMANDS(feed);          /* feed/commands.c: change feeds */
 COMMANDS(sites);         /* sites.c: the links that write to this cluster */
 COMMANDS(erase);         /* erase.c: the removal of deleted data */
-COMMANDS(search);        /* search/commands.c: search indexes */
 COMMANDS(txn);           /* participant.c: two-phase commit */
 COMMANDS(script);        /* script.c: running and storing scripts */
 COMMANDS(function);      /* function.c: libraries, in group 0 */

@@ -11,8 +11,8 @@
 #include "redis/internal/db_snapshot.h"
 #include "redis/internal/job_rows.h"
 #include "redis/internal/participant.h"
-#include "redis/search/anchor.h"
-#include "redis/search/catalog.h"
+#include "redis/index/anchor_row.h"
+#include "redis/index/catalog.h"
 #include "ring/slot.h"
 #include "shard/effects.h"
 

@@ -47,8 +47,8 @@ struct page_type {
      * shard/remote_rows.h. Returns false after a cache miss, or if it is for another group. */
     bool (*build)(struct view *v, struct lock_owner *o, struct bytes key, struct buf *out);
 };
-extern const struct page_type scan_page_type;   /* redis/command/scan_txn.h */
-extern const struct page_type search_page_type; /* redis/search/scatter_page.h */
+extern const struct page_type scan_page_type;    /* redis/command/scan_txn.h */
+extern const struct page_type scatter_page_type; /* redis/index/scatter_page.h */
 
 /* Decodes any storage key, which may also be empty or come from a peer. */
 struct page_request page_of(struct bytes key);

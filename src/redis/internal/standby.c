@@ -6,7 +6,7 @@
 #include "redis/encoding/object.h"
 #include "redis/internal/cluster_map_rows.h"
 #include "redis/internal/role.h"
-#include "redis/search/catalog_row.h"
+#include "redis/index/catalog_row.h"
 #include "ring/parameters.h"
 #include "shard/effects.h"
 

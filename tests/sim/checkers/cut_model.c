@@ -5,7 +5,7 @@
 #include "base/mem.h"
 #include "redis/encoding/object.h"
 #include "redis/internal/participant.h"
-#include "redis/search/catalog_row.h"
+#include "redis/index/catalog_row.h"
 #include "shard/effects.h"
 #include "shard/entry.h"
 #include "shard/key_layout.h"

@@ -10,13 +10,13 @@
 #include "redis/encoding/fields.h"
 #include "redis/encoding/object.h"
 #include "redis/protocol/reply_parse.h"
-#include "redis/search/catalog.h"
+#include "redis/index/catalog.h"
 #include "redis/internal/page.h"
 #include "redis/types/dump.h"
 #include "script/engine.h"
 #include "shard/effects.h"
 #include "shard/remote_rows.h"
-#include "sim/checkers/index_rows.h"
+#include "sim/extension.h"
 
 #define DUMP_FOOTER_BYTES 10
 
@@ -153,17 +153,23 @@ static bool build_scan_page(struct sequential *m, struct bytes key, struct buf *
     return built;
 }
 
-/* The model maintains no index. It indexes all documents again after each change. */
+static void derive_rows(struct view *v)
+{
+    EXTENSION_FOR_EACH (sim_extensions, x)
+        if (x->derive_rows) x->derive_rows(v);
+}
+
+/* The model maintains no derived rows. It computes them again after each change. */
 static bool build_search_page(struct sequential *m, struct bytes key, struct buf *page)
 {
     if (!m->indexed) {
         view_open(m, &m->index, 0, 0);
-        index_rows_derive(&m->index, 0);
+        derive_rows(&m->index);
     }
     m->indexed = true;
     m->index.reply = page;
     m->index.reply_max = SIZE_MAX;
-    return search_page_type.build(&m->index, &(struct lock_owner){0}, key, page);
+    return scatter_page_type.build(&m->index, &(struct lock_owner){0}, key, page);
 }
 
 /* Computes a page, as a leader does for a coordinator. */
@@ -270,7 +276,7 @@ bool sequential_agrees_after_commit(struct sequential *m, const struct cmd_args 
     view_init(&v);
     view_open(m, &v, 0, m->view.now_ms);
     v.source = (struct view_source){written_get, written_range, &m->view};
-    index_rows_derive(&v, 0);
+    derive_rows(&v);
     command_run(command_find(search, NULL), &v, search, &(struct reply){&again, 2});
     bool agrees = bytes_equal(buf_bytes(&again), reply);
     view_deinit(&v);

@@ -2,7 +2,7 @@
 #include "sim/checkers/serial_history.h"
 
 #include "node/core/evaluation.h"
-#include "redis/search/anchor.h"
+#include "redis/index/anchor_row.h"
 #include "redis/command/idempotency.h"
 #include "redis/command/multi.h"
 #include "redis/internal/participant.h"
@@ -397,7 +397,7 @@ void serial_history_on_evaluation(struct serial_history *h, const struct node_ev
     if (event->wrote) note_write(h, event->proposal);
     if (event->wrote && e->view->leader.locks) locks_copy(&event->locks, e->view->leader.locks);
     if (e->site != EVALUATION_OF_PINNED_STATE) return;
-    h->s->result->cover.search_offloaded += r->step[0].query.kind != SCAN_NOTHING;
+    h->s->result->cover.search_offloaded += r->step[0].checker != NULL;
     event->moment = moment_of_pinned_state(h, event->proposal);
     place_by_time(h, event);
 }
@@ -464,6 +464,7 @@ static void request_free(struct serial_request *r)
     for (uint32_t i = 0; i < r->steps; i++) {
         buf_deinit(&r->step[i].item);
         buf_deinit(&r->step[i].slices);
+        mem_free(r->step[i].note);
     }
     buf_deinit(&r->completion);
     mem_free(r);

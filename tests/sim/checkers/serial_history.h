@@ -25,7 +25,7 @@
  * M9. The same holds for a snapshot, whose time is between its request and its reply (G13).
  * M10. A feed reports the versions of each key in order, and omits none. Their types, expiry times
  *      and strings are compared.
- * M11. A search has the matches that a scan of the model's documents finds (search_scan.h). Its
+ * M11. A search has the matches that a scan of the model's documents finds (a serial_checker). Its
  *      scores and its order are those of an index that is built from these documents in one group,
  *      unless expired data leaves open which documents the server has counted.
  *
@@ -36,7 +36,6 @@
 
 #include "base/map.h"
 #include "shard/lock_table.h"
-#include "sim/checkers/search_scan.h"
 #include "sim/checkers/sequential.h"
 #include "sim/workloads/client.h"
 
@@ -51,11 +50,31 @@ enum serial_kind {
     SERIAL_WATCH,
 };
 
+/* A step that the model has just run, for an extension's checker (sim/extension.h). */
+struct serial_check {
+    struct sim *s;
+    struct sequential *model;
+    struct view *view; /* the model's transaction */
+    const struct serial_step *step;
+    struct bytes expected, received; /* the replies of the model and of the server */
+    bool has_received;
+    bool unlocked_early;     /* its transaction released locks before its end */
+    int64_t locked_since_ms; /* data that has expired since this time may still be visible */
+    uint32_t undeleted;      /* the number of expired keys that only the model has deleted */
+    /* Results: the bit set of the keys (grammar_key) whose expiry the reply reveals, and whether
+     * the received reply is right although it may differ from the model's. */
+    uint64_t expired;
+    bool accepts_received;
+};
+/* Returns NULL if the model's reply is right, and otherwise the problem. */
+typedef const char *serial_checker(struct serial_check *c);
+
 struct serial_step {
     const struct command *command;
     struct cmd_args args; /* point into `item` and `slices` */
     struct buf item, slices;
-    struct scan_query query;
+    serial_checker *checker; /* or NULL */
+    void *note;              /* for the checker; freed with mem_free */
 };
 
 struct serial_request {

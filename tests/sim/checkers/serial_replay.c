@@ -33,7 +33,7 @@ struct replay {
     uint64_t evaluations;
     struct buf flushes; /* an array of pointers to the attempts that delete group by group */
     struct buf reply;
-    uint64_t expired; /* as in struct scan, for all searches of the running request */
+    uint64_t expired; /* as in struct serial_check, for all steps of the running request */
 };
 
 /* ---- failures ---- */
@@ -167,42 +167,26 @@ static const struct serial_attempt *attempt_with_reply(const struct serial_event
 }
 
 /* M11. The model's reply to the step starts at the offset `at`. Replaces it with the client's reply
- * if the model cannot know the exact reply, and the client's agrees with the scan. */
-static void check_search(struct replay *p, struct view *v, const struct serial_event *e,
-                         const struct serial_step *step, size_t at)
+ * if the step's checker accepts that one. */
+static void check_step(struct replay *p, struct view *v, const struct serial_event *e,
+                       const struct serial_step *step, size_t at)
 {
     const struct serial_request *r = e->request;
     const struct serial_attempt *a = attempt_with_reply(e);
-    struct scan scan = {v, &step->query, (e->txn ? e->txn->locked_since_ms : e->locked_since_ms)};
-    struct bytes expected = keys_suffix(buf_bytes(&p->reply), at);
     struct bytes got[SERIAL_STEPS_MAX] = {buf_bytes(&a->reply)};
-    struct cmd_args search = {step->args.v + step->query.skipped,
-                              step->args.count - step->query.skipped};
-    for (uint32_t i = 0; i < p->keys; i++) scan.undeleted += p->key[i].lingers;
-    const char *problem = search_scan_check(&scan, expected);
-    bool overlaid = view_wrote(v) && step->query.kind != SCAN_INFO && !reply_is_error(expected);
-    if (!problem && overlaid && !sequential_agrees_after_commit(p->model, &search, expected))
-        problem = "a search would reply differently once its transaction has committed";
-    scan.traces = problem && p->h->s->options.verbose;
-    if (scan.traces) (void)search_scan_check(&scan, expected);
+    struct serial_check c = {p->h->s, p->model, v, step, keys_suffix(buf_bytes(&p->reply), at)};
+    c.has_received =
+        a->outcome == SEEN_DONE && (r->kind != SERIAL_MULTI || reply_items(got[0], got, r->steps));
+    c.received = got[step - r->step];
+    c.unlocked_early = e->txn && e->txn->unlocked;
+    c.locked_since_ms = e->txn ? e->txn->locked_since_ms : e->locked_since_ms;
+    for (uint32_t i = 0; i < p->keys; i++) c.undeleted += p->key[i].lingers;
+    const char *problem = step->checker(&c);
     if (problem) return fail(p, &(struct serial_attempt){e->request, .reply = p->reply}, problem);
-    p->expired |= scan.expired;
-    struct sim_cover *cover = &p->h->s->result->cover;
-    cover->search_checked++;
-    cover->search_altered += scan.altered && scan.matches;
-    cover->search_by_alias += scan.matches && strcmp(step->query.index, "alias") == 0;
-    cover->search_matches += scan.matches;
-    cover->search_neighbours += step->query.neighbours && scan.matches;
-    cover->search_own_writes += overlaid;
-    cover->search_scattered += e->txn && e->txn->unlocked;
-    if (step->query.kind != SCAN_INFO && !scan.undeleted && !scan.sees_expired) return;
-    if (a->outcome != SEEN_DONE ||
-        (r->kind == SERIAL_MULTI && !reply_items(got[0], got, r->steps)) ||
-        reply_is_error(expected) || search_scan_check(&scan, got[step - r->step]))
-        return;
-    cover->search_inexact += step->query.kind != SCAN_INFO;
+    p->expired |= c.expired;
+    if (!c.accepts_received) return;
     buf_truncate(&p->reply, at);
-    buf_append_bytes(&p->reply, got[step - r->step]);
+    buf_append_bytes(&p->reply, c.received);
 }
 
 /* A key that a search has left out as expired must not appear again (G9). */
@@ -234,7 +218,7 @@ static struct view *run_request(struct replay *p, const struct serial_event *e)
         for (uint32_t i = 0; r->kind != SERIAL_BEGIN && i < r->steps; i++) {
             size_t at = p->reply.size;
             sequential_run(p->model, &r->step[i].args, r->kind == SERIAL_MULTI, &p->reply);
-            if (r->step[i].query.kind && !v->missed) check_search(p, v, e, &r->step[i], at);
+            if (r->step[i].checker && !v->missed) check_step(p, v, e, &r->step[i], at);
         }
         delete_revealed_keys(p, r);
     }

@@ -1,6 +1,6 @@
 /* The storage engine of a simulated node. It wraps the in-memory engine, counts operations for
  * coverage, and injects disk faults. */
-#include "redis/search/anchor.h"
+#include "redis/index/anchor_row.h"
 #include "shard/key_layout.h"
 #include "sim/members.h"
 #include "sim/workloads/monitor.h"

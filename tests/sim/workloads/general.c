@@ -3,10 +3,10 @@
 #include "base/array.h"
 #include "redis/command/multi.h"
 #include "redis/command/scan_txn.h"
+#include "sim/extension.h"
 #include "sim/standby.h"
 #include "sim/checkers/commit_log.h"
 #include "sim/checkers/serial_history.h"
-#include "sim/workloads/documents.h"
 #include "sim/workloads/feed.h"
 #include "sim/workloads/follow.h"
 #include "sim/workloads/general_copies.h"
@@ -22,7 +22,7 @@
 #define DEADLINE_MS_MAX      2000 /* so that many repetitions arrive after their token has expired */
 #define DUMP_BYTES_MAX       4096
 #define LIMIT_BYTES          "20000"      /* maxmemory, in runs with eviction */
-#define DOCUMENT_LIMIT_BYTES "4000"       /* the same in runs with search */
+#define DOCUMENT_LIMIT_BYTES "4000"       /* the same in runs with an extension's commands */
 #define HEALTHY_WAIT_MAX     (8 * SECOND) /* for one reply in a run without faults */
 /* Reads a key in the selected database and in SERIAL_OTHER_DB. */
 #define FINAL_READ                                                                                 \
@@ -54,6 +54,7 @@ struct general {
     struct client_pool pool;
     struct serial_history *history;
     struct general_copies *copies;
+    void *extension[SIM_FEATURES_MAX]; /* the workload of each sim_extension, or NULL */
     struct general_retries *retries;
     struct grammar grammar;
     struct pipeline pipeline[POOL_CLIENTS_MAX];
@@ -88,7 +89,7 @@ static uint32_t key_count(const struct general *w)
 /* ---- commands ---- */
 
 /* The omitted commands describe one leader's memory or the stored form of a value. The grammar adds
- * scripts by itself, and documents.h adds searches. */
+ * scripts by itself, and an extension adds its scatter commands. */
 static bool is_data_command(const struct command *c)
 {
     static const char *const omitted[] = {"object|idletime", "object|freq", "debug|object",
@@ -170,7 +171,8 @@ static void add_command(struct general *w, struct serial_request *r)
 {
     uint64_t choices[CHOICE_BYTES / sizeof(uint64_t)];
     struct cmd_args a;
-    if (w->documents && chance(w, w->documents)) return documents_add_command(&w->pool.random, r);
+    if (w->documents && chance(w, w->documents))
+        return w->pool.s->general_extension->add_command(&w->pool.random, r);
     if (w->documents) w->grammar.group = chance(w, 50) ? "hash" : "json";
     do {
         for (size_t i = 0; i < COUNT_OF(choices); i++) choices[i] = prng_u64(&w->pool.random);
@@ -553,7 +555,7 @@ struct general *general_new(struct sim *s)
     if (w->flushes_all) count_flush_all(s);
     if (s->caches) w->policy = policies[draw(w, 0, 2)];
     grammar_init(&w->grammar, (struct bytes){0}, is_data_command);
-    if (sim_has(s, SIM_WITH_SEARCH)) {
+    if (s->general_extension) {
         w->documents = draw(w, 70, 95);
         w->multis += 10;
     }
@@ -567,6 +569,10 @@ struct general *general_new(struct sim *s)
     if (s->standby) w->pool.think_ns += 40 * MILLISECOND; /* as in registers_new */
     if (s->fault_free) w->pool.timeout_ns = HEALTHY_WAIT_MAX;
     w->copies = general_copies_new(w->history);
+    for (size_t i = 0; i < EXTENSION_COUNT(sim_extensions); i++) {
+        const struct sim_extension *x = EXTENSION_AT(sim_extensions, i);
+        if (x->workload_new && sim_has_extension(s, x)) w->extension[i] = x->workload_new(s);
+    }
     if (!w->flushes_all && !feeds_flush_all(s->feeds) && !s->standby)
         w->retries = general_retries_new(s);
     return w;
@@ -577,6 +583,8 @@ void general_free(struct general *w)
     if (!w) return;
     client_pool_deinit(&w->pool);
     general_copies_free(w->copies);
+    for (size_t i = 0; i < EXTENSION_COUNT(sim_extensions); i++)
+        if (w->extension[i]) EXTENSION_AT(sim_extensions, i)->workload_free(w->extension[i]);
     general_retries_free(w->retries);
     grammar_deinit(&w->grammar);
     serial_history_free(w->history);
@@ -594,6 +602,8 @@ void general_stop_requests(struct general *w)
     w->quiet = true;
     w->backlog = client_pool_open_requests(&w->pool);
     general_copies_stop_requests(w->copies);
+    for (size_t i = 0; i < EXTENSION_COUNT(sim_extensions); i++)
+        if (w->extension[i]) EXTENSION_AT(sim_extensions, i)->workload_stop(w->extension[i]);
     general_retries_stop_requests(w->retries);
     client_pool_extend_timeout(&w->pool);
 }

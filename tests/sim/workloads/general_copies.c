@@ -11,7 +11,7 @@
 #define FEED_NAME       "general"
 #define DRAIN_WAIT_MAX  (4 * SECOND) /* markers are late if clocks were wrong */
 
-enum copier { SNAPSHOT_CLIENT, FEED_CLIENT, CATALOG_CLIENT, GUEST_CLIENT, COPIERS };
+enum copier { SNAPSHOT_CLIENT, FEED_CLIENT, CATALOG_CLIENT, COPIERS };
 
 struct snapshot_reader {
     enum { SNAPSHOT_CREATE, SNAPSHOT_SPLITS, SNAPSHOT_SCAN, SNAPSHOT_COLUMNS, SNAPSHOT_DROP } step;
@@ -47,7 +47,6 @@ struct general_copies {
     struct feed_reader feed;
     struct catalog_editor catalog;
     struct io_conn *dump; /* the connection that has sent SYNC */
-    bool guest_exists, guest_authenticated;
     bool quiet;
 };
 
@@ -336,68 +335,25 @@ static bool catalog_accepts(void *ctx, const struct sim_client *c, struct bytes 
     return !e->looks && (e->creates ? e->create_open : e->drop_open);
 }
 
-/* ---- a user who may read only some documents ---- */
-
-static bool next_guest_request(void *ctx, struct sim_client *c)
-{
-    static const char *const indexes[] = {"hashes", "documents", "varying", "varying"};
-    const struct general_copies *w = ctx;
-    const char *index = indexes[client_pool_draw(c->pool, 0, 3)];
-    if (w->quiet) return false;
-    if (!w->guest_exists)
-        return PUT(c, "ACL SETUSER", "ACL", "SETUSER", "guest", "on", "nopass", "~hash1*",
-                   "~json1*", "+@all");
-    PUT(c, "AUTH", "AUTH", "guest", "any");
-    sim_client_pipeline(c, "a search");
-    if (client_pool_draw(c->pool, 0, 1)) return sim_client_put(c, "ft.search", index, "*"), true;
-    sim_client_put(c, "MULTI", NULL, NULL), sim_client_put(c, "ft.search", index, "*");
-    return sim_client_put(c, "EXEC", NULL, NULL), true;
-}
-
-static void on_guest_result(void *ctx, struct sim_client *c, enum request_outcome how,
-                            struct bytes raw)
-{
-    struct general_copies *w = ctx;
-    struct sim *s = c->pool->s;
-    bool succeeded = how == SEEN_DONE && !reply_is_error(raw);
-    if (!c->current) w->guest_exists |= w->guest_authenticated = succeeded;
-    if (!c->current || !w->guest_authenticated) return;
-    s->result->cover.search_denied += reply_find(raw, "NOPERM").data != NULL;
-    s->result->cover.search_allowed +=
-        reply_find(raw, "\nhash1").data || reply_find(raw, "\njson1").data;
-    for (int i = 0; i < 2 && succeeded; i++)
-        for (struct bytes rest = raw; (rest = reply_find(rest, i ? "hash" : "json")).data;)
-            if (rest.data[0] != '1' && rest.data[0] >= '0' && rest.data[0] <= '9')
-                sim_fail(s, SIM_MODEL, "a search returns a key that its user may not read");
-}
-
-/* A node may not know the user yet, and the index may be missing or forbidden. */
-static bool guest_accepts(void *ctx, const struct sim_client *c, struct bytes text)
-{
-    (void)ctx, (void)c, (void)text;
-    return true;
-}
-
 /* ---- setup ---- */
 
 static const struct client_ops ops_table[COPIERS] = {
     {"general snapshot client", 'g', next_snapshot_request, on_snapshot_result, snapshot_accepts},
     {"general feed client", 'e', next_feed_request, on_feed_result},
     {"feed editor", 'E', next_catalog_request, on_catalog_result, catalog_accepts},
-    {"guest", 'u', next_guest_request, on_guest_result, guest_accepts},
 };
 
 struct general_copies *general_copies_new(struct serial_history *h)
 {
     static const enum sim_feature feature[COPIERS] = {SIM_WITH_SNAPSHOTS, SIM_WITH_FEEDS,
-                                                      SIM_WITH_FEEDS, SIM_WITH_SEARCH};
+                                                      SIM_WITH_FEEDS};
     struct general_copies *w = mem_zalloc(sizeof *w);
     w->h = h;
     for (uint32_t i = 0; i < COPIERS; i++) {
         struct client_pool *pool = &w->pool[i];
         if (!sim_has(h->s, feature[i])) continue;
         *pool = (struct client_pool){.ops = &ops_table[i], .ctx = w, .count = 1};
-        if (i == SNAPSHOT_CLIENT || i == GUEST_CLIENT) pool->db = SIM_GENERAL_DB;
+        if (i == SNAPSHOT_CLIENT) pool->db = SIM_GENERAL_DB;
         prng_init(&pool->random, hash_mix(h->s->options.seed ^ 0x636f70696573) + i);
         client_pool_start(pool, h->s);
         if (i != SNAPSHOT_CLIENT) pool->think_ns += 100 * MILLISECOND, pool->timeout_ns += SECOND;

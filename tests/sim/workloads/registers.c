@@ -646,7 +646,7 @@ static void clients_start(struct registers *l)
         timeouts_ms[draw(l, 0, 4)] * MILLISECOND + 10 * s->latency_ns + 5 * s->write_ns;
     uint64_t think_ns = draw(l, 2, 40) * MILLISECOND + regions_think_ns(s);
     if (s->standby) think_ns += 50 * MILLISECOND; /* two clusters share the CPU time of a seed */
-    if (s->options.mode == SIM_SEARCH) think_ns += 200 * MILLISECOND;
+    if (s->options.mode == SIM_EXTENSION) think_ns += 200 * MILLISECOND;
     uint32_t clients = (uint32_t)draw(l, 2, 9);
     for (uint32_t i = 0; i < clients; i++) {
         struct client_pool *pool = &l->pool[i % POOLS];

@@ -299,7 +299,7 @@ struct secrets *secrets_new(struct sim *s)
     prng_init(&random, hash_mix(s->options.seed ^ 0x736563726574));
     w->is_alone = s->options.mode == SIM_ERASURE;
     w->has_feed = w->is_alone && !prng_below(&random, 3);
-    w->has_index = w->is_alone && !prng_below(&random, 2);
+    w->has_index = w->is_alone && !prng_below(&random, 2) && command_named("ft.create");
     w->has_jobs = w->is_alone && !prng_below(&random, 3);
     w->has_token = w->is_alone && !prng_below(&random, 4);
     if (w->has_token) sim_shorten_token_replies(s);

@@ -19,6 +19,7 @@
 #include "base/mem.h"
 #include "node/frontend/client_bus.h"
 #include "rdb/format.h"
+#include "redis/index/indexer.h"
 #include "redis/internal/db_snapshot.h"
 #include "redis/internal/db_snapshot_walk.h"
 
@@ -162,7 +163,7 @@ static bool take_functions(struct dump *d, struct parsed_reply got)
 {
     rdb_put_header(&d->out, RDB_FOR_REDIS, SYNOD_VERSION);
     rdb_put_functions(&d->out, got.bytes);
-    d->step = d->has_keys ? STEP_INDEXES : STEP_END;
+    d->step = !d->has_keys ? STEP_END : indexer_get() ? STEP_INDEXES : STEP_CREATE;
     return got.type == REPLY_TYPE_STRING;
 }
 
@@ -350,7 +351,7 @@ static void send_step(struct dump *d)
     if (d->step == STEP_FUNCTIONS)
         router_send_args(n, 0, "function|dump", NULL, 0, on_call_done, call);
     else if (d->step == STEP_INDEXES)
-        router_send_args(n, 0, "ft._list", &BYTES("DUMP"), 1, on_call_done, call);
+        router_send_args(n, 0, indexer_get()->list_command, &BYTES("DUMP"), 1, on_call_done, call);
     else if (d->step == STEP_CREATE)
         db_snapshot_create(n, router_new_local(n, &create), LEASE_MS, 0);
     else

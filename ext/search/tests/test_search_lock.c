@@ -1,0 +1,426 @@
+/* Searches over several groups, and the writers that they meet (ext/search/README.md). All
+ * times are simulated. With four groups, the hash tags a, b, c and d are in four different ones. */
+#include "node/cluster.h"
+
+#include "node/replica/replica.h"
+#include "redis/internal/page.h"
+
+#define OK     "+OK\r\n"
+#define COUNT  "FT.SEARCH ix @t:{x} LIMIT 0 0"
+#define NS_MS  1000000ull
+#define GROUPS 4
+
+static uint64_t now_ms(const struct cluster *c)
+{
+    return world_now(c->w) / NS_MS;
+}
+
+static void check_within(struct client *k, const char *line, const char *reply, uint64_t ms)
+{
+    uint64_t began = now_ms(k->cluster);
+    client_check(k, line, reply);
+    assert_in_range(now_ms(k->cluster) - began, 0, ms);
+}
+
+/* Creates the index, with one matching document in each of two groups. */
+static struct client *create_index(struct cluster *c)
+{
+    struct client *k = client_open(c, 0);
+    client_check(k, "FT.CREATE ix PREFIX 1 d: SCHEMA t TAG", OK);
+    client_check(k, "HSET d:{a} t x", ":1\r\n");
+    client_check(k, "HSET d:{b} t x", ":1\r\n");
+    client_check(k, COUNT, "*1\r\n:2\r\n");
+    return k;
+}
+
+/* A transaction that publishes is prepared even in one group, and its decision takes 100 ms here.
+ * The search waits for the first transaction. Meanwhile the second one is acknowledged, and a plain
+ * write follows it. */
+TEST(a_search_in_one_group_sees_transactions_acknowledged_before_a_write_that_it_sees)
+{
+    struct cluster c;
+    struct buf reply = {0};
+    cluster_init(&c, 3, 1, 3);
+    cluster_settle(&c);
+    uint32_t leader = cluster_leader(&c, 0), distant = (leader + 1) % 3;
+    struct client *first = client_open(&c, distant), *second = client_open(&c, distant);
+    struct client *writer = client_open(&c, leader), *searcher = client_open(&c, leader);
+    client_check(writer, "FT.CREATE ix PREFIX 1 d: SCHEMA t TAG", OK);
+    client_sendf(first, "BEGIN\r\nSET other 1\r\nPUBLISH news x");
+    client_sendf(second, "BEGIN\r\nHSET d:1 t x\r\nPUBLISH news x");
+    for (int i = 0; i < 3; i++)
+        (void)client_reply(first, &reply), (void)client_reply(second, &reply);
+    world_link(c.w, distant, leader)->latency_ns = 100 * NS_MS;
+    client_sendf(first, "COMMIT");
+    cluster_run(&c, 50);
+    client_sendf(second, "COMMIT");
+    client_expect(first, OK);
+    client_sendf(searcher, "FT.SEARCH ix @t:{x} NOCONTENT");
+    client_expect(second, OK);
+    assert_int_equal(searcher->got.size, 0);
+    client_check(writer, "HSET d:2 t x", ":1\r\n");
+    client_expect(searcher, "*3\r\n:2\r\n$3\r\nd:1\r\n$3\r\nd:2\r\n");
+    buf_deinit(&reply);
+    cluster_deinit(&c);
+}
+
+/* ---- long searches ---- */
+
+static struct cluster *slow_cluster; /* if set, each group of it computes for slow_ms */
+static uint64_t slow_ms;
+
+static bool build_slowly(struct view *v, struct lock_owner *o, struct bytes key, struct buf *out)
+{
+    if (slow_cluster) {
+        if (!view_work(v, 2000 * NS_MS)) return false; /* moves to a pool thread */
+        uint32_t group = slow_cluster->member[0].node->slot_group[v->slot_lo];
+        world_delay_work(slow_cluster->w, cluster_leader(slow_cluster, group), slow_ms * NS_MS);
+    }
+    return scatter_page_type.build(v, o, key, out);
+}
+
+struct page_request __real_page_of(struct bytes key);
+struct page_request __wrap_page_of(struct bytes key);
+struct page_request __wrap_page_of(struct bytes key)
+{
+    static struct page_type slow;
+    struct page_request page = __real_page_of(key);
+    slow = scatter_page_type;
+    slow.build = build_slowly;
+    if (page.traits & PAGE_NEEDS_LOCK) page.type = &slow;
+    return page;
+}
+
+TEST(writers_do_not_wait_for_a_long_search_which_sees_none_of_their_writes)
+{
+    struct cluster c;
+    cluster_init(&c, 3, GROUPS, 3);
+    struct client *searcher = create_index(&c), *writer = client_open(&c, 1);
+    slow_cluster = &c, slow_ms = 2000;
+    client_sendf(searcher, COUNT);
+    cluster_run(&c, 50);
+    check_within(writer, "HSET d:{c} t x", ":1\r\n", 50);
+    check_within(writer, "DEL d:{a} d:{b}", ":2\r\n", 50);
+    assert_int_equal(searcher->got.size, 0);
+    client_expect(searcher, "*1\r\n:2\r\n");
+    assert_int_equal(c.member[0].node->stats.txn_stalled, 0);
+    slow_cluster = NULL;
+    cluster_deinit(&c);
+}
+
+/* Group 0 has too many documents to count the words while it holds the lock. */
+TEST(writers_do_not_wait_for_the_counts_of_words_and_all_rounds_read_one_state)
+{
+    enum { DOCUMENTS = 200 };
+    struct cluster c;
+    struct buf before = {0}, after = {0};
+    const char *search = "FT.SEARCH text oak|elm WITHSCORES NOCONTENT LIMIT 0 3";
+    cluster_init(&c, 3, GROUPS, 3);
+    struct client *searcher = client_open(&c, 0), *writer = client_open(&c, 1);
+    client_check(writer, "FT.CREATE text SCHEMA t TEXT", OK);
+    for (int i = 0; i < DOCUMENTS; i++)
+        client_sendf(writer, "HSET {b}%d t %s", i, i ? "oak" : "elm");
+    for (int i = 0; i < DOCUMENTS; i++) client_expect(writer, ":1\r\n");
+    client_sendf(searcher, "%s", search);
+    (void)client_reply(searcher, &before);
+
+    slow_cluster = &c, slow_ms = 2000;
+    client_sendf(searcher, "%s", search);
+    cluster_run(&c, 50);
+    check_within(writer, "HSET {a}new t elm", ":1\r\n", 50);
+    check_within(writer, "DEL {b}0", ":1\r\n", 50);
+    assert_true(bytes_equal(client_reply(searcher, &after), buf_bytes(&before)));
+
+    client_sendf(searcher, "%s", search);
+    cluster_run(&c, 3000); /* the nodes are freed between two rounds */
+    slow_cluster = NULL;
+    buf_deinit(&before), buf_deinit(&after);
+    cluster_deinit(&c);
+}
+
+TEST(a_search_inside_multi_stops_only_the_writers_of_its_index_until_the_commit)
+{
+    struct cluster c;
+    cluster_init(&c, 3, GROUPS, 3);
+    struct client *searcher = create_index(&c), *writer = client_open(&c, 1);
+    slow_cluster = &c, slow_ms = 2000;
+    client_sendf(searcher, "MULTI\r\n" COUNT "\r\nSET seen 2\r\nEXEC");
+    cluster_run(&c, 50);
+    check_within(writer, "HSET e:{c} t x", ":1\r\n", 50);
+    client_check(writer, "HSET d:{c} t x", ":1\r\n");
+    client_check(writer, "GET seen", "$1\r\n2\r\n");
+    client_expect(searcher, OK QUEUED QUEUED "*2\r\n*1\r\n:2\r\n" OK);
+    slow_cluster = NULL;
+    cluster_deinit(&c);
+}
+
+TEST(a_search_may_compute_until_its_deadline_and_then_reports_that_cause)
+{
+    struct cluster c;
+    struct buf reply = {0};
+    cluster_init(&c, 3, GROUPS, 3);
+    struct client *k = create_index(&c);
+    slow_cluster = &c, slow_ms = 9000;
+    client_check(k, COUNT, "*1\r\n:2\r\n");
+    slow_ms = 15000;
+    client_sendf(k, COUNT);
+    cluster_run(&c, 11000);
+    struct bytes error = client_reply(k, &reply);
+    assert_non_null(memmem(error.data, error.size, "long", 4));
+    slow_cluster = NULL;
+    buf_deinit(&reply);
+    cluster_deinit(&c);
+}
+
+/* ---- waiting ---- */
+
+TEST(a_search_passes_an_idle_transaction_and_sees_it_once_it_commits)
+{
+    struct cluster c;
+    cluster_init(&c, 3, GROUPS, 3);
+    struct client *searcher = create_index(&c), *writer = client_open(&c, 1);
+    client_check(writer, "BEGIN", OK);
+    client_check(writer, "HSET d:{c} t x", ":1\r\n");
+    client_check(writer, "HSET d:{d} t x", ":1\r\n");
+    check_within(searcher, COUNT, "*1\r\n:2\r\n", 20);
+    client_check(writer, "COMMIT", OK);
+    client_check(searcher, COUNT, "*1\r\n:4\r\n");
+    cluster_deinit(&c);
+}
+
+TEST(searches_that_wait_for_a_dead_group_do_not_delay_the_writers_of_others)
+{
+    struct cluster c;
+    cluster_init(&c, GROUPS, GROUPS, 1);
+    (void)create_index(&c);
+    uint32_t alive = cluster_leader(&c, 0), dead = cluster_leader(&c, 1); /* {b} is in group 0 */
+    assert_int_not_equal(alive, dead);
+    cluster_kill(&c, dead);
+    cluster_run(&c, 3000);
+    struct client *writer = client_open(&c, alive);
+    for (int i = 0; i < 5; i++) {
+        client_sendf(client_open(&c, alive), COUNT);
+        cluster_run(&c, 10);
+        check_within(writer, "HSET d:{b} t x", ":0\r\n", 50);
+    }
+    cluster_deinit(&c);
+}
+
+/* Sends a search whenever one of the clients has its reply, so that their locks overlap. */
+static void search_without_pause(struct cluster *c, struct client **k, int clients, uint64_t ms)
+{
+    struct buf reply = {0};
+    for (uint64_t end = now_ms(c) + ms; now_ms(c) < end; cluster_run(c, 2))
+        for (int i = 0; i < clients; i++) {
+            if (!k[i]->got.size) continue;
+            assert_int_equal(client_reply(k[i], &reply).data[0], '*');
+            client_sendf(k[i], COUNT);
+        }
+    buf_deinit(&reply);
+}
+
+TEST(overlapping_searches_starve_neither_writers_nor_expiry)
+{
+    enum { CLIENTS = 12 };
+    struct cluster c;
+    struct client *k[CLIENTS];
+    cluster_init_zones(&c, "east,central,west", GROUPS, 3, 20);
+    struct client *writer = create_index(&c);
+    client_check(writer, "PEXPIRE d:{a} 500", ":1\r\n");
+    for (int i = 0; i < CLIENTS; i++) {
+        client_sendf(k[i] = client_open(&c, (uint32_t)i % 3), COUNT);
+        cluster_run(&c, 7);
+    }
+    search_without_pause(&c, k, CLIENTS, 2000);
+    client_sendf(writer, "DBSIZE");
+    search_without_pause(&c, k, CLIENTS, 100);
+    client_expect(writer, ":1\r\n");
+    client_sendf(writer, "HSET d:{c} t x");
+    search_without_pause(&c, k, CLIENTS, 300);
+    assert_true(writer->got.size > 0);
+    client_expect(writer, ":1\r\n");
+    cluster_deinit(&c);
+}
+
+static void send_turn(struct client *k, int kind, struct prng *random)
+{
+    unsigned a = (unsigned)prng_below(random, 40), b = (unsigned)prng_below(random, 40);
+    const char *script = "EVAL \"return redis.call('FT.SEARCH','ix','*','LIMIT',0,0)\" 0";
+    if (kind == 0) client_sendf(k, "HSET d:%u t x", a);
+    if (kind == 1) client_sendf(k, "DEL d:%u d:%u", a, b);
+    if (kind == 2) client_sendf(k, COUNT);
+    if (kind == 3) client_sendf(k, "%s", script);
+}
+
+/* A request that missed its wake-up would wait for the next check of the locks, after 50 ms. */
+TEST(searches_and_writers_of_one_index_take_turns_without_pauses)
+{
+    enum { CLIENTS = 8 };
+    struct cluster c;
+    struct prng random;
+    struct buf reply = {0};
+    struct client *k[CLIENTS];
+    uint64_t sent_ms[CLIENTS];
+    prng_init(&random, 1);
+    cluster_init(&c, 3, GROUPS, 3);
+    (void)create_index(&c);
+    for (int i = 0; i < CLIENTS; i++) {
+        send_turn(k[i] = client_open(&c, (uint32_t)i % 3), i % 4, &random);
+        sent_ms[i] = now_ms(&c);
+    }
+    for (uint64_t end = now_ms(&c) + 500; now_ms(&c) < end; cluster_run(&c, 1))
+        for (int i = 0; i < CLIENTS; i++) {
+            if (!k[i]->got.size) continue;
+            assert_in_range(now_ms(&c) - sent_ms[i], 0, 25);
+            assert_int_not_equal(client_reply(k[i], &reply).data[0], '-');
+            send_turn(k[i], i % 4, &random);
+            sent_ms[i] = now_ms(&c);
+        }
+    buf_deinit(&reply);
+    cluster_deinit(&c);
+}
+
+/* ---- merges ---- */
+
+static uint32_t slow_group = UINT32_MAX; /* does not learn the outcome of its transactions */
+
+bool __real_txn_may_run(struct group *g, const struct command *cmd, const struct cmd_args *a,
+                        uint8_t db, uint64_t arrived_at, struct lock_claim **claim);
+bool __wrap_txn_may_run(struct group *g, const struct command *cmd, const struct cmd_args *a,
+                        uint8_t db, uint64_t arrived_at, struct lock_claim **claim);
+bool __wrap_txn_may_run(struct group *g, const struct command *cmd, const struct cmd_args *a,
+                        uint8_t db, uint64_t arrived_at, struct lock_claim **claim)
+{
+    bool ends = cmd->kind == CMD_IS_FINISH || cmd->kind == CMD_IS_RESOLVE;
+    if (ends && g->id == slow_group) return group_mark_active(g), false;
+    return __real_txn_may_run(g, cmd, a, db, arrived_at, claim);
+}
+
+/* Group 2 is asked to absorb group 3, which has committed `line` and then received the key d:{a}.
+ * Group 2 has only prepared `line`. */
+static void merge_during(const char *line, const char *check, const char *reply)
+{
+    struct cluster c;
+    cluster_init(&c, 1, GROUPS, 1);
+    struct client *k = client_open(&c, 0);
+    const struct group *left = c.member[0].node->group[2];
+    uint16_t boundary = left->slot_hi;
+    client_check(k, "SET {d} old", OK);
+    slow_group = left->id;
+    client_sendf(client_open(&c, 0), "%s", line);
+    cluster_run(&c, 100);
+    client_check(k, "HSET d:{a} t x", ":1\r\n");
+    client_sendf(client_open(&c, 0), "SYNOD GROUP MERGE 2");
+    cluster_run(&c, 1000);
+    slow_group = UINT32_MAX;
+    assert_int_equal(left->slot_hi, boundary);
+    cluster_run(&c, 3000);
+    assert_true(left->slot_hi > boundary);
+    client_check(k, check, reply);
+    cluster_deinit(&c);
+}
+
+/* No replica could apply the commit after the merge. */
+TEST(a_merge_waits_for_a_flush_that_only_the_right_group_has_committed)
+{
+    merge_during("FLUSHALL", "KEYS *", "*1\r\n$5\r\nd:{a}\r\n");
+}
+
+/* The left group has no state rows yet, which would lead to the right group's first anchor. */
+TEST(a_merge_waits_for_an_index_that_only_the_right_group_has_created)
+{
+    merge_during("FT.CREATE ix PREFIX 1 d: SCHEMA t TAG", COUNT, "*1\r\n:1\r\n");
+}
+
+/* ---- expiry ---- */
+
+/* The transaction may write what it has seen, and commits after the other search has replied. */
+TEST(a_key_stays_visible_to_searches_while_a_transaction_that_found_it_is_open)
+{
+    struct cluster c;
+    cluster_init(&c, 3, GROUPS, 3);
+    struct client *first = create_index(&c), *second = client_open(&c, 1);
+    client_check(first, "PEXPIRE d:{a} 200", ":1\r\n");
+    slow_cluster = &c, slow_ms = 2000;
+    client_sendf(first, "MULTI\r\n" COUNT "\r\nSET seen 2\r\nEXEC");
+    cluster_run(&c, 500);
+    slow_cluster = NULL;
+    check_within(second, COUNT, "*1\r\n:2\r\n", 200);
+    client_expect(first, OK QUEUED QUEUED "*2\r\n*1\r\n:2\r\n" OK);
+    client_check(second, COUNT, "*1\r\n:1\r\n");
+    cluster_deinit(&c);
+}
+
+/* ---- expiry ---- */
+
+static const struct node *full_node; /* if set, the logs of this node's groups are full */
+
+bool __real_group_can_write(struct group *g);
+bool __wrap_group_can_write(struct group *g);
+bool __wrap_group_can_write(struct group *g)
+{
+    return g->node != full_node && __real_group_can_write(g);
+}
+
+/* Returns the client once both documents have expired by the clock of the leader of {a}, but not by
+ * those of the other leaders. That lasts for about 50 ms. */
+static struct client *expire_by_one_clock(struct cluster *c)
+{
+    cluster_init(c, GROUPS, GROUPS, 1);
+    struct client *k = create_index(c);
+    cluster_run(c, 1000);
+    cluster_advance_group_time(c, 3, 70); /* {a} is in group 3 */
+    long long at_ms = c->member[cluster_leader(c, 0)].node->wall_ms + 200;
+    client_sendf(k, "PEXPIREAT d:{a} %lld\r\nPEXPIREAT d:{b} %lld", at_ms, at_ms);
+    client_expect(k, ":1\r\n:1\r\n");
+    struct buf reply = {0};
+    do {
+        cluster_run(c, 2);
+        client_sendf(k, "EXISTS d:{a}");
+    } while (bytes_equal(client_reply(k, &reply), BYTES(":1\r\n")));
+    buf_deinit(&reply);
+    client_check(k, "EXISTS d:{b}", ":1\r\n");
+    return k;
+}
+
+TEST(keys_that_expire_together_leave_a_search_together_and_stay_expired)
+{
+    struct cluster c;
+    struct client *k = expire_by_one_clock(&c);
+    client_check(k, COUNT, "*1\r\n:0\r\n");
+    client_check(k, "EXISTS d:{b}", ":0\r\n");
+    cluster_deinit(&c);
+}
+
+TEST(a_search_waits_for_a_group_that_cannot_log_the_expiry_of_a_key)
+{
+    for (int offloaded = 0; offloaded < 2; offloaded++) {
+        struct cluster c;
+        struct client *k = expire_by_one_clock(&c);
+        full_node = c.member[cluster_leader(&c, 0)].node; /* {b} is in group 0 */
+        slow_cluster = offloaded ? &c : NULL, slow_ms = 1;
+        client_sendf(k, COUNT);
+        cluster_run(&c, 20);
+        assert_int_equal(k->got.size, 0);
+        full_node = NULL;
+        client_expect(k, "*1\r\n:0\r\n");
+        client_check(k, "EXISTS d:{b}", ":0\r\n");
+        slow_cluster = NULL;
+        cluster_deinit(&c);
+    }
+}
+
+TEST(a_write_during_a_long_search_cannot_keep_a_key_that_the_search_leaves_out)
+{
+    struct cluster c;
+    struct client *k = expire_by_one_clock(&c), *writer = client_open(&c, 1);
+    slow_cluster = &c, slow_ms = 2000;
+    client_sendf(k, COUNT);
+    cluster_run(&c, 15);
+    client_check(writer, "PERSIST d:{b}", ":0\r\n");
+    client_expect(k, "*1\r\n:0\r\n");
+    slow_cluster = NULL;
+    cluster_deinit(&c);
+}
+
+TEST_MAIN
