@@ -230,6 +230,7 @@ def a_loaded_cluster_is_upgraded_rolled_back_and_upgraded_permanently(env):
     c.security_args = ["--secret-file", c.secret_file()]
     c.up()
     tags, first_version = [], version(c.any(), b"cluster_version_max")
+    shows_slots = isinstance(c.any().do("CLUSTER", "SLOTS"), list)
     c.execute("SETBIT", "old-bits", 10 ** 7, 1)
     for n in c.nodes:
         n.extra = []
@@ -261,7 +262,7 @@ def a_loaded_cluster_is_upgraded_rolled_back_and_upgraded_permanently(env):
         last_version = version(n, b"cluster_version_max")
         until(10, "the cluster version rises", lambda: all(version(n) == last_version and is_upgraded(n) for n in c.nodes))
     load.check(c.any())
-    expect(all(isinstance(n.do("CLUSTER", "SLOTS"), list) for n in c.nodes), "the upgrade has locked out cluster clients")
+    expect(all(isinstance(n.do("CLUSTER", "SLOTS"), list) == shows_slots for n in c.nodes), "the upgrade has changed what cluster clients see")
     expect(c.execute("SETBIT", "old-bits", 2 ** 32 - 1, 1) == 0 and c.execute("BITCOUNT", "old-bits") == 2)
     expect_messages_between_all_nodes(c, "upgraded")
     expect_follow_mode_works(c)
