@@ -87,7 +87,7 @@ APPS_TEST = PATH="$(abspath $(BUILD))/toolchains/bin:$$PATH" /usr/bin/python3
 test-apps: program $(BUILD)/toolchains $(BUILD)/juicefs ## Test libraries such as Sidekiq and go-redis during faults (needs micromamba)
 	@tools/deps --apps
 	/usr/bin/python3 tests/real/apps.py $(SYNOD) --long --node-modules $(BUILD)/tests/real/apps
-	/usr/bin/python3 tests/real/sentinel.py $(SYNOD) --long --node-modules $(BUILD)/tests/real/npm
+	PYTHONPATH=tests/real /usr/bin/python3 ext/sentinel/tests/sentinel.py $(SYNOD) --long --node-modules $(BUILD)/tests/real/npm
 	/usr/bin/python3 tests/real/cache_and_queue.py $(SYNOD)
 	PYTHONPATH=tests/real /usr/bin/python3 ext/search/tests/search_apps.py $(SYNOD) --node-modules $(BUILD)/tests/real/search-apps
 	@tools/deps --java
@@ -114,7 +114,7 @@ test-pip: program ## Test the Python package in a fresh virtual environment with
 test-console: program ## Test the web console in Chromium
 	@tools/deps --console
 	mkdir -p $(BUILD)/tests/console
-	cp tests/console/* $(BUILD)/tests/console
+	cp ext/console/tests/browser/* $(BUILD)/tests/console
 	npm ci --prefix $(BUILD)/tests/console --no-audit --no-fund --ignore-scripts
 	node $(BUILD)/tests/console/browser.js $(SYNOD)
 

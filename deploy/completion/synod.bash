@@ -2,7 +2,7 @@
 
 _synod_lookup() {
     case $1 in
-    'synod' | 'synod help') words_='init check server cluster job lock explain bench status doctor health history log set upgrade node group backup restore standby key erase import export migrate link completion version help ' ;;
+    'synod' | 'synod help') words_='init check server cluster job lock explain status doctor health log set upgrade node group backup restore standby key erase import export migrate link completion version help history bench ' ;;
     'synod init') words_='' ;;
     'synod init --') words_='--help --backup-target --backup-s3-endpoint --name --port --add --renew' ;;
     'synod init --backup-target') words_='' ;;
@@ -152,23 +152,6 @@ _synod_lookup() {
     'synod explain') words_='' ;;
     'synod explain --') words_='--help --at --text' ;;
     'synod explain --at') words_='' ;;
-    'synod bench') words_='' ;;
-    'synod bench --') words_='--help --at --clients --pipeline --mix --transfer --wait --value-size --fresh-values --keys --zipf --prefix --fill --requests --duration --warmup --pids --seed --json' ;;
-    'synod bench --at') words_='' ;;
-    'synod bench --clients') words_='' ;;
-    'synod bench --pipeline') words_='' ;;
-    'synod bench --mix') words_='' ;;
-    'synod bench --transfer') words_='any tag ' ;;
-    'synod bench --wait') words_='' ;;
-    'synod bench --value-size') words_='' ;;
-    'synod bench --keys') words_='' ;;
-    'synod bench --zipf') words_='' ;;
-    'synod bench --prefix') words_='' ;;
-    'synod bench --requests') words_='' ;;
-    'synod bench --duration') words_='' ;;
-    'synod bench --warmup') words_='' ;;
-    'synod bench --pids') words_='' ;;
-    'synod bench --seed') words_='' ;;
     'synod status') words_='' ;;
     'synod status --') words_='--help --at --plan --json' ;;
     'synod status --at') words_='' ;;
@@ -182,19 +165,13 @@ _synod_lookup() {
     'synod health --') words_='--help --http --live --ready --caught-up --safe-to-stop --wait --tls' ;;
     'synod health --http') words_='' ;;
     'synod health --wait') words_='' ;;
-    'synod history') words_='' ;;
-    'synod history --') words_='--help --at --since --until --node --metrics --json' ;;
-    'synod history --at') words_='' ;;
-    'synod history --since') words_='' ;;
-    'synod history --until') words_='' ;;
-    'synod history --node') words_='' ;;
     'synod log') words_='dump check' ;;
     'synod log --') words_='--help --encryption-key-file --encryption-key-command' ;;
     'synod log dump --') words_='--help --encryption-key-file --encryption-key-command' ;;
     'synod log check --') words_='--help --encryption-key-file --encryption-key-command' ;;
     'synod log --encryption-key-file') words_='' ;;
     'synod log --encryption-key-command') words_='' ;;
-    'synod set') words_='replicas survive leader-zones dead-node-timeout moves-max groups layout-period split-bytes split-busy-percent acllog-max-len agreed-change backup-check-rate backup-full-interval-seconds backup-log-limit backup-point-interval-ms backup-retention-seconds begin-timeout-max maxclients cluster-clients cluster-enabled deleted-data-max-age-seconds notify-keyspace-events growing-keys timeout commandlog-reply-larger-than commandlog-large-reply-max-len commandlog-request-larger-than commandlog-large-request-max-len lfu-decay-time lfu-log-factor loglevel maxmemory maxmemory-policy maxmemory-samples migrate-targets ordered-pipelines read-index read-mode busy-reply-threshold sentinel-close-clients sentinel-master-names sentinel-replica-role slowlog-max-len slowlog-log-slower-than token-max-bytes token-user-max-bytes tracking-table-max-keys ' ;;
+    'synod set') words_='replicas survive leader-zones dead-node-timeout moves-max groups layout-period split-bytes split-busy-percent acllog-max-len agreed-change backup-check-rate backup-full-interval-seconds backup-log-limit backup-point-interval-ms backup-retention-seconds begin-timeout-max maxclients cluster-clients cluster-enabled deleted-data-max-age-seconds notify-keyspace-events timeout commandlog-reply-larger-than commandlog-large-reply-max-len commandlog-request-larger-than commandlog-large-request-max-len lfu-decay-time lfu-log-factor loglevel maxmemory maxmemory-policy maxmemory-samples migrate-targets ordered-pipelines read-index read-mode busy-reply-threshold slowlog-max-len slowlog-log-slower-than token-max-bytes token-user-max-bytes tracking-table-max-keys growing-keys sentinel-close-clients sentinel-master-names sentinel-replica-role ' ;;
     'synod set --') words_='--help --at --json' ;;
     'synod set --at') words_='' ;;
     'synod upgrade') words_='status finish' ;;
@@ -338,6 +315,29 @@ _synod_lookup() {
     'synod version --') words_='--help' ;;
     'synod help') words_='' ;;
     'synod help --') words_='--help' ;;
+    'synod history') words_='' ;;
+    'synod history --') words_='--help --at --since --until --node --metrics --json' ;;
+    'synod history --at') words_='' ;;
+    'synod history --since') words_='' ;;
+    'synod history --until') words_='' ;;
+    'synod history --node') words_='' ;;
+    'synod bench') words_='' ;;
+    'synod bench --') words_='--help --at --clients --pipeline --mix --transfer --wait --value-size --fresh-values --keys --zipf --prefix --fill --requests --duration --warmup --pids --seed --json' ;;
+    'synod bench --at') words_='' ;;
+    'synod bench --clients') words_='' ;;
+    'synod bench --pipeline') words_='' ;;
+    'synod bench --mix') words_='' ;;
+    'synod bench --transfer') words_='any tag ' ;;
+    'synod bench --wait') words_='' ;;
+    'synod bench --value-size') words_='' ;;
+    'synod bench --keys') words_='' ;;
+    'synod bench --zipf') words_='' ;;
+    'synod bench --prefix') words_='' ;;
+    'synod bench --requests') words_='' ;;
+    'synod bench --duration') words_='' ;;
+    'synod bench --warmup') words_='' ;;
+    'synod bench --pids') words_='' ;;
+    'synod bench --seed') words_='' ;;
     *) words_=; return 1 ;;
     esac
 }

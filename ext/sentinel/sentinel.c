@@ -413,6 +413,7 @@ static const struct feature sentinel_feature = {
     .tick = sentinel_tick,
     .commands = commands,
     .info = info,
+    .port_role = &sentinel_port_role,
     .reports_replica = reports_replica,
     .delays_shutdown = awaits_switch,
 };

@@ -5,16 +5,26 @@
  *   sentinel.c          the SENTINEL commands, and the feature's table
  *   sentinel_master.c   chooses the master
  *   sentinel_events.c   the events, such as +switch-master
+ *   sentinel_port.c     the Sentinel ports
+ *   sentinel_tables.c   the rows of the commands, settings and INFO fields
  *
  * Threading: everything runs on the event loop. */
-#ifndef SYNOD_NODE_FEATURES_SENTINEL_H
-#define SYNOD_NODE_FEATURES_SENTINEL_H
+#ifndef SYNOD_EXT_SENTINEL_SENTINEL_H
+#define SYNOD_EXT_SENTINEL_SENTINEL_H
 
 #include "node/features/features.h"
+#include "node/core/setting_table.h"
+#include "node/frontend/server_commands.h"
 
 EXTENSION_DECLARE(features, sentinel_feature);
 #define FEATURE_SENTINEL FEATURE_ID(sentinel_feature)
-#include "node/frontend/server_commands.h"
+
+extern const struct setting sentinel_settings[];
+#define SETTING_SENTINEL_CLOSE_CLIENTS setting_id_of(&sentinel_settings[0])
+#define SETTING_SENTINEL_MASTER_NAMES  setting_id_of(&sentinel_settings[1])
+#define SETTING_SENTINEL_REPLICA_ROLE  setting_id_of(&sentinel_settings[2])
+
+extern const struct port_role sentinel_port_role;
 
 #define SENTINEL_DOWN_AFTER_MS 1000 /* an unreachable master is replaced after this time */
 

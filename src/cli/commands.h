@@ -35,7 +35,6 @@ int cmd_cluster(int argc, char **argv);
 int cmd_status(int argc, char **argv);
 int cmd_doctor(int argc, char **argv);
 int cmd_health(int argc, char **argv);
-int cmd_history(int argc, char **argv);
 int cmd_node(int argc, char **argv);
 int cmd_group(int argc, char **argv);
 int cmd_set(int argc, char **argv);

@@ -44,8 +44,6 @@ static const struct subcommand built_in[] = {
      "Check a running cluster and print what to fix, most urgent first"},
     {"health", cmd_health, HELP_MONITOR,
      "Check a node's health, for container probes and rolling updates"},
-    {"history", cmd_history, HELP_MONITOR,
-     "Show the outages, errors, events and metrics of the last week"},
     {"log", cmd_log, HELP_MONITOR, "Print or check the write-ahead log of a stopped node"},
 
     {"set", cmd_set, HELP_CHANGE, "Show or change the cluster-wide settings"},

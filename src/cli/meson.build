@@ -14,7 +14,6 @@ cli_dep = declare_dependency(link_with: cli_lib, dependencies: cli_dependencies)
 # The subcommands of the synod program, which the top-level meson.build links.
 cli_main = files(
   'admin/erase_cmd.c', 'admin/explain.c', 'admin/group_cmd.c', 'admin/health_cmd.c',
-  'admin/history_cmd.c',
   'admin/key_cmd.c', 'admin/node_cmd.c', 'admin/recover_cmd.c',
   'admin/set_cmd.c', 'admin/wal_cmd.c', 'job/job_cmd.c', 'local/cluster_cmd.c',
   'completion.c', 'main.c', 'server/bugs.c', 'server/quarantine.c', 'server/run.c', 'server/security.c',

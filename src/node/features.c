@@ -7,12 +7,10 @@
 static const struct feature *const built_in[FEATURE_COUNT] = {
     /* clang-format off */
     [FEATURE_BACKUP] = &backup_feature,
-    [FEATURE_CONSOLE] = &console_feature,
     [FEATURE_ERASURE] = &erasure_feature,
     [FEATURE_EVICTION] = &eviction_feature,
     [FEATURE_EXPORT] = &export_feature,
     [FEATURE_FEEDS] = &feeds_feature,
-    [FEATURE_HISTORY] = &history_feature,
     [FEATURE_JOBS] = &jobs_feature,
     [FEATURE_SITES] = &sites_feature,
     [FEATURE_STANDBY] = &standby_feature,

@@ -9,7 +9,6 @@
 #include "node/db_snapshot/db_snapshot.h"
 #include "node/frontend/client_bus.h"
 #include "node/frontend/follower_reads.h"
-#include "node/frontend/incidents/workload.h"
 #include "node/report/encryption_status.h"
 #include "node/loop.h"
 #include "base/array.h"
@@ -102,11 +101,6 @@ void node_on_timer(struct timer *a)
     auth_tick(n);
     http_tick(n);
     clients_tick(n);
-    if (incidents_check_is_due(n)) {
-        workload_check(n);
-        lock_holders_check(n);
-        incidents_end_check(n);
-    }
     client_bus_tick(n);
     budget_work_tick(n);
     redirect_tick(n);

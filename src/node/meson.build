@@ -176,11 +176,6 @@ node_sources = files(
   'frontend/pubsub/tracking.c',
   'frontend/pubsub/tracking_command.c',
   'frontend/pubsub/tracking_redirect.c',
-  'frontend/incidents/incidents.c',
-  'frontend/incidents/lock_holders.c',
-  'frontend/incidents/queue_growth.c',
-  'frontend/incidents/suspects.c',
-  'frontend/incidents/workload.c',
   'frontend/reserved.c',
   'frontend/user_memory.c',
   'frontend/command_log.c',
@@ -222,13 +217,8 @@ node_sources = files(
   'features/backup/ship_log.c',
   'features/backup/tails.c',
   'features/backup/upload.c',
-  'features/console/console.c',
-  'features/console/console_batch.c',
-  'features/console/console_json.c',
-  'features/console/console_session.c',
   'features/eviction/data_limit.c',
   'features/eviction/evict.c',
-  'features/eviction/forecast.c',
   'features/eviction/ranking.c',
   'features/export/export.c',
   'features/export/migrate.c',
@@ -245,13 +235,6 @@ node_sources = files(
   'features/sites/sites.c',
   'features/tokens/scan.c',
   'features/tokens/tokens.c',
-  'features/history/history.c',
-  'features/history/history_command.c',
-  'features/history/history_file.c',
-  'features/history/history_incident.c',
-  'features/history/history_report.c',
-  'features/history/history_sample.c',
-  'features/history/history_trend.c',
   'features/jobs/command.c',
   'features/jobs/compute.c',
   'features/jobs/effects.c',
@@ -276,6 +259,6 @@ node_sources = files(
   'features.c',
   'node.c',
   'loop.c')
-node_dependencies = [backup_dep, console_dep, paxos_dep, ring_dep, shard_dep, redis_dep, script_dep, txn_dep, wal_dep, worker_dep, jansson, crypto]
+node_dependencies = [backup_dep, paxos_dep, ring_dep, shard_dep, redis_dep, script_dep, txn_dep, wal_dep, worker_dep, jansson, crypto]
 node_lib = static_library('synod_node', node_sources, include_directories: inc, dependencies: node_dependencies)
 node_dep = declare_dependency(link_with: node_lib, dependencies: node_dependencies)

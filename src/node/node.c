@@ -16,7 +16,6 @@
 #include "node/frontend/client_bus.h"
 #include "node/frontend/user_memory.h"
 #include "node/frontend/follower_reads.h"
-#include "node/frontend/incidents/workload.h"
 #include "base/array.h"
 #include "base/assert.h"
 #include "base/hash.h"
@@ -263,6 +262,27 @@ static void on_joined(struct node *n)
         node_fatal(n, "%s", error);
 }
 
+static void connect_features(struct node *n)
+{
+    size_t observers = 0;
+    features_list(n->hooks.features);
+    FEATURE_FOR_EACH (n, f) {
+        if (f->observer) n->hooks.observers[observers++] = f->observer;
+        if (f->port_role) n->hooks.port_role = f->port_role;
+    }
+}
+
+/* This is no error, because `synod cluster up` always requests such a port. */
+static void drop_unserved_ports(struct node *n)
+{
+    if (n->hooks.port_role || !n->config.bind.sentinel[0]) return;
+    node_log(n, LOG_LEVEL_WARN,
+             "this node does not open its Sentinel port, because the program was built without "
+             "ext/sentinel; remove --sentinel-port");
+    memset(n->config.bind.sentinel, 0, sizeof n->config.bind.sentinel);
+    memset(n->config.sentinel_port, 0, sizeof n->config.sentinel_port);
+}
+
 static struct node *node_alloc(struct io *io, const struct node_config *config)
 {
     struct node *n = mem_zalloc(sizeof *n);
@@ -271,8 +291,8 @@ static struct node *node_alloc(struct io *io, const struct node_config *config)
     n->hooks.router = &router_hooks;
     n->hooks.cluster = &cluster_hooks;
     n->hooks.report = &report_hooks;
-    features_list(n->hooks.features);
     n->config = *config;
+    connect_features(n);
     config_defaults(&n->config);
     set_entry_limits(n);
     n->router.last_id = n->router.last_attempt = n->replicas.txn_seq = config->age.counters;
@@ -325,8 +345,6 @@ static struct node *node_alloc(struct io *io, const struct node_config *config)
     local_handlers_init(n);
     client_bus_init(n);
     user_memory_init(n);
-    incidents_init(n);
-    workload_init(n);
     n->command_stats.traffic = mem_zalloc(sizeof *n->command_stats.traffic);
     if (config->fork_server_program) n->fork_server = fork_server_new(config->fork_server_program);
     restore_init(n);
@@ -372,6 +390,7 @@ struct node *node_new(struct io *io, const struct node_config *config, char *err
     bool fresh;
 
     slice_begin(n);
+    drop_unserved_ports(n);
     if (!advertised_names_fit(config, error, error_size)) goto fail;
     if (!auth_init(n, error, error_size)) goto fail;
     if (!identity_open(n, &fresh, error, error_size) || !open_state(n, error, error_size))
@@ -496,9 +515,7 @@ void node_free(struct node *n)
     buf_deinit(&n->scratch);
     buf_deinit(&n->scratch2);
     trace_use(NULL);
-    workload_free(n);
     mem_free(n->command_stats.traffic);
-    incidents_free(n);
     event_log_free(n);
     node_table_free(n);
     mem_free(n);

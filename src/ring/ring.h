@@ -181,7 +181,7 @@ struct ring_layout {
     struct ring_trial trial;
 };
 
-/* The node that the SENTINEL commands name as the master (node/features/sentinel). */
+/* The node that the SENTINEL commands name as the master (ext/sentinel). */
 struct ring_sentinel {
     uint16_t master; /* 0 until the first change; node 1 is the master meanwhile */
     uint64_t epoch;  /* the number of changes */

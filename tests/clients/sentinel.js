@@ -1,4 +1,4 @@
-// A writer for tests/real/sentinel.py, which describes the protocol: node sentinel.js NAME
+// A writer for ext/sentinel/tests/sentinel.py, which describes the protocol: node sentinel.js NAME
 'use strict';
 const fs = require('fs');
 const before = parseInt(process.versions.node) < 20 ? '-5' : ''; // the newest versions need Node.js 20

@@ -1,6 +1,6 @@
 # Tests of the documentation: its links, and the commands in the README, the tutorial and some guides.
 test('docs-links', python3, suite: 'unit', timeout: 120, args: ['-B', files('links.py')])
-foreach name, document : {'readme': 'README.md', 'tutorial': 'docs/tutorial.md', 'sentinel': 'docs/how-to/sentinel.md',
+foreach name, document : {'readme': 'README.md', 'tutorial': 'docs/tutorial.md',
     'devices': 'docs/how-to/devices.md', 'edge-sites': 'docs/how-to/edge-sites.md', 'feeds': 'docs/how-to/feeds.md',
     'jobs': 'docs/how-to/jobs.md', 'search': 'docs/how-to/search.md', 'core-ideas': 'docs/concepts/core-ideas.md'}
   test('docs-' + name, python3, suite: name == 'readme' ? 'real' : 'scenarios', timeout: 900,

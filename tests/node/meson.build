@@ -23,8 +23,6 @@ unit_files = [
   'test_clock.c',
   'test_colocation.c',
   'test_commit_ts.c',
-  'test_console_json.c',
-  'test_console_session.c',
   'test_contain.c',
   'test_databases.c',
   'test_columns.c',
@@ -42,12 +40,10 @@ unit_files = [
   'test_follow.c',
   'test_full_disk.c',
   'test_health.c',
-  'test_history.c',
   'test_idempotency.c',
   'test_token_limits.c',
   'test_identity.c',
   'test_in_effect.c',
-  'test_incidents.c',
   'test_job.c',
   'test_job_rows.c',
   'test_job_wire.c',
@@ -84,7 +80,6 @@ unit_files = [
   'test_script.c',
   'test_script_pause.c',
   'test_seeds.c',
-  'test_sentinel.c',
   'test_server_commands.c',
   'test_settings.c',
   'test_shutdown.c',
@@ -114,9 +109,12 @@ foreach file : unit_files
 endforeach
 
 # The findings of `synod doctor`, and their remedies.
-doctor_files = ['test_findings.c', 'test_history_trend.c',
+doctor_files = ['test_findings.c',
   'test_remedies_backup.c', 'test_remedies_clients.c', 'test_remedies_configuration.c', 'test_remedies_nodes.c']
-unit_doctor = executable('unit_doctor', doctor_files, 'remedy.c', dependencies: [cluster_dep])
+remedy_dep = declare_dependency(link_with: static_library('test_remedy', 'remedy.c',
+    include_directories: test_inc, dependencies: cluster_dependencies),
+  include_directories: include_directories('.'), dependencies: cluster_dep)
+unit_doctor = executable('unit_doctor', doctor_files, dependencies: remedy_dep)
 foreach file : doctor_files
   test('node/' + file, unit_doctor, args: file, kwargs: unit_test)
 endforeach

@@ -1,8 +1,6 @@
 /* Implements the test harness of remedy.h. */
 #include "remedy.h"
 
-#include "node/features/history/history_file.h"
-
 #include <jansson.h>
 
 #define WAIT_S_MAX 420
@@ -11,8 +9,7 @@
 void remedy_prepare(struct remedy *r, uint32_t nodes)
 {
     cluster_prepare(r->c, nodes, 1, 0);
-    for (uint32_t i = 0; i < nodes; i++)
-        r->c->member[i].config.history_bytes = 4 * HISTORY_FILE_BYTES_MIN;
+    for (uint32_t i = 0; i < nodes; i++) r->c->member[i].config.history_bytes = 256u << 10;
 }
 
 void remedy_boot(struct remedy *r)

@@ -4,6 +4,7 @@
 
 #include "node/core/core.h"
 #include "node/groups/groups.h"
+#include "redis/command/command.h"
 
 /* Expects a reply that matches the glob `pattern`, and that lacks `absent` unless that is NULL. */
 static void expect_reply(struct client *k, const char *line, const char *pattern,
@@ -44,6 +45,7 @@ static void repeat(struct client *k, int seconds, int per_s, const char *format,
 
 TEST(a_finding_names_keys_and_clients_only_to_users_with_the_right)
 {
+    if (!command_named("synod|incidents")) skip();
     struct cluster c;
     start(&c, 1);
     struct client *admin = client_open(&c, 0), *ann = client_open(&c, 0);
@@ -96,24 +98,6 @@ TEST(a_leaderless_child_of_a_split_is_an_outage_before_the_map_has_it)
     cluster_run(&c, 2000);
 
     expect_reply(k, LOCAL, "*\"outage\"*1 of 2 groups have no leader*", NULL);
-    cluster_deinit(&c);
-}
-
-TEST(past_trouble_is_mentioned_for_six_hours_even_after_a_restart)
-{
-    struct cluster c;
-    start(&c, 2);
-    repeat(client_open(&c, 0), 16, 1, "KEYS %d", 1);
-    cluster_kill(&c, 1), cluster_run(&c, 20000);
-    cluster_start(&c, 1), cluster_run(&c, 20000);
-    expect_reply(client_open(&c, 0), LOCAL, "*past-outage*past-incident*", "past-crash");
-
-    cluster_kill(&c, 0), cluster_start(&c, 0), cluster_run(&c, 5000);
-    expect_reply(client_open(&c, 0), LOCAL, "*past-crash*past-outage*past-incident*", NULL);
-
-    for (uint32_t i = 0; i < 2; i++) world_wall_jump(c.w, i, 6 * 3600000);
-    cluster_run(&c, 70000);
-    expect_reply(client_open(&c, 0), LOCAL, "*", "past-");
     cluster_deinit(&c);
 }
 

@@ -8,6 +8,7 @@
 #include "node/cluster/stop_check.h"
 #include "node/core/hosts.h"
 #include "node/report/lane_merge.h"
+#include "redis/command/command.h"
 
 #include <stdio.h>
 
@@ -429,6 +430,7 @@ TEST(a_host_has_caught_up_once_all_its_lanes_have)
 
 TEST(sentinel_shows_hosts_at_their_shared_ports)
 {
+    if (!command_named("sentinel")) skip();
     struct cluster c;
     start(&c, "abc", "ab", 1);
     expect(&c, 3, "SENTINEL CKQUORUM mymaster", "+OK 3 usable*");
@@ -442,6 +444,7 @@ TEST(sentinel_shows_hosts_at_their_shared_ports)
 
 TEST(another_lane_becomes_the_master_for_sentinel_if_the_only_lane_0_is_removed)
 {
+    if (!command_named("sentinel")) skip();
     struct cluster c;
     start(&c, "a", "a", 1);
     expect(&c, 1, "SYNOD SET moves-max 0", "+OK*");

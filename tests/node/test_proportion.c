@@ -18,6 +18,7 @@
 #include "sim/workloads/grammar.h"
 #include "store/layers.h"
 #include "store/memtable.h"
+#include "node/features/features.h"
 
 #include <strings.h>
 
@@ -333,7 +334,9 @@ static void add_other_requests(struct samples *all)
         s->is_http = true;
         buf_printf(&s->request, "GET %s HTTP/1.1\r\nHost: 10.0.0.1\r\n\r\n", paths[i]);
     }
-    add_sample(all, "the console")->is_http = true; /* see put_console_request */
+    bool has_console = false;
+    EXTENSION_FOR_EACH (features, feature) has_console |= feature->http != NULL;
+    if (has_console) add_sample(all, "the console")->is_http = true; /* see put_console_request */
 }
 
 static void put_post(struct buf *out, const char *path, const char *token, const char *body)

@@ -1,6 +1,7 @@
 /* The remedies for findings about backups and standbys (remedy.h). */
 #include "remedy.h"
 #include "standby_fixture.h"
+#include "redis/command/command.h"
 
 struct pair {
     struct object_bucket *bucket;
@@ -184,6 +185,7 @@ static void use_disk(struct remedy *r)
 
 REMEDY(STANDBY_DISK, a_standby_that_fills_up_gets_a_larger_disk)
 {
+    if (!command_named("synod|history")) skip();
     struct pair t;
     start_with_standby(r, &t);
     world_disk(r->c->w, 0)->capacity = 200000000;

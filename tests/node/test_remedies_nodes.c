@@ -1,5 +1,6 @@
 /* The remedies for findings about nodes, disks and clocks (remedy.h). */
 #include "remedy.h"
+#include "redis/command/command.h"
 
 #define MB 1000000ull
 
@@ -353,6 +354,7 @@ static void fill_disk(struct remedy *r)
 
 REMEDY(DISK_FILLING, a_disk_that_fills_up_is_enlarged_and_a_restart_does_not_hide_it)
 {
+    if (!command_named("synod|history")) skip();
     remedy_start(r, 1);
     leave_free(r, 0, 200 * MB);
     r->load = fill_disk;
@@ -396,6 +398,7 @@ REMEDY(DISK_FILLING, a_warning_precedes_the_rejection_of_writes)
 
 REMEDY(DISK_FILLING, the_forecast_ends_where_writes_are_rejected)
 {
+    if (!command_named("synod|history")) skip();
     start_with_two_gigabytes(r);
     leave_free(r, 0, 800 * MB);
     r->load = fill_disk; /* 360 MB per hour */
@@ -405,25 +408,15 @@ REMEDY(DISK_FILLING, the_forecast_ends_where_writes_are_rejected)
     world_disk(r->c->w, 0)->capacity += 100000 * MB;
 }
 
-static void have_slow_disk(struct remedy *r, uint64_t ms, const char *advice)
-{
-    remedy_start(r, 1);
-    world_disk(r->c->w, 0)->write_ns = ms * MILLISECOND;
-    r->load = write_once;
-    remedy_await(r, 330);
-    remedy_follow(r, advice);
-    world_disk(r->c->w, 0)->write_ns = MILLISECOND;
-}
-
 REMEDY(SLOW_SYNC, a_slow_disk_is_relieved)
 {
-    have_slow_disk(r, 80, "Relieve or replace the disk");
-}
-
-REMEDY(SLOW_COMMANDS, commands_become_fast_when_the_other_finding_is_resolved)
-{
-    have_slow_disk(r, 600, "Resolve any other warning");
-    assert_non_null(strstr((const char *)r->reply.data, "slow-sync"));
+    if (!command_named("synod|history")) skip();
+    remedy_start(r, 1);
+    world_disk(r->c->w, 0)->write_ns = 80 * MILLISECOND;
+    r->load = write_once;
+    remedy_await(r, 330);
+    remedy_follow(r, "Relieve or replace the disk");
+    world_disk(r->c->w, 0)->write_ns = MILLISECOND;
 }
 
 static void hold_erasure_back(struct remedy *r, const char *command)

@@ -4,6 +4,7 @@
 
 #include "base/prng.h"
 #include "ring/ring.h"
+#include "redis/command/command.h"
 
 #include <stdio.h>
 
@@ -397,7 +398,8 @@ TEST(leaders_and_sentinels_master_use_the_first_listed_zone_that_works)
     expect_leaders_in(&c, 4, 'c');
     expect(&c, 0, "INFO replication", "*leader=4*");
     expect(&c, 0, "INFO replication", "*leader=5*");
-    expect(&c, 0, "SENTINEL GET-MASTER-ADDR-BY-NAME mymaster", "*10.0.0.[45]*");
+    if (command_named("sentinel"))
+        expect(&c, 0, "SENTINEL GET-MASTER-ADDR-BY-NAME mymaster", "*10.0.0.[45]*");
     expect(&c, 0, "SYNOD GROUP TRANSFER 1 1", "-REFUSED *leader-zones*");
     cluster_resign(&c, 3);
     cluster_run(&c, 200);
@@ -405,7 +407,8 @@ TEST(leaders_and_sentinels_master_use_the_first_listed_zone_that_works)
     kill_zone(&c, 'c');
     cluster_run(&c, 2800); /* before the cluster map records the failure */
     expect_leaders_in(&c, 4, 'b');
-    expect(&c, 0, "SENTINEL GET-MASTER-ADDR-BY-NAME mymaster", "*10.0.0.[23]*");
+    if (command_named("sentinel"))
+        expect(&c, 0, "SENTINEL GET-MASTER-ADDR-BY-NAME mymaster", "*10.0.0.[23]*");
     cluster_start(&c, 3);
     cluster_run(&c, 4000);
     expect_leaders_in(&c, 4, 'c');

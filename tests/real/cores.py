@@ -13,7 +13,7 @@ import urllib.request
 
 sys.dont_write_bytecode = True  # keep __pycache__ out of the source tree
 from authority import Authority
-from harness import Conn, Err, Load, expect, free_ports, main, refused, run, scenario, until
+from harness import Conn, Err, Load, expect, free_ports, has_extension, main, refused, run, scenario, until
 
 KEYS = [f"key:{i}" for i in range(200)]
 
@@ -105,7 +105,8 @@ def the_lanes_of_a_host_look_like_one_server(env):
     expect(b.reply() is None and b.do("SUBSCRIBE", "__redis__:invalidate")[0] == b"subscribe")
     expect(a.do("CLIENT", "TRACKING", "ON", "REDIRECT", blocked) == b"OK" and a.do("GET", KEYS[0]))
     expect(third.do("SET", KEYS[0], "new") == b"OK" and b.reply()[2] == [KEYS[0].encode()])
-    expect(third.do("SENTINEL", "GET-MASTER-ADDR-BY-NAME", "mymaster")[1] == b"%d" % n.port)
+    if has_extension("sentinel"):
+        expect(third.do("SENTINEL", "GET-MASTER-ADDR-BY-NAME", "mymaster")[1] == b"%d" % n.port)
 
     def shows_one_host():
         table = run([c.synod, "status", "--at", f"{n.host}:{n.port}"], check=True).stdout

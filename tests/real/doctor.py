@@ -13,9 +13,10 @@ import sys
 sys.dont_write_bytecode = True  # keep __pycache__ out of the source tree
 from authority import SHIFT, Authority
 from clock import Clock
-from harness import Err, Skip, expect, free_ports, has_extension, main, run, scenario, until
+from harness import Err, Skip, expect, free_ports, has_extension, main, require_extension, run, scenario, until
 
 CHECKS = {"tolerance", "disk", "backup", "erasure", "tokens", "passwords", "tls", "config", "clocks", "sync", "latency", "errors", "hot-keys", "sharding", "sites", "clients"}
+CHECKS -= {check for check, name in (("latency", "history"), ("clients", "incidents")) if not has_extension(name)}
 MACHINE = ["--skip", "sync", "--skip", "disk", "--skip", "latency"]  # these depend on the machine that runs the test
 
 
@@ -119,6 +120,7 @@ def doctor_reports_open_ports_and_never_passes_what_it_may_not_see(env):
 
 @scenario(backends=("epoll",))
 def doctor_draws_no_conclusions_from_a_sentinel_port(env):
+    require_extension("sentinel")
     c, port = env.cluster(nodes=1, groups=1, log_mib=8), free_ports(1)
     c.nodes[0].extra = ["--sentinel-port", str(port)]
     report = Report(env, c.up().nodes, shift=port - c.nodes[0].port)
@@ -168,7 +170,7 @@ def doctor_names_the_node_with_the_wrong_clock(env):
 def plant_markers(k, mark):
     """Sends the marker through every place in which a node could remember a client's text."""
     for command in (
-            ("CONFIG", "SET", "slowlog-log-slower-than", 0, "migrate-targets", f"{mark}:1", "sentinel-master-names", mark),
+            ("CONFIG", "SET", "slowlog-log-slower-than", 0, "migrate-targets", f"{mark}:1", *(("sentinel-master-names", mark) if has_extension("sentinel") else ())),
             ("ACL", "SETUSER", f"{mark}user", "on", f">{mark}pass", f"~{mark}*"),
             ("CLIENT", "SETNAME", f"{mark}client"), ("CLIENT", "SETINFO", "LIB-NAME", f"{mark}lib"),
             ("SET", f"{mark}key", f"{mark}value"), ("HSET", f"{mark}:hash", f"{mark}field", mark),
@@ -215,7 +217,8 @@ def a_bundle_has_no_keys_values_or_secrets(env):
     expect(len(bundle["findings"]) == len(report.findings) and len(node["status"]["groups"]) == 2, bundle["findings"])
     expect(f"calls={calls}," in node["info"]["cmdstat_incr"] and node["config"]["slowlog-log-slower-than"] == "0", node["info"])
     expect({"command": "incr", "count": calls}.items() <= next(row for row in node["slow_log"] if row["command"] == "incr").items())
-    expect("disk_free_bytes" in node["history_week"]["series"], node["history_week"])
+    if has_extension("history"):
+        expect("disk_free_bytes" in node["history_week"]["series"], node["history_week"])
 
 
 @scenario(limit=120)

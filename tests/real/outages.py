@@ -13,74 +13,20 @@ import re
 import shutil
 import signal
 import struct
-import subprocess
 import sys
 import time
-import urllib.error
-import urllib.request
 
 sys.dont_write_bytecode = True  # keep __pycache__ out of the source tree
-from bad_clients import KINDS, BadClients
-from harness import Skip, die_with_parent, expect, free_ports, main, options_parse, run, scenario, until
+from harness import Skip, expect, free_ports, main, options_parse, require_extension, run, scenario, until
 from network import Network, move_into_a_namespace
 from programs import tool
+from prometheus import Prometheus, http, http_address, with_http
 
-ALERTS = pathlib.Path(__file__).parent / "../../deploy/alerts.yml"
 ONE = ("epoll",)  # nothing here depends on the I/O backend
-OUTAGE_ALERTS = {"node-down", "outage", "SynodClusterAbsent"}
 
 
 def long_scenario(fn):
     return scenario(backends=ONE, real_timers=True)(fn) if "--long" in sys.argv else fn
-
-
-def http(address, path):
-    try:
-        with urllib.request.build_opener(urllib.request.ProxyHandler({})).open(f"http://{address}/{path}", timeout=5) as answer:
-            return answer.status, answer.read().decode()
-    except urllib.error.HTTPError as error:
-        return error.code, ""
-
-
-def http_address(n):
-    return f"{n.host}:{n.port + 1000}"
-
-
-def with_http(c):
-    for n in c.nodes:
-        n.extra += ["--http", http_address(n)]
-    return c
-
-
-class Prometheus:
-    """Scrapes the nodes every second and evaluates the shipped expressions. Only their waiting times and ranges are shortened."""
-
-    def __init__(self, env, nodes, edit=lambda rules: rules):
-        tool("prometheus")
-        self.address = f"127.0.0.1:{free_ports(1)}"
-        rules, config = pathlib.Path(env.dir, "alerts.yml"), pathlib.Path(env.dir, "prometheus.yml")
-        rules.write_text(re.sub(r"\[\d+[mhd]\]", "[20s]", re.sub(r"for: [1-9]\w+", "for: 3s", edit(ALERTS.read_text()))))
-        config.write_text(json.dumps({"global": {"scrape_interval": "1s", "evaluation_interval": "1s"}, "rule_files": [str(rules)],
-                                      "scrape_configs": [{"job_name": "synod", "static_configs": [{"targets": [http_address(n) for n in nodes]}]}]}))
-        process = subprocess.Popen(["prometheus", f"--config.file={config}", f"--storage.tsdb.path={env.dir}/tsdb", f"--web.listen-address={self.address}"],
-                                   stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL, preexec_fn=die_with_parent)
-        env.cleanup(lambda: (process.kill(), process.wait()))
-        until(60, "Prometheus has scraped every node", lambda: len(self.execute("query?query=count_over_time(redis_up[1m])%3E1")["result"]) == len(nodes), 0.5)
-
-    def execute(self, path):
-        return json.loads(http(self.address, f"api/v1/{path}")[1])["data"]
-
-    def firing(self):
-        """An alert about a finding appears as the finding's id."""
-        return {a["labels"].get("finding", a["labels"]["alertname"]) for a in self.execute("alerts")["alerts"] if a["state"] == "firing"}
-
-    def expect_outage_alerts(self, *names):
-        until(60, f"the outage alerts are exactly {names}", lambda: self.firing() & OUTAGE_ALERTS == set(names), 0.5)
-
-    def expect_fires(self, name, provoke, keep_up=lambda: None):
-        until(60, f"{name} is quiet before its fault", lambda: name not in self.firing(), 0.5)
-        provoke()
-        until(60, f"{name} fires", lambda: (keep_up(), name in self.firing())[1], 0.5)
 
 
 # ---- lost majorities ----
@@ -195,6 +141,7 @@ def restart(n, *args):
 
 @long_scenario
 def the_alerts_about_disks_fire(env):
+    require_extension("history")
     small = f"{env.dir}/small"
     os.mkdir(small)
     if run(["mount", "-t", "tmpfs", "-o", "size=200m", "synod-test", small]).returncode != 0:
@@ -214,6 +161,7 @@ def the_alerts_about_disks_fire(env):
 
 @long_scenario
 def the_alerts_about_sick_nodes_elections_latency_and_errors_fire(env):
+    require_extension("history")
     c = with_http(env.cluster(groups=1, log_mib=8)).up()
     n, turns = c.nodes[0], itertools.cycle(c.nodes)
     prometheus = Prometheus(env, c.nodes)
@@ -259,15 +207,6 @@ def the_alerts_about_security_replicas_and_memory_fire(env):
     for k in unread:
         k.close()
     prometheus.expect_fires("rebuilding", lambda: n.do("SYNOD", "REBUILD", 1))  # there is no peer to rebuild it from
-
-
-@scenario(backends=ONE, limit=240, heavy=True)
-def the_alerts_about_applications_fire(env):
-    c = with_http(env.cluster(nodes=3, groups=1, log_mib=8)).up()
-    prometheus, fired = Prometheus(env, c.nodes), set()
-    wanted = KINDS | {"SynodClientIncident"}
-    BadClients(env, c).start()
-    until(180, "all these alerts have fired", lambda: fired.update(prometheus.firing()) or expect(wanted <= fired, wanted - fired) or True, 0.5)
 
 
 @long_scenario

@@ -10,7 +10,7 @@ import urllib.error
 import urllib.request
 
 sys.dont_write_bytecode = True  # keep __pycache__ out of the source tree
-from harness import Skip, expect, main, refused, scenario, until
+from harness import Skip, expect, main, refused, require_extension, scenario, until
 
 ONE_BACKEND = ("epoll",)
 
@@ -60,6 +60,7 @@ def expect_alive_but_not_ready(node):
 
 @scenario(backends=ONE_BACKEND)
 def a_new_cluster_reports_no_crash(env):
+    require_extension("history")
     c = seeded(env, 2, 2).up()
     for n in c.nodes:
         def history(n=n):

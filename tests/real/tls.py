@@ -17,7 +17,7 @@ import redis
 
 sys.dont_write_bytecode = True  # keep __pycache__ out of the source tree
 from authority import SHIFT, Authority
-from harness import Conn, Load, encode, expect, free_ports, main, run, scenario, until
+from harness import Conn, Load, encode, expect, free_ports, main, require_extension, run, scenario, until
 from programs import npm_folder, tool
 
 
@@ -202,6 +202,7 @@ def the_ca_is_rotated_under_load_and_a_node_with_an_old_certificate_is_rejected(
 
 @scenario(backends=("epoll",))
 def a_sentinel_gives_tls_ports_to_tls_clients(env):
+    require_extension("sentinel")
     ca = Authority(env)
     c = secured(env, ca, "--tls-auth-clients", "no", groups=1)
     with ca.conn(c.nodes[2]) as secure, c.nodes[2].conn() as plain:

@@ -21,7 +21,7 @@ import tarfile
 import threading
 
 sys.dont_write_bytecode = True  # keep __pycache__ out of the source tree
-from harness import Err, Load, Skip, expect, main, run, scenario, until
+from harness import Err, Load, Skip, expect, has_extension, main, run, scenario, until
 from jobkit import Jobs
 
 BEFORE = os.path.join(os.path.dirname(os.path.abspath(__file__)), "../previous_version")
@@ -42,7 +42,7 @@ SAMPLES = [  # (write command, read command, expected reply); # is replaced by a
 # These commands must work while releases are mixed. The stream #q has the pending entry 1-1.
 COMMANDS = [
     ["XNACK", "#q", "g", "FAIL", "IDS", 1, "1-1"], ["XIDMPRECORD", "#q", "producer", "token", "1-1"],
-    ["SWAPDB", 2, 3], ["SENTINEL", "MASTERS"], ["ACL", "SETUSER", "user#", "-xnack", "-@array"],
+    ["SWAPDB", 2, 3], *([["SENTINEL", "MASTERS"]] if has_extension("sentinel") else []), ["ACL", "SETUSER", "user#", "-xnack", "-@array"],
     ["CONFIG", "SET", "maxmemory", "100gb"], ["CONFIG", "RESET", "maxmemory"],
     ["CLIENT", "LIST"], ["CLIENT", "KILL", "ID", 1 << 52], ["CLIENT", "UNPAUSE"], ["INFO", "everything"],
     ["FUNCTION", "LOAD", "REPLACE", b"#!lua name=up\nredis.register_function('up', function(k) return redis.call('incr', k[1]) end)"],

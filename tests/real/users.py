@@ -13,7 +13,7 @@ import urllib.error
 import urllib.request
 
 sys.dont_write_bytecode = True  # keep __pycache__ out of the source tree
-from harness import Conn, encode, expect, main, refused, run, scenario, until
+from harness import Conn, encode, expect, has_extension, main, refused, run, scenario, until
 from programs import tool
 
 DEPLOY = pathlib.Path(__file__).parent / "../../deploy"
@@ -251,8 +251,9 @@ def every_info_field_and_metric_is_documented(env):
                                "master_link_status", "sentinel_masters", "sentinel_tilt", "master<number>"})
     text = get(n, "metrics", b"admin:sesame1")[1]
     values = dict(re.findall(r"^(\w+)\S* (\S+)$", text, re.M))
+    absent = set() if has_extension("incidents") else {"synod_incident_level", "synod_incidents_total"}
     per_link = {"synod_site_" + name for name in ("silent_seconds", "lag_seconds", "pending_entries", "gaps_total", "lost_entries_total")}
-    check_documented("metric", values, optional={"synod_certificate_expiry_timestamp_seconds", "synod_zone_rtt_seconds", *per_link})
+    check_documented("metric", values, optional={"synod_certificate_expiry_timestamp_seconds", "synod_zone_rtt_seconds", *per_link, *absent})
     described = set(re.findall(r"^# HELP (\w+) \S", text, re.M))
     expect(all(name in described or name.rpartition("_")[0] in described for name in values), "a metric has no HELP line", text)
 

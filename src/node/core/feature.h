@@ -20,13 +20,15 @@
 #include "base/fields.h"
 #include "node/core/core.h"
 
-struct diagnosis;     /* report/doctor/doctor.h */
-struct gather_report; /* frontend/client_bus.h */
-struct http_service;  /* frontend/http_service.h */
+struct client_observer; /* frontend/observer.h */
+struct diagnosis;       /* report/doctor/doctor.h */
+struct gather_report;   /* frontend/client_bus.h */
+struct http_service;    /* frontend/http_service.h */
 struct json_t;
 struct local_handler; /* frontend/server_commands.h */
 struct leader_hooks;  /* replica/leader_hooks.h */
 struct log_hooks;     /* replica/log_hooks.h */
+struct port_role;     /* frontend/port_role.h */
 struct request;       /* router/router.h */
 struct users;         /* redis/acl/users.h */
 
@@ -67,6 +69,30 @@ struct scatter_hooks {
     void (*on_reply)(struct request *r);
 };
 
+/* The data of the databases that share a limit (maxmemory). */
+struct limit_usage {
+    uint8_t index; /* identifies the limit; at most KEYS_DATABASES */
+    uint64_t dbs;  /* a bit set */
+    int64_t used_bytes, limit_bytes;
+    bool evicts, is_full;
+};
+
+/* A period of trouble that a client has caused, and that is worth keeping on record. The texts are
+ * printable, and contain no key or value. The start, the kind and the subject identify it. */
+struct trouble {
+    int64_t from_ms, to_ms; /* Unix times */
+    uint32_t subject, episodes;
+    bool is_open, is_advice;
+    const char *kind, *level, *text;
+    const char *address, *name, *user, *library; /* of the client; may be empty */
+};
+enum trouble_set {
+    TROUBLE_DUE,      /* those to record now; the call resets this set, so it has one reader */
+    TROUBLE_UNSTORED, /* those that have changed since they were last due */
+    TROUBLE_ALL,
+};
+typedef void trouble_fn(void *ctx, const struct trouble *t);
+
 struct feature {
     /* Called once at startup, before the node has read its identity, its groups and its WAL. */
     void (*init)(struct node *n);
@@ -99,13 +125,19 @@ struct feature {
     const struct gather_report *gather; /* reports for SYNOD GATHER; ends with {0} */
     /* Adds members to the object "cluster" of SYNOD STATUS. */
     void (*put_status)(struct node *n, struct json_t *cluster);
-    /* Adds findings with doctor_add, from what the node has in memory. */
+    /* Add findings with doctor_add, from what the node has in memory. The first hook runs before
+     * the checks of the core, and the second one after them. */
     void (*diagnose)(struct node *n, struct diagnosis *d);
+    void (*diagnose_last)(struct node *n, struct diagnosis *d);
+    /* The command whose permission a user needs to see these findings. SYNOD GATHER FINDINGS
+     * requires it, and it admits a user to the reserved connections (frontend/reserved.h). */
+    const char *findings_command;
 
     const struct leader_hooks *leader;
     const struct log_hooks *log;
     const struct http_service *http;
     const struct scatter_hooks *scatter;
+    const struct client_observer *observer;
 
     /* Few features need the hooks below. */
 
@@ -131,6 +163,12 @@ struct feature {
     struct archive_tickets (*archive_tickets)(struct node *n);
     /* Returns true if all reads fail until an operator acts, so that the node is not ready. */
     bool (*rejects_reads)(struct node *n);
+    /* The behaviour of the ports of --sentinel-port. At most one feature has it. */
+    const struct port_role *port_role;
+    /* Called once per second for each limit on the data. */
+    void (*limit_measured)(struct node *n, const struct limit_usage *u);
+    /* Calls `each` for the feature's troubles in `set`. It must be cheap if none is due. */
+    void (*each_trouble)(struct node *n, enum trouble_set set, trouble_fn *each, void *ctx);
     /* Returns true if a graceful shutdown should keep the client port open for now. The shutdown
      * waits for a few seconds at most. */
     bool (*delays_shutdown)(struct node *n);
@@ -139,6 +177,14 @@ struct feature {
 /* Iterates `f` over the tables of all features. The index in n->hooks.features is the id. */
 #define FEATURE_FOR_EACH(n, f)                                                                     \
     for (const struct feature *const *f##_at = (n)->hooks.features, *f; (f = *f##_at); f##_at++)
+
+/* Calls the hook `each_trouble`. */
+static inline void node_each_trouble(struct node *n, enum trouble_set set, trouble_fn *each,
+                                     void *ctx)
+{
+    FEATURE_FOR_EACH (n, f)
+        if (f->each_trouble) f->each_trouble(n, set, each, ctx);
+}
 
 /* Calls the hook `reports_replica`. */
 static inline bool node_reports_replica(struct node *n, struct reported_master *out)

@@ -69,9 +69,6 @@ const struct setting setting_table[SETTING_COUNT] = {
     [SETTING_EVENTS] = {"notify-keyspace-events", SETTING_EVENT_CLASSES, "",
                         .help = "The classes of keyspace events to publish, with the same letters "
                                 "as in Redis."},
-    [SETTING_GROWING_KEYS] = {"growing-keys", SETTING_TEXT, "",
-                              .help = "Glob patterns, separated by spaces, of the lists and "
-                                      "streams that are meant to grow. They raise no incident."},
     [SETTING_IDLE_TIMEOUT_S] = {"timeout", SETTING_INTEGER, "0", 0, INT32_MAX,
                                 .help = "The idle time in seconds after which a client is "
                                         "disconnected; 0 means never."},
@@ -132,17 +129,6 @@ const struct setting setting_table[SETTING_COUNT] = {
                                 .alias = "lua-time-limit",
                                 .help = "The limit on the CPU time of a script, in milliseconds. "
                                         "Its deadline is twice as long, and at least 10 s."},
-    [SETTING_SENTINEL_CLOSE_CLIENTS] = {"sentinel-close-clients", SETTING_YES_NO, "no",
-                                        .help = "With yes, a node closes its client connections "
-                                                "when it stops being Sentinel's master."},
-    [SETTING_SENTINEL_MASTER_NAMES] =
-        {"sentinel-master-names", SETTING_TEXT, "mymaster",
-         .help = "The names under which Sentinel clients find the master, separated by spaces."},
-    [SETTING_SENTINEL_REPLICA_ROLE] =
-        {"sentinel-replica-role", SETTING_YES_NO, "no",
-         .help =
-             "With yes, Sentinel lists the other data nodes as replicas of its master, and they "
-             "report that role. They still accept writes."},
     [SETTING_SLOWLOG_ENTRIES] = {"slowlog-max-len", SETTING_INTEGER, "128", 0, COMMAND_LOG_ENTRIES,
                                  .alias = "commandlog-slow-execution-max-len", .capped = true,
                                  .help = "The most entries in each node's SLOWLOG."},

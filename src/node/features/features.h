@@ -10,12 +10,10 @@
  * are neither stored nor sent, so they may change. */
 enum feature_id {
     FEATURE_BACKUP,
-    FEATURE_CONSOLE,
     FEATURE_ERASURE,
     FEATURE_EVICTION,
     FEATURE_EXPORT,
     FEATURE_FEEDS,
-    FEATURE_HISTORY,
     FEATURE_JOBS,
     FEATURE_SITES,
     FEATURE_STANDBY,
@@ -28,12 +26,10 @@ EXTENSION_LIST(features, struct feature);
 #define FEATURE_ID(table) (FEATURE_COUNT + EXTENSION_INDEX(features, table))
 
 extern const struct feature backup_feature;
-extern const struct feature console_feature;
 extern const struct feature erasure_feature;
 extern const struct feature eviction_feature;
 extern const struct feature export_feature;
 extern const struct feature feeds_feature;
-extern const struct feature history_feature;
 extern const struct feature jobs_feature;
 extern const struct feature no_indexer_feature; /* has no state, and so no id */
 extern const struct feature sites_feature;

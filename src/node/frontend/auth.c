@@ -1,6 +1,6 @@
 /* Authentication: determines the user of a connection. Permissions are checked by
  * redis/command/admission.h. */
-#include "node/frontend/incidents/workload.h"
+#include "node/frontend/observer.h"
 #include "node/frontend/users_file.h"
 #include "node/frontend/reserved.h"
 #include "base/array.h"
@@ -149,7 +149,7 @@ bool auth_login(struct client *c, struct bytes user, struct bytes password, stru
         return false;
     }
     if (has_no_room(c, u)) {
-        workload_note_rejection(c->node, u);
+        OBSERVERS_CALL(c->node, rejection, c->node, u);
         reply_error(out, ERR_USER_CLIENTS);
         return false;
     }

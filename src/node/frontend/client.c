@@ -11,7 +11,7 @@
  * input. A client that reaches that limit and reads no reply for CLIENT_STUCK_NS is deadlocked, so
  * its connection is closed. */
 #include "node/frontend/client_bus.h"
-#include "node/frontend/incidents/workload.h"
+#include "node/frontend/observer.h"
 #include "node/frontend/pipeline_order.h"
 #include "node/frontend/reserved.h"
 #include "node/frontend/user_memory.h"
@@ -257,10 +257,10 @@ static void client_destroy(struct client *c)
 {
     struct node *n = c->node;
     if (!c->conn->ended && !n->lifecycle.dead) abandon_if_timed_out(c);
-    workload_note_disconnect(c);
+    OBSERVERS_CALL(n, disconnect, c);
     if (c->reserved == RESERVED_PROBATION && !n->lifecycle.dead) {
         note_rejected(n, c->conn);
-        workload_note_rejection(n, NULL);
+        OBSERVERS_CALL(n, rejection, n, NULL);
     }
     reserved_set(c, RESERVED_NO);
     if (!n->lifecycle.dead) publish_order_client_gone(c);
@@ -483,7 +483,7 @@ static void close_stuck(struct client *c)
         &(struct reply){io_conn_out(conn), c->version},
         "ERR closed: too many requests were sent before any reply was read; use smaller pipelines");
     n->stats.slow_clients_closed++;
-    workload_note_dropped_reader(c, io_conn_backlog(conn));
+    OBSERVERS_CALL(n, dropped_reader, c, io_conn_backlog(conn));
     client_disconnect(c, true);
 }
 

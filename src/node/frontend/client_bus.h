@@ -55,7 +55,8 @@ enum client_message {
     CLIENT_CALL_LANE_REPORT,
     CLIENT_CALL_LANE_REPEAT,
     CLIENT_CALL_CURSOR,        /* of an extension */
-    CLIENT_NOTICE_LOCK_HOLDER, /* incidents/lock_holders.c */
+    CLIENT_NOTICE_LOCK_HOLDER, /* of an extension */
+    CLIENT_MESSAGES
 };
 
 /* Why a result lacks its text. */
@@ -146,6 +147,7 @@ struct gather_report {
     const char *name;
     const char *commands[4]; /* the user must also have the right to run these */
     void (*put)(struct node *n, struct reply *out);
+    bool has_findings; /* so the user also needs the `findings_command` of each feature */
 };
 
 /* ---- lane_repeat.c ---- */

@@ -1,7 +1,6 @@
 /* Passes each WIRE_CLIENTS frame from another node to the module that handles it (client_bus.h). */
 #include "node/frontend/report_hooks.h"
 #include "base/array.h"
-#include "node/frontend/incidents/incidents.h"
 
 static const struct client_call_type *const call_types[] = {
     &client_call_list,    &client_call_kill,       &client_call_unblock, &client_call_pause,
@@ -32,7 +31,6 @@ bool client_frame_receive(struct peer *p, struct bytes payload)
     case CLIENT_NOTICE_INVALIDATE: redirect_on_invalidate(p, &r); break;
     case CLIENT_NOTICE_REDIRECT_GONE: redirect_on_gone(p, &r); break;
     case CLIENT_NOTICE_MONITORING: monitor_on_monitoring(p->node, p->id); break;
-    case CLIENT_NOTICE_LOCK_HOLDER: lock_holders_on_notice(p->node, &r); break;
     case CLIENT_NOTICE_MONITOR_LINE:
         monitor_on_line(p->node, reader_take(&r, reader_remaining(&r)));
         break;
@@ -40,7 +38,7 @@ bool client_frame_receive(struct peer *p, struct bytes payload)
         if (call_type_of(p->node, message))
             client_bus_on_call(p, call_type_of(p->node, message), &r);
         else if (!on_feature_notice(p, message, &r))
-            return false;
+            return message < CLIENT_MESSAGES; /* this build lacks the extension */
     }
     return !r.bad;
 }

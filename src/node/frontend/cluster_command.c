@@ -9,6 +9,7 @@
 #include "node/core/settings.h"
 #include "ring/slot.h"
 #include "redis/acl/user.h"
+#include "node/frontend/port_role.h"
 
 #include <stdio.h>
 #include <stdlib.h>
@@ -125,7 +126,7 @@ bool cluster_mode_enabled(const struct node *n, const struct client *c)
 
 const char *client_server_mode(const struct client *c)
 {
-    if (c->labels.on_sentinel_port) return "sentinel";
+    if (c->labels.on_sentinel_port) return c->node->hooks.port_role->mode;
     return cluster_mode_enabled(c->node, c) ? "cluster" : "standalone";
 }
 

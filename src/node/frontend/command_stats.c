@@ -3,10 +3,11 @@
  *
  * Latency is measured from a command's arrival until its reply can be sent. Unlike in Redis, it
  * includes the time spent on disks and other nodes, because that dominates the execution time. */
-#include "node/frontend/incidents/workload.h"
+#include "node/frontend/observer.h"
 #include "base/array.h"
 #include "base/mem.h"
 #include "node/frontend/error_codes.h"
+#include "node/frontend/server_commands.h"
 
 #include <stdio.h>
 
@@ -71,7 +72,7 @@ void command_stats_record(struct client *c, const struct queued_reply *a, struct
         u->failed += error;
     }
     if (!a->command) return;
-    workload_note_reply(c, a, micros, error);
+    OBSERVERS_CALL(n, reply, c, a, micros, error);
     command_log_record(c, a, micros, reply.size);
 }
 

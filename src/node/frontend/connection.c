@@ -2,7 +2,7 @@
  * client.c. */
 #include "node/frontend/multi_tail.h"
 #include "node/core/hosts.h"
-#include "node/frontend/incidents/workload.h"
+#include "node/frontend/observer.h"
 
 #include <stdio.h>
 #include <stdlib.h>
@@ -45,7 +45,7 @@ bool client_admit_push(struct client *c, size_t held_bytes, size_t bytes)
         budget_charge(n, bytes);
         if (behind > SUBSCRIBER_BACKLOG_BYTES_MAX || !budget_available(n)) {
             n->stats.slow_clients_closed++;
-            workload_note_dropped_reader(c, behind);
+            OBSERVERS_CALL(n, dropped_reader, c, behind);
             client_close_async(c, "it does not read its pushed messages fast enough, and "
                                   "the output backlog exceeds the limit");
             return false;

@@ -2,7 +2,7 @@
  * It is then queued for EXEC, handled by the node itself (server_commands.c), or sent to its groups
  * (execute.c). */
 #include "redis/command/follow.h"
-#include "node/frontend/incidents/workload.h"
+#include "node/frontend/observer.h"
 #include "node/frontend/multi_tail.h"
 #include "node/frontend/reserved.h"
 #include "node/frontend/server_commands.h"
@@ -17,6 +17,7 @@
 #include "redis/command/blocking.h"
 #include "ring/parameters.h"
 #include "node/frontend/pipeline_order.h"
+#include "node/frontend/port_role.h"
 
 /* unread reply bytes allowed per client once the memory budget is used up */
 #define UNREAD_MAX (8u << 10)
@@ -60,25 +61,6 @@ static bool admits_debug(const struct client *c, const struct command *cmd,
                 "DEBUG command not allowed. If the enable-debug-command option is set to "
                 "\"local\", you can run it from a local connection, otherwise you need to set "
                 "this option in the configuration file, and then restart the server.");
-    return false;
-}
-
-/* A Sentinel port has the commands of Redis Sentinel, except those that act on the server. */
-static bool admits_on_sentinel_port(const struct command *cmd, struct reply *out)
-{
-    static const char *const names[] = {
-        "acl|whoami",     "auth",           "client|getname", "client|id",    "client|info",
-        "client|setinfo", "client|setname", "command",        "echo",         "hello",
-        "info",           "ping",           "psubscribe",     "punsubscribe", "quit",
-        "reset",          "role",           "sentinel",       "subscribe",    "unsubscribe"};
-    char name[COMMAND_NAME_MAX];
-    command_full_name(cmd, name);
-    for (size_t i = 0; i < COUNT_OF(names); i++)
-        if (!strcmp(name, names[i]) || (cmd->parent && !strcmp(cmd->parent, names[i]))) return true;
-    reply_failf(out, FAILURE_UNAVAILABLE,
-                "unknown command '%s' on the Sentinel port; send it to the client port, which "
-                "SENTINEL GET-MASTER-ADDR-BY-NAME returns",
-                name);
     return false;
 }
 
@@ -158,7 +140,7 @@ static bool is_admitted(struct client *c, const struct command *cmd, const struc
     struct node *n = c->node;
     if (c->reserved && !reserved_admits(c, cmd, out)) return false;
     if (!dispatch_admits(c, c->multi ? multi_database(c) : c->db, cmd, a, out)) return false;
-    if (c->labels.on_sentinel_port && !admits_on_sentinel_port(cmd, out)) return false;
+    if (c->labels.on_sentinel_port && !n->hooks.port_role->admits(cmd, out)) return false;
     /* The client may have sent SELECT before the node had joined and knew the cluster version. */
     if (c->db && !client_may_select(c, c->db, out)) return false;
     if (c->user->lag_max_ms != c->follower_reads.user_lag_max_ms) apply_user_maxlag(c);
@@ -528,7 +510,7 @@ static bool dispatch(struct client *c, const struct command *cmd)
         /* script_resolve may have rewritten it to EVAL */
         if (cmd->kind == CMD_IS_EVALSHA) cmd = command_find(&a, NULL);
         bool queues = is_queued_for_exec(c, cmd, exec);
-        workload_note_command(c, inner, &rest);
+        OBSERVERS_CALL(c->node, command, c, inner, &rest);
         if (cmd->fanout == CMD_FANOUT_SCATTER)
             execute_scatter(c, cmd, &a, queues, &out);
         else

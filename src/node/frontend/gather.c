@@ -9,7 +9,6 @@
 #include "base/array.h"
 #include "node/frontend/client_bus.h"
 #include "node/frontend/report_hooks.h"
-#include "node/frontend/incidents/workload.h"
 #include "redis/protocol/reply_parse.h"
 #include "node/core/traffic.h"
 
@@ -74,15 +73,12 @@ static void put_slow_log(struct node *n, struct reply *out)
     command_log_reply(n, COMMAND_LOG_SLOW, SLOWLOG_ENTRIES, out);
 }
 
-static const struct gather_report reports[] = {
-    {"load", {"info"}, command_stats_reply_load},
-    {"hot", {"synod|hot"}, put_hot_keys},
-    {"slow", {"slowlog|get"}, command_log_reply_groups},
-    {"slowlog", {"slowlog|get"}, put_slow_log},
-    {"txns", {"txn|list"}, txn_list},
-    {"users", {"client|list"}, workload_reply_users},
-    {"incidents", {"synod|incidents"}, incidents_reply_without_keys},
-    {0}};
+static const struct gather_report reports[] = {{"load", {"info"}, command_stats_reply_load},
+                                               {"hot", {"synod|hot"}, put_hot_keys},
+                                               {"slow", {"slowlog|get"}, command_log_reply_groups},
+                                               {"slowlog", {"slowlog|get"}, put_slow_log},
+                                               {"txns", {"txn|list"}, txn_list},
+                                               {0}};
 
 /* Returns report `index` of `table`. If it has too few, deducts their number from *index. */
 static const struct gather_report *report_in(const struct gather_report *table, size_t *index)
@@ -171,17 +167,26 @@ static void reply_unknown_report(struct local_context *l)
     reply_errorf(l->out, "ERR unknown report; use %.*s", (int)names.size, (const char *)names.data);
 }
 
+/* Returns true if `command` is NULL or the user may run it. Otherwise writes an error. */
+static bool check_permission(struct local_context *l, const char *command)
+{
+    if (!command ||
+        !user_check_command(l->c->user, command_named(command), &(struct cmd_args){0}, l->c->db)
+             .kind)
+        return true;
+    reply_failf(l->out, FAILURE_NOPERM, "this report needs the permission to run '%s'", command);
+    return false;
+}
+
 static void local_gather(struct local_context *l)
 {
     const struct gather_report *report = report_named(l->n, l->a->v[2]);
     struct bytes args[] = {l->a->v[2], l->out->version == 3 ? BYTES("3") : BYTES("2")};
     if (!report) return reply_unknown_report(l);
-    for (size_t i = 0; i < COUNT_OF(report->commands) && report->commands[i]; i++)
-        if (user_check_command(l->c->user, command_named(report->commands[i]),
-                               &(struct cmd_args){0}, l->c->db)
-                .kind)
-            return reply_failf(l->out, FAILURE_NOPERM,
-                               "this report needs the permission to run '%s'", report->commands[i]);
+    for (size_t i = 0; i < COUNT_OF(report->commands); i++)
+        if (!check_permission(l, report->commands[i])) return;
+    FEATURE_FOR_EACH (l->n, f)
+        if (report->has_findings && !check_permission(l, f->findings_command)) return;
     client_bus_call(l, &client_call_gather, &(struct cmd_args){args, 2});
 }
 

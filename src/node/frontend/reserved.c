@@ -13,9 +13,11 @@ static bool may_run(const struct user *u, const char *name)
     return !user_check_command(u, command_named(name), &(struct cmd_args){0}, 0).kind;
 }
 
-bool reserved_is_for(const struct user *u)
+bool reserved_is_for(const struct node *n, const struct user *u)
 {
-    return may_run(u, "client|kill") || may_run(u, "synod|incidents");
+    FEATURE_FOR_EACH (n, f)
+        if (f->findings_command && may_run(u, f->findings_command)) return true;
+    return may_run(u, "client|kill");
 }
 
 /* The error is sent only where it cannot be taken for the reply to an earlier command. A client
@@ -68,7 +70,7 @@ bool reserved_admits(struct client *c, const struct command *cmd, struct reply *
 {
     if (!reserved_is_needed(c->node)) return reserved_set(c, RESERVED_NO), true;
     if (cmd && cmd->flags & CMD_NOAUTH) return true;
-    if (cmd && is_administrative(cmd) && !c->needs_auth && reserved_is_for(c->user))
+    if (cmd && is_administrative(cmd) && !c->needs_auth && reserved_is_for(c->node, c->user))
         return reserved_set(c, RESERVED_ADMINISTRATOR), true;
     reserved_set(c, RESERVED_PROBATION);
     reply_fail(out, FAILURE_MAX_CLIENTS);

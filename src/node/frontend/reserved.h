@@ -24,8 +24,8 @@ enum reserved_state {
 
 /* Returns true if the ordinary connections have reached maxclients. */
 bool reserved_is_needed(const struct node *n);
-/* Returns true if the user may run CLIENT KILL or SYNOD INCIDENTS. */
-bool reserved_is_for(const struct user *u);
+/* Returns true if the user may run CLIENT KILL or the `findings_command` of a feature. */
+bool reserved_is_for(const struct node *n, const struct user *u);
 /* Returns the reserved client that must be closed to accept `conn`, or NULL. */
 struct client *reserved_to_displace(struct node *n, const struct io_conn *conn);
 /* Changes the state of a client, and the node's count. */

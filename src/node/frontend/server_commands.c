@@ -3,7 +3,6 @@
 #include "node/core/feature.h"
 #include "node/frontend/client_bus.h"
 #include "node/frontend/report_hooks.h"
-#include "node/frontend/incidents/incidents.h"
 #include "node/core/settings.h"
 #include "node/frontend/server_commands.h"
 #include "node/cluster/zones.h"
@@ -12,6 +11,7 @@
 #include "base/assert.h"
 #include "base/mem.h"
 #include "redis/command/command.h"
+#include "node/frontend/port_role.h"
 
 #include <stdio.h>
 #include <stdlib.h>
@@ -322,21 +322,10 @@ static void reply_replica_role(struct local_context *l, const struct reported_ma
     reply_i64(l->out, 0);
 }
 
-static void reply_sentinel_role(struct local_context *l)
-{
-    struct bytes names = setting_text(l->n, SETTING_SENTINEL_MASTER_NAMES);
-    size_t count = 0;
-    for (struct bytes rest = names; setting_next_word(&rest).size;) count++;
-    reply_array(l->out, 2);
-    reply_bulk_str(l->out, "sentinel");
-    reply_array(l->out, count);
-    while (count--) reply_bulk(l->out, setting_next_word(&names));
-}
-
 static void local_role(struct local_context *l)
 {
     struct reported_master master;
-    if (l->c->labels.on_sentinel_port) return reply_sentinel_role(l);
+    if (l->c->labels.on_sentinel_port) return l->n->hooks.port_role->reply_role(l);
     if (node_reports_replica(l->n, &master)) return reply_replica_role(l, &master);
     reply_array(l->out, 3);
     reply_bulk_str(l->out, "master");
@@ -673,7 +662,7 @@ void local_handlers_init(struct node *n)
         server_handlers,   acl_handlers,     monitor_handlers,     client_handlers,
         cluster_handlers,  config_handlers,  shutdown_handlers,    pubsub_handlers,
         tracking_handlers, hotkeys_handlers, command_log_handlers, gather_handlers,
-        follow_handlers,   digest_handlers,  incident_handlers,    n->hooks.report->commands};
+        follow_handlers,   digest_handlers,  n->hooks.report->commands};
     n->frontend.server_commands = mem_zalloc(command_rows() * sizeof *n->frontend.server_commands);
     for (size_t i = 0; i < COUNT_OF(all); i++)
         for (const struct local_handler *row = all[i]; row->name; row++)

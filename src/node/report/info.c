@@ -17,6 +17,7 @@
 #include "shard/key_layout.h"
 #include "node/replica/receipts.h"
 #include "node/report/report.h"
+#include "node/frontend/port_role.h"
 
 #include <stdio.h>
 
@@ -507,21 +508,20 @@ static void put_feature_fields(struct node *n, const char *title, uint8_t db, st
             if (i->put && strcmp(i->section, title) == 0) i->put(n, db, out);
 }
 
-/* Tools take a server for a sentinel if it has the section Sentinel, and for a data server if it
- * has a role. */
-static bool is_in_mode(const char *title, const char *mode)
+static bool is_in_mode(const struct port_role *role, const char *title, const char *mode)
 {
-    bool sentinel = strcmp(mode, "sentinel") == 0;
-    if (strcmp(title, "Sentinel") == 0) return sentinel;
-    return !sentinel || !strcmp(title, "Server") || !strcmp(title, "Clients") ||
-           !strcmp(title, "Stats") || !strcmp(title, "CPU");
+    if (!role) return true;
+    if (strcmp(mode, role->mode) != 0) return strcmp(title, role->own_section) != 0;
+    for (const char *const *section = role->info_sections; *section; section++)
+        if (strcmp(title, *section) == 0) return true;
+    return false;
 }
 
 static void put_sections(struct node *n, uint8_t db, const char *mode, const struct cmd_args *a,
                          struct fields *out)
 {
     INFO_FIELD_FOR_EACH (f) {
-        if (f->type != INFO_SECTION || !is_in_mode(f->name, mode)) continue;
+        if (f->type != INFO_SECTION || !is_in_mode(n->hooks.port_role, f->name, mode)) continue;
         const struct section *core = core_section(f->name);
         if (!is_requested(a, f->name, !core || !core->on_request)) continue;
         fields_heading(out, f->name);

@@ -80,12 +80,6 @@ const struct info_field info_fields[] = {
      .metric = "redis_connected_clients"},
     {"maxclients", INFO_GAUGE, INFO_NO_UNIT, "Limit on client connections.",
      .metric = "redis_config_maxclients"},
-    {NULL, INFO_GAUGE, INFO_NO_UNIT,
-     "The worst open incident of this kind that an application causes: 0 none, 1 advice, 2 "
-     "warning, 3 critical.",
-     .metric = "synod_incident_level", .labels = "kind"},
-    {NULL, INFO_COUNTER, INFO_NO_UNIT, "Incidents of this kind that have reached a warning.",
-     .metric = "synod_incidents_total", .labels = "kind"},
     {"blocked_clients", INFO_GAUGE, INFO_NO_UNIT,
      "Clients that wait in a blocking command or whose next command is deferred.",
      .metric = "redis_blocked_clients"},
@@ -799,15 +793,6 @@ const struct info_field info_fields[] = {
     {"job_tasks_waiting", INFO_GAUGE, INFO_NO_UNIT,
      "Task attempts that wait for a free worker on this node."},
     {"job_output_bytes", INFO_GAUGE, INFO_BYTES, "Output of map tasks that this node holds."},
-
-    {"Sentinel", INFO_SECTION, INFO_NO_UNIT,
-     "Only on a [Sentinel port](../how-to/sentinel.md), which also has Server, Clients, Stats and "
-     "CPU."},
-    {"sentinel_masters", INFO_GAUGE, INFO_NO_UNIT, "The number of master names."},
-    {"sentinel_tilt", INFO_GAUGE, INFO_NO_UNIT, "Always 0."},
-    {"master<number>", INFO_TEXT, INFO_NO_UNIT,
-     "A master's `name`, `status` (`ok` or `sdown`) and `address`, and its numbers of `slaves` and "
-     "`sentinels`."},
 
     {"Limits", INFO_SECTION, INFO_NO_UNIT,
      "Ids that can run out. [Limits](limits.md) has the remedies."},

@@ -1,6 +1,5 @@
 /* The /metrics page. Most values are fields of INFO, so the two cannot disagree. A metric has the
  * same name as in the usual Redis exporter, if that exports it. */
-#include "node/frontend/incidents/incidents.h"
 #include "node/core/feature.h"
 #include "node/report/doctor/doctor.h"
 #include "node/report/info_fields.h"
@@ -60,19 +59,6 @@ static void put_groups(struct node *n, struct buf *out)
                        keys[db] ? expiry_stats_get(n, db).share * (double)keys[db] : 0);
 }
 
-/* These name no user, because anyone who may run INFO can read them. */
-static void put_incidents(const struct node *n, struct buf *out)
-{
-    metrics_head(out, "synod_incident_level");
-    for (enum incident_kind k = 0; k < INCIDENT_KINDS; k++)
-        buf_printf(out, "synod_incident_level{kind=\"%s\"} %d\n", incident_kind_names[k],
-                   incidents_totals(n, k).level);
-    metrics_head(out, "synod_incidents_total");
-    for (enum incident_kind k = 0; k < INCIDENT_KINDS; k++)
-        buf_printf(out, "synod_incidents_total{kind=\"%s\"} %llu\n", incident_kind_names[k],
-                   (unsigned long long)incidents_totals(n, k).warnings);
-}
-
 static void put_feature_metrics(struct node *n, const char *section, struct buf *out)
 {
     FEATURE_FOR_EACH (n, f)
@@ -96,7 +82,6 @@ void metrics_put(struct node *n, struct buf *out)
     metrics_head(out, "synod_zone_rtt_seconds");
     zone_status_put_rtts(n, out);
     command_report_metrics(n, out);
-    put_incidents(n, out);
     INFO_FIELD_FOR_EACH (f)
         if (f->type == INFO_SECTION) put_feature_metrics(n, f->name, out);
 }

@@ -24,7 +24,8 @@ static const struct local_handler commands[] = {
     {"info", local_info}, {"synod|status", local_synod_status}, {0}};
 
 static const struct gather_report gather[] = {
-    {"findings", {"info", "synod|status", "synod|incidents", "synod|hot"}, doctor_reply_own}, {0}};
+    {"findings", {"info", "synod|status", "synod|hot"}, doctor_reply_own, .has_findings = true},
+    {0}};
 
 const struct report_hooks report_hooks = {.commands = commands,
                                           .gather = gather,

@@ -385,7 +385,6 @@ static const struct {
     {"connection", "Connection"},
     {"server", "Server"},
     {"cluster", "Cluster"},
-    {"sentinel", "Sentinel"},
     {"bitmap", "Bitmaps"},
     {"hyperloglog", "HyperLogLogs"},
 };

@@ -21,15 +21,6 @@
     SUB(name, "acl", arity, CMD_NOSCRIPT | CMD_LOADING | (flags), "server", "6.0.0",               \
         "O(N) for N users", summary, syntax)
 
-/* Unlike in Redis, the subcommands that only find the master are not administrative, because the
- * same users exist for the sentinels and for the data. */
-#define SENTINEL(name, arity, flags, summary, syntax)                                              \
-    SUB(name, "sentinel", arity, CMD_NEEDS_CLUSTER | CMD_NOSCRIPT | CMD_LOADING | (flags),         \
-        "sentinel", "2.8.4", "O(N) where N is the number of nodes", summary, syntax)
-#define SENTINEL_REFUSED(name, arity, syntax)                                                      \
-    SENTINEL(name, arity, CMD_ADMIN | CMD_SECRET,                                                  \
-             "Returns an error that names the equivalent setting", syntax)
-
 const struct command local_commands[] = {
     LOCAL("acl", -2, CMD_CONTAINER, "server", "6.0.0", "Depends on subcommand",
           "Groups the subcommands that manage users and permissions", ""),
@@ -481,42 +472,6 @@ const struct command local_commands[] = {
     LOCAL("select", 2, CMD_SCRIPT_OK | CMD_LOADING | CMD_FAST, "connection", "1.0.0", "O(1)",
           "Selects the database of the connection; an invalid index closes the connection", "index",
           .kind = CMD_IS_SELECT),
-    LOCAL("sentinel", -2, CMD_CONTAINER | CMD_LOADING, "sentinel", "2.8.4", "Depends on subcommand",
-          "Groups the subcommands that Redis Sentinel clients use", ""),
-    SENTINEL("ckquorum", 3, 0, "Checks that enough nodes are reachable to name another master",
-             "master-name"),
-    SENTINEL_REFUSED("config", -4, "<GET parameter | SET parameter value>"),
-    SENTINEL(
-        "failover", 3, CMD_ADMIN | CMD_NOMULTI | CMD_NOBEGIN,
-        "Names another healthy node as the master, and replies once all reachable nodes name it",
-        "master-name"),
-    SENTINEL("flushconfig", 2, CMD_ADMIN, "Does nothing, because the cluster map stores the master",
-             ""),
-    SENTINEL(
-        "get-master-addr-by-name", 3, 0,
-        "Returns the host and port of the master, or nil if this node is cut off from the majority",
-        "master-name"),
-    SENTINEL("get-primary-addr-by-name", 3, 0,
-             "Does the same as SENTINEL GET-MASTER-ADDR-BY-NAME, under Valkey's name",
-             "primary-name"),
-    SUB("help", "sentinel", 2, CMD_LOADING, "sentinel", "6.2.0", "O(1)",
-        "Returns the syntax and summary of each subcommand", ""),
-    SENTINEL("master", 3, 0, "Returns the address and state of the master", "master-name"),
-    SENTINEL("masters", 2, 0, "Returns the address and state of the master under each of its names",
-             ""),
-    SENTINEL_REFUSED("monitor", 6, "name ip port quorum"),
-    SENTINEL("myid", 2, 0, "Returns the id of this node, which equals its Redis Cluster id", ""),
-    SENTINEL("primaries", 2, 0, "Does the same as SENTINEL MASTERS, under Valkey's name", ""),
-    SENTINEL("primary", 3, 0, "Does the same as SENTINEL MASTER, under Valkey's name",
-             "primary-name"),
-    SENTINEL_REFUSED("remove", 3, "master-name"),
-    SENTINEL("replicas", 3, 0, "Returns the data nodes other than the master", "master-name"),
-    SENTINEL("reset", 3, CMD_ADMIN,
-             "Returns the number of matching master names, and changes nothing", "pattern"),
-    SENTINEL("sentinels", 3, 0, "Returns the other nodes, including witnesses", "master-name"),
-    SENTINEL_REFUSED("set", -5, "master-name option value [option value ...]"),
-    SENTINEL("slaves", 3, 0, "Does the same as SENTINEL REPLICAS, under its old name",
-             "master-name"),
     LOCAL("shutdown", -1, CMD_NOMULTI | CMD_ADMIN | CMD_NOSCRIPT | CMD_LOADING, "server", "1.0.0",
           "O(1)", "Shuts the node down; acknowledged writes are kept with either SAVE or NOSAVE",
           "[NOSAVE | SAVE] [NOW] [FORCE] [ABORT]"),
@@ -608,18 +563,11 @@ const struct command local_commands[] = {
         "report"),
     SUB("help", "synod", 2, CMD_LOADING, "cluster", "synod 0.1", "O(1)",
         "Returns the syntax and summary of each subcommand", ""),
-    SUB("history", "synod", -2, CMD_ADMIN | CMD_LOADING | CMD_NOMULTI | CMD_NOSCRIPT | CMD_NOBEGIN,
-        "cluster", "synod 0.11", "O(N) where N is the length of the time range",
-        "Returns a node's metrics, outages and events of up to a week ago as JSON",
-        "[FROM time-ms] [TO time-ms] [STEP milliseconds] [NODE id]"),
     SUB("hot", "synod", -2, CMD_ADMIN | CMD_NOSCRIPT, "cluster", "synod 0.9", "O(1)",
         "Returns the busiest keys of the groups that this node leads, each with its database and "
         "estimated recent command count; or with PAIR, two keys that were used together, each with "
         "its database and slot",
         "[PAIR]"),
-    SUB("incidents", "synod", 2, CMD_ADMIN | CMD_LOADING | CMD_NOSCRIPT, "cluster", "synod 0.12",
-        "O(1)", "Returns the open incidents that this node's clients cause, each with its client",
-        ""),
     SUB("plan", "synod", 2, CMD_ADMIN | CMD_LOADING, "cluster", "synod 0.1",
         "O(N) where N is the number of nodes and groups",
         "Returns the moves that would balance the cluster, as text", ""),

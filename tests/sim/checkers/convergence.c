@@ -5,6 +5,7 @@
 #include "node/core/hosts.h"
 #include "ring/zones.h"
 #include "sim/members.h"
+#include "redis/command/command.h"
 
 #include <inttypes.h>
 
@@ -449,7 +450,7 @@ static bool sentinel_converged(struct convergence *t)
 {
     uint16_t master = t->settings.sentinel.master ? t->settings.sentinel.master : 1;
     uint8_t state = state_of(t, master);
-    if (!t->serving) return true;
+    if (!t->serving || !command_named("sentinel")) return true;
     if (!is_witness(t, master) && (state == RING_NODE_SERVING || state == RING_NODE_DRAINING))
         return true;
     return NOT_CONVERGED(t, "Sentinel's master is node id %u, which is %s", master,

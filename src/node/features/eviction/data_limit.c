@@ -27,7 +27,6 @@
 #include "node/core/peer.h"
 #include "node/core/settings.h"
 #include "node/features/eviction/evict.h"
-#include "node/features/eviction/forecast.h"
 #include "node/features/features.h"
 #include "node/frontend/frontend.h"
 #include "node/replica/leader_hooks.h"
@@ -93,8 +92,7 @@ struct data_limits {
     struct group_record *record; /* by group index */
     uint32_t record_count;
     struct eviction *eviction;
-    struct forecast forecast[KEYS_DATABASES + 1]; /* by pool */
-    uint64_t forecast_at;
+    uint64_t announce_at;
 };
 
 static struct data_limits *limits_of(const struct node *n)
@@ -610,18 +608,20 @@ static bool end_iteration(struct node *n)
     return n->replicas.db_limits.limited_dbs && evict_turn(limits_of(n)->eviction);
 }
 
-static void check_forecasts(struct node *n)
+static void announce_usage(struct node *n)
 {
     struct data_limits *l = limits_of(n);
     if (!n->replicas.db_limits.limited_dbs || !l->round_at ||
-        !node_every(n, &l->forecast_at, 1000 * MS))
+        !node_every(n, &l->announce_at, 1000 * MS))
         return;
     for (int i = 0; i <= SHARED_POOL; i++) {
         const struct pool *p = &l->pool[i];
-        if (p->limit)
-            forecast_check(n, &l->forecast[i],
-                           &(struct forecast_input){p->dbs, p->used, p->limit, p->evictable > 0,
-                                                    p->dbs & n->replicas.db_limits.full_dbs});
+        if (!p->limit) continue;
+        struct limit_usage usage = {(uint8_t)i,       p->dbs,
+                                    p->used,          p->limit,
+                                    p->evictable > 0, p->dbs & n->replicas.db_limits.full_dbs};
+        FEATURE_FOR_EACH (n, f)
+            if (f->limit_measured) f->limit_measured(n, &usage);
     }
 }
 
@@ -743,7 +743,7 @@ static const struct feature_info info[] = {{"Memory", put_memory_info}, {0}};
 const struct feature eviction_feature = {
     .init = limits_init,
     .free = limits_free,
-    .tick = check_forecasts,
+    .tick = announce_usage,
     .end_iteration = end_iteration,
     .frame = WIRE_USAGE,
     .on_frame = on_frame,

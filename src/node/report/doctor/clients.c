@@ -1,72 +1,15 @@
-/* The checks of the applications' traffic: incidents, hot keys, and the reasons why a busy cluster
- * does not split its groups (ring/layout.h). They name a key or a client only to a reader who could
- * also learn it from SYNOD INCIDENTS or SYNOD HOT. */
+/* The checks of the applications' traffic: hot keys, and the reasons why a busy cluster
+ * does not split its groups (ring/layout.h). They name a key only to a reader who could
+ * also learn it from SYNOD HOT. */
 #include "node/report/doctor/doctor.h"
 #include "base/array.h"
 #include "node/core/traffic.h"
-#include "node/frontend/incidents/incidents.h"
 
 #include <stdio.h>
 
-#define QUIET_MS_MIN     6000 /* most detectors report every 5 s */
 #define HOT_COMMANDS_MIN 5000
 #define HOT_PERCENT_MIN  20
 #define HOT_MEMORY_S     15 /* the weights of hot keys count the commands of about this time */
-
-static bool may_name(const struct diagnosis *d, uint8_t db, const uint8_t *key, size_t size)
-{
-    return size && d->reader && user_may_read(d->reader, db, bytes_of(key, size));
-}
-
-static bool need_permission(struct diagnosis *d, enum finding_kind kind, const char *command)
-{
-    if (doctor_may_run(d, command)) return true;
-    doctor_add(d, kind, SEVERITY_UNCHECKED, d->self, "the user lacks the permission +%s", command);
-    return false;
-}
-
-/* ---- incidents ---- */
-
-static void report_incident(struct diagnosis *d, const struct incident *i)
-{
-    static const struct {
-        enum finding_kind kind;
-        const char *role; /* of the incident's client */
-    } kinds[] = {
-        [INCIDENT_CONNECTIONS] = {FINDING_CONNECTIONS, "one of them is"},
-        [INCIDENT_RECONNECTS] = {FINDING_RECONNECTS, "one of them was"},
-        [INCIDENT_LOCK_HOLDER] = {FINDING_LOCK_HOLDER, "the holder is"},
-        [INCIDENT_MAXMEMORY] = {FINDING_MAXMEMORY, "the node's busiest writer is"},
-        [INCIDENT_HOT_KEY] = {FINDING_HOT_KEY, "its main sender is"},
-        [INCIDENT_SLOW_SCRIPT] = {FINDING_SLOW_SCRIPT, "the caller is"},
-        [INCIDENT_KEYS_LOOP] = {FINDING_KEYS_LOOP, "the caller is"},
-        [INCIDENT_SLOW_READER] = {FINDING_SLOW_READER, "the reader is"},
-        [INCIDENT_GROWING_QUEUE] = {FINDING_GROWING_QUEUE, "the producer is"},
-    };
-    _Static_assert(COUNT_OF(kinds) == INCIDENT_KINDS, "each kind of incident needs a finding");
-    static const enum severity severities[] = {[INCIDENT_ADVICE] = SEVERITY_ADVICE,
-                                               [INCIDENT_WARNING] = SEVERITY_WARNING,
-                                               [INCIDENT_CRITICAL] = SEVERITY_CRITICAL};
-    const struct incident_evidence *e = &i->latest;
-    const struct incident_client *c = &e->client;
-    long long quiet_ms = d->node->wall_ms - i->to_ms;
-    const struct finding *f =
-        doctor_add(d, kinds[e->kind].kind, severities[e->level], d->self, "%s", e->text);
-    if (c->address[0])
-        doctor_detail(d, "%s addr=%s name=%s user=%s lib=%s", kinds[e->kind].role, c->address,
-                      c->name, c->user, c->library);
-    if (may_name(d, e->key.db, e->key.name, e->key.size))
-        doctor_detail(d, "; the key is \"%.*s\"", e->key.size, (const char *)e->key.name);
-    if (quiet_ms > QUIET_MS_MIN)
-        doctor_detail(d, "%slast seen %lld s ago", f->detail[0] ? "; " : "", quiet_ms / 1000);
-}
-
-static void check_incidents(struct diagnosis *d)
-{
-    if (!need_permission(d, FINDING_CONNECTIONS, "synod|incidents")) return;
-    for (uint32_t i = 0; i < INCIDENTS_MAX; i++)
-        if (incident_at(d->node, i)->is_open) report_incident(d, incident_at(d->node, i));
-}
 
 /* ---- hot keys ---- */
 
@@ -90,12 +33,13 @@ static void check_hot_keys(struct diagnosis *d)
     hot_keys_decay(d->node); /* also sorts them by weight */
     const struct hot_key *top = d->node->command_stats.hot;
     unsigned long long commands = top->weight * SAMPLE_EVERY;
-    if (!need_permission(d, FINDING_BUSIEST_KEY, "synod|hot") || !is_dominant(d->node, commands))
+    if (!doctor_need_permission(d, FINDING_BUSIEST_KEY, "synod|hot") ||
+        !is_dominant(d->node, commands))
         return;
     doctor_add(d, FINDING_BUSIEST_KEY, d->is_busy ? SEVERITY_WARNING : SEVERITY_ADVICE, d->self,
                "one key received about %llu commands in the last %d s%s", commands, HOT_MEMORY_S,
                d->is_busy ? ", and the node is busy" : "");
-    if (may_name(d, top->db, top->name, top->size))
+    if (doctor_may_name(d, top->db, top->name, top->size))
         doctor_detail(d, "\"%.*s\" in database %u", top->size, (const char *)top->name, top->db);
 }
 
@@ -122,7 +66,7 @@ static void describe_example(struct diagnosis *d)
     char name[2][sizeof pair->name + 1] = {0};
     if (pair[0].slot == pair[1].slot || !doctor_may_run(d, "synod|hot")) return;
     for (int i = 0; i < 2; i++) {
-        if (!may_name(d, pair[i].db, pair[i].name, pair[i].size)) return;
+        if (!doctor_may_name(d, pair[i].db, pair[i].name, pair[i].size)) return;
         memcpy(name[i], pair[i].name, pair[i].size);
     }
     doctor_detail(d, "for example \"%.100s\" and \"%.100s\"", name[0], name[1]);
@@ -164,5 +108,4 @@ void doctor_check_clients(struct diagnosis *d)
     check_hot_keys(d);
     for (const struct obstacle *o = obstacles; o < obstacles + COUNT_OF(obstacles); o++)
         if (!strcmp(o->name, doctor_text(d, "layout", "split_obstacle"))) report_obstacle(d, o);
-    check_incidents(d);
 }

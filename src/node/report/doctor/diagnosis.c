@@ -81,3 +81,15 @@ bool doctor_may_run(const struct diagnosis *d, const char *command)
     return !d->reader ||
            !user_check_command(d->reader, command_named(command), &(struct cmd_args){0}, 0).kind;
 }
+
+bool doctor_may_name(const struct diagnosis *d, uint8_t db, const uint8_t *key, size_t size)
+{
+    return size && d->reader && user_may_read(d->reader, db, bytes_of(key, size));
+}
+
+bool doctor_need_permission(struct diagnosis *d, enum finding_kind kind, const char *command)
+{
+    if (doctor_may_run(d, command)) return true;
+    doctor_add(d, kind, SEVERITY_UNCHECKED, d->self, "the user lacks the permission +%s", command);
+    return false;
+}

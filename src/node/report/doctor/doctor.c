@@ -7,7 +7,7 @@
 
 #include <jansson.h>
 
-/* The caller frees d->finding. The features come first, because the history sets d->is_busy. */
+/* The caller frees d->finding. A feature may set d->is_busy for the checks of the core. */
 static void diagnose(struct diagnosis *d)
 {
     struct node *n = d->node;
@@ -20,6 +20,8 @@ static void diagnose(struct diagnosis *d)
     doctor_check_configuration(d);
     doctor_check_rest(d);
     doctor_check_clients(d);
+    FEATURE_FOR_EACH (n, f)
+        if (f->diagnose_last) f->diagnose_last(n, d);
     json_decref(d->cluster);
 }
 
@@ -54,12 +56,22 @@ static json_t *finding_json(struct finding *f)
                      "fix", fix_json(f));
 }
 
+/* A check whose findings all belong to an absent extension has not passed. */
+static bool is_checked(enum doctor_check check)
+{
+    for (enum finding_kind k = 0; finding_info(k); k++)
+        if (finding_info(k)->check == check && finding_info(k)->fix) return true;
+    return false;
+}
+
 static json_t *passed_json(const struct diagnosis *d)
 {
     json_t *passed = json_object();
-    for (int c = 0; c < DOCTOR_CHECKS; c++)
-        json_object_set_new(passed, doctor_checks[c].name,
-                            json_string(d->passed[c][0] ? d->passed[c] : doctor_checks[c].passed));
+    for (enum doctor_check c = 0; c < DOCTOR_CHECKS; c++)
+        if (is_checked(c))
+            json_object_set_new(
+                passed, doctor_checks[c].name,
+                json_string(d->passed[c][0] ? d->passed[c] : doctor_checks[c].passed));
     for (size_t i = 0; i < d->count; i++)
         json_object_del(passed, doctor_checks[finding_info(d->finding[i].kind)->check].name);
     return passed;

@@ -82,6 +82,10 @@ int64_t doctor_disk_reserve_bytes(const struct diagnosis *d);
 enum finding_kind doctor_disk_kind(const struct diagnosis *d);
 /* Returns true if the reader may run a command such as "synod|hot", or if there is no reader. */
 bool doctor_may_run(const struct diagnosis *d, const char *command);
+/* The same, but first adds an unchecked finding of this kind if it returns false. */
+bool doctor_need_permission(struct diagnosis *d, enum finding_kind kind, const char *command);
+/* Returns true if the key is not empty, and the reader may read it. */
+bool doctor_may_name(const struct diagnosis *d, uint8_t db, const uint8_t *key, size_t size);
 
 /* ---- the checks ---- */
 void doctor_check_tolerance(struct diagnosis *d);

@@ -1,4 +1,4 @@
-/* The table of all findings (finding.h). Each row has:
+/* The table of the core's findings (finding.h). Each row has:
  *
  * - The name. In lower case and with hyphens it is the finding's id, which alert rules and scripts
  *   use, and which therefore must not change.
@@ -150,9 +150,6 @@
     X(SLOW_SYNC, SYNC, OWN, \
       "Relieve or replace the disk. Look for other I/O, throttling and errors with " \
       "`iostat -x 1` and `dmesg`.") \
-    X(SLOW_COMMANDS, LATENCY, OWN, \
-      "Resolve any other warning first. `SYNOD GATHER SLOW` shows which commands compute, and " \
-      "which wait for locks, disks or the network.") \
     \
     X(FILES_DAMAGED, ERRORS, OWN, \
       "Check the disk with `dmesg`. The node repairs the files from other replicas. If there " \
@@ -167,8 +164,6 @@
     X(IDS_USED, ERRORS, OWN, \
       "Before they run out, move the data to a new cluster with `synod export` and " \
       "`synod import` (docs/reference/limits.md).") \
-    X(PAST_CRASH, ERRORS, OWN, NULL) \
-    X(PAST_OUTAGE, ERRORS, OWN, NULL) \
     \
     X(BUSIEST_KEY, HOT_KEYS, OWN, FIX_HOT_KEY) \
     \
@@ -194,31 +189,7 @@
     X(READER_LATE, SITES, OWN, \
       "Start the link or the mirror again, or resolve the error in its log. `FEED READERS feed` " \
       "lists all readers. Remove one that is gone for good with `FEED FORGET feed reader`.") \
-    X(LINK_GAPS, SITES, OWN, NULL) \
-    \
-    X(CONNECTIONS, CLIENTS, OWN, \
-      "Make the application close or pool its connections. Free them now with " \
-      "`CLIENT KILL USER NAME`. To bound a leak, set `timeout`, or the user's `maxclients=N`.") \
-    X(RECONNECTS, CLIENTS, OWN, \
-      "Give the application a connection pool, and a pause before it reconnects after an error.") \
-    X(LOCK_HOLDER, CLIENTS, OWN, \
-      "End the transaction with `CLIENT KILL ADDR ADDRESS`. Make the application commit or roll " \
-      "back before it does other work, or lower `begin-timeout-max`.") \
-    X(MAXMEMORY, CLIENTS, OWN, \
-      "Delete keys, raise `maxmemory`, or choose an eviction policy (docs/how-to/cache.md).") \
-    X(HOT_KEY, CLIENTS, OWN, FIX_HOT_KEY) \
-    X(SLOW_SCRIPT, CLIENTS, OWN, \
-      "Find the script with `SYNOD GATHER SLOW`, and divide its work into short calls. " \
-      "`SCRIPT KILL` stops a running one.") \
-    X(KEYS_LOOP, CLIENTS, OWN, \
-      "Use SCAN, or keep the names in a set. `ACL SETUSER NAME -keys` forbids the command.") \
-    X(SLOW_READER, CLIENTS, OWN, \
-      "Make the client read in a thread of its own, or use a stream, which keeps its entries for " \
-      "a slow consumer.") \
-    X(GROWING_QUEUE, CLIENTS, OWN, \
-      "Start, repair or add consumers, or cap the key with LTRIM or XADD MAXLEN. If it is meant " \
-      "to grow, list it in `CONFIG SET growing-keys PATTERNS`.") \
-    X(PAST_INCIDENT, CLIENTS, OWN, NULL)
+    X(LINK_GAPS, SITES, OWN, NULL)
 /* clang-format on */
 
 #endif
