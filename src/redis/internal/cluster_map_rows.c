@@ -91,7 +91,10 @@ bool map_note_code_change(struct view *v, enum map_code code)
     struct ring_row row;
     enum row_found found = map_get_row(v, RING_ROW_SETTINGS, 0, &row);
     if (found != ROW_FOUND) return found == ROW_ABSENT;
-    if (code == MAP_LIBRARIES) row.settings.library_changes++;
+    if (code == MAP_LIBRARIES)
+        row.settings.library_changes++;
+    else
+        row.settings.script_flushes++;
     row.settings.epoch++;
     map_put_row(&(struct map_change){.v = v, .changed = true}, &row);
     return true;
