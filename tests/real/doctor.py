@@ -16,7 +16,6 @@ from clock import Clock
 from harness import Err, Skip, expect, free_ports, has_extension, main, require_extension, run, scenario, until
 
 CHECKS = {"tolerance", "disk", "backup", "erasure", "tokens", "passwords", "tls", "config", "clocks", "sync", "latency", "errors", "hot-keys", "sharding", "sites", "clients"}
-CHECKS -= {check for check, name in (("latency", "history"), ("clients", "incidents")) if not has_extension(name)}
 MACHINE = ["--skip", "sync", "--skip", "disk", "--skip", "latency"]  # these depend on the machine that runs the test
 
 
@@ -112,7 +111,8 @@ def doctor_reports_open_ports_and_never_passes_what_it_may_not_see(env):
     expect(c.execute("ACL", "SETUSER", "admin", "on", ">secret", "~*", "+@all") == b"OK" and as_user("admin").find("advice", "passwords"))
     guide = (pathlib.Path(__file__).parent / "../../docs/reference/status.md").read_text()
     (documented,) = [line for line in guide.splitlines() if line.startswith("ACL SETUSER doctor")]
-    expect(c.execute(*documented.split()) == b"OK")
+    absent = {f"+synod|{name}" for name in ("history", "incidents") if not has_extension(name)}
+    expect(c.execute(*(word for word in documented.split() if word not in absent)) == b"OK")
     expect(not as_user("doctor", "PASSWORD").checks("unchecked"), as_user("doctor", "PASSWORD").text)
     expect(c.execute("ACL", "SETUSER", "default", "-@all", "+ping") == b"OK")
     expect(as_user("admin").find("ok", "passwords"), "a default user without rights counts as open")

@@ -64,11 +64,6 @@ def has_extension(name):
 
 def require_extension(name):
     if not has_extension(name):
-        raise Skip(f"the scenario needs ext/{name}")
-
-
-def require_extension(name):
-    if not has_extension(name):
         raise Skip(f"ext/{name} is absent")
 
 

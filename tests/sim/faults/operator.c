@@ -9,6 +9,7 @@
 #include "sim/members.h"
 #include "sim/regions.h"
 #include "sim/workloads/reply.h"
+#include "redis/command/command.h"
 
 #include <inttypes.h>
 #include <jansson.h>
@@ -273,7 +274,7 @@ static void send_next_command(struct operator* o)
     }
     const struct node *map = members_newest_map(o->s);
     if (o->weighs_bytes && map && !map->ring.layout.split_bytes) return weigh_bytes(o);
-    if (draw(o, 0, 15) == 0)
+    if (draw(o, 0, 15) == 0 && command_named("synod|history"))
         return send_command(o, "SYNOD HISTORY FROM -60000 NODE %u",
                             pick_node(o, RING_NODE_SERVING));
     if (o->s->options.mode == SIM_REPLACE && draw(o, 0, 7))
