@@ -1,21 +1,22 @@
 # Entry point for building and testing; Meson and Ninja do the work. `make help` lists the targets,
 # with the descriptions that follow "##" below.
 #
-# VARIANT selects the build: release (the default, in build/), edit (quick to compile, with the
-# planted bugs, in build-edit/), debug (ASan and UBSan, in build-debug/), tsan (ThreadSanitizer,
-# in build-tsan/) or coverage (for tools/coverage, in build-coverage/). CC and WERROR take effect at
-# the first build of a variant. WERROR=true turns warnings into errors, as in CI. It is off by
-# default, because a newer compiler may have new warnings.
+# VARIANT selects the build: release (in build/), test (quick to compile, in build-test/), debug (ASan
+# and UBSan, in build-debug/), tsan (ThreadSanitizer, in build-tsan/) or coverage (for tools/coverage,
+# in build-coverage/). The default is release, except for test, ci and check. CC and WERROR take
+# effect at the first build of a variant. WERROR=true turns warnings into errors, as in CI. It is off
+# by default, because a newer compiler may have new warnings.
 
 VARIANT ?= release
+TESTED = $(if $(filter file,$(origin VARIANT)),test,$(VARIANT))
 BUILD_release = build
-BUILD_edit    = build-edit
+BUILD_test    = build-test
 BUILD_debug   = build-debug
 BUILD_tsan    = build-tsan
 BUILD_coverage = build-coverage
 SETUP_release = --buildtype=release -Ddebug=true
-SETUP_edit    = --buildtype=plain -Ddebug=false -Dc_args='-O1 -g1 -DSYNOD_MUTANTS' -Dcpp_args='-O1 -g1'
-SETUP_debug   = --buildtype=debug -Db_sanitize=address,undefined -Db_lundef=false
+SETUP_test    = --buildtype=plain -Ddebug=false -Dc_args='-Og -g1' -Dcpp_args='-Og -g1'
+SETUP_debug   = $(SETUP_test) -Db_sanitize=address,undefined -Db_lundef=false
 SETUP_tsan    = --buildtype=debug -Db_sanitize=thread -Db_lundef=false
 SETUP_coverage = --buildtype=plain -Ddebug=false --native-file tools/clang.ini \
     $(foreach option,c cpp,-D$(option)_args='$(COUNTERS)' -D$(option)_link_args=-fprofile-instr-generate)
@@ -25,7 +26,7 @@ COUNTERS = -O1 -fcoverage-mapping -mllvm -runtime-counter-relocation \
     -fprofile-instr-generate=$(CURDIR)/$(BUILD_coverage)/counts/%p-%m%c.profraw
 BUILD = $(BUILD_$(VARIANT))
 ifeq ($(BUILD),)
-$(error VARIANT is one of release, edit, debug, tsan, coverage)
+$(error VARIANT is one of release, test, debug, tsan, coverage)
 endif
 
 WERROR ?= false
@@ -35,10 +36,11 @@ SUITE  ?= default
 BEFORE ?=
 PREFIX ?= /usr/local
 RUN    ?=
+ONLY   ?=
 VERIFY ?=
 ARM64   = build-arm64
 
-.PHONY: all deps program simulator run test verify verify-full check format bench deb dist dist-arm64 \
+.PHONY: all deps program simulator run test ci verify check format bench deb dist dist-arm64 \
     install clean help
 all: $(BUILD)/build.ninja ## Build the programs and the tests (the default)
 	@ninja -C $(BUILD)
@@ -63,26 +65,33 @@ run: $(BUILD)/build.ninja ## Build and run the demo; RUN=--help lists its option
 	@tools/deps --demo || true
 	@python3 examples/demo/demo.py --synod $(SYNOD) $(RUN)
 
-# The tests' packages come first, because the build uses their linker if it is installed.
-test: ## Run the deterministic tests and one real scenario per feature, or another SUITE
-	@tools/deps --test
-	@$(MAKE) --no-print-directory test-$(SUITE) SUITE=default
+# The tests' packages come first, because the build looks for some of them.
+JOBS = $(shell sed -n 's/^job-\([a-z0-9-]*\):.*/\1/p' tests/jobs.mk)
+define run_tests
+	@$(MAKE) -s VARIANT=$(TESTED) $(BUILD_$(TESTED))/build.ninja
+	@tools/run-tests $(BUILD_$(TESTED)) --level $(1) --only '$(2)' $(RUN_TESTS)
+endef
 
-verify: ## The gate: fixed seeds, sanitizers and the changed planted bugs; VERIFY=--again repeats valid steps
-	@tools/deps --test
+test: ## Run the quick tests in about 5 minutes, or those that ONLY=TAG,... selects
+ifeq ($(filter $(ONLY),$(JOBS)),)
+	@tools/deps $(if $(ONLY),--ci,--test)
+	$(call run_tests,test,$(ONLY))
+else
+	@tools/deps --ci
+	@$(MAKE) --no-print-directory job-$(ONLY)
+endif
+
+ci: ## Run the tests of CI in about 12 minutes
+	@tools/deps --ci
+	$(call run_tests,ci,$(ONLY))
+
+verify: ## Run all tests on release and sanitized builds of the last commit, in about an hour
+	@tools/deps --ci
 	tools/verify $(VERIFY)
 
-verify-full: ## The gate of a release: all planted bugs, more seeds and the long suites
-	@tools/deps --test
-	tools/verify --full $(VERIFY)
-
-check: all ## Check formatting, source conventions and module layering
-	tools/deps --test
-	tools/format --check
-	tools/tidy
-	tools/remedies
-	tools/purity $(BUILD)
-	tools/layers $(BUILD)
+check: ## Check formatting, source conventions, layering and documents
+	@tools/deps --ci
+	$(call run_tests,ci,check)
 
 format: ## Format the C sources with clang-format
 	tools/format
@@ -115,7 +124,7 @@ clean: ## Delete the build directory of VARIANT
 	rm -rf $(BUILD)
 
 help: ## Print this list
-	@awk -F ':.*## ' '/^[a-z0-9-]+:.*## / { if (FILENAME != "Makefile") sub(/-/, " SUITE=", $$1); \
+	@awk -F ':.*## ' '/^[a-z0-9-]+:.*## / { sub(/^job-/, "test ONLY=", $$1); sub(/^bench-/, "bench SUITE=", $$1); \
 	    printf "make %-26s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
 
-include tests/suites.mk bench/suites.mk
+include tests/jobs.mk bench/suites.mk

@@ -97,7 +97,9 @@ synod = executable('synod', cli_main, transfer_sources,
   dependencies: [node_extensions, cli_extensions, load_dep, cli_dep, node_dep, layers_dep, host_dep, backup_target_dep, jemalloc],
   link_args: lto_link_args, install: true)
 
-sim_extensions = []  # the extensions' parts of the simulator
+sim_extensions = []  # the extensions' parts of the simulator,
+sim_modes = []       # their modes,
+sim_runs = {}        # and their fixed seeds (tests/sim/seeds)
 subdir('tests')
 foreach name : extensions
   if fs.exists('ext' / name / 'tests/meson.build')
@@ -107,5 +109,6 @@ endforeach
 synod_sim = executable('synod-sim', 'tests/sim/main.c', include_directories: test_inc,
   dependencies: [sim_extensions, node_extensions, sim_dep, cli_dep, jemalloc])
 subdir('tests/sim/unit')
+subdir('tests/sim/seeds')
 subdir('fuzz')
 subdir('examples')

@@ -4,7 +4,7 @@
 MULTI_KEY ?=
 
 bench-default: all ## Run the benchmarks, with comparisons to Redis, Valkey, Kvrocks and etcd (needs micromamba)
-	tools/deps --test
+	tools/deps --ci
 	bench/applications --synod $(SYNOD)
 	bench/peers --synod $(SYNOD)
 	bench/scale --synod $(SYNOD) $(if $(BEFORE),--before $(BEFORE))
@@ -28,7 +28,7 @@ bench-backup: program ## Measure the cost of backup and encryption, and the spee
 	bench/backup --synod $(SYNOD)
 
 bench-migrate: program ## Measure the first copy of a live migration, and its lag under load
-	tools/deps --test
+	tools/deps --ci
 	bench/migrate --synod $(SYNOD)
 
 bench-juicefs: program $(BUILD)/juicefs $(BUILD)/metadata-servers ## Compare JuiceFS on synod, Redis, etcd and PostgreSQL (needs root and micromamba)

@@ -12,6 +12,11 @@ cmocka = declare_dependency(link_with: static_library('unit_main', 'unit.c', dep
 # program of its own, `unit_NAME`. The timeout only detects hangs.
 unit_test = {'suite': 'unit', 'timeout': 300}
 
+# A test's suites are its tags (tools/run-tests): a kind, and unless `make test` runs it, a level. If
+# all cases of a program have a later level, it is not built for the earlier ones.
+ci_unit_test = {'suite': ['unit', 'ci'], 'timeout': 300}
+check_test = {'suite': ['check', 'ci'], 'timeout': 300}
+
 # A file of scenarios with real processes (real/harness.py).
 real_test = {'suite': 'real', 'timeout': 2700, 'env': {'PYTHONPATH': meson.current_source_dir() / 'real'}}
 

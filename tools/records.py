@@ -2,6 +2,7 @@
 is a table with tabs between its columns, and its opening comment describes them.
 """
 import collections
+import datetime
 import fcntl
 import os
 import pathlib
@@ -13,6 +14,7 @@ ROOT = pathlib.Path(__file__).resolve().parents[1]
 RUNS, SEARCHES, FAILURES = "tests/verified.tsv", "tests/seeds.tsv", "tests/failed-seeds.tsv"
 FAULT_RUNS = "tests/fault-runs.tsv"
 PAGE = "docs/internals/evidence.md"
+STATE = ROOT / "build-verify"
 UNEXPLAINED = "?"
 
 Run = collections.namedtuple("Run", "date commit counts result")
@@ -43,11 +45,46 @@ def output_of(*command, cwd=ROOT):
 
 def lock(name):
     """Exits if another process runs the tool `name` in this tree. The lock lasts until this one ends."""
-    (ROOT / "build-verify").mkdir(exist_ok=True)
+    STATE.mkdir(exist_ok=True)
     try:
-        fcntl.flock(os.open(ROOT / f"build-verify/{name}.lock", os.O_CREAT | os.O_RDWR), fcntl.LOCK_EX | fcntl.LOCK_NB)
+        fcntl.flock(os.open(STATE / f"{name}.lock", os.O_CREAT | os.O_RDWR), fcntl.LOCK_EX | fcntl.LOCK_NB)
     except BlockingIOError:
         sys.exit(f"tools/{name}: another run is in progress in this tree; wait for it or stop it")
+
+
+def check_out(tree):
+    """Puts the current commit into the worktree `tree`, and returns the commit. Git rewrites only the
+    files that differ, so the builds there stay incremental.
+    """
+    commit = output_of("git", "rev-parse", "HEAD")[:12]
+    if not (tree / ".git").exists():
+        output_of("git", "worktree", "add", "--quiet", "--force", "--detach", tree, commit)
+    output_of("git", "checkout", "--quiet", "--force", "--detach", commit, cwd=tree)
+    output_of("git", "clean", "--quiet", "--force", "-d", cwd=tree)
+    return commit
+
+
+def run_logged(tree, command, name, **more):
+    """Runs a command without the caller's settings for tests, and returns whether it succeeded. Its
+    output also goes to the file NAME.log in STATE.
+    """
+    environment = {key: value for key, value in os.environ.items() if not key.startswith(("SYNOD_", "FUZZ_", "MAKEFLAGS", "MAKELEVEL"))}
+    with open(STATE / f"{name}.log", "w", encoding="utf-8", buffering=1) as log, subprocess.Popen(
+            command, cwd=tree, env={**environment, **more}, stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, stderr=subprocess.STDOUT,
+            text=True, errors="replace") as process:
+        for line in process.stdout:
+            log.write(line)
+            print(line, end="", flush=True)
+    return process.returncode == 0
+
+
+def add_run(commit, counts, failed):
+    """Appends a Run to RUNS, updates the page, and returns the Run. `failed` names the parts that failed."""
+    run = Run(datetime.date.today().isoformat(), commit, " ".join(f"{name}={count}" for name, count in counts.items()),
+              "failed: " + ", ".join(failed) if failed else "passed")
+    write(RUNS, [*read(RUNS), run])
+    output_of(ROOT / "tools/evidence")
+    return run
 
 
 def simulator_modes(simulator):

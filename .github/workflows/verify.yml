@@ -27,10 +27,9 @@ jobs:
       - uses: actions/checkout@v4
         with:
           persist-credentials: false
-          fetch-depth: 0 # the gate compares the planted bugs with an earlier commit
       - name: Verify
         run: |
-          tools/deps --test
+          tools/deps --ci
           tools/verify
       - name: Search
         if: ${{ !cancelled() }}
@@ -43,4 +42,4 @@ jobs:
             tests/verified.tsv
             tests/seeds.tsv
             tests/failed-seeds.tsv
-            build-verify/logs
+            build-verify/*.log

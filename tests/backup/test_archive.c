@@ -828,5 +828,3 @@ TEST(a_writer_that_loses_every_race_for_an_index_gives_up_and_can_try_again)
     EXPECT_OK(&f, catalog_claim(f.catalog, 7, 0, &f.error));
     fixture_deinit(&f);
 }
-
-TEST_MAIN

@@ -166,5 +166,3 @@ TEST(every_listed_point_restores_exactly_and_stays_until_it_expires)
     for (int seed = 1; seed <= seeds; seed++) restores += run(seed);
     assert_true(restores > 10 * seeds);
 }
-
-TEST_MAIN

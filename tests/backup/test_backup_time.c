@@ -67,5 +67,3 @@ TEST(a_printed_time_can_be_given_back)
     for (int64_t ms = NOW_MS; ms < 2 * NOW_MS; ms += INT64_C(1234567891))
         expect_time(backup_time_format(ms, text), ms);
 }
-
-TEST_MAIN

@@ -129,5 +129,3 @@ TEST(the_name_of_a_key_has_no_control_characters)
     assert_string_equal(value_name(BYTES("\0\5\203hash48a\n\""), name),
                         "the key \"a\\x0a\\x22\" in database 3");
 }
-
-TEST_MAIN

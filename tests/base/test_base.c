@@ -318,5 +318,3 @@ TEST(a_keyed_hash_depends_on_the_secret_and_a_stored_hash_does_not)
     assert_int_equal(hash64_numbered(BYTES("key"), 1), stored);
     hash_set_secret(0);
 }
-
-TEST_MAIN

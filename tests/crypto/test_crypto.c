@@ -319,5 +319,3 @@ TEST(another_thread_can_use_the_keys_during_rotations)
     keyring_free(w.k);
     fake_deinit(&f);
 }
-
-TEST_MAIN

@@ -11,8 +11,8 @@ foreach name, args : {
     'a transaction': ['--actors', 'T3', '--attempts', '1', '--losses', '0', '--doubles', '0', '--changes', '1', '--runouts', '1', '--crashes', '1'],
     'a transaction that is read': ['--actors', 'T45', '--attempts', '1', '--losses', '0', '--doubles', '0', '--changes', '1', '--runouts', '0', '--crashes', '0'],
     'a read at a follower': ['--actors', '67', '--attempts', '1', '--losses', '0', '--doubles', '0', '--changes', '1', '--runouts', '1', '--crashes', '0']}
-  test('db_snapshot explorer ' + name, db_snapshot_explorer, args: args, suite: 'explorer', timeout: 300)
+  test('db_snapshot explorer ' + name, db_snapshot_explorer, args: args, suite: ['explorer', 'ci'], timeout: 300)
 endforeach
-test('db_snapshot mutants', find_program('mutants.sh'), args: db_snapshot_explorer, suite: 'explorer', timeout: 300)
+test('db_snapshot mutants', find_program('mutants.sh'), args: db_snapshot_explorer, suite: ['explorer', 'ci'], timeout: 300)
 test('db_snapshot/test_machine.c', executable('unit', 'test_machine.c', dependencies: [txn_dep, base_dep, cmocka]),
   args: 'test_machine.c', kwargs: unit_test)

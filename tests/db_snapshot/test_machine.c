@@ -199,5 +199,3 @@ TEST(a_transaction_is_included_if_it_is_decided_or_prepared_in_all_its_groups)
     for (int i = 0; i < 7; i++) assert_int_equal(rows[i].included, in[i]);
     db_snapshot_resolve_txns(rows, 0);
 }
-
-TEST_MAIN

@@ -900,5 +900,3 @@ BOTH(a_host_can_be_freed_with_transfers_in_progress)
     world_end(&w);
     assert_int_equal(server.closed, closed);
 }
-
-TEST_MAIN

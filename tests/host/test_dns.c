@@ -126,5 +126,3 @@ TEST(a_slow_lookup_is_logged_once_and_its_result_is_reused)
     assert_string_equal(strchr(f.log, '\n'), "\n");
     world_end(&f.w);
 }
-
-TEST_MAIN

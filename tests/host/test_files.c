@@ -605,5 +605,3 @@ ALL(files_are_open_for_synchronous_writes)
     io_file_close(w.io, f);
     world_end(&w);
 }
-
-TEST_MAIN

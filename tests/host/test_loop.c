@@ -537,5 +537,3 @@ TEST(random_numbers_differ_and_the_wall_clock_is_plausible)
     assert_true(io_wall_ms(w.io) > 1600000000000);
     world_end(&w);
 }
-
-TEST_MAIN

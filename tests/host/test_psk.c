@@ -114,5 +114,3 @@ TEST(a_long_session_changes_its_key_and_rejects_a_modified_record)
     buf_deinit(&plain);
     end_deinit(&client), end_deinit(&server);
 }
-
-TEST_MAIN

@@ -467,5 +467,3 @@ BOTH(a_host_that_is_freed_during_a_step_of_a_handshake_closes_the_socket)
     finish(&f);
     assert_int_equal(close(fd), -1);
 }
-
-TEST_MAIN

@@ -840,5 +840,3 @@ TEST(a_corrupt_partial_result_is_rejected_or_harmless)
     }
     world_free(&w);
 }
-
-TEST_MAIN

@@ -431,5 +431,3 @@ TEST(a_full_disk_fails_an_output_and_releasing_it_frees_the_space)
     assert_int_equal(umount(dir), 0);
     (void)rmdir(dir);
 }
-
-TEST_MAIN

@@ -226,5 +226,3 @@ TEST(an_output_whose_sort_exceeds_the_disk_limit_is_unchanged)
     assert_true(bytes_equal(buf_bytes(&read), buf_bytes(&pairs)));
     job_output_release(o);
 }
-
-TEST_MAIN

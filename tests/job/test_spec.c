@@ -332,5 +332,3 @@ TEST(an_oversized_record_is_rejected_by_writer_and_reader)
     assert_int_equal(record_next(&s, &rec), RECORD_BAD);
     buf_deinit(&out);
 }
-
-TEST_MAIN

@@ -75,5 +75,3 @@ TEST(a_changed_moved_or_missing_block_is_detected)
         (void)close(fd);
     }
 }
-
-TEST_MAIN

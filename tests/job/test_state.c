@@ -470,5 +470,3 @@ TEST(under_faults_every_job_ends_and_publishes_the_correct_result_at_most_once)
                   end[JOB_CANCELLED]);
     assert_true(end[JOB_DONE] > 1000 && end[JOB_FAILED] > 20 && end[JOB_CANCELLED] > 20);
 }
-
-TEST_MAIN

@@ -337,5 +337,3 @@ TEST(the_database_and_the_arguments_of_a_job_survive_encoding)
     assert_true(back.db == 5 && bytes_equal(back.argument[0].value, BYTES("1")));
     buf_deinit(&encoded);
 }
-
-TEST_MAIN

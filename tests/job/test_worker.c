@@ -835,5 +835,3 @@ TEST(a_worker_sends_nothing_before_its_first_request)
     assert_int_equal(waitpid(pid, NULL, 0), pid);
     fork_server_free(n);
 }
-
-TEST_MAIN

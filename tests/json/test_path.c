@@ -241,5 +241,3 @@ TEST(the_memory_of_a_regular_expression_is_charged_and_bounded)
     assert_in_range(r.bytes, 4 << 20, 24 << 20);
     buf_deinit(&b), buf_deinit(&r.text);
 }
-
-TEST_MAIN

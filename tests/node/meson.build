@@ -120,7 +120,7 @@ foreach file : doctor_files
 endforeach
 
 # `make test` runs only some cases of these two files.
-test('node/test_region_targets.c', unit, args: 'test_region_targets.c', suite: 'explorer-full', timeout: 600)
+test('node/test_region_targets.c', unit, args: 'test_region_targets.c', suite: ['explorer', 'background'], timeout: 600)
 foreach name, test_case : {
   'failover': 'the_loss_of_the_leaders_zone_loses_no_write_and_delays_writes_briefly',
   'jobs': 'a_job_succeeds_from_every_zone_and_its_result_takes_few_round_trips',
@@ -128,9 +128,9 @@ foreach name, test_case : {
 }
   test('node/region_' + name, unit, args: ['test_region_targets.c', test_case], kwargs: unit_test)
 endforeach
-test('node/pop_explorer.c', unit, args: 'pop_explorer.c', suite: 'explorer-full', timeout: 600, priority: 1)
+test('node/pop_explorer.c', unit, args: 'pop_explorer.c', suite: ['explorer', 'background'], timeout: 600, priority: 1)
 test('node/pops_sample', unit, args: ['pop_explorer.c', 'move_within_a_group_with_the_first_waiter_on_the_leader'],
-  suite: 'explorer', timeout: 600)
+  suite: ['explorer', 'ci'], timeout: 600)
 
 # These files need larger clusters, and thus their own build of the harness.
 foreach name, nodes : {'zones': 6, 'lanes': 9, 'many_nodes': 31, 'wide': 255}
@@ -163,7 +163,7 @@ foreach name, functions : {
 endforeach
 
 test('node_read_index_model', executable('read_index_model', 'read_index_model.c',
-  include_directories: test_inc, dependencies: base_dep), suite: 'explorer', timeout: 300)
+  include_directories: test_inc, dependencies: base_dep), suite: ['explorer', 'ci'], timeout: 300)
 
 # These programs print the reference pages for INFO, the metrics and CONFIG; see tools/reference.
 info_reference = executable('info_reference', 'info_reference.c', dependencies: [node_extensions, node_dep])

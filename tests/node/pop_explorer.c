@@ -240,5 +240,3 @@ TEST(move_across_groups_with_the_first_waiter_on_a_follower)
 {
     explore_from("b", 1);
 }
-
-TEST_MAIN

@@ -239,5 +239,3 @@ TEST(the_reads_behind_a_rejected_write_use_the_selected_database)
     client_expect(k, GONE OK NIL);
     cluster_deinit(&c);
 }
-
-TEST_MAIN

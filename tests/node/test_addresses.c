@@ -202,5 +202,3 @@ TEST(a_restarted_node_waits_for_a_distant_node_although_it_reaches_a_majority)
     client_expect(subscriber, "*3\r\n$7\r\nmessage\r\n$1\r\na\r\n$1\r\nb\r\n");
     cluster_deinit(&c);
 }
-
-TEST_MAIN

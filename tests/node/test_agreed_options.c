@@ -280,5 +280,3 @@ TEST(config_changes_the_placement_on_all_nodes_before_it_replies)
     expect_reply(&c, 0, "CONFIG GET timeout", "\n0\r");
     cluster_deinit(&c);
 }
-
-TEST_MAIN

@@ -323,5 +323,3 @@ TEST(a_node_warns_if_the_cluster_overrides_the_password_in_its_options)
     }
     cluster_deinit(&c);
 }
-
-TEST_MAIN

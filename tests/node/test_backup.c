@@ -1914,5 +1914,3 @@ TEST(a_full_backup_with_unreadable_rows_is_reported_and_completes_once_they_are_
     expect_moments(&t, 0);
     stop(&t);
 }
-
-TEST_MAIN

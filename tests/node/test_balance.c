@@ -419,5 +419,3 @@ TEST(nothing_is_held_until_the_upgrade_is_finished)
     assert_null(strstr(command(&t, "SYNOD STATUS"), "hold_ms"));
     stop(&t);
 }
-
-TEST_MAIN

@@ -1075,5 +1075,3 @@ TEST(a_pipeline_that_waits_for_a_locked_key_times_out_as_a_whole)
         cluster_deinit(&c);
     }
 }
-
-TEST_MAIN

@@ -408,5 +408,3 @@ TEST(a_script_that_fails_after_a_refusal_keeps_no_write)
     client_check(k, "BEGIN\r\n" CAUGHT "7\" 1 a\r\nCOMMIT\r\nGET a", OK ":7\r\n" OK "$1\r\n2\r\n");
     cluster_deinit(&c);
 }
-
-TEST_MAIN

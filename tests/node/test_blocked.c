@@ -938,5 +938,3 @@ TEST(a_command_waits_for_at_most_ten_thousand_keys)
     client_expect(k, "-ERR 'xread' can wait for at most 10000 keys");
     cluster_deinit(&c);
 }
-
-TEST_MAIN

@@ -699,5 +699,3 @@ TEST(nothing_more_is_read_for_a_replica_while_a_message_to_it_is_queued)
                     1u << 20);
     cluster_deinit(&f.c);
 }
-
-TEST_MAIN

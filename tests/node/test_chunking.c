@@ -241,5 +241,3 @@ TEST(a_large_value_on_slow_links_causes_no_failover)
     buf_deinit(&text);
     cluster_deinit(&c);
 }
-
-TEST_MAIN

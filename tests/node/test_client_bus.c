@@ -365,5 +365,3 @@ TEST(an_overlong_function_name_gets_an_error_that_names_the_limit)
     assert_non_null(strstr(ask(k, line), "cannot be longer than 256 bytes"));
     cluster_deinit(&c);
 }
-
-TEST_MAIN

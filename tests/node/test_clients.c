@@ -422,5 +422,3 @@ TEST(config_set_changes_all_or_nothing)
     buf_deinit(&reply);
     cluster_deinit(&c);
 }
-
-TEST_MAIN

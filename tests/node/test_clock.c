@@ -472,5 +472,3 @@ TEST(a_leader_paused_beyond_its_lease_serves_no_stale_read)
     client_expect(reader, "$1\r\n2\r\n");
     cluster_deinit(&c);
 }
-
-TEST_MAIN

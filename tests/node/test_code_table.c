@@ -156,5 +156,3 @@ TEST(a_receiver_rejects_code_and_ranges_beyond_its_table)
     assert_false(unpacks(&t, BYTES("")));
     code_table_reset(&t);
 }
-
-TEST_MAIN

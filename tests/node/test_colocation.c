@@ -204,5 +204,3 @@ TEST(an_initial_node_with_other_rules_is_rejected_until_its_option_is_corrected)
     client_check(client_open(&c, 0), "GET app:x:1", "$1\r\nv\r\n");
     cluster_deinit(&c);
 }
-
-TEST_MAIN

@@ -32,5 +32,3 @@ TEST(each_field_of_a_hash_is_one_row_wherever_a_batch_ends)
     assert_int_equal(calls, 15);
     cluster_deinit(&c);
 }
-
-TEST_MAIN

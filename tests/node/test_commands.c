@@ -201,5 +201,3 @@ TEST(an_offloaded_scan_of_a_huge_list_is_rejected_at_the_memory_limit)
     buf_deinit(&storage);
     cluster_deinit(&c);
 }
-
-TEST_MAIN

@@ -228,5 +228,3 @@ TEST(a_loop_of_flushes_neither_floods_the_events_nor_hides_other_flushes)
     assert_non_null(strstr(event_log_get(n, event_log_last_id(n))->text, "FLUSHALL;"));
     cluster_deinit(&c);
 }
-
-TEST_MAIN

@@ -250,5 +250,3 @@ TEST(a_command_that_fails_in_the_lookahead_of_a_batch_harms_no_earlier_member)
                  OK ":1\r\n" INTERNAL ":3\r\n");
     cluster_deinit(&r.c);
 }
-
-TEST_MAIN

@@ -690,5 +690,3 @@ TEST(a_write_in_another_database_does_not_make_the_messages_of_a_transaction_lat
     }
     cluster_deinit(&c);
 }
-
-TEST_MAIN

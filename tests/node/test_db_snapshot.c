@@ -649,8 +649,6 @@ TEST(no_read_bypasses_a_transaction_that_has_validated_its_read_only_groups)
     cluster_deinit(&c);
 }
 
-TEST_MAIN
-
 /* When a client catches up with its output, the node looks for a transaction to wake. */
 static void dump_for_slow_reader(bool stops)
 {

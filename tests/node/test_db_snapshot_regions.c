@@ -407,5 +407,3 @@ TEST(the_leader_of_group_0_coordinates_and_allows_for_the_distance)
     assert_int_equal(group_find(c.member[leader].node, 0)->freeze.extra_ms, 40);
     cluster_deinit(&c);
 }
-
-TEST_MAIN

@@ -236,5 +236,3 @@ TEST(the_memory_of_the_system_is_reported_unless_used_memory_may_exceed_it)
     assert_false(reply_has(k, "INFO memory", "total_system_memory"));
     cluster_deinit(&c);
 }
-
-TEST_MAIN

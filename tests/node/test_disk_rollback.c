@@ -370,5 +370,3 @@ TEST(a_replica_whose_state_checksum_differs_from_the_majority_is_rebuilt)
         cluster_deinit(&c);
     }
 }
-
-TEST_MAIN

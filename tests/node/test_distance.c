@@ -469,5 +469,3 @@ TEST(follow_mode_starts_in_all_groups_at_once)
     assert_in_range(ms_since(began), 300, 650);
     stop();
 }
-
-TEST_MAIN

@@ -809,5 +809,3 @@ TEST(a_receipt_does_not_bring_an_erased_value_back_into_the_log)
     expect_gone(&t);
     fixture_deinit(&t);
 }
-
-TEST_MAIN

@@ -938,5 +938,3 @@ TEST(object_reports_the_idle_time_or_the_frequency)
     client_check(k, "DEL b\r\nSET b 1\r\nOBJECT FREQ b", ":1\r\n" OK ":5\r\n");
     cluster_deinit(&c);
 }
-
-TEST_MAIN

@@ -273,5 +273,3 @@ TEST(the_wal_of_a_quiet_node_shrinks_although_it_is_within_its_quota)
     assert_in_range(info_of(k, "wal_segments:"), 1, 2);
     cluster_deinit(&c);
 }
-
-TEST_MAIN

@@ -523,5 +523,3 @@ TEST(a_recovered_reply_follows_the_invalidation_that_the_leader_has_not_delivere
     assert_true(bytes_starts_with(buf_bytes(&reader->got), ">2\r\n$10\r\ninvalidate"));
     cluster_deinit(&f.c);
 }
-
-TEST_MAIN

@@ -156,5 +156,3 @@ TEST(the_wal_keeps_the_entries_that_a_feature_needs)
     assert_true(wal_first(c.member[1].node->wal, 0) != 1);
     cluster_deinit(&c);
 }
-
-TEST_MAIN

@@ -995,5 +995,3 @@ TEST(the_relay_reads_events_from_disk_and_delivers_each_once)
         tear_down(&f);
     }
 }
-
-TEST_MAIN

@@ -354,5 +354,3 @@ TEST(concurrent_transactions_over_all_keys_take_turns_on_a_slow_network_during_l
                     50); /* of 72 transactions; an attempt that is aborted wastes a turn */
     cluster_deinit(&c);
 }
-
-TEST_MAIN

@@ -490,5 +490,3 @@ TEST(invalid_requests_change_nothing)
     expect_in(call(&f, f.app, "REPLICAOF host 6379"), "`synod migrate");
     tear_down(&f);
 }
-
-TEST_MAIN

@@ -636,5 +636,3 @@ TEST(deletes_fail_with_oom_once_they_have_filled_memtables_that_cannot_be_flushe
     check_flush_and_recovery(&c);
     cluster_deinit(&c);
 }
-
-TEST_MAIN

@@ -277,5 +277,3 @@ TEST(a_dead_node_degrades_the_cluster_only_until_its_replicas_are_rebuilt)
     assert_true(reply_has(k, "INFO cluster", "cluster_nodes:4"));
     cluster_deinit(&c);
 }
-
-TEST_MAIN

@@ -506,8 +506,6 @@ TEST(flushdb_keeps_a_token_that_a_split_has_moved)
     cluster_deinit(&c);
 }
 
-TEST_MAIN
-
 TEST(a_commit_keeps_its_token_if_its_first_command_declares_no_key)
 {
     static const char *const rest[] = {"PING", "SET b 1", "SET c 1"};

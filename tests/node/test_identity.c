@@ -361,5 +361,3 @@ TEST(a_rejected_copy_stays_rejected_but_the_newest_disk_is_admitted)
         assert_int_equal(id.rejection[0].node, 0);
     }
 }
-
-TEST_MAIN

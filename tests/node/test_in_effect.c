@@ -247,5 +247,3 @@ TEST(a_command_that_waits_at_a_cut_off_node_does_not_use_former_code_or_rights)
         cluster_deinit(&c);
     }
 }
-
-TEST_MAIN

@@ -1064,5 +1064,3 @@ TEST(any_data_node_may_hold_the_snapshot_of_an_unknown_group)
     assert_true(task[0].holder_count == 2 && task[0].holder[0] == 1 && task[0].holder[1] == 2);
     cluster_deinit(&c);
 }
-
-TEST_MAIN

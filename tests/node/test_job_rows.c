@@ -352,5 +352,3 @@ TEST(a_publication_sets_ten_thousand_keys)
     buf_deinit(&record);
     cluster_deinit(&c);
 }
-
-TEST_MAIN

@@ -826,5 +826,3 @@ TEST(a_map_tries_to_open_its_snapshot_again_until_a_timeout)
     await(&o, 1, 2, JOB_REPORT_DONE);
     owner_deinit(&o);
 }
-
-TEST_MAIN

@@ -135,5 +135,3 @@ TEST(truncated_or_corrupted_messages_cause_no_out_of_bounds_read)
     }
     buf_deinit(&inputs), buf_deinit(&b);
 }
-
-TEST_MAIN

@@ -570,5 +570,3 @@ TEST(the_samples_of_a_metric_stay_together)
                   "# HELP a x\n# TYPE a gauge\na{lane=\"2\"} 1\na{lane=\"0\"} 3\n"
                   "# HELP b y\nb{lane=\"2\",k=\"v\"} 2\n# HELP c z\nc{lane=\"0\"} 4\n");
 }
-
-TEST_MAIN

@@ -235,5 +235,3 @@ TEST(a_transaction_beyond_a_limit_of_its_coordinator_changes_nothing)
     }
     cluster_deinit(&c);
 }
-
-TEST_MAIN

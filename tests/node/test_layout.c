@@ -379,5 +379,3 @@ TEST(one_snapshot_suffices_although_the_log_outgrows_its_quota_meanwhile)
     assert_int_equal(shape_of(k).moving, 0);
     cluster_deinit(&c);
 }
-
-TEST_MAIN

@@ -347,5 +347,3 @@ TEST(a_read_ends_when_its_node_is_freed)
     expect_reads(&f, 0, 0, 1);
     tear_down(&f);
 }
-
-TEST_MAIN

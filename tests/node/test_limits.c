@@ -271,5 +271,3 @@ TEST(the_pins_of_a_crashed_coordinator_are_released_long_before_their_ttl)
     expect_pins(&c, 0);
     cluster_deinit(&c);
 }
-
-TEST_MAIN

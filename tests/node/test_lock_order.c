@@ -638,5 +638,3 @@ TEST(a_later_pop_proceeds_as_soon_as_the_blocked_client_has_its_item)
     assert_in_range(now_ms(&c) - committed_at, 0, 20);
     cluster_deinit(&c);
 }
-
-TEST_MAIN

@@ -341,5 +341,3 @@ TEST(commands_that_miss_are_sampled)
     buf_deinit(&line);
     rigs_deinit();
 }
-
-TEST_MAIN

@@ -255,5 +255,3 @@ TEST(a_group_moves_more_replicas_than_a_configuration_has_room_for)
     for (uint16_t id = 6; id <= 10; id++) assert_true(paxos_config_member(&row->config, id) >= 0);
     cluster_deinit(&c);
 }
-
-TEST_MAIN

@@ -1389,5 +1389,3 @@ TEST(recovery_ends_a_transaction_whose_participant_was_merged_away_and_its_posit
     }
     cluster_deinit(&c);
 }
-
-TEST_MAIN

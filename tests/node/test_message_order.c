@@ -324,5 +324,3 @@ TEST(stamps_distinguish_keys_with_the_same_xxh3_hash)
     assert_int_equal(keys.size, 16);
     assert_memory_not_equal(keys.data, keys.data + 8, 8);
 }
-
-TEST_MAIN

@@ -223,5 +223,3 @@ TEST(failed_connections_limit_the_lookups_of_unlisted_names)
     expect_with(r.mover, "-IOERR");
     rig_deinit(&r);
 }
-
-TEST_MAIN

@@ -150,5 +150,3 @@ TEST(a_small_node_catches_up_with_entries_that_exceed_its_wal_quota)
     client_check(k, "MSET {a} 1 {b} 1", OK); /* needs the vote of node 2 */
     cluster_deinit(&c);
 }
-
-TEST_MAIN

@@ -518,5 +518,3 @@ TEST(a_write_between_a_split_and_a_merge_aborts_the_transaction)
     assert_false(exec_runs(k, "SET a 3"));
     cluster_deinit(&c);
 }
-
-TEST_MAIN

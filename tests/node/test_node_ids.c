@@ -153,5 +153,3 @@ TEST(a_removed_node_without_a_row_or_a_map_does_not_get_a_new_row)
     expect_spare_to_stop_as_removed(&c);
     cluster_deinit(&c);
 }
-
-TEST_MAIN

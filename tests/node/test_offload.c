@@ -476,8 +476,6 @@ TEST(a_disconnect_during_an_offloaded_evaluation_leaves_no_key_locked)
     cluster_deinit(&c);
 }
 
-TEST_MAIN
-
 /* ---- many short commands (node/core/time_slice.c) ---- */
 
 static void send_heavy(struct client *k, int count)

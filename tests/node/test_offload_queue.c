@@ -113,5 +113,3 @@ TEST(the_reads_of_clients_that_have_left_are_dropped)
         cluster_deinit(&c);
     }
 }
-
-TEST_MAIN

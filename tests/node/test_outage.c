@@ -405,5 +405,3 @@ TEST(the_advice_is_also_given_after_the_old_id_was_removed)
 {
     join_after_a_refused_start(true);
 }
-
-TEST_MAIN

@@ -441,5 +441,3 @@ TEST(a_request_that_waited_long_in_the_queue_is_dropped_if_its_client_has_left)
     expect_error(impatient[0], "-TRYAGAIN the client has disconnected");
     cluster_deinit(&c);
 }
-
-TEST_MAIN

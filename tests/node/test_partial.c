@@ -105,5 +105,3 @@ TEST(concurrent_changes_of_a_feed_each_take_effect_once)
     race("FEED DROP f", "FEED CREATE f MATCH *", "FEED DROP f", "*0\r\n");
     race("FEED CREATE f MATCH *", "FEED DROP f", "FEED CREATE f MATCH *", "*1\r\n$1\r\nf\r\n");
 }
-
-TEST_MAIN

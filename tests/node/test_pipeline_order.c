@@ -621,5 +621,3 @@ TEST(the_first_split_reports_that_pipelines_lose_their_order)
     assert_int_equal(count_notices(false), 1);
     assert_int_equal(count_notices(true), 0);
 }
-
-TEST_MAIN

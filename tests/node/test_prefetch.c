@@ -291,5 +291,3 @@ TEST(a_read_error_in_a_prefetched_key_matters_only_if_the_key_is_used)
     buf_deinit(&reply);
     cluster_deinit(&r.c);
 }
-
-TEST_MAIN

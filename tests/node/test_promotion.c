@@ -790,5 +790,3 @@ TEST(the_rule_maxlag_gives_a_user_local_reads_without_readonly)
     expect(&t.b, "GET b", "MAXLAG of 100 ms");
     tear_down(&t);
 }
-
-TEST_MAIN

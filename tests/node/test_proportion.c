@@ -733,5 +733,3 @@ TEST(a_bulk_delete_and_the_next_search_seldom_restart_on_a_cold_index)
     assert_in_range(n->stats.misses - misses, 1, 8);
     cluster_deinit(&f.c);
 }
-
-TEST_MAIN

@@ -384,5 +384,3 @@ TEST(a_subscriber_whose_patterns_take_too_long_is_disconnected)
     assert_null(costly->conn);
     cluster_deinit(&c);
 }
-
-TEST_MAIN

@@ -65,5 +65,3 @@ TEST(a_ranking_survives_the_wire_and_a_truncated_one_is_rejected)
     }
     buf_deinit(&out);
 }
-
-TEST_MAIN

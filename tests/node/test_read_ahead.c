@@ -199,5 +199,3 @@ TEST(a_failed_read_is_reported_and_the_next_scan_reads_again)
     assert_int_equal(v.rows, ROWS);
     empty(&state, &ahead);
 }
-
-TEST_MAIN

@@ -903,5 +903,3 @@ TEST(the_leader_serves_the_relayed_reads_of_a_frozen_follower)
     assert_in_range(world_now(r.c.w) - began, 0, 1000 * MILLISECOND);
     rig_deinit(&r);
 }
-
-TEST_MAIN

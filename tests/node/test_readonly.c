@@ -186,5 +186,3 @@ TEST(followers_serve_no_reads_while_a_snapshot_may_freeze_their_leader)
     buf_deinit(&reply);
     cluster_deinit(&c);
 }
-
-TEST_MAIN

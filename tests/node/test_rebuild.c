@@ -661,5 +661,3 @@ TEST(sender_and_target_of_snapshots_do_not_wait_for_each_other)
     await_rebuilt(&c, 2, 8);
     cluster_deinit(&c);
 }
-
-TEST_MAIN

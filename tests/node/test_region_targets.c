@@ -382,5 +382,3 @@ TEST(pipelined_writes_and_catch_up_keep_most_of_their_speed_at_100_ms)
     assert_true(sets_per_s[1] >= 0.7 * sets_per_s[0]);
     assert_true(mb_per_s[1] >= 0.6 * mb_per_s[0]); /* it reaches 0.67; the aim is 0.7 */
 }
-
-TEST_MAIN

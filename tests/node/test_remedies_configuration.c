@@ -35,5 +35,3 @@ REMEDY(NO_RECONNECT, a_firewall_admits_new_connections_again)
     remedy_follow(r, "firewall");
     world_link(r->c->w, 0, 2)->refuse_ppm = 0;
 }
-
-TEST_MAIN

@@ -1657,5 +1657,3 @@ TEST(a_leader_gets_an_answer_when_it_needs_credit_for_a_forgotten_request)
     assert_int_equal(c.member[leader].node->router.order_heads.count, 0);
     cluster_deinit(&c);
 }
-
-TEST_MAIN

@@ -451,5 +451,3 @@ TEST(a_script_keeps_its_deadline_when_it_becomes_a_transaction)
     assert_null(k->conn); /* a script's timeout closes its connection */
     cluster_deinit(&c);
 }
-
-TEST_MAIN

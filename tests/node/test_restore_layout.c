@@ -371,5 +371,3 @@ TEST(replicas_that_were_restored_with_different_rows_have_different_checksums)
     catalog_free(catalog);
     stop(&t);
 }
-
-TEST_MAIN

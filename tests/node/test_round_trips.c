@@ -279,5 +279,3 @@ TEST(subscribers_tracking_workers_and_commands_without_keys_add_no_round_trips)
     }
     assert_int_equal(failures, 0);
 }
-
-TEST_MAIN

@@ -509,5 +509,3 @@ TEST(a_script_can_check_the_permissions_of_its_user)
     client_expect(k, ":1\r\n$-1\r\n$-1\r\n-ERR Invalid command passed to redis.acl_check_cmd()");
     cluster_deinit(&c);
 }
-
-TEST_MAIN

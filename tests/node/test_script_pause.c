@@ -681,5 +681,3 @@ TEST(long_scripts_in_the_queue_of_a_key_can_be_killed_at_any_time)
     client_expect(admin, ":0\r\n:0\r\n");
     rig_deinit(&r);
 }
-
-TEST_MAIN

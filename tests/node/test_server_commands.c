@@ -444,5 +444,3 @@ TEST(debug_protocol_has_samples_of_the_rare_resp3_types)
     client_check(k, "DEBUG PROTOCOL attrib", "|1\r\n");
     cluster_deinit(&c);
 }
-
-TEST_MAIN

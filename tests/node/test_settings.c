@@ -185,5 +185,3 @@ TEST(rewrite_succeeds_unless_a_change_would_be_lost)
     expect_error(k, "CONFIG REWRITE", "for this node only");
     cluster_deinit(&c);
 }
-
-TEST_MAIN

@@ -183,5 +183,3 @@ TEST(an_unknown_outcome_closes_the_connection_for_scripts_and_exec_and_is_an_err
     assert_false(exec->conn || exec->got.size || script->conn || script->got.size);
     cluster_deinit(&c);
 }
-
-TEST_MAIN

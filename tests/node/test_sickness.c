@@ -363,5 +363,3 @@ TEST(longer_timeouts_do_not_lengthen_the_lease_of_an_isolated_leader)
     assert_int_equal(k->got.size, 0);
     cluster_deinit(&c);
 }
-
-TEST_MAIN

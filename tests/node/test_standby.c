@@ -1285,5 +1285,3 @@ TEST(a_paused_primary_can_resume_but_cannot_follow_with_feeds)
     expect_current(&t.b, &t.a);
     stop(&t);
 }
-
-TEST_MAIN

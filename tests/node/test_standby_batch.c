@@ -388,5 +388,3 @@ TEST(no_batch_ends_while_the_primary_is_a_standby_that_is_loading)
     buf_deinit(&key), buf_deinit(&value), buf_deinit(&batch.effects);
     standby_builder_free(b);
 }
-
-TEST_MAIN

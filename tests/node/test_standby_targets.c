@@ -252,5 +252,3 @@ TEST(a_forced_promotion_without_the_store_takes_less_than_ten_seconds)
     assert_true(ms < 10000);
     stop(&t);
 }
-
-TEST_MAIN

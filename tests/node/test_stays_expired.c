@@ -104,5 +104,3 @@ TEST(begin_cannot_revive_a_key_that_a_transaction_has_left_out)
     client_check(k, "GET {b}k", NIL);
     cluster_deinit(&c);
 }
-
-TEST_MAIN

@@ -226,5 +226,3 @@ TEST(a_drain_is_unsafe_during_moves_and_the_drained_node_no_longer_counts)
     assert_true(passes(&c, 0, stop_check_cluster));
     cluster_deinit(&c);
 }
-
-TEST_MAIN

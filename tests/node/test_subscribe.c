@@ -182,5 +182,3 @@ TEST(the_messages_of_a_subscription_in_multi_precede_a_pipelined_unsubscribe)
     client_expect(k, LEFT("a", "0") NIL);
     cluster_deinit(&c);
 }
-
-TEST_MAIN

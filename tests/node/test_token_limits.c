@@ -344,5 +344,3 @@ TEST(the_count_stays_exact_through_splits_merges_and_failovers)
     }
     fixture_deinit(&t);
 }
-
-TEST_MAIN

@@ -47,5 +47,3 @@ TEST(a_suspended_search_survives_the_removal_of_any_pattern)
         map_deinit(&bus.by_name), buf_deinit(&seen);
     }
 }
-
-TEST_MAIN

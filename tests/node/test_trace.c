@@ -492,5 +492,3 @@ TEST(the_trace_of_an_exec_names_a_failed_watch)
     assert_true(reply_contains(k, "TRACE EXEC", "a watched key was modified"));
     cluster_deinit(&c);
 }
-
-TEST_MAIN

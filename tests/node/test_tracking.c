@@ -151,5 +151,3 @@ TEST(tracking_modes_and_acl_rules_select_the_invalidations)
     client_expect(in, INVALIDATE("a"));
     cluster_deinit(&c);
 }
-
-TEST_MAIN

@@ -800,8 +800,6 @@ TEST(a_forwarded_write_that_waits_for_a_lock_is_dropped_with_its_connection)
     cluster_deinit(&c);
 }
 
-TEST_MAIN
-
 static void keep_reply(void *ctx, struct parsed_reply got)
 {
     buf_clear(ctx);

@@ -375,8 +375,6 @@ TEST(an_abort_is_still_reported_to_a_client_that_had_turned_replies_off)
     cluster_deinit(&c);
 }
 
-TEST_MAIN
-
 /* ---- time ---- */
 
 TEST(time_stands_still_from_the_first_command_on)

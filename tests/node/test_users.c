@@ -834,5 +834,3 @@ TEST(tracking_reaches_neither_another_user_nor_an_unauthenticated_connection)
     buf_deinit(&id);
     cluster_deinit(&c);
 }
-
-TEST_MAIN

@@ -108,5 +108,3 @@ TEST(the_cache_shrinks_before_commands_are_rejected_and_grows_again)
     assert_in_range(stats_of(measured).bytes_max, 512 * MIB, 576 * MIB);
     cluster_deinit(&c);
 }
-
-TEST_MAIN

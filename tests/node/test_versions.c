@@ -324,5 +324,3 @@ TEST(frames_of_the_previous_version_are_decoded_and_encoded_identically)
     }
     assert_true(__builtin_popcount(types) >= 10);
 }
-
-TEST_MAIN

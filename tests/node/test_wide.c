@@ -164,5 +164,3 @@ TEST(messages_reach_subscribers_at_every_word_of_a_set_of_nodes)
         client_expect(k[i], "*3\r\n$7\r\nmessage\r\n$1\r\nc\r\n$1\r\nm\r\n");
     cluster_deinit(c);
 }
-
-TEST_MAIN

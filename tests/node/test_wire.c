@@ -182,5 +182,3 @@ TEST(only_self_contained_frames_may_be_lost_or_repeated)
     assert_false(wire_frame_may_disturb(buf_bytes(&b)));
     buf_deinit(&b);
 }
-
-TEST_MAIN

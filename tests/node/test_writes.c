@@ -104,5 +104,3 @@ TEST(the_input_of_a_pipeline_that_waits_for_the_disk_stays_in_the_socket)
     for (int i = 0; i < SETS; i++) client_expect(writer, "+OK\r\n");
     cluster_deinit(&c);
 }
-
-TEST_MAIN

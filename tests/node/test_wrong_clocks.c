@@ -331,5 +331,3 @@ TEST(a_good_clock_is_not_corrected_between_distant_nodes)
     buf_deinit(&reply);
     cluster_deinit(&c);
 }
-
-TEST_MAIN

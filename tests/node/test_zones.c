@@ -482,5 +482,3 @@ TEST(clients_learn_the_zones_as_from_valkey)
     expect(&c, 1, "CLUSTER SHARDS", "*\\*16\r\n*$17\r\navailability-zone\r\n$1\r\nc\r\n");
     cluster_deinit(&c);
 }
-
-TEST_MAIN

@@ -206,5 +206,3 @@ TEST(the_random_lease_test_detects_clocks_outside_the_drift_bound)
     for (uint64_t seed = 1; seed <= 3000; seed++) found += lease_duel(seed, 30000);
     assert_true(found > 0);
 }
-
-TEST_MAIN

@@ -111,5 +111,3 @@ TEST(every_type_has_a_name)
         assert_string_not_equal(paxos_message_name(i), "unknown");
     assert_string_equal(paxos_message_name(200), "unknown");
 }
-
-TEST_MAIN

@@ -313,5 +313,3 @@ TEST(a_group_becomes_quiescent_again_after_a_membership_change)
     assert_int_equal(c->sent, sent);
     cluster_free(c);
 }
-
-TEST_MAIN

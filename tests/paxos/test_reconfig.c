@@ -919,5 +919,3 @@ TEST(a_witness_does_not_campaign_when_the_leader_hands_over_to_it)
     assert_false(paxos_transferring(&n.px) || n.px.transfer.to);
     node_end(&n);
 }
-
-TEST_MAIN

@@ -1211,5 +1211,3 @@ TEST(a_message_with_too_many_entries_is_malformed)
     assert_int_equal(n.px.chosen, PAXOS_ENTRIES_MAX);
     node_end(&n);
 }
-
-TEST_MAIN

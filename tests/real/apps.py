@@ -5,7 +5,7 @@ is killed and a group moves.
 Usage: apps.py SYNOD [--node-modules DIR] [--long]
 
 The default is Sidekiq. --slow runs BullMQ under a prefix that no colocation rule covers. The full suite
-adds Celery. --long runs all libraries, as `make test SUITE=apps` does, on three nodes and on three hosts of
+adds Celery. --long runs all libraries, as `make test ONLY=apps` does, on three nodes and on three hosts of
 four lanes. It also makes library calls that touch
 thousands of keys in one script or transaction, with 1 and 16 groups.
 """
@@ -155,9 +155,9 @@ def with_groups(check, groups):
 
 if __name__ == "__main__":
     for each in APPLICATIONS if "--long" in sys.argv else ("bullmq-spread", "sidekiq", "celery"):
-        scenario(limit=400, backends=("epoll",), slow=each == "bullmq-spread", heavy=each == "celery", real_timers=True)(does_each_job_once(each))
+        scenario(limit=400, backends=("epoll",), tag={"bullmq-spread": "slow", "celery": "background"}.get(each, "verify"), real_timers=True)(does_each_job_once(each))
     for each in APPLICATIONS if "--long" in sys.argv else ("bullmq-spread",):
-        scenario(limit=400, backends=("epoll",), slow=True, real_timers=True)(does_each_job_once(each, cores=4))
+        scenario(limit=400, backends=("epoll",), tag="slow", real_timers=True)(does_each_job_once(each, cores=4))
     for each in LARGE_CALLS if "--long" in sys.argv else ():
         for count in (1, 16):
             scenario(limit=200, backends=("epoll",), real_timers=True)(with_groups(each, count))

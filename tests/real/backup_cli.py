@@ -133,7 +133,7 @@ def a_bucket_without_an_endpoint_is_sought_at_aws(env):
                 expect((line := request.readline()).startswith(b"CONNECT " + host + b":443 "), line)
 
 
-@scenario(limit=120, backends=("epoll",), slow=True, real_timers=True)
+@scenario(limit=120, backends=("epoll",), tag="slow", real_timers=True)
 def create_gives_up_once_no_node_replies(env):
     c = start(env, target := os.path.join(env.dir, "backups"))
     run(create(env, c.nodes[0]), check=True)

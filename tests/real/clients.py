@@ -43,7 +43,7 @@ def redis_cli_runs_basic_commands(env):
     expect("redis_version" in cli(a, "info", "server"))
 
 
-@scenario(slow=True)
+@scenario(tag="slow")
 def redis_cli_pipes_scans_and_measures(env):
     tool("redis-cli")
     c = env.cluster().up()
@@ -69,7 +69,7 @@ def redis_cli_pipes_scans_and_measures(env):
         expect(done.returncode == 0 and text in done.stdout and "WRONG" not in done.stdout, args, done.stdout[-400:], done.stderr[-400:])
 
 
-@scenario(slow=True)
+@scenario(tag="slow")
 def redis_benchmark_runs_its_tests(env):
     tool("redis-benchmark")
     c = env.cluster().for_cluster_clients().up()
@@ -244,7 +244,7 @@ def npm_client(env, program, package, node=20):
     program_passes(["env", f"CLIENT={package}", "node", program, *ports(c)], cwd=where)
 
 
-@scenario(limit=270, slow=True)
+@scenario(limit=270, tag="slow")
 def ioredis_6_works_plain_pipelined_and_clustered(env):
     npm_client(env, "ioredis.js", "ioredis")
 
@@ -259,7 +259,7 @@ def node_redis_6_works_in_resp2_and_resp3_and_clustered(env):
     npm_client(env, "node-redis.js", "redis")
 
 
-@scenario(limit=270, slow=True)
+@scenario(limit=270, tag="slow")
 def node_redis_5_works_in_resp2_and_resp3_and_clustered(env):
     npm_client(env, "node-redis.js", "redis-5", node=18)
 

@@ -214,7 +214,7 @@ def a_graceful_stop_does_not_stall_clients_of_other_nodes(env):
     c.expect_equal_digests()
 
 
-@scenario(limit=60, slow=True, real_timers=True)
+@scenario(limit=60, tag="slow", real_timers=True)
 def a_lagging_node_catches_up_from_the_others_logs(env):
     c = env.cluster().up()
     lagging = env.rng.choice(c.nodes)

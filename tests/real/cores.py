@@ -213,7 +213,7 @@ def a_config_file_with_tls_and_a_password_serves_all_lanes(env):
     expect(not os.path.exists(pid_file))
 
 
-@scenario(limit=120, backends=("epoll",), slow=True, real_timers=True)
+@scenario(limit=120, backends=("epoll",), tag="slow", real_timers=True)
 def a_rolled_back_lane_0_rejoins_beside_the_other_lanes(env):
     c = env.cluster(groups=2, cores=2).up()
     n, old = c.nodes[2], os.path.join(env.dir, "identity")
@@ -235,7 +235,7 @@ def a_rolled_back_lane_0_rejoins_beside_the_other_lanes(env):
     expect_keys(c)
 
 
-@scenario(limit=240, slow=True, real_timers=True)
+@scenario(limit=240, tag="slow", real_timers=True)
 def hosts_join_fail_stop_and_leave_under_load(env):
     c = env.cluster(nodes=1, groups=8, cores=2, spares=3).up()
     first, at = c.nodes[0], ["--at", f"127.0.0.1:{c.nodes[0].port}"]

@@ -67,7 +67,7 @@ def one_link_forwards_all_matching_streams_and_records_each_kind_of_gap(env):
     Link(env, site, centre, "--streams", "d:1*").refuses("another link writes")
 
 
-@scenario(limit=120, slow=True)
+@scenario(limit=120, tag="slow")
 def a_tenants_keys_hide_no_stopped_link(env):
     centre, = start(env, 1, small=False)
     fill = "for i = ARGV[1], ARGV[1] + 4999 do redis.call('HSET', i .. ':{synod-link}', unpack(ARGV, 2)) end"
@@ -101,7 +101,7 @@ def a_stream_that_begins_and_ends_during_an_outage_is_a_gap(env):
     expect(values(centre, "d:again") == [9] and values(centre, "d:kept") == [1])
 
 
-@scenario(limit=90, slow=True)
+@scenario(limit=90, tag="slow")
 def a_busy_link_notices_a_stream_that_was_replaced_by_one_with_lower_ids(env):
     site, centre = start(env, 2)
     add(site, "d:flow", [0], id_="900-*")
@@ -146,7 +146,7 @@ def a_full_source_is_trimmed_and_its_writers_do_not_wait_for_the_links_round_tri
     expect(do(site, "XLEN", "s") < 200)
 
 
-@scenario(limit=90, slow=True)
+@scenario(limit=90, tag="slow")
 def large_entries_are_delivered_and_trimmed_beside_streams_of_small_ones(env):
     site, centre = start(env, 1)[0], start(env, 1, small=False)[0]
     for key in "s:a", "s:b", "s:c":
@@ -192,7 +192,7 @@ def a_source_with_a_full_disk_is_trimmed_unless_its_stream_has_been_replaced(env
         expect(len(left) < 200 if key == "plain" else left and left[0][0] == b"1-0", key, len(left), log)
 
 
-@scenario(limit=120, slow=True)
+@scenario(limit=120, tag="slow")
 def a_backlog_that_exceeds_the_memory_of_one_command_is_trimmed(env):
     site, centre = start(env, 2)
     for _ in range(60):
@@ -216,7 +216,7 @@ def a_rejected_trim_does_not_stop_delivery(env):
     expect(do(site, "XLEN", "s") == do(centre, "XLEN", "s") == 1001)
 
 
-@scenario(limit=120, slow=True)
+@scenario(limit=120, tag="slow")
 def the_marks_of_deleted_streams_are_removed_and_do_not_count_towards_the_limit(env):
     site, centre = start(env, 2)
     link = Link(env, site, centre, "--streams", "d:*", "--on-gap", "skip")
@@ -280,7 +280,7 @@ def a_key_of_another_type_is_a_deleted_stream_at_the_source_and_is_named_at_the_
     link.refuses('"d:a" is not a stream')
 
 
-@scenario(limit=120, slow=True)
+@scenario(limit=120, tag="slow")
 def a_full_copy_gets_the_deletions_that_wait_behind_a_batch_that_does_not_fit(env):
     source, copy = start(env, 2, groups=2)
     do(source, "FEED", "CREATE", "f", "MATCH", "k:*", "DB", 0)
@@ -304,7 +304,7 @@ def a_full_copy_gets_the_deletions_that_wait_behind_a_batch_that_does_not_fit(en
     wait_equal(source, copy, "k:*", seconds=0)
 
 
-@scenario(limit=90, slow=True, real_timers=True)
+@scenario(limit=90, tag="slow", real_timers=True)
 def the_centre_shows_that_a_feed_has_overflowed_until_it_is_created_again(env):
     site, centre = start(env, 2)
     create = "FEED", "CREATE", "f", "MATCH", "k:*", "DB", 0
@@ -364,7 +364,7 @@ def a_copy_has_documents_and_the_expiry_of_fields_and_is_repaired_after_foreign_
     wait_equal(source, copy, "k:*")
 
 
-@scenario(limit=120, slow=True, backends=("epoll",), real_timers=True)
+@scenario(limit=120, tag="slow", backends=("epoll",), real_timers=True)
 def a_copy_keeps_its_lifetimes_whatever_the_sources_clock_shows(env):
     centre = start(env, 1)[0]
     site = env.cluster(nodes=1, groups=1, log_mib=8).nodes[0]
@@ -428,7 +428,7 @@ def the_centre_reports_a_site_by_its_own_clock_and_a_wrong_clock_does_no_lasting
     expect("2 of 2 links are more than a minute late" in report and "1 of 2 links have stopped" in report, report)
 
 
-@scenario(limit=900, heavy=True, real_timers=True)
+@scenario(limit=900, tag="background", real_timers=True)
 def fifty_sites_survive_outages_power_losses_and_wrong_clocks_without_help(env):
     centre, count = start(env, 1, groups=4, small=False)[0], 50
     nodes = [env.cluster(nodes=1, groups=1, log_mib=8).nodes[0] for _ in range(count)]

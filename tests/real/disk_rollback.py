@@ -66,7 +66,7 @@ def a_node_with_a_rolled_back_disk_rejoins_with_a_new_id_and_no_write_is_lost(en
     expect_all(rolled_back, "new")
 
 
-@scenario(limit=90, slow=True, real_timers=True)
+@scenario(limit=90, tag="slow", real_timers=True)
 def a_lone_survivor_is_recovered_and_replicates_its_data_to_new_nodes(env):
     c = env.cluster(spares=2).up()
     survivor = c.nodes[1]

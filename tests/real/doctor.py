@@ -64,7 +64,7 @@ def doctor_follows_a_cluster_from_health_into_an_outage(env):
     expect(report.status == 1 and report.checks("unchecked") == CHECKS - {"tolerance"} and not report.checks("ok"), report.text)
 
 
-@scenario(limit=120, slow=True, backends=("epoll",), real_timers=True)
+@scenario(limit=120, tag="slow", backends=("epoll",), real_timers=True)
 def doctor_names_a_different_secret_as_the_cause(env):
     c = env.cluster(groups=1, log_mib=8)
     for n in c.nodes:
@@ -127,7 +127,7 @@ def doctor_draws_no_conclusions_from_a_sentinel_port(env):
     expect(report.checks("unchecked") == CHECKS and all("a Sentinel port" in f["detail"] for f in report.findings), report.text)
 
 
-@scenario(heavy=True)
+@scenario(tag="background")
 def doctor_finds_a_node_that_other_machines_can_use_without_a_password(env):
     """The node listens on all addresses of a network namespace of its own."""
     isolate = ["unshare", "--net", "--map-root-user", "sh", "-c"]
@@ -157,7 +157,7 @@ def doctor_finds_a_node_that_other_machines_can_use_without_a_password(env):
         expect(found == expected, options, found)
 
 
-@scenario(heavy=True)
+@scenario(tag="background")
 def doctor_names_the_node_with_the_wrong_clock(env):
     c = env.cluster(groups=1, log_mib=8)
     for n, seconds in zip(c.nodes, (0, -2, 600)):

@@ -276,7 +276,7 @@ def an_export_needs_few_connections_and_requests(env):
     expect(connections <= 17 and commands <= 100, connections, "connections and", commands, "commands")
 
 
-@scenario(limit=120, backends=("epoll",), heavy=True, real_timers=True)
+@scenario(limit=120, backends=("epoll",), tag="background", real_timers=True)
 def an_export_without_a_majority_reports_why_it_has_no_snapshot(env):
     c = env.cluster(groups=4).up()
     c.nodes[1].kill(), c.nodes[2].kill()

@@ -64,7 +64,7 @@ def a_fourth_node_joins_under_load_and_takes_its_share(env):
     finish(c, load, n)
 
 
-@scenario(limit=90, backends=("epoll",), slow=True, real_timers=True)
+@scenario(limit=90, backends=("epoll",), tag="slow", real_timers=True)
 def one_node_alone_grows_to_three_and_its_groups_to_three_replicas(env):
     c = env.cluster(nodes=1, spares=2)
     first = c.nodes[0]
@@ -84,7 +84,7 @@ def one_node_alone_grows_to_three_and_its_groups_to_three_replicas(env):
     finish(c, load, c.nodes[2])
 
 
-@scenario(limit=120, backends=("epoll",), slow=True, real_timers=True)
+@scenario(limit=120, backends=("epoll",), tag="slow", real_timers=True)
 def a_node_that_cannot_join_logs_the_cause_and_retries(env):
     """With two of three nodes down, the cluster cannot assign a node id. The test also tries three
     wrong addresses: a closed port, an HTTP server and a client port.
@@ -145,7 +145,7 @@ def serve_http(listener):
             conn.sendall(b"HTTP/1.1 400 Bad Request\r\nConnection: close\r\n\r\n")
 
 
-@scenario(limit=90, backends=("uring",), slow=True, real_timers=True)
+@scenario(limit=90, backends=("uring",), tag="slow", real_timers=True)
 def a_node_killed_while_it_joins_joins_as_the_same_node(env):
     c = env.cluster(spares=2).up()
     with Load(c.nodes, pause=0.002) as load:
@@ -225,7 +225,7 @@ def a_node_is_drained_and_removed_under_load_and_exits(env):
     finish(c, load, victim)
 
 
-@scenario(limit=60, backends=("uring",), slow=True, real_timers=True)
+@scenario(limit=60, backends=("uring",), tag="slow", real_timers=True)
 def changes_that_would_endanger_data_are_rejected(env):
     c = env.cluster(spares=1).up()
     with Load(c.nodes, threads=2, pause=0.002) as load:
@@ -255,7 +255,7 @@ def changes_that_would_endanger_data_are_rejected(env):
 
 # ---- repair ----
 
-@scenario(limit=120, backends=("uring",), slow=True, real_timers=True)
+@scenario(limit=120, backends=("uring",), tag="slow", real_timers=True)
 def a_killed_node_is_replaced_after_the_dead_node_timeout_and_can_return(env):
     c = env.cluster(nodes=4, replicas=3).up()
     victim = env.rng.choice(c.nodes)
@@ -280,7 +280,7 @@ def a_killed_node_is_replaced_after_the_dead_node_timeout_and_can_return(env):
     finish(c, load, victim)
 
 
-@scenario(limit=90, backends=("epoll",), slow=True, real_timers=True)
+@scenario(limit=90, backends=("epoll",), tag="slow", real_timers=True)
 def a_new_node_that_dies_during_rebalancing_is_replaced(env):
     """The node dies as a learner in some groups and a voter in others. No group may wait for it."""
     c = env.cluster(spares=2).up()
@@ -300,7 +300,7 @@ def a_new_node_that_dies_during_rebalancing_is_replaced(env):
     finish(c, load, c.nodes[4])
 
 
-@scenario(limit=120, backends=("epoll",), slow=True, real_timers=True)
+@scenario(limit=120, backends=("epoll",), tag="slow", real_timers=True)
 def a_wiped_node_rejoins_with_a_new_id_and_its_old_directory_is_rejected(env):
     c = env.cluster().up()
     n = env.rng.choice(c.nodes)
@@ -431,7 +431,7 @@ def wait_merged(c, child, seconds=30):
     expect_all_slots_once(c)
 
 
-@scenario(limit=120, slow=True, real_timers=True)
+@scenario(limit=120, tag="slow", real_timers=True)
 def groups_merge_under_load_and_survive_killing_all_nodes(env):
     c = env.cluster(groups=4).up()
     with Load(c.nodes, threads=6) as load:
@@ -479,7 +479,7 @@ def groups_merge_under_load_and_survive_killing_all_nodes(env):
     finish(c, load)
 
 
-@scenario(limit=120, slow=True)
+@scenario(limit=120, tag="slow")
 def the_leader_of_every_group_moves_while_writers_write(env):
     c = env.cluster(nodes=4, replicas=3, groups=4).up()
     expect(c.execute("SYNOD", "SET", "moves-max", 0) == b"OK")  # disable automatic moves

@@ -248,12 +248,12 @@ def run_membership_changes(env, redirect):
     c.expect_equal_digests()
 
 
-@scenario(limit=150, heavy=True, real_timers=True)
+@scenario(limit=150, tag="background", real_timers=True)
 def cluster_clients_survive_membership_changes_with_forwarding(env):
     run_membership_changes(env, "forward")
 
 
-@scenario(limit=150, slow=True, real_timers=True)
+@scenario(limit=150, tag="slow", real_timers=True)
 def cluster_clients_survive_membership_changes_with_redirects(env):
     run_membership_changes(env, "moved")
 

@@ -106,7 +106,7 @@ def expect_same(result, expected, what):
         expect(result[part] == value, f"{part} do not match {what}: {str(result[part])[:300]}; expected {str(value)[:300]}")
 
 
-@scenario(limit=90, backends=("epoll",), slow=True)
+@scenario(limit=90, backends=("epoll",), tag="slow")
 def dask_matches_a_plain_loop_while_the_data_changes(env):
     needs_dask()
     count = env.scale(3000, 20000)
@@ -131,7 +131,7 @@ def dask_matches_a_plain_loop_while_the_data_changes(env):
     expect(names == [name.encode()], "only the snapshot passed with --snapshot should remain:", names)
 
 
-@scenario(limit=90, backends=("epoll",), slow=True, real_timers=True)
+@scenario(limit=90, backends=("epoll",), tag="slow", real_timers=True)
 def dask_continues_when_a_node_dies(env):
     """The node is paused before the first task and killed after it. Some tasks are then waiting for
     the node, and others have yet to contact it.
@@ -193,7 +193,7 @@ def a_snapshot_has_a_short_lease_that_a_thread_renews(env):
         until(30, "the thread renews the lease", lambda: renewals() >= 3)
 
 
-@scenario(limit=120, backends=("epoll",), slow=True)
+@scenario(limit=120, backends=("epoll",), tag="slow")
 def the_dask_example_reports_errors_without_a_traceback(env):
     needs_dask()
     c, _ = loaded(env, 20)

@@ -140,7 +140,7 @@ def traces_in_backup(target):
     return {name for name, trace in TRACES.items() if any(trace in frame for frame in frames)}
 
 
-@scenario(limit=300, backends=("epoll",), slow=True, real_timers=True)
+@scenario(limit=300, backends=("epoll",), tag="slow", real_timers=True)
 def deleted_data_leaves_an_encrypted_cluster_with_a_backup_a_feed_and_an_index(env):
     c, _, deleted_ms = everything_goes(env, nodes=3, groups=4, encrypts=True)
     await_backup(env, c, deleted_ms)
@@ -154,7 +154,7 @@ def deleted_data_leaves_a_node_and_later_its_backup(env):
     expect(not traces_in_backup(target), traces_in_backup(target))
 
 
-@scenario(limit=400, backends=("epoll",), slow=True, real_timers=True)
+@scenario(limit=400, backends=("epoll",), tag="slow", real_timers=True)
 def an_erasure_survives_kills_a_split_and_a_new_node_while_clients_write(env):
     c = env.cluster(nodes=3, groups=2, log_mib=8, spares=1).up()
     plant(c)
@@ -177,7 +177,7 @@ def an_erasure_survives_kills_a_split_and_a_new_node_while_clients_write(env):
         expect(not (found := traces_in(env, node)), f"node {node.number} has", found)
 
 
-@scenario(limit=200, backends=("epoll",), slow=True, real_timers=True)
+@scenario(limit=200, backends=("epoll",), tag="slow", real_timers=True)
 def an_erasure_deletes_the_data_that_a_node_has_set_aside(env):
     c = env.cluster(nodes=1, groups=1, log_mib=8).up()
     node = c.any()
@@ -204,7 +204,7 @@ def plant_one(env, c):
     flush_by_erasing(env, c)
 
 
-@scenario(limit=200, backends=("epoll",), slow=True, real_timers=True)
+@scenario(limit=200, backends=("epoll",), tag="slow", real_timers=True)
 def a_standby_has_its_own_time_and_waits_for_the_deletions(env):
     source, link = f"{env.dir}/east", f"{env.dir}/link"
     east = backed_up_cluster(env, [source], nodes=1, groups=2).up()
@@ -226,7 +226,7 @@ def a_standby_has_its_own_time_and_waits_for_the_deletions(env):
     expect(not (found := traces_in(env, west.any())), found)
 
 
-@scenario(limit=200, backends=("epoll",), slow=True, real_timers=True)
+@scenario(limit=200, backends=("epoll",), tag="slow", real_timers=True)
 def deleted_data_leaves_a_witness(env):
     c = env.cluster(nodes=2, groups=2, log_mib=8, spares=1).up()
     witness = c.newcomer()
@@ -241,7 +241,7 @@ def deleted_data_leaves_a_witness(env):
         expect(not (found := traces_in(env, node)), f"node {node.number} has", found)
 
 
-@scenario(limit=200, backends=("epoll",), slow=True, real_timers=True)
+@scenario(limit=200, backends=("epoll",), tag="slow", real_timers=True)
 def an_erasure_on_a_full_disk_ends_or_names_the_cause(env):
     os.mkdir(small := f"{env.dir}/small")
     if run(["mount", "-t", "tmpfs", "-o", "size=200m", "synod-test", small]).returncode != 0:

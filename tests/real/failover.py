@@ -81,13 +81,13 @@ def stock_clients_count_through_a_kill_and_a_freeze(env):
     count_through_failovers(env, c, c.nodes[:1], KILL_AND_FREEZE)
 
 
-@scenario(limit=270, backends=("epoll",), slow=True, real_timers=True)
+@scenario(limit=270, backends=("epoll",), tag="slow", real_timers=True)
 def stock_clients_count_through_failovers_of_one_group(env):
     c = env.cluster(groups=1).up()
     count_through_failovers(env, c, c.nodes[:1], KILL_AND_FREEZE * env.scale(3, 50) + [signal.SIGTERM])
 
 
-@scenario(limit=270, backends=("epoll",), slow=True, real_timers=True)
+@scenario(limit=270, backends=("epoll",), tag="slow", real_timers=True)
 def stock_clients_count_through_failovers_of_16_groups_on_five_nodes(env):
     """The clients' nodes have no replica of some groups, and must query other nodes for receipts."""
     c = env.cluster(nodes=5, groups=16, replicas=3).up()
@@ -155,20 +155,20 @@ def check_pipelines_through_failovers(env, c, node, victims):
     expect(served)
 
 
-@scenario(limit=270, backends=("epoll",), slow=True, real_timers=True)
+@scenario(limit=270, backends=("epoll",), tag="slow", real_timers=True)
 def pipelines_over_16_groups_keep_their_order_through_failovers(env):
     c = env.cluster(groups=16).up()
     check_pipelines_through_failovers(env, c, c.nodes[0], c.nodes[1:])
 
 
-@scenario(limit=270, backends=("epoll",), slow=True, real_timers=True)
+@scenario(limit=270, backends=("epoll",), tag="slow", real_timers=True)
 def pipelines_at_a_node_without_a_replica_keep_their_order_through_failovers(env):
     c = env.cluster(groups="auto", spares=1).up()
     node = c.joined(c.newcomer().start())
     check_pipelines_through_failovers(env, c, node, c.nodes[1:3])
 
 
-@scenario(backends=("epoll",), slow=True)
+@scenario(backends=("epoll",), tag="slow")
 def a_backup_has_the_effects_of_a_write_but_not_its_receipt(env):
     c, target = env.cluster(groups=1), os.path.join(env.dir, "backup")
     for n in c.nodes:

@@ -79,7 +79,7 @@ def partial_and_slowly_sent_requests_are_served(env):
         expect(quick.do("DBSIZE") == 26, "DBSIZE", quick.do("DBSIZE"))
 
 
-@scenario(slow=True)
+@scenario(tag="slow")
 def a_client_that_never_reads_costs_bounded_memory(env):
     """A client requests gigabytes and reads nothing. The server stops reading from it and serves
     other clients. The replies are still correct when the client finally reads them.
@@ -113,7 +113,7 @@ def a_client_that_never_reads_costs_bounded_memory(env):
         expect(serves_requests(node), "the node does not serve requests after the client disconnected")
 
 
-@scenario(slow=True, real_timers=True)
+@scenario(tag="slow", real_timers=True)
 def unread_replies_stay_bounded_during_a_failover(env):
     """Hundreds of reads are in flight to a leader that is paused. The next leader receives all of
     them, and the client reads no reply.
@@ -143,7 +143,7 @@ def unread_replies_stay_bounded_during_a_failover(env):
     leader.resume()
 
 
-@scenario(backends=("epoll",), slow=True, real_timers=True)
+@scenario(backends=("epoll",), tag="slow", real_timers=True)
 def many_short_commands_do_not_stall_one_loop_iteration(env):
     """Otherwise the leader would lose its leadership before it replies, and the next leader would
     receive all the commands again.
@@ -707,7 +707,7 @@ def fill(node, value):
     raise AssertionError("the disk never filled up")
 
 
-@scenario(limit=60, slow=True)
+@scenario(limit=60, tag="slow")
 def one_full_disk_of_three_loses_no_write_and_hangs_no_client(env):
     """The node with the full disk replies -OOM for the groups that it leads, or transfers their
     leadership. No acknowledged write is lost and no client hangs.
@@ -733,7 +733,7 @@ def one_full_disk_of_three_loses_no_write_and_hangs_no_client(env):
     expect(set(load.replies) <= {"OOM", "TRYAGAIN", "UNKNOWN"}, "answers", load.replies)
 
 
-@scenario(limit=120, slow=True, real_timers=True)
+@scenario(limit=120, tag="slow", real_timers=True)
 def a_node_with_a_slow_disk_gives_up_its_leaderships(env):
     c = env.cluster()
     n = env.rng.choice(c.nodes)
@@ -751,7 +751,7 @@ def a_node_with_a_slow_disk_gives_up_its_leaderships(env):
 
 # ---- clocks ----
 
-@scenario(slow=True)
+@scenario(tag="slow")
 def clock_jumps_neither_lose_writes_nor_revive_expired_keys(env):
     """The nodes' wall clocks jump independently by hours, for less than the minute after which the
     cluster would accept a jump. Leases are unaffected, keys keep their TTL, and expired keys stay

@@ -6,13 +6,13 @@ and its own directory, and prints one line: "ok name (backend)", "not ok name (b
 name (backend): reason". All processes that it started are stopped when it ends. The exit status is
 0 if no scenario failed, and 77 (Meson's code for skipped) if none ran.
 
-`make test` runs the first scenario of each file, so put the feature's main path first. CI runs the
-others too.
+A scenario's tag names the first command that runs it; see `scenario`.
 """
 import argparse
 import collections
 import contextlib
 import ctypes
+import functools
 import glob
 import hashlib
 import inspect
@@ -34,8 +34,7 @@ import traceback
 os.environ["SYNOD_FATAL_ASSERTIONS"] = "1"  # every failed assertion must stop a server under test
 
 IO_THREADS = os.environ.pop("SYNOD_TEST_IO_THREADS", None)  # overrides the choice of server_variables
-SANITIZED = bool(os.environ.get("SYNOD_TEST_SANITIZED"))  # set by tools/verify
-FULL = bool(os.environ.get("SYNOD_TEST_FULL"))  # set by `make test SUITE=full`
+SANITIZED = bool(os.environ.get("SYNOD_TEST_SANITIZED"))  # set by tools/run-tests
 SKIPPED = 77
 BUSY_MACHINE_FACTOR = 3  # for the time limits of scenarios, which must detect hangs and not a lack of CPU
 BACKENDS = ("uring", "epoll")
@@ -755,21 +754,28 @@ class Load(ThreadGroup):
 
 # ---- scenarios ----
 
-Scenario = collections.namedtuple("Scenario", "fn limit backends tier real_timers")
+Scenario = collections.namedtuple("Scenario", "fn limit backends tag real_timers")
 SCENARIOS = []
+TAGS = ("test", "ci", "verify", "slow", "background")
 
 
-def scenario(limit=60, backends=BACKENDS, needs_server=True, slow=False, heavy=False, real_timers=False):
+def scenario(limit=60, backends=BACKENDS, needs_server=True, tag="verify", real_timers=False):
     """Registers a scenario. `limit` is the time in seconds after which it counts as hung, or None.
-    A scenario that needs no server runs only once. CI leaves out the `slow` ones, which take over
-    10 s or check response times, and the `heavy` ones. Both kinds run in `make test SUITE=full`,
-    with --long, or if --only selects them.
+    A scenario that needs no server runs only once. The tag is one of TAGS:
+
+      test, ci, verify   the first of the three commands that runs it
+      slow               it takes over 10 s or checks response times; `make verify` runs it last
+      background         it needs much CPU time; only the job `background` and --long run it
+
+    A file that is started by hand leaves out the last two kinds, unless --only selects them.
 
     Nodes start with --slow-timers 5, so that a busy machine causes no election. Set `real_timers` if
     the scenario stops or cuts off a node, or checks that long commands cause no election (G18).
     """
+    assert tag in TAGS, f"the tag {tag} is not one of {TAGS}"
+
     def register(fn):
-        SCENARIOS.append(Scenario(fn, limit, backends if needs_server else ("",), "heavy" if heavy else "slow" if slow else "", real_timers))
+        SCENARIOS.append(Scenario(fn, limit, backends if needs_server else ("",), tag, real_timers))
         return fn
     return register
 
@@ -881,11 +887,9 @@ def options_parse(description):
     parser.add_argument("--hiredis", help="the hiredis test program (tests/clients)")
     parser.add_argument("--node-modules", help="directory for the npm packages (default: a temporary directory)")
     parser.add_argument("--io", choices=[*BACKENDS, "both"], default="both")
-    parser.add_argument("--one-backend", action="store_true", help="run each scenario on one backend, chosen by its name and the seed, "
-                        "unless SYNOD_TEST_FULL is set")
+    parser.add_argument("--one-backend", action="store_true", help="run each scenario on one backend, chosen by its name and the seed")
     parser.add_argument("--default-layout", action="store_true", help="start all clusters without --groups, so that small ones have one group")
-    parser.add_argument("--part", choices=["all", "first", "rest", "slow"], default="all",
-                        help="run only the first scenario, only the others, or only the slow ones")
+    parser.add_argument("--list", action="store_true", help="print the name and the tags of each scenario")
     parser.add_argument("--long", action="store_true", help="run the longer variants")
     parser.add_argument("--minutes", type=float, help="the duration of soak.py")
     parser.add_argument("--history", help="the clients and the checker of soak.py (tests/apps/go/history)")
@@ -930,7 +934,7 @@ def print_failure(s, env, variables, timed_out):
         for n in cluster.nodes:
             state = "runs" if n.alive() else f"exited with {n.process.returncode}" if n.process else "never ran"
             print(f"    node {n.number} {state}; log: " + " | ".join(n.log_text().splitlines()[-6:]))
-    command = [sys.executable, *sys.argv, "--part", "all", "--only", s.fn.__name__, "--seed", str(options.seed), *(["--io", env.io] if env.io else [])]
+    command = [sys.executable, *sys.argv, "--only", s.fn.__name__, "--seed", str(options.seed), *(["--io", env.io] if env.io else [])]
     print(f"    repeat{' after a timeout' if timed_out and not env.has_crash() else ''}: {shlex.join(command)}")
 
 
@@ -980,33 +984,32 @@ def where(error):
 def selected(options):
     """Returns the scenarios that the options select."""
     named = [s for s in SCENARIOS if s.fn.__name__ == options.only] or [s for s in SCENARIOS if (options.only or "") in s.fn.__name__]
-    if options.part == "slow":
-        return [s for s in named if s.tier == "slow"]
-    allowed = [s for s in named if not s.tier or FULL or options.long or options.only]
-    return {"all": allowed, "first": allowed[:1], "rest": allowed[1:]}[options.part]
+    return [s for s in named if s.tag not in ("slow", "background") or options.long or options.only or options.list]
 
 
 def main(description=None):
     options = options_parse(description or inspect.getmodule(inspect.stack()[1][0]).__doc__)
-    for variable in ("SYNOD_TEST_FULL", "SYNOD_TEST_SEED", "SYNOD_TEST_SANITIZED"):
+    for variable in ("SYNOD_TEST_SEED", "SYNOD_TEST_SANITIZED"):
         os.environ.pop(variable, None)  # A server would report it as an ignored directive.
     signal.signal(signal.SIGALRM, on_timeout)
     backends = BACKENDS if options.io == "both" else (options.io,)
-    if not (scenarios := selected(options)):
+    scenarios = selected(options)
+    if options.list:
+        print("".join(f"{s.fn.__name__} {s.tag}{' verify' * (s.tag == 'slow')}
+" for s in scenarios), end="")
+        return 0
+    if not scenarios:
         return SKIPPED
-    forbidden = None
-    if "uring" in backends or options.one_backend:
-        good, output = uring_works(options.synod)
-        forbidden = None if good else output
-    one_backend = options.one_backend and not forbidden and not FULL
+    uring = functools.cache(lambda: uring_works(options.synod))
     results = []
     for s in scenarios:
-        supported = (BACKENDS[coin(s.fn.__name__, options.seed, "backend")],) if one_backend and len(s.backends) > 1 else s.backends
-        for io in supported:
-            if io in BACKENDS and io not in backends:
-                continue
-            if io == "uring" and forbidden:
-                print(f"skip {s.fn.__name__} (uring): io_uring does not work here: {forbidden}")
+        ios = [io for io in s.backends if io not in BACKENDS or io in backends]
+        if options.one_backend and len(ios) > 1:
+            chosen = BACKENDS[coin(s.fn.__name__, options.seed, "backend")]
+            ios = [chosen if chosen == "epoll" or uring()[0] else "epoll"]
+        for io in ios:
+            if io == "uring" and not uring()[0]:
+                print(f"skip {s.fn.__name__} (uring): io_uring does not work here: {uring()[1]}")
                 results.append("skip")
                 continue
             results.append(run_scenario(s, options, io))

@@ -247,7 +247,7 @@ def histories_through_full_cluster_restarts_are_linearizable(env):
         h.check(c, at_least=900)
 
 
-@scenario(limit=90, slow=True, real_timers=True)
+@scenario(limit=90, tag="slow", real_timers=True)
 def histories_through_partitions_are_linearizable(env):
     """Applies and heals each kind of partition in turn: an isolated leader, one-way drops, one
     broken link, and all nodes isolated. Clients can always reach every node.

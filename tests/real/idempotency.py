@@ -91,7 +91,7 @@ class RetryingClients(ThreadGroup):
         return f"{sum(self.done)} requests succeeded, {self.retries} retries, {self.unknown} UNKNOWN replies"
 
 
-@scenario(limit=120, slow=True, real_timers=True)
+@scenario(limit=120, tag="slow", real_timers=True)
 def each_request_is_done_once_while_leaders_die(env):
     c = env.cluster(groups=8).up()
     with RetryingClients(c) as clients:

@@ -143,7 +143,7 @@ def errors_in_user_code_are_reported_and_a_cancelled_job_writes_nothing(env):
     expect(c.any().do("GET", "out:k") is None, "a cancelled job wrote a key")
 
 
-@scenario(limit=120, backends=("epoll",), heavy=True)
+@scenario(limit=120, backends=("epoll",), tag="background")
 def a_sample_with_an_endless_loop_ends_at_its_cpu_limit(env):
     c = Cluster(env, nodes=1, groups=1).up()
     c.execute("SET", "k", "v")
@@ -185,7 +185,7 @@ def a_sample_shows_each_call_writes_nothing_and_obeys_permissions(env):
     expect(done.returncode == 1 and "pass a --name" in done.stderr, done.stderr)
 
 
-@scenario(limit=180, slow=True, real_timers=True)
+@scenario(limit=180, tag="slow", real_timers=True)
 def job_run_continues_when_the_owner_and_the_contacted_node_die(env):
     c = Cluster(env).up()
     records = packages(4000, 4)

@@ -48,7 +48,7 @@ def bills(data):
     return {k[6:]: names[v[b"user"]] + b" owes " + v[b"sum"] for k, v in data.items() if k.startswith(b"order:") and v[b"user"] in names}
 
 
-@scenario(limit=90, slow=True, real_timers=True)
+@scenario(limit=90, tag="slow", real_timers=True)
 def the_example_jobs_match_python_loops(env):
     c = env.cluster(groups=8).up()
     jobs = Jobs(c)

@@ -33,7 +33,7 @@ def kill_during_job(c, jobs, state, victim, paused):
     forget_all(c)
 
 
-@scenario(limit=120, backends=("epoll",), slow=True, real_timers=True)
+@scenario(limit=120, backends=("epoll",), tag="slow", real_timers=True)
 def a_job_in_any_state_survives_killing_a_node(env):
     c, jobs = cluster_with_docs(env)
     for state in STATES:
@@ -55,7 +55,7 @@ def a_job_in_any_state_survives_killing_its_owner(env):
     c.expect_equal_digests()
 
 
-@scenario(limit=180, backends=("epoll",), slow=True, real_timers=True)
+@scenario(limit=180, backends=("epoll",), tag="slow", real_timers=True)
 def an_owner_paused_beyond_its_lease_does_no_harm(env):
     c, jobs = cluster_with_docs(env)
     for state in ("map", "reduce", "committing"):
@@ -77,7 +77,7 @@ def an_owner_paused_beyond_its_lease_does_no_harm(env):
     c.expect_equal_digests()
 
 
-@scenario(limit=90, backends=("uring",), slow=True, real_timers=True)
+@scenario(limit=90, backends=("uring",), tag="slow", real_timers=True)
 def after_a_full_restart_a_job_continues_or_reports_its_lost_snapshot(env):
     """A restart discards snapshots. A replica recreates one only if it replays its log from before
     the snapshot's position.
@@ -97,7 +97,7 @@ def after_a_full_restart_a_job_continues_or_reports_its_lost_snapshot(env):
     c.expect_equal_digests()
 
 
-@scenario(limit=90, backends=("epoll",), slow=True, real_timers=True)
+@scenario(limit=90, backends=("epoll",), tag="slow", real_timers=True)
 def map_outputs_lost_in_a_quick_restart_are_recomputed(env):
     c, jobs = cluster_with_docs(env)
     victim = c.others(jobs.owner())[1]

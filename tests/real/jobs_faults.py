@@ -45,7 +45,7 @@ def worker_killed(c, jobs, state, tries=3):
         worker_killed(c, jobs, state, tries - 1)
 
 
-@scenario(limit=150, backends=("epoll",), slow=True, real_timers=True)
+@scenario(limit=150, backends=("epoll",), tag="slow", real_timers=True)
 def workers_that_are_killed_are_replaced(env):
     c, jobs = cluster_with_docs(env)
     worker_killed(c, jobs, "map")
@@ -62,7 +62,7 @@ def workers_that_are_killed_are_replaced(env):
     expect_nothing_left(c)
 
 
-@scenario(limit=90, backends=("uring",), slow=True, real_timers=True)
+@scenario(limit=90, backends=("uring",), tag="slow", real_timers=True)
 def a_stopped_worker_times_out_and_is_replaced(env):
     """A stopped worker sends no heartbeat, as when the machine swaps. Its attempt fails and the
     task runs again elsewhere.
@@ -81,7 +81,7 @@ def a_stopped_worker_times_out_and_is_replaced(env):
 
 # ---- cancelling ----
 
-@scenario(limit=90, backends=("uring",), slow=True, real_timers=True)
+@scenario(limit=90, backends=("uring",), tag="slow", real_timers=True)
 def cancel_ends_a_job_in_any_state(env):
     c, jobs = cluster_with_docs(env)
     for state in ("cut", "map", "reduce", "committing"):
@@ -158,7 +158,7 @@ def a_job_fails_with_a_reason_when_its_snapshot_is_dropped(env):
     forget_all(c)
 
 
-@scenario(limit=90, backends=("epoll",), heavy=True, real_timers=True)
+@scenario(limit=90, backends=("epoll",), tag="background", real_timers=True)
 def attempts_that_fail_on_a_full_disk_are_retried_on_other_nodes(env):
     small = f"{env.dir}/small"
     os.mkdir(small)
@@ -191,7 +191,7 @@ def attempts_that_fail_on_a_full_disk_are_retried_on_other_nodes(env):
 
 # ---- combined faults ----
 
-@scenario(limit=90, backends=("uring",), slow=True, real_timers=True)
+@scenario(limit=90, backends=("uring",), tag="slow", real_timers=True)
 def jobs_succeed_while_nodes_and_workers_are_killed_at_random(env):
     """Runs jobs of all kinds while workers and two of the three nodes are killed at random. All
     jobs succeed, because the third node keeps their snapshots.

@@ -47,7 +47,7 @@ def hostile(jobs, name, source, texts):
     return error
 
 
-@scenario(limit=120, backends=("epoll",), slow=True, real_timers=True)
+@scenario(limit=120, backends=("epoll",), tag="slow", real_timers=True)
 def hostile_maps_fail_with_a_clear_error(env):
     """Runs four hostile jobs at a time, alongside ordinary commands and a valid job."""
     c = env.cluster(groups=4).up()
@@ -126,7 +126,7 @@ end
 """
 
 
-@scenario(limit=90, backends=("epoll",), slow=True, real_timers=True)
+@scenario(limit=90, backends=("epoll",), tag="slow", real_timers=True)
 def a_key_with_more_values_than_memory_is_reduced(env):
     c = env.cluster(groups=4).up()
     jobs = Jobs(c)
@@ -183,7 +183,7 @@ def no_keys_with_prefix(c, prefix):
             return not keys
 
 
-@scenario(limit=90, backends=("uring",), slow=True, real_timers=True)
+@scenario(limit=90, backends=("uring",), tag="slow", real_timers=True)
 def the_time_limit_fails_a_job_and_excess_jobs_queue(env):
     """A job fails when its TIME limit expires, even if its code is still running. Jobs queue when there
     are more of them than worker slots.
@@ -207,7 +207,7 @@ def the_time_limit_fails_a_job_and_excess_jobs_queue(env):
     forget_all(c)
 
 
-@scenario(limit=60, backends=("epoll",), slow=True, real_timers=True)
+@scenario(limit=60, backends=("epoll",), tag="slow", real_timers=True)
 def the_numbers_of_running_and_finished_jobs_are_bounded(env):
     c = env.cluster(groups=4).up()
     jobs = Jobs(c)

@@ -15,7 +15,7 @@ from jobkit import Jobs, expect_nothing_left, load, pairs, text
 INTO_KEYS = 100_000
 INTO_VALUE_BYTES = 96  # with their feed events, 100,000 keys nearly fill one log entry
 PREFIX = "report:2026:"
-large = scenario(limit=900, backends=("epoll",), heavy=True, real_timers=True)
+large = scenario(limit=900, backends=("epoll",), tag="background", real_timers=True)
 
 
 def rows_source(rows, value_bytes):

@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Routine operations on three nodes whose data is 20 times their memory: `make test SUITE=large`.
+"""Routine operations on three nodes whose data is 20 times their memory: `make test ONLY=large`.
 
 Each node has 256 MiB of memory and 5 GB of mixed types, with encryption and a backup. A client
 writes throughout, and checks its acknowledged writes after each step. Each step prints what it has
@@ -405,7 +405,7 @@ def restore(s, point_ms, keys):
     last_client.check(s.c.any())
 
 
-@scenario(limit=None, backends=("epoll",), heavy=True, real_timers=True)
+@scenario(limit=None, backends=("epoll",), tag="background", real_timers=True)
 def routine_operations_cost_what_they_change(env):
     needed, free = (FREE_SPACE_FACTOR * env.options.gb + 8) * 1000 * MB, shutil.disk_usage(env.dir).free
     if free < needed:

@@ -152,7 +152,7 @@ def grow_and_shrink(env, c):
           f"the slowest operation took {max(k.slowest for k in clients):.2f} s", flush=True)
 
 
-@scenario(limit=240, backends=("epoll",), slow=True)
+@scenario(limit=240, backends=("epoll",), tag="slow")
 def one_node_grows_to_five_and_shrinks_back_without_a_client_error(env):
     """An overloaded machine can stop a leader for long enough to cause a failover, in which a write
     may fail. A failed run is therefore repeated if a node has missed its heartbeats.
@@ -168,7 +168,7 @@ def one_node_grows_to_five_and_shrinks_back_without_a_client_error(env):
             c.destroy()
 
 
-@scenario(limit=180, backends=("epoll",), slow=True)
+@scenario(limit=180, backends=("epoll",), tag="slow")
 def a_busy_cluster_splits_once_its_keys_have_the_tag_that_doctor_names(env):
     c = env.cluster(groups="auto", log_mib=8).up()
     for setting in ("layout-period-ms", 500), ("split-busy-percent", 1):
@@ -187,7 +187,7 @@ def a_busy_cluster_splits_once_its_keys_have_the_tag_that_doctor_names(env):
     until(60, "the cluster splits", lambda: read("{user:%d}") and any("from 1 to 3" in n.log_text() for n in c.nodes))
 
 
-@scenario(backends=("epoll",), slow=True)
+@scenario(backends=("epoll",), tag="slow")
 def rocksdb_reports_the_size_that_causes_a_split(env):
     c = env.cluster(nodes=1, groups="auto")
     n = c.nodes[0]

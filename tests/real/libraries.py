@@ -112,7 +112,7 @@ def the_npm_client_handles_lost_requests_and_replies_with_ioredis_5(env):
     checks_pass(env, node_js(env))
 
 
-@scenario(limit=270, backends=EPOLL, slow=True)
+@scenario(limit=270, backends=EPOLL, tag="slow")
 def the_npm_client_handles_lost_requests_and_replies_with_ioredis_6(env):
     checks_pass(env, node_js(env, "ioredis"))
 
@@ -205,7 +205,7 @@ def synod_lock_neither_awaits_nor_signals_the_children_that_it_inherits(env):
         expect((process.communicate(timeout=30)[0], process.returncode) == ("end\n", status))
 
 
-@scenario(backends=EPOLL, slow=True, real_timers=True)
+@scenario(backends=EPOLL, tag="slow", real_timers=True)
 def synod_lock_stops_its_command_before_the_lock_expires_at_a_frozen_node(env):
     c = env.cluster(nodes=1, groups=1).up()
     stubborn = "trap 'echo TERM' TERM; echo 0; while :; do sleep 0.1; done 2>/dev/null"
@@ -218,7 +218,7 @@ def synod_lock_stops_its_command_before_the_lock_expires_at_a_frozen_node(env):
     expect_lost({"l": process})
 
 
-@scenario(limit=270, backends=EPOLL, slow=True, real_timers=True)
+@scenario(limit=270, backends=EPOLL, tag="slow", real_timers=True)
 def holders_keep_their_locks_through_clock_jumps_and_the_failure_of_their_node(env):
     c = env.cluster(groups=4).up()
     client = types.SimpleNamespace(number="client")
@@ -238,7 +238,7 @@ def holders_keep_their_locks_through_clock_jumps_and_the_failure_of_their_node(e
         expect_renewals(c, processes)
 
 
-@scenario(limit=270, backends=EPOLL, slow=True, real_timers=True)
+@scenario(limit=270, backends=EPOLL, tag="slow", real_timers=True)
 def a_blocked_client_leaves_a_frozen_node(env):
     c = env.cluster(groups=1).up()
     processes = [start(env, [*program, "pop", url(c)]) for program in (PYTHON, node_js(env))]
@@ -249,7 +249,7 @@ def a_blocked_client_leaves_a_frozen_node(env):
     expect(sorted(process.communicate(timeout=60)[0] for process in processes) == ["a\n", "b\n"])
 
 
-@scenario(limit=270, backends=EPOLL, slow=True, real_timers=True)
+@scenario(limit=270, backends=EPOLL, tag="slow", real_timers=True)
 def clients_keep_working_if_their_next_address_is_a_frozen_leader(env):
     c = env.cluster(groups=1).up()
     c.execute("MSET", *(word for i in range(8) for word in (f"account:{i}", 100)))
@@ -306,12 +306,12 @@ def a_bank_and_a_fenced_counter_survive_the_loss_of_a_node(env):
     bank_and_counter_survive(env, 1, "ioredis-5")
 
 
-@scenario(limit=400, backends=EPOLL, slow=True, real_timers=True)
+@scenario(limit=400, backends=EPOLL, tag="slow", real_timers=True)
 def a_bank_and_a_fenced_counter_survive_the_loss_of_many_leaders(env):
     bank_and_counter_survive(env, env.scale(6, 40), "ioredis")
 
 
-@scenario(limit=270, backends=EPOLL, slow=True)
+@scenario(limit=270, backends=EPOLL, tag="slow")
 def the_examples_of_the_guide_work_and_the_npm_package_has_types(env):
     c = env.cluster(nodes=1, groups=4).up()
     node_js(env, "ioredis")

@@ -98,7 +98,7 @@ def a_link_that_would_undo_writes_or_share_keys_stops_before_it_writes(env):
     expect(do(a, "GET", "k:new") == b"1")
 
 
-@scenario(limit=120, heavy=True)
+@scenario(limit=120, tag="background")
 def a_chain_and_a_neighbouring_stream_are_allowed_but_a_second_source_is_not(env):
     a, b, c = start(env, 3)
     for node in a, b:
@@ -112,7 +112,7 @@ def a_chain_and_a_neighbouring_stream_are_allowed_but_a_second_source_is_not(env
     first.wait_log("another source has taken over")
 
 
-@scenario(limit=120, heavy=True)
+@scenario(limit=120, tag="background")
 def a_flush_and_a_burst_above_the_batch_size_arrive_as_whole_transactions(env):
     source, copy = start(env, 1, groups=4, small=False)[0], start(env, 1)[0]
     do(source, "FEED", "CREATE", "f", "MATCH", "k:*", "DB", 0)
@@ -133,7 +133,7 @@ def a_flush_and_a_burst_above_the_batch_size_arrive_as_whole_transactions(env):
     expect(do(copy, "GET", "other") == b"1")
 
 
-@scenario(limit=120, heavy=True)
+@scenario(limit=120, tag="background")
 def a_batch_that_exhausts_the_destinations_memory_is_divided(env):
     class ShortOfMemory(Wire):
         """A real node gives this error only at a size that depends on its other work."""
@@ -153,7 +153,7 @@ def a_batch_that_exhausts_the_destinations_memory_is_divided(env):
     expect("smaller batches" in log and ids(copy, "s") == sent, log)
 
 
-@scenario(limit=240, heavy=True)
+@scenario(limit=240, tag="background")
 def links_continue_with_a_promoted_standby_and_a_restored_source(env):
     targets, site = [f"{env.dir}/{name}" for name in ("east", "west")], start(env, 1)[0]
     east = backed_up_cluster(env, targets[:1], nodes=1, groups=2).up(seconds=60)
@@ -192,7 +192,7 @@ def links_continue_with_a_promoted_standby_and_a_restored_source(env):
     Link(env, site, restored, "--stream", "sales").refuses("trimmed or deleted")
 
 
-@scenario(limit=120, heavy=True, real_timers=True)
+@scenario(limit=120, tag="background", real_timers=True)
 def a_feed_without_markers_is_reported_and_the_status_shows_the_lag(env):
     source, copy = env.cluster(nodes=2, groups=4, replicas=1).up(), start(env, 1)[0]
     home = source.leader_of("k:0")
@@ -211,7 +211,7 @@ def a_feed_without_markers_is_reported_and_the_status_shows_the_lag(env):
     expect(shown.returncode == 1 and any(row["state"] == "lagging" and row["lag_ms"] > 1000 for row in json.loads(shown.stdout)), shown)
 
 
-@scenario(limit=120, heavy=True, real_timers=True)
+@scenario(limit=120, tag="background", real_timers=True)
 def three_sites_are_cut_off_and_restarted_and_the_centre_has_each_entry_once(env):
     centre = env.cluster(nodes=3, groups=4).up()
     sites, acknowledged = start(env, 3), [[], [], []]
@@ -257,7 +257,7 @@ def three_sites_are_cut_off_and_restarted_and_the_centre_has_each_entry_once(env
     expect("runs twice" in second.kill().log() + links[0].log())
 
 
-@scenario(limit=120, heavy=True, real_timers=True)
+@scenario(limit=120, tag="background", real_timers=True)
 def the_copies_of_a_bank_always_show_the_exact_total(env):
     centre, sites = start(env, 1, groups=8, small=False)[0], start(env, 2)
     strings, rng, seen = [f"bank:{i}" for i in range(20)], random.Random(1), [set(), set()]
@@ -292,7 +292,7 @@ def the_copies_of_a_bank_always_show_the_exact_total(env):
         wait_equal(centre, site, "bank:*")
 
 
-@scenario(limit=120, heavy=True, real_timers=True)
+@scenario(limit=120, tag="background", real_timers=True)
 def a_stream_link_recovers_from_lost_writes_or_stops_with_a_remedy(env):
     site, centre = start(env, 2)
     link = Link(env, site, centre, "--stream", "s")
@@ -352,7 +352,7 @@ def a_stream_link_recovers_from_lost_writes_or_stops_with_a_remedy(env):
     expect(status(env, centre).returncode == 0)
 
 
-@scenario(limit=120, heavy=True)
+@scenario(limit=120, tag="background")
 def trimming_counts_from_delivery_and_spares_consumer_groups(env):
     site, centre = start(env, 2)
     user = login(env, site, "from", "link", "~s", *"+role +multi +exec +xinfo +xread +xrange +xrevrange +xtrim +eval +watch".split())
@@ -366,7 +366,7 @@ def trimming_counts_from_delivery_and_spares_consumer_groups(env):
     expect(ids(site, "s")[0] == b"5-1", ids(site, "s"))
 
 
-@scenario(limit=120, heavy=True)
+@scenario(limit=120, tag="background")
 def a_copy_converges_under_all_kinds_of_writes(env):
     source, copy = start(env, 1, groups=4, small=False)[0], start(env, 1)[0]
     rng = random.Random(env.rng.random())
@@ -393,7 +393,7 @@ def a_copy_converges_under_all_kinds_of_writes(env):
     expect(do(copy, "GET", "other", db=3) == do(copy, "GET", "k:other") == b"mine", "the link touched keys that it does not own")
 
 
-@scenario(limit=120, heavy=True)
+@scenario(limit=120, tag="background")
 def a_hash_that_expired_or_was_evicted_at_the_site_returns_whole(env):
     centre, site = start(env, 2)
     do(centre, "FEED", "CREATE", "p", "MATCH", "p:*", "DB", 0)
@@ -413,7 +413,7 @@ def a_hash_that_expired_or_was_evicted_at_the_site_returns_whole(env):
     wait_equal(centre, site, "p:*", seconds=0)
 
 
-@scenario(limit=120, heavy=True, real_timers=True)
+@scenario(limit=120, tag="background", real_timers=True)
 def a_feed_link_copies_again_when_that_is_safe_and_otherwise_stops(env):
     source, copy = start(env, 2)
     create = ("FEED", "CREATE", "f", "MATCH", "k:*", "DB", 0, "MAXLEN", 50)
@@ -470,7 +470,7 @@ def a_feed_link_copies_again_when_that_is_safe_and_otherwise_stops(env):
     link.refuses("a link of its own")
 
 
-@scenario(limit=120, heavy=True)
+@scenario(limit=120, tag="background")
 def a_full_destination_delays_the_link_and_an_evicting_one_gets_no_partial_hash(env):
     source, copy = start(env, 2)
     do(source, "FEED", "CREATE", "f", "MATCH", "k:*", "DB", 0)
@@ -501,7 +501,7 @@ def a_full_destination_delays_the_link_and_an_evicting_one_gets_no_partial_hash(
     links[1].wait_log("keeps losing the checkpoint")
 
 
-@scenario(limit=180, heavy=True)
+@scenario(limit=180, tag="background")
 def large_data_passes_in_bounded_memory_and_what_cannot_pass_is_named(env):
     centre, site = start(env, 1, small=False)[0], start(env, 1)[0]
     rng = random.Random(1)
@@ -538,7 +538,7 @@ def large_data_passes_in_bounded_memory_and_what_cannot_pass_is_named(env):
         expect(do(site, "XREVRANGE", "s", "+", "-", "COUNT", 1)[0][0] == after[0])
 
 
-@scenario(limit=120, heavy=True)
+@scenario(limit=120, tag="background")
 def a_batch_takes_one_distant_round_trip_and_crosses_a_thin_link(env):
     site, centre = start(env, 2)
     for name, source, to in ("up", site, centre), ("down", centre, site):
@@ -563,7 +563,7 @@ def a_batch_takes_one_distant_round_trip_and_crosses_a_thin_link(env):
     expect(ids(centre, "thin") == sent and "retrying" not in log, log)
 
 
-@scenario(limit=60, heavy=True)
+@scenario(limit=60, tag="background")
 def a_link_uses_tls_and_explains_wrong_credentials(env):
     ca, other = Authority(env), Authority(env, "other")
     files = ca.server_args()
@@ -589,7 +589,7 @@ def a_link_uses_tls_and_explains_wrong_credentials(env):
     expect("secret-" not in link.log())
 
 
-@scenario(limit=150, slow=True)
+@scenario(limit=150, tag="slow")
 def the_source_keeps_what_a_link_lacks_and_erases_or_trims_the_rest(env):
     centre, site = start(env, 2)
     do(centre, "FEED", "CREATE", "prices", "MATCH", "price:*", "DB", 0)

@@ -53,7 +53,7 @@ def closing_error(s):
         return b""
 
 
-@scenario(limit=240, slow=True)
+@scenario(limit=240, tag="slow")
 def a_node_stays_within_its_memory_budget(env):
     c = env.cluster(groups=4, log_mib=64)
     for n in c.nodes:
@@ -112,7 +112,7 @@ def peak(node):
         return int(status.read().split("VmHWM:")[1].split()[0]) // 1024
 
 
-@scenario(backends=("epoll",), limit=240, slow=True)
+@scenario(backends=("epoll",), limit=240, tag="slow")
 def a_full_value_cache_returns_its_memory_before_commands_are_rejected(env):
     c = env.cluster(nodes=1, groups=1, log_mib=64)
     node = c.nodes[0]
@@ -164,12 +164,12 @@ def store_and_read_large_elements(env, key_of):
     expect(max(peaks) < budget * 1.2, "the peaks before and after the restart are", peaks, "MiB")
 
 
-@scenario(backends=("epoll",), limit=400, slow=True)
+@scenario(backends=("epoll",), limit=400, tag="slow")
 def many_hashes_with_a_large_value_stay_within_the_budget(env):
     store_and_read_large_elements(env, lambda i: f"hash{i}")
 
 
-@scenario(backends=("epoll",), limit=400, slow=True)
+@scenario(backends=("epoll",), limit=400, tag="slow")
 def one_hash_with_many_large_values_stays_within_the_budget(env):
     store_and_read_large_elements(env, lambda i: "hash")
 

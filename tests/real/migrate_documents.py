@@ -89,7 +89,7 @@ def exports_and_imports_keep_documents_and_indexes(env):
         expect(json.loads(node.do("JSON.GET", key)) == json.loads(node.do("JSON.GET", "copy")) == json.loads(commands[0][3]), key)
 
 
-@scenario(heavy=True)
+@scenario(tag="background")
 def a_restore_into_a_running_cluster_recreates_the_indexes_of_its_keys(env):
     require_extension("search")
     target = pathlib.Path(env.dir, "backup")
@@ -152,7 +152,7 @@ def follow(env, kind, *options):
     return source, node, migration
 
 
-@scenario(heavy=True)
+@scenario(tag="background")
 def a_migration_follows_documents_and_indexes_and_reports_what_is_missing(env):
     source, node, migration = follow(env, REDIS_7)
     for text, status in (('{"x":[0.10000000000000002,100],"t":"Red","n":1.0}', 0), ('{"n":1,"t":"Red","x":[0.1000001,1e2]}', 1),
@@ -177,7 +177,7 @@ def a_migration_follows_documents_and_indexes_and_reports_what_is_missing(env):
     migration.run("--promote")
 
 
-@scenario(heavy=True)
+@scenario(tag="background")
 def a_migration_from_valkey_applies_the_rules_of_its_module(env):
     source, node, migration = follow(env, VALKEY)
     source.do("JSON.SET", "doc:2", "$", '{"n":3}')
@@ -188,7 +188,7 @@ def a_migration_from_valkey_applies_the_rules_of_its_module(env):
     until(60, "the empty document is fetched", lambda: node.do("JSON.GET", "doc:2") == b"{}")
 
 
-@scenario(heavy=True)
+@scenario(tag="background")
 def a_migration_by_scan_follows_the_definitions(env):
     source, node, migration = follow(env, REDIS_7, "--scan")
     define(source, rs=VALKEY_INFO, unclear="{}")

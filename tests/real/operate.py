@@ -103,7 +103,7 @@ def a_local_node_finds_another_sentinel_port_if_the_usual_one_is_taken(env):
     expect(int(args[args.index("--sentinel-port") + 1]) > c.port + 20000, args)
 
 
-@scenario(limit=120, slow=True, real_timers=True)
+@scenario(limit=120, tag="slow", real_timers=True)
 def a_local_cluster_grows_shrinks_and_keeps_its_members_across_restarts(env):
     c = Local(env)
     with Load([c.node(n) for n in (1, 3)], threads=2) as load:
@@ -134,7 +134,7 @@ def a_local_cluster_grows_shrinks_and_keeps_its_members_across_restarts(env):
     load.check(c.node(4))
 
 
-@scenario(limit=120, slow=True, real_timers=True)
+@scenario(limit=120, tag="slow", real_timers=True)
 def a_lost_disk_is_replaced_at_its_address_and_a_dead_node_by_a_spare(env):
     c = Local(env)
     with Load([c.node(1)], threads=2) as load:

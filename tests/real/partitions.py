@@ -94,7 +94,7 @@ def if_stable(groups):
     return groups if all(g["leader"] and len(g["replicas"]) == 3 for g in groups) else None
 
 
-@scenario(limit=180, slow=True, real_timers=True)
+@scenario(limit=180, tag="slow", real_timers=True)
 def only_the_majority_finishes_a_move_during_a_partition(env):
     """With four nodes and three replicas per group, one node is isolated while replicas move to and
     from it. It cannot change the configuration. The majority continues, and the cluster converges
@@ -209,20 +209,20 @@ def numbers(nodes):
     return [n.number for n in nodes]
 
 
-@scenario(limit=120, slow=True, real_timers=True)
+@scenario(limit=120, tag="slow", real_timers=True)
 def transfers_stay_atomic_while_the_main_leader_is_isolated(env):
     def cut(victim, rest):
         return apart([victim.number], numbers(rest)), rest
     run_bank_with_partitions(env, lead, cut, cut)
 
 
-@scenario(limit=120, slow=True, real_timers=True)
+@scenario(limit=120, tag="slow", real_timers=True)
 def transfers_stay_atomic_while_the_main_leader_cannot_send_or_cannot_receive(env):
     run_bank_with_partitions(env, lead, lambda victim, rest: (one_way([victim.number], numbers(rest)), rest),
                              lambda victim, rest: (one_way(numbers(rest), [victim.number]), rest))
 
 
-@scenario(limit=120, slow=True, real_timers=True)
+@scenario(limit=120, tag="slow", real_timers=True)
 def transfers_stay_atomic_and_continue_while_the_link_between_two_nodes_is_down(env):
     """Both nodes can reach the third, so leadership moves there and all clients are served."""
     def cut(victim, rest):
@@ -230,7 +230,7 @@ def transfers_stay_atomic_and_continue_while_the_link_between_two_nodes_is_down(
     run_bank_with_partitions(env, lambda c, _: spread(c), cut, cut)
 
 
-@scenario(limit=180, backends=("epoll",), slow=True, real_timers=True)
+@scenario(limit=180, backends=("epoll",), tag="slow", real_timers=True)
 def a_leader_with_packet_loss_is_on_probation_until_the_operator_ends_it(env):
     net, c = namespaced_cluster(env, 3, groups=1)
     c.up()

@@ -183,7 +183,7 @@ def snapshots_and_jobs_read_every_type(env):
     expect("b'499512.5'" in repr(summed), summed)
 
 
-@scenario(limit=180, backends=("epoll",), slow=True, real_timers=True)
+@scenario(limit=180, backends=("epoll",), tag="slow", real_timers=True)
 def concurrent_long_and_short_writes_lose_nothing(env):
     c = env.cluster(groups=1, log_mib=32).up()
     with Load(c.nodes, pause=0.001) as load:

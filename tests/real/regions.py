@@ -60,12 +60,12 @@ def nothing_acknowledged_is_lost_with_the_region_of_the_leaders(env):
     destroy_a_region(env, "east", "central")
 
 
-@scenario(limit=240, heavy=True, real_timers=True)
+@scenario(limit=240, tag="background", real_timers=True)
 def nothing_acknowledged_is_lost_with_the_second_region(env):
     destroy_a_region(env, "central", "east")
 
 
-@scenario(limit=240, heavy=True, real_timers=True)
+@scenario(limit=240, tag="background", real_timers=True)
 def nothing_acknowledged_is_lost_with_the_third_region(env):
     destroy_a_region(env, "west", "east")
 
@@ -97,7 +97,7 @@ def cluster_up_delays_the_links_between_zones_and_remembers_them(env):
     expect("zone east" in run([*cluster, "add"], check=True).stdout, "a fourth node must repeat the list")
 
 
-@scenario(limit=180, backends=("epoll",), heavy=True, real_timers=True)
+@scenario(limit=180, backends=("epoll",), tag="background", real_timers=True)
 def a_setting_and_a_migration_succeed_right_after_the_start_of_a_very_distant_cluster(env):
     source = Server(env, REDIS_7)
     source.do("SET", "a", 1)

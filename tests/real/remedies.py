@@ -38,7 +38,7 @@ def a_node_that_does_not_run_is_started(env, advice):
     n.start()
 
 
-@remedy("node-down", slow=True, real_timers=True)
+@remedy("node-down", tag="slow", real_timers=True)
 def a_replaced_host_is_removed_with_the_printed_command(env, advice):
     c = env.cluster(groups=1, log_mib=8, spares=1).up()
     c.nodes[2].pause()  # like a machine that is gone, it rejects no connection
@@ -167,7 +167,7 @@ def a_bug_is_reported_and_the_node_is_restarted(env, advice):
     restart(n)
 
 
-@remedy("files-damaged", slow=True, real_timers=True)
+@remedy("files-damaged", tag="slow", real_timers=True)
 def a_damaged_file_is_repaired_from_other_replicas(env, advice):
     c = env.cluster(groups=1, log_mib=8).up()
     n = c.nodes[0]
@@ -213,13 +213,13 @@ def fill_small_disks(env, advice, words):
     return c, keys
 
 
-@remedy("disk-full", heavy=True)
+@remedy("disk-full", tag="background")
 def keys_are_deleted_from_full_disks(env, advice):
     c, keys = fill_small_disks(env, advice, "delete keys")
     expect(c.execute("DEL", *keys[len(keys) // 4:]) > 0)
 
 
-@remedy("disk-full", heavy=True)
+@remedy("disk-full", tag="background")
 def a_full_cluster_gets_more_nodes(env, advice):
     c, _ = fill_small_disks(env, advice, "add nodes")
     for _ in range(3):
@@ -239,7 +239,7 @@ def linked(env):
     return site, centre
 
 
-@remedy("link-stopped", slow=True)
+@remedy("link-stopped", tag="slow")
 def a_link_that_has_stopped_at_a_gap_is_started_as_its_error_says(env, advice):
     site, centre = linked(env)
     site.do("XADD", "s", "MAXLEN", 0, "*", "v", 2)
@@ -250,7 +250,7 @@ def a_link_that_has_stopped_at_a_gap_is_started_as_its_error_says(env, advice):
     link(env, site, centre, "--accept-gap")
 
 
-@remedy("link-late", heavy=True)
+@remedy("link-late", tag="background")
 def a_link_that_has_not_run_for_a_minute_is_started(env, advice):
     site, centre = linked(env)
     advice.expect(centre, "Start each link")

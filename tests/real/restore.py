@@ -256,7 +256,7 @@ def voters(c):
     return [{r["node"] for r in g["replicas"]} for g in groups_of(c)]
 
 
-@scenario(limit=300, backends=("epoll",), slow=True, real_timers=True)
+@scenario(limit=300, backends=("epoll",), tag="slow", real_timers=True)
 def a_cluster_with_more_data_than_any_disk_is_restored_onto_the_same_disks(env):
     """Six nodes with 200 MiB each hold two replicas of 240 MiB. Half of that is in the full backup."""
     target, count, disk_mib = [f"{env.dir}/backup"], 3840, 200
@@ -423,7 +423,7 @@ def expect_hashes(c, hashes):
     c.expect_equal_digests(60)
 
 
-@scenario(limit=400, backends=("epoll",), real_timers=True, slow=True)
+@scenario(limit=400, backends=("epoll",), real_timers=True, tag="slow")
 def large_elements_survive_changes_of_the_layout_kills_and_a_restore(env):
     key = ["--encryption-key-file", f"{env.dir}/master.key"]
     run([env.synod, "key", "generate", key[1]], check=True)

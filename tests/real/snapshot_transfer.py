@@ -129,7 +129,7 @@ def snapshot_transfers_complete_when_the_sender_or_receiver_is_killed(env):
     fill.check(m)
 
 
-@scenario(limit=150, slow=True)
+@scenario(limit=150, tag="slow")
 def a_snapshot_blocked_by_a_full_disk_is_installed_after_space_is_freed(env):
     small = f"{env.dir}/small"
     os.mkdir(small)

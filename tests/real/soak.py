@@ -1,9 +1,9 @@
 #!/usr/bin/env python3
 """Soak tests with real processes.
 
-Usage: soak.py SYNOD --only level_off --minutes N                                  (make test SUITE=soak-real)
+Usage: soak.py SYNOD --only level_off --minutes N                                  (make test ONLY=soak-real)
        soak.py SYNOD --only random_faults --minutes N --history PROGRAM --clock LIBRARY
-               [--before OLDER] [--seed N] [--output DIR]                           (make test SUITE=faults)
+               [--before OLDER] [--seed N] [--output DIR]                           (make test ONLY=faults)
 
 A cluster serves a mixed workload at a fixed rate, with encryption, backup, a change feed, a search index, eviction and erasure. A run fails if
 an acknowledged write is lost, or if one of those features fails its check.
@@ -505,7 +505,7 @@ def report(samples):
 @scenario(limit=None, backends=("auto",), real_timers=True)
 def resources_level_off_under_a_constant_amount_of_live_data(env):
     if not env.options.minutes:
-        raise Skip("make test SUITE=soak-real runs it")
+        raise Skip("make test ONLY=soak-real runs it")
     key, target = os.path.join(env.dir, "master.key"), os.path.join(env.dir, "backup")
     cluster = env.cluster(groups=4)
     os.mkdir(target)
@@ -655,7 +655,7 @@ def soak_with_faults(env, nemesis):
 @scenario(limit=None, backends=("auto",), real_timers=True)
 def the_guarantees_hold_under_random_faults(env):
     if not (env.options.minutes and env.options.history):
-        raise Skip("make test SUITE=faults runs it")
+        raise Skip("make test ONLY=faults runs it")
     nemesis = Nemesis(env, choose_layout(env.rng))
     os.nice(-10)  # Otherwise a build on this machine can keep the rate from returning.
 

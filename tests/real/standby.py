@@ -160,12 +160,12 @@ def a_standby_is_promoted_and_back_and_by_force_under_transfers(env):
     transfer_and_promote(env, 1, 3)
 
 
-@scenario(limit=300, backends=("epoll",), heavy=True, real_timers=True)
+@scenario(limit=300, backends=("epoll",), tag="background", real_timers=True)
 def a_smaller_standby_of_a_sharded_cluster_is_promoted_under_transfers(env):
     transfer_and_promote(env, 4, 1)
 
 
-@scenario(limit=300, backends=("epoll",), slow=True, real_timers=True)
+@scenario(limit=300, backends=("epoll",), tag="slow", real_timers=True)
 def hosts_of_lanes_are_restored_promoted_and_recovered_with_one_replica_each(env):
     east_target, west_target = f"{env.dir}/east", f"{env.dir}/west"
     east = backed_up_cluster(env, [east_target], nodes=1, groups=4, cores=2).up(seconds=60)
@@ -203,7 +203,7 @@ def probe(port, path):
         return error.code
 
 
-@scenario(limit=180, backends=("epoll",), heavy=True, real_timers=True)
+@scenario(limit=180, backends=("epoll",), tag="background", real_timers=True)
 def an_encrypted_standby_grows_explains_mistakes_and_survives_killed_commands(env):
     key = ["--encryption-key-file", f"{env.dir}/key"]
     run([env.synod, "key", "generate", key[1]], check=True)
@@ -240,7 +240,7 @@ def an_encrypted_standby_grows_explains_mistakes_and_survives_killed_commands(en
     until(60, "the probe follows", lambda: probe(http, "/primary") == 200)
 
 
-@scenario(limit=240, backends=("epoll",), heavy=True, real_timers=True)
+@scenario(limit=240, backends=("epoll",), tag="background", real_timers=True)
 def a_second_standby_follows_a_planned_promotion_and_reports_a_forced_one(env):
     east = backed_up_cluster(env, [f"{env.dir}/east"], nodes=1, groups=2).up()
     ledger = Ledger(both := BothClusters(east), tellers=2, pause=0.01)
@@ -268,7 +268,7 @@ def a_second_standby_follows_a_planned_promotion_and_reports_a_forced_one(env):
     expect("yet to mark" not in run(standby(north, "status"), check=True).stdout)
 
 
-@scenario(limit=300, backends=("epoll",), heavy=True)
+@scenario(limit=300, backends=("epoll",), tag="background")
 def a_standby_follows_through_an_outage_of_minio_and_is_promoted(env):
     minio = Minio(env)
     variables = mock.patch.dict(os.environ, minio.variables)
@@ -291,7 +291,7 @@ def a_standby_follows_through_an_outage_of_minio_and_is_promoted(env):
     wait_role(west, "retired")
 
 
-@scenario(limit=300, backends=("epoll",), heavy=True, real_timers=True)
+@scenario(limit=300, backends=("epoll",), tag="background", real_timers=True)
 def a_standby_with_a_witness_survives_the_loss_of_any_node_and_is_promoted(env):
     east = backed_up_cluster(env, [f"{env.dir}/east"], nodes=1, groups=2).up()
     ledger = Ledger(both := BothClusters(east), tellers=2, pause=0.01)
@@ -319,7 +319,7 @@ def a_standby_with_a_witness_survives_the_loss_of_any_node_and_is_promoted(env):
     expect(west.execute("SET", "k", "v") == b"OK")
 
 
-@scenario(limit=180, backends=("epoll",), heavy=True, real_timers=True)
+@scenario(limit=180, backends=("epoll",), tag="background", real_timers=True)
 def a_standby_reports_its_last_role_without_a_majority_and_is_not_ready_while_damaged(env):
     east = backed_up_cluster(env, [f"{env.dir}/east"], nodes=1, groups=1).up()
     os.symlink(f"{env.dir}/east", link := f"{env.dir}/link")
@@ -349,7 +349,7 @@ def a_standby_reports_its_last_role_without_a_majority_and_is_not_ready_while_da
     expect(west.execute("GET", "k") == b"v")
 
 
-@scenario(limit=120, backends=("epoll",), heavy=True, real_timers=True)
+@scenario(limit=120, backends=("epoll",), tag="background", real_timers=True)
 def the_commands_of_the_guide_work_as_written(env):
     script, shown, first = [], [], free_ports(2)
     text = GUIDE.read_text().replace("7001", str(first)).replace("7002", str(first + 1))
@@ -369,7 +369,7 @@ def the_commands_of_the_guide_work_as_written(env):
         expect(line == "..." or re.search(pattern, output), f"the guide shows {line!r}, but the output is", output)
 
 
-@scenario(180, heavy=True, real_timers=True)
+@scenario(180, tag="background", real_timers=True)
 def indexes_are_built_again_after_each_promotion_and_restore(env):
     require_extension("search")
     def write(c, tag):

@@ -35,7 +35,7 @@ def expect_same(east, west, *commands):
         expect(east.execute(*command) == west.execute(*command), command, "differs")
 
 
-@scenario(limit=300, backends=("epoll",), heavy=True)
+@scenario(limit=300, backends=("epoll",), tag="background")
 def a_backlog_is_applied_while_readers_and_an_idle_transaction_use_the_standby(env):
     east, west, link = pair(env, 1, 3)
     with Ledger(east, tellers=2, pause=0.01):
@@ -55,7 +55,7 @@ def a_backlog_is_applied_while_readers_and_an_idle_transaction_use_the_standby(e
     expect_same(east, west, ["DBSIZE"], *(["DUMP", east.execute("RANDOMKEY")] for _ in range(200)))
 
 
-@scenario(limit=300, backends=("epoll",), heavy=True, real_timers=True)
+@scenario(limit=300, backends=("epoll",), tag="background", real_timers=True)
 def a_write_larger_than_the_standbys_log_entries_survives_the_loss_of_the_applier(env):
     east, west, _ = pair(env, 1, 3, primary_log_mib=64)
     keys = [f"{{tag}}{i}" for i in range(5000)]
@@ -82,7 +82,7 @@ def use_profile(c, profile, log_mib):
         n.extra = [word for word in n.extra if word not in (*SMALL, "--profile", "small")] + profile
 
 
-@scenario(limit=300, backends=("epoll",), heavy=True, real_timers=True)
+@scenario(limit=300, backends=("epoll",), tag="background", real_timers=True)
 def a_row_that_is_too_large_for_a_small_standby_arrives_after_the_remedy_in_the_status(env):
     east, west, _ = pair(env, 1, 1, primary_log_mib=64)
     # The first row fits in no log entry. The second strains the node's memory, and may arrive nevertheless.
@@ -153,7 +153,7 @@ def serve_as_s3(env, directory, hangs, downloads=None):
     return f"http://127.0.0.1:{server.server_port}"
 
 
-@scenario(limit=120, backends=("epoll",), heavy=True, real_timers=True)
+@scenario(limit=120, backends=("epoll",), tag="background", real_timers=True)
 def neither_a_stop_nor_a_forced_promotion_waits_for_a_store_that_hangs(env):
     hangs = threading.Event()
     east = backed_up_cluster(env, [f"{env.dir}/east"], nodes=1, groups=2).up(seconds=60)
@@ -174,7 +174,7 @@ def neither_a_stop_nor_a_forced_promotion_waits_for_a_store_that_hangs(env):
     expect(west.execute("APPEND", "k", "w") == 2)
 
 
-@scenario(limit=300, backends=("epoll",), heavy=True)
+@scenario(limit=300, backends=("epoll",), tag="background")
 def a_small_standby_applies_a_backlog_of_full_objects(env):
     downloads, target = [], f"{env.dir}/east"
     east = backed_up_cluster(env, [target], nodes=3, groups=6)
@@ -199,7 +199,7 @@ def a_small_standby_applies_a_backlog_of_full_objects(env):
     expect_same(east, west, ["MGET", *(f"k{i}" for i in range(120))])
 
 
-@scenario(limit=600, backends=("epoll",), heavy=True, real_timers=True)
+@scenario(limit=600, backends=("epoll",), tag="background", real_timers=True)
 def a_forced_promotion_with_many_keys_is_quick(env):
     keys = env.scale(100_000, 500_000)
     east, west, _ = pair(env, 1, 3)

@@ -118,5 +118,3 @@ TEST(missing_and_malformed_files_mean_no_limit)
     assert_int_equal(cgroup_memory_limit("./absent"), UINT64_MAX);
     end();
 }
-
-TEST_MAIN

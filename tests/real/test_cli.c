@@ -802,5 +802,3 @@ TEST(messages_lose_control_characters_and_credentials)
     terminal_clean_lines(strcpy(text, "a\r\n\tb"));
     assert_string_equal(text, "a?\n\tb");
 }
-
-TEST_MAIN

@@ -167,5 +167,3 @@ TEST(a_reply_that_is_not_a_trace_is_not_drawn)
     assert_false(trace_diagram_draw(&r, "GET", &out));
     assert_int_equal(out.size, 0);
 }
-
-TEST_MAIN

@@ -28,5 +28,3 @@ TEST(an_etcd_stream_succeeds_when_it_ends_and_only_with_data)
     buf_deinit(&out), buf_deinit(&results);
     mem_free(wire);
 }
-
-TEST_MAIN

@@ -210,5 +210,3 @@ TEST(a_job_whose_status_was_not_read_yet_has_not_ended)
 {
     assert_false(job_view_has_ended(&(struct job_view){0}));
 }
-
-TEST_MAIN

@@ -364,5 +364,3 @@ TEST(only_the_same_feed_may_be_copied_again_without_the_operator)
     assert_int_equal(FEED(5, {20}, {0}, false), LINK_REPLACED);
     assert_int_equal(FEED(5, {9}, {0}, true), LINK_REPLACED);
 }
-
-TEST_MAIN

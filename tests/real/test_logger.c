@@ -49,5 +49,3 @@ TEST(every_byte_of_a_message_stays_inside_one_printable_line)
     buf_deinit(&escaped);
     buf_deinit(&out);
 }
-
-TEST_MAIN

@@ -184,5 +184,3 @@ TEST(a_full_list_counts_its_overflow_and_survives_encoding)
     assert_false(stale_keys_decode(&decoded, bytes_of(encoded.data, encoded.size - 1)));
     buf_deinit(&encoded);
 }
-
-TEST_MAIN

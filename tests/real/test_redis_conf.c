@@ -325,5 +325,3 @@ TEST(a_password_file_in_the_style_of_other_images_is_not_ignored)
         assert_non_null(strstr(p->error, "set SYNOD_CONFIG"));
     }
 }
-
-TEST_MAIN

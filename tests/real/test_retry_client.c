@@ -148,5 +148,3 @@ TEST(only_an_error_reply_is_transient)
     r.type = CLIENT_ERROR;
     assert_true(retry_client_is_transient(&r));
 }
-
-TEST_MAIN

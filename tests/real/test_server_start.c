@@ -39,5 +39,3 @@ TEST(each_server_process_has_its_own_hash_secret)
     assert_int_not_equal(first, hash64_keyed(BYTES("key"), 0));
     assert_int_not_equal(first, hash_in_new_server());
 }
-
-TEST_MAIN

@@ -152,7 +152,7 @@ def random_database_command(rng, keys):
         *(random_command(rng, keys) for _ in range(8))])
 
 
-@scenario(limit=120, backends=("epoll",), slow=True)
+@scenario(limit=120, backends=("epoll",), tag="slow")
 def numbered_databases_behave_as_in_redis(env):
     peer, c = Peer(env), env.cluster(groups=4).up()
     rng, keys, history = env.rng, spread(c, 2) + TAGGED[:2], []
@@ -247,7 +247,7 @@ def trace_and_explain_show_the_phases_of_a_transaction(env):
     expect(received[-1] == [2, 2] and received[0].startswith(b"transaction over 2 groups"), received)
 
 
-@scenario(limit=60, backends=("epoll",), slow=True, real_timers=True)
+@scenario(limit=60, backends=("epoll",), tag="slow", real_timers=True)
 def a_mixed_pipeline_does_not_deadlock_during_failovers(env):
     """Pipelines single-group, cross-group and cluster-wide commands while leaders are paused. Some
     commands are resent and later ones wait for them, which must not deadlock. A deadlock shows as

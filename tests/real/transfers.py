@@ -63,7 +63,7 @@ def the_locks_of_a_dead_coordinator_are_released_soon(env):
     print(f"# {bank.summary()}; service resumed {', '.join(f'{s:.2f}' for s in took)} s after kill -9 of the coordinator", flush=True)
 
 
-@scenario(limit=120, backends=("epoll",), slow=True, real_timers=True)
+@scenario(limit=120, backends=("epoll",), tag="slow", real_timers=True)
 def transfers_stay_atomic_while_groups_split_merge_and_move(env):
     c = env.cluster(groups=4, spares=1).up()
     with Bank(c) as bank:

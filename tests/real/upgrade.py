@@ -9,7 +9,7 @@ The archives named unsupported-N are data directories of older versions.
 
 A loaded cluster is also upgraded node by node, rolled back, and upgraded permanently. The features
 must work throughout, and afterwards on the old data. Without --before, SYNOD with
---hold-cluster-version takes the place of the previous release. `make test SUITE=upgrade` passes the
+--hold-cluster-version takes the place of the previous release. `make test ONLY=upgrade` passes the
 program that tools/baseline builds.
 """
 import os
@@ -224,7 +224,7 @@ def data_of_an_unsupported_version_is_refused_with_a_remedy(env):
             expect(done.returncode == 1 and "`synod export`" in done.stderr and "`synod import`" in done.stderr, number, done.stderr)
 
 
-@scenario(limit=300, backends=("epoll",), heavy=True, real_timers=True)
+@scenario(limit=300, backends=("epoll",), tag="background", real_timers=True)
 def a_loaded_cluster_is_upgraded_rolled_back_and_upgraded_permanently(env):
     c = older(env)
     c.security_args = ["--secret-file", c.secret_file()]

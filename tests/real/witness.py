@@ -61,7 +61,7 @@ def two_nodes_and_a_witness_survive_killing_any_one(env):
     print(f"# longest stall {load.stall:.2f} s", flush=True)
 
 
-@scenario(limit=180, backends=("epoll",), heavy=True, real_timers=True)
+@scenario(limit=180, backends=("epoll",), tag="background", real_timers=True)
 def a_witness_stays_small(env):
     c, w = two_and_a_witness(env)
     value = os.urandom(1 * MB)
@@ -76,7 +76,7 @@ def a_witness_stays_small(env):
     expect(c.execute("GET", "large:699", node=w) == value)
 
 
-@scenario(limit=180, backends=("epoll",), slow=True, real_timers=True)
+@scenario(limit=180, backends=("epoll",), tag="slow", real_timers=True)
 def the_witness_preserves_the_writes_of_a_lost_disk(env):
     """Node 2 is down while node 1 and the witness acknowledge writes. Then node 1 loses its disk
     and node 2 returns.

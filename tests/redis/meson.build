@@ -15,13 +15,13 @@ endforeach
 # Sends the same random commands to redis-server and to synod. Skipped if redis-server is not
 # installed.
 redis_drive = executable('redis_drive', 'drive.c', dependencies: [node_extensions, world_dep, script_dep])
-test('redis_differential', python3, args: [files('differential.py'), redis_drive], suite: 'unit', timeout: 180)
+test('redis_differential', python3, args: [files('differential.py'), redis_drive], suite: ['unit', 'ci'], timeout: 180)
 # Every option in COMMAND DOCS of the installed servers: replies, events and resulting contents.
-test('redis_options', python3, args: [files('options.py'), redis_drive], suite: 'unit', timeout: 300)
+test('redis_options', python3, args: [files('options.py'), redis_drive], suite: ['unit', 'ci'], timeout: 300)
 # Every command against every type and encoding, in each key position.
-test('redis_matrix', python3, args: [files('matrix.py'), redis_drive], suite: 'unit', timeout: 300)
-# COMMAND against Redis 8.8 and Valkey 9.1. Skipped unless `make test SUITE=compat` has installed them.
-test('redis_command_info', python3, args: [files('command_info.py'), redis_drive], suite: 'unit')
+test('redis_matrix', python3, args: [files('matrix.py'), redis_drive], suite: ['unit', 'ci'], timeout: 300)
+# COMMAND against Redis 8.8 and Valkey 9.1. Skipped unless `make test ONLY=compat` has installed them.
+test('redis_command_info', python3, args: [files('command_info.py'), redis_drive], suite: ['unit', 'ci'])
 
 # Prints docs/reference/commands.md; with its path as argument, checks that it is up to date.
 redis_reference = executable('redis_reference', 'reference.c', dependencies: [node_extensions, redis_dep])

@@ -199,5 +199,3 @@ TEST(every_bitop_agrees_with_a_reference_model)
     }
     world_deinit(&w);
 }
-
-TEST_MAIN

@@ -540,5 +540,3 @@ TEST(truncated_or_out_of_range_rows_are_rejected)
     assert_false(ring_row_decode(buf_bytes(&bytes), &back));
     buf_deinit(&bytes);
 }
-
-TEST_MAIN

@@ -340,5 +340,3 @@ TEST(row_keys_sort_by_id_and_short_ids_keep_their_four_bytes)
     }
     buf_deinit(&key), buf_deinit(&before);
 }
-
-TEST_MAIN

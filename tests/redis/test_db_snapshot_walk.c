@@ -65,5 +65,3 @@ TEST(an_error_or_a_malformed_reply_has_no_effect)
     expect(&w, "*2\r\n:4\r\n$-1\r\n", false, PART(2, a, 0));
     snapshot_walk_deinit(&w), buf_deinit(&log);
 }
-
-TEST_MAIN

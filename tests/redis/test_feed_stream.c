@@ -168,5 +168,3 @@ TEST(a_feed_that_has_overflowed_ends_with_an_error)
     EXPECT_ERROR(&w, "xread streams " KEY " $", "FEEDGAP");
     world_deinit(&w);
 }
-
-TEST_MAIN

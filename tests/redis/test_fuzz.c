@@ -93,5 +93,3 @@ TEST(random_requests_keep_all_invariants_and_each_command_succeeds_sometimes)
                   (unsigned long long)stats.requests, (unsigned long long)stats.interrupted);
     if (getenv("FUZZ_PEAKS")) print_peaks(&stats);
 }
-
-TEST_MAIN

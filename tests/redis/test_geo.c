@@ -71,5 +71,3 @@ TEST(the_keys_of_georadius_include_its_store_destinations)
     EXPECT_RUN(&w, "command getkeys georadius_ro g 1 2 3 km", "['g']");
     world_deinit(&w);
 }
-
-TEST_MAIN

@@ -663,5 +663,3 @@ TEST(hgetex_and_hsetex_read_and_set_fields_with_a_ttl)
     EXPECT_RUN(&w, "exists h", "0");
     world_deinit(&w);
 }
-
-TEST_MAIN

@@ -164,5 +164,3 @@ TEST(a_value_with_flipped_bits_is_handled_safely)
     buf_deinit(&storage);
     world_deinit(&w);
 }
-
-TEST_MAIN

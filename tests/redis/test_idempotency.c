@@ -161,5 +161,3 @@ TEST(an_equal_fingerprint_does_not_reveal_the_reply_of_another_user)
     }
     world_deinit(&w);
 }
-
-TEST_MAIN

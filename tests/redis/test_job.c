@@ -908,5 +908,3 @@ TEST(truncated_or_overlong_encodings_are_rejected)
     buf_deinit(&b);
     world_deinit(&w);
 }
-
-TEST_MAIN

@@ -448,5 +448,3 @@ TEST(a_write_at_a_path_stores_only_the_chunks_that_change)
     CHECK(&w, "JSON.ARRTRIM k . 0 1", "2");
     world_deinit(&w);
 }
-
-TEST_MAIN

@@ -716,5 +716,3 @@ TEST(counts_and_records_agree_at_all_times_under_random_commands)
     }
     world_deinit(&w);
 }
-
-TEST_MAIN

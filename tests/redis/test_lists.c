@@ -65,5 +65,3 @@ TEST(lmovem_moves_items_one_by_one_or_in_bulk)
     EXPECT_RUN(&w, "lindex l -1", "'item 999'");
     world_deinit(&w);
 }
-
-TEST_MAIN

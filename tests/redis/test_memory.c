@@ -196,5 +196,3 @@ TEST(a_description_that_functions_share_is_not_copied_without_limit)
     world_deinit(&w);
     script_engine_free(engine);
 }
-
-TEST_MAIN

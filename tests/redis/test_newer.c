@@ -229,5 +229,3 @@ TEST(object_encoding_names_the_compact_encodings_of_redis_8)
     EXPECT_RUN(&w, "object encoding l", "'quicklist'");
     world_deinit(&w);
 }
-
-TEST_MAIN

@@ -278,5 +278,3 @@ TEST(a_double_has_the_shortest_digits_that_printf_finds)
             fail_msg("%s instead of %s", text, expected);
     }
 }
-
-TEST_MAIN

@@ -238,5 +238,3 @@ TEST(random_bytes_never_make_the_parser_read_past_the_end)
     }
     buf_deinit(&in), buf_deinit(&out);
 }
-
-TEST_MAIN

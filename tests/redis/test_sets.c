@@ -159,5 +159,3 @@ TEST(sort_rejects_hashes_strings_and_streams)
                "WRONGTYPE Operation against a key holding the wrong kind of value");
     world_deinit(&w);
 }
-
-TEST_MAIN

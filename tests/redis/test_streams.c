@@ -412,5 +412,3 @@ TEST(trimming_with_acked_removes_the_same_entries_as_a_model)
         world_deinit(&w);
     }
 }
-
-TEST_MAIN

@@ -752,5 +752,3 @@ TEST(a_staged_string_is_not_reused_after_its_chunks_have_expired)
     buf_deinit(&marker);
     world_deinit(&w);
 }
-
-TEST_MAIN

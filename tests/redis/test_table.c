@@ -257,5 +257,3 @@ TEST(help_lists_the_subcommands_and_itself_last)
     assert_string_equal(text + strlen(text) - strlen(end), end);
     world_deinit(&w);
 }
-
-TEST_MAIN

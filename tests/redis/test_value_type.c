@@ -91,5 +91,3 @@ TEST(every_type_is_restored_from_its_dump_as_the_same_type)
         world_deinit(&w);
     }
 }
-
-TEST_MAIN

@@ -133,5 +133,3 @@ TEST(intersections_and_differences_of_multiples_are_exact)
 #undef RUN
     world_deinit(&w);
 }
-
-TEST_MAIN

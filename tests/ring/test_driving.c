@@ -210,5 +210,3 @@ TEST(a_growing_cluster_has_few_neighbours_per_node_and_every_node_leads)
         }
     }
 }
-
-TEST_MAIN

@@ -610,5 +610,3 @@ TEST(a_held_group_delays_automatic_merges_but_not_those_of_an_operator)
     m.settings.layout.automatic = false;
     assert_int_equal(run(&m, MINUTE), 1);
 }
-
-TEST_MAIN

@@ -1327,5 +1327,3 @@ TEST(plans_for_tiny_clusters_are_close_to_the_optimum)
     assert_true(moved * 100 <= least_moved * 110);
     assert_true(off / 150 < least_off / 150 + 0.05);
 }
-
-TEST_MAIN

@@ -123,5 +123,3 @@ TEST(a_bad_edit_is_explained_and_changes_nothing)
     assert_false(colocation_decode(BYTES("b,a"), &rules));
     assert_false(colocation_decode(BYTES("none"), &rules));
 }
-
-TEST_MAIN

@@ -105,5 +105,3 @@ TEST(lowest_and_highest_match_a_linear_scan)
         free(w.memory);
     }
 }
-
-TEST_MAIN

@@ -608,5 +608,3 @@ TEST(the_settings_and_the_round_trip_times_survive_encoding)
     assert_false(layout_report_decode(buf_bytes(&bytes), &got));
     buf_deinit(&bytes);
 }
-
-TEST_MAIN

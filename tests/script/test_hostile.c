@@ -546,5 +546,3 @@ TEST(random_programs_always_get_a_reply)
     EXPECT_EVAL(&f, "return 'well'", "'well'");
     fixture_deinit(&f);
 }
-
-TEST_MAIN

@@ -494,5 +494,3 @@ TEST(the_options_of_cjson_take_effect)
     EXPECT_EVAL(&f, "return cjson.new().encode({cjson.encode_keep_buffer()})", "'[true]'");
     fixture_deinit(&f);
 }
-
-TEST_MAIN

@@ -106,5 +106,3 @@ TEST(compacted_effects_have_the_same_result_and_no_repeated_writes)
     }
     assert_true(removed > 1000);
 }
-
-TEST_MAIN

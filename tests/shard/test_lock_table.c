@@ -628,5 +628,3 @@ TEST(a_table_stays_usable_after_its_only_owner_drops_many_locks)
     locks_clear(&l);
     buf_deinit(&items);
 }
-
-TEST_MAIN

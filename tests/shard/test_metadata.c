@@ -388,5 +388,3 @@ TEST(a_joiner_does_not_go_back_to_a_configuration_before_its_own)
     shard_free(s);
     rig_deinit(&r);
 }
-
-TEST_MAIN

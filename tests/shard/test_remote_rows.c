@@ -414,5 +414,3 @@ TEST(a_view_over_fetched_rows_matches_the_remote_data)
         rig_free(r);
     }
 }
-
-TEST_MAIN

@@ -552,5 +552,3 @@ TEST(every_replica_matches_the_model_at_its_applied_position_on_rocksdb)
 {
     for (uint64_t seed = 101; seed <= 103; seed++) model_free(random_run(seed, true, 1200));
 }
-
-TEST_MAIN

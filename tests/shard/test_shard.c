@@ -953,5 +953,3 @@ TEST(a_lifetime_counts_from_the_time_of_day_while_a_snapshot_awaits_its_proposal
                      SHARD_DONE);
     rig_free(r);
 }
-
-TEST_MAIN

@@ -698,5 +698,3 @@ TEST(a_crash_at_any_step_leaves_the_old_state_the_marker_or_the_new_state_on_roc
 {
     crashes(true);
 }
-
-TEST_MAIN

@@ -581,5 +581,3 @@ TEST(a_sealed_group_is_neither_read_nor_written_until_it_is_opened)
     view_deinit(&v);
     site_deinit(&s);
 }
-
-TEST_MAIN

@@ -482,5 +482,3 @@ TEST(keys_outside_the_slots_are_refused)
     assert_false(view_wrote(&r->view));
     rig_free(r);
 }
-
-TEST_MAIN

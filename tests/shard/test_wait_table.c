@@ -120,5 +120,3 @@ TEST(a_waiter_that_stays_registered_can_be_woken_again)
     waits_drop(&w, x);
     assert_int_equal(w.count, 0);
 }
-
-TEST_MAIN

@@ -446,5 +446,3 @@ TEST(flushes_that_race_with_writes_wipes_clears_splits_and_snapshots_match_a_mod
         world_deinit(&m.w);
     }
 }
-
-TEST_MAIN

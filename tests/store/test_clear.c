@@ -436,5 +436,3 @@ TEST(the_clears_of_one_entry_walk_the_memtable_once_per_class)
     EXPECT_BYTES(world_get(&w, "a027", true), "v");
     world_deinit(&w);
 }
-
-TEST_MAIN

@@ -383,5 +383,3 @@ TEST(random_wipes_match_the_engine_in_memory)
     run_model(2, (struct engine_rocks_options){.drop_bytes_min = 1, .reclaim_pause_ms = 1});
     run_model(3, (struct engine_rocks_options){.drop_bytes_min = 20000, .reclaim_pause_ms = 1});
 }
-
-TEST_MAIN

@@ -175,5 +175,3 @@ TEST(an_erasure_waits_for_a_later_iterator_that_keeps_the_old_files)
     expect_erased(&s);
     store_deinit(&s);
 }
-
-TEST_MAIN

@@ -150,5 +150,3 @@ TEST(first_attempts_skip_the_block_cache_only_while_it_misses)
     assert_int_equal(first_attempts_that_miss(&w, 100, 200), 7);
     world_deinit(&w);
 }
-
-TEST_MAIN

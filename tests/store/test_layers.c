@@ -493,5 +493,3 @@ TEST(a_flush_on_another_thread_disturbs_no_reader)
         }
     }
 }
-
-TEST_MAIN

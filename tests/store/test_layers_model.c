@@ -392,5 +392,3 @@ TEST(layers_on_rocksdb_agree_with_the_model_through_flushes_and_crashes)
 {
     for (uint64_t seed = 1; seed <= 8; seed++) run_model(true, seed, 3000);
 }
-
-TEST_MAIN

@@ -460,5 +460,3 @@ TEST(a_pinned_position_is_stable_under_interleaved_and_concurrent_writes)
         memtable_free(c.table);
     }
 }
-
-TEST_MAIN

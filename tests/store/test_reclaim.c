@@ -605,5 +605,3 @@ TEST(many_small_files_are_joined)
     assert_rows_exist(&s, FILES);
     store_deinit(&s);
 }
-
-TEST_MAIN

@@ -754,5 +754,3 @@ TEST(restarts_do_not_accumulate_wal_files)
     assert_int_equal(count_files(dir, ".log"), 1);
     world_remove_dir(dir);
 }
-
-TEST_MAIN

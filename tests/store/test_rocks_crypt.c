@@ -462,5 +462,3 @@ TEST(a_truncated_or_replaced_file_is_detected_when_the_store_opens)
         store_deinit(&s);
     }
 }
-
-TEST_MAIN

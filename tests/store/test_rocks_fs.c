@@ -275,5 +275,3 @@ TEST(a_file_that_cannot_be_read_back_is_not_ingested)
     assert_true(ends > 0 && refused > 0);
     world_remove_dir(dir);
 }
-
-TEST_MAIN

@@ -1,2 +1,14 @@
-test('tools', python3, args: ['-B', files('test_tools.py')], kwargs: unit_test)
-test('remedies', python3, args: files('../../tools/remedies'), kwargs: unit_test)
+test('tools', python3, args: ['-B', files('test_tools.py')], kwargs: check_test)
+
+# The checks of the sources.
+tools = meson.project_source_root() / 'tools'
+test('format', find_program(tools / 'format'), args: '--check', kwargs: check_test)
+test('tidy', python3, args: ['-B', tools / 'tidy', '--gcc'], priority: 1, kwargs: check_test)
+test('tidy with clang', python3, args: ['-B', tools / 'tidy'], suite: 'verify', timeout: 300)
+test('remedies', python3, args: ['-B', tools / 'remedies'], kwargs: check_test)
+test('mutant tables', python3, args: ['-B', tools / 'mutants', 'check'], kwargs: check_test)
+if get_option('b_sanitize') == 'none' # a sanitizer adds symbols
+  foreach name : ['purity', 'layers']
+    test(name, python3, args: ['-B', tools / name, meson.project_build_root()], depends: [synod, sim_lib], kwargs: check_test)
+  endforeach
+endif

@@ -4,7 +4,7 @@ txn_explorer = executable('txn_explorer', 'explorer.c', 'explorer_group.c', 'exp
   c_args: '-DSYNOD_MUTANTS', include_directories: [test_inc, inc],
   dependencies: [redis_dep, view_dep, base_dep])
 
-# Only `make test SUITE=full` runs the largest searches.
+# Only `make test ONLY=full` runs the largest searches.
 txn_largest = ['one', 'one, recovered early', 'upgrade', 'read and written', 'two interactive', 'search and transaction',
   'search passes BEGIN', 'search and commands with faults', 'two batches']
 
@@ -50,9 +50,9 @@ foreach name, args : {
       '--failures', '1', '--impatience', '1', '--walks', '100000'],
     'walks in three groups': ['--groups', '3', '--access', 'www,rww,wr.', '--crashes', '1', '--changes', '2', '--losses', '1',
       '--failures', '1', '--walks', '50000']}
-  test('txn explorer ' + name, txn_explorer, args: args, suite: name in txn_largest ? 'explorer-full' : 'explorer', timeout: 300)
+  test('txn explorer ' + name, txn_explorer, args: args, suite: name in txn_largest ? ['explorer', 'background'] : ['explorer', 'ci'], timeout: 300)
 endforeach
-test('txn mutants', find_program('mutants.sh'), args: txn_explorer, suite: 'explorer', timeout: 300)
+test('txn mutants', find_program('mutants.sh'), args: txn_explorer, suite: ['explorer', 'ci'], timeout: 300)
 
 order_explorer = executable('order_explorer', 'order_explorer.c', files('../../src/txn/order.c'), c_args: '-DSYNOD_MUTANTS',
   include_directories: [test_inc, inc], dependencies: [base_dep])
@@ -63,17 +63,17 @@ foreach name, args : {
     'strict, with a loss and an error': ['--changes', '0', '--losses', '1', '--errors', '1', '--strict', '1'],
     'errors': ['--changes', '0', '--losses', '0', '--errors', '2'],
     'strict, with errors': ['--changes', '0', '--losses', '0', '--errors', '2', '--strict', '1']}
-  test('order explorer ' + name, order_explorer, args: args, suite: 'explorer', timeout: 300)
+  test('order explorer ' + name, order_explorer, args: args, suite: ['explorer', 'ci'], timeout: 300)
 endforeach
 foreach name, args : {
     'two changes': ['--changes', '2', '--losses', '0'],
     'a change and a loss': ['--changes', '1', '--losses', '1'],
     'strict, with a loss': ['--changes', '1', '--losses', '1', '--strict', '1'],
     'strict, with a change and an error': ['--changes', '1', '--losses', '0', '--errors', '1', '--strict', '1']}
-  test('order explorer ' + name, order_explorer, args: args, suite: 'explorer-full', timeout: 600)
+  test('order explorer ' + name, order_explorer, args: args, suite: ['explorer', 'background'], timeout: 600)
 endforeach
-test('order mutants', find_program('order_mutants.sh'), args: order_explorer, suite: 'explorer', timeout: 300)
+test('order mutants', find_program('order_mutants.sh'), args: order_explorer, suite: ['explorer', 'ci'], timeout: 300)
 
 receipt_explorer = executable('receipt_explorer', 'receipt_explorer.c', c_args: '-DSYNOD_MUTANTS',
   include_directories: [test_inc, inc], dependencies: [base_dep])
-test('receipt explorer', receipt_explorer, suite: 'explorer', timeout: 300)
+test('receipt explorer', receipt_explorer, suite: ['explorer', 'ci'], timeout: 300)

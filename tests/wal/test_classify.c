@@ -313,5 +313,3 @@ TEST(a_file_of_another_format_version_or_another_wal_is_reported)
     assert_non_null(strstr(g.error, "another log"));
     rig_deinit(&g);
 }
-
-TEST_MAIN

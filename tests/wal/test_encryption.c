@@ -323,5 +323,3 @@ TEST(a_dump_shows_every_kind_of_record_of_an_encrypted_wal)
         buf_bytes(&text), false));
     rig_deinit(&g);
 }
-
-TEST_MAIN

@@ -436,5 +436,3 @@ TEST(a_flipped_bit_or_a_lost_page_is_noticed_or_harmless)
     }
     assert_true(noticed > 60 && harmless > 20);
 }
-
-TEST_MAIN

@@ -167,5 +167,3 @@ TEST(a_segment_header_covers_its_whole_block)
                      WAL_DECODE_EMPTY);
     assert_int_equal(wal_segment_header_decode(bytes_of(page, 100), &back), WAL_DECODE_INVALID);
 }
-
-TEST_MAIN

@@ -505,5 +505,3 @@ TEST(a_location_of_another_entry_or_of_none_yields_no_entry)
     assert_string_equal(rig_read(&g, 1, 4), value_of(1, 4, 1));
     rig_deinit(&g);
 }
-
-TEST_MAIN

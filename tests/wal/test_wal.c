@@ -888,5 +888,3 @@ TEST(a_failed_read_during_recovery_is_never_taken_for_the_end_of_the_wal)
     mem_free(value);
     rig_deinit(&g);
 }
-
-TEST_MAIN

@@ -38,5 +38,3 @@ TEST(the_count_of_values_ignores_punctuation_in_strings)
     assert_int_equal(console_count_json_values(BYTES("[\"a,[{\\\",\", 1, {\"b\": 2}]")), 5);
     assert_int_equal(console_count_json_values(BYTES("[\"\\\\\", 1]")), 3);
 }
-
-TEST_MAIN

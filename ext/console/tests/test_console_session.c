@@ -41,5 +41,3 @@ TEST(a_token_in_use_expires_after_twelve_hours)
     assert_false(works_after(n, token, 30));
     console_sessions_free(n), mem_free(n);
 }
-
-TEST_MAIN

@@ -409,5 +409,3 @@ TEST(bad_arguments_and_a_user_without_the_right_are_rejected)
     call(k, "SYNOD HISTORY", "-NOPERM");
     cluster_deinit(&c);
 }
-
-TEST_MAIN

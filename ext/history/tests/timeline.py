@@ -71,7 +71,7 @@ def a_failed_disk_write_is_recorded_once_with_its_cause(env):
         node.kill()
 
 
-@scenario(backends=ONCE, heavy=True, limit=180, real_timers=True)
+@scenario(backends=ONCE, tag="background", limit=180, real_timers=True)
 def a_full_disk_is_recorded_on_that_disk_and_a_missing_file_waits_for_space(env):
     small = f"{env.dir}/small"
     os.mkdir(small)

@@ -20,7 +20,7 @@ def printed(env, node):
     return run([env.synod, "history", "--at", f"{node.host}:{node.port}"], check=True).stdout
 
 
-@scenario(backends=ONCE, limit=300, slow=True, real_timers=True)
+@scenario(backends=ONCE, limit=300, tag="slow", real_timers=True)
 def doctor_and_the_history_name_the_client_behind_each_incident_of_an_application(env):
     c = env.cluster(nodes=3, groups=4, log_mib=8).up()
     full = c.nodes[2]  # it reaches maxclients
@@ -56,7 +56,7 @@ def doctor_and_the_history_name_the_client_behind_each_incident_of_an_applicatio
         expect(re.search(rf"incident {kind} .*name=bad-{kind}", logs), kind, logs)
 
 
-@scenario(backends=ONCE, limit=240, heavy=True)
+@scenario(backends=ONCE, limit=240, tag="background")
 def the_alerts_about_applications_fire(env):
     c = with_http(env.cluster(nodes=3, groups=1, log_mib=8)).up()
     prometheus, fired = Prometheus(env, c.nodes), set()

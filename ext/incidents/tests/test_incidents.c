@@ -385,5 +385,3 @@ TEST(the_load_is_counted_by_user_and_only_administrators_see_it)
         expect_text(call(&f, ann, "SYNOD %s", denied[i]), "-NOPERM");
     finish(&f);
 }
-
-TEST_MAIN

@@ -82,7 +82,7 @@ def info_number(node, name):
     return int(re.search(rb"\n%s:(\d+)" % name.encode(), node.do("INFO", "everything", timeout=60))[1])
 
 
-@scenario(limit=3600, backends=("epoll",), heavy=True, real_timers=True)
+@scenario(limit=3600, backends=("epoll",), tag="background", real_timers=True)
 def searches_are_answered_during_batches_a_failover_a_split_and_an_alter(env):
     batches = env.scale(50, 1000)
     c = env.cluster(groups=1, log_mib=64).up()
@@ -113,7 +113,7 @@ def searches_are_answered_during_batches_a_failover_a_split_and_an_alter(env):
     expect(not any(info_number(n, "search_backfill_restarts") for n in c.nodes))
 
 
-@scenario(limit=300, backends=("epoll",), slow=True, real_timers=True)
+@scenario(limit=300, backends=("epoll",), tag="slow", real_timers=True)
 def deferred_documents_survive_abandoned_batches_and_a_full_disk(env):
     small = f"{env.dir}/small"
     os.mkdir(small)

@@ -376,5 +376,3 @@ TEST(the_timeout_stops_the_loading_of_one_document)
                  "Timeout");
     end(&f);
 }
-
-TEST_MAIN

@@ -309,5 +309,3 @@ TEST(the_cache_stays_within_the_memory_budget)
     check_cache(&f);
     tear_down(&f);
 }
-
-TEST_MAIN

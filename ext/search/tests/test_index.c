@@ -1303,5 +1303,3 @@ TEST(valkey_glide_gets_flat_replies_and_dialect_2)
     assert_int_equal(call(&f, "FT.INFO ix").type, REPLY_TYPE_ARRAY);
     tear_down(&f);
 }
-
-TEST_MAIN

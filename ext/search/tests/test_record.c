@@ -360,5 +360,3 @@ TEST(only_an_index_that_stems_depends_on_the_stemmer)
     fixture_deinit(&plain);
     fixture_deinit(&stemmed);
 }
-
-TEST_MAIN

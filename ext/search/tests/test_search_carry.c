@@ -312,5 +312,3 @@ TEST(a_standby_indexes_a_changed_field_of_a_large_hash_also_after_an_oversized_m
         stop(&t);
     }
 }
-
-TEST_MAIN

@@ -422,5 +422,3 @@ TEST(a_write_during_a_long_search_cannot_keep_a_key_that_the_search_leaves_out)
     slow_cluster = NULL;
     cluster_deinit(&c);
 }
-
-TEST_MAIN

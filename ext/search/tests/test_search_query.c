@@ -693,5 +693,3 @@ TEST(expressions_take_times_apart_and_change_case)
                             cases[i][1]);
     pair_close(p);
 }
-
-TEST_MAIN

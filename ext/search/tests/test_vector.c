@@ -409,5 +409,3 @@ TEST(an_approximate_search_finds_the_neighbours_and_a_selective_filter_makes_it_
         tear_down(&f);
     }
 }
-
-TEST_MAIN

@@ -397,5 +397,3 @@ TEST(on_request_the_other_nodes_report_the_role_of_a_replica_and_still_accept_wr
     expect_at(&c, 0, "INCR a", ":1\r\n");
     cluster_deinit(&c);
 }
-
-TEST_MAIN

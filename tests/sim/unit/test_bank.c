@@ -406,5 +406,3 @@ TEST(a_request_must_see_what_earlier_requests_of_its_pipeline_saw)
     setup(&k);
     BAD(&k, "at 2, but an earlier request", bank_pipeline_saw(&k.j, &pipeline, 0, 3, true));
 }
-
-TEST_MAIN

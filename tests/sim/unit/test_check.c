@@ -654,5 +654,3 @@ TEST(arbitrary_text_is_parsed_or_rejected)
         buf_deinit(&error);
     }
 }
-
-TEST_MAIN

@@ -559,5 +559,3 @@ TEST(small_histories_get_the_verdict_of_brute_force)
     assert_true(wrong > 10000 && (uint64_t)found * 1000 >= (uint64_t)wrong * 990);
     buf_deinit(&why);
 }
-
-TEST_MAIN

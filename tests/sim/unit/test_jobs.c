@@ -111,5 +111,3 @@ TEST(a_job_may_fail_only_for_a_cause_that_occurred)
     assert_false(jobs_may_fail(JOBS_FAULTS | JOBS_DROPPED, planted));
     assert_false(jobs_may_fail(JOBS_FAULTS | JOBS_DROPPED | JOBS_HIT_FAILING_KEY, strange));
 }
-
-TEST_MAIN

@@ -51,5 +51,3 @@ TEST(collections_reply_as_their_reference_models_expect)
 {
     for (uint64_t seed = 1; seed <= 60; seed++) run_seed(seed, 600);
 }
-
-TEST_MAIN

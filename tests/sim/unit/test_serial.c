@@ -230,5 +230,3 @@ TEST(a_snapshot_may_lack_a_key_only_if_it_had_expired_at_its_time)
     assert_false(accepts_empty_snapshot(50));
     assert_true(accepts_empty_snapshot(150));
 }
-
-TEST_MAIN

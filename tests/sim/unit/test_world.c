@@ -760,5 +760,3 @@ TEST(coupled_worlds_run_each_others_events_in_the_order_of_time)
     assert_true(world_now(b) == 5 * SECOND);
     world_free(b);
 }
-
-TEST_MAIN

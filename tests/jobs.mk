@@ -1,49 +1,34 @@
-# The suites of `make test SUITE=name`, for the Makefile. Each is a target test-NAME.
+# The background jobs: tests that need hours, root or foreign programs. `tools/seeds --jobs` runs them
+# all, and `make test ONLY=NAME` runs one. Each is a target job-NAME.
 
-SEEDS        ?= 5000
-SOAK_HOURS   ?= 8
 SOAK_MINUTES ?= 60
 FUZZ_SECONDS ?= 60
 LARGE_GB     ?= 5
 
-test-default: all ## Run the deterministic tests and one real scenario per feature (the default)
-	@tools/run-tests $(BUILD)
+job-mutants: deps ## Check that the tests detect each planted bug
+	tools/mutants run --no-search
 
-test-scenarios: all ## Run the other real scenarios of CI
-	@tools/run-tests $(BUILD) scenarios
+job-heavy: all ## Run the largest explorations, 2,000 fixed seeds, and all scenarios on both I/O backends
+	tools/run-tests $(BUILD) --level verify --only background,real --both-backends --reuse $(BUILD)/passed-heavy
 
-test-quick: all ## Run the unit tests, 20 simulator seeds and one real cluster
-	@tools/run-tests --quick $(BUILD)
+job-sanitizers: ## Run all unit tests, and more seeds and scenarios, under ASan and UBSan
+	@$(MAKE) --no-print-directory VARIANT=debug $(BUILD_debug)/build.ninja
+	tools/run-tests $(BUILD_debug) --level verify --only unit,sanitized,sanitized-long --reuse $(BUILD_debug)/passed
 
-test-slow: all ## Run the slow scenarios with real processes
-	@tools/run-tests $(BUILD) slow
-
-test-full: all ## Also run the largest explorations, more seeds, heavy scenarios and both I/O backends
-	@tools/run-tests --full $(BUILD)
-
-test-default-layout: all ## Run the client, application, large-value and job tests with one group
-	@tools/run-tests $(BUILD) default-layout
-
-test-threads: all ## Run the host tests under ThreadSanitizer, and the real-process tests, with I/O threads
+job-threads: all ## Run the host tests under ThreadSanitizer, and the real-process tests, with I/O threads
 	@$(MAKE) --no-print-directory VARIANT=tsan $(BUILD_tsan)/build.ninja
 	ninja -C $(BUILD_tsan) tests/host/unit tests/host/unit_dns
 	set -e; for unit in $(BUILD_tsan)/tests/host/unit $(BUILD_tsan)/tests/host/unit_dns; do \
 	    for file in $$($$unit | cut -d ' ' -f 1 | uniq); do SYNOD_TEST_IO_THREADS=4 $$unit $$file; done; \
 	done
-	SYNOD_TEST_IO_THREADS=4 tools/run-tests $(BUILD) real scenarios
+	SYNOD_TEST_IO_THREADS=4 tools/run-tests $(BUILD) --level verify --only real
 
-test-sim: simulator ## Run SEEDS simulator seeds (default: 5000)
-	$(BUILD)/synod-sim --seeds $(SEEDS)
-
-test-soak: simulator ## Run the simulator for SOAK_HOURS hours (default: 8)
-	$(BUILD)/synod-sim --soak-hours $(SOAK_HOURS)
-
-test-soak-real: program ## Look for leaks in a real cluster for SOAK_MINUTES minutes (default: 60)
+job-soak: program ## Look for leaks in a real cluster for SOAK_MINUTES minutes (default: 60)
 	/usr/bin/python3 tests/real/soak.py $(SYNOD) --only level_off --minutes $(SOAK_MINUTES)
 
 FAULTS_TEST = /usr/bin/python3 tests/real/soak.py --only random_faults --output $(BUILD) \
     --history $(BUILD)/history --clock $(abspath $(BUILD))/tests/real/clock.so
-test-faults: program fault-tools ## Inject random faults into a real cluster for SOAK_MINUTES minutes (needs root and micromamba)
+job-faults: program fault-tools ## Inject random faults into a real cluster for SOAK_MINUTES minutes (needs root and micromamba)
 	before=$(or $(BEFORE),$$(tools/baseline $(BUILD)/baseline)) && \
 	    $(FAULTS_TEST) $(SYNOD) --before "$$before" --minutes $(SOAK_MINUTES) --keep \
 	        --record $$(git describe --always --dirty --abbrev=12 --exclude '*'); \
@@ -51,11 +36,12 @@ test-faults: program fault-tools ## Inject random faults into a real cluster for
 
 # The run without a bug must pass, or the other failures would prove nothing.
 FAULT_BUGS ?= wal_in_page_cache majority_minus_one txn_read_ignores_prepared feed_forgets_outbox backup_skips_entry
-test-faults-canary: $(BUILD)/build.ninja fault-tools ## Check that random faults reveal five planted bugs (needs root and micromamba)
-	@$(MAKE) --no-print-directory VARIANT=edit program
-	$(FAULTS_TEST) $(BUILD_edit)/synod --seed 4 --minutes 2
+MUTATED = build-mutants/build/synod
+job-faults-mutants: $(BUILD)/build.ninja fault-tools ## Check that random faults reveal five planted bugs (needs root and micromamba)
+	tools/mutants build synod
+	$(FAULTS_TEST) $(MUTATED) --seed 4 --minutes 2
 	set -e; for bug in $(FAULT_BUGS); do echo "$$bug:"; \
-	    SYNOD_MUTANT=$$bug $(FAULTS_TEST) $(BUILD_edit)/synod --seed 4 --minutes 2 | grep -A 1 '^not ok'; \
+	    SYNOD_MUTANT=$$bug $(FAULTS_TEST) $(MUTATED) --seed 4 --minutes 2 | grep -A 1 '^not ok'; \
 	done
 
 fault-tools: $(BUILD)/toolchains
@@ -64,27 +50,18 @@ fault-tools: $(BUILD)/toolchains
 	$(BUILD)/toolchains/bin/go test -C tests/apps/go ./history
 	$(BUILD)/toolchains/bin/go build -C tests/apps/go -o $(abspath $(BUILD))/history ./history
 
-test-large: program ## Measure routine operations on nodes with LARGE_GB of data (default: 5; needs ten times that of disk)
+job-large: program ## Measure routine operations on nodes with LARGE_GB of data (default: 5; needs ten times that of disk)
 	/usr/bin/python3 tests/real/large_data.py $(SYNOD) --long --gb $(LARGE_GB)
 
-test-canary: deps ## Check that the tests detect each deliberately planted bug
-	tools/canary
-
-test-coverage: ## Measure the branch coverage of CI's tests, and write docs/internals/coverage.md
-	@tools/deps --coverage
-	@$(MAKE) --no-print-directory VARIANT=coverage all
-	tools/coverage run
-	tools/coverage page
-
-test-fuzz: all ## Run each fuzzer for FUZZ_SECONDS seconds (default: 60)
+job-fuzz: all ## Run each fuzzer for FUZZ_SECONDS seconds (default: 60)
 	tools/fuzz $(FUZZ_SECONDS)
 
-test-compat: $(BUILD)/build.ninja ## Compare the data commands with Redis 8.8 and Valkey 9.1
+job-compat: $(BUILD)/build.ninja ## Compare the data commands with Redis 8.8 and Valkey 9.1
 	@ninja -C $(BUILD) synod tests/redis/redis_drive
 	@tools/compat $(BUILD)
 
 APPS_TEST = PATH="$(abspath $(BUILD))/toolchains/bin:$$PATH" /usr/bin/python3
-test-apps: program $(BUILD)/toolchains $(BUILD)/juicefs ## Test libraries such as Sidekiq and go-redis during faults (needs micromamba)
+job-apps: program $(BUILD)/toolchains $(BUILD)/juicefs ## Test libraries such as Sidekiq and go-redis during faults (needs micromamba)
 	@tools/deps --apps
 	/usr/bin/python3 tests/real/apps.py $(SYNOD) --long --node-modules $(BUILD)/tests/real/apps
 	PYTHONPATH=tests/real /usr/bin/python3 ext/sentinel/tests/sentinel.py $(SYNOD) --long --node-modules $(BUILD)/tests/real/npm
@@ -104,21 +81,21 @@ $(BUILD)/toolchains: | $(BUILD)/build.ninja
 	micromamba create -y -q -p $(abspath $@) -c conda-forge go-nocgo=1.26 rust=1.95
 
 VENV = $(BUILD)/tests/venv
-test-pip: program ## Test the Python package in a fresh virtual environment with the newest redis-py
+job-pip: program ## Test the Python package in a fresh virtual environment with the newest redis-py
 	@tools/deps --apps
 	/usr/bin/python3 -m venv --clear $(VENV) && cp -r python $(VENV)/package
 	$(VENV)/bin/pip install -q ./$(VENV)/package
 	$(VENV)/bin/python tests/real/python_package.py $(SYNOD) --io epoll
 	$(VENV)/bin/python tests/real/libraries.py $(SYNOD) --io epoll --node-modules $(abspath $(BUILD))/tests/real/npm
 
-test-console: program ## Test the web console in Chromium
+job-console: program ## Test the web console in Chromium
 	@tools/deps --console
 	mkdir -p $(BUILD)/tests/console
 	cp ext/console/tests/browser/* $(BUILD)/tests/console
 	npm ci --prefix $(BUILD)/tests/console --no-audit --no-fund --ignore-scripts
 	node $(BUILD)/tests/console/browser.js $(SYNOD)
 
-test-helm: program $(BUILD)/kubernetes ## Test the Helm chart's life cycle (needs root and micromamba)
+job-helm: program $(BUILD)/kubernetes ## Test the Helm chart's life cycle (needs root and micromamba)
 	@tools/deps --helm
 	PATH="$$PATH:$(CURDIR)/$(BUILD)/kubernetes/bin" /usr/bin/python3 tests/real/helm.py $(SYNOD) --io epoll
 
@@ -127,7 +104,7 @@ $(BUILD)/kubernetes: | $(BUILD)/build.ninja
 	    kubernetes-helm=4.2.0 kubernetes-server=1.34.3 kubernetes-client=1.34.3 etcd=3.4.16
 
 BACKUP_TEST = PATH="$$PATH:$(CURDIR)/$(BUILD)/s3-servers/bin" /usr/bin/python3
-test-backup: program $(BUILD)/s3-servers ## Test backups against MinIO and SeaweedFS (needs micromamba)
+job-backup: program $(BUILD)/s3-servers ## Test backups against MinIO and SeaweedFS (needs micromamba)
 	@ninja -C $(BUILD) tests/backup/unit tests/backup/object_drive
 	$(BACKUP_TEST) tests/real/object_stores.py $(SYNOD) --long --io epoll
 	$(BACKUP_TEST) tests/real/encryption.py $(SYNOD) --long --only backups
@@ -140,14 +117,14 @@ $(BUILD)/s3-servers: | $(BUILD)/build.ninja
 	micromamba create -y -q -p $(CURDIR)/$@ -c conda-forge \
 	    minio-server=2025.01.20.14.49.07 seaweedfs=4.18
 
-test-feed: program simulator ## Test change feeds in the simulator, and on real processes that fail
+job-feed: program simulator ## Test change feeds in the simulator, and on real processes that fail
 	$(BUILD)/synod-sim --mode feed --seeds 200 --require 'feed_*'
 	/usr/bin/python3 tests/real/feeds.py $(SYNOD) --long
 	/usr/bin/python3 tests/real/feed_tools.py $(SYNOD) --io epoll
 	/usr/bin/python3 tests/real/feed_commands.py $(SYNOD) --io epoll
 
 # Runs each tests/real/migrate*.py, also after one of them has failed.
-test-migrate: program ## Test live migration from Redis 7.0 and 8.8, Valkey 9.1 and Kvrocks (needs micromamba)
+job-migrate: program ## Test live migration from Redis 7.0 and 8.8, Valkey 9.1 and Kvrocks (needs micromamba)
 	@tools/deps --apps
 	set -e; SYNOD_REFERENCES=$$(tools/references); export SYNOD_REFERENCES; status=0; \
 	SYNOD_KVROCKS=$$(tools/references --kvrocks); export SYNOD_KVROCKS; \
@@ -158,7 +135,7 @@ test-migrate: program ## Test live migration from Redis 7.0 and 8.8, Valkey 9.1 
 
 SPARK = $(abspath $(BUILD))/spark
 # pip builds inside the folder that it installs, so it gets a copy.
-test-spark: program $(BUILD)/spark/engines.txt ## Test the Python package with DuckDB, Polars, Dask and Spark (needs micromamba)
+job-spark: program $(BUILD)/spark/engines.txt ## Test the Python package with DuckDB, Polars, Dask and Spark (needs micromamba)
 	rm -rf $(SPARK)/package && cp -r python $(SPARK)/package
 	$(SPARK)/bin/pip install -q --root-user-action ignore --no-index --no-deps \
 	    --no-build-isolation --force-reinstall $(SPARK)/package
@@ -173,23 +150,23 @@ $(BUILD)/spark: | $(BUILD)/build.ninja
 	micromamba create -y -q -p $(SPARK) -c conda-forge python=3.12 pyspark=4.1.2 openjdk=21 \
 	    pyarrow=25.0.0 pandas=3.0.6 redis-py=7.4.0 pip setuptools
 
-test-upgrade: program ## Test a rolling upgrade from the baseline commit, or from the program BEFORE
+job-upgrade: program ## Test a rolling upgrade from the baseline commit, or from the program BEFORE
 	before=$(or $(BEFORE),$$(tools/baseline $(BUILD)/baseline)) && \
 	    /usr/bin/python3 tests/real/upgrade.py $(SYNOD) --long --before "$$before"
 
-test-deb: deb ## Install the Debian package in three containers and test it (needs root)
+job-deb: deb ## Install the Debian package in three containers and test it (needs root)
 	@tools/deps --deb-test
 	tests/real/package.sh $(BUILD)/synod.deb
 
 DEBIAN_ROOTS = $(BUILD)/debian/bookworm $(BUILD)/debian/trixie
-test-dist: dist $(DEBIAN_ROOTS) ## Run the tarball on bare Debian 12 and 13 (needs root)
+job-dist: dist $(DEBIAN_ROOTS) ## Run the tarball on bare Debian 12 and 13 (needs root)
 	@tools/deps --dist-test
 	tests/real/tarball.sh $(BUILD)/dist $(DEBIAN_ROOTS)
 
-test-debian-13: $(BUILD)/debian/trixie ## Run `make test` on HEAD in a fresh Debian 13, as a user with sudo (needs root)
+job-debian-13: $(BUILD)/debian/trixie ## Run `make test` on HEAD in a fresh Debian 13, as a user with sudo (needs root)
 	tools/debian-test $<
 
-test-container: $(BUILD)/debian/bookworm $(BUILD)/compose ## Build the image and run the Compose file (needs root and micromamba)
+job-container: $(BUILD)/debian/bookworm $(BUILD)/compose ## Build the image and run the Compose file (needs root and micromamba)
 	@tools/deps --container-test
 	PATH="$$PATH:$(CURDIR)/$(BUILD)/compose/bin" /usr/bin/python3 tests/real/container.py $(BUILD)/debian/bookworm
 
@@ -200,7 +177,7 @@ $(DEBIAN_ROOTS):
 	@tools/deps --dist-test
 	@tools/debian-root $@
 
-test-arm64: program dist-arm64 $(ARM64)/machine ## Run the arm64 tarball in QEMU beside x86-64 nodes (needs root)
+job-arm64: program dist-arm64 $(ARM64)/machine ## Run the arm64 tarball in QEMU beside x86-64 nodes (needs root)
 	@tools/deps --arm64-test
 	/usr/bin/python3 tests/real/arm64.py $(SYNOD) --arm64 $(ARM64)
 
