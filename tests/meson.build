@@ -30,6 +30,9 @@ foreach file, table : {'redis/internal/participant.c': 'redis', 'redis/internal/
     depend_files: 'mutants' / table + '.txt', command: [python3, '-B', files('../tools/mutants'), 'plant', 'src' / file, '@OUTPUT@'])}
 endforeach
 
+engine_mem_dep = declare_dependency(include_directories: test_inc, dependencies: layers_dep,
+  link_with: static_library('engine_mem', 'store/engine_mem.c', dependencies: layers_dep, include_directories: test_inc))
+
 subdir('sim')
 subdir('base')
 subdir('paxos')

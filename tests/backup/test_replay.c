@@ -16,6 +16,7 @@
 #include "shard/entry.h"
 #include "shard/key_layout.h"
 #include "store/memtable.h"
+#include "store/engine_mem.h"
 
 #include <stdio.h>
 

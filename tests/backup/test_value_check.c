@@ -5,6 +5,7 @@
 #include "backup/value_check.h"
 #include "redis/encoding/collection.h"
 #include "shard/key_layout.h"
+#include "store/engine_mem.h"
 
 #define META_KEY BYTES("\0\5m\0\0\0\0\0\0key")
 #define OBJID    7

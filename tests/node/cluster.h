@@ -14,6 +14,7 @@
 #include "node/node.h"
 #include "redis/index/indexer.h"
 #include "sim/world/world.h"
+#include "store/engine_mem.h"
 
 #ifndef CLUSTER_MAX /* a test with more nodes has its own build of the harness */
 #define CLUSTER_MAX 5

@@ -1,5 +1,5 @@
 # Tests on small simulated clusters (cluster.h).
-cluster_dependencies = [node_dep, sim_world_dep, layers_dep, cmocka]
+cluster_dependencies = [node_dep, sim_world_dep, engine_mem_dep, cmocka]
 cluster_lib = static_library('test_cluster', 'cluster.c', 'internal_requests.c',
   include_directories: test_inc, dependencies: cluster_dependencies)
 cluster_dep = declare_dependency(link_with: cluster_lib, include_directories: test_inc,

@@ -12,6 +12,7 @@
 #include "shard/effects.h"
 #include "shard/key_layout.h"
 #include "shard/shard.h"
+#include "store/engine_mem.h"
 
 #include <errno.h>
 

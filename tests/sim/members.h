@@ -17,6 +17,7 @@
 #include "sim/host_set.h"
 #include "sim/sim.h"
 #include "sim/world/world.h"
+#include "store/engine_mem.h"
 
 #define SIM_NODES_MAX   NODE_POSITIONS /* maximum number of hosts that can run a node */
 #define SIM_GROUPS_MAX  128

@@ -31,5 +31,5 @@ sim_lib = static_library('synod_sim',
   files('workloads/feed.c', 'workloads/feed_commands.c', 'checkers/feed_copy.c', 'features.c'),
   files('checkers/progress.c', 'checkers/promptness.c', 'checkers/failover.c',
   'checkers/findings.c', 'checkers/majority.c', 'faults/outage.c'),
-  link_with: grammar_lib, include_directories: test_inc, dependencies: [sim_world_dep, check_dep, sim_reply_dep, node_dep, layers_dep])
-sim_dep = declare_dependency(link_with: sim_lib, dependencies: [sim_world_dep, check_dep, sim_reply_dep, node_dep, layers_dep])
+  link_with: grammar_lib, include_directories: test_inc, dependencies: [sim_world_dep, check_dep, sim_reply_dep, node_dep, engine_mem_dep])
+sim_dep = declare_dependency(link_with: sim_lib, dependencies: [sim_world_dep, check_dep, sim_reply_dep, node_dep, engine_mem_dep])

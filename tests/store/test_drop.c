@@ -6,6 +6,7 @@
 #include "store/rocks_fs.h"
 #include "store/rocks_views.h"
 #include "base/fields.h"
+#include "store/engine_mem.h"
 
 #include <pthread.h>
 

@@ -5,6 +5,7 @@
 #include "base/prng.h"
 #include "store/rocks_pieces.h"
 #include "base/fields.h"
+#include "store/engine_mem.h"
 
 #include <dirent.h>
 #include <fcntl.h>

@@ -6,6 +6,7 @@
 #include "test.h"
 #include "pool.h"
 #include "store/layers.h"
+#include "store/engine_mem.h"
 
 #include <ftw.h>
 #include <rocksdb/c.h>

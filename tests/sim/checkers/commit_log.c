@@ -7,6 +7,7 @@
 #include "redis/internal/participant.h"
 #include "shard/effects.h"
 #include "sim/standby.h"
+#include "store/engine_mem.h"
 
 #include <inttypes.h>
 

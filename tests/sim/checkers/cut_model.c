@@ -9,6 +9,7 @@
 #include "shard/effects.h"
 #include "shard/entry.h"
 #include "shard/key_layout.h"
+#include "store/engine_mem.h"
 
 #include <stdio.h>
 

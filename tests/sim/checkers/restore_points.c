@@ -8,6 +8,7 @@
 #include "shard/entry.h"
 #include "sim/checkers/cut_model.h"
 #include "sim/members.h"
+#include "store/engine_mem.h"
 
 #include <inttypes.h>
 #include <stdlib.h>

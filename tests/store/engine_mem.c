@@ -2,7 +2,7 @@
  * that every ingestion replaces. A batch is therefore atomic, and an iterator keeps the array that
  * it started with. The simulated disk outlives the engines opened on it, as files outlive
  * processes. */
-#include "store/engine.h"
+#include "store/engine_mem.h"
 
 #include "base/array.h"
 #include "base/assert.h"
