@@ -381,11 +381,11 @@ static void join_after_a_refused_start(bool removed)
     cluster_start(&c, 3);
     cluster_run(&c, 2000);
     assert_null(m->node);
-    assert_non_null(strstr(m->fatal_message, "start with --join 10.0.0."));
+    assert_non_null(strstr(m->fatal_message, "start with --seeds 10.0.0."));
 
     m->config.initial_cluster = NULL;
     m->config.groups = m->config.replicas = 0;
-    m->config.join = c.member[0].peer;
+    m->config.seeds = (struct node_seeds){c.member[0].peer, .never_bootstrap = true};
     cluster_start(&c, 3);
     cluster_run(&c, 2000);
     assert_non_null(strstr(m->fatal_message, "restarts to join"));

@@ -69,7 +69,7 @@ def check_hints():
                            ("log chek d", "did you mean 'check'?"),
                            ("set replica 3", "did you mean 'replicas'?"),
                            ("explain --txet GET a", "did you mean '--text'?"),
-                           ("server --intial-cluster x", "did you mean '--initial-cluster'?"),
+                           ("server --intial-size 3", "did you mean '--initial-size'?"),
                            ("server --io epol", "did you mean 'epoll'?"),
                            ("job query COUNT --limit memroy=1gb", "did you mean 'memory'?"),
                            (f"server --config {config.name}", ":2: unknown option 'memroy' (did you mean 'memory'?)"),

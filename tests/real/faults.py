@@ -364,7 +364,7 @@ def a_node_with_a_different_initial_cluster_is_rejected_and_exits(env):
     n.extra = ["--initial-cluster", f"{n.peer},{c.nodes[0].peer},{c.nodes[1].peer}"]
     n.start()
     expect(n.ended() == 1, "the exit status is not 1; log:", n.log_text()[-300:])
-    expect("cluster" in n.log_text() and "--initial-cluster" in n.log_text(), n.log_text()[-300:])
+    expect("belongs to cluster" in n.log_text() and "the same --seeds" in n.log_text(), n.log_text()[-300:])
     expect(c.nodes[0].do("SET", "a", "1") == b"OK")
 
 
@@ -593,7 +593,7 @@ def a_node_that_lost_its_disk_is_rejected_and_exits(env):
         expect(n.ended() == 1, "the exit status is not 1; log:", n.log_text()[-300:])
         last = n.log_text().strip().splitlines()[-1]
         expect("lost its disk" in last, "the log does not name the cause:", last)
-        expect("Mount that directory" in last and "--join" in last, "the log does not name the remedy:", last)
+        expect("Mount that directory" in last and "--seeds" in last, "the log does not name the remedy:", last)
         load.wait_progress(100)
         n.start()  # a second attempt is rejected too
         expect(n.ended() == 1, "the exit status of the second attempt is not 1")

@@ -337,7 +337,7 @@ def the_advice_after_a_lost_disk_works(env):
     n.kill()
     shutil.rmtree(n.dir)
     expect(n.start().ended() == 1)
-    n.start_args = ["--join", re.search(r"start with --join (\S+)", n.log_text())[1]]
+    n.start_args = re.search(r"start with (--seeds \S+ --bootstrap no)", n.log_text())[1].split()
     n.start()
     until(60, "the node joins with a new id", lambda: n.status()["cluster"]["self"] == 4 and n.do("GET", "a") == b"kept")
     expect("id is outside the valid range" not in n.log_text(), n.log_text())

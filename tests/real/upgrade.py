@@ -292,6 +292,7 @@ def new_nodes_join_a_cluster_of_the_previous_version_with_a_secret(env):
         n = c.newcomer()
         n.start_args = [option, old.peer]
         read(c.joined(n.start()), "old")
+        expect(("--join is deprecated; replace it with --seeds" in n.log_text()) == (option == "--join"), n.log_text())
 
 
 def replace_program(program, *nodes):

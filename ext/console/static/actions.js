@@ -78,7 +78,7 @@ export function explainRecovery(node) {
     groups.some(lacksMajority)
       ? step("The cluster has lost a majority,", "so no node can be added or removed. If too few nodes can return, follow “Recover from a lost majority” in the guide on recovery.")
       : step("Or replace it", "if its disk or machine is lost. Start a node with an empty data directory and ",
-        code(`--join ${healthy.peer}`), `. If node ${node.id} is still listed afterwards, Remove appears beside it.`));
+        code(`--seeds ${healthy.peer}`), `. If node ${node.id} is still listed afterwards, Remove appears beside it.`));
 }
 
 export const successors = (group) => group.replicas.filter((replica) => replica.role === "follower");

@@ -20,7 +20,7 @@ struct layout_args {
 #define LAYOUT_OPTIONS(args)                                                                       \
     {"nodes", OPTION_TEXT, &(args).nodes, .value = "NAME,...",                                     \
      .help = "The new cluster's initial nodes, under any names. List them in the "     \
-             "order of --initial-cluster or --seeds, without witnesses. Default: none."},          \
+             "order of --seeds, without witnesses. Default: none."},                               \
     {"node", OPTION_TEXT, &(args).node, .value = "NAME",                                           \
      .help = "The one of --nodes for which DIR is restored. Default: none."},                      \
     {"zones", OPTION_TEXT, &(args).zones, .value = "NAME,...",                                     \

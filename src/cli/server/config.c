@@ -101,7 +101,7 @@ static int server_options_finish(struct server_options *o, const char *command,
     if (o->witness && !*o->join && !seeds)
         return cli_usage(
             command,
-            "--witness requires --join or --seeds, because the initial nodes must store data");
+            "--witness requires --seeds, because the initial nodes must store data");
     if (o->witness && o->cores > 1)
         return cli_usage(command,
                          "a witness runs no commands, so it needs one core; remove --cores");
@@ -454,13 +454,9 @@ static void add_cluster_options(struct buf *all, struct server_options *o, struc
         {"bootstrap", OPTION_CHOICE, &s->bootstrap, .choices = no_yes_choices, .value = "yes|no",
          .help = "With --seeds: whether a new cluster may be created if no seed knows of one. Set "
                  "it to no after installation. Default: yes."},
-        {"initial-cluster", OPTION_TEXT, &s->initial_cluster, .value = "HOST:PORT,...",
-         .rare = true,
-         .help = "Bootstrap a new cluster from the nodes with these peer addresses. Give every "
-                 "node the same list, including its own address. Default: a single-node cluster."},
-        {"join", OPTION_ADDRESS, o->join, .value = "HOST:PORT", .rare = true,
-         .help =
-             "Join an existing cluster through the member with this peer address. Default: none."},
+        /* A node of 0.13 must start with its old command line. */
+        {"initial-cluster", OPTION_TEXT, &s->initial_cluster, .value = "LIST", .retired = true},
+        {"join", OPTION_ADDRESS, o->join, .value = "HOST:PORT", .retired = true},
         {"witness", OPTION_FLAG, &o->witness,
          .help = "With --seeds: vote and store the replicated log, but store no data and "
                  "never lead."},

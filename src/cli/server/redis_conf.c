@@ -59,7 +59,7 @@ void redis_conf_options(struct redis_conf *r, struct buf *table)
 
 static const char replication_remedy[] =
     "this node would accept writes as a separate database; copy the data with `synod migrate`, "
-    "and add nodes with --join";
+    "and add nodes with --seeds";
 static const char quorum_remedy[] =
     "a single node would accept writes without any replica; run three nodes, whose majority stores "
     "every write, and remove the directive";

@@ -434,6 +434,14 @@ static uint32_t job_slots(const struct server_options *o, uint64_t memory)
     return cpus <= 2 ? 1 : cpus > JOB_SLOTS_MAX ? JOB_SLOTS_MAX : (uint32_t)cpus - 1;
 }
 
+static void warn_of_retired_options(const struct server_options *o)
+{
+    if (o->has_seeds || o->lanes.self.index || (!*o->join && !o->initial_count)) return;
+    log_line(NULL, LOG_LEVEL_WARN,
+             *o->join ? "--join is deprecated; replace it with --seeds and --bootstrap no"
+                      : "--initial-cluster is deprecated; give the same list to --seeds instead");
+}
+
 static void initial_cluster_join(const struct server_options *o, char *out, size_t size)
 {
     size_t at = 0;
@@ -565,6 +573,7 @@ static bool server_open(struct server *s, struct server_options *o, char *error,
     if (!open_host_and_engine(s, o, memory, error, error_size) ||
         !io_threads_configure(s, o, memory, error, error_size))
         return false;
+    warn_of_retired_options(o);
     initial_cluster_join(o, s->initial_cluster, sizeof s->initial_cluster);
     const char *peers = o->initial_count ? s->initial_cluster : NULL;
     struct node_config config = {

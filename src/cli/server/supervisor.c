@@ -170,7 +170,7 @@ static int check_lane_zero(const struct server_options *o)
         return EXIT_DONE;
     return cli_fail(
         "%s has further lanes, but not the files of lane 0; restore them, or start with "
-        "--join so that lane 0 is rebuilt",
+        "--seeds so that lane 0 is rebuilt",
         o->data_dir);
 }
 

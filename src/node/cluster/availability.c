@@ -269,8 +269,8 @@ static void log_missing_peers(struct node *n)
         if (!p || p->out_ready || p->watch.lost_at || node_replacement(n, i)) continue;
         node_log(n, LOG_LEVEL_WARN, "waiting for node %u at %s: %s%s", i, p->address,
                  unreachable_reason(p),
-                 bootstrapping ? "; a new cluster starts only after every node in "
-                                 "--initial-cluster has connected once"
+                 bootstrapping ? "; a new cluster starts only after every initial node has "
+                                 "connected once"
                                : "");
     }
 }

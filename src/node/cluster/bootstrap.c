@@ -95,7 +95,7 @@ static bool adopt_shape(struct node *n, const struct initial_layout *l, uint16_t
     if ((planned != id->node || l->node_count != id->node_count)) {
         snprintf(error, error_size,
                  "this data directory was restored for node %u of %u, but this is node %u of %u; "
-                 "list the nodes in --initial-cluster or --seeds as in `synod restore --nodes`",
+                 "list the nodes in --seeds as in `synod restore --nodes`",
                  planned, l->node_count, id->node, id->node_count);
         return false;
     }
@@ -146,7 +146,7 @@ static bool identity_create_bootstrap(struct node *n, char *error, size_t error_
     if (c->witness) {
         snprintf(
             error, error_size,
-            "--witness requires --join, because the initial nodes of a cluster must hold data");
+            "--witness requires --seeds, because the initial nodes of a cluster must hold data");
         return false;
     }
     if (!parse_initial_cluster(c->initial_cluster ? c->initial_cluster : c->peer, id, error,
@@ -232,7 +232,7 @@ static bool identity_create(struct node *n, char *error, size_t error_size)
     if (!c->initial_cluster)
         node_log(n, LOG_LEVEL_INFO,
                  "bootstrapping a new cluster of one node, because the data directory is %s and "
-                 "neither --initial-cluster nor --join was given",
+                 "--seeds was not given",
                  n->identity.restored ? "newly restored" : "empty");
     return true;
 }

@@ -75,7 +75,7 @@ static const char *on_joined(struct node *n, struct bytes payload)
     if (n->identity.node && (n->identity.node != w.node || n->identity.cluster != w.cluster)) {
         node_fatal(n,
                    "cannot join: this data directory belongs to node %u of cluster %016llx, but "
-                   "--join reached cluster %016llx; correct --join or use an empty directory",
+                   "it reached cluster %016llx; correct --seeds or use an empty directory",
                    n->identity.node, (unsigned long long)n->identity.cluster,
                    (unsigned long long)w.cluster);
         return "the address belongs to another cluster";
@@ -147,7 +147,7 @@ static size_t joining_data(void *ctx, struct io_conn *c, struct bytes in)
         good
             ? payload
             : BYTES(
-                  "the reply is not in synod's peer protocol (--join needs a node's peer address)");
+                  "the reply is not in synod's peer protocol (--seeds needs a node's peer address)");
     if (failed) text = bytes_str(failed);
     snprintf(why, sizeof why, "%.*s", (int)(text.size < 280 ? text.size : 280),
              (const char *)text.data);
@@ -179,7 +179,7 @@ static void joining_closed(void *ctx, struct io_conn *c, int error)
         node_fatal(j->node, "the cluster does not let this node join: ERR " TEXT_SECRET_MISMATCH);
     else if (error == -EPROTO)
         retry_later(j,
-                    "TLS failed (--join needs a node's peer address, and the same --tls-cluster)");
+                    "TLS failed (--seeds needs a node's peer address, and the same --tls-cluster)");
     else
         retry_later(j, error ? strerror(-error) : "the remote side closed the connection");
 }
@@ -195,9 +195,9 @@ bool join_start(struct node *n, char *error, size_t error_size)
         snprintf(error, error_size,
                  n->identity.node
                      ? "this node's copy of the cluster map is missing or damaged; start it with "
-                       "--join HOST:PORT, the peer address of any other node"
+                       "--seeds HOST:PORT, the peer address of any other node"
                      : "this data directory has not finished joining a cluster; start the node "
-                       "with --join HOST:PORT, the peer address of any member");
+                       "with --seeds HOST:PORT, the peer address of any member");
         return false;
     }
     n->cluster.joining = mem_zalloc(sizeof *n->cluster.joining);
@@ -225,7 +225,7 @@ void join_tick(struct node *n)
     if (j->conn && node_due(n, j->give_up_at)) {
         io_conn_close(j->conn, false);
         retry_later(
-            j, "no reply within 15 s (--join needs a node's peer address, not its client address)");
+            j, "no reply within 15 s (--seeds needs a node's peer address, not its client address)");
     }
     if (j->conn || !join_list(n)[0] || !node_due(n, j->dial_at)) return;
     next_address(j);

@@ -170,14 +170,14 @@ static void reject_new_disk(struct node *n, struct io_conn *c, uint16_t id)
     char text[320 + RING_ADDRESS_BYTES];
     snprintf(text, sizeof text,
              "node %u lost its disk: the cluster has another data directory on record for it. "
-             "Mount that directory (never an older copy of it), or start with --join %s instead of "
-             "--initial-cluster, --groups and --replicas to rebuild it as a new node",
+             "Mount that directory (never an older copy of it), or start with --seeds %s "
+             "--bootstrap no to rebuild it as a new node",
              id, n->advertised.peer);
     wire_put_text(io_conn_out(c), WIRE_REFUSE, text);
     if (node_peer(n, id))
         peer_warn(node_peer(n, id),
                   "connection rejected because that node has a new data directory under its old "
-                  "id; restart it with --join to rebuild it as a new node",
+                  "id; restart it with --seeds to rebuild it as a new node",
                   c->peer);
 }
 
@@ -186,14 +186,14 @@ static void reject_other_cluster(struct node *n, struct io_conn *c, const struct
     char text[320];
     snprintf(text, sizeof text,
              "connection rejected: this is cluster %016llx, but the connecting node belongs to "
-             "cluster %016llx; start all nodes with the same --initial-cluster list and, after "
+             "cluster %016llx; start all nodes with the same --seeds and, after "
              "`synod restore`, from the same restore point and with the same options",
              (unsigned long long)n->identity.cluster, (unsigned long long)h->cluster);
     wire_put_text(io_conn_out(c), WIRE_REFUSE, text);
     if (handshake_may_warn(n))
         node_log(n, LOG_LEVEL_WARN,
                  "rejected the peer connection from %s: it belongs to another cluster (%016llx; "
-                 "this is %016llx); check its --initial-cluster list and data directory%s",
+                 "this is %016llx); check its --seeds and data directory%s",
                  c->peer, (unsigned long long)h->cluster, (unsigned long long)n->identity.cluster,
                  n->identity.restored
                      ? ", and that `synod restore` printed the same fingerprint on both nodes"

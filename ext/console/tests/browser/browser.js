@@ -237,7 +237,7 @@ const steps = {
     await see("[aria-label='Drain node 2']:focus");
     assert.deepEqual(await page.locator("tr[data-key='3'] button").allInnerTexts(), ["Recover"]);
     await press("Recover node 3");
-    await see("dialog[open] code", `--join 127.0.0.1:${port + 10000}`);
+    await see("dialog[open] code", `--seeds 127.0.0.1:${port + 10000}`);
     await shot("recover");
     await press("Close");
     cluster("start", 3);
