@@ -11,7 +11,6 @@
 #define ATTACHED_MAX     2048 /* bytes of a section's terms in the forward row */
 #define CODE_NAME_BYTES  3    /* field:1, number:2 */
 #define CODE_ENTRY_BYTES (CODE_NAME_BYTES + 8)
-#define ARRAYS_VERSION   25 /* the cluster version from which a state row has counts.arrays */
 #define POSTING_BYTES    16 /* the largest value of a posting */
 
 /* ---- lists of writes ---- */
@@ -336,8 +335,7 @@ bool rows_write(struct index_rows *r, const struct rows_change *c, uint64_t writ
     else
         rows_write_list(r, c->anchor, c->key, c->postings);
     struct anchor before = a;
-    if (!a.counts.documents && r->schema->on_json && r->view->cluster_version >= ARRAYS_VERSION)
-        a.counts.arrays = ROWS_ARRAYS_KNOWN;
+    if (!a.counts.documents && r->schema->on_json) a.counts.arrays = ROWS_ARRAYS_KNOWN;
     index_counts_add(&a.counts, &c->counts);
     if (c->write_ns > write_ns_max || memcmp(&before.counts, &a.counts, sizeof a.counts) != 0)
         anchor_store(r, &a);

@@ -151,7 +151,7 @@ static void take_version(struct replay *r, struct bytes key, struct bytes value)
     ring_row_key(&suffix, RING_ROW_SETTINGS, 0);
     if (bytes_equal(buf_bytes(&suffix), keys_suffix(key, KEYS_SYSTEM_HEAD)) &&
         ring_row_decode(value, &row) && row.type == RING_ROW_SETTINGS)
-        engine_allow_version(r->options->engine, row.settings.cluster_version);
+        engine_divide_rows(r->options->engine);
 }
 
 /* Checks a row that is written, and returns true if the engine must store it. */

@@ -11,6 +11,10 @@
 
 /* Flags of a node's row. */
 enum { NODE_DRAINED = 1, NODE_WITNESS = 2, NODE_LANE = 4 };
+/* Rows of this cluster version and later have today's layout. The log and the backups of a cluster
+ * can still have such rows from before its upgrade to CLUSTER_VERSION_MIN. */
+#define SETTINGS_FORMAT_VERSION 22
+
 /* Flags of the settings row. Each announces an optional record. */
 enum {
     SETTINGS_ZONES = 1,
@@ -166,8 +170,7 @@ static void settings_put(const struct ring_settings *s, struct buf *out)
     buf_u8(out, s->cluster_version);
     bool has_zones = s->zones.survive_zone || s->zones.survive_node || s->zones.leaders[0][0];
     bool has_code = s->library_changes || s->script_flushes;
-    bool shows_slots = s->shows_slots && s->cluster_version >= CLUSTER_VERSION_SINGLE_SERVER;
-    buf_u16(out, (shows_slots ? SETTINGS_SLOTS : 0) | (has_zones ? SETTINGS_ZONES : 0) |
+    buf_u16(out, (s->shows_slots ? SETTINGS_SLOTS : 0) | (has_zones ? SETTINGS_ZONES : 0) |
                      (has_code ? SETTINGS_CODE : 0) | (s->erasure.revision ? SETTINGS_ERASURE : 0) |
                      (s->layout.trial.state ? SETTINGS_TRIAL : 0));
     layout_put(&s->layout, out);
@@ -317,9 +320,10 @@ static void settings_get(struct reader *r, struct ring_settings *s)
     if (!reader_remaining(r)) return;
     s->cluster_version = reader_u8(r);
     /* The rest has an unknown format. The caller rejects the version with an error of its own. */
-    if (s->cluster_version < CLUSTER_VERSION_MIN) return (void)reader_take(r, reader_remaining(r));
+    if (s->cluster_version < SETTINGS_FORMAT_VERSION)
+        return (void)reader_take(r, reader_remaining(r));
     uint16_t flags = reader_u16(r);
-    s->shows_slots = flags & SETTINGS_SLOTS || s->cluster_version < CLUSTER_VERSION_SINGLE_SERVER;
+    s->shows_slots = flags & SETTINGS_SLOTS;
     layout_get(r, &s->layout);
     if (flags & SETTINGS_ZONES) zones_get(r, &s->zones);
     if (flags & SETTINGS_CODE) {

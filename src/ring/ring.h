@@ -33,12 +33,9 @@
  * the format. The cluster version rises when the operator finishes an upgrade, and it never falls.
  *
  * docs/internals/formats.md lists what each version adds. */
-#define CLUSTER_VERSION     27 /* the highest cluster version that this build supports */
-#define CLUSTER_VERSION_MIN 22 /* the lowest; older data, peers and backups are rejected */
-/* From this version on, a new cluster presents itself as a single server. */
-#define CLUSTER_VERSION_SINGLE_SERVER 25
-#define CLUSTER_VERSION_PAGES         25 /* adds the paged strings of redis/encoding/string_value.h */
-#define CLUSTER_VERSION_HOLDS         27 /* adds struct ring_hold */
+#define CLUSTER_VERSION       27 /* the highest cluster version that this build supports */
+#define CLUSTER_VERSION_MIN   26 /* the lowest; older data, peers and backups are rejected */
+#define CLUSTER_VERSION_HOLDS 27 /* adds struct ring_hold */
 
 enum ring_node_state {
     RING_NODE_FREE, /* no node has this id */
@@ -288,7 +285,7 @@ struct ring_settings {
     struct ring_custody custody;
     struct ring_erasure erasure;
     bool has_feeds; /* A change feed exists. */
-    /* The cluster is older than CLUSTER_VERSION_SINGLE_SERVER, so its applications may rely on
+    /* The cluster was created before release 0.13, so its applications may rely on
      * CLUSTER SLOTS without the setting cluster-clients. */
     bool shows_slots;
     /* The number of changes to the function libraries, and of SCRIPT FLUSH commands. A node

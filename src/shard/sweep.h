@@ -101,8 +101,6 @@ struct sweep_prefetch *sweep_prefetch_new(struct shard *s, sweep_fn *fn, int64_t
 bool sweep_prefetch_run(struct sweep_prefetch *p, const struct layers_pin *pin);
 void sweep_prefetch_free(struct sweep_prefetch *p); /* NULL is allowed */
 
-/* The engine's files record due times only from this cluster version on. */
-#define SWEEP_SURVEY_CLUSTER_VERSION 26
 /* Returns the time after which the sweep must read the row with this key (an engine_due_fn). Files
  * store the results, so they must never become smaller in a later release. */
 uint64_t sweep_row_due_ms(struct bytes key);

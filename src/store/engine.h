@@ -147,9 +147,8 @@ struct engine_ops {
      * unknown. Blocks; any thread may call it. */
     bool (*due_times)(struct engine *e, uint16_t slot_lo, uint16_t slot_hi, engine_due_fn *due_of,
                       uint64_t *due);
-    /* From now on, large rows are written in pieces (rocks_pieces.h), which a build from before
-     * ENGINE_PIECES_CLUSTER_VERSION cannot read. Does not block. NULL in an engine that has no
-     * files. */
+    /* From now on, large rows are written in pieces (rocks_pieces.h), which an unsupported release
+     * cannot read. Does not block. NULL in an engine that has no files. */
     void (*divide_rows)(struct engine *e);
     /* Starts a background search for garbage, which compacts even small amounts of it. Call it
      * repeatedly while the disk is nearly full. Any thread may call it. NULL in an engine that
@@ -179,8 +178,6 @@ struct engine_ops {
 struct engine {
     const struct engine_ops *ops;
 };
-
-#define ENGINE_PIECES_CLUSTER_VERSION 26
 
 /* RocksDB keeps at most this part of the process's limit on descriptors open. */
 #define ENGINE_FILES_DIVISOR 8
@@ -261,11 +258,9 @@ static inline int engine_ingest(struct engine *e, struct engine_source *source)
 {
     return e->ops->ingest(e, source);
 }
-/* Lets the engine use the formats of a cluster version. */
-static inline void engine_allow_version(struct engine *e, uint8_t cluster_version)
+static inline void engine_divide_rows(struct engine *e)
 {
-    if (e->ops->divide_rows && cluster_version >= ENGINE_PIECES_CLUSTER_VERSION)
-        e->ops->divide_rows(e);
+    if (e->ops->divide_rows) e->ops->divide_rows(e);
 }
 static inline void engine_close(struct engine *e)
 {

@@ -243,7 +243,6 @@ TEST(an_upgrade_cannot_be_finished_while_nodes_disagree)
     expect_reply(&c, 0, finish, "databases is '4' on node 1, but '16' on node 3");
     set_databases(&c.member[2].config);
     restart(&c, 2, NULL);
-    expect_reply(&c, 0, "CONFIG GET agreed-databases", "*0");
     expect_reply(&c, 0, finish, "+OK");
     cluster_run(&c, 500);
     expect_reply(&c, 2, "CONFIG GET agreed-databases", "\n4\r");

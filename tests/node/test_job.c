@@ -698,31 +698,6 @@ TEST(several_reduce_tasks_give_the_groups_in_order_and_each_note_once)
     cluster_deinit(&c);
 }
 
-TEST(a_group_query_keeps_its_one_reduce_task_when_the_cluster_version_rises)
-{
-    struct cluster c;
-    cluster_init_held(&c, 1, 1, 1);
-    struct client *k = client_open(&c, 0);
-    struct node *n = c.member[0].node;
-    fill(k);
-    n->config.jobs.slots = 0; /* so that the job waits */
-    cluster_run(&c, 1000);
-    expect_text(k, "JOB SUBMIT j MAP SUM FIELD size BY section", "$16");
-    cluster_run(&c, 1000);
-    n->config.hold_cluster_version = false;
-    client_sendf(k, "CONFIG SET cluster-version %d", CLUSTER_VERSION);
-    expect_reply(k, "+OK");
-    jobs_of(n)->term--; /* the node takes over all jobs again, as in a new term */
-    cluster_run(&c, 1000);
-    n->config.jobs.slots = 1;
-
-    client_check(k, "JOB WAIT j 9000", "$4\r\ndone\r\n");
-    expect_text(k, "JOB LOG j", "(epoch 2)");
-    expect_text(k, "JOB STATUS j", "reduces\r\n:1\r\n");
-    expect_sections(k, "JOB RESULT j");
-    cluster_deinit(&c);
-}
-
 TEST(a_costly_pattern_that_rejects_all_keys_counts_towards_the_cpu_limit)
 {
     struct cluster c;

@@ -101,7 +101,7 @@ TEST(a_new_cluster_has_the_newest_version_from_the_start)
     cluster_deinit(&c);
 }
 
-/* ---- the identity of a new and of an upgraded cluster ---- */
+/* ---- the identity of a cluster ---- */
 
 static bool reply_has(struct client *k, const char *line, const char *text)
 {
@@ -140,22 +140,6 @@ TEST(each_connection_sees_either_a_single_server_or_a_cluster)
     expect_identity(plain, false, false);
     client_check(plain, "CONFIG SET cluster-clients yes", "+OK\r\n");
     expect_identity(plain, true, true);
-    cluster_deinit(&c);
-}
-
-TEST(an_upgraded_cluster_shows_its_slots_until_the_operator_decides)
-{
-    struct cluster c;
-    cluster_init_held(&c, 3, 1, 3);
-    cluster_run(&c, 3000);
-    for (uint32_t i = 0; i < 3; i++) restart(&c, i, false);
-    assert_true(finish_upgrade(&c));
-    restart(&c, 0, false);
-    assert_int_equal(cluster_version_at(&c, 0), CLUSTER_VERSION);
-    struct client *k = client_open(&c, 0);
-    expect_identity(k, false, true);
-    client_check(k, "CONFIG SET cluster-clients no", "+OK\r\n");
-    expect_identity(k, false, false);
     cluster_deinit(&c);
 }
 

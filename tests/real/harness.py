@@ -995,8 +995,7 @@ def main(description=None):
     backends = BACKENDS if options.io == "both" else (options.io,)
     scenarios = selected(options)
     if options.list:
-        print("".join(f"{s.fn.__name__} {s.tag}{' verify' * (s.tag == 'slow')}
-" for s in scenarios), end="")
+        print("".join(f"{s.fn.__name__} {s.tag}{' verify' * (s.tag == 'slow')}\n" for s in scenarios), end="")
         return 0
     if not scenarios:
         return SKIPPED

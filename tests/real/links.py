@@ -616,13 +616,5 @@ def the_source_keeps_what_a_link_lacks_and_erases_or_trims_the_rest(env):
     expect([r[4] for r in do(centre, "FEED", "READERS", "prices")] == [b"shop"], "a restart keeps the link's name")
 
 
-@scenario(limit=60)
-def a_link_delivers_from_a_source_that_is_too_old_to_register_it(env):
-    centre, site = start(env, 2, extra=lambda _: ["--hold-cluster-version"])
-    do(centre, "FEED", "CREATE", "prices", "MATCH", "price:*", "DB", 0), do(centre, "SET", "price:tea", 3)
-    log = Link(env, centre, site, "--feed", "prices").once()
-    expect(log.count("needs cluster version 26") == 1 and do(site, "GET", "price:tea") == b"3", log)
-
-
 if __name__ == "__main__":
     sys.exit(main())

@@ -1,13 +1,16 @@
 #!/usr/bin/env python3
-"""Opens the data directories of a cluster of synod 0.12, because every later release must be able to.
+"""Opens the data directories of a cluster of synod 0.13, because every later release must be able to.
 
 Usage: open_release.py SYNOD
-       open_release.py SYNOD --only record    replace the archive; only for synod 0.12
+       open_release.py SYNOD --only record    replace the archive; only for synod 0.13
 
 The archive has three nodes that were stopped with SIGTERM. Node 3 was stopped first, so it must
-catch up from log entries that 0.12 wrote, including those of cross-group transactions. A JSON file
+catch up from log entries that 0.13 wrote, including those of cross-group transactions. A JSON file
 has read commands with the replies of the original cluster. As in restore_release.py, no reply
 depends on the date.
+
+A second archive has a cluster that the release before 0.13 wrote, and whose upgrade 0.13 finished. It
+still has rows in formats that 0.13 no longer writes.
 """
 import json
 import os
@@ -23,7 +26,7 @@ from restore_release import contents, replies_to, without_owner, write
 
 SCENARIOS.clear()  # restore_release.py has registered its own
 
-ARCHIVE = pathlib.Path(__file__).resolve().parents[1] / "previous_version/release-0.12.tar.xz"
+ARCHIVE = pathlib.Path(__file__).resolve().parents[1] / "previous_version/release-0.13.tar.xz"
 # The nodes find each other at the addresses in their cluster map.
 ADDRESSES = [(f"127.0.12.{i}", 7390) for i in (1, 2, 3)]
 TOKEN = ("IDEMPOTENT", "token", "INCR", "once")
@@ -50,11 +53,10 @@ def expect_derived_data_is_maintained(c):
     expect(c.execute("DEL", "base:doc:new", "log:account:new") == 2)
 
 
-@scenario(limit=120, backends=("epoll",))
-def the_data_directories_of_the_first_supported_release_are_opened(env):
+def open_and_compare(env, path):
     require_extension("search")
     c = cluster_at_recorded_addresses(env)
-    with tarfile.open(ARCHIVE) as archive:
+    with tarfile.open(path) as archive:
         archive.extractall(c.dir)
     reads = json.loads(pathlib.Path(c.dir, "reads.json").read_text())
     c.up()
@@ -69,6 +71,19 @@ def the_data_directories_of_the_first_supported_release_are_opened(env):
     expect_replies(c.nodes[2], reads)
     expect(c.execute(*TOKEN) == once)
     c.expect_equal_digests()
+    return c
+
+
+@scenario(limit=120, backends=("epoll",))
+def the_data_directories_of_the_first_supported_release_are_opened(env):
+    open_and_compare(env, ARCHIVE)
+
+
+@scenario(limit=120, backends=("epoll",))
+def a_cluster_that_was_upgraded_to_that_release_is_opened_and_shows_its_slots_until_the_operator_decides(env):
+    n = open_and_compare(env, ARCHIVE.with_name("release-0.13-upgraded.tar.xz")).any()
+    expect(isinstance(n.do("CLUSTER", "SLOTS"), list), "cluster clients are locked out")
+    expect(n.do("CONFIG", "SET", "cluster-clients", "no") == b"OK" and isinstance(n.do("CLUSTER", "SLOTS"), Err))
 
 
 # ---- making the archive ----
@@ -82,7 +97,7 @@ def record_the_archive(env):
     if env.options.only != "record":
         raise Skip("runs only with --only record")
     version = run([env.synod, "version"], check=True).stdout.split()[1]
-    expect(version.startswith("0.12."), f"synod {version} must open the archive of 0.12, not replace it")
+    expect(version.startswith("0.13."), f"synod {version} must open the archive of 0.13, not replace it")
     c = cluster_at_recorded_addresses(env).up()
     (base_writes, base_reads), (log_writes, log_reads) = contents("base"), contents("log")
     write(c, [*base_writes, ("SELECT", 2), ("SET", "flushed", 1)])

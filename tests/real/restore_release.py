@@ -1,8 +1,8 @@
 #!/usr/bin/env python3
-"""Restores backups that synod 0.12 wrote, because every later release must be able to (G27).
+"""Restores backups that synod 0.13 wrote, because every later release must be able to (G27).
 
 Usage: restore_release.py SYNOD
-       restore_release.py SYNOD --only record    replace the archive; only for SYNOD up to 0.12
+       restore_release.py SYNOD --only record    replace the archive; only for synod 0.13
 
 The archive has a plain backup, an encrypted one and its key. For each backup, a JSON file has the
 restore point, and read commands with the replies of the original cluster at that point. No reply
@@ -22,7 +22,7 @@ from restore import SMALL, backed_up_cluster, full_backup, restore, wait_point
 
 SCENARIOS.clear()  # restore.py has registered its own
 
-ARCHIVE = pathlib.Path(__file__).resolve().parents[1] / "backup/release-0.12.tar.xz"
+ARCHIVE = pathlib.Path(__file__).resolve().parents[1] / "backup/release-0.13.tar.xz"
 EXPIRY_MS = 2**43  # in the year 2248
 UNORDERED = ("KEYS", "SMEMBERS", "HKEYS")
 
@@ -145,7 +145,7 @@ def record_the_archive(env):
     if env.options.only != "record":
         raise Skip("runs only with --only record")
     version = run([env.synod, "version"], check=True).stdout.split()[1]
-    expect(tuple(map(int, version.split(".")[:2])) <= (0, 12), f"synod {version} must restore the archive of 0.12, not replace it")
+    expect(version.startswith("0.13."), f"synod {version} must restore the archive of 0.13, not replace it")
     folder = pathlib.Path(env.dir, "archive")
     folder.mkdir()
     (folder / "master.key").write_text(run([env.synod, "key", "generate"], check=True).stdout)

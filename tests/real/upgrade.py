@@ -215,7 +215,7 @@ def the_data_files_and_wal_of_the_previous_version_are_readable(env):
 
 @scenario(backends=("epoll",))
 def data_of_an_unsupported_version_is_refused_with_a_remedy(env):
-    for number in (0, 6, 7, 10, 12, 14, 16):
+    for number in (0, 6, 7, 10, 12, 14, 16, 22):
         n = env.cluster(nodes=1, groups=2, log_mib=8).nodes[0]
         with tarfile.open(os.path.join(BEFORE, f"unsupported-{number}.tar.xz")) as data:
             data.extractall(n.dir)
@@ -243,7 +243,7 @@ def a_loaded_cluster_is_upgraded_rolled_back_and_upgraded_permanently(env):
     target = os.path.join(env.dir, "backups")
     os.mkdir(target)
     fill_database(c.any(), 4), fill_database(c.any(), 6)
-    do(c.any(), "CONFIG", "SET", "notify-keyspace-events", "Ex")
+    do(c.any(), "CONFIG", "SET", "notify-keyspace-events", "Ex", "cluster-clients", "yes")
     with Load(c.nodes, pause=0.002) as load:
         for c.synod, args in ((env.synod, []), previous_release(env), (env.synod, [])):
             for n in c.nodes:
@@ -306,60 +306,28 @@ def replace_program(program, *nodes):
     nodes[0].cluster.wait_ready()
 
 
-def expect_groups(c, name, groups, reduces):
+def expect_groups(c, name, groups):
     jobs = Jobs(c)
     for n in c.nodes:  # so that either release may get the reduce task
         jobs.submit(f"{name}{n.number}", "MAP", "COUNT", "BY", "$[*]", "MATCH", "ids:*", node=n)
     rows = sorted([b"%d" % i, b"2"] for i in range(groups))
     for n in c.nodes:
         job = f"{name}{n.number}"
-        expect(jobs.done(job).status(job)["reduces"] == reduces, jobs.explain(job))
+        expect(jobs.done(job).status(job)["reduces"] == 4, jobs.explain(job))
         expect(jobs.do("RESULT", job, node=n) == [b"rows", rows, b"notes", [b"groups", b"%d" % groups, b"records", b"2"]], job)
 
 
 @scenario(limit=120, backends=("epoll",), real_timers=True)
 def a_group_query_has_the_same_result_throughout_an_upgrade(env):
     c, groups = older(env, groups=1).up(), 10000  # several partial results per map
-    reduces = 1 if version(c.any()) < 26 else 4
     for key in ("ids:a", "ids:b"):
         do(c.any(), "SET", key, str(list(range(groups))))
     for n in c.nodes:
         replace_program(env.synod, n)
-        expect_groups(c, f"mixed{n.number}", groups, reduces)
+        expect_groups(c, f"mixed{n.number}", groups)
     finish_upgrade(env, n)
     until(10, "the cluster version rises", lambda: all(map(is_upgraded, c.nodes)))
-    expect_groups(c, "upgraded", groups, 4)
-
-
-@scenario(limit=120, backends=("epoll",), real_timers=True)
-def a_join_of_the_previous_release_fails_with_a_remedy(env):
-    def join(key):
-        return "JOIN", key, "FIELD", "$[*]", "MATCH", key, "LIMITS", "SPILL", "8m"
-    if not env.options.before:
-        raise Skip("needs --before")
-    c = older(env, groups=1).up()
-    jobs, removed, rows = Jobs(c), "the built-in JOIN was removed; join in DuckDB", [(b"1", b"one", b"one")]
-    do(c.any(), "MSET", "one", "[1]", "many", str([1] * 300000))
-    if removed in str(jobs.do("SUBMIT", "complete", "MAP", *join("one"))):
-        raise Skip("the previous release has no JOIN")
-    jobs.done("complete")
-    jobs.submit("endless", "MAP", *join("many"), "INTO", "out:")
-    expect(jobs.wait_state("endless", "reduce"), jobs.explain("endless"))
-    replace_program(env.synod, *c.nodes)
-    jobs.failed("endless", removed)
-    expect(jobs.result("complete").rows == rows and do(c.any(), "KEYS", "out:*") == [])
-    expect(removed in jobs.do("RUN", *join("one")))
-    until(30, "the job's snapshot is deleted", lambda: do(c.any(), "SNAPSHOT", "LIST") == [])
-
-    # An old owner retries the tasks that a new node rejects, so it may still complete a JOIN.
-    for old in (c.nodes[2], c.nodes[0]):
-        replace_program(previous_release(env)[0], old)
-        until(30, "the leader is stable", c.leaders_stable)
-        jobs.submit("mixed", "MAP", *join("one"), node=old)
-        state = jobs.ended("mixed")
-        print(f"# under node {jobs.owner().number}, a JOIN through the old node {old.number} is {state}")
-        expect(jobs.result("mixed").rows == rows if state == "done" else jobs.failed("mixed", removed))
-        jobs.forget("mixed")
+    expect_groups(c, "upgraded", groups)
 
 
 def proxy(port, frames):
@@ -405,7 +373,7 @@ def the_files_and_frames_of_the_previous_version_are_recorded(env):
         data.add(n.dir, ".", filter=plain)
     other = c.up().newcomer()
     threading.Thread(target=proxy, args=(other.port + 10000, frames), daemon=True).start()
-    c.joined(other.start("--hold-cluster-version", "--announce", f"127.0.0.2:{other.port}"))
+    c.joined(other.start(*previous_release(env)[1], "--announce", f"127.0.0.2:{other.port}"))
     until(30, "the new node leads a group", lambda: any(g["leader"] == other.id for g in n.status()["groups"]) and c.leaders_stable())
     write(n, "sent")
     read(n, "sent", "logged")

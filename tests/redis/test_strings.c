@@ -594,8 +594,6 @@ TEST(chunked_strings_agree_with_a_reference_model)
     prng_init(&t.r, 17);
     for (int k = 0; k < LONG_KEYS; k++) t.bytes[k] = mem_zalloc(LONG_MAX);
     for (int step = 0; step < 1500; step++) {
-        /* A node may see pages before it learns of the new cluster version. */
-        w.cluster_version = prng_below(&t.r, 4) ? 0 : CLUSTER_VERSION_PAGES - 1;
         step_long(&t);
         for (int k = 0; k < LONG_KEYS; k++) {
             struct bytes v[] = {bytes_str("get"), bytes_str(long_key[k])};
@@ -648,12 +646,10 @@ TEST(a_small_change_logs_at_most_one_page_after_the_first)
     char line[64];
     WORLD(w);
     w.unchecked = true;
-    for (size_t i = 0; i < 2 * COUNT_OF(sizes) * COUNT_OF(changes); i++) {
-        w.cluster_version = i % 2 ? 0 : CLUSTER_VERSION_PAGES - 1; /* data of an earlier release */
-        set_filled(&w, "a", 1, sizes[i / 2 % COUNT_OF(sizes)]);
-        w.cluster_version = 0;
+    for (size_t i = 0; i < COUNT_OF(sizes) * COUNT_OF(changes); i++) {
+        set_filled(&w, "a", 1, sizes[i % COUNT_OF(sizes)]);
         for (int n = 1; n < 30; n += 7) {
-            snprintf(line, sizeof line, changes[i / 2 / COUNT_OF(sizes)], n);
+            snprintf(line, sizeof line, changes[i / COUNT_OF(sizes)], n);
             (void)world_run(&w, line);
             if (n > 1) assert_in_range(w.view.effects.size, 1, 1150);
         }
@@ -699,22 +695,6 @@ TEST(a_conversion_that_would_exceed_a_limit_is_left_out)
     EXPECT_RUN(&w, "setbit a 0 1", "0");
     w.limits = (struct world_limits){.memory = 500000};
     EXPECT_RUN(&w, "setbit a 1 1", "0");
-    world_deinit(&w);
-}
-
-TEST(strings_keep_the_old_formats_until_the_cluster_is_upgraded)
-{
-    WORLD(w);
-    w.cluster_version = CLUSTER_VERSION_PAGES - 1;
-    set_filled(&w, "a", 1, 30000);
-    EXPECT_RUN(&w, "expire a 100", "1");
-    EXPECT_RUN(&w, "append a x", "30001");
-    assert_int_equal(world_rows(&w, KEYS_SUB), 0);
-    set_filled(&w, "a", 1, 130 * STRING_VALUE_CHUNK);
-    EXPECT_RUN(&w, "setbit a 0 1", "0");
-    assert_int_equal(world_rows(&w, KEYS_SUB), 130);
-    EXPECT_RUN(&w, "setbit a 268435456 1", TOO_LONG);
-    EXPECT_RUN(&w, "bitfield a set u8 268435452 1", TOO_LONG);
     world_deinit(&w);
 }
 

@@ -234,7 +234,6 @@ static void evaluate(struct world *w, const struct command *c, const struct cmd_
     source.ctx = w;
     buf_clear(out);
     view_begin(&w->view, &source, w->now_ms, w->seed, w->position << 16, 0, SLOT_COUNT);
-    if (w->cluster_version) w->view.cluster_version = w->cluster_version;
     w->view.keys = w->keys;
     w->view.scripts = w->scripts;
     w->view.user = w->user;

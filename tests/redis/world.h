@@ -41,7 +41,6 @@ struct world {
     uint64_t seed;                 /* Random seed of the next evaluation. */
     uint64_t position;             /* Position of the next log entry. */
     uint8_t version;               /* RESP version: 2 (the default) or 3. */
-    uint8_t cluster_version;       /* 0 (the default) means the highest. */
     struct script_runner *scripts; /* NULL (the default) disables scripts. */
     const struct user *user;       /* The ACL user. NULL (the default) has all permissions. */
     struct world_limits limits;    /* A command that exceeds these returns WORLD_REFUSED. */

@@ -179,9 +179,6 @@ TEST(a_program_that_generates_scripts_evicts_only_its_own)
     struct users *users = users_decode(BYTES(""));
     fixture_init(&f);
     for (int i = 0; i < 8; i++) (void)touch_script(&f, i, LARGE, true);
-    struct view *old = world_begin(&f.w);
-    old->cluster_version = 24;
-    assert_false(script_store_add(old, BYTES("sha"), BYTES("return")));
     f.w.user = users->user[0];
     (void)touch_script(&f, 0, SMALL, true);
     f.w.user = NULL;

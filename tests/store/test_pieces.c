@@ -127,14 +127,13 @@ static void put_small_and_large(struct engine *e, const char *small, const char 
     ingest(e, rows, COUNT_OF(rows), (struct engine_source){0});
 }
 
-TEST(a_read_loads_no_large_neighbour_once_the_cluster_version_allows_pieces)
+TEST(a_read_loads_no_large_neighbour_once_rows_are_divided)
 {
     struct store s;
     store_init(&s, (struct engine_rocks_options){0});
-    engine_allow_version(s.engine, ENGINE_PIECES_CLUSTER_VERSION - 1);
     put_small_and_large(s.engine, "a", "d");
     assert_true(bytes_for_passing(s.engine, "b", "c") >= LARGE_BYTES);
-    engine_allow_version(s.engine, ENGINE_PIECES_CLUSTER_VERSION);
+    engine_divide_rows(s.engine);
     put_small_and_large(s.engine, "e", "h");
     assert_true(bytes_for_passing(s.engine, "f", "g") < PIECES_ROW_BYTES);
     store_reopen(&s);

@@ -562,7 +562,7 @@ static struct engine *open_scratch_engine(void *ctx, struct object_error *error)
                                                          .keyring = s->encryption.keyring,
                                                          .small_reserve = true},
                           error->text, sizeof error->text);
-    if (e) e->ops->divide_rows(e); /* No other build opens this store. */
+    if (e) engine_divide_rows(e); /* No other build opens this store. */
     return e;
 }
 

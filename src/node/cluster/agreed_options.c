@@ -117,7 +117,7 @@ static const struct peer *peer_for(const struct node *n, uint16_t id, size_t i)
 
 static bool has_sent_options(const struct peer *p)
 {
-    return p->cluster_version >= AGREED_CLUSTER_VERSION;
+    return p->cluster_version != 0;
 }
 
 static bool has_value(const struct peer *p, size_t i, struct bytes value)
@@ -192,7 +192,7 @@ static bool some_peer_has(const struct node *n, size_t i, struct bytes value)
 
 static bool complies(const struct node *n, struct bytes list, bool joins, struct buf *why)
 {
-    for (size_t i = 0; i < OPTIONS && n->ring.cluster_version >= AGREED_CLUSTER_VERSION; i++) {
+    for (size_t i = 0; i < OPTIONS && n->ring.cluster_version; i++) {
         const struct agreed_option *o = &options[i];
         struct bytes value = value_in(list, i), recorded = agreed_option_recorded(n, i);
         bool is_enabled = o->may_be_enabled && bytes_equal(recorded, bytes_str(o->initial));
@@ -246,7 +246,7 @@ bool agreed_options_list_changes(const struct node *n, struct buf *set, struct b
     SCOPED_BUF changing = {0};
     char name[SETTING_NAME_SIZE];
     bool ends_change = false;
-    if (n->ring.cluster_version < AGREED_CLUSTER_VERSION) return false;
+    if (!n->ring.cluster_version) return false;
     for (size_t i = 0; i < OPTIONS; i++) {
         struct bytes own = value_in(agreed_options_own(n), i);
         if (bytes_equal(own, agreed_option_recorded(n, i)) || !all_nodes_have(n, i, own)) {

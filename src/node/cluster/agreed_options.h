@@ -17,8 +17,6 @@
 
 #include "node/node.h"
 
-#define AGREED_CLUSTER_VERSION 26 /* nothing is recorded or enforced below it */
-
 /* Appends a node's values as a list (ring/parameters.h). It reads only the fields of `config` that
  * come from options, and `encrypts` replaces config->keyring. Any thread may call it. */
 void agreed_options_encode(const struct node_config *config, bool encrypts, struct buf *list);

@@ -77,8 +77,9 @@ bool ring_check_version(const struct node *n, char *error, size_t error_size)
     if (!n->ring.epoch || n->ring.cluster_version >= CLUSTER_VERSION_MIN) return true;
     snprintf(error, error_size,
              "the cluster has version %u, but this release needs version %d or later; nothing was "
-             "changed; start the earlier release again, run `synod export` with it, and load the "
-             "dump into a new cluster of this release with `synod import`",
+             "changed; start the earlier release again, and run `synod upgrade finish` if it is "
+             "0.13; otherwise run `synod export` with it, and load the dump into a new cluster of "
+             "this release with `synod import`",
              n->ring.cluster_version, CLUSTER_VERSION_MIN);
     return false;
 }
@@ -111,7 +112,8 @@ static void apply_settings_row(struct node *n, const struct ring_settings *row)
     if (n->lifecycle.started && n->ring.epoch) note_changed_settings(n, row);
     n->ring = *row;
     n->cluster.map.known = true;
-    if (n->config.engine) engine_allow_version(n->config.engine, row->cluster_version);
+    if (n->config.engine && row->cluster_version >= CLUSTER_VERSION_MIN)
+        engine_divide_rows(n->config.engine);
     /* Before the WAL is open, newer rows may follow, and the startup makes this check. */
     if (n->wal && !ring_check_version(n, error, sizeof error)) node_fatal(n, "%s", error);
     node_send_state_now(n); /* announce the new epoch to the peers at once */

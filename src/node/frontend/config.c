@@ -319,7 +319,7 @@ static void list_map_fields(struct node *n, struct listing *all)
     }
     for (size_t i = 0; agreed_option_name(i); i++, buf_clear(&text)) {
         buf_printf(&text, PARAMETER_AGREED_PREFIX "%s", agreed_option_name(i));
-        if (n->ring.cluster_version >= AGREED_CLUSTER_VERSION)
+        if (n->ring.cluster_version)
             list_if_wanted(all, buf_bytes(&text), agreed_option_recorded(n, i));
     }
     buf_printf(&text, "%u", n->ring.cluster_version);

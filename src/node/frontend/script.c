@@ -275,11 +275,9 @@ void script_refresh_function(struct node *n, struct bytes *name)
     const struct script_name *found = function_named(s, *name);
     if (!found) return;
     buf_clear(&s->text);
-    bool refers = node_cluster_version(n) >= FUNCTION_REFERENCE_CLUSTER_VERSION;
-    script_put_function(&s->text, found->function, refers ? BYTES("") : found->code);
-    if (refers)
-        function_reference_put(
-            &s->text, (struct function_reference){s->version, bytes_of(found->sha, SHA1_HEX)});
+    script_put_function(&s->text, found->function, BYTES(""));
+    function_reference_put(&s->text,
+                           (struct function_reference){s->version, bytes_of(found->sha, SHA1_HEX)});
     *name = buf_bytes(&s->text);
 }
 

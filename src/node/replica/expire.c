@@ -171,9 +171,7 @@ static void survey_start(struct expiry *x, struct group *g)
 static void record_due_times_if_allowed(struct expiry *x)
 {
     struct engine *e = x->node->config.engine;
-    if (x->records_due_times || !x->node->ring.epoch ||
-        node_cluster_version(x->node) < SWEEP_SURVEY_CLUSTER_VERSION)
-        return;
+    if (x->records_due_times || !x->node->ring.epoch) return;
     x->records_due_times = true;
     if (e->ops->record_due_times) e->ops->record_due_times(e);
 }

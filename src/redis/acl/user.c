@@ -10,11 +10,10 @@
 #include <ctype.h>
 #include <stdio.h>
 
-#define SYNTAX                "Syntax error"
-#define UNKNOWN               "Unknown command or category name in ACL"
-#define SELECTORS_MAX         64
-#define UNKNOWN_RULES_VERSION 25 /* the cluster version from which nodes parse such rules */
-#define is(word)              bytes_equal_nocase(rule, word)
+#define SYNTAX        "Syntax error"
+#define UNKNOWN       "Unknown command or category name in ACL"
+#define SELECTORS_MAX 64
+#define is(word)      bytes_equal_nocase(rule, word)
 
 static struct bytes skip_bytes(struct bytes s, size_t size)
 {
@@ -158,7 +157,7 @@ static uint8_t rule_cluster_version(const char *rule)
     snprintf(name, sizeof name, "%.*s", (int)strcspn(rule + 1, "|"), rule + 1);
     const struct command *c = command_named(rule + 1);
     if (!c) c = command_named(name);
-    return is_unknown(rule) ? UNKNOWN_RULES_VERSION : c ? c->cluster_version : 0;
+    return !is_unknown(rule) && c ? c->cluster_version : 0;
 }
 
 /* Applies a rule that allows a command only with one first argument, such as +select|0 or

@@ -1,12 +1,10 @@
-/* From cluster version 25, FCALL carries a reference in place of its library's code (script.h),
+/* FCALL carries a reference in place of its library's code (script.h),
  * because every node keeps all libraries. Its form is '@', version:8, sha:40, whereas code begins
  * with '#'. The functions have no state. */
 #ifndef SYNOD_REDIS_COMMAND_FUNCTION_REFERENCE_H
 #define SYNOD_REDIS_COMMAND_FUNCTION_REFERENCE_H
 
 #include "redis/command/script.h"
-
-#define FUNCTION_REFERENCE_CLUSTER_VERSION 25
 
 struct function_reference {
     uint64_t version; /* of all libraries, on the client's node */

@@ -2,7 +2,6 @@
 #include "base/assert.h"
 #include "redis/acl/user.h"
 
-#define QUEUES_VERSION   25
 #define SCRIPT_BYTES_MIN 1024u /* a shorter script counts as this size, which bounds the rows */
 
 struct queue {
@@ -160,7 +159,7 @@ static bool reserve(struct store *s, struct bytes sha, uint64_t bytes)
     if (!script_counts_get(s->v, &counts)) return false;
     counts.scripts += bytes;
     if (counts.scripts <= SCRIPT_ROWS_MAX) return script_counts_put(s->v, &counts), true;
-    if (s->v->cluster_version < QUEUES_VERSION || !make_room(s, bytes)) return false;
+    if (!make_room(s, bytes)) return false;
     push(s, s->v->user ? s->v->user->id : 0, sha, bytes, true);
     return !s->v->missed;
 }
@@ -168,8 +167,7 @@ static bool reserve(struct store *s, struct bytes sha, uint64_t bytes)
 bool script_store_add(struct view *v, struct bytes sha, struct bytes body)
 {
     struct store s = {v};
-    bool is_short = body.size < SCRIPT_BYTES_MIN && v->cluster_version >= QUEUES_VERSION;
-    uint64_t bytes = is_short ? SCRIPT_BYTES_MIN : body.size;
+    uint64_t bytes = body.size < SCRIPT_BYTES_MIN ? SCRIPT_BYTES_MIN : body.size;
     bool stored = view_get(v, script_key(&s, 's', sha), &(struct bytes){0}) == VIEW_FOUND;
     if (stored)
         renew(&s, sha, bytes);

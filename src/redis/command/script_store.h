@@ -1,7 +1,7 @@
 /* Stores the scripts of SCRIPT LOAD in group 0 (script.h). The first SCRIPT_ROWS_MAX bytes stay
  * until SCRIPT FLUSH. Later scripts are *evictable*, and have as many bytes again. They join their
  * user's queue, and the user with the most bytes loses its oldest script first. A program that
- * generates scripts thus evicts its own. From cluster version 25, these rows describe the queues:
+ * generates scripts thus evicts its own. These rows describe the queues:
  *
  *   'u' user:4               bytes:8, and the numbers [first:8, end:8) that may be in the queue
  *   'q' user:4 number:8      sha:40, bytes:8; the number is big-endian

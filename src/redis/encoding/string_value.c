@@ -13,16 +13,6 @@
 #define DELETED_CHUNKS_MAX  512 /* A replaced string that would lose more gets a new object id. */
 #define FILL_BYTES_PER_NS   2
 
-static bool has_pages(const struct view *v)
-{
-    return v->cluster_version >= CLUSTER_VERSION_PAGES;
-}
-
-size_t string_value_size_max(const struct view *v)
-{
-    return has_pages(v) ? STRING_VALUE_MAX : COMMAND_VALUE_MAX;
-}
-
 /* ---- chunks ---- */
 
 static void chunk_key(struct buf *out, const struct object *o, size_t number)
@@ -213,14 +203,14 @@ static bool may_convert(const struct view *v, const struct object *o)
 {
     size_t room = u64_min(v->effects_max, v->group_effects_max),
            used = v->effects.size - v->overwritten;
-    if (!has_pages(v) || v->objids.exhausted) return false;
+    if (v->objids.exhausted) return false;
     return !o->objid || (used <= room / 8 && used + o->count <= room / 4 * 3 &&
                          v->memory + o->count <= v->memory_max / 2);
 }
 
 static bool starts_paged(const struct view *v, size_t size)
 {
-    return has_pages(v) && size > u64_min(UNPAGED_BYTES_MAX, v->group_effects_max / 4);
+    return size > u64_min(UNPAGED_BYTES_MAX, v->group_effects_max / 4);
 }
 
 /* Stores the string `o` again, in chunks. Returns false after a cache miss. */

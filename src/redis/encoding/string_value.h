@@ -22,9 +22,6 @@
 #define STRING_VALUE_MAX                                                                           \
     (512u << 20) /* as in Redis; only partial writes can exceed COMMAND_VALUE_MAX */
 
-/* Returns the greatest length that a string may have at the view's cluster version. */
-size_t string_value_size_max(const struct view *v);
-
 static inline size_t string_value_chunk_bytes(const struct object *o)
 {
     return o->paged ? STRING_VALUE_PAGE : STRING_VALUE_CHUNK;

@@ -10,10 +10,9 @@
 
 #include "redis/feed/feed_stream.h"
 
-#define FEED_READERS_CLUSTER_VERSION 26
-#define FEED_READERS_MAX             4096 /* of one feed */
-#define FEED_READER_NAME_MAX         128  /* bytes */
-#define FEED_TRIM_COUNT              1000 /* the most entries that one FEED TRIM removes */
+#define FEED_READERS_MAX     4096 /* of one feed */
+#define FEED_READER_NAME_MAX 128  /* bytes */
+#define FEED_TRIM_COUNT      1000 /* the most entries that one FEED TRIM removes */
 
 /* Names appear in INFO and in commands that an operator copies into a shell. */
 static inline bool feed_reader_name_allows(uint8_t c)

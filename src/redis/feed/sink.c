@@ -8,8 +8,6 @@
 
 #define ERR_BAD_BATCH "ERR malformed feed events from another node; this is a bug in synod"
 
-#define WIDE_LEAVES_CLUSTER_VERSION 26
-
 struct range {
     uint16_t end;
     struct feed_position appended;
@@ -224,8 +222,7 @@ void feed_sink_append(struct view *v, const struct cmd_args *a, struct reply *ou
     if (!v->missed && !f.failed) {
         /* An ordinary leaf holds only one or two events. A small batch gets such leaves anyway,
          * because each batch writes the last leaf again. */
-        f.stream.c.rows.has_wide_leaves = a->v[4].size > COUNTED_MAP_WIDE_BYTES &&
-                                          v->cluster_version >= WIDE_LEAVES_CLUSTER_VERSION;
+        f.stream.c.rows.has_wide_leaves = a->v[4].size > COUNTED_MAP_WIDE_BYTES;
         progress_raise(&p, &h, append_events(&f, &p, a->v[4]));
         f.stream.c.rows.has_wide_leaves = false;
         if (!f.failed) append_marker(&f, &p, feed->scan);

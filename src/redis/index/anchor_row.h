@@ -4,7 +4,7 @@
  * An index's rows begin with an *anchor* slot instead of their document's slot. Their storage keys
  * start with anchor:2, KEYS_INDEX, the index's id:4 and an enum row_kind. Each anchor has a state
  * row: end:2, phase:1, fingerprint:4, and then the counts, the queue's numbers and the cursor as
- * varints. From cluster version 25, counts.arrays follows if it is known. Only the indexer
+ * varints. counts.arrays follows if it is known. Only the indexer
  * (indexer.h) knows the other rows.
  *
  * The functions have no state, so any thread may call them. */

@@ -36,8 +36,6 @@
 #define ROW_NS          200
 #define SKIPS_PER_SEEK  8 /* to step over this many rows costs less than a seek */
 
-#define SKEW_CLUSTER_VERSION 26
-
 /* ---- queries and answers ---- */
 
 static struct erase_skew skew_decode(struct reader *r)
@@ -202,8 +200,7 @@ static void update_skew(struct view *v, struct erase_skew *skew)
     keys_kind(&key, 0, KEYS_FEED_PROGRESS);
     if (view_get(v, buf_bytes(&key), &stored) == VIEW_FOUND)
         *skew = skew_decode((struct reader[]){reader_of(stored)});
-    if (v->missed || ahead_ms <= CLOCK_AHEAD_MS || v->cluster_version < SKEW_CLUSTER_VERSION)
-        return;
+    if (v->missed || ahead_ms <= CLOCK_AHEAD_MS) return;
     if (skew->ahead_ms < ahead_ms) skew->ahead_ms = ahead_ms;
     skew->until_ms = v->now_ms + 2 * ERASE_SKEW_INTERVAL_MS;
     skew_encode(*skew, &value);

@@ -240,7 +240,7 @@ static void run(struct view *v, const struct cmd_args *a, bool readonly, struct 
     bool bad;
 
     if (!check_fields(a, &count, &size, out)) return;
-    if (size > string_value_size_max(v)) return reply_fail(out, FAILURE_STRING_TOO_LARGE);
+    if (size > STRING_VALUE_MAX) return reply_fail(out, FAILURE_STRING_TOO_LARGE);
     if (size && readonly) {
         reply_error(out, "ERR BITFIELD_RO only supports the GET subcommand");
         return;

@@ -53,7 +53,7 @@ static void bits_setbit(struct view *v, const struct cmd_args *a, struct reply *
     }
     if (object_get_typed(v, a->v[1], OBJECT_STRING, &o, out) == OBJECT_MISSED) return;
     size_t at = (size_t)offset / 8;
-    if (at >= string_value_size_max(v)) return reply_fail(out, FAILURE_STRING_TOO_LARGE);
+    if (at >= STRING_VALUE_MAX) return reply_fail(out, FAILURE_STRING_TOO_LARGE);
     if (!byte_at(v, &o, at, &old)) return;
     uint8_t mask = (uint8_t)(0x80 >> offset % 8), byte = bit ? old | mask : old & (uint8_t)~mask;
     if ((byte != old || at >= string_value_size(&o)) &&

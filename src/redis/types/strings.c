@@ -290,7 +290,7 @@ static void write_range(struct view *v, const struct object *o, size_t offset, s
                         struct reply *out)
 {
     size_t old_size = string_value_size(o), end = offset + bytes.size;
-    if (end > string_value_size_max(v))
+    if (end > STRING_VALUE_MAX)
         reply_fail(out, FAILURE_STRING_TOO_LARGE);
     else if (string_value_write(v, o, offset, bytes))
         reply_i64(out, (int64_t)(end > old_size ? end : old_size));

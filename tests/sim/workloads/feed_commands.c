@@ -98,16 +98,11 @@ static void on_edited(void *ctx, struct sim_client *c, enum request_outcome how,
     (void)ctx, (void)c, (void)how, (void)raw;
 }
 
-static bool awaits_upgrade(const struct sim_client *c, struct bytes text)
-{
-    return sim_has(c->pool->s, SIM_WITH_UPGRADE) && reply_find(text, "needs cluster version").data;
-}
-
 static bool writer_accepts(void *ctx, const struct sim_client *c, struct bytes text)
 {
     (void)ctx;
     return bytes_starts_with(text, "ERR the command would write") ||
-           bytes_starts_with(text, "NOFEED") || awaits_upgrade(c, text);
+           bytes_starts_with(text, "NOFEED");
 }
 
 /* ---- the model ---- */
@@ -262,7 +257,6 @@ static void on_read(void *ctx, struct sim_client *c, enum request_outcome how, s
 static bool reader_accepts(void *ctx, const struct sim_client *c, struct bytes text)
 {
     (void)ctx;
-    if (awaits_upgrade(c, text)) return true;
     return c->pool->s->result->cover.disk_full && reply_find(text, "has stopped").data;
 }
 

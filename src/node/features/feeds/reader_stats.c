@@ -39,9 +39,7 @@ void feed_reader_stats_tick(struct feed_outbox *o)
 {
     struct feed_reader_stats *c = &o->reader_stats;
     SCOPED_BUF key = {0};
-    if (o->group->shard->slot_lo || node_cluster_version(o->node) < FEED_READERS_CLUSTER_VERSION ||
-        c->is_asking || !group_due(o->group, c->begin_at))
-        return;
+    if (o->group->shard->slot_lo || c->is_asking || !group_due(o->group, c->begin_at)) return;
     if (c->asked >= o->catalog.count) {
         *c = (struct feed_reader_stats){.last = c->next, .begin_at = o->node->now + INTERVAL_NS};
         return;

@@ -11,10 +11,6 @@
 #include "redis/internal/db_snapshot.h"
 #include "redis/internal/job.h"
 
-/* From this version on, GROUP has several reduce tasks by default. An earlier release could neither
- * resume such a job nor merge its rows. */
-#define JOB_GROUP_REDUCES_CLUSTER_VERSION 26
-
 /* The availability of one node (possibly this one) for running tasks, as reported to the jobs'
  * state machines. */
 struct job_node_status {

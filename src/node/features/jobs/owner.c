@@ -280,14 +280,13 @@ static void owned_sync_nodes(struct owned_job *o)
 
 /* ---- taking over a job ---- */
 
-/* A job keeps the number in its record, because the cluster version may have risen since. */
+/* A job keeps the number in its record, because the default differs between releases. */
 static uint32_t reduces_of(const struct owned_job *o, struct bytes record)
 {
     struct job_record_head head;
     if (job_record_peek(record, &head)) return head.reduces;
     if (o->spec.partitions) return o->spec.partitions;
-    bool spreads = o->spec.query.op == JOB_OP_GROUP &&
-                   node_cluster_version(o->node) >= JOB_GROUP_REDUCES_CLUSTER_VERSION;
+    bool spreads = o->spec.query.op == JOB_OP_GROUP;
     return o->spec.kind != JOB_KIND_QUERY || spreads ? DEFAULT_REDUCES : 1;
 }
 
