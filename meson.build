@@ -80,7 +80,6 @@ subdir('src/backup')
 subdir('src/node')
 subdir('src/host')
 subdir('src/cli')
-subdir('src/transfer')
 subdir('bench')
 
 # The extensions add themselves to these lists (docs/internals/extensions.md).
@@ -93,7 +92,7 @@ if fs.is_dir('ext')
   subdir('ext')
 endif
 
-synod = executable('synod', cli_main, transfer_sources,
+synod = executable('synod', cli_main,
   dependencies: [node_extensions, cli_extensions, load_dep, cli_dep, node_dep, layers_dep, host_dep, backup_target_dep, jemalloc],
   link_args: lto_link_args, install: true)
 

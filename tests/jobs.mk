@@ -1,6 +1,8 @@
 # The background jobs: tests that need hours, root or foreign programs. `tools/seeds --jobs` runs them
 # all, and `make test ONLY=NAME` runs one. Each is a target job-NAME.
 
+export PYTHONPATH = $(CURDIR)/tests/real
+
 SOAK_MINUTES ?= 60
 FUZZ_SECONDS ?= 60
 LARGE_GB     ?= 5
@@ -123,12 +125,12 @@ job-feed: program simulator ## Test change feeds in the simulator, and on real p
 	/usr/bin/python3 tests/real/feed_tools.py $(SYNOD) --io epoll
 	/usr/bin/python3 tests/real/feed_commands.py $(SYNOD) --io epoll
 
-# Runs each tests/real/migrate*.py, also after one of them has failed.
+# Runs each ext/transfer/tests/migrate_*.py, also after one of them has failed.
 job-migrate: program ## Test live migration from Redis 7.0 and 8.8, Valkey 9.1 and Kvrocks (needs micromamba)
 	@tools/deps --apps
 	set -e; SYNOD_REFERENCES=$$(tools/references); export SYNOD_REFERENCES; status=0; \
 	SYNOD_KVROCKS=$$(tools/references --kvrocks); export SYNOD_KVROCKS; \
-	for test in tests/real/migrate*.py; do \
+	for test in ext/transfer/tests/migrate_*.py; do \
 	    /usr/bin/python3 $$test $(SYNOD) --long --io epoll \
 	        --node-modules $(BUILD)/tests/real/apps || status=1; \
 	done; exit $$status

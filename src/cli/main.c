@@ -58,14 +58,8 @@ static const struct subcommand built_in[] = {
     {"key", cmd_key, HELP_PROTECT, "Create or use a master key for encryption at rest"},
     {"erase", cmd_erase, HELP_PROTECT, "Remove deleted data from the disks of all nodes"},
 
-    {"import", cmd_import, HELP_TRANSFER,
-     "Load a Redis or Valkey dump (RDB) file or append-only files (AOF)"},
     {"export", cmd_export, HELP_TRANSFER,
      "Write a consistent copy of the database to a Redis dump (RDB) file"},
-    {"migrate", cmd_migrate, HELP_TRANSFER,
-     "Copy a running Redis or Valkey, and follow it until you switch over"},
-    {"link", cmd_link, HELP_TRANSFER,
-     "Forward a stream or a change feed to another cluster, exactly once"},
 
     {"completion", cmd_completion, HELP_HELP, "Print the completion script for bash or zsh"},
     {"version", cmd_version, HELP_HELP, "Print the version"},

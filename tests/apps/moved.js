@@ -1,4 +1,4 @@
-// A BullMQ application that tests/real/migrate_bullmq.py moves from Redis to synod.
+// A BullMQ application that ext/transfer/tests/migrate_bullmq.py moves from Redis to synod.
 //
 // Usage: node moved.js PORT FIRST COUNT LOG
 //

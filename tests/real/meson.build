@@ -1,14 +1,10 @@
 # Tests with real processes: the command line, clusters with and without faults, and real client
 # libraries.
 unit_sources = files('../../bench/etcd_wire.c', '../../src/cli/server/server_cmd.c',
-  '../../src/cli/doctor/collect.c', '../../src/cli/doctor/report.c', '../../src/cli/doctor/survey.c',
-  '../../src/transfer/link/batch.c', '../../src/transfer/link/plan.c', '../../src/transfer/migrate/checkpoint.c',
-  '../../src/transfer/migrate/copy_backoff.c', '../../src/transfer/migrate/spool.c', '../../src/transfer/migrate/stale_keys.c',
-  '../../src/transfer/migrate/stream_parser.c', '../../src/transfer/migrate/translate.c',
-  '../../src/transfer/dump/dump_reader.c', '../../src/transfer/migrate/source.c', '../../src/transfer/migrate/value_digest.c')
+  '../../src/cli/doctor/collect.c', '../../src/cli/doctor/report.c', '../../src/cli/doctor/survey.c')
 unit_files = ['test_cgroup.c', 'test_cli.c', 'test_diagram.c', 'test_etcd_wire.c', 'test_job_view.c',
-  'test_link_plan.c', 'test_logger.c', 'test_migrate_spool.c', 'test_migrate_stream.c', 'test_redis_conf.c',
-  'test_parser_exit.c', 'test_retry_client.c', 'test_server_start.c']
+  'test_logger.c', 'test_redis_conf.c',
+  'test_retry_client.c', 'test_server_start.c']
 unit = executable('unit', unit_files, unit_sources, dependencies: [load_dep, cli_dep, node_dep, script_dep, threads,
   cmocka])
 foreach file : unit_files
@@ -46,7 +42,6 @@ if is_variable('synod')
     'crashes': [],
     'db_snapshots': [],
     'clients': ['--node-modules', meson.current_build_dir() / 'npm'],
-    'devices': ['--io', 'epoll', '--clock', clock],
     'doctor': ['--io', 'epoll', '--clock', clock],
     'dumps': [],
     'dump_round_trips': [],
@@ -67,16 +62,7 @@ if is_variable('synod')
     'jobs_large': [],
     'layout': [],
     'libraries': ['--io', 'epoll', '--clock', clock, '--node-modules', meson.current_build_dir() / 'npm'],
-    'links': ['--io', 'epoll'],
     'memory': [],
-    'migrate_aof': ['--io', 'epoll'],
-    'migrate_documents': ['--io', 'epoll'],
-    'migrate_faults': ['--io', 'epoll'],
-    'migrate_mirror': ['--io', 'epoll', '--only', 'a_switch_under_load'],
-    'migrate_mistakes': ['--io', 'epoll', '--only', 'a_source_that_re'],
-    'migrate_once': ['--io', 'epoll', '--only', 'a_one_time_copy'],
-    'migrate_rdb': ['--io', 'epoll'],
-    'migrate_verify': ['--io', 'epoll', '--clock', clock, '--only', 'verify_names_'],
     'object_stores': ['--io', 'epoll'],
     'outages': ['--clock', clock],
     'partial_restore': [],

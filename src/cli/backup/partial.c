@@ -5,7 +5,7 @@
 #include "cli/backup/backup_args.h"
 #include "cli/backup/scratch_dir.h"
 #include "cli/clock.h"
-#include "transfer/dump/importer.h"
+#include "cli/dump/importer.h"
 #include "cli/progress.h"
 #include "crypto/key_source.h"
 #include "crypto/keyring.h"

@@ -1,4 +1,4 @@
-/* Follow mode: the state of a cluster that a live migration fills (docs/internals/migration.md).
+/* Follow mode: the state of a cluster that a live migration fills (ext/transfer/migration.md).
  *
  * While the mode is on, only connections that have attached to the migration may write, and nothing
  * expires or is evicted. Attached connections see expired keys and hash fields as present. For

@@ -1,4 +1,4 @@
-/* Lists the links that write to this cluster (docs/internals/links.md). Each link has a checkpoint,
+/* Lists the links that write to this cluster (ext/transfer/links.md). Each link has a checkpoint,
  * a hash whose name ends with SITE_SUFFIX. That is a hash tag, so one slot has all checkpoints.
  *
  * The functions have no state, so any thread may call them. */
