@@ -83,6 +83,7 @@ endif
 
 ci: ## Run the tests of CI in about 12 minutes
 	@tools/deps --ci
+	@tools/quiet "Building everything" $(MAKE) VARIANT=$(TESTED) all
 	$(call run_tests,ci,$(ONLY))
 
 verify: ## Run all tests on release and sanitized builds of the last commit, in about an hour

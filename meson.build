@@ -41,6 +41,9 @@ if (get_option('buildtype') == 'release' and get_option('b_sanitize') == 'none' 
   add_project_link_arguments('-fno-lto', language: ['c', 'cpp'])
 endif
 
+# The tests' build optimizes only the small files in which the tests spend most of their time.
+hot_args = get_option('buildtype') == 'plain' ? ['-O2'] : []
+
 inc = include_directories('src')
 root_inc = include_directories('.') # for "ext/..." and "bench/...", which src cannot include
 xxhash = dependency('libxxhash')
@@ -98,6 +101,7 @@ synod = executable('synod', cli_main,
 
 sim_extensions = []  # the extensions' parts of the simulator,
 sim_modes = []       # their modes,
+sim_common_cases = [] # the events that 100 seeds must include,
 sim_runs = {}        # and their fixed seeds (tests/sim/seeds)
 subdir('tests')
 foreach name : extensions

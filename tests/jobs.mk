@@ -15,7 +15,7 @@ job-heavy: all ## Run the largest explorations, 2,000 fixed seeds, and all scena
 
 job-sanitizers: ## Run all unit tests, and more seeds and scenarios, under ASan and UBSan
 	@$(MAKE) --no-print-directory VARIANT=debug $(BUILD_debug)/build.ninja
-	tools/run-tests $(BUILD_debug) --level verify --only unit,sanitized,sanitized-long --reuse $(BUILD_debug)/passed
+	tools/run-tests $(BUILD_debug) --level verify --only unit,sanitized,sanitized-long --no-slow --reuse $(BUILD_debug)/passed
 
 job-threads: all ## Run the host tests under ThreadSanitizer, and the real-process tests, with I/O threads
 	@$(MAKE) --no-print-directory VARIANT=tsan $(BUILD_tsan)/build.ninja

@@ -34,22 +34,22 @@ void test_register(struct test_case *c);
  * `make test` and `make ci`. It is at least 1. */
 uint32_t test_rounds(uint32_t count);
 
-#define TEST_DECLARE(test_name, level, set_up, tear_down)                                                 \
+#define TEST_DECLARE(test_name, level, set_up, tear_down)                                          \
     static void test_name(void **state_);                                                          \
     __attribute__((constructor)) static void test_name##_register(void)                            \
     {                                                                                              \
-        static struct test_case case_ = {level, __FILE__,                                                 \
-                                         {#test_name, test_name, set_up, tear_down, NULL}};        \
+        static struct test_case case_ = {                                                          \
+            level, __FILE__, {#test_name, test_name, set_up, tear_down, NULL}};                    \
         test_register(&case_);                                                                     \
     }
 
-#define TEST(test_name, ...)                                                                            \
-    TEST_DECLARE(test_name, TEST_LEVEL_##__VA_ARGS__, NULL, NULL)                                                            \
+#define TEST(test_name, ...)                                                                       \
+    TEST_DECLARE(test_name, TEST_LEVEL_##__VA_ARGS__, NULL, NULL)                                  \
     static void test_name(void **state_ __attribute__((unused)))
 
 /* A test with a cmocka fixture. Its body gets the `void **state` that `set_up` has filled. */
-#define TEST_WITH(test_name, set_up, tear_down, ...)                                                    \
-    TEST_DECLARE(test_name, TEST_LEVEL_##__VA_ARGS__, set_up, tear_down)                                                     \
+#define TEST_WITH(test_name, set_up, tear_down, ...)                                               \
+    TEST_DECLARE(test_name, TEST_LEVEL_##__VA_ARGS__, set_up, tear_down)                           \
     static void test_name(void **state __attribute__((unused)))
 
 #define EXPECT_BYTES(actual, text)                                                                 \

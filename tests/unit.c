@@ -85,7 +85,8 @@ int main(int argc, char **argv)
     const char *file = argv[1];
     for (int i = 1; i < argc; i++) {
         if (find(file, i > 1 ? argv[i] : NULL)) continue;
-        fprintf(stderr, "%s does not exist; usage: %s FILE [CASE ...], or no arguments for a list\n",
+        fprintf(stderr,
+                "%s does not exist; usage: %s FILE [CASE ...], or no arguments for a list\n",
                 argv[i], argv[0]);
         return 2;
     }

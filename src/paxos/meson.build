@@ -5,7 +5,7 @@ paxos_dep = declare_dependency(link_with: paxos, include_directories: inc, depen
 
 # A build with deliberate bugs that a global variable enables (base/mutant.h). Only the explorer,
 # the simulator and tools/mutants use it.
-paxos_mutants = static_library('synod_paxos_mutants', paxos_sources, c_args: '-DSYNOD_MUTANTS',
+paxos_mutants = static_library('synod_paxos_mutants', paxos_sources, c_args: [hot_args, '-DSYNOD_MUTANTS'],
   include_directories: inc, dependencies: base_dep, build_by_default: false)
 paxos_mutants_dep = declare_dependency(link_with: paxos_mutants, include_directories: inc, dependencies: base_dep,
   compile_args: '-DSYNOD_MUTANTS')

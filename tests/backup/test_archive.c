@@ -566,7 +566,7 @@ TEST(a_forged_record_of_a_wrong_clock_neither_overrides_a_signed_one_nor_suggest
     fixture_deinit(&f);
 }
 
-TEST(any_change_to_a_signed_index_or_checkpoint_is_noticed_despite_a_correct_checksum)
+TEST(any_change_to_a_signed_index_or_checkpoint_is_noticed_despite_a_correct_checksum, CI)
 {
     struct fixture f;
     fixture_init(&f, 1, true);

@@ -162,7 +162,7 @@ static int run(uint64_t seed)
 TEST(every_listed_point_restores_exactly_and_stays_until_it_expires)
 {
     const char *text = getenv("SYNOD_SEEDS");
-    int seeds = text ? atoi(text) : 20, restores = 0;
+    int seeds = text ? atoi(text) : (int)test_rounds(20), restores = 0;
     for (int seed = 1; seed <= seeds; seed++) restores += run(seed);
     assert_true(restores > 10 * seeds);
 }

@@ -72,7 +72,7 @@ static int tear_down(void **state)
     return *f.target == '/' ? nftw(f.target, remove_entry, 8, FTW_DEPTH | FTW_PHYS) : 0;
 }
 
-#define STORE_TEST(name) TEST_WITH(name, set_up, tear_down)
+#define STORE_TEST(name, ...) TEST_WITH(name, set_up, tear_down, __VA_ARGS__)
 
 static void put(const char *name, const char *text)
 {

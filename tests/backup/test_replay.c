@@ -701,7 +701,7 @@ static void check_point(struct world *w, int64_t ms, struct coverage *seen)
     buf_deinit(&first), buf_deinit(&rows);
 }
 
-TEST(every_restore_point_equals_the_model_from_any_base)
+TEST(every_restore_point_equals_the_model_from_any_base, CI)
 {
     struct coverage seen = {0};
     const char *seeds = getenv("SEEDS");
@@ -787,7 +787,7 @@ static uint64_t check_point_on_nodes(struct world *w, int64_t ms, const struct i
     return skipped;
 }
 
-TEST(the_groups_of_all_nodes_together_equal_the_model)
+TEST(the_groups_of_all_nodes_together_equal_the_model, CI)
 {
     uint64_t skipped = 0;
     for (uint32_t seed = 1; seed <= 30; seed++) {

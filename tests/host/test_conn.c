@@ -553,7 +553,7 @@ static bool all_is_buffered(void *ctx)
 }
 
 /* The test sends 20 MiB, which is more than the kernel buffers for both endpoints. */
-BOTH(a_paused_connection_buffers_input_up_to_its_limit)
+BOTH(a_paused_connection_buffers_input_up_to_its_limit, CI)
 {
     struct world w = {0};
     struct buffering_run k = {0};
@@ -777,7 +777,7 @@ static bool yielding_reader_has_all(void *ctx)
     return ((struct yielding_reader *)ctx)->end.received == YIELDING_STREAM_BYTES;
 }
 
-BOTH(a_reader_that_yields_leaves_a_fast_senders_input_in_the_socket)
+BOTH(a_reader_that_yields_leaves_a_fast_senders_input_in_the_socket, CI)
 {
     struct world w = {0};
     struct yielding_reader server = {0};
@@ -839,7 +839,7 @@ static bool many_are_closed(void *ctx)
     return ((struct many *)ctx)->server.closed == MANY;
 }
 
-BOTH(two_thousand_connections_are_served_at_once)
+BOTH(two_thousand_connections_are_served_at_once, CI)
 {
     struct world w = {0};
     struct many *m = mem_zalloc(sizeof *m);

@@ -90,7 +90,7 @@ TEST(a_session_has_an_ephemeral_key_and_no_ticket)
     end_deinit(&client), end_deinit(&server);
 }
 
-TEST(a_long_session_changes_its_key_and_rejects_a_modified_record)
+TEST(a_long_session_changes_its_key_and_rejects_a_modified_record, CI)
 {
     struct end client, server;
     struct buf plain = {0};

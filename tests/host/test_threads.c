@@ -213,7 +213,7 @@ static bool exchange_at_random(struct fixture *f)
     return !more && all_is_received(f);
 }
 
-BOTH(streams_stay_intact_while_connections_pause_and_move_at_random)
+BOTH(streams_stay_intact_while_connections_pause_and_move_at_random, CI)
 {
     struct fixture f;
     begin(&f, backend, (struct host_thread_options){3}, "move-one-in=8");

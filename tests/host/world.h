@@ -19,24 +19,24 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
-#define WORLD_TEST(name, on, backend, ...)                                                              \
-    TEST(name##_##on, __VA_ARGS__)                                                                              \
+#define WORLD_TEST(name, on, backend, ...)                                                         \
+    TEST(name##_##on, __VA_ARGS__)                                                                 \
     {                                                                                              \
         if ((backend) != HOST_EPOLL && !world_has_uring()) skip();                                 \
         name##_body(backend);                                                                      \
     }
-#define BOTH(name, ...)                                                                               \
+#define BOTH(name, ...)                                                                            \
     static void name##_body(enum host_backend backend);                                            \
-    WORLD_TEST(name, on_io_uring, HOST_URING, __VA_ARGS__)                                                    \
-    WORLD_TEST(name, on_epoll, HOST_EPOLL, __VA_ARGS__)                                                       \
+    WORLD_TEST(name, on_io_uring, HOST_URING, __VA_ARGS__)                                         \
+    WORLD_TEST(name, on_epoll, HOST_EPOLL, __VA_ARGS__)                                            \
     static void name##_body(enum host_backend backend)
 
 /* A third configuration for file tests: io_uring, with writes done by pool threads. ALL(name)
  * defines a test for each of the three. */
 #define WORLD_WRITES_BY_THREADS ((enum host_backend)100)
-#define ALL(name, ...)                                                                                  \
+#define ALL(name, ...)                                                                             \
     static void name##_body(enum host_backend backend);                                            \
-    WORLD_TEST(name, with_writes_by_threads, WORLD_WRITES_BY_THREADS, __VA_ARGS__)                            \
+    WORLD_TEST(name, with_writes_by_threads, WORLD_WRITES_BY_THREADS, __VA_ARGS__)                 \
     BOTH(name, __VA_ARGS__)
 
 #define WORLD_TIMEOUT_NS (60 * 1000000000ull) /* only detects hangs; no test measures time */

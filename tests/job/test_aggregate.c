@@ -299,7 +299,7 @@ TEST(the_sum_of_integers_is_exact_beyond_64_bits)
 
 TEST(sum_min_max_and_avg_use_numeric_values_and_count_the_others_as_skipped)
 {
-    for (uint64_t seed = 1; seed <= 20; seed++) {
+    for (uint64_t seed = 1; seed <= test_rounds(20); seed++) {
         static const char *const field[] = {"", "price", "note"};
         struct world w;
         world_init(&w, seed, KEYS);
@@ -355,7 +355,7 @@ static int by_rank(const void *a, const void *b)
 
 TEST(top_returns_the_largest_values_in_order_and_breaks_ties_by_key)
 {
-    for (uint64_t seed = 1; seed <= 20; seed++) {
+    for (uint64_t seed = 1; seed <= test_rounds(20); seed++) {
         struct world w;
         world_init(&w, seed, KEYS);
         uint32_t n = 1 + (uint32_t)prng_below(&w.r, 60);
@@ -416,7 +416,7 @@ static void feed_number(struct aggregate *a, uint64_t key, double v)
 }
 
 /* The two merged aggregates have half of their values in common. */
-TEST(distinct_of_many_values_is_an_estimate_within_two_percent)
+TEST(distinct_of_many_values_is_an_estimate_within_two_percent, CI)
 {
     struct job_spec s = query("DISTINCT");
     static const size_t size[] = {AGGREGATE_EXACT_MAX / 3, AGGREGATE_EXACT_MAX, 150000, 600000};
@@ -463,7 +463,7 @@ static double shape(struct prng *r, int kind, size_t i, size_t n)
 }
 
 /* If several values are equal, the rank of a result is an interval. */
-TEST(quantiles_are_within_half_a_percent_of_the_requested_rank)
+TEST(quantiles_are_within_half_a_percent_of_the_requested_rank, VERIFY)
 {
     struct job_spec s = query("QUANTILES");
     struct prng r;
@@ -516,7 +516,7 @@ TEST(a_histogram_counts_each_number_and_widens_its_buckets_only_as_needed)
 {
     static const char *const line[] = {"HISTOGRAM FIELD id", "HISTOGRAM STEP 0.25",
                                        "HISTOGRAM FIELD price STEP 100"};
-    for (uint64_t seed = 1; seed <= 10; seed++)
+    for (uint64_t seed = 1; seed <= test_rounds(10); seed++)
         for (int q = 0; q < 3; q++) {
             struct world w;
             world_init(&w, seed, 4000);
@@ -805,7 +805,7 @@ TEST(an_impossible_hyperloglog_register_is_rejected)
     buf_deinit(&partial);
 }
 
-TEST(a_corrupt_partial_result_is_rejected_or_harmless)
+TEST(a_corrupt_partial_result_is_rejected_or_harmless, CI)
 {
     static const char *const line[] = {"COUNT",  "TOP 5",     "DISTINCT",       "QUANTILES",
                                        "GREP e", "HISTOGRAM", "GROUP BY PART 2"};

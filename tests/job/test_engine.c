@@ -169,7 +169,7 @@ static struct buf examples_input(bool strings)
     return out;
 }
 
-TEST(example_jobs_give_the_same_results_in_process_and_in_a_worker)
+TEST(example_jobs_give_the_same_results_in_process_and_in_a_worker, CI)
 {
     static const struct {
         const char *name;
@@ -234,7 +234,7 @@ static struct buf many_groups(int groups)
 
 #define GROUP_SPEC(...) RIG_SPEC("q", "MAP", "AVG", "BY", "PART", "1", "LIMITS", __VA_ARGS__)
 
-TEST(groups_beyond_the_memory_limit_give_the_same_result)
+TEST(groups_beyond_the_memory_limit_give_the_same_result, CI)
 {
     SCOPED_BUF in = many_groups(150000);
     struct job_spec spec[] = {GROUP_SPEC("MEMORY", "16m"), GROUP_SPEC("SPILL", "0")};
@@ -265,7 +265,7 @@ static void expect_map_error(struct job_spec spec, const struct buf *in, const c
     result_free(&map);
 }
 
-TEST(groups_that_cannot_spill_fail_with_the_limit_to_raise)
+TEST(groups_that_cannot_spill_fail_with_the_limit_to_raise, CI)
 {
     static const uint8_t long_name[70000];
     SCOPED_BUF in = many_groups(70000);
@@ -357,7 +357,7 @@ static void reads_back(const struct job_output *o, const struct buf *expected, s
     }
 }
 
-TEST(an_output_reads_back_from_memory_and_from_files_at_every_offset)
+TEST(an_output_reads_back_from_memory_and_from_files_at_every_offset, CI)
 {
     static const size_t memory[] = {1 << 20, 0, 500, 5000};
     for (size_t m = 0; m < sizeof memory / sizeof *memory; m++) {

@@ -65,7 +65,7 @@ static void compare(struct sorter *s, const struct pair *p, uint32_t n)
     assert_int_equal(groups_next(g, &partition, &key), 0);
 }
 
-TEST(pairs_are_sorted_and_equal_keys_keep_their_insertion_order)
+TEST(pairs_are_sorted_and_equal_keys_keep_their_insertion_order, CI)
 {
     static const struct {
         uint32_t n, keys;
@@ -86,7 +86,7 @@ TEST(pairs_are_sorted_and_equal_keys_keep_their_insertion_order)
 }
 
 /* The input produces more runs than one merge pass can read. */
-TEST(hundreds_of_runs_are_merged_in_passes)
+TEST(hundreds_of_runs_are_merged_in_passes, VERIFY)
 {
     enum { N = 1200000 };
     int fd = memfd_create("spill", 0);

@@ -450,10 +450,11 @@ TEST(a_corrupt_or_truncated_job_record_is_rejected)
 
 TEST(without_faults_every_job_succeeds)
 {
-    for (uint64_t seed = 1; seed <= 300; seed++) assert_int_equal(world_run(seed, 0), JOB_DONE);
+    for (uint64_t seed = 1; seed <= test_rounds(300); seed++)
+        assert_int_equal(world_run(seed, 0), JOB_DONE);
 }
 
-TEST(a_cancelled_job_publishes_all_of_its_output_or_none)
+TEST(a_cancelled_job_publishes_all_of_its_output_or_none, CI)
 {
     int end[JOB_CANCELLED + 1] = {0};
     for (uint64_t seed = 1; seed <= 500; seed++) end[world_run(seed, WORLD_CANCELS)]++;
@@ -461,7 +462,7 @@ TEST(a_cancelled_job_publishes_all_of_its_output_or_none)
     assert_true(end[JOB_DONE] > 20 && end[JOB_CANCELLED] > 20);
 }
 
-TEST(under_faults_every_job_ends_and_publishes_the_correct_result_at_most_once)
+TEST(under_faults_every_job_ends_and_publishes_the_correct_result_at_most_once, VERIFY)
 {
     int end[JOB_CANCELLED + 1] = {0};
     for (uint64_t seed = 1; seed <= 3000; seed++)

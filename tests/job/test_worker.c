@@ -266,7 +266,7 @@ TEST(all_data_types_reach_map_as_lua_values)
 
 /* ---- Failures ---- */
 
-TEST(an_endless_loop_is_stopped_by_the_cpu_time_limit)
+TEST(an_endless_loop_is_stopped_by_the_cpu_time_limit, CI)
 {
     fails_with("function map() while true do end end", "used more than 1000 ms of CPU time");
 }
@@ -396,7 +396,7 @@ TEST(the_kernel_kills_a_worker_that_makes_a_forbidden_system_call)
 enum { VALUES = 2000000, VALUE_BYTES = 100 };
 
 /* The reduce receives 200 MB under one key, with a memory limit of 32 MiB. */
-TEST(a_reduce_with_a_giant_key_needs_no_more_memory_than_its_limit)
+TEST(a_reduce_with_a_giant_key_needs_no_more_memory_than_its_limit, VERIFY)
 {
     static const char source[] = "function map() end\n"
                                  "function reduce(key, values, emit)\n"
@@ -458,7 +458,7 @@ static struct rig_result spills_to(int fd, const char *spill_max)
 
 /* The combine function can run during an emit call of the map function, and must not corrupt the
  * pair being emitted. The `values` iterator of an earlier group must be exhausted. */
-TEST(combine_in_lua_may_run_at_any_emit_and_changes_no_result)
+TEST(combine_in_lua_may_run_at_any_emit_and_changes_no_result, CI)
 {
     static const char source[] =
         "function map(k, v, emit) for i = 1, 40000 do emit('k' .. i % 7, 'one ' .. i) end end\n"
@@ -506,7 +506,7 @@ TEST(combine_in_lua_may_run_at_any_emit_and_changes_no_result)
     buf_deinit(&in);
 }
 
-TEST(a_full_spill_file_fails_the_task_with_a_clear_error)
+TEST(a_full_spill_file_fails_the_task_with_a_clear_error, CI)
 {
     struct rig_result r = spills_to(0, "1g");
     if (!r.done) fail_msg("%s", r.error);
@@ -549,7 +549,7 @@ TEST(a_full_disk_fails_the_task_with_a_clear_error)
     rig_free(&r);
 }
 
-TEST(a_query_with_many_groups_stays_within_its_memory_limit)
+TEST(a_query_with_many_groups_stays_within_its_memory_limit, CI)
 {
     struct job_spec s = RIG_SPEC("q", "MAP", "COUNT", "BY", "PART", "1", "LIMITS", "MEMORY", "16m");
     struct buf in = {0};
@@ -617,7 +617,7 @@ TEST(random_numbers_repeat_across_attempts_and_differ_across_tasks)
     for (int i = 0; i < 3; i++) buf_deinit(&out[i]);
 }
 
-TEST(progress_is_reported_every_second_even_while_user_code_runs)
+TEST(progress_is_reported_every_second_even_while_user_code_runs, CI)
 {
     static const char source[] = "function map(k, v, emit) if k == 'slow' then local t = "
                                  "os.clock() while os.clock() < t + 2.5 do end end end";

@@ -72,6 +72,7 @@ unit_files = [
   'test_read_index.c',
   'test_readonly.c',
   'test_rebuild.c',
+  'test_region_targets.c',
   'test_replica_errors.c',
   'test_requests.c',
   'test_reshape.c',
@@ -102,8 +103,9 @@ unit_files = [
   'test_wire.c',
   'test_writes.c',
   'test_wrong_clocks.c',
+  'pop_explorer.c',
 ]
-unit = executable('unit', unit_files, 'test_region_targets.c', 'pop_explorer.c', dependencies: [cluster_dep])
+unit = executable('unit', unit_files, dependencies: [cluster_dep])
 foreach file : unit_files
   test('node/' + file, unit, args: file, kwargs: unit_test)
 endforeach
@@ -119,24 +121,11 @@ foreach file : doctor_files
   test('node/' + file, unit_doctor, args: file, kwargs: unit_test)
 endforeach
 
-# `make test` runs only some cases of these two files.
-test('node/test_region_targets.c', unit, args: 'test_region_targets.c', suite: ['explorer', 'background'], timeout: 600)
-foreach name, test_case : {
-  'failover': 'the_loss_of_the_leaders_zone_loses_no_write_and_delays_writes_briefly',
-  'jobs': 'a_job_succeeds_from_every_zone_and_its_result_takes_few_round_trips',
-  'distant_query': 'a_query_and_the_changes_of_a_feed_succeed_at_a_round_trip_time_of_600_ms',
-}
-  test('node/region_' + name, unit, args: ['test_region_targets.c', test_case], kwargs: unit_test)
-endforeach
-test('node/pop_explorer.c', unit, args: 'pop_explorer.c', suite: ['explorer', 'background'], timeout: 600, priority: 1)
-test('node/pops_sample', unit, args: ['pop_explorer.c', 'move_within_a_group_with_the_first_waiter_on_the_leader'],
-  suite: ['explorer', 'ci'], timeout: 600)
-
 # These files need larger clusters, and thus their own build of the harness.
 foreach name, nodes : {'zones': 6, 'lanes': 9, 'many_nodes': 31, 'wide': 255}
   file = 'test_@0@.c'.format(name)
   test('node/' + file, executable('unit_' + name, file, 'cluster.c', 'internal_requests.c',
-    c_args: '-DCLUSTER_MAX=@0@'.format(nodes), dependencies: [node_extensions, cluster_dependencies]), args: file, kwargs: unit_test)
+    c_args: '-DCLUSTER_MAX=@0@'.format(nodes), dependencies: [node_extensions, cluster_dependencies]), args: file, kwargs: ci_unit_test)
 endforeach
 
 # This file needs a node without extensions.
@@ -159,11 +148,12 @@ foreach name, functions : {
   program = executable('unit_' + name, file, link_with: grammar_lib,
     dependencies: [cluster_dep, name == 'job_task' ? worker_dep : []],
     link_args: functions.length() > 0 ? ',--wrap='.join(['-Wl'] + functions) : [])
-  test('node/' + file, program, args: file, env: job_worker_env, depends: job_worker, kwargs: unit_test)
+  test('node/' + file, program, args: file, env: job_worker_env, depends: job_worker,
+    kwargs: unit_test + {'suite': ['unit', 'ci', name == 'commands' ? 'sanitized' : []]})
 endforeach
 
 test('node_read_index_model', executable('read_index_model', 'read_index_model.c',
-  include_directories: test_inc, dependencies: base_dep), suite: ['explorer', 'ci'], timeout: 300)
+  include_directories: test_inc, dependencies: base_dep), suite: 'explorer', timeout: 300)
 
 # These programs print the reference pages for INFO, the metrics and CONFIG; see tools/reference.
 info_reference = executable('info_reference', 'info_reference.c', dependencies: [node_extensions, node_dep])

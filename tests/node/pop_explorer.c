@@ -221,22 +221,22 @@ static void explore_from(const char *source, uint32_t shift)
     munmap(s.runs, 8);
 }
 
-TEST(move_within_a_group_with_the_first_waiter_on_the_leader)
+TEST(move_within_a_group_with_the_first_waiter_on_the_leader, VERIFY)
 {
     explore_from("{q}source", 0);
 }
 
-TEST(move_within_a_group_with_the_first_waiter_on_a_follower)
+TEST(move_within_a_group_with_the_first_waiter_on_a_follower, BACKGROUND)
 {
     explore_from("{q}source", 1);
 }
 
-TEST(move_across_groups_with_the_first_waiter_on_the_leader)
+TEST(move_across_groups_with_the_first_waiter_on_the_leader, BACKGROUND)
 {
     explore_from("b", 0);
 }
 
-TEST(move_across_groups_with_the_first_waiter_on_a_follower)
+TEST(move_across_groups_with_the_first_waiter_on_a_follower, BACKGROUND)
 {
     explore_from("b", 1);
 }

@@ -29,9 +29,9 @@ struct remedy {
     struct buf reply;
 };
 
-#define REMEDY(finding, name, ...)                                                                    \
+#define REMEDY(finding, name, ...)                                                                 \
     static void name##_steps(struct remedy *r);                                                    \
-    TEST(name, __VA_ARGS__)                                                                                     \
+    TEST(name, __VA_ARGS__)                                                                        \
     {                                                                                              \
         remedy_test(#finding, name##_steps);                                                       \
     }                                                                                              \

@@ -51,7 +51,7 @@ static bool takes_effect(struct cluster *c, struct client *holder, uint32_t node
     return any;
 }
 
-TEST(a_write_that_has_waited_a_second_for_a_lock_ends_with_its_connection)
+TEST(a_write_that_has_waited_a_second_for_a_lock_ends_with_its_connection, CI)
 {
     struct cluster c;
     cluster_init(&c, 3, 4, 3);

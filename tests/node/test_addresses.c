@@ -122,7 +122,7 @@ TEST(an_unanswered_handshake_is_repeated_soon_after_the_peer_has_connected)
     cluster_deinit(&c);
 }
 
-TEST(a_node_that_receives_nothing_after_a_slow_handshake_becomes_unreachable)
+TEST(a_node_that_receives_nothing_after_a_slow_handshake_becomes_unreachable, CI)
 {
     for (uint64_t start_us = 0; start_us < 40000; start_us += 500) {
         struct cluster c;

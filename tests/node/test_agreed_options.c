@@ -90,7 +90,7 @@ static const struct {
              {set_tls_only, "tls-only is 'no'"},
              {set_tls_port, "correct --tls-port"}};
 
-TEST(a_member_that_restarts_without_an_agreed_option_stops_until_it_has_it_again)
+TEST(a_member_that_restarts_without_an_agreed_option_stops_until_it_has_it_again, CI)
 {
     for (size_t i = 0; i < COUNT_OF(cases); i++) {
         struct cluster c;
@@ -104,7 +104,7 @@ TEST(a_member_that_restarts_without_an_agreed_option_stops_until_it_has_it_again
     }
 }
 
-TEST(a_node_without_an_agreed_option_cannot_join_until_it_has_it)
+TEST(a_node_without_an_agreed_option_cannot_join_until_it_has_it, CI)
 {
     for (size_t i = 0; i < COUNT_OF(cases); i++) {
         struct cluster c;
@@ -142,7 +142,7 @@ TEST(a_refused_node_is_declared_dead_and_can_still_join)
     cluster_deinit(&c);
 }
 
-TEST(a_node_that_joins_a_forming_cluster_waits_for_the_record)
+TEST(a_node_that_joins_a_forming_cluster_waits_for_the_record, CI)
 {
     for (uint32_t delay_ms = 0; delay_ms < 1200; delay_ms += 25) {
         struct cluster c;
@@ -235,6 +235,7 @@ TEST(an_upgrade_cannot_be_finished_while_nodes_disagree)
     snprintf(finish, sizeof finish, "CONFIG SET cluster-version %d", CLUSTER_VERSION);
     cluster_init_held(&c, 3, 1, 3);
     cluster_run(&c, 2000);
+    expect_reply(&c, 0, "CONFIG SET agreed-change databases", "+OK");
     for (uint32_t i = 0; i < 3; i++) {
         c.member[i].config.hold_cluster_version = false;
         if (i < 2) set_databases(&c.member[i].config);

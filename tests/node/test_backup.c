@@ -1337,7 +1337,7 @@ static void back_up_noise(struct fixture *t, int mib)
     AWAIT(t, status(t)->last_full_ms >= requested_ms);
 }
 
-TEST(the_check_of_a_large_backup_ends_between_full_backups_or_is_reported_as_behind)
+TEST(the_check_of_a_large_backup_ends_between_full_backups_or_is_reported_as_behind, CI)
 {
     struct fixture t;
     start(&t, 1, 8, 1);
@@ -1754,7 +1754,7 @@ static bool needs_keys(struct fixture *t, const char *digits)
 }
 
 /* In one of the three positions, the node is the first coordinator. */
-TEST(a_node_with_another_master_key_or_none_is_reported_and_uploads_nothing)
+TEST(a_node_with_another_master_key_or_none_is_reported_and_uploads_nothing, CI)
 {
     for (int i = 0; i < 6; i++) {
         struct fixture t;

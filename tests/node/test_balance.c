@@ -250,7 +250,7 @@ TEST(a_drain_passes_over_the_emptiest_node_if_its_disk_is_too_small)
 
 /* ---- load ---- */
 
-TEST(a_lasting_load_moves_leaders_but_no_data_and_outlasts_a_pause)
+TEST(a_lasting_load_moves_leaders_but_no_data_and_outlasts_a_pause, CI)
 {
     struct fixture t;
     start(&t, 3, 9, 3);
@@ -268,7 +268,7 @@ TEST(a_lasting_load_moves_leaders_but_no_data_and_outlasts_a_pause)
     stop(&t);
 }
 
-TEST(with_one_replica_a_lasting_load_moves_groups)
+TEST(with_one_replica_a_lasting_load_moves_groups, CI)
 {
     struct fixture t;
     start(&t, 2, 8, 1);
@@ -314,7 +314,7 @@ static uint32_t replicas_on(struct fixture *t, uint32_t node)
     return count;
 }
 
-TEST(moves_by_an_operator_outlast_restarts_and_are_balanced_when_their_holds_end)
+TEST(moves_by_an_operator_outlast_restarts_and_are_balanced_when_their_holds_end, CI)
 {
     struct fixture t;
     start(&t, 2, 4, 1);
@@ -350,7 +350,7 @@ static uint32_t led_by(struct fixture *t, uint32_t node)
     return count;
 }
 
-TEST(transfers_by_an_operator_outlast_restarts_and_are_balanced_when_their_holds_end)
+TEST(transfers_by_an_operator_outlast_restarts_and_are_balanced_when_their_holds_end, CI)
 {
     struct fixture t;
     start(&t, 3, 3, 3);

@@ -716,7 +716,7 @@ TEST(p3_a_member_waits_for_no_undeclared_key)
     cluster_deinit(&r.c);
 }
 
-TEST(p4_the_rows_of_all_members_are_fetched_together)
+TEST(p4_the_rows_of_all_members_are_fetched_together, CI)
 {
     enum { HASHES = 100 };
     struct cluster c;
@@ -1002,7 +1002,7 @@ TEST(a_staged_copy_runs_alone_whether_it_is_first_in_a_pipeline_or_not)
 }
 
 /* The reset arrives at each moment from before the batch forms until after its commit. */
-TEST(a_client_that_hangs_up_at_any_time_does_not_harm_its_batch)
+TEST(a_client_that_hangs_up_at_any_time_does_not_harm_its_batch, CI)
 {
     for (uint64_t step = 0; step < 60; step++) {
         struct cluster c;

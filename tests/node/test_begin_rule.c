@@ -37,7 +37,7 @@ static void check_aborts(struct client *k, const char *line, const char *error)
     client_check(k, "EXISTS a b", ":2\r\n");
 }
 
-TEST(a_rejection_by_the_server_aborts_the_transaction)
+TEST(a_rejection_by_the_server_aborts_the_transaction, VERIFY)
 {
     struct cluster c;
     cluster_init(&c, 3, 4, 3);
@@ -345,7 +345,7 @@ static void check_limit(struct client *k, const struct limit *l, const char *scr
     client_check(k, "EXISTS a b", ":2\r\n");
 }
 
-TEST(commit_applies_nothing_after_any_limit_has_rejected_a_command)
+TEST(commit_applies_nothing_after_any_limit_has_rejected_a_command, VERIFY)
 {
     struct cluster c;
     cluster_init(&c, 1, 4, 1);
@@ -366,7 +366,7 @@ TEST(commit_applies_nothing_after_any_limit_has_rejected_a_command)
 }
 
 /* These limits count the whole transaction, or only exist inside a script. */
-TEST(commit_applies_nothing_after_a_limit_on_the_transaction_or_the_script)
+TEST(commit_applies_nothing_after_a_limit_on_the_transaction_or_the_script, CI)
 {
     struct cluster c;
     cluster_init(&c, 1, 4, 1);

@@ -113,7 +113,7 @@ static uint32_t items_missed_by_a_distant_client(uint32_t period_ms)
 }
 
 /* The period decides whether the client's retries meet the items of the others every time. */
-TEST(a_distant_client_that_has_lost_an_item_returns_to_the_head_of_the_queue)
+TEST(a_distant_client_that_has_lost_an_item_returns_to_the_head_of_the_queue, CI)
 {
     for (uint32_t period_ms = 50; period_ms <= 150; period_ms += 10)
         assert_in_range(items_missed_by_a_distant_client(period_ms), 1, 10);

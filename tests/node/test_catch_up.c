@@ -144,7 +144,7 @@ static size_t memory_at(const struct fixture *f, uint32_t i)
            paxos_unchosen_bytes(g->px);
 }
 
-TEST(a_catch_up_waits_for_flushes_and_receives_each_entry_once)
+TEST(a_catch_up_waits_for_flushes_and_receives_each_entry_once, CI)
 {
     enum { LIMIT = 256 << 10 };
     struct fixture f;
@@ -294,7 +294,7 @@ TEST(a_node_that_missed_more_than_the_quota_catches_up_from_the_log)
     cluster_deinit(&f.c);
 }
 
-TEST(the_retained_log_survives_restarts_of_the_other_nodes)
+TEST(the_retained_log_survives_restarts_of_the_other_nodes, CI)
 {
     struct fixture f;
     set_up(&f);
@@ -340,7 +340,7 @@ TEST(a_replica_that_cannot_use_the_other_replica_gets_a_snapshot_also_with_slow_
     cluster_deinit(&f.c);
 }
 
-TEST(the_log_is_released_once_a_snapshot_would_be_cheaper)
+TEST(the_log_is_released_once_a_snapshot_would_be_cheaper, CI)
 {
     struct fixture f;
     set_up(&f);
@@ -423,7 +423,7 @@ static uint32_t count_sends(const struct fixture *f)
     return sends;
 }
 
-TEST(a_receiver_that_deletes_its_old_data_for_minutes_is_not_given_up)
+TEST(a_receiver_that_deletes_its_old_data_for_minutes_is_not_given_up, CI)
 {
     struct fixture f;
     begin_slow_transfer(&f);
@@ -433,7 +433,7 @@ TEST(a_receiver_that_deletes_its_old_data_for_minutes_is_not_given_up)
     cluster_deinit(&f.c);
 }
 
-TEST(a_transfer_under_writes_survives_a_stream_of_leader_changes)
+TEST(a_transfer_under_writes_survives_a_stream_of_leader_changes, CI)
 {
     struct fixture f;
     begin_slow_transfer(&f);
@@ -483,7 +483,7 @@ TEST(the_new_leader_takes_over_if_the_former_one_restarts)
     cluster_deinit(&f.c);
 }
 
-TEST(a_replica_is_moved_away_only_after_it_has_sent_its_snapshot)
+TEST(a_replica_is_moved_away_only_after_it_has_sent_its_snapshot, CI)
 {
     struct fixture f;
     begin_slow_transfer(&f);
@@ -503,7 +503,7 @@ TEST(a_replica_is_moved_away_only_after_it_has_sent_its_snapshot)
     cluster_deinit(&f.c);
 }
 
-TEST(a_replica_that_waits_for_a_snapshot_does_not_pin_the_wal_of_other_groups)
+TEST(a_replica_that_waits_for_a_snapshot_does_not_pin_the_wal_of_other_groups, CI)
 {
     struct fixture f;
     prepare(&f);
@@ -587,7 +587,7 @@ TEST(entries_that_move_to_a_retained_segment_during_their_read_cause_no_snapshot
     cluster_deinit(&f.c);
 }
 
-TEST(a_replica_that_is_moved_away_during_a_read_sends_nothing_and_is_then_removed)
+TEST(a_replica_that_is_moved_away_during_a_read_sends_nothing_and_is_then_removed, CI)
 {
     struct fixture f;
     begin_held_read(&f);
@@ -647,7 +647,7 @@ TEST(nothing_is_read_for_an_unknown_replica_or_for_the_local_one)
 /* ---- slow networks ---- */
 
 /* Each entry takes seconds to arrive, and the follower repeats its request meanwhile. */
-TEST(a_catch_up_over_a_thin_link_queues_one_message_and_survives_a_reset)
+TEST(a_catch_up_over_a_thin_link_queues_one_message_and_survives_a_reset, CI)
 {
     enum { BYTES = 700000, VALUES = 4 };
     for (uint32_t rtt_ms = 0; rtt_ms <= 60; rtt_ms += 60) {

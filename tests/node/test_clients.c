@@ -251,7 +251,7 @@ static bool is_excluded(const struct command *c)
     return c->flags & CMD_INTERNAL;
 }
 
-TEST(each_request_has_one_reply_however_it_is_sent)
+TEST(each_request_has_one_reply_however_it_is_sent, CI)
 {
     struct cluster c;
     uint32_t tried = 0;

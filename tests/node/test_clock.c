@@ -122,7 +122,7 @@ TEST(a_one_second_clock_jump_expires_no_key)
 }
 
 /* Each node leads some groups. The clock of one node is permanently wrong, also after a restart. */
-TEST(one_permanently_wrong_clock_expires_no_key_or_token)
+TEST(one_permanently_wrong_clock_expires_no_key_or_token, CI)
 {
     for (int sign = -1; sign <= 1; sign += 2) {
         struct cluster c;
@@ -382,7 +382,7 @@ TEST(feeds_and_snapshots_show_true_expiry_times_after_the_clock_was_ahead)
     cluster_deinit(&c);
 }
 
-TEST(new_keys_survive_in_groups_that_were_idle_while_the_clocks_were_ahead)
+TEST(new_keys_survive_in_groups_that_were_idle_while_the_clocks_were_ahead, CI)
 {
     for (unsigned nodes = 1; nodes <= 3; nodes += 2) {
         struct cluster c;

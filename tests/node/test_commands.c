@@ -129,10 +129,11 @@ static void run_seed(struct fuzz *f, uint64_t seed)
     cluster_deinit(&f->cluster);
 }
 
-TEST(random_requests_leave_the_cluster_serving)
+TEST(random_requests_leave_the_cluster_serving, CI)
 {
     static struct fuzz f;
-    unsigned long first = setting("FUZZ_SEED", 1), seeds = setting("FUZZ_SEEDS", SEEDS);
+    unsigned long first = setting("FUZZ_SEED", 1),
+                  seeds = setting("FUZZ_SEEDS", test_rounds(SEEDS));
     for (unsigned long seed = first; seed < first + seeds; seed++) run_seed(&f, seed);
     print_message("%llu requests, %llu replies, %llu without an error\n",
                   (unsigned long long)f.requests, (unsigned long long)f.replied,
@@ -183,7 +184,7 @@ TEST(the_node_local_replies_in_a_transaction_are_bounded)
     cluster_deinit(&c);
 }
 
-TEST(an_offloaded_scan_of_a_huge_list_is_rejected_at_the_memory_limit)
+TEST(an_offloaded_scan_of_a_huge_list_is_rejected_at_the_memory_limit, CI)
 {
     static uint8_t item[4 << 20];
     struct cluster c;

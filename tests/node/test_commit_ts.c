@@ -201,7 +201,7 @@ TEST(a_flush_follows_the_writes_of_the_open_batch_by_a_millisecond)
 }
 
 /* A script with many undeclared keys pauses for each lock, instead of restarting. */
-TEST(the_flush_of_a_paused_script_follows_the_writes_of_the_open_batch)
+TEST(the_flush_of_a_paused_script_follows_the_writes_of_the_open_batch, CI)
 {
     flush_behind_open_batch(
         "EVAL \"for i = 1, 30 do redis.call('get', i) end return redis.call('flushall')\" 1 b",

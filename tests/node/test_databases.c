@@ -478,7 +478,7 @@ TEST(swapdb_does_not_reveal_keys_that_a_user_may_only_write)
     cluster_deinit(&c);
 }
 
-TEST(swapdb_refuses_large_databases_and_changes_nothing)
+TEST(swapdb_refuses_large_databases_and_changes_nothing, CI)
 {
     struct cluster c;
     cluster_init(&c, 1, 2, 0);

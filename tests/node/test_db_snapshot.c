@@ -155,7 +155,7 @@ static int64_t snapshot_during_transfers(uint64_t late)
     return pending;
 }
 
-TEST(a_snapshot_includes_a_concurrent_transfer_completely_or_not_at_all)
+TEST(a_snapshot_includes_a_concurrent_transfer_completely_or_not_at_all, CI)
 {
     int64_t pending = 0;
     for (uint64_t late = 0; late < 20 && pending <= 20; late++)
@@ -495,7 +495,7 @@ static void snapshots_during(struct cluster *c, const char *change, int groups)
     buf_deinit(&reply);
 }
 
-TEST(a_snapshot_covers_each_slot_exactly_once_during_splits_and_merges)
+TEST(a_snapshot_covers_each_slot_exactly_once_during_splits_and_merges, CI)
 {
     struct cluster c;
     cluster_init(&c, 3, 2, 3);
@@ -683,7 +683,7 @@ static void dump_for_slow_reader(bool stops)
 }
 
 /* A node that stops looks for the transactions of its clients. */
-TEST(a_dump_for_a_slow_reader_is_not_taken_for_a_transaction)
+TEST(a_dump_for_a_slow_reader_is_not_taken_for_a_transaction, CI)
 {
     dump_for_slow_reader(false);
     dump_for_slow_reader(true);

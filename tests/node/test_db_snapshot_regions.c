@@ -154,19 +154,19 @@ static void use_snapshots_under_load(uint32_t rtt_ms, uint32_t first_node)
     cluster_deinit(&c);
 }
 
-TEST(snapshots_jobs_and_dumps_succeed_in_every_zone_under_load)
+TEST(snapshots_jobs_and_dumps_succeed_in_every_zone_under_load, CI)
 {
     use_snapshots_under_load(0, 0);
 }
 
-TEST(snapshots_jobs_and_dumps_succeed_with_round_trips_of_600_ms)
+TEST(snapshots_jobs_and_dumps_succeed_with_round_trips_of_600_ms, CI)
 {
     use_snapshots_under_load(600, 4);
 }
 
 /* Node 4 is 1 ms from all others, which are 600 ms apart. It has no replicas, so no majority is
  * near. The nodes have no zones. */
-TEST(snapshots_jobs_and_dumps_succeed_on_a_node_that_is_near_distant_ones)
+TEST(snapshots_jobs_and_dumps_succeed_on_a_node_that_is_near_distant_ones, CI)
 {
     struct cluster c;
     struct load l;
@@ -186,7 +186,7 @@ TEST(snapshots_jobs_and_dumps_succeed_on_a_node_that_is_near_distant_ones)
 }
 
 /* The witness completes the majority of every SNAP entry, but pins nothing. */
-TEST(snapshots_jobs_and_dumps_succeed_through_a_witness_while_a_zone_is_down)
+TEST(snapshots_jobs_and_dumps_succeed_through_a_witness_while_a_zone_is_down, CI)
 {
     struct cluster c;
     struct load l;
@@ -226,7 +226,7 @@ TEST(simultaneous_snapshots_from_all_nodes_succeed)
 }
 
 /* The coordinator, or another leader, crashes at each step of an attempt. */
-TEST(a_snapshot_between_zones_survives_the_crash_of_a_leader)
+TEST(a_snapshot_between_zones_survives_the_crash_of_a_leader, CI)
 {
     struct cluster c;
     struct snapshot s;
@@ -290,7 +290,7 @@ static uint64_t longest_read_ms(struct cluster *c, uint32_t at)
     return longest / MILLISECOND;
 }
 
-TEST(a_snapshot_delays_replies_by_one_round_trip_if_the_leaders_are_spread)
+TEST(a_snapshot_delays_replies_by_one_round_trip_if_the_leaders_are_spread, CI)
 {
     struct cluster c;
     cluster_init(&c, 5, GROUPS, 3);
@@ -301,7 +301,7 @@ TEST(a_snapshot_delays_replies_by_one_round_trip_if_the_leaders_are_spread)
 }
 
 /* Node 0 reads some groups as their follower, and the snapshot is requested 150 ms away. */
-TEST(a_snapshot_delays_replies_for_milliseconds_if_the_leaders_are_in_one_zone)
+TEST(a_snapshot_delays_replies_for_milliseconds_if_the_leaders_are_in_one_zone, CI)
 {
     struct cluster c;
     regions_init(&c, 5, 0);

@@ -78,7 +78,7 @@ static uint64_t await_leaders(uint32_t groups)
 
 /* ---- elections ---- */
 
-TEST(a_cluster_starts_serves_and_fails_over_on_slow_links)
+TEST(a_cluster_starts_serves_and_fails_over_on_slow_links, CI)
 {
     const uint32_t rtts_ms[] = {400, 600, 900};
     for (size_t i = 0; i < sizeof rtts_ms / sizeof *rtts_ms; i++) {
@@ -174,7 +174,7 @@ TEST(nodes_reconnect_over_a_route_that_became_slow_during_an_outage)
 }
 
 /* The last step to a client's reply takes at most 1.5 more round trips. */
-TEST(the_loss_of_two_of_five_nodes_takes_one_election)
+TEST(the_loss_of_two_of_five_nodes_takes_one_election, CI)
 {
     const uint32_t rtts_ms[] = {30, 70, 150};
     for (size_t i = 0; i < sizeof rtts_ms / sizeof *rtts_ms; i++) {
@@ -257,7 +257,7 @@ static struct client *start_with_far_follower(uint32_t rtt_ms)
     return client_open(&c, cluster_leader(&c, 0));
 }
 
-TEST(a_distant_follower_keeps_up_with_a_near_majority)
+TEST(a_distant_follower_keeps_up_with_a_near_majority, CI)
 {
     struct client *k = start_with_far_follower(400);
     uint64_t reads = STAT(learned);
@@ -266,7 +266,7 @@ TEST(a_distant_follower_keeps_up_with_a_near_majority)
     stop();
 }
 
-TEST(a_distant_follower_catches_up_while_writes_continue)
+TEST(a_distant_follower_catches_up_while_writes_continue, CI)
 {
     struct client *k = start_with_far_follower(300);
     cluster_kill(&c, 2);
@@ -314,12 +314,12 @@ static void recover_over_thin_link(bool by_snapshot)
     stop();
 }
 
-TEST(catch_up_on_a_thin_link_does_not_delay_heartbeats)
+TEST(catch_up_on_a_thin_link_does_not_delay_heartbeats, CI)
 {
     recover_over_thin_link(false);
 }
 
-TEST(a_snapshot_on_a_thin_link_does_not_delay_heartbeats)
+TEST(a_snapshot_on_a_thin_link_does_not_delay_heartbeats, CI)
 {
     recover_over_thin_link(true);
 }
@@ -390,7 +390,7 @@ static void expect_known_outcome(struct client *k)
         fail_msg("got %.*s", (int)got.size, got.data);
 }
 
-TEST(a_write_that_gets_its_lock_just_before_its_deadline_has_time_to_commit)
+TEST(a_write_that_gets_its_lock_just_before_its_deadline_has_time_to_commit, CI)
 {
     start("a,b,c", 1, 3, 1000);
     uint32_t leader = cluster_leader(&c, 0);
@@ -406,7 +406,7 @@ TEST(a_write_that_gets_its_lock_just_before_its_deadline_has_time_to_commit)
     stop();
 }
 
-TEST(a_write_that_is_forwarded_just_before_its_deadline_has_time_for_its_round_trips)
+TEST(a_write_that_is_forwarded_just_before_its_deadline_has_time_for_its_round_trips, CI)
 {
     start("a,b,c", 1, 3, 900);
     for (uint32_t outage_ms = 4000; outage_ms < 10000; outage_ms += 400) {
@@ -444,7 +444,7 @@ TEST(round_trips_for_undeclared_keys_extend_the_deadline_up_to_a_limit)
     stop();
 }
 
-TEST(swapdb_of_nearly_the_most_keys_takes_few_round_trips)
+TEST(swapdb_of_nearly_the_most_keys_takes_few_round_trips, CI)
 {
     start("a,b,c", 8, 3, 100);
     struct client *k = client_open(&c, 2);

@@ -184,7 +184,7 @@ TEST(recycled_files_of_the_wal_are_replaced_while_clients_write)
     fixture_deinit(&t);
 }
 
-TEST(an_idle_cluster_erases_by_itself_before_the_bound)
+TEST(an_idle_cluster_erases_by_itself_before_the_bound, CI)
 {
     struct fixture t;
     fixture_init(&t, 3, 2);
@@ -672,7 +672,7 @@ TEST(downtime_after_a_boot_in_the_future_makes_no_hold_seem_younger)
     }
 }
 
-TEST(an_index_that_is_behind_holds_the_time_back)
+TEST(an_index_that_is_behind_holds_the_time_back, CI)
 {
     if (!HAS_SEARCH) skip();
     struct fixture t;

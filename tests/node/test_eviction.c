@@ -186,7 +186,7 @@ static const char *const informed_policies[] = {"allkeys-lru", "allkeys-lfu", "v
                                                 "volatile-lfu", "volatile-ttl"};
 #define INFORMED_POLICIES (sizeof informed_policies / sizeof *informed_policies)
 
-TEST(only_the_database_with_a_policy_loses_keys)
+TEST(only_the_database_with_a_policy_loses_keys, CI)
 {
     struct cluster c;
     long evicted = 0, of_node = 0;
@@ -423,7 +423,7 @@ static void churn(struct client *k, int from_turn, int to_turn, int hot)
     }
 }
 
-TEST(hot_keys_of_one_group_stay_while_other_groups_have_cold_keys)
+TEST(hot_keys_of_one_group_stay_while_other_groups_have_cold_keys, CI)
 {
     for (size_t i = 0; i < INFORMED_POLICIES; i++) {
         struct cluster c;
@@ -438,7 +438,7 @@ TEST(hot_keys_of_one_group_stay_while_other_groups_have_cold_keys)
     }
 }
 
-TEST(cold_keys_of_one_group_are_evicted_before_the_hot_keys_of_others)
+TEST(cold_keys_of_one_group_are_evicted_before_the_hot_keys_of_others, CI)
 {
     for (size_t i = 0; i < INFORMED_POLICIES; i++) {
         struct cluster c;
@@ -455,7 +455,7 @@ TEST(cold_keys_of_one_group_are_evicted_before_the_hot_keys_of_others)
 }
 
 /* The tag's group is by far the largest, but it has no more eligible keys than the others. */
-TEST(a_random_policy_treats_the_eligible_keys_of_all_groups_alike)
+TEST(a_random_policy_treats_the_eligible_keys_of_all_groups_alike, CI)
 {
     struct cluster c;
     struct client *k = start_cache(&c, 6, 1, "volatile-random");
@@ -476,7 +476,7 @@ TEST(a_random_policy_treats_the_eligible_keys_of_all_groups_alike)
 }
 
 /* Only the tag has keys in its group, so that group neither grows nor has a debt. */
-TEST(hot_keys_are_evicted_once_they_have_cooled_down)
+TEST(hot_keys_are_evicted_once_they_have_cooled_down, CI)
 {
     struct cluster c;
     struct client *k = start_cache(&c, 6, 1, "allkeys-lfu");
@@ -510,7 +510,7 @@ TEST(a_large_hot_tag_is_not_mistaken_for_the_whole_group)
     cluster_deinit(&c);
 }
 
-TEST(a_slow_clock_does_not_make_the_keys_of_a_node_look_cold)
+TEST(a_slow_clock_does_not_make_the_keys_of_a_node_look_cold, CI)
 {
     struct cluster c;
     struct client *k = start_cache(&c, 6, 1, "allkeys-lru");
@@ -540,7 +540,7 @@ TEST(eviction_keeps_its_order_after_the_clocks_went_back)
 }
 
 /* Whether the nodes get stuck depends on the timing, so this tries several sizes. */
-TEST(a_lowered_limit_is_reached_although_every_key_is_in_constant_use)
+TEST(a_lowered_limit_is_reached_although_every_key_is_in_constant_use, CI)
 {
     for (uint32_t keys = 12; keys <= 48; keys *= 2) {
         struct cluster c;
@@ -601,7 +601,7 @@ TEST(other_groups_evict_in_place_of_a_group_that_is_down)
 
 /* A reader has locked the only key of database 1, so eviction cannot make room there. Each way of
  * adding data to that database must wait until the reader ends, and then run exactly once. */
-TEST(every_way_of_adding_data_waits_for_eviction)
+TEST(every_way_of_adding_data_waits_for_eviction, CI)
 {
     static const struct {
         const char *lines, *at_once, *later;
@@ -713,7 +713,7 @@ static long highest_percent_under(const char *lines, const char *replies, int co
     return highest * 100 / LIMIT;
 }
 
-TEST(transactions_and_scripts_do_not_outrun_eviction)
+TEST(transactions_and_scripts_do_not_outrun_eviction, CI)
 {
     assert_in_range(highest_percent_under("SELECT 1\r\nBEGIN\r\nSETRANGE a# 399 x\r\n"
                                           "SETRANGE b# 399 x\r\nCOMMIT\r\n",
@@ -769,7 +769,7 @@ TEST(a_commit_gets_its_turn_among_plain_writers)
     }
 }
 
-TEST(cross_group_writers_wait_for_eviction_in_their_own_database)
+TEST(cross_group_writers_wait_for_eviction_in_their_own_database, CI)
 {
     enum { LIMIT = 400 * KEY_BYTES, WRITERS = 6, EACH = 100 };
     struct cluster c;
@@ -796,7 +796,7 @@ TEST(cross_group_writers_wait_for_eviction_in_their_own_database)
 }
 
 /* With two replicas for each group, no node has all the data. */
-TEST(writers_that_outrun_eviction_wait_instead_of_failing)
+TEST(writers_that_outrun_eviction_wait_instead_of_failing, CI)
 {
     enum { LIMIT = 400 * KEY_BYTES, EACH = 600 };
     struct cluster c;

@@ -128,12 +128,12 @@ static void try_all_moments(uint32_t nodes, uint32_t groups)
     assert_true(recovered > 20 && resent > 20);
 }
 
-TEST(a_follower_hides_every_fault_of_its_leader)
+TEST(a_follower_hides_every_fault_of_its_leader, VERIFY)
 {
     try_all_moments(3, 1);
 }
 
-TEST(a_node_without_a_replica_hides_every_fault_of_a_leader)
+TEST(a_node_without_a_replica_hides_every_fault_of_a_leader, VERIFY)
 {
     try_all_moments(5, 2);
 }
@@ -290,7 +290,7 @@ static struct client *flood_receipts(struct fixture *f, uint32_t nodes, int repl
     return waiter;
 }
 
-TEST(a_write_that_cannot_be_resolved_does_not_hide_later_receipts)
+TEST(a_write_that_cannot_be_resolved_does_not_hide_later_receipts, CI)
 {
     for (uint32_t nodes = 3; nodes <= 5; nodes += 2) {
         struct fixture f;
@@ -442,7 +442,7 @@ static const struct exchange behind_lost_writes[] = {
     {"INCR b\r\nFT.CREATE ix SCHEMA t TAG", ":1\r\n+OK\r\n"},
 };
 
-TEST(a_deposed_leader_resends_lost_writes_before_any_kind_of_command)
+TEST(a_deposed_leader_resends_lost_writes_before_any_kind_of_command, CI)
 {
     for (size_t i = 0; i < 4 * COUNT_OF(behind_lost_writes); i++) {
         struct fixture f;

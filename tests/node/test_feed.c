@@ -458,7 +458,7 @@ TEST(flushall_on_a_full_disk_keeps_the_feed)
     tear_down(&f);
 }
 
-TEST(deletes_that_cannot_be_flushed_leave_room_for_feed_drop_and_flushall)
+TEST(deletes_that_cannot_be_flushed_leave_room_for_feed_drop_and_flushall, CI)
 {
     struct fixture f = {0};
     cluster_init(&f.c, 1, 1, 1);
@@ -937,7 +937,7 @@ TEST(a_silent_reader_is_late_after_its_delay_and_a_minute)
     tear_down(&f);
 }
 
-TEST(a_user_registers_a_bounded_number_of_own_readers_of_feeds_that_it_may_read)
+TEST(a_user_registers_a_bounded_number_of_own_readers_of_feeds_that_it_may_read, CI)
 {
     struct fixture f;
     set_up(

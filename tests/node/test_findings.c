@@ -101,7 +101,7 @@ TEST(a_leaderless_child_of_a_split_is_an_outage_before_the_map_has_it)
     cluster_deinit(&c);
 }
 
-TEST(a_key_is_hot_only_with_a_large_share_of_a_real_load)
+TEST(a_key_is_hot_only_with_a_large_share_of_a_real_load, CI)
 {
     struct cluster c;
     start(&c, 1);

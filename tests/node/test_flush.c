@@ -264,7 +264,7 @@ TEST(a_flush_keeps_the_rows_of_a_value_that_is_being_staged)
     cluster_deinit(&c);
 }
 
-TEST(a_flush_in_a_transaction_has_no_limit_on_keys)
+TEST(a_flush_in_a_transaction_has_no_limit_on_keys, CI)
 {
     struct cluster c;
     cluster_init_large(&c, 1, 4, 1);
@@ -338,7 +338,7 @@ static void run_crowd(struct cluster *c, uint32_t rounds, const char *const *cha
     while (admin->got.size) assert_int_equal(client_reply(admin, &storage).data[0], ':');
 }
 
-TEST(concurrent_transactions_over_all_keys_take_turns_on_a_slow_network_during_layout_changes)
+TEST(concurrent_transactions_over_all_keys_take_turns_on_a_slow_network_during_layout_changes, CI)
 {
     static const char *const changes[] = {"SYNOD GROUP SPLIT 1", "SYNOD GROUP SPLIT 0",
                                           "SYNOD GROUP MERGE 5", "SYNOD GROUP SPLIT 8", NULL};

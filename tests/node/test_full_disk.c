@@ -77,7 +77,7 @@ static void check_failover(struct cluster *c, uint32_t victim, uint32_t full, in
     cluster_run(c, 3000);
 }
 
-TEST(any_set_of_full_disks_leaves_reads_and_deletes_also_after_a_crash_of_any_node)
+TEST(any_set_of_full_disks_leaves_reads_and_deletes_also_after_a_crash_of_any_node, CI)
 {
     for (uint32_t groups = 1; groups <= 4; groups += 3) {
         for (uint32_t full = 1; full < 8; full++) {
@@ -102,7 +102,7 @@ static bool has_witness(struct cluster *c)
     return at >= 0 && row.group.config.member[at].role == PAXOS_WITNESS;
 }
 
-TEST(the_disk_of_a_witness_counts_like_any_other)
+TEST(the_disk_of_a_witness_counts_like_any_other, CI)
 {
     for (uint32_t full = 1; full < 8; full++) {
         struct cluster c;
@@ -143,7 +143,7 @@ TEST(a_full_follower_saves_its_preallocated_space_while_the_others_have_space)
     cluster_deinit(&c);
 }
 
-TEST(a_full_follower_that_is_far_behind_stops_no_deletes)
+TEST(a_full_follower_that_is_far_behind_stops_no_deletes, CI)
 {
     struct cluster c;
     int next = 0;
@@ -200,7 +200,7 @@ TEST(a_group_is_split_only_when_all_its_members_have_space)
     cluster_deinit(&c);
 }
 
-TEST(new_nodes_end_an_outage_of_full_disks_even_if_a_split_is_waiting)
+TEST(new_nodes_end_an_outage_of_full_disks_even_if_a_split_is_waiting, CI)
 {
     for (uint32_t groups = 1; groups <= 2; groups++) {
         struct cluster c;
@@ -228,7 +228,7 @@ TEST(new_nodes_end_an_outage_of_full_disks_even_if_a_split_is_waiting)
 }
 
 /* Regression test (simulator, seed 26309548). The others learn of it only afterwards. */
-TEST(a_node_that_was_full_for_a_moment_still_receives_replicas)
+TEST(a_node_that_was_full_for_a_moment_still_receives_replicas, CI)
 {
     struct cluster c;
     struct node_group_view view;
@@ -277,7 +277,7 @@ TEST(a_member_that_cannot_catch_up_does_not_count_towards_a_majority_with_space)
 
 /* The preallocated segments have a few hundred blocks. They fit 2,800 deletes even if all are
  * forwarded, and so have receipts. */
-TEST(single_deletes_outnumber_the_preallocated_blocks_and_survive_a_restart)
+TEST(single_deletes_outnumber_the_preallocated_blocks_and_survive_a_restart, CI)
 {
     struct cluster c;
     cluster_init(&c, 3, 2, 3);
@@ -346,7 +346,7 @@ TEST(a_trickle_of_deletes_causes_few_flushes_and_does_not_delay_that_of_flushall
     cluster_deinit(&c);
 }
 
-TEST(an_idle_node_with_a_full_disk_keeps_its_preallocated_space)
+TEST(an_idle_node_with_a_full_disk_keeps_its_preallocated_space, CI)
 {
     struct cluster c;
     int next = 0;
@@ -384,7 +384,7 @@ static void exhaust_deletes(struct cluster *c)
     client_close(k);
 }
 
-TEST(deletes_that_find_no_space_fail_with_oom_and_leave_room_for_an_election_and_flushall)
+TEST(deletes_that_find_no_space_fail_with_oom_and_leave_room_for_an_election_and_flushall, CI)
 {
     struct cluster c;
     cluster_init(&c, 3, 1, 3);
@@ -401,7 +401,7 @@ TEST(deletes_that_find_no_space_fail_with_oom_and_leave_room_for_an_election_and
     cluster_deinit(&c);
 }
 
-TEST(deletes_stop_before_they_leave_behind_the_member_with_the_least_space)
+TEST(deletes_stop_before_they_leave_behind_the_member_with_the_least_space, CI)
 {
     struct cluster c;
     cluster_init(&c, 3, 1, 3);
@@ -457,7 +457,7 @@ TEST(a_pipelined_transaction_that_adds_data_on_a_full_disk_changes_nothing)
     }
 }
 
-TEST(deletes_that_find_no_space_fail_at_once_and_leave_no_locks)
+TEST(deletes_that_find_no_space_fail_at_once_and_leave_no_locks, CI)
 {
     struct cluster c;
     cluster_init(&c, 3, 4, 3);
@@ -486,7 +486,7 @@ static void exhaust_deletes_before_expiry(struct cluster *c)
     while (world_now(c->w) < began + 30000 * 1000000ull) cluster_run(c, 10);
 }
 
-TEST(reads_of_many_expired_keys_need_one_entry_when_deletes_find_no_space)
+TEST(reads_of_many_expired_keys_need_one_entry_when_deletes_find_no_space, CI)
 {
     struct cluster c;
     cluster_init(&c, 3, 1, 3);
@@ -502,7 +502,7 @@ TEST(reads_of_many_expired_keys_need_one_entry_when_deletes_find_no_space)
     cluster_deinit(&c);
 }
 
-TEST(reads_of_keys_that_keep_expiring_leave_room_for_other_reads_and_flushall)
+TEST(reads_of_keys_that_keep_expiring_leave_room_for_other_reads_and_flushall, VERIFY)
 {
     for (uint32_t groups = 1; groups <= 4; groups += 3) {
         struct cluster c;
@@ -530,7 +530,7 @@ TEST(reads_of_keys_that_keep_expiring_leave_room_for_other_reads_and_flushall)
     }
 }
 
-TEST(an_idle_feed_leaves_room_for_flushall)
+TEST(an_idle_feed_leaves_room_for_flushall, CI)
 {
     struct cluster c;
     cluster_init(&c, 3, 1, 3);

@@ -121,7 +121,7 @@ TEST(the_fully_connected_node_leads_all_groups_during_a_partial_partition)
 }
 
 /* Each remaining node loses one peer, some slightly later than others. */
-TEST(a_crashed_or_isolated_node_makes_no_other_node_count_as_partitioned)
+TEST(a_crashed_or_isolated_node_makes_no_other_node_count_as_partitioned, CI)
 {
     struct cluster c;
     cluster_init(&c, 3, GROUPS, 3);
@@ -166,7 +166,7 @@ TEST(no_node_counts_as_partitioned_when_all_reach_equally_many_peers)
 }
 
 /* The node leads again a minute after its WAL has recovered. */
-TEST(a_node_with_a_slow_wal_leads_no_group_until_it_recovers)
+TEST(a_node_with_a_slow_wal_leads_no_group_until_it_recovers, CI)
 {
     struct cluster c;
     cluster_init(&c, 3, GROUPS, 3);
@@ -216,7 +216,7 @@ TEST(a_node_with_a_full_disk_leads_no_group_until_it_has_free_space)
 }
 
 /* The node's own clients keep its groups busy, so the other nodes start no election. */
-TEST(a_stalled_disk_is_no_outage_for_the_clients_of_any_node)
+TEST(a_stalled_disk_is_no_outage_for_the_clients_of_any_node, CI)
 {
     struct cluster c;
     cluster_init(&c, 3, GROUPS, 3);
@@ -256,7 +256,7 @@ TEST(a_majority_of_stalled_disks_fails_the_cluster_at_every_node)
     }
 }
 
-TEST(a_dead_node_degrades_the_cluster_only_until_its_replicas_are_rebuilt)
+TEST(a_dead_node_degrades_the_cluster_only_until_its_replicas_are_rebuilt, CI)
 {
     struct cluster c;
     cluster_init(&c, 4, GROUPS, 3);

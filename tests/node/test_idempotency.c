@@ -245,7 +245,7 @@ static void send_and_crash(struct cluster *c, int steps, uint32_t victim, int64_
     buf_deinit(&reply), buf_deinit(&text), buf_deinit(&pair);
 }
 
-TEST(a_leader_crash_is_invisible_to_a_client_with_a_token)
+TEST(a_leader_crash_is_invisible_to_a_client_with_a_token, CI)
 {
     struct cluster c;
     int64_t done = 0;
@@ -255,7 +255,7 @@ TEST(a_leader_crash_is_invisible_to_a_client_with_a_token)
     cluster_deinit(&c);
 }
 
-TEST(another_node_repeats_the_reply_after_the_clients_node_crashes)
+TEST(another_node_repeats_the_reply_after_the_clients_node_crashes, CI)
 {
     struct cluster c;
     int64_t done = 0;

@@ -307,7 +307,7 @@ static void rollback_search(const struct rollback_world *from, int depth)
     for (int act = 0; act < 6 && depth > 0; act++) rollback_act(from, act, depth);
 }
 
-TEST(a_node_that_has_forgotten_a_sent_message_is_never_admitted)
+TEST(a_node_that_has_forgotten_a_sent_message_is_never_admitted, CI)
 {
     static struct rollback_world w;
     rollback_search(&w, 13);

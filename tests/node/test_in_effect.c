@@ -159,7 +159,7 @@ TEST(a_frozen_node_delays_a_change_briefly_and_has_it_when_it_wakes)
 
 /* The node wakes as soon as the change has replied, which is earlier than an election timeout after
  * it froze. */
-TEST(a_node_that_froze_only_briefly_has_the_change_when_it_wakes)
+TEST(a_node_that_froze_only_briefly_has_the_change_when_it_wakes, CI)
 {
     for (uint64_t phase_ms = 0; phase_ms < 50; phase_ms += 5) {
         struct cluster c;

@@ -557,7 +557,7 @@ TEST(an_error_in_the_users_code_is_reported)
     cluster_deinit(&c);
 }
 
-TEST(a_cancelled_job_leaves_no_keys_or_snapshot)
+TEST(a_cancelled_job_leaves_no_keys_or_snapshot, CI)
 {
     struct cluster c;
     cluster_init(&c, 3, 4, 3);
@@ -764,18 +764,18 @@ static void crash_during_job(bool owner, uint64_t ms)
     cluster_deinit(&c);
 }
 
-TEST(a_job_finishes_after_a_node_crashes)
+TEST(a_job_finishes_after_a_node_crashes, CI)
 {
     for (uint64_t ms = 0; ms <= 400; ms += 80) crash_during_job(false, ms);
 }
 
-TEST(a_job_finishes_under_a_new_owner_after_its_owner_crashes)
+TEST(a_job_finishes_under_a_new_owner_after_its_owner_crashes, CI)
 {
     for (uint64_t ms = 0; ms <= 400; ms += 80) crash_during_job(true, ms);
 }
 
 /* Crashes the owner ever later, until the job has ended before the crash. */
-TEST(replace_deletes_the_stale_keys_whenever_the_owner_crashes)
+TEST(replace_deletes_the_stale_keys_whenever_the_owner_crashes, CI)
 {
     bool ended = false;
     for (uint64_t ms = 0; !ended; ms += 2) {
@@ -796,7 +796,7 @@ TEST(replace_deletes_the_stale_keys_whenever_the_owner_crashes)
     }
 }
 
-TEST(a_repeated_key_fails_into_whenever_the_owner_crashes)
+TEST(a_repeated_key_fails_into_whenever_the_owner_crashes, VERIFY)
 {
     bool ended = false;
     for (uint64_t ms = 0; !ended; ms += 2) {
@@ -848,7 +848,7 @@ static void crash_while_sizes_change(uint64_t ms)
     cluster_deinit(&c);
 }
 
-TEST(a_new_owner_reads_the_same_snapshot_as_the_first)
+TEST(a_new_owner_reads_the_same_snapshot_as_the_first, CI)
 {
     for (uint64_t ms = 0; ms <= 200; ms += ms < 40 ? 2 : 20) crash_while_sizes_change(ms);
 }
@@ -886,7 +886,7 @@ static bool crash_while_snapshot_expires(uint64_t ms)
     return done;
 }
 
-TEST(a_new_owner_fails_the_job_rather_than_replace_an_expired_snapshot)
+TEST(a_new_owner_fails_the_job_rather_than_replace_an_expired_snapshot, CI)
 {
     int done = 0, failed = 0;
     for (uint64_t ms = 0; ms <= 400; ms += 40) {

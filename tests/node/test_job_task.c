@@ -571,7 +571,7 @@ TEST(a_job_without_messages_from_its_owner_is_dropped_after_a_minute)
 }
 
 /* Each key produces 64 KiB of output. The total of 20 MB is more than an output keeps in memory. */
-TEST(large_outputs_go_through_files_and_many_pieces)
+TEST(large_outputs_go_through_files_and_many_pieces, CI)
 {
     struct owner o;
     owner_init(&o, KEYS);
@@ -662,7 +662,7 @@ static unsigned child_count(void)
     return count;
 }
 
-TEST(worker_processes_give_the_same_result_and_are_killed_in_endless_loops)
+TEST(worker_processes_give_the_same_result_and_are_killed_in_endless_loops, VERIFY)
 {
     struct owner o;
     assert_non_null(getenv("JOB_WORKER"));
@@ -752,7 +752,7 @@ TEST(lost_duplicated_and_reordered_frames_do_not_change_the_result)
 }
 
 /* 40 MB in two groups, so the snapshot is read in several pieces, each with read-ahead. */
-TEST(maps_miss_no_record_of_a_snapshot_of_many_pieces)
+TEST(maps_miss_no_record_of_a_snapshot_of_many_pieces, CI)
 {
     struct owner o;
     struct buf set = {0}, pad = {0};

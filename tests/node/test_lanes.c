@@ -132,7 +132,7 @@ static void block(struct cluster *c, char a, char b)
 
 /* ---- L1: one replica on each host ---- */
 
-TEST(groups_have_one_replica_on_one_host_and_gain_more_as_hosts_join)
+TEST(groups_have_one_replica_on_one_host_and_gain_more_as_hosts_join, CI)
 {
     struct cluster c;
     start(&c, "a", "a", 4);
@@ -162,7 +162,7 @@ TEST(one_host_gets_enough_groups_for_fewer_lanes_than_replicas)
     cluster_deinit(&c);
 }
 
-TEST(a_replica_moves_within_its_host_but_not_to_the_host_of_another)
+TEST(a_replica_moves_within_its_host_but_not_to_the_host_of_another, CI)
 {
     struct cluster c;
     start(&c, "abc", "abc", 1);
@@ -202,7 +202,7 @@ TEST(a_move_within_a_host_ends_when_the_only_other_replica_with_data_is_dead)
     cluster_deinit(&c);
 }
 
-TEST(groups_on_different_lanes_merge)
+TEST(groups_on_different_lanes_merge, CI)
 {
     struct cluster c;
     start(&c, "abc", "", 3);
@@ -245,7 +245,7 @@ TEST(a_move_within_a_host_ends_although_another_voter_dies)
     cluster_deinit(&c);
 }
 
-TEST(the_replicas_of_a_dead_lane_are_rebuilt_on_its_host_and_those_of_a_dead_host_are_not)
+TEST(the_replicas_of_a_dead_lane_are_rebuilt_on_its_host_and_those_of_a_dead_host_are_not, CI)
 {
     struct cluster c;
     start(&c, "abc", "abc", 2);
@@ -294,7 +294,7 @@ TEST(a_lane_whose_directory_was_moved_to_another_host_stops)
 
 /* ---- the operator ---- */
 
-TEST(a_host_is_drained_and_removed_as_a_whole_if_enough_hosts_remain)
+TEST(a_host_is_drained_and_removed_as_a_whole_if_enough_hosts_remain, CI)
 {
     struct cluster c;
     start(&c, "abc", "abc", 2);

@@ -151,7 +151,7 @@ static void fill_hash(struct client *k, int from_mb, int to_mb)
     }
 }
 
-TEST(a_value_larger_than_a_log_entry_is_renamed_and_copied)
+TEST(a_value_larger_than_a_log_entry_is_renamed_and_copied, CI)
 {
     struct cluster c;
     cluster_init_large(&c, 1, 4, 1);
@@ -175,7 +175,7 @@ static uint64_t rows_of_all(struct cluster *c)
     return rows;
 }
 
-TEST(a_large_copy_is_complete_or_cleaned_up_after_any_crash)
+TEST(a_large_copy_is_complete_or_cleaned_up_after_any_crash, CI)
 {
     struct cluster c;
     struct buf reply = {0};
@@ -207,7 +207,7 @@ TEST(a_large_copy_is_complete_or_cleaned_up_after_any_crash)
 }
 
 /* The limits are those on a small node's reads and replies, on writes, and on new large values. */
-TEST(a_transaction_beyond_a_limit_of_its_coordinator_changes_nothing)
+TEST(a_transaction_beyond_a_limit_of_its_coordinator_changes_nothing, CI)
 {
     static const char *const cases[][2] = {
         {"for i = 1, 20 do redis.call('get', 'k' .. i) end", "reads more than 16 MiB"},

@@ -193,7 +193,7 @@ static void check_script(const char *body, uint64_t locks_max)
     check_request(&request, locks_max, false);
 }
 
-TEST(hashes_need_few_rounds)
+TEST(hashes_need_few_rounds, CI)
 {
     rigs_init("HSET @", " f# #" PAD);
     check_multi("HSET @ f# new", 14);
@@ -209,7 +209,7 @@ TEST(hashes_need_few_rounds)
     rigs_deinit();
 }
 
-TEST(sets_need_few_rounds)
+TEST(sets_need_few_rounds, CI)
 {
     rigs_init("SADD @", " #" PAD);
     check_multi("SREM @ #" PAD, 20);
@@ -221,7 +221,7 @@ TEST(sets_need_few_rounds)
     rigs_deinit();
 }
 
-TEST(sorted_sets_need_few_rounds)
+TEST(sorted_sets_need_few_rounds, CI)
 {
     rigs_init("ZADD @", " # #" PAD);
     check_multi("ZINCRBY @ 3000 #" PAD, 30);
@@ -247,7 +247,7 @@ TEST(lists_need_few_rounds)
     rigs_deinit();
 }
 
-TEST(streams_need_few_rounds)
+TEST(streams_need_few_rounds, CI)
 {
     rigs_init("PING", "\r\nXADD @ 1-1# field #" PAD);
     check_multi("XRANGE @ 1-1# + COUNT 1", 14);
@@ -296,7 +296,7 @@ static uint64_t count_turns(struct rig *r, const char *request)
 #define PAUSED(call) "EVAL \"for i = 1, 100000 do end redis.call(" call ")\" 2 {a} {b}\r\n"
 
 /* A run that can pause has no limit on its work that would end a lookahead. */
-TEST(a_lookahead_adds_little_work_to_a_run_that_can_pause)
+TEST(a_lookahead_adds_little_work_to_a_run_that_can_pause, CI)
 {
     rigs_init("ZADD @", " # #" PAD);
     struct rig *r = &rigs[GROUPS_ON_DISK];

@@ -86,7 +86,7 @@ static uint32_t nodes_that_lead(struct cluster *c)
     return count;
 }
 
-TEST(with_one_group_for_each_node_every_node_leads_one)
+TEST(with_one_group_for_each_node_every_node_leads_one, CI)
 {
     struct cluster c;
     start(&c, many_nodes(), 0);
@@ -104,7 +104,7 @@ TEST(with_one_group_for_each_node_every_node_leads_one)
 
 /* ---- heartbeats ---- */
 
-TEST(idle_nodes_send_hardly_more_frames_in_a_large_cluster_than_in_one_of_seven)
+TEST(idle_nodes_send_hardly_more_frames_in_a_large_cluster_than_in_one_of_seven, CI)
 {
     struct cluster c;
     start(&c, 7, 16);
@@ -190,7 +190,7 @@ TEST(no_node_is_suspected_while_the_rate_of_heartbeats_rises_and_falls)
     cluster_deinit(&c);
 }
 
-TEST(a_node_with_tracking_clients_notices_a_partition_within_the_election_timeout)
+TEST(a_node_with_tracking_clients_notices_a_partition_within_the_election_timeout, CI)
 {
     struct cluster c;
     start_with_one_group(&c);
@@ -211,7 +211,7 @@ static uint32_t partitioned_nodes(struct cluster *c)
     return set;
 }
 
-TEST(a_broken_link_to_a_distant_node_is_a_partial_partition_but_a_failed_node_is_not)
+TEST(a_broken_link_to_a_distant_node_is_a_partial_partition_but_a_failed_node_is_not, CI)
 {
     struct cluster c;
     start_with_one_group(&c);

@@ -388,7 +388,7 @@ TEST(a_node_without_a_replica_finds_a_merge_that_group_0_has_not_recorded)
 }
 
 /* The leader's report arrives before the map, and an idle group repeats it only every 4 s. */
-TEST(a_restarted_node_finds_the_leader_of_a_new_idle_group_at_once)
+TEST(a_restarted_node_finds_the_leader_of_a_new_idle_group_at_once, CI)
 {
     for (uint64_t down_ms = 8000; down_ms < 12000; down_ms += 1500) {
         struct cluster c;
@@ -544,7 +544,7 @@ TEST(the_late_removal_of_an_absorbed_replica_keeps_the_keys_after_a_second_merge
     cluster_deinit(&c);
 }
 
-TEST(the_late_removal_of_an_absorbed_replica_keeps_the_keys_after_a_split_and_a_move)
+TEST(the_late_removal_of_an_absorbed_replica_keeps_the_keys_after_a_split_and_a_move, CI)
 {
     struct cluster c;
     struct client *k = merge_with_late_removal(&c);
@@ -592,7 +592,7 @@ TEST(a_merge_is_cancelled_while_a_member_is_down)
 
 /* The slow disks lengthen the time without a leader. The leader of group 2 begins its part of the
  * merge before, during or after that time. */
-TEST(a_merge_outlasts_a_handover_in_any_group)
+TEST(a_merge_outlasts_a_handover_in_any_group, CI)
 {
     for (uint32_t group = 0; group < 3; group++) {
         for (uint64_t after_ms = 0; after_ms < 200; after_ms += 20) {
@@ -709,7 +709,7 @@ TEST(a_merge_does_not_wait_for_its_leader_to_rebuild_the_sealed_group)
 }
 
 /* The slow member stays reachable, but cannot store the seal in time. */
-TEST(a_cancelled_automatic_merge_is_not_repeated_at_once)
+TEST(a_cancelled_automatic_merge_is_not_repeated_at_once, CI)
 {
     struct cluster c;
     cluster_init(&c, 3, 5, 3);
@@ -751,7 +751,7 @@ static bool merge_until_destination_is_dead(uint64_t kill_after_ms)
     return waited;
 }
 
-TEST(a_merge_that_waits_for_a_down_node_ends_when_the_node_is_dead)
+TEST(a_merge_that_waits_for_a_down_node_ends_when_the_node_is_dead, CI)
 {
     bool waited = false;
     for (uint64_t ms = 0; ms < 240; ms += 30) waited |= merge_until_destination_is_dead(ms);
@@ -761,7 +761,7 @@ TEST(a_merge_that_waits_for_a_down_node_ends_when_the_node_is_dead)
 /* A member that is down from the seal onwards misses the merge, and the log may no longer have
  * those entries. It drops its replica of the absorbed group and catches up by snapshot. */
 /* Node 3's replica of group 1 has the same slots before and after its snapshot. */
-TEST(a_replica_that_misses_a_merge_and_a_split_at_the_same_slot_is_replaced)
+TEST(a_replica_that_misses_a_merge_and_a_split_at_the_same_slot_is_replaced, CI)
 {
     struct cluster c;
     cluster_init_small(&c, 3, 3, 3);
@@ -788,7 +788,7 @@ TEST(a_replica_that_misses_a_merge_and_a_split_at_the_same_slot_is_replaced)
     cluster_deinit(&c);
 }
 
-TEST(a_replica_that_misses_a_merge_catches_up_by_snapshot)
+TEST(a_replica_that_misses_a_merge_catches_up_by_snapshot, CI)
 {
     struct cluster c;
     cluster_init_small(&c, 3, 3, 3);
@@ -842,7 +842,7 @@ TEST(an_unflushed_flushall_does_not_hide_the_keys_that_a_merge_adds)
 
 /* A command for all keys covers every slot, even if slots change groups while it is in flight. It
  * is sent through a node that learns of the split late. */
-TEST(flushall_covers_the_slots_that_a_concurrent_split_moves)
+TEST(flushall_covers_the_slots_that_a_concurrent_split_moves, CI)
 {
     struct cluster c;
     cluster_init(&c, 3, 2, 3);
@@ -932,7 +932,7 @@ TEST(with_a_witness_either_of_two_data_nodes_may_crash)
 /* Writes that are acknowledged while the second node is down exist only in the first node's store
  * and in the witness's WAL, which grows far beyond its quota. After the first node is lost, the
  * second still gets all of them. */
-TEST(the_surviving_data_node_learns_missed_entries_from_the_witness)
+TEST(the_surviving_data_node_learns_missed_entries_from_the_witness, CI)
 {
     struct cluster c;
     two_and_a_witness(&c, true);
@@ -955,7 +955,7 @@ TEST(the_surviving_data_node_learns_missed_entries_from_the_witness)
 
 /* A witness that was down for so long that it was declared dead restarts at the leader's
  * position. */
-TEST(a_witness_behind_all_logs_restarts_at_the_leaders_position)
+TEST(a_witness_behind_all_logs_restarts_at_the_leaders_position, CI)
 {
     struct cluster c;
     two_and_a_witness(&c, true);
@@ -1009,7 +1009,7 @@ static uint32_t lose_witness_and_follower(struct cluster *c)
 }
 
 /* The witness starts at an earlier flush, so its log still suffices for the other data node. */
-TEST(a_witness_behind_all_logs_gives_one_data_node_a_majority)
+TEST(a_witness_behind_all_logs_gives_one_data_node_a_majority, CI)
 {
     struct cluster c;
     uint32_t leader = lose_witness_and_follower(&c);
@@ -1025,7 +1025,7 @@ TEST(a_witness_behind_all_logs_gives_one_data_node_a_majority)
 }
 
 /* After a restart, the data node knows no flush that the other one has reached. */
-TEST(a_restarted_data_node_reseeds_a_witness_that_it_needs)
+TEST(a_restarted_data_node_reseeds_a_witness_that_it_needs, CI)
 {
     struct cluster c;
     uint32_t leader = lose_witness_and_follower(&c);
@@ -1194,7 +1194,7 @@ TEST(pipelined_writes_meet_no_error_during_a_split)
 
 /* The split separates the keys of the MSET, and the commands behind it use only the one that stays.
  * The first key of an MSET either stays or moves. */
-TEST(pipelined_multi_key_commands_keep_their_order_and_meet_no_error_during_a_split)
+TEST(pipelined_multi_key_commands_keep_their_order_and_meet_no_error_during_a_split, CI)
 {
     enum { NODES = 4, CLIENTS = 2 * NODES, ROUNDS = 150 };
     struct cluster c;

@@ -260,7 +260,7 @@ TEST(abandoned_watches_take_bounded_memory)
     watch_clear(&w);
 }
 
-TEST(a_flood_of_watches_aborts_no_transaction_of_another_user)
+TEST(a_flood_of_watches_aborts_no_transaction_of_another_user, CI)
 {
     struct cluster c;
     cluster_init(&c, 3, 1, 3);

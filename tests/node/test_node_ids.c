@@ -64,7 +64,7 @@ static void lose_disk(struct cluster *c, uint32_t host)
     c->member[host].disk = engine_mem_disk_new();
 }
 
-TEST(seventy_replacements_keep_the_data_and_never_repeat_an_id)
+TEST(seventy_replacements_keep_the_data_and_never_repeat_an_id, CI)
 {
     struct cluster c;
     uint16_t last = NODE_POSITIONS - 35;

@@ -78,7 +78,7 @@ static void cluster_init_slow(struct cluster *c)
     cluster_run(c, 10000);
 }
 
-TEST(an_offloaded_write_is_atomic_keeps_its_order_and_loses_no_concurrent_write)
+TEST(an_offloaded_write_is_atomic_keeps_its_order_and_loses_no_concurrent_write, CI)
 {
     struct cluster c;
     cluster_init(&c, 3, 4, 3);
@@ -172,7 +172,7 @@ TEST(other_keys_of_the_group_are_served_between_the_pieces_of_a_staged_write)
     cluster_deinit(&c);
 }
 
-TEST(an_offloaded_write_that_loses_its_locks_is_restarted)
+TEST(an_offloaded_write_that_loses_its_locks_is_restarted, CI)
 {
     struct cluster c;
     cluster_init(&c, 3, 4, 3);
@@ -221,7 +221,7 @@ TEST(an_offloaded_write_that_loses_its_locks_stays_older_than_later_transactions
     cluster_deinit(&c);
 }
 
-TEST(an_offloaded_write_whose_leader_crashes_completes_or_leaves_no_rows)
+TEST(an_offloaded_write_whose_leader_crashes_completes_or_leaves_no_rows, CI)
 {
     struct cluster c;
     cluster_init(&c, 3, 4, 3);
@@ -376,7 +376,7 @@ TEST(offloaded_read_only_execs_delete_an_expired_key_once)
     cluster_deinit(&c);
 }
 
-TEST(an_offloaded_write_is_not_starved_by_offloaded_reads)
+TEST(an_offloaded_write_is_not_starved_by_offloaded_reads, CI)
 {
     static const char *const reads[] = {"SORT_RO a ALPHA", "GET a", "MULTI\r\nLLEN a\r\nEXEC"};
     struct cluster c;
@@ -429,7 +429,7 @@ TEST(an_offloaded_write_publishes_its_event_and_wakes_blocked_clients)
     cluster_deinit(&c);
 }
 
-TEST(a_long_transaction_is_offloaded_and_can_discover_more_keys)
+TEST(a_long_transaction_is_offloaded_and_can_discover_more_keys, CI)
 {
     struct cluster c;
     cluster_init(&c, 3, 4, 3);
@@ -459,7 +459,7 @@ TEST(a_long_transaction_is_offloaded_and_can_discover_more_keys)
     cluster_deinit(&c);
 }
 
-TEST(a_disconnect_during_an_offloaded_evaluation_leaves_no_key_locked)
+TEST(a_disconnect_during_an_offloaded_evaluation_leaves_no_key_locked, CI)
 {
     struct cluster c;
     cluster_init_slow(&c);
@@ -483,7 +483,7 @@ static void send_heavy(struct client *k, int count)
     for (int i = 0; i < count; i++) client_sendf(k, "LCS a a LEN");
 }
 
-TEST(a_pipeline_of_heavy_commands_yields_to_a_later_client)
+TEST(a_pipeline_of_heavy_commands_yields_to_a_later_client, CI)
 {
     enum { COUNT = 120, SIZE = 400 };
     struct cluster c;
@@ -508,7 +508,7 @@ TEST(a_pipeline_of_heavy_commands_yields_to_a_later_client)
     cluster_deinit(&c);
 }
 
-TEST(readers_of_many_streams_are_not_all_woken_in_one_iteration)
+TEST(readers_of_many_streams_are_not_all_woken_in_one_iteration, CI)
 {
     enum { READERS = 12, KEYS = 4000 };
     struct cluster c;
@@ -611,7 +611,7 @@ static bool leader_survives_pause(const char *tags, uint64_t delay_ms, uint64_t 
     return survives;
 }
 
-TEST(a_leader_may_be_silent_for_longer_only_during_a_large_write)
+TEST(a_leader_may_be_silent_for_longer_only_during_a_large_write, CI)
 {
     assert_true(leader_survives_pause("a", 0, 800));
     assert_true(leader_survives_pause("aaab", 0, 650));

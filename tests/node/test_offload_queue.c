@@ -97,7 +97,7 @@ TEST(a_command_that_waits_for_a_thread_fails_at_its_deadline)
 }
 
 /* The clients time out and close their connections, at the leader and at the other nodes. */
-TEST(the_reads_of_clients_that_have_left_are_dropped)
+TEST(the_reads_of_clients_that_have_left_are_dropped, CI)
 {
     for (uint32_t round = 0; round < 4; round += HAS_SEARCH ? 1 : 2) {
         struct cluster c;

@@ -178,27 +178,27 @@ static void lose_two_of_five(enum fault fault, uint32_t group)
     end(&c);
 }
 
-TEST(survivors_agree_after_two_of_five_nodes_are_stopped)
+TEST(survivors_agree_after_two_of_five_nodes_are_stopped, CI)
 {
     lose_two_of_five(STOP, 3);
 }
 
-TEST(survivors_agree_after_two_of_five_nodes_are_killed_and_group_0_is_lost)
+TEST(survivors_agree_after_two_of_five_nodes_are_killed_and_group_0_is_lost, CI)
 {
     lose_two_of_five(KILL, 0);
 }
 
-TEST(survivors_agree_while_two_of_five_nodes_are_paused)
+TEST(survivors_agree_while_two_of_five_nodes_are_paused, CI)
 {
     lose_two_of_five(PAUSE, 1);
 }
 
-TEST(survivors_agree_while_two_of_five_nodes_are_partitioned)
+TEST(survivors_agree_while_two_of_five_nodes_are_partitioned, CI)
 {
     lose_two_of_five(ISOLATE, 2);
 }
 
-TEST(a_hand_over_is_logged_and_never_reported_as_an_outage)
+TEST(a_hand_over_is_logged_and_never_reported_as_an_outage, CI)
 {
     struct cluster c;
     begin(&c, 5, GROUPS);
@@ -239,7 +239,7 @@ TEST(a_short_pause_or_a_failover_is_not_an_outage)
     end(&c);
 }
 
-TEST(planned_changes_are_not_an_outage)
+TEST(planned_changes_are_not_an_outage, CI)
 {
     static const char *const changes[][2] = {{"SPLIT 1", ":4\r\n"},       {"MERGE 1", ":4\r\n"},
                                              {"SPLIT 2", ":16388\r\n"},   {"MERGE 2", ":16388\r\n"},
@@ -306,7 +306,7 @@ TEST(an_idle_cluster_logs_nothing)
     end(&c);
 }
 
-TEST(an_outage_of_a_thousand_groups_is_summarized)
+TEST(an_outage_of_a_thousand_groups_is_summarized, CI)
 {
     struct cluster c;
     begin(&c, 3, 1000);

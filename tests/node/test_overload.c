@@ -180,7 +180,7 @@ static uint32_t throughput(const struct workload *w, uint32_t clients, uint32_t 
     return done;
 }
 
-TEST(throughput_on_hot_keys_holds_when_the_queue_exceeds_the_deadline)
+TEST(throughput_on_hot_keys_holds_when_the_queue_exceeds_the_deadline, VERIFY)
 {
     for (size_t i = 0; i < sizeof workloads / sizeof *workloads; i++) {
         uint32_t peak = throughput(&workloads[i], 3, 3);
@@ -208,7 +208,7 @@ TEST(a_request_that_would_wait_too_long_is_refused_long_before_its_deadline)
 }
 
 /* One commit takes so long that these clients would exceed the limit if each needed its own. */
-TEST(the_expected_wait_takes_batches_into_account)
+TEST(the_expected_wait_takes_batches_into_account, CI)
 {
     struct cluster c;
     struct load l = {&workloads[0], 130};

@@ -91,7 +91,7 @@ TEST(without_the_setting_a_write_overtakes_one_in_another_group)
     cluster_deinit(&c);
 }
 
-TEST(no_kind_of_write_overtakes_one_that_waits_for_a_lock)
+TEST(no_kind_of_write_overtakes_one_that_waits_for_a_lock, CI)
 {
     char first_once[40], second_once[40]; /* with a new token in each case */
     const char *const first[] = {
@@ -434,7 +434,7 @@ static void expect_to_fail_together(struct client *k, const char *line)
     client_expect(k, "+PONG\r\n");
 }
 
-TEST(without_a_majority_the_commands_of_a_pipeline_fail_together)
+TEST(without_a_majority_the_commands_of_a_pipeline_fail_together, CI)
 {
     static const char *const lines[] = {"GET a", "MGET a b", "DBSIZE", "SET a 1", "MSET a 1 b 1"};
     for (uint32_t n = 0; n < 4; n++) {
@@ -453,7 +453,7 @@ TEST(without_a_majority_the_commands_of_a_pipeline_fail_together)
     }
 }
 
-TEST(commands_that_wait_for_the_same_lock_fail_together_and_others_still_run)
+TEST(commands_that_wait_for_the_same_lock_fail_together_and_others_still_run, CI)
 {
     struct cluster c;
     (void)begin(&c, 4, false);
@@ -570,7 +570,7 @@ static void disturb(struct client *admin, struct prng *random)
     client_sendf(admin, "SYNOD GROUP TRANSFER %u %u", group, 3 - kind);
 }
 
-TEST(readers_see_a_prefix_of_the_writes_during_failovers_splits_and_merges)
+TEST(readers_see_a_prefix_of_the_writes_during_failovers_splits_and_merges, CI)
 {
     struct cluster c;
     struct prng random;

@@ -225,7 +225,7 @@ static void switch_over(struct fixture *t, struct site *to, struct site *old)
 
 /* ---- planned promotions ---- */
 
-TEST(a_planned_promotion_completes_after_a_crash_of_either_side_at_each_step)
+TEST(a_planned_promotion_completes_after_a_crash_of_either_side_at_each_step, CI)
 {
     static const char *const verbs[] = {"YIELD", "RELEASE", "PROMOTE", "FOLLOW"};
     struct fixture t;
@@ -278,7 +278,7 @@ TEST(a_former_primary_does_not_follow_from_the_point_of_an_earlier_promotion)
     tear_down(&t);
 }
 
-TEST(a_promotion_can_be_abandoned_until_the_standby_has_everything)
+TEST(a_promotion_can_be_abandoned_until_the_standby_has_everything, CI)
 {
     struct fixture t;
     set_up(&t);
@@ -383,7 +383,7 @@ TEST(a_forced_promotion_applies_the_newest_point_and_stops_the_old_primary)
     tear_down(&t);
 }
 
-TEST(a_forced_promotion_ends_although_restore_points_arrive_during_each_step)
+TEST(a_forced_promotion_ends_although_restore_points_arrive_during_each_step, CI)
 {
     struct fixture t;
     set_up(&t);
@@ -567,7 +567,7 @@ TEST(the_time_for_which_a_write_was_held_back_counts_toward_its_deadline)
     tear_down(&t);
 }
 
-TEST(a_node_that_has_read_a_mark_holds_writes_back_until_the_others_have_started)
+TEST(a_node_that_has_read_a_mark_holds_writes_back_until_the_others_have_started, CI)
 {
     struct fixture t;
     set_up(&t);
@@ -600,7 +600,7 @@ TEST(a_former_primary_passes_the_mark_of_its_own_standby_on)
 }
 
 /* The hold is what a former primary has recorded in its backup before its disks were set back. */
-TEST(a_primary_whose_backup_shows_a_later_role_retires)
+TEST(a_primary_whose_backup_shows_a_later_role_retires, CI)
 {
     struct fixture t;
     struct object_error error;
@@ -634,7 +634,7 @@ static enum object_status get_hangs(struct object_store *store, const char *name
     return object_fail(error, "timed out");
 }
 
-TEST(a_forced_promotion_does_not_wait_for_a_store_that_hangs)
+TEST(a_forced_promotion_does_not_wait_for_a_store_that_hangs, CI)
 {
     struct fixture t;
     set_up(&t);
@@ -649,7 +649,7 @@ TEST(a_forced_promotion_does_not_wait_for_a_store_that_hangs)
     tear_down(&t);
 }
 
-TEST(a_released_primary_that_is_forced_keeps_its_standby)
+TEST(a_released_primary_that_is_forced_keeps_its_standby, CI)
 {
     struct fixture t;
     set_up(&t);

@@ -492,27 +492,27 @@ static void expect_proportion(int db, enum unrelated_state state)
     assert_true(state == FLUSHED || rows_max >= FACTOR * KEYS_SMALL);
 }
 
-TEST(live_keys_in_the_same_database_make_no_request_dearer)
+TEST(live_keys_in_the_same_database_make_no_request_dearer, CI)
 {
     expect_proportion(0, LIVE);
 }
 
-TEST(live_keys_in_another_database_make_no_request_dearer)
+TEST(live_keys_in_another_database_make_no_request_dearer, CI)
 {
     expect_proportion(OTHER_DB, LIVE);
 }
 
-TEST(deleted_keys_in_the_same_database_make_no_request_dearer)
+TEST(deleted_keys_in_the_same_database_make_no_request_dearer, VERIFY)
 {
     expect_proportion(0, DELETED);
 }
 
-TEST(deleted_keys_in_another_database_make_no_request_dearer)
+TEST(deleted_keys_in_another_database_make_no_request_dearer, VERIFY)
 {
     expect_proportion(OTHER_DB, DELETED);
 }
 
-TEST(a_flushed_database_makes_no_request_dearer)
+TEST(a_flushed_database_makes_no_request_dearer, VERIFY)
 {
     expect_proportion(OTHER_DB, FLUSHED);
 }
@@ -607,7 +607,7 @@ static void measure_own_value(const struct own_value *value, struct samples *all
 }
 
 /* The larger value's trees are deeper, so its rows may grow up to fourfold. */
-TEST(a_larger_value_makes_no_small_command_dearer)
+TEST(a_larger_value_makes_no_small_command_dearer, VERIFY)
 {
     size_t failed = 0, writes = 0;
     for (size_t i = 0; i < COUNT_OF(own_values); i++) {
@@ -698,7 +698,7 @@ static struct cost cold_cost(struct fixture *f, const char *line)
     return cost;
 }
 
-TEST(a_scan_of_cold_data_loads_little_more_than_it_needs)
+TEST(a_scan_of_cold_data_loads_little_more_than_it_needs, CI)
 {
     struct fixture f = {.keys = 4 * FACTOR * KEYS_SMALL};
     fixture_init(&f);

@@ -185,7 +185,7 @@ TEST(a_subscription_outlives_other_nodes_and_is_known_to_new_ones)
     cluster_deinit(&c);
 }
 
-TEST(a_subscriber_that_never_reads_is_disconnected_without_affecting_others)
+TEST(a_subscriber_that_never_reads_is_disconnected_without_affecting_others, CI)
 {
     static uint8_t large[1 << 20];
     struct cluster c;
@@ -308,7 +308,7 @@ static long last_received(struct client *s, long last)
     return last;
 }
 
-TEST(faults_never_duplicate_or_reorder_messages_and_delivery_resumes_afterwards)
+TEST(faults_never_duplicate_or_reorder_messages_and_delivery_resumes_afterwards, VERIFY)
 {
     struct cluster c;
     struct prng random;
@@ -369,7 +369,7 @@ TEST(a_long_match_loses_no_message_and_keeps_their_order)
     cluster_deinit(&c);
 }
 
-TEST(a_subscriber_whose_patterns_take_too_long_is_disconnected)
+TEST(a_subscriber_whose_patterns_take_too_long_is_disconnected, CI)
 {
     struct cluster c;
     SCOPED_BUF reply = {0};

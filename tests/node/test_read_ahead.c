@@ -133,9 +133,9 @@ static void both_see_the_same(uint64_t seed, int slots, size_t value_max)
     empty(&state, &ahead);
 }
 
-TEST(read_ahead_returns_the_same_rows_as_direct_reads)
+TEST(read_ahead_returns_the_same_rows_as_direct_reads, CI)
 {
-    for (uint64_t seed = 0; seed < 20; seed++) both_see_the_same(seed, 40, 30);
+    for (uint64_t seed = 0; seed < test_rounds(20); seed++) both_see_the_same(seed, 40, 30);
     both_see_the_same(20, 40, 5000); /* needs many reads */
     both_see_the_same(21, 40, 5000);
     both_see_the_same(22, 2, 10000); /* slots too large to be read at once */

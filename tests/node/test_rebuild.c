@@ -123,7 +123,7 @@ static bool crash_during_rebuild(uint32_t us)
     return reinstalled;
 }
 
-TEST(a_rebuild_resumes_after_a_crash_in_an_idle_group)
+TEST(a_rebuild_resumes_after_a_crash_in_an_idle_group, VERIFY)
 {
     int reinstalled = 0;
     /* The installation lasts only about a millisecond. */
@@ -132,7 +132,7 @@ TEST(a_rebuild_resumes_after_a_crash_in_an_idle_group)
     assert_true(reinstalled > 0);
 }
 
-TEST(the_status_of_a_replica_that_lacks_released_log_does_not_refer_to_its_log)
+TEST(the_status_of_a_replica_that_lacks_released_log_does_not_refer_to_its_log, CI)
 {
     struct cluster c;
     bool shown = false;
@@ -220,7 +220,7 @@ static uint32_t rebuilt_after_reset(uint32_t us)
 }
 
 /* The group is idle, and the rebuild starts before there is a new leader. */
-TEST(a_restarted_leader_that_is_rebuilt_at_once_blocks_no_election)
+TEST(a_restarted_leader_that_is_rebuilt_at_once_blocks_no_election, CI)
 {
     struct cluster c;
     cluster_init(&c, 3, 1, 3);
@@ -239,7 +239,7 @@ TEST(a_restarted_leader_that_is_rebuilt_at_once_blocks_no_election)
     cluster_deinit(&c);
 }
 
-TEST(a_snapshot_transfer_resumes_soon_after_acknowledgements_are_lost)
+TEST(a_snapshot_transfer_resumes_soon_after_acknowledgements_are_lost, CI)
 {
     for (uint32_t us = 0; us < 3000; us += 250) assert_in_range(rebuilt_after_reset(us), 0, 5000);
 }
@@ -265,7 +265,7 @@ TEST(the_last_replica_with_data_keeps_it)
 
 /* The store of the current leader becomes unreadable, in three rounds. Another replica serves every
  * key, and the damaged one is rebuilt. */
-TEST(another_replica_serves_the_keys_that_a_corrupt_store_cannot_read)
+TEST(another_replica_serves_the_keys_that_a_corrupt_store_cannot_read, CI)
 {
     struct cluster c;
     cluster_init_small(&c, 3, 1, 3);
@@ -333,7 +333,7 @@ TEST(a_node_starts_although_its_store_cannot_read_the_cluster_map)
 
 /* Regression test (simulator seed 200168): all members that the replica knows are replaced while it
  * waits and applies no entries. */
-TEST(a_damaged_replica_is_rebuilt_from_members_that_it_does_not_know)
+TEST(a_damaged_replica_is_rebuilt_from_members_that_it_does_not_know, CI)
 {
     struct cluster c;
     cluster_init_small(&c, 3, 1, 3);
@@ -639,7 +639,7 @@ TEST(a_rebuild_without_a_source_is_cancelled)
 
 /* Regression test (simulator seed 300645): the target's transfer slots were taken by snapshots that
  * the sender had forgotten, and the sender's by snapshots for which the target had no slot. */
-TEST(sender_and_target_of_snapshots_do_not_wait_for_each_other)
+TEST(sender_and_target_of_snapshots_do_not_wait_for_each_other, CI)
 {
     struct cluster c;
     cluster_init_small(&c, 3, 8, 3);

@@ -125,7 +125,7 @@ static double median_ms(struct client *k, enum request request)
     return ms[SAMPLES / 2];
 }
 
-TEST(a_write_takes_one_round_trip_and_a_read_in_the_leaders_zone_takes_none)
+TEST(a_write_takes_one_round_trip_and_a_read_in_the_leaders_zone_takes_none, BACKGROUND)
 {
     printf("%-18s %-8s %7s %7s %7s %7s %13s (ms)\n", "layout", "client", "SET", "GET", "MGET",
            "MULTI", "GET when idle");
@@ -213,7 +213,7 @@ static long long count_lost_writes(const struct writer *w, struct client *reader
 /* Each group has three writers. The first is in the east, and the second in the centre. The second
  * one has a request in flight to the lost leader. The third is in the centre too, but starts when
  * the group has a new leader. */
-TEST(the_loss_of_the_leaders_zone_loses_no_write_and_delays_writes_briefly)
+TEST(the_loss_of_the_leaders_zone_loses_no_write_and_delays_writes_briefly, CI)
 {
     for (enum layout layout = 0; layout < LAYOUTS; layout++) {
         struct writer writers[3 * GROUPS] = {0}, *waiting = writers + GROUPS,
@@ -246,7 +246,7 @@ TEST(the_loss_of_the_leaders_zone_loses_no_write_and_delays_writes_briefly)
 
 /* ---- jobs ---- */
 
-TEST(a_job_succeeds_from_every_zone_and_its_result_takes_few_round_trips)
+TEST(a_job_succeeds_from_every_zone_and_its_result_takes_few_round_trips, CI)
 {
     start(THREE_REPLICAS, 0);
     client_check(client_open(&c, EAST), "MSET a 1 b 2 c 3 d 4", "+OK\r\n");
@@ -270,7 +270,7 @@ TEST(a_job_succeeds_from_every_zone_and_its_result_takes_few_round_trips)
 }
 
 /* Distant reduces fetch from 64 maps, and 16 groups install a feed one after another. */
-TEST(a_query_and_the_changes_of_a_feed_succeed_at_a_round_trip_time_of_600_ms)
+TEST(a_query_and_the_changes_of_a_feed_succeed_at_a_round_trip_time_of_600_ms, CI)
 {
     start(THREE_REPLICAS, 600);
     struct client *k = client_open(&c, EAST);
@@ -288,7 +288,7 @@ TEST(a_query_and_the_changes_of_a_feed_succeed_at_a_round_trip_time_of_600_ms)
 /* ---- stability ---- */
 
 /* Half of the groups stay idle, and the others get a write and a read now and then. */
-TEST(no_election_takes_place_in_ten_minutes_at_a_round_trip_time_of_600_ms)
+TEST(no_election_takes_place_in_ten_minutes_at_a_round_trip_time_of_600_ms, BACKGROUND)
 {
     paxos_ballot ballot[GROUPS];
     uint32_t elections = 0;
@@ -357,7 +357,7 @@ static double catch_up_ms(void)
     return ms_since(began);
 }
 
-TEST(pipelined_writes_and_catch_up_keep_most_of_their_speed_at_100_ms)
+TEST(pipelined_writes_and_catch_up_keep_most_of_their_speed_at_100_ms, BACKGROUND)
 {
     /* The ratio for the catch-up varies from 0.5 to 0.8 with the timing, so runs are averaged. */
     enum { SETS = 60000, VALUE_BYTES = 1000, RUNS = 3 };

@@ -123,7 +123,7 @@ static void delete_data_object(struct site *s)
     assert_int_equal(object_store_delete(s->reader, name, &error), OBJECT_DONE);
 }
 
-REMEDY(BACKUP_DAMAGED, a_new_full_backup_replaces_a_damaged_one)
+REMEDY(BACKUP_DAMAGED, a_new_full_backup_replaces_a_damaged_one, CI)
 {
     struct pair t;
     start(r, &t, 1);
@@ -149,7 +149,7 @@ REMEDY(BACKUP_UNVERIFIED, the_check_gets_an_automatic_rate)
 
 /* ---- standbys ---- */
 
-REMEDY(STANDBY_BEHIND, a_standby_can_read_the_backup_again)
+REMEDY(STANDBY_BEHIND, a_standby_can_read_the_backup_again, CI)
 {
     struct pair t;
     start_with_standby(r, &t);
@@ -183,7 +183,7 @@ static void use_disk(struct remedy *r)
     cluster_run(r->c, 1000);
 }
 
-REMEDY(STANDBY_DISK, a_standby_that_fills_up_gets_a_larger_disk)
+REMEDY(STANDBY_DISK, a_standby_that_fills_up_gets_a_larger_disk, CI)
 {
     if (!command_named("synod|history")) skip();
     struct pair t;
@@ -196,12 +196,12 @@ REMEDY(STANDBY_DISK, a_standby_that_fills_up_gets_a_larger_disk)
     finish(r, &t);
 }
 
-REMEDY(DISK_FULL, a_full_standby_is_not_told_to_delete_keys)
+REMEDY(DISK_FULL, a_full_standby_is_not_told_to_delete_keys, CI)
 {
     fill_standby(r);
 }
 
-REMEDY(STANDBY_BEHIND, a_standby_that_is_behind_because_it_is_full_gets_a_larger_disk)
+REMEDY(STANDBY_BEHIND, a_standby_that_is_behind_because_it_is_full_gets_a_larger_disk, CI)
 {
     fill_standby(r);
 }

@@ -4,7 +4,7 @@
 
 /* ---- hot keys ---- */
 
-REMEDY(BUSIEST_KEY, the_busiest_key_of_a_leader_is_divided)
+REMEDY(BUSIEST_KEY, the_busiest_key_of_a_leader_is_divided, CI)
 {
     spread_hot_key(r);
 }
@@ -70,7 +70,7 @@ static void spread_connections(struct remedy *r)
     for (uint32_t i = 0; i < 3; i++) app.client[i] = client_open(r->c, i);
 }
 
-REMEDY(SPLIT_KEYS, keys_get_the_suggested_tag)
+REMEDY(SPLIT_KEYS, keys_get_the_suggested_tag, CI)
 {
     start_busy(r, 3, "MGET user:%d:cart user:%d:card");
     remedy_await(r, 10);
@@ -90,7 +90,7 @@ REMEDY(SPLIT_PIPELINES, pipelines_lose_their_order)
     expect_split(r);
 }
 
-REMEDY(SPLIT_HOT_SLOT, keys_get_more_tags)
+REMEDY(SPLIT_HOT_SLOT, keys_get_more_tags, CI)
 {
     start_busy(r, 3, "GET {one}%d");
     remedy_await(r, 10);
@@ -99,7 +99,7 @@ REMEDY(SPLIT_HOT_SLOT, keys_get_more_tags)
     expect_split(r);
 }
 
-REMEDY(SPLIT_NODES, a_busy_node_gets_two_more)
+REMEDY(SPLIT_NODES, a_busy_node_gets_two_more, CI)
 {
     start_busy(r, 1, "GET k%d");
     remedy_await(r, 10);
@@ -110,7 +110,7 @@ REMEDY(SPLIT_NODES, a_busy_node_gets_two_more)
     expect_split(r);
 }
 
-REMEDY(SPLIT_CONNECTIONS, connections_move_away_from_a_busy_follower)
+REMEDY(SPLIT_CONNECTIONS, connections_move_away_from_a_busy_follower, CI)
 {
     start_busy(r, 3, "GET k%d");
     world_cpu(r->c->w, 0)->iteration_ns = world_cpu(r->c->w, 2)->iteration_ns;
@@ -121,7 +121,7 @@ REMEDY(SPLIT_CONNECTIONS, connections_move_away_from_a_busy_follower)
     app.client[0] = client_open(r->c, 0), app.client[1] = client_open(r->c, 2);
 }
 
-REMEDY(SPLIT_REVERTED, a_reverted_split_gets_another_attempt)
+REMEDY(SPLIT_REVERTED, a_reverted_split_gets_another_attempt, CI)
 {
     start_busy(r, 3, "GET k%d");
     uint64_t normal_ns = world_cpu(r->c->w, 1)->iteration_ns;

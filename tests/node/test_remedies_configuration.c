@@ -27,7 +27,7 @@ REMEDY(OPTIONS_UNLOCKED, an_announced_change_is_called_off)
     remedy_run(r, "CONFIG RESET", NULL);
 }
 
-REMEDY(NO_RECONNECT, a_firewall_admits_new_connections_again)
+REMEDY(NO_RECONNECT, a_firewall_admits_new_connections_again, CI)
 {
     remedy_start(r, 3);
     world_link(r->c->w, 0, 2)->refuse_ppm = 1000000;

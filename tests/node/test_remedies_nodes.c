@@ -82,7 +82,7 @@ REMEDY(NODE_DEAD, a_dead_node_is_removed)
     remedy_run(r, "synod node remove", NULL);
 }
 
-REMEDY(NODE_REPLACED, a_host_that_was_replaced_at_its_address_needs_only_its_moves)
+REMEDY(NODE_REPLACED, a_host_that_was_replaced_at_its_address_needs_only_its_moves, CI)
 {
     remedy_start(r, 3);
     struct member *m = &r->c->member[2];
@@ -107,7 +107,7 @@ static void supervise(struct remedy *r)
     }
 }
 
-REMEDY(ROLLED_BACK, a_rolled_back_node_rejoins_once_the_others_are_back)
+REMEDY(ROLLED_BACK, a_rolled_back_node_rejoins_once_the_others_are_back, CI)
 {
     remedy_start(r, 3);
     cluster_copy_disk(r->c, 1);
@@ -183,7 +183,7 @@ static void set_loss(struct remedy *r, uint32_t percent)
     }
 }
 
-REMEDY(NODE_LAGGING, a_lossy_network_is_repaired)
+REMEDY(NODE_LAGGING, a_lossy_network_is_repaired, CI)
 {
     remedy_start(r, 3);
     set_loss(r, 20);
@@ -219,17 +219,17 @@ static void suffer_until(struct remedy *r, void (*fault)(struct remedy *r), uint
     r->load = NULL;
 }
 
-REMEDY(NODE_STARVED, a_starved_node_gets_cpu_time)
+REMEDY(NODE_STARVED, a_starved_node_gets_cpu_time, CI)
 {
     suffer_until(r, starve_one, 60, "more CPU time");
 }
 
-REMEDY(MOST_NODES_STARVED, a_starved_cluster_gets_cpu_time)
+REMEDY(MOST_NODES_STARVED, a_starved_cluster_gets_cpu_time, CI)
 {
     suffer_until(r, starve_all, 30, "more CPU time");
 }
 
-REMEDY(NODE_FLAPPING, a_probation_ends_after_the_crashes)
+REMEDY(NODE_FLAPPING, a_probation_ends_after_the_crashes, CI)
 {
     suffer_until(r, flap, 2, "repair the cause");
 }
@@ -436,7 +436,7 @@ REMEDY(ERASURE_WAITING, an_erasure_continues_when_the_named_node_is_back)
     hold_erasure_back(r, "SYNOD ERASE");
 }
 
-REMEDY(ERASURE_OVERDUE, an_overdue_erasure_ends_when_the_named_node_is_back)
+REMEDY(ERASURE_OVERDUE, an_overdue_erasure_ends_when_the_named_node_is_back, CI)
 {
     hold_erasure_back(r, "CONFIG SET deleted-data-max-age-seconds 100");
 }
@@ -451,7 +451,7 @@ static void let_reader_fall_behind(struct remedy *r)
     remedy_await(r, 20);
 }
 
-REMEDY(READER_LATE, a_late_reader_is_started_again)
+REMEDY(READER_LATE, a_late_reader_is_started_again, CI)
 {
     char id[40], line[100];
     let_reader_fall_behind(r);
@@ -462,7 +462,7 @@ REMEDY(READER_LATE, a_late_reader_is_started_again)
     remedy_call(r, line);
 }
 
-REMEDY(READER_LATE, a_reader_that_is_gone_for_good_is_forgotten)
+REMEDY(READER_LATE, a_reader_that_is_gone_for_good_is_forgotten, CI)
 {
     let_reader_fall_behind(r);
     assert_non_null(strstr(r->text, "feed and reader: mirror redis://old:6379"));
@@ -496,7 +496,7 @@ REMEDY(CLOCK_WAS_AHEAD, a_clock_that_fell_behind_the_data_is_set)
     world_wall_jump(r->c->w, 0, 3600000);
 }
 
-REMEDY(CLOCK_WAS_AHEAD, a_clock_that_was_ahead_is_waited_for)
+REMEDY(CLOCK_WAS_AHEAD, a_clock_that_was_ahead_is_waited_for, CI)
 {
     remedy_start(r, 1);
     remedy_call(r, "SET k v EX 100000");

@@ -147,7 +147,7 @@ static bool run_with_failed_read(int nth)
     return has_failed;
 }
 
-TEST(clients_get_the_right_replies_whichever_read_of_the_engine_fails)
+TEST(clients_get_the_right_replies_whichever_read_of_the_engine_fails, VERIFY)
 {
     int nth = 0;
     while (run_with_failed_read(nth)) nth++;

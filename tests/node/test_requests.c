@@ -38,7 +38,7 @@ TEST(the_replies_to_forwarded_commands_leave_at_once)
     cluster_deinit(&c);
 }
 
-TEST(ten_thousand_pipelined_commands_get_their_replies_in_order)
+TEST(ten_thousand_pipelined_commands_get_their_replies_in_order, CI)
 {
     for (uint32_t nodes = 1; nodes <= 3; nodes += 2) {
         struct cluster c;
@@ -124,7 +124,7 @@ static int64_t field_of(struct cluster *c, uint32_t node, const char *name)
     return value;
 }
 
-TEST(replies_are_not_computed_while_their_client_does_not_read)
+TEST(replies_are_not_computed_while_their_client_does_not_read, CI)
 {
     enum { CLIENTS = 20, COUNT = 300, VALUE = 1000000, REPLY = VALUE + 12 };
     struct cluster c;
@@ -213,7 +213,7 @@ TEST(a_large_reply_keeps_its_place_among_those_of_its_client)
 }
 
 /* Otherwise this client would hang silently, and so would clients that wait for its resources. */
-TEST(a_client_that_keeps_writing_and_never_reads_is_closed_with_an_error)
+TEST(a_client_that_keeps_writing_and_never_reads_is_closed_with_an_error, CI)
 {
     struct cluster c;
     struct buf text = {0};
@@ -676,7 +676,7 @@ static int put_mixed_request(struct buf *text, struct prng *random, int id)
     return kind == 5 ? 3 : 1;
 }
 
-TEST(mixed_pipelines_of_several_connections_are_answered_promptly)
+TEST(mixed_pipelines_of_several_connections_are_answered_promptly, CI)
 {
     enum { CLIENTS = 3, ROUNDS = 150, DEPTH = 8 };
     struct cluster c;
@@ -779,7 +779,7 @@ TEST(a_returned_pipeline_is_resent_as_a_pipeline)
     resend_run(true, -1);
 }
 
-TEST(a_resent_pipeline_keeps_its_order_through_a_second_leader_change)
+TEST(a_resent_pipeline_keeps_its_order_through_a_second_leader_change, CI)
 {
     for (int ms = 0; ms <= 12; ms += 3) resend_run(false, ms), resend_run(true, ms);
 }
@@ -1231,7 +1231,7 @@ static void send_large_arg(struct client *c, const char *head, size_t size)
     buf_deinit(&text);
 }
 
-TEST(the_largest_value_is_accepted_and_oversized_replies_and_writes_are_rejected)
+TEST(the_largest_value_is_accepted_and_oversized_replies_and_writes_are_rejected, VERIFY)
 {
     struct cluster c;
     struct buf reply = {0};
@@ -1313,7 +1313,7 @@ static void expect_rows(struct cluster *c, uint64_t rows)
 }
 
 /* Key a is in group 3. */
-TEST(a_very_long_string_is_staged_and_no_piece_is_left_behind)
+TEST(a_very_long_string_is_staged_and_no_piece_is_left_behind, CI)
 {
     struct cluster c;
     cluster_init_large(&c, 3, 4, 0);
@@ -1338,7 +1338,7 @@ TEST(a_very_long_string_is_staged_and_no_piece_is_left_behind)
     cluster_deinit(&c);
 }
 
-TEST(the_staged_pieces_of_an_unfinished_command_are_deleted)
+TEST(the_staged_pieces_of_an_unfinished_command_are_deleted, CI)
 {
     struct cluster c;
     cluster_init_large(&c, 3, 4, 0);
@@ -1389,7 +1389,7 @@ TEST(writes_resume_once_the_full_memtables_are_flushed)
     cluster_deinit(&c);
 }
 
-TEST(keys_expire_on_time_although_the_clock_was_set_back)
+TEST(keys_expire_on_time_although_the_clock_was_set_back, CI)
 {
     struct cluster c;
     cluster_init(&c, 3, 16, 0);

@@ -157,12 +157,13 @@ static void run_schedule(uint64_t seed)
     cluster_deinit(&c);
 }
 
-TEST(random_pipelines_do_not_notice_changes_of_the_layout)
+TEST(random_pipelines_do_not_notice_changes_of_the_layout, CI)
 {
     const char *runs = getenv("RESHAPE_RUNS");
     const char *seed = getenv("RESHAPE_SEED");
     if (seed) return run_schedule(strtoull(seed, NULL, 10));
-    for (uint64_t i = 1; i <= (runs ? strtoull(runs, NULL, 10) : 9); i++) run_schedule(i);
+    for (uint64_t i = 1; i <= (runs ? strtoull(runs, NULL, 10) : test_rounds(9)); i++)
+        run_schedule(i);
 }
 
 #define UNORDERED  "CONFIG SET ordered-pipelines no\r\n"
@@ -243,7 +244,7 @@ TEST(resent_commands_do_not_pass_a_command_whose_keys_a_split_has_separated)
 /* The SET goes to group 2, which returns it if the merge has begun. The script goes to group 1, and
  * waits there for a lock until its undeclared key is in that group too. In an ordered pipeline, the
  * two commands become transactions instead. */
-TEST(a_merge_does_not_let_a_script_pass_an_earlier_write_of_its_undeclared_key)
+TEST(a_merge_does_not_let_a_script_pass_an_earlier_write_of_its_undeclared_key, CI)
 {
     for (uint64_t run = 0; run < 20; run++) {
         uint64_t wait_ms = run / 2 * 20;
@@ -269,7 +270,7 @@ TEST(a_merge_does_not_let_a_script_pass_an_earlier_write_of_its_undeclared_key)
 
 /* The first INCR goes to group 2, which returns it if the merge has begun. The leader of group 1
  * defers the large reply until the INCR has replied, and then receives the INCR too. */
-TEST(a_merge_does_not_queue_a_command_behind_a_later_one_that_awaits_its_reply)
+TEST(a_merge_does_not_queue_a_command_behind_a_later_one_that_awaits_its_reply, CI)
 {
     for (uint64_t wait_ms = 0; wait_ms < 200; wait_ms += 20) {
         struct cluster c;
@@ -298,7 +299,7 @@ TEST(the_unread_part_of_a_pipeline_shares_commits_after_a_change)
     assert_in_range(run_long_pipeline(SPLIT, UNORDERED "DBSIZE", "RPUSH {d} ", ""), 250, 2000);
 }
 
-TEST(a_returned_pipeline_does_not_time_out_while_it_makes_progress)
+TEST(a_returned_pipeline_does_not_time_out_while_it_makes_progress, CI)
 {
     assert_true(run_pipeline(false, SPLIT, "PING", "IDEMPOTENT t", " MSET {a} 1 {d} 1") > 10000);
 }
@@ -413,7 +414,7 @@ TEST(the_flushes_before_many_splits_leave_a_pool_thread_free)
 }
 
 /* The leader's disk is slow, so it creates the child last, and after it has handed over. */
-TEST(a_split_child_gets_a_leader_at_once_although_the_parent_is_handed_over)
+TEST(a_split_child_gets_a_leader_at_once_although_the_parent_is_handed_over, CI)
 {
     for (uint64_t wait_ms = 0; wait_ms < 300; wait_ms += 20) {
         struct cluster c;

@@ -148,7 +148,7 @@ static void expect_same_data(struct fixture *t)
 
 /* ---- tests ---- */
 
-TEST(each_node_restores_only_its_groups_and_the_cluster_has_all_data_and_moves_nothing)
+TEST(each_node_restores_only_its_groups_and_the_cluster_has_all_data_and_moves_nothing, CI)
 {
     struct fixture t;
     start_old(&t);
@@ -172,7 +172,7 @@ TEST(each_node_restores_only_its_groups_and_the_cluster_has_all_data_and_moves_n
     stop(&t);
 }
 
-TEST(the_layout_follows_zones_and_capacities)
+TEST(the_layout_follows_zones_and_capacities, CI)
 {
     struct fixture t;
     struct initial_layout cluster = {
@@ -237,7 +237,7 @@ TEST(the_sizes_are_those_before_a_flush_that_follows_the_point)
     stop(&t);
 }
 
-TEST(a_standby_loads_only_its_groups_and_follows)
+TEST(a_standby_loads_only_its_groups_and_follows, CI)
 {
     struct fixture t;
     start_old(&t);
@@ -297,7 +297,7 @@ static bool forms_cluster(struct fixture *t)
     return active;
 }
 
-TEST(nodes_that_were_restored_with_different_options_form_no_cluster)
+TEST(nodes_that_were_restored_with_different_options_form_no_cluster, CI)
 {
     struct fixture t;
     start_old(&t);

@@ -72,7 +72,8 @@ static int old_cluster_teardown(void **state)
     return 0;
 }
 
-#define RESTORED_TEST(name) TEST_WITH(name, old_cluster_setup, old_cluster_teardown)
+#define RESTORED_TEST(name, ...)                                                                   \
+    TEST_WITH(name, old_cluster_setup, old_cluster_teardown, __VA_ARGS__)
 
 /* ---- the new cluster ---- */
 
@@ -248,7 +249,7 @@ RESTORED_TEST(flushdb_keeps_restored_tokens)
     cluster_deinit(&c);
 }
 
-RESTORED_TEST(nodes_with_different_rows_form_no_cluster)
+RESTORED_TEST(nodes_with_different_rows_form_no_cluster, CI)
 {
     enum { EMPTY, OTHER_TIME, OTHER_ROWS, CASES };
     for (int i = 0; i < 2 * CASES; i++) {

@@ -181,22 +181,22 @@ static void check_all_commands(enum form form)
     rig_deinit(&r);
 }
 
-TEST(every_command_shares_its_commit)
+TEST(every_command_shares_its_commit, VERIFY)
 {
     check_all_commands(PLAIN);
 }
 
-TEST(every_command_in_multi_shares_its_commit)
+TEST(every_command_in_multi_shares_its_commit, VERIFY)
 {
     check_all_commands(IN_MULTI);
 }
 
-TEST(every_command_in_a_script_shares_its_commit)
+TEST(every_command_in_a_script_shares_its_commit, VERIFY)
 {
     check_all_commands(IN_SCRIPT);
 }
 
-TEST(every_write_with_a_token_shares_its_commit)
+TEST(every_write_with_a_token_shares_its_commit, VERIFY)
 {
     check_all_commands(WITH_TOKEN);
 }
@@ -255,7 +255,7 @@ static void expand(struct buf *out, const char *operation)
     }
 }
 
-TEST(subscribers_tracking_workers_and_commands_without_keys_add_no_round_trips)
+TEST(subscribers_tracking_workers_and_commands_without_keys_add_no_round_trips, VERIFY)
 {
     uint32_t failures = 0;
     for (size_t i = 0; i < 2 * COUNT_OF(mixtures); i++) {

@@ -454,7 +454,7 @@ TEST(fetching_a_script_or_function_times_out)
 
 /* Scripts move money between accounts that they do not declare, through all nodes, while nodes
  * crash and restart. Every read must find the same total. */
-TEST(scripts_with_undeclared_keys_preserve_the_total_balance)
+TEST(scripts_with_undeclared_keys_preserve_the_total_balance, CI)
 {
     for (uint64_t seed = 1; seed <= 3; seed++) {
         struct cluster c;

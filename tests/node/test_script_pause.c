@@ -511,7 +511,7 @@ TEST(the_time_limit_counts_computing_but_not_waiting)
 }
 
 /* The script runs at the leader or on the client's node, and waits for 40 s. */
-TEST(a_higher_time_limit_extends_the_deadline_of_a_script_and_of_its_pipeline)
+TEST(a_higher_time_limit_extends_the_deadline_of_a_script_and_of_its_pipeline, CI)
 {
     for (int i = 0; i < 6; i++) {
         struct rig r;
@@ -533,7 +533,7 @@ TEST(a_higher_time_limit_extends_the_deadline_of_a_script_and_of_its_pipeline)
     }
 }
 
-TEST(a_higher_time_limit_also_applies_between_begin_and_commit)
+TEST(a_higher_time_limit_also_applies_between_begin_and_commit, CI)
 {
     struct rig r;
     rig_init(&r, 1);
@@ -599,7 +599,7 @@ TEST(a_paused_script_fails_when_the_node_runs_out_of_memory)
     rig_deinit(&r);
 }
 
-TEST(scripts_beyond_the_bound_wait_for_a_stack)
+TEST(scripts_beyond_the_bound_wait_for_a_stack, CI)
 {
     enum { STACKS = 64, CLIENTS = STACKS + 10 };
     struct rig r;
@@ -628,7 +628,7 @@ static struct client *take_all_stacks(struct rig *r)
     return holder;
 }
 
-TEST(a_long_script_aborts_its_interactive_transaction_if_no_stack_is_free)
+TEST(a_long_script_aborts_its_interactive_transaction_if_no_stack_is_free, CI)
 {
     struct rig r;
     rig_init(&r, 4);
@@ -640,7 +640,7 @@ TEST(a_long_script_aborts_its_interactive_transaction_if_no_stack_is_free)
     rig_deinit(&r);
 }
 
-TEST(a_script_that_waits_for_a_stack_is_listed_and_can_be_killed)
+TEST(a_script_that_waits_for_a_stack_is_listed_and_can_be_killed, CI)
 {
     struct rig r;
     rig_init(&r, 4);
@@ -657,7 +657,7 @@ TEST(a_script_that_waits_for_a_stack_is_listed_and_can_be_killed)
 }
 
 /* The scripts take turns on two keys, so the kills find them in every stage. */
-TEST(long_scripts_in_the_queue_of_a_key_can_be_killed_at_any_time)
+TEST(long_scripts_in_the_queue_of_a_key_can_be_killed_at_any_time, CI)
 {
     struct rig r;
     struct client *k[8];

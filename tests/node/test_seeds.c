@@ -253,7 +253,7 @@ static int first_schedule(void)
 static int end_of_schedules(void)
 {
     const char *runs = getenv("SEEDS_RUNS");
-    return first_schedule() + (runs ? atoi(runs) : 4);
+    return first_schedule() + (runs ? atoi(runs) : (int)test_rounds(4));
 }
 
 static void schedule_begin(struct deployment *d, struct prng *random, int number)

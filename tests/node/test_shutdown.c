@@ -157,7 +157,7 @@ static void stop_with_long_queue(uint64_t write_ms)
     cluster_deinit(&c);
 }
 
-TEST(a_stopping_node_starts_no_queued_transaction_that_it_cannot_finish)
+TEST(a_stopping_node_starts_no_queued_transaction_that_it_cannot_finish, CI)
 {
     for (uint64_t write_ms = 40; write_ms < 48; write_ms++) stop_with_long_queue(write_ms);
 }

@@ -114,7 +114,7 @@ static uint64_t elections_won(struct cluster *c)
     return sum;
 }
 
-TEST(a_lossy_node_leads_no_group_until_its_probation_ends)
+TEST(a_lossy_node_leads_no_group_until_its_probation_ends, CI)
 {
     for (uint32_t nodes = 3; nodes <= 5; nodes += 2) {
         struct cluster c;
@@ -134,7 +134,7 @@ TEST(a_lossy_node_leads_no_group_until_its_probation_ends)
     }
 }
 
-TEST(a_steady_delay_within_a_zone_counts_as_a_queue_and_later_as_distance)
+TEST(a_steady_delay_within_a_zone_counts_as_a_queue_and_later_as_distance, CI)
 {
     struct cluster c;
     start(&c, 3);
@@ -215,7 +215,7 @@ TEST(distance_is_no_sickness_even_if_it_grows)
     cluster_deinit(&c);
 }
 
-TEST(probation_doubles_with_each_relapse_up_to_a_cap_and_decays)
+TEST(probation_doubles_with_each_relapse_up_to_a_cap_and_decays, CI)
 {
     struct cluster c;
     start(&c, 3);

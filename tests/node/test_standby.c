@@ -206,7 +206,7 @@ static int run_with_readers(struct pair *t, int rounds)
 
 /* ---- following ---- */
 
-TEST(readers_see_only_restore_points_while_both_clusters_split_merge_and_fail_over)
+TEST(readers_see_only_restore_points_while_both_clusters_split_merge_and_fail_over, CI)
 {
     struct pair t;
     start_primary(&t, 3, 4);
@@ -232,7 +232,7 @@ TEST(readers_see_only_restore_points_while_both_clusters_split_merge_and_fail_ov
     stop(&t);
 }
 
-TEST(neither_readers_nor_a_backlog_starve_the_other)
+TEST(neither_readers_nor_a_backlog_starve_the_other, CI)
 {
     struct pair t;
     struct client *reader[6];
@@ -268,7 +268,7 @@ TEST(neither_readers_nor_a_backlog_starve_the_other)
     stop(&t);
 }
 
-TEST(jobs_see_only_restore_points)
+TEST(jobs_see_only_restore_points, CI)
 {
     struct pair t;
     struct buf storage = {0};
@@ -495,7 +495,7 @@ TEST(a_row_that_exceeds_the_standbys_log_entries_arrives_once_they_are_larger)
     stop(&t);
 }
 
-TEST(an_oversized_millisecond_is_not_readable_in_part_and_needs_no_archive_once_begun)
+TEST(an_oversized_millisecond_is_not_readable_in_part_and_needs_no_archive_once_begun, CI)
 {
     struct pair t;
     start_primary(&t, 1, 1);
@@ -590,7 +590,7 @@ TEST(a_batch_that_is_too_large_for_a_smaller_leader_is_applied_in_parts)
     stop(&t);
 }
 
-TEST(parts_that_a_former_applier_has_stored_are_replaced)
+TEST(parts_that_a_former_applier_has_stored_are_replaced, CI)
 {
     struct pair t;
     start_primary(&t, 3, 3);
@@ -606,7 +606,7 @@ TEST(parts_that_a_former_applier_has_stored_are_replaced)
 }
 
 /* Only two clusters can run at the same time, so the third starts from an old point. */
-TEST(a_standby_can_follow_a_standby)
+TEST(a_standby_can_follow_a_standby, CI)
 {
     struct pair t;
     struct site third;
@@ -754,7 +754,7 @@ static void lose_log(struct pair *t, struct scratch scratch[3])
     set_reachable(t->b.source, true);
 }
 
-TEST(a_standby_behind_lost_log_reloads_a_newer_full_backup_despite_failovers)
+TEST(a_standby_behind_lost_log_reloads_a_newer_full_backup_despite_failovers, CI)
 {
     for (uint64_t steps = 0; steps < 12; steps += 3) {
         struct pair t;
@@ -986,7 +986,7 @@ static void recover_group(struct pair *t, uint32_t group, bool misses_writes)
     cluster_start(&t->b.c, 2);
 }
 
-TEST(a_standby_whose_group_has_lost_steps_rejects_reads_until_it_is_promoted)
+TEST(a_standby_whose_group_has_lost_steps_rejects_reads_until_it_is_promoted, CI)
 {
     for (uint32_t group = 0; group < 2; group++) {
         struct pair t;
@@ -1006,7 +1006,7 @@ TEST(a_standby_whose_group_has_lost_steps_rejects_reads_until_it_is_promoted)
 }
 
 /* The recovered group has its documents, but has missed the creation of the index. */
-TEST(a_standby_that_is_promoted_after_lost_steps_builds_its_indexes_again)
+TEST(a_standby_that_is_promoted_after_lost_steps_builds_its_indexes_again, CI)
 {
     if (!HAS_SEARCH) skip();
     struct pair t;
@@ -1014,7 +1014,7 @@ TEST(a_standby_that_is_promoted_after_lost_steps_builds_its_indexes_again)
     start_standby(&t, 3, 2, 0);
     site_command(&t.a, "HSET a n 1"), site_command(&t.a, "HSET b n 1");
     await_current(&t.b, &t.a);
-    cluster_run(&t.b.c, 300);
+    cluster_run(&t.b.c, 1000);
     cluster_kill(&t.b.c, 2);
     site_command(&t.a, "FT.CREATE i SCHEMA n NUMERIC");
     await_current(&t.b, &t.a);
@@ -1181,7 +1181,7 @@ static void reverse_roles(struct site *from, struct site *to)
             (int64_t)site_archive(to).cluster, status(to)->state.own_ms);
 }
 
-TEST(the_roles_are_reversed_twice_without_a_copy)
+TEST(the_roles_are_reversed_twice_without_a_copy, CI)
 {
     struct pair t;
     struct buf storage = {0};
@@ -1226,7 +1226,7 @@ TEST(the_first_write_after_a_promotion_follows_its_own_restore_point)
     }
 }
 
-TEST(a_promotion_with_transactions_in_doubt_leaves_ordinary_object_ids)
+TEST(a_promotion_with_transactions_in_doubt_leaves_ordinary_object_ids, CI)
 {
     struct pair t;
     start_primary(&t, 3, 4);

@@ -210,7 +210,7 @@ static void expect_every_point(struct history *h)
     model_close(&m);
 }
 
-TEST(every_batch_equals_a_restore_while_transactions_and_flushes_are_in_doubt)
+TEST(every_batch_equals_a_restore_while_transactions_and_flushes_are_in_doubt, CI)
 {
     struct history h;
     history_make(&h, 10, WORKLOAD_ALL, false);
@@ -218,7 +218,7 @@ TEST(every_batch_equals_a_restore_while_transactions_and_flushes_are_in_doubt)
     history_free(&h);
 }
 
-TEST(the_rows_of_feeds_are_left_out)
+TEST(the_rows_of_feeds_are_left_out, CI)
 {
     struct history h;
     history_make(&h, 6, WORKLOAD_PLAIN, true);
@@ -242,7 +242,7 @@ static uint64_t catch_up(struct history *h, size_t batch_bytes, size_t memory)
     return bytes;
 }
 
-TEST(the_size_of_batches_and_the_memory_change_only_the_downloads)
+TEST(the_size_of_batches_and_the_memory_change_only_the_downloads, CI)
 {
     struct history h;
     history_make(&h, 20, WORKLOAD_ALL, false);

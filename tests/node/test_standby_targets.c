@@ -158,7 +158,7 @@ static int64_t force_ms(struct pair *t)
 
 /* ---- tests ---- */
 
-TEST(the_lag_stays_below_two_backup_intervals)
+TEST(the_lag_stays_below_two_backup_intervals, CI)
 {
     struct pair t;
     int64_t sum_ms = 0, most_ms = 0, samples = 200;
@@ -176,7 +176,7 @@ TEST(the_lag_stays_below_two_backup_intervals)
 }
 
 /* The leader of group 1 is paused until the step gives up its first attempt. */
-TEST(a_step_that_stalls_once_is_retried_without_a_long_back_off)
+TEST(a_step_that_stalls_once_is_retried_without_a_long_back_off, CI)
 {
     struct pair t;
     start(&t, 100);
@@ -208,7 +208,7 @@ TEST(a_step_that_stalls_once_is_retried_without_a_long_back_off)
     stop(&t);
 }
 
-TEST(after_an_outage_the_standby_fetches_little_more_than_the_missed_log)
+TEST(after_an_outage_the_standby_fetches_little_more_than_the_missed_log, VERIFY)
 {
     struct pair t;
     start(&t, 2000);
@@ -229,7 +229,7 @@ TEST(after_an_outage_the_standby_fetches_little_more_than_the_missed_log)
     stop(&t);
 }
 
-TEST(a_forced_promotion_takes_less_than_two_seconds_at_any_size)
+TEST(a_forced_promotion_takes_less_than_two_seconds_at_any_size, VERIFY)
 {
     for (int keys = 100; keys <= 10000; keys *= 100) {
         struct pair t;

@@ -74,7 +74,7 @@ TEST(stopping_is_unsafe_while_only_the_open_connections_work)
     cluster_deinit(&c);
 }
 
-TEST(a_rolling_restart_waits_for_the_reader_of_a_snapshot_but_not_for_an_idle_one)
+TEST(a_rolling_restart_waits_for_the_reader_of_a_snapshot_but_not_for_an_idle_one, CI)
 {
     struct cluster c;
     start_safe(&c, 3, GROUPS);
@@ -154,7 +154,7 @@ TEST(no_node_reports_safety_before_a_restarted_node_may_vote)
 }
 
 /* The slow links make catching up take much longer than the wait for leases. */
-TEST(no_node_reports_safety_while_a_restarted_node_is_behind)
+TEST(no_node_reports_safety_while_a_restarted_node_is_behind, CI)
 {
     struct cluster c;
     start_safe(&c, 3, 1);

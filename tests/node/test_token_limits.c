@@ -325,7 +325,7 @@ static void write_tokens(struct fixture *t, int count)
     }
 }
 
-TEST(the_count_stays_exact_through_splits_merges_and_failovers)
+TEST(the_count_stays_exact_through_splits_merges_and_failovers, CI)
 {
     struct fixture t;
     fixture_init(&t, 3, 2);

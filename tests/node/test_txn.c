@@ -186,7 +186,7 @@ static void transfer_and_crash(struct cluster *c, uint32_t coordinator, uint32_t
     cluster_run(c, 500);
 }
 
-TEST(a_coordinator_that_dies_leaves_all_or_nothing_and_no_locks)
+TEST(a_coordinator_that_dies_leaves_all_or_nothing_and_no_locks, CI)
 {
     struct cluster c;
     cluster_init(&c, 3, 4, 3);
@@ -194,7 +194,7 @@ TEST(a_coordinator_that_dies_leaves_all_or_nothing_and_no_locks)
     cluster_deinit(&c);
 }
 
-TEST(a_leader_that_dies_leaves_all_or_nothing_and_no_locks)
+TEST(a_leader_that_dies_leaves_all_or_nothing_and_no_locks, CI)
 {
     struct cluster c;
     cluster_init(&c, 3, 4, 3);
@@ -628,7 +628,7 @@ static uint8_t group_state(struct cluster *c, uint32_t group)
                                                                          : RING_GROUP_FREE;
 }
 
-TEST(a_split_waits_for_prepared_transactions_and_new_ones_wait_for_the_split)
+TEST(a_split_waits_for_prepared_transactions_and_new_ones_wait_for_the_split, CI)
 {
     struct cluster c;
     cluster_init(&c, 3, 2, 3);
@@ -640,7 +640,7 @@ TEST(a_split_waits_for_prepared_transactions_and_new_ones_wait_for_the_split)
     cluster_deinit(&c);
 }
 
-TEST(a_merge_waits_for_prepared_transactions_and_new_ones_wait_for_the_merge)
+TEST(a_merge_waits_for_prepared_transactions_and_new_ones_wait_for_the_merge, CI)
 {
     struct cluster c;
     cluster_init(&c, 3, 4, 3);

@@ -261,18 +261,18 @@ static void disturb_each_step(int fault_count, struct workload w)
         "*2\r\n$1\r\n1\r\n$1\r\n1\r\n"
 #define SCRIPT(x, y) "redis.call('incr', '" x "') return redis.call('incr', '" y "')\" "
 
-TEST(a_command_over_two_groups_is_atomic)
+TEST(a_command_over_two_groups_is_atomic, VERIFY)
 {
     disturb_each_step(ALL_FAULTS, (struct workload){INCREMENTS("a", "b"), {"MSET a 1 b 1"}});
 }
 
-TEST(a_traced_command_is_atomic)
+TEST(a_traced_command_is_atomic, CI)
 {
     disturb_each_step(ALL_FAULTS - 1,
                       (struct workload){INCREMENTS("a", "b"), {"TRACE MSET a 1 b 1"}});
 }
 
-TEST(a_script_that_discovers_its_keys_is_atomic)
+TEST(a_script_that_discovers_its_keys_is_atomic, CI)
 {
     disturb_each_step(
         BRIEF_FAULTS,
@@ -280,13 +280,13 @@ TEST(a_script_that_discovers_its_keys_is_atomic)
                           {"EVAL \"" SPIN "redis.call('get', 'c') " SCRIPT("a", "b") "0"}});
 }
 
-TEST(a_long_script_at_its_leader_is_atomic)
+TEST(a_long_script_at_its_leader_is_atomic, CI)
 {
     disturb_each_step(BRIEF_FAULTS, (struct workload){INCREMENTS("a", "{a}2"),
                                                       {"EVAL \"" SPIN SCRIPT("a", "{a}2") "1 a"}});
 }
 
-TEST(an_interactive_transaction_is_atomic)
+TEST(an_interactive_transaction_is_atomic, CI)
 {
     disturb_each_step(
         ALL_FAULTS, (struct workload){INCREMENTS("a", "b"),
@@ -294,13 +294,13 @@ TEST(an_interactive_transaction_is_atomic)
                                        "EVAL \"return redis.call('incr', 'b')\" 2 b c", "COMMIT"}});
 }
 
-TEST(a_commit_with_a_token_is_atomic)
+TEST(a_commit_with_a_token_is_atomic, CI)
 {
     disturb_each_step(BRIEF_FAULTS, (struct workload){INCREMENTS("a", "b"),
                                                       {"BEGIN", "MSET a 1 b 1", rig.commit}});
 }
 
-TEST(an_offloaded_transaction_is_atomic)
+TEST(an_offloaded_transaction_is_atomic, CI)
 {
     disturb_each_step(BRIEF_FAULTS,
                       (struct workload){"EVAL \"for i = redis.call('scard', 'a') + 1, 1000 do "
@@ -312,7 +312,7 @@ TEST(an_offloaded_transaction_is_atomic)
                                         {"SUNIONSTORE b a"}});
 }
 
-TEST(a_transaction_that_scans_the_keyspace_is_atomic)
+TEST(a_transaction_that_scans_the_keyspace_is_atomic, CI)
 {
     disturb_each_step(
         BRIEF_FAULTS,
@@ -320,7 +320,7 @@ TEST(a_transaction_that_scans_the_keyspace_is_atomic)
                           {"EVAL \"redis.call('keys', '*') " SCRIPT("a", "b") "2 a b"}});
 }
 
-TEST(a_transaction_that_publishes_is_atomic)
+TEST(a_transaction_that_publishes_is_atomic, CI)
 {
     disturb_each_step(
         BRIEF_FAULTS,
@@ -328,7 +328,7 @@ TEST(a_transaction_that_publishes_is_atomic)
                           {"EVAL \"redis.call('publish', 'news', 'x') " SCRIPT("a", "b") "2 a b"}});
 }
 
-TEST(a_command_that_fetches_the_rows_of_a_large_collection_is_atomic)
+TEST(a_command_that_fetches_the_rows_of_a_large_collection_is_atomic, CI)
 {
     disturb_each_step(
         BRIEF_FAULTS,
@@ -341,7 +341,7 @@ TEST(a_command_that_fetches_the_rows_of_a_large_collection_is_atomic)
             {"LMOVE a b RIGHT LEFT"}});
 }
 
-TEST(a_flush_is_atomic)
+TEST(a_flush_is_atomic, CI)
 {
     disturb_each_step(
         BRIEF_FAULTS,
@@ -356,17 +356,17 @@ TEST(a_flush_is_atomic)
         "n\" 1 b",                                                                                 \
         ":0\r\n", ":2176000\r\n"
 
-TEST(a_staged_copy_is_atomic)
+TEST(a_staged_copy_is_atomic, VERIFY)
 {
     disturb_each_step(FEW_FAULTS, (struct workload){COPIES, {"COPY a b"}});
 }
 
-TEST(a_staged_copy_in_an_interactive_transaction_is_atomic)
+TEST(a_staged_copy_in_an_interactive_transaction_is_atomic, CI)
 {
     disturb_each_step(FEW_FAULTS, (struct workload){COPIES, {"BEGIN", "COPY a b", "COMMIT"}});
 }
 
-TEST(a_command_of_several_transactions_does_not_deny_the_work_of_the_first)
+TEST(a_command_of_several_transactions_does_not_deny_the_work_of_the_first, VERIFY)
 {
     if (!HAS_SEARCH) skip();
     disturb_each_step(
@@ -448,7 +448,7 @@ TEST(an_error_in_reply_to_a_query_for_the_outcome_is_no_abort)
 }
 
 /* A small node's limits are 8 MiB for a reply, and 16 MiB for the rows of a transaction. */
-TEST(a_transaction_whose_reply_or_search_is_too_large_fails_without_effect)
+TEST(a_transaction_whose_reply_or_search_is_too_large_fails_without_effect, CI)
 {
     struct client *k = rig_init();
     if (HAS_SEARCH) client_check(k, "FT.CREATE ix SCHEMA n NUMERIC", OK);
@@ -502,7 +502,7 @@ TEST(a_search_whose_index_is_not_ready_by_its_deadline_names_that_cause)
     cluster_deinit(&rig.c);
 }
 
-TEST(an_abandoned_command_of_several_transactions_stops_and_can_be_repeated)
+TEST(an_abandoned_command_of_several_transactions_stops_and_can_be_repeated, CI)
 {
     if (!HAS_SEARCH) skip();
     static const struct fault gone = {ABANDONED};
@@ -562,7 +562,7 @@ static bool run_batch(struct client *observer, int connections, const struct fau
     return rig.countdown < 0;
 }
 
-TEST(each_member_of_a_batch_runs_at_most_once_and_gets_a_true_reply)
+TEST(each_member_of_a_batch_runs_at_most_once_and_gets_a_true_reply, CI)
 {
     struct client *observer = rig_init();
     for (const struct fault *f = faults; f < faults + BRIEF_FAULTS; f++)
@@ -584,7 +584,7 @@ static void strand_transaction(uint32_t coordinator, int nth)
 }
 
 /* The requests are two LOCKs, two PREPAREs, a DECIDE and a FINISH. */
-TEST(recovery_commits_exactly_the_fully_prepared_transactions_whichever_request_fails)
+TEST(recovery_commits_exactly_the_fully_prepared_transactions_whichever_request_fails, CI)
 {
     static const struct fault lost[] = {{NOT_RUN, FAILURE_READ_ERROR},
                                         {REPLY_LOST, FAILURE_LEADER_LOST}};
@@ -604,7 +604,7 @@ TEST(recovery_commits_exactly_the_fully_prepared_transactions_whichever_request_
         }
 }
 
-TEST(the_status_of_a_transaction_reports_its_lost_coordinator)
+TEST(the_status_of_a_transaction_reports_its_lost_coordinator, CI)
 {
     static const char *const notes[] = {"*is lost; the locks are being released*", "*in doubt*",
                                         "*in doubt*", "*committed; the coordinator is lost*"};
@@ -631,7 +631,7 @@ TEST(a_transaction_that_stays_prepared_is_in_doubt_although_its_coordinator_is_u
     cluster_deinit(&rig.c);
 }
 
-TEST(a_leader_releases_the_locks_of_a_coordinator_that_is_up_but_silent_for_too_long)
+TEST(a_leader_releases_the_locks_of_a_coordinator_that_is_up_but_silent_for_too_long, CI)
 {
     struct client *observer = rig_init(), *k = client_open(&rig.c, 1);
     cluster_run(&rig.c, 100000);

@@ -636,7 +636,7 @@ static void hold_blocked(struct client *k)
     client_send(k, buf_bytes(&pop));
 }
 
-TEST(a_user_that_retains_far_more_than_maxbytes_loses_its_largest_connections)
+TEST(a_user_that_retains_far_more_than_maxbytes_loses_its_largest_connections, VERIFY)
 {
     static void (*const holds[])(struct client *) = {hold_unread_reply, hold_unfinished_request,
                                                      hold_multi,        hold_watches,
@@ -655,7 +655,7 @@ TEST(a_user_that_retains_far_more_than_maxbytes_loses_its_largest_connections)
     }
 }
 
-TEST(a_pool_that_reads_large_replies_waits_and_keeps_its_connections)
+TEST(a_pool_that_reads_large_replies_waits_and_keeps_its_connections, CI)
 {
     for (uint32_t leader = 0; leader < 2; leader++) {
         struct cluster c;
@@ -674,7 +674,7 @@ TEST(a_pool_that_reads_large_replies_waits_and_keeps_its_connections)
     }
 }
 
-TEST(the_connections_of_a_user_take_turns_at_sending_large_requests)
+TEST(the_connections_of_a_user_take_turns_at_sending_large_requests, CI)
 {
     struct cluster c;
     struct client *pool[POOL];
@@ -724,7 +724,7 @@ TEST(a_transaction_ends_although_its_users_writes_wait_for_its_lock)
     }
 }
 
-TEST(the_tracking_table_has_at_most_an_eighth_of_the_memory_budget)
+TEST(the_tracking_table_has_at_most_an_eighth_of_the_memory_budget, CI)
 {
     struct cluster c;
     struct client *pool[POOL], *admin = with_pool(&c, pool);

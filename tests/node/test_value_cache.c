@@ -84,7 +84,7 @@ TEST(freed_pages_just_below_the_limit_cause_no_rejection)
     cluster_deinit(&c);
 }
 
-TEST(the_cache_shrinks_before_commands_are_rejected_and_grows_again)
+TEST(the_cache_shrinks_before_commands_are_rejected_and_grows_again, CI)
 {
     struct cluster c;
     struct client *k = start_measured(&c);

@@ -146,7 +146,7 @@ TEST(each_connection_sees_either_a_single_server_or_a_cluster)
 /* ---- versions below CLUSTER_VERSION_MIN ---- */
 
 #define REMEDY                                                                                     \
-    "`synod export` with it, and load the dump into a new cluster of this release with `synod "    \
+    "`synod export` with the earlier release and load the dump into a new cluster with `synod "    \
     "import`"
 
 TEST(a_node_does_not_start_on_data_of_an_unsupported_version)

@@ -598,17 +598,17 @@ static void check_form(enum form form)
     assert_int_equal(problems, 0);
 }
 
-TEST(a_command_has_the_same_effects_in_every_way)
+TEST(a_command_has_the_same_effects_in_every_way, VERIFY)
 {
     check_form(PLAIN);
 }
 
-TEST(a_command_in_multi_has_the_same_effects_in_every_way)
+TEST(a_command_in_multi_has_the_same_effects_in_every_way, VERIFY)
 {
     check_form(IN_MULTI);
 }
 
-TEST(a_command_in_a_script_has_the_same_effects_in_every_way)
+TEST(a_command_in_a_script_has_the_same_effects_in_every_way, VERIFY)
 {
     check_form(IN_SCRIPT);
 }

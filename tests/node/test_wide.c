@@ -49,7 +49,7 @@ static uint64_t frames(struct cluster *c)
     return world_counts(c->w)->frames;
 }
 
-TEST(an_idle_node_sends_nine_frames_per_second_to_each_distant_peer)
+TEST(an_idle_node_sends_nine_frames_per_second_to_each_distant_peer, CI)
 {
     uint32_t nodes = getenv("WIDE_NODES") ? (uint32_t)atoi(getenv("WIDE_NODES")) : NODES;
     struct cluster *c = start(nodes, 1);
@@ -63,7 +63,7 @@ TEST(an_idle_node_sends_nine_frames_per_second_to_each_distant_peer)
     cluster_deinit(c);
 }
 
-TEST(changes_of_the_map_reach_all_nodes_with_few_frames)
+TEST(changes_of_the_map_reach_all_nodes_with_few_frames, CI)
 {
     struct cluster *c = start(NODES, 1);
     struct client *k = client_open(c, 0);
@@ -80,7 +80,7 @@ TEST(changes_of_the_map_reach_all_nodes_with_few_frames)
     cluster_deinit(c);
 }
 
-TEST(a_change_that_all_peers_report_is_requested_from_one)
+TEST(a_change_that_all_peers_report_is_requested_from_one, CI)
 {
     struct cluster *c = start(NODES, 1);
     struct node *n = c->member[NODES - 1].node;
@@ -110,7 +110,7 @@ static uint32_t count_moves(struct cluster *c, uint32_t moves_max)
     return moves;
 }
 
-TEST(a_larger_cluster_starts_and_runs_more_moves_at_once)
+TEST(a_larger_cluster_starts_and_runs_more_moves_at_once, CI)
 {
     struct cluster *c = start(NODES, 32);
     for (uint32_t i = 0; i < NODES; i++) node_limit_snapshots(c->member[i].node, 1);
@@ -127,7 +127,7 @@ TEST(a_larger_cluster_starts_and_runs_more_moves_at_once)
     cluster_deinit(c);
 }
 
-TEST(clients_leave_two_descriptors_for_each_peer)
+TEST(clients_leave_two_descriptors_for_each_peer, CI)
 {
     struct cluster *c = start(NODES, 1);
     struct client *k = client_open(c, NODES - 1);

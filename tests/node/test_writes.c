@@ -86,7 +86,7 @@ TEST(writers_wait_for_lagging_flushes_before_memtables_use_up_the_memory_budget)
     cluster_deinit(&c);
 }
 
-TEST(the_input_of_a_pipeline_that_waits_for_the_disk_stays_in_the_socket)
+TEST(the_input_of_a_pipeline_that_waits_for_the_disk_stays_in_the_socket, CI)
 {
     enum { SETS = 1000, VALUE_BYTES = 30000 };
     struct cluster c;

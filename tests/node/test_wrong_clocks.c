@@ -67,7 +67,7 @@ static void await_leadership(struct cluster *c, uint32_t node)
     cluster_settle(c);
 }
 
-TEST(a_lock_lasts_although_one_clock_is_wrong)
+TEST(a_lock_lasts_although_one_clock_is_wrong, CI)
 {
     for (size_t i = 0; i < sizeof errors_ms / sizeof *errors_ms; i++) {
         struct cluster c;
@@ -236,7 +236,7 @@ static void start_others(struct cluster *c, uint32_t nodes, const bool *first)
     cluster_run(c, 3000);
 }
 
-TEST(a_minority_that_leads_alone_with_clocks_far_ahead_expires_nothing)
+TEST(a_minority_that_leads_alone_with_clocks_far_ahead_expires_nothing, CI)
 {
     for (uint32_t nodes = 3; nodes <= 5; nodes += 2) {
         struct cluster c;

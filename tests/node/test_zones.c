@@ -364,10 +364,10 @@ static void any_change(struct cluster *c, struct prng *r)
 }
 
 /* ZONES_RUNS sets the number of schedules. */
-TEST(random_changes_and_failures_never_make_a_group_depend_on_a_zone_and_leave_no_move_stuck)
+TEST(random_changes_and_failures_never_make_a_group_depend_on_a_zone_and_leave_no_move_stuck, CI)
 {
     const char *runs = getenv("ZONES_RUNS");
-    for (int seed = 1; seed <= (runs ? atoi(runs) : 2); seed++) {
+    for (int seed = 1; seed <= (runs ? atoi(runs) : (int)test_rounds(2)); seed++) {
         struct cluster c;
         struct prng r;
         prng_init(&r, (uint64_t)seed);

@@ -192,7 +192,7 @@ TEST(excusing_a_peers_silence_lengthens_its_lease_but_not_its_support)
 
 TEST(no_lease_outlives_its_grant_while_clocks_stay_within_the_drift_bound)
 {
-    for (uint64_t seed = 1; seed <= 3000; seed++)
+    for (uint64_t seed = 1; seed <= test_rounds(3000); seed++)
         if (lease_duel(seed, 5000))
             fail_msg("seed %llu: the holder relied on a lease that had expired at the granter",
                      (unsigned long long)seed);

@@ -57,7 +57,7 @@ TEST(a_single_replica_elects_itself_at_once)
 
 TEST(failover_takes_about_one_lease_duration_and_loses_no_write)
 {
-    for (uint64_t seed = 1; seed <= 20; seed++) {
+    for (uint64_t seed = 1; seed <= test_rounds(20); seed++) {
         struct cluster_options o = fault_free_options(seed, 3);
         struct cluster *c = cluster_new(&o);
         cluster_run(c, 500 * MS, MS);
@@ -83,12 +83,12 @@ static void run_random(uint64_t seed, int count)
 
 TEST(three_replicas_agree_under_random_faults_and_make_progress_afterwards)
 {
-    for (uint64_t seed = 1; seed <= 150; seed++) run_random(seed, 3);
+    for (uint64_t seed = 1; seed <= test_rounds(150); seed++) run_random(seed, 3);
 }
 
 TEST(five_replicas_agree_under_random_faults_and_make_progress_afterwards)
 {
-    for (uint64_t seed = 1001; seed <= 1060; seed++) run_random(seed, 5);
+    for (uint64_t seed = 1001; seed < 1001 + test_rounds(60); seed++) run_random(seed, 5);
 }
 
 /* ---- Partial connectivity ----
@@ -123,7 +123,7 @@ static void expect_progress(struct cluster *c, uint64_t leaders_max, uint64_t se
 TEST(a_chain_of_three_or_five_makes_progress_under_a_stable_leader)
 {
     static const int chain[4][2] = {{1, 2}, {2, 3}, {3, 4}, {4, 5}};
-    for (uint64_t seed = 1; seed <= 20; seed++)
+    for (uint64_t seed = 1; seed <= test_rounds(20); seed++)
         for (int count = 3; count <= 5; count += 2) {
             struct cluster_options o = fault_free_options(seed, count);
             struct cluster *c = cluster_new(&o);
@@ -137,7 +137,7 @@ TEST(a_chain_of_three_or_five_makes_progress_under_a_stable_leader)
 TEST(a_star_topology_makes_progress_regardless_of_the_previous_leader)
 {
     static const int star[4][2] = {{3, 1}, {3, 2}, {3, 4}, {3, 5}};
-    for (uint64_t seed = 1; seed <= 20; seed++) {
+    for (uint64_t seed = 1; seed <= test_rounds(20); seed++) {
         struct cluster_options o = fault_free_options(seed, 5);
         struct cluster *c = cluster_new(&o);
         cluster_run(c, 300 * MS, 2 * MS);
@@ -149,7 +149,7 @@ TEST(a_star_topology_makes_progress_regardless_of_the_previous_leader)
 
 TEST(one_broken_link_causes_at_most_one_leader_change)
 {
-    for (uint64_t seed = 1; seed <= 20; seed++)
+    for (uint64_t seed = 1; seed <= test_rounds(20); seed++)
         for (uint16_t other = 2; other <= 3; other++) {
             struct cluster_options o = fault_free_options(seed, 3);
             struct cluster *c = cluster_new(&o);
@@ -162,7 +162,7 @@ TEST(one_broken_link_causes_at_most_one_leader_change)
 
 TEST(a_leader_that_only_sends_or_only_receives_is_replaced_once)
 {
-    for (uint64_t seed = 1; seed <= 20; seed++)
+    for (uint64_t seed = 1; seed <= test_rounds(20); seed++)
         for (int way = 0; way < 2; way++) {
             struct cluster_options o = fault_free_options(seed, 3);
             struct cluster *c = cluster_new(&o);
@@ -178,9 +178,9 @@ TEST(a_leader_that_only_sends_or_only_receives_is_replaced_once)
         }
 }
 
-TEST(a_follower_that_only_sends_or_only_receives_changes_nothing)
+TEST(a_follower_that_only_sends_or_only_receives_changes_nothing, CI)
 {
-    for (uint64_t seed = 1; seed <= 20; seed++)
+    for (uint64_t seed = 1; seed <= test_rounds(20); seed++)
         for (int way = 0; way < 2; way++) {
             struct cluster_options o = fault_free_options(seed, 3);
             struct cluster *c = cluster_new(&o);
@@ -201,7 +201,7 @@ TEST(a_follower_that_only_sends_or_only_receives_changes_nothing)
  * leader's stream of ACCEPT messages. */
 TEST(a_lagging_follower_converges_under_load)
 {
-    for (uint64_t seed = 1; seed <= 10; seed++) {
+    for (uint64_t seed = 1; seed <= test_rounds(10); seed++) {
         struct cluster_options o = fault_free_options(seed, 3);
         struct cluster *c = cluster_new(&o);
         cluster_run(c, 300 * MS, 2 * MS);
@@ -220,7 +220,7 @@ TEST(a_lagging_follower_converges_under_load)
 
 TEST(transfer_moves_leadership_without_waiting_for_a_lease)
 {
-    for (uint64_t seed = 1; seed <= 20; seed++) {
+    for (uint64_t seed = 1; seed <= test_rounds(20); seed++) {
         struct cluster_options o = fault_free_options(seed, 3);
         struct cluster *c = cluster_new(&o);
         cluster_run(c, 300 * MS, 2 * MS);
@@ -236,9 +236,9 @@ TEST(transfer_moves_leadership_without_waiting_for_a_lease)
 
 /* ---- Reconfiguration (docs/internals/paxos.md, P13 to P19) ---- */
 
-TEST(the_group_survives_random_membership_changes_under_random_faults)
+TEST(the_group_survives_random_membership_changes_under_random_faults, CI)
 {
-    for (uint64_t seed = 1; seed <= 400; seed++) {
+    for (uint64_t seed = 1; seed <= test_rounds(400); seed++) {
         const char *failure = storm_reconfigure(seed);
         if (failure) fail_msg("seed %llu: %s", (unsigned long long)seed, failure);
     }
@@ -278,7 +278,7 @@ static void change(struct cluster *c, const struct paxos_config *next, uint64_t 
  * that remains a member keeps its ballot, and a removed leader is replaced. */
 TEST(a_group_grows_moves_to_other_nodes_and_shrinks_under_load)
 {
-    for (uint64_t seed = 1; seed <= 20; seed++) {
+    for (uint64_t seed = 1; seed <= test_rounds(20); seed++) {
         struct cluster_options o = fault_free_options(seed, 6);
         o.members = 1;
         struct cluster *c = cluster_new(&o);

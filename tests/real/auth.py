@@ -14,7 +14,7 @@ from harness import Conn, expect, main, options_parse, refused, run, scenario, u
 from network import Network, move_into_a_namespace
 
 
-@scenario(backends=("epoll",))
+@scenario(backends=("epoll",), tag="ci")
 def clients_and_the_cli_need_the_password(env):
     c = env.cluster(nodes=1)
     n = c.nodes[0].start("--requirepass", "open sesame", "--scripting", "no")

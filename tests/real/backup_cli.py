@@ -78,7 +78,7 @@ def check_pruning(env, target, key):
     run(backup(env, "verify", "--from", target, *key), check=True)
 
 
-@scenario(backends=("epoll",), real_timers=True)
+@scenario(backends=("epoll",), real_timers=True, tag="ci")
 def backups_are_listed_verified_and_pruned_without_the_cluster(env):
     target, key = os.path.join(env.dir, "backups"), ["--encryption-key-file", os.path.join(env.dir, "key")]
     run([env.synod, "key", "generate", key[1]], check=True)

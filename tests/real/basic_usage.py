@@ -12,7 +12,7 @@ sys.dont_write_bytecode = True  # keep __pycache__ out of the source tree
 from harness import Closed, Err, expect, free_ports, main, run, scenario, until
 
 
-@scenario(backends=("epoll",), real_timers=True)
+@scenario(backends=("epoll",), real_timers=True, tag="ci")
 def sighup_reopens_a_rotated_log_file(env):
     c = env.cluster(nodes=1).up()
     n = c.nodes[0]

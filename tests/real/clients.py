@@ -24,7 +24,7 @@ def cli(node, *args, **more):
     return run(["redis-cli", "-p", str(node.port), *args], **more).stdout.rstrip("\n")
 
 
-@scenario()
+@scenario(tag="ci")
 def redis_cli_runs_basic_commands(env):
     tool("redis-cli")
     c = env.cluster().up()

@@ -59,7 +59,7 @@ def readonly_connections_read_from_followers_within_their_lag_bound(env):
         expect(conn.do("GET", "k") == b"y" and stale() == before, "MAXLAG 0 did not read from the leader")
 
 
-@scenario(limit=90, real_timers=True)
+@scenario(limit=90, tag="test", real_timers=True)
 def the_cluster_keeps_serving_while_a_node_is_killed_and_restarted(env):
     """Kills each node in turn under load. A write through one survivor must be visible immediately
     through the other.

@@ -15,7 +15,7 @@ import sys
 from harness import Skip, die_with_parent, expect, main, refused, run, scenario, until
 
 
-@scenario(needs_server=False)
+@scenario(needs_server=False, tag="ci")
 def an_option_that_would_be_ignored_is_a_usage_error(env):
     for line, text in (("job run f --match a --match b", "--match is given twice"),
                        ("status --json --json=no", "--json is given twice"),

@@ -66,7 +66,7 @@ def connect_to_each_lane(connect, count):
     return [found[node] for node in sorted(found)]
 
 
-@scenario(real_timers=True)
+@scenario(real_timers=True, tag="ci")
 def the_lanes_of_a_host_look_like_one_server(env):
     c = env.cluster(nodes=1, groups="auto", cores=3)
     n = c.nodes[0]

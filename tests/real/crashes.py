@@ -38,7 +38,7 @@ def try_command(node, *command):
         return None
 
 
-@scenario(backends=("epoll",), real_timers=True)
+@scenario(backends=("epoll",), real_timers=True, tag="ci")
 def a_failed_assertion_in_a_command_fails_only_its_request(env):
     n = cluster_with(env, "assert:lcs", prefix=CONTAINED).any()
     expect(n.do("MSET", SECRET, SECRET, "long", LONG_TEXT) == b"OK")

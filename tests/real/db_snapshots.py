@@ -60,7 +60,7 @@ def check_snapshot(c):
     return fields[b"freeze-us"] / 1000, fields[b"transactions"]
 
 
-@scenario(limit=120)
+@scenario(limit=120, tag="ci")
 def a_snapshot_taken_under_load_is_consistent(env):
     c = create_accounts(env.cluster(groups=8).up())
     expect(c.execute("HSET", "h", "f", "v", "g", "w") == 2)

@@ -29,7 +29,7 @@ def expect_all(node, value):
             expect(reply == f"{value}{i}".encode(), f"k{i} at node {node.number} is", reply)
 
 
-@scenario(limit=90, real_timers=True)
+@scenario(limit=90, real_timers=True, tag="ci")
 def a_node_with_a_rolled_back_disk_rejoins_with_a_new_id_and_no_write_is_lost(env):
     """The only node with all writes is down, one node is rolled back, and the third lags. No node
     may serve stale data. All writes are readable once the first node returns.

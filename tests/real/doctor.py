@@ -41,7 +41,7 @@ def until_report(what, condition, *args, **kwargs):
     return until(40, what, attempt, pause=0.3)
 
 
-@scenario(limit=180, real_timers=True)
+@scenario(limit=180, real_timers=True, tag="ci")
 def doctor_follows_a_cluster_from_health_into_an_outage(env):
     c = env.cluster(groups=4, log_mib=8).up()
     a, b, d = c.nodes

@@ -55,7 +55,7 @@ def expect_same(path, expected):
     expect(not different, f"{len(different)} keys differ:\n" + "\n".join(different[:20]))
 
 
-@scenario(limit=60, backends=("epoll",))
+@scenario(limit=60, backends=("epoll",), tag="ci")
 def import_and_export_preserve_every_data_type(env):
     path, expected = dump_of_redis(env)
     c = env.cluster(groups=4).up()

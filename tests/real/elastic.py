@@ -45,7 +45,7 @@ def node_state(c, node_id):
 
 # ---- growing ----
 
-@scenario(limit=90)
+@scenario(limit=90, tag="ci")
 def a_fourth_node_joins_under_load_and_takes_its_share(env):
     c = env.cluster(spares=1).up()
     with Load(c.nodes, pause=0.001) as load:

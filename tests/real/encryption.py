@@ -74,7 +74,7 @@ def expect_rescue_login(env, node, key):
     expect(password.encode() not in pathlib.Path(node.dir, "rescue").read_bytes(), "the rescue password is on disk")
 
 
-@scenario(backends=("epoll",), real_timers=True)
+@scenario(backends=("epoll",), real_timers=True, tag="ci")
 def an_idle_node_encrypts_its_old_files_and_then_refuses_a_wrong_or_missing_key(env):
     (key, key_id), (wrong, _) = new_key(env, "key"), new_key(env, "wrong")
     c = env.cluster(nodes=1, groups=2, log_mib=8).up()

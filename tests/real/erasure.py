@@ -146,7 +146,7 @@ def deleted_data_leaves_an_encrypted_cluster_with_a_backup_a_feed_and_an_index(e
     await_backup(env, c, deleted_ms)
 
 
-@scenario(limit=300, backends=("epoll",), real_timers=True)
+@scenario(limit=300, backends=("epoll",), real_timers=True, tag="ci")
 def deleted_data_leaves_a_node_and_later_its_backup(env):
     c, target, deleted_ms = everything_goes(env, nodes=1, groups=1, encrypts=False)
     expect(traces_in_backup(target) == TRACES.keys())

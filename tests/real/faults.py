@@ -35,7 +35,7 @@ MALFORMED = (b"*1\r\n:1\r\n", b"*1\r\n$abc\r\nPING\r\n", b"*1\r\n$-5\r\n", b"*99
              b"SET k \"unbalanced\r\n", b"x" * 70000)
 
 
-@scenario()
+@scenario(tag="ci")
 def malformed_requests_get_an_error_and_do_not_affect_other_clients(env):
     c = env.cluster(nodes=1).up()
     node, choose = c.nodes[0], random.Random(1)

@@ -139,7 +139,7 @@ def change_membership(env, c, writers):
     c.nodes = c.others(victim)
 
 
-@scenario(limit=60, real_timers=True)
+@scenario(limit=60, real_timers=True, tag="ci")
 def a_copy_from_a_feed_equals_the_database_after_the_leader_dies(env):
     c = env.cluster(groups=2).up()
     for i in range(50):

@@ -114,7 +114,7 @@ def each_request_is_done_once_while_leaders_die(env):
     print(f"# {clients.summary()}", flush=True)
 
 
-@scenario(limit=60, backends=("epoll",), real_timers=True)
+@scenario(limit=60, backends=("epoll",), real_timers=True, tag="ci")
 def a_repeated_token_returns_the_first_reply(env):
     c = env.cluster(groups=4).up()
 

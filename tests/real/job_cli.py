@@ -74,7 +74,7 @@ def by_awk(env, records):
     return [[f"{i + 1:2d} {line.split()[1]}", line.split()[0]] for i, line in enumerate(output.splitlines())]
 
 
-@scenario(limit=120)
+@scenario(limit=120, tag="ci")
 def a_ranking_matches_awk_and_a_python_loop(env):
     c = Cluster(env).up()
     records = packages(3000, 1)

@@ -156,7 +156,7 @@ def check_rows(data, run_query):
     expect(all(r[1] == b"Tag" and b"game" in r[2] for r in got.rows) and got.rows, "GREP shows", got.rows[:2])
 
 
-@scenario(limit=120, real_timers=True)
+@scenario(limit=120, real_timers=True, tag="ci")
 def each_query_matches_a_python_loop(env):
     c = env.cluster(groups=8).up()
     jobs = Jobs(c)

@@ -12,22 +12,23 @@ foreach file : unit_files
 endforeach
 
 if is_variable('synod')
-  test('cli-redis', python3, suite: 'real', timeout: 120,
+  test('cli-redis', python3, suite: ['real', 'ci'], timeout: 120,
     args: [files('cli_redis.py'), synod, files('../../examples/data/packages.sample')])
 
-  test('reference', python3, suite: 'unit', timeout: 120, depends: [synod, config_reference, info_reference],
+  test('reference', python3, suite: ['check', 'ci'], timeout: 120, depends: [synod, config_reference, info_reference],
     args: [files('../../tools/reference'), '--check', meson.project_build_root()])
 
-  test('cli-jobs', python3, suite: 'real', timeout: 300, args: [files('cli_jobs.py'), synod])
+  test('cli-jobs', python3, suite: ['real', 'verify'], timeout: 300, args: [files('cli_jobs.py'), synod])
 
   read_files = executable('read-files', 'read_files.cc', 'read_files_keys.c', '../sim/checkers/wal_contents.c',
     include_directories: test_inc, dependencies: [host_dep, layers_dep, wal_dep])
 
   # The timeouts detect hangs, not slowness; each scenario also has its own.
-  shared_module('stand_in_module', 'stand_in_module.c', name_prefix: '', override_options: ['b_sanitize=none'])
+  stand_in = shared_module('stand_in_module', 'stand_in_module.c', name_prefix: '', override_options: ['b_sanitize=none'])
   clock = shared_module('clock', 'clock.c', name_prefix: '', override_options: ['b_sanitize=none'])
+  real_test += {'depends': [read_files, stand_in, object_drive]} # some scenarios find these beside synod
   real_tests = {
-    'cluster': [],
+    'cluster': ['--io', 'both'],
     'command_line': ['--io', 'epoll'],
     'apps': ['--node-modules', meson.current_build_dir() / 'apps'],
     'idempotency': [],
@@ -86,7 +87,7 @@ if is_variable('synod')
     'snapshot_transfer': [],
     'soak': [],
     'spark': [],
-    'tls': ['--node-modules', meson.current_build_dir() / 'npm'],
+    'tls': ['--io', 'both', '--node-modules', meson.current_build_dir() / 'npm'],
     'transactions': [],
     'transfers': [],
     'upgrade': [],
@@ -101,7 +102,24 @@ if is_variable('synod')
     hiredis_client = executable('hiredis-client', '../clients/hiredis_client.c', dependencies: [hiredis])
     real_tests += {'clients': real_tests['clients'] + ['--hiredis', hiredis_client]}
   endif
+  # These need only the server, and assert neither its memory use nor its speed.
+  sanitized = ['transactions', 'scripts', 'snapshot_transfer']
+  sanitized_long = ['cluster', 'idempotency', 'db_snapshots', 'users', 'follow', 'feeds', 'events', 'auth', 'restore', 'witness',
+    'encryption', 'disk_rollback']
   foreach name, more : real_tests
-    test('real/' + name, python3, args: [files(name + '.py'), synod, more], kwargs: real_test)
+    tags = ['real', name in sanitized ? 'sanitized' : [], name in sanitized_long ? 'sanitized-long' : []]
+    test('real/' + name, python3, args: [files(name + '.py'), synod, more], kwargs: real_test + {'suite': tags})
+  endforeach
+
+  # The tests above fix their number of groups. These repeat some of them on the default layout, which
+  # has one group. A text selects scenarios by name.
+  foreach name, only : {'clients': '', 'apps': '', 'engines': '', 'queues': '', 'scripts': '', 'dumps': '', 'jobs': '', 'job_cli': '',
+      'jobs_hostile': '', 'tls': 'large_values', 'transactions': 'large_and_expired', 'memory': 'a_node_stays'}
+    test('default-layout/' + name, python3, args: [files(name + '.py'), synod, real_tests[name], '--default-layout', '--only=' + only],
+      kwargs: real_test + {'suite': ['real', 'background']})
+  endforeach
+  foreach name, only : {'clients': 'redis_py_works', 'jobs': 'reads_a_consistent_snapshot'}
+    test('default-layout/sample of ' + name, python3, args: [files(name + '.py'), synod, '--default-layout', '--io', 'epoll', '--only', only],
+      kwargs: real_test + {'suite': ['real', 'ci']})
   endforeach
 endif

@@ -74,7 +74,7 @@ def open_and_compare(env, path):
     return c
 
 
-@scenario(limit=120, backends=("epoll",))
+@scenario(limit=120, backends=("epoll",), tag="ci")
 def the_data_directories_of_the_first_supported_release_are_opened(env):
     open_and_compare(env, ARCHIVE)
 

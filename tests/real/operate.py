@@ -64,7 +64,7 @@ class RunningNode(Node):
         self.host, self.port, self.number = "127.0.0.1", port, number
 
 
-@scenario(backends=("epoll",), real_timers=True)
+@scenario(backends=("epoll",), real_timers=True, tag="ci")
 def every_usage_error_is_reported_in_one_line(env):
     c = Local(env, nodes=1, groups=1)
     for args in (["node"], ["node", "nonsense"], ["node", "drain"], ["node", "drain", "0"], ["node", "drain", "1", "2"],

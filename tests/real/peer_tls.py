@@ -93,7 +93,7 @@ def join_behind_proxy(env, c):
     return n, proxy
 
 
-@scenario(real_timers=True)
+@scenario(real_timers=True, tag="ci")
 def the_plaintext_handshake_is_refused_also_after_a_restart_and_without_a_map(env):
     c = with_secret(env, nodes=2)
     n = c.nodes[0].start()

@@ -89,7 +89,7 @@ class Workers(ThreadGroup):
         expect(self.fault is None, self.fault)
 
 
-@scenario(limit=120, real_timers=True)
+@scenario(limit=120, real_timers=True, tag="ci")
 def each_job_is_done_once_while_leaders_die(env):
     c = env.cluster(groups=8).up()
     with Workers(c) as workers:

@@ -146,7 +146,7 @@ def full_backup(c):
     until(120, "the full backup completes", lambda: int(backup_info(c.any())["backup_last_full_ms"]) >= asked)
 
 
-@scenario(limit=120, backends=("epoll",), real_timers=True)
+@scenario(limit=120, backends=("epoll",), real_timers=True, tag="ci")
 def a_restored_cluster_has_all_keys_scripts_users_and_settings_and_a_new_identity(env):
     target = [f"{env.dir}/backup"]
     old = backed_up_cluster(env, target, nodes=1, groups=2)

@@ -56,7 +56,7 @@ def restore_and_compare(env, name):
     expect(c.execute("FEED", "LIST") == [], "a restore must drop feeds")
 
 
-@scenario(backends=("epoll",))
+@scenario(backends=("epoll",), tag="ci")
 def a_backup_of_the_first_supported_release_is_restored(env):
     restore_and_compare(env, "plain")
 

@@ -36,7 +36,7 @@ def client_of(n):
     return redis_py(host=host, port=int(port), socket_timeout=15, decode_responses=True)
 
 
-@scenario(limit=90, real_timers=True)
+@scenario(limit=90, real_timers=True, tag="ci")
 def redis_py_registers_scripts(env):
     c = env.cluster(groups=8).up()
     clients = [client_of(n) for n in c.nodes]

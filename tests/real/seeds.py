@@ -58,7 +58,7 @@ def expect_alive_but_not_ready(node):
     expect(found == [200, 503, 503], "the probes of a waiting node return", found)
 
 
-@scenario(backends=ONE_BACKEND)
+@scenario(backends=ONE_BACKEND, tag="ci")
 def a_new_cluster_reports_no_crash(env):
     require_extension("history")
     c = seeded(env, 2, 2).up()

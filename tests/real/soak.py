@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """Soak tests with real processes.
 
-Usage: soak.py SYNOD --only level_off --minutes N                                  (make test ONLY=soak-real)
+Usage: soak.py SYNOD --only level_off --minutes N                                  (make test ONLY=soak)
        soak.py SYNOD --only random_faults --minutes N --history PROGRAM --clock LIBRARY
                [--before OLDER] [--seed N] [--output DIR]                           (make test ONLY=faults)
 
@@ -505,7 +505,7 @@ def report(samples):
 @scenario(limit=None, backends=("auto",), real_timers=True)
 def resources_level_off_under_a_constant_amount_of_live_data(env):
     if not env.options.minutes:
-        raise Skip("make test ONLY=soak-real runs it")
+        raise Skip("make test ONLY=soak runs it")
     key, target = os.path.join(env.dir, "master.key"), os.path.join(env.dir, "backup")
     cluster = env.cluster(groups=4)
     os.mkdir(target)

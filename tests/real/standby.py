@@ -155,7 +155,7 @@ def transfer_and_promote(env, east_nodes, west_nodes):
     west.expect_equal_digests()
 
 
-@scenario(limit=180, backends=("epoll",), real_timers=True)
+@scenario(limit=180, backends=("epoll",), real_timers=True, tag="ci")
 def a_standby_is_promoted_and_back_and_by_force_under_transfers(env):
     transfer_and_promote(env, 1, 3)
 

@@ -131,7 +131,7 @@ def spread(c, count=4):
     return sorted(of.values())[:count]
 
 
-@scenario(limit=120)
+@scenario(limit=120, tag="ci")
 def transactions_reply_as_redis_does(env):
     dialogues(env, lambda c: TAGGED, coarse=True)
 

@@ -11,7 +11,7 @@ from bank import Bank, recovery_seconds
 from harness import expect, main, scenario, until
 
 
-@scenario(limit=120, real_timers=True)
+@scenario(limit=120, real_timers=True, tag="ci")
 def transfers_stay_atomic_while_nodes_are_killed_and_paused(env):
     c = env.cluster(groups=8).up()
     with Bank(c) as bank:

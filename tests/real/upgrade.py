@@ -196,7 +196,7 @@ def older(env, **kwargs):
     return c
 
 
-@scenario(backends=("epoll",), real_timers=True)
+@scenario(backends=("epoll",), real_timers=True, tag="ci")
 def the_data_files_and_wal_of_the_previous_version_are_readable(env):
     c = env.cluster(nodes=1, groups=2, log_mib=8)
     with tarfile.open(os.path.join(BEFORE, "data.tar.xz")) as data:

@@ -36,5 +36,5 @@ unit_heap = executable('unit_heap', heap_files, 'heap.c', 'session.c', session_e
   dependencies: [node_extensions, world_dep, script_dep],
   link_args: '-Wl,--wrap=mem_alloc,--wrap=mem_zalloc,--wrap=mem_realloc,--wrap=mem_dup,--wrap=mem_free')
 foreach file : heap_files
-  test('redis/' + file, unit_heap, args: file, kwargs: unit_test)
+  test('redis/' + file, unit_heap, args: file, kwargs: unit_test + {'suite': ['unit', 'ci', file == 'test_fuzz.c' ? 'sanitized' : []]})
 endforeach

@@ -183,7 +183,7 @@ static void expect_bitop(struct world *w, const char *op, const struct sources *
     assert_memory_equal(got.data, reply, (size_t)head + size);
 }
 
-TEST(every_bitop_agrees_with_a_reference_model)
+TEST(every_bitop_agrees_with_a_reference_model, CI)
 {
     static const char *const ops[] = {"and", "or", "xor", "diff", "diff1", "andor", "one"};
     WORLD(w);

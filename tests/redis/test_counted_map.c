@@ -263,7 +263,7 @@ static void model_run(uint64_t seed, uint32_t commands)
 
 TEST(a_counted_map_agrees_with_a_sorted_array)
 {
-    for (uint64_t seed = 1; seed <= 24; seed++) model_run(seed, 400);
+    for (uint64_t seed = 1; seed <= test_rounds(24); seed++) model_run(seed, 400);
 }
 
 /* A map in which the root and all other runs are the same random bytes. */

@@ -76,7 +76,7 @@ static void print_peaks(const struct session_stats *stats)
     grammar_deinit(&g);
 }
 
-TEST(random_requests_keep_all_invariants_and_each_command_succeeds_sometimes)
+TEST(random_requests_keep_all_invariants_and_each_command_succeeds_sometimes, VERIFY)
 {
     static struct session_stats stats;
     char name[COMMAND_NAME_MAX];

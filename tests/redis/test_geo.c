@@ -24,7 +24,7 @@ static bool covered(const struct geohash_shape *s, uint64_t score)
 }
 
 /* The shapes include the poles and the date line, and range from one meter to the whole earth. */
-TEST(the_search_ranges_cover_every_point_inside_a_shape)
+TEST(the_search_ranges_cover_every_point_inside_a_shape, CI)
 {
     struct prng r;
     double distance;

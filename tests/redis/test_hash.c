@@ -382,7 +382,7 @@ TEST(hscan_pages_a_hash_of_few_fields_only_if_one_is_long)
     world_deinit(&w);
 }
 
-TEST(hscan_returns_every_field_that_exists_throughout_the_scan)
+TEST(hscan_returns_every_field_that_exists_throughout_the_scan, CI)
 {
     enum { FIELDS = 2400 };
     WORLD(w);
@@ -511,7 +511,7 @@ static void model_run(const char *prefix)
     world_deinit(&w);
 }
 
-TEST(random_commands_agree_with_an_array)
+TEST(random_commands_agree_with_an_array, VERIFY)
 {
     char prefix[128];
     for (size_t size = 0; size < sizeof prefix;

@@ -143,7 +143,7 @@ TEST(a_truncated_value_is_rejected)
     world_deinit(&w);
 }
 
-TEST(a_value_with_flipped_bits_is_handled_safely)
+TEST(a_value_with_flipped_bits_is_handled_safely, CI)
 {
     WORLD(w);
     struct buf storage = {0};

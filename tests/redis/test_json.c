@@ -411,7 +411,7 @@ TEST(writes_publish_module_events_only_if_they_change_something)
 }
 
 /* One such path is within the limit. */
-TEST(the_paths_of_one_command_share_a_limit_on_their_time)
+TEST(the_paths_of_one_command_share_a_limit_on_their_time, CI)
 {
     const char *path = "$[?count($[?count($.*)>0])>0]";
     char zeros[2 * 200 + 1] = "";

@@ -263,7 +263,7 @@ TEST(copy_leaves_the_source_and_shares_nothing_with_it)
     world_deinit(&w);
 }
 
-TEST(a_hash_too_large_for_one_log_entry_is_not_copied_and_nothing_changes)
+TEST(a_hash_too_large_for_one_log_entry_is_not_copied_and_nothing_changes, CI)
 {
     WORLD(w);
     w.unchecked = true;
@@ -356,7 +356,7 @@ TEST(memory_usage_samples_the_whole_collection)
     world_deinit(&w);
 }
 
-TEST(memory_usage_estimates_each_type_within_a_fifth)
+TEST(memory_usage_estimates_each_type_within_a_fifth, CI)
 {
     WORLD(w);
     world_add(&w, "hset hash", "field or value ", 0, 4000);

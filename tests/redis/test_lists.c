@@ -3,7 +3,7 @@
 #include "redis/world.h"
 #include "shard/key_layout.h"
 
-TEST(a_change_of_a_long_list_writes_little)
+TEST(a_change_of_a_long_list_writes_little, CI)
 {
     WORLD(w);
     world_add(&w, "rpush l", "item number ", 0, 50000);

@@ -113,7 +113,7 @@ TEST(many_matches_do_not_multiply_a_json_value)
     world_deinit(&w);
 }
 
-TEST(a_command_on_a_large_key_is_refused_before_it_has_copied_the_key)
+TEST(a_command_on_a_large_key_is_refused_before_it_has_copied_the_key, VERIFY)
 {
     static const char *const lines[] = {
         "dump z",

@@ -260,7 +260,7 @@ TEST(a_code_is_a_whole_first_word)
 }
 
 /* A long double distinguishes any two decimal numbers of 17 digits. */
-TEST(a_double_has_the_shortest_digits_that_printf_finds)
+TEST(a_double_has_the_shortest_digits_that_printf_finds, CI)
 {
     struct prng random;
     char text[BYTES_DOUBLE_MAX], expected[400];

@@ -2,7 +2,7 @@
  * completeness of SSCAN, the uniformity of random members, and commands newer than Redis 7.0. */
 #include "redis/world.h"
 
-TEST(a_change_of_a_large_set_writes_little)
+TEST(a_change_of_a_large_set_writes_little, CI)
 {
     WORLD(w);
     world_add(&w, "sadd s", "member number ", 0, 50000);

@@ -33,7 +33,7 @@ static void add_many(struct world *w, int count)
     w->unchecked = false;
 }
 
-TEST(a_change_of_a_long_stream_writes_little)
+TEST(a_change_of_a_long_stream_writes_little, CI)
 {
     WORLD(w);
     add_many(&w, 50000);
@@ -51,7 +51,7 @@ TEST(a_change_of_a_long_stream_writes_little)
     world_deinit(&w);
 }
 
-TEST(a_change_of_a_large_group_writes_little)
+TEST(a_change_of_a_large_group_writes_little, CI)
 {
     WORLD(w);
     add_many(&w, 50000);
@@ -374,7 +374,7 @@ TEST(a_stream_that_has_lost_a_block_stays_below_twice_a_small_approximate_maxlen
 }
 
 /* Each of two groups acknowledges few, half or most of the entries. */
-TEST(trimming_with_acked_removes_the_same_entries_as_a_model)
+TEST(trimming_with_acked_removes_the_same_entries_as_a_model, CI)
 {
     enum { ENTRIES = 500 };
     static const uint64_t percent[] = {1, 50, 99};

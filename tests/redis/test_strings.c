@@ -386,7 +386,7 @@ static void model_expire(struct model *t, int64_t now_ms)
         if (t->there[k] && t->expire_ms[k] >= 0 && now_ms > t->expire_ms[k]) t->there[k] = false;
 }
 
-TEST(counters_with_ttls_agree_with_a_reference_model_as_time_passes)
+TEST(counters_with_ttls_agree_with_a_reference_model_as_time_passes, CI)
 {
     WORLD(w);
     struct model t = {0};
@@ -586,7 +586,7 @@ static void step_long(struct long_model *t)
     }
 }
 
-TEST(chunked_strings_agree_with_a_reference_model)
+TEST(chunked_strings_agree_with_a_reference_model, CI)
 {
     WORLD(w);
     struct long_model t = {.w = &w, .size = {-1, -1, -1}, .scratch = mem_alloc(LONG_MAX)};
@@ -637,7 +637,7 @@ static void set_filled(struct world *w, const char *key, char byte, size_t size)
     assert_string_equal(world_run_args(w, v, 3), "OK");
 }
 
-TEST(a_small_change_logs_at_most_one_page_after_the_first)
+TEST(a_small_change_logs_at_most_one_page_after_the_first, CI)
 {
     static const char *const changes[] = {"setbit a %d00 1", "setrange a %d00 x",
                                           "append a %d",     "bitfield a incrby u8 #%d00 1",

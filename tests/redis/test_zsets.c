@@ -42,7 +42,7 @@ TEST(an_integer_score_is_rounded_like_the_same_number_with_a_decimal_point)
     world_deinit(&w);
 }
 
-TEST(a_change_of_a_large_set_writes_little)
+TEST(a_change_of_a_large_set_writes_little, CI)
 {
     WORLD(w);
     fill(&w);
@@ -64,7 +64,7 @@ TEST(a_change_of_a_large_set_writes_little)
     world_deinit(&w);
 }
 
-TEST(zscan_returns_every_member_that_exists_throughout_the_scan)
+TEST(zscan_returns_every_member_that_exists_throughout_the_scan, CI)
 {
     WORLD(w);
     static uint8_t seen[MEMBERS];

@@ -114,7 +114,7 @@ TEST(an_exchange_of_replicas_is_not_undone_by_the_next_plan)
     }
 }
 
-TEST(placement_converges_in_random_clusters)
+TEST(placement_converges_in_random_clusters, VERIFY)
 {
     struct prng r;
     prng_init(&r, 2);
@@ -194,7 +194,7 @@ static size_t check_node(const struct large *l, uint16_t id)
     return (size_t)node_set_count(neighbours) - 1;
 }
 
-TEST(a_growing_cluster_has_few_neighbours_per_node_and_every_node_leads)
+TEST(a_growing_cluster_has_few_neighbours_per_node_and_every_node_leads, CI)
 {
     struct prng r;
     prng_init(&r, 1);

@@ -151,7 +151,7 @@ TEST(new_nodes_cause_no_split_but_a_second_lane_does)
     for (int i = 0; i < 16; i++) assert_int_equal(m.group[i].slot_lo, 1024 * i);
 }
 
-TEST(a_growing_cluster_keeps_about_four_groups_per_lane)
+TEST(a_growing_cluster_keeps_about_four_groups_per_lane, VERIFY)
 {
     struct model m;
     model_init(&m, 3, 1);
@@ -207,7 +207,7 @@ TEST(each_obstacle_keeps_the_groups_of_a_cluster_that_has_shrunk)
     }
 }
 
-TEST(lanes_that_come_and_go_change_the_layout_once)
+TEST(lanes_that_come_and_go_change_the_layout_once, CI)
 {
     struct model m;
     model_init(&m, 7, 16);
@@ -544,7 +544,7 @@ TEST(a_measurement_finds_a_dominant_slot_or_else_the_best_place_to_split)
 {
     struct prng r;
     prng_init(&r, 1);
-    for (int round = 0; round < 2000; round++) {
+    for (int round = 0; round < (int)test_rounds(2000); round++) {
         uint64_t weight[40], most = 0;
         uint16_t lo = 3, hi = (uint16_t)(4 + prng_below(&r, 36));
         for (uint16_t s = lo; s < hi; s++) {

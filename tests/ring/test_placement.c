@@ -808,7 +808,7 @@ static struct world *bootstrapped(size_t nodes, size_t groups, uint64_t seed)
     return w;
 }
 
-TEST(a_joining_node_gets_its_share_and_nothing_else_moves)
+TEST(a_joining_node_gets_its_share_and_nothing_else_moves, CI)
 {
     for (size_t joining = 1; joining <= 10; joining += 9) {
         struct world *w = bootstrapped(100, 2000, joining);
@@ -839,7 +839,7 @@ static void check_join(uint8_t replicas, size_t zones, size_t nodes, uint16_t jo
     free(w);
 }
 
-TEST(a_joining_node_gets_its_share_with_any_number_of_replicas_and_zones)
+TEST(a_joining_node_gets_its_share_with_any_number_of_replicas_and_zones, CI)
 {
     for (uint8_t replicas = 1; replicas <= 5; replicas++)
         for (size_t zones = 1; zones <= 5; zones++)
@@ -849,7 +849,7 @@ TEST(a_joining_node_gets_its_share_with_any_number_of_replicas_and_zones)
             }
 }
 
-TEST(only_the_replicas_of_a_draining_or_dead_node_move)
+TEST(only_the_replicas_of_a_draining_or_dead_node_move, CI)
 {
     static const uint8_t ways[] = {PLACEMENT_DRAINING, PLACEMENT_DEAD};
     for (int way = 0; way < 2; way++) {
@@ -1102,7 +1102,7 @@ static void make_move(struct world *w, const struct placement_move *m)
     if (!among(now->node, now->count, now->leader)) now->leader = now->node[0];
 }
 
-TEST(successive_moves_reach_the_planned_placement)
+TEST(successive_moves_reach_the_planned_placement, CI)
 {
     struct prng r;
     prng_init(&r, 6);
@@ -1175,7 +1175,7 @@ static struct world *any_world(struct prng *r)
     return w;
 }
 
-TEST(plans_for_random_clusters_obey_the_rules_and_are_stable)
+TEST(plans_for_random_clusters_obey_the_rules_and_are_stable, VERIFY)
 {
     struct prng r;
     prng_init(&r, 1);
@@ -1209,10 +1209,10 @@ static void any_event(struct prng *r, struct world *w)
     }
 }
 
-TEST(plans_obey_the_rules_while_a_cluster_changes_at_random)
+TEST(plans_obey_the_rules_while_a_cluster_changes_at_random, CI)
 {
     struct prng r;
-    for (uint64_t seed = 1; seed <= 30; seed++) {
+    for (uint64_t seed = 1; seed <= test_rounds(30); seed++) {
         prng_init(&r, seed);
         struct world *w = world_new(3 + prng_below(&r, 10), 40 + prng_below(&r, 200), 3);
         for (int i = 0; i < 40; i++) {
@@ -1293,7 +1293,7 @@ static void search(const struct world *w, struct world *t, size_t g, uint64_t mo
         }
 }
 
-TEST(plans_for_tiny_clusters_are_close_to_the_optimum)
+TEST(plans_for_tiny_clusters_are_close_to_the_optimum, CI)
 {
     struct prng r;
     uint64_t moved = 0, least_moved = 0;

@@ -199,7 +199,7 @@ static bool check_settled(struct world *w)
     return possible;
 }
 
-TEST(in_random_layouts_no_move_makes_a_group_depend_on_a_zone_and_repairs_finish)
+TEST(in_random_layouts_no_move_makes_a_group_depend_on_a_zone_and_repairs_finish, CI)
 {
     unsigned checked = 0;
     for (uint64_t seed = 1; seed <= 400; seed++) {
@@ -228,7 +228,7 @@ TEST(in_random_layouts_no_move_makes_a_group_depend_on_a_zone_and_repairs_finish
 
 TEST(in_random_layouts_balancing_ends_although_the_moves_run_one_at_a_time)
 {
-    for (uint64_t seed = 1; seed <= 400; seed++) {
+    for (uint64_t seed = 1; seed <= test_rounds(400); seed++) {
         struct prng r;
         struct world w;
         struct placement_move move[GROUPS];
@@ -250,7 +250,7 @@ TEST(in_random_layouts_balancing_ends_although_the_moves_run_one_at_a_time)
 
 TEST(in_random_layouts_every_group_is_led_from_the_first_listed_zone_and_plans_are_stable)
 {
-    for (uint64_t seed = 1; seed <= 500; seed++) {
+    for (uint64_t seed = 1; seed <= test_rounds(500); seed++) {
         struct prng r;
         struct world w;
         uint8_t best = 0;
@@ -334,7 +334,7 @@ static void set_hosts(struct world *w, size_t lanes)
 
 TEST(the_replicas_of_a_group_spread_to_lanes_with_equal_indexes)
 {
-    for (uint64_t seed = 1; seed <= 20; seed++) {
+    for (uint64_t seed = 1; seed <= test_rounds(20); seed++) {
         struct world w;
         unsigned on_lane[4] = {0};
         world_init(&w, "aaaaaaaaaaaa", GROUPS, 3);
@@ -380,11 +380,11 @@ static unsigned usable_hosts(const struct world *w, const struct placement_group
     return (unsigned)__builtin_popcountll(hosts);
 }
 
-TEST(plans_and_moves_give_a_group_one_replica_on_each_of_as_many_hosts_as_possible)
+TEST(plans_and_moves_give_a_group_one_replica_on_each_of_as_many_hosts_as_possible, CI)
 {
     struct prng r;
     prng_init(&r, 5);
-    for (int round = 0; round < 1500; round++) {
+    for (int round = 0; round < (int)test_rounds(1500); round++) {
         struct world w;
         draw_hosts(&r, &w);
         adopt_plan(&w);

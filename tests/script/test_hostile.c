@@ -57,7 +57,7 @@ static const char *const endless[] = {
     "load(function() return 'x = 1 ' end)",
 };
 
-TEST(endless_scripts_are_stopped)
+TEST(endless_scripts_are_stopped, CI)
 {
     struct fixture f;
     hostile_init(&f);
@@ -180,7 +180,7 @@ static const char *const greedy[] = {
     "error(setmetatable({}, {__tostring = function() error('x') end}))",
 };
 
-TEST(scripts_that_exhaust_memory_get_an_error)
+TEST(scripts_that_exhaust_memory_get_an_error, CI)
 {
     struct fixture f;
     hostile_init(&f);
@@ -197,7 +197,7 @@ TEST(scripts_that_exhaust_memory_get_an_error)
 }
 
 /* Runs an ordinary script with a slowly rising memory limit until it succeeds. */
-TEST(a_script_fails_cleanly_at_any_memory_limit)
+TEST(a_script_fails_cleanly_at_any_memory_limit, CI)
 {
     static const char code[] =
         "local f = coroutine.wrap(function(...) return cjson.encode{...} end) "
@@ -535,7 +535,7 @@ TEST(random_programs_always_get_a_reply)
     hostile_init(&f);
     script_engine_limits(f.e)->steps = 20000;
     prng_init(&random, 7);
-    for (int round = 0; round < 20000; round++) {
+    for (int round = 0; round < (int)test_rounds(20000); round++) {
         struct buf code = {0};
         for (uint64_t n = prng_below(&random, 30) + 1; n; n--)
             buf_append_bytes(&code, any_token(&random));

@@ -172,7 +172,7 @@ static bool touch_script(struct fixture *f, int number, int size, bool loads)
     return was_stored;
 }
 
-TEST(a_program_that_generates_scripts_evicts_only_its_own)
+TEST(a_program_that_generates_scripts_evicts_only_its_own, CI)
 {
     enum { LARGE = SCRIPT_CODE_MAX, SMALL = 20 };
     struct fixture f;
@@ -342,7 +342,7 @@ static const char *load_many(struct fixture *f, const char *name, const char *pr
     return load_library(f, code, true);
 }
 
-TEST(function_names_are_unique_across_libraries_and_their_number_is_bounded)
+TEST(function_names_are_unique_across_libraries_and_their_number_is_bounded, CI)
 {
     struct fixture f;
     fixture_init(&f);

@@ -602,7 +602,7 @@ static void operations(uint64_t seed, unsigned keys)
 
 TEST(the_lock_table_agrees_with_a_reference_model)
 {
-    for (uint64_t seed = 1; seed <= 10; seed++) {
+    for (uint64_t seed = 1; seed <= test_rounds(10); seed++) {
         operations(seed, 3);
         operations(seed, 20);
         operations(seed, KEYS);

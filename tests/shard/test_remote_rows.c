@@ -405,7 +405,7 @@ static void evaluation(struct rig *r)
  * has one final fetch. A key that was fetched alone may be fetched again in a range. */
 TEST(a_view_over_fetched_rows_matches_the_remote_data)
 {
-    for (uint64_t seed = 1; seed <= 100; seed++) {
+    for (uint64_t seed = 1; seed <= test_rounds(100); seed++) {
         struct rig *r = rig_new(seed);
         for (int round = 0; round < 100; round++) {
             if (round % 5 == 0) rig_renew(r);

@@ -527,7 +527,7 @@ static struct model *random_run(uint64_t seed, bool rocks, int steps)
     return m;
 }
 
-TEST(every_replica_matches_the_model_at_its_applied_position)
+TEST(every_replica_matches_the_model_at_its_applied_position, CI)
 {
     uint64_t splits = 0, merges = 0, installs = 0, interrupted = 0, failed = 0, refused = 0,
              drops = 0, created = 0;
@@ -548,7 +548,7 @@ TEST(every_replica_matches_the_model_at_its_applied_position)
     assert_true(refused > 20 && drops > 60 && created > 40);
 }
 
-TEST(every_replica_matches_the_model_at_its_applied_position_on_rocksdb)
+TEST(every_replica_matches_the_model_at_its_applied_position_on_rocksdb, CI)
 {
     for (uint64_t seed = 101; seed <= 103; seed++) model_free(random_run(seed, true, 1200));
 }

@@ -364,12 +364,12 @@ static void random_run(uint64_t seed, uint32_t miss_ppm)
 
 TEST(a_follower_reaches_the_state_that_the_leader_evaluated)
 {
-    for (uint64_t seed = 1; seed <= 15; seed++) random_run(seed, 0);
+    for (uint64_t seed = 1; seed <= test_rounds(15); seed++) random_run(seed, 0);
 }
 
 TEST(misses_and_fetches_change_nothing)
 {
-    for (uint64_t seed = 101; seed <= 110; seed++) random_run(seed, 200000);
+    for (uint64_t seed = 101; seed < 101 + test_rounds(10); seed++) random_run(seed, 200000);
 }
 
 TEST(a_follower_reaches_the_same_state_from_compacted_entries)

@@ -689,12 +689,12 @@ static void crashes(bool rocks)
     rig_deinit(&r);
 }
 
-TEST(a_crash_at_any_step_leaves_the_old_state_the_marker_or_the_new_state)
+TEST(a_crash_at_any_step_leaves_the_old_state_the_marker_or_the_new_state, CI)
 {
     crashes(false);
 }
 
-TEST(a_crash_at_any_step_leaves_the_old_state_the_marker_or_the_new_state_on_rocksdb)
+TEST(a_crash_at_any_step_leaves_the_old_state_the_marker_or_the_new_state_on_rocksdb, CI)
 {
     crashes(true);
 }

@@ -346,12 +346,12 @@ static void evaluations(uint64_t seed, uint32_t miss_ppm)
 
 TEST(a_view_agrees_with_a_reference_map)
 {
-    for (uint64_t seed = 1; seed <= 20; seed++) evaluations(seed, 0);
+    for (uint64_t seed = 1; seed <= test_rounds(20); seed++) evaluations(seed, 0);
 }
 
 TEST(a_view_either_reports_the_range_of_a_cache_miss_or_is_correct)
 {
-    for (uint64_t seed = 1; seed <= 20; seed++) evaluations(seed, 30000);
+    for (uint64_t seed = 1; seed <= test_rounds(20); seed++) evaluations(seed, 30000);
 }
 
 /* ---- behavior after a cache miss ---- */

@@ -432,7 +432,7 @@ static void model_step(struct model *m)
 
 TEST(flushes_that_race_with_writes_wipes_clears_splits_and_snapshots_match_a_model)
 {
-    for (uint64_t seed = 1; seed <= 40; seed++) {
+    for (uint64_t seed = 1; seed <= test_rounds(40); seed++) {
         struct model m = {0};
         prng_init(&m.random, seed);
         world_init(&m.w, false, 0, seed);

@@ -266,9 +266,9 @@ static void run(bool rocks, uint64_t seed, int steps)
     world_deinit(&m.w);
 }
 
-TEST(random_writes_and_clears_match_a_model)
+TEST(random_writes_and_clears_match_a_model, CI)
 {
-    for (uint64_t seed = 1; seed <= 20; seed++) run(false, seed, 500);
+    for (uint64_t seed = 1; seed <= test_rounds(20); seed++) run(false, seed, 500);
     run(true, 1, 500);
 }
 

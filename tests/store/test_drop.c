@@ -252,7 +252,7 @@ static void *drop_rounds(void *ctx)
     return NULL;
 }
 
-TEST(a_snapshot_sees_a_drop_and_its_batch_together)
+TEST(a_snapshot_sees_a_drop_and_its_batch_together, CI)
 {
     struct store s;
     pthread_t thread;
@@ -378,7 +378,7 @@ static void run_model(uint64_t seed, struct engine_rocks_options options)
     store_deinit(&s);
 }
 
-TEST(random_wipes_match_the_engine_in_memory)
+TEST(random_wipes_match_the_engine_in_memory, CI)
 {
     run_model(1, (struct engine_rocks_options){.drop_bytes_min = 1});
     run_model(2, (struct engine_rocks_options){.drop_bytes_min = 1, .reclaim_pause_ms = 1});

@@ -114,7 +114,7 @@ static unsigned count_rows(struct store *s)
     return count;
 }
 
-TEST(an_erasure_in_several_pieces_removes_a_deleted_row_and_keeps_the_others)
+TEST(an_erasure_in_several_pieces_removes_a_deleted_row_and_keeps_the_others, CI)
 {
     struct store s;
     store_init(&s, 10000);

@@ -433,7 +433,7 @@ TEST(layers_work_without_a_cache)
 
 /* A value that fits into no cache would miss forever. The caller's last resort, a blocking read,
  * must still succeed. */
-TEST(a_value_larger_than_every_cache_is_still_read)
+TEST(a_value_larger_than_every_cache_is_still_read, CI)
 {
     BOTH(w, 0)
     {

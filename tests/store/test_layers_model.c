@@ -385,10 +385,10 @@ static void run_model(bool rocks, uint64_t seed, int steps)
 
 TEST(layers_on_the_memory_engine_agree_with_the_model_through_flushes_and_crashes)
 {
-    for (uint64_t seed = 1; seed <= 60; seed++) run_model(false, seed, 6000);
+    for (uint64_t seed = 1; seed <= test_rounds(60); seed++) run_model(false, seed, 6000);
 }
 
-TEST(layers_on_rocksdb_agree_with_the_model_through_flushes_and_crashes)
+TEST(layers_on_rocksdb_agree_with_the_model_through_flushes_and_crashes, CI)
 {
-    for (uint64_t seed = 1; seed <= 8; seed++) run_model(true, seed, 3000);
+    for (uint64_t seed = 1; seed <= test_rounds(8); seed++) run_model(true, seed, 3000);
 }

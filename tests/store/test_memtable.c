@@ -98,7 +98,7 @@ TEST(a_wipe_deletes_earlier_writes_even_in_its_own_entry)
     memtable_free(t);
 }
 
-TEST(a_counter_written_a_million_times_holds_a_few_versions)
+TEST(a_counter_written_a_million_times_holds_a_few_versions, CI)
 {
     struct memtable *t = memtable_new(0);
     char text[24];

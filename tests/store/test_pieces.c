@@ -442,7 +442,7 @@ static void run_model(uint64_t seed, uint32_t drop_bytes_min)
     free(m);
 }
 
-TEST(random_batches_match_the_engine_in_memory_and_leave_no_stray_pieces)
+TEST(random_batches_match_the_engine_in_memory_and_leave_no_stray_pieces, CI)
 {
     run_model(1, 1);
     run_model(2, 3000); /* Drops mostly the pieces of a range, but not its rows. */

@@ -270,7 +270,7 @@ static void assert_rows_exist(struct store *s, unsigned end)
     buf_deinit(&value);
 }
 
-TEST(overlapping_flushes_are_rewritten_less_than_twice_and_open_with_default_compaction)
+TEST(overlapping_flushes_are_rewritten_less_than_twice_and_open_with_default_compaction, CI)
 {
     enum { FLUSHES = 80, FLUSH_ROWS = 16 };
     struct store s;
@@ -592,7 +592,7 @@ static unsigned count_files(const struct store *s)
     return count;
 }
 
-TEST(many_small_files_are_joined)
+TEST(many_small_files_are_joined, CI)
 {
     enum { FILES = 150 };
     struct store s;

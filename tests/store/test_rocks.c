@@ -235,7 +235,7 @@ TEST(leftover_ingest_files_are_removed_at_open)
     world_remove_dir(dir);
 }
 
-TEST(a_batch_of_several_files_is_ingested_completely)
+TEST(a_batch_of_several_files_is_ingested_completely, CI)
 {
     char dir[64];
     make_dir(dir);
@@ -591,7 +591,7 @@ static bool expect_key(void *ctx, struct bytes key, struct bytes value)
     return true;
 }
 
-TEST(a_flush_is_atomic_under_sigkill_including_its_wipes_trash_and_record)
+TEST(a_flush_is_atomic_under_sigkill_including_its_wipes_trash_and_record, CI)
 {
     char dir[64];
     make_dir(dir);

@@ -232,7 +232,7 @@ TEST(ingested_files_survive_a_restart_and_hold_no_plaintext)
 }
 
 /* The last page of such a file holds only a tag. */
-TEST(a_file_may_end_near_or_at_a_page_boundary)
+TEST(a_file_may_end_near_or_at_a_page_boundary, CI)
 {
     struct store s;
     unsigned at_boundary = 0;
@@ -321,7 +321,7 @@ TEST(a_missing_or_foreign_keyring_is_refused_and_changes_nothing)
 }
 
 /* Encryption buffers pages, so a write can fail in a later call than the one that supplied it. */
-TEST(a_failed_write_or_sync_never_loses_an_ingested_file)
+TEST(a_failed_write_or_sync_never_loses_an_ingested_file, CI)
 {
     struct store s;
     unsigned version = 1, failures = 0;

@@ -164,24 +164,24 @@ static unsigned fail_each(unsigned calls, const char *part, uint64_t more, int e
     return ends;
 }
 
-TEST(ingested_data_survives_any_failed_write)
+TEST(ingested_data_survives_any_failed_write, CI)
 {
     assert_true(fail_each(ROCKS_FS_WRITE, "", 0, EIO) > 0);
 }
 
-TEST(ingested_data_survives_any_failed_fsync)
+TEST(ingested_data_survives_any_failed_fsync, CI)
 {
     assert_true(fail_each(ROCKS_FS_SYNC, "", 0, EIO) > 0);
     assert_true(fail_each(ROCKS_FS_SYNC, "MANIFEST", UINT32_MAX, EIO) > 0);
 }
 
-TEST(ingested_data_survives_any_failed_create_rename_close_or_delete)
+TEST(ingested_data_survives_any_failed_create_rename_close_or_delete, CI)
 {
     assert_true(fail_each(ROCKS_FS_CREATE | ROCKS_FS_MOVE | ROCKS_FS_CLOSE, "", 0, EIO) > 0);
     assert_int_equal(fail_each(ROCKS_FS_DELETE, "", 0, EIO), 0);
 }
 
-TEST(a_dropped_range_and_its_batch_survive_any_failed_fsync_together)
+TEST(a_dropped_range_and_its_batch_survive_any_failed_fsync_together, CI)
 {
     drop_bytes_min = 1;
     unsigned ends = fail_each(ROCKS_FS_SYNC, "MANIFEST", 0, EIO);
@@ -189,7 +189,7 @@ TEST(a_dropped_range_and_its_batch_survive_any_failed_fsync_together)
     assert_true(ends > 0);
 }
 
-TEST(divided_rows_survive_any_failed_fsync_whole)
+TEST(divided_rows_survive_any_failed_fsync_whole, VERIFY)
 {
     row_bytes_max = 300;
     unsigned ends = fail_each(ROCKS_FS_SYNC, "", 0, EIO);
@@ -199,7 +199,7 @@ TEST(divided_rows_survive_any_failed_fsync_whole)
 
 /* RocksDB waits for free space when it writes SST files. A failed write to its manifest is
  * fatal. */
-TEST(on_a_full_disk_the_process_is_not_aborted)
+TEST(on_a_full_disk_the_process_is_not_aborted, VERIFY)
 {
     assert_int_equal(fail_each(ROCKS_FS_WRITE | ROCKS_FS_SYNC, ".sst", 0, ENOSPC), 0);
     assert_true(fail_each(ROCKS_FS_WRITE | ROCKS_FS_SYNC, "MANIFEST", 0, ENOSPC) > 0);
@@ -256,7 +256,7 @@ static bool ingest_in_child(const char *dir, struct rocks_fs_plan *plan, unsigne
 
 /* A read error before the ingest rejects the file. A read error during the ingest ends the process,
  * because RocksDB would ignore it. */
-TEST(a_file_that_cannot_be_read_back_is_not_ingested)
+TEST(a_file_that_cannot_be_read_back_is_not_ingested, CI)
 {
     char dir[64];
     make_dir(dir);

@@ -2,7 +2,7 @@ test('tools', python3, args: ['-B', files('test_tools.py')], kwargs: check_test)
 
 # The checks of the sources.
 tools = meson.project_source_root() / 'tools'
-test('format', find_program(tools / 'format'), args: '--check', kwargs: check_test)
+test('format', find_program(tools / 'format'), args: '--check', suite: ['check', 'verify'], timeout: 300)
 test('tidy', python3, args: ['-B', tools / 'tidy', '--gcc'], priority: 1, kwargs: check_test)
 test('tidy with clang', python3, args: ['-B', tools / 'tidy'], suite: 'verify', timeout: 300)
 test('remedies', python3, args: ['-B', tools / 'remedies'], kwargs: check_test)

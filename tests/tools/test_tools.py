@@ -1,10 +1,8 @@
 #!/usr/bin/env python3
-"""Tests the gate, the search and CI's repetition of timeouts. Each test gets a small Git repository
+"""Tests the runner, the search and the tables of planted bugs. Each test gets a small Git repository
 with a copy of the tools, and scripts in place of the simulator and the server.
 """
 import contextlib
-import importlib.machinery
-import importlib.util
 import io
 import os
 import pathlib
@@ -18,6 +16,7 @@ import traceback
 
 ROOT = pathlib.Path(__file__).resolve().parents[2]
 TESTS = []
+SOURCE = "/".join(["src", "a.c"])  # in the test's repository
 
 # Seed 10000025 fails. Only two batches end before the file `hangs` is deleted, and with several
 # cores, the second one ends first.
@@ -75,16 +74,6 @@ def rows(path):
     return [line.split("\t") for line in pathlib.Path(path).read_text().splitlines()]
 
 
-def load_verify():
-    sys.modules.pop("records", None)
-    sys.path[0] = os.path.abspath("tools")
-    loader = importlib.machinery.SourceFileLoader("verify", "tools/verify")
-    module = importlib.util.module_from_spec(importlib.util.spec_from_loader("verify", loader))
-    loader.exec_module(module)
-    (module.STATE / "logs").mkdir(parents=True)
-    return module
-
-
 @TESTS.append
 def a_killed_search_keeps_its_finished_batches_and_their_failures_block_a_release():
     head = commit({"Makefile": "simulator:\n\tmkdir -p build && install simulator.sh build/synod-sim\n", "simulator.sh": SIMULATOR})
@@ -126,49 +115,78 @@ def a_failed_run_with_real_faults_blocks_a_release_until_it_names_its_fix():
     assert "| All | 3 | 31 | 60 | 3 | 1 | 0 | 0 |\n| Since the last failure | 1 | 10 | 20 | 1 | 0 | 0 | 0 |" in page
 
 
-@TESTS.append
-def the_gate_checks_the_planted_bugs_that_changed_since_they_last_passed():
-    verify = load_verify()
-    source = "src/{}.c".format
-    table = "".join(f"{bug}\ttests/test_{bug} case\tA bug.\n" for bug in "abcd")
-    first = commit({"tests/mutants.tsv": table, **{source(bug): f"MUTANT({bug})" for bug in "abcd"}, **{f"tests/test_{bug}.c": "" for bug in "abcd"}})
-    assert list(verify.bugs_to_check("verify", first)) == list("abcd")
-    second = commit({source("a"): "MUTANT(a);", "tests/test_b.c": ";"})
-    third = commit({"tests/mutants.tsv": table.replace("test_c case", "test_c other")})
-    record = "2027-01-01\t{}\tmake=verify planted_bugs=1\t{}\n".format
-    fourth = commit({"tests/verified.tsv": record(first, "passed") + record(second, "failed: planted_bugs") + record(third, "passed")})
-    assert list(verify.bugs_to_check("verify", fourth)) == list("abc"), "a repetition checks the same bugs"
-    assert list(verify.bugs_to_check("verify", commit({source("d"): "MUTANT(d);"}))) == ["d"]
+def configure(files):
+    commit(files)
+    assert run("meson", "setup", "build").returncode == 0
 
 
-@TESTS.append
-def a_step_stays_valid_until_its_input_changes_or_it_fails():
-    verify = load_verify()
-    step = verify.Step("slow_scenarios", ["sh", "step"], ["step"])
-
-    def result(files, again=False):
-        verify.check_out(commit(files))
-        pathlib.Path("step").write_text("exit 1")  # an edit during the run
-        verify.fingerprint.cache_clear()
-        done = verify.run(step, verify.Passed(forget=again))
-        run("git", "checkout", "step")
-        return done.passed, done.reused
-
-    assert result({"step": "test ! -e broken"}) == (True, False)
-    assert result({"other": ""}) == (True, True)
-    assert result({"step": "test ! -e broken # changed"}) == (True, False)
-    assert result({"broken": ""}, again=True) == (False, False)
-    assert result({"other": "changed"}) == (False, False)
+def scenario_project(text):
+    return {"scenarios.py": text,
+            "meson.build": f"project('synod')\ntest('real/a', find_program('{sys.executable}'), suite: 'real', args: [files('scenarios.py'), 'none'])\n"}
 
 
 @TESTS.append
 def ci_repeats_a_timeout_but_neither_a_crash_nor_a_wrong_result():
-    commit({"scenarios.py": SCENARIOS,
-            "meson.build": f"project('synod')\ntest('a', find_program('{sys.executable}'), suite: 'real', args: [files('scenarios.py'), 'none', '--io', 'epoll'])\n"})
-    assert run("meson", "setup", "build").returncode == 0
-    done = run("tools/run-tests", "build", "real", env={**os.environ, "SYNOD_TEST_CI": os.path.abspath("totals")})
-    assert done.returncode == 1 and pathlib.Path("totals").read_text() == "1 2\n", done.stdout
-    assert "    not ok late\n" in done.stdout and "    ok late\n" in done.stdout, done.stdout
+    configure(scenario_project(SCENARIOS))
+    done = run("tools/run-tests", "build", "--level", "verify", "--repeat", "--totals", "totals")
+    assert done.returncode == 1 and pathlib.Path("totals").read_text() == "1 2 0\n", done.stdout
+    assert "    not ok late\n" in done.stdout and "second run, which is a defect: real/a late\n" in done.stdout, done.stdout
+
+
+@TESTS.append
+def each_level_includes_the_earlier_ones_and_tags_select_across_levels():
+    tags = "test", "ci", "verify", "slow", "background"
+    body = "".join(f'@scenario(needs_server=False, tag="{tag}")\ndef at_{tag}(env):\n    pass\n' for tag in tags)
+    configure(scenario_project(SCENARIOS[:SCENARIOS.index("def ran_before")] + body + 'sys.exit(main("scenarios"))\n'))
+    for options, expected in {"": tags[:1], "--level ci": tags[:2], "--level verify": tags[:4], "--only ci": ("ci",), "--only real": tags[:4],
+                              "--only background,at_slow": tags[3:], "--only nothing": ()}.items():
+        done = run("tools/run-tests", "build", *options.split())
+        assert {tag for tag in tags if f"real/a at_{tag}\n" in done.stdout} == {*expected}, (options, done.stdout)
+        assert done.stdout.endswith(f"{len(expected)} passed, {int(not expected)} failed\n") and done.returncode == int(not expected), done.stdout
+
+
+@TESTS.append
+def a_test_stays_valid_until_its_program_changes():
+    configure({"step": "test ! -e broken", "meson.build": "project('synod')\ntest('step', find_program('sh'), args: files('step'))\n"})
+
+    def totals(files):
+        commit(files)
+        pathlib.Path("totals").write_text("")
+        run("tools/run-tests", "build", "--reuse", "passed", "--totals", "totals")
+        return pathlib.Path("totals").read_text().split()
+
+    assert totals({"other": ""}) == ["1", "0", "0"]
+    assert totals({"other": "changed"}) == ["1", "0", "1"]
+    assert totals({"step": "exit 1"}) == ["0", "1", "0"]
+    assert totals({"other": ""}) == ["0", "1", "0"], "a failure is never reused"
+
+
+@TESTS.append
+def a_pass_of_the_jobs_is_recorded_and_repeats_only_those_that_failed():
+    makefile = "simulator:\n\tmkdir -p build && install simulator.sh build/synod-sim\ntest: job-$(ONLY)\ninclude tests/jobs.mk\n"
+    jobs = f"job-good:\n\techo >>{os.getcwd()}/build-runs\njob-bad:\n\ttest -e {os.getcwd()}/build-fixed\n"
+    simulator = SIMULATOR[:SIMULATOR.index("*:10000020")] + '*) sleep 0.5; echo "20 seeds passed, 0 failed" ;;\nesac\n'
+    head = commit({"Makefile": makefile, "simulator.sh": simulator, "tests/jobs.mk": jobs, "tools/idle": '#!/bin/sh\nexec "$@"\n'})
+    assert run("tools/seeds", "--jobs").returncode == 1
+    pathlib.Path("build-fixed").touch()
+    assert run("tools/seeds", "--jobs").returncode == 0
+    assert [row[1:] for row in rows("tests/verified.tsv")] == [[head, "make=jobs jobs=1 reused=0", "failed: bad"], [head, "make=jobs jobs=2 reused=1", "passed"]]
+    assert pathlib.Path("build-runs").read_text() == "\n"
+
+
+@TESTS.append
+def planted_bugs_share_a_condition_and_a_stale_one_is_reported():
+    entry = "{0}: A bug.\nin     a.c f\nchange {1}\nto     {2}\nfound  synod-sim\n\n".format
+    source = "bool g(void)\n{\n    return a < b;\n}\n\nbool f(void)\n{\n    return a <\n           b && c;\n}\n"
+    commit({SOURCE: source, "tests/mutants/a.txt": entry("one", "a < b", "(a < b || MUTANT)") + entry("two", "b && c", "b && c && !MUTANT")})
+    assert run("tools/mutants", "check").returncode == 0 and run("tools/mutants", "plant", SOURCE, "out.c").returncode == 0
+    planted = "".join(pathlib.Path("out.c").read_text().split())
+    assert "returna<b;" in planted and "return(a<b||MUTANT(one))&&c&&!MUTANT(two);" in planted, planted
+    for text, problem in {source.replace("&& c", "&& d"): "two: 'b && c' occurs 0 times in f", source.replace("&& c", "&& c && a < b"): "occurs 2 times",
+                          source + "int x = MUTANT(three);\n": "move the planted bug three into a table"}.items():
+        commit({SOURCE: text})
+        done = run("tools/mutants", "check")
+        assert done.returncode == 1 and problem in done.stdout, done.stdout
 
 
 def main():

@@ -1,10 +1,15 @@
 # The state-space explorer, built with the mutants that it must detect (docs/internals/testing.md).
 txn_explorer = executable('txn_explorer', 'explorer.c', 'explorer_group.c', 'explorer_end.c', 'explorer_search.c',
   files('../../src/txn/twopc.c'), planted['redis/internal/participant.c'], planted['shard/lock_table.c'],
-  c_args: '-DSYNOD_MUTANTS', include_directories: [test_inc, inc],
+  c_args: [hot_args, '-DSYNOD_MUTANTS'], include_directories: [test_inc, inc],
   dependencies: [redis_dep, view_dep, base_dep])
 
-# Only `make test ONLY=full` runs the largest searches.
+# The smallest search runs in `make test`, and the largest ones in the background.
+txn_levels = {'reads and writes': 'test'}
+foreach name : ['search and commands', 'search and write', 'member with a watch', 'optional lock, lost', 'read before it is chosen',
+    'read after a lost lock', 'batch and transaction']
+  txn_levels += {name: 'ci'}
+endforeach
 txn_largest = ['one', 'one, recovered early', 'upgrade', 'read and written', 'two interactive', 'search and transaction',
   'search passes BEGIN', 'search and commands with faults', 'two batches']
 
@@ -50,11 +55,11 @@ foreach name, args : {
       '--failures', '1', '--impatience', '1', '--walks', '100000'],
     'walks in three groups': ['--groups', '3', '--access', 'www,rww,wr.', '--crashes', '1', '--changes', '2', '--losses', '1',
       '--failures', '1', '--walks', '50000']}
-  test('txn explorer ' + name, txn_explorer, args: args, suite: name in txn_largest ? ['explorer', 'background'] : ['explorer', 'ci'], timeout: 300)
+  test('txn explorer ' + name, txn_explorer, args: args, suite: ['explorer', name in txn_largest ? 'background' : txn_levels.get(name, 'verify')], timeout: 300)
 endforeach
-test('txn mutants', find_program('mutants.sh'), args: txn_explorer, suite: ['explorer', 'ci'], timeout: 300)
+test('txn mutants', find_program('mutants.sh'), args: txn_explorer, suite: ['explorer', 'verify'], timeout: 300)
 
-order_explorer = executable('order_explorer', 'order_explorer.c', files('../../src/txn/order.c'), c_args: '-DSYNOD_MUTANTS',
+order_explorer = executable('order_explorer', 'order_explorer.c', files('../../src/txn/order.c'), c_args: [hot_args, '-DSYNOD_MUTANTS'],
   include_directories: [test_inc, inc], dependencies: [base_dep])
 foreach name, args : {
     'one change': ['--changes', '1', '--losses', '0'],
@@ -63,7 +68,7 @@ foreach name, args : {
     'strict, with a loss and an error': ['--changes', '0', '--losses', '1', '--errors', '1', '--strict', '1'],
     'errors': ['--changes', '0', '--losses', '0', '--errors', '2'],
     'strict, with errors': ['--changes', '0', '--losses', '0', '--errors', '2', '--strict', '1']}
-  test('order explorer ' + name, order_explorer, args: args, suite: ['explorer', 'ci'], timeout: 300)
+  test('order explorer ' + name, order_explorer, args: args, suite: ['explorer', name == 'two losses' ? 'test' : 'verify'], timeout: 300)
 endforeach
 foreach name, args : {
     'two changes': ['--changes', '2', '--losses', '0'],
@@ -72,8 +77,8 @@ foreach name, args : {
     'strict, with a change and an error': ['--changes', '1', '--losses', '0', '--errors', '1', '--strict', '1']}
   test('order explorer ' + name, order_explorer, args: args, suite: ['explorer', 'background'], timeout: 600)
 endforeach
-test('order mutants', find_program('order_mutants.sh'), args: order_explorer, suite: ['explorer', 'ci'], timeout: 300)
+test('order mutants', find_program('order_mutants.sh'), args: order_explorer, suite: ['explorer', 'verify'], timeout: 300)
 
-receipt_explorer = executable('receipt_explorer', 'receipt_explorer.c', c_args: '-DSYNOD_MUTANTS',
+receipt_explorer = executable('receipt_explorer', 'receipt_explorer.c', c_args: [hot_args, '-DSYNOD_MUTANTS'],
   include_directories: [test_inc, inc], dependencies: [base_dep])
-test('receipt explorer', receipt_explorer, suite: ['explorer', 'ci'], timeout: 300)
+test('receipt explorer', receipt_explorer, suite: 'explorer', timeout: 300)

@@ -389,12 +389,12 @@ static void run_with_random_crashes(bool resize)
     assert_true(reads > 1000 && hits > reads / 4 && truncations > 50 && recycled > 300);
 }
 
-TEST(the_wal_agrees_with_a_reference_model_under_random_crashes)
+TEST(the_wal_agrees_with_a_reference_model_under_random_crashes, CI)
 {
     run_with_random_crashes(false);
 }
 
-TEST(the_wal_agrees_with_the_model_when_segment_sizes_change_and_entries_exceed_them)
+TEST(the_wal_agrees_with_the_model_when_segment_sizes_change_and_entries_exceed_them, CI)
 {
     run_with_random_crashes(true);
 }

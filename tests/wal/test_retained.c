@@ -458,9 +458,9 @@ static void expect_model(struct rig *g, const struct model_group *group)
             assert_string_equal(rig_read(g, id, p), value_of(id, p, group[id].round[p]));
 }
 
-TEST(every_needed_entry_is_readable_after_a_crash_at_any_point)
+TEST(every_needed_entry_is_readable_after_a_crash_at_any_point, CI)
 {
-    for (uint64_t seed = 0; seed < 12; seed++) {
+    for (uint64_t seed = 0; seed < test_rounds(12); seed++) {
         struct rig g;
         struct model_group group[GROUPS] = {0};
         start(&g, seed, seed % 2);

@@ -56,7 +56,7 @@ def start(env, nodes=1):
     return c, browser
 
 
-@scenario(backends=ONCE)
+@scenario(backends=ONCE, tag="ci")
 def other_sites_cannot_use_the_console(env):
     c, b = start(env)
     write = ["SET", "k", "v"]

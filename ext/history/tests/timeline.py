@@ -29,7 +29,7 @@ def printed(env, node, *args):
     return run([env.synod, "history", "--at", f"{node.host}:{node.port}", *args], check=True).stdout
 
 
-@scenario(backends=ONCE, real_timers=True)
+@scenario(backends=ONCE, real_timers=True, tag="ci")
 def a_clean_stop_is_recorded_and_a_damaged_file_does_not_stop_the_node(env):
     c = env.cluster(nodes=1, groups=1).up()
     node = c.nodes[0]

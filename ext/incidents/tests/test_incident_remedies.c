@@ -47,7 +47,7 @@ REMEDY(MAXMEMORY, a_full_database_gets_an_eviction_policy)
     remedy_call(r, "CONFIG SET maxmemory-policy allkeys-lru");
 }
 
-REMEDY(HOT_KEY, the_hot_key_of_a_client_is_divided)
+REMEDY(HOT_KEY, the_hot_key_of_a_client_is_divided, CI)
 {
     spread_hot_key(r);
 }
@@ -59,7 +59,7 @@ static void run_slow_script(struct remedy *r)
     cluster_run(r->c, 5000);
 }
 
-REMEDY(SLOW_SCRIPT, a_slow_script_is_divided)
+REMEDY(SLOW_SCRIPT, a_slow_script_is_divided, CI)
 {
     start(r, 0, "EVAL \"for i=1,1e5 do end\" 1 k");
     r->load = run_slow_script;
@@ -77,7 +77,7 @@ REMEDY(KEYS_LOOP, keys_is_forbidden)
     remedy_call(r, "ACL SETUSER ann -keys");
 }
 
-REMEDY(SLOW_READER, a_subscriber_reads_again)
+REMEDY(SLOW_READER, a_subscriber_reads_again, CI)
 {
     start(r, 200, "PUBLISH news %01000d");
     struct client *subscriber = login(r);
@@ -98,7 +98,8 @@ REMEDY(GROWING_QUEUE, a_queue_gets_a_consumer)
     app.format = "LPUSH jobs %d\r\nRPOP jobs";
 }
 
-REMEDY(GROWING_QUEUE, a_list_that_is_meant_to_grow_is_declared_and_other_lists_are_still_watched)
+REMEDY(GROWING_QUEUE, a_list_that_is_meant_to_grow_is_declared_and_other_lists_are_still_watched,
+       CI)
 {
     start(r, 50, "LPUSH log:1 %d");
     remedy_await(r, 30);

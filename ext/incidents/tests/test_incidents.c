@@ -261,7 +261,7 @@ TEST(a_cache_that_evicts_at_its_limit_is_no_incident)
 
 /* ---- commands ---- */
 
-TEST(each_kind_of_harmful_command_names_its_client_and_ends_with_it)
+TEST(each_kind_of_harmful_command_names_its_client_and_ends_with_it, CI)
 {
     static const struct {
         const char *kind, *text, *first, *format;
@@ -295,7 +295,7 @@ TEST(each_kind_of_harmful_command_names_its_client_and_ends_with_it)
     }
 }
 
-TEST(ordinary_workloads_are_no_incident)
+TEST(ordinary_workloads_are_no_incident, CI)
 {
     struct fixture f;
     start(&f, 1);
@@ -333,7 +333,7 @@ TEST(a_subscriber_that_does_not_read_is_named_before_it_is_disconnected)
 
 /* ---- tenants ---- */
 
-TEST(a_tenant_can_neither_flood_the_history_nor_forge_or_hide_an_entry)
+TEST(a_tenant_can_neither_flood_the_history_nor_forge_or_hide_an_entry, CI)
 {
     enum { EPISODES = 60 };
     struct fixture f;

@@ -183,7 +183,7 @@ static void release_pool(struct fixture *f)
 
 /* ---- tests ---- */
 
-TEST(the_cache_follows_writes_compactions_splits_merges_and_failovers)
+TEST(the_cache_follows_writes_compactions_splits_merges_and_failovers, CI)
 {
     for (int offloads = 0; offloads < 2; offloads++) {
         struct fixture f;

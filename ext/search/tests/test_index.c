@@ -439,7 +439,7 @@ static uint64_t timed_reply(struct fixture *f, const char *line, const char *par
     return (world_now(f->c.w) - began) / MS;
 }
 
-TEST(a_large_batch_is_deferred_and_searches_see_it_at_once)
+TEST(a_large_batch_is_deferred_and_searches_see_it_at_once, CI)
 {
     struct fixture f;
     set_up(&f, 1, 1, 1);
@@ -476,7 +476,7 @@ TEST(the_rows_follow_random_writes_that_are_mostly_deferred)
     }
 }
 
-TEST(a_long_document_is_indexed_over_several_log_entries_and_a_counter_does_not_repeat_that)
+TEST(a_long_document_is_indexed_over_several_log_entries_and_a_counter_does_not_repeat_that, CI)
 {
     struct fixture f;
     set_up(&f, 3, 1, 0);
@@ -501,7 +501,7 @@ TEST(a_long_document_is_indexed_over_several_log_entries_and_a_counter_does_not_
     tear_down(&f);
 }
 
-TEST(postings_that_are_being_written_are_not_cached)
+TEST(postings_that_are_being_written_are_not_cached, CI)
 {
     struct fixture f;
     set_up(&f, 1, 1, 0);
@@ -543,7 +543,7 @@ TEST(a_document_that_is_too_large_is_rejected_or_makes_searches_fail)
     tear_down(&f);
 }
 
-TEST(the_writers_of_an_index_wait_for_its_long_queue_and_others_do_not)
+TEST(the_writers_of_an_index_wait_for_its_long_queue_and_others_do_not, VERIFY)
 {
     struct fixture f;
     set_up(&f, 1, 1, 1);
@@ -563,7 +563,7 @@ TEST(the_writers_of_an_index_wait_for_its_long_queue_and_others_do_not)
     tear_down(&f);
 }
 
-TEST(a_deletion_of_too_many_keys_to_record_starts_a_backfill)
+TEST(a_deletion_of_too_many_keys_to_record_starts_a_backfill, CI)
 {
     struct fixture f;
     set_up(&f, 1, 1, 0);
@@ -586,7 +586,7 @@ TEST(a_deletion_of_too_many_keys_to_record_starts_a_backfill)
     tear_down(&f);
 }
 
-TEST(index_rows_count_towards_maxmemory)
+TEST(index_rows_count_towards_maxmemory, CI)
 {
     struct fixture f;
     set_up(&f, 3, 1, 0);
@@ -606,7 +606,7 @@ TEST(index_rows_count_towards_maxmemory)
     tear_down(&f);
 }
 
-TEST(the_tombstones_of_deleted_documents_leave_the_memtable)
+TEST(the_tombstones_of_deleted_documents_leave_the_memtable, CI)
 {
     struct fixture f;
     set_up(&f, 1, 1, 0);
@@ -652,7 +652,7 @@ TEST(a_small_database_is_indexed_within_milliseconds)
     tear_down(&f);
 }
 
-TEST(a_backfill_continues_after_a_failover_and_shows_its_progress)
+TEST(a_backfill_continues_after_a_failover_and_shows_its_progress, CI)
 {
     struct fixture f;
     set_up(&f, 3, 1, 1);
@@ -835,7 +835,7 @@ TEST(a_split_and_a_merge_are_invisible_to_searches)
     tear_down(&f);
 }
 
-TEST(a_split_completes_while_batches_are_deferred)
+TEST(a_split_completes_while_batches_are_deferred, CI)
 {
     struct fixture f;
     set_up(&f, 1, 1, 4);
@@ -853,7 +853,7 @@ TEST(a_split_completes_while_batches_are_deferred)
 }
 
 /* A move between anchors visits only the keys that exist. */
-TEST(a_split_waits_for_deferred_deletions)
+TEST(a_split_waits_for_deferred_deletions, CI)
 {
     struct fixture f;
     set_up(&f, 1, 1, 1);
@@ -869,7 +869,7 @@ TEST(a_split_waits_for_deferred_deletions)
     tear_down(&f);
 }
 
-TEST(a_move_between_anchors_waits_for_deletions_that_are_deferred_meanwhile)
+TEST(a_move_between_anchors_waits_for_deletions_that_are_deferred_meanwhile, CI)
 {
     struct fixture f;
     set_up(&f, 1, 1, 1);
@@ -1123,7 +1123,7 @@ TEST(one_selector_must_allow_both_the_command_and_the_keys)
     tear_down(&f);
 }
 
-TEST(a_user_leaves_half_of_the_indexes_to_others_and_dropped_ones_make_room)
+TEST(a_user_leaves_half_of_the_indexes_to_others_and_dropped_ones_make_room, CI)
 {
     struct fixture f;
     set_up(&f, 1, 1, 0);
@@ -1166,7 +1166,7 @@ TEST(dd_needs_the_right_to_delete_the_keys)
 /* ---- FT.ALTER and aliases ---- */
 
 /* A page has one key, so the new index takes longer than a dropped one is kept. */
-TEST(searches_continue_while_an_altered_index_is_built)
+TEST(searches_continue_while_an_altered_index_is_built, CI)
 {
     struct fixture f;
     set_up(&f, 3, 1, 1);

@@ -257,7 +257,7 @@ TEST(a_huge_document_obeys_the_limits_of_the_view)
     fixture_deinit(&f);
 }
 
-TEST(the_fields_of_a_document_share_the_limits_on_their_size_and_time)
+TEST(the_fields_of_a_document_share_the_limits_on_their_size_and_time, CI)
 {
     static const struct {
         const char *definition;

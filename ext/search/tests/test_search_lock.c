@@ -253,7 +253,7 @@ static void send_turn(struct client *k, int kind, struct prng *random)
 }
 
 /* A request that missed its wake-up would wait for the next check of the locks, after 50 ms. */
-TEST(searches_and_writers_of_one_index_take_turns_without_pauses)
+TEST(searches_and_writers_of_one_index_take_turns_without_pauses, CI)
 {
     enum { CLIENTS = 8 };
     struct cluster c;

@@ -424,7 +424,7 @@ TEST(a_hit_has_the_field_that_a_lock_keeps_visible)
     pair_close(p);
 }
 
-TEST(an_aggregation_does_not_keep_its_documents_in_memory)
+TEST(an_aggregation_does_not_keep_its_documents_in_memory, CI)
 {
     struct pair *p = pair_open();
     EXPECT("FT.CREATE ix SCHEMA t TAG", "OK");
@@ -494,7 +494,7 @@ static void expect_pages_of_a_scan(struct pair *p)
 }
 
 /* TIMEOUT limits the estimated CPU time, so the costs below do not depend on the machine. */
-TEST(large_indexes_give_exact_pages_at_the_cost_of_the_rarest_clause)
+TEST(large_indexes_give_exact_pages_at_the_cost_of_the_rarest_clause, CI)
 {
     struct pair *p = pair_open();
     add_many(p);
@@ -522,7 +522,7 @@ TEST(large_indexes_give_exact_pages_at_the_cost_of_the_rarest_clause)
     pair_close(p);
 }
 
-TEST(a_sorted_page_of_json_documents_starts_at_its_range)
+TEST(a_sorted_page_of_json_documents_starts_at_its_range, CI)
 {
     struct pair *p = pair_open();
     EXPECT("FT.CREATE ix ON JSON SCHEMA $.n AS n NUMERIC $.a AS a NUMERIC", "OK");
@@ -589,7 +589,7 @@ static void put_random_clause(struct buf *out, struct prng *r, int depth)
 
 /* INKEYS makes a search judge each document by its record. Sort keys have many ties, and some
  * are missing. */
-TEST(pages_from_the_postings_equal_those_from_the_records)
+TEST(pages_from_the_postings_equal_those_from_the_records, CI)
 {
     static const char *const orders[] = {"WITHSCORES", "", "SORTBY n", "SORTBY n DESC",
                                          "SORTBY title"};

@@ -272,7 +272,7 @@ static void expect_exact(struct fixture *f, unsigned method, uint64_t k, double 
 }
 
 /* 600 documents exceed the candidates of the first pass. */
-TEST(searches_equal_a_scan_of_the_floats)
+TEST(searches_equal_a_scan_of_the_floats, CI)
 {
     static const uint64_t ks[] = {0, 1, 10, 130, 1000};
     for (uint32_t run = 0; run < 3 * SHAPES; run++) {
@@ -389,7 +389,7 @@ static void topic_vector(struct fixture *f, float *out)
         out[i] = (float)(5 + uniform(&topic) + uniform(&f->random));
 }
 
-TEST(an_approximate_search_finds_the_neighbours_and_a_selective_filter_makes_it_exact)
+TEST(an_approximate_search_finds_the_neighbours_and_a_selective_filter_makes_it_exact, CI)
 {
     for (uint32_t metric = 0; metric < 3; metric++) {
         struct fixture f;

@@ -32,7 +32,7 @@ def mode_for_dotnet(conn, *first):
     return re.search(rb"redis_mode:(\w+)", server)[1] if isinstance(nodes, Err) else b"cluster"
 
 
-@scenario(backends=("epoll",))
+@scenario(backends=("epoll",), tag="ci")
 def each_port_shows_the_mode_that_its_clients_need(env):
     ca, c = Authority(env), env.cluster(groups=1)
     tls, files = ssl.create_default_context(cafile=ca.dir / "ca.crt"), ca.server_args()

@@ -8,6 +8,6 @@ test('real/client_modes', python3, args: [files('client_modes.py'), synod], kwar
 test('real/sentinel', python3, args: [files('sentinel.py'), synod,
   '--node-modules', meson.project_build_root() / 'tests/real/npm'], kwargs: real_test)
 
-test('docs-sentinel', python3, suite: 'scenarios', timeout: 900,
+test('docs-sentinel', python3, suite: ['real', 'verify', 'sentinel'], timeout: 900,
   args: ['-B', meson.project_source_root() / 'tests/docs/commands.py', synod,
     meson.project_source_root() / 'docs/how-to/sentinel.md'])

@@ -59,7 +59,7 @@ def status(env, node, *more):
     return run([env.synod, "link", "--status", "--to", f"{node.host}:{node.port}", *more])
 
 
-@scenario(limit=60)
+@scenario(limit=60, tag="ci")
 def a_stream_and_a_feed_arrive_despite_lost_replies_and_late_repeats(env):
     site, centre = start(env, 2)
     user = login(env, centre, "to", "shop17", "~shop17:*", *WRITER)

@@ -41,7 +41,7 @@ static int tear_down(void **state)
     return !clean;
 }
 
-#define SPOOL_TEST(name) TEST_WITH(name, set_up, tear_down)
+#define SPOOL_TEST(name, ...) TEST_WITH(name, set_up, tear_down, __VA_ARGS__)
 
 static struct spool_state reopen(struct fixture *f)
 {

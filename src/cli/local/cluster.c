@@ -212,15 +212,17 @@ static void args_extra(struct args *a, const struct buf *extra, bool joins)
     }
 }
 
-static void args_initial_cluster(const struct cluster *c, struct args *a)
+static void args_initial_seeds(const struct cluster *c, struct args *a)
 {
     char text[16];
     SCOPED_BUF peers = {0};
     for (unsigned i = 1; i <= c->initial_nodes; i++)
         buf_printf(&peers, "%s127.0.0.1:%u", i > 1 ? "," : "", c->port + i - 1 + 10000);
     buf_u8(&peers, 0);
-    args_add(a, "--initial-cluster");
-    args_add(a, (const char *)peers.data);
+    if (c->initial_nodes > 1) {
+        args_add(a, "--seeds");
+        args_add(a, (const char *)peers.data);
+    }
     snprintf(text, sizeof text, "%u", c->groups);
     if (c->groups) {
         args_add(a, "--groups");
@@ -292,10 +294,11 @@ static void args_of_node(const struct cluster *c, unsigned n, unsigned via, stru
     args_add(a, text);
     if (via) {
         snprintf(text, sizeof text, "127.0.0.1:%u", c->port + via - 1 + 10000);
-        args_add(a, "--join");
+        args_add(a, "--seeds");
         args_add(a, text);
+        args_add(a, "--bootstrap=no");
     } else {
-        args_initial_cluster(c, a);
+        args_initial_seeds(c, a);
     }
     args_sentinel(c, n, a);
     args_zone(c, n, a);
@@ -350,7 +353,7 @@ static pid_t node_spawn(struct args *a, int log)
 }
 
 /* Returns the node through which node n should join, or 0 if n bootstraps the cluster. A node that
- * already is a member ignores --join. */
+ * already is a member stays one. */
 static unsigned join_via(const struct cluster *c, unsigned n)
 {
     unsigned via = cluster_running(c, n);

@@ -99,9 +99,8 @@ static int server_options_finish(struct server_options *o, const char *command,
             command, "--join cannot be combined with --initial-cluster, --groups or --replicas, "
                      "because a joining node takes these settings from the cluster");
     if (o->witness && !*o->join && !seeds)
-        return cli_usage(
-            command,
-            "--witness requires --seeds, because the initial nodes must store data");
+        return cli_usage(command,
+                         "--witness requires --seeds, because the initial nodes must store data");
     if (o->witness && o->cores > 1)
         return cli_usage(command,
                          "a witness runs no commands, so it needs one core; remove --cores");

@@ -143,11 +143,9 @@ static size_t joining_data(void *ctx, struct io_conn *c, struct bytes in)
     io_conn_close(c, false);
     j->conn = NULL;
     if (n->lifecycle.active) return in.size; /* join_tick frees j */
-    struct bytes text =
-        good
-            ? payload
-            : BYTES(
-                  "the reply is not in synod's peer protocol (--seeds needs a node's peer address)");
+    struct bytes text = good ? payload
+                             : BYTES("the reply is not in synod's peer protocol (--seeds needs a "
+                                     "node's peer address)");
     if (failed) text = bytes_str(failed);
     snprintf(why, sizeof why, "%.*s", (int)(text.size < 280 ? text.size : 280),
              (const char *)text.data);
@@ -225,7 +223,8 @@ void join_tick(struct node *n)
     if (j->conn && node_due(n, j->give_up_at)) {
         io_conn_close(j->conn, false);
         retry_later(
-            j, "no reply within 15 s (--seeds needs a node's peer address, not its client address)");
+            j,
+            "no reply within 15 s (--seeds needs a node's peer address, not its client address)");
     }
     if (j->conn || !join_list(n)[0] || !node_due(n, j->dial_at)) return;
     next_address(j);

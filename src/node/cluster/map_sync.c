@@ -77,9 +77,8 @@ bool ring_check_version(const struct node *n, char *error, size_t error_size)
     if (!n->ring.epoch || n->ring.cluster_version >= CLUSTER_VERSION_MIN) return true;
     snprintf(error, error_size,
              "the cluster has version %u, but this release needs version %d or later; nothing was "
-             "changed; start the earlier release again, and run `synod upgrade finish` if it is "
-             "0.13; otherwise run `synod export` with it, and load the dump into a new cluster of "
-             "this release with `synod import`",
+             "changed; run `synod upgrade finish` with release 0.13, or run `synod export` with "
+             "the earlier release and load the dump into a new cluster with `synod import`",
              n->ring.cluster_version, CLUSTER_VERSION_MIN);
     return false;
 }

@@ -1,6 +1,6 @@
 /* The table of data types. Code that handles keys of any type, such as TYPE, DUMP, snapshots, jobs
  * and feeds, looks up the key's row instead of comparing its type. The file with a type's commands
- * defines its row. CONTRIBUTING.md lists the steps for adding a type.
+ * defines its row. docs/internals/recipes.md lists the steps for adding a type.
  *
  * The rows are constant, so any thread may use them. Their functions only read from the view, and
  * may leave it with a cache miss, after which the caller discards their results. */

@@ -115,7 +115,7 @@ struct pending {
  * transfers are rejected. Others get no reply, and are applied later or never. */
 TEST(random_correct_histories_pass)
 {
-    for (uint64_t seed = 0; seed < 200; seed++) {
+    for (uint64_t seed = 0; seed < test_rounds(200); seed++) {
         struct prng random;
         struct bank_model k;
         struct pending p[TELLERS] = {0}, lost[TELLERS] = {0};

@@ -415,7 +415,7 @@ static void mutate(struct generator *m)
 TEST(histories_generated_as_linearizable_pass)
 {
     struct generator m;
-    for (uint64_t seed = 0; seed < 300; seed++) {
+    for (uint64_t seed = 0; seed < test_rounds(300); seed++) {
         make_history(&m, seed, 20 + (uint32_t)(seed % 100), 1 + (uint32_t)(seed % 8),
                      seed % 3 ? 20000 : 0);
         assert_int_equal(check_generated(&m, NULL), CHECK_LINEARIZABLE);

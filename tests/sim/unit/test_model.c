@@ -49,5 +49,5 @@ static void run_seed(uint64_t seed, int commands)
 
 TEST(collections_reply_as_their_reference_models_expect)
 {
-    for (uint64_t seed = 1; seed <= 60; seed++) run_seed(seed, 600);
+    for (uint64_t seed = 1; seed <= test_rounds(60); seed++) run_seed(seed, 600);
 }

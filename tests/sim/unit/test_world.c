@@ -236,7 +236,7 @@ static uint64_t echo_run(uint64_t seed)
 
 TEST(bytes_of_a_connection_arrive_once_and_in_order)
 {
-    for (uint64_t seed = 1; seed <= 20; seed++) echo_run(seed);
+    for (uint64_t seed = 1; seed <= test_rounds(20); seed++) echo_run(seed);
 }
 
 TEST(the_same_seed_gives_the_same_run_and_another_seed_a_different_one)
@@ -683,7 +683,7 @@ TEST(files_are_listed_in_order_renamed_and_removed)
 
 TEST(damage_never_touches_the_last_write)
 {
-    for (uint64_t seed = 1; seed <= 40; seed++) {
+    for (uint64_t seed = 1; seed <= test_rounds(40); seed++) {
         struct toy t = {0};
         struct lane lane[4];
         struct world *w = toy_world(seed);

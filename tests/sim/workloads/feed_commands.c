@@ -100,7 +100,7 @@ static void on_edited(void *ctx, struct sim_client *c, enum request_outcome how,
 
 static bool writer_accepts(void *ctx, const struct sim_client *c, struct bytes text)
 {
-    (void)ctx;
+    (void)ctx, (void)c;
     return bytes_starts_with(text, "ERR the command would write") ||
            bytes_starts_with(text, "NOFEED");
 }
