@@ -47,3 +47,18 @@ TEST(a_node_leads_a_group_whose_indexes_have_all_been_dropped)
     client_check(client_open(&c, 0), "GET a", "$1\r\n2\r\n");
     cluster_deinit(&c);
 }
+
+/* A user whose stored rules cannot be parsed loses all rights. */
+TEST(rules_for_the_category_search_stay_valid_and_the_module_is_not_listed)
+{
+    struct cluster c;
+    cluster_init(&c, 1, 1, 1);
+    struct client *k = client_open(&c, 0);
+    client_check(k, "MODULE LIST",
+                 "*1\r\n*8\r\n$4\r\nname\r\n$6\r\nReJSON\r\n$3\r\nver\r\n:20809\r\n$4\r\npath\r\n$"
+                 "0\r\n\r\n$4\r\nargs\r\n*0\r\n");
+    client_check(k, "ACL SETUSER app on >secret ~* +@all -@search", "+OK\r\n");
+    client_check(k, "AUTH app secret", "+OK\r\n");
+    client_check(k, "SET a 1", "+OK\r\n");
+    cluster_deinit(&c);
+}

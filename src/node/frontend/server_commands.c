@@ -10,6 +10,7 @@
 #include "base/array.h"
 #include "base/assert.h"
 #include "base/mem.h"
+#include "redis/index/indexer.h"
 #include "redis/command/command.h"
 #include "node/frontend/port_role.h"
 
@@ -152,7 +153,7 @@ static void local_auth(struct local_context *l)
 const struct info_module *info_modules(size_t *count)
 {
     static const struct info_module modules[] = {{"ReJSON", 20809}, {"search", 21020}};
-    *count = COUNT_OF(modules);
+    *count = COUNT_OF(modules) - !indexer_get();
     return modules;
 }
 
@@ -659,9 +660,9 @@ static void bind_help(void *ctx, const struct command *cmd)
 void local_handlers_init(struct node *n)
 {
     const struct local_handler *all[] = {
-        server_handlers,   acl_handlers,     monitor_handlers,     client_handlers,
-        cluster_handlers,  config_handlers,  shutdown_handlers,    pubsub_handlers,
-        tracking_handlers, hotkeys_handlers, command_log_handlers, gather_handlers,
+        server_handlers,   acl_handlers,     monitor_handlers,         client_handlers,
+        cluster_handlers,  config_handlers,  shutdown_handlers,        pubsub_handlers,
+        tracking_handlers, hotkeys_handlers, command_log_handlers,     gather_handlers,
         follow_handlers,   digest_handlers,  n->hooks.report->commands};
     n->frontend.server_commands = mem_zalloc(command_rows() * sizeof *n->frontend.server_commands);
     for (size_t i = 0; i < COUNT_OF(all); i++)

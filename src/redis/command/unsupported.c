@@ -66,5 +66,6 @@ const char *unsupported_request_reason(const struct cmd_args *a)
 
 bool unsupported_category(struct bytes name)
 {
-    return matches_any("array vectorset timeseries bloom cuckoo cms topk tdigest", name);
+    /* A stored rule must stay valid in a build that lacks the extension of its category. */
+    return matches_any("array vectorset timeseries bloom cuckoo cms topk tdigest search", name);
 }
