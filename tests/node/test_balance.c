@@ -368,6 +368,19 @@ TEST(transfers_by_an_operator_outlast_restarts_and_are_balanced_when_their_holds
     stop(&t);
 }
 
+TEST(both_halves_of_a_split_keep_the_hold)
+{
+    struct fixture t;
+    start(&t, 3, 1, 3);
+    allow_moves(&t, 0);
+    command(&t, "SYNOD GROUP TRANSFER 0 2");
+    cluster_run(&t.c, 3000);
+    command(&t, "SYNOD GROUP SPLIT 0");
+    cluster_run(&t.c, 20000);
+    assert_int_equal(led_by(&t, 1), 2);
+    stop(&t);
+}
+
 TEST(a_held_leader_keeps_its_replica_when_a_node_joins)
 {
     struct fixture t;

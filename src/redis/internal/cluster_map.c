@@ -313,6 +313,8 @@ static void map_split_done(struct view *v, const struct cmd_args *a, struct repl
         child.slot_hi = g.slot_hi;
         child.state = RING_GROUP_SERVING;
         if (!child.config_position) child.config = g.config;
+        child.hold = g.hold;
+        if (g.hold.leader_until_ms) child.leader = g.leader;
         g.slot_hi = (uint16_t)at;
         g.split_id = 0;
         g.split_at = 0;
