@@ -142,24 +142,11 @@ static void take_indexes(struct replay *r, struct bytes key, struct bytes value)
         (void)fail_malformed(r, "a catalog of indexes");
 }
 
-/* The restored cluster keeps its version, and the row that has it precedes all data. */
-static void take_version(struct replay *r, struct bytes key, struct bytes value)
-{
-    struct ring_row row;
-    SCOPED_BUF suffix = {0};
-    if (key.data[2] != KEYS_SYSTEM || !r->options->engine) return;
-    ring_row_key(&suffix, RING_ROW_SETTINGS, 0);
-    if (bytes_equal(buf_bytes(&suffix), keys_suffix(key, KEYS_SYSTEM_HEAD)) &&
-        ring_row_decode(value, &row) && row.type == RING_ROW_SETTINGS)
-        engine_divide_rows(r->options->engine);
-}
-
 /* Checks a row that is written, and returns true if the engine must store it. */
 static bool take_row(struct replay *r, struct bytes key, struct bytes value)
 {
     if (standby_row_of(key) == STANDBY_ROW_STATE) (void)standby_state_decode(value, &r->standby);
     take_indexes(r, key, value);
-    take_version(r, key, value);
     if (key.data[2] == KEYS_TXN) {
         if (!replay_txns_put(&r->txns, key, value)) (void)fail_malformed(r, "a transaction record");
         return false;
@@ -637,6 +624,7 @@ bool replay_run(const struct replay_options *options, struct replay_result *resu
     struct replay_options next = *options;
     char damage[REPLAY_ERROR_MAX] = "", time[ARCHIVE_TIME_MAX];
     int64_t intact_ms;
+    if (next.engine) engine_divide_rows(next.engine);
     if (!next.full) next.full = plan_choose_full(next.catalog, next.to_ms, 0);
     while (!attempt(&next, result, &intact_ms)) {
         if (options->full || !avoid_damage(&next, intact_ms)) {

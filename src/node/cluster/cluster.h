@@ -158,7 +158,7 @@ bool identity_open(struct node *n, bool *fresh, char *error, size_t error_size);
  * the handshake message `h` would divide the hash slots into a different number of groups. */
 bool bootstrap_conflicts(const struct node *n, const struct wire_hello *h, char *text, size_t size);
 /* Builds the first version of the cluster map (the record of all nodes and replication groups) from
- * the node's identity file. Every node listed in --initial-cluster computes the same map. */
+ * the node's identity file. Every initial node computes the same map. */
 void ring_bootstrap(struct node *n);
 
 /* Makes this empty node one of the initial nodes in `plan`, saves its identity and restarts it.
@@ -169,7 +169,7 @@ void bootstrap_from_seeds(struct node *n, const struct wire_seed *plan);
 void bootstrap_finish(struct node *n);
 
 /* ---- cluster ids (cluster_id.c) ---- */
-uint64_t cluster_id_of_addresses(const struct identity *id); /* with --initial-cluster */
+uint64_t cluster_id_of_addresses(const struct identity *id); /* of a fixed list of nodes */
 uint64_t cluster_id_of_seeds(const struct identity *id);     /* with --seeds */
 /* Returns true for an initial node of a cluster that was created through --seeds. The cluster id
  * then fixes the data directories of all initial nodes. */
@@ -200,7 +200,7 @@ void health_tick(struct node *n);
 void health_rebalance_leaders(struct node *n);
 
 /* ---- adding a new node to an existing cluster (join.c) ---- */
-/* Starts joining an existing cluster through the addresses of --join. Returns false with a message
+/* Starts joining an existing cluster through the seeds or config.join. Returns false with a message
  * in `error` if no address is known. */
 bool join_start(struct node *n, char *error, size_t error_size);
 /* Sends or retries the join request until this node has become a member. */
@@ -250,7 +250,7 @@ void rollback_reject_peer(struct node *n, struct io_conn *c, struct peer *p,
                           const struct wire_hello *h);
 /* Handles the error message `text` with which another node rejected this node's connection.
  * Arranges a restart and returns true in two cases: this node's disk has reverted to an older
- * state, or this node was rejected as an initial member but can join through --join instead.
+ * state, or this node was rejected as an initial member but can join through a seed instead.
  * Returns false for any other rejection. */
 bool rollback_on_rejected(struct node *n, struct peer *p, const char *text);
 /* Saves another node's data directory id and incarnation (the id of its current process run), taken
@@ -363,7 +363,7 @@ void reconcile_drain_and_propose(struct group *g, void (*run)(void *ctx, struct 
  * That group takes over the hash slots and data with the entry at its log index `at`. */
 void replica_merge_into(struct group *g, struct group *merged_into, uint64_t at);
 /* Opens all replicas that are recorded in the storage engine, at startup and before the WAL is
- * replayed. On the first start of a node listed in --initial-cluster, creates the initial replicas.
+ * replayed. On the first start of an initial node, creates the initial replicas.
  * Returns false with a message in `error` on failure. */
 bool replicas_open(struct node *n, char *error, size_t error_size);
 /* Handles a request (CREATE frame) from a member of a replication group to create a replica of that

@@ -4,7 +4,7 @@
  * the steps.
  *
  * Every field of a table is optional. The core calls the features in the order of their ids
- * (node/features/features.h).
+ * (node/features/features.h), and then the extensions in the order of ext/meson.build.
  *
  * A feature's state is private. It keeps a pointer to it in n->feature[id], and one for each group
  * in g->feature[id]. The core sets both to NULL at first, and never follows them. Each connection

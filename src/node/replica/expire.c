@@ -168,7 +168,7 @@ static void survey_start(struct expiry *x, struct group *g)
     replica_read(g, survey_run, survey_done, x);
 }
 
-static void record_due_times_if_allowed(struct expiry *x)
+static void record_due_times_once(struct expiry *x)
 {
     struct engine *e = x->node->config.engine;
     if (x->records_due_times || !x->node->ring.epoch) return;
@@ -229,7 +229,7 @@ bool expiry_turn(struct node *n)
     uint64_t budget_ns =
         commands < STEP_NS_MAX / COMMAND_NS ? STEP_NS + commands * COMMAND_NS : STEP_NS_MAX;
     x->evaluated = n->stats.evaluated;
-    record_due_times_if_allowed(x);
+    record_due_times_once(x);
 
     /* A group that cannot write now is queued again by group_expire when that changes. */
     struct group *g = queue_pop(&x->ready);

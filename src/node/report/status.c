@@ -200,8 +200,6 @@ static json_t *transactions_json(struct group *g)
     return all;
 }
 
-/* Describes a group. The members come from this node's replica, or from the cluster map if there is
- * none. */
 static void put_hold(const struct group *g, json_t *j)
 {
     int64_t replicas_ms = ring_replicas_held_ms(&g->row, g->node->wall_ms);
@@ -212,6 +210,8 @@ static void put_hold(const struct group *g, json_t *j)
     json_object_set_new(j, "leader_held_ms", json_integer(leader_ms));
 }
 
+/* Describes a group. The members come from this node's replica, or from the cluster map if there is
+ * none. */
 static json_t *group_json(struct group *g)
 {
     char ballot[48] = "";
