@@ -226,7 +226,10 @@ static void prepare(struct cluster *c, uint64_t seed, uint32_t nodes, uint32_t g
 
 void cluster_prepare(struct cluster *c, uint32_t nodes, uint32_t groups, uint32_t replicas)
 {
-    prepare(c, 7, nodes, groups, replicas);
+    /* Another seed shifts all delays and timers, which reveals a test that depends on their phase.
+     */
+    const char *seed = getenv("CLUSTER_SEED");
+    prepare(c, seed ? strtoull(seed, NULL, 10) : 7, nodes, groups, replicas);
 }
 
 void cluster_prepare_beside(struct cluster *c, struct cluster *first, uint32_t nodes,
