@@ -29,7 +29,7 @@ static inline void start(struct remedy *r, int per_s, const char *format)
 {
     remedy_start(r, 1);
     remedy_call(r, "ACL SETUSER ann on >pw ~* &* +@all -@admin");
-    app = (struct application){{login(r)}, format, per_s};
+    app = (struct application){{login(r)}, format, .per_s = per_s};
     r->load = run_application;
 }
 
