@@ -243,7 +243,7 @@ def a_loaded_cluster_is_upgraded_rolled_back_and_upgraded_permanently(env):
     target = os.path.join(env.dir, "backups")
     os.mkdir(target)
     fill_database(c.any(), 4), fill_database(c.any(), 6)
-    do(c.any(), "CONFIG", "SET", "notify-keyspace-events", "Ex", "cluster-clients", "yes")
+    do(c.any(), "CONFIG", "SET", "notify-keyspace-events", "Ex")
     with Load(c.nodes, pause=0.002) as load:
         for c.synod, args in ((env.synod, []), previous_release(env), (env.synod, [])):
             for n in c.nodes:

@@ -54,7 +54,7 @@ def check_views(env, c):
         s.close()
 
 
-@scenario(limit=600, backends=("epoll",), tag="slow", real_timers=True)
+@scenario(limit=600, backends=("epoll",), tag="background", real_timers=True)
 def eighty_nodes_serve_through_each_node_and_survive_kills(env):
     c = grow(env)
     first = c.nodes[0]
