@@ -37,6 +37,7 @@ BEFORE ?=
 PREFIX ?= /usr/local
 RUN    ?=
 ONLY   ?=
+JOB    ?=
 VERIFY ?=
 ARM64   = build-arm64
 
@@ -66,19 +67,18 @@ run: $(BUILD)/build.ninja ## Build and run the demo; RUN=--help lists its option
 	@python3 examples/demo/demo.py --synod $(SYNOD) $(RUN)
 
 # The tests' packages come first, because the build looks for some of them.
-JOBS = $(shell sed -n 's/^job-\([a-z0-9-]*\):.*/\1/p' tests/jobs.mk)
 define run_tests
 	@$(MAKE) -s VARIANT=$(TESTED) $(BUILD_$(TESTED))/build.ninja
 	@tools/run-tests $(BUILD_$(TESTED)) --level $(1) --only '$(2)' $(RUN_TESTS)
 endef
 
 test: ## Run the quick tests in about 5 minutes, or those that ONLY=TAG,... selects
-ifeq ($(filter $(ONLY),$(JOBS)),)
+ifeq ($(JOB),)
 	@tools/deps $(if $(ONLY),--ci,--test)
 	$(call run_tests,test,$(ONLY))
 else
 	@tools/deps --ci
-	@$(MAKE) --no-print-directory job-$(ONLY)
+	@$(MAKE) --no-print-directory job-$(JOB)
 endif
 
 ci: ## Run the tests of CI in about 12 minutes
@@ -125,7 +125,7 @@ clean: ## Delete the build directory of VARIANT
 	rm -rf $(BUILD)
 
 help: ## Print this list
-	@awk -F ':.*## ' '/^[a-z0-9-]+:.*## / { sub(/^job-/, "test ONLY=", $$1); sub(/^bench-/, "bench SUITE=", $$1); \
+	@awk -F ':.*## ' '/^[a-z0-9-]+:.*## / { sub(/^job-/, "test JOB=", $$1); sub(/^bench-/, "bench SUITE=", $$1); \
 	    printf "make %-26s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
 
 include tests/jobs.mk bench/suites.mk

@@ -1,5 +1,5 @@
 # The background jobs: tests that need hours, root or foreign programs. `tools/seeds --jobs` runs them
-# all, and `make test ONLY=NAME` runs one. Each is a target job-NAME.
+# all, and `make test JOB=NAME` runs one. Each is a target job-NAME.
 
 export PYTHONPATH = $(CURDIR)/tests/real
 

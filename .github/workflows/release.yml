@@ -39,10 +39,10 @@ jobs:
         run: tools/evidence --release
       - name: Test the tarball on Debian 12 and 13
         if: matrix.debian == 12
-        run: make test ONLY=dist
+        run: make test JOB=dist
       - name: Build and test the arm64 tarball
         if: matrix.debian == 12
-        run: make test ONLY=arm64
+        run: make test JOB=arm64
       - uses: actions/upload-artifact@v4
         if: matrix.debian == 12
         with:

@@ -1,3 +1,4 @@
+# xxHash's inline functions do not compile at -Og, so this library needs hot_args.
 base = static_library('synod_base',
   'timer.c', 'base.c', 'buf.c', 'bytes.c', 'crash.c', 'fiber.c', 'fields.c', 'glob.c', 'hash.c', 'key_table.c', 'map.c', 'prng.c',
   'mutant.c', 'quantity.c',

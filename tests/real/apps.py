@@ -5,7 +5,7 @@ is killed and a group moves.
 Usage: apps.py SYNOD [--node-modules DIR] [--long]
 
 The default is Sidekiq. --slow runs BullMQ under a prefix that no colocation rule covers. The full suite
-adds Celery. --long runs all libraries, as `make test ONLY=apps` does, on three nodes and on three hosts of
+adds Celery. --long runs all libraries, as `make test JOB=apps` does, on three nodes and on three hosts of
 four lanes. It also makes library calls that touch
 thousands of keys in one script or transaction, with 1 and 16 groups.
 """

@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Tests synod.read_arrow with pyarrow, DuckDB, Polars and pandas (`make test ONLY=spark`).
+"""Tests synod.read_arrow with pyarrow, DuckDB, Polars and pandas (`make test JOB=spark`).
 
 Usage: arrow_reader.py SYNOD [--before SYNOD_WITHOUT_COLUMNS]
 """

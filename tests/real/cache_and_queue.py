@@ -4,7 +4,7 @@ robin over three nodes, while one node is killed. The cache must evict, and no j
 
 Usage: cache_and_queue.py SYNOD
 
-`make test ONLY=apps` runs this test. The application is tests/apps/cached_site.py.
+`make test JOB=apps` runs this test. The application is tests/apps/cached_site.py.
 """
 import importlib.util
 import os

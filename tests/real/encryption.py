@@ -177,7 +177,7 @@ def write_and_back_up(c, value):
 @scenario(limit=240, backends=("epoll",), real_timers=True)
 def backups_stay_restorable_while_encryption_is_turned_on_and_the_key_is_rotated(env):
     if not env.options.long:
-        raise Skip("make test ONLY=backup runs this")
+        raise Skip("make test JOB=backup runs this")
     (key, key_id), (new, new_id) = new_key(env, "key"), new_key(env, "new")
     old, target = shutil.copy(key, key + ".old"), os.path.join(env.dir, "backups")
     os.mkdir(target)

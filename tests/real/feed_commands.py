@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """Runs the write commands on every kind of value under a feed. Each key whose DUMP or expiry time
 changes must have an event, and the copy of each string, hash and JSON document must be right.
-`make test ONLY=feed` runs it.
+`make test JOB=feed` runs it.
 
 Usage: feed_commands.py SYNOD
 """

@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Change feeds together with imports, jobs, restores and unsafe recovery. `make test ONLY=feed` runs it.
+"""Change feeds together with imports, jobs, restores and unsafe recovery. `make test JOB=feed` runs it.
 
 Usage: feed_tools.py SYNOD
 """

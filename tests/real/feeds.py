@@ -1,6 +1,6 @@
 #!/usr/bin/env python3
 """Change feeds on real processes. examples/feed/mirror.py, which uses redis-py, rebuilds a copy of
-strings and hashes while writers run and nodes fail. `make test ONLY=feed` runs the long variants.
+strings and hashes while writers run and nodes fail. `make test JOB=feed` runs the long variants.
 """
 import os
 import random

@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Tests synod.write_arrow and Dask's data frames (python/). `make test ONLY=spark` runs this file
+"""Tests synod.write_arrow and Dask's data frames (python/). `make test JOB=spark` runs this file
 with an interpreter that has the engines. spark_source.py tests Spark.
 
 Usage: frames.py SYNOD

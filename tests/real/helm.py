@@ -1,6 +1,6 @@
 #!/usr/bin/python3
 """Takes the Helm chart through its life cycle with the real helm and Kubernetes control plane, under
-a write load. kube.py describes what is simulated. `make test ONLY=helm` installs the programs.
+a write load. kube.py describes what is simulated. `make test JOB=helm` installs the programs.
 """
 import base64
 import contextlib

@@ -4,7 +4,7 @@ deletes synod's source tree while leaders are killed. No system call may fail me
 
 Usage: juicefs.py SYNOD [--long]
 
-Needs root and /dev/fuse. `make test ONLY=apps` installs JuiceFS.
+Needs root and /dev/fuse. `make test JOB=apps` installs JuiceFS.
 """
 import concurrent.futures
 import contextlib

@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Routine operations on three nodes whose data is 20 times their memory: `make test ONLY=large`.
+"""Routine operations on three nodes whose data is 20 times their memory: `make test JOB=large`.
 
 Each node has 256 MiB of memory and 5 GB of mixed types, with encryption and a backup. A client
 writes throughout, and checks its acknowledged writes after each step. Each step prints what it has

@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""The long tests of `synod restore --dir`, for `make test ONLY=backup`. They need MinIO on the PATH.
+"""The long tests of `synod restore --dir`, for `make test JOB=backup`. They need MinIO on the PATH.
 
 Usage: restore_long.py SYNOD [--long]
 """

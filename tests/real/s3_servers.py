@@ -1,4 +1,4 @@
-"""Real S3 servers for tests. `make test ONLY=backup` installs them and puts them on the PATH."""
+"""Real S3 servers for tests. `make test JOB=backup` installs them and puts them on the PATH."""
 import base64
 import datetime
 import hashlib
@@ -26,7 +26,7 @@ class S3Server:
 
     def __init__(self, env):
         if not shutil.which(self.program):
-            raise Skip(f"{self.program} is not on the PATH; run `make test ONLY=backup`")
+            raise Skip(f"{self.program} is not on the PATH; run `make test JOB=backup`")
         self.dir = os.path.join(env.dir, self.program)
         os.makedirs(os.path.join(self.dir, "data"))
         self.port = free_ports(4)

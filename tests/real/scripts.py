@@ -31,7 +31,7 @@ def client_of(n):
     try:
         import redis
     except ImportError:
-        raise Skip("python3-redis is not installed (tools/deps --test)") from None
+        raise Skip("python3-redis is not installed (tools/deps --ci)") from None
     host, port = n.address
     return redis_py(host=host, port=int(port), socket_timeout=15, decode_responses=True)
 
@@ -120,7 +120,7 @@ def endless_scripts_are_aborted_and_delay_other_clients_only_briefly(env):
 @scenario(limit=60, backends=("epoll",))
 def libraries_move_to_redis_and_back(env):
     if not shutil.which("redis-server"):
-        raise Skip("redis-server is not installed (tools/deps --test)")
+        raise Skip("redis-server is not installed (tools/deps --ci)")
     c = env.cluster(nodes=1, groups=2).up()
     port = free_ports(1)
     with tempfile.TemporaryDirectory() as directory:

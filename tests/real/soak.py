@@ -1,9 +1,9 @@
 #!/usr/bin/env python3
 """Soak tests with real processes.
 
-Usage: soak.py SYNOD --only level_off --minutes N                                  (make test ONLY=soak)
+Usage: soak.py SYNOD --only level_off --minutes N                                  (make test JOB=soak)
        soak.py SYNOD --only random_faults --minutes N --history PROGRAM --clock LIBRARY
-               [--before OLDER] [--seed N] [--output DIR]                           (make test ONLY=faults)
+               [--before OLDER] [--seed N] [--output DIR]                           (make test JOB=faults)
 
 A cluster serves a mixed workload at a fixed rate, with encryption, backup, a change feed, a search index, eviction and erasure. A run fails if
 an acknowledged write is lost, or if one of those features fails its check.
@@ -14,7 +14,7 @@ CPU per operation and latency must level off. Nodes 2 and 3 are killed now and t
 The second one injects the faults of nemesis.py, while Porcupine judges the transactions of published libraries. After each episode, their
 rate must return to 80% of its first level.
 
-Without --minutes only the trend detector is tested, which is what `make test` does."""
+Without --minutes only the trend detector is tested, which is what `make verify` does."""
 import collections
 import itertools
 import math
@@ -505,7 +505,7 @@ def report(samples):
 @scenario(limit=None, backends=("auto",), real_timers=True)
 def resources_level_off_under_a_constant_amount_of_live_data(env):
     if not env.options.minutes:
-        raise Skip("make test ONLY=soak runs it")
+        raise Skip("make test JOB=soak runs it")
     key, target = os.path.join(env.dir, "master.key"), os.path.join(env.dir, "backup")
     cluster = env.cluster(groups=4)
     os.mkdir(target)
@@ -655,7 +655,7 @@ def soak_with_faults(env, nemesis):
 @scenario(limit=None, backends=("auto",), real_timers=True)
 def the_guarantees_hold_under_random_faults(env):
     if not (env.options.minutes and env.options.history):
-        raise Skip("make test ONLY=faults runs it")
+        raise Skip("make test JOB=faults runs it")
     nemesis = Nemesis(env, choose_layout(env.rng))
     os.nice(-10)  # Otherwise a build on this machine can keep the rate from returning.
 

@@ -3,7 +3,7 @@ replica and a Sentinel, and clusters. Also a comparison of two databases that us
 read commands, and so is independent of `synod migrate --verify`.
 
 Redis 7.0 is the redis-server in PATH. Redis 8.8 and Valkey 9.1 are the programs listed in
-SYNOD_REFERENCES, or those that `make test ONLY=migrate` installs. A scenario that needs a missing
+SYNOD_REFERENCES, or those that `make test JOB=migrate` installs. A scenario that needs a missing
 server is skipped. All servers stop when their scenario ends.
 """
 import functools
@@ -39,7 +39,7 @@ def programs():
 def program(kind, tool="server"):
     """Returns the path of the kind's server, or of a tool such as "cli" or "check-rdb"."""
     if kind not in programs():
-        raise Skip(f"{kind} is not installed; run make test ONLY=migrate")
+        raise Skip(f"{kind} is not installed; run make test JOB=migrate")
     return programs()[kind].removesuffix("server") + tool
 
 

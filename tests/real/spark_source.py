@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Tests the Spark data source (python/) with real PySpark. `make test ONLY=spark` runs this file with an
+"""Tests the Spark data source (python/) with real PySpark. `make test JOB=spark` runs this file with an
 interpreter that has PySpark and the installed package. All scenarios share one local session.
 
 Usage: spark_source.py SYNOD

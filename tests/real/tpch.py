@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """Runs the 22 queries of TPC-H in DuckDB on a snapshot, and on the generator's files. Spark runs three.
 
-Needs the packages of `make test ONLY=spark`, and pip to fetch the queries' text.
+Needs the packages of `make test JOB=spark`, and pip to fetch the queries' text.
 
 Usage: tpch.py SYNOD
 """

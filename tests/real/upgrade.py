@@ -9,7 +9,7 @@ The archives named unsupported-N are data directories of older versions.
 
 A loaded cluster is also upgraded node by node, rolled back, and upgraded permanently. The features
 must work throughout, and afterwards on the old data. Without --before, SYNOD with
---hold-cluster-version takes the place of the previous release. `make test ONLY=upgrade` passes the
+--hold-cluster-version takes the place of the previous release. `make test JOB=upgrade` passes the
 program that tools/baseline builds.
 """
 import os

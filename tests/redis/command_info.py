@@ -126,7 +126,7 @@ def main():
     with subprocess.Popen([sys.argv[1]], stdin=subprocess.PIPE, stdout=subprocess.PIPE) as driver:
         references.with_each(lambda server: results.append(compare(server, Peer(driver.stdin, driver.stdout))))
     if all(result is None for result in results):
-        print("skipped: neither Redis 8.8 nor Valkey 9.1 is installed (`make test ONLY=compat` installs them)")
+        print("skipped: neither Redis 8.8 nor Valkey 9.1 is installed (`make test JOB=compat` installs them)")
         return references.SKIP
     return int(False in results)
 

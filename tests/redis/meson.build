@@ -20,7 +20,7 @@ test('redis_differential', python3, args: [files('differential.py'), redis_drive
 test('redis_options', python3, args: [files('options.py'), redis_drive], suite: ['unit', 'ci'], timeout: 300)
 # Every command against every type and encoding, in each key position.
 test('redis_matrix', python3, args: [files('matrix.py'), redis_drive], suite: ['unit', 'ci'], timeout: 300)
-# COMMAND against Redis 8.8 and Valkey 9.1. Skipped unless `make test ONLY=compat` has installed them.
+# COMMAND against Redis 8.8 and Valkey 9.1. Skipped unless `make test JOB=compat` has installed them.
 test('redis_command_info', python3, args: [files('command_info.py'), redis_drive], suite: ['unit', 'ci'])
 
 # Prints docs/reference/commands.md; with its path as argument, checks that it is up to date.

@@ -1,7 +1,7 @@
 """The real servers that synod is compared with, and a minimal RESP client for them.
 
 Redis 8.8 is the reference, and Valkey 9.1 is the reference for its own additions. The tests use
-redis-server and valkey-server from the PATH, and the servers that `make test ONLY=compat` has installed in
+redis-server and valkey-server from the PATH, and the servers that `make test JOB=compat` has installed in
 build/compat. If SYNOD_REFERENCES is set, it lists the programs to use instead, separated by colons.
 """
 import os

@@ -163,7 +163,7 @@ def a_test_stays_valid_until_its_program_changes():
 
 @TESTS.append
 def a_pass_of_the_jobs_is_recorded_and_repeats_only_those_that_failed():
-    makefile = "simulator:\n\tmkdir -p build && install simulator.sh build/synod-sim\ntest: job-$(ONLY)\ninclude tests/jobs.mk\n"
+    makefile = "simulator:\n\tmkdir -p build && install simulator.sh build/synod-sim\ntest: job-$(JOB)\ninclude tests/jobs.mk\n"
     jobs = f"job-good:\n\techo >>{os.getcwd()}/build-runs\njob-bad:\n\ttest -e {os.getcwd()}/build-fixed\n"
     simulator = SIMULATOR[:SIMULATOR.index("*:10000020")] + '*) sleep 0.5; echo "20 seeds passed, 0 failed" ;;\nesac\n'
     head = commit({"Makefile": makefile, "simulator.sh": simulator, "tests/jobs.mk": jobs, "tools/idle": '#!/bin/sh\nexec "$@"\n'})

@@ -4,7 +4,7 @@
 Usage: sentinel.py SYNOD [--node-modules DIR] [--long]
 
 Each library connects with its example from docs/how-to/sentinel.md. The default is redis-py,
-ioredis and node-redis. --long, as in `make test ONLY=apps`, adds Sidekiq, Celery and more faults.
+ioredis and node-redis. --long, as in `make test JOB=apps`, adds Sidekiq, Celery and more faults.
 
 A writer program gets that example in $CONNECT. Until the file $STOP exists, it submits the numbers
 1, 2, 3 and so on, and prints "ok NUMBER PORT" or "error TEXT" for each. It then prints "stopped".

@@ -67,7 +67,7 @@ def a_copy_beyond_maxmemory_does_not_open_synod(env):
 class Kvrocks:
     def __init__(self, env, *settings):
         if not os.environ.get("SYNOD_KVROCKS"):
-            raise Skip("Kvrocks is not installed; run make test ONLY=migrate")
+            raise Skip("Kvrocks is not installed; run make test JOB=migrate")
         self.address = ("127.0.0.1", free_ports(1))
         self.url = "redis://:admin@%s:%d" % self.address
         conf = pathlib.Path(env.dir, "kvrocks.conf")
