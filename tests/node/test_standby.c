@@ -970,18 +970,33 @@ static void recover_unsafely(struct cluster *c, uint32_t node, uint32_t group)
     engine_close(e);
 }
 
+/* Kills node 2 after it has flushed the group's current state. The recovered configuration gets the
+ * flushed position, so it is newer than that of the other replicas. They keep running in these
+ * tests, and could otherwise make node 2 follow them again. */
+static void kill_survivor(struct site *s, uint32_t group)
+{
+    struct group *g = group_find(s->c.member[2].node, group);
+    AWAIT(s, cluster_leader(&s->c, group) != UINT32_MAX);
+    uint64_t applied =
+        group_find(s->c.member[cluster_leader(&s->c, group)].node, group)->shard->applied;
+    AWAIT(s, g->shard->applied >= applied && group_flush(g));
+    AWAIT(s, group_flushed(g) >= applied);
+    assert_true(group_flushed(g) > g->config_id.position);
+    cluster_kill(&s->c, 2);
+}
+
 /* The group continues from the replica of node 2, which may have missed the last writes. */
 static void recover_group(struct pair *t, uint32_t group, bool misses_writes)
 {
     start_primary(t, 1, 1);
     start_standby(t, 3, 2, 0);
     await_current(&t->b, &t->a);
-    if (misses_writes) cluster_kill(&t->b.c, 2);
+    if (misses_writes) kill_survivor(&t->b, group);
     workload_run(&t->a, 3, WORKLOAD_PLAIN);
     expect_current(&t->b, &t->a);
     set_reachable(t->b.source, false);
     cluster_run(&t->b.c, 300);
-    if (!misses_writes) cluster_kill(&t->b.c, 2);
+    if (!misses_writes) kill_survivor(&t->b, group);
     recover_unsafely(&t->b.c, 2, group);
     cluster_start(&t->b.c, 2);
 }
@@ -1014,8 +1029,7 @@ TEST(a_standby_that_is_promoted_after_lost_steps_builds_its_indexes_again, CI)
     start_standby(&t, 3, 2, 0);
     site_command(&t.a, "HSET a n 1"), site_command(&t.a, "HSET b n 1");
     await_current(&t.b, &t.a);
-    cluster_run(&t.b.c, 1000);
-    cluster_kill(&t.b.c, 2);
+    kill_survivor(&t.b, 1);
     site_command(&t.a, "FT.CREATE i SCHEMA n NUMERIC");
     await_current(&t.b, &t.a);
     set_reachable(t.b.source, false);

@@ -53,8 +53,12 @@ TEST(a_key_that_a_transaction_has_left_out_does_not_return_in_a_slower_group)
         struct client *k = start(&c, 4, 1, false);
         client_check(k, "SET {b}k 1 PX 20000", OK);
         cluster_advance_group_time(&c, 3, 21000);
-        client_sendf(k, "MULTI\r\n%s\r\n%s\r\nEXEC", scans[i % SCANS][0], beside[i / SCANS][0]);
-        client_expect(k, OK QUEUED QUEUED "*2\r\n");
+        /* RANDOMKEY may find {b}k without visiting group 3, whose time makes the key expire. */
+        bool is_random = strcmp(scans[i % SCANS][0], "RANDOMKEY") == 0;
+        client_sendf(k, "MULTI\r\n%s%s\r\n%s\r\nEXEC", is_random ? "EXISTS {a}y\r\n" : "",
+                     scans[i % SCANS][0], beside[i / SCANS][0]);
+        client_expect(k, is_random ? OK QUEUED QUEUED QUEUED "*3\r\n:0\r\n"
+                                   : OK QUEUED QUEUED "*2\r\n");
         client_expect(k, scans[i % SCANS][1]);
         client_expect(k, beside[i / SCANS][1]);
         client_check(k, "GET {b}k", NIL);
