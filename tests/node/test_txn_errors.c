@@ -70,6 +70,7 @@ static struct {
     struct cluster c;
     const struct fault *fault;
     int countdown; /* negative once the fault has struck */
+    int relays;    /* disturbed requests whose replies have not arrived yet */
     uint64_t ends_at;
     bool hangs_up, lacks_stacks, spares_recovery;
     const char *only; /* if set, only this request is disturbed */
@@ -103,6 +104,7 @@ static void relay_reply(void *ctx, struct parsed_reply result)
     enum failure why = r.fault->failure;
     SCOPED_BUF text = {0};
     mem_free(ctx);
+    rig.relays--;
     if (why) {
         buf_printf(&text, "%s %s", error_code_name(failure_code(why)),
                    why == FAILURE_OWN ? "planted" : failure_text(why));
@@ -148,6 +150,7 @@ struct request *__wrap_router_send(struct node *n, uint32_t group, const struct 
     if (!is_exposed(c) || !strikes()) return __real_router_send(n, group, c);
     rig.hangs_up = rig.fault->kind == HANG_UP;
     struct router_command sent = *c;
+    rig.relays++;
     sent.done = relay_reply;
     sent.ctx = mem_dup(&(struct relay){*c, rig.fault, n}, sizeof(struct relay));
     if (rig.fault->kind != NOT_RUN) return __real_router_send(n, group, &sent);
@@ -498,6 +501,8 @@ TEST(a_search_whose_index_is_not_ready_by_its_deadline_names_that_cause)
     rig.fault = &late;
     expect_like(k, "FT.SEARCH ix * LIMIT 0 0", "-TRYAGAIN the index 'ix' is still being built*");
     rig.fault = NULL;
+    /* A late reply to the first search would also shorten the deadline of the second. */
+    for (int ms = 0; rig.relays; cluster_run(&rig.c, 1)) assert_true(ms++ < 1000);
     client_check(k, "FT.SEARCH ix * LIMIT 0 0", "*1\r\n:3000\r\n");
     cluster_deinit(&rig.c);
 }
