@@ -13,7 +13,7 @@
 
 #define OK         "+OK\r\n"
 #define GROUPS     4
-#define INDEX_ID   (FEATURE_COUNT + (uint32_t)EXTENSION_COUNT(features))
+#define INDEX_ID   (FEATURE_COUNT + (uint32_t)EXTENSION_COUNT(features) + !HAS_SEARCH)
 #define INDEX_KIND 'i'
 
 struct fixture {

@@ -63,8 +63,8 @@ TEST(a_node_describes_itself_as_a_redis_7_4_master_without_modules)
     expect_with(k, "HELLO 2", "version\r\n$5\r\n7.4.0\r\n");
     client_check(k, "EVAL 'return {redis.REDIS_VERSION, server.REDIS_VERSION_NUM}' 0",
                  "*2\r\n$5\r\n7.4.0\r\n:459776\r\n");
-    expect_with(k, "MODULE LIST", "search");
-    expect_with(k, "INFO modules", "module:name=search,ver=21020,");
+    expect_with(k, "MODULE LIST", HAS_SEARCH ? "search" : "ReJSON");
+    if (HAS_SEARCH) expect_with(k, "INFO modules", "module:name=search,ver=21020,");
     client_check(k, "REPLICAOF NO ONE", "+OK\r\n");
     expect_with(k, "SLAVEOF host 1", "`synod migrate");
     client_check(k, "DEBUG ERROR \"LOADING a\\r\\nb\"", "-LOADING a  b\r\n");
