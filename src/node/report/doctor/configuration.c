@@ -5,7 +5,7 @@
 #include "node/cluster/reconnect_check.h"
 #include "node/core/settings.h"
 
-/* The detail may quote the node's files, so it is only for those who may configure the node. */
+/* The detail may quote the node's files, so it needs the right to configure the node. */
 static void add_private_detail(struct diagnosis *d, struct bytes text)
 {
     if (d->reader && doctor_may_run(d, "config|set"))
