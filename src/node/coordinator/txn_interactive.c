@@ -159,16 +159,12 @@ static void session_abort(struct session *s, struct parsed_reply error)
     transaction_event(t, TXN_EV_REJECTED, 0);
 }
 
-static bool is_named(const struct command *cmd, const char *name)
-{
-    return cmd && cmd == command_named(name);
-}
-
 void txn_session_on_error(struct client *c, const struct command *cmd, const struct cmd_args *a,
                           struct parsed_reply error)
 {
     struct session *s = c->session;
-    bool begins = cmd && cmd->flags & CMD_NOMULTI && is_named(cmd, "begin");
+    enum cmd_kind kind = cmd ? cmd->kind : CMD_IS_PLAIN;
+    bool begins = kind == CMD_IS_BEGIN;
     if (!s && !begins) return;
 
     if (begins && !(s && s->t)) {
@@ -176,10 +172,10 @@ void txn_session_on_error(struct client *c, const struct command *cmd, const str
                    "TXNABORT the transaction did not start because BEGIN was rejected (%.*s); "
                    "nothing was changed",
                    quoted_size(error.bytes), (const char *)error.bytes.data);
-    } else if (is_named(cmd, "commit") || (is_named(cmd, "rollback") && a->count == 1)) {
+    } else if (kind == CMD_IS_COMMIT || (kind == CMD_IS_ROLLBACK && a->count == 1)) {
         /* The client's next commands do not belong to this transaction. */
         txn_session_free(c);
-    } else if (begins || is_named(cmd, "multi")) {
+    } else if (begins || kind == CMD_IS_MULTI) {
         /* The client is unaware of the open transaction, which a pool's previous user may have
          * left half done. The client's COMMIT must not apply it. */
         session_abort(s, error);

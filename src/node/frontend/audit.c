@@ -86,14 +86,8 @@ void audit_event(struct node *n, const struct client *c, const char *event,
 /* Returns true for commands that are recorded for every user, with all their arguments. */
 static bool is_administrative(const struct command *cmd)
 {
-    static const char *const job_commands[] = {"submit", "run",    "result",
-                                               "log",    "cancel", "forget"};
-    bool is_job = cmd->parent && strcmp(cmd->parent, "job") == 0;
-    for (size_t i = 0; is_job && i < COUNT_OF(job_commands); i++)
-        if (strcmp(cmd->name, job_commands[i]) == 0) return true;
-    if (cmd->always_audited) return true;
     return cmd->flags & CMD_ADMIN || (cmd->flags & CMD_WRITE && cmd->flags & CMD_LIBRARY) ||
-           cmd->kind == CMD_IS_SCRIPT_FLUSH || acl_required_global_access(cmd);
+           command_has(cmd, CMD_AUDITED) || acl_required_global_access(cmd);
 }
 
 /* Writes a command to the audit log. Administrative commands are logged with all arguments.

@@ -55,7 +55,7 @@ static void on_reply_without_epoch(void *ctx, struct parsed_reply got)
     struct request *r = ctx;
     struct reply out = request_reply(r);
     if (got.failure) return on_reply(r, got);
-    if (r->command->fn == command_named("function|load")->fn)
+    if (r->command->kind == CMD_IS_FUNCTION_LOAD)
         reply_bulk(&out, got.bytes);
     else
         reply_ok(&out);

@@ -50,8 +50,9 @@ static bool admits_debug(const struct client *c, const struct command *cmd,
 {
     struct cmd_args rest;
     struct bytes mode = BYTES("yes");
-    const char *parent = command_unwrap(cmd, a, &rest)->parent, *peer = c->conn->peer;
-    if (!parent || strcmp(parent, "debug") != 0) return true;
+    const struct command *inner = command_unwrap(cmd, a, &rest);
+    const char *peer = c->conn->peer;
+    if (!inner->parent || !command_has(inner, CMD_DEBUGS)) return true;
     (void)parameters_find(buf_bytes(&c->node->cluster.settings->startup),
                           BYTES("enable-debug-command"), &mode);
     bool local = io_is_loopback(peer) || bytes_starts_with(bytes_str(peer), "unix:");
@@ -123,7 +124,7 @@ static bool reject_if_halted(struct client *c, const struct command *cmd, const 
     struct cmd_args rest;
     const struct command *inner = command_unwrap(cmd, a, &rest);
     bool ends_multi = inner->kind == CMD_IS_EXEC && multi_count(c) >= 0;
-    bool commits = c->session && !strcmp(inner->name, "commit");
+    bool commits = c->session && inner->kind == CMD_IS_COMMIT;
     bool is_data = !(inner->flags & CMD_LOCAL) || inner->kind == CMD_IS_TRACE;
     if (c->exec_tail || !(is_data || ends_multi || commits)) return false;
     if (ends_multi) {
@@ -249,8 +250,7 @@ static uint32_t traits_of(struct client *c, const struct command *cmd, const str
                       order_changes_sender(&c->order, ORDER_SENDER_COORDINATOR));
     if (!order_needs_route(&c->order) && !may_batch) return traits;
     if (is_routed(c, inner)) traits |= ORDER_ROUTED;
-    if (is_queued_for_exec(c, cmd, inner->kind == CMD_IS_EXEC) ||
-        pipeline_order_uses_own_state(cmd))
+    if (is_queued_for_exec(c, cmd, inner->kind == CMD_IS_EXEC) || command_has(cmd, CMD_OWN_STATE))
         traits |= ORDER_OWN_STATE;
     else if (may_batch && cmd->kind != CMD_IS_TRACE && is_batchable(c, inner, rest))
         traits |= ORDER_BATCHABLE;

@@ -1,17 +1,12 @@
 /* Repeats a command that changes the state of one node on the other lanes of its host
  * (client_bus.h). */
-#include "base/array.h"
 #include "node/frontend/client_bus.h"
 
 #include <stdlib.h>
 
 static bool is_repeatable(const struct command *cmd, const struct cmd_args *a)
 {
-    static const char *const names[] = {"config|set", "config|resetstat", "slowlog|reset",
-                                        "commandlog|reset"};
-    for (size_t i = 0; cmd && i < COUNT_OF(names); i++)
-        if (cmd == command_named(names[i])) return a->count >= (uint32_t)abs(cmd->arity);
-    return false;
+    return cmd && command_has(cmd, CMD_ON_ALL_LANES) && a->count >= (uint32_t)abs(cmd->arity);
 }
 
 /* The result counts the lanes on which the command has failed. */

@@ -13,7 +13,6 @@
 #include "redis/command/idempotency.h"
 #include "redis/internal/participant.h"
 #include "redis/command/tables.h"
-#include "node/frontend/pipeline_order.h"
 
 #include <string.h>
 
@@ -121,7 +120,7 @@ bool multi_runs_after_commit(const struct client *c, const struct command *cmd)
 /* A command on keys would be outside the transaction, and WAIT and WAITAOF would block. */
 static bool may_join_tail(const struct command *cmd, struct reply *out)
 {
-    bool blocks = cmd == command_named("wait") || cmd == command_named("waitaof");
+    bool blocks = command_has(cmd, CMD_AWAITS_REPLICAS);
     if (cmd->flags & CMD_LOCAL
             ? !blocks
             : admission_runs_after_commit(cmd) || admission_runs_when_queued(cmd))
@@ -160,7 +159,7 @@ void multi_queue(struct client *c, const struct command *cmd, const struct cmd_a
     if (fits) {
         buf_blob(in_tail ? &m->tail_items : &m->items, buf_bytes(&item));
         ++*(in_tail ? &m->tail_count : &m->count);
-        if (in_tail || cmd->kind == CMD_IS_SELECT || !pipeline_order_uses_own_state(cmd))
+        if (in_tail || cmd->kind == CMD_IS_SELECT || !command_has(cmd, CMD_OWN_STATE))
             m->flags |= in_tail || admission_runs_when_queued(cmd) ? CMD_LOCAL : cmd->flags;
         if (cmd->kind == CMD_IS_FCALL || dispatch_is_pausable_write(c->node, cmd, a))
             m->flags |= CMD_PAUSED;

@@ -36,12 +36,10 @@ static bool next_command_differs(const struct client *c, uint32_t group)
     return g && g->id != group;
 }
 
-/* Only a leader has the table of uses, which OBJECT FREQ and OBJECT IDLETIME read. */
 static bool may_leave_leader(const struct command *cmd)
 {
     if (cmd->kind == CMD_IS_BATCH || cmd->kind == CMD_IS_ONCE) return true;
-    return cmd->first &&
-           !(cmd->parent && (!strcmp(cmd->name, "freq") || !strcmp(cmd->name, "idletime")));
+    return cmd->first && !command_has(cmd, CMD_READS_USES);
 }
 
 bool pipeline_order_promotes(const struct client *c, const struct command *cmd,
@@ -67,16 +65,4 @@ void pipeline_order_note_failure(struct client *c, bool timed_out)
         buf_deinit(&r->messages);
         request_set_error(r, FAILURE_HALTED);
     }
-}
-
-bool pipeline_order_uses_own_state(const struct command *cmd)
-{
-    static const char *const plain[] = {"multi", "discard", "unwatch", "asking", NULL};
-    static const char *const client[] = {"caching", "getname", "id", "reply",
-                                         "setinfo", "setname", NULL};
-    if (!(cmd->flags & CMD_LOCAL) || (cmd->parent && strcmp(cmd->parent, "client") != 0))
-        return false;
-    for (const char *const *name = cmd->parent ? client : plain; *name; name++)
-        if (!strcmp(cmd->name, *name)) return true;
-    return cmd->kind == CMD_IS_ECHO || cmd->kind == CMD_IS_TIME || cmd->kind == CMD_IS_SELECT;
 }

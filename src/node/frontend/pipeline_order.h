@@ -23,8 +23,5 @@ bool pipeline_order_promotes(const struct client *c, const struct command *cmd,
 /* Call before the first entry leaves the reply queue, if its command has failed. `timed_out` is as
  * for order_note_error_reply. */
 void pipeline_order_note_failure(struct client *c, bool timed_out);
-/* Returns true for a command that depends on no data and changes only its connection, so that it
- * need not wait for earlier commands. */
-bool pipeline_order_uses_own_state(const struct command *cmd);
 
 #endif

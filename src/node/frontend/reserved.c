@@ -58,12 +58,9 @@ struct client *reserved_to_displace(struct node *n, const struct io_conn *conn)
     return victim;
 }
 
-/* Monitoring tools and redis-cli send INFO and COMMAND. */
 static bool is_administrative(const struct command *cmd)
 {
-    const char *family = cmd->parent ? cmd->parent : cmd->name;
-    return cmd->flags & CMD_ADMIN || !strcmp(family, "synod") || !strcmp(family, "txn") ||
-           !strcmp(family, "info") || !strcmp(family, "command");
+    return cmd->flags & CMD_ADMIN || command_has(cmd, CMD_MONITORS);
 }
 
 bool reserved_admits(struct client *c, const struct command *cmd, struct reply *out)

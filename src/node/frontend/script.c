@@ -328,11 +328,12 @@ static enum resolve_result await_body(struct client *c, struct bytes sha)
 }
 
 /* Rewrites EVALSHA to EVAL. If the script does not exist, the leader replies NOSCRIPT. */
-static enum resolve_result resolve_sha(struct client *c, struct bytes *name, struct bytes *sha)
+static enum resolve_result resolve_sha(struct client *c, const struct command *cmd,
+                                       struct bytes *name, struct bytes *sha)
 {
     struct bytes body;
     if (!script_engine_body(c->node->scripts.engine, *sha, &body)) return await_body(c, *sha);
-    *name = name->size == strlen("evalsha") ? BYTES("EVAL") : BYTES("EVAL_RO");
+    *name = cmd->flags & CMD_WRITE ? BYTES("EVAL") : BYTES("EVAL_RO");
     *sha = body;
     return RESOLVE_READY;
 }
@@ -370,7 +371,7 @@ enum resolve_result script_resolve(struct client *c, const struct command *cmd, 
     enum resolve_result resolved = RESOLVE_READY;
     switch (cmd->kind) {
     case CMD_IS_EVAL: script_engine_cache_add(n->scripts.engine, a->v[1]); break;
-    case CMD_IS_EVALSHA: resolved = resolve_sha(c, &a->v[0], &a->v[1]); break;
+    case CMD_IS_EVALSHA: resolved = resolve_sha(c, cmd, &a->v[0], &a->v[1]); break;
     case CMD_IS_FCALL: resolved = resolve_function(c, &a->v[1]); break;
     case CMD_IS_RESTORE: resolved = restore_resolve(c, &a->v[3]); break;
     case CMD_IS_SCRIPT_EXISTS: mark_known(n, a); break;

@@ -196,7 +196,7 @@ static bool may_produce(const struct command *cmd)
 {
     if (cmd->flags & (CMD_SCRIPT | CMD_WRAPPER)) return cmd->flags & (CMD_SCRIPT | CMD_DENYOOM);
     return cmd->flags & CMD_WRITE && cmd->first == cmd->last && !cmd->keys &&
-           (cmd->flags & CMD_DENYOOM || strstr(cmd->name, "expire"));
+           (cmd->flags & CMD_DENYOOM || command_has(cmd, CMD_SETS_EXPIRY));
 }
 
 static void search_command(const struct command *cmd, const struct cmd_args *a, uint8_t db,

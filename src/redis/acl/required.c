@@ -4,29 +4,18 @@
 #include "redis/command/key_spec.h"
 #include "shard/key_layout.h"
 
-/* Returns true if `names` lists the command. Each name in the list has a space before and after it.
- * The name of a container command covers all its subcommands. */
-static bool is_named_in(const struct command *c, const char *names)
-{
-    const char *name = c->parent ? c->parent : c->name;
-    for (const char *at = names; at && (at = strstr(at, name)); at++)
-        if (at[-1] == ' ' && at[strlen(name)] == ' ') return true;
-    return false;
-}
-
 static const struct category {
     const char *name, *group;
-    uint32_t flag;
-    const char *extra_commands;
+    uint32_t flag, trait;
 } core_categories[] = {
     {"@blocking"}, /* acl_command_categories computes the first two specially */
     {"@slow"},
-    {"@keyspace", "generic", 0, " dbsize flushall flushdb swapdb "},
+    {"@keyspace", "generic", 0, CMD_ACL_KEYSPACE},
     {"@read", NULL, CMD_READONLY},
-    {"@write", NULL, CMD_WRITE, " job "},
-    {"@set", "set", 0, " sort sort_ro "},
-    {"@sortedset", "sorted-set", 0, " sort sort_ro "},
-    {"@list", "list", 0, " sort sort_ro "},
+    {"@write", NULL, CMD_WRITE, CMD_ACL_WRITE},
+    {"@set", "set", 0, CMD_ACL_COLLECTIONS},
+    {"@sortedset", "sorted-set", 0, CMD_ACL_COLLECTIONS},
+    {"@list", "list", 0, CMD_ACL_COLLECTIONS},
     {"@hash", "hash"},
     {"@string", "string"},
     {"@bitmap", "bitmap"},
@@ -34,12 +23,10 @@ static const struct category {
     {"@geo", "geo"},
     {"@stream", "stream"},
     {"@pubsub", "pubsub"},
-    {"@admin", NULL, CMD_ADMIN, " debug role lastsave "},
+    {"@admin", NULL, CMD_ADMIN, CMD_ACL_ADMIN},
     {"@fast", NULL, CMD_FAST},
-    {"@dangerous", NULL, CMD_ADMIN,
-     " debug role lastsave info keys flushall flushdb swapdb restore sort sort_ro delmatch job "
-     "migrate snapshot synod "},
-    {"@connection", "connection", 0, " command asking readonly readwrite wait waitaof "},
+    {"@dangerous", NULL, CMD_ADMIN, CMD_ACL_DANGEROUS},
+    {"@connection", "connection", 0, CMD_ACL_CONNECTION},
     {"@transaction", "transactions"},
     {"@scripting", "scripting"},
     {"@job", "jobs"},
@@ -79,7 +66,7 @@ int acl_category_find(struct bytes name)
 
 bool acl_command_blocks(const struct command *c)
 {
-    return c->blocks_on || is_named_in(c, " wait waitaof ");
+    return c->blocks_on || command_has(c, CMD_AWAITS_REPLICAS);
 }
 
 /* Granting @read or @write must not also grant scripting or cluster administration, so those
@@ -87,15 +74,14 @@ bool acl_command_blocks(const struct command *c)
 uint32_t acl_command_categories(const struct command *c)
 {
     uint32_t flags = c->flags, in = (acl_command_blocks(c) ? 1u : 0) | (flags & CMD_FAST ? 0 : 2u);
-    if (flags & (CMD_SCRIPT | CMD_SYSTEM) || is_named_in(c, " script function cluster debug "))
+    if (flags & (CMD_SCRIPT | CMD_SYSTEM) || command_has(c, CMD_ACL_NOT_READ))
         flags &= ~(uint32_t)CMD_READONLY;
     if (flags & (CMD_SCRIPT | CMD_SYSTEM) && !(flags & CMD_LIBRARY)) flags &= ~(uint32_t)CMD_WRITE;
-    if (c == command_named("feed|copy")) flags &= ~(uint32_t)CMD_WRITE; /* it returns a value */
-    bool grouped =
-        !is_named_in(c, " sort sort_ro wait waitaof txn ") && c != command_named("pubsub|help");
+    if (command_has(c, CMD_ACL_NOT_WRITE)) flags &= ~(uint32_t)CMD_WRITE;
+    bool grouped = !command_has(c, CMD_ACL_NOT_GROUP);
     for (unsigned i = 0, count = acl_category_count(); i < count; i++) {
         struct category it = category_at(i);
-        if (flags & it.flag || is_named_in(c, it.extra_commands) ||
+        if (flags & it.flag || command_has(c, it.trait) ||
             (grouped && it.group && strcmp(it.group, c->group) == 0))
             in |= 1u << i;
     }
@@ -112,11 +98,10 @@ static uint8_t access_for(unsigned key_flags)
  * requires only one permission for these requests; synod requires both. */
 static bool reads_and_writes(const struct command *c, const struct cmd_args *a)
 {
-    if (is_named_in(c, " xreadgroup xclaim xautoclaim delifeq pfdebug "))
-        return c->flags & CMD_WRITE;
-    if (is_named_in(c, " delex ")) return a->count > 2;
-    for (uint32_t i = 2; i < a->count; i++)
-        if (bytes_equal_nocase(a->v[i], "incr") && is_named_in(c, " zadd ")) return true;
+    if (command_has(c, CMD_READS_AND_WRITES)) return c->flags & CMD_WRITE;
+    if (c->specs == SPECS_DELEX) return a->count > 2;
+    for (uint32_t i = 2; c->specs == SPECS_ZADD && i < a->count; i++)
+        if (bytes_equal_nocase(a->v[i], "incr")) return true;
     return false;
 }
 
@@ -131,11 +116,10 @@ struct acl_key_access acl_required_key_access(const struct command *c, const str
 unsigned acl_required_global_access(const struct command *c)
 {
     if (c->first) return 0;
-    if (is_named_in(c, " snapshot sync monitor slowlog commandlog hotkeys txn "))
-        return ACL_ACCESS_READ | ACL_ACCESS_ALL_DATABASES;
+    if (command_has(c, CMD_REVEALS_ALL_KEYS)) return ACL_ACCESS_READ | ACL_ACCESS_ALL_DATABASES;
     /* A swap could move keys into a database that another selector lets the user read. */
     if (c->fanout == CMD_FANOUT_SWAP) return ACL_ACCESS_READ_WRITE | ACL_ACCESS_ALL_DATABASES;
-    if (is_named_in(c, " job ")) return 0;         /* user_may_use checks the job's spec */
+    if (command_has(c, CMD_CHECKS_ACCESS)) return 0;
     if (c->fanout == CMD_FANOUT_SCATTER) return 0; /* the command checks its own access */
     if (c->fanout == CMD_FANOUT_FLUSH || c->fanout == CMD_FANOUT_DELETE) return ACL_ACCESS_WRITE;
     return c->flags & CMD_WRITE && !(c->flags & CMD_SYSTEM)
@@ -153,9 +137,8 @@ uint64_t acl_required_databases(const struct command *c, const struct cmd_args *
 {
     if (c->kind == CMD_IS_SELECT) return database_bit(a->v[1]);
     uint64_t dbs = c->first || c->fanout || c->flags & CMD_SCANS_KEYSPACE ? 1ull << db : 0;
-    if (is_named_in(c, " move ")) dbs |= database_bit(a->v[2]);
-    for (uint32_t i = 4; i < a->count && is_named_in(c, " copy "); i++)
-        dbs |= database_bit(a->v[i]);
+    if (c->kind == CMD_IS_MOVE) dbs |= database_bit(a->v[2]);
+    for (uint32_t i = 4; i < a->count && c->kind == CMD_IS_COPY; i++) dbs |= database_bit(a->v[i]);
     return dbs;
 }
 
@@ -208,19 +191,22 @@ bool acl_may_be_password(const struct cmd_args *a, uint32_t i)
            names_password(a->v[i - 1]);
 }
 
+static bool is_loggable(const struct command *c, const struct cmd_args *a, uint32_t i)
+{
+    if (!(c->flags & CMD_SECRET)) return true;
+    if (i < (c->parent ? 3u : 1u)) return !has_password(a->v[i]);
+    switch ((enum cmd_redact)c->redact) {
+    case REDACT_ALL: break;
+    case REDACT_CONFIG: return is_loggable_in_config_set(a, i);
+    case REDACT_ACL_RULES: return acl_is_loggable_rule(a->v[i]);
+    case REDACT_MIGRATE: return !follows_auth(a, i);
+    case REDACT_HELLO:
+        return i == 1 ? a->v[i].size == 1 : i == 2 && bytes_equal_nocase(a->v[i], "auth");
+    }
+    return false;
+}
+
 struct bytes acl_redact_argument(const struct command *c, const struct cmd_args *a, uint32_t i)
 {
-    bool loggable = !(c->flags & CMD_SECRET) || i < (c->parent ? 3u : 1u);
-    if (loggable && c->flags & CMD_SECRET) {
-        loggable = !has_password(a->v[i]);
-    } else if (!loggable && is_named_in(c, " config ")) {
-        loggable = is_loggable_in_config_set(a, i);
-    } else if (!loggable && is_named_in(c, " acl ") && strcmp(c->name, "setuser") == 0) {
-        loggable = acl_is_loggable_rule(a->v[i]);
-    } else if (!loggable && is_named_in(c, " migrate ")) {
-        loggable = !follows_auth(a, i);
-    } else if (!loggable && is_named_in(c, " hello ")) {
-        loggable = i == 1 ? a->v[i].size == 1 : i == 2 && bytes_equal_nocase(a->v[i], "auth");
-    }
-    return loggable ? a->v[i] : BYTES("(redacted)");
+    return is_loggable(c, a, i) ? a->v[i] : BYTES("(redacted)");
 }

@@ -1,5 +1,4 @@
 #include "redis/command/admission.h"
-#include "base/array.h"
 #include "redis/internal/participant.h"
 #include "redis/command/scan_txn.h"
 #include "redis/acl/users.h"
@@ -89,16 +88,7 @@ bool admission_runs_when_queued(const struct command *c)
 
 bool admission_runs_after_commit(const struct command *c)
 {
-    static const char *const names[] = {
-        "auth",        "hello",        "subscribe",    "psubscribe",   "ssubscribe",
-        "unsubscribe", "punsubscribe", "sunsubscribe", "config|set",   "config|reset",
-        "acl|setuser", "acl|deluser",  "acl|load",     "debug|digest", "synod|digest"};
-    if (c->flags & CMD_SYSTEM)
-        return c->flags & CMD_LIBRARY || c->kind == CMD_IS_SCRIPT_FLUSH ||
-               c == command_named("bgrewriteaof");
-    for (size_t i = 0; c->flags & CMD_LOCAL && i < COUNT_OF(names); i++)
-        if (c == command_named(names[i])) return true;
-    return false;
+    return command_has(c, CMD_AFTER_COMMIT) || (c->flags & CMD_SYSTEM && c->flags & CMD_LIBRARY);
 }
 
 bool admission_allows_in_multi(const struct command *c)

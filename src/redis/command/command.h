@@ -13,6 +13,7 @@
 
 #include "base/buf.h"
 #include "base/extension.h"
+#include "redis/command/properties.h"
 #include "redis/protocol/reply.h"
 #include "shard/view.h"
 
@@ -95,14 +96,18 @@ enum cmd_flag {
 enum cmd_kind {
     CMD_IS_PLAIN,
     /* Commands that clients send. */
+    CMD_IS_MULTI,
     CMD_IS_EXEC,
+    CMD_IS_BEGIN,
     CMD_IS_COMMIT,
+    CMD_IS_ROLLBACK,
     CMD_IS_WAIT,
     CMD_IS_TRACE,      /* followed by another command */
     CMD_IS_IDEMPOTENT, /* followed by a token and another command */
     CMD_IS_EVAL,
     CMD_IS_EVALSHA,
     CMD_IS_FCALL,
+    CMD_IS_FUNCTION_LOAD,
     CMD_IS_SCRIPT_EXISTS,
     CMD_IS_SCRIPT_FLUSH,
     CMD_IS_SCRIPT_LOAD,
@@ -200,9 +205,14 @@ struct command {
     /* The lowest cluster version (the feature level that all nodes support, ring/ring.h) at which
      * the command may be used; 0 if every supported version has it. */
     uint8_t cluster_version;
-    /* The audit log records it for every user, because like a flush it may delete keys that it does
-     * not name. */
-    bool always_audited;
+    uint32_t traits; /* enum cmd_trait */
+    uint8_t specs;   /* enum cmd_specs */
+    uint8_t emit;    /* enum cmd_emit */
+    uint8_t keymiss; /* enum cmd_keymiss */
+    uint8_t redact;  /* enum cmd_redact */
+    /* The keyspace event for a key that it writes. NULL means the command's name, and "" none. */
+    const char *event;
+    struct cmd_elements elements;
 };
 
 /* One section of the command table: the array of commands that one data type or source file defines
@@ -235,6 +245,11 @@ const struct command *command_at(size_t index); /* The inverse of command_index.
 /* Returns the command with this full name in lower case, such as "get" or "client|id", or NULL if
  * there is none. */
 const struct command *command_named(const char *full_name);
+/* Returns true if the command or its container has one of the traits (enum cmd_trait). */
+static inline bool command_has(const struct command *c, uint32_t traits)
+{
+    return c->traits & traits || (c->parent && command_named(c->parent)->traits & traits);
+}
 #define COMMAND_NAME_MAX 64
 /* Writes the command's full name, such as "get" or "client|id", as a C string. */
 void command_full_name(const struct command *c, char out[COMMAND_NAME_MAX]);

@@ -7,55 +7,6 @@
 #define HEAD_ARGS_MAX    10 /* the name, the key and the options */
 #define ELEMENT_ARGS_MAX 3
 
-struct syntax {
-    const char *name;
-    uint8_t first;       /* The elements begin at this argument, or after further options. */
-    uint8_t step;        /* arguments per element */
-    const char *counter; /* the option that is followed by the number of elements, or NULL */
-    bool has_flags;      /* NX, XX and similar words may precede the elements */
-};
-
-static const struct syntax syntaxes[] = {
-    {"hset", 2, 2},
-    {"hmset", 2, 2},
-    {"hmget", 2, 1},
-    {"hdel", 2, 1},
-    {"hsetex", 2, 2, "fields"},
-    {"hgetex", 2, 1, "fields"},
-    {"hgetdel", 2, 1, "fields"},
-    {"hexpire", 3, 1, "fields"},
-    {"hpexpire", 3, 1, "fields"},
-    {"hexpireat", 3, 1, "fields"},
-    {"hpexpireat", 3, 1, "fields"},
-    {"hpersist", 2, 1, "fields"},
-    {"httl", 2, 1, "fields"},
-    {"hpttl", 2, 1, "fields"},
-    {"hexpiretime", 2, 1, "fields"},
-    {"hpexpiretime", 2, 1, "fields"},
-    {"sadd", 2, 1},
-    {"srem", 2, 1},
-    {"smismember", 2, 1},
-    {"zadd", 2, 2, .has_flags = true},
-    {"zrem", 2, 1},
-    {"zmscore", 2, 1},
-    {"geoadd", 2, 3, .has_flags = true},
-    {"geopos", 2, 1},
-    {"geohash", 2, 1},
-    {"xdel", 2, 1},
-    {"xdelex", 2, 1, "ids"},
-    {"xack", 3, 1},
-    {"xackdel", 3, 1, "ids"},
-    {"xnack", 3, 1, "ids"},
-    {"xclaim", 5, 1},
-};
-
-static const struct syntax *syntax_of(const struct command *c)
-{
-    for (size_t i = 0; i < COUNT_OF(syntaxes) && !c->parent; i++)
-        if (strcmp(c->name, syntaxes[i].name) == 0) return &syntaxes[i];
-    return NULL;
-}
-
 static bool is_flag(struct bytes word)
 {
     static const char *const flags[] = {"nx", "xx", "gt", "lt", "ch"};
@@ -65,7 +16,7 @@ static bool is_flag(struct bytes word)
 }
 
 /* Returns the index of the first element, or a number that is at least a->count. */
-static uint32_t first_element(const struct syntax *s, const struct cmd_args *a)
+static uint32_t first_element(const struct cmd_elements *s, const struct cmd_args *a)
 {
     uint32_t at = s->first;
     while (s->has_flags && at < a->count && is_flag(a->v[at])) at++;
@@ -77,8 +28,9 @@ static uint32_t first_element(const struct syntax *s, const struct cmd_args *a)
 void elements_look_ahead(const struct command *c, struct view *v, const struct cmd_args *a,
                          struct view_mark start)
 {
-    const struct syntax *s = v->miss.ahead.missed_kind == LOOKAHEAD_ELEMENTS ? syntax_of(c) : NULL;
-    uint32_t head = s ? first_element(s, a) : UINT32_MAX;
+    const struct cmd_elements *s = &c->elements;
+    if (v->miss.ahead.missed_kind != LOOKAHEAD_ELEMENTS || !s->step) return;
+    uint32_t head = first_element(s, a);
     if (head >= a->count || head > HEAD_ARGS_MAX) return;
 
     struct bytes arg[HEAD_ARGS_MAX + ELEMENT_ARGS_MAX];

@@ -505,16 +505,16 @@ static void functions(struct view *v, const struct cmd_args *a, struct reply *ou
 
 /* ---- command table ---- */
 
-#define SUB(name, arity, flags, complexity, fn, summary, syntax)                                   \
+#define SUB(name, arity, flags, complexity, fn, summary, syntax, ...)                              \
     {                                                                                              \
         name, "function", arity, CMD_LIBRARY | CMD_NOSCRIPT | (flags), 0, 0, 0, CMD_FANOUT_NONE,   \
-            fn, "scripting", "7.0.0", complexity, summary, syntax                                  \
+            fn, "scripting", "7.0.0", complexity, summary, syntax, __VA_ARGS__                     \
     }
 
 const struct command function_commands[] = {
     {"function", NULL, -2, CMD_CONTAINER | CMD_NOSCRIPT, 0, 0, 0, CMD_FANOUT_NONE, NULL,
      "scripting", "7.0.0", "Depends on subcommand",
-     "Groups the subcommands that manage function libraries", ""},
+     "Groups the subcommands that manage function libraries", "", .traits = CMD_ACL_NOT_READ},
     SUB("delete", 3, CMD_SYSTEM | CMD_WRITE, "O(1)", delete, "Deletes a library and its functions",
         "library-name"),
     SUB("dump", 2, CMD_SYSTEM | CMD_READONLY | CMD_LARGE_REPLY,
@@ -532,7 +532,8 @@ const struct command function_commands[] = {
         "[LIBRARYNAME library-name-pattern] [WITHCODE]"),
     SUB("load", -3, CMD_SYSTEM | CMD_WRITE | CMD_DENYOOM,
         "O(N) where N is the size of all libraries", load,
-        "Stores a library durably for the whole cluster", "[REPLACE] function-code"),
+        "Stores a library durably for the whole cluster", "[REPLACE] function-code",
+        .kind = CMD_IS_FUNCTION_LOAD),
     SUB("restore", -3, CMD_SYSTEM | CMD_WRITE | CMD_DENYOOM,
         "O(N) where N is the number of functions in the payload", restore,
         "Loads the libraries in a payload from FUNCTION DUMP",

@@ -49,69 +49,45 @@ struct key_spec {
 #define REPLACES (KEY_OW | KEY_UPDATE)
 #define TAKES    (KEY_RW | KEY_ACCESS | KEY_DELETE)
 
-/* Each full command name has a space before and after it. A specification with only flags takes its
- * positions from the command's row. */
-static const struct family {
-    const char *commands;
-    struct key_spec spec[SPECS_MAX];
-} families[] = {
-    {" set bitfield ", {{CHANGES | KEY_VARIABLE}}},
-    {" delex ", {{KEY_RW | KEY_DELETE | KEY_VARIABLE}}},
-    {" exists type touch watch strlen hlen llen scard zcard xlen hstrlen hexists sismember "
-     "memory|usage object|encoding object|freq object|idletime object|refcount ",
-     {{KEY_RO}}},
-    {" expire expireat pexpire pexpireat persist setrange hset hmset hsetex hexpire hexpireat "
-     "hpexpire hpexpireat hpersist lset zadd geoadd xadd xack xnack xclaim xsetid xcfgset "
-     "xidmprecord "
-     "xgroup|setid xrestore ",
-     {{KEY_RW | KEY_UPDATE}}},
-    {" append hsetnx linsert lpush lpushx rpush rpushx pfadd sadd xgroup|create "
-     "xgroup|createconsumer ",
-     {{KEY_RW | KEY_INSERT}}},
-    {" hdel lrem ltrim srem zrem zremrangebylex zremrangebyrank zremrangebyscore xautoclaim xdel "
-     "xdelex xtrim xgroup|delconsumer xgroup|destroy ",
-     {{KEY_RW | KEY_DELETE}}},
-    {" xackdel ", {{KEY_RW | KEY_UPDATE | KEY_DELETE}}},
-    {" getdel hgetdel lpop rpop lmpop blpop brpop blmpop spop zpopmax zpopmin zmpop bzpopmax "
-     "bzpopmin bzmpop ",
-     {{TAKES}}},
-    {" pfcount pfdebug ", {{KEY_RW | KEY_ACCESS}}},
-    {" del delifeq unlink ", {{KEY_RM | KEY_DELETE}}},
-    {" mset msetex setex psetex restore restore-asking ", {{REPLACES}}},
-    {" setnx msetnx ", {{KEY_OW | KEY_INSERT}}},
-    {" sdiffstore sinterstore sunionstore ", {ONE(REPLACES, 1), REST(READS, 2)}},
-    {" zdiffstore zinterstore zunionstore ", {ONE(REPLACES, 1), COUNTED(READS, 2)}},
-    {" geosearchstore zrangestore ", {ONE(REPLACES, 1), ONE(READS, 2)}},
-    {" bitop ", {ONE(REPLACES, 2), REST(READS, 3)}},
-    {" pfmerge ", {ONE(KEY_RW | KEY_ACCESS | KEY_INSERT, 1), REST(READS, 2)}},
-    {" copy ", {ONE(READS, 1), ONE(REPLACES, 2)}},
-    {" rename ", {ONE(TAKES, 1), ONE(REPLACES, 2)}},
-    {" renamenx ", {ONE(TAKES, 1), ONE(KEY_OW | KEY_INSERT, 2)}},
-    {" lmove blmove lmovem rpoplpush brpoplpush smove ",
-     {ONE(TAKES, 1), ONE(KEY_RW | KEY_INSERT, 2)}},
-    {" georadius ", {ONE(READS, 1), AFTER(REPLACES, "STORE", 6), AFTER(REPLACES, "STOREDIST", 6)}},
-    {" georadiusbymember ",
-     {ONE(READS, 1), AFTER(REPLACES, "STORE", 5), AFTER(REPLACES, "STOREDIST", 5)}},
-    {" sort ", {ONE(READS, 1), UNKNOWN(READS), UNKNOWN(REPLACES)}},
-    {" sort_ro ", {ONE(READS, 1), UNKNOWN(READS)}},
-    {" xread ", {STREAMS(1)}},
-    {" xreadgroup ", {STREAMS(4)}},
-    {" migrate ", {ONE(TAKES, 3), {TAKES | KEY_INCOMPLETE, SEARCH_RANGE, -2, -1, 1, 0, "KEYS"}}},
-    {" spublish ", {ONE(KEY_NOT_KEY, 1)}},
-    {" ssubscribe sunsubscribe ", {REST(KEY_NOT_KEY, 1)}},
+/* A specification with only flags takes its positions from the command's row. */
+static const struct key_spec specs[SPECS_COUNT][SPECS_MAX] = {
+    [SPECS_INSPECTS] = {{KEY_RO}},
+    [SPECS_UPDATES] = {{KEY_RW | KEY_UPDATE}},
+    [SPECS_INSERTS] = {{KEY_RW | KEY_INSERT}},
+    [SPECS_REMOVES_ELEMENTS] = {{KEY_RW | KEY_DELETE}},
+    [SPECS_UPDATES_AND_REMOVES] = {{KEY_RW | KEY_UPDATE | KEY_DELETE}},
+    [SPECS_TAKES] = {{TAKES}},
+    [SPECS_CACHES] = {{KEY_RW | KEY_ACCESS}},
+    [SPECS_DELETES] = {{KEY_RM | KEY_DELETE}},
+    [SPECS_REPLACES] = {{REPLACES}},
+    [SPECS_CREATES] = {{KEY_OW | KEY_INSERT}},
+    [SPECS_SET] = {{CHANGES | KEY_VARIABLE}},
+    [SPECS_BITFIELD] = {{CHANGES | KEY_VARIABLE}},
+    [SPECS_DELEX] = {{KEY_RW | KEY_DELETE | KEY_VARIABLE}},
+    [SPECS_ZADD] = {{KEY_RW | KEY_UPDATE}},
+    [SPECS_STORES_FROM_ONE] = {ONE(REPLACES, 1), ONE(READS, 2)},
+    [SPECS_STORES_FROM_REST] = {ONE(REPLACES, 1), REST(READS, 2)},
+    [SPECS_STORES_FROM_COUNTED] = {ONE(REPLACES, 1), COUNTED(READS, 2)},
+    [SPECS_MOVES_ELEMENT] = {ONE(TAKES, 1), ONE(KEY_RW | KEY_INSERT, 2)},
+    [SPECS_BITOP] = {ONE(REPLACES, 2), REST(READS, 3)},
+    [SPECS_PFMERGE] = {ONE(KEY_RW | KEY_ACCESS | KEY_INSERT, 1), REST(READS, 2)},
+    [SPECS_COPY] = {ONE(READS, 1), ONE(REPLACES, 2)},
+    [SPECS_RENAME] = {ONE(TAKES, 1), ONE(REPLACES, 2)},
+    [SPECS_RENAMENX] = {ONE(TAKES, 1), ONE(KEY_OW | KEY_INSERT, 2)},
+    [SPECS_GEORADIUS] = {ONE(READS, 1), AFTER(REPLACES, "STORE", 6),
+                         AFTER(REPLACES, "STOREDIST", 6)},
+    [SPECS_GEORADIUS_BY_MEMBER] = {ONE(READS, 1), AFTER(REPLACES, "STORE", 5),
+                                   AFTER(REPLACES, "STOREDIST", 5)},
+    [SPECS_SORT] = {ONE(READS, 1), UNKNOWN(READS), UNKNOWN(REPLACES)},
+    [SPECS_SORT_RO] = {ONE(READS, 1), UNKNOWN(READS)},
+    [SPECS_XREAD] = {STREAMS(1)},
+    [SPECS_XREADGROUP] = {STREAMS(4)},
+    [SPECS_MIGRATE] = {ONE(TAKES, 3), {TAKES | KEY_INCOMPLETE, SEARCH_RANGE, -2, -1, 1, 0, "KEYS"}},
+    [SPECS_SHARD_CHANNEL] = {ONE(KEY_NOT_KEY, 1)},
+    [SPECS_SHARD_CHANNELS] = {REST(KEY_NOT_KEY, 1)},
 };
 
 /* ---- lookup ---- */
-
-static const struct family *find_family(const struct command *c)
-{
-    char word[COMMAND_NAME_MAX + 2] = " ", *end = word + 1;
-    if (c->parent) end = stpcpy(stpcpy(end, c->parent), "|");
-    (void)stpcpy(stpcpy(end, c->name), " ");
-    for (size_t i = 0; i < COUNT_OF(families); i++)
-        if (strstr(families[i].commands, word)) return &families[i];
-    return NULL;
-}
 
 static struct key_spec spec_from_row(const struct command *c, uint16_t flags)
 {
@@ -125,14 +101,13 @@ static struct key_spec spec_from_row(const struct command *c, uint16_t flags)
 /* Fills in the command's specifications and returns their number. */
 static unsigned specs_of(const struct command *c, struct key_spec spec[SPECS_MAX])
 {
-    const struct family *f = find_family(c);
     unsigned count = 0;
-    if (!f) {
+    if (c->specs == SPECS_DEFAULT) {
         spec[0] = spec_from_row(c, c->flags & CMD_WRITE ? CHANGES : READS);
         return c->first > 0;
     }
-    for (; count < SPECS_MAX && f->spec[count].flags; count++) {
-        const struct key_spec *s = &f->spec[count];
+    for (; count < SPECS_MAX && specs[c->specs][count].flags; count++) {
+        const struct key_spec *s = &specs[c->specs][count];
         spec[count] = s->search == SEARCH_FROM_ROW ? spec_from_row(c, s->flags) : *s;
     }
     return count;
@@ -182,8 +157,8 @@ static bool bitfield_writes(const struct cmd_args *a)
 
 static uint16_t variable_flags(const struct command *c, const struct cmd_args *a)
 {
-    if (strcmp(c->name, "set") == 0) return set_reads(a) ? CHANGES : REPLACES;
-    if (strcmp(c->name, "bitfield") == 0) return bitfield_writes(a) ? CHANGES : READS;
+    if (c->specs == SPECS_SET) return set_reads(a) ? CHANGES : REPLACES;
+    if (c->specs == SPECS_BITFIELD) return bitfield_writes(a) ? CHANGES : READS;
     return (a->count > 2 ? KEY_RW : KEY_RM) | KEY_DELETE; /* DELEX */
 }
 

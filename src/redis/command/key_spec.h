@@ -2,7 +2,7 @@
  * the terms of the Redis documentation ("Command key specifications").
  *
  * COMMAND reports them, and ACL derives the permissions that a command needs from their flags.
- * Routing does not use them; it calls command_keys. A command that key_spec.c does not list has one
+ * Routing does not use them; it calls command_keys. A command without `specs` has one
  * specification that is derived from its row, with the flags that need the most permissions. The
  * functions have no state and may run on any thread. */
 #ifndef SYNOD_REDIS_COMMAND_KEY_SPEC_H

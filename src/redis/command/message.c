@@ -117,14 +117,14 @@ static void cmd_spublish(struct view *v, const struct cmd_args *a, struct reply 
         CMD_LOCAL | CMD_NEEDS_CLUSTER | CMD_SUBSCRIBED_OK | CMD_NOBEGIN | CMD_NOSCRIPT |           \
             CMD_FENCE,                                                                             \
         NULL, since, "O(N) where N is the number of names", summary, syntax, __VA_ARGS__)
-#define PUBSUB(name, arity, since, summary, syntax)                                                \
+#define PUBSUB(name, arity, since, summary, syntax, ...)                                           \
     ROW(name, "pubsub", arity, CMD_LOCAL | CMD_SCRIPT_OK, NULL, since,                             \
-        "O(N) where N is the number of names", summary, syntax)
+        "O(N) where N is the number of names", summary, syntax, __VA_ARGS__)
 
 const struct command message_commands[] = {
     SUBSCRIPTION("psubscribe", -2, "2.0.0",
                  "Subscribes to the channels that match the given patterns",
-                 "pattern [pattern ...]", .kind = CMD_IS_PSUBSCRIBE),
+                 "pattern [pattern ...]", .kind = CMD_IS_PSUBSCRIBE, .traits = CMD_AFTER_COMMIT),
     ROW("publish", NULL, 3, CMD_PUBLISH | CMD_FAST, cmd_publish, "2.0.0",
         "O(N + M) for N subscribers and M patterns",
         "Sends a message to a channel's subscribers on all nodes, and returns their number",
@@ -132,7 +132,8 @@ const struct command message_commands[] = {
     ROW("pubsub", NULL, -2, CMD_LOCAL | CMD_CONTAINER, NULL, "2.8.0", "Depends on subcommand",
         "Groups the subcommands that inspect subscriptions", ""),
     PUBSUB("channels", -2, "2.8.0", "Returns the channels that have subscribers", "[pattern]"),
-    PUBSUB("help", 2, "6.2.0", "Returns the syntax and summary of each subcommand", ""),
+    PUBSUB("help", 2, "6.2.0", "Returns the syntax and summary of each subcommand", "",
+           .traits = CMD_ACL_NOT_GROUP),
     PUBSUB("numpat", 2, "2.8.0", "Returns the number of patterns that have subscribers", ""),
     PUBSUB("numsub", -2, "2.8.0", "Returns the number of subscribers of each given channel",
            "[channel [channel ...]]"),
@@ -143,23 +144,25 @@ const struct command message_commands[] = {
            "[shardchannel [shardchannel ...]]"),
     SUBSCRIPTION("punsubscribe", -1, "2.0.0",
                  "Unsubscribes from the given patterns, or from all patterns",
-                 "[pattern [pattern ...]]"),
+                 "[pattern [pattern ...]]", .traits = CMD_AFTER_COMMIT),
     ROW("spublish", NULL, 3, CMD_PUBLISH | CMD_FAST, cmd_spublish, "7.0.0",
         "O(N) for N subscribers",
         "Sends a message to a shard channel's subscribers, and returns their number",
-        "shardchannel message"),
+        "shardchannel message", .specs = SPECS_SHARD_CHANNEL),
     SUBSCRIPTION("ssubscribe", -2, "7.0.0",
                  "Subscribes to shard channels, which may belong to any slots, through any node",
-                 "shardchannel [shardchannel ...]", .kind = CMD_IS_SUBSCRIBE),
+                 "shardchannel [shardchannel ...]", .kind = CMD_IS_SUBSCRIBE,
+                 .specs = SPECS_SHARD_CHANNELS, .traits = CMD_AFTER_COMMIT),
     SUBSCRIPTION(
         "subscribe", -2, "2.0.0",
         "Subscribes to channels, and replies once all reachable nodes know of the subscription",
-        "channel [channel ...]", .kind = CMD_IS_SUBSCRIBE),
+        "channel [channel ...]", .kind = CMD_IS_SUBSCRIBE, .traits = CMD_AFTER_COMMIT),
     SUBSCRIPTION("sunsubscribe", -1, "7.0.0",
                  "Unsubscribes from the given shard channels, or from all shard channels",
-                 "[shardchannel [shardchannel ...]]"),
+                 "[shardchannel [shardchannel ...]]", .specs = SPECS_SHARD_CHANNELS,
+                 .traits = CMD_AFTER_COMMIT),
     SUBSCRIPTION("unsubscribe", -1, "2.0.0",
                  "Unsubscribes from the given channels, or from all channels",
-                 "[channel [channel ...]]"),
+                 "[channel [channel ...]]", .traits = CMD_AFTER_COMMIT),
 };
 const size_t message_command_count = COUNT_OF(message_commands);

@@ -3,6 +3,7 @@
 #include "redis/command/notify.h"
 #include "base/array.h"
 #include "redis/acl/user.h"
+#include "redis/command/key_spec.h"
 #include "redis/encoding/stream_rows.h"
 #include "redis/internal/job.h"
 #include "shard/key_layout.h"
@@ -200,8 +201,7 @@ struct notification {
     const struct command *c;
     const struct cmd_args *a;
     char class;
-    const char *event;               /* the event for a key that was written; "" for none */
-    char word[COMMAND_NAME_MAX + 2]; /* the command's name between spaces */
+    const char *event; /* the event for a key that was written; "" for none */
 };
 
 static bool has_arg(const struct cmd_args *a, uint32_t from, const char *word)
@@ -211,17 +211,6 @@ static bool has_arg(const struct cmd_args *a, uint32_t from, const char *word)
     return false;
 }
 
-/* Returns true if the command is in `names`, a list with a space around each name. */
-static bool is_one_of(const struct notification *t, const char *names)
-{
-    return strstr(names, t->word) != NULL;
-}
-
-/* These commands replace the value of their first key by a result computed from the other keys. */
-#define STORES                                                                                     \
-    " sinterstore sunionstore sdiffstore zinterstore zunionstore zdiffstore zrangestore "          \
-    "geosearchstore "
-
 static bool is_stored_by_sort(const struct cmd_args *a, struct bytes key)
 {
     for (uint32_t i = 2; i + 1 < a->count; i++)
@@ -230,36 +219,39 @@ static bool is_stored_by_sort(const struct cmd_args *a, struct bytes key)
     return false;
 }
 
+/* The destination is read only if it is also a source. */
+static bool is_source(const struct command *c, const struct cmd_args *a, struct bytes key)
+{
+    uint32_t destination = (uint32_t)key_spec_range(c).first;
+    if (!bytes_equal(key, a->v[destination])) return true;
+    for (uint32_t i = destination + 1; i < a->count; i++)
+        if (bytes_equal(key, a->v[i])) return true;
+    return false;
+}
+
 /* Returns true if the command reads this key, so that its absence is a key miss. */
 static bool reads(const struct notification *t, struct bytes key)
 {
-    if (t->c->flags & CMD_READONLY)
-        return !is_one_of(
-            t, " object-encoding object-refcount object-freq object-idletime memory-usage ");
-    if (is_one_of(t, " getdel getex getset pfmerge xack xackdel xclaim xautoclaim ")) return true;
-    if (is_one_of(t, " delex ")) return t->a->count > 2;
-    if (is_one_of(t, " set ")) return has_arg(t->a, 3, "get");
-    if (is_one_of(t, " bitfield ")) return !has_arg(t->a, 2, "set") && !has_arg(t->a, 2, "incrby");
-    if (is_one_of(t, " georadius georadiusbymember copy ")) return bytes_equal(key, t->a->v[1]);
-    if (is_one_of(t, " sort ")) return !is_stored_by_sort(t->a, key);
-    if (!is_one_of(t, " bitop" STORES)) return false;
-    /* The destination is read only if it is also a source. */
-    uint32_t destination = is_one_of(t, " bitop ") ? 2 : 1;
-    if (!bytes_equal(key, t->a->v[destination])) return true;
-    for (uint32_t i = destination + 1; i < t->a->count; i++)
-        if (bytes_equal(key, t->a->v[i])) return true;
-    return false;
+    switch ((enum cmd_keymiss)t->c->keymiss) {
+    case KEYMISS_DEFAULT: break;
+    case KEYMISS_NONE: return false;
+    case KEYMISS_ALL: return true;
+    case KEYMISS_FIRST: return bytes_equal(key, t->a->v[1]);
+    case KEYMISS_SOURCES: return is_source(t->c, t->a, key);
+    case KEYMISS_SET: return has_arg(t->a, 3, "get");
+    case KEYMISS_BITFIELD: return !has_arg(t->a, 2, "set") && !has_arg(t->a, 2, "incrby");
+    case KEYMISS_DELEX: return t->a->count > 2;
+    case KEYMISS_SORT: return !is_stored_by_sort(t->a, key);
+    }
+    return t->c->flags & CMD_READONLY;
 }
 
 /* Emits the events that tell whether a written key is new or has lost its old value. */
 static void emit_replacement(const struct notification *t, unsigned changes, struct bytes key)
 {
-    static const char replacing[] =
-        " set setex psetex getset mset msetnx msetex bitop sort georadius "
-        "georadiusbymember copy rename" STORES;
     if (changes & EVENT_NEW)
         notify_publish(t->v, 'n', "new", key);
-    else if (changes & EVENT_WROTE && is_one_of(t, replacing))
+    else if (changes & EVENT_WROTE && command_has(t->c, CMD_OVERWRITES))
         notify_publish(t->v, 'o', "overwritten", key);
     if (changes & EVENT_RETYPED) notify_publish(t->v, 'c', "type_changed", key);
 }
@@ -289,7 +281,7 @@ static void emit_each(struct notification *t)
     struct fact f;
     for (struct reader r = reader_of(buf_bytes(&t->v->event_facts)); fact_next(&r, &f);) {
         if (f.changes & FIELD_CHANGES) continue;
-        bool again = f.changes & changes & EVENT_WROTE && is_one_of(t, " mset msetnx msetex ");
+        bool again = f.changes & changes & EVENT_WROTE && t->c->emit == EMIT_EACH_WRITE;
         if (again || !bytes_equal(f.name, key)) {
             emit_key(t, changes, key);
             changes = 0;
@@ -328,7 +320,7 @@ static void emit_transfer(struct notification *t)
 {
     struct view *v = t->v;
     struct pair p = pair_of(t);
-    struct bytes to = t->a->v[is_one_of(t, " move ") ? 1 : 2];
+    struct bytes to = t->a->v[t->c->kind == CMD_IS_MOVE ? 1 : 2];
     uint8_t db = v->db;
     char name[16];
     if (!p.to) return emit_each(t);
@@ -404,6 +396,7 @@ static void emit_increx(struct notification *t)
 static void emit_job_output(struct notification *t)
 {
     enum job_into type = job_published_type(t->a);
+    t->class = '$';
     if (type == JOB_INTO_JSON) t->class = 'd', t->event = "json.set";
     if (type == JOB_INTO_HASH) t->class = 'h', t->event = "hset";
     emit_each(t);
@@ -434,42 +427,6 @@ static void emit_hash(struct notification *t)
     emit_key(t, changes & EVENT_DELETED, t->a->v[1]);
 }
 
-/* By default, an event has the name of its command and the class of its data type. This table lists
- * the exceptions. */
-static const struct event_rule {
-    const char *commands, *event;
-    char class;
-    void (*emit)(struct notification *t);
-} event_rules[] = {
-    {" setnx setex psetex getset mset msetnx msetex bitop ", "set"},
-    {" synod-job-publish ", "set", '$', emit_job_output},
-    {" incr decr decrby ", "incrby"},
-    {" increx ", .emit = emit_increx},
-    {" bitfield ", "setbit"},
-    {" pfmerge ", "pfadd"},
-    {" hmset hsetnx hsetex ", "hset"},
-    {" lpushx ", "lpush"},
-    {" rpushx ", "rpush"},
-    {" blpop ", "lpop"},
-    {" brpop ", "rpop"},
-    {" lmove blmove lmovem rpoplpush brpoplpush ", .emit = emit_lmove},
-    {" lmpop blmpop zmpop bzmpop ", .emit = emit_mpop},
-    {" sort ", "sortstore", 'l'},
-    {" smove ", .emit = emit_smove},
-    {" zadd ", .emit = emit_zadd},
-    {" zincrby ", "zincr"},
-    {" bzpopmin ", "zpopmin"},
-    {" bzpopmax ", "zpopmax"},
-    {" geoadd ", "zadd"},
-    {" georadius georadiusbymember ", "georadiusstore"},
-    {" pfcount pfdebug xack xclaim xautoclaim xreadgroup xtrim xgroup-createconsumer ", ""},
-    {" xdelex xackdel xnack xcfgset xidmprecord ", ""},
-    {" json.forget ", "json.del"},
-    {" restore ", .emit = emit_restore},
-    {" copy move rename ", .emit = emit_transfer},
-    {" renamenx ", "rename", .emit = emit_transfer},
-};
-
 static char class_of(const struct command *c)
 {
     static const char *const types[] = {"$string", "$bitmap", "$hyperloglog", "hhash",
@@ -483,16 +440,24 @@ static char class_of(const struct command *c)
 static void emit_events(const struct command *c, struct view *v, const struct cmd_args *a)
 {
     char name[COMMAND_NAME_MAX];
-    struct notification t = {v, c, a};
-    struct event_rule n = {0};
-    command_full_name(c, name);
-    if (c->parent) name[strlen(c->parent)] = '-';
-    snprintf(t.word, sizeof t.word, " %s ", name);
-    for (size_t i = 0; i < COUNT_OF(event_rules) && !n.commands; i++)
-        if (is_one_of(&t, event_rules[i].commands)) n = event_rules[i];
-    t.class = n.class ? n.class : class_of(c);
-    t.event = n.event ? n.event : name;
-    (n.emit ? n.emit : t.class == 'h' ? emit_hash : emit_each)(&t);
+    struct notification t = {v, c, a, class_of(c), c->event ? c->event : c->name};
+    if (c->parent && !c->event) {
+        snprintf(name, sizeof name, "%s-%s", c->parent, c->name);
+        t.event = name;
+    }
+    switch ((enum cmd_emit)c->emit) {
+    case EMIT_DEFAULT: return t.class == 'h' ? emit_hash(&t) : emit_each(&t);
+    case EMIT_EACH_WRITE: return emit_each(&t);
+    case EMIT_TRANSFER: return emit_transfer(&t);
+    case EMIT_INCREX: return emit_increx(&t);
+    case EMIT_JOB_OUTPUT: return emit_job_output(&t);
+    case EMIT_LMOVE: return emit_lmove(&t);
+    case EMIT_MPOP: return emit_mpop(&t);
+    case EMIT_RESTORE: return emit_restore(&t);
+    case EMIT_SMOVE: return emit_smove(&t);
+    case EMIT_SORT: t.class = 'l'; return emit_each(&t);
+    case EMIT_ZADD: return emit_zadd(&t);
+    }
 }
 
 void notify_run(const struct command *c, struct view *v, const struct cmd_args *a,

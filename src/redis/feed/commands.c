@@ -273,7 +273,7 @@ const struct command feed_commands[] = {
      .first = 2, .last = 2, .step = 1, .fn = feed_copy, .group = "server", .since = "synod 0.12",
      .complexity = "O(N) where N is the size of the reply",
      .summary = "Returns commands that rebuild a key, and marks their place in feeds with COMMANDS",
-     .syntax = "key token cursor bytes"},
+     .syntax = "key token cursor bytes", .traits = CMD_ACL_NOT_WRITE},
     {"list", "feed", 2, CMD_READONLY | CMD_SYSTEM | CMD_ADMIN | CMD_NOSCRIPT, .fn = feed_list,
      .group = "server", .since = "synod 0.10", .complexity = "O(1)",
      .summary = "Returns the names of the change feeds", .syntax = ""},

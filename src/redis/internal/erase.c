@@ -529,7 +529,7 @@ const struct command erase_commands[] = {
      .fn = cmd_bgrewriteaof, .group = "server", .since = "1.0.0",
      .complexity = "O(1); reads all keys in the background",
      .summary = "Starts to erase deleted data from the disks of all nodes, at most once a day",
-     .syntax = ""},
+     .syntax = "", .traits = CMD_AFTER_COMMIT},
     {"erase", "synod", -2, CMD_SYSTEM | CMD_WRITE | CMD_ADMIN | CMD_NOSCRIPT, .fn = cmd_erase,
      .group = "cluster", .since = "synod 0.12",
      .complexity = "O(1); reads all keys in the background",

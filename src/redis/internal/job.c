@@ -820,10 +820,10 @@ bool job_needs_disk_space(const struct command *c, const struct cmd_args *a)
     return c->fn == job_write && (arg_is(a, 2, "new") || arg_is(a, 2, "stage"));
 }
 
-#define JOB(name, arity, flags, first, last, step, fn, summary)                                    \
+#define JOB(name, arity, flags, first, last, step, fn, summary, ...)                               \
     {                                                                                              \
         name, "synod", arity, CMD_INTERNAL | CMD_NOSCRIPT | (flags), first, last, step,            \
-            CMD_FANOUT_NONE, fn, "cluster", "synod 0.1", "O(1)", summary, ""                       \
+            CMD_FANOUT_NONE, fn, "cluster", "synod 0.1", "O(1)", summary, "", __VA_ARGS__          \
     }
 
 const struct command job_commands[] = {
@@ -831,7 +831,8 @@ const struct command job_commands[] = {
         "Changes the stored state of jobs: NEW, OWN, RECORD, NEWS, STAGE, UNSTAGE, CLEAN, CANCEL, "
         "FORGET"),
     JOB("job-publish", -6, CMD_WRITE | CMD_DENYOOM, PUBLISH_FIRST, -1, 2, job_publish,
-        "Writes the output of a job to keys, exactly once"),
+        "Writes the output of a job to keys, exactly once", .event = "set",
+        .emit = EMIT_JOB_OUTPUT),
     JOB("job-read", -3, CMD_SYSTEM | CMD_READONLY, 0, 0, 0, job_read,
         "Reads the stored state of jobs: LIVE, LIST, GET, STAGED"),
 };

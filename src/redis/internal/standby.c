@@ -230,7 +230,7 @@ static bool parse_request(const struct cmd_args *a, struct standby_request *r)
     return true;
 }
 
-static void standby_request(struct view *v, const struct cmd_args *a, struct reply *out)
+void standby_request(struct view *v, const struct cmd_args *a, struct reply *out)
 {
     struct standby_request r;
     if (!parse_request(a, &r)) return reply_error(out, ERR_BAD);

@@ -133,4 +133,7 @@ struct standby_request {
  * follow_lock(0). Returns false, having written nothing, after a cache miss or an error reply. */
 bool standby_request_apply(struct view *v, const struct standby_request *r, struct reply *out);
 
+/* Implements SYNOD STANDBY-REQUEST. */
+void standby_request(struct view *v, const struct cmd_args *a, struct reply *out);
+
 #endif

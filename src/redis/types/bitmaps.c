@@ -398,10 +398,10 @@ static void bits_bitop(struct view *v, const struct cmd_args *a, struct reply *o
 
 /* ---- command table ---- */
 
-#define BITS(name, arity, flags, first, last, fn, since, complexity, summary, syntax)              \
+#define BITS(name, arity, flags, first, last, fn, since, complexity, summary, syntax, ...)         \
     {                                                                                              \
         name, NULL, arity, flags, first, last, 1, CMD_FANOUT_NONE, fn, "bitmap", since,            \
-            complexity, summary, syntax                                                            \
+            complexity, summary, syntax, __VA_ARGS__                                               \
     }
 
 const struct command bits_commands[] = {
@@ -412,7 +412,8 @@ const struct command bits_commands[] = {
          "O(1) for each operation",
          "Reads and changes any number of integer fields of up to 64 bits within a string",
          "key [GET encoding offset] [SET encoding offset value] "
-         "[INCRBY encoding offset increment] [OVERFLOW <WRAP | SAT | FAIL>]"),
+         "[INCRBY encoding offset increment] [OVERFLOW <WRAP | SAT | FAIL>]",
+         .specs = SPECS_BITFIELD, .event = "setbit", .keymiss = KEYMISS_BITFIELD),
     BITS("bitfield_ro", -2, CMD_READONLY | CMD_FAST, 1, 1, bitfield_ro_command, "6.0.0",
          "O(1) for each operation",
          "Reads any number of integer fields of up to 64 bits within a string",
@@ -420,7 +421,9 @@ const struct command bits_commands[] = {
     BITS("bitop", -4, CMD_WRITE | CMD_DENYOOM, 2, -1, bits_bitop, "2.6.0",
          "O(N) where N is the total length of the strings",
          "Applies a bitwise operation to strings and stores the result",
-         "<AND | OR | XOR | NOT | DIFF | DIFF1 | ANDOR | ONE> destkey key [key ...]"),
+         "<AND | OR | XOR | NOT | DIFF | DIFF1 | ANDOR | ONE> destkey key [key ...]",
+         .specs = SPECS_BITOP, .event = "set", .keymiss = KEYMISS_SOURCES,
+         .traits = CMD_OVERWRITES),
     BITS("bitpos", -3, CMD_READONLY, 1, 1, bits_bitpos, "2.8.7",
          "O(N) where N is the number of bytes searched",
          "Returns the offset of the first bit that is 1, or of the first that is 0",

@@ -223,7 +223,8 @@ const struct command dump_commands[] = {
      .complexity = "O(N log N) where N is the size of the value",
      .summary = "Creates a key from the output of DUMP on synod, Redis or Valkey",
      .syntax = "key ttl serialized-value [REPLACE] [ABSTTL] [IDLETIME seconds] [FREQ frequency]",
-     .kind = CMD_IS_RESTORE},
+     .kind = CMD_IS_RESTORE, .specs = SPECS_REPLACES, .emit = EMIT_RESTORE,
+     .traits = CMD_ACL_DANGEROUS},
     {"xrestore", NULL, -6, CMD_WRITE | CMD_DENYOOM, .first = 1, .last = 1, .step = 1,
      .group = "stream", .fn = stream_restore, .since = "synod 0.9", .complexity = "O(log N)",
      .summary =
@@ -232,6 +233,7 @@ const struct command dump_commands[] = {
          "key <STREAM last-id max-deleted-id entries-added | GROUP group last-id entries-read "
          "| CONSUMER group consumer seen-ms active-ms | PENDING group id delivered-ms "
          "deliveries [consumer] | TOKEN producer token id | IDMP seconds max-size added "
-         "duplicates>"},
+         "duplicates>",
+     .specs = SPECS_UPDATES},
 };
 const size_t dump_command_count = COUNT_OF(dump_commands);

@@ -442,25 +442,28 @@ static void hll_pfdebug(struct view *v, const struct cmd_args *a, struct reply *
 
 /* ---- command table ---- */
 
-#define HLL(name, arity, flags, first, last, fn, since, complexity, summary, syntax)               \
+#define HLL(name, arity, flags, first, last, fn, since, complexity, summary, syntax, ...)          \
     {                                                                                              \
         name, NULL, arity, flags, first, last, 1, CMD_FANOUT_NONE, fn, "hyperloglog", since,       \
-            complexity, summary, syntax                                                            \
+            complexity, summary, syntax, __VA_ARGS__                                               \
     }
 
 const struct command hll_commands[] = {
     HLL("pfadd", -2, CMD_WRITE | CMD_DENYOOM | CMD_FAST, 1, 1, hll_pfadd, "2.8.9",
         "O(1) for each element",
         "Adds elements to a HyperLogLog, and returns 1 if its estimate may have changed",
-        "key [element [element ...]]"),
+        "key [element [element ...]]", .specs = SPECS_INSERTS),
     HLL("pfcount", -2, CMD_READONLY | CMD_PAUSED, 1, -1, hll_pfcount, "2.8.9",
         "O(N) where N is the number of keys",
-        "Estimates the number of distinct elements in the union of HyperLogLogs", "key [key ...]"),
+        "Estimates the number of distinct elements in the union of HyperLogLogs", "key [key ...]",
+        .specs = SPECS_CACHES, .event = ""),
     HLL("pfdebug", 3, CMD_WRITE | CMD_DENYOOM | CMD_ADMIN, 2, 2, hll_pfdebug, "2.8.9", "O(1)",
         "Inspects or converts the internal encoding of a HyperLogLog",
-        "<GETREG | DECODE | ENCODING | TODENSE> key"),
+        "<GETREG | DECODE | ENCODING | TODENSE> key", .specs = SPECS_CACHES, .event = "",
+        .traits = CMD_READS_AND_WRITES),
     HLL("pfmerge", -2, CMD_WRITE | CMD_DENYOOM, 1, -1, hll_pfmerge, "2.8.9",
         "O(N) where N is the number of keys", "Merges HyperLogLogs into a destination key",
-        "destkey [sourcekey [sourcekey ...]]"),
+        "destkey [sourcekey [sourcekey ...]]", .specs = SPECS_PFMERGE, .event = "pfadd",
+        .keymiss = KEYMISS_ALL),
 };
 const size_t hll_command_count = COUNT_OF(hll_commands);

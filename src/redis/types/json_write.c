@@ -676,11 +676,11 @@ EDIT(arrtrim, arrtrim(e, a))
 
 #define ADDS    (CMD_WRITE | CMD_DENYOOM)
 #define REMOVES CMD_WRITE
-#define WRITES(name, function, arity, flags, summary_text, syntax_text)                            \
+#define WRITES(name, function, arity, flags, summary_text, syntax_text, ...)                       \
     {                                                                                              \
         "json." name, NULL, arity, flags, JSON_KEY,                                                \
             .fn = function, .complexity = "O(N) where N is the size of the document",              \
-            .summary = summary_text, .syntax = syntax_text                                         \
+            .summary = summary_text, .syntax = syntax_text, __VA_ARGS__                            \
     }
 
 const struct command json_write_commands[] = {
@@ -696,7 +696,7 @@ const struct command json_write_commands[] = {
            "key [path]"),
     WRITES("del", cmd_del, -2, REMOVES, "Deletes values from a document", "key [path]"),
     WRITES("forget", cmd_del, -2, REMOVES, "Deletes values from a document, like JSON.DEL",
-           "key [path]"),
+           "key [path]", .event = "json.del"),
     WRITES("merge", cmd_merge, 4, ADDS, "Applies a merge patch (RFC 7386) to a document",
            "key path json"),
     {"json.mset", NULL, -4, ADDS, .first = 1, .last = -1, .step = 3, JSON_ROW, .fn = cmd_mset,

@@ -390,11 +390,14 @@ const struct command sort_commands[] = {
      .complexity = "O(N log N) where N is the number of elements",
      .summary = "Sorts a list, set or sorted set by its elements or by other keys, which may be in "
                 "any slot. GET may be repeated",
-     .syntax = SYNTAX "[ALPHA] [STORE destination]", .keys = find_keys},
+     .syntax = SYNTAX "[ALPHA] [STORE destination]", .keys = find_keys, .specs = SPECS_SORT,
+     .event = "sortstore", .emit = EMIT_SORT, .keymiss = KEYMISS_SORT,
+     .traits = CMD_OVERWRITES | CMD_ACL_COLLECTIONS | CMD_ACL_DANGEROUS | CMD_ACL_NOT_GROUP},
     {"sort_ro", NULL, -2, CMD_READONLY | CMD_UNDECLARED_KEYS, .first = 1, .last = 1, .step = 1,
      .group = "generic", .fn = cmd_sort_ro, .since = "7.0.0",
      .complexity = "O(N log N) where N is the number of elements",
      .summary = "Sorts like SORT, but is read-only and has no STORE option",
-     .syntax = SYNTAX "[ALPHA]"},
+     .syntax = SYNTAX "[ALPHA]", .specs = SPECS_SORT_RO,
+     .traits = CMD_ACL_COLLECTIONS | CMD_ACL_DANGEROUS | CMD_ACL_NOT_GROUP},
 };
 const size_t sort_command_count = COUNT_OF(sort_commands);

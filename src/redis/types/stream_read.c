@@ -425,7 +425,8 @@ const struct command stream_read_commands[] = {
     {"xread", NULL, -4, CMD_READONLY, KEYS, .fn = cmd_xread, .blocks_on = 's', .since = "5.0.0",
      .complexity = "O(log N + M) where M is the number of entries returned",
      .summary = "Returns the entries after given ids in one or more streams, optionally blocking",
-     .syntax = "[COUNT count] [BLOCK milliseconds] STREAMS key [key ...] id [id ...]"},
+     .syntax = "[COUNT count] [BLOCK milliseconds] STREAMS key [key ...] id [id ...]",
+     .specs = SPECS_XREAD},
     {"xreadgroup", NULL, -7, CMD_WRITE, KEYS, .fn = cmd_xreadgroup, .blocks_on = 'g',
      .since = "5.0.0",
      .complexity = "O(M log N) where M is the number of entries returned; CLAIM also reads all "
@@ -434,6 +435,7 @@ const struct command stream_read_commands[] = {
                 "optionally blocking",
      .syntax = "GROUP group consumer [COUNT count] [BLOCK milliseconds] [CLAIM min-idle-time] "
                "[NOACK] STREAMS key [key "
-               "...] id [id ...]"},
+               "...] id [id ...]",
+     .specs = SPECS_XREADGROUP, .event = "", .traits = CMD_READS_AND_WRITES},
 };
 const size_t stream_read_command_count = COUNT_OF(stream_read_commands);

@@ -411,7 +411,8 @@ const struct command zmerge_commands[] = {
     {"zdiffstore", NULL, -4, STORED, .fn = cmd_zdiffstore, .since = "6.2.0",
      .complexity = DIFF_COST,
      .summary = "Stores the members of the first sorted set that are in none of the others",
-     .syntax = "destination numkeys key [key ...]"},
+     .syntax = "destination numkeys key [key ...]", .specs = SPECS_STORES_FROM_COUNTED,
+     .keymiss = KEYMISS_SOURCES, .traits = CMD_OVERWRITES},
     {"zinter", NULL, -3, KEYS, .fn = cmd_zinter, .since = "6.2.0", .complexity = INTER_COST,
      .summary = "Returns the intersection of sorted sets",
      .syntax =
@@ -423,7 +424,8 @@ const struct command zmerge_commands[] = {
     {"zinterstore", NULL, -4, STORED, .fn = cmd_zinterstore, .since = "2.0.0",
      .complexity = INTER_COST, .summary = "Stores the intersection of sorted sets",
      .syntax = "destination numkeys key [key ...] [WEIGHTS weight [weight ...]] "
-               "[AGGREGATE <SUM|MIN|MAX|COUNT>]"},
+               "[AGGREGATE <SUM|MIN|MAX|COUNT>]",
+     .specs = SPECS_STORES_FROM_COUNTED, .keymiss = KEYMISS_SOURCES, .traits = CMD_OVERWRITES},
     {"zunion", NULL, -3, KEYS, .fn = cmd_zunion, .since = "6.2.0", .complexity = UNION_COST,
      .summary = "Returns the union of sorted sets",
      .syntax =
@@ -432,6 +434,7 @@ const struct command zmerge_commands[] = {
     {"zunionstore", NULL, -4, STORED, .fn = cmd_zunionstore, .since = "2.0.0",
      .complexity = UNION_COST, .summary = "Stores the union of sorted sets",
      .syntax = "destination numkeys key [key ...] [WEIGHTS weight [weight ...]] "
-               "[AGGREGATE <SUM|MIN|MAX|COUNT>]"},
+               "[AGGREGATE <SUM|MIN|MAX|COUNT>]",
+     .specs = SPECS_STORES_FROM_COUNTED, .keymiss = KEYMISS_SOURCES, .traits = CMD_OVERWRITES},
 };
 const size_t zmerge_command_count = COUNT_OF(zmerge_commands);

@@ -515,7 +515,7 @@ static void on_read(void *ctx, struct parsed_reply got)
 
 void promotion_note_command(struct node *n, const struct command *cmd)
 {
-    if (cmd->fn != role_set && strcmp(cmd->name, "standby-request") != 0) return;
+    if (cmd->fn != role_set && cmd->fn != standby_request) return;
     leader_of(n)->read_at = 0;
     node_schedule_tick(n, 0);
 }
