@@ -5,6 +5,7 @@ node_sources = files(
   'wire/code_table.c',
   'wire/identity.c',
   'wire/peer_auth.c',
+  'wire/refusal.c',
   'wire/shared_buf.c',
   'wire/wire.c',
   'core/clock.c',

@@ -1479,7 +1479,9 @@ TEST(a_peer_without_a_handshake_can_run_no_command)
         if (kind == 1) buf_printf(&text, "GET / HTTP/1.1\r\n\r\n");
         if (kind == 2) reply_frame(&text, 1);
         if (kind == 3) { /* the beginning of a 90 MiB frame */
-            wire_put_text(&text, WIRE_HELLO, "x");
+            size_t hello_at = wire_begin(&text, WIRE_HELLO);
+            buf_u8(&text, 'x');
+            wire_end(&text, hello_at);
             text.data[3] = 5, text.data[2] = 0xa0;
             memset(buf_reserve(&text, 100000), 0, 100000);
             text.size += 100000;

@@ -18,6 +18,7 @@
 
 #include "node/router/request.h"
 #include "ring/layout.h"
+#include "node/wire/refusal.h"
 
 /* Callbacks from the cluster module into the modules above it. */
 struct cluster_hooks {
@@ -252,7 +253,7 @@ void rollback_reject_peer(struct node *n, struct io_conn *c, struct peer *p,
  * Arranges a restart and returns true in two cases: this node's disk has reverted to an older
  * state, or this node was rejected as an initial member but can join through a seed instead.
  * Returns false for any other rejection. */
-bool rollback_on_rejected(struct node *n, struct peer *p, const char *text);
+bool rollback_on_rejected(struct node *n, struct peer *p, const struct refusal *why);
 /* Saves another node's data directory id and incarnation (the id of its current process run), taken
  * from its handshake, in this node's identity file. This lets this node detect later that the other
  * node's disk was lost or reverted. `disk` is the directory id known so far, or 0. If anything

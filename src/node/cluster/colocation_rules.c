@@ -70,7 +70,7 @@ bool colocation_accepts_peer(struct node *n, struct io_conn *c, const struct wir
              "nodes %u and %u have different colocation rules; start all initial nodes with the "
              "same --colocate option. Node %u has: %s",
              h->node, n->identity.node, n->identity.node, colocation_name(rules));
-    wire_put_text(io_conn_out(c), WIRE_REFUSE, text);
+    refusal_put(io_conn_out(c), REFUSAL_OTHER, text);
     if (handshake_may_warn(n))
         node_log(n, LOG_LEVEL_WARN, "rejected the peer connection from %s: %s", c->peer, text);
     return false;

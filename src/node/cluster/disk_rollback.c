@@ -13,11 +13,6 @@
 
 #define AHEAD_EXCESS_MS_MAX 60000 /* of the saved data_ahead_ms over the true one */
 
-/* Prefixes of the rejection that is sent to a rolled-back node. SPARED means that its groups can
- * continue without it. */
-#define PREFIX_PAST   "PAST "
-#define PREFIX_SPARED "SPARED "
-
 static struct identity_claim claim_of(const struct wire_hello *h)
 {
     return (struct identity_claim){h->node, h->incarnation, h->history.id, h->wal_end};
@@ -172,10 +167,10 @@ void rollback_reject_peer(struct node *n, struct io_conn *c, struct peer *p,
     if (identity_note_rejection(&n->identity, &claim, p->wal_synced)) identity_save_async(n);
     bool replaceable = is_replaceable(n, p->id);
     snprintf(text, sizeof text,
-             "%snode %u has lost acknowledged writes: its disk was restored from an old copy or is "
+             "node %u has lost acknowledged writes: its disk was restored from an old copy or is "
              "faulty",
-             replaceable ? PREFIX_SPARED : PREFIX_PAST, p->id);
-    wire_put_text(io_conn_out(c), WIRE_REFUSE, text);
+             p->id);
+    refusal_put(io_conn_out(c), replaceable ? REFUSAL_DISPENSABLE : REFUSAL_ROLLED_BACK, text);
     peer_warn(p,
               replaceable ? "connection rejected because that node's disk was rolled back; it will "
                             "discard its data and rejoin as a new node"
@@ -233,7 +228,7 @@ void rollback_set_aside(struct node *n, const char *join, const char *reason)
                      reason, id->join);
 }
 
-bool rollback_on_rejected(struct node *n, struct peer *p, const char *text)
+bool rollback_on_rejected(struct node *n, struct peer *p, const struct refusal *why)
 {
     /* An earlier start with --initial-cluster left an identity that the cluster rejects. It never
      * took part, so it has promised nothing. It is kept until a rejection proves it useless,
@@ -243,10 +238,10 @@ bool rollback_on_rejected(struct node *n, struct peer *p, const char *text)
         rollback_set_aside(n, join, "the cluster rejects it and it holds no data");
         return true;
     }
-    bool replaceable = strncmp(text, PREFIX_SPARED, strlen(PREFIX_SPARED)) == 0;
-    if (!replaceable && strncmp(text, PREFIX_PAST, strlen(PREFIX_PAST)) != 0) return false;
+    bool replaceable = why->code == REFUSAL_DISPENSABLE;
+    if (!replaceable && why->code != REFUSAL_ROLLED_BACK) return false;
     struct rejection r = {.by = p->id, .replaceable = replaceable};
-    snprintf(r.text, sizeof r.text, "%s", text + strlen(replaceable ? PREFIX_SPARED : PREFIX_PAST));
+    snprintf(r.text, sizeof r.text, "%.*s", (int)sizeof r.text - 1, why->text);
     if (n->identity.rolled_back && !replaceable)
         peer_warn(p, r.text, p->address);
     else

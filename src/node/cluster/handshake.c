@@ -82,7 +82,7 @@ bool handshake_may_warn(struct node *n)
 
 void handshake_reject(struct node *n, struct io_conn *c)
 {
-    wire_put_text(io_conn_out(c), WIRE_REFUSE, "ERR " TEXT_SECRET_MISMATCH);
+    refusal_put(io_conn_out(c), REFUSAL_INVALID, TEXT_SECRET_MISMATCH);
     if (handshake_may_warn(n))
         node_log(n, LOG_LEVEL_WARN, "rejected the peer connection from %s: " TEXT_SECRET_MISMATCH,
                  c->peer);

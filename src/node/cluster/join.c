@@ -53,16 +53,12 @@ static void retry_later(struct joining *j, const char *why)
     node_log(n, LOG_LEVEL_WARN, "joining through %s: %s; retrying", j->address, why);
 }
 
-static bool is_permanent_error(const struct joining *j, struct bytes text)
+static bool is_permanent_error(const struct joining *j, enum refusal_code code)
 {
-    static const char *const codes[] = {"FULL", "ERR", "INUSE"};
     /* With --seeds, the node waits for as long as the old node at its address answers. */
     bool early = j->node->config.seeds.list || j->node->now < j->began_at + JOIN_INUSE_RETRY_FOR;
-    for (size_t i = 0; i < COUNT_OF(codes); i++) {
-        size_t size = strlen(codes[i]);
-        if (text.size > size && memcmp(text.data, codes[i], size) == 0) return i < 2 || !early;
-    }
-    return false;
+    if (code == REFUSAL_ADDRESS_IN_USE) return !early;
+    return code == REFUSAL_INVALID || code == REFUSAL_CLUSTER_FULL;
 }
 
 /* Applies a JOINED reply. Returns NULL on success, otherwise the reason for the failure. */
@@ -120,13 +116,29 @@ static void send_join_if_authenticated(struct joining *j)
     wire_put_join(io_conn_out(j->conn), &w);
 }
 
+static void on_refusal(struct joining *j, const struct refusal *why)
+{
+    struct node *n = j->node;
+    char text[sizeof why->text + 16];
+    snprintf(text, sizeof text, "%s%s", refusal_prefix(why->code), why->text);
+    if (why->code == REFUSAL_REMOVED && n->config.seeds.list)
+        seeds_on_removal(n);
+    else if (why->code == REFUSAL_REMOVED)
+        node_exit_removed(n, "the cluster does not let this node join: %s", text);
+    else if (is_permanent_error(j, why->code))
+        node_fatal(n, "the cluster does not let this node join: %s", text);
+    else
+        retry_later(j, text);
+}
+
 static size_t joining_data(void *ctx, struct io_conn *c, struct bytes in)
 {
     struct joining *j = ctx;
     struct node *n = j->node;
     struct bytes payload;
-    char why[300];
-    const char *failed = NULL;
+    struct refusal why = {
+        REFUSAL_OTHER,
+        "the reply is not in synod's peer protocol (--seeds needs a node's peer address)"};
     uint8_t type;
     node_begin_event(n);
     size_t size = wire_frame_size(in);
@@ -136,28 +148,17 @@ static size_t joining_data(void *ctx, struct io_conn *c, struct bytes in)
         peer_auth_step(&j->auth, type, payload, io_conn_out(c));
         send_join_if_authenticated(j);
         if (j->auth.state != PEER_AUTH_FAILED) return size;
-        type = WIRE_REFUSE;
-        payload = BYTES("ERR " TEXT_SECRET_MISMATCH);
+        why = (struct refusal){REFUSAL_INVALID, TEXT_SECRET_MISMATCH};
+    } else if (good && type == WIRE_REFUSE) {
+        why = refusal_get(payload);
+    } else if (good && type == WIRE_JOINED) {
+        const char *failed = on_joined(n, payload);
+        if (failed) snprintf(why.text, sizeof why.text, "%s", failed);
     }
-    if (good && type == WIRE_JOINED) failed = on_joined(n, payload);
     io_conn_close(c, false);
     j->conn = NULL;
     if (n->lifecycle.active) return in.size; /* join_tick frees j */
-    struct bytes text = good ? payload
-                             : BYTES("the reply is not in synod's peer protocol (--seeds needs a "
-                                     "node's peer address)");
-    if (failed) text = bytes_str(failed);
-    snprintf(why, sizeof why, "%.*s", (int)(text.size < 280 ? text.size : 280),
-             (const char *)text.data);
-    bool refused = good && type == WIRE_REFUSE;
-    if (refused && n->config.seeds.list && bytes_starts_with(payload, "REMOVED"))
-        seeds_on_removal(n);
-    else if (refused && bytes_starts_with(payload, "REMOVED"))
-        node_exit_removed(n, "the cluster does not let this node join: %s", why);
-    else if (refused && is_permanent_error(j, payload))
-        node_fatal(n, "the cluster does not let this node join: %s", why);
-    else
-        retry_later(j, why);
+    on_refusal(j, &why);
     return in.size;
 }
 
@@ -249,12 +250,11 @@ static void on_join_result(void *ctx, struct parsed_reply result)
 {
     struct join_request *a = ctx;
     struct node *n = a->node;
-    char text[300];
     bool has_id = result.type == REPLY_TYPE_INTEGER && result.number > 0;
     if (a->conn && has_id && !agreed_options_are_recorded(n)) {
-        wire_put_text(io_conn_out(a->conn), WIRE_REFUSE,
-                      "TRYAGAIN the cluster has not agreed on its options yet; if this lasts, run "
-                      "`synod doctor`");
+        refusal_put(io_conn_out(a->conn), REFUSAL_OTHER,
+                    "TRYAGAIN the cluster has not agreed on its options yet; if this lasts, run "
+                    "`synod doctor`");
     } else if (a->conn && has_id) {
         SCOPED_BUF rows = {0};
         ring_put_rows(n, 0, &rows);
@@ -262,14 +262,13 @@ static void on_join_result(void *ctx, struct parsed_reply result)
                                                                     .cluster = n->identity.cluster,
                                                                     .rows = buf_bytes(&rows)});
     } else if (a->conn && failure_code(result.failure) == ERROR_CLUSTERDOWN) {
-        wire_put_text(io_conn_out(a->conn), WIRE_REFUSE,
-                      "CLUSTERDOWN no node can join while group 0, which stores the cluster map, "
-                      "has no reachable leader; bring a majority of its nodes back, or use `synod "
-                      "group recover` if their disks are lost");
+        refusal_put(io_conn_out(a->conn), REFUSAL_OTHER,
+                    "CLUSTERDOWN no node can join while group 0, which stores the cluster map, "
+                    "has no reachable leader; bring a majority of its nodes back, or use `synod "
+                    "group recover` if their disks are lost");
     } else if (a->conn) {
-        snprintf(text, sizeof text, "%.*s", (int)result.bytes.size,
-                 (const char *)result.bytes.data);
-        wire_put_text(io_conn_out(a->conn), WIRE_REFUSE, text);
+        struct refusal why = refusal_of_error(result.bytes);
+        refusal_put(io_conn_out(a->conn), why.code, why.text);
     }
     list_remove(&a->link);
     mem_free(a);
@@ -279,12 +278,12 @@ void join_on_request(struct node *n, struct io_conn *c, struct bytes payload)
 {
     struct wire_join w;
     if (!wire_get_join(payload, &w) || !n->lifecycle.active || !n->cluster.map.known) {
-        wire_put_text(io_conn_out(c), WIRE_REFUSE,
-                      "TRYAGAIN the contacted node is not a member of a cluster yet");
+        refusal_put(io_conn_out(c), REFUSAL_OTHER,
+                    "TRYAGAIN the contacted node is not a member of a cluster yet");
         return;
     }
     if (w.cluster_version < node_cluster_version(n)) {
-        wire_put_text(io_conn_out(c), WIRE_REFUSE, "ERR " TEXT_VERSION_TOO_OLD);
+        refusal_put(io_conn_out(c), REFUSAL_INVALID, TEXT_VERSION_TOO_OLD);
         return;
     }
     struct join_request *a = mem_zalloc(sizeof *a);

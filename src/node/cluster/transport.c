@@ -25,8 +25,6 @@
 #define PEER_TIMEOUT     (1600 * MS)
 #define MANY_PEERS_TICK  (5 * TICK) /* replaces TICK for visits of all peers if there are many */
 #define STATE_FULL_EVERY 8
-#define PREFIX_REMOVED   "REMOVED " /* prefix of a permanent rejection */
-#define TEXT_REMOVED     "was removed from the cluster"
 
 /* Returns the data directory id that is recorded for node `id`, or 0 if there is none yet. */
 static uint64_t disk_of(const struct node *n, uint16_t id)
@@ -107,23 +105,23 @@ static void bootstrap_if_ready(struct node *n)
     bootstrap_finish(n);
 }
 
-/* Returns true, with the rejection in `text`, if the peer's disk was retired permanently: its node
+/* Returns true, with the rejection in `why`, if the peer's disk was retired permanently: its node
  * was removed, or was replaced by another disk that joined at its address. */
-static bool is_removed(struct node *n, const struct wire_hello *h, char *text, size_t size)
+static bool is_removed(struct node *n, const struct wire_hello *h, struct refusal *why)
 {
     const struct ring_node *row = node_row(n, h->node);
     uint16_t replacement = node_replacement(n, h->node);
     bool retired = row->disk == h->disk && (row->state == RING_NODE_REMOVED || replacement);
     if (!retired && !node_successor(n, h->node)) return false;
+    why->code = replacement ? REFUSAL_REPLACED : REFUSAL_REMOVED;
     if (replacement)
-        snprintf(text, size,
-                 PREFIX_REMOVED
+        snprintf(why->text, sizeof why->text,
                  "node %u was replaced by node %u, which joined at its address with another data "
                  "directory; the old data directory is no longer needed",
                  h->node, replacement);
-    else
-        snprintf(text, size,
-                 PREFIX_REMOVED "node %u " TEXT_REMOVED "; its data directory is no longer needed",
+    else /* release 0.13 recognizes this wording */
+        snprintf(why->text, sizeof why->text,
+                 "node %u was removed from the cluster; its data directory is no longer needed",
                  h->node);
     return true;
 }
@@ -133,7 +131,7 @@ static bool is_removed(struct node *n, const struct wire_hello *h, char *text, s
  * after a HELLO from another node than it expects, and learn nothing from a map that lacks its row.
  */
 static void send_removed(struct node *n, struct io_conn *c, const struct wire_hello *h,
-                         const char *text)
+                         const struct refusal *why)
 {
     struct buf *out = io_conn_out(c);
     if (h->receiver_disk == n->identity.disk && !node_successor(n, h->node)) {
@@ -142,7 +140,7 @@ static void send_removed(struct node *n, struct io_conn *c, const struct wire_he
         ring_put_rows(n, 0, out);
         wire_end(out, begun);
     }
-    wire_put_text(out, WIRE_REFUSE, text);
+    refusal_put(out, why->code, why->text);
 }
 
 static struct peer *peer_alloc(struct node *n, uint16_t id);
@@ -173,7 +171,7 @@ static void reject_new_disk(struct node *n, struct io_conn *c, uint16_t id)
              "Mount that directory (never an older copy of it), or start with --seeds %s "
              "--bootstrap no to rebuild it as a new node",
              id, n->advertised.peer);
-    wire_put_text(io_conn_out(c), WIRE_REFUSE, text);
+    refusal_put(io_conn_out(c), REFUSAL_OTHER, text);
     if (node_peer(n, id))
         peer_warn(node_peer(n, id),
                   "connection rejected because that node has a new data directory under its old "
@@ -189,7 +187,7 @@ static void reject_other_cluster(struct node *n, struct io_conn *c, const struct
              "cluster %016llx; start all nodes with the same --seeds and, after "
              "`synod restore`, from the same restore point and with the same options",
              (unsigned long long)n->identity.cluster, (unsigned long long)h->cluster);
-    wire_put_text(io_conn_out(c), WIRE_REFUSE, text);
+    refusal_put(io_conn_out(c), REFUSAL_OTHER, text);
     if (handshake_may_warn(n))
         node_log(n, LOG_LEVEL_WARN,
                  "rejected the peer connection from %s: it belongs to another cluster (%016llx; "
@@ -227,20 +225,21 @@ static struct peer *hello_check(struct node *n, struct io_conn *c, const struct 
         return NULL;
     }
     if (h->node == n->identity.node) {
-        wire_put_text(io_conn_out(c), WIRE_REFUSE,
-                      "the node at this address has the same id as the connecting node, so it is "
-                      "the same node or a copy of it; this is expected if the connecting node has "
-                      "taken over the address");
+        refusal_put(io_conn_out(c), REFUSAL_OTHER,
+                    "the node at this address has the same id as the connecting node, so it is "
+                    "the same node or a copy of it; this is expected if the connecting node has "
+                    "taken over the address");
         return NULL;
     }
     if (h->node == 0 || h->node > NODE_ID_MAX) {
-        wire_put_text(io_conn_out(c), WIRE_REFUSE,
-                      "connection rejected: the connecting node's id is outside the valid range");
+        refusal_put(io_conn_out(c), REFUSAL_OTHER,
+                    "connection rejected: the connecting node's id is outside the valid range");
         return NULL;
     }
     struct peer *p = node_peer(n, h->node);
-    if (is_removed(n, h, text, sizeof text)) {
-        send_removed(n, c, h, text);
+    struct refusal removal;
+    if (is_removed(n, h, &removal)) {
+        send_removed(n, c, h, &removal);
         return NULL;
     }
     if (!p && !c->user) p = add_unmapped_peer(n, h);
@@ -250,12 +249,12 @@ static struct peer *hello_check(struct node *n, struct io_conn *c, const struct 
     }
     if (!p) return NULL; /* the node was removed, or is not the one that this node connected to */
     if (protocol_differs(n, h, text, sizeof text)) {
-        wire_put_text(io_conn_out(c), WIRE_REFUSE, text);
+        refusal_put(io_conn_out(c), REFUSAL_OTHER, text);
         peer_warn(p, text, c->peer);
         return NULL;
     }
     if (h->cluster_version < (n->ring.epoch ? n->ring.cluster_version : CLUSTER_VERSION_MIN)) {
-        wire_put_text(io_conn_out(c), WIRE_REFUSE, TEXT_VERSION_TOO_OLD);
+        refusal_put(io_conn_out(c), REFUSAL_OTHER, TEXT_VERSION_TOO_OLD);
         peer_warn(p,
                   "connection rejected because that node does not support the current cluster "
                   "version; upgrade it and start it without --hold-cluster-version",
@@ -263,7 +262,7 @@ static struct peer *hello_check(struct node *n, struct io_conn *c, const struct 
         return NULL;
     }
     if (bootstrap_conflicts(n, h, text, sizeof text)) {
-        wire_put_text(io_conn_out(c), WIRE_REFUSE, text);
+        refusal_put(io_conn_out(c), REFUSAL_OTHER, text);
         peer_warn(p, text, c->peer);
         return NULL;
     }
@@ -333,22 +332,20 @@ static void on_paxos(struct node *n, struct peer *p, struct bytes payload, struc
  * rebuilt elsewhere first. With --seeds, a removed node waits or rejoins instead (seeds.c). */
 static void on_refuse(struct node *n, struct peer *p, struct bytes payload)
 {
-    char text[300];
-    copy_text(text, sizeof text, payload);
-    bool removed = strncmp(text, PREFIX_REMOVED, strlen(PREFIX_REMOVED)) == 0;
-    if (removed && n->config.seeds.list) {
-        peer_warn(p, text + strlen(PREFIX_REMOVED), p->address);
-        if (strstr(text, TEXT_REMOVED)) seeds_on_removal(n);
-    } else if (removed && strstr(text, TEXT_REMOVED))
-        node_exit_removed(n, "%s", text + strlen(PREFIX_REMOVED));
-    else if (removed)
-        node_fatal(n, "%s", text + strlen(PREFIX_REMOVED));
-    else if (rollback_on_rejected(n, p, text))
+    struct refusal r = refusal_get(payload);
+    if ((r.code == REFUSAL_REMOVED || r.code == REFUSAL_REPLACED) && n->config.seeds.list) {
+        peer_warn(p, r.text, p->address);
+        if (r.code == REFUSAL_REMOVED) seeds_on_removal(n);
+    } else if (r.code == REFUSAL_REMOVED)
+        node_exit_removed(n, "%s", r.text);
+    else if (r.code == REFUSAL_REPLACED)
+        node_fatal(n, "%s", r.text);
+    else if (rollback_on_rejected(n, p, &r))
         return;
     else if (n->identity.bootstrapped)
-        peer_warn(p, text, p->address);
+        peer_warn(p, r.text, p->address);
     else
-        node_fatal(n, "node %u rejected this node: %s", p->id, text);
+        node_fatal(n, "node %u rejected this node: %s", p->id, r.text);
 }
 
 static bool on_packed_command(struct peer *p, struct wire_command *command)

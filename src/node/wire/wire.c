@@ -227,13 +227,6 @@ bool wire_get_hello(struct bytes payload, struct wire_hello *h)
     return !r.bad;
 }
 
-void wire_put_text(struct buf *out, uint8_t type, const char *text)
-{
-    size_t begun = wire_begin(out, type);
-    buf_append_bytes(out, bytes_str(text));
-    wire_end(out, begun);
-}
-
 void wire_put_heartbeat(struct buf *out, const struct wire_heartbeat *h)
 {
     size_t begun = wire_begin(out, WIRE_HEARTBEAT);

@@ -32,7 +32,7 @@
 
 enum wire_type {
     WIRE_HELLO = 1,
-    WIRE_REFUSE, /* text: why the receiver may not participate; the receiver stops */
+    WIRE_REFUSE, /* why the receiver may not participate (refusal.h) */
     WIRE_HEARTBEAT,
     WIRE_HEARTBEAT_REPLY,
     WIRE_STATE,        /* the sender's status, and the progress of its replicas */
@@ -346,7 +346,6 @@ bool wire_open(struct bytes frame, uint8_t *type, struct bytes *payload);
 
 void wire_put_hello(struct buf *out, const struct wire_hello *h);
 bool wire_get_hello(struct bytes payload, struct wire_hello *h);
-void wire_put_text(struct buf *out, uint8_t type, const char *text);
 void wire_put_heartbeat(struct buf *out, const struct wire_heartbeat *h);
 bool wire_get_heartbeat(struct bytes payload, struct wire_heartbeat *h);
 void wire_put_heartbeat_reply(struct buf *out, const struct lease_reply *a);
