@@ -77,6 +77,7 @@ node_sources = files(
   'router/timeout.c',
   'router/transition.c',
   'router/wait_replicas.c',
+  'router/window.c',
   'db_snapshot/db_snapshot.c',
   'db_snapshot/db_snapshot_attempt.c',
   'db_snapshot/read_ahead.c',

@@ -21,6 +21,7 @@
 #include "base/mem.h"
 #include "node/core/evaluation.h"
 #include "node/frontend/follower_reads.h"
+#include "node/router/window.h"
 
 #include <stdio.h>
 
@@ -358,12 +359,61 @@ static void clients_unpause(struct node *n)
             client_resume(c, c->wait);
 }
 
+/* Returns false if the input has no further complete and valid command. */
+static bool parse_next(struct client *c)
+{
+    struct window *w = c->window;
+    int64_t size = window_next(c);
+    size_t left = w->input.size - w->at;
+    if (reject_bad_input(c, size, left)) {
+        w->at = w->end = w->input.size;
+        return false;
+    }
+    if (size == 0 && c->user->bytes_max && !user_memory_admit_input(c, left))
+        client_stall(c, CLIENT_WAIT_USER_LIMIT);
+    if (size) c->replies.request_bytes = (uint32_t)size;
+    return size;
+}
+
+/* Dispatches commands until the client must wait or yield. Returns the bytes that it has consumed.
+ */
+static size_t dispatch_input(struct client *c, struct bytes in)
+{
+    struct node *n = c->node;
+    struct window w = {in};
+    uint32_t commands = 0;
+    /* part of the time slice that is left for other clients */
+    int64_t reserved_ns = n->slice.left_ns / (slice_is_over(n) ? 1 : 2);
+    c->window = &w;
+    while (w.at < in.size && !client_wait_reason(c) && !n->lifecycle.dead) {
+        if ((n->clients.iteration_commands >= ITERATION_COMMANDS_MAX &&
+             commands >= ITERATION_COMMANDS_PER_CLIENT) ||
+            n->slice.left_ns < reserved_ns) {
+            yield_to_other_clients(c);
+            break;
+        }
+        if (!parse_next(c)) break;
+        bool taken = !c->args.count || dispatch_command(c, w.command);
+        if (taken)
+            c->requests.held_since = 0;
+        else if (!c->requests.held_since)
+            c->requests.held_since = n->now;
+        if (!taken && c->read_index.repeats)
+            reserved_ns = INT64_MAX; /* it yields, unless it waits */
+        window_finish(c, taken);
+        commands++;
+        n->clients.iteration_commands++;
+    }
+    if (commands && order_is_held(&c->order) && window_has_more(c))
+        prefetch_pipeline(c, &client_holding_request(c)->fetch);
+    window_close(c);
+    return w.at;
+}
+
 static size_t client_data(void *ctx, struct io_conn *conn, struct bytes in)
 {
     struct node *n = ctx;
     struct client *c = conn->user;
-    size_t done = 0;
-    uint32_t commands = 0;
 
     node_begin_event(n);
     io_set_activity(n->io, "reading client commands", UINT32_MAX);
@@ -371,49 +421,12 @@ static size_t client_data(void *ctx, struct io_conn *conn, struct bytes in)
     client_requeue_lost(c);
     cluster_config_admit(c);
     c->active_at = n->now;
-    c->read_index.input = in;
     /* A migration orders its writes itself (guarantee G28). */
     c->order.strict = setting_number(n, SETTING_ORDERED_PIPELINES) && !c->follow_epoch;
     c->order.sharded = c->order.strict && n->group_count > 1;
-    /* part of the time slice that is left for other clients */
-    int64_t reserved_ns = n->slice.left_ns / (slice_is_over(n) ? 1 : 2);
-    while (done < in.size && !client_wait_reason(c) && !n->lifecycle.dead) {
-        if ((n->clients.iteration_commands >= ITERATION_COMMANDS_MAX &&
-             commands >= ITERATION_COMMANDS_PER_CLIENT) ||
-            n->slice.left_ns < reserved_ns) {
-            yield_to_other_clients(c);
-            break;
-        }
-        int64_t size = resp_parse(&c->args, bytes_of(in.data + done, in.size - done));
-        if (reject_bad_input(c, size, in.size - done)) {
-            done = in.size;
-            break;
-        }
-        if (size == 0 && c->user->bytes_max && !user_memory_admit_input(c, in.size - done))
-            client_stall(c, CLIENT_WAIT_USER_LIMIT);
-        if (size == 0) break;
-        c->replies.request_bytes = (uint32_t)size;
-        c->read_index.command_end = done + (size_t)size;
-        c->more_input = done + (size_t)size < in.size;
-        bool taken = !c->args.count || dispatch_command(c);
-        if (taken)
-            c->requests.held_since = 0;
-        else if (!c->requests.held_since)
-            c->requests.held_since = n->now;
-        if (taken)
-            done += (size_t)size;
-        else if (c->read_index.repeats)
-            reserved_ns = INT64_MAX; /* it yields, unless it waits */
-        resp_reset(&c->args);
-        commands++;
-        n->clients.iteration_commands++;
-    }
+    size_t done = dispatch_input(c, in);
     if (c->args.capacity > PARSER_ARGS_KEPT_MAX && !c->args.expected) resp_args_deinit(&c->args);
-    c->more_input = false;
     order_note_parsed(&c->order, done, done < in.size);
-    if (commands && order_is_held(&c->order))
-        prefetch_pipeline(c, &client_holding_request(c)->fetch,
-                          bytes_of(in.data + done, in.size - done));
     if (conn->ended) blocked_client_ended(c); /* a blocking command may have started only now */
     c->in_bytes += done;
     n->stats.net_in += done;

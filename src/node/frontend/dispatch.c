@@ -36,14 +36,6 @@ static bool queue_moved(struct client *c, const struct command *cmd, const struc
     return true;
 }
 
-/* Looks up a command. Tries the client's previous command first, because most clients repeat the
- * same one. */
-static const struct command *find_command(const struct command *last, const struct cmd_args *a)
-{
-    bool plain = last && !last->parent && !(last->flags & CMD_CONTAINER);
-    return plain && bytes_equal_nocase(a->v[0], last->name) ? last : command_find(a, NULL);
-}
-
 /* Applies the option enable-debug-command to an admitted command. The error is that of Redis. */
 static bool admits_debug(const struct client *c, const struct command *cmd,
                          const struct cmd_args *a, struct reply *out)
@@ -545,10 +537,8 @@ static bool dispatch_again(struct client *c, const struct command *cmd)
     return true;
 }
 
-static bool dispatch_parsed(struct client *c)
+static bool dispatch_parsed(struct client *c, const struct command *cmd)
 {
-    const struct command *cmd =
-        find_command(c->last_command, &(struct cmd_args){c->args.v, c->args.count});
     struct crash_note note = {cmd ? cmd->name : NULL, cmd ? cmd->parent : NULL};
     crash_note_push(&note);
     bool taken = c->read_index.repeats ? dispatch_again(c, cmd) : dispatch(c, cmd);
@@ -556,10 +546,10 @@ static bool dispatch_parsed(struct client *c)
     return taken;
 }
 
-bool dispatch_command(struct client *c)
+bool dispatch_command(struct client *c, const struct command *cmd)
 {
     if (c->exec_tail) return multi_tail_step(c, dispatch_parsed);
-    return dispatch_parsed(c) && !c->exec_tail;
+    return dispatch_parsed(c, cmd) && !c->exec_tail;
 }
 
 /* ---- commands with their own requests ---- */

@@ -9,6 +9,7 @@
 #include "node/router/last_reply.h"
 #include "node/router/prefetch.h"
 #include "node/core/rtt.h"
+#include "node/router/window.h"
 
 #define ROUNDS_MAX       32         /* per group; further reads are forwarded */
 #define ROUND_TIMEOUT_NS (250 * MS) /* for the leader's answer */
@@ -24,11 +25,9 @@
 #define FETCH_BYTES  (256u << 10)
 #define ROUND_UNSENT UINT64_MAX
 
-#define CUT_COMMANDS_MAX 1024 /* of a pipeline; the next ones get another cut */
-#define CUT_ARGS_MAX     4096 /* of those commands */
-#define CUT_BYTES_MAX    (256u << 10)
-#define CUT_SAME_MAX     8 /* a pipeline that begins with more reads of one group gets no cut */
-#define CUT_FAILURES_MAX 6 /* a client that always fails tries once in 2^6 times */
+#define CUT_ARGS_MAX     4096 /* of a pipeline; the next commands get another cut */
+#define CUT_SAME_MAX     8    /* a pipeline that begins with more reads of one group gets no cut */
+#define CUT_FAILURES_MAX 6    /* a client that always fails tries once in 2^6 times */
 #define CUT_SHARE_NS     (2 * MS) /* see cuts_due_at */
 
 struct round {
@@ -85,7 +84,6 @@ struct follower_reads {
     uint32_t count;
     uint64_t sent; /* the number of the latest round */
     struct list busy, fetches;
-    struct resp_args ahead;
 };
 
 static struct follower_reads *state_of(struct node *n)
@@ -358,9 +356,7 @@ static void fetch_start(struct client *c, struct group *g)
     stall(c, &f->clients);
     n->stats.misses++;
     layers_fetch(g->shard->layers, &f->fetch);
-    struct bytes input = c->read_index.input;
-    size_t at = c->read_index.command_end - c->replies.request_bytes;
-    prefetch_pipeline(c, &f->fetch, bytes_of(input.data + at, input.size - at));
+    prefetch_pipeline(c, &f->fetch);
 }
 
 /* ---- reads ---- */
@@ -370,52 +366,26 @@ static bool may_follow(const struct group *g)
     return read_index_has_follower(g) && g->node->now >= follower_of(g)->paused_until;
 }
 
-static struct bytes input_behind(const struct client_read_index *x)
-{
-    return bytes_of(x->input.data + x->command_end, x->input.size - x->command_end);
-}
-
-/* Takes the next command from `input`, or returns false if it is incomplete. *cmd is the previous
- * command, and becomes NULL for an invalid one. The arguments last until the next call. */
-static bool parse_ahead(struct node *n, struct bytes *input, const struct command **cmd,
-                        struct cmd_args *a)
-{
-    struct resp_args *args = &state_of(n)->ahead;
-    resp_reset(args);
-    int64_t size = input->size ? resp_parse(args, *input) : 0;
-    if (size <= 0 || !args->count) return false;
-    *input = bytes_of(input->data + size, input->size - (size_t)size);
-    *a = (struct cmd_args){args->v, args->count};
-    if ((*cmd)->parent || !bytes_equal_nocase(a->v[0], (*cmd)->name)) *cmd = command_find(a, NULL);
-    if (*cmd && !command_arity_fits(*cmd, a)) *cmd = NULL;
-    return true;
-}
-
 /* Returns true if the pipeline behind the current command has only reads that this node can
  * evaluate, and then starts the rounds for their groups, so that they take one round trip together.
  * Any other command would have to be forwarded after the wait, which takes a second one.
  *
- * The rounds of different groups have no order. With ordered pipelines, *covered is therefore cut
- * to the bytes of `input` whose commands are known to be for the group `own`. */
-static bool prepare_pipeline(struct client *c, const struct group *own, struct bytes input,
-                             size_t *covered)
+ * Sets *covered_end to the end of the input that these rounds serve. The rounds of different groups
+ * have no order, so in an ordered pipeline that input has only commands for the group `own`. */
+static bool prepare_pipeline(struct client *c, const struct group *own, uint64_t *covered_end)
 {
     bool one_group = c->order.sharded;
-    size_t all = input.size;
-    *covered = one_group ? 0 : all;
-    struct node *n = c->node;
-    struct cmd_args a;
-    const struct command *cmd = c->last_command;
     const struct group *other[AHEAD_MAX];
     uint32_t others = 0;
-    uint16_t slot;
-    for (uint32_t i = 0; i < AHEAD_MAX && parse_ahead(n, &input, &cmd, &a); i++) {
-        if (!cmd) return false;
-        if (cmd->flags & CMD_LOCAL && cmd->flags & CMD_FAST) continue;
-        if (!read_index_covers(cmd)) return false;
-        const struct group *g = n->group_count == 1 ? own : route_keys(n, cmd, &a, &slot);
+    struct upcoming u;
+    *covered_end = one_group ? window_command_end(c) : window_input_end(c);
+    for (uint32_t i = 0; i < AHEAD_MAX && window_peek(c, i, &u); i++) {
+        if (!u.command) return false;
+        if (u.command->flags & CMD_LOCAL && u.command->flags & CMD_FAST) continue;
+        if (!read_index_covers(u.command)) return false;
+        const struct group *g = c->node->group_count == 1 ? own : window_group(c, &u);
         if (one_group && g != own) return true;
-        if (one_group) *covered = all - input.size;
+        if (one_group) *covered_end = u.end;
         if (g == own || (g && group_serves(g))) continue;
         if (!g || !may_follow(g)) return false;
         other[others++] = g;
@@ -428,10 +398,7 @@ static bool prepare_pipeline(struct client *c, const struct group *own, struct b
 static void cover_input(struct client *c, const struct group *g)
 {
     struct client_read_index *x = &c->read_index;
-    struct bytes rest = input_behind(x);
-    size_t covered;
-    x->round_min = prepare_pipeline(c, g, rest, &covered) ? state_of(c->node)->sent + 1 : 0;
-    x->covered_end = c->in_bytes + x->command_end + covered;
+    x->round_min = prepare_pipeline(c, g, &x->covered_end) ? state_of(c->node)->sent + 1 : 0;
     x->covered_epoch = c->node->leader_epoch;
 }
 
@@ -479,7 +446,7 @@ static bool try_read(struct client *c, const struct command *cmd, const struct c
     if (order_changes_group(&c->order, g->id)) return false;
     /* A split may have spread the covered commands over several groups. */
     if (c->order.strict && x->covered_epoch != c->node->leader_epoch) x->covered_end = 0;
-    if (c->in_bytes + x->command_end > x->covered_end) {
+    if (window_command_end(c) > x->covered_end) {
         /* R6. A request that is created later resets round_min. */
         bool follows = order_has_requests(&c->order);
         if (follows || c->node->now < f->paused_until) return false;
@@ -542,6 +509,7 @@ bool follower_reads_round_has_ended(const struct group *g, uint64_t number,
 struct cut_plan {
     struct node *node;
     bool possible;
+    uint64_t end; /* of its last command, among the bytes of the connection */
     uint32_t count;
     const struct group *group[READ_CUT_GROUPS_MAX];
 };
@@ -557,21 +525,23 @@ static void plan_key(void *ctx, struct bytes key)
     if (p->possible) p->group[p->count++] = g;
 }
 
-/* Lists the groups of a read and of the pipeline behind it, which it removes from `input`. Returns
- * false unless that has only reads, because a batch is faster than a cut and then a batch. */
-static bool plan_cut(struct cut_plan *p, const struct command *cmd, struct cmd_args a,
-                     struct bytes *input)
+/* Lists the groups of a read and of the pipeline behind it. Returns false unless that has only
+ * reads, because a batch is faster than a cut and then a batch. */
+static bool plan_cut(struct cut_plan *p, const struct client *c, const struct command *cmd,
+                     const struct cmd_args *a)
 {
+    struct upcoming u = {cmd, *a, window_command_end(c)};
     uint32_t commands = 0, args = 0;
     do {
-        if (!cmd || a.count > CUT_ARGS_MAX || (p->count == 1 && commands > CUT_SAME_MAX))
+        if (!u.command || u.args.count > CUT_ARGS_MAX || (p->count == 1 && commands > CUT_SAME_MAX))
             return false;
-        if (cmd->kind != CMD_IS_ECHO &&
-            !(read_index_covers(cmd) && command_keys(cmd, &a, plan_key, p) && p->possible))
+        if (u.command->kind != CMD_IS_ECHO &&
+            !(read_index_covers(u.command) && command_keys(u.command, &u.args, plan_key, p) &&
+              p->possible))
             return false;
-        args += a.count;
-    } while (++commands < CUT_COMMANDS_MAX && args < CUT_ARGS_MAX &&
-             parse_ahead(p->node, input, &cmd, &a));
+        args += u.args.count;
+        p->end = u.end;
+    } while (args < CUT_ARGS_MAX && window_peek(c, commands++, &u));
     return p->count > 1;
 }
 
@@ -587,11 +557,9 @@ static bool begin_cut(struct client *c, const struct command *cmd, const struct 
 {
     struct client_read_index *x = &c->read_index;
     struct cut_plan p = {c->node, .possible = true};
-    struct bytes rest = input_behind(x);
-    if (rest.size > CUT_BYTES_MAX) rest.size = CUT_BYTES_MAX;
-    if (!plan_cut(&p, cmd, *a, &rest)) return false;
+    if (!plan_cut(&p, c, cmd, a)) return false;
     struct read_cut *cut = x->cut = mem_alloc(sizeof *cut + p.count * sizeof *cut->part);
-    *cut = (struct read_cut){c->in_bytes + (uint64_t)(rest.data - x->input.data), p.count};
+    *cut = (struct read_cut){p.end, p.count};
     for (uint32_t i = 0; i < p.count; i++) {
         struct follower *f = follower_of(p.group[i]);
         cut->part[i] = (struct cut_part){f, f->group, p.group[i]->shard->applied};
@@ -667,7 +635,7 @@ static bool continue_cut(struct client *c, const struct command *cmd, const stru
 {
     struct client_read_index *x = &c->read_index;
     bool served = follower_reads_are_enabled(c) && read_at_cut(c, cmd, a);
-    if (served && (x->repeats || c->in_bytes + x->command_end < x->cut->end)) return true;
+    if (served && (x->repeats || window_command_end(c) < x->cut->end)) return true;
     follower_reads_end_cut(c);
     if (served) {
         if (x->cut_failures) x->cut_failures--;
@@ -683,12 +651,12 @@ bool follower_reads_try_cut(struct client *c, const struct command *cmd, const s
                             const struct group *g)
 {
     struct client_read_index *x = &c->read_index;
-    uint64_t end = c->in_bytes + x->command_end;
+    uint64_t end = window_command_end(c);
     bool is_read = read_index_covers(cmd) && cmd == c->last_command && !c->exec_tail &&
                    order_is_settled(&c->order);
     if (x->cut && is_read && end <= x->cut->end) return continue_cut(c, cmd, a);
     if (x->cut) follower_reads_end_cut(c);
-    bool may_span = !g || (c->more_input && c->order.sharded && end > x->covered_end);
+    bool may_span = !g || (window_has_more(c) && c->order.sharded && end > x->covered_end);
     if (!is_read || !may_span || x->attempts || !follower_reads_are_enabled(c)) return false;
     if (!x->cut_skips) return begin_cut(c, cmd, a);
     x->cut_skips--;
@@ -708,7 +676,6 @@ void follower_reads_free(struct node *n)
         usage_clear(&f->usage);
         mem_free(f);
     }
-    resp_args_deinit(&all->ahead);
     mem_free(all->by_index);
     mem_free(all);
 }

@@ -211,10 +211,10 @@ bool dispatch_is_pausable_write(struct node *n, const struct command *cmd,
  * permissions (redis/command/admission.h). Returns false after writing an error to `out`. */
 bool dispatch_admits(struct client *c, uint8_t db, const struct command *cmd,
                      const struct cmd_args *a, struct reply *out);
-/* Looks up the command that has just been parsed from the client (c->args), and runs, queues or
+/* Takes the client's current command (c->args; `cmd` is NULL if it is unknown), and runs, queues or
  * forwards it. Returns false if the client must wait: the command then stays in the input buffer
  * and is parsed again later. */
-bool dispatch_command(struct client *c);
+bool dispatch_command(struct client *c, const struct command *cmd);
 /* Implements DEBUG SLEEP: delays this client's reply, and its later commands, by `ns`
  * nanoseconds. */
 void request_sleep(struct client *c, const struct command *cmd, const struct cmd_args *a,

@@ -24,7 +24,7 @@ void multi_tail_commit(struct multi_tail *t, struct buf *reply, size_t count)
 }
 
 static void dispatch_next(struct client *c, struct multi_tail *t,
-                          bool (*dispatch)(struct client *c))
+                          bool (*dispatch)(struct client *c, const struct command *cmd))
 {
     struct reader r = reader_of(bytes_of(t->items.data + t->next_at, t->items.size - t->next_at));
     struct resp_args exec = c->args;
@@ -33,7 +33,7 @@ static void dispatch_next(struct client *c, struct multi_tail *t,
     (void)multi_get_command(reader_blob(&r), &a, &storage);
     c->args.v = a.v;
     c->args.count = a.count;
-    if (dispatch(c)) t->next_at = t->items.size - reader_remaining(&r);
+    if (dispatch(c, command_find(&a, NULL))) t->next_at = t->items.size - reader_remaining(&r);
     c->args = exec;
 }
 
@@ -49,7 +49,8 @@ static void release_pushes(struct client *c, const struct multi_tail *t)
         c->closing = true; /* HELLO has made the messages unreadable */
 }
 
-bool multi_tail_step(struct client *c, bool (*dispatch)(struct client *c))
+bool multi_tail_step(struct client *c,
+                     bool (*dispatch)(struct client *c, const struct command *cmd))
 {
     struct multi_tail *t = c->exec_tail;
     if (!order_admit(&c->order, ORDER_AFTER_REPLIES)) return false;

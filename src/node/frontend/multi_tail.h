@@ -32,6 +32,7 @@ void multi_tail_commit(struct multi_tail *t, struct buf *reply, size_t count);
 /* Passes the next command of the client's tail to `dispatch`, in c->args, once all earlier replies
  * have been sent. `dispatch` returns false if the command must wait. Returns true if the tail has
  * ended, which frees it. */
-bool multi_tail_step(struct client *c, bool (*dispatch)(struct client *c));
+bool multi_tail_step(struct client *c,
+                     bool (*dispatch)(struct client *c, const struct command *cmd));
 
 #endif

@@ -1,4 +1,5 @@
 #include "node/frontend/pipeline_order.h"
+#include "node/router/window.h"
 #include "redis/internal/participant.h"
 
 /* Returns true if a transaction would lose what the connection has asked for: a read from a
@@ -20,19 +21,9 @@ static bool needs_own_route(const struct client *c, const struct command *cmd,
  * and each read would have a round of the read index. */
 static bool next_command_differs(const struct client *c, uint32_t group)
 {
-    const struct client_read_index *x = &c->read_index;
-    struct resp_args args = {0};
-    const struct group *g = NULL;
-    uint16_t slot;
-    if (!c->more_input || !order_looks_ahead(&c->order)) return false;
-    struct bytes rest = bytes_of(x->input.data + x->command_end, x->input.size - x->command_end);
-    if (resp_parse(&args, rest) > 0 && args.count) {
-        struct cmd_args a = {args.v, args.count};
-        const struct command *cmd = command_find(&a, NULL);
-        if (cmd && cmd->first && command_arity_fits(cmd, &a))
-            g = route_keys(c->node, cmd, &a, &slot);
-    }
-    resp_args_deinit(&args);
+    struct upcoming next;
+    if (!order_looks_ahead(&c->order) || !window_peek(c, 0, &next)) return false;
+    const struct group *g = window_group(c, &next);
     return g && g->id != group;
 }
 

@@ -9,12 +9,11 @@
 #include "base/mem.h"
 #include "job/restore_worker.h"
 #include "node/frontend/frontend.h"
+#include "node/router/window.h"
 #include "rdb/read.h"
 #include "redis/types/dump.h"
 
-/* Limits of the input that is searched for further payloads, and of their decoded form. */
-#define AHEAD_COMMANDS_MAX 1024u
-#define AHEAD_BYTES_MAX    (256u << 10)
+#define AHEAD_BYTES_MAX (256u << 10) /* of the pipelined payloads, once they are decoded */
 
 struct restore_task {
     struct list link; /* in the node's list of RESTORE payloads being decoded */
@@ -145,21 +144,13 @@ void restore_decode_for_script(void *node, struct view *v, struct bytes payload,
 /* Returns the payloads in the input behind the current command, as blobs. The caller owns them. */
 static struct buf pipelined_payloads(const struct client *c)
 {
-    const struct client_read_index *x = &c->read_index;
     struct buf payloads = {0};
-    struct resp_args args = {0};
-    size_t at = x->command_end,
-           end = x->input.size - at < AHEAD_BYTES_MAX ? x->input.size : at + AHEAD_BYTES_MAX;
-    for (uint32_t i = 0; c->more_input && at < end && i < AHEAD_COMMANDS_MAX;
-         i++, resp_reset(&args)) {
-        int64_t size = resp_parse(&args, bytes_of(x->input.data + at, end - at));
-        if (size <= 0 || !args.count) break;
-        at += (size_t)size;
-        struct cmd_args a = {args.v, args.count}, rest;
-        const struct command *cmd = command_unwrap(command_find(&a, NULL), &a, &rest);
+    struct upcoming u;
+    for (uint32_t i = 0; window_peek(c, i, &u); i++) {
+        struct cmd_args rest;
+        const struct command *cmd = command_unwrap(u.command, &u.args, &rest);
         if (cmd && cmd->kind == CMD_IS_RESTORE && rest.count > 3) buf_blob(&payloads, rest.v[3]);
     }
-    resp_args_deinit(&args);
     return payloads;
 }
 

@@ -122,9 +122,6 @@ struct client_follower_reads {
 
 /* A client's linearizable reads at followers (frontend/follower_reads.h). */
 struct client_read_index {
-    /* While the client's input is parsed: that input, and where the current command ends in it. */
-    struct bytes input;
-    size_t command_end;
     /* The first `covered_end` bytes of the connection had arrived before the round with the number
      * `round_min` was sent. If that number is 0, their commands are forwarded. */
     uint64_t covered_end, round_min;
@@ -171,12 +168,12 @@ struct client {
     struct io_conn *conn;
     uint64_t id;
     uint8_t version;
-    uint8_t db; /* SELECT */
-    struct resp_args args;
+    uint8_t db;            /* SELECT */
+    struct resp_args args; /* of the current command, or the parser's state for an incomplete one */
+    struct window *window; /* while its input is being dispatched (window.h); otherwise NULL */
     struct client_replies replies;
     struct client_requests requests;
     struct order order;   /* has one command for each entry of `replies` */
-    bool more_input;      /* further input follows the command that is being dispatched */
     bool paused, closing; /* closing: close once all replies are sent */
     bool in_doubt;        /* close the connection instead of sending the next reply */
     struct client_output output;

@@ -1,6 +1,7 @@
 #include "node/router/prefetch.h"
 #include "node/replica/read_index.h"
 #include "node/core/settings.h"
+#include "node/router/window.h"
 #include "redis/acl/user.h"
 #include "redis/command/admission.h"
 #include "redis/command/database.h"
@@ -10,9 +11,8 @@
 #include "shard/key_layout.h"
 
 /* How far one fetch looks ahead. A command without keys counts as one key. */
-#define AHEAD_KEYS_MAX  256u
-#define AHEAD_BYTES_MAX (256u << 10)
-#define KEY_NS          500u /* the event loop's time for one key */
+#define AHEAD_KEYS_MAX 256u
+#define KEY_NS         500u /* the event loop's time for one key */
 
 struct prefetch {
     struct node *node;
@@ -111,10 +111,10 @@ void prefetch_followers(struct request *r)
 
 /* Returns false for a command that may change the connection's user or its permissions, or that is
  * invalid. Unlike admission, this check does not report a denial to the ACL log. */
-static bool add_pipelined(struct prefetch *p, const struct client *c, const struct cmd_args *sent)
+static bool add_pipelined(struct prefetch *p, const struct client *c, const struct upcoming *u)
 {
     struct cmd_args a;
-    const struct command *cmd = command_unwrap(command_find(sent, NULL), sent, &a);
+    const struct command *cmd = command_unwrap(u->command, &u->args, &a);
     if (!cmd || cmd->flags & (CMD_NOAUTH | CMD_ADMIN | CMD_INTERNAL) ||
         !command_arity_fits(cmd, &a))
         return false;
@@ -125,20 +125,14 @@ static bool add_pipelined(struct prefetch *p, const struct client *c, const stru
     return true;
 }
 
-void prefetch_pipeline(const struct client *c, struct layers_fetch *f, struct bytes input)
+void prefetch_pipeline(const struct client *c, struct layers_fetch *f)
 {
-    if (!input.size || c->needs_auth || !is_worth_looking_ahead(f)) return;
+    if (c->needs_auth || !is_worth_looking_ahead(f)) return;
     struct prefetch p = {c->node, f, .ahead = true, .at_follower = c->read_index.repeats,
                          .db = c->db};
-    struct resp_args args = {0};
-    if (input.size > AHEAD_BYTES_MAX) input.size = AHEAD_BYTES_MAX;
-    while (input.size && !is_full(&p)) {
-        int64_t size = resp_parse(&args, input);
-        if (size <= 0 || !args.count) break;
-        if (!add_pipelined(&p, c, &(struct cmd_args){args.v, args.count})) break;
-        input = bytes_of(input.data + size, input.size - (size_t)size);
-        resp_reset(&args);
-    }
-    resp_args_deinit(&args);
+    struct upcoming u = {c->window->command, {c->args.v, c->args.count}};
+    if (u.args.count) (void)add_pipelined(&p, c, &u);
+    for (uint32_t i = 0; !is_full(&p) && window_peek(c, i, &u); i++)
+        if (!add_pipelined(&p, c, &u)) break;
     finish(&p);
 }

@@ -15,8 +15,8 @@
 void prefetch_list_own_keys(struct request *r);
 /* Extends the request's running fetch by the forwarded commands that wait behind it. */
 void prefetch_followers(struct request *r);
-/* Extends `f`, for which the client waits, by the commands at the start of the client's unparsed
- * `input`. Does nothing if `f` is not running. Skips commands that the client may not run. */
-void prefetch_pipeline(const struct client *c, struct layers_fetch *f, struct bytes input);
+/* Extends `f`, for which the client waits, by the current and upcoming commands
+ * (window.h). Does nothing if `f` is not running. Skips commands that the client may not run. */
+void prefetch_pipeline(const struct client *c, struct layers_fetch *f);
 
 #endif

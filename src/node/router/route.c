@@ -5,6 +5,7 @@
 #include "redis/command/scan.h"
 #include "redis/command/script.h"
 #include "node/core/traffic.h"
+#include "node/router/window.h"
 
 /* Returns true and sets *code if the command is a standalone script. */
 static bool code_of(const struct command *cmd, const struct cmd_args *a, struct bytes *code)
@@ -163,7 +164,7 @@ static void count_command(struct client *c, const struct command *cmd, const str
     bool pipelined = c->order.strict &&
                      (c->replies.seq < last->end || (last->more_input && end == last->end + 1));
     bool mixes_slots = pipelined && (last->mixes_slots || slot != last->slot);
-    *last = (struct client_last_keyed){end, slot, c->more_input, mixes_slots};
+    *last = (struct client_last_keyed){end, slot, window_has_more(c), mixes_slots};
     if (traffic_wants_keys(t))
         (void)keys_visit(cmd, a, sample_key, &(struct key_sampler){c, pipelined && !multi_slot});
     t->count[LAYOUT_KEYED]++;
