@@ -8,7 +8,7 @@
 #include "node/core/memory_budget.h"
 #include "node/db_snapshot/db_snapshot.h"
 #include "node/frontend/client_bus.h"
-#include "node/frontend/follower_reads.h"
+#include "node/frontend/read_rounds.h"
 #include "node/report/encryption_status.h"
 #include "node/loop.h"
 #include "base/array.h"
@@ -206,7 +206,7 @@ uint64_t loop_iterate(void *ctx, uint64_t began_at)
     bool more = expiry_turn(n);
     FEATURE_FOR_EACH (n, f)
         if (f->end_iteration) more |= f->end_iteration(n);
-    uint64_t rounds_at = follower_reads_end_iteration(n);
+    uint64_t rounds_at = read_rounds_end_iteration(n);
     relayed_reads_end_iteration(n);
     groups_end_iteration(n);
     if (n->lifecycle.dead) return UINT64_MAX;

@@ -158,6 +158,7 @@ node_sources = files(
   'frontend/follow_command.c',
   'frontend/follower_reads.c',
   'frontend/cut_read.c',
+  'frontend/read_rounds.c',
   'frontend/relayed_reads.c',
   'frontend/gather.c',
   'frontend/http.c',

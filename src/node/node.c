@@ -15,7 +15,7 @@
 #include "node/core/settings.h"
 #include "node/frontend/client_bus.h"
 #include "node/frontend/user_memory.h"
-#include "node/frontend/follower_reads.h"
+#include "node/frontend/read_rounds.h"
 #include "base/array.h"
 #include "base/assert.h"
 #include "base/hash.h"
@@ -452,7 +452,7 @@ static void free_client_work(struct node *n)
     fork_server_free(n->fork_server);
     request_free_all(n);
     in_doubt_free(n);
-    follower_reads_free(n);
+    read_rounds_free(n);
     relayed_reads_free(n);
 }
 

@@ -648,10 +648,10 @@ TEST(an_invalidation_does_not_overtake_the_reply_to_a_tracked_subcommand)
     buf_clear(&tracker->got);
     client_check(r.reader, "GET k", NIL);
     set_latency(&r, r.follower, r.leader, 50);
-    client_sendf(tracker, "OBJECT ENCODING k");
+    client_sendf(tracker, "OBJECT IDLETIME k");
     cluster_run(&r.c, 5);
     client_sendf(r.writer, "SET k 1");
-    client_expect(tracker, "$3\r\nint\r\n>2\r\n$10\r\ninvalidate\r\n*1\r\n" BULK(k));
+    client_expect(tracker, ":0\r\n>2\r\n$10\r\ninvalidate\r\n*1\r\n" BULK(k));
     rig_deinit(&r);
 }
 

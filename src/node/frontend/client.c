@@ -20,7 +20,7 @@
 #include "base/assert.h"
 #include "base/mem.h"
 #include "node/core/evaluation.h"
-#include "node/frontend/follower_reads.h"
+#include "node/frontend/cut_read.h"
 #include "node/router/window.h"
 
 #include <stdio.h>
@@ -280,7 +280,7 @@ static void client_destroy(struct client *c)
     list_remove(&c->link);
     list_remove(&c->waiting);
     list_remove(&c->read_index.link);
-    follower_reads_end_cut(c);
+    cut_read_end(c);
     n->clients.count--;
     io_conn_set_user(c->conn, NULL);
     resp_args_deinit(&c->args);

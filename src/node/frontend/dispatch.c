@@ -331,7 +331,7 @@ static void dispatch_scatter(struct client *c, const struct command *cmd, const 
         feature_needs_reply(c->node, cmd, a))
         txn_begin(c, cmd, a, false);
     else
-        dispatch_group(c, cmd, a, g, 0);
+        dispatch_routed(c, cmd, a, g, 0, false);
 }
 
 static void execute_local(struct client *c, const struct command *cmd, const struct cmd_args *a,

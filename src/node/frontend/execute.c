@@ -1,68 +1,84 @@
-/* Sends a client's command on keys to its group. If this node leads the group, the command is
- * evaluated at once. Otherwise it becomes a request; txn/order.h explains how requests stay in
- * order. If the keys belong to several groups, it becomes a transaction. */
-#include "node/frontend/follower_reads.h"
-#include "node/frontend/pipeline_order.h"
+/* Runs a client's command on keys: collects the facts from which way.h chooses a way, and takes
+ * that way. txn/order.h explains how the commands of a connection stay in order. */
 #include "base/assert.h"
 #include "base/crash.h"
+#include "node/frontend/cut_read.h"
+#include "node/frontend/follower_reads.h"
+#include "node/frontend/pipeline_order.h"
+#include "node/frontend/relayed_reads.h"
+#include "node/frontend/way.h"
 #include "node/router/last_reply.h"
 #include "node/router/obstacle.h"
 #include "redis/command/blocking.h"
 #include "redis/command/notify.h"
-#include "node/frontend/relayed_reads.h"
 
-static struct request *make_request(struct client *c, const struct command *cmd,
-                                    const struct cmd_args *a, const struct group *g, int32_t slot)
+struct routed {
+    const struct command *command;
+    const struct cmd_args *args;
+    struct group *group; /* NULL if its keys have several */
+    int32_t slot;        /* of its first key; negative if it is not routed by one */
+    bool traced;
+    bool may_publish;
+};
+
+/* ---- ways to the leader ---- */
+
+/* Call once, before the command is evaluated at its leader or becomes a request. */
+static void enter_group(struct client *c, const struct routed *k)
+{
+    if (k->may_publish) publish_order_enter(c, k->command, k->args, k->group->id);
+}
+
+static struct request *make_request(struct client *c, const struct routed *k)
 {
     struct request *r = client_queue_request(c);
-    request_set_command(r, cmd, a, c->version);
-    r->group = g->id;
-    r->keyed = slot >= 0;
-    r->slot = (uint16_t)slot;
-    if (r->writes) client_note_write(c, g->id);
-    client_note_pending_group(c, g->id);
+    request_set_command(r, k->command, k->args, c->version);
+    r->group = k->group->id;
+    r->keyed = k->slot >= 0;
+    r->slot = (uint16_t)k->slot;
+    if (r->writes) client_note_write(c, r->group);
+    client_note_pending_group(c, r->group);
     return r;
 }
 
-/* Creates a request for a command that cannot be evaluated here and now. */
-static struct request *dispatch_later(struct client *c, const struct command *cmd,
-                                      const struct cmd_args *a, struct group *g, int32_t slot,
-                                      bool missed)
+static struct request *enqueue(struct request *r, struct group *g)
 {
-    bool may_send = order_may_send(&c->order, g->id, c->node->leader_epoch);
-    struct request *r = make_request(c, cmd, a, g, slot);
-    if (missed) {
-        r->misses = 1;
-        request_wait(r, g);
-        request_fetch(r, g);
-    } else if (group_serves(g) || !may_send || !request_forward(r, g)) {
-        request_wait(r, g);
-        group_signal(g, WAIT_ANY_REASON);
-    }
-    return r;
-}
-
-static bool try_relay(struct client *c, const struct command *cmd, const struct cmd_args *a,
-                      struct group *g, int32_t slot)
-{
-    uint16_t follower = relayed_reads_choose(c, cmd, g);
-    if (!follower) return false;
-    struct request *r = make_request(c, cmd, a, g, slot);
-    r->forward.relay = follower;
-    if (request_forward(r, g)) return true;
-    request_resend(r);
-    group_signal(g, WAIT_ANY_REASON);
-    return true;
-}
-
-/* A command with an idempotency token always gets a request, because it may have to be resent after
- * a failover. */
-static void dispatch_idempotent(struct client *c, const struct command *cmd,
-                                const struct cmd_args *a, struct group *g, int32_t slot)
-{
-    struct request *r = make_request(c, cmd, a, g, slot);
     request_wait(r, g);
-    if (request_evaluate(r, g) == ATTEMPT_FINISHED) order_note_prompt(&c->order, r->seq);
+    group_signal(g, WAIT_ANY_REASON);
+    return r;
+}
+
+static void queue(struct client *c, const struct routed *k)
+{
+    enter_group(c, k);
+    struct request *r = make_request(c, k);
+    r->trace.enabled = k->traced;
+    if (k->traced) r->trace.began = io_now(c->node->io);
+    (void)enqueue(r, k->group);
+}
+
+static void forward(struct client *c, const struct routed *k)
+{
+    enter_group(c, k);
+    struct request *r = make_request(c, k);
+    if (!request_forward(r, k->group)) (void)enqueue(r, k->group);
+}
+
+static void evaluate_with_token(struct client *c, const struct routed *k)
+{
+    enter_group(c, k);
+    struct request *r = make_request(c, k);
+    request_wait(r, k->group);
+    if (request_evaluate(r, k->group) == ATTEMPT_FINISHED) order_note_prompt(&c->order, r->seq);
+}
+
+static void reject_disk_full(struct client *c, const struct group *g)
+{
+    struct reply out = client_reply_writer(c);
+    size_t before = c->replies.buf.size;
+    c->node->stats.refused_full++;
+    reply_fail(&out, group_disk_full_failure(g));
+    client_queue_reply(c, BARRIER_NONE, before);
 }
 
 /* Moves the reply of an evaluated command from the client's buffer into a request. This is needed
@@ -79,6 +95,256 @@ static void reply_with_messages(struct request *r, enum failure why, struct repl
     request_set_messages(r, buf_bytes(&r->node->view.messages));
     request_evaluated(r);
 }
+
+static struct eval_options options_of(struct client *c)
+{
+    return (struct eval_options){client_caller(c), .reply_credit = REPLY_MAX,
+                                 .compute_ns = &c->replies.compute_ns,
+                                 .writer = replica_writer_id(c->node->identity.node, c->id)};
+}
+
+static struct eval_options first_attempt_options(struct client *c)
+{
+    struct eval_options options = options_of(c);
+    options.cheap_only = slice_is_over(c->node);
+    options.first_attempt = true;
+    options.is_pipelined = c->replies.count;
+    options.publisher = publish_order_place(c, c->replies.seq + c->replies.count);
+    return options;
+}
+
+static void wait_for_disk(struct request *r, struct group *g)
+{
+    r->misses = 1;
+    request_wait(r, g);
+    request_fetch(r, g);
+}
+
+/* Queues the reply, or a request if the command cannot finish now. */
+static void evaluate_at_leader(struct client *c, const struct routed *k)
+{
+    struct node *n = c->node;
+    struct group *g = k->group;
+    size_t before = c->replies.buf.size;
+    struct reply out = client_reply_writer(c);
+    struct reply_barrier barrier;
+    enter_group(c, k);
+    struct eval_options options = first_attempt_options(c);
+    if (k->command->flags & CMD_WRITE) client_note_write(c, g->id);
+    struct crash_note note = {.on_crash = last_reply_to_client, .ctx = c};
+    crash_note_push(&note);
+    enum eval_result ran = replica_evaluate(g, k->command, k->args, &options, &out, &barrier);
+    crash_note_pop(&note);
+    switch (ran) {
+    case EVAL_DONE:
+        if (n->view.messages.size) {
+            enum failure why = c->replies.failure;
+            reply_with_messages(make_request(c, k), why, barrier, before);
+        } else {
+            client_queue_evaluated(c, barrier, before, k->command, k->args, k->slot);
+        }
+        client_note_pending_group(c, g->id);
+        break;
+    case EVAL_CACHE_MISS: wait_for_disk(make_request(c, k), g); break;
+    case EVAL_RETRY_LATER:
+    case EVAL_LOCKED: (void)enqueue(make_request(c, k), g); break;
+    case EVAL_BLOCKED:
+    /* impossible: the reply credit is the maximum, and only nodes send SYNOD AWAIT */
+    case EVAL_NEEDS_CREDIT: break;
+    case EVAL_LONG_RUNNING:
+        enqueue(make_request(c, k), g)->offload.long_running = !options.cheap_only;
+        break;
+    case EVAL_CROSS_GROUP:
+        script_note_cross_group(n, k->command, k->args, true);
+        txn_begin(c, k->command, k->args, false);
+    }
+}
+
+/* ---- ways that may decline ---- */
+
+static bool read_stale(struct client *c, const struct routed *k)
+{
+    size_t before = c->replies.buf.size;
+    struct crash_note note = {.on_crash = last_reply_to_client, .ctx = c};
+    crash_note_push(&note);
+    struct reply out = client_reply_writer(c);
+    bool done = replica_follower_read(k->group, k->command, k->args, options_of(c), &out);
+    crash_note_pop(&note);
+    if (!done) return false;
+    c->node->stats.follower_reads++;
+    client_queue_reply(c, BARRIER_NONE, before);
+    return true;
+}
+
+static bool read_by_index(struct client *c, const struct routed *k)
+{
+    struct eval_options options = first_attempt_options(c);
+    return follower_reads_serve(c, k->command, k->args, k->group, &options);
+}
+
+static bool relay(struct client *c, const struct routed *k)
+{
+    uint16_t follower = relayed_reads_choose(c, k->command, k->group);
+    if (!follower) return false;
+    struct request *r = make_request(c, k);
+    r->forward.relay = follower;
+    if (request_forward(r, k->group)) return true;
+    request_resend(r);
+    group_signal(k->group, WAIT_ANY_REASON);
+    return true;
+}
+
+/* Implements --redirect moved. */
+bool dispatch_moved(struct client *c, const struct command *cmd, const struct cmd_args *a,
+                    struct group *g, uint16_t slot)
+{
+    struct node *n = c->node;
+    uint16_t leader = group_leader_node(g);
+    struct peer *p = node_peer(n, leader);
+    size_t before = c->replies.buf.size;
+    if (!n->config.redirect || c->follow_epoch || !p || !p->client[0] ||
+        route_has_colocated_key(n, cmd, a))
+        return false;
+    struct reply out = client_reply_writer(c);
+    reply_failf(&out, FAILURE_MOVED, "%u %s", slot, client_address_of(c, leader).text);
+    client_queue_reply(c, BARRIER_NONE, before);
+    return true;
+}
+
+/* ---- the facts ---- */
+
+/* Returns true if the local follower may serve a READONLY client's read. The replica must be known
+ * to be within the client's MAXLAG, and must have everything that the client has read or written.
+ */
+static bool may_be_stale(struct client *c, const struct routed *k)
+{
+    struct group *g = k->group;
+    if (!c->readonly || c->tracker || !group_has_slot(g, k->slot)) return false;
+    /* EXEC detects only the writes after WATCH, so a read must see all earlier ones. */
+    if (c->watch_count) return false;
+    uint32_t lag_max_ms = c->follower_reads.lag_max_ms, age_ms;
+    if (c->follower_reads.has_maxlag && node_is_copy(c->node, &age_ms))
+        lag_max_ms = age_ms < lag_max_ms ? lag_max_ms - age_ms : 0;
+    if (group_staleness(g) > lag_max_ms * MS) return false;
+    /* During a snapshot freeze, the leader may be withholding writes that this replica has. */
+    if (c->node->now < g->follower.reads_after) return false;
+    return !order_follows_undeclared(&c->order, g->id) && !order_changes_group(&c->order, g->id) &&
+           client_may_follower_read(c, g) &&
+           txn_allows_follower_read(g, k->command, k->args, c->db);
+}
+
+static uint32_t facts_away_from_leader(struct client *c, const struct routed *k)
+{
+    const struct command *cmd = k->command;
+    uint32_t facts = k->group->px ? 0 : FACT_NO_REPLICA;
+    if (c->node->config.redirect && cmd->first > 0 && k->slot >= 0) facts |= FACT_REDIRECTS;
+    if (!(cmd->flags & CMD_READONLY)) return facts;
+    if (may_be_stale(c, k)) facts |= FACT_MAY_BE_STALE;
+    if (k->group->leading || !follower_reads_may_repeat(c, cmd)) return facts;
+    if (read_index_covers(cmd)) return facts | FACT_FITS_INDEX;
+    return follower_reads_need_report(c, cmd, k->group) ? facts | FACT_NEEDS_REPORT : facts;
+}
+
+static uint32_t facts_at_leader(struct client *c, const struct routed *k)
+{
+    struct node *n = c->node;
+    /* Admission has checked the memory budget, except for EXEC, which is a local command there. */
+    struct obstacle_query query = {.command = k->command,
+                                   .args = k->args,
+                                   .slot = k->slot,
+                                   .db = c->db,
+                                   .time_sliced = true,
+                                   .budgeted = k->command->kind == CMD_IS_BATCH,
+                                   .writer = replica_writer_id(n->identity.node, c->id),
+                                   .arrived_at = n->now};
+    enum obstacle obstacle = obstacle_find(k->group, query);
+    if (obstacle == OBSTACLE_DISK_FULL) return FACT_LEADS | FACT_UNOBSTRUCTED | FACT_DISK_FULL;
+    return obstacle == OBSTACLE_NONE ? FACT_LEADS | FACT_UNOBSTRUCTED : FACT_LEADS;
+}
+
+static uint32_t facts_of(struct client *c, const struct routed *k, uint32_t declined)
+{
+    const struct command *cmd = k->command;
+    const struct group *g = k->group;
+    uint32_t facts = (g ? 0 : FACT_SPANS_GROUPS) | (k->traced ? FACT_TRACED : 0);
+    if (order_is_held(&c->order)) facts |= FACT_BEHIND_TRANSACTION;
+    if (c->node->group_count > 1 && !(declined >> WAY_CUT & 1) && cut_read_fits(c, cmd, g))
+        return facts | FACT_FITS_CUT;
+    if (blocking_timeout(cmd, k->args, &(uint64_t){0}))
+        facts |= FACT_BLOCKS | (c->expects_to_block ? FACT_EXPECTS_TO_BLOCK : 0);
+    if (g && !order_is_clear(&c->order) && pipeline_order_promotes(c, cmd, k->args, g->id))
+        facts |= FACT_PROMOTED;
+    if (facts & FACTS_WITHOUT_GROUP) return facts;
+    if (cmd->kind == CMD_IS_ONCE) facts |= FACT_HAS_TOKEN;
+    if (cmd->flags & CMD_STORES && staged_string_arg(cmd, k->args).size) facts |= FACT_STAGED;
+    if (order_may_send(&c->order, g->id, c->node->leader_epoch) &&
+        !(k->may_publish && order_changes_sender(&c->order, g->id)))
+        facts |= FACT_IN_ORDER;
+    return facts | (group_serves(g) ? facts_at_leader(c, k) : facts_away_from_leader(c, k));
+}
+
+/* ---- choosing ---- */
+
+/* Returns false if the way declines the command. */
+static bool take_way(struct client *c, const struct routed *k, enum way way)
+{
+    switch (way) {
+    case WAY_CUT: return cut_read_serve(c, k->command, k->args);
+    case WAY_STALE_READ: return read_stale(c, k);
+    case WAY_READ_INDEX: return read_by_index(c, k);
+    case WAY_REPORT_FIRST: return read_rounds_wait(c, read_rounds_of(k->group), ROUND_UNSENT);
+    case WAY_RELAY: return relay(c, k);
+    case WAY_REDIRECT: return dispatch_moved(c, k->command, k->args, k->group, (uint16_t)k->slot);
+    case WAY_AWAIT: return blocked_wait_first(c, k->command, k->args);
+    case WAY_LEADER: evaluate_at_leader(c, k); break;
+    case WAY_TOKEN: evaluate_with_token(c, k); break;
+    case WAY_DISK_FULL: reject_disk_full(c, k->group); break;
+    case WAY_FORWARD: forward(c, k); break;
+    case WAY_QUEUE:
+    case WAY_TRACE: queue(c, k); break;
+    case WAY_TRANSACTION: (void)txn_begin(c, k->command, k->args, k->traced); break;
+    case WAY_BATCH: txn_begin_promoted(c, k->command, k->args); break;
+    }
+    return true;
+}
+
+/* The facts are collected again after a way has declined, because a failed read may have closed the
+ * replica. */
+void dispatch_routed(struct client *c, const struct command *cmd, const struct cmd_args *a,
+                     struct group *g, int32_t slot, bool traced)
+{
+    struct routed k = {cmd,  a,      g,
+                       slot, traced, command_runs_others(cmd) && publish_order_applies(cmd, a)};
+    uint32_t declined = 0;
+    enum way way;
+    if (c->read_index.cut) cut_read_advance(c, cmd);
+    do {
+        way = way_choose(facts_of(c, &k, declined), declined);
+        declined |= 1u << way;
+    } while (!take_way(c, &k, way));
+    c->node->frontend.ways_taken |= 1u << way;
+}
+
+void dispatch_keyed(struct client *c, const struct command *cmd, const struct cmd_args *a,
+                    bool traced, struct reply *out)
+{
+    int32_t slot;
+    struct group *g = route_group(c, cmd, a, &slot, out);
+    if (g || slot == SLOT_CROSS_GROUP) dispatch_routed(c, cmd, a, g, slot, traced);
+}
+
+bool dispatch_may_batch(struct client *c, const struct command *cmd, const struct cmd_args *a)
+{
+    uint16_t slot;
+    if (!order_is_held(&c->order)) {
+        const struct group *g = route_keys(c->node, cmd, a, &slot);
+        return g && pipeline_order_promotes(c, cmd, a, g->id);
+    }
+    if (pipeline_order_promotes(c, cmd, a, ORDER_SENDER_COORDINATOR)) return true;
+    return txn_may_batch(cmd, a) && route_is_multi_slot(c, cmd, a);
+}
+
+/* ---- commands without a choice ---- */
 
 void dispatch_publish(struct client *c, const struct command *cmd, const struct cmd_args *a)
 {
@@ -99,188 +365,6 @@ void dispatch_publish(struct client *c, const struct command *cmd, const struct 
     request_done(r);
 }
 
-/* Implements --redirect moved. */
-bool dispatch_moved(struct client *c, const struct command *cmd, const struct cmd_args *a,
-                    struct group *g, uint16_t slot)
-{
-    struct node *n = c->node;
-    uint16_t leader = group_leader_node(g);
-    struct peer *p = node_peer(n, leader);
-    size_t before = c->replies.buf.size;
-    if (!n->config.redirect || c->follow_epoch || !p || !p->client[0] ||
-        route_has_colocated_key(n, cmd, a))
-        return false;
-    struct reply out = client_reply_writer(c);
-    reply_failf(&out, FAILURE_MOVED, "%u %s", slot, client_address_of(c, leader).text);
-    client_queue_reply(c, BARRIER_NONE, before);
-    return true;
-}
-
-static struct eval_options options_of(struct client *c)
-{
-    return (struct eval_options){client_caller(c), .reply_credit = REPLY_MAX,
-                                 .compute_ns = &c->replies.compute_ns,
-                                 .writer = replica_writer_id(c->node->identity.node, c->id)};
-}
-
-/* For a READONLY client, serves a read from the local follower. The replica must be known to be
- * within the client's MAXLAG, and must have everything that the client has already read or written.
- * Returns false if the read must go to the leader. */
-static bool try_follower_read(struct client *c, const struct command *cmd, const struct cmd_args *a,
-                              struct group *g, int32_t slot)
-{
-    size_t before = c->replies.buf.size;
-    bool may = c->readonly && !c->tracker && cmd->flags & CMD_READONLY && !group_serves(g) &&
-               group_has_slot(g, slot);
-    /* EXEC detects only the writes after WATCH, so a read must see all earlier ones. */
-    if (may && c->watch_count) return false;
-    uint32_t lag_max_ms = c->follower_reads.lag_max_ms, age_ms;
-    if (may && c->follower_reads.has_maxlag && node_is_copy(c->node, &age_ms))
-        lag_max_ms = age_ms < lag_max_ms ? lag_max_ms - age_ms : 0;
-    if (!may || group_staleness(g) > lag_max_ms * MS) return false;
-    if (order_follows_undeclared(&c->order, g->id) || order_changes_group(&c->order, g->id) ||
-        !client_may_follower_read(c, g) || !txn_allows_follower_read(g, cmd, a, c->db))
-        return false;
-    /* During a snapshot freeze, the leader may be withholding writes that this replica already
-     * has. */
-    if (c->node->now < g->follower.reads_after) return false;
-    struct crash_note note = {.on_crash = last_reply_to_client, .ctx = c};
-    crash_note_push(&note);
-    struct reply out = client_reply_writer(c);
-    bool done = replica_follower_read(g, cmd, a, options_of(c), &out);
-    crash_note_pop(&note);
-    if (!done) return false;
-    c->node->stats.follower_reads++;
-    client_queue_reply(c, BARRIER_NONE, before);
-    return true;
-}
-
-/* Evaluates a command in a group that this node leads. Queues the reply, or a request if the
- * command cannot finish now. */
-static void evaluate_at_leader(struct client *c, const struct command *cmd,
-                               const struct cmd_args *a, struct group *g, int32_t slot,
-                               const struct eval_options *options)
-{
-    struct node *n = c->node;
-    size_t before = c->replies.buf.size;
-    struct reply out = client_reply_writer(c);
-    struct reply_barrier barrier;
-    if (cmd->flags & CMD_WRITE) client_note_write(c, g->id);
-    struct crash_note note = {.on_crash = last_reply_to_client, .ctx = c};
-    crash_note_push(&note);
-    enum eval_result ran = replica_evaluate(g, cmd, a, options, &out, &barrier);
-    crash_note_pop(&note);
-    switch (ran) {
-    case EVAL_DONE:
-        if (n->view.messages.size) {
-            enum failure why = c->replies.failure;
-            reply_with_messages(make_request(c, cmd, a, g, slot), why, barrier, before);
-        } else {
-            client_queue_evaluated(c, barrier, before, cmd, a, slot);
-        }
-        client_note_pending_group(c, g->id);
-        break;
-    case EVAL_CACHE_MISS: (void)dispatch_later(c, cmd, a, g, slot, true); break;
-    case EVAL_RETRY_LATER:
-    case EVAL_LOCKED: (void)dispatch_later(c, cmd, a, g, slot, false); break;
-    case EVAL_BLOCKED:
-    /* impossible: the reply credit is the maximum, and only nodes send SYNOD AWAIT */
-    case EVAL_NEEDS_CREDIT: break;
-    case EVAL_LONG_RUNNING:
-        dispatch_later(c, cmd, a, g, slot, false)->offload.long_running = !options->cheap_only;
-        break;
-    case EVAL_CROSS_GROUP: script_note_cross_group(n, cmd, a, true); txn_begin(c, cmd, a, false);
-    }
-}
-
-void dispatch_group(struct client *c, const struct command *cmd, const struct cmd_args *a,
-                    struct group *g, int32_t slot)
-{
-    struct node *n = c->node;
-    uint64_t ms;
-
-    struct eval_options options = options_of(c);
-    options.cheap_only = slice_is_over(n);
-    options.first_attempt = true;
-    options.is_pipelined = c->replies.count;
-    options.publisher = publish_order_place(c, c->replies.seq + c->replies.count);
-    /* Admission has checked the memory budget, except for EXEC, which is a local command there. */
-    struct obstacle_query query = {.command = cmd,
-                                   .args = a,
-                                   .slot = slot,
-                                   .db = c->db,
-                                   .time_sliced = true,
-                                   .budgeted = cmd->kind == CMD_IS_BATCH,
-                                   .writer = options.writer,
-                                   .arrived_at = n->now};
-    enum obstacle obstacle = obstacle_find(g, query);
-    /* A full disk is reported below, without the cost of a request. */
-    bool served = obstacle == OBSTACLE_NONE || obstacle == OBSTACLE_DISK_FULL;
-    bool overtakes = !order_may_send(&c->order, g->id, n->leader_epoch);
-    /* a command that may block needs a request, which holds up later ones */
-    bool waits = blocking_timeout(cmd, a, &ms);
-    if (!served || overtakes || waits) {
-        if (!waits && try_follower_read(c, cmd, a, g, slot)) return;
-        if (!waits && !g->leading && follower_reads_try(c, cmd, a, g, options)) return;
-        if (!g->px && try_relay(c, cmd, a, g, slot)) return;
-        bool may_move = cmd->first > 0 && slot >= 0 && !group_serves(g);
-        if (may_move && dispatch_moved(c, cmd, a, g, (uint16_t)slot)) return;
-        if (waits && c->expects_to_block && blocked_wait_first(c, cmd, a)) return;
-        (void)dispatch_later(c, cmd, a, g, slot, false);
-        return;
-    }
-    if (cmd->kind == CMD_IS_ONCE) {
-        dispatch_idempotent(c, cmd, a, g, slot);
-        return;
-    }
-    if (staged_string_arg(cmd, a).size) {
-        (void)dispatch_later(c, cmd, a, g, slot, false);
-        return;
-    }
-    if (obstacle == OBSTACLE_DISK_FULL) {
-        struct reply out = client_reply_writer(c);
-        size_t before = c->replies.buf.size;
-        n->stats.refused_full++;
-        reply_fail(&out, group_disk_full_failure(g));
-        client_queue_reply(c, BARRIER_NONE, before);
-        return;
-    }
-    evaluate_at_leader(c, cmd, a, g, slot, &options);
-}
-
-bool dispatch_may_batch(struct client *c, const struct command *cmd, const struct cmd_args *a)
-{
-    uint16_t slot;
-    if (!order_is_held(&c->order)) {
-        const struct group *g = route_keys(c->node, cmd, a, &slot);
-        return g && pipeline_order_promotes(c, cmd, a, g->id);
-    }
-    if (pipeline_order_promotes(c, cmd, a, ORDER_SENDER_COORDINATOR)) return true;
-    return txn_may_batch(cmd, a) && route_is_multi_slot(c, cmd, a);
-}
-
-void dispatch_keyed(struct client *c, const struct command *cmd, const struct cmd_args *a,
-                    bool traced, struct reply *out)
-{
-    int32_t slot;
-    struct group *g = route_group(c, cmd, a, &slot, out);
-    bool is_sharded = c->node->group_count > 1 && (g || slot == SLOT_CROSS_GROUP);
-    if (is_sharded && !traced && follower_reads_try_cut(c, cmd, a, g)) return;
-    if (slot == SLOT_CROSS_GROUP && !traced && blocked_wait_first(c, cmd, a)) return;
-    if (g && !traced && !order_is_clear(&c->order) && pipeline_order_promotes(c, cmd, a, g->id))
-        return txn_begin_promoted(c, cmd, a);
-    /* A command that has passed a transaction must stay behind it, even if it has only one group.
-     */
-    if (slot == SLOT_CROSS_GROUP || (g && order_is_held(&c->order))) {
-        txn_begin(c, cmd, a, traced);
-    } else if (g && traced) {
-        dispatch_traced(c, cmd, a, g, slot);
-    } else if (g) {
-        if (command_runs_others(cmd)) publish_order_enter(c, cmd, a, g->id);
-        dispatch_group(c, cmd, a, g, slot);
-    }
-}
-
 void dispatch_retry(struct request *r)
 {
     struct node *n = r->node;
@@ -295,14 +379,4 @@ void dispatch_retry(struct request *r)
     }
     r->keyed = true;
     request_start(r, g->id);
-}
-
-void dispatch_traced(struct client *c, const struct command *cmd, const struct cmd_args *a,
-                     struct group *g, int32_t slot)
-{
-    struct request *r = make_request(c, cmd, a, g, slot);
-    r->trace.enabled = true;
-    r->trace.began = io_now(c->node->io);
-    request_wait(r, g);
-    group_signal(g, WAIT_ANY_REASON);
 }

@@ -371,25 +371,18 @@ void script_refresh_function(struct node *n, struct bytes *name);
 void script_client_closed(struct client *c);
 
 /* ---- execute.c ---- */
-/* Runs a command whose keys all belong to group `g`. Evaluates it at once if this node leads the
- * group and nothing blocks it. Otherwise forwards it to the leader or queues it. `slot` is the slot
- * of the first key, or -1. */
-void dispatch_group(struct client *c, const struct command *cmd, const struct cmd_args *a,
-                    struct group *g, int32_t slot);
+/* Runs a command in the way that way.h chooses. `g` is the group of its keys, or NULL if they have
+ * several. `slot` is that of its first key, or negative. If `traced` is set, the reply is an array
+ * of lines that describe its steps, followed by the command's own reply. */
+void dispatch_routed(struct client *c, const struct command *cmd, const struct cmd_args *a,
+                     struct group *g, int32_t slot, bool traced);
 /* Runs a PUBLISH or SPUBLISH outside a transaction. It runs on this node, because it involves no
  * group. */
 void dispatch_publish(struct client *c, const struct command *cmd, const struct cmd_args *a);
 /* Runs a client's blocking command, such as BLPOP, again from the start, after a write to one of
  * its keys woke it. The request must be neither queued nor in flight. */
 void dispatch_retry(struct request *r);
-/* Runs a command under TRACE whose keys all belong to group `g`, on this node or at the group's
- * leader. The reply is an array of lines that describe the steps of the execution, followed by the
- * command's own reply. */
-void dispatch_traced(struct client *c, const struct command *cmd, const struct cmd_args *a,
-                     struct group *g, int32_t slot);
-/* Finds the group that owns the command's keys and runs the command there, with a TRACE report if
- * `traced` is set. Starts a cross-group transaction if the keys belong to several groups. Writes
- * routing errors to `out`. */
+/* Like dispatch_routed, but first finds the group. Writes routing errors to `out`. */
 void dispatch_keyed(struct client *c, const struct command *cmd, const struct cmd_args *a,
                     bool traced, struct reply *out);
 /* Returns true if the command may join the batch of its client's unfinished transactions. Its keys

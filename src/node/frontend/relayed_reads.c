@@ -72,7 +72,8 @@ uint16_t relayed_reads_choose(struct client *c, const struct command *cmd, const
     if (!read_index_covers(cmd)) return client_pause_relays(c), 0;
     if (c->commands < c->read_index.relays_from || !follower_reads_are_enabled(c)) return 0;
     if (!c->requests.reply_expected) return 0; /* only a leader can request more reply credit */
-    /* R6: an unanswered command may have an unknown outcome. */
+    /* An unanswered write may have an unknown outcome, and only its leader makes reads wait for it.
+     */
     if (order_has_requests(&c->order) && !order_has_route(&c->order)) return 0;
     uint16_t to = follower_for(c, g);
     return to && order_may_send(&c->order, g->id, request_route(c->node, to)) ? to : 0;
@@ -93,18 +94,18 @@ void relayed_reads_receive(struct peer *p, const struct wire_command *w)
     size_t at = s->queue.size, size = 0;
     for (uint32_t i = 0; i < w->args.count; i++) size += w->args.v[i].size + 1;
     bool fits = at + size <= node_size_limit(n, QUEUE_BYTES_MAX) && budget_available(n);
-    struct queued_read read = {g && fits ? follower_reads_next_round(g) : 0, w->group,
-                               .origin = p->id};
-    if (!read.round_min) return return_read(p, w->id);
+    if (!g || !fits || !follower_reads_may_wait(g) || !read_rounds_request(read_rounds_of(g), true))
+        return return_read(p, w->id);
+    struct queued_read read = {read_rounds_next_number(n), w->group, .origin = p->id};
     buf_append(&s->queue, &read, sizeof read);
     wire_put_command(&s->queue, w);
     read.size = (uint32_t)(s->queue.size - at - sizeof read);
     memcpy(s->queue.data + at, &read, sizeof read);
 }
 
-/* R9: the next read of the connection may use the same index, so none may see a later write. */
+/* The next read of the connection may use the same index, so none may see a later write. */
 static bool serve(struct peer *p, struct group *g, const struct wire_command *w,
-                  struct usable_round round)
+                  struct group_rounds *rounds)
 {
     struct node *n = p->node;
     struct buf *reply = &state_of(n)->reply;
@@ -119,11 +120,11 @@ static bool serve(struct peer *p, struct group *g, const struct wire_command *w,
     buf_clear(reply);
     if (!cmd || !read_index_covers(cmd) || !command_arity_fits(cmd, &w->args) ||
         io_conn_backlog(p->in) + p->in_frames.size > IO_OUT_HIGH ||
-        !read_index_admits(g, round.index, cmd, &w->args, w->caller.db) ||
-        replica_index_read(g, cmd, &w->args, &o, round.index, round.usage, NULL,
+        !read_index_admits(g, &rounds->index, cmd, &w->args, w->caller.db) ||
+        replica_index_read(g, cmd, &w->args, &o, &rounds->index, read_rounds_usage(rounds), NULL,
                            &(struct reply){reply, w->caller.version, .failure = &why}) !=
             EVAL_DONE ||
-        read_index_is_exceeded(g, round.index))
+        read_index_is_exceeded(g, &rounds->index))
         return false;
     n->stats.read_index_reads++;
     peer_put_reply(p, &(struct wire_reply){.id = w->id,
@@ -147,11 +148,12 @@ void relayed_reads_end_iteration(struct node *n)
             reader_of(bytes_of(s->queue.data + s->queue_at + sizeof read, read.size));
         struct group *g = group_find(n, read.group);
         struct peer *p = read.origin ? node_peer(n, read.origin) : NULL;
-        struct usable_round round = {0};
+        struct group_rounds *rounds = g ? read_rounds_of(g) : NULL;
         struct wire_command w;
-        if (g && !follower_reads_round_has_ended(g, read.round_min, &round)) break;
+        if (g && read_rounds_is_pending(rounds, read.round_min)) break;
         if (!p || !p->in || !wire_get_command(&in, &w, &s->args)) continue;
-        if (!round.index || !serve(p, g, &w, round)) return_read(p, w.id);
+        bool has_index = g && rounds->succeeded >= read.round_min && read_index_has_follower(g);
+        if (!has_index || !serve(p, g, &w, rounds)) return_read(p, w.id);
     }
     buf_drop_consumed(&s->queue, &s->queue_at);
 }

@@ -15,7 +15,7 @@ uint16_t relayed_reads_choose(struct client *c, const struct command *cmd, const
 
 /* Copies a relayed read from the peer's incoming connection, or returns it at once. */
 void relayed_reads_receive(struct peer *p, const struct wire_command *w);
-/* Answers the reads whose rounds have ended. Call it after follower_reads_end_iteration. */
+/* Answers the reads whose rounds have ended. Call it after read_rounds_end_iteration. */
 void relayed_reads_end_iteration(struct node *n);
 /* Forgets the reads from the peer's incoming connection, which has closed. */
 void relayed_reads_peer_lost(const struct peer *p);

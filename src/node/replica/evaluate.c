@@ -427,7 +427,7 @@ static void notify_watchers(const struct evaluation *run, uint64_t seen_position
     }
     /* The writer that woke a client must see what that client has taken. */
     if (g->leadership.handoffs.count) read_index_expose(g, seen_position);
-    /* R11 of the read index: EXEC detects only later writes, so reads must see the earlier ones.
+    /* EXEC detects only later writes, so reads at followers must see the earlier ones.
      * WATCH itself waits only for those that have changed the key's meta row. */
     if (n->view.begins_watch) read_index_expose(g, g->shard->written_high);
     if (blocked) handoff_begin_command(g, cmd, run->args, run->o->caller.db, run->o->writer);
@@ -637,7 +637,7 @@ bool replica_follower_read(struct group *g, const struct command *cmd, const str
     return true;
 }
 
-/* R9: a read of one key takes effect directly after the write that it sees. The keys of any other
+/* A read of one key takes effect directly after the write that it sees. The keys of any other
  * read may have been locked by then, so it must see the state at the instant of the index. */
 static bool fits_index(const struct group *g, const struct command *cmd,
                        const struct read_index *index)
@@ -657,7 +657,7 @@ enum eval_result replica_index_read(struct group *g, const struct command *cmd,
     size_t before = out->size;
     uint64_t random = prng_u64(&n->random), began = hot_session_is_active(n) ? io_now(n->io) : 0;
     io_set_activity(n->io, cmd->name, g->id);
-    enum eval_result result = read_applied(&run, index->time_ms, random); /* R4 */
+    enum eval_result result = read_applied(&run, index->time_ms, random);
     if (result == EVAL_DONE && (view_wrote(&n->view) || !fits_index(g, cmd, index)))
         result = EVAL_RETRY_LATER;
     if (result != EVAL_DONE) {

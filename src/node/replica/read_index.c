@@ -1,5 +1,12 @@
-/* The leader's answer to SYNOD READ-INDEX, and a follower's checks of it (read_index.h). The rules
- * R1 to R12 are those of docs/internals/read-index.md. */
+/* The leader's answer to SYNOD READ-INDEX, and a follower's checks of it (read_index.h).
+ *
+ * In Raft, the leader's applied position would be enough. Here an operation can take effect, or be
+ * relied on, before its log entry is chosen. The answer therefore adds two things:
+ * - the *exposed* position, up to which some finished operation may depend on pending writes;
+ * - the keys of committing transactions, whose writes may exist only in a leader's memory.
+ *
+ * The answer also has the leader's time, so that a follower never decides by its own clock whether
+ * a key has expired. */
 #include "node/replica/read_index.h"
 #include "base/hash.h"
 #include "node/core/rtt.h"
@@ -27,7 +34,7 @@ static void note_usage(struct group *g, const struct cmd_args *a)
     replica_apply_uses(n, a->v[4]);
 }
 
-/* R11. Returns true if a client may rely on a notification for every write that its reads have not
+/* Returns true if a client may rely on a notification for every write that its reads have not
  * seen. For a pending write, that notification has been sent or omitted already. */
 static bool notifies_clients(const struct node *n)
 {
@@ -98,7 +105,8 @@ bool read_index_get(struct bytes answer, struct read_index *out)
     return !r.bad && out->position >= out->applied;
 }
 
-/* R7: a sealed replica keeps its slots, although a neighbour may have taken them over. */
+/* A replica that is sealed for a merge keeps its slots, although its neighbour may already accept
+ * writes for them. */
 static bool has_healthy_replica(const struct group *g)
 {
     const struct shard *s = g->shard;
@@ -136,7 +144,11 @@ bool read_index_admits(struct group *g, const struct read_index *index, const st
 {
     struct lock_search locks = {index, false};
     if (g->shard->applied < index->position) return false;
+    /* Otherwise the read could reveal writes that the leader withholds during a snapshot's freeze,
+     * or use slots that the index did not cover. */
     if (!read_index_is_current(g, index->applied)) return false;
+    /* A transaction's client may have its reply before the writes are in this replica's data. The
+     * transaction was then committing at the instant of the index, or is prepared here. */
     if (index->has_locks) (void)command_keys(cmd, a, search_key, &locks);
     return !locks.found && txn_allows_follower_read(g, cmd, a, db);
 }

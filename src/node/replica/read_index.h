@@ -4,7 +4,7 @@
  * A follower sends SYNOD READ-INDEX to its leader. The answer describes the group at one instant. A
  * read that arrived before the request was sent may be evaluated on the follower, if the result is
  * one that was valid at that instant or later. This module has the leader's answer and the checks
- * of a replica's state. frontend/follower_reads.h sends the requests and holds the clients.
+ * of a replica's state. frontend/read_rounds.h sends the requests and holds the clients.
  *
  * Threading: event loop only. */
 #ifndef SYNOD_NODE_REPLICA_READ_INDEX_H
