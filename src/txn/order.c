@@ -95,9 +95,6 @@ void order_note(struct order *o, uint64_t seq, struct order_event e)
         c->traits |= ORDER_HOLDS; /* A1 */
         o->passers = 0;
     }
-    bool leaves_leader =
-        e.stage == ORDER_COORDINATED && c->stage != ORDER_LOCAL && c->stage != ORDER_COORDINATED;
-    if (leaves_leader && c->traits & ORDER_PUBLISHER) c->traits |= ORDER_AFTER_REPLIES; /* S3 */
     if (e.stage == ORDER_SENT && !has_started(c)) {
         c->attempt = ++o->attempts;
         c->tried_group = e.group;

@@ -324,3 +324,44 @@ TEST(stamps_distinguish_keys_with_the_same_xxh3_hash)
     assert_int_equal(keys.size, 16);
     assert_memory_not_equal(keys.data, keys.data + 8, 8);
 }
+
+#define HIDDEN_PUBLISH(args) "redis.call(('hsilbup'):reverse(),'c'," args "[1])"
+
+TEST(a_message_keeps_its_place_however_it_is_published, CI)
+{
+    static const struct {
+        const char *before, *after; /* surround the message */
+        int replies;
+    } forms[] = {
+        {"PUBLISH c", "", 1},
+        {"EVAL \"" HIDDEN_PUBLISH("ARGV") "\" 1 a", "", 1},
+        {"EVAL \"redis.call('incr','a')" HIDDEN_PUBLISH("ARGV") "\" 1 b", "", 1},
+        {"FCALL announce 1 b", "", 1},
+        {"TRACE FCALL announce 1 a", "", 1},
+        {"MULTI\r\nINCR b\r\nFCALL announce 1 b", "\r\nEXEC", 4},
+        {"BEGIN\r\nINCR b\r\nPUBLISH c", "\r\nCOMMIT", 4},
+    };
+    enum { FORMS = sizeof forms / sizeof *forms };
+    for (uint32_t variant = 0; variant < 4; variant++) {
+        struct cluster c;
+        init_with_slow_link(&c, variant & 1 ? 4 : 1);
+        struct client *s = subscriber(&c, 0, "c"), *k[3];
+        for (uint32_t i = 0; i < 3; i++) k[i] = client_open(&c, i);
+        if (variant & 2) client_check(k[0], "CONFIG SET ordered-pipelines no", "+OK\r\n");
+        client_check(k[0],
+                     "FUNCTION LOAD \"#!lua name=l\\nredis.register_function('announce',"
+                     "function(keys,args) " HIDDEN_PUBLISH("args") " end)\"",
+                     "$1\r\nl\r\n");
+        for (int i = 0; i < 3 * FORMS * FORMS; i++) {
+            int x = i / 3 / FORMS, y = i / 3 % FORMS;
+            char first[32], second[32];
+            snprintf(first, sizeof first, "%u:%d-before-%d", variant, x, y);
+            snprintf(second, sizeof second, "%u:%d-after-%d", variant, y, x);
+            client_sendf(k[i % 3], "INCR a\r\n%s %s%s\r\n%s %s%s", forms[x].before, first,
+                         forms[x].after, forms[y].before, second, forms[y].after);
+            skip_replies(k[i % 3], 1 + forms[x].replies + forms[y].replies);
+            expect_message(s, first), expect_message(s, second);
+        }
+        cluster_deinit(&c);
+    }
+}

@@ -10,20 +10,12 @@
 #include "redis/command/message.h"
 #include "redis/command/multi.h"
 
-static bool mentions_publish(struct bytes text)
-{
-    return text.size &&
-           (memmem(text.data, text.size, "ublish", 6) || memmem(text.data, text.size, "UBLISH", 6));
-}
-
-/* Sets the bool in `ctx` if the command may publish. A script counts if its code or a short
- * argument contains the name of a publishing command. */
+/* Sets the bool in `ctx` if the command may publish. A script can compute the name of any command,
+ * so only a read-only one is known not to publish. */
 static void note_publisher(void *ctx, const struct command *cmd, const struct cmd_args *a)
 {
-    bool *may = ctx;
-    *may |= (cmd->flags & CMD_PUBLISH) != 0;
-    for (uint32_t i = 1; cmd->flags & CMD_SCRIPT && i < a->count && !*may; i++)
-        *may = (i == 1 || a->v[i].size <= strlen("spublish")) && mentions_publish(a->v[i]);
+    (void)a;
+    *(bool *)ctx |= cmd->flags & CMD_PUBLISH || (cmd->flags & CMD_SCRIPT && cmd->flags & CMD_WRITE);
 }
 
 bool publish_order_applies(const struct command *cmd, const struct cmd_args *a)

@@ -83,7 +83,6 @@ static bool is_returned(const struct request *r)
     if (!plain || !order_was_sent(&r->client->order, r->seq) || !txn_may_batch(cmd, &r->args))
         return false;
     if (r->failure.maybe_executed) return false; /* rule Q3 must see it */
-    if (r->order.publisher.epoch) return false;  /* it would wait for all earlier replies */
     if (t)
         return t->batching.role == TXN_BATCH_INELIGIBLE && !t->tries && !t->trace &&
                t->stage != TXN_STAGE_QUEUED;
