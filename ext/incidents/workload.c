@@ -167,7 +167,7 @@ static __attribute__((noinline)) void sample_write(struct client *c, const struc
     struct workload *w = incidents_of(c->node)->workload;
     uint64_t bytes = a->request_bytes > SAMPLE_BYTES ? a->request_bytes : SAMPLE_BYTES;
     w->bytes_to_sample = next_distance(w, SAMPLE_BYTES);
-    suspects_add(&w->writers, suspects_application(c) + c->db, bytes, c, a->command, BYTES(""));
+    suspects_add(&w->writers, suspects_application(c) + c->db, bytes, c, a->counted, BYTES(""));
 }
 
 static uint64_t compute_ns_of(const struct queued_reply *a)
@@ -183,18 +183,18 @@ static bool may_be_costly(const struct command *cmd)
 static __attribute__((noinline)) void note_cost(struct client *c, const struct queued_reply *a)
 {
     uint64_t us = compute_ns_of(a) / 1000;
-    bool is_script = a->command->flags & CMD_SCRIPT;
+    bool is_script = a->counted->flags & CMD_SCRIPT;
     if (is_script && us < SLOW_SCRIPT_US) return;
     suspects_add(&incidents_of(c->node)->workload->suspects[is_script ? RULE_SCRIPTS : RULE_SCANS],
                  suspects_application(c), us > KEYS_COST_US_MIN ? us : KEYS_COST_US_MIN, c,
-                 a->command, BYTES(""));
+                 a->counted, BYTES(""));
 }
 
 static void note_reply(struct client *c, const struct queued_reply *a, uint64_t duration_us,
                        bool failed)
 {
     struct workload *w = incidents_of(c->node)->workload;
-    const struct command *cmd = a->command;
+    const struct command *cmd = a->counted;
     uint64_t compute_ns = compute_ns_of(a), compute_us = compute_ns / 1000;
     if (!w->last_user || w->last_user->id != c->user->id) w->last_user = load_of(w, c->user->id);
     w->last_user->commands++;
@@ -214,7 +214,7 @@ static void note_disconnect(struct client *c)
     if (n->lifecycle.dead) return;
     /* The slowest commands outlast their connections. */
     const struct queued_reply *a = c->replies.count ? client_reply_at(c, 0) : NULL;
-    if (a && a->command && may_be_costly(a->command)) note_cost(c, a);
+    if (a && a->command && may_be_costly(a->counted)) note_cost(c, a);
     /* A storm often comes from many hosts, so the subject is the user and the library. */
     if (n->now - c->created_at < SHORT_LIFE && c->commands < SHORT_LIFE_COMMANDS)
         suspects_add(&incidents_of(n)->workload->suspects[RULE_RECONNECTS],

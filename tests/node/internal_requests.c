@@ -1,5 +1,6 @@
 /* Implements internal_requests.h. */
 #include "internal_requests.h"
+#include "node/frontend/server_commands.h"
 #include "node/coordinator/commit/txn_recover.h"
 #include "node/coordinator/txn_coordinator.h"
 #include "node/cluster/cluster.h"
@@ -117,6 +118,32 @@ uint64_t internal_counter(const struct node *n, enum internal_counter which)
         [COUNTER_COMMITTED] = s->txn_committed,
         [COUNTER_BATCHED] = batches->members - 2 * batches->committed};
     return value[which];
+}
+
+uint32_t internal_take_ways(struct node *n)
+{
+    uint32_t ways = n->frontend.ways_taken;
+    n->frontend.ways_taken = 0;
+    return ways;
+}
+
+struct internal_calls internal_calls(struct node *n, const struct command *cmd)
+{
+    const struct command_stat *u = &n->command_stats.command[command_index(cmd)];
+    struct command_load load = command_stats_load(n);
+    return (struct internal_calls){u->latency.count, u->failed, u->rejected, load.commands,
+                                   load.errors};
+}
+
+void internal_set_busy(struct node *n)
+{
+    n->config.loop_seems_busy = true;
+}
+
+void internal_end_back_off(struct node *n)
+{
+    LIST_FOR_EACH (struct client, c, &n->clients.all, link)
+        c->read_index.relays_from = c->read_index.cut_skips = 0;
 }
 
 void internal_set_inline_ns(struct node *n, uint64_t ns)

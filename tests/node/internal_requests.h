@@ -65,6 +65,18 @@ enum internal_counter {
     COUNTERS_COUNT
 };
 uint64_t internal_counter(const struct node *n, enum internal_counter which);
+/* Returns a bit for each enum way that a command has taken since the last call. */
+uint32_t internal_take_ways(struct node *n);
+/* The node's statistics of one command, and those of all commands that `synod doctor` reads. */
+struct internal_calls {
+    uint64_t calls, failed, rejected, load, load_errors;
+};
+struct command;
+struct internal_calls internal_calls(struct node *n, const struct command *cmd);
+/* Makes a node without a replica relay reads even if it has no load. */
+void internal_set_busy(struct node *n);
+/* Lets the clients try cuts and relays again at once, although earlier ones have failed. */
+void internal_end_back_off(struct node *n);
 /* Sets the time for which a command may run on the event loop (node_config.inline_read_ns). */
 void internal_set_inline_ns(struct node *n, uint64_t ns);
 /* Keeps the node from evaluating the forwarded commands that wait there now, for `ms`. */

@@ -75,6 +75,7 @@ unit_files = [
   'test_region_targets.c',
   'test_replica_errors.c',
   'test_refusal.c',
+  'test_way_choice.c',
   'test_requests.c',
   'test_reshape.c',
   'test_restore_layout.c',

@@ -3,8 +3,8 @@
  * The grammar of the command table generates requests for every command on keys: plain, in MULTI,
  * and called by a script. Each request first runs on a leader's event loop, and then in each other
  * way that applies to it, on the same data and at the same time of day. Its reply, outcome, data,
- * keyspace events, counters and uses of keys must be equal. A way must also really be taken, at
- * least once for each command. `differences` lists what is intended to differ.
+ * keyspace events, counters, statistics and uses of keys must be equal. A way must also really be
+ * taken, at least once for each command. `differences` lists what is intended to differ.
  *
  * WAYS_SEED in the environment chooses other requests. */
 #include "cluster.h"
@@ -14,6 +14,7 @@
 #include "base/array.h"
 #include "base/mem.h"
 #include "node/core/clock.h"
+#include "node/frontend/way.h"
 #include "node/replica/replica.h"
 #include "redis/command/blocking.h"
 #include "redis/command/multi.h"
@@ -35,12 +36,15 @@ static const char *const databases[] = {"6", "7"};
 /* These keys never exist. With two groups, each is in another group. */
 #define PAD_1 "b"
 #define PAD_2 "a"
+/* These reads of both groups always find their keys. */
+#define READ_1 "STRLEN {b}pad"
+#define READ_2 "STRLEN {a}pad"
 
 enum form { PLAIN, IN_MULTI, IN_SCRIPT, FORMS };
 
-enum aspect { REPLY, OUTCOME, DATA, EVENTS, COUNTERS, USED_KEYS, USE_COUNTS, ASPECTS };
-static const char *const aspect_names[] = {"reply",    "outcome",   "data",          "events",
-                                           "counters", "used keys", "counts of uses"};
+enum aspect { REPLY, OUTCOME, DATA, EVENTS, COUNTERS, STATISTICS, USED_KEYS, USE_COUNTS, ASPECTS };
+static const char *const aspect_names[] = {"reply",    "outcome",    "data",      "events",
+                                           "counters", "statistics", "used keys", "counts of uses"};
 
 /* ---- the ways ---- */
 
@@ -52,6 +56,10 @@ enum trait {
     AFTER_BEGIN = 1 << 4,
     READONLY = 1 << 5,
     READ_INDEX = 1 << 6,
+    BEHIND_READS = 1 << 7,
+    NO_REPLICA = 1 << 8,
+    WITH_TOKEN = 1 << 9,
+    TRACED = 1 << 10,
     /* These follow from the others. */
     AWAY_FROM_TABLE = TWO_GROUPS | SLOW | AFTER_BEGIN | READONLY,
 };
@@ -84,30 +92,61 @@ static bool is_batchable(const struct command *c)
            strcmp(c->name, "idletime") != 0;
 }
 
-static const struct way {
+static bool is_write(const struct command *c)
+{
+    return c->flags & CMD_WRITE;
+}
+
+#define NO_CHOICE  WAYS /* a command after BEGIN always runs in its transaction */
+#define NO_COUNTER COUNTERS_COUNT
+
+static const struct setup {
     const char *name;
+    enum way way;
     enum form form;
     uint32_t traits;
     bool (*applies)(const struct command *c);
-    enum internal_counter evidence; /* rises if a request takes this way */
-} ways[] = {
-    {"forwarded to the leader", PLAIN, AT_FOLLOWER, any_command, COUNTER_FORWARDED},
-    {"READONLY at a follower", PLAIN, AT_FOLLOWER | READONLY, is_simple_read, COUNTER_STALE_READS},
-    {"by a read index", PLAIN, AT_FOLLOWER | READ_INDEX, is_index_read, COUNTER_INDEX_READS},
-    {"offloaded as a read", PLAIN, SLOW, is_simple_read, COUNTER_OFFLOADED},
-    {"offloaded as a write", PLAIN, SLOW, is_not_simple_read, COUNTER_OFFLOADED},
-    {"in a batch", PLAIN, TWO_GROUPS | PIPELINED, is_batchable, COUNTER_BATCHED},
-    {"after BEGIN", PLAIN, TWO_GROUPS | AFTER_BEGIN, any_command, COUNTER_COMMITTED},
-    {"after BEGIN, on a thread", PLAIN, TWO_GROUPS | AFTER_BEGIN | SLOW, any_command,
+    enum internal_counter evidence; /* rises if a request has also finished in this way */
+} setups[] = {
+    {"forwarded to the leader", WAY_FORWARD, PLAIN, AT_FOLLOWER, any_command, COUNTER_FORWARDED},
+    {"READONLY at a follower", WAY_STALE_READ, PLAIN, AT_FOLLOWER | READONLY, is_simple_read,
+     COUNTER_STALE_READS},
+    {"by a read index", WAY_READ_INDEX, PLAIN, AT_FOLLOWER | READ_INDEX, is_index_read,
+     COUNTER_INDEX_READS},
+    {"at a cut", WAY_CUT, PLAIN, TWO_GROUPS | READ_INDEX | BEHIND_READS, is_index_read,
+     COUNTER_INDEX_READS},
+    {"relayed", WAY_RELAY, PLAIN, AT_FOLLOWER | READ_INDEX | NO_REPLICA, is_index_read,
+     COUNTER_INDEX_READS},
+    {"with a token", WAY_TOKEN, PLAIN, WITH_TOKEN, is_write, NO_COUNTER},
+    {"traced", WAY_TRACE, PLAIN, TRACED, any_command, NO_COUNTER},
+    {"offloaded as a read", WAY_LEADER, PLAIN, SLOW, is_simple_read, COUNTER_OFFLOADED},
+    {"offloaded as a write", WAY_LEADER, PLAIN, SLOW, is_not_simple_read, COUNTER_OFFLOADED},
+    {"in a batch", WAY_BATCH, PLAIN, TWO_GROUPS | PIPELINED, is_batchable, COUNTER_BATCHED},
+    {"after BEGIN", NO_CHOICE, PLAIN, TWO_GROUPS | AFTER_BEGIN, any_command, COUNTER_COMMITTED},
+    {"after BEGIN, on a thread", NO_CHOICE, PLAIN, TWO_GROUPS | AFTER_BEGIN | SLOW, any_command,
      COUNTER_OFFLOADED},
-    {"MULTI, offloaded", IN_MULTI, SLOW, any_command, COUNTER_OFFLOADED},
-    {"MULTI at a coordinator", IN_MULTI, TWO_GROUPS, any_command, COUNTER_COMMITTED},
-    {"MULTI on a coordinator's thread", IN_MULTI, TWO_GROUPS | SLOW, any_command,
+    {"MULTI, offloaded", WAY_LEADER, IN_MULTI, SLOW, any_command, COUNTER_OFFLOADED},
+    {"MULTI at a coordinator", WAY_TRANSACTION, IN_MULTI, TWO_GROUPS, any_command,
+     COUNTER_COMMITTED},
+    {"MULTI on a coordinator's thread", WAY_TRANSACTION, IN_MULTI, TWO_GROUPS | SLOW, any_command,
      COUNTER_OFFLOADED},
-    {"script on a leader's fiber", IN_SCRIPT, SLOW, any_command, COUNTER_FIBERS},
-    {"script at a coordinator", IN_SCRIPT, TWO_GROUPS, any_command, COUNTER_COMMITTED},
-    {"script on a coordinator's fiber", IN_SCRIPT, TWO_GROUPS | SLOW, any_command, COUNTER_FIBERS},
+    {"script on a leader's fiber", WAY_LEADER, IN_SCRIPT, SLOW, any_command, COUNTER_FIBERS},
+    {"script at a coordinator", WAY_TRANSACTION, IN_SCRIPT, TWO_GROUPS, any_command,
+     COUNTER_COMMITTED},
+    {"script on a coordinator's fiber", WAY_TRANSACTION, IN_SCRIPT, TWO_GROUPS | SLOW, any_command,
+     COUNTER_FIBERS},
 };
+
+/* test_way_choice.c has an example of every way, also of those that are exempt here. */
+TEST(every_way_that_evaluates_a_command_is_compared)
+{
+    uint32_t rejects = 1u << WAY_REDIRECT | 1u << WAY_DISK_FULL;
+    uint32_t only_delays = 1u << WAY_REPORT_FIRST | 1u << WAY_AWAIT | 1u << WAY_QUEUE;
+    uint32_t covered = rejects | only_delays;
+    for (size_t i = 0; i < COUNT_OF(setups); i++) covered |= 1u << setups[i].way;
+    for (int way = 0; way < WAYS; way++)
+        if (!(covered >> way & 1)) fail_msg("way %d needs a row in `setups`", way);
+}
 
 #define ONLY(aspect) (1u << (aspect))
 
@@ -120,6 +159,8 @@ static const struct difference {
     /* These commands choose at random. */
     {" spop ", 0, ONLY(REPLY) | ONLY(DATA) | ONLY(COUNTERS)},
     {" srandmember hrandfield zrandmember ", 0, ONLY(REPLY) | ONLY(COUNTERS)},
+    /* The reply of GETREG exceeds the 64 KiB that a token can store. */
+    {" pfdebug ", WITH_TOKEN, ~0u},
     /* The reply has an internal id. */
     {" debug|object ", 0, ONLY(REPLY) | ONLY(COUNTERS)},
     /* Only the leader's event loop can read the table of uses (docs/reference/compatibility.md). */
@@ -131,7 +172,7 @@ static const struct difference {
     {NULL, SLOW | AT_FOLLOWER, ONLY(USE_COUNTS)},
 };
 
-static bool is_intended(const struct way *w, const struct command *c, enum aspect aspect)
+static bool is_intended(const struct setup *w, const struct command *c, enum aspect aspect)
 {
     char name[COMMAND_NAME_MAX], word[COMMAND_NAME_MAX + 2];
     command_full_name(c, name);
@@ -238,6 +279,12 @@ static void rig_init(struct rig *r, uint32_t traits)
     held_ms = 0;
     cluster_init(c, traits & AT_FOLLOWER ? 3 : 1, traits & TWO_GROUPS ? 2 : 1, 0);
     r->node = cluster_other(c, 0);
+    if (traits & NO_REPLICA) {
+        configure(r, client_open(c, 0), "SYNOD SET moves-max 0");
+        cluster_join(c, r->node = 3, 0);
+        cluster_run(c, 3000);
+        internal_set_busy(c->member[3].node);
+    }
     r->admin = client_open(c, r->node);
     r->subscriber = client_open(c, r->node);
     configure(r, r->admin,
@@ -258,6 +305,9 @@ static void rig_init(struct rig *r, uint32_t traits)
     (void)call(r, r->admin, "SELECT 5");
     assert_false(reply_is_error(call(r, r->admin, store_templates)));
     (void)call(r, r->admin, "SELECT 6");
+    configure(r, r->admin, "MSET {a}pad 1 {b}pad 1");
+    for (int i = 0; i < 2; i++) /* a first read is neither relayed nor served at a cut */
+        configure(r, r->user[i], "MGET {a}pad {b}pad");
 }
 
 static void rig_deinit(struct rig *r)
@@ -340,6 +390,16 @@ static void take_events(struct rig *r, struct buf *out)
     if (out) buf_append_bytes(out, buf_bytes(&expired));
 }
 
+/* The command's own reply is the last element of that of TRACE. */
+static struct bytes without_trace(const struct buf *reply)
+{
+    struct parsed_reply all = reply_parse(buf_bytes(reply)), line;
+    if (all.type != REPLY_TYPE_ARRAY) return buf_bytes(reply);
+    for (int64_t lines = all.number - 1; lines > 0; lines--)
+        assert_true(reply_parse_next(&all, &line));
+    return all.bytes;
+}
+
 /* A pipeline begins with two commands that change nothing, so that it forms a batch. */
 static void run_request(struct rig *r, const struct sample *s, enum form form, uint32_t traits,
                         struct effects *e)
@@ -348,10 +408,15 @@ static void run_request(struct rig *r, const struct sample *s, enum form form, u
     SCOPED_BUF request = {0};
     uint32_t replies = 1;
     if (traits & PIPELINED) buf_printf(&request, "DEL " PAD_1 "\r\nDEL " PAD_2 "\r\n");
-    if (traits & PIPELINED) replies += 2;
+    if (traits & BEHIND_READS) buf_printf(&request, READ_1 "\r\n" READ_2 "\r\n");
+    if (traits & (PIPELINED | BEHIND_READS)) replies += 2;
+    char wrapper[32] = "";
+    if (traits & WITH_TOKEN) snprintf(wrapper, sizeof wrapper, "IDEMPOTENT %u", s->step);
+    if (traits & TRACED) strcpy(wrapper, "TRACE");
     if (form == IN_MULTI) buf_printf(&request, "MULTI\r\nDEL " PAD_1 " " PAD_2 "\r\n");
     put_request(&request,
-                form == IN_SCRIPT ? "EVAL return(redis.call(unpack(ARGV))) 2 " PAD_1 " " PAD_2 : "",
+                form == IN_SCRIPT ? "EVAL return(redis.call(unpack(ARGV))) 2 " PAD_1 " " PAD_2
+                                  : wrapper,
                 &s->args);
     if (form == IN_MULTI) buf_printf(&request, "EXEC\r\n");
     if (form == IN_MULTI) replies += 3;
@@ -362,7 +427,8 @@ static void run_request(struct rig *r, const struct sample *s, enum form form, u
     client_send(c, buf_bytes(&request));
     while (replies--) (void)receive(r, c);
     internal_set_inline_ns(r->cluster.member[r->node].node, 10 * MILLISECOND);
-    buf_append_bytes(&e->of[REPLY], buf_bytes(&r->reply));
+    buf_append_bytes(&e->of[REPLY],
+                     traits & TRACED ? without_trace(&r->reply) : buf_bytes(&r->reply));
     buf_printf(&e->of[OUTCOME], "outcome %d, reason %d", failure_outcome(last_failure),
                last_failure);
     if (traits & AFTER_BEGIN) (void)call(r, c, "COMMIT");
@@ -387,10 +453,31 @@ static void take_keys(struct rig *r, const struct sample *s, struct effects *e)
     }
 }
 
-/* Returns true if the counter `evidence` has risen during the request. */
-static bool observe(struct rig *r, const struct sample *s, enum form form, uint32_t traits,
-                    enum internal_counter evidence, struct effects *e)
+/* The other ways run the commands that fill a pipeline afterwards, so that all count the same. */
+static void run_padding(struct rig *r, uint32_t traits)
 {
+    if (!(traits & PIPELINED))
+        configure(r, r->admin, "DEL " PAD_1), configure(r, r->admin, "DEL " PAD_2);
+    if (!(traits & BEHIND_READS)) configure(r, r->admin, READ_1), configure(r, r->admin, READ_2);
+}
+
+static void put_statistics(struct internal_calls before, struct internal_calls after,
+                           uint32_t traits, struct buf *out)
+{
+    int commits = traits & AFTER_BEGIN ? 1 : 0;
+    assert_true(after.calls > before.calls);
+    buf_printf(out, "%d calls, %d failed; a load of %d commands with %d errors",
+               (int)(after.calls - before.calls), (int)(after.failed - before.failed),
+               (int)(after.load - before.load) - commits,
+               (int)(after.load_errors - before.load_errors));
+}
+
+/* Returns true if the request has taken the way of `w`. */
+static bool observe(struct rig *r, const struct sample *s, const struct setup *w, struct effects *e)
+{
+    struct node *n = r->cluster.member[r->node].node;
+    const struct command *counted = w->form == IN_SCRIPT ? command_named("eval") : s->command;
+    uint32_t traits = w->traits;
     uint64_t before[COUNTERS_COUNT];
     held_ms = time_of_step(s->step) - KEY_AGE_MS;
     create_keys(r, s);
@@ -405,12 +492,14 @@ static bool observe(struct rig *r, const struct sample *s, enum form form, uint3
     }
     for (int i = 0; i < COUNTERS_COUNT; i++) before[i] = counter(r, i);
 
-    run_request(r, s, form, traits, e);
-    bool taken = counter(r, evidence) > before[evidence];
-    if (!(traits & PIPELINED)) { /* HOTKEYS must count the same commands */
-        (void)call(r, r->admin, "DEL " PAD_1);
-        (void)call(r, r->admin, "DEL " PAD_2);
-    }
+    struct internal_calls calls = internal_calls(n, counted);
+    internal_end_back_off(n);
+    (void)internal_take_ways(n);
+    run_request(r, s, w->form, traits, e);
+    bool taken = (w->way == NO_CHOICE || internal_take_ways(n) == 1u << w->way) &&
+                 (w->evidence == NO_COUNTER || counter(r, w->evidence) > before[w->evidence]);
+    run_padding(r, traits);
+    put_statistics(calls, internal_calls(n, counted), traits, &e->of[STATISTICS]);
     buf_printf(&e->of[COUNTERS], "%d hits, %d misses, %d bytes for HOTKEYS, ",
                (int)(counter(r, COUNTER_HITS) - before[COUNTER_HITS]),
                (int)(counter(r, COUNTER_MISSES) - before[COUNTER_MISSES]),
@@ -468,7 +557,8 @@ static struct sample *add_sample(struct samples *all, struct rig *r, enum form f
     }
     (void)command_keys(s->command, &s->args, add_key, s);
     /* A script can wait for the decoder of RESTORE only at a coordinator. */
-    bool has_left = observe(r, s, form, 0, COUNTER_COMMITTED, &s->expected);
+    struct setup leaves = {.way = NO_CHOICE, .form = form, .evidence = COUNTER_COMMITTED};
+    bool has_left = observe(r, s, &leaves, &s->expected);
     assert_true(!has_left || (form == IN_SCRIPT && s->command->kind == CMD_IS_RESTORE));
 
     return s;
@@ -541,7 +631,7 @@ static void print_effect(const char *title, const struct buf *b)
     fputc('\n', stderr);
 }
 
-static void compare(const struct way *w, const struct sample *s, const struct effects *got,
+static void compare(const struct setup *w, const struct sample *s, const struct effects *got,
                     uint32_t *problems)
 {
     for (int i = 0; i < ASPECTS; i++) {
@@ -556,7 +646,7 @@ static void compare(const struct way *w, const struct sample *s, const struct ef
 }
 
 /* Returns the number of problems. The samples of one command are adjacent. */
-static uint32_t check_way(const struct way *w, const struct samples *all)
+static uint32_t check_way(const struct setup *w, const struct samples *all)
 {
     struct rig r;
     uint32_t problems = 0, commands = 0;
@@ -565,11 +655,12 @@ static uint32_t check_way(const struct way *w, const struct samples *all)
     for (const struct sample *s = all->item, *end = s + all->count; s < end; s++) {
         struct effects got = {0};
         if (!w->applies(s->command)) continue;
-        taken |= observe(&r, s, w->form, w->traits, w->evidence, &got);
-        /* A command that aborts its transaction has no reply of its own to count. */
-        if (s + 1 == end && w->traits & AFTER_BEGIN) {
-            buf_clear(&got.of[COUNTERS]);
-            buf_append_bytes(&got.of[COUNTERS], buf_bytes(&s->expected.of[COUNTERS]));
+        taken |= observe(&r, s, w, &got);
+        /* A command that aborts its transaction has no reply of its own to count, and its
+         * COMMIT fails too. */
+        for (int i = COUNTERS; i <= STATISTICS && s + 1 == end && w->traits & AFTER_BEGIN; i++) {
+            buf_clear(&got.of[i]);
+            buf_append_bytes(&got.of[i], buf_bytes(&s->expected.of[i]));
         }
         compare(w, s, &got, &problems);
         effects_deinit(&got);
@@ -591,7 +682,7 @@ static void check_form(enum form form)
     struct samples all = {0};
     uint32_t problems = 0;
     sample_all(&all, form);
-    for (const struct way *w = ways; w < ways + COUNT_OF(ways); w++)
+    for (const struct setup *w = setups; w < setups + COUNT_OF(setups); w++)
         if (w->form == form) problems += check_way(w, &all);
     for (uint32_t i = 0; i < all.count; i++) sample_deinit(&all.item[i]);
     mem_free(all.item);

@@ -227,6 +227,7 @@ struct scripts {
 struct command_stat {
     struct latency_histogram latency;
     uint64_t failed;
+    uint64_t rejected; /* by admission; these calls are not in `latency` */
 };
 
 #define SLOT_SAMPLES_MAX 512

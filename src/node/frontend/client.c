@@ -44,10 +44,10 @@
 
 /* ---- replies ---- */
 
-static void request_finish(struct client *c, struct request *r, struct buf *out, bool silent)
+static void request_finish(struct client *c, struct request *r, bool silent)
 {
     size_t size = r->reply.size, less = c->requests.reply_expected - c->requests.reply_expected / 8;
-    if (!silent) buf_move(out, &r->reply);
+    if (!silent) buf_move(io_conn_out(c->conn), &r->reply);
     c->requests.reply_expected = size > less ? size : less;
     ASSERT(c->requests.count > 0 && c->requests.bytes >= r->charge.args_bytes);
     c->requests.count--;
@@ -88,15 +88,23 @@ static __attribute__((noinline)) bool note_failure(struct client *c, const struc
     return true;
 }
 
+/* The common end of every command, whichever way it has taken. Returns false if the connection must
+ * be closed instead of sending the reply. */
+static inline bool end_command(struct client *c, const struct queued_reply *a, enum failure why,
+                               struct bytes reply)
+{
+    command_stats_record(c, a, reply);
+    return !why || note_failure(c, a, why);
+}
+
 static bool send_request_reply(struct client *c, const struct queued_reply *a)
 {
     struct request *r = a->request;
     if (r->state != REQUEST_DONE) return false;
     bool publishes = r->messages.size || c->replies.publishing.receipt.round;
     if (publishes && !publish_order_may_reply(c)) return false;
-    if (r->failure.why && !note_failure(c, a, r->failure.why)) return false;
-    command_stats_record(c, a, buf_bytes(&r->reply));
-    request_finish(c, r, io_conn_out(c->conn), a->silent);
+    if (!end_command(c, a, r->failure.why, buf_bytes(&r->reply))) return false;
+    request_finish(c, r, a->silent);
     return true;
 }
 
@@ -112,9 +120,11 @@ static bool send_unconfirmed(struct client *c, const struct queued_reply *a,
     enum outcome outcome = failure_outcome(why);
     order_note_outcome(&c->order, c->replies.seq, outcome,
                        client_failure_facts(c, a->evaluated_command));
-    if (!note_failure(c, a, why)) return false;
+    SCOPED_BUF error = {0};
+    reply_fail(&(struct reply){&error, c->version}, why);
+    if (!end_command(c, a, why, buf_bytes(&error))) return false;
     c->node->stats.not_done += outcome == OUTCOME_DROPPED;
-    if (!a->silent) reply_fail(&(struct reply){io_conn_out(c->conn), c->version}, why);
+    if (!a->silent) buf_append_bytes(io_conn_out(c->conn), buf_bytes(&error));
     return true;
 }
 
@@ -123,13 +133,9 @@ static bool send_buffered_reply(struct client *c, const struct queued_reply *a)
     struct bytes reply = bytes_of(c->replies.buf.data + c->replies.buf_at, a->size);
     enum barrier_state state = barrier_state(c->node, &a->barrier);
     if (state == BARRIER_WAIT && c->node->now < a->began + REPLY_TIMEOUT_NS) return false;
-    if (state != BARRIER_READY) {
-        if (!send_unconfirmed(c, a, state)) return false;
-    } else {
-        if (a->failure && !note_failure(c, a, a->failure)) return false;
-        buf_append_bytes(io_conn_out(c->conn), reply);
-    }
-    command_stats_record(c, a, reply);
+    if (state != BARRIER_READY) return send_unconfirmed(c, a, state);
+    if (!end_command(c, a, a->failure, reply)) return false;
+    if (!a->silent) buf_append_bytes(io_conn_out(c->conn), reply);
     return true;
 }
 
@@ -307,7 +313,7 @@ void client_disconnect(struct client *c, bool flush)
 /* Queues the error that starts at the offset `before` as the connection's last reply. */
 static void close_after_error(struct client *c, size_t before)
 {
-    c->last_command = NULL;
+    c->last_command = c->replies.counted = NULL;
     c->reply_mode = CLIENT_REPLY_ON;
     client_queue_reply(c, BARRIER_NONE, before);
     c->closing = true;

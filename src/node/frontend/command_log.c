@@ -151,7 +151,7 @@ static void add_entry(struct client *c, const struct queued_reply *a, enum comma
         log->next_id = n->config.age.counters;
     }
     struct entry *e = log->entry[log->count++] = mem_alloc(sizeof *e);
-    *e = (struct entry){group_of_command(log, a->command), log->next_id++, n->wall_ms, value};
+    *e = (struct entry){group_of_command(log, a->counted), log->next_id++, n->wall_ms, value};
     if (type == COMMAND_LOG_SLOW) e->compute_us = compute_us_of(a, value);
     client_put_slowlog_args(c, &e->args);
     snprintf(e->client, sizeof e->client, "%s", c->conn->peer);

@@ -63,15 +63,15 @@ void command_stats_record(struct client *c, const struct queued_reply *a, struct
 {
     struct node *n = c->node;
     uint64_t micros = n->now > a->began ? (n->now - a->began) / 1000 : 0;
-    struct command_stat *u = a->command ? stats_of(n, a->command) : NULL;
-    n->stats.net_out += reply.size;
+    struct command_stat *u = a->counted ? stats_of(n, a->counted) : NULL;
+    if (!a->silent) n->stats.net_out += reply.size;
     bool error = reply_is_error(reply);
     if (error) count_error(&n->command_stats, reply_parse(reply).bytes);
-    if (u) {
-        latency_histogram_add(&u->latency, micros);
-        u->failed += error;
-    }
-    if (!a->command) return;
+    if (!u) return;
+    if (!a->command) return (void)u->rejected++;
+    latency_histogram_add(&u->latency, micros);
+    error |= a->request && a->request->failure.why; /* TRACE puts the error inside an array */
+    u->failed += error;
     OBSERVERS_CALL(n, reply, c, a, micros, error);
     command_log_record(c, a, micros, reply.size);
 }
@@ -135,10 +135,10 @@ void command_stats_each(struct node *n, const struct stats_baseline *since, comm
 {
     const struct command_stat *all = n->command_stats.command;
     for (size_t i = 0, rows = all ? command_rows() : 0; i < rows; i++) {
-        if (!all[i].latency.count) continue;
+        if (!all[i].latency.count && !all[i].rejected) continue;
         struct command_stat u = all[i];
         if (since) subtract_counters(&u, &since->command[i], sizeof u);
-        if (u.latency.count) each(command_at(i), &u, ctx);
+        if (u.latency.count || u.rejected) each(command_at(i), &u, ctx);
     }
 }
 
@@ -146,9 +146,9 @@ void command_stats_each(struct node *n, const struct stats_baseline *since, comm
 static void add_load(const struct command *c, const struct command_stat *u, void *ctx)
 {
     struct command_load *sum = ctx;
-    if (c->flags & CMD_LOCAL && c->kind != CMD_IS_EXEC) return;
-    sum->commands += u->latency.count;
-    sum->errors += u->failed;
+    if (c->flags & CMD_LOCAL && c->kind != CMD_IS_EXEC && c->kind != CMD_IS_COMMIT) return;
+    sum->commands += u->latency.count + u->rejected;
+    sum->errors += u->failed + u->rejected;
     for (int b = 0; b < LATENCY_BUCKETS && !c->blocks_on; b++)
         sum->bucket[b] += u->latency.bucket[b];
 }
@@ -202,7 +202,7 @@ static void put_histogram(const struct command *c, const struct command_stat *u,
     size_t buckets = 0;
     uint64_t seen = 0;
     command_full_name(c, name);
-    if (!is_wanted(h->wanted, c, name)) return;
+    if (!u->latency.count || !is_wanted(h->wanted, c, name)) return;
     for (unsigned b = 0; b < LATENCY_BUCKETS; b++) buckets += u->latency.bucket[b] > 0;
     h->count++;
     reply_bulk_str(&h->items, name);

@@ -353,7 +353,6 @@ static void execute_local(struct client *c, const struct command *cmd, const str
 static void execute(struct client *c, const struct command *cmd, const struct cmd_args *a,
                     bool queues, struct reply *out)
 {
-    c->last_command = cmd;
     if (c->tracker && !queues) {
         struct cmd_args rest;
         const struct command *inner = command_unwrap(cmd, a, &rest);
@@ -414,26 +413,47 @@ static bool reject_http(struct client *c, const struct cmd_args *a, struct reply
     return true;
 }
 
-/* Fetches what the command needs before it can run or be queued. This may replace arguments. */
-static enum resolve_result resolve(struct client *c, const struct command *cmd, struct cmd_args *a)
-{
-    if (cmd->kind == CMD_IS_EXEC && !multi_calls_functions(c)) return RESOLVE_READY;
-    enum resolve_result how = script_resolve(c, cmd, a);
-    return how == RESOLVE_READY && c->multi && multi_must_run_early(c, cmd, a) ? RESOLVE_STALLED
-                                                                               : how;
-}
-
-/* Reports a command that is ready to MONITOR and the audit log, with the arguments that the client
- * sent. A command that is queued to run after the commit comes here again when it runs. */
+/* Fetches what the command needs before it can run or be queued, which may replace arguments in
+ * `a`. Reports a command that is ready to MONITOR and the audit log, with the arguments that the
+ * client has `sent`. A command that is queued to run after the commit comes here again when it
+ * runs. */
 static enum resolve_result resolve_and_audit(struct client *c, const struct command *cmd,
-                                             struct cmd_args *a)
+                                             const struct cmd_args *sent, struct cmd_args *a)
 {
     if (c->multi && multi_runs_after_commit(c, cmd)) return RESOLVE_READY;
-    if (!c->node->config.callbacks.audit && !monitor_is_on(c->node)) return resolve(c, cmd, a);
-    struct cmd_args sent = {mem_dup(a->v, a->count * sizeof *a->v), a->count};
-    enum resolve_result how = resolve(c, cmd, a);
-    if (how == RESOLVE_READY) audit_command(c, cmd, &sent);
-    mem_free(sent.v);
+    bool is_ready =
+        cmd->kind == CMD_IS_PLAIN || (cmd->kind == CMD_IS_EXEC && !multi_calls_functions(c));
+    enum resolve_result how = is_ready ? RESOLVE_READY : script_resolve(c, cmd, a);
+    if (how != RESOLVE_READY) return how;
+    if (c->multi && multi_must_run_early(c, cmd, a)) return RESOLVE_STALLED;
+    if (c->node->config.callbacks.audit || monitor_is_on(c->node)) audit_command(c, cmd, sent);
+    return RESOLVE_READY;
+}
+
+/* Resolves an admitted command and, if it is ready, runs or queues it. `inner` and `sent` are
+ * without its wrapper. c->args stays as the client sent it, for SLOWLOG. */
+static enum resolve_result start(struct client *c, const struct command *cmd,
+                                 const struct command *inner, const struct cmd_args *sent,
+                                 struct reply *out)
+{
+    struct cmd_args a = {c->args.v, c->args.count};
+    bool is_copy = script_resolve_rewrites(inner);
+    if (is_copy) a.v = mem_dup(a.v, a.count * sizeof *a.v);
+    struct cmd_args rest = {a.v + a.count - sent->count, sent->count};
+    enum resolve_result how = resolve_and_audit(c, inner, sent, &rest);
+    if (how == RESOLVE_READY) {
+        c->node->stats.commands++;
+        c->commands++;
+        c->last_command = cmd;
+        if (cmd->kind == CMD_IS_EVALSHA) cmd = command_find(&a, NULL); /* it may now be EVAL */
+        bool queues = is_queued_for_exec(c, cmd, inner->kind == CMD_IS_EXEC);
+        OBSERVERS_CALL(c->node, command, c, inner, &rest);
+        if (cmd->fanout == CMD_FANOUT_SCATTER)
+            execute_scatter(c, cmd, &a, queues, out);
+        else
+            execute(c, cmd, &a, queues, out);
+    }
+    if (is_copy) mem_free(a.v);
     return how;
 }
 
@@ -489,25 +509,17 @@ static bool dispatch(struct client *c, const struct command *cmd)
 
     if (must_read_first(c)) return false;
     c->last_command = NULL;
+    c->replies.counted = inner;
     bool rejected = cmd ? exec && multi_reject_exec_args(c, &rest, &out) : reject_http(c, &a, &out);
     if (!rejected && is_admitted(c, cmd, &a, &out) &&
         !reject_if_held_too_long(c, inner, &rest, &out))
         how = waits_for_order(c, cmd, inner, &rest) || must_pause(c, inner, &rest)
                   ? RESOLVE_STALLED
-                  : resolve_and_audit(c, inner, &rest);
+                  : start(c, cmd, inner, &rest, &out);
     if (how == RESOLVE_STALLED) return false;
-    c->node->stats.commands++;
-    c->commands++;
-    if (how == RESOLVE_READY) {
-        /* script_resolve may have rewritten it to EVAL */
-        if (cmd->kind == CMD_IS_EVALSHA) cmd = command_find(&a, NULL);
-        bool queues = is_queued_for_exec(c, cmd, exec);
-        OBSERVERS_CALL(c->node, command, c, inner, &rest);
-        if (cmd->fanout == CMD_FANOUT_SCATTER)
-            execute_scatter(c, cmd, &a, queues, &out);
-        else
-            execute(c, cmd, &a, queues, &out);
-    } else {
+    if (how == RESOLVE_REJECTED) {
+        c->node->stats.commands++;
+        c->commands++;
         script_reset_lookup(c);
         restore_cancel(c);
         multi_mark_failed(c);

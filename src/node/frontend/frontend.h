@@ -358,6 +358,12 @@ void script_deinit(struct node *n);
  * arguments. If the code is not cached, the client waits while it is fetched from group 0, which
  * stores all scripts. EXEC waits for the current libraries. Also decodes the payload of RESTORE. */
 enum resolve_result script_resolve(struct client *c, const struct command *cmd, struct cmd_args *a);
+/* Returns true if script_resolve may replace arguments of this command. */
+static inline bool script_resolve_rewrites(const struct command *cmd)
+{
+    return cmd->kind == CMD_IS_EVALSHA || cmd->kind == CMD_IS_FCALL ||
+           cmd->kind == CMD_IS_RESTORE || cmd->kind == CMD_IS_SCRIPT_EXISTS;
+}
 /* Clears the state of the client's wait for script code. Call it once the command that waited is
  * finished with, so that the result of the fetch is not used for the client's next command. */
 void script_reset_lookup(struct client *c);

@@ -10,10 +10,10 @@ static void put_stats(const struct command *c, const struct command_stat *u, voi
     char name[COMMAND_NAME_MAX];
     command_full_name(c, name);
     fields_printf(ctx, field_name("cmdstat_%s", name).text,
-                  "calls=%llu,usec=%llu,usec_per_call=%.2f,rejected_calls=0,failed_calls=%llu",
+                  "calls=%llu,usec=%llu,usec_per_call=%.2f,rejected_calls=%llu,failed_calls=%llu",
                   (unsigned long long)u->latency.count, (unsigned long long)u->latency.sum_us,
-                  (double)u->latency.sum_us / (double)u->latency.count,
-                  (unsigned long long)u->failed);
+                  u->latency.count ? (double)u->latency.sum_us / (double)u->latency.count : 0,
+                  (unsigned long long)u->rejected, (unsigned long long)u->failed);
 }
 
 void command_report_calls(struct node *n, struct fields *out)
@@ -35,6 +35,7 @@ static uint64_t percentile(const struct command_stat *u, uint64_t per_mille)
 static void put_latency(const struct command *c, const struct command_stat *u, void *ctx)
 {
     char name[COMMAND_NAME_MAX];
+    if (!u->latency.count) return;
     command_full_name(c, name);
     fields_printf(ctx, field_name("latency_percentiles_usec_%s", name).text,
                   "p50=%llu,p99=%llu,p99.9=%llu", (unsigned long long)percentile(u, 500),

@@ -492,7 +492,8 @@ const struct info_field info_fields[] = {
      "they include disk and network waits. Not part of the default output."},
     {"cmdstat_<command>", INFO_TEXT, INFO_NO_UNIT,
      "Number of `calls`, their total (`usec`) and mean (`usec_per_call`) duration in microseconds, "
-     "and `failed_calls`. `rejected_calls` is always 0."},
+     "and `failed_calls`. `rejected_calls` did not start, for example because of their arity, a "
+     "permission or the memory budget. A command with a token counts as itself."},
     {NULL, INFO_COUNTER, INFO_NO_UNIT, "Commands that this node has replied to.",
      .metric = "redis_commands_total", .labels = "cmd"},
     {NULL, INFO_COUNTER, INFO_SECONDS,

@@ -54,7 +54,7 @@ static void save_args(struct client *c, struct queued_reply *a)
         return;
     put_slowlog_args(&c->replies.args_buf, a->command,
                      &(struct cmd_args){c->args.v, c->args.count});
-    a->args_size = (uint32_t)(c->replies.args_buf.size - before);
+    a->args_size = a->logged_size = (uint32_t)(c->replies.args_buf.size - before);
 }
 
 /* Decodes the arguments that were saved at offset `at` for an evaluated command. Their array is
@@ -62,7 +62,8 @@ static void save_args(struct client *c, struct queued_reply *a)
 static struct cmd_args saved_args_at(const struct client *c, const struct queued_reply *a,
                                      size_t at, struct buf *storage)
 {
-    struct reader r = reader_of(bytes_of(c->replies.args_buf.data + at, a->args_size));
+    struct reader r = reader_of(
+        bytes_of(c->replies.args_buf.data + at + a->logged_size, a->args_size - a->logged_size));
     uint32_t count = 0;
     for (buf_clear(storage); reader_remaining(&r); count++) {
         struct bytes arg = reader_blob(&r);
@@ -75,14 +76,14 @@ void client_put_slowlog_args(const struct client *c, struct buf *out)
 {
     const struct queued_reply *a = client_reply_at(c, 0);
     if (!a->command) return;
-    if (a->evaluated_command == a->command) {
+    if (a->logged_size) {
+        buf_append(out, c->replies.args_buf.data + c->replies.args_buf_at, a->logged_size);
+    } else if (a->evaluated_command == a->command) {
         SCOPED_BUF storage = {0};
         struct cmd_args args = saved_args_at(c, a, c->replies.args_buf_at, &storage);
         put_slowlog_args(out, a->evaluated_command, &args);
-    } else if (a->evaluated_command || !a->args_size) {
-        buf_blob(out, bytes_str(a->command->name));
     } else {
-        buf_append(out, c->replies.args_buf.data + c->replies.args_buf_at, a->args_size);
+        buf_blob(out, bytes_str(a->counted->name));
     }
 }
 
@@ -136,7 +137,7 @@ static struct queued_reply *reply_add_buffered(struct client *c, struct reply_ba
 {
     enum failure why = c->replies.failure ? take_failure(c, reply_start) : FAILURE_NONE;
     bool silent = reply_silent(c);
-    if (silent) c->replies.buf.size = reply_start;
+    if (silent && !why) c->replies.buf.size = reply_start; /* an error is still counted */
     ASSERT(c->replies.buf.size - reply_start <= UINT32_MAX);
     struct queued_reply *a = reply_add(c);
     /* With every field named, the compiler does not clear the whole entry first. */
@@ -146,7 +147,9 @@ static struct queued_reply *reply_add_buffered(struct client *c, struct reply_ba
                                .failure = why,
                                .began = c->node->now,
                                .command = c->last_command,
+                               .counted = c->replies.counted,
                                .args_size = 0,
+                               .logged_size = 0,
                                .request_bytes = c->replies.request_bytes,
                                .compute_ns = take_compute_ns(c),
                                .caller = client_caller(c),
@@ -175,6 +178,7 @@ void client_queue_evaluated(struct client *c, struct reply_barrier barrier, size
 {
     struct queued_reply *a = reply_add_buffered(c, barrier, reply_start);
     size_t before = c->replies.args_buf.size;
+    if (args->v != c->args.v) save_args(c, a);
     for (uint32_t i = 0; i < args->count; i++) buf_blob(&c->replies.args_buf, args->v[i]);
     a->args_size = (uint32_t)(c->replies.args_buf.size - before);
     a->evaluated_command = cmd;
@@ -227,6 +231,7 @@ struct request *client_queue_request(struct client *c)
                                .silent = reply_silent(c),
                                .began = n->now,
                                .command = c->last_command,
+                               .counted = c->replies.counted,
                                .request_bytes = c->replies.request_bytes,
                                .compute_ns = take_compute_ns(c),
                                .request = r};

@@ -15,11 +15,13 @@ struct queued_reply { /* one per command, in command order */
     bool silent;          /* CLIENT REPLY OFF or SKIP */
     enum failure failure; /* of its reply in client->replies.buf */
     uint64_t began;
-    const struct command *command; /* NULL: unknown command */
-    /* The size in bytes of this command's arguments, as saved in the client's argument buffer. They
-     * are saved in full if the command may have to be resent, and otherwise shortened for
-     * SLOWLOG. */
-    uint32_t args_size;
+    const struct command *command; /* as the client sent it; NULL if it was not admitted */
+    /* The command for statistics, which is without TRACE or IDEMPOTENT; NULL if it is unknown. */
+    const struct command *counted;
+    /* The bytes that it has in the client's argument buffer. The first `logged_size` of them are
+     * the client's arguments, shortened for SLOWLOG. The rest are those of `evaluated_command`. The
+     * first part is omitted if it follows from the second, or if the buffer is full. */
+    uint32_t args_size, logged_size;
     uint32_t request_bytes; /* the size of the command as the client sent it */
     uint32_t compute_ns;    /* the time spent on it before it was queued; a request has the rest */
     struct caller caller;
@@ -77,9 +79,10 @@ struct client_replies {
     /* arguments of the client's unfinished commands, length-prefixed, from offset args_buf_at */
     struct buf args_buf;
     size_t args_buf_at;
-    uint32_t request_bytes; /* the size of the command that is being dispatched */
-    uint64_t compute_ns;    /* the time spent on evaluating that command so far */
-    enum failure failure;   /* of the latest error that was written for that command */
+    uint32_t request_bytes;        /* the size of the command that is being dispatched */
+    const struct command *counted; /* for that command's entry */
+    uint64_t compute_ns;           /* the time spent on evaluating that command so far */
+    enum failure failure;          /* of the latest error that was written for that command */
     /* the node's count of ended leader terms when this client's replies were last checked */
     uint64_t terms_ended;
     uint64_t advanced_at; /* when an entry was last removed, or a fan-out last finished a step */

@@ -21,7 +21,7 @@ static void send_to_client(struct client *c, uint32_t own_replies)
     size_t earlier = 0;
     for (uint32_t i = 0; i + own_replies < c->replies.count; i++) {
         const struct queued_reply *a = client_reply_at(c, i);
-        if (a->request || a->barrier.group != BARRIER_NONE.group) return;
+        if (a->request || a->barrier.group != BARRIER_NONE.group || (a->silent && a->size)) return;
         earlier += a->size;
     }
     if (earlier > EARLIER_BYTES_MAX || io_conn_backlog(c->conn)) return;

@@ -1,5 +1,5 @@
 /* Decides whether a command may be evaluated in a group on this node now. The fast path for local
- * clients (dispatch_group) and every attempt at a request (request_evaluate) use this one check.
+ * clients (dispatch_routed) and every attempt at a request (request_evaluate) use this one check.
  * It is inline because it runs for every GET and SET. Threading: event loop only. */
 #ifndef SYNOD_NODE_ROUTER_OBSTACLE_H
 #define SYNOD_NODE_ROUTER_OBSTACLE_H

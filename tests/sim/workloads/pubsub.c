@@ -9,7 +9,7 @@
 #define FILLER     (OWNER + 1)
 #define SCRIPT                                                                                     \
     "local n = redis.call('incr', KEYS[1]) if KEYS[2] then redis.call('incr', KEYS[2]) end "       \
-    "redis.call('publish', 'news', ARGV[1] .. ':' .. n) return n"
+    "redis.call('pub' .. 'lish', 'news', ARGV[1] .. ':' .. n) return n"
 #define REJECTED 1 /* flag in a message's byte; bit i > 0 means that client i received it */
 /* minimum number of PING replies before a missing invalidation counts as a failure */
 #define STALE_PINGS 20
