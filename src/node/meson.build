@@ -25,6 +25,7 @@ node_sources = files(
   'core/settings.c',
   'core/time_slice.c',
   'core/traffic.c',
+  'replica/attachments.c',
   'replica/background.c',
   'replica/backpressure.c',
   'replica/catch_up.c',

@@ -60,6 +60,8 @@ enum node_replica_event {
     NODE_REPLICA_DETOURED,        /* it requested entries that its leader lacks from another one */
     NODE_REPLICA_DELAYED,         /* it withheld a request or ignored entries, for lack of memory */
     NODE_REPLICA_SENT_AS_FOLLOWER, /* it completed a transfer that it had begun as the leader */
+    NODE_REPLICA_ATTACHED,         /* it proposed an entry with an attachment */
+    NODE_REPLICA_ABSTAINED,        /* it ignored a candidate, because it has lost attachments */
 };
 
 #define NODE_SETTINGS_MAX 16

@@ -37,6 +37,8 @@
 #define CLUSTER_VERSION_MIN   26 /* the lowest; older data, peers and backups are rejected */
 #define CLUSTER_VERSION_HOLDS 27 /* adds struct ring_hold */
 
+#define CLUSTER_VERSION_ATTACHMENTS 27 /* node/replica/attachments.h */
+
 enum ring_node_state {
     RING_NODE_FREE, /* no node has this id */
     /* The node has been added to the cluster map, but the placement driver (the component that

@@ -3,10 +3,10 @@
  * checks them.
  *
  * An *attempt* is one forwarding of a command. It runs only under the ballot that it names, and its
- * *receipt* is in the same log entry as its effects. The receipt can therefore be only between two
- * positions: the *floor*, which was chosen before the attempt was sent, and the *end*, after which
- * that ballot logs nothing more for it. An attempt without a receipt in that range never takes
- * effect. */
+ * *receipt* is in the log entry of its effects, or attached to it. The receipt can therefore be
+ * only between two positions: the *floor*, which was chosen before the attempt was sent, and the
+ * *end*, after which that ballot logs nothing more for it. An attempt without a receipt in that
+ * range never takes effect. */
 #ifndef SYNOD_TXN_RECEIPT_H
 #define SYNOD_TXN_RECEIPT_H
 
@@ -47,6 +47,18 @@ static inline uint64_t receipt_range_end(const struct receipt_range *r, uint64_t
 {
     if (MUTANT(resend_before_barrier)) return r->through;
     return r->ballot > ballot ? r->ballot_at : RECEIPT_NO_END;
+}
+
+/* Removes an entry from the answer, because the node lacks the attachment with its receipts. Call
+ * it in ascending order of position. A search from `through` on finds the next covered range. */
+static inline void receipt_answer_exclude(struct receipt_answer *a, uint64_t position)
+{
+    if (position <= a->from || position > a->through || MUTANT(receipts_hide_lost_attachment))
+        return;
+    if (position == a->from + 1)
+        a->from = position;
+    else
+        a->through = position - 1;
 }
 
 /* Returns the new floor of an attempt whose receipt was not in the answer. The attempt has had no

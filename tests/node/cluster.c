@@ -134,6 +134,11 @@ void cluster_disable_probation(struct cluster *c)
         if (c->member[i].node) c->member[i].node->config.timing.probation_ms = 0;
 }
 
+void cluster_forbid_campaigns(struct cluster *c, uint32_t node)
+{
+    c->member[node].node->config.timing.campaigns_max = 0;
+}
+
 void cluster_isolate(struct cluster *c, uint32_t node, bool blocked)
 {
     for (uint32_t n = 0; n < c->nodes; n++)

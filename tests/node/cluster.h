@@ -124,6 +124,8 @@ void cluster_lose_receipts(struct cluster *c);
 /* Keeps the running nodes from putting each other on probation, so that a slow one keeps leading.
  */
 void cluster_disable_probation(struct cluster *c);
+/* Keeps the running node from starting elections. It still votes. */
+void cluster_forbid_campaigns(struct cluster *c, uint32_t node);
 /* Moves the node's clock by `ms`, at most CLOCK_STEP_MS, and keeps the node from noticing until it
  * reconnects. Real nodes have such an error if their round trips are too slow to reveal it. */
 void cluster_skew_clock(struct cluster *c, uint32_t node, int64_t ms);

@@ -71,11 +71,12 @@ static void kill_leader_soon(struct fixture *f)
 
 /* ---- every fault at every moment ---- */
 
-enum fault { KILL, FREEZE, ISOLATE, DROP_LINK, CUT_FROM_GROUP, RESIGN, FAULTS };
+enum fault { KILL, FREEZE, ISOLATE, DROP_LINK, CUT_FROM_GROUP, RESIGN, RESTART, FAULTS };
 
 static void inject(struct fixture *f, enum fault fault)
 {
-    if (fault == KILL) cluster_kill(&f->c, f->leader);
+    if (fault == KILL || fault == RESTART) cluster_kill(&f->c, f->leader);
+    if (fault == RESTART) cluster_start(&f->c, f->leader);
     if (fault == FREEZE) world_pause(f->c.w, f->leader, 1000000 * US);
     if (fault == DROP_LINK) world_drop_connections(f->c.w, f->origin, f->leader);
     if (fault == RESIGN) cluster_resign(&f->c, f->leader);
@@ -84,6 +85,10 @@ static void inject(struct fixture *f, enum fault fault)
     world_block(f->c.w, f->leader, f->origin, false);
     world_block(f->c.w, f->origin, f->leader, false);
 }
+
+#define TEXT_40    "0123456789012345678901234567890123456789"
+#define TEXT       TEXT_40 TEXT_40 TEXT_40 TEXT_40 TEXT_40
+#define TEXT_REPLY "$200\r\n" TEXT "\r\n" /* enough for an attachment */
 
 struct exchange {
     const char *commands, *replies;
@@ -100,6 +105,8 @@ static const struct exchange exchanges[] = {
     {"RPUSH {b}q x y\r\nBLPOP {b}q 0\r\nLLEN {b}q\r\nINCRBY {b}n 2",
      ":2\r\n*2\r\n$4\r\n{b}q\r\n$1\r\nx\r\n:1\r\n:2\r\n"},
     {"MULTI\r\nINCRBY {b}n 2\r\nINCR a\r\nEXEC", "+OK\r\n" QUEUED QUEUED "*2\r\n:2\r\n:1\r\n"},
+    {"SET {b}x " TEXT "\r\nGET {b}x\r\nINCR {b}n\r\nGETDEL {b}x\r\nINCR {b}n",
+     "+OK\r\n" TEXT_REPLY ":1\r\n" TEXT_REPLY ":2\r\n"},
     {"INCR {b}n\r\nGET a\r\nINCR {b}n", ":1\r\n$-1\r\n:2\r\n"},
     {"INCR a\r\nIDEMPOTENT t INCR {b}n\r\nPUBLISH news x\r\nPING\r\nEVAL \"return "
      "redis.call('incr','{b}n')\" 1 a",
@@ -222,11 +229,12 @@ static void set_large_value(struct fixture *f, int bytes)
     expect_prefix(f->k, "$");
 }
 
-TEST(a_reply_of_64_kib_is_recovered_and_a_larger_one_is_reported_as_lost)
+TEST(the_previous_cluster_version_recovers_replies_of_up_to_64_kib)
 {
     for (int kib = 64; kib <= 66; kib += 2) {
-        struct fixture f;
-        set_up(&f, 5, 1);
+        struct fixture f = {0};
+        cluster_init_held(&f.c, 5, 1, 3);
+        connect_client(&f);
         set_large_value(&f, kib << 10);
         withhold_replies(&f);
         client_sendf(f.k, "GETDEL b");
@@ -332,6 +340,135 @@ TEST(a_write_is_not_resent_if_restarts_have_destroyed_its_receipt)
     cluster_isolate(&f.c, f.origin, false);
     expect_prefix(f.k, "-UNKNOWN the leader was lost");
     client_check(f.k, "GET b", "$1\r\n1\r\n");
+    cluster_deinit(&f.c);
+}
+
+/* ---- attachments ---- */
+
+static const char *const zone_of[] = {"a", "b", "c"};
+
+/* Large values fit, and each link can have its own bandwidth. */
+static void set_up_large(struct fixture *f)
+{
+    *f = (struct fixture){0};
+    cluster_prepare(&f->c, 3, 1, 3);
+    cluster_set_zones(&f->c, "a,b,c");
+    for (uint32_t i = 0; i < 3; i++) {
+        f->c.member[i].config.wal_segment_bytes = 8u << 20;
+        cluster_start(&f->c, i);
+    }
+    connect_client(f);
+}
+
+static void slow_down(struct fixture *f)
+{
+    cluster_set_bandwidth(&f->c, zone_of[f->leader], zone_of[f->origin], 1000000);
+}
+
+TEST(a_popped_job_of_1_mib_is_recovered_and_a_larger_one_is_reported_as_lost)
+{
+    for (int mib = 1; mib <= 2; mib++) {
+        struct fixture f;
+        set_up_large(&f);
+        client_sendf(f.k, "EVAL \"return redis.call('rpush','b',('x'):rep(%d))\" 1 b", mib << 20);
+        client_expect(f.k, ":1\r\n");
+        cluster_run(&f.c, 100);
+        slow_down(&f);
+        client_sendf(f.k, "LPOP b");
+        kill_leader_soon(&f);
+        expect_prefix(f.k, mib == 1 ? "$1048576\r\n" : "-UNKNOWN the command was executed");
+        assert_int_equal(info(f.k, "replies_recovered"), mib == 1);
+        client_check(f.k, "EXISTS b", ":0\r\n");
+        cluster_deinit(&f.c);
+    }
+}
+
+static void block_from_leader(struct fixture *f, bool blocked)
+{
+    for (uint32_t i = 0; i < f->c.nodes; i++)
+        if (i != f->leader) world_block(f->c.w, f->leader, i, blocked);
+}
+
+static void set_up_text(struct fixture *f, uint32_t nodes)
+{
+    set_up(f, nodes, 1);
+    client_check(f->k, "SET b " TEXT, "+OK\r\n");
+    cluster_run(&f->c, 50);
+}
+
+TEST(a_node_that_has_missed_an_attachment_gets_the_replies_from_another_one)
+{
+    struct fixture f;
+    set_up_text(&f, 3);
+    withhold_replies(&f);
+    for (int i = 0; i < 3; i++) {
+        client_sendf(f.k, "GET b\r\nINCR n");
+        cluster_run(&f.c, 10);
+    }
+    kill_leader_soon(&f);
+    client_expect(f.k, TEXT_REPLY ":1\r\n" TEXT_REPLY ":2\r\n" TEXT_REPLY ":3\r\n");
+    assert_int_equal(info(f.k, "replies_recovered"), 6);
+    cluster_deinit(&f.c);
+}
+
+/* Makes the leader log an entry that no other node receives. Its links stay blocked. */
+static void log_unsent_entry(struct fixture *f)
+{
+    block_from_leader(f, true);
+    client_sendf(f->k, "GET b\r\nINCR n");
+    cluster_run(&f->c, 10);
+    for (uint32_t i = 0; i < f->c.nodes; i++)
+        if (i != f->leader) world_drop_connections(f->c.w, f->leader, i);
+}
+
+TEST(a_candidate_gets_an_attachment_with_the_promise_of_the_former_leader)
+{
+    struct fixture f;
+    set_up_text(&f, 5);
+    uint32_t down = 0;
+    while (down == f.leader || !has_replica(&f, down)) down++;
+    cluster_kill(&f.c, down);
+    log_unsent_entry(&f);
+    cluster_forbid_campaigns(&f.c, f.leader);
+    cluster_run(&f.c, 3000); /* the leader steps down, and its connections time out */
+    for (uint32_t i = 0; i < 5; i++)
+        if (i != f.origin) world_block(f.c.w, f.leader, i, false);
+    client_expect(f.k, TEXT_REPLY ":1\r\n");
+    assert_int_equal(info(f.k, "replies_recovered"), 2);
+    cluster_deinit(&f.c);
+}
+
+static void restart_with_unsent_entry(struct fixture *f)
+{
+    log_unsent_entry(f);
+    cluster_kill(&f->c, f->leader);
+    block_from_leader(f, false);
+    cluster_start(&f->c, f->leader);
+}
+
+TEST(a_restarted_leader_does_not_revive_an_entry_whose_attachment_it_has_lost)
+{
+    struct fixture f;
+    set_up_text(&f, 3);
+    restart_with_unsent_entry(&f);
+    uint64_t began = world_now(f.c.w);
+    client_expect(f.k, TEXT_REPLY ":1\r\n");
+    assert_in_range(world_now(f.c.w) - began, 0, 700000 * US);
+    assert_int_equal(info(f.k, "writes_resent"), 1);
+    cluster_deinit(&f.c);
+}
+
+TEST(a_restarted_leader_votes_after_all_if_a_second_node_is_down)
+{
+    struct fixture f;
+    set_up_text(&f, 3);
+    cluster_kill(&f.c, 3 - f.leader - f.origin);
+    restart_with_unsent_entry(&f);
+    cluster_run(&f.c, 2500);
+    assert_int_not_equal(cluster_leader(&f.c, 0), UINT32_MAX);
+    expect_prefix(f.k, "-TRYAGAIN");
+    expect_prefix(f.k, "-UNKNOWN");
+    client_check(f.k, "GET n", "$1\r\n1\r\n");
     cluster_deinit(&f.c);
 }
 

@@ -7,7 +7,7 @@
  * syntax (sim/workloads/grammar.h), so a new command needs no change here.
  *
  * The bytes that the node logs must not grow either. A second part enlarges the values that small
- * commands name. */
+ * commands name. A third part compares the log through a follower and through the leader. */
 #include "cluster.h"
 #include "internal_requests.h"
 
@@ -732,4 +732,51 @@ TEST(a_bulk_delete_and_the_next_search_seldom_restart_on_a_cold_index)
     client_check(k, "FT.SEARCH ix word LIMIT 0 0", "*1\r\n:824\r\n");
     assert_in_range(n->stats.misses - misses, 1, 8);
     cluster_deinit(&f.c);
+}
+
+/* ---- the log through a follower ---- */
+
+/* Returns the bytes that all nodes log for pipelines of ten times `reads` GETs and one `write`. */
+static uint64_t pipeline_log_bytes(struct cluster *c, uint32_t node, int reads, const char *write)
+{
+    SCOPED_BUF pipeline = {0}, reply = {0};
+    struct client *k = client_open(c, node);
+    uint64_t bytes = 0;
+    int count = 10 * (reads + 1);
+    for (int i = 1; i <= count; i++)
+        buf_printf(&pipeline, "%s\r\n", i % (reads + 1) ? "GET page" : write);
+    for (uint32_t i = 0; i < c->nodes; i++) bytes -= logged_bytes(&c->member[i]);
+    for (int round = 0; round < 20; round++) {
+        client_send(k, buf_bytes(&pipeline));
+        for (int i = 0; i < count; i++) assert_int_not_equal(client_reply(k, &reply).data[0], '-');
+    }
+    cluster_run(c, AFTERMATH_MS);
+    for (uint32_t i = 0; i < c->nodes; i++) bytes += logged_bytes(&c->member[i]);
+    return bytes;
+}
+
+TEST(a_pipeline_logs_at_most_twice_as_much_through_a_follower_as_through_the_leader)
+{
+    static const struct {
+        int page_bytes, reads;
+        const char *write;
+    } loads[] = {{1000, 9, "INCR views"},
+                 {10, 19, "INCR views"},
+                 {1000, 0, "GETEX page EX 1000"},
+                 {1000, 0, "EVAL \"redis.call('incr','n') return redis.call('get','page')\" 1 n"}};
+    struct cluster c;
+    SCOPED_BUF reply = {0};
+    cluster_init(&c, 3, 1, 3);
+    cluster_run(&c, 1500);
+    uint32_t leader = cluster_leader(&c, 0), follower = cluster_other(&c, 0);
+    struct client *k = client_open(&c, leader);
+    for (size_t i = 0; i < COUNT_OF(loads); i++) {
+        client_sendf(k, FILL_STRING "page %d", loads[i].page_bytes);
+        (void)client_reply(k, &reply);
+        cluster_run(&c, AFTERMATH_MS);
+        uint64_t direct = pipeline_log_bytes(&c, leader, loads[i].reads, loads[i].write);
+        assert_in_range(pipeline_log_bytes(&c, follower, loads[i].reads, loads[i].write), 1,
+                        2 * direct);
+    }
+    cluster_deinit(&c);
 }

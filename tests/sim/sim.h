@@ -148,7 +148,7 @@ struct sim_options {
     X(patient_clients) X(late_replies) X(lasting_outage) X(progress) X(progress_during_faults)     \
     X(progress_through_outage) X(progress_beside_lost_group)                                       \
     /* counters of the check of G36 (checkers/failover.h) */                                       \
-    X(replies_recovered) X(writes_resent) X(errors_after_two_faults)                               \
+    X(replies_recovered) X(writes_resent) X(errors_after_two_faults) X(attachments) X(abstentions) \
     /* counters of the check of G8 (faults/full_disks.c) */                                        \
     X(full_disk_episodes) X(full_disk_reads) X(full_disk_deletes) X(full_disk_rejections)          \
     X(full_disk_recoveries)                                                                        \

@@ -4,7 +4,9 @@
  * leader may receive any attempt, because a node can be elected again. Two replicas apply the log
  * at their own pace, skip entries as a snapshot does, and drop receipts. The origin may lose any
  * reply. The write must be logged at most once, and a replica that has missed nothing must resolve
- * it after an election. */
+ * it after an election. A replica may also apply an entry without its attachment.
+ *
+ * A second model checks that one faulty node cannot destroy an attachment. */
 #include "explore.h"
 
 #include "base/hash.h"
@@ -17,7 +19,9 @@ enum phase { TO_SEND, SENT, IN_DOUBT, REPLIED };
 struct state {
     struct replica {
         struct receipt_range range;
-        uint64_t dropped, kept; /* `kept` is a bit set of attempts */
+        uint64_t dropped;
+        uint32_t kept;    /* a bit set of attempts */
+        uint32_t lacking; /* a bit set of the positions whose attachments it has missed */
     } replica[REPLICAS];
     uint64_t floor, end;
     struct {
@@ -86,6 +90,16 @@ static bool apply(struct state *s, int choice)
     return true;
 }
 
+static bool apply_without_attachment(struct state *s, int replica)
+{
+    struct replica *r = &s->replica[replica];
+    uint32_t kept = r->kept;
+    if (!apply(s, replica) || r->kept == kept) return false;
+    r->kept = kept;
+    r->lacking |= 1u << r->range.through;
+    return s->faults++ < FAULTS_MAX;
+}
+
 static bool drop(struct state *s, int replica)
 {
     struct replica *r = &s->replica[replica];
@@ -103,6 +117,9 @@ static bool query(struct state *s, int choice)
     uint8_t named = s->named[s->attempt], *place = &s->place[s->attempt];
     struct receipt_answer a = {r->range.from, r->range.through, r->dropped,
                                receipt_range_end(&r->range, named)};
+    if (a.from < s->floor) a.from = s->floor;
+    for (uint64_t position = 1; position <= LOG_MAX; position++)
+        if (r->lacking >> position & 1) receipt_answer_exclude(&a, position);
     if (choice == REPLICAS && named == s->ballot) {
         if (*place == IN_TRANSIT) *place = NOWHERE;
         if (*place == NOWHERE || MUTANT(end_ignores_old_commands)) a.end = s->proposed;
@@ -124,9 +141,10 @@ static void explore(const struct state *s)
     static const struct {
         bool (*step)(struct state *s, int choice);
         int choices;
-    } events[] = {{send, BALLOTS_MAX},  {deliver_or_run, ATTEMPTS_MAX}, {propose, 1},
-                  {choose_or_elect, 2}, {apply, 3 * REPLICAS},          {drop, REPLICAS},
-                  {query, REPLICAS + 1}};
+    } events[] = {{send, BALLOTS_MAX},   {deliver_or_run, ATTEMPTS_MAX},
+                  {propose, 1},          {choose_or_elect, 2},
+                  {apply, 3 * REPLICAS}, {drop, REPLICAS},
+                  {query, REPLICAS + 1}, {apply_without_attachment, REPLICAS}};
     struct bytes all = bytes_of(s, sizeof *s);
     int applied = 0;
     if (!seen_add(&seen, (struct hash128){hash64(all, 1), hash64(all, 2)})) return;
@@ -140,8 +158,84 @@ static void explore(const struct state *s)
         }
 }
 
+/* ---- the survival of an attachment ----
+ *
+ * This is Paxos for one position, at which node 0 has proposed an entry with an attachment. Any
+ * node may campaign at any time. The faulty node may restart at any time, and keeps only its disk.
+ * The model has no clock, so it assumes that the others decide before an abstention times out. */
+
+enum { NODES = 3, ELECTIONS_MAX = 4 };
+enum value { NO_VALUE, ENTRY, BARRIER };
+
+struct quorum {
+    struct acceptor {
+        uint8_t promised, accepted_at, accepted; /* on its disk */
+        uint8_t leads_at, proposal, has_attachment, abstains;
+    } node[NODES];
+    uint8_t votes[ELECTIONS_MAX + 1]; /* by ballot: a bit set of nodes */
+    uint8_t ballot, chosen, faulty;
+};
+
+static uint64_t adopted;
+
+static bool accept_proposal(struct quorum *q, int choice)
+{
+    struct acceptor *leader = &q->node[choice / NODES], *to = &q->node[choice % NODES];
+    if (!leader->leads_at || leader->leads_at < to->promised) return false;
+    to->promised = to->accepted_at = leader->leads_at;
+    to->accepted = leader->proposal;
+    if (to->accepted == ENTRY && !MUTANT(accept_lacks_attachment))
+        to->has_attachment |= leader->has_attachment;
+    q->votes[leader->leads_at] |= (uint8_t)(1u << choice % NODES);
+    if (__builtin_popcount(q->votes[leader->leads_at]) > NODES / 2) q->chosen = to->accepted;
+    return true;
+}
+
+static bool elect(struct quorum *q, int choice)
+{
+    struct acceptor *leader = &q->node[choice / NODES], *voter = &q->node[choice % NODES];
+    if (leader == voter || q->ballot == ELECTIONS_MAX) return false;
+    if ((leader->abstains || voter->abstains) && !q->chosen) return false;
+    leader->leads_at = leader->promised = voter->promised = ++q->ballot;
+    voter->leads_at = 0;
+    if (voter->accepted == ENTRY && !MUTANT(promise_lacks_attachment))
+        leader->has_attachment |= voter->has_attachment;
+    uint8_t newest = (voter->accepted_at > leader->accepted_at ? voter : leader)->accepted;
+    leader->proposal = newest ? newest : BARRIER;
+    adopted += newest == ENTRY;
+    return true;
+}
+
+static bool restart(struct quorum *q, int node)
+{
+    if (node != q->faulty) return false;
+    struct acceptor *a = &q->node[node];
+    a->leads_at = a->proposal = a->has_attachment = 0;
+    a->abstains = node == 0 && a->accepted == ENTRY && !MUTANT(restarted_leader_votes);
+    return true;
+}
+
+static void explore_quorum(const struct quorum *q)
+{
+    static bool (*const steps[])(struct quorum *, int) = {accept_proposal, elect, restart};
+    struct bytes all = bytes_of(q, sizeof *q);
+    bool survives = false;
+    if (!seen_add(&seen, (struct hash128){hash64(all, 3), hash64(all, 4)})) return;
+    for (int i = 0; i < NODES; i++) survives |= i != q->faulty && q->node[i].has_attachment;
+    require(survives || q->chosen != ENTRY, "no healthy node has a chosen entry's attachment");
+    for (size_t i = 0; i < sizeof steps / sizeof *steps; i++)
+        for (int choice = 0; choice < NODES * NODES; choice++) {
+            struct quorum next = *q;
+            if (steps[i](&next, choice)) explore_quorum(&next);
+        }
+}
+
 int main(void)
 {
+    struct acceptor first = {.promised = 1, .leads_at = 1, .proposal = ENTRY, .has_attachment = 1};
+    for (uint8_t faulty = 0; faulty < NODES; faulty++)
+        explore_quorum(&(struct quorum){.node = {first}, .ballot = 1, .faulty = faulty});
+    require(adopted, "no later leader has adopted the entry");
     explore(&(struct state){.ballot = 1});
     require(recovered && resent, "the search has missed one of the two results");
     printf("ok receipt explorer: %llu states\n", (unsigned long long)seen.count);

@@ -13,6 +13,7 @@
 #include "base/array.h"
 #include "base/assert.h"
 #include "base/mem.h"
+#include "node/replica/attachments.h"
 #include "node/replica/disk_space.h"
 #include "node/router/in_doubt.h"
 #include "node/router/leader_receipts.h"
@@ -419,6 +420,9 @@ static bool on_frame(struct node *n, struct peer *p, struct io_conn *c, uint8_t 
         return true;
     case WIRE_STATE: on_state(n, p, payload); return true;
     case WIRE_PAXOS: on_paxos(n, p, payload, whole); return true;
+    case WIRE_ATTACHMENT:
+        if (!attachments_on_frame(n, payload, whole)) break;
+        return true;
     case WIRE_RING_REQUEST: ring_on_request(p, payload); return true;
     case WIRE_RING: ring_on_rows(p, payload); return true;
     case WIRE_CREATE: replica_on_create(p, payload); return true;

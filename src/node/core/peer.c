@@ -143,7 +143,27 @@ static bool has_room_for_entries(const struct peer *p, uint32_t group, uint64_t 
     return !share || ahead <= share;
 }
 
+static void put_attachment(struct peer *p, uint32_t group, struct shared_buf *frame)
+{
+    if (frame->size <= WIRE_CHUNK_BYTES)
+        return buf_append_bytes(&p->out_frames, shared_buf_bytes(frame));
+    struct buf head = buf_copy(bytes_of(frame->data, WIRE_HEAD));
+    struct shared_buf *payload =
+        shared_buf_slice(frame, bytes_of(frame->data + WIRE_HEAD, frame->size - WIRE_HEAD));
+    out_send(p);
+    p->node->stats.peer_out += frame->size;
+    chunker_send(&p->out_chunker, wire_group_order(group), &head, &payload, 1);
+    shared_buf_release(payload);
+}
+
 void peer_put_paxos(struct node *n, uint16_t to, uint32_t group, const struct paxos_message *m)
+{
+    peer_put_paxos_attached(n, to, group, m, NULL, 0);
+}
+
+void peer_put_paxos_attached(struct node *n, uint16_t to, uint32_t group,
+                             const struct paxos_message *m, struct shared_buf *const *frames,
+                             uint32_t count)
 {
     struct shared_buf *values[PAXOS_ENTRIES_MAX];
     struct buf *out = peer_out(n, to), head = {0};
@@ -153,13 +173,15 @@ void peer_put_paxos(struct node *n, uint16_t to, uint32_t group, const struct pa
         values[i] = m->entries[i].value;
         size += m->entries[i].size;
     }
-    if (!out ||
-        (size && m->type != PAXOS_PROMISE && !has_room_for_entries(node_peer(n, to), group, size)))
-        return;
+    uint64_t total = size;
+    for (uint32_t i = 0; i < count; i++) total += frames[i]->size;
+    if (!out || (total > WIRE_CHUNK_BYTES && !peer_out_large(n, to))) return;
+    struct peer *p = node_peer(n, to);
+    if (size && m->type != PAXOS_PROMISE && !has_room_for_entries(p, group, total)) return;
+    for (uint32_t i = 0; i < count; i++) put_attachment(p, group, frames[i]);
     if (size <= WIRE_CHUNK_BYTES) {
         wire_put_paxos(out, group, m, shared_buf_bytes, true);
-    } else if (peer_out_large(n, to)) {
-        struct peer *p = node_peer(n, to);
+    } else {
         out_send(p);
         n->stats.peer_out += size;
         wire_put_paxos(&head, group, m, shared_buf_bytes, false);

@@ -150,6 +150,11 @@ void peer_send(struct node *n, uint16_t to, struct bytes frame);
 /* Queues a Paxos message for node `to`. Large entry values are referenced instead of copied. The
  * message is dropped if the peer is disconnected or its backlog is too long. */
 void peer_put_paxos(struct node *n, uint16_t to, uint32_t group, const struct paxos_message *m);
+/* Like peer_put_paxos, with `count` complete ATTACHMENT frames that arrive first. The message is
+ * never sent without them. */
+void peer_put_paxos_attached(struct node *n, uint16_t to, uint32_t group,
+                             const struct paxos_message *m, struct shared_buf *const *frames,
+                             uint32_t count);
 /* Queues a small consensus (Paxos) message that is not urgent for node `to`. It is sent with the
  * next other message, or within 10 ms, which saves a system call here and a wake-up on the peer. */
 void peer_put_paxos_lazy(struct node *n, uint16_t to, uint32_t group,

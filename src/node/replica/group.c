@@ -6,6 +6,7 @@
 #include "base/hash.h"
 #include "base/mem.h"
 #include "node/replica/leader_hooks.h"
+#include "node/replica/attachments.h"
 #include "node/replica/background.h"
 #include "node/replica/backpressure.h"
 #include "node/replica/catch_up.h"
@@ -105,13 +106,18 @@ static void fx_send(struct group *g, const struct paxos_effect *fx)
     if (backpressure_withholds(g, fx->message)) return;
     if (tracing(g) && fx->message->type == PAXOS_ACCEPT && fx->message->entry_count)
         trace_sent(g, fx->message->entries[fx->message->entry_count - 1].position, node);
+    struct shared_buf *attached[PAXOS_ENTRIES_MAX];
+    uint32_t count = attachments_of_message(g, fx->message, attached);
     if (fx->after_lsn <= g->wal.lsn_synced) {
-        (may_send_lazily(g, fx->message) ? peer_put_paxos_lazy
-                                         : peer_put_paxos)(g->node, node, g->id, fx->message);
+        if (may_send_lazily(g, fx->message))
+            peer_put_paxos_lazy(g->node, node, g->id, fx->message);
+        else
+            peer_put_paxos_attached(g->node, node, g->id, fx->message, attached, count);
         return;
     }
     struct buf *frame = &g->node->scratch2;
     buf_clear(frame);
+    for (uint32_t i = 0; i < count; i++) buf_append_bytes(frame, shared_buf_bytes(attached[i]));
     wire_put_paxos(frame, g->id, fx->message, shared_buf_bytes, true);
     deferred_push(g, fx->after_lsn, node, buf_bytes(frame));
 }
@@ -198,6 +204,7 @@ static void apply(struct group *g, const struct paxos_entry *e, bool valid)
         n->config.callbacks.on_applied(n->config.callbacks.ctx, g->id, e, valid, e->hash);
     group_record_proposal_result(g, e, valid);
     receipts_on_applied(g, e, valid);
+    attachments_on_applied(g, e);
     g->slot_hi = g->shard->slot_hi;
     /* After a split and a merge, another leader may have written the keys that return. */
     if (g->slot_hi > slot_hi) watch_clear(&g->watch);
@@ -360,6 +367,8 @@ void group_message(struct group *g, struct bytes payload, struct shared_buf *par
         n->stats.bad_frames++;
         return;
     }
+    if ((m.type == PAXOS_PREVOTE || m.type == PAXOS_PREPARE) && attachments_lost_ballot(g))
+        return group_notify_checker(g, NODE_REPLICA_ABSTAINED);
     if (!group_has_space_for(g, &m, from)) return group_mark_active(g); /* for disk_space_tick */
     if (backpressure_rejects(g, &m) || catch_up_absorbs(g, &m, from)) return;
     for (uint32_t i = 0; i < m.entry_count; i++) {
@@ -426,6 +435,7 @@ static void propose(struct group *g)
     size_t size_max = batch->size + sizeof(uint64_t) + g->shard->receipts.size + sizeof(uint32_t);
     if (g->node->lifecycle.dead || !paxos_can_propose(g->px, (uint32_t)size_max))
         return; /* the window is full, so the batch keeps growing */
+    if (g->shard->receipts.size && !attachments_have_room(g)) return; /* likewise */
     /* The batch also keeps growing while the WAL is busy. Larger batches mean fewer entries,
      * messages and wake-ups on all nodes. All groups stay frozen until a SNAP is proposed. */
     if (g->shard->batch_pins)
@@ -437,19 +447,19 @@ static void propose(struct group *g)
     g->leadership.proposed_at = g->node->now;
     shard_compact_batch(g->shard);
     stamp_batch(g);
-    entry_value_put_receipts(batch, buf_bytes(&g->shard->receipts));
+    struct bytes attached = receipts_end_batch(g);
     struct shared_buf *v =
         batch->size > WIRE_CHUNK_BYTES ? shared_buf_take(batch) : shared_buf_copy(buf_bytes(batch));
     ASSERT(paxos_next_position(g->px) == g->shard->next);
+    uint64_t hash = hash64(shared_buf_bytes(v), 0);
+    if (attached.size) attachments_add(g, hash, attached);
     g->node->stats.effects_bytes += v->size;
     g->leadership.dirty = false;
     if (!g->sample.position)
         g->sample.position = g->shard->next, g->sample.proposed_at = g->node->now;
     shard_proposed(g->shard);
-    group_step(g, &(struct paxos_event){.type = PAXOS_EV_PROPOSE,
-                                        .value = v,
-                                        .size = v->size,
-                                        .hash = hash64(shared_buf_bytes(v), 0)});
+    group_step(g, &(struct paxos_event){
+                      .type = PAXOS_EV_PROPOSE, .value = v, .size = v->size, .hash = hash});
 }
 
 /* Proposes the desired membership once the open batch is empty, because evaluated writes are
@@ -527,12 +537,32 @@ static bool may_campaign(struct group *g)
     struct node *n = g->node;
     /* it will not start a new election */
     if (paxos_role(g->px) != PAXOS_FOLLOWER || paxos_leader(g->px)) return true;
-    if (awaits_clocks(n)) return false;
+    if (awaits_clocks(n) || attachments_lost_ballot(g)) return false;
     if (n->replicas.campaigning >= n->config.timing.campaigns_max &&
         n->replicas.campaigns_started >= (n->config.timing.campaigns_max + 7) / 8)
         return false;
     n->replicas.campaigns_started++;
     return true;
+}
+
+/* After a quick restart, this node's heartbeats keep its followers from electing a leader. A
+ * replica that abstains sends no pre-vote to end that, so it releases its ballot explicitly (P9).
+ */
+static void resign_while_abstaining(struct group *g)
+{
+    paxos_ballot ballot = attachments_lost_ballot(g);
+    if (!ballot || paxos_role(g->px) != PAXOS_FOLLOWER || paxos_leader(g->px)) return;
+    if (paxos_ballot_replica(paxos_promised(g->px)) == g->replica) ballot = paxos_promised(g->px);
+    for (int i = 0; i < g->config.count; i++) {
+        struct paxos_message m = {.type = PAXOS_RESIGNED,
+                                  .from = g->replica,
+                                  .to = g->config.member[i].replica,
+                                  .ballot = ballot,
+                                  .released = ballot,
+                                  .config = g->config_id.position};
+        fx_send(g, &(struct paxos_effect){.type = PAXOS_FX_SEND, .message = &m});
+    }
+    group_mark_active(g); /* a member may not be connected yet */
 }
 
 /* A quiescent group sets no timer, because each heartbeat extends its deadline. peers_changed wakes
@@ -541,6 +571,7 @@ void group_paxos_tick(struct group *g)
 {
     if (g->node->now >= paxos_deadline(g->px) && may_campaign(g))
         group_step(g, &(struct paxos_event){.type = PAXOS_EV_TICK});
+    resign_while_abstaining(g);
     catch_up_continue(g);
     bool was_quiescent = g->schedule.quiescent;
     g->schedule.quiescent = g->shard && paxos_is_quiescent(g->px, g->node->now);

@@ -3,6 +3,7 @@
 #include "node/replica/replica.h"
 #include "base/assert.h"
 #include "base/mem.h"
+#include "node/replica/receipts.h"
 #include "paxos/msg.h"
 #include "redis/encoding/object.h"
 
@@ -152,6 +153,7 @@ void group_restore(struct group *g, const struct wal_record *r)
         struct paxos_entry e = r->entry;
         e.value = r->value.size ? shared_buf_copy(r->value) : NULL;
         group_window_grow(g, paxos_restore_window_needed(g->px, e.position));
+        receipts_on_restored(g, &e);
         paxos_restore_entry(g->px, &e, &sink);
     }
     if (r->chosen) paxos_restore_chosen(g->px, r->chosen);

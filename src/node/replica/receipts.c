@@ -1,6 +1,7 @@
 #include "node/replica/receipts.h"
 #include "base/assert.h"
 #include "base/mem.h"
+#include "node/replica/attachments.h"
 #include "shard/entry.h"
 
 #include <endian.h>
@@ -9,6 +10,10 @@
 #define RUN_SIZE_AT    18
 #define RUN_HEAD       22
 
+/* An entry has its receipts inline up to this size, plus half the size of its effects. */
+#define INLINE_BYTES 96
+
+#define PAGE_BYTES            (1u << 20)   /* of an answer */
 #define KEEP_NS               (30000 * MS) /* three times the deadline of a request */
 #define TRIM_INTERVAL         (500 * MS)
 #define BUDGET_DIVISOR        16
@@ -18,7 +23,7 @@
 struct kept_run {
     struct list link;
     uint64_t position, attempt_max;
-    size_t size;
+    size_t size; /* 0: this node has missed the attachment */
     uint8_t receipts[];
 };
 
@@ -77,6 +82,41 @@ void receipts_log(struct group *g, struct receipt_origin origin, struct bytes ea
     uint32_t size = htole32((uint32_t)(out->size - run->at - RUN_HEAD));
     memcpy(out->data + run->at + RUN_ATTEMPT_AT, &attempt_max, sizeof attempt_max);
     memcpy(out->data + run->at + RUN_SIZE_AT, &size, sizeof size);
+}
+
+struct bytes receipts_end_batch(struct group *g)
+{
+    struct shard *s = g->shard;
+    struct bytes runs = buf_bytes(&s->receipts);
+    size_t effects = s->batch.size < s->batch_max ? s->batch.size : s->batch_max;
+    if (runs.size <= INLINE_BYTES + effects / 2 || !receipts_may_attach(g->node)) {
+        entry_value_put_receipts(&s->batch, runs);
+        return (struct bytes){0};
+    }
+    SCOPED_BUF heads = {0};
+    for (struct reader r = reader_of(runs); reader_remaining(&r);) {
+        buf_append_bytes(&heads, reader_take(&r, RUN_SIZE_AT));
+        buf_u32(&heads, 0);
+        (void)reader_take(&r, reader_u32(&r));
+    }
+    entry_value_put_receipts(&s->batch, buf_bytes(&heads));
+    return runs;
+}
+
+static bool has_attachment(const struct entry_value *value)
+{
+    struct reader r = reader_of(value->receipts);
+    if (value->receipts.size < RUN_HEAD) return false;
+    (void)reader_take(&r, RUN_SIZE_AT);
+    return !reader_u32(&r);
+}
+
+void receipts_on_restored(const struct group *g, const struct paxos_entry *e)
+{
+    struct entry_value value;
+    if (e->kind != PAXOS_DATA || paxos_ballot_replica(e->origin) != g->replica) return;
+    if (entry_value_decode(shared_buf_bytes(e->value), &value) && has_attachment(&value))
+        attachments_note_lost(g, e);
 }
 
 /* ---- dropping ---- */
@@ -170,6 +210,7 @@ void receipts_tick(struct node *n)
     struct receipt_store *s = n->replicas.receipts;
     if (n->now < s->trim_at) return;
     s->trim_at = n->now + TRIM_INTERVAL;
+    attachments_expire(n, n->now > KEEP_NS ? n->now - KEEP_NS : 0);
     LIST_FOR_EACH_SAFE (struct group_receipts, k, &s->groups, link) {
         LIST_FOR_EACH_SAFE (struct origin_receipts, o, &k->origins, link) {
             uint64_t settled = settled_attempt(n, o->origin);
@@ -223,7 +264,7 @@ static void keep_run(struct node *n, struct group_receipts *k, struct reader *r)
     run->position = o->position = k->range.through;
     run->attempt_max = attempt_max;
     run->size = receipts.size;
-    memcpy(run->receipts, receipts.data, receipts.size);
+    if (receipts.size) memcpy(run->receipts, receipts.data, receipts.size);
     list_push(&o->runs, &run->link);
     o->added_at = n->now;
     o->bytes += sizeof *run + run->size;
@@ -244,7 +285,8 @@ void receipts_on_applied(struct group *g, const struct paxos_entry *e, bool vali
     group_note_ballot(g, e->origin, e->position);
     if (!valid || e->kind != PAXOS_DATA || !entry_value_decode(shared_buf_bytes(e->value), &value))
         return;
-    struct reader r = reader_of(value.receipts);
+    struct bytes attached = attachments_of_entry(g, e);
+    struct reader r = reader_of(attached.size ? attached : value.receipts);
     while (reader_remaining(&r) && !r.bad) keep_run(n, k, &r);
     if (r.bad) k->range.from = e->position;
     size_t share = n->config.budget_bytes / BUDGET_DIVISOR;
@@ -270,16 +312,20 @@ struct receipt_answer receipts_find(const struct node *n, const struct receipt_q
     LIST_FOR_EACH (const struct kept_run, run, &o->runs, link) {
         if (run->position > a.through) break;
         if (run->position <= q->floor || run->attempt_max < q->first) continue;
+        if (!run->size) {
+            receipt_answer_exclude(&a, run->position);
+            continue;
+        }
         buf_varint(out, run->position);
         buf_blob(out, bytes_of(run->receipts, run->size));
-        if (out->size >= RECEIPTS_PAGE_BYTES) a.through = run->position;
+        if (out->size >= PAGE_BYTES) a.through = run->position;
     }
     return a;
 }
 
 size_t receipts_bytes(const struct node *n)
 {
-    return n->replicas.receipts->bytes;
+    return n->replicas.receipts->bytes + attachments_bytes(n);
 }
 
 void receipts_set_limit(struct node *n, size_t bytes_max)
@@ -292,6 +338,7 @@ void receipts_init(struct node *n)
     n->replicas.receipts = mem_zalloc(sizeof *n->replicas.receipts);
     list_init(&n->replicas.receipts->groups);
     receipts_set_limit(n, BYTES_MAX);
+    attachments_init(n);
 }
 
 void receipts_free(struct node *n)
@@ -300,4 +347,5 @@ void receipts_free(struct node *n)
     LIST_FOR_EACH_SAFE (struct group_receipts, k, &s->groups, link) drop_group(s, k);
     map_deinit(&s->by_group);
     mem_free(s);
+    attachments_free(n);
 }

@@ -6,6 +6,9 @@
  *
  *   node:2, boot:8, the highest attempt:8, size:4, receipts
  *
+ * If the runs are large for their entry, they become its attachment (attachments.h). The entry then
+ * has only their heads, with a size of 0.
+ *
  * The kept receipts outlive their replica, and use a bounded part of the memory budget. The store
  * records whatever it drops, so an answer never claims more than it knows. Threading: event loop
  * only. */
@@ -14,8 +17,6 @@
 
 #include "node/replica/group.h"
 #include "txn/receipt.h"
-
-#define RECEIPTS_PAGE_BYTES (1u << 20)
 
 /* The process that has forwarded a command. */
 struct receipt_origin {
@@ -38,6 +39,16 @@ void receipts_free(struct node *n);
  * and then `last`, which has the highest attempt. */
 void receipts_log(struct group *g, struct receipt_origin origin, struct bytes earlier,
                   const struct wire_reply *last);
+/* Returns true if the cluster version allows attachments. */
+static inline bool receipts_may_attach(const struct node *n)
+{
+    return n->ring.cluster_version >= CLUSTER_VERSION_ATTACHMENTS;
+}
+/* Ends the open batch with its runs, or with only their heads. In that case, returns the runs,
+ * which the caller must attach before it calls shard_proposed. */
+struct bytes receipts_end_batch(struct group *g);
+/* Call for every entry that a start reads from the WAL. */
+void receipts_on_restored(const struct group *g, const struct paxos_entry *e);
 /* Call for every applied entry. Keeps a copy of its receipts if it is valid. */
 void receipts_on_applied(struct group *g, const struct paxos_entry *e, bool valid);
 /* Call when another group has absorbed this one, whose log therefore ends. */
@@ -46,13 +57,13 @@ void receipts_on_merged(struct group *g);
 void receipts_tick(struct node *n);
 
 /* Appends to `out` the kept runs that may answer the query, each as its entry's position (a varint)
- * and a blob of receipts. Stops at RECEIPTS_PAGE_BYTES, and the result then covers fewer positions.
- */
+ * and a blob of receipts. Stops after 1 MiB or at a missing attachment, and the result then covers
+ * fewer positions. */
 struct receipt_answer receipts_find(const struct node *n, const struct receipt_query *q,
                                     struct buf *out);
-/* Returns the memory that the kept receipts use, in bytes. */
+/* Returns the memory that the kept receipts and the attachments use, in bytes. */
 size_t receipts_bytes(const struct node *n);
-/* Limits that memory from the next entry on, in addition to its share of the budget. */
+/* Limits the kept receipts from the next entry on, in addition to their share of the budget. */
 void receipts_set_limit(struct node *n, size_t bytes_max);
 
 /* Records that `ballot` leads the group or did so, and that `position` is chosen. Ignores a ballot

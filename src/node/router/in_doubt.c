@@ -30,7 +30,7 @@ struct inquiry {
     uint64_t query_at, awaited_until, progress_at;
     paxos_ballot seen_ballot;    /* the group's known ballot at the last query */
     uint64_t invalidation_round; /* see has_invalidated */
-    /* By node position: where that node's last answer was cut off, or 0. The floor cannot serve for
+    /* By node position: where that node's last answer has ended, or 0. The floor cannot serve for
      * paging, because one attempt whose receipt was dropped holds it down. */
     uint64_t next_page[NODE_POSITIONS + 1];
 };
@@ -117,8 +117,8 @@ static bool take_answer(struct node *n, struct inquiry *q, uint16_t from,
     if (floor != q->query.floor || a->end < q->end) q->progress_at = n->now;
     q->query.floor = floor;
     if (a->end < q->end) q->end = a->end;
-    bool has_more = reader_remaining(&runs) >= RECEIPTS_PAGE_BYTES && a->through < q->end;
-    q->next_page[node_position(from)] = has_more ? a->through : 0;
+    uint64_t *page = &q->next_page[node_position(from)];
+    *page = a->through > *page && a->through < q->end ? a->through : 0;
     return true;
 }
 
@@ -185,10 +185,12 @@ static bool is_resolved(const struct inquiry *q)
     return q->end != RECEIPT_NO_END && q->query.floor >= q->end;
 }
 
-/* The map does not show the last members of a group that has been merged. */
+/* The map does not show the last members of a group that has been merged. A search that stalls may
+ * need the attachments of a former member. */
 static void add_members(struct inquiry *q, const struct group *g)
 {
-    if (!g || ring_is_merged_away(&g->row)) {
+    bool stalls = g && q->end != RECEIPT_NO_END && g->node->now > q->progress_at + ANSWER_TIMEOUT;
+    if (!g || ring_is_merged_away(&g->row) || stalls) {
         q->nodes = node_set_all();
         return;
     }

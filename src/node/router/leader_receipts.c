@@ -3,10 +3,14 @@
 #include "base/mem.h"
 #include "node/replica/disk_space.h"
 
+/* A receipt omits a larger reply. This is 1 MiB of data, and room for a key and the framing. */
+#define RECEIPT_REPLY_BYTES_MAX ((1024u + 65) << 10)
 /* A write carries at most this part of a batch, so that its entry still fits a WAL segment. */
-#define CARRIED_DIVISOR 4
-#define BUDGET_DIVISOR  32 /* for the unlogged replies of all connections */
-/* Deletes live on a reserve while a disk is full, and receipts must not use that up. */
+#define CARRIED_DIVISOR   4
+#define BUDGET_DIVISOR    32  /* for the unlogged replies of all connections */
+/* These limits apply below CLUSTER_VERSION_ATTACHMENTS, where all receipts are logged. Deletes live
+ * on a reserve while a disk is full, and receipts must not use that up. */
+#define LOGGED_BYTES_MAX    (65u << 10)
 #define FULL_DISK_BYTES_MAX 512
 
 /* The unlogged replies of one connection in one group, since its last receipt. */
@@ -18,7 +22,7 @@ struct unlogged {
     uint64_t attempt; /* of the newest reply */
     struct buf replies;
     uint32_t count;
-    bool has_gap; /* replies before these have been dropped */
+    bool has_gap;         /* replies before these have been dropped */
 };
 
 static uint64_t key_of(const struct request *r)
@@ -55,6 +59,7 @@ bool leader_receipts_can_carry(const struct request *r, const struct group *g)
     const struct unlogged *u = unlogged_of(r);
     if (!u || u->ballot != r->receipt.ballot) return true;
     if (u->has_gap && r->receipt.unanswered > u->count) return false;
+    if (receipts_may_attach(g->node)) return true;
     return !group_disk_is_full(g) || carried_replies(u, r).size <= FULL_DISK_BYTES_MAX;
 }
 
@@ -70,9 +75,10 @@ static struct wire_reply receipt_of(const struct request *r)
 
 static size_t reply_bytes_max(const struct group *g)
 {
+    if (receipts_may_attach(g->node)) return RECEIPT_REPLY_BYTES_MAX;
     size_t room = g->node->replicas.batch_max / 8 * 5; /* enough with WAL segments of 1 MiB */
     if (group_disk_is_full(g)) return FULL_DISK_BYTES_MAX;
-    return room < RECEIPT_REPLY_BYTES_MAX ? room : RECEIPT_REPLY_BYTES_MAX;
+    return room < LOGGED_BYTES_MAX ? room : LOGGED_BYTES_MAX;
 }
 
 static void log_receipt(struct request *r)

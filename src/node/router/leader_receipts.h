@@ -7,9 +7,6 @@
 #include "node/replica/receipts.h"
 #include "node/router/request.h"
 
-/* A receipt omits a larger reply. This is 64 KiB of data, and room for their framing. */
-#define RECEIPT_REPLY_BYTES_MAX (65u << 10)
-
 /* Returns true if the request must not run, because it names another ballot than that of `g`, which
  * this node leads. */
 static inline bool leader_receipts_ballot_differs(const struct request *r, const struct group *g)

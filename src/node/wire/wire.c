@@ -161,10 +161,12 @@ uint64_t wire_frame_order(struct bytes frame)
         (void)reader_u32(&r);
         uint32_t group = reader_u32(&r);
         uint8_t type = reader_u8(&r);
-        bool stream = type == PAXOS_ACCEPT || type == PAXOS_COMMIT || type == PAXOS_LEARN;
+        bool stream = type == PAXOS_ACCEPT || type == PAXOS_COMMIT || type == PAXOS_LEARN ||
+                      type == PAXOS_PROMISE;
         return stream ? wire_group_order(group) : 0;
     }
     case WIRE_COMMAND: (void)reader_varint(&r); return wire_command_order(reader_varint(&r));
+    case WIRE_ATTACHMENT: return wire_group_order(reader_u32(&r));
     case WIRE_PUBSUB: return 1ull << 34;
     case WIRE_CLIENTS: return 1ull << 35;
     case WIRE_BACKUP: return 1ull << 36;

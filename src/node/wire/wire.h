@@ -67,6 +67,7 @@ enum wire_type {
     WIRE_TOKENS,     /* the space that idempotency tokens use (node/features/tokens/tokens.c) */
     WIRE_CODE,       /* Lua code for later commands (node/wire/code_table.h) */
     WIRE_CODE_LIMIT, /* bytes:4, the size of the sender's table for such code */
+    WIRE_ATTACHMENT, /* the receipts of an entry that follows (node/replica/attachments.h) */
 };
 
 struct wire_hello {

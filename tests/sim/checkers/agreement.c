@@ -189,6 +189,8 @@ static void count_event(struct sim *s, enum node_replica_event event)
     case NODE_REPLICA_SNAPSHOT_RESUMED: SIM_COUNT(s, snapshots_resumed); break;
     case NODE_REPLICA_SENT_AS_FOLLOWER: SIM_COUNT(s, snapshots_from_followers); break;
     case NODE_REPLICA_SERVED_RETAINED: SIM_COUNT(s, retained_reads); break;
+    case NODE_REPLICA_ATTACHED: SIM_COUNT(s, attachments); break;
+    case NODE_REPLICA_ABSTAINED: SIM_COUNT(s, abstentions); break;
     case NODE_REPLICA_DETOURED: SIM_COUNT(s, detours); break;
     case NODE_REPLICA_DELAYED: SIM_COUNT(s, followers_delayed); break;
     default: break;
