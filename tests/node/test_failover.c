@@ -383,6 +383,20 @@ TEST(a_popped_job_of_1_mib_is_recovered_and_a_larger_one_is_reported_as_lost)
     }
 }
 
+/* Neither command has effects, and the first cannot run again behind the second. */
+TEST(a_write_that_changes_nothing_does_not_overtake_a_large_reply)
+{
+    struct fixture f;
+    set_up_large(&f);
+    set_large_value(&f, 200000);
+    slow_down(&f);
+    client_sendf(f.k, "GETEX b\r\nDEL x");
+    kill_leader_soon(&f);
+    expect_prefix(f.k, "$200000\r\n");
+    client_expect(f.k, ":0\r\n");
+    cluster_deinit(&f.c);
+}
+
 static void block_from_leader(struct fixture *f, bool blocked)
 {
     for (uint32_t i = 0; i < f->c.nodes; i++)
@@ -559,6 +573,55 @@ TEST(a_deposed_leader_keeps_a_read_if_the_write_behind_it_is_applied)
     cluster_run(&f.c, 2500);
     cluster_isolate(&f.c, f.leader, false);
     client_expect(k, ":1\r\n$1\r\n1\r\n:2\r\n");
+    cluster_deinit(&f.c);
+}
+
+TEST(a_write_that_changes_nothing_stands_if_the_write_behind_it_is_applied)
+{
+    for (int forwards = 0; forwards < 2; forwards++) {
+        struct fixture f;
+        set_up(&f, 5, 1);
+        struct client *k = forwards ? f.k : client_open(&f.c, f.leader);
+        client_check(k, "CONFIG SET read-mode quorum", "+OK\r\n");
+        for (uint32_t i = 0; i < 5; i++)
+            world_block(f.c.w, i, f.leader, i != f.leader && i != f.origin);
+        client_sendf(k, "DEL x\r\nMULTI\r\nLPOP x\r\nEXEC\r\nINCR b");
+        cluster_run(&f.c, 2500);
+        cluster_isolate(&f.c, f.leader, false);
+        client_expect(k, ":0\r\n+OK\r\n" QUEUED "*1\r\n$-1\r\n:1\r\n");
+        cluster_deinit(&f.c);
+    }
+}
+
+/* G6: TRYAGAIN would claim that the second write has run without the first. */
+TEST(a_write_that_changes_nothing_and_times_out_is_not_dropped_before_a_later_write)
+{
+    struct cluster c;
+    cluster_init(&c, 1, 1, 1);
+    struct client *other = client_open(&c, 0), *k = client_open(&c, 0);
+    client_check(k, "INCR b", ":1\r\n");
+    cluster_run(&c, 1500);
+    world_disk(c.w, 0)->stalled = true;
+    client_sendf(other, "SET x 1");
+    cluster_run(&c, 10);
+    client_sendf(k, "SETNX x 2");
+    cluster_run(&c, 900);
+    client_sendf(k, "INCR b");
+    cluster_run(&c, 9700);
+    world_disk_resume(c.w, 0);
+    expect_prefix(k, "-UNKNOWN");
+    client_expect(k, ":2\r\n");
+    cluster_deinit(&c);
+}
+
+TEST(a_refused_write_does_not_keep_a_lost_write_before_it_from_being_resent)
+{
+    struct fixture f;
+    set_up(&f, 5, 1);
+    inject(&f, CUT_FROM_GROUP);
+    client_sendf(f.k, "INCR b\r\nIDEMPOTENT t PXAT 1 INCR x");
+    client_expect(f.k, ":1\r\n");
+    expect_prefix(f.k, "-");
     cluster_deinit(&f.c);
 }
 

@@ -113,13 +113,14 @@ static bool send_request_reply(struct client *c, const struct queued_reply *a)
 static bool send_unconfirmed(struct client *c, const struct queued_reply *a,
                              enum barrier_state state)
 {
-    enum failure why = state == BARRIER_UNKNOWN    ? FAILURE_LEADER_LOST
-                       : state == BARRIER_NOT_DONE ? FAILURE_LEADER_CHANGED
-                       : a->barrier.read_seq       ? FAILURE_TIMEOUT_READ
-                                                   : FAILURE_TIMEOUT_WRITE;
+    uint32_t facts = client_failure_facts(c, a->evaluated_command);
+    /* G6: a write that has changed nothing stands if a write behind it is applied. */
+    bool may_stand = state != BARRIER_NOT_DONE &&
+                     (!a->barrier.read_seq || (facts & ORDER_WRITES && c->replies.count > 1));
+    enum failure why = may_stand ? FAILURE_LEADER_LOST : FAILURE_LEADER_CHANGED;
+    if (state == BARRIER_WAIT) why = may_stand ? FAILURE_TIMEOUT_WRITE : FAILURE_TIMEOUT_READ;
     enum outcome outcome = failure_outcome(why);
-    order_note_outcome(&c->order, c->replies.seq, outcome,
-                       client_failure_facts(c, a->evaluated_command));
+    order_note_outcome(&c->order, c->replies.seq, outcome, facts);
     SCOPED_BUF error = {0};
     reply_fail(&(struct reply){&error, c->version}, why);
     if (!end_command(c, a, why, buf_bytes(&error))) return false;

@@ -59,7 +59,7 @@ static inline enum barrier_state barrier_state(const struct node *n, const struc
 {
     if (h->group == UINT32_MAX) return BARRIER_READY;
     struct group *g = group_find(n, h->group);
-    if (!g) return h->read_seq ? BARRIER_NOT_DONE : BARRIER_UNKNOWN; /* as for any forgotten term */
+    if (!g) return barrier_state_without_result(h);
     if (h->message_ticket > g->leadership.outbox.done && g->leadership.outbox.first)
         return BARRIER_WAIT;
     if (h->handoff_chain && handoff_chain_is_open(g, h->handoff_chain)) return BARRIER_WAIT;

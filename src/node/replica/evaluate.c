@@ -256,6 +256,7 @@ static void check_receipt(struct evaluation *r, struct view *v)
 {
     struct message m;
     if (!(r->command->flags & CMD_WRITE) || view_wrote(v) || v->missed || v->refused) return;
+    r->marks = r->o->must_log;
     for (struct reader all = reader_of(buf_bytes(&v->messages)); message_next(&all, &m);)
         r->marks |= m.kind != MESSAGE_KEY_READ;
     if (r->marks && r->group->shard->boundary) view_refuse(v, VIEW_RETRY_LATER);
@@ -301,7 +302,7 @@ static void run_command(void *ctx, struct view *v)
     if (r->command->flags & CMD_GROUP && txn_log_time_ms(r->command, r->args))
         v->lifetime.kept_expired = true;
     if (v->lifetime.kept_expired && r->site == SITE_LEADER) check_log_time(r, v);
-    if (v->messages.size && r->o->has_receipt) check_receipt(r, v);
+    if (r->o->has_receipt && (v->messages.size || r->o->must_log)) check_receipt(r, v);
     staged_string_close(v);
     r->reply_bytes_needed = replica_reply_bytes_needed(v, before);
 }
@@ -469,6 +470,15 @@ static uint64_t end_internal_command(struct evaluation *run, size_t reply_at, ui
     return read_index_answer(run->group, from, run->args, &run->reply);
 }
 
+/* G6: an earlier command is resent if its entry is lost. Only a plain read can then run again after
+ * its reply, so any other command must wait for that entry too, even if it was refused. */
+static inline uint64_t position_in_pipeline(const struct evaluation *run, uint64_t position)
+{
+    uint64_t written = run->group->shard->written_high;
+    bool waits = run->o->is_pipelined && position < written && !replica_is_repeatable(run->command);
+    return waits ? written : position;
+}
+
 /* Reports and announces a command that has run. Its reply starts at the offset `reply_at`. Returns
  * the position for the barrier of the reply. */
 static uint64_t end_command(struct evaluation *run, size_t reply_at, uint64_t seed,
@@ -478,10 +488,7 @@ static uint64_t end_command(struct evaluation *run, size_t reply_at, uint64_t se
     const struct command *cmd = run->command;
     if (g->node->config.callbacks.on_evaluation) report_command(run, reply_at, seed);
     if (run->marks && shard_mark(g->shard)) position = g->shard->next;
-    /* G6: an earlier command is resent if its entry is lost. Only a plain read can then run again
-     * after its reply, so any other command must wait for that entry too. */
-    if (run->o->is_pipelined && position < g->shard->written_high && !replica_is_repeatable(cmd))
-        position = g->shard->written_high;
+    position = position_in_pipeline(run, position);
     notify_watchers(run, position, watchers);
     if (g->node->view.lifetime.kept_expired) /* succeeds because of check_log_time */
         (void)replica_log_time(g, cmd, run->args, &g->node->view, &position);
@@ -597,6 +604,7 @@ enum eval_result replica_evaluate(struct group *g, const struct command *cmd,
     if (result != SHARD_DONE) {
         enum eval_result verdict = end_failed_command(&run, before, result);
         if (verdict != EVAL_DONE) return verdict;
+        seen_position = position_in_pipeline(&run, seen_position);
     }
     set_barrier(&run, result == SHARD_DONE, seen_position, &watchers, barrier);
     if (for_snapshot) group_freeze_exempt(cmd, barrier);

@@ -49,6 +49,13 @@ struct reply_barrier {
 
 enum barrier_state { BARRIER_WAIT, BARRIER_READY, BARRIER_NOT_DONE, BARRIER_UNKNOWN };
 
+/* Returns the state of a barrier whose entry has a result that this node cannot learn. A client's
+ * command that has changed nothing still stands if a later write of its connection does (G6). */
+static inline enum barrier_state barrier_state_without_result(const struct reply_barrier *h)
+{
+    return h->read_seq && !h->open_position ? BARRIER_NOT_DONE : BARRIER_UNKNOWN;
+}
+
 /* ---- groups ---- */
 
 /* The maximum number of log entries whose outcome can still be unknown when a node stops being the

@@ -354,6 +354,7 @@ struct eval_options {
     bool long_running; /* known to be slow: return EVAL_LONG_RUNNING as early as possible */
     bool is_pipelined; /* earlier commands of its connection have no reply yet */
     bool has_receipt; /* a write that only publishes must still open a log entry, for its receipt */
+    bool must_log;    /* so must a write that changes nothing */
     bool cheap_only;  /* return EVAL_LONG_RUNNING above slice_cheap_ns of work */
     /* The result of a command that has already run on a background thread. If set, the leader
      * applies this result instead of running the command. */

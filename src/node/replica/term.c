@@ -162,8 +162,7 @@ static enum barrier_state past_term_barrier_state(const struct node *n, const st
     uint8_t result = p->result[position - p->first];
     if (result == PROPOSAL_APPLIED) return BARRIER_READY;
     if (result == PROPOSAL_DISCARDED) return BARRIER_NOT_DONE;
-    if (h->read_seq)
-        return may_stand && age <= GROUP_PROPOSAL_RESULT_TIMEOUT ? BARRIER_WAIT : BARRIER_NOT_DONE;
+    if (h->read_seq && !may_stand) return BARRIER_NOT_DONE;
     return age > GROUP_PROPOSAL_RESULT_TIMEOUT ? BARRIER_UNKNOWN : BARRIER_WAIT;
 }
 
@@ -188,7 +187,7 @@ enum barrier_state group_barrier_state(struct group *g, const struct reply_barri
     for (int i = 0; i < GROUP_PAST_TERMS; i++)
         if (g->leadership.past_terms[i] && g->leadership.past_terms[i]->term == h->term)
             return past_term_barrier_state(g->node, g->leadership.past_terms[i], h);
-    return h->read_seq ? BARRIER_NOT_DONE : BARRIER_UNKNOWN;
+    return barrier_state_without_result(h);
 }
 
 struct reply_barrier group_barrier(struct group *g, uint64_t seen_position, bool wrote)

@@ -8,6 +8,7 @@
 /* A write carries at most this part of a batch, so that its entry still fits a WAL segment. */
 #define CARRIED_DIVISOR   4
 #define BUDGET_DIVISOR    32  /* for the unlogged replies of all connections */
+#define FRAMING_BYTES_MAX 128 /* of a REPLY frame with one reply */
 /* These limits apply below CLUSTER_VERSION_ATTACHMENTS, where all receipts are logged. Deletes live
  * on a reserve while a disk is full, and receipts must not use that up. */
 #define LOGGED_BYTES_MAX    (65u << 10)
@@ -23,6 +24,7 @@ struct unlogged {
     struct buf replies;
     uint32_t count;
     bool has_gap;         /* replies before these have been dropped */
+    uint32_t chunked_end; /* the count after the newest reply that may travel in chunks, or 0 */
 };
 
 static uint64_t key_of(const struct request *r)
@@ -40,7 +42,7 @@ static void clear(struct node *n, struct unlogged *u, bool leaves_gap)
 {
     n->router.unlogged_bytes -= u->replies.capacity;
     buf_deinit(&u->replies);
-    u->count = 0;
+    u->count = u->chunked_end = 0;
     u->has_gap = leaves_gap;
 }
 
@@ -61,6 +63,12 @@ bool leader_receipts_can_carry(const struct request *r, const struct group *g)
     if (u->has_gap && r->receipt.unanswered > u->count) return false;
     if (receipts_may_attach(g->node)) return true;
     return !group_disk_is_full(g) || carried_replies(u, r).size <= FULL_DISK_BYTES_MAX;
+}
+
+bool leader_receipts_must_log(const struct request *r)
+{
+    const struct unlogged *u = unlogged_of(r);
+    return u && u->chunked_end && r->receipt.unanswered > u->count - u->chunked_end;
 }
 
 static struct wire_reply receipt_of(const struct request *r)
@@ -119,6 +127,7 @@ static void keep_unlogged(const struct request *r)
     wire_put_reply(&u->replies, &own);
     n->router.unlogged_bytes += u->replies.capacity;
     u->count++;
+    if (size > WIRE_CHUNK_BYTES - FRAMING_BYTES_MAX) u->chunked_end = u->count;
 }
 
 void leader_receipts_note_reply(struct request *r, bool logged)

@@ -16,6 +16,9 @@ static inline bool leader_receipts_ballot_differs(const struct request *r, const
 /* Returns false if a receipt could not carry all unlogged replies that the request's origin may
  * lack. The request must then wait until the origin has them (credit_await_earlier). */
 bool leader_receipts_can_carry(const struct request *r, const struct group *g);
+/* Returns true if the write needs a receipt even if it changes nothing. Its reply could otherwise
+ * overtake an earlier one that travels in chunks, whose command could then not run again. */
+bool leader_receipts_must_log(const struct request *r);
 /* Call when a request with `receipt.boot` has its reply, before its connection's next one runs.
  * `logged` is true if it has just added effects or messages to the group's open batch. */
 void leader_receipts_note_reply(struct request *r, bool logged);

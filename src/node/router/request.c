@@ -646,6 +646,7 @@ static enum eval_result run(struct request *r, struct group *g, bool cheap_only)
         .publisher = &r->order.publisher,
         .wait = &r->lock.wait};
     staged_fill_options(r, &o);
+    o.must_log = r->writes && r->receipt.unanswered && leader_receipts_must_log(r);
     o.compute_ns = &r->charge.compute_ns;
     struct reply out = request_clear_reply(r);
     struct crash_note note = {.on_crash = last_reply_to_request, .ctx = r};
@@ -1317,6 +1318,8 @@ static void release_evaluated(struct request *r, enum barrier_state state)
 static enum barrier_state state_of_evaluated(const struct request *r)
 {
     enum barrier_state state = barrier_state(r->node, &r->barrier);
+    bool may_resend = state == BARRIER_UNKNOWN && r->barrier.read_seq && !r->receipt.boot;
+    if (may_resend && !(r->writes && has_later_commands(r))) return BARRIER_NOT_DONE;
     if (state != BARRIER_WAIT || !r->node->replicas.terms_ended) return state;
     if (!group_result_is_overdue(group_of(r->node, r->barrier.group), &r->barrier)) return state;
     if (r->receipt.boot) return BARRIER_UNKNOWN;

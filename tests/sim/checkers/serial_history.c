@@ -239,10 +239,7 @@ static struct serial_event *evaluation_new(struct serial_history *h, struct seri
 {
     struct serial_event *event = event_new(h, EVENT_EVALUATION);
     event->request = r;
-    if (r->latest && r->latest->ended == UINT64_MAX) {
-        r->latest->evaluated = event->reported;
-        r->latest->only_read = !e->effects.size;
-    }
+    if (r->latest && r->latest->ended == UINT64_MAX) r->latest->evaluated = event->reported;
     event->at = circumstances_of(e);
     event->proposal = proposal_of(e);
     event->wrote = e->effects.size;

@@ -107,7 +107,6 @@ struct serial_attempt {
     uint64_t first, last;
     bool took_effect;
     bool pinned;         /* a read of a pinned state explains it, which is replayed before it ran */
-    bool only_read;      /* set earlier: its latest evaluation wrote nothing */
     struct buf expected; /* the model's latest reply, for failure messages */
 };
 

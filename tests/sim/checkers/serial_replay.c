@@ -574,15 +574,13 @@ static bool has_known_position(const struct serial_attempt *a)
     return a->first && !a->earlier && a == a->request->latest;
 }
 
-/* A command that has run without writing fails like a read if its leader is replaced. The commands
- * behind it have started by then, so G6 lets them take effect. */
 static bool is_dropped_write(const struct serial_attempt *a)
 {
     struct bytes reply = buf_bytes(&a->reply);
     bool writes = false;
     for (uint32_t i = 0; i < a->request->steps; i++)
         writes |= (a->request->step[i].command->flags & CMD_WRITE) != 0;
-    return writes && !a->only_read && !reply_find(reply, "pipelined behind a write").data &&
+    return writes && !reply_find(reply, "pipelined behind a write").data &&
            (bytes_starts_with(reply, "-TRYAGAIN") || bytes_starts_with(reply, "-CLUSTERDOWN") ||
             bytes_starts_with(reply, "-TXNABORT"));
 }
