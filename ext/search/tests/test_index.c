@@ -742,6 +742,8 @@ TEST(keys_that_the_creating_transaction_writes_are_indexed)
 {
     struct fixture f;
     set_up(&f, 3, 1, 0);
+    /* The backfill could start long before the transaction is applied. */
+    for (uint32_t i = 0; i < 3; i++) world_disk(f.c.w, i)->write_ns = 50 * MILLISECOND;
     run_multi(&f, "HSET d:1 n 1;" CREATE ";HSET d:2 n 2;FT.INFO ix", "indexing\r\n:1");
     assert_int_equal(info_number(&f, "num_docs"), 2);
     check(&f);
