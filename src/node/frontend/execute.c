@@ -96,21 +96,17 @@ static void reply_with_messages(struct request *r, enum failure why, struct repl
     request_evaluated(r);
 }
 
-static struct eval_options options_of(struct client *c)
+__attribute__((always_inline)) static inline struct eval_options options_of(struct client *c)
 {
-    return (struct eval_options){client_caller(c), .reply_credit = REPLY_MAX,
+    return (struct eval_options){client_caller(c),
+                                 .reply_credit = REPLY_MAX,
                                  .compute_ns = &c->replies.compute_ns,
-                                 .writer = replica_writer_id(c->node->identity.node, c->id)};
-}
-
-static struct eval_options first_attempt_options(struct client *c)
-{
-    struct eval_options options = options_of(c);
-    options.cheap_only = slice_is_over(c->node);
-    options.first_attempt = true;
-    options.is_pipelined = c->replies.count;
-    options.publisher = publish_order_place(c, c->replies.seq + c->replies.count);
-    return options;
+                                 .writer = replica_writer_id(c->node->identity.node, c->id),
+                                 .cheap_only = slice_is_over(c->node),
+                                 .first_attempt = true,
+                                 .is_pipelined = c->replies.count,
+                                 .publisher =
+                                     publish_order_place(c, c->replies.seq + c->replies.count)};
 }
 
 static void wait_for_disk(struct request *r, struct group *g)
@@ -129,7 +125,7 @@ static void evaluate_at_leader(struct client *c, const struct routed *k)
     struct reply out = client_reply_writer(c);
     struct reply_barrier barrier;
     enter_group(c, k);
-    struct eval_options options = first_attempt_options(c);
+    struct eval_options options = options_of(c);
     if (k->command->flags & CMD_WRITE) client_note_write(c, g->id);
     struct crash_note note = {.on_crash = last_reply_to_client, .ctx = c};
     crash_note_push(&note);
@@ -168,7 +164,9 @@ static bool read_stale(struct client *c, const struct routed *k)
     struct crash_note note = {.on_crash = last_reply_to_client, .ctx = c};
     crash_note_push(&note);
     struct reply out = client_reply_writer(c);
-    bool done = replica_follower_read(k->group, k->command, k->args, options_of(c), &out);
+    struct eval_options options = options_of(c);
+    options.cheap_only = false; /* it cannot wait for another time slice */
+    bool done = replica_follower_read(k->group, k->command, k->args, options, &out);
     crash_note_pop(&note);
     if (!done) return false;
     c->node->stats.follower_reads++;
@@ -178,7 +176,7 @@ static bool read_stale(struct client *c, const struct routed *k)
 
 static bool read_by_index(struct client *c, const struct routed *k)
 {
-    struct eval_options options = first_attempt_options(c);
+    struct eval_options options = options_of(c);
     return follower_reads_serve(c, k->command, k->args, k->group, &options);
 }
 

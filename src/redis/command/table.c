@@ -143,7 +143,8 @@ size_t command_index(const struct command *c)
 {
     size_t before = 0;
     for (size_t i = 0;; i++) {
-        const struct command_rows *t = command_section(i);
+        const struct command_rows *t =
+            i < COUNT_OF(core_sections) ? &core_sections[i] : command_section(i);
         ASSERT(t);
         if (c >= t->row && c < t->row + *t->count) return before + (size_t)(c - t->row);
         before += *t->count;
