@@ -37,6 +37,7 @@
 #define CLUSTER_VERSION_MIN   26 /* the lowest; older data, peers and backups are rejected */
 #define CLUSTER_VERSION_HOLDS 27 /* adds struct ring_hold */
 
+#define CLUSTER_VERSION_MUTING      27 /* adds publisher.is_muted */
 #define CLUSTER_VERSION_ATTACHMENTS 27 /* node/replica/attachments.h */
 
 enum ring_node_state {

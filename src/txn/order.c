@@ -150,11 +150,12 @@ void order_after_replies(struct order *o, uint64_t seq)
 }
 
 /* The client's node sends its messages in the order of the replies, so they never need to wait. A
- * transaction may yet return to a leader, so each has its own epoch. */
+ * transaction may yet return to a leader, and a muted script may become a transaction, so each has
+ * its own epoch. */
 void order_publish(struct order *o, uint32_t sender)
 {
     bool follows = o->first < o->publishing.end, switches = sender != o->publishing.sender;
-    o->publishing.epoch += switches || !follows || sender == ORDER_SENDER_COORDINATOR;
+    o->publishing.epoch += switches || !follows || sender >= ORDER_SENDER_COORDINATOR;
     o->publishing.sender = sender;
     o->publishing.end = o->end + 1;
     if (follows && switches && sender != ORDER_SENDER_CLIENT_NODE)
@@ -211,7 +212,9 @@ static bool waits_for_messages(const struct order *o, uint64_t seq)
     const struct order_command *c = order_at(o, seq);
     if (MUTANT(batch_overtakes_publish)) return false;
     if (c->traits & ORDER_AFTER_REPLIES) return seq > o->first;
-    if (c->stage != ORDER_COORDINATED || !(c->traits & ORDER_PUBLISHER)) return false;
+    /* A script that this node has evaluated and then lost is not marked as a publisher. */
+    bool is_script = c->traits & ORDER_UNDECLARED && c->traits & ORDER_WRITES;
+    if (c->stage != ORDER_COORDINATED || !(c->traits & ORDER_PUBLISHER || is_script)) return false;
     for (uint64_t i = o->first; i < seq; i++)
         if (order_at(o, i)->traits & ORDER_HAS_MESSAGES) return true;
     return false;

@@ -29,7 +29,9 @@
  *   own group may follow it, because a leader that returns it returns them too, unexecuted.
  *   Any other one starts a series of transactions that share their commits (order_prefers_batch).
  * - S3. A command whose messages have another sender than those before it waits for earlier
- *   replies. If it can, it starts a series of transactions, which all have the same sender.
+ *   replies. If it can, it starts a series of transactions, which all have the same sender. Most
+ *   scripts never publish, so one that follows a PUBLISH may instead be sent *muted*. It returns
+ *   as a transaction if it does publish.
  * - S4. With ordered-pipelines, a command may follow an unanswered one only to the same group. Any
  *   other one starts a series of transactions too, or is queued if it cannot share a commit.
  *
@@ -201,6 +203,11 @@ void order_publish(struct order *o, uint32_t sender);
 static inline bool order_changes_sender(const struct order *o, uint32_t sender)
 {
     return o->first < o->publishing.end && o->publishing.sender != sender;
+}
+/* S3. Returns true if the next script may be muted. Its sender is then ORDER_SENDER_CLIENT_NODE. */
+static inline bool order_may_mute(const struct order *o)
+{
+    return o->first < o->publishing.end && o->publishing.sender == ORDER_SENDER_CLIENT_NODE;
 }
 /* S3. Returns true if the next PUBLISH must join the transactions before it. */
 static inline bool order_batches_messages(const struct order *o)

@@ -1,7 +1,9 @@
 /* The order of pub/sub messages and keyspace events across nodes (guarantee G21). */
 #include "cluster.h"
+#include "internal_requests.h"
 
 #include "base/hash.h"
+#include "node/frontend/way.h"
 #include "redis/command/message.h"
 
 #include <stdlib.h>
@@ -336,6 +338,7 @@ TEST(a_message_keeps_its_place_however_it_is_published, CI)
         {"PUBLISH c", "", 1},
         {"EVAL \"" HIDDEN_PUBLISH("ARGV") "\" 1 a", "", 1},
         {"EVAL \"redis.call('incr','a')" HIDDEN_PUBLISH("ARGV") "\" 1 b", "", 1},
+        {"EVAL \"for i=1,3e5 do end " HIDDEN_PUBLISH("ARGV") "\" 1 a", "", 1}, /* it pauses */
         {"FCALL announce 1 b", "", 1},
         {"TRACE FCALL announce 1 a", "", 1},
         {"MULTI\r\nINCR b\r\nFCALL announce 1 b", "\r\nEXEC", 4},
@@ -345,22 +348,41 @@ TEST(a_message_keeps_its_place_however_it_is_published, CI)
     for (uint32_t variant = 0; variant < 4; variant++) {
         struct cluster c;
         init_with_slow_link(&c, variant & 1 ? 4 : 1);
-        struct client *s = subscriber(&c, 0, "c"), *k[3];
-        for (uint32_t i = 0; i < 3; i++) k[i] = client_open(&c, i);
-        if (variant & 2) client_check(k[0], "CONFIG SET ordered-pipelines no", "+OK\r\n");
-        client_check(k[0],
+        struct client *s = subscriber(&c, 0, "c"), *k = client_open(&c, 0);
+        for (uint32_t i = 0; i < 3; i++) internal_set_inline_ns(c.member[i].node, MILLISECOND / 4);
+        if (variant & 2) client_check(k, "CONFIG SET ordered-pipelines no", "+OK\r\n");
+        client_check(k,
                      "FUNCTION LOAD \"#!lua name=l\\nredis.register_function('announce',"
                      "function(keys,args) " HIDDEN_PUBLISH("args") " end)\"",
                      "$1\r\nl\r\n");
         for (int i = 0; i < 3 * FORMS * FORMS; i++) {
-            int x = i / 3 / FORMS, y = i / 3 % FORMS;
+            int x = i / FORMS % FORMS, y = i % FORMS;
             char first[32], second[32];
             snprintf(first, sizeof first, "%u:%d-before-%d", variant, x, y);
             snprintf(second, sizeof second, "%u:%d-after-%d", variant, y, x);
-            client_sendf(k[i % 3], "INCR a\r\n%s %s%s\r\n%s %s%s", forms[x].before, first,
-                         forms[x].after, forms[y].before, second, forms[y].after);
-            skip_replies(k[i % 3], 1 + forms[x].replies + forms[y].replies);
+            if (x == 0) /* a connection mutes only one publisher */
+                k = client_open(&c, (uint32_t)i / (FORMS * FORMS));
+            client_sendf(k, "INCR a\r\n%s %s%s\r\n%s %s%s", forms[x].before, first, forms[x].after,
+                         forms[y].before, second, forms[y].after);
+            skip_replies(k, 1 + forms[x].replies + forms[y].replies);
             expect_message(s, first), expect_message(s, second);
+        }
+        cluster_deinit(&c);
+    }
+}
+
+/* A leader of the previous release would publish for a muted script. */
+TEST(a_silent_script_behind_a_publish_needs_no_transaction_after_the_upgrade)
+{
+    for (int is_held = 0; is_held < 2; is_held++) {
+        struct cluster c;
+        (is_held ? cluster_init_held : cluster_init)(&c, 3, 1, 3);
+        for (uint32_t i = 0; i < 3; i++) {
+            struct client *k = client_open(&c, i);
+            client_check(k, "SET a 1", "+OK\r\n");
+            client_check(k, "PUBLISH c m\r\nEVAL \"return redis.call('incr',KEYS[1])\" 1 a",
+                         ":0\r\n:2\r\n");
+            assert_int_equal(internal_take_ways(c.member[i].node) >> WAY_BATCH & 1, is_held);
         }
         cluster_deinit(&c);
     }

@@ -68,7 +68,7 @@ struct command {
     uint8_t saw;                  /* the writes that a read has observed */
     uint8_t outcome, error; /* enum outcome: of its reply, and of the error that was drawn for it */
     bool over_limit;        /* the data that its current attempt saw has exceeded a limit */
-    bool awake, started, spans, may_have_run, may_close, must_fail, follows_dropped,
+    bool muted, awake, started, spans, may_have_run, may_close, must_fail, follows_dropped,
         follows_unknown;
     bool keeps_layout; /* leader_order_slot_end */
     uint8_t batch;     /* the set of members, for a transaction that has started as their head */
@@ -273,11 +273,15 @@ static bool parse(uint32_t next_differs)
     }
     if (!k->keys) return parse_publish(i), true;
     uint32_t group = s.known.slot_group[k->slot];
-    uint32_t traits = (k->undeclared ? ORDER_UNDECLARED : 0) | (k->publishes ? ORDER_NOTIFIES : 0);
+    /* One of the two scripts is muted whenever it may be, and the other never. */
+    bool muted = k->undeclared && k->slot && order_may_mute(&s.order);
+    uint32_t traits =
+        (k->undeclared ? ORDER_UNDECLARED : 0) | (k->publishes && !muted ? ORDER_NOTIFIES : 0);
     bool batches = spans_groups(i) || order_prefers_batch(&s.order, traits, group, next_differs);
     if (!order_admit(&s.order, ORDER_ROUTED | (batches ? ORDER_BATCHABLE : 0))) return true;
     if (batches) return begin_transaction(i), true;
-    if (k->publishes) order_publish(&s.order, group);
+    if (k->publishes) order_publish(&s.order, muted ? ORDER_SENDER_CLIENT_NODE : group);
+    s.command[i].muted = muted;
     bool may_send = order_may_send(&s.order, group, s.epoch);
     check(may_send || s.order.unfinished || order_changes_group(&s.order, group),
           "a command waits although all earlier ones are finished");
@@ -513,7 +517,7 @@ static enum message evaluate(uint32_t i, enum outcome outcome)
         return NOT_DONE;
     } else if (s.real.slot_group[k->slot] != c->group) {
         result = NOT_DONE;
-    } else if (k->keys == (A | B) && is_split(&s.real)) {
+    } else if ((k->keys == (A | B) && is_split(&s.real)) || c->muted) {
         result = CROSS_GROUP;
     }
     *fence = result != DONE;

@@ -151,7 +151,8 @@ static void evaluate_at_leader(struct client *c, const struct routed *k)
         enqueue(make_request(c, k), g)->offload.long_running = !options.cheap_only;
         break;
     case EVAL_CROSS_GROUP:
-        script_note_cross_group(n, k->command, k->args, true);
+        if (!publish_order_note_return(c, options.publisher))
+            script_note_cross_group(n, k->command, k->args, true);
         txn_begin(c, k->command, k->args, false);
     }
 }
@@ -260,6 +261,14 @@ static uint32_t facts_at_leader(struct client *c, const struct routed *k)
     return obstacle == OBSTACLE_NONE ? FACT_LEADS | FACT_UNOBSTRUCTED : FACT_LEADS;
 }
 
+static bool is_in_order(const struct client *c, const struct routed *k)
+{
+    uint32_t group = k->group->id;
+    if (!order_may_send(&c->order, group, c->node->leader_epoch)) return false;
+    return !k->may_publish ||
+           !order_changes_sender(&c->order, publish_order_sender(c, k->command, k->args, group));
+}
+
 static uint32_t facts_of(struct client *c, const struct routed *k, uint32_t declined)
 {
     const struct command *cmd = k->command;
@@ -275,9 +284,7 @@ static uint32_t facts_of(struct client *c, const struct routed *k, uint32_t decl
     if (facts & FACTS_WITHOUT_GROUP) return facts;
     if (cmd->kind == CMD_IS_ONCE) facts |= FACT_HAS_TOKEN;
     if (cmd->flags & CMD_STORES && staged_string_arg(cmd, k->args).size) facts |= FACT_STAGED;
-    if (order_may_send(&c->order, g->id, c->node->leader_epoch) &&
-        !(k->may_publish && order_changes_sender(&c->order, g->id)))
-        facts |= FACT_IN_ORDER;
+    if (is_in_order(c, k)) facts |= FACT_IN_ORDER;
     return facts | (group_serves(g) ? facts_at_leader(c, k) : facts_away_from_leader(c, k));
 }
 

@@ -38,7 +38,8 @@ bool pipeline_order_promotes(const struct client *c, const struct command *cmd,
 {
     const struct node *n = c->node;
     uint32_t traits = route_has_undeclared_keys(cmd, a) ? ORDER_UNDECLARED : 0;
-    if (order_changes_sender(&c->order, group) && cmd->flags & CMD_WRITE &&
+    if (order_changes_sender(&c->order, group) && publish_order_sender(c, cmd, a, group) == group &&
+        cmd->flags & CMD_WRITE &&
         (publish_order_may_notify(n, cmd) || publish_order_applies(cmd, a)))
         traits |= ORDER_NOTIFIES;
     return order_prefers_batch(&c->order, traits, group, next_command_differs(c, group)) &&

@@ -254,12 +254,16 @@ static void run_timed(struct evaluation *r, struct view *v)
 /* A command without a receipt is resent after a failover, and would publish its messages twice. */
 static void check_receipt(struct evaluation *r, struct view *v)
 {
-    struct message m;
     if (!(r->command->flags & CMD_WRITE) || view_wrote(v) || v->missed || v->refused) return;
     r->marks = r->o->must_log;
-    for (struct reader all = reader_of(buf_bytes(&v->messages)); message_next(&all, &m);)
-        r->marks |= m.kind != MESSAGE_KEY_READ;
+    r->marks |= messages_are_deliverable(buf_bytes(&v->messages));
     if (r->marks && r->group->shard->boundary) view_refuse(v, VIEW_RETRY_LATER);
+}
+
+static void check_muted(const struct evaluation *r, struct view *v)
+{
+    if (!r->o->publisher || !r->o->publisher->is_muted || v->missed || v->refused) return;
+    if (messages_are_deliverable(buf_bytes(&v->messages))) view_refuse(v, VIEW_CROSS_GROUP);
 }
 
 static void run_command(void *ctx, struct view *v)
@@ -299,6 +303,7 @@ static void run_command(void *ctx, struct view *v)
     else
         run_timed(r, v);
     follow_check_writes(v, r->command, r->args);
+    if (v->messages.size) check_muted(r, v);
     if (r->command->flags & CMD_GROUP && txn_log_time_ms(r->command, r->args))
         v->lifetime.kept_expired = true;
     if (v->lifetime.kept_expired && r->site == SITE_LEADER) check_log_time(r, v);

@@ -144,6 +144,7 @@ static struct queued_reply *reply_add_buffered(struct client *c, struct reply_ba
     *a = (struct queued_reply){.barrier = barrier,
                                .size = (uint32_t)(c->replies.buf.size - reply_start),
                                .silent = silent,
+                               .is_muted = false,
                                .failure = why,
                                .began = c->node->now,
                                .command = c->last_command,
@@ -182,6 +183,8 @@ void client_queue_evaluated(struct client *c, struct reply_barrier barrier, size
     for (uint32_t i = 0; i < args->count; i++) buf_blob(&c->replies.args_buf, args->v[i]);
     a->args_size = (uint32_t)(c->replies.args_buf.size - before);
     a->evaluated_command = cmd;
+    a->is_muted = c->replies.publishing.publisher.is_muted &&
+                  publish_order_place(c, c->replies.seq + c->replies.count - 1);
     a->slot = (int16_t)slot;
     order_note_evaluated(&c->order, barrier.group, slot >= 0);
     if (a->failure) report_outcome(c, a, cmd);
@@ -257,6 +260,7 @@ void client_requeue_lost(struct client *c)
             r->failure.why = a->failure;
             request_set_deadline(r, a->began + REQUEST_DEADLINE);
             r->caller = a->caller;
+            r->order.publisher.is_muted = a->is_muted;
             r->group = a->barrier.group;
             r->barrier = a->barrier;
             r->keyed = a->slot >= 0;

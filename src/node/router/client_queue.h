@@ -13,6 +13,7 @@ struct queued_reply { /* one per command, in command order */
     struct reply_barrier barrier;
     uint32_t size;        /* size of its reply in client->replies.buf; unused if it has a request */
     bool silent;          /* CLIENT REPLY OFF or SKIP */
+    bool is_muted;        /* `evaluated_command` is a muted script (struct publisher) */
     enum failure failure; /* of its reply in client->replies.buf */
     uint64_t began;
     const struct command *command; /* as the client sent it; NULL if it was not admitted */
@@ -66,6 +67,7 @@ struct read_floor {
 struct client_publishing {
     struct publisher publisher;     /* the place of the latest command that may publish */
     struct message_receipt receipt; /* for the messages that this node has sent for the client */
+    bool never_mutes;               /* one of its muted scripts has returned */
 };
 
 /* A client's queue of replies, with one entry for each command (client_queue.c). frontend/client.c
@@ -338,6 +340,12 @@ static inline void client_pause_relays(struct client *c)
 bool publish_order_applies(const struct command *cmd, const struct cmd_args *a);
 /* Returns true if the command may cause a keyspace event. */
 bool publish_order_may_notify(const struct node *n, const struct command *cmd);
+/* Returns the sender (txn/order.h) of a command that may publish, if it starts in `group`. */
+uint32_t publish_order_sender(const struct client *c, const struct command *cmd,
+                              const struct cmd_args *a, uint32_t group);
+/* Call when a command with this place, which may be NULL, has returned from its leader to become a
+ * transaction. Returns true if it was muted. The client's scripts are then no longer muted. */
+bool publish_order_note_return(struct client *c, const struct publisher *place);
 /* Call before the client's command starts in `group`, which may also be an ORDER_SENDER constant,
  * and before it is added to the reply queue. */
 void publish_order_enter(struct client *c, const struct command *cmd, const struct cmd_args *a,

@@ -35,6 +35,29 @@ bool publish_order_may_notify(const struct node *n, const struct command *cmd)
     return n->pubsub.events && cmd->flags & CMD_WRITE;
 }
 
+static bool is_muted(const struct client *c, const struct command *cmd, const struct cmd_args *a,
+                     uint32_t group)
+{
+    if (group >= ORDER_SENDER_COORDINATOR || !order_may_mute(&c->order)) return false;
+    return idempotency_unwrap(cmd, a, &(struct cmd_args){0})->flags & CMD_SCRIPT &&
+           !c->replies.publishing.never_mutes && !c->node->pubsub.events &&
+           node_cluster_version(c->node) >= CLUSTER_VERSION_MUTING;
+}
+
+uint32_t publish_order_sender(const struct client *c, const struct command *cmd,
+                              const struct cmd_args *a, uint32_t group)
+{
+    if (group == ORDER_SENDER_COORDINATOR) return group;
+    return cmd->flags & CMD_WRITE && !is_muted(c, cmd, a, group) ? group : ORDER_SENDER_CLIENT_NODE;
+}
+
+bool publish_order_note_return(struct client *c, const struct publisher *place)
+{
+    bool was_muted = place && place->is_muted;
+    c->replies.publishing.never_mutes |= was_muted;
+    return was_muted;
+}
+
 /* A transaction has skipped rule A5, so its keyspace events count like messages. */
 void publish_order_enter(struct client *c, const struct command *cmd, const struct cmd_args *a,
                          uint32_t group)
@@ -45,7 +68,8 @@ void publish_order_enter(struct client *c, const struct command *cmd, const stru
     bool notifies =
         is_txn && order_changes_sender(&c->order, group) && publish_order_may_notify(n, cmd);
     if (!notifies && !publish_order_applies(cmd, a)) return;
-    order_publish(&c->order, cmd->flags & CMD_WRITE || is_txn ? group : ORDER_SENDER_CLIENT_NODE);
+    p->is_muted = is_muted(c, cmd, a, group);
+    order_publish(&c->order, publish_order_sender(c, cmd, a, group));
     p->id = hash_mix(n->identity.history.id[0] ^ hash_mix(c->id));
     p->epoch = c->order.publishing.epoch;
 }

@@ -535,7 +535,8 @@ void request_become_cross_group(struct request *r)
         request_fail(r, WIRE_CROSS_GROUP);
         return;
     }
-    script_note_cross_group(r->node, r->command, &r->args, true);
+    if (!r->client || !publish_order_note_return(r->client, &r->order.publisher))
+        script_note_cross_group(r->node, r->command, &r->args, true);
     if (r->abandoned) {
         request_drop(r);
     } else if (r->client && !order_may_leave_group(&r->client->order, r->seq)) {
@@ -662,10 +663,14 @@ static bool script_must_pause(const struct request *r)
     return r->misses > SCRIPT_RESTARTS_MAX && script_runs_in_turns(r->command, &r->args);
 }
 
-/* The trace of a transaction has another format, and is made on the client's node. */
+/* The trace of a transaction has another format, and is made on the client's node. Only that
+ * node can publish for a muted script. */
 static enum attempt start_long_script(struct request *r)
 {
-    r->trace.enabled ? request_become_cross_group(r) : r->node->hooks.router->long_script(r);
+    if (r->trace.enabled || r->order.publisher.is_muted)
+        request_become_cross_group(r);
+    else
+        r->node->hooks.router->long_script(r);
     return ATTEMPT_FINISHED;
 }
 

@@ -617,14 +617,16 @@ void wire_put_command_head(struct buf *rows, const struct wire_command *c)
     buf_varint(rows, c->client);
     buf_varint(rows, c->group);
     uint8_t version = c->attempt ? c->caller.version - VERSION_WITHOUT_ATTEMPT : c->caller.version;
+    bool has_place = c->publisher.epoch || c->publisher.is_muted;
     buf_u8(rows, (uint8_t)(version | (c->traced ? 0x80 : 0) | (c->slot_hi ? 0x40 : 0) |
                            (db ? 0x20 : 0) | (c->caller.user_id ? 0x10 : 0) |
-                           (c->publisher.epoch ? 0x08 : 0) | (c->caller.no_touch ? 0x04 : 0)));
+                           (has_place ? 0x08 : 0) | (c->caller.no_touch ? 0x04 : 0)));
     if (db) buf_u8(rows, db);
     if (c->caller.follow_epoch) buf_u32(rows, c->caller.follow_epoch);
     if (c->caller.user_id) buf_u32(rows, c->caller.user_id);
-    if (c->publisher.epoch) {
+    if (has_place) {
         buf_u64(rows, c->publisher.id);
+        if (c->publisher.is_muted) buf_u8(rows, 0); /* any other place has an epoch above 0 */
         buf_varint(rows, c->publisher.epoch);
     }
     if (c->slot_hi) {
@@ -666,6 +668,8 @@ bool wire_get_command(struct reader *r, struct wire_command *c, struct buf *stor
     if (flags & 0x08) {
         c->publisher.id = reader_u64(r);
         c->publisher.epoch = reader_varint(r);
+        c->publisher.is_muted = !c->publisher.epoch;
+        if (c->publisher.is_muted) c->publisher.epoch = reader_varint(r);
     }
     c->caller.no_touch = (flags & 0x04) != 0;
     c->caller.version = (flags & 0x03) | VERSION_WITHOUT_ATTEMPT;

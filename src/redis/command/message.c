@@ -25,6 +25,14 @@ bool message_next(struct reader *r, struct message *n)
     return !r->bad;
 }
 
+bool messages_are_deliverable(struct bytes messages)
+{
+    struct message m;
+    for (struct reader all = reader_of(messages); message_next(&all, &m);)
+        if (m.kind != MESSAGE_KEY_READ) return true;
+    return false;
+}
+
 void messages_take_deliverable(struct buf *messages, struct buf *out)
 {
     SCOPED_BUF kept = {0};

@@ -49,6 +49,8 @@ void message_put(struct buf *out, const struct message *n);
 /* Decodes the next pub/sub message from a buffer; its fields point into that buffer. Returns false
  * at the end, or with r->bad set if the input is malformed. */
 bool message_next(struct reader *r, struct message *n);
+/* Returns true if any of the messages is for subscribers. */
+bool messages_are_deliverable(struct bytes messages);
 /* Moves the messages for subscribers from `messages` to the end of `out`. Those of the kind
  * MESSAGE_KEY_READ stay. */
 void messages_take_deliverable(struct buf *messages, struct buf *out);
@@ -70,6 +72,9 @@ struct message_stamp {
 struct publisher {
     uint64_t id;    /* identifies the connection in the cluster, also across restarts */
     uint64_t epoch; /* rises only when all earlier messages of the connection have been sent */
+    /* A leader must not send its messages, because they could overtake earlier ones. If it has any,
+     * it returns to its client's node without an effect, and runs as a transaction. */
+    bool is_muted;
 };
 
 /* Appends a stamp that orders messages like a write to a key that stands for the connection. Does
