@@ -139,9 +139,6 @@ struct engine_ops {
      * reading rows from disk. Returns false if they are unknown. Blocks; any thread may call it. */
     bool (*class_slots)(struct engine *e, struct engine_range range, engine_class_fn *class_of,
                         uint64_t classes, struct engine_slots *slots);
-    /* From now on, each new file records the earliest due time of each slot. NULL in an engine that
-     * has no files. */
-    void (*record_due_times)(struct engine *e);
     /* Lowers due[slot - slot_lo] to at most the earliest due time of that slot's rows, for the
      * slots [slot_lo, slot_hi), without reading rows from disk. Returns false if the times are
      * unknown. Blocks; any thread may call it. */

@@ -94,7 +94,7 @@ struct engine_rocks {
     bool encrypts;
     engine_class_fn *class_of;
     engine_due_fn *due_of;
-    atomic_bool records_due_times, divides_rows;
+    atomic_bool divides_rows;
     atomic_bool has_pieces; /* If it is false, a batch has no pieces to replace or wipe. */
     uint32_t row_bytes_max;
     pthread_t opener;              /* In a server, this thread runs the event loop. */
@@ -599,11 +599,6 @@ static bool rocks_class_slots(struct engine *e, struct engine_range range,
     }
     view_release(r, view);
     return known;
-}
-
-static void rocks_record_due_times(struct engine *e)
-{
-    atomic_store(&rocks_of(e)->records_due_times, true);
 }
 
 static void rocks_divide_rows(struct engine *e)
@@ -1516,12 +1511,6 @@ static uint64_t due_of_key(void *ctx, const uint8_t *key, size_t size)
     return r->due_of(bytes_of(key, size));
 }
 
-static bool records_due_times(void *ctx)
-{
-    struct engine_rocks *r = ctx;
-    return atomic_load(&r->records_due_times);
-}
-
 static void rocks_options(struct engine_rocks *r, size_t cache_bytes)
 {
     rocksdb_options_t *o = r->options = rocksdb_options_create();
@@ -1529,7 +1518,7 @@ static void rocks_options(struct engine_rocks *r, size_t cache_bytes)
     rocks_table_options(r, cache_bytes);
     r->dead = rocks_dead_new(o);
     if (r->class_of) rocks_classes_record(o, classes_of_key, r);
-    if (r->due_of) rocks_due_record(o, (struct rocks_due_source){due_of_key, records_due_times, r});
+    if (r->due_of) rocks_due_record(o, (struct rocks_due_source){due_of_key, r});
     rocksdb_options_set_create_if_missing(o, 1);
     rocksdb_options_set_paranoid_checks(o, 1);
     r->files_max = open_files_max(cache_bytes);
@@ -1828,7 +1817,6 @@ struct engine *engine_rocks_open(const struct engine_rocks_options *options, cha
         .plain_bytes = rocks_plain_bytes,
         .range_bytes = rocks_bytes_between,
         .class_slots = rocks_class_slots,
-        .record_due_times = rocks_record_due_times,
         .due_times = rocks_due_times,
         .divide_rows = rocks_divide_rows,
         .scrub = rocks_scrub,

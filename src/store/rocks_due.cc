@@ -47,7 +47,6 @@ class Collector : public rocksdb::TablePropertiesCollector
     }
     Status Finish(rocksdb::UserCollectedProperties *properties) override
     {
-        if (!source.is_enabled(source.ctx)) return Status::OK();
         std::string record;
         for (const auto &[slot, time] : earliest)
             for (int shift = 56; shift >= 0; shift -= 8)

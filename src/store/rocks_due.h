@@ -17,7 +17,6 @@ extern "C" {
 struct rocks_due_source {
     /* Like engine_due_fn. The key is given without its plane. */
     uint64_t (*due_of)(void *ctx, const uint8_t *key, size_t size);
-    bool (*is_enabled)(void *ctx); /* Called when a file is complete. */
     void *ctx;
 };
 

@@ -10,6 +10,7 @@ import json
 import os
 import pathlib
 import random
+import re
 import shutil
 import subprocess
 import sys
@@ -165,7 +166,11 @@ def a_restored_cluster_has_all_keys_scripts_users_and_settings_and_a_new_identit
 
     # The new cluster has the same address and target as the old one.
     old.bootstrap_args = ["--groups", "3"]
-    c = restore(old, target, to_ms)
+    run(restore_command(old.nodes[0], target, to_ms), timeout=300, check=True)
+    files = list(pathlib.Path(old.nodes[0].dir).rglob("*.sst"))
+    # RocksDB stores the name of the property synod.due without the prefix that it shares with synod.classes.
+    expect(files and all(re.search(rb"\x06\x03.{1,3}due", f.read_bytes(), re.S) for f in files), "a file lacks its expiry times")
+    c = old.up(seconds=60)
     expect_same_databases(expected, c.any())
     expect(c.execute("DBSIZE") == keyspace, "the key count differs")
     for round_number, script in enumerate(scripts):

@@ -105,7 +105,6 @@ TEST(files_record_the_earliest_due_time_of_each_slot_only_on_request)
     struct engine_rocks_options options = {
         .path = dir, .cache_bytes = 8u << 20, .due_of = third_byte};
     struct engine *e = engine_rocks_open(&options, error, sizeof error);
-    e->ops->record_due_times(e);
     ingest_words(e, "ka1 kb3 kb5 kc- kd7 ke1 ");
     ingest_words(e, "kb4 kd6 ");
     engine_close(e);
@@ -113,7 +112,11 @@ TEST(files_record_the_earliest_due_time_of_each_slot_only_on_request)
 
     assert_true(e->ops->due_times(e, first, first + 3, third_byte, due));
     assert_true(due[0] == '3' && due[1] == UINT64_MAX && due[2] == '6');
+    engine_close(e);
+    e = must_open(dir);
     ingest_words(e, "kc1 ");
+    engine_close(e);
+    e = engine_rocks_open(&options, error, sizeof error);
     assert_false(e->ops->due_times(e, first, first + 3, third_byte, due));
     engine_close(e);
     world_remove_dir(dir);

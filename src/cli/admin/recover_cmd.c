@@ -8,6 +8,8 @@
 #include "crypto/keyring.h"
 #include "host/host.h"
 #include "node/node.h"
+#include "shard/key_layout.h"
+#include "shard/sweep.h"
 #include "store/engine.h"
 #include "store/wal.h"
 
@@ -49,7 +51,9 @@ static bool open_all(struct data_directory *p, const char *dir, char *error, siz
     snprintf(path, sizeof path, "%s/engine", dir);
     p->engine = engine_rocks_open(&(struct engine_rocks_options){.path = path,
                                                                  .cache_bytes = 32u << 20,
-                                                                 .keyring = p->keyring},
+                                                                 .keyring = p->keyring,
+                                                                 .class_of = keys_database_bit,
+                                                                 .due_of = sweep_row_due_ms},
                                   error, size);
     return p->engine && node_surviving_replicas(host_io(p->host), p->keyring, p->engine, &p->list,
                                                 &p->count, error, size);

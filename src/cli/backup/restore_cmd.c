@@ -20,6 +20,7 @@
 #include "node/core/memory_budget.h"
 #include "redis/command/database.h"
 #include "shard/key_layout.h"
+#include "shard/sweep.h"
 
 #include <jemalloc/jemalloc.h>
 #include <inttypes.h>
@@ -134,6 +135,7 @@ static bool open_directory(struct restore *r)
                                            .cache_bytes = (r->args->memory_mib << 20) / 16,
                                            .keyring = r->keyring,
                                            .class_of = keys_database_bit,
+                                           .due_of = sweep_row_due_ms,
                                            .small_reserve = true};
     r->engine = engine_rocks_open(&options, r->error, sizeof r->error);
     return r->engine != NULL;

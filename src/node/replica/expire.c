@@ -27,7 +27,6 @@ struct expiry {
     struct group *reading;
     struct sweep_prefetch *prefetch;
     struct sweep_survey *survey;
-    bool records_due_times;
 };
 
 void expiry_init(struct node *n)
@@ -168,14 +167,6 @@ static void survey_start(struct expiry *x, struct group *g)
     replica_read(g, survey_run, survey_done, x);
 }
 
-static void record_due_times_once(struct expiry *x)
-{
-    struct engine *e = x->node->config.engine;
-    if (x->records_due_times || !x->node->ring.epoch) return;
-    x->records_due_times = true;
-    if (e->ops->record_due_times) e->ops->record_due_times(e);
-}
-
 static void run_step(struct expiry *x, struct group *g, uint64_t budget_ns)
 {
     struct node *n = x->node;
@@ -229,7 +220,6 @@ bool expiry_turn(struct node *n)
     uint64_t budget_ns =
         commands < STEP_NS_MAX / COMMAND_NS ? STEP_NS + commands * COMMAND_NS : STEP_NS_MAX;
     x->evaluated = n->stats.evaluated;
-    record_due_times_once(x);
 
     /* A group that cannot write now is queued again by group_expire when that changes. */
     struct group *g = queue_pop(&x->ready);
