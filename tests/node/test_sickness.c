@@ -251,6 +251,25 @@ TEST(a_crash_is_a_relapse_and_a_clean_restart_is_none)
     cluster_deinit(&c);
 }
 
+TEST(a_probation_keeps_its_end_through_restarts_of_the_peers)
+{
+    struct cluster c;
+    start(&c, 3);
+    for (int i = 0; i < 4; i++) flap(&c, 0);
+    uint64_t end = world_now(c.w) + probation_of(&c, 0).left_s * SECOND;
+    for (uint32_t peer = 1; peer < 3; peer++) {
+        cluster_kill(&c, peer);
+        cluster_run(&c, peer == 1 ? 500 : 12000); /* the second one's verdict lapses */
+        cluster_start(&c, peer);
+        for (int i = 0; i < 120; i++, cluster_run(&c, 50))
+            assert_int_equal(probation_of(&c, 0).cause, SICKNESS_FLAPPING);
+        assert_int_equal(led_by(&c, 0), 0);
+    }
+    while (probation_of(&c, 0).cause && world_now(c.w) < end + 9 * SECOND) cluster_run(&c, 500);
+    assert_in_range(world_now(c.w), end - 2 * SECOND, end + 4 * SECOND);
+    cluster_deinit(&c);
+}
+
 TEST(flapping_nodes_do_not_condemn_the_healthy_one)
 {
     struct cluster c;

@@ -21,6 +21,7 @@
 #define DECAY_FACTOR   6 /* a strike is dropped after this many first probations without symptoms */
 #define SAME_FAILURE   (2 * SECOND) /* connections may break again while they recover */
 #define VERDICT_LASTS  (10 * SECOND)
+#define INHERIT_WITHIN (3 * SECOND) /* for a new process to receive a report and send its own */
 
 static const struct {
     const char *name, *event, *text;
@@ -60,6 +61,25 @@ static void restart_probation(struct peer *p)
     r->probation_until = p->node->now;
     if (r->strikes >= STRIKES_FIRST) r->probation_until += first_ns << (r->strikes - STRIKES_FIRST);
     r->decay_at = r->probation_until + DECAY_FACTOR * first_ns;
+}
+
+/* A node that has just started has no evidence of its own. It continues the probation that the peer
+ * reports, because its acquittal could end the majority for that probation. */
+static void inherit_record(struct peer *p)
+{
+    const struct probation *from = &p->report.probation;
+    struct peer_record *r = &p->health.record;
+    uint64_t first_ns = first_probation_ns(p->node), left_ns = from->left_s * SECOND;
+    p->health.is_known = true;
+    if (!from->cause) return;
+    r->cause = r->lag_cause = from->cause;
+    r->sick = from->sick;
+    if (from->sick && from->cause != SICKNESS_DISK) r->score = SCORE_SICK;
+    r->strikes = STRIKES_FIRST;
+    while (r->strikes < STRIKES_MAX && first_ns << (r->strikes - STRIKES_FIRST) < left_ns)
+        r->strikes++;
+    restart_probation(p);
+    if (p->node->now + left_ns < r->probation_until) r->probation_until = p->node->now + left_ns;
 }
 
 static void update_record(struct peer *p)
@@ -129,6 +149,7 @@ static void watch_failures(struct peer *p, bool doubts)
     if (node_is_silent(n, p->id) || h->incarnation != p->incarnation) {
         if (!h->absent_at) h->excused = !h->incarnation;
         h->excused |= doubts;
+        if (h->incarnation != p->incarnation) h->started_at = n->now;
         h->incarnation = p->incarnation;
         h->absent_at = n->now;
     } else if (h->absent_at && p->report_at > h->absent_at) {
@@ -258,6 +279,9 @@ static struct probation agreed_verdict(const struct node *n)
         const struct peer *p = neighbour(n, i);
         if (!p || !p->report_at || n->now > p->report_at + VERDICT_LASTS) continue;
         const struct probation *v = &p->report.verdict;
+        /* Its first reports may precede inherit_record. */
+        if (!v->cause && n->now < p->health.started_at + INHERIT_WITHIN)
+            v = &n->cluster.health.probation;
         all += hosts_weight(n, i);
         if (!v->cause) continue;
         against += hosts_weight(n, i);
@@ -291,6 +315,7 @@ void sickness_check(struct node *n)
     NODE_FOR_EACH (n, i) {
         struct peer *p = node_peer(n, i);
         if (!p) continue;
+        if (p->report_at && !p->health.is_known) inherit_record(p);
         watch_failures(p, doubts);
         update_record(p);
     }

@@ -70,7 +70,9 @@ struct peer_health { /* cluster/sickness.c */
     uint64_t absent_at;   /* the last check that found the peer silent; 0: it has returned */
     bool excused;         /* that absence is not the peer's fault */
     bool stopped;         /* the peer has announced a shutdown since it last returned */
+    bool is_known;        /* the record has been initialized from the peer's first report */
     uint64_t pardoned_until;
+    uint64_t started_at; /* the check that found its present incarnation */
 };
 
 struct peer {
