@@ -636,3 +636,34 @@ TEST(deletes_fail_with_oom_once_they_have_filled_memtables_that_cannot_be_flushe
     check_flush_and_recovery(&c);
     cluster_deinit(&c);
 }
+
+/* Regression test (simulator, seed 26407598). */
+TEST(a_node_that_has_caught_up_on_a_full_disk_accepts_deletes, CI)
+{
+    struct cluster c;
+    cluster_prepare(&c, 3, 1, 3);
+    for (uint32_t i = 0; i < 3; i++) {
+        c.member[i].config.memtable_bytes = 256u << 10;
+        c.member[i].config.wal_segment_bytes = 16u << 20;
+        cluster_start(&c, i);
+    }
+    cluster_settle(&c);
+    uint32_t leader = cluster_leader(&c, 0), late = (leader + 1) % 3;
+    struct client *k = client_open(&c, leader);
+    client_check(k, "SET a 1", OK);
+    set_full(&c, 1u << late);
+    for (int i = 0; i < 500; i++) client_sendf(k, "SET key%d %04000d", i, i), client_expect(k, OK);
+    cluster_kill(&c, (leader + 2) % 3); /* the full node is now needed */
+    set_full(&c, 7);
+    client_check(k, "DEL a", ":1\r\n");
+    cluster_run(&c, 3000);
+    world_enter(c.w, leader);
+    struct group *g = group_find(c.member[leader].node, 0);
+    group_hand_over(g, group_replica_on(g, c.member[late].node->identity.node));
+    world_leave(c.w, leader);
+    cluster_run(&c, 1000);
+    assert_int_equal(cluster_leader(&c, 0), late);
+    assert_true(layers_memory(group_find(c.member[late].node, 0)->shard->layers) > 2000000);
+    expect_within(k, 1000, "DEL key1", ":1");
+    cluster_deinit(&c);
+}

@@ -150,17 +150,18 @@ static bool flushes_find_disk_full(const struct node *n)
 }
 
 /* While flushes find the disk full, no flush would end a stall, and commands that add data are
- * rejected anyway. Each deleted key takes memory, so deletes get an allowance, however large the
- * memtables were by then. FLUSHALL and FEED DROP need little. */
+ * rejected anyway. Each deleted key takes memory, so the deletes that this node accepts as a leader
+ * get an allowance, however large the memtables were by then, or grow in a catch-up. FLUSHALL and
+ * FEED DROP need little. */
 static void update_stalls(struct node *n, size_t total)
 {
     struct flush_state *f = &n->storage.flush;
     size_t allowance = n->config.memtable_bytes / DELETE_ALLOWANCE_DIVISOR;
     if (allowance < DELETE_ALLOWANCE_MIN) allowance = DELETE_ALLOWANCE_MIN;
     bool failing = flushes_find_disk_full(n);
-    if (!failing) f->bytes_before_failure = total;
+    if (!failing || total < f->exempt_bytes) f->exempt_bytes = total;
     bool writes = !failing && must_stall(n, total);
-    bool deletes = f->memtables_over_limit && total > f->bytes_before_failure + allowance;
+    bool deletes = f->memtables_over_limit && total > f->exempt_bytes + allowance;
     bool wakes = (f->write_stall && !writes) || f->delete_stall != deletes;
     f->write_stall = writes;
     f->delete_stall = deletes;

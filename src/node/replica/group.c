@@ -183,6 +183,16 @@ static void fx_append(struct group *g, const struct paxos_effect *fx)
 
 /* ---- applying ---- */
 
+static bool apply_to_shard(struct group *g, const struct paxos_entry *e, bool valid, bool own)
+{
+    bool is_exempt = g->node->wal_status.full && !own;
+    size_t before = is_exempt ? layers_memory(g->shard->layers) : 0;
+    if (!shard_apply(g->shard, e, valid, shared_buf_bytes(e->value), own)) return false;
+    size_t after = is_exempt ? layers_memory(g->shard->layers) : 0;
+    if (after > before) g->node->storage.flush.exempt_bytes += after - before;
+    return true;
+}
+
 static void apply(struct group *g, const struct paxos_entry *e, bool valid)
 {
     struct node *n = g->node;
@@ -190,7 +200,7 @@ static void apply(struct group *g, const struct paxos_entry *e, bool valid)
     uint16_t slot_hi = g->slot_hi;
 
     io_set_activity(n->io, "applying an entry", g->id);
-    if (!shard_apply(g->shard, e, valid, shared_buf_bytes(e->value), own)) {
+    if (!apply_to_shard(g, e, valid, own)) {
         g->broken = true;
         node_fatal(n,
                    "group %u: cannot apply the chosen entry at position %llu, because of a bug or "

@@ -71,7 +71,7 @@ static bool is_reshaping(const struct node *n)
     return false;
 }
 
-/* The simulator's segments and memtables are so small that the workloads can use up the reserve,
+/* The simulator's segments are so small that the workloads can use up the preallocated space,
  * for deletes first. G8 then no longer applies. */
 static bool is_excused(const struct full_disks *f)
 {
@@ -81,8 +81,7 @@ static bool is_excused(const struct full_disks *f)
     for (uint32_t i = 0; i < s->nodes; i++) {
         const struct node *n = s->member[i].node;
         if (!node_set_has(node_set_common(f->full, hosts), i)) continue;
-        bool lacks_memory = f->wanted == PROBE_DEL && n->storage.flush.delete_stall;
-        if (n->wal_status.space >= limit || lacks_memory || is_reshaping(n)) return true;
+        if (n->wal_status.space >= limit || is_reshaping(n)) return true;
     }
     return !node_set_has(hosts, f->host) || !majority_must_serve(s, hosts, key_slot(f)) ||
            majority_awaits_flush(s, hosts, key_slot(f));
