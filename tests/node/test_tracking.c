@@ -63,6 +63,39 @@ TEST(a_tracking_client_is_invalidated_before_the_writer_gets_its_reply)
     cluster_deinit(&c);
 }
 
+TEST(a_writer_gets_its_own_invalidation_before_its_reply)
+{
+    static const char *const writes[][2] = {
+        {"SET a 1", INVALIDATE("a") OK},
+        {"MSET a 2 b 2", INVALIDATE("a") OK},
+        {"MULTI\r\nSET a 3\r\nEXEC", OK QUEUED INVALIDATE("a") "*1\r\n" OK},
+        {"BEGIN\r\nSET a 4\r\nCOMMIT", OK OK INVALIDATE("a") OK},
+        {"EVAL \"return redis.call('incr', 'a')\" 1 a", INVALIDATE("a") ":5\r\n"}};
+    struct cluster c;
+    (void)begin(&c);
+    for (uint32_t node = 0; node < 3; node++) {
+        struct client *k = tracker(&c, node, "");
+        for (size_t i = 0; i < sizeof writes / sizeof *writes; i++) {
+            expect_success(k, "GET a");
+            client_check(k, writes[i][0], writes[i][1]);
+        }
+        client_check(tracker(&c, node, "BCAST"), "DEL a", INVALIDATE("a") ":1\r\n");
+    }
+    cluster_deinit(&c);
+}
+
+TEST(a_pipeline_gets_each_invalidation_directly_after_the_reads_of_its_key)
+{
+    struct cluster c;
+    cluster_init(&c, 1, 1, 1);
+    struct client *k = tracker(&c, 0, "");
+    client_check(k, "SET c 1\r\nGET a\r\nSET a 1\r\nGET b", OK "_\r\n" INVALIDATE("a") OK "_\r\n");
+    client_check(k, "SET b 1\r\nEXISTS b", INVALIDATE("b") OK ":1\r\n" INVALIDATE("b"));
+    client_check(k, "MULTI\r\nGET d\r\nSET d 1\r\nEXEC",
+                 OK QUEUED QUEUED "*2\r\n_\r\n" OK INVALIDATE("d"));
+    cluster_deinit(&c);
+}
+
 TEST(an_invalidation_follows_the_reply_that_it_invalidates)
 {
     struct cluster c;
@@ -143,9 +176,9 @@ TEST(tracking_modes_and_acl_rules_select_the_invalidations)
     expect_success(ann, "CLIENT TRACKING ON BCAST");
     client_check(in, "CLIENT CACHING YES\r\nMULTI\r\nGET b\r\nEXEC\r\nGET a",
                  OK OK QUEUED "*1\r\n_\r\n_\r\n");
-    expect_success(all, "SET a 1"), expect_success(in, "SET c 1"), expect_success(in, "SET b 1");
-    client_expect(in, INVALIDATE("b")), client_expect(all, INVALIDATE("b")),
-        client_expect(ann, INVALIDATE("b"));
+    expect_success(all, "SET a 1"), expect_success(in, "SET c 1");
+    client_check(in, "SET b 1", INVALIDATE("b") OK);
+    client_expect(all, INVALIDATE("b")), client_expect(ann, INVALIDATE("b"));
     expect_success(in, "CONFIG SET tracking-table-max-keys 1"),
         expect_success(in, "CLIENT CACHING YES"), expect_success(in, "MGET a b");
     client_expect(in, INVALIDATE("a"));

@@ -151,6 +151,7 @@ static bool send_next_reply(struct client *c)
     c->replies.count--;
     c->replies.seq++;
     order_note_replied(&c->order);
+    if (c->tracker) tracking_on_reply_sent(c);
     c->output.progress_at = c->replies.advanced_at = c->node->now;
     return true;
 }

@@ -265,6 +265,10 @@ struct tracker {
     /* The sequence number that follows the client's latest script under CLIENT TRACKING. Only
      * replies with a lower number are checked for keys that a script has read. */
     uint64_t scripts_until;
+    uint64_t reads_until; /* the same for its latest command whose reply it may cache */
+    /* Invalidations that wait for a reply: the sequence number after that reply -> struct buf. */
+    struct map held;
+    size_t held_bytes;
     bool bcast, optin, optout, noloop;
     bool caching;         /* CLIENT CACHING was sent, and applies to the next command */
     bool redirect_broken; /* the last invalidation did not reach `redirect` */
@@ -310,6 +314,9 @@ void tracking_on_command(struct client *c, const struct command *cmd, const stru
 /* For a client with CLIENT TRACKING on: records the keys that its scripts have read, so that later
  * writes to them send it invalidations. Call it when the request has its reply. */
 void tracking_on_reply(struct request *r);
+/* For a client with CLIENT TRACKING on: sends the invalidations that have waited for the reply that
+ * has just left its queue. */
+void tracking_on_reply_sent(struct client *c);
 /* Sends cache invalidation messages for written keys to the CLIENT TRACKING clients that have read
  * them or follow their prefix. `keys` is a list in the encoding of node->invalidation.keys. */
 void tracking_invalidate(struct node *n, struct bytes keys);

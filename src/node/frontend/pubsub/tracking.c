@@ -4,8 +4,10 @@
  * (replica/key_watchers.c, pubsub_bus.c). The writer gets its reply once those nodes have
  * acknowledged.
  *
- * A node records which of its clients read which key, before the read runs. It sends each such
- * client one invalidation, ordered after the replies that the write makes stale.
+ * A node records which of its clients read which key, before the read runs. An invalidation waits
+ * only for the replies to the reads of its key, so it passes the reply to the client's own write.
+ * A write between two reads of a pipeline is invalidated twice: the first value must be gone before
+ * the write's reply, and the second is no longer tracked.
  *
  * A node cannot forward invalidations that it does not receive. While any other node is
  * unreachable, it therefore invalidates its clients' whole caches once a second. */
@@ -22,9 +24,19 @@
 #define EVICT_MAX         10000        /* keys per loop iteration */
 #define FLUSH_INTERVAL_NS (1000 * MS)
 
+/* The sequence numbers that follow the replies to a client's first and last read of a key. */
+struct reads {
+    uint64_t first_end, last_end;
+};
+
+struct key_reader {
+    uint64_t client_id; /* the client may have disconnected */
+    struct reads reads;
+};
+
 struct tracked {
     struct list link;
-    struct buf ids; /* ids of the clients that read the key; some may have disconnected */
+    struct buf readers; /* array of struct key_reader */
     size_t size;
     uint8_t key[];
 };
@@ -38,16 +50,20 @@ void tracking_init(struct node *n)
 
 /* ---- sending invalidations ---- */
 
+static void put_invalidation(struct reply out, uint32_t count, struct bytes keys)
+{
+    reply_push(&out, out.version == 3 ? 2 : 3);
+    if (out.version == 2) reply_bulk_str(&out, "message");
+    reply_bulk_str(&out, out.version == 2 ? "__redis__:invalidate" : "invalidate");
+    count ? reply_array(&out, count) : reply_nil(&out);
+    buf_append_bytes(out.out, keys);
+}
+
 void tracking_push(struct client *to, bool redirected, uint32_t count, struct bytes keys)
 {
     SCOPED_BUF text = {0};
-    struct reply out = {&text, to->version};
     if (to->needs_auth || (to->version == 2 && !(redirected && to->subscriber))) return;
-    reply_push(&out, to->version == 3 ? 2 : 3);
-    if (to->version == 2) reply_bulk_str(&out, "message");
-    reply_bulk_str(&out, to->version == 2 ? "__redis__:invalidate" : "invalidate");
-    count ? reply_array(&out, count) : reply_nil(&out);
-    buf_append_bytes(&text, keys);
+    put_invalidation((struct reply){&text, to->version}, count, keys);
     if (to->version == 2)
         subscription_push(subscriber_any(to), buf_bytes(&text));
     else
@@ -66,24 +82,59 @@ void tracking_report_broken(struct tracker *t)
     client_push_or_close(t->client, buf_bytes(&text));
 }
 
+/* Sends the batch on the tracker's own connection, directly after the replies below `seq`. */
+static void push_batch_at(struct tracker *t, uint64_t seq)
+{
+    struct client *c = t->client;
+    if (seq <= c->replies.seq) return tracking_push(c, false, t->batched, buf_bytes(&t->batch));
+    if (!client_admit_push(c, t->held_bytes + t->batch.size, 0)) return;
+    struct buf *held = map_get(&t->held, seq);
+    if (!held) map_put(&t->held, seq, held = mem_zalloc(sizeof *held));
+    t->held_bytes -= held->size;
+    put_invalidation((struct reply){held, 3}, t->batched, buf_bytes(&t->batch));
+    t->held_bytes += held->size;
+}
+
+void tracking_on_reply_sent(struct client *c)
+{
+    struct tracker *t = c->tracker;
+    struct buf *held = t->held.count ? map_remove(&t->held, c->replies.seq) : NULL;
+    if (!held) return;
+    t->held_bytes -= held->size;
+    if (c->version == 3 && !c->needs_auth) client_push_or_close(c, buf_bytes(held));
+    buf_deinit(held);
+    mem_free(held);
+}
+
 /* Returns false if the REDIRECT target cannot be reached. */
-static bool deliver_batch(struct tracker *t)
+static bool deliver_batch(struct tracker *t, struct reads reads)
 {
     if (t->redirect_node) return redirect_send(t);
     struct client *to = t->redirect ? client_by_id(t->client->node, t->redirect) : t->client;
-    if (to && to->user == t->client->user)
+    if (to == t->client && to->version == 3) {
+        push_batch_at(t, reads.first_end);
+        if (reads.last_end > reads.first_end && reads.last_end > to->replies.seq)
+            push_batch_at(t, reads.last_end);
+    } else if (to && to->user == t->client->user) {
         tracking_push(to, t->redirect, t->batched, buf_bytes(&t->batch));
+    }
     return to;
 }
 
 /* Sends an invalidation for the keys in the tracker's batch. An empty batch invalidates all
  * keys. */
-static void send_invalidation(struct tracker *t)
+static void invalidate_reads(struct tracker *t, struct reads reads)
 {
     t->redirect_broken = false;
-    if (!deliver_batch(t)) tracking_report_broken(t);
+    if (!deliver_batch(t, reads)) tracking_report_broken(t);
     buf_deinit(&t->batch);
     t->batched = 0;
+}
+
+/* Like invalidate_reads, for keys that any command of the client may have read. */
+static void send_invalidation(struct tracker *t)
+{
+    invalidate_reads(t, (struct reads){0, t->reads_until});
 }
 
 static bool batch_add(struct tracker *t, struct bytes key, uint64_t writer)
@@ -98,16 +149,17 @@ static void invalidate_key(struct node *n, struct tracked *k, uint64_t writer)
 {
     struct tracking *all = n->frontend.tracking;
     struct bytes key = {k->key, k->size};
-    for (struct reader r = reader_of(buf_bytes(&k->ids));
-         writer != INVALIDATE_ALL && reader_remaining(&r);) {
-        struct tracker *t = map_get(&all->trackers, reader_u64(&r));
-        if (t && !t->bcast && batch_add(t, key, writer)) send_invalidation(t);
+    const struct key_reader *reader = (const void *)k->readers.data;
+    size_t count = k->readers.size / sizeof *reader;
+    for (size_t i = 0; writer != INVALIDATE_ALL && i < count; i++) {
+        struct tracker *t = map_get(&all->trackers, reader[i].client_id);
+        if (t && !t->bcast && batch_add(t, key, writer)) invalidate_reads(t, reader[i].reads);
     }
     (void)map_remove(&all->keys, hash64(key, n->pubsub.bus->seed));
-    all->items -= k->ids.size / 8;
-    all->bytes -= sizeof *k + k->size + k->ids.capacity;
+    all->items -= count;
+    all->bytes -= sizeof *k + k->size + k->readers.capacity;
     list_remove(&k->link);
-    buf_deinit(&k->ids);
+    buf_deinit(&k->readers);
     mem_free(k);
 }
 
@@ -197,9 +249,9 @@ void tracking_end_iteration(struct node *n, bool complete)
 
 /* ---- recording reads ---- */
 
-static void track_key(void *ctx, struct bytes key)
+/* `end` is the sequence number that follows the read's reply. */
+static void track_key(const struct client *c, struct bytes key, uint64_t end)
 {
-    const struct client *c = ctx;
     struct tracking *all = c->node->frontend.tracking;
     uint64_t hash = hash64(key, c->node->pubsub.bus->seed);
     struct tracked *k = map_get(&all->keys, hash);
@@ -210,27 +262,37 @@ static void track_key(void *ctx, struct bytes key)
         map_put(&all->keys, hash, k);
         all->bytes += sizeof *k + key.size;
     }
-    uint64_t *id = (uint64_t *)(void *)k->ids.data, count = k->ids.size / 8;
-    for (size_t i = 0; i < count; i++)
-        if (id[i] == c->id) return;
+    struct key_reader *reader = (void *)k->readers.data, added = {c->id, {end, end}};
+    size_t count = k->readers.size / sizeof *reader;
+    for (size_t i = 0; i < count; i++) {
+        if (reader[i].client_id != c->id) continue;
+        if (reader[i].reads.last_end < end) reader[i].reads.last_end = end;
+        return;
+    }
     for (size_t i = 0; count > 2 * all->trackers.count && i < count; i++)
-        if (!map_get(&all->trackers, id[i])) return (void)(id[i] = c->id);
-    all->bytes -= k->ids.capacity;
-    buf_u64(&k->ids, c->id);
-    all->bytes += k->ids.capacity;
+        if (!map_get(&all->trackers, reader[i].client_id)) return (void)(reader[i] = added);
+    all->bytes -= k->readers.capacity;
+    buf_append(&k->readers, &added, sizeof added);
+    all->bytes += k->readers.capacity;
     all->items++;
+}
+
+static void track_declared_key(void *ctx, struct bytes key)
+{
+    const struct client *c = ctx;
+    track_key(c, key, c->tracker->reads_until);
 }
 
 void tracking_on_command(struct client *c, const struct command *cmd, const struct cmd_args *a)
 {
     struct tracker *t = c->tracker;
-    bool reads = cmd->flags & CMD_READONLY && !(cmd->flags & CMD_SCRIPT);
-    /* pushes must not queue behind a command that may block forever */
-    if (!cmd->fn || (cmd->blocks_on && !reads)) return;
-    c->pushes_after = c->replies.seq + c->replies.count + 1;
+    if (!cmd->fn || !(cmd->flags & (CMD_READONLY | CMD_SCRIPT))) return;
+    t->reads_until = c->replies.seq + c->replies.count + 1;
     if (t->bcast || t->optin != t->caching) return;
-    if (cmd->flags & CMD_SCRIPT) t->scripts_until = c->session ? UINT64_MAX : c->pushes_after;
-    if (reads && cmd->first) (void)command_keys(cmd, a, track_key, c);
+    if (cmd->flags & CMD_SCRIPT)
+        t->scripts_until = c->session ? UINT64_MAX : t->reads_until;
+    else if (cmd->first)
+        (void)command_keys(cmd, a, track_declared_key, c);
 }
 
 static void track_script_read(void *ctx, struct bytes key)
@@ -238,7 +300,8 @@ static void track_script_read(void *ctx, struct bytes key)
     const struct request *r = ctx;
     uint64_t at = r->node->frontend.tracking
                       ->written_at[hash64(key, r->node->pubsub.bus->seed) % TRACKING_RECENT_WRITES];
-    at >= r->arrived_at ? (void)batch_add(r->client->tracker, key, 0) : track_key(r->client, key);
+    at >= r->arrived_at ? (void)batch_add(r->client->tracker, key, 0)
+                        : track_key(r->client, key, r->seq + 1);
 }
 
 /* As in Redis, if a script reads any key, its declared keys are tracked too. */
@@ -247,8 +310,9 @@ void tracking_on_reply(struct request *r)
     struct tracker *t = r->client->tracker;
     struct reader all = reader_of(buf_bytes(&r->messages));
     bool reads = false, incomplete = false;
+    struct reads script = {r->seq + 1, r->seq + 1};
     if (r->seq >= t->scripts_until) return;
-    if (r->messages.size >= MESSAGE_READS_BYTES_MAX) return send_invalidation(t);
+    if (r->messages.size >= MESSAGE_READS_BYTES_MAX) return invalidate_reads(t, script);
     for (struct message read; message_next(&all, &read);) {
         if (read.kind != MESSAGE_KEY_READ) continue;
         incomplete |= read.payload.size > 0;
@@ -259,8 +323,8 @@ void tracking_on_reply(struct request *r)
     }
     if (reads && !t->batched && r->command->flags & CMD_SCRIPT)
         (void)command_keys(r->command, &r->args, track_script_read, r);
-    if (t->batched) send_invalidation(t);
-    if (incomplete) send_invalidation(t); /* without keys, it invalidates the whole cache */
+    if (t->batched) invalidate_reads(t, script);
+    if (incomplete) invalidate_reads(t, script); /* without keys, it invalidates the whole cache */
 }
 
 /* No prefix of a client starts with another, so compare_with_prefix orders them too. */
@@ -279,8 +343,14 @@ void tracking_begin(struct client *c, const struct tracker *options)
     struct tracking *all = c->node->frontend.tracking;
     struct tracker *t = mem_dup(options, sizeof *t);
     t->client = c;
-    if (c->tracker) t->seq = c->tracker->seq;
-    t->scripts_until = c->tracker ? c->tracker->scripts_until : 0;
+    if (c->tracker) {
+        t->seq = c->tracker->seq;
+        t->scripts_until = c->tracker->scripts_until;
+        t->reads_until = c->tracker->reads_until;
+        t->held = c->tracker->held;
+        t->held_bytes = c->tracker->held_bytes;
+        c->tracker->held = (struct map){0};
+    }
     tracking_end(c);
     c->tracker = t;
     t->bcast ? list_push(&all->broadcast, &t->link) : list_init(&t->link);
@@ -299,6 +369,10 @@ void tracking_end(struct client *c)
     if (!all->trackers.count) map_deinit(&all->trackers);
     all->prefixes -= t->prefix_count;
     list_remove(&t->link);
+    void *held;
+    for (size_t at = 0; map_next(&t->held, &at, &(uint64_t){0}, &held); mem_free(held))
+        buf_deinit(held);
+    map_deinit(&t->held);
     buf_deinit(&t->prefixes);
     mem_free(t->sorted);
     mem_free(t);
