@@ -91,7 +91,7 @@ void view_begin(struct view *v, const struct view_source *source, int64_t now_ms
     v->slot_lo = slot_lo;
     v->slot_hi = slot_hi;
     buf_clear(&v->effects);
-    v->overwritten = 0;
+    v->overwritten = v->added = 0;
     writes_clear(v);
     v->cleared_dbs = 0;
     v->structural = v->missed = v->miss.touch_denied = false;
@@ -575,6 +575,7 @@ void view_rewind(struct view *v, struct view_mark to)
     v->messages.size = to.messages;
     v->counts.expired = to.expired;
     v->overwritten = to.overwritten;
+    v->added = to.added;
     v->cleared_dbs = to.cleared_dbs;
     writes_undo(v, to.effects);
     v->effects.size = to.effects;

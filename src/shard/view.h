@@ -66,10 +66,11 @@ enum view_refusal {
     /* A blocking command found no data. Retry when one of its keys is written
      * (redis/command/blocking.h). */
     VIEW_BLOCKS,
-    VIEW_DATA_LIMIT,  /* The command may add data to a database that is full (maxmemory). */
-    VIEW_DELAYED,     /* The command may add data to one of view.delayed_dbs. Retry later. */
-    VIEW_LOG_FULL,    /* A read has found expired data, and the disks have no space to log that. */
-    VIEW_TOKEN_LIMIT, /* There is no room for another idempotency token. */
+    VIEW_DATA_LIMIT,    /* The command may add data to a database that is full (maxmemory). */
+    VIEW_DELAYED,       /* The command may add data to one of view.delayed_dbs. Retry later. */
+    VIEW_DISK_FULL,     /* A script adds data, and the disks are nearly full. */
+    VIEW_LOG_FULL,      /* The disks have no space to log a script's deletes, or expired data. */
+    VIEW_TOKEN_LIMIT,   /* There is no room for another idempotency token. */
     VIEW_TOKEN_EXPIRED, /* The request has arrived after the end of its token's lifetime. */
     VIEW_MEMORY,        /* The command needs more working memory than memory_max. */
     /* The command was aborted because it failed an assertion. Discard its buffered writes and other
@@ -391,6 +392,8 @@ struct view {
      * have made redundant. It is 0 after view_clear, because the writes before a clear decide which
      * elements it deletes. */
     size_t overwritten;
+    /* In a script or MULTI: the bytes of effects from commands that may add data (CMD_DENYOOM). */
+    size_t added;
     struct view_writes writes;
     uint64_t cleared_dbs; /* The bit set of the databases whose source rows view_clear hides. */
     bool structural; /* The effects are a split, seal or merge, so nothing else may be written. */
@@ -485,13 +488,13 @@ void view_miss_all(struct view *v, struct bytes lo, struct bytes hi);
 struct view_mark {
     size_t effects, messages; /* The sizes of the view's two buffers, in bytes. */
     uint32_t expired;
-    size_t overwritten;
+    size_t overwritten, added;
     uint64_t cleared_dbs;
 };
 static inline struct view_mark view_mark(const struct view *v)
 {
-    return (struct view_mark){v->effects.size, v->messages.size, v->counts.expired, v->overwritten,
-                              v->cleared_dbs};
+    return (struct view_mark){v->effects.size, v->messages.size, v->counts.expired,
+                              v->overwritten,  v->added,         v->cleared_dbs};
 }
 /* Rolls the running command back to a savepoint from view_mark. Undoes its later writes and Pub/Sub
  * messages, and clears any cache miss or abort. Not allowed after the command has begun a split or

@@ -467,6 +467,8 @@ TEST(deletes_that_find_no_space_fail_at_once_and_leave_no_locks, CI)
     for (uint32_t i = 0; i < 3; i++) {
         struct client *k = client_open(&c, i);
         expect_within(k, 500, "DEL key1", "-OOM");
+        expect_within(k, 500, "EVAL \"return redis.call('del', 'key1')\" 1 key1", "-OOM");
+        expect_within(k, 500, "EVAL \"return redis.call('exists', 'key1')\" 1 key1", ":1");
         expect_within(k, 500, "DEL key1 key2 key3 key4", "-OOM");
         expect_within(k, 500, "EXISTS key1 key2 key3 key4", ":4");
     }
@@ -665,5 +667,84 @@ TEST(a_node_that_has_caught_up_on_a_full_disk_accepts_deletes, CI)
     assert_int_equal(cluster_leader(&c, 0), late);
     assert_true(layers_memory(group_find(c.member[late].node, 0)->shard->layers) > 2000000);
     expect_within(k, 1000, "DEL key1", ":1");
+    cluster_deinit(&c);
+}
+
+/* ---- scripts ---- */
+
+enum script_form { AS_EVAL, WITH_TOKEN, IN_MULTI, IN_BEGIN, SCRIPT_FORMS };
+
+/* Runs Lua code in which `r` is redis.call. Returns false if the request has got OOM. */
+static bool script_runs(struct client *k, enum script_form form, const char *code)
+{
+    SCOPED_BUF reply = {0}, prefix = {0};
+    if (form >= IN_MULTI) client_check(k, form == IN_MULTI ? "MULTI" : "BEGIN", OK);
+    if (form == WITH_TOKEN)
+        buf_printf(&prefix, "IDEMPOTENT %llu ", (unsigned long long)world_now(k->cluster->w));
+    buf_u8(&prefix, 0);
+    client_sendf(k, "%sEVAL \"local r = redis.call %s\" 1 a", (char *)prefix.data, code);
+    if (form >= IN_MULTI) {
+        client_expect(k, form == IN_MULTI ? QUEUED : "$-1\r\n");
+        client_sendf(k, form == IN_MULTI ? "EXEC" : "COMMIT");
+    }
+    struct bytes got = client_reply(k, &reply);
+    if (bytes_starts_with(got, "-OOM")) return false;
+    EXPECT_BYTES(got, form == IN_MULTI ? "*1\r\n$-1\r\n" : form == IN_BEGIN ? OK : "$-1\r\n");
+    return true;
+}
+
+TEST(a_full_disk_checks_a_script_by_its_effects)
+{
+    static const struct {
+        const char *code;
+        bool runs;
+    } scripts[] = {
+        {"r('llen', 'a') r('get', 'b')", true},
+        {"r('lpop', 'a')", true},
+        {"r('lpop', 'a') r('incr', 'b')", true},
+        {"for i = 1, 2e6 do end r('lpop', 'a')", true},
+        {"r('set', 'b', 1, 'nx') r('pexpire', 'b', 1e6)", true},
+        {"r('incr', 'b')", false},
+        {"for i = 1, 2e6 do end r('rpush', 'a', 1)", false},
+        {"r('lpop', 'a') redis.pcall('set', 'c', ('x'):rep(200))", false},
+        {"r('set', 'd', ('y'):rep(69000))", false},
+    };
+    for (uint32_t groups = 1; groups <= 4; groups += 3) {
+        struct cluster c;
+        cluster_init(&c, 3, groups, 3);
+        struct client *k = client_open(&c, 0);
+        assert_true(script_runs(k, AS_EVAL,
+                                "for i = 1, 20 do r('rpush', 'a', ('x'):rep(50)) end "
+                                "r('mset', 'b', 0, 'd', ('x'):rep(70000))"));
+        set_full(&c, 7);
+        for (enum script_form form = 0; form < SCRIPT_FORMS; form++) {
+            k = client_open(&c, form % 3);
+            for (size_t i = 0; i < sizeof scripts / sizeof *scripts; i++)
+                if (script_runs(k, form, scripts[i].code) != scripts[i].runs)
+                    fail_msg("%u groups, form %d: %s", groups, form, scripts[i].code);
+        }
+        client_check(k, "LLEN a\r\nGET b\r\nEXISTS c", ":8\r\n$1\r\n4\r\n:0\r\n");
+        cluster_deinit(&c);
+    }
+}
+
+TEST(a_consumer_can_load_its_script_and_call_its_function_on_a_full_disk)
+{
+    struct cluster c;
+    SCOPED_BUF sha = {0};
+    cluster_init(&c, 3, 4, 3);
+    struct client *k = client_open(&c, 0), *other = client_open(&c, 1);
+    client_check(k, "MSET a 1 b 1", OK);
+    client_check(k,
+                 "FUNCTION LOAD \"#!lua name=l\\nredis.register_function('f', "
+                 "function(k, a) return redis.call(a[1], k[1]) end)\"",
+                 "$1\r\nl\r\n");
+    set_full(&c, 7);
+    client_sendf(k, "SCRIPT LOAD \"return redis.call('del', 'a')\"");
+    assert_true(bytes_starts_with(client_reply(k, &sha), "$40"));
+    client_sendf(other, "EVALSHA %.40s 0", (char *)sha.data + 5);
+    client_expect(other, ":1\r\n");
+    client_check(other, "FCALL f 1 b del", ":1\r\n");
+    expect_within(other, 1000, "FCALL f 1 b incr", "-OOM");
     cluster_deinit(&c);
 }

@@ -313,7 +313,7 @@ static enum view_result commit_token(struct transaction *t)
     for (int i = 0; i < TXN_TOKEN_ROWS_MAX && row[i].size && done == VIEW_ABSENT; i++) {
         buf_clear(&t->reply);
         done = idempotency_commit(t->view, buf_bytes(&row[i]), t->interactive.token_lifetime,
-                                  !t->allowed_on_full_disk, &out);
+                                  !t->allowed_on_full_disk || t->view->added, &out);
     }
     t->view->now_ms = fixed_ms;
     t->view->wall_ms = fixed_wall_ms;

@@ -21,6 +21,7 @@
 #include "shard/lookahead.h"
 #include "node/replica/disk_space.h"
 #include "node/core/traffic.h"
+#include "redis/command/full_disk.h"
 
 /* limit for an offloaded command; equal to the request deadline */
 #define OFFLOAD_NS_MAX (10000 * MS)
@@ -266,6 +267,21 @@ static void check_muted(const struct evaluation *r, struct view *v)
     if (messages_are_deliverable(buf_bytes(&v->messages))) view_refuse(v, VIEW_CROSS_GROUP);
 }
 
+/* Applies the rules of obstacle_find to a request that is judged by its effects. */
+static __attribute__((noinline)) void check_disk_space(const struct evaluation *r, struct view *v)
+{
+    const struct group *g = r->group;
+    if (v->missed || v->refused || !(view_wrote(v) || r->marks)) return;
+    if (!full_disk_checks_effects(r->command, r->args)) return;
+    if (group_rejects_deletes(g))
+        view_refuse(v, VIEW_LOG_FULL);
+    else if (group_disk_is_full(g) && full_disk_rejects_effects(v))
+        view_refuse(v, VIEW_DISK_FULL);
+    else if (group_delays_deletes(g))
+        view_refuse(v, r->command->flags & CMD_SYSTEM ? VIEW_LOG_FULL : VIEW_RETRY_LATER);
+    g->node->stats.refused_full += v->refused && v->refused != VIEW_RETRY_LATER;
+}
+
 static void run_command(void *ctx, struct view *v)
 {
     struct evaluation *r = ctx;
@@ -308,6 +324,7 @@ static void run_command(void *ctx, struct view *v)
         v->lifetime.kept_expired = true;
     if (v->lifetime.kept_expired && r->site == SITE_LEADER) check_log_time(r, v);
     if (r->o->has_receipt && (v->messages.size || r->o->must_log)) check_receipt(r, v);
+    if (r->group->node->wal_status.any_full) check_disk_space(r, v);
     staged_string_close(v);
     r->reply_bytes_needed = replica_reply_bytes_needed(v, before);
 }
@@ -338,6 +355,8 @@ void replica_reply_refused(const struct node *n, struct reply *out, const struct
                     "value into several keys");
     else if (v->refused == VIEW_DATA_LIMIT)
         reply_fail(out, FAILURE_DATA_LIMIT);
+    else if (v->refused == VIEW_DISK_FULL)
+        reply_fail(out, FAILURE_DISK_FULL);
     else if (v->refused == VIEW_LOG_FULL)
         reply_fail(out, FAILURE_LOG_FULL);
     else if (v->refused == VIEW_TOKEN_LIMIT)
@@ -692,7 +711,7 @@ bool replica_rejects_disk_full(const struct group *g, const struct command *cmd,
     if (!group_disk_is_full(g)) return false;
     FEATURE_FOR_EACH (g->node, f)
         if (f->needs_disk_space && f->needs_disk_space(cmd, a)) return true;
-    return cmd->flags & CMD_DENYOOM;
+    return full_disk_rejects_command(cmd, a);
 }
 
 bool replica_changes_keys(const struct command *cmd)

@@ -10,6 +10,7 @@
 #include "node/replica/leader_hooks.h"
 #include "redis/internal/participant.h"
 #include "node/replica/disk_space.h"
+#include "redis/command/full_disk.h"
 
 /* The reasons why this node cannot execute a command right now, in the order in which they are
  * checked. */
@@ -57,6 +58,15 @@ static inline uint64_t obstacle_growing_dbs(const struct group *g, const struct 
     return q->more_dbs | (uint64_t)command_may_grow_database(q->command) << q->db;
 }
 
+/* Returns true if the command must leave the last space of a full disk to flushes. A script may
+ * only read, so it runs while the log accepts anything at all. */
+static inline bool obstacle_counts_as_delete(const struct group *g, const struct command *cmd,
+                                             const struct cmd_args *a)
+{
+    if (full_disk_checks_effects(cmd, a)) return group_disk_space(g) == WAL_SPACE_NONE;
+    return replica_changes_keys(cmd) && cmd->fanout == CMD_FANOUT_NONE && !txn_is_flush(cmd, a);
+}
+
 /* Returns the first reason why this node cannot execute the command in group `g` now, or
  * OBSTACLE_NONE. The last check, for locked keys, has side effects: it may queue the command for
  * those locks, or abort younger transactions that hold them (txn_may_run). */
@@ -70,8 +80,7 @@ static inline enum obstacle obstacle_find(struct group *g, struct obstacle_query
     if (q.budgeted && !budget_available(n)) return OBSTACLE_MEMORY;
     if (!group_has_slot(g, q.slot) || (q.slot_hi && !obstacle_range_fits(g, &q)))
         return OBSTACLE_SLOT_MOVED;
-    if (group_delays_deletes(g) && replica_changes_keys(cmd) && cmd->fanout == CMD_FANOUT_NONE &&
-        !txn_is_flush(cmd, q.args))
+    if (group_delays_deletes(g) && obstacle_counts_as_delete(g, cmd, q.args))
         return group_rejects_deletes(g) ? OBSTACLE_DISK_FULL : OBSTACLE_LOG_FULL;
     if (cmd->flags & CMD_WRITE && !group_can_write(g)) return OBSTACLE_LOG_FULL;
     if (n->replicas.db_limits.delayed_dbs &&

@@ -66,10 +66,13 @@ void scan_txn_swapdb(struct view *v, const struct cmd_args *a, struct reply *out
 static inline void command_run_inner(const struct command *c, struct view *v,
                                      const struct cmd_args *a, struct reply *out)
 {
+    size_t before = v->effects.size;
     if (!c->fanout)
         command_run(c, v, a, out);
     else if (follow_admits(v, c, a))
         contain_run(scan_txn_run, c, v, a, out);
+    if ((c->flags & (CMD_DENYOOM | CMD_SCRIPT)) == CMD_DENYOOM && v->effects.size > before)
+        v->added += v->effects.size - before;
 }
 
 #endif

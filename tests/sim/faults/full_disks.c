@@ -97,7 +97,12 @@ static bool next_request(void *ctx, struct sim_client *c)
     if (c->switch_node) return false;
     const char *name = f->wanted == PROBE_GET ? "GET" : f->wanted == PROBE_DEL ? "DEL" : "SET";
     sim_client_begin(c, name);
-    sim_client_put(c, name, f->key, strcmp(name, "SET") == 0 ? "1" : NULL);
+    const char *value = strcmp(name, "SET") == 0 ? "1" : NULL;
+    if (client_pool_draw(&f->pool, 0, 1))
+        sim_client_put(c, name, f->key, value);
+    else
+        SIM_PUT(c, "EVAL", "return redis.call(ARGV[1], KEYS[1], unpack(ARGV, 2))", "1", f->key,
+                name, value);
     f->sent = f->wanted;
     return true;
 }

@@ -7,6 +7,7 @@
 #include "redis/command/multi.h"
 #include "redis/acl/required.h"
 #include "redis/command/idempotency.h"
+#include "redis/command/full_disk.h"
 
 #include <stdlib.h>
 
@@ -191,7 +192,7 @@ void transaction_plan(struct transaction *t)
     transaction_plan_keys(t);
     plan_parts(t);
     multi_watched_each(txn_watches_of(r), plan_watch, t);
-    t->allowed_on_full_disk = !(r->command->flags & CMD_DENYOOM);
+    t->allowed_on_full_disk = !full_disk_rejects_command(r->command, &r->args);
     transaction_put_all_items(t);
 }
 
@@ -294,7 +295,7 @@ void transaction_plan_command(struct transaction *t)
     const struct request *r = t->r;
     struct command_planning p = {t, acl_required_key_access(r->command, &r->args)};
     database_keys(r->command, &r->args, r->caller.db, add_command_key, &p);
-    if (r->command->flags & CMD_DENYOOM) t->allowed_on_full_disk = false;
+    if (full_disk_rejects_command(r->command, &r->args)) t->allowed_on_full_disk = false;
 }
 
 void transaction_plan_key(struct transaction *t, uint8_t db, struct bytes key, enum lock_mode mode)
@@ -308,7 +309,8 @@ void transaction_plan_member(struct transaction *t, const struct transaction *m)
     for (uint32_t i = 0; i < m->items; i++)
         transaction_plan_key(t, m->item[i].db, m->item[i].key, (enum lock_mode)m->item[i].mode);
     multi_watched_each(txn_watches_of(m->r), plan_watch, t);
-    if (m->r->command->flags & CMD_DENYOOM) t->allowed_on_full_disk = false;
+    if (t->allowed_on_full_disk && full_disk_rejects_command(m->r->command, &m->r->args))
+        t->allowed_on_full_disk = false;
 }
 
 uint32_t transaction_plan_scan(struct transaction *t, struct bytes page)

@@ -4,6 +4,7 @@
 #include "redis/encoding/change.h"
 #include "shard/access_table.h"
 #include "shard/effects.h"
+#include "redis/command/full_disk.h"
 
 /* bytes of a Prepared record besides its effects and locks */
 #define RECORD_SPARE 8192
@@ -68,6 +69,9 @@ bool transaction_set_writes(struct transaction *t, const struct view *v, bool is
         return false;
     }
     buf_append_bytes(&t->publishing.messages, buf_bytes(&v->messages));
+    /* One member's deletes must not pay for another's data. After a rejection, each runs alone. */
+    if (t->allowed_on_full_disk && v->added)
+        t->allowed_on_full_disk = !is_batch && !full_disk_rejects_effects(v);
     t->expired = v->counts.expired;
     t->log_ms = v->lifetime.log_ms;
     return true;

@@ -1,0 +1,28 @@
+#include "redis/command/full_disk.h"
+#include "redis/command/script.h"
+#include "shard/effects.h"
+
+#define ADDED_BYTES_MAX (64u << 10)
+
+bool full_disk_checks_effects(const struct command *c, const struct cmd_args *a)
+{
+    /* Libraries load a script before they call it, and the store of scripts is bounded. */
+    if (c->kind == CMD_IS_SCRIPT_LOAD) return a->v[2].size <= ADDED_BYTES_MAX;
+    return c->flags & CMD_DENYOOM && command_runs_others(c) && script_is_contained_in(c, a);
+}
+
+bool full_disk_rejects_command(const struct command *c, const struct cmd_args *a)
+{
+    return c->flags & CMD_DENYOOM && !full_disk_checks_effects(c, a);
+}
+
+bool full_disk_rejects_effects(const struct view *v)
+{
+    if (!v->added) return false;
+    if (v->added > ADDED_BYTES_MAX) return true;
+    int64_t growth_bytes = 0;
+    struct reader r = reader_of(buf_bytes(&v->effects));
+    for (struct effect e; effects_next(&r, &e) == 1;)
+        if (e.op == EFFECT_COUNT) growth_bytes += e.bytes;
+    return growth_bytes >= 0;
+}
