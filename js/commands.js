@@ -23,13 +23,19 @@ const REPEATABLE = new Set(`
 
 const word = (argument) => String(argument).toUpperCase();
 
+// Returns the command that follows the caller's own IDEMPOTENT prefix, or `words`.
+function withoutToken(words) {
+  if (words[0] !== "IDEMPOTENT") return words;
+  const [name, ...args] = words.slice(/^PX(AT)?$/.test(word(words[2])) ? 4 : 2);
+  return [word(name), ...args];
+}
+
 // Returns the name of an ioredis Command in upper case, followed by its arguments. Throws for a
 // command in STATEFUL.
 function wordsOf(command) {
   const words = [word(command.name), ...command.args];
-  const skipped = words[0] !== "IDEMPOTENT" ? 0 : /^PX(AT)?$/.test(word(words[2])) ? 4 : 2;
-  const [first, second] = words.slice(skipped);
-  const name = word(first) === "CLIENT" ? `CLIENT ${word(second)}` : word(first);
+  const [first, second] = withoutToken(words);
+  const name = first === "CLIENT" ? `CLIENT ${word(second)}` : first;
   if (STATEFUL.has(name) && !(name === "ROLLBACK" && second)) { // ROLLBACK TO is harmless
     throw new SynodError(`${name} is not allowed on a pooled connection; put the database and the `
       + "password in the URL, use transaction() or multi(), or use a plain ioredis client");
@@ -55,4 +61,4 @@ for (const name of ["call", ...Redis.prototype.getBuiltinCommands()]) {
   }
 }
 
-module.exports = { Commands, REPEATABLE, word, wordsOf };
+module.exports = { Commands, REPEATABLE, withoutToken, word, wordsOf };

@@ -1,7 +1,7 @@
 // A client whose writes are retried across failovers and applied exactly once. index.d.ts
 // documents the interface.
 "use strict";
-const { Commands, REPEATABLE, word, wordsOf } = require("./commands");
+const { Commands, REPEATABLE, withoutToken, word, wordsOf } = require("./commands");
 const { Lock, LockLost, LockTimeout } = require("./lock");
 const { CONNECT_TIMEOUT_MS, REPLY_TIMEOUT_MS, OutcomeUnknown, Pool, Retries, SynodError, Token,
   Unavailable, codeOf, parseUrl } = require("./pool");
@@ -50,7 +50,7 @@ class Client extends Commands {
       if (reply instanceof Error) throw reply;
       return reply;
     }
-    const blockMs = blockingMs(words);
+    const blockMs = blockingMs(withoutToken(words));
     return this._runOnce(words[0], (connection, prefix) => connection.send([...prefix, ...words],
       blockMs), [words], blockMs > 0);
   }
@@ -63,9 +63,11 @@ class Client extends Commands {
   }
 
   // Resolves to request(connection, prefix). The prefix has a token if the commands need and accept
-  // one. A blocking command gets none, because a write with a token does not block.
+  // one. A blocking command gets none, because a token limits the size of its item.
   async _runOnce(name, request, commands, blocks = false) {
-    const repeatable = !blocks && commands.every((words) => REPEATABLE.has(words[0]));
+    // A second XREAD would miss the entries that have arrived since its `$`.
+    const repeatable = commands.every((words) => REPEATABLE.has(words[0])
+      && !(blocks && withoutToken(words)[0] === "XREAD"));
     if (!repeatable && !blocks && !commands.every(rejectsToken)) {
       const retries = new Retries(name, this._retryMs), token = new Token(this);
       try {

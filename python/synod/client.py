@@ -6,7 +6,7 @@ import socket
 import redis
 
 from .cluster import CONNECT_TIMEOUT_S, RESP2, RETRY_S, Cluster
-from .commands import REPEATABLE, Commands, split_command, word
+from .commands import REPEATABLE, Commands, split_command, without_token, word
 from .lock import TTL_S, acquire, text
 from .pool import Pool, Retries, Token, exchange_all
 from .transaction import run_transaction
@@ -63,7 +63,7 @@ class Client(Commands):
 
     def execute_command(self, *args, **options):
         words = split_command(args)
-        block_s = max(blocking_s(words), 0)
+        block_s = max(blocking_s(without_token(words)), 0)
         if words[0] in SCRIPTS:
             return self.pipeline().execute_command(*args, **options).execute()[0]
 
@@ -72,11 +72,13 @@ class Client(Commands):
             if block_s:
                 self._pool.await_reply(connection, block_s)
             return self._codec.parse_response(connection, args[0], **options)
-        return self._run_once(words[0], request, words[0] in REPEATABLE, blocks=block_s > 0)
+        # A second XREAD would miss the entries that have arrived since its `$`.
+        repeatable = words[0] in REPEATABLE and not (block_s and without_token(words)[0] == "XREAD")
+        return self._run_once(words[0], request, repeatable, blocks=block_s > 0)
 
     def _run_once(self, name, request, repeatable, blocks=False):
         """Returns request(connection, prefix). The prefix has a token if the request needs and
-        accepts one. A blocking command gets none, because a write with a token does not block.
+        accepts one. A blocking command gets none, because a token limits the size of its item.
         """
         retries = Retries(name, self.retry_s)
         if not repeatable and name != "PUBLISH" and not blocks:
@@ -87,7 +89,7 @@ class Client(Commands):
                 if not TOKEN_REJECTED.search(str(error)):
                     raise
             retries = Retries(name, self.retry_s)
-        return self._pool.run(retries, lambda c: request(c, ()), repeatable and not blocks)
+        return self._pool.run(retries, lambda c: request(c, ()), repeatable)
 
     def pipeline(self, transaction=True):
         """Returns a Pipeline. It is atomic even with transaction=False, because one token must

@@ -25,14 +25,20 @@ def word(argument):
     return (argument.decode("latin1") if isinstance(argument, bytes) else str(argument)).upper()
 
 
+def without_token(words):
+    """Returns the command that follows the caller's own IDEMPOTENT prefix, or `words`."""
+    if words[0] != "IDEMPOTENT" or len(words) < 3:
+        return words
+    return split_command(words[4:] if words[4:] and word(words[2]) in ("PX", "PXAT") else words[2:])
+
+
 def split_command(args):
     """Returns the arguments with the command's name first, in upper case. redis-py passes a name
     such as "XGROUP CREATE" as one argument. Raises DataError for a command in STATEFUL.
     """
     first, *rest = args[0].split() if isinstance(args[0], (str, bytes)) else (args[0],)
     words = (word(first), *rest, *args[1:])
-    if words[0] == "IDEMPOTENT" and len(words) > 2:
-        split_command(words[4:] if words[4:] and word(words[2]) in ("PX", "PXAT") else words[2:])
+    without_token(words)  # checks the inner command
     name = f"CLIENT {word(words[1])}" if words[0] == "CLIENT" and words[1:] else words[0]
     if name in STATEFUL and not (name == "ROLLBACK" and words[1:]):  # ROLLBACK TO is harmless
         raise redis.DataError(f"{name} is not allowed on a pooled connection; put the database and "

@@ -33,9 +33,10 @@
  * the format. The cluster version rises when the operator finishes an upgrade, and it never falls.
  *
  * docs/internals/formats.md lists what each version adds. */
-#define CLUSTER_VERSION       27 /* the highest cluster version that this build supports */
-#define CLUSTER_VERSION_MIN   26 /* the lowest; older data, peers and backups are rejected */
-#define CLUSTER_VERSION_HOLDS 27 /* adds struct ring_hold */
+#define CLUSTER_VERSION           27 /* the highest cluster version that this build supports */
+#define CLUSTER_VERSION_MIN       26 /* the lowest; older data, peers and backups are rejected */
+#define CLUSTER_VERSION_HOLDS     27 /* adds struct ring_hold */
+#define CLUSTER_VERSION_ONCE_WAIT 27 /* adds SYNOD ONCE-WAIT and ONCE-LAST */
 
 #define CLUSTER_VERSION_MUTING      27 /* adds publisher.is_muted */
 #define CLUSTER_VERSION_ATTACHMENTS 27 /* node/replica/attachments.h */

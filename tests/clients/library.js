@@ -53,6 +53,11 @@ const checks = {
     equal(await Promise.all(waits), [["list", "a"], [["stream", [["1-1", ["f", "v"]]]]]]);
     await fault("lose-reply:BLPOP");
     await rejects(db.blpop("list", 1), OutcomeUnknown);
+    await fault("lose-reply:BLPOP");
+    const once = db.call("IDEMPOTENT", "pop", "PX", 60000, "BLPOP", "list", 0);
+    while (!(await db.info("clients")).includes("blocked_clients:1")) await sleep(10);
+    await db.rpush("list", "c", "d");
+    equal(await once, ["list", "c"]);
   },
 
   async errors_tell_whether_a_write_may_have_been_applied() {

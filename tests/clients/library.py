@@ -67,6 +67,9 @@ def a_blocking_command_waits():
     db.rpush("list", "b")
     fault("lose-reply:BLPOP")
     raises(synod.OutcomeUnknown, "BLPOP", db.blpop, "list", 1)
+    db.rpush("list", "c", "d")
+    fault("lose-reply:BLPOP")
+    equal(db.execute_command("IDEMPOTENT", "pop", "BLPOP", "list", 0), ["list", "c"])
 
 
 @check

@@ -4,6 +4,7 @@
 #include "cluster.h"
 
 #include "node/core/clock.h"
+#include "node/core/core.h"
 
 #include "base/array.h"
 #include "base/prng.h"
@@ -607,5 +608,110 @@ TEST(a_blocking_command_keeps_its_token)
         client_check(k, "IDEMPOTENT u BLMOVE a b LEFT LEFT 0", "$1\r\ny\r\n");
     }
     client_check(k, "LLEN a", ":1\r\n");
+    cluster_deinit(&c);
+}
+
+#define POPPED(item) "*2\r\n$1\r\na\r\n$1\r\n" item "\r\n"
+
+TEST(every_blocking_command_with_a_token_waits_without_writing)
+{
+    static const char *const cases[][2] = {
+        {"BLPOP a 0", "RPUSH a item"},
+        {"BRPOP b a 0", "RPUSH a item"},
+        {"BLMPOP 0 2 a {a}2 LEFT", "RPUSH {a}2 item"},
+        {"BLMOVE a c LEFT LEFT 0", "RPUSH a item"},
+        {"BRPOPLPUSH a {a}3 9", "RPUSH a item"},
+        {"BZPOPMIN a 0", "ZADD a 1 item"},
+        {"BZPOPMAX a b 0", "ZADD b 1 item"},
+        {"BZMPOP 0 1 a MIN", "ZADD a 1 item"},
+        {"XREADGROUP GROUP g me BLOCK 0 STREAMS d >", "XADD d * f item"}};
+    struct cluster c;
+    SCOPED_BUF first = {0}, again = {0};
+    cluster_init(&c, 3, 4, 3);
+    cluster_run(&c, 10000);
+    client_check(client_open(&c, 0), "XGROUP CREATE d g $ MKSTREAM", "+OK\r\n");
+    for (uint32_t i = 0; i < COUNT_OF(cases); i++) {
+        struct client *k = client_open(&c, i % 3), *other = client_open(&c, (i + 1) % 3);
+        client_sendf(k, "IDEMPOTENT t%u %s\r\nPING", i, cases[i][0]);
+        cluster_run(&c, 3000);
+        uint64_t entries = c.member[0].node->stats.entries;
+        cluster_run(&c, 3000);
+        assert_int_equal(c.member[0].node->stats.entries, entries);
+        assert_int_equal(k->got.size, 0);
+        client_sendf(other, "%s\r\nIDEMPOTENT t%u %s", cases[i][1], i, cases[i][0]);
+        assert_true(bytes_glob(BYTES("*item*"), client_reply(k, &first), false));
+        client_expect(k, "+PONG\r\n");
+        (void)client_reply(other, &again);
+        assert_true(bytes_equal(client_reply(other, &again), buf_bytes(&first)));
+    }
+    cluster_deinit(&c);
+}
+
+TEST(a_blocking_command_stores_its_nil_when_its_wait_ends)
+{
+    struct cluster c;
+    SCOPED_BUF id = {0};
+    cluster_init(&c, 3, 4, 3);
+    struct client *k = client_open(&c, 0), *other = client_open(&c, 1);
+    uint64_t began = world_now(c.w);
+    client_check(k, "IDEMPOTENT t BLPOP a 2", "*-1\r\n");
+    assert_in_range(world_now(c.w) - began, 2 * SECOND, 2100 * MILLISECOND);
+    client_check(k, "IDEMPOTENT u BLPOP a b 0.001", "*-1\r\n");
+    client_sendf(k, "CLIENT ID\r\nIDEMPOTENT v BLPOP a 0");
+    cluster_run(&c, 100);
+    (void)client_reply(k, &id);
+    client_sendf(other, "CLIENT UNBLOCK %.*s", (int)id.size - 3, (char *)id.data + 1);
+    client_expect(other, ":1\r\n");
+    client_expect(k, "*-1\r\n");
+
+    client_check(other, "RPUSH a x", ":1\r\n");
+    client_check(other, "IDEMPOTENT t BLPOP a 2", "*-1\r\n");
+    client_check(other, "IDEMPOTENT u BLPOP a b 0.001", "*-1\r\n");
+    client_check(other, "IDEMPOTENT v BLPOP a 0", "*-1\r\n");
+    cluster_deinit(&c);
+}
+
+TEST(two_waiting_copies_get_the_same_item_after_a_failover_and_leave_the_next_to_others)
+{
+    for (int items = 1; items <= 2; items++) {
+        struct cluster c;
+        struct client *k[3];
+        cluster_init(&c, 3, 1, 3);
+        uint32_t leader = cluster_leader(&c, 0);
+        for (uint32_t i = 0; i < 3; i++, cluster_run(&c, 100)) {
+            k[i] = client_open(&c, (leader + 1 + i % 2) % 3);
+            client_sendf(k[i], "IDEMPOTENT t%u BLPOP a 0", i / 2);
+        }
+        cluster_kill(&c, leader);
+        cluster_run(&c, 3000);
+        client_sendf(client_open(&c, (leader + 1) % 3), items == 1 ? "RPUSH a x" : "RPUSH a x y");
+        client_expect(k[0], POPPED("x"));
+        client_expect(k[1], POPPED("x"));
+        if (items == 2) client_expect(k[2], POPPED("y"));
+        cluster_deinit(&c);
+    }
+}
+
+TEST(a_waiting_command_with_a_token_takes_nothing_after_a_close_or_the_loss_of_its_permission)
+{
+    struct cluster c;
+    cluster_init(&c, 3, 1, 3);
+    struct client *admin = client_open(&c, 0), *gone = client_open(&c, 1), *k = client_open(&c, 2);
+    client_check(admin, "ACL SETUSER ann on nopass +@all ~a", "+OK\r\n");
+    client_check(k, "AUTH ann x\r\nIDEMPOTENT u BLPOP a 0", "+OK\r\n");
+    client_sendf(gone, "IDEMPOTENT t BLPOP a 0");
+    cluster_run(&c, 500);
+    client_close(gone);
+    client_check(admin, "ACL SETUSER ann resetkeys", "+OK\r\n");
+    client_check(admin, "RPUSH a x y\r\nLLEN a", ":2\r\n:2\r\n");
+    client_check(admin, "IDEMPOTENT t BLPOP a 0", POPPED("x"));
+    cluster_deinit(&c);
+}
+
+TEST(a_command_with_a_token_does_not_wait_until_the_upgrade_is_finished)
+{
+    struct cluster c;
+    cluster_init_held(&c, 3, 1, 3);
+    client_check(client_open(&c, 0), "IDEMPOTENT t BLPOP a 0", "*-1\r\n");
     cluster_deinit(&c);
 }

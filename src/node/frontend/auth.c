@@ -253,9 +253,11 @@ static bool may_stay_connected(const struct client *c, const struct user *old_us
         return false;
     if (c->subscriber && !may_keep_subscriptions(c, u)) return false;
     if (!c->user->unrestricted && !may_keep_pipeline(c)) return false;
-    if (r && r->command->blocks_on &&
-        user_check_command(u, r->command, &r->args, r->caller.db).kind)
-        return false;
+    if (r && r->command->blocks_on) {
+        struct cmd_args a;
+        const struct command *cmd = idempotency_unwrap(r->command, &r->args, &a);
+        if (user_check_command(u, cmd, &a, r->caller.db).kind) return false;
+    }
     return list_empty(&c->monitor) ||
            !user_check_command(u, command_named("monitor"), &(struct cmd_args){0}, c->db).kind;
 }

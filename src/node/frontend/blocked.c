@@ -20,7 +20,10 @@
  * stream may be delivered after the wake-up, so the socket is probed just before the command is
  * evaluated, forwarded or committed (blocked_is_abandoned). An abandoned command closes its
  * connection without a reply, and the commands behind it do not run, as in Redis. A command that
- * has already taken an item still gets its reply, because a half-closed client can read it. */
+ * has already taken an item still gets its reply, because a half-closed client can read it.
+ *
+ * A command with an idempotency token stores nothing until it gets data or times out. See "Blocking
+ * commands" in docs/internals/tokens.md. */
 #include "node/frontend/frontend.h"
 #include "node/cluster/cluster.h"
 #include "node/core/rtt.h"
@@ -30,6 +33,7 @@
 #include "base/mem.h"
 #include "redis/command/blocking.h"
 #include "redis/command/notify.h"
+#include "redis/command/idempotency.h"
 
 #define RETRY_DELAY_NS   (20 * MS)  /* before resending a SYNOD AWAIT that failed */
 #define PROBE_TIMEOUT_NS (200 * MS) /* a group that has not replied by then counts as empty */
@@ -39,7 +43,8 @@
 #define FIRST_TRY_NS (200 * MS)
 /* how often a blocked XREADGROUP with CLAIM looks for entries that have become idle */
 #define CLAIM_INTERVAL_NS   (250 * MS)
-#define STREAM_ID_BYTES_MAX 44 /* a stream id as text, "ms-seq" */
+#define TOKEN_CHECK_NS      (1000 * MS) /* how often a waiting command looks for its token */
+#define STREAM_ID_BYTES_MAX 44          /* a stream id as text, "ms-seq" */
 
 struct group_wait { /* the SYNOD AWAIT for one group */
     struct blocked *b;
@@ -75,7 +80,14 @@ struct blocked {
     uint32_t woken_by_group;
     /* by argument index, the stream ids that replace a $; NULL if none does */
     char (*stream_ids)[STREAM_ID_BYTES_MAX];
+    struct timer token_timer;
+    struct request *token_check; /* the pending SYNOD AWAIT for the command's token, or NULL */
 };
+
+static bool has_token(const struct request *r)
+{
+    return r->command->kind == CMD_IS_ONCE;
+}
 
 /* ---- timer ---- */
 
@@ -228,7 +240,7 @@ static void add_group(void *ctx, const struct blocking_item *item)
 }
 
 /* Returns true if the command pops from the first ready one of its keys, so that it can be
- * rewritten for a single key. */
+ * rewritten for a single key. A token is bound to the arguments, so its wrapper never can. */
 static bool may_narrow(const struct command *c)
 {
     return (c->blocks_on == 'l' || c->blocks_on == 'z') && c->last != 2;
@@ -239,7 +251,14 @@ static bool may_narrow(const struct command *c)
 static bool polls(const struct request *r)
 {
     struct stream_read_shape s;
-    return r->command->blocks_on == 'g' && stream_read_shape(&r->args, &s) && s.claims;
+    struct cmd_args a;
+    return idempotency_unwrap(r->command, &r->args, &a)->blocks_on == 'g' &&
+           stream_read_shape(&a, &s) && s.claims;
+}
+
+static void check_token_later(struct blocked *b)
+{
+    timer_set(&b->r->node->timers, &b->token_timer, b->r->node->now + TOKEN_CHECK_NS);
 }
 
 static void send_awaits(struct blocked *b)
@@ -254,6 +273,7 @@ static void send_awaits(struct blocked *b)
                  : polls(b->r) ? now + CLAIM_INTERVAL_NS
                                : b->deadline);
     for (uint32_t i = 0; i < b->wait_count; i++) send_await(b, &b->waits[i]);
+    if (has_token(b->r)) check_token_later(b);
     count_as_blocked(b);
     cancel_if_ended(b);
 }
@@ -293,6 +313,9 @@ static void stop_waiting(struct blocked *b)
     mem_free(b->waits);
     b->waits = NULL;
     b->wait_count = 0;
+    if (b->token_check) cancel_await(b->token_check);
+    b->token_check = NULL;
+    timer_cancel(&r->node->timers, &b->token_timer);
     timer_cancel(&b->r->node->timers, &b->timer);
 }
 
@@ -396,6 +419,11 @@ static void finish(struct blocked *b)
     stop_waiting(b);
     b->finished = true;
     if (b->r->client->conn->ended) close_without_reply(b->r);
+    if (has_token(b->r) && !b->r->failure.why) {
+        /* Without a stored nil, a delayed copy could take an item that no client receives. */
+        b->r->command = idempotency_wrap_blocking(true, b->r->args.v);
+        return dispatch_retry(b->r);
+    }
     request_done(b->r); /* the reply is still the nil of the last try */
 }
 
@@ -462,6 +490,33 @@ static void on_await_reply(void *ctx, struct parsed_reply got)
     }
 }
 
+/* ---- other copies of a command with a token ---- */
+
+static void on_token_reply(void *ctx, struct parsed_reply got)
+{
+    struct blocked *b = ctx;
+    b->token_check = NULL;
+    got.type == REPLY_TYPE_STRING ? retry_command(b, got.bytes) : check_token_later(b);
+}
+
+/* If a copy on another connection has taken the item, no write may ever wake this one. */
+static void on_token_timer(struct timer *t)
+{
+    struct blocked *b = LIST_OF(t, struct blocked, token_timer);
+    struct request *r = b->r;
+    struct cmd_args a;
+    uint64_t at_once = AWAIT_NOW;
+    struct bytes arg[] = {bytes_of(&at_once, sizeof at_once), {0}, BYTES("t"), r->args.v[2]};
+    const struct command *cmd = idempotency_unwrap(r->command, &r->args, &a);
+    (void)idempotency_smallest_key(cmd, &a, &arg[1]);
+    struct router_command c = {"synod|await", arg, 4, .db = r->caller.db,
+                               .follow_epoch = r->caller.follow_epoch};
+    b->token_check = router_send_to_slot(r->node, node_slot(r->node, arg[1]), &c);
+    if (!b->token_check) return check_token_later(b);
+    b->token_check->callback.done = on_token_reply;
+    b->token_check->callback.ctx = b;
+}
+
 /* ---- starting and ending a wait ---- */
 
 static struct blocked *blocked_new(struct request *r)
@@ -469,6 +524,7 @@ static struct blocked *blocked_new(struct request *r)
     struct blocked *b = mem_zalloc(sizeof *b);
     b->r = r;
     b->timer.fire = on_timer;
+    b->token_timer.fire = on_token_timer;
     return b;
 }
 
@@ -512,20 +568,27 @@ static bool transient_error_to_nil(struct request *r)
     return true;
 }
 
+/* Returns true if the try has found no data. With a token, a nil is a stored reply and is final. */
+static bool found_nothing(struct request *r)
+{
+    if (has_token(r)) return request_result(r).type == REPLY_TYPE_INTEGER;
+    return wrongtype_to_nil(r) || request_result(r).type == REPLY_TYPE_NIL;
+}
+
 static void count_item(void *ctx, const struct blocking_item *item)
 {
     (void)item;
     ++*(uint32_t *)ctx;
 }
 
-/* Called when the command has a reply. If it was woken, but failed or may have used another key,
- * passes the wake-up on to the next waiter. */
+/* Called when the command has a reply. If it was woken, but failed or may have used another key or
+ * a stored reply, passes the wake-up on to the next waiter. */
 static void pass_unused_wakeup(struct blocked *b, bool nil)
 {
     struct request *r = b->r;
     uint32_t keys = 0;
     blocking_items(r->command, &r->args, count_item, &keys);
-    if (b->woken && !nil && (keys > 1 || request_result(r).failure))
+    if (b->woken && !nil && (keys > 1 || has_token(r) || request_result(r).failure))
         pass_wakeup(r, b->woken_by_group);
     b->woken = false;
 }
@@ -543,7 +606,7 @@ bool blocked_on_reply(struct request *r)
     if (transient_error_to_nil(r)) {
         all_keys = false;
     } else {
-        bool nil = wrongtype_to_nil(r) || request_result(r).type == REPLY_TYPE_NIL;
+        bool nil = found_nothing(r);
         if (b) pass_unused_wakeup(b, nil);
         if (!nil && !b) c->expects_to_block = false;
         if (!nil) return false;
@@ -552,15 +615,16 @@ bool blocked_on_reply(struct request *r)
         close_without_reply(r);
         return false;
     }
-    if (b && b->unblock_pending) {
+    bool is_unblocked = b && b->unblock_pending;
+    if (is_unblocked && (b->unblock_error || !has_token(r))) {
         set_error_reply(r, b->unblock_error);
         return false;
     }
-    uint64_t until = deadline_of(r, ms);
+    uint64_t until = is_unblocked ? now : deadline_of(r, ms);
     bool found_empty = all_keys || (b && b->found_empty);
     bool needs_probe = !found_empty || (!all_keys && now < r->arrived_at + REQUEST_DEADLINE);
-    if (now >= until && !needs_probe) return false;
-    if (is_overdue(r, until)) return request_set_error(r, FAILURE_NO_LEADER), false;
+    if (now >= until && !needs_probe && !has_token(r)) return false; /* a token needs `finish` */
+    if (needs_probe && is_overdue(r, until)) return request_set_error(r, FAILURE_NO_LEADER), false;
     if (!b) b = r->frontend.blocked = blocked_new(r);
     b->found_empty = found_empty;
     start_waiting(r, until, needs_probe);
@@ -605,7 +669,7 @@ bool blocked_wait_first(struct client *c, const struct command *cmd, const struc
 {
     uint64_t ms;
     SCOPED_BUF nil = {0};
-    bool waits = !c->session && blocking_timeout(cmd, a, &ms) &&
+    bool waits = !c->session && cmd->kind != CMD_IS_ONCE && blocking_timeout(cmd, a, &ms) &&
                  replies_nil_when_empty(c->node, cmd, a, c->version, &nil);
     if (waits) {
         struct request *r = request_new_parent(c, cmd, a);

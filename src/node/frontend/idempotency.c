@@ -5,6 +5,7 @@
 #include "redis/command/multi.h"
 #include "redis/command/idempotency.h"
 #include "redis/command/script.h"
+#include "redis/command/blocking.h"
 
 static void send_with_token(struct client *c, struct cmd_args token, const struct command *cmd,
                             const struct cmd_args *request, struct reply *out)
@@ -13,7 +14,11 @@ static void send_with_token(struct client *c, struct cmd_args token, const struc
     struct cmd_args a = {mem_alloc((head + request->count) * sizeof(struct bytes)),
                          head + request->count};
     memcpy(a.v + head, request->v, request->count * sizeof(struct bytes));
-    dispatch_keyed(c, idempotency_wrap(token, cmd->flags, a.v), &a, false, out);
+    const struct command *once = idempotency_wrap(token, cmd->flags, a.v);
+    if (blocking_timeout(cmd, request, &(uint64_t){0}) &&
+        node_cluster_version(c->node) >= CLUSTER_VERSION_ONCE_WAIT)
+        once = idempotency_wrap_blocking(false, a.v);
+    dispatch_keyed(c, once, &a, false, out);
     mem_free(a.v);
 }
 

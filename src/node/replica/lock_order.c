@@ -5,6 +5,7 @@
 #include "node/replica/replica.h"
 #include "node/core/rtt.h"
 #include "redis/internal/participant.h"
+#include "redis/command/idempotency.h"
 
 #define SLOW_HOLDER        (500 * MS)  /* a claim stalls behind an owner that began this long ago */
 #define READER_IDLE        (1000 * MS) /* a reader without a command for this long is idle */
@@ -124,6 +125,7 @@ static struct lock_claim *command_claim(struct group *g, const struct command *c
     SCOPED_BUF items = {0};
     txn_items(&g->node->identity.colocation, cmd, a, db, txn_mode(cmd), &items);
     struct lock_request request = {.start = ++g->locks.newest, .items = buf_bytes(&items)};
+    if (cmd->blocks_on) cmd = idempotency_unwrap(cmd, a, &(struct cmd_args){0});
     return claim_begin(g, &request, cmd->blocks_on == 'l' || cmd->blocks_on == 'z');
 }
 

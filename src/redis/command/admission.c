@@ -222,6 +222,7 @@ bool admission_check(const struct admission *g, const struct command *c, const s
     if (c->blocks_on && g->source == ADMISSION_CLIENT && !may_block(c, a, out)) return false;
     if (rest.v == a->v) return check_source(g, c, c, out);
     if (!check_common(g, inner, &rest, out) || !check_source(g, c, inner, out)) return false;
+    if (c->kind == CMD_IS_IDEMPOTENT && !may_block(inner, &rest, out)) return false;
     return c->kind == CMD_IS_TRACE
                ? may_trace(inner, out)
                : may_have_token(g, idempotency_token_args(a, 1), inner, &rest, out);

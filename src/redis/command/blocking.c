@@ -4,6 +4,8 @@
 #include "redis/command/follow.h"
 #include "redis/encoding/stream_rows.h"
 #include "redis/command/tables.h"
+#include "redis/command/idempotency.h"
+#include "shard/key_layout.h"
 
 #include <math.h>
 
@@ -20,7 +22,11 @@ static bool seconds_to_ms(struct bytes text, uint64_t *ms)
 bool blocking_timeout(const struct command *c, const struct cmd_args *a, uint64_t *ms)
 {
     struct stream_read_shape s;
+    struct cmd_args request;
     if (!c->blocks_on) return false;
+    c = idempotency_unwrap(c, a, &request);
+    a = &request;
+    if (!c->blocks_on || c->flags & CMD_WRAPPER) return false; /* a malformed wrapper */
     if (c->timeout)
         return seconds_to_ms(a->v[c->timeout < 0 ? (int64_t)a->count + c->timeout : c->timeout],
                              ms);
@@ -48,6 +54,9 @@ static void visit_key(void *ctx, struct bytes key)
 void blocking_items(const struct command *c, const struct cmd_args *a, blocking_each *each,
                     void *ctx)
 {
+    struct cmd_args request;
+    c = idempotency_unwrap(c, a, &request);
+    a = &request;
     /* A command with a source and a destination waits only for the source. */
     struct visit v = {each, ctx, (uint8_t)c->blocks_on, c->last == 2 ? 1 : UINT32_MAX};
     struct stream_read_shape s;
@@ -139,6 +148,15 @@ static void check_stream(struct readiness *l, const struct blocking_item *item,
     stream_end(&s);
 }
 
+static void check_token(struct readiness *l, const struct blocking_item *item)
+{
+    SCOPED_BUF row = {0};
+    struct bytes record;
+    if (l->view->missed || item->arg.size > IDEMPOTENCY_TOKEN_MAX) return;
+    keys_idempotency(&row, view_slot(l->view, item->key), item->arg);
+    note_ready(l, item->key, view_get(l->view, buf_bytes(&row), &record) == VIEW_FOUND);
+}
+
 static void check_item(void *ctx, const struct blocking_item *requested)
 {
     static const uint8_t types[] = {
@@ -146,6 +164,7 @@ static void check_item(void *ctx, const struct blocking_item *requested)
     struct readiness *l = ctx;
     struct blocking_item item = *requested;
     struct object o;
+    if (item.kind == 't') return check_token(l, &item);
     bool first = item.kind < 'a';
     if (first) item.kind += 'a' - 'A';
     if (item.kind >= sizeof types || !types[item.kind]) return;

@@ -11,6 +11,7 @@
  *   'g' for an entry that is new to the consumer group `arg`. 'g' is also ready if that consumer
  *   group does not exist. With an upper-case letter, a key of the wrong type is ready too, so that
  *   the client gets its WRONGTYPE error. With 'l', `arg` is the destination of a BLMOVE.
+ *   't' is ready if the idempotency token `arg` is stored beside the key; it needs AWAIT_NOW.
  * - The reply is the first ready key, or nil if none is ready and `waited` is AWAIT_NOW. If an id
  *   is $, the reply is immediate: an array of one string, which holds the current last id of the
  *   stream for each $, preceded by its length.

@@ -194,8 +194,8 @@ struct command {
      * at fixed positions. If it is set, the first key position (`first`) must be nonzero. */
     command_key_finder *keys;
     /* For a blocking command, the kind of data that it waits for: 'l' a list, 'z' a sorted set, 's'
-     * a stream entry, 'g' an entry that is new to a consumer group (redis/command/blocking.h). 0
-     * for other commands. */
+     * a stream entry, 'g' an entry that is new to a consumer group (redis/command/blocking.h).
+     * 't' for the wrapper that gives such a command a token, and 0 for other commands. */
     char blocks_on;
     /* For a blocking command, the index of the argument that holds its timeout in seconds; a
      * negative index counts from the end. 0 means that the timeout is given as BLOCK ms, as in

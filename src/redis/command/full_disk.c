@@ -1,4 +1,5 @@
 #include "redis/command/full_disk.h"
+#include "redis/command/idempotency.h"
 #include "redis/command/script.h"
 #include "shard/effects.h"
 
@@ -13,6 +14,7 @@ bool full_disk_checks_effects(const struct command *c, const struct cmd_args *a)
 
 bool full_disk_rejects_command(const struct command *c, const struct cmd_args *a)
 {
+    if (c->blocks_on) return idempotency_unwrap(c, a, &(struct cmd_args){0})->flags & CMD_DENYOOM;
     return c->flags & CMD_DENYOOM && !full_disk_checks_effects(c, a);
 }
 

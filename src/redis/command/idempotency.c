@@ -48,6 +48,12 @@ const struct command *idempotency_wrap(struct cmd_args token, uint32_t flags, st
     return command_named(adds_data ? "synod|once" : "synod|once-free");
 }
 
+const struct command *idempotency_wrap_blocking(bool is_last, struct bytes *head)
+{
+    head[1] = is_last ? BYTES("ONCE-LAST") : BYTES("ONCE-WAIT");
+    return command_named(is_last ? "synod|once-last" : "synod|once-wait");
+}
+
 bool idempotency_accepts(const struct command *c)
 {
     return c->fn == multi_exec || (multi_accepts(c) && c->flags & CMD_WRITE);
@@ -228,13 +234,15 @@ static void completion_reply(const struct completion *k, const struct view *v, u
 
 /* ---- evaluation ---- */
 
+enum run_mode { RUN_PLAIN, RUN_WATCH_FAILED, RUN_MAY_WAIT };
+
 static void run_and_store(struct view *v, struct bytes row, const struct command *c,
-                          const struct cmd_args *request, struct completion *k, bool watch_failed,
+                          const struct cmd_args *request, struct completion *k, enum run_mode mode,
                           struct reply *out)
 {
     size_t before = out->out->size;
     struct view_mark start = view_mark(v);
-    if (watch_failed)
+    if (mode == RUN_WATCH_FAILED)
         reply_nil_array(out);
     else
         command_run(c, v, request, out);
@@ -244,6 +252,11 @@ static void run_and_store(struct view *v, struct bytes row, const struct command
     if (out->failure && failure_outcome(*out->failure) == OUTCOME_DROPPED) return;
     /* Clients answer NOSCRIPT by sending the same request with the code. */
     if (lacks_code(c, request)) return;
+    struct bytes reply = bytes_of(out->out->data + before, out->out->size - before);
+    if (mode == RUN_MAY_WAIT && reply_parse(reply).type == REPLY_TYPE_NIL) {
+        buf_truncate(out->out, before);
+        return reply_i64(out, 0);
+    }
     if (out->out->size - before > IDEMPOTENCY_REPLY_MAX) {
         /* The error is stored, because a delayed copy of the request may have a smaller reply. */
         view_rewind(v, start);
@@ -254,7 +267,7 @@ static void run_and_store(struct view *v, struct bytes row, const struct command
 }
 
 static void run_with_token(struct view *v, const struct cmd_args *a, struct reply *out,
-                           bool watch_failed)
+                           enum run_mode mode)
 {
     struct cmd_args request;
     SCOPED_BUF row = {0};
@@ -269,7 +282,7 @@ static void run_with_token(struct view *v, const struct cmd_args *a, struct repl
         return;
     }
     uint64_t hash = fingerprint(c, &request) + owner_of(v);
-    bool adds_data = bytes_equal_nocase(a->v[1], "once");
+    bool adds_data = c->blocks_on ? c->flags & CMD_DENYOOM : bytes_equal_nocase(a->v[1], "once");
 
     uint64_t work_max = v->work_max;
     v->work_max = UINT64_MAX; /* do not offload before multi_exec has checked the watched keys */
@@ -278,17 +291,17 @@ static void run_with_token(struct view *v, const struct cmd_args *a, struct repl
     if (found == VIEW_FOUND)
         completion_reply(&stored, v, hash, out);
     else if (found == VIEW_ABSENT && completion_begin(v, lifetime, adds_data, hash, &stored))
-        run_and_store(v, buf_bytes(&row), c, &request, &stored, watch_failed, out);
+        run_and_store(v, buf_bytes(&row), c, &request, &stored, mode, out);
 }
 
 void idempotency_run(struct view *v, const struct cmd_args *a, struct reply *out)
 {
-    run_with_token(v, a, out, false);
+    run_with_token(v, a, out, bytes_equal_nocase(a->v[1], "once-wait") ? RUN_MAY_WAIT : RUN_PLAIN);
 }
 
 void idempotency_run_watch_failed(struct view *v, const struct cmd_args *a, struct reply *out)
 {
-    run_with_token(v, a, out, true);
+    run_with_token(v, a, out, RUN_WATCH_FAILED);
 }
 
 /* All COMMITs of one owner have the same fingerprint, because a client that retries a transaction

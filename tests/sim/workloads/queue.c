@@ -11,13 +11,20 @@
 
 enum item_flags { ITEM_PUSHED = 1, ITEM_POPPED = 2 };
 
+/* A pop with a token is repeated until it has a reply, so it may lose no item. */
+struct pop {
+    const char *word[10]; /* ends with NULL */
+    char token[24];       /* empty if it has none, or has its reply */
+};
+
 struct queues {
     struct client_pool pool;
     char key[QUEUES_MAX][SIM_KEY_MAX];
     uint32_t keys;
     struct buf items; /* one byte of enum item_flags per item */
     uint64_t pushed_at;
-    uint32_t popped;
+    struct pop pop[POOL_CLIENTS_MAX];
+    uint32_t popped, tokens;
     uint32_t unresolved_pops; /* number of pops with an unknown outcome */
     bool progress_required[POOL_CLIENTS_MAX];
     bool push_unresolved; /* the push of the last item has not been acknowledged yet */
@@ -59,31 +66,43 @@ static bool put_push(struct queues *q, struct sim_client *c)
     return true;
 }
 
-static bool put_pop(struct queues *q, struct sim_client *c)
+static void draw_pop(struct queues *q, struct pop *p)
 {
     static const char *const seconds[] = {"0.01", "0.2", "1", "0"};
     uint32_t keys = q->quiet ? q->keys : (uint32_t)draw(q, 1, q->keys);
-    const char *timeout = seconds[q->quiet ? 0 : draw(q, 0, 3)];
-    bool many = draw(q, 0, 3) == 0;
-    if (q->empty) return false;
-    q->proves_empty[c->id] = q->quiet && !q->push_unresolved;
-    sim_client_begin(c, "a blocking pop");
+    bool has_token = !q->quiet && draw(q, 0, 2) == 0, many = draw(q, 0, 3) == 0;
+    /* A pop with a token must end, even after the last push. */
+    const char *timeout = seconds[q->quiet ? 0 : draw(q, 0, has_token ? 2 : 3)];
+    const char **w = p->word;
+    *p = (struct pop){0};
+    if (has_token) {
+        snprintf(p->token, sizeof p->token, "take:%u", q->tokens++);
+        *w++ = "IDEMPOTENT";
+        *w++ = p->token;
+    }
     if (!q->quiet && draw(q, 0, 4) == 0) { /* BLMOVE is usually a cross-group transaction. */
         const char *const words[] = {"BLMOVE", q->key[keys - 1], "taken", "RIGHT", "LEFT", timeout};
-        sim_client_put_head(c, 6);
-        for (int i = 0; i < 6; i++) sim_client_put_arg(c, words[i]);
-        sim_client_put_end(c);
-        return true;
+        memcpy(w, words, sizeof words);
+        return;
     }
-    sim_client_put_head(c, keys + (many ? 4 : 2));
-    sim_client_put_arg(c, many ? "BLMPOP" : draw(q, 0, 1) ? "BLPOP" : "BRPOP");
+    *w++ = many ? "BLMPOP" : draw(q, 0, 1) ? "BLPOP" : "BRPOP";
     if (many) {
-        sim_client_put_arg(c, timeout);
-        sim_client_put_arg(c, keys == 1 ? "1" : keys == 2 ? "2" : "3");
+        *w++ = timeout;
+        *w++ = keys == 1 ? "1" : keys == 2 ? "2" : "3";
     }
-    for (uint32_t i = 0; i < keys; i++) sim_client_put_arg(c, q->key[i]);
-    sim_client_put_arg(c, many ? "LEFT" : timeout);
-    sim_client_put_end(c);
+    for (uint32_t i = 0; i < keys; i++) *w++ = q->key[i];
+    *w = many ? "LEFT" : timeout;
+}
+
+static bool put_pop(struct queues *q, struct sim_client *c)
+{
+    struct pop *p = &q->pop[c->id];
+    bool repeats = p->token[0];
+    if (q->empty && !repeats) return false;
+    if (!repeats) draw_pop(q, p);
+    q->proves_empty[c->id] = q->quiet && !q->push_unresolved && !repeats;
+    sim_client_begin(c, "a blocking pop");
+    sim_client_put_words(c, p->word);
     return true;
 }
 
@@ -147,7 +166,12 @@ static void on_result(void *ctx, struct sim_client *c, enum request_outcome how,
         q->push_unresolved = false;
         SIM_COUNT(q->pool.s, queue_pushed);
     } else if (how == SEEN_DONE) {
+        q->pop[c->id].token[0] = 0;
         on_popped(q, c, raw);
+    } else if (q->pop[c->id].token[0]) {
+        if (!bytes_starts_with(bytes_str(c->last_error), "APPLIED")) return; /* it is repeated */
+        q->pop[c->id].token[0] = 0; /* an erasure has dropped the reply */
+        q->unresolved_pops++;
     } else if (how == SEEN_UNKNOWN) {
         q->unresolved_pops++;
         SIM_COUNT(q->pool.s, queue_unknown);
@@ -210,7 +234,8 @@ void queues_stop_requests(struct queues *q)
 bool queues_made_progress(const struct queues *q, char *missing, size_t size)
 {
     for (uint32_t i = PRODUCER; q && i < q->pool.count; i++) {
-        if (!q->progress_required[i] && (!q->quiet || q->empty)) continue;
+        bool is_drained = q->empty && !q->pop[i].token[0];
+        if (!q->progress_required[i] && (!q->quiet || is_drained)) continue;
         snprintf(missing, size,
                  "queue client %u received no item, or the queues were not drained: %s", i,
                  q->pool.client[i].last_error);
