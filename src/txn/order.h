@@ -104,7 +104,7 @@ enum order_trait {
 
     ORDER_ROUTED = 1 << 18,    /* for order_admit: S4 applies to it instead of A3 */
     ORDER_NOTIFIES = 1 << 19,  /* it may cause keyspace events (A5) */
-    ORDER_CANCELLED = 1 << 20, /* a fact: this node has refused it because its client has gone */
+    ORDER_CANCELLED = 1 << 20, /* a fact: it was refused because of its client or a resource */
 };
 
 /* One command whose reply has not been sent yet. */

@@ -723,3 +723,31 @@ TEST(a_recovered_reply_follows_the_invalidation_that_the_leader_has_not_delivere
     assert_true(bytes_starts_with(buf_bytes(&reader->got), ">2\r\n$10\r\ninvalidate"));
     cluster_deinit(&f.c);
 }
+
+TEST(a_write_that_a_full_disk_rejects_does_not_fail_the_lost_delete_before_it)
+{
+    struct fixture f;
+    set_up(&f, 5, 1);
+    client_check(f.k, "SET b 1", "+OK\r\n");
+    for (uint32_t i = 0; i < 5; i++) world_disk(f.c.w, i)->taken = world_disk(f.c.w, i)->capacity;
+    cluster_run(&f.c, 3000);
+    f.leader = cluster_leader(&f.c, f.group);
+    inject(&f, CUT_FROM_GROUP);
+    client_sendf(f.k, "DEL b\r\nSET x 1");
+    expect_prefix(f.k, ":1");
+    expect_prefix(f.k, "-OOM");
+    cluster_deinit(&f.c);
+}
+
+TEST(a_refused_write_does_not_overtake_a_large_reply)
+{
+    struct fixture f;
+    set_up_large(&f);
+    set_large_value(&f, 200000);
+    slow_down(&f);
+    client_sendf(f.k, "GETEX b\r\nIDEMPOTENT t PXAT 1 INCR x");
+    kill_leader_soon(&f);
+    expect_prefix(f.k, "$200000\r\n");
+    expect_prefix(f.k, "-");
+    cluster_deinit(&f.c);
+}

@@ -553,7 +553,7 @@ static void set_barrier(const struct evaluation *run, bool has_run, uint64_t see
     struct group *g = run->group;
     uint64_t visible_position = has_run ? g->shard->depends_on : 0;
     *barrier =
-        group_barrier(g, seen_position, has_run && (view_wrote(&g->node->view) || run->marks));
+        group_barrier(g, seen_position, (has_run && view_wrote(&g->node->view)) || run->marks);
     if (command_is_from_client(run->command)) barrier->open_position = g->shard->next;
     barrier->visible_position = visible_position;
     barrier->invalidation_round = watchers->invalidation_round;
@@ -628,7 +628,8 @@ enum eval_result replica_evaluate(struct group *g, const struct command *cmd,
     if (result != SHARD_DONE) {
         enum eval_result verdict = end_failed_command(&run, before, result);
         if (verdict != EVAL_DONE) return verdict;
-        seen_position = position_in_pipeline(&run, seen_position);
+        run.marks = o->has_receipt && o->must_log && shard_mark(g->shard);
+        seen_position = run.marks ? g->shard->next : position_in_pipeline(&run, seen_position);
     }
     set_barrier(&run, result == SHARD_DONE, seen_position, &watchers, barrier);
     if (for_snapshot) group_freeze_exempt(cmd, barrier);

@@ -50,6 +50,14 @@ static enum order_stage stage_of(const struct request *r)
     return r->credit.needed ? ORDER_DEFERRED : ORDER_SENT;
 }
 
+/* An earlier command that is lost may run again behind such a refusal. If an evaluation has led to
+ * the refusal, its reply has waited for the earlier writes. */
+static bool is_refused_regardless_of_data(enum failure why)
+{
+    return why == FAILURE_CLIENT_GONE || why == FAILURE_DISK_FULL || why == FAILURE_LOG_FULL ||
+           why == FAILURE_MEMORY_BUDGET;
+}
+
 static uint32_t facts_of(const struct request *r)
 {
     const struct command *cmd = r->command;
@@ -65,7 +73,7 @@ static uint32_t facts_of(const struct request *r)
     if (r->state != REQUEST_DONE) return facts;
     if (r->failure.why) facts |= client_failure_facts(r->client, cmd);
     if (r->failure.why && failure_closes_connection(r->failure.why)) facts |= ORDER_MAY_CLOSE;
-    if (r->failure.why == FAILURE_CLIENT_GONE) facts |= ORDER_CANCELLED;
+    if (is_refused_regardless_of_data(r->failure.why)) facts |= ORDER_CANCELLED;
     if (r->messages.size) facts |= ORDER_HAS_MESSAGES;
     if (r->keyed && replica_is_repeatable(cmd) && !r->trace.enabled) facts |= ORDER_REPEATABLE;
     return facts;
