@@ -62,6 +62,7 @@ node_sources = files(
   'groups/shadow.c',
   'router/abandon.c',
   'router/client_queue.c', 'router/client_wait.c',
+  'router/deadline.c',
   'router/fanout.c',
   'router/flow_control.c',
   'router/key_wait.c', 'router/leader_order.c',

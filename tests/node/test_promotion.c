@@ -567,6 +567,29 @@ TEST(the_time_for_which_a_write_was_held_back_counts_toward_its_deadline)
     tear_down(&t);
 }
 
+/* EXEC is held back for most of its time, and then waits for the function libraries without a
+ * majority. */
+TEST(a_held_write_gets_no_new_deadline_for_fetching_its_code)
+{
+    struct fixture t;
+    set_up(&t);
+    expect(&t.a, "FUNCTION LOAD \"#!lua name=l\\nredis.register_function('f',function() end)\"",
+           "$1");
+    set_reachable(t.a.own, false);
+    for (uint32_t i = 0; i < 3; i++) cluster_kill(&t.a.c, i);
+    cluster_start(&t.a.c, 0), cluster_start(&t.a.c, 1);
+    cluster_settle(&t.a.c);
+    struct client *k = client_open(&t.a.c, 0);
+    client_check(k, "MULTI\r\nSET k v\r\nFCALL f 1 k", "+OK\r\n" QUEUED QUEUED);
+    client_sendf(k, "EXEC");
+    cluster_kill(&t.a.c, 1);
+    cluster_run(&t.a.c, 9500);
+    assert_true(k->conn && !k->got.size);
+    cluster_run(&t.a.c, 1500);
+    assert_null(k->conn);
+    tear_down(&t);
+}
+
 TEST(a_node_that_has_read_a_mark_holds_writes_back_until_the_others_have_started, CI)
 {
     struct fixture t;

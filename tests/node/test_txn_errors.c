@@ -98,6 +98,12 @@ static void rotate_routes(struct node *n, uint32_t by)
         n->slot_group[slot] = (n->slot_group[slot] + by) % GROUPS;
 }
 
+static void set_deadline(struct transaction *t, uint64_t at)
+{
+    t->expires_at = at;
+    if (t->r) t->r->deadline = deadline_fixed(at);
+}
+
 static void relay_reply(void *ctx, struct parsed_reply result)
 {
     struct relay r = *(struct relay *)ctx;
@@ -121,8 +127,8 @@ static void relay_reply(void *ctx, struct parsed_reply result)
     }
     LIST_FOR_EACH (struct transaction, t, &r.node->coordinator.txns, link) {
         if (r.fault->kind == OVERDUE)
-            t->deadline = r.node->now - 1, transaction_tick_at(t, r.node->now);
-        if (r.fault->kind == NEARLY_DUE) t->deadline = r.node->now + 500 * MS;
+            set_deadline(t, r.node->now - 1), transaction_tick_at(t, r.node->now);
+        if (r.fault->kind == NEARLY_DUE) set_deadline(t, r.node->now + 500 * MS);
         if (r.fault->kind == ABANDONED && t->r && t->r->node_client) t->r->abandoned = true;
         if (r.fault->kind == OUT_OF_FETCHES) t->fetches = 1000000;
     }

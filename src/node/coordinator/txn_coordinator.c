@@ -142,7 +142,6 @@ void transaction_reply(struct transaction *t)
 {
     struct request *r = t->r;
     detach_request(t);
-    t->interactive.wait_until = 0;
     if (t->kind == TXN_KIND_INTERACTIVE) transaction_tick_at(t, t->interactive.keepalive_at);
     buf_clear(&r->reply);
     buf_move(&r->reply, &t->reply);
@@ -220,6 +219,7 @@ static struct transaction *start_retry(struct transaction *t)
         next->stall.obstructed_epoch = n->leader_epoch;
     }
     transaction_script_end(t);
+    t->expires_at = transaction_deadline(t);
     t->r = NULL;
     if (t->trace) txn_trace_retry(t, next);
     txn_batch_detach(t);
@@ -228,7 +228,6 @@ static struct transaction *start_retry(struct transaction *t)
     next->promoted = t->promoted;
     next->start = t->start;
     next->began_at = t->began_at;
-    next->deadline = t->deadline;
     next->tries = t->tries + 1;
     next->growth = t->growth;
     next->following = t->following;
@@ -269,7 +268,7 @@ static void on_aborted(struct transaction *t)
         n->stats.txn_aborted++;
         return fail_with_error(t, FAILURE_CLIENT_GONE);
     }
-    if (t->kind != TXN_KIND_INTERACTIVE && t->retryable && n->now < t->deadline) {
+    if (t->kind != TXN_KIND_INTERACTIVE && t->retryable && n->now < transaction_deadline(t)) {
         start_retry(t);
         return;
     }
@@ -288,7 +287,7 @@ static void on_aborted(struct transaction *t)
 static void transaction_retry(struct transaction *t)
 {
     /* An interactive transaction cannot be retried, because its client has already seen replies. */
-    if (t->kind == TXN_KIND_INTERACTIVE || t->node->now >= t->deadline) {
+    if (t->kind == TXN_KIND_INTERACTIVE || t->node->now >= transaction_deadline(t)) {
         transaction_note_cause(t, CAUSE_ROUTE);
         transaction_event(t, TXN_EV_GIVE_UP, 0);
         return;
@@ -322,7 +321,7 @@ static void reply_committed(const struct transaction *head, struct transaction *
 static void retry_or_reply_unknown(const struct transaction *head, struct transaction *member)
 {
     struct request *r = member->r;
-    bool slow = head->node->now > head->deadline && !lacks_leader(head);
+    bool slow = head->node->now > transaction_deadline(head) && !lacks_leader(head);
     if (!request_retry_if_idempotent(r))
         return fail_with_error(member, slow ? FAILURE_COMMIT_TIMEOUT : FAILURE_COMMIT_LEADER_LOST);
     request_report_order(r);
@@ -401,7 +400,7 @@ static void on_command_ran(struct transaction *t, struct view *v)
 /* Another transaction of this node may own a key that the command did not declare. */
 static void lock_further_keys(struct transaction *t)
 {
-    if (t->node->now < t->deadline && txn_queue_defer(t)) return transaction_retry(t);
+    if (t->node->now < transaction_deadline(t) && txn_queue_defer(t)) return transaction_retry(t);
     (void)transaction_lock_round(t, 0);
 }
 
@@ -478,7 +477,7 @@ static enum txn_admission admit(struct transaction *t)
     }
     if (t->eval.long_running && !transaction_script_reserve(t)) {
         t->begin_at = n->now + STACK_RETRY_AFTER + prng_below(&n->random, STACK_RETRY_AFTER);
-        return t->begin_at < t->deadline ? TXN_ADMIT_WAIT : TXN_ADMIT_NO_STACK;
+        return t->begin_at < transaction_deadline(t) ? TXN_ADMIT_WAIT : TXN_ADMIT_NO_STACK;
     }
     enum txn_admission admission =
         t->kind == TXN_KIND_LEADER_SCRIPT ? TXN_ADMIT_START : txn_queue_admit(t);
@@ -492,7 +491,7 @@ static void return_to_router(struct transaction *t, const struct group *g)
     ASSERT(t->kind == TXN_KIND_COMMAND && t->stage < TXN_STAGE_MEMBER);
     detach_request(t);
     transaction_set_stage(t, TXN_STAGE_OVER);
-    txn_pipeline_return(r, g, t->deadline);
+    txn_pipeline_return(r, g);
 }
 
 static void begin_if_admitted(struct transaction *t)
@@ -517,12 +516,18 @@ static void give_up_late(struct transaction *t)
                        : lacks_leader(t)                 ? " while it waited for a leader"
                        : t->machine.phase == TXN_LOCKING ? " while it waited for a lock"
                                                          : "";
-    if (t->interactive.session && t->node->now > t->deadline)
+    if (t->interactive.session && t->node->now > t->expires_at)
         transaction_note_cause(t, "it exceeded its TIMEOUT of %" PRIu64 " ms%s",
-                               (uint64_t)((t->deadline - t->began_at) / MS), wait);
+                               (uint64_t)((t->expires_at - t->began_at) / MS), wait);
     else
         transaction_note_cause(t, "one of its commands timed out after 10 s%s", wait);
     transaction_event(t, TXN_EV_GIVE_UP, 0);
+}
+
+static uint64_t gives_up_at(const struct transaction *t)
+{
+    uint64_t at = transaction_deadline(t);
+    return t->commit_until > at ? t->commit_until : at;
 }
 
 static void transaction_tick(struct timer *a)
@@ -534,10 +539,7 @@ static void transaction_tick(struct timer *a)
     /* A client that disconnects before PREPARE cannot receive the result, so its locks are
      * released. */
     bool early = t->machine.phase <= TXN_VALIDATING_READERS;
-    uint64_t deadline = t->commit_until > t->deadline ? t->commit_until : t->deadline;
-    bool late = n->now > deadline ||
-                (t->interactive.wait_until && n->now > t->interactive.wait_until) ||
-                (early && t->r && t->r->abandoned);
+    bool late = n->now > gives_up_at(t) || (early && t->r && t->r->abandoned);
     if (t->stage < TXN_STAGE_RUNNING) {
         check_scan_backoff(t);
         if (t->stage != TXN_STAGE_MEMBER && n->now >= t->begin_at &&
@@ -553,12 +555,10 @@ static void transaction_tick(struct timer *a)
     }
     txn_queue_check_blocked(t);
     transaction_stall_tick(t);
-    if (t->deadline > deadline)
-        deadline = t->deadline; /* it starts when the request's turn comes */
+    uint64_t deadline = gives_up_at(t);
     if (t->stage < TXN_STAGE_RUNNING && n->now > deadline)
         transaction_tick_at(t, n->now + TURN_CHECK_INTERVAL);
-    const uint64_t times[] = {t->begin_at, t->resend_at, deadline + 1,
-                              t->interactive.wait_until + 1, t->interactive.keepalive_at};
+    const uint64_t times[] = {t->begin_at, t->resend_at, deadline + 1, t->interactive.keepalive_at};
     for (size_t i = 0; i < COUNT_OF(times); i++)
         if (times[i] > n->now) transaction_tick_at(t, times[i]);
     transaction_free_if_over(t);
@@ -573,7 +573,6 @@ static struct transaction *begin_with(struct request *r, bool traced)
     request_claim_parent(r);
     struct transaction *t = transaction_new(n, TXN_KIND_COMMAND, r);
     t->start = txn_age(n);
-    t->deadline = n->now + REQUEST_DEADLINE;
     if (traced) txn_trace_begin(t);
     return t;
 }
@@ -584,7 +583,6 @@ struct request *txn_begin(struct client *c, const struct command *cmd, const str
     bool behind = order_is_held(&c->order);
     publish_order_enter(c, cmd, a, ORDER_SENDER_COORDINATOR);
     struct transaction *t = begin_with(request_new_parent(c, cmd, a), traced);
-    t->deadline = client_command_deadline(c);
     if (!traced && txn_may_batch(cmd, a) && !c->node->config.no_txn_batching)
         txn_pipeline_enter(t, behind);
     return t->r;
@@ -610,9 +608,7 @@ void txn_from_request(struct request *r)
     r->group = UINT32_MAX;
     r->barrier = BARRIER_NONE;
     request_set_state(r, REQUEST_RUNNING);
-    uint64_t deadline = r->deadline; /* the time that it has already waited counts */
-    struct transaction *t = begin_with(r, traced);
-    if ((deadline < t->deadline || r->offload.extended)) t->deadline = deadline;
+    (void)begin_with(r, traced);
 }
 
 bool txn_is_queued(const struct request *r)

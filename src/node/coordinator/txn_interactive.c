@@ -287,7 +287,7 @@ void txn_session_begin(struct client *c, const struct cmd_args *a, struct reply 
     s->read_only = o.read_only;
     t->interactive.session = s;
     t->start = o.start ? o.start : txn_age(n);
-    t->deadline = n->now + (uint64_t)o.timeout_ms * MS;
+    t->expires_at = n->now + (uint64_t)o.timeout_ms * MS;
     t->allowed_on_full_disk = true;
     t->interactive.keepalive_at = n->now + KEEPALIVE_EVERY;
     txn_init_interactive(&t->machine);
@@ -408,7 +408,6 @@ static struct request *session_request(struct client *c, const struct command *c
     request_claim_parent(r); /* the transaction completes the request */
     transaction_attach_request(t, r);
     t->interactive.command_waiting = true;
-    t->interactive.wait_until = client_command_deadline(c);
     return r;
 }
 
@@ -548,7 +547,7 @@ void txn_session_commit(struct client *c, const struct command *cmd, const struc
         (void)idempotency_parse_lifetime(token, &t->interactive.token_lifetime);
         t->interactive.stores_token = stores;
         r->writes = view_wrote(t->view) || (stores && token.count);
-        t->deadline = c->node->now + REQUEST_DEADLINE;
+        t->expires_at = c->node->now + DEADLINE_BUDGET_NS;
         txn_growth_note_commit(t);
     }
     session_detach(c);

@@ -6,10 +6,6 @@
  * transaction therefore returns the request to the router if the script needs another group or the
  * term has ended. The router also handles reply credit and unknown outcomes, as for any command. */
 #include "node/coordinator/txn_coordinator.h"
-#include "node/core/rtt.h"
-
-/* The forwarding node must learn of a timeout before its own deadline passes. */
-#define FORWARDED_MARGIN (1000 * MS)
 
 void txn_from_leader(struct request *r)
 {
@@ -22,8 +18,6 @@ void txn_from_leader(struct request *r)
     request_claim_parent(r);
     struct transaction *t = transaction_new(n, TXN_KIND_LEADER_SCRIPT, r);
     t->start = r->offload.age;
-    t->deadline =
-        r->deadline - (r->origin.node ? FORWARDED_MARGIN + node_allowance(n, r->origin.node) : 0);
     t->eval.long_running = true;
     t->at_leader = (struct txn_at_leader){g, g->term};
 }

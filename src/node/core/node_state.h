@@ -217,6 +217,7 @@ struct scripts {
     /* ring_settings.script_flushes when the script cache was last cleared, and that time */
     uint64_t script_flushes, flushed_at;
     uint64_t prefetch_at;       /* the earliest time of the next request that no client waits for */
+    uint64_t check_at;          /* when the clients that wait for a fetch are next checked */
     struct buf text;            /* text of the command that is being resolved */
     struct rate_limit log_rate; /* lines of redis.log() */
 };

@@ -83,9 +83,9 @@ static void record_snapshot(struct snapshot_creation *c, struct bytes row)
     struct node *n = c->node;
     struct bytes arg[] = {BYTES("PUT"), row};
     struct router_command put = {"synod|snapshot", arg, 2, on_recorded, c};
-    put.timeout_ns = REQUEST_DEADLINE - RETRY_FOR + node_cluster_allowance(n);
+    put.timeout_ns = DEADLINE_BUDGET_NS - RETRY_FOR + node_cluster_allowance(n);
     if (n->now < retry_deadline(c)) put.timeout_ns += retry_deadline(c) - n->now;
-    if (put.timeout_ns > REQUEST_DEADLINE) put.timeout_ns = REQUEST_DEADLINE;
+    if (put.timeout_ns > DEADLINE_BUDGET_NS) put.timeout_ns = DEADLINE_BUDGET_NS;
     n->stats.db_snapshots_created++;
     c->in_flight++;
     router_send(n, 0, &put);

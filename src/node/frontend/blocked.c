@@ -222,7 +222,7 @@ static void send_await(struct blocked *b, struct group_wait *w)
         set_timer(b, b->r->node->now + RETRY_DELAY_NS);
         return;
     }
-    w->r->deadline = UINT64_MAX;
+    w->r->deadline = DEADLINE_NEVER;
     request_set_parked(w->r, true);
     w->r->callback.done = on_await_reply;
     w->r->callback.ctx = w;
@@ -430,7 +430,7 @@ static void finish(struct blocked *b)
 /* Returns true if a command that has timed out at `until` may no longer wait for its leaders. */
 static bool is_overdue(const struct request *r, uint64_t until)
 {
-    return r->node->now >= until && r->node->now - until >= REQUEST_DEADLINE;
+    return r->node->now >= until && r->node->now - until >= DEADLINE_BUDGET_NS;
 }
 
 /* Ends a probe once all groups have replied or timed out. However short the client's timeout is,
@@ -448,7 +448,7 @@ static void end_probe(struct blocked *b)
         stop_waiting(b);
         send_awaits(b);
     } else if (all_probes_replied(b) ||
-               (b->found_empty && now > b->r->arrived_at + REQUEST_DEADLINE)) {
+               (b->found_empty && now > b->r->arrived_at + DEADLINE_BUDGET_NS)) {
         finish(b);
     } else if (is_overdue(b->r, b->deadline)) {
         request_set_error(b->r, FAILURE_NO_LEADER);
@@ -535,7 +535,7 @@ static void start_waiting(struct request *r, uint64_t until, bool needs_probe)
     r->client->expects_to_block = true;
     r->frontend.blocked->deadline = until;
     request_set_state(r, REQUEST_RUNNING);
-    r->deadline = UINT64_MAX;
+    r->deadline = DEADLINE_NEVER;
     request_set_parked(r, true);
     send_awaits(r->frontend.blocked);
 }
@@ -622,7 +622,7 @@ bool blocked_on_reply(struct request *r)
     }
     uint64_t until = is_unblocked ? now : deadline_of(r, ms);
     bool found_empty = all_keys || (b && b->found_empty);
-    bool needs_probe = !found_empty || (!all_keys && now < r->arrived_at + REQUEST_DEADLINE);
+    bool needs_probe = !found_empty || (!all_keys && now < r->arrived_at + DEADLINE_BUDGET_NS);
     if (now >= until && !needs_probe && !has_token(r)) return false; /* a token needs `finish` */
     if (needs_probe && is_overdue(r, until)) return request_set_error(r, FAILURE_NO_LEADER), false;
     if (!b) b = r->frontend.blocked = blocked_new(r);

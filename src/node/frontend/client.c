@@ -25,7 +25,6 @@
 
 #include <stdio.h>
 
-#define REPLY_TIMEOUT_NS       (10000 * MS)
 #define CLIENT_INPUT_BYTES_MAX (64u << 20)
 /* input buffered for a client with at most this many unsent reply bytes (limit_paused_input) */
 #define READER_INPUT_BYTES_MAX   (1u << 20)
@@ -82,7 +81,7 @@ static __attribute__((noinline)) bool note_failure(struct client *c, const struc
     }
     if (closes_on_failure(c, a, why)) return false;
     /* A write that the node has held back has waited before its entry was made. */
-    bool timed_out = c->node->now - a->began >= REQUEST_DEADLINE / 2 ||
+    bool timed_out = c->node->now - a->began + a->waited_ms * MS >= DEADLINE_BUDGET_NS / 2 ||
                      (!a->request && why == FAILURE_NO_LEADER);
     pipeline_order_note_failure(c, timed_out);
     return true;
@@ -133,7 +132,7 @@ static bool send_buffered_reply(struct client *c, const struct queued_reply *a)
 {
     struct bytes reply = bytes_of(c->replies.buf.data + c->replies.buf_at, a->size);
     enum barrier_state state = barrier_state(c->node, &a->barrier);
-    if (state == BARRIER_WAIT && c->node->now < a->began + REPLY_TIMEOUT_NS) return false;
+    if (state == BARRIER_WAIT && c->node->now < client_reply_deadline(a).at) return false;
     if (state != BARRIER_READY) return send_unconfirmed(c, a, state);
     if (!end_command(c, a, a->failure, reply)) return false;
     if (!a->silent) buf_append_bytes(io_conn_out(c->conn), reply);
@@ -403,7 +402,7 @@ static size_t dispatch_input(struct client *c, struct bytes in)
         if (!parse_next(c)) break;
         bool taken = !c->args.count || dispatch_command(c, w.command);
         if (taken)
-            c->requests.held_since = 0;
+            c->requests.held_since = c->requests.began_at = 0;
         else if (!c->requests.held_since)
             c->requests.held_since = n->now;
         if (!taken && c->read_index.repeats)

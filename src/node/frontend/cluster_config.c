@@ -38,10 +38,10 @@ static void on_reply(void *ctx, struct parsed_reply got)
         if (!r->task.setting.lacks_epoch) buf_append_bytes(&r->reply, got.bytes);
     } else if (got.type == REPLY_TYPE_INTEGER) {
         /* The groups install a feed one after another. */
-        if (!r->task.setting.feed)
-            r->deadline += r->node->group_count * node_cluster_allowance(r->node);
+        deadline_raise(&r->deadline,
+                       DEADLINE_BUDGET_NS + r->node->group_count * node_cluster_allowance(r->node));
         r->task.setting.feed = got.number;
-    } else if (!failure_is_transient(got.failure) || r->node->now > r->deadline) {
+    } else if (!failure_is_transient(got.failure) || r->node->now > request_deadline(r).at) {
         (void)request_clear_reply(r);
         reply_relay(REQUEST_REPLY(r), got.failure, got.bytes);
         fanout_report_partial(r, "the change may still take effect; check `synod status`, and "
@@ -70,9 +70,8 @@ static void send_step(struct request *r)
     struct bytes epoch = BYTES("epoch");
     struct bytes id = bytes_of(text, reply_format_i64(text, r->task.setting.feed));
     uint64_t now = r->node->now;
-    if (r->client) request_renew_deadline(r, r->client);
     uint64_t least = STEP_TIMEOUT_MIN_NS + node_cluster_allowance(r->node);
-    uint64_t timeout = r->deadline > now + least ? r->deadline - now : least;
+    uint64_t timeout = deadline_left_ns(request_deadline(r), now, least);
     struct router_command step = {r->task.setting.command, r->args.v, r->args.count, on_reply, r,
                                   .timeout_ns = timeout};
     if (r->task.setting.feed) {
@@ -187,7 +186,7 @@ void cluster_config_end_iteration(struct node *n)
             send_step(r);
         } else if (all_nodes_have_epoch(n, r->task.setting.epoch)) {
             finish(r);
-        } else if (node_due(n, r->deadline)) {
+        } else if (node_due(n, request_deadline(r).at)) {
             buf_clear(&r->reply);
             reply_failf(REQUEST_REPLY(r), FAILURE_UNKNOWN,
                         "the change is committed, but some node has not received it yet; "

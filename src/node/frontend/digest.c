@@ -164,7 +164,7 @@ static void local_digest(struct local_context *l)
         .last_group = names_group ? (uint32_t)group : RING_GROUP_ID_MAX,
         .timer.fire = on_timer,
         .work = {.run = step_run, .done = step_done, .ctx = d, .client_waiting = true}};
-    request_set_deadline(d->request, UINT64_MAX);
+    request_set_deadline(d->request, DEADLINE_NEVER);
     client_stall(l->c, CLIENT_WAIT_DIGEST);
     if (list_empty(&n->frontend.digests)) timer_set(&n->timers, &d->timer, n->now);
     list_push(&n->frontend.digests, &d->link);

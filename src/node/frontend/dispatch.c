@@ -286,9 +286,8 @@ static bool reject_if_held_too_long(struct client *c, const struct command *cmd,
 {
     struct node *n = c->node;
     if (!n->clients.writes_held || !runs_pausable_write(c, cmd, a)) return false;
-    uint64_t since = c->requests.held_since ? c->requests.held_since : n->now;
     bool is_late = order_is_late(&c->order, c->replies.seq + c->replies.count);
-    if (!is_late && !node_due(n, since + REQUEST_DEADLINE + HELD_WRITE_MARGIN)) return false;
+    if (!is_late && !node_due(n, client_next_deadline(c).at + HELD_WRITE_MARGIN)) return false;
     reply_fail(out, FAILURE_NO_LEADER);
     return true;
 }
@@ -574,7 +573,7 @@ void request_sleep(struct client *c, const struct command *cmd, const struct cmd
     r->group = UINT32_MAX;
     request_set_state(r, REQUEST_RUNNING);
     r->frontend.purpose = PURPOSE_SLEEP;
-    request_set_deadline(r, c->node->now + ns);
+    request_set_deadline(r, deadline_fixed(c->node->now + ns));
 }
 
 void request_trace(struct client *c, const struct cmd_args *a, struct reply *out)

@@ -376,7 +376,7 @@ void dispatch_retry(struct request *r)
     const struct group *g = route_keys(n, r->command, &r->args, &r->slot);
     client_restart_timing(r->client, r);
     request_reset_attempt(r);
-    request_set_deadline(r, n->now + REQUEST_DEADLINE);
+    request_set_deadline(r, deadline_start(n->now));
     request_set_parked(r, false);
     if (!g) {
         txn_from_request(r);

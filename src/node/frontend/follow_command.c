@@ -65,7 +65,7 @@ static void lane_send(struct lane *l)
         arg[0] = follow_lock(0);
     }
     uint64_t now = r->node->now;
-    c.timeout_ns = r->deadline > now + STEP_TIME_MIN ? r->deadline - now : STEP_TIME_MIN;
+    c.timeout_ns = deadline_left_ns(request_deadline(r), now, STEP_TIME_MIN);
     (void)router_send_to_slot(r->node, (uint16_t)l->slot, &c);
 }
 
@@ -121,7 +121,8 @@ static void on_reply(void *ctx, struct parsed_reply got)
     r->failure.partly_done |= !got.failure || reply_is_unknown(got);
     if (got.failure) {
         bool transient = reply_is_unknown(got) || failure_code(got.failure) == ERROR_TRYAGAIN;
-        if (transient && r->client && r->node->now < r->deadline && ++l->failures < ATTEMPTS_MAX)
+        if (transient && r->client && r->node->now < request_deadline(r).at &&
+            ++l->failures < ATTEMPTS_MAX)
             return lane_send(l);
         if (!r->reply.size) reply_relay(REQUEST_REPLY(r), got.failure, got.bytes);
     } else if (r->task.follow.step == STEP_CHOOSE) {

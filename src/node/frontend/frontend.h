@@ -121,7 +121,7 @@ void blocked_free(struct request *r);
 /* Returns true if the request is a blocking command, such as BLPOP, that is waiting for data in its
  * keys. `r` may be NULL. */
 bool blocked_is_waiting(const struct request *r);
-/* Ends the client's wait with an error if for REQUEST_DEADLINE this node has reached neither a
+/* Ends the client's wait with an error if for DEADLINE_BUDGET_NS this node has reached neither a
  * majority of the nodes nor the leader of one of the keys. Call it every second. */
 void blocked_end_if_cut_off(struct client *c);
 /* Called when the client has closed or half-closed its connection. Cancels its blocking command, if

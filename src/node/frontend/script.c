@@ -13,12 +13,14 @@
 #include "node/frontend/server_commands.h"
 #include "base/array.h"
 #include "base/mem.h"
+#include "node/core/rtt.h"
 #include "redis/command/script.h"
 
 #include <stdlib.h>
 
 #define PREFETCH_INTERVAL_NS (1000 * MS) /* after a failure */
 #define FETCH_TIMEOUT_NS     (5000 * MS)
+#define FETCH_TIME_MIN_NS    (500 * MS) /* for a command that has used its budget */
 
 #define SCRIPT_LOG_BURST    100 /* for all scripts together; after that, one line per interval */
 #define SCRIPT_LOG_INTERVAL (100 * MS)
@@ -140,11 +142,32 @@ void script_client_closed(struct client *c)
         if (r->callback.done && r->callback.ctx == c) r->callback.done = NULL;
 }
 
-static void send_to_meta_group(struct node *n, const char *name, struct bytes arg,
-                               router_done_fn *done, void *ctx)
+/* Returns when the client stops waiting for code. */
+static uint64_t fetch_deadline(const struct client *c)
 {
-    router_send(n, 0,
-                &(struct router_command){name, &arg, 1, done, ctx, .timeout_ns = FETCH_TIMEOUT_NS});
+    uint64_t since = c->script_wait.since,
+             least = FETCH_TIME_MIN_NS + node_cluster_allowance(c->node);
+    return since + deadline_left_ns(client_next_deadline(c), since, least);
+}
+
+/* All clients share one fetch of the libraries, but each has its own deadline. */
+static void end_overdue_waits(struct node *n)
+{
+    struct scripts *s = &n->scripts;
+    if (!s->pending_since || !node_every(n, &s->check_at, 100 * MS)) return;
+    LIST_FOR_EACH (struct client, c, &n->clients.all, link)
+        if (c->wait == CLIENT_WAIT_FUNCTIONS && n->now >= fetch_deadline(c))
+            unstall(c, CLIENT_WAIT_FUNCTIONS, true);
+}
+
+static void send_to_meta_group(struct node *n, const char *name, struct bytes arg,
+                               router_done_fn *done, void *ctx, uint64_t until)
+{
+    uint64_t ns = deadline_left_ns(deadline_fixed(until), n->now, 1);
+    router_send(
+        n, 0,
+        &(struct router_command){name, &arg, 1, done, ctx,
+                                 .timeout_ns = ns < FETCH_TIMEOUT_NS ? ns : FETCH_TIMEOUT_NS});
 }
 
 /* ---- libraries ---- */
@@ -233,12 +256,14 @@ static void fetch_functions(struct node *n)
     s->pending_since = n->now;
     s->pending_changes = n->ring.library_changes;
     buf_u64(&version, s->requested_at ? s->version : UINT64_MAX);
-    send_to_meta_group(n, "synod|functions", buf_bytes(&version), on_functions_reply, n);
+    send_to_meta_group(n, "synod|functions", buf_bytes(&version), on_functions_reply, n,
+                       UINT64_MAX);
 }
 
 void script_follow_map(struct node *n)
 {
     struct scripts *s = &n->scripts;
+    end_overdue_waits(n);
     if (s->script_flushes != n->ring.script_flushes) {
         s->script_flushes = n->ring.script_flushes;
         s->flushed_at = n->now;
@@ -312,7 +337,8 @@ static void fetch_body(struct client *c, struct bytes sha)
         lower[i] = (char)(d >= 'A' && d <= 'F' ? d + 32 : d);
     }
     stall(c, CLIENT_WAIT_SCRIPT);
-    send_to_meta_group(c->node, "synod|script", bytes_of(lower, sizeof lower), on_body_reply, c);
+    send_to_meta_group(c->node, "synod|script", bytes_of(lower, sizeof lower), on_body_reply, c,
+                       fetch_deadline(c));
 }
 
 /* Stalls the client until the script is in this node's cache, or is known not to exist. */

@@ -155,6 +155,7 @@ static struct queued_reply *reply_add_buffered(struct client *c, struct reply_ba
                                .compute_ns = take_compute_ns(c),
                                .caller = client_caller(c),
                                .slot = 0,
+                               .waited_ms = client_waited_ms(c),
                                .evaluated_command = NULL,
                                .request = NULL};
     return a;
@@ -233,6 +234,7 @@ struct request *client_queue_request(struct client *c)
     *a = (struct queued_reply){.barrier = BARRIER_NONE,
                                .silent = reply_silent(c),
                                .began = n->now,
+                               .waited_ms = client_waited_ms(c),
                                .command = c->last_command,
                                .counted = c->replies.counted,
                                .request_bytes = c->replies.request_bytes,
@@ -258,7 +260,6 @@ void client_requeue_lost(struct client *c)
             request_set_command(r, a->evaluated_command, &args, a->caller.version);
             buf_append(&r->reply, c->replies.buf.data + reply_buf_at, a->size);
             r->failure.why = a->failure;
-            request_set_deadline(r, a->began + REQUEST_DEADLINE);
             r->caller = a->caller;
             r->order.publisher.is_muted = a->is_muted;
             r->group = a->barrier.group;
@@ -278,17 +279,6 @@ void client_restart_timing(struct client *c, const struct request *r)
 {
     uint32_t at = c->replies.head + (uint32_t)(r->seq - c->replies.seq);
     c->replies.item[at & (c->replies.capacity - 1)].began = c->node->now;
-}
-
-/* A write that was held back for its whole deadline keeps 2 s, enough for a two-phase commit. */
-#define HELD_COUNTED_MAX (REQUEST_DEADLINE - 2000 * MS)
-
-uint64_t client_command_deadline(const struct client *c)
-{
-    const struct node *n = c->node;
-    uint64_t since = c->requests.held_since, until = n->clients.writes_released_at;
-    uint64_t waited = since && since < until ? until - since : 0;
-    return n->now + REQUEST_DEADLINE - (waited < HELD_COUNTED_MAX ? waited : HELD_COUNTED_MAX);
 }
 
 void client_charge_bytes(struct client *c, struct request *r, size_t bytes)
@@ -315,17 +305,6 @@ void client_note_write(struct client *c, uint32_t group)
         c->written.words = words;
     }
     c->written.bits[position / 64] |= 1ull << position % 64;
-}
-
-const struct request *client_first_request(const struct client *c)
-{
-    return c->replies.count ? c->replies.item[c->replies.head].request : NULL;
-}
-
-bool client_is_slow_reader(const struct client *c)
-{
-    const struct request *r = client_first_request(c);
-    return io_conn_backlog(c->conn) > IO_OUT_HIGH || (r && r->credit.needed);
 }
 
 bool client_is_next_reply(const struct client *c, const struct request *r)

@@ -6,6 +6,7 @@
 
 #include "node/groups/groups.h"
 #include "node/router/client_wait.h"
+#include "node/router/deadline.h"
 #include "redis/protocol/resp.h"
 #include "txn/order.h"
 
@@ -27,6 +28,7 @@ struct queued_reply { /* one per command, in command order */
     uint32_t compute_ns;    /* the time spent on it before it was queued; a request has the rest */
     struct caller caller;
     int16_t slot;
+    uint16_t waited_ms; /* the part of its deadline that had passed at `began` */
     /* The command, if this node executed it immediately as its group's leader; otherwise NULL. It
      * is kept so that it can be resent if the leader changes before its result is committed. */
     const struct command *evaluated_command;
@@ -99,8 +101,10 @@ struct client_requests {
     /* The bytes of the client's output limit that are reserved for replies to its unfinished
      * requests: each reply's maximum size, or its actual size once known. */
     size_t reserved_bytes;
-    size_t reply_expected;              /* expected size of their next reply, from earlier ones */
-    uint64_t progress_at;               /* when one of the requests was last executed */
+    size_t reply_expected; /* expected size of their next reply, from earlier ones */
+    uint64_t progress_at;  /* when the oldest unfinished request was last executed */
+    uint64_t finished_end; /* the requests before this number have finished (timeout.c) */
+    uint64_t began_at;     /* since when the next command has waited for the cluster, or 0 */
     uint64_t deferred_at, deferred_seq; /* credit_note_deferred */
     uint64_t rejected_end;       /* earlier commands fail with OOM if a leader returns them */
     uint64_t batched_writes_end; /* follows the latest write that may share a commit */
@@ -282,9 +286,6 @@ void client_push(struct client *c, struct bytes push);
 void client_charge_bytes(struct client *c, struct request *r, size_t bytes);
 /* Sets how many bytes of its client's output limit are reserved for the request's reply. */
 void client_reserve_reply(struct request *r, size_t bytes);
-/* Returns true if the client itself is the reason why its requests are delayed: it is not reading
- * its output, or its oldest request waits for the transfer of a large reply. */
-bool client_is_slow_reader(const struct client *c);
 /* Returns true if the reply to request `r` is the next one due to the client, and the client's
  * socket has no large backlog of unread output. */
 bool client_is_next_reply(const struct client *c, const struct request *r);
@@ -309,17 +310,22 @@ bool client_may_follower_read(struct client *c, const struct group *g);
 /* Restarts the SLOWLOG timer of a blocking command, such as BLPOP, so that the time it spent
  * waiting for data does not count as execution time. */
 void client_restart_timing(struct client *c, const struct request *r);
-/* Returns the deadline of the command that is being dispatched, in monotonic ns. The time for which
- * a starting node has held it back counts as a wait for a leader. */
-uint64_t client_command_deadline(const struct client *c);
-/* Returns the request that will supply the client's next reply, or NULL if no reply is queued or
- * the next one does not depend on a request. */
-const struct request *client_first_request(const struct client *c);
+/* Returns the deadline with which the entry's command was dispatched. */
+static inline struct deadline client_reply_deadline(const struct queued_reply *a)
+{
+    return deadline_start(a->began - a->waited_ms * MS);
+}
 
 /* ---- client_wait.c ---- */
 /* Pauses or resumes reading from the client's socket, according to whether the client must
  * currently wait (backpressure). */
 void client_update_pause(struct client *c);
+/* Returns the request that will supply the client's next reply, or NULL if no reply is queued or
+ * the next one does not depend on a request. */
+const struct request *client_first_request(const struct client *c);
+/* Returns true if the client itself is the reason why its requests are delayed: it is not reading
+ * its output, or its oldest request waits for the transfer of a large reply. */
+bool client_is_slow_reader(const struct client *c);
 /* Returns the newest request that holds up the client's later commands, or NULL. */
 struct request *client_holding_request(const struct client *c);
 /* Returns the bytes held for the client's unfinished commands and unsent replies. */

@@ -6,12 +6,26 @@
 #define CLIENT_REPLY_BYTES_MAX    IO_OUT_HIGH /* the last reply may exceed this */
 #define CLIENT_REQUEST_BYTES_MAX  (8u << 20)  /* arguments that its requests hold */
 
+/* Returns true if the wait counts toward the command's deadline. The others are caused by the
+ * client, by its limits or by an operator. */
+static bool awaits_cluster(const struct node *n, enum client_wait reason)
+{
+    if (reason == CLIENT_WAIT_PAUSE) return n->now >= n->clients.pause_until; /* writes_held */
+    return reason == CLIENT_WAIT_SCRIPT || reason == CLIENT_WAIT_FUNCTIONS ||
+           reason == CLIENT_WAIT_READ_INDEX;
+}
+
 void client_stall(struct client *c, enum client_wait reason)
 {
     ASSERT(c->wait == CLIENT_WAIT_NONE);
     ASSERT(reason > CLIENT_WAIT_NONE && reason <= CLIENT_WAIT_READ_INDEX);
     c->wait = (uint8_t)reason;
     c->node->clients.postponed_count += client_wait_is_postponement(reason);
+    if (reason == CLIENT_WAIT_SETTINGS) return; /* the next command may not have arrived yet */
+    if (!awaits_cluster(c->node, reason))
+        c->requests.began_at = 0;
+    else if (!c->requests.began_at)
+        c->requests.began_at = c->node->now;
 }
 
 void client_wait_end(struct client *c)
@@ -47,6 +61,17 @@ static bool pipeline_is_full(const struct client *c)
     return c->replies.count >= CLIENT_QUEUED_REPLIES_MAX || client_reply_buffer_full(c) ||
            c->requests.bytes + c->replies.args_buf.size - c->replies.args_buf_at >
                CLIENT_REQUEST_BYTES_MAX;
+}
+
+const struct request *client_first_request(const struct client *c)
+{
+    return c->replies.count ? c->replies.item[c->replies.head].request : NULL;
+}
+
+bool client_is_slow_reader(const struct client *c)
+{
+    const struct request *r = client_first_request(c);
+    return io_conn_backlog(c->conn) > IO_OUT_HIGH || (r && r->credit.needed);
 }
 
 struct request *client_holding_request(const struct client *c)

@@ -319,6 +319,7 @@ void fanout_child_done(struct request *parent, struct request *child)
 {
     if (parent->client) parent->client->replies.advanced_at = parent->node->now;
     parent->failure.partly_done |= may_have_deleted(child);
+    if (parent->fanout.children == 1 && !child->failure.why) request_note_turn(parent);
     parent_add(parent, child);
     if (--parent->fanout.children) return;
     if (parent->abandoned)

@@ -72,13 +72,6 @@ void credit_note_deferred(struct node *n)
     }
 }
 
-bool credit_awaits_earlier_reply(const struct request *r)
-{
-    const struct client *c = r->client;
-    return c && r->state == REQUEST_FORWARDED && c->requests.deferred_at == r->node->now &&
-           r->seq >= c->requests.deferred_seq;
-}
-
 /* The commands behind `r` may hold the very memory that it lacks, so it must not wait. The leader
  * returns all that it keeps for the client. They cannot be resent, because later ones may run. */
 static void reject_for_memory(struct request *r)

@@ -56,7 +56,7 @@ void key_wait_begin(struct request *r, struct group *g)
     if (g->lock_queue.pops) blocking_await_items(&r->args, found_empty, &p);
     handoff_decline(g, r->key_wait.handoff);
     list_remove(&r->link);
-    r->deadline = UINT64_MAX;
+    r->deadline = DEADLINE_NEVER;
     r->misses = 0;
     request_set_parked(r, true);
     r->key_wait.waiter = waits_add(&g->waits, r, waited < now ? now - waited : 0,

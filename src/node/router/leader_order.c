@@ -33,14 +33,6 @@ bool leader_order_queue_behind(struct request *r)
     return true;
 }
 
-/* A head that has not been tried yet has just replaced one that timed out. */
-bool leader_order_head_is_lock_blocked(const struct request *r)
-{
-    const struct request *first = map_get(&r->node->router.order_heads, key_of(r));
-    return first && !first->credit.awaited &&
-           (first->lock.blocked || first->wait_reason == WAIT_ANY_REASON);
-}
-
 void leader_order_become_head(struct request *r)
 {
     ASSERT(r->origin.node && r->order.role == LEADER_ORDER_NONE);
@@ -61,6 +53,7 @@ void leader_order_advance(struct request *r)
     struct request *next = LIST_OF(link, struct request, link);
     list_join(&next->order.followers, &r->order.followers);
     next->order.role = LEADER_ORDER_NONE;
+    deadline_follow(&next->deadline, r->deadline, n->now);
     next->wait_reason = group_of(n, r->group)->queue.wait_reasons = WAIT_ANY_REASON;
     leader_order_become_head(next);
     bool last = list_empty(&r->link) || slice_is_over(n);
@@ -76,7 +69,7 @@ void leader_order_advance(struct request *r)
  * overtaken another, so a lost fence can cause an error reply, and a needless one costs a round
  * trip. */
 
-#define FENCE_DURATION (2 * REQUEST_DEADLINE) /* no stopped command is retried after this */
+#define FENCE_DURATION (2 * DEADLINE_BUDGET_NS) /* no stopped command is retried after this */
 #define FENCES_MAX     65536
 
 static void fence_put(struct node *n, uint64_t key, uint64_t stopped_id)

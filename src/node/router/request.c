@@ -37,16 +37,14 @@
     12 /* then read synchronously: a value larger than the cache would miss forever */
 #define SEARCH_MISSES_MAX 2
 /* A script is restarted this often for a cache miss or a locked key, and then pauses instead. */
-#define SCRIPT_RESTARTS_MAX     2
-#define COMPUTE_US_MIN          50
-#define FENCED_RESENDS_MAX      64u
-#define FETCH_BYTES_MIN         (64u << 10)
-#define FETCH_BYTES_MAX         (64u << 20)
-#define FETCH_BUDGET_DIVISOR    16 /* the block cache has at least twice this part of the budget */
-#define EARLY_REJECT_MARGIN     (1000 * MS)
-#define ATTEMPT_TIME_MIN        (1500 * MS) /* for a write that starts just before its deadline */
-#define OLD_LOCK_NS             (REQUEST_DEADLINE / 2) /* a late request does not wait for an older one */
-#define DEADLINE_CHECK_INTERVAL (250 * MS) /* longest interval, because deadlines can be paused */
+#define SCRIPT_RESTARTS_MAX  2
+#define COMPUTE_US_MIN       50
+#define FENCED_RESENDS_MAX   64u
+#define FETCH_BYTES_MIN      (64u << 10)
+#define FETCH_BYTES_MAX      (64u << 20)
+#define FETCH_BUDGET_DIVISOR 16 /* the block cache has at least twice this part of the budget */
+#define EARLY_REJECT_MARGIN  (1000 * MS)
+#define OLD_LOCK_NS          (DEADLINE_BUDGET_NS / 2) /* a late request does not wait for an older one */
 #define DEADLINE_CHECK_NS_PER_REQUEST                                                              \
     1000u                 /* shortest interval; a check takes a few percent of it */
 #define SPARES_MAX  1024u /* finished requests are recycled, so forwarding does not allocate */
@@ -80,17 +78,6 @@ struct request *request_new(struct node *n)
     return r;
 }
 
-void request_set_deadline(struct request *r, uint64_t deadline)
-{
-    struct node *n = r->node;
-    uint64_t at = deadline < n->now + DEADLINE_CHECK_INTERVAL ? deadline + 1
-                                                              : n->now + DEADLINE_CHECK_INTERVAL;
-    r->deadline = deadline;
-    if (!n->router.deadline_timer.heap_index) n->router.deadlines_checked_at = n->now;
-    if (!n->router.deadline_timer.heap_index || at < n->router.deadline_timer.at)
-        timer_set(&n->timers, &n->router.deadline_timer, node_round_to_tick(n, at));
-}
-
 void request_reset_attempt(struct request *r)
 {
     r->lock.blocked = r->offload.long_running = false;
@@ -120,8 +107,7 @@ static size_t args_size(const struct cmd_args *a)
 
 /* The copy is an array of slices in r->bytes. The argument bytes follow it, or are in a shared
  * buffer if they are large. */
-void request_set_command(struct request *r, const struct command *cmd, const struct cmd_args *a,
-                         uint8_t version)
+static void copy_args(struct request *r, const struct cmd_args *a)
 {
     size_t size = args_size(a), array = a->count * sizeof *a->v;
     bool large = size > WIRE_CHUNK_BYTES;
@@ -135,12 +121,20 @@ void request_set_command(struct request *r, const struct command *cmd, const str
         at += a->v[i].size;
     }
     r->args = (struct cmd_args){v, a->count};
+    if (r->client) client_charge_bytes(r->client, r, array + size);
+}
+
+void request_set_command(struct request *r, const struct command *cmd, const struct cmd_args *a,
+                         uint8_t version)
+{
+    const struct client *c = r->client;
+    copy_args(r, a);
     r->command = cmd;
     r->caller.version = version;
     r->writes = (cmd->flags & CMD_WRITE) != 0;
-    request_set_deadline(r, r->client ? client_command_deadline(r->client)
-                                      : r->node->now + REQUEST_DEADLINE);
-    if (r->client) client_charge_bytes(r->client, r, array + size);
+    request_set_deadline(
+        r, c ? client_reply_deadline(client_reply_at(c, (uint32_t)(r->seq - c->replies.seq)))
+             : deadline_start(r->node->now));
 }
 
 struct request *request_new_parent(struct client *c, const struct command *cmd,
@@ -312,6 +306,7 @@ void request_done(struct request *r)
     if (r->trace.enabled && r->state != REQUEST_FORWARDED) wrap_traced(r);
     if (r->offload.state) offload_free(r);
     lock_order_leave(&r->lock.claim);
+    request_pass_turn(r);
     leader_order_advance(r);
     list_remove(&r->link);
     list_remove(&r->slice.link);
@@ -345,8 +340,6 @@ void request_done(struct request *r)
         r->callback.done(r->callback.ctx, request_result(r));
         request_free(r);
     } else if (r->client) {
-        if (!r->failure.why || failure_outcome(r->failure.why) == OUTCOME_OWN_ERROR)
-            r->client->requests.progress_at = n->now;
         if (list_empty(&r->client->waiting))
             list_push(&n->clients.with_replies, &r->client->waiting);
         node_mark_replies_ready(n);
@@ -384,14 +377,9 @@ void request_resend(struct request *r)
     r->wait_reason = WAIT_LEADER; /* retry on a leader change, or after a tick */
 }
 
-static void note_attempt_start(struct request *r)
-{
-    r->receipt.sent_at = r->node->now < r->deadline ? r->node->now : r->deadline;
-}
-
 bool request_retry_if_idempotent(struct request *r)
 {
-    if (r->command->kind != CMD_IS_ONCE || r->abandoned || r->node->now >= r->deadline)
+    if (r->command->kind != CMD_IS_ONCE || r->abandoned || r->node->now >= request_deadline(r).at)
         return false;
     r->failure.maybe_executed = true;
     return true;
@@ -550,11 +538,12 @@ void request_become_cross_group(struct request *r)
 void request_evaluated(struct request *r)
 {
     struct node *n = r->node;
-    note_attempt_start(r);
+    r->receipt.sent_at = r->node->now;
     if (r->receipt.boot) leader_receipts_note_reply(r, r->writes && !r->barrier.read_seq);
     if (r->command->fn == erase_survey) leader_receipts_forget(group_of(n, r->group));
     if (r->trace.timeline)
         trace_evaluated(n, r->trace.timeline, r->barrier.read_seq ? 0 : r->barrier.position);
+    if (r->origin.node) request_pass_turn(r);
     leader_order_advance(r);
     list_remove(&r->link);
     list_push(&n->router.evaluated, &r->link);
@@ -856,7 +845,7 @@ static enum attempt attempt(struct request *r, struct group *g)
         group_mark_active(g);
         return ATTEMPT_WAITING;
     }
-    if (r->wait.replicas) return wait_evaluate(r, g, n->now >= r->deadline);
+    if (r->wait.replicas) return wait_evaluate(r, g, n->now >= request_deadline(r).at);
     if (!staged_write_step(r, g, offload_result(r))) return ATTEMPT_WAITING;
     if (must_announce_step(r, g)) return ATTEMPT_WAITING;
     if (r->trace.enabled && !r->trace.timeline) r->trace.timeline = trace_begin(g, r->command);
@@ -926,7 +915,7 @@ uint64_t request_order_id(const struct request *r)
  * (is_refused_early), however much of that time a failover has taken. */
 static bool shares_deadline(const struct request *r)
 {
-    return r->writes && is_for_client(r) && !txn_is_group_command(r->command);
+    return is_for_client(r) && !txn_is_group_command(r->command);
 }
 
 /* A client's read needs a receipt too, because it cannot run again behind a later write. */
@@ -937,9 +926,9 @@ static void begin_attempt(struct request *r, const struct group *g, struct wire_
     r->receipt.ballot = w->ballot = g->known_term.ballot;
     r->receipt.floor = g->known_term.chosen;
     r->receipt.has_reply = false;
-    note_attempt_start(r);
-    if (r->deadline - r->receipt.sent_at < REQUEST_DEADLINE && shares_deadline(r))
-        w->waited_ms = (uint32_t)((REQUEST_DEADLINE - (r->deadline - r->receipt.sent_at)) / MS);
+    r->receipt.sent_at = r->node->now;
+    uint32_t waited_ms = deadline_encode_ms(request_deadline(r), r->node->now);
+    if (waited_ms && shares_deadline(r)) w->waited_ms = waited_ms;
     if (!r->client) return;
     /* Replies such as QUEUED have no request, and a resent request also has later ones. */
     uint32_t earlier = (uint32_t)(r->seq - r->client->replies.seq);
@@ -1267,9 +1256,8 @@ void request_from_peer(struct peer *p, struct io_conn *conn, const struct wire_c
     r->args = w->args;
     r->caller = w->caller;
     r->writes = (cmd->flags & CMD_WRITE) != 0;
-    bool is_urgent = w->waited_ms * MS > REQUEST_DEADLINE - ATTEMPT_TIME_MIN;
-    request_set_deadline(
-        r, n->now + (is_urgent ? ATTEMPT_TIME_MIN : REQUEST_DEADLINE - w->waited_ms * MS));
+    request_set_deadline(r,
+                         waits ? wait_deadline(n, timeout) : deadline_decode(w->waited_ms, n->now));
     r->trace.enabled = w->traced;
     r->failure.late = w->late;
     r->order.publisher = w->publisher;
@@ -1279,7 +1267,6 @@ void request_from_peer(struct peer *p, struct io_conn *conn, const struct wire_c
     r->slot_hi = slot >= 0 ? 0 : w->slot_hi;
     r->order.slot_end = slot >= 0 ? w->slot_hi : 0;
     if (waits) r->wait.replicas = wait_count(g, wait);
-    if (waits) request_set_deadline(r, wait_deadline(n, timeout));
     r->credit.bytes = w->reply_credit < REPLY_MAX ? (size_t)w->reply_credit : REPLY_MAX;
     if (!leader_order_queue_behind(r)) {
         request_wait(r, g);
@@ -1290,15 +1277,13 @@ void request_from_peer(struct peer *p, struct io_conn *conn, const struct wire_c
     /* The request outlives the receive buffer, so copy its arguments. A large frame is retained
      * instead. */
     struct cmd_args borrowed = r->args;
-    uint64_t deadline = r->deadline;
     if (frame && args_size(&borrowed) > WIRE_CHUNK_BYTES) {
         size_t array = borrowed.count * sizeof *borrowed.v;
         r->args.v = memcpy(buf_reserve(&r->bytes, array), borrowed.v, array);
         r->shared_args = shared_buf_retain(frame);
         return;
     }
-    request_set_command(r, cmd, &borrowed, w->caller.version);
-    r->deadline = deadline;
+    copy_args(r, &borrowed);
 }
 
 static bool has_later_commands(const struct request *r)
@@ -1475,10 +1460,9 @@ static void time_out_in_flight(struct request *r)
  * timeout would leave its outcome unknown although nothing has failed. */
 static bool may_still_commit(const struct request *r)
 {
-    uint64_t until = r->receipt.sent_at + ATTEMPT_TIME_MIN;
-    if (until < r->deadline) until = r->deadline;
+    uint64_t until = deadline_of_attempt(request_deadline(r), r->receipt.sent_at);
     until += node_cluster_allowance(r->node);
-    return shares_deadline(r) && r->node->now <= until;
+    return r->writes && shares_deadline(r) && r->node->now <= until;
 }
 
 void request_expired(struct request *r)
@@ -1518,59 +1502,24 @@ static bool is_refused_early(const struct request *r)
 {
     if (r->state != REQUEST_WAITING) return false;
     uint64_t margin = EARLY_REJECT_MARGIN + node_allowance(r->node, r->origin.node);
-    if (r->node->now + margin <= r->deadline) return false;
+    if (r->node->now + margin <= request_deadline(r).at) return false;
     if (r->lock.blocked) return true;
     bool in_progress = r->offload.state || r->staged || r->credit.awaited || r->wait.replicas;
-    return r->origin.node && !in_progress && is_for_client(r) &&
-           !txn_is_group_command(r->command) && group_serves(group_of(r->node, r->group));
-}
-
-/* The deadline does not run while the request waits for its own client to read, or behind an
- * earlier request of that client. */
-static bool deadline_is_paused(const struct request *r)
-{
-    const struct client *c = r->parent ? r->parent->client : r->client;
-    if (r->origin.node)
-        return r->credit.awaited ||
-               (r->order.role == LEADER_ORDER_FOLLOWER && !leader_order_head_is_lock_blocked(r));
-    return c && (client_is_slow_reader(c) || credit_awaits_earlier_reply(r));
-}
-
-void request_renew_deadline(struct request *r, const struct client *c)
-{
-    uint64_t deadline = c->requests.progress_at + REQUEST_DEADLINE;
-    if (deadline > r->deadline) r->deadline = deadline;
-}
-
-uint64_t request_script_extension_ns(const struct node *n)
-{
-    uint64_t ns = 2 * (uint64_t)setting_number(n, SETTING_SCRIPT_TIME_MS) * MS;
-    return ns > REQUEST_DEADLINE ? ns - REQUEST_DEADLINE : 0;
-}
-
-uint64_t request_extend_for_script(struct request *r)
-{
-    uint64_t ns = request_script_extension_ns(r->node);
-    if (!ns || r->offload.extended || !script_is_contained_in(r->command, &r->args)) return 0;
-    r->offload.extended = true;
-    request_set_deadline(r, r->deadline + ns);
-    return ns;
+    return r->origin.node && !in_progress && shares_deadline(r) &&
+           group_serves(group_of(r->node, r->group));
 }
 
 /* A leader rejects a forwarded script that has not started in time, so its silence means that the
- * script runs. The deadlines of the client's later commands begin when the script ends. */
-static void allow_for_long_script(struct request *r, const struct client *c)
+ * script runs. */
+static bool may_run_at_leader(const struct request *r)
 {
-    struct node *n = r->node;
-    const struct request *first = c->replies.count ? client_reply_at(c, 0)->request : NULL;
-    if (first && first != r && first->offload.extended && first->state != REQUEST_DONE) {
-        if (r->deadline < n->now + REQUEST_DEADLINE && !r->wait.replicas &&
-            r->frontend.purpose != PURPOSE_SLEEP)
-            r->deadline = n->now + REQUEST_DEADLINE;
-    } else if (r->state == REQUEST_FORWARDED && n->now > r->deadline) {
-        const struct group *g = group_find(n, r->group);
-        if (g && group_leader_is_reachable(g)) (void)request_extend_for_script(r);
-    }
+    const struct group *g = group_find(r->node, r->group);
+    return r->client && r->state == REQUEST_FORWARDED && g && group_leader_is_reachable(g);
+}
+
+static bool is_overdue(const struct request *r)
+{
+    return r->node->now > request_deadline(r).at;
 }
 
 /* All requests share one timer, because nearly all finish long before their deadline. */
@@ -1583,18 +1532,13 @@ void request_check_deadlines(struct timer *timer)
     n->router.deadlines_checked_at = n->now;
     credit_note_deferred(n);
     LIST_FOR_EACH_SAFE (struct request, r, &n->router.requests, all) {
-        uint64_t passed =
-            n->now - (r->arrived_at > before && r->arrived_at <= n->now ? r->arrived_at : before);
-        bool paused = deadline_is_paused(r) && r->deadline < UINT64_MAX - passed;
-        const struct client *c = r->parent ? r->parent->client : r->client;
-        if (c && r->state == REQUEST_WAITING && r->wait_reason == WAIT_PIPELINE &&
-            !r->wait.replicas)
-            request_renew_deadline(r, c);
-        request_set_deadline(r, r->deadline + (paused ? passed : 0));
-        if (c) allow_for_long_script(r, c);
+        /* It must not fail before the requests ahead of it, which precede it in this list. */
+        if (r->order.role == LEADER_ORDER_FOLLOWER) continue;
+        request_update_deadline(r, before);
+        if (is_overdue(r) && may_run_at_leader(r)) request_allow_for_script(r);
         if (is_refused_early(r))
             time_out(r);
-        else if (n->now > r->deadline)
+        else if (is_overdue(r))
             request_expired(r);
     }
 }
@@ -1611,6 +1555,7 @@ void request_client_gone(struct node *n, struct client *c)
         bool may_be_long = unread && !(r->command->flags & CMD_FAST) && r->group != told_group;
         if (r->credit.needed || pops || may_be_long) credit_cancel(r, !pops);
         if (may_be_long && !pops && !r->forward.alone) told_group = r->group;
+        r->deadline = request_deadline(r);
         r->client = NULL;
         r->abandoned = true;
         bool idle = r->state == REQUEST_DONE || r->state == REQUEST_WAITING ||

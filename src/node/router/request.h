@@ -47,12 +47,12 @@ struct request {
     struct list all; /* in `requests`, `parked` or `spares` of node->router */
     struct node *node;
     uint64_t id;
-    uint8_t state;       /* enum request_state */
-    uint8_t wait_reason; /* enum wait_reason, in state WAITING */
-    bool abandoned;      /* the requester has disconnected, so the command must not start */
-    bool parked;         /* in node->router.parked */
-    uint64_t arrived_at; /* when it was created on this node */
-    uint64_t deadline;
+    uint8_t state;            /* enum request_state */
+    uint8_t wait_reason;      /* enum wait_reason, in state WAITING */
+    bool abandoned;           /* the requester has disconnected, so the command must not start */
+    bool parked;              /* in node->router.parked */
+    uint64_t arrived_at;      /* when it was created on this node */
+    struct deadline deadline; /* see timeout.h */
 
     /* The command that the request executes, with its arguments and the requester's settings. */
     const struct command *command;
@@ -142,15 +142,6 @@ void requests_check(struct node *n); /* asserts that every waiting request has a
 void request_release_evaluated(struct node *n);
 /* Schedules another attempt at the client's command that may have become able to start. */
 void request_wake_next(const struct client *c);
-void request_set_deadline(struct request *r, uint64_t deadline);
-/* For a request that waits for its turn in the pipeline of `c`: counts its deadline from when the
- * client's latest request was executed. A long pipeline then times out only if it stands still. */
-void request_renew_deadline(struct request *r, const struct client *c);
-/* Returns the time by which lua-time-limit extends the deadline of a running script. */
-uint64_t request_script_extension_ns(const struct node *n);
-/* Adds that time to the deadline if the request has a script, but only once. Returns the time
- * added. A script that cannot start keeps the usual deadline. */
-uint64_t request_extend_for_script(struct request *r);
 void request_check_deadlines(struct timer *timer);
 /* Handles a request whose deadline has passed. May free the request, and also its parent, which
  * precedes it in node->router.requests. */
@@ -161,7 +152,6 @@ void request_drop(struct request *r);
 void request_free(struct request *r);
 void request_free_all(struct node *n);
 void trace_reply(struct request *r, struct bytes wire);
-#define REQUEST_DEADLINE (10000 * MS)
 /* Allocates a request without a command or requester. End it with request_done or request_free. */
 struct request *request_new(struct node *n);
 /* Sets the request's command, copies its arguments and starts the default deadline. `version` is
@@ -346,9 +336,6 @@ void credit_on_request(struct request *r, struct bytes size);
 void credit_release(struct request *r);
 /* Finds each client's first command that a leader keeps until an earlier reply has been sent. */
 void credit_note_deferred(struct node *n);
-/* Returns true if the request is such a command, or was forwarded behind one. Call it after
- * credit_note_deferred, in the same event. */
-bool credit_awaits_earlier_reply(const struct request *r);
 /* Notifies the leader to which the request was forwarded that its reply is no longer wanted. With
  * `all`, that also applies to the same client's later requests in the group. */
 void credit_cancel(struct request *r, bool all);
@@ -372,9 +359,6 @@ struct request *leader_order_head(const struct peer *p, const struct wire_comman
 /* Requests of one client for one group run in arrival order. If an earlier one is waiting, queues
  * `r` behind it and returns true. */
 bool leader_order_queue_behind(struct request *r);
-/* For a request that is queued behind others of its client: returns true if the first of them waits
- * for a lock. */
-bool leader_order_head_is_lock_blocked(const struct request *r);
 void leader_order_become_head(struct request *r); /* later requests of its client queue behind it */
 void leader_order_advance(struct request *r);     /* lets the next request of its client proceed */
 /* Call when the leader returns a forwarded request because its keys are in other groups. The
@@ -427,7 +411,7 @@ enum attempt wait_evaluate(struct request *r, struct group *g, bool last);
 void wait_arguments(const struct request *r, struct bytes v[3], char text[24]);
 bool wait_should_resend(const struct request *r, struct bytes reply);
 uint32_t wait_count(const struct group *g, int64_t requested);
-uint64_t wait_deadline(const struct node *n, int64_t timeout_ms);
+struct deadline wait_deadline(const struct node *n, int64_t timeout_ms);
 void wait_expired(struct request *r);
 
 #endif

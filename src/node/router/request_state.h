@@ -80,7 +80,7 @@ struct request_receipt {
     uint64_t attempt; /* its number among all of the origin's; 0: it needs no receipt */
     uint64_t ballot;  /* the only one under which it may run */
     uint64_t floor;   /* at the origin: the receipt is at no position up to this one */
-    uint64_t sent_at; /* when it was forwarded or executed, or its deadline if that is earlier */
+    uint64_t sent_at; /* when it was forwarded or executed */
     uint64_t boot;    /* at the leader: with `node`, the origin's process; otherwise 0 */
     uint16_t node;
     bool has_reply; /* the origin has found the receipt, or the leader has recorded the reply */
@@ -159,7 +159,6 @@ struct request_offload {
     uint64_t age;
     bool long_running; /* it must be offloaded from the event loop */
     bool expired;      /* its deadline has passed while it was with the thread pool */
-    bool extended;     /* it runs a script, and request_extend_for_script has moved its deadline */
 };
 
 /* The state of an internal request (SYNOD AWAIT) that waits at a leader for a key to be written, on

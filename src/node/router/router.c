@@ -30,7 +30,7 @@ static struct request *request_of(struct node *n, const struct router_command *c
     r->trace.report = c->report;
     r->callback.visible_position_out = c->visible_position;
     r->callback.compute_ns_out = c->compute_ns;
-    if (c->timeout_ns) request_set_deadline(r, n->now + c->timeout_ns);
+    if (c->timeout_ns) request_set_deadline(r, deadline_fixed(n->now + c->timeout_ns));
     return r;
 }
 
@@ -69,6 +69,7 @@ struct request *router_send_child(struct request *parent, const struct command *
 {
     struct request *r = request_new(parent->node);
     request_set_command(r, cmd, a, parent->caller.version);
+    request_set_deadline(r, request_deadline(parent));
     r->caller = parent->caller;
     /* a deleting parent may delete all keys and returns none */
     if (parent->fanout.deletes) r->caller.user_id = 0;

@@ -34,7 +34,7 @@ struct router_command {
      * completion callback is called. */
     uint64_t *visible_position;
     uint64_t *compute_ns; /* if not NULL, likewise receives the leader's computing time */
-    uint64_t timeout_ns;  /* 0: REQUEST_DEADLINE */
+    uint64_t timeout_ns;  /* 0: DEADLINE_BUDGET_NS */
     uint8_t db;
     uint32_t follow_epoch, user_id; /* as in struct request */
     /* The command neither waits for earlier commands of this node, nor delays later ones. */

@@ -36,19 +36,19 @@ enum attempt wait_evaluate(struct request *r, struct group *g, bool last)
     return ATTEMPT_FINISHED;
 }
 
-/* A forwarded WAIT has a timeout of at most REQUEST_DEADLINE and is then resent, so that the leader
- * does not keep requests of disconnected clients. */
+/* A forwarded WAIT has a timeout of at most DEADLINE_BUDGET_NS and is then resent, so that the
+ * leader does not keep requests of disconnected clients. */
 void wait_arguments(const struct request *r, struct bytes v[3], char text[24])
 {
-    uint64_t left = r->deadline > r->node->now ? r->deadline - r->node->now : 1;
-    uint64_t ms = (left < REQUEST_DEADLINE ? left : REQUEST_DEADLINE) / MS;
+    uint64_t left = deadline_left_ns(request_deadline(r), r->node->now, 1);
+    uint64_t ms = (left < DEADLINE_BUDGET_NS ? left : DEADLINE_BUDGET_NS) / MS;
     for (uint32_t i = 0; i < 3; i++) v[i] = r->args.v[i];
     v[2] = bytes_of(text, (size_t)snprintf(text, 24, "%llu", (unsigned long long)(ms ? ms : 1)));
 }
 
 bool wait_should_resend(const struct request *r, struct bytes reply)
 {
-    if (!r->wait.replicas || r->node->now >= r->deadline || r->abandoned ||
+    if (!r->wait.replicas || r->node->now >= request_deadline(r).at || r->abandoned ||
         (r->parent && r->parent->abandoned))
         return false;
     struct parsed_reply have = reply_parse(reply);
@@ -64,11 +64,11 @@ uint32_t wait_count(const struct group *g, int64_t requested)
     return (uint32_t)requested + 1;
 }
 
-uint64_t wait_deadline(const struct node *n, int64_t timeout_ms)
+struct deadline wait_deadline(const struct node *n, int64_t timeout_ms)
 {
     int64_t most = 1ll << 40; /* some decades; cannot overflow */
-    return timeout_ms ? n->now + (uint64_t)(timeout_ms < most ? timeout_ms : most) * MS
-                      : UINT64_MAX;
+    if (!timeout_ms) return DEADLINE_NEVER;
+    return deadline_fixed(n->now + (uint64_t)(timeout_ms < most ? timeout_ms : most) * MS);
 }
 
 /* Ends a WAIT at its deadline. The reply is 0 if the leader cannot be reached. */
@@ -77,7 +77,7 @@ void wait_expired(struct request *r)
     struct group *g = group_find(r->node, r->group);
     if (r->fanout.children) return; /* the children have the same deadline */
     uint64_t grace = WAIT_GRACE + node_cluster_allowance(r->node);
-    if (r->state == REQUEST_FORWARDED && r->node->now <= r->deadline + grace) return;
+    if (r->state == REQUEST_FORWARDED && r->node->now <= request_deadline(r).at + grace) return;
     if (r->state == REQUEST_WAITING && g && group_serves(g))
         (void)wait_evaluate(r, g, true);
     else if (r->origin.node)
@@ -107,7 +107,6 @@ struct request *request_wait_replicas(struct client *c, const struct command *cm
             continue; /* without writes, query only group 0 */
         struct request *child = fanout_child(r, g, 0, 0);
         child->wait.replicas = r->wait.replicas;
-        request_set_deadline(child, r->deadline);
     }
     mem_free(c->written.bits);
     c->written.bits = NULL;

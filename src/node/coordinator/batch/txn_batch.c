@@ -254,7 +254,7 @@ static bool may_lead(struct transaction *t)
     if (!is_eligible(t, TXN_BATCH_HEAD_ONLY) || t->eval.long_running || t->stall.locks_first)
         return false;
     transaction_plan_keys(t);
-    return t->items <= MEMBER_KEYS_MAX && t->node->now + HEAD_TIME_MIN < t->deadline &&
+    return t->items <= MEMBER_KEYS_MAX && t->node->now + HEAD_TIME_MIN < transaction_deadline(t) &&
            !txn_queue_is_blocked(t); /* P2 */
 }
 
@@ -745,7 +745,7 @@ static void member_tick(struct transaction *m)
 {
     struct transaction *t = m->batching.head;
     struct txn_batch *b = t->batching.batch;
-    bool late = !m->batching.pipelined && m->node->now > m->deadline;
+    bool late = !m->batching.pipelined && m->node->now > transaction_deadline(m);
     if (!(late || m->r->abandoned) || !is_undecided(t)) return;
     uint32_t i = index_of(b, m);
     if (m->r->abandoned) report(t, BATCH_MEMBER_HUNG_UP, 1 + i);

@@ -112,7 +112,7 @@ bool txn_pipeline_admit(struct transaction *t);
  * which its request must return. Otherwise returns NULL, also if a split has separated its keys. */
 const struct group *txn_pipeline_demote(struct transaction *t);
 /* Passes a demoted request, which its transaction has released, to the router. */
-void txn_pipeline_return(struct request *r, const struct group *g, uint64_t deadline);
+void txn_pipeline_return(struct request *r, const struct group *g);
 /* Returns the transaction of the client's next request if that is pipelined behind `t`, or NULL. */
 struct transaction *txn_pipeline_next(const struct transaction *t);
 /* Returns true if `t` is promoted and has waited so long that it must return to the router. There a

@@ -32,10 +32,10 @@ bool txn_growth_admit(struct transaction *t)
         *g = (struct txn_growth){.dbs = 1ull << r->caller.db, .bytes = r->charge.args_bytes};
     if (!(g->dbs & t->node->replicas.db_limits.limited_dbs) || r->caller.follow_epoch) return true;
     bool has_locks = t->kind == TXN_KIND_INTERACTIVE;
-    uint64_t wait_max = has_locks ? COMMIT_WAIT_MAX : REQUEST_DEADLINE / 2;
+    uint64_t wait_max = has_locks ? COMMIT_WAIT_MAX : DEADLINE_BUDGET_NS / 2;
     /* The time of a pipelined request starts only when its turn comes. */
-    bool overdue =
-        !t->batching.pipelined && t->node->now + (REQUEST_DEADLINE - wait_max) > t->deadline;
+    bool overdue = !t->batching.pipelined &&
+                   t->node->now + (DEADLINE_BUDGET_NS - wait_max) > transaction_deadline(t);
     if (!overdue && !features_admit(t->node, g->dbs, g->bytes)) return false;
     g->dbs = 0;
     return true;

@@ -62,11 +62,10 @@ const struct group *txn_pipeline_demote(struct transaction *t)
     return route_keys(t->node, r->command, &r->args, &r->slot);
 }
 
-void txn_pipeline_return(struct request *r, const struct group *g, uint64_t deadline)
+void txn_pipeline_return(struct request *r, const struct group *g)
 {
     request_release_parent(r);
     request_reset_attempt(r);
-    request_set_deadline(r, deadline);
     r->keyed = true;
     if (r->writes) client_note_write(r->client, g->id);
     client_note_pending_group(r->client, g->id);
@@ -113,11 +112,7 @@ bool txn_pipeline_admit(struct transaction *t)
     struct node *n = t->node;
     const struct client *c = t->r->client;
     if (request_turn(t->r) == ORDER_WAIT) return false;
-    if (c && !t->tries) {
-        request_renew_deadline(t->r, c);
-        if (t->deadline < t->r->deadline) t->deadline = t->r->deadline;
-        adopt_returned(t);
-    }
+    if (c && !t->tries) adopt_returned(t);
     if (!t->batching.pipelined || !c) return true;
     if (n->coordinator.stopping) return false;
     if (!client_can_take_reply(c, t->r)) {
@@ -127,7 +122,7 @@ bool txn_pipeline_admit(struct transaction *t)
     t->batching.pipelined = false;
     t->start = txn_age(n);
     t->began_at = n->now;
-    t->deadline = n->now + REQUEST_DEADLINE;
+    request_note_turn(t->r);
     return true;
 }
 

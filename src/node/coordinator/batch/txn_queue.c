@@ -243,7 +243,8 @@ static bool would_miss_deadline(const struct queue_entry *e, const struct key_qu
 {
     uint64_t needs =
         RUN_TIME_MIN + node_cluster_allowance(e->t->node) + RUN_TIME_SERVICE_TIMES * q->service_ns;
-    return e->t->node->now + (needs < RUN_TIME_MAX ? needs : RUN_TIME_MAX) > e->t->deadline;
+    return e->t->node->now + (needs < RUN_TIME_MAX ? needs : RUN_TIME_MAX) >
+           transaction_deadline(e->t);
 }
 
 /* A new FIFO inherits the service time estimate from the FIFO that its waiters come from. */
@@ -308,8 +309,8 @@ void txn_queue_leave(struct transaction *t)
 {
     struct queue_entry *e = t->queued;
     if (!e) return;
-    bool progress =
-        e->state == ENTRY_RUNNING && t->node->now < t->deadline && t->r && !t->r->abandoned;
+    bool progress = e->state == ENTRY_RUNNING && t->node->now < transaction_deadline(t) && t->r &&
+                    !t->r->abandoned;
     if (e->queue) unlink_waiter(e);
     release_all(e, progress);
     mem_free(e->key);
@@ -425,7 +426,7 @@ enum txn_admission txn_queue_admit(struct transaction *t)
     switch (e->state) {
     case ENTRY_WAITING:
         if (request_is_late(t->r) && refusal_of(e) != TXN_ADMIT_OVERLOAD) return refusal_of(e);
-        return n->now > t->deadline ? refusal_of(e) : TXN_ADMIT_WAIT;
+        return n->now > transaction_deadline(t) ? refusal_of(e) : TXN_ADMIT_WAIT;
     case ENTRY_REFUSED:
         if (n->now >= refuse_at) return refusal_of(e);
         transaction_tick_at(t, refuse_at);

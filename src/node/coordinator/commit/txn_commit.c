@@ -163,10 +163,10 @@ static uint64_t outcome_timeout_ns(const struct transaction *t)
     uint8_t phase = t->machine.phase;
     bool awaited = phase == TXN_RESOLVING || phase == TXN_CONFIRMING_ABORT || phase == TXN_APPLYING;
     if (!awaited || !t->r) return 0;
-    uint64_t until = t->deadline > t->r->deadline ? t->deadline : t->r->deadline;
+    uint64_t until = request_deadline(t->r).at;
     if (until < t->commit_until) until = t->commit_until;
     uint64_t left = until > t->node->now ? until - t->node->now : 1;
-    return left < REQUEST_DEADLINE ? left : 0;
+    return left < DEADLINE_BUDGET_NS ? left : 0;
 }
 
 static void send_as(struct transaction *t, uint32_t i, uint64_t seq, bool locks, const char *name,

@@ -306,7 +306,8 @@ static void owner_tick(struct group *g, struct lock_owner *o)
     bool lost = o->has_ended || txn_coordinator_is_lost(n, o->id);
     switch (o->state) {
     case LOCK_OPEN:
-        if (!lost && age < OPEN_TIMEOUT + node_fetch_allowance(n) + request_script_extension_ns(n))
+        if (!lost && age < OPEN_TIMEOUT + node_fetch_allowance(n) + request_script_budget_ns(n) -
+                               DEADLINE_BUDGET_NS)
             break;
         locks_abort(&g->locks, o, LOCK_LOSS_SILENCE);
         group_signal(g, WAIT_LOCK);

@@ -39,11 +39,7 @@ static void on_rows_read(void *ctx, struct parsed_reply result);
 static void read_next(struct transaction *t)
 {
     uint64_t now = t->node->now;
-    uint64_t *deadline =
-        t->kind == TXN_KIND_INTERACTIVE ? &t->interactive.wait_until : &t->deadline;
-    uint64_t renewed = now + REQUEST_DEADLINE;
-    if (t->tries < TRIES_MAX && *deadline < renewed) *deadline = renewed;
-    if (t->r->deadline < renewed) request_set_deadline(t->r, renewed);
+    if (t->tries < TRIES_MAX) request_note_turn(t->r);
     if (now >= t->interactive.keepalive_at) {
         t->interactive.keepalive_at = now + KEEPALIVE_EVERY;
         for (uint32_t i = 0; i < t->parts; i++)

@@ -198,7 +198,7 @@ static void undo_command(struct transaction *t)
 /* The last attempt leaves time for the command's own error, which tells more than a timeout. */
 static void wait_for_derived_data(struct transaction *t, const struct view *v)
 {
-    if (t->node->now + NOT_READY_MARGIN + 2 * node_txn_allowance(t->node) < t->deadline)
+    if (t->node->now + NOT_READY_MARGIN + 2 * node_txn_allowance(t->node) < transaction_deadline(t))
         return txn_eval_report(t, TXN_EVAL_RETRY);
     txn_eval_rejectf(t, FAILURE_TRYAGAIN, "%s", (const char *)v->miss.locked.data);
 }

@@ -239,9 +239,9 @@ static void reject_large_read(struct transaction *t)
 static void allow_for_fetch(struct transaction *t)
 {
     if (t->kind != TXN_KIND_COMMAND) return;
-    uint64_t wanted = t->deadline + node_cluster_allowance(t->node);
-    uint64_t latest = t->began_at + REQUEST_DEADLINE + node_fetch_allowance(t->node);
-    if (t->deadline < latest) t->deadline = wanted < latest ? wanted : latest;
+    uint64_t wanted = t->r->deadline.budget_ns + node_cluster_allowance(t->node);
+    uint64_t most = DEADLINE_BUDGET_NS + node_fetch_allowance(t->node);
+    deadline_raise(&t->r->deadline, wanted < most ? wanted : most);
 }
 
 void transaction_fetch_missing(struct transaction *t, const struct view *v)

@@ -233,8 +233,7 @@ static void start(struct txn_script *s)
     struct transaction *t = s->t;
     struct node *n = t->node;
     struct view *v = view_of(s);
-    *(t->kind == TXN_KIND_INTERACTIVE ? &t->interactive.wait_until : &t->deadline) +=
-        request_extend_for_script(t->r);
+    request_allow_for_script(t->r);
     transaction_prepare_view(t, SITE_COORDINATOR, v);
     script_engine_copy_limits(s->engine, n->scripts.engine);
     s->pause = (struct view_pause){
@@ -407,7 +406,7 @@ void transaction_script_run(struct transaction *t)
     } else if (!transaction_leader_is_unchanged(t)) {
         txn_eval_report(t, TXN_EVAL_RETRY);
     } else if (t->kind != TXN_KIND_INTERACTIVE &&
-               n->now + COMMIT_MARGIN + node_cluster_allowance(n) > t->deadline) {
+               n->now + COMMIT_MARGIN + node_cluster_allowance(n) > transaction_deadline(t)) {
         timeout_count(n, TIMEOUT_LONG);
         bool has_script = script_is_contained_in(t->r->command, &t->r->args);
         has_script ? txn_eval_rejectf(t, FAILURE_LIMIT, TEXT_DEADLINE)

@@ -1,5 +1,6 @@
 /* An attempt's request, the cause of its abort, and the text form of its id. */
 #include "node/coordinator/state/transaction.h"
+#include "node/core/rtt.h"
 
 #include <stdarg.h>
 #include <stdio.h>
@@ -7,6 +8,8 @@
 /* the bits of the id's first word that hold the incarnation */
 #define INCARNATION_MASK ((1ull << 48) - 1)
 #define CAUSE_BYTES_MAX  300
+/* The forwarding node must learn of a timeout before its own deadline passes. */
+#define FORWARDED_MARGIN (1000 * MS)
 
 void transaction_attach_request(struct transaction *t, struct request *r)
 {
@@ -15,9 +18,19 @@ void transaction_attach_request(struct transaction *t, struct request *r)
     transaction_tick_at(t, t->node->now);
 }
 
+uint64_t transaction_deadline(const struct transaction *t)
+{
+    const struct request *r = t->r;
+    if (!r) return t->expires_at;
+    uint64_t at = request_deadline(r).at;
+    if (r->origin.node) return at - FORWARDED_MARGIN - node_allowance(t->node, r->origin.node);
+    return t->kind == TXN_KIND_INTERACTIVE && t->expires_at < at ? t->expires_at : at;
+}
+
 struct request *transaction_take_request(struct transaction *t)
 {
     struct request *r = t->r;
+    if (t->kind != TXN_KIND_INTERACTIVE) t->expires_at = transaction_deadline(t);
     t->r = NULL;
     r->owner = (struct request_owner){0};
     return r;

@@ -250,7 +250,7 @@ struct txn_interactive {
     struct session *session;
     /* the current command is waiting for the client's earlier commands to finish */
     bool command_waiting;
-    uint64_t wait_until, keepalive_at;
+    uint64_t keepalive_at;
     struct buf cause; /* the latest reason to abort it (transaction_note_cause); empty: none */
     /* A command has been answered, so all later ones run at the same time, t->view->now_ms. */
     bool time_fixed;
@@ -275,7 +275,9 @@ struct transaction {
      * new attempt has taken the request over. */
     struct request *r;
     struct txn_id id;
-    uint64_t start, began_at, tried_at, deadline, begin_at, resend_at;
+    uint64_t start, began_at, tried_at, begin_at, resend_at;
+    /* The TIMEOUT of BEGIN. Other kinds keep their request's deadline here once that has left. */
+    uint64_t expires_at;
     uint64_t tried_epoch; /* node->leader_epoch at tried_at */
     /* A second deadline in ns, set when two-phase commit first sends PREPARE. The transaction times
      * out at the later of its two deadlines, so that a commit that starts late can still finish. */
@@ -384,6 +386,8 @@ static inline void transaction_free_if_over(struct transaction *t)
 
 /* Attaches request `r` to the transaction, which executes it and replies to it. `r` may be NULL. */
 void transaction_attach_request(struct transaction *t, struct request *r);
+/* Returns when the transaction times out, which follows from the deadline of its request. */
+uint64_t transaction_deadline(const struct transaction *t);
 /* Undoes transaction_attach_request, and returns the request, which must not be NULL. */
 struct request *transaction_take_request(struct transaction *t);
 /* Records why an interactive transaction is about to be aborted, as a clause that can follow

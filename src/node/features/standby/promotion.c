@@ -366,7 +366,6 @@ static void release_writes(struct node *n)
                  STARTUP_WAIT_S);
     }
     n->clients.writes_held = false;
-    n->clients.writes_released_at = n->now;
     node_schedule_tick(n, 0);
 }
 

@@ -472,7 +472,8 @@ static void finish_synced_requests(struct node *n)
     struct pubsub_bus *bus = n->pubsub.bus;
     while (!list_empty(&bus->awaiting_round)) {
         struct request *r = LIST_OF(bus->awaiting_round.next, struct request, link);
-        if (!all_acked(n, r->task.pubsub.round) && !node_due(n, r->deadline)) break;
+        if (!all_acked(n, r->task.pubsub.round) && !node_due(n, r->arrived_at + DEADLINE_BUDGET_NS))
+            break;
         if (!r->client || !subscriber_is_leaving(r->client, r->seq)) {
             finish_request(r);
             continue;
@@ -484,7 +485,8 @@ static void finish_synced_requests(struct node *n)
     }
     while (!list_empty(&bus->awaiting_delivery)) {
         struct request *r = LIST_OF(bus->awaiting_delivery.next, struct request, link);
-        if (bus->delivered_bytes < r->task.pubsub.delivered_bytes && !node_due(n, r->deadline))
+        if (bus->delivered_bytes < r->task.pubsub.delivered_bytes &&
+            !node_due(n, r->arrived_at + DEADLINE_BUDGET_NS))
             break;
         finish_request(r);
     }
