@@ -23,11 +23,13 @@
 #define RETRY_INTERVAL (3 * MILLISECOND) /* of a comparison that has met a step */
 #define SETTLE_BOUND   (60 * SECOND)
 /* A primary may first have to resume by itself, which takes 30 s. */
-#define PROMOTION_BOUND (30 * SECOND + SETTLE_BOUND)
-#define BACKLOG_MS      2000 /* a standby with more lag counts as behind */
-#define HALVINGS_MAX    8
-#define LOAD_PERIOD     (5 * SECOND)    /* between reductions of the load */
-#define WAIT_MAX        (1200 * SECOND) /* for any backlog */
+#define PROMOTION_BOUND       (30 * SECOND + SETTLE_BOUND)
+#define BACKLOG_MS            2000 /* a standby with more lag counts as behind */
+#define HALVINGS_MAX          8
+#define OVERLOAD_HALVINGS_MAX 5
+#define OVERLOAD_TIME         (600 * SECOND)
+#define LOAD_PERIOD           (5 * SECOND)    /* between reductions of the load */
+#define WAIT_MAX              (1200 * SECOND) /* for any backlog */
 
 struct run {
     struct standby_run shared; /* must be the first field */
@@ -316,14 +318,23 @@ static bool is_behind(const struct standby_run *t, const struct applier_status *
     return a && a->state.point_ms + BACKLOG_MS < newest_ms;
 }
 
+static bool keeps_overload(const struct standby_run *t)
+{
+    return t->site[0]->options.seed % 2;
+}
+
 /* A step must fit into a log entry, which may have only 48 KiB here. Large values can then arrive
- * faster than a standby applies them, or than a small backup-log-limit allows. */
+ * faster than a standby applies them, or than a small backup-log-limit allows. A standby does not
+ * slow its primary, so it can catch up only under less load. Half of the seeds first leave a slow
+ * standby overloaded for a long time, in which it must keep advancing. */
 static void reduce_excess_load(void *ctx)
 {
     struct standby_run *t = ctx;
     struct sim *primary = t->site[t->primary], *standby = t->site[!t->primary];
     bool is_excess = !standby || (!t->forced && is_behind(t, find_applier(standby)));
-    t->load_halvings += is_excess && t->load_halvings < HALVINGS_MAX;
+    bool overloads = standby && keeps_overload(t) && world_now(primary->w) < OVERLOAD_TIME;
+    t->load_halvings +=
+        is_excess && t->load_halvings < (overloads ? OVERLOAD_HALVINGS_MAX : HALVINGS_MAX);
     world_after(primary->w, LOAD_PERIOD, reduce_excess_load, t);
 }
 
@@ -345,10 +356,12 @@ static void enlarge_segments(struct sim *standby, const struct sim *primary)
     }
 }
 
-/* A backlog can need any number of steps, so each step that reduces it extends the bound. */
+/* A backlog can need any number of steps, so each step that reduces it extends the bound. Earlier
+ * steps do not excuse a standby that stands still. */
 static void await_standby(struct standby_run *t, struct sim *s, uint64_t bound, sim_condition *done)
 {
-    uint64_t began = world_now(s->w), extension = 0, steps = 0;
+    uint64_t began = world_now(s->w), advanced_at = began, extension = 0, steps = 0, seen_steps = 0;
+    uint64_t wait_max = WAIT_MAX + (keeps_overload(t) ? 2 * OVERLOAD_TIME : 0);
     int64_t point_ms = 0;
     char missing[200];
     while (!s->stop && !done(s, missing, sizeof missing)) {
@@ -361,8 +374,10 @@ static void await_standby(struct standby_run *t, struct sim *s, uint64_t bound, 
                 extension += (a->steps - steps) * step_bound_ns(standby);
             point_ms = a->state.point_ms, steps = a->steps;
         }
+        if (a && a->steps != seen_steps) seen_steps = a->steps, advanced_at = world_now(s->w);
         uint64_t waited = world_now(s->w) - began;
-        if (waited >= bound + extension || waited >= WAIT_MAX)
+        if (waited >= bound + extension || waited >= wait_max ||
+            world_now(s->w) >= advanced_at + bound)
             sim_fail(s, SIM_LIVENESS, "no progress after %u s without faults: %s",
                      (unsigned)(waited / SECOND), missing);
         world_run(s->w, world_now(s->w) + POLL_INTERVAL, &s->stop);

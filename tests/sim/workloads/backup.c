@@ -19,6 +19,7 @@
 #define POLL_INTERVAL (400 * MILLISECOND)
 /* The backup-point-interval-ms for the end of a run, longer than any heartbeat interval. */
 #define QUIET_INTERVAL_MS 1000
+#define IDLE_GROUP_BYTES  (4 * 4096ull)
 #define ALERT_BOUND       (30 * SECOND) /* see W6 */
 
 struct increment {
@@ -31,7 +32,7 @@ struct increment {
 struct counter_pair {
     char key[2][SIM_KEY_MAX];
     struct buf increments; /* an array of struct increment, in sending order */
-    enum { SENT_INCREMENT, SENT_CREATE, SENT_CONFIG } sent; /* the current request */
+    enum { SENT_INCREMENT, SENT_CREATE, SENT_INTERVAL, SENT_LIMIT } sent; /* the current request */
 };
 
 struct backup_workload {
@@ -47,7 +48,7 @@ struct backup_workload {
     int64_t lost_until_ms;
     uint64_t disk_losses, gaps; /* the numbers at the last look */
     uint64_t point_interval_ms;
-    bool is_relaxed; /* relax_settings has succeeded */
+    uint64_t lift_limit_at; /* when the small log limit ends; 0: never */
     uint64_t inspect_at;
     int64_t required_ms; /* the restore point that W4 requires */
     uint32_t damages_left;
@@ -74,26 +75,19 @@ static struct increment *increments_of(const struct counter_pair *p, size_t *cou
 /* ---- clients ---- */
 
 /* A follower learns that a mark is chosen from the next mark or heartbeat. With a short interval it
- * is therefore always an entry behind, but the final checks need all replicas at one position.
- * Each mark also takes a block of the WAL, so 32 idle groups can exceed a small log limit within
- * the longer interval. */
+ * is therefore always an entry behind, but the final checks need all replicas at one position. */
 static bool relax_settings(struct backup_workload *b, struct sim_client *c)
 {
     char value[24];
-    bool is_needed =
-        b->point_interval_ms < QUIET_INTERVAL_MS || (b->small_log_limit && !b->pool.s->standby);
-    if (c->id != 0 || b->is_relaxed || !is_needed) return false;
+    bool lifts = b->lift_limit_at && world_now(b->pool.s->w) >= b->lift_limit_at;
+    if (c->id != 0 || (!lifts && b->point_interval_ms >= QUIET_INTERVAL_MS)) return false;
     snprintf(value, sizeof value, "%d", QUIET_INTERVAL_MS);
-    b->pair[c->id].sent = SENT_CONFIG;
+    b->pair[c->id].sent = lifts ? SENT_LIMIT : SENT_INTERVAL;
     sim_client_begin(c, "CONFIG SET");
-    sim_client_put_head(c, 6);
-    sim_client_put_arg(c, "CONFIG");
-    sim_client_put_arg(c, "SET");
-    sim_client_put_arg(c, "backup-point-interval-ms");
-    sim_client_put_arg(c, value);
-    sim_client_put_arg(c, "backup-log-limit");
-    sim_client_put_arg(c, "4gb");
-    sim_client_put_end(c);
+    if (lifts)
+        SIM_PUT(c, "CONFIG", "SET", "backup-log-limit", "4gb");
+    else
+        SIM_PUT(c, "CONFIG", "SET", "backup-point-interval-ms", value);
     return true;
 }
 
@@ -125,7 +119,8 @@ static void on_result(void *ctx, struct sim_client *c, enum request_outcome how,
     struct bytes item[2];
     size_t count;
     if (how != SEEN_DONE) return;
-    if (b->pair[c->id].sent == SENT_CONFIG) b->is_relaxed = true;
+    if (b->pair[c->id].sent == SENT_INTERVAL) b->point_interval_ms = QUIET_INTERVAL_MS;
+    if (b->pair[c->id].sent == SENT_LIMIT) b->lift_limit_at = 0;
     if (b->pair[c->id].sent != SENT_INCREMENT) return;
     if (!reply_items(raw, item, 2)) return sim_client_fail_protocol(c, raw);
     struct increment *all = increments_of(&b->pair[c->id], &count);
@@ -383,6 +378,11 @@ static void add_setting(struct backup_workload *b, const char *name, uint64_t nu
     sim_add_setting(b->pool.s, name, value);
 }
 
+static uint64_t small_limit_bytes(const struct sim *s)
+{
+    return 4 * s->knobs.wal_segment_bytes;
+}
+
 static void configure_members(struct backup_workload *b, struct sim *s)
 {
     static const uint64_t point_interval_ms[] = {100, 300, 1000, 1000};
@@ -401,7 +401,7 @@ static void configure_members(struct backup_workload *b, struct sim *s)
                 full_interval_s[b->only_needed_fulls ? 3 : draw(b, 0, 3)]);
     add_setting(b, "backup-retention-seconds", (uint64_t)b->points.retention_ms / 1000);
     if (b->damages_left) add_setting(b, "backup-check-rate", 64u << 20);
-    if (b->small_log_limit) add_setting(b, "backup-log-limit", 4 * s->knobs.wal_segment_bytes);
+    if (b->small_log_limit) add_setting(b, "backup-log-limit", small_limit_bytes(s));
 }
 
 static const struct client_ops ops_table = {"backup client", 'K', next_request, on_result};
@@ -487,9 +487,16 @@ bool backup_workload_made_progress(const struct backup_workload *b, char *missin
     return false;
 }
 
+/* The mark of an idle group takes a block of the WAL, and a node keeps the marks of a few
+ * intervals. If those alone exceed the limit, each interval rightly has a gap, and W4 cannot hold.
+ * Only such a limit is lifted, after the backup has run against it for a while. */
 void backup_workload_stop_requests(struct backup_workload *b)
 {
-    if (b) b->quiet = true;
+    if (!b) return;
+    const struct sim *s = b->pool.s;
+    b->quiet = true;
+    if (b->small_log_limit && !s->standby && s->groups * IDLE_GROUP_BYTES >= small_limit_bytes(s))
+        b->lift_limit_at = world_now(s->w) + 10 * SECOND;
 }
 
 void backup_workload_check_archive(struct backup_workload *b)
