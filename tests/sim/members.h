@@ -242,6 +242,7 @@ struct sim {
      * Timeouts are based on latency_ns, which also covers the routes between zones. */
     uint64_t link_ns, latency_ns, write_ns;
     uint64_t work_left;      /* see sim_condition */
+    uint64_t served_at;      /* likewise */
     struct regions *regions; /* NULL except in SIM_REGIONS */
     struct member member[SIM_NODES_MAX];
     struct agreement agreement;

@@ -41,7 +41,9 @@
 #define LIVENESS_BOUND (10 * SECOND)
 /* Longer than LIVENESS_BOUND because a node that has not noticed a client's disconnect keeps
  * retrying that client's transaction for up to 10 s. */
-#define CLIENTS_BOUND (2 * LIVENESS_BOUND)
+#define CLIENTS_BOUND           (2 * LIVENESS_BOUND)
+#define BACKLOG_BOUND           (4 * LIVENESS_BOUND) /* see follow_slowest_client */
+#define BACKLOG_CONNECTIONS_MIN 8
 /* A job may spend five failed snapshot attempts of 10 s each, and an unresponsive node times out
  * only after 30 s. */
 #define JOBS_BOUND (12 * LIVENESS_BOUND)
@@ -387,7 +389,6 @@ static bool registers_done(struct sim *s, char *missing, size_t size)
 
 static bool lists_done(struct sim *s, char *missing, size_t size)
 {
-    s->work_left = append_backlog(s->append);
     return append_made_progress(s->append, missing, size);
 }
 
@@ -397,12 +398,9 @@ static bool general_done(struct sim *s, char *missing, size_t size)
     return general_made_progress(s->general, missing, size);
 }
 
-/* The rest of a pipeline may still alter or drop indexes. */
-static bool general_is_idle(struct sim *s, char *missing, size_t size)
+static bool general_drained(struct sim *s, char *missing, size_t size)
 {
-    snprintf(missing, size, "a general client still awaits replies");
-    s->work_left = general_open_requests(s->general);
-    return !s->work_left;
+    return general_is_drained(s->general, missing, size);
 }
 
 static bool overload_done(struct sim *s, char *missing, size_t size)
@@ -413,7 +411,6 @@ static bool overload_done(struct sim *s, char *missing, size_t size)
 
 static bool bank_done(struct sim *s, char *missing, size_t size)
 {
-    s->work_left = (bank_backlog(s->bank) << 32) + progress_open_transactions(s);
     return bank_made_progress(s->bank, missing, size);
 }
 
@@ -458,6 +455,19 @@ struct goal {
     uint64_t least, least_at; /* the least work that it has reported, and when it first did */
 };
 
+/* Only a client's own success restarts its countdown, with one exception. A client that gives up
+ * within a second leaves its pipeline behind, which must run because the connection may be only
+ * half closed (G5). During an outage, a hundred such transactions can gather on a few keys, of
+ * which a slow cluster commits three per second. Newer ones rightly time out behind them. */
+static void follow_slowest_client(struct sim *s, struct goal *g, uint64_t began)
+{
+    uint64_t now = world_now(s->w);
+    if (g->least_at < s->served_at) g->least_at = s->served_at;
+    if (now < began + regions_stretch(s, BACKLOG_BOUND) &&
+        progress_closed_transactions(s) >= BACKLOG_CONNECTIONS_MIN)
+        g->least_at = now;
+}
+
 /* Runs the world until all conditions hold, and returns NULL. If a countdown ends first, returns
  * its goal, and describes the deficit in `missing`. */
 static const struct goal *pursue(struct sim *s, uint64_t began, struct goal *goals, size_t count,
@@ -467,9 +477,11 @@ static const struct goal *pursue(struct sim *s, uint64_t began, struct goal *goa
         waits = false;
         for (struct goal *g = goals; g < goals + count && !s->stop; g++) {
             s->work_left = 0;
+            s->served_at = UINT64_MAX;
             if (g->done(s, missing, size)) continue;
             uint64_t work = s->work_left + 1, now = world_now(s->w);
             if (!g->least || work < g->least) g->least_at = g->least ? now : began, g->least = work;
+            if (s->served_at != UINT64_MAX) follow_slowest_client(s, g, began);
             if (now >= g->least_at + regions_stretch(s, g->bound)) return g;
             waits = true;
         }
@@ -497,7 +509,8 @@ static void await_clients(struct sim *s, uint64_t began)
 {
     struct goal goals[] = {{registers_done, LIVENESS_BOUND}, {bank_done, CLIENTS_BOUND},
                            {others_done, CLIENTS_BOUND},     {lists_done, CLIENTS_BOUND},
-                           {general_done, CLIENTS_BOUND},    {overload_done, CLIENTS_BOUND}};
+                           {general_done, CLIENTS_BOUND},    {overload_done, CLIENTS_BOUND},
+                           {general_drained, CLIENTS_BOUND}};
     await_all(s, began, goals, COUNT_OF(goals));
 }
 
@@ -611,7 +624,8 @@ static void phase_liveness(struct sim *s)
     sim_await(s, world_now(s->w), ERASURE_BOUND, secrets_are_erased);
     EXTENSION_FOR_EACH (sim_extensions, x) {
         if (!x->is_final || !sim_has_extension(s, x)) continue;
-        sim_await(s, world_now(s->w), CLIENTS_BOUND, general_is_idle);
+        /* The pipeline of a closed connection still runs (G5), and may alter or drop indexes. */
+        sim_await(s, world_now(s->w), CLIENTS_BOUND, progress_closed_clients_are_done);
         sim_await(s, world_now(s->w), CLIENTS_BOUND, x->is_final);
     }
     await_convergence(s);

@@ -6,7 +6,8 @@
 #include "sim/members.h"
 
 /* Returns true if it holds. Otherwise describes the deficit in `missing`, and may report the size
- * of a backlog in s->work_left. */
+ * of a backlog in s->work_left. A condition on clients instead sets s->served_at to the last
+ * success of the one that has waited longest (sim_client_waits_longest). */
 typedef bool sim_condition(struct sim *s, char *missing, size_t size);
 
 /* Draws the cluster, and creates its world and its empty disks. `standby` may be NULL. */
@@ -24,7 +25,8 @@ void sim_finish_read_only(struct sim *s);
 void sim_free(struct sim *s);
 
 /* Runs the world until `done` returns true. Fails the run once the work that is left has reached no
- * new minimum for `bound` ns, counted from the time `began` at first. */
+ * new minimum for `bound` ns, counted from the time `began` at first, or a client has had no
+ * success for that long. */
 void sim_await(struct sim *s, uint64_t began, uint64_t bound, sim_condition *done);
 
 #endif

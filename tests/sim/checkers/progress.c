@@ -9,6 +9,7 @@
 #include "ring/slot.h"
 #include "sim/checkers/majority.h"
 #include "sim/checkers/promptness.h"
+#include "sim/faults/faulty_store.h"
 #include "sim/standby.h"
 #include "sim/workloads/client.h"
 #include "sim/workloads/reply.h"
@@ -118,12 +119,18 @@ static bool flush_is_in_doubt(struct sim *s, const struct probe *probe)
            majority_awaits_flush(s, hosts, probe_slot(probe, 1));
 }
 
-/* A node that has just started holds writes for up to 10 s, until the backup shows that no standby
- * has taken over (docs/internals/standby.md). The store may be unreachable for that long. */
+/* After a whole cluster was down, only the backup can show that no standby has taken over, and
+ * writes that it accepted before would be lost (G32). A node may therefore hold writes for up to
+ * 10 s, but only while its store has a fault and all nodes of the majority have just started. */
 static bool awaits_backup_store(const struct sim *s, const struct probe *probe)
 {
     const struct node *n = s->member[probe->host].node;
-    return n->clients.writes_held && n->now - n->lifecycle.listening_at <= 10 * SECOND;
+    if (!n->clients.writes_held || !faulty_store_is_disturbed(n->config.backup_store)) return false;
+    HOST_SET_FOR_EACH (i, &probe->hosts) {
+        const struct node *other = s->member[i].node;
+        if (other->now - other->lifecycle.listening_at > 10 * SECOND) return false;
+    }
+    return true;
 }
 
 static bool probe_must_succeed(struct sim *s, const struct probe *probe, enum probe_kind kind)
@@ -404,15 +411,35 @@ void progress_free(struct progress *p)
     mem_free(p);
 }
 
-uint32_t progress_open_transactions(const struct sim *s)
+uint32_t progress_closed_transactions(const struct sim *s)
 {
     uint32_t count = 0;
     for (const struct member *m = s->member; m < s->member + s->nodes; m++) {
-        if (m->state != MEMBER_UP) continue;
-        LIST_FOR_EACH (const struct request, r, &m->node->router.requests, all)
-            count += r->client && r->state == REQUEST_RUNNING && r->group == UINT32_MAX;
+        if (m->state != MEMBER_UP || m->isolated) continue;
+        LIST_FOR_EACH (const struct client, c, &m->node->clients.all, link) {
+            const struct request *r = client_first_request(c);
+            count += c->conn->ended && r && r->owner.transaction;
+        }
     }
     return count;
+}
+
+bool progress_closed_clients_are_done(struct sim *s, char *missing, size_t size)
+{
+    uint64_t now = world_now(s->w);
+    for (const struct member *m = s->member; m < s->member + s->nodes; m++) {
+        if (m->state != MEMBER_UP || m->damaged) continue;
+        LIST_FOR_EACH (const struct client, c, &m->node->clients.all, link) {
+            if (!c->replies.count || !c->conn->ended) continue;
+            uint64_t waited = m->node->now - c->replies.advanced_at;
+            uint64_t served_at = waited < now ? now - waited : 0;
+            if (served_at >= s->served_at) continue;
+            s->served_at = served_at;
+            snprintf(missing, size, "node %u keeps %u commands of a closed connection", m->host + 1,
+                     c->replies.count);
+        }
+    }
+    return s->served_at == UINT64_MAX;
 }
 
 void progress_await_replies(struct sim *s)

@@ -22,8 +22,10 @@ uint64_t progress_bound_ns(const struct sim *s);
 /* Runs the world until each patient client has received the reply that it now awaits, or has failed
  * the run. Otherwise a hang shortly before the end of a run would go unnoticed. */
 void progress_await_replies(struct sim *s);
-/* Returns the number of clients' commands that run in several groups. A client that gives up within
- * a second leaves its pipeline behind (G5), and new transactions on its keys wait for it. */
-uint32_t progress_open_transactions(const struct sim *s);
+/* Returns the number of closed connections whose next command is a cross-group transaction. */
+uint32_t progress_closed_transactions(const struct sim *s);
+/* A sim_condition: no node still runs commands of a connection that its client has closed. Each
+ * such connection must advance by itself. */
+bool progress_closed_clients_are_done(struct sim *s, char *missing, size_t size);
 
 #endif

@@ -11,6 +11,7 @@ struct connection {
     struct faulty_store *owner;
     uint32_t host;
     uint64_t delay_max_ns; /* of one call */
+    uint64_t disturbed_until;
 };
 
 struct faulty_store {
@@ -81,8 +82,18 @@ static void set_faults(struct connection *c, struct object_faults faults, uint64
 
 static void end_faults(struct faulty_store *f)
 {
-    for (uint32_t i = 0; i < f->s->nodes; i++)
-        set_faults(&f->connection[i], (struct object_faults){0}, f->delay_max_ns);
+    for (struct connection *c = f->connection; c < f->connection + f->s->nodes; c++) {
+        /* A node reads its role with a few calls in a row. */
+        if (c->disturbed_until == UINT64_MAX)
+            c->disturbed_until = world_now(f->s->w) + 3 * c->delay_max_ns;
+        set_faults(c, (struct object_faults){0}, f->delay_max_ns);
+    }
+}
+
+bool faulty_store_is_disturbed(const struct object_store *store)
+{
+    const struct connection *c = (const struct connection *)store;
+    return world_now(c->owner->s->w) < c->disturbed_until;
 }
 
 static void begin_fault(void *ctx);
@@ -120,6 +131,7 @@ static void begin_fault(void *ctx)
         if (!everywhere && i != host) continue;
         world_log(s->w, i, "store: %s", names[kind]);
         set_faults(&f->connection[i], faults, delay_max_ns);
+        f->connection[i].disturbed_until = UINT64_MAX;
     }
     world_after(s->w, draw(f, 100, draw(f, 0, 3) ? 2000 : 8000) * MILLISECOND, end_fault, f);
 }

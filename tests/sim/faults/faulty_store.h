@@ -23,6 +23,8 @@ bool faulty_store_damage(struct faulty_store *f, uint64_t cluster);
 /* Claims the archive, as a copy of the cluster's disks does if it starts first. Returns the number
  * of the claim's index, or 0 if the claim has failed. */
 uint64_t faulty_store_intrude(struct faulty_store *f, const struct archive *archive);
+/* Returns true if a member's connection has a fault, or slow calls may still be in progress. */
+bool faulty_store_is_disturbed(const struct object_store *store);
 /* Ends all faults of the store for the rest of the run. */
 void faulty_store_heal(struct faulty_store *f);
 

@@ -73,8 +73,6 @@ void append_require_progress(struct append_workload *a)
     for (uint32_t i = 0; i < a->pool.count; i++)
         a->client[i].multi_required = a->client[i].script_required = true;
     a->percent[FEATURE_KILL] = 0;
-    a->required_time = a->time;
-    a->backlog = client_pool_open_requests(&a->pool);
     client_pool_extend_timeout(&a->pool);
 }
 
@@ -87,17 +85,12 @@ void append_require_final_reads(struct append_workload *a)
 {
     if (!a) return;
     a->final_reads = true;
-    a->required_time = a->backlog = 0;
     io_wake(a->pool.io);
-}
-
-uint32_t append_backlog(const struct append_workload *a)
-{
-    return a ? a->backlog : 0;
 }
 
 bool append_made_progress(const struct append_workload *a, char *missing, size_t size)
 {
+    bool done = true;
     for (uint32_t i = 0; a && i < a->pool.count; i++) {
         const struct list_client *t = &a->client[i];
         /* Its append in flight must enter the history, because other clients may have read it. */
@@ -105,14 +98,15 @@ bool append_made_progress(const struct append_workload *a, char *missing, size_t
         bool reads =
             a->final_reads && (in_flight || t->final_key_count || a->final_keys_assigned < a->keys);
         if (!t->multi_required && !t->script_required && !reads) continue;
+        done = false;
+        if (!sim_client_waits_longest(&a->pool.client[i])) continue;
         snprintf(missing, size, "list client %u received no successful reply to %s %s", i,
                  reads               ? "the final read of the lists"
                  : t->multi_required ? "a MULTI"
                                      : "a script",
                  a->pool.client[i].last_error);
-        return false;
     }
-    return true;
+    return done;
 }
 
 void append_check_history(struct append_workload *a)

@@ -32,9 +32,6 @@ void append_stop_requests(struct append_workload *a);
 /* Makes the clients read every list that the workload ever used, as a final check at the end of the
  * simulation. */
 void append_require_final_reads(struct append_workload *a);
-/* Returns how many requests that were open at append_require_progress have not committed. It is 0
- * again once the final reads are required. */
-uint32_t append_backlog(const struct append_workload *a);
 /* Returns true if the clients have completed the transactions and final reads that must succeed
  * after the faults end (the liveness check). Otherwise describes an outstanding one in
  * `missing`. */

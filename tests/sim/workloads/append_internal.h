@@ -146,8 +146,6 @@ struct append_workload {
     uint32_t value;            /* the last value appended to any list */
     uint32_t messages, timers; /* number of the newest message and timer; the first is 1 */
     uint64_t time;             /* logical clock that advances with every request and reply */
-    uint64_t required_time;    /* the logical time of append_require_progress */
-    uint32_t backlog;          /* see append_backlog */
     struct cycles_history *history;
     /* number of lists already assigned to a client for the final reads */
     uint32_t final_keys_assigned;

@@ -264,7 +264,6 @@ static void release_late_reads(struct append_workload *a, const struct list_requ
 static void note_progress(struct append_workload *a, struct list_client *t,
                           const struct list_request *r)
 {
-    a->backlog -= a->backlog && t->pipeline <= a->required_time;
     if (r->kind == REQ_MULTI) t->multi_required = false;
     if (r->kind == REQ_COMMAND && r->step[0].script) t->script_required = false;
     if (!r->final) return;

@@ -405,23 +405,17 @@ void bank_require_progress(struct bank *b)
 
 bool bank_made_progress(const struct bank *b, char *missing, size_t size)
 {
+    bool done = true;
     for (uint32_t i = 0; b && i < b->pool.count; i++) {
         const struct bank_client *t = &b->client[i];
         if (!t->transfer_required && !t->audit_required) continue;
+        done = false;
+        if (!sim_client_waits_longest(&b->pool.client[i])) continue;
         snprintf(missing, size, "bank client %u received no successful reply to %s %s", i,
                  request_names[t->transfer_required ? REQ_TRANSFER : REQ_AUDIT],
                  b->pool.client[i].last_error);
-        return false;
     }
-    return true;
-}
-
-uint64_t bank_backlog(const struct bank *b)
-{
-    uint64_t required = 0;
-    for (uint32_t i = 0; b && i < b->pool.count; i++)
-        required += (uint64_t)b->client[i].transfer_required + b->client[i].audit_required;
-    return required;
+    return done;
 }
 
 void bank_stop_requests(struct bank *b)

@@ -26,8 +26,6 @@ void bank_require_progress(
  * succeed after the faults end (the liveness check). Otherwise describes an outstanding request in
  * `missing`. */
 bool bank_made_progress(const struct bank *b, char *missing, size_t size);
-/* Returns the number of required transfers and audits that have not succeeded yet. */
-uint64_t bank_backlog(const struct bank *b);
 void bank_stop_requests(struct bank *b); /* Stops the clients from starting new requests. */
 
 /* Checks that a database snapshot (sim/workloads/db_snapshot.h) holds a consistent state of the

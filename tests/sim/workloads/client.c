@@ -40,8 +40,6 @@ void sim_client_put_arg(struct sim_client *c, const char *arg)
     struct sim_request *r = &c->request[c->requests - 1];
     r->has_script |=
         bytes_starts_with(bytes_str(arg), "EVAL") || bytes_starts_with(bytes_str(arg), "FCALL");
-    r->fetches_code |=
-        bytes_starts_with(bytes_str(arg), "EVALSHA") || bytes_starts_with(bytes_str(arg), "FCALL");
     r->takes_snapshot |= strcmp(arg, "SNAPSHOT") == 0;
     r->may_block |= is_one_of(arg, blocking);
     r->has_steps |= is_one_of(arg, stepwise);
@@ -206,6 +204,7 @@ void sim_client_fail_protocol(struct sim_client *c, struct bytes raw)
 
 static void sim_client_ended(struct sim_client *c, enum request_outcome how, struct bytes raw)
 {
+    if (how == SEEN_DONE) c->served_at = world_now(c->pool->s->w);
     c->pool->ops->on_result(c->pool->ctx, c, how, raw);
     c->request_name = ++c->current < c->requests ? c->request[c->current].name : NULL;
     c->first_error[0] = 0;
@@ -439,7 +438,6 @@ static void sim_client_check_deadline(struct sim_client *c, uint64_t now)
     struct sim *s = c->pool->s;
     uint64_t excused = s->member[c->node].unresponsive_ns - c->node_unresponsive_ns;
     uint64_t steps = c->request[c->current].has_steps ? 1 + s->groups : 1;
-    steps += c->request[c->current].fetches_code;
     /* the node's clock may run slow */
     uint64_t deadline = steps * REPLY_DEADLINE / (uint64_t)(1000000 - s->drift_ppm) * 1000000;
     /* A transaction fetches, and a snapshot retries, for up to 24 round trips more. A commit then
@@ -605,6 +603,14 @@ uint32_t client_pool_open_requests(const struct client_pool *pool)
     for (const struct sim_client *c = pool->client; c < pool->client + pool->count; c++)
         if (c->request_name) open += c->requests - c->current;
     return open;
+}
+
+bool sim_client_waits_longest(const struct sim_client *c)
+{
+    struct sim *s = c->pool->s;
+    if (c->served_at >= s->served_at) return false;
+    s->served_at = c->served_at;
+    return true;
 }
 
 void client_pool_extend_timeout(struct client_pool *pool)

@@ -36,7 +36,6 @@ struct sim_request {
     bool has_script, takes_snapshot;
     bool may_block; /* it has a blocking command, to which no deadline applies */
     bool has_steps; /* it has a command that visits the groups in turn, each with a new deadline */
-    bool fetches_code; /* its deadline begins once the node has the code from group 0 */
     /* If not NULL, an error that ends with this text is a script's own, whatever its code is. */
     const char *own_error_end;
     uint64_t gap_ns; /* delay after the previous request of the pipeline was sent; usually 0 */
@@ -57,8 +56,9 @@ struct sim_client {
     uint32_t aim;     /* if not 0, the next connection goes to this host minus 1 (sim_client_aim) */
     /* the same, if no other host has the part of a snapshot that the client reads */
     uint32_t sole_holder;
-    uint64_t next_at; /* time of the next request or connection attempt */
-    uint64_t sent_at; /* start of the current wait for a reply or connection, for the timeout */
+    uint64_t served_at; /* the time of the world at which a request last succeeded */
+    uint64_t next_at;   /* time of the next request or connection attempt */
+    uint64_t sent_at;   /* start of the current wait for a reply or connection, for the timeout */
     /* A description of the request that awaits its reply, for the simulator's log and failure
      * messages. NULL if there is no such request. */
     const char *request_name;
@@ -152,6 +152,9 @@ void client_pool_start(struct client_pool *pool, struct sim *s);
 void client_pool_deinit(struct client_pool *pool);
 /* Returns the number of requests that have no outcome yet. */
 uint32_t client_pool_open_requests(const struct client_pool *pool);
+/* A sim_condition calls this for each client that it still waits for, so that the success of one
+ * excuses no other. Returns true if none of the earlier ones has gone without success as long. */
+bool sim_client_waits_longest(const struct sim_client *c);
 /* Raises the simulated clients' reply timeout to 10 s, for the final phase of the simulation, in
  * which no more faults are injected. */
 void client_pool_extend_timeout(struct client_pool *pool);

@@ -591,9 +591,18 @@ void general_free(struct general *w)
     mem_free(w);
 }
 
-uint32_t general_open_requests(const struct general *w)
+bool general_is_drained(const struct general *w, char *missing, size_t size)
 {
-    return w ? client_pool_open_requests(&w->pool) : 0;
+    bool done = true;
+    for (uint32_t i = 0; w && w->quiet && i < w->pool.count; i++) {
+        const struct sim_client *c = &w->pool.client[i];
+        if (!c->request_name) continue;
+        done = false;
+        if (sim_client_waits_longest(c))
+            snprintf(missing, size, "general client %u received no successful reply %s", i,
+                     c->last_error);
+    }
+    return done;
 }
 
 void general_stop_requests(struct general *w)

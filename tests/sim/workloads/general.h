@@ -25,7 +25,7 @@ void general_require_final_reads(struct general *w);
 uint32_t general_backlog(const struct general *w);
 /* Returns true if no request is open or still required. Otherwise describes one in `missing`. */
 bool general_made_progress(const struct general *w, char *missing, size_t size);
-/* Returns the number of requests that its clients have sent, and that have no reply yet. */
-uint32_t general_open_requests(const struct general *w);
+/* Returns false while a client awaits replies after general_stop_requests (sim_condition). */
+bool general_is_drained(const struct general *w, char *missing, size_t size);
 
 #endif

@@ -117,11 +117,8 @@ static const char *audit_replica(struct member *m, uint32_t group, uint64_t *cat
     uint8_t lo[2], hi[2];
     be16_put(lo, v->slot_lo), be16_put(hi, v->slot_hi);
     (void)view_range(v, bytes_of(lo, 2), bytes_of(hi, 2), false, digest_row, &a);
-    uint32_t newest_id = 0;
-    for (struct reader r = reader_of(a.catalog.entries); catalog_next(&r, &e); newest_id = e.id)
+    for (struct reader r = reader_of(a.catalog.entries); catalog_next(&r, &e);)
         audit_index(&a, v, &e);
-    /* The pipelines of clients that have timed out may still replace indexes. That is progress. */
-    a.work_left += (uint64_t)(UINT16_MAX - (uint16_t)newest_id) << 16;
     *catalog = hash64(a.catalog.entries, 0) | 1;
     m->s->work_left = a.work_left;
     map_deinit(&a.digests);
