@@ -81,6 +81,21 @@ TEST(the_messages_of_writes_to_one_key_arrive_in_commit_order_and_none_is_lost)
     }
 }
 
+TEST(the_messages_of_a_write_do_not_take_the_slow_link_of_its_clients_node)
+{
+    struct cluster c;
+    cluster_init(&c, 3, 1, 3);
+    cluster_run(&c, 4000);
+    uint32_t leader = cluster_leader(&c, 0), origin = (leader + 1) % 3, third = (leader + 2) % 3;
+    struct client *s = subscriber(&c, third, "c");
+    world_link(c.w, origin, third)->latency_ns = 60 * MILLISECOND;
+    client_sendf(client_open(&c, origin), COUNT_AND_PUBLISH("") " 1 n");
+    cluster_run(&c, 10);
+    client_sendf(client_open(&c, leader), COUNT_AND_PUBLISH("") " 1 n");
+    expect_message(s, "1"), expect_message(s, "2");
+    cluster_deinit(&c);
+}
+
 TEST(a_message_follows_those_of_commands_that_have_finished_on_other_nodes)
 {
     struct cluster c;

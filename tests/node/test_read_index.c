@@ -760,6 +760,7 @@ TEST(a_cut_needs_the_round_of_each_group)
 {
     struct rig r;
     rig_init_cuts(&r);
+    client_check(r.reader, READ_BOTH, BOTH(0, 0)); /* the earlier index may have locked keys */
     drop_log(&r, r.leader, r.follower, true);
     client_check(r.writer, "SET {a} 1", OK);
     set_latency(&r, r.follower, r.other, 50);

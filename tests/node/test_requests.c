@@ -707,7 +707,7 @@ TEST(mixed_pipelines_of_several_connections_are_answered_promptly, CI)
     cluster_deinit(&c);
 }
 
-static void expect_scripts_to_share_commits(const char *setting)
+static void expect_scripts_to_share_commits(const char *setting, const char *script)
 {
     enum { COUNT = 400 };
     struct cluster c;
@@ -719,8 +719,7 @@ static void expect_scripts_to_share_commits(const char *setting)
     struct client *k = client_open(&c, 0);
     client_check(k, setting, "+OK\r\n");
     for (int i = 0; i < COUNT; i++) {
-        buf_printf(&text, "EVAL \"return redis.call('INCR', KEYS[1])\" 1 s%d\r\nINCR k%d\r\n", i,
-                   i);
+        buf_printf(&text, "%s 1 s%d\r\nINCR k%d\r\n", script, i, i);
         buf_printf(&expected, ":1\r\n:1\r\n");
     }
     buf_u8(&expected, 0);
@@ -733,8 +732,10 @@ static void expect_scripts_to_share_commits(const char *setting)
 
 TEST(a_pipeline_with_scripts_of_many_groups_shares_its_commits)
 {
-    expect_scripts_to_share_commits("CONFIG SET ordered-pipelines yes");
-    expect_scripts_to_share_commits("CONFIG SET ordered-pipelines no");
+    static const char writes[] = "EVAL \"return redis.call('INCR', KEYS[1])\"";
+    expect_scripts_to_share_commits("CONFIG SET ordered-pipelines yes", writes);
+    expect_scripts_to_share_commits("CONFIG SET ordered-pipelines no", writes);
+    expect_scripts_to_share_commits("CONFIG SET ordered-pipelines no", "EVAL_RO \"return 1\"");
 }
 
 /* The pipeline reaches its leader after a hand-over, and returns. The leadership then moves again
