@@ -2,6 +2,7 @@
  * flush succeeds and the WAL has only its preallocated segments, of 1 MiB each. */
 #include "cluster.h"
 
+#include "node/core/peer.h"
 #include "node/groups/groups.h"
 #include "node/replica/disk_space.h"
 #include "ring/ring.h"
@@ -245,6 +246,32 @@ TEST(a_node_that_was_full_for_a_moment_still_receives_replicas, CI)
     cluster_run(&c, 1200);
     cluster_isolate(&c, 3, false);
     cluster_run(&c, 15000);
+    client_check(k, "SYNOD SET moves-max 2", OK);
+    cluster_run(&c, 30000);
+    int replicas = 0;
+    for (uint32_t g = 0; g < 8; g++) replicas += node_group(c.member[3].node, g, &view);
+    assert_in_range(replicas, 4, 7);
+    cluster_deinit(&c);
+}
+
+/* The others see only the reports between the return of the space and the WAL's next check. */
+TEST(a_node_that_has_not_yet_noticed_its_free_space_still_receives_replicas, CI)
+{
+    struct cluster c;
+    struct node_group_view view;
+    cluster_init(&c, 3, 8, 3);
+    struct client *k = client_open(&c, 0);
+    client_check(k, "SYNOD SET moves-max 0", OK);
+    load(&c);
+    cluster_join(&c, 3, 0);
+    cluster_run(&c, 5000);
+    for (int ms = 0; ms < 500; ms++, cluster_run(&c, 1))
+        for (uint32_t i = 0; i < 3; i++) {
+            struct peer *p = node_peer(c.member[i].node, 4);
+            p->report.disk_full = true;
+            p->report.wal_space = WAL_SPACE_SCARCE;
+        }
+    cluster_run(&c, 5000);
     client_check(k, "SYNOD SET moves-max 2", OK);
     cluster_run(&c, 30000);
     int replicas = 0;

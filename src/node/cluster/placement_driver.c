@@ -25,6 +25,9 @@
 #define DOWN_AFTER        (3000 * MS) /* a node that is unreachable for this long becomes DOWN */
 /* A node that is full for this many intervals of load reports loses a replica. */
 #define RELIEVE_INTERVALS 5
+/* A WAL notices free space only once per second. Until then, its node reports that it is full
+ * together with all the space that it has regained. */
+#define FULL_CONFIRM_NS (2000 * MS)
 /* The cluster runs moves-max moves for each this many hosts, and always twice moves-max. */
 #define HOSTS_PER_MOVE    8
 #define NODES_PER_COMMAND 16 /* a round sends one more command for each this many nodes */
@@ -42,7 +45,8 @@ struct placement_driver {
     struct full_disk {
         uint64_t since;         /* or since its last replica began to leave; 0 while it has space */
         uint64_t room_bytes;    /* the least load_report_room while it was last full */
-        bool is_measured;       /* otherwise room_bytes is 0 */
+        uint64_t measured_at;   /* of the first such value; 0: none */
+        bool is_confirmed;      /* the values span FULL_CONFIRM_NS */
     } full[NODE_POSITIONS + 1]; /* by position */
     uint64_t remove_at;         /* the earliest time for the next removal of a replaced node */
     uint32_t next_group;        /* see placement_limits.first_group */
@@ -586,7 +590,8 @@ static bool is_optional(struct node *n, const struct plan *p, const struct place
 static bool refills_disk(const struct placement_driver *d, struct plan *p,
                          const struct placement_move *m)
 {
-    uint64_t full_bytes = m->add ? d->full[node_position(m->add)].room_bytes : 0;
+    const struct full_disk *f = m->add ? &d->full[node_position(m->add)] : NULL;
+    uint64_t full_bytes = f && f->is_confirmed ? f->room_bytes : 0;
     return full_bytes && planned_node(p, m->add)->room_bytes <
                              full_bytes + 2 * planned_group(p, m->group)->disk_bytes;
 }
@@ -634,8 +639,9 @@ static void watch_disks(struct placement_driver *d)
         /* A node still counts as full for a while after its space has returned. */
         if (disk_space_of_node(n, id) == WAL_SPACE_OK) continue;
         uint64_t room = load_report_room(n, id);
-        if (!f->is_measured || room < f->room_bytes) f->room_bytes = room;
-        f->is_measured = true;
+        if (!f->measured_at || room < f->room_bytes) f->room_bytes = room;
+        if (!f->measured_at) f->measured_at = n->now;
+        f->is_confirmed = n->now >= f->measured_at + FULL_CONFIRM_NS;
     }
 }
 
