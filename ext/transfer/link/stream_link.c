@@ -608,9 +608,9 @@ static bool read_anchor_sha(struct link *l, struct bytes key, const struct link_
     return true;
 }
 
-/* Does the work of trim_script at a source whose full disk rejects scripts. WATCH makes the check
- * and the trim atomic, and seldom fails because that source rejects XADD too. Returns the reply of
- * XTRIM, an error, nil if the stream has changed, or NULL if the connection must end. */
+/* Does the work of trim_script at a source of 0.13, whose full disk rejects scripts. WATCH makes
+ * the check and the trim atomic, and seldom fails because that source rejects XADD too. Returns the
+ * reply of XTRIM, an error, nil if the stream has changed, or NULL if the connection must end. */
 static const struct client_reply *trim_watched(struct link *l, struct bytes key,
                                                const struct forwarded *f, const char *count)
 {

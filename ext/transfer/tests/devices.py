@@ -171,6 +171,8 @@ def a_source_with_a_full_disk_is_trimmed_unless_its_stream_has_been_replaced(env
         def _pass(self, data, to, first):
             if f"\r\n{key}\r\n".upper().encode() in data[:32]:
                 leave_free(100), do(site, "DEL", key), add(site, key, range(1000), id_="1-*"), leave_free(2)
+            if key not in ("eval", "script"):  # a source of 0.13 rejects the script
+                data = data.replace(b"local key, at = KEYS[1], ARGV[1]", b"do return {err = 'OOM full'} end")
             super()._pass(data, to, first)
 
     centre, site = start(env, 1)[0], env.cluster(nodes=1, groups=1, log_mib=8).nodes[0]
@@ -180,7 +182,7 @@ def a_source_with_a_full_disk_is_trimmed_unless_its_stream_has_been_replaced(env
     env.cleanup(lambda: run(["umount", "--lazy", site.dir]))
     site.start("--profile", "small").cluster.wait_ready()
     user = login(env, site, "from", "u", "~*", *"+role +multi +exec +xinfo +xread +xrange +xrevrange +xtrim +eval +watch".split())
-    keys = "watch", "xtrim", "plain"  # a stream is replaced just before the command that has its name
+    keys = "eval", "script", "watch", "xtrim", "plain"  # a stream is replaced just before the command that has its name
     for key in keys:
         add(site, key, range(1000), id_="5-*")
         Link(env, site, centre, "--stream", key, "--trim-after", "1h").once()
@@ -189,7 +191,7 @@ def a_source_with_a_full_disk_is_trimmed_unless_its_stream_has_been_replaced(env
     for key in keys:
         log = Link(env, Replacing(env, site.address), centre, "--stream", key, "--trim-after", "1h", *user).once()
         left = entries(site, key)
-        expect(len(left) < 200 if key == "plain" else left and left[0][0] == b"1-0", key, len(left), log)
+        expect(len(left) < 200 if key in ("script", "plain") else left and left[0][0] == b"1-0", key, len(left), log)
 
 
 @scenario(limit=120, tag="slow")
