@@ -325,7 +325,7 @@ static void run_command(void *ctx, struct view *v)
     if (v->lifetime.kept_expired && r->site == SITE_LEADER) check_log_time(r, v);
     if (r->o->has_receipt && (v->messages.size || r->o->must_log)) check_receipt(r, v);
     if (r->group->node->wal_status.any_full) check_disk_space(r, v);
-    staged_string_close(v);
+    if (r->o->staged_string) staged_string_close(v);
     r->reply_bytes_needed = replica_reply_bytes_needed(v, before);
 }
 

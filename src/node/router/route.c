@@ -184,11 +184,11 @@ find_group(struct client *c, const struct command *cmd, const struct cmd_args *a
 {
     struct node *n = c->node;
     struct key_locator k = {.n = n, .group = -1, .slot = -1};
-    struct cmd_args request;
+    struct cmd_args request = *a;
 
     *slot = -1;
     if (cmd->flags & CMD_SYSTEM) return n->group[0]; /* the meta group stores the cluster map */
-    cmd = idempotency_unwrap(cmd, a, &request);
+    if (cmd->kind == CMD_IS_ONCE) cmd = idempotency_unwrap(cmd, a, &request);
     switch (slot_named(cmd, &request, slot)) {
     case SLOT_FOUND: return group_at_slot(n, *slot);
     case SLOT_BAD: reply_error(out, "ERR Invalid slot"); return NULL;
