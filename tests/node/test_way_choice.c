@@ -158,3 +158,23 @@ TEST(a_write_that_is_never_confirmed_counts_as_an_error)
     assert_int_equal(internal_calls(c.member[0].node, command_named("eval")).failed, 1);
     cluster_deinit(&c);
 }
+
+TEST(the_wait_of_a_blocked_client_is_neither_slow_nor_an_error)
+{
+    struct cluster c;
+    SCOPED_BUF id = {0};
+    cluster_init(&c, 1, 1, 0);
+    struct client *k = client_open(&c, 0), *leaves = client_open(&c, 0),
+                  *unblocked = client_open(&c, 0);
+    client_sendf(unblocked, "CLIENT ID\r\nBLPOP a 0");
+    (void)client_reply(unblocked, &id);
+    client_sendf(leaves, "BLPOP a 0");
+    client_check(k, "BLPOP a 2", "*-1\r\n");
+    client_close(leaves);
+    client_sendf(k, "CLIENT UNBLOCK %.*s", (int)id.size - 3, (char *)id.data + 1);
+    client_expect(k, ":1\r\n");
+    cluster_run(&c, 1000);
+    client_check(k, "SLOWLOG LEN", ":0\r\n");
+    assert_int_equal(internal_calls(c.member[0].node, command_named("blpop")).failed, 0);
+    cluster_deinit(&c);
+}

@@ -424,6 +424,8 @@ static void finish(struct blocked *b)
         b->r->command = idempotency_wrap_blocking(true, b->r->args.v);
         return dispatch_retry(b->r);
     }
+    if (failure_outcome(b->r->failure.why) < OUTCOME_DROPPED)
+        client_restart_timing(b->r->client, b->r);
     request_done(b->r); /* the reply is still the nil of the last try */
 }
 

@@ -92,7 +92,7 @@ static __attribute__((noinline)) bool note_failure(struct client *c, const struc
 static inline bool end_command(struct client *c, const struct queued_reply *a, enum failure why,
                                struct bytes reply)
 {
-    command_stats_record(c, a, reply);
+    if (why != FAILURE_POP_ABANDONED) command_stats_record(c, a, reply); /* its client has left */
     return !why || note_failure(c, a, why);
 }
 
