@@ -775,3 +775,27 @@ TEST(a_consumer_can_load_its_script_and_call_its_function_on_a_full_disk)
     expect_within(other, 1000, "FCALL f 1 b incr", "-OOM");
     cluster_deinit(&c);
 }
+
+TEST(loaded_scripts_cannot_use_up_the_reserve_for_deletes, CI)
+{
+    struct cluster c;
+    SCOPED_BUF text = {0};
+    cluster_init_large(&c, 1, 1, 1);
+    struct client *k = client_open(&c, 0);
+    for (int episode = 0; episode < 2; episode++) {
+        int loaded = 0;
+        client_check(k, "SET a 1", OK);
+        set_full(&c, 1);
+        expect_within(k, 1000, "SET b 1", "-OOM");
+        for (int i = 0; i < 20; i++) {
+            buf_clear(&text);
+            buf_printf(&text, "SCRIPT LOAD --%060000d\r\n", 100 * episode + i);
+            client_send(k, buf_bytes(&text));
+            loaded += client_reply(k, &text).data[0] == '$';
+        }
+        assert_int_equal(loaded, 8);
+        client_check(k, "DEL a", ":1\r\n");
+        set_full(&c, 0);
+    }
+    cluster_deinit(&c);
+}

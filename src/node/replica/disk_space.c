@@ -15,6 +15,7 @@ void disk_space_peer_changed(struct node *n)
         const struct peer *p = node_peer(n, i);
         n->wal_status.any_full |= p && p->report.wal_space != WAL_SPACE_OK;
     }
+    if (!n->wal_status.any_full) n->wal_status.script_bytes = 0;
     n->wal_status.changed = true;
     node_schedule_tick(n, 0);
 }

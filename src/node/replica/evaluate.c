@@ -27,6 +27,8 @@
 #define OFFLOAD_NS_MAX (10000 * MS)
 /* multiplies the size of a reply that was cut short, to estimate the whole */
 #define REPLY_GROWTH_FACTOR 8u
+/* for all scripts that are loaded while the disks are full */
+#define FULL_DISK_SCRIPT_BYTES_MAX (512u << 10)
 
 bool replica_is_offloadable_read(const struct command *cmd)
 {
@@ -267,6 +269,16 @@ static void check_muted(const struct evaluation *r, struct view *v)
     if (messages_are_deliverable(buf_bytes(&v->messages))) view_refuse(v, VIEW_CROSS_GROUP);
 }
 
+/* Consumers may have to load their scripts, but those must not use up the reserve for deletes. */
+static bool takes_too_much_space(const struct evaluation *r, const struct view *v)
+{
+    size_t *loaded = &r->group->node->wal_status.script_bytes;
+    if (r->command->kind != CMD_IS_SCRIPT_LOAD) return full_disk_rejects_effects(v);
+    if (*loaded + v->effects.size > FULL_DISK_SCRIPT_BYTES_MAX) return true;
+    *loaded += v->effects.size;
+    return false;
+}
+
 /* Applies the rules of obstacle_find to a request that is judged by its effects. */
 static __attribute__((noinline)) void check_disk_space(const struct evaluation *r, struct view *v)
 {
@@ -275,7 +287,7 @@ static __attribute__((noinline)) void check_disk_space(const struct evaluation *
     if (!full_disk_checks_effects(r->command, r->args)) return;
     if (group_rejects_deletes(g))
         view_refuse(v, VIEW_LOG_FULL);
-    else if (group_disk_is_full(g) && full_disk_rejects_effects(v))
+    else if (group_disk_is_full(g) && takes_too_much_space(r, v))
         view_refuse(v, VIEW_DISK_FULL);
     else if (group_delays_deletes(g))
         view_refuse(v, r->command->flags & CMD_SYSTEM ? VIEW_LOG_FULL : VIEW_RETRY_LATER);

@@ -7,7 +7,7 @@
 
 bool full_disk_checks_effects(const struct command *c, const struct cmd_args *a)
 {
-    /* Libraries load a script before they call it, and the store of scripts is bounded. */
+    /* Libraries load a script before they call it. The caller bounds the total. */
     if (c->kind == CMD_IS_SCRIPT_LOAD) return a->v[2].size <= ADDED_BYTES_MAX;
     return c->flags & CMD_DENYOOM && command_runs_others(c) && script_is_contained_in(c, a);
 }
