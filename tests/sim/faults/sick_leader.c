@@ -7,8 +7,9 @@
 
 #define STEP             (100 * MILLISECOND)
 #define UNNOTICED_MAX    (7 * SECOND)
-#define NEIGHBOURS_MAX   6  /* up to this many peers always exchange frequent heartbeats */
-#define HEARTBEAT_MS_MAX 50 /* slower heartbeats take longer to show the fault */
+#define FAULT_LAG_US     50000 /* the mean lag that the mildest fault causes */
+#define NEIGHBOURS_MAX   6     /* up to this many peers always exchange frequent heartbeats */
+#define HEARTBEAT_MS_MAX 50    /* slower heartbeats take longer to show the fault */
 
 /* Returns true if the other nodes are healthy, and can compare the sick one with each other. */
 static bool must_be_noticed(struct sim *s, const struct member *sick)
@@ -33,12 +34,25 @@ static bool must_be_noticed(struct sim *s, const struct member *sick)
            majority_is_connected(s, others);
 }
 
+/* A node must not get a probation for lag that its load explains, because the load would follow the
+ * leaderships. The fault cannot be distinguished from such lag while the load lasts. */
+static bool is_hidden_by_load(const struct sim *s, const struct member *sick)
+{
+    for (const struct member *m = s->member; m < s->member + s->nodes; m++) {
+        const struct peer *p = m->state == MEMBER_UP ? node_peer(m->node, sick->id) : NULL;
+        if (p && m->node->cluster.health.pauses.load_lag_us + p->report.load_lag_us >= FAULT_LAG_US)
+            return true;
+    }
+    return false;
+}
+
 static void check_probation(struct nemesis *n, const struct member *m)
 {
     struct sim *s = n->s;
     bool up = m->state == MEMBER_UP, noticed = up && m->node->cluster.health.probation.cause;
     if (noticed && n->outage.unnoticed_ns) SIM_COUNT(s, sick_leader_noticed);
     bool waits = up && !noticed && must_be_noticed(s, m);
+    if (waits && is_hidden_by_load(s, m)) return;
     n->outage.unnoticed_ns = waits ? n->outage.unnoticed_ns + STEP : 0;
     if (n->outage.unnoticed_ns > UNNOTICED_MAX)
         sim_fail(s, SIM_LIVENESS, "node %u has been sick for %u ms, but is not on probation",
