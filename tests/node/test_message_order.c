@@ -402,3 +402,17 @@ TEST(a_silent_script_behind_a_publish_needs_no_transaction_after_the_upgrade)
         cluster_deinit(&c);
     }
 }
+
+TEST(a_long_script_does_not_overtake_a_publish_that_takes_a_slow_link)
+{
+    struct cluster c;
+    cluster_init(&c, 3, 1, 3);
+    cluster_run(&c, 4000);
+    uint32_t leader = cluster_leader(&c, 0), origin = (leader + 1) % 3, third = (leader + 2) % 3;
+    struct client *s = subscriber(&c, third, "c");
+    world_link(c.w, origin, third)->latency_ns = 100 * MILLISECOND;
+    internal_set_inline_ns(c.member[leader].node, 1);
+    client_sendf(client_open(&c, origin), "PUBLISH c 0\r\n" COUNT_AND_PUBLISH("") " 1 n");
+    expect_message(s, "0"), expect_message(s, "1");
+    cluster_deinit(&c);
+}
