@@ -425,14 +425,24 @@ static void check_healthy(struct general *w, const struct sim_client *c,
              (const char *)text.data);
 }
 
+/* A standby's groups take over the time of its primary, and so the error of the primary's clocks.
+ */
+static int64_t deadline_tolerance_ms(const struct sim *s)
+{
+    int64_t own_ms = wrong_clocks_tolerance_ms(s->wrong_clocks);
+    const struct sim *other = sim_may_be_standby(s) ? s->standby->site[!s->site] : NULL;
+    if (!other || (!s->site && !s->standby->changes)) return own_ms;
+    int64_t other_ms = wrong_clocks_tolerance_ms(other->wrong_clocks);
+    return own_ms > other_ms ? own_ms : other_ms;
+}
+
 static void on_token_result(struct general *w, struct serial_request *r, struct bytes raw)
 {
     struct sim *s = w->pool.s;
     bool is_refused = bytes_starts_with(raw, "OOM idempotency tokens");
     bool is_late = bytes_starts_with(raw, "ERR the idempotency token has expired");
     int64_t now_ms = WORLD_EPOCH_MS + (int64_t)(world_now(s->w) / MILLISECOND);
-    if (is_late &&
-        (!r->deadline_ms || now_ms + wrong_clocks_tolerance_ms(s->wrong_clocks) < r->deadline_ms))
+    if (is_late && (!r->deadline_ms || now_ms + deadline_tolerance_ms(s) < r->deadline_ms))
         sim_fail(s, SIM_MODEL, "the token general%u has expired early", r->id);
     if (is_refused && !w->history->limits_tokens)
         sim_fail(s, SIM_MODEL, "the token general%u was refused far below the limit", r->id);
