@@ -540,7 +540,8 @@ static void transaction_tick(struct timer *a)
      * released. */
     bool early = t->machine.phase <= TXN_VALIDATING_READERS;
     bool late = n->now > gives_up_at(t) || (early && t->r && t->r->abandoned);
-    if (t->stage < TXN_STAGE_RUNNING) {
+    bool was_waiting = t->stage < TXN_STAGE_RUNNING;
+    if (was_waiting) {
         check_scan_backoff(t);
         if (t->stage != TXN_STAGE_MEMBER && n->now >= t->begin_at &&
             (t->kind == TXN_KIND_LEADER_SCRIPT || txn_pipeline_admit(t)))
@@ -556,8 +557,10 @@ static void transaction_tick(struct timer *a)
     txn_queue_check_blocked(t);
     transaction_stall_tick(t);
     uint64_t deadline = gives_up_at(t);
-    if (t->stage < TXN_STAGE_RUNNING && n->now > deadline)
-        transaction_tick_at(t, n->now + TURN_CHECK_INTERVAL);
+    /* An attempt that began after its deadline must end too. A leader's locks need no network, and
+     * the forwarding node waits for less than a second. */
+    uint64_t interval = t->kind == TXN_KIND_LEADER_SCRIPT ? TICK : TURN_CHECK_INTERVAL;
+    if (was_waiting && n->now > deadline) transaction_tick_at(t, n->now + interval);
     const uint64_t times[] = {t->begin_at, t->resend_at, deadline + 1, t->interactive.keepalive_at};
     for (size_t i = 0; i < COUNT_OF(times); i++)
         if (times[i] > n->now) transaction_tick_at(t, times[i]);
