@@ -41,6 +41,7 @@ def a_node_that_does_not_run_is_started(env, advice):
 @remedy("node-down", tag="slow", real_timers=True)
 def a_replaced_host_is_removed_with_the_printed_command(env, advice):
     c = env.cluster(groups=1, log_mib=8, spares=1).up()
+    until(30, "the cluster map is written", lambda: c.nodes[0].status()["cluster"]["epoch"])
     c.nodes[2].pause()  # like a machine that is gone, it rejects no connection
     c.joined(c.newcomer(c.nodes[0]).start())
     advice.expect(c.nodes[0], "If the host is gone")
