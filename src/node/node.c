@@ -283,6 +283,41 @@ static void drop_unserved_ports(struct node *n)
     memset(n->config.sentinel_port, 0, sizeof n->config.sentinel_port);
 }
 
+static void init_lists(struct node *n)
+{
+    list_init(&n->clients.all);
+    list_init(&n->clients.with_replies);
+    list_init(&n->router.requests);
+    list_init(&n->router.parked);
+    list_init(&n->router.spares);
+    list_init(&n->router.evaluated);
+    list_init(&n->router.credit_waiters);
+    list_init(&n->router.inquiries);
+    list_init(&n->router.in_doubt);
+    list_init(&n->memory.waiting[0]);
+    list_init(&n->memory.waiting[1]);
+    list_init(&n->memory.waiting_with_locks);
+    list_init(&n->memory.running[0]);
+    list_init(&n->memory.running[1]);
+    list_init(&n->replicas.learns);
+    list_init(&n->replicas.reads);
+    list_init(&n->replicas.batching_groups);
+    list_init(&n->cluster.join_requests);
+    list_init(&n->cluster.handshake.pending);
+    list_init(&n->access.monitors);
+    list_init(&n->frontend.http_clients);
+    list_init(&n->replicas.traces);
+    list_init(&n->transport.with_output);
+    list_init(&n->coordinator.txns);
+    list_init(&n->coordinator.publishing);
+    list_init(&n->coordinator.scripts.spares);
+    list_init(&n->slice.waiting);
+    list_init(&n->coordinator.db_snapshots);
+    list_init(&n->coordinator.snapshot_opens);
+    list_init(&n->frontend.setting_changes);
+    list_init(&n->frontend.digests);
+}
+
 static struct node *node_alloc(struct io *io, const struct node_config *config)
 {
     struct node *n = mem_zalloc(sizeof *n);
@@ -301,38 +336,9 @@ static struct node *node_alloc(struct io *io, const struct node_config *config)
     snprintf(n->advertised.peer, sizeof n->advertised.peer, "%s", config->peer);
     snprintf(n->advertised.http, sizeof n->advertised.http, "%s", config->http ? config->http : "");
     snprintf(n->advertised.zone, sizeof n->advertised.zone, "%s", config->zone ? config->zone : "");
-    list_init(&n->clients.all);
-    list_init(&n->clients.with_replies);
-    list_init(&n->router.requests);
-    list_init(&n->router.parked);
-    list_init(&n->router.spares);
-    list_init(&n->router.evaluated);
-    list_init(&n->router.credit_waiters);
-    list_init(&n->router.inquiries);
-    list_init(&n->router.in_doubt);
+    init_lists(n);
     receipts_init(n);
-    list_init(&n->memory.waiting[0]);
-    list_init(&n->memory.waiting[1]);
-    list_init(&n->memory.waiting_with_locks);
-    list_init(&n->memory.running[0]);
-    list_init(&n->memory.running[1]);
-    list_init(&n->replicas.learns);
-    list_init(&n->replicas.reads);
-    list_init(&n->replicas.batching_groups);
-    list_init(&n->cluster.join_requests);
-    list_init(&n->cluster.handshake.pending);
-    list_init(&n->access.monitors);
-    list_init(&n->frontend.http_clients);
-    list_init(&n->replicas.traces);
-    list_init(&n->transport.with_output);
-    list_init(&n->coordinator.txns);
-    list_init(&n->coordinator.publishing);
     txn_pools_init(n);
-    list_init(&n->coordinator.scripts.spares);
-    list_init(&n->slice.waiting);
-    list_init(&n->coordinator.db_snapshots);
-    list_init(&n->coordinator.snapshot_opens);
-    list_init(&n->frontend.setting_changes);
     n->loop.tick_timer.fire = node_on_timer;
     n->router.deadline_timer.fire = request_check_deadlines;
     view_init(&n->view);
@@ -348,7 +354,6 @@ static struct node *node_alloc(struct io *io, const struct node_config *config)
     n->command_stats.traffic = mem_zalloc(sizeof *n->command_stats.traffic);
     if (config->fork_server_program) n->fork_server = fork_server_new(config->fork_server_program);
     restore_init(n);
-    list_init(&n->frontend.digests);
     scrub_init(n);
     expiry_init(n);
     shadows_init(n);

@@ -211,6 +211,20 @@ static bool protocol_differs(const struct node *n, const struct wire_hello *h, c
     return true;
 }
 
+static void record_hello(const struct node *n, struct peer *p, const struct wire_hello *h)
+{
+    if (h->receiver_disk == n->identity.disk) p->knows_my_disk = true;
+    p->incarnation = h->incarnation;
+    p->cluster_version = h->cluster_version;
+    buf_clear(&p->options);
+    buf_append_bytes(&p->options, h->options);
+    if (h->peer.size) copy_text(p->address, sizeof p->address, h->peer);
+    copy_text(p->client, sizeof p->client, h->client);
+    memcpy(p->sentinel_port, h->sentinel_port, sizeof p->sentinel_port);
+    copy_text(p->http, sizeof p->http, h->http);
+    copy_text(p->zone, sizeof p->zone, h->zone);
+}
+
 /* Validates a HELLO and returns its peer. Returns NULL if the connection must be closed; any
  * rejection has been written to it. */
 static struct peer *hello_check(struct node *n, struct io_conn *c, const struct wire_hello *h)
@@ -273,16 +287,7 @@ static struct peer *hello_check(struct node *n, struct io_conn *c, const struct 
         return NULL;
     }
     rollback_record_peer(n, p, h, disk_of(n, p->id));
-    if (h->receiver_disk == n->identity.disk) p->knows_my_disk = true;
-    p->incarnation = h->incarnation;
-    p->cluster_version = h->cluster_version;
-    buf_clear(&p->options);
-    buf_append_bytes(&p->options, h->options);
-    if (h->peer.size) copy_text(p->address, sizeof p->address, h->peer);
-    copy_text(p->client, sizeof p->client, h->client);
-    memcpy(p->sentinel_port, h->sentinel_port, sizeof p->sentinel_port);
-    copy_text(p->http, sizeof p->http, h->http);
-    copy_text(p->zone, sizeof p->zone, h->zone);
+    record_hello(n, p, h);
     return p;
 }
 
@@ -397,13 +402,20 @@ static bool on_feature_frame(struct peer *p, uint8_t type, struct bytes payload)
     return false;
 }
 
+static void on_heartbeat_reply(struct node *n, struct peer *p, struct bytes payload)
+{
+    struct lease_reply lease_reply;
+    if (!n->lifecycle.active || !wire_get_heartbeat_reply(payload, &lease_reply)) return;
+    lease_on_reply(&n->leases, p->id, &lease_reply, io_now(n->io));
+    pace_on_echo(p, lease_reply.t_send);
+    sickness_on_echo(p, lease_reply.t_send);
+}
+
 /* Dispatches one frame. `whole` is the shared buffer that contains the payload if a reference to it
  * may be kept, otherwise NULL. Returns false if the connection must be closed. */
 static bool on_frame(struct node *n, struct peer *p, struct io_conn *c, uint8_t type,
                      struct bytes payload, struct shared_buf *whole)
 {
-    struct lease_reply lease_reply;
-
     switch (type) {
     case WIRE_HEARTBEAT:
         if (n->lifecycle.active && node_is_silent(n, p->id))
@@ -412,12 +424,7 @@ static bool on_frame(struct node *n, struct peer *p, struct io_conn *c, uint8_t 
             ring_catch_up_with(p);
         heartbeat_on_frame(p, payload);
         return true;
-    case WIRE_HEARTBEAT_REPLY:
-        if (!n->lifecycle.active || !wire_get_heartbeat_reply(payload, &lease_reply)) return true;
-        lease_on_reply(&n->leases, p->id, &lease_reply, io_now(n->io));
-        pace_on_echo(p, lease_reply.t_send);
-        sickness_on_echo(p, lease_reply.t_send);
-        return true;
+    case WIRE_HEARTBEAT_REPLY: on_heartbeat_reply(n, p, payload); return true;
     case WIRE_STATE: on_state(n, p, payload); return true;
     case WIRE_PAXOS: on_paxos(n, p, payload, whole); return true;
     case WIRE_ATTACHMENT:
