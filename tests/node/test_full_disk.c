@@ -735,6 +735,7 @@ TEST(a_full_disk_checks_a_script_by_its_effects)
         {"for i = 1, 2e6 do end r('rpush', 'a', 1)", false},
         {"r('lpop', 'a') redis.pcall('set', 'c', ('x'):rep(200))", false},
         {"r('set', 'd', ('y'):rep(69000))", false},
+        {"r('set', 'd', ('y'):rep(50000))", false},
     };
     for (uint32_t groups = 1; groups <= 4; groups += 3) {
         struct cluster c;

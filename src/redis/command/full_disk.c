@@ -3,7 +3,8 @@
 #include "redis/command/script.h"
 #include "shard/effects.h"
 
-#define ADDED_BYTES_MAX (64u << 10)
+#define ADDED_BYTES_MAX   (64u << 10)
+#define SMALL_WRITE_BYTES 256 /* takes no more of the log than a delete may */
 
 bool full_disk_checks_effects(const struct command *c, const struct cmd_args *a)
 {
@@ -26,5 +27,6 @@ bool full_disk_rejects_effects(const struct view *v)
     struct reader r = reader_of(buf_bytes(&v->effects));
     for (struct effect e; effects_next(&r, &e) == 1;)
         if (e.op == EFFECT_COUNT) growth_bytes += e.bytes;
-    return growth_bytes >= 0;
+    /* An overwrite that shrinks a value slightly still logs all of it, and can be repeated. */
+    return growth_bytes + (v->added > SMALL_WRITE_BYTES ? (int64_t)v->added : 0) >= 0;
 }
