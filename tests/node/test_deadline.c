@@ -156,3 +156,14 @@ TEST(client_pause_does_not_count_toward_the_deadline)
     assert_in_range(time_reply(k), 14500, 16500);
     cluster_deinit(&c);
 }
+
+TEST(a_blocking_pop_with_a_token_gets_no_second_deadline)
+{
+    struct cluster c;
+    cluster_init(&c, 1, 1, 1);
+    struct client *k = client_open(&c, 0);
+    (void)lock_key(&c, 0, "a");
+    client_sendf(k, "IDEMPOTENT t BLPOP a 1");
+    assert_in_range(time_reply(k), 8500, 11500);
+    cluster_deinit(&c);
+}

@@ -46,6 +46,9 @@
 #define TOKEN_CHECK_NS      (1000 * MS) /* how often a waiting command looks for its token */
 #define STREAM_ID_BYTES_MAX 44          /* a stream id as text, "ms-seq" */
 
+/* The time since a command's timeout counts toward the deadline for storing its nil, up to this. */
+#define LATE_NS_MAX (DEADLINE_BUDGET_NS - 2 * DEADLINE_ATTEMPT_NS)
+
 struct group_wait { /* the SYNOD AWAIT for one group */
     struct blocked *b;
     uint32_t group;
@@ -380,7 +383,7 @@ static void retry_command(struct blocked *b, struct bytes key)
     stop_waiting(b);
     if (one) narrow(b, buf_bytes(&copy));
     cancel_if_ended(b);
-    dispatch_retry(r);
+    dispatch_retry(r, r->node->now);
 }
 
 struct choice {
@@ -422,7 +425,8 @@ static void finish(struct blocked *b)
     if (has_token(b->r) && !b->r->failure.why) {
         /* Without a stored nil, a delayed copy could take an item that no client receives. */
         b->r->command = idempotency_wrap_blocking(true, b->r->args.v);
-        return dispatch_retry(b->r);
+        uint64_t now = b->r->node->now, late_ns = now > b->deadline ? now - b->deadline : 0;
+        return dispatch_retry(b->r, now - (late_ns < LATE_NS_MAX ? late_ns : LATE_NS_MAX));
     }
     if (failure_outcome(b->r->failure.why) < OUTCOME_DROPPED)
         client_restart_timing(b->r->client, b->r);
@@ -570,7 +574,8 @@ static bool transient_error_to_nil(struct request *r)
     return true;
 }
 
-/* Returns true if the try has found no data. With a token, a nil is a stored reply and is final. */
+/* Returns true if the try has found no data. With a token, such a try replies 0, because a nil is a
+ * stored reply and is final. */
 static bool found_nothing(struct request *r)
 {
     if (has_token(r)) return request_result(r).type == REPLY_TYPE_INTEGER;

@@ -370,13 +370,13 @@ void dispatch_publish(struct client *c, const struct command *cmd, const struct 
     request_done(r);
 }
 
-void dispatch_retry(struct request *r)
+void dispatch_retry(struct request *r, uint64_t since)
 {
     struct node *n = r->node;
     const struct group *g = route_keys(n, r->command, &r->args, &r->slot);
     client_restart_timing(r->client, r);
     request_reset_attempt(r);
-    request_set_deadline(r, deadline_start(n->now));
+    request_set_deadline(r, deadline_start(since));
     request_set_parked(r, false);
     if (!g) {
         txn_from_request(r);

@@ -386,8 +386,9 @@ void dispatch_routed(struct client *c, const struct command *cmd, const struct c
  * group. */
 void dispatch_publish(struct client *c, const struct command *cmd, const struct cmd_args *a);
 /* Runs a client's blocking command, such as BLPOP, again from the start, after a write to one of
- * its keys woke it. The request must be neither queued nor in flight. */
-void dispatch_retry(struct request *r);
+ * its keys woke it. The request must be neither queued nor in flight. Its deadline counts from the
+ * monotonic time `since`. */
+void dispatch_retry(struct request *r, uint64_t since);
 /* Like dispatch_routed, but first finds the group. Writes routing errors to `out`. */
 void dispatch_keyed(struct client *c, const struct command *cmd, const struct cmd_args *a,
                     bool traced, struct reply *out);
