@@ -184,3 +184,21 @@ TEST(tracking_modes_and_acl_rules_select_the_invalidations)
     client_expect(in, INVALIDATE("a"));
     cluster_deinit(&c);
 }
+
+TEST(the_invalidations_behind_a_blocked_read_are_bounded)
+{
+    struct cluster c;
+    SCOPED_BUF reply = {0};
+    cluster_init(&c, 1, 1, 1);
+    struct client *k = tracker(&c, 0, "BCAST PREFIX k"), *writer = client_open(&c, 0);
+    client_sendf(k, "XREAD BLOCK 0 STREAMS s $");
+    cluster_run(&c, 100);
+    for (int i = 0; i < 300; i++) {
+        client_sendf(writer, "SET k%01000d 1", i), client_expect(writer, OK);
+        assert_int_equal(client_reply(k, &reply).data[0], '>');
+    }
+    expect_success(writer, "XADD s * f v");
+    assert_int_equal(client_reply(k, &reply).data[0], '%');
+    client_expect(k, FLUSH);
+    cluster_deinit(&c);
+}

@@ -7,7 +7,8 @@
  * A node records which of its clients read which key, before the read runs. An invalidation waits
  * only for the replies to the reads of its key, so it passes the reply to the client's own write.
  * A write between two reads of a pipeline is invalidated twice: the first value must be gone before
- * the write's reply, and the second is no longer tracked.
+ * the write's reply, and the second is no longer tracked. Only the first and the last read are
+ * recorded, so the values of the reads between them are invalidated after the last one.
  *
  * A node cannot forward invalidations that it does not receive. While any other node is
  * unreachable, it therefore invalidates its clients' whole caches once a second. */
@@ -23,6 +24,7 @@
 #define BUDGET_DIVISOR    8            /* which also has at most this part of the memory budget */
 #define EVICT_MAX         10000        /* keys per loop iteration */
 #define FLUSH_INTERVAL_NS (1000 * MS)
+#define HELD_BYTES_MAX    (256u << 10) /* of the invalidations that wait for one reply */
 
 /* The sequence numbers that follow the replies to a client's first and last read of a key. */
 struct reads {
@@ -92,6 +94,11 @@ static void push_batch_at(struct tracker *t, uint64_t seq)
     if (!held) map_put(&t->held, seq, held = mem_zalloc(sizeof *held));
     t->held_bytes -= held->size;
     put_invalidation((struct reply){held, 3}, t->batched, buf_bytes(&t->batch));
+    if (held->size >
+        HELD_BYTES_MAX) { /* XREAD may block for days, so invalidate all keys instead */
+        buf_clear(held);
+        put_invalidation((struct reply){held, 3}, 0, (struct bytes){0});
+    }
     t->held_bytes += held->size;
 }
 
