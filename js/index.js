@@ -52,7 +52,7 @@ class Client extends Commands {
     }
     const blockMs = blockingMs(withoutToken(words));
     return this._runOnce(words[0], (connection, prefix) => connection.send([...prefix, ...words],
-      blockMs), [words], blockMs > 0);
+      blockMs), [words], blockMs > 0 ? blockMs : 0);
   }
 
   // Applies the commands with MULTI and EXEC, and resolves to their replies.
@@ -64,7 +64,8 @@ class Client extends Commands {
 
   // Resolves to request(connection, prefix). The prefix has a token if the commands need and accept
   // one. A blocking command gets none, because a token limits the size of its item.
-  async _runOnce(name, request, commands, blocks = false) {
+  async _runOnce(name, request, commands, blockMs = 0) {
+    const blocks = blockMs > 0;
     // A second XREAD would miss the entries that have arrived since its `$`.
     const repeatable = commands.every((words) => REPEATABLE.has(words[0])
       && !(blocks && withoutToken(words)[0] === "XREAD"));
@@ -77,7 +78,7 @@ class Client extends Commands {
       }
     }
     return this._pool.run(new Retries(name, this._retryMs), (c) => request(c, []),
-      { repeatable, exclusive: blocks });
+      { repeatable, exclusive: blocks, blockMs });
   }
 
   multi(commands) { return new Pipeline(this, commands); }

@@ -83,6 +83,9 @@ class Retries {
 
   get ageMs() { return performance.now() - this.#startedAt; }
 
+  // Does not count the time for which a blocking command has waited for data.
+  exclude(waitedMs) { this.#startedAt += waitedMs; }
+
   unknown(cause) {
     return new OutcomeUnknown(`${this.name} may or may not have been applied; read its keys before `
       + `you repeat it (last error: ${cause.message})`, { cause });
@@ -275,11 +278,12 @@ class Pool {
 
   // Resolves to request(connection), with retries. A request that is not `repeatable` is retried
   // only while it certainly was not applied.
-  async run(retries, request, { repeatable = true, exclusive = false } = {}) {
+  async run(retries, request, { repeatable = true, exclusive = false, blockMs = 0 } = {}) {
     for (;;) {
-      let connection;
+      let connection, sentAt;
       try {
         connection = await this.take(exclusive);
+        sentAt = performance.now();
         const reply = await request(connection);
         this.giveBack(connection);
         return reply;
@@ -290,6 +294,7 @@ class Pool {
           retries.uncertain = true;
           if (!repeatable) throw retries.unknown(error);
         }
+        if (sentAt && repeatable) retries.exclude(Math.min(performance.now() - sentAt, blockMs));
         await retries.pause(error);
       }
     }

@@ -74,14 +74,14 @@ class Client(Commands):
             return self._codec.parse_response(connection, args[0], **options)
         # A second XREAD would miss the entries that have arrived since its `$`.
         repeatable = words[0] in REPEATABLE and not (block_s and without_token(words)[0] == "XREAD")
-        return self._run_once(words[0], request, repeatable, blocks=block_s > 0)
+        return self._run_once(words[0], request, repeatable, block_s)
 
-    def _run_once(self, name, request, repeatable, blocks=False):
+    def _run_once(self, name, request, repeatable, block_s=0):
         """Returns request(connection, prefix). The prefix has a token if the request needs and
         accepts one. A blocking command gets none, because a token limits the size of its item.
         """
         retries = Retries(name, self.retry_s)
-        if not repeatable and name != "PUBLISH" and not blocks:
+        if not repeatable and name != "PUBLISH" and not block_s:
             token = Token(self)
             try:
                 return self._pool.run(retries, lambda c: request(c, token.words(retries.uncertain)))
@@ -89,7 +89,7 @@ class Client(Commands):
                 if not TOKEN_REJECTED.search(str(error)):
                     raise
             retries = Retries(name, self.retry_s)
-        return self._pool.run(retries, lambda c: request(c, ()), repeatable)
+        return self._pool.run(retries, lambda c: request(c, ()), repeatable, block_s)
 
     def pipeline(self, transaction=True):
         """Returns a Pipeline. It is atomic even with transaction=False, because one token must

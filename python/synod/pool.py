@@ -102,6 +102,10 @@ class Retries:
     def age_s(self):
         return now_s() - self._started
 
+    def exclude(self, waited_s):
+        """Does not count the time for which a blocking command has waited for data."""
+        self._started += waited_s
+
     def unknown(self, error):
         return OutcomeUnknown(f"{self.name} may or may not have been applied; read its keys before "
                               f"you repeat it (last error: {error})")
@@ -183,14 +187,15 @@ class Pool:
         if error and blames_node(error, retries):
             self._leave(connection.address)
 
-    def run(self, retries, request, repeatable=True):
+    def run(self, retries, request, repeatable=True, block_s=0):
         """Returns request(connection), with retries. A request that is not `repeatable` is retried
-        only while it certainly was not applied.
+        only while it certainly was not applied. It may wait `block_s` for data.
         """
         while True:
             connection = None
             try:
                 connection = self.take()
+                sent_s = now_s()
                 reply = request(connection)
             except BaseException as error:
                 if connection:
@@ -203,6 +208,8 @@ class Pool:
                     retries.uncertain = True
                     if not repeatable:
                         raise retries.unknown(error) from error
+                if connection and repeatable:
+                    retries.exclude(min(now_s() - sent_s, block_s))
                 retries.pause(error)
             else:
                 self.give_back(connection)

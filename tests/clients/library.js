@@ -54,8 +54,10 @@ const checks = {
     await fault("lose-reply:BLPOP");
     await rejects(db.blpop("list", 1), OutcomeUnknown);
     await fault("lose-reply:BLPOP");
-    const once = db.call("IDEMPOTENT", "pop", "PX", 60000, "BLPOP", "list", 0);
+    const once = using(new Client(url, { retryMs: 3000 }),
+      (c) => c.call("IDEMPOTENT", "pop", "PX", 60000, "BLPOP", "list", 0));
     while (!(await db.info("clients")).includes("blocked_clients:1")) await sleep(10);
+    await sleep(3200); // longer than the retries last
     await db.rpush("list", "c", "d");
     equal(await once, ["list", "c"]);
   },

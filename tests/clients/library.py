@@ -67,9 +67,13 @@ def a_blocking_command_waits():
     db.rpush("list", "b")
     fault("lose-reply:BLPOP")
     raises(synod.OutcomeUnknown, "BLPOP", db.blpop, "list", 1)
-    db.rpush("list", "c", "d")
     fault("lose-reply:BLPOP")
-    equal(db.execute_command("IDEMPOTENT", "pop", "BLPOP", "list", 0), ["list", "c"])
+    worker = synod.Client(URL, retry_s=3, decode_responses=True)
+    with ThreadPoolExecutor(1) as pool:
+        popped = pool.submit(worker.execute_command, "IDEMPOTENT", "pop", "BLPOP", "list", 0)
+        time.sleep(3.2)  # longer than the retries last
+        db.rpush("list", "c", "d")
+    equal(popped.result(), ["list", "c"])
 
 
 @check
