@@ -621,7 +621,7 @@ TEST(a_refused_write_does_not_keep_a_lost_write_before_it_from_being_resent)
     inject(&f, CUT_FROM_GROUP);
     client_sendf(f.k, "INCR b\r\nIDEMPOTENT t PXAT 1 INCR x");
     client_expect(f.k, ":1\r\n");
-    expect_prefix(f.k, "-");
+    expect_prefix(f.k, "-ERR the idempotency token has expired");
     cluster_deinit(&f.c);
 }
 
@@ -748,6 +748,6 @@ TEST(a_refused_write_does_not_overtake_a_large_reply)
     client_sendf(f.k, "GETEX b\r\nIDEMPOTENT t PXAT 1 INCR x");
     kill_leader_soon(&f);
     expect_prefix(f.k, "$200000\r\n");
-    expect_prefix(f.k, "-");
+    expect_prefix(f.k, "-ERR the idempotency token has expired");
     cluster_deinit(&f.c);
 }

@@ -703,7 +703,9 @@ TEST(a_waiting_command_with_a_token_takes_nothing_after_a_close_or_the_loss_of_i
     cluster_run(&c, 500);
     client_close(gone);
     client_check(admin, "ACL SETUSER ann resetkeys", "+OK\r\n");
-    client_check(admin, "RPUSH a x y\r\nLLEN a", ":2\r\n:2\r\n");
+    client_check(admin, "RPUSH a x y", ":2\r\n");
+    cluster_run(&c, 500);
+    client_check(admin, "LLEN a", ":2\r\n");
     client_check(admin, "IDEMPOTENT t BLPOP a 0", POPPED("x"));
     cluster_deinit(&c);
 }
