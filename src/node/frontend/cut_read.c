@@ -176,7 +176,7 @@ static bool begin_cut(struct client *c, const struct command *cmd, const struct 
     *cut = (struct read_cut){p.end, p.count};
     for (uint32_t i = 0; i < p.count; i++) {
         struct group_rounds *f = read_rounds_of(p.group[i]);
-        cut->part[i] = (struct cut_part){f, f->group, p.group[i]->shard->applied};
+        cut->part[i] = (struct cut_part){f, p.group[i]->id, p.group[i]->shard->applied};
         p.possible &= read_rounds_request(f, false) && is_thawed(p.group[i], f);
     }
     x->round_min = read_rounds_next_number(c->node);

@@ -5,7 +5,7 @@
 
 #define RUNS_AT (WIRE_HEAD + 20) /* the offset in a frame */
 
-#define WINDOW_BYTES       (8u << 20) /* of one leader's unchosen entries */
+#define WINDOW_BYTES       (8u << 20) /* of one leader's unchosen entries; also the largest frame */
 #define BUDGET_DIVISOR     16
 #define BYTES_MAX          (128u << 20)
 #define ABSTAINED_TIMEOUTS 3 /* election timeouts, after the time for connecting */

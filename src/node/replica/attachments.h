@@ -1,10 +1,11 @@
 /* Attachments: the receipts that travel beside their log entry, and never reach a disk
  * (docs/internals/receipts.md). This module keeps them until their entry is applied.
  *
- * Invariant: if at most one node fails, another node has the attachment of each chosen entry. Two
- * rules ensure that. An attachment precedes its entry in each ACCEPT and PROMISE. A leader that has
- * lost attachments in a restart abstains from the next election, because its disk may have the only
- * copy of their entries. A missing attachment can only make an outcome unknown.
+ * Invariant: if at most one node fails and the attachments fit in their share of the memory,
+ * another node has the attachment of each chosen entry. Two rules ensure that. An attachment
+ * precedes its entry in each ACCEPT and PROMISE. A leader that has lost attachments in a restart
+ * abstains from the next election, because its disk may have the only copy of their entries. A
+ * missing attachment can only make an outcome unknown.
  *
  * An ATTACHMENT frame is group:4, the entry's position:8 and hash:8, and runs of receipts.
  * Threading: event loop only. */

@@ -185,6 +185,7 @@ static void fx_append(struct group *g, const struct paxos_effect *fx)
 
 static bool apply_to_shard(struct group *g, const struct paxos_entry *e, bool valid, bool own)
 {
+    /* Entries of other leaders do not count against this node's allowance for deletes (flush.c). */
     bool is_exempt = g->node->wal_status.full && !own;
     size_t before = is_exempt ? layers_memory(g->shard->layers) : 0;
     if (!shard_apply(g->shard, e, valid, shared_buf_bytes(e->value), own)) return false;

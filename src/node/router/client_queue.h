@@ -69,7 +69,7 @@ struct read_floor {
 struct client_publishing {
     struct publisher publisher;     /* the place of the latest command that may publish */
     struct message_receipt receipt; /* for the messages that this node has sent for the client */
-    bool never_mutes;               /* one of its muted scripts has returned */
+    bool never_mutes;               /* a leader has sent one of its muted scripts back */
 };
 
 /* A client's queue of replies, with one entry for each command (client_queue.c). frontend/client.c

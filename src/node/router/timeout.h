@@ -24,7 +24,7 @@ uint16_t client_waited_ms(const struct client *c);
 
 /* Starts the deadline of a new request, or replaces it by one that the requester has chosen. */
 void request_set_deadline(struct request *r, struct deadline d);
-/* Returns the request's deadline. Do not read r->deadline, which may lack the latest pause. */
+/* Returns the request's deadline. For a client's request, r->deadline may lack the latest pause. */
 struct deadline request_deadline(const struct request *r);
 /* Applies the pauses since the previous call, which was at `checked_at`, and schedules the next
  * check. Call it after credit_note_deferred. */

@@ -50,8 +50,9 @@ static enum order_stage stage_of(const struct request *r)
     return r->credit.needed ? ORDER_DEFERRED : ORDER_SENT;
 }
 
-/* An earlier command that is lost may run again behind such a refusal. If an evaluation has led to
- * the refusal, its reply has waited for the earlier writes. */
+/* Returns true if the error reveals nothing about earlier writes, so that a lost earlier command
+ * may be resent after it. If an evaluation has caused the error, its reply has already waited for
+ * those writes. */
 static bool is_refused_regardless_of_data(enum failure why)
 {
     return why == FAILURE_CLIENT_GONE || why == FAILURE_DISK_FULL || why == FAILURE_LOG_FULL ||

@@ -15,8 +15,9 @@ enum refusal_code {
     REFUSAL_REPLACED,    /* another data directory has joined at the receiver's address */
     REFUSAL_ROLLED_BACK, /* the receiver has lost writes, and some of its groups have no leader */
     REFUSAL_DISPENSABLE, /* it has lost writes, and its groups can continue without it */
+    REFUSAL_INVALID,     /* the secret, the version or the request is wrong */
+
     /* These answer a request to join. */
-    REFUSAL_INVALID,
     REFUSAL_CLUSTER_FULL,
     REFUSAL_ADDRESS_IN_USE,
     REFUSAL_CODES,

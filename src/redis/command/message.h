@@ -72,8 +72,9 @@ struct message_stamp {
 struct publisher {
     uint64_t id;    /* identifies the connection in the cluster, also across restarts */
     uint64_t epoch; /* rises only when all earlier messages of the connection have been sent */
-    /* A leader must not send its messages, because they could overtake earlier ones. If it has any,
-     * it returns to its client's node without an effect, and runs as a transaction. */
+    /* A leader must not send this request's messages, because they could overtake earlier ones. A
+     * request with messages returns to its client's node without an effect, and runs as a
+     * transaction. */
     bool is_muted;
 };
 

@@ -1,5 +1,5 @@
 /* The optional properties in a row of the command table (command.h). Zero is always the default,
- * which suits most commands. Code decides by these values, and never by a command's name. */
+ * which suits most commands. Decide by these values, not by a command's name. */
 #ifndef SYNOD_REDIS_COMMAND_PROPERTIES_H
 #define SYNOD_REDIS_COMMAND_PROPERTIES_H
 

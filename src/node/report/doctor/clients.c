@@ -1,5 +1,5 @@
 /* The checks of the applications' traffic: hot keys, and the reasons why a busy cluster
- * does not split its groups (ring/layout.h). They name a key only to a reader who could
+ * does not split its groups (ring/layout.h). They name a key only if the user could
  * also learn it from SYNOD HOT. */
 #include "node/report/doctor/doctor.h"
 #include "base/array.h"

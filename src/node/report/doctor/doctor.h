@@ -38,7 +38,7 @@ struct finding {
 struct diagnosis {
     struct node *node;
     uint16_t self;
-    /* The user who will see the findings, and who may run INFO and SYNOD STATUS. If NULL, they may
+    /* The recipient of the findings, with permission for INFO and SYNOD STATUS. If NULL, they may
      * name clients but no keys. */
     const struct user *reader;
     const struct fields *info;      /* see doctor_info */
