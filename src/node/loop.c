@@ -11,6 +11,7 @@
 #include "node/frontend/read_rounds.h"
 #include "node/report/encryption_status.h"
 #include "node/loop.h"
+#include "node/replica/repair.h"
 #include "base/array.h"
 #include "node/replica/leader_hooks.h"
 #include "node/replica/disk_space.h"
@@ -56,6 +57,7 @@ void group_on_timer(struct timer *a)
     disk_space_tick(g);
     rebuild_tick(g);
     transfer_tick(g);
+    repair_tick(g);
     if (!g->shard) return;
     if (needs_flush(g) && group_due(g, g->retention.flush_retry_at)) (void)group_flush(g);
     group_expire(g);

@@ -46,6 +46,8 @@ node_sources = files(
   'replica/outbox.c',
   'replica/read_index.c',
   'replica/rebuild.c',
+  'replica/repair.c',
+  'replica/repair_source.c',
   'replica/receipts.c',
   'replica/report.c',
   'replica/retention.c',

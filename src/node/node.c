@@ -197,6 +197,7 @@ static const struct replica_hooks replica_hooks = {.map_row = ring_row_stored,
                                                    .txn_ended = request_cancel_locks,
                                                    .slots_changed = groups_update_routes,
                                                    .unreadable = node_scrub,
+                                                   .may_flush = groups_have_room_for_flush,
                                                    .on_timer = group_on_timer};
 static const struct router_hooks router_hooks = {.intercept_reply = frontend_on_reply,
                                                  .measure_client = user_memory_measure,

@@ -48,7 +48,7 @@ enum node_replica_event {
     NODE_REPLICA_OPENED,
     NODE_REPLICA_CREATED,   /* created empty at the leader's request */
     NODE_REPLICA_SPLIT,     /* created as the upper half of a group that split at `position` */
-    NODE_REPLICA_INSTALLED, /* a snapshot of `position` is completely installed */
+    NODE_REPLICA_INSTALLED, /* a snapshot of `position` is installed, maybe with holes */
     NODE_REPLICA_DROPPED,   /* permanently deleted */
     NODE_REPLICA_MERGED,    /* merged into its left neighbour; it will be dropped */
     NODE_REPLICA_SNAPSHOT_STARTED, /* this replica started to send a snapshot */
@@ -61,6 +61,8 @@ enum node_replica_event {
     NODE_REPLICA_DELAYED,         /* it withheld a request or ignored entries, for lack of memory */
     NODE_REPLICA_SENT_AS_FOLLOWER, /* it completed a transfer that it had begun as the leader */
     NODE_REPLICA_ATTACHED,         /* it proposed an entry with an attachment */
+    NODE_REPLICA_FILLED,           /* its repair has received a range from another replica */
+    NODE_REPLICA_REPAIRED,         /* its repair has ended */
     NODE_REPLICA_ABSTAINED,        /* it ignored a candidate, because it has lost attachments */
 };
 

@@ -1,12 +1,13 @@
 /* The applied record is the value of the engine key `0xffff 'a' group:4`. Numbers are
  * little-endian.
  *
- *   version:1 (5 if there is a follow epoch, 4 if there is a commit timestamp, otherwise 3),
- *   state:1, replica:2
+ *   version:1 (6 if there are holes, 5 if there is a follow epoch, 4 if there is a commit
+ *   timestamp, otherwise 3), state:1, replica:2
  *   unless DEAD:
  *     slot_lo:2, slot_hi:2, applied:8, last_valid:8+8, now_ms:8, sealed:8, objid_base:8,
  *     installed:8, checksum:8+8 and recovered_ms:8,
- *     commit_ts:8 (from version 4), follow_epoch:4 (in version 5), config_id:8+8, config blob
+ *     commit_ts:8 (from version 4), follow_epoch:4 (from version 5),
+ *     is_receiving:1 and holes blob (in version 6), config_id:8+8, config blob
  *   then for each slot with keys:
  *     in database 0:      slot:2, varint count
  *     in other databases: slot:2 with bit 15 set, db:1, varint count
@@ -28,7 +29,7 @@
 #include <stdlib.h>
 
 #define RECORD_VERSION_MIN 3
-#define RECORD_VERSION     5
+#define RECORD_VERSION     6
 #define COUNT_HAS_DB       0x8000
 #define COUNT_HAS_BYTES    0x4000
 
@@ -50,7 +51,7 @@ static struct paxos_id read_id(struct reader *r)
 void shard_record_encode(const struct shard_record *r, struct buf *out)
 {
     ASSERT(r->replica > 0 && r->state >= SHARD_LIVE && r->state <= SHARD_DEAD);
-    uint8_t version = r->follow_epoch ? RECORD_VERSION : r->commit_ts ? 4 : RECORD_VERSION_MIN;
+    uint8_t version = r->holes.size ? 6 : r->follow_epoch ? 5 : r->commit_ts ? 4 : 3;
     buf_u8(out, version);
     buf_u8(out, r->state);
     buf_u16(out, r->replica);
@@ -69,6 +70,7 @@ void shard_record_encode(const struct shard_record *r, struct buf *out)
     buf_u64(out, (uint64_t)r->recovered_ms);
     if (version > 3) buf_u64(out, r->commit_ts);
     if (version > 4) buf_u32(out, r->follow_epoch);
+    if (version > 5) buf_u8(out, r->is_receiving), buf_blob(out, r->holes);
     put_id(out, r->config_id);
     buf_blob(out, r->config);
 }
@@ -112,6 +114,38 @@ static bool counts_valid(const struct shard_record *r, struct reader counts)
     return more == 0;
 }
 
+void shard_clip_ranges(struct range_set *ranges, uint16_t slot_lo, uint16_t slot_hi)
+{
+    uint8_t lo[2], hi[2];
+    be16_put(lo, slot_lo), be16_put(hi, slot_hi);
+    range_set_clip(ranges, (struct engine_range){bytes_of(lo, 2), bytes_of(hi, 2)});
+}
+
+void shard_put_slots(const struct range_set *ranges, struct buf *out)
+{
+    enum { LISTED_MAX = 8 };
+    struct range_set slots = {0};
+    range_set_add_all(&slots, ranges);
+    range_set_round_to_slots(&slots);
+    for (uint32_t i = 0; i < slots.count && i < LISTED_MAX; i++) {
+        uint16_t first = be16_get(slots.item[i].lo.data);
+        uint16_t end = be16_get(slots.item[i + 1 < LISTED_MAX ? i : slots.count - 1].hi.data);
+        buf_printf(out, "%s%u", i ? ", " : "", first);
+        if (end > first + 1) buf_printf(out, "-%u", end - 1u);
+    }
+    range_set_deinit(&slots);
+}
+
+static bool holes_valid(const struct shard_record *r)
+{
+    struct range_set holes = {0};
+    bool valid = range_set_decode(&holes, r->holes);
+    for (uint32_t i = 0; i < holes.count; i++)
+        valid &= holes.item[i].lo.size >= 2 && holes.item[i].hi.size >= 2;
+    range_set_deinit(&holes);
+    return valid;
+}
+
 bool shard_record_decode(uint32_t group, struct bytes value, struct shard_record *r,
                          struct reader *counts)
 {
@@ -136,9 +170,10 @@ bool shard_record_decode(uint32_t group, struct bytes value, struct shard_record
         r->recovered_ms = (int64_t)reader_u64(&in);
         if (version > 3) r->commit_ts = reader_u64(&in);
         if (version > 4) r->follow_epoch = reader_u32(&in);
+        if (version > 5) r->is_receiving = reader_u8(&in), r->holes = reader_blob(&in);
         r->config_id = read_id(&in);
         r->config = reader_blob(&in);
-        if (r->slot_lo >= r->slot_hi || r->slot_hi > SLOT_COUNT) return false;
+        if (r->slot_lo >= r->slot_hi || r->slot_hi > SLOT_COUNT || !holes_valid(r)) return false;
     }
     *counts = in;
     if (in.bad) return false;
@@ -147,20 +182,24 @@ bool shard_record_decode(uint32_t group, struct bytes value, struct shard_record
 
 /* ---- listing records ---- */
 
+static enum engine_result records_open(struct engine *e, struct engine_iter **it)
+{
+    SCOPED_BUF lo = {0}, hi = {0};
+    keys_kind(&lo, KEYS_RECORDS, KEYS_APPLIED);
+    keys_kind(&hi, KEYS_RECORDS, KEYS_APPLIED + 1);
+    return engine_iter_new(e, buf_bytes(&lo), buf_bytes(&hi), false, true, it);
+}
+
 /* Calls `each` for every record. Stops at a damaged one, and sets *damaged to its group and
  * *version to its version byte. */
 static enum engine_result records_visit(struct engine *e,
                                         void (*each)(void *ctx, const struct shard_record *r),
                                         void *ctx, uint32_t *damaged, uint8_t *version)
 {
-    struct buf lo = {0}, hi = {0};
     struct engine_iter *it = NULL;
     struct bytes key, value;
     *damaged = UINT32_MAX;
-    keys_kind(&lo, KEYS_RECORDS, KEYS_APPLIED);
-    keys_kind(&hi, KEYS_RECORDS, KEYS_APPLIED + 1);
-    enum engine_result result =
-        engine_iter_new(e, buf_bytes(&lo), buf_bytes(&hi), false, true, &it);
+    enum engine_result result = records_open(e, &it);
     while (result == ENGINE_FOUND &&
            (result = engine_iter_next(e, it, &key, &value)) == ENGINE_FOUND) {
         struct shard_record r;
@@ -175,8 +214,6 @@ static enum engine_result records_visit(struct engine *e,
         result = ENGINE_E_IO;
     }
     if (it) engine_iter_free(e, it);
-    buf_deinit(&lo);
-    buf_deinit(&hi);
     return result == ENGINE_ABSENT ? ENGINE_FOUND : result;
 }
 
@@ -270,7 +307,6 @@ struct shard_write {
     void *ctx;
     struct write_item *item; /* Sorted by key. */
     uint32_t count, at;
-    bool repairs;
     int error;
 };
 
@@ -331,9 +367,7 @@ static void write_run(void *ctx)
                 (struct engine_range){buf_bytes(&item->lo), buf_bytes(&item->hi)};
     }
     if (!w->error) w->error = shard_records_check(w->engine, records, w->count);
-    if (!w->error)
-        w->error = w->repairs ? w->engine->ops->repair(w->engine, &source)
-                              : engine_ingest(w->engine, &source);
+    if (!w->error) w->error = engine_ingest(w->engine, &source);
     mem_free(records);
     mem_free(wipe);
 }
@@ -364,7 +398,7 @@ static struct shard_write *write_new(struct engine *e, const struct shard_record
     for (uint32_t i = 0; i < count; i++) {
         struct write_item *item = &w->item[i];
         item->record = updates[i].record;
-        item->record.config = (struct bytes){0};
+        item->record.config = item->record.holes = (struct bytes){0};
         keys_applied(&item->key, updates[i].record.group);
         ASSERT(!updates[i].erase || item->record.state == SHARD_DEAD);
         if (!updates[i].erase) shard_record_encode(&updates[i].record, &item->value);
@@ -402,44 +436,61 @@ struct shard_write *shard_write_records(struct io *io, struct engine *e,
     return w;
 }
 
-/* Reads the replica's record and changes it to INSTALLING. Its configuration is borrowed from
- * `value`. */
-static int record_lost(struct engine *e, const struct shard_loss *loss, struct buf *value,
-                       struct shard_record *r)
+/* ---- repair ---- */
+
+struct repair {
+    struct engine_source source;
+    struct engine *engine;
+    const struct range_set *unreadable;
+    struct engine_iter *records;
+    struct buf value;
+};
+
+/* Encodes the record with its further holes. Returns false if it has none. */
+static bool add_holes(struct repair *m, struct shard_record r, struct reader counts)
 {
-    struct buf key = {0};
-    struct reader counts;
-    keys_applied(&key, loss->group);
-    enum engine_result result = engine_get(e, buf_bytes(&key), true, value);
-    buf_deinit(&key);
-    if (result != ENGINE_FOUND || !shard_record_decode(loss->group, buf_bytes(value), r, &counts))
-        return -EIO;
-    if (r->state == SHARD_DEAD) return -ESTALE;
-    r->state = SHARD_INSTALLING;
-    if (r->applied < loss->watermark) r->applied = loss->watermark;
-    r->last_valid = (struct paxos_id){0};
-    return 0;
+    struct range_set holes = {0};
+    SCOPED_BUF encoded = {0};
+    if (r.state == SHARD_LIVE) range_set_add_all(&holes, m->unreadable);
+    shard_clip_ranges(&holes, r.slot_lo, r.slot_hi);
+    bool changes = holes.count && range_set_decode(&holes, r.holes);
+    range_set_encode(&holes, &encoded);
+    range_set_deinit(&holes);
+    r.holes = buf_bytes(&encoded);
+    buf_clear(&m->value);
+    shard_record_encode(&r, &m->value);
+    buf_append(&m->value, counts.at, reader_remaining(&counts));
+    return changes;
 }
 
-int shard_repair(struct engine *e, const struct shard_loss *loss, uint32_t count)
+/* Reads the records only now, when no flush can replace them any more. */
+static bool repair_next(void *ctx, struct bytes *key, struct bytes *value, bool *deleted)
 {
-    struct shard_record_update *updates = mem_zalloc((count + 1) * sizeof *updates);
-    struct buf *value = mem_zalloc((count + 1) * sizeof *value);
-    int error = 0;
-    for (uint32_t i = 0; i < count && !error; i++) {
-        updates[i].wipe_data = true;
-        error = record_lost(e, &loss[i], &value[i], &updates[i].record);
+    struct repair *m = ctx;
+    enum engine_result result = m->records ? ENGINE_FOUND : records_open(m->engine, &m->records);
+    while (result == ENGINE_FOUND &&
+           (result = engine_iter_next(m->engine, m->records, key, value)) == ENGINE_FOUND) {
+        struct shard_record r;
+        struct reader counts;
+        if (!shard_record_decode(keys_applied_group(*key), *value, &r, &counts)) break;
+        if (!add_holes(m, r, counts)) continue;
+        *value = buf_bytes(&m->value);
+        *deleted = false;
+        return true;
     }
-    if (!error) {
-        struct shard_write *w = write_new(e, updates, count);
-        w->repairs = true;
-        write_run(w);
-        error = w->error;
-        shard_write_abandon(w);
-    }
-    for (uint32_t i = 0; i < count; i++) buf_deinit(&value[i]);
-    mem_free(value);
-    mem_free(updates);
+    if (result != ENGINE_ABSENT) m->source.error = -EIO;
+    return false;
+}
+
+int shard_repair(struct engine *e, const struct range_set *unreadable)
+{
+    struct engine_range *wipe = mem_alloc((unreadable->count + 1) * sizeof *wipe);
+    struct repair m = {{repair_next, &m, wipe, unreadable->count}, e, unreadable};
+    for (uint32_t i = 0; i < unreadable->count; i++) wipe[i] = range_set_at(unreadable, i);
+    int error = e->ops->repair(e, &m.source);
+    if (m.records) engine_iter_free(e, m.records);
+    buf_deinit(&m.value);
+    mem_free(wipe);
     return error;
 }
 

@@ -19,7 +19,7 @@
 #include "base/io.h"
 #include "paxos/paxos.h"
 #include "shard/key_counts.h"
-#include "store/engine.h"
+#include "store/range_set.h"
 
 enum shard_state {
     SHARD_LIVE = 1,
@@ -76,6 +76,10 @@ struct shard_record {
     /* The group's membership (its list of replicas), in an encoding that this module does not
      * interpret. The bytes are borrowed. */
     struct bytes config;
+    /* The ranges of keys that the replica lacks (store/layers.h), from range_set_encode. They need
+     * CLUSTER_VERSION_HOLES. The bytes are borrowed. */
+    struct bytes holes;
+    bool is_receiving; /* The holes are the rest of an unfinished snapshot, and not damage. */
 };
 
 /* Calls `each` for the metadata record of every replica in this node's storage engine, including
@@ -111,15 +115,10 @@ struct shard_write *shard_write_records(struct io *io, struct engine *e,
  * startup. Returns 0 or a negative errno. */
 int shard_write_records_now(struct engine *e, const struct shard_record_update *updates,
                             uint32_t count);
-/* A replica whose data on disk is damaged. shard_repair deletes the data of such replicas, marks
- * them so that they fetch a snapshot, and makes the storage engine discard its unreadable files. It
- * returns 0 when done, 1 if the repair will run when the engine is next opened, or a negative
- * errno. It blocks, and these replicas must not be open. */
-struct shard_loss {
-    uint32_t group;
-    uint64_t watermark; /* The highest log position that the replica knows to be chosen. */
-};
-int shard_repair(struct engine *e, const struct shard_loss *loss, uint32_t count);
+/* Makes the storage engine discard its damaged files when it is next opened (engine_ops.repair).
+ * The keys in `unreadable` then become holes of the replicas whose records cover them. Blocks.
+ * Returns 0 or a negative errno. */
+int shard_repair(struct engine *e, const struct range_set *unreadable);
 /* Overwrites the group's stored membership on an operator's command, without agreement of a
  * majority (unsafe recovery). The rest of the replica is unchanged. Blocks, and the node must be
  * stopped. Returns 0 or a negative errno. */
@@ -128,6 +127,13 @@ int shard_recover(struct engine *e, uint32_t group, struct paxos_id config_id, s
 /* Frees an unfinished asynchronous write of replica metadata, after the I/O backend has been
  * destroyed and can no longer complete it. */
 void shard_write_abandon(struct shard_write *w);
+
+/* Removes the keys outside the hash slots [slot_lo, slot_hi). */
+void shard_clip_ranges(struct range_set *ranges, uint16_t slot_lo, uint16_t slot_hi);
+
+/* Appends the slots that a replica's ranges touch, as text such as "5, 17-19". After eight ranges
+ * of slots, the last one extends to the end of the rest. */
+void shard_put_slots(const struct range_set *ranges, struct buf *out);
 
 /* ---- for the other files in src/shard ---- */
 

@@ -58,6 +58,32 @@ static void counts_load(struct shard *s, const struct shard_record *r, struct re
     }
 }
 
+/* Adds a record's holes, which shard_record_decode has validated. */
+static void holes_load(struct shard *s, const struct shard_record *r)
+{
+    struct range_set holes = {0};
+    (void)range_set_decode(&holes, r->holes);
+    layers_add_holes(s->layers, &holes);
+    range_set_deinit(&holes);
+    s->is_receiving |= r->is_receiving;
+    if (r->holes.size) s->holes_written_ts = u64_max(s->holes_written_ts, r->commit_ts);
+}
+
+/* Appends the record, with the shard's holes and key counts in its slots. */
+static void record_encode_with(const struct shard *s, struct shard_record r, struct buf *out)
+{
+    struct range_set holes = {0};
+    SCOPED_BUF encoded = {0};
+    range_set_add_all(&holes, layers_holes(s->layers));
+    shard_clip_ranges(&holes, r.slot_lo, r.slot_hi);
+    range_set_encode(&holes, &encoded);
+    range_set_deinit(&holes);
+    r.holes = buf_bytes(&encoded);
+    r.is_receiving = s->is_receiving;
+    shard_record_encode(&r, out);
+    key_counts_encode(&s->key_counts, r.slot_lo, r.slot_hi, out);
+}
+
 static void record_encode(const struct shard *s, struct buf *out)
 {
     struct shard_record r = {.group = s->group,
@@ -77,8 +103,7 @@ static void record_encode(const struct shard *s, struct buf *out)
                              .recovered_ms = s->recovered_ms,
                              .config_id = s->config_id,
                              .config = buf_bytes(&s->config)};
-    shard_record_encode(&r, out);
-    key_counts_encode(&s->key_counts, s->slot_lo, s->slot_hi, out);
+    record_encode_with(s, r, out);
 }
 
 void shard_set_step_check(struct shard *s, enum shard_step_check check)
@@ -96,7 +121,11 @@ static bool may_have_lost_steps(const struct shard_record *r)
 }
 
 /* Initializes the shard from its applied record, and allocates the per-slot state. */
-static bool record_decode(struct shard *s, struct bytes in)
+static void shard_open_layers(struct shard *s, const struct shard_options *options,
+                              struct bytes applied_key, struct bytes record);
+
+static bool record_decode(struct shard *s, const struct shard_options *options, struct bytes key,
+                          struct bytes in)
 {
     struct shard_record r;
     struct reader counts;
@@ -121,6 +150,8 @@ static bool record_decode(struct shard *s, struct bytes in)
     s->key_counts = (struct key_counts){.slot_lo = s->slot_lo, .slot_hi = s->slot_hi};
     sweep_reset(s);
     counts_load(s, &r, counts);
+    shard_open_layers(s, options, key, in);
+    holes_load(s, &r);
     return true;
 }
 
@@ -191,13 +222,11 @@ struct shard *shard_new(const struct shard_options *options, char *error, size_t
     s->effects_max = options->effects_max ? options->effects_max : SHARD_EFFECTS_MAX;
     keys_applied(&key, s->group);
     enum engine_result r = engine_get(options->engine, buf_bytes(&key), true, &record);
-    bool ok = r == ENGINE_FOUND && record_decode(s, buf_bytes(&record));
-    if (ok)
-        shard_open_layers(s, options, buf_bytes(&key), buf_bytes(&record));
-    else if (r == ENGINE_ABSENT)
+    bool ok = r == ENGINE_FOUND && record_decode(s, options, buf_bytes(&key), buf_bytes(&record));
+    if (r == ENGINE_ABSENT)
         snprintf(error, error_size, "cannot open group %u: this node's disk has no replica of it",
                  s->group);
-    else
+    else if (!ok)
         snprintf(error, error_size,
                  "group %u: the replica metadata in the storage engine is unreadable or damaged; "
                  "move this data directory away and join the node again as a new node",
@@ -353,6 +382,16 @@ static void report_db_snapshots(struct shard *s, struct bytes effects)
         if (e.op == EFFECT_DB_SNAPSHOT) o->db_snapshot(o->ctx, s, &e);
 }
 
+static bool writes_to(const struct range_set *holes, const struct effect *e)
+{
+    if (e->op > EFFECT_TRASH) return e->op == EFFECT_CLEAR;
+    uint32_t i = range_set_find(holes, e->key);
+    if (i == holes->count) return false;
+    struct bytes lo = range_set_at(holes, i).lo;
+    if (e->op == EFFECT_TRASH && lo.size > e->key.size) lo.size = e->key.size;
+    return bytes_compare(lo, e->key) <= 0;
+}
+
 static bool apply_value(struct shard *s, uint64_t position, struct bytes value, bool was_pending,
                         struct deferred_effects *after)
 {
@@ -360,6 +399,7 @@ static bool apply_value(struct shard *s, uint64_t position, struct bytes value, 
     struct effect e;
     if (!entry_value_decode(value, &entry)) return false;
     struct reader r = reader_of(entry.effects);
+    const struct range_set *holes = layers_holes(s->layers);
 
     if (!effects_valid(s, r, &after->structural)) return false;
     if (entry.now_ms > s->now_ms) s->now_ms = entry.now_ms;
@@ -370,6 +410,7 @@ static bool apply_value(struct shard *s, uint64_t position, struct bytes value, 
         if (e.op == EFFECT_MODE) apply_mode(s, position, effect_mode(&e));
         if (s->witness) continue;
         if (!was_pending) write_effect(s, position, &e);
+        if (holes->count && writes_to(holes, &e)) s->holes_written_ts = s->commit_ts;
         count_effect(s, position, &e, was_pending);
         report_internal_row(s, &e);
         if (e.op == EFFECT_DB_SNAPSHOT) after->db_snapshots = entry.effects;
@@ -385,8 +426,7 @@ static void child_add(struct shard *s, const struct shard_record *r)
     o->children = mem_realloc(o->children, (o->child_count + 1) * sizeof *o->children);
     struct split_child *n = &o->children[o->child_count++];
     *n = (struct split_child){.position = r->applied, .group = r->group};
-    shard_record_encode(r, &n->record);
-    key_counts_encode(&s->key_counts, r->slot_lo, r->slot_hi, &n->record);
+    record_encode_with(s, *r, &n->record);
     keys_slot(&at, r->slot_lo);
     keys_applied(&key, r->group);
     layers_narrow(s->layers, buf_bytes(&at), buf_bytes(&key), buf_bytes(&n->record));
@@ -505,6 +545,7 @@ static bool shard_merge(struct shard *s, const struct effect *e)
         epochs_merge(s, &r);
         if (r.checksum.origin == STATE_CHECKSUM_BOOTSTRAP)
             s->checksum.sum += hash_mix(r.checksum.sum);
+        holes_load(s, &r);
         r.state = SHARD_DEAD;
         shard_record_encode(&r, &tombstone);
         keys_applied(&key, e->group);
@@ -958,8 +999,8 @@ bool shard_flush(struct shard *s)
 {
     /* Such a shard may be closed at any time. */
     bool flushed_to_seal = s->sealed && s->flushed >= s->sealed;
-    if (layers_flushing(s->layers) || s->applied == s->flushed || s->state != SHARD_LIVE ||
-        flushed_to_seal)
+    bool has_changed = s->applied != s->flushed || layers_has_unflushed_fill(s->layers);
+    if (layers_flushing(s->layers) || !has_changed || s->state != SHARD_LIVE || flushed_to_seal)
         return false;
     SCOPED_BUF record = {0};
     record_encode(s, &record);

@@ -70,6 +70,9 @@ struct shard {
     /* Log position of the last CLEAR that was applied since this replica
      * was opened. */
     uint64_t wiped;
+    bool is_receiving; /* As in shard_record. */
+    /* No entry with a later commit timestamp has written to one of the holes (layers_holes). */
+    uint64_t holes_written_ts;
     uint64_t objid_base;
     uint64_t installed; /* Log position of the last installed snapshot (metadata.h). */
     /* The id of the log entry that set the group's current membership; {0, 0} for the membership

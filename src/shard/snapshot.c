@@ -77,6 +77,7 @@ struct snapshot_out {
     struct buf lo, hi;
     struct buf after; /* The last key read. */
     bool seek, ended;
+    bool ends_at_hole;
     /* State of the call in progress. */
     struct io_work work;
     bool busy, freed;
@@ -108,9 +109,14 @@ struct snapshot_out *snapshot_out_new(struct shard *s)
     keys_slot(&o->lo, s->slot_lo);
     keys_slot(&o->hi, s->slot_hi);
     snapshot_out_set_record(o, s->group, s->flushed, layers_record(s->layers));
-    if (engine_scan_new(o->engine, NULL, buf_bytes(&o->lo), buf_bytes(&o->hi), &o->iter) ==
-        ENGINE_FOUND)
-        return o;
+    struct shard_record record;
+    struct reader counts;
+    bool is_valid = shard_record_decode(s->group, layers_record(s->layers), &record, &counts);
+    ASSERT(is_valid);
+    struct reader holes = reader_of(record.holes);
+    o->ends_at_hole = record.holes.size;
+    struct bytes end = o->ends_at_hole ? reader_blob(&holes) : buf_bytes(&o->hi);
+    if (engine_scan_new(o->engine, NULL, buf_bytes(&o->lo), end, &o->iter) == ENGINE_FOUND) return o;
     o->iter = NULL;
     snapshot_out_abandon(o);
     return NULL;
@@ -212,6 +218,7 @@ static void out_run(void *ctx)
         buf_clear(&o->after);
         buf_append_bytes(&o->after, key);
     }
+    if (o->result == ENGINE_ABSENT && o->ends_at_hole) o->result = ENGINE_E_IO;
     if (o->result == ENGINE_ABSENT) o->chunk.data[1] = CHUNK_LAST;
     append_checksum(&o->chunk, checksum_of(buf_bytes(&o->header)));
 }
@@ -260,6 +267,9 @@ struct snapshot_in {
     struct bytes counts;        /* Points into `header`. */
     struct buf lo, hi, key;     /* key: the engine key of the applied record. */
     struct buf after;
+    struct buf stored_hi; /* The engine has the new rows below this key; empty before any record. */
+    enum snapshot_mode mode;
+    bool has_marker;
     struct buffered_chunk *buffered; /* Chunks that are verified but not ingested yet. */
     uint32_t buffered_count, buffered_capacity;
     size_t buffered_bytes;
@@ -291,6 +301,7 @@ void snapshot_in_abandon(struct snapshot_in *in)
     buf_deinit(&in->hi);
     buf_deinit(&in->key);
     buf_deinit(&in->after);
+    buf_deinit(&in->stored_hi);
     buf_deinit(&in->chunk);
     buf_deinit(&in->old_lo);
     buf_deinit(&in->old_hi);
@@ -319,7 +330,14 @@ int snapshot_in_percent(const struct snapshot_in *in)
 
 bool snapshot_in_complete(const struct snapshot_in *in)
 {
-    return in->complete;
+    return in->complete || in->mode == SNAPSHOT_HEADER_ONLY;
+}
+
+enum snapshot_progress snapshot_in_progress(const struct snapshot_in *in)
+{
+    ASSERT(!in->busy);
+    if (in->stored_hi.size) return SNAPSHOT_STORED;
+    return !in->has_marker ? SNAPSHOT_UNTOUCHED : in->buffered_count ? SNAPSHOT_BUFFERED : SNAPSHOT_EMPTY;
 }
 
 static void in_done(void *ctx)
@@ -396,6 +414,7 @@ static int write_marker(struct snapshot_in *in, const struct shard_record *own)
     marker.slot_hi = in->record.slot_hi;
     marker.applied = in->watermark;
     marker.last_valid = (struct paxos_id){0};
+    marker.holes = (struct bytes){0};
     shard_record_encode(&marker, &value);
     struct pairs pairs = {.key = buf_bytes(&in->key), .record = buf_bytes(&value)};
     struct engine_range wipe[2] = {{buf_bytes(&in->old_lo), buf_bytes(&in->old_hi)},
@@ -415,11 +434,13 @@ static void begin_run(void *ctx)
     in->error = own_record(in, &value, &own);
     if (!in->error && in->watermark < own.applied) in->watermark = own.applied;
     if (!in->error && in->watermark > in->record.applied) in->error = -ESTALE; /* INV-SNAPSHOT-2 */
-    if (!in->error) {
-        keys_slot(&in->old_lo, own.slot_lo);
-        keys_slot(&in->old_hi, own.slot_hi);
-        in->error = write_marker(in, &own);
-    }
+    if (in->error) return;
+    keys_slot(&in->old_lo, own.slot_lo);
+    keys_slot(&in->old_hi, own.slot_hi);
+    if (in->mode == SNAPSHOT_BY_RANGE && own.holes.size) in->mode = SNAPSHOT_HEADER_ONLY;
+    bool wipes = in->mode <= SNAPSHOT_WIPE_FIRST;
+    in->error = wipes ? write_marker(in, &own) : shard_records_check(in->engine, &in->record, 1);
+    in->has_marker = own.state == SHARD_INSTALLING || (wipes && !in->error);
 }
 
 struct snapshot_in *snapshot_in_new(const struct snapshot_in_options *options)
@@ -431,6 +452,7 @@ struct snapshot_in *snapshot_in_new(const struct snapshot_in_options *options)
     in->group = options->group;
     in->replica = options->replica;
     in->complete = options->witness;
+    in->mode = options->mode;
     in->watermark = options->watermark;
     in->ingest_bytes = options->ingest_bytes ? options->ingest_bytes : SNAPSHOT_INGEST_BYTES;
     buf_append_bytes(&in->header, options->header);
@@ -438,6 +460,8 @@ struct snapshot_in *snapshot_in_new(const struct snapshot_in_options *options)
         snapshot_in_abandon(in);
         return NULL;
     }
+    in->record.replica = in->replica;
+    in->record.installed = in->record.applied;
     /* A witness will not store these keys. */
     if (options->witness) in->counts = (struct bytes){0};
     keys_slot(&in->lo, in->record.slot_lo);
@@ -466,16 +490,51 @@ static bool chunk_valid(const struct snapshot_in *in, struct reader r, struct by
     return !r.bad;
 }
 
-static int ingest_buffered(struct snapshot_in *in, struct bytes record)
+/* Encodes the record of the new state, in which the keys from `hole_lo` on are a hole. */
+static int encode_record(struct snapshot_in *in, struct bytes hole_lo, struct buf *out)
 {
+    SCOPED_BUF own_value = {0}, hole = {0};
+    struct shard_record own, record = in->record;
+    int error = own_record(in, &own_value, &own);
+    if (error) return error;
+    if (own.config_id.position > record.config_id.position) {
+        record.config_id = own.config_id;
+        record.config = own.config;
+    }
+    if (!in->complete) buf_blob(&hole, hole_lo), buf_blob(&hole, buf_bytes(&in->hi));
+    record.holes = buf_bytes(&hole);
+    record.is_receiving = true;
+    shard_record_encode(&record, out);
+    buf_append_bytes(out, in->counts);
+    return in->stored_hi.size ? 0 : shard_records_check(in->engine, &record, 1);
+}
+
+/* The first record also gives up the slots that the group has lost since the old state. */
+static int ingest_buffered(struct snapshot_in *in)
+{
+    SCOPED_BUF end = {0}, record = {0};
+    buf_append_bytes(&end, buf_bytes(in->complete ? &in->hi : in->after.size ? &in->after : &in->lo));
+    if (!in->complete && in->after.size) buf_u8(&end, 0);
+    struct engine_range wipe[2] = {
+        {buf_bytes(in->stored_hi.size ? &in->stored_hi : &in->lo), buf_bytes(&end)}};
+    size_t wipe_count = in->mode == SNAPSHOT_BY_RANGE && bytes_compare(wipe[0].lo, wipe[0].hi) < 0;
+    if (in->mode >= SNAPSHOT_BY_RANGE && !in->stored_hi.size &&
+        bytes_compare(buf_bytes(&in->hi), buf_bytes(&in->old_hi)) < 0)
+        wipe[wipe_count++] = (struct engine_range){buf_bytes(&in->hi), buf_bytes(&in->old_hi)};
+    bool has_record = in->complete || in->mode != SNAPSHOT_WHOLE;
+    int error = has_record ? encode_record(in, buf_bytes(&end), &record) : 0;
     struct pairs pairs = {.next = in->buffered,
                           .end = in->buffered + in->buffered_count,
                           .key = buf_bytes(&in->key),
-                          .record = record};
-    struct engine_source source = {.next = pairs_next, .ctx = &pairs};
-    int error = engine_ingest(in->engine, &source);
-    if (!error) buffered_clear(in);
-    return error;
+                          .record = buf_bytes(&record)};
+    if (!error)
+        error = engine_ingest(in->engine,
+                              &(struct engine_source){pairs_next, &pairs, wipe, wipe_count});
+    if (error) return error;
+    buffered_clear(in);
+    buf_clear(&in->stored_hi);
+    if (has_record) buf_move(&in->stored_hi, &end);
+    return 0;
 }
 
 /* Moves the current chunk, which has at least one row, to the buffer. */
@@ -499,7 +558,7 @@ static int chunk_accept(struct snapshot_in *in)
     if (in->complete || !bytes_equal(after, buf_bytes(&in->after)) || !chunk_valid(in, r, &last))
         return -EPROTO;
     if (in->buffered_bytes && in->buffered_bytes + reader_remaining(&r) > in->ingest_bytes) {
-        int error = ingest_buffered(in, (struct bytes){0});
+        int error = ingest_buffered(in);
         if (error) return error;
     }
     if (reader_remaining(&r) > 0) { /* Otherwise `last` points into `after`. */
@@ -532,23 +591,8 @@ void snapshot_in_chunk(struct snapshot_in *in, struct buf take_chunk,
 static void finish_run(void *ctx)
 {
     struct snapshot_in *in = ctx;
-    struct buf value = {0}, own_value = {0};
-    struct shard_record own, record = in->record;
-    in->error = in->complete ? own_record(in, &own_value, &own) : -EPROTO;
-    if (!in->error) {
-        record.replica = in->replica;
-        record.installed = record.applied;
-        if (own.config_id.position > record.config_id.position) {
-            record.config_id = own.config_id;
-            record.config = own.config;
-        }
-        shard_record_encode(&record, &value);
-        buf_append_bytes(&value, in->counts);
-        in->error = ingest_buffered(in, buf_bytes(&value));
-        in->live = !in->error;
-    }
-    buf_deinit(&value);
-    buf_deinit(&own_value);
+    in->error = in->complete || in->mode != SNAPSHOT_WHOLE ? ingest_buffered(in) : -EPROTO;
+    in->live = !in->error;
 }
 
 void snapshot_in_finish(struct snapshot_in *in, void (*done)(void *ctx, int error), void *ctx)

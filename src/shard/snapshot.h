@@ -6,9 +6,10 @@
  * that state. The receiver replaces its replica's data in the engine.
  *
  * INV-SNAPSHOT-1: the receiver's engine is always in one of three states: the replica's old state;
- * an INSTALLING marker with arbitrary data in the slots; or the new state with its LIVE record. The
- * marker is written atomically with a wipe of the slots, and the LIVE record atomically with the
- * last rows. After a crash in between, the installation restarts with another wipe.
+ * the new state, in which the rows that have not arrived yet are a hole (store/layers.h); or an
+ * INSTALLING marker with arbitrary data in the slots. Each ingestion replaces the old rows of its
+ * range atomically with the record, so the work survives a crash. Only the modes that begin with a
+ * wipe write the marker.
  *
  * INV-SNAPSHOT-2: a replica never moves backwards. The snapshot's position must be at least the
  * position that the replica has applied or knows to be chosen, even if only the marker still
@@ -59,7 +60,7 @@ void snapshot_out_set_chunk(struct snapshot_out *o, size_t bytes);
 struct bytes snapshot_out_header(const struct snapshot_out *o);
 uint64_t snapshot_out_position(const struct snapshot_out *o);
 /* Reads the next chunk of the snapshot on a pool thread and passes it to the callback `done`. The
- * chunk is borrowed until the next call. `error` is 0, or -EIO, after which the reader must be
+ * chunk is borrowed until the next call. `error` is 0, or -EIO at damage or a hole, after which the reader must be
  * freed; the storage engine's statistics have the details. Must not be called after the last
  * chunk. */
 void snapshot_out_next(struct snapshot_out *o,
@@ -78,6 +79,19 @@ bool snapshot_out_seek(struct snapshot_out *o, struct bytes after);
 
 struct snapshot_in;
 
+enum snapshot_mode {
+    /* Wipes the old rows first, and leaves no holes. For witnesses, and below
+     * CLUSTER_VERSION_HOLES. */
+    SNAPSHOT_WHOLE,
+    SNAPSHOT_WIPE_FIRST, /* For a disk that has no room for new rows beside the old ones. */
+    /* Deletes old rows only together with the arrival of the new ones. If the replica has holes
+     * already, it acts like the next mode, which keeps the progress of an earlier transfer. */
+    SNAPSHOT_BY_RANGE,
+    /* Needs no chunks. The old rows stay in a hole that spans all slots, for a comparison with
+     * those of another replica (range_diff.h). */
+    SNAPSHOT_HEADER_ONLY,
+};
+
 struct snapshot_in_options {
     struct io *io;
     struct engine *engine;
@@ -85,14 +99,14 @@ struct snapshot_in_options {
     uint32_t group;
     uint16_t replica;    /* The id of the receiving replica, which it keeps. */
     bool witness;        /* A witness stores no data, so it needs only the header and no chunks. */
+    enum snapshot_mode mode;
     struct bytes header; /* The sender's snapshot header; copied. */
     /* The highest log position that the receiving replica knows to be committed. This or its
      * applied position, whichever is higher, is stored when the installation begins, so that the
      * replica never installs an older snapshot. */
     uint64_t watermark;
     size_t ingest_bytes; /* Bytes to buffer per ingestion; 0 selects SNAPSHOT_INGEST_BYTES. */
-    /* Called with 0 once the replica is durably marked as installing a snapshot and its old data is
-     * deleted, so that chunks can be accepted. After a negative errno, nothing has changed:
+    /* Called with 0 once the replica is ready to accept chunks. After a negative errno, nothing has changed:
      *
      * - -ENOENT: this node has no such replica.
      * - -ESTALE: the replica id differs, or the snapshot is older than the replica
@@ -130,12 +144,20 @@ void snapshot_in_chunk(struct snapshot_in *in, struct buf take_chunk,
 struct bytes snapshot_in_last_key(const struct snapshot_in *in);
 /* Like snapshot_out_percent. Must not be called while an asynchronous call is in progress. */
 int snapshot_in_percent(const struct snapshot_in *in);
-/* Returns true once the last chunk of the snapshot has been received. */
+/* Returns true if no further chunk is needed. */
 bool snapshot_in_complete(const struct snapshot_in *in);
+enum snapshot_progress {
+    SNAPSHOT_UNTOUCHED, /* The engine still has the replica's old state. */
+    SNAPSHOT_EMPTY,     /* The engine has a marker. */
+    SNAPSHOT_BUFFERED,  /* Likewise, and there are rows in memory. */
+    SNAPSHOT_STORED,    /* The engine has the new state, possibly with a hole. */
+};
+/* Must not be called while an asynchronous call is in progress. */
+enum snapshot_progress snapshot_in_progress(const struct snapshot_in *in);
 /* Completes a snapshot installation by writing the remaining data and the replica's new metadata to
  * the storage engine. If the callback `done` receives 0, the replica is at the snapshot's log
- * position and may be opened. Otherwise it receives a negative errno (-EPROTO if chunks are
- * missing), and the call may be repeated. */
+ * position and may be opened. Missing chunks leave a hole, or cause -EPROTO with
+ * SNAPSHOT_WHOLE. After an error, the call may be repeated. */
 void snapshot_in_finish(struct snapshot_in *in, void (*done)(void *ctx, int error), void *ctx);
 
 #endif

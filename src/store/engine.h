@@ -28,6 +28,7 @@ struct engine;
 struct engine_iter;
 struct engine_snapshot;
 struct keyring;
+struct range_set;
 
 /* A batch of puts and deletes for the storage engine to apply atomically. Its next() callback must
  * yield the keys in strictly ascending order. */
@@ -52,11 +53,9 @@ struct engine_source {
     int error;
 };
 
-/* A key range that has become unreadable on disk. Both `lo` and `hi` are inclusive. */
 struct engine_damage {
-    struct buf lo, hi;
-    /* A description of the disk damage for log messages, such as "SST file 000123 of the storage
-     * engine is damaged". */
+    /* A description for log messages, such as "SST file 000123 of the storage engine is damaged".
+     * It is empty if there is no damage. */
     char description[100];
 };
 
@@ -154,20 +153,29 @@ struct engine_ops {
     /* With `restart`, begins to remove from all files the keys and values that earlier batches have
      * deleted or overwritten. Returns the progress of that work. Does not block. */
     struct engine_erasure (*erase)(struct engine *e, bool restart);
-    /* Verifies the checksums of one sorted file, reading from the disk and bypassing caches.
-     * *cursor selects the file (0 for the first) and is advanced to the next, or set to 0 after the
-     * last. Returns the file's size in bytes. If the file is damaged, fills `damage`, whose `hi`
-     * is then not empty.
+    /* Verifies the checksums of one sorted file, reading from the disk and bypassing caches. That
+     * is the file in which a read has just failed, if there is one. Otherwise *cursor selects it
+     * (0 for the first), and is advanced to the next, or set to 0 after the last. Returns the
+     * file's size in bytes. If the file is damaged, fills `damage`.
      *
-     * Blocks, and reads at most `rate` bytes per second (0 for no limit). Any thread may call it,
-     * but only one at a time. */
+     * Blocks, and reads at most `rate` bytes per second (0 for no limit). Any thread may call this
+     * function, `salvage` and `repair`, but only one of them at a time. */
     uint64_t (*scrub)(struct engine *e, uint64_t *cursor, uint64_t rate,
                       struct engine_damage *damage);
-    /* Atomically discards all files that the background checksum scan (`scrub`) found damaged, and
-     * applies a batch of changes. The batch may put only replica metadata keys (prefix 0xffff), and
-     * its range deletions must cover the damaged keys. Blocks. Returns 0 if the repair is complete,
-     * or a negative errno. Returns 1 if the repair will run when the engine is next opened, which
-     * the caller should arrange soon. */
+    /* Returns true if a read has failed in a file that `scrub` has not examined since. Does not
+     * block. May be NULL. */
+    bool (*suspects_damage)(struct engine *e);
+    /* Takes one step of saving the readable rows from the files that `scrub` has found damaged,
+     * and adds the keys that cannot be read to `unreadable`. No key changes its value. Returns 1
+     * while steps remain, and 0 after the last. Otherwise returns a negative errno, which is
+     * -ENOENT if no file is damaged any more. The call after a result below 1 starts again. Blocks.
+     */
+    int (*salvage)(struct engine *e, struct range_set *unreadable);
+    /* Schedules the removal of the files that the last complete salvage covered, together with a
+     * batch that puts only replica metadata keys (prefix 0xffff) and wipes the unreadable keys.
+     * Both take effect when the engine is next opened, and no ingestion succeeds until then. The
+     * wipes are skipped if they meet further damage. No ingestion runs while `source` is read.
+     * Blocks. Returns 0 or a negative errno. */
     int (*repair)(struct engine *e, struct engine_source *source);
     void (*close)(struct engine *e);
 };

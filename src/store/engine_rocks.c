@@ -20,6 +20,7 @@
  * therefore rejected if it would leave no space for the manifest. If another program takes that
  * space, the manifest grows into the reserve (rocks_fs.h). */
 #include "store/engine.h"
+#include "store/range_set.h"
 #include "store/rocks_classes.h"
 #include "store/rocks_due.h"
 #include "store/rocks_erase.h"
@@ -29,6 +30,7 @@
 #include "store/rocks_pieces.h"
 #include "store/rocks_repair.h"
 #include "store/rocks_reclaim.h"
+#include "store/rocks_salvage.h"
 #include "store/rocks_views.h"
 
 #include "base/array.h"
@@ -72,6 +74,8 @@
 #define CACHE_SPARE           (32u << 20)
 #define ROW_LARGE             (16u << 10)
 #define DAMAGED_MAX           64u
+#define SALVAGE_STEP_BYTES    (32u << 20)
+#define SALVAGE_KEY_BYTES     (2u << 20) /* The keys whose rows one ingestion writes again. */
 /* RocksDB compacts level 0 itself at this many files, when the merges have fallen behind. */
 #define LEVEL0_FILES_MAX 64
 /* RocksDB cuts its output so that compacting one of the files later rewrites about this much. */
@@ -112,6 +116,13 @@ struct engine_rocks {
     pthread_rwlock_t ingest_lock;
     /* A repair is scheduled, so ingestion fails until the store is reopened (rocks_repair). */
     bool needs_reopen;
+    struct salvage {
+        struct rocks_salvage *scan; /* NULL unless a salvage is in progress. */
+        struct buf keys;            /* Blobs of the stored keys that are yet to be written. */
+        uint64_t file[DAMAGED_MAX];
+        uint32_t file_count;
+    } salvage;
+    _Atomic uint64_t suspect; /* The number of an SST in which a read has failed, or 0. */
     pthread_mutex_t lock; /* Protects the fields below. */
     uint64_t file_number, ingests, misses, errors, scrubbed;
     uint64_t key_bytes;            /* The uncompressed size of all stored keys (store_measure). */
@@ -153,6 +164,26 @@ static bool starts_with(const char *text, const char *start)
     return strncmp(text, start, strlen(start)) == 0;
 }
 
+/* Returns the index of the file in r->damaged, or r->damaged_count. The caller holds r->lock. */
+static uint32_t damaged_find(const struct engine_rocks *r, uint64_t file)
+{
+    uint32_t i = 0;
+    while (i < r->damaged_count && r->damaged[i] != file) i++;
+    return i;
+}
+
+/* RocksDB names the file of a failed read only in the text of its error. */
+static void note_suspect(struct engine_rocks *r, const char *text)
+{
+    const char *name = strstr(text, ".sst");
+    while (name && name > text && name[-1] >= '0' && name[-1] <= '9') name--;
+    uint64_t file = name ? strtoull(name, NULL, 10) : 0;
+    pthread_mutex_lock(&r->lock);
+    if (file && damaged_find(r, file) == r->damaged_count && r->damaged_count < DAMAGED_MAX)
+        r->suspect = file;
+    pthread_mutex_unlock(&r->lock);
+}
+
 static void rocks_note_error(struct engine_rocks *r, const char *operation, const char *text)
 {
     pthread_mutex_lock(&r->lock);
@@ -176,9 +207,16 @@ static enum engine_result rocks_read_error(struct engine_rocks *r, const char *o
         pthread_mutex_unlock(&r->lock);
     } else {
         rocks_note_error(r, operation, take_text);
+        note_suspect(r, take_text);
     }
     rocksdb_free(take_text);
     return result;
+}
+
+static void compaction_failed(void *ctx, const char *text)
+{
+    rocks_note_error(ctx, "compact", text);
+    note_suspect(ctx, text);
 }
 
 static int rocks_write_error(struct engine_rocks *r, char *take_text)
@@ -734,7 +772,7 @@ static bool has_damage(struct engine_rocks *r)
 }
 
 /* Returns how many bytes a compaction may write. Returns 0 while a file is damaged, because a
- * compaction that reads a damaged file stops all writes to the store. */
+ * compaction that reads that file would fail after most of its work. */
 static uint64_t compaction_budget(void *ctx)
 {
     struct engine_rocks *r = ctx;
@@ -1110,10 +1148,12 @@ static int ingest_batch(struct engine_rocks *r, struct engine_source *source,
 
 /* ---- dropping ranges ---- */
 
+/* Deleting the keys of a range one by one fails if a part of it is unreadable. */
 static bool is_worth_dropping(struct engine_rocks *r, const struct planes *p,
                               struct engine_range range)
 {
     size_t doublings = (p->garbage_count + p->span_count / 8) / DROP_DOUBLING_ENTRIES;
+    if (!doublings && has_damage(r)) return true;
     return doublings < 32 && bytes_in(r, p, range) + 1 >= (uint64_t)r->drop_bytes_min << doublings;
 }
 
@@ -1127,9 +1167,16 @@ static bool has_large_wipe(struct engine_rocks *r, const struct engine_source *s
     return large;
 }
 
-/* A range of rows must not take the pieces of other rows with it. */
-static struct engine_range droppable_part(struct engine_range range)
+/* A range of rows must not take the pieces of other rows with it. The map has only short bounds,
+ * so long ones are rounded inwards, with `lo` as the storage. */
+static struct engine_range droppable_part(struct engine_range range, uint8_t lo[ROCKS_BOUND_BYTES])
 {
+    if (range.hi.size >= ROCKS_BOUND_BYTES) range.hi.size = ROCKS_BOUND_BYTES - 1;
+    if (range.lo.size >= ROCKS_BOUND_BYTES) {
+        range.lo = bytes_of(memcpy(lo, range.lo.data, ROCKS_BOUND_BYTES), ROCKS_BOUND_BYTES - 1);
+        while (range.lo.size && ++lo[range.lo.size - 1] == 0) range.lo.size--;
+        if (!range.lo.size) range.lo = range.hi;
+    }
     if (bytes_compare(range.lo, DIRECTORY_PREFIX) < 0 &&
         bytes_compare(range.hi, DIRECTORY_PREFIX) > 0)
         range.hi = DIRECTORY_PREFIX;
@@ -1141,9 +1188,10 @@ static int ingest_dropping(struct engine_rocks *r, struct engine_source *source)
 {
     pthread_rwlock_wrlock(&r->ingest_lock);
     struct rocks_view *next = rocks_views_fork(r->views);
+    uint8_t lo[ROCKS_BOUND_BYTES];
     for (size_t i = 0; i < source->wipe_count - source->spared_count; i++)
         if (is_worth_dropping(r, &next->planes, source->wipe[i]))
-            (void)planes_drop(&next->planes, droppable_part(source->wipe[i]));
+            (void)planes_drop(&next->planes, droppable_part(source->wipe[i], lo));
     int error = ingest_batch(r, source, next);
     (void)rocks_views_release(r->views, next);
     pthread_rwlock_unlock(&r->ingest_lock);
@@ -1275,59 +1323,193 @@ static bool file_is_live(struct engine_rocks *r, uint64_t number)
     return live;
 }
 
-static void damage_note(struct engine_rocks *r, const rocksdb_livefiles_t *files, int i,
-                        uint64_t number, const char *why, struct engine_damage *damage)
+/* A file that has become intact or has been compacted away is no longer damaged. */
+static void damage_set(struct engine_rocks *r, uint64_t number, bool is_damaged)
 {
-    size_t lo_size, hi_size;
-    const char *lo = rocksdb_livefiles_smallestkey(files, i, &lo_size),
-               *hi = rocksdb_livefiles_largestkey(files, i, &hi_size);
-    struct bytes first = planes_strip(bytes_of(lo, lo_size)),
-                 last = planes_strip(bytes_of(hi, hi_size));
-    if ((uint8_t)lo[0] == PLANE_SYSTEM) {
-        first = last = BYTES("\xff\xff");
-    } else if (rocks_key_partition(lo, lo_size) != rocks_key_partition(hi, hi_size)) {
-        first = BYTES("\0\0"); /* The keys between the two may belong to any row. */
-        last = BYTES("\xff\xff");
-    }
-    pieces_append_row_key(&damage->lo, first);
-    pieces_append_row_key(&damage->hi, last);
-    (void)snprintf(damage->description, sizeof damage->description,
-                   "SST file %06llu of the storage engine is damaged", (unsigned long long)number);
-    rocks_note_error(r, damage->description, why);
     pthread_mutex_lock(&r->lock);
-    bool known = false;
-    for (uint32_t k = 0; k < r->damaged_count; k++) known |= r->damaged[k] == number;
-    if (!known && r->damaged_count < DAMAGED_MAX) r->damaged[r->damaged_count++] = number;
+    uint32_t i = damaged_find(r, number);
+    if (!is_damaged && i < r->damaged_count)
+        r->damaged[i] = r->damaged[--r->damaged_count];
+    else if (is_damaged && i == r->damaged_count && i < DAMAGED_MAX)
+        r->damaged[r->damaged_count++] = number;
     pthread_mutex_unlock(&r->lock);
+}
+
+/* Verifies the file with the lowest number from *number on, and sets *number to that number, or to
+ * 0 if there is none. Returns the file's size. */
+static uint64_t file_verify(struct engine_rocks *r, uint64_t *number, uint64_t rate,
+                            struct engine_damage *damage)
+{
+    const rocksdb_livefiles_t *files = rocksdb_livefiles(r->db);
+    uint64_t from = *number, size = 0;
+    *number = 0;
+    int i = file_next(files, from, number);
+    if (*number != from) damage_set(r, from, false);
+    if (i >= 0) {
+        SCOPED_BUF name = {0};
+        char why[200];
+        size = rocksdb_livefiles_size(files, i);
+        buf_printf(&name, "%s/%06llu.sst", r->path, (unsigned long long)*number);
+        buf_u8(&name, 0);
+        struct rocks_check check = {(char *)name.data, .direct = true, .rate = rate, .db = r->db};
+        check.first_key = rocksdb_livefiles_smallestkey(files, i, &check.first_key_size);
+        enum rocks_verdict verdict = rocks_fs_verify(r->fs, &check, why, sizeof why);
+        /* A compaction may have deleted the file meanwhile. */
+        bool is_damaged = verdict == ROCKS_FILE_DAMAGED && file_is_live(r, *number);
+        if (verdict == ROCKS_FILE_UNKNOWN)
+            rocks_note_error(r, "verifying a file", why);
+        else
+            damage_set(r, *number, is_damaged);
+        if (is_damaged) {
+            (void)snprintf(damage->description, sizeof damage->description,
+                           "SST file %06llu of the storage engine is damaged",
+                           (unsigned long long)*number);
+            rocks_note_error(r, damage->description, why);
+        }
+    }
+    rocksdb_livefiles_destroy(files);
+    return size;
 }
 
 static uint64_t rocks_scrub(struct engine *e, uint64_t *cursor, uint64_t rate,
                             struct engine_damage *damage)
 {
     struct engine_rocks *r = rocks_of(e);
-    const rocksdb_livefiles_t *files = rocksdb_livefiles(r->db);
-    uint64_t number = 0, size = 0;
-    int i = file_next(files, *cursor, &number);
-    *cursor = i < 0 ? 0 : number + 1;
-    if (i >= 0) {
-        SCOPED_BUF name = {0};
-        char why[200];
-        size = rocksdb_livefiles_size(files, i);
-        buf_printf(&name, "%s/%06llu.sst", r->path, (unsigned long long)number);
-        buf_u8(&name, 0);
-        struct rocks_check check = {(char *)name.data, .direct = true, .rate = rate, .db = r->db};
-        check.first_key = rocksdb_livefiles_smallestkey(files, i, &check.first_key_size);
-        enum rocks_verdict verdict = rocks_fs_verify(r->fs, &check, why, sizeof why);
-        if (verdict == ROCKS_FILE_UNKNOWN) rocks_note_error(r, "verifying a file", why);
-        /* A compaction may have deleted the file meanwhile. */
-        if (verdict == ROCKS_FILE_DAMAGED && file_is_live(r, number))
-            damage_note(r, files, i, number, why, damage);
-        pthread_mutex_lock(&r->lock);
-        r->scrubbed++;
-        pthread_mutex_unlock(&r->lock);
-    }
-    rocksdb_livefiles_destroy(files);
+    uint64_t suspect = r->suspect, number = suspect ? suspect : *cursor;
+    uint64_t size = file_verify(r, &number, rate, damage);
+    *cursor = suspect ? u64_max(*cursor, 1) : number ? number + 1 : 0;
+    (void)atomic_compare_exchange_strong(&r->suspect, &suspect, 0);
+    pthread_mutex_lock(&r->lock);
+    r->scrubbed += number != 0;
+    pthread_mutex_unlock(&r->lock);
     return size;
+}
+
+static bool rocks_suspects_damage(struct engine *e)
+{
+    return rocks_of(e)->suspect;
+}
+
+struct salvage_step {
+    struct engine_rocks *engine;
+    struct range_set *unreadable;
+};
+
+static void salvage_note_key(void *ctx, struct rocks_slice key)
+{
+    buf_blob(&((struct salvage_step *)ctx)->engine->salvage.keys, bytes_of(key.data, key.size));
+}
+
+/* Adds the rows that have a part in a range of the engine's keys of any region. */
+static void add_rows_of(struct range_set *rows, struct engine_range keys)
+{
+    const struct bytes bound[] = {{0}, DIRECTORY_PREFIX, PIECES_PREFIX, BYTES("\xff\xff")};
+    for (enum region region = REGION_ROWS; region < REGIONS; region++) {
+        SCOPED_BUF lo = {0}, hi = {0};
+        if (bytes_compare(keys.lo, bound[region + 1]) >= 0) continue;
+        if (bytes_compare(keys.hi, bound[region]) <= 0) return;
+        if (pieces_region(keys.lo) == region) pieces_append_row_key(&lo, keys.lo);
+        bool ends_here = bytes_compare(keys.hi, bound[region + 1]) < 0;
+        if (ends_here) pieces_append_row_key(&hi, keys.hi);
+        if (ends_here && region == REGION_PIECES) buf_u8(&hi, 0);
+        if (lo.size == 1) buf_u8(&lo, 0); /* A bound has at least a slot. */
+        if (hi.size == 1) buf_u8(&hi, 0);
+        range_set_add(rows, (struct engine_range){buf_bytes(&lo),
+                                                  ends_here ? buf_bytes(&hi) : DIRECTORY_PREFIX});
+    }
+}
+
+/* Ignores the garbage in the range, and the system keys, which the plan of a repair copies. */
+static void salvage_note_range(void *ctx, struct rocks_slice first, struct rocks_slice end)
+{
+    struct salvage_step *step = ctx;
+    struct rocks_view *view = rocks_views_hold(step->engine->views, NULL);
+    for (size_t span = 0; span + 1 < view->planes.span_count; span++) {
+        struct rocks_range stored = planes_span_range(&view->planes, span);
+        struct bytes lo = rocks_bound_bytes(&stored.lo), hi = rocks_bound_bytes(&stored.hi);
+        if (bytes_compare(lo, bytes_of(first.data, first.size)) < 0)
+            lo = bytes_of(first.data, first.size);
+        if (bytes_compare(hi, bytes_of(end.data, end.size)) > 0) hi = bytes_of(end.data, end.size);
+        if (bytes_compare(lo, hi) < 0)
+            add_rows_of(step->unreadable, (struct engine_range){planes_strip(lo), planes_strip(hi)});
+    }
+    view_release(step->engine, view);
+}
+
+/* Reads the stored value of a key of any region. A point read also needs the files' filters. */
+static enum engine_result salvage_read(struct ingest *g, struct bytes key, struct buf *value)
+{
+    struct engine_snapshot at = {g->view};
+    enum engine_result result = get_in(g->engine, &at, key, true, value);
+    if (result != ENGINE_E_IO) return result;
+    struct bytes found, stored;
+    SCOPED_BUF end = buf_copy(key);
+    buf_u8(&end, 0);
+    struct engine_iter *it = iter_make(g->engine, &at, (struct engine_range){key, buf_bytes(&end)},
+                                       read_options_new(true));
+    if ((result = iter_step(it, &found, &stored)) == ENGINE_FOUND) buf_append_bytes(value, stored);
+    rocks_iter_free(it);
+    return result;
+}
+
+/* Writes the current state of the noted keys again, except garbage. No other ingestion may change
+ * them in between. */
+static int salvage_write(struct salvage_step *step)
+{
+    struct engine_rocks *r = step->engine;
+    SCOPED_BUF value = {0};
+    pthread_rwlock_wrlock(&r->ingest_lock);
+    struct ingest g = {.engine = r, .view = rocks_views_hold(r->views, NULL)};
+    for (struct reader in = reader_of(buf_bytes(&r->salvage.keys)); reader_remaining(&in);) {
+        struct bytes stored = reader_blob(&in), key = planes_strip(stored);
+        planes_store_key(&g.view->planes, key, &g.stored);
+        if (!bytes_equal(stored, buf_bytes(&g.stored))) continue;
+        enum engine_result result = salvage_read(&g, key, &value);
+        buf_u8(&g.stored, 0);
+        if (result == ENGINE_E_IO)
+            add_rows_of(step->unreadable,
+                        (struct engine_range){key, planes_strip(buf_bytes(&g.stored))});
+        else
+            ingest_stored(&g, &g.writer[pieces_region(key)], stored, buf_bytes(&value),
+                          result == ENGINE_ABSENT);
+    }
+    for (enum region region = REGION_ROWS; region < REGIONS; region++)
+        ingest_finish(&g, &g.writer[region]);
+    int error = g.count ? ingest_end(&g, NULL, r->needs_reopen ? -EAGAIN : 0) : 0;
+    buf_deinit(&g.stored);
+    (void)rocks_views_release(r->views, g.view);
+    pthread_rwlock_unlock(&r->ingest_lock);
+    buf_deinit(&r->salvage.keys);
+    return error;
+}
+
+/* Verifies the damaged files again, because a disk can recover. Returns false if none remains. */
+static bool salvage_begin(struct engine_rocks *r)
+{
+    struct salvage *s = &r->salvage;
+    for (uint32_t i = r->damaged_count; i--;)
+        (void)file_verify(r, &(uint64_t){r->damaged[i]}, 0, &(struct engine_damage){0});
+    s->file_count = r->damaged_count;
+    memcpy(s->file, r->damaged, sizeof s->file);
+    if (s->file_count) s->scan = rocks_salvage_new(r->db, s->file, s->file_count);
+    return s->scan;
+}
+
+static int rocks_salvage(struct engine *e, struct range_set *unreadable)
+{
+    struct engine_rocks *r = rocks_of(e);
+    struct salvage *s = &r->salvage;
+    struct salvage_step step = {r, unreadable};
+    struct rocks_salvage_sink sink = {salvage_note_key, salvage_note_range, &step};
+    if (!s->scan && !salvage_begin(r)) return -ENOENT;
+    bool continues = rocks_salvage_step(s->scan, SALVAGE_STEP_BYTES, &sink);
+    bool writes = s->keys.size > (continues ? SALVAGE_KEY_BYTES : 0);
+    int error = writes ? salvage_write(&step) : 0;
+    if (continues && !error) return 1;
+    rocks_salvage_free(s->scan);
+    s->scan = NULL;
+    if (error) s->file_count = 0;
+    return error;
 }
 
 /* Writes the repair plan and blocks further ingestion. The plan contains all system keys, so none
@@ -1335,16 +1517,17 @@ static uint64_t rocks_scrub(struct engine *e, uint64_t *cursor, uint64_t rate,
 static int rocks_repair(struct engine *e, struct engine_source *source)
 {
     struct engine_rocks *r = rocks_of(e);
+    ASSERT(!r->salvage.scan);
     pthread_rwlock_wrlock(&r->ingest_lock);
     SCOPED_BUF planes = {0};
     struct rocks_view *view = rocks_views_hold(r->views, NULL);
     planes_encode(&view->planes, &planes);
     view_release(r, view);
-    int error = rocks_repair_write(r->fs, r->path, e, buf_bytes(&planes), r->damaged,
-                                   r->damaged_count, source);
+    int error = rocks_repair_write(r->fs, r->path, e, buf_bytes(&planes), r->salvage.file,
+                                   r->salvage.file_count, source);
     r->needs_reopen |= !error;
     pthread_rwlock_unlock(&r->ingest_lock);
-    return error ? error : 1;
+    return error;
 }
 
 /* ---- statistics ---- */
@@ -1439,6 +1622,8 @@ static void rocks_close(struct engine *e)
     struct engine_rocks *r = rocks_of(e);
     if (r->db) rocksdb_cancel_all_background_work(r->db, 0); /* Interrupts a running merge. */
     rocks_reclaim_stop(r->reclaim);
+    rocks_salvage_free(r->salvage.scan);
+    buf_deinit(&r->salvage.keys);
     rocks_erase_free(r->erase);
     rocks_views_free(r->views);
     if (r->db) {
@@ -1517,6 +1702,7 @@ static void rocks_options(struct engine_rocks *r, size_t cache_bytes)
     rocksdb_options_set_env(o, rocks_fs_env(r->fs));
     rocks_table_options(r, cache_bytes);
     r->dead = rocks_dead_new(o);
+    rocks_survive_damage(o, compaction_failed, r);
     if (r->class_of) rocks_classes_record(o, classes_of_key, r);
     if (r->due_of) rocks_due_record(o, (struct rocks_due_source){due_of_key, r});
     rocksdb_options_set_create_if_missing(o, 1);
@@ -1665,7 +1851,10 @@ static bool repair_finish(struct engine_rocks *r, struct rocks_repair *m, char *
     const uint64_t *file = rocks_repair_files(m, &count);
     while (i < count && !file_is_live(r, file[i])) i++;
     struct engine_source source = *rocks_repair_source(m);
+    struct engine_source wipes = {no_rows, NULL, source.wipe, source.wipe_count};
+    source.wipe_count = 0;
     int failed = i < count ? -EIO : ingest_source(r, &source, true);
+    if (!failed && wipes.wipe_count) (void)ingest_source(r, &wipes, true);
     if (!failed) failed = rocks_repair_end(r->path);
     if (failed)
         (void)snprintf(error, error_size,
@@ -1820,6 +2009,8 @@ struct engine *engine_rocks_open(const struct engine_rocks_options *options, cha
         .due_times = rocks_due_times,
         .divide_rows = rocks_divide_rows,
         .scrub = rocks_scrub,
+        .suspects_damage = rocks_suspects_damage,
+        .salvage = rocks_salvage,
         .repair = rocks_repair,
         .reclaim = rocks_reclaim,
         .erase = rocks_erase,

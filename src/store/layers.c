@@ -34,6 +34,7 @@ struct flush {
     bool running;
     /* The applied position of the immutable memtable; after success, that of the engine. */
     uint64_t position;
+    bool has_fill;
     struct parts parts; /* The split-off ranges and the group's own range, sorted by record key. */
     size_t part_at;     /* Index of the next record to yield. */
     struct engine_source source;
@@ -61,6 +62,8 @@ struct layers {
     /* The memtable being flushed, or NULL. It has no pending writes. */
     struct memtable *immutable;
     struct flush flush;
+    struct range_set holes;
+    bool has_fill;      /* layers_fill was called since the active memtable was started. */
     struct buf record;  /* The applied record that the engine holds. */
     struct buf scratch; /* Buffer for a value read from the engine before it is cached. */
 };
@@ -124,6 +127,7 @@ void layers_free(struct layers *s)
     mem_free(s->flush.wipe);
     parts_free(&s->flush.parts);
     parts_free(&s->split_parts);
+    range_set_deinit(&s->holes);
     buf_deinit(&s->record);
     buf_deinit(&s->lo);
     buf_deinit(&s->hi);
@@ -183,6 +187,7 @@ static enum memtable_result layers_lookup(const struct layers *s, struct bytes k
 static enum engine_result layers_get_engine(struct layers *s, struct bytes key,
                                             enum layers_read_mode mode, struct bytes *value)
 {
+    if (s->holes.count && range_set_covers(&s->holes, key)) return ENGINE_E_IO;
     switch (cache_get(s->cache, key, value)) {
     case CACHE_VALUE: return ENGINE_FOUND;
     case CACHE_ABSENT: return ENGINE_ABSENT;
@@ -231,8 +236,25 @@ static void merge_add_layers(const struct layers *s, struct merge_iter *m, uint6
     merge_iter_add_engine(m, s->engine, NULL, block);
 }
 
+/* Ends a new iterator at the first hole in its direction. Returns the result for reaching its end.
+ */
+static enum engine_result merge_stop_at_hole(struct merge_iter *m, const struct range_set *holes)
+{
+    if (!holes->count || !range_set_overlaps(holes, (struct engine_range){m->lo, m->hi}))
+        return ENGINE_ABSENT;
+    uint32_t i = range_set_find(holes, m->lo);
+    while (m->reverse && i + 1 < holes->count &&
+           bytes_compare(range_set_at(holes, i + 1).lo, m->hi) < 0)
+        i++;
+    if (m->reverse)
+        m->lo = range_set_at(holes, i).hi;
+    else
+        m->hi = range_set_at(holes, i).lo;
+    return ENGINE_E_IO;
+}
+
 /* Calls `each` for the iterator's rows, then releases the iterator. */
-static enum engine_result merge_visit(struct merge_iter *m,
+static enum engine_result merge_visit(struct merge_iter *m, enum engine_result at_end,
                                       bool (*each)(void *ctx, struct bytes key, struct bytes value),
                                       void *ctx)
 {
@@ -241,7 +263,7 @@ static enum engine_result merge_visit(struct merge_iter *m,
     while ((result = merge_iter_next(m, &key, &value)) == ENGINE_FOUND)
         if (!each(ctx, key, value)) break;
     merge_iter_deinit(m);
-    return result;
+    return result == ENGINE_ABSENT ? at_end : result;
 }
 
 /* Like layers_range, with the range and direction taken from the initialized iterator `m`. */
@@ -250,9 +272,10 @@ layers_visit(struct layers *s, struct merge_iter *m, uint64_t upto, bool block,
              bool (*each)(void *ctx, struct bytes key, struct bytes value), void *ctx)
 {
     ASSERT(m->hi.size > 0);
-    if (bytes_compare(m->lo, m->hi) >= 0) return ENGINE_ABSENT;
+    enum engine_result at_end = merge_stop_at_hole(m, &s->holes);
+    if (bytes_compare(m->lo, m->hi) >= 0) return at_end;
     merge_add_layers(s, m, upto, block);
-    return merge_visit(m, each, ctx);
+    return merge_visit(m, at_end, each, ctx);
 }
 
 enum engine_result layers_range(struct layers *s, struct bytes lo, struct bytes hi, bool reverse,
@@ -285,6 +308,7 @@ struct layers_pin {
     uint64_t cleared[2]; /* The classes that these memtables hide in the older layers. */
     const struct clear_scheme *scheme;
     uint64_t upto;
+    struct range_set holes;
 };
 
 struct layers_pin *layers_pin_new(struct layers *s)
@@ -299,6 +323,7 @@ struct layers_pin *layers_pin_new(struct layers *s)
     p->cleared[0] = p->memtable ? memtable_cleared(p->memtable, p->upto, NULL) : 0;
     p->cleared[1] = p->immutable ? memtable_cleared(p->immutable, p->upto, NULL) : 0;
     p->scheme = s->scheme;
+    range_set_add_all(&p->holes, &s->holes);
     p->snap = engine_snapshot_new(s->engine);
     return p;
 }
@@ -312,6 +337,7 @@ void layers_pin_free(struct layers_pin *p)
         memtable_unpin(p->memtable, p->upto);
     if (p->immutable) memtable_unpin(p->immutable, p->upto);
     engine_snapshot_free(p->engine, p->snap);
+    range_set_deinit(&p->holes);
     mem_free(p);
 }
 
@@ -364,10 +390,11 @@ layers_pin_fetch_range(const struct layers_pin *p, struct bytes lo, struct bytes
                        bool (*each)(void *ctx, struct bytes key, struct bytes value), void *ctx)
 {
     struct merge_iter m;
-    if (bytes_compare(lo, hi) >= 0) return ENGINE_ABSENT;
     merge_iter_init(&m, lo, hi, false);
+    enum engine_result at_end = merge_stop_at_hole(&m, &p->holes);
+    if (bytes_compare(m.lo, m.hi) >= 0) return at_end;
     if (pin_merge_memtables(p, &m)) merge_iter_add_engine(&m, p->engine, NULL, true);
-    return merge_visit(&m, each, ctx);
+    return merge_visit(&m, at_end, each, ctx);
 }
 
 enum engine_result layers_pin_range(const struct layers_pin *p, struct bytes lo, struct bytes hi,
@@ -375,10 +402,11 @@ enum engine_result layers_pin_range(const struct layers_pin *p, struct bytes lo,
                                     void *ctx)
 {
     struct merge_iter m;
-    if (bytes_compare(lo, hi) >= 0) return ENGINE_ABSENT;
     merge_iter_init(&m, lo, hi, false);
+    enum engine_result at_end = merge_stop_at_hole(&m, &p->holes);
+    if (bytes_compare(m.lo, m.hi) >= 0) return at_end;
     if (pin_merge_memtables(p, &m)) merge_iter_add_snapshot(&m, p->engine, p->snap);
-    return merge_visit(&m, each, ctx);
+    return merge_visit(&m, at_end, each, ctx);
 }
 
 enum engine_result
@@ -386,10 +414,11 @@ layers_pin_lookup_range(const struct layers_pin *p, struct bytes lo, struct byte
                         bool (*each)(void *ctx, struct bytes key, struct bytes value), void *ctx)
 {
     struct merge_iter m;
-    if (bytes_compare(lo, hi) >= 0) return ENGINE_ABSENT;
     merge_iter_init(&m, lo, hi, reverse);
+    enum engine_result at_end = merge_stop_at_hole(&m, &p->holes);
+    if (bytes_compare(m.lo, m.hi) >= 0) return at_end;
     if (pin_merge_memtables(p, &m)) merge_iter_add_engine(&m, p->engine, p->snap, true);
-    return merge_visit(&m, each, ctx);
+    return merge_visit(&m, at_end, each, ctx);
 }
 
 static enum engine_result pin_get_engine(const struct layers_pin *p, struct engine_iter **scan,
@@ -398,6 +427,7 @@ static enum engine_result pin_get_engine(const struct layers_pin *p, struct engi
 {
     struct bytes at;
     enum engine_result result = ENGINE_FOUND;
+    if (range_set_covers(&p->holes, key)) return ENGINE_E_IO;
     if (!*scan) result = engine_scan_new(p->engine, p->snap, lo, hi, scan);
     if (result != ENGINE_FOUND) return result;
     engine_iter_seek(p->engine, *scan, key);
@@ -435,6 +465,7 @@ enum engine_result layers_pin_fetch(const struct layers_pin *p, struct bytes key
 {
     struct bytes in_memory;
     enum memtable_result found = pin_lookup(p, key, &in_memory);
+    if (found == MEMTABLE_NONE && range_set_covers(&p->holes, key)) return ENGINE_E_IO;
     if (found == MEMTABLE_NONE) return p->engine->ops->get_at(p->engine, p->snap, key, value);
     buf_clear(value);
     if (found == MEMTABLE_DELETED) return ENGINE_ABSENT;
@@ -643,6 +674,7 @@ void layers_clear(struct layers *s, uint64_t position, uint64_t classes)
     ASSERT(s->scheme);
     memtable_clear(s->memtable, position, s->scheme, range, classes);
     cache_clear(s->cache, s->scheme, classes);
+    range_set_round_to_slots(&s->holes);
     end_borrowing(s);
 }
 
@@ -664,6 +696,101 @@ void layers_drop_pending(struct layers *s)
 {
     memtable_drop_pending(s->memtable);
     end_borrowing(s);
+}
+
+/* ---- holes ---- */
+
+const struct range_set *layers_holes(const struct layers *s)
+{
+    return &s->holes;
+}
+
+void layers_add_holes(struct layers *s, const struct range_set *holes)
+{
+    range_set_add_all(&s->holes, holes);
+}
+
+bool layers_may_fill(const struct layers *s)
+{
+    return s->applied && !layers_has_wipe(s) && !layers_has_unflushed_split(s);
+}
+
+/* Lists the applied trash, whose prefixes are borrowed from the memtables. */
+static void find_trash(const struct layers *s, struct ranges *trash)
+{
+    ranges_add_trash(trash, s->memtable, s->applied);
+    if (s->immutable) ranges_add_trash(trash, s->immutable, s->applied);
+    ranges_sort(trash);
+}
+
+bool layers_fill(struct layers *s, struct engine_range range, struct engine_source *rows)
+{
+    struct ranges trash = {0};
+    struct bytes key, value, newer;
+    size_t trash_at = 0;
+    bool deleted, filled = true;
+    ASSERT(layers_may_fill(s));
+    find_trash(s, &trash);
+    while (filled && rows->next(rows->ctx, &key, &value, &deleted)) {
+        ASSERT(in_range(s, key));
+        if (ranges_cover(&trash, &trash_at, key)) continue;
+        if (s->immutable && memtable_get(s->immutable, key, &newer, NULL) != MEMTABLE_NONE)
+            continue;
+        filled = memtable_fill(s->memtable, key, deleted ? NULL : &value);
+        cache_invalidate(s->cache, key);
+        s->has_fill = true;
+    }
+    s->has_fill |= range_set_overlaps(&s->holes, range);
+    if (filled) range_set_remove(&s->holes, range);
+    ranges_deinit(&trash);
+    end_borrowing(s);
+    return filled;
+}
+
+bool layers_has_unflushed_fill(const struct layers *s)
+{
+    return s->has_fill || s->flush.has_fill;
+}
+
+struct layers_rows {
+    struct layers_pin *pin;
+    struct ranges trash;
+    size_t trash_at;
+    bool (*each)(void *ctx, struct bytes key, struct bytes value);
+    void *ctx;
+};
+
+struct layers_rows *layers_rows_new(struct layers *s)
+{
+    struct layers_rows *r = mem_zalloc(sizeof *r);
+    ASSERT(!layers_has_wipe(s));
+    r->pin = layers_pin_new(s);
+    range_set_deinit(&r->pin->holes);
+    find_trash(s, &r->trash);
+    return r;
+}
+
+static bool visit_unless_trash(void *ctx, struct bytes key, struct bytes value)
+{
+    struct layers_rows *r = ctx;
+    return ranges_cover(&r->trash, &r->trash_at, key) || r->each(r->ctx, key, value);
+}
+
+enum engine_result layers_rows_each(struct layers_rows *r, struct engine_range range,
+                                    bool (*each)(void *ctx, struct bytes key, struct bytes value),
+                                    void *ctx)
+{
+    r->each = each;
+    r->ctx = ctx;
+    return layers_pin_range(r->pin, range.lo, range.hi, visit_unless_trash, r);
+}
+
+void layers_rows_free(struct layers_rows *r)
+{
+    if (!r) return;
+    ranges_deinit(&r->trash);
+    layers_pin_free(r->pin);
+    mem_free(r);
 }
 
 /* ---- flushing ---- */
@@ -758,6 +885,7 @@ static void flush_succeeded(struct layers *s)
     parts_free(&f->parts);
     memtable_free(s->immutable);
     s->immutable = NULL;
+    f->has_fill = false;
     end_borrowing(s);
 }
 
@@ -876,6 +1004,8 @@ static void layers_freeze(struct layers *s, struct bytes record)
     else if (failed)
         s->immutable = fold(s, failed, s->immutable);
     s->flush.position = s->applied;
+    s->flush.has_fill |= s->has_fill;
+    s->has_fill = false;
     parts_free(parts);
     *parts = s->split_parts;
     s->split_parts = (struct parts){0};
@@ -926,7 +1056,8 @@ bool layers_flush(struct layers *s, uint64_t applied, struct bytes record)
     layers_set_applied(s, applied);
     if (s->flush.running) return false;
     if (!s->immutable || supersedes_failed_flush(s)) {
-        if (s->flush.position == applied && !memtable_has_applied(s->memtable)) return false;
+        if (s->flush.position == applied && !memtable_has_applied(s->memtable) && !s->has_fill)
+            return false;
         layers_freeze(s, record);
     }
     flush_start(s);
@@ -944,6 +1075,7 @@ void layers_narrow(struct layers *s, struct bytes at, struct bytes record_key, s
     memtable_narrow(s->memtable, at);
     buf_deinit(&s->hi);
     s->hi = lo;
+    range_set_clip(&s->holes, (struct engine_range){buf_bytes(&s->lo), at});
     end_borrowing(s);
 }
 
@@ -1008,13 +1140,11 @@ enum engine_result layers_each_live(struct layers *s,
 {
     struct ranges trash = {0};
     struct clear_plan plan = {s->scheme};
-    if (!plan_garbage(s, &plan)) {
+    if (s->holes.count || !plan_garbage(s, &plan)) {
         clear_plan_deinit(&plan);
         return ENGINE_E_IO;
     }
-    ranges_add_trash(&trash, s->memtable, s->applied);
-    if (s->immutable) ranges_add_trash(&trash, s->immutable, s->applied);
-    ranges_sort(&trash);
+    find_trash(s, &trash);
 
     struct merge_iter m;
     struct bytes key, value;
@@ -1064,9 +1194,7 @@ struct layers_digest *layers_digest_new(struct layers *s)
     d->pin = layers_pin_new(s);
     d->from = buf_copy(buf_bytes(&s->lo));
     d->hi = buf_copy(buf_bytes(&s->hi));
-    ranges_add_trash(&d->trash, s->memtable, s->applied);
-    if (s->immutable) ranges_add_trash(&d->trash, s->immutable, s->applied);
-    ranges_sort(&d->trash);
+    find_trash(s, &d->trash);
     return d;
 }
 

@@ -14,6 +14,10 @@
  * Keys are full engine keys (shard/key_layout.h). All keys of a group lie in the range [lo, hi)
  * that is given at creation.
  *
+ * Holes. A *hole* is a range of keys whose rows in the engine are missing or out of date. Writes
+ * to it work as usual. INV-LAYERS-1: a read never returns the engine's rows in a hole; it fails with
+ * ENGINE_E_IO instead. layers_fill closes a hole.
+ *
  * Borrowing. A returned value is valid until the next change to these layers (a write, a drop, or
  * the start or end of a flush), and at most until the node calls value_cache_end_iteration.
  *
@@ -27,6 +31,7 @@
 
 #include "base/io.h"
 #include "store/clear.h"
+#include "store/range_set.h"
 
 struct layers;
 
@@ -246,6 +251,35 @@ struct layers_shadow *layers_shadow_new(struct layers *s);
 uint64_t layers_shadow_estimate(struct layers_shadow *h, uint64_t stride);
 void layers_shadow_free(struct layers_shadow *h); /* NULL is allowed */
 
+/* ---- holes ---- */
+
+/* Returns the holes, which are borrowed until the layers change. A clear extends them to whole
+ * slots, because its flush relies on the owners of a slot's rows (INV-CLEAR-2). */
+const struct range_set *layers_holes(const struct layers *s);
+void layers_add_holes(struct layers *s, const struct range_set *holes);
+/* Returns true unless a wipe, a clear, a split or a merge is yet to be flushed. */
+bool layers_may_fill(const struct layers *s);
+/* Makes the puts and deletes of `rows` the state of their keys, and removes `range` from the holes.
+ * The rows must bring `range` to its state at some position from that of the engine up to the
+ * applied one. Keys that the memtables have are therefore left alone. The next flush stores the
+ * result. layers_may_fill must be true.
+ *
+ * Returns false, and keeps the holes, if a key has only a pending write. Try again later. */
+bool layers_fill(struct layers *s, struct engine_range range, struct engine_source *rows);
+/* Returns true if the engine lacks the result of a call of layers_fill. */
+bool layers_has_unflushed_fill(const struct layers *s);
+
+/* The rows of the applied state without garbage, but with whatever the holes contain. Create and
+ * free it on the event loop, while the layers have no wipe (layers_has_wipe). It may outlive the
+ * layers, but not the storage engine. */
+struct layers_rows;
+struct layers_rows *layers_rows_new(struct layers *s);
+/* Like layers_pin_range. Successive calls must visit ascending keys. */
+enum engine_result layers_rows_each(struct layers_rows *r, struct engine_range range,
+                                    bool (*each)(void *ctx, struct bytes key, struct bytes value),
+                                    void *ctx);
+void layers_rows_free(struct layers_rows *r); /* NULL is allowed */
+
 /* ---- flushing ---- */
 /* Returns the bytes of memory that the active and the immutable memtable use. */
 size_t layers_memory(const struct layers *s);
@@ -253,7 +287,7 @@ size_t layers_memtable_bytes(const struct layers *s);
 /* Sets the applied log position, makes the memtable immutable, and starts flushing it to the
  * storage engine on a pool thread. Uncommitted writes move to the new memtable. The replica's
  * metadata `record` is stored atomically with the data. Returns false if a flush is already
- * running, or if neither the data nor the applied position has changed since the last one.
+ * running, or if nothing has changed since the last one.
  *
  * After a failed flush, this call retries the same immutable memtable with its original record and
  * position. Writes applied since then wait for the following flush, unless they include a wipe

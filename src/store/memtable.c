@@ -311,6 +311,18 @@ void memtable_del(struct memtable *t, uint64_t position, struct bytes key)
     memtable_write(t, position, key, (struct bytes){0}, true);
 }
 
+bool memtable_fill(struct memtable *t, struct bytes key, const struct bytes *value)
+{
+    ASSERT(t->applied > 0);
+    change_begin(t);
+    struct btree_record **slot = btree_insert(&t->tree, key);
+    if (!*slot) version_push(t, slot, t->applied, key, value ? *value : (struct bytes){0}, !value);
+    const struct btree_record *r = *slot;
+    change_end(t);
+    while (r && r->position > t->applied) r = record_older(r);
+    return r;
+}
+
 /* Keeps only the newest applied wipe, and drops the trash records that it makes redundant. */
 static void wipes_collapse(struct memtable *t)
 {

@@ -58,6 +58,9 @@ void memtable_put(struct memtable *t, uint64_t position, struct bytes key, struc
 void memtable_del(struct memtable *t, uint64_t position, struct bytes key);
 void memtable_wipe(struct memtable *t, uint64_t position);
 void memtable_trash(struct memtable *t, uint64_t position, struct bytes prefix);
+/* Adds an applied version of a key, unless the key has one. `value` is NULL for a deletion. Returns
+ * false, and changes nothing, if the key has only pending versions. */
+bool memtable_fill(struct memtable *t, struct bytes key, const struct bytes *value);
 /* Deletes the keys of these classes in `range`, and trashes the prefixes that they own. Takes time
  * proportional to the memtable's keys in that range. If the same pending position has cleared these
  * classes before, it visits only the writes since then, so `range` must be the same. */

@@ -72,7 +72,7 @@ static int put_rows(struct buf *out, struct engine *e, struct engine_source *sou
     for (; more; more = source->next(source->ctx, &key, &value, &deleted))
         put_row(out, key, value, rows);
     engine_iter_free(e, it);
-    return result == ENGINE_ABSENT ? 0 : -EIO;
+    return result == ENGINE_ABSENT ? source->error : -EIO;
 }
 
 static int file_write(struct rocks_fs *fs, const char *path, struct bytes bytes)

@@ -1,5 +1,5 @@
-/* Removes damaged SST files from the RocksDB store. A compaction that reads a damaged file stops
- * RocksDB permanently, and an open store has no call to drop a file from its upper levels. The node
+/* Removes damaged SST files from the RocksDB store. No compaction can read a damaged file, and an
+ * open store has no call to drop a file from its upper levels. The node
  * therefore writes a repair plan atomically into the store's directory, and the plan is executed
  * when the store is next opened. An interrupted repair runs again. The plan is the file `mend`:
  *

@@ -49,7 +49,6 @@ struct faulty_engine {
     uint32_t fail_ppm;
     /* True if a repair of the storage engine is scheduled. The engine then rejects memtable flushes
      * until it is reopened. */
-    bool awaits_reopen;
 };
 
 /* The simulator's record of one node's replica of one replication group. It combines the events

@@ -11,6 +11,7 @@
 #include "base/mem.h"
 #include "base/prng.h"
 #include "base/fields.h"
+#include "store/range_set.h"
 
 #include <errno.h>
 #include <pthread.h>
@@ -21,7 +22,7 @@
 struct item {
     uint32_t refs; /* Number of arrays that contain the item. */
     uint32_t key_size, value_size;
-    bool corrupt;
+    enum { INTACT, CORRUPT, SCRUBBED, REMOVED } corrupt;
     uint8_t bytes[];
 };
 
@@ -53,6 +54,7 @@ struct engine_mem {
     struct prng prng;
     struct map warm; /* The set of hashes of keys that were read with block = true. */
     uint64_t gets, misses, ingests;
+    bool needs_reopen;
     size_t unerased; /* The running erasure must remove this many of the first items of garbage. */
 };
 
@@ -77,7 +79,7 @@ static struct item *item_new(struct bytes key, struct bytes value)
 {
     struct item *i = mem_alloc(sizeof *i + key.size + value.size);
     i->refs = 0;
-    i->corrupt = false;
+    i->corrupt = INTACT;
     i->key_size = (uint32_t)key.size;
     i->value_size = (uint32_t)value.size;
     if (key.size) memcpy(i->bytes, key.data, key.size);
@@ -182,7 +184,8 @@ bool engine_mem_corrupt(struct engine_mem_disk *d, struct bytes lo, struct bytes
     pthread_mutex_lock(&d->lock);
     struct array *a = d->array;
     size_t from = array_lower(a, lo), to = array_lower(a, hi);
-    for (size_t i = from; i < to; i++) a->item[i]->corrupt = true;
+    for (size_t i = from; i < to; i++) 
+        if (!a->item[i]->corrupt) a->item[i]->corrupt = CORRUPT;
     pthread_mutex_unlock(&d->lock);
     return from < to;
 }
@@ -190,7 +193,8 @@ bool engine_mem_corrupt(struct engine_mem_disk *d, struct bytes lo, struct bytes
 void engine_mem_heal(struct engine_mem_disk *d)
 {
     pthread_mutex_lock(&d->lock);
-    for (size_t i = 0; i < d->array->count; i++) d->array->item[i]->corrupt = false;
+    for (size_t i = 0; i < d->array->count; i++) 
+        if (d->array->item[i]->corrupt != REMOVED) d->array->item[i]->corrupt = INTACT;
     pthread_mutex_unlock(&d->lock);
 }
 
@@ -389,6 +393,7 @@ static void keep_garbage(struct engine_mem_disk *d, const struct array *old)
 static int mem_ingest(struct engine *e, struct engine_source *source)
 {
     struct engine_mem *m = mem_of(e);
+    if (m->needs_reopen) return -EAGAIN;
     if (m->disk->full) return -ENOSPC;
     size_t count, at = 0;
     struct item **batch = batch_read(source, &count);
@@ -514,15 +519,59 @@ static uint64_t mem_scrub(struct engine *e, uint64_t *cursor, uint64_t rate,
     for (size_t i = at; i < end; i++) {
         size += a->item[i]->key_size + a->item[i]->value_size;
         if (!a->item[i]->corrupt) continue;
-        if (!damage->lo.size) buf_append_bytes(&damage->lo, item_key(a->item[i]));
-        buf_clear(&damage->hi);
-        buf_append_bytes(&damage->hi, item_key(a->item[i]));
+        if (a->item[i]->corrupt == CORRUPT) a->item[i]->corrupt = SCRUBBED;
         (void)snprintf(damage->description, sizeof damage->description,
                        "a key range of the storage engine is damaged");
     }
     *cursor = end < a->count ? end : 0;
     pthread_mutex_unlock(&d->lock);
     return size;
+}
+
+/* Reports each series of corrupt items as one range. */
+static int mem_salvage(struct engine *e, struct range_set *unreadable)
+{
+    struct engine_mem_disk *d = mem_of(e)->disk;
+    int result = -ENOENT;
+    pthread_mutex_lock(&d->lock);
+    const struct array *a = d->array;
+    for (size_t i = 0; i < a->count; i++) {
+        if (a->item[i]->corrupt < SCRUBBED) continue;
+        struct bytes lo = item_key(a->item[i]);
+        while (i < a->count && a->item[i]->corrupt) i++;
+        SCOPED_BUF hi = buf_copy(item_key(a->item[i - 1]));
+        buf_u8(&hi, 0);
+        range_set_add(unreadable, (struct engine_range){lo, buf_bytes(&hi)});
+        result = 0;
+    }
+    pthread_mutex_unlock(&d->lock);
+    return result;
+}
+
+/* The wiped rows stay unreadable until the engine is opened again. */
+static int mem_repair(struct engine *e, struct engine_source *source)
+{
+    struct engine_mem_disk *d = mem_of(e)->disk;
+    size_t wipe_count = source->wipe_count;
+    source->wipe_count = 0;
+    int error = mem_ingest(e, source);
+    source->wipe_count = wipe_count;
+    if (error) return error;
+    mem_of(e)->needs_reopen = true;
+    for (size_t i = 0; i < d->array->count; i++)
+        if (range_hides(source, item_key(d->array->item[i]))) d->array->item[i]->corrupt = REMOVED;
+    return 0;
+}
+
+static void remove_damage(struct engine_mem_disk *d)
+{
+    pthread_mutex_lock(&d->lock);
+    struct array *old = d->array;
+    d->array = array_new(old->count);
+    for (size_t i = 0; i < old->count; i++)
+        if (old->item[i]->corrupt != REMOVED) array_push(d->array, old->item[i]);
+    array_release(old);
+    pthread_mutex_unlock(&d->lock);
 }
 
 static void mem_close(struct engine *e)
@@ -552,12 +601,14 @@ struct engine *engine_mem_open(struct engine_mem_disk *d)
         .due_times = mem_due_times,
         .erase = mem_erase,
         .scrub = mem_scrub,
-        .repair = mem_ingest, /* The batch's wiped ranges cover the damaged rows. */
+        .salvage = mem_salvage,
+        .repair = mem_repair,
         .close = mem_close,
     };
     struct engine_mem *m = mem_zalloc(sizeof *m);
     m->engine.ops = &ops;
     m->disk = d;
+    remove_damage(d);
     return &m->engine;
 }
 

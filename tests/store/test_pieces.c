@@ -209,21 +209,26 @@ TEST(damaged_pieces_fail_their_reads_and_are_reported_and_repaired_as_their_rows
     ingest(s.engine, &(struct row){BYTES("small"), {4, 10}}, 1, (struct engine_source){0});
     assert_int_equal(engine_get(s.engine, rows[0].key, true, &got), ENGINE_E_IO);
     scrub_all(s.engine, &damage);
-    assert_true(bytes_equal(buf_bytes(&damage.lo), rows[0].key));
-    assert_true(bytes_equal(buf_bytes(&damage.hi), rows[1].key));
+    struct range_set lost = {0};
+    assert_int_equal(world_salvage(s.engine, &lost), 0);
+    assert_true(range_set_covers(&lost, rows[0].key));
+    assert_false(range_set_covers(&lost, rows[1].key));
+    assert_int_equal(lost.count, 1);
 
-    struct engine_range wipe = {BYTES("k"), BYTES("l")};
+    struct engine_range wipe = range_set_at(&lost, 0);
     struct engine_source repair = {batch_next, &(struct batch){0}, &wipe, 1};
-    assert_int_equal(s.engine->ops->repair(s.engine, &repair), 1);
+    assert_int_equal(s.engine->ops->repair(s.engine, &repair), 0);
+    range_set_deinit(&lost);
     store_reopen(&s);
+    assert_int_equal(engine_get(s.engine, rows[1].key, true, &got), ENGINE_FOUND);
+    assert_int_equal(got.size, LARGE_BYTES);
     assert_int_equal(engine_get(s.engine, rows[0].key, true, &got), ENGINE_ABSENT);
     /* A piece that had stayed would make this marker a divided row. */
-    ingest(s.engine, &(struct row){rows[1].key}, 1, (struct engine_source){0});
-    assert_int_equal(engine_get(s.engine, rows[1].key, true, &got), ENGINE_FOUND);
+    ingest(s.engine, &(struct row){rows[0].key}, 1, (struct engine_source){0});
+    assert_int_equal(engine_get(s.engine, rows[0].key, true, &got), ENGINE_FOUND);
+    assert_true(got.size < 100);
     assert_int_equal(engine_get(s.engine, BYTES("other"), true, &got), ENGINE_FOUND);
     assert_int_equal(got.size, LARGE_BYTES);
-    buf_deinit(&damage.lo);
-    buf_deinit(&damage.hi);
     store_deinit(&s);
 }
 
@@ -267,9 +272,7 @@ TEST(a_file_with_rows_and_pieces_is_read_replaced_and_scrubbed_correctly)
 
     each_file(&s, damage_if_two_rows, NULL);
     scrub_all(s.engine, &damage);
-    assert_true(bytes_compare(buf_bytes(&damage.hi), BYTES("c")) >= 0);
-    buf_deinit(&damage.lo);
-    buf_deinit(&damage.hi);
+    assert_true(damage.description[0]);
     store_deinit(&s);
 }
 

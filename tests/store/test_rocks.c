@@ -291,8 +291,7 @@ static unsigned scrub_all(struct engine *e, struct engine_damage *damage)
     do {
         struct engine_damage d = {0};
         (void)e->ops->scrub(e, &place, 0, &d);
-        if (d.hi.size) {
-            buf_deinit(&damage->lo), buf_deinit(&damage->hi);
+        if (d.description[0]) {
             *damage = d;
             found++;
         }
@@ -300,8 +299,8 @@ static unsigned scrub_all(struct engine *e, struct engine_damage *damage)
     return found;
 }
 
-/* The next open removes the damaged file with all its rows. System keys survive, with the updates
- * from the repair, and other rows are unchanged. A second open repairs nothing. */
+/* The next open removes the damaged file, which loses about one block. System keys survive, with
+ * the updates from the repair. A second open repairs nothing. */
 TEST(repair_removes_an_unreadable_file)
 {
     char dir[64];
@@ -323,25 +322,22 @@ TEST(repair_removes_an_unreadable_file)
 
     e = must_open(dir);
     assert_int_equal(scrub_all(e, &d), 1);
-    EXPECT_BYTES(buf_bytes(&d.lo), "k000000");
-    EXPECT_BYTES(buf_bytes(&d.hi), "k001999");
+    struct range_set lost = {0};
+    assert_int_equal(world_salvage(e, &lost), 0);
+    assert_int_equal(lost.count, 1);
+    range_set_deinit(&lost);
     assert_non_null(strstr(d.description, "damaged"));
     struct rows r = {.key = {"\xff\xff"
                              "a2"},
                      .value = "new"};
-    struct engine_range wipe = {BYTES("k"), BYTES("l")};
-    assert_int_equal(
-        e->ops->repair(
-            e,
-            &(struct engine_source){.next = rows_next, .ctx = &r, .wipe = &wipe, .wipe_count = 1}),
-        1);
+    assert_int_equal(e->ops->repair(e, &(struct engine_source){rows_next, &r}), 0);
     engine_close(e);
     for (int again = 0; again < 2; again++) {
         unsigned keys;
         e = must_open(dir);
         assert_int_equal(scrub_all(e, &d), 0);
         assert_int_equal(walk(e, false, true, &keys), ENGINE_ABSENT);
-        assert_int_equal(keys, again ? 12 : 2);
+        assert_in_range(keys, 1950, 1990);
         must_have(e, "a", "whole");
         must_have(e,
                   "\xff\xff"
@@ -354,7 +350,6 @@ TEST(repair_removes_an_unreadable_file)
         assert_int_equal(ingest(e, 0, 10, 100), 0);
         engine_close(e);
     }
-    buf_deinit(&d.lo), buf_deinit(&d.hi);
     world_remove_dir(dir);
 }
 
@@ -397,7 +392,10 @@ TEST(a_repair_restores_the_map_of_dropped_ranges)
     assert_int_equal(engine_ingest(e, &(struct engine_source){rows_next, &row, &all, 1}), 0);
     assert_int_equal(damage_maps(dir), 1);
     assert_int_equal(scrub_all(e, &d), 1);
-    assert_int_equal(e->ops->repair(e, &(struct engine_source){rows_next, &none}), 1);
+    struct range_set lost = {0};
+    assert_int_equal(world_salvage(e, &lost), 0);
+    assert_int_equal(lost.count, 0);
+    assert_int_equal(e->ops->repair(e, &(struct engine_source){rows_next, &none}), 0);
     engine_snapshot_free(e, keeps_files);
     engine_close(e);
     for (int again = 0; again < 2; again++) {
@@ -407,8 +405,6 @@ TEST(a_repair_restores_the_map_of_dropped_ranges)
         must_have(e, "m", "new");
         engine_close(e);
     }
-    buf_deinit(&d.lo);
-    buf_deinit(&d.hi);
     world_remove_dir(dir);
 }
 
@@ -523,8 +519,6 @@ TEST(only_an_error_of_the_device_counts_as_damage)
     plan.error = EACCES;
     assert_int_equal(walk(e, false, true, &keys), ENGINE_E_IO);
     assert_int_equal(stops, 1);
-    buf_deinit(&d.lo);
-    buf_deinit(&d.hi);
     engine_close(e);
     world_remove_dir(dir);
 }

@@ -204,8 +204,7 @@ static unsigned count_damaged(struct store *s)
     do {
         struct engine_damage d = {0};
         (void)s->engine->ops->scrub(s->engine, &cursor, 0, &d);
-        count += d.hi.size > 0;
-        buf_deinit(&d.lo), buf_deinit(&d.hi);
+        count += d.description[0] != 0;
     } while (cursor);
     return count;
 }
@@ -435,18 +434,19 @@ TEST(a_damaged_file_fails_reads_and_is_scrubbed_and_repaired)
     for (enum damage damage = 0; damage < DAMAGE_KINDS; damage++) {
         struct store s;
         struct rows none = {0};
-        struct engine_range wipe = {BYTES("planted000000"), BYTES("planted001000")};
-        struct engine_source source = {
-            .next = rows_next, .ctx = &none, .wipe = &wipe, .wipe_count = 1};
+        struct engine_source source = {.next = rows_next, .ctx = &none};
+        struct range_set lost = {0};
         open_and_damage(&s, damage);
         assert_int_equal(read_rows(&s, rows_of(0, 200, 2)), ENGINE_E_IO);
         assert_int_equal(count_damaged(&s), 1);
-        assert_int_equal(s.engine->ops->repair(s.engine, &source), 1);
+        assert_int_equal(world_salvage(s.engine, &lost), 0);
+        assert_true(lost.count > 0);
+        range_set_deinit(&lost);
+        assert_int_equal(s.engine->ops->repair(s.engine, &source), 0);
         assert_int_equal(count_files(&s, "mend"), 1);
         assert_int_equal(files_with_plaintext(&s), 0);
         reopen(&s);
         assert_int_equal(count_damaged(&s), 0);
-        assert_int_equal(read_rows(&s, rows_of(0, 1, 1)), ENGINE_ABSENT);
         expect_rows(&s, rows_of(1000, 10, 1));
         assert_int_equal(files_with_plaintext(&s), 0);
         store_deinit(&s);

@@ -217,7 +217,7 @@ TEST(a_lasting_lack_of_descriptors_is_never_reported_as_damage)
     assert_int_equal(ingest_step(e, 1), 0);
     plan.nth = 1;
     assert_true(e->ops->scrub(e, &cursor, 0, &damage) > 0);
-    assert_int_equal(damage.hi.size, 0);
+    assert_int_equal(damage.description[0], 0);
     engine_close(e);
     assert_null(engine_rocks_open(&(struct engine_rocks_options){.path = dir, .plan = &plan}, error,
                                   sizeof error));

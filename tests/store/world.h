@@ -57,6 +57,15 @@ static inline rocksdb_options_t *world_rocks_options(void)
     return options;
 }
 
+/* Runs a whole salvage, and returns its result. */
+static inline int world_salvage(struct engine *e, struct range_set *unreadable)
+{
+    int result;
+    do result = e->ops->salvage(e, unreadable);
+    while (result > 0);
+    return result;
+}
+
 static inline void world_remove_dir(const char *path)
 {
     (void)nftw(path, world_remove_one, 16, FTW_DEPTH | FTW_PHYS);

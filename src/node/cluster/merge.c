@@ -100,12 +100,13 @@ static void run_merge(void *ctx, struct view *v)
     view_merge(v, g->row.merge_id, group_of(g->node, g->row.merge_id)->row.sealed);
 }
 
-/* Returns true if this node's replica of the right group has all the data to be merged. A replica
- * that is being dropped does not, even if the engine still has its record (seed 6000806). */
+/* Returns true if this node's replica of the right group can be merged, with any holes. A replica
+ * that is being dropped cannot, even if the engine still has its record (seed 6000806). */
 static bool has_sealed_replica(struct group *g, uint32_t right, uint64_t sealed)
 {
     const struct group *r = group_find(g->node, right);
-    return r && r->px && !r->rebuild.suspect && shard_merge_ready(g->shard, right, sealed);
+    return r && r->px && r->shard && !r->transfer.installing &&
+           r->rebuild.suspect < REPLICA_SUSPECT && shard_merge_ready(g->shard, right, sealed);
 }
 
 /* Returns true if this node held the very replica that was sealed and has since written its
@@ -160,7 +161,7 @@ static void reconcile_merge(struct group *g)
         !ring_same_nodes(&g->config, &right->row.config) || has_prepared_group_change(g))
         return;
     /* The right group does not serve until the merge, so another replica must lead it. */
-    if (!has_sealed_replica(g, right->id, right->row.sealed)) {
+    if (!has_sealed_replica(g, right->id, right->row.sealed) || right->shard->is_receiving) {
         group_hand_over_to_best(g);
         return;
     }

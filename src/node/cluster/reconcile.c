@@ -87,6 +87,34 @@ static bool caught_up(const struct group *g, const struct paxos_member *m)
                paxos_chosen(g->px);
 }
 
+/* Returns true if the member has reported that it has all data, or with `or_lost`, all that any
+ * replica can read. */
+static bool has_all_data(const struct group *g, const struct paxos_member *m, bool or_lost)
+{
+    if (m->replica == g->replica) return !g->rebuild.suspect;
+    for (const struct group_peer *gp = g->peer; gp < g->peer + GROUP_PEERS; gp++)
+        if (gp->node == m->node && gp->replica == m->replica && gp->applied)
+            return !gp->suspect || (or_lost && gp->lacks_only_lost);
+    return false;
+}
+
+/* INV-REPAIR-2: a data replica is removed only if a reachable one remains that has all data, or if
+ * its disk can never return. It may have the last copy of keys that the others cannot read. */
+static bool removes_last_copy(const struct group *g, const struct paxos_config *next)
+{
+    bool removes = false;
+    for (const struct paxos_member *m = g->config.member; m < g->config.member + g->config.count;
+         m++) {
+        if (node_row(g->node, m->node)->witness) continue;
+        if (paxos_config_member(next, m->node) < 0)
+            removes |= m->role == PAXOS_VOTER && node_is_member(g->node, m->node) &&
+                       !node_replacement(g->node, m->node);
+        else if (group_member_is_reachable(g, m->node) && has_all_data(g, m, false))
+            return false;
+    }
+    return removes;
+}
+
 static int live_voters(const struct group *g, const struct paxos_config *c, int *voters)
 {
     int live = 0;
@@ -166,7 +194,7 @@ static struct paxos_config next_config(const struct group *g, bool *ready)
         struct paxos_member m = g->config.member[i];
         bool self = m.node == g->node->identity.node;
         if (!is_target(g, m.node) && !self) continue;
-        if (m.role == PAXOS_LEARNER && !caught_up(g, &m)) {
+        if (m.role == PAXOS_LEARNER && !(caught_up(g, &m) && has_all_data(g, &m, true))) {
             *ready = false;
             continue;
         }
@@ -251,7 +279,7 @@ static void hand_over_to_target(struct group *g)
     for (int i = 0; i < g->config.count; i++) {
         const struct paxos_member *m = &g->config.member[i];
         if (m->replica == g->replica || m->role != PAXOS_VOTER || !is_target(g, m->node) ||
-            !caught_up(g, m))
+            !caught_up(g, m) || !has_all_data(g, m, true))
             continue;
         int zone = zone_preference(&g->node->ring.zones, node_row(g->node, m->node));
         if (zone > best_zone) {
@@ -304,7 +332,9 @@ static void reconcile_members(struct group *g)
     if (add_learners(g)) return;
     struct paxos_config next = next_config(g, &ready);
     keep_hosts(g, &next);
-    if (!ready || !is_safe(g, &next) || !keep_zones(g, &next) || removes_sender(g, &next)) return;
+    if (!ready || !is_safe(g, &next) || !keep_zones(g, &next) || removes_sender(g, &next) ||
+        removes_last_copy(g, &next))
+        return;
     if (!same_members(&next, &g->config))
         request_config(g, &next);
     else if (!is_target(g, g->node->identity.node))

@@ -15,6 +15,7 @@
 #include "base/mem.h"
 #include "paxos/msg.h"
 #include "node/replica/receipts.h"
+#include "node/replica/repair.h"
 
 #include <stdio.h>
 
@@ -309,9 +310,10 @@ void replica_on_split_child(void *ctx, struct shard *s, const struct shard_recor
     group_start(g);
     wake_predecessors(g);
     /* the child has the same suspect data */
-    if (parent->rebuild.suspect) group_rebuild(g, parent->rebuild.reason);
+    if (parent->rebuild.suspect >= REPLICA_SUSPECT) group_rebuild(g, parent->rebuild.reason);
+    if (repair_has_doubts(parent)) repair_doubt(g);
     bool proposed = paxos_ballot_replica(child->config_id.origin) == child->replica;
-    if (parent->leading || proposed)
+    if ((parent->leading || proposed) && !g->shard->is_receiving)
         group_step(g, &(struct paxos_event){.type = PAXOS_EV_CAMPAIGN});
     node_send_state_now(n);
     groups_update_routes(n);

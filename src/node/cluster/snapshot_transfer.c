@@ -18,12 +18,16 @@
  * receiver has caught up. A large group may write more than the quota during a transfer, and would
  * otherwise send one snapshot after another.
  *
- * The shard layer marks, wipes and ingests on the receiver (shard/snapshot.h). The receiver's
+ * If either side restarts, or the sender cannot read its rows, the receiver keeps what it has. It
+ * applies the log from there, and its repair fetches the rest from any replica (replica/repair.h).
+ *
+ * The shard layer ingests the rows on the receiver (shard/snapshot.h). The receiver's
  * acceptor keeps voting meanwhile. A witness needs only the header. */
 #include "node/cluster/cluster.h"
 #include "node/cluster/invariants.h"
 #include "node/core/pace.h"
 #include "node/core/rtt.h"
+#include "node/replica/repair.h"
 #include "base/assert.h"
 #include "base/mem.h"
 #include "paxos/msg.h"
@@ -151,6 +155,15 @@ void node_limit_snapshots(struct node *n, uint64_t bytes_per_s)
     n->config.snapshot_rate = bytes_per_s;
 }
 
+/* Sends a CHUNK frame without rows. */
+static void send_status(struct node *n, uint16_t to, uint32_t group, uint64_t id, uint8_t status)
+{
+    struct buf *out = peer_out(n, to);
+    if (out)
+        wire_put_snap(out, WIRE_SNAP_CHUNK,
+                      &(struct wire_snap){.group = group, .id = id, .status = status});
+}
+
 static void pump(struct sending *s);
 
 static void chunk_read(void *ctx, struct bytes chunk, int error)
@@ -168,6 +181,7 @@ static void chunk_read(void *ctx, struct bytes chunk, int error)
                  "disk and INFO persistence",
                  g->id, s->node);
         struct group_peer *gp = group_peer(g, s->node);
+        if (repair_is_supported(n)) send_status(n, s->node, g->id, s->id, WIRE_SNAP_UNREADABLE);
         if (gp) send_cancel(g, gp, "the local store cannot be read");
         (void)rebuild_on_read_error(g);
         return;
@@ -360,16 +374,11 @@ static void sender_tick(struct group *g, struct group_peer *gp)
 /* Replies to WIRE_SNAP_STALLED. `s` is NULL if this node is not sending that snapshot. */
 static void on_receiver_stalled(struct peer *p, struct sending *s, const struct wire_snap *w)
 {
-    struct buf *out = peer_out(p->node, p->id);
     if (s) s->progress_at = p->node->now;
     if (s && !s->reading)
         send_begin(s); /* a chunk or an acknowledgement was lost (seed 90133) */
-    else if (out)
-        wire_put_snap(out, WIRE_SNAP_CHUNK,
-                      &(struct wire_snap){.group = w->group,
-                                          .replica = w->replica,
-                                          .id = w->id,
-                                          .status = s ? WIRE_SNAP_CONTINUE : WIRE_SNAP_REFUSED});
+    else
+        send_status(p->node, p->id, w->group, w->id, s ? WIRE_SNAP_CONTINUE : WIRE_SNAP_REFUSED);
 }
 
 static void on_transfer_ended(struct group *g, struct group_peer *gp, bool installed)
@@ -464,10 +473,12 @@ struct installing {
     uint64_t received_at; /* of the last frame, or when the last step ended if that was later */
     int percent;
     bool cancelled;    /* by the sender */
+    bool unreadable;   /* the sender has cancelled it because it cannot read the next rows */
+    enum snapshot_mode mode;
     struct list queue; /* chunks that wait for the current ingest */
     uint32_t queued;
     size_t queued_bytes;
-    bool begun, busy;
+    bool begun, busy, is_ending;
 };
 
 static void send_ack(struct group *g, uint16_t to, uint64_t id, uint64_t sequence, uint8_t status,
@@ -512,25 +523,6 @@ static void install_end(struct group *g)
     mem_free(i);
 }
 
-static void install_abandon(struct installing *i, const char *cause)
-{
-    struct group *g = i->group;
-    group_log(g->node, g->id, GROUP_EVENT_TRANSFER_FAILED,
-              "abandoned the snapshot from node %u at %d %%, because %s; the transfer starts again",
-              i->from, i->percent, cause);
-    install_end(g);
-}
-
-static void install_failed(struct installing *i, int error)
-{
-    struct group *g = i->group;
-    node_log(g->node, LOG_LEVEL_ERROR,
-             "group %u: cannot install a snapshot from node %u: %s; retrying", g->id, i->from,
-             strerror(-error));
-    send_ack(g, i->from, i->id, i->sequence, WIRE_SNAP_REFUSED, (struct bytes){0});
-    install_end(g);
-}
-
 static void install_complete(struct installing *i)
 {
     struct group *g = i->group;
@@ -552,10 +544,27 @@ static void install_complete(struct installing *i)
     group_installed(g, &config);
     n->stats.snapshots_received++;
     group_log(n, g->id, GROUP_EVENT_TRANSFER,
-              "installed the snapshot of position %" PRIu64 " from node %u: %" PRIu64
-              " bytes in %" PRIu64 " s",
-              s->applied, i->from, i->bytes, seconds_since(n, i->began_at));
+              "installed %sthe snapshot of position %" PRIu64 " from node %u: %" PRIu64
+              " bytes in %" PRIu64 " s%s",
+              s->is_receiving ? "a part of " : "", s->applied, i->from, i->bytes,
+              seconds_since(n, i->began_at),
+              s->is_receiving ? "; fetching the rest by range from any replica" : "");
     send_ack(g, i->from, i->id, i->sequence, WIRE_SNAP_DONE, (struct bytes){0});
+    install_end(g);
+}
+
+static void install_failed(struct installing *i, int error)
+{
+    struct group *g = i->group;
+    node_log(g->node, LOG_LEVEL_ERROR,
+             "group %u: cannot install a snapshot from node %u: %s; retrying", g->id, i->from,
+             strerror(-error));
+    if (error == -EIO) g->node->hooks.replica->unreadable(g->node);
+    /* A full disk needs another snapshot, which first deletes the old rows. */
+    if (i->in && snapshot_in_progress(i->in) == SNAPSHOT_STORED &&
+        !(i->mode == SNAPSHOT_BY_RANGE && g->node->wal_status.full))
+        return install_complete(i);
+    send_ack(g, i->from, i->id, i->sequence, WIRE_SNAP_REFUSED, (struct bytes){0});
     install_end(g);
 }
 
@@ -574,6 +583,21 @@ static void install_finished(void *ctx, int error)
         install_failed(i, error);
     else
         install_complete(i);
+}
+
+/* Ends an interrupted installation. It keeps the received rows, unless they would be the first to
+ * replace an intact old state and another snapshot can do better. */
+static void install_abandon(struct installing *i, const char *cause)
+{
+    struct group *g = i->group;
+    bool keeps = i->begun && i->mode != SNAPSHOT_WHOLE &&
+                 (i->unreadable || snapshot_in_progress(i->in) >= SNAPSHOT_BUFFERED);
+    group_log(g->node, g->id, GROUP_EVENT_TRANSFER_FAILED,
+              "the snapshot from node %u ends at %d %%, because %s%s", i->from, i->percent, cause,
+              keeps ? "" : "; the transfer starts again");
+    if (!keeps) return install_end(g);
+    i->busy = i->is_ending = true;
+    snapshot_in_finish(i->in, install_finished, i);
 }
 
 /* Acknowledges all chunks received, or only those ingested if the queue is full. */
@@ -597,6 +621,7 @@ static void on_chunk_ingested(void *ctx, int error)
     i->sequence++;
     i->received_at = i->group->node->now;
     i->percent = snapshot_in_percent(i->in);
+    if (snapshot_in_progress(i->in) != SNAPSHOT_UNTOUCHED) group_release_before_snapshot(i->group);
     send_progress(i);
     install_next(i);
 }
@@ -631,11 +656,20 @@ static void install_begun(void *ctx, int error)
     }
     i->begun = true;
     i->received_at = i->group->node->now;
-    group_release_before_snapshot(i->group);
-    if (snapshot_in_complete(i->in)) /* a witness needs no chunks */
+    if (snapshot_in_progress(i->in) != SNAPSHOT_UNTOUCHED) group_release_before_snapshot(i->group);
+    if (snapshot_in_complete(i->in)) /* the header is enough */
         install_next(i);
     else
         send_ack(i->group, i->from, i->id, 0, WIRE_SNAP_BEGUN, (struct bytes){0});
+}
+
+/* The rows of a replica that has diverged are mostly right, so they are only compared. */
+static enum snapshot_mode choose_mode(const struct group *g)
+{
+    const struct node *n = g->node;
+    if (!repair_is_supported(n) || n->identity.witness) return SNAPSHOT_WHOLE;
+    if (n->wal_status.full) return SNAPSHOT_WIPE_FIRST;
+    return g->rebuild.suspect == REPLICA_SUSPECT ? SNAPSHOT_HEADER_ONLY : SNAPSHOT_BY_RANGE;
 }
 
 /* Frees the old shard, once nothing uses it, and starts the installation. */
@@ -646,8 +680,10 @@ static void install_start(struct installing *i)
     if (i->in || i->busy) return;
     if (g->shard && layers_flushing(g->shard->layers)) return;
     if (group_has_unflushed_merge(g)) return; /* a merge into this group must be persisted first */
+    repair_stop(g);
     shard_free(g->shard);
     g->shard = NULL;
+    i->mode = choose_mode(g);
     i->busy = true;
     i->in =
         snapshot_in_new(&(struct snapshot_in_options){.io = n->io,
@@ -656,6 +692,7 @@ static void install_start(struct installing *i)
                                                       .group = g->id,
                                                       .replica = g->replica,
                                                       .witness = n->identity.witness,
+                                                      .mode = i->mode,
                                                       .header = buf_bytes(&i->header),
                                                       .watermark = paxos_chosen(g->px),
                                                       .ingest_bytes = 4 * n->config.snapshot_chunk,
@@ -686,7 +723,7 @@ static bool handle_repeated_begin(struct group *g, uint16_t from, uint64_t id)
     }
     if (i->busy) return true;
     install_abandon(i, "a newer snapshot has replaced it");
-    return false;
+    return g->transfer.installing;
 }
 
 void transfer_on_begin(struct peer *p, struct bytes payload)
@@ -695,7 +732,7 @@ void transfer_on_begin(struct peer *p, struct bytes payload)
     struct wire_snap w;
     struct shard_record r;
     struct group *g = wire_get_snap(payload, &w) ? group_find(n, w.group) : NULL;
-    if (!g || !g->px || g->lifecycle.dropping || g->damaged || w.replica != g->replica ||
+    if (!g || !g->px || g->lifecycle.dropping || w.replica != g->replica ||
         handle_repeated_begin(g, p->id, w.id))
         return;
     if (!snapshot_header_read(g->id, w.bytes, &r)) {
@@ -735,8 +772,9 @@ void transfer_on_chunk(struct peer *p, struct bytes payload)
     struct group *g = wire_get_snap(payload, &w) ? group_find(n, w.group) : NULL;
     struct installing *i = g ? g->transfer.installing : NULL;
     if (!i || i->id != w.id || i->from != p->id) return;
-    i->cancelled |= w.status == WIRE_SNAP_REFUSED;
-    if (!i->begun) return;
+    i->unreadable |= w.status == WIRE_SNAP_UNREADABLE;
+    i->cancelled |= w.status == WIRE_SNAP_REFUSED || i->unreadable;
+    if (!i->begun || i->is_ending) return;
     i->received_at = n->now;
     /* a sign of life, or a gap for which the receiver later requests a resend */
     if (w.sequence != i->sequence + i->queued + i->busy + 1) return;
@@ -757,7 +795,7 @@ void transfer_on_chunk(struct peer *p, struct bytes payload)
 void transfer_describe_incoming(const struct group *g, struct wire_transfer *out)
 {
     const struct installing *i = g->transfer.installing;
-    if (!i) return;
+    if (!i) return repair_describe(g, out);
     out->from = i->from;
     out->percent = (uint8_t)i->percent;
     out->position = i->position;
@@ -826,27 +864,24 @@ static void install_tick(struct group *g)
     struct node *n = g->node;
     struct installing *i = g->transfer.installing;
     uint16_t leader = group_leader_node(g);
-    /* scrub.c removes the damaged data first, and waits for this installation to end */
-    if (g->damaged) {
-        if (i && !i->busy) install_end(g);
-        return;
-    }
     if (i) install_start(i);
     i = g->transfer.installing;
     if (i && !i->busy && i->cancelled)
-        install_abandon(i, "that node has cancelled it or has restarted");
+        install_abandon(i, i->unreadable ? "that node cannot read the next rows"
+                                         : "that node has cancelled it or has restarted");
     else if (i && !i->busy && install_timed_out(i, leader))
         install_abandon(i, "that node has stopped sending");
     else if (i)
         return send_signal(i);
+    if (g->transfer.installing) return;
     if (n->now < g->transfer.request_at || !leader || leader == n->identity.node) return;
     g->transfer.request_at = n->now + RETRY_AFTER;
     send_ack(g, leader, 0, 0, WIRE_SNAP_CONTINUE, (struct bytes){0});
 }
 
 /* This replica may have been the leader before a restart that was too quick for its followers to
- * notice. They normally learn of such a restart from its campaign. A replica that waits for a
- * snapshot does not campaign, so it must resign explicitly, or they would follow it forever. */
+ * notice. They normally learn of such a restart from its campaign. A replica that lacks
+ * data does not campaign, so it must resign explicitly, or they would follow it forever. */
 static void announce_not_leader(struct group *g)
 {
     if (!g->node->lifecycle.active || paxos_leader(g->px) || g->node->now < g->transfer.resign_at)
@@ -859,7 +894,7 @@ void transfer_tick(struct group *g)
 {
     if (g->transfer.installing || paxos_installing(g->px) || g->transfer.active)
         group_mark_active(g);
-    if (paxos_installing(g->px)) announce_not_leader(g);
+    if (paxos_installing(g->px) || group_lacks_data(g)) announce_not_leader(g);
     if (g->transfer.installing || paxos_installing(g->px)) install_tick(g);
     if (!g->transfer.active) return;
     g->transfer.active = false;

@@ -3,6 +3,7 @@
  * authentication, the first frame in each direction is a HELLO. A node whose data directory id
  * differs from the recorded one is rejected, and stops. */
 #include "node/cluster/cluster.h"
+#include "node/replica/repair.h"
 #include "node/cluster/agreed_options.h"
 #include "node/cluster/peer_tls.h"
 #include "node/cluster/sickness.h"
@@ -411,6 +412,13 @@ static void on_heartbeat_reply(struct node *n, struct peer *p, struct bytes payl
     sickness_on_echo(p, lease_reply.t_send);
 }
 
+static bool on_repair(struct peer *p, struct bytes payload)
+{
+    struct diff_message m;
+    return diff_message_decode(payload, &m) &&
+           repair_on_message(p->node, p->id, group_find(p->node, m.group), &m);
+}
+
 /* Dispatches one frame. `whole` is the shared buffer that contains the payload if a reference to it
  * may be kept, otherwise NULL. Returns false if the connection must be closed. */
 static bool on_frame(struct node *n, struct peer *p, struct io_conn *c, uint8_t type,
@@ -436,6 +444,9 @@ static bool on_frame(struct node *n, struct peer *p, struct io_conn *c, uint8_t 
     case WIRE_SNAP_BEGIN: transfer_on_begin(p, payload); return true;
     case WIRE_SNAP_CHUNK: transfer_on_chunk(p, payload); return true;
     case WIRE_SNAP_ACK: transfer_on_ack(p, payload); return true;
+    case WIRE_REPAIR:
+        if (!on_repair(p, payload)) break;
+        return true;
     case WIRE_PUBSUB:
         if (!n->hooks.cluster->pubsub_frame(p, payload)) break;
         return true;
@@ -886,6 +897,7 @@ static void state_of(struct group *g, struct wire_state *s)
     s->has_lease = s->leads && paxos_lease_end(g->px) > io_now(g->node->io);
     s->suspect = g->rebuild.suspect != REPLICA_HEALTHY || (!g->shard && paxos_is_voter(g->px));
     if (!g->shard) return;
+    s->lacks_only_lost = repair_lacks_only_lost(g);
     s->applied = g->shard->applied;
     s->checksum_origin = g->shard->checksum.origin;
     s->checksum = g->shard->checksum.sum;

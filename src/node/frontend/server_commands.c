@@ -5,6 +5,7 @@
 #include "node/frontend/report_hooks.h"
 #include "node/core/settings.h"
 #include "node/frontend/server_commands.h"
+#include "node/replica/repair.h"
 #include "node/cluster/zones.h"
 #include "node/frontend/frontend.h"
 #include "base/array.h"
@@ -460,7 +461,10 @@ static void local_synod_rebuild(struct local_context *l)
                             "list` to see which nodes have one");
         return;
     }
-    group_rebuild(g, "an operator requested a rebuild");
+    if (repair_is_supported(l->n))
+        repair_doubt(g);
+    else
+        group_rebuild(g, "an operator requested a rebuild");
     reply_ok(l->out);
 }
 

@@ -191,7 +191,8 @@ static bool may_flush_for_wal(const struct group *g)
  * writes back. No flush can free that, so a catch-up that waited for it would never go on. */
 static bool has_unflushed_writes(const struct shard *s)
 {
-    return s->written_high > s->flushed || s->applied > s->flushed || layers_flushing(s->layers);
+    return s->written_high > s->flushed || s->applied > s->flushed || layers_flushing(s->layers) ||
+           layers_has_unflushed_fill(s->layers);
 }
 
 /* Flushes the largest memtable if all memtables together are too large. If the WAL is too long,

@@ -17,7 +17,7 @@ bool node_group(struct node *n, uint32_t group, struct node_group_view *out)
                                     .chosen = paxos_chosen(g->px),
                                     .accepted = paxos_next_position(g->px) - 1,
                                     .log_first = wal_first_readable(n->wal, group),
-                                    .installing = g->shard == NULL,
+                                    .installing = !g->shard || g->shard->is_receiving,
                                     .suspect = g->rebuild.suspect != REPLICA_HEALTHY,
                                     .replica = g->replica,
                                     .slot_lo = g->slot_lo,

@@ -12,6 +12,7 @@
 #include "node/replica/catch_up.h"
 #include "node/replica/disk_space.h"
 #include "node/replica/receipts.h"
+#include "node/replica/repair.h"
 
 #include <errno.h>
 #include <stdio.h>
@@ -222,6 +223,7 @@ static void apply(struct group *g, const struct paxos_entry *e, bool valid)
     if (g->slot_hi != slot_hi) {
         g->follower.index_min = e->position;
         replica_reads_invalidate(g);
+        repair_restart(g);
         leader_hooks_reshaped(g);
     }
     if (leader_hooks_any(g)) group_mark_active(g); /* features may wait for this entry */
@@ -548,7 +550,7 @@ static bool may_campaign(struct group *g)
     struct node *n = g->node;
     /* it will not start a new election */
     if (paxos_role(g->px) != PAXOS_FOLLOWER || paxos_leader(g->px)) return true;
-    if (awaits_clocks(n) || attachments_lost_ballot(g)) return false;
+    if (awaits_clocks(n) || attachments_lost_ballot(g) || group_lacks_data(g)) return false;
     if (n->replicas.campaigning >= n->config.timing.campaigns_max &&
         n->replicas.campaigns_started >= (n->config.timing.campaigns_max + 7) / 8)
         return false;

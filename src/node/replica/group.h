@@ -96,6 +96,7 @@ struct group_peer {
     bool leads;                    /* it reported that it serves the group as leader */
     bool has_lease;                /* it reported a valid lease, so no other leader exists */
     bool suspect;                  /* it reported that its data is unreliable */
+    bool lacks_only_lost;          /* see repair_lacks_only_lost */
     /* If the other replica's data is unreliable and must be replaced: the lowest log index that a
      * snapshot sent to it must cover. */
     uint64_t snapshot_position_min;
@@ -132,6 +133,7 @@ enum wait_reason {
 
 enum replica_health {
     REPLICA_HEALTHY,
+    REPLICA_DAMAGED, /* a repair is fetching or checking some ranges (repair.h) */
     REPLICA_SUSPECT, /* the data will be replaced by a snapshot from a peer */
     REPLICA_LOST     /* suspect, and unable to apply further log entries */
 };
@@ -174,7 +176,6 @@ struct group {
     /* The fields below hold the state of this node's replica of the group, if it has one. */
     uint16_t replica;   /* id of the local replica; 0: none */
     bool broken;        /* an entry failed to apply; the replica has stopped */
-    bool damaged;       /* it has keys in a corrupt file, which must be deleted first (scrub.c) */
     uint64_t installed; /* position of the last installed snapshot; 0: none */
     struct paxos *px;
     struct shard *shard; /* NULL while a snapshot is being installed */
@@ -301,6 +302,13 @@ static inline uint64_t group_flushed(const struct group *g)
 static inline bool group_should_step_down(const struct group *g)
 {
     return g->rebuild.suspect && !g->rebuild.no_successor;
+}
+/* Returns true if the local replica lacks data that a leader should have, and so starts no
+ * election. */
+static inline bool group_lacks_data(const struct group *g)
+{
+    return (g->shard && g->shard->is_receiving) ||
+           (g->rebuild.suspect == REPLICA_DAMAGED && !g->rebuild.no_successor);
 }
 static inline bool tracing(const struct group *g)
 {

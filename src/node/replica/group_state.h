@@ -32,11 +32,13 @@ struct group_lifecycle {
 struct group_rebuild {
     uint8_t suspect;     /* enum replica_health */
     bool no_successor;   /* the replica is suspect, but no other replica could lead */
+    bool has_warned;     /* that is in the log */
     bool map_unreadable; /* the cluster map rows could not be read, so it must not serve */
     /* The node id of a healthy leader whose log is ahead of this replica's, even if the membership
      * known here does not list that node; 0: none. */
     uint16_t ahead_leader_node;
     char *reason;               /* short text; NULL while the replica is healthy */
+    struct repair *repair;      /* NULL unless one is in progress (repair.c) */
     uint64_t since;             /* when the replica became suspect */
     uint64_t successor_seen_at; /* when another replica was last seen that could lead */
 };

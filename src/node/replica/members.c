@@ -222,6 +222,15 @@ bool group_member_is_reachable(const struct group *g, uint16_t node)
     return node == g->node->identity.node || node_is_reachable(g->node, node);
 }
 
+/* A dead node that is reachable again counts as alive before the map shows it, because it will be
+ * needed shortly (seed 50000014). */
+bool group_member_is_gone(const struct group *g, uint16_t node)
+{
+    uint8_t state = node_row(g->node, node)->state;
+    return state == RING_NODE_REMOVED ||
+           (state == RING_NODE_DEAD && !node_is_reachable(g->node, node));
+}
+
 bool group_members_can_merge(struct node *n, const struct paxos_config *config)
 {
     for (const struct paxos_member *m = config->member; m < config->member + config->count; m++) {

@@ -4,6 +4,7 @@
 #include "base/assert.h"
 #include "base/mem.h"
 #include "node/replica/receipts.h"
+#include "node/replica/repair.h"
 #include "paxos/msg.h"
 #include "redis/encoding/object.h"
 
@@ -29,9 +30,16 @@ static void warn_of_hidden_keys(const struct group *g)
                  g->id, needed - 1, needed);
 }
 
+void group_read_map(struct group *g)
+{
+    g->rebuild.map_unreadable =
+        g->slot_lo == 0 && !shard_system_each(g->shard, g->node->hooks.replica->map_row, g);
+}
+
 bool group_open_shard(struct group *g, char *error, size_t error_size)
 {
     struct node *n = g->node;
+    repair_stop(g);
     txn_prepared_reset(g);
     group_forget_witness_starts(g);
     g->shard = shard_new(&(struct shard_options){.io = n->io,
@@ -56,8 +64,7 @@ bool group_open_shard(struct group *g, char *error, size_t error_size)
     warn_of_hidden_keys(g);
     g->slot_lo = g->shard->slot_lo;
     g->slot_hi = g->shard->slot_hi;
-    g->rebuild.map_unreadable =
-        g->slot_lo == 0 && !shard_system_each(g->shard, n->hooks.replica->map_row, g);
+    group_read_map(g);
     return true;
 }
 
@@ -106,6 +113,7 @@ bool group_open(struct group *g, const struct shard_record *r, char *error, size
     g->wal.lsn_synced = 0;
     g->retention.chosen_durable = g->retention.hint_next = g->retention.hint_last = 0;
     group_config_changed(g);
+    repair_restart(g);
     return true;
 }
 
@@ -135,6 +143,7 @@ void group_installed(struct group *g, const struct paxos_config *config)
     paxos_installed(g->px, s->applied, s->last_valid, config, s->config_id,
                     &(struct paxos_sink){group_emit, g});
     group_config_changed(g);
+    repair_restart(g);
     group_update_wal_floor(g);
     consistency_reset(g);
     group_mark_active(g);
@@ -197,6 +206,7 @@ void group_stop(struct group *g)
             &n->replicas.marks.item[(n->replicas.marks.head + i) % n->replicas.marks.capacity];
         if (m->group == g) m->group = NULL;
     }
+    repair_stop(g);
     rebuild_reset(g);
     g->lifecycle.absorbed_group = 0;
     memset(g->non_member, 0, sizeof g->non_member);
@@ -208,6 +218,7 @@ void group_deinit(struct group *g)
     if (g->px) paxos_deinit(g->px, &(struct paxos_sink){drop_effect, NULL});
     pins_free(g);
     buf_deinit(&g->freeze_rows);
+    repair_stop(g);
     rebuild_reset(g);
     shard_write_abandon(g->lifecycle.writing);
     mem_free(g->px);

@@ -111,7 +111,7 @@ static bool has_healthy_replica(const struct group *g)
 {
     const struct shard *s = g->shard;
     if (!g->px || !s || s->witness || s->state != SHARD_LIVE) return false;
-    if (g->broken || g->damaged || g->rebuild.suspect || g->lifecycle.dropping) return false;
+    if (g->broken || g->rebuild.suspect || g->lifecycle.dropping) return false;
     return !s->sealed && group_leader_is_reachable(g);
 }
 

@@ -1,17 +1,18 @@
-/* Rebuilds a replica from a peer's snapshot when its log is intact but its data is suspect. That
- * happens if the storage engine cannot read the data, if the state checksum differs from the other
- * replicas', or if the replica cannot apply a chosen merge. The replica first gives up its
- * leadership, and keeps voting during the rebuild.
+/* Keeps a replica with unreliable data from leading, and replaces the state of a suspect one.
  *
- * The last copy is never discarded. While no other replica could lead, this one keeps its data,
- * serves the readable parts and logs an error. The data is deleted only after a snapshot has been
- * announced (snapshot_transfer.c); until then the rebuild can be cancelled.
+ * A *damaged* replica lacks some ranges of keys, which its repair fetches (repair.h). A *suspect*
+ * replica has an intact log, but none of its state can be trusted: its checksum differs from the
+ * other replicas', or it cannot apply a chosen merge. It requests a snapshot.
  *
- * The suspect state is not persisted, because its cause recurs after a restart. Once a snapshot has
- * begun, the engine itself records that one is needed (shard/snapshot.h). */
+ * Both give up their leadership, and keep voting. While no other replica could lead, they keep
+ * their data, serve the readable parts and log an error. Until a snapshot has begun, the rebuild
+ * can be cancelled.
+ *
+ * The suspect state is not persisted, because its cause recurs after a restart. */
 #include "node/replica/replica.h"
 #include "node/core/event_log.h"
 #include "node/core/rtt.h"
+#include "node/replica/repair.h"
 #include "base/mem.h"
 
 #define HANDOVER_TIMEOUT (1000 * MS) /* resign if no replica has taken over by then */
@@ -23,7 +24,7 @@ void rebuild_reset(struct group *g)
     mem_free(g->rebuild.reason);
     g->rebuild.reason = NULL;
     g->rebuild.suspect = REPLICA_HEALTHY;
-    g->rebuild.no_successor = false;
+    g->rebuild.no_successor = g->rebuild.has_warned = false;
     group_mark_report_due(g); /* report the change to peers */
 }
 
@@ -51,17 +52,21 @@ static bool has_successor(struct group *g)
     return false;
 }
 
+/* A node that has just started waits for the reports of its peers before it warns. */
 static void check_successor(struct group *g)
 {
-    bool no_successor = !has_successor(g);
-    if (!no_successor) g->rebuild.successor_seen_at = g->node->now;
-    if (no_successor && !g->rebuild.no_successor)
-        node_log_event(
-            g->node, LOG_LEVEL_ERROR, "disk",
-            "group %u: %s, and no other replica can take over now; this replica keeps its "
-            "data until one can. Bring the group's other nodes back",
-            g->id, g->rebuild.reason);
-    g->rebuild.no_successor = no_successor;
+    struct node *n = g->node;
+    struct group_rebuild *r = &g->rebuild;
+    r->no_successor = !has_successor(g) && !(g->shard && g->shard->is_receiving);
+    if (!r->no_successor) r->successor_seen_at = n->now;
+    bool warns = r->no_successor && (r->has_warned || r->suspect == REPLICA_SUSPECT ||
+                                     n->now > r->successor_seen_at + NO_SUCCESSOR_TIMEOUT);
+    if (warns && !r->has_warned)
+        node_log_event(n, LOG_LEVEL_ERROR, "disk",
+                       "group %u: %s, and no other replica can take over now; this replica keeps "
+                       "its data until one can. Bring the group's other nodes back",
+                       g->id, r->reason);
+    r->has_warned = warns;
 }
 
 /* Cancels the rebuild if no snapshot has begun and no replica can send one. The local data is then
@@ -84,30 +89,61 @@ static void mark_suspect(struct group *g, enum replica_health how, const char *r
     g->rebuild.suspect = (uint8_t)how;
     g->rebuild.since = g->rebuild.successor_seen_at = n->now;
     g->rebuild.reason = mem_strdup(reason);
-    node_log_event(n, LOG_LEVEL_WARN, "disk",
-                   "group %u: %s; this node's replica will be rebuilt from another replica", g->id,
-                   reason);
-    if (how == REPLICA_SUSPECT) check_successor(g);
+    if (how != REPLICA_DAMAGED || !g->shard->is_receiving)
+        node_log_event(n, LOG_LEVEL_WARN, "disk",
+                       "group %u: %s; this node's replica will be %s from another replica", g->id,
+                       reason, how == REPLICA_DAMAGED ? "repaired" : "rebuilt");
+    if (how != REPLICA_LOST) check_successor(g);
     group_mark_active(g);
 }
 
 void group_rebuild(struct group *g, const char *reason)
 {
-    if (!g->px || !g->shard || g->rebuild.suspect || g->node->identity.witness) return;
+    if (!g->px || !g->shard || g->rebuild.suspect >= REPLICA_SUSPECT || g->node->identity.witness)
+        return;
     if (!paxos_installing(g->px)) mark_suspect(g, REPLICA_SUSPECT, reason);
 }
 
+/* Returns true if this replica has won an election, but could not begin its term. */
+static bool has_failed_term(const struct group *g)
+{
+    return paxos_role(g->px) == PAXOS_LEADER && !g->leading && !group_may_serve_soon(g);
+}
+
+void rebuild_set_damage(struct group *g, const char *reason)
+{
+    struct group_rebuild *r = &g->rebuild;
+    if (r->suspect >= REPLICA_SUSPECT || (!reason && !r->suspect)) return;
+    if (!reason) {
+        rebuild_reset(g);
+        node_send_state_now(g->node);
+        if (has_failed_term(g)) group_step(g, &(struct paxos_event){.type = PAXOS_EV_RESIGN});
+    } else if (!r->suspect) {
+        mark_suspect(g, REPLICA_DAMAGED, reason);
+        node_send_state_now(g->node);
+    } else if (strcmp(r->reason, reason) != 0) {
+        mem_free(r->reason);
+        r->reason = mem_strdup(reason);
+    }
+}
+
+/* A read of a hole is no sign of further damage. */
 bool rebuild_on_read_error(struct group *g)
 {
-    group_rebuild(g, "the replica's data cannot be read from the storage engine");
-    g->node->hooks.replica->unreadable(g->node);
+    if (g->shard && layers_holes(g->shard->layers)->count) return group_should_step_down(g);
+    if (repair_is_supported(g->node))
+        repair_on_read_error(g);
+    else
+        group_rebuild(g, "the replica's data cannot be read from the storage engine");
+    if (!repair_lost(g)) g->node->hooks.replica->unreadable(g->node);
     return group_should_step_down(g);
 }
 
 void rebuild_on_election_error(struct group *g)
 {
     (void)rebuild_on_read_error(g);
-    g->rebuild.since = 0; /* skip the hand-over: the term never began */
+    if (!g->rebuild.no_successor) g->rebuild.since = 0; /* skip the hand-over */
+    g->leadership.started_at = g->node->now;
 }
 
 void rebuild_lost(struct group *g, const char *reason)
@@ -119,7 +155,7 @@ void rebuild_lost(struct group *g, const char *reason)
 static bool step_down(struct group *g)
 {
     if (paxos_role(g->px) != PAXOS_LEADER) return true;
-    if (g->rebuild.suspect == REPLICA_SUSPECT &&
+    if (g->rebuild.suspect != REPLICA_LOST &&
         g->node->now < g->rebuild.since + HANDOVER_TIMEOUT + 2 * node_cluster_allowance(g->node)) {
         if (g->leading) group_hand_over_to_best(g);
         return false;
@@ -132,16 +168,19 @@ void rebuild_tick(struct group *g)
 {
     if (!g->rebuild.suspect) return;
     group_mark_active(g);
-    if (g->rebuild.suspect == REPLICA_SUSPECT) check_successor(g);
+    if (g->rebuild.suspect != REPLICA_LOST) check_successor(g);
     if (paxos_installing(g->px)) {
         if (g->rebuild.no_successor) cancel_install(g);
         return;
     }
     if (g->rebuild.no_successor) {
         g->rebuild.since = g->node->now;
+        /* Another damaged replica may be able to begin a term, or this one at its next attempt. */
+        if (has_failed_term(g) && g->node->now > g->leadership.started_at + HANDOVER_TIMEOUT)
+            group_step(g, &(struct paxos_event){.type = PAXOS_EV_RESIGN});
         return;
     }
-    if (!step_down(g)) return;
+    if (!step_down(g) || g->rebuild.suspect == REPLICA_DAMAGED) return;
     if (g->rebuild.suspect == REPLICA_SUSPECT) pins_drop(g); /* pinned states are equally suspect */
     group_install_begin(g);
 }

@@ -45,6 +45,7 @@ struct replica_hooks {
     void (*txn_ended)(struct group *g, struct txn_id id);
     void (*slots_changed)(struct node *n);
     void (*unreadable)(struct node *n); /* a read from the storage engine failed */
+    bool (*may_flush)(const struct node *n); /* groups_have_room_for_flush */
     void (*on_timer)(struct timer *timer);
 };
 
@@ -231,6 +232,8 @@ bool group_open(struct group *g, const struct shard_record *r, char *error, size
  * for a WAL write. The replica's stored data stays open. */
 void group_stop(struct group *g);
 bool group_open_shard(struct group *g, char *error, size_t error_size);
+/* Passes the replica's rows of the cluster map to the node, and sets rebuild.map_unreadable. */
+void group_read_map(struct group *g);
 /* Replays one WAL record at startup. */
 void group_restore(struct group *g, const struct wal_record *r);
 void group_start(struct group *g);
@@ -292,6 +295,8 @@ uint16_t group_node_of(const struct group *g, uint16_t replica);
 /* Remembers the node of a replica that sent a message but is not in the local membership, so that
  * replies can reach it. */
 void group_note_non_member(struct group *g, uint16_t replica, uint16_t node);
+/* Returns true if the member's node is removed, or is dead and still unreachable. */
+bool group_member_is_gone(const struct group *g, uint16_t node);
 /* Returns the node that is shown to Redis Cluster clients as the group's master: the leader if it
  * is known, otherwise the first member. */
 uint16_t group_master(const struct group *g);
@@ -305,8 +310,10 @@ void group_rebuild(struct group *g, const char *reason);
 /* Marks the local replica as so damaged that it can no longer apply log entries. Its data will be
  * replaced with a snapshot from another replica. */
 void rebuild_lost(struct group *g, const char *reason);
-/* Call when the storage engine failed to read the group's data. Schedules the replacement of this
- * replica's data from a peer, and a scan for corrupt files. Returns true if another replica is
+/* Makes a replica that is not suspect REPLICA_DAMAGED for this reason, or healthy if it is NULL. */
+void rebuild_set_damage(struct group *g, const char *reason);
+/* Call when the storage engine failed to read the group's data. Marks the replica as damaged, and
+ * starts a scan for corrupt files. Returns true if another replica is
  * about to lead, so that the failed command can be retried there. */
 bool rebuild_on_read_error(struct group *g);
 /* Call when a newly elected leader cannot read from disk the records that it needs (prepared

@@ -64,14 +64,6 @@ static bool has_witness(const struct group *g)
     return has;
 }
 
-/* A dead node that is reachable again counts as alive before the map shows it, because it will be
- * needed shortly (seed 50000014). */
-static bool is_dead_or_removed(struct node *n, uint16_t node)
-{
-    uint8_t state = node_row(n, node)->state;
-    return state == RING_NODE_REMOVED || (state == RING_NODE_DEAD && !node_is_reachable(n, node));
-}
-
 uint64_t group_all_durable(struct group *g, bool all)
 {
     uint64_t all_durable = UINT64_MAX;
@@ -79,7 +71,7 @@ uint64_t group_all_durable(struct group *g, bool all)
     for (int i = 0; i < g->config.count; i++) {
         const struct paxos_member *m = &g->config.member[i];
         bool data = m->role != PAXOS_WITNESS && !node_row(g->node, m->node)->witness;
-        if (is_dead_or_removed(g->node, m->node) || !(data || all)) continue;
+        if (group_member_is_gone(g, m->node) || !(data || all)) continue;
         uint64_t durable = member_durable(g, m);
         if (durable < all_durable) all_durable = durable;
         counted |= data;
@@ -109,6 +101,7 @@ void group_peer_state(struct group *g, uint16_t node, const struct wire_state *s
     gp->leads = s->leads;
     gp->has_lease = s->has_lease;
     gp->suspect = s->suspect;
+    gp->lacks_only_lost = s->lacks_only_lost;
     gp->reported_at = g->node->now;
     if (more || !g->schedule.quiescent) group_update_wal_floor(g);
     consistency_check(g, gp, s);
@@ -188,10 +181,10 @@ static uint64_t wanted_by(struct group *g, const struct group_peer *gp)
     if (gp->reported_at && has + 1 < wal_first_readable(n->wal, g->id) &&
         !node_is_reachable(n, gp->node))
         return UINT64_MAX;
-    if (n->ring.erasure.phase == ERASURE_LOGS && is_dead_or_removed(n, gp->node)) return UINT64_MAX;
+    if (n->ring.erasure.phase == ERASURE_LOGS && group_member_is_gone(g, gp->node)) return UINT64_MAX;
     struct wal_backlog backlog = wal_backlog(n->wal, g->id, has + 1);
     if (!backlog.retained_bytes) return has + 1;
-    if (is_dead_or_removed(n, gp->node)) return UINT64_MAX;
+    if (group_member_is_gone(g, gp->node)) return UINT64_MAX;
     bool is_cheaper = backlog.bytes <= copy_bytes(g);
     return is_cheaper ? has + 1 : UINT64_MAX;
 }
@@ -205,7 +198,8 @@ static uint64_t wanted_by(struct group *g, const struct group_peer *gp)
  *
  * A group with a witness keeps the entries for all members. A majority may consist of one data
  * replica and the witness, so if that replica loses its disk, the witness's log is the only source
- * for the other one. */
+ * for the other one. So does a damaged replica without a healthy successor, because an absent
+ * member may have the last copy of its unreadable keys. */
 static uint64_t first_required(struct group *g, uint64_t first)
 {
     struct node *n = g->node;
@@ -214,7 +208,8 @@ static uint64_t first_required(struct group *g, uint64_t first)
         has = smaller(has, update_witness_start(g));
     else
         group_forget_witness_starts(g);
-    if (has_witness(g)) has = smaller(has, group_all_durable(g, true));
+    bool needs_all = g->rebuild.suspect == REPLICA_DAMAGED && g->rebuild.no_successor;
+    if (has_witness(g) || needs_all) has = smaller(has, group_all_durable(g, true));
     return smaller(smaller(first, has + 1), n->hooks.replica->transfer_floor(g));
 }
 

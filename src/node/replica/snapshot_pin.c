@@ -119,10 +119,10 @@ void pin_on_snap_applied(void *ctx, struct shard *s, const struct effect *e)
 {
     struct group *g = ctx;
     struct pin *p = pin_find(g, e->snapshot_id);
-    (void)s;
     if (p && !e->ttl_ms) pin_release(p);
     if (p || !e->ttl_ms) return;
-    bool pins = pin_count(g) < 2 * DB_SNAPSHOTS_MAX;
+    bool is_usable = g->leading || !layers_holes(s->layers)->count;
+    bool pins = is_usable && pin_count(g) < 2 * DB_SNAPSHOTS_MAX;
     if (pins) pin_add(g, e);
     suspend_follower_reads(g, e->extra_ms);
     note_snapped(g, e->snapshot_id, pins);

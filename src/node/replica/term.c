@@ -71,7 +71,7 @@ void group_term_begin(struct group *g)
     ASSERT(!g->leading);
     g->leadership.ballot = paxos_promised(g->px);
     /* a leader needs the cluster map rows, the prepared transactions and the features' state */
-    if (g->rebuild.map_unreadable || !txn_term_begin(g) || !leader_hooks_term_begin(g)) {
+    if (g->shard->is_receiving || g->rebuild.map_unreadable || !txn_term_begin(g) || !leader_hooks_term_begin(g)) {
         txn_term_end(g);
         replica_reads_invalidate(g);
         leader_hooks_term_end(g);

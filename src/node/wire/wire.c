@@ -405,7 +405,7 @@ void wire_put_state(struct buf *out, const struct wire_state *s)
     bool claims = s->claim.slot_hi, weighs = s->live_bytes || s->disk_bytes || s->lasting_load;
     bool receives = s->transfer.from;
     buf_u8(out, (uint8_t)(s->leads | s->has_lease << 1 | s->suspect << 2 | claims << 3 |
-                          weighs << 4 | receives << 5 | (s->ballot != 0) << 6));
+                          weighs << 4 | receives << 5 | (s->ballot != 0) << 6 | s->lacks_only_lost << 7));
     if (s->ballot) buf_varint(out, s->ballot);
     if (weighs) {
         buf_varint(out, s->live_bytes);
@@ -436,6 +436,7 @@ bool wire_get_state(struct reader *r, struct wire_state *s)
     s->leads = (flags & 1) != 0;
     s->has_lease = (flags & 2) != 0;
     s->suspect = (flags & 4) != 0;
+    s->lacks_only_lost = (flags & 128) != 0;
     s->ballot = flags & 64 ? reader_varint(r) : 0;
     s->live_bytes = flags & 16 ? reader_varint(r) : 0;
     s->disk_bytes = flags & 16 ? reader_varint(r) : 0;
@@ -600,7 +601,7 @@ bool wire_get_snap(struct bytes payload, struct wire_snap *s)
     s->sequence = reader_u64(&r);
     s->status = reader_u8(&r);
     s->bytes = reader_take(&r, reader_remaining(&r));
-    return !r.bad && s->status <= WIRE_SNAP_STALLED;
+    return !r.bad && s->status <= WIRE_SNAP_UNREADABLE;
 }
 
 /* Flags in the database byte of a command, because its flags byte has no free bit. */

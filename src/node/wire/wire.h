@@ -68,6 +68,7 @@ enum wire_type {
     WIRE_CODE,       /* Lua code for later commands (node/wire/code_table.h) */
     WIRE_CODE_LIMIT, /* bytes:4, the size of the sender's table for such code */
     WIRE_ATTACHMENT, /* the receipts of an entry that follows (node/replica/attachments.h) */
+    WIRE_REPAIR,     /* a diff_message (shard/range_diff.h) */
 };
 
 struct wire_hello {
@@ -180,7 +181,8 @@ struct wire_state {
     struct wire_transfer transfer;
     bool leads;     /* the sender serves the group as leader */
     bool has_lease; /* its lease is valid, so no other leader exists */
-    bool suspect;   /* its data will be rebuilt from a peer */
+    bool suspect;   /* its data will be rebuilt or repaired from a peer */
+    bool lacks_only_lost; /* see repair_lacks_only_lost */
 };
 
 struct wire_command {
@@ -312,6 +314,9 @@ enum wire_snap_status {
     WIRE_SNAP_BEGUN,
     WIRE_SNAP_BUSY,    /* the receiver is still deleting its old data, or ingesting */
     WIRE_SNAP_STALLED, /* the receiver is idle, and has received nothing for a while */
+    /* In a CHUNK: like REFUSED, because the sender cannot read the next rows. Needs
+     * CLUSTER_VERSION_HOLES. */
+    WIRE_SNAP_UNREADABLE,
 };
 
 /* Returns the size of the frame at the start of `in`, including its header; 0 if it is incomplete;

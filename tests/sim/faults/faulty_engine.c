@@ -120,7 +120,6 @@ static int faulty_engine_ingest(struct engine *e, struct engine_source *source)
 {
     struct faulty_engine *h = faulty_engine_of(e);
     if (world_dead(h->s->w, h->m->host)) return -EIO;
-    if (h->awaits_reopen) return -EAGAIN;
     if (h->fail_ppm && prng_chance(&h->s->random, h->fail_ppm))
         return faulty_engine_fail_fatally(h, source);
     if (prng_chance(&h->s->random, h->full_ppm) ||
@@ -143,14 +142,18 @@ static uint64_t faulty_engine_scrub(struct engine *e, uint64_t *place, uint64_t 
     return faulty_engine_of(e)->inner->ops->scrub(faulty_engine_of(e)->inner, place, rate, damage);
 }
 
-/* Mimics RocksDB, which performs a repair when it is next opened and rejects ingests until then. */
+static int faulty_engine_salvage(struct engine *e, struct range_set *unreadable)
+{
+    return faulty_engine_of(e)->inner->ops->salvage(faulty_engine_of(e)->inner, unreadable);
+}
+
 static int faulty_engine_repair(struct engine *e, struct engine_source *source)
 {
-    int error = faulty_engine_ingest(e, source);
-    if (error) return error;
-    SIM_COUNT(faulty_engine_of(e)->s, store_repairs);
-    faulty_engine_of(e)->awaits_reopen = true;
-    return 1;
+    struct faulty_engine *h = faulty_engine_of(e);
+    if (world_dead(h->s->w, h->m->host)) return -EIO;
+    if (prng_chance(&h->s->random, h->full_ppm)) return -ENOSPC;
+    SIM_COUNT(h->s, store_repairs);
+    return h->inner->ops->repair(h->inner, source);
 }
 
 static void faulty_engine_stats(struct engine *e, struct fields *out)
@@ -201,6 +204,7 @@ static const struct engine_ops faulty_engine_ops = {
     .due_times = faulty_engine_due_times,
     .erase = faulty_engine_erase,
     .scrub = faulty_engine_scrub,
+    .salvage = faulty_engine_salvage,
     .repair = faulty_engine_repair,
 };
 

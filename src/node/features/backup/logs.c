@@ -38,7 +38,7 @@ static bool describe_replica(const struct group *g, struct log_offer *out)
     *out = (struct log_offer){.end = {s->slot_lo, s->slot_hi, g->id, s->last_valid, s->commit_ts},
                               .first = g->installed + 1,
                               .leads = g->leading,
-                              .has_rows = !g->rebuild.suspect && !g->damaged && !g->broken};
+                              .has_rows = !g->rebuild.suspect && !g->broken};
     return true;
 }
 

@@ -139,6 +139,7 @@ static bool prepare(struct base_shipment *s)
     node_schedule_tick(n, 0);
     if (layers_flushing(shard->layers) || shard_has_unflushed_child(shard)) return true;
     if (!shard_record_decode(g->id, layers_record(shard->layers), &flushed, &counts)) return false;
+    if (flushed.holes.size) return false;
     if (flushed.commit_ts >= s->wanted.ts) return open_rows(s, &flushed);
     if (shard->commit_ts >= s->wanted.ts && n->now >= g->retention.flush_retry_at &&
         groups_have_room_for_flush(n))

@@ -3,6 +3,7 @@
 #include "node/features/erasure/erasure.h"
 #include "node/frontend/frontend.h"
 #include "node/replica/log_hooks.h"
+#include "node/replica/repair.h"
 #include "node/replica/replica.h"
 
 #define STEP_NS            (20 * MS)
@@ -22,11 +23,12 @@ static uint64_t tail_of(const struct group *g)
     return (uintptr_t)g->feature[FEATURE_ERASURE];
 }
 
+/* The old rows in a hole may have been deleted long ago. */
 static bool replicas_have_reached(struct node *n, uint64_t fence_ts)
 {
     for (uint32_t i = 0; i < n->group_count; i++) {
         const struct group *g = n->group[i];
-        if (g->px && (!g->shard || g->shard->commit_ts < fence_ts)) return false;
+        if (g->px && (!replica_is_whole(g) || g->shard->commit_ts < fence_ts)) return false;
     }
     return true;
 }
@@ -44,7 +46,7 @@ static bool tails_are_applied(const struct node *n)
 {
     for (uint32_t i = 0; i < n->group_count; i++) {
         const struct group *g = n->group[i];
-        if (g->px && (!g->shard || g->shard->applied < tail_of(g))) return false;
+        if (g->px && (!replica_is_whole(g) || g->shard->applied < tail_of(g))) return false;
     }
     return true;
 }

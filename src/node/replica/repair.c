@@ -1,0 +1,590 @@
+#include "node/replica/repair.h"
+#include "base/array.h"
+#include "base/mem.h"
+#include "node/core/event_log.h"
+#include "node/core/rtt.h"
+#include "node/replica/background.h"
+#include "node/replica/repair_source.h"
+#include "node/replica/replica.h"
+
+#include <inttypes.h>
+
+#define EXCHANGES_MAX     4            /* concurrent exchanges per node */
+#define WAIT_PAUSE        (50 * MS)    /* while an exchange cannot begin */
+#define BUSY_TIMEOUT      (1000 * MS)  /* then a busy source is passed over */
+#define ANSWER_TIMEOUT    (5000 * MS)  /* for an answer, and then for the log to reach it */
+#define PASS_PAUSE        (200 * MS)
+#define LOST_PAUSE        (2000 * MS)  /* after a pass that found only lost ranges */
+#define READ_ERROR_FOR    (5000 * MS)
+#define BACKUP_POLL_FOR   (3000 * MS)
+#define SOURCE_LEAD_MAX   1024         /* entries; the receiver first catches up with the log */
+#define FLUSH_EXCHANGES   16           /* this much progress is made durable at once */
+
+struct exchange {
+    struct node *node;
+    struct repair *repair; /* NULL if it was abandoned during its read */
+    enum { SUMMARIZING, READY, ASKING, ANSWERED } state;
+    struct diff_summary summary; /* without runs if it is only a check */
+    struct buf range_hi;         /* the end of the range in which it lies */
+    uint64_t wiped;              /* shard->wiped at the time of the summary */
+    /* While it is SUMMARIZING: */
+    struct layers_rows *rows;
+    size_t bytes_max;
+    bool is_readable;
+    /* The sources that have not answered it, and those of them that cannot read its first key. Some
+     * of these can continue at `skip_to`. */
+    struct node_set tried, unable;
+    struct buf skip_to;
+    bool has_tried_backup;
+    uint64_t since, busy_since;
+    uint64_t position;
+    struct buf answer;
+};
+
+struct repair {
+    struct group *group;
+    struct range_set unreadable, unchecked, doubted;
+    uint64_t unreadable_ts; /* the replica's commit timestamp when `unreadable` was set */
+    struct range_set lost, lost_in_pass;
+    struct buf cursor; /* the pass has visited the keys below it */
+    struct exchange *exchange;
+    uint16_t source;
+    uint64_t next_at, read_error_until, backup_until;
+    uint64_t began_at, bytes, unflushed_bytes;
+    size_t summary_bytes;
+};
+
+static struct repair *repair_of(struct group *g)
+{
+    if (!g->rebuild.repair) {
+        g->rebuild.repair = mem_alloc(sizeof *g->rebuild.repair);
+        *g->rebuild.repair = (struct repair){g, .began_at = g->node->now};
+    }
+    group_mark_active(g);
+    return g->rebuild.repair;
+}
+
+static const struct range_set *holes_of(const struct group *g)
+{
+    return layers_holes(g->shard->layers);
+}
+
+static void exchange_free(struct exchange *x)
+{
+    x->node->replicas.repair_exchanges--;
+    layers_rows_free(x->rows);
+    diff_summary_deinit(&x->summary);
+    buf_deinit(&x->range_hi), buf_deinit(&x->skip_to), buf_deinit(&x->answer);
+    mem_free(x);
+}
+
+static void exchange_end(struct repair *r)
+{
+    struct exchange *x = r->exchange;
+    r->exchange = NULL;
+    if (x && x->state == SUMMARIZING)
+        x->repair = NULL;
+    else if (x)
+        exchange_free(x);
+}
+
+/* Ends the exchange, and continues the pass at `key`, which may point into it. */
+static void continue_at(struct repair *r, struct bytes key)
+{
+    buf_clear(&r->cursor);
+    buf_append_bytes(&r->cursor, key);
+    exchange_end(r);
+}
+
+void repair_stop(struct group *g)
+{
+    struct repair *r = g->rebuild.repair;
+    if (!r) return;
+    exchange_end(r);
+    struct range_set *sets[] = {&r->unreadable, &r->unchecked, &r->doubted, &r->lost,
+                                &r->lost_in_pass};
+    for (size_t i = 0; i < COUNT_OF(sets); i++) range_set_deinit(sets[i]);
+    buf_deinit(&r->cursor);
+    mem_free(r);
+    g->rebuild.repair = NULL;
+}
+
+/* ---- the replica's health ---- */
+
+/* Returns true if the replica needs keys outside of `known`. */
+static bool needs_more_than(const struct repair *r, const struct range_set *known)
+{
+    struct range_set needed = {0};
+    range_set_add_all(&needed, holes_of(r->group));
+    range_set_add_all(&needed, &r->unreadable);
+    range_set_remove_all(&needed, known);
+    bool needs_more = needed.count;
+    range_set_deinit(&needed);
+    return needs_more;
+}
+
+const struct range_set *repair_lost(const struct group *g)
+{
+    const struct repair *r = g->rebuild.repair;
+    return r && r->lost.count ? &r->lost : NULL;
+}
+
+bool repair_lacks_only_lost(const struct group *g)
+{
+    return repair_lost(g) && g->shard && !layers_has_unflushed_fill(g->shard->layers) &&
+           !needs_more_than(g->rebuild.repair, repair_lost(g));
+}
+
+/* Returns why the replica is not healthy, or NULL. */
+static const char *damage_of(const struct repair *r)
+{
+    const struct group *g = r->group;
+    if (g->shard->is_receiving) return "its data is being copied from another replica";
+    if (r->lost.count) return "no replica can read some of its data";
+    if (r->doubted.count) return "an operator requested a rebuild";
+    if (r->unreadable.count || !replica_is_whole(g)) return "some of its data is damaged";
+    if (g->node->now < r->read_error_until || g->rebuild.map_unreadable)
+        return "its data cannot be read from the storage engine";
+    return NULL;
+}
+
+static void update_health(struct repair *r)
+{
+    struct group *g = r->group;
+    struct node *n = g->node;
+    if (replica_is_whole(g) || repair_lacks_only_lost(g)) g->shard->is_receiving = false;
+    const char *damage = damage_of(r);
+    rebuild_set_damage(g, damage);
+    if (damage) return;
+    if (r->source)
+        group_log(n, g->id, GROUP_EVENT_TRANSFER,
+                  "this node's replica is complete, after it received %" PRIu64
+                  " bytes of rows in %" PRIu64 " s",
+                  r->bytes, (uint64_t)((n->now - r->began_at) / (1000 * MS)));
+    group_notify_checker(g, NODE_REPLICA_REPAIRED);
+    repair_stop(g);
+}
+
+void repair_restart(struct group *g)
+{
+    if (!g->shard || (!g->rebuild.repair && !holes_of(g)->count)) return;
+    struct repair *r = repair_of(g);
+    continue_at(r, (struct bytes){0});
+    struct range_set *sets[] = {&r->unreadable, &r->unchecked, &r->doubted, &r->lost};
+    for (size_t i = 0; i < COUNT_OF(sets); i++) shard_clip_ranges(sets[i], g->slot_lo, g->slot_hi);
+    range_set_deinit(&r->lost_in_pass);
+    if (holes_of(g)->count) update_health(r);
+}
+
+void repair_doubt(struct group *g)
+{
+    if (!g->shard || g->shard->witness) return;
+    struct repair *r = repair_of(g);
+    range_set_add(&r->doubted, (struct engine_range){{0}, BYTES("\xff")});
+    repair_restart(g);
+    update_health(r);
+}
+
+bool repair_has_doubts(const struct group *g)
+{
+    return g->rebuild.repair && g->rebuild.repair->doubted.count;
+}
+
+void repair_on_read_error(struct group *g)
+{
+    if (!g->px || !g->shard || g->shard->witness) return;
+    repair_of(g)->read_error_until = g->node->now + READ_ERROR_FOR;
+    update_health(g->rebuild.repair);
+}
+
+bool repair_check_copies(struct group *g, const struct range_set *unreadable)
+{
+    struct range_set own = {0};
+    range_set_add_all(&own, unreadable);
+    shard_clip_ranges(&own, g->slot_lo, g->slot_hi);
+    range_set_remove_all(&own, holes_of(g));
+    if (g->shard->witness) range_set_deinit(&own);
+    struct repair *r = own.count ? repair_of(g) : g->rebuild.repair;
+    if (r && !range_set_equal(&own, &r->unreadable)) {
+        range_set_deinit(&r->unreadable), range_set_deinit(&r->unchecked);
+        range_set_add_all(&r->unreadable, &own), range_set_add_all(&r->unchecked, &own);
+        r->unreadable_ts = g->shard->commit_ts;
+        repair_restart(g);
+        update_health(r);
+    }
+    range_set_deinit(&own);
+    return !g->rebuild.repair || !g->rebuild.repair->unchecked.count;
+}
+
+void repair_describe(const struct group *g, struct wire_transfer *out)
+{
+    const struct repair *r = g->rebuild.repair;
+    if (!r || !g->shard || !r->source || r->source == REPAIR_BACKUP || r->lost.count) return;
+    const struct range_set *rest = holes_of(g)->count ? holes_of(g) : &r->doubted;
+    uint32_t slots = 0, all = (uint32_t)(g->slot_hi - g->slot_lo);
+    for (uint32_t i = 0; i < rest->count; i++)
+        slots += (uint32_t)(be16_get(rest->item[i].hi.data) - be16_get(rest->item[i].lo.data));
+    *out = (struct wire_transfer){r->source, (uint8_t)(100 * (all - slots) / all), 0, r->bytes,
+                                  (g->node->now - r->began_at) / MS};
+}
+
+/* ---- passes ---- */
+
+static void log_lost(const struct repair *r)
+{
+    const struct range_set *lost = &r->lost_in_pass;
+    if (!lost->count || range_set_equal(lost, &r->lost)) return;
+    SCOPED_BUF slots = {0};
+    shard_put_slots(lost, &slots);
+    node_log_event(r->group->node, LOG_LEVEL_ERROR, "disk",
+                   "group %u: no replica can read some keys of the slots %.*s, so commands on them "
+                   "fail; run `synod repair` to fetch them from the backup",
+                   r->group->id, (int)slots.size, (const char *)slots.data);
+}
+
+static void pass_end(struct repair *r)
+{
+    struct group *g = r->group;
+    log_lost(r);
+    range_set_deinit(&r->lost);
+    r->lost = r->lost_in_pass;
+    r->lost_in_pass = (struct range_set){0};
+    buf_clear(&r->cursor);
+    r->next_at = g->node->now + (repair_lacks_only_lost(g) ? LOST_PAUSE : PASS_PAUSE);
+    if (g->rebuild.map_unreadable) group_read_map(g);
+}
+
+/* Finds the first range from the cursor on. Returns its set, or NULL at the end of the pass. A
+ * sealed replica is never flushed again, so it only checks. */
+static const struct range_set *find_range(const struct repair *r, struct engine_range *out)
+{
+    const struct range_set *sets[] = {&r->unchecked, holes_of(r->group), &r->doubted}, *found = NULL;
+    struct bytes cursor = buf_bytes(&r->cursor);
+    for (size_t i = 0; i < (r->group->shard->sealed ? 1 : COUNT_OF(sets)); i++) {
+        uint32_t at = range_set_find(sets[i], cursor);
+        if (at == sets[i]->count) continue;
+        struct engine_range range = range_set_at(sets[i], at);
+        if (bytes_compare(range.lo, cursor) < 0) range.lo = cursor;
+        if (found && bytes_compare(out->lo, range.lo) <= 0) continue;
+        *out = range;
+        found = sets[i];
+    }
+    return found;
+}
+
+static void advance(struct repair *r);
+
+static bool summarize_run(void *ctx, const struct layers_pin *pin) /* on a pool thread */
+{
+    struct exchange *x = ctx;
+    (void)pin;
+    x->is_readable = diff_summarize(x->rows, x->bytes_max, &x->summary);
+    return true;
+}
+
+/* The replica's own rows in the range may be damaged too. The range then waits for the scrub. */
+static void summarize_done(void *ctx, enum read_result result)
+{
+    struct exchange *x = ctx;
+    struct repair *r = x->repair;
+    x->state = READY;
+    layers_rows_free(x->rows);
+    x->rows = NULL;
+    if (!r) return exchange_free(x);
+    if (result != READ_DONE) return exchange_end(r);
+    if (!x->is_readable) {
+        if (!r->unreadable.count) x->node->hooks.replica->unreadable(x->node);
+        continue_at(r, buf_bytes(&x->range_hi));
+    }
+    advance(r);
+}
+
+/* Returns false if the node or the replica has no room for more rows now. */
+static bool may_fetch(struct group *g)
+{
+    const struct node *n = g->node;
+    if (!layers_may_fill(g->shard->layers)) repair_flush(g);
+    return layers_may_fill(g->shard->layers) && !n->storage.flush.catch_up_stall &&
+           !n->storage.flush.delete_stall && n->now >= g->retention.flush_retry_at;
+}
+
+static void exchange_begin(struct repair *r)
+{
+    struct group *g = r->group;
+    struct node *n = g->node;
+    struct engine_range range = {0};
+    const struct range_set *set = find_range(r, &range);
+    if (!set) return pass_end(r);
+    bool only_checks = set == &r->unchecked;
+    if (n->replicas.repair_exchanges >= EXCHANGES_MAX || !(only_checks || may_fetch(g))) {
+        r->next_at = n->now + WAIT_PAUSE;
+        return;
+    }
+    struct exchange *x = r->exchange = mem_alloc(sizeof *x);
+    n->replicas.repair_exchanges++;
+    *x = (struct exchange){n, r, only_checks ? READY : SUMMARIZING,
+                           {buf_copy(range.lo), buf_copy(range.hi), io_random(n->io)},
+                           buf_copy(range.hi), g->shard->wiped};
+    if (only_checks) return;
+    x->bytes_max = r->summary_bytes ? r->summary_bytes : repair_exchange_bytes(n);
+    x->rows = layers_rows_new(g->shard->layers);
+    replica_read(g, summarize_run, summarize_done, x);
+}
+
+/* ---- choosing a source ---- */
+
+static bool has_data(const struct group *g, const struct paxos_member *m)
+{
+    return m->replica != g->replica && !node_row(g->node, m->node)->witness;
+}
+
+/* Prefers a healthy replica, and among those the last source, or else one that does not lead. */
+static uint16_t choose_source(struct repair *r)
+{
+    struct group *g = r->group;
+    uint16_t best = 0;
+    int best_merit = -1;
+    for (const struct paxos_member *m = g->config.member; m < g->config.member + g->config.count;
+         m++) {
+        const struct group_peer *gp = has_data(g, m) ? group_peer(g, m->node) : NULL;
+        if (!gp || !gp->applied || gp->applied > g->shard->applied + SOURCE_LEAD_MAX ||
+            node_set_has(r->exchange->tried, m->node) || !node_is_reachable(g->node, m->node))
+            continue;
+        int merit = 8 * !gp->suspect + 4 * (m->node == r->source) +
+                    2 * !node_allowance(g->node, m->node) + !gp->leads;
+        if (merit > best_merit) best = m->node, best_merit = merit;
+    }
+    return best;
+}
+
+/* A replica without data, such as a new learner, cannot help either. */
+static bool none_can_read(const struct repair *r)
+{
+    struct group *g = r->group;
+    for (const struct paxos_member *m = g->config.member; m < g->config.member + g->config.count;
+         m++) {
+        const struct group_peer *gp = group_peer(g, m->node);
+        bool is_empty = m->role == PAXOS_LEARNER && gp && !gp->applied;
+        if (has_data(g, m) && !is_empty && !node_set_has(r->exchange->unable, m->node) &&
+            !group_member_is_gone(g, m->node))
+            return false;
+    }
+    return true;
+}
+
+static struct diff_message request_of(const struct repair *r)
+{
+    const struct exchange *x = r->exchange;
+    const struct shard *s = r->group->shard;
+    uint64_t ts = x->summary.runs.size ? s->holes_written_ts : r->unreadable_ts;
+    return (struct diff_message){DIFF_REQUEST, r->group->id, diff_summary_request(&x->summary),
+                                 r->source == REPAIR_BACKUP ? ts : s->flushed};
+}
+
+/* Returns the keys that the exchange gives up if no source answers it. */
+static struct engine_range rest_of(const struct exchange *x)
+{
+    struct engine_range rest = {buf_bytes(&x->summary.lo), buf_bytes(&x->range_hi)};
+    if (x->skip_to.size && bytes_compare(buf_bytes(&x->skip_to), rest.hi) < 0)
+        rest.hi = buf_bytes(&x->skip_to);
+    return rest;
+}
+
+/* The backup is older than the replicas, so it gets only the keys that none of them can read. */
+static void ask(struct repair *r)
+{
+    struct exchange *x = r->exchange;
+    struct node *n = x->node;
+    struct engine_range rest = rest_of(x);
+    uint16_t source = choose_source(r);
+    bool is_needed = range_set_covers(holes_of(r->group), rest.lo) ||
+                     range_set_covers(&r->unchecked, rest.lo);
+    bool is_lost = !source && is_needed && none_can_read(r);
+    if (is_lost && n->now < r->backup_until && !x->has_tried_backup) source = REPAIR_BACKUP;
+    if (!source) {
+        if (is_lost) range_set_add(&r->lost_in_pass, rest);
+        return continue_at(r, rest.hi);
+    }
+    r->source = source;
+    x->state = ASKING;
+    x->since = n->now;
+    struct diff_message request = request_of(r);
+    if (source != REPAIR_BACKUP) repair_send(n, source, &request);
+}
+
+static void pass_over_source(struct repair *r)
+{
+    struct exchange *x = r->exchange;
+    if (r->source == REPAIR_BACKUP)
+        x->has_tried_backup = true;
+    else
+        node_set_add(&x->tried, r->source);
+    x->state = READY;
+    x->busy_since = 0;
+}
+
+/* ---- answers ---- */
+
+static void note_progress(struct repair *r, struct bytes end)
+{
+    struct exchange *x = r->exchange;
+    struct group *g = r->group;
+    struct engine_range done = {buf_bytes(&x->summary.lo), end};
+    size_t most = repair_exchange_bytes(g->node), last = r->summary_bytes ? r->summary_bytes : most;
+    /* The rows beyond the answer have been summarized in vain. */
+    bool was_complete = bytes_equal(end, buf_bytes(&x->summary.hi));
+    r->summary_bytes = was_complete ? u64_min(2 * last, most) : u64_max(last / 2, most / 16);
+    range_set_remove(x->summary.runs.size ? &r->doubted : &r->unchecked, done);
+    range_set_remove(&r->lost, done);
+    r->bytes += x->answer.size;
+    r->unflushed_bytes += x->answer.size;
+    g->node->replicas.applied_bytes += x->answer.size;
+    group_notify_checker(g, NODE_REPLICA_FILLED);
+    continue_at(r, end);
+}
+
+/* The memtables must have every write after the answer, and the summary must still hold. A backup
+ * is as good as a replica unless the holes have been written to since its restore point. */
+static bool is_usable(const struct repair *r)
+{
+    const struct exchange *x = r->exchange;
+    const struct shard *s = r->group->shard;
+    return x->position >= request_of(r).position && s->wiped == x->wiped && !s->sealed &&
+           layers_may_fill(s->layers);
+}
+
+/* Returns false while the answer waits for the replica's log. */
+static bool apply_answer(struct repair *r)
+{
+    struct exchange *x = r->exchange;
+    struct group *g = r->group;
+    struct bytes answer = buf_bytes(&x->answer), end;
+    uint64_t position = r->source == REPAIR_BACKUP ? paxos_known_chosen(g->px) : x->position;
+    bool only_checks = !x->summary.runs.size, is_early = g->shard->applied < position;
+    if (!only_checks && is_early && g->node->now < x->since + ANSWER_TIMEOUT) return false;
+    (void)diff_answer_end(&x->summary, answer, &end);
+    if (only_checks || (!is_early && is_usable(r) && diff_apply(g->shard, &x->summary, answer))) {
+        note_progress(r, end);
+    } else {
+        exchange_end(r);
+        r->next_at = u64_max(r->next_at, g->node->now + TICK);
+    }
+    return true;
+}
+
+static void on_unreadable(struct repair *r, struct bytes next)
+{
+    struct exchange *x = r->exchange;
+    if (r->source != REPAIR_BACKUP) node_set_add(&x->unable, r->source);
+    if (next.size >= 2 && bytes_compare(next, buf_bytes(&x->summary.lo)) > 0 &&
+        (!x->skip_to.size || bytes_compare(next, buf_bytes(&x->skip_to)) < 0)) {
+        buf_clear(&x->skip_to);
+        buf_append_bytes(&x->skip_to, next);
+    }
+    pass_over_source(r);
+}
+
+static bool on_answer(struct repair *r, uint16_t from, const struct diff_message *m)
+{
+    struct node *n = r->group->node;
+    struct exchange *x = r->exchange;
+    struct bytes end;
+    if (!x || x->state != ASKING || r->source != from || x->summary.seed != m->request.seed)
+        return true;
+    if (m->kind == DIFF_UNREADABLE) {
+        on_unreadable(r, m->request.range.hi);
+    } else if (m->kind == DIFF_FAILED) {
+        pass_over_source(r);
+    } else if (m->kind == DIFF_BUSY) {
+        if (!x->busy_since) x->busy_since = n->now;
+        x->state = READY;
+        r->next_at = n->now + TICK;
+        if (n->now > x->busy_since + BUSY_TIMEOUT) pass_over_source(r);
+    } else {
+        if (!diff_answer_end(&x->summary, m->answer, &end)) return false;
+        x->state = ANSWERED;
+        x->since = n->now;
+        x->position = m->position;
+        x->answer = buf_copy(m->answer);
+        r->next_at = n->now + m->wait_ms * MS;
+    }
+    advance(r);
+    return true;
+}
+
+bool repair_on_message(struct node *n, uint16_t from, struct group *g, const struct diff_message *m)
+{
+    struct repair *r = g ? g->rebuild.repair : NULL;
+    if (m->kind != DIFF_REQUEST) return !r || on_answer(r, from, m);
+    if (from != REPAIR_BACKUP) repair_source_answer(n, from, g, m, r ? &r->unreadable : NULL);
+    return from != REPAIR_BACKUP;
+}
+
+/* ---- progress ---- */
+
+static bool has_source_failed(const struct repair *r)
+{
+    struct node *n = r->group->node;
+    uint64_t since = r->exchange->since;
+    if (r->source == REPAIR_BACKUP) return n->now >= r->backup_until;
+    const struct peer *p = node_peer(n, r->source);
+    return !p || !node_is_reachable(n, r->source) || p->up_since > since ||
+           n->now > since + ANSWER_TIMEOUT + node_allowance(n, r->source);
+}
+
+/* Takes steps until the repair must wait. */
+static void advance(struct repair *r)
+{
+    struct group *g = r->group;
+    if (!g->shard || g->broken || paxos_installing(g->px) || g->rebuild.suspect == REPLICA_LOST)
+        return exchange_end(r);
+    for (;;) {
+        struct exchange *x = r->exchange;
+        if (x && x->state == ASKING && has_source_failed(r))
+            pass_over_source(r);
+        else if (x && x->state == ANSWERED && apply_answer(r))
+            continue;
+        else if ((x && x->state != READY) || g->node->now < r->next_at)
+            return;
+        else if (x)
+            ask(r);
+        else
+            exchange_begin(r);
+    }
+}
+
+void repair_tick(struct group *g)
+{
+    struct repair *r = g->rebuild.repair;
+    if (!r || !g->shard) return;
+    advance(r);
+    bool is_idle = !r->exchange && !r->cursor.size;
+    if (layers_has_unflushed_fill(g->shard->layers) && !layers_flushing(g->shard->layers) &&
+        (is_idle || r->unflushed_bytes > FLUSH_EXCHANGES * repair_exchange_bytes(g->node))) {
+        repair_flush(g);
+        if (layers_flushing(g->shard->layers)) r->unflushed_bytes = 0;
+    }
+    group_schedule_tick(g, g->node->now + (r->exchange ? 0 : WAIT_PAUSE));
+    group_mark_report_due(g);
+    update_health(r);
+}
+
+/* ---- the backup as a source ---- */
+
+uint32_t repair_poll_backup(struct node *n, struct buf *out)
+{
+    uint32_t count = 0;
+    for (uint32_t i = 0; i < n->group_count; i++) {
+        struct repair *r = n->group[i]->rebuild.repair;
+        if (!r || !r->group->shard) continue;
+        count++;
+        r->backup_until = n->now + BACKUP_POLL_FOR;
+        if (out->size || !r->exchange || r->exchange->state != ASKING || r->source != REPAIR_BACKUP)
+            continue;
+        struct diff_message request = request_of(r);
+        struct bytes end = rest_of(r->exchange).hi;
+        if (bytes_compare(end, request.request.range.hi) < 0) request.request.range.hi = end;
+        diff_message_encode(&request, out);
+    }
+    return count;
+}

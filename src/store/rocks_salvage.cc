@@ -1,0 +1,195 @@
+#include "store/rocks_salvage.h"
+
+#include <rocksdb/listener.h>
+#include <rocksdb/metadata.h>
+#include <rocksdb/snapshot.h>
+
+#include <algorithm>
+#include <set>
+
+using rocksdb::Slice;
+using std::string;
+
+namespace
+{
+
+/* The search for the end of an unreadable range tries prefixes of up to this size. */
+const size_t PREFIX_BYTES_MAX = 64;
+const uint64_t ROW_COST_BYTES = 64;
+
+using Identity = std::pair<string, uint64_t>;
+
+Identity identity_of(const rocksdb::TableProperties &file)
+{
+    return {file.db_session_id, file.orig_file_number};
+}
+
+struct Range {
+    string lo, hi;
+    bool is_lost; /* The file cannot even be opened. */
+};
+
+rocks_slice slice_of(const Slice &key)
+{
+    return {key.data(), key.size()};
+}
+
+/* Reads one state of the store up to `hi`, with and without some files. */
+class Readers
+{
+  public:
+    std::unique_ptr<rocksdb::Iterator> with, without;
+
+    Readers(rocksdb::DB *db, const std::set<Identity> &files, const string &hi)
+        : snapshot(db), bound(hi)
+    {
+        rocksdb::ReadOptions read;
+        read.ignore_range_deletions = true; /* INV-ROCKS-1 */
+        read.fill_cache = false;
+        read.snapshot = snapshot.snapshot();
+        read.iterate_upper_bound = &bound;
+        with.reset(db->NewIterator(read));
+        read.table_filter = [&files](const rocksdb::TableProperties &file) {
+            return !files.count(identity_of(file));
+        };
+        without.reset(db->NewIterator(read));
+    }
+    ~Readers()
+    {
+        with.reset();
+        without.reset();
+    }
+    bool ok() const
+    {
+        return with->status().ok() && without->status().ok();
+    }
+    bool seek(const string &key)
+    {
+        with->Seek(key);
+        without->Seek(key);
+        return ok();
+    }
+    /* Returns a key above `from` at which reading can continue, or the upper bound. It skips ever
+     * longer ranges until a seek succeeds, and then steps back to the damage. */
+    string find_readable(const string &from)
+    {
+        string found = bound.ToString();
+        for (size_t size = std::min(from.size(), PREFIX_BYTES_MAX); size; size--) {
+            string next = from.substr(0, size);
+            if (static_cast<uint8_t>(next.back()++) == UINT8_MAX) continue;
+            if (next >= found) break;
+            if (!seek(next)) continue;
+            found = next;
+            break;
+        }
+        for (with->SeekForPrev(found); with->Valid() && with->key().compare(from) > 0; with->Prev())
+            found = with->key().ToString();
+        return found;
+    }
+
+  private:
+    rocksdb::ManagedSnapshot snapshot;
+    const Slice bound;
+};
+
+class DamageListener : public rocksdb::EventListener
+{
+  public:
+    DamageListener(void (*on_failure)(void *ctx, const char *text), void *on_failure_ctx)
+        : failed(on_failure), ctx(on_failure_ctx)
+    {
+    }
+    /* A failed write has already stopped the store (INV-FS-1), unless the disk is full. */
+    void OnBackgroundError(rocksdb::BackgroundErrorReason reason, rocksdb::Status *error) override
+    {
+        bool is_damage = error->IsCorruption() || (error->IsIOError() && !error->IsNoSpace());
+        if (reason != rocksdb::BackgroundErrorReason::kCompaction || !is_damage) return;
+        failed(ctx, error->ToString().c_str());
+        *error = rocksdb::Status::OK();
+    }
+
+  private:
+    void (*const failed)(void *ctx, const char *text);
+    void *const ctx;
+};
+
+} /* namespace */
+
+struct rocks_salvage {
+    rocksdb::DB *db;
+    std::set<Identity> files;
+    std::vector<Range> ranges; /* Those that remain, the lowest last. */
+    string from;               /* The keys below it are done. */
+
+    void add(const rocksdb::LiveFileMetaData &file)
+    {
+        string first_end = file.smallestkey + '\0';
+        rocksdb::Range first(file.smallestkey, first_end);
+        rocksdb::TablePropertiesCollection near;
+        db->GetPropertiesOfTablesInRange(db->DefaultColumnFamily(), &first, 1, &near)
+            .PermitUncheckedError();
+        auto known = near.find(file.db_path + file.name);
+        if (known != near.end()) files.insert(identity_of(*known->second));
+        ranges.push_back({file.smallestkey, file.largestkey + '\0', known == near.end()});
+    }
+
+    /* Moves `from` forward, to `hi` at most. */
+    void compare(const string &hi, uint64_t bytes, const rocks_salvage_sink *sink)
+    {
+        Readers r(db, files, hi);
+        rocksdb::Iterator &a = *r.with, &b = *r.without;
+        r.seek(from);
+        for (uint64_t read = 0; r.ok() && (a.Valid() || b.Valid());) {
+            if (read >= bytes) return;
+            int order = !b.Valid() ? -1 : !a.Valid() ? 1 : a.key().compare(b.key());
+            rocksdb::Iterator &lower = order <= 0 ? a : b;
+            if (order || a.value() != b.value()) sink->differs(sink->ctx, slice_of(lower.key()));
+            read += ROW_COST_BYTES + lower.value().size();
+            from.assign(lower.key().data(), lower.key().size()).push_back('\0');
+            if (order <= 0) a.Next();
+            if (order >= 0) b.Next();
+        }
+        bool has_failed = !r.ok();
+        string next = has_failed ? r.find_readable(from) : hi;
+        if (has_failed) sink->unreadable(sink->ctx, slice_of(from), slice_of(next));
+        from = next;
+    }
+};
+
+struct rocks_salvage *rocks_salvage_new(rocksdb_t *db, const uint64_t *file, uint32_t count)
+{
+    auto *s = new rocks_salvage;
+    std::vector<rocksdb::LiveFileMetaData> live;
+    s->db = db->rep;
+    s->db->GetLiveFilesMetaData(&live);
+    for (const rocksdb::LiveFileMetaData &f : live)
+        if (std::count(file, file + count, f.file_number)) s->add(f);
+    std::sort(s->ranges.begin(), s->ranges.end(),
+              [](const Range &a, const Range &b) { return a.lo > b.lo; });
+    return s;
+}
+
+void rocks_salvage_free(struct rocks_salvage *s)
+{
+    delete s;
+}
+
+bool rocks_salvage_step(struct rocks_salvage *s, uint64_t bytes,
+                        const struct rocks_salvage_sink *sink)
+{
+    if (s->ranges.empty()) return false;
+    const Range &range = s->ranges.back();
+    s->from = std::max(s->from, range.lo);
+    if (range.is_lost)
+        sink->unreadable(sink->ctx, slice_of(range.lo), slice_of(range.hi));
+    else if (s->from < range.hi)
+        s->compare(range.hi, bytes, sink);
+    if (range.is_lost || s->from >= range.hi) s->ranges.pop_back();
+    return !s->ranges.empty();
+}
+
+void rocks_survive_damage(rocksdb_options_t *options, void (*failed)(void *ctx, const char *text),
+                          void *ctx)
+{
+    options->rep.listeners.push_back(std::make_shared<DamageListener>(failed, ctx));
+}

@@ -1,0 +1,181 @@
+/* The removal of a damaged file changes only the keys that the salvage has reported. */
+#include "world.h"
+#include "base/prng.h"
+
+#include <errno.h>
+#include <fcntl.h>
+#include <glob.h>
+#include <sys/stat.h>
+
+#define KEYS        3000
+#define VALUE_BYTES 100
+
+/* Several files that each span all keys, with overwrites and deletions. */
+struct store {
+    char dir[64];
+    struct engine *engine;
+    struct prng random;
+    uint32_t version[KEYS]; /* 0 if the key is absent */
+    uint32_t batch, at;
+    char key[16], value[VALUE_BYTES];
+};
+
+static struct bytes key_of(struct store *s, uint32_t i)
+{
+    return bytes_of(s->key, (size_t)snprintf(s->key, sizeof s->key, "k%05u", i * 7));
+}
+
+static struct bytes value_of(struct store *s, uint32_t i)
+{
+    struct prng bytes;
+    prng_init(&bytes, (uint64_t)s->version[i] << 32 | i);
+    for (size_t k = 0; k < VALUE_BYTES; k++) s->value[k] = (char)prng_u64(&bytes);
+    return bytes_of(s->value, VALUE_BYTES);
+}
+
+static bool next_write(void *ctx, struct bytes *key, struct bytes *value, bool *deleted)
+{
+    struct store *s = ctx;
+    s->at += (uint32_t)prng_below(&s->random, 3);
+    if (s->at >= KEYS) return false;
+    *deleted = prng_below(&s->random, 3) == 0;
+    s->version[s->at] = *deleted ? 0 : s->batch;
+    *key = key_of(s, s->at);
+    *value = *deleted ? (struct bytes){0} : value_of(s, s->at);
+    s->at++;
+    return true;
+}
+
+static void write_batch(struct store *s)
+{
+    s->batch++;
+    s->at = 0;
+    assert_int_equal(engine_ingest(s->engine, &(struct engine_source){next_write, s}), 0);
+}
+
+static void reopen(struct store *s)
+{
+    char error[256];
+    if (s->engine) engine_close(s->engine);
+    s->engine = engine_rocks_open(&(struct engine_rocks_options){.path = s->dir, .cache_bytes = 1u << 20},
+                                  error, sizeof error);
+    if (!s->engine) fail_msg("%s", error);
+}
+
+static void store_init(struct store *s, uint64_t seed)
+{
+    *s = (struct store){"/tmp/synod-test-XXXXXX"};
+    assert_non_null(mkdtemp(s->dir));
+    prng_init(&s->random, seed);
+    reopen(s);
+    for (int i = 0; i < 3; i++) write_batch(s);
+}
+
+static void store_deinit(struct store *s)
+{
+    engine_close(s->engine);
+    world_remove_dir(s->dir);
+}
+
+/* Flips a bit at this many thousandths of a file's size. */
+static void flip(struct store *s, size_t file, uint64_t per_mille)
+{
+    char pattern[100];
+    glob_t found;
+    struct stat st;
+    uint8_t byte;
+    (void)snprintf(pattern, sizeof pattern, "%s/*.sst", s->dir);
+    assert_int_equal(glob(pattern, 0, NULL, &found), 0);
+    int fd = open(found.gl_pathv[file % found.gl_pathc], O_RDWR);
+    assert_int_equal(fstat(fd, &st), 0);
+    off_t at = st.st_size * (off_t)per_mille / 1000;
+    assert_int_equal(pread(fd, &byte, 1, at), 1);
+    assert_int_equal(pwrite(fd, &(uint8_t){byte ^ 1}, 1, at), 1);
+    close(fd);
+    globfree(&found);
+}
+
+static void scrub_all(struct store *s)
+{
+    uint64_t cursor = 0;
+    do (void)s->engine->ops->scrub(s->engine, &cursor, 0, &(struct engine_damage){0});
+    while (cursor);
+}
+
+static bool no_rows(void *ctx, struct bytes *key, struct bytes *value, bool *deleted)
+{
+    (void)ctx, (void)key, (void)value, (void)deleted;
+    return false;
+}
+
+/* Returns the number of keys in `lost`. All others must be as they were written. */
+static uint32_t check_keys(struct store *s, const struct range_set *lost)
+{
+    SCOPED_BUF got = {0};
+    uint32_t count = 0;
+    for (uint32_t i = 0; i < KEYS; i++) {
+        count += range_set_covers(lost, key_of(s, i));
+        if (range_set_covers(lost, key_of(s, i))) continue;
+        assert_int_equal(engine_get(s->engine, key_of(s, i), true, &got),
+                         s->version[i] ? ENGINE_FOUND : ENGINE_ABSENT);
+        if (s->version[i]) assert_true(bytes_equal(buf_bytes(&got), value_of(s, i)));
+    }
+    return count;
+}
+
+TEST(only_the_keys_of_the_bad_blocks_are_lost_and_no_deleted_key_returns)
+{
+    for (uint64_t seed = 1; seed <= test_rounds(60); seed++) {
+        struct store s;
+        struct range_set lost = {0};
+        store_init(&s, seed);
+        uint32_t flips = 1 + (uint32_t)(seed % 3);
+        for (uint32_t i = 0; i < flips; i++)
+            flip(&s, prng_below(&s.random, 3), prng_below(&s.random, 900));
+        reopen(&s);
+        scrub_all(&s);
+        assert_int_equal(world_salvage(s.engine, &lost), 0);
+        if (seed % 2) write_batch(&s);
+        assert_int_equal(s.engine->ops->repair(s.engine, &(struct engine_source){no_rows}), 0);
+        reopen(&s);
+        assert_in_range(check_keys(&s, &lost), 1, flips * KEYS / 10);
+        scrub_all(&s);
+        assert_int_equal(world_salvage(s.engine, &lost), -ENOENT);
+        range_set_deinit(&lost);
+        store_deinit(&s);
+    }
+}
+
+TEST(a_file_that_becomes_readable_again_is_no_longer_damaged)
+{
+    struct store s;
+    struct range_set lost = {0}, none = {0};
+    store_init(&s, 1);
+    flip(&s, 1, 500);
+    reopen(&s);
+    scrub_all(&s);
+    assert_int_equal(world_salvage(s.engine, &lost), 0);
+    flip(&s, 1, 500);
+    assert_int_equal(world_salvage(s.engine, &none), -ENOENT);
+    assert_int_equal(check_keys(&s, &none), 0);
+    range_set_deinit(&lost);
+    store_deinit(&s);
+}
+
+/* With these options, RocksDB compacts level 0 at four files. */
+TEST(a_compaction_that_meets_damage_names_the_file_and_stops_no_writes)
+{
+    struct store s;
+    struct engine_damage damage = {0};
+    store_init(&s, 1);
+    for (int i = 0; i < 4; i++) write_batch(&s); /* The seventh file is the first in level 0. */
+    flip(&s, 6, 500);
+    reopen(&s);
+    assert_false(s.engine->ops->suspects_damage(s.engine));
+    for (int i = 0; i < 3; i++) write_batch(&s);
+    for (int i = 0; i < 6000 && !s.engine->ops->suspects_damage(s.engine); i++) usleep(10000);
+    write_batch(&s);
+    (void)s.engine->ops->scrub(s.engine, &(uint64_t){UINT32_MAX}, 0, &damage);
+    assert_non_null(strstr(damage.description, "is damaged"));
+    store_deinit(&s);
+}
