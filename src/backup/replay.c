@@ -26,6 +26,7 @@ struct replay {
     struct replay_batch *batch; /* NULL in a dry run. */
     struct replay_txns txns;
     bool stores[SLOT_COUNT];
+    const bool *skips;  /* That of the supplement while the backup is read, or NULL. */
     bool is_damaged;    /* The error is that an object is missing, altered or malformed. */
     uint64_t intact_ts; /* The plan_done_ts before that object. */
     struct standby_state standby; /* That of the cluster that was backed up. */
@@ -227,6 +228,7 @@ static bool cut_has_entry(const struct replay *r, const struct plan_cut *c)
 static const struct plan_cut *cut_of(const struct replay *r, uint16_t slot)
 {
     const struct plan_cut *c = r->cut;
+    if (r->skips && r->skips[slot]) return NULL;
     while (c < r->cut_end && c->slot_hi <= slot) c++;
     return c < r->cut_end && c->slot_lo <= slot ? c : NULL;
 }
@@ -376,6 +378,68 @@ static bool replay_plan(struct replay *r)
     plan_free(plan);
     if (result != ARCHIVE_OK && result != ARCHIVE_END) return fail_reading(r, result, &error);
     return !has_failed(r) && report_progress(r, done, done);
+}
+
+/* ---- the supplement ---- */
+
+struct copy {
+    struct replay *replay;
+    struct engine *from;
+    struct engine_iter *it;
+    enum engine_result result;
+};
+
+static bool next_copied_row(void *ctx, struct bytes *key, struct bytes *value, bool *deleted)
+{
+    struct copy *c = ctx;
+    *deleted = false;
+    while (!has_failed(c->replay) &&
+           (c->result = engine_iter_next(c->from, c->it, key, value)) == ENGINE_FOUND) {
+        if (!key_is_valid(*key)) return fail_malformed(c->replay, "a row");
+        c->replay->result->base_rows++;
+        if (take_row(c->replay, *key, *value)) return true;
+    }
+    return false;
+}
+
+bool replay_add_rows(struct replay *r, const char *name, struct engine *from, uint16_t slot_lo,
+                     uint16_t slot_hi, int64_t now_ms)
+{
+    struct copy c = {r, from};
+    struct engine_source source = {.next = next_copied_row, .ctx = &c};
+    uint8_t lo[2], hi[2];
+    be16_put(lo, slot_lo);
+    be16_put(hi, slot_hi);
+    (void)snprintf(r->name, sizeof r->name, "%s", name);
+    note_time(r, now_ms);
+    c.result = engine_scan_new(from, NULL, bytes_of(lo, 2), bytes_of(hi, 2), &c.it);
+    if (c.result == ENGINE_FOUND) {
+        (void)check_ingest(r, engine_ingest(r->options->engine, &source));
+        engine_iter_free(from, c.it);
+    }
+    if (c.result != ENGINE_ABSENT)
+        (void)fail(r, "cannot read the rows of %s again; copy the directory to a sound disk", name);
+    return !has_failed(r);
+}
+
+bool replay_add_entry(struct replay *r, const char *name, const struct plan_cut *cuts, size_t count,
+                      uint64_t ts, struct bytes value)
+{
+    (void)snprintf(r->name, sizeof r->name, "%s", name);
+    r->cut = cuts;
+    r->cut_end = cuts + count;
+    r->ts = ts;
+    return apply_entry(r, value) && !has_failed(r);
+}
+
+/* The batch is flushed in between, because its deletions may cover the skipped slots. */
+static bool replay_input(struct replay *r)
+{
+    const struct replay_supplement *s = r->options->supplement;
+    r->skips = s ? s->skips : NULL;
+    if (r->options->catalog && !(replay_plan(r) && flush(r))) return false;
+    r->skips = NULL;
+    return !s || (s->run(s->ctx, r, r->result->error) && flush(r));
 }
 
 /* ---- transactions in doubt ---- */
@@ -586,7 +650,7 @@ static bool attempt(const struct replay_options *options, struct replay_result *
     *result = (struct replay_result){.to_ms = options->to_ms};
     select_slots(&r);
     if (options->engine) r.batch = replay_batch_new(options->engine);
-    bool good = replay_plan(&r) && flush(&r) &&
+    bool good = replay_input(&r) &&
                 (options->standby_source && r.batch ? begin_standby(&r) : resolve_txns(&r)) &&
                 check_not_loading(&r) && write_last_rows(&r) && check_stored_values(&r);
     buf_deinit(&r.feed_streams);
@@ -625,7 +689,7 @@ bool replay_run(const struct replay_options *options, struct replay_result *resu
     char damage[REPLAY_ERROR_MAX] = "", time[ARCHIVE_TIME_MAX];
     int64_t intact_ms;
     if (next.engine) engine_divide_rows(next.engine);
-    if (!next.full) next.full = plan_choose_full(next.catalog, next.to_ms, 0);
+    if (!next.full && next.catalog) next.full = plan_choose_full(next.catalog, next.to_ms, 0);
     while (!attempt(&next, result, &intact_ms)) {
         if (options->full || !avoid_damage(&next, intact_ms)) {
             size_t size = strlen(result->error);

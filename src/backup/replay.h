@@ -27,10 +27,31 @@
 
 struct catalog;
 struct initial_layout;
+struct plan_cut;
+struct replay;
+
+/* Input from outside the backup, such as surviving replicas. It follows the restore point, and
+ * precedes the resolution of the transactions. */
+struct replay_supplement {
+    const bool *skips; /* By slot: nothing is taken from the backup. */
+    /* Calls replay_add_rows, and then replay_add_entry. Returns false if one of them does, or with
+     * a message in `error`, which has REPLAY_ERROR_MAX bytes. It may be called again after damage
+     * in the backup. */
+    bool (*run)(const void *ctx, struct replay *r, char *error);
+    const void *ctx;
+};
+/* Copies the slots [slot_lo, slot_hi), which must be skipped, from a replica whose time is now_ms.
+ * `name` describes the source in errors. */
+bool replay_add_rows(struct replay *r, const char *name, struct engine *from, uint16_t slot_lo,
+                     uint16_t slot_hi, int64_t now_ms);
+/* Applies a DATA entry with the timestamp `ts` to those cuts that include it. They ascend by slot.
+ */
+bool replay_add_entry(struct replay *r, const char *name, const struct plan_cut *cuts, size_t count,
+                      uint64_t ts, struct bytes value);
 
 struct replay_options {
-    const struct catalog *catalog;
-    int64_t to_ms; /* The restore point is the end of this millisecond. */
+    const struct catalog *catalog; /* May be NULL if the supplement skips all slots. */
+    int64_t to_ms;                 /* The restore point is the end of this millisecond. */
     /* The full backup to start from. 0 means the newest that provides the point, or an older one if
      * the bases of the newer ones are damaged. */
     uint64_t full;
@@ -55,6 +76,7 @@ struct replay_options {
      * Returning false cancels the replay. */
     bool (*progress)(void *ctx, uint64_t done_bytes, uint64_t total_bytes);
     void *ctx;
+    const struct replay_supplement *supplement; /* Optional. */
 };
 
 struct replay_result {
