@@ -22,6 +22,7 @@ cli_main = files(
 cli_main += files('backup/backup_args.c', 'backup/backup_cmd.c', 'backup/create.c', 'backup/list.c',
   'backup/prune.c', 'backup/verify_cmd.c')
 cli_main += files('backup/restore_cmd.c', 'backup/restore_dir.c', 'backup/restore_layout.c', 'backup/standby_cmd.c')
+cli_main += files('backup/recover_dir.c')
 cli_main += files('job/job_sample.c', 'job/job_sample_read.c')
 cli_main += files('backup/partial.c', 'backup/scratch_dir.c')
 cli_main += files('doctor/bundle.c', 'doctor/collect.c', 'doctor/doctor_cmd.c', 'doctor/report.c',

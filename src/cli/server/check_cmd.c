@@ -3,6 +3,7 @@
 #include "backup/target.h"
 #include "cli/server/addresses.h"
 #include "cli/server/security.h"
+#include "cli/server/service.h"
 #include "cli/server/start_check.h"
 
 #include <errno.h>
@@ -14,7 +15,6 @@
 #include <unistd.h>
 
 /* As in deploy/synod.service. */
-#define SERVICE_CONFIG      "/etc/synod/synod.conf"
 #define SERVICE_ENVIRONMENT "/etc/synod/environment"
 #define SERVICE_USER        "synod"
 
@@ -27,7 +27,7 @@ static const char usage[] =
     " and\n" SERVICE_ENVIRONMENT ", and works as the user " SERVICE_USER ".\n";
 
 /* Reads lines of NAME=value, with optional quotes around the value. */
-static int load_environment(void)
+int service_enter(void)
 {
     SCOPED_BUF text = {0};
     int result = security_read_file(SERVICE_ENVIRONMENT, &text);
@@ -145,7 +145,7 @@ int cmd_check(int argc, char **argv)
     if (!is_service &&
         options_describe(&(struct options){usage, &(struct option){0}}, argv[0], NULL, argv[1]))
         return OPTIONS_HELP_SHOWN;
-    int status = is_service ? load_environment() : EXIT_DONE;
+    int status = is_service ? service_enter() : EXIT_DONE;
     if (status == EXIT_DONE)
         status = server_options_check(&options, &text, is_service ? 3 : argc,
                                       is_service ? service : argv);

@@ -3,6 +3,7 @@
 #include "backup/target.h"
 #include "base/crash.h"
 #include "base/mem.h"
+#include "cli/backup/recover_dir.h"
 #include "cli/backup/restore_dir.h"
 #include "cli/clock.h"
 #include "cli/server/quarantine.h"
@@ -690,17 +691,33 @@ static void install_signal_handlers(void)
     signal(SIGPIPE, SIG_IGN);
 }
 
+static void wait_for_recovery(const char *dir)
+{
+    if (recover_dir_is_held(dir))
+        log_line(NULL, LOG_LEVEL_WARN,
+                 "this node waits for `synod recover`; to start it without a recovery, run `synod "
+                 "recover --hold=no`");
+    while (recover_dir_is_held(dir)) {
+        if (stop_requested) server_exit(EXIT_DONE);
+        (void)usleep(200000);
+    }
+    if (recover_dir_is_unfinished(dir))
+        server_exit(
+            cli_fail("cannot start: `synod recover` did not finish in '%s'; run it again", dir));
+}
+
 void server_run(struct server_options *options)
 {
     struct server s = {.security = {options, log_line},
                        .encryption = {options, log_line, &s.security},
                        .start_watch = {options, log_line, s.security.certified_name}};
     char error[512];
-    bool is_lane = supervisor_is_needed(options);
 
     log_level_least = options->log_level;
     log_format = options->log_format;
     install_signal_handlers();
+    wait_for_recovery(options->data_dir);
+    bool is_lane = supervisor_is_needed(options);
     if (is_lane) supervise_lanes(options);
     allocator_tune();
     int status = security_init(&s.security);

@@ -420,6 +420,19 @@ bool security_configure(struct security *g, struct host *h, struct node_config *
     return !o->tls.cert_file || tls_load_at_startup(g, error, error_size);
 }
 
+int security_prepare_dialling(const struct server_options *o, struct host *h, struct buf *secret,
+                              bool *psk)
+{
+    char error[512];
+    int status = secret_read(secret, o->secret_file);
+    *psk = secret->size && !o->tls.cluster;
+    if (status != EXIT_DONE) return status;
+    bool good =
+        *psk ? host_configure_psk(h, buf_bytes(secret), (struct bytes){0}, error, sizeof error)
+             : !o->tls.cluster || host_configure_tls(h, &o->tls, error, sizeof error);
+    return good ? EXIT_DONE : cli_fail("%s", error);
+}
+
 /* ---- while the server runs ---- */
 
 static void warn_if_certificate_expires(struct security *g)

@@ -60,6 +60,10 @@ int security_init(struct security *g);
  * the data directory. On failure, returns false with a message in `error`. */
 bool security_configure(struct security *g, struct host *h, struct node_config *config, char *error,
                         size_t error_size);
+/* Prepares a host without a node to connect to peer ports. Reads the secret, and sets *psk if their
+ * addresses need IO_PSK. Returns EXIT_DONE, or EXIT_FAILED after printing an error. */
+int security_prepare_dialling(const struct server_options *o, struct host *h, struct buf *secret,
+                              bool *psk);
 /* Writes the rescue password to its file again, under the current master key. Returns false on
  * failure. */
 bool security_save_rescue_password(struct security *g);

@@ -124,6 +124,12 @@ static bool choose_shape(struct node *n, char *error, size_t error_size)
         initial_layout_deinit(&layout);
         return suits;
     }
+    uint32_t old_groups = restored_recovered_groups(n);
+    if (old_groups) {
+        id->replicas = 1;
+        id->groups = old_groups < NODE_GROUPS_MAX ? old_groups : NODE_GROUPS_MAX;
+        return true;
+    }
     id->replicas = c->replicas ? c->replicas : initial_replicas(id->node_count);
     /* Several initial nodes must agree on the number, but their hosts may differ in size. */
     uint32_t nodes = id->node_count == 1 && c->lanes.count ? c->lanes.count : 1;
@@ -139,7 +145,9 @@ static bool choose_shape(struct node *n, char *error, size_t error_size)
     return true;
 }
 
-static bool identity_create_bootstrap(struct node *n, char *error, size_t error_size)
+/* `list` has the peer addresses of the initial nodes, or is NULL for this node alone. */
+static bool identity_create_bootstrap(struct node *n, const char *list, char *error,
+                                      size_t error_size)
 {
     struct identity *id = &n->identity;
     const struct node_config *c = &n->config;
@@ -149,9 +157,7 @@ static bool identity_create_bootstrap(struct node *n, char *error, size_t error_
             "--witness requires --seeds, because the initial nodes of a cluster must hold data");
         return false;
     }
-    if (!parse_initial_cluster(c->initial_cluster ? c->initial_cluster : c->peer, id, error,
-                               error_size))
-        return false;
+    if (!parse_initial_cluster(list ? list : c->peer, id, error, error_size)) return false;
     for (int i = 1; i <= id->node_count; i++)
         if (strcmp(id->address[i], c->peer) == 0) id->node = (uint16_t)i;
     if (!id->node) {
@@ -227,8 +233,9 @@ static bool identity_create(struct node *n, char *error, size_t error_size)
     bool joins = c->join || c->seeds.list;
     n->identity = (struct identity){.incarnation = c->age.counters};
     if (!restored_find(n, &n->identity.restored, error, error_size)) return false;
+    if (restored_recovered_groups(n)) return identity_create_bootstrap(n, NULL, error, error_size);
     if (joins) return identity_create_joining(n, error, error_size);
-    if (!identity_create_bootstrap(n, error, error_size)) return false;
+    if (!identity_create_bootstrap(n, c->initial_cluster, error, error_size)) return false;
     if (!c->initial_cluster)
         node_log(n, LOG_LEVEL_INFO,
                  "bootstrapping a new cluster of one node, because the data directory is %s and "
@@ -247,6 +254,7 @@ static bool identity_matches_config(struct node *n, char *error, size_t error_si
                  "data; use an empty directory for a witness");
         return false;
     }
+    if (restored_recovered_groups(n)) return true; /* the options describe the old cluster */
     if (!id->node_count) { /* the node joined; its address is in the cluster map and may change */
         if (!c->initial_cluster) return true;
         /* A node that replaced an initial node may be started with that node's options. */

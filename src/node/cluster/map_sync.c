@@ -10,6 +10,7 @@
  * node that joined must fetch the map again with --join. */
 #include "node/cluster/cluster.h"
 #include "node/cluster/agreed_options.h"
+#include "node/cluster/map_file.h"
 #include "node/cluster/sickness.h"
 #include "node/core/hosts.h"
 #include "node/core/event_log.h"
@@ -434,16 +435,21 @@ int ring_save_now(struct node *n)
     return save_now(n, file_contents(n));
 }
 
-static void load_rows(struct node *n, struct bytes file)
+/* Returns empty bytes if the file is damaged or from another cluster. */
+static struct bytes rows_of(struct bytes file, uint64_t cluster)
 {
     struct reader r = reader_of(file);
-    struct ring_row row;
     uint64_t magic = reader_u64(&r), size = reader_u64(&r), sum = reader_u64(&r);
-    if (r.bad || magic != RING_MAGIC || size > reader_remaining(&r)) return;
+    if (r.bad || magic != RING_MAGIC || size > reader_remaining(&r)) return (struct bytes){0};
     struct bytes rows = reader_take(&r, (size_t)size);
-    if (hash64(rows, n->identity.cluster) != sum)
-        return; /* damaged or from another cluster; the map is fetched again */
-    r = reader_of(rows);
+    return hash64(rows, cluster) == sum ? rows : (struct bytes){0};
+}
+
+/* Without rows, the map is fetched again. */
+static void load_rows(struct node *n, struct bytes file)
+{
+    struct reader r = reader_of(rows_of(file, n->identity.cluster));
+    struct ring_row row;
     while (reader_remaining(&r)) {
         struct bytes one = reader_blob(&r);
         if (!r.bad && ring_row_decode(one, &row)) ring_apply_row(n, &row);
@@ -482,10 +488,34 @@ static bool load_with_keyring(struct node *n, struct buf *file, char *error, siz
     return !result;
 }
 
-bool ring_load(struct node *n, char *error, size_t error_size)
+/* Returns the error of opening the file. Leaves *file empty if it cannot be read. */
+static int read_file(struct io *io, struct buf *file)
 {
     struct io_file *f;
-    int result = io_file_open(n->io, RING_FILE, 0, &f);
+    int result = io_file_open(io, RING_FILE, 0, &f);
+    if (result) return result;
+    uint64_t size = io_file_size(io, f);
+    if (size >= RING_HEAD && size <= 64u << 20 &&
+        io_file_read_blocking(io, f, buf_reserve(file, size), size, 0) == (int64_t)size)
+        file->size = size;
+    io_file_close(io, f);
+    return 0;
+}
+
+void map_file_read(struct io *io, struct keyring *keyring, uint64_t cluster, struct buf *rows)
+{
+    SCOPED_BUF file = {0};
+    (void)read_file(io, &file);
+    struct bytes plain = buf_bytes(&file);
+    if (keyring && (has_magic(plain, RING_ENCRYPTED) || keyring_forbids_plaintext(keyring)))
+        plain = decrypt_file(keyring, file.data, file.size);
+    buf_append_bytes(rows, rows_of(plain, cluster));
+}
+
+bool ring_load(struct node *n, char *error, size_t error_size)
+{
+    SCOPED_BUF file = {0};
+    int result = read_file(n->io, &file);
     if (result == -2 /* ENOENT */) return true;
     if (result) {
         snprintf(error, error_size,
@@ -494,12 +524,6 @@ bool ring_load(struct node *n, char *error, size_t error_size)
                  RING_FILE, strerror(-result));
         return false;
     }
-    SCOPED_BUF file = {0};
-    uint64_t size = io_file_size(n->io, f);
-    if (size >= RING_HEAD && size <= 64u << 20 &&
-        io_file_read_blocking(n->io, f, buf_reserve(&file, size), size, 0) == (int64_t)size)
-        file.size = size;
-    io_file_close(n->io, f);
     bool loaded = true;
     if (n->config.keyring)
         loaded = load_with_keyring(n, &file, error, error_size);

@@ -2,7 +2,8 @@
  *
  *   0xffff 'o'  the origin: version:1 (1), fingerprint:8, cluster:8, time_ms:8, node:2, the layout
  *               as a blob (empty if node is 0), then the old cluster's settings, users, parameters
- *               and colocation rows, each as a blob
+ *               and colocation rows, each as a blob. After a recovery the version is 2, and the old
+ *               number of groups:4 precedes the layout
  *   0xffff 'p'  the inventory: an applied record (shard/metadata.h) for all slots as a blob, then
  *               objid_base:8 and the hash of the rows:8 for each group of the layout */
 #include "node/cluster/restored.h"
@@ -20,10 +21,11 @@
 #include <errno.h>
 #include <stdio.h>
 
-#define ORIGIN_VERSION  1
-#define ORIGIN_KEY      BYTES("\xff\xffo")
-#define INVENTORY_KEY   BYTES("\xff\xffp")
-#define FIRST_MAP_EPOCH 1
+#define ORIGIN_RESTORED  1
+#define ORIGIN_RECOVERED 2
+#define ORIGIN_KEY       BYTES("\xff\xffo")
+#define INVENTORY_KEY    BYTES("\xff\xffp")
+#define FIRST_MAP_EPOCH  1
 #define TEXT_UNREADABLE                                                                            \
     "cannot read the record of the restore in this data directory; check the disk, and run "       \
     "`synod restore` again into an empty directory"
@@ -82,6 +84,8 @@ struct survey {
     struct key_counts counts;
     uint64_t fingerprint;
     struct buf map_rows;
+    uint64_t old_cluster;
+    uint32_t old_groups;
     uint8_t cluster_version;
     bool is_standby;
 };
@@ -92,12 +96,15 @@ static void survey_system_row(struct survey *s, struct bytes key, struct bytes v
 {
     struct ring_row row;
     SCOPED_BUF suffix = {0};
-    if (!ring_row_decode(value, &row) || row.type == RING_ROW_NODE || row.type == RING_ROW_GROUP)
-        return;
+    if (!ring_row_decode(value, &row)) return;
+    s->old_groups += row.type == RING_ROW_GROUP && row.group.state == RING_GROUP_SERVING;
+    if (row.type == RING_ROW_NODE || row.type == RING_ROW_GROUP) return;
     ring_row_key(&suffix, row.type, 0);
     if (bytes_equal(buf_bytes(&suffix), keys_suffix(key, KEYS_SYSTEM_HEAD))) {
         buf_blob(&s->map_rows, value);
-        if (row.type == RING_ROW_SETTINGS) s->cluster_version = row.settings.cluster_version;
+        if (row.type != RING_ROW_SETTINGS) return;
+        s->cluster_version = row.settings.cluster_version;
+        s->old_cluster = row.settings.cluster;
     }
 }
 
@@ -194,11 +201,12 @@ static int write_origin(struct engine *e, const struct restored_point *point, st
                         const struct survey *s)
 {
     SCOPED_BUF origin = {0}, inventory = {0};
-    buf_u8(&origin, ORIGIN_VERSION);
+    buf_u8(&origin, point->recovery ? ORIGIN_RECOVERED : ORIGIN_RESTORED);
     buf_u64(&origin, s->fingerprint);
     buf_u64(&origin, point->cluster);
     buf_u64(&origin, (uint64_t)point->time_ms);
     buf_u16(&origin, point->layout ? point->node : 0);
+    if (point->recovery) buf_u32(&origin, s->old_groups ? s->old_groups : 1);
     buf_blob(&origin, layout);
     buf_append_bytes(&origin, buf_bytes(&s->map_rows));
     encode_inventory(point, s, &inventory);
@@ -234,7 +242,7 @@ bool restored_prepare(struct engine *e, const struct restored_point *point,
         .layout = point->layout,
         .group = mem_zalloc((point->layout ? point->layout->group_count : 1) * sizeof *s.group),
         .counts = {.slot_hi = SLOT_COUNT},
-        .fingerprint = hash_mix(point->cluster) ^ (uint64_t)point->time_ms};
+        .fingerprint = hash_mix(point->cluster) ^ (uint64_t)point->time_ms ^ point->recovery};
     if (point->layout) initial_layout_encode(point->layout, &layout);
     if (point->layout) s.fingerprint = hash64(buf_bytes(&layout), s.fingerprint);
     bool good = survey_run(&s, e, point, error, error_size) && check_map(&s, error, error_size);
@@ -243,7 +251,7 @@ bool restored_prepare(struct engine *e, const struct restored_point *point,
     if (failed)
         snprintf(error, error_size, "cannot write to the storage engine: %s; check the disk",
                  strerror(-failed));
-    *summary = (struct restored_summary){.fingerprint = s.fingerprint};
+    *summary = (struct restored_summary){.fingerprint = s.fingerprint, .cluster = s.old_cluster};
     for (uint8_t db = 0; db < s.counts.dbs; db++) {
         summary->keys += (uint64_t)s.counts.db[db].keys;
         if (s.counts.db[db].keys) summary->databases = db + 1;
@@ -262,6 +270,7 @@ struct origin {
     uint64_t fingerprint, cluster;
     int64_t time_ms;
     uint16_t node;
+    uint32_t recovered_groups; /* 0 after a restore */
     struct bytes layout;
     struct reader map_rows;
 };
@@ -278,9 +287,11 @@ static enum engine_result origin_read(const struct node *n, struct origin *o)
     o->cluster = reader_u64(&r);
     o->time_ms = (int64_t)reader_u64(&r);
     o->node = reader_u16(&r);
+    o->recovered_groups = version == ORIGIN_RECOVERED ? reader_u32(&r) : 0;
     o->layout = reader_blob(&r);
     o->map_rows = r;
-    return r.bad || version != ORIGIN_VERSION ? ENGINE_E_IO : ENGINE_FOUND;
+    return r.bad || (version != ORIGIN_RESTORED && !o->recovered_groups) ? ENGINE_E_IO
+                                                                         : ENGINE_FOUND;
 }
 
 static bool origin_next_row(struct origin *o, struct ring_row *row)
@@ -306,9 +317,9 @@ static bool inventory_read(const struct node *n, struct inventory *v)
     return !r.bad && shard_record_decode(0, all, &v->all, &v->counts);
 }
 
-static const char *option_conflict(const struct node_config *c)
+static const char *option_conflict(const struct node_config *c, const struct origin *o)
 {
-    if (c->join)
+    if (c->join && !o->recovered_groups)
         return "cannot start with --join: this data directory was restored from a backup, which "
                "starts a new cluster; remove --join, or join with an empty directory";
     if (c->hold_cluster_version)
@@ -341,14 +352,15 @@ bool restored_find(struct node *n, uint64_t *fingerprint, char *error, size_t er
     buf_deinit(&o.record);
     *fingerprint = o.fingerprint;
     if (result == ENGINE_ABSENT) return true;
-    const char *problem = result == ENGINE_FOUND ? option_conflict(&n->config) : TEXT_UNREADABLE;
+    const char *problem =
+        result == ENGINE_FOUND ? option_conflict(&n->config, &o) : TEXT_UNREADABLE;
     if (problem) snprintf(error, error_size, "%s", problem);
     if (problem || !check_databases(n, error, error_size)) return false;
-    node_log(n, LOG_LEVEL_INFO,
-             "this data directory was restored from backup %016llx as of Unix time %lld ms; "
-             "its fingerprint is %016llx",
-             (unsigned long long)o.cluster, (long long)o.time_ms,
-             (unsigned long long)o.fingerprint);
+    node_log(
+        n, LOG_LEVEL_INFO,
+        "this data directory was %s %016llx as of Unix time %lld ms; its fingerprint is %016llx",
+        o.recovered_groups ? "recovered from cluster" : "restored from backup",
+        (unsigned long long)o.cluster, (long long)o.time_ms, (unsigned long long)o.fingerprint);
     return true;
 }
 
@@ -358,6 +370,14 @@ static bool origin_require(struct node *n, struct origin *o, char *error, size_t
     buf_deinit(&o->record);
     snprintf(error, error_size, TEXT_UNREADABLE);
     return false;
+}
+
+uint32_t restored_recovered_groups(const struct node *n)
+{
+    struct origin o = {0};
+    bool found = n->identity.restored && origin_read(n, &o) == ENGINE_FOUND;
+    buf_deinit(&o.record);
+    return found ? o.recovered_groups : 0;
 }
 
 uint16_t restored_layout(const struct node *n, struct initial_layout *layout)
@@ -390,10 +410,11 @@ bool restored_colocation(struct node *n, struct colocation *rules, char *error, 
 }
 
 /* The colocation rules are already in the node's identity. */
-static void adopt_row(struct node *n, struct ring_row *row)
+static void adopt_row(struct node *n, const struct origin *o, struct ring_row *row)
 {
     if (row->type == RING_ROW_SETTINGS) {
         ring_settings_inherit(&n->ring, &row->settings);
+        if (o->recovered_groups) n->ring.replicas = row->settings.replicas;
     } else if (row->type == RING_ROW_USERS) {
         n->access.epoch = FIRST_MAP_EPOCH;
         n->hooks.cluster->users_changed(n, row->users.list);
@@ -408,7 +429,7 @@ bool restored_apply_map(struct node *n, char *error, size_t error_size)
 {
     struct origin o;
     if (!origin_require(n, &o, error, error_size)) return false;
-    for (struct ring_row row; origin_next_row(&o, &row);) adopt_row(n, &row);
+    for (struct ring_row row; origin_next_row(&o, &row);) adopt_row(n, &o, &row);
     settings_refresh(n);
     buf_deinit(&o.record);
     return true;

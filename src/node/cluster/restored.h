@@ -15,6 +15,9 @@
  * id, so nodes that differ reject each other. With a layout, a hash of each group's rows also
  * starts the state checksum that its replicas compare.
  *
+ * `synod recover` prepares an engine in the same way, but for a cluster that starts with this node
+ * alone, whatever its options say. The other nodes join with empty directories.
+ *
  * Threading: all functions block on the engine. A node calls them only before it participates. */
 #ifndef SYNOD_NODE_CLUSTER_RESTORED_H
 #define SYNOD_NODE_CLUSTER_RESTORED_H
@@ -28,6 +31,8 @@ struct restored_point {
     int64_t now_ms;                      /* The groups' time for expiry at that point. */
     const struct initial_layout *layout; /* Optional, and as in struct replay_options. */
     uint16_t node;
+    /* 0 for a restore. For a recovery it is random, so that each one makes another cluster id. */
+    uint64_t recovery;
     /* Optional. Is called about once per slot with the number of slots that were scanned. */
     void (*progress)(void *ctx, uint32_t slots);
     void *ctx;
@@ -35,6 +40,7 @@ struct restored_point {
 
 struct restored_summary {
     uint64_t fingerprint;      /* Never 0. */
+    uint64_t cluster;          /* The id of the cluster whose rows these are. */
     uint64_t keys, live_bytes; /* In this engine. */
     uint8_t databases;         /* One more than the highest database that has keys. */
 };
@@ -52,6 +58,9 @@ struct colocation;
 /* Sets *fingerprint to that of the restored rows, or to 0 if the engine was not restored. Returns
  * false with a message if the engine fails, or if the node's options do not suit such rows. */
 bool restored_find(struct node *n, uint64_t *fingerprint, char *error, size_t error_size);
+/* Returns the old cluster's number of groups if `synod recover` wrote the engine, and otherwise 0.
+ */
+uint32_t restored_recovered_groups(const struct node *n);
 /* Returns the node id for which the restore has planned this engine, and sets *layout, which the
  * caller frees. Returns 0, and leaves *layout without groups, if there is no such plan. */
 uint16_t restored_layout(const struct node *n, struct initial_layout *layout);
