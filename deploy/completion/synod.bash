@@ -2,7 +2,7 @@
 
 _synod_lookup() {
     case $1 in
-    'synod' | 'synod help') words_='init check server cluster job lock explain status doctor health log set upgrade node group backup restore standby key erase export completion version help history import link migrate bench ' ;;
+    'synod' | 'synod help') words_='init check server cluster job lock explain status doctor health log set upgrade node group backup restore standby key erase export completion version help history recover import link migrate bench ' ;;
     'synod init') words_='' ;;
     'synod init --') words_='--help --backup-target --backup-s3-endpoint --name --port --add --renew' ;;
     'synod init --backup-target') words_='' ;;
@@ -186,13 +186,13 @@ _synod_lookup() {
     'synod node capacity --') words_='--help --at --if-exists' ;;
     'synod node --at') words_='' ;;
     'synod group') words_='list move split merge transfer recover' ;;
-    'synod group --') words_='--help --at --json --yes --encryption-key-file --encryption-key-command' ;;
+    'synod group --') words_='--help --at --json --yes --in-place --encryption-key-file --encryption-key-command' ;;
     'synod group list --') words_='--help --at --json' ;;
     'synod group move --') words_='--help --at' ;;
     'synod group split --') words_='--help --at' ;;
     'synod group merge --') words_='--help --at' ;;
     'synod group transfer --') words_='--help --at' ;;
-    'synod group recover --') words_='--help --json --yes --encryption-key-file --encryption-key-command' ;;
+    'synod group recover --') words_='--help --json --yes --in-place --encryption-key-file --encryption-key-command' ;;
     'synod group --at') words_='' ;;
     'synod group --encryption-key-file') words_='' ;;
     'synod group --encryption-key-command') words_='' ;;
@@ -279,6 +279,17 @@ _synod_lookup() {
     'synod history --since') words_='' ;;
     'synod history --until') words_='' ;;
     'synod history --node') words_='' ;;
+    'synod recover') words_='' ;;
+    'synod recover --') words_='--help --config --data --backup-target --backup-s3-endpoint --secret-file --encryption-key-file --encryption-key-command --dry-run --yes --salvage --without-backup --backup-id --backup-until --set-aside --hold' ;;
+    'synod recover --config') words_='' ;;
+    'synod recover --data') words_='' ;;
+    'synod recover --backup-target') words_='' ;;
+    'synod recover --backup-s3-endpoint') words_='' ;;
+    'synod recover --secret-file') words_='' ;;
+    'synod recover --encryption-key-file') words_='' ;;
+    'synod recover --encryption-key-command') words_='' ;;
+    'synod recover --backup-id') words_='' ;;
+    'synod recover --backup-until') words_='' ;;
     'synod import') words_='' ;;
     'synod import --') words_='--help --at --replace --database' ;;
     'synod import --at') words_='' ;;

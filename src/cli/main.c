@@ -50,7 +50,7 @@ static const struct subcommand built_in[] = {
     {"upgrade", cmd_upgrade, HELP_CHANGE, "Finish an upgrade, which ends the way back"},
     {"node", cmd_node, HELP_CHANGE, "List, drain and remove nodes"},
     {"group", cmd_group, HELP_CHANGE,
-     "List, move, split, merge and recover groups, or transfer their leadership"},
+     "List, move, split and merge groups, or transfer their leadership"},
 
     {"backup", cmd_backup, HELP_PROTECT, "Create, list, verify and prune backups"},
     {"restore", cmd_restore, HELP_PROTECT, "Restore a backup to a point in time"},

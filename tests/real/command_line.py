@@ -110,7 +110,7 @@ def tables_are_available_as_json_from_the_node_in_synod_at(env):
     expect(sum(last + 1 - first for first, last in (r["slots"] for r in replicas)) == 16384, replicas)
     for answer in "", "y\n", "yes\n":
         expect(shown("group", "recover", node.dir) == replicas)
-        done = run([env.synod, "group", "recover", node.dir, "all"], input=answer)
+        done = run([env.synod, "group", "recover", node.dir, "all", "--in-place"], input=answer)
         expect("Type 'yes'" in done.stdout and (done.returncode == 0) == (answer == "yes\n"), done)
 
 

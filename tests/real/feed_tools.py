@@ -95,7 +95,7 @@ def an_unsafe_recovery_ends_a_feed_with_an_error(env):
     caught_up(c)
     c.kill_all()
     c.nodes = c.nodes[:1]
-    run([env.synod, "group", "recover", c.nodes[0].dir, "all", "--yes"], check=True)
+    run([env.synod, "group", "recover", c.nodes[0].dir, "all", "--in-place", "--yes"], check=True)
     c.wait_ready([c.nodes[0].start()])
     until(60, "readers get an error", lambda: str(c.execute("XREAD", "STREAMS", STREAM, "$")).startswith("FEEDGAP"))
 

@@ -61,16 +61,16 @@ class Ledger(ThreadGroup):
         before = self.done
         until(60, f"{by} more transfers commit", lambda: self.done >= before + by)
 
-    def check(self, node, to_ms):
+    def check(self, node, to_ms, until_ms=None):
         """Checks a cluster that was restored to the end of millisecond `to_ms`, and returns the
-        number of transfers in it.
+        number of transfers in it. With `until_ms`, it may also have transfers that began by then.
         """
         receipts, balances = read_receipts(node), Counter(dict.fromkeys(ACCOUNTS, OPENING_BALANCE))
         applied = [t for t in self.transfers if t.receipt in receipts]
         expect(len(applied) == len(receipts), "there are receipts that no teller wrote")
         lost = [t for t in self.transfers if t.outcome == "done" and t.ended_ms <= to_ms and t.receipt not in receipts]
         expect(not lost, f"{len(lost)} transfers that were acknowledged by {to_ms} are missing, such as", lost[:1])
-        wrong = [t for t in applied if t.began_ms > to_ms or t.outcome == "not done"]
+        wrong = [t for t in applied if t.began_ms > (until_ms or to_ms) or t.outcome == "not done"]
         expect(not wrong, f"{len(wrong)} transfers that failed or began after {to_ms} are present, such as", wrong[:1])
         for t in applied:
             balances[t.source] -= t.amount

@@ -181,7 +181,7 @@ def hosts_of_lanes_are_restored_promoted_and_recovered_with_one_replica_each(env
     west.kill_all()
     survivor, *lost = west.nodes
     for directory in (survivor.dir, f"{survivor.dir}/lane-1"):
-        run([env.synod, "group", "recover", directory, "all", "--yes"], check=True)
+        run([env.synod, "group", "recover", directory, "all", "--in-place", "--yes"], check=True)
     west.wait_ready([survivor.start()])
     ledger.check(survivor, now_ms())
     for _ in range(2):
@@ -336,8 +336,8 @@ def a_standby_reports_its_last_role_without_a_majority_and_is_not_ready_while_da
     expect("role: standby" in shown and "may be out of date" in shown and "writes up to" in shown, shown)
 
     first.kill()
-    run([env.synod, "group", "recover", first.dir, "0", "--yes"], check=True)
-    run([env.synod, "group", "recover", stale.dir, "1", "--yes"], check=True)
+    run([env.synod, "group", "recover", first.dir, "0", "--in-place", "--yes"], check=True)
+    run([env.synod, "group", "recover", stale.dir, "1", "--in-place", "--yes"], check=True)
     cut_off(link)  # otherwise it reloads its data at once
     first.start("--http", f"127.0.0.1:{http}"), stale.start()
     west.wait_ready([first, stale], seconds=60)

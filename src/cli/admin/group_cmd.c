@@ -22,11 +22,11 @@ static const char group_usage[] =
     "A group is a set of replicas that stores a range of hash slots. The cluster places\n"
     "replicas and leaders automatically; these commands request a change by hand and do not\n"
     "wait for it. The balancer does not undo a move or a transfer for 15 minutes.\n\n"
-    "`recover` is a last resort for groups that have permanently lost a majority of their\n"
-    "replicas. Writes that only the lost replicas had are lost. The node that owns DIR must be\n"
-    "stopped. Compare the surviving directories, and recover each group from the one with the\n"
-    "highest ballot and last position. Never start the other replicas' nodes with their old data\n"
-    "again. Add them back with an empty directory and --seeds.\n";
+    "After the loss of a majority, use `synod recover`. `group recover --in-place` is a last\n"
+    "resort for a cluster without a backup whose data fits on no host. It may leave transactions\n"
+    "incomplete. The node that owns DIR must be stopped. Recover each group from the directory\n"
+    "with the highest ballot and last position, and repeat that for each lane. Never start the\n"
+    "other replicas' nodes with their old data again.\n";
 
 static int group_list(struct client **c, const char *at)
 {
@@ -121,13 +121,14 @@ int cmd_group(int argc, char **argv)
         ADMIN_OPTION_AT(at),
         OPTION_JSON(o.json),
         {"yes", OPTION_FLAG, &o.yes, .help = "Do not prompt for confirmation."},
+        {"in-place", OPTION_FLAG, &o.in_place, .help = "Do so although `synod recover` is safer."},
         KEY_OPTIONS(o.keys),
         {0},
     };
     static const struct option_rule rules[] = {
         {"--at", .excludes = "recover"},
         {"--json", "list recover"},
-        {"--yes " KEY_OPTION_NAMES, "recover"},
+        {"--yes --in-place " KEY_OPTION_NAMES, "recover"},
         {0},
     };
     const struct options options = {group_usage, table, .rules = rules,

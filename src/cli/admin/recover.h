@@ -7,7 +7,7 @@
 
 struct recover_options {
     struct key_source keys;
-    bool yes, json;
+    bool yes, json, in_place;
 };
 
 /* `args` holds the directory, and then the groups to recover. `command` is the name for usage

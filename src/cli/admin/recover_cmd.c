@@ -161,6 +161,10 @@ int group_recover(const char *command, const struct recover_options *o, int coun
     if (count == 1 && o->yes) return cli_usage(command, "--yes needs the groups to recover");
     if (count > 1 && o->json)
         return cli_usage(command, "--json only lists the replicas, so it takes no groups");
+    if (count > 1 && !o->in_place)
+        return cli_fail("nothing was changed; use `synod recover`, which also reads the backup and "
+                        "keeps transactions whole; only if no host has room for all data, add "
+                        "--in-place");
     if (!open_all(&p, args[0], error, sizeof error)) {
         close_all(&p);
         return cli_fail("%s", error);

@@ -265,7 +265,7 @@ static void on_join_result(void *ctx, struct parsed_reply result)
         refusal_put(io_conn_out(a->conn), REFUSAL_OTHER,
                     "CLUSTERDOWN no node can join while group 0, which stores the cluster map, "
                     "has no reachable leader; bring a majority of its nodes back, or use `synod "
-                    "group recover` if their disks are lost");
+                    "recover` if their disks are lost");
     } else if (a->conn) {
         struct refusal why = refusal_of_error(result.bytes);
         refusal_put(io_conn_out(a->conn), why.code, why.text);

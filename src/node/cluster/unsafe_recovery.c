@@ -1,5 +1,6 @@
 /* Unsafe recovery: a group that has permanently lost its majority continues from one surviving
  * replica. An operator must request it, because no node can know that the others will never return.
+ * It is the last resort for data that fits on no host, which `synod recover` needs.
  *
  * The survivor's record gets a configuration that contains only the survivor, as if an entry with a
  * far higher ballot had set it. At its next start the survivor is a quorum by itself, so it chooses

@@ -37,7 +37,7 @@
       "(docs/how-to/recover.md).") \
     X(OUTAGE, TOLERANCE, VIEW, \
       "Bring back the nodes that are down, and allow a few seconds for the election. Only if " \
-      "their disks are lost for good, use `synod group recover` (docs/how-to/recover.md).") \
+      "their disks are lost for good, use `synod recover` (docs/how-to/recover.md).") \
     X(NO_SPARE, TOLERANCE, VIEW, \
       "Bring back or replace the nodes that have failed, and stop no other node until then.") \
     X(NODE_DOWN, TOLERANCE, VIEW, \

@@ -1,0 +1,542 @@
+/* synod recover: turns the surviving data directories and the backup of a cluster that has lost a
+ * majority into the first node of a new cluster (docs/how-to/recover.md). */
+#include "backup/dispute.h"
+#include "ext/recover/recovery.h"
+#include "backup/replay_batch.h"
+#include "backup/sizes.h"
+#include "base/array.h"
+#include "cli/backup/backup_args.h"
+#include "cli/backup/recover_dir.h"
+#include "ext/recover/recover_survey.h"
+#include "cli/backup/restore_dir.h"
+#include "cli/commands.h"
+#include "cli/progress.h"
+#include "cli/server/lanes.h"
+#include "cli/server/security.h"
+#include "cli/server/service.h"
+#include "node/cluster/restored.h"
+#include "redis/command/follow.h"
+#include "shard/key_layout.h"
+
+#include <inttypes.h>
+#include <pwd.h>
+#include <stdlib.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+#define PARTS_SHOWN_MAX 32
+#define SERVER_OPTIONS  7
+
+static const char usage[] =
+    "usage: synod recover [options] [DIR ...]\n\n"
+    "Recovers a cluster that has lost the disks of a majority. Stop all nodes, and run it on one\n"
+    "host. Each DIR is a copy of another surviving host's data directory. The command reads them,\n"
+    "this host's data directory and the backup, and prints what it can recover. After your\n"
+    "confirmation, it makes this host the first node of a new cluster with that data. It keeps\n"
+    "the old files, and may be repeated after an interruption.\n\n"
+    "The node's options come from the installed service, as for `synod check`, unless --config,\n"
+    "--data or SYNOD_DATA is given.\n";
+
+struct recover {
+    bool yes, dry_run, salvage, without_backup, set_aside, hold, has_hold;
+    const char *backup_id, *backup_until;
+    struct server_options node;
+    struct options_text text;
+    char names[SERVER_OPTIONS][32], *argv[2 * SERVER_OPTIONS + 2]; /* `node` borrows them */
+
+    struct host *lock; /* of the node's data directory */
+    struct recover_survey survey;
+    struct backup_source backup;
+    int64_t backup_ms; /* 0 if no backup is used */
+    struct recovery_plan plan;
+    struct progress_bar bar;
+    char error[REPLAY_ERROR_MAX];
+};
+
+/* ---- the backup ---- */
+
+static int fail_without_backup(const char *problem)
+{
+    return cli_fail(
+        "%s\nNothing was changed. The backup may have writes that the survivors lack; to "
+        "recover without it nevertheless, add --without-backup.",
+        problem);
+}
+
+static int choose_restore_point(struct recover *r)
+{
+    const struct catalog *c = r->backup.catalog;
+    struct object_error error;
+    if (!r->backup_until && dispute_check(catalog_archive(c), &error) == ARCHIVE_REFUSED)
+        return cli_fail("two clusters have tried to continue the backup, so its later restore "
+                        "points may be those of a copy; choose one with --backup-until");
+    if (!catalog_status(c).restorable_ms) return EXIT_DONE;
+    if (catalog_check_newest(c, &error) != ARCHIVE_OK) fprintf(stderr, "warning: %s\n", error.text);
+    return backup_restore_point("synod recover", c, r->backup_until, &r->backup_ms);
+}
+
+static int open_backup(struct recover *r)
+{
+    const struct server_options *o = &r->node;
+    char id[17];
+    snprintf(id, sizeof id, "%016" PRIx64, r->survey.settings.backup_id);
+    struct backup_args args = {.from = o->backup_target,
+                               .backup_id = r->backup_id                   ? r->backup_id
+                                            : r->survey.settings.backup_id ? id
+                                                                           : NULL,
+                               .s3_endpoint = o->backup_s3_endpoint,
+                               .s3_region = o->backup_s3_region,
+                               .s3_profile = o->backup_s3_profile,
+                               .keys = o->keys};
+    if (r->without_backup || (!args.from && !args.backup_id)) return EXIT_DONE;
+    if (!args.from)
+        return fail_without_backup("the cluster has a backup; give its --backup-target");
+    if (!args.backup_id)
+        return fail_without_backup("no survivor knows the id of the cluster's backup; give the "
+                                   "--backup-id that `synod backup list` shows");
+    cli_capture_errors(r->error, sizeof r->error);
+    int status = backup_source_open("synod recover", &args, &r->backup);
+    cli_capture_errors(NULL, 0);
+    return status == EXIT_DONE ? choose_restore_point(r) : fail_without_backup(r->error);
+}
+
+/* ---- the plan ---- */
+
+static const char *time_of(uint64_t ts, char out[BACKUP_TIME_SIZE])
+{
+    return commit_ts_ms(ts) ? backup_time_format(commit_ts_ms(ts), out) : "the start";
+}
+
+static bool is_empty(const struct recovery_part *p)
+{
+    return !p->uses_backup && !p->base;
+}
+
+static void print_part(const struct recovery_part *p)
+{
+    char slots[16], time[BACKUP_TIME_SIZE];
+    snprintf(slots, sizeof slots, "%u-%u", p->slot_lo, p->slot_hi - 1u);
+    if (is_empty(p))
+        return (void)printf("  %-12s %-25s none: ALL THESE KEYS ARE LOST\n", slots, "-");
+    printf("  %-12s %-25s %s", slots, time_of(p->to_ts, time),
+           p->base ? p->base->survivor->name : "the backup");
+    if (p->log && p->log != p->base) printf(", and the log in %s", p->log->survivor->name);
+    putchar('\n');
+}
+
+static const char *limit_text(const struct recovery_plan *plan, char *out, size_t size)
+{
+    static const char *const texts[] = {
+        [RECOVERY_UNLIMITED] = "the survivors' data is incomplete",
+        [RECOVERY_NO_REPLICA] = "no survivor has usable newer data for slot",
+        [RECOVERY_BEHIND] = "the survivors have missed writes to slot",
+        [RECOVERY_HALF_TXN] = "the survivors have only a part of a transaction",
+        [RECOVERY_SHORT_LOG] = "the log is too short to check the transactions of slot"};
+    if (plan->limit == RECOVERY_UNLIMITED || plan->limit == RECOVERY_HALF_TXN)
+        return texts[plan->limit];
+    snprintf(out, size, "%s %u", texts[plan->limit], plan->limit_slot);
+    return out;
+}
+
+static void print_loss(const struct recover *r)
+{
+    const struct recovery_plan *plan = &r->plan;
+    char cut[BACKUP_TIME_SIZE], newest[BACKUP_TIME_SIZE], why[128];
+    if (plan->cut_ts == RECOVERY_NO_CUT)
+        puts("\nLost: any later writes, which only the lost nodes had.");
+    else
+        printf("\nLost: all writes after %s.\n", time_of(plan->cut_ts, cut));
+    if (plan->cut_ts < plan->newest_ts)
+        printf("Some slots have data up to %s, but %s.\nWith --salvage that data is kept, and "
+               "transactions may be incomplete.\n",
+               time_of(plan->newest_ts, newest), limit_text(plan, why, sizeof why));
+    puts(r->salvage ? "Because of --salvage, transactions may be incomplete."
+                    : "Every transaction is kept entirely or not at all.");
+    puts("Feeds, jobs and snapshots are not recovered.");
+}
+
+static int print_plan(const struct recover *r)
+{
+    const struct recovery_plan *plan = &r->plan;
+    char text[128];
+    recover_survey_print(&r->survey);
+    if (r->backup_ms)
+        printf("backup:   %016" PRIx64 " in %s, up to %s\n", r->backup.archive.cluster,
+               r->node.backup_target, backup_time_format(r->backup_ms, text));
+    else
+        printf("backup:   %s\n", r->backup.catalog ? "has no restore point" : "none");
+    fflush(stdout);
+    if (!plan->is_possible)
+        return cli_fail("cannot prove any state consistent, because %s; nothing was changed. Add "
+                        "the directories of other survivors, or use --salvage to keep the newest "
+                        "data of each slot, although transactions may then be incomplete",
+                        limit_text(plan, text, sizeof text));
+    printf("\n  %-12s %-25s source\n", "slots", "recovered up to");
+    for (size_t i = 0; i < plan->part_count; i++)
+        if (i < PARTS_SHOWN_MAX || is_empty(&plan->part[i])) print_part(&plan->part[i]);
+    if (plan->part_count > PARTS_SHOWN_MAX) printf("  ... %zu ranges in all\n", plan->part_count);
+    print_loss(r);
+    return EXIT_DONE;
+}
+
+static uint64_t part_bytes(const struct recovery_part *p, const struct initial_layout *backup)
+{
+    SCOPED_BUF lo = {0}, hi = {0};
+    uint64_t bytes = 0;
+    for (uint32_t i = 0; p->uses_backup && i < backup->group_count; i++) {
+        const struct initial_group *g = &backup->group[i];
+        int slots = (g->slot_hi < p->slot_hi ? g->slot_hi : p->slot_hi) -
+                    (g->slot_lo > p->slot_lo ? g->slot_lo : p->slot_lo);
+        if (slots > 0)
+            bytes += g->disk_bytes * (uint64_t)slots / (uint64_t)(g->slot_hi - g->slot_lo);
+    }
+    if (!p->base) return bytes;
+    struct engine *engine = p->base->survivor->engine;
+    keys_slot(&lo, p->slot_lo);
+    keys_slot(&hi, p->slot_hi);
+    return engine->ops->range_bytes(engine, buf_bytes(&lo), buf_bytes(&hi));
+}
+
+/* The engine needs an eighth more to merge its files, and the new node needs a WAL. */
+static int check_space(const struct recover *r)
+{
+    struct initial_layout backup = {0};
+    struct object_error error;
+    if (r->backup_ms && backup_find_sizes(r->backup.catalog, r->backup_ms, &backup, &error))
+        return cli_fail("%s", error.text);
+    uint64_t needed = 0;
+    for (size_t i = 0; i < r->plan.part_count; i++) needed += part_bytes(&r->plan.part[i], &backup);
+    initial_layout_deinit(&backup);
+    needed += needed / 8 + 4 * r->node.wal_segment;
+    int64_t free_bytes = io_disk_free_bytes(host_io(r->lock));
+    if (free_bytes < 0 || needed <= (uint64_t)free_bytes) return EXIT_DONE;
+    return cli_fail(
+        "the recovery needs about %.1f MB beside the old data, but '%s' has %.1f MB free; "
+        "nothing was changed. Enlarge the disk, or run `synod recover --set-aside`, move "
+        "the directory that it prints to another disk, and give it to this command",
+        (double)needed / 1e6, r->node.data_dir, (double)free_bytes / 1e6);
+}
+
+static int check_input(const struct recover *r)
+{
+    const struct recover_survey *s = &r->survey;
+    if (!s->count && !r->backup_id)
+        return cli_fail("'%s' has no node's data; run the command on a surviving host, name its "
+                        "directory, or give the --backup-id that `synod backup list` shows",
+                        r->node.data_dir);
+    for (size_t i = 0; i < s->count && !r->salvage; i++)
+        for (uint32_t k = 0; k < s->survivors[i]->count; k++)
+            if (s->survivors[i]->replica[k].record.follow_epoch & FOLLOW_STANDBY)
+                return cli_fail("this cluster is a standby, so create it again from its primary's "
+                                "backup; if that is lost too, --salvage makes it a primary");
+    return recover_survey_check(s, r->salvage);
+}
+
+static bool is_same_file(const char *a, const char *b)
+{
+    struct stat x, y;
+    return stat(a, &x) == 0 && stat(b, &y) == 0 && x.st_dev == y.st_dev && x.st_ino == y.st_ino;
+}
+
+static int make_plan(struct recover *r, int dir_count, char **dirs)
+{
+    r->survey.options = &r->node;
+    int status = recover_survey_add(&r->survey, r->node.data_dir, r->lock);
+    for (int i = 0; status == EXIT_DONE && i < dir_count; i++)
+        if (!is_same_file(dirs[i], r->node.data_dir))
+            status = recover_survey_add(&r->survey, dirs[i], NULL);
+    if (status == EXIT_DONE) status = check_input(r);
+    if (status == EXIT_DONE) status = open_backup(r);
+    if (status != EXIT_DONE) return status;
+    struct recovery_input input = {r->survey.survivors, r->survey.count,
+                                   r->backup_ms ? r->backup.catalog : NULL, r->backup_ms,
+                                   r->salvage};
+    if (!recovery_plan(&input, &r->plan, r->error, sizeof r->error))
+        return cli_fail("%s", r->error);
+    status = print_plan(r);
+    fflush(stdout);
+    return status == EXIT_DONE ? check_space(r) : status;
+}
+
+/* ---- writing the new directory ---- */
+
+static bool show_replay(void *ctx, uint64_t done_bytes, uint64_t total_bytes)
+{
+    progress_update(&((struct recover *)ctx)->bar, done_bytes, total_bytes, "%.1f of %.1f MB",
+                    (double)done_bytes / 1e6, (double)total_bytes / 1e6);
+    return true;
+}
+
+/* Every node has a copy of the users, the settings and the colocation rules. */
+static bool salvage_map(struct recover *r, struct engine *engine)
+{
+    struct replay_batch *batch = replay_batch_new(engine);
+    SCOPED_BUF suffix = {0}, key = {0};
+    struct ring_row row;
+    for (struct reader map = reader_of(buf_bytes(&r->survey.map)); reader_remaining(&map);) {
+        struct bytes value = reader_blob(&map);
+        if (!ring_row_decode(value, &row) || row.type == RING_ROW_NODE) continue;
+        ring_row_key(&suffix, row.type, row.type == RING_ROW_GROUP ? row.group.id : 0);
+        keys_system(&key, buf_bytes(&suffix));
+        replay_batch_put(batch, buf_bytes(&key), value);
+    }
+    int failed = replay_batch_flush(batch);
+    replay_batch_free(batch);
+    if (failed) snprintf(r->error, sizeof r->error, "cannot store the map: %s", strerror(-failed));
+    return !failed;
+}
+
+static bool write_rows(struct recover *r, struct engine *engine, struct restored_summary *summary)
+{
+    struct replay_options options = {
+        .engine = engine, .checks_values = !r->salvage, .progress = show_replay, .ctx = r};
+    struct replay_result result;
+    progress_begin(&r->bar, stderr, "reading the backup");
+    bool good = recovery_replay(&r->plan, options, &result);
+    progress_end(&r->bar, true);
+    if (!good) return memcpy(r->error, result.error, sizeof r->error), false;
+    backup_warn_of_damage(&result, r->backup_ms);
+    uint64_t ts = r->plan.cut_ts == RECOVERY_NO_CUT ? r->plan.newest_ts : r->plan.cut_ts;
+    struct restored_point point = {.cluster = r->survey.cluster,
+                                   .time_ms = commit_ts_ms(ts),
+                                   .now_ms = result.now_ms,
+                                   .recovery = io_random(host_io(r->lock)) | 1};
+    if ((is_empty(r->plan.part) && !salvage_map(r, engine)) ||
+        !restored_prepare(engine, &point, summary, r->error, sizeof r->error))
+        return false;
+    snprintf(r->error, sizeof r->error, "the backup is of another cluster; check --backup-id");
+    return !r->survey.cluster || summary->cluster == r->survey.cluster;
+}
+
+static bool write_directory(struct recover *r, const char *dir, struct restored_summary *summary)
+{
+    struct master_keys *masters;
+    struct keyring *keyring = NULL;
+    struct engine *engine = NULL;
+    struct host *host = host_new(&(struct host_options){.data_dir = dir, .backend = HOST_EPOLL},
+                                 r->error, sizeof r->error);
+    bool good = host && key_source_load(&r->node.keys, &masters, r->error, sizeof r->error) &&
+                keyring_open(host_io(host), masters, &keyring, r->error, sizeof r->error) &&
+                (engine = recover_open_engine(dir, keyring, r->error, sizeof r->error)) &&
+                write_rows(r, engine, summary);
+    if (engine) engine_close(engine);
+    keyring_free(keyring);
+    if (host) host_free(host);
+    return good;
+}
+
+static int fail_to_move(const struct recover *r, int failed)
+{
+    return cli_fail("cannot change '%s': %s; correct that, and run the command again",
+                    r->node.data_dir, strerror(-failed));
+}
+
+static int finish(struct recover *r)
+{
+    char aside[PATH_MAX];
+    recover_survey_deinit(&r->survey);
+    int failed = recover_dir_finish(r->node.data_dir, aside);
+    if (failed) return fail_to_move(r, failed);
+    if (aside[0]) printf("The old files are in %s.\n", aside);
+    return EXIT_DONE;
+}
+
+static int replace_directory(struct recover *r)
+{
+    char fresh[PATH_MAX];
+    struct restored_summary summary = {0};
+    int failed = recover_dir_begin(r->node.data_dir, fresh);
+    if (!failed && !r->set_aside && !write_directory(r, fresh, &summary)) {
+        (void)recover_dir_discard(r->node.data_dir);
+        return cli_fail("%s\nNothing was changed.%s", r->error,
+                        r->backup_ms ? " If the backup is at fault, --backup-until or "
+                                       "--without-backup avoids the damage."
+                                     : "");
+    }
+    if (!failed) failed = recover_dir_commit(r->node.data_dir);
+    if (failed) return fail_to_move(r, failed);
+    if (!r->set_aside)
+        printf("Recovered %" PRIu64 " keys, %.1f MB.\n", summary.keys,
+               (double)summary.live_bytes / 1e6);
+    return finish(r);
+}
+
+static void print_next_steps(const struct recover *r)
+{
+    if (!restore_dir_has_data(r->node.data_dir))
+        return (void)puts("This node is empty. At its next start, it joins through its seeds.");
+    printf(
+        "This host has the recovered data. Next:\n"
+        "  1. Start this node. It serves at once, %s.\n"
+        "  2. On each other surviving host, run `synod recover --set-aside`.\n"
+        "  3. Start the other hosts with empty data directories, and with %s among their seeds.\n"
+        "  4. Once `synod status` reports ok, check your application, and delete the old files.\n",
+        r->node.backup_target ? "and begins a new backup"
+                              : "but has NO BACKUP until you set backup-target",
+        r->node.peer);
+}
+
+/* ---- the command ---- */
+
+static bool confirm(void)
+{
+    char line[16] = "";
+    printf("\nIf a lost node's disk is intact, start that node instead, and nothing is lost.\n"
+           "Type 'yes' to recover: ");
+    fflush(stdout);
+    return fgets(line, sizeof line, stdin) && strcmp(line, "yes\n") == 0;
+}
+
+/* Returns true if the directory has rows, but neither a node nor its files. */
+static bool awaits_first_start(const char *dir)
+{
+    char path[PATH_MAX];
+    snprintf(path, sizeof path, "%s/ring", dir);
+    return restore_dir_has_data(dir) && !lanes_has_directory(dir, 0) && access(path, F_OK) != 0;
+}
+
+static int recover(struct recover *r, int dir_count, char **dirs)
+{
+    const char *dir = r->node.data_dir;
+    if (recover_dir_is_unfinished(dir))
+        return r->dry_run ? cli_fail("an earlier run was interrupted; repeat it to finish it")
+                          : finish(r);
+    if (r->set_aside) return replace_directory(r);
+    if (awaits_first_start(dir)) {
+        puts("The data directory is already recovered. To choose again, run `synod recover "
+             "--set-aside`,\nand then name the directory with the old files.");
+        return EXIT_DONE;
+    }
+    if (r->node.witness)
+        return cli_fail("a witness cannot hold the data; copy its directory to a host for data, "
+                        "and run `synod recover DIR` there");
+    int failed = recover_dir_discard(dir);
+    int status = failed ? fail_to_move(r, failed) : make_plan(r, dir_count, dirs);
+    if (status != EXIT_DONE || r->dry_run) return status;
+    if (!r->yes && !confirm())
+        return cli_fail("the recovery was not confirmed; nothing was changed");
+    return replace_directory(r);
+}
+
+static int recover_locked(struct recover *r, int dir_count, char **dirs)
+{
+    r->lock = host_new(&(struct host_options){.data_dir = r->node.data_dir, .backend = HOST_EPOLL},
+                       r->error, sizeof r->error);
+    if (!r->lock)
+        return cli_fail("%s\nThe node must be stopped: run `systemctl stop synod`, or for a "
+                        "container `synod recover --hold`, and restart it.",
+                        r->error);
+    int status = recover(r, dir_count, dirs);
+    recovery_plan_deinit(&r->plan);
+    recover_survey_deinit(&r->survey);
+    backup_source_close(&r->backup);
+    host_free(r->lock);
+    if (status != EXIT_DONE || r->dry_run) return status;
+    print_next_steps(r);
+    int failed = recover_dir_hold(r->node.data_dir, false);
+    return failed ? fail_to_move(r, failed) : EXIT_DONE;
+}
+
+static int set_hold(const struct recover *r)
+{
+    int failed = recover_dir_hold(r->node.data_dir, r->hold);
+    if (failed) return fail_to_move(r, failed);
+    puts(r->hold
+             ? "After its next restart, the node waits for `synod recover`; --hold=no ends that."
+             : "The node starts normally.");
+    return EXIT_DONE;
+}
+
+/* Files that root creates would keep the node from starting. */
+static int become_owner(const struct server_options *o)
+{
+    struct stat st;
+    if (o->user || geteuid() != 0) return security_switch_user(o->user);
+    if (stat(o->data_dir, &st) != 0 || st.st_uid == 0) return EXIT_DONE;
+    const struct passwd *owner = getpwuid(st.st_uid);
+    if (owner) return security_switch_user(owner->pw_name);
+    if (setgid(st.st_gid) == 0 && setuid(st.st_uid) == 0) return EXIT_DONE;
+    return cli_fail("cannot become the owner of '%s'; run the command as that user", o->data_dir);
+}
+
+/* Passes the first SERVER_OPTIONS entries of `table` to the parser of `synod server`. */
+static int read_node_options(struct recover *r, char *command, const struct option *table)
+{
+    const char **config = table[0].target, **data = table[1].target;
+    int argc = 1, status = EXIT_DONE;
+    r->argv[0] = command;
+    if (!*config && !*data && !getenv("SYNOD_DATA")) {
+        *config = SERVICE_CONFIG;
+        if (access(SERVICE_CONFIG, R_OK) != 0)
+            return cli_fail("cannot read " SERVICE_CONFIG "; run the command as root, or give the "
+                            "node's --config or --data");
+        status = service_enter();
+    }
+    for (size_t i = 0; i < SERVER_OPTIONS; i++) {
+        char *value = *(char **)table[i].target;
+        if (!value) continue;
+        snprintf(r->names[i], sizeof r->names[i], "--%s", table[i].name);
+        r->argv[argc++] = r->names[i];
+        r->argv[argc++] = value;
+    }
+    if (status == EXIT_DONE) status = server_options_check(&r->node, &r->text, argc, r->argv);
+    return status == EXIT_DONE ? become_owner(&r->node) : status;
+}
+
+static int cmd_recover(int argc, char **argv)
+{
+    struct recover r = {0};
+    struct key_source keys = {0};
+    const char *node[SERVER_OPTIONS] = {0};
+    const struct option table[] = {
+        {"config", OPTION_TEXT, &node[0], .value = "FILE",
+         .help = "The node's configuration file. Default: that of the service."},
+        {"data", OPTION_TEXT, &node[1], .value = "DIR",
+         .help = "The node's data directory, which receives the result. Default: as configured."},
+        {"backup-target", OPTION_TEXT, &node[2], .value = "TARGET",
+         .help = "The cluster's backup. Default: as configured."},
+        {"backup-s3-endpoint", OPTION_TEXT, &node[3], .value = "URL",
+         .help = "Its S3-compatible server. Default: as configured."},
+        {"secret-file", OPTION_TEXT, &node[4], .value = "FILE",
+         .help = "The cluster's secret, to find nodes that still run. Default: as configured."},
+        KEY_OPTIONS(keys),
+        {"dry-run", OPTION_FLAG, &r.dry_run, .help = "Only print the plan."},
+        {"yes", OPTION_FLAG, &r.yes, .help = "Do not prompt for confirmation."},
+        {"salvage", OPTION_FLAG, &r.salvage,
+         .help = "Keep the newest data of each slot, even if transactions are then incomplete or "
+                 "slots are empty, and even if no majority seems lost."},
+        {"without-backup", OPTION_FLAG, &r.without_backup, .help = "Use only the directories."},
+        {"backup-id", OPTION_TEXT, &r.backup_id, .value = "ID",
+         .help = "The backup to use. Default: the one that the survivors have recorded."},
+        {"backup-until", OPTION_TEXT, &r.backup_until, .value = "TIME",
+         .help = "Ignore the backup after this time, as for `synod restore --to`. Default: use "
+                 "all of it."},
+        {"set-aside", OPTION_FLAG, &r.set_aside,
+         .help = "Only move this host's data to a subdirectory, so that the node can join the "
+                 "recovered cluster."},
+        {"hold", OPTION_FLAG, &r.hold, .given = &r.has_hold,
+         .help = "Only make the node wait for this command from its next start on, for a container "
+                 "that cannot be stopped. --hold=no cancels that."},
+        {0}};
+    static const struct option_rule rules[] = {
+        {"--dry-run --salvage --without-backup --backup-id --backup-until",
+         .excludes = "--set-aside --hold"},
+        {"--backup-id --backup-until", .excludes = "--without-backup"},
+        {"--set-aside", .excludes = "--hold"},
+        {0}};
+    int dir_count;
+    int status =
+        options_parse(&(struct options){usage, table, .rules = rules}, argc, argv, &dir_count);
+    if (status == EXIT_DONE && dir_count && (r.set_aside || r.has_hold))
+        status = cli_usage(argv[0], "--set-aside and --hold take no DIR; use --data");
+    if (status == EXIT_DONE) status = read_node_options(&r, argv[0], table);
+    if (status == EXIT_DONE)
+        status = r.has_hold ? set_hold(&r) : recover_locked(&r, dir_count, argv + 1);
+    options_text_free(&r.text);
+    return status;
+}
+
+static const struct subcommand recover_subcommand = {
+    "recover", cmd_recover, HELP_PROTECT,
+    "Recover a cluster that has lost a majority of its disks"};
+EXTENSION_ADD(subcommands, recover_subcommand);

@@ -1,0 +1,327 @@
+#include "ext/recover/recover_survey.h"
+
+#include "base/array.h"
+#include "base/io_psk.h"
+#include "cli/server/lanes.h"
+#include "cli/server/security.h"
+#include "node/cluster/map_file.h"
+#include "node/wire/identity.h"
+#include "node/wire/peer_auth.h"
+#include "node/wire/wire.h"
+#include "shard/key_layout.h"
+#include "shard/sweep.h"
+
+#include <errno.h>
+#include <stdio.h>
+#include <unistd.h>
+
+#define PROBE_TIMEOUT_NS 5000000000u
+#define ANSWER_BYTES_MAX 8192
+
+struct directory {
+    struct survivor survivor; /* must be first */
+    struct host *own_host;
+    struct identity identity;
+    char path[PATH_MAX];
+};
+
+static const struct directory *directory_at(const struct recover_survey *s, size_t i)
+{
+    return (const struct directory *)s->survivors[i];
+}
+
+static bool next_row(struct reader *map, uint8_t type, struct ring_row *row)
+{
+    while (reader_remaining(map) && ring_row_decode(reader_blob(map), row))
+        if (row->type == type) return true;
+    return false;
+}
+
+/* ---- directories ---- */
+
+struct engine *recover_open_engine(const char *dir, struct keyring *keyring, char *error,
+                                   size_t error_size)
+{
+    char path[PATH_MAX + 8];
+    snprintf(path, sizeof path, "%s/engine", dir);
+    return engine_rocks_open(&(struct engine_rocks_options){.path = path,
+                                                            .cache_bytes = 16u << 20,
+                                                            .keyring = keyring,
+                                                            .class_of = keys_database_bit,
+                                                            .due_of = sweep_row_due_ms,
+                                                            .small_reserve = true},
+                             error, error_size);
+}
+
+static void directory_free(struct directory *d)
+{
+    survivor_close(&d->survivor);
+    if (d->survivor.engine) engine_close(d->survivor.engine);
+    keyring_free(d->survivor.keyring);
+    if (d->own_host) host_free(d->own_host);
+    mem_free(d);
+}
+
+static void take_map(struct recover_survey *s, const struct directory *d)
+{
+    SCOPED_BUF rows = {0};
+    struct ring_row row;
+    map_file_read(d->survivor.io, d->survivor.keyring, s->cluster, &rows);
+    struct reader map = reader_of(buf_bytes(&rows));
+    if (!next_row(&map, RING_ROW_SETTINGS, &row) || row.settings.epoch < s->settings.epoch) return;
+    s->settings = row.settings;
+    buf_clear(&s->map);
+    buf_append_bytes(&s->map, buf_bytes(&rows));
+}
+
+static int read_directory(struct recover_survey *s, struct directory *d)
+{
+    struct survivor *v = &d->survivor;
+    struct master_keys *masters;
+    char error[512];
+    if (s->cluster && s->cluster != d->identity.cluster)
+        return cli_fail("'%s' and '%s' belong to different clusters; leave one out, or move this "
+                        "host's data away with `synod recover --set-aside`",
+                        directory_at(s, 0)->path, d->path);
+    s->cluster = d->identity.cluster;
+    if (!key_source_load(&s->options->keys, &masters, error, sizeof error) ||
+        !wal_load_keyring(v->io, masters, &v->keyring, error, sizeof error))
+        return cli_fail("cannot read '%s': %s", d->path, error);
+    if (v->keyring && keyring_is_new(v->keyring)) { /* Only the server turns encryption on. */
+        keyring_free(v->keyring);
+        v->keyring = NULL;
+    }
+    v->is_witness = d->identity.witness;
+    v->engine = recover_open_engine(d->path, v->keyring, error, sizeof error);
+    if (!v->engine || !survivor_open(v, error, sizeof error))
+        return cli_fail("cannot read '%s': %s\nTo recover without that directory, leave it out; if "
+                        "it is this host's, first run `synod recover --set-aside`.",
+                        d->path, error);
+    take_map(s, d);
+    return EXIT_DONE;
+}
+
+static int add_lane(struct recover_survey *s, const char *dir, unsigned lane, struct host *host)
+{
+    struct directory *d = mem_zalloc(sizeof *d);
+    char error[512];
+    int status = EXIT_DONE;
+    lanes_directory(dir, lane, d->path);
+    if (!host)
+        host = d->own_host =
+            host_new(&(struct host_options){.data_dir = d->path, .backend = HOST_EPOLL}, error,
+                     sizeof error);
+    d->survivor.name = d->path;
+    d->survivor.io = host ? host_io(host) : NULL;
+    if (!host)
+        status = cli_fail("%s", error);
+    else if (identity_load(d->survivor.io, &d->identity) != IDENTITY_FOUND)
+        status = cli_fail("cannot read the identity file in '%s'; correct its owner, or recover "
+                          "without that directory, after `synod recover --set-aside` if it is this "
+                          "host's",
+                          d->path);
+    else if (d->identity.bootstrapped)
+        status = read_directory(s, d);
+    if (status != EXIT_DONE || !d->identity.bootstrapped) return directory_free(d), status;
+    ARRAY_RESERVE(s->survivors, s->capacity, s->count + 1);
+    s->survivors[s->count++] = &d->survivor;
+    return EXIT_DONE;
+}
+
+int recover_survey_add(struct recover_survey *s, const char *dir, struct host *host)
+{
+    int status = EXIT_DONE;
+    if (!host && !lanes_has_directory(dir, 0))
+        return cli_fail("cannot use '%s' as a node's data directory: its identity file: %s; check "
+                        "the path, and give the directory the same owner as this host's",
+                        dir, strerror(errno));
+    for (unsigned lane = 0; status == EXIT_DONE && lane < RING_LANES_MAX; lane++)
+        if (lanes_has_directory(dir, lane)) status = add_lane(s, dir, lane, lane ? NULL : host);
+    return status;
+}
+
+void recover_survey_deinit(struct recover_survey *s)
+{
+    for (size_t i = 0; i < s->count; i++) directory_free((struct directory *)s->survivors[i]);
+    mem_free(s->survivors);
+    buf_deinit(&s->map);
+    *s = (struct recover_survey){0};
+}
+
+static const struct directory *directory_of(const struct recover_survey *s, uint16_t node)
+{
+    for (size_t i = 0; i < s->count; i++)
+        if (directory_at(s, i)->identity.node == node) return directory_at(s, i);
+    return NULL;
+}
+
+/* ---- the nodes that still run; the probe is that of node/cluster/seeds.c ---- */
+
+struct probes {
+    struct host *host;
+    uint64_t cluster, deadline;
+    size_t count;
+    struct probe {
+        struct probes *all;
+        struct ring_node node;
+        struct io_conn *conn; /* NULL once the probe has ended */
+        struct peer_auth auth;
+        bool is_member, refuses;
+        bool is_silent; /* It accepts the connection, as a proxy does for a lost node. */
+    } probe[NODE_POSITIONS];
+};
+
+static size_t probe_data(void *ctx, struct io_conn *c, struct bytes in)
+{
+    struct probe *p = ctx;
+    struct wire_seed answer;
+    struct bytes payload;
+    uint8_t type;
+    size_t size = wire_frame_size(in);
+    if (size == 0) return 0;
+    bool good = size != SIZE_MAX && wire_open(bytes_of(in.data, size), &type, &payload);
+    if (good && p->auth.state != PEER_AUTH_DONE) {
+        peer_auth_step(&p->auth, type, payload, io_conn_out(c));
+        if (p->auth.state == PEER_AUTH_DONE) wire_put_probe(io_conn_out(c), false);
+        if (p->auth.state != PEER_AUTH_FAILED) return size;
+    }
+    p->refuses = !good || type != WIRE_SEED || !wire_get_seed(payload, &answer);
+    p->is_member = !p->refuses && answer.cluster == p->all->cluster;
+    io_conn_close(c, false);
+    p->conn = NULL;
+    return in.size;
+}
+
+static void probe_opened(void *ctx, struct io_conn *c)
+{
+    (void)ctx;
+    io_conn_set_limit(c, ANSWER_BYTES_MAX);
+}
+
+static void probe_closed(void *ctx, struct io_conn *c, int error)
+{
+    struct probe *p = ctx;
+    p->refuses = error == IO_PSK_REJECTED;
+    p->is_silent = c->connected;
+    p->conn = NULL;
+}
+
+static uint64_t probes_end_iteration(void *ctx, uint64_t now)
+{
+    struct probes *all = ctx;
+    bool waits = false;
+    for (size_t i = 0; i < all->count; i++) waits |= all->probe[i].conn != NULL;
+    if (!waits || now >= all->deadline) host_stop(all->host);
+    return waits ? all->deadline : now;
+}
+
+static void probe_start(struct probe *p, struct bytes secret, bool uses_psk)
+{
+    static const struct io_handler handler = {
+        .opened = probe_opened, .data = probe_data, .closed = probe_closed};
+    struct io *io = host_io(p->all->host);
+    char address[sizeof IO_PSK + RING_ADDRESS_BYTES];
+    uint64_t nonce[4] = {io_random(io), io_random(io), io_random(io), io_random(io)};
+    snprintf(address, sizeof address, "%s%s", uses_psk ? IO_PSK : "", p->node.peer);
+    p->conn = io_connect(io, address, &handler, p);
+    if (!p->conn) return;
+    peer_auth_begin(&p->auth, uses_psk ? (struct bytes){0} : secret, true, nonce,
+                    io_conn_out(p->conn));
+    if (p->auth.state == PEER_AUTH_DONE) wire_put_probe(io_conn_out(p->conn), false);
+}
+
+static int probes_run(const struct recover_survey *s, struct probes *all)
+{
+    char error[512];
+    SCOPED_BUF secret = {0};
+    struct ring_row row;
+    bool uses_psk;
+    all->host = host_new(&(struct host_options){.backend = HOST_EPOLL}, error, sizeof error);
+    if (!all->host) return cli_fail("%s", error);
+    int status = security_prepare_dialling(s->options, all->host, &secret, &uses_psk);
+    struct reader map = reader_of(buf_bytes(&s->map));
+    while (status == EXIT_DONE && all->count < NODE_POSITIONS &&
+           next_row(&map, RING_ROW_NODE, &row)) {
+        if (row.node.state == RING_NODE_REMOVED) continue;
+        all->probe[all->count] = (struct probe){all, row.node};
+        probe_start(&all->probe[all->count++], buf_bytes(&secret), uses_psk);
+    }
+    all->deadline = io_now(host_io(all->host)) + PROBE_TIMEOUT_NS;
+    host_io(all->host)->client = (struct io_client){probes_end_iteration, all};
+    if (status == EXIT_DONE) host_run(all->host);
+    for (struct probe *p = all->probe; p < all->probe + all->count; p++)
+        p->is_silent |= p->conn && p->conn->connected;
+    host_free(all->host);
+    return status;
+}
+
+/* ---- the verdict ---- */
+
+static bool can_vote(const struct recover_survey *s, const struct probes *all, uint16_t node)
+{
+    for (size_t i = 0; i < all->count; i++)
+        if (all->probe[i].node.id == node && all->probe[i].is_member) return true;
+    const struct directory *d = directory_of(s, node);
+    return d && !d->identity.rolled_back && !d->survivor.log_is_damaged &&
+           !d->survivor.unreadable_count;
+}
+
+static bool has_all_majorities(const struct recover_survey *s, const struct probes *all)
+{
+    struct ring_row row;
+    for (struct reader map = reader_of(buf_bytes(&s->map)); next_row(&map, RING_ROW_GROUP, &row);) {
+        const struct paxos_config *c = &row.group.config;
+        unsigned voters = 0, left = 0;
+        for (const struct paxos_member *m = c->member; m < c->member + c->count; m++) {
+            voters += m->role != PAXOS_LEARNER;
+            left += m->role != PAXOS_LEARNER && can_vote(s, all, m->node);
+        }
+        if (row.group.state == RING_GROUP_SERVING && 2 * left <= voters) return false;
+    }
+    return s->map.size;
+}
+
+int recover_survey_check(const struct recover_survey *s, bool accepts_majority)
+{
+    struct probes *all = mem_zalloc(sizeof *all);
+    all->cluster = s->cluster;
+    int status = probes_run(s, all);
+    if (status == EXIT_DONE && !accepts_majority && has_all_majorities(s, all))
+        status = cli_fail("no majority is lost, so nothing was changed: the intact directories and "
+                          "the running nodes suffice for every group; start the stopped nodes, and "
+                          "run `synod doctor`");
+    for (struct probe *p = all->probe; status == EXIT_DONE && p < all->probe + all->count; p++)
+        if (p->is_member)
+            status =
+                cli_fail("node %u still runs at %s, and may have newer data; stop it, and give "
+                         "a copy of its data directory to this command",
+                         p->node.id, p->node.peer);
+        else if (p->refuses)
+            status =
+                cli_fail("node %u may still run, because %s rejects this "
+                         "command's secret; stop that process, or give this command the node's "
+                         "--config or --secret-file",
+                         p->node.id, p->node.peer);
+        else if (p->is_silent)
+            fprintf(stderr,
+                    "warning: %s accepts connections; make sure that node %u does not run\n",
+                    p->node.peer, p->node.id);
+    mem_free(all);
+    return status;
+}
+
+void recover_survey_print(const struct recover_survey *s)
+{
+    struct ring_row row;
+    for (size_t i = 0; i < s->count; i++) {
+        const struct directory *d = directory_at(s, i);
+        printf("survivor: %s %u in %s", d->identity.witness ? "witness" : "node", d->identity.node,
+               d->path);
+        if (d->survivor.unreadable_count)
+            printf("; %u slots are unreadable", d->survivor.unreadable_count);
+        puts(d->survivor.log_is_damaged ? "; its log is damaged, and is used up to there" : "");
+    }
+    for (struct reader map = reader_of(buf_bytes(&s->map)); next_row(&map, RING_ROW_NODE, &row);)
+        if (row.node.state != RING_NODE_REMOVED && !directory_of(s, row.node.id))
+            printf("lost:     node %u at %s\n", row.node.id, row.node.peer);
+}

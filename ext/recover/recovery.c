@@ -1,0 +1,281 @@
+#include "ext/recover/recovery.h"
+
+#include "backup/plan.h"
+#include "ext/recover/recovery_txns.h"
+#include "base/array.h"
+#include "base/map.h"
+
+/* The log that a slot would use. */
+struct choice {
+    const struct survivor_replica *log; /* NULL if there is none */
+    struct survivor_span span;
+};
+
+struct planner {
+    const struct recovery_input *in;
+    struct recovery_plan *plan;
+    uint64_t backup_ts;                             /* 0 if there is no backup */
+    const struct survivor_replica **replica, **log; /* all, and those that some slot has chosen */
+    size_t replica_count, log_count;
+    struct map newest; /* the replica with the newest log, by group id */
+    struct choice choice[ARCHIVE_SLOTS];
+};
+
+/* ---- the sources of one slot ---- */
+
+/* Within a group, the ballot comes first, because a deposed leader may have stamped entries that
+ * were never chosen. */
+static bool ends_later(const struct survivor_replica *a, const struct survivor_replica *b)
+{
+    return a->end.origin != b->end.origin ? a->end.origin > b->end.origin
+                                          : a->end.position > b->end.position;
+}
+
+static bool is_newer(const struct choice *a, const struct choice *b)
+{
+    if (!b->log) return true;
+    return a->log->record.group == b->log->record.group ? ends_later(a->log, b->log)
+                                                        : a->span.to_ts > b->span.to_ts;
+}
+
+static bool log_continues(const struct choice *c, uint64_t ts)
+{
+    return ts == c->span.from_ts ||
+           (ts > c->span.from_ts && ts <= c->span.to_ts && survivor_continues(c->log, ts));
+}
+
+static bool base_suits(const struct survivor_replica *base, const struct choice *c, uint16_t slot,
+                       uint64_t cut_ts)
+{
+    uint64_t ts = base->record.commit_ts;
+    return survivor_has_rows(base, slot) && ts <= cut_ts && log_continues(c, ts) &&
+           (ts || base == c->log || !base->record.applied);
+}
+
+/* Finds a base from which the chosen log leads to the cut. A replica is faster than the backup. */
+static bool find_base(const struct planner *p, const struct choice *c, uint16_t slot,
+                      uint64_t cut_ts, struct recovery_part *out)
+{
+    const struct survivor_replica *base = base_suits(c->log, c, slot, cut_ts) ? c->log : NULL;
+    for (size_t i = 0; !base && i < p->replica_count; i++)
+        if (base_suits(p->replica[i], c, slot, cut_ts)) base = p->replica[i];
+    *out = (struct recovery_part){.uses_backup = !base,
+                                  .base = base,
+                                  .log = c->log,
+                                  .from_ts = base ? base->record.commit_ts : p->backup_ts,
+                                  .to_ts = c->span.to_ts < cut_ts ? c->span.to_ts : cut_ts};
+    return base || (p->backup_ts && c->span.from_ts <= p->backup_ts);
+}
+
+/* Returns false if the log adds nothing to the restore point, or lacks an archived entry although
+ * it goes beyond it. Its end was then never chosen. */
+static bool compare_with_backup(const struct planner *p, uint16_t slot, struct choice *c)
+{
+    if (!p->backup_ts) return true;
+    if (c->span.to_ts <= p->backup_ts) return false;
+    if (p->in->backup_ms != catalog_status(p->in->catalog).restorable_ms) return true;
+    struct catalog_span archived = catalog_span_at(p->in->catalog, slot);
+    c->span.is_behind |= c->span.to_ts < archived.shipped_ts;
+    return !archived.position || archived.shipped_ts < c->span.from_ts ||
+           archived.shipped_ts > c->span.to_ts || log_continues(c, archived.shipped_ts);
+}
+
+static void choose_log(struct planner *p, uint16_t slot)
+{
+    struct choice *best = &p->choice[slot], newest = {0};
+    struct recovery_part unused;
+    for (size_t i = 0; i < p->replica_count; i++) {
+        struct choice c = {p->replica[i]};
+        if (!survivor_span_of(c.log, slot, &c.span) || !compare_with_backup(p, slot, &c)) continue;
+        if (is_newer(&c, &newest)) newest = c;
+        if (is_newer(&c, best) && find_base(p, &c, slot, RECOVERY_NO_CUT, &unused)) *best = c;
+    }
+    if (!best->log) return;
+    best->span.is_behind |= is_newer(&newest, best) ||
+                            ends_later(map_get(&p->newest, best->log->record.group), best->log);
+    size_t at = p->log_count;
+    while (at && p->log[at - 1] != best->log) at--;
+    if (!at) p->log[p->log_count++] = best->log;
+}
+
+/* ---- the cut ---- */
+
+/* Moves the cut back to the last millisecond that ends at or before `ts`. */
+static void limit(struct planner *p, uint64_t ts, enum recovery_limit reason, uint16_t slot)
+{
+    int64_t ms = archive_ms_ended_by(ts);
+    uint64_t cut_ts = ms < 0 ? 0 : archive_ts_of_ms(ms);
+    if (cut_ts >= p->plan->cut_ts) return;
+    p->plan->cut_ts = cut_ts;
+    p->plan->limit = reason;
+    p->plan->limit_slot = slot;
+}
+
+/* Any prefix of a single group's log is consistent. */
+static bool is_one_log(const struct planner *p)
+{
+    for (uint16_t slot = 1; slot < ARCHIVE_SLOTS; slot++)
+        if (p->choice[slot].log != p->choice[0].log ||
+            p->choice[slot].span.to_ts != p->choice[0].span.to_ts)
+            return false;
+    return p->choice[0].log;
+}
+
+/* A cut before the end of the shortest log needs no check. A later one is consistent only if it
+ * has no orphan, and only entries that are still in a log can be checked. */
+static bool limit_by_txns(struct planner *p, char *error, size_t error_size)
+{
+    uint64_t end_ts = UINT64_MAX, orphan_ts;
+    for (size_t i = 0; i < p->log_count; i++)
+        if (p->log[i]->end_ts < end_ts) end_ts = p->log[i]->end_ts;
+    for (size_t i = 0; i < p->log_count; i++)
+        if (!p->log[i]->is_whole && commit_ts_ms(p->log[i]->from_ts) >= commit_ts_ms(end_ts))
+            limit(p, end_ts, RECOVERY_SHORT_LOG, p->log[i]->record.slot_lo);
+    if (p->plan->cut_ts <= end_ts) return true;
+    if (!recovery_find_orphan(p->log, p->log_count, &orphan_ts, error, error_size)) return false;
+    if (orphan_ts != UINT64_MAX) limit(p, orphan_ts - 1, RECOVERY_HALF_TXN, 0);
+    return true;
+}
+
+static bool find_cut(struct planner *p, char *error, size_t error_size)
+{
+    if (p->in->salvages || is_one_log(p)) return true;
+    for (uint16_t slot = 0; slot < ARCHIVE_SLOTS; slot++) {
+        const struct choice *c = &p->choice[slot];
+        if (!c->log)
+            limit(p, p->backup_ts, RECOVERY_NO_REPLICA, slot);
+        else if (c->span.is_behind)
+            limit(p, c->span.to_ts, RECOVERY_BEHIND, slot);
+    }
+    return p->plan->cut_ts <= p->backup_ts || limit_by_txns(p, error, error_size);
+}
+
+/* ---- the parts ---- */
+
+static bool have_same_sources(const struct recovery_part *a, const struct recovery_part *b)
+{
+    return a->uses_backup == b->uses_backup && a->base == b->base && a->log == b->log &&
+           a->from_ts == b->from_ts && a->to_ts == b->to_ts;
+}
+
+/* Returns false if some slot has no base for the cut. */
+static bool divide(struct planner *p)
+{
+    struct recovery_plan *plan = p->plan;
+    plan->part_count = 0;
+    for (uint16_t slot = 0; slot < ARCHIVE_SLOTS; slot++) {
+        const struct choice *c = &p->choice[slot];
+        struct recovery_part part = {.uses_backup = p->backup_ts, .to_ts = p->backup_ts};
+        bool uses_log = c->log && plan->cut_ts > p->backup_ts;
+        if (uses_log ? !find_base(p, c, slot, plan->cut_ts, &part)
+                     : !p->backup_ts && !p->in->salvages) {
+            plan->part_count = 0;
+            return false;
+        }
+        part.slot_lo = slot;
+        if (!slot || !have_same_sources(&part, &plan->part[plan->part_count - 1]))
+            plan->part[plan->part_count++] = part;
+        plan->part[plan->part_count - 1].slot_hi = slot + 1;
+    }
+    return true;
+}
+
+static void list_replicas(struct planner *p)
+{
+    size_t count = 1;
+    for (size_t i = 0; i < p->in->survivor_count; i++) count += p->in->survivors[i]->count;
+    p->replica = mem_zalloc(count * sizeof *p->replica);
+    p->log = mem_zalloc(count * sizeof *p->log);
+    for (size_t i = 0; i < p->in->survivor_count; i++) {
+        struct survivor *s = p->in->survivors[i];
+        for (struct survivor_replica *r = s->replica; r && r < s->replica + s->count; r++) {
+            const struct survivor_replica *rival = map_get(&p->newest, r->record.group);
+            if (!rival || ends_later(r, rival)) map_put(&p->newest, r->record.group, r);
+            if (r->end_ts > p->plan->newest_ts) p->plan->newest_ts = r->end_ts;
+            p->replica[p->replica_count++] = r;
+        }
+    }
+}
+
+bool recovery_plan(const struct recovery_input *input, struct recovery_plan *plan, char *error,
+                   size_t error_size)
+{
+    struct planner *p = mem_zalloc(sizeof *p);
+    *plan = (struct recovery_plan){.input = *input,
+                                   .cut_ts = RECOVERY_NO_CUT,
+                                   .part = mem_zalloc(ARCHIVE_SLOTS * sizeof *plan->part)};
+    p->in = input;
+    p->plan = plan;
+    p->backup_ts = input->catalog ? archive_ts_of_ms(input->backup_ms) : 0;
+    list_replicas(p);
+    for (uint16_t slot = 0; slot < ARCHIVE_SLOTS; slot++) choose_log(p, slot);
+    bool good = find_cut(p, error, error_size);
+    plan->is_possible = good && plan->cut_ts > p->backup_ts && divide(p);
+    if (good && !plan->is_possible && p->backup_ts) {
+        plan->cut_ts = p->backup_ts;
+        plan->is_possible = divide(p);
+    }
+    map_deinit(&p->newest);
+    mem_free(p->replica);
+    mem_free(p->log);
+    mem_free(p);
+    return good;
+}
+
+void recovery_plan_deinit(struct recovery_plan *plan)
+{
+    mem_free(plan->part);
+    *plan = (struct recovery_plan){0};
+}
+
+/* ---- replay ---- */
+
+/* Replays the log of plan->part[first] once for all parts that use it. */
+static bool add_log(const struct recovery_plan *plan, size_t first, struct replay *r, char *error)
+{
+    const struct survivor_replica *log = plan->part[first].log;
+    for (size_t i = 0; i < first; i++)
+        if (plan->part[i].log == log) return true;
+    struct plan_cut *cuts = mem_zalloc(plan->part_count * sizeof *cuts);
+    struct bytes value;
+    uint64_t from_ts = UINT64_MAX;
+    size_t count = 0;
+    for (const struct recovery_part *p = plan->part; p < plan->part + plan->part_count; p++) {
+        if (p->log != log) continue;
+        cuts[count++] = (struct plan_cut){0, p->slot_lo, p->slot_hi, p->from_ts, p->to_ts};
+        if (p->from_ts < from_ts) from_ts = p->from_ts;
+    }
+    bool good = true;
+    for (size_t i = 0; good && i < log->count && log->log[i].ts <= plan->cut_ts; i++)
+        good = log->log[i].ts <= from_ts ||
+               (survivor_read(log, i, &value, error, REPLAY_ERROR_MAX) &&
+                replay_add_entry(r, log->survivor->name, cuts, count, log->log[i].ts, value));
+    mem_free(cuts);
+    return good;
+}
+
+static bool add_survivors(const void *ctx, struct replay *r, char *error)
+{
+    const struct recovery_plan *plan = ctx;
+    for (const struct recovery_part *p = plan->part; p < plan->part + plan->part_count; p++)
+        if (p->base && !replay_add_rows(r, p->base->survivor->name, p->base->survivor->engine,
+                                        p->slot_lo, p->slot_hi, p->base->record.now_ms))
+            return false;
+    for (size_t i = 0; i < plan->part_count; i++)
+        if (plan->part[i].log && !add_log(plan, i, r, error)) return false;
+    return true;
+}
+
+bool recovery_replay(const struct recovery_plan *plan, struct replay_options options,
+                     struct replay_result *result)
+{
+    bool skips[ARCHIVE_SLOTS];
+    options.catalog = NULL;
+    options.to_ms = plan->input.backup_ms;
+    options.supplement = &(struct replay_supplement){skips, add_survivors, plan};
+    for (const struct recovery_part *p = plan->part; p < plan->part + plan->part_count; p++) {
+        memset(skips + p->slot_lo, !p->uses_backup, (size_t)(p->slot_hi - p->slot_lo));
+        if (p->uses_backup) options.catalog = plan->input.catalog;
+    }
+    return replay_run(&options, result);
+}

@@ -1,0 +1,69 @@
+/* Chooses the state to which a cluster is recovered after it has lost a majority, and replays it
+ * from the surviving replicas and the backup (README.md).
+ *
+ * Each slot gets a base, from a replica or from the backup's restore point, and then one replica's
+ * log. All logs are cut at the end of one millisecond. That *cut* is as late as possible, but
+ * before the end of any log that is known to be incomplete, and before any transaction of which a
+ * part is missing.
+ *
+ * INV-RECOVERY-1: the state has every write of the restore point.
+ * INV-RECOVERY-2: unless it is salvaged, the state has each transaction entirely or not at all.
+ *
+ * Threading: the functions block on the survivors, the store and the engine. */
+#ifndef SYNOD_EXT_RECOVER_RECOVERY_H
+#define SYNOD_EXT_RECOVER_RECOVERY_H
+
+#include "backup/replay.h"
+#include "ext/recover/survivor.h"
+
+#define RECOVERY_NO_CUT UINT64_MAX
+
+struct recovery_input {
+    struct survivor *const *survivors; /* open, and of one cluster */
+    size_t survivor_count;
+    const struct catalog *catalog; /* NULL if there is no backup */
+    int64_t backup_ms;             /* a restore point of the catalog */
+    bool salvages;                 /* Take the newest data of each slot, without a cut. */
+};
+
+/* The reason for the cut. */
+enum recovery_limit {
+    RECOVERY_UNLIMITED,
+    RECOVERY_NO_REPLICA, /* No survivor has the slot, or has more of it than the backup. */
+    RECOVERY_BEHIND,     /* The slot's log is incomplete. */
+    RECOVERY_HALF_TXN,   /* A part of a transaction is missing. */
+    RECOVERY_SHORT_LOG,  /* The slot's log begins too late to check the transactions. */
+};
+
+/* Adjacent slots with the same sources. Without any, they are empty. */
+struct recovery_part {
+    uint16_t slot_lo, slot_hi;
+    bool uses_backup;
+    const struct survivor_replica *base; /* NULL if it uses the backup */
+    const struct survivor_replica *log;  /* supplies the entries in (from_ts, to_ts], or is NULL */
+    uint64_t from_ts, to_ts;
+};
+
+struct recovery_plan {
+    struct recovery_input input;
+    bool is_possible; /* If it is false, some slot has no base for the cut, and there are no parts.
+                       */
+    uint64_t cut_ts;
+    enum recovery_limit limit;
+    uint16_t limit_slot;
+    uint64_t newest_ts; /* of any surviving entry */
+    struct recovery_part *part;
+    size_t part_count;
+};
+
+/* Returns false with a message if a disk fails. Call recovery_plan_deinit in any case. */
+bool recovery_plan(const struct recovery_input *input, struct recovery_plan *plan, char *error,
+                   size_t error_size);
+void recovery_plan_deinit(struct recovery_plan *plan);
+
+/* Runs replay_run for a plan that is possible. The plan replaces the catalog and the time of
+ * `options`, which must have an engine and no layout. */
+bool recovery_replay(const struct recovery_plan *plan, struct replay_options options,
+                     struct replay_result *result);
+
+#endif

@@ -1,0 +1,279 @@
+#include "ext/recover/survivor.h"
+
+#include "base/array.h"
+#include "shard/effects.h"
+#include "shard/key_layout.h"
+
+#include <stdio.h>
+#include <stdlib.h>
+
+/* ---- the records and the WAL ---- */
+
+static void add_replica(void *ctx, const struct shard_record *record)
+{
+    struct survivor *s = ctx;
+    if (record->state != SHARD_LIVE) return;
+    ARRAY_RESERVE(s->replica, s->capacity, s->count + 1);
+    s->replica[s->count] = (struct survivor_replica){s, *record};
+    s->replica[s->count++].record.config = (struct bytes){0};
+}
+
+static int compare_group(const void *group, const void *replica)
+{
+    uint32_t a = *(const uint32_t *)group,
+             b = ((const struct survivor_replica *)replica)->record.group;
+    return (a > b) - (a < b);
+}
+
+static struct survivor_replica *find_replica(const struct survivor *s, uint32_t group)
+{
+    if (!s->count) return NULL;
+    return bsearch(&group, s->replica, s->count, sizeof *s->replica, compare_group);
+}
+
+static void add_entry(void *ctx, const struct wal_location *location, uint64_t lsn,
+                      const struct wal_record *w)
+{
+    struct survivor_replica *r = w->type == WAL_ENTRY ? find_replica(ctx, w->group) : NULL;
+    struct entry_value value = {0};
+    struct effect first = {0};
+    if (!r || r->record.replica != w->replica) return;
+    bool is_data = w->entry.kind == PAXOS_DATA && entry_value_decode(w->value, &value);
+    struct reader effects = reader_of(value.effects);
+    if (effects_next(&effects, &first) != 1 ||
+        (first.op != EFFECT_SPLIT && first.op != EFFECT_MERGE))
+        first.op = 0;
+    ARRAY_RESERVE(r->log, r->capacity, r->count + 1);
+    r->log[r->count++] =
+        (struct survivor_entry){.id = {w->entry.position, w->entry.origin},
+                                .base = w->entry.base,
+                                .ts = value.commit_ts,
+                                .lsn = lsn,
+                                .location = *location,
+                                .is_data = is_data,
+                                .change = {first.op, first.slot, first.group, first.sealed}};
+}
+
+/* ---- the chain of valid entries ---- */
+
+static int compare_entries(const void *x, const void *y)
+{
+    const struct survivor_entry *a = x, *b = y;
+    if (a->id.position != b->id.position) return a->id.position < b->id.position ? -1 : 1;
+    return (a->lsn > b->lsn) - (a->lsn < b->lsn);
+}
+
+static bool is_same(struct paxos_id a, struct paxos_id b)
+{
+    return a.position == b.position && a.origin == b.origin;
+}
+
+/* Leaves the last record of each position, if it is a DATA entry. */
+static void drop_overwritten(struct survivor_replica *r)
+{
+    size_t kept = 0;
+    if (r->count) qsort(r->log, r->count, sizeof *r->log, compare_entries);
+    for (size_t i = 0; i < r->count; i++)
+        if (r->log[i].is_data &&
+            (i + 1 == r->count || r->log[i + 1].id.position != r->log[i].id.position))
+            r->log[kept++] = r->log[i];
+    r->count = kept;
+}
+
+/* Follows the entries' bases back from the applied record, and moves that chain to just before
+ * log[end]. Returns its start. The log before a MERGE lacks the absorbed slots. */
+static size_t chain_backward(struct survivor_replica *r, size_t end)
+{
+    struct paxos_id wanted = r->record.last_valid;
+    size_t first = end;
+    r->from_ts = r->record.commit_ts;
+    for (size_t i = end; i-- > 0;) {
+        struct survivor_entry e = r->log[i];
+        if (!is_same(e.id, wanted)) continue;
+        r->from_ts = e.ts;
+        if (!e.ts || e.change.op == EFFECT_MERGE) break;
+        r->from_ts = e.base.position ? e.ts - 1 : 0;
+        r->log[--first] = e;
+        wanted = e.base;
+    }
+    r->start = wanted;
+    r->is_whole = !r->from_ts;
+    return first;
+}
+
+/* A MERGE takes the rows of a neighbour that was flushed when it was sealed. */
+static const struct survivor_replica *absorbed_by(const struct survivor *s,
+                                                  const struct survivor_entry *merge)
+{
+    const struct survivor_replica *right = find_replica(s, merge->change.group);
+    return right && right->record.sealed == merge->change.sealed ? right : NULL;
+}
+
+/* Applies Paxos's rule to the entries from log[begin] on: an entry is valid if its base is the last
+ * valid one. Returns the end of those that it keeps. */
+static size_t chain_forward(struct survivor_replica *r, size_t begin)
+{
+    size_t end = begin;
+    r->end = r->record.last_valid;
+    r->end_ts = r->record.commit_ts;
+    for (size_t i = begin; i < r->count; i++) {
+        struct survivor_entry e = r->log[i];
+        bool is_valid = is_same(e.base, r->end) &&
+                        (e.change.op != EFFECT_MERGE || absorbed_by(r->survivor, &e));
+        r->is_behind = !is_valid && (r->is_behind || e.base.position >= r->end.position);
+        if (!is_valid) continue;
+        if (!e.ts) e.ts = r->end_ts + 1; /* It precedes the first cluster map. */
+        r->has_changes |= e.change.op != 0;
+        r->log[end++] = e;
+        r->end = e.id;
+        r->end_ts = e.ts;
+    }
+    return end;
+}
+
+static void chain(struct survivor_replica *r)
+{
+    size_t applied = 0;
+    drop_overwritten(r);
+    while (applied < r->count && r->log[applied].id.position <= r->record.applied) applied++;
+    size_t first = chain_backward(r, applied);
+    r->count = chain_forward(r, applied) - first;
+    r->in_base = applied - first;
+    if (first) memmove(r->log, r->log + first, r->count * sizeof *r->log);
+    r->is_behind |= r->survivor->log_is_damaged;
+}
+
+/* The log of a split's child continues from the SPLIT entry, which only the parent has. */
+static void link_children(const struct survivor_replica *parent)
+{
+    for (size_t i = 0; i < parent->in_base; i++) {
+        const struct survivor_entry *e = &parent->log[i];
+        struct survivor_replica *child =
+            e->change.op == EFFECT_SPLIT ? find_replica(parent->survivor, e->change.group) : NULL;
+        if (!child || !is_same(child->start, e->id)) continue;
+        child->from_ts = e->ts;
+        child->is_whole = true;
+    }
+}
+
+/* ---- rows ---- */
+
+/* Returns the first slot of [lo, hi) that may be unreadable, or `hi`. */
+static uint16_t read_slots(struct engine *engine, uint16_t lo, uint16_t hi)
+{
+    uint8_t from[2], to[2];
+    struct engine_iter *it;
+    struct bytes key, value;
+    be16_put(from, lo);
+    be16_put(to, hi);
+    enum engine_result result =
+        engine_scan_new(engine, NULL, bytes_of(from, 2), bytes_of(to, 2), &it);
+    if (result != ENGINE_FOUND) return lo;
+    while ((result = engine_iter_next(engine, it, &key, &value)) == ENGINE_FOUND)
+        lo = be16_get(key.data);
+    engine_iter_free(engine, it);
+    return result == ENGINE_ABSENT ? hi : lo;
+}
+
+static void find_unreadable(struct survivor *s, const struct shard_record *r)
+{
+    for (uint16_t slot = r->slot_lo; slot < r->slot_hi; slot++) {
+        slot = read_slots(s->engine, slot, r->slot_hi);
+        if (slot == r->slot_hi || read_slots(s->engine, slot, slot + 1) != slot) continue;
+        s->unreadable[slot] = true;
+        s->unreadable_count++;
+    }
+}
+
+bool survivor_open(struct survivor *s, char *error, size_t error_size)
+{
+    if (!shard_list(s->engine, add_replica, s, error, error_size)) return false;
+    enum wal_open_result result =
+        scan_run(&s->scan, s->io, s->keyring, &(struct scan_sink){.record = add_entry, .ctx = s});
+    s->log_is_damaged = result == WAL_E_CORRUPT || !s->scan.count;
+    if (result != WAL_OPENED && result != WAL_E_CORRUPT) {
+        snprintf(error, error_size, "%s", s->scan.message);
+        return false;
+    }
+    for (uint32_t i = 0; i < s->count; i++) {
+        chain(&s->replica[i]);
+        if (!s->is_witness) find_unreadable(s, &s->replica[i].record);
+    }
+    for (uint32_t i = 0; i < s->count; i++) link_children(&s->replica[i]);
+    return true;
+}
+
+void survivor_close(struct survivor *s)
+{
+    for (uint32_t i = 0; i < s->count; i++) mem_free(s->replica[i].log);
+    mem_free(s->replica);
+    scan_deinit(&s->scan);
+    buf_deinit(&s->record);
+}
+
+/* ---- questions about a replica ---- */
+
+static bool has_slot(const struct survivor_replica *r, uint16_t slot)
+{
+    return r->record.slot_lo <= slot && slot < r->record.slot_hi;
+}
+
+bool survivor_has_rows(const struct survivor_replica *r, uint16_t slot)
+{
+    return has_slot(r, slot) && !r->survivor->is_witness && !r->survivor->unreadable[slot];
+}
+
+/* The child of a split gets a log only once the parent has flushed, so its slots end there. */
+bool survivor_span_of(const struct survivor_replica *r, uint16_t slot, struct survivor_span *out)
+{
+    bool found = has_slot(r, slot);
+    *out = (struct survivor_span){r->from_ts, r->end_ts, r->is_behind};
+    for (size_t i = r->in_base; r->has_changes && i < r->count; i++) {
+        const struct survivor_entry *e = &r->log[i];
+        if (e->change.op == EFFECT_SPLIT && found && slot >= e->change.slot) {
+            *out = (struct survivor_span){out->from_ts, e->ts, true};
+            break;
+        }
+        if (e->change.op != EFFECT_MERGE || found) continue;
+        const struct survivor_replica *right = absorbed_by(r->survivor, e);
+        found = has_slot(right, slot);
+        out->from_ts = right->record.commit_ts;
+    }
+    return found;
+}
+
+static int compare_ts(const void *ts, const void *entry)
+{
+    uint64_t a = *(const uint64_t *)ts, b = ((const struct survivor_entry *)entry)->ts;
+    return (a > b) - (a < b);
+}
+
+bool survivor_continues(const struct survivor_replica *r, uint64_t ts)
+{
+    return ts == r->from_ts ||
+           (r->count && bsearch(&ts, r->log, r->count, sizeof *r->log, compare_ts));
+}
+
+bool survivor_read(const struct survivor_replica *r, size_t index, struct bytes *value, char *error,
+                   size_t error_size)
+{
+    struct survivor *s = r->survivor;
+    const struct wal_location *at = &r->log[index].location;
+    const struct scan_file *f = s->scan.file;
+    struct wal_record w;
+    uint32_t check;
+    while (!f->live || (uint32_t)f->h.sequence != at->segment_tag) f++;
+    uint8_t *data = buf_reserve(&s->record, at->size);
+    struct bytes in = bytes_of(data, at->size);
+    bool good =
+        io_file_read_blocking(s->io, f->file, data, at->size, at->offset) == at->size &&
+        (f->cipher ? wal_cipher_decode_record(f->cipher, NULL, at->offset, &in, data, &w, &check)
+                   : wal_record_decode(&in, s->scan.wal_id, &w, &check)) &&
+        check == at->check;
+    if (good)
+        *value = w.value;
+    else
+        snprintf(error, error_size, "cannot read %s/%s again; copy the directory to a sound disk",
+                 s->name, f->name);
+    return good;
+}

@@ -1,0 +1,85 @@
+/* Reads the replicas in the data directory of a stopped node, as input for a recovery (recovery.h).
+ *
+ * A replica has a *base*, which is its rows in the storage engine, and a *log* of valid entries.
+ * The log may begin before the base. It includes the entries that the replica has accepted without
+ * learning that they were chosen, because their clients may have a reply. A witness has only a log.
+ *
+ * Memory: about 100 bytes for each entry in the WAL. The values stay on disk.
+ *
+ * Threading: the functions block, and write nothing. One thread uses a survivor at a time. */
+#ifndef SYNOD_EXT_RECOVER_SURVIVOR_H
+#define SYNOD_EXT_RECOVER_SURVIVOR_H
+
+#include "backup/archive.h"
+#include "shard/entry.h"
+#include "shard/metadata.h"
+#include "store/wal_scan.h"
+
+struct survivor_entry {
+    struct paxos_id id, base;
+    uint64_t ts, lsn;
+    struct wal_location location;
+    bool is_data;
+    struct {
+        uint8_t op; /* EFFECT_SPLIT, EFFECT_MERGE or 0; the other fields are those of the effect */
+        uint16_t slot;
+        uint32_t group;
+        uint64_t sealed;
+    } change;
+};
+
+struct survivor_replica {
+    struct survivor *survivor;
+    struct shard_record record; /* describes the base; `config` is empty */
+    /* All valid entries with timestamps in (from_ts, end_ts], in order. The base has the first
+     * `in_base` of them. */
+    struct survivor_entry *log;
+    size_t count, capacity, in_base;
+    uint64_t from_ts, end_ts;
+    struct paxos_id start, end; /* the entries at those timestamps, if they are known */
+    bool is_whole;              /* the log begins with the group */
+    bool has_changes;           /* a split or merge follows the base */
+    bool is_behind;             /* the directory shows that the group had entries after end_ts */
+};
+
+struct survivor {
+    /* The caller sets these, zeroes the rest, and keeps them valid until survivor_close. */
+    const char *name; /* for messages */
+    struct io *io;
+    struct keyring *keyring;
+    struct engine *engine;
+    bool is_witness;
+
+    struct survivor_replica *replica; /* by ascending group id */
+    uint32_t count, capacity;
+    bool unreadable[ARCHIVE_SLOTS];
+    uint32_t unreadable_count;
+    bool log_is_damaged; /* the logs end at the damage, which scan.message describes */
+    struct scan scan;
+    struct buf record;
+};
+
+/* Reads the WAL and every row. Damaged rows or logs are no error. Returns false with a message if
+ * the replicas cannot be listed, or a log file cannot be read. Call survivor_close in any case. */
+bool survivor_open(struct survivor *s, char *error, size_t error_size);
+void survivor_close(struct survivor *s);
+
+/* Returns true if the replica's base has all rows of the slot. */
+bool survivor_has_rows(const struct survivor_replica *r, uint16_t slot);
+
+/* The part of a log that covers one slot: its entries in (from_ts, to_ts]. */
+struct survivor_span {
+    uint64_t from_ts, to_ts;
+    bool is_behind; /* the slot may have had later entries */
+};
+/* Returns false if the replica never had the slot. */
+bool survivor_span_of(const struct survivor_replica *r, uint16_t slot, struct survivor_span *out);
+/* Returns true if the replica has the entry with this timestamp, and all later ones. */
+bool survivor_continues(const struct survivor_replica *r, uint64_t ts);
+
+/* Reads the value of r->log[index], which is valid until the next read from that survivor. Returns
+ * false with a message if the disk fails. */
+bool survivor_read(const struct survivor_replica *r, size_t index, struct bytes *value, char *error,
+                   size_t error_size);
+
+#endif

@@ -1,0 +1,370 @@
+#!/usr/bin/env python3
+"""`synod recover` after the loss of a majority, as docs/how-to/recover.md describes it.
+test_recovery.c checks the choice of the state after random faults.
+
+Usage: recovery.py SYNOD
+"""
+import itertools
+import os
+import pathlib
+import pwd
+import re
+import shutil
+import sys
+
+sys.dont_write_bytecode = True  # keep __pycache__ out of the source tree
+from harness import SCENARIOS, Skip, expect, main, run, scenario, until
+from installation import Site
+from ledger import Ledger, now_ms
+from restore import SMALL, backup_info, wait_point
+
+SCENARIOS.clear()  # the imported files have registered their own
+EPOLL = ("epoll",)
+
+
+def seeded(env, backup=True, **layout):
+    """Returns a running cluster whose nodes were started with --seeds."""
+    c = env.cluster(log_mib=8, **layout)
+    c.bootstrap_args[0] = "--seeds"
+    c.target = ["--backup-target", f"{env.dir}/backup"] if backup else []
+    for n in c.nodes:
+        n.extra = [*c.target, "--backup-point-interval-ms", "200", *(SMALL if c.cores == 1 else [])]
+    return c.up(seconds=60)
+
+
+def write(node, name, count=100):
+    until(30, "the node accepts writes", lambda: node.do("SET", "ready", 1) == b"OK")
+    with node.conn() as k:
+        expect(all(k.do("SET", f"{name}:{i}", name) == b"OK" for i in range(count)))
+
+
+def count(node, name, total=100):
+    return node.cluster.execute("EXISTS", *[f"{name}:{i}" for i in range(total)], node=node)
+
+
+def lose(c, *lost):
+    c.kill_all()
+    for n in lost:
+        shutil.rmtree(n.dir)
+
+
+def command(n, *args):
+    return [n.cluster.synod, "recover", "--data", n.dir, *n.cluster.target, *args]
+
+
+def recover(n, *args):
+    return run(command(n, "--yes", *args), check=True).stdout
+
+
+def refuses(n, text, *args):
+    before = set(os.listdir(n.dir))
+    done = run(command(n, "--yes", *args))
+    expect(done.returncode == 1 and text in done.stderr and set(os.listdir(n.dir)) == before, done)
+
+
+def serve(n):
+    n.cluster.wait_ready([n.start()], seconds=60)
+    return n
+
+
+def rebuild(c, first, voters=3):
+    """Starts the other hosts with their old options, and waits for all replicas."""
+    for n in c.others(first):
+        n.start()
+    until(90, f"each group has {voters} voters", lambda: all(
+        sum(r["role"] in ("leader", "follower") for r in g["replicas"]) == voters for g in first.status()["groups"]))
+
+
+def cut_backup(env):
+    """From now on, the cluster cannot add to the backup. Returns a function that restores access."""
+    os.rename(f"{env.dir}/backup", f"{env.dir}/moved")
+    return lambda: os.rename(f"{env.dir}/moved", f"{env.dir}/backup")
+
+
+@scenario(limit=180, backends=EPOLL, tag="ci", real_timers=True)
+def a_survivor_that_is_older_than_the_backup_loses_nothing_and_is_backed_up_again(env):
+    c = seeded(env)
+    first, second, survivor = c.nodes
+    wait_point(c)
+    old_id = backup_info(first)["backup_cluster_id"]
+    survivor.kill()
+    write(first, "late")
+    wait_point(c)
+    lose(c, first, second)
+    expect("synod recover" in run([env.synod, "group", "recover", survivor.dir, "all", "--yes"]).stderr)
+    plan = recover(survivor, "--dry-run", survivor.dir)
+    expect(re.search(r"0-16383 +\S+ +the backup", plan) and "lost:     node 1" in plan and "Lost: all writes after" in plan, plan)
+    expect(run(command(survivor), input="no\n").returncode == 1 and os.path.exists(f"{survivor.dir}/identity"))
+    expect(run(command(survivor), input="yes\n").returncode == 0)
+    expect(os.path.exists(f"{survivor.dir}/aside-recovery-1/identity") and "already recovered" in recover(survivor))
+    expect(count(serve(survivor), "late") == 100 and len(survivor.status()["groups"]) == 16)
+    rebuild(c, survivor)
+    run([env.synod, "backup", "create", "--at", f"{survivor.host}:{survivor.port}"], check=True)
+    expect(backup_info(survivor)["backup_cluster_id"] != old_id)
+    c.restart_all()
+    expect(count(first, "late") == 100)
+
+
+def recovers_writes_that_the_backup_lacks(env, **layout):
+    c = seeded(env, **layout)
+    write(c.nodes[0], "early")
+    wait_point(c)
+    reconnect = cut_backup(env)
+    write(c.nodes[0], "late")
+    c.expect_equal_digests() if c.cores == 1 else c.execute("WAIT", 2, 0)
+    lose(c, *c.nodes[1:])
+    refuses(c.nodes[0], "--without-backup")
+    reconnect()
+    recover(c.nodes[0])
+    expect(count(serve(c.nodes[0]), "early") == 100 and count(c.nodes[0], "late") == 100)
+    return c
+
+
+@scenario(limit=120, backends=EPOLL, real_timers=True)
+def a_survivor_of_one_group_adds_its_writes_to_the_backup(env):
+    recovers_writes_that_the_backup_lacks(env, groups=1)
+
+
+@scenario(limit=120, backends=EPOLL, real_timers=True)
+def a_survivor_of_16_groups_adds_its_writes_to_the_backup(env):
+    recovers_writes_that_the_backup_lacks(env, groups=16)
+
+
+@scenario(limit=300, backends=EPOLL, tag="slow", real_timers=True)
+def all_lanes_of_a_host_are_recovered_at_once(env):
+    c = recovers_writes_that_the_backup_lacks(env, groups=4, cores=2)
+    rebuild(c, c.nodes[0])
+    c.await_lanes()
+
+
+def recovers_a_busy_bank(env, survivors, backup, **layout):
+    c = seeded(env, backup, **layout)
+    with Ledger(c, tellers=6, pause=0) as ledger:
+        ledger.wait_progress(100)
+        safe_ms = wait_point(c) if backup else ledger.opened_ms
+        ledger.wait_progress(100)
+        lose(c, *c.nodes[survivors:])
+    first, *others = c.nodes[:survivors]
+    recover(first, *[n.dir for n in others])
+    ledger.check(serve(first), safe_ms, until_ms=now_ms())
+    return c
+
+
+@scenario(limit=180, backends=EPOLL, real_timers=True)
+def without_a_backup_no_transaction_is_recovered_in_part(env):
+    recovers_a_busy_bank(env, 1, False)
+
+
+@scenario(limit=300, backends=EPOLL, tag="slow", real_timers=True)
+def two_of_five_nodes_and_the_backup_supply_groups_of_three_replicas(env):
+    c = recovers_a_busy_bank(env, 2, True, nodes=5, replicas=3)
+    expect("aside-recovery-1" in recover(c.nodes[1], "--set-aside"))
+    rebuild(c, c.nodes[0])
+    c.joined(c.nodes[1])
+
+
+@scenario(limit=120, backends=EPOLL, real_timers=True)
+def slots_without_a_replica_or_a_backup_are_given_up_only_on_request(env):
+    c = seeded(env, False, groups=3, replicas=1)
+    write(c.nodes[0], "k")
+    expect(c.execute("ACL", "SETUSER", "alice", "on", "nopass") == b"OK")
+    survivor = c.others(c.by_id(c.nodes[0].status()["groups"][0]["leader"]))[0]
+    until(30, "the map is saved", lambda: b"alice" in pathlib.Path(survivor.dir, "ring").read_bytes())
+    lose(c, *c.others(survivor))
+    refuses(survivor, "--salvage")
+    expect("ALL THESE KEYS ARE LOST" in recover(survivor, "--salvage"))
+    expect(10 < count(serve(survivor), "k") < 60 and b"alice" in survivor.do("ACL", "USERS"))
+
+
+@scenario(limit=180, backends=EPOLL, real_timers=True)
+def the_log_of_a_witness_continues_the_backup(env):
+    c = seeded(env, nodes=2, spares=1, groups=2)
+    first, second = c.nodes
+    witness = c.newcomer()
+    witness.extra = [*first.extra, "--witness"]
+    c.joined(witness.start())
+    c.settled({1: (2, 2), 2: (2, 2), 3: (2, 2)})
+    write(first, "early")
+    wait_point(c), wait_point(c)
+    reconnect = cut_backup(env)
+    second.kill()
+    write(first, "late")
+    lose(c, first, second)
+    reconnect()
+    expect("the backup, and the log in" in recover(first, witness.dir))
+    expect(count(serve(first), "early") == 100 and count(first, "late") == 100)
+
+
+def flip_a_bit(path, offset):
+    with open(path, "r+b") as file:
+        file.seek(offset)
+        byte = file.read(1)[0]
+        file.seek(offset)
+        file.write(bytes([byte ^ 1]))
+
+
+@scenario(limit=180, backends=EPOLL, real_timers=True)
+def the_backup_replaces_damaged_rows_and_a_damaged_log(env):
+    c = seeded(env, nodes=1, groups=1)
+    (n,) = c.nodes
+    with n.conn() as k:
+        k.pipeline([("SET", f"big:{i}", os.urandom(1000)) for i in range(2000)])
+    run([env.synod, "backup", "create", "--at", f"{n.host}:{n.port}"], check=True)  # It flushes the rows.
+    wait_point(c)
+    reconnect = cut_backup(env)
+    write(n, "late")
+    n.kill()
+    reconnect()
+    refuses(n, "no majority is lost")
+    shutil.copytree(n.dir, f"{env.dir}/intact")
+    rows = max(pathlib.Path(n.dir, "engine").rglob("*.sst"), key=os.path.getsize)
+    flip_a_bit(rows, os.path.getsize(rows) // 3)
+    refuses(n, "--salvage", "--without-backup")
+    plan = recover(n)
+    expect("slots are unreadable" in plan and "the backup, and the log in" in plan, plan)
+    expect(count(serve(n), "big", 2000) == 2000 and count(n, "late") == 100)
+
+    lose(c, n)
+    os.rename(f"{env.dir}/intact", n.dir)
+    log, at = next((path, at) for path in pathlib.Path(n.dir).glob("log-*") if (at := path.read_bytes().find(b"late:50")) > 0)
+    flip_a_bit(log, at)
+    expect("its log is damaged" in recover(n))
+    expect(count(serve(n), "big", 2000) == 2000 and count(n, "late") == count(n, "late", 50) == 50)
+
+
+@scenario(limit=180, backends=EPOLL, real_timers=True)
+def nothing_is_changed_while_nodes_run_or_the_input_is_wrong(env):
+    other = seeded(env, nodes=1, groups=1)
+    c = seeded(env, groups=2, nodes=5)
+    first, second, third, *rest = c.nodes
+    wait_point(c)
+    refuses(first, "systemctl stop synod")
+    first.kill()
+    refuses(first, "no majority is lost")
+    for n in third, *rest:
+        n.kill()
+    refuses(first, "node 2 still runs")
+    second.kill()
+    refuses(first, "no majority is lost", second.dir, third.dir)
+    refuses(first, "identity file", f"{env.dir}/nowhere")
+    wait_point(other)
+    foreign = backup_info(other.any())["backup_cluster_id"]
+    other.kill_all()
+    refuses(first, "different clusters", other.nodes[0].dir)
+    refuses(first, "backup is of another cluster", "--backup-id", foreign)
+    c.target = []
+    refuses(first, "give its --backup-target")
+    c.up()
+
+
+@scenario(limit=180, backends=EPOLL, real_timers=True)
+def the_old_majority_cannot_disturb_the_recovered_cluster(env):
+    c = seeded(env, groups=2)
+    *old, survivor = c.nodes
+    write(survivor, "early")
+    wait_point(c)
+    c.kill_all()
+    recover(survivor)
+    write(serve(survivor), "new")
+    c.wait_ready([n.start() for n in old], seconds=60)
+    write(old[0], "old")
+    until(30, "the old nodes are rejected", lambda: "belongs to another cluster" in survivor.log_text())
+    survivor.kill()
+    write(serve(survivor), "newer")
+    ms = now_ms()
+    until(60, "both clusters are backed up", lambda: all(int(backup_info(n)["backup_last_point_ms"]) > ms for n in c.nodes))
+    expect([count(survivor, name) for name in ("early", "new", "newer", "old")] == [100, 100, 100, 0])
+    expect(len(survivor.status()["nodes"]) == 1 and count(old[0], "new") == 0)
+
+
+@scenario(limit=600, backends=EPOLL, tag="slow", real_timers=True)
+def the_command_can_be_repeated_after_a_crash_at_each_change_of_a_name(env):
+    if not shutil.which("strace") or run(["strace", "true"]).returncode:
+        raise Skip("strace does not work here")
+    c = seeded(env, False, groups=2)
+    n, *lost = c.nodes
+    write(n, "k")
+    c.expect_equal_digests()
+    lose(c, *lost)
+    os.rename(n.dir, original := f"{env.dir}/original")
+    crashes = 0
+    for calls in "?rename", "?renameat", "?renameat2", "?mkdir,?mkdirat", "?rmdir":
+        for number in itertools.count(1):
+            shutil.copytree(original, n.dir)
+            done = run(["strace", "-o", "/dev/null", "-e", f"inject={calls}:signal=KILL:when={number}", *command(n, "--yes")])
+            crashes += done.returncode != 0
+            if {"recovery.ready", "recovery.placing"} & set(os.listdir(n.dir)):
+                expect(n.start().ended() == 1 and "did not finish" in n.log_text())
+            recover(n)
+            (aside,) = pathlib.Path(n.dir).glob("aside-*")
+            expect(set(os.listdir(aside)) == set(os.listdir(original)) - {"LOCK"}, calls, number)
+            expect(count(serve(n), "k") == 100, calls, number)
+            lose(c, n)
+            if done.returncode == 0:
+                break
+    expect(crashes >= 12, crashes)
+
+
+@scenario(limit=180, backends=EPOLL, real_timers=True)
+def a_full_disk_is_recovered_with_the_help_of_another_one(env):
+    c = seeded(env, False, groups=1)
+    n, *lost = c.nodes
+    write(n, "k")
+    c.expect_equal_digests()
+    lose(c, *lost)
+    os.rename(n.dir, f"{env.dir}/original"), os.mkdir(n.dir)
+    if run(["mount", "-t", "tmpfs", "-o", "size=400m", "tmpfs", n.dir]).returncode:
+        raise Skip("cannot mount a file system")
+    env.cleanup(lambda: run(["umount", "-l", n.dir]))
+    shutil.copytree(f"{env.dir}/original", n.dir, dirs_exist_ok=True)
+    run(["dd", "if=/dev/zero", f"of={n.dir}/engine/filler", "bs=1M"])
+    refuses(n, "--set-aside")
+    recover(n, "--set-aside")
+    shutil.move(f"{n.dir}/aside-recovery-1", f"{env.dir}/elsewhere")
+    recover(n, f"{env.dir}/elsewhere")
+    expect(count(serve(n), "k") == 100)
+
+
+@scenario(limit=120, backends=EPOLL, real_timers=True)
+def a_held_node_waits_for_the_recovery_while_empty_nodes_wait_for_it(env):
+    """The procedure of docs/how-to/kubernetes.md, in which all pods keep running."""
+    c = seeded(env, groups=2)
+    *lost, n = c.nodes
+    write(n, "k")
+    wait_point(c)
+    lose(c, *lost)
+    for empty in lost:
+        empty.start("--bootstrap", "no")
+    variables = {**os.environ, "SYNOD_DATA": n.dir, "SYNOD_BACKUP_TARGET": c.target[1]}
+    n.start()
+    until(30, "an empty node has tried to join", lambda: "synod recover" in lost[0].log_text())
+    run([env.synod, "recover", "--hold"], env=variables, check=True)
+    n.kill(), n.start()
+    until(30, "the node waits", lambda: "waits for `synod recover`" in n.log_text())
+    run([env.synod, "recover", "--yes"], env=variables, check=True)
+    expect(count(c.joined(lost[0], 60), "k") == 100)
+
+
+@scenario(limit=180, backends=EPOLL, real_timers=True)
+def root_recovers_a_host_of_synod_init_with_its_configuration_alone(env):
+    s = Site(env).up()
+    first, second, survivor = s.nodes[:3]
+    expect(s.conn(survivor).do("SET", "k", "a-private-value") == b"OK")
+    expect(s.synod("backup", "create").returncode == 0)
+    survivor.kill()
+    again = [env.synod, "recover", "--config", str(survivor.etc / "synod.conf"), "--yes"]
+    expect("no majority is lost" in run(again).stderr)
+    first.kill(), second.kill()
+    shutil.rmtree(first.dir), shutil.rmtree(second.dir)
+    if os.getuid() == 0:
+        run(["chown", "-R", "nobody", env.dir], check=True)
+    run(again, check=True)
+    owner = pwd.getpwnam("nobody").pw_uid if os.getuid() == 0 else os.getuid()
+    expect({path.stat().st_uid for path in pathlib.Path(survivor.dir).rglob("*")} == {owner})
+    s.up()
+    expect(s.conn(first).do("GET", "k") == b"a-private-value" and s.synod("backup", "create").returncode == 0)
+    expect(not run(["grep", "-rl", "a-private-value", env.dir]).stdout)
+
+
+if __name__ == "__main__":
+    sys.exit(main())

@@ -1,0 +1,395 @@
+/* The recovery of `synod recover`, from the disks of simulated nodes. Tellers move money between
+ * accounts and write a receipt for each transfer, so the balances reveal any partial transaction.
+ */
+#include "cluster.h"
+
+#include "backup/catalog.h"
+#include "backup/object_memory.h"
+#include "ext/recover/recovery.h"
+#include "base/mem.h"
+#include "base/prng.h"
+#include "node/core/settings.h"
+#include "node/features/backup/coordinator.h"
+#include "node/replica/replica.h"
+#include "shard/key_layout.h"
+
+#define ACCOUNTS      12
+#define TRANSFERS_MAX 4000
+#define TELLERS       6
+#define TRANSFER                                                                                   \
+    "EVAL \"redis.call('decr',KEYS[1]) redis.call('incr',KEYS[2]) return "                         \
+    "redis.call('incr',KEYS[3])\" 3 a%u a%u r%u"
+
+struct bank {
+    struct cluster c;
+    struct prng random;
+    struct object_bucket *bucket;
+    struct object_store *store[CLUSTER_MAX + 1]; /* the last one is for reading */
+    struct buf settings;
+    uint64_t backup_id; /* 0 without a backup */
+    struct teller {
+        struct client *client;
+        int transfer; /* the one that awaits its reply, or -1 */
+    } teller[TELLERS];
+    struct transfer {
+        uint32_t from, to;
+        bool is_acknowledged;
+    } transfer[TRANSFERS_MAX];
+    uint32_t count;
+    bool has_deleted; /* a key that the backup has */
+    struct survivor *survivor[CLUSTER_MAX];
+    uint32_t survivor_count;
+};
+
+struct audited {
+    bool is_possible;
+    enum recovery_limit limit;
+    uint32_t lost; /* acknowledged transfers */
+};
+
+static uint32_t below(struct bank *b, uint32_t bound)
+{
+    return (uint32_t)prng_below(&b->random, bound);
+}
+
+/* ---- the old cluster ---- */
+
+static struct bank *bank_open(uint64_t seed, uint32_t nodes, uint32_t groups, bool has_backup,
+                              uint64_t wal_bytes)
+{
+    struct bank *b = mem_zalloc(sizeof *b);
+    struct setting_key key;
+    prng_init(&b->random, seed);
+    b->bucket = object_bucket_new(1);
+    for (int i = 0; i <= CLUSTER_MAX; i++) b->store[i] = object_memory_open(b->bucket);
+    assert_true(setting_find(BYTES("backup-point-interval-ms"), &key));
+    assert_true(setting_append(&key, BYTES("500"), &b->settings, NULL));
+    cluster_prepare(&b->c, nodes, groups, 3);
+    for (uint32_t i = 0; i < nodes; i++) {
+        struct node_config *config = &b->c.member[i].config;
+        config->backup_store = has_backup ? b->store[i] : NULL;
+        config->startup_settings = buf_bytes(&b->settings);
+        config->wal_segment_bytes = wal_bytes;
+        config->wal_quota_bytes = 2 * wal_bytes;
+        cluster_start(&b->c, i);
+    }
+    cluster_settle(&b->c);
+    const struct node *n = b->c.member[0].node;
+    for (int i = 0; has_backup && backup_status(n)->state != BACKUP_RUNNING; i++) {
+        assert_true(i < 600);
+        cluster_run(&b->c, 100);
+    }
+    b->backup_id = n->ring.backup_id;
+    for (uint32_t i = 0; i < TELLERS; i++)
+        b->teller[i] = (struct teller){client_open(&b->c, i % nodes), -1};
+    return b;
+}
+
+static void take_reply(struct bank *b, struct teller *t)
+{
+    struct buf *got = &t->client->got;
+    if (t->transfer < 0 || !got->size || got->data[got->size - 1] != '\n') return;
+    b->transfer[t->transfer].is_acknowledged = got->data[0] == ':';
+    t->transfer = -1;
+    buf_clear(got);
+}
+
+static void run_tellers(struct bank *b, uint32_t ms, bool send)
+{
+    for (uint32_t i = 0; i < ms; i++) {
+        for (struct teller *t = b->teller; t < b->teller + TELLERS; t++) {
+            take_reply(b, t);
+            if (!send || t->transfer >= 0 || !t->client->conn || b->count == TRANSFERS_MAX ||
+                below(b, 20))
+                continue;
+            struct transfer *x = &b->transfer[b->count];
+            *x = (struct transfer){below(b, ACCOUNTS), below(b, ACCOUNTS)};
+            client_sendf(t->client, TRANSFER, x->from, x->to, b->count);
+            t->transfer = (int)b->count++;
+        }
+        cluster_run(&b->c, 1);
+    }
+}
+
+static void cause_a_fault(struct bank *b)
+{
+    uint32_t one = below(b, b->c.nodes), other = below(b, b->c.nodes), kind = below(b, 8);
+    if (kind < 4 && one != other) {
+        world_block(b->c.w, one, other, true);
+    } else if (kind == 4) {
+        cluster_isolate(&b->c, one, below(b, 2));
+    } else if (kind == 5) {
+        cluster_kill(&b->c, one);
+        cluster_start(&b->c, one);
+    } else if (kind > 5) {
+        client_sendf(client_open(&b->c, one), "SYNOD GROUP %s %u", kind == 6 ? "SPLIT" : "MERGE",
+                     below(b, 3));
+    }
+}
+
+/* Stops all nodes. The first `count` of them survive. */
+static void destroy(struct bank *b, uint32_t count)
+{
+    char error[512];
+    for (uint32_t i = 0; i < b->c.nodes; i++)
+        if (b->c.member[i].node) cluster_kill(&b->c, i);
+    for (uint32_t i = 0; i < count; i++) {
+        struct survivor *s = b->survivor[b->survivor_count++] = mem_zalloc(sizeof *s);
+        world_boot(b->c.w, i);
+        s->name = "a survivor";
+        s->io = world_io(b->c.w, i);
+        s->engine = engine_mem_open(b->c.member[i].disk);
+        if (!survivor_open(s, error, sizeof error)) fail_msg("%s", error);
+    }
+}
+
+static void bank_close(struct bank *b)
+{
+    for (uint32_t i = 0; i < b->survivor_count; i++) {
+        survivor_close(b->survivor[i]);
+        engine_close(b->survivor[i]->engine);
+        mem_free(b->survivor[i]);
+        world_die(b->c.w, i);
+        world_reap(b->c.w, i, WORLD_EXIT);
+    }
+    cluster_deinit(&b->c);
+    for (int i = 0; i <= CLUSTER_MAX; i++) object_store_close(b->store[i]);
+    object_bucket_free(b->bucket);
+    buf_deinit(&b->settings);
+    mem_free(b);
+}
+
+/* ---- the recovered cluster ---- */
+
+static void expect_keys_of_backup(const struct recovery_input *in, struct engine *recovered)
+{
+    struct engine_mem_disk *disk = engine_mem_disk_new();
+    struct replay_options o = {
+        .catalog = in->catalog, .to_ms = in->backup_ms, .engine = engine_mem_open(disk)};
+    struct replay_result result;
+    struct engine_iter *it;
+    struct bytes key, value;
+    SCOPED_BUF found = {0};
+    assert_true(replay_run(&o, &result));
+    assert_int_equal(engine_scan_new(o.engine, NULL, BYTES("\0"), BYTES("\xff"), &it),
+                     ENGINE_FOUND);
+    while (engine_iter_next(o.engine, it, &key, &value) == ENGINE_FOUND)
+        if (keys_is_meta(key))
+            assert_int_equal(engine_get(recovered, key, true, &found), ENGINE_FOUND);
+    engine_iter_free(o.engine, it);
+    engine_close(o.engine);
+    engine_mem_disk_free(disk);
+}
+
+/* Returns the number of acknowledged transfers that are missing. */
+static uint32_t audit(const struct bank *b, struct cluster *c)
+{
+    SCOPED_BUF reply = {0};
+    int balance[ACCOUNTS] = {0};
+    char line[32], expected[32];
+    uint32_t lost = 0;
+    cluster_start(c, 0);
+    cluster_settle(c);
+    struct client *client = client_open(c, 0);
+    for (uint32_t i = 0; i < b->count; i++) client_sendf(client, "EXISTS r%u", i);
+    for (const struct transfer *t = b->transfer; t < b->transfer + b->count; t++) {
+        bool exists = bytes_equal(client_reply(client, &reply), BYTES(":1\r\n"));
+        balance[t->from] -= exists;
+        balance[t->to] += exists;
+        lost += t->is_acknowledged && !exists;
+    }
+    for (int i = 0; i < ACCOUNTS; i++) {
+        snprintf(line, sizeof line, "INCRBY a%d 0", i);
+        snprintf(expected, sizeof expected, ":%d\r\n", balance[i]);
+        client_check(client, line, expected);
+    }
+    return lost;
+}
+
+static uint32_t replay_and_audit(const struct bank *b, const struct recovery_plan *plan)
+{
+    struct cluster c;
+    struct replay_result result;
+    struct restored_summary summary;
+    cluster_prepare(&c, 1, 0, 0);
+    struct engine *e = engine_mem_open(c.member[0].disk);
+    if (!recovery_replay(plan, (struct replay_options){.engine = e, .checks_values = true},
+                         &result))
+        fail_msg("%s", result.error);
+    if (plan->input.catalog && !b->has_deleted) expect_keys_of_backup(&plan->input, e);
+    struct restored_point point = {.now_ms = result.now_ms, .recovery = 1};
+    if (!restored_prepare(e, &point, &summary, result.error, sizeof result.error))
+        fail_msg("%s", result.error);
+    engine_close(e);
+    uint32_t lost = audit(b, &c);
+    cluster_deinit(&c);
+    return lost;
+}
+
+/* Checks the invariants of recovery.h, and frees the bank. */
+static struct audited recover(struct bank *b)
+{
+    struct archive archive = {.store = b->store[CLUSTER_MAX], .cluster = b->backup_id};
+    struct catalog *catalog = NULL;
+    struct object_error error;
+    struct recovery_plan plan;
+    if (b->backup_id) assert_int_equal(catalog_load(&archive, &catalog, &error), ARCHIVE_OK);
+    struct recovery_input input = {b->survivor, b->survivor_count, catalog,
+                                   catalog ? catalog_status(catalog).restorable_ms : 0};
+    if (!recovery_plan(&input, &plan, error.text, sizeof error.text)) fail_msg("%s", error.text);
+    struct audited outcome = {plan.is_possible, plan.limit};
+    assert_true(plan.is_possible || !catalog);
+    if (plan.is_possible) outcome.lost = replay_and_audit(b, &plan);
+    recovery_plan_deinit(&plan);
+    catalog_free(catalog);
+    bank_close(b);
+    return outcome;
+}
+
+/* ---- tests ---- */
+
+TEST(a_survivor_that_was_up_to_date_loses_nothing, CI)
+{
+    for (uint32_t i = 0; i < 4; i++) {
+        struct bank *b = bank_open(i, 3, i & 1 ? 4 : 1, i & 2, 1u << 20);
+        run_tellers(b, 300, true);
+        run_tellers(b, 50, false);
+        assert_true(b->count > 30);
+        destroy(b, 1);
+        struct audited o = recover(b);
+        assert_true(o.is_possible && o.lost == 0);
+    }
+}
+
+TEST(groups_that_were_idle_since_their_splits_are_recovered_without_a_backup)
+{
+    struct bank *b = bank_open(1, 3, 2, false, 1u << 20);
+    run_tellers(b, 200, true);
+    for (int i = 0; i < 2; i++) {
+        run_tellers(b, 50, false);
+        client_sendf(client_open(&b->c, 0), "SYNOD GROUP SPLIT %d", i);
+        cluster_run(&b->c, 3000);
+    }
+    destroy(b, 1);
+    assert_int_equal(b->survivor[0]->count, 4);
+    struct audited o = recover(b);
+    assert_true(o.is_possible && o.lost == 0);
+}
+
+/* From then on, the survivor misses the entries of one of the other nodes' groups. */
+static struct bank *cut_one_link(uint64_t seed, uint64_t wal_bytes)
+{
+    struct bank *b = bank_open(seed, 3, 3, false, wal_bytes);
+    run_tellers(b, 100 + below(b, 50), true);
+    world_block(b->c.w, 1 + below(b, 2), 0, true);
+    run_tellers(b, 100, true);
+    return b;
+}
+
+TEST(a_transaction_of_which_the_survivor_has_a_part_ends_the_recovered_history, CI)
+{
+    uint32_t cuts = 0;
+    for (uint64_t seed = 0; seed < 8; seed++) {
+        struct bank *b = cut_one_link(seed, 1u << 20);
+        destroy(b, 1);
+        struct audited o = recover(b);
+        assert_true(o.is_possible);
+        cuts += o.limit == RECOVERY_HALF_TXN;
+    }
+    assert_true(cuts >= 4);
+}
+
+TEST(nothing_is_proved_if_the_partial_transactions_have_left_the_log)
+{
+    struct bank *b = cut_one_link(1, 128u << 10);
+    for (int i = 0; i < 60; i++) {
+        client_sendf(client_open(&b->c, 1 + i % 2), FILL_STRING "filler%d 30000", i);
+        cluster_run(&b->c, 2);
+    }
+    destroy(b, 1);
+    struct audited o = recover(b);
+    assert_true(!o.is_possible && o.limit == RECOVERY_SHORT_LOG);
+}
+
+static void flush_survivor(struct bank *b)
+{
+    struct node *n = b->c.member[0].node;
+    world_enter(b->c.w, 0);
+    for (uint32_t i = 0; i < n->group_count; i++) (void)group_flush(n->group[i]);
+    world_leave(b->c.w, 0);
+    cluster_run(&b->c, 50);
+}
+
+TEST(nothing_is_proved_if_a_partial_transaction_was_flushed, CI)
+{
+    uint32_t refusals = 0;
+    for (uint64_t seed = 0; seed < 8; seed++) {
+        struct bank *b = cut_one_link(seed, 1u << 20);
+        flush_survivor(b);
+        destroy(b, 1);
+        refusals += !recover(b).is_possible;
+    }
+    assert_true(refusals > 0);
+}
+
+/* The backup has a receipt of a transfer that never happened, which the survivor has deleted. */
+TEST(the_backup_supplies_only_the_slots_that_a_survivor_cannot_read)
+{
+    struct bank *b = bank_open(1, 3, 1, true, 1u << 20);
+    run_tellers(b, 300, true);
+    run_tellers(b, 50, false);
+    b->transfer[b->count] = (struct transfer){0, 1};
+    client_sendf(client_open(&b->c, 0), "SET r%u 1", b->count);
+    cluster_run(&b->c, 1200);
+    for (int64_t point_ms = backup_status(b->c.member[0].node)->point_ms;
+         point_ms == backup_status(b->c.member[0].node)->point_ms;)
+        cluster_run(&b->c, 5);
+    client_sendf(client_open(&b->c, 0), "DEL r%u", b->count++);
+    b->has_deleted = true;
+    cluster_run(&b->c, 20);
+    flush_survivor(b);
+    assert_true(engine_mem_corrupt(b->c.member[0].disk, BYTES("\x10"), BYTES("\x20")));
+    destroy(b, 1);
+    assert_true(b->survivor[0]->unreadable_count > 0);
+    assert_int_equal(recover(b).lost, 0);
+}
+
+static void damage_marker(void *ctx, const char *name, struct bytes contents)
+{
+    (void)ctx, (void)name;
+    uint8_t *at = contents.size ? memmem(contents.data, contents.size, "marker", 6) : NULL;
+    if (at) *at ^= 1;
+}
+
+TEST(all_groups_are_cut_at_the_same_time_if_the_log_is_damaged)
+{
+    struct bank *b = bank_open(1, 3, 3, false, 1u << 20);
+    run_tellers(b, 60, true);
+    client_sendf(client_open(&b->c, 0), "SET marker 1");
+    run_tellers(b, 30, true);
+    cluster_kill(&b->c, 0);
+    world_each_file(b->c.w, 0, damage_marker, NULL);
+    destroy(b, 1);
+    struct audited o = recover(b);
+    assert_true(o.is_possible && o.limit == RECOVERY_BEHIND && o.lost > 0);
+}
+
+TEST(a_recovery_after_random_faults_is_consistent_and_has_all_of_the_backup, VERIFY)
+{
+    for (uint32_t seed = 0; seed < test_rounds(100); seed++) {
+        uint32_t nodes = seed % 3 ? 3 : 5;
+        struct bank *b = bank_open(seed, nodes, 1 + seed / 4 % 5, seed & 1 || nodes == 5,
+                                   seed & 2 ? 1u << 20 : 128u << 10);
+        for (uint32_t steps = 1 + below(b, 4); steps; steps--) {
+            run_tellers(b, below(b, 700), true);
+            cause_a_fault(b);
+        }
+        run_tellers(b, below(b, 2) ? below(b, 100) : below(b, 2000), true);
+        if (!below(b, 5)) {
+            uint8_t lo = (uint8_t)below(b, 64);
+            (void)engine_mem_corrupt(b->c.member[0].disk, bytes_of(&lo, 1), BYTES("\x40"));
+        }
+        destroy(b, nodes == 5 ? 2 + below(b, 3) : 1 + (below(b, 4) == 0));
+        (void)recover(b);
+    }
+}
