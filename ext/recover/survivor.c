@@ -9,13 +9,33 @@
 
 /* ---- the records and the WAL ---- */
 
+static void note_unreadable(struct survivor *s, uint16_t slot)
+{
+    s->unreadable_count += !s->unreadable[slot];
+    s->unreadable[slot] = true;
+}
+
+static void note_holes(struct survivor *s, const struct shard_record *r)
+{
+    struct range_set holes = {0};
+    (void)range_set_decode(&holes, r->holes);
+    shard_clip_ranges(&holes, r->slot_lo, r->slot_hi);
+    range_set_round_to_slots(&holes);
+    for (const struct range_set_item *h = holes.item; h < holes.item + holes.count; h++)
+        for (uint16_t slot = be16_get(h->lo.data); slot < be16_get(h->hi.data); slot++)
+            note_unreadable(s, slot);
+    range_set_deinit(&holes);
+}
+
 static void add_replica(void *ctx, const struct shard_record *record)
 {
     struct survivor *s = ctx;
     if (record->state != SHARD_LIVE) return;
     ARRAY_RESERVE(s->replica, s->capacity, s->count + 1);
     s->replica[s->count] = (struct survivor_replica){s, *record};
+    s->replica[s->count].record.holes = (struct bytes){0};
     s->replica[s->count++].record.config = (struct bytes){0};
+    note_holes(s, record);
 }
 
 static int compare_group(const void *group, const void *replica)
@@ -179,9 +199,8 @@ static void find_unreadable(struct survivor *s, const struct shard_record *r)
 {
     for (uint16_t slot = r->slot_lo; slot < r->slot_hi; slot++) {
         slot = read_slots(s->engine, slot, r->slot_hi);
-        if (slot == r->slot_hi || read_slots(s->engine, slot, slot + 1) != slot) continue;
-        s->unreadable[slot] = true;
-        s->unreadable_count++;
+        if (slot < r->slot_hi && read_slots(s->engine, slot, slot + 1) == slot)
+            note_unreadable(s, slot);
     }
 }
 

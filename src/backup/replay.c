@@ -94,8 +94,9 @@ static bool key_is_valid(struct bytes key)
 static bool is_kept(const struct replay *r, struct bytes key)
 {
     const struct replay_options *o = r->options;
-    if (key.data[2] == KEYS_FOLLOW || key.data[2] == KEYS_INDEX_CATALOG) return false;
-    if (key.data[2] == KEYS_INDEX) return false;
+    uint8_t kind = key.data[2];
+    if (!o->is_raw && (kind == KEYS_FOLLOW || kind == KEYS_INDEX_CATALOG || kind == KEYS_INDEX))
+        return false;
     if (!r->stores[be16_get(key.data)] && !archive_row_is_shared(key)) return false;
     return o->engine && (!o->keep || o->keep(o->ctx, key));
 }
@@ -146,6 +147,7 @@ static void take_indexes(struct replay *r, struct bytes key, struct bytes value)
 /* Checks a row that is written, and returns true if the engine must store it. */
 static bool take_row(struct replay *r, struct bytes key, struct bytes value)
 {
+    if (r->options->is_raw) return is_kept(r, key);
     if (standby_row_of(key) == STANDBY_ROW_STATE) (void)standby_state_decode(value, &r->standby);
     take_indexes(r, key, value);
     if (key.data[2] == KEYS_TXN) {
@@ -162,7 +164,7 @@ static void write_row(struct replay *r, const struct effect *e)
 {
     if (e->op == EFFECT_PUT) {
         if (take_row(r, e->key, e->value)) replay_batch_put(r->batch, e->key, e->value);
-    } else if (e->key.data[2] == KEYS_TXN) {
+    } else if (e->key.data[2] == KEYS_TXN && !r->options->is_raw) {
         replay_txns_del(&r->txns, e->key);
     } else if (e->op == EFFECT_DEL && is_kept(r, e->key)) {
         replay_batch_del(r->batch, e->key);

@@ -62,6 +62,9 @@ struct replay_options {
     /* Fail if a value is malformed (value_check.h). The first option checks the whole value of each
      * key in the engine. The second checks every meta row, even if the log overwrites it. */
     bool checks_values, checks_versions;
+    /* Store exactly the rows that the replicas had, with those of feeds, of search indexes and of
+     * unresolved transactions. */
+    bool is_raw;
     /* If standby_source is not NULL, the rows are those of a standby that follows this backup
      * target (redis/internal/standby.h). The endpoint is the access of backup/target.h. */
     const char *standby_source, *standby_endpoint;

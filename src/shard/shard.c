@@ -120,41 +120,6 @@ static bool may_have_lost_steps(const struct shard_record *r)
     return r->recovered_ms;
 }
 
-/* Initializes the shard from its applied record, and allocates the per-slot state. */
-static void shard_open_layers(struct shard *s, const struct shard_options *options,
-                              struct bytes applied_key, struct bytes record);
-
-static bool record_decode(struct shard *s, const struct shard_options *options, struct bytes key,
-                          struct bytes in)
-{
-    struct shard_record r;
-    struct reader counts;
-    if (!shard_record_decode(s->group, in, &r, &counts) || r.state == SHARD_DEAD) return false;
-    s->state = r.state;
-    s->replica = r.replica;
-    s->slot_lo = r.slot_lo;
-    s->slot_hi = r.slot_hi;
-    s->applied = s->flushed = r.applied;
-    s->last_valid = r.last_valid;
-    s->now_ms = r.now_ms;
-    s->commit_ts = r.commit_ts;
-    s->follow_epoch.applied = r.follow_epoch;
-    shard_set_step_check(s, may_have_lost_steps(&r) ? SHARD_UNCHECKED : SHARD_CHECKED);
-    s->sealed = r.sealed;
-    s->objid_base = r.objid_base;
-    s->installed = r.installed;
-    s->checksum = r.checksum;
-    s->recovered_ms = r.recovered_ms;
-    s->config_id = r.config_id;
-    buf_append_bytes(&s->config, r.config);
-    s->key_counts = (struct key_counts){.slot_lo = s->slot_lo, .slot_hi = s->slot_hi};
-    sweep_reset(s);
-    counts_load(s, &r, counts);
-    shard_open_layers(s, options, key, in);
-    holes_load(s, &r);
-    return true;
-}
-
 /* ---- lifecycle ---- */
 
 /* Reports the split children that a flush up to `position` has stored, in the order of their
@@ -202,6 +167,39 @@ static void shard_open_layers(struct shard *s, const struct shard_options *optio
                                                     .ctx = owner_of(s)});
     buf_deinit(&lo);
     buf_deinit(&hi);
+}
+
+/* Initializes the shard from its applied record, and allocates the per-slot state. */
+static bool record_decode(struct shard *s, const struct shard_options *options, struct bytes key,
+                          struct bytes in)
+{
+    struct shard_record r;
+    struct reader counts;
+    if (!shard_record_decode(s->group, in, &r, &counts) || r.state == SHARD_DEAD) return false;
+    s->state = r.state;
+    s->replica = r.replica;
+    s->slot_lo = r.slot_lo;
+    s->slot_hi = r.slot_hi;
+    s->applied = s->flushed = r.applied;
+    s->last_valid = r.last_valid;
+    s->now_ms = r.now_ms;
+    s->commit_ts = r.commit_ts;
+    s->follow_epoch.applied = r.follow_epoch;
+    shard_set_step_check(s, may_have_lost_steps(&r) ? SHARD_UNCHECKED : SHARD_CHECKED);
+    s->sealed = r.sealed;
+    s->objid_base = r.objid_base;
+    s->installed = r.installed;
+    s->checksum = r.checksum;
+    s->recovered_ms = r.recovered_ms;
+    s->config_id = r.config_id;
+    buf_append_bytes(&s->config, r.config);
+    s->key_counts = (struct key_counts){.slot_lo = s->slot_lo, .slot_hi = s->slot_hi};
+    sweep_reset(s);
+    counts_load(s, &r, counts);
+    shard_open_layers(s, options, key, in);
+    layers_set_applied(s->layers, s->applied);
+    holes_load(s, &r);
+    return true;
 }
 
 struct shard *shard_new(const struct shard_options *options, char *error, size_t error_size)

@@ -14,7 +14,7 @@ namespace
 {
 
 /* The search for the end of an unreadable range tries prefixes of up to this size. */
-const size_t PREFIX_BYTES_MAX = 64;
+const size_t PREFIX_BYTES_MAX = 24;
 const uint64_t ROW_COST_BYTES = 64;
 
 using Identity = std::pair<string, uint64_t>;
@@ -69,19 +69,11 @@ class Readers
         without->Seek(key);
         return ok();
     }
-    /* Returns a key above `from` at which reading can continue, or the upper bound. It skips ever
-     * longer ranges until a seek succeeds, and then steps back to the damage. */
+    /* Returns a key above `from` at which reading can continue, or the upper bound. It skips the
+     * damage, and then steps back to it. */
     string find_readable(const string &from)
     {
-        string found = bound.ToString();
-        for (size_t size = std::min(from.size(), PREFIX_BYTES_MAX); size; size--) {
-            string next = from.substr(0, size);
-            if (static_cast<uint8_t>(next.back()++) == UINT8_MAX) continue;
-            if (next >= found) break;
-            if (!seek(next)) continue;
-            found = next;
-            break;
-        }
+        string found = skip(from);
         for (with->SeekForPrev(found); with->Valid() && with->key().compare(from) > 0; with->Prev())
             found = with->key().ToString();
         return found;
@@ -90,6 +82,21 @@ class Readers
   private:
     rocksdb::ManagedSnapshot snapshot;
     const Slice bound;
+
+    /* Doubles the distance from `from` until a seek succeeds. */
+    string skip(const string &from)
+    {
+        for (size_t size = std::min(from.size(), PREFIX_BYTES_MAX); size; size--) {
+            string next = from.substr(0, size);
+            uint8_t last = static_cast<uint8_t>(next.back());
+            for (unsigned step = 1; last + step <= UINT8_MAX; step *= 2) {
+                next.back() = static_cast<char>(last + step);
+                if (bound.compare(next) <= 0) return bound.ToString();
+                if (seek(next)) return next;
+            }
+        }
+        return bound.ToString();
+    }
 };
 
 class DamageListener : public rocksdb::EventListener

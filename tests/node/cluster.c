@@ -157,6 +157,7 @@ static void on_replica(void *ctx, enum node_replica_event event, uint32_t group,
     struct member *m = ctx;
     (void)group, (void)replica, (void)position, (void)last_valid;
     m->installs += event == NODE_REPLICA_INSTALLED;
+    m->repairs += event == NODE_REPLICA_REPAIRED;
     m->sends += event == NODE_REPLICA_SNAPSHOT_STARTED;
 }
 

@@ -37,6 +37,7 @@ struct member {
     struct node_config config;
     char listen[32], peer[32], fatal_message[400];
     uint32_t installs; /* number of snapshots installed on this node */
+    uint32_t repairs;  /* number of repairs by range that have ended on this node */
     uint32_t sends;    /* number of snapshot transfers that this node started */
     /* a fatal error stops the node and sets fatal_message, instead of failing the test */
     bool may_exit;

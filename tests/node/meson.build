@@ -74,6 +74,7 @@ unit_files = [
   'test_read_index.c',
   'test_readonly.c',
   'test_rebuild.c',
+  'test_repair.c',
   'test_region_targets.c',
   'test_replica_errors.c',
   'test_refusal.c',

@@ -57,6 +57,26 @@ static void await_rebuilt(struct cluster *c, uint32_t node, uint32_t installs)
     assert_int_equal(c->member[node].installs, installs);
 }
 
+static void await_repaired(struct cluster *c, uint32_t node)
+{
+    for (int i = 0; i < 600 && !c->member[node].repairs; i++) {
+        cluster_run(c, 50);
+        if (node_wants_restart(c->member[node].node)) cluster_kill(c, node), cluster_start(c, node);
+    }
+    assert_true(c->member[node].repairs > 0 && !engine_mem_is_corrupt(c->member[node].disk));
+    c->member[node].repairs = 0;
+}
+
+/* Makes a replica request a snapshot. A lost one needs its rows too, and a suspect one only the
+ * header. */
+static void mark(struct cluster *c, uint32_t node, uint32_t group, enum replica_health health)
+{
+    world_enter(c->w, node);
+    (health == REPLICA_LOST ? rebuild_lost : group_rebuild)(group_of(c->member[node].node, group),
+                                                            "a test suspects it");
+    world_leave(c->w, node);
+}
+
 /* Rebuilds each replica in turn, including the leader, while a client writes and reads through one
  * node. */
 TEST(any_replica_is_rebuilt_and_no_client_notices)
@@ -71,7 +91,7 @@ TEST(any_replica_is_rebuilt_and_no_client_notices)
         assert_true(status_contains(client_open(&c, node), "an operator requested a rebuild"));
         fill(k, "while");
         expect_all(k, "while");
-        await_rebuilt(&c, node, 1);
+        await_repaired(&c, node);
         assert_false(status_contains(client_open(&c, node), "\"rebuild\""));
         cluster_run(&c, 1000);
         assert_true(same_digests(&c));
@@ -89,7 +109,7 @@ TEST(an_idle_replica_is_rebuilt_too)
     fill(k, "x");
     cluster_run(&c, 10000);
     uint32_t node = cluster_other(&c, 0);
-    client_check(client_open(&c, node), "SYNOD REBUILD 0", "+OK\r\n");
+    mark(&c, node, 0, REPLICA_SUSPECT);
     await_rebuilt(&c, node, 1);
     cluster_run(&c, 1000);
     assert_true(same_digests(&c));
@@ -98,7 +118,7 @@ TEST(an_idle_replica_is_rebuilt_too)
 
 /* As above, but the node crashes during the snapshot transfer. No traffic in the group reveals the
  * leader to it, yet it must request a snapshot again. */
-/* Returns true if the store had already recorded that a snapshot is needed. */
+/* Returns true if the store had already recorded the new state. */
 static bool crash_during_rebuild(uint32_t us)
 {
     struct cluster c;
@@ -107,7 +127,7 @@ static bool crash_during_rebuild(uint32_t us)
     fill(client_open(&c, 0), "x");
     cluster_run(&c, 10000);
     uint32_t node = cluster_other(&c, 0);
-    client_check(client_open(&c, node), "SYNOD REBUILD 0", "+OK\r\n");
+    mark(&c, node, 0, REPLICA_SUSPECT);
     for (int i = 0; i < 50000 && !v.installing; i++) {
         world_run(c.w, world_now(c.w) + 100 * MICROSECOND, NULL);
         assert_true(node_group(c.member[node].node, 0, &v));
@@ -115,12 +135,12 @@ static bool crash_during_rebuild(uint32_t us)
     world_run(c.w, world_now(c.w) + us * MICROSECOND, NULL);
     cluster_kill(&c, node);
     cluster_start(&c, node);
-    c.member[node].installs = 0;
+    c.member[node].repairs = 0;
     cluster_run(&c, 10000);
-    bool reinstalled = c.member[node].installs > 0;
+    bool resumed = c.member[node].repairs > 0;
     assert_true(same_digests(&c));
     cluster_deinit(&c);
-    return reinstalled;
+    return resumed;
 }
 
 TEST(a_rebuild_resumes_after_a_crash_in_an_idle_group, VERIFY)
@@ -175,16 +195,14 @@ TEST(transfers_to_a_node_that_has_died_do_not_delay_the_snapshot_for_another_nod
     for (uint32_t group = 1; group < GROUPS; group++)
         if (cluster_leader(&c, group) == 1) led[count++] = group;
     assert_true(count >= 3);
-    struct client *dying = client_open(&c, 2), *other = client_open(&c, 0);
     world_disk(c.w, 2)->write_ns = 200 * MILLISECOND;
-    client_sendf(dying, "SYNOD REBUILD %u\r\nSYNOD REBUILD %u", led[0], led[1]);
+    mark(&c, 2, led[0], REPLICA_LOST), mark(&c, 2, led[1], REPLICA_LOST);
     for (int i = 0; i < 50000 && c.member[1].sends < 2; i++)
         world_run(c.w, world_now(c.w) + 100 * MICROSECOND, NULL);
     assert_int_equal(c.member[1].sends, 2);
     cluster_kill(&c, 2);
 
-    client_sendf(other, "SYNOD REBUILD %u", led[2]);
-    client_expect(other, "+OK\r\n");
+    mark(&c, 0, led[2], REPLICA_LOST);
     cluster_run(&c, 5000);
     assert_int_equal(c.member[0].installs, 1);
     cluster_deinit(&c);
@@ -208,7 +226,7 @@ static uint32_t rebuilt_after_reset(uint32_t us)
     cluster_run(&c, 10000);
     uint32_t leader = cluster_leader(&c, 0), node = cluster_other(&c, 0), took = 0;
     c.member[leader].sends = 0;
-    client_check(client_open(&c, node), "SYNOD REBUILD 0", "+OK\r\n");
+    mark(&c, node, 0, REPLICA_LOST);
     while (!c.member[leader].sends) world_run(c.w, world_now(c.w) + 100 * MICROSECOND, NULL);
     world_run(c.w, world_now(c.w) + us * MICROSECOND, NULL);
     world_link(c.w, node, leader)->reset_ppm = 1000000;
@@ -231,7 +249,7 @@ TEST(a_restarted_leader_that_is_rebuilt_at_once_blocks_no_election, CI)
         cluster_kill(&c, leader);
         cluster_start(&c, leader);
         cluster_run(&c, (uint64_t)wait);
-        client_check(client_open(&c, leader), "SYNOD REBUILD 0", "+OK\r\n");
+        mark(&c, leader, 0, wait % 2 ? REPLICA_SUSPECT : REPLICA_LOST);
         struct client *k = client_open(&c, (leader + 1) % 3);
         client_check(k, "SET a 1", "+OK\r\n");
         expect_all(k, "v");
@@ -251,8 +269,7 @@ TEST(the_last_replica_with_data_keeps_it)
     cluster_init(&c, 3, 1, 3);
     struct client *k = client_open(&c, 0);
     fill(k, "x");
-    struct client *each[] = {client_open(&c, 0), client_open(&c, 1), client_open(&c, 2)};
-    for (uint32_t i = 0; i < 3; i++) client_sendf(each[i], "SYNOD REBUILD 0");
+    for (uint32_t i = 0; i < 3; i++) mark(&c, i, 0, REPLICA_SUSPECT);
     cluster_run(&c, 20000);
     cluster_settle(&c);
     expect_all(k, "x");
@@ -278,10 +295,9 @@ TEST(another_replica_serves_the_keys_that_a_corrupt_store_cannot_read, CI)
         uint32_t node = cluster_leader(&c, 0);
         engine_mem_corrupt(c.member[node].disk, BYTES("\0\1"), BYTES("\xff\xff"));
         value_cache_invalidate(c.member[node].node->cache, BYTES(""), BYTES("\xff\xff"));
-        c.member[node].installs = 0;
         expect_all(k, "long-enough-for-some-flushes-of-the-small-memory-");
-        for (int i = 0; i < 200 && !(c.member[node].installs && same_digests(&c)); i++)
-            cluster_run(&c, 100);
+        await_repaired(&c, node);
+        cluster_run(&c, 1000);
         assert_true(same_digests(&c));
     }
     cluster_deinit(&c);
@@ -307,8 +323,8 @@ TEST(a_leader_that_cannot_read_its_transaction_records_does_not_serve)
     client_sendf(k, "SYNOD GROUP TRANSFER 0 %u", node + 1);
     client_expect(k, "+OK\r\n");
     fill(k, "y");
-    await_rebuilt(&c, node, 1);
-    expect_all(k, "y");
+    await_repaired(&c, node);
+    expect_all(client_open(&c, node), "y");
     cluster_deinit(&c);
 }
 
@@ -326,13 +342,13 @@ TEST(a_node_starts_although_its_store_cannot_read_the_cluster_map)
     assert_true(engine_mem_corrupt(c.member[node].disk, BYTES("\0\0"), BYTES("\0\2")));
     cluster_start(&c, node);
     fill(client_open(&c, (node + 1) % 3), "y");
-    await_rebuilt(&c, node, 1);
+    await_repaired(&c, node);
     expect_all(client_open(&c, node), "y");
     cluster_deinit(&c);
 }
 
 /* Regression test (simulator seed 200168): all members that the replica knows are replaced while it
- * waits and applies no entries. */
+ * waits. */
 TEST(a_damaged_replica_is_rebuilt_from_members_that_it_does_not_know, CI)
 {
     struct cluster c;
@@ -349,11 +365,14 @@ TEST(a_damaged_replica_is_rebuilt_from_members_that_it_does_not_know, CI)
     for (uint32_t node = 3; node < 5; node++) {
         client_sendf(k, "SYNOD GROUP MOVE 0 %u %u", node - 1, node + 1);
         client_expect(k, "+OK\r\n");
-        cluster_run(&c, 1200);
+        for (int i = 0; i < 200 && group_of(c.member[node].node, 0)->row.target_count + (i < 20); i++) {
+            if (node_wants_restart(c.member[0].node)) cluster_kill(&c, 0), cluster_start(&c, 0);
+            cluster_run(&c, 50);
+        }
     }
-    assert_true(cluster_leader(&c, 0) >= 3 && !c.member[0].installs);
+    assert_false(group_replica_on(group_of(c.member[3].node, 0), 2));
     for (int i = 0; i < 100; i++) fill(k, "more-than-the-small-log-can-keep-for-who-is-behind-");
-    await_rebuilt(&c, 0, 1);
+    await_repaired(&c, 0);
     cluster_deinit(&c);
 }
 
@@ -361,16 +380,14 @@ TEST(a_damaged_replica_is_rebuilt_from_members_that_it_does_not_know, CI)
 
 #define VICTIM 2
 
-/* The victim's engine. Like RocksDB after a failed compaction, it can reject all writes until it is
- * repaired. RocksDB deletes whole files, so a repair that spares a damaged slot loses data. */
+/* The victim's engine. It can reject all writes until it is repaired, as if the flushes needed
+ * the damaged rows. */
 static struct {
     struct engine_ops ops;
     const struct engine_ops *inner;
     bool stopped;
     const struct group *stops_after_merge_of;
-    uint8_t lo[2], hi[2]; /* the damaged slots */
     uint32_t repairs;
-    bool spared_damage;
 } victim;
 
 static int victim_ingest(struct engine *e, struct engine_source *source)
@@ -382,11 +399,6 @@ static int victim_ingest(struct engine *e, struct engine_source *source)
 
 static int victim_repair(struct engine *e, struct engine_source *source)
 {
-    bool covered = false;
-    for (size_t i = 0; i < source->wipe_count; i++)
-        covered |= bytes_compare(source->wipe[i].lo, bytes_of(victim.lo, 2)) <= 0 &&
-                   bytes_compare(source->wipe[i].hi, bytes_of(victim.hi, 2)) >= 0;
-    victim.spared_damage |= !covered;
     victim.stopped = false;
     victim.stops_after_merge_of = NULL;
     victim.repairs++;
@@ -397,10 +409,9 @@ static int victim_repair(struct engine *e, struct engine_source *source)
 static struct client *start_with_victim(struct cluster *c, uint32_t groups)
 {
     cluster_init(c, 3, groups, 3);
-    struct client *k = client_open(c, 0), *local = client_open(c, VICTIM);
+    struct client *k = client_open(c, 0);
     fill(k, "x");
-    client_sendf(local, "SYNOD REBUILD %u", groups - 1);
-    client_expect(local, "+OK\r\n");
+    mark(c, VICTIM, groups - 1, REPLICA_LOST);
     await_rebuilt(c, VICTIM, 1);
     struct engine *e = c->member[VICTIM].node->config.engine;
     victim = (typeof(victim)){.ops = *e->ops, .inner = e->ops};
@@ -412,10 +423,7 @@ static struct client *start_with_victim(struct cluster *c, uint32_t groups)
 
 static void corrupt_last_slots(struct cluster *c)
 {
-    be16_put(victim.lo, SLOT_COUNT / 4 * 3);
-    be16_put(victim.hi, SLOT_COUNT);
-    assert_true(
-        engine_mem_corrupt(c->member[VICTIM].disk, bytes_of(victim.lo, 2), bytes_of(victim.hi, 2)));
+    assert_true(engine_mem_corrupt(c->member[VICTIM].disk, BYTES("\x30\0"), BYTES("\x40\0")));
 }
 
 static void scrub_victim(struct cluster *c)
@@ -428,9 +436,9 @@ static void scrub_victim(struct cluster *c)
 
 static void await_repair(struct cluster *c)
 {
-    for (int i = 0; i < 200 && !victim.repairs; i++) cluster_run(c, 50);
+    for (int i = 0; i < 600 && !node_wants_restart(c->member[VICTIM].node); i++) cluster_run(c, 50);
     assert_int_equal(victim.repairs, 1);
-    assert_false(victim.spared_damage);
+    cluster_kill(c, VICTIM), cluster_start(c, VICTIM);
     assert_false(engine_mem_is_corrupt(c->member[VICTIM].disk));
 }
 
@@ -532,6 +540,7 @@ TEST(a_repair_includes_a_moved_replica_whose_tombstone_cannot_be_written)
     scrub_victim(&c);
     await_repair(&c);
     cluster_run(&c, 2000);
+    g = group_of(c.member[VICTIM].node, 0);
     assert_true(g->lifecycle.tombstone && !g->lifecycle.dropping);
     cluster_deinit(&c);
 }
@@ -580,9 +589,8 @@ TEST(a_replica_that_needs_a_snapshot_is_no_source_for_a_rebuild)
     cluster_kill(&c, 0), cluster_kill(&c, 2);
     cluster_start(&c, 0);
     cluster_run(&c, 1);
-    c.member[0].node->cluster.map.returned_at = 0; /* the command must not wait for the peers */
     k = client_open(&c, 0);
-    client_check(k, "SYNOD REBUILD 0", "+OK\r\n");
+    mark(&c, 0, 0, REPLICA_SUSPECT);
     cluster_start(&c, 1), cluster_start(&c, 2);
     await_rebuilt(&c, 1, 1);
     await_rebuilt(&c, 0, 1);
@@ -624,7 +632,7 @@ TEST(a_rebuild_without_a_source_is_cancelled)
     uint32_t leader = cluster_leader(&c, 0), node = 1 - leader;
     struct client *k = client_open(&c, node);
     world_block(c.w, leader, node, true);
-    client_check(k, "SYNOD REBUILD 0", "+OK\r\n");
+    mark(&c, node, 0, REPLICA_SUSPECT);
     cluster_run(&c, 100);
     cluster_kill(&c, leader);
     cluster_settle(&c);

@@ -6,6 +6,7 @@
 #include "ring/ring.h"
 #include "sim/checkers/serial_history.h"
 #include "sim/members.h"
+#include "sim/checkers/readable_copy.h"
 #include "sim/standby.h"
 #include "sim/workloads/backup.h"
 #include "sim/workloads/cache.h"
@@ -618,6 +619,7 @@ void members_check_invariants(struct sim *s)
     members_check_holds(s);
     count_rival_leaders(s);
     batch_cases_poll(s);
+    if (world_now(s->w) / sim_sample_ns(s) % 8 == 0) readable_copy_check(s);
     for (uint32_t i = 0; i < s->nodes && !s->stop; i++) {
         struct member *m = &s->member[i];
         if (m->state != MEMBER_UP) continue;

@@ -382,6 +382,9 @@ void member_limit_corruption(struct member *m);
 bool members_may_lose(struct sim *s, const struct member *m);
 /* Like members_may_lose, for a set of hosts at once. */
 bool members_may_lose_all(struct sim *s, struct node_set hosts);
+/* Returns true if each store may get damage in slots of its own, because every key has two copies.
+ */
+bool members_may_all_be_damaged(struct sim *s);
 /* Returns true if every replica is on the node to which the cluster map assigns it and has applied
  * its group's whole log. Otherwise writes the first discrepancy to `why`. */
 bool members_converged(struct sim *s, char *why, size_t size);

@@ -179,6 +179,15 @@ void engine_mem_each_stored(struct engine_mem_disk *d, void (*each)(void *ctx, s
     }
 }
 
+void engine_mem_each_row(struct engine_mem_disk *d,
+                         void (*each)(void *ctx, struct bytes key, struct bytes value,
+                                      bool is_corrupt),
+                         void *ctx)
+{
+    for (struct item **i = d->array->item; i < d->array->item + d->array->count; i++)
+        each(ctx, item_key(*i), item_value(*i), (*i)->corrupt);
+}
+
 bool engine_mem_corrupt(struct engine_mem_disk *d, struct bytes lo, struct bytes hi)
 {
     pthread_mutex_lock(&d->lock);

@@ -22,6 +22,11 @@ void engine_mem_keep_garbage(struct engine_mem_disk *d);
 /* Calls `each` with the key and the value of every row on the simulated disk, garbage included. */
 void engine_mem_each_stored(struct engine_mem_disk *d, void (*each)(void *ctx, struct bytes row),
                             void *ctx);
+/* Calls `each` for the current rows in order. */
+void engine_mem_each_row(struct engine_mem_disk *d,
+                         void (*each)(void *ctx, struct bytes key, struct bytes value,
+                                      bool is_corrupt),
+                         void *ctx);
 /* Simulates disk corruption. The records now stored in the key range [lo, hi) become unreadable
  * until they are overwritten or deleted. Returns false if the range is empty. */
 bool engine_mem_corrupt(struct engine_mem_disk *d, struct bytes lo, struct bytes hi);

@@ -201,6 +201,8 @@ static unsigned count_damaged(struct store *s)
 {
     uint64_t cursor = 0;
     unsigned count = 0;
+    if (s->engine->ops->suspects_damage(s->engine)) /* That file would be counted twice. */
+        (void)s->engine->ops->scrub(s->engine, &(uint64_t){0}, 0, &(struct engine_damage){0});
     do {
         struct engine_damage d = {0};
         (void)s->engine->ops->scrub(s->engine, &cursor, 0, &d);

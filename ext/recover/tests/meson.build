@@ -2,3 +2,4 @@ unit = executable('unit', 'test_recovery.c', link_with: recover_lib, dependencie
 test('recover/test_recovery.c', unit, args: 'test_recovery.c', kwargs: unit_test)
 
 test('real/recovery', python3, args: [files('recovery.py'), synod, '--io', 'epoll'], kwargs: real_test)
+test('real/repair', python3, args: [files('repair.py'), synod, '--io', 'epoll'], kwargs: real_test)

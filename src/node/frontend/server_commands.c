@@ -468,6 +468,25 @@ static void local_synod_rebuild(struct local_context *l)
     reply_ok(l->out);
 }
 
+/* Replies with the number of replicas under repair, a request or an empty string, and the lost
+ * ranges. */
+static void local_synod_fill(struct local_context *l)
+{
+    struct node *n = l->n;
+    struct diff_message m;
+    SCOPED_BUF request = {0}, lost = {0};
+    if (l->a->count > 2 && !(diff_message_decode(l->a->v[2], &m) &&
+                             repair_on_message(n, REPAIR_BACKUP, group_find(n, m.group), &m)))
+        return reply_error(l->out, "ERR the answer is malformed; use `synod repair`");
+    uint32_t count = repair_poll_backup(n, &request);
+    for (uint32_t i = 0; i < n->group_count; i++)
+        if (repair_lost(n->group[i])) range_set_encode(repair_lost(n->group[i]), &lost);
+    reply_array(l->out, 3);
+    reply_i64(l->out, count);
+    reply_bulk(l->out, buf_bytes(&request));
+    reply_bulk(l->out, buf_bytes(&lost));
+}
+
 static void local_synod_plan(struct local_context *l)
 {
     SCOPED_BUF text = {0};
@@ -621,6 +640,7 @@ static const struct local_handler server_handlers[] = {
     {"function|kill", local_script_kill},
     {"script|kill", local_script_kill},
     {"synod|rebuild", local_synod_rebuild},
+    {"synod|fill", local_synod_fill},
     {"synod|plan", local_synod_plan},
     {"synod|version-gate", local_ok},
     {"txn|list", local_txn_list},

@@ -126,7 +126,8 @@ static bool can_answer(struct group *g, const struct diff_message *m)
     if (!s || s->witness || s->applied < m->position || range.lo.size < 2 || range.hi.size < 2 ||
         bytes_compare(range.lo, range.hi) >= 0 || !group_has_slot(g, be16_get(range.lo.data)))
         return false;
-    if (g->rebuild.suspect == REPLICA_SUSPECT || g->rebuild.suspect == REPLICA_LOST) return false;
+    /* A suspect replica has the best data if no other one could lead. */
+    if (g->rebuild.suspect >= REPLICA_SUSPECT && !g->rebuild.no_successor) return false;
     if (layers_has_wipe(s->layers)) repair_flush(g);
     return !layers_has_wipe(s->layers) && g->node->replicas.repair_answers < ANSWERS_MAX;
 }

@@ -68,8 +68,8 @@ static const struct row {
         "once"),
     [FAILURE_IOERR] = REFUSED(IOERR, NULL),
     [FAILURE_READ_ERROR] = REFUSED(IOERR,
-        "the leader failed to read from its storage engine; nothing was changed, check the log and "
-        "the disk of the leader's node"),
+        "the leader failed to read from its storage engine; nothing was changed, try again, and run "
+        "`synod doctor` if this persists"),
     [FAILURE_FOLLOWING] = REFUSED(READONLY,
         "this cluster is following another server; nothing was changed. Write to the source, or "
         "end the migration with `synod migrate --promote` or `synod migrate --abandon`"),

@@ -191,6 +191,7 @@ static void count_event(struct sim *s, enum node_replica_event event)
     case NODE_REPLICA_SERVED_RETAINED: SIM_COUNT(s, retained_reads); break;
     case NODE_REPLICA_ATTACHED: SIM_COUNT(s, attachments); break;
     case NODE_REPLICA_ABSTAINED: SIM_COUNT(s, abstentions); break;
+    case NODE_REPLICA_FILLED: SIM_COUNT(s, ranges_filled); break;
     case NODE_REPLICA_DETOURED: SIM_COUNT(s, detours); break;
     case NODE_REPLICA_DELAYED: SIM_COUNT(s, followers_delayed); break;
     default: break;

@@ -180,6 +180,33 @@ bool members_may_lose(struct sim *s, const struct member *m)
     return true;
 }
 
+/* Returns the number of the group's voters that have all its data and follow its log closely. */
+static uint32_t count_whole_voters(struct sim *s, uint32_t group, const struct paxos_config *c)
+{
+    struct node_group_view v;
+    uint32_t count = 0;
+    for (struct member *m = s->member; m < s->member + s->nodes; m++) {
+        int at = paxos_config_member(c, m->id);
+        count += at >= 0 && c->member[at].role == PAXOS_VOTER && m->state == MEMBER_UP &&
+                 !m->damaged && !m->behind && member_group(m, group, &v) && !v.installing &&
+                 !v.suspect && v.applied + 8 >= s->agreement.log[group].last;
+    }
+    return count;
+}
+
+bool members_may_all_be_damaged(struct sim *s)
+{
+    struct node *newest = members_newest_map(s);
+    if (!newest || node_cluster_version(newest) < CLUSTER_VERSION) return false;
+    for (uint32_t i = 0; i < s->nodes; i++)
+        if (!member_store_is_intact(&s->member[i])) return false;
+    for (uint32_t g = 0; g < s->groups; g++) {
+        const struct paxos_config *c = members_newest_config(s, g, NULL);
+        if (c && count_whole_voters(s, g, c) < 2) return false;
+    }
+    return true;
+}
+
 /* The promotion of a learner may be in flight, and be chosen after the loss. */
 static bool keeps_majority_without(const struct sim *s, const struct paxos_config *c,
                                    struct node_set hosts)

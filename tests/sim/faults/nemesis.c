@@ -643,21 +643,38 @@ static void scrub_until_intact(struct task *t)
     nemesis_after(t->n, SECOND, scrub_until_intact, m->host, 0, 0);
 }
 
-/* Makes a range of rows in a member's store unreadable. Either a client request or the scrub finds
+/* Makes some rows of these slots unreadable in a member's store. Either a client request or the scrub finds
  * the corruption first. */
-static void inject_store_corruption(struct nemesis *n)
+static bool corrupt_slots(struct nemesis *n, struct member *m, uint64_t first, uint64_t end)
 {
     uint8_t lo[2], hi[2];
-    struct member *m = nemesis_victim(n);
     /* slot 0 holds the cluster map */
-    uint64_t from = draw(n, 0, 2) ? draw(n, 0, SLOT_COUNT - 1) : 0;
+    uint64_t from = draw(n, 0, 2) ? draw(n, first, end - 1) : first;
     be16_put(lo, (uint16_t)from);
-    be16_put(hi, (uint16_t)draw(n, from + 1, SLOT_COUNT));
-    if (!m || !engine_mem_corrupt(m->disk, bytes_of(lo, 2), bytes_of(hi, 2))) return;
+    be16_put(hi, (uint16_t)draw(n, from + 1, end));
+    if (!m || !engine_mem_corrupt(m->disk, bytes_of(lo, 2), bytes_of(hi, 2))) return false;
     SIM_COUNT(n->s, store_corruption);
     m->store_corrupt = true;
     nemesis_after(n, draw(n, 0, 1) ? draw_ms(n, 0, 500) : draw_ms(n, 2000, 8000),
                   scrub_until_intact, m->host, 0, 0);
+    return true;
+}
+
+/* Damages one store, or different slots of every store. A disk may also be lost already. */
+static void inject_store_corruption(struct nemesis *n)
+{
+    struct sim *s = n->s;
+    if (draw(n, 0, 2) == 0 || !members_may_all_be_damaged(s)) {
+        (void)corrupt_slots(n, nemesis_victim(n), 0, SLOT_COUNT);
+        return;
+    }
+    uint32_t count = 0, turn = (uint32_t)draw(n, 0, s->nodes - 1);
+    for (uint32_t i = 0; i < s->nodes; i++) {
+        struct member *m = &s->member[(i + turn) % s->nodes];
+        if (m->state == MEMBER_UP && m->id && !m->damaged)
+            count += corrupt_slots(n, m, SLOT_COUNT * i / s->nodes, SLOT_COUNT * (i + 1) / s->nodes);
+    }
+    s->result->cover.bad_blocks += count > 1;
 }
 
 static void inject_damage(struct nemesis *n)

@@ -76,6 +76,9 @@
     X(REBUILDING, TOLERANCE, OWN, \
       "Wait for the copies, which `synod status` shows. They need another replica that is up. " \
       "Check the node's log and disk.") \
+    X(KEYS_LOST, TOLERANCE, OWN, \
+      "Run `synod repair --from TARGET`, which fetches them from the backup. A node that is " \
+      "down may also have them.") \
     X(ZONE_AT_RISK, TOLERANCE, VIEW, \
       "Run nodes in three zones, and run `synod set survive zone`.") \
     X(MOVES_STOPPED, TOLERANCE, VIEW, "Run `synod set moves-max 2`.") \
@@ -153,7 +156,7 @@
     \
     X(FILES_DAMAGED, ERRORS, OWN, \
       "Check the disk with `dmesg`. The node repairs the files from other replicas. If there " \
-      "are none, restore a backup (docs/how-to/recover.md).") \
+      "are none, see docs/how-to/recover.md.") \
     X(INTERNAL_ERROR, ERRORS, OWN, \
       "Report the backtrace in the node's log, with the file of `synod doctor --bundle FILE`. " \
       "Then restart the node.") \

@@ -1,6 +1,7 @@
 /* The check of fault tolerance: whether all groups serve, and how many more failures they survive.
  * It also reports the full and slow disks of which the nodes inform each other. */
 #include "node/report/doctor/doctor.h"
+#include "node/replica/repair.h"
 #include "base/quantity.h"
 #include "node/cluster/sickness.h"
 #include "node/core/hosts.h"
@@ -236,11 +237,21 @@ static void check_node(struct diagnosis *d, const struct tally *t, uint16_t id)
 
 static void check_own_replicas(struct diagnosis *d)
 {
+    struct range_set lost = {0};
+    SCOPED_BUF slots = {0};
     uint32_t count = 0;
     for (uint32_t i = 0; i < d->node->group_count; i++) {
         const struct group *g = d->node->group[i];
-        count += g->px && (g->rebuild.suspect || (!g->shard && paxos_is_voter(g->px)));
+        if (repair_lost(g)) range_set_add_all(&lost, repair_lost(g));
+        count += g->px && !repair_lacks_only_lost(g) &&
+                 (g->rebuild.suspect || (!g->shard && paxos_is_voter(g->px)));
     }
+    shard_put_slots(&lost, &slots);
+    range_set_deinit(&lost);
+    if (slots.size)
+        doctor_add(d, FINDING_KEYS_LOST, SEVERITY_CRITICAL, d->self,
+                   "no replica can read some keys of the slots %.*s, so commands on them fail",
+                   (int)slots.size, (const char *)slots.data);
     if (count)
         doctor_add(d, FINDING_REBUILDING, SEVERITY_WARNING, d->self,
                    "%u replicas are damaged or incomplete, and are being rebuilt", count);

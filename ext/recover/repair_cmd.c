@@ -1,0 +1,242 @@
+/* synod repair: fetches from the backup the keys that no replica can read
+ * (docs/how-to/recover.md). The command acts as one more source of the nodes' repairs
+ * (node/replica/repair.h). It replays the affected slots into a scratch engine, and answers the
+ * requests that SYNOD FILL returns. */
+#include "backup/replay.h"
+#include "cli/backup/backup_args.h"
+#include "cli/backup/scratch_dir.h"
+#include "cli/clock.h"
+#include "cli/commands.h"
+#include "cli/progress.h"
+#include "cli/request.h"
+#include "crypto/keyring.h"
+#include "redis/protocol/info_text.h"
+#include "shard/range_diff.h"
+#include "shard/snapshot.h"
+
+#include <inttypes.h>
+#include <unistd.h>
+
+#define PATIENCE_MS 60000 /* without progress */
+#define TIMEOUT_MS  5000
+#define POLL_US     100000
+#define CACHE_BYTES (8u << 20)
+
+static const char usage[] =
+    "usage: synod repair --from TARGET [options]\n\n"
+    "Fetches from the backup the keys that no replica can read, as `synod doctor` reports them.\n"
+    "The cluster keeps serving. The command uses a restore point after the last write to those\n"
+    "keys, so no write is lost. A node restarts once to remove its damaged file.\n";
+
+struct repair {
+    struct backup_args args;
+    char at[OPTION_ADDRESS_MAX], backup_id[24];
+    struct range_set slots; /* Those of the scratch engine. */
+    struct scratch_dir dir;
+    struct keyring *keyring;
+    struct engine *engine; /* NULL before the first replay. */
+    int64_t point_ms;
+    struct progress_bar bar;
+    uint64_t bytes, progress_ms;
+};
+
+/* ---- the scratch engine ---- */
+
+static void close_rows(struct repair *r)
+{
+    if (r->engine) engine_close(r->engine);
+    if (r->keyring) scratch_dir_remove(&r->dir);
+    keyring_free(r->keyring);
+    r->engine = NULL;
+    r->keyring = NULL;
+}
+
+static bool keep_row(void *ctx, struct bytes key)
+{
+    return range_set_covers(&((struct repair *)ctx)->slots, key);
+}
+
+static bool show_replay(void *ctx, uint64_t done_bytes, uint64_t total_bytes)
+{
+    progress_update(&((struct repair *)ctx)->bar, done_bytes, total_bytes, "%.1f of %.1f MB",
+                    (double)done_bytes / 1e6, (double)total_bytes / 1e6);
+    return true;
+}
+
+static int replay(struct repair *r, const struct catalog *catalog)
+{
+    struct replay_result result;
+    close_rows(r);
+    if (!scratch_dir_create(&r->dir)) return EXIT_FAILED;
+    r->keyring = keyring_new_temporary(crypto_system_random());
+    r->engine = engine_rocks_open(&(struct engine_rocks_options){r->dir.path, CACHE_BYTES,
+                                                                 r->keyring, .small_reserve = true},
+                                  result.error, sizeof result.error);
+    if (!r->engine) return cli_fail("%s", result.error);
+    progress_begin(&r->bar, stderr, "reading");
+    bool good = replay_run(&(struct replay_options){.catalog = catalog,
+                                                    .to_ms = r->point_ms,
+                                                    .engine = r->engine,
+                                                    .is_raw = true,
+                                                    .keep = keep_row,
+                                                    .progress = show_replay,
+                                                    .ctx = r},
+                           &result);
+    progress_end(&r->bar, good);
+    return good ? EXIT_DONE : cli_fail("%s", result.error);
+}
+
+/* Waits for a restore point that includes the commit timestamp `ts`, and replays it. */
+static int load_rows(struct repair *r, uint64_t ts)
+{
+    char has[BACKUP_TIME_SIZE], needs[BACKUP_TIME_SIZE];
+    for (uint64_t began_ms = clock_ms();; sleep(1)) {
+        struct backup_source source;
+        int status = backup_source_open("repair", &r->args, &source);
+        if (status == EXIT_DONE)
+            status = backup_restore_point("repair", source.catalog, NULL, &r->point_ms);
+        bool is_new_enough = commit_ts_last(r->point_ms) >= ts;
+        if (status == EXIT_DONE && is_new_enough) status = replay(r, source.catalog);
+        backup_source_close(&source);
+        if (status != EXIT_DONE || is_new_enough) return status;
+        if (clock_ms() > began_ms + PATIENCE_MS)
+            return cli_fail("the newest restore point is %s, but the lost keys may have changed "
+                            "until %s; make the backup work again, or restore it as a whole with "
+                            "`synod restore`",
+                            backup_time_format(r->point_ms, has),
+                            backup_time_format(commit_ts_ms(ts), needs));
+    }
+}
+
+static bool has_rows_for(const struct repair *r, const struct diff_message *m)
+{
+    struct range_set lacking = {0};
+    range_set_add(&lacking, m->request.range);
+    range_set_remove_all(&lacking, &r->slots);
+    bool has_rows = r->engine && !lacking.count && commit_ts_last(r->point_ms) >= m->position;
+    range_set_deinit(&lacking);
+    return has_rows;
+}
+
+/* ---- answering the nodes ---- */
+
+static bool put_answer(struct repair *r, const struct diff_message *m, struct buf *out)
+{
+    SCOPED_BUF answer = {0};
+    struct layers *layers = layers_new(&(struct layers_options){
+        .engine = r->engine, .hi = BYTES("\xff"), .applied_key = BYTES("\xff")});
+    struct layers_rows *rows = layers_rows_new(layers);
+    bool is_read = diff_answer(rows, &m->request, SNAPSHOT_CHUNK / 8, &answer);
+    layers_rows_free(rows);
+    layers_free(layers);
+    r->bytes += m->request.runs.size ? answer.size : 0;
+    diff_message_encode(&(struct diff_message){DIFF_ANSWER, m->group, {.seed = m->request.seed},
+                                               commit_ts_last(r->point_ms),
+                                               .answer = buf_bytes(&answer)},
+                        out);
+    return is_read;
+}
+
+/* Handles a reply to SYNOD FILL. Leaves `answer` empty if the node should only be polled again. */
+static int on_request(struct repair *r, const struct client_reply *reply, struct buf *answer)
+{
+    struct diff_message m;
+    if (!diff_message_decode(reply->items[1].text, &m))
+        return cli_fail("the node's request is malformed; use the same release as the cluster");
+    int status = EXIT_DONE;
+    if (!has_rows_for(r, &m)) {
+        (void)range_set_decode(&r->slots, reply->items[2].text);
+        range_set_add(&r->slots, m.request.range);
+        range_set_round_to_slots(&r->slots);
+        status = load_rows(r, m.position);
+    } else if (!put_answer(r, &m, answer)) {
+        status = cli_fail("cannot read the scratch copy of the backup; set TMPDIR to a directory "
+                          "on a healthy disk");
+    }
+    r->progress_ms = clock_ms();
+    return status;
+}
+
+/* Answers one node until it has no request. Adds its replicas under repair to *waiting, or 1 if it
+ * does not reply, because it may be restarting. */
+static int serve_node(struct repair *r, const char *address, int64_t *waiting)
+{
+    char error[256];
+    SCOPED_BUF answer = {0};
+    struct client *c = client_connect(address, TIMEOUT_MS, error, sizeof error);
+    const struct client_reply *reply = NULL;
+    int status = EXIT_DONE;
+    while (c && status == EXIT_DONE) {
+        client_append(c, 2 + (answer.size > 0),
+                      (struct bytes[]){BYTES("SYNOD"), BYTES("FILL"), buf_bytes(&answer)});
+        buf_clear(&answer);
+        if (!(reply = client_wait(c))) break;
+        if (reply->type == CLIENT_ERROR) status = admin_report_error(reply);
+        if (reply->type != CLIENT_ARRAY || reply->count < 3 || !reply->items[1].text.size) break;
+        status = on_request(r, reply, &answer);
+    }
+    *waiting += reply && reply->type == CLIENT_ARRAY && reply->count ? reply->items[0].integer : 1;
+    client_free(c);
+    return status;
+}
+
+static int serve_nodes(struct repair *r, const struct cluster_status *o)
+{
+    char time[BACKUP_TIME_SIZE];
+    r->progress_ms = clock_ms();
+    for (int64_t waiting = 1; waiting; usleep(POLL_US)) {
+        waiting = 0;
+        for (size_t i = 0; i < o->node_count; i++) {
+            int status = o->node[i].up ? serve_node(r, o->node[i].address, &waiting) : EXIT_DONE;
+            if (status != EXIT_DONE) return status;
+        }
+        if (waiting && clock_ms() > r->progress_ms + PATIENCE_MS)
+            return cli_fail("a repair is unfinished, but no node has requested keys for 60 s; it "
+                            "waits for another replica, so start the nodes that are down, or "
+                            "remove them, and check `synod doctor`");
+    }
+    if (r->engine)
+        printf("Repaired with %" PRIu64 " bytes from the restore point %s. No write was lost.\n",
+               r->bytes, backup_time_format(r->point_ms, time));
+    else
+        puts("No keys are lost, so nothing was fetched from the backup.");
+    return EXIT_DONE;
+}
+
+/* The rows of another cluster's backup would fit the same keys. */
+static int find_backup_id(struct repair *r, struct client *c)
+{
+    const struct client_reply *info = admin_call(c, "INFO backup");
+    if (!info) return EXIT_FAILED;
+    if (info->type == CLIENT_ERROR) return admin_report_error(info);
+    info_text_copy(info->text, "backup_cluster_id", r->backup_id, sizeof r->backup_id);
+    if (r->args.backup_id && strcmp(r->args.backup_id, r->backup_id) != 0)
+        return cli_fail("--backup-id is not this cluster's current backup; leave it out");
+    r->args.backup_id = r->backup_id;
+    return r->backup_id[0] ? EXIT_DONE
+                           : cli_fail("this cluster has no backup; see docs/how-to/recover.md");
+}
+
+static int cmd_repair(int argc, char **argv)
+{
+    static struct cluster_status o;
+    struct repair r = {0};
+    const struct option options[] = {
+        BACKUP_OPTIONS(r.args), KEY_OPTIONS(r.args.keys), ADMIN_OPTION_AT(r.at), {0}};
+    int status = options_parse(&(struct options){usage, options}, argc, argv, NULL);
+    if (status != EXIT_DONE) return status;
+    if (!r.args.from) return cli_usage(argv[0], "--from is required");
+    struct client *c = admin_connect(r.at);
+    status = c ? find_backup_id(&r, c) : EXIT_FAILED;
+    if (status == EXIT_DONE && !admin_fetch_status(&c, r.at, &o)) status = EXIT_FAILED;
+    client_free(c);
+    if (status == EXIT_DONE) status = serve_nodes(&r, &o);
+    status_free(&o);
+    close_rows(&r);
+    range_set_deinit(&r.slots);
+    return status;
+}
+
+static const struct subcommand repair_subcommand = {
+    "repair", cmd_repair, HELP_PROTECT, "Fetch from the backup the keys that no replica can read"};
+EXTENSION_ADD(subcommands, repair_subcommand);

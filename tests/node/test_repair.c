@@ -1,0 +1,360 @@
+/* Repair by range (G37): a replica fetches only what it lacks, from any replica that can read it,
+ * and no readable copy is deleted first. */
+#include "cluster.h"
+#include "node/groups/groups.h"
+#include "node/replica/repair.h"
+#include "shard/key_layout.h"
+#include "store/cache.h"
+
+#define KEYS        400
+#define VALUE_BYTES 500
+#define DATA_BYTES  (KEYS * VALUE_BYTES)
+
+static struct group *replica_on(struct cluster *c, uint32_t node)
+{
+    return group_of(c->member[node].node, 0);
+}
+
+/* Runs the cluster, and restarts the nodes that want to. */
+static void run(struct cluster *c, uint32_t ms)
+{
+    for (uint32_t step = 0; step < ms; step += 50) {
+        cluster_run(c, 50);
+        for (uint32_t i = 0; i < c->nodes; i++)
+            if (c->member[i].node && node_wants_restart(c->member[i].node))
+                cluster_kill(c, i), cluster_start(c, i);
+    }
+}
+
+#define AWAIT(c, condition)                                                                        \
+    for (int steps_ = 0; !(condition); run(c, 50)) assert_true(++steps_ < 1200)
+
+static void write_keys(struct cluster *c, uint32_t node)
+{
+    struct client *k = client_open(c, node);
+    for (int i = 0; i < KEYS; i++) client_sendf(k, FILL_STRING "key%d %d", i, VALUE_BYTES);
+    for (int i = 0; i < KEYS; i++) client_expect(k, ":500\r\n");
+}
+
+static void flush_all(struct cluster *c)
+{
+    run(c, 500);
+    for (uint32_t i = 0; i < c->nodes; i++) {
+        if (!c->member[i].node) continue;
+        world_enter(c->w, i);
+        (void)group_flush(replica_on(c, i));
+        world_leave(c->w, i);
+    }
+    run(c, 500);
+}
+
+/* All keys are on all disks. Transfers use small chunks. */
+static void start(struct cluster *c, uint32_t nodes)
+{
+    cluster_prepare(c, nodes, 1, nodes);
+    for (uint32_t i = 0; i < nodes; i++) {
+        c->member[i].config.snapshot_chunk = 4000;
+        c->member[i].config.wal_segment_bytes = 64u << 10;
+        c->member[i].config.wal_quota_bytes = 256u << 10;
+        c->member[i].config.assumed_copy_bytes = 1;
+        cluster_start(c, i);
+    }
+    cluster_settle(c);
+    run(c, 2000);
+    write_keys(c, 0);
+    flush_all(c);
+}
+
+static void corrupt(struct cluster *c, uint32_t node, uint16_t slot_lo, uint16_t slot_hi)
+{
+    uint8_t lo[2], hi[2];
+    be16_put(lo, slot_lo), be16_put(hi, slot_hi);
+    assert_true(engine_mem_corrupt(c->member[node].disk, bytes_of(lo, 2), bytes_of(hi, 2)));
+    if (c->member[node].node)
+        value_cache_invalidate(c->member[node].node->cache, BYTES(""), BYTES("\xff\xff"));
+}
+
+static void scrub(struct cluster *c, uint32_t node)
+{
+    world_enter(c->w, node);
+    node_scrub(c->member[node].node);
+    world_leave(c->w, node);
+}
+
+/* Returns the number of keys that fail with IOERR. All others must have their value. */
+static uint32_t count_unreadable(struct cluster *c, uint32_t node)
+{
+    SCOPED_BUF reply = {0};
+    struct client *k = client_open(c, node);
+    uint32_t count = 0;
+    for (int i = 0; i < KEYS; i++) {
+        client_sendf(k, "STRLEN key%d", i);
+        struct bytes got = client_reply(k, &reply);
+        count += bytes_starts_with(got, "-IOERR");
+        if (!bytes_starts_with(got, "-IOERR")) EXPECT_BYTES(got, ":500\r\n");
+    }
+    return count;
+}
+
+static bool is_healthy_voter(struct cluster *c, uint32_t node)
+{
+    struct node_group_view v;
+    return node_group(c->member[node].node, 0, &v) && !v.installing && !v.suspect &&
+           paxos_is_voter(replica_on(c, node)->px) && !engine_mem_is_corrupt(c->member[node].disk);
+}
+
+static bool has_same_rows(struct cluster *c, uint32_t a, uint32_t b)
+{
+    uint64_t position[2], digest[2], keys;
+    for (int i = 0; i < 2; i++) {
+        world_enter(c->w, i ? b : a);
+        bool has = node_digest(c->member[i ? b : a].node, 0, &position[i], &digest[i], &keys);
+        world_leave(c->w, i ? b : a);
+        if (!has) return false;
+    }
+    return position[0] == position[1] && digest[0] == digest[1];
+}
+
+static uint64_t bytes_sent(struct cluster *c)
+{
+    uint64_t bytes = 0;
+    for (uint32_t i = 0; i < c->nodes; i++)
+        if (c->member[i].node) bytes += c->member[i].node->stats.catch_up_snapshot_bytes;
+    return bytes;
+}
+
+static void count_key(void *ctx, struct bytes key, struct bytes value, bool is_corrupt)
+{
+    (void)value;
+    *(uint32_t *)ctx += keys_is_meta(key) && !is_corrupt;
+}
+
+static uint32_t keys_on_disk(struct cluster *c, uint32_t node)
+{
+    uint32_t count = 0;
+    engine_mem_each_row(c->member[node].disk, count_key, &count);
+    return count;
+}
+
+/* ---- damage ---- */
+
+TEST(a_leader_with_a_bad_block_serves_no_error_and_fetches_only_that_block)
+{
+    struct cluster c;
+    start(&c, 3);
+    client_check(client_open(&c, 0), "CONFIG SET read-index no", "+OK\r\n");
+    uint32_t node = cluster_leader(&c, 0), other = (node + 1) % 3;
+    corrupt(&c, node, 5000, 5200);
+    assert_int_equal(count_unreadable(&c, other), 0);
+    AWAIT(&c, is_healthy_voter(&c, node) && has_same_rows(&c, node, other));
+    assert_int_equal(c.member[node].installs, 0);
+    assert_in_range(bytes_sent(&c), VALUE_BYTES, DATA_BYTES / 20);
+    cluster_deinit(&c);
+}
+
+TEST(a_new_replica_is_put_together_from_two_damaged_ones)
+{
+    struct cluster c;
+    start(&c, 3);
+    cluster_kill(&c, 2);
+    corrupt(&c, 0, 1, 8000);
+    corrupt(&c, 1, 8000, SLOT_COUNT);
+    cluster_join(&c, 3, 0);
+    run(&c, 5000);
+    client_check(client_open(&c, 3), "SYNOD GROUP MOVE 0 3 4", "+OK\r\n");
+    AWAIT(&c, is_healthy_voter(&c, 0) && is_healthy_voter(&c, 1) && is_healthy_voter(&c, 3));
+    AWAIT(&c, has_same_rows(&c, 0, 1) && has_same_rows(&c, 0, 3));
+    assert_int_equal(count_unreadable(&c, 3), 0);
+    cluster_deinit(&c);
+}
+
+/* The damage is kept, so a disk that recovers has lost nothing. */
+TEST(keys_that_no_replica_can_read_are_named_and_fail_while_the_others_serve)
+{
+    struct cluster c;
+    start(&c, 3);
+    for (uint32_t i = 0; i < 3; i++) corrupt(&c, i, 5000, 5200), scrub(&c, i);
+    AWAIT(&c, repair_lacks_only_lost(replica_on(&c, 0)));
+    const struct range_set *lost = repair_lost(replica_on(&c, 0));
+    assert_in_range(be16_get(range_set_at(lost, 0).lo.data), 5000, 5199);
+    run(&c, 30000);
+    assert_int_equal(count_unreadable(&c, 0), KEYS - keys_on_disk(&c, 0));
+    client_check(client_open(&c, 1), "SET other 1", "+OK\r\n");
+
+    engine_mem_heal(c.member[2].disk);
+    AWAIT(&c, is_healthy_voter(&c, 0) && is_healthy_voter(&c, 1) && is_healthy_voter(&c, 2));
+    assert_int_equal(count_unreadable(&c, 0), 0);
+    cluster_deinit(&c);
+}
+
+TEST(an_absent_node_with_the_last_copy_of_a_key_stays_a_member_and_supplies_it)
+{
+    struct cluster c;
+    start(&c, 3);
+    cluster_kill(&c, 2);
+    for (uint32_t i = 0; i < 2; i++) corrupt(&c, i, 5000, 5200), scrub(&c, i);
+    cluster_join(&c, 3, 0);
+    run(&c, 5000);
+    client_check(client_open(&c, 0), "SYNOD SET dead-node-timeout-ms 5000", "+OK\r\n");
+    run(&c, 40000);
+    assert_true(repair_lacks_only_lost(replica_on(&c, 3)));
+    assert_true(group_replica_on(replica_on(&c, 0), 3));
+    cluster_start(&c, 2);
+    AWAIT(&c, is_healthy_voter(&c, 0) + is_healthy_voter(&c, 1) + is_healthy_voter(&c, 2) + is_healthy_voter(&c, 3) == 3);
+    assert_int_equal(count_unreadable(&c, 0), 0);
+    cluster_deinit(&c);
+}
+
+/* The removed rows must not read as absent keys. */
+TEST(a_hole_fails_reads_until_it_is_filled)
+{
+    struct cluster c;
+    cluster_init(&c, 2, 1, 0);
+    cluster_join_witness(&c, 2, 0);
+    run(&c, 10000);
+    write_keys(&c, 0);
+    for (uint32_t i = 0; i < 2; i++) client_check(client_open(&c, i), "SYNOD REBUILD 0", "+OK\r\n");
+    flush_all(&c);
+    corrupt(&c, 0, 5000, 5200);
+    scrub(&c, 0);
+    uint32_t damaged = KEYS - keys_on_disk(&c, 0);
+    for (int i = 0; i < 1000 && !node_wants_restart(c.member[0].node); i++) cluster_run(&c, 10);
+    cluster_kill(&c, 0), cluster_kill(&c, 1);
+    cluster_start(&c, 0);
+    cluster_settle(&c);
+    assert_int_equal(count_unreadable(&c, 0), damaged);
+    SCOPED_BUF reply = {0};
+    struct client *k = client_open(&c, 0);
+    client_sendf(k, "KEYS *");
+    assert_true(bytes_starts_with(client_reply(k, &reply), "-IOERR"));
+    cluster_start(&c, 1);
+    AWAIT(&c, is_healthy_voter(&c, 0) && has_same_rows(&c, 0, 1));
+    cluster_deinit(&c);
+}
+
+TEST(before_an_upgrade_is_finished_damage_is_repaired_with_a_snapshot)
+{
+    struct cluster c;
+    cluster_init_held(&c, 3, 1, 3);
+    write_keys(&c, 0);
+    flush_all(&c);
+    corrupt(&c, 1, 5000, 5200);
+    scrub(&c, 1);
+    AWAIT(&c, is_healthy_voter(&c, 1) && has_same_rows(&c, 0, 1));
+    assert_int_equal(c.member[1].installs, 1);
+    cluster_deinit(&c);
+}
+
+/* ---- comparisons ---- */
+
+/* Adds a row that no other replica has, behind the replica's back. */
+static void add_stray_row(struct cluster *c, uint32_t node)
+{
+    cluster_kill(c, node);
+    cluster_put_row(c, node, BYTES("\x20\x00" "s12345678"), BYTES("stray"));
+    cluster_start(c, node);
+    run(c, 3000);
+    assert_false(has_same_rows(c, 0, node));
+}
+
+TEST(a_rebuild_sends_only_the_rows_that_differ)
+{
+    struct cluster c;
+    start(&c, 3);
+    add_stray_row(&c, 1);
+    client_check(client_open(&c, 1), "SYNOD REBUILD 0", "+OK\r\n");
+    AWAIT(&c, is_healthy_voter(&c, 1) && has_same_rows(&c, 0, 1));
+    assert_in_range(bytes_sent(&c), 1, DATA_BYTES / 10);
+    cluster_deinit(&c);
+}
+
+TEST(a_replica_that_has_diverged_receives_only_the_rows_that_differ)
+{
+    struct cluster c;
+    start(&c, 3);
+    uint32_t node = cluster_leader(&c, 0) == 1 ? 2 : 1;
+    add_stray_row(&c, node);
+    replica_on(&c, node)->shard->checksum.sum++;
+    client_check(client_open(&c, 0), "SET other 1", "+OK\r\n");
+    AWAIT(&c, c.member[node].installs && is_healthy_voter(&c, node) && has_same_rows(&c, 0, node));
+    assert_in_range(bytes_sent(&c), 1, DATA_BYTES / 10);
+    cluster_deinit(&c);
+}
+
+/* ---- transfers ---- */
+
+/* Starts a slow move to a fourth node, and stops it at 80 %. Returns the sender. */
+static uint32_t move_most(struct cluster *c)
+{
+    start(c, 3);
+    uint32_t sender = cluster_leader(c, 0);
+    client_check(client_open(c, 0), "SYNOD SET moves-max 0", "+OK\r\n");
+    cluster_join(c, 3, 0);
+    c->member[3].node->config.snapshot_chunk = c->member[3].config.snapshot_chunk = 4000;
+    run(c, 5000);
+    node_limit_snapshots(c->member[sender].node, DATA_BYTES / 4);
+    struct client *k = client_open(c, 0);
+    client_sendf(k, "SYNOD GROUP MOVE 0 %u 4", (sender + 1) % 3 + 1);
+    client_expect(k, "+OK\r\n");
+    AWAIT(c, bytes_sent(c) > DATA_BYTES / 10 * 8);
+    return sender;
+}
+
+static void expect_resumed(bool sender_restarts)
+{
+    struct cluster c;
+    uint32_t sender = move_most(&c), node = sender_restarts ? sender : 3;
+    uint64_t before = c.member[node].node->stats.catch_up_snapshot_bytes;
+    cluster_kill(&c, node);
+    cluster_start(&c, node);
+    AWAIT(&c, is_healthy_voter(&c, 3) && has_same_rows(&c, sender, 3));
+    assert_in_range(before + bytes_sent(&c), DATA_BYTES, DATA_BYTES / 100 * 125);
+    cluster_deinit(&c);
+}
+
+TEST(a_transfer_continues_after_a_restart_of_its_sender)
+{
+    expect_resumed(true);
+}
+
+TEST(a_transfer_continues_after_a_restart_of_its_receiver)
+{
+    expect_resumed(false);
+}
+
+TEST(a_partial_replica_does_not_vote_and_follows_writes_and_flushes_meanwhile)
+{
+    struct cluster c;
+    uint32_t sender = move_most(&c);
+    cluster_kill(&c, 3);
+    for (uint32_t i = 0; i < 3; i++) node_limit_snapshots(c.member[i].node, DATA_BYTES / 50);
+    cluster_start(&c, 3);
+    struct client *k = client_open(&c, sender);
+    for (int i = 0; !is_healthy_voter(&c, 3); i++) {
+        assert_true(i < 2000);
+        assert_false(paxos_is_voter(replica_on(&c, 3)->px) && !replica_is_whole(replica_on(&c, 3)));
+        if (i == 30) client_check(k, "SELECT 1\r\nSET a b\r\nFLUSHDB\r\nSELECT 0", "+OK\r\n+OK\r\n+OK\r\n+OK\r\n");
+        client_sendf(k, i % 2 ? "EVAL \"redis.call('del',KEYS[1]) return 1\" 1 key%d" : "EVAL \"redis.call('set',KEYS[1],'new') return 1\" 1 key%d", i * 7 % KEYS);
+        client_expect(k, ":1\r\n");
+        run(&c, 50);
+    }
+    AWAIT(&c, has_same_rows(&c, sender, 3));
+    cluster_deinit(&c);
+}
+
+TEST(a_replica_that_is_too_far_behind_keeps_its_rows_until_their_replacements_arrive)
+{
+    struct cluster c;
+    start(&c, 3);
+    uint32_t node = cluster_other(&c, 0), leader = cluster_leader(&c, 0);
+    cluster_kill(&c, node);
+    for (int i = 0; i < 5; i++) write_keys(&c, leader), flush_all(&c);
+    node_limit_snapshots(c.member[leader].node, DATA_BYTES / 4);
+    cluster_start(&c, node);
+    for (int i = 0; !c.member[node].installs; i++, run(&c, 50)) {
+        assert_true(i < 1000);
+        assert_int_equal(keys_on_disk(&c, node), KEYS);
+    }
+    AWAIT(&c, is_healthy_voter(&c, node) && has_same_rows(&c, leader, node));
+    cluster_deinit(&c);
+}

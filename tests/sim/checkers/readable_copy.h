@@ -1,0 +1,11 @@
+/* Checks G37: a key that has a readable copy on some disk never loses it. The faults that make rows
+ * unreadable always leave one, so only synod itself could destroy the last. */
+#ifndef SYNOD_TESTS_SIM_READABLE_COPY_H
+#define SYNOD_TESTS_SIM_READABLE_COPY_H
+
+struct sim;
+
+/* Reads all disks. Does nothing unless a store is damaged. */
+void readable_copy_check(struct sim *s);
+
+#endif
