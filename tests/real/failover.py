@@ -150,9 +150,13 @@ def check_pipelines_through_failovers(env, c, node, victims):
     apps = Pipelines(env, node)
     for number in KILL_AND_FREEZE * env.scale(2, 15):
         fail_leader(env, apps, env.rng.choice(victims), number)
-    served = sum(int(re.search(rb"\nread_index_reads:(\d+)", n.do("INFO", "everything"))[1]) for n in c.nodes)
-    print(f"# {apps.rounds} pipelines of writes, {served} reads by a read index", flush=True)
-    expect(served)
+
+    def served():
+        return sum(int(re.search(rb"\nread_index_reads:(\d+)", n.do("INFO", "everything"))[1]) for n in c.nodes)
+    # A restart resets a node's counter, so the load continues until the running nodes have counted.
+    until(120, "a read uses a read index", lambda: served() or apps.run())
+    apps.rest()
+    print(f"# {apps.rounds} pipelines of writes, {served()} reads by a read index", flush=True)
 
 
 @scenario(limit=270, backends=("epoll",), tag="slow", real_timers=True)
